@@ -15,6 +15,6 @@ export function assert(condition: unknown, message: string | (() => string)): as
 }
 
 /** Closes a union: a new member that some switch forgot fails the type check, and fails loudly at run time. */
-export function assertNever(value: never, what = 'value'): never {
-  throw new AssertionError(`unexpected ${what}: ${JSON.stringify(value)}`);
+export function assertNever(value: never, description = 'value'): never {
+  throw new AssertionError(`unexpected ${description}: ${JSON.stringify(value)}`);
 }

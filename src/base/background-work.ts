@@ -18,30 +18,30 @@ const maxPauseMs = 20;
  */
 const maxYieldingPauseMs = 500;
 
-/** Paces one background job, which starts at construction. Call `rest` after each slice of work. */
-export class BackgroundWork {
-  private resumedMs: number;
-  private lastDemand: number;
+/** Paces one background job, which starts at construction. Call `pace` after each slice of work. */
+export class BackgroundPacer {
+  private resumedAtMs: number;
+  private lastForegroundCount: number;
 
-  /** `demand` returns a counter of foreground operations. The pauses are longer while it rises. */
+  /** `foregroundCount` returns a counter of foreground operations. The pauses are longer while it rises. */
   constructor(
     private readonly clock: Clock,
-    private readonly demand: () => number = () => 0,
+    private readonly foregroundCount: () => number = () => 0,
   ) {
-    this.lastDemand = demand();
-    this.resumedMs = clock.nowMs();
+    this.lastForegroundCount = foregroundCount();
+    this.resumedAtMs = clock.nowMs();
   }
 
-  async rest(): Promise<void> {
-    const workedMs = this.clock.nowMs() - this.resumedMs;
+  async pace(): Promise<void> {
+    const workedMs = this.clock.nowMs() - this.resumedAtMs;
     if (workedMs < minSliceMs) return;
-    const demand = this.demand();
-    const restMs =
-      demand === this.lastDemand
+    const foregroundCount = this.foregroundCount();
+    const pauseMs =
+      foregroundCount === this.lastForegroundCount
         ? Math.min(pauseFactor * workedMs, maxPauseMs)
         : Math.min(yieldingPauseFactor * workedMs, maxYieldingPauseMs);
-    this.lastDemand = demand;
-    await pause(this.clock, restMs);
-    this.resumedMs = this.clock.nowMs();
+    this.lastForegroundCount = foregroundCount;
+    await pause(this.clock, pauseMs);
+    this.resumedAtMs = this.clock.nowMs();
   }
 }

@@ -3,13 +3,13 @@ import { type Random, randomBetween } from './random.js';
 
 export class Backoff {
   constructor(
-    private readonly firstMs: number,
-    private readonly maxMs: number,
+    private readonly initialDelayMs: number,
+    private readonly maxDelayMs: number,
   ) {}
 
   /** The delay without jitter. */
   delayMs(retries: number): number {
-    return Math.min(this.maxMs, this.firstMs * 2 ** retries);
+    return Math.min(this.maxDelayMs, this.initialDelayMs * 2 ** retries);
   }
 
   /** Between half the delay and all of it, so that clients refused together do not retry together. */

@@ -9,16 +9,16 @@ export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 /** Up to this length a loop is faster than a call of native code. */
-export const shortBytes = 32;
+export const maxLoopCopyBytes = 32;
 
 /** Like `Buffer.from`, but faster for short ASCII text, as most keys are. */
 export function utf8Bytes(text: string): Buffer {
-  if (text.length > shortBytes) return Buffer.from(text);
+  if (text.length > maxLoopCopyBytes) return Buffer.from(text);
   const bytes = Buffer.allocUnsafe(text.length);
-  for (let at = 0; at < text.length; at++) {
-    const code = text.charCodeAt(at);
-    if (code > 0x7f) return Buffer.from(text);
-    bytes[at] = code;
+  for (let index = 0; index < text.length; index++) {
+    const charCode = text.charCodeAt(index);
+    if (charCode > 0x7f) return Buffer.from(text);
+    bytes[index] = charCode;
   }
   return bytes;
 }
@@ -42,16 +42,16 @@ export const keyAfter = (key: Buffer): Buffer => Buffer.concat([key, Buffer.of(0
  */
 export function prefixEnd(prefix: Uint8Array): Buffer | undefined {
   const end = Buffer.from(prefix);
-  for (let at = end.length - 1; at >= 0; at--) {
-    const byte = end[at] as number;
+  for (let index = end.length - 1; index >= 0; index--) {
+    const byte = end[index] as number;
     if (byte < 0xff) {
-      end[at] = byte + 1;
-      return end.subarray(0, at + 1);
+      end[index] = byte + 1;
+      return end.subarray(0, index + 1);
     }
   }
   return undefined;
 }
 
 /** Concatenates the pieces. A single piece is not copied. */
-export const joined = (pieces: readonly Buffer[]): Buffer =>
-  pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);
+export const concatChunks = (chunks: readonly Buffer[]): Buffer =>
+  chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks);

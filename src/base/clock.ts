@@ -21,14 +21,15 @@ export type Clock = {
 export const maxTimerMs = 2 ** 31 - 1;
 
 /** Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires. */
-function afterLong(delayMs: number, action: () => void): Timer {
+function afterLongDelay(delayMs: number, action: () => void): Timer {
   const dueMs = performance.now() + delayMs;
   let handle: NodeJS.Timeout;
-  const wait = (): void => {
-    const leftMs = dueMs - performance.now();
-    handle = leftMs > maxTimerMs ? setTimeout(wait, maxTimerMs) : setTimeout(action, Math.max(0, leftMs));
+  const scheduleNext = (): void => {
+    const remainingMs = dueMs - performance.now();
+    handle =
+      remainingMs > maxTimerMs ? setTimeout(scheduleNext, maxTimerMs) : setTimeout(action, Math.max(0, remainingMs));
   };
-  wait();
+  scheduleNext();
   return { cancel: () => clearTimeout(handle) };
 }
 
@@ -36,7 +37,7 @@ export const systemClock: Clock = {
   nowMs: () => performance.now(),
   wallMs: () => Date.now(),
   after(delayMs, action) {
-    if (delayMs > maxTimerMs) return afterLong(delayMs, action);
+    if (delayMs > maxTimerMs) return afterLongDelay(delayMs, action);
     const handle = setTimeout(action, delayMs);
     return { cancel: () => clearTimeout(handle) };
   },
@@ -49,10 +50,10 @@ export const systemClock: Clock = {
 export const pause = (clock: Clock, delayMs: number): Promise<void> =>
   new Promise((resolve) => clock.after(delayMs, resolve));
 
-/** The result of `work`, or `late` if there is none within `timeoutMs`. The outcome of `work` is then ignored. */
-export function withDeadline<T>(clock: Clock, timeoutMs: number, work: Promise<T>, late: T): Promise<T> {
+/** The result of `work`, or `timeoutResult` if there is none within `timeoutMs`. The outcome of `work` is then ignored. */
+export function withDeadline<T>(clock: Clock, timeoutMs: number, work: Promise<T>, timeoutResult: T): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = clock.after(timeoutMs, () => resolve(late));
+    const timer = clock.after(timeoutMs, () => resolve(timeoutResult));
     work.finally(() => timer.cancel()).then(resolve, reject);
   });
 }
@@ -61,22 +62,22 @@ export function withDeadline<T>(clock: Clock, timeoutMs: number, work: Promise<T
 export function pauseUnlessAborted(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve();
   return new Promise((resolve) => {
-    const done = (): void => {
+    const finish = (): void => {
       timer.cancel();
-      signal.removeEventListener('abort', done);
+      signal.removeEventListener('abort', finish);
       resolve();
     };
-    const timer = clock.after(delayMs, done);
-    signal.addEventListener('abort', done);
+    const timer = clock.after(delayMs, finish);
+    signal.addEventListener('abort', finish);
   });
 }
 
 /** The result of `work`, or undefined as soon as the signal is aborted. The outcome of `work` is then ignored. */
 export function resultUnlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
-    const stop = (): void => resolve(undefined);
-    if (signal.aborted) stop();
-    signal.addEventListener('abort', stop, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
+    const onAbort = (): void => resolve(undefined);
+    if (signal.aborted) onAbort();
+    signal.addEventListener('abort', onAbort, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort));
   });
 }

@@ -2,15 +2,15 @@
 import { constants } from 'node:os';
 
 /** The engines report only the text of `strerror`. That of EDQUOT begins differently in glibc, musl and macOS. */
-const systemText = /no space left|quota exceeded/i;
+const diskFullMessagePattern = /no space left|quota exceeded/i;
 
 /** Whether the error, or one of its causes, says that the disk is full or that a disk quota is used up. */
 export function isDiskFullError(error: unknown): boolean {
-  for (let at = error; at instanceof Error; at = at.cause) {
-    const { code, errno, message } = at as NodeJS.ErrnoException;
+  for (let currentError = error; currentError instanceof Error; currentError = currentError.cause) {
+    const { code, errno, message } = currentError as NodeJS.ErrnoException;
     // Node.js has no `code` for EDQUOT, and describes it as an unknown error.
     if (errno === -constants.errno.EDQUOT) return true;
-    if (code === 'DISK_FULL' || code === 'ENOSPC' || systemText.test(message)) return true;
+    if (code === 'DISK_FULL' || code === 'ENOSPC' || diskFullMessagePattern.test(message)) return true;
   }
   return false;
 }

@@ -20,24 +20,24 @@ const unitNames: readonly (readonly [unit: string, names: RegExp])[] = [
   ['w', /^(w|weeks?)$/],
 ];
 
-const part = /(\d+(?:\.\d+)?) *([a-z]+) */iy;
+const durationPartPattern = /(\d+(?:\.\d+)?) *([a-z]+) */iy;
 
 /**
  * Parses `90s`, `1h30m` or `2 weeks` to unrounded milliseconds. Returns undefined if the text is invalid or lacks a
  * unit.
  */
-export function durationOf(text: string): number | undefined {
-  let sum = 0;
-  part.lastIndex = 0;
-  while (part.lastIndex < text.length) {
-    const [, number, name = ''] = part.exec(text) ?? [];
+export function tryParseDuration(text: string): number | undefined {
+  let totalMs = 0;
+  durationPartPattern.lastIndex = 0;
+  while (durationPartPattern.lastIndex < text.length) {
+    const [, amount, unitName = ''] = durationPartPattern.exec(text) ?? [];
     // A single letter is case-sensitive, because M could mean months.
-    const written = name.length === 1 ? name : name.toLowerCase();
-    const unit = unitNames.find(([, names]) => names.test(written))?.[0];
+    const normalizedUnit = unitName.length === 1 ? unitName : unitName.toLowerCase();
+    const unit = unitNames.find(([, spellingPattern]) => spellingPattern.test(normalizedUnit))?.[0];
     if (unit === undefined) return undefined;
-    sum += Number(number) * (durationUnits[unit] as number);
+    totalMs += Number(amount) * (durationUnits[unit] as number);
   }
-  return text === '' ? undefined : sum;
+  return text === '' ? undefined : totalMs;
 }
 
 const goUnitsMs: Readonly<Record<string, number>> = {
@@ -50,23 +50,28 @@ const goUnitsMs: Readonly<Record<string, number>> = {
   m: 60_000,
   h: 3_600_000,
 };
-const goPart = /(\d+(?:\.\d*)?|\.\d+)(ns|[uµμm]s|[smh])/gy;
+const goDurationPartPattern = /(\d+(?:\.\d*)?|\.\d+)(ns|[uµμm]s|[smh])/gy;
 
 /**
- * Parses the TTL of a JetStream message, which is a Go duration or whole seconds. It also takes what `durationOf` does.
+ * Parses the TTL of a JetStream message, which is a Go duration or whole seconds. It also takes what `tryParseDuration` does.
  * Returns undefined for any other text.
  */
-export function messageTtlOf(text: string): number | undefined {
+export function parseMessageTtl(text: string): number | undefined {
   if (/^\d+$/.test(text)) return Number(text) * 1000;
-  const unsigned = text.replace(/^\+/, '');
-  const parts = [...unsigned.matchAll(goPart)];
-  if (parts.length === 0 || parts.map(([whole]) => whole).join('') !== unsigned) return durationOf(text);
-  const ms = parts.reduce((sum, [, number, unit]) => sum + Number(number) * (goUnitsMs[unit as string] as number), 0);
+  const unsignedText = text.replace(/^\+/, '');
+  const parts = [...unsignedText.matchAll(goDurationPartPattern)];
+  if (parts.length === 0 || parts.map(([matchedText]) => matchedText).join('') !== unsignedText)
+    return tryParseDuration(text);
+  const ms = parts.reduce(
+    (totalMs, [, amount, unit]) => totalMs + Number(amount) * (goUnitsMs[unit as string] as number),
+    0,
+  );
   return Math.round(ms * 1e6) / 1e6;
 }
 
 /** Formats exactly, in the largest unit that divides the duration: `1m`, `90s`, `1500ms`. */
 export function formatDuration(ms: number): string {
-  const unit = ['d', 'h', 'm', 's'].find((name) => ms > 0 && ms % (durationUnits[name] as number) === 0) ?? 'ms';
+  const unit =
+    ['d', 'h', 'm', 's'].find((unitName) => ms > 0 && ms % (durationUnits[unitName] as number) === 0) ?? 'ms';
   return `${ms / (durationUnits[unit] as number)}${unit}`;
 }

@@ -4,7 +4,7 @@ export const engineTypes = ['rocksdb', 'classic-level'] as const;
 export type EngineType = (typeof engineTypes)[number];
 
 /** Returns the engine that wrote a directory with these file names, or undefined if it holds no database. */
-export function engineOfFiles(names: readonly string[]): EngineType | undefined {
-  if (!names.includes('CURRENT')) return undefined;
-  return names.some((name) => name === 'IDENTITY' || name.startsWith('OPTIONS-')) ? 'rocksdb' : 'classic-level';
+export function detectEngineType(fileNames: readonly string[]): EngineType | undefined {
+  if (!fileNames.includes('CURRENT')) return undefined;
+  return fileNames.some((name) => name === 'IDENTITY' || name.startsWith('OPTIONS-')) ? 'rocksdb' : 'classic-level';
 }

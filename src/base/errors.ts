@@ -82,7 +82,7 @@ const transientCodes: readonly ErrorCode[] = [...failoverCodes, 'WRONG_SHARD', '
 export const isTransientCode = (code: ErrorCode): boolean => transientCodes.includes(code);
 
 /** The errors of writes that have a request id. */
-const ofIdempotentWrites = new WeakSet<RingraftError>();
+const idempotentWriteErrors = new WeakSet<RingraftError>();
 
 export class RingraftError extends Error {
   override readonly name = 'RingraftError';
@@ -102,7 +102,7 @@ export class RingraftError extends Error {
    * `unknown`, that holds only for a write with a request id.
    */
   get mayRetry(): boolean {
-    return (this.happened === 'no' || ofIdempotentWrites.has(this)) && isTransientCode(this.code);
+    return (this.happened === 'no' || idempotentWriteErrors.has(this)) && isTransientCode(this.code);
   }
 }
 
@@ -127,11 +127,19 @@ export const isRingraftError = <Code extends ErrorCode = ErrorCode>(
   error instanceof RingraftError && (code === undefined || error.code === code);
 
 /** Whether the error has a code of the set, or one of the further codes. */
-export const hasCode = (error: unknown, codes: readonly ErrorCode[], ...further: ErrorCode[]): error is RingraftError =>
-  error instanceof RingraftError && (codes.includes(error.code) || further.includes(error.code));
+export const hasCode = (
+  error: unknown,
+  codes: readonly ErrorCode[],
+  ...extraCodes: ErrorCode[]
+): error is RingraftError =>
+  error instanceof RingraftError && (codes.includes(error.code) || extraCodes.includes(error.code));
 
 /** The error for a bucket, node or shard that the cluster does not have. */
-export const notInCluster = (cluster: string, missing: 'bucket' | 'node' | 'shard', name: unknown): RingraftError =>
+export const notInClusterError = (
+  cluster: string,
+  missing: 'bucket' | 'node' | 'shard',
+  name: unknown,
+): RingraftError =>
   new RingraftError(
     missing === 'shard' ? 'WRONG_SHARD' : 'NOT_FOUND',
     `cluster ${cluster} has no ${missing} ${JSON.stringify(name)}`,
@@ -143,27 +151,38 @@ export const messageOf = (error: unknown): string => (error instanceof Error ? e
 
 /**
  * Converts the error of a call whose earlier step has taken effect: `happened: 'no'` becomes `unknown`. Any other error
- * is returned unchanged. `done` describes the earlier effect for the message, unless the caller has reported it
+ * is returned unchanged. `completedStep` describes the earlier effect for the message, unless the caller has reported it
  * already.
  */
-export function afterEffect(error: unknown, done?: string, more: ErrorDetails['fields'] = {}): unknown {
+export function withUnknownOutcome(
+  error: unknown,
+  completedStep?: string,
+  extraFields: ErrorDetails['fields'] = {},
+): unknown {
   if (!isRingraftError(error) || error.happened !== 'no') return error;
-  const fields = { ...error.fields, ...more };
-  return new RingraftError(error.code, done === undefined ? error.message : `${done}; then: ${error.message}`, {
-    happened: 'unknown',
-    fields,
-    cause: error,
-  });
+  const fields = { ...error.fields, ...extraFields };
+  return new RingraftError(
+    error.code,
+    completedStep === undefined ? error.message : `${completedStep}; then: ${error.message}`,
+    {
+      happened: 'unknown',
+      fields,
+      cause: error,
+    },
+  );
 }
 
 /** Records that the failed write has a request id. The error must belong to that write alone. */
 export function markIdempotent<Failure extends RingraftError>(error: Failure): Failure {
-  ofIdempotentWrites.add(error);
+  idempotentWriteErrors.add(error);
   return error;
 }
 
 /** Converts the error of a write so that `mayRetry` accounts for its request id. It copies, because calls can share an error. */
-export function underRequestId<Failure>(error: Failure, requestId: string | undefined): Failure | RingraftError {
+export function retryableWithRequestId<Failure>(
+  error: Failure,
+  requestId: string | undefined,
+): Failure | RingraftError {
   if (requestId === undefined || !isRingraftError(error) || error.mayRetry || !isTransientCode(error.code))
     return error;
   return markIdempotent(new RingraftError(error.code, error.message, error));

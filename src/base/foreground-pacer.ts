@@ -1,5 +1,5 @@
 /**
- * Paces bulk work that an operator waits for, such as a snapshot transfer or a backup. Unlike `BackgroundWork`, it runs
+ * Paces bulk work that an operator waits for, such as a snapshot transfer or a backup. Unlike `BackgroundPacer`, it runs
  * at full speed on an idle node, and pauses only as much as the foreground needs.
  *
  * Invariants:
@@ -16,47 +16,47 @@ const pauseMsPerOperation = 4;
 const maxPauseMs = 60;
 
 /** Returns a counter of foreground operations, which never falls. */
-export type Demand = () => number;
+export type ForegroundCounter = () => number;
 
 /** What long-running work calls between its slices. */
-export type Pacer = { rest(): Promise<void> };
+export type Pacer = { pace(): Promise<void> };
 
-/** Paces one job, which starts at construction. Call `rest` after every few hundred microseconds of work. */
+/** Paces one job, which starts at construction. Call `pace` after every few hundred microseconds of work. */
 export class ForegroundPacer implements Pacer {
-  private resumedMs: number;
-  /** The part of the time since `resumedMs` in which the job did not work. */
+  private resumedAtMs: number;
+  /** The part of the time since `resumedAtMs` in which the job did not work. */
   private waitedMs = 0;
-  private lastDemand: number;
+  private lastForegroundCount: number;
 
   /** `minShare` is the share of the time that the job keeps under full load. */
   constructor(
     private readonly clock: Clock,
-    private readonly demand: Demand,
+    private readonly foregroundCount: ForegroundCounter,
     private readonly minShare = 0.1,
   ) {
-    this.lastDemand = demand();
-    this.resumedMs = clock.nowMs();
+    this.lastForegroundCount = foregroundCount();
+    this.resumedAtMs = clock.nowMs();
   }
 
   /**
    * Counts a wait for another paced job as a pause. If it counted as work, the two ends of a transfer would lengthen
    * each other's pauses.
    */
-  noteWait(waitedMs: number): void {
+  recordWait(waitedMs: number): void {
     this.waitedMs += waitedMs;
   }
 
-  async rest(): Promise<void> {
-    const workedMs = this.clock.nowMs() - this.resumedMs - this.waitedMs;
+  async pace(): Promise<void> {
+    const workedMs = this.clock.nowMs() - this.resumedAtMs - this.waitedMs;
     if (workedMs < sliceMs) return;
     // Operations that arrive during a pause count towards the next one, so the pauses grow under a steady load.
-    const demand = this.demand();
-    const neededMs = (demand - this.lastDemand) * pauseMsPerOperation;
-    this.lastDemand = demand;
-    const pauseMs = Math.min(neededMs, workedMs / this.minShare - workedMs, maxPauseMs) - this.waitedMs;
+    const foregroundCount = this.foregroundCount();
+    const neededPauseMs = (foregroundCount - this.lastForegroundCount) * pauseMsPerOperation;
+    this.lastForegroundCount = foregroundCount;
+    const pauseMs = Math.min(neededPauseMs, workedMs / this.minShare - workedMs, maxPauseMs) - this.waitedMs;
     if (pauseMs > 0) await pause(this.clock, pauseMs);
     else await new Promise<void>((resolve) => this.clock.defer(resolve));
-    this.resumedMs = this.clock.nowMs();
+    this.resumedAtMs = this.clock.nowMs();
     this.waitedMs = 0;
   }
 }

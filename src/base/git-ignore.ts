@@ -13,13 +13,13 @@ export function keepOutOfGit(directory: string, patterns: readonly string[]): vo
   const text = existsSync(path) ? readFileSync(path, 'utf8') : undefined;
   const lines = text?.split(/\r?\n/) ?? [];
   if (lines.includes('*')) return;
-  const own = text === undefined ? [`/${gitIgnoreFile}`] : [];
-  const wanted = readdirSync(directory).length === 0 ? ['*'] : [...own, ...patterns];
-  const missing = wanted.filter((pattern) => !lines.includes(pattern));
-  if (missing.length === 0) return;
+  const selfPatterns = text === undefined ? [`/${gitIgnoreFile}`] : [];
+  const desiredPatterns = readdirSync(directory).length === 0 ? ['*'] : [...selfPatterns, ...patterns];
+  const missingPatterns = desiredPatterns.filter((pattern) => !lines.includes(pattern));
+  if (missingPatterns.length === 0) return;
   const separator = text === undefined || text.endsWith('\n') ? '' : '\n';
   appendFileSync(
     path,
-    `${separator}# Written by kvctl: state and keys do not belong in a repository.\n${missing.join('\n')}\n`,
+    `${separator}# Written by kvctl: state and keys do not belong in a repository.\n${missingPatterns.join('\n')}\n`,
   );
 }

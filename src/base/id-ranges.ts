@@ -23,14 +23,14 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
   }
 
   static of<Id extends number>(ids: Iterable<Id>): IdRanges<Id> {
-    return new IdRanges(joined(Array.from(ids, (id): IdRange => [id, id])));
+    return new IdRanges(mergeRanges(Array.from(ids, (id): IdRange => [id, id])));
   }
 
   /**
    * Returns the index of the first range that does not end before `id`. This runs for every command, so the binary
    * search is inline and uses no callback.
    */
-  private placeOf(id: number): number {
+  private rangeIndexOf(id: number): number {
     const { ranges } = this;
     let low = 0;
     let high = ranges.length;
@@ -43,31 +43,31 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
   }
 
   has(id: Id): boolean {
-    const range = this.ranges[this.placeOf(id)];
+    const range = this.ranges[this.rangeIndexOf(id)];
     return range !== undefined && range[0] <= id;
   }
 
   with(id: Id): IdRanges<Id> {
-    return this.has(id) ? this : this.and(new IdRanges([[id, id]]));
+    return this.has(id) ? this : this.union(new IdRanges([[id, id]]));
   }
 
-  and(others: IdRanges<Id>): IdRanges<Id> {
-    return new IdRanges(joined([...this.ranges, ...others.ranges]));
+  union(other: IdRanges<Id>): IdRanges<Id> {
+    return new IdRanges(mergeRanges([...this.ranges, ...other.ranges]));
   }
 
   /**
    * Returns the ids that `other` lacks, in order. The cost depends only on the number of ranges and of returned ids.
    */
   without(other: IdRanges<Id>): readonly Id[] {
-    const missing: Id[] = [];
+    const missingIds: Id[] = [];
     for (const [first, last] of this.ranges) {
       for (let id = first; id <= last; id++) {
-        const range = other.ranges[other.placeOf(id)];
+        const range = other.ranges[other.rangeIndexOf(id)];
         if (range !== undefined && range[0] <= id) id = range[1];
-        else missing.push(id as Id);
+        else missingIds.push(id as Id);
       }
     }
-    return missing;
+    return missingIds;
   }
 
   *[Symbol.iterator](): Iterator<Id> {
@@ -76,12 +76,13 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
 }
 
 /** Sorts the ranges and merges those that overlap or touch. */
-function joined(ranges: readonly IdRange[]): readonly IdRange[] {
-  const apart: [first: number, last: number][] = [];
-  for (const [first, last] of [...ranges].sort((one, other) => one[0] - other[0])) {
-    const before = apart.at(-1);
-    if (before !== undefined && first <= before[1] + 1) before[1] = Math.max(before[1], last);
-    else apart.push([first, last]);
+function mergeRanges(ranges: readonly IdRange[]): readonly IdRange[] {
+  const mergedRanges: [first: number, last: number][] = [];
+  for (const [first, last] of [...ranges].sort((range, other) => range[0] - other[0])) {
+    const previousRange = mergedRanges.at(-1);
+    if (previousRange !== undefined && first <= previousRange[1] + 1)
+      previousRange[1] = Math.max(previousRange[1], last);
+    else mergedRanges.push([first, last]);
   }
-  return apart;
+  return mergedRanges;
 }

@@ -30,8 +30,8 @@ export const nodeId = (text: string): NodeId => {
   return text;
 };
 
-const integerId = (value: number, max: number, what: string): number => {
-  if (!Number.isInteger(value) || value < 0 || value > max) throw new RangeError(`invalid ${what}: ${value}`);
+const integerId = (value: number, max: number, idKind: string): number => {
+  if (!Number.isInteger(value) || value < 0 || value > max) throw new RangeError(`invalid ${idKind}: ${value}`);
   return value;
 };
 
@@ -42,7 +42,7 @@ export const systemShardId = 0 as ShardId;
 export const systemBucketId = 0 as BucketId;
 export const replicaId = (value: number): ReplicaId => integerId(value, 0xffff_ffff, 'replica id') as ReplicaId;
 /** Replicas created at bootstrap have small ids. Random ids start here, so the two never collide. */
-const minDrawnId = 0x1_0000;
-export const drawReplicaId = (random: { nextU32(): number }): ReplicaId =>
-  (minDrawnId + (random.nextU32() % (0xffff_ffff - minDrawnId))) as ReplicaId;
+const minRandomReplicaId = 0x1_0000;
+export const randomReplicaId = (random: { nextU32(): number }): ReplicaId =>
+  (minRandomReplicaId + (random.nextU32() % (0xffff_ffff - minRandomReplicaId))) as ReplicaId;
 export const bucketId = (value: number): BucketId => integerId(value, 0xffff, 'bucket id') as BucketId;

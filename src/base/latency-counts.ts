@@ -13,38 +13,39 @@ export type LatencySnapshot = { readonly counts: readonly number[]; readonly sum
  * A timestamp as a small integer, which needs no heap allocation. It wraps every 37 hours, so only differences are
  * meaningful.
  */
-export type Moment = number;
+export type CompactTimestamp = number;
 
-const momentsPerMs = 16;
-const firstBoundMoments = 4;
+const ticksPerMs = 16;
+const firstBoundTicks = 4;
 const firstBoundBits = 2;
 const boundCount = 17;
 
 export const latencyBoundsMs: readonly number[] = Array.from(
   { length: boundCount },
-  (_, at) => (firstBoundMoments / momentsPerMs) * 2 ** at,
+  (_, index) => (firstBoundTicks / ticksPerMs) * 2 ** index,
 );
 
-export const momentOf = (nowMs: number): Moment => (nowMs * momentsPerMs) | 0;
+export const compactTimestampOf = (nowMs: number): CompactTimestamp => (nowMs * ticksPerMs) | 0;
 
 /** Never negative, even if the clock goes backwards. */
-const between = (since: Moment, until: Moment): number => Math.max(0, (until - since) | 0);
+const ticksBetween = (start: CompactTimestamp, end: CompactTimestamp): number => Math.max(0, (end - start) | 0);
 
-export const msBetween = (since: Moment, until: Moment): number => between(since, until) / momentsPerMs;
+export const msBetween = (start: CompactTimestamp, end: CompactTimestamp): number =>
+  ticksBetween(start, end) / ticksPerMs;
 
-export class LatencyCounts {
+export class FixedLatencyHistogram {
   private readonly counts: number[] = new Array(boundCount + 1).fill(0);
-  private sumMoments = 0;
+  private sumTicks = 0;
 
-  note(since: Moment, now: Moment): void {
-    const took = between(since, now);
-    this.sumMoments += took;
-    const place = took <= firstBoundMoments ? 0 : 32 - Math.clz32(took - 1) - firstBoundBits;
-    const at = Math.min(place, boundCount);
-    this.counts[at] = (this.counts[at] as number) + 1;
+  record(start: CompactTimestamp, now: CompactTimestamp): void {
+    const elapsedTicks = ticksBetween(start, now);
+    this.sumTicks += elapsedTicks;
+    const uncappedIndex = elapsedTicks <= firstBoundTicks ? 0 : 32 - Math.clz32(elapsedTicks - 1) - firstBoundBits;
+    const index = Math.min(uncappedIndex, boundCount);
+    this.counts[index] = (this.counts[index] as number) + 1;
   }
 
-  get figures(): LatencySnapshot {
-    return { counts: [...this.counts], sumMs: this.sumMoments / momentsPerMs };
+  get stats(): LatencySnapshot {
+    return { counts: [...this.counts], sumMs: this.sumTicks / ticksPerMs };
   }
 }

@@ -3,18 +3,18 @@
  * so use `highest`, `lowest` and `append` instead.
  */
 
-/** Returns the maximum of `numbers` and `least`. */
-export function highest(numbers: Iterable<number>, least = Number.NEGATIVE_INFINITY): number {
-  let found = least;
-  for (const number of numbers) found = Math.max(found, number);
-  return found;
+/** Returns the maximum of `numbers` and `floor`. */
+export function highest(numbers: Iterable<number>, floor = Number.NEGATIVE_INFINITY): number {
+  let max = floor;
+  for (const number of numbers) max = Math.max(max, number);
+  return max;
 }
 
-/** Returns the minimum of `numbers` and `most`. */
-export function lowest(numbers: Iterable<number>, most = Number.POSITIVE_INFINITY): number {
-  let found = most;
-  for (const number of numbers) found = Math.min(found, number);
-  return found;
+/** Returns the minimum of `numbers` and `ceiling`. */
+export function lowest(numbers: Iterable<number>, ceiling = Number.POSITIVE_INFINITY): number {
+  let min = ceiling;
+  for (const number of numbers) min = Math.min(min, number);
+  return min;
 }
 
 export function append<Item>(list: Item[], items: Iterable<Item>): void {

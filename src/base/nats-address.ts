@@ -14,7 +14,7 @@ export type NatsAddress = {
 const defaultPort = 4222;
 
 /** Decodes percent encoding. Text that is not validly encoded is taken literally. */
-function decoded(text: string): string {
+function decodePercentEncoding(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -22,36 +22,40 @@ function decoded(text: string): string {
   }
 }
 
-function accessIn(text: string): Pick<NatsAddress, 'user' | 'password' | 'token'> {
-  const colon = text.indexOf(':');
-  if (colon < 0) return { token: decoded(text) };
-  return { user: decoded(text.slice(0, colon)), password: decoded(text.slice(colon + 1)) };
+function parseUserInfo(text: string): Pick<NatsAddress, 'user' | 'password' | 'token'> {
+  const colonIndex = text.indexOf(':');
+  if (colonIndex < 0) return { token: decodePercentEncoding(text) };
+  return {
+    user: decodePercentEncoding(text.slice(0, colonIndex)),
+    password: decodePercentEncoding(text.slice(colonIndex + 1)),
+  };
 }
 
-function placeIn(text: string): Pick<NatsAddress, 'host' | 'port'> {
-  const [, bracketed, plain, port] = /^(?:\[([^\]]*)\]|([^:]*))(?::(\d+))?$/.exec(text) ?? [];
+function parseHostPort(text: string): Pick<NatsAddress, 'host' | 'port'> {
+  const [, ipv6Host, plainHost, port] = /^(?:\[([^\]]*)\]|([^:]*))(?::(\d+))?$/.exec(text) ?? [];
   // An IPv6 address without brackets has no port.
-  return { host: bracketed ?? plain ?? text, port: port === undefined ? defaultPort : Number(port) };
+  return { host: ipv6Host ?? plainHost ?? text, port: port === undefined ? defaultPort : Number(port) };
 }
 
 export function parseNatsAddress(text: string): NatsAddress {
-  const [, scheme = '', rest = ''] = /^(\s*[a-z]+:\/\/)?(.*)$/is.exec(text) ?? [];
+  const [, scheme = '', afterScheme = ''] = /^(\s*[a-z]+:\/\/)?(.*)$/is.exec(text) ?? [];
   // The password may itself contain an @.
-  const at = rest.lastIndexOf('@');
-  const place = rest.slice(at + 1).trim();
+  const atSignIndex = afterScheme.lastIndexOf('@');
+  const hostAndPort = afterScheme.slice(atSignIndex + 1).trim();
   return {
-    ...placeIn(place.replace(/\/.*$/, '')),
-    shown: scheme.trim() + place,
-    ...(at < 0 ? {} : accessIn(rest.slice(0, at))),
+    ...parseHostPort(hostAndPort.replace(/\/.*$/, '')),
+    shown: scheme.trim() + hostAndPort,
+    ...(atSignIndex < 0 ? {} : parseUserInfo(afterScheme.slice(0, atSignIndex))),
   };
 }
 
 /** Whether the scheme promises encryption. */
-export const hasTlsScheme = ({ shown }: Pick<NatsAddress, 'shown'>): boolean => /^(tls:|wss:\/\/)/i.test(shown);
+export const hasTlsScheme = ({ shown: displayAddress }: Pick<NatsAddress, 'shown'>): boolean =>
+  /^(tls:|wss:\/\/)/i.test(displayAddress);
 
 /** Explains that the address has a WebSocket scheme, or returns undefined if it has none. The text has no credentials. */
-export function whyNotNatsAddress(text: string): string | undefined {
-  const { shown } = parseNatsAddress(text);
-  if (!/^wss?:\/\//i.test(shown)) return undefined;
-  return `${shown}: WebSocket addresses (ws://, wss://) are not supported; use the server's TCP port, with nats:// or tls://`;
+export function validateNatsAddress(text: string): string | undefined {
+  const { shown: displayAddress } = parseNatsAddress(text);
+  if (!/^wss?:\/\//i.test(displayAddress)) return undefined;
+  return `${displayAddress}: WebSocket addresses (ws://, wss://) are not supported; use the server's TCP port, with nats:// or tls://`;
 }

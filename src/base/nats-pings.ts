@@ -8,7 +8,7 @@
  * Part of every server configuration that kvctl writes. A shorter interval can interrupt the handshake of a distant
  * client.
  */
-export const pingSettings = `# Drop a silent route or client after 10 s. With the defaults, requests are lost for minutes in a partition.
+export const pingConfig = `# Drop a silent route or client after 10 s. With the defaults, requests are lost for minutes in a partition.
 ping_interval: "2s"
 ping_max: 4
 `;

@@ -3,7 +3,7 @@
  * an option that the other lacks. A misspelt or mistyped option is refused: ignoring it could turn a conditional write into an unconditional one.
  */
 import { RingraftError } from './errors.js';
-import { resembles, unknownName } from './known-names.js';
+import { resemblesKnownName, unknownNameMessage } from './known-names.js';
 import { warnOnce } from './warnings.js';
 
 export type OptionKind<Value = unknown> = {
@@ -67,20 +67,20 @@ export const knownOptions = (description: OptionDescription, noun = 'option'): K
  * For a call that writes no key, and that release 0.2 let programs give any wider object, such as their own configuration.
  * TypeScript accepts such an object too.
  */
-export const lenientOptions = (call: string, description: OptionDescription): KnownOptions => ({
+export const lenientOptions = (methodName: string, description: OptionDescription): KnownOptions => ({
   ...knownOptions(description),
-  lenientCall: call,
+  lenientCall: methodName,
 });
 
-export const optionKind = <Value>(is: string, accepts: (value: unknown) => boolean): OptionKind<Value> => ({
-  is,
+export const optionKind = <Value>(expectedType: string, accepts: (value: unknown) => boolean): OptionKind<Value> => ({
+  is: expectedType,
   accepts,
 });
 
-export const callback = <Signature>(): OptionKind<Signature> =>
+export const callbackOption = <Signature>(): OptionKind<Signature> =>
   optionKind('a function', (value) => typeof value === 'function');
 
-export const anObject = <Shape>(): OptionKind<Shape> =>
+export const objectOption = <Shape>(): OptionKind<Shape> =>
   optionKind('an object', (value) => typeof value === 'object' && value !== null);
 
 const number = optionKind<number>('a number', (value) => typeof value === 'number' && !Number.isNaN(value));
@@ -103,33 +103,33 @@ export const optionKinds = {
   ),
   path: optionKind<string>('a path', (value) => text.accepts(value) || value instanceof URL),
   signal: optionKind<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal),
-  object: anObject<object>(),
-  action: callback<() => unknown>(),
+  object: objectOption<object>(),
+  action: callbackOption<() => unknown>(),
   bucketKey: optionKind<BucketKey>('a key', anything.accepts),
   bucketValue: optionKind<BucketValue>('a value', anything.accepts),
   anything,
   unused,
 } as const;
 
-export const refused = (refusal: string): OptionKind => ({ is: 'absent', accepts: () => false, refusal });
+export const refusedOption = (refusal: string): OptionKind => ({ is: 'absent', accepts: () => false, refusal });
 
-export const kindsOfAll = (names: Iterable<string>, kind: OptionKind): OptionDescription =>
+export const describeAllAs = (names: Iterable<string>, kind: OptionKind): OptionDescription =>
   Object.fromEntries([...names].map((name) => [name, kind]));
 
 /** Options of other calls, which a program may pass in a shared object. `call` ignores them with a warning. */
-export const ignoredBy = (call: string, names: Iterable<string>): OptionDescription =>
-  kindsOfAll(names, {
+export const optionsIgnoredBy = (methodName: string, names: Iterable<string>): OptionDescription =>
+  describeAllAs(names, {
     ...unused,
-    warning: `is ignored by ${call}`,
+    warning: `is ignored by ${methodName}`,
     // Ignoring a signal that is already aborted would run a call that its caller has cancelled.
     accepts: (value) => !(value instanceof AbortSignal && value.aborted),
     refusal: 'is already aborted',
   });
 
-export const oneOf = <const Word extends string>(words: readonly Word[]): OptionKind<Word> => ({
-  is: `one of ${words.join(', ')}`,
-  accepts: (value) => words.includes(value as Word),
-  words,
+export const oneOf = <const Word extends string>(allowedValues: readonly Word[]): OptionKind<Word> => ({
+  is: `one of ${allowedValues.join(', ')}`,
+  accepts: (value) => allowedValues.includes(value as Word),
+  words: allowedValues,
 });
 
 /**
@@ -144,26 +144,26 @@ export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
  * Returns an error for the first mistake in `options`, or undefined if there is none. An undefined value counts as
  * absent. This runs for every operation that has options, so it allocates nothing when they are valid.
  */
-export function wrongOption(options: unknown, known: KnownOptions): RingraftError | undefined {
+export function validateOptions(options: unknown, spec: KnownOptions): RingraftError | undefined {
   if (!isRecord(options)) {
-    return new RingraftError('BAD_REQUEST', `${known.noun}s must be an object, not ${described(options)}`);
+    return new RingraftError('BAD_REQUEST', `${spec.noun}s must be an object, not ${describeValue(options)}`);
   }
-  const { kinds } = known;
+  const { kinds } = spec;
   for (const name in options) {
     const value = options[name];
     if (value === undefined) continue;
     const kind = kinds.get(name);
     if (kind?.accepts(value)) {
-      if (kind.warning !== undefined) warnOnce(`the ${known.noun} ${name} ${kind.warning}`);
+      if (kind.warning !== undefined) warnOnce(`the ${spec.noun} ${name} ${kind.warning}`);
       continue;
     }
     // Some libraries add enumerable properties to `Object.prototype`.
     if (kind === undefined && name in Object.prototype) continue;
-    if (kind === undefined && known.lenientCall !== undefined && !resembles(name, usedNames(known))) {
-      warnOnce(`${known.lenientCall} ignores the ${mistakeIn(name, value, known)}`);
+    if (kind === undefined && spec.lenientCall !== undefined && !resemblesKnownName(name, supportedNames(spec))) {
+      warnOnce(`${spec.lenientCall} ignores the ${invalidOptionMessage(name, value, spec)}`);
       continue;
     }
-    return new RingraftError('BAD_REQUEST', mistakeIn(name, value, known), { fields: { [known.noun]: name } });
+    return new RingraftError('BAD_REQUEST', invalidOptionMessage(name, value, spec), { fields: { [spec.noun]: name } });
   }
   return undefined;
 }
@@ -172,15 +172,15 @@ export function wrongOption(options: unknown, known: KnownOptions): RingraftErro
  * Returns the options as own properties, so that spreading loses none: a caller's object may inherit options or have
  * getters.
  */
-export const ownOptions = <Options>(options: Options): Options =>
-  options != null && !isPlain(options) && isRecord(options) ? (flattened(options) as Options) : options;
+export const withOwnProperties = <Options>(options: Options): Options =>
+  options != null && !isPlainObject(options) && isRecord(options) ? (flattenOptions(options) as Options) : options;
 
-/** Like `ownOptions`, but throws BAD_REQUEST for the first mistake. */
-export function checkedOptions<Options extends object>(options: Options, known: KnownOptions): Options {
-  const own = ownOptions(options);
-  const wrong = wrongOption(own, known);
-  if (wrong !== undefined) throw wrong;
-  return own;
+/** Like `withOwnProperties`, but throws BAD_REQUEST for the first mistake. */
+export function checkedOptions<Options extends object>(options: Options, spec: KnownOptions): Options {
+  const flatOptions = withOwnProperties(options);
+  const validationError = validateOptions(flatOptions, spec);
+  if (validationError !== undefined) throw validationError;
+  return flatOptions;
 }
 
 /** Ignoring these changes how long a call may take, but not its result. */
@@ -188,12 +188,16 @@ export const deadlineOptions = ['timeout', 'timeoutMs', 'signal'];
 
 /**
  * For a method that takes no options: throws BAD_REQUEST if one of its surplus arguments is an object with an option that is
- * not `ignored`. Other surplus arguments are accepted, such as those that `Array.map` passes to its callback.
+ * not `ignoredNames`. Other surplus arguments are accepted, such as those that `Array.map` passes to its callback.
  */
-export function refuseOptions(method: string, surplus: readonly unknown[], ignored = deadlineOptions): void {
-  for (const argument of surplus.filter(isRecord)) {
-    const known = knownOptions(ignoredBy(method.replace(/,$/, ''), ignored));
-    const name = wrongOption(flattened(argument), known)?.fields.option;
+export function refuseOptions(
+  method: string,
+  extraArguments: readonly unknown[],
+  ignoredNames = deadlineOptions,
+): void {
+  for (const argument of extraArguments.filter(isRecord)) {
+    const spec = knownOptions(optionsIgnoredBy(method.replace(/,$/, ''), ignoredNames));
+    const name = validateOptions(flattenOptions(argument), spec)?.fields.option;
     if (name === undefined) continue;
     throw new RingraftError('BAD_REQUEST', `${method} does not accept the option ${name}`, {
       fields: { option: name },
@@ -204,10 +208,10 @@ export function refuseOptions(method: string, surplus: readonly unknown[], ignor
 /** Throws BAD_REQUEST, naming the argument, unless its value is of this kind. */
 export function checkArgument(name: string, value: unknown, kind: OptionKind): void {
   if (!kind.accepts(value))
-    throw new RingraftError('BAD_REQUEST', `${name} must be ${kind.is}, not ${described(value)}`);
+    throw new RingraftError('BAD_REQUEST', `${name} must be ${kind.is}, not ${describeValue(value)}`);
 }
 
-const isPlain = (value: object): boolean => Object.getPrototypeOf(value) === Object.prototype;
+const isPlainObject = (value: object): boolean => Object.getPrototypeOf(value) === Object.prototype;
 
 /** The name of a value's built-in class: `Object` also for instances of a program's own classes. */
 const tagOf = (value: object): string => Object.prototype.toString.call(value).slice('[object '.length, -1);
@@ -218,37 +222,41 @@ const tagOf = (value: object): string => Object.prototype.toString.call(value).s
  */
 export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== 'object' || value === null) return false;
-  return isPlain(value) || ['Object', 'Module'].includes(tagOf(value));
+  return isPlainObject(value) || ['Object', 'Module'].includes(tagOf(value));
 }
 
-function flattened(options: Readonly<Record<string, unknown>>): object {
+function flattenOptions(options: Readonly<Record<string, unknown>>): object {
   const names = new Set<string>();
   for (const name in options) names.add(name);
   // Class getters are not enumerable, so walk the prototype chain, up to but excluding `Object.prototype`.
-  for (let from: object = options; Object.getPrototypeOf(from) !== null; from = Object.getPrototypeOf(from)) {
-    for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(from))) {
+  for (
+    let prototype: object = options;
+    Object.getPrototypeOf(prototype) !== null;
+    prototype = Object.getPrototypeOf(prototype)
+  ) {
+    for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
       if (get !== undefined) names.add(name);
     }
   }
   return Object.fromEntries([...names].map((name) => [name, options[name]]));
 }
 
-const usedNames = ({ kinds }: KnownOptions): string[] =>
+const supportedNames = ({ kinds }: KnownOptions): string[] =>
   [...kinds].filter(([, { refusal, isUnused }]) => refusal === undefined && isUnused !== true).map(([name]) => name);
 
-function mistakeIn(name: string, value: unknown, known: KnownOptions): string {
-  const kind = known.kinds.get(name);
-  if (kind === undefined) return unknownName(known.noun, name, usedNames(known));
+function invalidOptionMessage(name: string, value: unknown, spec: KnownOptions): string {
+  const kind = spec.kinds.get(name);
+  if (kind === undefined) return unknownNameMessage(spec.noun, name, supportedNames(spec));
   if (kind.refusal !== undefined) return `${name} ${kind.refusal}`;
-  if (kind.words !== undefined && typeof value === 'string') return unknownName(name, value, kind.words);
-  return `${name} must be ${kind.is}, not ${kind.isSecret === true ? typeof value : described(value)}`;
+  if (kind.words !== undefined && typeof value === 'string') return unknownNameMessage(name, value, kind.words);
+  return `${name} must be ${kind.is}, not ${kind.isSecret === true ? typeof value : describeValue(value)}`;
 }
 
-const longestShownText = 40;
+const maxQuotedTextLength = 40;
 
 /** Describes a value of the wrong type for an error message. */
-export function described(value: unknown): string {
-  if (typeof value === 'string') return `the text ${JSON.stringify(value.slice(0, longestShownText))}`;
+export function describeValue(value: unknown): string {
+  if (typeof value === 'string') return `the text ${JSON.stringify(value.slice(0, maxQuotedTextLength))}`;
   if (Array.isArray(value)) return 'a list';
   if (ArrayBuffer.isView(value)) return 'bytes';
   if (typeof value === 'object' && value !== null) return isRecord(value) ? 'an object' : `a ${tagOf(value)}`;

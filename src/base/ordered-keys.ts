@@ -10,38 +10,40 @@
  */
 
 export const orderedPrefixBytes = 10;
-const opening = Buffer.from([0x7b, 0xff, 0xfe, 0xfd, 0xfc]);
-const closing = 0x7d;
+const prefixOpening = Buffer.from([0x7b, 0xff, 0xfe, 0xfd, 0xfc]);
+const prefixClosingByte = 0x7d;
 
 /** Only ordered buckets have a `ringTag`. */
-type Tagged = { readonly ringTag?: number | undefined };
+type RingTagged = { readonly ringTag?: number | undefined };
 
-const prefixes = new Map<number, Buffer>();
+const prefixByRingTag = new Map<number, Buffer>();
 
 export function orderedPrefix(ringTag: number): Buffer {
-  let prefix = prefixes.get(ringTag);
+  let prefix = prefixByRingTag.get(ringTag);
   if (prefix === undefined) {
-    prefix = Buffer.alloc(orderedPrefixBytes, closing);
-    prefix.write(ringTag.toString(16).padStart(4, '0'), opening.copy(prefix), 'latin1');
-    prefixes.set(ringTag, prefix);
+    prefix = Buffer.alloc(orderedPrefixBytes, prefixClosingByte);
+    prefix.write(ringTag.toString(16).padStart(4, '0'), prefixOpening.copy(prefix), 'latin1');
+    prefixByRingTag.set(ringTag, prefix);
   }
   return prefix;
 }
 
 /** Hot path: the first byte decides for nearly all keys. */
 export const isOrderedKey = (key: Buffer): boolean =>
-  key[0] === opening[0] && key[orderedPrefixBytes - 1] === closing && opening.compare(key, 0, opening.length) === 0;
+  key[0] === prefixOpening[0] &&
+  key[orderedPrefixBytes - 1] === prefixClosingByte &&
+  prefixOpening.compare(key, 0, prefixOpening.length) === 0;
 
 /** The key as users know it. */
-export const userKeyOf = (stored: Buffer): Buffer =>
-  isOrderedKey(stored) ? stored.subarray(orderedPrefixBytes) : stored;
+export const userKeyOf = (storedKey: Buffer): Buffer =>
+  isOrderedKey(storedKey) ? storedKey.subarray(orderedPrefixBytes) : storedKey;
 
 /** The key as nodes know it. */
-export const storedKeyIn = ({ ringTag }: Tagged, key: Buffer): Buffer =>
+export const toStoredKey = ({ ringTag }: RingTagged, key: Buffer): Buffer =>
   ringTag === undefined ? key : Buffer.concat([orderedPrefix(ringTag), key]);
 
 /** Whether the stored key has the bucket's prefix, or has none if the bucket is not ordered. */
-export const fitsBucket = ({ ringTag }: Tagged, stored: Buffer): boolean =>
+export const hasBucketPrefix = ({ ringTag }: RingTagged, storedKey: Buffer): boolean =>
   ringTag === undefined
-    ? !isOrderedKey(stored)
-    : stored.length >= orderedPrefixBytes && orderedPrefix(ringTag).compare(stored, 0, orderedPrefixBytes) === 0;
+    ? !isOrderedKey(storedKey)
+    : storedKey.length >= orderedPrefixBytes && orderedPrefix(ringTag).compare(storedKey, 0, orderedPrefixBytes) === 0;

@@ -8,31 +8,35 @@ const intervalMs = 400;
 /** A faster response has not waited in a queue. */
 const minDelayMs = 100;
 
-type Maxima = { readonly interval: number; currentMs: number; readonly previousMs: number };
+type DelayMaxima = { readonly interval: number; currentMs: number; readonly previousMs: number };
 
 /** `kind` separates requests of different cost, so that a slow scan does not delay the resending of a get. */
-export class QueueDelay {
-  private readonly kinds = new Map<number, Maxima>();
+export class QueueDelayEstimator {
+  private readonly maximaByKind = new Map<number, DelayMaxima>();
 
-  /** `tookMs` must not include the wait for a copy that was lost. */
-  note(kind: number, tookMs: number, nowMs: number): void {
-    if (tookMs < minDelayMs) return;
+  /** `elapsedMs` must not include the wait for a copy that was lost. */
+  recordResponse(kind: number, elapsedMs: number, nowMs: number): void {
+    if (elapsedMs < minDelayMs) return;
     const maxima = this.maximaAt(kind, nowMs);
-    maxima.currentMs = Math.max(maxima.currentMs, tookMs);
+    maxima.currentMs = Math.max(maxima.currentMs, elapsedMs);
   }
 
   /** Whether a copy that was due at `dueMs` should wait. It does for as long as the slowest recent response took. */
-  postpones(kind: number, dueMs: number, nowMs: number): boolean {
+  shouldPostponeResend(kind: number, dueMs: number, nowMs: number): boolean {
     const { currentMs, previousMs } = this.maximaAt(kind, nowMs);
     return Math.max(0, nowMs - dueMs) < Math.max(currentMs, previousMs);
   }
 
-  private maximaAt(kind: number, nowMs: number): Maxima {
+  private maximaAt(kind: number, nowMs: number): DelayMaxima {
     const interval = Math.floor(nowMs / intervalMs);
-    const known = this.kinds.get(kind);
-    if (known?.interval === interval) return known;
-    const maxima = { interval, currentMs: 0, previousMs: known?.interval === interval - 1 ? known.currentMs : 0 };
-    this.kinds.set(kind, maxima);
+    const existingMaxima = this.maximaByKind.get(kind);
+    if (existingMaxima?.interval === interval) return existingMaxima;
+    const maxima = {
+      interval,
+      currentMs: 0,
+      previousMs: existingMaxima?.interval === interval - 1 ? existingMaxima.currentMs : 0,
+    };
+    this.maximaByKind.set(kind, maxima);
     return maxima;
   }
 }

@@ -31,16 +31,16 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-const pool = new Uint32Array(1024);
-let used = pool.length;
+const randomPool = new Uint32Array(1024);
+let poolPosition = randomPool.length;
 
 /** The operating system's random source, read in batches. */
 export const systemRandom: Random = {
   nextU32() {
-    if (used === pool.length) {
-      randomFillSync(pool);
-      used = 0;
+    if (poolPosition === randomPool.length) {
+      randomFillSync(randomPool);
+      poolPosition = 0;
     }
-    return pool[used++] as number;
+    return randomPool[poolPosition++] as number;
   },
 };

@@ -12,39 +12,40 @@ export type RetryOptions = {
   readonly clock: Clock;
   readonly logger: Logger;
   /** The dependency's name for the log, such as "NATS". */
-  readonly what: string;
+  readonly dependencyName: string;
   /** Whether an error is permanent, so that retrying is useless. */
-  readonly isFinal: (error: unknown) => boolean;
+  readonly isPermanent: (error: unknown) => boolean;
   /** Whether an error is part of a normal start, and so is a warning only if it lasts. By default none is. */
   readonly isExpected?: (error: RingraftError) => boolean;
-  readonly stopping: AbortSignal;
+  readonly stopSignal: AbortSignal;
   readonly pauseMs?: number;
 };
 
 /**
- * Logs why it is waiting whenever the reason or its level changes. Resolves with undefined as soon as `stopping` is
+ * Logs why it is waiting whenever the reason or its level changes. Resolves with undefined as soon as `stopSignal` is
  * aborted.
  */
 export async function retryUntilAvailable<T>(
-  ask: () => Promise<T>,
-  { clock, logger, what, isFinal, isExpected, stopping, pauseMs = defaultPauseMs }: RetryOptions,
+  attempt: () => Promise<T>,
+  { clock, logger, dependencyName, isPermanent, isExpected, stopSignal, pauseMs = defaultPauseMs }: RetryOptions,
 ): Promise<T | undefined> {
-  const stopped = new Promise<undefined>((resolve) => {
-    if (stopping.aborted) resolve(undefined);
-    stopping.addEventListener('abort', () => resolve(undefined), { once: true });
+  const whenStopped = new Promise<undefined>((resolve) => {
+    if (stopSignal.aborted) resolve(undefined);
+    stopSignal.addEventListener('abort', () => resolve(undefined), { once: true });
   });
   const startedMs = clock.nowMs();
-  let told = '';
-  while (!stopping.aborted) {
+  let lastLogged = '';
+  while (!stopSignal.aborted) {
     try {
-      return await Promise.race([ask(), stopped]);
+      return await Promise.race([attempt(), whenStopped]);
     } catch (error) {
-      if (!isRingraftError(error) || isFinal(error)) throw error;
+      if (!isRingraftError(error) || isPermanent(error)) throw error;
       const reason = messageOf(error);
       const level = isExpected?.(error) ? waitLogLevel(clock.nowMs() - startedMs) : 'warn';
-      if (`${level} ${reason}` !== told) logger[level]({ code: error.code }, `waiting for ${what}: ${reason}`);
-      told = `${level} ${reason}`;
-      await Promise.race([pause(clock, pauseMs), stopped]);
+      if (`${level} ${reason}` !== lastLogged)
+        logger[level]({ code: error.code }, `waiting for ${dependencyName}: ${reason}`);
+      lastLogged = `${level} ${reason}`;
+      await Promise.race([pause(clock, pauseMs), whenStopped]);
     }
   }
   return undefined;

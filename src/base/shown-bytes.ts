@@ -1,16 +1,16 @@
 /** Bytes as they appear in JSON output: a string, or `{base64}` if they are not valid UTF-8. */
 import { isUtf8 } from 'node:buffer';
 
-export type ShownBytes = string | { readonly base64: string };
+export type JsonBytes = string | { readonly base64: string };
 
-export const shownBytes = (bytes: Buffer): ShownBytes =>
+export const toJsonBytes = (bytes: Buffer): JsonBytes =>
   isUtf8(bytes) ? bytes.toString() : { base64: bytes.toString('base64') };
 
-/** The inverse of `shownBytes`. Returns undefined if the value has neither form. */
-export function bytesOfShown(shown: unknown): Buffer | undefined {
-  if (typeof shown === 'string') return Buffer.from(shown);
-  if (typeof shown !== 'object' || shown === null || !('base64' in shown)) return undefined;
-  return typeof shown.base64 === 'string' ? Buffer.from(shown.base64, 'base64') : undefined;
+/** The inverse of `toJsonBytes`. Returns undefined if the value has neither form. */
+export function fromJsonBytes(json: unknown): Buffer | undefined {
+  if (typeof json === 'string') return Buffer.from(json);
+  if (typeof json !== 'object' || json === null || !('base64' in json)) return undefined;
+  return typeof json.base64 === 'string' ? Buffer.from(json.base64, 'base64') : undefined;
 }
 
 /** Reads bytes from a JSON object: text in the field `name`, or base64 in `<name>B64`. */

@@ -8,11 +8,11 @@ const byteOrderMarks: readonly (readonly [bytes: Buffer, encoding: string])[] = 
 ];
 
 /** Returns the encoding that a leading byte-order mark indicates, if there is one. */
-export const markedEncoding = (head: Buffer): string | undefined =>
-  byteOrderMarks.find(([bytes]) => head.subarray(0, bytes.length).equals(bytes))?.[1];
+export const encodingFromBom = (leadingBytes: Buffer): string | undefined =>
+  byteOrderMarks.find(([bytes]) => leadingBytes.subarray(0, bytes.length).equals(bytes))?.[1];
 
 /** Returns the text of the file without its byte-order mark. */
 export function readTextFile(path: string): string {
   const bytes = readFileSync(path);
-  return new TextDecoder(markedEncoding(bytes)).decode(bytes);
+  return new TextDecoder(encodingFromBom(bytes)).decode(bytes);
 }

@@ -15,9 +15,9 @@ type Waiter = { readonly bytes: number; readonly proceed: () => void };
 
 export class TokenBucket {
   /** The available tokens, in bytes. A negative level is debt. */
-  private level: number;
-  private filledMs: number;
-  private readonly waiting: Waiter[] = [];
+  private tokens: number;
+  private lastRefillMs: number;
+  private readonly waiters: Waiter[] = [];
   private timer: Timer | undefined;
   private isClosed = false;
 
@@ -25,32 +25,32 @@ export class TokenBucket {
     private readonly clock: Clock,
     private bytesPerSecond: number,
   ) {
-    this.level = this.maxLevel;
-    this.filledMs = clock.nowMs();
+    this.tokens = this.maxTokens;
+    this.lastRefillMs = clock.nowMs();
   }
 
   /** Resolves when the caller may transfer `bytes`. */
-  take(bytes: number): Promise<void> {
+  acquire(bytes: number): Promise<void> {
     if (this.isClosed) return Promise.resolve();
     return new Promise((resolve) => {
-      this.waiting.push({ bytes, proceed: resolve });
-      if (this.timer === undefined) this.serve();
+      this.waiters.push({ bytes, proceed: resolve });
+      if (this.timer === undefined) this.releaseWaiters();
     });
   }
 
   /** Accounts for bytes that were transferred without waiting. Later callers wait for them. */
   charge(bytes: number): void {
-    this.fill();
-    this.level -= bytes;
+    this.refill();
+    this.tokens -= bytes;
   }
 
   /** Takes effect immediately, also for callers that already wait. */
   setRate(bytesPerSecond: number): void {
     if (bytesPerSecond === this.bytesPerSecond) return;
-    this.fill();
+    this.refill();
     this.bytesPerSecond = bytesPerSecond;
-    this.level = Math.min(this.level, this.maxLevel);
-    this.serve();
+    this.tokens = Math.min(this.tokens, this.maxTokens);
+    this.releaseWaiters();
   }
 
   /** Releases all waiters and stops limiting. */
@@ -58,31 +58,31 @@ export class TokenBucket {
     this.isClosed = true;
     this.timer?.cancel();
     this.timer = undefined;
-    for (const { proceed } of this.waiting.splice(0)) proceed();
+    for (const { proceed } of this.waiters.splice(0)) proceed();
   }
 
-  private get maxLevel(): number {
+  private get maxTokens(): number {
     return (this.bytesPerSecond * burstMs) / 1000;
   }
 
-  private fill(): void {
+  private refill(): void {
     const nowMs = this.clock.nowMs();
-    const earned = ((nowMs - this.filledMs) / 1000) * this.bytesPerSecond;
-    this.level = Math.min(this.level + earned, this.maxLevel);
-    this.filledMs = nowMs;
+    const earnedTokens = ((nowMs - this.lastRefillMs) / 1000) * this.bytesPerSecond;
+    this.tokens = Math.min(this.tokens + earnedTokens, this.maxTokens);
+    this.lastRefillMs = nowMs;
   }
 
-  private serve(): void {
+  private releaseWaiters(): void {
     this.timer?.cancel();
     this.timer = undefined;
-    this.fill();
+    this.refill();
     for (;;) {
-      if (this.waiting.length === 0) return;
-      if (this.level < 0) break;
-      const { bytes, proceed } = this.waiting.shift() as Waiter;
-      this.level -= bytes;
+      if (this.waiters.length === 0) return;
+      if (this.tokens < 0) break;
+      const { bytes, proceed } = this.waiters.shift() as Waiter;
+      this.tokens -= bytes;
       proceed();
     }
-    this.timer = this.clock.after(Math.ceil((-this.level / this.bytesPerSecond) * 1000), () => this.serve());
+    this.timer = this.clock.after(Math.ceil((-this.tokens / this.bytesPerSecond) * 1000), () => this.releaseWaiters());
   }
 }

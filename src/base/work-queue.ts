@@ -44,9 +44,9 @@ export type WorkTurn = {
    * Whether the job has used up its time in the slot, or its deadline has passed. It should then stop at the next point
    * that it can resume from.
    */
-  readonly isSpent: boolean;
+  readonly shouldYield: boolean;
   /** Whether other jobs are waiting for a slot. */
-  readonly isShared: boolean;
+  readonly hasWaiters: boolean;
   /**
    * Frees the slot. Further calls do nothing. A job that mostly waited for other nodes passes its approximate working
    * time as `workMs`.
@@ -65,53 +65,58 @@ export type QueuedJob = {
   refuse(error: RingraftError): void;
 };
 
-type Waiting = { readonly job: QueuedJob; readonly sinceMs: number };
+type WaitingJob = { readonly job: QueuedJob; readonly enqueuedAtMs: number };
 
-const sweepMs = 50;
+const sweepIntervalMs = 50;
 /** The share of time that all jobs together may run while slots pause in favour of point operations. */
 const workShare = 1 / 4;
 /** Point operations count as arriving for this long after the last one. */
-const demandMs = 1000;
+const demandWindowMs = 1000;
 /** Caps a slot's pause, since a job that ran long has probably waited for the disk rather than used the processor. */
-const maxRestMs = 20;
+const maxPauseMs = 20;
 
 export class WorkQueue {
-  private waiting: Waiting[] = [];
+  private waiting: WaitingJob[] = [];
   /** The number of slots that are running a job or pausing. */
-  private taken = 0;
+  private busySlots = 0;
   private isStarting = false;
-  private sweeper: Timer | undefined;
-  private lastDemand = 0;
-  private lastDemandMs = Number.NEGATIVE_INFINITY;
+  private sweepTimer: Timer | undefined;
+  private lastForegroundCount = 0;
+  private lastForegroundMs = Number.NEGATIVE_INFINITY;
   private refused = 0;
   private dropped = 0;
 
-  /** `name` is the plural that errors use, such as "scans". `demand` is a count that rises with every point operation. */
+  /** `name` is the plural that errors use, such as "scans". `foregroundCount` is a count that rises with every point operation. */
   constructor(
     private readonly clock: Clock,
     private readonly name: string,
     private readonly limits: WorkLimits = defaultWorkLimits,
-    private readonly demand: () => number = () => 0,
+    private readonly foregroundCount: () => number = () => 0,
   ) {}
 
   /** `running` and `waiting` are gauges. `refused` counts BUSY, and `dropped` jobs whose deadline had passed. */
-  get figures(): Readonly<Record<'running' | 'waiting' | 'refused' | 'dropped', number>> {
-    return { running: this.taken, waiting: this.waiting.length, refused: this.refused, dropped: this.dropped };
+  get stats(): Readonly<Record<'running' | 'waiting' | 'refused' | 'dropped', number>> {
+    return { running: this.busySlots, waiting: this.waiting.length, refused: this.refused, dropped: this.dropped };
   }
 
   add(job: QueuedJob): void {
     const { maxRunningShort = 0 } = this.limits;
-    if (job.isShort === true && this.waiting.length === 0 && this.taken < maxRunningShort && !this.isAbandoned(job)) {
+    if (
+      job.isShort === true &&
+      this.waiting.length === 0 &&
+      this.busySlots < maxRunningShort &&
+      !this.isAbandoned(job)
+    ) {
       job.run(this.openTurn(job));
       return;
     }
-    if (this.waiting.length >= this.limits.maxWaiting && this.taken >= this.limits.maxRunning) {
+    if (this.waiting.length >= this.limits.maxWaiting && this.busySlots >= this.limits.maxRunning) {
       this.refuse(job);
       return;
     }
-    this.waiting.push({ job, sinceMs: this.clock.nowMs() });
-    this.startWaiting();
-    this.sweepSoon();
+    this.waiting.push({ job, enqueuedAtMs: this.clock.nowMs() });
+    this.startWaitingJobs();
+    this.scheduleSweep();
   }
 
   /** `add` for asynchronous functions: the turn ends when `work` settles. Rejects with BUSY or TIMEOUT if it never ran. */
@@ -125,9 +130,9 @@ export class WorkQueue {
   }
 
   /** Called when the node stops. Every waiting job gets BUSY, so its caller tries another node. */
-  refuseWaiting(): void {
+  refuseWaitingJobs(): void {
     for (const { job } of this.waiting.splice(0)) this.refuse(job);
-    this.startWaiting();
+    this.startWaitingJobs();
   }
 
   /** Whether the job's caller has stopped waiting. */
@@ -136,12 +141,12 @@ export class WorkQueue {
   }
 
   /** A loop, not recursion: a job may end its turn before `run` returns. */
-  private startWaiting(): void {
+  private startWaitingJobs(): void {
     if (this.isStarting) return;
     this.isStarting = true;
     try {
-      while (this.taken < this.limits.maxRunning && this.waiting.length > 0) {
-        const { job } = this.waiting.shift() as Waiting;
+      while (this.busySlots < this.limits.maxRunning && this.waiting.length > 0) {
+        const { job } = this.waiting.shift() as WaitingJob;
         if (this.isAbandoned(job)) this.drop(job);
         else job.run(this.openTurn(job));
       }
@@ -149,67 +154,67 @@ export class WorkQueue {
       this.isStarting = false;
     }
     if (this.waiting.length > 0) return;
-    this.sweeper?.cancel();
-    this.sweeper = undefined;
+    this.sweepTimer?.cancel();
+    this.sweepTimer = undefined;
   }
 
   private openTurn(job: QueuedJob): WorkTurn {
-    this.taken++;
-    const beganMs = this.clock.nowMs();
-    const isShared = (): boolean => this.waiting.length > 0;
-    const isSpent = (): boolean => {
+    this.busySlots++;
+    const startedMs = this.clock.nowMs();
+    const hasWaiters = (): boolean => this.waiting.length > 0;
+    const shouldYield = (): boolean => {
       const { maxTurnMs, maxSharedTurnMs } = this.limits;
-      const turnMs = isShared() ? maxSharedTurnMs : maxTurnMs;
-      return this.clock.nowMs() - beganMs >= turnMs || this.isAbandoned(job);
+      const turnMs = hasWaiters() ? maxSharedTurnMs : maxTurnMs;
+      return this.clock.nowMs() - startedMs >= turnMs || this.isAbandoned(job);
     };
     let hasEnded = false;
     return {
-      get isSpent() {
-        return isSpent();
+      get shouldYield() {
+        return shouldYield();
       },
-      get isShared() {
-        return isShared();
+      get hasWaiters() {
+        return hasWaiters();
       },
       end: (workMs = Number.POSITIVE_INFINITY) => {
-        if (!hasEnded) this.release(Math.min(workMs, this.clock.nowMs() - beganMs));
+        if (!hasEnded) this.releaseSlot(Math.min(workMs, this.clock.nowMs() - startedMs));
         hasEnded = true;
       },
     };
   }
 
-  private release(tookMs: number): void {
-    const free = (): void => {
-      this.taken--;
-      this.startWaiting();
+  private releaseSlot(elapsedMs: number): void {
+    const freeSlot = (): void => {
+      this.busySlots--;
+      this.startWaitingJobs();
     };
-    const restMs = Math.min(maxRestMs, tookMs * (this.limits.maxRunning / workShare - 1));
-    if (this.isInDemand() && this.waiting.length > 0 && restMs > 0) this.clock.after(restMs, free);
-    else free();
+    const pauseMs = Math.min(maxPauseMs, elapsedMs * (this.limits.maxRunning / workShare - 1));
+    if (this.hasForegroundLoad() && this.waiting.length > 0 && pauseMs > 0) this.clock.after(pauseMs, freeSlot);
+    else freeSlot();
   }
 
-  private isInDemand(): boolean {
-    const [demand, nowMs] = [this.demand(), this.clock.nowMs()];
-    if (demand !== this.lastDemand) this.lastDemandMs = nowMs;
-    this.lastDemand = demand;
-    return nowMs - this.lastDemandMs < demandMs;
+  private hasForegroundLoad(): boolean {
+    const [foregroundCount, nowMs] = [this.foregroundCount(), this.clock.nowMs()];
+    if (foregroundCount !== this.lastForegroundCount) this.lastForegroundMs = nowMs;
+    this.lastForegroundCount = foregroundCount;
+    return nowMs - this.lastForegroundMs < demandWindowMs;
   }
 
-  private sweepSoon(): void {
-    if (this.sweeper !== undefined || this.waiting.length === 0) return;
-    this.sweeper = this.clock.after(sweepMs, () => {
-      this.sweeper = undefined;
-      const dueMs = this.clock.nowMs() - this.limits.maxWaitMs;
-      const late: QueuedJob[] = [];
-      this.waiting = this.waiting.filter(({ job, sinceMs }) => {
-        const isLate = sinceMs <= dueMs || this.isAbandoned(job);
-        if (isLate) late.push(job);
-        return !isLate;
+  private scheduleSweep(): void {
+    if (this.sweepTimer !== undefined || this.waiting.length === 0) return;
+    this.sweepTimer = this.clock.after(sweepIntervalMs, () => {
+      this.sweepTimer = undefined;
+      const cutoffMs = this.clock.nowMs() - this.limits.maxWaitMs;
+      const expiredJobs: QueuedJob[] = [];
+      this.waiting = this.waiting.filter(({ job, enqueuedAtMs }) => {
+        const isExpired = enqueuedAtMs <= cutoffMs || this.isAbandoned(job);
+        if (isExpired) expiredJobs.push(job);
+        return !isExpired;
       });
-      for (const job of late) {
+      for (const job of expiredJobs) {
         if (this.isAbandoned(job)) this.drop(job);
         else this.refuse(job);
       }
-      this.sweepSoon();
+      this.scheduleSweep();
     });
   }
 

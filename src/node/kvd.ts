@@ -1,23 +1,23 @@
 /** The kvd process: its flags, signals and exit code. */
 import { isRingraftError, messageOf } from '../base/index.js';
-import type { Pages } from '../protocol/metrics/index.js';
+import type { PageHandlers } from '../protocol/metrics/index.js';
 import { LoginReloader } from '../protocol/transport/index.js';
 import {
   buildLogger,
-  configFrom,
   daemonUsage,
   exitCodeOf,
   exitCodes,
   keepHeapSmall,
-  membersOf,
-  type NodeView,
+  listenForHangUps,
+  loadNodeConfig,
+  type NodeHealthSource,
   ParentLink,
   packageVersion,
   parseDaemonFlags,
+  planNodeProcesses,
   rereadConfig,
   runMultiProcess,
   stopOnSignals,
-  watchHangUps,
   youngBufferCollector,
 } from './daemon/index.js';
 import { logFailure, memoryPlanOf, runNode, servePages } from './run-node.js';
@@ -32,34 +32,34 @@ async function run(): Promise<void> {
     process.stdout.write(`${packageVersion()}\n`);
     return;
   }
-  const onHangUp = watchHangUps();
-  const config = configFrom(flags, process.env);
+  const onHangUp = listenForHangUps();
+  const config = loadNodeConfig(flags, process.env);
   const parent = ParentLink.ofThisProcess();
-  const members = parent === undefined ? await membersOf(flags, config) : ([parent.member] as const);
+  const members = parent === undefined ? await planNodeProcesses(flags, config) : ([parent.member] as const);
   const [member] = members;
-  const memory = memoryPlanOf(config, member);
-  keepHeapSmall(memory.heap);
+  const memoryBudget = memoryPlanOf(config, member);
+  keepHeapSmall(memoryBudget.heap);
   const format = flags.logFormat ?? (process.stdout.isTTY ? 'pretty' : 'json');
   const logger = buildLogger({ level: config.log.level, format, node: member.nodeId });
   const stopping = stopOnSignals(logger, parent);
   if (members.length > 1) {
-    const openPages = async (pages: Pages): Promise<void> => void (await servePages(flags, pages, logger));
-    const running = runMultiProcess(members, { logger, cluster: config.cluster, stopping, openPages, onHangUp });
-    process.exit(await running.catch((error: unknown) => logFailure(error, logger, stopping)));
+    const startHttpServer = async (pages: PageHandlers): Promise<void> => void (await servePages(flags, pages, logger));
+    const exitCode = runMultiProcess(members, { logger, cluster: config.cluster, stopping, startHttpServer, onHangUp });
+    process.exit(await exitCode.catch((error: unknown) => logFailure(error, logger, stopping)));
   }
   const name = `ringraft ${config.cluster} ${member.nodeId} login test`;
-  const logins = new LoginReloader({ logger, name, readConfig: () => rereadConfig(flags, process.env) }, config);
-  onHangUp(() => void logins.reload());
-  const view: NodeView = { isStopping: () => stopping.aborted };
-  parent?.answerFrom(view);
+  const loginReloader = new LoginReloader({ logger, name, readConfig: () => rereadConfig(flags, process.env) }, config);
+  onHangUp(() => void loginReloader.reload());
+  const healthSource: NodeHealthSource = { isStopping: () => stopping.aborted };
+  parent?.serveStatusFrom(healthSource);
   await runNode({
     flags,
-    config: logins.config,
+    config: loginReloader.config,
     member,
-    memory,
+    memoryBudget,
     logger,
     stopping,
-    view,
+    healthSource,
     parent,
     onPayload: youngBufferCollector(),
     // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.

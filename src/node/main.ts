@@ -9,9 +9,9 @@ import { isatty } from 'node:tty';
 process.on('SIGHUP', () => {});
 
 // At exit Node.js restores the terminal's settings, and aborts if the terminal is gone. It skips closed descriptors.
-const terminals = [0, 1, 2].filter(isatty);
+const terminalDescriptors = [0, 1, 2].filter(isatty);
 process.on('exit', () => {
-  for (const descriptor of terminals) if (!isatty(descriptor)) closeSync(descriptor);
+  for (const descriptor of terminalDescriptors) if (!isatty(descriptor)) closeSync(descriptor);
 });
 
 const { runKvd } = await import('./kvd.js');

@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import { type Clock, isDiskFullError, isRingraftError, type Logger, messageOf, systemClock } from '../base/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
-import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
+import { openHttpEndpoint, type PageHandlers } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { connectWire, lanes } from '../protocol/transport/index.js';
 import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
@@ -19,39 +19,39 @@ import {
   diskReserveBytes,
   exitCodeOf,
   exitCodes,
-  type Member,
   MemoryGuard,
   type MemoryPlan,
   machineMemory,
+  measureSpace,
   memoryPlan,
-  type NodeView,
+  type NodeHealthSource,
+  type NodeProcessSpec,
   nodePages,
-  type OpenState,
+  type OpenedState,
   openDiskSpaceMonitor,
   openState,
   type ParentLink,
-  processMemory,
-  type Running,
+  processMemoryGauge,
+  type RunningIncarnation,
   retryWhileDiskIsFull,
   runRestartLoop,
   StateDirectory,
   scopedClock,
   segmentSpace,
-  spaceOf,
   startFailureText,
   withFullDiskHandling,
   withinDiskReserve,
   withSpaceToStart,
   withValueFiles,
 } from './daemon/index.js';
-import { type NodeSurroundings, takeFaultsFrom } from './faults/index.js';
-import { logFacts } from './multiraft/index.js';
-import { type Given, type OpenedFiles, type Setting, type StopSteps, serve } from './serve.js';
+import { type ClockAndDisk, injectFaultsFrom } from './faults/index.js';
+import { summarizeLog } from './multiraft/index.js';
+import { type NodeLaunchContext, type NodeProcessContext, type OpenedFiles, type StopSteps, serve } from './serve.js';
 
 export type NodeOptions = {
   readonly flags: DaemonFlags;
   readonly config: ClusterConfig;
-  readonly member: Member;
+  readonly member: NodeProcessSpec;
   readonly logger: Logger;
   /** Aborting it stops the node gracefully. */
   readonly stopping: AbortSignal;
@@ -61,17 +61,17 @@ export type NodeOptions = {
    */
   readonly onFatal?: (error: unknown, exitCode: number) => void;
   /** Its `status` is set while the node serves. */
-  readonly view?: NodeView;
+  readonly healthSource?: NodeHealthSource;
   /** By default it is derived from the configuration and the machine. */
-  readonly memory?: MemoryPlan;
+  readonly memoryBudget?: MemoryPlan;
   readonly parent?: ParentLink | undefined;
   /** Called with the size of every received message. */
   readonly onPayload?: (bytes: number) => void;
-  readonly onConnection?: Given['onConnection'];
+  readonly onConnection?: NodeLaunchContext['onConnection'];
 };
 
 /** Reports the node's first failure, and stops the node. */
-type Failures = {
+type FailureHandlers = {
   /** For an error of the running node, which is logged already. */
   onFatal(error: unknown): void;
   /** For an error of starting or stopping. */
@@ -81,33 +81,38 @@ type Failures = {
 /** Settles when the node has stopped and released its files, sockets and timers. Rejects if the node has failed. */
 export async function runNode(options: NodeOptions): Promise<void> {
   const { flags, config, member, logger, parent, onPayload, onConnection } = options;
-  const failed = new AbortController();
-  const stopping = AbortSignal.any([options.stopping, failed.signal]);
-  const failures = failuresOf(options, failed);
-  const { view = { isStopping: () => stopping.aborted }, memory = memoryPlanOf(config, member) } = options;
+  const failureController = new AbortController();
+  const stopping = AbortSignal.any([options.stopping, failureController.signal]);
+  const failureHandlers = createFailureHandlers(options, failureController);
+  const { healthSource = { isStopping: () => stopping.aborted }, memoryBudget = memoryPlanOf(config, member) } =
+    options;
   const clock = scopedClock(systemClock);
-  const stops: StopSteps = [() => clock.close()];
+  const stopSteps: StopSteps = [() => clock.close()];
   try {
-    if (memory.warning !== undefined) logger.warn({}, memory.warning);
-    const endpoint = parent === undefined ? await servePages(flags, nodePages(view), logger) : undefined;
-    stops.push(() => endpoint?.close());
-    const given = { ...member, flags, config, memory, logger, view, parent, onConnection };
-    const setting = await prepare(given, clock, stopping, onPayload);
-    stops.push(() => setting?.diskSpace.stop());
-    if (setting !== undefined) await runRestartLoop((again) => start(setting, stopping, again, failures), stopping);
+    if (memoryBudget.warning !== undefined) logger.warn({}, memoryBudget.warning);
+    const endpoint = parent === undefined ? await servePages(flags, nodePages(healthSource), logger) : undefined;
+    stopSteps.push(() => endpoint?.close());
+    const launchContext = { ...member, flags, config, memoryBudget, logger, healthSource, parent, onConnection };
+    const processContext = await prepareProcess(launchContext, clock, stopping, onPayload);
+    stopSteps.push(() => processContext?.diskSpace.stop());
+    if (processContext !== undefined)
+      await runRestartLoop(
+        (requestRestart) => startIncarnation(processContext, stopping, requestRestart, failureHandlers),
+        stopping,
+      );
   } catch (error) {
-    failures.onError(error);
+    failureHandlers.onError(error);
   }
-  await runStopSteps(stops, failures);
-  failed.signal.throwIfAborted();
+  await runStopSteps(stopSteps, failureHandlers);
+  failureController.signal.throwIfAborted();
   logger.info({}, 'stopped');
 }
 
-export const memoryPlanOf = (config: ClusterConfig, { memoryBytes }: Member): MemoryPlan =>
+export const memoryPlanOf = (config: ClusterConfig, { memoryBytes }: NodeProcessSpec): MemoryPlan =>
   memoryPlan(config, memoryBytes, machineMemory(config, process.env));
 
 /** Resolves with undefined without `--http`. */
-export async function servePages({ http }: DaemonFlags, pages: Pages, logger: Logger) {
+export async function servePages({ http }: DaemonFlags, pages: PageHandlers, logger: Logger) {
   if (http === undefined) return undefined;
   const endpoint = await openHttpEndpoint(http, pages);
   logger.info({ url: endpoint.url }, 'serving metrics and health checks over HTTP');
@@ -125,10 +130,13 @@ export function logFailure(error: unknown, logger: Logger, { aborted }: AbortSig
   return aborted ? exitCodes.error : exitCodeOf(error);
 }
 
-function failuresOf({ logger, stopping, onFatal }: NodeOptions, failed: AbortController): Failures {
+function createFailureHandlers(
+  { logger, stopping, onFatal }: NodeOptions,
+  failureController: AbortController,
+): FailureHandlers {
   const fail = (error: unknown, exitCode: number): void => {
-    if (!failed.signal.aborted) onFatal?.(error, exitCode);
-    failed.abort(error);
+    if (!failureController.signal.aborted) onFatal?.(error, exitCode);
+    failureController.abort(error);
   };
   return {
     onFatal: (error) => fail(error, exitCodeOf(error)),
@@ -136,8 +144,8 @@ function failuresOf({ logger, stopping, onFatal }: NodeOptions, failed: AbortCon
   };
 }
 
-async function runStopSteps(stops: StopSteps, { onError }: Failures): Promise<void> {
-  for (const stop of stops.toReversed()) {
+async function runStopSteps(stopSteps: StopSteps, { onError }: FailureHandlers): Promise<void> {
+  for (const stop of stopSteps.toReversed()) {
     try {
       await stop();
     } catch (error) {
@@ -146,49 +154,54 @@ async function runStopSteps(stops: StopSteps, { onError }: Failures): Promise<vo
   }
 }
 
-async function surroundingsFor({ faults }: DaemonFlags, clock: Clock, logger: Logger): Promise<NodeSurroundings> {
-  const real = { clock, disk: nodeDisk() };
-  return faults === undefined ? real : takeFaultsFrom(faults, real, logger);
+async function clockAndDiskFor({ faults }: DaemonFlags, clock: Clock, logger: Logger): Promise<ClockAndDisk> {
+  const realAdapters = { clock, disk: nodeDisk() };
+  return faults === undefined ? realAdapters : injectFaultsFrom(faults, realAdapters, logger);
 }
 
 /** The setup that runs once, however often the node restarts. Resolves with undefined if stopped first. */
-async function prepare(
-  given: Given,
+async function prepareProcess(
+  launchContext: NodeLaunchContext,
   clock: Clock,
   stopping: AbortSignal,
   onPayload: NodeOptions['onPayload'],
-): Promise<Setting | undefined> {
-  const { flags, config, nodeId, directory, logger } = given;
+): Promise<NodeProcessContext | undefined> {
+  const { flags, config, nodeId, directory, logger } = launchContext;
   await initHash();
   const claim = (): Promise<ClaimedDirectory> => claimDataDirectory(directory, { cluster: config.cluster, nodeId });
   const directoryLevel = await retryWhileDiskIsFull(claim, { clock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
   checkMaxLevel(flags.maxLevel, directoryLevel.current);
-  const memory = withinDiskReserve(given.memory, await diskReserveBytes(directory, config.disk.reserveBytes));
+  const memoryBudget = withinDiskReserve(
+    launchContext.memoryBudget,
+    await diskReserveBytes(directory, config.disk.reserveBytes),
+  );
   const diskSpace = await openDiskSpaceMonitor(directory, {
     clock,
     logger,
     reserveBytes: config.disk.reserveBytes,
-    writeBufferBytes: memory.engine?.writeBufferBytes,
+    writeBufferBytes: memoryBudget.engine?.writeBufferBytes,
   });
-  const surroundings = await surroundingsFor(flags, clock, logger);
-  const guard = memory.bound && new MemoryGuard({ clock, logger, gauge: processMemory(logger) }, memory.bound);
-  guard?.start();
+  const clockAndDisk = await clockAndDiskFor(flags, clock, logger);
+  const memoryGuard =
+    memoryBudget.guardLimits &&
+    new MemoryGuard({ clock, logger, gauge: processMemoryGauge(logger) }, memoryBudget.guardLimits);
+  memoryGuard?.start();
   const nats = { ...config.nats, name: `ringraft ${config.cluster} ${nodeId}` };
   const connectBus = async () => {
     const bus = await connectWire(nats, lanes, onPayload);
-    given.onConnection?.(bus);
+    launchContext.onConnection?.(bus);
     // A stopping node does not wait for this attempt, so nothing else would close the connection.
     if (stopping.aborted) await bus.close();
     return bus;
   };
-  return { ...given, ...surroundings, memory, directoryLevel, diskSpace, guard, connectBus };
+  return { ...launchContext, ...clockAndDisk, memoryBudget, directoryLevel, diskSpace, memoryGuard, connectBus };
 }
 
 /** Requests a renewal of the state at the next start, in any process. Returns false if that fails, as on a full disk. */
-function noteDamage(place: StateDirectory, reason: string, logger: Logger): boolean {
+function requestStateRenewal(stateDirectory: StateDirectory, reason: string, logger: Logger): boolean {
   try {
-    place.ask(reason);
+    stateDirectory.requestRenewal(reason);
     return true;
   } catch (error) {
     logger.error({ reason, error: messageOf(error) }, 'could not mark the damaged state for a rebuild: check the disk');
@@ -201,85 +214,101 @@ function noteDamage(place: StateDirectory, reason: string, logger: Logger): bool
  * rejects, nothing is left open.
  */
 async function openFiles(
-  setting: Setting,
-  place: StateDirectory,
+  processContext: NodeProcessContext,
+  stateDirectory: StateDirectory,
   stopping: AbortSignal,
 ): Promise<OpenedFiles | undefined> {
-  const { config, directory, memory, diskSpace, logger, clock, disk } = setting;
+  const { config, directory, memoryBudget, diskSpace, logger, clock, disk } = processContext;
   const { segmentBytes } = config.wal;
   const space = segmentSpace(directory, diskSpace);
-  let opening: ReturnType<typeof openWal> | undefined;
+  let walOpening: ReturnType<typeof openWal> | undefined;
   const openLog = (): ReturnType<typeof openWal> => {
-    opening ??= openWal(disk, { directory: join(directory, 'log'), segmentBytes, clock, space });
-    return opening;
+    walOpening ??= openWal(disk, { directory: join(directory, 'log'), segmentBytes, clock, space });
+    return walOpening;
   };
-  let state: OpenState | undefined;
+  let state: OpenedState | undefined;
   try {
-    const { type, lack } = await chooseEngine(config.engine.type, [place.path, place.lock]);
-    if (lack !== undefined)
-      logger.warn({ lack }, 'cannot load RocksDB: storing the state in LevelDB instead. No action is required');
-    const parts = {
+    const { type, rocksdbLoadError } = await chooseEngine(config.engine.type, [
+      stateDirectory.path,
+      stateDirectory.lockPath,
+    ]);
+    if (rocksdbLoadError !== undefined)
+      logger.warn(
+        { lack: rocksdbLoadError },
+        'cannot load RocksDB: storing the state in LevelDB instead. No action is required',
+      );
+    const deps = {
       clock,
       logger,
-      place,
-      engineAt: await withValueFiles({ ...setting, disk: nodeDisk('values') }, (path) =>
-        openEngine(type, path, memory.engine),
+      stateDirectory,
+      engineAt: await withValueFiles({ ...processContext, disk: nodeDisk('values') }, (path) =>
+        openEngine(type, path, memoryBudget.engine),
       ),
-      logFacts: async () => logFacts(await openLog()),
-      freeBytes: async () => (await spaceOf(directory)).freeBytes,
+      readLogMetadata: async () => summarizeLog(await openLog()),
+      freeBytes: async () => (await measureSpace(directory)).freeBytes,
       stopping,
     };
-    state = await withSpaceToStart(directory, diskSpace, () => openState(parts));
+    state = await withSpaceToStart(directory, diskSpace, () => openState(deps));
     return state === undefined ? undefined : { ...state, wal: await openLog() };
   } catch (error) {
     await state?.engine.close();
-    await opening?.then((wal) => wal.close()).catch(() => {});
+    await walOpening?.then((wal) => wal.close()).catch(() => {});
     throw error;
   }
 }
 
 /** Starts one incarnation of the node: opens its files and serves them. */
-async function start(
-  setting: Setting,
+async function startIncarnation(
+  processContext: NodeProcessContext,
   stopping: AbortSignal,
-  beginAnew: () => void,
-  failures: Failures,
-): Promise<Running> {
-  const { directory, diskSpace, logger, clock } = setting;
-  const place = new StateDirectory(directory);
-  const opened = await retryWhileDiskIsFull(() => openFiles(setting, place, stopping), { ...setting, stopping });
-  if (opened === undefined) return { stop: () => Promise.resolve() };
-  const { isDamaged } = opened;
-  const engine = withFullDiskHandling(opened.engine, { clock, logger, diskSpace, directory, isDamaged, beginAnew });
+  restartNode: () => void,
+  failureHandlers: FailureHandlers,
+): Promise<RunningIncarnation> {
+  const { directory, diskSpace, logger, clock } = processContext;
+  const stateDirectory = new StateDirectory(directory);
+  const openedFiles = await retryWhileDiskIsFull(() => openFiles(processContext, stateDirectory, stopping), {
+    ...processContext,
+    stopping,
+  });
+  if (openedFiles === undefined) return { stop: () => Promise.resolve() };
+  const { isDamaged } = openedFiles;
+  const engine = withFullDiskHandling(openedFiles.engine, {
+    clock,
+    logger,
+    diskSpace,
+    directory,
+    isDamaged,
+    restartNode,
+  });
   const stopWaiting = (): void => engine.stopWaiting();
   stopping.addEventListener('abort', stopWaiting, { once: true });
   void diskSpace.start();
   const renewState = (reason: string): void => {
     logger.warn({ reason }, 'the state is damaged: restarting briefly to rebuild it; check the disk');
-    if (noteDamage(place, reason, logger)) beginAnew();
+    if (requestStateRenewal(stateDirectory, reason, logger)) restartNode();
   };
   let hasFailed = false;
   const recordFailure = (error: unknown): void => {
     hasFailed = true;
-    if (isEngineDamage(error)) noteDamage(place, messageOf(error), logger);
+    if (isEngineDamage(error)) requestStateRenewal(stateDirectory, messageOf(error), logger);
   };
   const onFailure = (error: unknown): void => {
     recordFailure(error);
-    failures.onFatal(error);
+    failureHandlers.onFatal(error);
   };
-  const stops: StopSteps = [];
+  const stopSteps: StopSteps = [];
   try {
-    await serve(setting, { ...opened, engine, renewState, onFailure, beginAnew }, stopping, stops);
+    await serve(processContext, { ...openedFiles, engine, renewState, onFailure, restartNode }, stopping, stopSteps);
   } catch (error) {
     recordFailure(error);
-    if (!stopping.aborted || !isDiskFullError(error)) failures.onError(error);
+    if (!stopping.aborted || !isDiskFullError(error)) failureHandlers.onError(error);
   }
   return {
     async stop() {
       stopWaiting();
       stopping.removeEventListener('abort', stopWaiting);
-      await runStopSteps(stops, failures);
-      if (!hasFailed) await place.settle();
+      await runStopSteps(stopSteps, failureHandlers);
+      if (!hasFailed) await stateDirectory.resetCrashCount();
     },
   };
 }

@@ -13,10 +13,10 @@ import {
   retryUntilAvailable,
   systemRandom,
 } from '../base/index.js';
-import { connectForChanges, remoteOf } from '../client/connection/index.js';
+import { connectForChanges, remoteConnectRequest } from '../client/connection/index.js';
 import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
-import { nameOfKind } from '../protocol/operations/index.js';
+import { operationNameOf } from '../protocol/operations/index.js';
 import {
   type Bus,
   CredentialWatch,
@@ -27,53 +27,53 @@ import {
 } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import type { WaitingEngine } from '../storage/engine/index.js';
-import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
+import { leaderlessNamespace, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { streamNamesSubject } from './api/index.js';
 import {
-  beginningOf,
   ClusterNode,
   foundingMap,
   isSupersededError,
-  LaneMeeting,
+  LaneColocator,
   NameClaim,
-  type Origin,
+  type NodeOrigin,
+  resolveStartupMap,
 } from './cluster/index.js';
 import {
   type ClaimedDirectory,
   CpuContention,
-  clusterIdIn,
   type DaemonFlags,
   fatalErrorText,
-  firstDirectory,
-  type Member,
+  firstNodeDirectory,
   type MemoryGuard,
   type MemoryPlan,
+  measureSpace,
   memoryStatus,
-  type NodeView,
-  type OpenState,
+  type NodeHealthSource,
+  type NodeProcessSpec,
+  type OpenedState,
   type ParentLink,
   packageVersion,
+  readClusterId,
   Sibling,
-  spaceOf,
   startTracing,
   type Tracing,
 } from './daemon/index.js';
-import type { NodeSurroundings } from './faults/index.js';
-import { type DiskSpaceMonitor, logFacts } from './multiraft/index.js';
+import type { ClockAndDisk } from './faults/index.js';
+import { type DiskSpaceMonitor, summarizeLog } from './multiraft/index.js';
 import { type ServicePorts, type Services, startServices } from './services.js';
 
 /** The smallest `max_payload` that a node works with: four times the longest key, plus overhead. */
 const minPayloadBytes = 32 * 1024;
 
 /** What the process knows from its flags and configuration. */
-export type Given = Member & {
+export type NodeLaunchContext = NodeProcessSpec & {
   readonly flags: DaemonFlags;
   readonly config: ClusterConfig;
-  readonly memory: MemoryPlan;
+  readonly memoryBudget: MemoryPlan;
   readonly logger: Logger;
   /** Gives the HTTP endpoints and the supervisor access to the node's status. */
-  readonly view: NodeView;
+  readonly healthSource: NodeHealthSource;
   /** Undefined unless a supervisor forked this process. */
   readonly parent: ParentLink | undefined;
   /** Receives each connection to the cluster's NATS servers. Closing them all silences the node at once. */
@@ -81,80 +81,94 @@ export type Given = Member & {
 };
 
 /** What the process keeps across restarts of the node. */
-export type Setting = Given &
-  NodeSurroundings & {
+export type NodeProcessContext = NodeLaunchContext &
+  ClockAndDisk & {
     readonly directoryLevel: ClaimedDirectory;
     readonly diskSpace: DiskSpaceMonitor;
-    readonly guard: MemoryGuard | undefined;
+    readonly memoryGuard: MemoryGuard | undefined;
     readonly connectBus: () => Promise<Bus>;
   };
 
-export type OpenedFiles = OpenState & { readonly wal: Awaited<ReturnType<typeof openWal>> };
+export type OpenedFiles = OpenedState & { readonly wal: Awaited<ReturnType<typeof openWal>> };
 
 /** What one incarnation of the node starts from. */
-export type Opened = OpenedFiles & {
+export type IncarnationResources = OpenedFiles & {
   readonly engine: WaitingEngine;
   readonly renewState: (reason: string) => void;
-  readonly beginAnew: () => void;
+  readonly restartNode: () => void;
   /** Called with a fatal error, after which no response may be sent. */
   readonly onFailure: (error: unknown) => void;
 };
 
-type Context = Setting & { readonly version: string; readonly stopping: AbortSignal };
-type Storage = Awaited<ReturnType<typeof openStorage>>;
-type Connected = Context & { readonly bus: Bus; readonly name: NameClaim };
-type StartState = Awaited<ReturnType<typeof beginningOf>>;
+type ServeContext = NodeProcessContext & { readonly version: string; readonly stopping: AbortSignal };
+type NodeStorage = Awaited<ReturnType<typeof openStorage>>;
+type ConnectedContext = ServeContext & { readonly bus: Bus; readonly nameClaim: NameClaim };
+type StartState = Awaited<ReturnType<typeof resolveStartupMap>>;
 
 /** The steps that stop what has been started. They run from last to first. */
 export type StopSteps = (() => void | Promise<void>)[];
 
-/** Starts the parts in order, and adds to `stops` as it goes. Returns early if `stopping` is aborted. */
-export async function serve(setting: Setting, opened: Opened, stopping: AbortSignal, stops: StopSteps): Promise<void> {
-  const { config, nodeId, directory, memory, logger, clock, view, parent } = setting;
+/** Starts the parts in order, and adds to `stopSteps` as it goes. Returns early if `stopping` is aborted. */
+export async function serve(
+  processContext: NodeProcessContext,
+  resources: IncarnationResources,
+  stopping: AbortSignal,
+  stopSteps: StopSteps,
+): Promise<void> {
+  const { config, nodeId, directory, memoryBudget, logger, clock, healthSource, parent } = processContext;
   const version = packageVersion();
-  const context = { ...setting, version, stopping };
+  const context = { ...processContext, version, stopping };
 
-  const storage = await openStorage(context, opened, stops);
+  const storage = await openStorage(context, resources, stopSteps);
   const bus = await connectToNats(context);
   if (bus === undefined) return;
-  stops.push(() => bus.close());
-  const credentials = new CredentialWatch({ clock, logger, bus }, config);
-  stops.push(() => credentials.stop());
-  const leafPorts = new LeafPortWatch({ clock, logger, bus }, config);
-  stops.push(() => leafPorts.stop());
+  stopSteps.push(() => bus.close());
+  const credentialWatch = new CredentialWatch({ clock, logger, bus }, config);
+  stopSteps.push(() => credentialWatch.stop());
+  const leafPortWatch = new LeafPortWatch({ clock, logger, bus }, config);
+  stopSteps.push(() => leafPortWatch.stop());
   checkMaxPayload(bus);
   const location = { host: hostname(), pid: process.pid, directory: resolve(directory) };
-  const name = new NameClaim({ ...context, ...storage, bus, location, cluster: config.cluster, random: systemRandom });
-  stops.push(() => name.release());
-  const connected = { ...context, bus, name };
+  const nameClaim = new NameClaim({
+    ...context,
+    ...storage,
+    bus,
+    location,
+    cluster: config.cluster,
+    random: systemRandom,
+  });
+  stopSteps.push(() => nameClaim.release());
+  const connectedContext = { ...context, bus, nameClaim };
 
   let clusterBus = bus;
   const sibling = siblingOf(context, storage, () => clusterBus);
-  const followWish = (): void => void sibling?.followWish(() => parent?.tellLeft());
-  const origin = sibling === undefined ? ownOrigin(setting) : await sibling.origin(() => ownOrigin(setting));
-  if (origin === undefined) return followWish();
-  const beginning = await enterCluster(connected, opened, storage, origin);
-  if (beginning === undefined) return;
+  const reconcileMembership = (): void => void sibling?.reconcileMembership(() => parent?.reportLeft());
+  const origin =
+    sibling === undefined ? ownOrigin(processContext) : await sibling.resolveOrigin(() => ownOrigin(processContext));
+  if (origin === undefined) return reconcileMembership();
+  const startState = await enterCluster(connectedContext, resources, storage, origin);
+  if (startState === undefined) return;
 
   const tracer = await startTracing({ clock, logger, nodeId, cluster: config.cluster, version });
   // The last spans are exported after everything else, because the collector may be slow.
-  stops.unshift(() => tracer?.stop());
-  const node = await startNode({ ...connected, tracer }, opened, storage, origin, beginning);
+  stopSteps.unshift(() => tracer?.stop());
+  const node = await startNode({ ...connectedContext, tracer }, resources, storage, origin, startState);
   clusterBus = node.bus;
   let services: Services | undefined;
-  stops.push(() => services?.client.close());
+  stopSteps.push(() => services?.client.close());
   const lanes = movableLanesOf(bus);
-  const map = () => node.host.maps.current;
-  const meeting = lanes && new LaneMeeting({ bus: node.bus, lanes, clock, logger, nodeId, map });
-  stops.push(() => meeting?.stop());
-  stops.push(() => node.stop());
+  const map = () => node.host.localMap.current;
+  const laneMeeting = lanes && new LaneColocator({ bus: node.bus, lanes, clock, logger, nodeId, map });
+  stopSteps.push(() => laneMeeting?.stop());
+  stopSteps.push(() => node.stop());
   const { host } = node;
-  if (setting.guard !== undefined) setting.guard.onCachePart = () => host.resizeCaches();
+  if (processContext.memoryGuard !== undefined)
+    processContext.memoryGuard.onCacheFractionChange = () => host.resizeCaches();
   host.resizeCaches();
-  const holders = { engine: opened.engine, stores: [storage.store, storage.objects], host };
-  host.statusSources.push(credentials, leafPorts, {
+  const memoryConsumers = { engine: resources.engine, stores: [storage.store, storage.leaderlessStore], host };
+  host.statusSources.push(credentialWatch, leafPortWatch, {
     get status() {
-      return { memory: memoryStatus(holders) };
+      return { memory: memoryStatus(memoryConsumers) };
     },
   });
 
@@ -165,33 +179,33 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
     tracer,
     bus: node.bus,
     random: systemRandom,
-    connectRemote: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
-    connectLeaf: () => connectLeaf(connected),
+    connectRemote: (from, onFailing) => connectForChanges(remoteConnectRequest(config, from), onFailing),
+    connectLeaf: () => connectLeaf(connectedContext),
     watchRoutes: routeWatcherOf(bus),
   };
-  services = await startServices(host, ports, { ...config, nodeId, version, admission: memory.service });
+  services = await startServices(host, ports, { ...config, nodeId, version, admission: memoryBudget.service });
   if (services === undefined) return;
-  view.status = () => host.status;
-  stops.push(services.stop, () => {
-    view.status = undefined;
+  healthSource.status = () => host.status;
+  stopSteps.push(services.stop, () => {
+    healthSource.status = undefined;
     sibling?.stop();
   });
 
   const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
-  logger.info({ directory, servers, shards: beginning.map.shards.length, version }, 'serving');
-  parent?.tellServing();
-  followWish();
+  logger.info({ directory, servers, shards: startState.map.shards.length, version }, 'serving');
+  parent?.reportServing();
+  reconcileMembership();
 }
 
 /** Opens the two stores and the node's metadata on the engine. Its stop steps also close the log and the engine. */
 async function openStorage(
-  { directory, memory, diskSpace, guard, logger, clock }: Context,
-  { engine, wal, onFailure }: Opened,
-  stops: StopSteps,
+  { directory, memoryBudget, diskSpace, memoryGuard, logger, clock }: ServeContext,
+  { engine, wal, onFailure }: IncarnationResources,
+  stopSteps: StopSteps,
 ) {
   let isClosed = false;
-  stops.push(() => engine.close());
-  stops.push(() => {
+  stopSteps.push(() => engine.close());
+  stopSteps.push(() => {
     isClosed = true;
     return wal.close();
   });
@@ -212,23 +226,23 @@ async function openStorage(
   const files = nodeSnapshotFiles(join(directory, 'staging'));
   const store = await StateMachine.open(engine, {
     clock,
-    ...memory.store,
+    ...memoryBudget.store,
     files,
     onFailure: onFatal,
     freeBytes: async () => diskSpace.compactionBytes,
   });
-  const objects = await StateMachine.open(leaderlessPart(engine), {
+  const leaderlessStore = await StateMachine.open(leaderlessNamespace(engine), {
     clock,
-    ...memory.store,
+    ...memoryBudget.store,
     files,
     onFailure: onFatal,
   });
-  diskSpace.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
-  if (guard !== undefined) guard.backlog = { wal, store, engine };
-  const notebook = new NodeMetadata(engine, clock);
-  stops.push(async () => {
+  diskSpace.backlogBytes = () => store.pendingWriteBytes + leaderlessStore.pendingWriteBytes;
+  if (memoryGuard !== undefined) memoryGuard.backlog = { wal, store, engine };
+  const nodeMetadata = new NodeMetadata(engine, clock);
+  stopSteps.push(async () => {
     try {
-      await objects.close();
+      await leaderlessStore.close();
       await store.close();
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
@@ -238,17 +252,23 @@ async function openStorage(
       );
     }
   });
-  return { files, store, objects, notebook, onFatal };
+  return { files, store, leaderlessStore, nodeMetadata, onFatal };
 }
 
 /** Waits for NATS. Resolves with undefined if stopped first. */
-async function connectToNats({ config, connectBus, clock, logger, stopping }: Context): Promise<Bus | undefined> {
+async function connectToNats({
+  config,
+  connectBus,
+  clock,
+  logger,
+  stopping: stopSignal,
+}: ServeContext): Promise<Bus | undefined> {
   const bus = await retryUntilAvailable(connectBus, {
     clock,
     logger,
-    stopping,
-    what: 'NATS',
-    isFinal: (error) => isRingraftError(error, 'CONFIG'),
+    stopSignal,
+    dependencyName: 'NATS',
+    isPermanent: (error) => isRingraftError(error, 'CONFIG'),
   });
   bus?.onError((lane, error) => {
     // The components that use these subjects report a refusal themselves, with an explanation.
@@ -263,40 +283,40 @@ async function connectToNats({ config, connectBus, clock, logger, stopping }: Co
 
 function checkMaxPayload(bus: Bus): void {
   if (bus.maxPayloadBytes >= minPayloadBytes) return;
-  const what = `the max_payload of NATS is ${bus.maxPayloadBytes} bytes, but a node requires ${minPayloadBytes}: raise it in the configuration of nats-server`;
-  throw new RingraftError('CONFIG', what);
+  const message = `the max_payload of NATS is ${bus.maxPayloadBytes} bytes, but a node requires ${minPayloadBytes}: raise it in the configuration of nats-server`;
+  throw new RingraftError('CONFIG', message);
 }
 
 /** Returns undefined unless this node is an additional process of a multi-process kvd. */
-function siblingOf(context: Context, { notebook }: Storage, bus: () => Bus): Sibling | undefined {
+function siblingOf(context: ServeContext, { nodeMetadata }: NodeStorage, bus: () => Bus): Sibling | undefined {
   const { first, flags, config, directoryLevel, clock, logger, stopping } = context;
-  const clusterId = async () => directoryLevel.clusterId ?? clusterIdIn(firstDirectory(flags, config));
+  const clusterId = async () => directoryLevel.clusterId ?? readClusterId(firstNodeDirectory(flags, config));
   const connect = () => connectNodeClient(bus(), { cluster: config.cluster, clock });
   return first === undefined
     ? undefined
-    : new Sibling({ clock, logger, stopping, connect, clusterId, notebook }, context);
+    : new Sibling({ clock, logger, stopping, connect, clusterId, nodeMetadata }, context);
 }
 
-const ownOrigin = ({ flags, config }: Setting): Origin =>
+const ownOrigin = ({ flags, config }: NodeProcessContext): NodeOrigin =>
   flags.join === undefined
     ? { type: 'found', map: foundingMap({ ...config, management: { leaders: 'auto', ...config.management } }) }
     : { type: 'join', ...flags.join };
 
 /** Obtains the cluster map to start from. Resolves with undefined if stopped first. */
 function enterCluster(
-  context: Connected,
-  { wal }: Opened,
-  { notebook }: Storage,
-  origin: Origin,
+  context: ConnectedContext,
+  { wal }: IncarnationResources,
+  { nodeMetadata }: NodeStorage,
+  origin: NodeOrigin,
 ): Promise<StartState | undefined> {
-  const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping } = context;
-  const { hasData } = logFacts(wal);
-  const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping, name: context.name };
+  const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping: stopSignal } = context;
+  const { hasData } = summarizeLog(wal);
+  const deps = { bus, clock, logger, nodeMetadata, directoryLevel, hasData, stopSignal, nameClaim: context.nameClaim };
   const onWithdrawn = (reason: string | undefined): void => {
-    context.view.withdrawal = reason;
+    context.healthSource.withdrawalReason = reason;
   };
-  const asked = beginningOf(
-    { ...parts, random: systemRandom, onWithdrawn },
+  const pendingStartState = resolveStartupMap(
+    { ...deps, random: systemRandom, onWithdrawn },
     {
       cluster: config.cluster,
       nodeId,
@@ -306,7 +326,7 @@ function enterCluster(
       replaces: flags.replaces,
     },
   );
-  return asked.catch((error: unknown) => {
+  return pendingStartState.catch((error: unknown) => {
     if (isRingraftError(error, 'CLOSED')) return undefined;
     throw error;
   });
@@ -314,13 +334,14 @@ function enterCluster(
 
 /** Starts the Raft groups, the leaderless replicas and this node's part in cluster management. */
 function startNode(
-  context: Connected & { readonly tracer: Tracing | undefined },
-  { engine, wal, isDamaged, lostState, renewState, beginAnew }: Opened,
-  { files, store, objects, notebook, onFatal }: Storage,
-  origin: Origin,
-  beginning: StartState,
+  context: ConnectedContext & { readonly tracer: Tracing | undefined },
+  { engine, wal, isDamaged, lostStateReason, renewState, restartNode }: IncarnationResources,
+  { files, store, leaderlessStore, nodeMetadata, onFatal }: NodeStorage,
+  origin: NodeOrigin,
+  startState: StartState,
 ): Promise<ClusterNode> {
-  const { flags, config, nodeId, directory, directoryLevel, diskSpace, guard, bus, clock, logger, tracer } = context;
+  const { flags, config, nodeId, directory, directoryLevel, diskSpace, memoryGuard, bus, clock, logger, tracer } =
+    context;
   return ClusterNode.start(
     {
       clock,
@@ -329,20 +350,20 @@ function startNode(
       bus,
       wal,
       store,
-      objects,
-      notebook,
-      name: context.name,
+      leaderlessStore,
+      nodeMetadata,
+      nameClaim: context.nameClaim,
       snapshotFiles: files,
       directoryLevel,
       onFatal,
-      lostState,
-      restart: beginAnew,
+      lostStateReason,
+      restart: restartNode,
       ...(isDamaged ? {} : { renewState }),
-      diskUsage: () => spaceOf(directory),
+      diskUsage: () => measureSpace(directory),
       diskSpace,
-      memory: guard,
+      memory: memoryGuard,
       cpu: new CpuContention(clock),
-      onTraced: tracer && (({ kind, ...traced }) => tracer.note({ ...traced, name: nameOfKind(kind) })),
+      onTraced: tracer && (({ kind, ...traced }) => tracer.record({ ...traced, name: operationNameOf(kind) })),
     },
     {
       nodeId,
@@ -354,27 +375,27 @@ function startNode(
       hostname: hostname(),
       replaces: flags.replaces,
       origin,
-      raft: { ...config.raft, ...beginning.map.raft },
-      limits: limitsOf(context, beginning.map.shards.length),
+      raft: { ...config.raft, ...startState.map.raft },
+      limits: limitsOf(context, startState.map.shards.length),
     },
-    beginning,
+    startState,
   );
 }
 
-const limitsOf = ({ config, memory }: Setting, shards: number) => ({
+const limitsOf = ({ config, memoryBudget }: NodeProcessContext, shardCount: number) => ({
   ...config.limits,
-  ...memory.limits,
+  ...memoryBudget.limits,
   trimEveryBytes: 8 * 1024 * 1024,
   packEveryBytes: 1024 * 1024,
   diskStallMs: 2 * config.raft.electionTimeoutMs,
-  retainedLogBytes: Math.max(256 * 1024, Math.floor(memory.log.laggingBytes / shards)),
-  trailingLogBytes: Math.max(16 * 1024, Math.floor(memory.log.trailingBytes / shards)),
+  retainedLogBytes: Math.max(256 * 1024, Math.floor(memoryBudget.log.laggingBytes / shardCount)),
+  trailingLogBytes: Math.max(16 * 1024, Math.floor(memoryBudget.log.trailingBytes / shardCount)),
 });
 
-function connectLeaf({ config, nodeId, bus, logger, onConnection }: Connected): LeafLink | undefined {
+function connectLeaf({ config, nodeId, bus, logger, onConnection }: ConnectedContext): LeafLink | undefined {
   const { cluster, nats, jetstreamLeafServers: servers } = config;
   if (servers === undefined) return undefined;
-  const [works, fails] = servesJetStream(config)
+  const [workingMessage, failingMessage] = servesJetStream(config)
     ? [
         'JetStream consumers are served',
         'JetStream consumers cannot be served: the leaf link does not work. Check jetstreamLeafServers',
@@ -384,8 +405,8 @@ function connectLeaf({ config, nodeId, bus, logger, onConnection }: Connected): 
         'the leaf link does not work, so this node cannot be a standby, and plain requests may be slower. Check jetstreamLeafServers',
       ];
   const leaf = new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
-    if (problem === undefined) logger.info({}, works);
-    else logger.warn({ problem }, fails);
+    if (problem === undefined) logger.info({}, workingMessage);
+    else logger.warn({ problem }, failingMessage);
   });
   onConnection?.(leaf);
   return leaf;

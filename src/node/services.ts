@@ -10,22 +10,22 @@ import {
   type Random,
   retryUntilAvailable,
 } from '../base/index.js';
-import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../client/mirror/index.js';
+import { MirrorSupervisor, type MirrorSupervisorDeps, OtherSiteTracker } from '../client/mirror/index.js';
 import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import type { Bus, LeafPort, WatchRoutes } from '../protocol/transport/index.js';
-import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
+import { defaultLimits, type ServiceOptions, startService, warnIfStreamsOverlap } from './api/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
 import { NodeReception, type Reception } from './reception/index.js';
 import {
-  greatestRevision,
+  combineTokens,
   hasSeen,
-  joinedTokens,
-  rewoundToken,
+  highestRevision,
+  rewindToken,
   type SiteDots,
   Watches,
-  type WatchesParts,
+  type WatchesDeps,
   withoutLineage,
 } from './watch/index.js';
 
@@ -37,7 +37,7 @@ export type ServicePorts = {
   /** Ends the wait for the cluster. */
   readonly stopping: AbortSignal;
   /** Connects a mirror to its source cluster. */
-  readonly connectRemote: MirrorKeeperParts['connect'];
+  readonly connectRemote: MirrorSupervisorDeps['connect'];
   /** Called once. Without a leaf connection, the node is no standby, and the JetStream API refuses consumers. */
   readonly connectLeaf?: () => LeafPort | undefined;
   readonly watchRoutes?: WatchRoutes | undefined;
@@ -48,23 +48,27 @@ export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
   Partial<Pick<ClusterConfig, 'jetstreamDomain' | 'jetstreamDefault' | 'jetstreamManagesBuckets'>> & {
     readonly nodeId: NodeId;
     readonly version: string;
-    readonly admission?: Pick<ServiceOptions, 'limits' | 'waitingLimits' | 'maxQueuedBytes'>;
-    readonly watchCache?: Pick<WatchesParts, 'recentBytes'>;
+    readonly admission?: Pick<ServiceOptions, 'limits' | 'longPollLimits' | 'maxQueuedBytes'>;
+    readonly watchCache?: Pick<WatchesDeps, 'recentBytes'>;
     readonly ownClient?: { readonly timeoutMs: number };
   };
 
-type Client = Awaited<ReturnType<typeof connectNodeClient>>;
+type InProcessClient = Awaited<ReturnType<typeof connectNodeClient>>;
 
 export type Services = {
   /** The caller closes it after the host has stopped, because the host's transactions use it until then. */
-  readonly client: Client;
+  readonly client: InProcessClient;
   readonly watches: Watches;
-  readonly mirrors: MirrorKeeper;
+  readonly mirrors: MirrorSupervisor;
   /** Stops accepting requests, and resolves when those in flight are answered. */
   stop(): Promise<void>;
 };
 
-type Context = ServicePorts & { readonly host: Host; readonly client: Client; readonly config: ServicesConfig };
+type ServicesContext = ServicePorts & {
+  readonly host: Host;
+  readonly client: InProcessClient;
+  readonly config: ServicesConfig;
+};
 
 /** Waits for the cluster, starts the services and attaches them to the host. Resolves with undefined if stopped first. */
 export async function startServices(
@@ -78,7 +82,7 @@ export async function startServices(
   const context = { ...ports, host, client, config };
   const watches = startWatches(context);
   const leaf = ports.connectLeaf?.();
-  const reception = receptionOf(context, leaf);
+  const reception = createReception(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
   reception.start();
   host.onBuckets = () => {
@@ -104,38 +108,38 @@ export async function startServices(
  * reachable. Resolves with undefined if stopped first.
  */
 function connectOwnClient(
-  { door }: Host,
-  { bus, clock, random, logger, stopping }: ServicePorts,
+  { localChannel }: Host,
+  { bus, clock, random, logger, stopping: stopSignal }: ServicePorts,
   config: ServicesConfig,
 ) {
-  const options = { ...config.ownClient, cluster: config.cluster, clock, random, door };
+  const options = { ...config.ownClient, cluster: config.cluster, clock, random, door: localChannel };
   return retryUntilAvailable(() => connectNodeClient(bus, options), {
     clock,
     logger,
-    stopping,
-    what: 'the cluster',
-    isFinal: (error) => isRingraftError(error, 'CLOSED'),
+    stopSignal,
+    dependencyName: 'the cluster',
+    isPermanent: (error) => isRingraftError(error, 'CLOSED'),
     isExpected: ({ code }) => code !== 'DENIED',
   });
 }
 
-function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, host, client }: Context): Watches {
+function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, host, client }: ServicesContext): Watches {
   const watches = new Watches({
     ...watchCache,
     bus,
     clock,
     cluster,
     nodeId,
-    own: host.changes,
-    map: host.homes,
-    copies: host.watchedCopies,
-    otherSites: new OtherSites({ clock: host.clusterClock, client }),
+    localSource: host.changeServer,
+    map: host.shardLocations,
+    replicas: host.watchedReplicas,
+    otherSites: new OtherSiteTracker({ clock: host.clusterClock, client }),
     client,
   });
   return watches;
 }
 
-function receptionOf(context: Context, leaf: LeafPort | undefined): NodeReception {
+function createReception(context: ServicesContext, leaf: LeafPort | undefined): NodeReception {
   const { config, bus, watchRoutes, clock, logger, host } = context;
   const { cluster, nodeId } = config;
   const reception = new NodeReception({
@@ -146,10 +150,10 @@ function receptionOf(context: Context, leaf: LeafPort | undefined): NodeReceptio
     logger,
     cluster,
     nodeId,
-    map: () => host.maps.current,
-    ticks: host.ticks,
-    hears: (node) => host.hears(node),
-    leaderOf: (shard) => host.homes.leaderOf(shard),
+    map: () => host.localMap.current,
+    timers: host.coarseTimers,
+    hasRecentContact: (node) => host.hasRecentContact(node),
+    leaderOf: (shard) => host.shardLocations.leaderOf(shard),
     hasStrays: () => host.hasStrays(),
   });
   host.statusSources.push(reception);
@@ -157,7 +161,7 @@ function receptionOf(context: Context, leaf: LeafPort | undefined): NodeReceptio
 }
 
 /** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
-function startApis(context: Context, watches: Watches, reception: Reception, leaf: LeafPort | undefined) {
+function startApis(context: ServicesContext, watches: Watches, reception: Reception, leaf: LeafPort | undefined) {
   const { config, bus, clock, logger, host, client, tracer } = context;
   const { cluster, nodeId, version, admission } = config;
   const service = startService(bus, client, {
@@ -166,7 +170,7 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
     version,
     nodeId,
     clock: host.clusterClock,
-    map: () => host.maps.current,
+    map: () => host.localMap.current,
     watches,
     reception,
     tracer,
@@ -175,8 +179,8 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
   const { responder } = service;
-  host.counting.push(service.ranges, responder.refusals, responder);
-  const { maxBytes } = admission?.limits ?? usualLimits;
+  host.counterSources.push(service.rangeReads, responder.refusals, responder);
+  const { maxBytes } = admission?.limits ?? defaultLimits;
   host.statusSources.push({
     get status() {
       return leaf?.problem === undefined || !servesJetStream(config) ? {} : { leafProblem: leaf.problem };
@@ -190,21 +194,21 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
         responder,
         reception,
         logger,
-        node: { nodeId, map: () => host.maps.current },
-        delivery: { leaf, watches, clock, cluster, maxBytes, level: () => host.maps.featureLevel },
+        node: { nodeId, map: () => host.localMap.current },
+        delivery: { leaf, watches, clock, cluster, maxBytes, featureLevel: () => host.localMap.featureLevel },
       })
     : undefined;
-  if (jetStream !== undefined) host.counting.push(jetStream);
-  const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
-  const ownSubjects = roots.map((root) => `${root}.>`);
-  warnOfStreams(bus, ownSubjects, { clock, logger });
+  if (jetStream !== undefined) host.counterSources.push(jetStream);
+  const subjectRoots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
+  const ownSubjects = subjectRoots.map((root) => `${root}.>`);
+  warnIfStreamsOverlap(bus, ownSubjects, { clock, logger });
   return { service, jetStream };
 }
 
-function startMirrors(context: Context, { ordered }: Watches): MirrorKeeper {
+function startMirrors(context: ServicesContext, { ordered }: Watches): MirrorSupervisor {
   const { clock, random, logger, host, client, connectRemote } = context;
   const { nodeId } = context.config;
-  const mirrors = new MirrorKeeper({
+  const mirrors = new MirrorSupervisor({
     clock,
     clusterClock: host.clusterClock,
     random,
@@ -212,14 +216,14 @@ function startMirrors(context: Context, { ordered }: Watches): MirrorKeeper {
     nodeId,
     client,
     connect: connectRemote,
-    map: () => host.maps.current,
-    leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
-    tokens: { joined: joinedTokens, greatestRevision, withoutLineage, rewound: rewoundToken },
+    map: () => host.localMap.current,
+    leadsAt: (position) => host.shardLocations.leaderOf(host.shardLocations.shardAt(position)) === nodeId,
+    tokens: { combineTokens, highestRevision, withoutLineage, rewindToken },
     ordered,
     sites: {
-      settled: async (signal) => host.sites?.settled(signal),
-      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.shards, events as SiteDots),
-      forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
+      collectDots: async (signal) => host.sites?.waitUntilStable(signal),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.shardLocations.shards, events as SiteDots),
+      dropTombstones: (bucketId, beforeMs) => host.sites?.dropTombstones(bucketId, beforeMs),
     },
   });
   host.mirrors = mirrors;

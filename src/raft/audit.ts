@@ -6,21 +6,21 @@
  * contradiction is set.
  */
 import { noReplica } from '../base/index.js';
-import type { ReplicaView } from './replica-view.js';
-import type { AppendRequest, Contradiction, HeartbeatRequest, Message } from './types.js';
+import type { RaftReplicaView } from './replica-view.js';
+import type { AppendRequest, Contradiction, HeartbeatRequest, RaftMessage } from './types.js';
 
-export class Audit {
+export class RollbackAudit {
   contradiction: Contradiction | undefined;
   /** This replica has acknowledged the log up to this index to the leader of `acknowledgedTerm`. */
   private acknowledgedIndex = 0;
   private acknowledgedTerm = 0;
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
   /** Whether the message may be processed. This is a hot path. */
-  admits(message: Message): boolean {
+  admits(message: RaftMessage): boolean {
     if (this.contradiction !== undefined) return false;
-    if (message.term < this.replica.standing.currentTerm) return true;
+    if (message.term < this.replica.roleState.currentTerm) return true;
     if (message.type === 'HeartbeatRequest') this.checkHeartbeat(message);
     else if (message.type === 'AppendRequest') this.checkAppend(message);
     else if (message.type === 'SnapshotRequest') this.checkLeader(message);
@@ -30,16 +30,16 @@ export class Audit {
   /**
    * Clears the contradiction and resumes in a later term. The next leader does not rely on earlier acknowledgements.
    */
-  leaveTerm(): void {
-    const term = Math.max(this.contradiction?.term ?? 0, this.replica.standing.currentTerm);
+  resumeInLaterTerm(): void {
+    const term = Math.max(this.contradiction?.term ?? 0, this.replica.roleState.currentTerm);
     this.contradiction = undefined;
     this.replica.becomeFollower(term + 1, noReplica);
   }
 
-  private checkLeader({ from, term }: Message): void {
-    const { currentTerm, leaderOfTerm } = this.replica.standing;
+  private checkLeader({ from, term }: RaftMessage): void {
+    const { currentTerm, leaderOfTerm } = this.replica.roleState;
     if (term !== currentTerm || leaderOfTerm === noReplica || leaderOfTerm === from) return;
-    this.note('twoLeaders', term, `two leaders in term ${term}: ${leaderOfTerm} and ${from}`);
+    this.recordContradiction('twoLeaders', term, `two leaders in term ${term}: ${leaderOfTerm} and ${from}`);
   }
 
   /**
@@ -47,13 +47,21 @@ export class Audit {
    * were durable before the acknowledgement.
    */
   private checkHeartbeat(message: HeartbeatRequest): void {
-    const { log, standing } = this.replica;
+    const { log, roleState } = this.replica;
     const { commitIndex, term } = message;
     this.checkLeader(message);
     if (commitIndex > log.lastIndex) {
-      this.note('forgotten', term, `it acknowledged entry ${commitIndex}, and its log ends at ${log.lastIndex}`);
-    } else if (commitIndex > 0 && term > standing.currentTerm) {
-      this.note('forgotten', term, `it acknowledged entries in term ${term}, and its term is ${standing.currentTerm}`);
+      this.recordContradiction(
+        'forgotten',
+        term,
+        `it acknowledged entry ${commitIndex}, and its log ends at ${log.lastIndex}`,
+      );
+    } else if (commitIndex > 0 && term > roleState.currentTerm) {
+      this.recordContradiction(
+        'forgotten',
+        term,
+        `it acknowledged entries in term ${term}, and its term is ${roleState.currentTerm}`,
+      );
     }
     this.acknowledgedIndex = commitIndex;
     this.acknowledgedTerm = term;
@@ -66,19 +74,27 @@ export class Audit {
     const isAcknowledged = term === this.acknowledgedTerm && prevIndex <= this.acknowledgedIndex;
     if (prevIndex > log.committed) {
       if (!isAcknowledged || log.term(prevIndex) === prevTerm) return;
-      this.note('forgotten', term, `it acknowledged entry ${prevIndex}, and its log has another entry there`);
+      this.recordContradiction(
+        'forgotten',
+        term,
+        `it acknowledged entry ${prevIndex}, and its log has another entry there`,
+      );
       return;
     }
     // A leader has every committed entry (Raft §5.4). For a compacted entry, all that is known is that its term is at
     // most the snapshot's.
     const index = Math.min(prevIndex + entries.length, log.committed);
-    const leadersTerm = index === prevIndex ? prevTerm : (entries[index - prevIndex - 1]?.term as number);
-    const ownTerm = log.term(index);
-    if (ownTerm === undefined ? leadersTerm <= log.snapshotMetadata.term : leadersTerm === ownTerm) return;
-    this.note('leaderLacksCommitted', term, `the leader of term ${term} lacks entry ${index}, which is committed here`);
+    const leaderEntryTerm = index === prevIndex ? prevTerm : (entries[index - prevIndex - 1]?.term as number);
+    const localTerm = log.term(index);
+    if (localTerm === undefined ? leaderEntryTerm <= log.snapshotMetadata.term : leaderEntryTerm === localTerm) return;
+    this.recordContradiction(
+      'leaderLacksCommitted',
+      term,
+      `the leader of term ${term} lacks entry ${index}, which is committed here`,
+    );
   }
 
-  private note(type: Contradiction['type'], term: number, detail: string): void {
+  private recordContradiction(type: Contradiction['type'], term: number, detail: string): void {
     this.contradiction ??= { type, term, detail };
   }
 }

@@ -7,12 +7,12 @@
  */
 import { assert } from '../base/index.js';
 import { entryOverheadBytes, type RaftLog } from './log.js';
-import type { Entry } from './types.js';
+import type { RaftEntry } from './types.js';
 
-export class Backlog {
+export class FollowerBacklog {
   /** The memory that the entries take. */
   bytes = 0;
-  private readonly entries: Entry[] = [];
+  private readonly entries: RaftEntry[] = [];
   private baseTerm: number;
 
   /** The follower holds the log up to `baseIndex`, or will once it has installed its snapshot. */
@@ -36,10 +36,10 @@ export class Backlog {
   }
 
   /** Returns the entries of [from, to] that fit in `maxBytes` of data, but at least one. */
-  slice(from: number, to: number, maxBytes: number): readonly Entry[] {
-    const slice: Entry[] = [];
+  slice(from: number, to: number, maxBytes: number): readonly RaftEntry[] {
+    const slice: RaftEntry[] = [];
     for (let index = from, bytes = 0; index <= to; index++) {
-      const entry = this.entries[index - this.baseIndex - 1] as Entry;
+      const entry = this.entries[index - this.baseIndex - 1] as RaftEntry;
       bytes += entry.data.length;
       if (bytes > maxBytes && index > from) break;
       slice.push(entry);
@@ -48,7 +48,7 @@ export class Backlog {
   }
 
   /** Skips the entries that the follower acknowledged while they were being read. */
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     for (const entry of entries) {
       if (entry.index <= this.lastIndex) continue;
       assert(entry.index === this.lastIndex + 1, 'a backlog has no gaps');

@@ -4,21 +4,21 @@
  */
 
 const maxBehindMs = 5000;
-const sampleEveryMs = 1000;
+const sampleIntervalMs = 1000;
 
-export class CatchUp {
+export class CatchUpTracker {
   private leaderCommitIndex = 0;
   /** The leader's recent commit indexes, oldest first. A follower that has applied the first one keeps up. */
-  private samples: readonly { readonly index: number; readonly atMs: number }[] = [];
+  private samples: readonly { readonly index: number; readonly sampledAtMs: number }[] = [];
 
   onHeartbeat(leaderCommitIndex: number, nowMs: number): void {
     this.leaderCommitIndex = leaderCommitIndex;
-    const newest = this.samples.at(-1);
-    if (newest !== undefined && nowMs - newest.atMs < sampleEveryMs) return;
-    const recent = this.samples.filter(
-      ({ index, atMs }) => index < leaderCommitIndex && nowMs - atMs < maxBehindMs + sampleEveryMs,
+    const newestSample = this.samples.at(-1);
+    if (newestSample !== undefined && nowMs - newestSample.sampledAtMs < sampleIntervalMs) return;
+    const recentSamples = this.samples.filter(
+      ({ index, sampledAtMs }) => index < leaderCommitIndex && nowMs - sampledAtMs < maxBehindMs + sampleIntervalMs,
     );
-    this.samples = [...recent, { index: leaderCommitIndex, atMs: nowMs }];
+    this.samples = [...recentSamples, { index: leaderCommitIndex, sampledAtMs: nowMs }];
   }
 
   /** The number of committed entries that the follower has not applied, or 0 if it keeps up. */

@@ -12,14 +12,14 @@ const versionWithEpoch = 3;
 const epochBytes = 6;
 
 /** Caches encodings, since configurations are immutable and are written often. */
-const encodedOf = new WeakMap<Configuration, Buffer>();
+const encodingCache = new WeakMap<Configuration, Buffer>();
 
 /** The cached result of `writeConfiguration`. Callers must not modify it. */
 export function encodeConfiguration(configuration: Configuration): Buffer {
-  const known = encodedOf.get(configuration);
-  if (known !== undefined) return known;
+  const cachedBytes = encodingCache.get(configuration);
+  if (cachedBytes !== undefined) return cachedBytes;
   const bytes = writeConfiguration(configuration);
-  encodedOf.set(configuration, bytes);
+  encodingCache.set(configuration, bytes);
   return bytes;
 }
 
@@ -28,24 +28,24 @@ export function encodeConfiguration(configuration: Configuration): Buffer {
  * a u32 replica id, a u8 length and the name; and in version 3 the epoch as u48.
  */
 function writeConfiguration(configuration: Configuration): Buffer {
-  const lists = [configuration.voters, configuration.outgoing, configuration.learners, configuration.learnersNext];
+  const idLists = [configuration.voters, configuration.outgoing, configuration.learners, configuration.learnersNext];
   const nodes = Object.entries(configuration.nodes ?? {}).map(([id, name]) => [Number(id), Buffer.from(name)] as const);
-  const listBytes = lists.reduce((sum, list) => sum + 2 + 4 * list.length, 0);
+  const listBytes = idLists.reduce((sum, list) => sum + 2 + 4 * list.length, 0);
   const epoch = configuration.epoch ?? 0;
   const nodeBytes = nodes.reduce((sum, [, name]) => sum + 5 + name.length, 0);
   const bytes = Buffer.alloc(1 + listBytes + 2 + nodeBytes + (epoch > 0 ? epochBytes : 0));
-  let at = bytes.writeUInt8(epoch > 0 ? versionWithEpoch : versionWithoutEpoch, 0);
-  for (const list of lists) {
-    at = bytes.writeUInt16BE(list.length, at);
-    for (const id of list) at = bytes.writeUInt32BE(id, at);
+  let offset = bytes.writeUInt8(epoch > 0 ? versionWithEpoch : versionWithoutEpoch, 0);
+  for (const list of idLists) {
+    offset = bytes.writeUInt16BE(list.length, offset);
+    for (const id of list) offset = bytes.writeUInt32BE(id, offset);
   }
-  at = bytes.writeUInt16BE(nodes.length, at);
+  offset = bytes.writeUInt16BE(nodes.length, offset);
   for (const [id, name] of nodes) {
-    at = bytes.writeUInt32BE(id, at);
-    at = bytes.writeUInt8(name.length, at);
-    at += name.copy(bytes, at);
+    offset = bytes.writeUInt32BE(id, offset);
+    offset = bytes.writeUInt8(name.length, offset);
+    offset += name.copy(bytes, offset);
   }
-  if (epoch > 0) bytes.writeUIntBE(epoch, at, epochBytes);
+  if (epoch > 0) bytes.writeUIntBE(epoch, offset, epochBytes);
   return bytes;
 }
 
@@ -55,41 +55,46 @@ export function decodeConfiguration(bytes: Buffer): Configuration {
   if (version < versionWithoutNodes || version > versionWithEpoch) {
     throw new RingraftError('CORRUPT', `unknown Raft configuration format ${version}`);
   }
-  let at = 1;
-  const need = (count: number): void => {
-    if (at + count > bytes.length) throw new RingraftError('CORRUPT', 'a Raft configuration is truncated');
+  let offset = 1;
+  const requireBytes = (count: number): void => {
+    if (offset + count > bytes.length) throw new RingraftError('CORRUPT', 'a Raft configuration is truncated');
   };
-  const count = (): number => {
-    need(2);
-    at += 2;
-    return bytes.readUInt16BE(at - 2);
+  const readCount = (): number => {
+    requireBytes(2);
+    offset += 2;
+    return bytes.readUInt16BE(offset - 2);
   };
-  const list = (): ReplicaId[] => {
+  const readIdList = (): ReplicaId[] => {
     const ids: ReplicaId[] = [];
-    for (let left = count(); left > 0; left--, at += 4) {
-      need(4);
-      ids.push(bytes.readUInt32BE(at) as ReplicaId);
+    for (let remaining = readCount(); remaining > 0; remaining--, offset += 4) {
+      requireBytes(4);
+      ids.push(bytes.readUInt32BE(offset) as ReplicaId);
     }
     return ids;
   };
-  const configuration = { voters: list(), outgoing: list(), learners: list(), learnersNext: list() };
+  const configuration = {
+    voters: readIdList(),
+    outgoing: readIdList(),
+    learners: readIdList(),
+    learnersNext: readIdList(),
+  };
   const nodes: Record<number, string> = {};
-  let named = 0;
-  for (let left = version === versionWithoutNodes ? 0 : count(); left > 0; left--, named++) {
-    need(5);
-    const length = bytes.readUInt8(at + 4);
-    need(5 + length);
-    nodes[bytes.readUInt32BE(at)] = bytes.toString('utf8', at + 5, at + 5 + length);
-    at += 5 + length;
+  let nodeCount = 0;
+  for (let remaining = version === versionWithoutNodes ? 0 : readCount(); remaining > 0; remaining--, nodeCount++) {
+    requireBytes(5);
+    const length = bytes.readUInt8(offset + 4);
+    requireBytes(5 + length);
+    nodes[bytes.readUInt32BE(offset)] = bytes.toString('utf8', offset + 5, offset + 5 + length);
+    offset += 5 + length;
   }
   let epoch = 0;
   if (version === versionWithEpoch) {
-    need(epochBytes);
-    epoch = bytes.readUIntBE(at, epochBytes);
-    at += epochBytes;
+    requireBytes(epochBytes);
+    epoch = bytes.readUIntBE(offset, epochBytes);
+    offset += epochBytes;
   }
-  if (at !== bytes.length) throw new RingraftError('CORRUPT', 'a Raft configuration has trailing bytes');
-  return { ...configuration, ...(named === 0 ? {} : { nodes }), ...(epoch === 0 ? {} : { epoch }) };
+  if (offset !== bytes.length) throw new RingraftError('CORRUPT', 'a Raft configuration has trailing bytes');
+  return { ...configuration, ...(nodeCount === 0 ? {} : { nodes }), ...(epoch === 0 ? {} : { epoch }) };
 }
 
 export const isJoint = (configuration: Configuration): boolean => configuration.outgoing.length > 0;
@@ -98,7 +103,7 @@ export const isVoter = (configuration: Configuration, id: ReplicaId): boolean =>
   configuration.voters.includes(id) || configuration.outgoing.includes(id);
 
 /** All replicas that receive entries, without duplicates. */
-export const members = (configuration: Configuration): readonly ReplicaId[] => [
+export const membersOf = (configuration: Configuration): readonly ReplicaId[] => [
   ...new Set([
     ...configuration.voters,
     ...configuration.outgoing,
@@ -107,16 +112,16 @@ export const members = (configuration: Configuration): readonly ReplicaId[] => [
   ]),
 ];
 
-/** Returns `configuration` with the node name of each member, taken from `known` or else from `added`. */
+/** Returns `configuration` with the node name of each member, taken from `known` or else from `addedNodes`. */
 function withNodes(
   configuration: Configuration,
-  known: Readonly<Record<number, string>> | undefined,
-  added: Readonly<Record<number, string>> | undefined,
+  knownNodes: Readonly<Record<number, string>> | undefined,
+  addedNodes: Readonly<Record<number, string>> | undefined,
 ): Configuration {
-  if (known === undefined && added === undefined) return configuration;
+  if (knownNodes === undefined && addedNodes === undefined) return configuration;
   const nodes: Record<number, string> = {};
-  for (const id of members(configuration)) {
-    const name = known?.[id] ?? added?.[id];
+  for (const id of membersOf(configuration)) {
+    const name = knownNodes?.[id] ?? addedNodes?.[id];
     if (name !== undefined) nodes[id] = name;
   }
   return { ...configuration, nodes };
@@ -128,26 +133,33 @@ function withNodes(
  * or listed twice.
  */
 export function enterConfiguration(current: Configuration, target: MembershipTarget): Configuration | undefined {
-  const all = [...target.voters, ...target.learners];
-  if (target.voters.length === 0 || new Set(all).size !== all.length || all.some((id) => id === 0)) return undefined;
-  const newest = target.epoch ?? current.epoch;
-  const epoch = newest === undefined ? {} : { epoch: newest };
-  const sameVoters =
+  const memberIds = [...target.voters, ...target.learners];
+  if (target.voters.length === 0 || new Set(memberIds).size !== memberIds.length || memberIds.some((id) => id === 0))
+    return undefined;
+  const newestEpoch = target.epoch ?? current.epoch;
+  const epoch = newestEpoch === undefined ? {} : { epoch: newestEpoch };
+  const hasSameVoters =
     target.voters.length === current.voters.length && target.voters.every((id) => current.voters.includes(id));
-  if (sameVoters) {
-    const next = { ...epoch, voters: current.voters, outgoing: [], learners: target.learners, learnersNext: [] };
-    return withNodes(next, current.nodes, target.nodes);
+  if (hasSameVoters) {
+    const nextConfiguration = {
+      ...epoch,
+      voters: current.voters,
+      outgoing: [],
+      learners: target.learners,
+      learnersNext: [],
+    };
+    return withNodes(nextConfiguration, current.nodes, target.nodes);
   }
   // An outgoing voter cannot be a learner as well before the joint configuration is left.
   const learnersNext = target.learners.filter((id) => current.voters.includes(id));
-  const next = {
+  const nextConfiguration = {
     ...epoch,
     voters: target.voters,
     outgoing: current.voters,
     learners: target.learners.filter((id) => !learnersNext.includes(id)),
     learnersNext,
   };
-  return withNodes(next, current.nodes, target.nodes);
+  return withNodes(nextConfiguration, current.nodes, target.nodes);
 }
 
 /** Returns the final configuration that follows a joint one. */

@@ -3,30 +3,30 @@
  * replicas.
  */
 import type { ReplicaId } from '../base/index.js';
-import { members } from './configuration.js';
-import { Progress } from './progress.js';
+import { membersOf } from './configuration.js';
+import { FollowerProgress } from './progress.js';
 import { quorumReached } from './quorum.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 
 export class Followers {
-  private progress = new Map<ReplicaId, Progress>();
+  private progress = new Map<ReplicaId, FollowerProgress>();
   /** When all members were last assumed to be active without having responded. */
-  private assumedMs = Number.NEGATIVE_INFINITY;
+  private assumedActiveMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
-  get all(): ReadonlyMap<ReplicaId, Readonly<Progress>> {
+  get all(): ReadonlyMap<ReplicaId, Readonly<FollowerProgress>> {
     return this.progress;
   }
 
-  get(id: ReplicaId): Readonly<Progress> | undefined {
+  get(id: ReplicaId): Readonly<FollowerProgress> | undefined {
     return this.progress.get(id);
   }
 
   /** Resets all progress when this replica becomes leader. */
-  begin(): void {
+  onBecomeLeader(): void {
     this.clear();
-    this.followConfiguration();
+    this.syncWithConfiguration();
   }
 
   clear(): void {
@@ -34,15 +34,15 @@ export class Followers {
   }
 
   /** Adds and removes followers to match the current configuration. */
-  followConfiguration(): void {
-    this.assumedMs = this.replica.clock.nowMs;
-    const { id: own, configuration, log, options } = this.replica;
-    const wanted = new Set(members(configuration));
-    for (const id of this.progress.keys()) if (!wanted.has(id)) this.progress.delete(id);
-    for (const id of wanted) {
-      if (id === own || this.progress.has(id)) continue;
-      const progress = new Progress(log.lastIndex + 1, options.maxInflightAppends);
-      progress.noteActive();
+  syncWithConfiguration(): void {
+    this.assumedActiveMs = this.replica.clock.nowMs;
+    const { id: selfId, configuration, log, options } = this.replica;
+    const memberIds = new Set(membersOf(configuration));
+    for (const id of this.progress.keys()) if (!memberIds.has(id)) this.progress.delete(id);
+    for (const id of memberIds) {
+      if (id === selfId || this.progress.has(id)) continue;
+      const progress = new FollowerProgress(log.lastIndex + 1, options.maxInflightAppends);
+      progress.markActive();
       this.progress.set(id, progress);
     }
   }
@@ -60,36 +60,42 @@ export class Followers {
 
   /** Returns which members responded since the last quorum check, and starts a new period. */
   takeActivity(): ReadonlyMap<ReplicaId, boolean> {
-    const active = new Map<ReplicaId, boolean>([[this.replica.id, true]]);
-    for (const [id, progress] of this.progress) active.set(id, progress.takeActivity());
-    return active;
+    const activityById = new Map<ReplicaId, boolean>([[this.replica.id, true]]);
+    for (const [id, progress] of this.progress) activityById.set(id, progress.takeActivity());
+    return activityById;
   }
 
   /** Treats all members as active until the next quorum check. */
   assumeActive(): void {
-    this.assumedMs = this.replica.clock.nowMs;
-    for (const progress of this.progress.values()) progress.noteActive();
+    this.assumedActiveMs = this.replica.clock.nowMs;
+    for (const progress of this.progress.values()) progress.markActive();
   }
 
-  /** See `Raft.hearsQuorum`. */
-  hearsQuorum(nodeSilenceMs: (id: ReplicaId) => number): boolean {
-    const { id: own, clock, configuration, options, quiet } = this.replica;
-    const isHeard = (id: ReplicaId): boolean => {
-      const answeredMs = Math.max(this.assumedMs, this.progress.get(id)?.answeredMs ?? Number.NEGATIVE_INFINITY);
-      return Math.max(nodeSilenceMs(id), quiet.isQuiet ? 0 : clock.nowMs - answeredMs) < options.electionTimeoutMs;
+  /** See `Raft.hasQuorumContact`. */
+  hasQuorumContact(nodeSilenceMs: (id: ReplicaId) => number): boolean {
+    const { id: selfId, clock, configuration, options, quiescence } = this.replica;
+    const hasRecentContact = (id: ReplicaId): boolean => {
+      const lastResponseMs = Math.max(
+        this.assumedActiveMs,
+        this.progress.get(id)?.lastResponseMs ?? Number.NEGATIVE_INFINITY,
+      );
+      return (
+        Math.max(nodeSilenceMs(id), quiescence.isQuiescent ? 0 : clock.nowMs - lastResponseMs) <
+        options.electionTimeoutMs
+      );
     };
-    return quorumReached(configuration, (id) => (id === own || isHeard(id) ? 1 : 0)) > 0;
+    return quorumReached(configuration, (id) => (id === selfId || hasRecentContact(id) ? 1 : 0)) > 0;
   }
 
-  /** See `Raft.heldByAll`. */
-  get heldByAll(): number {
+  /** See `Raft.minMatchIndex`. */
+  get minMatchIndex(): number {
     let index = Number.POSITIVE_INFINITY;
     for (const { matchIndex } of this.progress.values()) index = Math.min(index, matchIndex);
     return index;
   }
 
-  /** See `Raft.restoredTo`. */
-  get restoredTo(): number {
+  /** See `Raft.minBacklogIndex`. */
+  get minBacklogIndex(): number {
     let index = Number.POSITIVE_INFINITY;
     for (const { backlog } of this.progress.values()) index = Math.min(index, backlog?.baseIndex ?? index);
     return index;
@@ -99,9 +105,9 @@ export class Followers {
   isResponsive(id: ReplicaId): boolean {
     const progress = this.progress.get(id);
     if (progress === undefined) return false;
-    const { clock, heartbeats, options, quiet } = this.replica;
-    if (quiet.isQuiet || progress.roundAcked >= heartbeats.round - 1) return true;
+    const { clock, heartbeats, options, quiescence } = this.replica;
+    if (quiescence.isQuiescent || progress.roundAcked >= heartbeats.round - 1) return true;
     // Under heavy read load, rounds follow each other so closely that more than two are in flight.
-    return clock.nowMs - progress.answeredMs <= 2 * options.heartbeatIntervalMs;
+    return clock.nowMs - progress.lastResponseMs <= 2 * options.heartbeatIntervalMs;
   }
 }

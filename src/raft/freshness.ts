@@ -8,16 +8,16 @@
  * (thesis §6.4). A follower that has applied that index has data that was current at that time.
  *
  * Invariants:
- * 1. `answers`, `rounds` and `points` ascend in every field.
+ * 1. `sentResponses`, `rounds` and `confirmedRounds` ascend in every field.
  * 2. No information from another term is used.
  */
 
 /** A heartbeat round that began after `sinceMs`, and the leader's commit index at its start. */
-type Round = { readonly round: number; readonly sinceMs: number; readonly commitIndex: number };
-type Answer = { readonly round: number; readonly sentMs: number };
+type TimedRound = { readonly round: number; readonly sinceMs: number; readonly commitIndex: number };
+type SentResponse = { readonly round: number; readonly sentMs: number };
 
 /** The staleness information in a heartbeat. 0 means unknown. */
-export type RoundFacts = {
+export type StalenessInfo = {
   readonly round: number;
   /** The latest round for which the leader has this replica's response. */
   readonly answeredRound: number;
@@ -27,75 +27,75 @@ export type RoundFacts = {
   readonly leaderCommitIndex: number;
 };
 
-const maxKept = 64;
+const maxKeptRounds = 64;
 /** After a staleness query, the replica expects further ones for this long. */
-const interestMs = 1000;
+const queryWindowMs = 1000;
 
 /** Removes leading elements while `isOld` holds. */
-function forget<One>(list: One[], isOld: (one: One) => boolean): void {
+function dropWhile<Item>(list: Item[], isOld: (item: Item) => boolean): void {
   let count = 0;
-  while (count < list.length && isOld(list[count] as One)) count++;
+  while (count < list.length && isOld(list[count] as Item)) count++;
   if (count > 0) list.splice(0, count);
 }
 
-export class Freshness {
+export class StalenessTracker {
   private term = 0;
-  private answers: Answer[] = [];
-  private rounds: Round[] = [];
+  private sentResponses: SentResponse[] = [];
+  private rounds: TimedRound[] = [];
   /** Confirmed rounds whose commit index is not known to be applied yet, and the last one that is. */
-  private points: Round[] = [];
+  private confirmedRounds: TimedRound[] = [];
   /** The time of the last staleness query. */
-  private askedMs = Number.NEGATIVE_INFINITY;
+  private lastQueryMs = Number.NEGATIVE_INFINITY;
 
   /** Discards everything, because the clock jumped or a new term began. */
   reset(term: number): void {
     this.term = term;
-    this.answers = [];
+    this.sentResponses = [];
     this.rounds = [];
-    this.points = [];
+    this.confirmedRounds = [];
   }
 
   /**
    * Records a heartbeat with staleness information, whose response is sent at `nowMs`. Later queries never ask about an
    * index below `appliedIndex`.
    */
-  onHeartbeat(term: number, facts: RoundFacts, nowMs: number, appliedIndex: number): void {
-    const { round, answeredRound, confirmedRound, leaderCommitIndex } = facts;
+  onHeartbeat(term: number, stalenessInfo: StalenessInfo, nowMs: number, appliedIndex: number): void {
+    const { round, answeredRound, confirmedRound, leaderCommitIndex } = stalenessInfo;
     if (term !== this.term) this.reset(term);
     // A response to an earlier round was sent earlier, so its time is a valid but looser bound.
-    const answered = this.answers.findLast((answer) => answer.round <= answeredRound);
-    const isNew = round > (this.rounds.at(-1)?.round ?? 0);
-    if (answered !== undefined && isNew) {
-      this.rounds.push({ round, sinceMs: answered.sentMs, commitIndex: leaderCommitIndex });
+    const ackedResponse = this.sentResponses.findLast((response) => response.round <= answeredRound);
+    const isNewRound = round > (this.rounds.at(-1)?.round ?? 0);
+    if (ackedResponse !== undefined && isNewRound) {
+      this.rounds.push({ round, sinceMs: ackedResponse.sentMs, commitIndex: leaderCommitIndex });
     }
-    if (answered !== undefined) forget(this.answers, (answer) => answer.round < answered.round);
+    if (ackedResponse !== undefined) dropWhile(this.sentResponses, (response) => response.round < ackedResponse.round);
     // For a duplicated round only the first response counts, since that may be the one the leader received.
-    if (round > (this.answers.at(-1)?.round ?? 0)) this.answers.push({ round, sentMs: nowMs });
-    if (this.answers.length > maxKept) this.answers.shift();
-    const confirmed = this.rounds.findLast((known) => known.round <= confirmedRound);
-    if (confirmed !== undefined) this.confirm(confirmed, appliedIndex);
-    if (this.rounds.length > maxKept) this.rounds.shift();
+    if (round > (this.sentResponses.at(-1)?.round ?? 0)) this.sentResponses.push({ round, sentMs: nowMs });
+    if (this.sentResponses.length > maxKeptRounds) this.sentResponses.shift();
+    const newestConfirmed = this.rounds.findLast((timedRound) => timedRound.round <= confirmedRound);
+    if (newestConfirmed !== undefined) this.confirmRound(newestConfirmed, appliedIndex);
+    if (this.rounds.length > maxKeptRounds) this.rounds.shift();
   }
 
-  private confirm(confirmed: Round, appliedIndex: number): void {
-    forget(this.rounds, (known) => known.round <= confirmed.round);
-    if (confirmed.commitIndex <= appliedIndex) this.points = [];
-    this.points.push(confirmed);
-    if (this.points.length > maxKept) this.points.shift();
+  private confirmRound(newestConfirmed: TimedRound, appliedIndex: number): void {
+    dropWhile(this.rounds, (timedRound) => timedRound.round <= newestConfirmed.round);
+    if (newestConfirmed.commitIndex <= appliedIndex) this.confirmedRounds = [];
+    this.confirmedRounds.push(newestConfirmed);
+    if (this.confirmedRounds.length > maxKeptRounds) this.confirmedRounds.shift();
   }
 
   /**
    * Returns the maximum staleness in milliseconds of data applied up to `appliedIndex`, or undefined if it is unknown.
    */
   ageMs(appliedIndex: number, nowMs: number): number | undefined {
-    this.askedMs = nowMs;
-    const newest = this.points.findLastIndex(({ commitIndex }) => commitIndex <= appliedIndex);
-    if (newest < 0) return undefined;
-    this.points.splice(0, newest);
-    return Math.max(0, nowMs - (this.points[0] as Round).sinceMs);
+    this.lastQueryMs = nowMs;
+    const newestIndex = this.confirmedRounds.findLastIndex(({ commitIndex }) => commitIndex <= appliedIndex);
+    if (newestIndex < 0) return undefined;
+    this.confirmedRounds.splice(0, newestIndex);
+    return Math.max(0, nowMs - (this.confirmedRounds[0] as TimedRound).sinceMs);
   }
 
-  isAsked(nowMs: number): boolean {
-    return nowMs < this.askedMs + interestMs;
+  isRecentlyQueried(nowMs: number): boolean {
+    return nowMs < this.lastQueryMs + queryWindowMs;
   }
 }

@@ -5,30 +5,30 @@
  * A follower learns of a commit from the next append or heartbeat, not from a separate message. With the default timing
  * that is at most 100 ms later, or 135 ms in a frequently written group. No guarantee depends on this delay.
  */
-import { CatchUp } from './catch-up.js';
-import { holdMarginMs } from './election-timer.js';
+import { CatchUpTracker } from './catch-up.js';
+import { voteHoldMarginMs } from './election-timer.js';
 import { quorumReached } from './quorum.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 import type { HeartbeatRequest, HeartbeatResponse } from './types.js';
 
-const never = Number.POSITIVE_INFINITY;
+const noDeadline = Number.POSITIVE_INFINITY;
 /** The maximum number of consecutive heartbeats skipped, however heavy the write load. */
 const maxSkippedBeats = 7;
 /** The maximum number of consecutive heartbeats skipped although not every member has acknowledged new entries. */
 const maxUnacknowledgedSkips = 1;
 /** The weight of the latest interval in the moving average `writtenShare`. */
-const newestWeight = 1 / 8;
+const smoothingFactor = 1 / 8;
 /** A group with new entries in at least this share of intervals can expect the next append soon. */
-const oftenShare = 1 / 4;
+const busyShareThreshold = 1 / 4;
 
 export class Heartbeats {
   /** The number of the latest round. It never repeats within this incarnation of the replica. */
   round = 0;
-  dueMs = never;
+  dueMs = noDeadline;
   /** The next `Ready` should start a round. */
-  isWanted = false;
+  isRoundRequested = false;
   /** The number of consecutive heartbeats skipped. */
-  private skipped = 0;
+  private skippedBeats = 0;
   /**
    * The number of heartbeats skipped since the last round, or the last interval in which every member acknowledged
    * entries.
@@ -37,64 +37,64 @@ export class Heartbeats {
   /** A moving average of the share of heartbeat intervals in which entries were appended. */
   private writtenShare = 0;
   private lastIndexAtBeat = 0;
-  /** When the next heartbeat with staleness information (`RoundFacts`) is due. */
-  private factsDueMs = Number.NEGATIVE_INFINITY;
+  /** When the next heartbeat with staleness information (`StalenessInfo`) is due. */
+  private stalenessInfoDueMs = Number.NEGATIVE_INFINITY;
   /** On a follower: its progress against the commit indexes of the heartbeats. */
-  readonly catchUp = new CatchUp();
+  readonly catchUp = new CatchUpTracker();
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
   /** Called when this replica becomes leader. */
-  begin(): void {
+  start(): void {
     const { clock, log } = this.replica;
-    this.skipped = 0;
+    this.skippedBeats = 0;
     this.unacknowledgedSkips = 0;
     this.writtenShare = 0;
     this.lastIndexAtBeat = log.lastIndex;
     this.dueMs = clock.nowMs;
-    this.factsDueMs = Number.NEGATIVE_INFINITY;
+    this.stalenessInfoDueMs = Number.NEGATIVE_INFINITY;
   }
 
   /** Called when this replica steps down. */
   stop(): void {
-    this.dueMs = never;
-    this.isWanted = false;
+    this.dueMs = noDeadline;
+    this.isRoundRequested = false;
   }
 
   /** Called when the group quiesces. */
   pause(): void {
-    this.dueMs = never;
+    this.dueMs = noDeadline;
   }
 
   /** Called when the group wakes from quiescence. */
   resume(): void {
     this.dueMs = this.replica.clock.nowMs;
-    this.isWanted = true;
+    this.isRoundRequested = true;
   }
 
   /** Called when a heartbeat is due. Requests a round in the next `Ready`, or skips it. */
-  beat(): void {
+  onBeatDue(): void {
     const { lastIndex } = this.replica.log;
-    const isWritten = lastIndex > this.lastIndexAtBeat;
+    const hasNewEntries = lastIndex > this.lastIndexAtBeat;
     this.lastIndexAtBeat = lastIndex;
-    this.writtenShare += ((isWritten ? 1 : 0) - this.writtenShare) * newestWeight;
-    if (this.maySkip()) {
-      this.skipped++;
-      this.setNext();
+    this.writtenShare += ((hasNewEntries ? 1 : 0) - this.writtenShare) * smoothingFactor;
+    if (this.canSkipBeat()) {
+      this.skippedBeats++;
+      this.scheduleNextBeat();
     } else {
-      this.isWanted = true;
+      this.isRoundRequested = true;
     }
   }
 
   /** Aligned to the interval, so that all groups of a node send heartbeats at the same time and share envelopes. */
-  private get nextMs(): number {
+  private get nextBeatMs(): number {
     const { clock, options } = this.replica;
-    const interval = options.heartbeatIntervalMs;
-    return (Math.floor(clock.nowMs / interval) + 1) * interval;
+    const intervalMs = options.heartbeatIntervalMs;
+    return (Math.floor(clock.nowMs / intervalMs) + 1) * intervalMs;
   }
 
-  private setNext(): void {
-    this.dueMs = this.nextMs;
+  private scheduleNextBeat(): void {
+    this.dueMs = this.nextBeatMs;
     for (const progress of this.replica.followers.all.values()) progress.beginInterval();
   }
 
@@ -109,21 +109,21 @@ export class Heartbeats {
    * No member goes without a message for as long as `voteHoldMs`, after which it would grant votes again. That is
    * measured from the send time, because an acknowledgement may arrive much later.
    */
-  private maySkip(): boolean {
+  private canSkipBeat(): boolean {
     const { followers, lease, options, proposals, reads, transfer } = this.replica;
-    if (this.skipped >= maxSkippedBeats || !proposals.hasCommittedInTerm || followers.all.size === 0) return false;
-    if (reads.isWaiting || transfer.isUnderWay) return false;
-    const sentAfterMs = this.nextMs + holdMarginMs - options.voteHoldMs;
+    if (this.skippedBeats >= maxSkippedBeats || !proposals.hasCommittedInTerm || followers.all.size === 0) return false;
+    if (reads.isWaiting || transfer.isInProgress) return false;
+    const sentAfterMs = this.nextBeatMs + voteHoldMarginMs - options.voteHoldMs;
     let haveAllAccepted = true;
-    for (const { state, hasAccepted, asksAge, sentMs } of followers.all.values()) {
-      if (state !== 'replicate' || asksAge || sentMs < sentAfterMs) return false;
+    for (const { state, hasAccepted, needsStalenessInfo, lastSentMs } of followers.all.values()) {
+      if (state !== 'replicate' || needsStalenessInfo || lastSentMs < sentAfterMs) return false;
       haveAllAccepted &&= hasAccepted;
     }
     if (haveAllAccepted) {
       this.unacknowledgedSkips = 0;
       return true;
     }
-    if (this.unacknowledgedSkips >= maxUnacknowledgedSkips || this.writtenShare < oftenShare || lease.isAsked)
+    if (this.unacknowledgedSkips >= maxUnacknowledgedSkips || this.writtenShare < busyShareThreshold || lease.isInUse)
       return false;
     this.unacknowledgedSkips++;
     return true;
@@ -131,36 +131,36 @@ export class Heartbeats {
 
   /** Starts a round by sending a heartbeat to every member. */
   broadcast(): void {
-    const { clock, configuration, followers, id, lease, log, options, outbox, proposals, quiet, standing } =
+    const { clock, configuration, followers, id, lease, log, options, outbox, proposals, quiescence, roleState } =
       this.replica;
-    this.isWanted = false;
-    this.skipped = 0;
+    this.isRoundRequested = false;
+    this.skippedBeats = 0;
     this.unacknowledgedSkips = 0;
-    this.setNext();
-    const quiesce = quiet.mayBegin;
+    this.scheduleNextBeat();
+    const quiesce = quiescence.canQuiesce;
     this.round++;
-    lease.noteSent(this.round, clock.nowMs);
+    lease.recordRoundSent(this.round, clock.nowMs);
     // Rounds for reads follow each other closely, and only some of them need to carry staleness information.
-    const sendsFacts = clock.nowMs >= this.factsDueMs && proposals.hasCommittedInTerm;
-    if (sendsFacts) this.factsDueMs = clock.nowMs + options.heartbeatIntervalMs / 2;
-    const confirmedRound = sendsFacts ? quorumReached(configuration, followers.roundAckedBy) : 0;
-    const leaderCommitIndex = sendsFacts ? log.committed : 0;
+    const sendsStalenessInfo = clock.nowMs >= this.stalenessInfoDueMs && proposals.hasCommittedInTerm;
+    if (sendsStalenessInfo) this.stalenessInfoDueMs = clock.nowMs + options.heartbeatIntervalMs / 2;
+    const confirmedRound = sendsStalenessInfo ? quorumReached(configuration, followers.roundAckedBy) : 0;
+    const leaderCommitIndex = sendsStalenessInfo ? log.committed : 0;
     for (const [to, progress] of followers.all) {
-      progress.sentHeartbeat(clock.nowMs);
+      progress.onHeartbeatSent(clock.nowMs);
       const message: HeartbeatRequest = {
         type: 'HeartbeatRequest',
         from: id,
         to,
-        term: standing.currentTerm,
+        term: roleState.currentTerm,
         commitIndex: Math.min(progress.matchIndex, log.committed),
         round: this.round,
-        answeredRound: sendsFacts ? progress.roundAcked : 0,
+        answeredRound: sendsStalenessInfo ? progress.roundAcked : 0,
         confirmedRound,
         leaderCommitIndex,
       };
       outbox.send(quiesce ? { ...message, quiesce } : message);
     }
-    if (quiesce) quiet.begin();
+    if (quiesce) quiescence.begin();
     if (followers.all.size === 0) this.confirmRounds();
   }
 
@@ -173,40 +173,40 @@ export class Heartbeats {
   }
 
   onRequest(message: HeartbeatRequest): void {
-    this.replica.hearLeader(message.from);
-    const { clock, freshness, id, log, outbox, quiet, standing } = this.replica;
+    this.replica.onLeaderContact(message.from);
+    const { clock, freshness, id, log, outbox, quiescence, roleState } = this.replica;
     // The leader caps the commit index at this follower's `matchIndex`. That is trusted only if the last entry here is
     // of the leader's term, which proves that this is still the log that the leader matched.
     if (log.lastTerm === message.term) log.commitTo(message.commitIndex);
     const { round, answeredRound = 0, confirmedRound = 0, leaderCommitIndex = 0 } = message;
     if (leaderCommitIndex > 0) {
-      const facts = { round, answeredRound, confirmedRound, leaderCommitIndex };
-      freshness.onHeartbeat(standing.currentTerm, facts, clock.nowMs, log.applied);
+      const stalenessInfo = { round, answeredRound, confirmedRound, leaderCommitIndex };
+      freshness.onHeartbeat(roleState.currentTerm, stalenessInfo, clock.nowMs, log.applied);
       this.catchUp.onHeartbeat(leaderCommitIndex, clock.nowMs);
     }
-    if (message.quiesce === true && log.committed === log.lastIndex) quiet.begin();
+    if (message.quiesce === true && log.committed === log.lastIndex) quiescence.begin();
     // The host takes no output while it installs a snapshot, so responses would pile up.
     if (log.installingIndex > 0) outbox.dropHeartbeatResponse();
     outbox.send({
       type: 'HeartbeatResponse',
       from: id,
       to: message.from,
-      term: standing.currentTerm,
+      term: roleState.currentTerm,
       round: message.round,
-      asksAge: freshness.isAsked(clock.nowMs),
+      asksAge: freshness.isRecentlyQueried(clock.nowMs),
     });
   }
 
   onResponse(message: HeartbeatResponse): void {
-    const { clock, followers, log, pairedReads, replication, standing } = this.replica;
+    const { clock, followers, log, pairedReads, replication, roleState } = this.replica;
     const progress = followers.get(message.from);
-    if (standing.role !== 'leader' || progress === undefined) return;
-    progress.noteAnswer(clock.nowMs);
-    progress.answeredHeartbeat(message.round, message.asksAge);
+    if (roleState.role !== 'leader' || progress === undefined) return;
+    progress.recordResponse(clock.nowMs);
+    progress.onHeartbeatResponse(message.round, message.asksAge);
     pairedReads.onHeartbeatResponse(message.from, message.round);
     if (progress.matchIndex < log.lastIndex || progress.state === 'probe') {
-      progress.suspect();
-      replication.wantAppends();
+      progress.suspectLostAppend();
+      replication.requestAppends();
     }
     this.confirmRounds();
   }

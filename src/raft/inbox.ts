@@ -1,11 +1,11 @@
 /** Handles an incoming Raft message: first applies the term rules, then dispatches by type. */
 import { noReplica } from '../base/index.js';
 import type { RaftReplica } from './replica.js';
-import type { Message } from './types.js';
+import type { RaftMessage } from './types.js';
 
 /** Requires that `message` is addressed to this replica. */
-export function receive(replica: RaftReplica, message: Message): void {
-  const { currentTerm } = replica.standing;
+export function receiveMessage(replica: RaftReplica, message: RaftMessage): void {
+  const { currentTerm } = replica.roleState;
   if (message.term > currentTerm) {
     if (acceptHigherTerm(replica, message)) dispatch(replica, message);
   } else if (message.term < currentTerm) {
@@ -16,7 +16,7 @@ export function receive(replica: RaftReplica, message: Message): void {
 }
 
 /** Steps down to the message's higher term where the rules require it. Returns whether to process the message. */
-function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
+function acceptHigherTerm(replica: RaftReplica, message: RaftMessage): boolean {
   switch (message.type) {
     case 'VoteRequest': {
       // While this replica refuses votes to protect a leader's lease, a vote request does not raise its term either
@@ -43,17 +43,17 @@ function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
  * Reports the current term to a stale sender. Otherwise the sender or this replica could be stuck forever: raft-rs#84
  * (docs/internals/pitfalls.md 6).
  */
-function rejectLowerTerm({ id, outbox, standing }: RaftReplica, message: Message): void {
-  const answer = { from: id, to: message.from, term: standing.currentTerm };
+function rejectLowerTerm({ id, outbox, roleState }: RaftReplica, message: RaftMessage): void {
+  const responseHeader = { from: id, to: message.from, term: roleState.currentTerm };
   if (message.type === 'AppendRequest' || message.type === 'HeartbeatRequest' || message.type === 'SnapshotRequest') {
-    const nothing = { index: 0, rejected: true, hintIndex: 0, hintTerm: 0 };
-    outbox.sendAfterPersist({ type: 'AppendResponse', ...answer, ...nothing });
+    const rejection = { index: 0, rejected: true, hintIndex: 0, hintTerm: 0 };
+    outbox.sendAfterPersist({ type: 'AppendResponse', ...responseHeader, ...rejection });
   } else if (message.type === 'VoteRequest') {
-    outbox.sendAfterPersist({ type: 'VoteResponse', ...answer, preVote: message.preVote, granted: false });
+    outbox.sendAfterPersist({ type: 'VoteResponse', ...responseHeader, preVote: message.preVote, granted: false });
   }
 }
 
-function dispatch({ election, heartbeats, replication }: RaftReplica, message: Message): void {
+function dispatch({ election, heartbeats, replication }: RaftReplica, message: RaftMessage): void {
   switch (message.type) {
     case 'AppendRequest':
       replication.onAppendRequest(message);

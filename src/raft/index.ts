@@ -1,3 +1,3 @@
-export { decodeConfiguration, encodeConfiguration, isJoint, members } from './configuration.js';
+export { decodeConfiguration, encodeConfiguration, isJoint, membersOf } from './configuration.js';
 export * from './raft.js';
 export * from './types.js';

@@ -1,6 +1,6 @@
 /** How far a follower is behind, as its leader sees it. Only status reports use this. */
 import type { RaftLog } from './log.js';
-import type { Progress } from './progress.js';
+import type { FollowerProgress } from './progress.js';
 
 /** Writing and applying an entry takes time however small it is, so each counts as this many bytes more. */
 const entryCostBytes = 256;
@@ -11,13 +11,14 @@ const entryCostBytes = 256;
  */
 export type FollowerLag = number | 'snapshot' | 'unknown';
 
-export function lagBytesOf(log: Readonly<RaftLog>, progress: Readonly<Progress>): FollowerLag {
+export function lagBytesOf(log: Readonly<RaftLog>, progress: Readonly<FollowerProgress>): FollowerLag {
   const { state, isInstalling, matchIndex, nextIndex } = progress;
   if (state === 'snapshot' || isInstalling || nextIndex < log.firstIndex) return 'snapshot';
   if (matchIndex === 0) return 'unknown';
-  const entries = Math.max(0, log.committed - matchIndex);
+  const lagEntries = Math.max(0, log.committed - matchIndex);
   // Entries in flight may have been compacted already. They are assumed to be as large as the remaining ones.
-  const from = Math.max(matchIndex + 1, log.firstIndex);
-  const meanBytes = log.dataBytes(from, log.committed) / Math.max(1, log.committed - from + 1);
-  return Math.round(entries * (meanBytes + entryCostBytes));
+  const firstLaggingIndex = Math.max(matchIndex + 1, log.firstIndex);
+  const meanEntryBytes =
+    log.dataBytes(firstLaggingIndex, log.committed) / Math.max(1, log.committed - firstLaggingIndex + 1);
+  return Math.round(lagEntries * (meanEntryBytes + entryCostBytes));
 }

@@ -1,26 +1,26 @@
 /** Leadership transfer: the leader hands over to a chosen voter (thesis §3.10). */
 import { noReplica, type ReplicaId } from '../base/index.js';
 import { isJoint } from './configuration.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 
-const never = Number.POSITIVE_INFINITY;
+const noDeadline = Number.POSITIVE_INFINITY;
 
-export type TransferAnswer = 'started' | 'notLeader' | 'notVoter' | 'alreadyLeader' | 'changeInFlight';
+export type LeaderTransferResult = 'started' | 'notLeader' | 'notVoter' | 'alreadyLeader' | 'changeInFlight';
 
 export class LeaderTransfer {
   target: ReplicaId = noReplica;
   /** When the transfer times out. */
-  dueMs = never;
+  dueMs = noDeadline;
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
-  get isUnderWay(): boolean {
+  get isInProgress(): boolean {
     return this.target !== noReplica;
   }
 
-  begin(to: ReplicaId): TransferAnswer {
-    const { id, clock, configuration, followers, log, options, standing } = this.replica;
-    if (standing.role !== 'leader') return 'notLeader';
+  start(to: ReplicaId): LeaderTransferResult {
+    const { id, clock, configuration, followers, log, options, roleState } = this.replica;
+    if (roleState.role !== 'leader') return 'notLeader';
     if (to === id) return 'alreadyLeader';
     const progress = followers.get(to);
     if (progress === undefined || !configuration.voters.includes(to)) return 'notVoter';
@@ -31,30 +31,30 @@ export class LeaderTransfer {
     this.target = to;
     this.dueMs = clock.nowMs + options.electionTimeoutMs;
     this.replica.lease.revoke();
-    if (progress.matchIndex === log.lastIndex) this.announceTo(to);
-    else this.replica.replication.wantAppends();
+    if (progress.matchIndex === log.lastIndex) this.sendTimeoutNow(to);
+    else this.replica.replication.requestAppends();
     return 'started';
   }
 
   /** Called when a member acknowledges entries. The target may now have the whole log. */
   onAccepted(from: ReplicaId, matchIndex: number): void {
-    const { standing, log } = this.replica;
-    if (standing.role === 'leader' && this.target === from && matchIndex === log.lastIndex) this.announceTo(from);
+    const { roleState, log } = this.replica;
+    if (roleState.role === 'leader' && this.target === from && matchIndex === log.lastIndex) this.sendTimeoutNow(from);
   }
 
   /**
    * Sends TimeoutNow. The target may act on it at any later time, so leases are forbidden for the rest of the term
    * (docs/internals/pitfalls.md 28).
    */
-  announceTo(to: ReplicaId): void {
-    const { id, lease, outbox, standing } = this.replica;
+  sendTimeoutNow(to: ReplicaId): void {
+    const { id, lease, outbox, roleState } = this.replica;
     lease.forbid();
-    outbox.send({ type: 'TimeoutNow', from: id, to, term: standing.currentTerm });
+    outbox.send({ type: 'TimeoutNow', from: id, to, term: roleState.currentTerm });
   }
 
   /** Called when the transfer times out or this replica steps down. */
   end(): void {
     this.target = noReplica;
-    this.dueMs = never;
+    this.dueMs = noDeadline;
   }
 }

@@ -8,37 +8,37 @@
  * 3. Sending TimeoutNow forbids leases for the rest of the term, since the target may act on it at any later time
  *    (docs/internals/pitfalls.md 28).
  */
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 
 type SentRound = { readonly round: number; readonly sentMs: number };
 
-const never = Number.NEGATIVE_INFINITY;
+const neverMs = Number.NEGATIVE_INFINITY;
 /** After a lease read, the leader expects further ones for this long. */
-const interestMs = 1000;
+const readWindowMs = 1000;
 
-export class Lease {
-  private sent: SentRound[] = [];
+export class LeaderLease {
+  private sentRounds: SentRound[] = [];
   /** Rounds up to this one may not start a lease. */
   private revokedRound = 0;
-  private startMs = never;
+  private startMs = neverMs;
   private isForbidden = false;
-  /** The index of an uncommitted entry of this term, or 0 if none is tracked. `entryMs` is when it was created. */
-  private entry = 0;
-  private entryMs = 0;
+  /** The index of an uncommitted entry of this term, or 0 if none is tracked. `trackedEntryMs` is when it was created. */
+  private trackedIndex = 0;
+  private trackedEntryMs = 0;
   /** The time of the last attempted lease read. */
-  private askedMs = never;
+  private lastReadMs = neverMs;
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
-  noteSent(round: number, sentMs: number): void {
-    this.sent.push({ round, sentMs });
+  recordRoundSent(round: number, sentMs: number): void {
+    this.sentRounds.push({ round, sentMs });
   }
 
   /** Records a new entry of this term. Only one entry is tracked at a time. */
-  noteEntry(index: number, nowMs: number): void {
-    if (this.entry > 0) return;
-    this.entry = index;
-    this.entryMs = nowMs;
+  recordEntry(index: number, nowMs: number): void {
+    if (this.trackedIndex > 0) return;
+    this.trackedIndex = index;
+    this.trackedEntryMs = nowMs;
   }
 
   /**
@@ -46,27 +46,27 @@ export class Lease {
    * created.
    */
   confirmEntry(index: number): void {
-    if (this.entry === 0 || index < this.entry) return;
-    this.startMs = Math.max(this.startMs, this.entryMs);
-    this.entry = 0;
+    if (this.trackedIndex === 0 || index < this.trackedIndex) return;
+    this.startMs = Math.max(this.startMs, this.trackedEntryMs);
+    this.trackedIndex = 0;
   }
 
   /** A quorum has acknowledged every round up to `round`. */
   confirmRound(round: number): void {
-    let known = 0;
-    for (; known < this.sent.length; known++) {
-      const sent = this.sent[known] as SentRound;
-      if (sent.round > round) break;
-      if (sent.round > this.revokedRound) this.startMs = Math.max(this.startMs, sent.sentMs);
+    let confirmedCount = 0;
+    for (; confirmedCount < this.sentRounds.length; confirmedCount++) {
+      const sentRound = this.sentRounds[confirmedCount] as SentRound;
+      if (sentRound.round > round) break;
+      if (sentRound.round > this.revokedRound) this.startMs = Math.max(this.startMs, sentRound.sentMs);
     }
-    if (known > 0) this.sent.splice(0, known);
+    if (confirmedCount > 0) this.sentRounds.splice(0, confirmedCount);
   }
 
   /** Ends the lease. No existing round or entry can start a new one. */
   revoke(): void {
     this.revokedRound = this.replica.heartbeats.round;
-    this.entry = 0;
-    this.startMs = never;
+    this.trackedIndex = 0;
+    this.startMs = neverMs;
   }
 
   /** Forbids leases for the rest of this term. */
@@ -76,18 +76,18 @@ export class Lease {
 
   /** Called when this replica becomes leader or steps down. */
   reset(): void {
-    this.sent = [];
+    this.sentRounds = [];
     this.revokedRound = 0;
-    this.entry = 0;
-    this.startMs = never;
+    this.trackedIndex = 0;
+    this.startMs = neverMs;
     this.isForbidden = false;
   }
 
   /** Whether the lease is valid at this reading of the host's clock. */
   isValid(hostNowMs: number): boolean {
     const { clock, isSoleVoter, proposals, transfer } = this.replica;
-    if (!proposals.hasCommittedInTerm || transfer.isUnderWay || clock.hasFallenTo(hostNowMs)) return false;
-    return isSoleVoter || this.covers(clock.at(hostNowMs));
+    if (!proposals.hasCommittedInTerm || transfer.isInProgress || clock.hasGoneBack(hostNowMs)) return false;
+    return isSoleVoter || this.covers(clock.fromHostTime(hostNowMs));
   }
 
   private covers(nowMs: number): boolean {
@@ -95,12 +95,12 @@ export class Lease {
   }
 
   /** Like `isValid`, but also records that a read wants the lease, so that heartbeats keep renewing it. */
-  ask(hostNowMs: number): boolean {
-    this.askedMs = this.replica.clock.at(hostNowMs);
+  checkForRead(hostNowMs: number): boolean {
+    this.lastReadMs = this.replica.clock.fromHostTime(hostNowMs);
     return this.isValid(hostNowMs);
   }
 
-  get isAsked(): boolean {
-    return this.replica.clock.nowMs < this.askedMs + interestMs;
+  get isInUse(): boolean {
+    return this.replica.clock.nowMs < this.lastReadMs + readWindowMs;
   }
 }

@@ -14,28 +14,34 @@
 import { assert, withItem, withoutFirst } from '../base/index.js';
 import { decodeConfiguration } from './configuration.js';
 import { PackedEntries } from './packed-entries.js';
-import { type Configuration, type Entry, EntryType, type RaftInitialState, type SnapshotMetadata } from './types.js';
+import {
+  type Configuration,
+  EntryType,
+  type RaftEntry,
+  type RaftInitialState,
+  type SnapshotMetadata,
+} from './types.js';
 
 /** The approximate memory overhead of an entry, excluding its data. */
 export const entryOverheadBytes = 96;
 
 /**
- * A batch of entries handed to the host for writing. `intactTo` is the last of them that has not been replaced since.
+ * A batch of entries handed to the host for writing. `intactIndex` is the last of them that has not been replaced since.
  * What the batch wrote beyond that is no longer part of this log.
  */
-type Write = { readonly lastIndex: number; readonly lastTerm: number; intactTo: number };
+type PendingWrite = { readonly lastIndex: number; readonly lastTerm: number; intactIndex: number };
 
-const noEntries: readonly Entry[] = [];
+const noEntries: readonly RaftEntry[] = [];
 
-type ConfigurationAt = { readonly index: number; readonly configuration: Configuration };
+type IndexedConfiguration = { readonly index: number; readonly configuration: Configuration };
 
 export class RaftLog {
   readonly packed = new PackedEntries();
-  private entries: Entry[];
+  private entries: RaftEntry[];
   /** The total data size of all entries in the log, packed or not. */
-  private heldBytes: number;
+  private totalDataBytes: number;
   private snapshot: SnapshotMetadata;
-  private configurations: ConfigurationAt[];
+  private configurations: IndexedConfiguration[];
   /** The configuration in force: that of the newest configuration entry, committed or not (thesis §4.1). */
   configuration: Configuration;
   committed: number;
@@ -43,26 +49,26 @@ export class RaftLog {
   /** The last index that is durable on this node, as an entry or in a snapshot. */
   persisted: number;
   /** The last index handed to the host for writing. */
-  handedOut: number;
+  handedToWrite: number;
   /** The last index handed to the host for applying. */
   handedToApply: number;
   /** The index of the snapshot that the host is installing and that is not durable yet, or 0 if there is none. */
   installingIndex = 0;
   /** The writes in flight, in the order they were handed out. */
-  private writes: Write[] = [];
+  private pendingWrites: PendingWrite[] = [];
 
   constructor(initial: RaftInitialState) {
     this.snapshot = initial.snapshot;
     this.entries = [...initial.entries];
-    this.heldBytes = this.dataBytes(this.firstIndex, this.lastIndex);
+    this.totalDataBytes = this.dataBytes(this.firstIndex, this.lastIndex);
     this.configurations = [{ index: initial.snapshot.index, configuration: initial.snapshot.configuration }];
     this.configuration = initial.snapshot.configuration;
-    for (const entry of this.entries) this.noteConfiguration(entry);
+    for (const entry of this.entries) this.trackConfiguration(entry);
     this.committed = Math.max(initial.hardState.commitIndex, initial.snapshot.index);
     this.applied = initial.appliedIndex;
     this.handedToApply = initial.appliedIndex;
     this.persisted = this.lastIndex;
-    this.handedOut = this.lastIndex;
+    this.handedToWrite = this.lastIndex;
     assert(this.applied >= this.snapshot.index, 'the applied index must not be below the snapshot index');
     assert(this.applied <= this.committed, 'only committed entries are applied');
     assert(this.committed <= this.lastIndex, 'a committed entry is in the log');
@@ -74,28 +80,28 @@ export class RaftLog {
   }
 
   get lastIndex(): number {
-    return this.packedTo + this.entries.length;
+    return this.lastPackedIndex + this.entries.length;
   }
 
   /** The last index that is packed or compacted. */
-  private get packedTo(): number {
+  private get lastPackedIndex(): number {
     return this.snapshot.index + this.packed.count;
   }
 
   get lastTerm(): number {
-    return this.entries[this.entries.length - 1]?.term ?? (this.term(this.packedTo) as number);
+    return this.entries[this.entries.length - 1]?.term ?? (this.term(this.lastPackedIndex) as number);
   }
 
   /** The term of the entry at `index`; undefined when it is not (or no longer) known. */
   term(index: number): number | undefined {
-    const { packedTo } = this;
-    if (index > packedTo) return this.entries[index - packedTo - 1]?.term;
+    const { lastPackedIndex } = this;
+    if (index > lastPackedIndex) return this.entries[index - lastPackedIndex - 1]?.term;
     if (index > this.snapshot.index) return this.packed.term(index - this.firstIndex);
     return index === this.snapshot.index ? this.snapshot.term : undefined;
   }
 
-  private get newestConfiguration(): ConfigurationAt {
-    return this.configurations[this.configurations.length - 1] as ConfigurationAt;
+  private get newestConfiguration(): IndexedConfiguration {
+    return this.configurations[this.configurations.length - 1] as IndexedConfiguration;
   }
 
   /** The index of the entry that `configuration` came from. */
@@ -109,11 +115,11 @@ export class RaftLog {
 
   /** The configuration in force at an index that is still in the log, or the snapshot's. */
   configurationAt(index: number): Configuration {
-    for (let at = this.configurations.length - 1; at > 0; at--) {
-      const known = this.configurations[at] as ConfigurationAt;
-      if (known.index <= index) return known.configuration;
+    for (let position = this.configurations.length - 1; position > 0; position--) {
+      const configurationEntry = this.configurations[position] as IndexedConfiguration;
+      if (configurationEntry.index <= index) return configurationEntry.configuration;
     }
-    return (this.configurations[0] as ConfigurationAt).configuration;
+    return (this.configurations[0] as IndexedConfiguration).configuration;
   }
 
   /** The metadata of a snapshot at an applied index. */
@@ -128,37 +134,37 @@ export class RaftLog {
   }
 
   /** Returns the entries of [from, to] that fit in `maxBytes` of data, but at least one. */
-  slice(from: number, to: number, maxBytes: number): readonly Entry[] {
+  slice(from: number, to: number, maxBytes: number): readonly RaftEntry[] {
     let bytes = 0;
     let end = from;
     for (; end <= to; end++) {
       bytes += this.dataBytesAt(end);
       if (bytes > maxBytes && end > from) break;
     }
-    const { packedTo, firstIndex } = this;
-    if (from > packedTo) return this.entries.slice(from - packedTo - 1, end - packedTo - 1);
-    const entries: Entry[] = [];
-    for (let index = from; index < Math.min(end, packedTo + 1); index++) {
+    const { lastPackedIndex, firstIndex } = this;
+    if (from > lastPackedIndex) return this.entries.slice(from - lastPackedIndex - 1, end - lastPackedIndex - 1);
+    const entries: RaftEntry[] = [];
+    for (let index = from; index < Math.min(end, lastPackedIndex + 1); index++) {
       entries.push(this.packed.entry(index - firstIndex, index));
     }
-    return end > packedTo + 1 ? [...entries, ...this.entries.slice(0, end - packedTo - 1)] : entries;
+    return end > lastPackedIndex + 1 ? [...entries, ...this.entries.slice(0, end - lastPackedIndex - 1)] : entries;
   }
 
-  append(entry: Entry): void {
+  append(entry: RaftEntry): void {
     assert(entry.index === this.lastIndex + 1, 'the log has no gaps');
     this.entries.push(entry);
-    this.heldBytes += entry.data.length;
-    this.noteConfiguration(entry);
+    this.totalDataBytes += entry.data.length;
+    this.trackConfiguration(entry);
   }
 
   /** Deletes the entries from `index` on, because they conflict with the leader's (Raft §5.3). */
   truncateFrom(index: number): void {
     assert(index > this.committed, 'a committed entry is never replaced');
-    this.heldBytes -= this.dataBytes(index, this.lastIndex);
-    this.entries.length = index - this.packedTo - 1;
+    this.totalDataBytes -= this.dataBytes(index, this.lastIndex);
+    this.entries.length = index - this.lastPackedIndex - 1;
     this.persisted = Math.min(this.persisted, index - 1);
-    this.handedOut = Math.min(this.handedOut, index - 1);
-    for (const write of this.writes) write.intactTo = Math.min(write.intactTo, index - 1);
+    this.handedToWrite = Math.min(this.handedToWrite, index - 1);
+    for (const write of this.pendingWrites) write.intactIndex = Math.min(write.intactIndex, index - 1);
     while (this.newestConfiguration.index >= index) this.configurations.pop();
     this.configuration = this.newestConfiguration.configuration;
   }
@@ -167,13 +173,13 @@ export class RaftLog {
    * Appends the leader's entries after a point where the logs match. Skips entries that are already present and
    * replaces conflicting ones.
    */
-  merge(entries: readonly Entry[]): void {
-    for (let at = 0; at < entries.length; at++) {
-      const entry = entries[at] as Entry;
-      const known = this.term(entry.index);
-      if (known === entry.term || entry.index <= this.snapshot.index) continue;
-      if (known !== undefined) this.truncateFrom(entry.index);
-      for (; at < entries.length; at++) this.append(entries[at] as Entry);
+  mergeEntries(entries: readonly RaftEntry[]): void {
+    for (let position = 0; position < entries.length; position++) {
+      const entry = entries[position] as RaftEntry;
+      const existingTerm = this.term(entry.index);
+      if (existingTerm === entry.term || entry.index <= this.snapshot.index) continue;
+      if (existingTerm !== undefined) this.truncateFrom(entry.index);
+      for (; position < entries.length; position++) this.append(entries[position] as RaftEntry);
     }
   }
 
@@ -193,21 +199,21 @@ export class RaftLog {
   restore(snapshot: SnapshotMetadata): void {
     assert(snapshot.index > this.committed, 'a snapshot must be ahead of the commit index');
     this.persisted = Math.min(this.persisted, this.committed);
-    for (const write of this.writes) write.intactTo = 0;
+    for (const write of this.pendingWrites) write.intactIndex = 0;
     this.snapshot = snapshot;
     this.packed.clear();
     this.entries = [];
-    this.heldBytes = 0;
+    this.totalDataBytes = 0;
     this.configurations = [{ index: snapshot.index, configuration: snapshot.configuration }];
     this.configuration = snapshot.configuration;
     this.committed = snapshot.index;
-    this.handedOut = snapshot.index;
+    this.handedToWrite = snapshot.index;
     this.handedToApply = snapshot.index;
     this.installingIndex = snapshot.index;
   }
 
   /** A snapshot was installed and is durable. */
-  installed(index: number): void {
+  onSnapshotInstalled(index: number): void {
     assert(index <= this.committed, 'only a snapshot that was handed out is installed');
     this.persisted = Math.max(this.persisted, index);
     this.applied = Math.max(this.applied, index);
@@ -215,14 +221,14 @@ export class RaftLog {
   }
 
   /** Hands out the entries that the host has to persist. */
-  takeUnwritten(): readonly Entry[] {
-    if (this.handedOut >= this.lastIndex) return noEntries;
-    const entries = this.slice(this.handedOut + 1, this.lastIndex, Number.POSITIVE_INFINITY);
-    this.handedOut = this.lastIndex;
-    this.writes = withItem(this.writes, {
+  takeUnwritten(): readonly RaftEntry[] {
+    if (this.handedToWrite >= this.lastIndex) return noEntries;
+    const entries = this.slice(this.handedToWrite + 1, this.lastIndex, Number.POSITIVE_INFINITY);
+    this.handedToWrite = this.lastIndex;
+    this.pendingWrites = withItem(this.pendingWrites, {
       lastIndex: this.lastIndex,
       lastTerm: this.lastTerm,
-      intactTo: this.lastIndex,
+      intactIndex: this.lastIndex,
     });
     return entries;
   }
@@ -235,26 +241,26 @@ export class RaftLog {
    * handed out again, with the replacement still to reach the disk in between (docs/internals/pitfalls.md 12). Writes
    * are therefore matched in order, and a write does not count for entries that were replaced since.
    */
-  writtenTo(index: number, term: number): boolean {
-    let known = this.persisted;
-    for (let at = 0; at < this.writes.length; at++) {
-      const write = this.writes[at] as Write;
-      known = Math.max(known, write.intactTo);
+  markPersisted(index: number, term: number): boolean {
+    let durableIndex = this.persisted;
+    for (let position = 0; position < this.pendingWrites.length; position++) {
+      const write = this.pendingWrites[position] as PendingWrite;
+      durableIndex = Math.max(durableIndex, write.intactIndex);
       if (write.lastIndex !== index || write.lastTerm !== term) continue;
-      this.writes = withoutFirst(this.writes, at + 1);
-      const isNews = known > this.persisted;
-      this.persisted = known;
-      return isNews;
+      this.pendingWrites = withoutFirst(this.pendingWrites, position + 1);
+      const hasAdvanced = durableIndex > this.persisted;
+      this.persisted = durableIndex;
+      return hasAdvanced;
     }
     return false;
   }
 
   /** Hands out the entries that can be applied: those that are committed and locally durable. */
-  takeApplicable(): readonly Entry[] {
-    const last = this.applicableIndex;
-    if (this.handedToApply >= last) return noEntries;
-    const entries = this.slice(this.handedToApply + 1, last, Number.POSITIVE_INFINITY);
-    this.handedToApply = last;
+  takeApplicable(): readonly RaftEntry[] {
+    const lastApplicable = this.applicableIndex;
+    if (this.handedToApply >= lastApplicable) return noEntries;
+    const entries = this.slice(this.handedToApply + 1, lastApplicable, Number.POSITIVE_INFINITY);
+    this.handedToApply = lastApplicable;
     return entries;
   }
 
@@ -275,9 +281,9 @@ export class RaftLog {
   }
 
   private dataBytesAt(index: number): number {
-    const { packedTo } = this;
-    if (index <= packedTo) return this.packed.dataBytesOf(index - this.firstIndex);
-    return (this.entries[index - packedTo - 1] as Entry).data.length;
+    const { lastPackedIndex } = this;
+    if (index <= lastPackedIndex) return this.packed.dataBytesOf(index - this.firstIndex);
+    return (this.entries[index - lastPackedIndex - 1] as RaftEntry).data.length;
   }
 
   /**
@@ -286,8 +292,8 @@ export class RaftLog {
    */
   pack(index: number): void {
     assert(index <= this.applied && index <= this.persisted, 'only applied and durable entries can be packed');
-    const count = index - this.packedTo;
-    for (let at = 0; at < count; at++) this.packed.push(this.entries[at] as Entry);
+    const count = index - this.lastPackedIndex;
+    for (let position = 0; position < count; position++) this.packed.push(this.entries[position] as RaftEntry);
     if (count > 0) this.entries = this.entries.slice(count);
   }
 
@@ -296,31 +302,31 @@ export class RaftLog {
     if (index <= this.snapshot.index) return;
     assert(index <= this.applied && index <= this.persisted, 'only applied and durable entries can be discarded');
     const snapshot = this.snapshotAt(index);
-    this.heldBytes -= this.dataBytes(this.firstIndex, index);
-    const packed = Math.min(index - this.snapshot.index, this.packed.count);
-    if (index > this.packedTo) this.entries = this.entries.slice(index - this.packedTo);
-    this.packed.dropFirst(packed);
+    this.totalDataBytes -= this.dataBytes(this.firstIndex, index);
+    const packedCount = Math.min(index - this.snapshot.index, this.packed.count);
+    if (index > this.lastPackedIndex) this.entries = this.entries.slice(index - this.lastPackedIndex);
+    this.packed.dropFirst(packedCount);
     this.configurations = [
       { index, configuration: snapshot.configuration },
-      ...this.configurations.filter((known) => known.index > index),
+      ...this.configurations.filter((configurationEntry) => configurationEntry.index > index),
     ];
     this.snapshot = snapshot;
   }
 
   /** The data of all entries in memory. */
   get allDataBytes(): number {
-    return this.heldBytes;
+    return this.totalDataBytes;
   }
 
   /** Returns the first index from which the entries take at most `maxBytes`, including their overhead. */
   indexForTrailingBytes(maxBytes: number): number {
     let index = this.firstIndex;
-    let bytes = this.heldBytes + entryOverheadBytes * (this.lastIndex - index + 1);
+    let bytes = this.totalDataBytes + entryOverheadBytes * (this.lastIndex - index + 1);
     for (; bytes > maxBytes; index++) bytes -= this.dataBytesAt(index) + entryOverheadBytes;
     return index;
   }
 
-  private noteConfiguration(entry: Entry): void {
+  private trackConfiguration(entry: RaftEntry): void {
     if (entry.type !== EntryType.Configuration) return;
     this.configuration = decodeConfiguration(entry.data);
     this.configurations.push({ index: entry.index, configuration: this.configuration });

@@ -10,19 +10,19 @@
  * Invariant: an entry's bytes are only ever returned as a copy, because the memory is reused.
  */
 import { assert } from '../base/index.js';
-import type { Entry, EntryType } from './types.js';
+import type { EntryType, RaftEntry } from './types.js';
 
-const headBytes = 13;
-const minPlaces = 16;
+const headerBytes = 13;
+const minSlots = 16;
 
 export class PackedEntries {
   private bytes: Buffer = Buffer.alloc(0);
   /** The start offset of each record. This is also a ring, and its length is a power of two. */
-  private places = new Uint32Array(minPlaces);
-  /** The slot of the oldest record in `places`. */
-  private first = 0;
+  private offsets = new Uint32Array(minSlots);
+  /** The slot of the oldest record in `offsets`. */
+  private firstSlot = 0;
   /** The end offset of the newest record. */
-  private end = 0;
+  private endOffset = 0;
   private recordBytes = 0;
   private entryCount = 0;
 
@@ -32,7 +32,7 @@ export class PackedEntries {
 
   /** The total data size of all entries, without the record headers. */
   get dataBytes(): number {
-    return this.recordBytes - headBytes * this.entryCount;
+    return this.recordBytes - headerBytes * this.entryCount;
   }
 
   /** The allocated size in bytes. */
@@ -40,49 +40,49 @@ export class PackedEntries {
     return this.bytes.length;
   }
 
-  /** The slot in `places` of the entry at position `at`, which need not exist yet. */
-  private slotOf(at: number): number {
-    return (this.first + at) & (this.places.length - 1);
+  /** The slot in `offsets` of the entry at position `position`, which need not exist yet. */
+  private slotOf(position: number): number {
+    return (this.firstSlot + position) & (this.offsets.length - 1);
   }
 
-  private placeOf(at: number): number {
-    assert(at >= 0 && at < this.entryCount, 'the index must be within the packed entries');
-    return this.places[this.slotOf(at)] as number;
+  private offsetOf(position: number): number {
+    assert(position >= 0 && position < this.entryCount, 'the index must be within the packed entries');
+    return this.offsets[this.slotOf(position)] as number;
   }
 
-  /** The term of the entry at position `at`, where 0 is the oldest. */
-  term(at: number): number {
-    return this.bytes.readDoubleLE(this.placeOf(at));
+  /** The term of the entry at position `position`, where 0 is the oldest. */
+  term(position: number): number {
+    return this.bytes.readDoubleLE(this.offsetOf(position));
   }
 
-  dataBytesOf(at: number): number {
-    return this.bytes.readUInt32LE(this.placeOf(at) + 8);
+  dataBytesOf(position: number): number {
+    return this.bytes.readUInt32LE(this.offsetOf(position) + 8);
   }
 
-  /** Returns a copy of the entry at position `at`. Log indexes are not stored, so the caller supplies `index`. */
-  entry(at: number, index: number): Entry {
+  /** Returns a copy of the entry at position `position`. Log indexes are not stored, so the caller supplies `index`. */
+  entry(position: number, index: number): RaftEntry {
     const { bytes } = this;
-    const place = this.placeOf(at);
-    const start = place + headBytes;
-    const data = Buffer.allocUnsafeSlow(bytes.readUInt32LE(place + 8));
-    bytes.copy(data, 0, start, start + data.length);
-    return { term: bytes.readDoubleLE(place), index, type: bytes[place + 12] as EntryType, data };
+    const offset = this.offsetOf(position);
+    const startOffset = offset + headerBytes;
+    const data = Buffer.allocUnsafeSlow(bytes.readUInt32LE(offset + 8));
+    bytes.copy(data, 0, startOffset, startOffset + data.length);
+    return { term: bytes.readDoubleLE(offset), index, type: bytes[offset + 12] as EntryType, data };
   }
 
   /** Appends a copy of the entry. */
-  push({ term, type, data }: Entry): void {
-    const size = headBytes + data.length;
-    const place = this.allocate(size);
+  push({ term, type, data }: RaftEntry): void {
+    const size = headerBytes + data.length;
+    const offset = this.allocate(size);
     const { bytes } = this;
-    bytes.writeDoubleLE(term, place);
-    bytes.writeUInt32LE(data.length, place + 8);
-    bytes[place + 12] = type;
-    data.copy(bytes, place + headBytes);
-    if (this.entryCount === this.places.length) this.growPlaces();
-    this.places[this.slotOf(this.entryCount)] = place;
+    bytes.writeDoubleLE(term, offset);
+    bytes.writeUInt32LE(data.length, offset + 8);
+    bytes[offset + 12] = type;
+    data.copy(bytes, offset + headerBytes);
+    if (this.entryCount === this.offsets.length) this.growOffsets();
+    this.offsets[this.slotOf(this.entryCount)] = offset;
     this.entryCount++;
     this.recordBytes += size;
-    this.end = place + size;
+    this.endOffset = offset + size;
   }
 
   /**
@@ -90,42 +90,42 @@ export class PackedEntries {
    * if necessary.
    */
   private allocate(size: number): number {
-    if (this.entryCount === 0) this.end = 0;
-    const { end, bytes } = this;
-    const start = this.entryCount === 0 ? 0 : this.placeOf(0);
-    const isWrapped = end < start;
+    if (this.entryCount === 0) this.endOffset = 0;
+    const { endOffset, bytes } = this;
+    const startOffset = this.entryCount === 0 ? 0 : this.offsetOf(0);
+    const isWrapped = endOffset < startOffset;
     // A wrapped ring keeps one byte free. If it were full, it would look as if it had not wrapped.
-    if (end + size <= (isWrapped ? start - 1 : bytes.length)) return end;
-    if (!isWrapped && size < start) return 0;
+    if (endOffset + size <= (isWrapped ? startOffset - 1 : bytes.length)) return endOffset;
+    if (!isWrapped && size < startOffset) return 0;
     this.grow(size);
-    return this.end;
+    return this.endOffset;
   }
 
   private grow(size: number): void {
-    const old = this.bytes;
-    const bytes = Buffer.allocUnsafeSlow(Math.max(this.recordBytes + size, Math.floor(1.5 * old.length)));
-    let end = 0;
-    for (let at = 0; at < this.entryCount; at++) {
-      const place = this.placeOf(at);
-      this.places[this.slotOf(at)] = end;
-      end += old.copy(bytes, end, place, place + headBytes + old.readUInt32LE(place + 8));
+    const oldBytes = this.bytes;
+    const bytes = Buffer.allocUnsafeSlow(Math.max(this.recordBytes + size, Math.floor(1.5 * oldBytes.length)));
+    let endOffset = 0;
+    for (let position = 0; position < this.entryCount; position++) {
+      const offset = this.offsetOf(position);
+      this.offsets[this.slotOf(position)] = endOffset;
+      endOffset += oldBytes.copy(bytes, endOffset, offset, offset + headerBytes + oldBytes.readUInt32LE(offset + 8));
     }
     this.bytes = bytes;
-    this.end = end;
+    this.endOffset = endOffset;
   }
 
-  private growPlaces(): void {
-    const places = new Uint32Array(2 * this.places.length);
-    for (let at = 0; at < this.entryCount; at++) places[at] = this.placeOf(at);
-    this.places = places;
-    this.first = 0;
+  private growOffsets(): void {
+    const offsets = new Uint32Array(2 * this.offsets.length);
+    for (let position = 0; position < this.entryCount; position++) offsets[position] = this.offsetOf(position);
+    this.offsets = offsets;
+    this.firstSlot = 0;
   }
 
   /** Discards the `count` oldest entries. */
   dropFirst(count: number): void {
     assert(count <= this.entryCount, 'cannot discard more entries than are packed');
-    for (let at = 0; at < count; at++) this.recordBytes -= headBytes + this.dataBytesOf(at);
-    this.first = this.slotOf(count);
+    for (let position = 0; position < count; position++) this.recordBytes -= headerBytes + this.dataBytesOf(position);
+    this.firstSlot = this.slotOf(count);
     this.entryCount -= count;
   }
 

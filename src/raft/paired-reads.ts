@@ -10,66 +10,67 @@
  * 2. A follower commits up to such an index only if its own entry there has the same term (log matching, Raft §5.3).
  */
 import { noReplica, type ReplicaId } from '../base/index.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 
-function isMajority(voters: readonly ReplicaId[], one: ReplicaId, other: ReplicaId): boolean {
-  return 2 * (Number(voters.includes(one)) + Number(voters.includes(other))) > voters.length;
+function isMajority(voters: readonly ReplicaId[], firstId: ReplicaId, otherId: ReplicaId): boolean {
+  return 2 * (Number(voters.includes(firstId)) + Number(voters.includes(otherId))) > voters.length;
 }
 
 export class PairedReads {
   /** On the leader: the follower that responded first to the latest heartbeat round that has a response. */
-  private quickest: ReplicaId = noReplica;
-  private quickestRound = 0;
+  private fastestFollower: ReplicaId = noReplica;
+  private fastestRound = 0;
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
   onHeartbeatResponse(from: ReplicaId, round: number): void {
-    if (round <= this.quickestRound || !this.isQuorumWith(from)) return;
-    this.quickest = from;
-    this.quickestRound = round;
+    if (round <= this.fastestRound || !this.isQuorumWith(from)) return;
+    this.fastestFollower = from;
+    this.fastestRound = round;
   }
 
-  private isQuorumWith(other: ReplicaId): boolean {
+  private isQuorumWith(otherId: ReplicaId): boolean {
     const { id, configuration } = this.replica;
     const { voters, outgoing } = configuration;
-    if (other === id || other === noReplica || !isMajority(voters, id, other)) return false;
-    return outgoing.length === 0 || isMajority(outgoing, id, other);
+    if (otherId === id || otherId === noReplica || !isMajority(voters, id, otherId)) return false;
+    return outgoing.length === 0 || isMajority(outgoing, id, otherId);
   }
 
   /** See `Raft.readPartner`. */
   get partner(): ReplicaId {
-    const { audit, isSoleVoter, proposals, quiet, standing } = this.replica;
+    const { audit, isSoleVoter, proposals, quiescence, roleState } = this.replica;
     if (audit.contradiction !== undefined || isSoleVoter) return noReplica;
     // A quiescent leader starts a round instead, which wakes the group and shows which follower is up.
-    const mayLead = proposals.hasCommittedInTerm && !quiet.isQuiet;
-    const partner = standing.role === 'follower' ? standing.leader : mayLead ? this.quickest : noReplica;
+    const isActiveLeader = proposals.hasCommittedInTerm && !quiescence.isQuiescent;
+    const partner =
+      roleState.role === 'follower' ? roleState.leader : isActiveLeader ? this.fastestFollower : noReplica;
     return this.isQuorumWith(partner) ? partner : noReplica;
   }
 
-  /** See `Raft.follows`. */
-  follows(leader: ReplicaId, term: number): boolean {
-    const { audit, standing } = this.replica;
-    const isFollower = standing.role === 'follower' && audit.contradiction === undefined;
-    return isFollower && standing.leader === leader && standing.currentTerm === term;
+  /** See `Raft.isFollowerOf`. */
+  isFollowerOf(leader: ReplicaId, term: number): boolean {
+    const { audit, roleState } = this.replica;
+    const isFollower = roleState.role === 'follower' && audit.contradiction === undefined;
+    return isFollower && roleState.leader === leader && roleState.currentTerm === term;
   }
 
   /** See `Raft.pairedReadIndex`. */
-  indexWith(follower: ReplicaId, term: number): number {
-    const { audit, log, proposals, quiet, standing } = this.replica;
-    if (standing.currentTerm !== term || !proposals.hasCommittedInTerm || audit.contradiction !== undefined) return 0;
+  readIndexWith(follower: ReplicaId, term: number): number {
+    const { audit, log, proposals, quiescence, roleState } = this.replica;
+    if (roleState.currentTerm !== term || !proposals.hasCommittedInTerm || audit.contradiction !== undefined) return 0;
     if (!this.isQuorumWith(follower)) return 0;
-    if (!quiet.isQuiet) quiet.noteActivity();
+    if (!quiescence.isQuiescent) quiescence.recordActivity();
     return log.committed;
   }
 
   /** See `Raft.commitForRead`. */
   commitForRead(index: number, term: number): boolean {
     const { log } = this.replica;
-    if (this.matches(index, term)) log.commitTo(index);
+    if (this.hasEntry(index, term)) log.commitTo(index);
     return index <= log.applicableIndex;
   }
 
-  private matches(index: number, term: number): boolean {
+  private hasEntry(index: number, term: number): boolean {
     return this.replica.log.term(index) === term;
   }
 }

@@ -5,11 +5,11 @@
  * and in `snapshot` none is sent.
  */
 import { withItem, withoutFirst } from '../base/index.js';
-import type { Backlog } from './backlog.js';
+import type { FollowerBacklog } from './backlog.js';
 
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
-export class Progress {
+export class FollowerProgress {
   state: ProgressState = 'probe';
   matchIndex = 0;
   /** In `replicate`: the last index of each append in flight, ascending. */
@@ -19,25 +19,25 @@ export class Progress {
   /** The index of the snapshot last sent to the follower, or requested for it from the host. */
   private snapshotIndex = 0;
   /** Set while the follower receives a snapshot, installs it, or catches up with the entries that follow it. */
-  backlog: Backlog | undefined;
+  backlog: FollowerBacklog | undefined;
   /** The follower has acknowledged all committed entries at some time since its last snapshot began. */
   private hasCaughtUp = false;
   /** The latest heartbeat round that the follower acknowledged. */
   roundAcked = 0;
   /** The time of the follower's last response of any kind. */
-  answeredMs = Number.NEGATIVE_INFINITY;
+  lastResponseMs = Number.NEGATIVE_INFINITY;
   /** The follower has responded since the last quorum check, or is assumed active until the next one. */
   private recentlyActive = false;
   /** The value of `recentlyActive` at the last quorum check. */
   private wasActive = false;
   /** When the follower was last sent an append or a heartbeat. Either one tells it that there is a leader. */
-  sentMs = Number.NEGATIVE_INFINITY;
+  lastSentMs = Number.NEGATIVE_INFINITY;
   /** The follower has acknowledged new entries since the last heartbeat was due. */
   hasAccepted = false;
   /** The follower gets staleness queries, so it needs every heartbeat. */
-  asksAge = false;
+  needsStalenessInfo = false;
   /** An append may have been lost: send one, even if empty. */
-  isSuspect = false;
+  suspectsLostAppend = false;
 
   constructor(
     public nextIndex: number,
@@ -49,12 +49,12 @@ export class Progress {
     return this.recentlyActive || this.wasActive;
   }
 
-  noteActive(): void {
+  markActive(): void {
     this.recentlyActive = true;
   }
 
-  noteAnswer(nowMs: number): void {
-    this.answeredMs = nowMs;
+  recordResponse(nowMs: number): void {
+    this.lastResponseMs = nowMs;
     this.recentlyActive = true;
   }
 
@@ -92,7 +92,7 @@ export class Progress {
     this.snapshotIndex = this.backlog?.baseIndex ?? index;
   }
 
-  openBacklog(backlog: Backlog): void {
+  openBacklog(backlog: FollowerBacklog): void {
     this.backlog = backlog;
     this.hasCaughtUp = false;
     this.snapshotIndex = backlog.baseIndex;
@@ -103,7 +103,7 @@ export class Progress {
   }
 
   /** Records the index of the snapshot that is being sent. */
-  snapshotBegun(index: number): void {
+  onSnapshotStarted(index: number): void {
     this.snapshotIndex = index;
     this.backlog?.advanceTo(index);
   }
@@ -123,9 +123,9 @@ export class Progress {
    * position. In case that is lost, probing starts after the snapshot, since probing before it would only lead to
    * another snapshot.
    */
-  snapshotEnded(ok: boolean): void {
+  onSnapshotEnded(succeeded: boolean): void {
     this.becomeProbe();
-    if (!ok) {
+    if (!succeeded) {
       this.closeBacklog();
       return;
     }
@@ -134,9 +134,9 @@ export class Progress {
   }
 
   /** Records an append up to `lastIndex`. An append without entries only checks whether the logs match. */
-  sentAppend(lastIndex: number, hasEntries: boolean, nowMs: number): void {
-    this.isSuspect = false;
-    this.sentMs = nowMs;
+  onAppendSent(lastIndex: number, hasEntries: boolean, nowMs: number): void {
+    this.suspectsLostAppend = false;
+    this.lastSentMs = nowMs;
     if (this.state === 'probe') {
       this.probeSent = true;
     } else if (hasEntries) {
@@ -145,8 +145,8 @@ export class Progress {
     }
   }
 
-  sentHeartbeat(nowMs: number): void {
-    this.sentMs = nowMs;
+  onHeartbeatSent(nowMs: number): void {
+    this.lastSentMs = nowMs;
   }
 
   /** Starts a new heartbeat interval. */
@@ -158,20 +158,20 @@ export class Progress {
    * Records a heartbeat response and unpauses appends. An append may have been lost, which the next one detects, even
    * if it is empty.
    */
-  answeredHeartbeat(round: number, asksAge: boolean): void {
+  onHeartbeatResponse(round: number, needsStalenessInfo: boolean): void {
     this.roundAcked = Math.max(this.roundAcked, round);
-    this.asksAge = asksAge;
+    this.needsStalenessInfo = needsStalenessInfo;
     this.probeSent = false;
-    this.freeFirst();
+    this.freeFirstInflight();
   }
 
   /** Called when the follower responds but has not acknowledged the whole log. */
-  suspect(): void {
-    this.isSuspect = true;
+  suspectLostAppend(): void {
+    this.suspectsLostAppend = true;
   }
 
   /** Called when the follower has acknowledged all committed entries. */
-  noteCaughtUp(): void {
+  markCaughtUp(): void {
     this.hasCaughtUp = true;
   }
 
@@ -185,10 +185,10 @@ export class Progress {
   }
 
   /** Records that the follower's log matches up to `index`. Returns whether `matchIndex` advanced. */
-  accepted(index: number): boolean {
-    let freed = 0;
-    while (freed < this.inflight.length && (this.inflight[freed] as number) <= index) freed++;
-    if (freed > 0) this.inflight = withoutFirst(this.inflight, freed);
+  onAccepted(index: number): boolean {
+    let ackedCount = 0;
+    while (ackedCount < this.inflight.length && (this.inflight[ackedCount] as number) <= index) ackedCount++;
+    if (ackedCount > 0) this.inflight = withoutFirst(this.inflight, ackedCount);
     this.nextIndex = Math.max(this.nextIndex, index + 1);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
@@ -199,24 +199,24 @@ export class Progress {
   }
 
   /**
-   * Records that the follower rejected an append after index `rejected`. `hint` is the last index that may still match.
+   * Records that the follower rejected an append after index `rejectedIndex`. `hintIndex` is the last index that may still match.
    * Returns false for a stale rejection of an older append, which is ignored (Raft §5.3).
    */
-  refused(rejected: number, hint: number): boolean {
+  onRejected(rejectedIndex: number, hintIndex: number): boolean {
     if (this.state === 'replicate') {
-      if (rejected <= this.matchIndex) return false;
+      if (rejectedIndex <= this.matchIndex) return false;
       this.becomeProbe();
       return true;
     }
-    if (this.state === 'snapshot' || rejected !== this.nextIndex - 1) return false;
+    if (this.state === 'snapshot' || rejectedIndex !== this.nextIndex - 1) return false;
     if (this.isInstalling) this.closeBacklog();
-    this.nextIndex = Math.max(Math.min(rejected, hint + 1), this.matchIndex + 1);
+    this.nextIndex = Math.max(Math.min(rejectedIndex, hintIndex + 1), this.matchIndex + 1);
     this.probeSent = false;
     return true;
   }
 
   /** Frees one slot of a full window, so that a lost append does not block replication forever. */
-  private freeFirst(): void {
+  private freeFirstInflight(): void {
     if (this.inflight.length >= this.maxInflight) this.inflight.shift();
   }
 }

@@ -4,21 +4,21 @@
  * Invariant: the leader lease ends when the group quiesces.
  */
 import { isJoint } from './configuration.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 
 export class Quiescence {
   /** The group is quiescent, and no timers run. */
-  isQuiet = false;
+  isQuiescent = false;
   /** On the leader: the time of the last request or wake-up. */
-  private activeAtMs: number;
+  private lastActivityMs: number;
 
-  constructor(private readonly replica: ReplicaView) {
-    this.activeAtMs = replica.clock.nowMs;
+  constructor(private readonly replica: RaftReplicaView) {
+    this.lastActivityMs = replica.clock.nowMs;
   }
 
   /** Called for each request to this leader. */
-  noteActivity(): void {
-    this.activeAtMs = this.replica.clock.nowMs;
+  recordActivity(): void {
+    this.lastActivityMs = this.replica.clock.nowMs;
     this.wake();
   }
 
@@ -26,11 +26,11 @@ export class Quiescence {
    * Whether this leader may quiesce: there was no request for a while, nothing is in flight, and every member has the
    * whole log and responded recently.
    */
-  get mayBegin(): boolean {
+  get canQuiesce(): boolean {
     const { clock, configuration, followers, heartbeats, log, options, reads, transfer } = this.replica;
     const { quiesceAfterMs } = options;
-    if (quiesceAfterMs === undefined || clock.nowMs - this.activeAtMs < quiesceAfterMs) return false;
-    if (transfer.isUnderWay || reads.isWaiting || isJoint(configuration)) return false;
+    if (quiesceAfterMs === undefined || clock.nowMs - this.lastActivityMs < quiesceAfterMs) return false;
+    if (transfer.isInProgress || reads.isWaiting || isJoint(configuration)) return false;
     if (log.committed < log.lastIndex || log.applied < log.lastIndex) return false;
     for (const progress of followers.all.values()) {
       if (progress.state !== 'replicate' || progress.matchIndex < log.lastIndex) return false;
@@ -43,7 +43,7 @@ export class Quiescence {
   /** Quiesces. The leader does so after notifying the followers, and a follower when it is notified. */
   begin(): void {
     const { electionTimer, followers, heartbeats, lease, quorumCheck } = this.replica;
-    this.isQuiet = true;
+    this.isQuiescent = true;
     electionTimer.stop();
     heartbeats.pause();
     quorumCheck.stop();
@@ -54,25 +54,25 @@ export class Quiescence {
 
   /** Ends quiescence on a message from the leader or a role change. The caller restarts the timers. */
   end(): void {
-    this.isQuiet = false;
+    this.isQuiescent = false;
   }
 
   /**
-   * Ends quiescence and restarts the timers. `leaderHeardMs` (host clock) is when the leader's node was last heard
+   * Ends quiescence and restarts the timers. `leaderContactMs` (host clock) is when the leader's node was last heard
    * from, which is all that a quiescent group knows about its leader. A follower refuses votes for `voteHoldMs` from
    * that time.
    */
-  wake(leaderHeardMs = Number.NEGATIVE_INFINITY): void {
-    if (!this.isQuiet) return;
-    const { clock, electionTimer, followers, heartbeats, quorumCheck, standing } = this.replica;
-    this.isQuiet = false;
-    this.activeAtMs = clock.nowMs;
-    if (standing.role === 'leader') {
+  wake(leaderContactMs = Number.NEGATIVE_INFINITY): void {
+    if (!this.isQuiescent) return;
+    const { clock, electionTimer, followers, heartbeats, quorumCheck, roleState } = this.replica;
+    this.isQuiescent = false;
+    this.lastActivityMs = clock.nowMs;
+    if (roleState.role === 'leader') {
       heartbeats.resume();
       quorumCheck.begin();
       followers.assumeActive();
     } else {
-      electionTimer.resume(Math.min(clock.nowMs, clock.at(leaderHeardMs)));
+      electionTimer.resume(Math.min(clock.nowMs, clock.fromHostTime(leaderContactMs)));
     }
   }
 }

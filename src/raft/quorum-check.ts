@@ -4,14 +4,14 @@
  */
 import { noReplica } from '../base/index.js';
 import { quorumVotes } from './quorum.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 
-const never = Number.POSITIVE_INFINITY;
+const noDeadline = Number.POSITIVE_INFINITY;
 
 export class QuorumCheck {
-  dueMs = never;
+  dueMs = noDeadline;
 
-  constructor(private readonly replica: ReplicaView) {}
+  constructor(private readonly replica: RaftReplicaView) {}
 
   /** Starts a period in which a quorum must respond. */
   begin(): void {
@@ -20,14 +20,14 @@ export class QuorumCheck {
   }
 
   stop(): void {
-    this.dueMs = never;
+    this.dueMs = noDeadline;
   }
 
   /** Called when the period ends. */
   check(): void {
     const { replica } = this;
-    const active = replica.followers.takeActivity();
-    if (quorumVotes(replica.configuration, active) === 'won') this.begin();
-    else replica.becomeFollower(replica.standing.currentTerm, noReplica);
+    const activityById = replica.followers.takeActivity();
+    if (quorumVotes(replica.configuration, activityById) === 'won') this.begin();
+    else replica.becomeFollower(replica.roleState.currentTerm, noReplica);
   }
 }

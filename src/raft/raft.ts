@@ -13,35 +13,35 @@
  */
 
 import type { Random, ReplicaId } from '../base/index.js';
-import type { Backlog } from './backlog.js';
+import type { FollowerBacklog } from './backlog.js';
 import type { ElectionPriority } from './election-timer.js';
-import { receive } from './inbox.js';
+import { receiveMessage } from './inbox.js';
 import { type FollowerLag, lagBytesOf } from './lag.js';
-import type { TransferAnswer } from './leader-transfer.js';
-import type { Progress } from './progress.js';
-import type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposals.js';
+import type { LeaderTransferResult } from './leader-transfer.js';
+import type { FollowerProgress } from './progress.js';
+import type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './proposals.js';
 import { RaftReplica } from './replica.js';
 import { statusOf } from './status.js';
 import type {
   Configuration,
   Contradiction,
-  Entry,
   MembershipTarget,
-  Message,
+  RaftEntry,
   RaftInitialState,
+  RaftMessage,
   RaftOptions,
+  RaftRole,
   RaftStatus,
   Ready,
-  Role,
   SnapshotMetadata,
 } from './types.js';
 
-export type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposals.js';
+export type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './proposals.js';
 
-export type BacklogState = Pick<Readonly<Backlog>, 'baseIndex' | 'lastIndex' | 'bytes'>;
+export type BacklogState = Pick<Readonly<FollowerBacklog>, 'baseIndex' | 'lastIndex' | 'bytes'>;
 
 /** `isActive` means that the member responded recently. */
-export type MemberProgress = Pick<Readonly<Progress>, 'state' | 'matchIndex' | 'isActive'> & {
+export type MemberProgress = Pick<Readonly<FollowerProgress>, 'state' | 'matchIndex' | 'isActive'> & {
   readonly backlog?: BacklogState | undefined;
 };
 
@@ -52,20 +52,20 @@ export class Raft {
     this.replica = new RaftReplica(options, random, initial, nowMs);
   }
 
-  get role(): Role {
-    return this.replica.standing.role;
+  get role(): RaftRole {
+    return this.replica.roleState.role;
   }
 
   get isLeader(): boolean {
-    return this.replica.standing.role === 'leader';
+    return this.replica.roleState.role === 'leader';
   }
 
   get leader(): ReplicaId {
-    return this.replica.standing.leader;
+    return this.replica.roleState.leader;
   }
 
   get currentTerm(): number {
-    return this.replica.standing.currentTerm;
+    return this.replica.roleState.currentTerm;
   }
 
   get commitIndex(): number {
@@ -73,7 +73,7 @@ export class Raft {
   }
 
   /** Whether the group has committed entries that are not yet durable on this node. */
-  get isAheadOfItsLog(): boolean {
+  get hasUnpersistedCommits(): boolean {
     return this.replica.log.committed > this.replica.log.persisted;
   }
 
@@ -106,7 +106,7 @@ export class Raft {
   }
 
   /** The entries of [from, to], which must be in the log. For checks and diagnosis. */
-  entries(from: number, to: number): readonly Entry[] {
+  entries(from: number, to: number): readonly RaftEntry[] {
     return this.replica.log.slice(from, to, Number.POSITIVE_INFINITY);
   }
 
@@ -119,7 +119,7 @@ export class Raft {
   tick(nowMs: number): void {
     const { replica } = this;
     replica.advanceClock(nowMs);
-    replica.electionTimer.begin();
+    replica.electionTimer.startYieldPeriod();
     if (this.isLeader) this.tickAsLeader();
     else if (replica.clock.nowMs >= replica.electionTimer.dueMs) replica.election.campaign('preVote');
   }
@@ -129,13 +129,13 @@ export class Raft {
     if (clock.nowMs >= transfer.dueMs) transfer.end();
     if (clock.nowMs >= quorumCheck.dueMs) quorumCheck.check();
     // The quorum check may have made this replica step down.
-    if (this.isLeader && clock.nowMs >= heartbeats.dueMs) heartbeats.beat();
+    if (this.isLeader && clock.nowMs >= heartbeats.dueMs) heartbeats.onBeatDue();
   }
 
   /**
-   * Processes a message. A quiescent group needs `leaderHeardMs`, the time when the leader's node was last heard from.
+   * Processes a message. A quiescent group needs `leaderContactMs`, the time when the leader's node was last heard from.
    */
-  step(message: Message, nowMs: number, leaderHeardMs?: number): void {
+  step(message: RaftMessage, nowMs: number, leaderContactMs?: number): void {
     const { replica } = this;
     replica.advanceClock(nowMs);
     // Replica ids are never reused, so a message for another id was meant for an earlier replica
@@ -143,8 +143,8 @@ export class Raft {
     if (message.to !== replica.id || !replica.audit.admits(message)) return;
     // Every message wakes a quiescent group except a heartbeat response, since the heartbeat that quiesces the group is
     // answered too.
-    if (message.type !== 'HeartbeatResponse') replica.quiet.wake(leaderHeardMs);
-    receive(replica, message);
+    if (message.type !== 'HeartbeatResponse') replica.quiescence.wake(leaderContactMs);
+    receiveMessage(replica, message);
   }
 
   /** The proof that a member's disk was rolled back, if a message has brought one. */
@@ -153,12 +153,12 @@ export class Raft {
   }
 
   /** Resumes after a contradiction, in a later term. */
-  leaveTerm(): void {
-    this.replica.audit.leaveTerm();
+  resumeInLaterTerm(): void {
+    this.replica.audit.resumeInLaterTerm();
   }
 
   /** Appends a command to the leader's log. It is committed only when it comes back in `committedEntries`. */
-  propose(data: Buffer): Proposed | ProposalRefusal {
+  propose(data: Buffer): ProposedEntry | ProposalRefusal {
     return this.replica.proposals.propose(data);
   }
 
@@ -166,14 +166,14 @@ export class Raft {
    * Proposes a membership change (thesis §4.3). A change of voters goes through a joint configuration, which is left
    * automatically.
    */
-  proposeConfiguration(target: MembershipTarget): Proposed | ConfigurationRefusal {
+  proposeConfiguration(target: MembershipTarget): ProposedEntry | ConfigurationRefusal {
     return this.replica.proposals.proposeConfiguration(target);
   }
 
   /** Requests a linearizable read by ReadIndex (thesis §6.4). The result appears in `readStates` or `droppedReads`. */
   readIndex(context: unknown): 'queued' | 'notLeader' {
     if (!this.isLeader) return 'notLeader';
-    this.replica.quiet.noteActivity();
+    this.replica.quiescence.recordActivity();
     this.replica.reads.add(context);
     return 'queued';
   }
@@ -187,8 +187,8 @@ export class Raft {
   }
 
   /** Whether this replica is a follower of `leader` in `term`. */
-  follows(leader: ReplicaId, term: number): boolean {
-    return this.replica.pairedReads.follows(leader, term);
+  isFollowerOf(leader: ReplicaId, term: number): boolean {
+    return this.replica.pairedReads.isFollowerOf(leader, term);
   }
 
   /**
@@ -196,7 +196,7 @@ export class Raft {
    * this leader's term and the two are a quorum.
    */
   pairedReadIndex(follower: ReplicaId, term: number): number {
-    return this.replica.pairedReads.indexWith(follower, term);
+    return this.replica.pairedReads.readIndexWith(follower, term);
   }
 
   /**
@@ -214,13 +214,13 @@ export class Raft {
   }
 
   /** Whether this leader may serve reads at `leaseReadIndex` without contacting a quorum (thesis §6.4.1). */
-  leaseValid(nowMs: number): boolean {
+  isLeaseValid(nowMs: number): boolean {
     return this.replica.lease.isValid(nowMs);
   }
 
-  /** Like `leaseValid`, for an actual read. It also keeps the lease renewed for later reads. */
-  askLease(nowMs: number): boolean {
-    return this.replica.lease.ask(nowMs);
+  /** Like `isLeaseValid`, for an actual read. It also keeps the lease renewed for later reads. */
+  checkLeaseForRead(nowMs: number): boolean {
+    return this.replica.lease.checkForRead(nowMs);
   }
 
   get leaseReadIndex(): number {
@@ -228,7 +228,7 @@ export class Raft {
   }
 
   /** Revokes the lease. Only a heartbeat round or an entry that begins after this call can start a new one. */
-  voidLease(): void {
+  revokeLease(): void {
     this.replica.lease.revoke();
   }
 
@@ -238,9 +238,9 @@ export class Raft {
    */
   dataAgeMs(nowMs: number): number | undefined {
     const { clock, freshness, lease, log } = this.replica;
-    if (!this.isLeader) return freshness.ageMs(log.applied, clock.at(nowMs));
+    if (!this.isLeader) return freshness.ageMs(log.applied, clock.fromHostTime(nowMs));
     // Reporting 0 depends on the lease just as a lease read does.
-    return lease.ask(nowMs) && log.applied >= log.committed ? 0 : undefined;
+    return lease.checkForRead(nowMs) && log.applied >= log.committed ? 0 : undefined;
   }
 
   /** A snapshot was accepted but is not installed yet, so the applied state ends before the log begins. */
@@ -249,101 +249,101 @@ export class Raft {
   }
 
   /** The entries that are not applied yet, committed or not. Must not be called while `isRestoring`. */
-  get unapplied(): readonly Entry[] {
+  get unappliedEntries(): readonly RaftEntry[] {
     const { applied, lastIndex } = this.replica.log;
     return applied < lastIndex ? this.entries(applied + 1, lastIndex) : [];
   }
 
   get isQuiescent(): boolean {
-    return this.replica.quiet.isQuiet;
+    return this.replica.quiescence.isQuiescent;
   }
 
   /** Wakes a quiescent group, because something happened to a node that hosts one of its members. */
-  wake(nowMs: number, leaderHeardMs?: number): void {
+  wake(nowMs: number, leaderContactMs?: number): void {
     this.replica.advanceClock(nowMs);
-    this.replica.quiet.wake(leaderHeardMs);
+    this.replica.quiescence.wake(leaderContactMs);
   }
 
   setElectionPriority(priority: ElectionPriority): void {
     this.replica.electionTimer.setPriority(priority);
   }
 
-  transferLeadership(to: ReplicaId, nowMs: number): TransferAnswer {
+  transferLeadership(to: ReplicaId, nowMs: number): LeaderTransferResult {
     this.replica.advanceClock(nowMs);
-    if (this.isLeader) this.replica.quiet.noteActivity();
-    return this.replica.transfer.begin(to);
+    if (this.isLeader) this.replica.quiescence.recordActivity();
+    return this.replica.transfer.start(to);
   }
 
   /** Reports that the leader's node is unreachable. An election follows as soon as its lease has certainly expired. */
-  leaderUnreachable(nowMs: number): void {
+  reportLeaderUnreachable(nowMs: number): void {
     this.replica.advanceClock(nowMs);
-    this.replica.quiet.wake();
-    this.replica.electionTimer.loseLeader();
+    this.replica.quiescence.wake();
+    this.replica.electionTimer.onLeaderUnreachable();
   }
 
   /**
    * Reports that a follower's node is unreachable. A quiescent group wakes, since it would not notice the node's
    * return.
    */
-  reportUnreachable(replica: ReplicaId, nowMs: number): void {
-    if (this.replica.followers.get(replica)?.becomeUnreachable() === true) this.wake(nowMs);
+  reportUnreachable(replicaId: ReplicaId, nowMs: number): void {
+    if (this.replica.followers.get(replicaId)?.becomeUnreachable() === true) this.wake(nowMs);
   }
 
   /**
    * Call before taking a requested snapshot. From then on the follower waits for compacted entries instead of needing another
    * snapshot, so the host must fill the backlog or close it. Returns undefined if no snapshot is to be sent now.
    */
-  openBacklog(replica: ReplicaId): BacklogState | undefined {
-    return this.replica.replication.openBacklog(replica);
+  openBacklog(replicaId: ReplicaId): BacklogState | undefined {
+    return this.replica.replication.openBacklog(replicaId);
   }
 
   /** Supplies the entries that follow the last one of a follower's backlog. */
-  fillBacklog(replica: ReplicaId, entries: readonly Entry[]): void {
-    this.replica.followers.get(replica)?.backlog?.append(entries);
-    if (this.isLeader) this.replica.replication.wantAppends();
+  fillBacklog(replicaId: ReplicaId, entries: readonly RaftEntry[]): void {
+    this.replica.followers.get(replicaId)?.backlog?.append(entries);
+    if (this.isLeader) this.replica.replication.requestAppends();
   }
 
-  closeBacklog(replica: ReplicaId): void {
-    this.replica.followers.get(replica)?.closeBacklog();
+  closeBacklog(replicaId: ReplicaId): void {
+    this.replica.followers.get(replicaId)?.closeBacklog();
   }
 
   /** Reports the index of the snapshot that a follower is being sent. */
-  snapshotBegun(replica: ReplicaId, index: number): void {
-    this.replica.followers.get(replica)?.snapshotBegun(index);
+  reportSnapshotStarted(replicaId: ReplicaId, index: number): void {
+    this.replica.followers.get(replicaId)?.onSnapshotStarted(index);
   }
 
   /** Reports whether a snapshot's data may have been delivered. If so, a probe finds out whether it was installed. */
-  reportSnapshot(replica: ReplicaId, ok: boolean): void {
-    this.replica.replication.onSnapshotEnded(replica, ok);
+  reportSnapshot(replicaId: ReplicaId, succeeded: boolean): void {
+    this.replica.replication.onSnapshotEnded(replicaId, succeeded);
   }
 
-  private get mayBeginReads(): boolean {
-    return this.replica.reads.hasArrived && this.replica.proposals.hasCommittedInTerm;
+  private get canBeginReads(): boolean {
+    return this.replica.reads.hasNewReads && this.replica.proposals.hasCommittedInTerm;
   }
 
   hasReady(): boolean {
-    const { heartbeats, log, outbox, reads, replication, standing } = this.replica;
+    const { heartbeats, log, outbox, reads, replication, roleState } = this.replica;
     return (
       !outbox.isEmpty ||
-      replication.areAppendsWanted ||
-      heartbeats.isWanted ||
-      log.handedOut < log.lastIndex ||
+      replication.areAppendsRequested ||
+      heartbeats.isRoundRequested ||
+      log.handedToWrite < log.lastIndex ||
       log.handedToApply < log.applicableIndex ||
-      replication.restored !== undefined ||
-      reads.hasAnswers ||
-      standing.isUnwritten ||
-      this.mayBeginReads
+      replication.pendingSnapshot !== undefined ||
+      reads.hasResults ||
+      roleState.hasUnwrittenState ||
+      this.canBeginReads
     );
   }
 
   /** Takes all pending work. */
   ready(): Ready {
-    const { log, outbox, reads, replication, standing } = this.replica;
-    this.sendWhatIsWanted();
-    const hardState = standing.isUnwritten ? standing.takeHardState(log.committed) : undefined;
+    const { log, outbox, reads, replication, roleState } = this.replica;
+    this.sendRequestedMessages();
+    const hardState = roleState.hasUnwrittenState ? roleState.takeHardState(log.committed) : undefined;
     const entries = log.takeUnwritten();
     const committedEntries = log.takeApplicable();
-    const snapshot = replication.takeRestored();
+    const snapshot = replication.takePendingSnapshot();
     return {
       hardState,
       commitIndex: log.committed,
@@ -353,7 +353,7 @@ export class Raft {
       messages: outbox.takeMessages(),
       messagesAfterPersist: outbox.takeMessagesAfterPersist(),
       committedEntries,
-      readStates: reads.takeAnswered(),
+      readStates: reads.takeConfirmed(),
       droppedReads: reads.takeDropped(),
     };
   }
@@ -362,17 +362,17 @@ export class Raft {
    * The leader builds heartbeats and appends only here, so that all reads and proposals since the last `Ready` share
    * them.
    */
-  private sendWhatIsWanted(): void {
+  private sendRequestedMessages(): void {
     const { heartbeats, replication } = this.replica;
     if (!this.isLeader) return;
-    if (this.mayBeginReads) this.beginReads();
-    else if (heartbeats.isWanted) heartbeats.broadcast();
-    if (replication.areAppendsWanted) replication.sendAppends();
+    if (this.canBeginReads) this.beginReads();
+    else if (heartbeats.isRoundRequested) heartbeats.broadcast();
+    if (replication.areAppendsRequested) replication.sendAppends();
   }
 
   private beginReads(): void {
     const { heartbeats, isSoleVoter, log, reads } = this.replica;
-    reads.begin(heartbeats.round + 1, log.committed);
+    reads.beginRound(heartbeats.round + 1, log.committed);
     heartbeats.broadcast();
     if (isSoleVoter) heartbeats.confirmRounds();
   }
@@ -384,14 +384,14 @@ export class Raft {
    */
   persisted(lastIndex: number, lastTerm: number): void {
     const { log, proposals, replication } = this.replica;
-    if (!log.writtenTo(lastIndex, lastTerm) || !this.isLeader) return;
+    if (!log.markPersisted(lastIndex, lastTerm) || !this.isLeader) return;
     proposals.maybeCommit();
-    if (replication.isHeldBack) replication.wantAppends();
+    if (replication.areAppendsDeferred) replication.requestAppends();
   }
 
   /** Reports that the snapshot of a batch is installed and durable, so the state machine is at `index`. */
   snapshotPersisted(index: number): void {
-    this.replica.log.installed(index);
+    this.replica.log.onSnapshotInstalled(index);
   }
 
   /** The state machine has applied everything up to `index`. */
@@ -442,26 +442,26 @@ export class Raft {
    * The lowest index that the members being restored from a snapshot hold, or will hold after installing it. They need
    * only the log after it. Infinity if no member is being restored.
    */
-  get restoredTo(): number {
-    return this.replica.followers.restoredTo;
+  get minBacklogIndex(): number {
+    return this.replica.followers.minBacklogIndex;
   }
 
   /** On the leader: the index up to which every other member is known to hold the log. Infinity on other replicas. */
-  get heldByAll(): number {
-    return this.replica.followers.heldByAll;
+  get minMatchIndex(): number {
+    return this.replica.followers.minMatchIndex;
   }
 
   /** The leader's progress record for a member. Undefined on other replicas, and for the leader itself. */
-  progressOf(replica: ReplicaId): MemberProgress | undefined {
-    return this.replica.followers.get(replica);
+  progressOf(replicaId: ReplicaId): MemberProgress | undefined {
+    return this.replica.followers.get(replicaId);
   }
 
   /**
    * On the leader: whether the member acknowledged one of the last two heartbeats, or responded within two heartbeat
    * intervals. Such a member is a suitable target for a leadership transfer.
    */
-  isResponsive(replica: ReplicaId): boolean {
-    return this.replica.followers.isResponsive(replica);
+  isResponsive(replicaId: ReplicaId): boolean {
+    return this.replica.followers.isResponsive(replicaId);
   }
 
   /**
@@ -469,13 +469,13 @@ export class Raft {
    * already lead, although this one steps down up to two timeouts later. A quiescent group exchanges no messages, so
    * there only the silence of each member's node counts.
    */
-  hearsQuorum(nodeSilenceMs: (replica: ReplicaId) => number): boolean {
-    return this.replica.followers.hearsQuorum(nodeSilenceMs);
+  hasQuorumContact(nodeSilenceMs: (replicaId: ReplicaId) => number): boolean {
+    return this.replica.followers.hasQuorumContact(nodeSilenceMs);
   }
 
   /** On the leader: how far another member is behind. */
-  lagOf(replica: ReplicaId): FollowerLag {
-    const progress = this.replica.followers.get(replica);
+  lagOf(replicaId: ReplicaId): FollowerLag {
+    const progress = this.replica.followers.get(replicaId);
     return progress === undefined ? 'unknown' : lagBytesOf(this.replica.log, progress);
   }
 

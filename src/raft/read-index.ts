@@ -7,79 +7,79 @@
 import { append } from '../base/index.js';
 import type { ReadState } from './types.js';
 
-type Round = { readonly round: number; readonly index: number; readonly contexts: readonly unknown[] };
+type ReadIndexRound = { readonly round: number; readonly index: number; readonly contexts: readonly unknown[] };
 
-const nothing: readonly never[] = [];
+const emptyList: readonly never[] = [];
 
 export class ReadIndexQueue {
-  private arrived: unknown[] = [];
-  private rounds: Round[] = [];
+  private newReads: unknown[] = [];
+  private rounds: ReadIndexRound[] = [];
   /** Confirmed reads that the host has not taken yet. */
-  private answered: ReadState[] = [];
+  private confirmedReads: ReadState[] = [];
   /** Reads that will never be confirmed. */
-  private dropped: unknown[] = [];
+  private droppedReads: unknown[] = [];
 
   add(context: unknown): void {
-    this.arrived.push(context);
+    this.newReads.push(context);
   }
 
   /** Whether any read still waits for confirmation. */
   get isWaiting(): boolean {
-    return this.arrived.length > 0 || this.rounds.length > 0;
+    return this.newReads.length > 0 || this.rounds.length > 0;
   }
 
-  get hasArrived(): boolean {
-    return this.arrived.length > 0;
+  get hasNewReads(): boolean {
+    return this.newReads.length > 0;
   }
 
   /** Whether there is something for the host to take. */
-  get hasAnswers(): boolean {
-    return this.answered.length > 0 || this.dropped.length > 0;
+  get hasResults(): boolean {
+    return this.confirmedReads.length > 0 || this.droppedReads.length > 0;
   }
 
   /** Assigns the reads that arrived since the last round to this round. */
-  begin(round: number, commitIndex: number): void {
-    this.rounds.push({ round, index: commitIndex, contexts: this.arrived });
-    this.arrived = [];
+  beginRound(round: number, commitIndex: number): void {
+    this.rounds.push({ round, index: commitIndex, contexts: this.newReads });
+    this.newReads = [];
   }
 
   /** Releases the reads of all rounds up to `round`, which a quorum has acknowledged. */
   confirm(round: number): void {
-    let released = 0;
-    for (; released < this.rounds.length; released++) {
-      const waiting = this.rounds[released] as Round;
-      if (waiting.round > round) break;
-      for (const context of waiting.contexts) this.answered.push({ context, index: waiting.index });
+    let releasedCount = 0;
+    for (; releasedCount < this.rounds.length; releasedCount++) {
+      const pendingRound = this.rounds[releasedCount] as ReadIndexRound;
+      if (pendingRound.round > round) break;
+      for (const context of pendingRound.contexts) this.confirmedReads.push({ context, index: pendingRound.index });
     }
-    if (released > 0) this.rounds.splice(0, released);
+    if (releasedCount > 0) this.rounds.splice(0, releasedCount);
   }
 
   /** Drops all waiting reads. Called when this replica becomes leader or steps down. */
-  drop(): void {
-    for (const { contexts } of this.rounds) append(this.dropped, contexts);
-    append(this.dropped, this.arrived);
-    this.arrived = [];
+  dropAll(): void {
+    for (const { contexts } of this.rounds) append(this.droppedReads, contexts);
+    append(this.droppedReads, this.newReads);
+    this.newReads = [];
     this.rounds = [];
   }
 
-  takeAnswered(): readonly ReadState[] {
-    if (this.answered.length === 0) return nothing;
-    const answered = this.answered;
-    this.answered = [];
-    return answered;
+  takeConfirmed(): readonly ReadState[] {
+    if (this.confirmedReads.length === 0) return emptyList;
+    const confirmedReads = this.confirmedReads;
+    this.confirmedReads = [];
+    return confirmedReads;
   }
 
   takeDropped(): readonly unknown[] {
-    if (this.dropped.length === 0) return nothing;
-    const dropped = this.dropped;
-    this.dropped = [];
-    return dropped;
+    if (this.droppedReads.length === 0) return emptyList;
+    const droppedReads = this.droppedReads;
+    this.droppedReads = [];
+    return droppedReads;
   }
 
   /** Removes and returns every read whose result the host has not taken. */
   takeAll(): readonly unknown[] {
-    const contexts: unknown[] = this.takeAnswered().map(({ context }) => context);
-    this.drop();
+    const contexts: unknown[] = this.takeConfirmed().map(({ context }) => context);
+    this.dropAll();
     append(contexts, this.takeDropped());
     return contexts;
   }

@@ -5,60 +5,65 @@
  * not on each other's classes, so their files form no import cycle. Each member is documented where it is implemented.
  */
 import type { Random, ReplicaId } from '../base/index.js';
-import type { Freshness } from './freshness.js';
+import type { StalenessTracker } from './freshness.js';
 import type { RaftLog } from './log.js';
 import type { Outbox } from './outbox.js';
-import type { Progress } from './progress.js';
+import type { FollowerProgress } from './progress.js';
 import type { ReadIndexQueue } from './read-index.js';
 import type { RoleState } from './role-state.js';
 import type { SteadyClock } from './steady-clock.js';
 import type { Configuration, Contradiction, RaftOptions } from './types.js';
 
-export type ReplicaView = {
+export type RaftReplicaView = {
   readonly id: ReplicaId;
   readonly options: RaftOptions;
   readonly random: Random;
   readonly configuration: Configuration;
   readonly isSoleVoter: boolean;
-  hearLeader(from: ReplicaId): void;
+  onLeaderContact(from: ReplicaId): void;
   becomeFollower(term: number, leader: ReplicaId): void;
   becomeLeader(): void;
 
   // These components call no other component.
   readonly clock: Readonly<SteadyClock>;
-  readonly standing: Readonly<RoleState>;
+  readonly roleState: Readonly<RoleState>;
   readonly log: Readonly<RaftLog>;
   readonly outbox: Readonly<Outbox>;
-  readonly freshness: Readonly<Freshness>;
+  readonly freshness: Readonly<StalenessTracker>;
   readonly reads: Readonly<ReadIndexQueue>;
 
   readonly electionTimer: {
     readonly withholdsVotes: boolean;
     reset(): void;
-    noteCandidacy(): void;
+    recordCandidacy(): void;
     waitForWinner(): void;
     stop(): void;
-    resume(leaderHeardMs: number): void;
+    resume(leaderContactMs: number): void;
   };
   readonly audit: { readonly contradiction: Contradiction | undefined };
   readonly pairedReads: { onHeartbeatResponse(from: ReplicaId, round: number): void };
-  readonly replication: { wantAppends(): void };
-  readonly quiet: { readonly isQuiet: boolean; readonly mayBegin: boolean; noteActivity(): void; begin(): void };
+  readonly replication: { requestAppends(): void };
+  readonly quiescence: {
+    readonly isQuiescent: boolean;
+    readonly canQuiesce: boolean;
+    recordActivity(): void;
+    begin(): void;
+  };
   readonly followers: {
-    readonly all: ReadonlyMap<ReplicaId, Readonly<Progress>>;
+    readonly all: ReadonlyMap<ReplicaId, Readonly<FollowerProgress>>;
     readonly matchIndexOf: (id: ReplicaId) => number;
     readonly roundAckedBy: (id: ReplicaId) => number;
-    get(id: ReplicaId): Readonly<Progress> | undefined;
-    followConfiguration(): void;
+    get(id: ReplicaId): Readonly<FollowerProgress> | undefined;
+    syncWithConfiguration(): void;
     takeActivity(): ReadonlyMap<ReplicaId, boolean>;
     assumeActive(): void;
   };
   readonly proposals: { readonly hasCommittedInTerm: boolean; maybeCommit(): void };
   readonly heartbeats: { readonly round: number; pause(): void; resume(): void };
   readonly lease: {
-    readonly isAsked: boolean;
-    noteSent(round: number, sentMs: number): void;
-    noteEntry(index: number, nowMs: number): void;
+    readonly isInUse: boolean;
+    recordRoundSent(round: number, sentMs: number): void;
+    recordEntry(index: number, nowMs: number): void;
     confirmEntry(index: number): void;
     confirmRound(round: number): void;
     revoke(): void;
@@ -66,8 +71,8 @@ export type ReplicaView = {
   };
   readonly quorumCheck: { begin(): void; stop(): void };
   readonly transfer: {
-    readonly isUnderWay: boolean;
+    readonly isInProgress: boolean;
     onAccepted(from: ReplicaId, matchIndex: number): void;
-    announceTo(to: ReplicaId): void;
+    sendTimeoutNow(to: ReplicaId): void;
   };
 };

@@ -2,17 +2,17 @@
  * One Raft replica: its components, and the role changes that affect several of them at once.
  *
  * Each component alone assigns its own fields. Other components only read them and call its methods, as far as
- * `ReplicaView` lists them.
+ * `RaftReplicaView` lists them.
  */
 import { assert, type Random, type ReplicaId } from '../base/index.js';
-import { Audit } from './audit.js';
+import { RollbackAudit } from './audit.js';
 import { Election } from './election.js';
 import { ElectionTimer } from './election-timer.js';
 import { Followers } from './followers.js';
-import { Freshness } from './freshness.js';
+import { StalenessTracker } from './freshness.js';
 import { Heartbeats } from './heartbeats.js';
 import { LeaderTransfer } from './leader-transfer.js';
-import { Lease } from './lease.js';
+import { LeaderLease } from './lease.js';
 import { RaftLog } from './log.js';
 import { Outbox } from './outbox.js';
 import { PairedReads } from './paired-reads.js';
@@ -20,16 +20,16 @@ import { Proposals } from './proposals.js';
 import { Quiescence } from './quiescence.js';
 import { QuorumCheck } from './quorum-check.js';
 import { ReadIndexQueue } from './read-index.js';
-import type { ReplicaView } from './replica-view.js';
+import type { RaftReplicaView } from './replica-view.js';
 import { Replication } from './replication.js';
 import { RoleState } from './role-state.js';
 import { SteadyClock } from './steady-clock.js';
 import type { Configuration, RaftInitialState, RaftOptions } from './types.js';
 
-export class RaftReplica implements ReplicaView {
+export class RaftReplica implements RaftReplicaView {
   readonly id: ReplicaId;
   readonly clock: Readonly<SteadyClock>;
-  readonly standing: Readonly<RoleState>;
+  readonly roleState: Readonly<RoleState>;
   readonly log: Readonly<RaftLog>;
   readonly outbox: Readonly<Outbox> = new Outbox();
 
@@ -37,9 +37,9 @@ export class RaftReplica implements ReplicaView {
   readonly election: Readonly<Election> = new Election(this);
 
   readonly replication: Readonly<Replication> = new Replication(this);
-  readonly audit: Readonly<Audit> = new Audit(this);
-  readonly freshness: Readonly<Freshness> = new Freshness();
-  readonly quiet: Readonly<Quiescence>;
+  readonly audit: Readonly<RollbackAudit> = new RollbackAudit(this);
+  readonly freshness: Readonly<StalenessTracker> = new StalenessTracker();
+  readonly quiescence: Readonly<Quiescence>;
   readonly pairedReads: Readonly<PairedReads> = new PairedReads(this);
 
   // The following components are mainly for the leader.
@@ -47,7 +47,7 @@ export class RaftReplica implements ReplicaView {
   readonly proposals: Readonly<Proposals> = new Proposals(this);
   readonly heartbeats: Readonly<Heartbeats> = new Heartbeats(this);
   readonly reads: Readonly<ReadIndexQueue> = new ReadIndexQueue();
-  readonly lease: Readonly<Lease> = new Lease(this);
+  readonly lease: Readonly<LeaderLease> = new LeaderLease(this);
   readonly quorumCheck: Readonly<QuorumCheck> = new QuorumCheck(this);
   readonly transfer: Readonly<LeaderTransfer> = new LeaderTransfer(this);
 
@@ -63,9 +63,9 @@ export class RaftReplica implements ReplicaView {
     );
     this.id = options.replicaId;
     this.clock = new SteadyClock(nowMs);
-    this.standing = new RoleState(this.id, initial.hardState);
+    this.roleState = new RoleState(this.id, initial.hardState);
     this.log = new RaftLog(initial);
-    this.quiet = new Quiescence(this);
+    this.quiescence = new Quiescence(this);
     this.electionTimer = new ElectionTimer(this, initial.yieldMs ?? 0, initial.firstRetryMs ?? 0);
   }
 
@@ -87,53 +87,53 @@ export class RaftReplica implements ReplicaView {
   advanceClock(hostNowMs: number): void {
     if (!this.clock.advance(hostNowMs)) return;
     this.lease.revoke();
-    this.freshness.reset(this.standing.currentTerm);
+    this.freshness.reset(this.roleState.currentTerm);
   }
 
   /** The earliest of the timers, on the host's clock. */
   get nextDeadlineMs(): number {
     const { clock, electionTimer, heartbeats, quorumCheck, transfer } = this;
-    return clock.onHost(Math.min(electionTimer.dueMs, heartbeats.dueMs, quorumCheck.dueMs, transfer.dueMs));
+    return clock.toHostTime(Math.min(electionTimer.dueMs, heartbeats.dueMs, quorumCheck.dueMs, transfer.dueMs));
   }
 
   /** Called for a message from the leader of the current term. */
-  hearLeader(from: ReplicaId): void {
-    this.standing.hearLeader(from);
-    this.quiet.end();
-    this.electionTimer.hearLeader();
+  onLeaderContact(from: ReplicaId): void {
+    this.roleState.onLeaderContact(from);
+    this.quiescence.end();
+    this.electionTimer.onLeaderContact();
   }
 
   /** `leader` is the leader of that term, or `noReplica` if it is unknown. */
   becomeFollower(term: number, leader: ReplicaId): void {
-    const wasLeader = this.standing.role === 'leader';
+    const wasLeader = this.roleState.role === 'leader';
     // If a leader steps down without having committed anything, the group still lacks a working leader.
     const committedNothing = !this.proposals.hasCommittedInTerm;
-    this.standing.follow(term, leader);
+    this.roleState.becomeFollower(term, leader);
     if (wasLeader) this.endLeadership(committedNothing);
-    this.quiet.end();
+    this.quiescence.end();
     this.electionTimer.reset();
   }
 
   private endLeadership(committedNothing: boolean): void {
-    this.reads.drop();
+    this.reads.dropAll();
     this.lease.reset();
     this.followers.clear();
     this.heartbeats.stop();
     this.quorumCheck.stop();
     this.transfer.end();
     this.replication.stop();
-    this.electionTimer.endLeadership(committedNothing);
+    this.electionTimer.onLeadershipEnded(committedNothing);
   }
 
   becomeLeader(): void {
-    this.standing.becomeLeader();
-    this.quiet.end();
-    this.electionTimer.winElection();
-    this.reads.drop();
+    this.roleState.becomeLeader();
+    this.quiescence.end();
+    this.electionTimer.onElectionWon();
+    this.reads.dropAll();
     this.lease.reset();
-    this.followers.begin();
-    this.heartbeats.begin();
+    this.followers.onBecomeLeader();
+    this.heartbeats.start();
     this.quorumCheck.begin();
-    this.proposals.begin();
+    this.proposals.beginTerm();
   }
 }

@@ -3,21 +3,21 @@
  *
  * Invariants, asserted at each change:
  * 1. `currentTerm` never decreases, and `votedFor` is set at most once per term (Raft §5.2).
- * 2. There is at most one leader per term (Figure 3, election safety). `Audit` keeps out the messages of a second one.
+ * 2. There is at most one leader per term (Figure 3, election safety). `RollbackAudit` keeps out the messages of a second one.
  */
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
-import type { HardState, Role } from './types.js';
+import type { HardState, RaftRole } from './types.js';
 
 export class RoleState {
   currentTerm: number;
   votedFor: ReplicaId;
-  role: Role = 'follower';
+  role: RaftRole = 'follower';
   leader: ReplicaId = noReplica;
   /** The replica that was seen to lead `currentTerm`. Unlike `leader`, it stays set after contact is lost. */
   leaderOfTerm: ReplicaId = noReplica;
   /** The term and vote last handed to the host for writing. */
-  private handedTerm: number;
-  private handedVote: ReplicaId;
+  private handedOutTerm: number;
+  private handedOutVote: ReplicaId;
 
   constructor(
     private readonly id: ReplicaId,
@@ -25,12 +25,12 @@ export class RoleState {
   ) {
     this.currentTerm = currentTerm;
     this.votedFor = votedFor;
-    this.handedTerm = currentTerm;
-    this.handedVote = votedFor;
+    this.handedOutTerm = currentTerm;
+    this.handedOutVote = votedFor;
   }
 
   /** `leader` is the leader of that term, or `noReplica` if it is unknown. */
-  follow(term: number, leader: ReplicaId): void {
+  becomeFollower(term: number, leader: ReplicaId): void {
     assert(term >= this.currentTerm, 'the term must not decrease');
     if (term > this.currentTerm) this.enterTerm(term, noReplica);
     this.role = 'follower';
@@ -44,7 +44,7 @@ export class RoleState {
   }
 
   /** Called for a message from the leader of the current term. */
-  hearLeader(from: ReplicaId): void {
+  onLeaderContact(from: ReplicaId): void {
     assert(
       this.leaderOfTerm === noReplica || this.leaderOfTerm === from,
       () => `two leaders in term ${this.currentTerm}: ${this.leaderOfTerm} and ${from}`,
@@ -81,15 +81,15 @@ export class RoleState {
   }
 
   /** Whether the term or vote changed since they were last handed to the host. */
-  get isUnwritten(): boolean {
-    return this.handedTerm !== this.currentTerm || this.handedVote !== this.votedFor;
+  get hasUnwrittenState(): boolean {
+    return this.handedOutTerm !== this.currentTerm || this.handedOutVote !== this.votedFor;
   }
 
   /** Hands out the term and vote for the host to persist. */
   takeHardState(commitIndex: number): HardState {
     const { currentTerm, votedFor } = this;
-    this.handedTerm = currentTerm;
-    this.handedVote = votedFor;
+    this.handedOutTerm = currentTerm;
+    this.handedOutVote = votedFor;
     return { currentTerm, votedFor, commitIndex };
   }
 }

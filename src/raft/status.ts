@@ -2,12 +2,12 @@
 import type { RaftReplica } from './replica.js';
 import type { RaftStatus } from './types.js';
 
-export const statusOf = ({ id, standing, log, transfer, followers }: RaftReplica): RaftStatus => ({
+export const statusOf = ({ id, roleState, log, transfer, followers }: RaftReplica): RaftStatus => ({
   replicaId: id,
-  role: standing.role,
-  leader: standing.leader,
-  currentTerm: standing.currentTerm,
-  votedFor: standing.votedFor,
+  role: roleState.role,
+  leader: roleState.leader,
+  currentTerm: roleState.currentTerm,
+  votedFor: roleState.votedFor,
   commitIndex: log.committed,
   appliedIndex: log.applied,
   firstIndex: log.firstIndex,

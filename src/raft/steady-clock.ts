@@ -27,17 +27,17 @@ export class SteadyClock {
   }
 
   /** Whether the host's clock has gone backwards since the latest input. */
-  hasFallenTo(hostNowMs: number): boolean {
+  hasGoneBack(hostNowMs: number): boolean {
     return hostNowMs < this.hostNowMs;
   }
 
   /** Converts host time to this clock's time. */
-  at(hostMs: number): number {
+  fromHostTime(hostMs: number): number {
     return hostMs + this.offsetMs;
   }
 
   /** Converts this clock's time to host time. */
-  onHost(ms: number): number {
+  toHostTime(ms: number): number {
     return ms - this.offsetMs;
   }
 }

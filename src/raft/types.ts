@@ -5,7 +5,7 @@ import type { ReplicaId } from '../base/index.js';
 export const EntryType = { Normal: 0, NoOp: 1, Configuration: 2 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
-export type Entry = {
+export type RaftEntry = {
   readonly term: number;
   /** Log indexes start at 1. */
   readonly index: number;
@@ -56,17 +56,17 @@ export type SnapshotMetadata = {
   readonly configuration: Configuration;
 };
 
-type Common = { readonly from: ReplicaId; readonly to: ReplicaId; readonly term: number };
+type MessageHeader = { readonly from: ReplicaId; readonly to: ReplicaId; readonly term: number };
 
-export type AppendRequest = Common & {
+export type AppendRequest = MessageHeader & {
   readonly type: 'AppendRequest';
   readonly prevIndex: number;
   readonly prevTerm: number;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftEntry[];
   readonly commitIndex: number;
 };
 
-export type AppendResponse = Common & {
+export type AppendResponse = MessageHeader & {
   readonly type: 'AppendResponse';
   /** Accepted: the last index known to match the leader. Rejected: the `prevIndex` that did not match. */
   readonly index: number;
@@ -76,13 +76,13 @@ export type AppendResponse = Common & {
   readonly hintTerm: number;
 };
 
-export type HeartbeatRequest = Common & {
+export type HeartbeatRequest = MessageHeader & {
   readonly type: 'HeartbeatRequest';
   readonly commitIndex: number;
   /** The heartbeat round. Each round has a new number, so a response proves leadership after the round began. */
   readonly round: number;
   /**
-   * These three fields let a follower bound its staleness; see `Freshness`. Older versions omit them, which means 0.
+   * These three fields let a follower bound its staleness; see `StalenessTracker`. Older versions omit them, which means 0.
    */
   readonly answeredRound?: number;
   readonly confirmedRound?: number;
@@ -91,14 +91,14 @@ export type HeartbeatRequest = Common & {
   readonly quiesce?: boolean;
 };
 
-export type HeartbeatResponse = Common & {
+export type HeartbeatResponse = MessageHeader & {
   readonly type: 'HeartbeatResponse';
   readonly round: number;
   /** The follower gets staleness queries, so it needs every heartbeat. */
   readonly asksAge: boolean;
 };
 
-export type VoteRequest = Common & {
+export type VoteRequest = MessageHeader & {
   readonly type: 'VoteRequest';
   readonly preVote: boolean;
   readonly lastIndex: number;
@@ -110,18 +110,18 @@ export type VoteRequest = Common & {
   readonly leadershipTransfer: boolean;
 };
 
-export type VoteResponse = Common & {
+export type VoteResponse = MessageHeader & {
   readonly type: 'VoteResponse';
   readonly preVote: boolean;
   readonly granted: boolean;
 };
 
 /** Delivered to the receiver's core only after the host has transferred and staged the snapshot's data. */
-export type SnapshotRequest = Common & { readonly type: 'SnapshotRequest'; readonly snapshot: SnapshotMetadata };
+export type SnapshotRequest = MessageHeader & { readonly type: 'SnapshotRequest'; readonly snapshot: SnapshotMetadata };
 
-export type TimeoutNow = Common & { readonly type: 'TimeoutNow' };
+export type TimeoutNow = MessageHeader & { readonly type: 'TimeoutNow' };
 
-export type Message =
+export type RaftMessage =
   | AppendRequest
   | AppendResponse
   | HeartbeatRequest
@@ -131,7 +131,7 @@ export type Message =
   | SnapshotRequest
   | TimeoutNow;
 
-export type MessageType = Message['type'];
+export type MessageType = RaftMessage['type'];
 
 /**
  * An observation that is impossible unless some member lost synced writes. `forgotten`: this replica has lost what it
@@ -144,7 +144,7 @@ export type Contradiction = {
   readonly detail: string;
 };
 
-export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
+export type RaftRole = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /** Answers `readIndex(context)`: once `index` is applied, the read is linearizable (thesis §6.4). */
 export type ReadState = { readonly context: unknown; readonly index: number };
@@ -169,11 +169,11 @@ export type Ready = {
   readonly commitIndex: number;
   /** Whether `hardState`, `entries` or `snapshot` must be durable before `messagesAfterPersist` leave. */
   readonly mustSync: boolean;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftEntry[];
   readonly snapshot: SnapshotMetadata | undefined;
-  readonly messages: readonly Message[];
-  readonly messagesAfterPersist: readonly Message[];
-  readonly committedEntries: readonly Entry[];
+  readonly messages: readonly RaftMessage[];
+  readonly messagesAfterPersist: readonly RaftMessage[];
+  readonly committedEntries: readonly RaftEntry[];
   readonly readStates: readonly ReadState[];
   /** Read contexts that will never be answered (leadership lost): answer them NOT_LEADER. */
   readonly droppedReads: readonly unknown[];
@@ -181,7 +181,7 @@ export type Ready = {
 
 export type RaftStatus = {
   readonly replicaId: ReplicaId;
-  readonly role: Role;
+  readonly role: RaftRole;
   readonly leader: ReplicaId;
   readonly currentTerm: number;
   readonly votedFor: ReplicaId;
@@ -237,7 +237,7 @@ export type RaftInitialState = {
   /** The log begins after this snapshot. A new group has index 0 and its initial configuration. */
   readonly snapshot: SnapshotMetadata;
   /** The entries after `snapshot.index`, without gaps, all durable. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftEntry[];
   /** The last index in the state machine: at least `snapshot.index`, at most `hardState.commitIndex`. */
   readonly appliedIndex: number;
   /**

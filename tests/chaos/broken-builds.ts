@@ -24,7 +24,7 @@ export const brokenBuilds = {
 } as const satisfies Readonly<Record<string, MutantName | keyof typeof leaseMutants>>;
 
 export type BrokenBuild = keyof typeof brokenBuilds;
-export const brokenNames = Object.keys(brokenBuilds) as readonly BrokenBuild[];
+export const brokenBuildNames = Object.keys(brokenBuilds) as readonly BrokenBuild[];
 
 export const isBrokenBuild = (name: string | undefined): name is BrokenBuild =>
   name !== undefined && Object.hasOwn(brokenBuilds, name);
@@ -33,7 +33,7 @@ export const isBrokenBuild = (name: string | undefined): name is BrokenBuild =>
 export const breakableKvdPath = join(packageRoot(), 'dist', 'src', 'node', 'main.js');
 
 /** The environment variables that make kvd load the named defect. */
-export const brokenEnvironment = (
+export const brokenBuildEnvironment = (
   name: string,
 ): Readonly<Record<'NODE_OPTIONS' | 'KV_BROKEN' | 'RINGRAFT_KVD', string>> => ({
   NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${new URL('./broken.js', import.meta.url).href}`.trim(),

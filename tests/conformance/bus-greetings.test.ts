@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import type { ExecutionContext } from '#ava';
-import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { testDialling } from '../support/bus-kinds.js';
 
 const login = { name: 'test', user: 'app', password: 'secret' };
@@ -49,7 +49,7 @@ testDialling('plain text after the greeting is discarded when TLS begins', async
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-tls-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const authority = await createAuthority('test', Date.now());
-  const { certificatePem: cert, keyPem: key } = await certifyServer(authority, ['127.0.0.1'], Date.now());
+  const { certificatePem: cert, keyPem: key } = await issueServerCertificate(authority, ['127.0.0.1'], Date.now());
   const caFile = join(directory, 'ca.pem');
   writeFileSync(caFile, authority.certificatePem);
   const url = await listen(t, (socket) => {

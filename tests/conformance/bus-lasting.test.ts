@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'nats';
 import { type Bus, type BusMessage, lanes } from '../../src/protocol/transport/index.js';
-import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { testDialling, testDiallingSerially } from '../support/bus-kinds.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until as untilSo } from '../support/until.js';
@@ -39,8 +39,8 @@ testDialling('a login that is refused for a while is retried, and reported', asy
   const bus = await connectBus({ servers: [server.url], ...patient, user: 'kv', password: 'right' }, ['client']);
   t.teardown(() => bus.close());
   const told = errorsOf(bus);
-  const heard: string[] = [];
-  bus.subscribe('client', 'after', ({ payload }) => heard.push(payload.toString()));
+  const received: string[] = [];
+  bus.subscribe('client', 'after', ({ payload }) => received.push(payload.toString()));
   server.reload(users('wrong'));
   // The client library gives up at the second refusal.
   await until(() => told.some((text) => text.includes('refused the log-in')));
@@ -49,7 +49,7 @@ testDialling('a login that is refused for a while is retried, and reported', asy
   server.reload(users('right'));
   await until(() => bus.isConnected('client'));
   bus.publish('client', 'after', Buffer.from('here'));
-  await until(() => heard.length > 0);
+  await until(() => received.length > 0);
   t.deepEqual(
     told.filter((text) => text.includes('refused')),
     [`DENIED: NATS at ${server.url} refused the log-in: Authorization Violation`],
@@ -63,9 +63,9 @@ testDialling('a subscription that is refused once and then allowed receives mess
   const bus = await connectBus({ servers: [server.url], ...patient, user: 'kv', password: 'p' }, ['client']);
   t.teardown(() => bus.close());
   const told = errorsOf(bus);
-  const heard: string[] = [];
+  const received: string[] = [];
   const listen = (subject: string, options = {}) =>
-    bus.subscribe('client', subject, ({ payload }) => heard.push(payload.toString()), options);
+    bus.subscribe('client', subject, ({ payload }) => received.push(payload.toString()), options);
   const subscriptions = [listen('some.thing'), listen('some.queue', { queue: 'kv' })];
   await bus.flush('client');
   server.reload(users('p', ', permissions: { publish: ">", subscribe: "_INBOX.>" }'));
@@ -74,8 +74,8 @@ testDialling('a subscription that is refused once and then allowed receives mess
   await until(() => subscriptions.every(({ refusal }) => refusal === undefined));
   bus.publish('client', 'some.thing', Buffer.from('one'));
   bus.publish('client', 'some.queue', Buffer.from('two'));
-  await until(() => heard.length === 2);
-  t.deepEqual(heard.sort(), ['one', 'two']);
+  await until(() => received.length === 2);
+  t.deepEqual(received.sort(), ['one', 'two']);
   t.deepEqual(told.sort(), [
     'DENIED: NATS refuses this user the subscription to some.queue',
     'DENIED: NATS refuses this user the subscription to some.thing',
@@ -159,7 +159,7 @@ testDialling('a certificate must match the host of the address', async (t, { con
   const caFile = join(directory, 'ca.pem');
   writeFileSync(caFile, authority.certificatePem);
   const connectsBy = async (host: string, certified: string): Promise<boolean> => {
-    const { certificatePem, keyPem } = await certifyServer(authority, [certified], Date.now());
+    const { certificatePem, keyPem } = await issueServerCertificate(authority, [certified], Date.now());
     const [cert, key] = [join(directory, `${certified}.pem`), join(directory, `${certified}.key`)];
     writeFileSync(cert, certificatePem);
     writeFileSync(key, keyPem);
@@ -207,11 +207,11 @@ testDialling(
     server.reload('max_payload: 50000');
     await server.start();
     await until(() => bus.maxPayloadBytes === 50_000 && bus.isConnected('client'));
-    const heard: number[] = [];
-    bus.subscribe('client', 'sizes', ({ payload }) => heard.push(payload.length));
+    const received: number[] = [];
+    bus.subscribe('client', 'sizes', ({ payload }) => received.push(payload.length));
     for (const size of [60_000, 50_000]) bus.publish('client', 'sizes', Buffer.alloc(size));
-    await until(() => heard.length > 0);
-    t.deepEqual(heard, [50_000]);
+    await until(() => received.length > 0);
+    t.deepEqual(received, [50_000]);
     t.throws(() => bus.publish('client', 'sizes', Buffer.alloc(100_001)), {
       code: 'TOO_LARGE',
       message: /max_payload/,
@@ -268,7 +268,7 @@ testDialling(
       }
     })();
     await until(() => answered.size > 1000);
-    leaving.askToLeave();
+    leaving.enterLameDuckMode();
     await untilSo('only the requester is left', async () => (await connectionsOf(monitors[0] as number)) === 1);
     const answeredBefore = answered.size;
     await until(() => answered.size > answeredBefore + 1000);
@@ -312,7 +312,7 @@ testDialling(
       next.close();
     });
 
-    leaving.askToLeave();
+    leaving.enterLameDuckMode();
     await until(() => received.includes('SUB news'));
     requester.publish('news', 'meanwhile');
     await until(() => heard.length > 0);

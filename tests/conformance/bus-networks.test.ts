@@ -25,7 +25,7 @@ import {
 } from '../../src/protocol/transport/index.js';
 import { isConnection } from '../../src/protocol/transport/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/server-pool.js';
-import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { type DiallingKind, testDialling, testDiallingSerially } from '../support/bus-kinds.js';
 import { findNatsBinary, leafListen, startNatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
@@ -38,10 +38,14 @@ function file(name: string, text: string): string {
 }
 
 const authority = await createAuthority('test', Date.now());
-const { certificatePem: cert, keyPem: key } = await certifyServer(authority, ['localhost', 'nats.test'], Date.now());
+const { certificatePem: cert, keyPem: key } = await issueServerCertificate(
+  authority,
+  ['localhost', 'nats.test'],
+  Date.now(),
+);
 const caFile = file('ca.pem', authority.certificatePem);
 const files = `cert_file: "${file('server.pem', cert)}", key_file: "${file('server.key', key)}"`;
-const usualTls = `tls { ${files}, timeout: 60 }`;
+const defaultTls = `tls { ${files}, timeout: 60 }`;
 const patient = { name: 'test', connectTimeoutMs: 60_000 };
 /** The timeout of an attempt at a server that stays silent. */
 const silenceMs = 3000;
@@ -98,11 +102,11 @@ testDialling(
     const login = { servers: [`tls://localhost:${port}`], tls: { caFile, handshakeFirst: true } };
     const bus = await connectBus({ ...login, ...patient }, ['client']);
     t.teardown(() => bus.close());
-    const heard: string[] = [];
-    bus.subscribe('client', 'a', ({ payload }) => heard.push(payload.toString()));
+    const received: string[] = [];
+    bus.subscribe('client', 'a', ({ payload }) => received.push(payload.toString()));
     bus.publish('client', 'a', Buffer.from('here'));
     await bus.flush('client');
-    t.deepEqual(heard, ['here']);
+    t.deepEqual(received, ['here']);
 
     const clock = { ...systemClock, after: (_: number, action: () => void) => systemClock.after(60_000, action) };
     const { expiries } = await new CredentialCheck(login, clock).run(tlsServersOf(login));
@@ -121,7 +125,7 @@ testDialling('without handshakeFirst the error names it, whether the server wait
 });
 
 testDialling('handshakeFirst with a server that greets in plain text names the setting', async (t, { dial }) => {
-  const refusal = await outcomeAt(dial, `tls://localhost:${await startServer(t, usualTls)}`, {
+  const refusal = await outcomeAt(dial, `tls://localhost:${await startServer(t, defaultTls)}`, {
     caFile,
     handshakeFirst: true,
   });
@@ -153,7 +157,7 @@ for (const isPortFirst of [true, false]) {
 testDiallingSerially(
   "each address that the system's resolver gives is tried, and the name is verified",
   async (t, { dial }) => {
-    const port = await startServer(t, usualTls);
+    const port = await startServer(t, defaultTls);
     // The server listens on 127.0.0.1 only.
     const addresses = ['127.0.0.2', '127.0.0.1', '127.0.0.3'].map((address) => ({ address, family: 4 }));
     const { lookup } = dns;
@@ -195,9 +199,9 @@ testDiallingSerially(
 );
 
 test('TLS that only the server demands is verified against the address', async (t) => {
-  const forAddress = await certifyServer(authority, ['127.0.0.1'], Date.now());
+  const forAddress = await issueServerCertificate(authority, ['127.0.0.1'], Date.now());
   const own = `cert_file: "${file('ip.pem', forAddress.certificatePem)}", key_file: "${file('ip.key', forAddress.keyPem)}"`;
-  const ports = [await startServer(t, `tls { ${own}, timeout: 60 }`), await startServer(t, usualTls)];
+  const ports = [await startServer(t, `tls { ${own}, timeout: 60 }`), await startServer(t, defaultTls)];
   // Without the option tls, only the environment can add a CA.
   const transport = new URL('../../src/protocol/transport/', import.meta.url);
   const program = `import { dialLibrary } from '${transport}library-dial.js';

@@ -45,14 +45,14 @@ test('pitfall 38: a stalled consumer loses messages, gets none corrupted or out 
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   t.teardown(() => child.kill('SIGKILL'));
-  const heard: { at: number; whole: boolean }[] = [];
+  const received: { at: number; whole: boolean }[] = [];
   let isReady = false;
   let disconnects = 0;
   createInterface({ input: child.stdout }).on('line', (line) => {
     const said = JSON.parse(line) as { ready?: true; connected?: boolean; at: number; whole: boolean };
     if (said.ready) isReady = true;
     else if (said.connected === false) disconnects++;
-    else if (said.connected === undefined) heard.push(said);
+    else if (said.connected === undefined) received.push(said);
   });
   const until = async (condition: () => boolean): Promise<void> => {
     while (!condition()) await sleep(20);
@@ -68,10 +68,10 @@ test('pitfall 38: a stalled consumer loses messages, gets none corrupted or out 
   let next = count;
   await until(() => {
     bus.publish('raft', 'numbers', numberedPayload(next++, bulkBytes));
-    return (heard.at(-1)?.at ?? 0) >= count;
+    return (received.at(-1)?.at ?? 0) >= count;
   });
-  t.true(heard.every(({ whole }) => whole));
-  const numbers = heard.map(({ at }) => at);
+  t.true(received.every(({ whole }) => whole));
+  const numbers = received.map(({ at }) => at);
   t.deepEqual(
     numbers,
     [...new Set(numbers)].sort((a, b) => a - b),
@@ -85,8 +85,8 @@ testDialling('large and small payloads sent in pieces arrive intact and in order
   t.teardown(() => server.stop());
   const bus = await connectBus({ servers: [server.url], name: 'pieces' }, ['raft']);
   t.teardown(() => bus.close());
-  const heard: (readonly [Buffer, string | undefined])[] = [];
-  bus.subscribe('raft', 'any', ({ payload, replyTo }) => heard.push([payload, replyTo]));
+  const received: (readonly [Buffer, string | undefined])[] = [];
+  bus.subscribe('raft', 'any', ({ payload, replyTo }) => received.push([payload, replyTo]));
   const sent = [10, 5000, 64, 900_000, 70_000, 8192, 100].flatMap((bytes, at) => {
     const payload = numberedPayload(at, bytes + 16);
     bus.publish('raft', 'any', payload);
@@ -94,8 +94,8 @@ testDialling('large and small payloads sent in pieces arrive intact and in order
     return [[payload, undefined] as const, [payload, 'back'] as const];
   });
   await bus.flush('raft');
-  t.is(heard.length, sent.length);
-  t.true(sent.every(([payload, replyTo], at) => heard[at]?.[0].equals(payload) && heard[at][1] === replyTo));
+  t.is(received.length, sent.length);
+  t.true(sent.every(([payload, replyTo], at) => received[at]?.[0].equals(payload) && received[at][1] === replyTo));
   const tooLarge = [Buffer.alloc(bus.maxPayloadBytes), Buffer.alloc(1)];
   t.throws(() => bus.publishPieces?.('raft', 'any', tooLarge, 'back'), { code: 'TOO_LARGE' });
 });

@@ -78,10 +78,10 @@ testDialling(
     const bus = await connectBus({ servers: [`nats://127.0.0.1:${port}`], name: 'reader', connectTimeoutMs: 3000 }, [
       'raft',
     ]);
-    const heard: string[] = [];
+    const received: string[] = [];
     const changes: boolean[] = [];
     bus.onConnectionChange((_, connected) => changes.push(connected));
-    bus.subscribe('raft', 'numbers', ({ payload }) => heard.push(payload.toString('latin1')));
+    bus.subscribe('raft', 'numbers', ({ payload }) => received.push(payload.toString('latin1')));
     t.teardown(async () => {
       await bus.close();
       for (const { socket } of peers) socket.destroy();
@@ -99,8 +99,8 @@ testDialling(
     // Time enough for the client to react.
     await new Promise((resolve) => setTimeout(resolve, 700));
     standing.endMessage(`${'b'.repeat(size / 2)}\r\nMSG numbers ${standing.sid} 3\r\nend\r\n`);
-    await until(() => heard.includes('end') || peers.length > 3);
-    t.deepEqual(heard, ['a'.repeat(size / 2) + 'b'.repeat(size / 2), 'end']);
+    await until(() => received.includes('end') || peers.length > 3);
+    t.deepEqual(received, ['a'.repeat(size / 2) + 'b'.repeat(size / 2), 'end']);
     t.deepEqual(changes, [false, true]);
     t.is(peers.length, 3);
   },

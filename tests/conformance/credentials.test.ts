@@ -11,9 +11,9 @@ import { CredentialCheck, CredentialWatch, tlsServersOf } from '../../src/protoc
 import { isConnection } from '../../src/protocol/transport/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/server-pool.js';
 import { type Credentials, isExpiring } from '../../src/protocol/wire/index.js';
-import type { Certified } from '../../src/tools/security/certificates.js';
+import type { CertificateWithKey } from '../../src/tools/security/certificates.js';
 import { testDiallingSerially } from '../support/bus-kinds.js';
-import { authorityUntil, certificateUntil, inDays, JwtOperator } from '../support/credentials.js';
+import { authorityUntil, certificateUntil, JwtOperator, timeInDays } from '../support/credentials.js';
 import { startNatsServer } from '../support/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
@@ -26,12 +26,12 @@ function file(name: string, text: string): string {
   return join(directory, name);
 }
 
-const filesOf = (name: string, { certificatePem, keyPem }: Certified) => ({
+const filesOf = (name: string, { certificatePem, keyPem }: CertificateWithKey) => ({
   certFile: file(`${name}.pem`, certificatePem),
   keyFile: file(`${name}.key`, keyPem),
 });
 
-function tlsConfig(certified: Certified, more = ''): string {
+function tlsConfig(certified: CertificateWithKey, more = ''): string {
   const { certFile, keyFile } = filesOf('server', certified);
   return `tls { cert_file: "${certFile}", key_file: "${keyFile}", timeout: 60 ${more} }`;
 }
@@ -44,9 +44,15 @@ const datesIn = (found: Credentials | undefined) => found?.expiries.map(({ kind,
 testDiallingSerially(
   'a node reports its server, CA, client certificate and login, and a renewal ends each warning',
   async (t, { connectBus }) => {
-    const [serverEnd, clientEnd, loginEnd, caEnd, far] = [inDays(1), inDays(5), inDays(10), inDays(100), inDays(200)];
+    const [serverEnd, clientEnd, loginEnd, caEnd, far] = [
+      timeInDays(1),
+      timeInDays(5),
+      timeInDays(10),
+      timeInDays(100),
+      timeInDays(200),
+    ];
     const authority = await authorityUntil('used', caEnd);
-    const unused = await authorityUntil('unused', inDays(-9));
+    const unused = await authorityUntil('unused', timeInDays(-9));
     const caFile = file('ca.pem', unused.certificatePem + authority.certificatePem);
     const operator = new JwtOperator();
     const configWith = async (endMs: number) =>
@@ -94,7 +100,7 @@ testDiallingSerially(
 );
 
 test('a server that is down keeps its dates for an hour, and a server without TLS is not asked', async (t) => {
-  const [endMs, caEnd] = [inDays(2), inDays(20)];
+  const [endMs, caEnd] = [timeInDays(2), timeInDays(20)];
   const authority = await authorityUntil('ca', caEnd);
   const server = await startNatsServer(tlsConfig(await certificateUntil(authority, endMs)));
   t.teardown(() => server.stop());
@@ -114,7 +120,7 @@ test('a server that is down keeps its dates for an hour, and a server without TL
 });
 
 testDiallingSerially('a connection that fails names the certificate or login that has expired', async (t, { dial }) => {
-  const [past, far] = [inDays(-2), inDays(200)];
+  const [past, far] = [timeInDays(-2), timeInDays(200)];
   const operator = new JwtOperator();
   const failureWith = async (expired: 'ca' | 'server' | 'client' | 'login'): Promise<string> => {
     const endOf = (kind: string): number => (kind === expired ? past : far);
@@ -147,14 +153,14 @@ testDiallingSerially('a connection that fails names the certificate or login tha
 testDiallingSerially(
   'credentials, a CA, a certificate and its key work as values, and an expired one is named by its option',
   async (t, { connectBus }) => {
-    const authority = await authorityUntil('ca', inDays(200));
+    const authority = await authorityUntil('ca', timeInDays(200));
     const operator = new JwtOperator();
     const verifying = `, verify: true, ca_file: "${file('values-ca.pem', authority.certificatePem)}"`;
-    const { certFile, keyFile } = filesOf('values-server', await certificateUntil(authority, inDays(200)));
+    const { certFile, keyFile } = filesOf('values-server', await certificateUntil(authority, timeInDays(200)));
     const tlsBlock = `tls { cert_file: "${certFile}", key_file: "${keyFile}", timeout: 60 ${verifying} }`;
     const server = await startNatsServer(tlsBlock + operator.serverConfig);
     t.teardown(() => server.stop());
-    const { certificatePem: cert, keyPem } = await certificateUntil(authority, inDays(200));
+    const { certificatePem: cert, keyPem } = await certificateUntil(authority, timeInDays(200));
     const tls = { ca: authority.certificatePem, cert, key: new TextEncoder().encode(keyPem) };
     const connectUntil = (endMs: number) => {
       const credentials = operator.credentials('node', endMs).trim();
@@ -162,10 +168,10 @@ testDiallingSerially(
         'client',
       ]);
     };
-    const bus = await connectUntil(inDays(200));
+    const bus = await connectUntil(timeInDays(200));
     t.true(bus.isConnected('client'));
     await bus.close();
-    await t.throwsAsync(connectUntil(inDays(-2)), {
+    await t.throwsAsync(connectUntil(timeInDays(-2)), {
       code: 'DENIED',
       message: /the login "node" in credentials expired/,
     });

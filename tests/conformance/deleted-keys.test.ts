@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type Engine, engineTypes, openEngine } from '../../src/storage/engine/index.js';
-import { drain, everything, writeChanges } from '../support/engine-calls.js';
+import { drainIterator, fullKeyRange, writeChanges } from '../support/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
 
@@ -42,11 +42,11 @@ for (const type of engineTypes) {
         await until(`at most 8,000 bytes are left of ${count} keys`, async () => {
           if (bytesOf(engine) <= 8000) return true;
           await writeChanges(engine, [['b', String(writes++)]]);
-          t.is((await drain(engine.iterate({ ...range, keysOnly: true }))).length, 0);
+          t.is((await drainIterator(engine.iterate({ ...range, keysOnly: true }))).length, 0);
           return false;
         });
         t.deepEqual(
-          (await drain(engine.iterate(everything))).filter(([key]) => key !== 'b'),
+          (await drainIterator(engine.iterate(fullKeyRange))).filter(([key]) => key !== 'b'),
           [
             ['a', 'before'],
             ['z', 'behind'],

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
 import { type EngineType, engineTypes, openEngine } from '../../src/storage/engine/index.js';
-import { drain, everything } from '../support/engine-calls.js';
+import { drainIterator, fullKeyRange } from '../support/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
 const writer = fileURLToPath(new URL('../support/write-until-killed.js', import.meta.url));
@@ -32,7 +32,7 @@ const writeUntilKilled = (type: EngineType, directory: string, last: string): Pr
 async function survivors(type: EngineType, directory: string): Promise<readonly number[]> {
   const engine = openEngine(type, directory);
   await engine.open();
-  const pairs = await drain(engine.iterate({ ...everything, keysOnly: true }), 1000);
+  const pairs = await drainIterator(engine.iterate({ ...fullKeyRange, keysOnly: true }), 1000);
   await engine.close();
   return [...new Set(pairs.map(([key]) => Number(key.slice(0, 6))))];
 }

@@ -1,9 +1,16 @@
 /** The numbered contract of src/storage/engine/engine.ts, against every adapter. */
 import test from '#ava';
 import { RingraftError } from '../../src/base/index.js';
-import { type Engine, EnginePart, engineTypes, openEngine } from '../../src/storage/engine/index.js';
+import { type Engine, engineTypes, NamespacedEngine, openEngine } from '../../src/storage/engine/index.js';
 import { defaultValueLimits } from '../../src/storage/value-files/index.js';
-import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../support/engine-calls.js';
+import {
+  drainIterator,
+  type EngineChange,
+  fullKeyRange,
+  getValues,
+  nextPairs,
+  writeChanges,
+} from '../support/engine-calls.js';
 import { fc } from '../support/fast-check.js';
 import { memoryEngine } from '../support/memory-engine.js';
 import { inDirectory } from '../support/temporary-directory.js';
@@ -14,7 +21,7 @@ type Fixture = { readonly name: string; make(directory: string): Engine };
 const allApart = { ...defaultValueLimits, minValueBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
 /** The value-file records are stored in the same tree. */
 const withoutRecords = (engine: Engine): Engine =>
-  Object.assign(new EnginePart(engine, 0x64), { open: () => engine.open(), close: () => engine.close() });
+  Object.assign(new NamespacedEngine(engine, 0x64), { open: () => engine.open(), close: () => engine.close() });
 
 const fixtures: readonly Fixture[] = [
   { name: 'memory', make: () => memoryEngine() },
@@ -40,9 +47,9 @@ for (const { name, make } of fixtures) {
       const shuffled = [...keys].reverse();
       await writeChanges(
         engine,
-        shuffled.map((key): Change => [key, key === 'a' ? '' : `value of ${key}`]),
+        shuffled.map((key): EngineChange => [key, key === 'a' ? '' : `value of ${key}`]),
       );
-      const found = await drain(engine.iterate(everything));
+      const found = await drainIterator(engine.iterate(fullKeyRange));
       t.deepEqual(
         found.map(([key]) => key),
         keys,
@@ -57,9 +64,9 @@ for (const { name, make } of fixtures) {
         const values = ['', '\x00', '\x03\xff\x00', '\x7f\x80', '\xc2\x82', '\xc0\x82', '\x80'];
         await writeChanges(
           engine,
-          values.map((value, at): Change => [`k${at}`, value]),
+          values.map((value, at): EngineChange => [`k${at}`, value]),
         );
-        const found = await drain(engine.iterate({ ...everything, firstBytesOnly: true }));
+        const found = await drainIterator(engine.iterate({ ...fullKeyRange, firstBytesOnly: true }));
         const firstOf = (value: string): string => (value >= '\x80' ? 'high' : value.slice(0, 1));
         t.deepEqual(
           found.map(([, value]) => firstOf(value)),
@@ -71,15 +78,15 @@ for (const { name, make } of fixtures) {
     withEngine(async (engine) => {
       await writeChanges(
         engine,
-        ['a', 'b', 'c', 'd'].map((key): Change => [key, key.toUpperCase()]),
+        ['a', 'b', 'c', 'd'].map((key): EngineChange => [key, key.toUpperCase()]),
       );
       const range = { gte: Buffer.from('b'), lt: Buffer.from('d') };
-      const keyOnly = await drain(engine.iterate({ ...range, keysOnly: true }));
-      t.deepEqual(await drain(engine.iterate(range)), [
+      const keyOnly = await drainIterator(engine.iterate({ ...range, keysOnly: true }));
+      t.deepEqual(await drainIterator(engine.iterate(range)), [
         ['b', 'B'],
         ['c', 'C'],
       ]);
-      t.deepEqual(await drain(engine.iterate({ ...range, reverse: true })), [
+      t.deepEqual(await drainIterator(engine.iterate({ ...range, reverse: true })), [
         ['c', 'C'],
         ['b', 'B'],
       ]);
@@ -87,7 +94,7 @@ for (const { name, make } of fixtures) {
         ['b', ''],
         ['c', ''],
       ]);
-      t.deepEqual(await drain(engine.iterate({ gte: Buffer.from('x'), lt: Buffer.from('z') })), []);
+      t.deepEqual(await drainIterator(engine.iterate({ gte: Buffer.from('x'), lt: Buffer.from('z') })), []);
     }));
 
   test(`${name}: an iterator seeks, and keeps its snapshot`, (t) =>
@@ -95,12 +102,12 @@ for (const { name, make } of fixtures) {
       const letters = ['a', 'b', 'c', 'd'];
       await writeChanges(
         engine,
-        letters.map((key): Change => [key, 'first']),
+        letters.map((key): EngineChange => [key, 'first']),
       );
-      const iterator = engine.iterate(everything);
+      const iterator = engine.iterate(fullKeyRange);
       await writeChanges(
         engine,
-        ['b', 'bb', 'c'].map((key): Change => [key, 'later']),
+        ['b', 'bb', 'c'].map((key): EngineChange => [key, 'later']),
       );
       const keysFrom = async (key: string): Promise<readonly string[]> => {
         iterator.seek(Buffer.from(key));
@@ -121,9 +128,9 @@ for (const { name, make } of fixtures) {
     withEngine(async (engine) => {
       await writeChanges(
         engine,
-        ['b', 'c', 'e'].map((key): Change => [key, 'first']),
+        ['b', 'c', 'e'].map((key): EngineChange => [key, 'first']),
       );
-      const iterator = engine.iterate({ ...everything, reverse: true });
+      const iterator = engine.iterate({ ...fullKeyRange, reverse: true });
       await writeChanges(engine, [['d', 'later']]);
       const found: (string | undefined)[] = [];
       for (const key of ['c', 'x', 'a', 'd', 'e']) {
@@ -176,18 +183,18 @@ for (const { name, make } of fixtures) {
         ['a', '1'],
         ['b', '1'],
       ]);
-      const iterator = engine.iterate(everything);
+      const iterator = engine.iterate(fullKeyRange);
       const written = writeChanges(engine, [
         ['a', '2'],
         ['b', undefined],
         ['c', '2'],
       ]);
       await written;
-      t.deepEqual(await drain(iterator, 1), [
+      t.deepEqual(await drainIterator(iterator, 1), [
         ['a', '1'],
         ['b', '1'],
       ]);
-      t.deepEqual(await drain(engine.iterate(everything)), [
+      t.deepEqual(await drainIterator(engine.iterate(fullKeyRange)), [
         ['a', '2'],
         ['c', '2'],
       ]);
@@ -198,9 +205,9 @@ for (const { name, make } of fixtures) {
       const keys = Array.from({ length: 400 }, (_, at) => `key-${String(at).padStart(4, '0')}`);
       await writeChanges(
         engine,
-        keys.map((key): Change => [key, 'v'.repeat(700)]),
+        keys.map((key): EngineChange => [key, 'v'.repeat(700)]),
       );
-      const iterator = engine.iterate(everything);
+      const iterator = engine.iterate(fullKeyRange);
       const found: string[] = [];
       for (;;) {
         const pairs = await nextPairs(iterator, 150);
@@ -217,12 +224,12 @@ for (const { name, make } of fixtures) {
       const keys = Array.from({ length: 300 }, (_, at) => `key-${String(at).padStart(4, '0')}`);
       await writeChanges(
         engine,
-        keys.map((key): Change => [key, 'v']),
+        keys.map((key): EngineChange => [key, 'v']),
       );
-      const page = engine.iterate(everything);
+      const page = engine.iterate(fullKeyRange);
       t.true((await nextPairs(page, 250)).length >= 100);
       page.close();
-      const found = await drain(engine.iterate({ ...everything, readAheadBytes: 64, keysOnly: true }));
+      const found = await drainIterator(engine.iterate({ ...fullKeyRange, readAheadBytes: 64, keysOnly: true }));
       t.deepEqual(
         found,
         keys.map((key) => [key, '']),
@@ -240,7 +247,7 @@ for (const { name, make } of fixtures) {
   test(`${name}: callbacks never run before the call returns`, (t) =>
     withEngine(async (engine) => {
       await writeChanges(engine, [['a', '1']]);
-      const iterator = engine.iterate(everything);
+      const iterator = engine.iterate(fullKeyRange);
       const ran: string[] = [];
       const all = Promise.all([
         new Promise<void>((resolve) => {
@@ -271,8 +278,8 @@ for (const { name, make } of fixtures) {
         ['a', '1'],
         ['b', '2'],
       ]);
-      await engine.compactRange(everything.gte, everything.lt);
-      const bytes = await engine.approximateBytes(everything.gte, everything.lt);
+      await engine.compactRange(fullKeyRange.gte, fullKeyRange.lt);
+      const bytes = await engine.approximateBytes(fullKeyRange.gte, fullKeyRange.lt);
       t.true(bytes === undefined || bytes >= 0);
       t.deepEqual(await getValues(engine, ['a', 'b']), ['1', '2']);
     }));
@@ -289,7 +296,7 @@ for (const { name, make } of fixtures) {
           else model.set(name, value);
         }
         const expected = [...model].sort(([a], [b]) => (a < b ? -1 : 1));
-        t.deepEqual(await drain(engine.iterate(everything)), expected);
+        t.deepEqual(await drainIterator(engine.iterate(fullKeyRange)), expected);
       });
       await fc.assert(property, { numRuns: 40 });
     }));
@@ -315,14 +322,14 @@ for (const type of engineTypes) {
       await writeChanges(engine, [['a', '1']]);
       const batch = engine.batch();
       batch.put(Buffer.from('b'), Buffer.from('2'));
-      const iterator = engine.iterate(everything);
+      const iterator = engine.iterate(fullKeyRange);
       await engine.close();
       t.true((await new Promise((resolve) => batch.write(true, resolve))) instanceof Error);
       iterator.seek(Buffer.from('a'));
       await t.throwsAsync(nextPairs(iterator, 1));
       await new Promise<void>((resolve) => iterator.close(resolve));
       await engine.open();
-      t.deepEqual(await drain(engine.iterate(everything)), [['a', '1']]);
+      t.deepEqual(await drainIterator(engine.iterate(fullKeyRange)), [['a', '1']]);
       await engine.close();
     }));
 
@@ -346,7 +353,7 @@ test('memory: a crash loses the batches after the last synced one, from some poi
     ['a', '2'],
   ]);
   engine.crash(1);
-  t.deepEqual(await drain(engine.iterate(everything)), [
+  t.deepEqual(await drainIterator(engine.iterate(fullKeyRange)), [
     ['a', '1'],
     ['b', '1'],
     ['c', '1'],

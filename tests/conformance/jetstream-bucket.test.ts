@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { KV } from '@nats-io/kv';
 import test from '#ava';
 import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/protocol/transport/index.js';
-import { BrokerRequests } from '../harness/benchmarks/jetstream/broker-request.js';
+import { BrokerRequester } from '../harness/benchmarks/jetstream/broker-request.js';
 import { createKv, jetStreamConfig, startSource } from '../support/move-in.js';
 import { startNatsServer } from '../support/nats-server.js';
 
@@ -19,13 +19,13 @@ test('keys, values and TTLs of a bucket are read, and deleted keys are not', asy
   t.teardown(() => server.stop());
   const options = { servers: [server.url], name: 'test' };
   const bus = await connectNats(options, ['client']);
-  const requests = new BrokerRequests(bus);
+  const requests = new BrokerRequester(bus);
   t.teardown(() => requests.close());
   const create = async (bucket: string, maxAgeMs: number) => {
     const stream = { name: `KV_${bucket}`, subjects: [`$KV.${bucket}.>`], max_msgs_per_subject: 3, storage: 'file' };
     const config = { ...stream, max_age: maxAgeMs * 1e6, allow_rollup_hdrs: true, deny_delete: true };
-    const answer = await requests.request(`$JS.API.STREAM.CREATE.KV_${bucket}`, Buffer.from(JSON.stringify(config)));
-    t.falsy(JSON.parse(answer.payload.toString()).error);
+    const response = await requests.request(`$JS.API.STREAM.CREATE.KV_${bucket}`, Buffer.from(JSON.stringify(config)));
+    t.falsy(JSON.parse(response.payload.toString()).error);
   };
   const read = async (bucket: string) => {
     const entries: JetStreamEntry[] = [];

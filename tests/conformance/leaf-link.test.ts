@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
 import { type Bus, type BusMessage, connectNats, LeafLink, LeafPortWatch } from '../../src/protocol/transport/index.js';
-import { probeAgainMs } from '../../src/protocol/transport/leaf-port-watch.js';
-import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { reprobeDelayMs } from '../../src/protocol/transport/leaf-port-watch.js';
+import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { inboxPrefixOf, nodePermissions } from '../../src/tools/security/permissions.js';
 import { leafListen, startNatsServer } from '../support/nats-server.js';
 import { hasNatsVersion, natsVersion } from '../support/nats-version.js';
@@ -25,7 +25,7 @@ function file(name: string, text: string): string {
 }
 
 const authority = await createAuthority('test', Date.now());
-const { certificatePem, keyPem } = await certifyServer(authority, ['127.0.0.1'], Date.now());
+const { certificatePem, keyPem } = await issueServerCertificate(authority, ['127.0.0.1'], Date.now());
 const caFile = file('ca.pem', authority.certificatePem);
 const mutual = { caFile, certFile: file('own.pem', certificatePem), keyFile: file('own.key', keyPem) };
 const tlsWith = (more = ''): string =>
@@ -106,8 +106,8 @@ for (const [name, setup, problem] of links.filter(([, { since = '2.9.0' }]) => h
       if (problem ? problem.test(link.problem ?? '') : link.problem === undefined) return true;
       throw new Error(link.problem ?? 'the link works');
     });
-    if (problem === undefined) await until('it can be a standby', () => link.standsBehind(serverOf(bus)));
-    else t.false(link.standsBehind(serverOf(bus)));
+    if (problem === undefined) await until('it can be a standby', () => link.isStandbyFor(serverOf(bus)));
+    else t.false(link.isStandbyFor(serverOf(bus)));
     t.pass();
   });
 }
@@ -183,7 +183,7 @@ for (const [name, logins, problem] of withoutStandby) {
   test(`with ${name} the link serves consumers, but is no standby`, async (t) => {
     const { link, bus } = await startStandby(t, { logins }, ['a', 'b', 'c', 'd', 'e']);
     await until('the link has its result', () => problem.test(link.standbyProblem ?? '') && !link.problem);
-    t.false(link.standsBehind(serverOf(bus)));
+    t.false(link.isStandbyFor(serverOf(bus)));
   });
 }
 
@@ -193,8 +193,8 @@ async function startWatch(t: Ending, setup: Setup, isOpen: boolean) {
   const warnings: string[] = [];
   let next: (() => void) | undefined;
   const after = (delayMs: number, action: () => void) => {
-    if (delayMs < probeAgainMs.open)
-      return systemClock.after(isOpen && delayMs < probeAgainMs.unknown ? delayMs : 20, action);
+    if (delayMs < reprobeDelayMs.open)
+      return systemClock.after(isOpen && delayMs < reprobeDelayMs.unknown ? delayMs : 20, action);
     next = action;
     return { cancel: () => {} };
   };

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { type Clock, systemClock } from '../../src/base/index.js';
 import { CredentialWatch, connectNats, LeafLink, LoginReloader } from '../../src/protocol/transport/index.js';
-import { authorityUntil, certificateUntil, inDays } from '../support/credentials.js';
+import { authorityUntil, certificateUntil, timeInDays } from '../support/credentials.js';
 import { leafListen, startNatsServer } from '../support/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
@@ -56,10 +56,10 @@ test('remotes and the leaf link use a reloaded password, and a bad reload change
 test('a reloaded certificate replaces the expiry date, and a missing one is reported', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-reload-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
-  const authority = await authorityUntil('authority', inDays(300));
+  const authority = await authorityUntil('authority', timeInDays(300));
   const caFile = join(directory, 'ca.pem');
   writeFileSync(caFile, authority.certificatePem);
-  const ends = { server: inDays(200), old: inDays(5), renewed: inDays(100) };
+  const ends = { server: timeInDays(200), old: timeInDays(5), renewed: timeInDays(100) };
   for (const [name, endMs] of Object.entries(ends)) {
     const { certificatePem, keyPem } = await certificateUntil(authority, endMs);
     writeFileSync(join(directory, name), `${certificatePem}\n${keyPem}`);

@@ -4,9 +4,9 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, type NodeId } from '../../src/base/index.js';
-import { LaneMeeting } from '../../src/node/cluster/index.js';
+import { LaneColocator } from '../../src/node/cluster/index.js';
 import { type Bus, connectWire, lanes, type MovableLanes, movableLanesOf } from '../../src/protocol/transport/index.js';
-import { Link } from '../support/link.js';
+import { SiteLink } from '../support/link.js';
 import { aClusterMap } from '../support/maps.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -41,24 +41,24 @@ async function setUp(t: ExecutionContext) {
   const a = await start(`listen: "${route}"`);
   const b = await start(`listen: "127.0.0.1:-1", routes: ["nats://${route}"]`);
   await a.untilReachedBy(b.bus);
-  const balancer = await Link.open();
+  const balancer = await SiteLink.open();
   t.teardown(() => balancer.close());
-  balancer.leadTo(a.server.url);
+  balancer.forwardTo(a.server.url);
   const node = await connect(t, balancer.url);
-  balancer.leadTo(b.server.url);
+  balancer.forwardTo(b.server.url);
   return { a, b, node, balancer };
 }
 
 test('a lane moves to a configured server without a disconnect, and never to a discovered one', async (t) => {
   const { a, b, node } = await setUp(t);
   await a.raft.openSpare();
-  t.deepEqual([await a.raft.moveTo(b.id), a.raft.spare], [false, undefined]);
+  t.deepEqual([await a.raft.moveTo(b.id), a.raft.spareConnection], [false, undefined]);
   const changes: boolean[] = [];
   node.bus.onConnectionChange((_, isConnected) => changes.push(isConnected));
   await node.raft.openSpare();
   t.true(await node.raft.moveTo(b.id));
-  t.is(node.raft.spare, undefined, 'a spare at the same server is none');
-  await node.snapshot.moveAtRandom();
+  t.is(node.raft.spareConnection, undefined, 'a spare at the same server is none');
+  await node.snapshot.moveToRandomServer();
   await node.untilReachedBy(a.bus);
   t.deepEqual([lanes.map((lane) => node.bus.serverOf?.(lane)), changes], [[b.id, b.id, a.id], []]);
 });
@@ -66,10 +66,10 @@ test('a lane moves to a configured server without a disconnect, and never to a d
 test('the spare takes over when the server dies', async (t) => {
   const { a, b, node } = await setUp(t);
   await node.raft.openSpare();
-  const { spare } = node.raft;
+  const { spareConnection } = node.raft;
   await a.server.stop();
   await until('the lane has switched', () => node.raft.server === b.id);
-  t.true(node.raft.connection === spare);
+  t.true(node.raft.connection === spareConnection);
   await node.untilReachedBy(b.bus);
 });
 
@@ -88,10 +88,10 @@ test('a search among many addresses causes no process warning', async (t) => {
 test('a spare whose server is shutting down is given up', async (t) => {
   const { b, node } = await setUp(t);
   await node.raft.openSpare();
-  const { spare } = node.raft;
-  b.server.askToLeave();
-  await until('there is no spare', () => node.raft.spare === undefined);
-  t.true(await spare?.flush(), 'before the server has closed it');
+  const { spareConnection } = node.raft;
+  b.server.enterLameDuckMode();
+  await until('there is no spare', () => node.raft.spareConnection === undefined);
+  t.true(await spareConnection?.flush(), 'before the server has closed it');
 });
 
 test('a lane joins the announced server, and leaves it when it freezes', async (t) => {
@@ -100,18 +100,18 @@ test('a lane joins the announced server, and leaves it when it freezes', async (
   const ids = ['n1', 'n2'] as NodeId[];
   for (const [at, own] of [b, node].entries()) {
     const map = () => aClusterMap(ids, []);
-    new LaneMeeting({ bus: own.bus, lanes: own, clock, logger: silentLogger, nodeId: ids[at] as NodeId, map });
+    new LaneColocator({ bus: own.bus, lanes: own, clock, logger: silentLogger, nodeId: ids[at] as NodeId, map });
   }
   const tickUntil = (what: string, holds: () => boolean) => until(what, () => clock.advance(50).then(holds));
   await tickUntil('the lanes have met', () => node.raft.server === b.id);
-  balancer.leadTo(a.server.url);
-  await tickUntil('there is a spare', () => node.raft.spare !== undefined);
+  balancer.forwardTo(a.server.url);
+  await tickUntil('there is a spare', () => node.raft.spareConnection !== undefined);
   process.kill(b.server.pid, 'SIGSTOP');
   try {
     // These ticks take far less real time than the lane's own pings need.
     for (let ticks = 0; ticks < 200 && node.raft.server === b.id; ticks++) {
       await clock.advance(50);
-      await node.raft.spare?.flush();
+      await node.raft.spareConnection?.flush();
     }
     t.is(node.raft.server, a.id);
     await node.untilReachedBy(a.bus);

@@ -8,7 +8,7 @@ import { initHash } from '../../src/protocol/ring/index.js';
 import { CommandKind } from '../../src/protocol/wire/index.js';
 import { type EnginePair, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { StateMachine } from '../../src/storage/state-machine/index.js';
-import { configuration, entryAt, MemoryFiles, theShard, wholeRing } from '../support/store-fixture.js';
+import { configuration, entryAt, MemoryFiles, testShard, wholeRing } from '../support/store-fixture.js';
 
 const all = { gte: Buffer.from([0]), lt: Buffer.from([0xff, 0xff]) };
 
@@ -26,11 +26,11 @@ for (const type of engineTypes) {
       files: new MemoryFiles(),
       onFailure,
     });
-    store.useArcs(() => wholeRing);
-    await store.openShard(theShard);
-    store.createShard(theShard, configuration);
+    store.setArcResolver(() => wholeRing);
+    await store.openShard(testShard);
+    store.createShard(testShard, configuration);
     const apply = (index: number, timeMs: number, commands: Parameters<typeof entryAt>[1]['commands']): Promise<void> =>
-      new Promise((resolve) => store.apply(theShard, [entryAt(index, { timeMs, commands })], () => resolve()));
+      new Promise((resolve) => store.apply(testShard, [entryAt(index, { timeMs, commands })], () => resolve()));
     await apply(1, 100, [
       { key: 'SECRET-deleted', value: 'VALUE-deleted' },
       { key: 'SECRET-expired', value: 'VALUE-expired', expiresAtMs: 200 },

@@ -7,34 +7,34 @@ import { emptyBytes } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../src/protocol/transport/index.js';
 import { hasNatsVersion } from '../support/nats-version.js';
 import {
-  type Ending,
-  type QueueGround,
-  realGround,
-  simulatedGround,
+  type QueueTestbed,
+  realTestbed,
+  simulatedTestbed,
   startLeafCluster,
+  type TeardownContext,
 } from '../support/queue-grounds.js';
 
 const servers = await startLeafCluster();
 test.after.always(() => Promise.all(servers.map((server) => server.stop())));
 
-const grounds: Readonly<Record<string, (t: Ending) => QueueGround>> = {
-  'nats-server': (t) => realGround(t, servers),
-  'simulated 2.9': () => simulatedGround(false),
-  'simulated 2.11': () => simulatedGround(true),
+const grounds: Readonly<Record<string, (t: TeardownContext) => QueueTestbed>> = {
+  'nats-server': (t) => realTestbed(t, servers),
+  'simulated 2.9': () => simulatedTestbed(false),
+  'simulated 2.11': () => simulatedTestbed(true),
 };
 
 type Member = { readonly got: BusMessage[]; readonly subscription: BusSubscription };
 let roots = 0;
 const idOf = (server: string): string => server.split('@')[0] as string;
 
-async function begin(ground: QueueGround) {
+async function begin(ground: QueueTestbed) {
   const root = `root${++roots}`;
   const publishers = await Promise.all([0, 1, 2].map(ground.bus));
   const subscribe = (port: Bus | LeafPort, subject: string, queue = 'q', weight = 1): Member => {
     const got: BusMessage[] = [];
     const keep = (message: BusMessage): void => void got.push(message);
     const subscription =
-      'follow' in port
+      'followServer' in port
         ? port.subscribe(subject, queue, keep)
         : port.subscribe('client', subject, keep, { queue, weight });
     return { got, subscription };
@@ -56,10 +56,10 @@ async function begin(ground: QueueGround) {
   };
   const behind = async (receiver: Bus, leaf: LeafPort): Promise<LeafPort> => {
     const server = receiver.serverOf?.('client') as string;
-    leaf.follow(server);
+    leaf.followServer(server);
     // Only a link at the server itself stands behind its bare id. It must have moved on if it can.
-    const isSettled = (): boolean => server === idOf(server) || !leaf.standsBehind(idOf(server));
-    await ground.until('the standby stands behind the receiver', () => leaf.standsBehind(server) && isSettled());
+    const isSettled = (): boolean => server === idOf(server) || !leaf.isStandbyFor(idOf(server));
+    await ground.until('the standby stands behind the receiver', () => leaf.isStandbyFor(server) && isSettled());
     return leaf;
   };
   let sent = 0;
@@ -153,7 +153,7 @@ for (const [kind, groundOf] of Object.entries(grounds)) {
     const leaf = await g.behind(former, await g.leaf(1));
     const standby = await g.join(leaf);
     const isNew = kind === 'nats-server' ? hasNatsVersion('2.10.23') : kind === 'simulated 2.11';
-    t.is(leaf.standsBehind(next.serverOf?.('client') as string), isNew);
+    t.is(leaf.isStandbyFor(next.serverOf?.('client') as string), isNew);
     await g.behind(next, leaf);
     const receiver = await g.join(next);
     // The subscriptions at the former server end a moment later.
@@ -167,7 +167,7 @@ for (const [kind, groundOf] of Object.entries(grounds)) {
 }
 
 test.serial('simulated: other servers learn of a member late, and a paused member stays', async (t) => {
-  const ground = simulatedGround(true);
+  const ground = simulatedTestbed(true);
   const g = await begin(ground);
   const bus = await ground.bus(0);
   const standby = await g.join(await g.behind(bus, await g.leaf(1)));
@@ -176,22 +176,22 @@ test.serial('simulated: other servers learn of a member late, and a paused membe
   const receiver = await joining;
   t.true(standby.got.length >= 200);
   await g.collect(600, [receiver, standby]);
-  bus.life.pause();
+  bus.process.pause();
   g.publish();
   await g.sync(await g.bus(0));
   t.deepEqual([receiver.got, standby.got], [[], []]);
-  bus.life.resume();
+  bus.process.resume();
   await g.collect(600, [receiver]);
 });
 
 test.serial("a standby survives the receiver's server from 2.10.23 on, and reports its loss before", async (t) => {
   const own = await startLeafCluster();
   t.teardown(() => Promise.all(own.map((server) => server.stop())));
-  const g = await begin(realGround(t, own));
+  const g = await begin(realTestbed(t, own));
   const [bus, publisher] = [await g.bus(0), await g.bus(2)];
   const server = bus.serverOf?.('client') as string;
   const leaf = await g.leaf(1);
-  leaf.follow(idOf(server));
+  leaf.followServer(idOf(server));
   const standby = await g.join(leaf);
   await g.behind(bus, leaf);
   await g.join(bus);
@@ -203,11 +203,11 @@ test.serial("a standby survives the receiver's server from 2.10.23 on, and repor
     return standby.got.length > 0;
   };
   await (survives ? g.until('the standby is served', isServed) : lost);
-  t.is(leaf.standsBehind(server), survives);
+  t.is(leaf.isStandbyFor(server), survives);
 });
 
 test.serial('a weight must be a positive integer, in a queue group', async (t) => {
-  const bus = await realGround(t, servers).bus(0);
+  const bus = await realTestbed(t, servers).bus(0);
   for (const options of [{ weight: 2 }, ...[0, 1.5, 1e6].map((weight) => ({ queue: 'q', weight }))]) {
     t.throws(() => bus.subscribe('client', 'a', () => {}, options), { code: 'BAD_REQUEST' });
   }

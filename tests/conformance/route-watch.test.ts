@@ -5,15 +5,15 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import { connectWire, routeWatcherOf, type WatchRoutes } from '../../src/protocol/transport/index.js';
-import { Link } from '../support/link.js';
+import { SiteLink } from '../support/link.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 
 test('a cut route to an advertised server is reported until it heals or the server stops', async (t) => {
-  const [link, deadEnd] = [await Link.open(), await Link.open()];
+  const [link, deadEnd] = [await SiteLink.open(), await SiteLink.open()];
   for (const each of [link, deadEnd]) t.teardown(() => each.close());
   // Servers also dial the advertised route addresses, which would bypass the proxy.
-  deadEnd.cut();
+  deadEnd.partition();
   const start = async (...routes: string[]) => {
     const listen = `127.0.0.1:${await freePort()}`;
     const cluster = { name: 'test', listen, routes, advertise: new URL(deadEnd.url).host };
@@ -24,7 +24,7 @@ test('a cut route to an advertised server is reported until it heals or the serv
     return { server, bus, route: `nats://${listen}` };
   };
   const far = await start();
-  link.leadTo(far.route);
+  link.forwardTo(far.route);
   const own = await start(far.route);
   const source = await start(own.route, link.url);
   const watch = (routeWatcherOf(own.bus) as WatchRoutes)('beat', source.bus.serverOf?.('client') as string);
@@ -42,19 +42,19 @@ test('a cut route to an advertised server is reported until it heals or the serv
       return isDone();
     });
 
-  link.cut();
-  await beatUntil('the cut is reported', () => watch.hasCutRoute());
+  link.partition();
+  await beatUntil('the cut is reported', () => watch.hasBrokenRoute());
   link.heal();
-  await beatUntil('the route works', () => !watch.hasCutRoute());
+  await beatUntil('the route works', () => !watch.hasBrokenRoute());
 
   process.kill(far.server.pid, 'SIGSTOP');
   beats = 0;
   await beatUntil('the frozen server has missed many messages', () => beats >= 10);
   process.kill(far.server.pid, 'SIGCONT');
-  t.false(watch.hasCutRoute());
+  t.false(watch.hasBrokenRoute());
 
-  link.cut();
-  await beatUntil('the second cut is reported', () => watch.hasCutRoute());
+  link.partition();
+  await beatUntil('the second cut is reported', () => watch.hasBrokenRoute());
   await far.server.stop();
-  await beatUntil('the stopped server no longer counts', () => !watch.hasCutRoute());
+  await beatUntil('the stopped server no longer counts', () => !watch.hasBrokenRoute());
 });

@@ -28,7 +28,7 @@ test('a node outvotes a silent one with the weight that the limit allows', async
     cluster: 'test',
     nodeId: own,
     map: () => map as unknown as ClusterMap,
-    hears: () => true,
+    hasRecentContact: () => true,
     leaderOf: () => own,
     hasStrays: () => false,
   });

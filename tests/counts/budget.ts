@@ -6,13 +6,13 @@
  * Every figure is the same in every process. A workload's heap is the minimum of ten runs. It depends on what V8 has
  * optimized by then, so it is recorded 1 % higher (for a message: 0.5 %).
  */
-import type { ChildResult, Figures } from './run-child.js';
+import type { ChildResult, CostMetrics } from './run-child.js';
 import { directWorkloads, newestLevelWorkloads, plainWorkloads, type Workload } from './workload.js';
 
 type Row<Length extends readonly unknown[]> = { readonly [At in keyof Length]: number };
 
 /** The direct client's costs per operation: put and get with 256 in flight, scans of 50 keys with 16, put and get with one. */
-const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 0, getAlone: 0]>>> = {
+const directBudgets: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [0.01172, 0.01172, 1, 1, 1],
   'messages, node to node': [0.04688, 0.04688, 1.875, 4.031, 4.094],
   'messages, node to client': [0.01172, 0.01172, 1, 1, 1],
@@ -41,7 +41,7 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
 };
 
 /** The direct client's costs of a single put and get at the newest feature level. */
-const newestLevel: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
+const newestLevelBudgets: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [1, 1],
   'messages, node to node': [4.063, 2.094],
   'messages, node to client': [1, 1],
@@ -70,7 +70,7 @@ const newestLevel: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
 };
 
 /** The costs per plain request, which the nodes receive in turn: put and get with 256 in flight, and with one. */
-const plain: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, getAlone: 0]>>> = {
+const plainBudgets: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [1, 1, 1, 1],
   'messages, node to node': [0.1406, 0.04688, 5.406, 2.094],
   'messages, node to client': [1, 1, 1, 1],
@@ -117,71 +117,78 @@ const countMargin = 0.03;
 /** The absolute excess of any count that does not fail the test. */
 const countSlack = 2;
 /** Allocation depends on the compiler in this version of Node. */
-const measuredWithNode = 20;
+const baselineNodeMajor = 20;
 const heapMargin = 0.02;
-const otherHeapMargin = 0.3;
+const otherNodeHeapMargin = 0.3;
 
-const isHeap = (figure: string): boolean => figure.includes('of heap');
+const isHeapMetric = (metric: string): boolean => metric.includes('of heap');
 
-function maxOf(figure: string, usual: number, operations: number, nodeMajor: number): number {
-  if (isHeap(figure)) return usual * (1 + (nodeMajor === measuredWithNode ? heapMargin : otherHeapMargin));
-  return usual * (1 + countMargin) + countSlack / operations;
+function maxAllowedOf(metric: string, baseline: number, operations: number, nodeMajor: number): number {
+  if (isHeapMetric(metric))
+    return baseline * (1 + (nodeMajor === baselineNodeMajor ? heapMargin : otherNodeHeapMargin));
+  return baseline * (1 + countMargin) + countSlack / operations;
 }
 
 /** A measurement without a budget, or a budget without a measurement, is a failure too. */
-function excessIn(
-  what: string,
-  found: Figures,
-  usual: Figures,
-  maxFor: (figure: string, value: number) => number,
+function overrunsIn(
+  label: string,
+  measured: CostMetrics,
+  baseline: CostMetrics,
+  maxFor: (metric: string, value: number) => number,
 ): readonly string[] {
-  const names = new Set([...Object.keys(found), ...Object.keys(usual)]);
-  return [...names].flatMap((figure) => {
-    const [value, before] = [found[figure], usual[figure]];
-    if (value === undefined || before === undefined) {
-      return [`${what}: ${figure}: ${value ?? 'not measured'}, ${before ?? 'no budget'}`];
+  const metrics = new Set([...Object.keys(measured), ...Object.keys(baseline)]);
+  return [...metrics].flatMap((metric) => {
+    const [value, budget] = [measured[metric], baseline[metric]];
+    if (value === undefined || budget === undefined) {
+      return [`${label}: ${metric}: ${value ?? 'not measured'}, ${budget ?? 'no budget'}`];
     }
-    const most = maxFor(figure, before);
-    if (value <= most) return [];
-    return [`${what}: ${figure}: ${value.toFixed(4)}; it was ${before}, at most ${most.toFixed(4)} is allowed`];
+    const maxAllowed = maxFor(metric, budget);
+    if (value <= maxAllowed) return [];
+    return [`${label}: ${metric}: ${value.toFixed(4)}; it was ${budget}, at most ${maxAllowed.toFixed(4)} is allowed`];
   });
 }
 
-const column = (rows: Readonly<Record<string, readonly number[]>>, at: number): Figures =>
-  Object.fromEntries(Object.entries(rows).map(([figure, row]) => [figure, row[at] as number]));
+const costsInColumn = (rows: Readonly<Record<string, readonly number[]>>, at: number): CostMetrics =>
+  Object.fromEntries(Object.entries(rows).map(([metric, row]) => [metric, row[at] as number]));
 
 /** The columns of each table are in the order of its workloads. */
 const budgetsOf = (workloads: Readonly<Record<string, Workload>>, rows: Readonly<Record<string, readonly number[]>>) =>
-  Object.entries(workloads).map(([name, { operations }], at) => ({ name, operations, usual: column(rows, at) }));
+  Object.entries(workloads).map(([name, { operations }], at) => ({
+    name,
+    operations,
+    baseline: costsInColumn(rows, at),
+  }));
 
 const budgets = [
-  ...budgetsOf(directWorkloads, measured),
-  ...budgetsOf(newestLevelWorkloads, newestLevel),
-  ...budgetsOf(plainWorkloads, plain),
+  ...budgetsOf(directWorkloads, directBudgets),
+  ...budgetsOf(newestLevelWorkloads, newestLevelBudgets),
+  ...budgetsOf(plainWorkloads, plainBudgets),
 ];
 
-const codecUsual = (row: readonly number[]): Figures =>
-  Object.fromEntries(codecColumns.map((figure, at) => [figure, row[at] as number]));
+const codecBaselineOf = (row: readonly number[]): CostMetrics =>
+  Object.fromEntries(codecColumns.map((metric, at) => [metric, row[at] as number]));
 
 /** Describes each figure that exceeds its budget. Empty if none does. */
-export function excessOf(found: ChildResult, nodeVersion = process.versions.node): readonly string[] {
+export function budgetOverrunsOf(measured: ChildResult, nodeVersion = process.versions.node): readonly string[] {
   const nodeMajor = Number.parseInt(nodeVersion, 10);
-  const worse = budgets.flatMap(({ name, operations, usual }) =>
-    excessIn(name, found.workloads[name] ?? {}, usual, (figure, value) => maxOf(figure, value, operations, nodeMajor)),
-  );
-  const names = new Set([...Object.keys(found.codecs), ...Object.keys(codecs)]);
-  const worseCodecs = [...names].flatMap((name) =>
-    excessIn(name, found.codecs[name] ?? {}, codecUsual(codecs[name] ?? []), (figure, usual) =>
-      maxOf(figure, usual, Number.POSITIVE_INFINITY, nodeMajor),
+  const workloadOverruns = budgets.flatMap(({ name, operations, baseline }) =>
+    overrunsIn(name, measured.workloads[name] ?? {}, baseline, (metric, value) =>
+      maxAllowedOf(metric, value, operations, nodeMajor),
     ),
   );
-  return [...worse, ...worseCodecs];
+  const names = new Set([...Object.keys(measured.codecs), ...Object.keys(codecs)]);
+  const codecOverruns = [...names].flatMap((name) =>
+    overrunsIn(name, measured.codecs[name] ?? {}, codecBaselineOf(codecs[name] ?? []), (metric, baseline) =>
+      maxAllowedOf(metric, baseline, Number.POSITIVE_INFINITY, nodeMajor),
+    ),
+  );
+  return [...workloadOverruns, ...codecOverruns];
 }
 
 /** A result that matches the budgets exactly, for testing the guard itself. */
-export function usualResult(): ChildResult {
+export function baselineResult(): ChildResult {
   return {
-    workloads: Object.fromEntries(budgets.map(({ name, usual }) => [name, usual])),
-    codecs: Object.fromEntries(Object.entries(codecs).map(([name, row]) => [name, codecUsual(row)])),
+    workloads: Object.fromEntries(budgets.map(({ name, baseline }) => [name, baseline])),
+    codecs: Object.fromEntries(Object.entries(codecs).map(([name, row]) => [name, codecBaselineOf(row)])),
   };
 }

@@ -2,7 +2,6 @@
 import { type BucketId, emptyBytes, type NodeId, type ReplicaId, type ShardId } from '../../src/base/index.js';
 import { okResult } from '../../src/node/multiraft/operations/results.js';
 import {
-  type Command,
   CommandKind,
   ConditionKind,
   decodeCommandBatch,
@@ -13,6 +12,7 @@ import {
   encodeCommandBatch,
   encodeOperationBatch,
   encodeResultBatch,
+  type LogCommand,
   type Operation,
   OperationKind,
 } from '../../src/protocol/wire/index.js';
@@ -53,7 +53,7 @@ const operation = (at: number): Operation => ({
   merging: emptyBytes,
 });
 
-const command = (at: number): Command => ({
+const command = (at: number): LogCommand => ({
   kind: CommandKind.Put,
   bucketId: 1 as BucketId,
   key: keyAt(at),
@@ -70,8 +70,8 @@ const command = (at: number): Command => ({
   versionsTtlMs: 0,
 });
 
-const common = { from: 1 as ReplicaId, to: 2 as ReplicaId, term: 3 };
-const logPlace = { prevIndex: 1000, prevTerm: 3, commitIndex: 999 };
+const commonFields = { from: 1 as ReplicaId, to: 2 as ReplicaId, term: 3 };
+const logPosition = { prevIndex: 1000, prevTerm: 3, commitIndex: 999 };
 
 export function codecCases(): readonly CodecCase[] {
   const operations = range(batchItems, operation);
@@ -82,11 +82,11 @@ export function codecCases(): readonly CodecCase[] {
   const data = encodeCommandBatch({ timeStampMs, featureLevel: 0, sessions, commands });
   const entries = [{ term: 3, index: 1001, type: EntryType.Normal, data }];
   const appends = range(groups, (at): EnvelopeItem => {
-    return { shardId: at as ShardId, message: { type: 'AppendRequest', ...common, ...logPlace, entries } };
+    return { shardId: at as ShardId, message: { type: 'AppendRequest', ...commonFields, ...logPosition, entries } };
   });
-  const answer = { index: 1001, rejected: false, hintIndex: 0, hintTerm: 0 };
-  const answers = range(groups, (at): EnvelopeItem => {
-    return { shardId: at as ShardId, message: { type: 'AppendResponse', ...common, ...answer } };
+  const responseFields = { index: 1001, rejected: false, hintIndex: 0, hintTerm: 0 };
+  const responses = range(groups, (at): EnvelopeItem => {
+    return { shardId: at as ShardId, message: { type: 'AppendResponse', ...commonFields, ...responseFields } };
   });
   const envelope = (items: readonly EnvelopeItem[]): Buffer => encodeEnvelope('n1' as NodeId, 1, 1, items);
   return [
@@ -117,7 +117,7 @@ export function codecCases(): readonly CodecCase[] {
     {
       name: `envelope, ${groups} answers`,
       items: groups,
-      encode: () => envelope(answers),
+      encode: () => envelope(responses),
       decode: decodeEnvelope,
     },
   ];

@@ -20,19 +20,19 @@ export type CopyCounts = {
 const counts: CopyCounts = { copied: 0, copies: 0, buffers: 0, bufferBytes: 0, converted: 0, conversions: 0 };
 let isCounting = false;
 
-function noteCopy(bytes: number): void {
+function recordCopy(bytes: number): void {
   if (!isCounting) return;
   counts.copied += bytes;
   counts.copies++;
 }
 
-function noteBuffer(bytes: number): void {
+function recordBuffer(bytes: number): void {
   if (!isCounting) return;
   counts.buffers++;
   counts.bufferBytes += bytes;
 }
 
-function noteConversion(bytes: number): void {
+function recordConversion(bytes: number): void {
   if (!isCounting) return;
   counts.converted += bytes;
   counts.conversions++;
@@ -40,25 +40,29 @@ function noteConversion(bytes: number): void {
 
 /** Runs `work` without counting its copies, which are not the product's. */
 export function uncounted<T>(work: () => T): T {
-  const before = isCounting;
+  const wasCounting = isCounting;
   isCounting = false;
   try {
     return work();
   } finally {
-    isCounting = before;
+    isCounting = wasCounting;
   }
 }
 
 type Method = (this: unknown, ...args: never[]) => unknown;
 
-/** Wraps a method of `owner`. `note` receives its arguments and its result. */
-function around(owner: object, name: string, note: (self: unknown, args: readonly unknown[], result: unknown) => void) {
+/** Wraps a method of `owner`. `onCall` receives its arguments and its result. */
+function wrapMethod(
+  owner: object,
+  name: string,
+  onCall: (self: unknown, args: readonly unknown[], result: unknown) => void,
+) {
   const original = Reflect.get(owner, name) as Method;
   const wrapped = function (this: unknown, ...args: never[]): unknown {
     // One function of Node may call other wrapped ones, and a copy must count only once.
     if (!isCounting) return original.apply(this, args);
     const result = uncounted(() => original.apply(this, args));
-    note(this, args, result);
+    onCall(this, args, result);
     return result;
   };
   Object.defineProperty(owner, name, { value: wrapped, configurable: true, writable: true });
@@ -69,41 +73,46 @@ const bytesIn = (value: unknown): number => (ArrayBuffer.isView(value) ? value.b
 /** Installs the counters for the rest of the process. */
 export function installCopyCounts(): void {
   for (const name of ['alloc', 'allocUnsafe', 'allocUnsafeSlow']) {
-    around(Buffer, name, (_self, _args, made) => noteBuffer(bytesIn(made)));
+    wrapMethod(Buffer, name, (_self, _args, buffer) => recordBuffer(bytesIn(buffer)));
   }
-  around(Buffer, 'concat', (_self, _args, made) => {
-    noteBuffer(bytesIn(made));
-    noteCopy(bytesIn(made));
+  wrapMethod(Buffer, 'concat', (_self, _args, buffer) => {
+    recordBuffer(bytesIn(buffer));
+    recordCopy(bytesIn(buffer));
   });
-  around(Buffer, 'from', (_self, [source], made) => {
+  wrapMethod(Buffer, 'from', (_self, [source], buffer) => {
     // From an ArrayBuffer this creates a view, not a copy.
     if (source instanceof ArrayBuffer || source instanceof SharedArrayBuffer) return;
-    noteBuffer(bytesIn(made));
-    if (typeof source === 'string') noteConversion(bytesIn(made));
-    else noteCopy(bytesIn(made));
+    recordBuffer(bytesIn(buffer));
+    if (typeof source === 'string') recordConversion(bytesIn(buffer));
+    else recordCopy(bytesIn(buffer));
   });
-  around(Buffer.prototype, 'copy', (_self, _args, copied) => noteCopy(copied as number));
-  around(Uint8Array.prototype, 'set', (_self, [source]) => noteCopy(bytesIn(source) || (source as []).length));
-  around(Uint8Array.prototype, 'copyWithin', (_self, [, start, end]) => noteCopy((end as number) - (start as number)));
-  around(Uint8Array.prototype, 'slice', (_self, _args, made) => noteCopy(bytesIn(made)));
-  around(Buffer.prototype, 'toString', (_self, _args, text) => noteConversion((text as string).length));
+  wrapMethod(Buffer.prototype, 'copy', (_self, _args, copied) => recordCopy(copied as number));
+  wrapMethod(Uint8Array.prototype, 'set', (_self, [source]) => recordCopy(bytesIn(source) || (source as []).length));
+  wrapMethod(Uint8Array.prototype, 'copyWithin', (_self, [, start, end]) =>
+    recordCopy((end as number) - (start as number)),
+  );
+  wrapMethod(Uint8Array.prototype, 'slice', (_self, _args, buffer) => recordCopy(bytesIn(buffer)));
+  wrapMethod(Buffer.prototype, 'toString', (_self, _args, text) => recordConversion((text as string).length));
   for (const name of ['utf8Slice', 'latin1Slice']) {
-    around(Buffer.prototype, name, (_self, _args, text) => noteConversion((text as string).length));
+    wrapMethod(Buffer.prototype, name, (_self, _args, text) => recordConversion((text as string).length));
   }
   for (const name of ['write', 'utf8Write', 'latin1Write']) {
-    around(Buffer.prototype, name, (_self, _args, written) => noteConversion(written as number));
+    wrapMethod(Buffer.prototype, name, (_self, _args, writtenBytes) => recordConversion(writtenBytes as number));
   }
 }
 
 /** What was copied while `work` ran. */
 export async function countCopies(work: () => Promise<void>): Promise<CopyCounts> {
-  const before = { ...counts };
+  const countsBefore = { ...counts };
   isCounting = true;
   try {
     await work();
   } finally {
     isCounting = false;
   }
-  const after = Object.entries(counts).map(([name, value]) => [name, value - before[name as keyof CopyCounts]]);
-  return Object.fromEntries(after) as CopyCounts;
+  const differences = Object.entries(counts).map(([name, value]) => [
+    name,
+    value - countsBefore[name as keyof CopyCounts],
+  ]);
+  return Object.fromEntries(differences) as CopyCounts;
 }

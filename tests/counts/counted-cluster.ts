@@ -24,9 +24,9 @@ import type { Engine } from '../../src/storage/engine/index.js';
 import { NodeMetadata } from '../../src/storage/state-machine/node-metadata.js';
 import { StateMachine } from '../../src/storage/state-machine/state-machine.js';
 import { openWal } from '../../src/storage/wal/index.js';
-import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings, withoutSystem } from '../support/maps.js';
 import { CountedNetwork } from './counted-bus.js';
-import { countedDisk, countedEngine, noStorageCounts, type StorageCounts } from './counted-storage.js';
+import { countedDisk, countedEngine, emptyStorageCounts, type StorageCounts } from './counted-storage.js';
 import { type ClockCounts, EventLoop } from './event-loop.js';
 
 export const shards = 16;
@@ -38,15 +38,21 @@ const maxStartMs = 30_000;
 /** Large enough that the log is never trimmed and no second segment is started. */
 const segmentBytes = 256 * 1024 * 1024;
 
-const raft = {
-  ...usualTimings,
+const raftSettings = {
+  ...defaultRaftTimings,
   maxAppendBytes: 262_144,
   maxInflightAppends: 64,
   maxUncommittedBytes: 16_777_216,
   quiesceAfterMs: 1000,
 };
 /** A quarter of what a workload puts: the rest goes to the engine while it is counted. */
-const pending = { bytesOfShard: 64 * 1024, bytes: 256 * 1024, added: 1024, ageMs: 250, recordsATurn: 256 };
+const pendingLimits = {
+  maxShardBytes: 64 * 1024,
+  bytes: 256 * 1024,
+  maxAddedKeys: 1024,
+  ageMs: 250,
+  recordsPerTurn: 256,
+};
 const limits = {
   maxKeyBytes: 4096,
   maxValueBytes: 524_288,
@@ -59,8 +65,8 @@ const limits = {
   packEveryBytes: 64 * 1024,
   diskStallMs: 2 * electionTimeoutMs,
 };
-const silent = (): void => {};
-const logger: Logger = { debug: silent, info: silent, warn: silent, error: silent };
+const noop = (): void => {};
+const logger: Logger = { debug: noop, info: noop, warn: noop, error: noop };
 
 type WrapEngine = (tree: Engine, clock: Clock) => Engine;
 
@@ -83,11 +89,11 @@ export class CountedCluster {
 
   /** A cluster at the newest feature level, whose nodes also serve plain requests. */
   static async startWithApi(): Promise<CountedCluster> {
-    const started = await CountedCluster.start(undefined, newestFeatureLevel);
-    const { loop, nodes } = started;
-    for (const node of nodes) await during(loop, serveApi(loop, node));
+    const countedCluster = await CountedCluster.start(undefined, newestFeatureLevel);
+    const { loop, nodes } = countedCluster;
+    for (const node of nodes) await runUntilSettled(loop, serveApi(loop, node));
     await loop.runFor(3000);
-    return started;
+    return countedCluster;
   }
 
   /** Resolves once every shard is led by its preferred node and no work is pending. */
@@ -96,15 +102,15 @@ export class CountedCluster {
     const loop = new EventLoop();
     const network = new CountedNetwork(loop);
     const map = { ...mapOf(['n1', 'n2', 'n3'].map(nodeId)), ...(level === undefined ? {} : { level }) };
-    const nodes = await during(
+    const nodes = await runUntilSettled(
       loop,
       Promise.all(map.nodes.map(({ id }, at) => startNode(loop, network, map, id, at, wrapEngine))),
     );
-    await loop.run(() => loop.nowMs > maxStartMs || areLeadersAtHome(nodes, map));
-    if (!areLeadersAtHome(nodes, map)) throw new Error('the leaders did not find their places');
+    await loop.run(() => loop.nowMs > maxStartMs || areLeadersPreferred(nodes, map));
+    if (!areLeadersPreferred(nodes, map)) throw new Error('the leaders did not find their places');
     const clientClock = { timers: 0, turns: 0 };
     const options = { cluster, clock: loop.clock(clientClock), random: seededRandom(1) };
-    const client = await during(loop, connectClient(network.connect('client'), options));
+    const client = await runUntilSettled(loop, connectClient(network.connect('client'), options));
     await loop.runFor(3000);
     return new CountedCluster(loop, network, nodes, client, clientClock);
   }
@@ -118,8 +124,8 @@ const mapOf = (ids: readonly NodeId[]): ClusterMap =>
       replication: ids.length,
       nodes: ids.map((id) => ({ id, zone: 'z', weight: 1 })),
       buckets: [{ name: bucket, id: 1 as BucketId }],
-      management: usualSettings,
-      raft: usualTimings,
+      management: defaultClusterSettings,
+      raft: defaultRaftTimings,
     }),
   );
 
@@ -131,11 +137,11 @@ async function startNode(
   at: number,
   wrapEngine: WrapEngine,
 ): Promise<CountedNode> {
-  const storage = noStorageCounts();
+  const storage = emptyStorageCounts();
   const counts = { timers: 0, turns: 0 };
   const clock = loop.clock(counts);
   const onFatal = (error: unknown): void => {
-    loop.at(0, () => {
+    loop.schedule(0, () => {
       throw error;
     });
   };
@@ -146,25 +152,39 @@ async function startNode(
   };
   const wal = await openWal(countedDisk(loop, storage), { directory: '/log', segmentBytes, clock });
   const engine = wrapEngine(countedEngine(loop, storage), clock);
-  const store = await StateMachine.open(engine, { clock, cacheBytes: 33_554_432, files, onFailure: onFatal, pending });
+  const store = await StateMachine.open(engine, {
+    clock,
+    cacheBytes: 33_554_432,
+    files,
+    onFailure: onFatal,
+    pending: pendingLimits,
+  });
   // This happens once in a node's life, and is no cost of the workload that happens to trigger it.
   // biome-ignore lint/complexity/useLiteralKeys: both members are private.
-  store['changes']['allocateAll']();
-  const notebook = new NodeMetadata(engine, clock);
+  store['changeRing']['allocateFullSize']();
+  const nodeMetadata = new NodeMetadata(engine, clock);
   const bus = network.connect('node');
-  const parts = {
+  const deps = {
     clock,
     random: seededRandom(at + 1),
     logger,
     bus,
     wal,
     store,
-    notebook,
+    nodeMetadata,
     snapshotFiles: files,
     onFatal,
   };
-  const options = { nodeId: id, cluster, version: 'counted', incarnation: 1, mayFound: true, raft, limits };
-  const host = await Host.start({ ...parts, maps: new LocalMap(map) }, options);
+  const options = {
+    nodeId: id,
+    cluster,
+    version: 'counted',
+    incarnation: 1,
+    canBootstrap: true,
+    raft: raftSettings,
+    limits,
+  };
+  const host = await Host.start({ ...deps, localMap: new LocalMap(map) }, options);
   return { id, host, bus, storage, clock: counts };
 }
 
@@ -183,7 +203,7 @@ async function serveApi(loop: EventLoop, { id, host, bus, clock: counts }: Count
 }
 
 /** Runs the loop until the promise settles, and returns its result. */
-export async function during<T>(loop: EventLoop, promise: Promise<T>): Promise<T> {
+export async function runUntilSettled<T>(loop: EventLoop, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const settle = (): void => {
     isSettled = true;
@@ -193,10 +213,10 @@ export async function during<T>(loop: EventLoop, promise: Promise<T>): Promise<T
   return promise;
 }
 
-function areLeadersAtHome(nodes: readonly CountedNode[], map: ClusterMap): boolean {
-  let led = 0;
+function areLeadersPreferred(nodes: readonly CountedNode[], map: ClusterMap): boolean {
+  let preferredLeaderCount = 0;
   for (const { id, host } of nodes) {
-    for (const group of host.replicas()) if (group.raft.isLeader && group.preferredNode === id) led++;
+    for (const group of host.replicas()) if (group.raft.isLeader && group.preferredNode === id) preferredLeaderCount++;
   }
-  return led === map.shards.length;
+  return preferredLeaderCount === map.shards.length;
 }

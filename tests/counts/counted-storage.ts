@@ -25,7 +25,7 @@ export type StorageCounts = {
   iterated: number;
 };
 
-export const noStorageCounts = (): StorageCounts => ({
+export const emptyStorageCounts = (): StorageCounts => ({
   syncs: 0,
   logBytes: 0,
   logChunks: 0,
@@ -43,7 +43,7 @@ export function countedDisk(loop: EventLoop, counts: StorageCounts): Disk {
       counts.syncs++;
       counts.logChunks += chunks.length;
       for (const chunk of chunks) counts.logBytes += chunk.length;
-      loop.at(syncMs, () => callback(undefined));
+      loop.schedule(syncMs, () => callback(undefined));
     },
     read: () => Promise.reject(new Error('nothing is kept')),
     sizeBytes: () => Promise.resolve(sizeBytes),
@@ -61,25 +61,25 @@ export function countedDisk(loop: EventLoop, counts: StorageCounts): Disk {
 }
 
 export function countedEngine(loop: EventLoop, counts: StorageCounts): Engine {
-  const engine = memoryEngine((action) => void loop.at(engineMs, action));
+  const engine = memoryEngine((action) => void loop.schedule(engineMs, action));
   const batch = (): EngineBatch => {
-    const inner = engine.batch();
+    const innerBatch = engine.batch();
     return {
       put: (key, value) => {
         counts.mutationBytes += key.length + value.length;
-        uncounted(() => inner.put(key, value));
+        uncounted(() => innerBatch.put(key, value));
       },
       delete: (key) => {
         counts.mutationBytes += key.length;
-        uncounted(() => inner.delete(key));
+        uncounted(() => innerBatch.delete(key));
       },
       get size() {
-        return inner.size;
+        return innerBatch.size;
       },
       write: (sync, callback) => {
         counts.batches++;
-        counts.mutations += inner.size;
-        uncounted(() => inner.write(sync, callback));
+        counts.mutations += innerBatch.size;
+        uncounted(() => innerBatch.write(sync, callback));
       },
     };
   };

@@ -7,28 +7,29 @@
  */
 import type { Clock } from '../../src/base/index.js';
 
-type Event = { readonly atMs: number; action: () => void };
+type ScheduledEvent = { readonly atMs: number; action: () => void };
 
 /** How often one process used its clock. */
 export type ClockCounts = { timers: number; turns: number };
 
 const wallStartMs = 1_700_000_000_000;
-const compactAt = 4096;
-const nothing = (): void => {};
+const compactThreshold = 4096;
+const noop = (): void => {};
 
 export class EventLoop {
   nowMs = 0;
   /** Ascending by time from `head` on; most events belong at the end. */
-  private events: Event[] = [];
+  private events: ScheduledEvent[] = [];
   private head = 0;
 
-  at(delayMs: number, action: () => void): Event {
+  schedule(delayMs: number, action: () => void): ScheduledEvent {
     const event = { atMs: this.nowMs + Math.max(0, delayMs), action };
     const { events } = this;
-    let at = events.length;
+    let index = events.length;
     events.push(event);
-    for (; at > this.head && (events[at - 1] as Event).atMs > event.atMs; at--) events[at] = events[at - 1] as Event;
-    events[at] = event;
+    for (; index > this.head && (events[index - 1] as ScheduledEvent).atMs > event.atMs; index--)
+      events[index] = events[index - 1] as ScheduledEvent;
+    events[index] = event;
     return event;
   }
 
@@ -38,16 +39,16 @@ export class EventLoop {
       wallMs: () => wallStartMs + Math.floor(this.nowMs),
       after: (delayMs, action) => {
         counts.timers++;
-        const event = this.at(delayMs, action);
+        const event = this.schedule(delayMs, action);
         return {
           cancel: () => {
-            event.action = nothing;
+            event.action = noop;
           },
         };
       },
       defer: (action) => {
         counts.turns++;
-        this.at(0, action);
+        this.schedule(0, action);
       },
     };
   }
@@ -61,7 +62,7 @@ export class EventLoop {
           return;
         }
         try {
-          this.next();
+          this.runNextEvent();
         } catch (error) {
           reject(error);
           return;
@@ -73,19 +74,19 @@ export class EventLoop {
   }
 
   runFor(durationMs: number): Promise<void> {
-    let isOver = false;
-    this.at(durationMs, () => {
-      isOver = true;
+    let hasElapsed = false;
+    this.schedule(durationMs, () => {
+      hasElapsed = true;
     });
-    return this.run(() => isOver);
+    return this.run(() => hasElapsed);
   }
 
-  private next(): void {
+  private runNextEvent(): void {
     const event = this.events[this.head];
     // A promise of Node's own may have to settle first.
     if (event === undefined) return;
     this.head++;
-    if (this.head >= compactAt) {
+    if (this.head >= compactThreshold) {
       this.events = this.events.slice(this.head);
       this.head = 0;
     }

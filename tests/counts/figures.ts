@@ -1,35 +1,36 @@
 /** Converts counts to costs per operation, for the budget check and the report. */
 import type { CopyCounts } from './copies.js';
-import type { Figures } from './run-child.js';
-import { type Counts, valueBytes } from './workload.js';
+import type { CostMetrics } from './run-child.js';
+import { type ClusterCounts, valueBytes } from './workload.js';
 
 /** The figures by name. Each is per operation, unless its name says otherwise. */
-export function figuresOf(before: Counts, after: Counts, operations: number): Figures {
-  const each = (of: (counts: Counts) => number): number => (of(after) - of(before)) / operations;
+export function costsPerOperation(before: ClusterCounts, after: ClusterCounts, operations: number): CostMetrics {
+  const perOperation = (countOf: (counts: ClusterCounts) => number): number =>
+    (countOf(after) - countOf(before)) / operations;
   return {
-    'messages, client to node': each(({ legs }) => legs['client to node'].messages),
-    'messages, node to node': each(({ legs }) => legs['node to node'].messages),
-    'messages, node to client': each(({ legs }) => legs['node to client'].messages),
-    'Raft messages in them': each(({ raftMessages }) => raftMessages),
-    'bytes, client to node': each(({ legs }) => legs['client to node'].bytes),
-    'bytes, node to node': each(({ legs }) => legs['node to node'].bytes),
-    'bytes, node to client': each(({ legs }) => legs['node to client'].bytes),
-    'syncs of the log': each(({ storage }) => storage.syncs),
-    'pieces written to the log': each(({ storage }) => storage.logChunks),
-    'bytes written to the log': each(({ storage }) => storage.logBytes),
-    'batches to the engine': each(({ storage }) => storage.batches),
-    'keys written to the engine': each(({ storage }) => storage.mutations),
-    'bytes written to the engine': each(({ storage }) => storage.mutationBytes),
-    'keys asked of the engine': each(({ storage }) => storage.lookedUp),
-    'keys walked in the engine': each(({ storage }) => storage.iterated),
-    'turns of the nodes': each(({ nodeTurns }) => nodeTurns),
-    'timers, client': each(({ clientTimers }) => clientTimers),
-    'timers, nodes': each(({ nodeTimers }) => nodeTimers),
-    'virtual microseconds from first to last': 1000 * each(({ virtualMs }) => virtualMs),
+    'messages, client to node': perOperation(({ legs }) => legs['client to node'].messages),
+    'messages, node to node': perOperation(({ legs }) => legs['node to node'].messages),
+    'messages, node to client': perOperation(({ legs }) => legs['node to client'].messages),
+    'Raft messages in them': perOperation(({ raftMessages }) => raftMessages),
+    'bytes, client to node': perOperation(({ legs }) => legs['client to node'].bytes),
+    'bytes, node to node': perOperation(({ legs }) => legs['node to node'].bytes),
+    'bytes, node to client': perOperation(({ legs }) => legs['node to client'].bytes),
+    'syncs of the log': perOperation(({ storage }) => storage.syncs),
+    'pieces written to the log': perOperation(({ storage }) => storage.logChunks),
+    'bytes written to the log': perOperation(({ storage }) => storage.logBytes),
+    'batches to the engine': perOperation(({ storage }) => storage.batches),
+    'keys written to the engine': perOperation(({ storage }) => storage.mutations),
+    'bytes written to the engine': perOperation(({ storage }) => storage.mutationBytes),
+    'keys asked of the engine': perOperation(({ storage }) => storage.lookedUp),
+    'keys walked in the engine': perOperation(({ storage }) => storage.iterated),
+    'turns of the nodes': perOperation(({ nodeTurns }) => nodeTurns),
+    'timers, client': perOperation(({ clientTimers }) => clientTimers),
+    'timers, nodes': perOperation(({ nodeTimers }) => nodeTimers),
+    'virtual microseconds from first to last': 1000 * perOperation(({ virtualMs }) => virtualMs),
   };
 }
 
-export const copyFiguresOf = (counts: CopyCounts, operations: number): Figures => ({
+export const copyCostsOf = (counts: CopyCounts, operations: number): CostMetrics => ({
   'copies of bytes': counts.copies / operations,
   'bytes copied per byte of value': counts.copied / operations / valueBytes,
   'buffers made': counts.buffers / operations,

@@ -6,15 +6,15 @@ import { seededRandom } from '../../src/base/index.js';
 import { valueRules } from '../../src/storage/state-machine/index.js';
 import { decompressOnly, defaultValueLimits, SeparatingEngine } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
-import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import { forEachChunk, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { countCopies, uncounted } from './copies.js';
-import { bucket, CountedCluster, during } from './counted-cluster.js';
-import type { Figures } from './run-child.js';
+import { bucket, CountedCluster, runUntilSettled } from './counted-cluster.js';
+import type { CostMetrics } from './run-child.js';
 
 const valueBytes = 64 * 1024;
 /** Twice what a node keeps in memory. */
-const keys = 1024;
+const keyCount = 1024;
 const inFlight = 16;
 const maxFileBytes = 2 * defaultValueLimits.minFileBytes;
 
@@ -41,12 +41,12 @@ function memoryDisk(): Disk {
     files.set(path, file);
     return file;
   };
-  const done = (): Promise<void> => Promise.resolve();
+  const resolved = (): Promise<void> => Promise.resolve();
   const open = async (path: string): Promise<DiskFile> => files.get(path) as DiskFile;
-  return { create, open, makeDirectory: done, rename: done, remove: done, list: async () => [] };
+  return { create, open, makeDirectory: resolved, rename: resolved, remove: resolved, list: async () => [] };
 }
 
-export async function largeFigures(): Promise<Record<string, Figures>> {
+export async function largeValueCosts(): Promise<Record<string, CostMetrics>> {
   const { client, loop } = await CountedCluster.start(
     (tree, clock) =>
       new SeparatingEngine({
@@ -71,16 +71,16 @@ export async function largeFigures(): Promise<Record<string, Figures>> {
       if ((await client.get(bucket, key))?.value.equals(value) !== true) throw new Error(`${key} is not as it was put`);
     },
   };
-  const all = async (name: keyof typeof operations, prefix: string): Promise<void> => {
-    const one = async (at: number): Promise<void> => void (await operations[name](numberedKey(prefix, at)));
-    await during(loop, inPieces({ count: keys, perPiece: 1, atOnce: inFlight }, one));
+  const runOnAllKeys = async (name: keyof typeof operations, prefix: string): Promise<void> => {
+    const runOnKey = async (at: number): Promise<void> => void (await operations[name](numberedKey(prefix, at)));
+    await runUntilSettled(loop, forEachChunk({ count: keyCount, chunkSize: 1, concurrency: inFlight }, runOnKey));
     await loop.runFor(300);
   };
-  const figuresOf = async (name: keyof typeof operations, prefix: string): Promise<Figures> => {
-    const { copied, bufferBytes } = await countCopies(() => all(name, prefix));
-    const ofOne = (bytes: number): number => Math.round((10 * bytes) / keys / valueBytes) / 10;
-    return { 'copies of it': ofOne(copied), 'new buffers of its size': ofOne(bufferBytes) };
+  const costsOf = async (name: keyof typeof operations, prefix: string): Promise<CostMetrics> => {
+    const { copied, bufferBytes } = await countCopies(() => runOnAllKeys(name, prefix));
+    const perValue = (bytes: number): number => Math.round((10 * bytes) / keyCount / valueBytes) / 10;
+    return { 'copies of it': perValue(copied), 'new buffers of its size': perValue(bufferBytes) };
   };
-  await all('put', 'first');
-  return { put: await figuresOf('put', 'second'), get: await figuresOf('get', 'first') };
+  await runOnAllKeys('put', 'first');
+  return { put: await costsOf('put', 'second'), get: await costsOf('get', 'first') };
 }

@@ -3,9 +3,12 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
-export type Mode = 'copies' | 'heap' | 'codecs' | 'large';
-export type Figures = Record<string, number>;
-export type ChildResult = { readonly workloads: Record<string, Figures>; readonly codecs: Record<string, Figures> };
+export type CountMode = 'copies' | 'heap' | 'codecs' | 'large';
+export type CostMetrics = Record<string, number>;
+export type ChildResult = {
+  readonly workloads: Record<string, CostMetrics>;
+  readonly codecs: Record<string, CostMetrics>;
+};
 
 const childPath = fileURLToPath(new URL('./child.js', import.meta.url));
 /**
@@ -27,7 +30,7 @@ const heapArguments = [
   '--random-seed=1',
 ];
 
-const modeArguments: Readonly<Record<Mode, readonly string[]>> = {
+const modeArguments: Readonly<Record<CountMode, readonly string[]>> = {
   copies: [],
   large: [],
   heap: heapArguments,
@@ -36,26 +39,30 @@ const modeArguments: Readonly<Record<Mode, readonly string[]>> = {
 };
 
 /** Rejects with what the child wrote to standard error when it failed. */
-async function runChild(mode: Mode): Promise<ChildResult> {
+async function runChild(mode: CountMode): Promise<ChildResult> {
   const run = promisify(execFile);
   const childArguments = [...modeArguments[mode], childPath, mode];
   const { stdout } = await run(process.execPath, childArguments, { maxBuffer: 1e7 });
   return JSON.parse(stdout) as ChildResult;
 }
 
-const joined = (some: Record<string, Figures>, more: Record<string, Figures>): Record<string, Figures> =>
-  Object.fromEntries(Object.entries(some).map(([name, figures]) => [name, { ...figures, ...more[name] }]));
+const mergeCosts = (
+  baseCosts: Record<string, CostMetrics>,
+  extraCosts: Record<string, CostMetrics>,
+): Record<string, CostMetrics> =>
+  Object.fromEntries(Object.entries(baseCosts).map(([name, costs]) => [name, { ...costs, ...extraCosts[name] }]));
 
 /** What is copied of values of 64 KiB. */
-export const countLarge = async (): Promise<Record<string, Figures>> => (await runChild('large')).workloads;
+export const countLargeValueCopies = async (): Promise<Record<string, CostMetrics>> =>
+  (await runChild('large')).workloads;
 
 /** Collects all figures, one process at a time so that they do not compete for the processor. */
 export async function countAll(): Promise<ChildResult> {
-  const counted = await runChild('copies');
-  const allocated = await runChild('heap');
-  const coded = await runChild('codecs');
+  const copyResult = await runChild('copies');
+  const heapResult = await runChild('heap');
+  const codecResult = await runChild('codecs');
   return {
-    workloads: joined(counted.workloads, allocated.workloads),
-    codecs: joined(counted.codecs, coded.codecs),
+    workloads: mergeCosts(copyResult.workloads, heapResult.workloads),
+    codecs: mergeCosts(copyResult.codecs, codecResult.codecs),
   };
 }

@@ -1,9 +1,9 @@
 /** The fixed workloads, and the counts that they produce. */
 import type { GetResult } from '../../src/client/core/index.js';
-import { type Leg, type LegCounts, legs } from './counted-bus.js';
+import { type Leg, type LegCounts, routeLegs } from './counted-bus.js';
 import type { CountedCluster } from './counted-cluster.js';
 import { bucket } from './counted-cluster.js';
-import { noStorageCounts, type StorageCounts } from './counted-storage.js';
+import { emptyStorageCounts, type StorageCounts } from './counted-storage.js';
 
 export const valueBytes = 256;
 const keyCount = 4096;
@@ -11,9 +11,9 @@ export const keys = Array.from({ length: keyCount }, (_, at) => Buffer.from(`key
 export const values = keys.map((_, at) => Buffer.alloc(valueBytes, at % 251));
 
 /** The number of keys that a scan returns, that its interval has, and that lie between the starts of two scans. */
-const scanned = 50;
-const scanInterval = 60;
-const betweenScans = 30;
+const keysPerScan = 50;
+const scanRangeKeys = 60;
+const scanStrideKeys = 30;
 
 export type Workload = { readonly op: 'put' | 'get' | 'scan'; readonly operations: number; readonly inFlight: number };
 
@@ -43,14 +43,14 @@ export const plainWorkloads = {
   'plain get alone': { op: 'get', operations: 128, inFlight: 1 },
 } as const satisfies Readonly<Record<string, Workload>>;
 
-export type Runner = {
+export type WorkloadRunner = {
   readonly cluster: CountedCluster;
   /** Rejects when an operation fails, or does not find what it should. */
   run(workload: Workload): Promise<void>;
 };
 
 /** Counts since the start, summed over all nodes unless stated otherwise. */
-export type Counts = {
+export type ClusterCounts = {
   readonly legs: Readonly<Record<Leg, LegCounts>>;
   readonly storage: StorageCounts;
   readonly raftMessages: number;
@@ -60,8 +60,8 @@ export type Counts = {
   readonly virtualMs: number;
 };
 
-export function countsOf({ network, nodes, clientClock, loop }: CountedCluster): Counts {
-  const storage = noStorageCounts();
+export function countsOf({ network, nodes, clientClock, loop }: CountedCluster): ClusterCounts {
+  const storage = emptyStorageCounts();
   let [raftMessages, nodeTimers, nodeTurns] = [0, 0, 0];
   for (const node of nodes) {
     for (const name of Object.keys(storage) as (keyof StorageCounts)[]) storage[name] += node.storage[name];
@@ -70,51 +70,53 @@ export function countsOf({ network, nodes, clientClock, loop }: CountedCluster):
     nodeTurns += counters.turns ?? 0;
     nodeTimers += node.clock.timers;
   }
-  const copied = Object.fromEntries(legs.map((leg) => [leg, { ...network.counts[leg] }])) as Counts['legs'];
+  const legCounts = Object.fromEntries(
+    routeLegs.map((leg) => [leg, { ...network.counts[leg] }]),
+  ) as ClusterCounts['legs'];
   const { timers: clientTimers } = clientClock;
-  return { legs: copied, storage, raftMessages, clientTimers, nodeTimers, nodeTurns, virtualMs: loop.nowMs };
+  return { legs: legCounts, storage, raftMessages, clientTimers, nodeTimers, nodeTurns, virtualMs: loop.nowMs };
 }
 
-export class DirectRunner implements Runner {
+export class DirectRunner implements WorkloadRunner {
   constructor(readonly cluster: CountedCluster) {}
 
   async run({ op, operations, inFlight }: Workload): Promise<void> {
     const { client, loop } = this.cluster;
-    let [begun, done] = [0, 0];
+    let [startedCount, completedCount] = [0, 0];
     let failure: unknown;
     const onFailure = (error: unknown): void => {
       failure ??= error;
     };
-    const onPut = (): void => {
-      done++;
-      begin();
+    const onCompleted = (): void => {
+      completedCount++;
+      startNext();
     };
-    const onGot = (found: GetResult | undefined): void => {
-      if (found?.value.length !== valueBytes) onFailure(new Error('a value was not found'));
-      onPut();
+    const onGetResult = (result: GetResult | undefined): void => {
+      if (result?.value.length !== valueBytes) onFailure(new Error('a value was not found'));
+      onCompleted();
     };
     const scan = async (from: number): Promise<void> => {
       // The scan has an upper bound, because the in-memory engine copies the whole interval.
-      const bounds = { gte: keys[from] as Buffer, lt: keys[from + scanInterval] as Buffer };
-      let found = 0;
-      for await (const { value } of client.scan(bucket, { ...bounds, limit: scanned })) {
-        if (value.length === valueBytes) found++;
+      const bounds = { gte: keys[from] as Buffer, lt: keys[from + scanRangeKeys] as Buffer };
+      let itemCount = 0;
+      for await (const { value } of client.scan(bucket, { ...bounds, limit: keysPerScan })) {
+        if (value.length === valueBytes) itemCount++;
       }
-      if (found !== scanned) throw new Error('a scan did not give what it should');
+      if (itemCount !== keysPerScan) throw new Error('a scan did not give what it should');
     };
-    const begin = (): void => {
-      if (begun === operations) return;
+    const startNext = (): void => {
+      if (startedCount === operations) return;
       if (op === 'scan') {
-        scan(betweenScans * begun++).then(onPut, onFailure);
+        scan(scanStrideKeys * startedCount++).then(onCompleted, onFailure);
         return;
       }
-      const key = keys[begun] as Buffer;
-      const value = values[begun++] as Buffer;
-      if (op === 'put') client.put(bucket, key, value).then(onPut, onFailure);
-      else client.get(bucket, key).then(onGot, onFailure);
+      const key = keys[startedCount] as Buffer;
+      const value = values[startedCount++] as Buffer;
+      if (op === 'put') client.put(bucket, key, value).then(onCompleted, onFailure);
+      else client.get(bucket, key).then(onGetResult, onFailure);
     };
-    for (let slot = 0; slot < inFlight; slot++) begin();
-    await loop.run(() => done === operations || failure !== undefined);
+    for (let slot = 0; slot < inFlight; slot++) startNext();
+    await loop.run(() => completedCount === operations || failure !== undefined);
     if (failure !== undefined) throw failure;
   }
 }

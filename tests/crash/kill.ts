@@ -10,13 +10,13 @@ import { isRingraftError, messageOf, randomBetween, seededRandom } from '../../s
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterMap, NodeStatus } from '../../src/protocol/wire/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { runToEnd, unlessStopped } from '../support/program-runner.js';
+import { runAndExit, unlessStopped } from '../support/program-runner.js';
 import { freshSeed } from '../support/seed.js';
-import { Load } from './load.js';
-import { Nodes } from './nodes.js';
-import { type Comparison, compareReplicas } from './replicas.js';
-import { closing, type Outcome, progressLine } from './report.js';
-import { Violations } from './violations.js';
+import { CrashLoad } from './load.js';
+import { CrashNodes } from './nodes.js';
+import { compareReplicas, type ReplicaComparison } from './replicas.js';
+import { type CrashResult, formatResult, progressLine } from './report.js';
+import { ViolationLog } from './violations.js';
 
 const usage = `npm run crash -- [options]: kills nodes of a real cluster under load, checks that nothing is lost.
   --kills N      number of kills (100)
@@ -30,20 +30,20 @@ const segmentBytes = 65_536;
 const shards = 24;
 const progressIntervalMs = 5000;
 /** Only guards against a hang; it is not a performance threshold. */
-const settleLimitMs = 120_000;
-const clients = [
+const settleTimeoutMs = 120_000;
+const clientSpecs = [
   { name: 'a', timeoutMs: 10_000 },
   { name: 'b', timeoutMs: 10_000 },
   // A short timeout, so that some outcomes stay unknown.
   { name: 'c', timeoutMs: 400 },
 ] as const;
-const shape = { chains: 16, hotChains: 6, singleWriters: 30, readers: 6 };
+const loadShape = { chains: 16, hotChains: 6, singleWriters: 30, readers: 6 };
 
-type Verified = { readonly keysVerified: number; readonly comparison: Comparison };
+type VerificationResult = { readonly keysVerified: number; readonly comparison: ReplicaComparison };
 
-type Options = { readonly kills: number; readonly seed: number; readonly keep: boolean; readonly json: boolean };
+type CrashOptions = { readonly kills: number; readonly seed: number; readonly keep: boolean; readonly json: boolean };
 
-function optionsFrom(args: readonly string[]): Options {
+function parseOptions(args: readonly string[]): CrashOptions {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -65,140 +65,151 @@ function optionsFrom(args: readonly string[]): Options {
   return { kills, seed, keep: values.keep, json: values.output === 'json' };
 }
 
-class Run {
+class CrashRun {
   private readonly random;
-  private readonly violations = new Violations((text) => this.say(text));
-  private readonly load: Load;
+  private readonly violations = new ViolationLog((text) => this.log(text));
+  private readonly load: CrashLoad;
   private readonly startedMs = performance.now();
 
   constructor(
-    private readonly options: Options,
-    private readonly stop: AbortSignal,
+    private readonly options: CrashOptions,
+    private readonly stopSignal: AbortSignal,
   ) {
     this.random = seededRandom(options.seed);
-    this.load = new Load(this.random, this.violations);
+    this.load = new CrashLoad(this.random, this.violations);
   }
 
-  private say(text: string): void {
+  private log(text: string): void {
     (this.options.json ? process.stderr : process.stdout).write(`${text}\n`);
   }
 
-  async run(): Promise<Outcome> {
+  async run(): Promise<CrashResult> {
     const { kills, seed, keep } = this.options;
-    this.say(`seed ${seed}: ${kills} kills, 3 nodes, ${shards} shards, log segments of ${segmentBytes} bytes`);
+    this.log(`seed ${seed}: ${kills} kills, 3 nodes, ${shards} shards, log segments of ${segmentBytes} bytes`);
     const cluster = await TestCluster.create({ shards, settings: { wal: { segmentBytes } } });
-    const nodes = new Nodes(cluster, this.random, this.violations);
+    const nodes = new CrashNodes(cluster, this.random, this.violations);
     // The nodes may have got the same signal, so their exit is no longer a violation.
-    this.stop.addEventListener('abort', () => nodes.abandon());
+    this.stopSignal.addEventListener('abort', () => nodes.abandon());
     try {
-      return await unlessStopped(this.stop, () => this.inCluster(cluster, nodes));
+      return await unlessStopped(this.stopSignal, () => this.runInCluster(cluster, nodes));
     } finally {
       nodes.abandon();
-      this.say(keep ? `kept ${cluster.directory}` : 'cleaning up');
+      this.log(keep ? `kept ${cluster.directory}` : 'cleaning up');
       await cluster.stop(keep);
     }
   }
 
-  private async inCluster(cluster: TestCluster, nodes: Nodes): Promise<Outcome> {
+  private async runInCluster(cluster: TestCluster, nodes: CrashNodes): Promise<CrashResult> {
     for (const id of cluster.nodeIds) nodes.start(id);
     await cluster.untilLed();
-    const observer = await cluster.client();
-    for (const { name, timeoutMs } of clients) this.load.start(await cluster.client(timeoutMs), name, shape);
-    const polling = nodes.poll(observer);
-    const ticker = setInterval(() => this.say(progressLine(this.sinceStartMs, nodes, this.load)), progressIntervalMs);
+    const observerClient = await cluster.client();
+    for (const { name, timeoutMs } of clientSpecs) this.load.start(await cluster.client(timeoutMs), name, loadShape);
+    const polling = nodes.poll(observerClient);
+    const progressTimer = setInterval(
+      () => this.log(progressLine(this.elapsedMs, nodes, this.load)),
+      progressIntervalMs,
+    );
     try {
-      await this.killAll(nodes);
-      await nodes.untilRestarted();
+      await this.runKills(nodes);
+      await nodes.waitUntilRestarted();
     } finally {
-      clearInterval(ticker);
+      clearInterval(progressTimer);
       await this.load.stop();
     }
-    const loadMs = this.sinceStartMs;
-    const verified = { keysVerified: 0, comparison: { ranges: 0, pairs: 0 } };
+    const loadMs = this.elapsedMs;
+    const verification = { keysVerified: 0, comparison: { ranges: 0, pairs: 0 } };
     try {
-      Object.assign(verified, await this.verify(cluster, nodes, observer));
+      Object.assign(verification, await this.verify(cluster, nodes, observerClient));
     } catch (error) {
       this.violations.add(`not verified: ${messageOf(error)}`);
     }
     nodes.abandon();
     await polling;
     const { seed } = this.options;
-    return { seed, loadMs, nodes, load: this.load, ...verified, violations: this.violations };
+    return { seed, loadMs, nodes, load: this.load, ...verification, violations: this.violations };
   }
 
-  private async verify(cluster: TestCluster, nodes: Nodes, observer: RingraftClient): Promise<Verified> {
-    if (nodes.refused > 0) throw new Error('a node is down');
-    this.say('the last node is back; waiting for all replicas to catch up');
-    const map = await this.untilSettled(observer, cluster.nodeIds);
-    this.say(`reading ${this.load.keys} keys`);
-    const keysVerified = await this.load.verify(observer);
+  private async verify(
+    cluster: TestCluster,
+    nodes: CrashNodes,
+    observerClient: RingraftClient,
+  ): Promise<VerificationResult> {
+    if (nodes.unexpectedExits > 0) throw new Error('a node is down');
+    this.log('the last node is back; waiting for all replicas to catch up');
+    const map = await this.waitUntilSettled(observerClient, cluster.nodeIds);
+    this.log(`reading ${this.load.keyCount} keys`);
+    const keysVerified = await this.load.verify(observerClient);
     await nodes.stopAll();
-    this.say('comparing the stores of the stopped nodes');
-    const data = join(cluster.directory, 'data');
-    return { keysVerified, comparison: await compareReplicas(data, cluster.nodeIds, map, this.violations) };
+    this.log('comparing the stores of the stopped nodes');
+    const dataDirectory = join(cluster.directory, 'data');
+    return { keysVerified, comparison: await compareReplicas(dataDirectory, cluster.nodeIds, map, this.violations) };
   }
 
-  private get sinceStartMs(): number {
+  private get elapsedMs(): number {
     return performance.now() - this.startedMs;
   }
 
-  private async killAll(nodes: Nodes): Promise<void> {
-    for (let left = this.options.kills; left > 0; left = this.options.kills - nodes.kills) {
-      const choice = randomBetween(this.random, 1, 20);
+  private async runKills(nodes: CrashNodes): Promise<void> {
+    for (
+      let remainingKills = this.options.kills;
+      remainingKills > 0;
+      remainingKills = this.options.kills - nodes.kills
+    ) {
+      const roll = randomBetween(this.random, 1, 20);
       // Sometimes continue almost at once, to hit the middle of a startup or of an election.
-      await sleep(choice <= 4 ? randomBetween(this.random, 0, 300) : randomBetween(this.random, 500, 4500));
-      if (nodes.refused > 0 || nodes.isAbandoned) return;
-      if (choice === 20) await nodes.killForLong();
-      else nodes.killSome(left);
+      await sleep(roll <= 4 ? randomBetween(this.random, 0, 300) : randomBetween(this.random, 500, 4500));
+      if (nodes.unexpectedExits > 0 || nodes.isAbandoned) return;
+      if (roll === 20) await nodes.killForLongDowntime();
+      else nodes.killRandomNodes(remainingKills);
     }
   }
 
   /** Until every shard has a leader and every replica has applied as much as it. */
-  private async untilSettled(client: RingraftClient, nodeIds: readonly string[]): Promise<ClusterMap> {
-    const untilMs = performance.now() + settleLimitMs;
-    let last = 'nothing was answered';
-    while (performance.now() < untilMs) {
+  private async waitUntilSettled(client: RingraftClient, nodeIds: readonly string[]): Promise<ClusterMap> {
+    const deadlineMs = performance.now() + settleTimeoutMs;
+    let lastProblem = 'nothing was answered';
+    while (performance.now() < deadlineMs) {
       try {
         const { map, leaders } = await client.map();
         const statuses = await Promise.all(nodeIds.map((id) => client.nodeStatus(id)));
-        const behind = map.shards.filter(({ id }, at) => {
+        const laggingShards = map.shards.filter(({ id }, index) => {
           const replicas = statuses.flatMap((status) => status.shards.filter(({ shardId }) => shardId === id));
-          const [first] = replicas;
+          const [firstReplica] = replicas;
           const areEqual = replicas.every(
             ({ appliedIndex, lastIndex, damage }) =>
-              damage === null && appliedIndex === first?.lastIndex && lastIndex === first.lastIndex,
+              damage === null && appliedIndex === firstReplica?.lastIndex && lastIndex === firstReplica.lastIndex,
           );
-          return leaders[at] === null || replicas.length !== nodeIds.length || !areEqual;
+          return leaders[index] === null || replicas.length !== nodeIds.length || !areEqual;
         });
-        if (behind.length === 0) return map;
-        last = `not level: ${behind.map(({ id }) => placesOf(id, statuses)).join('; ')}`;
+        if (laggingShards.length === 0) return map;
+        lastProblem = `not level: ${laggingShards.map(({ id }) => describeReplicas(id, statuses)).join('; ')}`;
       } catch (error) {
         if (!isRingraftError(error)) throw error;
-        last = error.message;
+        lastProblem = error.message;
       }
       await sleep(200);
     }
-    throw new Error(`the replicas did not come together: ${last}`);
+    throw new Error(`the replicas did not come together: ${lastProblem}`);
   }
 }
 
 /** Describes the progress of each replica of a shard. */
-function placesOf(id: number, statuses: readonly NodeStatus[]): string {
-  const places = statuses.flatMap(({ nodeId, shards: all }) =>
-    all
+function describeReplicas(id: number, statuses: readonly NodeStatus[]): string {
+  const descriptions = statuses.flatMap(({ nodeId, shards: shardStatuses }) =>
+    shardStatuses
       .filter(({ shardId }) => shardId === id)
       .map(({ role, term, appliedIndex, commitIndex, lastIndex }) => {
         return `${nodeId} ${role} term ${term} applied ${appliedIndex} committed ${commitIndex} last ${lastIndex}`;
       }),
   );
-  return `shard ${id} (${places.join(', ')})`;
+  return `shard ${id} (${descriptions.join(', ')})`;
 }
 
-runToEnd({
-  async run(stop) {
-    const options = optionsFrom(process.argv.slice(2));
-    const outcome = await new Run(options, stop).run();
-    process.stdout.write(closing(outcome, options.json));
+runAndExit({
+  async run(stopSignal) {
+    const options = parseOptions(process.argv.slice(2));
+    const outcome = await new CrashRun(options, stopSignal).run();
+    process.stdout.write(formatResult(outcome, options.json));
     return outcome.violations.count === 0 ? 0 : 1;
   },
   // A TypeError is what parseArgs throws, and what a bug here would: with its stack they can be told apart.

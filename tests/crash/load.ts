@@ -16,23 +16,23 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../src/base/index.js';
 import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
-import { valueWritten } from './values.js';
-import type { Violations } from './violations.js';
+import { valueFor } from './values.js';
+import type { ViolationLog } from './violations.js';
 
 export const bucket = 'default';
 /** The backoff after a refusal, which lets the cluster recover. */
-const pauseMs = 25;
-const readChunk = 200;
+const backoffMs = 25;
+const keysPerRead = 200;
 const singleSequence = 1;
 
 type Chain = {
   readonly key: string;
   /** The last sequence number sent. */
-  sent: number;
+  lastSentSequence: number;
   /** The refused sequence numbers, which no read may return. */
-  readonly refused: Set<number>;
+  readonly refusedSequences: Set<number>;
   /** The highest sequence number acknowledged or seen. No later read may return an older one. */
-  floor: number;
+  minSequence: number;
   revision: number | undefined;
   /** The key's value is unknown, and must be read before the next write. */
   isUncertain: boolean;
@@ -49,58 +49,59 @@ export type LoadShape = {
   readonly readers: number;
 };
 
-export class Load {
+export class CrashLoad {
   readonly totals = { acknowledged: 0, unknown: 0, failed: 0, conflicts: 0, reads: 0 };
   longestGapMs = 0;
   private readonly chains: Chain[] = [];
   private readonly singles = new Map<string, SingleState>();
   private readonly singleKeys: string[] = [];
   private readonly workers: Promise<void>[] = [];
-  private running = true;
+  private isRunning = true;
   private lastSuccessMs = performance.now();
 
   constructor(
     private readonly random: Random,
-    private readonly violations: Violations,
+    private readonly violations: ViolationLog,
   ) {}
 
   /** Starts writers and readers on one client. */
   start(client: RingraftClient, name: string, shape: LoadShape): void {
-    for (let at = 0; at < shape.chains + shape.hotChains; at++) {
-      const kind = at < shape.hotChains ? 'hot' : 'chain';
+    for (let index = 0; index < shape.chains + shape.hotChains; index++) {
+      const kind = index < shape.hotChains ? 'hot' : 'chain';
       const chain: Chain = {
-        key: `${kind}/${name}/${at}`,
-        sent: 0,
-        refused: new Set(),
-        floor: 0,
+        key: `${kind}/${name}/${index}`,
+        lastSentSequence: 0,
+        refusedSequences: new Set(),
+        minSequence: 0,
         revision: undefined,
         isUncertain: false,
         mayConflict: false,
       };
       this.chains.push(chain);
-      this.workers.push(this.loop(() => this.extend(client, chain)));
+      this.workers.push(this.runLoop(() => this.writeChain(client, chain)));
     }
-    for (let at = 0; at < shape.singleWriters; at++) {
-      let next = 0;
-      this.workers.push(this.loop(() => this.writeSingle(client, `single/${name}/${at}/${next++}`)));
+    for (let index = 0; index < shape.singleWriters; index++) {
+      let nextNumber = 0;
+      this.workers.push(this.runLoop(() => this.writeSingle(client, `single/${name}/${index}/${nextNumber++}`)));
     }
-    for (let at = 0; at < shape.readers; at++) this.workers.push(this.loop(() => this.readSome(client)));
+    for (let index = 0; index < shape.readers; index++)
+      this.workers.push(this.runLoop(() => this.readRandomKey(client)));
   }
 
   async stop(): Promise<void> {
-    this.running = false;
+    this.isRunning = false;
     await Promise.all(this.workers);
   }
 
-  get keys(): number {
+  get keyCount(): number {
     return this.chains.length + this.singles.size;
   }
 
   /** Runs `step` until stopped. A step that returns false is followed by a pause. */
-  private async loop(step: () => Promise<boolean>): Promise<void> {
-    while (this.running) {
+  private async runLoop(step: () => Promise<boolean>): Promise<void> {
+    while (this.isRunning) {
       try {
-        if (!(await step())) await sleep(pauseMs);
+        if (!(await step())) await sleep(backoffMs);
       } catch (error) {
         this.violations.add(`a client threw what is no operating error: ${messageOf(error)}`);
         return;
@@ -108,7 +109,7 @@ export class Load {
     }
   }
 
-  private acknowledged(): void {
+  private recordAcknowledged(): void {
     const nowMs = performance.now();
     this.longestGapMs = Math.max(this.longestGapMs, nowMs - this.lastSuccessMs);
     this.lastSuccessMs = nowMs;
@@ -116,41 +117,41 @@ export class Load {
   }
 
   /** Whether a failed write may have happened. */
-  private note(error: unknown): 'no' | 'unknown' {
+  private recordFailure(error: unknown): 'no' | 'unknown' {
     if (!isRingraftError(error)) throw error;
     if (error.happened === 'unknown') this.totals.unknown++;
     else this.totals.failed++;
     return error.happened;
   }
 
-  private async extend(client: RingraftClient, chain: Chain): Promise<boolean> {
-    if (chain.isUncertain && !(await this.learn(client, chain))) return false;
-    const sequence = ++chain.sent;
+  private async writeChain(client: RingraftClient, chain: Chain): Promise<boolean> {
+    if (chain.isUncertain && !(await this.refreshChain(client, chain))) return false;
+    const sequence = ++chain.lastSentSequence;
     const condition = chain.revision === undefined ? { ifAbsent: true } : { ifRevision: chain.revision };
     try {
-      const { revision } = await client.put(bucket, chain.key, valueWritten(chain.key, sequence), condition);
-      Object.assign(chain, { revision, floor: Math.max(chain.floor, sequence), mayConflict: false });
-      this.acknowledged();
+      const { revision } = await client.put(bucket, chain.key, valueFor(chain.key, sequence), condition);
+      Object.assign(chain, { revision, minSequence: Math.max(chain.minSequence, sequence), mayConflict: false });
+      this.recordAcknowledged();
       return true;
     } catch (error) {
       chain.isUncertain = true;
       if (isRingraftError(error, 'CONFLICT')) {
-        chain.refused.add(sequence);
+        chain.refusedSequences.add(sequence);
         this.totals.conflicts++;
         if (!chain.mayConflict) this.violations.add(`${chain.key}: write ${sequence} conflicts and nobody else wrote`);
-      } else if (this.note(error) === 'unknown') chain.mayConflict = true;
-      else chain.refused.add(sequence);
+      } else if (this.recordFailure(error) === 'unknown') chain.mayConflict = true;
+      else chain.refusedSequences.add(sequence);
       return false;
     }
   }
 
   /** Reads the chain's current value. */
-  private async learn(client: RingraftClient, chain: Chain): Promise<boolean> {
-    const { floor } = chain;
+  private async refreshChain(client: RingraftClient, chain: Chain): Promise<boolean> {
+    const { minSequence } = chain;
     try {
-      const found = await client.get(bucket, chain.key);
-      this.checkChain(chain, floor, found);
-      Object.assign(chain, { revision: found?.revision, isUncertain: false });
+      const readResult = await client.get(bucket, chain.key);
+      this.checkChain(chain, minSequence, readResult);
+      Object.assign(chain, { revision: readResult?.revision, isUncertain: false });
       return true;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
@@ -161,32 +162,32 @@ export class Load {
   private async writeSingle(client: RingraftClient, key: string): Promise<boolean> {
     this.singles.set(key, 'sent');
     try {
-      await client.put(bucket, key, valueWritten(key, singleSequence));
+      await client.put(bucket, key, valueFor(key, singleSequence));
       this.singles.set(key, 'there');
       this.singleKeys.push(key);
-      this.acknowledged();
+      this.recordAcknowledged();
       return true;
     } catch (error) {
-      if (this.note(error) === 'no') this.singles.set(key, 'refused');
+      if (this.recordFailure(error) === 'no') this.singles.set(key, 'refused');
       else this.singleKeys.push(key);
       return false;
     }
   }
 
   /** One read of a random chain or of a random single. */
-  private async readSome(client: RingraftClient): Promise<boolean> {
-    const ofChain = randomBetween(this.random, 0, 1) === 0 || this.singleKeys.length === 0;
-    const most = (ofChain ? this.chains.length : this.singleKeys.length) - 1;
-    const at = randomBetween(this.random, 0, most);
+  private async readRandomKey(client: RingraftClient): Promise<boolean> {
+    const isChainRead = randomBetween(this.random, 0, 1) === 0 || this.singleKeys.length === 0;
+    const maxIndex = (isChainRead ? this.chains.length : this.singleKeys.length) - 1;
+    const index = randomBetween(this.random, 0, maxIndex);
     try {
-      if (ofChain) {
-        const chain = this.chains[at] as Chain;
-        const { floor } = chain;
-        this.checkChain(chain, floor, await client.get(bucket, chain.key));
+      if (isChainRead) {
+        const chain = this.chains[index] as Chain;
+        const { minSequence } = chain;
+        this.checkChain(chain, minSequence, await client.get(bucket, chain.key));
       } else {
-        const key = this.singleKeys[at] as string;
-        const before = this.singles.get(key);
-        this.checkSingle(key, before, await client.get(bucket, key));
+        const key = this.singleKeys[index] as string;
+        const previousState = this.singles.get(key);
+        this.checkSingle(key, previousState, await client.get(bucket, key));
       }
       this.totals.reads++;
       return true;
@@ -196,31 +197,31 @@ export class Load {
     }
   }
 
-  private checkChain(chain: Chain, floor: number, found: GetResult | undefined): void {
-    const { key, sent, refused } = chain;
-    if (found === undefined) {
-      if (floor > 0) this.violations.add(`${key}: gone, ${floor} was there`);
+  private checkChain(chain: Chain, minSequence: number, readResult: GetResult | undefined): void {
+    const { key, lastSentSequence, refusedSequences } = chain;
+    if (readResult === undefined) {
+      if (minSequence > 0) this.violations.add(`${key}: gone, ${minSequence} was there`);
       return;
     }
-    const sequence = Number(found.value.subarray(0, 12).toString('latin1'));
-    if (!(sequence >= 1 && sequence <= sent) || !found.value.equals(valueWritten(key, sequence))) {
-      this.violations.add(`${key}: holds what nobody wrote (${found.value.subarray(0, 60).toString('latin1')})`);
-    } else if (sequence < floor) this.violations.add(`${key}: went back from ${floor} to ${sequence}`);
-    else if (refused.has(sequence)) this.violations.add(`${key}: holds ${sequence}, which was refused`);
-    else chain.floor = Math.max(chain.floor, sequence);
+    const sequence = Number(readResult.value.subarray(0, 12).toString('latin1'));
+    if (!(sequence >= 1 && sequence <= lastSentSequence) || !readResult.value.equals(valueFor(key, sequence))) {
+      this.violations.add(`${key}: holds what nobody wrote (${readResult.value.subarray(0, 60).toString('latin1')})`);
+    } else if (sequence < minSequence) this.violations.add(`${key}: went back from ${minSequence} to ${sequence}`);
+    else if (refusedSequences.has(sequence)) this.violations.add(`${key}: holds ${sequence}, which was refused`);
+    else chain.minSequence = Math.max(chain.minSequence, sequence);
   }
 
   private checkSingle(
     key: string,
-    before: SingleState | undefined,
-    found: { readonly value: Buffer } | undefined,
+    previousState: SingleState | undefined,
+    readResult: { readonly value: Buffer } | undefined,
   ): void {
-    if (before === undefined) this.violations.add(`${key}: nobody wrote that key`);
-    else if (found === undefined) {
-      if (before === 'there') this.violations.add(`${key}: lost`);
-    } else if (!found.value.equals(valueWritten(key, singleSequence))) {
+    if (previousState === undefined) this.violations.add(`${key}: nobody wrote that key`);
+    else if (readResult === undefined) {
+      if (previousState === 'there') this.violations.add(`${key}: lost`);
+    } else if (!readResult.value.equals(valueFor(key, singleSequence))) {
       this.violations.add(`${key}: holds what nobody wrote`);
-    } else if (before === 'refused') this.violations.add(`${key}: is there, the write was refused`);
+    } else if (previousState === 'refused') this.violations.add(`${key}: is there, the write was refused`);
     else this.singles.set(key, 'there');
   }
 
@@ -231,27 +232,28 @@ export class Load {
   async verify(client: RingraftClient): Promise<number> {
     const chains = new Map(this.chains.map((chain) => [chain.key, chain]));
     const keys = [...chains.keys(), ...this.singles.keys()];
-    for (let at = 0; at < keys.length; at += readChunk) {
-      const chunk = keys.slice(at, at + readChunk);
-      const found = await client.getMany(bucket, chunk);
+    for (let index = 0; index < keys.length; index += keysPerRead) {
+      const chunk = keys.slice(index, index + keysPerRead);
+      const results = await client.getMany(bucket, chunk);
       for (const [position, key] of chunk.entries()) {
-        const settled = found[position];
-        if (settled?.ok !== true) throw new Error(`${key} cannot be read: ${String(settled?.error)}`);
+        const outcome = results[position];
+        if (outcome?.ok !== true) throw new Error(`${key} cannot be read: ${String(outcome?.error)}`);
         const chain = chains.get(key);
-        if (chain === undefined) this.checkSingle(key, this.singles.get(key), settled.result);
-        else this.checkChain(chain, chain.floor, settled.result);
+        if (chain === undefined) this.checkSingle(key, this.singles.get(key), outcome.result);
+        else this.checkChain(chain, chain.minSequence, outcome.result);
       }
     }
-    let scanned = 0;
+    let scannedCount = 0;
     for await (const { key } of client.scan(bucket, { keysOnly: true })) {
       const name = key.toString('latin1');
       if (!chains.has(name) && !this.singles.has(name)) this.violations.add(`${name}: nobody wrote that key`);
-      scanned++;
+      scannedCount++;
     }
-    const there =
-      this.chains.filter(({ floor }) => floor > 0).length +
+    const presentCount =
+      this.chains.filter(({ minSequence }) => minSequence > 0).length +
       [...this.singles.values()].filter((state) => state === 'there').length;
-    if (scanned !== there) this.violations.add(`a scan finds ${scanned} keys, reads find ${there}`);
+    if (scannedCount !== presentCount)
+      this.violations.add(`a scan finds ${scannedCount} keys, reads find ${presentCount}`);
     return keys.length;
   }
 }

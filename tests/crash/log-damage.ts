@@ -4,19 +4,19 @@
  */
 import { parseArgs } from 'node:util';
 import { messageOf, type Random, randomBetween, seededRandom } from '../../src/base/index.js';
-import { runToEnd } from '../support/program-runner.js';
+import { runAndExit } from '../support/program-runner.js';
 import { freshSeed } from '../support/seed.js';
 import {
   batchesIn,
   batchHeaderBytes,
-  type Image,
-  type Milestone,
+  type CommitState,
+  type LogImage,
   recordHeaderBytes,
   segmentHeaderBytes,
   writeHistory,
 } from './log-history.js';
-import { judgeCut, judgeFlip, lastBatch, type Verdict } from './log-judge.js';
-import { Violations } from './violations.js';
+import { checkBitFlip, checkTruncation, type DamageVerdict, lastBatch } from './log-judge.js';
+import { ViolationLog } from './violations.js';
 
 const usage = `npm run crash:log -- [options]: truncates and corrupts a write-ahead log, checks its recovery.
   --samples N    bits to flip besides those of the headers (20000)
@@ -24,14 +24,14 @@ const usage = `npm run crash:log -- [options]: truncates and corrupts a write-ah
   -o json        print the result as one JSON object
 `;
 
-const commits = 160;
-const batchesCutEverywhere = 40;
+const commitCount = 160;
+const fullyTruncatedBatches = 40;
 const progressIntervalMs = 5000;
 
-type Options = { readonly samples: number; readonly seed: number; readonly json: boolean };
-type Counts = { exact: number; reported: number; falseAlarms: number; lastBatchCut: number };
+type DamageOptions = { readonly samples: number; readonly seed: number; readonly json: boolean };
+type VerdictCounts = { exact: number; reported: number; falseAlarms: number; lastBatchCut: number };
 
-function optionsFrom(args: readonly string[]): Options {
+function parseOptions(args: readonly string[]): DamageOptions {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -53,101 +53,105 @@ function optionsFrom(args: readonly string[]): Options {
 }
 
 /** The first bytes of every header, with their lengths: of segments, batches and records. */
-function* headersIn(image: Image): Generator<readonly [name: string, at: number, length: number]> {
+function* headerRanges(image: LogImage): Generator<readonly [name: string, at: number, length: number]> {
   for (const name of image.keys()) yield [name, 0, segmentHeaderBytes];
   for (const { name, start, end } of batchesIn(image)) {
     yield [name, start, batchHeaderBytes];
     const bytes = image.get(name) as Buffer;
-    for (let at = start + batchHeaderBytes; at < end; at += recordHeaderBytes + bytes.readUInt32BE(at)) {
-      yield [name, at, recordHeaderBytes];
+    for (
+      let offset = start + batchHeaderBytes;
+      offset < end;
+      offset += recordHeaderBytes + bytes.readUInt32BE(offset)
+    ) {
+      yield [name, offset, recordHeaderBytes];
     }
   }
 }
 
-class Examination {
+class DamageRun {
   readonly counts = { cuts: 0, headerBits: 0, sampledBits: 0 };
-  readonly verdicts: Counts = { exact: 0, reported: 0, falseAlarms: 0, lastBatchCut: 0 };
-  readonly violations: Violations;
+  readonly verdicts: VerdictCounts = { exact: 0, reported: 0, falseAlarms: 0, lastBatchCut: 0 };
+  readonly violations: ViolationLog;
   private readonly random: Random;
   private nextProgressMs = performance.now() + progressIntervalMs;
 
   constructor(
-    private readonly options: Options,
-    private readonly stop: AbortSignal,
+    private readonly options: DamageOptions,
+    private readonly stopSignal: AbortSignal,
   ) {
     this.random = seededRandom(options.seed);
-    this.violations = new Violations((text) => this.say(text));
+    this.violations = new ViolationLog((text) => this.log(text));
   }
 
-  private say(text: string): void {
+  private log(text: string): void {
     (this.options.json ? process.stderr : process.stdout).write(`${text}\n`);
   }
 
-  private step(): void {
-    this.stop.throwIfAborted();
+  private reportProgress(): void {
+    this.stopSignal.throwIfAborted();
     if (performance.now() < this.nextProgressMs) return;
     this.nextProgressMs = performance.now() + progressIntervalMs;
     const { cuts, headerBits, sampledBits } = this.counts;
-    this.say(`${cuts} cuts, ${headerBits} bits of headers, ${sampledBits} sampled bits`);
+    this.log(`${cuts} cuts, ${headerBits} bits of headers, ${sampledBits} sampled bits`);
   }
 
   async run(): Promise<Readonly<Record<string, number>>> {
     const { samples, seed } = this.options;
-    this.say(`seed ${seed}: writing ${commits} batches to a real disk`);
-    const history = await writeHistory(this.random, commits);
-    await this.cutAll(history);
+    this.log(`seed ${seed}: writing ${commitCount} batches to a real disk`);
+    const history = await writeHistory(this.random, commitCount);
+    await this.truncateAll(history);
     await this.flipHeaders(history);
-    for (let sample = 0; sample < samples; sample++) await this.flipOne(history);
-    const { image } = history.at(-1) as Milestone;
+    for (let sample = 0; sample < samples; sample++) await this.flipRandomBit(history);
+    const { image } = history.at(-1) as CommitState;
     const segmentsAtEnd = image.size;
-    const found = { seed, batches: commits, segmentsAtEnd, ...this.counts, ...this.verdicts };
-    return { ...found, violations: this.violations.count };
+    const stats = { seed, batches: commitCount, segmentsAtEnd, ...this.counts, ...this.verdicts };
+    return { ...stats, violations: this.violations.count };
   }
 
-  private async cutAll(history: readonly Milestone[]): Promise<void> {
-    for (const [at, milestone] of history.entries()) {
-      const { start, end } = lastBatch(milestone.image);
-      const stride = at >= history.length - batchesCutEverywhere ? 1 : end - start;
-      for (let cut = start; cut <= end; cut += stride) {
-        this.step();
-        const wrong = await judgeCut(history[at - 1], milestone, cut);
-        if (wrong !== undefined) this.violations.add(`after commit ${at + 1}: ${wrong}`);
+  private async truncateAll(history: readonly CommitState[]): Promise<void> {
+    for (const [index, commitState] of history.entries()) {
+      const { start, end } = lastBatch(commitState.image);
+      const stride = index >= history.length - fullyTruncatedBatches ? 1 : end - start;
+      for (let truncateOffset = start; truncateOffset <= end; truncateOffset += stride) {
+        this.reportProgress();
+        const problem = await checkTruncation(history[index - 1], commitState, truncateOffset);
+        if (problem !== undefined) this.violations.add(`after commit ${index + 1}: ${problem}`);
         this.counts.cuts++;
       }
     }
   }
 
   /** Flips the header bits of the final image of the history. */
-  private async flipHeaders(history: readonly Milestone[]): Promise<void> {
-    const at = history.length - 1;
-    for (const [name, from, length] of headersIn((history[at] as Milestone).image)) {
-      for (let bit = from * 8; bit < (from + length) * 8; bit++) {
-        await this.flip(history, at, name, bit);
+  private async flipHeaders(history: readonly CommitState[]): Promise<void> {
+    const index = history.length - 1;
+    for (const [name, startOffset, length] of headerRanges((history[index] as CommitState).image)) {
+      for (let bit = startOffset * 8; bit < (startOffset + length) * 8; bit++) {
+        await this.flipBit(history, index, name, bit);
         this.counts.headerBits++;
       }
     }
   }
 
   /** Flips a random bit of a random file at a random point of the history. */
-  private async flipOne(history: readonly Milestone[]): Promise<void> {
-    const at = randomBetween(this.random, 0, history.length - 1);
-    const files = [...(history[at] as Milestone).image];
+  private async flipRandomBit(history: readonly CommitState[]): Promise<void> {
+    const index = randomBetween(this.random, 0, history.length - 1);
+    const files = [...(history[index] as CommitState).image];
     const [name, bytes] = files[randomBetween(this.random, 0, files.length - 1)] as [string, Buffer];
-    await this.flip(history, at, name, randomBetween(this.random, 0, bytes.length * 8 - 1));
+    await this.flipBit(history, index, name, randomBetween(this.random, 0, bytes.length * 8 - 1));
     this.counts.sampledBits++;
   }
 
-  private async flip(history: readonly Milestone[], at: number, name: string, bit: number): Promise<void> {
-    this.step();
-    this.note(at, await judgeFlip(history[at - 1], history[at] as Milestone, name, bit));
+  private async flipBit(history: readonly CommitState[], index: number, name: string, bit: number): Promise<void> {
+    this.reportProgress();
+    this.recordVerdict(index, await checkBitFlip(history[index - 1], history[index] as CommitState, name, bit));
   }
 
-  private note(at: number, verdict: Verdict): void {
+  private recordVerdict(index: number, verdict: DamageVerdict): void {
     if (verdict === 'exact') this.verdicts.exact++;
     else if (verdict === 'reported') this.verdicts.reported++;
     else if (verdict === 'false alarm') this.verdicts.falseAlarms++;
     else if (verdict === 'last batch cut') this.verdicts.lastBatchCut++;
-    else this.violations.add(`after commit ${at + 1}: ${verdict.violation}`);
+    else this.violations.add(`after commit ${index + 1}: ${verdict.violation}`);
   }
 }
 
@@ -161,12 +165,12 @@ const labels: Readonly<Record<string, string>> = {
   lastBatchCut: 'last batch cut as if torn',
 };
 
-runToEnd({
-  async run(stop) {
-    const options = optionsFrom(process.argv.slice(2));
-    const examination = new Examination(options, stop);
-    const found = await examination.run();
-    const { violations } = examination;
+runAndExit({
+  async run(stopSignal) {
+    const options = parseOptions(process.argv.slice(2));
+    const damageRun = new DamageRun(options, stopSignal);
+    const found = await damageRun.run();
+    const { violations } = damageRun;
     const rows = Object.entries(found).map(([name, value]) => {
       return `${(labels[name] ?? name).padEnd(28)}${String(value).padStart(12)}\n`;
     });

@@ -13,69 +13,73 @@
 import { systemClock } from '../../src/base/index.js';
 import { openWal, type Wal } from '../../src/storage/wal/index.js';
 import { MemoryDisk } from '../support/memory-disk.js';
-import { type BatchPlace, batchesIn, type Image, type Milestone, segmentBytes } from './log-history.js';
-import { type GroupState, isEqual, type LogState, lastIndexOf, stateOf } from './log-model.js';
+import { type BatchLocation, batchesIn, type CommitState, type LogImage, segmentBytes } from './log-history.js';
+import { type GroupState, isSameGroupState, type LogState, lastIndexOf, stateOf } from './log-model.js';
 
 const directory = '/log';
 
-export function recoverFrom(image: Image): ReturnType<typeof openWal> {
-  const disk = MemoryDisk.of(new Map([...image].map(([name, bytes]) => [`${directory}/${name}`, bytes])));
+export function recoverFrom(image: LogImage): ReturnType<typeof openWal> {
+  const disk = MemoryDisk.fromImage(new Map([...image].map(([name, bytes]) => [`${directory}/${name}`, bytes])));
   return openWal(disk, { directory, segmentBytes, clock: systemClock });
 }
 
 /** How the log differs from the state; undefined when it does not. */
-export function difference(wal: Wal, state: LogState): string | undefined {
+export function describeDifference(wal: Wal, state: LogState): string | undefined {
   if (wal.damage !== undefined) return `the log reports ${wal.damage}`;
   for (const [shardId, group] of wal.recovered) {
     if (group.damage !== undefined) return `shard ${shardId} reports ${group.damage}`;
-    if (!isEqual(stateOf(group), state.get(shardId))) return `shard ${shardId} is ${describe(stateOf(group))}`;
+    if (!isSameGroupState(stateOf(group), state.get(shardId)))
+      return `shard ${shardId} is ${describeGroup(stateOf(group))}`;
   }
   for (const shardId of state.keys()) if (!wal.recovered.has(shardId)) return `shard ${shardId} is missing`;
   return undefined;
 }
 
-const describe = ({ base, hardState, entries }: GroupState): string =>
+const describeGroup = ({ base, hardState, entries }: GroupState): string =>
   `after ${base.index} ${entries.length} entries, term ${hardState.currentTerm}, vote ${hardState.votedFor}`;
 
 /** The last batch of an image. */
-export function lastBatch(image: Image): BatchPlace {
+export function lastBatch(image: LogImage): BatchLocation {
   const batches = batchesIn(image);
-  return batches.reduce((last, batch) => (batch.number > last.number ? batch : last), batches[0] as BatchPlace);
+  return batches.reduce(
+    (last, batch) => (batch.batchNumber > last.batchNumber ? batch : last),
+    batches[0] as BatchLocation,
+  );
 }
 
 /**
- * The files after a power cut in which the milestone's batch reached the disk up to byte `cut` of its segment. The rest is what
+ * The files after a power cut in which the milestone's batch reached the disk up to byte `truncateOffset` of its segment. The rest is what
  * the disk held when the write began. The previous commit cannot tell that: a restart may have replaced a file under the same name.
  */
-export function cutAt({ beforeWrite, image }: Milestone, cut: number): Image {
+export function truncatedImage({ beforeWrite, image }: CommitState, truncateOffset: number): LogImage {
   const { name, start } = lastBatch(image);
   const file = Buffer.from(beforeWrite.get(name) as Buffer);
-  (image.get(name) as Buffer).copy(file, start, start, cut);
+  (image.get(name) as Buffer).copy(file, start, start, truncateOffset);
   return new Map(beforeWrite).set(name, file);
 }
 
 /** Describes what is wrong after recovery from that cut, or returns undefined. */
-export async function judgeCut(
-  before: Milestone | undefined,
-  milestone: Milestone,
-  cut: number,
+export async function checkTruncation(
+  previousCommit: CommitState | undefined,
+  commitState: CommitState,
+  truncateOffset: number,
 ): Promise<string | undefined> {
-  const { name, end } = lastBatch(milestone.image);
-  const files = cutAt(milestone, cut);
-  const isWhole = isSame(files, milestone.image, name, end);
-  const expected = isWhole ? milestone.state : (before?.state ?? new Map());
-  const found = difference(await recoverFrom(files), expected);
-  return found === undefined ? undefined : `${name} cut at ${cut}: ${found}`;
+  const { name, end } = lastBatch(commitState.image);
+  const files = truncatedImage(commitState, truncateOffset);
+  const isBatchComplete = hasSamePrefix(files, commitState.image, name, end);
+  const expected = isBatchComplete ? commitState.state : (previousCommit?.state ?? new Map());
+  const problem = describeDifference(await recoverFrom(files), expected);
+  return problem === undefined ? undefined : `${name} cut at ${truncateOffset}: ${problem}`;
 }
 
 /** Whether the first bytes of the file are the same in both. */
-export const isSame = (one: Image, other: Image, name: string, end: number): boolean =>
-  one
+export const hasSamePrefix = (a: LogImage, b: LogImage, name: string, end: number): boolean =>
+  a
     .get(name)
     ?.subarray(0, end)
-    .equals(other.get(name)?.subarray(0, end) ?? Buffer.alloc(0)) ?? false;
+    .equals(b.get(name)?.subarray(0, end) ?? Buffer.alloc(0)) ?? false;
 
-export type Verdict =
+export type DamageVerdict =
   /** Everything is as acknowledged and nothing is reported. */
   | 'exact'
   /** Something is lost, and every group that lost something says so. */
@@ -86,49 +90,53 @@ export type Verdict =
   | 'last batch cut'
   | { readonly violation: string };
 
-const knownCommit = ({ base, hardState }: GroupState): number => Math.max(base.index, hardState.commitIndex);
+const knownCommitIndex = ({ base, hardState }: GroupState): number => Math.max(base.index, hardState.commitIndex);
 
 /** `bit` counts from the first bit of the file. */
-export async function judgeFlip(
-  before: Milestone | undefined,
-  milestone: Milestone,
+export async function checkBitFlip(
+  previousCommit: CommitState | undefined,
+  commitState: CommitState,
   name: string,
   bit: number,
-): Promise<Verdict> {
-  const damaged = Buffer.from(milestone.image.get(name) as Buffer);
-  const at = bit >>> 3;
-  damaged[at] = (damaged[at] as number) ^ (1 << (bit & 7));
-  const wal = await recoverFrom(new Map(milestone.image).set(name, damaged));
-  const last = lastBatch(milestone.image);
-  const isInLast = name === last.name && at >= last.start && at < last.end;
-  const violation = (what: string): Verdict => ({ violation: `bit ${bit & 7} of byte ${at} of ${name}: ${what}` });
-  let [reports, losses, cuts, applied] = [wal.damage === undefined ? 0 : 1, 0, 0, 0];
-  for (const shardId of new Set([...milestone.state.keys(), ...wal.recovered.keys()])) {
-    const wanted = milestone.state.get(shardId);
+): Promise<DamageVerdict> {
+  const damagedFile = Buffer.from(commitState.image.get(name) as Buffer);
+  const byteOffset = bit >>> 3;
+  damagedFile[byteOffset] = (damagedFile[byteOffset] as number) ^ (1 << (bit & 7));
+  const wal = await recoverFrom(new Map(commitState.image).set(name, damagedFile));
+  const last = lastBatch(commitState.image);
+  const isInLastBatch = name === last.name && byteOffset >= last.start && byteOffset < last.end;
+  const violation = (description: string): DamageVerdict => ({
+    violation: `bit ${bit & 7} of byte ${byteOffset} of ${name}: ${description}`,
+  });
+  let [reportedGroups, groupsWithLoss, truncatedGroups, appliedGroups] = [wal.damage === undefined ? 0 : 1, 0, 0, 0];
+  for (const shardId of new Set([...commitState.state.keys(), ...wal.recovered.keys()])) {
+    const expectedState = commitState.state.get(shardId);
     const group = wal.recovered.get(shardId);
-    const found = group === undefined ? undefined : stateOf(group);
-    const isSame = isEqual(found, wanted);
+    const recoveredState = group === undefined ? undefined : stateOf(group);
+    const isSame = isSameGroupState(recoveredState, expectedState);
     const isReported = group === undefined ? wal.damage !== undefined : group.damage !== undefined;
     if (isReported) {
-      reports++;
-      if (!isSame) losses++;
+      reportedGroups++;
+      if (!isSame) groupsWithLoss++;
       continue;
     }
-    const earlier = before?.state.get(shardId);
+    const previousState = previousCommit?.state.get(shardId);
     if (isSame) {
-      if (!isEqual(wanted, earlier)) applied++;
+      if (!isSameGroupState(expectedState, previousState)) appliedGroups++;
       continue;
     }
-    if (!isInLast || !isEqual(found, earlier)) {
-      return violation(`shard ${shardId} reads back as ${found === undefined ? 'nothing' : describe(found)}`);
+    if (!isInLastBatch || !isSameGroupState(recoveredState, previousState)) {
+      return violation(
+        `shard ${shardId} reads back as ${recoveredState === undefined ? 'nothing' : describeGroup(recoveredState)}`,
+      );
     }
-    if (found !== undefined && lastIndexOf(found) < knownCommit(found)) {
+    if (recoveredState !== undefined && lastIndexOf(recoveredState) < knownCommitIndex(recoveredState)) {
       return violation(`shard ${shardId} lost entries that the log knows to be committed`);
     }
-    cuts++;
+    truncatedGroups++;
   }
-  if (cuts > 0 && applied > 0) return violation('a part of the last batch is there');
-  if (cuts > 0) return 'last batch cut';
-  if (reports === 0) return 'exact';
-  return losses > 0 ? 'reported' : 'false alarm';
+  if (truncatedGroups > 0 && appliedGroups > 0) return violation('a part of the last batch is there');
+  if (truncatedGroups > 0) return 'last batch cut';
+  if (reportedGroups === 0) return 'exact';
+  return groupsWithLoss > 0 ? 'reported' : 'false alarm';
 }

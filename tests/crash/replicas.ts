@@ -5,24 +5,24 @@ import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { type Engine, type EngineRange, openEngine } from '../../src/storage/engine/index.js';
 import { dataRange, indexRange } from '../../src/storage/state-machine/records/keys.js';
 import { nextPairs } from '../support/engine-calls.js';
-import type { Violations } from './violations.js';
+import type { ViolationLog } from './violations.js';
 
 const pageSize = 500;
 
-type Summary = { readonly pairs: number; readonly hash: string };
+type RangeChecksum = { readonly pairs: number; readonly hash: string };
 
-async function summaryOf(engine: Engine, range: EngineRange): Promise<Summary> {
+async function digestOf(engine: Engine, range: EngineRange): Promise<RangeChecksum> {
   const hash = createHash('sha256');
   const iterator = engine.iterate(range);
-  const length = Buffer.alloc(8);
+  const lengthHeader = Buffer.alloc(8);
   let count = 0;
   for (;;) {
     const pairs = await nextPairs(iterator, pageSize);
     if (pairs.length === 0) break;
     for (const [key, value] of pairs) {
-      length.writeUInt32BE(key.length, 0);
-      length.writeUInt32BE(value.length, 4);
-      hash.update(length).update(key).update(value);
+      lengthHeader.writeUInt32BE(key.length, 0);
+      lengthHeader.writeUInt32BE(value.length, 4);
+      hash.update(lengthHeader).update(key).update(value);
     }
     count += pairs.length;
   }
@@ -31,44 +31,47 @@ async function summaryOf(engine: Engine, range: EngineRange): Promise<Summary> {
 }
 
 /** What is compared: the data of every shard in every bucket, and every bucket's index. */
-function* ranges({ shards, buckets }: ClusterMap): Generator<{ readonly what: string; readonly range: EngineRange }> {
+function* comparedRanges({
+  shards,
+  buckets,
+}: ClusterMap): Generator<{ readonly label: string; readonly range: EngineRange }> {
   for (const { id, name } of buckets) {
     for (const shard of shards) {
-      yield { what: `shard ${shard.id}, bucket ${name}`, range: dataRange(id, shard.arcStart, shard.arcEnd) };
+      yield { label: `shard ${shard.id}, bucket ${name}`, range: dataRange(id, shard.arcStart, shard.arcEnd) };
     }
-    yield { what: `index of bucket ${name}`, range: indexRange(id, Buffer.alloc(0), undefined) };
+    yield { label: `index of bucket ${name}`, range: indexRange(id, Buffer.alloc(0), undefined) };
   }
 }
 
-export type Comparison = { readonly ranges: number; readonly pairs: number };
+export type ReplicaComparison = { readonly ranges: number; readonly pairs: number };
 
 /** Every node has a replica of every shard here. */
 export async function compareReplicas(
   dataDirectory: string,
   nodeIds: readonly string[],
   map: ClusterMap,
-  violations: Violations,
-): Promise<Comparison> {
+  violations: ViolationLog,
+): Promise<ReplicaComparison> {
   const engines = nodeIds.map((id) => openEngine('rocksdb', join(dataDirectory, id, 'state')));
   await Promise.all(engines.map((engine) => engine.open()));
-  let compared = 0;
+  let comparedCount = 0;
   let pairs = 0;
   try {
-    for (const { what, range } of ranges(map)) {
-      const summaries: Summary[] = [];
-      for (const engine of engines) summaries.push(await summaryOf(engine, range));
-      const [first] = summaries as [Summary];
-      if (summaries.some(({ hash }) => hash !== first.hash)) {
-        const found = nodeIds.map(
-          (id, at) => `${id} ${summaries[at]?.pairs} pairs ${summaries[at]?.hash.slice(0, 12)}`,
+    for (const { label, range } of comparedRanges(map)) {
+      const digests: RangeChecksum[] = [];
+      for (const engine of engines) digests.push(await digestOf(engine, range));
+      const [firstDigest] = digests as [RangeChecksum];
+      if (digests.some(({ hash }) => hash !== firstDigest.hash)) {
+        const descriptions = nodeIds.map(
+          (id, index) => `${id} ${digests[index]?.pairs} pairs ${digests[index]?.hash.slice(0, 12)}`,
         );
-        violations.add(`${what}: the replicas differ: ${found.join(', ')}`);
+        violations.add(`${label}: the replicas differ: ${descriptions.join(', ')}`);
       }
-      compared++;
-      pairs += first.pairs;
+      comparedCount++;
+      pairs += firstDigest.pairs;
     }
   } finally {
     await Promise.all(engines.map((engine) => engine.close()));
   }
-  return { ranges: compared, pairs };
+  return { ranges: comparedCount, pairs };
 }

@@ -1,46 +1,50 @@
 /** The output of a crash run: periodic progress lines, and a table or one JSON object at the end. */
-import type { Load } from './load.js';
-import type { Nodes } from './nodes.js';
-import type { Comparison } from './replicas.js';
-import type { Violations } from './violations.js';
+import type { CrashLoad } from './load.js';
+import type { CrashNodes } from './nodes.js';
+import type { ReplicaComparison } from './replicas.js';
+import type { ViolationLog } from './violations.js';
 
-export type Outcome = {
+export type CrashResult = {
   readonly seed: number;
   /** From the first start to the last acknowledged write. */
   readonly loadMs: number;
-  readonly nodes: Nodes;
-  readonly load: Load;
+  readonly nodes: CrashNodes;
+  readonly load: CrashLoad;
   readonly keysVerified: number;
-  readonly comparison: Comparison;
-  readonly violations: Violations;
+  readonly comparison: ReplicaComparison;
+  readonly violations: ViolationLog;
 };
 
-const seconds = (ms: number): string => (ms / 1000).toFixed(1);
-const grouped = (count: number): string => count.toLocaleString('en-US');
+const formatSeconds = (ms: number): string => (ms / 1000).toFixed(1);
+const formatCount = (count: number): string => count.toLocaleString('en-US');
 
-export function progressLine(sinceStartMs: number, { kills, running, sums }: Nodes, { totals }: Load): string {
-  const rate = Math.round(totals.acknowledged / (sinceStartMs / 1000));
+export function progressLine(
+  elapsedMs: number,
+  { kills, runningIds, counterSums }: CrashNodes,
+  { totals }: CrashLoad,
+): string {
+  const rate = Math.round(totals.acknowledged / (elapsedMs / 1000));
   return [
-    `${seconds(sinceStartMs).padStart(7)} s`,
+    `${formatSeconds(elapsedMs).padStart(7)} s`,
     `${kills} kills`,
-    `${running.length} nodes up`,
-    `${grouped(totals.acknowledged)} writes (${grouped(rate)}/s)`,
+    `${runningIds.length} nodes up`,
+    `${formatCount(totals.acknowledged)} writes (${formatCount(rate)}/s)`,
     `${totals.unknown} unknown`,
-    `${grouped(totals.reads)} reads`,
-    `${sums.snapshotsInstalled} snapshots`,
+    `${formatCount(totals.reads)} reads`,
+    `${counterSums.snapshotsInstalled} snapshots`,
   ].join('   ');
 }
 
-function facts(outcome: Outcome): Readonly<Record<string, number>> {
-  const { seed, loadMs, nodes, load, keysVerified, comparison, violations } = outcome;
+function statsOf(result: CrashResult): Readonly<Record<string, number>> {
+  const { seed, loadMs, nodes, load, keysVerified, comparison, violations } = result;
   const { totals } = load;
   return {
     seed,
     kills: nodes.kills,
-    twoAtOnce: nodes.together.two,
-    allAtOnce: nodes.together.all,
+    twoAtOnce: nodes.simultaneousKills.two,
+    allAtOnce: nodes.simultaneousKills.all,
     restarts: nodes.starts - 3,
-    restartsRefused: nodes.refused,
+    restartsRefused: nodes.unexpectedExits,
     writesAcknowledged: totals.acknowledged,
     writesUnknown: totals.unknown,
     writesFailed: totals.failed,
@@ -49,8 +53,8 @@ function facts(outcome: Outcome): Readonly<Record<string, number>> {
     keysVerified,
     rangesCompared: comparison.ranges,
     pairsComparedPerNode: comparison.pairs,
-    logTrims: nodes.sums.logTrims,
-    snapshotsInstalled: nodes.sums.snapshotsInstalled,
+    logTrims: nodes.counterSums.logTrims,
+    snapshotsInstalled: nodes.counterSums.snapshotsInstalled,
     longestWithoutWriteMs: Math.round(load.longestGapMs),
     loadMs: Math.round(loadMs),
     violations: violations.count,
@@ -58,15 +62,15 @@ function facts(outcome: Outcome): Readonly<Record<string, number>> {
 }
 
 /** Turns `writesAcknowledged` into `writes acknowledged`. */
-const label = (name: string): string =>
+const labelOf = (name: string): string =>
   name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`).replace(/ ms$/, ', ms');
 
-export function closing(outcome: Outcome, json: boolean): string {
-  const { kept } = outcome.violations;
-  const found = facts(outcome);
-  if (json) return `${JSON.stringify({ ...found, found: kept })}\n`;
+export function formatResult(result: CrashResult, asJson: boolean): string {
+  const { kept } = result.violations;
+  const found = statsOf(result);
+  if (asJson) return `${JSON.stringify({ ...found, found: kept })}\n`;
   const rows = Object.entries(found).map(([name, value]) => {
-    return `${label(name).padEnd(28)}${(name === 'seed' ? String(value) : grouped(value)).padStart(12)}`;
+    return `${labelOf(name).padEnd(28)}${(name === 'seed' ? String(value) : formatCount(value)).padStart(12)}`;
   });
   return `\n${rows.join('\n')}\n`;
 }

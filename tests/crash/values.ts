@@ -1,5 +1,5 @@
 /** The values a crash run writes: each is determined by its key and sequence number, and no two are alike. */
-const headBytes = 12;
+const headerBytes = 12;
 
 /** Sizes vary from write to write; `hot` chains are large, so that they outrun the log that is kept. */
 function sizeOf(key: string, sequence: number): number {
@@ -8,9 +8,9 @@ function sizeOf(key: string, sequence: number): number {
 }
 
 /** The sequence number in twelve digits, the key, then filler. */
-export function valueWritten(key: string, sequence: number): Buffer {
-  const value = Buffer.alloc(headBytes + key.length + sizeOf(key, sequence), 97 + (sequence % 26));
-  value.write(String(sequence).padStart(headBytes, '0'), 0, 'latin1');
-  value.write(key, headBytes, 'latin1');
+export function valueFor(key: string, sequence: number): Buffer {
+  const value = Buffer.alloc(headerBytes + key.length + sizeOf(key, sequence), 97 + (sequence % 26));
+  value.write(String(sequence).padStart(headerBytes, '0'), 0, 'latin1');
+  value.write(key, headerBytes, 'latin1');
   return value;
 }

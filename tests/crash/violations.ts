@@ -1,16 +1,16 @@
 /** The violations of a run. All are counted, and the first ones are printed. */
-const keptViolations = 40;
+const maxKeptViolations = 40;
 
-export class Violations {
+export class ViolationLog {
   readonly kept: string[] = [];
   count = 0;
 
-  constructor(private readonly say: (text: string) => void) {}
+  constructor(private readonly log: (text: string) => void) {}
 
-  add(what: string): void {
+  add(description: string): void {
     this.count++;
-    if (this.kept.length >= keptViolations) return;
-    this.kept.push(what);
-    this.say(`VIOLATION ${what}`);
+    if (this.kept.length >= maxKeptViolations) return;
+    this.kept.push(description);
+    this.log(`VIOLATION ${description}`);
   }
 }

@@ -3,108 +3,109 @@
  * page is ignored.
  */
 
-export type Command = {
+export type PageCommand = {
   /** The line number in the page, from 1. */
   readonly line: number;
   readonly text: string;
   /** The output that the page shows. */
-  readonly prints: readonly string[];
+  readonly expectedOutput: readonly string[];
 };
 
 /** The expected output of a `console.log`, taken from its trailing comment. */
-export type Remark = { readonly line: number; readonly prints: string };
+export type ExpectedLog = { readonly line: number; readonly expectedOutput: string };
 
-export type Program = {
+export type PageProgram = {
   readonly kind: 'program';
   /** The number of its first line in the page. */
   readonly line: number;
   /** The source, padded so that each line has the same number as in the page. */
   readonly text: string;
-  readonly remarks: readonly Remark[];
+  readonly expectedLogs: readonly ExpectedLog[];
 };
 
 /** A program that a session runs, under the name that its first line gives it. */
 export type NamedFile = { readonly kind: 'file'; readonly line: number; readonly name: string; readonly text: string };
 
-export type Session = { readonly kind: 'session'; readonly commands: readonly Command[] };
+export type ShellSession = { readonly kind: 'session'; readonly commands: readonly PageCommand[] };
 
-export type Example = Session | Program | NamedFile;
+export type Example = ShellSession | PageProgram | NamedFile;
 
-type Block = { readonly language: string; readonly line: number; readonly lines: readonly string[] };
+type CodeBlock = { readonly language: string; readonly line: number; readonly lines: readonly string[] };
 
 /** An HTML comment that begins like this is a session that readers do not see. */
-const hidden = /^<!-- (console)\s*$/;
-const fence = /^```(\w*)\s*$/;
+const hiddenSessionPattern = /^<!-- (console)\s*$/;
+const fencePattern = /^```(\w*)\s*$/;
 
-function* blocksOf(page: string): Generator<Block> {
-  let open: { language: string; line: number; lines: string[]; end: string } | undefined;
+function* blocksOf(page: string): Generator<CodeBlock> {
+  let openBlock: { language: string; line: number; lines: string[]; end: string } | undefined;
   for (const [at, text] of page.split('\n').entries()) {
-    if (open === undefined) {
-      const [, language] = fence.exec(text) ?? hidden.exec(text) ?? [];
+    if (openBlock === undefined) {
+      const [, language] = fencePattern.exec(text) ?? hiddenSessionPattern.exec(text) ?? [];
       if (language !== undefined)
-        open = { language, line: at + 2, lines: [], end: text.startsWith('`') ? '```' : '-->' };
-    } else if (text.trimEnd() === open.end) {
-      yield open;
-      open = undefined;
-    } else open.lines.push(text);
+        openBlock = { language, line: at + 2, lines: [], end: text.startsWith('`') ? '```' : '-->' };
+    } else if (text.trimEnd() === openBlock.end) {
+      yield openBlock;
+      openBlock = undefined;
+    } else openBlock.lines.push(text);
   }
-  if (open !== undefined) throw new Error(`line ${open.line - 1}: this block has no end`);
+  if (openBlock !== undefined) throw new Error(`line ${openBlock.line - 1}: this block has no end`);
 }
 
-function sessionOf({ line, lines }: Block): Session {
-  const commands: { line: number; text: string; prints: string[] }[] = [];
+function sessionOf({ line, lines }: CodeBlock): ShellSession {
+  const commands: { line: number; text: string; expectedOutput: string[] }[] = [];
   for (const [at, text] of lines.entries()) {
-    const last = commands.at(-1);
-    const goesOn = last !== undefined && last.prints.length === 0;
-    if (text.startsWith('$ ')) commands.push({ line: line + at, text: text.slice(2), prints: [] });
-    else if (last === undefined) throw new Error(`line ${line + at}: a session begins with \`$ \` and a command`);
-    else if (goesOn && text.startsWith('> ')) last.text += `\n${text.slice(2)}`;
-    else if (goesOn && last.text.endsWith('\\')) last.text += `\n${text}`;
-    else last.prints.push(text);
+    const lastCommand = commands.at(-1);
+    const mayContinue = lastCommand !== undefined && lastCommand.expectedOutput.length === 0;
+    if (text.startsWith('$ ')) commands.push({ line: line + at, text: text.slice(2), expectedOutput: [] });
+    else if (lastCommand === undefined)
+      throw new Error(`line ${line + at}: a session begins with \`$ \` and a command`);
+    else if (mayContinue && text.startsWith('> ')) lastCommand.text += `\n${text.slice(2)}`;
+    else if (mayContinue && lastCommand.text.endsWith('\\')) lastCommand.text += `\n${text}`;
+    else lastCommand.expectedOutput.push(text);
   }
   return { kind: 'session', commands };
 }
 
-const remark = /\bconsole\.log\(.*\);?\s*\/\/ (.+)$/;
+const expectedLogPattern = /\bconsole\.log\(.*\);?\s*\/\/ (.+)$/;
 
 /** Joins several blocks into one program. */
-function programOf(blocks: readonly Block[]): Program {
+function programOf(blocks: readonly CodeBlock[]): PageProgram {
   const lines: string[] = [];
-  const remarks: Remark[] = [];
+  const expectedLogs: ExpectedLog[] = [];
   for (const block of blocks) {
     while (lines.length < block.line - 1) lines.push('');
     lines.push(...block.lines);
     for (const [at, text] of block.lines.entries()) {
-      const prints = remark.exec(text)?.[1];
-      if (prints !== undefined) remarks.push({ line: block.line + at, prints });
+      const expectedOutput = expectedLogPattern.exec(text)?.[1];
+      if (expectedOutput !== undefined) expectedLogs.push({ line: block.line + at, expectedOutput });
     }
   }
-  return { kind: 'program', line: blocks[0]?.line ?? 0, text: lines.join('\n'), remarks };
+  return { kind: 'program', line: blocks[0]?.line ?? 0, text: lines.join('\n'), expectedLogs };
 }
 
-const isCode = ({ language }: Block): boolean => language === 'ts' || language === 'js';
-const fileHeader = /^\/\/ ([\w-]+\.m?[jt]s)(, continued)?$/;
-const beginsProgram = ({ lines }: Block): boolean =>
+const isCode = ({ language }: CodeBlock): boolean => language === 'ts' || language === 'js';
+const fileHeaderPattern = /^\/\/ ([\w-]+\.m?[jt]s)(, continued)?$/;
+const beginsProgram = ({ lines }: CodeBlock): boolean =>
   lines.find((line) => !/^(\/\/.*|\s*)$/.test(line))?.startsWith('import') ?? false;
 
 /** The examples in execution order. A program runs at the position of its last block. */
 export function examplesOf(page: string): readonly Example[] {
-  const examples: (Example | readonly Block[])[] = [];
-  let program: Block[] = [];
-  const files = new Map<string, readonly Block[]>();
+  const examples: (Example | readonly CodeBlock[])[] = [];
+  let program: CodeBlock[] = [];
+  const files = new Map<string, readonly CodeBlock[]>();
   for (const block of blocksOf(page)) {
-    const [, name, continued] = (isCode(block) ? fileHeader.exec(block.lines[0] ?? '') : null) ?? [];
+    const [, name, continuedMarker] = (isCode(block) ? fileHeaderPattern.exec(block.lines[0] ?? '') : null) ?? [];
     if (block.language === 'console') examples.push(sessionOf(block));
     else if (name !== undefined) {
-      const earlier = continued === undefined ? [] : files.get(name);
-      if (earlier === undefined) throw new Error(`line ${block.line}: no earlier block begins ${name}`);
-      files.set(name, [...earlier, block]);
-      examples.push({ kind: 'file', line: block.line, name, text: programOf([...earlier, block]).text });
+      const earlierBlocks = continuedMarker === undefined ? [] : files.get(name);
+      if (earlierBlocks === undefined) throw new Error(`line ${block.line}: no earlier block begins ${name}`);
+      files.set(name, [...earlierBlocks, block]);
+      examples.push({ kind: 'file', line: block.line, name, text: programOf([...earlierBlocks, block]).text });
     } else if (isCode(block)) {
       if (beginsProgram(block)) program = [];
       else if (program.length === 0) throw new Error(`line ${block.line}: a program begins with \`import\``);
-      const before = examples.indexOf(program);
-      if (before >= 0) examples.splice(before, 1);
+      const existingIndex = examples.indexOf(program);
+      if (existingIndex >= 0) examples.splice(existingIndex, 1);
       program.push(block);
       examples.push(program);
     }

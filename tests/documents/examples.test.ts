@@ -20,21 +20,21 @@ import { join, relative, resolve } from 'node:path';
 import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { examplesOf } from './blocks.js';
-import { type Page, PageRun } from './page.js';
+import { type DocumentPage, PageRun } from './page.js';
 import { Shell } from './shell.js';
-import { stopClustersAtOnce, Workshop } from './workshop.js';
+import { ExampleWorkspace, stopClustersSync } from './workshop.js';
 
 /** A failure is about a line of a page, not about one of this test. */
 const elsewhere = { at: null, stack: '' };
 
 const root = mkdtempSync(join(tmpdir(), 'ringraft-documents-'));
-const workshop = new Workshop(root);
+const workshop = new ExampleWorkspace(root);
 const removeRoot = (): void => rmSync(root, { recursive: true, force: true, maxRetries: 5 });
 t.teardown(removeRoot);
 // Shells and local clusters outlive their parent. This handler must run before tap's, which ends the process.
 function onSignal(): void {
   Shell.stopAll();
-  stopClustersAtOnce(root);
+  stopClustersSync(root);
   removeRoot();
   process.exit(130);
 }
@@ -49,7 +49,7 @@ const docs = ['docs', 'docs/internals']
 const named = process.argv.slice(2).map((path) => relative('.', resolve(path)));
 const paths = named.length > 0 ? named : ['README.md', ...docs];
 
-type Told = Page & { readonly path: string };
+type Told = DocumentPage & { readonly path: string };
 const pages: Told[] = [];
 for (const path of paths) {
   try {
@@ -60,7 +60,7 @@ for (const path of paths) {
   }
 }
 for (const { name, examples } of pages) {
-  for (const example of examples) if (example.kind !== 'session') workshop.add(name, example);
+  for (const example of examples) if (example.kind !== 'session') workshop.addProgram(name, example);
 }
 const mistakes = await workshop.compile();
 
@@ -71,8 +71,8 @@ for (const page of pages) {
     // Programs that did not compile cannot run.
     const examples = page.examples.filter(({ kind }) => wrong.length === 0 || kind === 'session');
     const differences = await new PageRun({ ...page, examples }, workshop).run();
-    for (const { line, example, said, printed } of differences) {
-      t.fail(`${page.path}:${line}: ${example} prints something else`, { said, printed, ...elsewhere });
+    for (const { line, example, expected, printed } of differences) {
+      t.fail(`${page.path}:${line}: ${example} prints something else`, { said: expected, printed, ...elsewhere });
     }
     if (wrong.length + differences.length === 0) t.pass('every example does what the page says');
   });

@@ -6,12 +6,12 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { connect } from '../../src/client/connection/index.js';
-import { type Cut, showPartition } from '../../src/tools/cli/quickstart/partition.js';
+import { type PartitionDemo, runPartitionDemo } from '../../src/tools/cli/quickstart/partition.js';
 import { isRunning, type LocalState, readState, serversOf } from '../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
 type Ground = {
-  readonly cut: Cut;
+  readonly cut: PartitionDemo;
   readonly said: string[];
   readonly directory: string;
   readonly interrupt: () => void;
@@ -28,13 +28,13 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
     interrupted.catch(() => {});
     const said: string[] = [];
     const { stdout: out, stderr: err, stdin } = process;
-    const cut: Cut = {
+    const cut: PartitionDemo = {
       io: { out, err, in: stdin, env, signal: stop.signal },
       connect: (state, timeoutMs) =>
         connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs }),
       configPath,
       stateDirectory,
-      say: (text) => said.push(text),
+      printLine: (text) => said.push(text),
       interrupted,
     };
     await work({ cut, said, directory: join(stateDirectory, 'cut'), interrupt: () => stop.abort() });
@@ -42,7 +42,7 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
 
 t.test('writes on both sides of a partition survive, and one write resolves them', (t) =>
   onGround(async ({ cut, said, directory }) => {
-    t.same(await showPartition(cut), [['carts written on both sides of a partition, and kept', '2 of 2']]);
+    t.same(await runPartitionDemo(cut), [['carts written on both sides of a partition, and kept', '2 of 2']]);
     t.match(
       said.join('\n'),
       /partitioned into n1 \| n2, n3.*\n.*at n1: "tea, honey" is written.*\n.*at n2: "tea, two cups"/,
@@ -55,13 +55,13 @@ t.test('writes on both sides of a partition survive, and one write resolves them
 t.test('an interrupted tour stops its cluster', (t) =>
   onGround(async ({ cut, said, directory, interrupt }) => {
     let state: LocalState | undefined;
-    const say = (text: string): void => {
+    const printLine = (text: string): void => {
       said.push(text);
       if (!text.includes('partitioned into')) return;
       state = readState(directory);
       interrupt();
     };
-    await t.rejects(showPartition({ ...cut, say }), { message: 'interrupted' });
+    await t.rejects(runPartitionDemo({ ...cut, printLine }), { message: 'interrupted' });
     const { nodes = [], brokers = [], topology } = state ?? {};
     t.equal(nodes.length + brokers.length, 6);
     t.notOk([...nodes, ...brokers, topology?.faultServer].some((each) => each !== undefined && isRunning(each)));
@@ -72,7 +72,7 @@ t.test('an interrupted tour stops its cluster', (t) =>
 t.test('the partition is skipped, with the reason, if no such cluster can run', (t) =>
   onGround(
     async ({ cut, said, directory }) => {
-      t.same(await showPartition(cut), []);
+      t.same(await runPartitionDemo(cut), []);
       t.match(said.join('\n'), /^ {2}skipped, because a second cluster could not be started: .*no-such-program/s);
       t.notOk(existsSync(directory));
     },

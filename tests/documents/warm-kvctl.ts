@@ -2,23 +2,23 @@
  * Runs the kvctl commands of pages in the test's process, because starting a process costs many times what most
  * commands do. The first use of each command is left to a real process, so that its bundle and its exit are tested too.
  */
-import { shellWord } from '../../src/base/text/index.js';
+import { shellQuote } from '../../src/base/text/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
-import { placeOfCommand } from '../../src/tools/cli/frame/command-place.js';
+import { commandIndexOf } from '../../src/tools/cli/frame/command-place.js';
 import { kvctl } from '../support/kvctl.js';
 
 /** These commands wait for a signal, or pass their standard streams on to a program. */
-const needsProcess = /^(watch|lock|elect|ui|exporter|autoscale|demo)\b/;
+const needsProcessPattern = /^(watch|lock|elect|ui|exporter|autoscale|demo)\b/;
 
 /** Such as `put` or `bucket create`. */
 async function commandOf(args: readonly string[]): Promise<string> {
-  const [name = '', next] = args.slice(placeOfCommand(args));
-  const [loaded] = await loadCommands(name);
-  return loaded !== undefined && 'commands' in loaded ? `${name} ${next}` : name;
+  const [name = '', subcommand] = args.slice(commandIndexOf(args));
+  const [commandModule] = await loadCommands(name);
+  return commandModule !== undefined && 'commands' in commandModule ? `${name} ${subcommand}` : name;
 }
 
-export class WarmKvctl {
-  private readonly used = new Set<string>();
+export class InProcessKvctl {
+  private readonly usedCommands = new Set<string>();
 
   constructor(private readonly environment: NodeJS.ProcessEnv) {}
 
@@ -28,23 +28,23 @@ export class WarmKvctl {
    */
   async run(directory: string, args: readonly string[]): Promise<string | undefined> {
     const command = await commandOf(args);
-    const isFirstUse = !this.used.has(command);
-    this.used.add(command);
-    if (isFirstUse || needsProcess.test(command)) return undefined;
+    const isFirstUse = !this.usedCommands.has(command);
+    this.usedCommands.add(command);
+    if (isFirstUse || needsProcessPattern.test(command)) return undefined;
 
-    const [ownDirectory, ownEnvironment] = [process.cwd(), process.env];
+    const [previousDirectory, previousEnvironment] = [process.cwd(), process.env];
     process.chdir(directory);
     process.env = { ...this.environment };
     try {
       let script = '';
       const printTo = (descriptor: number) => (text: string) => {
-        script += `printf %s ${shellWord(text)} >&${descriptor}\n`;
+        script += `printf %s ${shellQuote(text)} >&${descriptor}\n`;
       };
       const { code } = await kvctl(args, { onOutput: printTo(1), onErrorOutput: printTo(2) });
       return `${script}return ${code}`;
     } finally {
-      process.env = ownEnvironment;
-      process.chdir(ownDirectory);
+      process.env = previousEnvironment;
+      process.chdir(previousDirectory);
     }
   }
 }

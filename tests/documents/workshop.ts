@@ -7,8 +7,8 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFile
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { killLocalCluster } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath } from '../support/cluster.js';
-import type { NamedFile, Program } from './blocks.js';
-import { WarmKvctl } from './warm-kvctl.js';
+import type { NamedFile, PageProgram } from './blocks.js';
+import { InProcessKvctl } from './warm-kvctl.js';
 
 const checkout = resolve(dirname(kvctlPath), '..', '..');
 
@@ -30,17 +30,17 @@ const compilerOptions = {
   outDir: 'compiled',
 };
 
-export type Mistake = { readonly line: number; readonly text: string };
+export type CompileError = { readonly line: number; readonly text: string };
 
-export class Workshop {
-  readonly kvctl: WarmKvctl;
-  private readonly programs: string;
+export class ExampleWorkspace {
+  readonly kvctl: InProcessKvctl;
+  private readonly binDirectory: string;
 
   constructor(private readonly root: string) {
-    this.programs = join(root, 'bin');
+    this.binDirectory = join(root, 'bin');
     for (const name of ['bin', 'sources', 'home', 'node_modules']) mkdirSync(join(root, name));
     for (const [name, path] of Object.entries({ kvctl: kvctlPath, kvd: kvdPath })) {
-      const file = join(this.programs, name);
+      const file = join(this.binDirectory, name);
       writeFileSync(file, `#!/bin/sh\nexec '${process.execPath}' '${path}' "$@"\n`);
       chmodSync(file, 0o755);
     }
@@ -48,20 +48,20 @@ export class Workshop {
     writeFileSync(join(root, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['sources'] }));
     const modules = join(checkout, 'node_modules');
     const { dependencies } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
-    for (const name of ['@types', ...Object.keys(dependencies).filter((each) => !each.includes('/'))]) {
+    for (const name of ['@types', ...Object.keys(dependencies).filter((dependency) => !dependency.includes('/'))]) {
       symlinkSync(join(modules, name), join(root, 'node_modules', name), 'dir');
     }
     symlinkSync(checkout, join(root, 'node_modules', 'ringraft'), 'dir');
-    this.kvctl = new WarmKvctl(this.environment);
+    this.kvctl = new InProcessKvctl(this.environment);
   }
 
   /** No variable inherited from the caller may name another cluster. Extra certificates slow down every start of Node. */
   get environment(): NodeJS.ProcessEnv {
-    const own = Object.entries(process.env).filter(
+    const inheritedVariables = Object.entries(process.env).filter(
       ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|NODE_EXTRA_CA_CERTS$|FORCE_COLOR$)/.test(name),
     );
-    const PATH = [this.programs, dirname(process.execPath), process.env.PATH].join(delimiter);
-    return { ...Object.fromEntries(own), PATH, HOME: join(this.root, 'home'), NO_COLOR: '1', TZ: 'UTC' };
+    const PATH = [this.binDirectory, dirname(process.execPath), process.env.PATH].join(delimiter);
+    return { ...Object.fromEntries(inheritedVariables), PATH, HOME: join(this.root, 'home'), NO_COLOR: '1', TZ: 'UTC' };
   }
 
   /** The page's directory, which starts empty. `page` is a name without spaces or slashes. */
@@ -71,11 +71,11 @@ export class Workshop {
     return directory;
   }
 
-  private fileOf(page: string, example: Program | NamedFile): string {
+  private fileOf(page: string, example: PageProgram | NamedFile): string {
     return example.kind === 'file' ? join(page, `${example.line}`, example.name) : join(page, `${example.line}.mts`);
   }
 
-  add(page: string, example: Program | NamedFile): void {
+  addProgram(page: string, example: PageProgram | NamedFile): void {
     const file = join(this.root, 'sources', this.fileOf(page, example));
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, `${example.text}\n`);
@@ -85,23 +85,23 @@ export class Workshop {
    * Compiles all added programs together, because one run of the compiler takes as long as a run for a single page.
    * Returns the errors by page.
    */
-  async compile(): Promise<ReadonlyMap<string, readonly Mistake[]>> {
+  async compile(): Promise<ReadonlyMap<string, readonly CompileError[]>> {
     if (readdirSync(join(this.root, 'sources')).length === 0) return new Map();
     const compiler = join(checkout, 'node_modules', 'typescript', 'bin', 'tsc');
     const args = [compiler, '-p', this.root, '--pretty', 'false'];
     const output = await new Promise<string>((done) => {
       execFile(process.execPath, args, { cwd: this.root }, (_, stdout, stderr) => done(stdout + stderr));
     });
-    const mistakes = new Map<string, Mistake[]>();
+    const errorsByPage = new Map<string, CompileError[]>();
     for (const [, page = '', line, text = ''] of output.matchAll(/^sources\/([^/]+)\/.*?\((\d+),\d+\): (.*)$/gm)) {
-      mistakes.set(page, [...(mistakes.get(page) ?? []), { line: Number(line), text }]);
+      errorsByPage.set(page, [...(errorsByPage.get(page) ?? []), { line: Number(line), text }]);
     }
-    if (mistakes.size === 0 && output.trim() !== '') throw new Error(output);
-    return mistakes;
+    if (errorsByPage.size === 0 && output.trim() !== '') throw new Error(output);
+    return errorsByPage;
   }
 
   /** The compiled file that Node runs. */
-  compiled(page: string, example: Program | NamedFile): string {
+  compiledCodeOf(page: string, example: PageProgram | NamedFile): string {
     return readFileSync(join(this.root, 'compiled', this.fileOf(page, example).replace(/ts$/, 'js')), 'utf8');
   }
 }
@@ -113,13 +113,13 @@ const stateDirectoriesBelow = (directory: string): readonly string[] =>
     .map((entry) => entry.parentPath);
 
 export async function stopClustersBelow(directory: string): Promise<void> {
-  const states = stateDirectoriesBelow(directory);
-  await Promise.all(states.map((state) => killLocalCluster(state)));
+  const stateDirectories = stateDirectoriesBelow(directory);
+  await Promise.all(stateDirectories.map((stateDirectory) => killLocalCluster(stateDirectory)));
 }
 
 /** Stops the clusters synchronously, for a process that is exiting. */
-export function stopClustersAtOnce(directory: string): void {
-  for (const state of stateDirectoriesBelow(directory)) {
-    spawnSync(process.execPath, [kvctlPath, '--state-dir', state, 'down']);
+export function stopClustersSync(directory: string): void {
+  for (const stateDirectory of stateDirectoriesBelow(directory)) {
+    spawnSync(process.execPath, [kvctlPath, '--state-dir', stateDirectory, 'down']);
   }
 }

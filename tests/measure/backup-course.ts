@@ -9,20 +9,20 @@ import { isDeepStrictEqual } from 'node:util';
 import type { TestClusterOptions } from '../support/cluster.js';
 import { peakResidentBytes } from '../support/node-memory.js';
 import type { Build } from '../upgrade/releases.js';
-import type { DataSet } from './data-set.js';
-import { inSeconds } from './figures.js';
+import type { VersionedDataSet } from './data-set.js';
+import { formatSeconds } from './figures.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
-import { endedChildrenSeconds, processorSeconds } from './processor-time.js';
-import { operationTimeoutMs, type Stage } from './program.js';
-import { maxPerSecond, SteadyLoad } from './steady-load.js';
+import { cpuSeconds, exitedChildrenCpuSeconds } from './processor-time.js';
+import { type MeasurementContext, operationTimeoutMs } from './program.js';
+import { measurePeakRate, SteadyLoad } from './steady-load.js';
 
-export type CourseOptions = { readonly rate: number; readonly seconds: number };
+export type BackupRunOptions = { readonly rate: number; readonly seconds: number };
 
-export type Course = {
+export type BackupScenario = {
   readonly build: Build;
   /** The shape of the cluster that the backup is restored into. */
   readonly cluster: TestClusterOptions;
-  readonly data: DataSet;
+  readonly data: VersionedDataSet;
   /** An NDJSON file with the data set. */
   readonly file: string;
   /** An empty directory for backups and exports. */
@@ -30,7 +30,7 @@ export type Course = {
 };
 
 /** What one command cost. The processor times are in seconds. */
-export type Cost = {
+export type CommandCost = {
   readonly ms: number;
   readonly kvctl: number;
   readonly nodes: number;
@@ -38,51 +38,65 @@ export type Cost = {
   readonly kvctlPeakBytes: number;
 };
 
-export type CourseResult = { readonly costs: ReadonlyMap<string, Cost>; readonly load: SteadyLoad | undefined };
+export type BackupRunResult = {
+  readonly costs: ReadonlyMap<string, CommandCost>;
+  readonly load: SteadyLoad | undefined;
+};
 
 /** A node that uses less of a core than this has finished its compactions. */
 const maxIdleShare = 0.08;
 
-const nodeSecondsOf = (measured: MeasuredCluster): number =>
-  measured.nodeIds.reduce((sum, id) => sum + processorSeconds(measured.pidOf(id)), 0);
+const nodeCpuSecondsOf = (measuredCluster: MeasuredCluster): number =>
+  measuredCluster.nodeIds.reduce((sum, id) => sum + cpuSeconds(measuredCluster.pidOf(id)), 0);
 
 /** Waits until the work that the last command left behind is done, so that the next one does not pay for it. */
-function untilIdle(measured: MeasuredCluster): Promise<void> {
-  const look = async (): Promise<void> => {
-    const before = nodeSecondsOf(measured);
+function waitUntilIdle(measuredCluster: MeasuredCluster): Promise<void> {
+  const poll = async (): Promise<void> => {
+    const before = nodeCpuSecondsOf(measuredCluster);
     await sleep(1000);
-    if (nodeSecondsOf(measured) - before > maxIdleShare * measured.nodeIds.length) throw new NotYet('they are busy');
+    if (nodeCpuSecondsOf(measuredCluster) - before > maxIdleShare * measuredCluster.nodeIds.length)
+      throw new NotYet('they are busy');
   };
-  return measured.until('the nodes are idle', look, 0);
+  return measuredCluster.waitUntil('the nodes are idle', poll, 0);
 }
 
-async function costOf(measured: MeasuredCluster, { kvctl }: Build, args: readonly string[]): Promise<Cost> {
-  const { cluster, givenUp: signal } = measured;
-  const now = () => ({
+async function measureCommand(
+  measuredCluster: MeasuredCluster,
+  { kvctl }: Build,
+  args: readonly string[],
+): Promise<CommandCost> {
+  const { cluster, abortSignal: signal } = measuredCluster;
+  const sampleUsage = () => ({
     ms: performance.now(),
-    kvctl: endedChildrenSeconds(),
-    nodes: nodeSecondsOf(measured),
-    nats: processorSeconds(cluster.nats.pid),
+    kvctl: exitedChildrenCpuSeconds(),
+    nodes: nodeCpuSecondsOf(measuredCluster),
+    nats: cpuSeconds(cluster.nats.pid),
   });
-  const before = now();
-  const all = [kvctl, ...cluster.target, '--timeout', `${operationTimeoutMs}ms`, ...args];
-  const child = spawn(process.execPath, all, { stdio: ['ignore', 'ignore', 'pipe'], signal });
-  const said: Buffer[] = [];
-  child.stderr.on('data', (bytes: Buffer) => said.push(bytes));
+  const before = sampleUsage();
+  const allArgs = [kvctl, ...cluster.targetArgs, '--timeout', `${operationTimeoutMs}ms`, ...args];
+  const child = spawn(process.execPath, allArgs, { stdio: ['ignore', 'ignore', 'pipe'], signal });
+  const stderrChunks: Buffer[] = [];
+  child.stderr.on('data', (bytes: Buffer) => stderrChunks.push(bytes));
   let kvctlPeakBytes = 0;
-  const watch = setInterval(() => {
+  const memoryTimer = setInterval(() => {
     kvctlPeakBytes = peakResidentBytes(child.pid as number) || kvctlPeakBytes;
   }, 50);
-  child.once('exit', () => clearInterval(watch));
+  child.once('exit', () => clearInterval(memoryTimer));
   const [code] = await once(child, 'close');
-  if (code !== 0) throw new Error(`kvctl ${args.join(' ')} ended with ${code}: ${Buffer.concat(said)}`);
-  const after = now();
-  const spent = (name: keyof typeof after): number => after[name] - before[name];
-  return { ms: spent('ms'), kvctl: spent('kvctl'), nodes: spent('nodes'), nats: spent('nats'), kvctlPeakBytes };
+  if (code !== 0) throw new Error(`kvctl ${args.join(' ')} ended with ${code}: ${Buffer.concat(stderrChunks)}`);
+  const after = sampleUsage();
+  const usageDelta = (name: keyof typeof after): number => after[name] - before[name];
+  return {
+    ms: usageDelta('ms'),
+    kvctl: usageDelta('kvctl'),
+    nodes: usageDelta('nodes'),
+    nats: usageDelta('nats'),
+    kvctlPeakBytes,
+  };
 }
 
 /** Describes the first difference between an export and the data set, which is in key order too. */
-async function faultOfExport(path: string, data: DataSet): Promise<string | undefined> {
+async function validateExport(path: string, data: VersionedDataSet): Promise<string | undefined> {
   let count = 0;
   for await (const line of createInterface({ input: createReadStream(path) })) {
     const { export: _, ...record } = JSON.parse(line) as Record<string, string>;
@@ -91,61 +105,62 @@ async function faultOfExport(path: string, data: DataSet): Promise<string | unde
   return count === data.keys ? undefined : `it has ${count} of ${data.keys} keys`;
 }
 
-export async function runCourse(stage: Stage<CourseOptions>, course: Course): Promise<CourseResult> {
-  const { options, violations, say } = stage;
-  const { build, data, file, directory } = course;
-  const [idle, busy, exported] = ['idle', 'busy', 'export.ndjson'].map((name) => join(directory, name)) as [
-    string,
-    string,
-    string,
-  ];
-  let { measured } = stage;
-  const costs = new Map<string, Cost>();
-  const run = async (name: string, ...args: string[]): Promise<void> => {
-    const cost = await costOf(measured, build, args);
+export async function runBackupScenario(
+  context: MeasurementContext<BackupRunOptions>,
+  scenario: BackupScenario,
+): Promise<BackupRunResult> {
+  const { options, violations, log } = context;
+  const { build, data, file, directory } = scenario;
+  const [idleBackupPath, busyBackupPath, exportPath] = ['idle', 'busy', 'export.ndjson'].map((name) =>
+    join(directory, name),
+  ) as [string, string, string];
+  let { measuredCluster } = context;
+  const costs = new Map<string, CommandCost>();
+  const runCommand = async (name: string, ...args: string[]): Promise<void> => {
+    const cost = await measureCommand(measuredCluster, build, args);
     costs.set(name, cost);
-    say(`${build.name}: ${name} took ${inSeconds(cost.ms)}`);
+    log(`${build.name}: ${name} took ${formatSeconds(cost.ms)}`);
   };
   const runExport = async (name: string): Promise<void> => {
-    await run(name, 'export', exported);
-    const fault = await faultOfExport(exported, data);
-    if (fault !== undefined) violations.add(`${build.name}: ${name}: ${fault}`);
+    await runCommand(name, 'export', exportPath);
+    const problem = await validateExport(exportPath, data);
+    if (problem !== undefined) violations.add(`${build.name}: ${name}: ${problem}`);
   };
-  const start = async () => {
-    const client = await measured.startAll(operationTimeoutMs);
-    await measured.untilSettled(client);
-    await measured.cluster.untilLed(({ map }) => map.level === build.level);
+  const startCluster = async () => {
+    const client = await measuredCluster.startAll(operationTimeoutMs);
+    await measuredCluster.waitUntilSettled(client);
+    await measuredCluster.cluster.untilLed(({ map }) => map.level === build.level);
     return client;
   };
 
-  const client = await start();
-  await run('import', 'import', file);
-  data.noteImported();
-  await untilIdle(measured);
+  const client = await startCluster();
+  await runCommand('import', 'import', file);
+  data.recordImported();
+  await waitUntilIdle(measuredCluster);
   await runExport('export');
-  await run('backup', 'backup', 'create', idle);
+  await runCommand('backup', 'backup', 'create', idleBackupPath);
 
   let load: SteadyLoad | undefined;
   if (options.seconds > 0) {
-    const rate = options.rate || Math.round((await maxPerSecond(client, data, violations)) / 4);
-    load = new SteadyLoad(client, data, rate, violations, measured.givenUp);
+    const rate = options.rate || Math.round((await measurePeakRate(client, data, violations)) / 4);
+    load = new SteadyLoad(client, data, rate, violations, measuredCluster.abortSignal);
     load.begin('before');
     await sleep(options.seconds * 1000);
     load.begin('during a backup');
-    await run('backup under load', 'backup', 'create', busy);
+    await runCommand('backup under load', 'backup', 'create', busyBackupPath);
     load.begin('between');
     await sleep(options.seconds * 1000);
     load.begin('during an incremental backup');
-    await run('incremental backup under load', 'backup', 'create', busy);
+    await runCommand('incremental backup under load', 'backup', 'create', busyBackupPath);
     await load.stop();
     await data.verify(client, violations, () => {});
   }
 
-  measured = await stage.next(course.cluster);
-  await start();
-  await run('restore', 'backup', 'restore', idle);
-  await untilIdle(measured);
-  await run('restore --replace', 'backup', 'restore', idle, '--replace');
+  measuredCluster = await context.nextCluster(scenario.cluster);
+  await startCluster();
+  await runCommand('restore', 'backup', 'restore', idleBackupPath);
+  await waitUntilIdle(measuredCluster);
+  await runCommand('restore --replace', 'backup', 'restore', idleBackupPath, '--replace');
   await runExport('export right after that');
   return { costs, load };
 }

@@ -11,48 +11,54 @@ import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type Build, presentBuild, releasedBuild, releases } from '../upgrade/releases.js';
-import { type CourseResult, runCourse } from './backup-course.js';
-import { DataSet } from './data-set.js';
-import { etcdSnapshot } from './etcd-snapshot.js';
-import { inSeconds } from './figures.js';
+import { type BackupRunResult, runBackupScenario } from './backup-course.js';
+import { VersionedDataSet } from './data-set.js';
+import { measureEtcdSnapshot } from './etcd-snapshot.js';
+import { formatSeconds } from './figures.js';
 import type { OptionValues } from './options.js';
-import { checkProcessorTime } from './processor-time.js';
-import { type Measurement, main, type Program, type Section, type Stage } from './program.js';
+import { requireCpuTime } from './processor-time.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  type ReportSection,
+  runProgram,
+} from './program.js';
 
-const specs = {
-  keys: { default: 1_000_000, least: 1, describe: 'number of keys' },
-  'value-bytes': { default: 100, least: 24, describe: 'size of each value' },
-  random: { default: 0, least: 0, describe: '1: values that do not compress together' },
-  binary: { default: 0, least: 0, describe: '1: values that are not text' },
-  rate: { default: 0, least: 0, describe: 'operations per second of the load; 0: a quarter of the peak rate' },
-  seconds: { default: 10, least: 0, describe: 'duration of the load before each backup; 0: no backups under load' },
-  old: { default: 1, least: 0, describe: '0: skip release 0.2' },
-  etcd: { default: 1, least: 0, describe: '0: skip the comparison with etcd' },
+const optionSpecs = {
+  keys: { default: 1_000_000, min: 1, description: 'number of keys' },
+  'value-bytes': { default: 100, min: 24, description: 'size of each value' },
+  random: { default: 0, min: 0, description: '1: values that do not compress together' },
+  binary: { default: 0, min: 0, description: '1: values that are not text' },
+  rate: { default: 0, min: 0, description: 'operations per second of the load; 0: a quarter of the peak rate' },
+  seconds: { default: 10, min: 0, description: 'duration of the load before each backup; 0: no backups under load' },
+  old: { default: 1, min: 0, description: '0: skip release 0.2' },
+  etcd: { default: 1, min: 0, description: '0: skip the comparison with etcd' },
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
 const randomFillerBytes = 16 * 1024 * 1024;
 const linesPerWrite = 1000;
 
 /** With 512 MiB available, the caches have the sizes of release 0.2. */
 const environment = { ...allocatorSettings, [availableMemoryVariable]: '512MiB' };
-const clusterOf = () => ({ shards: 16, environment });
+const clusterOptionsOf = () => ({ shards: 16, environment });
 
-const dataSetOf = ({ keys, 'value-bytes': bytes, random, binary }: Options): DataSet =>
-  new DataSet(keys, bytes, random === 0 ? bytes : randomFillerBytes, binary === 0);
+const dataSetOf = ({ keys, 'value-bytes': bytes, random, binary }: Options): VersionedDataSet =>
+  new VersionedDataSet(keys, bytes, random === 0 ? bytes : randomFillerBytes, binary === 0);
 
-function* textOf(data: DataSet): Generator<string> {
+function* ndjsonChunks(data: VersionedDataSet): Generator<string> {
   for (let from = 0; from < data.keys; from += linesPerWrite) {
     const length = Math.min(linesPerWrite, data.keys - from);
-    yield Array.from({ length }, (_, at) => `${JSON.stringify(data.firstRecordOf(from + at))}\n`).join('');
+    yield Array.from({ length }, (_, index) => `${JSON.stringify(data.firstRecordOf(from + index))}\n`).join('');
   }
 }
 
-function sectionsOf(title: string, { costs, load }: CourseResult, old?: CourseResult): readonly Section[] {
+function sectionsOf(title: string, { costs, load }: BackupRunResult, old?: BackupRunResult): readonly ReportSection[] {
   const rows = [...costs].map(([name, { ms, kvctl, nodes, nats, kvctlPeakBytes }]) => [
     name,
-    inSeconds(ms),
-    ...[kvctl, nodes, nats].map((seconds) => inSeconds(1000 * seconds)),
+    formatSeconds(ms),
+    ...[kvctl, nodes, nats].map((seconds) => formatSeconds(1000 * seconds)),
     formatBytes(kvctlPeakBytes),
     ...(old === undefined ? [] : [((old.costs.get(name)?.ms ?? 0) / ms).toFixed(1)]),
   ]);
@@ -60,55 +66,58 @@ function sectionsOf(title: string, { costs, load }: CourseResult, old?: CourseRe
   return [{ title, columns, rows }, ...(load === undefined ? [] : [load.table])];
 }
 
-const factsOf = ({ costs, load }: CourseResult) => ({ costs: Object.fromEntries(costs), load: load?.facts });
+const statsOf = ({ costs, load }: BackupRunResult) => ({ costs: Object.fromEntries(costs), load: load?.stats });
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, say } = stage;
-  checkProcessorTime();
-  const released = options.old === 0 ? undefined : await releasedBuild(releases[1]);
-  const places = mkdtempSync(join(tmpdir(), 'ringraft-backups-'));
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, log } = context;
+  requireCpuTime();
+  const releasedV02 = options.old === 0 ? undefined : await releasedBuild(releases[1]);
+  const rootDirectory = mkdtempSync(join(tmpdir(), 'ringraft-backups-'));
   try {
-    const file = join(places, 'keys.ndjson');
-    await pipeline(textOf(dataSetOf(options)), createWriteStream(file));
-    const courseOf = (build: Build) => ({
+    const file = join(rootDirectory, 'keys.ndjson');
+    await pipeline(ndjsonChunks(dataSetOf(options)), createWriteStream(file));
+    const scenarioOf = (build: Build) => ({
       build,
       file,
       data: dataSetOf(options),
-      directory: mkdtempSync(join(places, 'build-')),
+      directory: mkdtempSync(join(rootDirectory, 'build-')),
       cluster: { shards: 5, environment, kvd: build.kvd },
     });
-    const present = await runCourse(stage, courseOf(await presentBuild()));
+    const present = await runBackupScenario(context, scenarioOf(await presentBuild()));
     const old =
-      released &&
-      (await runCourse(
-        { ...stage, measured: await stage.next({ ...clusterOf(), kvd: released.kvd }) },
-        courseOf(released),
+      releasedV02 &&
+      (await runBackupScenario(
+        { ...context, measuredCluster: await context.nextCluster({ ...clusterOptionsOf(), kvd: releasedV02.kvd }) },
+        scenarioOf(releasedV02),
       ));
-    const etcd = options.etcd === 0 ? undefined : await etcdSnapshot(places, options.keys, options['value-bytes'], say);
-    const what = `${formatCount(options.keys)} keys with values of ${options['value-bytes']} bytes`;
+    const etcd =
+      options.etcd === 0
+        ? undefined
+        : await measureEtcdSnapshot(rootDirectory, options.keys, options['value-bytes'], log);
+    const dataText = `${formatCount(options.keys)} keys with values of ${options['value-bytes']} bytes`;
     const sections = [
-      ...sectionsOf(`This build: ${what}`, present, old),
+      ...sectionsOf(`This build: ${dataText}`, present, old),
       ...(old ? sectionsOf('Release 0.2', old) : []),
     ];
     if (etcd !== undefined) {
       const rows = [
-        ['etcdctl snapshot save', inSeconds(etcd.saveMs)],
-        ['etcdutl snapshot restore, one member', inSeconds(etcd.restoreMs)],
+        ['etcdctl snapshot save', formatSeconds(etcd.saveMs)],
+        ['etcdutl snapshot restore, one member', formatSeconds(etcd.restoreMs)],
       ];
       sections.push({ title: `etcd: a snapshot of ${formatBytes(etcd.bytes)}`, columns: ['', 'TOOK'], rows });
     }
-    return { sections, facts: { present: factsOf(present), old: old && factsOf(old), etcd } };
+    return { sections, stats: { present: statsOf(present), old: old && statsOf(old), etcd } };
   } finally {
-    rmSync(places, { recursive: true, force: true });
+    rmSync(rootDirectory, { recursive: true, force: true });
   }
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'backup',
   summary: 'import, export, backup and restore, beside release 0.2 and etcd; the latency of clients during a backup',
-  specs,
-  clusterOf,
+  optionSpecs,
+  clusterOptionsOf,
   measure,
 };
 
-main(program);
+runProgram(program);

@@ -5,59 +5,61 @@ import { messageOf, seededRandom } from '../../src/base/index.js';
 import { numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { connectEtcd } from '../harness/benchmarks/etcd/client.js';
 import { EtcdPeer } from '../harness/benchmarks/etcd/peer.js';
-import { serverPrograms } from '../harness/benchmarks/server-programs.js';
+import { findServerPrograms } from '../harness/benchmarks/server-programs.js';
 import type { Dataset } from '../harness/benchmarks/workload.js';
 import {
-  anyKeyOf,
-  type CourseOptions,
-  type Figures,
+  type BigDataOptions,
+  type BigDataStats,
   getsInFlight,
   loadInTenths,
-  rateOf,
+  measureRate,
+  randomKeyNumber,
   scannedKeys,
   scansInFlight,
 } from './big-data-course.js';
 import { loadEtcd } from './etcd-snapshot.js';
-import { diskBytesWritten, peakResidentBytes, processorSeconds } from './processor-time.js';
-import type { Stage } from './program.js';
+import { cpuSeconds, diskBytesWritten, peakResidentBytes } from './processor-time.js';
+import type { MeasurementContext } from './program.js';
 
 /** Returns undefined if etcd is neither installed nor obtainable. */
-export async function runEtcdCourse({
+export async function runEtcdScenario({
   options,
-  measured,
+  measuredCluster,
   violations,
-  say,
-}: Stage<CourseOptions>): Promise<Figures | undefined> {
-  const program = serverPrograms(['etcd'], true, say).etcd;
+  log,
+}: MeasurementContext<BigDataOptions>): Promise<BigDataStats | undefined> {
+  const program = findServerPrograms(['etcd'], true, log).etcd;
   if (program === undefined) return undefined;
-  const directory = join(measured.cluster.directory, 'etcd');
+  const directory = join(measuredCluster.cluster.directory, 'etcd');
   mkdirSync(join(directory, 'logs'), { recursive: true });
   const peer = new EtcdPeer(program);
-  measured.givenUp.addEventListener('abort', () => void peer.stop());
+  measuredCluster.abortSignal.addEventListener('abort', () => void peer.stop());
   try {
     const client = await connectEtcd((await peer.start({ directory, shards: 0 })).servers);
     const pids = peer.servers().map(({ pid }) => pid);
-    const sum = (figure: (pid: number) => number): number => pids.reduce((all, pid) => all + figure(pid), 0);
+    const sumOverMembers = (metricOf: (pid: number) => number): number =>
+      pids.reduce((total, pid) => total + metricOf(pid), 0);
     const value = randomValue(options.value, seededRandom(1));
-    const figures: Figures = {};
-    await loadInTenths(options.keys, (from, to) => loadEtcd(client, from, to, value), figures, say).catch((error) => {
-      if (figures.keys === undefined) throw error;
-      say(`etcd takes no more keys: ${messageOf(error)}`);
+    const stats: BigDataStats = {};
+    await loadInTenths(options.keys, (from, to) => loadEtcd(client, from, to, value), stats, log).catch((error) => {
+      if (stats.keys === undefined) throw error;
+      log(`etcd takes no more keys: ${messageOf(error)}`);
     });
-    const keys = figures.keys ?? 0;
-    figures.loadMicros = (1e6 * sum(processorSeconds)) / keys;
-    const anyKey = (): string => numberedKey('data', anyKeyOf(keys));
-    [figures.gets, figures.getsP99] = await rateOf(options.seconds, getsInFlight, async () => {
-      if ((await client.get(anyKey(), 'linearizable')) === undefined) violations.add('etcd lacks a key');
+    const keys = stats.keys ?? 0;
+    stats.loadMicros = (1e6 * sumOverMembers(cpuSeconds)) / keys;
+    const randomKey = (): string => numberedKey('data', randomKeyNumber(keys));
+    [stats.gets, stats.getsP99] = await measureRate(options.seconds, getsInFlight, async () => {
+      if ((await client.get(randomKey(), 'linearizable')) === undefined) violations.add('etcd lacks a key');
     });
-    [figures.scans, figures.scansP99] = await rateOf(options.seconds, scansInFlight, async () => {
-      const found = await client.scan({ prefix: 'data' } as Dataset, anyKey(), scannedKeys);
-      if (found !== scannedKeys) violations.add(`a scan of etcd has ${found} keys`);
+    [stats.scans, stats.scansP99] = await measureRate(options.seconds, scansInFlight, async () => {
+      const foundCount = await client.scan({ prefix: 'data' } as Dataset, randomKey(), scannedKeys);
+      if (foundCount !== scannedKeys) violations.add(`a scan of etcd has ${foundCount} keys`);
     });
-    figures.amplification = sum(diskBytesWritten) / (pids.length * keys * (anyKey().length + options.value));
-    figures.peakBytes = Math.max(...pids.map(peakResidentBytes));
+    stats.amplification =
+      sumOverMembers(diskBytesWritten) / (pids.length * keys * (randomKey().length + options.value));
+    stats.peakBytes = Math.max(...pids.map(peakResidentBytes));
     await client.close();
-    return figures;
+    return stats;
   } finally {
     await peer.stop();
   }

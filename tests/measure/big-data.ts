@@ -7,61 +7,69 @@ import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
-import { type Figures, figureRows, runCourse } from './big-data-course.js';
-import { runEtcdCourse } from './big-data-etcd.js';
+import { type BigDataStats, runBigDataScenario, statRows } from './big-data-course.js';
+import { runEtcdScenario } from './big-data-etcd.js';
 import type { OptionValues } from './options.js';
-import { checkProcessorTime } from './processor-time.js';
-import { type Measurement, main, type Program, type Stage } from './program.js';
+import { requireCpuTime } from './processor-time.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
 
-const specs = {
-  keys: { default: 5_000_000, least: 1000, describe: 'number of keys to load' },
-  value: { default: 256, least: 24, describe: 'size of each value, which is incompressible' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  seconds: { default: 15, least: 1, describe: 'duration of the gets, and of the scans' },
-  available: { default: 512, least: 512, describe: "each node's available memory in MiB; 512 gives the sizes of 0.2" },
-  memory: { default: 0, least: 0, describe: "each node's --memory in MiB, which it must keep to; 0: none" },
-  old: { default: 1, least: 0, describe: '0: skip release 0.2' },
-  etcd: { default: 1, least: 0, describe: '0: skip etcd' },
+const optionSpecs = {
+  keys: { default: 5_000_000, min: 1000, description: 'number of keys to load' },
+  value: { default: 256, min: 24, description: 'size of each value, which is incompressible' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  seconds: { default: 15, min: 1, description: 'duration of the gets, and of the scans' },
+  available: { default: 512, min: 512, description: "each node's available memory in MiB; 512 gives the sizes of 0.2" },
+  memory: { default: 0, min: 0, description: "each node's --memory in MiB, which it must keep to; 0: none" },
+  old: { default: 1, min: 0, description: '0: skip release 0.2' },
+  etcd: { default: 1, min: 0, description: '0: skip etcd' },
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
 const mebibyte = 1024 * 1024;
 
-const clusterOf = ({ shards, available, memory }: Options) => ({
+const clusterOptionsOf = ({ shards, available, memory }: Options) => ({
   shards,
   environment: { ...allocatorSettings, [availableMemoryVariable]: `${available}MiB` },
   settings: memory === 0 ? {} : { memory: `${memory}MiB` },
 });
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, violations } = stage;
-  checkProcessorTime();
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, violations } = context;
+  requireCpuTime();
   const kvd = options.old === 0 ? undefined : (await releasedBuild(releases[1])).kvd;
-  const present = await runCourse(stage);
+  const present = await runBigDataScenario(context);
   if (options.memory > 0 && (present.peakBytes ?? 0) > options.memory * mebibyte)
     violations.add(`a node used ${formatBytes(present.peakBytes ?? 0)}, more than its limit`);
-  const old = kvd && (await runCourse({ ...stage, measured: await stage.next({ ...clusterOf(options), kvd }) }));
-  const etcd = options.etcd === 0 ? undefined : await runEtcdCourse({ ...stage, measured: await stage.next({}) });
+  const old =
+    kvd &&
+    (await runBigDataScenario({
+      ...context,
+      measuredCluster: await context.nextCluster({ ...clusterOptionsOf(options), kvd }),
+    }));
+  const etcd =
+    options.etcd === 0
+      ? undefined
+      : await runEtcdScenario({ ...context, measuredCluster: await context.nextCluster({}) });
 
   const stores = Object.entries({ 'THIS BUILD': present, '0.2': old, ETCD: etcd }).filter(
-    (store): store is [string, Figures] => typeof store[1] === 'object',
+    (store): store is [string, BigDataStats] => typeof store[1] === 'object',
   );
-  const rows = Object.entries(figureRows).map(([name, [title, show]]) => [
+  const rows = Object.entries(statRows).map(([name, [title, format]]) => [
     title,
-    ...stores.map(([, figures]) => {
-      const figure = figures[name as keyof Figures];
-      return figure === undefined ? '-' : show(figure);
+    ...stores.map(([, stats]) => {
+      const value = stats[name as keyof BigDataStats];
+      return value === undefined ? '-' : format(value);
     }),
   ]);
   const title = `${formatCount(options.keys)} keys with values of ${options.value} bytes`;
-  return { sections: [{ title, columns: ['', ...stores.map(([name]) => name)], rows }], facts: { present, old, etcd } };
+  return { sections: [{ title, columns: ['', ...stores.map(([name]) => name)], rows }], stats: { present, old, etcd } };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'big-data',
   summary: "far more keys than fit in a node's memory: loading, gets, scans, a restart, a join; beside 0.2 and etcd",
-  specs,
-  clusterOf,
+  optionSpecs,
+  clusterOptionsOf,
   measure,
 };
-main(program);
+runProgram(program);

@@ -9,7 +9,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import type { Violations } from '../crash/violations.js';
+import type { ViolationLog } from '../crash/violations.js';
 import {
   checkHistory,
   type OperationInput,
@@ -21,9 +21,9 @@ import { bucket } from './program.js';
 const generationMs = 4000;
 const keysPerGeneration = 6;
 const maxThinkMs = 25;
-const shownOperations = 12;
+const maxShownOperations = 12;
 
-type Generation = { readonly number: number; readonly records: OperationRecord[]; underWay: number };
+type Generation = { readonly number: number; readonly records: OperationRecord[]; inFlightCount: number };
 
 export class ChurnHistory {
   readonly totals = { ok: 0, refused: 0, failed: 0, unknown: 0 };
@@ -31,72 +31,72 @@ export class ChurnHistory {
   readonly codes: Record<string, number> = {};
   readonly checked = { histories: 0, operations: 0, undecided: 0 };
   longestMs = 0;
-  private readonly open: Generation[] = [];
+  private readonly openGenerations: Generation[] = [];
   private readonly workers: Promise<void>[] = [];
   private readonly startedMs = performance.now();
-  private value = 0;
-  private running = true;
+  private valueCount = 0;
+  private isRunning = true;
 
   constructor(
     private readonly random: Random,
     private readonly timeoutMs: number,
-    private readonly violations: Violations,
+    private readonly violations: ViolationLog,
   ) {}
 
   /** Starts workers on one client. */
   start(client: RingraftClient, workers: number): void {
-    for (let at = 0; at < workers; at++) this.workers.push(this.work(client, this.workers.length));
+    for (let index = 0; index < workers; index++) this.workers.push(this.runWorker(client, this.workers.length));
   }
 
   /** Stops the workers and checks the remaining histories. */
   async stop(): Promise<void> {
-    this.running = false;
+    this.isRunning = false;
     await Promise.all(this.workers);
-    for (const generation of this.open.splice(0)) this.check(generation);
+    for (const generation of this.openGenerations.splice(0)) this.check(generation);
   }
 
-  private async work(client: RingraftClient, worker: number): Promise<void> {
-    while (this.running) {
-      const generation = this.current();
-      generation.underWay++;
-      await this.operate(client, worker, generation);
-      generation.underWay--;
+  private async runWorker(client: RingraftClient, worker: number): Promise<void> {
+    while (this.isRunning) {
+      const generation = this.currentGeneration();
+      generation.inFlightCount++;
+      await this.runOperation(client, worker, generation);
+      generation.inFlightCount--;
       this.checkFinished();
       await sleep(randomBetween(this.random, 0, maxThinkMs));
     }
   }
 
-  private current(): Generation {
+  private currentGeneration(): Generation {
     const number = Math.floor((performance.now() - this.startedMs) / generationMs);
-    let latest = this.open.at(-1);
+    let latest = this.openGenerations.at(-1);
     if (latest === undefined || latest.number < number) {
-      latest = { number, records: [], underWay: 0 };
-      this.open.push(latest);
+      latest = { number, records: [], inFlightCount: 0 };
+      this.openGenerations.push(latest);
     }
     return latest;
   }
 
-  private async operate(client: RingraftClient, worker: number, { number, records }: Generation): Promise<void> {
+  private async runOperation(client: RingraftClient, worker: number, { number, records }: Generation): Promise<void> {
     const key = `history/${number}/${randomBetween(this.random, 0, keysPerGeneration - 1)}`;
-    const input = this.inputFor(key, records);
+    const input = this.drawInput(key, records);
     const invoked = performance.now();
     const output = await this.outcomeOf(client, key, input);
-    const tookMs = performance.now() - invoked;
+    const elapsedMs = performance.now() - invoked;
     if (output === undefined) return;
-    const completed = output.kind === 'unknown' ? Number.POSITIVE_INFINITY : invoked + tookMs;
-    if (output.kind !== 'unknown') this.longestMs = Math.max(this.longestMs, tookMs);
+    const completed = output.kind === 'unknown' ? Number.POSITIVE_INFINITY : invoked + elapsedMs;
+    if (output.kind !== 'unknown') this.longestMs = Math.max(this.longestMs, elapsedMs);
     records.push({ client: worker, invoked, completed, key, input, output });
   }
 
   /** A compare-and-swap expects the last value seen of the key, which is often right and often stale. */
-  private inputFor(key: string, records: readonly OperationRecord[]): OperationInput {
-    const share = randomBetween(this.random, 1, 100);
-    if (share <= 35) return { op: 'get' };
-    if (share <= 45) return { op: 'delete' };
-    const value = `v${++this.value}`;
-    if (share <= 70) return { op: 'put', value };
-    const last = records.findLast((record) => record.key === key && record.output.kind === 'ok');
-    return { op: 'cas', expected: last === undefined ? null : leftBy(last), value };
+  private drawInput(key: string, records: readonly OperationRecord[]): OperationInput {
+    const roll = randomBetween(this.random, 1, 100);
+    if (roll <= 35) return { op: 'get' };
+    if (roll <= 45) return { op: 'delete' };
+    const value = `v${++this.valueCount}`;
+    if (roll <= 70) return { op: 'put', value };
+    const lastOk = records.findLast((record) => record.key === key && record.output.kind === 'ok');
+    return { op: 'cas', expected: lastOk === undefined ? null : valueAfter(lastOk), value };
   }
 
   /** Returns undefined if the operation certainly did not happen. */
@@ -126,9 +126,9 @@ export class ChurnHistory {
   }
 
   private checkFinished(): void {
-    const [oldest] = this.open;
-    if (oldest === undefined || oldest.underWay > 0 || oldest === this.open.at(-1)) return;
-    this.open.shift();
+    const [oldest] = this.openGenerations;
+    if (oldest === undefined || oldest.inFlightCount > 0 || oldest === this.openGenerations.at(-1)) return;
+    this.openGenerations.shift();
     this.check(oldest);
   }
 
@@ -138,12 +138,12 @@ export class ChurnHistory {
     this.checked.operations += records.length;
     if (result.ok === 'unknown') this.checked.undecided++;
     if (result.ok !== false) return;
-    const few = result.operations.slice(0, shownOperations).map((one) => JSON.stringify(one));
-    this.violations.add(`${result.key} is not linearizable:\n${few.join('\n')}`);
+    const operationLines = result.operations.slice(0, maxShownOperations).map((operation) => JSON.stringify(operation));
+    this.violations.add(`${result.key} is not linearizable:\n${operationLines.join('\n')}`);
   }
 }
 
-const leftBy = ({ input, output }: OperationRecord): string | null => {
+const valueAfter = ({ input, output }: OperationRecord): string | null => {
   if (input.op === 'put' || input.op === 'cas') return input.value;
   return input.op === 'get' && output.kind === 'ok' ? (output.value ?? null) : null;
 };

@@ -10,74 +10,74 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { ChurnHistory } from './churn-history.js';
 import { ChurnNodes } from './churn-nodes.js';
 import { FailoverWriter, type WriteTotals } from './failover-writer.js';
-import { inMs, inSeconds } from './figures.js';
-import { loadsOf, loadsTable, setSettings, untilPlaced } from './placement.js';
-import { type Measurement, main, type Program, type Stage } from './program.js';
+import { formatMs, formatSeconds } from './figures.js';
+import { loadsOf, loadsTable, setSettings, waitUntilPlaced } from './placement.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
 
-const progressMs = 10_000;
+const progressIntervalMs = 10_000;
 const timeoutMs = 10_000;
 const downAfterMs = 5000;
 
-const specs = {
-  minutes: { default: 30, least: 0.1, describe: 'duration', fraction: true },
-  seed: { default: 0, least: 0, describe: 'seed of the node events; 0: random' },
-  nodes: { default: 4, least: 3, describe: 'initial number of nodes' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  clients: { default: 4, least: 1, describe: 'number of clients, each with its own connection' },
-  workers: { default: 3, least: 1, describe: 'workers per client on the shared keys' },
-  'interval-ms': { default: 25, least: 1, describe: 'interval between writes of a client to its own keys' },
+const optionSpecs = {
+  minutes: { default: 30, min: 0.1, description: 'duration', allowsFraction: true },
+  seed: { default: 0, min: 0, description: 'seed of the node events; 0: random' },
+  nodes: { default: 4, min: 3, description: 'initial number of nodes' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  clients: { default: 4, min: 1, description: 'number of clients, each with its own connection' },
+  workers: { default: 3, min: 1, description: 'workers per client on the shared keys' },
+  'interval-ms': { default: 25, min: 1, description: 'interval between writes of a client to its own keys' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, violations, say } = stage;
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, violations, log } = context;
   const seed = options.seed === 0 ? randomInt(1, 2 ** 31) : options.seed;
-  say(`seed ${seed}`);
-  const client = await measured.startAll(timeoutMs);
-  await measured.untilSettled(client);
+  log(`seed ${seed}`);
+  const client = await measuredCluster.startAll(timeoutMs);
+  await measuredCluster.waitUntilSettled(client);
   await setSettings(client, { downAfterMs });
 
   const history = new ChurnHistory(seededRandom(seed + 1), timeoutMs, violations);
   const writes: WriteTotals = { acknowledged: 0, unknown: 0, failed: 0, codes: {} };
   const writers: FailoverWriter[] = [];
-  for (let at = 0; at < options.clients; at++) {
-    const own: RingraftClient = await measured.cluster.client(timeoutMs);
-    history.start(own, options.workers);
-    const writer = new FailoverWriter(own, `unique/${at}/`, writes, violations);
+  for (let index = 0; index < options.clients; index++) {
+    const workerClient: RingraftClient = await measuredCluster.cluster.client(timeoutMs);
+    history.start(workerClient, options.workers);
+    const writer = new FailoverWriter(workerClient, `unique/${index}/`, writes, violations);
     writer.start(options['interval-ms'], timeoutMs);
     writers.push(writer);
   }
-  const nodes = new ChurnNodes(measured, client, seededRandom(seed), violations, say);
-  const ticker = setInterval(() => {
+  const nodes = new ChurnNodes(measuredCluster, client, seededRandom(seed), violations, log);
+  const progressTimer = setInterval(() => {
     const { ok, refused, failed, unknown } = history.totals;
-    say(
+    log(
       `${formatCount(ok + refused)} operations, ${failed} failed, ${unknown} unknown; ` +
         `${history.checked.histories} histories checked; ${formatCount(writes.acknowledged)} keys written, ` +
         `${writes.failed} failed, ${writes.unknown} unknown`,
     );
-  }, progressMs);
-  const beganMs = performance.now();
+  }, progressIntervalMs);
+  const startedMs = performance.now();
   try {
-    await nodes.run(beganMs + options.minutes * 60_000);
-    say('everybody comes back');
+    await nodes.run(startedMs + options.minutes * 60_000);
+    log('everybody comes back');
     await nodes.settle();
   } finally {
-    clearInterval(ticker);
+    clearInterval(progressTimer);
   }
-  const settlingMs = performance.now();
-  await untilPlaced(measured, client, () => true, say);
-  await measured.untilAtHome(client);
-  const settledMs = performance.now() - settlingMs;
-  say(`all in place ${inSeconds(settledMs)} after the last one was started`);
+  const settleStartMs = performance.now();
+  await waitUntilPlaced(measuredCluster, client, () => true, log);
+  await measuredCluster.waitForPreferredLeaders(client);
+  const settledMs = performance.now() - settleStartMs;
+  log(`all in place ${formatSeconds(settledMs)} after the last one was started`);
   await history.stop();
   for (const writer of writers) await writer.stop();
-  const after = await measured.untilSettled(client);
-  const loads = loadsOf(after, violations);
-  say('reading every key back');
+  const finalSurvey = await measuredCluster.waitUntilSettled(client);
+  const loads = loadsOf(finalSurvey, violations);
+  log('reading every key back');
   for (const writer of writers) await writer.verify();
   const { totals, checked, codes, longestMs } = history;
-  const written = writers.reduce((sum, { written: count }) => sum + count, 0);
-  const showCodes = (counts: Readonly<Record<string, number>>): string =>
+  const written = writers.reduce((sum, { writeCount: count }) => sum + count, 0);
+  const formatCodes = (counts: Readonly<Record<string, number>>): string =>
     Object.entries(counts)
       .map(([code, count]) => `${code} ${count}`)
       .join(' ') || '-';
@@ -86,7 +86,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
       {
         title: `${options.minutes} minutes, seed ${seed}: what was done to the nodes`,
         columns: ['', 'TIMES'],
-        rows: [...Object.entries(nodes.deeds), ['orders that came too late', nodes.refused]],
+        rows: [...Object.entries(nodes.actionCounts), ['orders that came too late', nodes.refusedCommands]],
       },
       {
         title: 'What clients saw',
@@ -97,8 +97,8 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
           ['refused by their condition', totals.refused, '-'],
           ['failed, certainly not done', totals.failed, writes.failed],
           ['unknown', totals.unknown, writes.unknown],
-          ['errors by code', showCodes(codes), showCodes(writes.codes)],
-          ['longest', inMs(longestMs), '-'],
+          ['errors by code', formatCodes(codes), formatCodes(writes.codes)],
+          ['longest', formatMs(longestMs), '-'],
         ],
       },
       {
@@ -109,15 +109,15 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
           ['operations in them', checked.operations],
           ['histories that could not be decided', checked.undecided],
           ['keys read back', written],
-          ['all in place after the last start', inSeconds(settledMs)],
+          ['all in place after the last start', formatSeconds(settledMs)],
         ],
       },
       loadsTable(loads),
     ],
-    facts: {
+    stats: {
       seed,
-      deeds: nodes.deeds,
-      ordersRefused: nodes.refused,
+      deeds: nodes.actionCounts,
+      ordersRefused: nodes.refusedCommands,
       history: { ...totals, codes, longestMs: Math.round(longestMs), checked },
       unique: { ...writes, written },
       settledMs: Math.round(settledMs),
@@ -126,11 +126,11 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'churn',
   summary: 'nodes join, leave, crash and restart at random; clients must see one linearizable store',
-  specs,
-  clusterOf: ({ nodes, shards }) => ({ nodes, shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ nodes, shards }) => ({ nodes, shards }),
   measure,
 };
-main(program);
+runProgram(program);

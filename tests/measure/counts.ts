@@ -5,41 +5,45 @@
 import { colorsFor } from '../../src/tools/terminal/colors.js';
 import { json } from '../../src/tools/terminal/json.js';
 import { table } from '../../src/tools/terminal/table.js';
-import { excessOf } from '../counts/budget.js';
-import { type ChildResult, countAll, countLarge, type Figures } from '../counts/run-child.js';
-import { runToEnd, unlessStopped } from '../support/program-runner.js';
-import { rounded } from './figures.js';
-import { optionsFrom, UsageError } from './options.js';
+import { budgetOverrunsOf } from '../counts/budget.js';
+import { type ChildResult, type CostMetrics, countAll, countLargeValueCopies } from '../counts/run-child.js';
+import { runAndExit, unlessStopped } from '../support/program-runner.js';
+import { roundTo } from './figures.js';
+import { MeasureUsageError, parseMeasureOptions } from './options.js';
 
 const summary = 'messages, syncs, bytes, copies, timers and memory of an operation; nothing is timed';
 
-const shownNumber = (value: number | undefined): string =>
-  value === undefined ? '-' : String(rounded(value, value < 1 ? 4 : value < 100 ? 2 : 0));
+const formatNumber = (value: number | undefined): string =>
+  value === undefined ? '-' : String(roundTo(value, value < 1 ? 4 : value < 100 ? 2 : 0));
 
-function section(title: string, columns: Readonly<Record<string, Figures>>): string {
+function formatSection(title: string, columns: Readonly<Record<string, CostMetrics>>): string {
   const colors = colorsFor(process.stdout, process.env);
   const names = Object.keys(columns);
-  const figures = [...new Set(names.flatMap((name) => Object.keys(columns[name] ?? {})))];
-  const heads = [title, ...names].map((name, at) => ({ name, right: at > 0 }));
-  const rows = figures.map((figure) => [figure, ...names.map((name) => shownNumber(columns[name]?.[figure]))]);
-  return `\n${table(heads, rows, colors)}`;
+  const statNames = [...new Set(names.flatMap((name) => Object.keys(columns[name] ?? {})))];
+  const headers = [title, ...names].map((name, index) => ({ name, right: index > 0 }));
+  const rows = statNames.map((statName) => [statName, ...names.map((name) => formatNumber(columns[name]?.[statName]))]);
+  return `\n${table(headers, rows, colors)}`;
 }
 
-function shown({ workloads, codecs }: ChildResult, large: Record<string, Figures>, excess: readonly string[]): string {
+function formatReport(
+  { workloads, codecs }: ChildResult,
+  large: Record<string, CostMetrics>,
+  excess: readonly string[],
+): string {
   const checks =
-    excess.length === 0 ? 'all within budget\n' : `OVER BUDGET\n${excess.map((one) => `- ${one}\n`).join('')}`;
-  return `${section('an operation', workloads)}${section('a value of 64 KiB', large)}${section('a message', codecs)}\n${checks}`;
+    excess.length === 0 ? 'all within budget\n' : `OVER BUDGET\n${excess.map((line) => `- ${line}\n`).join('')}`;
+  return `${formatSection('an operation', workloads)}${formatSection('a value of 64 KiB', large)}${formatSection('a message', codecs)}\n${checks}`;
 }
 
-async function run(stop: AbortSignal): Promise<number> {
-  const options = optionsFrom('counts', summary, {}, process.argv.slice(2));
-  const found = await unlessStopped(stop, countAll);
-  const large = await unlessStopped(stop, countLarge);
-  const excess = excessOf(found);
+async function run(stopSignal: AbortSignal): Promise<number> {
+  const options = parseMeasureOptions('counts', summary, {}, process.argv.slice(2));
+  const counts = await unlessStopped(stopSignal, countAll);
+  const large = await unlessStopped(stopSignal, countLargeValueCopies);
+  const excess = budgetOverrunsOf(counts);
   process.stdout.write(
-    options.json ? json({ program: 'counts', ...found, large, excess }) : shown(found, large, excess),
+    options.json ? json({ program: 'counts', ...counts, large, excess }) : formatReport(counts, large, excess),
   );
   return excess.length === 0 ? 0 : 1;
 }
 
-runToEnd({ run, usageOf: (error) => (error instanceof UsageError ? error.message : undefined) });
+runAndExit({ run, usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined) });

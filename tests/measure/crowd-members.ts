@@ -12,7 +12,7 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 
 /** All keys of the bucket begin with `k`, and the index `n` has every one of them. */
 export type CrowdBucket = { readonly name: string; readonly keys: number };
-export type CrowdOrder = { readonly url: string; readonly members: number; readonly buckets: readonly CrowdBucket[] };
+export type CrowdConfig = { readonly url: string; readonly members: number; readonly buckets: readonly CrowdBucket[] };
 export type CrowdOutcome = {
   /** Calls that ended with the right result. */
   readonly completed: number;
@@ -23,11 +23,11 @@ export type CrowdOutcome = {
   readonly wrong: readonly string[];
 };
 
-const connections = 8;
+const connectionCount = 8;
 const timeoutMs = 30_000;
 const outcome = { completed: 0, items: 0, failed: {} as Record<string, number>, wrong: [] as string[] };
 
-async function lengthOf(items: AsyncIterable<unknown>): Promise<number> {
+async function countItems(items: AsyncIterable<unknown>): Promise<number> {
   let length = 0;
   for await (const _ of items) {
     length++;
@@ -38,22 +38,25 @@ async function lengthOf(items: AsyncIterable<unknown>): Promise<number> {
 
 type Job = (client: KeyClient, bucket: CrowdBucket) => Promise<readonly [found: number, expected: number]>;
 
-const all = { n: { gte: 0 } };
+const matchAll = { n: { gte: 0 } };
 const jobs: Readonly<Record<string, Job>> = {
-  scan: async (client, { name, keys }) => [await lengthOf(client.scan(name)), keys],
-  keys: async (client, { name, keys }) => [await lengthOf(client.scan(name, { keysOnly: true })), keys],
+  scan: async (client, { name, keys }) => [await countItems(client.scan(name)), keys],
+  keys: async (client, { name, keys }) => [await countItems(client.scan(name, { keysOnly: true })), keys],
   count: async (client, { name, keys }) => [await client.count(name), keys],
-  find: async (client, { name, keys }) => [await lengthOf(client.find(name, all)), keys],
-  findCount: async (client, { name, keys }) => [await client.findCount(name, all), keys],
-  findNothing: async (client, { name }) => [await lengthOf(client.find(name, all, { prefix: Buffer.from('x') })), 0],
+  find: async (client, { name, keys }) => [await countItems(client.find(name, matchAll)), keys],
+  findCount: async (client, { name, keys }) => [await client.findCount(name, matchAll), keys],
+  findNothing: async (client, { name }) => [
+    await countItems(client.find(name, matchAll, { prefix: Buffer.from('x') })),
+    0,
+  ],
 };
 
-async function repeat(name: string, job: Job, client: KeyClient, bucket: CrowdBucket): Promise<never> {
+async function repeatJob(name: string, job: Job, client: KeyClient, bucket: CrowdBucket): Promise<never> {
   for (;;) {
     try {
-      const [found, expected] = await job(client, bucket);
-      if (found === expected) outcome.completed++;
-      else outcome.wrong.push(`${name} of ${bucket.name} gave ${found}, not ${expected}`);
+      const [actual, expected] = await job(client, bucket);
+      if (actual === expected) outcome.completed++;
+      else outcome.wrong.push(`${name} of ${bucket.name} gave ${actual}, not ${expected}`);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       outcome.failed[error.code] = (outcome.failed[error.code] ?? 0) + 1;
@@ -70,15 +73,15 @@ async function clientOf(url: string, number: number): Promise<KeyClient> {
 }
 
 const port = parentPort as MessagePort;
-const { url, members, buckets } = workerData as CrowdOrder;
-const clients = await Promise.all(Array.from({ length: connections }, (_, number) => clientOf(url, number)));
+const { url, members, buckets } = workerData as CrowdConfig;
+const clients = await Promise.all(Array.from({ length: connectionCount }, (_, number) => clientOf(url, number)));
 const roles = Object.entries(jobs).flatMap(([name, job]) => buckets.map((bucket) => ({ name, job, bucket })));
 port.postMessage('ready');
 await once(port, 'message');
 port.once('message', () => port.postMessage(outcome));
 await Promise.all(
-  Array.from({ length: members }, (_, at) => {
-    const { name, job, bucket } = roles[at % roles.length] as (typeof roles)[number];
-    return repeat(name, job, clients[Math.floor(at / roles.length) % connections] as KeyClient, bucket);
+  Array.from({ length: members }, (_, index) => {
+    const { name, job, bucket } = roles[index % roles.length] as (typeof roles)[number];
+    return repeatJob(name, job, clients[Math.floor(index / roles.length) % connectionCount] as KeyClient, bucket);
   }),
 );

@@ -11,131 +11,147 @@ import { formatCount } from '../../src/base/text/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
-import { inPieces } from '../../src/tools/load-generator/index.js';
+import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { peakResidentBytes } from '../support/node-memory.js';
-import type { CrowdBucket, CrowdOrder, CrowdOutcome } from './crowd-members.js';
-import { inMs, inSeconds, summaryOf } from './figures.js';
+import type { CrowdBucket, CrowdConfig, CrowdOutcome } from './crowd-members.js';
+import { formatMs, formatSeconds, summaryOf } from './figures.js';
 import type { OptionValues } from './options.js';
-import { checkProcessorTime, processorSeconds } from './processor-time.js';
-import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { cpuSeconds, requireCpuTime } from './processor-time.js';
+import {
+  bucket,
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
-const specs = {
-  members: { default: 200, least: 1, describe: 'concurrent clients that scan, count and find' },
-  memory: { default: 256, least: 192, describe: 'memory limit of the node, in MiB' },
-  'small-keys': { default: 50_000, least: 1, describe: 'keys with values of 100 bytes' },
-  'large-keys': { default: 600, least: 1, describe: 'keys with large values' },
-  'large-bytes': { default: 400_000, least: 100, describe: 'size of each large value' },
-  seconds: { default: 12, least: 1, describe: 'duration without those clients, and again with them' },
+const optionSpecs = {
+  members: { default: 200, min: 1, description: 'concurrent clients that scan, count and find' },
+  memory: { default: 256, min: 192, description: 'memory limit of the node, in MiB' },
+  'small-keys': { default: 50_000, min: 1, description: 'keys with values of 100 bytes' },
+  'large-keys': { default: 600, min: 1, description: 'keys with large values' },
+  'large-bytes': { default: 400_000, min: 100, description: 'size of each large value' },
+  seconds: { default: 12, min: 1, description: 'duration without those clients, and again with them' },
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
 const mebibyte = 1024 * 1024;
 const maxP99Ratio = 3;
 const maxIdleMs = 5000;
-const pointKeys = 200;
+const pointKeyCount = 200;
 const pauseMs = 5;
 /** The node is idle once it uses less than this share of a core for a whole window. */
-const idleShare = 0.1;
+const maxIdleShare = 0.1;
 const idleWindowMs = 500;
 
-async function fill({ measured }: Stage<Options>, client: RingraftClient, { name, keys }: CrowdBucket, bytes: number) {
-  await measured.cluster.output('bucket', 'create', name);
-  await measured.cluster.output('bucket', 'index', name, 'n', '$.n');
+async function fillBucket(
+  { measuredCluster }: MeasurementContext<Options>,
+  client: RingraftClient,
+  { name, keys }: CrowdBucket,
+  bytes: number,
+) {
+  await measuredCluster.cluster.output('bucket', 'create', name);
+  await measuredCluster.cluster.output('bucket', 'index', name, 'n', '$.n');
   // This waits until the index is built, which would otherwise go on beside the measurement.
   await client.findCount(name, { n: {} });
   const text = randomBytes(bytes).toString('base64').slice(0, bytes);
-  const atOnce = Math.max(2, Math.min(500, Math.floor(mebibyte / bytes)));
-  await inPieces({ count: keys, perPiece: 1, atOnce }, async (n) => {
+  const concurrency = Math.max(2, Math.min(500, Math.floor(mebibyte / bytes)));
+  await forEachChunk({ count: keys, chunkSize: 1, concurrency }, async (n) => {
     await client.put(name, `k${n}`, `{"n":${n},"text":"${text}"}`);
   });
 }
 
 type PointOperation = { readonly name: string; run(key: string): Promise<unknown> };
 
-const pointOperationsOf = (door: string, client: KeyClient): readonly PointOperation[] => [
-  { name: `get, ${door}`, run: (key) => client.get(bucket, key) },
-  { name: `put, ${door}`, run: (key) => client.put(bucket, key, key) },
+const pointOperationsOf = (apiName: string, client: KeyClient): readonly PointOperation[] => [
+  { name: `get, ${apiName}`, run: (key) => client.get(bucket, key) },
+  { name: `put, ${apiName}`, run: (key) => client.put(bucket, key, key) },
 ];
 
 /** The times of each operation, which is repeated with a pause in between. */
-function timePoints(operations: readonly PointOperation[], seconds: number): Promise<readonly number[][]> {
+function timePointOperations(operations: readonly PointOperation[], seconds: number): Promise<readonly number[][]> {
   const endMs = performance.now() + 1000 * seconds;
-  const time = async ({ run }: PointOperation): Promise<number[]> => {
-    const tookMs: number[] = [];
-    for (let beganMs = performance.now(); beganMs < endMs; beganMs = performance.now()) {
-      await run(`point-${tookMs.length % pointKeys}`);
-      tookMs.push(performance.now() - beganMs);
+  const timeOperation = async ({ run }: PointOperation): Promise<number[]> => {
+    const latenciesMs: number[] = [];
+    for (let startedMs = performance.now(); startedMs < endMs; startedMs = performance.now()) {
+      await run(`point-${latenciesMs.length % pointKeyCount}`);
+      latenciesMs.push(performance.now() - startedMs);
       await sleep(pauseMs);
     }
-    return tookMs;
+    return latenciesMs;
   };
-  return Promise.all(operations.map(time));
+  return Promise.all(operations.map(timeOperation));
 }
 
 /** The time until the first idle window begins, or NaN if there was none within six times the target. */
 async function msUntilIdle(pid: number): Promise<number> {
-  const beganMs = performance.now();
-  for (let waitedMs = 0; waitedMs < 6 * maxIdleMs; waitedMs = performance.now() - beganMs) {
-    const before = processorSeconds(pid);
+  const startedMs = performance.now();
+  for (let waitedMs = 0; waitedMs < 6 * maxIdleMs; waitedMs = performance.now() - startedMs) {
+    const before = cpuSeconds(pid);
     await sleep(idleWindowMs);
-    if (1000 * (processorSeconds(pid) - before) < idleShare * idleWindowMs) return waitedMs;
+    if (1000 * (cpuSeconds(pid) - before) < maxIdleShare * idleWindowMs) return waitedMs;
   }
   return Number.NaN;
 }
 
-async function withCrowd<T>(order: CrowdOrder, work: () => Promise<T>): Promise<readonly [T, CrowdOutcome]> {
-  const worker = new Worker(new URL('./crowd-members.js', import.meta.url), { workerData: order });
+async function withCrowd<T>(crowdConfig: CrowdConfig, task: () => Promise<T>): Promise<readonly [T, CrowdOutcome]> {
+  const worker = new Worker(new URL('./crowd-members.js', import.meta.url), { workerData: crowdConfig });
   try {
     await once(worker, 'message');
-    const reported = once(worker, 'message');
+    const report = once(worker, 'message');
     worker.postMessage('begin');
-    const result = await work();
+    const result = await task();
     worker.postMessage('report');
-    return [result, (await reported)[0]];
+    return [result, (await report)[0]];
   } finally {
     await worker.terminate();
   }
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  checkProcessorTime();
-  const { options, measured, violations, say } = stage;
-  const { pid } = measured.start(measured.nodeIds[0] as string, ['--memory', `${options.memory}MiB`]);
-  const client = await measured.until('the node answers', () => measured.cluster.client(operationTimeoutMs), 50);
-  await measured.untilSettled(client);
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  requireCpuTime();
+  const { options, measuredCluster, violations, log } = context;
+  const { pid } = measuredCluster.start(measuredCluster.nodeIds[0] as string, ['--memory', `${options.memory}MiB`]);
+  const client = await measuredCluster.waitUntil(
+    'the node answers',
+    () => measuredCluster.cluster.client(operationTimeoutMs),
+    50,
+  );
+  await measuredCluster.waitUntilSettled(client);
   const small = { name: 'small', keys: options['small-keys'] };
   const large = { name: 'large', keys: options['large-keys'] };
-  await fill(stage, client, small, 100);
-  await fill(stage, client, large, options['large-bytes']);
+  await fillBucket(context, client, small, 100);
+  await fillBucket(context, client, large, options['large-bytes']);
   await msUntilIdle(pid);
   const loadedMebibytes = Math.ceil(peakResidentBytes(pid) / mebibyte);
-  say(`loaded, with at most ${loadedMebibytes} MiB resident`);
+  log(`loaded, with at most ${loadedMebibytes} MiB resident`);
 
-  const { url } = measured.cluster.nats;
+  const { url } = measuredCluster.cluster.nats;
   const bus = await connectNats({ servers: [url], name: 'points' }, ['client']);
   const api = connectRequests(bus, { prefix: 'kv', ownsBus: true, timeoutMs: operationTimeoutMs });
   const points = [...pointOperationsOf('direct client', client), ...pointOperationsOf('NATS API', api)];
-  await timePoints(points, 2);
-  const usual = await timePoints(points, options.seconds);
-  say('the crowd comes');
-  const order = { url, members: options.members, buckets: [small, large] };
-  const [crowded, crowd] = await withCrowd(order, () => timePoints(points, options.seconds));
+  await timePointOperations(points, 2);
+  const baselineMs = await timePointOperations(points, options.seconds);
+  log('the crowd comes');
+  const crowdConfig = { url, members: options.members, buckets: [small, large] };
+  const [crowdedMs, crowd] = await withCrowd(crowdConfig, () => timePointOperations(points, options.seconds));
   const idleMs = await msUntilIdle(pid);
   const peakMebibytes = Math.ceil(peakResidentBytes(pid) / mebibyte);
   await api.close();
 
-  const rows = points.map(({ name }, at) => {
-    const [without, meanwhile] = [summaryOf(usual[at] ?? []), summaryOf(crowded[at] ?? [])];
+  const rows = points.map(({ name }, index) => {
+    const [without, meanwhile] = [summaryOf(baselineMs[index] ?? []), summaryOf(crowdedMs[index] ?? [])];
     return { name, without, meanwhile, p99Ratio: meanwhile.p99 / without.p99 };
   });
-  for (const wrong of crowd.wrong) violations.add(wrong);
+  for (const problem of crowd.wrong) violations.add(problem);
   if (crowd.items === 0) violations.add('the crowd read nothing');
   if (peakMebibytes > options.memory) violations.add(`the node had ${peakMebibytes} MiB resident`);
   if (!(idleMs <= maxIdleMs)) violations.add(`the node was not idle within ${maxIdleMs} ms`);
   for (const { name, p99Ratio } of rows.filter(({ p99Ratio }) => p99Ratio > maxP99Ratio))
     violations.add(`${name}: p99 is ${p99Ratio.toFixed(1)} times the usual one`);
-  const failed = Object.entries(crowd.failed).map(([code, count]) => `${count} ${code}`);
+  const failureTexts = Object.entries(crowd.failed).map(([code, count]) => `${count} ${code}`);
   return {
     sections: [
       {
@@ -143,7 +159,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
         columns: ['OPERATION', 'P50', 'P99', 'CROWD P50', 'P99', `P99 RATIO (AT MOST ${maxP99Ratio})`],
         rows: rows.map(({ name, without, meanwhile, p99Ratio }) => [
           name,
-          ...[without.p50, without.p99, meanwhile.p50, meanwhile.p99].map(inMs),
+          ...[without.p50, without.p99, meanwhile.p50, meanwhile.p99].map(formatMs),
           p99Ratio.toFixed(1),
         ]),
       },
@@ -153,24 +169,24 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
         rows: [
           ['peak resident memory before the crowd', `${loadedMebibytes} MiB`, `${options.memory} MiB`],
           ['peak resident memory', `${peakMebibytes} MiB`, `${options.memory} MiB`],
-          ['idle after the crowd has left', inSeconds(idleMs), inSeconds(maxIdleMs)],
+          ['idle after the crowd has left', formatSeconds(idleMs), formatSeconds(maxIdleMs)],
           ['calls of the crowd completed', formatCount(crowd.completed), ''],
           ['items that it read', formatCount(crowd.items), ''],
-          ['calls that failed', failed.join(', ') || '0', ''],
+          ['calls that failed', failureTexts.join(', ') || '0', ''],
         ],
       },
     ],
-    facts: { points: rows, loadedMebibytes, peakMebibytes, idleMs, crowd },
+    stats: { points: rows, loadedMebibytes, peakMebibytes, idleMs, crowd },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'crowd',
   summary:
     'a node with --memory under 200 clients that scan, count and find: its memory, and the effect on other clients',
-  specs,
-  clusterOf: () => ({ nodes: 1, shards: 8, environment: allocatorSettings }),
+  optionSpecs,
+  clusterOptionsOf: () => ({ nodes: 1, shards: 8, environment: allocatorSettings }),
   measure,
 };
 
-main(program);
+runProgram(program);

@@ -10,23 +10,23 @@
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, seededRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
-import type { Violations } from '../crash/violations.js';
+import { forEachChunk, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import type { ViolationLog } from '../crash/violations.js';
 import { readBack } from './keys.js';
 import { bucket, operationTimeoutMs } from './program.js';
 
 const batchesInFlight = 4;
 const maxKeysPerBatch = 2000;
 const maxBytesPerBatch = 4 * 1024 * 1024;
-const headBytes = 24;
-const reportedKeys = 5;
+const headerBytes = 24;
+const maxReportedKeys = 5;
 
-export class DataSet {
+export class VersionedDataSet {
   private readonly versions: Uint32Array;
   /** Keys with a single write in flight, or with one of unknown outcome. */
-  private readonly unsettled = new Set<number>();
+  private readonly unsettledKeys = new Set<number>();
   private readonly filler: Buffer;
-  private wrong = 0;
+  private wrongCount = 0;
 
   constructor(
     readonly keys: number,
@@ -40,100 +40,102 @@ export class DataSet {
     this.filler = isText ? Buffer.from(bytes.toString('base64').slice(0, fillerBytes)) : bytes;
   }
 
-  private keyOf = (number: number): string => numberedKey('data', number);
+  private keyOf = (keyNumber: number): string => numberedKey('data', keyNumber);
 
   /**
    * A value starts with the number and the version, as far as they fit, followed by filler from a different offset for
    * every key.
    */
-  private valueOf(number: number, version: number): Buffer {
+  private valueOf(keyNumber: number, version: number): Buffer {
     const value = Buffer.allocUnsafe(this.valueBytes);
-    const from = (number * (this.filler.length > this.valueBytes ? 7919 : 1)) % Math.max(1, this.filler.length);
-    this.filler.copy(value, this.filler.copy(value, 0, from), 0, from);
-    value.write(`${version}/${number}`.padStart(headBytes, '0'), 0, 'latin1');
+    const fillerOffset =
+      (keyNumber * (this.filler.length > this.valueBytes ? 7919 : 1)) % Math.max(1, this.filler.length);
+    this.filler.copy(value, this.filler.copy(value, 0, fillerOffset), 0, fillerOffset);
+    value.write(`${version}/${keyNumber}`.padStart(headerBytes, '0'), 0, 'latin1');
     return value;
   }
 
   /** Writes the next version of the keys in [`from`, `to`). Throws if a write fails. */
   async write(client: RingraftClient, from: number, to: number, onWritten: (keys: number) => void): Promise<void> {
-    const perPiece = Math.max(1, Math.min(maxKeysPerBatch, Math.floor(maxBytesPerBatch / (this.valueBytes + 64))));
-    await inPieces({ count: to - from, perPiece, atOnce: batchesInFlight }, async (begin, end) => {
-      const first = from + begin;
-      const pairs = Array.from({ length: end - begin }, (_, at) => {
-        const number = first + at;
-        return [this.keyOf(number), this.valueOf(number, (this.versions[number] ?? 0) + 1)] as const;
+    const chunkSize = Math.max(1, Math.min(maxKeysPerBatch, Math.floor(maxBytesPerBatch / (this.valueBytes + 64))));
+    await forEachChunk({ count: to - from, chunkSize, concurrency: batchesInFlight }, async (start, end) => {
+      const firstNumber = from + start;
+      const pairs = Array.from({ length: end - start }, (_, index) => {
+        const keyNumber = firstNumber + index;
+        return [this.keyOf(keyNumber), this.valueOf(keyNumber, (this.versions[keyNumber] ?? 0) + 1)] as const;
       });
       const settled = await client.putMany(bucket, pairs, { timeoutMs: operationTimeoutMs });
-      settled.forEach((one, at) => {
-        if (!one.ok) throw one.error;
-        this.versions[first + at] = (this.versions[first + at] ?? 0) + 1;
+      settled.forEach((outcome, index) => {
+        if (!outcome.ok) throw outcome.error;
+        this.versions[firstNumber + index] = (this.versions[firstNumber + index] ?? 0) + 1;
       });
       onWritten(pairs.length);
     });
   }
 
   /** The first version of a key, as a record of an import or export. */
-  firstRecordOf(number: number): { readonly key: string; readonly value?: string; readonly valueB64?: string } {
-    const [key, value] = [this.keyOf(number), this.valueOf(number, 1)];
+  firstRecordOf(keyNumber: number): { readonly key: string; readonly value?: string; readonly valueB64?: string } {
+    const [key, value] = [this.keyOf(keyNumber), this.valueOf(keyNumber, 1)];
     return isUtf8(value) ? { key, value: value.toString() } : { key, valueB64: value.toString('base64') };
   }
 
   /** Records that the first version of every key was imported. */
-  noteImported(): void {
+  recordImported(): void {
     this.versions.fill(1);
   }
 
   /** Whether the key must not be written now. */
-  isTaken(number: number): boolean {
-    return this.unsettled.has(number);
+  isUnsettled(keyNumber: number): boolean {
+    return this.unsettledKeys.has(keyNumber);
   }
 
   /** Writes the next version of one key. Throws if that fails. */
-  async putOne(client: RingraftClient, number: number, timeoutMs: number): Promise<void> {
-    const version = (this.versions[number] ?? 0) + 1;
-    this.unsettled.add(number);
+  async putOne(client: RingraftClient, keyNumber: number, timeoutMs: number): Promise<void> {
+    const version = (this.versions[keyNumber] ?? 0) + 1;
+    this.unsettledKeys.add(keyNumber);
     try {
-      await client.put(bucket, this.keyOf(number), this.valueOf(number, version), { timeoutMs });
-      this.versions[number] = version;
+      await client.put(bucket, this.keyOf(keyNumber), this.valueOf(keyNumber, version), { timeoutMs });
+      this.versions[keyNumber] = version;
     } catch (error) {
       if (isRingraftError(error) && error.happened === 'unknown') throw error;
-      this.unsettled.delete(number);
+      this.unsettledKeys.delete(keyNumber);
       throw error;
     }
-    this.unsettled.delete(number);
+    this.unsettledKeys.delete(keyNumber);
   }
 
   /** Reads one key and checks that it holds the last acknowledged version or a later one. Throws if the read fails. */
-  async getOne(client: RingraftClient, violations: Violations, number: number, timeoutMs: number): Promise<void> {
-    const least = this.versions[number] ?? 0;
-    const found = await client.get(bucket, this.keyOf(number), { timeoutMs });
-    this.check(violations, number, found?.value, least);
+  async getOne(client: RingraftClient, violations: ViolationLog, keyNumber: number, timeoutMs: number): Promise<void> {
+    const minVersion = this.versions[keyNumber] ?? 0;
+    const result = await client.get(bucket, this.keyOf(keyNumber), { timeoutMs });
+    this.check(violations, keyNumber, result?.value, minVersion);
   }
 
   /** Whether the key holds one of the versions it may hold. */
-  private holds(number: number, value: Buffer | undefined, least: number): boolean {
-    const most = (this.versions[number] ?? 0) + (this.unsettled.has(number) ? 1 : 0);
-    for (let version = most; version >= least; version--) {
-      if (version === 0 ? value === undefined : value?.equals(this.valueOf(number, version))) return true;
+  private isValidValue(keyNumber: number, value: Buffer | undefined, minVersion: number): boolean {
+    const maxVersion = (this.versions[keyNumber] ?? 0) + (this.unsettledKeys.has(keyNumber) ? 1 : 0);
+    for (let version = maxVersion; version >= minVersion; version--) {
+      if (version === 0 ? value === undefined : value?.equals(this.valueOf(keyNumber, version))) return true;
     }
     return false;
   }
 
-  private check(violations: Violations, number: number, value: Buffer | undefined, least: number): boolean {
-    if (this.holds(number, value, least)) return true;
-    if (++this.wrong > reportedKeys) return false;
-    const held = value === undefined ? 'missing' : `holds ${JSON.stringify(value.toString('latin1', 0, headBytes))}`;
-    violations.add(`${this.keyOf(number)}: version ${least} was acknowledged before, it is ${held}`);
+  private check(violations: ViolationLog, keyNumber: number, value: Buffer | undefined, minVersion: number): boolean {
+    if (this.isValidValue(keyNumber, value, minVersion)) return true;
+    if (++this.wrongCount > maxReportedKeys) return false;
+    const actualText =
+      value === undefined ? 'missing' : `holds ${JSON.stringify(value.toString('latin1', 0, headerBytes))}`;
+    violations.add(`${this.keyOf(keyNumber)}: version ${minVersion} was acknowledged before, it is ${actualText}`);
     return false;
   }
 
   /** Reads every key and compares it byte for byte. No writes may be in flight. */
-  async verify(client: RingraftClient, violations: Violations, onRead: (keys: number) => void): Promise<void> {
-    let wrong = 0;
-    const check = (number: number, value: Buffer | undefined): void => {
-      if (!this.check(violations, number, value, this.versions[number] ?? 0)) wrong++;
+  async verify(client: RingraftClient, violations: ViolationLog, onRead: (keys: number) => void): Promise<void> {
+    let wrongCount = 0;
+    const check = (keyNumber: number, value: Buffer | undefined): void => {
+      if (!this.check(violations, keyNumber, value, this.versions[keyNumber] ?? 0)) wrongCount++;
     };
     await readBack(client, this.keys, this.keyOf, check, onRead);
-    if (wrong > reportedKeys) violations.add(`${wrong} of ${this.keys} keys are lost or wrong`);
+    if (wrongCount > maxReportedKeys) violations.add(`${wrongCount} of ${this.keys} keys are lost or wrong`);
   }
 }

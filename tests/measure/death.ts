@@ -4,97 +4,100 @@
  * its replicas again is measured, and then every key is read back.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { inSeconds } from './figures.js';
+import { formatSeconds } from './figures.js';
 import { NotYet } from './measured-cluster.js';
-import { loadsOf, loadsTable, setSettings, sumOf, untilPlaced, viewOf } from './placement.js';
-import { type Measurement, main, type Program, type Stage } from './program.js';
-import { afterwards, loadSpecs, underLoad } from './under-load.js';
+import { loadsOf, loadsTable, setSettings, sumCounter, viewOf, waitUntilPlaced } from './placement.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
+import { finishLoad, loadSpecs, startUnderLoad } from './under-load.js';
 
-const victim = 'n5';
-const lookEveryMs = 100;
+const defaultVictim = 'n5';
+const pollIntervalMs = 100;
 
-const specs = {
+const optionSpecs = {
   ...loadSpecs,
-  nodes: { default: 5, least: 4, describe: 'number of nodes, one of which dies' },
-  shards: { default: 32, least: 1, describe: 'number of shards' },
-  'down-after-ms': { default: 5000, least: 1000, describe: 'downtime after which a node is replaced' },
+  nodes: { default: 5, min: 4, description: 'number of nodes, one of which dies' },
+  shards: { default: 32, min: 1, description: 'number of shards' },
+  'down-after-ms': { default: 5000, min: 1000, description: 'downtime after which a node is replaced' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, violations, say } = stage;
-  const loaded = await underLoad(stage, (client) => setSettings(client, { downAfterMs: options['down-after-ms'] }));
-  const { client, load, before } = loaded;
-  const dead = measured.nodeIds.at(-1) ?? victim;
-  const held = before.statuses.find(({ nodeId }) => nodeId === dead)?.shards.length ?? 0;
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, violations, log } = context;
+  const loadedCluster = await startUnderLoad(context, (client) =>
+    setSettings(client, { downAfterMs: options['down-after-ms'] }),
+  );
+  const { client, load, before } = loadedCluster;
+  const deadNode = measuredCluster.nodeIds.at(-1) ?? defaultVictim;
+  const replicaCount = before.statuses.find(({ nodeId }) => nodeId === deadNode)?.shards.length ?? 0;
 
   load.begin('node dead');
   const killedMs = performance.now();
-  const since = (): number => performance.now() - killedMs;
-  measured.kill(dead);
-  await measured.untilEnded(dead);
-  measured.forget(dead);
-  say(`${dead} is dead: it held ${held} replicas`);
-  const isDown = async (): Promise<number> => {
+  const sinceKillMs = (): number => performance.now() - killedMs;
+  measuredCluster.kill(deadNode);
+  await measuredCluster.waitForExit(deadNode);
+  measuredCluster.forget(deadNode);
+  log(`${deadNode} is dead: it held ${replicaCount} replicas`);
+  const pollDown = async (): Promise<number> => {
     const { nodes } = await viewOf(client);
-    if (nodes.find(({ id }) => id === dead)?.condition === 'down') return since();
-    throw new NotYet(`${dead} is not given up`);
+    if (nodes.find(({ id }) => id === deadNode)?.condition === 'down') return sinceKillMs();
+    throw new NotYet(`${deadNode} is not given up`);
   };
-  const downMs = await measured.until(`${dead} is given up`, isDown, lookEveryMs);
-  say(`given up after ${inSeconds(downMs)}; ${load.takeLatest()}`);
+  const downMs = await measuredCluster.waitUntil(`${deadNode} is given up`, pollDown, pollIntervalMs);
+  log(`given up after ${formatSeconds(downMs)}; ${load.takeRecentSummary()}`);
   load.begin('replicas rebuilt');
-  await untilPlaced(
-    measured,
+  await waitUntilPlaced(
+    measuredCluster,
     client,
-    ({ nodes }) => nodes.some(({ id, replicas, leaving }) => id === dead && replicas + leaving === 0),
-    (course) => say(`${course}; ${load.takeLatest()}`),
+    ({ nodes }) => nodes.some(({ id, replicas, leaving }) => id === deadNode && replicas + leaving === 0),
+    (progress) => log(`${progress}; ${load.takeRecentSummary()}`),
   );
-  const wholeMs = since();
-  say(`all replicas are elsewhere after ${inSeconds(wholeMs)}; ${load.takeLatest()}`);
-  await measured.untilAtHome(client);
-  const atHomeMs = since();
-  await afterwards(stage, loaded);
-  const after = await measured.untilSettled(client);
+  const wholeMs = sinceKillMs();
+  log(`all replicas are elsewhere after ${formatSeconds(wholeMs)}; ${load.takeRecentSummary()}`);
+  await measuredCluster.waitForPreferredLeaders(client);
+  const atHomeMs = sinceKillMs();
+  await finishLoad(context, loadedCluster);
+  const after = await measuredCluster.waitUntilSettled(client);
   const loads = loadsOf(after, violations);
   // Nothing is known about what the dead node sent since the first survey, so it is left out.
-  const others = before.statuses.filter(({ nodeId }) => nodeId !== dead);
-  const bytes = sumOf(after, 'snapshotBytesSent') - sumOf({ ...before, statuses: others }, 'snapshotBytesSent');
+  const survivorStatuses = before.statuses.filter(({ nodeId }) => nodeId !== deadNode);
+  const snapshotBytes =
+    sumCounter(after, 'snapshotBytesSent') - sumCounter({ ...before, statuses: survivorStatuses }, 'snapshotBytesSent');
   return {
     sections: [
       load.table,
       loadsTable(loads),
       {
-        title: `SIGKILL of ${dead} for good, ${formatCount(options.keys)} keys; times since then`,
+        title: `SIGKILL of ${deadNode} for good, ${formatCount(options.keys)} keys; times since then`,
         columns: ['', 'FIGURE'],
         rows: [
-          ['replicas it held', held],
-          [`given up by the manager (downAfterMs ${options['down-after-ms']})`, inSeconds(downMs)],
-          ['every shard has all its replicas again', inSeconds(wholeMs)],
-          ['of that since it was given up', inSeconds(wholeMs - downMs)],
-          ['leaders spread', inSeconds(atHomeMs)],
-          ['bytes of snapshots sent', formatBytes(bytes)],
+          ['replicas it held', replicaCount],
+          [`given up by the manager (downAfterMs ${options['down-after-ms']})`, formatSeconds(downMs)],
+          ['every shard has all its replicas again', formatSeconds(wholeMs)],
+          ['of that since it was given up', formatSeconds(wholeMs - downMs)],
+          ['leaders spread', formatSeconds(atHomeMs)],
+          ['bytes of snapshots sent', formatBytes(snapshotBytes)],
           ['operations failed', load.failed],
           ['keys read back', formatCount(options.keys)],
         ],
       },
     ],
-    facts: {
-      phases: load.facts,
+    stats: {
+      phases: load.stats,
       loads,
-      held,
+      held: replicaCount,
       downMs: Math.round(downMs),
       wholeMs: Math.round(wholeMs),
       atHomeMs: Math.round(atHomeMs),
-      snapshotBytes: bytes,
+      snapshotBytes,
     },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'death',
   summary: 'a node of five fails permanently under load: the time until full replication is restored',
-  specs,
-  clusterOf: ({ nodes, shards }) => ({ nodes, shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ nodes, shards }) => ({ nodes, shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -4,104 +4,104 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { inSeconds } from './figures.js';
+import { formatSeconds } from './figures.js';
 import { NotYet } from './measured-cluster.js';
-import { loadsOf, loadsTable, order, sumOf, untilPlaced, viewOf } from './placement.js';
-import { type Measurement, main, type Program, type Stage } from './program.js';
-import { afterwards, loadSpecs, underLoad } from './under-load.js';
+import { loadsOf, loadsTable, sendNodeCommand, sumCounter, viewOf, waitUntilPlaced } from './placement.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
+import { finishLoad, loadSpecs, startUnderLoad } from './under-load.js';
 
-const awayMs = 3000;
-const lookEveryMs = 50;
+const managerDowntimeMs = 3000;
+const pollIntervalMs = 50;
 
-const specs = {
+const optionSpecs = {
   ...loadSpecs,
-  nodes: { default: 5, least: 4, describe: 'number of nodes, one of which is drained' },
-  shards: { default: 32, least: 1, describe: 'number of shards' },
+  nodes: { default: 5, min: 4, description: 'number of nodes, one of which is drained' },
+  shards: { default: 32, min: 1, description: 'number of shards' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, violations, say } = stage;
-  const loaded = await underLoad(stage);
-  const { client, load, before } = loaded;
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, violations, log } = context;
+  const loadedCluster = await startUnderLoad(context);
+  const { client, load, before } = loadedCluster;
   const { manager } = await viewOf(client);
-  const drained = measured.nodeIds.filter((id) => id !== manager).at(-1) as string;
-  const held = before.statuses.find(({ nodeId }) => nodeId === drained)?.shards.length ?? 0;
+  const drainedNode = measuredCluster.nodeIds.filter((id) => id !== manager).at(-1) as string;
+  const replicaCount = before.statuses.find(({ nodeId }) => nodeId === drainedNode)?.shards.length ?? 0;
 
   load.begin('drain');
-  const beganMs = performance.now();
-  const since = (): number => performance.now() - beganMs;
-  await order(client, 'drain', drained);
-  say(`${drained} is being drained: it holds ${held} replicas; ${manager} manages`);
-  const leftOn = async (): Promise<number> => {
+  const startedMs = performance.now();
+  const sinceStartMs = (): number => performance.now() - startedMs;
+  await sendNodeCommand(client, 'drain', drainedNode);
+  log(`${drainedNode} is being drained: it holds ${replicaCount} replicas; ${manager} manages`);
+  const remainingReplicas = async (): Promise<number> => {
     const { nodes } = await viewOf(client);
-    const node = nodes.find(({ id }) => id === drained);
+    const node = nodes.find(({ id }) => id === drainedNode);
     return (node?.replicas ?? 0) + (node?.leaving ?? 0);
   };
-  const halfDone = async (): Promise<number> => {
-    const left = await leftOn();
-    if (left > held / 2) throw new NotYet(`${left} of ${held} replicas left`);
-    return left;
+  const pollHalfDrained = async (): Promise<number> => {
+    const remainingCount = await remainingReplicas();
+    if (remainingCount > replicaCount / 2) throw new NotYet(`${remainingCount} of ${replicaCount} replicas left`);
+    return remainingCount;
   };
-  const left = await measured.until('half of the drain', halfDone, lookEveryMs);
+  const remainingCount = await measuredCluster.waitUntil('half of the drain', pollHalfDrained, pollIntervalMs);
   load.begin('manager dead');
-  const killedMs = since();
-  measured.kill(manager);
-  say(`SIGKILL of ${manager} with ${left} of ${held} replicas left; ${load.takeLatest()}`);
-  await measured.untilEnded(manager);
-  const hasAnother = async (): Promise<string> => {
+  const killedMs = sinceStartMs();
+  measuredCluster.kill(manager);
+  log(`SIGKILL of ${manager} with ${remainingCount} of ${replicaCount} replicas left; ${load.takeRecentSummary()}`);
+  await measuredCluster.waitForExit(manager);
+  const pollNewManager = async (): Promise<string> => {
     const view = await viewOf(client);
     if (view.manager === manager) throw new NotYet('the dead one manages');
     return view.manager;
   };
-  const next = await measured.until('another node manages', hasAnother, lookEveryMs);
-  const managedMs = since() - killedMs;
-  say(`${next} manages after ${inSeconds(managedMs)}`);
-  await sleep(awayMs);
-  const leftThen = await leftOn();
+  const newManager = await measuredCluster.waitUntil('another node manages', pollNewManager, pollIntervalMs);
+  const managedMs = sinceStartMs() - killedMs;
+  log(`${newManager} manages after ${formatSeconds(managedMs)}`);
+  await sleep(managerDowntimeMs);
+  const remainingAtRestart = await remainingReplicas();
   load.begin('drain, again');
-  measured.start(manager);
-  await untilPlaced(
-    measured,
+  measuredCluster.start(manager);
+  await waitUntilPlaced(
+    measuredCluster,
     client,
-    ({ nodes }) => nodes.some(({ id, condition }) => id === drained && condition === 'drained'),
-    (course) => say(`${course}; ${load.takeLatest()}`),
+    ({ nodes }) => nodes.some(({ id, condition }) => id === drainedNode && condition === 'drained'),
+    (progress) => log(`${progress}; ${load.takeRecentSummary()}`),
   );
-  const drainedMs = since();
-  say(`${drained} is drained after ${inSeconds(drainedMs)}; ${load.takeLatest()}`);
-  await measured.untilAtHome(client);
-  const atHomeMs = since();
-  await afterwards(stage, loaded);
-  const after = await measured.untilSettled(client);
+  const drainedMs = sinceStartMs();
+  log(`${drainedNode} is drained after ${formatSeconds(drainedMs)}; ${load.takeRecentSummary()}`);
+  await measuredCluster.waitForPreferredLeaders(client);
+  const atHomeMs = sinceStartMs();
+  await finishLoad(context, loadedCluster);
+  const after = await measuredCluster.waitUntilSettled(client);
   const loads = loadsOf(after, violations);
-  const still = after.statuses.find(({ nodeId }) => nodeId === drained)?.shards.length ?? 0;
-  if (still > 0) violations.add(`${drained} is drained and holds ${still} replicas`);
-  const bytes = sumOf(after, 'snapshotBytesSent') - sumOf(before, 'snapshotBytesSent');
+  const finalReplicaCount = after.statuses.find(({ nodeId }) => nodeId === drainedNode)?.shards.length ?? 0;
+  if (finalReplicaCount > 0) violations.add(`${drainedNode} is drained and holds ${finalReplicaCount} replicas`);
+  const snapshotBytes = sumCounter(after, 'snapshotBytesSent') - sumCounter(before, 'snapshotBytesSent');
   return {
     sections: [
       load.table,
       loadsTable(loads),
       {
-        title: `${drained} is drained of ${held} replicas, ${formatCount(options.keys)} keys; times since the order`,
+        title: `${drainedNode} is drained of ${replicaCount} replicas, ${formatCount(options.keys)} keys; times since the order`,
         columns: ['', 'FIGURE'],
         rows: [
-          [`SIGKILL of ${manager}, the manager, with ${left} replicas left`, inSeconds(killedMs)],
-          [`from then until ${next} managed`, inSeconds(managedMs)],
-          [`replicas left when ${manager} was started again`, leftThen],
-          ['drained', inSeconds(drainedMs)],
-          ['leaders spread', inSeconds(atHomeMs)],
-          ['bytes of snapshots sent, as far as counted', formatBytes(Math.max(0, bytes))],
+          [`SIGKILL of ${manager}, the manager, with ${remainingCount} replicas left`, formatSeconds(killedMs)],
+          [`from then until ${newManager} managed`, formatSeconds(managedMs)],
+          [`replicas left when ${manager} was started again`, remainingAtRestart],
+          ['drained', formatSeconds(drainedMs)],
+          ['leaders spread', formatSeconds(atHomeMs)],
+          ['bytes of snapshots sent, as far as counted', formatBytes(Math.max(0, snapshotBytes))],
           ['operations failed', load.failed],
           ['keys read back', formatCount(options.keys)],
         ],
       },
     ],
-    facts: {
-      phases: load.facts,
+    stats: {
+      phases: load.stats,
       loads,
-      held,
-      leftAtKill: left,
-      leftAtStart: leftThen,
+      held: replicaCount,
+      leftAtKill: remainingCount,
+      leftAtStart: remainingAtRestart,
       killedMs: Math.round(killedMs),
       managedAfterMs: Math.round(managedMs),
       drainedMs: Math.round(drainedMs),
@@ -110,11 +110,11 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'drain',
   summary: 'a node is drained under load, and the manager is killed in the middle of it',
-  specs,
-  clusterOf: ({ nodes, shards }) => ({ nodes, shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ nodes, shards }) => ({ nodes, shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -6,74 +6,90 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
-import type { Violations } from '../crash/violations.js';
-import { ElectionsLoad, type Minute } from './elections-load.js';
-import { rounded } from './figures.js';
+import type { ViolationLog } from '../crash/violations.js';
+import { ElectionsLoad, type MinuteStats } from './elections-load.js';
+import { roundTo } from './figures.js';
 import { termsOf } from './measured-cluster.js';
-import { type Leadership, logDelayMs } from './node-logs.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { type LoggedLeadership, logDelayMs } from './node-logs.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
-const progressMs = 5000;
-const shownChanges = 20;
+const progressIntervalMs = 5000;
+const maxShownChanges = 20;
 
-const specs = {
-  minutes: { default: 10, least: 0.05, describe: 'duration', fraction: true },
-  concurrency: { default: 256, least: 1, describe: 'puts in flight' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  value: { default: 256, least: 16, describe: 'size of each value' },
+const optionSpecs = {
+  minutes: { default: 10, min: 0.05, description: 'duration', allowsFraction: true },
+  concurrency: { default: 256, min: 1, description: 'puts in flight' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  value: { default: 256, min: 16, description: 'size of each value' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, violations, say } = stage;
-  const { logs } = measured;
-  const client = await measured.startAll(operationTimeoutMs);
-  const before = await measured.untilSettled(client);
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, violations, log } = context;
+  const { logs } = measuredCluster;
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  const before = await measuredCluster.waitUntilSettled(client);
   await sleep(logDelayMs);
-  const first = logs.leaderships.length;
-  const lostBefore = logs.ends.length;
-  say(`leaders are at home after ${first} leaderships; ${options.minutes} minutes of puts begin`);
+  const initialLeaderships = logs.leaderships.length;
+  const endedBefore = logs.endedLeaderships.length;
+  log(`leaders are at home after ${initialLeaderships} leaderships; ${options.minutes} minutes of puts begin`);
 
   const load = new ElectionsLoad(client, options.concurrency, options.value, violations);
-  const [beganMs, beganWallMs] = [performance.now(), Date.now()];
-  let shown = 0;
-  const ticker = setInterval(() => {
-    const rate = ((load.operations - shown) * 1000) / progressMs;
-    shown = load.operations;
-    const changes = logs.leaderships.length - first;
-    const errors = Object.values(load.codes).reduce((sum, count) => sum + count, 0);
-    say(`${formatCount(load.operations)} puts (${formatCount(rate)}/s), ${errors} errors, ${changes} leader changes`);
-  }, progressMs);
+  const [startedMs, startedWallMs] = [performance.now(), Date.now()];
+  let reportedOperations = 0;
+  const progressTimer = setInterval(() => {
+    const rate = ((load.operations - reportedOperations) * 1000) / progressIntervalMs;
+    reportedOperations = load.operations;
+    const changes = logs.leaderships.length - initialLeaderships;
+    const errors = Object.values(load.errorCodes).reduce((sum, count) => sum + count, 0);
+    log(`${formatCount(load.operations)} puts (${formatCount(rate)}/s), ${errors} errors, ${changes} leader changes`);
+  }, progressIntervalMs);
   try {
-    await load.run(options.minutes * 60, measured.givenUp);
+    await load.run(options.minutes * 60, measuredCluster.abortSignal);
   } finally {
-    clearInterval(ticker);
+    clearInterval(progressTimer);
   }
   const endedMs = performance.now();
   await sleep(logDelayMs);
-  const changes = logs.leaderships.slice(first);
-  const termChanges = await unlessUnanswered(violations, async () => {
+  const changes = logs.leaderships.slice(initialLeaderships);
+  const termChanges = await nullIfUnanswered(violations, async () => {
     const termsBefore = termsOf(before);
-    return termsOf(await measured.survey(client)).filter((term, at) => term !== termsBefore[at]).length;
+    return termsOf(await measuredCluster.survey(client)).filter((term, index) => term !== termsBefore[index]).length;
   });
-  say(`reading ${formatCount(load.keys)} keys back`);
-  const keysVerified = await unlessUnanswered(violations, () => load.verify());
-  const lost = logs.ends.length - lostBefore;
-  for (const { shardId, node, term, atMs } of changes.slice(0, shownChanges)) {
-    const seconds = ((atMs - beganWallMs) / 1000).toFixed(1);
+  log(`reading ${formatCount(load.keyCount)} keys back`);
+  const keysVerified = await nullIfUnanswered(violations, () => load.verify());
+  const endedLeaderships = logs.endedLeaderships.length - endedBefore;
+  for (const { shardId, node, term, atMs } of changes.slice(0, maxShownChanges)) {
+    const seconds = ((atMs - startedWallMs) / 1000).toFixed(1);
     violations.add(`after ${seconds} s of load ${node} became leader of shard ${shardId} in term ${term}`);
   }
-  if (changes.length > shownChanges) violations.add(`${changes.length} leader changes in all`);
-  if (changes.length === 0 && lost + (termChanges ?? 0) > 0) {
-    violations.add(`${lost} leaderships ended and ${termChanges ?? '?'} shards have another term, yet none began`);
+  if (changes.length > maxShownChanges) violations.add(`${changes.length} leader changes in all`);
+  if (changes.length === 0 && endedLeaderships + (termChanges ?? 0) > 0) {
+    violations.add(
+      `${endedLeaderships} leaderships ended and ${termChanges ?? '?'} shards have another term, yet none began`,
+    );
   }
-  return result(load, changes, { first, lost, termChanges, keysVerified, beganMs, endedMs, beganWallMs });
+  return buildResult(load, changes, {
+    initialLeaderships,
+    endedLeaderships,
+    termChanges,
+    keysVerified,
+    startedMs,
+    endedMs,
+    startedWallMs,
+  });
 }
 
 /** The figures of a long run are shown even if the requests after it get no response. */
-async function unlessUnanswered<T>(violations: Violations, work: () => Promise<T>): Promise<T | null> {
+async function nullIfUnanswered<T>(violations: ViolationLog, task: () => Promise<T>): Promise<T | null> {
   try {
-    return await work();
+    return await task();
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     violations.add(`not verified: ${error.code}: ${error.message}`);
@@ -81,36 +97,40 @@ async function unlessUnanswered<T>(violations: Violations, work: () => Promise<T
   }
 }
 
-type Course = {
-  readonly first: number;
-  readonly lost: number;
+type RunSummary = {
+  readonly initialLeaderships: number;
+  readonly endedLeaderships: number;
   readonly termChanges: number | null;
   readonly keysVerified: number | null;
-  readonly beganMs: number;
+  readonly startedMs: number;
   readonly endedMs: number;
-  readonly beganWallMs: number;
+  readonly startedWallMs: number;
 };
 
-function result(load: ElectionsLoad, changes: readonly Leadership[], course: Course): Measurement {
-  const { beganMs, endedMs, beganWallMs } = course;
-  const minutes = load.minutes.map((minute, at) => ofMinute(minute, at, endedMs, changes, beganWallMs));
-  const seconds = (endedMs - beganMs) / 1000;
+function buildResult(
+  load: ElectionsLoad,
+  changes: readonly LoggedLeadership[],
+  summary: RunSummary,
+): MeasurementResult {
+  const { startedMs, endedMs, startedWallMs } = summary;
+  const minutes = load.minutes.map((minute, index) => minuteStatsOf(minute, index, endedMs, changes, startedWallMs));
+  const seconds = (endedMs - startedMs) / 1000;
   const perSecond = load.operations / seconds;
-  const errors = Object.entries(load.codes).map(([code, count]) => `${code} ${count}`);
+  const errors = Object.entries(load.errorCodes).map(([code, count]) => `${code} ${count}`);
   return {
     sections: [
       {
         title: 'Puts, minute by minute',
         columns: ['MINUTE', 'PUTS', 'PER SECOND', 'P50 ms', 'P99 ms', 'MAX ms', 'ERRORS', 'LEADER CHANGES'],
-        rows: minutes.map((one) => [
-          one.minute,
-          formatCount(one.operations),
-          formatCount(one.perSecond),
-          one.p50Ms.toFixed(1),
-          one.p99Ms.toFixed(1),
-          one.maxMs.toFixed(1),
-          one.errors,
-          one.leaderChanges,
+        rows: minutes.map((minute) => [
+          minute.minute,
+          formatCount(minute.operations),
+          formatCount(minute.perSecond),
+          minute.p50Ms.toFixed(1),
+          minute.p99Ms.toFixed(1),
+          minute.maxMs.toFixed(1),
+          minute.errors,
+          minute.leaderChanges,
         ]),
       },
       {
@@ -120,56 +140,56 @@ function result(load: ElectionsLoad, changes: readonly Leadership[], course: Cou
           ['puts acknowledged', formatCount(load.operations), '-'],
           ['puts per second', formatCount(perSecond), '-'],
           ['errors', errors.join(' ') || '0', '0'],
-          ['leaderships until the leaders were at home', course.first, '-'],
+          ['leaderships until the leaders were at home', summary.initialLeaderships, '-'],
           ['leaderships that began under load', changes.length, '0'],
-          ['leaderships that ended under load', course.lost, '0'],
-          ['shards whose term changed under load', course.termChanges ?? 'not known', '0'],
-          ['keys read back', course.keysVerified ?? 'not all', '-'],
+          ['leaderships that ended under load', summary.endedLeaderships, '0'],
+          ['shards whose term changed under load', summary.termChanges ?? 'not known', '0'],
+          ['keys read back', summary.keysVerified ?? 'not all', '-'],
         ],
       },
     ],
-    facts: {
-      seconds: rounded(seconds),
+    stats: {
+      seconds: roundTo(seconds),
       operations: load.operations,
       perSecond: Math.round(perSecond),
-      errors: load.codes,
-      leadershipsBefore: course.first,
+      errors: load.errorCodes,
+      leadershipsBefore: summary.initialLeaderships,
       leaderChanges: changes.length,
-      leadershipsEnded: course.lost,
-      termChanges: course.termChanges,
-      keysVerified: course.keysVerified,
+      leadershipsEnded: summary.endedLeaderships,
+      termChanges: summary.termChanges,
+      keysVerified: summary.keysVerified,
       perMinute: minutes,
-      changes: changes.slice(0, shownChanges),
+      changes: changes.slice(0, maxShownChanges),
     },
   };
 }
 
-function ofMinute(
-  { startedMs, operations, errors, latencies }: Minute,
-  at: number,
+function minuteStatsOf(
+  { startedMs, operations, errors, latencies }: MinuteStats,
+  index: number,
   endedMs: number,
-  changes: readonly Leadership[],
-  beganWallMs: number,
+  changes: readonly LoggedLeadership[],
+  startedWallMs: number,
 ) {
   const seconds = Math.min(60, (endedMs - startedMs) / 1000);
-  const ms = (us: number): number => (operations === 0 ? 0 : rounded(us / 1000, 2));
+  const toMs = (us: number): number => (operations === 0 ? 0 : roundTo(us / 1000, 2));
   return {
-    minute: at + 1,
+    minute: index + 1,
     operations,
     perSecond: Math.round(operations / seconds),
-    p50Ms: ms(latencies.percentile(50)),
-    p99Ms: ms(latencies.percentile(99)),
-    maxMs: ms(latencies.percentile(100)),
+    p50Ms: toMs(latencies.percentile(50)),
+    p99Ms: toMs(latencies.percentile(99)),
+    maxMs: toMs(latencies.percentile(100)),
     errors,
-    leaderChanges: changes.filter(({ atMs }) => Math.floor((atMs - beganWallMs) / 60_000) === at).length,
+    leaderChanges: changes.filter(({ atMs }) => Math.floor((atMs - startedWallMs) / 60_000) === index).length,
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'elections',
   summary: 'sustained full load of puts; no shard may change its leader',
-  specs,
-  clusterOf: ({ shards }) => ({ shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => ({ shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -7,30 +7,30 @@ import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { seededRandom } from '../../src/base/index.js';
-import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
-import { unpackedPackages } from '../harness/benchmarks/debian-packages.js';
+import { forEachChunk, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import { fetchPackages } from '../harness/benchmarks/debian-packages.js';
 import { connectEtcd } from '../harness/benchmarks/etcd/client.js';
 import { EtcdPeer } from '../harness/benchmarks/etcd/peer.js';
 import type { PeerClient } from '../harness/benchmarks/peer.js';
-import { serverPrograms } from '../harness/benchmarks/server-programs.js';
+import { findServerPrograms } from '../harness/benchmarks/server-programs.js';
 import { withProgress } from './progress.js';
 
 const keysPerBatch = 100;
 const batchesInFlight = 16;
 
-const run = promisify(execFile);
+const execFileAsync = promisify(execFile);
 
-export type SnapshotTimes = {
+export type EtcdSnapshotTimes = {
   readonly version: string;
   readonly saveMs: number;
   readonly restoreMs: number;
   readonly bytes: number;
 };
 
-async function timed(program: string, args: readonly string[]): Promise<number> {
-  const beganMs = performance.now();
-  await run(program, [...args], { env: { ...process.env, ETCDCTL_API: '3' } });
-  return performance.now() - beganMs;
+async function timeCommand(program: string, args: readonly string[]): Promise<number> {
+  const startedMs = performance.now();
+  await execFileAsync(program, [...args], { env: { ...process.env, ETCDCTL_API: '3' } });
+  return performance.now() - startedMs;
 }
 
 /** Writes the keys in [`first`, `end`). */
@@ -41,25 +41,28 @@ export async function loadEtcd(
   value: Buffer,
   onDone?: (keys: number) => void,
 ): Promise<void> {
-  await inPieces({ count: end - first, perPiece: keysPerBatch, atOnce: batchesInFlight }, async (from, to) => {
-    await client.putMany(
-      Array.from({ length: to - from }, (_, at) => numberedKey('data', first + from + at)),
-      value,
-    );
-    onDone?.(to - from);
-  });
+  await forEachChunk(
+    { count: end - first, chunkSize: keysPerBatch, concurrency: batchesInFlight },
+    async (from, to) => {
+      await client.putMany(
+        Array.from({ length: to - from }, (_, index) => numberedKey('data', first + from + index)),
+        value,
+      );
+      onDone?.(to - from);
+    },
+  );
 }
 
 /** Returns undefined if etcd is neither installed nor obtainable. */
-export async function etcdSnapshot(
+export async function measureEtcdSnapshot(
   root: string,
   keys: number,
   valueBytes: number,
-  say: (text: string) => void,
-): Promise<SnapshotTimes | undefined> {
-  const program = serverPrograms(['etcd'], true, say).etcd;
+  log: (text: string) => void,
+): Promise<EtcdSnapshotTimes | undefined> {
+  const program = findServerPrograms(['etcd'], true, log).etcd;
   if (program === undefined) return undefined;
-  const [tools, clients] = unpackedPackages(['etcd-server', 'etcd-client'], say);
+  const [serverPackage, clientPackage] = fetchPackages(['etcd-server', 'etcd-client'], log);
   const directory = mkdtempSync(join(root, 'etcd-'));
   mkdirSync(join(directory, 'logs'));
   const peer = new EtcdPeer(program);
@@ -70,20 +73,20 @@ export async function etcdSnapshot(
     await withProgress('loading etcd', keys, (onDone) => loadEtcd(client, 0, keys, value, onDone));
     await client.close();
     const file = join(directory, 'snapshot.db');
-    const saveMs = await timed(join(clients as string, 'usr/bin/etcdctl'), [
+    const saveMs = await timeCommand(join(clientPackage as string, 'usr/bin/etcdctl'), [
       '--endpoints',
       servers[0] as string,
       'snapshot',
       'save',
       file,
     ]);
-    const to = join(directory, 'restored');
-    const restoreMs = await timed(join(tools as string, 'usr/bin/etcdutl'), [
+    const restoreDirectory = join(directory, 'restored');
+    const restoreMs = await timeCommand(join(serverPackage as string, 'usr/bin/etcdutl'), [
       'snapshot',
       'restore',
       file,
       '--data-dir',
-      to,
+      restoreDirectory,
     ]);
     return { version: program.version, saveMs, restoreMs, bytes: statSync(file).size };
   } finally {

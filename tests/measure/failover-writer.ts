@@ -7,14 +7,14 @@
 import { isRingraftError, messageOf, systemClock } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { LoadRun } from '../../src/tools/load-generator/index.js';
-import type { Violations } from '../crash/violations.js';
-import { anyFailure } from './failures.js';
+import type { ViolationLog } from '../crash/violations.js';
+import { toFailure } from './failures.js';
 import { readBack } from './keys.js';
 import { bucket } from './program.js';
 
-export type FirstWrite = { readonly begunMs: number; readonly answeredMs: number };
+export type FirstWrite = { readonly startedMs: number; readonly acknowledgedMs: number };
 
-const states = { unknown: 0, acknowledged: 1, refused: 2 } as const;
+const writeStates = { unknown: 0, acknowledged: 1, refused: 2 } as const;
 
 export type WriteTotals = {
   acknowledged: number;
@@ -25,40 +25,40 @@ export type WriteTotals = {
 
 export class FailoverWriter {
   /** The first write begun after `armedMs` to be acknowledged. */
-  first: FirstWrite | undefined;
+  firstWrite: FirstWrite | undefined;
   /** The maximum latency of an acknowledged write since `start`, including writes in flight at the kill. */
   slowestMs = 0;
   private armedMs = Number.POSITIVE_INFINITY;
   private readonly outcomes: number[] = [];
   private load: LoadRun | undefined;
-  private running: Promise<void> | undefined;
+  private loadTask: Promise<void> | undefined;
 
   constructor(
     private readonly client: RingraftClient,
     private readonly tag: string,
     private readonly totals: WriteTotals,
-    private readonly violations: Violations,
+    private readonly violations: ViolationLog,
   ) {}
 
-  get written(): number {
+  get writeCount(): number {
     return this.outcomes.length;
   }
 
   start(intervalMs: number, timeoutMs: number): void {
-    this.first = undefined;
+    this.firstWrite = undefined;
     this.slowestMs = 0;
     this.armedMs = Number.POSITIVE_INFINITY;
     this.load = new LoadRun({
       clock: systemClock,
-      pressure: { type: 'open', rate: 1000 / intervalMs, maxInFlight: Number.POSITIVE_INFINITY },
+      intensity: { type: 'open', rate: 1000 / intervalMs, maxInFlight: Number.POSITIVE_INFINITY },
       operate: () => this.write(timeoutMs),
-      failureOf: anyFailure,
+      failureOf: toFailure,
       warmupSeconds: 0,
       seconds: Number.POSITIVE_INFINITY,
       // The client times out every write before this limit.
-      answerLimitMs: 2 * timeoutMs,
+      responseTimeoutMs: 2 * timeoutMs,
     });
-    this.running = this.load.run();
+    this.loadTask = this.load.run();
   }
 
   /** From this moment on, by `performance.now()`, writes count. */
@@ -68,43 +68,43 @@ export class FailoverWriter {
 
   async stop(): Promise<void> {
     this.load?.stop();
-    await this.running;
+    await this.loadTask;
   }
 
   private async write(timeoutMs: number): Promise<number> {
-    const number = this.outcomes.length;
-    this.outcomes.push(states.unknown);
-    const begunMs = performance.now();
+    const writeNumber = this.outcomes.length;
+    this.outcomes.push(writeStates.unknown);
+    const startedMs = performance.now();
     try {
-      await this.client.put(bucket, this.keyOf(number), this.valueOf(number), { timeoutMs });
+      await this.client.put(bucket, this.keyOf(writeNumber), this.valueOf(writeNumber), { timeoutMs });
     } catch (error) {
-      this.noteFailure(number, error);
+      this.recordFailure(writeNumber, error);
       throw error;
     }
-    this.outcomes[number] = states.acknowledged;
+    this.outcomes[writeNumber] = writeStates.acknowledged;
     this.totals.acknowledged++;
-    const answeredMs = performance.now();
-    this.slowestMs = Math.max(this.slowestMs, answeredMs - begunMs);
-    if (begunMs >= this.armedMs) this.first ??= { begunMs, answeredMs };
+    const acknowledgedMs = performance.now();
+    this.slowestMs = Math.max(this.slowestMs, acknowledgedMs - startedMs);
+    if (startedMs >= this.armedMs) this.firstWrite ??= { startedMs, acknowledgedMs };
     return 1;
   }
 
-  private noteFailure(number: number, error: unknown): void {
+  private recordFailure(writeNumber: number, error: unknown): void {
     if (!isRingraftError(error)) {
       this.violations.add(`a client threw what is no operating error: ${messageOf(error)}`);
       return;
     }
     this.totals.codes[error.code] = (this.totals.codes[error.code] ?? 0) + 1;
-    if (error.happened === 'no') this.outcomes[number] = states.refused;
+    if (error.happened === 'no') this.outcomes[writeNumber] = writeStates.refused;
     this.totals[error.happened === 'no' ? 'failed' : 'unknown']++;
   }
 
-  private keyOf(number: number): string {
-    return `${this.tag}${number}`;
+  private keyOf(writeNumber: number): string {
+    return `${this.tag}${writeNumber}`;
   }
 
-  private valueOf(number: number): string {
-    return `value ${number} of ${this.tag}`;
+  private valueOf(writeNumber: number): string {
+    return `value ${writeNumber} of ${this.tag}`;
   }
 
   /** Checks that acknowledged writes are present, refused ones are absent, and no value was altered. */
@@ -112,16 +112,16 @@ export class FailoverWriter {
     await readBack(
       this.client,
       this.outcomes.length,
-      (number) => this.keyOf(number),
-      (number, value) => {
-        const outcome = this.outcomes[number];
+      (writeNumber) => this.keyOf(writeNumber),
+      (writeNumber, value) => {
+        const outcome = this.outcomes[writeNumber];
         if (value === undefined) {
-          if (outcome === states.acknowledged)
-            this.violations.add(`${this.keyOf(number)}: an acknowledged write is lost`);
-        } else if (outcome === states.refused) {
-          this.violations.add(`${this.keyOf(number)}: a refused write took effect`);
-        } else if (value.toString() !== this.valueOf(number)) {
-          this.violations.add(`${this.keyOf(number)}: holds ${value.toString().slice(0, 80)}`);
+          if (outcome === writeStates.acknowledged)
+            this.violations.add(`${this.keyOf(writeNumber)}: an acknowledged write is lost`);
+        } else if (outcome === writeStates.refused) {
+          this.violations.add(`${this.keyOf(writeNumber)}: a refused write took effect`);
+        } else if (value.toString() !== this.valueOf(writeNumber)) {
+          this.violations.add(`${this.keyOf(writeNumber)}: holds ${value.toString().slice(0, 80)}`);
         }
       },
     );

@@ -6,24 +6,31 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { FailoverWriter, type WriteTotals } from './failover-writer.js';
-import { inMs, inSeconds, rounded, type Summary, summaryOf } from './figures.js';
-import { tagsOf } from './keys.js';
-import { homeOf, NotYet, type Survey, termsOf } from './measured-cluster.js';
+import { formatMs, formatSeconds, type PercentileSummary, roundTo, summaryOf } from './figures.js';
+import { shardTagsOf } from './keys.js';
+import { type ClusterSurvey, NotYet, preferredLeaderOf, termsOf } from './measured-cluster.js';
 import { logDelayMs, type NodeLogs } from './node-logs.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Section, type Stage } from './program.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  type ReportSection,
+  runProgram,
+} from './program.js';
 
 /** A killed leader should be replaced within this time. */
 const targetMs = 300;
 const steadyMs = 500;
 const afterFirstMs = 200;
-const slowestShown = 3;
+const maxSlowestShown = 3;
 
-const specs = {
-  kills: { default: 50, least: 1, describe: 'number of kills' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  'interval-ms': { default: 5, least: 1, describe: 'interval between the starts of writes to a shard' },
+const optionSpecs = {
+  kills: { default: 50, min: 1, description: 'number of kills' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  'interval-ms': { default: 5, min: 1, description: 'interval between the starts of writes to a shard' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
 type ShardFailover = {
   readonly kill: number;
@@ -45,155 +52,171 @@ type ShardFailover = {
   readonly course: readonly string[];
 };
 
-class Failovers {
+class FailoverRun {
   readonly shards: ShardFailover[] = [];
   /** The times from the restart of the killed node until it serves, and until the cluster has settled. */
   readonly servedMs: number[] = [];
-  readonly returnedMs: number[] = [];
+  readonly settledMs: number[] = [];
   /** The slowest write of every writer and kill. */
   readonly slowestWritesMs: number[] = [];
   readonly totals: WriteTotals = { acknowledged: 0, unknown: 0, failed: 0, codes: {} };
   private readonly writers = new Map<number, FailoverWriter>();
 
   constructor(
-    private readonly stage: Stage<Options>,
+    private readonly context: MeasurementContext<Options>,
     private readonly client: RingraftClient,
     private readonly tags: readonly string[],
   ) {}
 
-  private writerOf(at: number): FailoverWriter {
-    const { violations } = this.stage;
+  private writerOf(shardIndex: number): FailoverWriter {
+    const { violations } = this.context;
     const writer =
-      this.writers.get(at) ?? new FailoverWriter(this.client, this.tags[at] as string, this.totals, violations);
-    this.writers.set(at, writer);
+      this.writers.get(shardIndex) ??
+      new FailoverWriter(this.client, this.tags[shardIndex] as string, this.totals, violations);
+    this.writers.set(shardIndex, writer);
     return writer;
   }
 
   /** Kills one node of the settled cluster. Returns the survey after it has settled again. */
-  async kill(number: number, victim: string, before: Survey): Promise<Survey> {
-    const { measured, say, options } = this.stage;
-    const { logs } = measured;
-    const led = before.map.shards.flatMap((_, at) => (homeOf(before.map, at) === victim ? [at] : []));
-    const writers = led.map((at) => this.writerOf(at));
+  async kill(number: number, victim: string, before: ClusterSurvey): Promise<ClusterSurvey> {
+    const { measuredCluster, log, options } = this.context;
+    const { logs } = measuredCluster;
+    const ledShardIndexes = before.map.shards.flatMap((_, shardIndex) =>
+      preferredLeaderOf(before.map, shardIndex) === victim ? [shardIndex] : [],
+    );
+    const writers = ledShardIndexes.map((shardIndex) => this.writerOf(shardIndex));
     for (const writer of writers) writer.start(options['interval-ms'], operationTimeoutMs);
     try {
       await sleep(logDelayMs);
-      const seen = logs.leaderships.length;
+      const leadershipCount = logs.leaderships.length;
       await sleep(steadyMs);
-      if (logs.leaderships.length > seen) {
-        this.stage.violations.add(
+      if (logs.leaderships.length > leadershipCount) {
+        this.context.violations.add(
           `before kill ${number} a shard changed its leader: ${JSON.stringify(logs.leaderships.at(-1))}`,
         );
       }
       const [killedMs, wallMs] = [performance.now(), Date.now()];
-      measured.kill(victim);
+      measuredCluster.kill(victim);
       for (const writer of writers) writer.arm(killedMs);
-      const untilFirst = async (): Promise<void> => {
-        const waiting = writers.filter(({ first }) => first === undefined);
-        if (waiting.length > 0) throw new NotYet(`${waiting.length} of ${writers.length} shards take no writes`);
+      const pollFirstWrites = async (): Promise<void> => {
+        const waitingWriters = writers.filter(({ firstWrite }) => firstWrite === undefined);
+        if (waitingWriters.length > 0)
+          throw new NotYet(`${waitingWriters.length} of ${writers.length} shards take no writes`);
       };
-      await measured.until(`all shards of ${victim} take writes again`, untilFirst, 20);
+      await measuredCluster.waitUntil(`all shards of ${victim} take writes again`, pollFirstWrites, 20);
       await sleep(afterFirstMs);
       const terms = termsOf(before);
-      const elected = logs.leaderships.slice(seen).filter(({ node, atMs }) => node !== victim && atMs >= wallMs);
-      led.forEach((at, index) => {
-        const first = writers[index]?.first;
-        const shardId = before.map.shards[at]?.id ?? 0;
-        const mine = elected.filter((one) => one.shardId === shardId).sort((a, b) => a.atMs - b.atMs);
-        if (first === undefined) return;
+      const newLeaderships = logs.leaderships
+        .slice(leadershipCount)
+        .filter(({ node, atMs }) => node !== victim && atMs >= wallMs);
+      ledShardIndexes.forEach((shardIndex, index) => {
+        const firstWrite = writers[index]?.firstWrite;
+        const shardId = before.map.shards[shardIndex]?.id ?? 0;
+        const shardLeaderships = newLeaderships
+          .filter((leadership) => leadership.shardId === shardId)
+          .sort((a, b) => a.atMs - b.atMs);
+        if (firstWrite === undefined) return;
         this.shards.push({
           kill: number,
           killed: victim,
           shardId,
-          tookMs: first.answeredMs - killedMs,
-          begunAfterMs: first.begunMs - killedMs,
-          leader: mine[0]?.node ?? '?',
-          ledAfterMs: (mine[0]?.atMs ?? Number.NaN) - wallMs,
-          terms: (mine[0]?.term ?? Number.NaN) - (terms[at] ?? 0),
-          leaderships: mine.length,
-          course: courseOf(logs, shardId, wallMs),
+          tookMs: firstWrite.acknowledgedMs - killedMs,
+          begunAfterMs: firstWrite.startedMs - killedMs,
+          leader: shardLeaderships[0]?.node ?? '?',
+          ledAfterMs: (shardLeaderships[0]?.atMs ?? Number.NaN) - wallMs,
+          terms: (shardLeaderships[0]?.term ?? Number.NaN) - (terms[shardIndex] ?? 0),
+          leaderships: shardLeaderships.length,
+          course: leadershipTimeline(logs, shardId, wallMs),
         });
       });
     } finally {
       await Promise.all(writers.map((writer) => writer.stop()));
     }
     this.slowestWritesMs.push(...writers.map(({ slowestMs }) => slowestMs));
-    await measured.untilEnded(victim);
-    const { startedMs, servingMs } = measured.start(victim);
-    const after = await measured.untilSettled(this.client);
+    await measuredCluster.waitForExit(victim);
+    const { startedMs, servingMs } = measuredCluster.start(victim);
+    const after = await measuredCluster.waitUntilSettled(this.client);
     const servedMs = (await servingMs) - startedMs;
     this.servedMs.push(servedMs);
-    this.returnedMs.push(performance.now() - startedMs);
-    const times = this.shards.filter(({ kill }) => kill === number).map(({ tookMs }) => tookMs);
-    const { p50, max } = summaryOf(times);
-    say(
-      `kill ${number} of ${options.kills}: ${victim}, ${times.length} shards, half after ${inMs(p50)}, all after ${inMs(max)}; ` +
-        `it serves ${inSeconds(servedMs)} after its start, all settled after ${inSeconds(performance.now() - startedMs)}`,
+    this.settledMs.push(performance.now() - startedMs);
+    const failoverTimesMs = this.shards.filter(({ kill }) => kill === number).map(({ tookMs }) => tookMs);
+    const { p50, max } = summaryOf(failoverTimesMs);
+    log(
+      `kill ${number} of ${options.kills}: ${victim}, ${failoverTimesMs.length} shards, half after ${formatMs(p50)}, all after ${formatMs(max)}; ` +
+        `it serves ${formatSeconds(servedMs)} after its start, all settled after ${formatSeconds(performance.now() - startedMs)}`,
     );
     return after;
   }
 
   /** Reads every write back, and returns their number. */
   async verify(): Promise<number> {
-    let written = 0;
+    let writeCount = 0;
     for (const writer of this.writers.values()) {
       await writer.verify();
-      written += writer.written;
+      writeCount += writer.writeCount;
     }
-    return written;
+    return writeCount;
   }
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, say } = stage;
-  const client = await measured.startAll(operationTimeoutMs);
-  let survey = await measured.untilSettled(client);
-  say('every shard has its leader at home');
-  const failovers = new Failovers(stage, client, await tagsOf(survey.map));
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, log } = context;
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  let survey = await measuredCluster.waitUntilSettled(client);
+  log('every shard has its leader at home');
+  const failovers = new FailoverRun(context, client, await shardTagsOf(survey.map));
   for (let kill = 1; kill <= options.kills; kill++) {
-    const victims = measured.nodeIds.filter((id) => survey.map.shards.some((_, at) => homeOf(survey.map, at) === id));
+    const victims = measuredCluster.nodeIds.filter((id) =>
+      survey.map.shards.some((_, shardIndex) => preferredLeaderOf(survey.map, shardIndex) === id),
+    );
     survey = await failovers.kill(kill, victims[(kill - 1) % victims.length] as string, survey);
   }
-  say('reading every write back');
-  const written = await failovers.verify();
-  return result(failovers, written);
+  log('reading every write back');
+  const writeCount = await failovers.verify();
+  return buildResult(failovers, writeCount);
 }
 
-function courseOf(logs: NodeLogs, shardId: number, sinceMs: number): string[] {
-  const begun = logs.leaderships.map((one) => ({ ...one, what: 'leads' }));
-  const ended = logs.ends.map((one) => ({ ...one, what: 'gives up' }));
+function leadershipTimeline(logs: NodeLogs, shardId: number, sinceMs: number): string[] {
+  const begun = logs.leaderships.map((leadership) => ({ ...leadership, verb: 'leads' }));
+  const ended = logs.endedLeaderships.map((leadership) => ({ ...leadership, verb: 'gives up' }));
   return [...begun, ...ended]
-    .filter((one) => one.shardId === shardId && one.atMs >= sinceMs)
+    .filter((leadership) => leadership.shardId === shardId && leadership.atMs >= sinceMs)
     .sort((a, b) => a.atMs - b.atMs)
-    .map(({ node, what, term, atMs }) => `${node} ${what} ${atMs - sinceMs} ms (term ${term})`);
+    .map(({ node, verb, term, atMs }) => `${node} ${verb} ${atMs - sinceMs} ms (term ${term})`);
 }
 
 const rowOf = (
   name: string | number,
-  { count, p50, p99, max }: Summary,
-  target = inMs(targetMs),
-): (string | number)[] => [name, count, inMs(p50), inMs(p99), inMs(max), target];
+  { count, p50, p99, max }: PercentileSummary,
+  target = formatMs(targetMs),
+): (string | number)[] => [name, count, formatMs(p50), formatMs(p99), formatMs(max), target];
 
-function result({ shards, totals, servedMs, returnedMs, slowestWritesMs }: Failovers, written: number): Measurement {
+function buildResult(
+  { shards, totals, servedMs, settledMs, slowestWritesMs }: FailoverRun,
+  writeCount: number,
+): MeasurementResult {
   const kills = [...new Set(shards.map(({ kill }) => kill))];
   const perKill = summaryOf(
-    kills.map((kill) => Math.max(...shards.filter((one) => one.kill === kill).map(({ tookMs }) => tookMs))),
+    kills.map((kill) => Math.max(...shards.filter((failover) => failover.kill === kill).map(({ tookMs }) => tookMs))),
   );
   const perShard = summaryOf(shards.map(({ tookMs }) => tookMs));
   const elections = summaryOf(shards.map(({ ledAfterMs }) => ledAfterMs).filter((ms) => !Number.isNaN(ms)));
-  const answers = summaryOf(
+  const leaderToResponse = summaryOf(
     shards.map(({ tookMs, ledAfterMs }) => tookMs - ledAfterMs).filter((ms) => !Number.isNaN(ms)),
   );
   const byTerms = [...new Set(shards.map(({ terms }) => terms))]
     .sort((a, b) => a - b)
     .map((terms) => {
-      return [terms, summaryOf(shards.filter((one) => one.terms === terms).map(({ tookMs }) => tookMs))] as const;
+      return [
+        terms,
+        summaryOf(shards.filter((failover) => failover.terms === terms).map(({ tookMs }) => tookMs)),
+      ] as const;
     });
   const slowestWrites = summaryOf(slowestWritesMs);
-  const slowest = [...shards].sort((a, b) => b.tookMs - a.tookMs).slice(0, slowestShown);
+  const slowest = [...shards].sort((a, b) => b.tookMs - a.tookMs).slice(0, maxSlowestShown);
   const contested = shards.filter(({ terms, leaderships }) => terms > 1 || leaderships > 1).length;
   const codes = Object.entries(totals.codes).map(([code, count]) => `${code} ${count}`);
-  const sections: Section[] = [
+  const sections: ReportSection[] = [
     {
       title: 'SIGKILL of a leader to the first answer to a write begun after it',
       columns: ['', 'COUNT', 'P50', 'P99', 'MAX', 'TARGET'],
@@ -201,28 +224,28 @@ function result({ shards, totals, servedMs, returnedMs, slowestWritesMs }: Failo
         rowOf('per shard', perShard),
         rowOf('per kill, its slowest shard', perKill),
         rowOf('of that: until another node leads', elections),
-        rowOf('of that: from the new leader to the answer', answers, ''),
+        rowOf('of that: from the new leader to the answer', leaderToResponse, ''),
         rowOf('longest a write of a shard took', slowestWrites, ''),
       ],
     },
     {
       title: 'By the terms it took: 1 where the first candidate won',
       columns: ['TERMS', 'COUNT', 'P50', 'P99', 'MAX', 'TARGET'],
-      rows: byTerms.map(([terms, times]) => rowOf(terms, times)),
+      rows: byTerms.map(([terms, failoverTimesMs]) => rowOf(terms, failoverTimesMs)),
     },
     {
       title: 'The slowest, times since the kill',
       columns: ['KILL', 'NODE', 'SHARD', 'NEW LEADER', 'LEADS AFTER', 'WRITE BEGUN', 'ANSWERED', 'TERMS', 'COURSE'],
-      rows: slowest.map((one) => [
-        one.kill,
-        one.killed,
-        one.shardId,
-        one.leader,
-        inMs(one.ledAfterMs),
-        inMs(one.begunAfterMs),
-        inMs(one.tookMs),
-        one.terms,
-        one.course.join(', '),
+      rows: slowest.map((failover) => [
+        failover.kill,
+        failover.killed,
+        failover.shardId,
+        failover.leader,
+        formatMs(failover.ledAfterMs),
+        formatMs(failover.begunAfterMs),
+        formatMs(failover.tookMs),
+        failover.terms,
+        failover.course.join(', '),
       ]),
     },
     {
@@ -234,40 +257,44 @@ function result({ shards, totals, servedMs, returnedMs, slowestWritesMs }: Failo
         ['writes refused, none took effect', totals.failed],
         ['errors by code', codes.join(' ') || 0],
         ['failovers with more than one candidacy or leader', contested],
-        ['start to serving, p50', inMs(summaryOf(servedMs).p50)],
-        ['start to settled, p50', inMs(summaryOf(returnedMs).p50)],
+        ['start to serving, p50', formatMs(summaryOf(servedMs).p50)],
+        ['start to settled, p50', formatMs(summaryOf(settledMs).p50)],
       ],
     },
   ];
-  const shown = ({ count, p50, p99, max }: Summary) => ({
+  const roundedSummary = ({ count, p50, p99, max }: PercentileSummary) => ({
     count,
-    p50: rounded(p50),
-    p99: rounded(p99),
-    max: rounded(max),
+    p50: roundTo(p50),
+    p99: roundTo(p99),
+    max: roundTo(max),
   });
-  const facts = {
+  const stats = {
     targetMs,
-    perShardMs: shown(perShard),
-    perKillMs: shown(perKill),
-    untilLedMs: shown(elections),
-    ledToAnswerMs: shown(answers),
-    byTerms: byTerms.map(([terms, times]) => ({ terms, ...shown(times) })),
-    slowestWriteMs: shown(slowestWrites),
+    perShardMs: roundedSummary(perShard),
+    perKillMs: roundedSummary(perKill),
+    untilLedMs: roundedSummary(elections),
+    ledToAnswerMs: roundedSummary(leaderToResponse),
+    byTerms: byTerms.map(([terms, failoverTimesMs]) => ({ terms, ...roundedSummary(failoverTimesMs) })),
+    slowestWriteMs: roundedSummary(slowestWrites),
     slowest,
     contested,
-    writes: { ...totals, begun: written },
-    failovers: shards.map((one) => ({ ...one, tookMs: rounded(one.tookMs), begunAfterMs: rounded(one.begunAfterMs) })),
+    writes: { ...totals, begun: writeCount },
+    failovers: shards.map((failover) => ({
+      ...failover,
+      tookMs: roundTo(failover.tookMs),
+      begunAfterMs: roundTo(failover.begunAfterMs),
+    })),
     startToServingMs: servedMs.map((ms) => Math.round(ms)),
-    startToSettledMs: returnedMs.map((ms) => Math.round(ms)),
+    startToSettledMs: settledMs.map((ms) => Math.round(ms)),
   };
-  return { sections, facts };
+  return { sections, stats };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'failover',
   summary: 'kills leaders under load; the time until their shards accept writes again',
-  specs,
-  clusterOf: ({ shards }) => ({ shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => ({ shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -3,37 +3,46 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { until } from '../support/until.js';
 import {
-  type Dimension,
+  type GrowthDimension,
+  type GrowthFixture,
   indexedKeys,
   keyOf,
-  largeValues,
+  largeValueCount,
   longTtl,
-  numbers,
+  range,
   recordOf,
-  times,
+  repeat,
   versionedKeys,
-  type World,
 } from './growth-world.js';
 
-export type Operation = {
+export type GrowthOperation = {
   readonly name: string;
-  readonly job: readonly Dimension[];
+  readonly scalesWith: readonly GrowthDimension[];
   /** It cannot be run a second time, so its first run counts. */
-  readonly isOnce?: boolean;
-  run(world: World): Promise<unknown>;
+  readonly isOneShot?: boolean;
+  run(fixture: GrowthFixture): Promise<unknown>;
 };
 
-const operation = (name: string, job: readonly Dimension[], run: Operation['run']): Operation => ({ name, job, run });
-const once = (...parts: Parameters<typeof operation>): Operation => ({ ...operation(...parts), isOnce: true });
+const operation = (
+  name: string,
+  scalesWith: readonly GrowthDimension[],
+  run: GrowthOperation['run'],
+): GrowthOperation => ({ name, scalesWith, run });
+const oneShotOperation = (...args: Parameters<typeof operation>): GrowthOperation => ({
+  ...operation(...args),
+  isOneShot: true,
+});
 
 /** Calls of one bucket, eight at a time. */
-function calls(
+function bucketCalls(
   name: string,
-  job: readonly Dimension[],
-  [bucket, count]: readonly [string, number],
-  call: (bucket: ReturnType<World['bucket']>, at: number, world: World) => Promise<unknown>,
-): Operation {
-  return operation(name, job, (world) => times(count, 8, (at) => call(world.bucket(bucket), at, world)));
+  scalesWith: readonly GrowthDimension[],
+  [bucketName, count]: readonly [string, number],
+  call: (bucket: ReturnType<GrowthFixture['bucket']>, index: number, fixture: GrowthFixture) => Promise<unknown>,
+): GrowthOperation {
+  return operation(name, scalesWith, (fixture) =>
+    repeat(count, 8, (index) => call(fixture.bucket(bucketName), index, fixture)),
+  );
 }
 
 async function expectItems(items: AsyncIterable<unknown>, expected: number): Promise<void> {
@@ -52,182 +61,221 @@ async function expectBackfill(events: AsyncIterable<{ readonly type: string }>, 
 }
 
 const prefix = 'key/';
-const hundred = (at: number): string[] => numbers(100 * at, 100 * at + 100).map(keyOf);
+const hundredKeys = (index: number): string[] => range(100 * index, 100 * index + 100).map(keyOf);
 
-const ofKeys = [
-  calls('get', [], ['small', 1000], async (b, at) => assert.ok(await b.get(keyOf(at)))),
-  calls('get at each level', [], ['small', 600], async (b, at) => {
-    const consistency = (['lease', 'quorum', 'one'] as const)[at % 3];
-    assert.ok(await b.get(keyOf(at), { consistency }));
+const keyOperations = [
+  bucketCalls('get', [], ['small', 1000], async (bucket, index) => assert.ok(await bucket.get(keyOf(index)))),
+  bucketCalls('get at each level', [], ['small', 600], async (bucket, index) => {
+    const consistency = (['lease', 'quorum', 'one'] as const)[index % 3];
+    assert.ok(await bucket.get(keyOf(index), { consistency }));
   }),
-  calls('getMany', [], ['small', 40], (b, at) => b.getMany(hundred(at % 10))),
-  calls('put', [], ['small', 500], (b, at) => b.put(keyOf(at), recordOf(at, 3))),
-  calls('putMany, deleteMany', [], ['default', 10], async (b, at) => {
-    await b.putMany(hundred(at).map((key) => [key, 'x']));
-    await b.deleteMany(hundred(at));
+  bucketCalls('getMany', [], ['small', 40], (bucket, index) => bucket.getMany(hundredKeys(index % 10))),
+  bucketCalls('put', [], ['small', 500], (bucket, index) => bucket.put(keyOf(index), recordOf(index, 3))),
+  bucketCalls('putMany, deleteMany', [], ['default', 10], async (bucket, index) => {
+    await bucket.putMany(hundredKeys(index).map((key) => [key, 'x']));
+    await bucket.deleteMany(hundredKeys(index));
   }),
-  calls('create, getdel', [], ['small', 200], async (b, _, world) => {
-    const key = `new/${world.fresh()}`;
-    await b.create(key, 'x', { requestId: key });
-    assert.ok(await b.getdel(key));
+  bucketCalls('create, getdel', [], ['small', 200], async (bucket, _, fixture) => {
+    const key = `new/${fixture.uniqueNumber()}`;
+    await bucket.create(key, 'x', { requestId: key });
+    assert.ok(await bucket.getdel(key));
   }),
-  calls('update', [], ['small', 200], (b, at) => b.update(keyOf(at), (value) => value)),
-  calls('incr, append, touch', [], ['small', 150], async (b, at) => {
-    await b.incr(`number/${at}`);
-    await b.append(`text/${at}`, 'x');
-    await b.touch(`text/${at}`, longTtl);
+  bucketCalls('update', [], ['small', 200], (bucket, index) => bucket.update(keyOf(index), (value) => value)),
+  bucketCalls('incr, append, touch', [], ['small', 150], async (bucket, index) => {
+    await bucket.incr(`number/${index}`);
+    await bucket.append(`text/${index}`, 'x');
+    await bucket.touch(`text/${index}`, longTtl);
   }),
-  calls('transaction', [], ['small', 100], async (b, at) => {
-    await b.transaction().put(`left/${at}`, 'x').put(`right/${at}`, 'x').run();
-    await b.getTogether([`left/${at}`, `right/${at}`]);
+  bucketCalls('transaction', [], ['small', 100], async (bucket, index) => {
+    await bucket.transaction().put(`left/${index}`, 'x').put(`right/${index}`, 'x').run();
+    await bucket.getTogether([`left/${index}`, `right/${index}`]);
   }),
-  calls('put that evicts', [], ['cache', 500], (b, _, world) => b.put(`new/${world.fresh()}`, 'cached')),
+  bucketCalls('put that evicts', [], ['cache', 500], (bucket, _, fixture) =>
+    bucket.put(`new/${fixture.uniqueNumber()}`, 'cached'),
+  ),
 ];
 
-const ofRanges = [
-  calls('scan of 20 keys', ['shards'], ['small', 100], (b, at) =>
-    expectItems(b.scan({ gte: keyOf(at), limit: 20 }), 20),
+const rangeOperations = [
+  bucketCalls('scan of 20 keys', ['shards'], ['small', 100], (bucket, index) =>
+    expectItems(bucket.scan({ gte: keyOf(index), limit: 20 }), 20),
   ),
   // Until the range is compacted, the engine steps over a tombstone for each removed key.
-  calls('scan of removed keys', ['keys', 'shards'], ['small', 20], (b, _, { sizes }) =>
-    expectItems(b.scan({ gte: keyOf(sizes.keys), lt: 'key0' }), 0),
+  bucketCalls('scan of removed keys', ['keys', 'shards'], ['small', 20], (bucket, _, { sizes }) =>
+    expectItems(bucket.scan({ gte: keyOf(sizes.keys), lt: 'key0' }), 0),
   ),
-  calls('scan', ['keys'], ['small', 2], (b, _, { sizes }) => expectItems(b.scan({ prefix }), sizes.keys)),
-  calls('keys, count', ['keys'], ['small', 2], async (b, _, { sizes }) => {
-    await expectItems(b.keys({ prefix }), sizes.keys);
-    assert.equal(await b.count({ prefix }), sizes.keys);
-  }),
-  calls('find of 20 keys', ['shards'], ['small', 100], (b) => expectItems(b.find({ group: 1 }, { limit: 20 }), 20)),
-  calls('find with a prefix', ['shards'], ['small', 30], (b) =>
-    expectItems(b.find({ group: 1 }, { prefix: keyOf(100).slice(0, -2) }), 10),
+  bucketCalls('scan', ['keys'], ['small', 2], (bucket, _, { sizes }) =>
+    expectItems(bucket.scan({ prefix }), sizes.keys),
   ),
-  calls('findCount, findRank', ['keys'], ['small', 4], async (b, _, { sizes }) => {
-    assert.equal(await b.findCount({ group: 1 }), sizes.keys / 10);
-    assert.equal(await b.findRank({ group: 1 }, keyOf(991)), 99);
+  bucketCalls('keys, count', ['keys'], ['small', 2], async (bucket, _, { sizes }) => {
+    await expectItems(bucket.keys({ prefix }), sizes.keys);
+    assert.equal(await bucket.count({ prefix }), sizes.keys);
   }),
-];
-
-const ofLargeValues = [
-  calls('large: get', ['value-bytes'], ['large', largeValues], async (b, at) => assert.ok(await b.get(keyOf(at)))),
-  calls('large: put', ['value-bytes'], ['large', largeValues], (b, at, world) => b.put(keyOf(at), world.largeValue)),
-  calls('large: scan', ['value-bytes'], ['large', 2], (b) => expectItems(b.scan(), largeValues)),
-  calls('large: exists', [], ['large', 500], async (b, at) => assert.ok(await b.exists(keyOf(at % largeValues)))),
-  calls('large: keys, count', ['shards'], ['large', 20], async (b) => {
-    await expectItems(b.keys(), largeValues);
-    assert.equal(await b.count(), largeValues);
+  bucketCalls('find of 20 keys', ['shards'], ['small', 100], (bucket) =>
+    expectItems(bucket.find({ group: 1 }, { limit: 20 }), 20),
+  ),
+  bucketCalls('find with a prefix', ['shards'], ['small', 30], (bucket) =>
+    expectItems(bucket.find({ group: 1 }, { prefix: keyOf(100).slice(0, -2) }), 10),
+  ),
+  bucketCalls('findCount, findRank', ['keys'], ['small', 4], async (bucket, _, { sizes }) => {
+    assert.equal(await bucket.findCount({ group: 1 }), sizes.keys / 10);
+    assert.equal(await bucket.findRank({ group: 1 }, keyOf(991)), 99);
   }),
 ];
 
-const ofIndexesAndHistory = [
-  calls('indexed: put', ['indexes'], ['indexed', 500], (b, at, world) =>
-    b.put(keyOf(at), recordOf(indexedKeys + world.fresh(), world.sizes.indexes)),
+const largeValueOperations = [
+  bucketCalls('large: get', ['value-bytes'], ['large', largeValueCount], async (bucket, index) =>
+    assert.ok(await bucket.get(keyOf(index))),
   ),
-  calls('indexed: find', ['shards'], ['indexed', 100], (b, at) => expectItems(b.find({ f0: 500 + at }), 1)),
-  calls('unique: put', [], ['unique', 100], (b, at, world) => b.put(keyOf(at), recordOf(world.fresh(), 1))),
-  calls('history: put', [], ['versioned', 500], (b, at) => b.put(keyOf(at % versionedKeys), 'newer')),
-  calls('history: get', [], ['versioned', 1000], (b, at) => b.get(keyOf(at % versionedKeys))),
-  calls('history', ['history'], ['versioned', 200], async (b, at, { sizes }) =>
-    assert.equal((await b.history(keyOf(at % versionedKeys)))?.versions.length, sizes.history),
+  bucketCalls('large: put', ['value-bytes'], ['large', largeValueCount], (bucket, index, fixture) =>
+    bucket.put(keyOf(index), fixture.largeValue),
+  ),
+  bucketCalls('large: scan', ['value-bytes'], ['large', 2], (bucket) => expectItems(bucket.scan(), largeValueCount)),
+  bucketCalls('large: exists', [], ['large', 500], async (bucket, index) =>
+    assert.ok(await bucket.exists(keyOf(index % largeValueCount))),
+  ),
+  bucketCalls('large: keys, count', ['shards'], ['large', 20], async (bucket) => {
+    await expectItems(bucket.keys(), largeValueCount);
+    assert.equal(await bucket.count(), largeValueCount);
+  }),
+];
+
+const indexAndHistoryOperations = [
+  bucketCalls('indexed: put', ['indexes'], ['indexed', 500], (bucket, index, fixture) =>
+    bucket.put(keyOf(index), recordOf(indexedKeys + fixture.uniqueNumber(), fixture.sizes.indexes)),
+  ),
+  bucketCalls('indexed: find', ['shards'], ['indexed', 100], (bucket, index) =>
+    expectItems(bucket.find({ f0: 500 + index }), 1),
+  ),
+  bucketCalls('unique: put', [], ['unique', 100], (bucket, index, fixture) =>
+    bucket.put(keyOf(index), recordOf(fixture.uniqueNumber(), 1)),
+  ),
+  bucketCalls('history: put', [], ['versioned', 500], (bucket, index) =>
+    bucket.put(keyOf(index % versionedKeys), 'newer'),
+  ),
+  bucketCalls('history: get', [], ['versioned', 1000], (bucket, index) => bucket.get(keyOf(index % versionedKeys))),
+  bucketCalls('history', ['history'], ['versioned', 200], async (bucket, index, { sizes }) =>
+    assert.equal((await bucket.history(keyOf(index % versionedKeys)))?.versions.length, sizes.history),
   ),
 ];
 
 /** A set or a map is one object, which every write stores and sends whole. */
-const ofLeaderless = [
-  calls('leaderless: put, get', [], ['newest', 200], async (b, at) => {
-    await b.put(keyOf(at), 'merged');
-    assert.ok(await b.get(keyOf(at)));
+const leaderlessOperations = [
+  bucketCalls('leaderless: put, get', [], ['newest', 200], async (bucket, index) => {
+    await bucket.put(keyOf(index), 'merged');
+    assert.ok(await bucket.get(keyOf(index)));
   }),
-  calls('leaderless: count', ['keys', 'shards'], ['newest', 4], async (b, _, { sizes }) =>
-    assert.equal(await b.count(), sizes.keys / 5),
+  bucketCalls('leaderless: count', ['keys', 'shards'], ['newest', 4], async (bucket, _, { sizes }) =>
+    assert.equal(await bucket.count(), sizes.keys / 5),
   ),
-  calls('counter, flag', [], ['counter', 100], async (b, at, world) => {
-    await b.incr(keyOf(at));
-    await world.bucket('flag').enable(keyOf(at));
-    await world.bucket('flag').disable(keyOf(at));
+  bucketCalls('counter, flag', [], ['counter', 100], async (bucket, index, fixture) => {
+    await bucket.incr(keyOf(index));
+    await fixture.bucket('flag').enable(keyOf(index));
+    await fixture.bucket('flag').disable(keyOf(index));
   }),
-  calls('set: add, remove', ['members'], ['set', 20], async (b, at) => {
-    await b.add('filled', `further${at}`);
-    await b.remove('filled', `further${at}`);
+  bucketCalls('set: add, remove', ['members'], ['set', 20], async (bucket, index) => {
+    await bucket.add('filled', `further${index}`);
+    await bucket.remove('filled', `further${index}`);
   }),
-  calls('set: contains, members', ['members'], ['set', 20], async (b, at, { sizes }) => {
-    assert.ok(await b.contains('filled', `m${at}`));
-    assert.equal((await b.members('filled')).members.length, sizes.members);
+  bucketCalls('set: contains, members', ['members'], ['set', 20], async (bucket, index, { sizes }) => {
+    assert.ok(await bucket.contains('filled', `m${index}`));
+    assert.equal((await bucket.members('filled')).members.length, sizes.members);
   }),
-  operation('set: import', ['members'], (world) => world.importSet('set', `imported${world.fresh()}`)),
-  calls('map: put of a field', ['members'], ['map', 50], (b, at) => b.put('filled', 'y', { field: `f${at % 20}` })),
+  operation('set: import', ['members'], (fixture) => fixture.importSet('set', `imported${fixture.uniqueNumber()}`)),
+  bucketCalls('map: put of a field', ['members'], ['map', 50], (bucket, index) =>
+    bucket.put('filled', 'y', { field: `f${index % 20}` }),
+  ),
 ];
 
-async function passLockAlong(world: World): Promise<void> {
-  const locks = world.bucket('locks');
-  const name = `line${world.fresh()}`;
-  const first = await locks.lock(name, { ttl: longTtl });
-  const line = numbers(0, world.sizes.waiters).map(async () => (await locks.lock(name, { ttl: longTtl })).release());
-  await until('all waiters are in line', async () => (await locks.count({ prefix: `{${name}}/lock/` })) > line.length);
-  await first.release();
-  await Promise.all(line);
+async function passLockAlong(fixture: GrowthFixture): Promise<void> {
+  const locks = fixture.bucket('locks');
+  const name = `line${fixture.uniqueNumber()}`;
+  const firstHolder = await locks.lock(name, { ttl: longTtl });
+  const waiters = range(0, fixture.sizes.waiters).map(async () => (await locks.lock(name, { ttl: longTtl })).release());
+  await until(
+    'all waiters are in line',
+    async () => (await locks.count({ prefix: `{${name}}/lock/` })) > waiters.length,
+  );
+  await firstHolder.release();
+  await Promise.all(waiters);
 }
 
-const ofWatchesAndLocks = [
-  calls('watch: backfill', ['keys'], ['small', 1], (b, _, { sizes }) =>
-    expectBackfill(b.watch({ prefix }), sizes.keys),
+const watchAndLockOperations = [
+  bucketCalls('watch: backfill', ['keys'], ['small', 1], (bucket, _, { sizes }) =>
+    expectBackfill(bucket.watch({ prefix }), sizes.keys),
   ),
-  calls('watch: one key', [], ['small', 50], (b, at) => expectBackfill(b.watch({ key: keyOf(at) }), 1)),
-  calls('watch: large values', ['value-bytes'], ['large', 1], (b) => expectBackfill(b.watch(), largeValues)),
-  calls('put with its watcher', [], ['small', 200], (b, at, { sizes }) => b.put(`watched/${at % sizes.watchers}`, 'x')),
-  operation('put with many watchers', ['watchers'], (world) =>
-    times(10, 1, async () => {
-      const expected = world.sharedEvents + world.sharingWatchers;
-      await world.bucket('small').put('shared', 'x');
-      await until('all watchers have the change', () => world.sharedEvents >= expected);
+  bucketCalls('watch: one key', [], ['small', 50], (bucket, index) =>
+    expectBackfill(bucket.watch({ key: keyOf(index) }), 1),
+  ),
+  bucketCalls('watch: large values', ['value-bytes'], ['large', 1], (bucket) =>
+    expectBackfill(bucket.watch(), largeValueCount),
+  ),
+  bucketCalls('put with its watcher', [], ['small', 200], (bucket, index, { sizes }) =>
+    bucket.put(`watched/${index % sizes.watchers}`, 'x'),
+  ),
+  operation('put with many watchers', ['watchers'], (fixture) =>
+    repeat(10, 1, async () => {
+      const expected = fixture.sharedEvents + fixture.sharingWatchers;
+      await fixture.bucket('small').put('shared', 'x');
+      await until('all watchers have the change', () => fixture.sharedEvents >= expected);
     }),
   ),
-  calls('lease with a key', [], ['locks', 50], async (b, at) => {
-    const lease = await b.lease(`{brief${at}}/lease`);
-    await b.put(`{brief${at}}/address`, 'here', { lease });
+  bucketCalls('lease with a key', [], ['locks', 50], async (bucket, index) => {
+    const lease = await bucket.lease(`{brief${index}}/lease`);
+    await bucket.put(`{brief${index}}/address`, 'here', { lease });
     await lease.release();
   }),
-  calls('lock, semaphore, elect', [], ['locks', 10], async (b, at) => {
-    await (await b.lock(`lock${at}`)).release();
-    await (await b.semaphore(`semaphore${at}`, 3)).release();
-    await (await b.elect(`election${at}`, 'me')).release();
+  bucketCalls('lock, semaphore, elect', [], ['locks', 10], async (bucket, index) => {
+    await (await bucket.lock(`lock${index}`)).release();
+    await (await bucket.semaphore(`semaphore${index}`, 3)).release();
+    await (await bucket.elect(`election${index}`, 'me')).release();
   }),
   operation('a line of waiters', ['waiters'], passLockAlong),
-  operation('lease ls', ['leases', 'shards'], (world) => world.kvctl(['lease', 'ls', '-b', 'locks'])),
+  operation('lease ls', ['leases', 'shards'], (fixture) => fixture.kvctl(['lease', 'ls', '-b', 'locks'])),
 ];
 
-const allData: readonly Dimension[] = ['keys', 'value-bytes', 'buckets', 'history', 'members', 'leases', 'shards'];
-const backups = (world: World): string => join(world.cluster.directory, 'backups');
+const dataDimensions: readonly GrowthDimension[] = [
+  'keys',
+  'value-bytes',
+  'buckets',
+  'history',
+  'members',
+  'leases',
+  'shards',
+];
+const backupDirectory = (fixture: GrowthFixture): string => join(fixture.cluster.directory, 'backups');
 
-const ofOperators = [
-  operation('status, bucket ls', ['buckets', 'shards'], (world) =>
-    times(3, 1, () => world.kvctl(['status']).then(() => world.kvctl(['bucket', 'ls']))),
+const adminOperations = [
+  operation('status, bucket ls', ['buckets', 'shards'], (fixture) =>
+    repeat(3, 1, () => fixture.kvctl(['status']).then(() => fixture.kvctl(['bucket', 'ls']))),
   ),
-  operation('metrics', ['buckets', 'shards'], (world) => times(10, 1, () => world.kvctl(['metrics', 'n1']))),
-  operation('bucket create, rm', ['buckets', 'shards'], ({ administrator: { admin } }) =>
-    times(5, 1, () => admin.createBucket('brief').then(() => admin.removeBucket('brief'))),
+  operation('metrics', ['buckets', 'shards'], (fixture) => repeat(10, 1, () => fixture.kvctl(['metrics', 'n1']))),
+  operation('bucket create, rm', ['buckets', 'shards'], ({ adminStore: { admin } }) =>
+    repeat(5, 1, () => admin.createBucket('brief').then(() => admin.removeBucket('brief'))),
   ),
-  operation('export, import', ['keys'], async (world) => {
-    await world.kvctl(['import', '-b', 'other'], await world.kvctl(['export', '-b', 'small', '-', prefix]));
+  operation('export, import', ['keys'], async (fixture) => {
+    await fixture.kvctl(['import', '-b', 'other'], await fixture.kvctl(['export', '-b', 'small', '-', prefix]));
   }),
-  once('index build', ['keys', 'shards'], async ({ administrator }) => {
-    await administrator.admin.createIndex('small', 'f0', '$.f0');
-    await until('the index answers', async () => (await administrator.bucket('small').findCount({ f0: 1 })) === 1);
+  oneShotOperation('index build', ['keys', 'shards'], async ({ adminStore }) => {
+    await adminStore.admin.createIndex('small', 'f0', '$.f0');
+    await until('the index answers', async () => (await adminStore.bucket('small').findCount({ f0: 1 })) === 1);
   }),
-  once('shard check', [...allData, 'indexes'], (world) => world.kvctl(['shard', 'check'])),
-  once('backup', allData, (world) => world.kvctl(['backup', 'create', backups(world)])),
+  oneShotOperation('shard check', [...dataDimensions, 'indexes'], (fixture) => fixture.kvctl(['shard', 'check'])),
+  oneShotOperation('backup', dataDimensions, (fixture) =>
+    fixture.kvctl(['backup', 'create', backupDirectory(fixture)]),
+  ),
   // Buckets share the files of a backup, and a restore verifies each file that it needs.
-  once('restore', ['keys', 'value-bytes', 'shards'], (world) =>
-    world.kvctl(['backup', 'restore', backups(world), 'small', '--as', 'back']),
+  oneShotOperation('restore', ['keys', 'value-bytes', 'shards'], (fixture) =>
+    fixture.kvctl(['backup', 'restore', backupDirectory(fixture), 'small', '--as', 'back']),
   ),
-  once('split', ['watchers'], (world) => world.kvctl(['shard', 'split', '1'])),
+  oneShotOperation('split', ['watchers'], (fixture) => fixture.kvctl(['shard', 'split', '1'])),
 ];
 
-export const operations: readonly Operation[] = [
-  ...ofKeys,
-  ...ofRanges,
-  ...ofLargeValues,
-  ...ofIndexesAndHistory,
-  ...ofLeaderless,
-  ...ofWatchesAndLocks,
-  ...ofOperators,
+export const operations: readonly GrowthOperation[] = [
+  ...keyOperations,
+  ...rangeOperations,
+  ...largeValueOperations,
+  ...indexAndHistoryOperations,
+  ...leaderlessOperations,
+  ...watchAndLockOperations,
+  ...adminOperations,
 ];

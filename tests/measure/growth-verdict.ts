@@ -1,6 +1,6 @@
 /** Whether the cost of an operation grew faster than its job. Pure. */
 
-export type Cost = {
+export type GrowthCost = {
   /** The processor time of the nodes and the client, less what they use when idle. */
   readonly processorMs: number;
   /** How far the resident memory of a node rose during the operation. */
@@ -13,14 +13,15 @@ export const tolerance = 3;
 const minProcessorMs = 30;
 const minMebibytes = 24;
 
-export type Growth = { readonly processor: number; readonly memory: number; readonly isTooFast: boolean };
+export type GrowthRatios = { readonly processor: number; readonly memory: number; readonly isTooFast: boolean };
 
 /** `jobRatio`: how much more the operation has to do at the large size. */
-export function growthOf(usual: Cost, large: Cost, jobRatio: number): Growth {
-  const ratio = (name: keyof Cost, min: number): number => Math.max(large[name], min) / Math.max(usual[name], min);
+export function growthOf(baseline: GrowthCost, large: GrowthCost, jobRatio: number): GrowthRatios {
+  const ratio = (name: keyof GrowthCost, min: number): number =>
+    Math.max(large[name], min) / Math.max(baseline[name], min);
   const processor = ratio('processorMs', minProcessorMs);
   const memory = ratio('addedMebibytes', minMebibytes);
   // A job that grows tenfold leaves less to fixed costs, so its tolerance is smaller.
-  const allowed = Math.max(tolerance, 2 * jobRatio);
-  return { processor, memory, isTooFast: processor > allowed || memory > allowed };
+  const maxRatio = Math.max(tolerance, 2 * jobRatio);
+  return { processor, memory, isTooFast: processor > maxRatio || memory > maxRatio };
 }

@@ -5,97 +5,114 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
-import { rounded } from './figures.js';
-import { NotYet, type Survey, termsOf } from './measured-cluster.js';
-import { checkProcessorTime, processorSeconds } from './processor-time.js';
-import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { roundTo } from './figures.js';
+import { type ClusterSurvey, NotYet, termsOf } from './measured-cluster.js';
+import { cpuSeconds, requireCpuTime } from './processor-time.js';
+import {
+  bucket,
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
 const targetPercent = 3;
-const quietLimitMs = 60_000;
+const quietTimeoutMs = 60_000;
 const quietIntervalMs = 2000;
 
-const specs = {
-  shards: { default: 512, least: 1, describe: 'number of shards' },
-  seconds: { default: 60, least: 1, describe: 'how long the cluster is idle' },
+const optionSpecs = {
+  shards: { default: 512, min: 1, description: 'number of shards' },
+  seconds: { default: 60, min: 1, description: 'how long the cluster is idle' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
 const counterOf = ({ counters }: NodeStatus, name: string): number => counters[name] ?? 0;
 
-const sent = ({ statuses }: Survey): number =>
+const raftMessagesSentOf = ({ statuses }: ClusterSurvey): number =>
   statuses.reduce((sum, status) => sum + counterOf(status, 'raftMessagesSent'), 0);
 
 /** Whether the groups became quiescent: no group sent a message between two polls. */
-async function untilQuiet({ measured }: Stage<Options>, client: RingraftClient): Promise<boolean> {
-  const deadlineMs = performance.now() + quietLimitMs;
-  let before = Number.NaN;
-  const look = async (): Promise<boolean> => {
-    const now = sent(await measured.survey(client));
-    const isQuiet = now === before;
-    before = now;
+async function waitUntilQuiet(
+  { measuredCluster }: MeasurementContext<Options>,
+  client: RingraftClient,
+): Promise<boolean> {
+  const deadlineMs = performance.now() + quietTimeoutMs;
+  let previousCount = Number.NaN;
+  const poll = async (): Promise<boolean> => {
+    const sentCount = raftMessagesSentOf(await measuredCluster.survey(client));
+    const isQuiet = sentCount === previousCount;
+    previousCount = sentCount;
     if (!isQuiet && performance.now() < deadlineMs) throw new NotYet('groups send messages');
     return isQuiet;
   };
-  return measured.until('groups are quiet', look, quietIntervalMs);
+  return measuredCluster.waitUntil('groups are quiet', poll, quietIntervalMs);
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  checkProcessorTime();
-  const { options, measured, violations, say } = stage;
-  const client = await measured.startAll(operationTimeoutMs);
-  say('nodes answer; waiting for the leaders to be at home');
-  await measured.untilSettled(client, 1000);
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  requireCpuTime();
+  const { options, measuredCluster, violations, log } = context;
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  log('nodes answer; waiting for the leaders to be at home');
+  await measuredCluster.waitUntilSettled(client, 1000);
   const settledMs = performance.now();
-  say('leaders are at home; waiting for the groups to go quiet');
-  const isQuiet = await untilQuiet(stage, client);
+  log('leaders are at home; waiting for the groups to go quiet');
+  const isQuiet = await waitUntilQuiet(context, client);
   const quietAfterSeconds = (performance.now() - settledMs) / 1000;
-  say(
+  log(
     `${isQuiet ? 'quiet' : 'NOT QUIET'} after ${quietAfterSeconds.toFixed(0)} s; ${options.seconds} s of nothing begin`,
   );
 
-  const before = await measured.survey(client);
-  const changes = { leaderships: measured.logs.leaderships.length, lost: measured.logs.ends.length };
-  const pids = [...measured.nodeIds.map((id) => [id, measured.pidOf(id)] as const)];
-  const processes = [...pids, ['nats-server', measured.cluster.nats.pid] as const];
-  const timesOf = (): number[] => processes.map(([, pid]) => processorSeconds(pid));
-  const [cpuBefore, beganMs] = [timesOf(), performance.now()];
+  const before = await measuredCluster.survey(client);
+  const countsBefore = {
+    leaderships: measuredCluster.logs.leaderships.length,
+    lost: measuredCluster.logs.endedLeaderships.length,
+  };
+  const pids = [...measuredCluster.nodeIds.map((id) => [id, measuredCluster.pidOf(id)] as const)];
+  const processes = [...pids, ['nats-server', measuredCluster.cluster.nats.pid] as const];
+  const cpuTimes = (): number[] => processes.map(([, pid]) => cpuSeconds(pid));
+  const [cpuBefore, startedMs] = [cpuTimes(), performance.now()];
   await sleep(options.seconds * 1000);
-  const [cpuAfter, endedMs] = [timesOf(), performance.now()];
-  const after = await measured.survey(client);
+  const [cpuAfter, endedMs] = [cpuTimes(), performance.now()];
+  const after = await measuredCluster.survey(client);
 
-  const seconds = (endedMs - beganMs) / 1000;
-  const leaderChanges = measured.logs.leaderships.length - changes.leaderships;
-  const leadersLost = measured.logs.ends.length - changes.lost;
+  const seconds = (endedMs - startedMs) / 1000;
+  const leaderChanges = measuredCluster.logs.leaderships.length - countsBefore.leaderships;
+  const leadersLost = measuredCluster.logs.endedLeaderships.length - countsBefore.lost;
   const termsBefore = termsOf(before);
-  const termChanges = termsOf(after).filter((term, at) => term !== termsBefore[at]).length;
+  const termChanges = termsOf(after).filter((term, index) => term !== termsBefore[index]).length;
   if (leaderChanges + leadersLost > 0) {
-    const all = measured.logs.leaderships.slice(changes.leaderships);
-    violations.add(`${leaderChanges} leaderships began and ${leadersLost} ended: ${JSON.stringify(all.slice(0, 5))}`);
+    const newLeaderships = measuredCluster.logs.leaderships.slice(countsBefore.leaderships);
+    violations.add(
+      `${leaderChanges} leaderships began and ${leadersLost} ended: ${JSON.stringify(newLeaderships.slice(0, 5))}`,
+    );
   }
   if (termChanges > 0) violations.add(`${termChanges} shards changed their term`);
-  await checkAlive(stage, client);
+  await checkAlive(context, client);
 
-  const perNode = processes.map(([name], at) => {
-    const [first, last] = [before.statuses[at], after.statuses[at]];
+  const perNode = processes.map(([name], index) => {
+    const [firstStatus, lastStatus] = [before.statuses[index], after.statuses[index]];
     const rate = (counter: string): number | undefined =>
-      first && last ? rounded((counterOf(last, counter) - counterOf(first, counter)) / seconds) : undefined;
+      firstStatus && lastStatus
+        ? roundTo((counterOf(lastStatus, counter) - counterOf(firstStatus, counter)) / seconds)
+        : undefined;
     return {
       name,
-      cpuPercent: rounded((100 * ((cpuAfter[at] ?? 0) - (cpuBefore[at] ?? 0))) / seconds, 2),
+      cpuPercent: roundTo((100 * ((cpuAfter[index] ?? 0) - (cpuBefore[index] ?? 0))) / seconds, 2),
       envelopesPerSecond: rate('envelopesSent'),
       raftMessagesPerSecond: rate('raftMessagesSent'),
       turnsPerSecond: rate('turns'),
-      residentMegabytes: last === undefined ? undefined : Math.round(last.memory.residentBytes / 1e6),
+      residentMegabytes: lastStatus === undefined ? undefined : Math.round(lastStatus.memory.residentBytes / 1e6),
     };
   });
-  const rows = perNode.map((one) => [
-    one.name,
-    `${one.cpuPercent.toFixed(2)} %`,
-    one.name === 'nats-server' ? '-' : `${targetPercent} %`,
-    one.envelopesPerSecond ?? '-',
-    one.raftMessagesPerSecond ?? '-',
-    one.turnsPerSecond ?? '-',
-    one.residentMegabytes ?? '-',
+  const rows = perNode.map((usage) => [
+    usage.name,
+    `${usage.cpuPercent.toFixed(2)} %`,
+    usage.name === 'nats-server' ? '-' : `${targetPercent} %`,
+    usage.envelopesPerSecond ?? '-',
+    usage.raftMessagesPerSecond ?? '-',
+    usage.turnsPerSecond ?? '-',
+    usage.residentMegabytes ?? '-',
   ]);
   return {
     sections: [
@@ -115,31 +132,31 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
         ],
       },
     ],
-    facts: {
-      seconds: rounded(seconds),
+    stats: {
+      seconds: roundTo(seconds),
       targetCpuPercent: targetPercent,
       processes: perNode,
       leaderChanges,
       leadersLost,
       termChanges,
       isQuiet,
-      quietAfterSeconds: rounded(quietAfterSeconds),
+      quietAfterSeconds: roundTo(quietAfterSeconds),
     },
   };
 }
 
 /** Checks that the quiescent cluster still serves a write and a linearizable read. */
-async function checkAlive({ violations }: Stage<Options>, client: RingraftClient): Promise<void> {
+async function checkAlive({ violations }: MeasurementContext<Options>, client: RingraftClient): Promise<void> {
   await client.put(bucket, 'after', 'idle');
-  const found = await client.get(bucket, 'after');
-  if (found?.value.toString() !== 'idle') violations.add('a write after the quiet time is not read back');
+  const result = await client.get(bucket, 'after');
+  if (result?.value.toString() !== 'idle') violations.add('a write after the quiet time is not read back');
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'idle',
   summary: 'the resource use of an idle cluster',
-  specs,
-  clusterOf: ({ shards }) => ({ shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => ({ shards }),
   measure,
 };
-main(program);
+runProgram(program);

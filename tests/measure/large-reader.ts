@@ -10,15 +10,15 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { bucket } from './program.js';
 
-export type Door = 'api' | 'client';
-export type LargeReads = {
+export type LargeReadApi = 'api' | 'client';
+export type LargeReadConfig = {
   readonly url: string;
-  readonly door: Door;
+  readonly api: LargeReadApi;
   readonly keys: readonly string[];
-  readonly atOnce: number;
+  readonly concurrency: number;
   readonly bytes: number;
 };
-export type LargeOutcome = {
+export type LargeReadOutcome = {
   readonly answered: number;
   /** The number of refused reads, by code. */
   readonly refused: Readonly<Record<string, number>>;
@@ -33,18 +33,18 @@ type Read = (key: string) => Promise<number>;
 
 function readerOverApi(bus: Bus): Read {
   const inbox = bus.newInbox();
-  const waiting = new Map<string, (outcome: number | string) => void>();
-  let number = 0;
+  const pendingReads = new Map<string, (outcome: number | string) => void>();
+  let requestCount = 0;
   bus.subscribe('client', `${inbox}.*`, ({ subject, payload, headers, noResponders }) => {
     const refusal = noResponders ? 'nobody' : headers?.['Nats-Service-Error'];
-    waiting.get(subject)?.(refusal ?? payload.length);
-    waiting.delete(subject);
+    pendingReads.get(subject)?.(refusal ?? payload.length);
+    pendingReads.delete(subject);
   });
   return (key) =>
     new Promise((resolve, reject) => {
-      const replyTo = `${inbox}.${number++}`;
+      const replyTo = `${inbox}.${requestCount++}`;
       const timer = setTimeout(() => reject(new Error('no answer')), timeoutMs);
-      waiting.set(replyTo, (outcome) => {
+      pendingReads.set(replyTo, (outcome) => {
         clearTimeout(timer);
         if (typeof outcome === 'number') resolve(outcome);
         else reject(new Error(outcome));
@@ -53,17 +53,17 @@ function readerOverApi(bus: Bus): Read {
     });
 }
 
-async function readerFor({ url, door }: LargeReads): Promise<{ readonly read: Read; close(): Promise<void> }> {
+async function readerFor({ url, api }: LargeReadConfig): Promise<{ readonly read: Read; close(): Promise<void> }> {
   const bus = await connectNats({ servers: [url], name: 'large-reader' }, ['client']);
-  if (door === 'api') return { read: readerOverApi(bus), close: () => bus.close() };
+  if (api === 'api') return { read: readerOverApi(bus), close: () => bus.close() };
   const client = await connectClient(bus, { cluster: 'test', ownsBus: true, timeoutMs });
   const read = async (key: string): Promise<number> => (await client.get(bucket, key))?.value.length ?? 0;
   return { read, close: () => client.close() };
 }
 
-async function run(port: MessagePort, asked: LargeReads): Promise<LargeOutcome> {
-  const { keys, atOnce, bytes } = asked;
-  const { read, close } = await readerFor(asked);
+async function run(port: MessagePort, config: LargeReadConfig): Promise<LargeReadOutcome> {
+  const { keys, concurrency, bytes } = config;
+  const { read, close } = await readerFor(config);
   const refused: Record<string, number> = {};
   const roundsMs: number[] = [];
   let answered = 0;
@@ -73,24 +73,24 @@ async function run(port: MessagePort, asked: LargeReads): Promise<LargeOutcome> 
   port.once('message', () => {
     isStopped = true;
   });
-  const one = async (at: number): Promise<void> => {
+  const readOne = async (index: number): Promise<void> => {
     try {
-      const length = await read(keys[at % keys.length] as string);
+      const length = await read(keys[index % keys.length] as string);
       if (length !== bytes) throw new Error(`an answer of ${length} bytes`);
       answered++;
     } catch (error) {
-      const what = isRingraftError(error) ? error.code : String((error as Error).message);
-      refused[what] = (refused[what] ?? 0) + 1;
+      const reason = isRingraftError(error) ? error.code : String((error as Error).message);
+      refused[reason] = (refused[reason] ?? 0) + 1;
     }
   };
   while (!isStopped) {
-    const beganMs = performance.now();
-    await Promise.all(Array.from({ length: atOnce }, (_, at) => one(at)));
-    roundsMs.push(performance.now() - beganMs);
+    const startedMs = performance.now();
+    await Promise.all(Array.from({ length: concurrency }, (_, index) => readOne(index)));
+    roundsMs.push(performance.now() - startedMs);
   }
   await close();
   return { answered, refused, roundsMs };
 }
 
 const port = parentPort as MessagePort;
-port.postMessage(await run(port, workerData as LargeReads));
+port.postMessage(await run(port, workerData as LargeReadConfig));

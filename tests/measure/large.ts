@@ -10,39 +10,46 @@ import { systemClock, systemRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { KeyChooser, LatencyHistogram, LoadRun } from '../../src/tools/load-generator/index.js';
-import { inMs, type Summary } from './figures.js';
-import type { Door, LargeOutcome, LargeReads } from './large-reader.js';
-import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { formatMs, type PercentileSummary } from './figures.js';
+import type { LargeReadApi, LargeReadConfig, LargeReadOutcome } from './large-reader.js';
+import {
+  bucket,
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
-const specs = {
-  reads: { default: 400, least: 1, describe: 'concurrent large reads' },
-  bytes: { default: 500_000, least: 1, describe: 'size of each large value' },
-  keys: { default: 50, least: 1, describe: 'keys with large values' },
-  seconds: { default: 5, least: 1, describe: 'duration of each phase' },
-  rounds: { default: 3, least: 1, describe: 'pairs of phases without and with large reads, per API' },
+const optionSpecs = {
+  reads: { default: 400, min: 1, description: 'concurrent large reads' },
+  bytes: { default: 500_000, min: 1, description: 'size of each large value' },
+  keys: { default: 50, min: 1, description: 'keys with large values' },
+  seconds: { default: 5, min: 1, description: 'duration of each phase' },
+  rounds: { default: 3, min: 1, description: 'pairs of phases without and with large reads, per API' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-const doors: readonly Door[] = ['api', 'client'];
+const apis: readonly LargeReadApi[] = ['api', 'client'];
 const smallKeys = 200;
-const smallUnderWay = 2;
+const smallConcurrency = 2;
 const pauseMs = 5;
 
-type Small = { readonly door: Door; read(key: string): Promise<unknown> };
+type SmallReader = { readonly api: LargeReadApi; read(key: string): Promise<unknown> };
 
-type Latencies = Readonly<Record<Door, LatencyHistogram>>;
+type Latencies = Readonly<Record<LargeReadApi, LatencyHistogram>>;
 
 /**
  * Sends small reads through each API, two at a time and each followed by a pause. Returns their latencies, without the
  * pauses.
  */
-async function smallReads(readers: readonly Small[], seconds: number): Promise<Latencies> {
+async function measureSmallReads(readers: readonly SmallReader[], seconds: number): Promise<Latencies> {
   const latencies = { api: new LatencyHistogram(), client: new LatencyHistogram() };
   const chooser = new KeyChooser(smallKeys, 'uniform', systemRandom);
-  const readAndRest = async ({ door, read }: Small): Promise<number> => {
-    const beganMs = performance.now();
+  const readAndPause = async ({ api, read }: SmallReader): Promise<number> => {
+    const startedMs = performance.now();
     await read(`small-${chooser.next()}`);
-    latencies[door].record((performance.now() - beganMs) * 1000);
+    latencies[api].record((performance.now() - startedMs) * 1000);
     await sleep(pauseMs);
     return 1;
   };
@@ -50,47 +57,47 @@ async function smallReads(readers: readonly Small[], seconds: number): Promise<L
     (reader) =>
       new LoadRun({
         clock: systemClock,
-        pressure: { type: 'closed', concurrency: smallUnderWay },
-        operate: () => readAndRest(reader),
+        intensity: { type: 'closed', concurrency: smallConcurrency },
+        operate: () => readAndPause(reader),
         failureOf: () => undefined,
         warmupSeconds: 0,
         seconds,
-        answerLimitMs: 2 * operationTimeoutMs,
+        responseTimeoutMs: 2 * operationTimeoutMs,
       }),
   );
   await Promise.all(loads.map((load) => load.run()));
   return latencies;
 }
 
-function summaryOf(latencies: LatencyHistogram): Summary {
+function summaryOf(latencies: LatencyHistogram): PercentileSummary {
   const { p50, p99, max } = latencies.latencyMs();
   return { count: latencies.count, p50, p99, max };
 }
 
-function apiReader(bus: Bus): Small {
+function apiReader(bus: Bus): SmallReader {
   const inbox = bus.newInbox();
-  const waiting = new Map<string, () => void>();
-  let number = 0;
+  const pendingReads = new Map<string, () => void>();
+  let requestCount = 0;
   bus.subscribe('client', `${inbox}.*`, ({ subject }) => {
-    waiting.get(subject)?.();
-    waiting.delete(subject);
+    pendingReads.get(subject)?.();
+    pendingReads.delete(subject);
   });
   const read = (key: string): Promise<void> =>
     new Promise((resolve) => {
-      const replyTo = `${inbox}.${number++}`;
-      waiting.set(replyTo, resolve);
+      const replyTo = `${inbox}.${requestCount++}`;
+      pendingReads.set(replyTo, resolve);
       bus.publish('client', `kv.get.${bucket}.${key}`, Buffer.alloc(0), { replyTo });
     });
-  return { door: 'api', read };
+  return { api: 'api', read };
 }
 
-class LargeAsker {
+class LargeReaderThread {
   private constructor(private readonly worker: Worker) {}
 
-  static async start(reads: LargeReads): Promise<LargeAsker> {
+  static async start(reads: LargeReadConfig): Promise<LargeReaderThread> {
     const worker = new Worker(new URL('./large-reader.js', import.meta.url), { workerData: reads });
     await once(worker, 'message');
-    return new LargeAsker(worker);
+    return new LargeReaderThread(worker);
   }
 
   begin(): void {
@@ -98,79 +105,95 @@ class LargeAsker {
   }
 
   /** Resolves once the last round is over. */
-  async stop(): Promise<LargeOutcome> {
+  async stop(): Promise<LargeReadOutcome> {
     const outcome = once(this.worker, 'message');
     this.worker.postMessage('stop');
     return (await outcome)[0];
   }
 }
 
-async function load(client: RingraftClient, { keys, bytes }: Options): Promise<readonly string[]> {
-  for (let at = 0; at < smallKeys; at++) await client.put(bucket, `small-${at}`, `${at}`);
-  const names = Array.from({ length: keys }, (_, at) => `large-${at}`);
+async function loadKeys(client: RingraftClient, { keys, bytes }: Options): Promise<readonly string[]> {
+  for (let index = 0; index < smallKeys; index++) await client.put(bucket, `small-${index}`, `${index}`);
+  const names = Array.from({ length: keys }, (_, index) => `large-${index}`);
   for (const name of names) await client.put(bucket, name, Buffer.alloc(bytes, name));
   return names;
 }
 
-async function measure({ options, measured, violations, say }: Stage<Options>): Promise<Measurement> {
-  const client = await measured.startAll(operationTimeoutMs);
-  await measured.untilSettled(client);
-  const keys = await load(client, options);
-  const { url } = measured.cluster.nats;
+async function measure({
+  options,
+  measuredCluster,
+  violations,
+  log,
+}: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  await measuredCluster.waitUntilSettled(client);
+  const keys = await loadKeys(client, options);
+  const { url } = measuredCluster.cluster.nats;
   const bus = await connectNats({ servers: [url], name: 'small-reader' }, ['client']);
-  const small: Small[] = [apiReader(bus), { door: 'client', read: (key) => client.get(bucket, key) }];
-  const forSeconds = (): Promise<Latencies> => smallReads(small, options.seconds);
-  await forSeconds();
-  const found: { large: Door; small: Door; without: LatencyHistogram; meanwhile: LatencyHistogram }[] = [];
-  const outcomes: Record<string, LargeOutcome[]> = { api: [], client: [] };
-  for (const large of doors) {
-    for (const door of doors) {
-      found.push({ large, small: door, without: new LatencyHistogram(), meanwhile: new LatencyHistogram() });
+  const small: SmallReader[] = [apiReader(bus), { api: 'client', read: (key) => client.get(bucket, key) }];
+  const measurePhase = (): Promise<Latencies> => measureSmallReads(small, options.seconds);
+  await measurePhase();
+  const pairs: { large: LargeReadApi; small: LargeReadApi; without: LatencyHistogram; meanwhile: LatencyHistogram }[] =
+    [];
+  const outcomes: Record<string, LargeReadOutcome[]> = { api: [], client: [] };
+  for (const large of apis) {
+    for (const api of apis) {
+      pairs.push({ large, small: api, without: new LatencyHistogram(), meanwhile: new LatencyHistogram() });
     }
     for (let round = 0; round < options.rounds; round++) {
-      const without = await forSeconds();
-      const asker = await LargeAsker.start({ url, door: large, keys, atOnce: options.reads, bytes: options.bytes });
-      asker.begin();
-      const meanwhile = await forSeconds();
-      const outcome = await asker.stop();
+      const without = await measurePhase();
+      const largeReader = await LargeReaderThread.start({
+        url,
+        api: large,
+        keys,
+        concurrency: options.reads,
+        bytes: options.bytes,
+      });
+      largeReader.begin();
+      const meanwhile = await measurePhase();
+      const outcome = await largeReader.stop();
       outcomes[large]?.push(outcome);
-      say(`${large}: ${outcome.answered} answered, ${JSON.stringify(outcome.refused)}`);
+      log(`${large}: ${outcome.answered} answered, ${JSON.stringify(outcome.refused)}`);
       if (outcome.answered === 0) violations.add(`no large read was answered: ${JSON.stringify(outcome.refused)}`);
-      for (const each of found.filter((one) => one.large === large)) {
-        each.without.add(without[each.small].toCounts());
-        each.meanwhile.add(meanwhile[each.small].toCounts());
+      for (const pair of pairs.filter((candidate) => candidate.large === large)) {
+        pair.without.add(without[pair.small].toCounts());
+        pair.meanwhile.add(meanwhile[pair.small].toCounts());
       }
     }
   }
   await bus.close();
-  const rows = found.map((each) => {
-    const [without, meanwhile] = [summaryOf(each.without), summaryOf(each.meanwhile)];
-    return { ...each, without, meanwhile, p99Ratio: meanwhile.p99 / without.p99 };
+  const rows = pairs.map((pair) => {
+    const [without, meanwhile] = [summaryOf(pair.without), summaryOf(pair.meanwhile)];
+    return { ...pair, without, meanwhile, p99Ratio: meanwhile.p99 / without.p99 };
   });
-  const shown = ({ p50, p99, max }: Summary): string[] => [inMs(p50), inMs(p99), inMs(max)];
+  const formatSummary = ({ p50, p99, max }: PercentileSummary): string[] => [
+    formatMs(p50),
+    formatMs(p99),
+    formatMs(max),
+  ];
   return {
     sections: [
       {
         title: `Small reads, while one asker wants ${options.reads} values of ${options.bytes} bytes at once, again and again`,
         columns: ['LARGE, SMALL', 'P50', 'P99', 'MAX', 'MEANWHILE P50', 'P99', 'MAX', 'P99 RATIO'],
-        rows: rows.map(({ large, small: door, without, meanwhile, p99Ratio }) => [
-          `${large}, ${door}`,
-          ...shown(without),
-          ...shown(meanwhile),
+        rows: rows.map(({ large, small: api, without, meanwhile, p99Ratio }) => [
+          `${large}, ${api}`,
+          ...formatSummary(without),
+          ...formatSummary(meanwhile),
           p99Ratio.toFixed(1),
         ]),
       },
     ],
-    facts: { small: rows, large: outcomes },
+    stats: { small: rows, large: outcomes },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'large',
   summary: 'one client reads large values: the effect on other clients',
-  specs,
-  clusterOf: () => ({ shards: 8 }),
+  optionSpecs,
+  clusterOptionsOf: () => ({ shards: 8 }),
   measure,
 };
 
-main(program);
+runProgram(program);

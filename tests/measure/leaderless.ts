@@ -5,18 +5,24 @@
 import { seededRandom, systemClock } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { inPieces, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
-import { rounded, summaryOf } from './figures.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { forEachChunk, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import { roundTo, summaryOf } from './figures.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
-const specs = {
-  rounds: { default: 5, least: 1, describe: 'measurements of each case' },
-  seconds: { default: 3, least: 1, describe: 'duration of each measurement' },
-  'in-flight': { defaults: [1, 256], least: 1, describe: 'operations in flight' },
-  keys: { default: 100_000, least: 1, describe: 'keys per bucket' },
-  'value-bytes': { default: 256, least: 1, describe: 'size of each value' },
+const optionSpecs = {
+  rounds: { default: 5, min: 1, description: 'measurements of each case' },
+  seconds: { default: 3, min: 1, description: 'duration of each measurement' },
+  'in-flight': { defaults: [1, 256], min: 1, description: 'operations in flight' },
+  keys: { default: 100_000, min: 1, description: 'keys per bucket' },
+  'value-bytes': { default: 256, min: 1, description: 'size of each value' },
 };
-type Options = Stage<{
+type Options = MeasurementContext<{
   readonly rounds: number;
   readonly seconds: number;
   readonly 'in-flight': readonly number[];
@@ -26,33 +32,33 @@ type Options = Stage<{
 
 const leaderless = { mode: 'leaderless', merge: 'siblings' } as const;
 const buckets = [
-  { name: 'led', id: 1, what: 'with a leader', settings: {} },
-  { name: 'two', id: 2, what: 'leaderless, W=2 R=2', settings: { ...leaderless, writeQuorum: 2, readQuorum: 2 } },
-  { name: 'one', id: 3, what: 'leaderless, W=1 R=1', settings: { ...leaderless, writeQuorum: 1, readQuorum: 1 } },
+  { name: 'led', id: 1, label: 'with a leader', settings: {} },
+  { name: 'two', id: 2, label: 'leaderless, W=2 R=2', settings: { ...leaderless, writeQuorum: 2, readQuorum: 2 } },
+  { name: 'one', id: 3, label: 'leaderless, W=1 R=1', settings: { ...leaderless, writeQuorum: 1, readQuorum: 1 } },
 ] as const;
 type Bucket = (typeof buckets)[number];
 const operations = ['put', 'get'] as const;
 type Operation = (typeof operations)[number];
 
-type Round = { readonly perSecond: number; readonly p50Ms: number };
+type LatencyRound = { readonly perSecond: number; readonly p50Ms: number };
 
 const keyOf = (number: number): Buffer => Buffer.from(numberedKey('measured', number));
 
-async function fill(client: RingraftClient, { name }: Bucket, options: Options): Promise<void> {
+async function fillBucket(client: RingraftClient, { name }: Bucket, options: Options): Promise<void> {
   const value = randomValue(options['value-bytes'], seededRandom(1));
-  await inPieces({ count: options.keys, perPiece: 512, atOnce: 4 }, async (from, to) => {
-    const pairs = Array.from({ length: to - from }, (_, at) => [keyOf(from + at), value] as const);
-    for (const one of await client.putMany(name, pairs)) if (!one.ok) throw one.error;
+  await forEachChunk({ count: options.keys, chunkSize: 512, concurrency: 4 }, async (from, to) => {
+    const pairs = Array.from({ length: to - from }, (_, index) => [keyOf(from + index), value] as const);
+    for (const outcome of await client.putMany(name, pairs)) if (!outcome.ok) throw outcome.error;
   });
 }
 
 async function measureOnce(
-  { options, violations }: Stage<Options>,
+  { options, violations }: MeasurementContext<Options>,
   client: RingraftClient,
   { name }: Bucket,
   operation: Operation,
   concurrency: number,
-): Promise<Round> {
+): Promise<LatencyRound> {
   const random = seededRandom(2);
   const value = randomValue(options['value-bytes'], random);
   const chooser = new KeyChooser(options.keys, 'uniform', random);
@@ -62,54 +68,69 @@ async function measureOnce(
     else if ((await client.get(name, key)) === undefined) violations.add(`${name} has lost ${key}`);
     return 1;
   };
-  const pressure = { type: 'closed', concurrency } as const;
+  const intensity = { type: 'closed', concurrency } as const;
   const run = new LoadRun({
     clock: systemClock,
-    pressure,
+    intensity,
     operate,
     warmupSeconds: 1,
     seconds: options.seconds,
-    answerLimitMs: operationTimeoutMs,
+    responseTimeoutMs: operationTimeoutMs,
   });
   await run.run();
-  const { okInTime, errors } = run.measurements;
+  const { okBeforeEnd, errors } = run.measurements;
   for (const [code, times] of Object.entries(errors)) violations.add(`${name}: ${times} times ${code}`);
-  return { perSecond: okInTime / options.seconds, p50Ms: run.measurements.latencyMs().p50 };
+  return { perSecond: okBeforeEnd / options.seconds, p50Ms: run.measurements.latencyMs().p50 };
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, say } = stage;
-  const client = await measured.startAll(operationTimeoutMs);
-  await measured.untilSettled(client);
-  for (const bucket of buckets) await fill(client, bucket, options);
-  say(`${formatCount(options.keys)} keys are in each bucket`);
-  const found: { operation: Operation; inFlight: number; bucket: Bucket; perSecond: number; p50Ms: number }[] = [];
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, log } = context;
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  await measuredCluster.waitUntilSettled(client);
+  for (const bucket of buckets) await fillBucket(client, bucket, options);
+  log(`${formatCount(options.keys)} keys are in each bucket`);
+  const results: { operation: Operation; inFlight: number; bucket: Bucket; perSecond: number; p50Ms: number }[] = [];
   for (const operation of operations) {
     for (const inFlight of options['in-flight']) {
-      const rounds = new Map<Bucket, Round[]>(buckets.map((bucket) => [bucket, []]));
+      const rounds = new Map<Bucket, LatencyRound[]>(buckets.map((bucket) => [bucket, []]));
       for (let round = 0; round < options.rounds; round++) {
-        const order = buckets.map((_, at) => buckets[(at + round) % buckets.length] as Bucket);
-        for (const bucket of order) {
-          rounds.get(bucket)?.push(await measureOnce(stage, client, bucket, operation, inFlight));
+        const bucketOrder = buckets.map((_, index) => buckets[(index + round) % buckets.length] as Bucket);
+        for (const bucket of bucketOrder) {
+          rounds.get(bucket)?.push(await measureOnce(context, client, bucket, operation, inFlight));
         }
       }
-      for (const [bucket, all] of rounds) {
-        const perSecond = summaryOf(all.map((one) => one.perSecond)).p50;
-        found.push({ operation, inFlight, bucket, perSecond, p50Ms: summaryOf(all.map((one) => one.p50Ms)).p50 });
+      for (const [bucket, bucketRounds] of rounds) {
+        const perSecond = summaryOf(bucketRounds.map((result) => result.perSecond)).p50;
+        results.push({
+          operation,
+          inFlight,
+          bucket,
+          perSecond,
+          p50Ms: summaryOf(bucketRounds.map((result) => result.p50Ms)).p50,
+        });
       }
-      say(`${operation}, ${inFlight} in flight: done`);
+      log(`${operation}, ${inFlight} in flight: done`);
     }
   }
-  return result(found);
+  return buildResult(results);
 }
 
-type Found = Round & { readonly operation: Operation; readonly inFlight: number; readonly bucket: Bucket };
+type BucketCaseResult = LatencyRound & {
+  readonly operation: Operation;
+  readonly inFlight: number;
+  readonly bucket: Bucket;
+};
 
-function result(found: readonly Found[]): Measurement {
+function buildResult(found: readonly BucketCaseResult[]): MeasurementResult {
   const facts = found.map(({ operation, inFlight, bucket, perSecond, p50Ms }) => {
-    const led = found.find((one) => one.operation === operation && one.inFlight === inFlight) as Found;
-    const ratios = { operations: rounded(perSecond / led.perSecond, 2), latency: rounded(p50Ms / led.p50Ms, 2) };
-    return { operation, inFlight, bucket: bucket.what, perSecond: Math.round(perSecond), p50Ms, ratios };
+    const raftResult = found.find(
+      (result) => result.operation === operation && result.inFlight === inFlight,
+    ) as BucketCaseResult;
+    const ratios = {
+      operations: roundTo(perSecond / raftResult.perSecond, 2),
+      latency: roundTo(p50Ms / raftResult.p50Ms, 2),
+    };
+    return { operation, inFlight, bucket: bucket.label, perSecond: Math.round(perSecond), p50Ms, ratios };
   });
   return {
     sections: [
@@ -127,18 +148,18 @@ function result(found: readonly Found[]): Measurement {
         ]),
       },
     ],
-    facts: { found: facts },
+    stats: { found: facts },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'leaderless',
   summary: 'puts and gets of leaderless buckets compared with a Raft bucket',
-  specs,
-  clusterOf: () => ({
+  optionSpecs,
+  clusterOptionsOf: () => ({
     shards: 16,
     settings: { buckets: buckets.map(({ name, id, settings }) => ({ name, id, ...settings })) },
   }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -5,41 +5,55 @@
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import type { OptionValues } from './options.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
-import { type Contender, mediansSection, putsInTurns, turnSpecs } from './turns.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
+import { type InterleavedCluster, interleavedSpecs, measureInterleavedPuts, mediansSection } from './turns.js';
 
-const specs = {
-  shards: { defaults: [16, 512], least: 1, describe: 'shard counts; the others are compared with the first' },
-  ...turnSpecs(8192),
+const optionSpecs = {
+  shards: { defaults: [16, 512], min: 1, description: 'shard counts; the others are compared with the first' },
+  ...interleavedSpecs(8192),
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
-const clusterWith = (shards = 1) => ({ nodes: 3, shards, environment: allocatorSettings });
+const clusterOptionsWith = (shards = 1) => ({ nodes: 3, shards, environment: allocatorSettings });
 
-async function start(measured: MeasuredCluster): Promise<Contender> {
-  for (const id of measured.nodeIds) measured.start(id);
-  const client = await measured.until('a node answers', () => measured.cluster.client(operationTimeoutMs), 50);
-  const allAreLed = async (): Promise<void> => {
+async function start(measuredCluster: MeasuredCluster): Promise<InterleavedCluster> {
+  for (const id of measuredCluster.nodeIds) measuredCluster.start(id);
+  const client = await measuredCluster.waitUntil(
+    'a node answers',
+    () => measuredCluster.cluster.client(operationTimeoutMs),
+    50,
+  );
+  const pollLeaders = async (): Promise<void> => {
     const { leaders } = await client.map(operationTimeoutMs);
     if (!leaders.every(Boolean)) throw new NotYet('some shards have no leader');
   };
-  await measured.until('every shard has a leader', allAreLed, 200);
-  return { client, nodePids: measured.nodeIds.map((id) => measured.pidOf(id)) };
+  await measuredCluster.waitUntil('every shard has a leader', pollLeaders, 200);
+  return { client, nodePids: measuredCluster.nodeIds.map((id) => measuredCluster.pidOf(id)) };
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const counts = stage.options.shards;
-  const entrants = counts.map((shards) => ({ name: `${shards} shards`, cluster: clusterWith(shards), start }));
-  const medians = await putsInTurns(stage, entrants);
-  const measured = medians.map((each, at) => ({ shards: counts[at] ?? 0, ...each }));
-  return { sections: [mediansSection('SHARDS', counts, medians)], facts: { measured } };
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const counts = context.options.shards;
+  const clusterSpecs = counts.map((shards) => ({
+    name: `${shards} shards`,
+    cluster: clusterOptionsWith(shards),
+    start,
+  }));
+  const medians = await measureInterleavedPuts(context, clusterSpecs);
+  const measured = medians.map((medians, index) => ({ shards: counts[index] ?? 0, ...medians }));
+  return { sections: [mediansSection('SHARDS', counts, medians)], stats: { measured } };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'many-shards',
   summary: 'many shards compared with few: throughput and CPU time per put',
-  specs,
-  clusterOf: ({ shards }) => clusterWith(shards[0]),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => clusterOptionsWith(shards[0]),
   measure,
 };
-main(program);
+runProgram(program);

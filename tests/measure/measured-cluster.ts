@@ -9,18 +9,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterMap, NodeStatus } from '../../src/protocol/wire/index.js';
-import type { Violations } from '../crash/violations.js';
+import type { ViolationLog } from '../crash/violations.js';
 import type { TestCluster } from '../support/cluster.js';
-import { Stopped } from '../support/program-runner.js';
+import { RunStoppedError } from '../support/program-runner.js';
 import { lastLines, NodeLogs } from './node-logs.js';
 
 /** Only guards against a hang; it is not a performance threshold. */
-const settleLimitMs = 600_000;
+const settleTimeoutMs = 600_000;
 const statusTimeoutMs = 5000;
-const explainedShards = 3;
+const maxDescribedShards = 3;
 
 /** The cluster map and the status of every node at one moment. */
-export type Survey = { readonly map: ClusterMap; readonly statuses: readonly NodeStatus[] };
+export type ClusterSurvey = { readonly map: ClusterMap; readonly statuses: readonly NodeStatus[] };
 
 export type StartedNode = {
   readonly pid: number;
@@ -32,28 +32,28 @@ export type StartedNode = {
 
 export class MeasuredCluster {
   readonly logs: NodeLogs;
-  /** The timeout of `until`. */
-  maxWaitMs = settleLimitMs;
+  /** The timeout of `waitUntil`. */
+  maxWaitMs = settleTimeoutMs;
   private ids: readonly string[];
-  private readonly abandonment = new AbortController();
+  private readonly abortController = new AbortController();
 
   constructor(
     readonly cluster: TestCluster,
-    private readonly violations: Violations,
+    private readonly violations: ViolationLog,
   ) {
     this.ids = cluster.nodeIds;
     this.logs = new NodeLogs((node, line) => {
-      if (!this.isGivenUp) violations.add(`${node} logged: ${line.slice(0, 2000)}`);
+      if (!this.isAborted) violations.add(`${node} logged: ${line.slice(0, 2000)}`);
     });
   }
 
   /** Aborted once the run is given up. */
-  get givenUp(): AbortSignal {
-    return this.abandonment.signal;
+  get abortSignal(): AbortSignal {
+    return this.abortController.signal;
   }
 
-  get isGivenUp(): boolean {
-    return this.givenUp.aborted;
+  get isAborted(): boolean {
+    return this.abortSignal.aborted;
   }
 
   /** The nodes that a survey queries. */
@@ -62,29 +62,29 @@ export class MeasuredCluster {
   }
 
   /** Starts a node that is in no configuration. */
-  join(id: string, zone: string, extra: readonly string[] = []): StartedNode {
-    this.cluster.joins(id, zone);
+  join(id: string, zone: string, extraArgs: readonly string[] = []): StartedNode {
+    this.cluster.markAsJoining(id, zone);
     this.ids = [...this.ids, id];
-    return this.start(id, extra);
+    return this.start(id, extraArgs);
   }
 
   /** The node is gone for good. */
   forget(id: string): void {
-    this.ids = this.ids.filter((other) => other !== id);
+    this.ids = this.ids.filter((otherId) => otherId !== id);
   }
 
-  /** `extra`: further arguments of kvd. */
-  start(id: string, extra: readonly string[] = []): StartedNode {
-    if (this.isGivenUp) throw new Stopped();
+  /** `extraArgs`: further arguments of kvd. */
+  start(id: string, extraArgs: readonly string[] = []): StartedNode {
+    if (this.isAborted) throw new RunStoppedError();
     const startedMs = performance.now();
-    const node = this.cluster.startNode(id, extra);
-    let say: (atMs: number) => void = () => {};
+    const node = this.cluster.startNode(id, extraArgs);
+    let onServing: (atMs: number) => void = () => {};
     const servingMs = new Promise<number>((resolve) => {
-      say = resolve;
+      onServing = resolve;
     });
-    this.logs.follow(id, node, () => say(performance.now()));
+    this.logs.follow(id, node, () => onServing(performance.now()));
     void node.exited.then((code) => {
-      if (!node.child.killed && !this.isGivenUp)
+      if (!node.child.killed && !this.isAborted)
         this.violations.add(`${id} ended by itself (exit code ${code}):\n${lastLines(node)}`);
     });
     return { pid: node.child.pid ?? 0, startedMs, servingMs };
@@ -99,81 +99,88 @@ export class MeasuredCluster {
     this.cluster.nodeOf(id).child.kill('SIGKILL');
   }
 
-  async untilEnded(id: string): Promise<void> {
+  async waitForExit(id: string): Promise<void> {
     await this.cluster.nodeOf(id).exited;
   }
 
   /** Sends SIGTERM, and returns how long the node took to exit. */
   async stopCleanly(id: string): Promise<number> {
     const node = this.cluster.nodeOf(id);
-    const beganMs = performance.now();
+    const startedMs = performance.now();
     node.child.kill('SIGTERM');
     const code = await node.exited;
     // A node that has only just started has no signal handler yet, and nothing to shut down.
     const wasStarting = node.child.signalCode === 'SIGTERM';
-    if (code !== 0 && !wasStarting && !this.isGivenUp)
+    if (code !== 0 && !wasStarting && !this.isAborted)
       this.violations.add(`${id} did not stop cleanly (exit code ${code})`);
-    return performance.now() - beganMs;
+    return performance.now() - startedMs;
   }
 
   /** From now on, the exit of a node is not a violation. */
   abandon(): void {
-    this.abandonment.abort();
+    this.abortController.abort();
   }
 
   /** Starts every node and connects as soon as one responds. */
-  async startAll(timeoutMs: number, extra: readonly string[] = []): Promise<RingraftClient> {
-    for (const id of this.nodeIds) this.start(id, extra);
-    return await this.until('a node answers', () => this.cluster.client(timeoutMs), 50);
+  async startAll(timeoutMs: number, extraArgs: readonly string[] = []): Promise<RingraftClient> {
+    for (const id of this.nodeIds) this.start(id, extraArgs);
+    return await this.waitUntil('a node answers', () => this.cluster.client(timeoutMs), 50);
   }
 
-  async survey(client: RingraftClient): Promise<Survey> {
+  async survey(client: RingraftClient): Promise<ClusterSurvey> {
     const { map } = await client.map(statusTimeoutMs);
     return { map, statuses: await Promise.all(this.nodeIds.map((id) => client.nodeStatus(id, statusTimeoutMs))) };
   }
 
   /** Until every replica holds and has applied as much as its leader; there must be no writes meanwhile. */
-  untilLevel(client: RingraftClient, intervalMs = 200): Promise<Survey> {
-    return this.untilAll(client, 'the replicas are level', isLevel, intervalMs);
+  waitUntilCaughtUp(client: RingraftClient, intervalMs = 200): Promise<ClusterSurvey> {
+    return this.waitForAllShards(client, 'the replicas are level', isCaughtUp, intervalMs);
   }
 
   /** Waits until all replicas have caught up and every shard is led by its preferred node. */
-  untilSettled(client: RingraftClient, intervalMs = 200): Promise<Survey> {
-    const isSettled = (survey: Survey, at: number): boolean => isAtHome(survey, at) && isLevel(survey, at);
-    return this.untilAll(client, 'leaders are at home and replicas level', isSettled, intervalMs);
+  waitUntilSettled(client: RingraftClient, intervalMs = 200): Promise<ClusterSurvey> {
+    const isSettled = (survey: ClusterSurvey, shardIndex: number): boolean =>
+      hasPreferredLeader(survey, shardIndex) && isCaughtUp(survey, shardIndex);
+    return this.waitForAllShards(client, 'leaders are at home and replicas level', isSettled, intervalMs);
   }
 
-  untilAtHome(client: RingraftClient, intervalMs = 200): Promise<Survey> {
-    return this.untilAll(client, 'leaders are at home', isAtHome, intervalMs);
+  waitForPreferredLeaders(client: RingraftClient, intervalMs = 200): Promise<ClusterSurvey> {
+    return this.waitForAllShards(client, 'leaders are at home', hasPreferredLeader, intervalMs);
   }
 
-  private untilAll(
+  private waitForAllShards(
     client: RingraftClient,
-    what: string,
-    holds: (survey: Survey, at: number) => boolean,
+    description: string,
+    predicate: (survey: ClusterSurvey, shardIndex: number) => boolean,
     intervalMs: number,
-  ): Promise<Survey> {
-    const look = async (): Promise<Survey> => {
+  ): Promise<ClusterSurvey> {
+    const poll = async (): Promise<ClusterSurvey> => {
       const survey = await this.survey(client);
-      const failing = survey.map.shards.flatMap((_, at) => (holds(survey, at) ? [] : [at]));
-      if (failing.length === 0) return survey;
-      const some = failing.slice(0, explainedShards).map((at) => explained(survey, at));
-      throw new NotYet(`${failing.length} of ${survey.map.shards.length} shards are not: ${some.join('; ')}`);
+      const failingShards = survey.map.shards.flatMap((_, shardIndex) =>
+        predicate(survey, shardIndex) ? [] : [shardIndex],
+      );
+      if (failingShards.length === 0) return survey;
+      const descriptions = failingShards
+        .slice(0, maxDescribedShards)
+        .map((shardIndex) => describeShard(survey, shardIndex));
+      throw new NotYet(
+        `${failingShards.length} of ${survey.map.shards.length} shards are not: ${descriptions.join('; ')}`,
+      );
     };
-    return this.until(what, look, intervalMs);
+    return this.waitUntil(description, poll, intervalMs);
   }
 
-  /** Repeats `look` until it succeeds. Operating errors and `NotYet` count as not yet. */
-  async until<T>(what: string, look: () => Promise<T>, intervalMs: number): Promise<T> {
+  /** Repeats `poll` until it succeeds. Operating errors and `NotYet` count as not yet. */
+  async waitUntil<T>(description: string, poll: () => Promise<T>, intervalMs: number): Promise<T> {
     const deadlineMs = performance.now() + this.maxWaitMs;
     for (;;) {
-      if (this.isGivenUp) throw new Stopped();
+      if (this.isAborted) throw new RunStoppedError();
       try {
-        return await look();
+        return await poll();
       } catch (error) {
         if (!isRingraftError(error) && !(error instanceof NotYet)) throw error;
         if (performance.now() > deadlineMs) {
-          throw new Error(`not within ${this.maxWaitMs / 1000} s: ${what}: ${messageOf(error)}`);
+          throw new Error(`not within ${this.maxWaitMs / 1000} s: ${description}: ${messageOf(error)}`);
         }
       }
       await sleep(intervalMs);
@@ -184,36 +191,44 @@ export class MeasuredCluster {
 export class NotYet extends Error {}
 
 /** The preferred leader of a shard. */
-export const homeOf = ({ shards }: ClusterMap, at: number): string => shards[at]?.replicas[0]?.nodeId ?? '';
+export const preferredLeaderOf = ({ shards }: ClusterMap, shardIndex: number): string =>
+  shards[shardIndex]?.replicas[0]?.nodeId ?? '';
 
-const replicasOf = ({ map, statuses }: Survey, at: number): { nodeId: string; shard: NodeStatus['shards'][number] }[] =>
+const replicasOf = (
+  { map, statuses }: ClusterSurvey,
+  shardIndex: number,
+): { nodeId: string; shard: NodeStatus['shards'][number] }[] =>
   statuses.flatMap(({ nodeId, shards }) =>
-    shards.filter(({ shardId }) => shardId === map.shards[at]?.id).map((shard) => ({ nodeId, shard })),
+    shards.filter(({ shardId }) => shardId === map.shards[shardIndex]?.id).map((shard) => ({ nodeId, shard })),
   );
 
-function isAtHome(survey: Survey, at: number): boolean {
-  const leaders = replicasOf(survey, at).filter(({ shard }) => shard.role === 'leader');
-  return leaders.length === 1 && leaders[0]?.nodeId === homeOf(survey.map, at);
+function hasPreferredLeader(survey: ClusterSurvey, shardIndex: number): boolean {
+  const leaders = replicasOf(survey, shardIndex).filter(({ shard }) => shard.role === 'leader');
+  return leaders.length === 1 && leaders[0]?.nodeId === preferredLeaderOf(survey.map, shardIndex);
 }
 
-function isLevel(survey: Survey, at: number): boolean {
-  const replicas = replicasOf(survey, at);
-  const last = replicas[0]?.shard.lastIndex;
+function isCaughtUp(survey: ClusterSurvey, shardIndex: number): boolean {
+  const replicas = replicasOf(survey, shardIndex);
+  const lastIndex = replicas[0]?.shard.lastIndex;
   return (
-    replicas.length === survey.map.shards[at]?.replicas.length &&
+    replicas.length === survey.map.shards[shardIndex]?.replicas.length &&
     replicas.some(({ shard }) => shard.role === 'leader') &&
-    replicas.every(({ shard }) => shard.damage === null && shard.lastIndex === last && shard.appliedIndex === last)
+    replicas.every(
+      ({ shard }) => shard.damage === null && shard.lastIndex === lastIndex && shard.appliedIndex === lastIndex,
+    )
   );
 }
 
-function explained(survey: Survey, at: number): string {
-  const places = replicasOf(survey, at).map(({ nodeId, shard }) => {
+function describeShard(survey: ClusterSurvey, shardIndex: number): string {
+  const replicaTexts = replicasOf(survey, shardIndex).map(({ nodeId, shard }) => {
     const { role, term, appliedIndex, commitIndex, lastIndex } = shard;
     return `${nodeId} ${role} term ${term} applied ${appliedIndex} committed ${commitIndex} last ${lastIndex}`;
   });
-  return `shard ${survey.map.shards[at]?.id} at home on ${homeOf(survey.map, at)} (${places.join(', ')})`;
+  return `shard ${survey.map.shards[shardIndex]?.id} at home on ${preferredLeaderOf(survey.map, shardIndex)} (${replicaTexts.join(', ')})`;
 }
 
 /** The highest term of every shard, by position in the map. */
-export const termsOf = (survey: Survey): readonly number[] =>
-  survey.map.shards.map((_, at) => Math.max(0, ...replicasOf(survey, at).map(({ shard }) => shard.term)));
+export const termsOf = (survey: ClusterSurvey): readonly number[] =>
+  survey.map.shards.map((_, shardIndex) =>
+    Math.max(0, ...replicasOf(survey, shardIndex).map(({ shard }) => shard.term)),
+  );

@@ -6,107 +6,134 @@
 import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { inPieces } from '../../src/tools/load-generator/index.js';
+import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import type { TestClusterOptions } from '../support/cluster.js';
 import { peakResidentBytes } from '../support/node-memory.js';
-import { DataSet } from './data-set.js';
+import { VersionedDataSet } from './data-set.js';
 import type { MeasuredCluster } from './measured-cluster.js';
 import type { OptionValues } from './options.js';
-import { sumOf } from './placement.js';
-import { checkProcessorTime } from './processor-time.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { sumCounter } from './placement.js';
+import { requireCpuTime } from './processor-time.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
 const mebibyte = 1024 * 1024;
 
-const specs = {
-  bounds: { defaults: [0, 192, 256, 512], least: 0, describe: 'memory limits to measure, in MiB; 0: no limit' },
-  keys: { default: 1000, least: 1, describe: 'keys that are overwritten repeatedly' },
-  'value-bytes': { default: 500_000, least: 24, describe: 'size of each value' },
-  concurrency: { default: 128, least: 1, describe: 'operations in flight; every fourth is a get' },
-  seconds: { default: 20, least: 1, describe: 'duration of the load for each limit' },
-  allocator: { default: 1, least: 0, describe: '0: without the malloc settings of the systemd unit' },
+const optionSpecs = {
+  bounds: { defaults: [0, 192, 256, 512], min: 0, description: 'memory limits to measure, in MiB; 0: no limit' },
+  keys: { default: 1000, min: 1, description: 'keys that are overwritten repeatedly' },
+  'value-bytes': { default: 500_000, min: 24, description: 'size of each value' },
+  concurrency: { default: 128, min: 1, description: 'operations in flight; every fourth is a get' },
+  seconds: { default: 20, min: 1, description: 'duration of the load for each limit' },
+  allocator: { default: 1, min: 0, description: '0: without the malloc settings of the systemd unit' },
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
-const clusterOf = ({ allocator }: Options): TestClusterOptions => ({
+const clusterOptionsOf = ({ allocator }: Options): TestClusterOptions => ({
   shards: 16,
   environment: allocator === 0 ? {} : allocatorSettings,
 });
 
-async function load({ options, violations }: Stage<Options>, client: RingraftClient, data: DataSet) {
+async function runLoad(
+  { options, violations }: MeasurementContext<Options>,
+  client: RingraftClient,
+  data: VersionedDataSet,
+) {
   const endMs = performance.now() + 1000 * options.seconds;
   const tally = { puts: 0, failed: 0 };
-  let next = 0;
-  const work = async (): Promise<void> => {
+  let nextTurn = 0;
+  const runWorker = async (): Promise<void> => {
     while (performance.now() < endMs) {
-      const turn = next++;
-      const number = Math.floor(Math.random() * data.keys);
+      const turn = nextTurn++;
+      const keyNumber = Math.floor(Math.random() * data.keys);
       try {
-        if (turn % 4 === 0 || data.isTaken(number)) await data.getOne(client, violations, number, operationTimeoutMs);
-        else await data.putOne(client, number, operationTimeoutMs).then(() => tally.puts++);
+        if (turn % 4 === 0 || data.isUnsettled(keyNumber))
+          await data.getOne(client, violations, keyNumber, operationTimeoutMs);
+        else await data.putOne(client, keyNumber, operationTimeoutMs).then(() => tally.puts++);
       } catch (error) {
         if (!isRingraftError(error)) throw error;
         tally.failed++;
       }
     }
   };
-  await Promise.all(Array.from({ length: options.concurrency }, work));
+  await Promise.all(Array.from({ length: options.concurrency }, runWorker));
   return tally;
 }
 
-async function one(stage: Stage<Options>, measured: MeasuredCluster, boundMebibytes: number) {
-  const { options, violations, say } = stage;
-  for (const id of measured.nodeIds)
-    measured.start(id, boundMebibytes === 0 ? [] : ['--memory', `${boundMebibytes}MiB`]);
-  const client = await measured.until('a node answers', () => measured.cluster.client(operationTimeoutMs), 50);
-  await measured.untilSettled(client);
-  const data = new DataSet(options.keys, options['value-bytes']);
-  const beganMs = performance.now();
-  const { puts, failed } = await load(stage, client, data);
-  const putsPerSecond = Math.round((1000 * puts) / (performance.now() - beganMs));
-  const refusals = sumOf(await measured.untilLevel(client), 'memoryRefusals');
-  await inPieces({ count: Math.min(data.keys, 200), perPiece: 1, atOnce: 4 }, async (number) => {
-    await data.getOne(client, violations, number, operationTimeoutMs);
-    if (!data.isTaken(number)) await data.putOne(client, number, operationTimeoutMs);
+async function measureLimit(
+  context: MeasurementContext<Options>,
+  measuredCluster: MeasuredCluster,
+  boundMebibytes: number,
+) {
+  const { options, violations, log } = context;
+  for (const id of measuredCluster.nodeIds)
+    measuredCluster.start(id, boundMebibytes === 0 ? [] : ['--memory', `${boundMebibytes}MiB`]);
+  const client = await measuredCluster.waitUntil(
+    'a node answers',
+    () => measuredCluster.cluster.client(operationTimeoutMs),
+    50,
+  );
+  await measuredCluster.waitUntilSettled(client);
+  const data = new VersionedDataSet(options.keys, options['value-bytes']);
+  const startedMs = performance.now();
+  const { puts, failed } = await runLoad(context, client, data);
+  const putsPerSecond = Math.round((1000 * puts) / (performance.now() - startedMs));
+  const refusals = sumCounter(await measuredCluster.waitUntilCaughtUp(client), 'memoryRefusals');
+  await forEachChunk({ count: Math.min(data.keys, 200), chunkSize: 1, concurrency: 4 }, async (keyNumber) => {
+    await data.getOne(client, violations, keyNumber, operationTimeoutMs);
+    if (!data.isUnsettled(keyNumber)) await data.putOne(client, keyNumber, operationTimeoutMs);
   });
-  const peakMebibytes = measured.nodeIds.map((id) => Math.ceil(peakResidentBytes(measured.pidOf(id)) / mebibyte));
+  const peakMebibytes = measuredCluster.nodeIds.map((id) =>
+    Math.ceil(peakResidentBytes(measuredCluster.pidOf(id)) / mebibyte),
+  );
   if (boundMebibytes > 0 && peakMebibytes.some((peak) => peak > boundMebibytes))
     violations.add(`nodes had ${peakMebibytes.join(', ')} MiB, with a bound of ${boundMebibytes}`);
-  const course = { boundMebibytes, peakMebibytes, putsPerSecond, refusals, failed };
-  say(JSON.stringify(course));
-  return course;
+  const limitResult = { boundMebibytes, peakMebibytes, putsPerSecond, refusals, failed };
+  log(JSON.stringify(limitResult));
+  return limitResult;
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  checkProcessorTime();
-  const { options } = stage;
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  requireCpuTime();
+  const { options } = context;
   const courses = [];
-  for (const [at, bound] of options.bounds.entries())
-    courses.push(await one(stage, at === 0 ? stage.measured : await stage.next(clusterOf(options)), bound));
+  for (const [index, limitMebibytes] of options.bounds.entries())
+    courses.push(
+      await measureLimit(
+        context,
+        index === 0 ? context.measuredCluster : await context.nextCluster(clusterOptionsOf(options)),
+        limitMebibytes,
+      ),
+    );
   return {
     sections: [
       {
         title: `Three nodes, values of ${formatCount(options['value-bytes'])} bytes, ${options.concurrency} operations under way`,
         columns: ['BOUND', 'MOST RESIDENT MiB', 'PUTS/s', 'BUSY FOR MEMORY', 'FAILED'],
-        rows: courses.map((course) => [
-          course.boundMebibytes === 0 ? 'none' : `${course.boundMebibytes} MiB`,
-          course.peakMebibytes.join(' '),
-          formatCount(course.putsPerSecond),
-          formatCount(course.refusals),
-          course.failed,
+        rows: courses.map((limitResult) => [
+          limitResult.boundMebibytes === 0 ? 'none' : `${limitResult.boundMebibytes} MiB`,
+          limitResult.peakMebibytes.join(' '),
+          formatCount(limitResult.putsPerSecond),
+          formatCount(limitResult.refusals),
+          limitResult.failed,
         ]),
       },
     ],
-    facts: { courses },
+    stats: { courses },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'memory',
   summary: 'nodes with and without --memory under large values: resident memory against the limit',
-  specs,
-  clusterOf,
+  optionSpecs,
+  clusterOptionsOf,
   measure,
 };
-main(program);
+runProgram(program);

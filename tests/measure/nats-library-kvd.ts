@@ -1,17 +1,17 @@
 /** A kvd whose lanes use the `nats` package if LANES is `nats`. The product has no such switch, so a module hook swaps the dial. */
 import { register } from 'node:module';
 
-const moduleOf = (source: string): string => `data:text/javascript,${encodeURIComponent(source)}`;
-const built = (path: string): string => new URL(`../../src/${path}`, import.meta.url).href;
+const dataUrlOf = (source: string): string => `data:text/javascript,${encodeURIComponent(source)}`;
+const builtUrlOf = (path: string): string => new URL(`../../src/${path}`, import.meta.url).href;
 
-const dial =
+const dialUrl =
   process.env.LANES === 'nats'
-    ? moduleOf(
-        `export { dialLibrary as dialWire } from ${JSON.stringify(built('protocol/transport/library-dial.js'))};`,
+    ? dataUrlOf(
+        `export { dialLibrary as dialWire } from ${JSON.stringify(builtUrlOf('protocol/transport/library-dial.js'))};`,
       )
     : './wire-dial.js';
 register(
-  moduleOf(`export const resolve = (name, context, next) =>
-    next(name === './wire-dial.js' && context.parentURL.endsWith('/wire-bus.js') ? ${JSON.stringify(dial)} : name);`),
+  dataUrlOf(`export const resolve = (name, context, next) =>
+    next(name === './wire-dial.js' && context.parentURL.endsWith('/wire-bus.js') ? ${JSON.stringify(dialUrl)} : name);`),
 );
-await import(built('node/main.js'));
+await import(builtUrlOf('node/main.js'));

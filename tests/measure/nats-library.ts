@@ -6,22 +6,22 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { TestCluster } from '../support/cluster.js';
-import { rounded, summaryOf } from './figures.js';
-import type { Slice, SliceResult } from './nats-library-load.js';
+import { roundTo, summaryOf } from './figures.js';
+import type { LoadSlice, LoadSliceResult } from './nats-library-load.js';
 import type { OptionValues } from './options.js';
-import { main, operationTimeoutMs } from './program.js';
+import { operationTimeoutMs, runProgram } from './program.js';
 
-const specs = {
-  slices: { default: 100, least: 1, describe: 'pairs of slices for each row' },
-  'slice-ms': { default: 60, least: 1, describe: 'the length of a slice' },
-  parts: { defaults: [1, 2, 3], least: 1, describe: "1: nodes, 2: the direct client, 3: an application's client" },
-  'in-flight': { default: 256, least: 1, describe: 'calls in flight' },
-  'value-bytes': { default: 100, least: 1, describe: 'the size of a value' },
+const optionSpecs = {
+  slices: { default: 100, min: 1, description: 'pairs of slices for each row' },
+  'slice-ms': { default: 60, min: 1, description: 'the length of a slice' },
+  deps: { defaults: [1, 2, 3], min: 1, description: "1: nodes, 2: the direct client, 3: an application's client" },
+  'in-flight': { default: 256, min: 1, description: 'calls in flight' },
+  'value-bytes': { default: 100, min: 1, description: 'the size of a value' },
 };
 const warmUpMs = 1000;
 
 const pathOf = (name: string): string => fileURLToPath(new URL(`./nats-library-${name}.js`, import.meta.url));
-const clusterOn = (lanes: 'own' | 'nats') => ({ kvd: pathOf('kvd'), environment: { LANES: lanes } });
+const clusterOptionsFor = (lanes: 'own' | 'nats') => ({ kvd: pathOf('kvd'), environment: { LANES: lanes } });
 
 function nextMessage(child: ChildProcess): Promise<unknown> {
   return new Promise((resolve, reject) => {
@@ -33,13 +33,13 @@ function nextMessage(child: ChildProcess): Promise<unknown> {
   });
 }
 
-async function rateOf(child: ChildProcess, slice: Slice): Promise<number> {
+async function measureSlice(child: ChildProcess, slice: LoadSlice): Promise<number> {
   child.send(slice);
-  return ((await nextMessage(child)) as SliceResult).perSecond;
+  return ((await nextMessage(child)) as LoadSliceResult).perSecond;
 }
 
 /** `own` and `nats` are the arguments of the two load processes. */
-async function compare(name: string, own: string[], nats: string[], options: OptionValues<typeof specs>) {
+async function compare(name: string, own: string[], nats: string[], options: OptionValues<typeof optionSpecs>) {
   const { slices, 'slice-ms': sliceMs, 'in-flight': inFlight, 'value-bytes': valueBytes } = options;
   const children = [own, nats].map((args) => fork(pathOf('load'), [...args, String(valueBytes)]));
   const rows = [];
@@ -47,10 +47,10 @@ async function compare(name: string, own: string[], nats: string[], options: Opt
     await Promise.all(children.map(nextMessage));
     for (const operation of ['put', 'get'] as const) {
       const sides = children.map((child) => ({ child, rates: [] as number[] }));
-      for (const child of children) await rateOf(child, { operation, inFlight, durationMs: warmUpMs });
+      for (const child of children) await measureSlice(child, { operation, inFlight, durationMs: warmUpMs });
       for (let slice = 0; slice < slices; slice++) {
         for (const { child, rates } of slice % 2 === 0 ? sides : [...sides].reverse()) {
-          rates.push(await rateOf(child, { operation, inFlight, durationMs: sliceMs }));
+          rates.push(await measureSlice(child, { operation, inFlight, durationMs: sliceMs }));
         }
       }
       const [ownRates = [], natsRates = []] = sides.map(({ rates }) => rates);
@@ -58,7 +58,7 @@ async function compare(name: string, own: string[], nats: string[], options: Opt
         name: `${name}, ${operation}`,
         own: Math.round(summaryOf(ownRates).p50),
         nats: Math.round(summaryOf(natsRates).p50),
-        ratio: rounded(summaryOf(ownRates.map((rate, at) => rate / (natsRates[at] as number))).p50, 2),
+        ratio: roundTo(summaryOf(ownRates.map((rate, index) => rate / (natsRates[index] as number))).p50, 2),
       });
     }
     return rows;
@@ -67,31 +67,31 @@ async function compare(name: string, own: string[], nats: string[], options: Opt
   }
 }
 
-async function compareNodes(url: string, options: OptionValues<typeof specs>) {
-  const other = await TestCluster.start(clusterOn('nats'));
+async function compareNodes(url: string, options: OptionValues<typeof optionSpecs>) {
+  const natsCluster = await TestCluster.start(clusterOptionsFor('nats'));
   try {
-    await other.untilSettled();
-    return await compare('nodes', [url, 'plain', 'own'], [other.nats.url, 'plain', 'own'], options);
+    await natsCluster.untilSettled();
+    return await compare('nodes', [url, 'plain', 'own'], [natsCluster.nats.url, 'plain', 'own'], options);
   } finally {
-    await other.stop();
+    await natsCluster.stop();
   }
 }
 
-main({
+runProgram({
   name: 'nats-library',
   summary: "The nats package compared with Ringraft's own reader and writer.",
-  specs,
-  clusterOf: () => clusterOn('own'),
-  async measure({ measured, options }) {
-    await measured.untilSettled(await measured.startAll(operationTimeoutMs));
-    const { url } = measured.cluster.nats;
+  optionSpecs,
+  clusterOptionsOf: () => clusterOptionsFor('own'),
+  async measure({ measuredCluster, options }) {
+    await measuredCluster.waitUntilSettled(await measuredCluster.startAll(operationTimeoutMs));
+    const { url } = measuredCluster.cluster.nats;
     // The nodes come first, while both clusters are equally fresh.
-    const rows = options.parts.includes(1) ? await compareNodes(url, options) : [];
+    const rows = options.deps.includes(1) ? await compareNodes(url, options) : [];
     const compareClients = (client: string) =>
       compare(`${client} client`, [url, client, 'own'], [url, client, 'nats'], options);
-    if (options.parts.includes(2)) rows.push(...(await compareClients('direct')));
-    if (options.parts.includes(3)) rows.push(...(await compareClients('application')));
+    if (options.deps.includes(2)) rows.push(...(await compareClients('direct')));
+    if (options.deps.includes(3)) rows.push(...(await compareClients('application')));
     const columns = ['', 'own code', 'nats', 'own / nats'];
-    return { sections: [{ title: 'Calls per second', columns, rows: rows.map(Object.values) }], facts: { rows } };
+    return { sections: [{ title: 'Calls per second', columns, rows: rows.map(Object.values) }], stats: { rows } };
   },
 });

@@ -8,57 +8,60 @@ export type MeshServer = Pick<NatsServer, 'url' | 'pid'> & { readonly monitorPor
 
 type Traffic = { readonly in_msgs: number; readonly out_msgs: number };
 
-const messagesIn = (traffic: Traffic): number => traffic.in_msgs + traffic.out_msgs;
+const totalMessages = (traffic: Traffic): number => traffic.in_msgs + traffic.out_msgs;
 
-async function monitored<Page>({ monitorPort }: MeshServer, page: string): Promise<Page> {
+async function fetchMonitorPage<Page>({ monitorPort }: MeshServer, page: string): Promise<Page> {
   return (await (await fetch(`http://127.0.0.1:${monitorPort}/${page}`)).json()) as Page;
 }
 
 export async function meshConfigs(count: number): Promise<readonly MeshConfig[]> {
   const ports = await freePorts(2 * count);
   const routes = JSON.stringify(ports.slice(0, count).map((port) => `nats://127.0.0.1:${port}`));
-  return ports.slice(count).map((monitorPort, at) => ({
+  return ports.slice(count).map((monitorPort, index) => ({
     monitorPort,
     text: `http: "127.0.0.1:${monitorPort}"
-cluster { name: mesh, listen: "127.0.0.1:${ports[at]}", no_advertise: true, routes: ${routes} }`,
+cluster { name: mesh, listen: "127.0.0.1:${ports[index]}", no_advertise: true, routes: ${routes} }`,
   }));
 }
 
-/** The cluster's own server must have the first configuration. The others run for the duration of `work`. */
+/** The cluster's own server must have the first configuration. The others run for the duration of `task`. */
 export async function withMesh<Result>(
-  measured: MeasuredCluster,
+  measuredCluster: MeasuredCluster,
   configs: readonly MeshConfig[],
-  work: (servers: readonly MeshServer[]) => Promise<Result>,
+  task: (servers: readonly MeshServer[]) => Promise<Result>,
 ): Promise<Result> {
-  const others: NatsServer[] = [];
-  const stop = () => Promise.all(others.splice(0).map((server) => server.stop()));
-  measured.givenUp.addEventListener('abort', () => void stop());
+  const extraServers: NatsServer[] = [];
+  const stop = () => Promise.all(extraServers.splice(0).map((server) => server.stop()));
+  measuredCluster.abortSignal.addEventListener('abort', () => void stop());
   try {
-    for (const { text } of configs.slice(1)) others.push(await startNatsServer(text));
-    const servers = [measured.cluster.nats, ...others].map(({ url, pid }, at) => ({
+    for (const { text } of configs.slice(1)) extraServers.push(await startNatsServer(text));
+    const servers = [measuredCluster.cluster.nats, ...extraServers].map(({ url, pid }, index) => ({
       url,
       pid,
-      monitorPort: configs[at]?.monitorPort ?? 0,
+      monitorPort: configs[index]?.monitorPort ?? 0,
     }));
-    const isMeshed = async (): Promise<void> => {
+    const pollMesh = async (): Promise<void> => {
       for (const server of servers) {
-        const { remotes } = await monitored<{ remotes: number }>(server, 'varz');
+        const { remotes } = await fetchMonitorPage<{ remotes: number }>(server, 'varz');
         if (remotes < servers.length - 1) throw new NotYet(`${server.url} has routes to ${remotes} servers`);
       }
     };
-    await measured.until('the servers have formed a mesh', isMeshed, 100);
-    return await work(servers);
+    await measuredCluster.waitUntil('the servers have formed a mesh', pollMesh, 100);
+    return await task(servers);
   } finally {
-    measured.abandon();
+    measuredCluster.abandon();
     await stop();
   }
 }
 
-/** Messages in both directions since the start: of the server, and of its clients except those whose name begins with `otherName`. */
-export async function messagesOf(server: MeshServer, otherName: string) {
-  const { connections } = await monitored<{ connections: (Traffic & { name?: string })[] }>(server, 'connz');
+/** Messages in both directions since the start: of the server, and of its clients except those whose name begins with `excludedName`. */
+export async function messageCountsOf(server: MeshServer, excludedName: string) {
+  const { connections } = await fetchMonitorPage<{ connections: (Traffic & { name?: string })[] }>(server, 'connz');
   return {
-    nodeMessages: connections.reduce((sum, one) => sum + (one.name?.startsWith(otherName) ? 0 : messagesIn(one)), 0),
-    serverMessages: messagesIn(await monitored<Traffic>(server, 'varz')),
+    nodeMessages: connections.reduce(
+      (sum, connection) => sum + (connection.name?.startsWith(excludedName) ? 0 : totalMessages(connection)),
+      0,
+    ),
+    serverMessages: totalMessages(await fetchMonitorPage<Traffic>(server, 'varz')),
   };
 }

@@ -9,15 +9,15 @@ import { unshaped } from '../../src/tools/faults/shaping.js';
 const loopback = '127.0.0.1';
 
 /** `mute`: nothing that the node sends arrives. `deaf`: nothing that is sent to it arrives. */
-export type Cut = 'mute' | 'deaf';
+export type OneWayPartition = 'mute' | 'deaf';
 
-type NodeLine = { readonly proxy: LinkProxy; readonly mute: ShapedLink; readonly deaf: ShapedLink };
+type ProxiedNodeLink = { readonly proxy: LinkProxy; readonly mute: ShapedLink; readonly deaf: ShapedLink };
 
 export class NodeLinks {
-  private constructor(private readonly lines: ReadonlyMap<string, NodeLine>) {}
+  private constructor(private readonly links: ReadonlyMap<string, ProxiedNodeLink>) {}
 
   static async open(nodeIds: readonly string[], natsPort: number): Promise<NodeLinks> {
-    const open = async (node: string): Promise<readonly [string, NodeLine]> => {
+    const open = async (node: string): Promise<readonly [string, ProxiedNodeLink]> => {
       const [mute, deaf] = [new ShapedLink(systemRandom), new ShapedLink(systemRandom)];
       const options = { listenHost: loopback, listenPort: 0, target: { host: loopback, port: natsPort } };
       const proxy = await LinkProxy.listen(options, { forward: mute, backward: deaf }, systemClock);
@@ -28,20 +28,20 @@ export class NodeLinks {
 
   /** Where the node finds nats-server. */
   urlOf(node: string): string {
-    return `nats://${loopback}:${this.lineOf(node).proxy.port}`;
+    return `nats://${loopback}:${this.linkOf(node).proxy.port}`;
   }
 
-  private lineOf(node: string): NodeLine {
-    return this.lines.get(node) as NodeLine;
+  private linkOf(node: string): ProxiedNodeLink {
+    return this.links.get(node) as ProxiedNodeLink;
   }
 
-  set(node: string, cut: Cut, isCut: boolean): void {
-    const line = this.lineOf(node);
-    line[cut].setShape({ ...unshaped, cut: isCut });
-    line.proxy.reshape();
+  setPartition(node: string, cut: OneWayPartition, isCut: boolean): void {
+    const link = this.linkOf(node);
+    link[cut].setShape({ ...unshaped, cut: isCut });
+    link.proxy.reshape();
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.lines.values()].map(({ proxy }) => proxy.close()));
+    await Promise.all([...this.links.values()].map(({ proxy }) => proxy.close()));
   }
 }

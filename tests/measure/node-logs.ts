@@ -5,7 +5,7 @@
  */
 import type { NodeProcess } from '../support/cluster.js';
 
-export type Leadership = {
+export type LoggedLeadership = {
   readonly node: string;
   readonly shardId: number;
   readonly term: number;
@@ -28,15 +28,17 @@ const warningLevel = 40;
 const errorLevel = 50;
 const keptLines = 200;
 /** Errors that are caused by the shared machine. They count as warnings. */
-const faultsOfMachine = new Set(['the disk is unresponsive: transferring leaderships to other nodes; check the disk']);
+const machineErrorMessages = new Set([
+  'the disk is unresponsive: transferring leaderships to other nodes; check the disk',
+]);
 
 export class NodeLogs {
   /** Every leadership that began, in the order in which the lines arrived. */
-  readonly leaderships: Leadership[] = [];
+  readonly leaderships: LoggedLeadership[] = [];
   /** The number of warnings, by message. */
   readonly warnings = new Map<string, number>();
   /** Every leadership that ended while its node kept running. The term is the one that the node is in afterwards. */
-  readonly ends: Leadership[] = [];
+  readonly endedLeaderships: LoggedLeadership[] = [];
 
   constructor(
     /** Called with every line of level error, and with any output that is not a log line. */
@@ -46,39 +48,40 @@ export class NodeLogs {
   /** Follows a process until it exits. `onServing` is called when it logs that it serves. */
   follow(node: string, { child }: NodeProcess, onServing: () => void): void {
     for (const stream of [child.stdout, child.stderr]) {
-      let rest = '';
+      let partialLine = '';
       stream?.on('data', (bytes: Buffer) => {
-        const lines = (rest + bytes.toString()).split('\n');
-        rest = lines.pop() ?? '';
-        for (const line of lines) this.take(node, line, onServing);
+        const lines = (partialLine + bytes.toString()).split('\n');
+        partialLine = lines.pop() ?? '';
+        for (const line of lines) this.handleLine(node, line, onServing);
       });
     }
   }
 
   private countWarning({ msg, error }: LogLine): void {
-    const words = error === undefined ? msg : `${msg} (${error})`;
-    this.warnings.set(words, (this.warnings.get(words) ?? 0) + 1);
+    const message = error === undefined ? msg : `${msg} (${error})`;
+    this.warnings.set(message, (this.warnings.get(message) ?? 0) + 1);
   }
 
-  private take(node: string, text: string, onServing: () => void): void {
+  private handleLine(node: string, text: string, onServing: () => void): void {
     if (text.trim() === '') return;
-    const line = parsed(text);
-    if (line === undefined || (line.level >= errorLevel && !faultsOfMachine.has(line.msg))) this.onError(node, text);
+    const line = parseLogLine(text);
+    if (line === undefined || (line.level >= errorLevel && !machineErrorMessages.has(line.msg)))
+      this.onError(node, text);
     else if (line.level >= warningLevel) this.countWarning(line);
     else if (line.msg === 'serving') onServing();
-    else if (line.msg === 'no longer leader') this.ends.push(leadershipOf(node, line));
+    else if (line.msg === 'no longer leader') this.endedLeaderships.push(leadershipOf(node, line));
     else if (line.msg === 'became leader') this.leaderships.push(leadershipOf(node, line));
   }
 }
 
-const leadershipOf = (node: string, { shardId = 0, term = 0, time }: LogLine): Leadership => ({
+const leadershipOf = (node: string, { shardId = 0, term = 0, time }: LogLine): LoggedLeadership => ({
   node,
   shardId,
   term,
   atMs: Date.parse(time),
 });
 
-function parsed(text: string): LogLine | undefined {
+function parseLogLine(text: string): LogLine | undefined {
   try {
     return JSON.parse(text) as LogLine;
   } catch {

@@ -4,21 +4,21 @@ import { messageOf } from '../../src/base/index.js';
 
 export type NumberOption = {
   readonly default: number;
-  readonly least: number;
-  readonly describe: string;
+  readonly min: number;
+  readonly description: string;
   /** Fractions are allowed. */
-  readonly fraction?: boolean;
+  readonly allowsFraction?: boolean;
 };
 
 /** Several numbers with commas between them. */
 export type ListOption = {
   readonly defaults: readonly number[];
-  readonly least: number;
-  readonly describe: string;
+  readonly min: number;
+  readonly description: string;
 };
 
 /** The command line is invalid. */
-export class UsageError extends Error {}
+export class MeasureUsageError extends Error {}
 
 export type OptionSpecs = Readonly<Record<string, NumberOption | ListOption>>;
 export type OptionValues<Specs extends OptionSpecs> = {
@@ -26,11 +26,11 @@ export type OptionValues<Specs extends OptionSpecs> = {
 };
 export type OutputOptions = { readonly json: boolean; readonly keep: boolean };
 
-function usageOf(name: string, summary: string, specs: OptionSpecs): string {
+function usageOf(name: string, summary: string, optionSpecs: OptionSpecs): string {
   const rows: (readonly [flag: string, text: string])[] = [
-    ...Object.entries(specs).map(
+    ...Object.entries(optionSpecs).map(
       ([option, spec]) =>
-        [`--${option} ${'defaults' in spec ? 'N,N' : 'N'}`, `${spec.describe} (${defaultOf(spec)})`] as const,
+        [`--${option} ${'defaults' in spec ? 'N,N' : 'N'}`, `${spec.description} (${defaultOf(spec)})`] as const,
     ),
     ['--keep', "keep the cluster's directory"],
     ['-o json, --json', 'print the result as one JSON object'],
@@ -48,57 +48,60 @@ function usageOf(name: string, summary: string, specs: OptionSpecs): string {
 const defaultOf = (spec: NumberOption | ListOption): string =>
   'defaults' in spec ? spec.defaults.join(',') : String(spec.default);
 
-function valueFrom(name: string, text: string, spec: NumberOption | ListOption): number | readonly number[] {
-  if (!('defaults' in spec)) return numberFrom(name, text, spec);
-  return text.split(',').map((one) => numberFrom(name, one, { ...spec, default: 0 }));
+function parseValue(name: string, text: string, spec: NumberOption | ListOption): number | readonly number[] {
+  if (!('defaults' in spec)) return parseNumber(name, text, spec);
+  return text.split(',').map((item) => parseNumber(name, item, { ...spec, default: 0 }));
 }
 
-function numberFrom(name: string, text: string, { least, fraction }: NumberOption): number {
+function parseNumber(name: string, text: string, { min, allowsFraction }: NumberOption): number {
   const value = Number(text);
-  const isRight =
-    text.trim() !== '' && value >= least && (fraction === true ? value < 1e9 : Number.isSafeInteger(value));
-  if (isRight) return value;
-  throw new UsageError(`--${name} ${text}: a ${fraction === true ? '' : 'whole '}number from ${least} on`);
+  const isValid =
+    text.trim() !== '' && value >= min && (allowsFraction === true ? value < 1e9 : Number.isSafeInteger(value));
+  if (isValid) return value;
+  throw new MeasureUsageError(`--${name} ${text}: a ${allowsFraction === true ? '' : 'whole '}number from ${min} on`);
 }
 
 /** Prints the usage and exits if that is requested. Throws UsageError on invalid arguments. */
-export function optionsFrom<Specs extends OptionSpecs>(
+export function parseMeasureOptions<Specs extends OptionSpecs>(
   name: string,
   summary: string,
-  specs: Specs,
+  optionSpecs: Specs,
   args: readonly string[],
 ): OptionValues<Specs> & OutputOptions {
-  const numbers = Object.entries(specs).map(([option, spec]) => {
+  const numberOptions = Object.entries(optionSpecs).map(([option, spec]) => {
     return [option, { type: 'string' as const, default: defaultOf(spec) }] as const;
   });
-  const values = parsed(args, {
-    ...Object.fromEntries(numbers),
+  const values = parseRawArgs(args, {
+    ...Object.fromEntries(numberOptions),
     keep: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
     output: { type: 'string', short: 'o', default: 'table' },
     help: { type: 'boolean', short: 'h', default: false },
   });
   if (values.help === true) {
-    process.stdout.write(usageOf(name, summary, specs));
+    process.stdout.write(usageOf(name, summary, optionSpecs));
     process.exit(0);
   }
   const output = String(values.output);
-  if (!['table', 'json'].includes(output)) throw new UsageError(`-o ${output}: table or json`);
-  const found = Object.entries(specs).map(([option, spec]) => [
+  if (!['table', 'json'].includes(output)) throw new MeasureUsageError(`-o ${output}: table or json`);
+  const entries = Object.entries(optionSpecs).map(([option, spec]) => [
     option,
-    valueFrom(option, String(values[option]), spec),
+    parseValue(option, String(values[option]), spec),
   ]);
   return {
-    ...(Object.fromEntries(found) as unknown as OptionValues<Specs>),
+    ...(Object.fromEntries(entries) as unknown as OptionValues<Specs>),
     json: output === 'json' || values.json === true,
     keep: values.keep === true,
   };
 }
 
-function parsed(args: readonly string[], options: NonNullable<ParseArgsConfig['options']>): Record<string, unknown> {
+function parseRawArgs(
+  args: readonly string[],
+  options: NonNullable<ParseArgsConfig['options']>,
+): Record<string, unknown> {
   try {
     return parseArgs({ args: [...args], options }).values;
   } catch (error) {
-    throw new UsageError(messageOf(error));
+    throw new MeasureUsageError(messageOf(error));
   }
 }

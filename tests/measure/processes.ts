@@ -4,53 +4,73 @@
  * first cluster. The gain on more cores is computed from the processor time of a put, not measured.
  */
 
-import { counted, formatCount } from '../../src/base/text/index.js';
+import { formatCount, pluralize } from '../../src/base/text/index.js';
 import type { ClusterView } from '../../src/protocol/wire/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import type { OptionValues } from './options.js';
-import { untilPlaced } from './placement.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
-import { type Contender, type Medians, mediansSection, putsInTurns, turnSpecs } from './turns.js';
+import { waitUntilPlaced } from './placement.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
+import {
+  type InterleavedCluster,
+  interleavedSpecs,
+  measureInterleavedPuts,
+  mediansSection,
+  type TurnMedians,
+} from './turns.js';
 
-const specs = {
-  processes: { defaults: [1, 2], least: 1, describe: 'processes per machine; the others are compared with the first' },
-  machines: { default: 3, least: 1, describe: 'machines per cluster, all simulated on this one' },
-  shards: { default: 16, least: 1, describe: 'shards per cluster' },
-  ...turnSpecs(4096),
+const optionSpecs = {
+  processes: { defaults: [1, 2], min: 1, description: 'processes per machine; the others are compared with the first' },
+  machines: { default: 3, min: 1, description: 'machines per cluster, all simulated on this one' },
+  shards: { default: 16, min: 1, description: 'shards per cluster' },
+  ...interleavedSpecs(4096),
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
 const computedCores = [4, 8, 16];
 
-const clusterOf = ({ machines, shards }: Options) => ({ nodes: machines, shards, environment: allocatorSettings });
+const clusterOptionsOf = ({ machines, shards }: Options) => ({
+  nodes: machines,
+  shards,
+  environment: allocatorSettings,
+});
 
-async function contender(
-  measured: MeasuredCluster,
+async function startCluster(
+  measuredCluster: MeasuredCluster,
   processes: number,
-  say: (text: string) => void,
-): Promise<Contender> {
-  for (const id of measured.nodeIds) measured.start(id, ['--processes', String(processes)]);
-  const client = await measured.until('a node answers', () => measured.cluster.client(operationTimeoutMs), 50);
+  log: (text: string) => void,
+): Promise<InterleavedCluster> {
+  for (const id of measuredCluster.nodeIds) measuredCluster.start(id, ['--processes', String(processes)]);
+  const client = await measuredCluster.waitUntil(
+    'a node answers',
+    () => measuredCluster.cluster.client(operationTimeoutMs),
+    50,
+  );
   await client.manage({ op: 'settings', set: { leaders: 'spread' } }, operationTimeoutMs);
-  const count = processes * measured.nodeIds.length;
+  const count = processes * measuredCluster.nodeIds.length;
   const isSpread = ({ nodes }: ClusterView): boolean =>
     nodes.length === count && nodes.every(({ replicas }) => replicas > 0);
-  const { nodes } = await untilPlaced(measured, client, isSpread, say);
-  const allLead = async (): Promise<void> => {
+  const { nodes } = await waitUntilPlaced(measuredCluster, client, isSpread, log);
+  const pollLeaders = async (): Promise<void> => {
     const { map, leaders } = await client.map(operationTimeoutMs);
     if (new Set(leaders).size < Math.min(count, map.shards.length)) throw new NotYet('some processes lead nothing');
   };
-  await measured.until('every process leads', allLead, 200);
+  await measuredCluster.waitUntil('every process leads', pollLeaders, 200);
   const statuses = await Promise.all(nodes.map(({ id }) => client.nodeStatus(id, operationTimeoutMs)));
   const nodePids = [
-    ...new Set([...statuses.map(({ pid }) => pid), ...measured.nodeIds.map((id) => measured.pidOf(id))]),
+    ...new Set([...statuses.map(({ pid }) => pid), ...measuredCluster.nodeIds.map((id) => measuredCluster.pidOf(id))]),
   ];
   return { client, nodePids };
 }
 
-function resultOf(medians: readonly Medians[], { machines, processes: counts }: Options): Measurement {
-  const measured = medians.map((each, at) => ({ processes: counts[at] ?? 0, ...each }));
+function buildResult(medians: readonly TurnMedians[], { machines, processes: counts }: Options): MeasurementResult {
+  const measured = medians.map((median, index) => ({ processes: counts[index] ?? 0, ...median }));
   const { nodesMicros = Number.NaN, natsMicros = 0, processes = 0 } = measured.at(-1) ?? {};
   const computed = computedCores.map((cores) => ({
     cores,
@@ -60,30 +80,30 @@ function resultOf(medians: readonly Medians[], { machines, processes: counts }: 
     sections: [
       mediansSection('PROCESSES', counts, medians),
       {
-        title: `Computed, not measured: ${counted(machines, 'machine')}, if a put costs nodes and NATS what it does with ${processes} processes`,
+        title: `Computed, not measured: ${pluralize(machines, 'machine')}, if a put costs nodes and NATS what it does with ${processes} processes`,
         columns: ['CORES A MACHINE', 'PUTS/s AT MOST'],
         rows: computed.map(({ cores, putsPerSecond }) => [cores, formatCount(putsPerSecond)]),
       },
     ],
-    facts: { measured, computed },
+    stats: { measured, computed },
   };
 }
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, say } = stage;
-  const entrants = options.processes.map((processes) => ({
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, log } = context;
+  const clusterSpecs = options.processes.map((processes) => ({
     name: `${processes} a machine`,
-    cluster: clusterOf(options),
-    start: (measured: MeasuredCluster) => contender(measured, processes, say),
+    cluster: clusterOptionsOf(options),
+    start: (measuredCluster: MeasuredCluster) => startCluster(measuredCluster, processes, log),
   }));
-  return resultOf(await putsInTurns(stage, entrants), options);
+  return buildResult(await measureInterleavedPuts(context, clusterSpecs), options);
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'processes',
   summary: 'one process per machine compared with several: throughput and CPU time per put',
-  specs,
-  clusterOf,
+  optionSpecs,
+  clusterOptionsOf,
   measure,
 };
-main(program);
+runProgram(program);

@@ -6,17 +6,17 @@ import { arch, cpus, platform } from 'node:os';
 import { colorsFor } from '../../src/tools/terminal/colors.js';
 import { json } from '../../src/tools/terminal/json.js';
 import { table } from '../../src/tools/terminal/table.js';
-import { Violations } from '../crash/violations.js';
+import { ViolationLog } from '../crash/violations.js';
 import { TestCluster, type TestClusterOptions } from '../support/cluster.js';
-import { runToEnd, unlessStopped } from '../support/program-runner.js';
+import { runAndExit, unlessStopped } from '../support/program-runner.js';
 import { MeasuredCluster } from './measured-cluster.js';
-import { type OptionSpecs, type OptionValues, optionsFrom, UsageError } from './options.js';
+import { MeasureUsageError, type OptionSpecs, type OptionValues, parseMeasureOptions } from './options.js';
 
 export const bucket = 'default';
 /** Long enough that a busy machine is no error. */
 export const operationTimeoutMs = 30_000;
 
-export type Section = {
+export type ReportSection = {
   readonly title: string;
   /** The first column is aligned left, and the rest right. */
   readonly columns: readonly string[];
@@ -24,50 +24,62 @@ export type Section = {
 };
 
 /** The result of a measurement, as text sections and as machine-readable facts. */
-export type Measurement = { readonly sections: readonly Section[]; readonly facts: Readonly<Record<string, unknown>> };
-
-export type Stage<Options> = {
-  readonly options: Options;
-  readonly measured: MeasuredCluster;
-  readonly violations: Violations;
-  readonly say: (text: string) => void;
-  /** Stops the current cluster and creates another one. */
-  next(options: TestClusterOptions): Promise<MeasuredCluster>;
+export type MeasurementResult = {
+  readonly sections: readonly ReportSection[];
+  readonly stats: Readonly<Record<string, unknown>>;
 };
 
-export type Program<Specs extends OptionSpecs> = {
+export type MeasurementContext<Options> = {
+  readonly options: Options;
+  readonly measuredCluster: MeasuredCluster;
+  readonly violations: ViolationLog;
+  readonly log: (text: string) => void;
+  /** Stops the current cluster and creates another one. */
+  nextCluster(options: TestClusterOptions): Promise<MeasuredCluster>;
+};
+
+export type MeasurementProgram<Specs extends OptionSpecs> = {
   readonly name: string;
   readonly summary: string;
-  readonly specs: Specs;
+  readonly optionSpecs: Specs;
   /** The default is three nodes. */
-  clusterOf(options: OptionValues<Specs>): TestClusterOptions;
-  measure(stage: Stage<OptionValues<Specs>>): Promise<Measurement>;
+  clusterOptionsOf(options: OptionValues<Specs>): TestClusterOptions;
+  measure(context: MeasurementContext<OptionValues<Specs>>): Promise<MeasurementResult>;
 };
 
-async function run<Specs extends OptionSpecs>(program: Program<Specs>, stop: AbortSignal): Promise<number> {
+async function run<Specs extends OptionSpecs>(
+  program: MeasurementProgram<Specs>,
+  stopSignal: AbortSignal,
+): Promise<number> {
   const {
     json: asJson,
     keep,
-    ...rest
-  } = optionsFrom(program.name, program.summary, program.specs, process.argv.slice(2));
-  const options = rest as unknown as OptionValues<Specs>;
+    ...numberOptions
+  } = parseMeasureOptions(program.name, program.summary, program.optionSpecs, process.argv.slice(2));
+  const options = numberOptions as unknown as OptionValues<Specs>;
   const startedMs = performance.now();
-  const say = (text: string): void => {
+  const log = (text: string): void => {
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
     process.stderr.write(`${seconds.padStart(7)} s  ${text}\n`);
   };
-  const violations = new Violations(say);
-  const clusters = new Clusters(violations, keep, say);
-  stop.addEventListener('abort', () => clusters.abandon());
+  const violations = new ViolationLog(log);
+  const clusters = new ClusterSequence(violations, keep, log);
+  stopSignal.addEventListener('abort', () => clusters.abandon());
   try {
-    const measured = await clusters.next(program.clusterOf(options));
-    const stage = { options, measured, violations, say, next: (other: TestClusterOptions) => clusters.next(other) };
-    const { sections, facts } = await unlessStopped(stop, () => program.measure(stage));
+    const measuredCluster = await clusters.nextCluster(program.clusterOptionsOf(options));
+    const context = {
+      options,
+      measuredCluster,
+      violations,
+      log,
+      nextCluster: (clusterOptions: TestClusterOptions) => clusters.nextCluster(clusterOptions),
+    };
+    const { sections, stats } = await unlessStopped(stopSignal, () => program.measure(context));
     const warnings = Object.fromEntries(clusters.warningsSoFar());
     const machine = { cpus: cpus().length, model: cpus()[0]?.model ?? '', system: `${platform()} ${arch()}` };
-    const found = { count: violations.count, kept: violations.kept };
-    const all = { program: program.name, options, machine, ...facts, warnings, violations: found };
-    process.stdout.write(asJson ? json(all) : shown(sections, warnings, violations));
+    const violationSummary = { count: violations.count, kept: violations.kept };
+    const report = { program: program.name, options, machine, ...stats, warnings, violations: violationSummary };
+    process.stdout.write(asJson ? json(report) : formatReport(sections, warnings, violations));
     return violations.count === 0 ? 0 : 1;
   } finally {
     await clusters.end();
@@ -75,23 +87,23 @@ async function run<Specs extends OptionSpecs>(program: Program<Specs>, stop: Abo
 }
 
 /** The clusters of a run, one at a time. */
-class Clusters {
+class ClusterSequence {
   private readonly warnings = new Map<string, number>();
   private current: MeasuredCluster | undefined;
   private isAbandoned = false;
 
   constructor(
-    private readonly violations: Violations,
+    private readonly violations: ViolationLog,
     private readonly keep: boolean,
-    private readonly say: (text: string) => void,
+    private readonly log: (text: string) => void,
   ) {}
 
-  async next(options: TestClusterOptions): Promise<MeasuredCluster> {
+  async nextCluster(options: TestClusterOptions): Promise<MeasuredCluster> {
     await this.end();
-    const measured = new MeasuredCluster(await TestCluster.create({ nodes: 3, ...options }), this.violations);
-    this.current = measured;
-    if (this.isAbandoned) measured.abandon();
-    return measured;
+    const measuredCluster = new MeasuredCluster(await TestCluster.create({ nodes: 3, ...options }), this.violations);
+    this.current = measuredCluster;
+    if (this.isAbandoned) measuredCluster.abandon();
+    return measuredCluster;
   }
 
   abandon(): void {
@@ -100,47 +112,51 @@ class Clusters {
   }
 
   async end(): Promise<void> {
-    const measured = this.current;
-    if (measured === undefined) return;
+    const measuredCluster = this.current;
+    if (measuredCluster === undefined) return;
     this.current = undefined;
-    measured.abandon();
-    this.say(this.keep ? `keeping ${measured.cluster.directory}` : 'cleaning up');
-    await measured.cluster.stop(this.keep);
-    add(this.warnings, measured.logs.warnings);
+    measuredCluster.abandon();
+    this.log(this.keep ? `keeping ${measuredCluster.cluster.directory}` : 'cleaning up');
+    await measuredCluster.cluster.stop(this.keep);
+    addCounts(this.warnings, measuredCluster.logs.warnings);
   }
 
   /** The number of warnings of all nodes, by message. */
   warningsSoFar(): ReadonlyMap<string, number> {
-    const all = new Map(this.warnings);
-    if (this.current !== undefined) add(all, this.current.logs.warnings);
-    return all;
+    const warnings = new Map(this.warnings);
+    if (this.current !== undefined) addCounts(warnings, this.current.logs.warnings);
+    return warnings;
   }
 }
 
-function add(sums: Map<string, number>, more: ReadonlyMap<string, number>): void {
-  for (const [words, times] of more) sums.set(words, (sums.get(words) ?? 0) + times);
+function addCounts(sums: Map<string, number>, counts: ReadonlyMap<string, number>): void {
+  for (const [message, count] of counts) sums.set(message, (sums.get(message) ?? 0) + count);
 }
 
-function shown(
-  sections: readonly Section[],
+function formatReport(
+  sections: readonly ReportSection[],
   warnings: Readonly<Record<string, number>>,
-  { count, kept }: Violations,
+  { count, kept }: ViolationLog,
 ): string {
   const colors = colorsFor(process.stdout, process.env);
   const tables = sections.map(({ title, columns, rows }) => {
-    const heads = columns.map((name, at) => ({ name, right: at > 0 }));
-    return `\n${colors.bold(title)}\n${table(heads, rows, colors)}`;
+    const headers = columns.map((name, index) => ({ name, right: index > 0 }));
+    return `\n${colors.bold(title)}\n${table(headers, rows, colors)}`;
   });
-  const said = Object.entries(warnings).map(([words, times]) => `warning of a node, ${times} times: ${words}\n`);
+  const warningLines = Object.entries(warnings).map(
+    ([message, count]) => `warning of a node, ${count} times: ${message}\n`,
+  );
   const checks =
-    count === 0 ? 'all checks held\n' : `${count} CHECKS FAILED\n${kept.map((one) => `- ${one}\n`).join('')}`;
-  return `${tables.join('')}\n${said.join('')}${checks}`;
+    count === 0
+      ? 'all checks held\n'
+      : `${count} CHECKS FAILED\n${kept.map((violation) => `- ${violation}\n`).join('')}`;
+  return `${tables.join('')}\n${warningLines.join('')}${checks}`;
 }
 
 /** Runs the program and then exits the process. */
-export function main<Specs extends OptionSpecs>(program: Program<Specs>): void {
-  runToEnd({
-    run: (stop) => run(program, stop),
-    usageOf: (error) => (error instanceof UsageError ? error.message : undefined),
+export function runProgram<Specs extends OptionSpecs>(program: MeasurementProgram<Specs>): void {
+  runAndExit({
+    run: (stopSignal) => run(program, stopSignal),
+    usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined),
   });
 }

@@ -3,16 +3,16 @@ import { startProgress } from '../../src/tools/terminal/progress.js';
 
 /** Returns the elapsed seconds. */
 export async function withProgress(
-  what: string,
+  label: string,
   keys: number,
-  work: (onDone: (keys: number) => void) => Promise<void>,
+  task: (onDone: (keys: number) => void) => Promise<void>,
 ): Promise<number> {
-  const progress = startProgress({ err: process.stderr }, what, keys, 'keys');
-  const beganMs = performance.now();
+  const progress = startProgress({ err: process.stderr }, label, keys, 'keys');
+  const startedMs = performance.now();
   try {
-    await work((count) => progress.advance(count));
+    await task((count) => progress.advance(count));
   } finally {
     progress.stop();
   }
-  return (performance.now() - beganMs) / 1000;
+  return (performance.now() - startedMs) / 1000;
 }

@@ -13,31 +13,36 @@ import { freePorts } from '../../src/tools/local-cluster/index.js';
 import { shardIn } from '../../src/tools/test-supervisor/inspector.js';
 import { checkSettled } from '../support/settled.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
-import { inMs, summaryOf } from './figures.js';
-import { tagsOf } from './keys.js';
+import { formatMs, summaryOf } from './figures.js';
+import { shardTagsOf } from './keys.js';
 import { NotYet } from './measured-cluster.js';
 import { meshConfigs, withMesh } from './nats-mesh.js';
 import type { OptionValues } from './options.js';
-import { bucket, type Measurement, main, operationTimeoutMs, type Stage } from './program.js';
+import { bucket, type MeasurementContext, type MeasurementResult, operationTimeoutMs, runProgram } from './program.js';
 import { hasSucceeded, orderedBucket, RequestProbe, requestKinds } from './request-probe.js';
 
-const specs = {
-  kills: { default: 20, least: 0, describe: 'number of SIGKILLs' },
-  stops: { default: 2, least: 0, describe: 'number of planned stops' },
-  drains: { default: 0, least: 0, describe: 'number of drains, each onto a node that has just joined' },
+const optionSpecs = {
+  kills: { default: 20, min: 0, description: 'number of SIGKILLs' },
+  stops: { default: 2, min: 0, description: 'number of planned stops' },
+  drains: { default: 0, min: 0, description: 'number of drains, each onto a node that has just joined' },
   modes: {
     default: 2,
-    least: 0,
-    describe: 'number of changes to spread leaders and back, and to receivers=all and back',
+    min: 0,
+    description: 'number of changes to spread leaders and back, and to receivers=all and back',
   },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  'interval-ms': { default: 5, least: 1, describe: 'interval between two requests of one kind' },
-  old: { default: 1, least: 0, describe: '0: skip release 0.3' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  'interval-ms': { default: 5, min: 1, description: 'interval between two requests of one kind' },
+  old: { default: 1, min: 0, description: '0: skip release 0.3' },
 };
-type Options = OptionValues<typeof specs>;
+type Options = OptionValues<typeof optionSpecs>;
 
 type BuildName = 'this build' | '0.3';
-type Event = { readonly name: string; readonly sinceMs: number; readonly atMs: number; readonly untilMs: number };
+type ClusterEvent = {
+  readonly name: string;
+  readonly sinceMs: number;
+  readonly atMs: number;
+  readonly endedMs: number;
+};
 
 const pollMs = 100;
 const maxWaitMs = 120_000;
@@ -45,12 +50,12 @@ const maxWaitMs = 120_000;
 const leadInMs = 300;
 
 /** The events on one cluster. */
-class Course {
-  readonly events: Event[] = [];
+class EventRunner {
+  readonly events: ClusterEvent[] = [];
   private expected: { readonly isPacked: boolean; readonly hasOneReceiver: boolean };
 
   constructor(
-    private readonly stage: Stage<Options>,
+    private readonly context: MeasurementContext<Options>,
     private readonly build: BuildName,
     private readonly client: RingraftClient,
     private readonly flags: readonly string[],
@@ -58,89 +63,91 @@ class Course {
     this.expected = { isPacked: build !== '0.3', hasOneReceiver: build !== '0.3' };
   }
 
-  untilSettled(): Promise<void> {
-    const { measured } = this.stage;
+  waitUntilSettled(): Promise<void> {
+    const { measuredCluster } = this.context;
     const check = async (): Promise<void> => {
-      const { map, statuses } = await measured.survey(this.client);
+      const { map, statuses } = await measuredCluster.survey(this.client);
       if ((leadingNodeOf(map) !== undefined) !== this.expected.isPacked) throw new NotYet('the mode has not changed');
       const standbys = statuses.filter(({ reception }) => reception?.role === 'standby').length;
       if (standbys !== (this.expected.hasOneReceiver ? statuses.length - 1 : 0))
         throw new NotYet(JSON.stringify(statuses.map(({ reception }) => reception)));
-      await checkSettled(this.client, measured.nodeIds).catch((error: unknown) => {
+      await checkSettled(this.client, measuredCluster.nodeIds).catch((error: unknown) => {
         throw new NotYet(messageOf(error));
       });
     };
-    return measured.until('the cluster has settled', check, pollMs);
+    return measuredCluster.waitUntil('the cluster has settled', check, pollMs);
   }
 
   async run(probe: RequestProbe): Promise<void> {
-    const { measured, options } = this.stage;
+    const { measuredCluster, options } = this.context;
     const restart = async (node: string): Promise<void> => {
-      await measured.untilEnded(node);
-      await Promise.race([measured.start(node, this.flags).servingMs, measured.untilEnded(node)]);
+      await measuredCluster.waitForExit(node);
+      await Promise.race([measuredCluster.start(node, this.flags).servingMs, measuredCluster.waitForExit(node)]);
     };
-    const set = (setting: string, isPacked: boolean, hasOneReceiver: boolean): Promise<void> => {
+    const changeSetting = (setting: string, isPacked: boolean, hasOneReceiver: boolean): Promise<void> => {
       this.expected = { isPacked, hasOneReceiver };
-      return this.event(probe, setting, () => measured.cluster.output('cluster', 'set', setting));
+      return this.runEvent(probe, setting, () => measuredCluster.cluster.output('cluster', 'set', setting));
     };
-    for (let at = 0; at < options.kills; at++) await this.event(probe, 'kill', (node) => measured.kill(node), restart);
-    for (let at = 0; at < options.stops; at++)
-      await this.event(probe, 'stop', (node) => measured.stopCleanly(node), restart);
-    for (let at = 0; at < options.modes && this.build !== '0.3'; at++) {
-      await set('leaders=spread', false, false);
-      await set('leaders=packed', true, true);
-      await set('receivers=all', true, false);
-      await set('receivers=auto', true, true);
+    for (let index = 0; index < options.kills; index++)
+      await this.runEvent(probe, 'kill', (node) => measuredCluster.kill(node), restart);
+    for (let index = 0; index < options.stops; index++)
+      await this.runEvent(probe, 'stop', (node) => measuredCluster.stopCleanly(node), restart);
+    for (let index = 0; index < options.modes && this.build !== '0.3'; index++) {
+      await changeSetting('leaders=spread', false, false);
+      await changeSetting('leaders=packed', true, true);
+      await changeSetting('receivers=all', true, false);
+      await changeSetting('receivers=auto', true, true);
     }
-    for (let at = 0; at < options.drains; at++)
-      await this.event(probe, 'drain', (node) => this.drain(node, `spare${at}`));
+    for (let index = 0; index < options.drains; index++)
+      await this.runEvent(probe, 'drain', (node) => this.drain(node, `spare${index}`));
   }
 
   /** With three nodes and three replicas, a drain needs a further node. */
   private async drain(node: string, spare: string): Promise<void> {
-    const { measured } = this.stage;
+    const { measuredCluster } = this.context;
     const { map } = await this.client.map();
     const zone = map.nodes.find(({ id }) => id === node)?.zone as string;
-    await Promise.race([measured.join(spare, zone, this.flags).servingMs, measured.untilEnded(spare)]);
-    await measured.cluster.output('node', 'drain', node, '--wait');
-    await measured.stopCleanly(node);
-    measured.forget(node);
+    await Promise.race([measuredCluster.join(spare, zone, this.flags).servingMs, measuredCluster.waitForExit(spare)]);
+    await measuredCluster.cluster.output('node', 'drain', node, '--wait');
+    await measuredCluster.stopCleanly(node);
+    measuredCluster.forget(node);
   }
 
-  private async event(
+  private async runEvent(
     probe: RequestProbe,
     name: string,
-    begin: (node: string) => unknown,
-    end?: (node: string) => Promise<void>,
+    trigger: (node: string) => unknown,
+    recover?: (node: string) => Promise<void>,
   ): Promise<void> {
-    const { measured, say } = this.stage;
-    const sinceMs = this.events.at(-1)?.untilMs ?? 0;
+    const { measuredCluster, log } = this.context;
+    const sinceMs = this.events.at(-1)?.endedMs ?? 0;
     const { map } = await this.client.map();
     const node = shardIn(map, { bucket: orderedBucket, key: 'k' }).replicas[0]?.nodeId as string;
     await sleep(leadInMs);
     const atMs = performance.now();
-    await begin(node);
-    const recovery = async (): Promise<readonly number[]> => {
-      const times = requestKinds.map((kind) => probe.recoveryMs(kind, atMs));
-      if (!times.every(Number.isFinite)) throw new NotYet('a shard serves no requests');
-      return times;
+    await trigger(node);
+    const pollRecovery = async (): Promise<readonly number[]> => {
+      const recoveryTimesMs = requestKinds.map((kind) => probe.recoveryMs(kind, atMs));
+      if (!recoveryTimesMs.every(Number.isFinite)) throw new NotYet('a shard serves no requests');
+      return recoveryTimesMs;
     };
-    const times = await measured.until('every shard serves', recovery, pollMs);
-    await end?.(node);
-    await this.untilSettled();
-    this.events.push({ name, sinceMs, atMs, untilMs: performance.now() });
-    say(`${this.build}: ${name} (${node}), served after ${times.map(inMs).join(', ')}`);
+    const recoveryTimesMs = await measuredCluster.waitUntil('every shard serves', pollRecovery, pollMs);
+    await recover?.(node);
+    await this.waitUntilSettled();
+    this.events.push({ name, sinceMs, atMs, endedMs: performance.now() });
+    log(`${this.build}: ${name} (${node}), served after ${recoveryTimesMs.map(formatMs).join(', ')}`);
   }
 }
 
 /** One row for each kind of event and of request. */
-const rowsOf = (build: BuildName, all: readonly Event[], probe: RequestProbe) =>
-  [...new Set(all.map(({ name }) => name))].flatMap((event) =>
+const rowsOf = (build: BuildName, allEvents: readonly ClusterEvent[], probe: RequestProbe) =>
+  [...new Set(allEvents.map(({ name }) => name))].flatMap((event) =>
     requestKinds.map((kind) => {
-      const events = all.filter(({ name }) => name === event);
+      const events = allEvents.filter(({ name }) => name === event);
       const requests = probe.requests.filter(
-        (one) =>
-          one.kind === kind && events.some(({ sinceMs, untilMs }) => one.sentMs >= sinceMs && one.sentMs < untilMs),
+        (request) =>
+          request.kind === kind &&
+          events.some(({ sinceMs, endedMs }) => request.sentMs >= sinceMs && request.sentMs < endedMs),
       );
       const errors: Record<string, number> = {};
       for (const { error } of requests) if (error !== undefined) errors[error] = (errors[error] ?? 0) + 1;
@@ -150,54 +157,54 @@ const rowsOf = (build: BuildName, all: readonly Event[], probe: RequestProbe) =>
     }),
   );
 
-async function measureBuild(stage: Stage<Options>, build: BuildName) {
-  const { options, violations } = stage;
+async function measureBuild(context: MeasurementContext<Options>, build: BuildName) {
+  const { options, violations } = context;
   const kvd = build === '0.3' ? { kvd: (await releasedBuild(releases[2])).kvd } : {};
-  const leaves = (await freePorts(3)).map((port) => leafPortAt(port));
-  const configs = (await meshConfigs(3)).map((config, at) => ({
+  const leafPorts = (await freePorts(3)).map((port) => leafPortAt(port));
+  const configs = (await meshConfigs(3)).map((config, index) => ({
     ...config,
-    text: `${config.text}\n${leaves[at]?.text}`,
+    text: `${config.text}\n${leafPorts[index]?.text}`,
   }));
   const buckets = [
     { name: bucket, id: 1 },
     { name: orderedBucket, id: 2, ordered: true },
   ];
-  const measured = await stage.next({
+  const measuredCluster = await context.nextCluster({
     ...kvd,
     shards: options.shards,
     natsConfig: configs[0]?.text ?? '',
     settings: { buckets },
   });
-  measured.maxWaitMs = maxWaitMs;
-  return withMesh(measured, configs, async (servers) => {
+  measuredCluster.maxWaitMs = maxWaitMs;
+  return withMesh(measuredCluster, configs, async (servers) => {
     const urls = servers.map(({ url }) => url);
-    const leafServers = `jetstreamLeafServers=${JSON.stringify(leaves.map(({ url }) => url))}`;
+    const leafServers = `jetstreamLeafServers=${JSON.stringify(leafPorts.map(({ url }) => url))}`;
     const flags = ['--nats', urls.join(), '--set', 'jetstreamDefault=true', '--set', leafServers];
-    const client = await measured.startAll(operationTimeoutMs, flags);
-    const course = new Course({ ...stage, measured }, build, client, flags);
-    await course.untilSettled();
-    const tags = await tagsOf((await client.map()).map);
+    const client = await measuredCluster.startAll(operationTimeoutMs, flags);
+    const eventRunner = new EventRunner({ ...context, measuredCluster }, build, client, flags);
+    await eventRunner.waitUntilSettled();
+    const tags = await shardTagsOf((await client.map()).map);
     await Promise.all(tags.map((tag) => client.put(bucket, tag, tag)));
     const probe = await RequestProbe.start(urls, tags, options['interval-ms']);
-    await course.run(probe).finally(() => probe.stop());
+    await eventRunner.run(probe).finally(() => probe.stop());
     for (const key of await probe.lostKeys(client))
       violations.add(`${build}: the acknowledged write of ${key} is lost`);
-    return rowsOf(build, course.events, probe);
+    return rowsOf(build, eventRunner.events, probe);
   });
 }
 
-const errorsText = (errors: Readonly<Record<string, number>>): string =>
+const formatErrors = (errors: Readonly<Record<string, number>>): string =>
   Object.entries(errors)
     .map(([code, count]) => `${code} ${count}`)
     .join(', ') || 'none';
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const rows = await measureBuild(stage, 'this build');
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const rows = await measureBuild(context, 'this build');
   for (const { event, kind, errors } of rows) {
     const isViolation = event === 'kill' ? 'NO_RESPONDERS' in errors : Object.keys(errors).length > 0;
-    if (isViolation) stage.violations.add(`${event}, ${kind}: ${errorsText(errors)}`);
+    if (isViolation) context.violations.add(`${event}, ${kind}: ${formatErrors(errors)}`);
   }
-  if (stage.options.old !== 0) rows.push(...(await measureBuild(stage, '0.3')));
+  if (context.options.old !== 0) rows.push(...(await measureBuild(context, '0.3')));
   const section = {
     title: 'A failover lasts from the SIGKILL until every shard has served a request that was sent after it',
     columns: ['BUILD', 'EVENT', 'COUNT', 'REQUEST', 'SENT', 'FAILOVER P50', 'MAX', 'SLOWEST SUCCESS', 'ERRORS'],
@@ -207,17 +214,17 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
       count,
       kind,
       requests,
-      ...[failoverMs.p50, failoverMs.max, slowestMs].map(inMs),
-      errorsText(errors),
+      ...[failoverMs.p50, failoverMs.max, slowestMs].map(formatMs),
+      formatErrors(errors),
     ]),
   };
-  return { sections: [section], facts: { rows } };
+  return { sections: [section], stats: { rows } };
 }
 
-main({
+runProgram({
   name: 'receiver',
   summary: 'kills, stops and drains the leading node under plain requests and JetStream puts; beside release 0.3',
-  specs,
-  clusterOf: () => ({}),
+  optionSpecs,
+  clusterOptionsOf: () => ({}),
   measure,
 });

@@ -7,7 +7,7 @@
 import { emptyBytes } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';
-import { BrokerRequests } from '../harness/benchmarks/jetstream/broker-request.js';
+import { BrokerRequester } from '../harness/benchmarks/jetstream/broker-request.js';
 import { PeerError } from '../harness/benchmarks/peer.js';
 import { bucket } from './program.js';
 
@@ -19,7 +19,7 @@ export type RequestKind = (typeof requestKinds)[number];
 const responseTimeoutMs = 6000;
 const keysPerRead = 1000;
 
-export type Probed = {
+export type ProbedRequest = {
   readonly kind: RequestKind;
   /** The position of the key's shard in the map. Always 0 in the ordered bucket, which has one shard. */
   readonly shard: number;
@@ -30,7 +30,8 @@ export type Probed = {
   error: string | undefined;
 };
 
-export const hasSucceeded = ({ endedMs, error }: Probed): boolean => Number.isFinite(endedMs) && error === undefined;
+export const hasSucceeded = ({ endedMs, error }: ProbedRequest): boolean =>
+  Number.isFinite(endedMs) && error === undefined;
 
 function errorIn(kind: RequestKind, { headers, payload }: BusMessage): string | undefined {
   if (kind !== 'JetStream put') return headers?.['Nats-Service-Error']?.split(':', 1)[0];
@@ -45,13 +46,13 @@ function failureOf(error: unknown): string {
 
 export class RequestProbe {
   /** In the order of sending. */
-  readonly requests: Probed[] = [];
+  readonly requests: ProbedRequest[] = [];
   private readonly inFlight = new Set<Promise<void>>();
   private readonly timer: NodeJS.Timeout;
   private round = 0;
 
   private constructor(
-    private readonly servers: readonly BrokerRequests[],
+    private readonly servers: readonly BrokerRequester[],
     private readonly tags: readonly string[],
     intervalMs: number,
   ) {
@@ -62,7 +63,7 @@ export class RequestProbe {
   static async start(urls: readonly string[], tags: readonly string[], intervalMs: number): Promise<RequestProbe> {
     const buses = await Promise.all(urls.map((url) => connectNats({ servers: [url], name: 'probe' }, ['client'])));
     return new RequestProbe(
-      buses.map((bus) => new BrokerRequests(bus, responseTimeoutMs)),
+      buses.map((bus) => new BrokerRequester(bus, responseTimeoutMs)),
       tags,
       intervalMs,
     );
@@ -77,18 +78,18 @@ export class RequestProbe {
     this.send('JetStream put', 0, `$KV.${orderedBucket}`, `k${round}`);
   }
 
-  private send(kind: RequestKind, shard: number, root: string, key: string): void {
-    const request: Probed = { kind, shard, key, sentMs: performance.now(), endedMs: Infinity, error: undefined };
+  private send(kind: RequestKind, shard: number, subjectPrefix: string, key: string): void {
+    const request: ProbedRequest = { kind, shard, key, sentMs: performance.now(), endedMs: Infinity, error: undefined };
     this.requests.push(request);
-    const ending = (this.servers[this.round % this.servers.length] as BrokerRequests)
-      .request(`${root}.${key}`, kind === 'plain get' ? emptyBytes : Buffer.from(key))
+    const completion = (this.servers[this.round % this.servers.length] as BrokerRequester)
+      .request(`${subjectPrefix}.${key}`, kind === 'plain get' ? emptyBytes : Buffer.from(key))
       .then((response) => errorIn(kind, response), failureOf)
       .then((error) => {
         request.error = error;
         request.endedMs = performance.now();
-        this.inFlight.delete(ending);
+        this.inFlight.delete(completion);
       });
-    this.inFlight.add(ending);
+    this.inFlight.add(completion);
   }
 
   /** The time from `sinceMs` until each shard had served a request that was sent after it. Infinite if one has not yet. */
@@ -110,17 +111,19 @@ export class RequestProbe {
 
   /** Returns the keys of the acknowledged writes that do not read back. */
   async lostKeys(client: RingraftClient): Promise<readonly string[]> {
-    const lost: string[] = [];
+    const lostKeys: string[] = [];
     for (const [kind, name] of Object.entries({ 'plain put': bucket, 'JetStream put': orderedBucket })) {
-      const written = this.requests.filter((one) => one.kind === kind && hasSucceeded(one)).map(({ key }) => key);
-      while (written.length > 0) {
-        const keys = written.splice(0, keysPerRead);
-        for (const [at, found] of (await client.getMany(name, keys)).entries()) {
-          if (!found.ok) throw found.error;
-          if (found.result?.value.toString() !== keys[at]) lost.push(keys[at] as string);
+      const writtenKeys = this.requests
+        .filter((request) => request.kind === kind && hasSucceeded(request))
+        .map(({ key }) => key);
+      while (writtenKeys.length > 0) {
+        const keys = writtenKeys.splice(0, keysPerRead);
+        for (const [index, outcome] of (await client.getMany(name, keys)).entries()) {
+          if (!outcome.ok) throw outcome.error;
+          if (outcome.result?.value.toString() !== keys[index]) lostKeys.push(keys[index] as string);
         }
       }
     }
-    return lost;
+    return lostKeys;
   }
 }

@@ -1,13 +1,13 @@
 /** One restart of nodes, timed from the start of their processes. */
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { homeOf, NotYet, type Survey } from './measured-cluster.js';
-import { bucket, operationTimeoutMs, type Stage } from './program.js';
+import { type ClusterSurvey, NotYet, preferredLeaderOf } from './measured-cluster.js';
+import { bucket, type MeasurementContext, operationTimeoutMs } from './program.js';
 
-const lookMs = 20;
-const readEveryMs = 10;
+const pollIntervalMs = 20;
+const readIntervalMs = 10;
 const readTimeoutMs = 1000;
 
-export type Restart = {
+export type RestartTiming = {
   readonly node: string;
   readonly how: 'SIGTERM' | 'SIGKILL';
   /** The time from the signal to the exit of the process. After a SIGKILL it is the kernel's time alone. */
@@ -21,7 +21,7 @@ export type Restart = {
   readonly residentBytes: number;
 };
 
-export type RestartOfAll = {
+export type FullRestartTiming = {
   readonly servingMs: number;
   readonly firstReadMs: number;
   readonly ledMs: number;
@@ -31,90 +31,103 @@ export type RestartOfAll = {
 };
 
 /** Reads keys in an open loop until the work is done. */
-async function whileReading<T>(client: RingraftClient, keys: readonly string[], work: () => Promise<T>): Promise<T> {
-  let next = 0;
+async function whileReading<T>(client: RingraftClient, keys: readonly string[], task: () => Promise<T>): Promise<T> {
+  let nextIndex = 0;
   const timer = setInterval(() => {
-    const key = keys[next++ % keys.length] as string;
+    const key = keys[nextIndex++ % keys.length] as string;
     client.get(bucket, key, { timeoutMs: readTimeoutMs }).catch(() => {});
-  }, readEveryMs);
+  }, readIntervalMs);
   try {
-    return await work();
+    return await task();
   } finally {
     clearInterval(timer);
   }
 }
 
-/** Stops one node, lets `meanwhile` write what it will lack, and starts it again. */
+/** Stops one node, lets `whileDown` write what it will lack, and starts it again. */
 export async function restartOne<Options>(
-  { measured }: Stage<Options>,
+  { measuredCluster }: MeasurementContext<Options>,
   client: RingraftClient,
-  how: Restart['how'],
+  how: RestartTiming['how'],
   node: string,
   tags: readonly string[],
-  meanwhile: () => Promise<void>,
-): Promise<Restart> {
-  const { map } = await measured.survey(client);
+  whileDown: () => Promise<void>,
+): Promise<RestartTiming> {
+  const { map } = await measuredCluster.survey(client);
   const stoppedMs = performance.now();
-  if (how === 'SIGTERM') await measured.stopCleanly(node);
+  if (how === 'SIGTERM') await measuredCluster.stopCleanly(node);
   else {
-    measured.kill(node);
-    await measured.untilEnded(node);
+    measuredCluster.kill(node);
+    await measuredCluster.waitForExit(node);
   }
   const stopMs = performance.now() - stoppedMs;
-  await meanwhile();
+  await whileDown();
 
-  const { startedMs, servingMs } = measured.start(node);
-  const since = (atMs: number): number => atMs - startedMs;
-  const answered = async (): Promise<number> => {
+  const { startedMs, servingMs } = measuredCluster.start(node);
+  const sinceStartMs = (atMs: number): number => atMs - startedMs;
+  const pollFirstResponse = async (): Promise<number> => {
     const { counters } = await client.nodeStatus(node, readTimeoutMs);
     if ((counters.gets ?? 0) <= (counters.inflightOperations ?? 0)) throw new NotYet('it answered nothing');
-    return since(performance.now());
+    return sinceStartMs(performance.now());
   };
-  const mine = tags.filter((_, at) => homeOf(map, at) === node);
+  const ledTags = tags.filter((_, index) => preferredLeaderOf(map, index) === node);
   const [firstAnswerMs, caughtUpMs] = await Promise.all([
-    whileReading(client, mine.length > 0 ? mine : tags, () => measured.until(`${node} answers`, answered, lookMs)),
-    measured.untilLevel(client, lookMs).then(() => since(performance.now())),
+    whileReading(client, ledTags.length > 0 ? ledTags : tags, () =>
+      measuredCluster.waitUntil(`${node} answers`, pollFirstResponse, pollIntervalMs),
+    ),
+    measuredCluster.waitUntilCaughtUp(client, pollIntervalMs).then(() => sinceStartMs(performance.now())),
   ]);
-  const settled = await measured.untilSettled(client);
-  const settledMs = since(performance.now());
-  const residentBytes = residentOf(settled, node);
-  return { node, how, stopMs, servingMs: since(await servingMs), firstAnswerMs, caughtUpMs, settledMs, residentBytes };
+  const settled = await measuredCluster.waitUntilSettled(client);
+  const settledMs = sinceStartMs(performance.now());
+  const residentBytes = residentBytesOf(settled, node);
+  return {
+    node,
+    how,
+    stopMs,
+    servingMs: sinceStartMs(await servingMs),
+    firstAnswerMs,
+    caughtUpMs,
+    settledMs,
+    residentBytes,
+  };
 }
 
 /** Kills all nodes at once, and then starts them all at once. */
 export async function restartAll<Options>(
-  { measured }: Stage<Options>,
+  { measuredCluster }: MeasurementContext<Options>,
   client: RingraftClient,
   tags: readonly string[],
-): Promise<RestartOfAll> {
-  for (const id of measured.nodeIds) measured.kill(id);
-  await Promise.all(measured.nodeIds.map((id) => measured.untilEnded(id)));
+): Promise<FullRestartTiming> {
+  for (const id of measuredCluster.nodeIds) measuredCluster.kill(id);
+  await Promise.all(measuredCluster.nodeIds.map((id) => measuredCluster.waitForExit(id)));
   const startedMs = performance.now();
-  const since = (): number => performance.now() - startedMs;
-  const servings = measured.nodeIds.map((id) => measured.start(id).servingMs);
+  const sinceStartMs = (): number => performance.now() - startedMs;
+  const servingTimes = measuredCluster.nodeIds.map((id) => measuredCluster.start(id).servingMs);
   let firstReadMs = Number.POSITIVE_INFINITY;
   const read = async (tag: string): Promise<void> => {
-    await measured.until(
+    await measuredCluster.waitUntil(
       `a read of ${tag} is answered`,
       () => client.get(bucket, tag, { timeoutMs: operationTimeoutMs }),
-      lookMs,
+      pollIntervalMs,
     );
-    firstReadMs = Math.min(firstReadMs, since());
+    firstReadMs = Math.min(firstReadMs, sinceStartMs());
   };
-  const led = async (): Promise<number> => {
+  const pollLeaders = async (): Promise<number> => {
     const { map, leaders } = await client.map(readTimeoutMs);
-    const missing = map.shards.filter((_, at) => leaders[at] === null || leaders[at] === undefined).length;
-    if (missing > 0) throw new NotYet(`${missing} shards have no leader`);
-    return since();
+    const leaderlessCount = map.shards.filter(
+      (_, index) => leaders[index] === null || leaders[index] === undefined,
+    ).length;
+    if (leaderlessCount > 0) throw new NotYet(`${leaderlessCount} shards have no leader`);
+    return sinceStartMs();
   };
   const [ledMs, allReadMs] = await Promise.all([
-    measured.until('every shard has a leader', led, lookMs),
-    Promise.all(tags.map(read)).then(since),
+    measuredCluster.waitUntil('every shard has a leader', pollLeaders, pollIntervalMs),
+    Promise.all(tags.map(read)).then(sinceStartMs),
   ]);
-  const servingMs = Math.max(...(await Promise.all(servings))) - startedMs;
-  await measured.untilSettled(client);
-  return { servingMs, firstReadMs, ledMs, allReadMs, settledMs: since() };
+  const servingMs = Math.max(...(await Promise.all(servingTimes))) - startedMs;
+  await measuredCluster.waitUntilSettled(client);
+  return { servingMs, firstReadMs, ledMs, allReadMs, settledMs: sinceStartMs() };
 }
 
-export const residentOf = ({ statuses }: Survey, node: string): number =>
+export const residentBytesOf = ({ statuses }: ClusterSurvey, node: string): number =>
   statuses.find(({ nodeId }) => nodeId === node)?.memory.residentBytes ?? Number.NaN;

@@ -4,80 +4,97 @@
  * key is read and compared.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { DataSet } from './data-set.js';
-import { inSeconds, rounded } from './figures.js';
-import { tagsOf } from './keys.js';
-import type { Survey } from './measured-cluster.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Section, type Stage } from './program.js';
+import { VersionedDataSet } from './data-set.js';
+import { formatSeconds, roundTo } from './figures.js';
+import { shardTagsOf } from './keys.js';
+import type { ClusterSurvey } from './measured-cluster.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  type ReportSection,
+  runProgram,
+} from './program.js';
 import { withProgress } from './progress.js';
-import { type Restart, type RestartOfAll, residentOf, restartAll, restartOne } from './restart-timing.js';
+import {
+  type FullRestartTiming,
+  type RestartTiming,
+  residentBytesOf,
+  restartAll,
+  restartOne,
+} from './restart-timing.js';
 
 const targets = { servingMs: 5_000, allLedMs: 5_000, residentBytes: 250 * 1024 * 1024 } as const;
 
-const specs = {
-  keys: { default: 1_000_000, least: 1, describe: 'number of keys to load' },
-  value: { default: 256, least: 24, describe: 'size of each value' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  behind: { default: 10_000, least: 0, describe: 'keys overwritten while a node is down' },
+const optionSpecs = {
+  keys: { default: 1_000_000, min: 1, description: 'number of keys to load' },
+  value: { default: 256, min: 24, description: 'size of each value' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  behind: { default: 10_000, min: 0, description: 'keys overwritten while a node is down' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-type Loaded = { readonly seconds: number; readonly after: Survey; readonly settled: Survey };
-type Verified = { readonly seconds: number };
+type LoadResult = { readonly seconds: number; readonly after: ClusterSurvey; readonly settled: ClusterSurvey };
+type VerifyResult = { readonly seconds: number };
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, violations, say } = stage;
-  const client = await measured.startAll(operationTimeoutMs);
-  const { map } = await measured.untilSettled(client);
-  const tags = await tagsOf(map);
-  const data = new DataSet(options.keys, options.value);
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, violations, log } = context;
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  const { map } = await measuredCluster.waitUntilSettled(client);
+  const tags = await shardTagsOf(map);
+  const data = new VersionedDataSet(options.keys, options.value);
 
   const loadSeconds = await withProgress('loading', options.keys, (onDone) =>
     data.write(client, 0, options.keys, onDone),
   );
-  const after = await measured.survey(client);
-  const loaded: Loaded = { seconds: loadSeconds, after, settled: await measured.untilSettled(client) };
+  const after = await measuredCluster.survey(client);
+  const loadResult: LoadResult = {
+    seconds: loadSeconds,
+    after,
+    settled: await measuredCluster.waitUntilSettled(client),
+  };
 
   const behind = Math.min(options.behind, options.keys);
-  const meanwhile = (): Promise<void> => data.write(client, 0, behind, () => {});
-  const restarts: Restart[] = [];
+  const writeWhileDown = (): Promise<void> => data.write(client, 0, behind, () => {});
+  const restarts: RestartTiming[] = [];
   for (const how of ['SIGTERM', 'SIGKILL'] as const) {
-    for (const node of measured.nodeIds) {
-      const restart = await restartOne(stage, client, how, node, tags, meanwhile);
+    for (const node of measuredCluster.nodeIds) {
+      const restart = await restartOne(context, client, how, node, tags, writeWhileDown);
       restarts.push(restart);
-      say(
-        `${how} ${node}: serving after ${inSeconds(restart.servingMs)}, caught up after ${inSeconds(restart.caughtUpMs)}`,
+      log(
+        `${how} ${node}: serving after ${formatSeconds(restart.servingMs)}, caught up after ${formatSeconds(restart.caughtUpMs)}`,
       );
     }
   }
-  say('SIGKILL of all nodes at once');
-  const ofAll = await restartAll(stage, client, tags);
-  say(`every shard has a leader after ${inSeconds(ofAll.ledMs)}`);
+  log('SIGKILL of all nodes at once');
+  const fullRestart = await restartAll(context, client, tags);
+  log(`every shard has a leader after ${formatSeconds(fullRestart.ledMs)}`);
   const verifySeconds = await withProgress('checking', options.keys, (onDone) =>
     data.verify(client, violations, onDone),
   );
-  return result(options, loaded, restarts, ofAll, { seconds: verifySeconds });
+  return buildResult(options, loadResult, restarts, fullRestart, { seconds: verifySeconds });
 }
 
-function result(
+function buildResult(
   { keys, value, behind }: Options,
-  loaded: Loaded,
-  restarts: readonly Restart[],
-  ofAll: RestartOfAll,
-  verified: Verified,
-): Measurement {
-  const nodes = loaded.after.statuses.map(({ nodeId }) => nodeId);
+  loadResult: LoadResult,
+  restarts: readonly RestartTiming[],
+  fullRestart: FullRestartTiming,
+  verifyResult: VerifyResult,
+): MeasurementResult {
+  const nodes = loadResult.after.statuses.map(({ nodeId }) => nodeId);
   const memory = nodes.map((node) => ({
     node,
-    afterLoadBytes: residentOf(loaded.after, node),
-    settledBytes: residentOf(loaded.settled, node),
+    afterLoadBytes: residentBytesOf(loadResult.after, node),
+    settledBytes: residentBytesOf(loadResult.settled, node),
   }));
-  const sections: Section[] = [
+  const sections: ReportSection[] = [
     {
       title: `${formatCount(keys)} keys with values of ${value} bytes`,
       columns: ['', 'FIGURE', 'TARGET'],
       rows: [
-        ['loaded', `${formatCount(keys / loaded.seconds)} keys/s in ${loaded.seconds.toFixed(1)} s`, '-'],
+        ['loaded', `${formatCount(keys / loadResult.seconds)} keys/s in ${loadResult.seconds.toFixed(1)} s`, '-'],
         ...memory.map(({ node, afterLoadBytes }) => [
           `resident memory of ${node} after it`,
           formatBytes(afterLoadBytes),
@@ -85,7 +102,7 @@ function result(
         ]),
         [
           'read back, all compared',
-          `${formatCount(keys / verified.seconds)} keys/s in ${verified.seconds.toFixed(1)} s`,
+          `${formatCount(keys / verifyResult.seconds)} keys/s in ${verifyResult.seconds.toFixed(1)} s`,
           '-',
         ],
       ],
@@ -103,51 +120,55 @@ function result(
         'LEADS ITS OWN',
         'RESIDENT',
       ],
-      rows: restarts.map((one) => [
-        one.how,
-        one.node,
-        inSeconds(one.stopMs),
-        inSeconds(one.servingMs),
-        inSeconds(targets.servingMs),
-        inSeconds(one.firstAnswerMs),
-        inSeconds(one.caughtUpMs),
-        inSeconds(one.settledMs),
-        formatBytes(one.residentBytes),
+      rows: restarts.map((timing) => [
+        timing.how,
+        timing.node,
+        formatSeconds(timing.stopMs),
+        formatSeconds(timing.servingMs),
+        formatSeconds(targets.servingMs),
+        formatSeconds(timing.firstAnswerMs),
+        formatSeconds(timing.caughtUpMs),
+        formatSeconds(timing.settledMs),
+        formatBytes(timing.residentBytes),
       ]),
     },
     {
       title: 'All nodes at once after SIGKILL; times since their start',
       columns: ['', 'TIME', 'TARGET'],
       rows: [
-        ['all are serving', inSeconds(ofAll.servingMs), inSeconds(targets.servingMs)],
-        ['first linearizable read', inSeconds(ofAll.firstReadMs), '-'],
-        ['every shard has a leader', inSeconds(ofAll.ledMs), inSeconds(targets.allLedMs)],
-        ['every shard has answered a linearizable read', inSeconds(ofAll.allReadMs), inSeconds(targets.allLedMs)],
-        ['leaders at home, replicas level', inSeconds(ofAll.settledMs), '-'],
+        ['all are serving', formatSeconds(fullRestart.servingMs), formatSeconds(targets.servingMs)],
+        ['first linearizable read', formatSeconds(fullRestart.firstReadMs), '-'],
+        ['every shard has a leader', formatSeconds(fullRestart.ledMs), formatSeconds(targets.allLedMs)],
+        [
+          'every shard has answered a linearizable read',
+          formatSeconds(fullRestart.allReadMs),
+          formatSeconds(targets.allLedMs),
+        ],
+        ['leaders at home, replicas level', formatSeconds(fullRestart.settledMs), '-'],
       ],
     },
   ];
-  const facts = {
+  const stats = {
     targets,
-    load: { seconds: rounded(loaded.seconds, 2), keysPerSecond: Math.round(keys / loaded.seconds) },
+    load: { seconds: roundTo(loadResult.seconds, 2), keysPerSecond: Math.round(keys / loadResult.seconds) },
     memory,
-    restarts: restarts.map(whole),
-    restartOfAll: whole(ofAll),
-    verify: { seconds: rounded(verified.seconds, 2), keysPerSecond: Math.round(keys / verified.seconds) },
+    restarts: restarts.map(roundTimes),
+    restartOfAll: roundTimes(fullRestart),
+    verify: { seconds: roundTo(verifyResult.seconds, 2), keysPerSecond: Math.round(keys / verifyResult.seconds) },
   };
-  return { sections, facts };
+  return { sections, stats };
 }
 
-const whole = (times: object): object =>
+const roundTimes = (times: object): object =>
   Object.fromEntries(
     Object.entries(times).map(([name, value]) => [name, typeof value === 'number' ? Math.round(value) : value]),
   );
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'restart',
   summary: 'loads many keys; how long nodes take to restart with them',
-  specs,
-  clusterOf: ({ shards }) => ({ shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => ({ shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -4,60 +4,67 @@
  * healthy.
  */
 import { formatCount } from '../../src/base/text/quantities.js';
-import { inMs, inSeconds } from './figures.js';
+import { formatMs, formatSeconds } from './figures.js';
 import { NotYet } from './measured-cluster.js';
 import { viewOf } from './placement.js';
-import { type Measurement, main, type Program, type Stage } from './program.js';
-import { afterwards, loadSpecs, underLoad } from './under-load.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
+import { finishLoad, loadSpecs, startUnderLoad } from './under-load.js';
 
-const lookEveryMs = 100;
+const pollIntervalMs = 100;
 
-const specs = {
+const optionSpecs = {
   ...loadSpecs,
-  nodes: { default: 3, least: 3, describe: 'number of nodes, each of which is restarted' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
-  rounds: { default: 1, least: 1, describe: 'restarts per node' },
+  nodes: { default: 3, min: 3, description: 'number of nodes, each of which is restarted' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
+  rounds: { default: 1, min: 1, description: 'restarts per node' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
-type Turn = { readonly node: string; readonly stopMs: number; readonly servingMs: number; readonly wellMs: number };
+type NodeRestart = {
+  readonly node: string;
+  readonly stopMs: number;
+  readonly servingMs: number;
+  readonly wellMs: number;
+};
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  const { options, measured, say } = stage;
-  const loaded = await underLoad(stage);
-  const { client, load } = loaded;
-  const turns: Turn[] = [];
-  const allAlive = async (): Promise<void> => {
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { options, measuredCluster, log } = context;
+  const loadedCluster = await startUnderLoad(context);
+  const { client, load } = loadedCluster;
+  const turns: NodeRestart[] = [];
+  const pollAllAlive = async (): Promise<void> => {
     const { nodes } = await viewOf(client);
-    const missing = nodes.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
-    if (missing.length > 0) throw new NotYet(`not alive: ${missing.join(', ')}`);
+    const notAlive = nodes.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
+    if (notAlive.length > 0) throw new NotYet(`not alive: ${notAlive.join(', ')}`);
   };
   for (let round = 0; round < options.rounds; round++) {
-    for (const node of measured.nodeIds) {
+    for (const node of measuredCluster.nodeIds) {
       const phase = load.begin(`restart ${node}`);
-      const stopMs = await measured.stopCleanly(node);
-      const { startedMs, servingMs } = measured.start(node);
+      const stopMs = await measuredCluster.stopCleanly(node);
+      const { startedMs, servingMs } = measuredCluster.start(node);
       const servedMs = (await servingMs) - startedMs;
-      await measured.until('every node is alive', allAlive, lookEveryMs);
-      await measured.untilAtHome(client, lookEveryMs);
+      await measuredCluster.waitUntil('every node is alive', pollAllAlive, pollIntervalMs);
+      await measuredCluster.waitForPreferredLeaders(client, pollIntervalMs);
       const wellMs = performance.now() - startedMs;
       turns.push({ node, stopMs, servingMs: servedMs, wellMs });
-      say(`${node}: all well ${inSeconds(wellMs)} after its start; ${load.takeLatest()}, ${phase.failed} failed`);
+      log(
+        `${node}: all well ${formatSeconds(wellMs)} after its start; ${load.takeRecentSummary()}, ${phase.failed} failed`,
+      );
     }
   }
-  await afterwards(stage, loaded);
-  const worstMs = Math.max(...load.phases.map(({ facts }) => facts.maxMs));
+  await finishLoad(context, loadedCluster);
+  const worstMs = Math.max(...load.phases.map(({ stats }) => stats.maxMs));
   return {
     sections: [
       load.table,
       {
         title: 'Restarts with SIGTERM, one node after another',
         columns: ['NODE', 'STOPPING', 'START TO SERVING', 'START TO ALL WELL'],
-        rows: turns.map((turn) => [
-          turn.node,
-          inSeconds(turn.stopMs),
-          inSeconds(turn.servingMs),
-          inSeconds(turn.wellMs),
+        rows: turns.map((restart) => [
+          restart.node,
+          formatSeconds(restart.stopMs),
+          formatSeconds(restart.servingMs),
+          formatSeconds(restart.wellMs),
         ]),
       },
       {
@@ -65,20 +72,20 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
         columns: ['', 'FIGURE'],
         rows: [
           ['operations failed', load.failed],
-          ['longest an operation took', inMs(worstMs)],
+          ['longest an operation took', formatMs(worstMs)],
           ['keys read back', formatCount(options.keys)],
         ],
       },
     ],
-    facts: { phases: load.facts, turns, failed: load.failed, worstMs },
+    stats: { phases: load.stats, turns, failed: load.failed, worstMs },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'rolling',
   summary: 'every node is restarted under load, one after another',
-  specs,
-  clusterOf: ({ nodes, shards }) => ({ nodes, shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ nodes, shards }) => ({ nodes, shards }),
   measure,
 };
-main(program);
+runProgram(program);

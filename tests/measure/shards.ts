@@ -4,30 +4,36 @@
  */
 
 import { formatCount } from '../../src/base/text/index.js';
-import { inPieces } from '../../src/tools/load-generator/index.js';
-import { DataSet } from './data-set.js';
-import { inSeconds, rounded } from './figures.js';
+import { forEachChunk } from '../../src/tools/load-generator/index.js';
+import { VersionedDataSet } from './data-set.js';
+import { formatSeconds, roundTo } from './figures.js';
 import type { MeasuredCluster } from './measured-cluster.js';
-import { loadsOf, untilPlaced } from './placement.js';
-import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import { loadsOf, waitUntilPlaced } from './placement.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
-const joiner = 'n4';
+const joiningNode = 'n4';
 const defaultCounts = [1, 3, 64, 512];
 
-const specs = {
-  counts: { defaults: defaultCounts, least: 1, describe: 'numbers of shards, one after another' },
-  keys: { default: 20_000, least: 1, describe: 'number of keys to write' },
-  'value-bytes': { default: 256, least: 24, describe: 'size of each value' },
-  concurrency: { default: 64, least: 1, describe: 'single operations in flight' },
+const optionSpecs = {
+  counts: { defaults: defaultCounts, min: 1, description: 'numbers of shards, one after another' },
+  keys: { default: 20_000, min: 1, description: 'number of keys to write' },
+  'value-bytes': { default: 256, min: 24, description: 'size of each value' },
+  concurrency: { default: 64, min: 1, description: 'single operations in flight' },
 };
-type Options = Stage<{
+type Options = MeasurementContext<{
   readonly counts: readonly number[];
   readonly keys: number;
   readonly 'value-bytes': number;
   readonly concurrency: number;
 }>;
 
-type Course = {
+type ShardCountResult = {
   readonly shards: number;
   readonly upMs: number;
   readonly putsPerSecond: number;
@@ -38,43 +44,49 @@ type Course = {
   readonly residentMegabytes: number;
 };
 
-async function one({ options, violations, say }: Options, measured: MeasuredCluster, shards: number): Promise<Course> {
-  const data = new DataSet(options.keys, options['value-bytes']);
+async function measureShardCount(
+  { options, violations, log }: Options,
+  measuredCluster: MeasuredCluster,
+  shards: number,
+): Promise<ShardCountResult> {
+  const data = new VersionedDataSet(options.keys, options['value-bytes']);
   const startedMs = performance.now();
-  const client = await measured.startAll(operationTimeoutMs);
-  await measured.untilSettled(client);
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  await measuredCluster.waitUntilSettled(client);
   const upMs = performance.now() - startedMs;
-  say(`${shards} shards: leaders are at home after ${inSeconds(upMs)}`);
-  const rate = async (single: (number: number) => Promise<void>): Promise<number> => {
-    const beganMs = performance.now();
-    await inPieces({ count: options.keys, perPiece: 1, atOnce: options.concurrency }, single);
-    return Math.round((options.keys * 1000) / (performance.now() - beganMs));
+  log(`${shards} shards: leaders are at home after ${formatSeconds(upMs)}`);
+  const measureRate = async (operation: (keyNumber: number) => Promise<void>): Promise<number> => {
+    const startedMs = performance.now();
+    await forEachChunk({ count: options.keys, chunkSize: 1, concurrency: options.concurrency }, operation);
+    return Math.round((options.keys * 1000) / (performance.now() - startedMs));
   };
-  const putsPerSecond = await rate((number) => data.putOne(client, number, operationTimeoutMs));
-  const getsPerSecond = await rate((number) => data.getOne(client, violations, number, operationTimeoutMs));
-  say(`${formatCount(putsPerSecond)} puts/s, ${formatCount(getsPerSecond)} gets/s`);
+  const putsPerSecond = await measureRate((keyNumber) => data.putOne(client, keyNumber, operationTimeoutMs));
+  const getsPerSecond = await measureRate((keyNumber) =>
+    data.getOne(client, violations, keyNumber, operationTimeoutMs),
+  );
+  log(`${formatCount(putsPerSecond)} puts/s, ${formatCount(getsPerSecond)} gets/s`);
 
   const stoppedMs = performance.now();
-  await Promise.all(measured.nodeIds.map((id) => measured.stopCleanly(id)));
-  for (const id of measured.nodeIds) measured.start(id);
-  await measured.untilSettled(client);
+  await Promise.all(measuredCluster.nodeIds.map((id) => measuredCluster.stopCleanly(id)));
+  for (const id of measuredCluster.nodeIds) measuredCluster.start(id);
+  await measuredCluster.waitUntilSettled(client);
   const restartMs = performance.now() - stoppedMs;
-  say(`all stopped and back after ${inSeconds(restartMs)}`);
+  log(`all stopped and back after ${formatSeconds(restartMs)}`);
 
-  const { startedMs: joinedMs } = measured.join(joiner, 'z4');
-  await untilPlaced(
-    measured,
+  const { startedMs: joinedMs } = measuredCluster.join(joiningNode, 'z4');
+  await waitUntilPlaced(
+    measuredCluster,
     client,
-    ({ nodes }) => nodes.some(({ id, replicas }) => id === joiner && (replicas > 0 || shards * 3 < nodes.length)),
-    say,
+    ({ nodes }) => nodes.some(({ id, replicas }) => id === joiningNode && (replicas > 0 || shards * 3 < nodes.length)),
+    log,
   );
-  await measured.untilAtHome(client);
+  await measuredCluster.waitForPreferredLeaders(client);
   const joinMs = performance.now() - joinedMs;
-  const survey = await measured.untilSettled(client);
-  say(`${joiner} has its share after ${inSeconds(joinMs)}`);
+  const survey = await measuredCluster.waitUntilSettled(client);
+  log(`${joiningNode} has its share after ${formatSeconds(joinMs)}`);
   await data.verify(client, violations, () => {});
   const loads = loadsOf(survey, violations);
-  const resident = Math.max(...survey.statuses.map(({ memory }) => memory.residentBytes));
+  const residentBytes = Math.max(...survey.statuses.map(({ memory }) => memory.residentBytes));
   return {
     shards,
     upMs: Math.round(upMs),
@@ -83,43 +95,43 @@ async function one({ options, violations, say }: Options, measured: MeasuredClus
     restartMs: Math.round(restartMs),
     joinMs: Math.round(joinMs),
     replicas: loads.map(({ replicas }) => replicas).join(' '),
-    residentMegabytes: rounded(resident / 1e6, 0),
+    residentMegabytes: roundTo(residentBytes / 1e6, 0),
   };
 }
 
-async function measure(stage: Options): Promise<Measurement> {
-  const { options } = stage;
-  const courses: Course[] = [];
-  for (const [at, shards] of options.counts.entries()) {
-    const measured = at === 0 ? stage.measured : await stage.next({ shards });
-    courses.push(await one(stage, measured, shards));
+async function measure(context: Options): Promise<MeasurementResult> {
+  const { options } = context;
+  const courses: ShardCountResult[] = [];
+  for (const [index, shards] of options.counts.entries()) {
+    const measuredCluster = index === 0 ? context.measuredCluster : await context.nextCluster({ shards });
+    courses.push(await measureShardCount(context, measuredCluster, shards));
   }
   return {
     sections: [
       {
         title: `Three nodes, ${formatCount(options.keys)} keys, ${options.concurrency} operations under way`,
         columns: ['SHARDS', 'UP', 'PUTS/s', 'GETS/s', 'RESTART', 'JOIN OF A 4TH', 'REPLICAS A NODE', 'MOST MB'],
-        rows: courses.map((course) => [
-          course.shards,
-          inSeconds(course.upMs),
-          formatCount(course.putsPerSecond),
-          formatCount(course.getsPerSecond),
-          inSeconds(course.restartMs),
-          inSeconds(course.joinMs),
-          course.replicas,
-          course.residentMegabytes,
+        rows: courses.map((result) => [
+          result.shards,
+          formatSeconds(result.upMs),
+          formatCount(result.putsPerSecond),
+          formatCount(result.getsPerSecond),
+          formatSeconds(result.restartMs),
+          formatSeconds(result.joinMs),
+          result.replicas,
+          result.residentMegabytes,
         ]),
       },
     ],
-    facts: { courses },
+    stats: { courses },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'shards',
   summary: 'clusters with different shard counts start, serve, restart and grow',
-  specs,
-  clusterOf: ({ counts }) => ({ shards: counts[0] ?? 1 }),
+  optionSpecs,
+  clusterOptionsOf: ({ counts }) => ({ shards: counts[0] ?? 1 }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -9,10 +9,17 @@ import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect, text } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
-import { inMs, summaryOf } from './figures.js';
+import { formatMs, summaryOf } from './figures.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import { NodeLinks } from './node-links.js';
-import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
+import {
+  bucket,
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './program.js';
 
 const kinds = ['kill', 'stop', 'mute', 'deaf'] as const;
 type Kind = (typeof kinds)[number];
@@ -24,31 +31,31 @@ const titles: Readonly<Record<Kind, string>> = {
   deaf: 'nothing arrives that is said to it',
 };
 
-const specs = {
-  faults: { default: 20, least: 1, describe: 'faults of each kind' },
-  'more-writes': { default: 5, least: 0, describe: 'additional writes during each fault, one at a time' },
-  shards: { default: 4, least: 1, describe: 'number of shards' },
+const optionSpecs = {
+  faults: { default: 20, min: 1, description: 'faults of each kind' },
+  'more-writes': { default: 5, min: 0, description: 'additional writes during each fault, one at a time' },
+  shards: { default: 4, min: 1, description: 'number of shards' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
 const targetMs = 2000;
 const steadyMs = 1200;
-const keys = 16;
+const keyCount = 16;
 
 /** Finds the node that holds the watcher's request, from the messages that nodes send to the watcher's inbox. */
-class Holder {
+class PollHolderTracker {
   node: string | undefined;
   private atMs = 0;
 
-  hear(payload: Buffer): void {
-    let said: { readonly node?: unknown; readonly waiting?: unknown };
+  onInboxMessage(payload: Buffer): void {
+    let message: { readonly node?: unknown; readonly waiting?: unknown };
     try {
-      said = JSON.parse(payload.toString());
+      message = JSON.parse(payload.toString());
     } catch {
       return;
     }
-    if (typeof said?.node !== 'string' || !(Number(said.waiting) > 0)) return;
-    this.node = said.node;
+    if (typeof message?.node !== 'string' || !(Number(message.waiting) > 0)) return;
+    this.node = message.node;
     this.atMs = performance.now();
   }
 
@@ -57,28 +64,28 @@ class Holder {
   }
 }
 
-class Silences {
+class SilenceRun {
   readonly firstMs: Readonly<Record<Kind, number[]>> = { kill: [], stop: [], mute: [], deaf: [] };
   readonly laterMs: Readonly<Record<Kind, number[]>> = { kill: [], stop: [], mute: [], deaf: [] };
-  private readonly heard = new Map<string, number>();
-  private onHeard: () => void = () => {};
-  private writes = 0;
+  private readonly receivedValues = new Map<string, number>();
+  private onReceived: () => void = () => {};
+  private writeCount = 0;
 
   constructor(
-    private readonly measured: MeasuredCluster,
+    private readonly measuredCluster: MeasuredCluster,
     private readonly links: NodeLinks,
     private readonly client: RingraftClient,
   ) {}
 
-  hear(key: string, value: string): void {
-    this.heard.set(key, Number(value));
-    this.onHeard();
+  onChange(key: string, value: string): void {
+    this.receivedValues.set(key, Number(value));
+    this.onReceived();
   }
 
   /** Writes once, and returns the time from the acknowledgement until the watcher has the change. */
   private async write(): Promise<number> {
-    const value = ++this.writes;
-    const key = `k/${value % keys}`;
+    const value = ++this.writeCount;
+    const key = `k/${value % keyCount}`;
     for (let isWritten = false; !isWritten; ) {
       try {
         await this.client.put(bucket, key, String(value));
@@ -88,89 +95,95 @@ class Silences {
       }
     }
     const ackedMs = performance.now();
-    while ((this.heard.get(key) ?? 0) < value) {
+    while ((this.receivedValues.get(key) ?? 0) < value) {
       await new Promise<void>((resolve) => {
-        this.onHeard = resolve;
+        this.onReceived = resolve;
       });
     }
     return performance.now() - ackedMs;
   }
 
-  async fault(kind: Kind, node: string, moreWrites: number): Promise<void> {
-    const measured = this.measured;
+  async runFault(kind: Kind, node: string, moreWrites: number): Promise<void> {
+    const measuredCluster = this.measuredCluster;
     const links = this.links;
-    const pid = measured.pidOf(node);
-    if (kind === 'kill') measured.kill(node);
+    const pid = measuredCluster.pidOf(node);
+    if (kind === 'kill') measuredCluster.kill(node);
     else if (kind === 'stop') process.kill(pid, 'SIGSTOP');
-    else links.set(node, kind, true);
+    else links.setPartition(node, kind, true);
     this.firstMs[kind].push(await this.write());
-    for (let left = moreWrites; left > 0; left--) {
+    for (let remainingWrites = moreWrites; remainingWrites > 0; remainingWrites--) {
       await sleep(100);
       this.laterMs[kind].push(await this.write());
     }
     if (kind === 'kill') {
-      await measured.untilEnded(node);
-      await measured.start(node, ['--nats', links.urlOf(node)]).servingMs;
+      await measuredCluster.waitForExit(node);
+      await measuredCluster.start(node, ['--nats', links.urlOf(node)]).servingMs;
     } else if (kind === 'stop') process.kill(pid, 'SIGCONT');
-    else links.set(node, kind, false);
-    await measured.untilLevel(this.client);
+    else links.setPartition(node, kind, false);
+    await measuredCluster.waitUntilCaughtUp(this.client);
   }
 }
 
-async function measure({ options, measured, say }: Stage<Options>): Promise<Measurement> {
-  const { nats } = measured.cluster;
-  const links = await NodeLinks.open(measured.nodeIds, nats.port);
-  for (const node of measured.nodeIds) measured.start(node, ['--nats', links.urlOf(node)]);
-  const client = await measured.until('a node answers', () => measured.cluster.client(operationTimeoutMs), 50);
-  await measured.untilSettled(client);
-  const holder = new Holder();
-  const spy = await connectNats({ servers: [nats.url], name: 'listens to signs of life' }, ['client']);
-  spy.subscribe('client', '_INBOX.>', ({ payload }) => holder.hear(payload));
+async function measure({ options, measuredCluster, log }: MeasurementContext<Options>): Promise<MeasurementResult> {
+  const { nats } = measuredCluster.cluster;
+  const links = await NodeLinks.open(measuredCluster.nodeIds, nats.port);
+  for (const node of measuredCluster.nodeIds) measuredCluster.start(node, ['--nats', links.urlOf(node)]);
+  const client = await measuredCluster.waitUntil(
+    'a node answers',
+    () => measuredCluster.cluster.client(operationTimeoutMs),
+    50,
+  );
+  await measuredCluster.waitUntilSettled(client);
+  const holderTracker = new PollHolderTracker();
+  const inboxSpy = await connectNats({ servers: [nats.url], name: 'listens to signs of life' }, ['client']);
+  inboxSpy.subscribe('client', '_INBOX.>', ({ payload }) => holderTracker.onInboxMessage(payload));
   const store = await connect({ servers: nats.url });
-  const silences = new Silences(measured, links, client);
-  const control = new AbortController();
-  const over = (async () => {
-    const watch = store.bucket(bucket, { codec: text }).watch({ prefix: 'k/', signal: control.signal });
-    for await (const event of watch) if (event.type === 'put') silences.hear(event.key, event.value);
+  const silenceRun = new SilenceRun(measuredCluster, links, client);
+  const abortController = new AbortController();
+  const watchTask = (async () => {
+    const watch = store.bucket(bucket, { codec: text }).watch({ prefix: 'k/', signal: abortController.signal });
+    for await (const event of watch) if (event.type === 'put') silenceRun.onChange(event.key, event.value);
   })();
-  for (let fault = 1; fault <= options.faults; fault++) {
+  for (let faultNumber = 1; faultNumber <= options.faults; faultNumber++) {
     for (const kind of kinds) {
       await sleep(steadyMs + Math.random() * 500);
-      const isHeld = async (): Promise<void> => {
-        if (!holder.isCurrent()) throw new NotYet('nobody says so');
+      const pollHolder = async (): Promise<void> => {
+        if (!holderTracker.isCurrent()) throw new NotYet('nobody says so');
       };
-      await measured.until('a node has the request', isHeld, 50);
-      const node = holder.node as string;
-      await silences.fault(kind, node, options['more-writes']);
+      await measuredCluster.waitUntil('a node has the request', pollHolder, 50);
+      const node = holderTracker.node as string;
+      await silenceRun.runFault(kind, node, options['more-writes']);
       const [first, later] = [
-        silences.firstMs[kind].at(-1) ?? 0,
-        silences.laterMs[kind].slice(-options['more-writes']),
+        silenceRun.firstMs[kind].at(-1) ?? 0,
+        silenceRun.laterMs[kind].slice(-options['more-writes']),
       ];
-      say(`${fault} of ${options.faults}: ${node}, ${kind}: ${inMs(first)}, then ${later.map(inMs).join(', ')}`);
+      log(
+        `${faultNumber} of ${options.faults}: ${node}, ${kind}: ${formatMs(first)}, then ${later.map(formatMs).join(', ')}`,
+      );
     }
   }
-  control.abort();
-  await over;
+  abortController.abort();
+  await watchTask;
   await store.close();
-  await spy.close();
+  await inboxSpy.close();
   await links.close();
   const rows = kinds.map((kind) => {
-    const [first, later] = [summaryOf(silences.firstMs[kind]), summaryOf(silences.laterMs[kind])];
-    return [titles[kind], first.count, ...[first.p50, first.max, targetMs, later.p50, later.max].map(inMs)];
+    const [first, later] = [summaryOf(silenceRun.firstMs[kind]), summaryOf(silenceRun.laterMs[kind])];
+    return [titles[kind], first.count, ...[first.p50, first.max, targetMs, later.p50, later.max].map(formatMs)];
   });
   const columns = ['THE NODE IS', 'FAULTS', 'MEDIAN', 'MOST', 'TARGET', 'LATER WRITES: MEDIAN', 'MOST'];
-  const { firstMs, laterMs } = silences;
+  const { firstMs, laterMs } = silenceRun;
   return {
     sections: [{ title: 'From the acknowledgement of the first write until its watcher knows', columns, rows }],
-    facts: { firstMs, laterMs },
+    stats: { firstMs, laterMs },
   };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'silence',
   summary: 'notification latency when the node that serves a watch stops responding',
-  specs,
-  clusterOf: ({ shards }) => ({ shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => ({ shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -5,23 +5,23 @@
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { messageOf, systemClock, systemRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { KeyChooser, LatencyHistogram, LoadRun, type Operate } from '../../src/tools/load-generator/index.js';
-import type { Violations } from '../crash/violations.js';
-import type { DataSet } from './data-set.js';
-import { anyFailure } from './failures.js';
-import { inMs, rounded } from './figures.js';
+import { KeyChooser, LatencyHistogram, type LoadOperation, LoadRun } from '../../src/tools/load-generator/index.js';
+import type { ViolationLog } from '../crash/violations.js';
+import type { VersionedDataSet } from './data-set.js';
+import { toFailure } from './failures.js';
+import { formatMs, roundTo } from './figures.js';
 import { operationTimeoutMs } from './program.js';
 
 /** With more operations in flight than this the cluster is overloaded, and due operations wait. */
-const maxUnderWay = 20_000;
-const probeUnderWay = 64;
+const maxInFlight = 20_000;
+const probeConcurrency = 64;
 const probeSeconds = 3;
 /** The client times out every operation before this limit. */
-const answerLimitMs = 2 * operationTimeoutMs;
-const shownFailures = 5;
+const responseTimeoutMs = 2 * operationTimeoutMs;
+const maxShownFailures = 5;
 
 /** One phase of the run. An operation belongs to the phase in which it started. */
-export class Phase {
+export class LoadPhase {
   readonly puts = new LatencyHistogram();
   readonly gets = new LatencyHistogram();
   readonly all = new LatencyHistogram();
@@ -32,16 +32,16 @@ export class Phase {
   private readonly startedMs = performance.now();
   private endedMs: number | undefined;
   /** The event loop delay of this process, which limits the accuracy of all latencies. */
-  private readonly ownDelay: IntervalHistogram = monitorEventLoopDelay({ resolution: 5 });
+  private readonly eventLoopDelay: IntervalHistogram = monitorEventLoopDelay({ resolution: 5 });
 
   constructor(readonly name: string) {
-    this.ownDelay.enable();
+    this.eventLoopDelay.enable();
   }
 
   end(withheld: number): void {
     this.endedMs = performance.now();
     this.withheld = withheld;
-    this.ownDelay.disable();
+    this.eventLoopDelay.disable();
   }
 
   get seconds(): number {
@@ -52,19 +52,19 @@ export class Phase {
     return Object.values(this.failures).reduce((sum, count) => sum + count, 0);
   }
 
-  get facts() {
-    const ms = (us: number): number => (this.all.count === 0 ? Number.NaN : rounded(us / 1000, 2));
+  get stats() {
+    const toMs = (us: number): number => (this.all.count === 0 ? Number.NaN : roundTo(us / 1000, 2));
     return {
       phase: this.name,
-      seconds: rounded(this.seconds),
+      seconds: roundTo(this.seconds),
       operations: this.all.count,
       perSecond: Math.round(this.all.count / this.seconds),
-      p50Ms: ms(this.all.percentile(50)),
-      p99Ms: ms(this.all.percentile(99)),
-      maxMs: ms(this.all.percentile(100)),
-      putP99Ms: ms(this.puts.percentile(99)),
-      getP99Ms: ms(this.gets.percentile(99)),
-      ownDelayMaxMs: rounded(this.ownDelay.max / 1e6, 1),
+      p50Ms: toMs(this.all.percentile(50)),
+      p99Ms: toMs(this.all.percentile(99)),
+      maxMs: toMs(this.all.percentile(100)),
+      putP99Ms: toMs(this.puts.percentile(99)),
+      getP99Ms: toMs(this.gets.percentile(99)),
+      ownDelayMaxMs: roundTo(this.eventLoopDelay.max / 1e6, 1),
       failures: this.failures,
       withheld: this.withheld,
     };
@@ -72,53 +72,53 @@ export class Phase {
 }
 
 /** Puts and gets in turn, of random keys. */
-class Traffic {
-  private begun = 0;
+class TrafficGenerator {
+  private startedCount = 0;
   private readonly chooser: KeyChooser;
 
   constructor(
     private readonly client: RingraftClient,
-    private readonly data: DataSet,
-    private readonly violations: Violations,
+    private readonly data: VersionedDataSet,
+    private readonly violations: ViolationLog,
   ) {
     this.chooser = new KeyChooser(data.keys, 'uniform', systemRandom);
   }
 
-  next(): { readonly isPut: boolean; readonly answered: Promise<void> } {
-    const isPut = this.begun++ % 2 === 0;
-    let number = this.chooser.next();
-    while (isPut && this.data.isTaken(number)) number = this.chooser.next();
-    const answered = isPut
-      ? this.data.putOne(this.client, number, operationTimeoutMs)
-      : this.data.getOne(this.client, this.violations, number, operationTimeoutMs);
-    return { isPut, answered };
+  next(): { readonly isPut: boolean; readonly completion: Promise<void> } {
+    const isPut = this.startedCount++ % 2 === 0;
+    let keyNumber = this.chooser.next();
+    while (isPut && this.data.isUnsettled(keyNumber)) keyNumber = this.chooser.next();
+    const completion = isPut
+      ? this.data.putOne(this.client, keyNumber, operationTimeoutMs)
+      : this.data.getOne(this.client, this.violations, keyNumber, operationTimeoutMs);
+    return { isPut, completion };
   }
 }
 
 export class SteadyLoad {
-  readonly phases: Phase[] = [];
-  private readonly traffic: Traffic;
+  readonly phases: LoadPhase[] = [];
+  private readonly traffic: TrafficGenerator;
   private run: LoadRun | undefined;
-  private running: Promise<void> | undefined;
-  private reported = 0;
-  private latest = new LatencyHistogram();
+  private loadTask: Promise<void> | undefined;
+  private reportedFailures = 0;
+  private recentLatencies = new LatencyHistogram();
 
   constructor(
     client: RingraftClient,
-    data: DataSet,
+    data: VersionedDataSet,
     private readonly perSecond: number,
-    private readonly violations: Violations,
-    private readonly givenUp: AbortSignal,
+    private readonly violations: ViolationLog,
+    private readonly abortSignal: AbortSignal,
   ) {
-    this.traffic = new Traffic(client, data, violations);
+    this.traffic = new TrafficGenerator(client, data, violations);
   }
 
   /** Begins a phase; the load starts with the first one. */
-  begin(name: string): Phase {
+  begin(name: string): LoadPhase {
     this.endPhase();
-    const phase = new Phase(name);
+    const phase = new LoadPhase(name);
     this.phases.push(phase);
-    this.running ??= this.start();
+    this.loadTask ??= this.start();
     return phase;
   }
 
@@ -129,16 +129,16 @@ export class SteadyLoad {
   /** Ends the load, and waits for the operations in flight. */
   async stop(): Promise<void> {
     this.run?.stop();
-    await this.running;
+    await this.loadTask;
     this.endPhase();
   }
 
   /** Summarizes the operations that ended since the last call. */
-  takeLatest(): string {
-    const { latest } = this;
-    this.latest = new LatencyHistogram();
-    if (latest.count === 0) return 'no operation';
-    return `p50 ${inMs(latest.percentile(50) / 1000)}, p99 ${inMs(latest.percentile(99) / 1000)}`;
+  takeRecentSummary(): string {
+    const { recentLatencies } = this;
+    this.recentLatencies = new LatencyHistogram();
+    if (recentLatencies.count === 0) return 'no operation';
+    return `p50 ${formatMs(recentLatencies.percentile(50) / 1000)}, p99 ${formatMs(recentLatencies.percentile(99) / 1000)}`;
   }
 
   get failed(): number {
@@ -148,47 +148,47 @@ export class SteadyLoad {
   private start(): Promise<void> {
     this.run = new LoadRun({
       clock: systemClock,
-      pressure: { type: 'open', rate: this.perSecond, maxInFlight: maxUnderWay },
+      intensity: { type: 'open', rate: this.perSecond, maxInFlight },
       operate: () => this.operate(),
-      failureOf: anyFailure,
+      failureOf: toFailure,
       warmupSeconds: 0,
       seconds: Number.POSITIVE_INFINITY,
-      answerLimitMs,
-      signal: this.givenUp,
+      responseTimeoutMs,
+      signal: this.abortSignal,
     });
     return this.run.run();
   }
 
   /** Latencies count from the start of an operation. This process's own delay is reported separately. */
   private async operate(): Promise<number> {
-    const phase = this.phases.at(-1) as Phase;
-    const begunMs = performance.now();
-    const { isPut, answered } = this.traffic.next();
+    const phase = this.phases.at(-1) as LoadPhase;
+    const startedMs = performance.now();
+    const { isPut, completion } = this.traffic.next();
     try {
-      await answered;
+      await completion;
     } catch (error) {
-      this.noteFailure(phase, isPut, error);
+      this.recordFailure(phase, isPut, error);
       throw error;
     }
-    const micros = (performance.now() - begunMs) * 1000;
+    const micros = (performance.now() - startedMs) * 1000;
     phase.all.record(micros);
     phase[isPut ? 'puts' : 'gets'].record(micros);
-    this.latest.record(micros);
+    this.recentLatencies.record(micros);
     return 1;
   }
 
-  private noteFailure(phase: Phase, isPut: boolean, error: unknown): void {
-    const { code } = anyFailure(error);
+  private recordFailure(phase: LoadPhase, isPut: boolean, error: unknown): void {
+    const { code } = toFailure(error);
     // The run is being given up.
     if (code === 'CLOSED') return;
     phase.failures[code] = (phase.failures[code] ?? 0) + 1;
-    if (this.reported++ >= shownFailures) return;
+    if (this.reportedFailures++ >= maxShownFailures) return;
     this.violations.add(`a ${isPut ? 'put' : 'get'} failed: ${code}: ${messageOf(error)}`);
   }
 
   /** A table with one row per phase, compared with the first phase. */
   get table() {
-    const first = this.phases[0]?.facts;
+    const baseline = this.phases[0]?.stats;
     const columns = [
       'PHASE',
       'SECONDS',
@@ -201,43 +201,47 @@ export class SteadyLoad {
       'PUT P99',
       'GET P99',
     ];
-    const rows = this.phases.map(({ facts, failed }) => [
-      facts.phase,
-      facts.seconds,
-      facts.operations,
-      facts.perSecond,
-      inMs(facts.p50Ms),
-      inMs(facts.p99Ms),
-      (facts.p99Ms / (first?.p99Ms ?? Number.NaN)).toFixed(2),
-      inMs(facts.maxMs),
-      inMs(facts.putP99Ms),
-      inMs(facts.getP99Ms),
-      inMs(facts.ownDelayMaxMs),
+    const rows = this.phases.map(({ stats, failed }) => [
+      stats.phase,
+      stats.seconds,
+      stats.operations,
+      stats.perSecond,
+      formatMs(stats.p50Ms),
+      formatMs(stats.p99Ms),
+      (stats.p99Ms / (baseline?.p99Ms ?? Number.NaN)).toFixed(2),
+      formatMs(stats.maxMs),
+      formatMs(stats.putP99Ms),
+      formatMs(stats.getP99Ms),
+      formatMs(stats.ownDelayMaxMs),
       failed,
     ]);
     return { title: 'Operations in the foreground', columns: [...columns, 'OWN DELAY', 'FAILED'], rows };
   }
 
-  get facts(): readonly object[] {
-    return this.phases.map(({ facts }) => facts);
+  get stats(): readonly object[] {
+    return this.phases.map(({ stats }) => stats);
   }
 }
 
 /** The maximum rate of single operations that the cluster takes from this client. Throws if one fails. */
-export async function maxPerSecond(client: RingraftClient, data: DataSet, violations: Violations): Promise<number> {
-  const traffic = new Traffic(client, data, violations);
-  const operate: Operate = async () => {
-    await traffic.next().answered;
+export async function measurePeakRate(
+  client: RingraftClient,
+  data: VersionedDataSet,
+  violations: ViolationLog,
+): Promise<number> {
+  const traffic = new TrafficGenerator(client, data, violations);
+  const operate: LoadOperation = async () => {
+    await traffic.next().completion;
     return 1;
   };
   const load = new LoadRun({
     clock: systemClock,
-    pressure: { type: 'closed', concurrency: Math.min(probeUnderWay, data.keys) },
+    intensity: { type: 'closed', concurrency: Math.min(probeConcurrency, data.keys) },
     operate,
     failureOf: () => undefined,
     warmupSeconds: 0,
     seconds: probeSeconds,
-    answerLimitMs,
+    responseTimeoutMs,
   });
   await load.run();
   return Math.round(load.measurements.perSecond(systemClock.nowMs()));

@@ -5,42 +5,42 @@
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { bucket } from './program.js';
 
-type Heard = { readonly events: readonly { readonly key: string }[]; readonly since: string };
+type WatchResponse = { readonly events: readonly { readonly key: string }[]; readonly since: string };
 
-export type WaitingOptions = {
+export type LongPollWatcherOptions = {
   readonly url: string;
   readonly connections: number;
   readonly watchers: number;
-  readonly hasBeat: boolean;
+  readonly hasHeartbeat: boolean;
   /** The prefix that each watcher watches. */
   readonly prefixOf: (watcher: number) => string;
   readonly timeoutMs: number;
   readonly onEvents: (keys: readonly string[], atMs: number) => void;
 };
 
-export type WaitingWatchers = {
+export type LongPollWatchers = {
   /** The number of heartbeats, with which a node reports that it holds requests. */
-  readonly beats: number;
+  readonly heartbeats: number;
   close(): Promise<void>;
 };
 
 /** Resolves once every watcher has the current state and has sent its request for changes. */
-export async function startWatchers(options: WaitingOptions): Promise<WaitingWatchers> {
-  const { url, connections, watchers, hasBeat, prefixOf, timeoutMs, onEvents } = options;
-  const names = Array.from({ length: connections }, (_, at) => `watchers ${at + 1}`);
+export async function startWatchers(options: LongPollWatcherOptions): Promise<LongPollWatchers> {
+  const { url, connections, watchers, hasHeartbeat, prefixOf, timeoutMs, onEvents } = options;
+  const names = Array.from({ length: connections }, (_, index) => `watchers ${index + 1}`);
   const buses = await Promise.all(names.map((name) => connectNats({ servers: [url], name }, ['client'])));
-  let [begun, beats] = [0, 0];
+  let [startedCount, heartbeats] = [0, 0];
   let fail: (error: Error) => void = () => {};
-  let ready: () => void = () => {};
-  const isReady = new Promise<void>((resolve, reject) => {
-    [ready, fail] = [resolve, reject];
+  let onReady: () => void = () => {};
+  const allReady = new Promise<void>((resolve, reject) => {
+    [onReady, fail] = [resolve, reject];
   });
-  for (const [at, bus] of buses.entries()) {
+  for (const [index, bus] of buses.entries()) {
     const inbox = bus.newInbox();
-    const beat = hasBeat ? { beat: `${inbox}.beat` } : {};
-    const known = new Set<number>();
+    const beat = hasHeartbeat ? { beat: `${inbox}.beat` } : {};
+    const startedWatchers = new Set<number>();
     const tokens = new Map<number, string>();
-    const ask = (watcher: number, since?: string): void => {
+    const sendRequest = (watcher: number, since?: string): void => {
       const request = { prefix: prefixOf(watcher), since, timeoutMs, ...beat };
       const replyTo = `${inbox}.${watcher}`;
       bus.publish('client', `kv.watch.${bucket}`, Buffer.from(JSON.stringify(request)), { replyTo });
@@ -49,21 +49,21 @@ export async function startWatchers(options: WaitingOptions): Promise<WaitingWat
       const atMs = performance.now();
       const token = subject.slice(inbox.length + 1);
       if (token === 'beat') {
-        beats++;
+        heartbeats++;
         return;
       }
       const text = payload.toString();
       const watcher = Number(token);
-      const { events, since } = JSON.parse(text) as Heard;
+      const { events, since } = JSON.parse(text) as WatchResponse;
       if (since === undefined) {
         // A burst of first requests may wait for longer than a node keeps them in its queue.
-        if (text.includes('watchers are catching up')) ask(watcher, tokens.get(watcher));
+        if (text.includes('watchers are catching up')) sendRequest(watcher, tokens.get(watcher));
         else fail(new Error(`a watch was refused: ${text}`));
         return;
       }
       tokens.set(watcher, since);
-      ask(watcher, since);
-      if (known.has(watcher)) {
+      sendRequest(watcher, since);
+      if (startedWatchers.has(watcher)) {
         if (events.length > 0)
           onEvents(
             events.map(({ key }) => key),
@@ -71,23 +71,23 @@ export async function startWatchers(options: WaitingOptions): Promise<WaitingWat
           );
         return;
       }
-      known.add(watcher);
-      if (++begun === watchers) ready();
+      startedWatchers.add(watcher);
+      if (++startedCount === watchers) onReady();
     });
-    for (let watcher = at; watcher < watchers; watcher += connections) ask(watcher);
+    for (let watcher = index; watcher < watchers; watcher += connections) sendRequest(watcher);
   }
   const close = async (): Promise<void> => {
     await Promise.all(buses.map((bus) => bus.close()));
   };
   try {
-    await isReady;
+    await allReady;
   } catch (error) {
     await close();
     throw error;
   }
   return {
-    get beats() {
-      return beats;
+    get heartbeats() {
+      return heartbeats;
     },
     close,
   };

@@ -6,79 +6,86 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { type Summary, summaryOf } from './figures.js';
-import { checkProcessorTime, processorSeconds } from './processor-time.js';
+import { type PercentileSummary, summaryOf } from './figures.js';
+import { cpuSeconds, requireCpuTime } from './processor-time.js';
 import {
   bucket,
-  type Measurement,
-  main,
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
   operationTimeoutMs,
-  type Program,
-  type Section,
-  type Stage,
+  type ReportSection,
+  runProgram,
 } from './program.js';
 import { startWatchers } from './waiting-watchers.js';
 
-const specs = {
-  waiting: { default: 10_000, least: 1, describe: 'watches that wait at one node' },
-  seconds: { default: 60, least: 1, describe: 'duration of the idle phase' },
-  connections: { default: 4, least: 1, describe: 'connections that the watchers share' },
-  watchers: { default: 1000, least: 1, describe: 'watchers that receive the same change' },
-  changes: { default: 200, least: 1, describe: 'sequential changes that all watchers receive' },
-  writes: { default: 2000, least: 1, describe: 'writes that one watcher receives, one at a time and at a steady rate' },
-  rate: { default: 200, least: 1, describe: 'writes per second in the steady phase' },
-  shards: { default: 16, least: 1, describe: 'number of shards' },
+const optionSpecs = {
+  waiting: { default: 10_000, min: 1, description: 'watches that wait at one node' },
+  seconds: { default: 60, min: 1, description: 'duration of the idle phase' },
+  connections: { default: 4, min: 1, description: 'connections that the watchers share' },
+  watchers: { default: 1000, min: 1, description: 'watchers that receive the same change' },
+  changes: { default: 200, min: 1, description: 'sequential changes that all watchers receive' },
+  writes: {
+    default: 2000,
+    min: 1,
+    description: 'writes that one watcher receives, one at a time and at a steady rate',
+  },
+  rate: { default: 200, min: 1, description: 'writes per second in the steady phase' },
+  shards: { default: 16, min: 1, description: 'number of shards' },
 };
-type Options = { readonly [Name in keyof typeof specs]: number };
+type Options = { readonly [Name in keyof typeof optionSpecs]: number };
 
 const target = { percent: 2, megabytes: 100 };
-const waitMs = 300_000;
+const pollTimeoutMs = 300_000;
 /** Long enough for the initial requests to finish and their garbage to be collected. */
-const restMs = 10_000;
-const betweenMs = 20;
+const settleMs = 10_000;
+const changeGapMs = 20;
 /** The first rounds warm up the JIT compiler. */
 const warmups = 100;
 
-type Idle = { readonly percent: number; readonly megabytes: number; readonly heapMegabytes: number };
+type IdleUsage = { readonly percent: number; readonly megabytes: number; readonly heapMegabytes: number };
 
-async function leftAlone({ options, measured }: Stage<Options>, client: RingraftClient): Promise<Idle> {
-  const [node = ''] = measured.nodeIds;
-  await sleep(restMs);
-  const pid = measured.pidOf(node);
-  const [cpuBefore, beganMs] = [processorSeconds(pid), performance.now()];
+async function measureIdleUsage(
+  { options, measuredCluster }: MeasurementContext<Options>,
+  client: RingraftClient,
+): Promise<IdleUsage> {
+  const [node = ''] = measuredCluster.nodeIds;
+  await sleep(settleMs);
+  const pid = measuredCluster.pidOf(node);
+  const [cpuBefore, startedMs] = [cpuSeconds(pid), performance.now()];
   await sleep(options.seconds * 1000);
-  const percent = (100_000 * (processorSeconds(pid) - cpuBefore)) / (performance.now() - beganMs);
+  const percent = (100_000 * (cpuSeconds(pid) - cpuBefore)) / (performance.now() - startedMs);
   const { memory } = await client.nodeStatus(node);
   return { percent, megabytes: memory.residentBytes / 1e6, heapMegabytes: memory.heapBytes / 1e6 };
 }
 
 /** Each measurement gets a fresh node, because a node that had watches keeps some of their memory. */
-async function waiting(
-  stage: Stage<Options>,
-  hasBeat: boolean,
-): Promise<{ readonly before: Idle; readonly waiting: Idle }> {
-  const { options, violations, say } = stage;
-  const measured = await stage.next({ nodes: 1, shards: options.shards });
-  const client = await measured.startAll(operationTimeoutMs);
-  await measured.untilSettled(client);
-  const before = await leftAlone({ ...stage, measured }, client);
+async function measureWaitingWatches(
+  context: MeasurementContext<Options>,
+  hasHeartbeat: boolean,
+): Promise<{ readonly before: IdleUsage; readonly waiting: IdleUsage }> {
+  const { options, violations, log } = context;
+  const measuredCluster = await context.nextCluster({ nodes: 1, shards: options.shards });
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  await measuredCluster.waitUntilSettled(client);
+  const before = await measureIdleUsage({ ...context, measuredCluster }, client);
   const watchers = await startWatchers({
-    url: measured.cluster.nats.url,
+    url: measuredCluster.cluster.nats.url,
     connections: options.connections,
     watchers: options.waiting,
-    hasBeat,
-    timeoutMs: waitMs,
+    hasHeartbeat,
+    timeoutMs: pollTimeoutMs,
     prefixOf: (watcher) => `waiting/${watcher}/`,
     onEvents: () => violations.add('a watcher was told of something, and nothing happened'),
   });
-  const found = { before, waiting: await leftAlone({ ...stage, measured }, client) };
-  if (hasBeat === (watchers.beats === 0)) violations.add(`${watchers.beats} beats came`);
-  say(`${options.waiting} watches ${hasBeat ? 'with' : 'without'} beats: ${JSON.stringify(found)}`);
+  const usage = { before, waiting: await measureIdleUsage({ ...context, measuredCluster }, client) };
+  if (hasHeartbeat === (watchers.heartbeats === 0)) violations.add(`${watchers.heartbeats} beats came`);
+  log(`${options.waiting} watches ${hasHeartbeat ? 'with' : 'without'} beats: ${JSON.stringify(usage)}`);
   await watchers.close();
-  return found;
+  return usage;
 }
 
-type Spread = {
+type FanOutResult = {
   /** The times from the acknowledgement of the write until the first, the median and the last watcher has it. */
   readonly firstMs: readonly number[];
   readonly medianMs: readonly number[];
@@ -88,175 +95,185 @@ type Spread = {
 };
 
 /** Makes one change at a time, each after all watchers have received the previous one. */
-async function sameChange(stage: Stage<Options>): Promise<Spread> {
-  const { options } = stage;
-  const measured = await stage.next({ nodes: 1, shards: options.shards });
-  const client = await measured.startAll(operationTimeoutMs);
-  await measured.untilSettled(client);
-  let heardMs: number[] = [];
-  let all: () => void = () => {};
+async function measureFanOut(context: MeasurementContext<Options>): Promise<FanOutResult> {
+  const { options } = context;
+  const measuredCluster = await context.nextCluster({ nodes: 1, shards: options.shards });
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  await measuredCluster.waitUntilSettled(client);
+  let receivedMs: number[] = [];
+  let onAllReceived: () => void = () => {};
   const watchers = await startWatchers({
-    url: measured.cluster.nats.url,
+    url: measuredCluster.cluster.nats.url,
     connections: options.connections,
     watchers: options.watchers,
-    hasBeat: true,
-    timeoutMs: waitMs,
+    hasHeartbeat: true,
+    timeoutMs: pollTimeoutMs,
     prefixOf: () => 'same/',
     onEvents: (_keys, atMs) => {
-      heardMs.push(atMs);
-      if (heardMs.length === options.watchers) all();
+      receivedMs.push(atMs);
+      if (receivedMs.length === options.watchers) onAllReceived();
     },
   });
   const [firstMs, medianMs, lastMs]: [number[], number[], number[]] = [[], [], []];
-  const processorNow = (): number => 1000 * processorSeconds(measured.pidOf(measured.nodeIds[0] ?? ''));
+  const cpuNowMs = (): number => 1000 * cpuSeconds(measuredCluster.pidOf(measuredCluster.nodeIds[0] ?? ''));
   let beforeMs = 0;
   for (let change = -warmups; change < options.changes; change++) {
-    if (change === 0) beforeMs = processorNow();
-    heardMs = [];
-    const isHeard = new Promise<void>((resolve) => {
-      all = resolve;
+    if (change === 0) beforeMs = cpuNowMs();
+    receivedMs = [];
+    const allReceived = new Promise<void>((resolve) => {
+      onAllReceived = resolve;
     });
     await client.put(bucket, 'same/key', `value ${change}`);
     const ackedMs = performance.now();
-    await isHeard;
+    await allReceived;
     // The watchers' next requests are part of the cost.
-    await sleep(betweenMs);
+    await sleep(changeGapMs);
     if (change < 0) continue;
-    const { p50, max } = summaryOf(heardMs);
-    firstMs.push((heardMs[0] as number) - ackedMs);
+    const { p50, max } = summaryOf(receivedMs);
+    firstMs.push((receivedMs[0] as number) - ackedMs);
     medianMs.push(p50 - ackedMs);
     lastMs.push(max - ackedMs);
   }
-  const processorMs = (processorNow() - beforeMs) / options.changes;
+  const processorMs = (cpuNowMs() - beforeMs) / options.changes;
   await watchers.close();
   return { firstMs, medianMs, lastMs, processorMs };
 }
 
-type Told = { sentMs: number; ackedMs: number; heardMs: number };
-type Delays = { readonly name: string; readonly acked: Summary; readonly heard: Summary; readonly between: Summary };
+type WriteTiming = { sentMs: number; ackedMs: number; receivedMs: number };
+type DeliveryDelays = {
+  readonly name: string;
+  readonly acked: PercentileSummary;
+  readonly heard: PercentileSummary;
+  readonly between: PercentileSummary;
+};
 
 /** The delivery delays of writes to one watcher, in a cluster of three. */
-async function delays(stage: Stage<Options>): Promise<readonly Delays[]> {
-  const { options, violations } = stage;
-  const measured = await stage.next({ nodes: 3, shards: options.shards });
-  const client = await measured.startAll(operationTimeoutMs);
-  await measured.untilSettled(client);
-  const told = new Map<string, Told>();
-  let onHeard: () => void = () => {};
+async function measureDelays(context: MeasurementContext<Options>): Promise<readonly DeliveryDelays[]> {
+  const { options, violations } = context;
+  const measuredCluster = await context.nextCluster({ nodes: 3, shards: options.shards });
+  const client = await measuredCluster.startAll(operationTimeoutMs);
+  await measuredCluster.waitUntilSettled(client);
+  const timings = new Map<string, WriteTiming>();
+  let onReceived: () => void = () => {};
   const watcher = await startWatchers({
-    url: measured.cluster.nats.url,
+    url: measuredCluster.cluster.nats.url,
     connections: 1,
     watchers: 1,
-    hasBeat: true,
-    timeoutMs: waitMs,
+    hasHeartbeat: true,
+    timeoutMs: pollTimeoutMs,
     prefixOf: () => 'told/',
     onEvents: (keys, atMs) => {
-      for (const key of keys) (told.get(key) as Told).heardMs = atMs;
-      onHeard();
+      for (const key of keys) (timings.get(key) as WriteTiming).receivedMs = atMs;
+      onReceived();
     },
   });
   const write = async (key: string): Promise<void> => {
-    const one: Told = { sentMs: performance.now(), ackedMs: Number.NaN, heardMs: Number.NaN };
-    told.set(key, one);
+    const timing: WriteTiming = { sentMs: performance.now(), ackedMs: Number.NaN, receivedMs: Number.NaN };
+    timings.set(key, timing);
     await client.put(bucket, key, 'a value');
-    one.ackedMs = performance.now();
+    timing.ackedMs = performance.now();
   };
-  const untilHeard = async (key: string): Promise<void> => {
-    while (Number.isNaN((told.get(key) as Told).heardMs)) {
+  const waitUntilReceived = async (key: string): Promise<void> => {
+    while (Number.isNaN((timings.get(key) as WriteTiming).receivedMs)) {
       await new Promise<void>((resolve) => {
-        onHeard = resolve;
+        onReceived = resolve;
       });
     }
   };
-  const single = async (at: number): Promise<void> => {
-    const key = `told/single/${at}`;
+  const writeAndWait = async (index: number): Promise<void> => {
+    const key = `told/single/${index}`;
     await write(key);
-    await untilHeard(key);
+    await waitUntilReceived(key);
   };
-  const steady = async (count: number): Promise<void> => {
-    const beganMs = performance.now();
+  const writeSteadily = async (count: number): Promise<void> => {
+    const startedMs = performance.now();
     const writes: Promise<void>[] = [];
-    for (let at = 0; at < count; at++) {
-      const leftMs = beganMs + (1000 * at) / options.rate - performance.now();
-      if (leftMs > 0) await sleep(leftMs);
-      writes.push(write(`told/steady/${at}`));
+    for (let index = 0; index < count; index++) {
+      const remainingMs = startedMs + (1000 * index) / options.rate - performance.now();
+      if (remainingMs > 0) await sleep(remainingMs);
+      writes.push(write(`told/steady/${index}`));
     }
     await Promise.all(writes);
-    for (let at = 0; at < count; at++) await untilHeard(`told/steady/${at}`);
+    for (let index = 0; index < count; index++) await waitUntilReceived(`told/steady/${index}`);
   };
-  const found: Delays[] = [];
-  const take = (name: string): void => {
-    const all = [...told.values()];
-    told.clear();
+  const results: DeliveryDelays[] = [];
+  const summarize = (name: string): void => {
+    const all = [...timings.values()];
+    timings.clear();
     if (all.length !== options.writes) violations.add(`${name}: ${all.length} writes`);
-    found.push({
+    results.push({
       name,
       acked: summaryOf(all.map(({ sentMs, ackedMs }) => ackedMs - sentMs)),
-      heard: summaryOf(all.map(({ sentMs, heardMs }) => heardMs - sentMs)),
-      between: summaryOf(all.map(({ ackedMs, heardMs }) => heardMs - ackedMs)),
+      heard: summaryOf(all.map(({ sentMs, receivedMs }) => receivedMs - sentMs)),
+      between: summaryOf(all.map(({ ackedMs, receivedMs }) => receivedMs - ackedMs)),
     });
   };
-  for (let at = 0; at < warmups; at++) await single(at);
-  told.clear();
-  for (let at = 0; at < options.writes; at++) await single(at);
-  take('one at a time');
-  await steady(options.writes);
-  take(`${options.rate} a second`);
+  for (let index = 0; index < warmups; index++) await writeAndWait(index);
+  timings.clear();
+  for (let index = 0; index < options.writes; index++) await writeAndWait(index);
+  summarize('one at a time');
+  await writeSteadily(options.writes);
+  summarize(`${options.rate} a second`);
   await watcher.close();
-  return found;
+  return results;
 }
 
-const shownPair = ({ p50, p99 }: Summary): readonly string[] => [p50.toFixed(2), p99.toFixed(2)];
+const formatPair = ({ p50, p99 }: PercentileSummary): readonly string[] => [p50.toFixed(2), p99.toFixed(2)];
 
-async function measure(stage: Stage<Options>): Promise<Measurement> {
-  checkProcessorTime();
-  const { options, say } = stage;
-  const told = await delays(stage);
-  say('one watcher has heard of all writes');
-  const same = await sameChange(stage);
-  say(`${options.watchers} watchers have heard of all changes`);
-  const alone = [
-    { name: 'without beats', ...(await waiting(stage, false)) },
-    { name: 'with beats', ...(await waiting(stage, true)) },
+async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
+  requireCpuTime();
+  const { options, log } = context;
+  const deliveryDelays = await measureDelays(context);
+  log('one watcher has heard of all writes');
+  const fanOut = await measureFanOut(context);
+  log(`${options.watchers} watchers have heard of all changes`);
+  const idleUsages = [
+    { name: 'without beats', ...(await measureWaitingWatches(context, false)) },
+    { name: 'with beats', ...(await measureWaitingWatches(context, true)) },
   ];
-  const sections: readonly Section[] = [
+  const sections: readonly ReportSection[] = [
     {
       title: 'Writes that one watcher hears of, in ms',
       columns: ['', 'WRITE TO ACK P50', 'P99', 'WRITE TO EVENT P50', 'P99', 'ACK TO EVENT P50', 'P99'],
-      rows: told.map(({ name, acked, heard, between }) => [name, ...[acked, heard, between].flatMap(shownPair)]),
+      rows: deliveryDelays.map(({ name, acked, heard, between }) => [
+        name,
+        ...[acked, heard, between].flatMap(formatPair),
+      ]),
     },
     {
       title: `One change and ${formatCount(options.watchers)} watchers at one node, in ms after the acknowledgement`,
       columns: ['', 'P50', 'P99'],
       rows: [
-        ['the first has it', ...shownPair(summaryOf(same.firstMs))],
-        ['half of them have it', ...shownPair(summaryOf(same.medianMs))],
-        ['the last has it', ...shownPair(summaryOf(same.lastMs))],
-        ['processor time of the node', same.processorMs.toFixed(1), '-'],
+        ['the first has it', ...formatPair(summaryOf(fanOut.firstMs))],
+        ['half of them have it', ...formatPair(summaryOf(fanOut.medianMs))],
+        ['the last has it', ...formatPair(summaryOf(fanOut.lastMs))],
+        ['processor time of the node', fanOut.processorMs.toFixed(1), '-'],
       ],
     },
     {
       title: `${formatCount(options.waiting)} watches that wait at one node, beside the same node before`,
       columns: ['', 'CPU BEFORE', 'CPU', 'MORE', 'TARGET', 'MB BEFORE', 'MB', 'MORE', 'TARGET'],
-      rows: alone.map(({ name, before, waiting: now }) => [
+      rows: idleUsages.map(({ name, before, waiting: withWatches }) => [
         name,
-        ...[before.percent, now.percent, now.percent - before.percent].map((one) => `${one.toFixed(2)} %`),
+        ...[before.percent, withWatches.percent, withWatches.percent - before.percent].map(
+          (percent) => `${percent.toFixed(2)} %`,
+        ),
         `${target.percent} %`,
         before.megabytes.toFixed(0),
-        now.megabytes.toFixed(0),
-        (now.megabytes - before.megabytes).toFixed(0),
+        withWatches.megabytes.toFixed(0),
+        (withWatches.megabytes - before.megabytes).toFixed(0),
         target.megabytes,
       ]),
     },
   ];
-  return { sections, facts: { delays: told, sameChange: same, waiting: alone } };
+  return { sections, stats: { delays: deliveryDelays, sameChange: fanOut, waiting: idleUsages } };
 }
 
-const program: Program<typeof specs> = {
+const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'watch',
   summary: 'the cost of idle watches, and the latency of change notifications',
-  specs,
-  clusterOf: ({ shards }) => ({ shards }),
+  optionSpecs,
+  clusterOptionsOf: ({ shards }) => ({ shards }),
   measure,
 };
-main(program);
+runProgram(program);

@@ -20,20 +20,20 @@ type Heard = { readonly subject: string; readonly op: string; readonly key: stri
 
 /** Collects the messages that arrive from now on. */
 async function listen(connection: NatsConnection, ...subjects: readonly string[]): Promise<Heard[]> {
-  const heard: Heard[] = [];
+  const received: Heard[] = [];
   for (const subject of subjects) {
     const callback = (_: unknown, message: { readonly subject: string; readonly data: Uint8Array }): void => {
-      heard.push({ subject: message.subject, ...JSON.parse(Buffer.from(message.data).toString()) });
+      received.push({ subject: message.subject, ...JSON.parse(Buffer.from(message.data).toString()) });
     };
     connection.subscribe(subject, { callback });
   }
   await connection.flush();
-  return heard;
+  return received;
 }
 
-const untilHeard = (heard: readonly Heard[], isEnough: () => boolean): Promise<unknown> =>
+const untilReceived = (received: readonly Heard[], isEnough: () => boolean): Promise<unknown> =>
   until('enough is heard', isEnough).catch(() => {
-    throw new Error(`heard only ${JSON.stringify(heard.slice(-20))}`);
+    throw new Error(`heard only ${JSON.stringify(received.slice(-20))}`);
   });
 
 /** Retries the same write until it gets a response, so that its outcome is known across leader changes. */
@@ -41,9 +41,9 @@ async function write(connection: NatsConnection, operation: string, key: string,
   const requestId = `${operation}-${key}-${value}`;
   const body = JSON.stringify({ key, requestId, ...(operation === 'put' ? { value } : {}) });
   for (const endMs = performance.now() + 60_000; performance.now() < endMs; await sleep(50)) {
-    const answer = await connection.request(`kv.${operation}.orders`, body, { timeout: 6000 }).catch(() => undefined);
-    if (answer === undefined || answer.headers?.get('Nats-Service-Error')) continue;
-    return JSON.parse(Buffer.from(answer.data).toString()).revision;
+    const response = await connection.request(`kv.${operation}.orders`, body, { timeout: 6000 }).catch(() => undefined);
+    if (response === undefined || response.headers?.get('Nats-Service-Error')) continue;
+    return JSON.parse(Buffer.from(response.data).toString()).revision;
   }
   throw new Error(`${operation} ${key} is not answered`);
 }
@@ -65,11 +65,13 @@ t.test('each change reaches the subscribers that it concerns', async (t) => {
   const last = await write(shop, 'del', 'eu.17');
   for (const key of ['office.1', 'web.1']) await done('-b', 'carts', 'put', key, 'x');
   await done('put', 'silent', 'x');
-  await untilHeard(ofShop, () => ofShop.some(({ op }) => op === 'expire'));
-  await untilHeard(ofWeb, () => ofWeb.length > 0);
-  await untilHeard(ofAdmin, () => ofAdmin.some(({ key }) => key === 'office.1'));
+  await untilReceived(ofShop, () => ofShop.some(({ op }) => op === 'expire'));
+  await untilReceived(ofWeb, () => ofWeb.length > 0);
+  await untilReceived(ofAdmin, () => ofAdmin.some(({ key }) => key === 'office.1'));
   const of = (key: string): readonly string[] =>
-    ofShop.filter((heard) => heard.key === key).map(({ subject, op, revision }) => `${subject} ${op} ${revision}`);
+    ofShop
+      .filter((received) => received.key === key)
+      .map(({ subject, op, revision }) => `${subject} ${op} ${revision}`);
   t.strictSame(of('eu.17'), [`kv-changed.orders.eu.17 put ${first}`, `kv-changed.orders.eu.17 del ${last}`]);
   t.strictSame(of('a blank'), [`kv-changed.orders put ${second}`]);
   t.strictSame(
@@ -94,7 +96,7 @@ t.test('each change reaches the subscribers that it concerns', async (t) => {
 
 t.test('an application may neither listen to other buckets nor announce anything', async (t) => {
   const [shop, admin] = [await client('app-shop'), await client('admin')];
-  const heard = await listen(admin, 'kv-changed.>');
+  const received = await listen(admin, 'kv-changed.>');
   const refusals: string[] = [];
   void (async () => {
     for await (const { type, permissionContext } of shop.status()) {
@@ -110,7 +112,7 @@ t.test('an application may neither listen to other buckets nor announce anything
     shop.subscribe(subject, { callback: () => {} });
   }
   await shop.flush();
-  await untilHeard(heard, () => refusals.length >= 5 && heard.length > 0);
+  await untilReceived(received, () => refusals.length >= 5 && received.length > 0);
   t.strictSame(refusals.sort(), [
     'publish kv-changed.orders',
     'publish kv-changed.orders.eu.17',
@@ -122,7 +124,7 @@ t.test('an application may neither listen to other buckets nor announce anything
   await Promise.all(Array.from({ length: 50 }, () => shop.request('kv.get.orders.quiet', '', { timeout: 6000 })));
   await admin.flush();
   t.strictSame(
-    heard.map(({ subject, op }) => `${subject} ${op}`),
+    received.map(({ subject, op }) => `${subject} ${op}`),
     ['kv-changed.orders.quiet put'],
     'the one that is true',
   );
@@ -130,7 +132,7 @@ t.test('an application may neither listen to other buckets nor announce anything
 
 t.test('across leader changes no change is announced twice, and none is missing once leaders are stable', async (t) => {
   const shop = await client('app-shop');
-  const heard = await listen(shop, 'kv-changed.orders.>');
+  const received = await listen(shop, 'kv-changed.orders.>');
   const revisions = new Map<string, number>();
   let isOver = false;
   const writer = async (name: string): Promise<void> => {
@@ -149,17 +151,17 @@ t.test('across leader changes no change is announced twice, and none is missing 
   await until('writes go on', () => revisions.size >= beforeKill + 300);
   isOver = true;
   await Promise.all(writers);
-  const before = heard.length;
+  const before = received.length;
   for (let at = 0; at < 50; at++) revisions.set(`late.${at}`, await write(shop, 'put', `late.${at}`, 'x'));
-  await untilHeard(heard, () => heard.filter(({ key }) => key.startsWith('late.')).length >= 50);
+  await untilReceived(received, () => received.filter(({ key }) => key.startsWith('late.')).length >= 50);
 
-  const told = heard.map(({ key, revision }) => `${key} ${revision}`);
+  const told = received.map(({ key, revision }) => `${key} ${revision}`);
   t.equal(new Set(told).size, told.length, 'each once');
   t.ok(
-    heard.every(({ key, revision }) => revisions.get(key) === revision),
+    received.every(({ key, revision }) => revisions.get(key) === revision),
     'with the revision that the writer got',
   );
-  const missing = revisions.size - heard.length;
+  const missing = revisions.size - received.length;
   t.comment(`${before} changes heard while leaders changed, ${missing} not`);
   t.ok(missing < revisions.size / 10, `${missing} of ${revisions.size} were lost with their leader`);
 });

@@ -4,7 +4,7 @@
  */
 import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
-import { allNew } from '../support/cluster.js';
+import { isAtNewestLevel } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
@@ -16,7 +16,7 @@ t.test('a client outlives the history of its cluster', async (t) => {
     await cluster.signal('n1', 'SIGTERM');
     meanwhile();
     cluster.startNode('n1');
-    await cluster.untilLed(allNew);
+    await cluster.untilLed(isAtNewestLevel);
     for (const name of buckets) await cluster.output('bucket', 'create', name);
   };
   const wipe = (): void => rmSync(data, { recursive: true });

@@ -71,9 +71,9 @@ async function missing(client: RingraftClient, written: Written): Promise<readon
 }
 
 async function viewOf(client: RingraftClient): Promise<ClusterView> {
-  const answer = await client.manage({ op: 'view' });
-  if ('view' in answer) return answer.view;
-  throw new Error(JSON.stringify(answer));
+  const response = await client.manage({ op: 'view' });
+  if ('view' in response) return response.view;
+  throw new Error(JSON.stringify(response));
 }
 
 const isVoting = ({ role, leaderNode }: ShardStatus): boolean =>
@@ -88,13 +88,13 @@ async function untilView(
   cluster: TestCluster,
   client: RingraftClient,
   what: string,
-  isWanted: (view: ClusterView) => boolean,
+  matches: (view: ClusterView) => boolean,
 ): Promise<ClusterView> {
   let view = await viewOf(client);
   try {
     await until(what, async () => {
       view = await viewOf(client);
-      return isWanted(view);
+      return matches(view);
     });
     return view;
   } catch (error) {

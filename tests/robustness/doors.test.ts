@@ -8,7 +8,7 @@
 import t from '#tap';
 import { openCluster, runDoors } from '../support/doors/run.js';
 import { surfaceOf } from '../support/doors/surface.js';
-import { faultsOutsideModel } from '../support/doors/unmodelled.js';
+import { problemsOutsideModel } from '../support/doors/unmodelled.js';
 import { testSeed } from '../support/seed.js';
 
 const opened = await openCluster(testSeed);
@@ -27,10 +27,10 @@ t.test('the test knows every public method, option, field and command', async (t
 });
 
 t.test('calls outside the model refuse unknown, misspelt and mistyped options', async (t) => {
-  for (const [call, faults] of await faultsOutsideModel(opened)) t.same(faults, [], call);
+  for (const [call, faults] of await problemsOutsideModel(opened)) t.same(faults, [], call);
 });
 
 t.test('every API agrees with the model', async (t) => {
   const steps = await runDoors(opened, { percent: 10, kvctlPercent: 4 });
-  for (const [door, count] of steps) t.ok(count > 0, `${door}: ${count} steps`);
+  for (const [api, count] of steps) t.ok(count > 0, `${api}: ${count} steps`);
 });

@@ -8,8 +8,8 @@ import { basename, join } from 'node:path';
 import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { SmallDisk } from '../../src/tools/faults/index.js';
-import { allNew, TestCluster } from '../support/cluster.js';
-import { withoutSmallDisk as skip } from '../support/small-disk.js';
+import { isAtNewestLevel, TestCluster } from '../support/cluster.js';
+import { smallDiskSkipReason as skip } from '../support/small-disk.js';
 import { until } from '../support/until.js';
 
 const mebibyte = 1024 * 1024;
@@ -59,7 +59,7 @@ class SmallCluster {
     });
     t.equal(disks.length, nodes);
     for (const id of cluster.nodeIds) cluster.startNode(id);
-    await cluster.untilLed(allNew);
+    await cluster.untilLed(isAtNewestLevel);
     return new SmallCluster(cluster, await cluster.client(), disks, earlierLogs);
   }
 
@@ -90,8 +90,8 @@ class SmallCluster {
   }
 
   async untilAtMost(mebibytes: number): Promise<void> {
-    const isSo = (): boolean => Math.max(...this.valueMebibytes) <= mebibytes;
-    await until(`value files take at most ${mebibytes} MiB`, isSo).catch((error: Error) => {
+    const condition = (): boolean => Math.max(...this.valueMebibytes) <= mebibytes;
+    await until(`value files take at most ${mebibytes} MiB`, condition).catch((error: Error) => {
       throw new Error(`${error.message}; ${this.disks.map(describe).join('; ')}`, { cause: error.cause });
     });
   }

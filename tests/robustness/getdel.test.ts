@@ -16,8 +16,8 @@ t.test('each value goes to one of many concurrent callers, also while leaders di
   const askers = await Promise.all([client, cluster.client(), cluster.client()]);
   const taken = new Map<string, string[]>(keys.map((key) => [key, []]));
   const asking = keys.flatMap((key) =>
-    askers.map(async (asker) => {
-      const found = await asker.getdel('default', key);
+    askers.map(async (requester) => {
+      const found = await requester.getdel('default', key);
       if (found !== undefined) taken.get(key)?.push(found.value.toString());
     }),
   );
@@ -32,7 +32,7 @@ t.test('each value goes to one of many concurrent callers, also while leaders di
 });
 
 /** Sends one request to the public API and returns its response. */
-async function ask(subject: string, headers: Record<string, string> = {}): Promise<BusMessage> {
+async function sendRequest(subject: string, headers: Record<string, string> = {}): Promise<BusMessage> {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
   const inbox = bus.newInbox();
   try {
@@ -48,7 +48,7 @@ async function ask(subject: string, headers: Record<string, string> = {}): Promi
 t.test('getdel works through the NATS API and kvctl, and when retried with the same request id', async (t) => {
   const { revision } = await client.put('default', 'a', 'first');
   const named = { 'Kv-Request-Id': 'once' };
-  const first = await ask('kv.getdel.default.a', named);
+  const first = await sendRequest('kv.getdel.default.a', named);
   t.equal(first.payload.toString(), 'first');
   t.ok(Number(first.headers?.['Kv-Revision']) > revision);
   await client.put('default', 'a', 'second');
@@ -57,5 +57,5 @@ t.test('getdel works through the NATS API and kvctl, and when retried with the s
   const next = await cluster.kvctl(['getdel', 'a', '-o', 'json']);
   t.match(JSON.parse(next.stdout.toString()), { key: 'a', value: 'second' });
   t.match(await cluster.kvctl(['getdel', 'a']), { code: 3, stderr: /NOT_FOUND: no such key/ });
-  t.equal((await ask('kv.getdel.default.a')).headers?.['Nats-Service-Error-Code'], '404');
+  t.equal((await sendRequest('kv.getdel.default.a')).headers?.['Nats-Service-Error-Code'], '404');
 });

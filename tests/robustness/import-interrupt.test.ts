@@ -10,7 +10,7 @@ import { until } from '../support/until.js';
 t.test('Ctrl-C prints --from-line while the input stays open', async (t) => {
   const cluster = await readyCluster(t, { nodes: 1, shards: 1, inProcess: true });
   const client = await cluster.client();
-  const child = spawn(process.execPath, [kvctlPath, ...cluster.target, 'import', '--format', 'ndjson']);
+  const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'import', '--format', 'ndjson']);
   t.teardown(() => void child.kill('SIGKILL'));
   const ended = Promise.all([once(child, 'exit'), text(child.stderr)]);
   const lines = Array.from({ length: 5000 }, (_, at) => `{"key":"k${at}","value":"${'v'.repeat(300)}"}\n`);

@@ -52,7 +52,7 @@ t.test('a repeated import stores the file after an interrupt, a kill or a dead n
   const path = join(cluster.directory, 'users.ndjson');
   const fromInput = ['import', '--format', 'ndjson'];
   const start = () => {
-    const child = spawn(process.execPath, [kvctlPath, ...cluster.target, '-t', '60s', ...fromInput]);
+    const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, '-t', '60s', ...fromInput]);
     t.teardown(() => child.kill('SIGKILL'));
     // A killed import leaves its input unread.
     child.stdin.on('error', () => {});

@@ -29,12 +29,12 @@ async function digestsIn(items: AsyncIterable<object>, count: number): Promise<r
 
 /** A consumer of a sharded bucket can meet the value already when it is created. */
 async function refusalOfPull(nats: NatsConnection, bucket: string, key: string): Promise<string | undefined> {
-  const ask = (verb: string, body: object) =>
+  const sendRequest = (verb: string, body: object) =>
     nats.request(`$JS.API.CONSUMER.${verb}.KV_${bucket}.puller`, JSON.stringify(body), { timeout: timeoutMs });
   const config = { name: 'puller', ack_policy: 'none', filter_subject: `$KV.${bucket}.${key}` };
-  const created = await ask('CREATE', { stream_name: `KV_${bucket}`, config });
+  const created = await sendRequest('CREATE', { stream_name: `KV_${bucket}`, config });
   const { error } = created.json<{ error?: { description: string } }>();
-  return error?.description ?? (await ask('MSG.NEXT', { batch: 1 })).headers?.description;
+  return error?.description ?? (await sendRequest('MSG.NEXT', { batch: 1 })).headers?.description;
 }
 
 t.test('max_payload is lowered, and raised again', async (t) => {

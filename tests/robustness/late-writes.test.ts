@@ -14,10 +14,10 @@ import {
   killLocalCluster,
   type LocalState,
   localFaultTarget,
+  realSystem,
   serversOf,
   startLocalCluster,
-  systemPorts,
-  untilReady,
+  waitUntilReady,
 } from '../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
@@ -41,7 +41,7 @@ const withCluster = (work: (stateDirectory: string, state: LocalState) => Promis
 
 t.test('the writes of both sides of a partition are there when it heals', (t) =>
   withCluster(async (stateDirectory, state) => {
-    await untilReady(stateDirectory, state, (ready) => connectTo(ready));
+    await waitUntilReady(stateDirectory, state, (ready) => connectTo(ready));
     const beside = async (node: string, only?: NodeId) => {
       const client = await connectTo(
         { ...state, brokers: state.brokers.filter(({ name }) => name === brokerOf(node)) },
@@ -59,9 +59,13 @@ t.test('the writes of both sides of a partition are there when it heals', (t) =>
     // A node that is partitioned before it learns of a bucket accepts no write to it.
     for (const { id } of state.nodes) await (await beside(id, id as NodeId)).get('carts', 'cart 0', { timeoutMs });
 
-    const ground = localFaultTarget(stateDirectory, state, systemPorts);
+    const ground = localFaultTarget(stateDirectory, state, realSystem);
     const groups = [['n1'], ['n2', 'n3']];
-    const split = await injectFault(ground, { kind: 'split', groups }, { seenTimeoutMs: timeoutMs, mustShow: true });
+    const split = await injectFault(
+      ground,
+      { kind: 'split', groups },
+      { evidenceTimeoutMs: timeoutMs, requiresEvidence: true },
+    );
     await Promise.all([putAll(here, 'one'), putAll(there, 'two')]);
     await removeFault(ground, split);
 

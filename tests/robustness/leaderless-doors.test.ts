@@ -18,7 +18,7 @@ import { mergeKinds } from '../../src/protocol/wire/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
 import { editChecks } from '../support/edit-checks.js';
 import { kvctl as runKvctl } from '../support/kvctl.js';
-import { mergingChecks } from '../support/merging-checks.js';
+import { leaderlessChecks } from '../support/merging-checks.js';
 import { freePort } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 
@@ -76,7 +76,7 @@ const clients: Readonly<Record<string, () => Promise<KeyClient>>> = {
 for (const [at, [name, open]] of Object.entries(clients).entries()) {
   t.test(name, async (t) => {
     const client = await open();
-    for (const [title, check] of Object.entries({ ...mergingChecks, ...editChecks }))
+    for (const [title, check] of Object.entries({ ...leaderlessChecks, ...editChecks }))
       await t.resolves(check(client, `own.${at}.`), title);
     await client.close();
   });

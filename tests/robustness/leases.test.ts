@@ -68,8 +68,8 @@ t.test('an export leaves leased keys out, and an edit in the console keeps the l
   t.notMatch(out, address);
   t.match(err, /exported 1 key\nskipped 1 key attached to a lease/);
   const { revision = 0 } = (await client.get('edited', address)) ?? {};
-  const parts = { client, clock: systemClock, timeoutMs: 30_000 };
-  await putKey(parts as never, { bucket: 'edited', name: address, text: '10.0.0.9', revision } as never);
+  const deps = { client, clock: systemClock, timeoutMs: 30_000 };
+  await putKey(deps as never, { bucket: 'edited', name: address, text: '10.0.0.9', revision } as never);
   t.equal((await client.get('edited', address))?.value.toString(), '10.0.0.9');
   t.strictSame(await keysOn('edited'), [address]);
 });

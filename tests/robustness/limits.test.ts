@@ -9,9 +9,9 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { dataCases } from '../support/limits/data-cases.js';
 import { featureCases } from '../support/limits/feature-cases.js';
 import { loadCases } from '../support/limits/load-cases.js';
-import { boundBytes, LimitedNode } from '../support/limits/node.js';
+import { LimitedNode, memoryLimitBytes } from '../support/limits/node.js';
 import { type LimitRow, limitRows } from '../support/limits/page.js';
-import { type LimitCases, Probe, type RealCase } from '../support/limits/probe.js';
+import { type LimitCases, LimitProbe, type RealNodeCase } from '../support/limits/probe.js';
 import { requestCases } from '../support/limits/request-cases.js';
 import { scanCases } from '../support/limits/scan-cases.js';
 import { peakResidentBytes } from '../support/node-memory.js';
@@ -22,12 +22,17 @@ const caseNames = Object.keys(cases);
 const rows = [...limitRows()].sort((a, b) => caseNames.indexOf(a.name) - caseNames.indexOf(b.name));
 const selected = new RegExp(process.env.LIMITS ?? '');
 
-async function goPast(t: Test, node: LimitedNode, row: LimitRow, { bucket: settings, run }: RealCase): Promise<void> {
+async function goPast(
+  t: Test,
+  node: LimitedNode,
+  row: LimitRow,
+  { bucket: settings, run }: RealNodeCase,
+): Promise<void> {
   const { client } = node;
   const bucket = `b${rows.indexOf(row)}`;
   await client.manage({ op: 'createBucket', name: bucket, ...settings });
   const before = await node.metrics();
-  await run(new Probe(t, node, row, bucket));
+  await run(new LimitProbe(t, node, row, bucket));
 
   const after = await node.metrics();
   for (const name of row.metrics) {
@@ -36,9 +41,9 @@ async function goPast(t: Test, node: LimitedNode, row: LimitRow, { bucket: setti
   }
   await client.manage({ op: 'removeBucket', name: bucket });
   await client.put('default', 'last', row.name);
-  t.equal((await node.ask('kv.get.default.last')).body.toString(), row.name, 'the node still serves');
+  t.equal((await node.request('kv.get.default.last')).body.toString(), row.name, 'the node still serves');
   const peakBytes = peakResidentBytes(node.pid);
-  t.ok(peakBytes <= boundBytes, `at most ${Math.round(peakBytes / 2 ** 20)} MiB were resident`);
+  t.ok(peakBytes <= memoryLimitBytes, `at most ${Math.round(peakBytes / 2 ** 20)} MiB were resident`);
 }
 
 t.test('every row of the page has a case, and every case a row', async (t) => {

@@ -11,15 +11,15 @@ import t from '#tap';
 import {
   findNatsServer,
   type LocalProcesses,
+  realSystem,
   startLocalCluster,
-  systemPorts,
   systemProcesses,
 } from '../../src/tools/local-cluster/index.js';
-import { inProject, small } from '../support/local-project.js';
+import { inProject, smallClusterArgs } from '../support/local-project.js';
 
 t.test('the ports are kept while they are free, and a taken port is reported but not contacted', (t) =>
   inProject(async ({ kvctl, ports, defaultPort }) => {
-    const first = await kvctl('up', ...small);
+    const first = await kvctl('up', ...smallClusterArgs);
     t.equal(first.out, `nats://127.0.0.1:${defaultPort}`);
     const before = ports();
     await kvctl('down');
@@ -37,7 +37,7 @@ t.test('the ports are kept while they are free, and a taken port is reported but
     );
     t.equal(connections, 0);
     await kvctl('down');
-    t.equal((await kvctl('up', '--fresh', ...small)).out, moved.out);
+    t.equal((await kvctl('up', '--fresh', ...smallClusterArgs)).out, moved.out);
   }),
 );
 
@@ -59,7 +59,7 @@ t.test('no node starts against a server that took the preferred port at the last
     };
     const preferred = { client: [defaultPort], leaf: [] };
     const options = { configPath, stateDirectory: join(cwd, '.ringraft'), port: 0, fresh: true, preferred };
-    await startLocalCluster(options, process.env, { ...systemPorts, processes }).finally(() => rival.close());
+    await startLocalCluster(options, process.env, { ...realSystem, processes }).finally(() => rival.close());
     t.not(ports()[0]?.[0], defaultPort);
     t.equal(connections, 0);
   }),
@@ -67,7 +67,7 @@ t.test('no node starts against a server that took the preferred port at the last
 
 t.test('a cluster that is secured keeps its name, data, ports, large values and JetStream KV API', (t) =>
   inProject(async ({ cwd, kvctl, ports }) => {
-    await kvctl('up', '--cluster', 'shop', ...small);
+    await kvctl('up', '--cluster', 'shop', ...smallClusterArgs);
     await kvctl('bucket', 'create', 'orders', '--ordered');
     await kvctl('-b', 'orders', 'put', 'first', 'chairs');
     const before = ports();

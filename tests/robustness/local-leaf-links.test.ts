@@ -12,11 +12,11 @@ import { connectFaultControl } from '../../src/tools/faults/index.js';
 import {
   killLocalCluster,
   kvdPath,
+  realSystem,
   recordAdded,
   type StartOptions,
   startLocalCluster,
   startNode,
-  systemPorts,
 } from '../../src/tools/local-cluster/index.js';
 import { kvctl } from '../support/kvctl.js';
 import { freePort } from '../support/nats-server.js';
@@ -30,17 +30,17 @@ async function startBrokers(t: Test, options: Partial<StartOptions>) {
   const stateDirectory = mkdtempSync(join(root, 'state'));
   const settings = new Map<string | undefined, readonly string[]>();
   const start = (command: string, args: readonly string[], logPath: string) => {
-    if (!args.includes(kvdPath())) return systemPorts.processes.start(command, args, logPath);
+    if (!args.includes(kvdPath())) return realSystem.processes.start(command, args, logPath);
     settings.set(
       args[args.indexOf('--node') + 1],
       args.filter((_, at) => args[at - 1] === '--set'),
     );
-    return systemPorts.processes.start('true', [], logPath);
+    return realSystem.processes.start('true', [], logPath);
   };
-  const processes = { ...systemPorts.processes, start };
+  const processes = { ...realSystem.processes, start };
   t.teardown(() => killLocalCluster(stateDirectory));
   const wanted = { configPath, stateDirectory, port: 0, fresh: true, ...options };
-  const state = await startLocalCluster(wanted, process.env, { ...systemPorts, processes });
+  const state = await startLocalCluster(wanted, process.env, { ...realSystem, processes });
   recordAdded(stateDirectory, { id: 'added', zone: 'z', weight: 1 });
   startNode(stateDirectory, 'added', processes);
   const config = loadConfig(state.configPath);

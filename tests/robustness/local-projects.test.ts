@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { findNatsServer, startDetached, systemProcesses } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath, runProgram } from '../support/cluster.js';
-import { inProject, small } from '../support/local-project.js';
+import { inProject, smallClusterArgs } from '../support/local-project.js';
 import { until } from '../support/until.js';
 
 const failureOf = (command: Promise<unknown>): Promise<string> => command.then(() => 'it succeeded', String);
@@ -22,7 +22,7 @@ t.test("the file of a stopped cluster selects programs that were started by hand
     const { out: url } = await a('up', '--shards', '1');
     await a('put', 'k', 'of a');
     await a('down');
-    await b('up', ...small);
+    await b('up', ...smallClusterArgs);
     await b('put', 'k', 'of b');
     for (const file of ['cluster.config.json', '.ringraft/cluster.config.json']) {
       t.match(
@@ -74,7 +74,7 @@ t.test("in a subdirectory, advice applies to the parent's cluster, and --foregro
 t.test('a cluster without a saved address, as release 0.3 leaves it, keeps its address and can be secured', (t) =>
   inProject(async ({ cwd, kvctl, ports }) => {
     const forgetAddress = (): void => rmSync(join(cwd, '.ringraft', 'address.json'));
-    const { out: url } = await kvctl('up', '--port', '0', ...small);
+    const { out: url } = await kvctl('up', '--port', '0', ...smallClusterArgs);
     await kvctl('put', 'k', 'v');
     const before = ports();
     forgetAddress();

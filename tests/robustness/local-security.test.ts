@@ -9,13 +9,13 @@ import { systemClock } from '../../src/base/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { readState, startLocalCluster, systemProcesses } from '../../src/tools/local-cluster/index.js';
-import { inProject, small } from '../support/local-project.js';
+import { inProject, smallClusterArgs } from '../support/local-project.js';
 import { until } from '../support/until.js';
 
 t.test('the advice and the logins of a secured local cluster lead to that cluster', (t) =>
   inProject(async ({ cwd, kvctl, kvctlIn }) => {
     const [keys, state] = [join(cwd, 'keys'), join(cwd, '.ringraft')];
-    await kvctl('up', ...small);
+    await kvctl('up', ...smallClusterArgs);
     t.match((await kvctl('init', '--secure', 'keys')).out, `\`kvctl down && kvctl up --secure ${keys}\``);
     await kvctl('down');
     const { out: url } = await kvctl('up', '--secure', 'keys');
@@ -44,7 +44,7 @@ t.test('the advice and the logins of a secured local cluster lead to that cluste
 
     await kvctl('down');
     t.match(
-      (await kvctl('up', '--fresh', ...small)).err,
+      (await kvctl('up', '--fresh', ...smallClusterArgs)).err,
       `warning: the new cluster is NOT secured, unlike the previous one. To keep security, run \`kvctl down && kvctl up --fresh --secure ${keys}\`\n`,
     );
     await kvctl('down');
@@ -54,7 +54,7 @@ t.test('the advice and the logins of a secured local cluster lead to that cluste
 
 t.test('init --secure takes over the local cluster only if --nodes names its members', (t) =>
   inProject(async ({ cwd, kvctl }) => {
-    await kvctl('up', '--port', '0', ...small);
+    await kvctl('up', '--port', '0', ...smallClusterArgs);
     await kvctl('down');
     const three = join(cwd, 'three');
     const { out, err } = await kvctl('init', '--secure', 'three', '--nodes', '3');

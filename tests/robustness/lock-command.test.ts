@@ -26,7 +26,7 @@ echo finished`;
 function begin(name: string, script: string, isAtTerminal: boolean) {
   const file = join(cluster.directory, `${name}.sh`);
   writeFileSync(file, script);
-  const args = [kvctlPath, ...cluster.target, 'lock', name, '--', 'sh', file];
+  const args = [kvctlPath, ...cluster.targetArgs, 'lock', name, '--', 'sh', file];
   const line = `exec ${[process.execPath, ...args].map((word) => `'${word}'`).join(' ')}`;
   const child = isAtTerminal
     ? spawn('script', ['-qec', line, '/dev/null'])

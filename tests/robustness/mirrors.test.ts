@@ -11,12 +11,12 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { ClusterTarget, endMirror } from '../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { Link } from '../support/link.js';
-import { follows, untilMirror } from '../support/mirror-status.js';
+import { SiteLink } from '../support/link.js';
+import { isFollowing, untilMirror } from '../support/mirror-status.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-const link = await Link.open();
+const link = await SiteLink.open();
 t.teardown(() => link.close());
 const site = (shards: number, inProcess = ['n1']) => readyCluster(t, { nodes: 1, shards, inProcess });
 // Oslo's node is a process, because a test kills it.
@@ -120,7 +120,7 @@ t.test("the mirror's own rules neither change nor stop it, and a forced promotio
 t.test('a mirror whose promotion was interrupted fails until the promotion is finished', async (t) => {
   await paris.output('bucket', 'create', 'halted');
   await create(oslo, 'halted', paris);
-  await untilMirror(oslo, 'halted', follows);
+  await untilMirror(oslo, 'halted', isFollowing);
   const [bucket, { map }] = await Promise.all([bucketOf(target, 'halted'), target.map()]);
   await endMirror(new ClusterTarget({ clock: systemClock, client: target, bucket, map }));
   await untilMirror(oslo, 'halted', ({ problem = '' }) => /kvctl mirror promote/.test(problem));
@@ -128,7 +128,7 @@ t.test('a mirror whose promotion was interrupted fails until the promotion is fi
 });
 
 t.test('a bucket follows neither itself, nor its own mirror, nor as a third site', async (t) => {
-  link.leadTo(oslo.nats.url);
+  link.forwardTo(oslo.nats.url);
   t.match(await oslo.kvctl(['mirror', 'create', 'loop', '--from', link.url]), { code: 4, stderr: /mirror itself/ });
   const overWebSocket = await oslo.kvctl(['mirror', 'create', 'web', '--from', link.url.replace('nats:', 'ws:')]);
   t.match(overWebSocket, { code: 4, stderr: /mirror itself/ }, 'the address is tried over TCP');
@@ -151,7 +151,7 @@ t.test('a bucket follows neither itself, nor its own mirror, nor as a third site
 
 t.test('a mirror keeps its data when its source diverges, until a resync or a promotion', async (t) => {
   const names = ['orders', 'bills'];
-  link.leadTo(paris.nats.url);
+  link.forwardTo(paris.nats.url);
   for (const name of names) {
     await paris.output('bucket', 'create', name, '--ttl', '2h');
     await rome.output('bucket', 'create', name);
@@ -159,7 +159,7 @@ t.test('a mirror keeps its data when its source diverges, until a resync or a pr
     await third.put(name, 'new', '1');
     await oslo.output('mirror', 'create', name, '--from', link.url);
   }
-  for (const name of names) await untilMirror(oslo, name, follows);
+  for (const name of names) await untilMirror(oslo, name, isFollowing);
   await paris.output('bucket', 'rm', 'orders', '--yes');
   await untilMirror(oslo, 'orders', ({ state }) => state === 'fails');
   t.same(await keysOf(target, 'orders'), ['old'], 'a missing source deletes nothing');
@@ -167,12 +167,12 @@ t.test('a mirror keeps its data when its source diverges, until a resync or a pr
   await source.put('orders', 'replaced', '1');
   await untilKeys('orders', 'replaced');
 
-  link.cut();
-  link.leadTo(rome.nats.url);
+  link.partition();
+  link.forwardTo(rome.nats.url);
   link.heal();
   const hasDiverged = ({ problem = '' }) => /diverged.*mirror promote.*mirror resync/.test(problem);
   for (const name of names) await untilMirror(oslo, name, hasDiverged);
-  link.cut();
+  link.partition();
   await oslo.signal('n1', 'SIGKILL');
   oslo.startNode('n1');
   const metric = /ringraft_mirror_diverged\{[^}]*bucket="orders"[^}]*\} 1/;
@@ -190,5 +190,5 @@ t.test('a mirror keeps its data when its source diverges, until a resync or a pr
   t.match(await oslo.kvctl(['mirror', 'resync', 'orders']), { code: 2, stderr: /--yes/ });
   await oslo.output('mirror', 'resync', 'orders', '--yes');
   await untilKeys('orders', 'new');
-  await untilMirror(oslo, 'orders', follows);
+  await untilMirror(oslo, 'orders', isFollowing);
 });

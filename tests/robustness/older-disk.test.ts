@@ -6,7 +6,14 @@ import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';
-import { areRebuilt, load, replicaIds, shards, untilStatus, type Written } from '../support/repair-fixture.js';
+import {
+  areRebuilt,
+  loadKeys,
+  replicaIds,
+  shards,
+  untilStatus,
+  type WrittenValues,
+} from '../support/repair-fixture.js';
 
 t.test('a node from an older copy of its data directory is rebuilt, and says so', async (t) => {
   const cluster = await readyCluster(t, {
@@ -15,9 +22,9 @@ t.test('a node from an older copy of its data directory is rebuilt, and says so'
     settings: { management: { leaders: 'spread' } },
   });
   const client = await cluster.client();
-  const written: Written = new Map();
+  const written: WrittenValues = new Map();
   const data = cluster.dataDirectoryOf('n3');
-  await load(client, written, 'before/', 100);
+  await loadKeys(client, written, 'before/', 100);
   await cluster.signal('n3', 'SIGTERM');
   cpSync(data, `${data}.image`, { recursive: true });
   cluster.startNode('n3');
@@ -25,7 +32,7 @@ t.test('a node from an older copy of its data directory is rebuilt, and says so'
   // The other nodes can commit the next writes alone. They have proof of the rollback only if this node has taken part
   // since the copy.
   await untilStatus(cluster, client, 'n3', ({ shards }) => shards.some(({ role }) => role === 'leader'));
-  await load(client, written, 'after/', 100);
+  await loadKeys(client, written, 'after/', 100);
   await cluster.signal('n3', 'SIGKILL');
   rmSync(data, { recursive: true });
   cpSync(`${data}.image`, data, { recursive: true });

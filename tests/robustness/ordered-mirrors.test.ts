@@ -10,8 +10,8 @@ import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { fetchBucket } from '../../src/client/admin/index.js';
 import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../src/protocol/wire/index.js';
-import { Link } from '../support/link.js';
-import { follows, untilMirror } from '../support/mirror-status.js';
+import { SiteLink } from '../support/link.js';
+import { isFollowing, untilMirror } from '../support/mirror-status.js';
 import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
@@ -68,11 +68,11 @@ async function startSite(shards: number, maxPayload: string, inProcess: readonly
   };
 }
 
-const link = await Link.open();
+const link = await SiteLink.open();
 t.teardown(() => link.close());
 // Oslo's node is a process, because a test kills it.
 const [paris, oslo] = await Promise.all([startSite(2, '2MB', ['n1']), startSite(3, '1MB', [])]);
-link.leadTo(paris.cluster.nats.url);
+link.forwardTo(paris.cluster.nats.url);
 
 const mirror = (name: string, ...more: string[]) =>
   oslo.cluster.kvctl(['mirror', 'create', name, '--from', link.url, ...more]);
@@ -166,12 +166,12 @@ t.test('a mirror resumes after a crash, and drops what its source has purged', a
   await paris.purge('stock', 'item.399');
   await paris.purge('stock', 'item.1', { keep: 1 });
   t.equal((await untilAlike('stock')).length, 1593);
-  link.cut();
+  link.partition();
   await paris.purge('stock', 'item.200');
   await source.put('item.201', 'later');
   link.heal();
   t.equal((await untilAlike('stock')).length, 1589);
-  await untilMirror(oslo.cluster, 'stock', follows);
+  await untilMirror(oslo.cluster, 'stock', isFollowing);
 });
 
 t.test('a mirror starts over for a new source bucket, and after a divergence only with a resync', async (t) => {
@@ -204,8 +204,8 @@ t.test('a mirror starts over for a new source bucket, and after a divergence onl
   await oslo.store.put('twin', 'ours', '1');
   await mirror('copy', '--source', 'twin');
   await until('it has copied', () => oslo.store.get('copy', 'theirs'));
-  link.cut();
-  link.leadTo(oslo.cluster.nats.url);
+  link.partition();
+  link.forwardTo(oslo.cluster.nats.url);
   link.heal();
   await untilMirror(oslo.cluster, 'copy', ({ problem = '' }) => /diverged/.test(problem));
   t.same((await oslo.versions('copy')).map(brief), ['1 put theirs']);
@@ -222,8 +222,8 @@ t.test('a mirror starts over for a new source bucket, and after a divergence onl
     'a watcher that knows such a revision is reset',
   );
   t.equal((await oslo.resume('bills', revision - 1)).reset, undefined);
-  link.cut();
-  link.leadTo(paris.cluster.nats.url);
+  link.partition();
+  link.forwardTo(paris.cluster.nats.url);
   link.heal();
 });
 

@@ -9,7 +9,7 @@ import type { KeyClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
-import { anyBucketChecks, anyKeyChecks, type Check, keyClientChecks } from '../support/key-client-checks.js';
+import { anyBucketChecks, anyKeyChecks, type KeyClientCheck, keyClientChecks } from '../support/key-client-checks.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { versionChecks } from '../support/version-checks.js';
 
@@ -20,7 +20,7 @@ const cluster = await SecureCluster.start(
 for (const bucket of ['orders', 'carts']) await cluster.output('bucket', 'config', bucket, '--history', '3');
 const clients: KeyClient[] = [];
 
-type Checks = Readonly<Record<string, Check>>;
+type Checks = Readonly<Record<string, KeyClientCheck>>;
 type Outcome = readonly [title: string, run: () => Promise<void>];
 
 const busOf = (user: string): Promise<Bus> => {

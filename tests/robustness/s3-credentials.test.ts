@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import t, { type Test } from '#tap';
 import { packageRoot } from '../../src/base/index.js';
 import { S3Connection } from '../../src/tools/backup-targets/s3-connection.js';
-import { s3PlaceIn } from '../../src/tools/backup-targets/s3-place.js';
+import { parseS3Location } from '../../src/tools/backup-targets/s3-place.js';
 import { withoutAws } from '../support/aws-environment.js';
 import { errorDocument, S3Server, s3Env } from '../support/s3-server.js';
 
@@ -99,7 +99,7 @@ t.test('a profile gives the endpoint, unless the environment has one', async (t)
   const config = write('config', `[default]\nendpoint_url = ${server.url}/of-profile\n`);
   t.intercept(process, 'env', { value: withoutAws({}, dirname(config)) });
   const endpointWith = async (env: NodeJS.ProcessEnv) =>
-    (await S3Connection.open(s3PlaceIn('s3://backups', env))).endpoint;
+    (await S3Connection.open(parseS3Location('s3://backups', env))).endpoint;
   t.equal(await endpointWith({}), `${server.url}/of-profile`);
   t.equal(await endpointWith({ AWS_ENDPOINT_URL: server.url }), server.url);
 });
@@ -108,7 +108,7 @@ t.test('without credentials kvctl says where it takes them from', async (t) => {
   const { server, list } = await setUp(t);
   t.match(await list({}), { code: 2, stderr: /CONFIG.*AWS_ACCESS_KEY_ID/s });
   t.match(await list({ AWS_PROFILE: 'mistyped' }), { code: 2, stderr: /profile mistyped/ });
-  t.equal(server.requests, 0);
+  t.equal(server.requestCount, 0);
 });
 
 t.test('a web identity is exchanged again when its token has expired', async (t) => {

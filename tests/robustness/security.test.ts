@@ -32,7 +32,7 @@ const as = (user: string, ...args: string[]): Promise<RunResult> => kvctl('-c', 
 const client = (user: string): Promise<NatsConnection> => cluster.connectAs(user);
 
 const timeout = 20_000;
-const ask = (user: NatsConnection, subject: string, body = ''): Promise<Msg> =>
+const sendRequest = (user: NatsConnection, subject: string, body = ''): Promise<Msg> =>
   user.request(subject, body, { timeout });
 const textOf = ({ data }: Msg): string => Buffer.from(data).toString();
 const refused = { code: 'PERMISSIONS_VIOLATION' };
@@ -54,18 +54,18 @@ t.test('an administrator uses kvctl with its configuration, and without: the loc
 
 t.test('an application reads and writes its own bucket, in both forms, and no other', async (t) => {
   const shop = await client('app-shop');
-  await ask(shop, 'kv.put.orders.a', 'one');
-  t.equal(textOf(await ask(shop, 'kv.get.orders.a')), 'one');
-  t.match(JSON.parse(textOf(await ask(shop, 'kv.put.orders', '{"key":"b","value":"two"}'))), { key: 'b' });
-  t.match(JSON.parse(textOf(await ask(shop, 'kv.get.orders', '{"key":"b"}'))), { value: 'two' });
-  const { items } = JSON.parse(textOf(await ask(shop, 'kv.scan.orders', '{}')));
+  await sendRequest(shop, 'kv.put.orders.a', 'one');
+  t.equal(textOf(await sendRequest(shop, 'kv.get.orders.a')), 'one');
+  t.match(JSON.parse(textOf(await sendRequest(shop, 'kv.put.orders', '{"key":"b","value":"two"}'))), { key: 'b' });
+  t.match(JSON.parse(textOf(await sendRequest(shop, 'kv.get.orders', '{"key":"b"}'))), { value: 'two' });
+  const { items } = JSON.parse(textOf(await sendRequest(shop, 'kv.scan.orders', '{}')));
   t.strictSame(
     items.map(({ key }: { key: string }) => key),
     ['a', 'b'],
   );
 
   const admin = await client('admin');
-  t.equal(textOf(await ask(admin, 'kv.get.default.k')), 'v', 'it is there');
+  t.equal(textOf(await sendRequest(admin, 'kv.get.default.k')), 'v', 'it is there');
   for (const [subject, body] of [
     ['kv.get.default.k', ''],
     ['kv.get.default', '{"key":"k"}'],
@@ -75,30 +75,30 @@ t.test('an application reads and writes its own bucket, in both forms, and no ot
     ['kv.del.default.k', ''],
     ['kv.get.carts.web.1', ''],
   ] as const) {
-    await t.rejects(ask(shop, subject, body), refused, subject);
+    await t.rejects(sendRequest(shop, subject, body), refused, subject);
   }
-  t.equal(textOf(await ask(admin, 'kv.get.default.k')), 'v', 'and nobody changed it');
+  t.equal(textOf(await sendRequest(admin, 'kv.get.default.k')), 'v', 'and nobody changed it');
 });
 
 t.test('an application with a key prefix lists and counts exactly its own keys', async (t) => {
   t.equal((await as('admin', '-b', 'carts', 'put', 'webshop.1', 'not of web')).code, 0);
   const web = await client('app-web');
-  await ask(web, 'kv.put.carts.web.3.a', 'own');
-  const { items, more } = JSON.parse(textOf(await ask(web, 'kv.scan.carts.web.>')));
+  await sendRequest(web, 'kv.put.carts.web.3.a', 'own');
+  const { items, more } = JSON.parse(textOf(await sendRequest(web, 'kv.scan.carts.web.>')));
   t.strictSame(
     items.map(({ key }: { key: string }) => key),
     ['web.1', 'web.3.a'],
   );
   t.notOk(more);
-  t.equal(textOf(await ask(web, 'kv.count.carts.web.>')), '2');
-  await ask(web, 'kv.del.carts.web.3.a');
+  t.equal(textOf(await sendRequest(web, 'kv.count.carts.web.>')), '2');
+  await sendRequest(web, 'kv.del.carts.web.3.a');
 });
 
 t.test('an application with a key prefix has the keys below it, and no body that could name another', async (t) => {
   const web = await client('app-web');
-  await ask(web, 'kv.put.carts.web.2', 'own');
-  t.equal(textOf(await ask(web, 'kv.get.carts.web.1')), 'mine');
-  const { items } = JSON.parse(textOf(await ask(web, 'kv.scan.carts.web.2')));
+  await sendRequest(web, 'kv.put.carts.web.2', 'own');
+  t.equal(textOf(await sendRequest(web, 'kv.get.carts.web.1')), 'mine');
+  const { items } = JSON.parse(textOf(await sendRequest(web, 'kv.scan.carts.web.2')));
   t.strictSame(
     items.map(({ key }: { key: string }) => key),
     ['web.2'],
@@ -113,10 +113,10 @@ t.test('an application with a key prefix has the keys below it, and no body that
     'kv.count.carts.>',
     'kv.scan.>',
   ]) {
-    await t.rejects(ask(web, subject), refused, subject);
+    await t.rejects(sendRequest(web, subject), refused, subject);
   }
   for (const operation of ['get', 'put', 'del', 'cas', 'scan']) {
-    await t.rejects(ask(web, `kv.${operation}.carts`, '{"key":"office.1","value":"x"}'), refused, operation);
+    await t.rejects(sendRequest(web, `kv.${operation}.carts`, '{"key":"office.1","value":"x"}'), refused, operation);
   }
   t.equal((await as('admin', '-b', 'carts', 'get', 'office.1')).stdout.toString(), 'secret');
 });
@@ -137,7 +137,11 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   await t.rejects(carts.put('office.1', 'x'), refused);
   const consume = (named: string, filter = named): Promise<Msg> => {
     const config = { ack_policy: 'none', deliver_subject: '_INBOX.app.web.x', filter_subject: `$KV.carts.${filter}` };
-    return ask(web, `$JS.ringraft.API.CONSUMER.CREATE.KV_carts.name.$KV.carts.${named}`, JSON.stringify({ config }));
+    return sendRequest(
+      web,
+      `$JS.ringraft.API.CONSUMER.CREATE.KV_carts.name.$KV.carts.${named}`,
+      JSON.stringify({ config }),
+    );
   };
   const delivered = web.subscribe('_INBOX.app.web.x', { max: 1 });
   t.match((await consume('web.js')).json(), { num_pending: 1 });
@@ -146,9 +150,9 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   t.match(textOf(await consume('web.>', '>')), /did not match filtered subject/);
   const body = JSON.stringify({ last_by_subj: '$KV.carts.office.1' });
   for (const subject of ['STREAM.MSG.GET.KV_carts', 'DIRECT.GET.KV_carts', 'STREAM.LIST']) {
-    await t.rejects(ask(web, `$JS.ringraft.API.${subject}`, body), refused, subject);
+    await t.rejects(sendRequest(web, `$JS.ringraft.API.${subject}`, body), refused, subject);
   }
-  t.match(textOf(await ask(shop, '$JS.ringraft.API.STREAM.MSG.GET.KV_orders', body)), /no message found/);
+  t.match(textOf(await sendRequest(shop, '$JS.ringraft.API.STREAM.MSG.GET.KV_orders', body)), /no message found/);
   await carts.delete('web.js');
   await orders.delete('js');
 });
@@ -157,7 +161,7 @@ t.test('a whole bucket gives every verb on it, and nothing of another bucket thr
   const shop = await client('app-shop');
   for (const { name } of endpoints) {
     // The node's refusal of the body shows that NATS let the request through.
-    t.match(textOf(await ask(shop, `kv.${name}.orders`, 'no JSON')), 'BAD_REQUEST', name);
+    t.match(textOf(await sendRequest(shop, `kv.${name}.orders`, 'no JSON')), 'BAD_REQUEST', name);
   }
   const domain = shop.jetstream({ domain: 'ringraft', timeout });
   for (const allow_direct of [true, false]) {
@@ -170,7 +174,11 @@ t.test('a whole bucket gives every verb on it, and nothing of another bucket thr
     await t.rejects(orders.destroy(), { message: /kvctl bucket rm orders/ });
   }
   for (const verb of ['CREATE', 'UPDATE']) {
-    t.match(textOf(await ask(shop, `$JS.ringraft.API.STREAM.${verb}.KV_orders`, '{}')), '"name":"KV_orders"', verb);
+    t.match(
+      textOf(await sendRequest(shop, `$JS.ringraft.API.STREAM.${verb}.KV_orders`, '{}')),
+      '"name":"KV_orders"',
+      verb,
+    );
   }
   for (const subject of [
     '$KV.carts.KV_orders',
@@ -178,7 +186,7 @@ t.test('a whole bucket gives every verb on it, and nothing of another bucket thr
     'STREAM.LIST.KV_orders',
     'STREAM.NAMES.KV_orders',
   ]) {
-    await t.rejects(ask(shop, `$JS.ringraft.API.${subject}`), refused, subject);
+    await t.rejects(sendRequest(shop, `$JS.ringraft.API.${subject}`), refused, subject);
   }
 });
 
@@ -187,17 +195,17 @@ t.test(
   async (t) => {
     const [web, admin] = [await client('app-web'), await client('admin')];
     const lease = 'office.{t}';
-    await ask(admin, 'kv.grant.carts', JSON.stringify({ key: lease, ttlMs: 3_600_000 }));
+    await sendRequest(admin, 'kv.grant.carts', JSON.stringify({ key: lease, ttlMs: 3_600_000 }));
     const attaching = headers();
     attaching.set('Kv-Lease', lease);
     await web.request('kv.put.carts.web.{t}', 'own', { timeout, headers: attaching });
-    t.match(JSON.parse(textOf(await ask(admin, 'kv.lease.carts', JSON.stringify({ key: lease })))), {
+    t.match(JSON.parse(textOf(await sendRequest(admin, 'kv.lease.carts', JSON.stringify({ key: lease })))), {
       keys: ['web.{t}'],
     });
     for (const verb of ['lease', 'renew', 'revoke'])
-      await t.rejects(ask(web, `kv.${verb}.carts.${lease}`), refused, verb);
-    await ask(admin, `kv.revoke.carts.${lease}`);
-    t.equal(textOf(await ask(web, 'kv.exists.carts.web.{t}')), 'false');
+      await t.rejects(sendRequest(web, `kv.${verb}.carts.${lease}`), refused, verb);
+    await sendRequest(admin, `kv.revoke.carts.${lease}`);
+    t.equal(textOf(await sendRequest(web, 'kv.exists.carts.web.{t}')), 'false');
   },
 );
 
@@ -236,7 +244,7 @@ t.test('only nodes may send the messages between nodes', async (t) => {
   for (const subject of inside)
     t.match(await publishVerdict(admin, subject), 'PERMISSIONS_VIOLATION', `admin: ${subject}`);
   for (const subject of asked) t.equal(await publishVerdict(admin, subject), 'permitted', `admin: ${subject}`);
-  t.match(JSON.parse(textOf(await ask(admin, '_kv.main.map'))), { map: { cluster: 'main' } });
+  t.match(JSON.parse(textOf(await sendRequest(admin, '_kv.main.map'))), { map: { cluster: 'main' } });
 });
 
 t.test('an application listens to its own inbox and to nothing else', async (t) => {
@@ -257,16 +265,16 @@ t.test('an application listens to its own inbox and to nothing else', async (t) 
 
 t.test('two applications do not hear each other, not even when one names the inbox of the other', async (t) => {
   const [shop, web] = [await client('app-shop'), await client('app-web')];
-  const heard: string[] = [];
-  const wanted = shop.subscribe('_INBOX.app.shop.>', { callback: (_, message) => heard.push(textOf(message)) });
+  const received: string[] = [];
+  const wanted = shop.subscribe('_INBOX.app.shop.>', { callback: (_, message) => received.push(textOf(message)) });
   t.match(await subscribeVerdict(web, '_INBOX.app.shop.>'), 'PERMISSIONS_VIOLATION');
   const spied: string[] = [];
   web.subscribe('_INBOX.app.web.>', { callback: (_, message) => spied.push(textOf(message)) });
-  await ask(shop, 'kv.put.orders.private', 'for shop only');
-  for (let at = 0; at < 10; at++) t.equal(textOf(await ask(shop, 'kv.get.orders.private')), 'for shop only');
-  await ask(web, 'kv.get.carts.web.1');
+  await sendRequest(shop, 'kv.put.orders.private', 'for shop only');
+  for (let at = 0; at < 10; at++) t.equal(textOf(await sendRequest(shop, 'kv.get.orders.private')), 'for shop only');
+  await sendRequest(web, 'kv.get.carts.web.1');
   await web.flush();
-  t.equal(heard.filter((text) => text === 'for shop only').length, 10, 'its own inbox carries them');
+  t.equal(received.filter((text) => text === 'for shop only').length, 10, 'its own inbox carries them');
   t.strictSame(
     spied.filter((text) => text === 'for shop only'),
     [],
@@ -277,30 +285,30 @@ t.test('two applications do not hear each other, not even when one names the inb
 t.test('no response goes to an internal subject, so that no node acts on behalf of an application', async (t) => {
   const [shop, node] = [await client('app-shop'), await client('cluster')];
   const order = '{"op":"status","from":"an application"}';
-  await ask(shop, 'kv.put.orders.order', order);
-  const heard: string[] = [];
-  node.subscribe('_kv.main.>', { callback: (_, message) => heard.push(textOf(message)) });
+  await sendRequest(shop, 'kv.put.orders.order', order);
+  const received: string[] = [];
+  node.subscribe('_kv.main.>', { callback: (_, message) => received.push(textOf(message)) });
   await node.flush();
   node.publish('_kv.main.admin.n9', 'a sign of life');
   for (let at = 0; at < 20; at++) {
     shop.publish('kv.get.orders.order', '', { reply: '_kv.main.admin.n9' });
     shop.publish('kv.get.orders.order', '', { reply: '_kv.main.raft.n9' });
     // This request queues behind the earlier one, which would have been answered by the time that this one is.
-    t.equal(textOf(await ask(shop, 'kv.get.orders.order')), order);
+    t.equal(textOf(await sendRequest(shop, 'kv.get.orders.order')), order);
   }
-  const sleepless = await Promise.all(Array.from({ length: 50 }, () => ask(shop, 'kv.get.orders.order')));
-  t.ok(sleepless.every((answer) => textOf(answer) === order));
+  const sleepless = await Promise.all(Array.from({ length: 50 }, () => sendRequest(shop, 'kv.get.orders.order')));
+  t.ok(sleepless.every((response) => textOf(response) === order));
   await node.flush();
-  t.ok(heard.includes('a sign of life'), 'it would have been heard');
+  t.ok(received.includes('a sign of life'), 'it would have been heard');
   // The value also occurs inside the log entry of its put, which a slow follower may get late.
-  t.notOk(heard.includes(order));
+  t.notOk(received.includes(order));
 });
 
 t.test('discovery is open, but the statistics of other users are not', async (t) => {
   const [shop, admin] = [await client('app-shop'), await client('admin')];
-  t.match(JSON.parse(textOf(await ask(shop, '$SRV.PING.ringraft'))), { name: 'ringraft' });
-  t.match(JSON.parse(textOf(await ask(admin, '$SRV.STATS.ringraft'))), { name: 'ringraft' });
-  await t.rejects(ask(shop, '$SRV.STATS.ringraft'), refused);
+  t.match(JSON.parse(textOf(await sendRequest(shop, '$SRV.PING.ringraft'))), { name: 'ringraft' });
+  t.match(JSON.parse(textOf(await sendRequest(admin, '$SRV.STATS.ringraft'))), { name: 'ringraft' });
+  await t.rejects(sendRequest(shop, '$SRV.STATS.ringraft'), refused);
 });
 
 t.test('a connection fails without a key, with a wrong key, without TLS, or with an untrusted server', async (t) => {
@@ -338,19 +346,19 @@ t.test('a connection fails without a key, with a wrong key, without TLS, or with
 function speakPlainly(words: string): Promise<{ readonly said: string; readonly tlsRequired: boolean }> {
   return new Promise((resolve) => {
     const socket = connectSocket(port, '127.0.0.1');
-    let heard = '';
+    let received = '';
     let hasSpoken = false;
     socket.on('data', (bytes) => {
-      heard += bytes.toString();
-      if (hasSpoken || !heard.includes('\r\n')) return;
+      received += bytes.toString();
+      if (hasSpoken || !received.includes('\r\n')) return;
       hasSpoken = true;
       socket.write(words);
     });
     socket.on('error', () => {});
     socket.on('close', () => {
-      const [info = ''] = heard.split('\r\n');
+      const [info = ''] = received.split('\r\n');
       const { tls_required: tlsRequired } = JSON.parse(info.slice('INFO '.length)) as { tls_required: boolean };
-      resolve({ said: heard.slice(info.length), tlsRequired });
+      resolve({ said: received.slice(info.length), tlsRequired });
     });
   });
 }
@@ -383,7 +391,7 @@ t.test('a further node joins, with replicas that are sent to it', async (t) => {
 
 t.test('an added application can connect, and a removed one is disconnected', async (t) => {
   const leaver = await client('app-leaver');
-  t.equal(textOf(await ask(leaver, 'kv.get.orders.a')), 'one');
+  t.equal(textOf(await sendRequest(leaver, 'kv.get.orders.a')), 'one');
   const stays = await client('app-shop');
   const changed = await kvctl('init', '--secure', directory, '--add-app', 'comer:orders', '--remove-app', 'leaver');
   t.equal(changed.code, 0, changed.stderr);
@@ -391,9 +399,9 @@ t.test('an added application can connect, and a removed one is disconnected', as
   if (broker === undefined) throw new Error('no nats-server runs');
   process.kill(broker.pid, 'SIGHUP');
   await leaver.closed();
-  t.equal(textOf(await ask(stays, 'kv.get.orders.a')), 'one');
+  t.equal(textOf(await sendRequest(stays, 'kv.get.orders.a')), 'one');
   const comer = await client('app-comer');
-  t.equal(textOf(await ask(comer, 'kv.get.orders.a')), 'one');
+  t.equal(textOf(await sendRequest(comer, 'kv.get.orders.a')), 'one');
 });
 
 t.test('users that are removed are out after a reload, whatever was changed before', async (t) => {

@@ -10,7 +10,7 @@ import { levelFor, maxLevelVariable } from '../../src/base/index.js';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { mapSubject } from '../../src/protocol/wire/index.js';
 import { paddingBuckets } from '../simulation/large-map.js';
-import { allLed, TestCluster } from '../support/cluster.js';
+import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -101,7 +101,7 @@ t.test('below level 15, a command that would make the cluster map larger than a 
       natsConfig: 'max_payload: 32768',
       environment: { [maxLevelVariable]: String(level) },
     },
-    (answer) => allLed(answer) && answer.map.level === level,
+    (response) => allShardsLed(response) && response.map.level === level,
   );
   t.teardown(() => cluster.stop());
   const client = await cluster.client(120_000);

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
-import { type KeyClient, provenMs } from '../../src/client/core/index.js';
+import { type KeyClient, reachableForMs } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { findNatsServer } from '../../src/tools/local-cluster/nats-server.js';
@@ -66,7 +66,7 @@ t.test('the minority side is served while its server keeps the silent routes', a
 
   await kvctl('fault', 'split', 'n1 | n2,n3', '--detach');
   // Until then a response from before the partition counts as proof of a path.
-  await sleep(provenMs);
+  await sleep(reachableForMs);
   await connectBoth(url);
   await incrementAll();
   for (const key of keys) await kvctl('-s', url, 'incr', '-b', 'likes', key);

@@ -4,7 +4,7 @@
  */
 import t from '#tap';
 import { systemShardId } from '../../src/base/index.js';
-import { allLed } from '../support/cluster.js';
+import { allShardsLed } from '../support/cluster.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -13,7 +13,7 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   const client = await cluster.client();
   await client.put('default', 'before', 'x');
   await cluster.signal('n3', 'SIGKILL');
-  await cluster.untilLed((answer) => answer.leaders.every((leader) => leader !== null && leader !== 'n3'));
+  await cluster.untilLed((response) => response.leaders.every((leader) => leader !== null && leader !== 'n3'));
   const replicas = async () => {
     const statuses = await Promise.all(['n1', 'n2'].map((id) => client.nodeStatus(id)));
     return statuses.flatMap(({ shards }) => shards.filter(({ shardId }) => shardId !== systemShardId));
@@ -30,7 +30,7 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
     (await replicas()).every(({ firstIndex }) => firstIndex > lastOfN3 + 1),
   );
   cluster.startNode('n3');
-  await cluster.untilLed(allLed);
+  await cluster.untilLed(allShardsLed);
   const appliedOf = async (id: string): Promise<number> =>
     (await client.nodeStatus(id)).shards.reduce((sum, shard) => sum + shard.appliedIndex, 0);
   const installed = async (): Promise<number> => (await client.nodeStatus('n3')).counters.snapshotsInstalled ?? 0;
@@ -39,7 +39,7 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   t.equal(await installed(), 2, 'one snapshot a shard');
   // With another node gone, every majority needs the restored replica.
   await cluster.signal('n1', 'SIGKILL');
-  await cluster.untilLed((answer) => answer.leaders.every((leader) => leader !== null && leader !== 'n1'));
+  await cluster.untilLed((response) => response.leaders.every((leader) => leader !== null && leader !== 'n1'));
   t.ok((await client.get('default', 'large/4/19'))?.value.equals(value));
   t.equal((await client.get('default', 'before'))?.value.toString(), 'x');
 });

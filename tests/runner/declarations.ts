@@ -2,13 +2,13 @@
  * The module that `#ava` resolves to in a suite. It has the forms of `test` that this project uses, and only records
  * the calls.
  */
-export type Declaration = {
+export type TestDeclaration = {
   readonly kind: 'test' | 'skip' | 'before' | 'after';
   readonly title: string;
   readonly implementation: unknown;
 };
 
-export const declarations: Declaration[] = [];
+export const declarations: TestDeclaration[] = [];
 
 const testOf =
   (kind: 'test' | 'skip') =>

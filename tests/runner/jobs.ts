@@ -9,10 +9,10 @@ import { packageRoot } from '../../src/base/index.js';
 import { withoutAws } from '../support/aws-environment.js';
 import { testSeed } from '../support/seed.js';
 import { nodeFlags } from './node-flags.js';
-import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type Outcome, tapOutcome } from './outcome.js';
+import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type JobOutcome, tapOutcome } from './outcome.js';
 
 /** A job with several files reports each to `onFile` as soon as it ends. */
-export type Job = (onFile?: (file: FileOutcome) => void) => Promise<Outcome>;
+export type TestJob = (onFile?: (file: FileOutcome) => void) => Promise<JobOutcome>;
 
 const root = packageRoot();
 
@@ -35,9 +35,9 @@ export function testFilesOf(target: string): readonly string[] {
     .sort();
 }
 
-type TestProcess = { readonly child: ChildProcess; readonly exited: Promise<number>; onLine: (line: string) => void };
+type RunnerProcess = { readonly child: ChildProcess; readonly exited: Promise<number>; onLine: (line: string) => void };
 
-function start(args: readonly string[], env: NodeJS.ProcessEnv, channel: 'ipc' | 'ignore'): TestProcess {
+function spawnTestProcess(args: readonly string[], env: NodeJS.ProcessEnv, channel: 'ipc' | 'ignore'): RunnerProcess {
   const child = spawn(process.execPath, args, {
     cwd: root,
     // All files get the same seed, even if it is random. `kvctl up` takes a free port instead of 4222.
@@ -45,59 +45,59 @@ function start(args: readonly string[], env: NodeJS.ProcessEnv, channel: 'ipc' |
     stdio: ['ignore', 'pipe', 'pipe', channel],
   });
   const exited = new Promise<number>((done, fail) => child.on('error', fail).on('close', (code) => done(code ?? 1)));
-  const started: TestProcess = { child, exited, onLine() {} };
+  const testProcess: RunnerProcess = { child, exited, onLine() {} };
   for (const input of [child.stdout, child.stderr] as Readable[]) {
-    createInterface({ input }).on('line', (line) => started.onLine(line));
+    createInterface({ input }).on('line', (line) => testProcess.onLine(line));
   }
-  return started;
+  return testProcess;
 }
 
 const usesTap = (path: string): boolean => /^import .* from ['"]#tap['"]/m.test(readFileSync(join(root, path), 'utf8'));
 
 /** A long test gains nothing from sharing a process, and would hold up the files behind it. */
-const isLong = (path: string): boolean => path.startsWith('dist/tests/long/');
+const isLongTest = (path: string): boolean => path.startsWith('dist/tests/long/');
 
 /** The workers that wait for their next file. */
-const idleWorkers: TestProcess[] = [];
+const idleWorkers: RunnerProcess[] = [];
 
 /** A worker is reused only after a file has passed, so that one failure causes no others. */
 const tapJob =
-  (path: string): Job =>
+  (path: string): TestJob =>
   async () => {
     const startedMs = performance.now();
-    const worker = idleWorkers.pop() ?? start([...nodeFlags, 'dist/tests/runner/tap-worker.js'], {}, 'ipc');
+    const worker = idleWorkers.pop() ?? spawnTestProcess([...nodeFlags, 'dist/tests/runner/tap-worker.js'], {}, 'ipc');
     let output = '';
-    const end = await new Promise<FileEnd>((done, fail) => {
+    const fileEnd = await new Promise<FileEnd>((done, fail) => {
       worker.onLine = (line) => {
-        const end = fileEndIn(line);
-        if (end === undefined) output += `${line}\n`;
-        else done(end);
+        const fileEnd = fileEndIn(line);
+        if (fileEnd === undefined) output += `${line}\n`;
+        else done(fileEnd);
       };
       worker.exited.then((code) => done({ path, code: code || 1, durationMs: 0, cpuMs: 0 }), fail);
       // If the worker has died, `exited` reports it.
       worker.child.send(path, () => {});
     });
-    const outcome = tapOutcome(output, { ...end, durationMs: performance.now() - startedMs });
-    if (outcome.report === '' && !isLong(path)) idleWorkers.push(worker);
-    else dismiss(worker);
+    const outcome = tapOutcome(output, { ...fileEnd, durationMs: performance.now() - startedMs });
+    if (outcome.report === '' && !isLongTest(path)) idleWorkers.push(worker);
+    else stopWorker(worker);
     return outcome;
   };
 
-function dismiss({ child }: TestProcess): void {
+function stopWorker({ child }: RunnerProcess): void {
   if (child.connected) child.disconnect();
 }
 
-export function dismissWorkers(): void {
-  for (const worker of idleWorkers.splice(0)) dismiss(worker);
+export function stopIdleWorkers(): void {
+  for (const worker of idleWorkers.splice(0)) stopWorker(worker);
 }
 
-export function suiteJob(name: string, paths: readonly string[]): Job {
+export function suiteJob(name: string, paths: readonly string[]): TestJob {
   const ava = join(root, 'node_modules', 'ava', 'entrypoints', 'cli.mjs');
   return async (onFile) => {
     const output = new AvaOutput(paths);
-    const suite = start([ava, '--no-color', '--', ...paths], { TEST_SUITE: name }, 'ignore');
+    const suite = spawnTestProcess([ava, '--no-color', '--', ...paths], { TEST_SUITE: name }, 'ignore');
     suite.onLine = (line) => {
-      const file = output.read(line);
+      const file = output.readLine(line);
       if (file !== undefined) onFile?.(file);
     };
     return output.outcome(name, await suite.exited);
@@ -111,7 +111,7 @@ const largeAreas = ['client', 'node', 'storage', 'tools'];
  * optimised only once, and a new file moves no other file to another suite.
  */
 function suiteOf(path: string): string {
-  if (isLong(path)) return path;
+  if (isLongTest(path)) return path;
   const [tier = '', area = ''] = relative('dist/tests', dirname(path)).split('/');
   return tier === 'unit' && largeAreas.includes(area) ? join(tier, area) : tier;
 }
@@ -121,8 +121,8 @@ const firstSuites = ['simulation', 'conformance'];
 
 /** The longest suites come first, so that the run does not end with an idle core. */
 export function jobsFor(paths: readonly string[]): {
-  readonly suites: readonly Job[];
-  readonly systems: readonly Job[];
+  readonly suites: readonly TestJob[];
+  readonly tapJobs: readonly TestJob[];
 } {
   const avaPaths = paths.filter((path) => !usesTap(path));
   const suites = [...new Set(avaPaths.map(suiteOf))]
@@ -132,5 +132,5 @@ export function jobsFor(paths: readonly string[]): {
         Number(firstSuites.includes(b.name)) - Number(firstSuites.includes(a.name)) || b.files.length - a.files.length,
     )
     .map(({ name, files }) => suiteJob(name, files));
-  return { suites, systems: paths.filter(usesTap).map(tapJob) };
+  return { suites, tapJobs: paths.filter(usesTap).map(tapJob) };
 }

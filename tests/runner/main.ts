@@ -3,12 +3,12 @@
  * file with its duration and CPU time, then what failed, the costliest files and `N passed, M failed`. Exit codes: 0 all passed, 1 a test failed or none ran, 2 usage.
  */
 import { testSeed } from '../support/seed.js';
-import { dismissWorkers, type Job, jobsFor, testFilesOf } from './jobs.js';
-import type { FileOutcome, Outcome } from './outcome.js';
+import { jobsFor, stopIdleWorkers, type TestJob, testFilesOf } from './jobs.js';
+import type { FileOutcome, JobOutcome } from './outcome.js';
 import { runAll } from './scheduler.js';
 import { defaultTargets } from './tiers.js';
 
-const costliestShown = 10;
+const maxListedFiles = 10;
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
 const sourceOf = (path: string): string => path.replace(/^dist\/(.*)\.js$/, '$1.ts');
@@ -19,11 +19,11 @@ function lineOf({ path, passed, failed, skipped, durationMs, cpuMs }: FileOutcom
   return `${verdict} ${secondsOf(durationMs)} ${secondsOf(cpuMs)} CPU  ${sourceOf(path)}${skipped > 0 ? ` (${skipped} skipped)` : ''}`;
 }
 
-const printing = (job: Job) => async (): Promise<Outcome> => {
-  const printed = new Set<FileOutcome>();
+const withPrinting = (job: TestJob) => async (): Promise<JobOutcome> => {
+  const printedFiles = new Set<FileOutcome>();
   const printOnce = (file: FileOutcome): void => {
-    if (!printed.has(file)) print(lineOf(file));
-    printed.add(file);
+    if (!printedFiles.has(file)) print(lineOf(file));
+    printedFiles.add(file);
   };
   const outcome = await job(printOnce);
   outcome.files.forEach(printOnce);
@@ -32,24 +32,24 @@ const printing = (job: Job) => async (): Promise<Outcome> => {
 };
 
 async function main(targets: readonly string[]): Promise<number> {
-  const empty = targets.find((target) => testFilesOf(target).length === 0);
-  if (empty !== undefined) {
+  const emptyTarget = targets.find((target) => testFilesOf(target).length === 0);
+  if (emptyTarget !== undefined) {
     process.stderr.write(
-      `no test files at ${empty}; name directories or files of tests, such as unit/storage/wal or system\n`,
+      `no test files at ${emptyTarget}; name directories or files of tests, such as unit/storage/wal or system\n`,
     );
     return 2;
   }
   print(`Node ${process.versions.node}, TEST_SEED=${testSeed}`);
   const startedMs = performance.now();
-  const { suites, systems } = jobsFor([...new Set(targets.flatMap(testFilesOf))]);
-  const outcomes = await runAll({ computing: suites.map(printing), waiting: systems.map(printing) });
-  dismissWorkers();
+  const { suites, tapJobs } = jobsFor([...new Set(targets.flatMap(testFilesOf))]);
+  const outcomes = await runAll({ computing: suites.map(withPrinting), waiting: tapJobs.map(withPrinting) });
+  stopIdleWorkers();
 
   const files = outcomes.flatMap((outcome) => outcome.files);
-  const total = (count: 'passed' | 'failed' | 'skipped' | 'cpuMs'): number =>
-    files.reduce((sum, file) => sum + file[count], 0);
+  const total = (field: 'passed' | 'failed' | 'skipped' | 'cpuMs'): number =>
+    files.reduce((sum, file) => sum + file[field], 0);
   print('\nFiles with the most CPU time:');
-  for (const file of files.toSorted((a, b) => b.cpuMs - a.cpuMs).slice(0, costliestShown)) print(lineOf(file));
+  for (const file of files.toSorted((a, b) => b.cpuMs - a.cpuMs).slice(0, maxListedFiles)) print(lineOf(file));
   // Failures are repeated, because the end of a long log is often all that is kept.
   if (outcomes.length > 1) for (const { report } of outcomes) process.stdout.write(report);
   const [seconds, cpuSeconds] = [performance.now() - startedMs, total('cpuMs')].map((ms) => Math.round(ms / 1000));
@@ -60,5 +60,5 @@ async function main(targets: readonly string[]): Promise<number> {
   return total('failed') === 0 && total('passed') > 0 ? 0 : 1;
 }
 
-const given = process.argv.slice(2);
-process.exitCode = await main(given.length > 0 ? given : defaultTargets);
+const requestedTargets = process.argv.slice(2);
+process.exitCode = await main(requestedTargets.length > 0 ? requestedTargets : defaultTargets);

@@ -1,24 +1,24 @@
 /** Parses the output of a test process into counts per file and a failure report. */
-import type { Usage } from './usage.js';
+import type { TimeUsage } from './usage.js';
 
-export type FileOutcome = Usage & { readonly path: string; passed: number; failed: number; skipped: number };
+export type FileOutcome = TimeUsage & { readonly path: string; passed: number; failed: number; skipped: number };
 
-export type Outcome = {
+export type JobOutcome = {
   readonly files: readonly FileOutcome[];
   /** Empty when nothing failed. */
   readonly report: string;
 };
 
 /** What a test process prints after each file. `code` is the exit code that a tap file would have had alone. */
-export type FileEnd = Usage & { readonly path: string; readonly code?: number };
+export type FileEnd = TimeUsage & { readonly path: string; readonly code?: number };
 
 /** Separates a file's path from a test's title in a suite. */
 export const titleSeparator = ' › ';
 export const endTitle = '(end of file)';
 
 export function fileEndIn(line: string): FileEnd | undefined {
-  const [before, json] = line.split(`${endTitle} {`);
-  return json !== undefined && /^[ ℹ]*$/.test(before ?? '') ? JSON.parse(`{${json}`) : undefined;
+  const [linePrefix, json] = line.split(`${endTitle} {`);
+  return json !== undefined && /^[ ℹ]*$/.test(linePrefix ?? '') ? JSON.parse(`{${json}`) : undefined;
 }
 
 const emptyOutcome = (path: string): FileOutcome => ({
@@ -31,14 +31,14 @@ const emptyOutcome = (path: string): FileOutcome => ({
 });
 
 /** A process that exits abnormally has failed, whatever its tests report. So has a file that ran no test. */
-function judged(name: string, files: FileOutcome[], code: number, details: string): Outcome {
+function buildOutcome(name: string, files: FileOutcome[], code: number, details: string): JobOutcome {
   for (const file of files) if (code === 0 && file.passed + file.skipped === 0) file.failed ||= 1;
   if (code === 0 && files.every(({ failed }) => failed === 0)) return { files, report: '' };
   const report = `\n# ${name} failed (exit code ${code})\n${details}\n`;
   if (files.some(({ failed }) => failed > 0)) return { files, report };
-  const others = files.filter(({ path }) => path !== name);
+  const otherFiles = files.filter(({ path }) => path !== name);
   return {
-    files: [...others, { ...emptyOutcome(name), ...files.find(({ path }) => path === name), failed: 1 }],
+    files: [...otherFiles, { ...emptyOutcome(name), ...files.find(({ path }) => path === name), failed: 1 }],
     report,
   };
 }
@@ -55,7 +55,7 @@ export class AvaOutput {
   }
 
   /** Returns the file that this line ends, if any. */
-  read(line: string): FileOutcome | undefined {
+  readLine(line: string): FileOutcome | undefined {
     this.text += `${line}\n`;
     const end = fileEndIn(line);
     const [, mark = '', path = end?.path, title = ''] = avaTestLine.exec(line) ?? [];
@@ -66,17 +66,17 @@ export class AvaOutput {
     return undefined;
   }
 
-  outcome(name: string, code: number): Outcome {
-    return judged(name, [...this.files.values()], code, this.text.replace(/^ *✔ .*\n(?: {4}.*\n)*/gm, ''));
+  outcome(name: string, code: number): JobOutcome {
+    return buildOutcome(name, [...this.files.values()], code, this.text.replace(/^ *✔ .*\n(?: {4}.*\n)*/gm, ''));
   }
 }
 
 /** In the output of a worker, the file is a subtest and its tests are indented once. */
-export function tapOutcome(output: string, { code = 1, ...end }: FileEnd): Outcome {
+export function tapOutcome(output: string, { code = 1, ...end }: FileEnd): JobOutcome {
   const count = (pattern: RegExp): number => [...output.matchAll(pattern)].length;
   const skipped = count(/^ {4}ok .* # SKIP/gm);
   const file = { ...end, passed: count(/^ {4}ok /gm) - skipped, failed: count(/^ {4}not ok /gm), skipped };
   const failures = output.split(/^(?= {4}# Subtest: )/m).filter((part) => /^ *not ok /m.test(part));
   const details = (failures.length > 0 ? failures.join('') : output).replace(/^ {5,}ok .*\n/gm, '');
-  return judged(end.path, [file], code, details);
+  return buildOutcome(end.path, [file], code, details);
 }

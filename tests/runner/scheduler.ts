@@ -9,34 +9,34 @@
 import { availableParallelism, cpus } from 'node:os';
 import { type Clock, systemClock } from '../../src/base/index.js';
 
-export type Machine = {
+export type MachineLoad = {
   readonly clock: Clock;
   readonly cores: number;
   /** The time that all cores together have spent idle. */
   idleMs(): number;
 };
 
-export const periodMs = 500;
+export const idleCheckIntervalMs = 500;
 const minIdleCores = 0.3;
 
-const thisMachine: Machine = {
+const thisMachine: MachineLoad = {
   clock: systemClock,
   cores: Math.min(availableParallelism(), 8),
   idleMs: () => cpus().reduce((sum, { times }) => sum + times.idle, 0),
 };
 
-type Kind = 'computing' | 'waiting';
+type JobKind = 'computing' | 'waiting';
 
 /** Resolves with the results in the order in which the jobs ended. */
 export function runAll<T>(
-  jobs: Readonly<Record<Kind, readonly (() => Promise<T>)[]>>,
-  { clock, cores, idleMs }: Machine = thisMachine,
+  jobs: Readonly<Record<JobKind, readonly (() => Promise<T>)[]>>,
+  { clock, cores, idleMs }: MachineLoad = thisMachine,
 ): Promise<readonly T[]> {
   const queued = { computing: [...jobs.computing], waiting: [...jobs.waiting] };
   const running = { computing: 0, waiting: 0 };
   const results: T[] = [];
   return new Promise((resolve, reject) => {
-    const startOne = (maxJobs: number): boolean => {
+    const tryStartJob = (maxJobs: number): boolean => {
       if (running.computing + running.waiting >= maxJobs) return false;
       const mayCompute = queued.waiting.length === 0 || running.computing + 1 <= cores / 2;
       const kind = mayCompute && queued.computing.length > 0 ? 'computing' : 'waiting';
@@ -50,14 +50,14 @@ export function runAll<T>(
       }, reject);
       return true;
     };
-    const watchIdleTime = (beforeMs = idleMs()) =>
-      clock.after(periodMs, () => {
-        if (idleMs() - beforeMs >= minIdleCores * periodMs) startOne(2 * cores);
+    const watchIdleTime = (previousIdleMs = idleMs()) =>
+      clock.after(idleCheckIntervalMs, () => {
+        if (idleMs() - previousIdleMs >= minIdleCores * idleCheckIntervalMs) tryStartJob(2 * cores);
         timer = watchIdleTime();
       });
     let timer = watchIdleTime();
     const fillCores = (): void => {
-      while (startOne(cores));
+      while (tryStartJob(cores));
       if (running.computing + running.waiting > 0) return;
       timer.cancel();
       resolve(results);

@@ -14,19 +14,19 @@ function withoutAsyncHooks(test: Base): void {
   (test as Test).on('subtestAdd', withoutAsyncHooks);
 }
 
-let current: Test = root;
+let currentTest: Test = root;
 
 withoutAsyncHooks(root);
 root.setTimeout(hangGuardMs);
 process.on('uncaughtException', (error) => {
   process.exitCode = 1;
-  current.threw(error);
+  currentTest.threw(error);
 });
 
 export function beginFile(test: Test): void {
-  current = test;
+  currentTest = test;
   test.setTimeout(hangGuardMs);
 }
 
 export type { Test };
-export { current as default };
+export { currentTest as default };

@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import root from 'tap';
 import { endTitle } from './outcome.js';
 import { beginFile } from './tap-file.js';
-import { charge } from './usage.js';
+import { chargeUsage } from './usage.js';
 
 /** Longer than the timeout of any call that a test may have abandoned. */
 const maxDrainMs = 150_000;
@@ -26,7 +26,7 @@ async function run(path: string): Promise<void> {
     clearTimeout(drainTimer);
     process.channel?.ref();
     const code = root.passing() ? Number(process.exitCode ?? 0) : 1;
-    process.stdout.write(`\n${endTitle} ${JSON.stringify({ path, code, ...charge() })}\n`);
+    process.stdout.write(`\n${endTitle} ${JSON.stringify({ path, code, ...chargeUsage() })}\n`);
   });
   await root.test(path, async (test) => {
     beginFile(test);

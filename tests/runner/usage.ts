@@ -1,7 +1,7 @@
 /** Measures the time that a test file takes in a process that it shares with others. */
 import { statOf } from '../../src/tools/local-cluster/process-facts.js';
 
-export type Usage = { durationMs: number; cpuMs: number };
+export type TimeUsage = { durationMs: number; cpuMs: number };
 
 const tickMs = 10;
 
@@ -11,14 +11,14 @@ function childCpuMs(): number {
   return (userTicks + systemTicks) * tickMs;
 }
 
-let counted: Usage = { durationMs: 0, cpuMs: 0 };
+let previousTotal: TimeUsage = { durationMs: 0, cpuMs: 0 };
 
 /** Adds what the process has used since the previous call, or since its start, to `usage`. */
-export function charge(usage: Usage = { durationMs: 0, cpuMs: 0 }): Usage {
+export function chargeUsage(usage: TimeUsage = { durationMs: 0, cpuMs: 0 }): TimeUsage {
   const { user, system } = process.cpuUsage();
   const total = { durationMs: performance.now(), cpuMs: (user + system) / 1000 + childCpuMs() };
-  usage.durationMs += total.durationMs - counted.durationMs;
-  usage.cpuMs += total.cpuMs - counted.cpuMs;
-  counted = total;
+  usage.durationMs += total.durationMs - previousTotal.durationMs;
+  usage.cpuMs += total.cpuMs - previousTotal.cpuMs;
+  previousTotal = total;
   return usage;
 }

@@ -49,7 +49,7 @@ for (const [login, grants] of Object.entries(logins)) {
       t.is(await s.wait(happened(bucket.put('web.other', 'v', { requestId: name, timeout: 300 }))), 'no');
       bus.setConnected(true);
       deliver();
-      await s.run(500);
+      await s.runFor(500);
       t.is((await s.wait(bucket.get(key)))?.value, 'late', name);
     }
     await s.wait(store.close());
@@ -68,14 +68,14 @@ for (const [login, grants] of Object.entries(logins)) {
 
   check('a fence holds in the bucket that replaces its own, as in a restore', async (t, s, { store, bus }) => {
     const bucket = store.bucket('sharded', { codec: text });
-    await s.ask({ op: 'createBucket', name: 'restored' });
+    await s.manage({ op: 'createBucket', name: 'restored' });
     const deliver = holdLate(bus);
     t.is(await s.wait(happened(bucket.put('web.a', 'late', { timeout: 300 }))), 'unknown');
     await s.wait(bucket.put('web.a', 'second'));
-    await s.ask({ op: 'renameBucket', name: 'restored', to: 'sharded', replace: true });
+    await s.manage({ op: 'renameBucket', name: 'restored', to: 'sharded', replace: true });
     await s.wait(bucket.put('web.a', 'third'));
     deliver();
-    await s.run(500);
+    await s.runFor(500);
     t.is((await s.wait(bucket.get('web.a')))?.value, 'third');
   });
 }

@@ -11,7 +11,7 @@ import { indexEntryOf } from '../../src/storage/state-machine/records/index-entr
 import {
   bucketOfDataKey,
   indexKey,
-  indexValue,
+  placeholderValue,
   userKeyOfDataKey,
 } from '../../src/storage/state-machine/records/keys.js';
 import { checkHistory, type OperationRecord } from '../harness/checker/index.js';
@@ -29,12 +29,12 @@ const transactionTag = 0x74;
 const comparedTags: readonly unknown[] = [dataTag, indexTag, requestTag, transactionTag];
 
 /** Whether each shard that the map places on this node has a running voter on it. */
-export function isWhole(node: SimNode): boolean {
+export function hasAllVoters(node: SimNode): boolean {
   if (node.host === undefined) return false;
   const replicas = [...node.host.replicas()];
-  const shards = allShards(node.host.maps.current).filter((shard) => isPlacedOn(shard, node.id)).length;
+  const placedShardCount = allShards(node.host.localMap.current).filter((shard) => isPlacedOn(shard, node.id)).length;
   return (
-    replicas.length === shards &&
+    replicas.length === placedShardCount &&
     replicas.every(({ raft, replicaId }) => {
       const { voters, outgoing } = raft.configuration;
       return raft.isConfigurationCommitted && outgoing.length === 0 && voters.includes(replicaId);
@@ -49,10 +49,13 @@ export function restoreMembership(nodes: readonly SimNode[]): void {
       const { raft } = group;
       const { voters, learners } = raft.configuration;
       if (!raft.isLeader || learners.length === 0) continue;
-      const alone = learners.filter((id) => group.voterOn(group.nodes.get(id) ?? node.id) === 0);
-      if (alone.length === 0) continue;
-      const target = { voters: [...voters, ...alone], learners: learners.filter((id) => !alone.includes(id)) };
-      node.life?.run(() => {
+      const promotable = learners.filter((id) => group.voterOn(group.nodes.get(id) ?? node.id) === 0);
+      if (promotable.length === 0) continue;
+      const target = {
+        voters: [...voters, ...promotable],
+        learners: learners.filter((id) => !promotable.includes(id)),
+      };
+      node.process?.run(() => {
         if (typeof raft.proposeConfiguration(target) !== 'string') node.host?.wake(group);
       });
     }
@@ -61,19 +64,19 @@ export function restoreMembership(nodes: readonly SimNode[]): void {
 
 /** Whether every replica is a voter and has applied its shard's whole log. */
 export function hasConverged(nodes: readonly SimNode[]): boolean {
-  const reached = new Map<number, Set<number>>();
+  const indexesByShard = new Map<number, Set<number>>();
   for (const node of nodes) {
-    if (!isWhole(node) || node.host === undefined) return false;
+    if (!hasAllVoters(node) || node.host === undefined) return false;
     for (const { shardId, raft } of node.host.replicas()) {
-      let indexes = reached.get(shardId);
+      let indexes = indexesByShard.get(shardId);
       if (indexes === undefined) {
         indexes = new Set();
-        reached.set(shardId, indexes);
+        indexesByShard.set(shardId, indexes);
       }
       indexes.add(raft.appliedIndex).add(raft.lastIndex);
     }
   }
-  for (const indexes of reached.values()) if (indexes.size !== 1) return false;
+  for (const indexes of indexesByShard.values()) if (indexes.size !== 1) return false;
   return true;
 }
 
@@ -85,7 +88,7 @@ export function describeNodes(nodes: readonly SimNode[]): string {
         ({ shardId, raft }) =>
           `${shardId}:${raft.role}@${raft.currentTerm} leader=${raft.leader} last=${raft.lastIndex} applied=${raft.appliedIndex}`,
       );
-      return `${node.id} ${node.refusal ?? (node.isServing ? groups.join(' ') : 'down')}`;
+      return `${node.id} ${node.exitReason ?? (node.isServing ? groups.join(' ') : 'down')}`;
     })
     .join('; ');
 }
@@ -97,27 +100,28 @@ export function describeNodes(nodes: readonly SimNode[]): string {
 function checkIndexEntries(nodeId: NodeId, pairs: readonly EnginePair[]): void {
   const entries = new Map(pairs.filter(([key]) => key[0] === indexTag).map(([key, entry]) => [mapKey(key), entry]));
   for (const [key, value] of pairs.filter(([key]) => key[0] === dataTag)) {
-    const entry = entries.get(mapKey(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)))) ?? indexValue;
-    if (entry.equals(indexValue) || entry.equals(indexEntryOf(value, newestFeatureLevel))) continue;
+    const entry = entries.get(mapKey(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)))) ?? placeholderValue;
+    if (entry.equals(placeholderValue) || entry.equals(indexEntryOf(value, newestFeatureLevel))) continue;
     throw new Violation('convergence', `the ordered index of ${nodeId} is wrong about ${userKeyOfDataKey(key)}`);
   }
 }
 
 /** Checks that replicas which applied the same entries hold the same bytes. */
 export function compareStates(nodes: readonly SimNode[]): void {
-  const states = new Map<string, NodeId>();
-  const [first] = nodes;
-  const of = (node: SimNode): string => {
+  const nodeByChecksum = new Map<string, NodeId>();
+  const [firstNode] = nodes;
+  const checksumOf = (node: SimNode): string => {
     const pairs = node.machine.engine.dump().filter(([key]) => comparedTags.includes(key[0]));
     checkIndexEntries(node.id, pairs);
-    const data = pairs.map(([key, value]) => [key, key[0] === indexTag ? indexValue : value] as const);
+    const data = pairs.map(([key, value]) => [key, key[0] === indexTag ? placeholderValue : value] as const);
     return crc32(
       Buffer.concat(data.flatMap(([key, value]) => [key, Buffer.from([0]), value, Buffer.from([1])])),
     ).toString();
   };
   for (const node of nodes) {
-    states.set(of(node), node.id);
-    if (states.size > 1) throw new Violation('convergence', `${first?.id} and ${node.id} hold different data`);
+    nodeByChecksum.set(checksumOf(node), node.id);
+    if (nodeByChecksum.size > 1)
+      throw new Violation('convergence', `${firstNode?.id} and ${node.id} hold different data`);
   }
 }
 
@@ -134,12 +138,15 @@ export function assertLinearizable(history: readonly OperationRecord[]): void {
  * No leader may be elected while the lease of an earlier leader is valid, even if that leader serves no read (thesis
  * §6.4.1).
  */
-export function checkLeases(nodes: readonly SimNode[], elected: string, shardId: ShardId, term: number): void {
-  for (const { id, host, life } of nodes) {
-    for (const { raft, shardId: other } of host?.replicas() ?? []) {
-      if (other !== shardId || !raft.isLeader || raft.currentTerm >= term || life === undefined) continue;
-      if (!raft.leaseValid(life.clock.nowMs())) continue;
-      throw new Violation('lease', `${elected} leads shard ${shardId} in term ${term}, and the lease of ${id} holds`);
+export function checkLeases(nodes: readonly SimNode[], electedNode: string, shardId: ShardId, term: number): void {
+  for (const { id, host, process } of nodes) {
+    for (const { raft, shardId: replicaShardId } of host?.replicas() ?? []) {
+      if (replicaShardId !== shardId || !raft.isLeader || raft.currentTerm >= term || process === undefined) continue;
+      if (!raft.isLeaseValid(process.clock.nowMs())) continue;
+      throw new Violation(
+        'lease',
+        `${electedNode} leads shard ${shardId} in term ${term}, and the lease of ${id} holds`,
+      );
     }
   }
 }

@@ -11,7 +11,7 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { ClusterScenario } from './cluster-scenario.js';
-import { usualLimits, usualRaft } from './scenario.js';
+import { defaultHostLimits, defaultRaftSettings } from './scenario.js';
 import { SimCluster } from './sim-cluster.js';
 
 const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest' };
@@ -19,41 +19,46 @@ const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest
 async function begun(): Promise<ClusterScenario> {
   await initHash();
   const s = new ClusterScenario(1, { shards: 2 });
-  await s.begin();
+  await s.start();
   return s;
 }
 
 function connect(s: ClusterScenario): Promise<RingraftClient> {
-  const { life } = s.client;
-  const options = { cluster: 'sim', clock: life.clock, random: s.world.fork(), timeoutMs: 20_000 };
-  return s.wait(connectClient(s.cluster.network.connect('c1', life), options));
+  const { process } = s.client;
+  const options = { cluster: 'sim', clock: process.clock, random: s.world.fork(), timeoutMs: 20_000 };
+  return s.wait(connectClient(s.cluster.network.connect('c1', process), options));
 }
 
 async function order(s: ClusterScenario, ...requests: readonly ManagerRequest[]): Promise<void> {
   const client = await connect(s);
   for (const request of requests) await s.wait(client.manage(request));
-  await s.run(500);
+  await s.runFor(500);
 }
 
-const create = (name: string, wish: RequestedBucketSettings = {}): ManagerRequest => ({
+const create = (name: string, requested: RequestedBucketSettings = {}): ManagerRequest => ({
   op: 'createBucket',
   name,
-  ...wish,
+  ...requested,
 });
 const index = (name: string): ManagerRequest => ({ op: 'createIndex', name, index: 'price', on: '$.price' });
 
 async function foundAnew(s: ClusterScenario, shards: number): Promise<void> {
   s.cluster.destroy();
-  const settings = { raft: usualRaft, limits: usualLimits, segmentBytes: 256 * 1024, cacheBytes: 100_000 };
+  const settings = {
+    raft: defaultRaftSettings,
+    limits: defaultHostLimits,
+    segmentBytes: 256 * 1024,
+    cacheBytes: 100_000,
+  };
   const options = { founders: 3, spares: 0, shards, replication: 3, settings, management: {} };
   const next = new SimCluster(s.world, { ...options, network: s.cluster.network }, () => {});
   for (const node of next.founders) node.start();
-  await s.until(() => next.whatIsLeft() === undefined, 20_000, 'the new cluster is founded');
+  await s.until(() => next.unsettledReason() === undefined, 20_000, 'the new cluster is founded');
 }
 
 async function rollBack(s: ClusterScenario, putBack: () => void): Promise<void> {
   putBack();
-  await s.rest('the cluster is back');
+  await s.untilSettled('the cluster is back');
 }
 
 async function keysOf(client: RingraftClient, bucket: string): Promise<string[]> {
@@ -101,10 +106,10 @@ for (const disaster of ['founded anew', 'rolled back'] as const) {
       const fresh = await connect(s);
       t.is(Math.sign(lostEpoch - (await s.wait(fresh.map())).map.epoch), Math.sign(moreChanges - 1));
       await s.wait(fresh.put('a', 'seed', value));
-      await s.run(1000);
+      await s.runFor(1000);
       for (const [at, [call, expected]] of calls.entries())
         t.deepEqual(await s.wait(call(clients[at] as RingraftClient)), expected, `call ${at}`);
-      await s.run(500);
+      await s.runFor(500);
       const keys = await s.wait(Promise.all(['a', 'l', 'x', 'y'].map((bucket) => keysOf(fresh, bucket))));
       t.deepEqual(keys, [['b1', 'b2', 'put', 'seed', 't1', 't2', 't3'], ['merged'], [], []]);
     });
@@ -117,7 +122,7 @@ test('a client returns to the older map of a cluster that was rolled back and ha
   await s.wait((await connect(s)).put('a', 'old', 'v'));
   const putBack = s.cluster.takeImages();
   await order(s, { op: 'removeBucket', name: 'a' }, create('a'), { op: 'settings', set: { minShards: 3 } });
-  await s.rest('a shard is split');
+  await s.untilSettled('a shard is split');
   const [reader, replicaReader, scanner] = [await connect(s), await connect(s), await connect(s)];
   await rollBack(s, putBack);
   t.is(textOf(await s.wait(reader.get('a', 'old'))), 'v');
@@ -130,26 +135,26 @@ test('a lagging node neither reverts a client to its older map nor refuses the c
   await order(s, create('a'));
   const client = await connect(s);
   await s.wait(client.put('a', 'k', 'v'));
-  await s.run(500);
+  await s.runFor(500);
   const { network } = s.cluster;
   const cut = (one: string, others: readonly string[]): void => {
     for (const other of others) {
-      network.cut(one, other, 0);
-      network.cut(other, one, 0);
+      network.cutLink(one, other, 0);
+      network.cutLink(other, one, 0);
     }
   };
   // The partitioned node stays manager for a moment. The next manager starts a branch that this node does not know.
   const lagging = String(s.map.system.replicas[0]?.nodeId);
   const others = ['n1', 'n2', 'n3'].filter((id) => id !== lagging);
   cut(lagging, others);
-  await s.run(2000);
+  await s.runFor(2000);
   await order(s, create('b'));
   const bucket = await s.wait(client.bucketNamed('b'));
   t.is(s.map.branches?.length, 2);
   for (let round = 0; round < 10; round++) await s.wait(client.map());
   cut('c1', others);
   t.true((await s.wait(client.map())).map.epoch < s.map.epoch);
-  await s.run(1500);
+  await s.runFor(1500);
   t.deepEqual(await s.wait(client.bucketNamed('b')), bucket);
   t.is(textOf(await s.wait(client.get('a', 'k', { consistency: 'one' }))), 'v');
 });
@@ -170,11 +175,11 @@ test('a write that the lost history may have applied is not sent to the new one'
   await order(s, create('a'));
   const [client, witness] = [await connect(s), await connect(s)];
   await s.wait(client.put('a', 'n', '0'));
-  for (const { id } of s.cluster.nodes) s.cluster.network.cut(id, 'c1', Number.POSITIVE_INFINITY);
+  for (const { id } of s.cluster.nodes) s.cluster.network.cutLink(id, 'c1', Number.POSITIVE_INFINITY);
   const outcome = client.incr('a', 'n').catch(({ code, happened }) => [code, happened]);
-  await s.run(200);
+  await s.runFor(200);
   await foundAnew(s, 2);
-  s.mend();
+  s.healPartitions();
   await order(s, create('a'));
   t.deepEqual(await s.wait(outcome), ['TIMEOUT', 'unknown']);
   t.is(await s.wait(witness.get('a', 'n')), undefined);
@@ -199,24 +204,25 @@ test('a scan in progress does not continue in another history', async (t) => {
 /** Each manager makes one change, which begins a branch. */
 async function changeManagers(s: ClusterScenario, count: number): Promise<void> {
   const admin = await connect(s);
-  const branches = (): number => s.cluster.truth.changes.filter(({ branchMark }) => branchMark !== undefined).length;
+  const branches = (): number =>
+    s.cluster.clusterChecks.changes.filter(({ branchMark }) => branchMark !== undefined).length;
   const wanted = branches() + count;
   for (let at = 0; branches() < wanted; at++) {
     if (at > 4 * count) throw new Error(`only ${branches()} of ${wanted} branches`);
     // The administrator's call polls, and so can miss for seconds a leader that hands the shard back to the preferred one.
     await s.until(() => s.cluster.leaderOf(systemShardId) !== undefined, 5000, 'there is a manager');
-    const { host, life, id } = s.cluster.manager;
+    const { host, process, id } = s.cluster.manager;
     const group = [...(host?.replicas() ?? [])].find(({ shardId }) => shardId === systemShardId);
     const successor = s.cluster.nodes.filter((node) => node.id !== id)[at % 2];
     if (group === undefined || successor === undefined) throw new Error('the manager has no successor');
-    life?.run(() => {
-      group.raft.transferLeadership(group.voterOn(successor.id), life.clock.nowMs());
+    process?.run(() => {
+      group.raft.transferLeadership(group.voterOn(successor.id), process.clock.nowMs());
       host?.wake(group);
     });
     await s.until(() => !group.raft.isLeader, 5000, 'the manager steps down');
     await s.wait(admin.manage({ op: 'settings', set: { maxMoves: 20 + (at % 2) } }));
   }
-  await s.run(500);
+  await s.runFor(500);
 }
 
 // Requests carry three branches, and a map keeps 64.

@@ -7,7 +7,7 @@ import { RingraftError } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { abortSignal, type WriteOptions } from '../../src/client/core/index.js';
 import { type Bus, Inbox } from '../../src/protocol/transport/index.js';
-import { contentTypeHeader, encodePublicAnswer, keyBatchHeader } from '../../src/protocol/wire/index.js';
+import { contentTypeHeader, encodePublicResponse, keyBatchHeader } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
@@ -22,15 +22,15 @@ const outcome = (call: Promise<unknown>) =>
   );
 
 async function begin(s: ClusterScenario) {
-  await s.begin();
-  await s.ask({ op: 'createBucket', name: bucket });
+  await s.start();
+  await s.manage({ op: 'createBucket', name: bucket });
   for (const node of s.cluster.founders) await s.wait(Promise.resolve(node.services?.start()));
-  await s.run(100);
+  await s.runFor(100);
 }
 
 function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean) => Fate = () => 'delivered') {
-  const { life } = s.client;
-  const bus: Bus = s.cluster.network.connect('c2', life);
+  const { process } = s.client;
+  const bus: Bus = s.cluster.network.connect('c2', process);
   const publish = bus.publish.bind(bus);
   const held: (() => void)[] = [];
   const heldReplies: string[] = [];
@@ -47,12 +47,17 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
     const chosen = subject.startsWith('kv.') ? link.fate(subject, mark !== undefined) : undefined;
     if (chosen === 'delivered') link.delivered.push(subject);
     if (chosen === 'held') heldReplies.push(options?.replyTo as string);
-    if (chosen === 'denied') life.clock.after(1, () => link.deny(subject));
+    if (chosen === 'denied') process.clock.after(1, () => link.deny(subject));
     else if (chosen === 'held') held.push(send);
     else if (chosen === 'unanswered') send({ replyTo: bus.newInbox() });
     else send(chosen === 'unknown to the node' ? { headers: { ...others, 'Kv-Unknown': 'true' } } : {});
   };
-  const client = connectRequests(bus, { prefix: 'kv', clock: life.clock, random: s.world.fork(), timeoutMs: 20_000 });
+  const client = connectRequests(bus, {
+    prefix: 'kv',
+    clock: process.clock,
+    random: s.world.fork(),
+    timeoutMs: 20_000,
+  });
   return {
     client,
     link,
@@ -63,12 +68,12 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
     all: (calls: Promise<unknown>[]) => s.wait(Promise.all(calls)),
     answerFirstHeld(results: object[]) {
       const headers = { [contentTypeHeader]: 'application/protobuf' };
-      const payload = encodePublicAnswer('KvBatchAnswer', { results });
-      s.cluster.network.connect('c3', life).publish('client', heldReplies[0] as string, payload, { headers });
+      const payload = encodePublicResponse('KvBatchAnswer', { results });
+      s.cluster.network.connect('c3', process).publish('client', heldReplies[0] as string, payload, { headers });
     },
     async deliverHeld() {
       for (const send of held.splice(0)) send();
-      await s.run(500);
+      await s.runFor(500);
     },
   };
 }
@@ -124,7 +129,7 @@ test(
     for (const [options, end, expected] of endings) {
       link.fate = () => 'held';
       const calls = [put('pending', options as WriteOptions), put('paid', { timeoutMs: 3000 })];
-      await s.run(100);
+      await s.runFor(100);
       link.fate = () => 'delivered';
       end();
       t.deepEqual(await all(calls), [expected, 'ok']);
@@ -149,7 +154,7 @@ test(
       // With fewer changes from reading to writing, the reads would travel apart from the later writes.
       const mixed = () => [...'1234'].flatMap((id) => [outcome(get()), append('', { requestId: fate + id })]);
       const calls = [put('a'), ...mixed(), outcome(get()), once('b'), append('c'), once('d'), get()];
-      await s.run(200);
+      await s.runFor(200);
       link.fate = () => 'delivered';
       link.reconnect();
       t.deepEqual(await all(calls), [
@@ -169,12 +174,12 @@ test(
   'a few reads among writes with request ids survive a lost message',
   clusterScenario(small, async (t, s) => {
     await begin(s);
-    for (const fate of ['held', 'unanswered'] as const) {
+    for (const outcome of ['held', 'unanswered'] as const) {
       let batches = 0;
       const { get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
-        isKeyBatch && batches++ === 0 ? fate : 'delivered',
+        isKeyBatch && batches++ === 0 ? outcome : 'delivered',
       );
-      const once = (value: string) => append(value, { requestId: fate + value });
+      const once = (value: string) => append(value, { requestId: outcome + value });
       const calls = [put('a'), get(), once('b'), get(), once('c'), get()];
       t.deepEqual(await all(calls), ['ok', 'a', 'ok', 'ab', 'ok', 'abc']);
       await deliverHeld();
@@ -194,7 +199,7 @@ test(
     const controller = new AbortController();
     const aborted = { [abortSignal]: controller.signal } as WriteOptions;
     const calls = [put('a'), get(), append('b'), ...[...'wxyz'].flatMap((value) => [get(), put(value, aborted)])];
-    await s.run(200);
+    await s.runFor(200);
     controller.abort();
     answerFirstHeld([{ revision: 1, value: Buffer.from('a') }]);
     t.deepEqual(await all(calls), ['ok', 'a', 'ok', ...Array(4).fill(['ab', 'CLOSED unknown']).flat()]);
@@ -209,14 +214,14 @@ test(
       isKeyBatch ? 'held' : 'delivered',
     );
     const calls = [put('a'), put('b', { requestId: 'b' }), get()];
-    await s.run(200);
+    await s.runFor(200);
     link.reconnect();
-    await s.run(100);
+    await s.runFor(100);
     answerFirstHeld([
       { error: { code: 'DISK_FULL', message: 'full', happened: 'no' } },
       { revision: 1, value: Buffer.from('a') },
     ]);
-    await s.run(20);
+    await s.runFor(20);
     await deliverHeld();
     t.deepEqual(await all(calls), ['ok', 'BUSY unknown', 'a']);
   }),
@@ -240,13 +245,13 @@ test(
   'a batch is not refused as a whole if its writes of a repeated key take effect',
   clusterScenario(small, async (t, s) => {
     await begin(s);
-    const inbox = new Inbox(s.cluster.network.connect('plain', s.client.life), s.client.life.clock);
+    const inbox = new Inbox(s.cluster.network.connect('plain', s.client.process), s.client.process.clock);
     const incr = { op: 'incr', key: 'k' };
     const body = JSON.stringify({ ops: [incr, incr, { op: 'get', key: 'other', timeoutMs: 100 }] });
     const response = inbox.request('kv.batch.late', Buffer.from(body), 10_000);
     // The get gives up looking for the bucket before it exists, and the increments find it.
-    await s.run(150);
-    await s.ask({ op: 'createBucket', name: 'late' });
+    await s.runFor(150);
+    await s.manage({ op: 'createBucket', name: 'late' });
     const { results = [] } = JSON.parse((await s.wait(response)).payload.toString());
     t.deepEqual(
       results.map(({ error }: { error?: RingraftError }) => error?.code ?? 'ok'),

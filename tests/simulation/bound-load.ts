@@ -25,7 +25,7 @@ import type { ClusterScenario, ClusterScenarioOptions } from './cluster-scenario
 import type { SimNode } from './sim-node.js';
 
 /** Logs are short, so that a node that was down needs a snapshot. */
-export const boundScenario: ClusterScenarioOptions = {
+export const quotaScenario: ClusterScenarioOptions = {
   shards: 2,
   spares: 1,
   limits: { retainedLogBytes: 1000, trimEveryBytes: 20_000 },
@@ -33,30 +33,30 @@ export const boundScenario: ClusterScenarioOptions = {
 };
 
 /** The number of faults in one run. */
-export const boundRounds = 4;
+export const quotaRounds = 4;
 
 const maxValueBytes = 60;
 /** The largest write is a transaction of two keys with their values. */
 const maxWriteBytes = 2 * (maxValueBytes + 20);
-const writers = 6;
+const writerCount = 6;
 const leasedKeys = ['{a}/held', '{b}/held'];
 /** Too short for the writers to overwrite a whole shard. */
-const momentMs = 50;
+const readBackWindowMs = 50;
 /** The maximum time until a shard's batch reaches the engine. */
-const writtenMs = 4000;
+const maxFlushDelayMs = 4000;
 
 export async function createBucket(
   s: ClusterScenario,
   name: string,
-  wish: RequestedBucketSettings,
+  settings: RequestedBucketSettings,
 ): Promise<MapBucket> {
-  const answer = await s.ask({ op: 'createBucket', name, ...wish });
-  if (!('bucket' in answer)) throw new Error(`no bucket: ${JSON.stringify(answer)}`);
-  return answer.bucket;
+  const response = await s.manage({ op: 'createBucket', name, ...settings });
+  if (!('bucket' in response)) throw new Error(`no bucket: ${JSON.stringify(response)}`);
+  return response.bucket;
 }
 
 /** The bytes that the node's engine holds for this bucket and shard. */
-export function heldBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: MapShard): number {
+export function storedBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: MapShard): number {
   const { gte, lt } = dataRange(id, arcStart, arcEnd);
   let bytes = 0;
   for (const [key, encoded] of node.machine.engine.dump()) {
@@ -74,22 +74,22 @@ function tallyOf({ store }: SimNode, bucket: MapBucket, shard: MapShard): Bucket
   return tally?.state === 'counted' ? tally : undefined;
 }
 
-const shareOf = ({ maxBytes = 0 }: MapBucket, { arcStart, arcEnd }: MapShard): number =>
+const quotaShareOf = ({ maxBytes = 0 }: MapBucket, { arcStart, arcEnd }: MapShard): number =>
   (maxBytes * (arcEnd - arcStart)) / ringSize;
 
 export const policyOf = (seed: number): EvictionPolicy =>
   evictionPolicies[seed % evictionPolicies.length] as EvictionPolicy;
 
-export class BoundLoad {
+export class QuotaLoad {
   readonly counts = { written: 0, refused: 0, readBack: 0 };
   readonly policy: EvictionPolicy;
   private readonly random: Random;
   private buckets: readonly MapBucket[] = [];
   private readonly refusedValues = new Set<string>();
   private elections = 0;
-  private values = 0;
-  private turns = 0;
-  private isOver = false;
+  private valueCount = 0;
+  private rotationCount = 0;
+  private isStopped = false;
 
   constructor(private readonly s: ClusterScenario) {
     this.random = s.world.fork();
@@ -108,22 +108,24 @@ export class BoundLoad {
   /** Injects faults one after another. A node joins during them. */
   async run(rounds: number): Promise<void> {
     const { s } = this;
-    await this.begin();
-    const working = Array.from({ length: writers }, () => this.work().catch((error: unknown) => s.world.fail(error)));
+    await this.setUp();
+    const writerLoops = Array.from({ length: writerCount }, () =>
+      this.writeLoop().catch((error: unknown) => s.world.fail(error)),
+    );
     for (let round = 0; round < rounds; round++) {
       if (round === 2) s.node('n4').start();
-      await s.run(this.between(400, 1000));
-      await this.harm();
-      this.judgeAll((node, bucket, shard) => (node.isServing ? heldBytes(node, bucket, shard) : 0));
+      await s.runFor(this.between(400, 1000));
+      await this.injectFault();
+      this.checkQuotas((node, bucket, shard) => (node.isServing ? storedBytes(node, bucket, shard) : 0));
     }
-    this.isOver = true;
-    await s.wait(Promise.all(working));
-    await s.rest('the cluster comes to rest');
-    await s.run(writtenMs);
-    await this.judgeAtRest();
+    this.isStopped = true;
+    await s.wait(Promise.all(writerLoops));
+    await s.untilSettled('the cluster comes to rest');
+    await s.runFor(maxFlushDelayMs);
+    await this.checkFinalState();
   }
 
-  private async begin(): Promise<void> {
+  private async setUp(): Promise<void> {
     const { s, maxBytes, policy } = this;
     this.buckets = [
       await createBucket(s, 'pages', { maxBytes, evict: policy }),
@@ -135,43 +137,43 @@ export class BoundLoad {
     }
     s.cluster.onElection = () => this.elections++;
     const { afterEvent } = s.world;
-    s.world.afterEvent = (process) => {
-      afterEvent(process);
-      this.judgeAll((node, bucket, shard) => (node.id === process && tallyOf(node, bucket, shard)?.bytes) || 0);
+    s.world.afterEvent = (processName) => {
+      afterEvent(processName);
+      this.checkQuotas((node, bucket, shard) => (node.id === processName && tallyOf(node, bucket, shard)?.bytes) || 0);
     };
   }
 
-  private async harm(): Promise<void> {
+  private async injectFault(): Promise<void> {
     const { s } = this;
     const shard = s.map.shards[this.between(0, s.map.shards.length - 1)] as MapShard;
     const node = s.cluster.leaderOf(shard.id) ?? s.node('n1');
     const kind = this.between(0, 3);
-    const dying = kind === 0 ? s.cluster.members : kind === 1 ? [node] : [];
-    for (const each of dying) each.crash(true);
+    const crashingNodes = kind === 0 ? s.cluster.members : kind === 1 ? [node] : [];
+    for (const crashed of crashingNodes) crashed.crash(true);
     if (kind === 2) s.isolate([node.id]);
-    if (kind === 3) node.life?.pause();
-    await s.run(this.between(200, 1800));
-    s.mend();
-    node.life?.resume();
-    for (const each of dying) each.start();
+    if (kind === 3) node.process?.pause();
+    await s.runFor(this.between(200, 1800));
+    s.healPartitions();
+    node.process?.resume();
+    for (const crashed of crashingNodes) crashed.start();
   }
 
-  private async work(): Promise<void> {
-    while (!this.isOver) {
+  private async writeLoop(): Promise<void> {
+    while (!this.isStopped) {
       const bucket = this.between(0, 3) === 0 ? 'quota' : 'pages';
-      const value = `${this.values++}.`.padEnd(this.between(10, maxValueBytes), 'x');
+      const value = `${this.valueCount++}.`.padEnd(this.between(10, maxValueBytes), 'x');
       try {
         await this.write(bucket, value);
         this.counts.written++;
       } catch (error) {
         if (!isRingraftError(error)) throw error;
-        if (error.code === 'BUCKET_FULL') this.noteRefused(bucket, value, error.happened);
+        if (error.code === 'BUCKET_FULL') this.recordRefusal(bucket, value, error.happened);
       }
-      await pause(this.s.client.life.clock, this.between(0, 10));
+      await pause(this.s.client.process.clock, this.between(0, 10));
     }
   }
 
-  private noteRefused(bucket: string, value: string, happened: string): void {
+  private recordRefusal(bucket: string, value: string, happened: string): void {
     if (bucket === 'pages') throw new Violation('bound', 'a bucket that evicts has refused a write');
     this.counts.refused++;
     if (happened === 'no') this.refusedValues.add(value);
@@ -179,16 +181,18 @@ export class BoundLoad {
 
   private async write(bucket: string, value: string): Promise<void> {
     const { raw } = this.s.client;
-    const anyKey = (): string => `k${this.between(0, bucket === 'pages' ? this.maxBytes / 15 : 200)}`;
-    const key = anyKey();
+    const randomKey = (): string => `k${this.between(0, bucket === 'pages' ? this.maxBytes / 15 : 200)}`;
+    const key = randomKey();
     const kind = this.between(0, 11);
     if (kind === 0) await raw.delete(bucket, key);
     else if (kind === 1) await raw.get(bucket, key);
     else if (kind === 2) await raw.put(bucket, key, value, { ttlMs: 300 });
     else if (kind === 3) {
-      await raw.transact(bucket, { do: [`t${key}`, `u${anyKey()}`].map((one) => ({ op: 'put', key: one, value })) });
+      await raw.transact(bucket, {
+        do: [`t${key}`, `u${randomKey()}`].map((writtenKey) => ({ op: 'put', key: writtenKey, value })),
+      });
     } else if (bucket === 'quota' || kind === 4) await raw.put(bucket, key, value);
-    else await this.writeAndReadBack(`w${this.turns++ % (this.maxBytes / 60)}`, value);
+    else await this.writeAndReadBack(`w${this.rotationCount++ % (this.maxBytes / 60)}`, value);
   }
 
   /**
@@ -197,20 +201,20 @@ export class BoundLoad {
    */
   private async writeAndReadBack(key: string, value: string): Promise<void> {
     const { s, elections } = this;
-    const beganMs = s.world.nowMs;
+    const startMs = s.world.nowMs;
     await s.client.raw.put('pages', key, value);
     if (this.policy !== 'lru' && this.policy !== 'fifo') return;
-    const found = await s.client.raw.get('pages', key);
-    if (elections !== this.elections || s.world.nowMs > beganMs + momentMs) return;
+    const entry = await s.client.raw.get('pages', key);
+    if (elections !== this.elections || s.world.nowMs > startMs + readBackWindowMs) return;
     this.counts.readBack++;
-    if (found === undefined) throw new Violation('eviction', `${key} was evicted right after it was written`);
+    if (entry === undefined) throw new Violation('eviction', `${key} was evicted right after it was written`);
   }
 
-  private judgeAll(bytesOf: (node: SimNode, bucket: MapBucket, shard: MapShard) => number): void {
+  private checkQuotas(bytesOf: (node: SimNode, bucket: MapBucket, shard: MapShard) => number): void {
     for (const node of this.s.cluster.nodes) {
       for (const bucket of this.buckets) {
         for (const shard of this.s.map.shards) {
-          const share = shareOf(bucket, shard);
+          const share = quotaShareOf(bucket, shard);
           const bytes = bytesOf(node, bucket, shard);
           if (bytes <= (bucket.evict === undefined ? share : 1.25 * share + maxWriteBytes)) continue;
           throw new Violation('bound', `${node.id} has ${bytes} bytes of ${bucket.name} in a share of ${share}`);
@@ -219,21 +223,24 @@ export class BoundLoad {
     }
   }
 
-  private async judgeAtRest(): Promise<void> {
+  private async checkFinalState(): Promise<void> {
     const { s } = this;
     for (const bucket of this.buckets) {
       for (const shard of s.map.shards) {
         for (const node of shard.replicas.map(({ nodeId }) => s.node(nodeId))) {
-          const bytes = heldBytes(node, bucket, shard);
-          const counted = tallyOf(node, bucket, shard)?.bytes;
-          if (counted === bytes && bytes <= shareOf(bucket, shard)) continue;
-          throw new Violation('tally', `${node.id} has ${bytes} bytes of ${bucket.name}, and has counted ${counted}`);
+          const bytes = storedBytes(node, bucket, shard);
+          const talliedBytes = tallyOf(node, bucket, shard)?.bytes;
+          if (talliedBytes === bytes && bytes <= quotaShareOf(bucket, shard)) continue;
+          throw new Violation(
+            'tally',
+            `${node.id} has ${bytes} bytes of ${bucket.name}, and has counted ${talliedBytes}`,
+          );
         }
       }
     }
     for (const key of leasedKeys) {
-      const found = await s.wait(s.client.raw.get('pages', key));
-      if (found === undefined) throw new Violation('eviction', `${key} went, and its lease is not over`);
+      const entry = await s.wait(s.client.raw.get('pages', key));
+      if (entry === undefined) throw new Violation('eviction', `${key} went, and its lease is not over`);
     }
     const scan = async (): Promise<void> => {
       for await (const { value } of s.client.raw.scan('quota')) {

@@ -1,18 +1,18 @@
 /** Mutants of bucket quotas; see `mutants.ts`. Each returns a function that undoes it. */
-import { LedBucket } from '../../src/node/multiraft/quotas/led-bucket.js';
+import { ShardQuotaEnforcer } from '../../src/node/multiraft/quotas/led-bucket.js';
 import { CommandKind } from '../../src/protocol/wire/index.js';
 import { Applier } from '../../src/storage/state-machine/commands/apply.js';
 import { LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
-import { TallyKeeper } from '../../src/storage/state-machine/maintenance/tally-keeper.js';
+import { QuotaTallies } from '../../src/storage/state-machine/maintenance/tally-keeper.js';
 import { undoable } from './patching.js';
 
-export const boundMutants = {
+export const quotaMutants = {
   /** A victim is evicted even if it was rewritten after it was chosen. */
   'old-choice-evicts': () =>
     undoable([Applier], () => {
-      const applyDecided = Applier.prototype['applyDecided'];
-      Applier.prototype['applyDecided'] = function (shard, command, lookedUp) {
-        const before = this['before'](command, lookedUp);
+      const applyDecided = Applier.prototype['applyWithOldValue'];
+      Applier.prototype['applyWithOldValue'] = function (shard, command, lookedUp) {
+        const before = this['previousValueOf'](command, lookedUp);
         const isEvict = command.kind === CommandKind.Evict;
         const mutated = isEvict ? { ...command, expectedRevision: before?.revision ?? 0 } : command;
         return applyDecided.call(this, shard, mutated, lookedUp);
@@ -20,19 +20,19 @@ export const boundMutants = {
     }),
   /** Writes in flight reserve no space. */
   'nothing-reserved': () =>
-    undoable([LedBucket], () => {
-      LedBucket.prototype.reserve = () => {};
+    undoable([ShardQuotaEnforcer], () => {
+      ShardQuotaEnforcer.prototype.reserve = () => {};
     }),
   /** After a restart or a snapshot, the shard counts as empty. */
   'tally-from-zero': () =>
-    undoable([TallyKeeper], () => {
-      TallyKeeper.prototype['count'] = async (_shard, _bucketId, tally) => {
+    undoable([QuotaTallies], () => {
+      QuotaTallies.prototype['countBucket'] = async (_shard, _bucketId, tally) => {
         tally.state = 'counted';
       };
     }),
   /** Eviction does not check whether a victim is leased. */
   'leased-key-evicted': () =>
     undoable([LeaseTable], () => {
-      LeaseTable.prototype.holding = () => undefined;
+      LeaseTable.prototype.attachmentOf = () => undefined;
     }),
 } as const;

@@ -41,7 +41,7 @@ const useOf = (s: ClusterScenario): BucketUse | undefined => s.cluster.leaderOf(
 test(
   'each eviction policy picks its own victim, and watchers see a deletion',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     for (const [evict, left] of [
       ['fifo', 'bcd'],
       ['lru', 'acd'],
@@ -65,7 +65,7 @@ test(
 test(
   'without a policy only writes that add bytes are refused, and a repeated write gets its first response',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     await createBucket(s, 'quota', { maxBytes: 300 });
     const first = await s.wait(raw.put('quota', 'a', value, { requestId: 'first' }));
@@ -95,7 +95,7 @@ test(
 test(
   'leased keys are not evicted; writes are refused if they fill the share, or if a value exceeds it',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     await createBucket(s, 'pages', { maxBytes: 250, evict: 'lru' });
     t.is(await outcomeOf(s, raw.put('pages', 'a', 'x'.repeat(250))), full);
@@ -114,10 +114,10 @@ test(
 test(
   'after a quota is set on existing data, or the leader changes, the keys written first are evicted',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await createBucket(s, 'pages', {});
     await put(s, 'pages', 'hgfedcba');
-    await s.ask({ op: 'configureBucket', name: 'pages', maxBytes: 500, evict: 'auto' });
+    await s.manage({ op: 'configureBucket', name: 'pages', maxBytes: 500, evict: 'auto' });
     await s.until(() => useOf(s)?.bytes === 500, 5000, 'the bucket is within its bound');
     t.is(await keysOf(s, 'pages'), 'abcde');
     leaderOf(s).crash(true);
@@ -126,7 +126,7 @@ test(
     await put(s, 'pages', 'x');
     await s.until(() => useOf(s)?.bytes === 500, 5000, 'the bucket is within its bound again');
     t.is(await keysOf(s, 'pages'), 'abcex');
-    await s.ask({ op: 'configureBucket', name: 'pages', maxBytes: 0 });
+    await s.manage({ op: 'configureBucket', name: 'pages', maxBytes: 0 });
     await s.until(() => useOf(s) === undefined, 5000, 'the bound is gone');
     await put(s, 'pages', 'yz');
     t.is(await keysOf(s, 'pages'), 'abcexyz');
@@ -136,7 +136,7 @@ test(
 test(
   'older versions count against the quota, and are evicted with their key',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await createBucket(s, 'pages', { maxBytes: 600, evict: 'fifo', history: 4 });
     await put(s, 'pages', 'aaaa');
     t.true((useOf(s)?.bytes ?? 0) > 400);
@@ -152,7 +152,7 @@ const versionsOf = async (s: ClusterScenario, key: string): Promise<number> =>
 test(
   'the history of removed keys is dropped, oldest first, only when a write needs its space',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     const { id } = await createBucket(s, 'notes', { maxBytes: 640, history: 3 });
     await put(s, 'notes', 'abcde');
@@ -178,7 +178,7 @@ test(
 test(
   'a full bucket with history accepts writes again, however its keys were removed',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     const keys = ['{l}1', '{l}2', '{l}3'];
     const deleteAll = (bucket: string) => s.wait(raw.deleteMany(bucket, keys));
@@ -192,11 +192,11 @@ test(
       },
       'history-off': async (name) => {
         await deleteAll(name);
-        await s.ask({ op: 'configureBucket', name, history: 1 });
+        await s.manage({ op: 'configureBucket', name, history: 1 });
       },
       'policy-set': async (name) => {
         await deleteAll(name);
-        await s.ask({ op: 'configureBucket', name, evict: 'lru' });
+        await s.manage({ op: 'configureBucket', name, evict: 'lru' });
       },
     };
     for (const [bucket, empty] of Object.entries(ways)) {
@@ -217,7 +217,7 @@ const isInFirstShard = (key: string): boolean => ringHash(Buffer.from(key)) < 2 
 
 /** Fills half of the first shard's share with the history of `removed`, and starts a transaction that locks `key` there. */
 async function lockBesideHistory(s: ClusterScenario) {
-  await s.begin();
+  await s.start();
   const { raw } = s.client;
   const second = s.newClient(7);
   await s.wait(second.connect());
@@ -252,12 +252,12 @@ test(
   clusterScenario(twoShards, async (t, s) => {
     const { key, removed, unused, both, second } = await lockBesideHistory(s);
     const { network } = s.cluster;
-    network.watch = ({ from }) => from !== s.client.name;
+    network.intercept = ({ from }) => from !== s.client.name;
     const write = second.put('notes', key, 'y'.repeat(200));
     await s.wait(second.delete('notes', unused));
     await s.wait(second.put('notes', unused, 'y'.repeat(200)));
     t.is(leaderOf(s).host?.status.counters.droppedHistories, 0);
-    network.watch = () => true;
+    network.intercept = () => true;
     t.is(await outcomeOf(s, write), 'done');
     t.is(await versionsOf(s, removed), 0);
     await s.wait(both);
@@ -267,15 +267,15 @@ test(
 test(
   'a full bucket with history takes a write that leaves its key no larger, so a lower history frees space',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     await createBucket(s, 'notes', { maxBytes: 520, history: 4 });
     await put(s, 'notes', 'aaaa');
     t.is(await outcomeOf(s, raw.put('notes', 'b', value)), full);
     t.is(await outcomeOf(s, raw.put('notes', 'a', `${value}x`)), full);
     t.is(await outcomeOf(s, raw.put('notes', 'a', value)), 'done');
-    await s.ask({ op: 'configureBucket', name: 'notes', history: 2 });
-    await s.rest('every node has the new setting');
+    await s.manage({ op: 'configureBucket', name: 'notes', history: 2 });
+    await s.untilSettled('every node has the new setting');
     t.is(await outcomeOf(s, raw.touch('notes', 'a', 60_000)), 'done');
     await put(s, 'notes', 'bc');
     t.is(await versionsOf(s, 'a'), 2);
@@ -285,7 +285,7 @@ test(
 test(
   'concurrent writes of the same new key evict only enough for one',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await createBucket(s, 'pages', { maxBytes: 2000, evict: 'fifo' });
     await put(s, 'pages', 'abcdefghijklmnopqrst');
     await s.wait(Promise.all([1, 2, 3, 4].map(() => s.client.raw.put('pages', 'u', value))));

@@ -4,14 +4,14 @@
  */
 import test from '#ava';
 import { runBucketCommand } from '../../src/client/admin/index.js';
-import { inBulk } from '../../src/client/core/index.js';
+import { bulkScanHook } from '../../src/client/core/index.js';
 import { pagedWritesOf } from '../../src/client/routing/index.js';
-import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
+import { defaultSplitPosition, type MapShard } from '../../src/protocol/wire/index.js';
 import { gzip } from '../../src/tools/backup/gzip.js';
 import { createBackup, findChain, restoreBackup } from '../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../src/tools/backup-targets/index.js';
 import { type ImportedRecord, storeRecords } from '../../src/tools/import-export/index.js';
-import { gzipAtOnce } from '../support/gzip-at-once.js';
+import { syncGzip } from '../support/gzip-at-once.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const count = 24;
@@ -41,14 +41,14 @@ async function* groupOf(records: readonly ImportedRecord[]): AsyncGenerator<read
 
 async function withoutPages<T>({ client }: ClusterScenario, work: () => Promise<T>): Promise<T> {
   const paged = pagedWritesOf(client.raw) as object;
-  Reflect.set(paged, 'takes', () => false);
-  return work().finally(() => Reflect.deleteProperty(paged, 'takes'));
+  Reflect.set(paged, 'supportsPages', () => false);
+  return work().finally(() => Reflect.deleteProperty(paged, 'supportsPages'));
 }
 
 async function contentOf({ client: { raw } }: ClusterScenario, name: string, isBulk: boolean) {
   const { history = 1, indexes = [], maxBytes, id } = await raw.bucketNamed(name);
   const items = [];
-  for await (const item of raw.scan(name, { withExpiry: true, [inBulk]: isBulk }))
+  for await (const item of raw.scan(name, { withExpiry: true, [bulkScanHook]: isBulk }))
     items.push({ ...item, versions: history > 1 ? (await raw.history(name, item.key))?.versions : undefined });
   const found = indexes.length === 0 ? undefined : await raw.findCount(name, { round: 2 });
   const statuses =
@@ -74,9 +74,9 @@ test(
   'pages and bulk scans give what single writes and plain scans give',
   clusterScenario({ shards: 2, seeds: [1] }, async (t, s) => {
     // zlib's threads do not run on the virtual clock.
-    Object.assign(gzip, gzipAtOnce);
-    await s.begin();
-    const { raw: client, life } = s.client;
+    Object.assign(gzip, syncGzip);
+    await s.start();
+    const { raw: client, process } = s.client;
     const fill = async (name: string, settings: object): Promise<void> => {
       await runBucketCommand(client, { op: 'createBucket', name, ...settings }, 5000);
       if (name.startsWith('indexed'))
@@ -92,19 +92,19 @@ test(
     }
 
     const store = new MemoryStorage(2 ** 24);
-    const parts = { client, clock: life.clock, random: s.world.fork(), signal, onFile: () => {} };
-    await s.wait(createBackup({ ...parts, store, cluster: s.map.cluster, onProgress: () => {} }));
+    const deps = { client, clock: process.clock, random: s.world.fork(), signal, onFile: () => {} };
+    await s.wait(createBackup({ ...deps, store, cluster: s.map.cluster, onProgress: () => {} }));
     const shard = s.map.shards[0] as MapShard;
-    await s.ask({ op: 'split', shard: shard.id, at: middleOf(shard) });
+    await s.manage({ op: 'split', shard: shard.id, at: defaultSplitPosition(shard) });
     const chain = await findChain(store, undefined);
     const restore = (bucket: string, as: string) =>
-      restoreBackup(parts, chain, { bucket, as, prefix: undefined, replaces: false });
+      restoreBackup(deps, chain, { bucket, as, prefix: undefined, shouldReplace: false });
     for (const kind of Object.keys(kinds)) {
       await s.wait(restore(kind, `${kind}-copy`));
       await s.wait(withoutPages(s, () => restore(kind, `${kind}-copy-singly`)));
     }
-    await s.rest('the split is done');
-    await s.run(2000);
+    await s.untilSettled('the split is done');
+    await s.runFor(2000);
 
     for (const kind of Object.keys(kinds)) {
       const read = (suffix: string, isBulk = false) => s.wait(contentOf(s, kind + suffix, isBulk));

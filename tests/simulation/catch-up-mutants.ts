@@ -4,8 +4,8 @@ import { LogRetention } from '../../src/node/multiraft/snapshots/log-retention.j
 /** A leader keeps only as much of the log behind a snapshot as fits in its memory. */
 function logTrimmedBehindSnapshot(): void {
   const { begin } = LogRetention.prototype;
-  LogRetention.prototype.begin = function (this: LogRetention, ...given) {
-    const retention = begin.apply(this, given);
+  LogRetention.prototype.begin = function (this: LogRetention, ...args) {
+    const retention = begin.apply(this, args);
     retention?.reader?.close();
     return retention && Object.assign(retention, { reader: undefined });
   };

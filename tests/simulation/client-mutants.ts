@@ -5,7 +5,7 @@ import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 
 /** Clients and nodes compare maps by their epochs alone. */
 function mapOfAnotherHistory(): void {
-  HistoryCheck.prototype.admits = () => true;
+  HistoryCheck.prototype.sharesHistory = () => true;
   const { update } = RoutingTable.prototype;
   RoutingTable.prototype.update = function (this: RoutingTable, { map, leaders }: ClusterMapAnswer, nowMs: number) {
     if (map.epoch >= this.map.epoch)

@@ -6,9 +6,9 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 import type { SimNode } from './sim-node.js';
-import { everything, programAt } from './watch-cuts.js';
+import { programAt, wholeBucketWatch } from './watch-cuts.js';
 
 const hourMs = 3_600_000;
 
@@ -28,9 +28,9 @@ for (const hours of [1, 24]) {
       const other = s.newClient('c2');
       await s.wait(other.connect());
       await s.wait(s.client.raw.incr(scenarioBucket, 'counter', 1));
-      const stopLosing = s.traffic.lose(({ to, lane }) => to === s.client.name && lane === 'client');
+      const stopLosing = s.traffic.dropMatching(({ to, lane }) => to === s.client.name && lane === 'client');
       const retried = s.client.raw.incr(scenarioBucket, 'counter', 1);
-      await s.run(50);
+      await s.runFor(50);
       for (const node of s.nodes) jump(node, hours * hourMs);
       // The shard learns the time only from the writes that it applies.
       for (let n = 0; n < 5; n++) await s.wait(other.put('a', String(n)));
@@ -49,7 +49,7 @@ test(
     const other = s.newClient('c2');
     await s.wait(other.connect());
     jump(s.nodes[1] as SimNode, hourMs);
-    const stopLosing = s.traffic.lose(({ to, lane }) => to === s.client.name && lane === 'client');
+    const stopLosing = s.traffic.dropMatching(({ to, lane }) => to === s.client.name && lane === 'client');
     const retried = s.client.raw.incr(scenarioBucket, 'counter', 1);
     for (let turn = 0; turn < 6; turn++) {
       const leader = s.leader();
@@ -58,7 +58,7 @@ test(
       s.isolate([leader.id]);
       await s.until(() => s.leaderOf(s.shard) !== leader && s.leaderOf(s.shard) !== undefined, 10_000, 'a new leader');
       t.truthy(next);
-      s.mend();
+      s.healPartitions();
     }
     stopLosing();
     await s.wait(retried);
@@ -72,15 +72,15 @@ for (const byMs of [hourMs, -hourMs]) {
     scenario({}, async (t, s) => {
       const put = (key: string, ttlMs: number) =>
         s.wait(s.client.raw.put(scenarioBucket, key, Buffer.from('v'), { ttlMs }));
-      const isThere = async (key: string) => (await s.wait(s.client.raw.get(scenarioBucket, key))) !== undefined;
+      const exists = async (key: string) => (await s.wait(s.client.raw.get(scenarioBucket, key))) !== undefined;
       await put('before', hourMs / 2);
       const leader = s.leader();
       jump(leader, byMs);
       await put('meanwhile', hourMs / 2);
       await put('short', 1000);
-      await s.run(2500);
+      await s.runFor(2500);
       jump(leader, -byMs);
-      t.deepEqual([await isThere('before'), await isThere('meanwhile'), await isThere('short')], [true, true, false]);
+      t.deepEqual([await exists('before'), await exists('meanwhile'), await exists('short')], [true, true, false]);
     }),
   );
 }
@@ -90,9 +90,9 @@ test(
   scenario({ level: newestFeatureLevel, hasIdentities: true }, async (t, s) => {
     const catchUp = async (since: string | undefined) => {
       const { id } = s.leader();
-      await serve(s, s.leader());
+      await startNodeServices(s, s.leader());
       const { watcher } = programAt(s, id);
-      const reader = watcher.read(everything, since);
+      const reader = watcher.openReader(wholeBucketWatch, since);
       const events: string[] = [];
       for (;;) {
         const page = await s.wait(reader.next());
@@ -106,10 +106,10 @@ test(
     const { since } = await catchUp(undefined);
     await s.wait(s.client.raw.put(scenarioBucket, 'session', Buffer.from('v'), { ttlMs: hourMs / 2 }));
     // After a restart no node has the change in memory, so the watcher is served from the engine.
-    await s.run(3000);
+    await s.runFor(3000);
     for (const node of s.nodes) node.crash(false);
     for (const node of s.nodes) node.start();
-    await s.run(3000);
+    await s.runFor(3000);
     const leader = s.leader();
     jump(leader, hourMs);
     t.deepEqual((await catchUp(since)).events, ['put session']);
@@ -123,13 +123,13 @@ test(
  */
 async function leadAfterRestart(s: Scenario, byMs: number): Promise<SimNode> {
   const [node, down] = s.followers() as [SimNode, SimNode];
-  await s.run(500);
+  await s.runFor(500);
   down.crash(false);
   node.crash(false);
   jump(node, byMs);
-  const endCut = s.traffic.lose(({ from, to }) => from === node.id || to === node.id);
+  const endCut = s.traffic.dropMatching(({ from, to }) => from === node.id || to === node.id);
   node.start();
-  await s.run(3000);
+  await s.runFor(3000);
   s.traffic.onRaft = ({ from, message }) => {
     if (from === node.id && message.type === 'VoteRequest') endCut();
   };
@@ -157,13 +157,13 @@ test(
     await s.wait(raw.put(scenarioBucket, 'put', 'v', { ttlMs: 60_000 }));
     await s.wait(raw.transact(scenarioBucket, { do: [{ op: 'put', key: 'transacted', value: 'v', ttlMs: 60_000 }] }));
     down.start();
-    await s.run(3000);
+    await s.runFor(3000);
     const found = async () => {
       const values = await s.wait(Promise.all(['put', 'transacted'].map((key) => raw.get(scenarioBucket, key))));
       return values.map((value) => value !== undefined);
     };
     t.deepEqual(await found(), [true, true]);
-    await s.run(60_000);
+    await s.runFor(60_000);
     t.deepEqual(await found(), [false, false]);
     jump(leader, hourMs);
   }),
@@ -186,14 +186,14 @@ test(
     const lock = lockOn(s);
     for (const byMs of [hourMs, -hourMs]) {
       for (const node of s.nodes) jump(node, byMs);
-      await s.run(1100);
+      await s.runFor(1100);
       if (byMs > 0) await s.put('a', '1');
     }
     t.true(await lock('one'));
     t.false(await lock('two'), 'it is held');
     const held = await s.wait(s.client.raw.get(scenarioBucket, 'lock'));
     t.is(held?.value.toString(), 'one', 'reads and conditions agree');
-    await s.run(6000);
+    await s.runFor(6000);
     t.is(await s.wait(s.client.raw.get(scenarioBucket, 'lock')), undefined);
     t.true(await lock('three'));
   }),
@@ -210,7 +210,7 @@ test(
     await s.until(() => s.leaderOf(s.shard) !== undefined && s.leaderOf(s.shard) !== fast, 10_000, 'the next leader');
     t.true(await lock('one'));
     t.false(await lock('two'));
-    await s.run(36_000);
+    await s.runFor(36_000);
     t.true(await lock('three'));
   }),
 );

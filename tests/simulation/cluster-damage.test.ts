@@ -26,12 +26,12 @@ const hasLearner = ({ host }: SimNode): boolean =>
 test(
   'a replica with unreadable state is replaced on its node',
   clusterScenario({ founders: 3, shards: 1 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(10);
-    await s.run(1000);
+    await s.runFor(1000);
     damage(s.node('n1'));
-    await s.until(() => s.logged('started a new replica') > 0, 30_000, 'another replica takes its place');
-    t.is(s.logged('fatal'), 0);
+    await s.until(() => s.logCount('started a new replica') > 0, 30_000, 'another replica takes its place');
+    t.is(s.logCount('fatal'), 0);
     await s.expectFilled(t, 10);
   }),
 );
@@ -41,17 +41,17 @@ for (const isFoundAgain of [true, false]) {
   test(
     `a node that dies between requesting a successor and yielding to it, ${what}, still yields`,
     clusterScenario({ founders: 3, shards: 1 }, async (t, s) => {
-      await s.begin();
+      await s.start();
       await s.fill(10);
-      await s.run(1000);
+      await s.runFor(1000);
       const node = s.node('n1');
       if (isFoundAgain) damage(node);
-      else node.life?.run(() => node.store?.damage.note(systemShardId, 'it was found'));
+      else node.process?.run(() => node.store?.damagedShards.markDamaged(systemShardId, 'it was found'));
       await s.until(() => s.cluster.nodes.some(hasLearner), 30_000, 'its successor has a place');
-      t.is(s.logged('started a new replica'), 0);
+      t.is(s.logCount('started a new replica'), 0);
       node.crash(false);
       node.start();
-      await s.until(() => s.logged('started a new replica') > 0, 30_000, 'another replica takes its place');
+      await s.until(() => s.logCount('started a new replica') > 0, 30_000, 'another replica takes its place');
       await s.expectFilled(t, 10);
     }),
   );
@@ -60,31 +60,31 @@ for (const isFoundAgain of [true, false]) {
 test(
   'a backup that finds its replica damaged copies another one',
   clusterScenario({ founders: 3, shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(10);
-    await s.run(1000);
+    await s.runFor(1000);
     // The backup copies the first follower, and is the first to read its disk.
     const follower = s.node(s.map.shards[0]?.replicas[1]?.nodeId as string);
-    follower.life?.run(() => follower.store?.syncMarker(() => {}));
-    await s.run(500);
+    follower.process?.run(() => follower.store?.syncMarker(() => {}));
+    await s.runFor(500);
     const key = Buffer.from('data-3');
     t.true(follower.machine.engine.flipBit(dataKey(1 as BucketId, ringHash(key), key), 100));
     // zlib's threads do not run on the virtual clock, and the test reads only the manifest.
     const { begin } = gzip;
     gzip.begin = () => ({ write: async () => {}, end: async () => Buffer.alloc(1) });
     t.teardown(() => void Object.assign(gzip, { begin }));
-    const { raw: client, life } = s.client;
+    const { raw: client, process } = s.client;
     const store = new MemoryStorage(Number.POSITIVE_INFINITY);
-    const parts = { client, clock: life.clock, random: s.world.fork(), signal: new AbortController().signal };
+    const deps = { client, clock: process.clock, random: s.world.fork(), signal: new AbortController().signal };
     const cuts = { taken: [] as string[], released: new Set<string>() };
-    const ask = client.askForBackup.bind(client);
+    const sendRequest = client.askForBackup.bind(client);
     client.askForBackup = (node, request, ...rest) => {
       if (request.op === 'letGo') cuts.released.add(request.cut);
-      return ask(node, request, ...rest);
+      return sendRequest(node, request, ...rest);
     };
     const onCut = ({ name }: { name: string }): void => void cuts.taken.push(name);
     const options = { store, cluster: s.map.cluster, onProgress: () => {}, onCut };
-    const { files } = await s.wait(createBackup({ ...parts, ...options }));
+    const { files } = await s.wait(createBackup({ ...deps, ...options }));
     t.true(cuts.taken.length > 1);
     t.deepEqual(
       cuts.taken.filter((name) => !cuts.released.has(name)),
@@ -95,6 +95,6 @@ test(
       files.map(({ records }) => records),
       [10],
     );
-    await s.until(() => s.logged('started a new replica') > 0, 30_000, 'another replica takes its place');
+    await s.until(() => s.logCount('started a new replica') > 0, 30_000, 'another replica takes its place');
   }),
 );

@@ -1,24 +1,37 @@
 /** Draws the admin commands and faults for one run of a self-managed cluster. */
-import { clusterKinds, drawFaults, type Fault, type FaultKind, type FaultPlan, furtherKinds } from './faults.js';
-import type { World } from './world.js';
+import {
+  clusterFaultKinds,
+  drawFaults,
+  type FaultKind,
+  type FaultPlan,
+  optInFaultKinds,
+  type SimFault,
+} from './faults.js';
+import type { SimWorld } from './world.js';
 
-const isOrder = (kind: FaultKind): boolean => [...clusterKinds, ...furtherKinds].some((order) => order === kind);
+const isClusterFault = (kind: FaultKind): boolean =>
+  [...clusterFaultKinds, ...optInFaultKinds].some((clusterKind) => clusterKind === kind);
 /** The faults that a shard with one replica does not survive. */
-export const losingKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
+export const dataLossKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
 
-export function drawClusterFaults(world: World, plan: Omit<FaultPlan, 'most'>): readonly Fault[] {
+export function drawClusterFaults(world: SimWorld, plan: Omit<FaultPlan, 'maxFaults'>): readonly SimFault[] {
   const { kinds, isDense = false } = plan;
-  const draw = (chosen: readonly FaultKind[], maxima: readonly number[]): readonly Fault[] =>
-    drawFaults(world, { ...plan, most: isDense ? Math.max(...maxima) : world.pick(maxima), kinds: chosen });
-  const some = (all: readonly FaultKind[]): readonly FaultKind[] =>
-    isDense || world.chance(0.5) ? all : all.filter(() => world.chance(0.4));
-  const orders = some(kinds.filter(isOrder));
+  const draw = (chosenKinds: readonly FaultKind[], maxCountChoices: readonly number[]): readonly SimFault[] =>
+    drawFaults(world, {
+      ...plan,
+      maxFaults: isDense ? Math.max(...maxCountChoices) : world.pick(maxCountChoices),
+      kinds: chosenKinds,
+    });
+  const subsetOf = (allKinds: readonly FaultKind[]): readonly FaultKind[] =>
+    isDense || world.chance(0.5) ? allKinds : allKinds.filter(() => world.chance(0.4));
+  const commandKinds = subsetOf(kinds.filter(isClusterFault));
   // A wiped node derives its incarnation number from the wall clock. With a clock that was set back, its peers would
   // ignore it.
-  const isTrouble = (kind: FaultKind): boolean =>
-    !isOrder(kind) && !(kind === 'clock-jump' && orders.includes('lose-disk'));
-  const troubles = some(kinds.filter(isTrouble));
-  return [...draw(orders, [3, 8, 16]), ...(!isDense && world.chance(0.2) ? [] : draw(troubles, [2, 4, 10]))].sort(
-    (a, b) => a.atMs - b.atMs,
-  );
+  const isInfrastructureFault = (kind: FaultKind): boolean =>
+    !isClusterFault(kind) && !(kind === 'clock-jump' && commandKinds.includes('lose-disk'));
+  const infrastructureKinds = subsetOf(kinds.filter(isInfrastructureFault));
+  return [
+    ...draw(commandKinds, [3, 8, 16]),
+    ...(!isDense && world.chance(0.2) ? [] : draw(infrastructureKinds, [2, 4, 10])),
+  ].sort((a, b) => a.atMs - b.atMs);
 }

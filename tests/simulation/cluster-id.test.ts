@@ -4,14 +4,15 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { adminSubject, clusterIdOf, levelOf, managerSubject } from '../../src/protocol/wire/index.js';
+import { adminSubject, clusterIdOf, featureLevelOf, managerSubject } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import type { SimCluster } from './sim-cluster.js';
 
 const small = { shards: 1, seeds: [1] };
 const heldAt = (level: number) => ({ ...small, management: { level, downAfterMs: 600_000 } });
-const nodeLevels = (s: ClusterScenario) => s.cluster.nodes.map(({ host }) => host && levelOf(host.maps.current));
+const nodeLevels = (s: ClusterScenario) =>
+  s.cluster.nodes.map(({ host }) => host && featureLevelOf(host.localMap.current));
 const untilRisen = (s: ClusterScenario) =>
   s.until(
     () => nodeLevels(s).every((level) => level === newestFeatureLevel),
@@ -25,7 +26,11 @@ const terms = (s: ClusterScenario) =>
 async function lostCluster(s: ClusterScenario, level: number): Promise<SimCluster> {
   const old = s.addCluster('old-', { management: { level } });
   for (const node of old.nodes) node.start();
-  await s.until(() => levelOf(old.map) === level && old.whatIsLeft() === undefined, 20_000, 'the old cluster runs');
+  await s.until(
+    () => featureLevelOf(old.map) === level && old.unsettledReason() === undefined,
+    20_000,
+    'the old cluster runs',
+  );
   const client = s.newClient(2);
   await s.wait(client.connect());
   for (let maxMoves = 11; maxMoves < 20; maxMoves++)
@@ -44,7 +49,7 @@ for (const level of [14, 15, 16]) {
       const old = await lostCluster(s, level);
       const oldId = clusterIdOf(old.map);
       const crossed = new Set<string>();
-      s.cluster.network.watch = ({ from, to, lane, message }) => {
+      s.cluster.network.intercept = ({ from, to, lane, message }) => {
         // The detection of strays listens to their gossip. A response would show that it was processed.
         const isOverheard = from.startsWith('old-') && message.subject.startsWith('_kv.sim.gossip');
         if (lane !== 'client' && !isOverheard && from.startsWith('old-') !== to.startsWith('old-'))
@@ -54,9 +59,9 @@ for (const level of [14, 15, 16]) {
       for (const node of s.cluster.nodes) node.start();
       await s.until(() => s.cluster.nodes.every(({ lastMap }) => lastMap !== undefined), 5000, 'the founders agree');
       t.is(s.map.epoch, 0);
-      s.mend();
-      await s.rest('the new cluster is founded');
-      await s.run(2000);
+      s.healPartitions();
+      await s.untilSettled('the new cluster is founded');
+      await s.runFor(2000);
       t.deepEqual([...crossed], []);
       t.not(s.map.lineage?.cluster, oldId);
       for (const { directory } of s.cluster.nodes) t.is(directory?.clusterId, s.map.lineage?.cluster);
@@ -69,8 +74,8 @@ for (const level of [14, 15, 16]) {
 test(
   'the subjects without the id deny requests between nodes, and still serve programs',
   clusterScenario(small, async (t, s) => {
-    await s.begin();
-    const bus = s.cluster.network.connect('stray', new Life('stray', s.world, { rate: 1, wallOffsetMs: 0 }));
+    await s.start();
+    const bus = s.cluster.network.connect('stray', new SimProcess('stray', s.world, { rate: 1, wallOffsetMs: 0 }));
     const codeOf = (subject: string, request: object) =>
       s.wait(
         new Promise((resolve) => {
@@ -92,8 +97,8 @@ test(
     for (const subject of [admin, manager]) t.is(await codeOf(subject, { op: 'map' }), undefined);
     const announced: string[] = [];
     bus.subscribe('client', '_kv.sim.mapchange', ({ payload }) => announced.push(JSON.parse(payload.toString()).kind));
-    await s.ask({ op: 'settings', set: { maxMoves: 7 } });
-    await s.run(10);
+    await s.manage({ op: 'settings', set: { maxMoves: 7 } });
+    await s.runFor(10);
     t.deepEqual(announced, ['settingsChanged']);
   }),
 );
@@ -102,14 +107,14 @@ for (const level of [14, 15]) {
   test(
     `the rise from level ${level} causes no election and no "no responders" under load`,
     clusterScenario(heldAt(level), async (t, s) => {
-      await s.begin();
+      await s.start();
       s.startWorkload({ concurrency: 1, largeShare: 0 });
-      await s.run(500);
+      await s.runFor(500);
       const { counts } = s.cluster.network;
       const before = [terms(s), counts.refused];
-      await s.ask({ op: 'settings', set: { level: 0 } });
+      await s.manage({ op: 'settings', set: { level: 0 } });
       await untilRisen(s);
-      await s.run(2500);
+      await s.runFor(2500);
       t.deepEqual([terms(s), counts.refused], before);
       t.false(s.cluster.network.hasSubscriber('n1', '_kv.sim.raft.n2'));
     }),
@@ -118,19 +123,19 @@ for (const level of [14, 15]) {
   test(
     `a node whose saved map has level ${level} finds the only other running node, which has level 16`,
     clusterScenario(heldAt(level), async (_, s) => {
-      await s.begin();
-      await s.run(500);
+      await s.start();
+      await s.runFor(500);
       const late = s.node('n2');
-      const restore = late.machine.image();
-      await s.ask({ op: 'settings', set: { level: 0 } });
+      const restore = late.machine.takeImage();
+      await s.manage({ op: 'settings', set: { level: 0 } });
       await untilRisen(s);
-      await s.run(500);
+      await s.runFor(500);
       for (const node of s.cluster.nodes) node.crash(true);
-      const restoreLog = late.machine.logImage();
+      const restoreLog = late.machine.takeLogImage();
       restore();
       restoreLog();
       // Without Raft messages there is no manager to ask.
-      s.cluster.network.watch = ({ message }) => !message.subject.includes('.raft.');
+      s.cluster.network.intercept = ({ message }) => !message.subject.includes('.raft.');
       for (const node of [late, s.node('n1')]) node.start();
       await s.until(() => nodeLevels(s)[1] === newestFeatureLevel, 10_000, 'n2 has the level');
     }),
@@ -140,14 +145,14 @@ for (const level of [14, 15]) {
 test(
   'a node that is partitioned during the rise returns after the others have left the plain subjects',
   clusterScenario(heldAt(15), async (t, s) => {
-    await s.begin();
-    await s.run(1000);
+    await s.start();
+    await s.runFor(1000);
     const late = s.node(s.cluster.manager.id === 'n1' ? 'n2' : 'n1');
     s.whenChanged('levelRaised', () => s.isolate([late.name], 0));
-    await s.ask({ op: 'settings', set: { level: 0 } });
-    await s.run(4000);
+    await s.manage({ op: 'settings', set: { level: 0 } });
+    await s.runFor(4000);
     t.deepEqual(nodeLevels(s).sort(), [15, 16, 16]);
-    s.mend();
+    s.healPartitions();
     await untilRisen(s);
   }),
 );

@@ -9,26 +9,28 @@ import { MapSaver } from '../../src/node/multiraft/map/map-saver.js';
 
 /** The manager treats a move as complete as soon as it starts, without a report that the new replica votes. */
 function moveNotWaitedFor(): void {
-  Manager.prototype['movesDone'] = (map) => {
-    const done = map.shards.filter(isMoving).map((shard) => ({ ...shard, leaving: [] }));
-    return done.length === 0 ? undefined : { kind: 'moveDone', summary: 'not waited for', shards: done };
+  Manager.prototype['draftFinishedMoves'] = (map) => {
+    const finishedShards = map.shards.filter(isMoving).map((shard) => ({ ...shard, leaving: [] }));
+    return finishedShards.length === 0
+      ? undefined
+      : { kind: 'moveDone', summary: 'not waited for', shards: finishedShards };
   };
 }
 
 /** A re-elected manager continues from the map that it read in its previous term. */
 function mapNotReadAgain(): void {
   const { read } = SystemShard.prototype;
-  const kept = new WeakMap<SystemShard, ReadonlyMap<string, string>>();
+  const cachedRecords = new WeakMap<SystemShard, ReadonlyMap<string, string>>();
   SystemShard.prototype.read = async function (this: SystemShard, term: number) {
-    const records = kept.get(this) ?? (await read.call(this, term));
-    if (records.size > 0) kept.set(this, records);
+    const records = cachedRecords.get(this) ?? (await read.call(this, term));
+    if (records.size > 0) cachedRecords.set(this, records);
     return records;
   };
 }
 
 /** A node without data bootstraps a cluster, whatever state the other nodes have. */
 function foundedWithoutAsking(): void {
-  FoundingStates.prototype.isEach = () => true;
+  FoundingStates.prototype.allMatch = () => true;
 }
 
 /** A replica is created before the map that places it is durable. */
@@ -38,17 +40,17 @@ function mapNotKeptFirst(): void {
 
 /** The feature level rises while nodes are down: they return with an old version or an unmarked directory. */
 function levelRaisedUnprepared(): void {
-  const end = FeatureLevels.prototype['end'];
-  FeatureLevels.prototype['end'] = function () {
-    for (const node of this['asked'])
-      if (this['answers'].get(node) === undefined)
-        this['answers'].set(node, { level: newestFeatureLevel, prepared: newestFeatureLevel });
+  const end = FeatureLevels.prototype['finishRound'];
+  FeatureLevels.prototype['finishRound'] = function () {
+    for (const node of this['queriedNodes'])
+      if (this['responses'].get(node) === undefined)
+        this['responses'].set(node, { level: newestFeatureLevel, prepared: newestFeatureLevel });
     end.call(this);
   };
-  FeatureLevels.prototype['giveUp'] = function () {
+  FeatureLevels.prototype['onRoundTimeout'] = function () {
     const round = this['round'];
-    this['end']();
-    if (this['round'] === round && this['certain'] === undefined) this.ask();
+    this['finishRound']();
+    if (this['round'] === round && this['confirmed'] === undefined) this.startRound();
   };
 }
 

@@ -1,10 +1,10 @@
 /** The node settings for one run of a self-managed cluster. */
 import type { ClusterSettings } from '../../src/protocol/wire/index.js';
 import type { ValueLimits } from '../../src/storage/value-files/index.js';
-import { retention, snapshotDelayMsOf, trimming } from './retention.js';
-import type { NodeSettings } from './sim-node.js';
-import { drawnTimings } from './simulation.js';
-import type { World } from './world.js';
+import { retentionLimits, snapshotDelayMsOf, trimLimits } from './retention.js';
+import type { SimNodeSettings } from './sim-node.js';
+import { timingChoices } from './simulation.js';
+import type { SimWorld } from './world.js';
 
 /** So small that nearly all values go to value files, and garbage collection runs constantly. */
 const valueLimits: ValueLimits = {
@@ -16,17 +16,17 @@ const valueLimits: ValueLimits = {
   maxFileBytes: 4000,
   slackBytes: 600,
   sliceBytes: 400,
-  minSurveyRestMs: 300,
+  minSurveyPauseMs: 300,
 };
 
 /** Most values count as small: they go to value files only while garbage collection is not due, and so change places. */
 export const smallValueLimits: ValueLimits = { ...valueLimits, minValueBytes: 512 };
 
-export function drawNodeSettings(world: World, hasValueFiles = false): NodeSettings {
+export function drawNodeSettings(world: SimWorld, hasValueFiles = false): SimNodeSettings {
   return {
     ...(hasValueFiles ? { valueLimits } : {}),
     raft: {
-      ...world.pick(drawnTimings),
+      ...world.pick(timingChoices),
       maxAppendBytes: world.pick([300, 4000, 40_000]),
       maxInflightAppends: world.pick([1, 4, 64]),
       maxUncommittedBytes: 200_000,
@@ -37,8 +37,8 @@ export function drawNodeSettings(world: World, hasValueFiles = false): NodeSetti
       maxValueBytes: 8192,
       maxInflightOperations: 1000,
       maxPendingWriteBytes: 1_000_000,
-      ...retention(world.pick([1000, 20_000])),
-      ...trimming(world.pick([20_000, 200_000])),
+      ...retentionLimits(world.pick([1000, 20_000])),
+      ...trimLimits(world.pick([20_000, 200_000])),
       diskStallMs: world.pick([300, 2000]),
     },
     snapshotDelayMs: snapshotDelayMsOf(world.seed),
@@ -48,4 +48,5 @@ export function drawNodeSettings(world: World, hasValueFiles = false): NodeSetti
 }
 
 /** The setting `leaders` at the bootstrap. Absent is as in a cluster that was upgraded. */
-export const leadersOf = (seed: number): Pick<ClusterSettings, 'leaders'> => (seed % 7 < 4 ? { leaders: 'auto' } : {});
+export const leadersSettingOf = (seed: number): Pick<ClusterSettings, 'leaders'> =>
+  seed % 7 < 4 ? { leaders: 'auto' } : {};

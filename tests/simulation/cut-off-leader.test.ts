@@ -17,13 +17,13 @@ test('a partitioned leader that reads without a quorum serves a value overwritte
     const old = s.leader();
     s.isolate([old.id, beside.name]);
     await s.put('a', 'new');
-    await s.run(20_000);
+    await s.runFor(20_000);
     for (const consistency of ['linearizable', 'lease'] as const) {
       // This read is stale, so it stays out of the checked history.
       const found = await s.wait(beside.raw.lookUp(scenarioBucket, 'a', { consistency }));
       t.is(found.item?.value.toString(), 'old');
       t.false(found.maybeStale);
     }
-    s.mend();
+    s.healPartitions();
   })(t);
 });

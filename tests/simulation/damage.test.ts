@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import type { ReplicaId, ShardId } from '../../src/base/index.js';
-import { isWhole } from './agreement.js';
+import { hasAllVoters } from './agreement.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -49,7 +49,7 @@ for (const whose of ['follower', 'leader'] as const) {
       t.true(tookMs < 1500, `${tookMs} ms`);
       await untilRebuilt(s, node, before);
       t.is(node.host?.status.counters.replicasRebuilt, 1);
-      t.is(s.logged('a replica is unusable'), 1);
+      t.is(s.logCount('a replica is unusable'), 1);
     }),
   );
 }
@@ -66,10 +66,10 @@ test(
       }
       // Wait for every node, including the leader of the joint configuration: a majority does not survive two losses at
       // once.
-      const isWholeAgain = (): boolean => s.nodes.every((one) => isWhole(one));
+      const isWholeAgain = (): boolean => s.nodes.every((one) => hasAllVoters(one));
       await s.until(isWholeAgain, 15_000, 'the cluster is whole again');
     }
-    t.true(s.logged('started a new replica') > 0);
+    t.true(s.logCount('started a new replica') > 0);
   }),
 );
 
@@ -81,7 +81,7 @@ test(
     if (node === undefined) throw new Error('three nodes');
     const before = new Map(s.shardIds.map((shardId) => [shardId, s.group(node, shardId).replicaId]));
     damage(node, [0.3, 0.5, 0.6]);
-    await s.until(() => s.logged('a replica is unusable') >= 2, 1000, 'damage is found');
+    await s.until(() => s.logCount('a replica is unusable') >= 2, 1000, 'damage is found');
     for (const shardId of s.shardIds) await s.put(s.keyOf(shardId), 'meanwhile');
     for (const shardId of s.shardIds) await s.until(() => isVoter(s, node, shardId), 15_000, 'whole again');
     const rebuilt = s.shardIds.filter((shardId) => replicaOn(s, node, shardId) !== before.get(shardId));
@@ -95,11 +95,11 @@ test(
     const [first, second] = s.shardIds as [ShardId, ShardId];
     for (const shardId of s.shardIds) await s.fill(10, 200, 'filler', shardId);
     const work = s.startWorkload({ keys: 8 });
-    await s.run(500);
+    await s.runFor(500);
     const [a, b] = [s.leader(first), s.leader(second) === s.leader(first) ? s.follower(second) : s.leader(second)];
     const before = [s.group(a, first).replicaId, s.group(b, second).replicaId] as const;
-    a.life?.run(() => a.host?.rebuildReplica(first, 'asked for'));
-    b.life?.run(() => b.host?.rebuildReplica(second, 'asked for'));
+    a.process?.run(() => a.host?.rebuildReplica(first, 'asked for'));
+    b.process?.run(() => b.host?.rebuildReplica(second, 'asked for'));
     await untilRebuilt(s, a, before[0], first);
     await untilRebuilt(s, b, before[1], second);
     t.true(work.counts.ok > 20);
@@ -109,19 +109,19 @@ test(
 /** The points of a rebuild at which the rebuilding node crashes. Each calls `dies` when it is reached. */
 const points: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => void) => void>> = {
   'after it asked its leader': (s, node, dies) => {
-    const stop = s.traffic.lose(({ from, message }) => {
+    const stop = s.traffic.dropMatching(({ from, message }) => {
       if (from === node.id && message.subject.includes('.admin.')) {
         stop();
-        s.world.at(0, dies);
+        s.world.schedule(0, dies);
       }
       return false;
     });
   },
   'after the leader took it in': (s, node, dies) => {
-    const stop = s.traffic.lose(({ to, message }) => {
+    const stop = s.traffic.dropMatching(({ to, message }) => {
       if (to === node.id && message.payload.toString().startsWith('{"member"')) {
         stop();
-        s.world.at(5, dies);
+        s.world.schedule(5, dies);
       }
       return false;
     });
@@ -130,7 +130,7 @@ const points: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => v
     const wrap = (): void => {
       const { store } = node;
       if (store === undefined) {
-        s.world.at(0.05, wrap);
+        s.world.schedule(0.05, wrap);
         return;
       }
       const clear = store.clearShard.bind(store);
@@ -142,8 +142,8 @@ const points: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => v
     };
     wrap();
   },
-  'after beginning the new replica': (s, _node, dies) => s.when('started a new replica', dies),
-  'before it was swapped in': (s, _node, dies) => s.when('promoting a new replica', dies),
+  'after beginning the new replica': (s, _node, dies) => s.whenLogged('started a new replica', dies),
+  'before it was swapped in': (s, _node, dies) => s.whenLogged('promoting a new replica', dies),
 };
 
 for (const [point, arm] of Object.entries(points)) {
@@ -158,7 +158,7 @@ for (const [point, arm] of Object.entries(points)) {
       arm(s, node, () => {
         died++;
         node.crash(s.world.chance(0.5));
-        s.world.at(300, () => node.start());
+        s.world.schedule(300, () => node.start());
       });
       await s.until(() => died === 1, 10_000, `it dies ${point}`);
       await s.put('a', 'meanwhile');
@@ -178,7 +178,7 @@ test(
     const before = s.group(node, s.shard).replicaId;
     damage(node, [0.5]);
     for (let livesMs = 2; livesMs < 2000; livesMs *= 1.6) {
-      await s.run(livesMs);
+      await s.runFor(livesMs);
       node.crash(s.world.chance(0.5));
       await s.put('a', `${livesMs}`);
       node.start();
@@ -195,7 +195,7 @@ test(
     const leader = s.leader();
     const node = s.follower();
     const before = s.group(node, s.shard).replicaId;
-    s.when('started a new replica', () => leader.crash(true));
+    s.whenLogged('started a new replica', () => leader.crash(true));
     damage(node, [0.5]);
     await s.until(() => !leader.isUp, 5000, 'the leader dies');
     await untilRebuilt(s, node, before);
@@ -210,11 +210,11 @@ test(
     const leader = s.leader();
     const node = s.follower();
     const before = s.group(node, s.shard).replicaId;
-    s.when('started a new replica', () => leader.crash(true));
+    s.whenLogged('started a new replica', () => leader.crash(true));
     damage(node, [0.5]);
     await s.until(() => !leader.isUp, 5000, 'the leader dies');
     // The damaged replica's data is gone, and the one healthy replica is not a majority.
-    await s.run(5000);
+    await s.runFor(5000);
     t.is(s.leaderOf(s.shard), undefined);
     leader.start();
     await untilRebuilt(s, node, before);

@@ -8,7 +8,7 @@ import test from '#ava';
 import { type BucketId, isRingraftError, type ShardId } from '../../src/base/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { dataKey } from '../../src/storage/state-machine/records/keys.js';
-import { isWhole } from './agreement.js';
+import { hasAllVoters } from './agreement.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import type { SimNode } from './sim-node.js';
@@ -18,7 +18,7 @@ const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffe
 
 /** Restarts the node with empty caches and with one bit of this value flipped on its disk. */
 async function damage(s: Scenario, node: SimNode, key: string): Promise<void> {
-  await s.run(1000);
+  await s.runFor(1000);
   node.crash(false);
   if (!node.machine.engine.flipBit(engineKey(key), 80)) throw new Error(`${key} is not on the disk of ${node.id}`);
   node.start();
@@ -49,11 +49,11 @@ test(
     const startMs = s.world.nowMs;
     t.is(await s.get('a'), 'as it was written');
     t.true(s.world.nowMs - startMs < 1500, `${s.world.nowMs - startMs} ms`);
-    t.is(s.logged('the state of a replica is damaged'), 1);
-    const isNew = (): boolean => s.groupOf(node, s.shard)?.replicaId !== before && isWhole(node);
+    t.is(s.logCount('the state of a replica is damaged'), 1);
+    const isNew = (): boolean => s.groupOf(node, s.shard)?.replicaId !== before && hasAllVoters(node);
     await s.until(isNew, 20_000, 'it has a new replica');
     t.is(s.groupOf(node, s.shard)?.damage, undefined);
-    t.is(node.store?.damage.reasonOf(s.shard), undefined);
+    t.is(node.store?.damagedShards.reasonOf(s.shard), undefined);
     t.is(await s.get('a'), 'as it was written');
   }),
 );
@@ -71,13 +71,13 @@ test(
     const readOn = (left: number): void => {
       if (left === 0) return;
       reads.push(s.client.raw.get(scenarioBucket, 'a').then((found) => found?.value.toString(), String));
-      s.world.at(0.1, () => readOn(left - 1));
+      s.world.schedule(0.1, () => readOn(left - 1));
     };
     readOn(3000);
-    await s.run(400);
+    await s.runFor(400);
     const found = await s.wait(Promise.all(reads));
     t.deepEqual([...new Set(found)], ['good']);
-    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it is replaced');
+    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it is replaced');
   }),
 );
 
@@ -94,18 +94,18 @@ test(
     t.is(await s.get('a'), 'good');
     await s.until(() => s.leaderOf(s.shard) === other, 3000, 'the healthy one leads');
     // As the preferred leader, it is repeatedly asked to lead.
-    await s.run(15_000);
+    await s.runFor(15_000);
     t.is(s.leaderOf(s.shard), other);
     await s.put('b', 'on disk of both');
     const status = node.host?.status.shards.find(({ shardId }) => shardId === s.shard);
     t.is(status?.role, 'damaged');
     t.regex(status?.damage ?? '', /checksum/);
     t.true((node.host?.status.counters.damageFound ?? 0) > 0);
-    t.is(s.logged('started a new replica'), 0);
+    t.is(s.logCount('started a new replica'), 0);
     const one = await s.wait(s.client.lookUp('a', { consistency: 'one' }));
     t.is(one.item?.value.toString(), 'good');
     third.start();
-    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it can be spared, and is replaced');
+    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it can be spared, and is replaced');
   }),
 );
 
@@ -147,8 +147,8 @@ test(
     await leadFrom(s, node);
     const sum = await s.wait(s.client.raw.incr(scenarioBucket, 'count', 1));
     t.is(sum.value, 8);
-    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it is replaced');
-    t.is(s.logged('fatal'), 0);
+    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it is replaced');
+    t.is(s.logCount('fatal'), 0);
     t.is((await s.wait(s.client.raw.get(scenarioBucket, 'count')))?.value.toString(), '8');
   }),
 );

@@ -17,11 +17,11 @@ const bucket = 'orders';
 type Fate = 'delivered' | 'held' | 'unanswered';
 
 async function begin(s: ClusterScenario, settings = {}) {
-  await s.begin();
-  await s.ask({ op: 'createBucket', name: bucket, ...settings });
-  await s.run(100);
-  const { life } = s.client;
-  const bus = s.cluster.network.connect('c2', life);
+  await s.start();
+  await s.manage({ op: 'createBucket', name: bucket, ...settings });
+  await s.runFor(100);
+  const { process } = s.client;
+  const bus = s.cluster.network.connect('c2', process);
   const publish = bus.publish.bind(bus);
   const held: (() => void)[] = [];
   const link = { messages: 0, fate: (_operations: Operation[]): Fate => 'delivered' };
@@ -30,12 +30,12 @@ async function begin(s: ClusterScenario, settings = {}) {
     const isBatch = s.map.nodes.some(({ id }) => subject === nodeSubject('sim', id));
     const operations = isBatch ? decodeOperationBatch(payload).operations : [];
     if (operations.length > 0) link.messages++;
-    const fate = operations.length > 0 ? link.fate(operations) : 'delivered';
-    if (fate === 'held') held.push(() => publish(lane, subject, payload, options));
-    else publish(lane, subject, payload, fate === 'unanswered' ? { replyTo: nowhere } : options);
+    const outcome = operations.length > 0 ? link.fate(operations) : 'delivered';
+    if (outcome === 'held') held.push(() => publish(lane, subject, payload, options));
+    else publish(lane, subject, payload, outcome === 'unanswered' ? { replyTo: nowhere } : options);
   };
   const client = await s.wait(
-    connectClient(bus, { cluster: 'sim', clock: life.clock, random: s.world.fork(), timeoutMs: 20_000 }),
+    connectClient(bus, { cluster: 'sim', clock: process.clock, random: s.world.fork(), timeoutMs: 20_000 }),
   );
   const outcome = (call: Promise<unknown>) =>
     call.then(
@@ -51,7 +51,7 @@ async function begin(s: ClusterScenario, settings = {}) {
     all: (calls: Promise<unknown>[]) => s.wait(Promise.all(calls)),
     async deliverHeld() {
       for (const send of held.splice(0)) send();
-      await s.run(200);
+      await s.runFor(200);
     },
   };
 }
@@ -152,7 +152,7 @@ test(
           put('late', { ...ending, requestId: `${code}${isBatched}` }),
           put('last'),
         ];
-        await s.run(200);
+        await s.runFor(200);
         control.abort();
         t.deepEqual((await all(calls)).slice(-2), [`${code} unknown`, 'ok']);
         await deliverHeld();
@@ -171,13 +171,13 @@ test(
     const expected: string[] = [];
     const { map, leaders } = await s.wait(s.client.raw.map());
     for (let at = 0, value = ''; at < 150; at++) {
-      if (at === 10) s.order({ op: 'split', shard: map.shards[0]?.id ?? 0, at: ringHash(Buffer.from('k')) });
+      if (at === 10) s.sendCommand({ op: 'split', shard: map.shards[0]?.id ?? 0, at: ringHash(Buffer.from('k')) });
       if (at === 70) s.isolate([leaders[0] ?? '']);
       if (at % 20 === 0) await deliverHeld();
       value += `${at},`;
       calls.push(append(`${at},`), get());
       expected.push('ok', value);
-      await s.run(20);
+      await s.runFor(20);
     }
     t.deepEqual(await all(calls), expected);
     t.is(s.map.shards.length, 2);
@@ -188,10 +188,10 @@ test(
   'writes that turn into transactions keep their places in a batch, and a bulk call runs 256 at a time',
   clusterScenario(small, async (t, s) => {
     const { client, get, put, all } = await begin(s);
-    await s.ask({ op: 'createIndex', name: bucket, index: 'id', on: '$.id', unique: true });
-    await s.run(2000);
-    await s.ask({ op: 'setUnique', name: bucket, index: 'id', unique: 'checking' });
-    await s.run(1000);
+    await s.manage({ op: 'createIndex', name: bucket, index: 'id', on: '$.id', unique: true });
+    await s.runFor(2000);
+    await s.manage({ op: 'setUnique', name: bucket, index: 'id', unique: 'checking' });
+    await s.runFor(1000);
     await s.wait(client.put(bucket, 'other', '{"id":9}'));
     const outcomes = await all([
       put('{}'),
@@ -205,7 +205,7 @@ test(
     ]);
     t.deepEqual(outcomes, ['ok', 'ok', '{"id":1}', 'NOT_UNIQUE no', 'ok', '{"id":2}', 'ok', '{}']);
 
-    const unique = stampedCallsOf(client).unique();
+    const unique = stampedCallsOf(client).uniqueWrites();
     const write = unique.write.bind(unique);
     let [running, maxRunning] = [0, 0];
     unique.write = (...all) => {
@@ -224,14 +224,14 @@ test(
     const { link, get, put, append, all } = await begin(s);
     link.fate = holding('a');
     const calls = [put('old'), append('a'), get(), append('b'), get()];
-    await s.run(100);
-    await s.ask({ op: 'removeBucket', name: bucket });
-    await s.ask({ op: 'createBucket', name: bucket });
+    await s.runFor(100);
+    await s.manage({ op: 'removeBucket', name: bucket });
+    await s.manage({ op: 'createBucket', name: bucket });
     link.fate = () => 'delivered';
     // The held message may have reached the old bucket, so its writes are not repeated.
     t.deepEqual(await all(calls), ['ok', 'NOT_FOUND unknown', undefined, 'NOT_FOUND unknown', undefined]);
-    await s.ask({ op: 'removeBucket', name: bucket });
-    await s.ask({ op: 'createBucket', name: bucket });
+    await s.manage({ op: 'removeBucket', name: bucket });
+    await s.manage({ op: 'createBucket', name: bucket });
     t.deepEqual(await all([append('a'), append('b'), get(), append('c'), get()]), ['ok', 'ok', 'ab', 'ok', 'abc']);
   }),
 );
@@ -262,7 +262,7 @@ test(
     const burst = Array.from({ length: 100 }, () => client.delete(bucket, 'k', { ...hasty, strict: true }));
     await all([...burst, put('last', { context: context as string })]);
     t.is(await s.wait(get({ readQuorum: 3 })), 'last');
-    await s.ask({ op: 'createBucket', name: 'tags', mode: 'leaderless', merge: 'set', strict: true });
+    await s.manage({ op: 'createBucket', name: 'tags', mode: 'leaderless', merge: 'set', strict: true });
     await all([client.add('tags', 'k', 'm'), client.remove('tags', 'k', 'm'), client.add('tags', 'k', 'm')]);
     t.deepEqual((await s.wait(client.members('tags', 'k'))).members.map(String), ['m']);
   }),

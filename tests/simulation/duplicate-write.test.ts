@@ -15,13 +15,13 @@ import {
 } from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { engineDelayMs } from './agreement.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 
 /** The real client would retry at the next leader. */
 function bareConnection(s: Scenario, node: NodeId) {
-  const bus = s.network.connect('c2', new Life('c2', s.world, { rate: 1, wallOffsetMs: 0 }));
+  const bus = s.network.connect('c2', new SimProcess('c2', s.world, { rate: 1, wallOffsetMs: 0 }));
   const replyTo = bus.newInbox();
   const results: OperationResult[] = [];
   bus.subscribe('client', replyTo, ({ payload }) => results.push(...decodeResultBatch(payload).results));
@@ -41,17 +41,17 @@ test(
     const { send, results } = bareConnection(s, leader.id);
 
     const { lastIndex } = s.group(leader, s.shard).raft;
-    const stopLosing = s.traffic.lose(({ to, lane }) => to === leader.id && lane === 'raft');
+    const stopLosing = s.traffic.dropMatching(({ to, lane }) => to === leader.id && lane === 'raft');
     send(1);
     await s.until(() => s.nodes.every((node) => s.group(node, s.shard).raft.lastIndex > lastIndex), 100, 'appended');
-    leader.life?.pause();
+    leader.process?.pause();
     await s.until(() => ![undefined, leader].includes(s.leaderOf(s.shard)), 10_000, 'a new leader');
     stopLosing();
-    await s.run(200);
+    await s.runFor(200);
     send(1);
-    await s.run(10);
-    leader.life?.resume();
-    await s.run(100);
+    await s.runFor(10);
+    leader.process?.resume();
+    await s.runFor(100);
 
     t.is(String((await s.wait(s.client.raw.get(scenarioBucket, 'k')))?.value), 'v');
     t.deepEqual(
@@ -70,17 +70,17 @@ for (const [state, gapMs] of [
     scenario({ limits: { maxInflightOperations: 1 } }, async (t, s) => {
       const leader = s.leader();
       const { send, results } = bareConnection(s, leader.id);
-      const stopLosing = s.traffic.lose(({ to, lane }) => to === leader.id && lane === 'raft');
-      if (gapMs === 0) leader.life?.pause();
+      const stopLosing = s.traffic.dropMatching(({ to, lane }) => to === leader.id && lane === 'raft');
+      if (gapMs === 0) leader.process?.pause();
       send(1);
-      await s.run(gapMs);
+      await s.runFor(gapMs);
       send(1);
       send(2);
-      await s.run(10);
-      if (gapMs === 0) leader.life?.resume();
-      await s.run(10);
+      await s.runFor(10);
+      if (gapMs === 0) leader.process?.resume();
+      await s.runFor(10);
       stopLosing();
-      await s.run(500);
+      await s.runFor(500);
       t.deepEqual(
         results.map(({ requestId, code }) => [requestId, code]),
         [
@@ -105,10 +105,10 @@ for (const [what, identity] of [
       const leader = s.leader();
       const { send, results } = bareConnection(s, leader.id);
       const follower = s.nodes.find((node) => node !== leader)?.id;
-      const stall = () => s.traffic.lose(({ to, lane }) => to === leader.id && lane === 'raft');
+      const stall = () => s.traffic.dropMatching(({ to, lane }) => to === leader.id && lane === 'raft');
       const attempt = async (...args: Parameters<typeof send>) => {
         send(...args);
-        await s.run(30);
+        await s.runFor(30);
         return refusals(results);
       };
       let resume = stall();
@@ -117,7 +117,7 @@ for (const [what, identity] of [
       t.deepEqual(await attempt(3, identity, follower), [[codeNumber('NOT_LEADER'), true]]);
       t.deepEqual(await attempt(4, { ...identity, sequence: 2 }), [[codeNumber('BUSY'), false]]);
       resume();
-      await s.run(engineDelayMs);
+      await s.runFor(engineDelayMs);
       t.deepEqual(refusals(results), [[okCode, false]]);
       resume = stall();
       await attempt(5);

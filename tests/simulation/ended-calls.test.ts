@@ -5,16 +5,16 @@
 import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { pause, systemClock } from '../../src/base/index.js';
-import { timeLeft } from '../../src/client/core/index.js';
+import { remainingTimeHook } from '../../src/client/core/index.js';
 import { bytes } from '../../src/client/sdk/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 import { bucketKinds, logins, storeScenario } from './store-scenario.js';
 
 const prefix = 'web.';
 const ttl = '1h';
 
-const longPolls = (s: ClusterScenario) => s.node('n1').services?.running?.watches.waiting;
+const longPolls = (s: ClusterScenario) => s.node('n1').services?.running?.watches.waitingCount;
 const snapshots = (s: ClusterScenario) => s.node('n1').host?.status.counters.scanSnapshots;
 
 /** Unlike a pending assertion, it does not keep a failed test from ending. */
@@ -40,11 +40,11 @@ for (const [login, grants] of Object.entries(logins)) {
       const control = new AbortController();
       const watched = listOf(store.bucket(name).watch({ key: 'web.a', signal: control.signal }));
       const [first, second] = [1, 2].map(() => store.bucket(name).replica({ prefix }));
-      await s.run(300);
+      await s.runFor(300);
       t.is(longPolls(s), 2);
       control.abort();
       await s.wait(Promise.all([watched, first?.close()]));
-      await s.run(300);
+      await s.runFor(300);
       t.is(longPolls(s), 1, 'the other replica still needs the shared request');
       bus.setConnected(false);
       await second?.close();
@@ -65,12 +65,12 @@ for (const [login, grants] of Object.entries(logins)) {
     const released = await s.wait(bucket.lock('web.d', { ttl }));
     const replica = bucket.replica({ prefix });
     const waiting = [bucket.lock('web.a', { ttl, wait: ttl }), bucket.elect('web.b', 'other', { ttl })];
-    await s.run(1000);
+    await s.runFor(1000);
     const starting = [bucket.lock('web.e', { ttl }), bucket.lease('{web.f}', { ttl })];
     const failures = [...waiting, ...starting].map(codeOf);
     await s.wait(Promise.all([released.release(), store.close()]));
     for (const failure of failures) t.is(await s.wait(failure, 1), 'CLOSED');
-    t.is(timers.leftover, undefined);
+    t.is(timers.leakedTimer, undefined);
     t.false(replica.isCurrent);
     for (const { isHeld, signal } of holders) t.deepEqual([isHeld, signal.reason?.code], [false, 'LEASE_OVER']);
     await s.until(() => longPolls(s) === 0, 1000, 'the long polls end');
@@ -84,7 +84,7 @@ for (const [login, grants] of Object.entries(logins)) {
     await s.wait(Promise.allSettled([...writes.flat(), store.close()]));
     t.is((await s.wait(s.client.raw.get('sharded', 'web.n')))?.value.toString(), '10');
     t.is(await s.wait(s.client.raw.count('sharded')), 11);
-    t.is(timers.leftover, undefined);
+    t.is(timers.leakedTimer, undefined);
   });
 
   if (grants !== undefined) {
@@ -97,7 +97,7 @@ for (const [login, grants] of Object.entries(logins)) {
 
   check('close ends the retries of an outage', async (t, s, { store, bus, timers }) => {
     const bucket = store.bucket('sharded');
-    bus.isDeaf = true;
+    bus.dropsResponses = true;
     const calls: Promise<unknown>[] = [
       bucket.lock('web.a'),
       bucket.replica({ prefix }).fresh(),
@@ -107,23 +107,23 @@ for (const [login, grants] of Object.entries(logins)) {
       ...(grants === undefined ? [store.ensureBucket('new')] : []),
     ];
     const failures = calls.map(codeOf);
-    await s.run(2200);
+    await s.runFor(2200);
     await s.wait(store.close());
-    t.is(timers.leftover, undefined);
+    t.is(timers.leakedTimer, undefined);
     for (const failure of failures) t.is(await s.wait(failure, 1), 'CLOSED');
   });
 
   check('a lock that is aborted before its grant is answered leaves no lease', async (t, s, { store, bus }) => {
     const control = new AbortController();
     await s.wait(store.bucket('sharded').get('web.a'));
-    bus.isDeaf = true;
+    bus.dropsResponses = true;
     const failure = codeOf(store.bucket('sharded').lock('web.a', { ttl, signal: control.signal }));
-    await s.run(100);
+    await s.runFor(100);
     t.is(await leases(s), 1);
-    bus.isDeaf = false;
+    bus.dropsResponses = false;
     control.abort();
     t.is(await s.wait(failure), 'CLOSED');
-    await s.run(2000);
+    await s.runFor(2000);
     t.is(await leases(s), 0);
   });
 
@@ -131,7 +131,7 @@ for (const [login, grants] of Object.entries(logins)) {
     const bucket = store.bucket('sharded');
     await s.wait(bucket.lock('web.a', { ttl }));
     const waiter = codeOf(bucket.lock('web.a', { ttl }));
-    await s.run(1000);
+    await s.runFor(1000);
     bus.bytesPerMs = 5;
     void codeOf(bucket.put('web.b', 'v'));
     const queued = bucket.get('web.b');
@@ -157,13 +157,13 @@ for (const [login, grants] of Object.entries(logins)) {
     const bucket = store.bucket('sharded');
     await s.wait(s.client.raw.grant('sharded', '{web.other}', 3_600_000));
     await s.wait(bucket.get('web.a'));
-    bus.isDeaf = true;
+    bus.dropsResponses = true;
     const failures = ['{web.own}', '{web.other}'].map((name) => codeOf(bucket.lease(name, { ttl })));
-    await s.run(100);
+    await s.runFor(100);
     t.is(await leases(s), 2);
     t.deepEqual(await s.wait(Promise.all(failures)), ['TIMEOUT', 'TIMEOUT']);
-    bus.isDeaf = false;
-    await s.run(5000);
+    bus.dropsResponses = false;
+    await s.runFor(5000);
     t.is(await leases(s), 1);
     t.truthy(await s.wait(s.client.raw.lease('sharded', '{web.other}')));
   });
@@ -175,7 +175,7 @@ for (const [login, grants] of Object.entries(logins)) {
     const options = { prefix, signal };
     await s.wait(Promise.all([listOf(bucket.scan(options)), bucket.count(options)]));
     t.is(getEventListeners(signal, 'abort').length, 0);
-    bus.isDeaf = true;
+    bus.dropsResponses = true;
     const calls = [1, 2].flatMap((): Promise<unknown>[] => [
       listOf(bucket.scan(options)),
       listOf(bucket.find({ age: 1 }, options)),
@@ -185,7 +185,7 @@ for (const [login, grants] of Object.entries(logins)) {
       bucket.lock('web.a', { signal }),
     ]);
     const ended = Promise.allSettled(calls);
-    await s.run(10);
+    await s.runFor(10);
     t.is(getEventListeners(signal, 'abort').length, 1);
     control.abort();
     await s.wait(ended, 1);
@@ -209,11 +209,11 @@ for (const [login, grants] of Object.entries(logins)) {
     t.is(snapshots(s), 1);
     control.abort();
     await s.until(() => snapshots(s) === 0, 500, 'an abort between two items releases the snapshot');
-    bus.isDeaf = true;
-    for (const end of [() => s.run(1500), () => s.wait(store.close())]) {
-      await s.run(1000);
+    bus.dropsResponses = true;
+    for (const end of [() => s.runFor(1500), () => s.wait(store.close())]) {
+      await s.runFor(1000);
       const failure = codeOf(bucket.scan({ prefix, snapshot: true, timeout: 1000 }).next());
-      await s.run(200);
+      await s.runFor(200);
       t.is(snapshots(s), 1);
       await end();
       await s.wait(failure);
@@ -222,13 +222,13 @@ for (const [login, grants] of Object.entries(logins)) {
   });
 
   check('aborted reads and admin commands are not sent again', async (t, s, { store, bus }) => {
-    await s.ask({ op: 'createIndex', name: 'sharded', index: 'age', on: '$.age' });
+    await s.manage({ op: 'createIndex', name: 'sharded', index: 'age', on: '$.age' });
     const bucket = store.bucket('sharded');
     await s.wait(bucket.findCount({ age: 1 }, { prefix }));
     const control = new AbortController();
     const { signal } = control;
     const options = { prefix, signal };
-    bus.isDeaf = true;
+    bus.dropsResponses = true;
     const calls = Promise.allSettled([
       listOf(bucket.scan(options)),
       listOf(bucket.find({ age: 1 }, options)),
@@ -237,20 +237,20 @@ for (const [login, grants] of Object.entries(logins)) {
       bucket.findRank({ age: 1 }, 'web.a', options),
       grants ?? store.admin.createIndex('sharded', 'id', '$.id', { unique: true, signal }),
     ]);
-    await s.run(10);
+    await s.runFor(10);
     control.abort();
     await s.wait(calls);
-    bus.sent.length = 0;
-    bus.isDeaf = false;
-    await s.run(6000);
+    bus.sentSubjects.length = 0;
+    bus.dropsResponses = false;
+    await s.runFor(6000);
     t.deepEqual(
-      bus.sent.filter((subject) => /\.(scan|find|manager|node)\b/.test(subject)),
+      bus.sentSubjects.filter((subject) => /\.(scan|find|manager|node)\b/.test(subject)),
       [],
     );
   });
 
   check('reads of ranges capture their arguments at the call', async (t, s, { store }) => {
-    await s.ask({ op: 'createIndex', name: 'sharded', index: 'age', on: '$.age' });
+    await s.manage({ op: 'createIndex', name: 'sharded', index: 'age', on: '$.age' });
     await s.wait(store.bucket('sharded').put('web.a', '{"age":1}'));
     const bucket = store.bucket('sharded', { keys: bytes });
     const range = { prefix: Buffer.from(prefix) };
@@ -275,11 +275,11 @@ for (const [login, grants] of Object.entries(logins)) {
   if (grants === undefined) continue;
   check('a node stops a count whose caller has given up', async (t, s, { store }) => {
     let running = 0;
-    const findCount = async (_bucket: string, _where: object, options: { [timeLeft]: () => number }) => {
-      for (running++; options[timeLeft]() > 0; ) await pause(systemClock, 50);
+    const findCount = async (_bucket: string, _where: object, options: { [remainingTimeHook]: () => number }) => {
+      for (running++; options[remainingTimeHook]() > 0; ) await pause(systemClock, 50);
       return running--;
     };
-    Object.assign(await serve(s, s.node('n1')), { findCount });
+    Object.assign(await startNodeServices(s, s.node('n1')), { findCount });
     const failure = codeOf(store.bucket('sharded').findCount({ age: 1 }, { prefix, timeout: 3000 }));
     await s.until(() => running > 0, 1000, 'the count begins');
     t.is(await s.wait(failure), 'TIMEOUT');
@@ -292,7 +292,7 @@ test.serial(
   storeScenario({}, async (t, s, { store, bus }) => {
     bus.bytesPerMs = 0.05;
     t.is(await s.wait(codeOf(store.bucket('sharded').count())), 0);
-    t.is(bus.sent.filter((subject) => subject.includes('.scan.')).length, 1);
+    t.is(bus.sentSubjects.filter((subject) => subject.includes('.scan.')).length, 1);
   }),
 );
 

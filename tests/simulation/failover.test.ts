@@ -20,7 +20,7 @@ for (const [fault, power] of [
     `the leader's ${fault}: a write is accepted again within 600 ms`,
     scenario({ seeds: [1, 2, 3, 4, 5, 6, 7, 8] }, async (t, s) => {
       await s.put('a', '1');
-      await s.run(s.world.between(0, 100));
+      await s.runFor(s.world.between(0, 100));
       s.leader().crash(power);
       const tookMs = await s.put('a', '2');
       t.true(tookMs < 600, `${tookMs} ms`);
@@ -60,7 +60,7 @@ test(
       t.true(tookMs < 1500, `${tookMs} ms`);
       leader.start();
       await s.until(() => leader.isServing, 1000, 'it is there again');
-      await s.run(300);
+      await s.runFor(300);
       await s.until(() => s.leaderOf(s.shard) !== undefined, 3000, 'a leader');
     }
   }),
@@ -80,7 +80,7 @@ for (const [when, noticedAfterMs] of Object.entries(notices)) {
       await s.wait(beside.connect());
       await s.wait(beside.get('a', 'lease'));
       const heardMs = s.world.nowMs;
-      s.cut([old.id, 'c2'], [...others.map(({ id }) => id), 'c1'], noticedAfterMs);
+      s.partition([old.id, 'c2'], [...others.map(({ id }) => id), 'c1'], noticedAfterMs);
 
       // The client beside the old leader continues with lease reads. Every response is part of the checked history.
       let served = 0;
@@ -95,7 +95,7 @@ for (const [when, noticedAfterMs] of Object.entries(notices)) {
             },
             () => {},
           );
-          await new Promise<void>((resolve) => s.world.at(1, resolve));
+          await new Promise<void>((resolve) => s.world.schedule(1, resolve));
         }
       };
       const reading = read();
@@ -104,7 +104,7 @@ for (const [when, noticedAfterMs] of Object.entries(notices)) {
       await s.until(() => others.some((node) => s.groupOf(node, s.shard)?.raft.isLeader === true), 5000, 'a successor');
       electedMs = s.world.nowMs;
       await s.wait(write);
-      await s.run(1000);
+      await s.runFor(1000);
       isOver = true;
       await s.wait(reading);
       t.true(served > 0, 'the lease was used');
@@ -122,13 +122,13 @@ test(
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     await s.put('a', '1');
     const leader = s.leader();
-    const elections = s.checks.elections;
-    s.cut([leader.id], [s.follower().id], 0);
-    await s.run(30);
-    s.mend();
-    await s.run(2000);
+    const elections = s.checks.electionCount;
+    s.partition([leader.id], [s.follower().id], 0);
+    await s.runFor(30);
+    s.healPartitions();
+    await s.runFor(2000);
     t.is(s.leader(), leader);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
   }),
 );
 
@@ -137,14 +137,14 @@ test(
   scenario({}, async (t, s) => {
     await s.put('a', '1');
     const leader = s.leader();
-    const elections = s.checks.elections;
-    s.cut([leader.id], [s.follower().id], 20);
+    const elections = s.checks.electionCount;
+    s.partition([leader.id], [s.follower().id], 20);
     for (let n = 0; n < 20; n++) {
       t.true((await s.put('a', `${n}`)) < 50);
-      await s.run(1000);
+      await s.runFor(1000);
     }
     t.is(s.leader(), leader);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
   }),
 );
 
@@ -156,11 +156,11 @@ test(
     const beside = s.newClient('c2');
     await s.wait(beside.connect());
     await s.wait(beside.get('a', 'lease'));
-    old.life?.pause();
+    old.process?.pause();
     await s.put('a', 'new');
     const read = beside.get('a', 'lease', 5000);
-    await s.run(5);
-    old.life?.resume();
+    await s.runFor(5);
+    old.process?.resume();
     t.is(await s.wait(read), 'new');
   }),
 );
@@ -169,13 +169,13 @@ test(
   'leadership transfers under load: no request waits 100 ms, and every lease read is current',
   scenario({}, async (t, s) => {
     const work = s.startWorkload({ leaseShare: 1, concurrency: 4, thinkMs: 5 });
-    await s.run(500);
+    await s.runFor(500);
     for (let n = 0; n < 4; n++) {
       const from = s.leader();
       const to = s.followers()[n % 2] as SimNode;
       const { raft } = s.group(from, s.shard);
-      from.life?.run(() => {
-        raft.transferLeadership(s.group(from, s.shard).voterOn(to.id), from.life?.clock.nowMs() ?? 0);
+      from.process?.run(() => {
+        raft.transferLeadership(s.group(from, s.shard).voterOn(to.id), from.process?.clock.nowMs() ?? 0);
         from.host?.wake(s.group(from, s.shard));
       });
       await s.until(() => s.leaderOf(s.shard) === to, 100, 'the other leads');
@@ -189,17 +189,17 @@ test(
   'pitfall 26: a new leader whose first entry is not committed answers no read, however long that takes',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     await s.put('a', 'old');
-    await s.run(200);
+    await s.runFor(200);
     const old = s.leader();
     const others = s.followers();
     // The write is acknowledged, and its leader dies before the followers learn of the commit.
     await s.put('a', 'new');
     old.crash(true);
-    s.when('became leader', () => {
-      for (const node of others) s.hang(node, 1000);
+    s.whenLogged('became leader', () => {
+      for (const node of others) s.hangDisk(node, 1000);
     });
     const read = s.client.get('a');
-    await s.until(() => s.logged('hangs') > 0, 1000, 'a successor whose followers cannot write');
+    await s.until(() => s.logCount('hangs') > 0, 1000, 'a successor whose followers cannot write');
     const hangsUntilMs = s.world.nowMs + 1000;
     t.is(await s.wait(read), 'new');
     t.true(s.world.nowMs >= hangsUntilMs, 'it waited for the commit');
@@ -218,9 +218,9 @@ test(
     const inflight = (): number => old.host?.status.counters.inflightOperations ?? 0;
     await s.until(() => inflight() === 1, 1000, 'it is proposed');
     await s.until(() => !raft.isLeader, 5000, 'the leader steps down');
-    await s.run(1);
+    await s.runFor(1);
     t.is(inflight(), 0);
-    s.mend();
+    s.healPartitions();
     await s.wait(put);
   }),
 );

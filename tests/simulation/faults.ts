@@ -2,7 +2,7 @@
  * The fault schedule of a run: faults drawn from the seed, each with a start time and a duration. The schedule is data,
  * so that a failing run can be repeated with fewer faults.
  */
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
 export const faultKinds = [
   'loss',
@@ -31,7 +31,7 @@ export const faultKinds = [
   'membership',
 ] as const;
 /** The faults of a self-managed cluster: admin commands, and the events that call for them. */
-export const clusterKinds = [
+export const clusterFaultKinds = [
   'join',
   'drain',
   'recommission',
@@ -45,9 +45,9 @@ export const clusterKinds = [
   'update',
 ] as const;
 /** The admin commands that split shards. */
-export const splitKinds = ['split', 'grow'] as const;
+export const splitFaultKinds = ['split', 'grow'] as const;
 /** Drawn only on request. */
-export const furtherKinds = ['set-replication', 'lost-answers'] as const;
+export const optInFaultKinds = ['set-replication', 'lost-answers'] as const;
 /** The operator's mistakes in the whole-store simulation (`store/mistakes.ts`). */
 export const mistakeKinds = ['clone', 'duplicate-name', 'swap', 'allowed-stop'] as const;
 export type MistakeKind = (typeof mistakeKinds)[number];
@@ -72,14 +72,14 @@ export const actionKinds = [
 ] as const;
 export type ActionKind = (typeof actionKinds)[number];
 export type FaultKind =
-  | (typeof faultKinds | typeof clusterKinds | typeof splitKinds | typeof furtherKinds)[number]
+  | (typeof faultKinds | typeof clusterFaultKinds | typeof splitFaultKinds | typeof optInFaultKinds)[number]
   | ActionKind;
 
 export const isAction = (kind: FaultKind): kind is ActionKind => actionKinds.some((action) => action === kind);
 
 export const isMistake = (kind: string): kind is MistakeKind => mistakeKinds.some((mistake) => mistake === kind);
 
-export type Fault = {
+export type SimFault = {
   readonly kind: FaultKind;
   readonly atMs: number;
   readonly forMs: number;
@@ -141,42 +141,45 @@ const weights: Readonly<Record<Exclude<FaultKind, ActionKind>, number>> = {
 export type FaultPlan = {
   /** Faults begin within this time. */
   readonly untilMs: number;
-  readonly most: number;
-  /** Draws exactly `most` faults. */
+  readonly maxFaults: number;
+  /** Draws exactly `maxFaults` faults. */
   readonly isDense?: boolean;
   readonly nodes: number;
   readonly kinds: readonly FaultKind[];
 };
 
 /** These faults take effect only after one or more elections. */
-const isLong = (kind: FaultKind): boolean => kind === 'bridge' || kind === 'leader-crash';
+const needsLongDuration = (kind: FaultKind): boolean => kind === 'bridge' || kind === 'leader-crash';
 
 /** Draws the faults of a run. */
-export function drawFaults(world: World, { untilMs, most, isDense, nodes, kinds }: FaultPlan): readonly Fault[] {
-  const pool = kinds.flatMap((kind) => Array<FaultKind>(isAction(kind) ? 1 : weights[kind]).fill(kind));
-  if (pool.length === 0) return [];
-  const count = isDense ? most : world.between(1, most);
-  const faults: Fault[] = [];
+export function drawFaults(
+  world: SimWorld,
+  { untilMs, maxFaults, isDense, nodes, kinds }: FaultPlan,
+): readonly SimFault[] {
+  const weightedKinds = kinds.flatMap((kind) => Array<FaultKind>(isAction(kind) ? 1 : weights[kind]).fill(kind));
+  if (weightedKinds.length === 0) return [];
+  const count = isDense ? maxFaults : world.between(1, maxFaults);
+  const faults: SimFault[] = [];
   let previousMs = 0;
   for (let i = 0; i < count; i++) {
     // Half of the faults start close to another one.
-    const isNear = i > 0 && world.chance(0.5);
-    const atMs = isNear ? Math.min(untilMs, previousMs + world.between(0, 400)) : world.between(200, untilMs);
+    const isNearPrevious = i > 0 && world.chance(0.5);
+    const atMs = isNearPrevious ? Math.min(untilMs, previousMs + world.between(0, 400)) : world.between(200, untilMs);
     previousMs = atMs;
 
-    const order = Array.from({ length: nodes }, (_, at) => at);
-    for (let at = nodes - 1; at > 0; at--) {
-      const other = world.between(0, at);
-      [order[at], order[other]] = [order[other] as number, order[at] as number];
+    const nodeOrder = Array.from({ length: nodes }, (_, index) => index);
+    for (let index = nodes - 1; index > 0; index--) {
+      const swapIndex = world.between(0, index);
+      [nodeOrder[index], nodeOrder[swapIndex]] = [nodeOrder[swapIndex] as number, nodeOrder[index] as number];
     }
-    const kind = world.pick(pool);
+    const kind = world.pick(weightedKinds);
     faults.push({
       kind,
       atMs,
-      forMs: isLong(kind)
+      forMs: needsLongDuration(kind)
         ? world.between(1000, 3000)
         : world.pick([world.between(5, 150), world.between(100, 800), world.between(500, 2500)]),
-      nodes: order,
+      nodes: nodeOrder,
       atLeader: world.chance(0.5),
       strength: world.fraction(),
     });
@@ -184,8 +187,8 @@ export function drawFaults(world: World, { untilMs, most, isDense, nodes, kinds 
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
-export function describeFault({ kind, atMs, forMs, nodes, isAtMirror }: Fault): string {
+export function describeFault({ kind, atMs, forMs, nodes, isAtMirror }: SimFault): string {
   if (isAction(kind)) return `${kind} at ${atMs} ms`;
-  const letter = isAtMirror === true ? 'm' : 'n';
-  return `${kind} at ${atMs} ms for ${forMs} ms (${nodes.map((at) => letter + (at + 1)).join(', ')})`;
+  const nodePrefix = isAtMirror === true ? 'm' : 'n';
+  return `${kind} at ${atMs} ms for ${forMs} ms (${nodes.map((index) => nodePrefix + (index + 1)).join(', ')})`;
 }

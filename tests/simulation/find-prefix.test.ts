@@ -6,7 +6,7 @@ import test from '#ava';
 import { nodeId } from '../../src/base/index.js';
 import type { FindOptions } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
-import { keyOfPlace } from '../../src/protocol/indexes/index.js';
+import { userKeyOfIndexKey } from '../../src/protocol/indexes/index.js';
 import { decodeScanRequest, scanSubject } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
@@ -17,21 +17,21 @@ const keys = ['asia.1', 'eu', 'eu.1', 'eu.2', 'eu.3', 'eu/', 'us.1'];
 test(
   'a find by value scans only the keys with its prefix',
   clusterScenario({ shards: 2, seeds: [1] }, async (t, s) => {
-    await s.begin();
-    await s.ask({ op: 'createBucket', name });
-    await s.ask({ op: 'createIndex', name, index: 'state', on: '$.state' });
-    const { life } = s.client;
-    const bus = s.cluster.network.connect('c1', life);
+    await s.start();
+    await s.manage({ op: 'createBucket', name });
+    await s.manage({ op: 'createIndex', name, index: 'state', on: '$.state' });
+    const { process } = s.client;
+    const bus = s.cluster.network.connect('c1', process);
     const bounds = new Set<string>();
     const publish = bus.publish.bind(bus);
     bus.publish = (lane, subject, payload, options) => {
       if (scanSubjects.includes(subject)) {
         const { gte, lt } = decodeScanRequest(Buffer.from(payload));
-        bounds.add(`${keyOfPlace(gte)} to ${lt.subarray(gte.length - keyOfPlace(gte).length)}`);
+        bounds.add(`${userKeyOfIndexKey(gte)} to ${lt.subarray(gte.length - userKeyOfIndexKey(gte).length)}`);
       }
       publish(lane, subject, payload, options);
     };
-    const client = await s.wait(connectClient(bus, { cluster: 'sim', clock: life.clock, random: s.world.fork() }));
+    const client = await s.wait(connectClient(bus, { cluster: 'sim', clock: process.clock, random: s.world.fork() }));
     for (const key of keys) await s.wait(client.put(name, key, '{"state":"open"}'));
     await s.wait(client.put(name, 'eu.4', '{"state":"paid"}'));
 

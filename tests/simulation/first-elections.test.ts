@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { allShards } from '../../src/protocol/wire/index.js';
-import { usualTimings } from '../support/maps.js';
+import { defaultRaftTimings } from '../support/maps.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 /** The fewest with which a node allows its first elections more time. */
@@ -12,7 +12,7 @@ const shards = 128;
 /** A round trip takes longer than a candidate usually waits for its votes. */
 const messageDelayMs = 120;
 /** As long as the other replicas usually leave to the preferred leader. */
-const stallMs = usualTimings.electionTimeoutMs;
+const stallMs = defaultRaftTimings.electionTimeoutMs;
 
 test(
   'slow nodes elect the preferred leaders of many new shards in one term, without transfers',
@@ -21,18 +21,18 @@ test(
     const elections: { shardId: number; node: string; term: number }[] = [];
     cluster.onElection = (node, shardId, term) => elections.push({ shardId, node, term });
     cluster.network.distanceMs = (from, to) => (from === to ? 0 : messageDelayMs);
-    s.when('serving', ({ life }) => {
-      life?.pause();
-      world.at(stallMs, () => life?.resume());
+    s.whenLogged('serving', ({ process }) => {
+      process?.pause();
+      world.schedule(stallMs, () => process?.resume());
     });
-    await s.begin();
-    const preferred = allShards(cluster.founding).map(({ id, replicas }) => ({
+    await s.start();
+    const preferred = allShards(cluster.initialMap).map(({ id, replicas }) => ({
       shardId: id,
       node: replicas[0]?.nodeId,
       term: 1,
     }));
     const byShard = (one: { shardId: number }, other: { shardId: number }): number => one.shardId - other.shardId;
     t.deepEqual(elections.toSorted(byShard), preferred.toSorted(byShard));
-    t.is(s.logged('transferring leadership'), 0);
+    t.is(s.logCount('transferring leadership'), 0);
   }),
 );

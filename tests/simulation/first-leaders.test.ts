@@ -16,15 +16,15 @@ test(
   'all nodes start at once: the first leader of every shard is its preferred leader',
   scenario({ shards }, async (t, s) => {
     // `begin` waited for the preferred leaders, so any further election was wasted.
-    t.is(s.checks.elections, shards);
-    t.is(s.logged('transferring leadership to the preferred node'), 0);
+    t.is(s.checks.electionCount, shards);
+    t.is(s.logCount('transferring leadership to the preferred node'), 0);
     for (const node of s.nodes) node.crash(true);
-    await s.run(500);
+    await s.runFor(500);
     for (const node of s.nodes) node.start();
     await s.until(() => areAllLed(s), 5000, 'all shards are led');
-    await s.run(3000);
-    t.is(s.checks.elections, 2 * shards);
-    t.is(s.logged('transferring leadership to the preferred node'), 0);
+    await s.runFor(3000);
+    t.is(s.checks.electionCount, 2 * shards);
+    t.is(s.logCount('transferring leadership to the preferred node'), 0);
   }),
 );
 
@@ -33,7 +33,7 @@ test(
   scenario({ shards }, async (t, s) => {
     const [missing, ...others] = s.nodes;
     for (const node of s.nodes) node.crash(true);
-    await s.run(500);
+    await s.runFor(500);
     for (const node of others) node.start();
     const ledMs = await s.until(() => areAllLed(s), 5000, 'all shards are led');
     t.true(ledMs >= yieldedMs && ledMs <= yieldedMs + 500, `after ${ledMs} ms`);
@@ -48,13 +48,13 @@ test(
     if (node === undefined) throw new Error('there are nodes');
     node.crash(true);
     await s.until(() => areAllLed(s), 5000, 'all shards are led');
-    const before = s.checks.elections;
+    const before = s.checks.electionCount;
     node.start();
     const isHome = (): boolean => s.map.shards.every(({ id, replicas }) => s.leaderOf(id)?.id === replicas[0]?.nodeId);
     await s.until(isHome, 10_000, 'every shard is led where it should be');
     const moved = s.map.shards.filter(({ replicas }) => replicas[0]?.nodeId === node.id).length;
-    t.is(s.checks.elections - before, moved);
-    t.is(s.logged('transferring leadership to the preferred node'), moved);
+    t.is(s.checks.electionCount - before, moved);
+    t.is(s.logCount('transferring leadership to the preferred node'), moved);
   }),
 );
 
@@ -64,18 +64,18 @@ test(
     const [preferred, lagging] = [s.leader(), s.follower()];
     lagging.crash(true);
     await s.fill(10, 30_000);
-    await s.run(1000);
+    await s.runFor(1000);
     preferred.crash(true);
     lagging.start();
     await s.until(() => lagging.isServing, 5000, 'the lagging node serves');
     const map = { ...s.map, epoch: 2, settings: { ...s.map.settings, snapshotBytesPerSecond: 16_384 } };
-    for (const node of s.nodes) node.life?.run(() => node.host?.adoptMap(map));
+    for (const node of s.nodes) node.process?.run(() => node.host?.adoptMap(map));
     const isSending = (): boolean => s.nodes.some((node) => (node.host?.status.sendingSnapshots?.[0]?.bytes ?? 0) > 0);
     await s.until(isSending, 10_000, 'a snapshot is being sent');
     preferred.start();
     await s.until(() => s.leaderOf(s.shard) === preferred, 60_000, 'the preferred node leads');
-    t.is(s.logged('sent a snapshot'), 1);
-    await s.run(2000);
-    t.is(s.logged('a snapshot transfer failed'), 0);
+    t.is(s.logCount('sent a snapshot'), 1);
+    await s.runFor(2000);
+    t.is(s.logCount('a snapshot transfer failed'), 0);
   }),
 );

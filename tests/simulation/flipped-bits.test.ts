@@ -6,46 +6,46 @@
 import test from '#ava';
 import { replicaId } from '../../src/base/index.js';
 import { decodeSegmentHeader } from '../../src/storage/wal/record.js';
-import { committed, entriesOf, openLog, shard, snapshotAt } from '../support/wal-calls.js';
-import { Life } from './life.js';
-import { Machine } from './sim-disk.js';
-import { World } from './world.js';
+import { commitLog, entriesOf, openLog, shard, snapshotAt } from '../support/wal-calls.js';
+import { SimProcess } from './life.js';
+import { SimMachine } from './sim-disk.js';
+import { SimWorld } from './world.js';
 
 const group = shard(1);
 const segmentBytes = 4096;
 
 /** Makes this many log writes and cuts the power. Returns the contents of the newest segments, oldest first. */
 async function written(seed: number, writes: number) {
-  const world = new World(seed);
-  const machine = new Machine(world);
-  const live = async <T>(work: (life: Life) => Promise<T>): Promise<T> => {
-    const life = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
-    machine.boot(life);
-    const done = work(life);
+  const world = new SimWorld(seed);
+  const machine = new SimMachine(world);
+  const live = async <T>(work: (process: SimProcess) => Promise<T>): Promise<T> => {
+    const process = new SimProcess('n1', world, { rate: 1, wallOffsetMs: 0 });
+    machine.boot(process);
+    const done = work(process);
     let isOver = false;
     void done.finally(() => {
       isOver = true;
     });
     await world.runUntil(60_000, () => isOver);
     machine.crash(true);
-    life.end();
+    process.end();
     return done;
   };
   const reused = await live(async ({ clock }) => {
     const wal = await openLog(machine.disk, { segmentBytes, clock });
     wal.appendGroup(group, replicaId(1), snapshotAt(0, 0));
-    await committed(wal);
+    await commitLog(wal);
     for (let index = 1; index <= writes; index++) {
       if (index % 10 === 0) wal.release(group, snapshotAt(index - 4));
       wal.appendEntries(group, entriesOf(index, [`entry ${index} ${'x'.repeat(60)}`]));
-      await committed(wal);
+      await commitLog(wal);
     }
     const names = (await machine.disk.list('/wal')).filter((name) => name.startsWith('wal-'));
     const headers = names.map(async (name) => {
       const file = await machine.disk.open(`/wal/${name}`);
       return decodeSegmentHeader(await file.read(0, segmentBytes));
     });
-    return (await Promise.all(headers)).filter((header) => (header?.from ?? 0) > 0).length;
+    return (await Promise.all(headers)).filter((header) => (header?.minBatchNumber ?? 0) > 0).length;
   });
   const reopened = () => live(({ clock }) => openLog(machine.disk, { segmentBytes, clock }));
   return { machine, reused, reopened };

@@ -15,7 +15,7 @@ function readBeforeCommit(): void {
 
 /** A follower commits up to the read index although its own entry there is of another term. */
 function commitsOtherEntry(): void {
-  PairedReads.prototype['matches'] = function (this: PairedReads, index) {
+  PairedReads.prototype['hasEntry'] = function (this: PairedReads, index) {
     return index <= this['replica'].log.lastIndex;
   };
 }
@@ -30,7 +30,7 @@ function anyTermConfirms(): void {
 
 /** A follower serves a key that a transaction has locked. */
 function locksIgnored(): void {
-  FollowerReads.prototype['redirectsLocked'] = () => false;
+  FollowerReads.prototype['redirectIfLocked'] = () => false;
 }
 
 export const followerMutants = {

@@ -8,10 +8,10 @@ import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import { decodeEnvelope } from '../../src/protocol/wire/index.js';
 import type { MessageType } from '../../src/raft/index.js';
 import { followerMutants } from './follower-mutants.js';
-import type { Passage } from './network.js';
+import type { SimDelivery } from './network.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket as bucket } from './scenario-client.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 import type { SimNode } from './sim-node.js';
 
 const newest = { level: newestFeatureLevel };
@@ -21,11 +21,11 @@ const outcomesOn = (node: SimNode) => ({
   served: countOf(node, 'followerReads'),
   redirected: countOf(node, 'followerReadsRedirected'),
 });
-const isEnvelope = ({ message }: Passage): boolean => message.subject.startsWith('_kv.sim.raft.');
-const carries = (passage: Passage, type: MessageType): boolean =>
-  isEnvelope(passage) &&
-  decodeEnvelope(Buffer.from(passage.message.payload)).items.some(({ message }) => message.type === type);
-const isAppend = (passage: Passage): boolean => carries(passage, 'AppendRequest');
+const isEnvelope = ({ message }: SimDelivery): boolean => message.subject.startsWith('_kv.sim.raft.');
+const carries = (delivery: SimDelivery, type: MessageType): boolean =>
+  isEnvelope(delivery) &&
+  decodeEnvelope(Buffer.from(delivery.message.payload)).items.some(({ message }) => message.type === type);
+const isAppend = (delivery: SimDelivery): boolean => carries(delivery, 'AppendRequest');
 
 /** Waits until every replica has the whole log on its disk. */
 const replicated = (s: Scenario): Promise<number> =>
@@ -40,9 +40,9 @@ async function readsUnannouncedCommit(s: Scenario): Promise<string | null> {
   const follower = s.follower();
   const near = await s.clientIn(follower);
   await s.put('a', 'old');
-  await s.run(300);
+  await s.runFor(300);
   // Only the term check can tell the follower of the commit.
-  s.traffic.lose((passage) => passage.to === follower.id && isEnvelope(passage) && !isAppend(passage));
+  s.traffic.dropMatching((delivery) => delivery.to === follower.id && isEnvelope(delivery) && !isAppend(delivery));
   await s.put('a', 'new');
   await replicated(s);
   return (await s.wait(near.raw.get(bucket, 'a')))?.value.toString() ?? null;
@@ -70,7 +70,7 @@ test.serial(
     const near = await s.clientIn(node);
     const keys = s.shardIds.flatMap((shard) => [s.keyOf(shard), s.keyOf(shard, 1)]);
     for (const key of keys) await s.put(key, key);
-    await s.run(500);
+    await s.runFor(500);
     const heartbeats = (): number => s.traffic.byType.get('HeartbeatRequest') ?? 0;
     const before = heartbeats();
     for (let round = 0; round < 10; round++)
@@ -87,12 +87,12 @@ test.serial(
     const follower = s.follower();
     const near = await s.clientIn(follower);
     await s.put('a', 'old');
-    const restore = s.traffic.lose((passage) => passage.to === follower.id && isAppend(passage));
+    const restore = s.traffic.dropMatching((delivery) => delivery.to === follower.id && isAppend(delivery));
     await s.put('a', 'new');
     for (let read = 0; read < 3; read++) t.is(await s.wait(near.get('a')), 'new');
     t.deepEqual(outcomesOn(follower), { served: 0, redirected: 1 });
     restore();
-    await s.run(500);
+    await s.runFor(500);
     t.is(await s.wait(near.get('a')), 'new');
     t.deepEqual(outcomesOn(follower), { served: 1, redirected: 1 });
   }),
@@ -103,7 +103,7 @@ test.serial(
   scenario(newest, async (t, s) => {
     const follower = s.follower();
     const near = await s.clientIn(follower);
-    s.hang(follower, 1500);
+    s.hangDisk(follower, 1500);
     await s.put('a', 'new');
     const startMs = s.world.nowMs;
     t.is(await s.wait(near.get('a')), 'new');
@@ -117,14 +117,14 @@ async function readsOverOwnEntry(s: Scenario) {
   const old = s.leader();
   const near = await s.clientIn(old);
   await s.put('a', 'kept');
-  await s.run(300);
+  await s.runFor(300);
   s.isolate([old.id]);
   void near.raw.put(bucket, 'a', 'lost', { timeoutMs: 200 }).catch(() => {});
   await s.until(() => ![undefined, old].includes(s.leaderOf(s.shard)), 5000, 'another leader');
-  s.traffic.lose((passage) => passage.to === old.id && isAppend(passage));
-  s.mend();
+  s.traffic.dropMatching((delivery) => delivery.to === old.id && isAppend(delivery));
+  s.healPartitions();
   await s.until(() => s.group(old, s.shard).leaderNode === s.leader().id, 5000, 'the old leader follows');
-  await s.run(1100);
+  await s.runFor(1100);
   const value = (await s.wait(near.raw.get(bucket, 'a')))?.value.toString();
   return { value, ...outcomesOn(old) };
 }
@@ -147,12 +147,14 @@ async function readsAtDeposedLeader(s: Scenario): Promise<string | undefined> {
   const old = s.leader();
   const near = await s.clientIn(old);
   await s.put('a', 'old');
-  await s.run(300);
+  await s.runFor(300);
   const [next] = s.followers() as [SimNode];
   const beside = await s.clientIn(next);
-  s.traffic.lose((one) => isEnvelope(one) && [one.from, one.to].includes(old.id) && !carries(one, 'TimeoutNow'));
+  s.traffic.dropMatching(
+    (one) => isEnvelope(one) && [one.from, one.to].includes(old.id) && !carries(one, 'TimeoutNow'),
+  );
   const { replicaId } = s.group(next, s.shard);
-  old.life?.run(() => s.group(old, s.shard).raft.transferLeadership(replicaId, old.life?.clock.nowMs() ?? 0));
+  old.process?.run(() => s.group(old, s.shard).raft.transferLeadership(replicaId, old.process?.clock.nowMs() ?? 0));
   await s.until(() => s.leaderOf(s.shard) === next, 500, 'the transfer');
   await s.wait(beside.put('a', 'new'));
   if (!s.group(old, s.shard).raft.isLeader) throw new Error('the old leader has stepped down too early');
@@ -174,19 +176,19 @@ test.serial(
   scenario({ ...newest, seeds: [1] }, async (t, s) => {
     const follower = s.follower();
     const near = await s.clientIn(follower);
-    const isThere = async (): Promise<boolean> => (await s.wait(near.raw.get(bucket, 'a'))) !== undefined;
+    const exists = async (): Promise<boolean> => (await s.wait(near.raw.get(bucket, 'a'))) !== undefined;
     await s.wait(s.client.raw.put(bucket, 'a', 'v', { ttlMs: 5000 }));
     const writtenMs = s.world.nowMs;
     await replicated(s);
-    t.true(await isThere());
+    t.true(await exists());
     t.deepEqual(outcomesOn(follower), { served: 1, redirected: 0 });
     follower.clockFault.wallOffsetMs = 900;
-    await s.run(writtenMs + 4500 - s.world.nowMs);
-    t.true(await isThere());
+    await s.runFor(writtenMs + 4500 - s.world.nowMs);
+    t.true(await exists());
     follower.clockFault.wallOffsetMs = -900;
     // The expired key stays in the follower's state until the leader's sweep reaches it.
-    await s.run(writtenMs + 5001 - s.world.nowMs);
-    t.false(await isThere());
+    await s.runFor(writtenMs + 5001 - s.world.nowMs);
+    t.false(await exists());
     t.deepEqual(outcomesOn(follower), { served: 1, redirected: 2 });
   }),
 );
@@ -196,13 +198,13 @@ async function leaveTransactionUnfinished(s: Scenario) {
   const keys = s.shardIds.map((shard) => s.keyOf(shard));
   const node = s.nodes.find((one) => s.shardIds.every((shard) => s.leader(shard) !== one)) as SimNode;
   const near = await s.clientIn(node);
-  for (const home of s.nodes) await serve(s, home);
+  for (const home of s.nodes) await startNodeServices(s, home);
   const coordinator = s.newClient('c2');
   await s.wait(coordinator.connect());
   for (const key of keys) await s.wait(s.client.raw.put(bucket, key, 'old'));
   const puts = keys.map((key) => ({ op: 'put', key, value: 'new' }) as const);
   await s.wait(coordinator.raw.transact(bucket, { do: puts }).then(() => s.isolate([coordinator.name])));
-  await s.run(20);
+  await s.runFor(20);
   return { keys, near };
 }
 
@@ -230,8 +232,8 @@ test.serial(
   'when term checks are lost, one get is late and the following ones take the ordinary path',
   scenario(newest, async (t, s) => {
     await s.put('a', 'v');
-    await s.run(300);
-    s.traffic.lose(({ message }) => message.subject.startsWith('_kv.sim.terms.'));
+    await s.runFor(300);
+    s.traffic.dropMatching(({ message }) => message.subject.startsWith('_kv.sim.terms.'));
     for (const node of [s.leader(), s.follower()]) {
       const near = await s.clientIn(node);
       const startMs = s.world.nowMs;
@@ -270,7 +272,7 @@ test.serial(
   'a scan confirms all shards with one term check for each other node, and starts no heartbeat round',
   scenario({ ...newest, shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
     for (const shard of s.shardIds) await s.put(s.keyOf(shard), 'v');
-    await s.run(500);
+    await s.runFor(500);
     const heartbeats = (): number => s.traffic.byType.get('HeartbeatRequest') ?? 0;
     const before = heartbeats();
     for (let round = 0; round < 9; round++) t.is(await s.wait(s.client.raw.count(bucket)), 6);
@@ -293,7 +295,7 @@ test.serial(
   scenario(newest, async (t, s) => {
     const follower = s.follower();
     await s.put('a', 'old');
-    s.traffic.lose((passage) => passage.to === follower.id && isAppend(passage));
+    s.traffic.dropMatching((delivery) => delivery.to === follower.id && isAppend(delivery));
     await s.put('a', 'new');
     t.deepEqual(await scanEverywhere(s), ['new', 'new', 'new']);
   }),
@@ -307,7 +309,7 @@ for (const [what, options] of [
     `no term check is sent with ${what}`,
     scenario({ ...options, seeds: [1] }, async (t, s) => {
       await s.put('a', 'v');
-      await s.run(300);
+      await s.runFor(300);
       for (const node of s.nodes) t.is(await s.wait((await s.clientIn(node)).get('a')), 'v');
       t.is(s.traffic.bySubject.get('terms'), undefined);
     }),

@@ -14,7 +14,7 @@ test(
   scenario(options, async (t, s) => {
     await s.put('a', 'before');
     await s.wait(s.client.raw.put(scenarioBucket, 'gone', Buffer.from('before')));
-    for (const node of s.nodes) node.machine.weather.isFull = true;
+    for (const node of s.nodes) node.machine.faults.isFull = true;
     let refusal: unknown;
     let acknowledged = 0;
     for (let n = 0; n < 400 && refusal === undefined; n++) {
@@ -30,13 +30,13 @@ test(
     const { raw } = s.client;
     t.is((await s.wait(raw.delete(scenarioBucket, 'gone'))).found, true);
     t.is(await s.wait(raw.get(scenarioBucket, 'gone')), undefined);
-    await s.run(5000);
+    await s.runFor(5000);
     t.is(await s.get('a'), 'before');
     t.is(await s.get('a', 'lease'), 'before', 'reads go on for as long as it takes');
     for (const node of s.nodes) t.true(node.isServing, 'nobody stopped for it');
 
-    for (const node of s.nodes) node.machine.weather.isFull = false;
-    await s.run(1000);
+    for (const node of s.nodes) node.machine.faults.isFull = false;
+    await s.runFor(1000);
     const tookMs = await s.put('a', 'after');
     t.true(tookMs < 3000, `${tookMs} ms`);
     for (let n = 0; n < acknowledged; n++) t.is(await s.get(`key-${n}`), `${n}`.padEnd(20, 'x'));
@@ -47,15 +47,15 @@ test(
   'pitfall 34: the disk of one follower is full: no write waits for it, and it catches up once space is freed',
   scenario(options, async (t, s) => {
     const node = s.follower();
-    node.machine.weather.isFull = true;
+    node.machine.faults.isFull = true;
     for (let n = 0; n < 30; n++) {
       const tookMs = await s.put(`key-${n}`, `${n}-`.padEnd(2000, 'x'));
       t.true(tookMs < 100, `${tookMs} ms`);
     }
-    await s.run(3000);
+    await s.runFor(3000);
     const { raft } = s.group(node, s.shard);
     t.true(raft.appliedIndex < s.group(s.leader(), s.shard).raft.appliedIndex, 'it waits');
-    node.machine.weather.isFull = false;
+    node.machine.faults.isFull = false;
     await s.until(() => raft.appliedIndex === s.group(s.leader(), s.shard).raft.appliedIndex, 5000, 'it catches up');
   }),
 );
@@ -64,7 +64,7 @@ test(
   "pitfall 34: only the leader's disk is full: its shard accepts writes, and reads stay current",
   scenario(options, async (t, s) => {
     const node = s.leader();
-    node.machine.weather.isFull = true;
+    node.machine.faults.isFull = true;
     let longestMs = 0;
     for (let n = 0; n < 30; n++) {
       longestMs = Math.max(longestMs, await s.put('a', `${n}-`.padEnd(2000, 'x')));
@@ -72,7 +72,7 @@ test(
     }
     t.true(longestMs < 4000, `${longestMs} ms`);
     t.not(s.leader(), node, 'it handed over');
-    node.machine.weather.isFull = false;
+    node.machine.faults.isFull = false;
     await s.until(() => s.leaderOf(s.shard) === node, 10_000, 'with room again it leads what it is to lead');
   }),
 );
@@ -82,13 +82,13 @@ test(
   scenario(options, async (t, s) => {
     const node = s.follower();
     await s.fill(5, 2000);
-    node.machine.weather.isFull = true;
+    node.machine.faults.isFull = true;
     await s.fill(10, 2000);
     node.crash(true);
     node.start();
     await s.fill(5, 2000, 'more');
     t.false(node.isServing);
-    node.machine.weather.isFull = false;
+    node.machine.faults.isFull = false;
     await s.until(() => node.isServing, 3000, 'it starts');
   }),
 );
@@ -100,9 +100,9 @@ test(
     for (let n = 0; n < 6; n++) {
       const node = s.nodes[n % 3];
       if (node === undefined) throw new Error('three nodes');
-      node.machine.weather.isFull = true;
-      await s.run(1200);
-      node.machine.weather.isFull = false;
+      node.machine.faults.isFull = true;
+      await s.runFor(1200);
+      node.machine.faults.isFull = false;
     }
     t.true(work.counts.ok > 200);
   }),
@@ -114,12 +114,12 @@ test(
     const node = s.follower();
     const { raft } = s.group(node, s.shard);
     const before = raft.lastIndex;
-    node.machine.weather.isFull = true;
+    node.machine.faults.isFull = true;
     await s.fill(200, 2000);
-    await s.run(3000);
+    await s.runFor(3000);
     // At most the two segments that it had, and half of another.
     t.true(raft.lastIndex - before <= 20, `${raft.lastIndex - before} entries`);
-    node.machine.weather.isFull = false;
+    node.machine.faults.isFull = false;
     await s.until(() => raft.appliedIndex === s.group(s.leader(), s.shard).raft.appliedIndex, 5000, 'it catches up');
   }),
 );
@@ -136,7 +136,7 @@ test(
     t.true(lastIndex > commitIndex);
     for (let round = 0; round < 20; round++) {
       await s.fill(5, 4000, 'filler', busy);
-      await s.run(300);
+      await s.runFor(300);
     }
     const bytes = node.host?.status.wal.bytesOnDisk ?? Number.NaN;
     t.true(bytes < 150_000, `${bytes} bytes, of 400,000 that were written`);

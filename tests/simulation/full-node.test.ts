@@ -3,7 +3,7 @@
  * scenarios with one slot for moves, in which every new replica needs a snapshot.
  */
 import test from '#ava';
-import { holdsNothing } from '../../src/node/cluster/planning.js';
+import { holdsNoReplicas } from '../../src/node/cluster/planning.js';
 import type { ClusterView } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
@@ -15,23 +15,23 @@ const options = {
   limits: { retainedLogBytes: 0, trimEveryBytes: 1000 },
 };
 
-const viewOf = async (s: ClusterScenario) => ((await s.ask({ op: 'view' })) as { view: ClusterView }).view;
-const isEmpty = (s: ClusterScenario, id: string): boolean => holdsNothing(s.map, s.node(id).id);
+const viewOf = async (s: ClusterScenario) => ((await s.manage({ op: 'view' })) as { view: ClusterView }).view;
+const isEmpty = (s: ClusterScenario, id: string): boolean => holdsNoReplicas(s.map, s.node(id).id);
 
 test(
   'a full node receives no replica, a dead node is replaced without it, and it gets its share once it has space',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill();
-    s.node('n4').machine.isDownToReserve = true;
+    s.node('n4').machine.hasOnlyReserve = true;
     s.node('n4').start();
-    await s.run(4000);
+    await s.runFor(4000);
     t.deepEqual((await viewOf(s)).placement?.warnings, [
       'n4 does not get its share of replicas: the disk of n4 is full',
     ]);
     s.cluster.kill(s.node('n1'), true);
     await s.until(() => s.map.nodes[0]?.condition === 'down', 30_000, 'n1 is down');
-    await s.run(1000);
+    await s.runFor(1000);
     t.deepEqual((await viewOf(s)).problems, [
       'n1 is down',
       'no node can take a new replica of 3 shards: the disk of n4 is full. Free space or add a node',
@@ -40,8 +40,8 @@ test(
     s.node('n5').start();
     await s.until(() => isEmpty(s, 'n1'), 20_000, 'n1 is replaced');
     t.false(s.changesOf('moveBegan').some(({ summary }) => summary.includes('n4')));
-    s.node('n4').machine.isDownToReserve = false;
-    await s.rest('n4 has its share');
+    s.node('n4').machine.hasOnlyReserve = false;
+    await s.untilSettled('n4 has its share');
     t.false(isEmpty(s, 'n4'));
   }),
 );

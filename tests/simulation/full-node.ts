@@ -1,5 +1,5 @@
 /** A node that joins with a full disk, which stays full after the faults have ended. Repairs and drains must end without it. */
-import { holdsNothing, receivers } from '../../src/node/cluster/planning.js';
+import { holdsNoReplicas, upNodesOf } from '../../src/node/cluster/planning.js';
 import { allShards, isMoving } from '../../src/protocol/wire/index.js';
 import type { SimCluster } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
@@ -9,11 +9,11 @@ export class FullNode {
     private readonly cluster: SimCluster,
     private readonly node: SimNode,
   ) {
-    node.machine.isDownToReserve = true;
+    node.machine.hasOnlyReserve = true;
   }
 
   join(): void {
-    if (this.cluster.dead.has(this.node)) return;
+    if (this.cluster.deadNodes.has(this.node)) return;
     this.node.isRetired = false;
     this.node.start();
   }
@@ -22,17 +22,17 @@ export class FullNode {
   get isBypassed(): boolean {
     const { cluster, node } = this;
     const { map, members } = cluster;
-    const usable = receivers(map).filter(({ id }) => id !== node.id && members.includes(cluster.node(id)));
-    if (usable.length < map.replication) return true;
+    const usableNodes = upNodesOf(map).filter(({ id }) => id !== node.id && members.includes(cluster.node(id)));
+    if (usableNodes.length < map.replication) return true;
     // An administrator may have made the node a voter, which cannot receive a snapshot.
-    if (cluster.wasShardMoved && !holdsNothing(map, node.id)) return true;
+    if (cluster.wasShardMoved && !holdsNoReplicas(map, node.id)) return true;
     return (
       allShards(map).every((shard) => !isMoving(shard) && shard.replicas.length === map.replication) &&
-      map.nodes.every((other) => usable.includes(other) || holdsNothing(map, other.id))
+      map.nodes.every((mapNode) => usableNodes.includes(mapNode) || holdsNoReplicas(map, mapNode.id))
     );
   }
 
   freeSpace(): void {
-    this.node.machine.isDownToReserve = false;
+    this.node.machine.hasOnlyReserve = false;
   }
 }

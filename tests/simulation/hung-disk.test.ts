@@ -13,7 +13,7 @@ test(
     const node = s.leader();
     const key = s.keyOf(s.shard);
     await s.put(key, '1');
-    s.hang(node, 20_000);
+    s.hangDisk(node, 20_000);
     const tookMs = await s.put(key, '2');
     t.true(tookMs < 3000, `${tookMs} ms until a write was taken`);
     for (const shardId of s.shardIds) {
@@ -21,8 +21,8 @@ test(
       t.not(s.leader(shardId), node);
     }
     t.is(node.host?.status.counters.diskStalls, 1);
-    t.true(node.machine.weather.hangsUntilMs > s.world.nowMs, 'all that while it hung');
-    await s.run(20_000);
+    t.true(node.machine.faults.hangsUntilMs > s.world.nowMs, 'all that while it hung');
+    await s.runFor(20_000);
     const applied = (): number | undefined => s.groupOf(node, s.shard)?.raft.appliedIndex;
     await s.until(() => applied() === s.group(s.leader(), s.shard).raft.appliedIndex, 3000, 'it catches up');
     await s.until(() => s.leaderOf(s.shard) === node, 5000, 'it leads again what it is to lead');
@@ -33,9 +33,9 @@ test(
   'pitfall 36: a leader with a hung disk and no write in flight remains leader',
   scenario(options, async (t, s) => {
     const node = s.leader();
-    await s.run(500);
-    s.hang(node, 5000);
-    await s.run(4000);
+    await s.runFor(500);
+    s.hangDisk(node, 5000);
+    await s.runFor(4000);
     t.is(s.leader(), node);
     t.is(node.host?.status.counters.diskStalls, 0);
   }),
@@ -45,17 +45,17 @@ test(
   'pitfall 36: a follower whose disk hangs does no harm: no election, every write in time, and it catches up',
   scenario({ ...options, shards: 1 }, async (t, s) => {
     const node = s.follower();
-    const elections = s.checks.elections;
-    s.hang(node, 10_000);
+    const elections = s.checks.electionCount;
+    s.hangDisk(node, 10_000);
     for (let n = 0; n < 20; n++) {
       t.true((await s.put('a', `${n}`)) < 50);
-      await s.run(300);
+      await s.runFor(300);
     }
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
     t.is(node.host?.status.counters.diskStalls, 1);
-    await s.run(5000);
+    await s.runFor(5000);
     t.is(s.group(node, s.shard).raft.appliedIndex, s.group(s.leader(), s.shard).raft.appliedIndex);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
   }),
 );
 
@@ -66,11 +66,11 @@ test(
     if (a === undefined || b === undefined) throw new Error('three nodes');
     const key = s.keyOf(s.shard);
     await s.put(key, '1');
-    s.hang(a, 6000);
-    s.hang(b, 20_000);
+    s.hangDisk(a, 6000);
+    s.hangDisk(b, 20_000);
     const tookMs = await s.wait(s.client.put(key, '2', { timeoutMs: 20_000 }).then(() => s.world.nowMs));
     t.true(tookMs > 0);
-    t.true(b.machine.weather.hangsUntilMs > s.world.nowMs, 'one answering disk is enough');
+    t.true(b.machine.faults.hangsUntilMs > s.world.nowMs, 'one answering disk is enough');
   }),
 );
 
@@ -79,7 +79,7 @@ test(
   scenario({ ...options, shards: 1 }, async (t, s) => {
     const node = s.leader();
     s.isolate([node.id, 'c1']);
-    s.hang(node, 10_000);
+    s.hangDisk(node, 10_000);
     s.client.put('a', '1', { timeoutMs: 500 }).catch(() => {});
     await s.until(() => !s.group(node, s.shard).raft.isLeader, 2500, 'it steps down');
     t.pass();
@@ -89,15 +89,15 @@ test(
 test(
   'the TTL of a write that waits for the disk does not begin before its request',
   scenario({ limits: { diskStallMs: 5000 } }, async (t, s) => {
-    const { raw, life } = s.client;
+    const { raw, process } = s.client;
     const key = s.keyOf(s.shard);
     await s.wait(raw.put('default', key, 'first'));
-    s.hang(s.leader(), 1000);
+    s.hangDisk(s.leader(), 1000);
     const earlier = [raw.put('default', key, 'under write')];
-    await s.run(20);
+    await s.runFor(20);
     earlier.push(raw.put('default', key, 'waiting'));
-    await s.run(600);
-    const sentMs = life.clock.wallMs();
+    await s.runFor(600);
+    const sentMs = process.clock.wallMs();
     await s.wait(Promise.all([...earlier, raw.put('default', key, 'brief', { ttlMs: 10_000 })]));
     const { expiresAtMs = 0 } = (await s.wait(raw.get('default', key))) ?? {};
     t.true(expiresAtMs >= sentMs + 10_000, `it ends ${sentMs + 10_000 - expiresAtMs} ms early`);

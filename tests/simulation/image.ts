@@ -14,21 +14,21 @@ function refill(collection: Collection, copy: Collection): void {
   }
 }
 
-function copyOf<T>(value: T): T {
+function deepCopy<T>(value: T): T {
   if (typeof value !== 'object' || value === null) return value;
   if (Buffer.isBuffer(value)) return Buffer.from(value) as T;
-  if (Array.isArray(value)) return value.map(copyOf) as T;
+  if (Array.isArray(value)) return value.map(deepCopy) as T;
   if (value instanceof Set) return new Set(value) as T;
   const entries = [...(value instanceof Map ? value : Object.entries(value))].map(
-    ([key, one]) => [key, copyOf(one)] as const,
+    ([key, member]) => [key, deepCopy(member)] as const,
   );
   return (value instanceof Map ? new Map(entries) : Object.fromEntries(entries)) as T;
 }
 
 /** Returns a function that writes the present contents of the collections into `targets`, any number of times. */
 export function imageOf(collections: readonly Collection[], targets = collections): () => void {
-  const copies = copyOf(collections);
+  const snapshots = deepCopy(collections);
   return () => {
-    for (const [at, collection] of targets.entries()) refill(collection, copyOf(copies[at] as Collection));
+    for (const [index, collection] of targets.entries()) refill(collection, deepCopy(snapshots[index] as Collection));
   };
 }

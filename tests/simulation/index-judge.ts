@@ -4,12 +4,16 @@
  */
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import { LocalMap } from '../../src/node/multiraft/index.js';
-import { keyOfPlace, parseSource } from '../../src/protocol/indexes/index.js';
+import { parseIndexSource, userKeyOfIndexKey } from '../../src/protocol/indexes/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import type { BucketIndex, ClusterMap, MapBucket } from '../../src/protocol/wire/index.js';
 import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import type { StateMachine } from '../../src/storage/state-machine/index.js';
-import { allFieldKeys, indexOfFieldKey, placeAt } from '../../src/storage/state-machine/indexes/field-keys.js';
+import {
+  allFieldKeys,
+  entryPositionOffset,
+  indexOfFieldKey,
+} from '../../src/storage/state-machine/indexes/field-keys.js';
 import { KnownIndexes } from '../../src/storage/state-machine/indexes/known-indexes.js';
 import type { ShardIndexes } from '../../src/storage/state-machine/indexes/shard-indexes.js';
 import {
@@ -18,41 +22,41 @@ import {
   dataKey,
   isDataKey,
   ringOfDataKey,
-  ringPlaceAt,
+  ringPositionOffset,
   SystemKind,
   userKeyOfDataKey,
 } from '../../src/storage/state-machine/records/keys.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
-import type { Reader } from '../../src/storage/state-machine/values/reader.js';
+import type { ValueReader } from '../../src/storage/state-machine/values/reader.js';
 import { Violation } from './checks.js';
-import type { NodeParts, SimNode } from './sim-node.js';
-import type { World } from './world.js';
+import type { SimNode, SimNodeDeps } from './sim-node.js';
+import type { SimWorld } from './world.js';
 
 const systemTag = 0x73;
-const keptMark = 0x2b;
-const isFieldKey = (key: Buffer): boolean => key[0] === allFieldKeys.gte[0] && key.length > placeAt;
+const liveIndexMark = 0x2b;
+const isFieldKey = (key: Buffer): boolean => key[0] === allFieldKeys.gte[0] && key.length > entryPositionOffset;
 
 /** The backfill position of each index of a shard. Undefined means fully built. */
-type Built = ReadonlyMap<number, Buffer | undefined>;
-type Pairs = ReadonlyMap<string, Buffer>;
+type BackfillPositions = ReadonlyMap<number, Buffer | undefined>;
+type EngineRecords = ReadonlyMap<string, Buffer>;
 
-export class IndexJudge {
+export class IndexChecker {
   readonly counts = { entries: 0, batches: 0 };
-  private readonly known: KnownIndexes;
+  private readonly knownIndexes: KnownIndexes;
 
   constructor(
     /** All buckets with indexes in the run. */
-    indexed: readonly MapBucket[],
+    indexedBuckets: readonly MapBucket[],
     private readonly arcOf: (shardId: ShardId) => Arc,
   ) {
-    this.known = new KnownIndexes();
-    for (const { id: bucketId, indexes = [] } of indexed) {
-      for (const { id, on } of indexes) this.known.add({ bucketId, id, on, source: parseSource(on) });
+    this.knownIndexes = new KnownIndexes();
+    for (const { id: bucketId, indexes = [] } of indexedBuckets) {
+      for (const { id, on } of indexes) this.knownIndexes.add({ bucketId, id, on, source: parseIndexSource(on) });
     }
   }
 
   /** Wraps a node's engine to check the state after every batch. */
-  watchEngine(node: SimNode, engine: Engine): Engine {
+  observeEngine(node: SimNode, engine: Engine): Engine {
     return {
       ...engine,
       batch: () => {
@@ -78,9 +82,9 @@ export class IndexJudge {
     this.counts.batches++;
     const pairs = machine.engine.dump();
     // The entries of a dropped index are removed gradually, so they are not checked.
-    const kept = new Set(
+    const liveIndexIds = new Set(
       pairs.flatMap(([key, value]) =>
-        key[0] === allFieldKeys.gte[0] && key.length === placeAt && value[0] === keptMark
+        key[0] === allFieldKeys.gte[0] && key.length === entryPositionOffset && value[0] === liveIndexMark
           ? [indexOfFieldKey(key).id]
           : [],
       ),
@@ -88,13 +92,13 @@ export class IndexJudge {
     for (const [key, record] of pairs) {
       if (key[0] !== systemTag || key[3] !== SystemKind.FieldIndexes) continue;
       const shardId = key.readUInt16BE(1) as ShardId;
-      const recorded = JSON.parse(record.toString()) as readonly (readonly [BucketId, number, string | null])[];
-      const built = new Map(
-        recorded
-          .filter(([, index]) => kept.has(index))
+      const recordedIndexes = JSON.parse(record.toString()) as readonly (readonly [BucketId, number, string | null])[];
+      const backfills = new Map(
+        recordedIndexes
+          .filter(([, index]) => liveIndexIds.has(index))
           .map(([, index, upTo]) => [index, upTo === null ? undefined : Buffer.from(upTo, 'base64')]),
       );
-      this.compare(`${id}: the engine`, shardId, built, pairs);
+      this.compare(`${id}: the engine`, shardId, backfills, pairs);
     }
   }
 
@@ -103,95 +107,103 @@ export class IndexJudge {
     const shard = (Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).get(shardId);
     if (shard?.indexes === undefined || machine.engine.isDamaged) return;
     this.counts.entries++;
-    const reader = Reflect.get(store, 'reader') as Reader;
+    const reader = Reflect.get(store, 'reader') as ValueReader;
     const pairs = new Map(machine.engine.dump().map(([key, value]) => [key.toString('latin1'), value]));
-    const gathered = [...shard.writing, ...(shard.pending === undefined ? [] : [shard.pending])];
-    for (const { indexed } of gathered) {
-      for (const [name, record] of indexed?.within('', '\xff') ?? []) {
+    const unwrittenBatches = [...shard.inFlightWrites, ...(shard.pending === undefined ? [] : [shard.pending])];
+    for (const { indexUpdates } of unwrittenBatches) {
+      for (const [name, record] of indexUpdates?.changesInRange('', '\xff') ?? []) {
         if (record === null) pairs.delete(name);
         else pairs.set(name, record);
       }
     }
     for (const [bucketId, key] of this.keysOf(pairs, store)) {
-      const known = reader.peek(bucketId, key);
+      const cachedValue = reader.peek(bucketId, key);
       const name = dataKey(bucketId, ringHash(key), key).toString('latin1');
-      if (known === null) pairs.delete(name);
-      else if (known !== undefined) pairs.set(name, known.encoded);
+      if (cachedValue === null) pairs.delete(name);
+      else if (cachedValue !== undefined) pairs.set(name, cachedValue.encoded);
     }
-    const built = new Map([...(shard.indexes as ShardIndexes).all()].map(({ index, upTo }) => [index.id, upTo]));
-    const all = [...pairs].map(([name, value]): EnginePair => [Buffer.from(name, 'latin1'), value]);
-    this.compare(`${id}: memory, after entry ${shard.appliedIndex}`, shardId, built, all);
+    const backfills = new Map(
+      [...(shard.indexes as ShardIndexes).all()].map(({ index, builtUpTo }) => [index.id, builtUpTo]),
+    );
+    const allPairs = [...pairs].map(([name, value]): EnginePair => [Buffer.from(name, 'latin1'), value]);
+    this.compare(`${id}: memory, after entry ${shard.appliedIndex}`, shardId, backfills, allPairs);
   }
 
   /** The keys in the engine, and those not yet written to it. */
-  private *keysOf(pairs: Pairs, store: StateMachine): Generator<readonly [BucketId, Buffer]> {
+  private *keysOf(pairs: EngineRecords, store: StateMachine): Generator<readonly [BucketId, Buffer]> {
     for (const name of pairs.keys()) {
       const key = Buffer.from(name, 'latin1');
       if (isDataKey(key)) yield [bucketOfDataKey(key), userKeyOfDataKey(key)];
     }
     const { addedKeys } = Reflect.get(store, 'pipeline') as {
-      readonly addedKeys: readonly { sorted(bucketId: BucketId): readonly string[] }[];
+      readonly addedKeys: readonly { sortedKeys(bucketId: BucketId): readonly string[] }[];
     };
-    for (const { bucketId } of this.known.all()) {
-      for (const added of addedKeys) {
-        for (const name of added.sorted(bucketId)) yield [bucketId, Buffer.from(name, 'latin1')];
+    for (const { bucketId } of this.knownIndexes.all()) {
+      for (const keySet of addedKeys) {
+        for (const name of keySet.sortedKeys(bucketId)) yield [bucketId, Buffer.from(name, 'latin1')];
       }
     }
   }
 
-  private compare(where: string, shardId: ShardId, built: Built, pairs: readonly EnginePair[]): void {
+  private compare(
+    location: string,
+    shardId: ShardId,
+    backfills: BackfillPositions,
+    pairs: readonly EnginePair[],
+  ): void {
     const { start, end } = this.arcOf(shardId);
-    const isOnArc = (ring: number): boolean => ring >= start && ring < end;
+    const isOnArc = (position: number): boolean => position >= start && position < end;
     const expected = new Map<string, string>();
-    const found = new Map<string, string>();
+    const actual = new Map<string, string>();
     for (const [key, value] of pairs) {
       if (isDataKey(key) && isOnArc(ringOfDataKey(key))) {
-        for (const [name, record] of this.known.entriesOf(key, value)) {
+        for (const [name, record] of this.knownIndexes.entriesOf(key, value)) {
           const { id } = indexOfFieldKey(Buffer.from(name, 'latin1'));
-          const upTo = built.get(id);
-          const isBuilt = built.has(id) && (upTo === undefined || key.subarray(ringPlaceAt).compare(upTo) <= 0);
+          const upTo = backfills.get(id);
+          const isBuilt =
+            backfills.has(id) && (upTo === undefined || key.subarray(ringPositionOffset).compare(upTo) <= 0);
           if (isBuilt) expected.set(name, record.toString('hex'));
         }
-      } else if (isFieldKey(key) && built.has(indexOfFieldKey(key).id)) {
-        const ring = ringHash(keyOfPlace(key.subarray(placeAt)));
-        if (isOnArc(ring)) found.set(key.toString('latin1'), value.toString('hex'));
+      } else if (isFieldKey(key) && backfills.has(indexOfFieldKey(key).id)) {
+        const position = ringHash(userKeyOfIndexKey(key.subarray(entryPositionOffset)));
+        if (isOnArc(position)) actual.set(key.toString('latin1'), value.toString('hex'));
       }
     }
-    for (const name of new Set([...expected.keys(), ...found.keys()])) {
-      if (expected.get(name) === found.get(name)) continue;
-      const what = `shard ${shardId}, entry ${JSON.stringify(name)}: ${found.get(name)} instead of ${expected.get(name)}`;
-      throw new Violation('index', `${where} has another index than its data say; ${what}`);
+    for (const name of new Set([...expected.keys(), ...actual.keys()])) {
+      if (expected.get(name) === actual.get(name)) continue;
+      const detail = `shard ${shardId}, entry ${JSON.stringify(name)}: ${actual.get(name)} instead of ${expected.get(name)}`;
+      throw new Violation('index', `${location} has another index than its data say; ${detail}`);
     }
   }
 }
 
 /** The node parts for a run in which one index stays, one is dropped and one is created. */
-export function indexedParts(
-  world: World,
-  begun: ClusterMap,
+export function indexedNodeDeps(
+  world: SimWorld,
+  initialMap: ClusterMap,
   bucketName: string,
-): Required<Pick<NodeParts, 'map' | 'laterMaps' | 'indexes'>> {
-  const stays = { name: 'value', on: '$', id: 1 };
-  const goes = { name: 'key', on: 'key:1', id: 2 };
-  const comes = { name: 'late', on: '$', id: 4 };
+): Required<Pick<SimNodeDeps, 'map' | 'laterMaps' | 'indexChecker'>> {
+  const keptIndex = { name: 'value', on: '$', id: 1 };
+  const droppedIndex = { name: 'key', on: 'key:1', id: 2 };
+  const addedIndex = { name: 'late', on: '$', id: 4 };
   const mapWith = (epoch: number, indexes: readonly BucketIndex[]): ClusterMap => ({
-    ...begun,
+    ...initialMap,
     epoch,
     level: newestFeatureLevel,
-    buckets: begun.buckets.map((each) => (each.name === bucketName ? { ...each, indexes } : each)),
+    buckets: initialMap.buckets.map((bucket) => (bucket.name === bucketName ? { ...bucket, indexes } : bucket)),
   });
-  const [first, second, third] = [
-    mapWith(3, [stays, goes]),
-    mapWith(4, [stays, goes, comes]),
-    mapWith(5, [stays, comes]),
+  const [firstMap, secondMap, thirdMap] = [
+    mapWith(3, [keptIndex, droppedIndex]),
+    mapWith(4, [keptIndex, droppedIndex, addedIndex]),
+    mapWith(5, [keptIndex, addedIndex]),
   ];
-  const arcs = new LocalMap(first);
+  const arcs = new LocalMap(firstMap);
   return {
-    map: first,
+    map: firstMap,
     laterMaps: [
-      { map: second, fromMs: world.between(500, 2000) },
-      { map: third, fromMs: world.between(2000, 4000) },
+      { map: secondMap, fromMs: world.between(500, 2000) },
+      { map: thirdMap, fromMs: world.between(2000, 4000) },
     ],
-    indexes: new IndexJudge(second.buckets, (shardId) => arcs.arcOf(shardId)),
+    indexChecker: new IndexChecker(secondMap.buckets, (shardId) => arcs.arcOf(shardId)),
   };
 }

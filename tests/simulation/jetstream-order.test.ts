@@ -3,14 +3,14 @@
  * Method: scripted scenarios that hand un-awaited writes to the write path, under tenures that the test controls.
  */
 import test, { type ExecutionContext } from '#ava';
-import { emptyBytes, isRingraftError, type ShardId, storedKeyIn } from '../../src/base/index.js';
+import { emptyBytes, isRingraftError, type ShardId, toStoredKey } from '../../src/base/index.js';
 import { type RingraftClient, writeOperation } from '../../src/client/core/index.js';
 import { stampedCallsOf } from '../../src/client/routing/index.js';
-import { neverHolds, stepOperation } from '../../src/client/routing/transactions/steps.js';
+import { alwaysFalseComparison, stepOperation } from '../../src/client/routing/transactions/steps.js';
 import { fenceOperation } from '../../src/node/jetstream-api/ordering/fences.js';
-import { WriteOrder } from '../../src/node/jetstream-api/ordering/write-order.js';
+import { WriteSequencer } from '../../src/node/jetstream-api/ordering/write-order.js';
 import type { Fence } from '../../src/node/jetstream-api/receiver/tenure.js';
-import { write } from '../../src/node/jetstream-api/writes.js';
+import { handleWrite } from '../../src/node/jetstream-api/writes.js';
 import type { Services } from '../../src/node/services.js';
 import type { BusHeaders, BusMessage } from '../../src/protocol/transport/index.js';
 import { decodeOperationBatch, encodeStamp, OperationKind, StepKind } from '../../src/protocol/wire/index.js';
@@ -28,8 +28,8 @@ const numbers = (count: number): number[] => Array.from({ length: count }, (_, a
 const leaderOf = (s: ClusterScenario): SimNode => s.cluster.leaderOf(shard) as SimNode;
 
 async function begin(s: ClusterScenario) {
-  await s.begin();
-  await s.ask({ op: 'createBucket', name: 'ordered', ordered: true });
+  await s.start();
+  await s.manage({ op: 'createBucket', name: 'ordered', ordered: true });
   for (const node of s.cluster.founders) await s.wait(Promise.resolve(node.services?.start()));
   const services = await leaderOf(s).services?.start();
   const { client: local, watches } = services as Services;
@@ -41,8 +41,8 @@ async function begin(s: ClusterScenario) {
       return arrivedMs >= admitsFromMs;
     };
     const tenure = { epoch, admits, onFenced: (other: number) => void fencedBy.push(other) };
-    const order = new WriteOrder(client);
-    const parts = { client, order, ordered: watches.ordered, managesBuckets: false, domain: undefined };
+    const writeSequencer = new WriteSequencer(client);
+    const deps = { client, writeSequencer, orderedReads: watches.ordered, managesBuckets: false, domain: undefined };
     const put = async (subject: string, value: unknown, headers: BusHeaders = {}): Promise<Result> => {
       const arrival = { tenure, arrivedMs: s.world.nowMs };
       const message = {
@@ -53,7 +53,7 @@ async function begin(s: ClusterScenario) {
         noResponders: false,
       };
       try {
-        const response = await write(parts, subject, { ...message, arrival });
+        const response = await handleWrite(deps, subject, { ...message, arrival });
         return 'error' in response ? response.error.description : response.seq;
       } catch (error) {
         if (!isRingraftError(error)) throw error;
@@ -70,7 +70,7 @@ async function begin(s: ClusterScenario) {
 /** Records the batches of the scenario's client that have a stamped operation, and drops those that `passes` rejects. */
 function watchStamped(s: ClusterScenario, passes: (count: number) => boolean = () => true) {
   const seen: BusMessage[] = [];
-  s.cluster.network.watch = ({ from, message }) => {
+  s.cluster.network.intercept = ({ from, message }) => {
     if (from !== 'c1' || !/\.node\.n\d$/.test(message.subject)) return true;
     const isStamped = decodeOperationBatch(message.payload).operations.some(({ stamp }) => stamp !== undefined);
     return !isStamped || passes(seen.push(message));
@@ -79,9 +79,9 @@ function watchStamped(s: ClusterScenario, passes: (count: number) => boolean = (
 }
 
 async function deliverLate(s: ClusterScenario, messages: readonly BusMessage[]): Promise<void> {
-  const bus = s.cluster.network.connect('late', s.client.life);
+  const bus = s.cluster.network.connect('late', s.client.process);
   for (const { subject, payload } of messages) bus.publish('client', subject, payload, { replyTo: '_INBOX.late' });
-  await s.run(500);
+  await s.runFor(500);
 }
 
 function isAscending(t: ExecutionContext, results: readonly Result[]): void {
@@ -93,8 +93,8 @@ function isAscending(t: ExecutionContext, results: readonly Result[]): void {
 }
 
 async function split(s: ClusterScenario): Promise<void> {
-  await s.ask({ op: 'split', shard, at: 2 ** 31 });
-  await s.rest('the shard is split');
+  await s.manage({ op: 'split', shard, at: 2 ** 31 });
+  await s.untilSettled('the shard is split');
 }
 
 for (const place of ['local', 'remote']) {
@@ -103,21 +103,21 @@ for (const place of ['local', 'remote']) {
     clusterScenario({ ...small, limits: { maxInflightOperations: 60 } }, async (t, s) => {
       const { receiver, local, all, read } = await begin(s);
       const { put } = receiver(1, place === 'local' ? local : s.client.raw);
-      const { weather } = s.cluster.network;
+      const { faults: weather } = s.cluster.network;
       const faults = [
         () => {},
         () => Object.assign(weather, { loss: 0.03, duplication: 0.2, reorder: 0.5, jitterMs: 2 }),
         () => {
           s.isolate([leaderOf(s).name]);
-          s.world.at(2200, () => s.mend());
+          s.world.schedule(2200, () => s.healPartitions());
         },
-        () => s.order({ op: 'split', shard, at: 2 ** 31 }),
+        () => s.sendCommand({ op: 'split', shard, at: 2 ** 31 }),
       ];
       const streams: Promise<Result>[][] = [[], [], []];
       for (const fault of faults) {
         for (const at of numbers(60)) {
           if (at === 20) fault();
-          if (at % 10 === 0) await s.run(1);
+          if (at % 10 === 0) await s.runFor(1);
           const headers = at % 3 === 0 ? { 'Nats-Msg-Id': `id-${streams[0]?.length}` } : {};
           for (const [n, subject] of [`ordered.k${at % 7}`, 'default.a', 'default.b'].entries())
             streams[n]?.push(put(subject, at % 25 === 0 ? 'x'.repeat(30_000) : at, headers));
@@ -154,7 +154,7 @@ test(
     await all([put('ordered.a', 1)]);
     watchStamped(s, (count) => count > 1);
     const lost = put('ordered.a', 2);
-    await s.run(5);
+    await s.runFor(5);
     const results = await all([
       lost,
       put('ordered.a', 3, { 'Nats-Expected-Last-Subject-Sequence': '2', 'Nats-Msg-Id': 'x' }),
@@ -192,8 +192,13 @@ test(
     const { put } = receiver(1);
     await all([put('ordered.a', 1)]);
     const bucket = await s.client.raw.bucketNamed('ordered');
-    const home = { bucketId: bucket.id, key: storedKeyIn(bucket, Buffer.from('a')) };
-    const step = { kind: StepKind.Prepare, attempt: Buffer.alloc(8, 1), home, comparisons: [neverHolds(home)] };
+    const home = { bucketId: bucket.id, key: toStoredKey(bucket, Buffer.from('a')) };
+    const step = {
+      kind: StepKind.Prepare,
+      attempt: Buffer.alloc(8, 1),
+      home,
+      comparisons: [alwaysFalseComparison(home)],
+    };
     await s.wait(stampedCallsOf(s.client.raw).submit(stepOperation(home, step), 1000));
     const blocked = [put('ordered.a', 2), put('ordered.b', 3), put('ordered.a', 4)];
     t.deepEqual(await all([put('default.a', 1)]), [2]);
@@ -207,10 +212,10 @@ for (const shards of [1, 4]) {
     clusterScenario({ ...small, shards }, async (t, s) => {
       const { receiver, local, all, read } = await begin(s);
       const index = { name: 'ordered', index: 'email' };
-      await s.ask({ op: 'createIndex', ...index, on: '$.email', unique: true });
-      await s.run(2000);
-      await s.ask({ op: 'setUnique', ...index, unique: 'checking' });
-      await s.run(2000);
+      await s.manage({ op: 'createIndex', ...index, on: '$.email', unique: true });
+      await s.runFor(2000);
+      await s.manage({ op: 'setUnique', ...index, unique: 'checking' });
+      await s.runFor(2000);
       const { put } = receiver(1);
       const results = await all([
         put('ordered.a', '{"email":1}'),
@@ -262,12 +267,12 @@ test(
       const results: Promise<Result>[] = [];
       for (const at of numbers(40)) {
         results.push(put('new.a', at));
-        await s.run(at / 10);
+        await s.runFor(at / 10);
       }
       t.deepEqual(await all(results), numbers(40));
       await s.wait(local.manage({ op: 'removeBucket', name: 'new' }));
     }
-    await s.rest('the bucket is removed');
+    await s.untilSettled('the bucket is removed');
     t.deepEqual(await all([put('new.a', 1), put('new.b', 1)]), ['NOT_FOUND no', 'NOT_FOUND no']);
   }),
 );
@@ -281,7 +286,7 @@ test(
     const former = receiver(5);
     t.deepEqual(await writeAll(former), numbers(8));
     t.like([...former.fences], [{ formerEpoch: 0, idleMs: Number.POSITIVE_INFINITY }]);
-    await s.run(2000);
+    await s.runFor(2000);
     t.deepEqual(await writeAll(receiver(6, s.client.raw, Number.POSITIVE_INFINITY)), refused);
     const current = receiver(7);
     t.deepEqual(await all([current.put('default.a', 1)]), [9]);
@@ -290,12 +295,12 @@ test(
       node.crash(false);
       node.wipe();
       node.start();
-      await s.run(500);
-      await s.rest('the replicas are rebuilt');
+      await s.runFor(500);
+      await s.untilSettled('the replicas are rebuilt');
     }
     for (const node of s.cluster.founders) node.crash(true);
     for (const node of s.cluster.founders) node.start();
-    await s.rest('the cluster has restarted');
+    await s.untilSettled('the cluster has restarted');
     for (const other of [former, receiver(6), receiver(7)]) {
       t.deepEqual(await writeAll(other), refused);
       t.deepEqual([...new Set(other.fencedBy)], [7]);

@@ -2,8 +2,8 @@
 import test from '#ava';
 import { levelFor } from '../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
-import { inBulk, type ScanItem } from '../../src/client/core/index.js';
-import { KeyChange, type MapShard, middleOf } from '../../src/protocol/wire/index.js';
+import { bulkScanHook, type ScanItem } from '../../src/client/core/index.js';
+import { defaultSplitPosition, KeyChange, type MapShard } from '../../src/protocol/wire/index.js';
 import { type ImportedRecord, storeRecords } from '../../src/tools/import-export/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
@@ -36,7 +36,7 @@ const allStored = { stored: count, failure: undefined, aside: [] };
 function itemsIn(s: ClusterScenario, bucket: string, isBulk = true): Promise<ScanItem[]> {
   const collect = async (): Promise<ScanItem[]> => {
     const items: ScanItem[] = [];
-    for await (const item of s.client.raw.scan(bucket, { withExpiry: true, [inBulk]: isBulk })) items.push(item);
+    for await (const item of s.client.raw.scan(bucket, { withExpiry: true, [bulkScanHook]: isBulk })) items.push(item);
     return items;
   };
   return s.wait(collect());
@@ -65,7 +65,7 @@ for (const [cluster, level, operations] of [
     `${cluster} takes an import and a restore in ${operations} operations each`,
     clusterScenario(small, async (t, s) => {
       for (const node of s.cluster.founders) node.highestLevel = level;
-      await s.begin();
+      await s.start();
       await create(s, 'timed', { ttlMs: 3_600_000 });
       await create(s, 'copy');
       const before = await writesAnswered(s);
@@ -73,7 +73,7 @@ for (const [cluster, level, operations] of [
       t.is((await writesAnswered(s)) - before, operations);
       const items = await itemsIn(s, 'timed');
       t.deepEqual(textsOf(items), textsOf(recordsOf()));
-      t.true(items.every(({ expiresAtMs = 0 }) => expiresAtMs > s.client.life.clock.wallMs() + 3_000_000));
+      t.true(items.every(({ expiresAtMs = 0 }) => expiresAtMs > s.client.process.clock.wallMs() + 3_000_000));
 
       const keys = items.map(({ key, value, revision, expiresAtMs = 0 }) => ({
         key,
@@ -96,19 +96,19 @@ for (const [cluster, level, operations] of [
 test(
   'a bulk scan reads from two nodes, and yields what a plain one does',
   clusterScenario({ shards: 4, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     for (const [name, settings] of Object.entries({ led: {}, free: { mode: 'leaderless', writeQuorum: 3 } })) {
       await create(s, name, settings);
       t.deepEqual(await s.wait(imported(s, name)), allStored);
       const asked = new Set<string>();
       const { network } = s.cluster;
-      const { watch } = network;
-      network.watch = (passage) => {
-        if (passage.from === s.client.name && passage.message.subject.includes('.scan.')) asked.add(passage.to);
-        return watch(passage);
+      const { intercept } = network;
+      network.intercept = (delivery) => {
+        if (delivery.from === s.client.name && delivery.message.subject.includes('.scan.')) asked.add(delivery.to);
+        return intercept(delivery);
       };
       const items = await itemsIn(s, name);
-      network.watch = watch;
+      network.intercept = intercept;
       t.is(asked.size, 2);
       t.deepEqual(textsOf(items), textsOf(recordsOf()));
       t.deepEqual(items, await itemsIn(s, name, false));
@@ -119,14 +119,14 @@ test(
 test(
   'only the faulty record of a page is put aside, also for a unique index that the client has not heard of',
   clusterScenario(small, async (t, s) => {
-    await s.begin();
+    await s.start();
     await create(s, 'users', { maxValueBytes: 20 });
     const withLong = recordsOf((at) => (at === 7 ? 'x'.repeat(21) : `{"n":${at}}`));
     t.like(await s.wait(imported(s, 'users', withLong)), { stored: count - 1, aside: ['8 TOO_LARGE'] });
-    const parts = { clock: s.client.life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
+    const deps = { clock: s.client.process.clock, signal: new AbortController().signal, timeoutMs: 5000 };
     const known = await s.wait(s.client.raw.bucketNamed('users'));
-    await s.wait(createUniqueIndex(s.client.raw, { name: 'users', index: 'n', on: '$.n' }, parts));
-    const { buckets } = Reflect.get(Reflect.get(s.client.raw, 'paged'), 'parts');
+    await s.wait(createUniqueIndex(s.client.raw, { name: 'users', index: 'n', on: '$.n' }, deps));
+    const { buckets } = Reflect.get(Reflect.get(s.client.raw, 'paged'), 'deps');
     const { find } = buckets;
     buckets.find = async () => {
       buckets.find = find;
@@ -141,20 +141,20 @@ test(
 test(
   'pages that meet a split or a crashed leader write every key once',
   clusterScenario({ shards: 1, seeds: [1, 2] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await create(s, 'rows');
     const shard = s.map.shards[0] as MapShard;
-    s.order({ op: 'split', shard: shard.id, at: middleOf(shard) });
+    s.sendCommand({ op: 'split', shard: shard.id, at: defaultSplitPosition(shard) });
     for (let round = 0; round < 12; round++) {
       const records = recordsOf(() => `round ${round}`);
       const importing = imported(s, 'rows', records);
       const node = round % 4 === 3 ? s.node(`n${(round + 1) / 4}`) : undefined;
-      await s.run(s.seed);
+      await s.runFor(s.seed);
       node?.crash(false);
       t.deepEqual(await s.wait(importing), allStored);
       t.deepEqual(textsOf(await itemsIn(s, 'rows')), textsOf(records));
       node?.start();
-      await s.run(node === undefined ? 20 : 2000);
+      await s.runFor(node === undefined ? 20 : 2000);
     }
     t.is(s.map.shards.length, 2);
   }),
@@ -163,7 +163,7 @@ test(
 test(
   'a page that is resent after its bucket has changed is not written again',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { network, founders } = s.cluster;
     for (const [name, change] of [
       ['kept', { history: 3 }],
@@ -172,14 +172,14 @@ test(
       await create(s, name);
       await s.wait(s.client.raw.bucketNamed(name));
       const { revision } = await s.wait(s.client.raw.put(name, 'before', 'v'));
-      for (const { id } of founders) network.cut(id, s.client.name, Number.POSITIVE_INFINITY);
+      for (const { id } of founders) network.cutLink(id, s.client.name, Number.POSITIVE_INFINITY);
       const importing = imported(s, name);
-      await s.run(100);
-      const changes = s.cluster.truth.changes.length;
-      s.order({ op: 'configureBucket', name, ...change });
-      await s.until(() => s.cluster.truth.changes.length > changes, 5000, 'the bucket is changed');
-      await s.run(100);
-      s.mend();
+      await s.runFor(100);
+      const changes = s.cluster.clusterChecks.changes.length;
+      s.sendCommand({ op: 'configureBucket', name, ...change });
+      await s.until(() => s.cluster.clusterChecks.changes.length > changes, 5000, 'the bucket is changed');
+      await s.runFor(100);
+      s.healPartitions();
       t.deepEqual(await s.wait(importing), allStored);
       const newest = Math.max(...(await itemsIn(s, name)).map((item) => item.revision));
       t.is(newest, revision + count);

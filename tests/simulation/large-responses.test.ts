@@ -3,7 +3,7 @@
  * Method: the NATS API in front of a simulated cluster, whose messages hold 64 KiB.
  */
 import test from '#ava';
-import { decodePublicAnswer, encodePublicRequest } from '../../src/protocol/wire/index.js';
+import { decodePublicResponse, encodePublicRequest } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { startScenarioService } from './scenario-service.js';
 
@@ -27,7 +27,7 @@ for (const shards of [1, 4]) {
   test(
     `a transaction over ${shards} shards is refused before it commits if its values do not fit as JSON`,
     clusterScenario({ shards, seeds: [1] }, async (t, s) => {
-      await s.begin();
+      await s.start();
       const api = await startScenarioService(s);
       for (const value of [Buffer.alloc(26_000, 200), Buffer.alloc(6000, 1), Buffer.alloc(17_000, '"')]) {
         await putPictures(s, value);
@@ -45,14 +45,14 @@ for (const shards of [1, 4]) {
 test(
   'a transaction that committed through protobuf is reported as done when it is repeated in JSON',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const api = await startScenarioService(s);
     const picture = Buffer.alloc(26_000, 200);
     await putPictures(s, picture);
     const work = sale.map(({ op, key }) => ({ op, key: Buffer.from(key) }));
     const request = encodePublicRequest('KvTransactionRequest', { [success]: work, requestId: 'sale' });
     const first = await api.request('kv.txn.default', request, protobuf);
-    t.like(decodePublicAnswer('KvTransactionAnswer', first.payload), { succeeded: true });
+    t.like(decodePublicResponse('KvTransactionAnswer', first.payload), { succeeded: true });
     t.like(await api.json('kv.txn.default', { [success]: sale, requestId: 'sale' }), {
       succeeded: true,
       results: [
@@ -68,7 +68,7 @@ test(
 test(
   'a history result that does not fit into a batch response does not drop the outcomes of writes',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const api = await startScenarioService(s);
     await putPictures(s, Buffer.alloc(26_000, 200));
     const ops = [{ op: 'incr', key: 'sold' }, ...['front', 'back'].map((key) => ({ op: 'history', key }))];
@@ -84,7 +84,7 @@ test(
 test(
   'a completed getdel is not reported as failed when it is repeated in an encoding too large for its value',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const api = await startScenarioService(s);
     await putPictures(s, Buffer.alloc(20_000, 1));
     const first = await api.request('kv.getdel.default.front', Buffer.alloc(0), { 'Kv-Request-Id': 'take' });

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { codeNumber, OperationKind } from '../../src/protocol/wire/index.js';
-import { askAt, copiesRest } from './leaderless-scenario.js';
+import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -15,15 +15,15 @@ const maxAnswerMs = 2000;
 const faults: Readonly<Record<string, (s: Scenario, asked: SimNode, others: readonly SimNode[]) => () => void>> = {
   'is cut off alone'(s, asked) {
     s.isolate([asked.id]);
-    return () => s.mend();
+    return () => s.healPartitions();
   },
   'is in a minority of two'(s, asked, others) {
     s.isolate([asked.id, (others[0] as SimNode).id]);
-    return () => s.mend();
+    return () => s.healPartitions();
   },
   'is in a majority of three'(s, _, others) {
     s.isolate(others.slice(0, 2).map(({ id }) => id));
-    return () => s.mend();
+    return () => s.healPartitions();
   },
   'has lost a neighbour'(_s, _, others) {
     const dead = others[0] as SimNode;
@@ -42,15 +42,20 @@ for (const [name, inject] of Object.entries(faults)) {
         const { Put, Get } = OperationKind;
         for (const kind of at % 2 === 0 ? [Put, Get, Put] : [Get, Put, Get]) {
           const value = kind === Put ? node.id : '';
-          const { result, facts } = await askAt(s, node, { bucket: 'siblings', key: 'k', kind, value }, maxAnswerMs);
+          const { result, metadata } = await sendTo(
+            s,
+            node,
+            { bucket: 'siblings', key: 'k', kind, value },
+            maxAnswerMs,
+          );
           // A node that reaches no replica reports that, and the client treats the key as missing.
           const reachesNoCopy =
-            kind === Get && result.code === codeNumber('NO_QUORUM') && facts?.isQuorumMissed === true;
+            kind === Get && result.code === codeNumber('NO_QUORUM') && metadata?.isQuorumMissed === true;
           t.true(result.code === 0 || reachesNoCopy, `${node.id}, operation ${kind}: code ${result.code}`);
         }
         heal();
         await s.until(() => s.nodes.every(({ isServing }) => isServing), 10_000, 'all nodes serve');
-        await copiesRest(s);
+        await untilReplicasConverge(s);
       }
     }),
   );

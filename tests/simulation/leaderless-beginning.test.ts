@@ -7,10 +7,10 @@ import test from '#ava';
 import { LeaderlessBench } from './leaderless-bench.js';
 
 test('replicas start without a write, and are complete once all peers have reported their state', async (t) => {
-  const bench = await LeaderlessBench.begin();
+  const bench = await LeaderlessBench.start();
   for (const node of bench.nodes) {
     t.is(bench.counter(node, 'leaderlessCopies'), bench.map.shards.length, node.id);
     t.is(bench.counter(node, 'leaderlessIncomplete'), 0, node.id);
   }
-  t.true(bench.areEqual);
+  t.true(bench.hasConverged);
 });

@@ -11,14 +11,14 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../src/protocol/wire/index.js';
-import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings, withoutSystem } from '../support/maps.js';
 import { putOperation } from '../support/put-operation.js';
-import { Checks } from './checks.js';
-import { copiesOf } from './leaderless-buckets.js';
+import { RaftChecks } from './checks.js';
+import { leaderlessReplicasOf } from './leaderless-buckets.js';
 import { Network } from './network.js';
-import { usualLimits, usualRaft } from './scenario.js';
+import { defaultHostLimits, defaultRaftSettings } from './scenario.js';
 import { SimNode } from './sim-node.js';
-import { World } from './world.js';
+import { SimWorld } from './world.js';
 
 export const benchBucket = 2 as BucketId;
 
@@ -33,12 +33,12 @@ export type BenchOptions = {
 };
 
 export class LeaderlessBench {
-  readonly world: World;
+  readonly world: SimWorld;
   readonly network: Network;
   readonly nodes: readonly SimNode[];
   readonly map: ClusterMap;
-  readonly lines: string[] = [];
-  private requests = 1;
+  readonly traceLines: string[] = [];
+  private nextRequestId = 1;
 
   private constructor({
     seed = 1,
@@ -48,11 +48,11 @@ export class LeaderlessBench {
     isShared = false,
     readQuorum,
   }: BenchOptions) {
-    const world = new World(seed);
+    const world = new SimWorld(seed);
     this.world = world;
     this.network = new Network(world);
-    const ids = Array.from({ length: nodes }, (_, at) => nodeId(`n${at + 1}`));
-    const founding = withoutSystem(
+    const ids = Array.from({ length: nodes }, (_, index) => nodeId(`n${index + 1}`));
+    const initialMap = withoutSystem(
       foundingMap({
         cluster: 'sim',
         shards: 2,
@@ -62,25 +62,25 @@ export class LeaderlessBench {
           { name: 'default', id: 1 },
           { name: 'bench', id: benchBucket, mode: 'leaderless', merge, ...(readQuorum && { readQuorum }) },
         ],
-        management: usualSettings,
-        raft: usualTimings,
+        management: defaultClusterSettings,
+        raft: defaultRaftTimings,
       }),
     );
-    const shared = ({ merging, ...bucket }: MapBucket): MapBucket => ({
+    const asShared = ({ merging, ...bucket }: MapBucket): MapBucket => ({
       ...bucket,
       ...(merging && { merging: { ...merging, since: 1, sharedSince: 1 } }),
     });
-    this.map = isShared ? { ...founding, buckets: founding.buckets.map(shared) } : founding;
-    const checks = new Checks(
+    this.map = isShared ? { ...initialMap, buckets: initialMap.buckets.map(asShared) } : initialMap;
+    const checks = new RaftChecks(
       () => {},
       () => {},
     );
-    const trace = (node: string, what: string, fields: object = {}): void => {
-      this.lines.push(`${world.nowMs.toFixed(1)} ${node} ${what} ${JSON.stringify(fields)}`);
+    const trace = (node: string, event: string, fields: object = {}): void => {
+      this.traceLines.push(`${world.nowMs.toFixed(1)} ${node} ${event} ${JSON.stringify(fields)}`);
     };
     const settings = {
-      raft: { ...usualRaft, quiesceAfterMs: 500 },
-      limits: usualLimits,
+      raft: { ...defaultRaftSettings, quiesceAfterMs: 500 },
+      limits: defaultHostLimits,
       segmentBytes: 256 * 1024,
       cacheBytes,
     };
@@ -88,35 +88,35 @@ export class LeaderlessBench {
     this.nodes = ids.map((id) => new SimNode(id, { world, network, checks, map, settings, trace }));
   }
 
-  static async begin(options: BenchOptions = {}): Promise<LeaderlessBench> {
+  static async start(options: BenchOptions = {}): Promise<LeaderlessBench> {
     await initHash();
     const bench = new LeaderlessBench(options);
     for (const node of bench.nodes) node.start();
-    await bench.run(3000);
+    await bench.runFor(3000);
     return bench;
   }
 
-  run(ms: number): Promise<void> {
+  runFor(ms: number): Promise<void> {
     return this.world.runUntil(this.world.nowMs + ms);
   }
 
-  async until(isSo: () => boolean, maxMs: number): Promise<void> {
-    await this.world.runUntil(this.world.nowMs + maxMs, isSo);
-    if (!isSo()) throw new Error(`not within ${maxMs} ms\n${this.lines.slice(-20).join('\n')}`);
+  async until(condition: () => boolean, maxMs: number): Promise<void> {
+    await this.world.runUntil(this.world.nowMs + maxMs, condition);
+    if (!condition()) throw new Error(`not within ${maxMs} ms\n${this.traceLines.slice(-20).join('\n')}`);
   }
 
   /** Returns the results once all have arrived. */
-  async ask(node: SimNode, asked: readonly Partial<Operation>[]): Promise<readonly OperationResult[]> {
+  async execute(node: SimNode, requests: readonly Partial<Operation>[]): Promise<readonly OperationResult[]> {
     const results = new Map<number, OperationResult>();
-    const operations = asked.map((fields) =>
-      putOperation({ bucketId: benchBucket, sequence: 0, requestId: this.requests++, ...fields }),
+    const operations = requests.map((fields) =>
+      putOperation({ bucketId: benchBucket, sequence: 0, requestId: this.nextRequestId++, ...fields }),
     );
     const batch = { clientId: '12345678', ackedBelow: 0, mapEpoch: this.map.epoch, operations };
     const count = operations.length;
     const ids = operations.map(({ requestId }) => requestId);
-    node.life?.run(() =>
-      node.host?.door.take(batch as never, (answer) => {
-        for (const result of answer.results) results.set(result.requestId, result);
+    node.process?.run(() =>
+      node.host?.localChannel.take(batch as never, (response) => {
+        for (const result of response.results) results.set(result.requestId, result);
       }),
     );
     await this.until(() => results.size === count, 5000);
@@ -124,42 +124,46 @@ export class LeaderlessBench {
   }
 
   async put(node: SimNode, key: string, value: string): Promise<void> {
-    await this.ask(node, [{ key: Buffer.from(key), value: Buffer.from(value) }]);
+    await this.execute(node, [{ key: Buffer.from(key), value: Buffer.from(value) }]);
   }
 
   async get(node: SimNode, key: string): Promise<string | undefined> {
-    const [result] = await this.ask(node, [{ key: Buffer.from(key), kind: OperationKind.Get, value: Buffer.alloc(0) }]);
+    const [result] = await this.execute(node, [
+      { key: Buffer.from(key), kind: OperationKind.Get, value: Buffer.alloc(0) },
+    ]);
     return result?.found === true ? result.value.toString() : undefined;
   }
 
   /** The number of nodes that store anything for the key. */
-  holders(key: string): number {
-    return this.nodes.filter(({ objects }) => {
-      const found = objects?.getNow(benchBucket, Buffer.from(key), 0);
-      return typeof found === 'object' && found.value !== undefined;
+  holderCount(key: string): number {
+    return this.nodes.filter(({ leaderlessStore }) => {
+      const lookup = leaderlessStore?.getCached(benchBucket, Buffer.from(key), 0);
+      return typeof lookup === 'object' && lookup.value !== undefined;
     }).length;
   }
 
   /** Whether a key lies on the arc of a shard. */
-  isOn({ arcStart, arcEnd }: MapShard, key: string): boolean {
-    const place = ringHash(Buffer.from(key));
-    return place >= arcStart && place < arcEnd;
+  isKeyInShard({ arcStart, arcEnd }: MapShard, key: string): boolean {
+    const position = ringHash(Buffer.from(key));
+    return position >= arcStart && position < arcEnd;
   }
 
   /** Partitions the node from all others. Its NATS server notices the partition. */
-  cutOff(node: SimNode): void {
+  isolate(node: SimNode): void {
     for (const { id } of this.nodes) {
       if (id === node.id) continue;
-      this.network.cut(id, node.id, 100);
-      this.network.cut(node.id, id, 100);
+      this.network.cutLink(id, node.id, 100);
+      this.network.cutLink(node.id, id, 100);
     }
   }
 
   /** Whether the replicas of each shard have seen the same dots. */
-  get areEqual(): boolean {
+  get hasConverged(): boolean {
     return this.map.shards.every(({ id }) => {
-      const clocks = this.nodes.map((node) => copiesOf(node.host).get(id)?.copy.clock);
-      return clocks.every((one) => one !== undefined && clocks.every((other) => other?.includes(one) === true));
+      const clocks = this.nodes.map((node) => leaderlessReplicasOf(node.host).get(id)?.state.clock);
+      return clocks.every(
+        (clock) => clock !== undefined && clocks.every((otherClock) => otherClock?.includes(clock) === true),
+      );
     });
   }
 

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { OperationKind as K } from '../../src/protocol/wire/index.js';
-import { askAt, copiesRest } from './leaderless-scenario.js';
+import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { scenario } from './scenario.js';
 
 const rounds = 30;
@@ -16,19 +16,19 @@ const maxMs = 2 * hopMs;
 test(
   'writes and reads take one round trip, however slow it is',
   scenario({ isLeaderless: true, nodes: 5, replicas: 3, level: 5, timeoutMs: 20_000 }, async (t, s) => {
-    for (const node of s.nodes) await askAt(s, node, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'first' });
-    await copiesRest(s);
+    for (const node of s.nodes) await sendTo(s, node, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'first' });
+    await untilReplicasConverge(s);
     const took: number[] = [];
-    s.network.weather.jitterMs = hopMs;
+    s.network.faults.jitterMs = hopMs;
     for (let round = 0; round < rounds; round++) {
       const node = s.nodes[round % s.nodes.length] as (typeof s.nodes)[number];
       const startMs = s.world.nowMs;
       const asked = { bucket: 'siblings', key: `k${round}` } as const;
-      await askAt(s, node, round % 2 === 0 ? { ...asked, kind: K.Put, value: 'v' } : { ...asked, kind: K.Get });
+      await sendTo(s, node, round % 2 === 0 ? { ...asked, kind: K.Put, value: 'v' } : { ...asked, kind: K.Get });
       took.push(Math.round(s.world.nowMs - startMs));
-      await s.run(300);
+      await s.runFor(300);
     }
-    s.network.weather.jitterMs = 0;
+    s.network.faults.jitterMs = 0;
     t.true(Math.max(...took) <= maxMs, took.join(' '));
   }),
 );

@@ -6,55 +6,61 @@
 import { type Random, randomBetween } from '../../src/base/index.js';
 import { type CausalContext, decodeCausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
 import { covers, type VersionVector } from '../../src/node/leaderless/crdt/version-vector.js';
-import { nameOf } from '../../src/node/leaderless/replicas/object-key.js';
+import { keyNameOf } from '../../src/node/leaderless/replicas/object-key.js';
 import {
   ConsistencyLevel,
-  codeOf,
-  decodeMergeFacts,
+  decodeMergeMetadata,
+  defaultMergeRequest,
   type EditPart,
   encodeEdit,
   encodeMergeRequest,
+  errorCodeOf,
   isEditRepeatable,
   type MapBucket,
-  type MergeFacts,
+  type MergeMetadata,
   type Operation,
   OperationKind,
   type OperationResult,
-  plainMergeRequest,
 } from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { Violation } from './checks.js';
-import { faultIn, type View } from './leaderless-judge.js';
-import { type Deed, describe, type Ledger, seenBy, showContext } from './leaderless-ledger.js';
+import { type LeaderlessReadView, validateRead } from './leaderless-judge.js';
+import {
+  describeWrite,
+  formatContext,
+  type LeaderlessLedger,
+  type RecordedWrite,
+  seenBy,
+} from './leaderless-ledger.js';
 import type { SimNode } from './sim-node.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
-export type LoadOptions = {
+export type LeaderlessLoadOptions = {
   readonly clients: number;
   readonly keys: number;
   readonly thinkMs: number;
   /** No write has a TTL, because watchers get no expiry events. */
-  readonly areLasting?: boolean;
+  readonly hasNoTtls?: boolean;
 };
 
-export type ClientsParts = {
-  readonly world: World;
+export type LeaderlessClientsDeps = {
+  readonly world: SimWorld;
   readonly nodes: () => readonly SimNode[];
-  readonly ledger: Ledger;
+  readonly ledger: LeaderlessLedger;
   readonly buckets: readonly MapBucket[];
-  readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
   /** The range of all nodes' wall clocks. */
-  readonly wall: () => { readonly earliestMs: number; readonly latestMs: number };
+  readonly wallClockRange: () => { readonly earliestMs: number; readonly latestMs: number };
   /** Whether every replica has received every write. */
   readonly isSettled: () => boolean;
   /** Whether the node has had no fault since that time. */
-  readonly wasWell: (node: SimNode, sinceMs: number) => boolean;
+  readonly wasHealthy: (node: SimNode, sinceMs: number) => boolean;
 };
 
 /** An acknowledged write. */
-export type Acknowledged = { readonly deed: Deed; readonly atMs: number; readonly copies: number };
+export type AcknowledgedWrite = { readonly write: RecordedWrite; readonly atMs: number; readonly replicaCount: number };
 
-type Wish = {
+type OperationSpec = {
   readonly kind: OperationKind;
   readonly field?: string;
   readonly value?: string | Buffer;
@@ -63,16 +69,20 @@ type Wish = {
   readonly level?: ConsistencyLevel;
 };
 
-type Answer = { readonly result: OperationResult; readonly facts: MergeFacts; readonly node: SimNode };
+type CoordinatorResponse = {
+  readonly result: OperationResult;
+  readonly metadata: MergeMetadata;
+  readonly node: SimNode;
+};
 
 /** A healthy node responds within this time: it may query peers four times in a row, for one second each. */
-const maxAnswerMs = 4500;
-const attemptMs = 600;
+const maxResponseMs = 4500;
+const attemptTimeoutMs = 600;
 const maxAttempts = 4;
 
 const K = OperationKind;
-type Writes = readonly (readonly [OperationKind, string?])[];
-const mapWrites: Writes = [
+type WriteChoices = readonly (readonly [OperationKind, string?])[];
+const mapWrites: WriteChoices = [
   [K.Put, 'name'],
   [K.Put, 'name'],
   [K.Increment, 'visits'],
@@ -88,7 +98,7 @@ const mapWrites: Writes = [
   [K.Edit],
 ];
 /** The write operations for each kind of bucket. Common ones are drawn more often. */
-const writes: Readonly<Record<string, Writes>> = {
+const writesByBucket: Readonly<Record<string, WriteChoices>> = {
   siblings: [[K.Put], [K.Put], [K.Put], [K.Delete], [K.Touch]],
   strict: [[K.Put], [K.Put], [K.Delete]],
   newest: [[K.Put], [K.Put], [K.Put], [K.Delete], [K.Touch]],
@@ -99,37 +109,38 @@ const writes: Readonly<Record<string, Writes>> = {
   carts: [...mapWrites, ...Array.from({ length: 6 }, () => [K.Increment, 'visits'] as const)],
 };
 
-const members = ['red', 'green', 'blue'];
+const setMembers = ['red', 'green', 'blue'];
 
-const takesTtl: ReadonlySet<OperationKind> = new Set([K.Put, K.Touch, K.Add, K.Enable, K.Edit]);
+const ttlKinds: ReadonlySet<OperationKind> = new Set([K.Put, K.Touch, K.Add, K.Enable, K.Edit]);
 
 /** Whether the error can be retried at another node. */
-const isPassing = ({ code, maybeHappened }: OperationResult): boolean =>
-  !maybeHappened && ['NOT_LEADER', 'BUSY', 'NO_LEADER'].includes(codeOf(code) ?? '');
+const isTransient = ({ code, maybeHappened }: OperationResult): boolean =>
+  !maybeHappened && ['NOT_LEADER', 'BUSY', 'NO_LEADER'].includes(errorCodeOf(code) ?? '');
 
 export class LeaderlessClients {
-  readonly acknowledged: Acknowledged[] = [];
+  readonly acknowledged: AcknowledgedWrite[] = [];
   /** The number of checked reads. */
-  reads = 0;
+  readCount = 0;
   private readonly random: Random;
   /** The context of the last read of each key, by any client. */
   private readonly contexts = new Map<string, Buffer>();
   /** Attempts that are waiting for a node's response. */
-  private readonly owed = new Set<{ readonly node: SimNode; readonly life: SimNode['life'] }>();
+  private readonly pendingAttempts = new Set<{ readonly node: SimNode; readonly process: SimNode['process'] }>();
   private isStopped = false;
-  private running = 0;
-  private requests = 0;
+  private runningLoops = 0;
+  private lastRequestId = 0;
   private values = 0;
 
   constructor(
-    private readonly parts: ClientsParts,
-    private readonly options: LoadOptions,
+    private readonly deps: LeaderlessClientsDeps,
+    private readonly options: LeaderlessLoadOptions,
   ) {
-    this.random = parts.world.fork();
+    this.random = deps.world.fork();
   }
 
   start(): void {
-    for (let at = 0; at < this.options.clients; at++) void this.loop().catch((error) => this.parts.world.fail(error));
+    for (let clientIndex = 0; clientIndex < this.options.clients; clientIndex++)
+      void this.loop().catch((error) => this.deps.world.fail(error));
   }
 
   stop(): void {
@@ -137,12 +148,12 @@ export class LeaderlessClients {
   }
 
   get isIdle(): boolean {
-    return this.running === 0;
+    return this.runningLoops === 0;
   }
 
   /** Whether any attempt is still waiting for a response. */
-  get isOwed(): boolean {
-    return [...this.owed].some(({ node, life }) => node.life === life);
+  get hasPendingAttempts(): boolean {
+    return [...this.pendingAttempts].some(({ node, process }) => node.process === process);
   }
 
   private chance(share: number): boolean {
@@ -154,16 +165,14 @@ export class LeaderlessClients {
   }
 
   private wait(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.parts.world.at(ms, resolve));
+    return new Promise((resolve) => void this.deps.world.schedule(ms, resolve));
   }
 
   private async loop(): Promise<void> {
-    this.running++;
+    this.runningLoops++;
     while (!this.isStopped) {
       await this.wait(randomBetween(this.random, 1, this.options.thinkMs));
-      const bucket = this.pick(
-        this.parts.buckets.filter(({ ttlMs }) => ttlMs === 0 || this.options.areLasting !== true),
-      );
+      const bucket = this.pick(this.deps.buckets.filter(({ ttlMs }) => ttlMs === 0 || this.options.hasNoTtls !== true));
       const key = `key-${randomBetween(this.random, 1, this.options.keys)}`;
       if (this.chance(0.4)) await this.read(bucket, key, this.pick([undefined, undefined, ConsistencyLevel.One]));
       // Only writes of the same millisecond can have equal timestamps.
@@ -171,56 +180,67 @@ export class LeaderlessClients {
         await Promise.all([this.write(bucket, key), this.write(bucket, key)]);
       else await this.write(bucket, key);
     }
-    this.running--;
+    this.runningLoops--;
   }
 
   private async write(bucket: MapBucket, key: string): Promise<void> {
-    const [kind, field = ''] = this.pick(writes[bucket.name] ?? []);
+    const [kind, field = ''] = this.pick(writesByBucket[bucket.name] ?? []);
     const name = `${bucket.name} ${key}`;
-    const known = this.contexts.get(name);
-    const parts = kind === K.Edit ? this.editOf(bucket) : undefined;
-    const isTotal = parts?.some((part) => part.kind === K.Increment) ?? kind === K.Increment;
-    const context = kind !== K.Touch && !isTotal && this.chance(0.5) ? known : undefined;
-    const mayHaveTtl = takesTtl.has(kind) && !isTotal;
-    const mayEnd = this.options.areLasting !== true && (kind === K.Touch || (mayHaveTtl && this.chance(0.3)));
-    const ttlMs = mayEnd ? this.pick([100, 1000, 5000, 600_000, 600_000]) : 0;
-    const value = parts === undefined ? this.valueOf(kind) : encodeEdit(parts);
-    const wish = { kind, field, value, ttlMs, ...(context === undefined ? {} : { context }) };
-    const before = this.acknowledged.length;
-    const answer = await this.ask(bucket, key, wish);
-    if (answer === undefined) return;
+    const lastContext = this.contexts.get(name);
+    const editParts = kind === K.Edit ? this.editOf(bucket) : undefined;
+    const isIncrement = editParts?.some((part) => part.kind === K.Increment) ?? kind === K.Increment;
+    const context = kind !== K.Touch && !isIncrement && this.chance(0.5) ? lastContext : undefined;
+    const mayHaveTtl = ttlKinds.has(kind) && !isIncrement;
+    const hasTtl = this.options.hasNoTtls !== true && (kind === K.Touch || (mayHaveTtl && this.chance(0.3)));
+    const ttlMs = hasTtl ? this.pick([100, 1000, 5000, 600_000, 600_000]) : 0;
+    const value = editParts === undefined ? this.valueOf(kind) : encodeEdit(editParts);
+    const spec = { kind, field, value, ttlMs, ...(context === undefined ? {} : { context }) };
+    const acknowledgedBefore = this.acknowledged.length;
+    const response = await this.send(bucket, key, spec);
+    if (response === undefined) return;
     if (bucket.merging?.isStrict === true && kind === K.Delete && context === undefined) {
-      this.judgeStrictDelete(this.nameOf(bucket, key), this.acknowledged.slice(0, before), answer);
+      this.checkStrictDelete(this.nameOf(bucket, key), this.acknowledged.slice(0, acknowledgedBefore), response);
     }
-    const { ledger, world } = this.parts;
-    const hadSeen = context === undefined ? () => false : seenBy(contextFrom(bucket, key, context));
-    const hasSeen = seenBy(contextFrom(bucket, key, answer.facts.context));
-    const news = ledger.of(this.nameOf(bucket, key)).filter((one) => hasSeen(one) && !hadSeen(one));
-    if (news.length === 0) return;
-    const deed = news.filter(({ node }) => node === answer.node.id).at(-1);
-    const isIt =
-      kind === K.Edit ? deed?.change.edits !== undefined : deed?.change.kind === kind && deed.change.field === field;
+    const { ledger, world } = this.deps;
+    const hadSeen = context === undefined ? () => false : seenBy(decodeContext(bucket, key, context));
+    const hasSeen = seenBy(decodeContext(bucket, key, response.metadata.context));
+    const newWrites = ledger
+      .writesOf(this.nameOf(bucket, key))
+      .filter((recorded) => hasSeen(recorded) && !hadSeen(recorded));
+    if (newWrites.length === 0) return;
+    const write = newWrites.filter(({ node }) => node === response.node.id).at(-1);
+    const isExpectedWrite =
+      kind === K.Edit ? write?.change.edits !== undefined : write?.change.kind === kind && write.change.field === field;
     // The context of an increment covers all counts in its total.
-    const hasOthers = news.some(({ actor, number }) => actor !== deed?.actor || number !== deed.number);
-    if ((hasOthers && !isTotal) || deed === undefined || !isIt) {
-      throw new Violation('answer', `${answer.node.id} answered a write of ${name} with the context of something else`);
+    const coversOtherWrites = newWrites.some(
+      ({ actor, counter }) => actor !== write?.actor || counter !== write.counter,
+    );
+    if ((coversOtherWrites && !isIncrement) || write === undefined || !isExpectedWrite) {
+      throw new Violation(
+        'answer',
+        `${response.node.id} answered a write of ${name} with the context of something else`,
+      );
     }
-    this.acknowledged.push({ deed, atMs: world.nowMs, copies: answer.facts.copies });
-    if (this.chance(0.3)) this.contexts.set(name, Buffer.from(answer.facts.context));
+    this.acknowledged.push({ write, atMs: world.nowMs, replicaCount: response.metadata.copies });
+    if (this.chance(0.3)) this.contexts.set(name, Buffer.from(response.metadata.context));
   }
 
   /** Every value that was acknowledged before the delete began has been replaced, by it or by another write. */
-  private judgeStrictDelete(name: string, earlier: readonly Acknowledged[], { node }: Answer): void {
-    for (const { deed } of earlier) {
-      const { entry, replacedBy, forgottenBy } = deed;
-      if (deed.name !== name || entry === undefined || replacedBy.length > 0 || forgottenBy.size > 0) continue;
-      if (entry.expiresAtMs > 0 && entry.expiresAtMs <= this.parts.wall().latestMs) continue;
-      throw new Violation('overlap', `a strict delete at ${node.id} met its quorum, and left ${describe(deed)}`);
+  private checkStrictDelete(
+    name: string,
+    earlierWrites: readonly AcknowledgedWrite[],
+    { node }: CoordinatorResponse,
+  ): void {
+    for (const { write } of earlierWrites) {
+      const { entry, replacedBy, forgottenBy } = write;
+      if (write.name !== name || entry === undefined || replacedBy.length > 0 || forgottenBy.size > 0) continue;
+      if (entry.expiresAtMs > 0 && entry.expiresAtMs <= this.deps.wallClockRange().latestMs) continue;
+      throw new Violation('overlap', `a strict delete at ${node.id} met its quorum, and left ${describeWrite(write)}`);
     }
   }
 
   private nameOf({ id: bucketId }: MapBucket, key: string): string {
-    return nameOf({ bucketId, key: Buffer.from(key) });
+    return keyNameOf({ bucketId, key: Buffer.from(key) });
   }
 
   /** One change for each member of a set, and for about half of the other fields of a map. */
@@ -231,19 +251,21 @@ export class LeaderlessClients {
       values: values.map((value) => Buffer.from(value)),
     });
     const isMap = merging?.kind === 'map';
-    const parts = members
+    const editParts = setMembers
       .filter(() => this.chance(isMap ? 0.5 : 0.9))
       .map((member) => part(this.pick([K.Add, K.Add, K.Remove]), isMap ? 'tags' : '', member));
     for (const field of isMap ? ['name', 'visits', 'open'].filter(() => this.chance(0.5)) : []) {
-      const [kind] = this.pick((writes[name] ?? []).filter(([, its]) => its === field));
-      parts.push(kind === K.Put || kind === K.Increment ? part(kind, field, this.valueOf(kind)) : part(kind, field));
+      const [kind] = this.pick((writesByBucket[name] ?? []).filter(([, writtenField]) => writtenField === field));
+      editParts.push(
+        kind === K.Put || kind === K.Increment ? part(kind, field, this.valueOf(kind)) : part(kind, field),
+      );
     }
-    return parts;
+    return editParts;
   }
 
   private valueOf(kind: OperationKind): string {
     if (kind === K.Increment) return this.pick(['1', '2', '10', '-1']);
-    if (kind === K.Add || kind === K.Remove) return this.pick(members);
+    if (kind === K.Add || kind === K.Remove) return this.pick(setMembers);
     if (kind !== K.Put) return '';
     return `v${++this.values}`.padEnd(this.chance(0.1) ? 1500 : 1, 'x');
   }
@@ -251,70 +273,76 @@ export class LeaderlessClients {
   /** Reads a key and checks the result. If `node` is given, only that node is tried. */
   async read(bucket: MapBucket, key: string, level: ConsistencyLevel | undefined, node?: SimNode): Promise<void> {
     const name = this.nameOf(bucket, key);
-    const before = this.acknowledged.length;
+    const acknowledgedBefore = this.acknowledged.length;
     // Take the time before the read: a value that has expired afterwards may still have been live when the node read
     // it.
-    const { earliestMs } = this.parts.wall();
-    const answer = await this.ask(bucket, key, { kind: K.Get, ...(level === undefined ? {} : { level }) }, node);
-    if (answer === undefined) return;
-    this.reads++;
-    const context = this.parts.ledger.seenByRead(answer.result.requestId);
-    this.judge(bucket, key, answer, { context, earliestMs });
-    this.contexts.set(`${bucket.name} ${key}`, Buffer.from(answer.facts.context));
-    if (!answer.facts.isOverlapping) return;
-    for (const { deed } of this.acknowledged.slice(0, before)) {
-      if (deed.name !== name || covers(context, deed.actor, deed.number)) continue;
-      const what = `${bucket.name} ${key} at ${answer.node.id}`;
-      throw new Violation('overlap', `a read of ${what} says that all shows, and lacks ${describe(deed)}`);
+    const { earliestMs } = this.deps.wallClockRange();
+    const response = await this.send(bucket, key, { kind: K.Get, ...(level === undefined ? {} : { level }) }, node);
+    if (response === undefined) return;
+    this.readCount++;
+    const context = this.deps.ledger.seenByRead(response.result.requestId);
+    this.checkRead(bucket, key, response, { context, earliestMs });
+    this.contexts.set(`${bucket.name} ${key}`, Buffer.from(response.metadata.context));
+    if (!response.metadata.isOverlapping) return;
+    for (const { write } of this.acknowledged.slice(0, acknowledgedBefore)) {
+      if (write.name !== name || covers(context, write.actor, write.counter)) continue;
+      const description = `${bucket.name} ${key} at ${response.node.id}`;
+      throw new Violation('overlap', `a read of ${description} says that all shows, and lacks ${describeWrite(write)}`);
     }
   }
 
-  private judge(
+  private checkRead(
     bucket: MapBucket,
     key: string,
-    { result, facts, node }: Answer,
+    { result, metadata, node }: CoordinatorResponse,
     { context, earliestMs }: { readonly context: VersionVector; readonly earliestMs: number },
   ): void {
-    const { ledger, wall, trace, isSettled } = this.parts;
+    const { ledger, wallClockRange, trace, isSettled } = this.deps;
     const merge = bucket.merging?.kind ?? 'siblings';
-    const deeds = ledger.of(this.nameOf(bucket, key));
-    const shown = result.found ? (facts.values.length > 0 ? facts.values : [result.value]) : [];
-    const texts = shown.map((value) => value.toString().slice(0, 60));
-    const told = contextFrom(bucket, key, facts.context);
-    trace(node.id, `${bucket.id}/${key} holds [${texts}] for who has seen ${showContext(told)}`);
-    const isSeen = ({ actor, number }: Deed): boolean => covers(context, actor, number);
-    const isTold = seenBy(told);
-    const fault = faultIn(merge, viewOf(bucket, result, facts), {
-      deeds,
+    const writes = ledger.writesOf(this.nameOf(bucket, key));
+    const returnedValues = result.found ? (metadata.values.length > 0 ? metadata.values : [result.value]) : [];
+    const texts = returnedValues.map((value) => value.toString().slice(0, 60));
+    const responseContext = decodeContext(bucket, key, metadata.context);
+    trace(node.id, `${bucket.id}/${key} holds [${texts}] for who has seen ${formatContext(responseContext)}`);
+    const isSeen = ({ actor, counter }: RecordedWrite): boolean => covers(context, actor, counter);
+    const isInContext = seenBy(responseContext);
+    const problem = validateRead(merge, viewOf(bucket, result, metadata), {
+      writes,
       isSeen,
-      isTold,
+      isInContext,
       isSettled: isSettled(),
-      latestMs: wall().latestMs,
+      latestMs: wallClockRange().latestMs,
       earliestMs,
     });
-    if (fault !== undefined) throw new Violation('read', `${bucket.name} ${key} at ${node.id}: ${fault}`);
+    if (problem !== undefined) throw new Violation('read', `${bucket.name} ${key} at ${node.id}: ${problem}`);
   }
 
   /** Tries one node after another, as clients do. Returns undefined if none reported success. */
-  private async ask(bucket: MapBucket, key: string, wish: Wish, only?: SimNode): Promise<Answer | undefined> {
+  private async send(
+    bucket: MapBucket,
+    key: string,
+    spec: OperationSpec,
+    onlyNode?: SimNode,
+  ): Promise<CoordinatorResponse | undefined> {
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
-      const there = this.parts.nodes().filter(({ isServing }) => isServing);
-      const node = only ?? (there.length === 0 ? undefined : this.pick(there));
-      const result = node === undefined ? undefined : await this.attempt(node, bucket, key, wish);
-      if (node === undefined || (result !== undefined && isPassing(result))) {
+      const servingNodes = this.deps.nodes().filter(({ isServing }) => isServing);
+      const node = onlyNode ?? (servingNodes.length === 0 ? undefined : this.pick(servingNodes));
+      const result = node === undefined ? undefined : await this.attempt(node, bucket, key, spec);
+      if (node === undefined || (result !== undefined && isTransient(result))) {
         await this.wait(20);
         continue;
       }
       if (result === undefined) {
         // The write may have been counted already.
-        if (wish.kind === K.Increment || (Buffer.isBuffer(wish.value) && !isEditRepeatable(wish.value))) break;
+        if (spec.kind === K.Increment || (Buffer.isBuffer(spec.value) && !isEditRepeatable(spec.value))) break;
         continue;
       }
-      const code = codeOf(result.code);
+      const code = errorCodeOf(result.code);
       if (code === undefined) {
-        const facts = decodeMergeFacts(result.merged);
-        if (facts === undefined) throw new Violation('answer', `${node.id} answered as if ${bucket.name} had leaders`);
-        return { result, facts, node };
+        const metadata = decodeMergeMetadata(result.merged);
+        if (metadata === undefined)
+          throw new Violation('answer', `${node.id} answered as if ${bucket.name} had leaders`);
+        return { result, metadata, node };
       }
       if (code === 'CONFLICT' || code === 'NO_QUORUM' || code === 'DISK_FULL') return undefined;
       // The ledger checks this refusal.
@@ -328,11 +356,11 @@ export class LeaderlessClients {
     node: SimNode,
     bucket: MapBucket,
     key: string,
-    { kind, field = '', value = '', ttlMs = 0, context, level = ConsistencyLevel.Default }: Wish,
+    { kind, field = '', value = '', ttlMs = 0, context, level = ConsistencyLevel.Default }: OperationSpec,
   ): Promise<OperationResult | undefined> {
-    const { world, wasWell, trace } = this.parts;
-    const { life, host } = node;
-    const requestId = ++this.requests;
+    const { world, wasHealthy, trace } = this.deps;
+    const { process, host } = node;
+    const requestId = ++this.lastRequestId;
     const operation: Operation = putOperation({
       requestId,
       kind,
@@ -342,36 +370,42 @@ export class LeaderlessClients {
       sequence: 0,
       ttlMs,
       level,
-      merging: encodeMergeRequest({ ...plainMergeRequest, field: Buffer.from(field), context }),
+      merging: encodeMergeRequest({ ...defaultMergeRequest, field: Buffer.from(field), context }),
     });
-    const askedMs = world.nowMs;
-    const isLost = this.chance(0.03);
-    const attempt = { node, life };
-    this.owed.add(attempt);
+    const sentAtMs = world.nowMs;
+    const isResponseLost = this.chance(0.03);
+    const attempt = { node, process };
+    this.pendingAttempts.add(attempt);
     return new Promise((resolve) => {
-      const batch = { clientId: 'leadless', ackedBelow: 0, mapEpoch: host?.maps.current.epoch ?? 0 };
-      life?.run(() =>
-        host?.door.take({ ...batch, operations: [operation] }, ({ results }) => {
-          this.owed.delete(attempt);
-          if (!isLost) resolve(results[0]);
+      const batch = { clientId: 'leadless', ackedBelow: 0, mapEpoch: host?.localMap.current.epoch ?? 0 };
+      process?.run(() =>
+        host?.localChannel.take({ ...batch, operations: [operation] }, ({ results }) => {
+          this.pendingAttempts.delete(attempt);
+          if (!isResponseLost) resolve(results[0]);
         }),
       );
-      world.at(attemptMs, () => resolve(undefined));
-      world.at(maxAnswerMs, () => {
-        if (!this.owed.delete(attempt) || node.life !== life || !wasWell(node, askedMs)) return;
+      world.schedule(attemptTimeoutMs, () => resolve(undefined));
+      world.schedule(maxResponseMs, () => {
+        if (!this.pendingAttempts.delete(attempt) || node.process !== process || !wasHealthy(node, sentAtMs)) return;
         trace(node.id, 'did not answer', { requestId });
-        const what = `${bucket.name} ${key}, operation ${kind}`;
-        world.fail(new Violation('availability', `${node.id} has not answered for ${maxAnswerMs} ms: ${what}`));
+        const description = `${bucket.name} ${key}, operation ${kind}`;
+        world.fail(
+          new Violation('availability', `${node.id} has not answered for ${maxResponseMs} ms: ${description}`),
+        );
       });
     });
   }
 }
 
-const contextFrom = ({ id: bucketId }: MapBucket, key: string, context: Buffer): CausalContext =>
+const decodeContext = ({ id: bucketId }: MapBucket, key: string, context: Buffer): CausalContext =>
   decodeCausalContext(context, { bucketId, key: Buffer.from(key) });
 
-/** Converts a result into the checker's `View`. */
-function viewOf({ name, merging }: MapBucket, { found, value }: OperationResult, { values }: MergeFacts): View {
+/** Converts a result into the checker's `LeaderlessReadView`. */
+function viewOf(
+  { name, merging }: MapBucket,
+  { found, value }: OperationResult,
+  { values }: MergeMetadata,
+): LeaderlessReadView {
   const merge = merging?.kind;
   if (!found || (merge === 'flag' && value.toString() === 'false')) return new Map();
   if (merge === 'map') return new Map(Object.entries(JSON.parse(value.toString())).map(([f, v]) => [f, mapView(v)]));

@@ -4,62 +4,62 @@
  */
 import { toleranceMs } from '../../src/node/leaderless/nodes/cluster-time.js';
 import { Violation } from './checks.js';
-import { timeOf } from './leaderless-buckets.js';
-import { type Deed, describe } from './leaderless-ledger.js';
+import { clusterTimeOf } from './leaderless-buckets.js';
+import { describeWrite, type RecordedWrite } from './leaderless-ledger.js';
 import type { SimNode } from './sim-node.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
-const errorsMs = [8000, 50_000, 3_600_000, 2 * 365 * 86_400_000];
+const clockErrorsMs = [8000, 50_000, 3_600_000, 2 * 365 * 86_400_000];
 /** Every run has faults for at least this long, and sets all clocks right when they end. */
-const faultyMs = 1900;
+const minFaultPhaseMs = 1900;
 /** The maximum drift of a simulated monotonic clock, as a fraction. */
 const maxDrift = 0.1;
 
 export class LeaderlessClocks {
-  private readonly wrong = new Set<SimNode>();
-  private readonly drifted = new Set<SimNode>();
+  private readonly skewedNodes = new Set<SimNode>();
+  private readonly driftedNodes = new Set<SimNode>();
   /** The true wall time at the world's time 0. */
   private originMs = 0;
   private latestSeenMs = 0;
 
   constructor(
-    private readonly world: World,
+    private readonly world: SimWorld,
     private readonly nodes: () => readonly SimNode[],
   ) {}
 
   start(): void {
     const { world } = this;
-    const leftMs = faultyMs - world.nowMs;
-    if (leftMs <= 0 || world.pick([true, false, false])) return;
+    const remainingMs = minFaultPhaseMs - world.nowMs;
+    if (remainingMs <= 0 || world.pick([true, false, false])) return;
     const { clockFault } = world.pick(this.nodes());
-    const errorMs = world.pick(errorsMs) * world.pick([1, -1]);
-    const jumpsAtMs = world.pick([0, world.between(0, leftMs)]);
-    world.at(jumpsAtMs, () => {
+    const errorMs = world.pick(clockErrorsMs) * world.pick([1, -1]);
+    const jumpsAtMs = world.pick([0, world.between(0, remainingMs)]);
+    world.schedule(jumpsAtMs, () => {
       clockFault.wallOffsetMs += errorMs;
     });
     if (world.pick([true, true, false])) return;
-    world.at(world.between(jumpsAtMs, leftMs), () => {
+    world.schedule(world.between(jumpsAtMs, remainingMs), () => {
       clockFault.wallOffsetMs -= errorMs;
     });
   }
 
   /** Call after every event of the node. */
   observe(node: SimNode): void {
-    const { life, host, clockFault } = node;
-    if (life === undefined) return;
-    const wallMs = life.clock.wallMs();
-    if (Math.abs(clockFault.wallOffsetMs) >= 1) this.wrong.add(node);
+    const { process, host, clockFault } = node;
+    if (process === undefined) return;
+    const wallMs = process.clock.wallMs();
+    if (Math.abs(clockFault.wallOffsetMs) >= 1) this.skewedNodes.add(node);
     else this.originMs = wallMs - this.world.nowMs;
-    if (clockFault.rate !== 1) this.drifted.add(node);
-    this.latestSeenMs = Math.max(this.latestSeenMs, wallMs, (host && timeOf(host).wallMs()) ?? 0);
+    if (clockFault.rate !== 1) this.driftedNodes.add(node);
+    this.latestSeenMs = Math.max(this.latestSeenMs, wallMs, (host && clusterTimeOf(host).wallMs()) ?? 0);
   }
 
-  private get trueMs(): number {
+  private get trueTimeMs(): number {
     return this.originMs + this.world.nowMs;
   }
 
   private get slackMs(): number {
-    return 2 * toleranceMs + (this.drifted.size > 0 ? maxDrift * this.world.nowMs : 0);
+    return 2 * toleranceMs + (this.driftedNodes.size > 0 ? maxDrift * this.world.nowMs : 0);
   }
 
   /** A value that expires before this time may be hidden from a read. */
@@ -69,30 +69,32 @@ export class LeaderlessClocks {
 
   /** A value that expires before this time may have been removed. */
   get removedUpToMs(): number {
-    return this.wrong.size > 1 ? this.latestSeenMs : Math.min(this.latestSeenMs, this.trueMs + this.slackMs);
+    return this.skewedNodes.size > 1 ? this.latestSeenMs : Math.min(this.latestSeenMs, this.trueTimeMs + this.slackMs);
   }
 
   /** The times of all nodes, which agree again soon after the faults end. */
-  get timesMs(): readonly number[] {
-    return this.nodes().flatMap(({ host }) => (host && timeOf(host).wallMs()) ?? []);
+  get nodeTimesMs(): readonly number[] {
+    return this.nodes().flatMap(({ host }) => (host && clusterTimeOf(host).wallMs()) ?? []);
   }
 
-  get areRight(): boolean {
-    return this.timesMs.every((wallMs) => Math.abs(wallMs - this.trueMs) < 2);
+  get areAllCorrect(): boolean {
+    return this.nodeTimesMs.every((wallMs) => Math.abs(wallMs - this.trueTimeMs) < 2);
   }
 
   /** Reads seldom show an early removal, because most values are overwritten or expire before the clocks agree again. */
-  judgeExpiry(expiresAtMs: number): void {
-    const earlyMs = Math.round(expiresAtMs - this.trueMs);
-    if (this.wrong.size > 1 || this.originMs === 0 || earlyMs <= this.slackMs) return;
-    this.world.fail(new Violation('time', `${this.world.running} removes a value ${earlyMs} ms before it expires`));
+  checkExpiry(expiresAtMs: number): void {
+    const earlyMs = Math.round(expiresAtMs - this.trueTimeMs);
+    if (this.skewedNodes.size > 1 || this.originMs === 0 || earlyMs <= this.slackMs) return;
+    this.world.fail(
+      new Violation('time', `${this.world.currentProcess} removes a value ${earlyMs} ms before it expires`),
+    );
   }
 
-  judgeWrite(deed: Deed): void {
-    const host = this.nodes().find(({ id }) => id === deed.node)?.host;
-    if (this.wrong.size > 1 || host === undefined || !timeOf(host).isConfirmed) return;
-    const errorMs = Math.round(deed.wallMs - this.trueMs);
+  checkWrite(write: RecordedWrite): void {
+    const host = this.nodes().find(({ id }) => id === write.node)?.host;
+    if (this.skewedNodes.size > 1 || host === undefined || !clusterTimeOf(host).isConfirmed) return;
+    const errorMs = Math.round(write.wallMs - this.trueTimeMs);
     if (this.originMs === 0 || Math.abs(errorMs) <= this.slackMs) return;
-    throw new Violation('time', `${describe(deed)} is stamped ${errorMs} ms from the true time`);
+    throw new Violation('time', `${describeWrite(write)} is stamped ${errorMs} ms from the true time`);
   }
 }

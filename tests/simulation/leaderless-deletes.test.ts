@@ -3,8 +3,8 @@
  * simulated scenarios.
  */
 import test from '#ava';
-import { codeOf, OperationKind } from '../../src/protocol/wire/index.js';
-import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
+import { errorCodeOf, OperationKind } from '../../src/protocol/wire/index.js';
+import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -23,21 +23,21 @@ test(
   'a strict removal also removes values that its node had not received',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, second, third] = three(s);
-    await copiesRest(s);
+    await untilReplicasConverge(s);
     // The third node gets only the second node's responses: no write and no anti-entropy message.
-    s.network.watch = ({ from, to, message: { subject } }) =>
+    s.network.intercept = ({ from, to, message: { subject } }) =>
       to !== third.id || (from === second.id && !subject.includes('.copies.'));
     for (const [bucket, write, removal, field] of removals) {
       const asked = { bucket, key: 'k', field, isStrict: true };
       const value = write === K.Enable ? '' : '1';
-      await askAt(s, first, { ...asked, kind: write, value });
-      const { result, facts } = await askAt(s, third, {
+      await sendTo(s, first, { ...asked, kind: write, value });
+      const { result, metadata } = await sendTo(s, third, {
         ...asked,
         kind: removal,
         value: removal === K.Remove ? value : '',
       });
-      t.deepEqual([result.found, facts?.isQuorumMissed], [true, false], bucket);
-      t.false((await askAt(s, second, { ...asked, kind: K.Exists })).result.found, bucket);
+      t.deepEqual([result.found, metadata?.isQuorumMissed], [true, false], bucket);
+      t.false((await sendTo(s, second, { ...asked, kind: K.Exists })).result.found, bucket);
     }
   }),
 );
@@ -46,14 +46,14 @@ test(
   'a strict delete that cannot read its quorum reports that nothing happened',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, , third] = three(s);
-    await askAt(s, first, { bucket: 'strict', key: 'k', kind: K.Put, value: 'v' });
-    await copiesRest(s);
+    await sendTo(s, first, { bucket: 'strict', key: 'k', kind: K.Put, value: 'v' });
+    await untilReplicasConverge(s);
     s.isolate([third.id]);
-    const { result } = await askAt(s, third, { bucket: 'strict', key: 'k', kind: K.Delete });
-    t.deepEqual([codeOf(result.code), result.maybeHappened], ['NO_QUORUM', false]);
-    s.mend();
-    await copiesRest(s);
-    t.true((await askAt(s, first, { bucket: 'strict', key: 'k', kind: K.Get })).result.found);
+    const { result } = await sendTo(s, third, { bucket: 'strict', key: 'k', kind: K.Delete });
+    t.deepEqual([errorCodeOf(result.code), result.maybeHappened], ['NO_QUORUM', false]);
+    s.healPartitions();
+    await untilReplicasConverge(s);
+    t.true((await sendTo(s, first, { bucket: 'strict', key: 'k', kind: K.Get })).result.found);
   }),
 );
 
@@ -61,37 +61,41 @@ test(
   'a map accepts new fields however many were deleted while a node was away, and the replicas converge',
   scenario({ isLeaderless: true, segmentBytes: 4 * 1024 * 1024 }, async (t, s) => {
     const [first, second, third] = three(s);
-    const ask = async (node: SimNode, kind: OperationKind, more: Partial<Asked> = {}): Promise<string> => {
-      const { result } = await askAt(s, node, { bucket: 'map', key: 'k', kind, ...more });
+    const sendRequest = async (
+      node: SimNode,
+      kind: OperationKind,
+      more: Partial<LeaderlessRequestSpec> = {},
+    ): Promise<string> => {
+      const { result } = await sendTo(s, node, { bucket: 'map', key: 'k', kind, ...more });
       if (result.code !== 0) throw new Error(result.message);
       return String(result.value);
     };
-    await ask(first, K.Put, { field: 'deleted', value: 'v' });
-    await copiesRest(s);
+    await sendRequest(first, K.Put, { field: 'deleted', value: 'v' });
+    await untilReplicasConverge(s);
     // An older write reaches the second node alone, and loses there to a write whose tombstone is going to be evicted.
     s.isolate([third.id]);
-    await ask(first, K.Put, { field: 'unseen', value: 'newer' });
-    s.mend();
+    await sendRequest(first, K.Put, { field: 'unseen', value: 'newer' });
+    s.healPartitions();
     s.isolate([first.id]);
     third.clockFault.wallOffsetMs -= 200;
-    await ask(third, K.Put, { field: 'unseen', value: 'older' });
+    await sendRequest(third, K.Put, { field: 'unseen', value: 'older' });
     s.isolate([second.id]);
-    await ask(first, K.Delete);
+    await sendRequest(first, K.Delete);
     // More than a key holds in the simulated network.
     for (let at = 0; at < 40; at++) {
       const field = String(at).padEnd(1000, '.');
-      await ask(first, K.Put, { field, value: 'v' });
-      await ask(first, K.Delete, { field });
+      await sendRequest(first, K.Put, { field, value: 'v' });
+      await sendRequest(first, K.Delete, { field });
     }
-    await ask(first, K.Put, { field: 'last', value: 'v' });
-    s.mend();
+    await sendRequest(first, K.Put, { field: 'last', value: 'v' });
+    s.healPartitions();
     s.isolate([second.id]);
-    await s.run(2000);
-    s.mend();
-    await copiesRest(s);
+    await s.runFor(2000);
+    s.healPartitions();
+    await untilReplicasConverge(s);
     for (const node of s.nodes) s.isolate([node.id]);
     const fields = new Set<string>();
-    for (const node of s.nodes) fields.add(Object.keys(JSON.parse(await ask(node, K.Get))).join());
+    for (const node of s.nodes) fields.add(Object.keys(JSON.parse(await sendRequest(node, K.Get))).join());
     t.deepEqual([...fields], ['last']);
   }),
 );

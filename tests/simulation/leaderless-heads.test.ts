@@ -4,12 +4,12 @@
  */
 import test from '#ava';
 import { type BucketId, emptyBytes, levelFor, newestFeatureLevel } from '../../src/base/index.js';
-import type { Leaderless, LeaderlessBucket } from '../../src/node/leaderless/index.js';
-import { OperationKind, type ScanPage, type ScanRequest } from '../../src/protocol/wire/index.js';
+import type { LeaderlessBucket, LeaderlessService } from '../../src/node/leaderless/index.js';
+import { OperationKind, type ScanRequest, type ShardScanPage } from '../../src/protocol/wire/index.js';
 import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import { PageBudget } from '../../src/storage/state-machine/index.js';
 import { isDataKey } from '../../src/storage/state-machine/records/keys.js';
-import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
+import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -20,7 +20,7 @@ const largeBytes = 4000;
 const large = 'x'.repeat(largeBytes);
 
 const bucketOf = (s: Scenario, name: string) => s.map.buckets.find((one) => one.name === name) as LeaderlessBucket;
-const leaderlessOf = (node: SimNode): Leaderless => Reflect.get(node.host as object, 'leaderless');
+const leaderlessOf = (node: SimNode): LeaderlessService => Reflect.get(node.host as object, 'leaderless');
 
 /** Keys with their expiry times. */
 async function listed(s: Scenario, node: SimNode, name: string, keysOnly: boolean): Promise<[string, number][]> {
@@ -28,25 +28,25 @@ async function listed(s: Scenario, node: SimNode, name: string, keysOnly: boolea
   const range = { gte: emptyBytes, lt: emptyBytes, limit: 0, maxBytes: 0, reverse: false };
   const request = { ...range, bucketId: bucket.id as BucketId, shards: s.shardIds, keysOnly } as unknown as ScanRequest;
   const room = { maxBytes: 1_000_000, budget: new PageBudget() };
-  const page = new Promise<ScanPage>((resolve) =>
-    node.life?.run(() => leaderlessOf(node).scan(request, bucket, room, (_, found) => resolve(found))),
+  const page = new Promise<ShardScanPage>((resolve) =>
+    node.process?.run(() => leaderlessOf(node).scan(request, bucket, room, (_, found) => resolve(found))),
   );
   return (await s.wait(page)).pairs.map(({ key, expiresAtMs }) => [key.toString(), expiresAtMs ?? 0]);
 }
 
 /** Empties the cache of the node's leaderless store, and counts the large values that its engine gives from then on. */
 async function cool(s: Scenario, node: SimNode): Promise<{ largeValues: number }> {
-  await s.wait(new Promise((resolve) => node.life?.run(() => node.objects?.syncMarker(resolve))));
-  const store = node.objects as object;
+  await s.wait(new Promise((resolve) => node.process?.run(() => node.leaderlessStore?.syncMarker(resolve))));
+  const store = node.leaderlessStore as object;
   const engine: Engine = Reflect.get(store, 'engine');
   const [getMany, iterator] = [
     engine.getMany.bind(engine),
     engine.iterate({ gte: Buffer.from('d'), lt: Buffer.from('e') }),
   ];
   const pairs = new Promise<readonly EnginePair[]>((resolve) =>
-    node.life?.run(() => iterator.next(1000, (_, found) => resolve(found))),
+    node.process?.run(() => iterator.next(1000, (_, found) => resolve(found))),
   );
-  for (const [key] of await s.wait(pairs)) Reflect.get(store, 'values').forget(key);
+  for (const [key] of await s.wait(pairs)) Reflect.get(store, 'values').invalidate(key);
   iterator.close();
   const read = { largeValues: 0 };
   engine.getMany = (keys, callback, ...more) =>
@@ -66,7 +66,7 @@ async function cool(s: Scenario, node: SimNode): Promise<{ largeValues: number }
 /** Large objects of which all, a part or nothing is visible after two seconds. Returns the visible keys of each bucket. */
 async function fill(s: Scenario): Promise<Record<string, string[]>> {
   const [one, other] = s.nodes as [SimNode, SimNode];
-  const write = (asked: Asked, node = one) => askAt(s, node, asked);
+  const write = (asked: LeaderlessRequestSpec, node = one) => sendTo(s, node, asked);
   const sibling = { kind: K.Put, bucket: 'siblings', value: large, context: Buffer.of(0) };
   await write({ ...sibling, key: 'expired', ttlMs: 1000 });
   await write({ ...sibling, key: 'outlived', ttlMs: 1000 });
@@ -81,7 +81,7 @@ async function fill(s: Scenario): Promise<Record<string, string[]>> {
   await write({ kind: K.Delete, bucket: 'newest', key: 'deleted' });
   await write({ kind: K.Put, bucket: 'newest', key: 'shrunk', value: 'v', ttlMs: 600_000 });
   await write({ kind: K.Delete, bucket: 'map', key: 'tombstones', field: 'f'.repeat(1000) });
-  await s.run(2000);
+  await s.runFor(2000);
   return { siblings: ['outlived', 'two'], newest: ['plain', 'shrunk'], map: ['fields'], set: ['members'] };
 }
 
@@ -127,13 +127,13 @@ for (const [name, each, isSent] of [
       for (const [bucket, keys] of Object.entries(all)) {
         for (const key of keys) {
           const before = bytesSent(s);
-          const exists = await askAt(s, node, { kind: K.Exists, bucket, key, isStrict: true });
+          const exists = await sendTo(s, node, { kind: K.Exists, bucket, key, isStrict: true });
           if (['two', 'plain', 'fields', 'members'].includes(key))
             t.is(bytesSent(s) - before >= largeBytes, isSent, key);
-          const get = await askAt(s, node, { kind: K.Get, bucket, key, isStrict: true });
+          const get = await sendTo(s, node, { kind: K.Get, bucket, key, isStrict: true });
           t.deepEqual(
-            [exists.result.found, exists.result.expiresAtMs, exists.facts?.context],
-            [visible[bucket]?.includes(key), get.result.expiresAtMs, get.facts?.context],
+            [exists.result.found, exists.result.expiresAtMs, exists.metadata?.context],
+            [visible[bucket]?.includes(key), get.result.expiresAtMs, get.metadata?.context],
           );
         }
       }
@@ -145,28 +145,28 @@ test(
   'exists at a lagging replica sees what the other replicas have, and read repair stores no outline',
   scenario(options, async (t, s) => {
     const [node, behind] = s.nodes as [SimNode, SimNode];
-    await askAt(s, node, { kind: K.Put, bucket: 'siblings', key: 'deleted', value: large });
-    await askAt(s, node, { kind: K.Add, bucket: 'set', key: 'grown', value: large, ttlMs: 3000 });
-    await copiesRest(s);
+    await sendTo(s, node, { kind: K.Put, bucket: 'siblings', key: 'deleted', value: large });
+    await sendTo(s, node, { kind: K.Add, bucket: 'set', key: 'grown', value: large, ttlMs: 3000 });
+    await untilReplicasConverge(s);
     // Only reads repair this replica.
     const peers = Reflect.get(leaderlessOf(behind), 'peers');
-    const answerers: Map<number, unknown> = Reflect.get(peers, 'answerers');
+    const answerers: Map<number, unknown> = Reflect.get(peers, 'handlers');
     const [kept, ask] = [new Map(answerers), peers.ask.bind(peers)];
     answerers.clear();
-    peers.ask = (to: string, question: number, ...more: unknown[]) => question === 2 && ask(to, question, ...more);
-    await askAt(s, node, { kind: K.Delete, bucket: 'siblings', key: 'deleted' });
-    await askAt(s, node, { kind: K.Put, bucket: 'siblings', key: 'new', value: large });
-    await askAt(s, node, { kind: K.Add, bucket: 'set', key: 'grown', value: 'm' });
-    await s.run(4000);
+    peers.ask = (to: string, request: number, ...more: unknown[]) => request === 2 && ask(to, request, ...more);
+    await sendTo(s, node, { kind: K.Delete, bucket: 'siblings', key: 'deleted' });
+    await sendTo(s, node, { kind: K.Put, bucket: 'siblings', key: 'new', value: large });
+    await sendTo(s, node, { kind: K.Add, bucket: 'set', key: 'grown', value: 'm' });
+    await s.runFor(4000);
     const exists = async (bucket: string, key: string): Promise<boolean> =>
-      (await askAt(s, behind, { kind: K.Exists, bucket, key, isStrict: true })).result.found;
+      (await sendTo(s, behind, { kind: K.Exists, bucket, key, isStrict: true })).result.found;
     t.deepEqual(await listed(s, behind, 'siblings', true), [['deleted', 0]]);
     t.deepEqual(
       [await exists('siblings', 'new'), await exists('siblings', 'deleted'), await exists('set', 'grown')],
       [true, false, true],
     );
-    t.is((await askAt(s, behind, { kind: K.Get, bucket: 'siblings', key: 'new' })).result.value.toString(), large);
+    t.is((await sendTo(s, behind, { kind: K.Get, bucket: 'siblings', key: 'new' })).result.value.toString(), large);
     peers.ask = ask;
-    for (const [question, answerer] of kept) answerers.set(question, answerer);
+    for (const [request, answerer] of kept) answerers.set(request, answerer);
   }),
 );

@@ -5,10 +5,10 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { ConsistencyLevel, encodeEdit, OperationKind } from '../../src/protocol/wire/index.js';
-import { copiesOf } from './leaderless-buckets.js';
+import { leaderlessReplicasOf } from './leaderless-buckets.js';
 import { LeaderlessClients } from './leaderless-clients.js';
-import { Ledger } from './leaderless-ledger.js';
-import { askAt } from './leaderless-scenario.js';
+import { LeaderlessLedger } from './leaderless-ledger.js';
+import { sendTo } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -24,10 +24,10 @@ function judgeOf(s: Scenario): {
 } {
   const { world, nodes, map } = s;
   const buckets = map.buckets.filter(({ merging }) => merging !== undefined);
-  const trace = (node: string, what: string): void => void s.lines.push(`${node} ${what}`);
-  const ledger = new Ledger(() => world.running ?? '?', trace);
+  const trace = (node: string, what: string): void => void s.traceLines.push(`${node} ${what}`);
+  const ledger = new LeaderlessLedger(() => world.currentProcess ?? '?', trace);
   // All nodes have the same time here.
-  const wallMs = (): number => nodes[0]?.life?.clock.wallMs() ?? 0;
+  const wallMs = (): number => nodes[0]?.process?.clock.wallMs() ?? 0;
   const clients = new LeaderlessClients(
     {
       world,
@@ -35,9 +35,9 @@ function judgeOf(s: Scenario): {
       ledger,
       buckets,
       trace,
-      wall: () => ({ earliestMs: wallMs(), latestMs: wallMs() }),
+      wallClockRange: () => ({ earliestMs: wallMs(), latestMs: wallMs() }),
       isSettled: () => false,
-      wasWell: () => true,
+      wasHealthy: () => true,
     },
     { clients: 0, keys: 1, thinkMs: 1 },
   );
@@ -58,22 +58,22 @@ test.serial(
     const [first, second, third] = s.nodes;
     if (first === undefined || second === undefined || third === undefined) throw new Error('there are three nodes');
     const judge = judgeOf(s);
-    const ask = (node: SimNode, kind: OperationKind, value: string): Promise<unknown> =>
-      askAt(s, node, { bucket: 'set', key: 'k', kind, value });
-    await ask(first, K.Add, 'red');
-    await s.run(1000);
+    const sendRequest = (node: SimNode, kind: OperationKind, value: string): Promise<unknown> =>
+      sendTo(s, node, { bucket: 'set', key: 'k', kind, value });
+    await sendRequest(first, K.Add, 'red');
+    await s.runFor(1000);
     // The third node learns of this member only from the second node, which removes it.
-    s.network.watch = ({ to, from }) => to !== third.id || from !== first.id;
-    await ask(first, K.Add, 'green');
-    await ask(second, K.Remove, 'green');
-    s.network.watch = ({ to, from }) => (to === third.id) === (from === third.id);
-    third.life?.run(() => {
-      for (const copy of copiesOf(third.host).values()) copy.doubt();
+    s.network.intercept = ({ to, from }) => to !== third.id || from !== first.id;
+    await sendRequest(first, K.Add, 'green');
+    await sendRequest(second, K.Remove, 'green');
+    s.network.intercept = ({ to, from }) => (to === third.id) === (from === third.id);
+    third.process?.run(() => {
+      for (const copy of leaderlessReplicasOf(third.host).values()) copy.markDamaged();
     });
-    const isShown = (await askAt(s, third, { bucket: 'set', key: 'k', kind: K.Get })).result.value.toString();
+    const isShown = (await sendTo(s, third, { bucket: 'set', key: 'k', kind: K.Get })).result.value.toString();
     t.is(isShown, '["red"]');
     await s.wait(judge.read('set', 'k', third));
-    s.network.watch = () => true;
+    s.network.intercept = () => true;
     judge.close();
   }),
 );
@@ -84,14 +84,14 @@ test.serial(
     const [first] = s.nodes;
     if (first === undefined) throw new Error('there are three nodes');
     const judge = judgeOf(s);
-    await askAt(s, first, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v', ttlMs: 1000 });
-    const { result } = await askAt(s, first, { bucket: 'siblings', key: 'k', kind: K.Get });
-    const leftMs = result.expiresAtMs - (first.life?.clock.wallMs() ?? 0) - (s.world.nowMs % 1);
+    await sendTo(s, first, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v', ttlMs: 1000 });
+    const { result } = await sendTo(s, first, { bucket: 'siblings', key: 'k', kind: K.Get });
+    const leftMs = result.expiresAtMs - (first.process?.clock.wallMs() ?? 0) - (s.world.nowMs % 1);
     const reads: Promise<void>[] = [];
     for (let stepMs = -0.1; stepMs < 0.1; stepMs += 0.005) {
-      s.world.at(leftMs + stepMs, () => reads.push(judge.read('siblings', 'k', first)));
+      s.world.schedule(leftMs + stepMs, () => reads.push(judge.read('siblings', 'k', first)));
     }
-    await s.run(1500);
+    await s.runFor(1500);
     await s.wait(Promise.all(reads));
     t.is(reads.length, 40);
     judge.close();
@@ -104,16 +104,16 @@ test.serial(
     const [node] = s.nodes as [SimNode];
     const judge = judgeOf(s);
     const key = { bucket: 'map', key: 'k' };
-    const { facts } = await askAt(s, node, { ...key, kind: K.Add, field: 'tags', value: 'a' });
-    await askAt(s, node, { ...key, kind: K.Put, field: 'name', value: 'unseen' });
+    const { metadata } = await sendTo(s, node, { ...key, kind: K.Add, field: 'tags', value: 'a' });
+    await sendTo(s, node, { ...key, kind: K.Put, field: 'name', value: 'unseen' });
     // With this member, the map has no space for a tombstone.
     const member = 'm'.repeat(150);
     const value = encodeEdit([
       { kind: K.Add, field: Buffer.from('tags'), values: [Buffer.from(member)] },
       { kind: K.Delete, field: Buffer.from('name'), values: [] },
     ]);
-    await askAt(s, node, { ...key, kind: K.Edit, value, context: facts?.context });
-    const { result } = await askAt(s, node, { ...key, kind: K.Get });
+    await sendTo(s, node, { ...key, kind: K.Edit, value, context: metadata?.context });
+    const { result } = await sendTo(s, node, { ...key, kind: K.Get });
     t.deepEqual(JSON.parse(result.value.toString()), { tags: ['a', member] });
     await s.wait(judge.read('map', 'k', node));
     judge.close();

@@ -2,18 +2,18 @@
  * The checker for leaderless reads. A read must show exactly what follows from the dots that the queried replicas had
  * seen: no value that one of those writes replaced, and every other value. Its causal context must cover what it shows.
  */
-import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
+import { type CrdtEntry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
 import type { MergeKind } from '../../src/protocol/wire/index.js';
-import type { Deed } from './leaderless-ledger.js';
+import type { RecordedWrite } from './leaderless-ledger.js';
 
 /** The result of a read, by field: texts, or a counter's number. A key without fields has the single field ''. */
-export type View = ReadonlyMap<string, readonly string[] | number>;
+export type LeaderlessReadView = ReadonlyMap<string, readonly string[] | number>;
 
-export type Sight = {
-  readonly deeds: readonly Deed[];
-  readonly isSeen: (deed: Deed) => boolean;
+export type ReadObservation = {
+  readonly writes: readonly RecordedWrite[];
+  readonly isSeen: (write: RecordedWrite) => boolean;
   /** Whether the response's context covers the write, so that a later write with that context replaces it. */
-  readonly isTold: (deed: Deed) => boolean;
+  readonly isInContext: (write: RecordedWrite) => boolean;
   /** Whether every replica has received every write. */
   readonly isSettled: boolean;
   /** The latest time on any node's clock. A value that expires before it may be gone. */
@@ -30,7 +30,7 @@ export const fieldKinds: Readonly<Record<string, EntryKind>> = {
   open: EntryKind.On,
 };
 
-const kindOf: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
+const entryKindByMerge: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
   siblings: EntryKind.Value,
   newest: EntryKind.Register,
   counter: EntryKind.Count,
@@ -39,89 +39,114 @@ const kindOf: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
 };
 
 const fieldsOf = (merge: MergeKind): readonly (readonly [string, EntryKind])[] =>
-  merge === 'map' ? Object.entries(fieldKinds) : [['', kindOf[merge]]];
+  merge === 'map' ? Object.entries(fieldKinds) : [['', entryKindByMerge[merge]]];
 
-const isNewer = (one: Entry, other: Entry): boolean =>
-  one.timeUs - other.timeUs > 0 ||
-  (one.timeUs === other.timeUs &&
-    (one.actor > other.actor || (one.actor === other.actor && one.number > other.number)));
+const isNewer = (entry: CrdtEntry, other: CrdtEntry): boolean =>
+  entry.timeUs - other.timeUs > 0 ||
+  (entry.timeUs === other.timeUs &&
+    (entry.actor > other.actor || (entry.actor === other.actor && entry.number > other.number)));
 
-function textOf({ kind, member, value }: Entry): string {
+function textOf({ kind, member, value }: CrdtEntry): string {
   if (kind === EntryKind.Member) return member;
   return kind === EntryKind.On ? 'true' : value.toString('latin1');
 }
 
 /** Describes what is wrong with a read, or returns undefined. */
-export function faultIn(merge: MergeKind, view: View, sight: Sight): string | undefined {
+export function validateRead(
+  merge: MergeKind,
+  view: LeaderlessReadView,
+  observation: ReadObservation,
+): string | undefined {
   for (const [field, kind] of fieldsOf(merge)) {
-    const fault = kind === EntryKind.Count ? faultInCount(field, view, sight) : faultInTexts(field, kind, view, sight);
-    if (fault !== undefined) return `${field === '' ? '' : `field ${field}: `}${fault}`;
+    const problem =
+      kind === EntryKind.Count
+        ? validateCounter(field, view, observation)
+        : validateTexts(field, kind, view, observation);
+    if (problem !== undefined) return `${field === '' ? '' : `field ${field}: `}${problem}`;
   }
   return undefined;
 }
 
-type Left = { readonly deed: Deed; readonly entry: Entry; readonly isCertain: boolean };
+type SurvivingWrite = { readonly write: RecordedWrite; readonly entry: CrdtEntry; readonly isCertain: boolean };
 
-const entriesSeen = (field: string, kind: EntryKind, { deeds, isSeen }: Sight): readonly Omit<Left, 'isCertain'>[] =>
-  deeds.flatMap((deed) => {
-    const { entry } = deed;
-    return entry?.kind === kind && entry.field === field && isSeen(deed) ? [{ deed, entry }] : [];
+const entriesSeen = (
+  field: string,
+  kind: EntryKind,
+  { writes, isSeen }: ReadObservation,
+): readonly Omit<SurvivingWrite, 'isCertain'>[] =>
+  writes.flatMap((write) => {
+    const { entry } = write;
+    return entry?.kind === kind && entry.field === field && isSeen(write) ? [{ write, entry }] : [];
   });
 
 /**
  * The written values that no seen write has replaced. A value is uncertain if the replicas may know its replacement
  * only from a context, or if one of them may have forgotten the replacement.
  */
-const notReplaced = (seen: readonly Omit<Left, 'isCertain'>[], { isSeen, isSettled }: Sight): readonly Left[] =>
-  seen.flatMap(({ deed, entry }) => {
-    const by = deed.replacedBy.filter(isSeen);
-    const mayBeLeft = by.every(({ isForetold }) => isForetold && !isSettled);
-    const mayBeGone = by.length > 0 || deed.replacedBy.some(({ forgottenBy }) => forgottenBy.size > 0);
-    return mayBeLeft ? [{ deed, entry, isCertain: !mayBeGone }] : [];
+const notReplaced = (
+  seenWrites: readonly Omit<SurvivingWrite, 'isCertain'>[],
+  { isSeen, isSettled }: ReadObservation,
+): readonly SurvivingWrite[] =>
+  seenWrites.flatMap(({ write, entry }) => {
+    const seenReplacements = write.replacedBy.filter(isSeen);
+    const maySurvive = seenReplacements.every(({ wasSeenBeforeArrival }) => wasSeenBeforeArrival && !isSettled);
+    const mayBeGone = seenReplacements.length > 0 || write.replacedBy.some(({ forgottenBy }) => forgottenBy.size > 0);
+    return maySurvive ? [{ write, entry, isCertain: !mayBeGone }] : [];
   });
 
 /**
  * Whether the field's tombstone was evicted. If so, a write concurrent with the deletion may or may not have lost to
  * it.
  */
-const wasEvicted = (field: string, { deeds }: Sight): boolean => deeds.some(({ evicted }) => evicted.includes(field));
+const wasEvicted = (field: string, { writes }: ReadObservation): boolean =>
+  writes.some(({ evictedFields }) => evictedFields.includes(field));
 
-function faultInCount(field: string, view: View, sight: Sight): string | undefined {
-  const left = notReplaced(entriesSeen(field, EntryKind.Count, sight), sight);
-  const all = sight.deeds.flatMap(({ entry }) =>
+function validateCounter(field: string, view: LeaderlessReadView, observation: ReadObservation): string | undefined {
+  const survivors = notReplaced(entriesSeen(field, EntryKind.Count, observation), observation);
+  const allCounts = observation.writes.flatMap(({ entry }) =>
     entry?.kind === EntryKind.Count && entry.field === field ? [entry] : [],
   );
-  const isOverBy = (wallMs: number) => (entry: Entry) => entry.expiresAtMs > 0 && entry.expiresAtMs <= wallMs;
-  const counts = all.filter(({ isDeleted }) => !isDeleted);
-  if (view.has(field) && counts.every(isOverBy(sight.earliestMs))) return 'a counter is shown that has expired';
-  if (counts.some(isOverBy(sight.latestMs)) || wasEvicted(field, sight)) return undefined;
-  if (left.some(({ isCertain }) => !isCertain)) return undefined;
-  const total = left.reduce((sum, { deed }) => sum + Number(deed.change.value), 0);
-  const shown = view.get(field) ?? 0;
-  return shown === total ? undefined : `${shown} is shown, and the increments make ${total}`;
+  const isExpiredBy = (wallMs: number) => (entry: CrdtEntry) => entry.expiresAtMs > 0 && entry.expiresAtMs <= wallMs;
+  const counts = allCounts.filter(({ isDeleted }) => !isDeleted);
+  if (view.has(field) && counts.every(isExpiredBy(observation.earliestMs)))
+    return 'a counter is shown that has expired';
+  if (counts.some(isExpiredBy(observation.latestMs)) || wasEvicted(field, observation)) return undefined;
+  if (survivors.some(({ isCertain }) => !isCertain)) return undefined;
+  const total = survivors.reduce((sum, { write }) => sum + Number(write.change.value), 0);
+  const actual = view.get(field) ?? 0;
+  return actual === total ? undefined : `${actual} is shown, and the increments make ${total}`;
 }
 
-function faultInTexts(field: string, kind: EntryKind, view: View, sight: Sight): string | undefined {
-  const { latestMs, earliestMs, isTold } = sight;
-  const seen = entriesSeen(field, kind, sight);
-  const shown = (view.get(field) ?? []) as readonly string[];
+function validateTexts(
+  field: string,
+  kind: EntryKind,
+  view: LeaderlessReadView,
+  observation: ReadObservation,
+): string | undefined {
+  const { latestMs, earliestMs, isInContext } = observation;
+  const seenWrites = entriesSeen(field, kind, observation);
+  const actual = (view.get(field) ?? []) as readonly string[];
   // Only the newest register counts: deleting it does not bring older ones back.
-  const newest =
-    kind === EntryKind.Register ? seen.filter((one) => seen.every((other) => !isNewer(other.entry, one.entry))) : seen;
-  const there = notReplaced(newest, sight).filter(({ entry }) => !entry.isDeleted);
-  for (const { deed, entry, isCertain } of there) {
-    const mayBeOver = entry.expiresAtMs > 0 && entry.expiresAtMs <= latestMs;
-    if (mayBeOver || !isCertain) continue;
-    if (!shown.includes(textOf(entry))) return `${textOf(entry)} is missing among ${show(shown)}`;
-    if (!isTold(deed)) return `${textOf(entry)} is not in the context`;
+  const newestWrites =
+    kind === EntryKind.Register
+      ? seenWrites.filter((candidate) => seenWrites.every((other) => !isNewer(other.entry, candidate.entry)))
+      : seenWrites;
+  const survivors = notReplaced(newestWrites, observation).filter(({ entry }) => !entry.isDeleted);
+  for (const { write, entry, isCertain } of survivors) {
+    const mayBeExpired = entry.expiresAtMs > 0 && entry.expiresAtMs <= latestMs;
+    if (mayBeExpired || !isCertain) continue;
+    if (!actual.includes(textOf(entry))) return `${textOf(entry)} is missing among ${formatTexts(actual)}`;
+    if (!isInContext(write)) return `${textOf(entry)} is not in the context`;
   }
-  const allowed = wasEvicted(field, sight) ? notReplaced(seen, sight).filter(({ entry }) => !entry.isDeleted) : there;
-  for (const text of shown) {
-    const isThere = ({ expiresAtMs }: Entry): boolean => expiresAtMs === 0 || expiresAtMs > earliestMs;
-    if (!allowed.some(({ entry }) => textOf(entry) === text && isThere(entry)))
+  const allowedWrites = wasEvicted(field, observation)
+    ? notReplaced(seenWrites, observation).filter(({ entry }) => !entry.isDeleted)
+    : survivors;
+  for (const text of actual) {
+    const isLive = ({ expiresAtMs }: CrdtEntry): boolean => expiresAtMs === 0 || expiresAtMs > earliestMs;
+    if (!allowedWrites.some(({ entry }) => textOf(entry) === text && isLive(entry)))
       return `${text} was replaced, or is over`;
   }
   return undefined;
 }
 
-const show = (texts: readonly string[]): string => `[${texts.join(', ')}]`;
+const formatTexts = (texts: readonly string[]): string => `[${texts.join(', ')}]`;

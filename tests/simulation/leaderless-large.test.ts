@@ -4,18 +4,18 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { LargeObjects, largeObjectLimits } from '../../src/node/leaderless/coordinator/large-objects.js';
+import { LargeObjectAdmission, largeObjectLimits } from '../../src/node/leaderless/coordinator/large-objects.js';
 import {
-  codeOf,
-  decodeMergeFacts,
+  decodeMergeMetadata,
+  defaultMergeRequest,
   encodeEdit,
   encodeMergeRequest,
+  errorCodeOf,
   OperationKind,
   type OperationResult,
-  plainMergeRequest,
 } from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
-import { copiesRest } from './leaderless-scenario.js';
+import { untilReplicasConverge } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -35,7 +35,7 @@ async function askAll(
     const bucketId = s.map.buckets.find(({ name }) => name === bucket)?.id;
     if (bucketId === undefined) throw new Error(`there is no bucket ${bucket}`);
     // A strict read fails without its quorum. A strict delete would read first, and later writes would pass it.
-    const merging = encodeMergeRequest({ ...plainMergeRequest, isStrict: kind === K.Exists });
+    const merging = encodeMergeRequest({ ...defaultMergeRequest, isStrict: kind === K.Exists });
     return putOperation({
       requestId,
       kind,
@@ -47,18 +47,18 @@ async function askAll(
     });
   });
   const answered: OperationResult[] = [];
-  const { life, host } = node;
-  life?.run(() => {
-    const notAfterMs = leftMs === 0 ? 0 : life.clock.wallMs() + leftMs;
+  const { process, host } = node;
+  process?.run(() => {
+    const notAfterMs = leftMs === 0 ? 0 : process.clock.wallMs() + leftMs;
     const batch = { clientId: 'scenario', ackedBelow: 0, mapEpoch: s.map.epoch, notAfterMs, operations };
-    host?.door.take(batch, ({ results }) => answered.push(...results));
+    host?.localChannel.take(batch, ({ results }) => answered.push(...results));
   });
   await s.until(() => answered.length === requests.length, 5000, `${node.id} answers`);
   return answered;
 }
 
 const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));
-const outcomeOf = ({ code }: OperationResult): string => codeOf(code) ?? 'done';
+const outcomeOf = ({ code }: OperationResult): string => errorCodeOf(code) ?? 'done';
 const countOf = (results: readonly OperationResult[], outcome: string): number =>
   results.filter((result) => outcomeOf(result) === outcome).length;
 
@@ -99,7 +99,7 @@ test(
     t.is(countOf(results, 'BUSY'), 1000 - done);
     t.false(results.some(({ maybeHappened }) => maybeHappened));
     const [read] = await askAll(s, node, [[K.Get, 'set', 'large']]);
-    t.is(read && decodeMergeFacts(read.merged)?.values.length, 70 + done);
+    t.is(read && decodeMergeMetadata(read.merged)?.values.length, 70 + done);
   }),
 );
 
@@ -108,15 +108,15 @@ test(
   scenario(options, async (t, s) => {
     const [node] = s.nodes as [SimNode];
     // With the simulated max_payload no single value is large.
-    const isLarge: unknown = Reflect.get(LargeObjects.prototype, 'isLarge');
-    Reflect.set(LargeObjects.prototype, 'isLarge', (bytes: number) => bytes > 1000);
+    const isLarge: unknown = Reflect.get(LargeObjectAdmission.prototype, 'isLarge');
+    Reflect.set(LargeObjectAdmission.prototype, 'isLarge', (bytes: number) => bytes > 1000);
     try {
       for (const key of ['busy', 'k']) await askAll(s, node, [[K.Put, 'siblings', key, Buffer.alloc(2000)]]);
       const ahead = times(40, (): Request => [K.Touch, 'siblings', 'busy']);
       const results = await askAll(s, node, [...ahead, [K.Delete, 'siblings', 'k'], [K.Put, 'siblings', 'k', 'last']]);
       t.is(countOf(results, 'done'), 42);
     } finally {
-      Reflect.set(LargeObjects.prototype, 'isLarge', isLarge);
+      Reflect.set(LargeObjectAdmission.prototype, 'isLarge', isLarge);
     }
     const [read] = await askAll(s, node, [[K.Get, 'siblings', 'k']]);
     t.is(read?.value.toString(), 'last');
@@ -129,7 +129,7 @@ test(
     const [node] = s.nodes as [SimNode];
     const keys = times(24, (at) => `k${at}`);
     for (const key of keys) await askAll(s, node, [[K.Put, 'newest', key, Buffer.alloc(15_000)]]);
-    await copiesRest(s);
+    await untilReplicasConverge(s);
     const results = await askAll(
       s,
       node,

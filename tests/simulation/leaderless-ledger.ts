@@ -4,48 +4,48 @@
  */
 
 import type { CoordinatedRequest } from '../../src/node/leaderless/coordinator/coordinated-request.js';
-import { LargeObjects } from '../../src/node/leaderless/coordinator/large-objects.js';
+import { LargeObjectAdmission } from '../../src/node/leaderless/coordinator/large-objects.js';
 import { ReadCoordinator } from '../../src/node/leaderless/coordinator/reads.js';
 import type { CausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
-import { type Change, changed } from '../../src/node/leaderless/crdt/changes.js';
-import { countOf, isCountTombstone } from '../../src/node/leaderless/crdt/counts.js';
+import { applyChangeTo, type CrdtObjectChange } from '../../src/node/leaderless/crdt/changes.js';
+import { countForTombstone, isCountTombstone } from '../../src/node/leaderless/crdt/counts.js';
 import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
-import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
+import { type CrdtEntry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
 import type { NodeClock } from '../../src/node/leaderless/crdt/node-clock.js';
 import { bytesOf } from '../../src/node/leaderless/crdt/tombstones.js';
 import {
   covers,
-  joined,
-  noContext,
+  emptyVector,
+  joinVectors,
   type VersionVector,
   withDot,
 } from '../../src/node/leaderless/crdt/version-vector.js';
-import { nameOf, type ObjectKey } from '../../src/node/leaderless/replicas/object-key.js';
+import { keyNameOf, type ObjectKey } from '../../src/node/leaderless/replicas/object-key.js';
 import { isRefusal, ReplicaState } from '../../src/node/leaderless/replicas/replica-state.js';
 import { type MergeKind, OperationKind, type OperationResult } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 
 /** One write, or one change of an edit. The changes of an edit share their dot. */
-export type Deed = {
+export type RecordedWrite = {
   readonly node: string;
   readonly name: string;
   readonly merge: MergeKind;
-  readonly change: Change;
+  readonly change: CrdtObjectChange;
   readonly actor: number;
-  readonly number: number;
+  readonly counter: number;
   /** The written entry, or undefined if the write only removed something. */
-  readonly entry: Entry | undefined;
+  readonly entry: CrdtEntry | undefined;
   /** The time by which its node hid expired values. */
   readonly wallMs: number;
   /** Fields whose tombstones it evicted. */
-  readonly evicted: readonly string[];
+  readonly evictedFields: readonly string[];
   /** Writes that had seen this one, and replaced what it wrote. */
-  readonly replacedBy: Deed[];
+  readonly replacedBy: RecordedWrite[];
   /**
    * Some node saw this dot in a context before it had the write. That replica counts the write as seen, without knowing
    * what it replaced.
    */
-  isForetold: boolean;
+  wasSeenBeforeArrival: boolean;
   /**
    * Nodes whose replica had this write and has since distrusted its node clock. What the write replaced there stays
    * gone, although the replica no longer counts it as seen.
@@ -53,25 +53,25 @@ export type Deed = {
   readonly forgottenBy: Set<string>;
 };
 
-type Written = {
+type ExecutedWrite = {
   readonly node: string;
   readonly key: ObjectKey;
   readonly merge: MergeKind;
-  readonly change: Change;
+  readonly change: CrdtObjectChange;
   readonly wallMs: number;
   readonly before: CrdtObject;
   readonly after: CrdtObject;
   /** The entries before the eviction of tombstones. An edit may evict those that it has just written. */
-  readonly unevicted: readonly Entry[];
+  readonly entriesBeforeEviction: readonly CrdtEntry[];
   readonly clock: NodeClock;
   /** The other dots that the node had seen of the key. */
   readonly seen: VersionVector;
   readonly actor: number;
-  readonly number: number;
+  readonly counter: number;
 };
 
 /** The hook of the current run in this process. */
-let onWrite: ((copy: ReplicaState, written: Omit<Written, 'node'>) => void) | undefined;
+let onWrite: ((replica: ReplicaState, written: Omit<ExecutedWrite, 'node'>) => void) | undefined;
 
 /** So small that the tombstones of a few fields reach it. */
 const maxMapBytes = 200;
@@ -79,7 +79,7 @@ const maxMapBytes = 200;
 const maxEntryBytes = 45;
 
 /** Expands an edit into single writes. */
-function singleChanges(change: Change): readonly Change[] {
+function singleChanges(change: CrdtObjectChange): readonly CrdtObjectChange[] {
   const { Add, Remove } = OperationKind;
   const changes = change.edits?.flatMap(({ kind, field, value, members }) => {
     if (members === undefined) return [{ ...change, kind, field, value }];
@@ -94,31 +94,42 @@ function singleChanges(change: Change): readonly Change[] {
 }
 
 /** Checks that only a map's live content can make it too large. */
-function judgeExcess({ entries }: CrdtObject, change: Change): void {
-  const held = entries.filter(
-    (one) => !one.isDeleted || (isCountTombstone(one) && countOf(one, entries) !== undefined),
+function checkSizeRefusal({ entries }: CrdtObject, change: CrdtObjectChange): void {
+  const liveEntries = entries.filter(
+    (candidate) =>
+      !candidate.isDeleted || (isCountTombstone(candidate) && countForTombstone(candidate, entries) !== undefined),
   );
   const addedBytes = singleChanges(change).reduce((sum, { value }) => sum + maxEntryBytes + value.length, 0);
-  if (bytesOf(held) + addedBytes > maxMapBytes) return;
-  throw new Violation('size', `a map of ${bytesOf(held)} bytes, beside its tombstones, is too large for a write`);
+  if (bytesOf(liveEntries) + addedBytes > maxMapBytes) return;
+  throw new Violation(
+    'size',
+    `a map of ${bytesOf(liveEntries)} bytes, beside its tombstones, is too large for a write`,
+  );
 }
 
 const { write } = ReplicaState.prototype;
-ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, nowMs, timeUs, upToMs) {
-  if (onWrite === undefined) return write.call(this, key, merge, asked, nowMs, timeUs, upToMs);
-  const change = merge === 'map' ? { ...asked, maxBytes: maxMapBytes } : asked;
+ReplicaState.prototype.write = function (this: ReplicaState, key, merge, request, nowMs, timeUs, upToMs) {
+  if (onWrite === undefined) return write.call(this, key, merge, request, nowMs, timeUs, upToMs);
+  const change = merge === 'map' ? { ...request, maxBytes: maxMapBytes } : request;
   const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject };
   const before = objects.find(key);
   const written = write.call(this, key, merge, change, nowMs, timeUs, upToMs);
-  if (isRefusal(written) && written.code === 'TOO_LARGE') judgeExcess(before, change);
-  if (isRefusal(written) || written.events.length === 0) return written;
-  const [actor, number] = written.events as [number, number];
-  let unevicted = written.object.entries;
+  if (isRefusal(written) && written.code === 'TOO_LARGE') checkSizeRefusal(before, change);
+  if (isRefusal(written) || written.dots.length === 0) return written;
+  const [actor, counter] = written.dots as [number, number];
+  let entriesBeforeEviction = written.object.entries;
   if (merge === 'map' && change.edits !== undefined) {
-    const own = Reflect.get(this, 'current').call(this, before, upToMs ?? nowMs) as CrdtObject;
-    const unlimited = { ...change, maxBytes: Infinity };
-    const done = changed(own, this.clock.baseNow, merge, unlimited, { actor, number, timeUs }, nowMs);
-    if ('object' in done) unevicted = done.object.entries;
+    const localObject = Reflect.get(this, 'withoutExpiredEntries').call(this, before, upToMs ?? nowMs) as CrdtObject;
+    const unlimitedChange = { ...change, maxBytes: Infinity };
+    const changeResult = applyChangeTo(
+      localObject,
+      this.clock.liveBase,
+      merge,
+      unlimitedChange,
+      { actor, counter, timeUs },
+      nowMs,
+    );
+    if ('object' in changeResult) entriesBeforeEviction = changeResult.object.entries;
   }
   onWrite(this, {
     key,
@@ -127,11 +138,11 @@ ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, 
     wallMs: nowMs,
     before,
     after: written.object,
-    unevicted,
+    entriesBeforeEviction,
     clock: this.clock,
     seen: this.seenOf(key),
     actor,
-    number,
+    counter,
   });
   return written;
 };
@@ -139,17 +150,17 @@ ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, 
 /** Called with the expiry time of each value that a replica removes as expired. */
 let onExpiry: ((expiresAtMs: number) => void) | undefined;
 
-const { tidy } = ReplicaState.prototype;
-ReplicaState.prototype.tidy = function (this: ReplicaState, key, upToMs, ...rest) {
+const { compact } = ReplicaState.prototype;
+ReplicaState.prototype.compact = function (this: ReplicaState, key, upToMs, ...otherArgs) {
   const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject };
   for (const { expiresAtMs, isDeleted } of onExpiry === undefined ? [] : objects.find(key).entries)
     if (!isDeleted && expiresAtMs > 0 && expiresAtMs <= upToMs) onExpiry?.(expiresAtMs);
-  return tidy.call(this, key, upToMs, ...rest);
+  return compact.call(this, key, upToMs, ...otherArgs);
 };
 
 /** In a run, the long values and the fuller sets and maps count as large, so that their requests take turns. */
-const isLarge = Reflect.get(LargeObjects.prototype, 'isLarge') as (bytes: number, entries: number) => boolean;
-Object.defineProperty(LargeObjects.prototype, 'isLarge', {
+const isLarge = Reflect.get(LargeObjectAdmission.prototype, 'isLarge') as (bytes: number, entries: number) => boolean;
+Object.defineProperty(LargeObjectAdmission.prototype, 'isLarge', {
   value: (bytes: number, entries: number) =>
     onWrite === undefined ? isLarge(bytes, entries) : bytes > 1000 || entries > 2,
 });
@@ -158,191 +169,204 @@ Object.defineProperty(LargeObjects.prototype, 'isLarge', {
  * Called when a replica lost some objects and resets its node clock. Its other objects still reflect all earlier
  * writes.
  */
-let onDoubt: ((clock: NodeClock) => void) | undefined;
+let onClockReset: ((clock: NodeClock) => void) | undefined;
 
-const { doubt } = ReplicaState.prototype;
-ReplicaState.prototype.doubt = function (this: ReplicaState, actor) {
-  onDoubt?.(this.clock);
-  doubt.call(this, actor);
+const { markDamaged } = ReplicaState.prototype;
+ReplicaState.prototype.markDamaged = function (this: ReplicaState, actor) {
+  onClockReset?.(this.clock);
+  markDamaged.call(this, actor);
 };
 
 /** Reports, for each read request, the dots that the queried replicas had seen of its key. */
 let onRead: ((requestId: number, seen: VersionVector) => void) | undefined;
 
-type Found = { readonly object: CrdtObject; readonly seen: VersionVector };
-type Answering = (asked: CoordinatedRequest, reading: { readonly found: readonly Found[] }) => OperationResult;
-const answerTo = Reflect.get(ReadCoordinator.prototype, 'answerTo') as Answering;
-Object.defineProperty(ReadCoordinator.prototype, 'answerTo', {
-  value(this: ReadCoordinator, ...[asked, reading]: Parameters<Answering>) {
-    let seen = noContext;
-    for (const one of reading.found) seen = joined(joined(seen, one.seen), one.object.context);
-    for (const { object } of reading.found) {
-      for (const { actor, number } of object.entries) seen = withDot(seen, actor, number);
+type ReplicaReadResult = { readonly object: CrdtObject; readonly seenDots: VersionVector };
+type ResponseBuilder = (
+  request: CoordinatedRequest,
+  reading: { readonly views: readonly ReplicaReadResult[] },
+) => OperationResult;
+const responseTo = Reflect.get(ReadCoordinator.prototype, 'buildResult') as ResponseBuilder;
+Object.defineProperty(ReadCoordinator.prototype, 'buildResult', {
+  value(this: ReadCoordinator, ...[request, reading]: Parameters<ResponseBuilder>) {
+    let seen = emptyVector;
+    for (const candidate of reading.views)
+      seen = joinVectors(joinVectors(seen, candidate.seenDots), candidate.object.context);
+    for (const { object } of reading.views) {
+      for (const { actor, number: counter } of object.entries) seen = withDot(seen, actor, counter);
     }
-    onRead?.(asked.operation.requestId, seen);
-    return answerTo.call(this, asked, reading);
+    onRead?.(request.operation.requestId, seen);
+    return responseTo.call(this, request, reading);
   },
 });
 
-const eventName = (actor: number, number: number): string => `${actor}:${number}`;
+const dotKey = (actor: number, counter: number): string => `${actor}:${counter}`;
 /** A readable dot. The first digits of the actor are enough. */
-const shortName = (actor: number, number: number): string => `${actor.toString(36).slice(0, 4)}:${number}`;
+const formatDot = (actor: number, counter: number): string => `${actor.toString(36).slice(0, 4)}:${counter}`;
 
 /** Whether the change targets this entry. */
-function isMeant({ kind, field, value }: Change, entry: Entry): boolean {
-  const isField = entry.field === field;
+function targetsEntry({ kind, field, value }: CrdtObjectChange, entry: CrdtEntry): boolean {
+  const isSameField = entry.field === field;
   switch (kind) {
     case OperationKind.Delete:
-      return field === '' || isField;
+      return field === '' || isSameField;
     case OperationKind.Add:
     case OperationKind.Remove:
-      return isField && entry.kind === EntryKind.Member && entry.member === value.toString('latin1');
+      return isSameField && entry.kind === EntryKind.Member && entry.member === value.toString('latin1');
     case OperationKind.Enable:
     case OperationKind.Disable:
-      return isField && entry.kind === EntryKind.On;
+      return isSameField && entry.kind === EntryKind.On;
     case OperationKind.Increment:
       return false;
     default:
-      return isField && (entry.kind === EntryKind.Value || entry.kind === EntryKind.Register);
+      return isSameField && (entry.kind === EntryKind.Value || entry.kind === EntryKind.Register);
   }
 }
 
-export class Ledger {
-  private readonly byEvent = new Map<string, Deed>();
-  private readonly byKey = new Map<string, Deed[]>();
+export class LeaderlessLedger {
+  private readonly byDot = new Map<string, RecordedWrite>();
+  private readonly byKey = new Map<string, RecordedWrite[]>();
 
-  private readonly readBy = new Map<number, VersionVector>();
+  private readonly seenByRequest = new Map<number, VersionVector>();
 
-  /** `running` returns the node whose code is running. */
+  /** `currentNode` returns the node whose code is running. */
   constructor(
-    private readonly running: () => string,
-    private readonly trace: (node: string, what: string) => void,
-    private readonly onDeed: (deed: Deed) => void = () => {},
+    private readonly currentNode: () => string,
+    private readonly trace: (node: string, event: string) => void,
+    private readonly onRecorded: (recorded: RecordedWrite) => void = () => {},
     private readonly onExpired: (expiresAtMs: number) => void = () => {},
   ) {}
 
   /** Records every write in this process until `close`. */
   open(): void {
-    onWrite = (_, written) => this.note({ ...written, node: this.running() });
+    onWrite = (_, written) => this.recordWrite({ ...written, node: this.currentNode() });
     onExpiry = this.onExpired;
-    onDoubt = (clock) => this.noteForgotten(clock);
-    onRead = (requestId, seen) => void this.readBy.set(requestId, seen);
+    onClockReset = (clock) => this.recordForgotten(clock);
+    onRead = (requestId, seen) => void this.seenByRequest.set(requestId, seen);
   }
 
   close(): void {
     onWrite = undefined;
     onExpiry = undefined;
-    onDoubt = undefined;
+    onClockReset = undefined;
     onRead = undefined;
   }
 
   /** The dots that this read's replicas had seen. That is more than its response shows. */
   seenByRead(requestId: number): VersionVector {
-    const seen = this.readBy.get(requestId) ?? noContext;
-    this.readBy.delete(requestId);
+    const seen = this.seenByRequest.get(requestId) ?? emptyVector;
+    this.seenByRequest.delete(requestId);
     return seen;
   }
 
   get size(): number {
-    return this.byEvent.size;
+    return this.byDot.size;
   }
 
-  of(name: string): readonly Deed[] {
+  writesOf(name: string): readonly RecordedWrite[] {
     return this.byKey.get(name) ?? [];
   }
 
-  get names(): Iterable<string> {
+  get keyNames(): Iterable<string> {
     return this.byKey.keys();
   }
 
-  find(actor: number, number: number): Deed | undefined {
-    return this.byEvent.get(eventName(actor, number));
+  find(actor: number, counter: number): RecordedWrite | undefined {
+    return this.byDot.get(dotKey(actor, counter));
   }
 
-  private noteForgotten(clock: NodeClock): void {
-    for (const deed of [...this.byKey.values()].flat())
-      if (clock.has(deed.actor, deed.number)) deed.forgottenBy.add(this.running());
+  private recordForgotten(clock: NodeClock): void {
+    for (const recorded of [...this.byKey.values()].flat())
+      if (clock.has(recorded.actor, recorded.counter)) recorded.forgottenBy.add(this.currentNode());
   }
 
-  private note(written: Written): void {
-    const event = eventName(written.actor, written.number);
-    const same = this.byEvent.get(event);
-    if (same !== undefined)
-      throw new Violation('events', `${written.node} gave out event ${event}, as ${same.node} had`);
-    for (const change of singleChanges(written.change)) this.noteDeed({ ...written, change });
+  private recordWrite(written: ExecutedWrite): void {
+    const dot = dotKey(written.actor, written.counter);
+    const duplicate = this.byDot.get(dot);
+    if (duplicate !== undefined)
+      throw new Violation('events', `${written.node} gave out event ${dot}, as ${duplicate.node} had`);
+    for (const change of singleChanges(written.change)) this.recordChange({ ...written, change });
   }
 
-  private noteDeed(written: Written): void {
-    const { node, key, merge, change, wallMs, before, after, unevicted, actor, number } = written;
-    const isOfChange = ({ field, kind, member }: Entry): boolean =>
+  private recordChange(written: ExecutedWrite): void {
+    const { node, key, merge, change, wallMs, before, after, entriesBeforeEviction, actor, counter } = written;
+    const isOfChange = ({ field, kind, member }: CrdtEntry): boolean =>
       change.edits === undefined ||
       (field === change.field && (kind !== EntryKind.Member || member === change.value.toString('latin1')));
-    const entry = unevicted.find((one) => one.actor === actor && one.number === number && isOfChange(one));
-    const tombstones = [...before.entries, ...unevicted].filter(({ isDeleted }) => isDeleted);
-    const deed: Deed = {
+    const entry = entriesBeforeEviction.find(
+      (candidate) => candidate.actor === actor && candidate.number === counter && isOfChange(candidate),
+    );
+    const tombstones = [...before.entries, ...entriesBeforeEviction].filter(({ isDeleted }) => isDeleted);
+    const recorded: RecordedWrite = {
       node,
-      name: nameOf(key),
+      name: keyNameOf(key),
       merge,
       change,
       actor,
-      number,
+      counter,
       entry,
       wallMs,
-      evicted: tombstones.filter((one) => !hasSuccessor(one, after)).map(({ field }) => field),
+      evictedFields: tombstones.filter((candidate) => !hasSuccessor(candidate, after)).map(({ field }) => field),
       replacedBy: [],
-      isForetold: false,
+      wasSeenBeforeArrival: false,
       forgottenBy: new Set(),
     };
-    const earlier = this.byKey.get(deed.name) ?? [];
-    for (const other of earlier) {
-      if (isReplacedBy(written, other)) other.replacedBy.push(deed);
-      const isTold = change.context?.events.has(other.actor, other.number) === true;
-      if (isTold && !written.clock.has(other.actor, other.number)) other.isForetold = true;
+    const earlierWrites = this.byKey.get(recorded.name) ?? [];
+    for (const earlierWrite of earlierWrites) {
+      if (isReplacedBy(written, earlierWrite)) earlierWrite.replacedBy.push(recorded);
+      const isInContext = change.context?.dots.has(earlierWrite.actor, earlierWrite.counter) === true;
+      if (isInContext && !written.clock.has(earlierWrite.actor, earlierWrite.counter))
+        earlierWrite.wasSeenBeforeArrival = true;
     }
-    this.byEvent.set(eventName(actor, number), deed);
-    this.byKey.set(deed.name, earlier);
-    earlier.push(deed);
-    this.trace(node, describe(deed));
-    this.onDeed(deed);
+    this.byDot.set(dotKey(actor, counter), recorded);
+    this.byKey.set(recorded.name, earlierWrites);
+    earlierWrites.push(recorded);
+    this.trace(node, describeWrite(recorded));
+    this.onRecorded(recorded);
   }
 }
 
-const hasSuccessor = ({ kind, field, member }: Entry, { entries }: CrdtObject): boolean =>
-  entries.some((one) => one.kind === kind && one.field === field && one.member === member);
+const hasSuccessor = ({ kind, field, member }: CrdtEntry, { entries }: CrdtObject): boolean =>
+  entries.some((candidate) => candidate.kind === kind && candidate.field === field && candidate.member === member);
 
-export function describe({ node, change, actor, number, name }: Deed): string {
-  const kind = Object.entries(OperationKind).find(([, one]) => one === change.kind)?.[0];
+export function describeWrite({ node, change, actor, counter, name }: RecordedWrite): string {
+  const kind = Object.entries(OperationKind).find(([, kindCode]) => kindCode === change.kind)?.[0];
   const { context } = change;
-  const seen = context === undefined ? '' : ` having seen ${showContext(context)}`;
-  const what = `${kind} ${change.field}=${change.value.toString().slice(0, 20)}`;
-  return `${what} of ${name.charCodeAt(0)}/${name.slice(1)} by ${node} as ${shortName(actor, number)}${seen}`;
+  const seen = context === undefined ? '' : ` having seen ${formatContext(context)}`;
+  const description = `${kind} ${change.field}=${change.value.toString().slice(0, 20)}`;
+  return `${description} of ${name.charCodeAt(0)}/${name.slice(1)} by ${node} as ${formatDot(actor, counter)}${seen}`;
 }
 
-export const showContext = ({ events }: CausalContext): string =>
-  `{${[...events.stretches()].map(([actor, , last]) => shortName(actor, last)).join(' ')}}`;
+export const formatContext = ({ dots }: CausalContext): string =>
+  `{${[...dots.ranges()].map(([actor, , counter]) => formatDot(actor, counter)).join(' ')}}`;
 
 /** Whether a write replaces an earlier one: it targets that entry, and its writer had seen it. */
-function isReplacedBy({ change, before, after, seen }: Written, { actor, number, entry }: Deed): boolean {
+function isReplacedBy(
+  { change, before, after, seen }: ExecutedWrite,
+  { actor, counter, entry }: RecordedWrite,
+): boolean {
   // A tombstone is never replaced.
-  if (entry === undefined || entry.isDeleted || !isMeant(change, entry)) return false;
+  if (entry === undefined || entry.isDeleted || !targetsEntry(change, entry)) return false;
   if (entry.kind === EntryKind.Count && change.context !== undefined) {
     const { counts } = change.context;
-    return counts.some((one) => one.actor === actor && one.field === entry.field && one.number >= number);
+    return counts.some(
+      (candidate) => candidate.actor === actor && candidate.field === entry.field && candidate.number >= counter,
+    );
   }
-  const hadSeen = (last: number): boolean => change.context?.events.has(actor, last) ?? true;
-  const isHere = before.entries.some((one) => {
-    if (one.actor !== actor || one.isDeleted !== entry.isDeleted || !hadSeen(one.number)) return false;
-    if (one.field !== entry.field || one.member !== entry.member) return false;
+  const hadSeen = (counter: number): boolean => change.context?.dots.has(actor, counter) ?? true;
+  const isStoredLocally = before.entries.some((candidate) => {
+    if (candidate.actor !== actor || candidate.isDeleted !== entry.isDeleted || !hadSeen(candidate.number))
+      return false;
+    if (candidate.field !== entry.field || candidate.member !== entry.member) return false;
     // A count includes all earlier counts of its actor.
-    return one.number === number || (one.kind === EntryKind.Count && one.number > number);
+    return candidate.number === counter || (candidate.kind === EntryKind.Count && candidate.number > counter);
   });
-  if (isHere || change.context === undefined) return isHere;
+  if (isStoredLocally || change.context === undefined) return isStoredLocally;
   // The entry may still arrive, but the node knows that it was replaced.
-  return hadSeen(number) && (covers(after.context, actor, number) || covers(seen, actor, number));
+  return hadSeen(counter) && (covers(after.context, actor, counter) || covers(seen, actor, counter));
 }
 
 /** Whether a causal context covers a write. */
 export const seenBy =
-  ({ events }: CausalContext) =>
-  ({ actor, number }: Deed): boolean =>
-    events.has(actor, number);
+  ({ dots }: CausalContext) =>
+  ({ actor, counter }: RecordedWrite): boolean =>
+    dots.has(actor, counter);

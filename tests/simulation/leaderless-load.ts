@@ -6,7 +6,7 @@ import { type ShardId, supports } from '../../src/base/index.js';
 import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
 import { bucketOfName, keyOfName } from '../../src/node/leaderless/replicas/object-key.js';
 import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
-import { arcAt, ringHash } from '../../src/protocol/ring/index.js';
+import { arcIndexAt, ringHash } from '../../src/protocol/ring/index.js';
 import {
   type ClusterMap,
   ConsistencyLevel,
@@ -15,25 +15,25 @@ import {
   OperationKind,
 } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
-import { copiesOf, leftOfCopies, replicasAmong } from './leaderless-buckets.js';
-import { type Acknowledged, LeaderlessClients, type LoadOptions } from './leaderless-clients.js';
+import { leaderlessReplicasOf, leaderlessUnsettledReason, replicaNodesAmong } from './leaderless-buckets.js';
+import { type AcknowledgedWrite, LeaderlessClients, type LeaderlessLoadOptions } from './leaderless-clients.js';
 import { LeaderlessClocks } from './leaderless-clocks.js';
-import { type Deed, describe, Ledger } from './leaderless-ledger.js';
-import { ToldClocks } from './leaderless-told.js';
+import { describeWrite, LeaderlessLedger, type RecordedWrite } from './leaderless-ledger.js';
+import { AdvertisedClockCheck } from './leaderless-told.js';
 import type { SimNode } from './sim-node.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
-export type LoadParts = {
-  readonly world: World;
+export type LeaderlessLoadDeps = {
+  readonly world: SimWorld;
   readonly nodes: () => readonly SimNode[];
   /** The current nodes, for a cluster whose membership changes. */
   readonly members?: () => readonly SimNode[];
   readonly map: () => ClusterMap;
   readonly buckets: readonly MapBucket[];
-  readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
 };
 
-const lookEveryMs = 25;
+const healthCheckIntervalMs = 25;
 /** A disk with slower writes counts as faulty. */
 const maxWriteMs = 20;
 /** The prefix of leaderless keys in the engine. The rest of such a key has the usual layout. */
@@ -43,48 +43,48 @@ const systemTag = 0x73;
 const dataHeaderBytes = 8;
 
 export class LeaderlessLoad {
-  readonly ledger: Ledger;
+  readonly ledger: LeaderlessLedger;
   readonly clients: LeaderlessClients;
-  private readonly told: ToldClocks;
-  private readonly unwellMs = new Map<SimNode, number>();
+  private readonly advertisedClocks: AdvertisedClockCheck;
+  private readonly lastUnhealthyMs = new Map<SimNode, number>();
   private readonly clocks: LeaderlessClocks;
   private isSettled = false;
 
   constructor(
-    private readonly parts: LoadParts,
-    options: LoadOptions,
+    private readonly deps: LeaderlessLoadDeps,
+    options: LeaderlessLoadOptions,
   ) {
-    this.clocks = new LeaderlessClocks(parts.world, parts.nodes);
-    this.ledger = new Ledger(
-      () => parts.world.running ?? '?',
-      parts.trace,
-      (deed) => this.judgeWrite(deed),
-      (expiresAtMs) => this.clocks.judgeExpiry(expiresAtMs),
+    this.clocks = new LeaderlessClocks(deps.world, deps.nodes);
+    this.ledger = new LeaderlessLedger(
+      () => deps.world.currentProcess ?? '?',
+      deps.trace,
+      (write) => this.checkWrite(write),
+      (expiresAtMs) => this.clocks.checkExpiry(expiresAtMs),
     );
-    this.told = new ToldClocks(() => parts.world.running ?? '?');
+    this.advertisedClocks = new AdvertisedClockCheck(() => deps.world.currentProcess ?? '?');
     this.clients = new LeaderlessClients(
       {
-        ...parts,
+        ...deps,
         ledger: this.ledger,
-        wall: () => ({
-          earliestMs: this.isSettled ? Math.min(...this.clocks.timesMs) : 0,
+        wallClockRange: () => ({
+          earliestMs: this.isSettled ? Math.min(...this.clocks.nodeTimesMs) : 0,
           latestMs: this.isSettled ? this.clocks.removedUpToMs : this.clocks.hiddenUpToMs,
         }),
         isSettled: () => this.isSettled,
-        wasWell: (node, sinceMs) => (this.unwellMs.get(node) ?? 0) < sinceMs,
+        wasHealthy: (node, sinceMs) => (this.lastUnhealthyMs.get(node) ?? 0) < sinceMs,
       },
       options,
     );
   }
 
   get counts(): { readonly writes: number; readonly reads: number } {
-    return { writes: this.ledger.size, reads: this.clients.reads };
+    return { writes: this.ledger.size, reads: this.clients.readCount };
   }
 
   start(): void {
     this.ledger.open();
-    this.told.open();
-    this.look();
+    this.advertisedClocks.open();
+    this.trackHealth();
     this.clocks.start();
     this.clients.start();
   }
@@ -92,167 +92,173 @@ export class LeaderlessLoad {
   /** Call when the run ends, however it ends. */
   close(): void {
     this.ledger.close();
-    this.told.close();
+    this.advertisedClocks.close();
   }
 
   /** Call after every event of the node. */
   observe(node: SimNode): void {
-    this.told.observe(node);
+    this.advertisedClocks.observe(node);
     this.clocks.observe(node);
   }
 
-  private judgeWrite(deed: Deed): void {
-    this.clocks.judgeWrite(deed);
-    const { buckets, nodes } = this.parts;
-    const level = nodes().find(({ id }) => id === deed.node)?.host?.maps.current.level ?? 0;
-    const ttlMs = buckets.find(({ id }) => id === bucketOfName(deed.name))?.ttlMs ?? 0;
-    if (deed.change.kind !== OperationKind.Increment || ttlMs === 0 || !supports(level, 'counterExpiry')) return;
-    if (deed.entry?.expiresAtMs === 0) throw new Violation('time', `${describe(deed)} has not the TTL of its bucket`);
+  private checkWrite(write: RecordedWrite): void {
+    this.clocks.checkWrite(write);
+    const { buckets, nodes } = this.deps;
+    const level = nodes().find(({ id }) => id === write.node)?.host?.localMap.current.level ?? 0;
+    const ttlMs = buckets.find(({ id }) => id === bucketOfName(write.name))?.ttlMs ?? 0;
+    if (write.change.kind !== OperationKind.Increment || ttlMs === 0 || !supports(level, 'counterExpiry')) return;
+    if (write.entry?.expiresAtMs === 0)
+      throw new Violation('time', `${describeWrite(write)} has not the TTL of its bucket`);
   }
 
-  private look(): void {
-    const { world, nodes } = this.parts;
+  private trackHealth(): void {
+    const { world, nodes } = this.deps;
     for (const node of nodes()) {
-      const { weather } = node.machine;
-      const isWell =
+      const { faults } = node.machine;
+      const isHealthy =
         node.isServing &&
-        node.life?.isPaused === false &&
-        weather.slowMs <= maxWriteMs &&
-        weather.hangsUntilMs <= world.nowMs &&
-        !weather.isFull;
-      if (!isWell) this.unwellMs.set(node, world.nowMs);
+        node.process?.isPaused === false &&
+        faults.maxWriteMs <= maxWriteMs &&
+        faults.hangsUntilMs <= world.nowMs &&
+        !faults.isFull;
+      if (!isHealthy) this.lastUnhealthyMs.set(node, world.nowMs);
     }
-    world.at(lookEveryMs, () => this.look());
+    world.schedule(healthCheckIntervalMs, () => this.trackHealth());
   }
 
-  private replicasOf(shard: MapShard): readonly SimNode[] {
-    return replicasAmong(this.parts.nodes(), shard);
+  private replicaNodesOf(shard: MapShard): readonly SimNode[] {
+    return replicaNodesAmong(this.deps.nodes(), shard);
   }
 
   /** Whether each of the node's replicas may be lost, because another complete replica has all its data. */
-  maySpare(node: SimNode): boolean {
-    const others = this.parts.nodes().filter((other) => other !== node);
-    return [...copiesOf(node.host)].every(([shardId, { copy }]) =>
-      others.some((other) => {
-        const spare = copiesOf(other.host).get(shardId);
-        return spare?.isWhole === true && spare.copy.clock.includes(copy.clock);
+  canLoseNode(node: SimNode): boolean {
+    const otherNodes = this.deps.nodes().filter((other) => other !== node);
+    return [...leaderlessReplicasOf(node.host)].every(([shardId, { state }]) =>
+      otherNodes.some((other) => {
+        const otherReplica = leaderlessReplicasOf(other.host).get(shardId);
+        return otherReplica?.isComplete === true && otherReplica.state.clock.includes(state.clock);
       }),
     );
   }
 
   /** Checks that no write is lost and that the replicas are equal. */
-  async judge(untilMs: number): Promise<void> {
-    const { world, buckets, nodes, members = nodes } = this.parts;
-    let nextLookMs = 0;
-    let left: string | undefined = '';
+  async checkFinalState(untilMs: number): Promise<void> {
+    const { world, buckets, nodes, members = nodes } = this.deps;
+    let nextCheckMs = 0;
+    let unsettledReason: string | undefined = '';
     const isSettled = (): boolean => {
-      if (world.nowMs < nextLookMs) return false;
-      nextLookMs = world.nowMs + 50;
-      const before = left;
-      left = this.clients.isIdle ? leftOfCopies(this.parts.map(), members()) : 'clients wait for answers';
-      if (!this.clocks.areRight) left ??= 'a node goes by a wrong time';
-      if (left !== undefined && left !== before) this.parts.trace('check', left);
-      return left === undefined;
+      if (world.nowMs < nextCheckMs) return false;
+      nextCheckMs = world.nowMs + 50;
+      const previousReason = unsettledReason;
+      unsettledReason = this.clients.isIdle
+        ? leaderlessUnsettledReason(this.deps.map(), members())
+        : 'clients wait for answers';
+      if (!this.clocks.areAllCorrect) unsettledReason ??= 'a node goes by a wrong time';
+      if (unsettledReason !== undefined && unsettledReason !== previousReason)
+        this.deps.trace('check', unsettledReason);
+      return unsettledReason === undefined;
     };
     await world.runUntil(untilMs, isSettled);
-    if (left !== undefined) throw new Violation('liveness', `leaderless copies: ${left}`);
+    if (unsettledReason !== undefined) throw new Violation('liveness', `leaderless copies: ${unsettledReason}`);
     this.isSettled = true;
-    for (const acknowledged of this.clients.acknowledged) this.judgeAcknowledged(acknowledged);
-    await this.compareCopies();
-    const keys = new Set([...this.ledger.names].map((name) => name));
-    let reads = 0;
+    for (const acknowledged of this.clients.acknowledged) this.checkAcknowledged(acknowledged);
+    await this.compareReplicas();
+    const keys = new Set([...this.ledger.keyNames].map((name) => name));
+    let pendingReads = 0;
     for (const name of keys) {
       const bucket = buckets.find(({ id }) => id === bucketOfName(name));
       if (bucket === undefined) continue;
       for (const node of members().filter(({ isServing }) => isServing)) {
         for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
-          reads++;
+          pendingReads++;
           this.clients.read(bucket, keyOfName(name).key.toString(), level, node).then(
-            () => reads--,
+            () => pendingReads--,
             (error: unknown) => world.fail(error),
           );
         }
       }
     }
-    await world.runUntil(world.nowMs + 10_000, () => reads === 0);
-    if (reads > 0) throw new Violation('liveness', 'leaderless buckets are not read');
-    await world.runUntil(world.nowMs + 10_000, () => !this.clients.isOwed);
+    await world.runUntil(world.nowMs + 10_000, () => pendingReads === 0);
+    if (pendingReads > 0) throw new Violation('liveness', 'leaderless buckets are not read');
+    await world.runUntil(world.nowMs + 10_000, () => !this.clients.hasPendingAttempts);
   }
 
-  private judgeAcknowledged({ deed, copies, atMs }: Acknowledged): void {
+  private checkAcknowledged({ write, replicaCount, atMs }: AcknowledgedWrite): void {
     // Every disk that held the write was damaged.
-    if (deed.forgottenBy.size >= copies) return;
-    const shard = this.shardOf(deed.name);
-    for (const node of this.replicasOf(shard)) {
-      if (copiesOf(node.host).get(shard.id)?.copy.clock.has(deed.actor, deed.number) === true) continue;
-      const what = `${describe(deed)}, answered at ${atMs.toFixed(0)} ms with ${copies} copies`;
-      throw new Violation('durability', `${node.id} has lost ${what}`);
+    if (write.forgottenBy.size >= replicaCount) return;
+    const shard = this.shardOf(write.name);
+    for (const node of this.replicaNodesOf(shard)) {
+      if (leaderlessReplicasOf(node.host).get(shard.id)?.state.clock.has(write.actor, write.counter) === true) continue;
+      const description = `${describeWrite(write)}, answered at ${atMs.toFixed(0)} ms with ${replicaCount} copies`;
+      throw new Violation('durability', `${node.id} has lost ${description}`);
     }
   }
 
   private shardOf(name: string): MapShard {
-    const { shards } = this.parts.map();
-    const at = arcAt(
+    const { shards } = this.deps.map();
+    const shardIndex = arcIndexAt(
       shards.map(({ arcStart }) => arcStart),
       ringHash(keyOfName(name).key),
     );
-    return shards[at] as MapShard;
+    return shards[shardIndex] as MapShard;
   }
 
   /** Checks that the replicas of each key have the same entries. */
-  private async compareCopies(): Promise<void> {
-    for (const name of this.ledger.names) {
+  private async compareReplicas(): Promise<void> {
+    for (const name of this.ledger.keyNames) {
       const shard = this.shardOf(name);
       const objects = new Map<SimNode, CrdtObject>();
-      for (const node of this.replicasOf(shard)) objects.set(node, await this.objectOf(node, shard.id, name));
+      for (const node of this.replicaNodesOf(shard)) objects.set(node, await this.objectOf(node, shard.id, name));
       // A value may expire between two reads, so all objects are compared as of the last one.
       const states = new Map([...objects].map(([node, object]) => [this.stateOf(object), node]));
       if (states.size < 2) continue;
-      const all = [...states].map(([state, { id }]) => `${id} ${state}`);
-      throw new Violation('convergence', `copies of ${name.slice(1)} differ:\n  ${all.join('\n  ')}`);
+      const descriptions = [...states].map(([state, { id }]) => `${id} ${state}`);
+      throw new Violation('convergence', `copies of ${name.slice(1)} differ:\n  ${descriptions.join('\n  ')}`);
     }
   }
 
   private async objectOf(node: SimNode, shardId: ShardId, name: string): Promise<CrdtObject> {
-    const { world } = this.parts;
-    const copy = copiesOf(node.host).get(shardId) as StoredReplica;
-    let found: CrdtObject | undefined;
-    node.life?.run(() =>
-      copy.look(keyOfName(name), (object) => {
-        found = object;
+    const { world } = this.deps;
+    const replica = leaderlessReplicasOf(node.host).get(shardId) as StoredReplica;
+    let storedObject: CrdtObject | undefined;
+    node.process?.run(() =>
+      replica.readObject(keyOfName(name), (object) => {
+        storedObject = object;
       }),
     );
-    await world.runUntil(world.nowMs + 5000, () => found !== undefined);
-    if (found === undefined) throw new Violation('liveness', `${node.id} does not find a key`);
-    return found;
+    await world.runUntil(world.nowMs + 5000, () => storedObject !== undefined);
+    if (storedObject === undefined) throw new Violation('liveness', `${node.id} does not find a key`);
+    return storedObject;
   }
 
   /** Ignores entries, and their tombstones, that may have expired by some node's clock. */
   private stateOf({ entries }: CrdtObject): string {
-    const there = entries.filter(
+    const liveEntries = entries.filter(
       ({ expiresAtMs, isDeleted }) => !isDeleted && (expiresAtMs === 0 || expiresAtMs > this.clocks.removedUpToMs),
     );
-    return JSON.stringify(there.map(({ value, ...entry }) => ({ ...entry, value: value.toString('latin1') })));
+    return JSON.stringify(liveEntries.map(({ value, ...entry }) => ({ ...entry, value: value.toString('latin1') })));
   }
 
   /** Checks what deleted keys and handed-off shards left in the engines. */
-  judgeRemains(): void {
-    for (const node of this.parts.nodes()) {
+  checkLeftovers(): void {
+    for (const node of this.deps.nodes()) {
       for (const [key] of node.machine.engine.dump()) {
         if (key[0] !== leaderlessTag) continue;
-        const remains = this.remainsAt(node, key.subarray(1));
-        if (remains !== undefined) throw new Violation('remains', `${node.id} keeps ${remains}`);
+        const leftover = this.leftoverAt(node, key.subarray(1));
+        if (leftover !== undefined) throw new Violation('remains', `${node.id} keeps ${leftover}`);
       }
     }
   }
 
-  private remainsAt(node: SimNode, key: Buffer): string | undefined {
-    const { map } = this.parts;
+  private leftoverAt(node: SimNode, key: Buffer): string | undefined {
+    const { map } = this.deps;
     const shardId = key[0] === systemTag ? key.readUInt16BE(1) : undefined;
     const shard = shardId === undefined ? undefined : map().shards.find(({ id }) => id === shardId);
-    if (shard !== undefined && !this.replicasOf(shard).includes(node)) return `a record of shard ${shard.id}`;
+    if (shard !== undefined && !this.replicaNodesOf(shard).includes(node)) return `a record of shard ${shard.id}`;
     if (key[0] !== dataTag) return undefined;
     const name = String.fromCharCode(key.readUInt16BE(1)) + key.subarray(dataHeaderBytes - 1).toString('latin1');
-    return this.replicasOf(this.shardOf(name)).includes(node) ? undefined : `${name.slice(1)}, which is not its own`;
+    return this.replicaNodesOf(this.shardOf(name)).includes(node)
+      ? undefined
+      : `${name.slice(1)}, which is not its own`;
   }
 }

@@ -4,8 +4,8 @@ import { ReplicaMaintenance } from '../../src/node/leaderless/anti-entropy/maint
 import { WriteCoordinator } from '../../src/node/leaderless/coordinator/writes.js';
 import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
 import { EntryKind } from '../../src/node/leaderless/crdt/entry.js';
-import { noContext } from '../../src/node/leaderless/crdt/version-vector.js';
-import { Leaderless } from '../../src/node/leaderless/index.js';
+import { emptyVector } from '../../src/node/leaderless/crdt/version-vector.js';
+import { LeaderlessService } from '../../src/node/leaderless/index.js';
 import { ClusterTime } from '../../src/node/leaderless/nodes/cluster-time.js';
 import type { Journal } from '../../src/node/leaderless/replicas/journal.js';
 import { ReplicaSet } from '../../src/node/leaderless/replicas/replica-set.js';
@@ -14,30 +14,30 @@ import { OperationKind } from '../../src/protocol/wire/index.js';
 import { setReadonly } from './patching.js';
 
 /** More than the number of nodes, so that an actor modulo this number identifies its node. */
-const mostNodes = 32;
+const maxNodes = 32;
 
 /**
  * A restarted node reuses its previous actor from the last counter on its disk, although peers may have seen a higher
  * one.
  */
 function actorKeptOverRestart(): void {
-  const nodes = new WeakMap<object, number>();
-  const { start } = Leaderless;
-  Leaderless.start = (parts, options) => {
-    nodes.set(parts.store, Number(options.nodeId.slice(1)));
-    return start.call(Leaderless, parts, options);
+  const nodeNumbers = new WeakMap<object, number>();
+  const { start } = LeaderlessService;
+  LeaderlessService.start = (deps, options) => {
+    nodeNumbers.set(deps.store, Number(options.nodeId.slice(1)));
+    return start.call(LeaderlessService, deps, options);
   };
-  const open = ReplicaSet.prototype['openCopy'];
-  ReplicaSet.prototype['openCopy'] = async function (...opened) {
-    const held = await open.apply(this, opened);
-    const { copy } = held;
-    const { store } = this['parts'];
-    const node = nodes.get(store) ?? 0;
-    const earlier = [...copy.clock.base.keys()].filter((actor) => actor % mostNodes === node);
-    const actor = earlier.at(-1) ?? copy.actor - (copy.actor % mostNodes) + node;
-    setReadonly(copy, 'actor', actor);
-    copy.given = copy.clock.base.get(actor) ?? 0;
-    return held;
+  const open = ReplicaSet.prototype['openReplica'];
+  ReplicaSet.prototype['openReplica'] = async function (...args) {
+    const replica = await open.apply(this, args);
+    const { state } = replica;
+    const { store } = this['deps'];
+    const node = nodeNumbers.get(store) ?? 0;
+    const earlierActors = [...state.clock.base.keys()].filter((actor) => actor % maxNodes === node);
+    const actor = earlierActors.at(-1) ?? state.actor - (state.actor % maxNodes) + node;
+    setReadonly(state, 'actor', actor);
+    state.lastCounter = state.clock.base.get(actor) ?? 0;
+    return replica;
   };
 }
 
@@ -45,55 +45,60 @@ function actorKeptOverRestart(): void {
 function clockBeforeDisk(): void {
   const { start } = ClockExchange.prototype;
   ClockExchange.prototype.start = function (this: ClockExchange) {
-    const parts = this['parts'];
-    const journal: Journal = Object.create(parts.journal);
+    const deps = this['deps'];
+    const journal: Journal = Object.create(deps.journal);
     journal.afterDurable = (action) => action();
-    setReadonly(this, 'parts', { ...parts, journal });
+    setReadonly(this, 'deps', { ...deps, journal });
     start.call(this);
   };
 }
 
 /** A key's causal context is stripped before the node clock covers it. */
 function contextStrippedTooEarly(): void {
-  const keep = ReplicaState.prototype['keep'];
-  ReplicaState.prototype['keep'] = function (key, { entries }) {
-    return keep.call(this, key, { entries, context: noContext });
+  const keep = ReplicaState.prototype['put'];
+  ReplicaState.prototype['put'] = function (key, { entries }) {
+    return keep.call(this, key, { entries, context: emptyVector });
   };
 }
 
 /** With every parcel, a replica adopts its sender's node clock without having the sender's other objects. */
 function clockWithoutObjects(): void {
   const { receive } = ReplicaState.prototype;
-  ReplicaState.prototype.receive = function (this: ReplicaState, parcel) {
-    const done = receive.call(this, parcel);
-    for (const [actor, number] of parcel.seen) for (let at = 1; at <= number; at++) this.clock.add(actor, at);
-    return done;
+  ReplicaState.prototype.receive = function (this: ReplicaState, updateBatch) {
+    const result = receive.call(this, updateBatch);
+    for (const [actor, number] of updateBatch.seenDots)
+      for (let counter = 1; counter <= number; counter++) this.clock.add(actor, counter);
+    return result;
   };
 }
 
 /** A fallback replica deletes its data at the first response of a replica, whether or not the handoff is complete. */
 function removedBeforeGiven(): void {
-  const settle = ClockExchange.prototype['settle'];
-  ClockExchange.prototype['settle'] = function (copy) {
-    const { places, copies } = this['parts'];
-    const { shardId } = copy;
-    const hasAnswered = places.replicasOf(shardId).some((node) => this.clockOf(node, shardId) !== undefined);
-    if (!places.isReplica(shardId) && hasAnswered) copies.remove(shardId);
-    else settle.call(this, copy);
+  const settle = ClockExchange.prototype['reconcile'];
+  ClockExchange.prototype['reconcile'] = function (replica) {
+    const { preferenceList, localReplicas } = this['deps'];
+    const { shardId } = replica;
+    const hasResponded = preferenceList.replicasOf(shardId).some((node) => this.clockOf(node, shardId) !== undefined);
+    if (!preferenceList.isReplica(shardId) && hasResponded) localReplicas.remove(shardId);
+    else settle.call(this, replica);
   };
 }
 
 /** When two registers have the same timestamp, each side keeps its own. */
 function tieKeptLocally(): void {
-  const merge = ReplicaState.prototype['mergedWith'];
-  ReplicaState.prototype['mergedWith'] = function (item, seen) {
+  const merge = ReplicaState.prototype['mergeItem'];
+  ReplicaState.prototype['mergeItem'] = function (item, seen) {
     const { object } = item;
     if (object === undefined) return undefined;
-    const own = this['objects'].find(item.key);
+    const localObject = this['objects'].find(item.key);
     const isTied = ({ kind, field, timeUs, actor }: CrdtObject['entries'][number]): boolean =>
       kind === EntryKind.Register &&
-      own.entries.some(
-        (one) => one.kind === kind && one.field === field && one.timeUs === timeUs && one.actor !== actor,
+      localObject.entries.some(
+        (localEntry) =>
+          localEntry.kind === kind &&
+          localEntry.field === field &&
+          localEntry.timeUs === timeUs &&
+          localEntry.actor !== actor,
       );
     const entries = object.entries.filter((entry) => !isTied(entry));
     return merge.call(this, { ...item, object: { ...object, entries } }, seen);
@@ -103,19 +108,19 @@ function tieKeptLocally(): void {
 /** A node stamps writes by its own wall clock, whatever its peers' clocks say. */
 function ownClockTrusted(): void {
   ClusterTime.prototype.wallMs = function (this: ClusterTime) {
-    return this.local.wallMs();
+    return this.localClock.wallMs();
   };
 }
 
 /** A replica removes what has expired by its own wall clock. */
 function expiryByOneClock(): void {
   ClusterTime.prototype.expiredUpToMs = function (this: ClusterTime) {
-    return this.local.wallMs();
+    return this.localClock.wallMs();
   };
   const { start } = ReplicaMaintenance.prototype;
   ReplicaMaintenance.prototype.start = function (this: ReplicaMaintenance) {
-    const parts = this['parts'];
-    setReadonly(this, 'parts', { ...parts, clock: parts.time.local });
+    const deps = this['deps'];
+    setReadonly(this, 'deps', { ...deps, clock: deps.clusterTime.localClock });
     start.call(this);
   };
 }
@@ -123,8 +128,8 @@ function expiryByOneClock(): void {
 /** An increment ignores the TTL of its bucket. */
 function counterNeverExpires(): void {
   const ttlOf = WriteCoordinator.prototype['ttlOf'];
-  WriteCoordinator.prototype['ttlOf'] = function (asked) {
-    return asked.operation.kind === OperationKind.Increment ? 0 : ttlOf.call(this, asked);
+  WriteCoordinator.prototype['ttlOf'] = function (request) {
+    return request.operation.kind === OperationKind.Increment ? 0 : ttlOf.call(this, request);
   };
 }
 

@@ -6,53 +6,54 @@ import type { ShardId } from '../../src/base/index.js';
 import { ClockExchange } from '../../src/node/leaderless/anti-entropy/clock-exchange.js';
 import type { NodeClock } from '../../src/node/leaderless/crdt/node-clock.js';
 import { Violation } from './checks.js';
-import { copiesOf } from './leaderless-buckets.js';
+import { leaderlessReplicasOf } from './leaderless-buckets.js';
 import type { SimNode } from './sim-node.js';
 
-type ToldClock = { readonly shardId: ShardId; readonly clock: NodeClock };
+type AdvertisedClock = { readonly shardId: ShardId; readonly clock: NodeClock };
 
 /** The hook of the current run in this process. */
-let onTold: ((clocks: readonly ToldClock[]) => void) | undefined;
+let onAdvertised: ((clocks: readonly AdvertisedClock[]) => void) | undefined;
 
-type Write = (writer: unknown, clocks: readonly ToldClock[]) => void;
-const write = Reflect.get(ClockExchange.prototype, 'write') as Write;
-Object.defineProperty(ClockExchange.prototype, 'write', {
-  value(this: ClockExchange, ...[writer, clocks]: Parameters<Write>) {
-    onTold?.(clocks);
+type WriteClocks = (writer: unknown, clocks: readonly AdvertisedClock[]) => void;
+const write = Reflect.get(ClockExchange.prototype, 'writeClocks') as WriteClocks;
+Object.defineProperty(ClockExchange.prototype, 'writeClocks', {
+  value(this: ClockExchange, ...[writer, clocks]: Parameters<WriteClocks>) {
+    onAdvertised?.(clocks);
     write.call(this, writer, clocks);
   },
 });
 
-export class ToldClocks {
+export class AdvertisedClockCheck {
   /** The last advertised node clock, by node and shard. */
-  private readonly told = new Map<string, Map<ShardId, NodeClock>>();
-  private readonly lives = new WeakMap<SimNode, SimNode['life']>();
+  private readonly advertised = new Map<string, Map<ShardId, NodeClock>>();
+  private readonly checkedProcesses = new WeakMap<SimNode, SimNode['process']>();
 
-  /** `running` returns the node whose code is running. */
-  constructor(private readonly running: () => string) {}
+  /** `currentNode` returns the node whose code is running. */
+  constructor(private readonly currentNode: () => string) {}
 
   open(): void {
-    onTold = (clocks) => {
-      const node = this.running();
-      const known = this.told.get(node) ?? new Map<ShardId, NodeClock>();
-      this.told.set(node, known);
-      for (const { shardId, clock } of clocks) known.set(shardId, clock);
+    onAdvertised = (clocks) => {
+      const node = this.currentNode();
+      const nodeClocks = this.advertised.get(node) ?? new Map<ShardId, NodeClock>();
+      this.advertised.set(node, nodeClocks);
+      for (const { shardId, clock } of clocks) nodeClocks.set(shardId, clock);
     };
   }
 
   close(): void {
-    onTold = undefined;
+    onAdvertised = undefined;
   }
 
   /** Call after every event of a node. Checks once per incarnation, when its replicas are loaded. */
   observe(node: SimNode): void {
-    if (this.lives.get(node) === node.life) return;
-    const copies = copiesOf(node.host);
-    if (copies.size === 0) return;
-    this.lives.set(node, node.life);
-    for (const [shardId, clock] of this.told.get(node.id) ?? []) {
-      const held = copies.get(shardId);
-      if (held === undefined || !held.isWhole || held.isDoubted || held.copy.clock.includes(clock)) continue;
+    if (this.checkedProcesses.get(node) === node.process) return;
+    const replicas = leaderlessReplicasOf(node.host);
+    if (replicas.size === 0) return;
+    this.checkedProcesses.set(node, node.process);
+    for (const [shardId, clock] of this.advertised.get(node.id) ?? []) {
+      const replica = replicas.get(shardId);
+      if (replica === undefined || !replica.isComplete || replica.isDamaged || replica.state.clock.includes(clock))
+        continue;
       throw new Violation('durability', `${node.id} has lost something of shard ${shardId} that it told others it had`);
     }
   }

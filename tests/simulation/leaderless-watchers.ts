@@ -3,18 +3,18 @@
  * last response. Once the faults end and the replicas converge, each local copy must match them.
  */
 import { isRingraftError, type Random, randomBetween } from '../../src/base/index.js';
-import type { WatchAnswer, WatchEvent } from '../../src/node/watch/index.js';
+import type { WatchResponseEvent, WatchResult } from '../../src/node/watch/index.js';
 import type { MapBucket } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
-import type { Serving, ServingWatches } from './serving-watches.js';
-import { pagesOf } from './watch-load.js';
-import type { World } from './world.js';
+import type { NodeWatchService, WatchServices } from './serving-watches.js';
+import { pageFormatOf } from './watch-load.js';
+import type { SimWorld } from './world.js';
 
-export type LeaderlessWatchersParts = {
-  readonly world: World;
-  readonly serving: ServingWatches;
+export type LeaderlessWatchersDeps = {
+  readonly world: SimWorld;
+  readonly watchServices: WatchServices;
   readonly buckets: readonly MapBucket[];
-  readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
 };
 
 const maxOverdueMs = 2500;
@@ -25,9 +25,9 @@ const textOf = (values: readonly Buffer[]): string =>
     .sort()
     .join(' ');
 
-class Watcher {
+class LeaderlessWatcher {
   since: string | undefined;
-  private held = new Map<string, string>();
+  private localCopy = new Map<string, string>();
 
   constructor(
     readonly bucket: MapBucket,
@@ -35,19 +35,19 @@ class Watcher {
     readonly goesOffline: boolean,
   ) {}
 
-  hear(events: readonly WatchEvent[], answer: WatchAnswer): void {
-    if (answer.isReset) this.held = new Map();
+  onResponse(events: readonly WatchResponseEvent[], response: WatchResult): void {
+    if (response.isReset) this.localCopy = new Map();
     for (const { op, key, value, siblings, expiresAtMs } of events) {
       const name = key.toString('latin1');
       // Watchers get no expiry events, so values with a TTL are not kept.
-      if (op === 'put' && expiresAtMs === 0) this.held.set(name, textOf(siblings ?? [value as Buffer]));
-      else this.held.delete(name);
+      if (op === 'put' && expiresAtMs === 0) this.localCopy.set(name, textOf(siblings ?? [value as Buffer]));
+      else this.localCopy.delete(name);
     }
-    this.since = answer.since;
+    this.since = response.since;
   }
 
-  get all(): string {
-    return [...this.held]
+  get contents(): string {
+    return [...this.localCopy]
       .map(([key, value]) => `${key}=${value}`)
       .sort()
       .join('; ');
@@ -56,19 +56,22 @@ class Watcher {
 
 export class LeaderlessWatchers {
   private readonly random: Random;
-  private readonly watchers: readonly Watcher[];
+  private readonly watchers: readonly LeaderlessWatcher[];
   private isStopped = false;
-  private isJudging = false;
-  answers = 0;
+  private isFinalCheck = false;
+  responseCount = 0;
 
-  constructor(private readonly parts: LeaderlessWatchersParts) {
-    this.random = parts.world.fork();
-    this.watchers = parts.buckets.flatMap((bucket) => [new Watcher(bucket, false), new Watcher(bucket, true)]);
+  constructor(private readonly deps: LeaderlessWatchersDeps) {
+    this.random = deps.world.fork();
+    this.watchers = deps.buckets.flatMap((bucket) => [
+      new LeaderlessWatcher(bucket, false),
+      new LeaderlessWatcher(bucket, true),
+    ]);
   }
 
   start(): void {
     for (const watcher of this.watchers) {
-      void this.watch(watcher).catch((error: unknown) => this.parts.world.fail(error));
+      void this.watch(watcher).catch((error: unknown) => this.deps.world.fail(error));
     }
   }
 
@@ -81,42 +84,42 @@ export class LeaderlessWatchers {
   }
 
   private wait(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.parts.world.at(ms, resolve));
+    return new Promise((resolve) => void this.deps.world.schedule(ms, resolve));
   }
 
-  private async watch(watcher: Watcher): Promise<void> {
+  private async watch(watcher: LeaderlessWatcher): Promise<void> {
     while (!this.isStopped) {
-      while (watcher.goesOffline && watcher.all !== '' && !this.isJudging) await this.wait(200);
-      const { there } = this.parts.serving;
-      if (there.length === 0 || this.between(0, 9) === 0) await this.wait(this.between(1, 500));
-      if (there.length > 0) await this.ask(watcher, there[this.between(0, there.length - 1)] as Serving);
+      while (watcher.goesOffline && watcher.contents !== '' && !this.isFinalCheck) await this.wait(200);
+      const { live } = this.deps.watchServices;
+      if (live.length === 0 || this.between(0, 9) === 0) await this.wait(this.between(1, 500));
+      if (live.length > 0) await this.poll(watcher, live[this.between(0, live.length - 1)] as NodeWatchService);
     }
   }
 
-  private async ask(watcher: Watcher, { id, life, watches }: Serving): Promise<void> {
-    const { world, trace } = this.parts;
+  private async poll(watcher: LeaderlessWatcher, { id, process, watches }: NodeWatchService): Promise<void> {
+    const { world, trace } = this.deps;
     const timeoutMs = this.between(0, 1) === 0 ? 30 : 500;
-    const pages = pagesOf(this.between(0, 1) === 0 ? 2 : 100);
+    const pageFormat = pageFormatOf(this.between(0, 1) === 0 ? 2 : 100);
     const selection = { prefix: Buffer.alloc(0), isExact: false };
-    const question = { bucket: watcher.bucket, selection, since: watcher.since, timeoutMs, isFresh: false, pages };
-    let isOver = false;
+    const query = { bucket: watcher.bucket, selection, since: watcher.since, timeoutMs, isFresh: false, pageFormat };
+    let isDone = false;
     await new Promise<void>((resolve) => {
       const end = (): void => {
-        isOver = true;
+        isDone = true;
         resolve();
       };
-      life.run(() => {
-        watches.answer(question).then(
-          (answer) => {
+      process.run(() => {
+        watches.watchOnce(query).then(
+          (response) => {
             // Some responses get lost, but not once the watchers have a limited time to catch up.
-            if (isOver || (this.between(0, 19) === 0 && !this.isJudging)) return;
-            this.answers++;
+            if (isDone || (this.between(0, 19) === 0 && !this.isFinalCheck)) return;
+            this.responseCount++;
             trace(id, 'told a watcher', {
               bucket: watcher.bucket.name,
-              keys: answer.events.length,
-              reset: answer.isReset,
+              keys: response.events.length,
+              reset: response.isReset,
             });
-            watcher.hear(answer.events, answer);
+            watcher.onResponse(response.events, response);
             end();
           },
           (error: unknown) => {
@@ -125,39 +128,43 @@ export class LeaderlessWatchers {
           },
         );
       });
-      world.at(timeoutMs + maxOverdueMs, end);
+      world.schedule(timeoutMs + maxOverdueMs, end);
     });
   }
 
   /** Call after the replicas have converged. */
-  async judge(): Promise<void> {
-    const { world, serving } = this.parts;
-    this.isJudging = true;
-    const there = new Map<MapBucket, string>();
-    const look = async (): Promise<void> => {
-      for (const bucket of this.parts.buckets) there.set(bucket, await heldOf(serving.there[0] as Serving, bucket));
+  async checkFinalState(): Promise<void> {
+    const { world, watchServices } = this.deps;
+    this.isFinalCheck = true;
+    const contentsByBucket = new Map<MapBucket, string>();
+    const scanBuckets = async (): Promise<void> => {
+      for (const bucket of this.deps.buckets)
+        contentsByBucket.set(bucket, await scanContents(watchServices.live[0] as NodeWatchService, bucket));
     };
-    let isLooked = false;
-    look().then(
+    let isScanned = false;
+    scanBuckets().then(
       () => {
-        isLooked = true;
+        isScanned = true;
       },
       (error: unknown) => world.fail(error),
     );
-    await world.runUntil(world.nowMs + maxBehindMs, () => isLooked);
-    const isEqual = (watcher: Watcher): boolean => watcher.all === there.get(watcher.bucket);
+    await world.runUntil(world.nowMs + maxBehindMs, () => isScanned);
+    const isEqual = (watcher: LeaderlessWatcher): boolean => watcher.contents === contentsByBucket.get(watcher.bucket);
     await world.runUntil(world.nowMs + maxBehindMs, () => this.watchers.every(isEqual));
-    const other = this.watchers.find((watcher) => !isEqual(watcher));
-    if (other === undefined) return;
-    const { name } = other.bucket;
-    throw new Violation('watch', `bucket ${name} has ${there.get(other.bucket)}, who watches it ${other.all}`);
+    const mismatched = this.watchers.find((watcher) => !isEqual(watcher));
+    if (mismatched === undefined) return;
+    const { name } = mismatched.bucket;
+    throw new Violation(
+      'watch',
+      `bucket ${name} has ${contentsByBucket.get(mismatched.bucket)}, who watches it ${mismatched.contents}`,
+    );
   }
 }
 
-async function heldOf({ client }: Serving, { name }: MapBucket): Promise<string> {
-  const all: string[] = [];
+async function scanContents({ client }: NodeWatchService, { name }: MapBucket): Promise<string> {
+  const lines: string[] = [];
   for await (const { key, value, siblings, expiresAtMs } of client.scan(name, { withExpiry: true })) {
-    if (expiresAtMs === undefined) all.push(`${key.toString('latin1')}=${textOf(siblings ?? [value])}`);
+    if (expiresAtMs === undefined) lines.push(`${key.toString('latin1')}=${textOf(siblings ?? [value])}`);
   }
-  return all.sort().join('; ');
+  return lines.sort().join('; ');
 }

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { OperationKind } from '../../src/protocol/wire/index.js';
-import { copiesOf } from './leaderless-buckets.js';
-import { askAt, copiesRest } from './leaderless-scenario.js';
+import { leaderlessReplicasOf } from './leaderless-buckets.js';
+import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 
 const K = OperationKind;
@@ -15,9 +15,9 @@ async function withOneBehind(s: Scenario, value: string) {
   const [first, , third] = s.nodes;
   if (first === undefined || third === undefined) throw new Error('there are three nodes');
   const put = (what: string): Promise<unknown> =>
-    askAt(s, first, { bucket: 'siblings', key: 'k', kind: K.Put, value: what });
+    sendTo(s, first, { bucket: 'siblings', key: 'k', kind: K.Put, value: what });
   await put('old');
-  await copiesRest(s);
+  await untilReplicasConverge(s);
   s.isolate([third.id]);
   await put(value);
   return { first, third };
@@ -30,17 +30,18 @@ test(
     if (first === undefined || third === undefined) throw new Error('there are three nodes');
     const keys = Array.from({ length: 20 }, (_, at) => `key-${at}`);
     const putAll = async (value: string): Promise<void> => {
-      for (const key of keys) await askAt(s, first, { bucket: 'siblings', key, kind: K.Put, value: value.repeat(300) });
+      for (const key of keys)
+        await sendTo(s, first, { bucket: 'siblings', key, kind: K.Put, value: value.repeat(300) });
     };
     await putAll('old');
     // All of them are in the engine, and few in memory.
-    await s.run(1000);
+    await s.runFor(1000);
     s.isolate([third.id]);
     await putAll('new');
-    s.mend();
-    await copiesRest(s);
+    s.healPartitions();
+    await untilReplicasConverge(s);
     for (const key of keys) {
-      const { result } = await askAt(s, third, { bucket: 'siblings', key, kind: K.Get });
+      const { result } = await sendTo(s, third, { bucket: 'siblings', key, kind: K.Get });
       t.is(String(result.value), 'new'.repeat(300));
     }
   }),
@@ -52,20 +53,20 @@ test(
     const [first, , third] = s.nodes;
     if (first === undefined || third === undefined) throw new Error('there are three nodes');
     const keys = Array.from({ length: 10 }, (_, at) => `key-${at}`);
-    for (const key of keys) await askAt(s, first, { bucket: 'siblings', key, kind: K.Put, value: `of ${key}` });
-    await s.run(1000);
+    for (const key of keys) await sendTo(s, first, { bucket: 'siblings', key, kind: K.Put, value: `of ${key}` });
+    await s.runFor(1000);
     third.crash(false);
     third.machine.damageValues(1);
     t.true(third.machine.engine.isDamaged);
     third.start();
     await s.until(() => third.isServing, 2000, 'it starts');
     for (const key of keys) {
-      const { result } = await askAt(s, third, { bucket: 'siblings', key, kind: K.Get });
+      const { result } = await sendTo(s, third, { bucket: 'siblings', key, kind: K.Get });
       t.is(String(result.value), `of ${key}`);
     }
-    await copiesRest(s);
+    await untilReplicasConverge(s);
     t.false(third.machine.engine.isDamaged);
-    t.true(s.logged('a leaderless value is unreadable') > 0);
+    t.true(s.logCount('a leaderless value is unreadable') > 0);
   }),
 );
 
@@ -74,23 +75,23 @@ test(
   scenario({ isLeaderless: true }, async (t, s) => {
     const { first, third } = await withOneBehind(s, 'new');
     // The node receives the value and crashes before it is durable.
-    s.hang(third, 5000);
-    s.mend();
+    s.hangDisk(third, 5000);
+    s.healPartitions();
     const hasNew = (): boolean =>
-      [...copiesOf(third.host).values()].some(({ copy }) => {
-        const [held] = [...copiesOf(first.host).values()];
-        return held !== undefined && copy.clock.includes(held.copy.clock);
+      [...leaderlessReplicasOf(third.host).values()].some(({ state }) => {
+        const [held] = [...leaderlessReplicasOf(first.host).values()];
+        return held !== undefined && state.clock.includes(held.state.clock);
       });
     await s.until(hasNew, 5000, 'it is given what it lacks');
     third.crash(true);
-    third.machine.weather.hangsUntilMs = 0;
+    third.machine.faults.hangsUntilMs = 0;
     third.start();
-    await copiesRest(s);
-    const { result } = await askAt(s, third, { bucket: 'siblings', key: 'k', kind: K.Get });
+    await untilReplicasConverge(s);
+    const { result } = await sendTo(s, third, { bucket: 'siblings', key: 'k', kind: K.Get });
     t.is(String(result.value), 'new');
     // Judging by that node's clock alone, the value would count as replaced without ever being seen.
-    const answer = await askAt(s, first, { bucket: 'siblings', key: 'k', kind: K.Get });
-    t.is(String(answer.result.value), 'new');
+    const response = await sendTo(s, first, { bucket: 'siblings', key: 'k', kind: K.Get });
+    t.is(String(response.result.value), 'new');
   }),
 );
 
@@ -99,18 +100,18 @@ test(
   scenario({ isLeaderless: true, segmentBytes: 1024 * 1024 }, async (t, s) => {
     const [first, , third] = s.nodes;
     if (first === undefined || third === undefined) throw new Error('there are three nodes');
-    const add = (value: string): Promise<unknown> => askAt(s, first, { bucket: 'set', key: 'k', kind: K.Add, value });
+    const add = (value: string): Promise<unknown> => sendTo(s, first, { bucket: 'set', key: 'k', kind: K.Add, value });
     for (const value of ['red', 'green']) await add(value);
-    await s.run(1000);
+    await s.runFor(1000);
     // This is in its log, and not in its engine yet.
     await add('blue');
     third.crash(false);
     third.machine.damageValues(1);
     third.start();
     await s.until(() => third.isServing, 2000, 'it starts');
-    await copiesRest(s);
+    await untilReplicasConverge(s);
     for (const node of s.nodes) {
-      const { result } = await askAt(s, node, { bucket: 'set', key: 'k', kind: K.Get });
+      const { result } = await sendTo(s, node, { bucket: 'set', key: 'k', kind: K.Get });
       t.is(String(result.value), '["blue","green","red"]');
     }
   }),
@@ -128,19 +129,19 @@ test(
     third.start();
     await s.until(() => third.isServing, 2000, 'it starts');
     // This node has not yet learned the time of its peers.
-    await askAt(s, third, { bucket: 'newest', key: 'k', kind: K.Put, value: 'ahead' });
+    await sendTo(s, third, { bucket: 'newest', key: 'k', kind: K.Put, value: 'ahead' });
     third.clockFault.wallOffsetMs -= aheadMs;
-    s.mend();
-    await copiesRest(s);
-    const read = await askAt(s, first, { bucket: 'newest', key: 'k', kind: K.Get });
+    s.healPartitions();
+    await untilReplicasConverge(s);
+    const read = await sendTo(s, first, { bucket: 'newest', key: 'k', kind: K.Get });
     t.is(String(read.result.value), 'ahead');
-    const { context } = read.facts ?? {};
+    const { context } = read.metadata ?? {};
     if (context === undefined) throw new Error('an answer has a context');
-    const { result } = await askAt(s, second, { bucket: 'newest', key: 'k', kind: K.Put, value: 'right', context });
+    const { result } = await sendTo(s, second, { bucket: 'newest', key: 'k', kind: K.Put, value: 'right', context });
     t.is(result.message, '');
-    await copiesRest(s);
+    await untilReplicasConverge(s);
     for (const node of s.nodes) {
-      t.is(String((await askAt(s, node, { bucket: 'newest', key: 'k', kind: K.Get })).result.value), 'right');
+      t.is(String((await sendTo(s, node, { bucket: 'newest', key: 'k', kind: K.Get })).result.value), 'right');
     }
   }),
 );
@@ -151,22 +152,22 @@ test(
     const [shard] = s.map.shards;
     const guest = s.nodes.find(({ id }) => !shard?.replicas.some(({ nodeId }) => nodeId === id));
     if (guest === undefined) throw new Error('one of four nodes has no replica');
-    const put = (): ReturnType<typeof askAt> =>
-      askAt(s, guest, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v' });
-    const hasCopy = (): boolean => copiesOf(guest.host).size > 0;
+    const put = (): ReturnType<typeof sendTo> =>
+      sendTo(s, guest, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v' });
+    const hasCopy = (): boolean => leaderlessReplicasOf(guest.host).size > 0;
     // The fallback node is partitioned from the replicas, so it keeps the data long enough to flush it.
     s.isolate([guest.id]);
     await put();
-    await s.run(5000);
-    s.mend();
-    guest.machine.weather.engineMs = 3000;
+    await s.runFor(5000);
+    s.healPartitions();
+    guest.machine.faults.engineWriteMs = 3000;
     await s.until(() => !hasCopy(), 30_000, 'it gives the copy back');
     // The node is now deleting the replica's data.
     const { result } = await put();
     t.is(result.code === 0 ? undefined : result.message, 'this node has no replica of the key yet; retry shortly');
     t.false(result.maybeHappened);
-    guest.machine.weather.engineMs = 0;
-    await s.run(5000);
+    guest.machine.faults.engineWriteMs = 0;
+    await s.runFor(5000);
     t.is((await put()).result.message, '');
   }),
 );
@@ -177,15 +178,15 @@ test(
     const [first] = s.nodes;
     if (first === undefined) throw new Error('there are five nodes');
     const isMissed = async (): Promise<boolean | undefined> => {
-      const { facts } = await askAt(s, first, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v' }, 100);
-      return facts?.isQuorumMissed;
+      const { metadata } = await sendTo(s, first, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v' }, 100);
+      return metadata?.isQuorumMissed;
     };
     t.false(await isMissed());
-    await s.run(2000);
+    await s.runFor(2000);
     first.clockFault.wallOffsetMs -= 10 * 3_600_000;
     // The node must announce its time first, or its peers would treat its messages as hours old.
     t.false(await isMissed());
-    await s.run(2000);
+    await s.runFor(2000);
     t.false(await isMissed());
   }),
 );
@@ -194,15 +195,15 @@ test(
   'a duplicated request with a single response loses no value',
   scenario({ isLeaderless: true }, async (t, s) => {
     const { third } = await withOneBehind(s, 'new value');
-    s.mend();
-    s.network.weather.duplication = 1;
+    s.healPartitions();
+    s.network.faults.duplication = 1;
     let lost = 0;
     // Drop the first response that carries the value.
-    s.network.watch = ({ to, message }) => to !== third.id || !message.payload.includes('new value') || lost++ > 0;
-    await copiesRest(s, 20_000);
+    s.network.intercept = ({ to, message }) => to !== third.id || !message.payload.includes('new value') || lost++ > 0;
+    await untilReplicasConverge(s, 20_000);
     t.true(lost > 0);
-    const { result } = await askAt(s, third, { bucket: 'siblings', key: 'k', kind: K.Get });
+    const { result } = await sendTo(s, third, { bucket: 'siblings', key: 'k', kind: K.Get });
     t.is(String(result.value), 'new value');
-    s.network.watch = () => true;
+    s.network.intercept = () => true;
   }),
 );

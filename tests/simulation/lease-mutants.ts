@@ -12,10 +12,10 @@ import { type Undo, undoable } from './patching.js';
 /** A lease's remaining time follows the wall clock of the current leader. */
 const leaseByLocalClock = (): Undo =>
   undoable([LeaseKeeper], () => {
-    LeaseKeeper.prototype['now'] = function () {
-      const { clock } = this['parts'];
+    LeaseKeeper.prototype['advanceAwakeClock'] = function () {
+      const { clock } = this['deps'];
       if (!(clock instanceof ClusterTime)) throw new TypeError('the lease keeper does not run on cluster time');
-      return clock.local.wallMs();
+      return clock.localClock.wallMs();
     };
   });
 
@@ -42,7 +42,7 @@ const ttlEndsLeasedKey = (): Undo =>
  */
 const restoreDropsLeases = (): Undo =>
   undoable([LeaseTable, LeaseKeeper], () => {
-    LeaseTable.prototype['keyRecordKey'] = function ({ revision }) {
+    LeaseTable.prototype['attachmentRecordKey'] = function ({ revision }) {
       return systemKey(this['shardId'], SystemKind.LeasedKeys, revision);
     };
     LeaseKeeper.prototype['migrate'] = () => {};
@@ -51,7 +51,7 @@ const restoreDropsLeases = (): Undo =>
 /** A bucket that replaced another one grants locks that clients still hold in the old bucket. */
 const restoreGivesHeldLock = (): Undo =>
   undoable([LeaseRules], () => {
-    LeaseRules.prototype.whyWaits = () => undefined;
+    LeaseRules.prototype.checkReplacedBucketLeases = () => undefined;
   });
 
 /** These show only where leases meet a bucket's TTL or a restore. */

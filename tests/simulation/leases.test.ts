@@ -18,12 +18,12 @@ async function hold(s: Scenario): Promise<number> {
   return revision;
 }
 
-const isThere = async (s: Scenario): Promise<boolean> =>
+const exists = async (s: Scenario): Promise<boolean> =>
   (await s.wait(s.client.raw.get(bucket, key, { consistency: 'linearizable' }))) !== undefined;
 
 async function renewFor(s: Scenario, ms: number): Promise<void> {
   for (let passed = 0; passed < ms; passed += 500) {
-    await s.run(500);
+    await s.runFor(500);
     await s.wait(s.client.raw.renew(bucket, name));
   }
 }
@@ -37,10 +37,10 @@ test(
       leader.crash(true);
       await renewFor(s, 4000);
       leader.start();
-      t.true(await isThere(s));
+      t.true(await exists(s));
     }
-    await s.run(ttlMs + 1500);
-    t.false(await isThere(s));
+    await s.runFor(ttlMs + 1500);
+    t.false(await exists(s));
     const error = await s.wait(s.client.raw.renew(bucket, name).catch((cause: unknown) => cause));
     t.true(isRingraftError(error, 'LEASE_OVER'), String(error));
   }),
@@ -52,9 +52,9 @@ test(
     await hold(s);
     s.leader().crash(true);
     // The read is answered by the new leader.
-    t.true(await isThere(s));
-    await s.run(ttlMs + 1500);
-    t.false(await isThere(s));
+    t.true(await exists(s));
+    await s.runFor(ttlMs + 1500);
+    t.false(await exists(s));
   }),
 );
 
@@ -65,9 +65,9 @@ test(
     const old = s.leader();
     s.isolate([old.id]);
     await renewFor(s, 8000);
-    s.mend();
+    s.healPartitions();
     await renewFor(s, 1000);
-    t.true(await isThere(s));
+    t.true(await exists(s));
   }),
 );
 
@@ -79,9 +79,9 @@ test(
       s.leader().clockFault.wallOffsetMs += hours * 3_600_000;
       await renewFor(s, 1000);
     }
-    t.true(await isThere(s));
+    t.true(await exists(s));
     t.is((await s.wait(s.client.raw.revoke(bucket, name))).found, true);
-    t.false(await isThere(s));
+    t.false(await exists(s));
   }),
 );
 
@@ -90,10 +90,10 @@ test(
   scenario({ level, seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     for (const node of s.nodes) node.crash(true);
-    await s.run(5000);
+    await s.runFor(5000);
     for (const node of s.nodes) node.start();
-    t.true(await isThere(s));
-    await s.run(ttlMs + 1500);
-    t.false(await isThere(s));
+    t.true(await exists(s));
+    await s.runFor(ttlMs + 1500);
+    t.false(await exists(s));
   }),
 );

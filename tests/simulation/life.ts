@@ -3,7 +3,7 @@
  * between two events and a pause queues the events that arrive meanwhile.
  */
 import type { Clock, Timer } from '../../src/base/index.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
 export const wallStartMs = 1_700_000_000_000;
 const minDelayMs = 0.000_01;
@@ -16,10 +16,10 @@ export type ClockFault = {
   wallOffsetMs: number;
 };
 
-export class Life {
-  private dead = false;
+export class SimProcess {
+  private hasEnded = false;
   private paused = false;
-  private held: (() => void)[] = [];
+  private deferredActions: (() => void)[] = [];
   private readonly startedAtMs: number;
   private monotonicMs: number;
   private lastWorldMs: number;
@@ -27,8 +27,8 @@ export class Life {
 
   constructor(
     readonly name: string,
-    private readonly world: World,
-    private readonly fault: ClockFault,
+    private readonly world: SimWorld,
+    private readonly clockFault: ClockFault,
   ) {
     this.startedAtMs = world.nowMs;
     this.lastWorldMs = world.nowMs;
@@ -36,14 +36,14 @@ export class Life {
     this.monotonicMs = 1000 + world.between(0, 1_000_000);
     this.clock = {
       nowMs: () => this.now(),
-      wallMs: () => wallStartMs + Math.floor(world.nowMs + fault.wallOffsetMs),
+      wallMs: () => wallStartMs + Math.floor(world.nowMs + clockFault.wallOffsetMs),
       after: (delayMs, action) => this.after(delayMs, action),
       defer: (action) => void this.schedule(0.01, action),
     };
   }
 
   get isDead(): boolean {
-    return this.dead;
+    return this.hasEnded;
   }
 
   get isPaused(): boolean {
@@ -55,21 +55,21 @@ export class Life {
   }
 
   private now(): number {
-    this.monotonicMs += (this.world.nowMs - this.lastWorldMs) * this.fault.rate;
+    this.monotonicMs += (this.world.nowMs - this.lastWorldMs) * this.clockFault.rate;
     this.lastWorldMs = this.world.nowMs;
     return this.monotonicMs;
   }
 
   /** Call before the rate changes, to account for the elapsed time at the old rate. */
-  settleClock(): void {
+  syncClock(): void {
     this.now();
   }
 
   private after(delayMs: number, action: () => void): Timer {
     let cancelled = false;
     // A delay that rounds to zero would fire before its deadline, again and again.
-    const worldMs = delayMs > 0 ? Math.max(minDelayMs, delayMs / this.fault.rate) : 0;
-    const event = this.schedule(worldMs, () => {
+    const worldDelayMs = delayMs > 0 ? Math.max(minDelayMs, delayMs / this.clockFault.rate) : 0;
+    const event = this.schedule(worldDelayMs, () => {
       if (!cancelled) action();
     });
     return {
@@ -82,17 +82,17 @@ export class Life {
 
   /** Schedules an external event for the process. It is dropped if the process is dead by then. */
   schedule(delayMs: number, action: () => void): { cancel(): void } {
-    return this.world.at(delayMs, () => this.run(action));
+    return this.world.schedule(delayMs, () => this.run(action));
   }
 
   /** Runs code of the process: never after its death, and deferred while it is paused. */
   run(action: () => void): void {
-    if (this.dead) return;
+    if (this.hasEnded) return;
     if (this.paused) {
-      this.held.push(action);
+      this.deferredActions.push(action);
       return;
     }
-    this.world.running = this.name;
+    this.world.currentProcess = this.name;
     action();
   }
 
@@ -103,14 +103,14 @@ export class Life {
   resume(): void {
     if (!this.paused) return;
     this.paused = false;
-    const { held } = this;
-    this.held = [];
+    const { deferredActions } = this;
+    this.deferredActions = [];
     // Each action is a separate event, so that promises settle in between as usual.
-    for (const action of held) this.schedule(0, action);
+    for (const action of deferredActions) this.schedule(0, action);
   }
 
   end(): void {
-    this.dead = true;
-    this.held = [];
+    this.hasEnded = true;
+    this.deferredActions = [];
   }
 }

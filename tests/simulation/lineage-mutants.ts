@@ -3,23 +3,23 @@
  * each.
  */
 
-import { LostDots } from '../../src/node/leaderless/watching/lost-dots.js';
+import { LostDotDetector } from '../../src/node/leaderless/watching/lost-dots.js';
 import { SpanOpener } from '../../src/node/multiraft/groups/span-opener.js';
 import { IdentityCheck } from '../../src/node/watch/identity-check.js';
-import { type Pages, Watches } from '../../src/node/watch/index.js';
+import { type PageFormat, Watches } from '../../src/node/watch/index.js';
 import { TokenProof } from '../../src/node/watch/token-proof.js';
 import { FailoverLog } from '../../src/protocol/wire/index.js';
 import { undoable } from './patching.js';
 
 /** As in release 0.2: a token has a bucket id and revisions, and a reset for another id has no reason. */
 function tokenOfAnotherHistory(): void {
-  const { ask } = Watches.prototype;
+  const { watch } = Watches.prototype;
   // Watchers wait together only if their pages are the same object.
-  const released = new WeakMap<Pages, Pages>();
-  Watches.prototype.ask = function (this: Watches, question, asker) {
-    const pages = released.get(question.pages) ?? { begin: () => question.pages.begin() };
-    released.set(question.pages, pages);
-    ask.call(this, { ...question, pages }, asker);
+  const legacyFormats = new WeakMap<PageFormat, PageFormat>();
+  Watches.prototype.watch = function (this: Watches, query, caller) {
+    const pageFormat = legacyFormats.get(query.pageFormat) ?? { newSink: () => query.pageFormat.newSink() };
+    legacyFormats.set(query.pageFormat, pageFormat);
+    watch.call(this, { ...query, pageFormat }, caller);
   };
   IdentityCheck.prototype.verdictOf = () => 'own';
 }
@@ -31,28 +31,28 @@ function revisionAlone(): void {
 
 /** Terms recur after a rollback. */
 function termsForNumbers(): void {
-  SpanOpener.prototype.draw = (term) => term;
+  SpanOpener.prototype.drawFailoverNumber = (term) => term;
 }
 
 /** A shard keeps its span number across a restart. */
 function numberKeptOverRestart(): void {
-  const { opened } = FailoverLog.prototype;
-  FailoverLog.prototype.opened = function (this: FailoverLog, number, revision) {
-    return this === FailoverLog.initial ? opened.call(this, number, revision) : this;
+  const { withNewSpan } = FailoverLog.prototype;
+  FailoverLog.prototype.withNewSpan = function (this: FailoverLog, spanNumber, revision) {
+    return this === FailoverLog.initial ? withNewSpan.call(this, spanNumber, revision) : this;
   };
 }
 
 /** A token has the number of the shard's newest span, not that of its own revision. */
 function newestNumberInToken(): void {
-  TokenProof.prototype.numberAt = function (this: TokenProof, at) {
-    const { shards } = this['parts'];
-    return shards[at]?.failoverLog.numberAt(Number.MAX_SAFE_INTEGER);
+  TokenProof.prototype.failoverNumberAt = function (this: TokenProof, shardIndex) {
+    const { shards } = this['deps'];
+    return shards[shardIndex]?.failoverLog.numberAt(Number.MAX_SAFE_INTEGER);
   };
 }
 
 /** A leaderless replica that lacks dots of a token is always assumed to lag. */
 function lostEventsOverlooked(): void {
-  LostDots.prototype.areAmong = async () => false;
+  LostDotDetector.prototype.hasLostDots = async () => false;
 }
 
 export const lineageMutants = {
@@ -66,7 +66,7 @@ export const lineageMutants = {
 
 /** Runs the function with the mutant enabled, and then undoes the mutant. */
 export async function withLineageMutant(name: keyof typeof lineageMutants, run: () => Promise<void>): Promise<void> {
-  const classes = [Watches, IdentityCheck, TokenProof, SpanOpener, FailoverLog, LostDots];
+  const classes = [Watches, IdentityCheck, TokenProof, SpanOpener, FailoverLog, LostDotDetector];
   const undo = undoable(classes, lineageMutants[name]);
   try {
     await run();

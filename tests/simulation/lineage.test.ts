@@ -4,7 +4,7 @@
  * Method: the scenarios of `lineage-stories.ts`, in a simulated self-managed cluster.
  */
 import test from '#ava';
-import { tellLineageStory } from './lineage-stories.js';
+import { runLineageScenario } from './lineage-stories.js';
 import { scenarioSeeds } from './scenario-seeds.js';
 
 const titles = {
@@ -19,6 +19,6 @@ const titles = {
 
 for (const name of Object.keys(titles) as (keyof typeof titles)[]) {
   test.serial(titles[name], async (t) => {
-    for (const seed of scenarioSeeds([1, 2, 3])) await t.notThrowsAsync(tellLineageStory(name, seed), `seed ${seed}`);
+    for (const seed of scenarioSeeds([1, 2, 3])) await t.notThrowsAsync(runLineageScenario(name, seed), `seed ${seed}`);
   });
 }

@@ -15,7 +15,7 @@ test(
     const puts: Promise<unknown>[] = [];
     for (let count = 1; count <= 30; count++) {
       puts.push(client.put(`key-${count}`, 'value'));
-      await s.run(0.3);
+      await s.runFor(0.3);
       t.is(taken(), count);
     }
     await s.wait(Promise.all(puts));
@@ -32,10 +32,10 @@ test(
     for (let at = 0; at < 200; at++) {
       increments.push(raw.incr('default', 'count'));
       if (at === 100) s.isolate([leader.id]);
-      await s.run(0.1);
+      await s.runFor(0.1);
     }
     await s.until(() => (s.leaderOf(s.shard) ?? leader) !== leader, 5000, 'another node leads');
-    s.mend();
+    s.healPartitions();
     await s.wait(Promise.all(increments));
     t.is((await s.wait(raw.get('default', 'count')))?.value.toString(), '200');
   }),

@@ -3,7 +3,7 @@
  * cluster.
  */
 import test from '#ava';
-import { elect, type LockParts, lock, semaphore } from '../../src/client/locks/index.js';
+import { elect, type LockDeps, lock, semaphore } from '../../src/client/locks/index.js';
 import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
@@ -17,22 +17,28 @@ async function* noChanges(_: unknown, signal: AbortSignal): AsyncGenerator<never
   yield* [];
 }
 
-async function partsIn(s: ClusterScenario, wish: RequestedBucketSettings): Promise<LockParts> {
-  await s.begin();
-  await s.ask({ op: 'createBucket', name: bucket, ...wish });
-  await s.ask({ op: 'createIndex', name: bucket, index: 'email', on: '$.email', unique: true });
-  await s.run(1000);
-  return { clock: s.client.life.clock, random: s.world.fork(), keys: s.client.raw, bucket, changes: noChanges };
+async function partsIn(s: ClusterScenario, requested: RequestedBucketSettings): Promise<LockDeps> {
+  await s.start();
+  await s.manage({ op: 'createBucket', name: bucket, ...requested });
+  await s.manage({ op: 'createIndex', name: bucket, index: 'email', on: '$.email', unique: true });
+  await s.runFor(1000);
+  return {
+    clock: s.client.process.clock,
+    random: s.world.fork(),
+    keyClient: s.client.raw,
+    bucket,
+    watchChanges: noChanges,
+  };
 }
 
 test(
   'released locks leave nothing in a bucket with history and a quota; other leased keys keep their versions',
   clusterScenario(small, async (t, s) => {
-    const parts = await partsIn(s, { history: 3, maxBytes: 4096, maxValueBytes: 32 });
+    const deps = await partsIn(s, { history: 3, maxBytes: 4096, maxValueBytes: 32 });
     for (let round = 0; round < 15; round++) {
-      await s.wait((await s.wait(lock(parts, 'report', options))).release());
-      await s.wait((await s.wait(semaphore(parts, 'pool', 2, options))).release());
-      await s.wait((await s.wait(elect<string>(parts, 'primary', `n${round}`, String, options))).release());
+      await s.wait((await s.wait(lock(deps, 'report', options))).release());
+      await s.wait((await s.wait(semaphore(deps, 'pool', 2, options))).release());
+      await s.wait((await s.wait(elect<string>(deps, 'primary', `n${round}`, String, options))).release());
     }
     const { raw } = s.client;
     const own = '{door}/lock/front';
@@ -48,11 +54,11 @@ test(
 test(
   'a full bucket refuses a new lock by name and keeps a held one',
   clusterScenario(small, async (t, s) => {
-    const parts = await partsIn(s, { maxBytes: 4096 });
-    const held = await s.wait(lock(parts, 'report', { ttlMs: 1000 }));
+    const deps = await partsIn(s, { maxBytes: 4096 });
+    const held = await s.wait(lock(deps, 'report', { ttlMs: 1000 }));
     await s.wait(s.client.raw.put(bucket, 'large', 'x'.repeat(3950)));
-    await t.throwsAsync(s.wait(lock(parts, 'other', { ttlMs: 1000 })), { code: 'BUCKET_FULL' });
-    await s.run(3000);
+    await t.throwsAsync(s.wait(lock(deps, 'other', { ttlMs: 1000 })), { code: 'BUCKET_FULL' });
+    await s.runFor(3000);
     t.true(held.isHeld);
     await s.wait(held.release());
     t.is(await s.wait(s.client.raw.count(bucket, {})), 1);

@@ -3,7 +3,7 @@
  * Method: a bare connection sends operations to the leader of a simulated cluster, and never retries.
  */
 import test from '#ava';
-import { emptyBytes, type ShardId, storedKeyIn } from '../../src/base/index.js';
+import { emptyBytes, type ShardId, toStoredKey } from '../../src/base/index.js';
 import { stepOperation } from '../../src/client/routing/transactions/steps.js';
 import {
   Branch,
@@ -51,8 +51,8 @@ const finish = step(StepKind.Finish, { thenDo: [], keys: [name], branch: Branch.
 const codesOf = (results: readonly OperationResult[]): number[] => results.map(({ code }) => code);
 
 async function begin(s: ClusterScenario) {
-  await s.begin();
-  const bus = s.cluster.network.connect('bare', s.client.life);
+  await s.start();
+  const bus = s.cluster.network.connect('bare', s.client.process);
   const replyTo = bus.newInbox();
   const waiting = new Map<number, (result: OperationResult) => void>();
   bus.subscribe('client', replyTo, ({ payload }) => {
@@ -87,8 +87,8 @@ test(
   'a batch lands in one entry, and its reads answer like plain ones, also in an ordered bucket',
   clusterScenario(small, async (t, s) => {
     const { run, codes } = await begin(s);
-    await s.ask({ op: 'createBucket', name: 'ordered', ordered: true, history: 3 });
-    await s.rest('the bucket is known');
+    await s.manage({ op: 'createBucket', name: 'ordered', ordered: true, history: 3 });
+    await s.untilSettled('the bucket is known');
     const bucket = s.map.buckets.find(({ ordered }) => ordered) as MapBucket;
     const shown = ({ code, value, revision, found, expiresAtMs, servedLevel, number }: OperationResult) => [
       code,
@@ -99,7 +99,7 @@ test(
       servedLevel,
       number,
     ];
-    for (const where of [name, { bucketId: bucket.id, key: storedKeyIn(bucket, name.key) }]) {
+    for (const where of [name, { bucketId: bucket.id, key: toStoredKey(bucket, name.key) }]) {
       for (const change of [{ ttlMs: 60_000 }, { kind: OperationKind.Delete, value: emptyBytes }]) {
         const batch = [
           ...Array.from({ length: 40 }, () => append('a')),
@@ -126,10 +126,10 @@ test(
     const { send, run, codes, late, value } = await begin(s);
     await run(step(StepKind.Prepare));
     const abandoned = send(put('late'));
-    await s.run(20);
+    await s.runFor(20);
     t.deepEqual(await codes(fence), [okCode]);
     const batch = send(other, append('1'), { ...get, ...ownId }, append('2'));
-    await s.run(20);
+    await s.runFor(20);
     t.is(await late(finish), okCode);
     t.deepEqual(codesOf(await s.wait(abandoned)), [Fenced]);
     t.is(String((await s.wait(batch))[2]?.value), 't1');
@@ -198,8 +198,8 @@ test(
   'a full bucket takes fences and logged reads, and its refusal does not stop a batch',
   clusterScenario(small, async (t, s) => {
     const { codes } = await begin(s);
-    await s.ask({ op: 'createBucket', name: 'full', maxBytes: 65_536 });
-    await s.run(1000);
+    await s.manage({ op: 'createBucket', name: 'full', maxBytes: 65_536 });
+    await s.runFor(1000);
     const bucketId = (s.map.buckets.find(({ maxBytes }) => maxBytes) as MapBucket).id;
     const large = { ...put('x'.repeat(3000)), bucketId };
     for (let at = 0; at < 30; at++) await codes({ ...large, key: Buffer.from(`k${at}`) });

@@ -1,6 +1,6 @@
 /** An application's login on the simulated network. */
 import { type Clock, RingraftError } from '../../src/base/index.js';
-import { violationIn } from '../../src/protocol/transport/connection.js';
+import { parseViolation } from '../../src/protocol/transport/connection.js';
 import type { Bus } from '../../src/protocol/transport/index.js';
 import { parseGrant } from '../../src/tools/security/grants.js';
 import { applicationPermissions } from '../../src/tools/security/permissions.js';
@@ -10,17 +10,17 @@ import { matches } from '../support/subjects.js';
 export function logIn(bus: Bus, clock: Clock, grants: readonly string[], onDenied?: (subject: string) => void): void {
   const roots = { cluster: 'sim', subjectPrefix: 'kv' };
   const permissions = applicationPermissions({ name: 'x', grants: grants.map(parseGrant) }, roots);
-  const allowed = permissions.publish.map((pattern) => pattern.split('.'));
+  const allowedPatterns = permissions.publish.map((pattern) => pattern.split('.'));
   const listeners: Parameters<Bus['onError']>[0][] = [];
   const publish = bus.publish.bind(bus);
   Object.assign(bus, {
     onError: (listener) => void listeners.push(listener),
-    publish: (lane, subject, ...rest) => {
+    publish: (lane, subject, ...otherArgs) => {
       const tokens = subject.split('.');
-      if (allowed.some((pattern) => matches(pattern, tokens))) return publish(lane, subject, ...rest);
+      if (allowedPatterns.some((pattern) => matches(pattern, tokens))) return publish(lane, subject, ...otherArgs);
       onDenied?.(subject);
       // For printable ASCII, the server quotes a subject as JSON does.
-      const violation = violationIn(`Permissions Violation for Publish to ${JSON.stringify(subject)}`);
+      const violation = parseViolation(`Permissions Violation for Publish to ${JSON.stringify(subject)}`);
       const error = new RingraftError('DENIED', 'not permitted', { fields: { subject: violation?.subject } });
       clock.after(1, () => listeners.map((listener) => listener(lane, error)));
     },

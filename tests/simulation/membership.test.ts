@@ -16,7 +16,7 @@ const replicaOn = (s: Scenario, node: SimNode): ReplicaId => s.group(node, s.sha
 function change(s: Scenario, target: MembershipTarget): void {
   const leader = s.leader();
   const group = s.group(leader, s.shard);
-  leader.life?.run(() => {
+  leader.process?.run(() => {
     const proposed = group.raft.proposeConfiguration(target);
     if (typeof proposed === 'string') throw new Error(proposed);
     leader.host?.wake(group);
@@ -43,17 +43,17 @@ test(
   scenario({}, async (t, s) => {
     const work = s.startWorkload({ thinkMs: 5 });
     // A leader reconciles its membership once a second and would undo this change, so start just after that.
-    await s.run(1050 - (s.world.nowMs % 1000));
+    await s.runFor(1050 - (s.world.nowMs % 1000));
     const node = s.follower();
     await demote(s, node);
     t.is(configurationOf(s).voters.length, 2);
     t.is(node.host?.status.shards[0]?.role, 'learner');
-    const elections = s.checks.elections;
-    await s.run(500);
+    const elections = s.checks.electionCount;
+    await s.runFor(500);
     change(s, { voters: [...configurationOf(s).voters, replicaOn(s, node)], learners: [] });
     await s.until(() => isSettledAs(s, []), 1000, 'it votes');
     t.is(configurationOf(s).voters.length, 3);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
     // Its vote is needed now: the other follower dies, and writes go on.
     s.followers()
       .find((other) => other !== node)
@@ -73,7 +73,7 @@ test(
     // Both voters are needed for a majority. The learner's acknowledgement does not count.
     node.start();
     s.leader().crash(true);
-    await s.run(5000);
+    await s.runFor(5000);
     t.is(s.leaderOf(s.shard), undefined);
   }),
 );
@@ -96,19 +96,19 @@ test(
 test(
   'the leader of two voters restarts with its own removal uncommitted: it is elected again, and hands over',
   scenario({}, async (t, s) => {
-    await s.run(1050 - (s.world.nowMs % 1000));
+    await s.runFor(1050 - (s.world.nowMs % 1000));
     const [learner, heir] = s.followers() as readonly [SimNode, SimNode];
     await demote(s, learner);
     const old = s.leader();
     const { raft, replicaId } = s.group(old, s.shard);
     change(s, { voters: [replicaOn(s, heir)], learners: [replicaId, replicaOn(s, learner)] });
     const jointIndex = raft.lastIndex;
-    const { watch } = s.network;
-    s.network.watch = () => raft.lastIndex === jointIndex;
-    await s.run(100);
+    const { intercept } = s.network;
+    s.network.intercept = () => raft.lastIndex === jointIndex;
+    await s.runFor(100);
     t.deepEqual([raft.commitIndex, s.group(heir, s.shard).raft.lastIndex], [jointIndex, jointIndex]);
     old.crash(true);
-    s.network.watch = watch;
+    s.network.intercept = intercept;
     old.start();
     await s.until(() => s.leaderOf(s.shard) === heir, 5000, 'the remaining voter leads');
     await s.put('a', '1');
@@ -125,7 +125,7 @@ for (const ms of [0.1, 0.5, 1, 1.5, 2, 3, 5]) {
       const ids = [replicaOn(s, one), replicaOn(s, other)];
       const before = configurationOf(s).voters;
       change(s, { voters: before.filter((id) => !ids.includes(id)), learners: ids });
-      await s.run(ms);
+      await s.runFor(ms);
       old.crash(s.world.chance(0.5));
       await s.until(() => ![undefined, old].includes(s.leaderOf(s.shard)), 5000, 'another leader');
       await s.until(() => isSettledAs(s, ids) || isSettledAs(s, []), 3000, 'the joint state is left');
@@ -150,11 +150,11 @@ test(
     // The entry that ends the joint configuration never reaches the followers.
     await s.until(() => inJoint().length >= 3, 100, 'a majority is in the joint state');
     s.isolate([old.id]);
-    await s.run(1.5);
+    await s.runFor(1.5);
     const joint = inJoint();
     t.true(joint.length >= 3, `${joint.length} replicas are in the joint state`);
     old.crash(true);
-    s.mend();
+    s.healPartitions();
     await s.until(() => ![undefined, old].includes(s.leaderOf(s.shard)), 5000, 'another leader');
     await s.until(() => isSettledAs(s, ids), 3000, 'the joint state is left, forwards');
     t.is(configurationOf(s).voters.length, 3);
@@ -174,7 +174,7 @@ test(
     await s.put('a', '2');
     t.is(s.group(old, s.shard).raft.commitIndex, committed);
     t.not(s.leader(), old);
-    s.mend();
+    s.healPartitions();
     await s.until(() => isSettledAs(s, []), 5000, 'the change is undone');
   }),
 );

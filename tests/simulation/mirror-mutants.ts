@@ -1,20 +1,20 @@
 /** Mutants of mirrors; see `mutants.ts`. Only a simulation with two clusters can find them. */
 import { ClusterTarget } from '../../src/client/mirror/cluster-target.js';
-import { Follower } from '../../src/client/mirror/follower.js';
+import { MirrorFollower } from '../../src/client/mirror/follower.js';
 
 /** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */
 function keepsLeasedKeys(): void {
-  Follower.prototype.mirrored = (change) => change;
+  MirrorFollower.prototype.toMirroredChange = (change) => change;
 }
 
 /** A source with another history is copied like one that has only forgotten old changes (valkey#579). */
 function followsDivergedSource(): void {
-  Follower.prototype.mustStop = () => false;
+  MirrorFollower.prototype.mustStop = () => false;
 }
 
 /** The half of a split shard that needs a new progress key starts without a record. */
 function splitLosesProgress(): void {
-  ClusterTarget.prototype.handOver = async () => {};
+  ClusterTarget.prototype.copyProgress = async () => {};
 }
 
 export const mirrorMutants = {

@@ -4,13 +4,19 @@
  */
 import test from '#ava';
 import { runBucketCommand } from '../../src/client/admin/index.js';
-import { ClusterTarget, Outgrown } from '../../src/client/mirror/cluster-target.js';
+import { ClusterTarget, ShardLayoutChangedError } from '../../src/client/mirror/cluster-target.js';
 import { withCurrentTarget } from '../../src/client/mirror/current-target.js';
-import { Diverged, Ended, Follower, hasDiverged, type MirroredPage } from '../../src/client/mirror/follower.js';
+import {
+  hasDiverged,
+  MirrorDivergedError,
+  MirrorEndedError,
+  type MirroredPage,
+  MirrorFollower,
+} from '../../src/client/mirror/follower.js';
 import { noProgress } from '../../src/client/mirror/progress.js';
 import { progressKeysOf } from '../../src/client/mirror/progress-keys.js';
 import { endMirror, readProgress } from '../../src/client/mirror/promotion.js';
-import { askForResync } from '../../src/client/mirror/resync.js';
+import { requestResync } from '../../src/client/mirror/resync.js';
 import { type MapBucket, mirrorsBucket } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
@@ -26,41 +32,41 @@ function pageOf(since: string, keys: readonly string[], rest: Partial<MirroredPa
 class Crash extends Error {}
 
 async function mirrorIn(s: ClusterScenario, settings: { readonly ordered?: true } = {}) {
-  await s.begin();
-  const { raw: client, life } = s.client;
-  const parts = { client, clock: life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
+  await s.start();
+  const { raw: client, process } = s.client;
+  const deps = { client, clock: process.clock, signal: new AbortController().signal, timeoutMs: 5000 };
   const mirror = { from: 'elsewhere', bucket: 'source' };
   await s.wait(runBucketCommand(client, { op: 'createBucket', name: mirrorsBucket }, 5000));
   await s.wait(runBucketCommand(client, { op: 'createBucket', name: 'copy', mirror, ...settings }, 5000));
   const bucket: MapBucket = await s.wait(client.bucketNamed('copy'));
-  const target = (map = s.map) => new ClusterTarget({ ...parts, bucket, map });
+  const target = (map = s.map) => new ClusterTarget({ ...deps, bucket, map });
   const opened: (string | undefined)[] = [];
   /** Resolves with the error that ends the follower. */
   const follow = (pages: MirroredPage[], map = s.map): Promise<unknown> => {
     const next = async (): Promise<MirroredPage> => pages.shift() ?? Promise.reject(new Crash());
-    const follower = new Follower({
+    const follower = new MirrorFollower({
       random: s.world.fork(),
       target: target(map),
       open: (since) => {
         opened.push(since);
         return { next, close: () => {} };
       },
-      joined: (since, told) => `${since}+${told}`,
-      rest: async () => {},
+      combineTokens: (since, told) => `${since}+${told}`,
+      backOff: async () => {},
       onPage: () => {},
     });
-    return s.wait(follower.run(parts.signal).catch((error: unknown) => error));
+    return s.wait(follower.run(deps.signal).catch((error: unknown) => error));
   };
   const grow = async (minShards: number): Promise<void> => {
-    await s.ask({ op: 'settings', set: { minShards } });
-    await s.rest('the shards are split');
+    await s.manage({ op: 'settings', set: { minShards } });
+    await s.untilSettled('the shards are split');
   };
   const scan = async (): Promise<string[]> => {
     const found: string[] = [];
     for await (const { key } of client.scan('copy', { keysOnly: true })) found.push(key.toString());
     return found.sort();
   };
-  return { parts, bucket, target, opened, follow, grow, keys: () => s.wait(scan()) };
+  return { deps, bucket, target, opened, follow, grow, keys: () => s.wait(scan()) };
 }
 
 test(
@@ -86,7 +92,7 @@ test(
     // Each takeover raises the revisions of one half only, and so the floor of the copy that begins next.
     for (let times = 0; times < 40; times++) await follow([], before);
     const pages = [pageOf('2', [], { isReset: true }), pageOf('3', []), pageOf('4', keysNamed('a'))];
-    t.true((await follow(pages, before)) instanceof Outgrown);
+    t.true((await follow(pages, before)) instanceof ShardLayoutChangedError);
     t.deepEqual(await keys(), keysNamed('old'));
     // The copy begins again and again, until a key of its last page is in the half that this follower can write.
     for (const key of keysNamed('a')) {
@@ -101,7 +107,7 @@ test(
     t.is(opened.at(-1), '6+7');
     t.deepEqual(await keys(), keysNamed('a'));
     const opens = opened.length;
-    t.true((await follow([pageOf('9', [])], before)) instanceof Outgrown);
+    t.true((await follow([pageOf('9', [])], before)) instanceof ShardLayoutChangedError);
     t.is(opened.length, opens, 'it does not take over from a follower that knows the split');
   }),
 );
@@ -109,23 +115,23 @@ test(
 test(
   'a divergence, a resync and a promotion hold for the shards that are split off afterwards',
   clusterScenario(oneShard, async (t, s) => {
-    const { parts, bucket, follow, grow, target, keys, opened } = await mirrorIn(s);
+    const { deps, bucket, follow, grow, target, keys, opened } = await mirrorIn(s);
     await follow([pageOf('1', keysNamed('old'), { isCaughtUp: true })]);
     await follow([pageOf('2', [], { isReset: true, resetReason: 'diverged' })]);
     await grow(4);
     t.true(await s.wait(hasDiverged(target())));
-    t.true((await follow([])) instanceof Diverged);
+    t.true((await follow([])) instanceof MirrorDivergedError);
 
-    await s.wait(withCurrentTarget(parts, bucket, askForResync));
+    await s.wait(withCurrentTarget(deps, bucket, requestResync));
     await grow(6);
     t.true((await follow([pageOf('3', keysNamed('a'), { isCaughtUp: true })])) instanceof Crash);
     t.is(opened.at(-1), undefined);
     t.deepEqual(await keys(), keysNamed('a'));
 
-    await s.wait(withCurrentTarget(parts, bucket, endMirror));
+    await s.wait(withCurrentTarget(deps, bucket, endMirror));
     await grow(8);
     t.true((await s.wait(readProgress(target()))).every(({ isEnded }) => isEnded));
-    t.true((await follow([])) instanceof Ended);
+    t.true((await follow([])) instanceof MirrorEndedError);
   }),
 );
 
@@ -141,12 +147,12 @@ test(
     for (let shards = 2; keyNow() === first; shards *= 2) await grow(shards);
 
     const step = { after: 0, upTo: 5, isLast: false };
-    await t.throwsAsync(s.wait(before.copy(revision, progress, step)), { instanceOf: Outgrown });
+    await t.throwsAsync(s.wait(before.copyVersions(revision, progress, step)), { instanceOf: ShardLayoutChangedError });
     const after = target();
     const held = await s.wait(after.progressOf(0));
     t.is(held.progress?.since, 'token');
-    t.is(typeof (await s.wait(after.copy(held.revision, progress, step))), 'number');
+    t.is(typeof (await s.wait(after.copyVersions(held.revision, progress, step))), 'number');
     t.is(await s.wait(before.write(0, revision, progress, [])), undefined);
-    await t.throwsAsync(s.wait(before.progressOf(0)), { instanceOf: Outgrown });
+    await t.throwsAsync(s.wait(before.progressOf(0)), { instanceOf: ShardLayoutChangedError });
   }),
 );

@@ -3,13 +3,13 @@
  * runs with scripted results. `npm run sim -- --mutants` runs the real ones.
  */
 import test from '#ava';
-import { Leaderless } from '../../src/node/leaderless/index.js';
+import { LeaderlessService } from '../../src/node/leaderless/index.js';
 import { ElectionTimer } from '../../src/raft/election-timer.js';
-import { NextMap } from '../../src/tools/recovery/next-map.js';
+import { RecoveryMapBuilder } from '../../src/tools/recovery/next-map.js';
 import { confirmMutant } from './mutant-search.js';
 import { readMutantSeeds } from './mutant-seeds.js';
 import { triggers } from './mutant-triggers.js';
-import { mutation, seededMutantNames } from './mutants.js';
+import { mutationHooks, seededMutantNames } from './mutants.js';
 import { parseOptions } from './options.js';
 import { withMutant } from './with-mutant.js';
 
@@ -24,7 +24,7 @@ async function search(failing: Readonly<Record<string, string>>) {
   const tried: string[] = [];
   const result = await confirmMutant('reserve-ignored', {
     recorded: { seed: 7, variant: 1 },
-    from: 1,
+    firstSeed: 1,
     maxRuns: 5,
     run: async ({ seed, mode, mutant }) => {
       const run = `${seed}/${mode.variant}${mutant === undefined ? ' control' : ''}`;
@@ -55,10 +55,10 @@ test('a run that also fails without the mutant is reported, and confirms nothing
 
 test.serial('methods, getters, static methods and hooks are restored after a run with a mutant', async (t) => {
   const cases = [
-    ['revision-reused-after-recovery', NextMap.prototype],
+    ['revision-reused-after-recovery', RecoveryMapBuilder.prototype],
     ['vote-while-hearing-a-leader', ElectionTimer.prototype],
-    ['actor-kept-over-restart', Leaderless],
-    ['vote-not-persisted', mutation],
+    ['actor-kept-over-restart', LeaderlessService],
+    ['vote-not-persisted', mutationHooks],
   ] as const;
   for (const [name, target] of cases) {
     const members = (): unknown[] =>

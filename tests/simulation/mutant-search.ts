@@ -7,22 +7,22 @@
  */
 import type { SeedResult } from './mode.js';
 import type { MutantSeed } from './mutant-seeds.js';
-import { type Trigger, triggers } from './mutant-triggers.js';
+import { type MutantTrigger, triggers } from './mutant-triggers.js';
 import type { SeededMutantName } from './mutants.js';
 import { parseOptions } from './options.js';
 import type { WorkerRequest } from './worker.js';
 
 type Candidate = Omit<MutantSeed, 'check'>;
 
-export type Search = {
+export type MutantSearch = {
   readonly run: (request: WorkerRequest) => Promise<Pick<SeedResult, 'failure'>>;
   readonly recorded: Candidate | undefined;
   /** The first new seed. */
-  readonly from: number;
+  readonly firstSeed: number;
   readonly maxRuns: number;
 };
 
-export type Confirmation = {
+export type MutantConfirmation = {
   readonly name: SeededMutantName;
   readonly found: MutantSeed | undefined;
   /** The number of candidates that were run. */
@@ -33,11 +33,14 @@ export type Confirmation = {
   readonly failures: readonly string[];
 };
 
-function* candidates({ tries = () => true }: Trigger, { recorded, from }: Search): Generator<Candidate, never> {
+function* candidates(
+  { triesSeed = () => true }: MutantTrigger,
+  { recorded, firstSeed }: MutantSearch,
+): Generator<Candidate, never> {
   if (recorded !== undefined) yield recorded;
-  for (let variant = 0, seed = from; ; variant++, seed++) {
+  for (let variant = 0, seed = firstSeed; ; variant++, seed++) {
     if (recorded !== undefined && variant !== recorded.variant) yield { seed: recorded.seed, variant };
-    while (!tries(seed) || seed === recorded?.seed) seed++;
+    while (!triesSeed(seed) || seed === recorded?.seed) seed++;
     yield { seed, variant: 0 };
   }
 }
@@ -45,28 +48,30 @@ function* candidates({ tries = () => true }: Trigger, { recorded, from }: Search
 const flagsOf = (name: SeededMutantName, { seed, variant }: Candidate): string =>
   `${triggers[name].flags} --seed ${seed}${variant === 0 ? '' : ` --variant ${variant}`}`;
 
-export async function confirmMutant(name: SeededMutantName, search: Search): Promise<Confirmation> {
+export async function confirmMutant(name: SeededMutantName, search: MutantSearch): Promise<MutantConfirmation> {
   const { run, recorded, maxRuns } = search;
   const failures: string[] = [];
-  const pending = candidates(triggers[name], search);
+  const remainingCandidates = candidates(triggers[name], search);
   for (let runs = 1; runs <= maxRuns; runs++) {
-    const candidate = pending.next().value;
+    const candidate = remainingCandidates.next().value;
     const flags = flagsOf(name, candidate);
     const request = { seed: candidate.seed, mode: parseOptions(flags.split(' ')).mode, repeat: 'never' } as const;
     const { failure } = await run({ ...request, mutant: name });
-    if (failure === undefined || !triggers[name].accepts(failure.check)) continue;
-    const control = await run({ ...request, mutant: undefined });
-    if (control.failure === undefined)
+    if (failure === undefined || !triggers[name].acceptsCheck(failure.check)) continue;
+    const controlRun = await run({ ...request, mutant: undefined });
+    if (controlRun.failure === undefined)
       return { name, found: { ...candidate, check: failure.check }, runs, isStale: candidate !== recorded, failures };
-    failures.push(`npm run sim -- ${flags} (${control.failure.check})`);
+    failures.push(`npm run sim -- ${flags} (${controlRun.failure.check})`);
   }
   return { name, found: undefined, runs: maxRuns, isStale: true, failures };
 }
 
-export function describeConfirmation({ name, found, runs, isStale, failures }: Confirmation): string {
+export function describeConfirmation({ name, found, runs, isStale, failures }: MutantConfirmation): string {
   const outcome =
     found === undefined
       ? `ESCAPED ${runs} runs`
       : `${found.check}${isStale ? `, in run ${runs} of a search` : ''}: ${flagsOf(name, found)}`;
-  return [`${name.padEnd(33)} ${outcome}`, ...failures.map((one) => `  FAILS WITHOUT THE MUTANT: ${one}`)].join('\n');
+  return [`${name.padEnd(33)} ${outcome}`, ...failures.map((command) => `  FAILS WITHOUT THE MUTANT: ${command}`)].join(
+    '\n',
+  );
 }

@@ -6,15 +6,15 @@ export type MutantSeed = { readonly seed: number; readonly variant: number; read
 type MutantSeeds = Partial<Record<SeededMutantName, MutantSeed>>;
 
 /** The file in the source tree, seen from `dist`. */
-const file = new URL('../../../tests/simulation/mutant-seeds.json', import.meta.url);
+const seedsFile = new URL('../../../tests/simulation/mutant-seeds.json', import.meta.url);
 
-export const readMutantSeeds = (): MutantSeeds => JSON.parse(readFileSync(file, 'utf8'));
+export const readMutantSeeds = (): MutantSeeds => JSON.parse(readFileSync(seedsFile, 'utf8'));
 
 /** Writes one line for each mutant, and drops the mutants that no longer exist. */
-export function recordMutantSeed(mutant: SeededMutantName, found: MutantSeed): void {
-  const seeds: MutantSeeds = { ...readMutantSeeds(), [mutant]: found };
+export function recordMutantSeed(mutant: SeededMutantName, mutantSeed: MutantSeed): void {
+  const seeds: MutantSeeds = { ...readMutantSeeds(), [mutant]: mutantSeed };
   const lines = seededMutantNames
     .filter((name) => name in seeds)
     .map((name) => `  "${name}": ${JSON.stringify(seeds[name])}`);
-  writeFileSync(file, `{\n${lines.join(',\n')}\n}\n`);
+  writeFileSync(seedsFile, `{\n${lines.join(',\n')}\n}\n`);
 }

@@ -10,20 +10,24 @@ import { DiskSpaceMonitor } from '../../src/node/multiraft/disks/disk-space-moni
 import { ReadIndexes } from '../../src/node/multiraft/operations/read-indexes.js';
 import { LocalReplicaReads } from '../../src/node/multiraft/operations/replica-reads.js';
 import { ReplicaRepair } from '../../src/node/multiraft/replicas/replica-repair.js';
-import { decodeReadIndexRequest, encodeReadIndexAnswer, type ReadIndexAnswer } from '../../src/protocol/wire/index.js';
+import {
+  decodeReadIndexRequest,
+  encodeReadIndexResponse,
+  type ReadIndexResponse,
+} from '../../src/protocol/wire/index.js';
 import { encodeConfiguration, enterConfiguration } from '../../src/raft/configuration.js';
 import { ElectionTimer } from '../../src/raft/election-timer.js';
 import { Raft } from '../../src/raft/index.js';
-import { Lease } from '../../src/raft/lease.js';
+import { LeaderLease } from '../../src/raft/lease.js';
 import { RaftLog } from '../../src/raft/log.js';
 import { Proposals } from '../../src/raft/proposals.js';
 import { quorumReached } from '../../src/raft/quorum.js';
 import type { Replication } from '../../src/raft/replication.js';
-import { type Entry, EntryType, type Message } from '../../src/raft/types.js';
+import { EntryType, type RaftEntry, type RaftMessage } from '../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import { Prefetch } from '../../src/storage/state-machine/commands/prefetch.js';
 import { SystemKind } from '../../src/storage/state-machine/records/keys.js';
-import { PairCheck } from '../../src/storage/state-machine/records/pair-check.js';
+import { PairVerifier } from '../../src/storage/state-machine/records/pair-check.js';
 import { Session } from '../../src/storage/state-machine/sessions/sessions.js';
 import { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 import { SnapshotParser } from '../../src/storage/state-machine/snapshots/snapshot-parser.js';
@@ -32,7 +36,7 @@ import { lifetimeMutants } from './calls/lifetime-mutants.js';
 import { orderMutants } from './calls/order-mutants.js';
 import { clusterMutants } from './cluster-mutants.js';
 import { followerMutants } from './follower-mutants.js';
-import { entriesLater } from './index-mutants.js';
+import { withDelayedIndexEntries } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
 import { scriptedLeaderlessSplitMutants } from './leaderless-split-mutants.js';
 import { setGetter, setReadonly } from './patching.js';
@@ -43,7 +47,7 @@ import { transactionMutants } from './transaction-mutants.js';
 import { watchMutants } from './watch-mutants.js';
 
 /** The hooks by which a mutant wraps the host's log and engine. */
-export const mutation: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Engine } = {
+export const mutationHooks: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Engine } = {
   wal: (wal) => wal,
   engine: (engine) => engine,
 };
@@ -53,9 +57,9 @@ export const mutation: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Eng
  * the no-op entry at the start of a term, which would nearly always hide the bug. The paper's Figure 8 has none either.
  */
 function commitOldTerms(): void {
-  const { begin } = Proposals.prototype;
-  Proposals.prototype.begin = function (this: Proposals) {
-    begin.call(this);
+  const { beginTerm } = Proposals.prototype;
+  Proposals.prototype.beginTerm = function (this: Proposals) {
+    beginTerm.call(this);
     const { log } = this['replica'];
     log.truncateFrom(log.lastIndex);
     // Treat committed entries as being of this term. Otherwise no read could be served before the next write.
@@ -69,7 +73,7 @@ function commitOldTerms(): void {
 }
 
 const voteNotPersisted = (): void => {
-  mutation.wal = (wal) => {
+  mutationHooks.wal = (wal) => {
     const append = wal.appendHardState.bind(wal);
     wal.appendHardState = (shardId, hardState) => {
       if (hardState.votedFor === noReplica) append(shardId, hardState);
@@ -91,75 +95,80 @@ function acknowledgeBeforeSync(): void {
 }
 
 function suffixNotTruncated(): void {
-  RaftLog.prototype.merge = function (this: RaftLog, entries: readonly Entry[]) {
+  RaftLog.prototype.mergeEntries = function (this: RaftLog, entries: readonly RaftEntry[]) {
     for (const entry of entries) if (entry.index === this.lastIndex + 1) this.append(entry);
   };
 }
 
 function truncatedWithoutConflict(): void {
-  RaftLog.prototype.merge = function (this: RaftLog, entries: readonly Entry[]) {
-    const news = entries.filter(({ index }) => index > this.committed);
-    const first = news[0];
-    if (first === undefined) return;
-    if (first.index <= this.lastIndex) this.truncateFrom(first.index);
-    for (const entry of news) this.append(entry);
+  RaftLog.prototype.mergeEntries = function (this: RaftLog, entries: readonly RaftEntry[]) {
+    const uncommitted = entries.filter(({ index }) => index > this.committed);
+    const firstEntry = uncommitted[0];
+    if (firstEntry === undefined) return;
+    if (firstEntry.index <= this.lastIndex) this.truncateFrom(firstEntry.index);
+    for (const entry of uncommitted) this.append(entry);
   };
 }
 
 function leaseKeptOverTransfer(): void {
-  Lease.prototype.forbid = () => {};
-  Lease.prototype.revoke = () => {};
-  Lease.prototype.isValid = function (this: Lease, nowMs: number) {
+  LeaderLease.prototype.forbid = () => {};
+  LeaderLease.prototype.revoke = () => {};
+  LeaderLease.prototype.isValid = function (this: LeaderLease, nowMs: number) {
     return this['replica'].proposals.hasCommittedInTerm && this['covers'](nowMs);
   };
 }
 
 function earlyElectionOutrunsLease(): void {
-  ElectionTimer.prototype['earliestMs'] = function (spreadMs) {
+  ElectionTimer.prototype['earliestCampaignMs'] = function (spreadMs) {
     const { clock, random } = this['replica'];
     return clock.nowMs + (random.nextU32() % (spreadMs + 1));
   };
   setGetter(ElectionTimer.prototype, 'withholdsVotes', function (this: ElectionTimer) {
-    const { clock, standing } = this['replica'];
-    const isHeld = clock.nowMs < this['holdUntilMs'];
-    return standing.role === 'leader' || (!this['isEarly'] && isHeld);
+    const { clock, roleState } = this['replica'];
+    const isHoldingVotes = clock.nowMs < this['voteHoldUntilMs'];
+    return roleState.role === 'leader' || (!this['usesShortTimeout'] && isHoldingVotes);
   });
 }
 
 function readIndexBeforeNoOp(): void {
   setGetter(Proposals.prototype, 'hasCommittedInTerm', function (this: Proposals) {
-    return this['replica'].standing.role === 'leader';
+    return this['replica'].roleState.role === 'leader';
   });
 }
 
 /** A snapshot is installed on arrival, regardless of its sender and of the local state. */
 function snapshotOverNewerState(): void {
   const step = Raft.prototype.step;
-  Raft.prototype.step = function (this: Raft, message: Message, nowMs: number) {
+  Raft.prototype.step = function (this: Raft, message: RaftMessage, nowMs: number) {
     if (message.type !== 'SnapshotRequest' || message.snapshot.index >= this.commitIndex) {
       step.call(this, message, nowMs);
       return;
     }
     const log = this['replica'].log as RaftLog;
     const replication = this['replica'].replication as Replication;
-    const before = message.snapshot.index - 1;
-    log.committed = before;
-    log.applied = Math.min(log.applied, before);
-    log.persisted = Math.min(log.persisted, before);
+    const indexBefore = message.snapshot.index - 1;
+    log.committed = indexBefore;
+    log.applied = Math.min(log.applied, indexBefore);
+    log.persisted = Math.min(log.persisted, indexBefore);
     log.restore(message.snapshot);
-    replication.restored = message.snapshot;
+    replication.pendingSnapshot = message.snapshot;
   };
 }
 
 /** Skips joint consensus and the wait for the previous change, which allows two disjoint majorities. */
 function twoChangesInFlight(): void {
   Raft.prototype.proposeConfiguration = function (this: Raft, target) {
-    const { configuration, proposals, standing } = this['replica'];
-    if (standing.role !== 'leader') return 'notLeader';
+    const { configuration, proposals, roleState } = this['replica'];
+    if (roleState.role !== 'leader') return 'notLeader';
     const next = enterConfiguration({ ...configuration, outgoing: [] }, target);
     if (next === undefined) return 'invalid';
-    const direct = { ...next, outgoing: [], learners: [...next.learners, ...next.learnersNext], learnersNext: [] };
-    return (proposals as Proposals)['append'](EntryType.Configuration, encodeConfiguration(direct));
+    const directConfiguration = {
+      ...next,
+      outgoing: [],
+      learners: [...next.learners, ...next.learnersNext],
+      learnersNext: [],
+    };
+    return (proposals as Proposals)['append'](EntryType.Configuration, encodeConfiguration(directConfiguration));
   };
 }
 
@@ -183,14 +192,14 @@ function duplicateAppliedTwice(): void {
 function idForgotten(): void {
   const { fetch } = Prefetch.prototype;
   Prefetch.prototype.fetch = function (this: Prefetch, engine, reader, done) {
-    this['wantedRecords'].clear();
+    this['recordsToRead'].clear();
     fetch.call(this, engine, reader, done);
   };
 }
 
 /** Values that an iterator reads are sent and installed without verification. */
 function iteratorUnverified(): void {
-  PairCheck.prototype.check = async () => {};
+  PairVerifier.prototype.verify = async () => {};
   SnapshotParser.prototype['checkPair'] = () => {};
 }
 
@@ -207,21 +216,21 @@ const isPosition = (key: Buffer): boolean => key[0] === 0x73 && key[3] === Syste
 
 /** The applied index is written in a separate batch, before the applied data. */
 function appliedIndexNotAtomic(): void {
-  mutation.engine = (engine) => ({
+  mutationHooks.engine = (engine) => ({
     ...engine,
     batch: (): EngineBatch => {
-      const data = engine.batch();
-      const positions = engine.batch();
+      const dataBatch = engine.batch();
+      const positionBatch = engine.batch();
       return {
-        put: (key, value) => (isPosition(key) ? positions : data).put(key, value),
-        delete: (key) => data.delete(key),
+        put: (key, value) => (isPosition(key) ? positionBatch : dataBatch).put(key, value),
+        delete: (key) => dataBatch.delete(key),
         get size() {
-          return data.size + positions.size;
+          return dataBatch.size + positionBatch.size;
         },
         write: (sync, callback) => {
-          positions.write(false, (error) => {
+          positionBatch.write(false, (error) => {
             if (error !== undefined) callback(error);
-            else data.write(sync, callback);
+            else dataBatch.write(sync, callback);
           });
         },
       };
@@ -230,7 +239,7 @@ function appliedIndexNotAtomic(): void {
 }
 
 function damageTakenForTornTail(): void {
-  mutation.wal = (wal) => {
+  mutationHooks.wal = (wal) => {
     const recovered = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of wal.recovered) recovered.set(shardId, { ...group, damage: undefined });
     setReadonly(wal, 'recovered' satisfies keyof Wal, recovered);
@@ -241,39 +250,39 @@ function damageTakenForTornTail(): void {
 
 /** A quorum read does not check whether a replica's log holds an unapplied write of the key. */
 function touchingEntriesIgnored(): void {
-  LocalReplicaReads.prototype.newestTouching = () => 0;
+  LocalReplicaReads.prototype.newestIndexTouching = () => 0;
 }
 
 /** A replica serves a scan as soon as it has the read index, without waiting to apply up to it. */
 function scanNotWaitedFor(): void {
-  ReadIndexes.prototype['awaitApplied'] = (question) => question.answer(true);
+  ReadIndexes.prototype['awaitApplied'] = (query) => query.resolve(true);
 }
 
 /** A leader returns its read index without confirming its leadership with a quorum. */
 function readIndexNotAskedFor(): void {
   ReadIndexes.prototype['onRequest'] = function ({ payload, replyTo }) {
     if (replyTo === undefined) return;
-    const { bus, groups } = this['parts'];
-    const answer: ReadIndexAnswer = { shards: [], indexes: [] };
+    const { bus, groups } = this['deps'];
+    const response: ReadIndexResponse = { shards: [], indexes: [] };
     for (const shard of decodeReadIndexRequest(payload).shards) {
       const { raft } = groups.get(shard as ShardId) ?? {};
       if (raft?.isLeader !== true) continue;
-      answer.shards.push(shard);
-      answer.indexes.push(raft.commitIndex);
+      response.shards.push(shard);
+      response.indexes.push(raft.commitIndex);
     }
-    bus.publish('client', replyTo, encodeReadIndexAnswer(answer));
+    bus.publish('client', replyTo, encodeReadIndexResponse(response));
   };
 }
 
 /** The disk reserve is ignored: writes are accepted, and the engine writes, until the disk is full. */
 function reserveIgnored(): void {
   setGetter(DiskSpaceMonitor.prototype, 'isFull', () => false);
-  setGetter(DiskSpaceMonitor.prototype, 'hasEngineRoom', () => true);
+  setGetter(DiskSpaceMonitor.prototype, 'hasEngineSpace', () => true);
 }
 
 /** Secondary index entries are written in a separate batch, after their data. */
 const indexAfterData = (): void => {
-  mutation.engine = entriesLater;
+  mutationHooks.engine = withDelayedIndexEntries;
 };
 
 const mutants = {

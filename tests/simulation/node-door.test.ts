@@ -12,8 +12,8 @@ import { scenarioBucket as bucket } from './scenario-client.js';
 
 /** The result fields that legitimately differ between two clients. */
 const ownNumbers = new Set(['revision', 'expiresAtMs', 'stalenessMs']);
-const comparable = (answer: unknown): string =>
-  JSON.stringify(answer, (name, value) => (ownNumbers.has(name) && typeof value === 'number' ? value > 0 : value));
+const comparable = (response: unknown): string =>
+  JSON.stringify(response, (name, value) => (ownNumbers.has(name) && typeof value === 'number' ? value > 0 : value));
 
 async function outcomeOf(asked: Promise<unknown>): Promise<string> {
   try {
@@ -85,7 +85,7 @@ test(
     const isReplaced = (): boolean => ![undefined, old].includes(s.leaderOf(s.shard));
     await s.until(isReplaced, 5000, 'another leader');
     t.is(await s.get('a'), '1');
-    s.mend();
+    s.healPartitions();
     await s.wait(put);
     t.is((await s.wait(increment)).value, 1);
     t.is(await s.get('a'), '2');
@@ -101,14 +101,14 @@ test(
     const told: Promise<{ readonly value: number }>[] = [];
     for (let round = 0; round < 12; round++) {
       for (const { raw } of clients) for (let n = 0; n < 5; n++) told.push(raw.incr(bucket, 'n', 1));
-      await s.run(s.world.between(0, 3));
+      await s.runFor(s.world.between(0, 3));
       const leader = s.leaderOf(s.shard);
       const next = s.nodes[round % s.nodes.length];
       const { raft } = leader === undefined ? {} : s.group(leader, s.shard);
       const to = next === undefined ? undefined : s.group(next, s.shard).replicaId;
       if (leader !== undefined && to !== undefined)
-        leader.life?.run(() => raft?.transferLeadership(to, leader.life?.clock.nowMs() ?? 0));
-      await s.run(s.world.between(0, 40));
+        leader.process?.run(() => raft?.transferLeadership(to, leader.process?.clock.nowMs() ?? 0));
+      await s.runFor(s.world.between(0, 40));
     }
     const values = (await s.wait(Promise.all(told))).map(({ value }) => value);
     t.deepEqual(
@@ -124,21 +124,21 @@ test(
     const node = s.leader();
     const near = await s.clientIn(node);
     const told: Promise<{ readonly value: number }>[] = [];
-    const ask = (): void => void told.push(near.raw.incr(bucket, 'n', 1));
-    for (let n = 0; n < 40; n++) ask();
+    const sendRequest = (): void => void told.push(near.raw.incr(bucket, 'n', 1));
+    for (let n = 0; n < 40; n++) sendRequest();
     let hasStopped = false;
-    node.life?.run(
+    node.process?.run(
       () =>
         void node.host?.stop().then(() => {
           hasStopped = true;
         }),
     );
     while (!hasStopped) {
-      await s.run(1);
-      ask();
+      await s.runFor(1);
+      sendRequest();
     }
     const startMs = s.world.nowMs;
-    ask();
+    sendRequest();
     const values = (await s.wait(Promise.all(told))).map(({ value }) => value);
     t.true(s.world.nowMs - startMs < 100, `${s.world.nowMs - startMs} ms after it had stopped`);
     t.deepEqual(

@@ -10,7 +10,7 @@ export type ServiceSettings = Partial<
 export class NodeServices {
   running: Services | undefined;
   private readonly stopping = new AbortController();
-  private started: Promise<Services | undefined> | undefined;
+  private startPromise: Promise<Services | undefined> | undefined;
 
   constructor(
     private readonly host: Host,
@@ -23,21 +23,21 @@ export class NodeServices {
     const connectRemote = (from: string) =>
       Promise.reject(new RingraftError('UNREACHABLE', `no network leads to ${from}`));
     const ports = { ...this.ports, stopping: this.stopping.signal, connectRemote, ...settings };
-    this.started ??= startServices(this.host, ports, { ...this.config, subjectPrefix: 'kv', ...settings });
+    this.startPromise ??= startServices(this.host, ports, { ...this.config, subjectPrefix: 'kv', ...settings });
     // The caller handles a rejection.
-    this.started.then(
+    this.startPromise.then(
       (services) => {
         this.running = services;
       },
       () => {},
     );
-    return this.started;
+    return this.startPromise;
   }
 
   /** Stops the services and the host in kvd's order. */
   async stop(stopHost: () => Promise<void>): Promise<void> {
     this.stopping.abort();
-    const services = await this.started;
+    const services = await this.startPromise;
     await services?.stop();
     await stopHost();
     await services?.client.close();

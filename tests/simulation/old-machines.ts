@@ -4,37 +4,38 @@ import type { ClusterScenario } from './cluster-scenario.js';
 import type { SimCluster } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
 
-export const small = { shards: 1, seeds: [1, 2, 3], management: { downAfterMs: 600_000 } };
-export const idOf = ({ map }: SimCluster): string => clusterIdOf(map) ?? 'none';
-export const serving = ({ nodes }: SimCluster): string[] => nodes.filter((node) => node.isServing).map(({ id }) => id);
+export const smallClusterOptions = { shards: 1, seeds: [1, 2, 3], management: { downAfterMs: 600_000 } };
+export const idOfCluster = ({ map }: SimCluster): string => clusterIdOf(map) ?? 'none';
+export const servingNodeIds = ({ nodes }: SimCluster): string[] =>
+  nodes.filter((node) => node.isServing).map(({ id }) => id);
 export const straysOf = ({ host }: SimNode): string[] =>
   (host?.status.strays ?? []).map(
     ({ node, state, hasMajority }) => `${node} ${state}${hasMajority ? ' majority' : ''}`,
   );
 
-export function start(nodes: readonly SimNode[]): void {
+export function startAll(nodes: readonly SimNode[]): void {
   for (const node of nodes) node.start();
 }
 
-export function crash(nodes: readonly SimNode[]): void {
+export function crashAll(nodes: readonly SimNode[]): void {
   for (const node of nodes) node.crash(true);
 }
 
-export async function oldCluster(s: ClusterScenario, level?: number): Promise<SimCluster> {
+export async function startOldCluster(s: ClusterScenario, level?: number): Promise<SimCluster> {
   const old = s.addCluster('old-', { spares: 0, ...(level && { management: { level } }) });
-  start(old.nodes);
-  await s.until(() => old.whatIsLeft() === undefined, 20_000, 'the old cluster is founded');
+  startAll(old.nodes);
+  await s.until(() => old.unsettledReason() === undefined, 20_000, 'the old cluster is founded');
   const client = s.newClient(2);
   await s.wait(client.connect());
   await s.wait(client.put('key', 'old'));
-  await s.run(500);
+  await s.runFor(500);
   return old;
 }
 
-export async function afterLoss(s: ClusterScenario, level?: number): Promise<SimCluster> {
-  const old = await oldCluster(s, level);
-  crash(old.nodes);
-  await s.begin();
+export async function replaceLostCluster(s: ClusterScenario, level?: number): Promise<SimCluster> {
+  const old = await startOldCluster(s, level);
+  crashAll(old.nodes);
+  await s.start();
   await s.put('key', 'new');
   return old;
 }
@@ -45,14 +46,14 @@ export async function returnRunning(s: ClusterScenario, nodes: readonly SimNode[
     nodes.map(({ name }) => name),
     0,
   );
-  start(nodes);
-  await s.run(2000);
-  s.mend();
+  startAll(nodes);
+  await s.runFor(2000);
+  s.healPartitions();
 }
 
 /** Like release 0.3, the old machines take no part in the census, and know no field that came with it. */
-export function asOldRelease(s: ClusterScenario): void {
-  s.cluster.network.watch = ({ from, to, message }) => {
+export function emulateOldRelease(s: ClusterScenario): void {
+  s.cluster.network.intercept = ({ from, to, message }) => {
     if (message.subject === censusSubject('sim')) return !from.startsWith('old-') && !to.startsWith('old-');
     if (to.startsWith('old-') && message.payload.includes('onlyOldReleases'))
       Object.assign(message, { payload: Buffer.from('{"op":"map"}') });
@@ -62,8 +63,8 @@ export function asOldRelease(s: ClusterScenario): void {
   };
 }
 
-export async function readByNewClient(s: ClusterScenario, number: number): Promise<string | null> {
-  const client = s.newClient(number);
+export async function readByNewClient(s: ClusterScenario, clientNumber: number): Promise<string | null> {
+  const client = s.newClient(clientNumber);
   await s.wait(client.connect());
   return s.wait(client.get('key'));
 }

@@ -10,35 +10,36 @@ import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } fr
 import type { SimNode } from './sim-node.js';
 
 /** Builds a test on a cluster that has some data and replaces no node automatically. */
-export const story = (options: ClusterScenarioOptions, body: Parameters<typeof clusterScenario>[1]) =>
+export const olderDiskScenario = (options: ClusterScenarioOptions, body: Parameters<typeof clusterScenario>[1]) =>
   clusterScenario({ shards: 2, seeds: [1], management: { downAfterMs: 600_000 }, ...options }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.put('early', 'before the copy');
     await body(t, s);
   });
 
-export const threeOf = (s: ClusterScenario) => s.cluster.founders as [SimNode, SimNode, SimNode];
+export const threeFoundersOf = (s: ClusterScenario) => s.cluster.founders as [SimNode, SimNode, SimNode];
 export const shard1 = 1 as ShardId;
 /** The number of keys that a scenario writes after the copy. */
-export const keys = 8;
-export const damagedOf = ({ host }: SimNode) => host?.status.shards.filter(({ role }) => role === 'damaged') ?? [];
+export const keyCount = 8;
+export const damagedShardsOf = ({ host }: SimNode) =>
+  host?.status.shards.filter(({ role }) => role === 'damaged') ?? [];
 
 export type DiskPart = 'disk' | 'log' | 'engine';
 
 /**
  * Copies a part of the node's disk, even while it runs. Returns a function that kills the node and restores the copy.
  */
-export function copyOf(s: ClusterScenario, node: SimNode, part: DiskPart = 'disk'): () => void {
+export function takeDiskImage(s: ClusterScenario, node: SimNode, part: DiskPart = 'disk'): () => void {
   const { machine } = node;
-  const putBack = part === 'log' ? machine.logImage() : machine.image();
+  const restoreImage = part === 'log' ? machine.takeLogImage() : machine.takeImage();
   return () => {
     s.trace('fault', `the ${part} of ${node.id} is rolled back`);
     node.crash(true);
-    const keepLog = part === 'engine' ? machine.logImage() : undefined;
-    putBack();
-    keepLog?.();
-    s.cluster.truth.olderDisks.add(node.id);
-    for (const each of s.cluster.nodes) each.expectsOlderDisks = true;
+    const restoreLog = part === 'engine' ? machine.takeLogImage() : undefined;
+    restoreImage();
+    restoreLog?.();
+    s.cluster.clusterChecks.rolledBackNodes.add(node.id);
+    for (const candidate of s.cluster.nodes) candidate.expectsOlderDisks = true;
   };
 }
 
@@ -49,28 +50,32 @@ export const replicasOf = ({ host }: SimNode): readonly string[] =>
   [...(host?.replicas() ?? [])].map(({ shardId, replicaId }) => `${shardId}:${replicaId}`);
 
 /** Starts the node, and waits until it has reported the older disk once and none of these replicas is left. */
-export async function startAndRebuild(s: ClusterScenario, node: SimNode, old: readonly string[]): Promise<void> {
+export async function startAndRebuild(
+  s: ClusterScenario,
+  node: SimNode,
+  oldReplicas: readonly string[],
+): Promise<void> {
   node.start();
   await s.until(() => rollbacksFound(node) > 0, 10_000, `${node.id} finds that its disk is older`);
-  await s.rest(`${node.id} is rebuilt`);
-  const left = replicasOf(node).filter((replica) => old.includes(replica));
-  if (left.length > 0) throw new Violation('older disk', `${node.id} goes on with ${left}`);
+  await s.untilSettled(`${node.id} is rebuilt`);
+  const remainingReplicas = replicasOf(node).filter((replica) => oldReplicas.includes(replica));
+  if (remainingReplicas.length > 0) throw new Violation('older disk', `${node.id} goes on with ${remainingReplicas}`);
   if (rollbacksFound(node) !== 1) throw new Violation('older disk', `found ${rollbacksFound(node)} times`);
 }
 
 export async function restart(s: ClusterScenario, node: SimNode): Promise<void> {
   node.crash(false);
   node.start();
-  await s.rest(`${node.id} is back`);
+  await s.untilSettled(`${node.id} is back`);
 }
 
 /** Discards a voter, as `kvctl shard rebuild` does. */
 export function rebuild(s: ClusterScenario, node: SimNode, shardId: ShardId): void {
-  s.cluster.truth.olderDisks.add(node.id);
-  node.life?.run(() => node.host?.rebuildReplica(shardId, 'asked for'));
+  s.cluster.clusterChecks.rolledBackNodes.add(node.id);
+  node.process?.run(() => node.host?.rebuildReplica(shardId, 'asked for'));
 }
 
-export const halve = ({ id, arcStart, arcEnd }: MapShard): ManagerRequest => ({
+export const splitRequestOf = ({ id, arcStart, arcEnd }: MapShard): ManagerRequest => ({
   op: 'split',
   shard: id,
   at: Math.floor((arcStart + arcEnd) / 2),
@@ -80,54 +85,54 @@ export const halve = ({ id, arcStart, arcEnd }: MapShard): ManagerRequest => ({
 export async function rollbackBesideLaggingReplica(s: ClusterScenario): Promise<void> {
   const { id: shardId } = s.map.shards[0] as MapShard;
   const leader = s.cluster.leaderOf(shardId) as SimNode;
-  const [lagging, node] = s.cluster.founders.filter((each) => each !== leader) as [SimNode, SimNode];
-  const putBack = copyOf(s, node);
-  s.cluster.network.cut(leader.id, lagging.id, Number.POSITIVE_INFINITY);
-  await s.fill(keys);
-  await s.run(300);
+  const [laggingNode, node] = s.cluster.founders.filter((candidate) => candidate !== leader) as [SimNode, SimNode];
+  const restoreImage = takeDiskImage(s, node);
+  s.cluster.network.cutLink(leader.id, laggingNode.id, Number.POSITIVE_INFINITY);
+  await s.fill(keyCount);
+  await s.runFor(300);
   leader.crash(false);
-  putBack();
-  s.mend();
+  restoreImage();
+  s.healPartitions();
   node.start();
-  await s.run(4000);
+  await s.runFor(4000);
   if (s.cluster.leaderOf(shardId) !== undefined) throw new Violation('older disk', 'a lagging replica leads');
   leader.start();
-  await s.rest(`${node.id} is rebuilt`);
+  await s.untilSettled(`${node.id} is rebuilt`);
 }
 
 /** Draws the node, the part of its disk, the moments, and what the cluster does in between, while clients work. Needs four nodes. */
-export async function drawnRollback(s: ClusterScenario): Promise<void> {
+export async function randomRollback(s: ClusterScenario): Promise<void> {
   const { world, cluster } = s;
   s.startWorkload();
   const node = world.pick(cluster.founders);
-  const others = cluster.founders.filter((other) => other !== node);
+  const otherNodes = cluster.founders.filter((other) => other !== node);
   const changes: readonly (() => void)[] = [
-    () => s.order(halve(world.pick(s.map.shards))),
+    () => s.sendCommand(splitRequestOf(world.pick(s.map.shards))),
     () => {
       const { id, replicas } = world.pick(s.map.shards);
-      const to = cluster.founders.find((each) => replicas.every(({ nodeId }) => nodeId !== each.id)) ?? node;
+      const to = cluster.founders.find((candidate) => replicas.every(({ nodeId }) => nodeId !== candidate.id)) ?? node;
       cluster.wasShardMoved = true;
-      s.order({ op: 'move', shard: id, from: world.pick(replicas).nodeId, to: to.id });
+      s.sendCommand({ op: 'move', shard: id, from: world.pick(replicas).nodeId, to: to.id });
     },
     () => {
-      const restarted = world.pick([node, others[0] as SimNode]);
-      restarted.crash(world.chance(0.5));
-      world.at(world.between(0, 400), () => restarted.start());
+      const restartedNode = world.pick([node, otherNodes[0] as SimNode]);
+      restartedNode.crash(world.chance(0.5));
+      world.schedule(world.between(0, 400), () => restartedNode.start());
     },
   ];
-  const live = async (): Promise<void> => {
+  const runRandomChange = async (): Promise<void> => {
     world.pick(changes)();
-    await s.run(world.between(0, 1200));
+    await s.runFor(world.between(0, 1200));
   };
-  await live();
-  const putBack = copyOf(s, node, world.pick(['disk', 'disk', 'log', 'engine'] as const));
-  await live();
-  await live();
-  putBack();
-  await s.run(world.pick([0, 50, 2500]));
+  await runRandomChange();
+  const restoreImage = takeDiskImage(s, node, world.pick(['disk', 'disk', 'log', 'engine'] as const));
+  await runRandomChange();
+  await runRandomChange();
+  restoreImage();
+  await s.runFor(world.pick([0, 50, 2500]));
   node.start();
-  await s.run(world.pick([5, 30, 200, 1500]));
+  await s.runFor(world.pick([5, 30, 200, 1500]));
   if (world.chance(0.5)) node.crash(world.chance(0.5));
   node.start();
-  await s.run(1000);
+  await s.runFor(1000);
 }

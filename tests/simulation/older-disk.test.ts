@@ -5,25 +5,25 @@
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { RollbackWatch } from '../../src/node/multiraft/replicas/rollback-watch.js';
+import { RollbackDetector } from '../../src/node/multiraft/replicas/rollback-watch.js';
 import {
-  copyOf,
-  keys,
+  keyCount,
+  olderDiskScenario,
   replicasOf,
   restart,
   rollbackBesideLaggingReplica,
   rollbacksFound,
   shard1,
   startAndRebuild,
-  story,
-  threeOf,
+  takeDiskImage,
+  threeFoundersOf,
 } from './older-disk-stories.js';
 import type { SimNode } from './sim-node.js';
 
 function ignoreLogMarks(t: ExecutionContext): void {
-  const { onMarks } = RollbackWatch.prototype;
-  RollbackWatch.prototype.onMarks = () => {};
-  t.teardown(() => void Object.assign(RollbackWatch.prototype, { onMarks }));
+  const { onMarks } = RollbackDetector.prototype;
+  RollbackDetector.prototype.onMarks = () => {};
+  t.teardown(() => void Object.assign(RollbackDetector.prototype, { onMarks }));
 }
 
 for (const [part, pauseMs] of [
@@ -33,79 +33,81 @@ for (const [part, pauseMs] of [
 ] as const) {
   test(
     `a leader's ${part} is rolled back in ${pauseMs === 0 ? 'busy' : 'quiet'} groups: all its replicas are rebuilt, once`,
-    story({}, async (t, s) => {
+    olderDiskScenario({}, async (t, s) => {
       const node = s.cluster.leaderOf(shard1) as SimNode;
       const old = replicasOf(node);
-      const putBack = copyOf(s, node, part);
-      await s.fill(keys);
-      await s.run(pauseMs);
+      const putBack = takeDiskImage(s, node, part);
+      await s.fill(keyCount);
+      await s.runFor(pauseMs);
       putBack();
       await startAndRebuild(s, node, old);
-      t.is(s.logged('this node runs on an older copy of its disk: its replicas are rebuilt'), 1);
+      t.is(s.logCount('this node runs on an older copy of its disk: its replicas are rebuilt'), 1);
       const rebuilt = replicasOf(node).toSorted();
       await restart(s, node);
       t.deepEqual([rollbacksFound(node), replicasOf(node).toSorted()], [0, rebuilt]);
-      await s.expectFilled(t, keys);
+      await s.expectFilled(t, keyCount);
     }),
   );
 }
 
 test(
   'an older disk is detected although every leader has changed, and again when the same copy returns',
-  story({}, async (t, s) => {
-    const [n1, , node] = threeOf(s);
+  olderDiskScenario({}, async (t, s) => {
+    const [n1, , node] = threeFoundersOf(s);
     const old = replicasOf(node);
-    const putBack = copyOf(s, node);
+    const putBack = takeDiskImage(s, node);
     for (const round of [1, 2]) {
-      await s.fill(round * keys);
+      await s.fill(round * keyCount);
       putBack();
       n1.crash(false);
       n1.start();
-      await s.run(3000);
+      await s.runFor(3000);
       await startAndRebuild(s, node, old);
     }
-    await s.expectFilled(t, 2 * keys);
+    await s.expectFilled(t, 2 * keyCount);
   }),
 );
 
 test.serial(
   "without log marks, as below feature level 15, one shard's heartbeat invalidates the node's replicas of all shards",
-  story({}, async (t, s) => {
+  olderDiskScenario({}, async (t, s) => {
     ignoreLogMarks(t);
-    const node = threeOf(s).find((each) => s.map.shards.every(({ id }) => s.cluster.leaderOf(id) !== each)) as SimNode;
+    const node = threeFoundersOf(s).find((each) =>
+      s.map.shards.every(({ id }) => s.cluster.leaderOf(id) !== each),
+    ) as SimNode;
     const old = replicasOf(node);
-    const putBack = copyOf(s, node);
+    const putBack = takeDiskImage(s, node);
     await s.put('one key', 'in one shard');
-    await s.run(200);
+    await s.runFor(200);
     putBack();
     await startAndRebuild(s, node, old);
-    t.is(s.logged('and its log ends at'), 1);
+    t.is(s.logCount('and its log ends at'), 1);
   }),
 );
 
 test(
   'its vote does not elect a replica that lacks committed writes: the shard waits for the node that has them',
-  story({ shards: 1 }, (_, s) => rollbackBesideLaggingReplica(s)),
+  olderDiskScenario({ shards: 1 }, (_, s) => rollbackBesideLaggingReplica(s)),
 );
 
 test.serial('without log marks that vote elects such a replica, and the checker detects it', async (t) => {
   ignoreLogMarks(t);
-  const told = story({ shards: 1 }, (_, s) => rollbackBesideLaggingReplica(s));
+  const told = olderDiskScenario({ shards: 1 }, (_, s) => rollbackBesideLaggingReplica(s));
   await t.throwsAsync(told(t), { message: /^leader completeness/ });
 });
 
 test('two of three nodes from older copies elect no leader and keep running, also after a restart', async (t) => {
   const over = new Error('the shards wait for a forced recovery');
-  const told = story({}, async (_, s) => {
-    const [n1, ...two] = threeOf(s);
-    const copies = two.map((node) => copyOf(s, node));
-    await s.fill(keys);
+  const told = olderDiskScenario({}, async (_, s) => {
+    const [n1, ...two] = threeFoundersOf(s);
+    const copies = two.map((node) => takeDiskImage(s, node));
+    await s.fill(keyCount);
     for (const putBack of copies) putBack();
     // The evidence of the rollback arrives after the two could have elected each other.
     s.cluster.network.distanceMs = (from) => (from === n1.id ? 600 : 0);
     for (const found of [1, 0]) {
       for (const node of two) node.start();
-      await s.run(4000);
+      await s.runFor(4000);
       t.deepEqual(two.map(rollbacksFound), [found, found]);
       t.deepEqual(two.flatMap(replicasOf), []);
       t.is(s.cluster.leaderOf(shard1), undefined);

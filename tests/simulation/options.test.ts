@@ -1,7 +1,7 @@
 /** Goal: `npm run sim` takes the old flags as presets of the whole store, and refuses a flag that cannot take effect. */
 import test from '#ava';
 import { parseOptions } from './options.js';
-import { Effects, features, PairTable } from './store/features.js';
+import { FeatureEffects, features, PairTable } from './store/features.js';
 
 test('flags of single features are presets of --store', (t) => {
   const { mode } = parseOptions(['--store', '--splits', '--watched', '--on', 'ttl', '--off', 'mirror']);
@@ -29,15 +29,15 @@ test('a flag that cannot take effect is an error', (t) => {
 });
 
 test('features of buckets meet only in the same bucket or its copy', (t) => {
-  const effects = new Effects();
-  effects.note('ttl', 'a');
-  effects.note('lock', 'a-copy');
-  effects.note('watch', 'b');
-  effects.noteForAll('split');
+  const effects = new FeatureEffects();
+  effects.record('ttl', 'a');
+  effects.record('lock', 'a-copy');
+  effects.record('watch', 'b');
+  effects.recordClusterWide('split');
   t.deepEqual(effects.pairs, ['lock + split', 'lock + ttl', 'split + ttl', 'split + watch']);
   const table = new PairTable();
   table.add(effects.pairs);
-  t.is(table.holes.length, (features.length * (features.length - 1)) / 2 - 5);
-  t.true(table.holes.includes('ttl + watch'));
-  t.false(table.holes.includes('eviction + ordered'), 'no bucket can have both');
+  t.is(table.uncoveredPairs.length, (features.length * (features.length - 1)) / 2 - 5);
+  t.true(table.uncoveredPairs.includes('ttl + watch'));
+  t.false(table.uncoveredPairs.includes('eviction + ordered'), 'no bucket can have both');
 });

@@ -2,11 +2,11 @@
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { callFaultKinds } from './calls/simulation.js';
-import { usualClusterKinds } from './cluster-simulation.js';
-import { clusterKinds, type FaultKind, faultKinds, furtherKinds } from './faults.js';
-import type { Mode } from './mode.js';
+import { defaultClusterKinds } from './cluster-simulation.js';
+import { clusterFaultKinds, type FaultKind, faultKinds, optInFaultKinds } from './faults.js';
+import type { SimMode } from './mode.js';
 import { type MutantName, mutantNames, seededMutantNames } from './mutants.js';
-import { type Feature, features, type Preset, prerequisites } from './store/features.js';
+import { type FeaturePreset, features, prerequisites, type StoreFeature } from './store/features.js';
 
 export const usage = `npm run sim -- [options]
 
@@ -44,13 +44,13 @@ safety properties after every event, that all replicas converge, and that the cl
   --help
 
 Faults: ${faultKinds.join(', ')}
-With --cluster also: ${clusterKinds.join(', ')}; and only with --with: ${furtherKinds.join(', ')}
+With --cluster also: ${clusterFaultKinds.join(', ')}; and only with --with: ${optInFaultKinds.join(', ')}
 Features of --store: ${features.join(', ')}
 A flag that cannot take effect is an error. Exit code 1 when a seed fails, or a mutant survives.
 `;
 
 /** The whole-store feature that each flag enables. */
-const presets = {
+const featureByFlag = {
   cluster: 'move',
   splits: 'split',
   'value-files': 'value-files',
@@ -58,52 +58,56 @@ const presets = {
   watched: 'watch',
   indexed: 'index',
   transactions: 'transaction',
-} as const satisfies Readonly<Record<string, Feature>>;
+} as const satisfies Readonly<Record<string, StoreFeature>>;
 
 const clusterFlags = ['cluster', 'splits', 'value-files'];
 /** Each mutant has its own mode and faults. */
 const mutantsFlags = ['mutants', 'only', 'record', 'most', 'from', 'jobs', 'output', 'help'];
 
 /** Throws for a flag that would be ignored. */
-function checkFlags(given: ReadonlySet<string>): void {
-  const refuse = (flags: readonly string[], reason: string): void => {
-    const flag = flags.find((name) => given.has(name));
+function checkFlags(givenFlags: ReadonlySet<string>): void {
+  const rejectFlags = (flags: readonly string[], reason: string): void => {
+    const flag = flags.find((name) => givenFlags.has(name));
     if (flag !== undefined) throw new RangeError(`--${flag} ${reason}`);
   };
-  if (given.has('calls')) refuse(['store', 'residents', ...Object.keys(presets)], 'cannot be combined with --calls');
-  const isStore = given.has('store');
-  const hasWholeNodes = clusterFlags.some((flag) => given.has(flag));
-  if (!isStore) refuse(['on', 'off'], 'needs --store');
-  if (isStore || hasWholeNodes) refuse(['residents', 'shared-since'], 'is not for whole nodes');
-  if (!isStore && hasWholeNodes) refuse(['watched', 'indexed', 'transactions'], 'needs --store to run on whole nodes');
-  if (!given.has('leaderless')) refuse(['shared-since'], 'needs --leaderless');
-  if (isStore) refuse(['dense'], 'cannot be combined with --store');
-  if (!given.has('mutants')) refuse(['most', 'only', 'record'], 'needs --mutants');
+  if (givenFlags.has('calls'))
+    rejectFlags(['store', 'residents', ...Object.keys(featureByFlag)], 'cannot be combined with --calls');
+  const isStore = givenFlags.has('store');
+  const hasWholeNodes = clusterFlags.some((flag) => givenFlags.has(flag));
+  if (!isStore) rejectFlags(['on', 'off'], 'needs --store');
+  if (isStore || hasWholeNodes) rejectFlags(['residents', 'shared-since'], 'is not for whole nodes');
+  if (!isStore && hasWholeNodes)
+    rejectFlags(['watched', 'indexed', 'transactions'], 'needs --store to run on whole nodes');
+  if (!givenFlags.has('leaderless')) rejectFlags(['shared-since'], 'needs --leaderless');
+  if (isStore) rejectFlags(['dense'], 'cannot be combined with --store');
+  if (!givenFlags.has('mutants')) rejectFlags(['most', 'only', 'record'], 'needs --mutants');
   else
-    refuse(
-      [...given].filter((flag) => !mutantsFlags.includes(flag)),
+    rejectFlags(
+      [...givenFlags].filter((flag) => !mutantsFlags.includes(flag)),
       'does not go with --mutants',
     );
-  if (given.has('seed')) refuse(['seeds', 'from', 'jobs', 'output'], 'does not go with --seed');
+  if (givenFlags.has('seed')) rejectFlags(['seeds', 'from', 'jobs', 'output'], 'does not go with --seed');
 }
 
 function presetOf(
-  given: ReadonlySet<string>,
+  givenFlags: ReadonlySet<string>,
   lists: { readonly on?: string | undefined; readonly off?: string | undefined },
-): Preset {
-  const list = (flag: 'on' | 'off'): readonly Feature[] =>
+): FeaturePreset {
+  const featureList = (flag: 'on' | 'off'): readonly StoreFeature[] =>
     (lists[flag]?.split(',') ?? []).map((name) => {
-      const feature = features.find((known) => known === name);
+      const feature = features.find((candidate) => candidate === name);
       if (feature === undefined) throw new RangeError(`--${flag}: no feature is called ${name}`);
       return feature;
     });
   const on = [
-    ...list('on'),
-    ...Object.entries(presets).flatMap(([flag, feature]) => (given.has(flag) ? [feature] : [])),
+    ...featureList('on'),
+    ...Object.entries(featureByFlag).flatMap(([flag, feature]) => (givenFlags.has(flag) ? [feature] : [])),
   ];
-  const off = lists.off === 'others' ? features.filter((feature) => !on.includes(feature)) : list('off');
-  const both = on.find((feature) => off.includes(feature) || off.includes(prerequisites.get(feature) ?? feature));
-  if (both !== undefined) throw new RangeError(`${both} is switched on and off`);
+  const off = lists.off === 'others' ? features.filter((feature) => !on.includes(feature)) : featureList('off');
+  const conflicting = on.find(
+    (feature) => off.includes(feature) || off.includes(prerequisites.get(feature) ?? feature),
+  );
+  if (conflicting !== undefined) throw new RangeError(`${conflicting} is switched on and off`);
   return { on, off };
 }
 
@@ -143,22 +147,21 @@ export function parseOptions(args: readonly string[]) {
       help: { type: 'boolean', short: 'h', default: false },
     },
   });
-  const given = new Set(tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])));
-  checkFlags(given);
-  const number = (
+  const givenFlags = new Set(tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])));
+  checkFlags(givenFlags);
+  const integerOption = (
     name: 'seeds' | 'from' | 'jobs' | 'most' | 'seed' | 'variant' | 'shared-since',
-    least: number,
+    min: number,
   ): number => {
     const value = Number(values[name]);
-    if (!Number.isSafeInteger(value) || value < least)
-      throw new RangeError(`--${name} is a whole number from ${least} on`);
+    if (!Number.isSafeInteger(value) || value < min) throw new RangeError(`--${name} is a whole number from ${min} on`);
     return value;
   };
-  const list = (name: 'faults' | 'with' | 'without'): readonly FaultKind[] | undefined =>
+  const faultList = (name: 'faults' | 'with' | 'without'): readonly FaultKind[] | undefined =>
     values[name]?.split(',').map((kind) => {
       if (
-        ![...faultKinds, ...clusterKinds, ...furtherKinds, ...(values.calls ? callFaultKinds : [])].some(
-          (known) => known === kind,
+        ![...faultKinds, ...clusterFaultKinds, ...optInFaultKinds, ...(values.calls ? callFaultKinds : [])].some(
+          (candidate) => candidate === kind,
         )
       )
         throw new RangeError(`--${name}: no fault is called ${kind}`);
@@ -167,24 +170,24 @@ export function parseOptions(args: readonly string[]) {
   const mutant = values.mutant as MutantName | undefined;
   if (mutant !== undefined && !mutantNames.includes(mutant)) throw new RangeError(`no mutant is called ${mutant}`);
   const only = values.only?.split(',').map((name) => {
-    const known = seededMutantNames.find((seeded) => seeded === name);
-    if (known === undefined) throw new RangeError(`--only: no mutant with a seed is called ${name}`);
-    return known;
+    const seededName = seededMutantNames.find((seeded) => seeded === name);
+    if (seededName === undefined) throw new RangeError(`--only: no mutant with a seed is called ${name}`);
+    return seededName;
   });
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
   const isCluster = values.calls || values.store || values.cluster || values.splits || values['value-files'];
-  const without = list('without') ?? [];
-  const ofWholeNodes = [...(list('faults') ?? []), ...(list('with') ?? [])].find(
-    (kind) => kind !== 'lost-answers' && !faultKinds.some((usual) => usual === kind),
+  const without = faultList('without') ?? [];
+  const clusterOnlyKind = [...(faultList('faults') ?? []), ...(faultList('with') ?? [])].find(
+    (kind) => kind !== 'lost-answers' && !faultKinds.some((hostKind) => hostKind === kind),
   );
-  if (!isCluster && ofWholeNodes !== undefined) throw new RangeError(`the fault ${ofWholeNodes} needs --cluster`);
-  const usualKinds = values.calls ? callFaultKinds : isCluster ? usualClusterKinds : faultKinds;
-  const mode: Mode = {
-    ...(values.store && { preset: presetOf(given, values) }),
+  if (!isCluster && clusterOnlyKind !== undefined) throw new RangeError(`the fault ${clusterOnlyKind} needs --cluster`);
+  const defaultKinds = values.calls ? callFaultKinds : isCluster ? defaultClusterKinds : faultKinds;
+  const mode: SimMode = {
+    ...(values.store && { preset: presetOf(givenFlags, values) }),
     isCluster,
     isCalls: values.calls,
     isDense: values.dense,
-    variant: number('variant', 0),
+    variant: integerOption('variant', 0),
     hasSplits: values.splits,
     hasValueFiles: values['value-files'],
     hasResidents: values.residents,
@@ -192,16 +195,18 @@ export function parseOptions(args: readonly string[]) {
     isWatched: values.watched,
     isIndexed: values.indexed,
     hasTransactions: values.transactions,
-    kinds: [...(list('faults') ?? usualKinds), ...(list('with') ?? [])].filter((kind) => !without.includes(kind)),
-    ...(values['shared-since'] === undefined ? {} : { sharedSince: number('shared-since', 1) }),
+    kinds: [...(faultList('faults') ?? defaultKinds), ...(faultList('with') ?? [])].filter(
+      (kind) => !without.includes(kind),
+    ),
+    ...(values['shared-since'] === undefined ? {} : { sharedSince: integerOption('shared-since', 1) }),
   };
   return {
     help: values.help,
-    seeds: number('seeds', 1),
-    from: number('from', 0),
-    jobs: number('jobs', 1),
-    most: number('most', 1),
-    seed: values.seed === undefined ? undefined : number('seed', 0),
+    seeds: integerOption('seeds', 1),
+    from: integerOption('from', 0),
+    jobs: integerOption('jobs', 1),
+    most: integerOption('most', 1),
+    seed: values.seed === undefined ? undefined : integerOption('seed', 0),
     mode,
     mutant,
     mutants: values.mutants,
@@ -211,4 +216,4 @@ export function parseOptions(args: readonly string[]) {
   };
 }
 
-export type Options = ReturnType<typeof parseOptions>;
+export type SimOptions = ReturnType<typeof parseOptions>;

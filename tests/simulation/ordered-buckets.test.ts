@@ -4,44 +4,44 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
-import { Watcher } from '../../src/client/api/index.js';
+import { WatchClient } from '../../src/client/api/index.js';
 import { lock } from '../../src/client/locks/index.js';
-import { lockPartsOf } from '../../src/client/sdk/locks.js';
+import { lockDepsOf } from '../../src/client/sdk/locks.js';
 import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 
 const bucket = 'config';
 const small = { shards: 1, seeds: [1] };
 
-async function begin(s: ClusterScenario, wish: RequestedBucketSettings = {}) {
-  await s.begin();
-  for (const node of s.cluster.founders) await serve(s, node);
-  await s.ask({ op: 'createBucket', name: bucket, ordered: true, ...wish });
-  const { life, raw: keys } = s.client;
-  const parts = { clock: life.clock, random: s.world.fork(), keys };
-  const watcher = new Watcher({ ...parts, bus: s.cluster.network.connect('c1', life), prefix: async () => 'kv' });
+async function begin(s: ClusterScenario, requested: RequestedBucketSettings = {}) {
+  await s.start();
+  for (const node of s.cluster.founders) await startNodeServices(s, node);
+  await s.manage({ op: 'createBucket', name: bucket, ordered: true, ...requested });
+  const { process, raw: keyClient } = s.client;
+  const deps = { clock: process.clock, random: s.world.fork(), keyClient };
+  const watcher = new WatchClient({ ...deps, bus: s.cluster.network.connect('c1', process), prefix: async () => 'kv' });
   /** The first page of a watch of the whole bucket. */
   const pageSince = async (since: string | undefined) => {
-    const reader = watcher.read({ bucket, prefix: emptyBytes, isExact: false }, since);
+    const reader = watcher.openReader({ bucket, prefix: emptyBytes, isExact: false }, since);
     const page = await s.wait(reader.next());
     reader.close();
     return { ...page, events: page.changes.map(({ op, key, revision }) => `${op} ${key} ${revision}`) };
   };
-  return { keys, pageSince, lockParts: { ...lockPartsOf(bucket, keys, watcher), ...parts } };
+  return { keys: keyClient, pageSince, lockDeps: { ...lockDepsOf(bucket, keyClient, watcher), ...deps } };
 }
 
 test(
   'a waiter does not overtake the holder of a lock in a shard that has other writes',
   clusterScenario(small, async (t, s) => {
-    const { lockParts } = await begin(s);
+    const { lockDeps } = await begin(s);
     await s.fill(20);
-    const held = await s.wait(lock(lockParts, 'job', { ttlMs: 10_000 }));
+    const held = await s.wait(lock(lockDeps, 'job', { ttlMs: 10_000 }));
     let isTaken = false;
-    const waiting = lock(lockParts, 'job', { ttlMs: 10_000 }).finally(() => {
+    const waiting = lock(lockDeps, 'job', { ttlMs: 10_000 }).finally(() => {
       isTaken = true;
     });
-    await s.run(1000);
+    await s.runFor(1000);
     t.false(isTaken);
     await s.wait(held.release());
     const next = await s.wait(waiting);

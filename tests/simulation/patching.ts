@@ -23,9 +23,11 @@ export function setReadonly(target: object, name: string, value: unknown): void 
 
 /** Runs `mutate`, and returns a function that restores the methods of the classes. */
 export function undoable(classes: readonly { readonly prototype: object }[], mutate: () => void): Undo {
-  const before = classes.map(({ prototype }) => [prototype, Object.getOwnPropertyDescriptors(prototype)] as const);
+  const savedDescriptors = classes.map(
+    ({ prototype }) => [prototype, Object.getOwnPropertyDescriptors(prototype)] as const,
+  );
   mutate();
   return () => {
-    for (const [prototype, members] of before) Object.defineProperties(prototype, members);
+    for (const [prototype, members] of savedDescriptors) Object.defineProperties(prototype, members);
   };
 }

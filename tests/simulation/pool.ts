@@ -2,7 +2,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import type { Mode, SeedResult } from './mode.js';
+import type { SeedResult, SimMode } from './mode.js';
 import type { MutantName } from './mutants.js';
 import { assertNotStale } from './stale-mutant.js';
 import type { WorkerRequest } from './worker.js';
@@ -11,10 +11,10 @@ export type PoolOptions = {
   readonly from: number;
   readonly seeds: number;
   readonly jobs: number;
-  readonly mode: Mode;
+  readonly mode: SimMode;
   readonly mutant: MutantName | undefined;
   /** One in this many seeds runs twice, to check determinism. */
-  readonly checkEvery: number;
+  readonly repeatEvery: number;
   /** Returning false stops new seeds from starting. */
   readonly onResult: (result: SeedResult) => boolean;
 };
@@ -67,14 +67,14 @@ export async function withWorkers(count: number, job: (worker: SeedWorker) => Pr
   }
 }
 
-export function runPool({ from, seeds, jobs, mode, mutant, checkEvery, onResult }: PoolOptions): Promise<void> {
-  let next = from;
-  let goesOn = true;
+export function runPool({ from, seeds, jobs, mode, mutant, repeatEvery, onResult }: PoolOptions): Promise<void> {
+  let nextSeed = from;
+  let shouldContinue = true;
   return withWorkers(jobs, async ({ run }) => {
-    while (goesOn && next < from + seeds) {
-      const seed = next++;
-      if (!onResult(await run({ seed, mode, mutant, repeat: seed % checkEvery === 0 ? 'always' : 'on failure' })))
-        goesOn = false;
+    while (shouldContinue && nextSeed < from + seeds) {
+      const seed = nextSeed++;
+      if (!onResult(await run({ seed, mode, mutant, repeat: seed % repeatEvery === 0 ? 'always' : 'on failure' })))
+        shouldContinue = false;
     }
   });
 }

@@ -21,7 +21,7 @@ async function trickle(
   for (let at = 0; at < 600; at++) {
     puts.push((clients[at % clients.length] as ScenarioClient).put(`key-${at % 200}`, `${name}-${at}`));
     if (at === 400) midway();
-    await s.run(1 / 30);
+    await s.runFor(1 / 30);
   }
   await s.wait(Promise.all(puts));
   return s.group(s.leader(), s.shard).raft.lastIndex - lastIndex;

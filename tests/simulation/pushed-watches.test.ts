@@ -7,18 +7,19 @@ import { pause, systemClock } from '../../src/base/index.js';
 import { maxReferringWatches } from '../../src/node/api/watch-stream.js';
 import { maxUnusedResponses } from '../../src/node/watch/feed-lifetime.js';
 import type { BusMessage } from '../../src/protocol/transport/index.js';
-import { cancelHeader, leaderHeader, streamHeader, streamMarkIn } from '../../src/protocol/wire/index.js';
+import { cancelHeader, leaderHeader, parseStreamMark, streamHeader } from '../../src/protocol/wire/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import { bucketKinds, logins, storeScenario } from './store-scenario.js';
 
 type Program = Parameters<Parameters<typeof storeScenario>[1]>[2];
 
 const prefix = 'web.';
 const keysOf = (count: number, from = 0): string[] => Array.from({ length: count }, (_, at) => `web.${from + at}`);
-const isPushed = ({ headers }: BusMessage): boolean => streamMarkIn(headers)?.hasMore === true;
-const watchRequests = ({ bus }: Program): number => bus.sent.filter((subject) => subject.includes('.watch')).length;
-const waitingAt = (s: ClusterScenario, node: string) => s.node(node).services?.running?.watches.waiting ?? 0;
+const isPushed = ({ headers }: BusMessage): boolean => parseStreamMark(headers)?.hasMore === true;
+const watchRequests = ({ bus }: Program): number =>
+  bus.sentSubjects.filter((subject) => subject.includes('.watch')).length;
+const waitingAt = (s: ClusterScenario, node: string) => s.node(node).services?.running?.watches.waitingCount ?? 0;
 
 /** Starts a watch, and resolves when it has caught up. `handle` is awaited for each put. */
 async function startWatch(s: ClusterScenario, { store }: Program, name: string, handle = async () => {}) {
@@ -34,7 +35,7 @@ async function startWatch(s: ClusterScenario, { store }: Program, name: string, 
     }
   })().catch((error: unknown) => error);
   await s.until(() => seen.isCaughtUp, 5000, 'the watch catches up');
-  await s.run(20);
+  await s.runFor(20);
   return Object.assign(seen, { ended, end: () => watch.return() });
 }
 
@@ -51,7 +52,7 @@ async function putEach(s: ClusterScenario, { store }: Program, name: string, key
 /** A request in the NATS API's own form. Its responses are collected. */
 function plainWatch(s: ClusterScenario, name: string, body: object, headers: Record<string, string>, node?: string) {
   const user = `user-${s.cluster.network.newInbox()}`;
-  const bus = s.cluster.network.connect(user, new Life(user, s.world, { rate: 1, wallOffsetMs: 0 }));
+  const bus = s.cluster.network.connect(user, new SimProcess(user, s.world, { rate: 1, wallOffsetMs: 0 }));
   const responses: BusMessage[] = [];
   const replyTo = bus.newInbox();
   bus.subscribe('client', replyTo, (message) => void responses.push(message));
@@ -99,7 +100,7 @@ for (const [which, following] of [
         const { keys, end } = await startWatch(s, program, name);
         await putEach(s, program, name, keysOf(3));
         let lost = 0;
-        program.bus.passes = (message) => !isPushed(message) || lost++ > 0;
+        program.bus.shouldDeliver = (message) => !isPushed(message) || lost++ > 0;
         await putEach(s, program, name, keysOf(1 + following, 3));
         await s.until(() => keys.length >= 4 + following, 1500, `the watcher of ${name} has every key`);
         t.true(lost > 0, name);
@@ -129,7 +130,7 @@ for (const [barrier, filter] of Object.entries(barriers)) {
     storeScenario({}, async (t, s, program) => {
       const passes = filter();
       let pushed = 0;
-      program.bus.passes = (message) => {
+      program.bus.shouldDeliver = (message) => {
         if (isPushed(message)) pushed++;
         const isOfWatch = message.headers?.[streamHeader] !== undefined || message.payload.includes('"waiting"');
         return !isOfWatch || passes(message);
@@ -152,7 +153,7 @@ test.serial(
     const values = keysOf(300);
     for (const value of values) {
       await s.wait(program.store.bucket('sharded').put('web.hot', value));
-      await s.run(5);
+      await s.runFor(5);
       t.is(quick.values.at(-1), value);
     }
     await s.until(() => slow.values.at(-1) === values.at(-1), 500, 'the slow reader has the newest value');
@@ -165,9 +166,9 @@ test.serial(
   storeScenario({}, async (t, s, program) => {
     for (const name of bucketKinds) {
       const responses = plainWatch(s, name, { prefix, since: await tokenAt(s, name) }, { [streamHeader]: '4000' });
-      await s.run(20);
+      await s.runFor(20);
       await putEach(s, program, name, keysOf(40));
-      const marks = responses.map(({ headers }) => streamMarkIn(headers));
+      const marks = responses.map(({ headers }) => parseStreamMark(headers));
       const pushed = responses.slice(0, -1);
       t.deepEqual(
         marks.map((mark) => [mark?.number, mark?.hasMore]),
@@ -176,7 +177,7 @@ test.serial(
       t.true(pushed.length > 3 && pushed.reduce((sum, { payload }) => sum + payload.length, 0) <= 4000, name);
       t.is(waitingAt(s, 'n1'), 0);
       const rest = plainWatch(s, name, { prefix, since: JSON.parse(String(responses.at(-1)?.payload)).since }, {});
-      await s.run(100);
+      await s.runFor(100);
       t.deepEqual([...eventKeys(responses), ...eventKeys(rest)].toSorted(), keysOf(40).toSorted(), name);
       t.is(rest[0]?.headers?.[streamHeader], undefined, 'a plain long poll is answered as ever');
     }
@@ -188,7 +189,7 @@ test.serial(
   storeScenario({}, async (t, s) => {
     const invalid = plainWatch(s, 'sharded', {}, { [streamHeader]: 'many' });
     const strict = plainWatch(s, 'sharded', {}, { [streamHeader]: '100', 'Ringraft-Lineage': 'strict' });
-    await s.run(100);
+    await s.runFor(100);
     t.regex(String(invalid[0]?.payload), /BAD_REQUEST.*must be a number of bytes/);
     t.regex(String(strict[0]?.payload), /BAD_REQUEST.*cannot be used by a mirror/);
   }),
@@ -197,7 +198,7 @@ test.serial(
 test.serial(
   'a client whose cancellations do not arrive stops opening streams',
   storeScenario({}, async (t, s, program) => {
-    s.cluster.network.watch = ({ message }) => message.headers?.[cancelHeader] === undefined;
+    s.cluster.network.intercept = ({ message }) => message.headers?.[cancelHeader] === undefined;
     let events = 0;
     await startWatch(s, program, 'sharded', () => pause(systemClock, ++events % 5 === 0 ? 300 : 0));
     const writeForSeconds = () => putEach(s, program, 'sharded', Array<string>(250).fill('web.hot'));
@@ -213,7 +214,7 @@ test.serial(
   storeScenario({}, async (t, s, program) => {
     const { ended } = await startWatch(s, program, 'sharded');
     await putEach(s, program, 'sharded', keysOf(3));
-    await s.ask({ op: 'removeBucket', name: 'sharded' });
+    await s.manage({ op: 'removeBucket', name: 'sharded' });
     t.like(await s.wait(ended), { code: 'NOT_FOUND', message: 'bucket sharded was removed' });
   }),
 );
@@ -221,7 +222,7 @@ test.serial(
 const threeNodes = { founders: 3, replication: 3 };
 
 function rolesIn(s: ClusterScenario) {
-  const leader = s.node('n1').host?.homes.leaderOf(s.map.shards[0]?.id as never) as string;
+  const leader = s.node('n1').host?.shardLocations.leaderOf(s.map.shards[0]?.id as never) as string;
   const [other] = ['n1', 'n2', 'n3'].filter((node) => node !== leader);
   return { leader, other: other as string };
 }
@@ -236,7 +237,7 @@ for (const name of ['sharded', 'ordered']) {
       const { leader, other } = rolesIn(s);
       const since = await tokenAt(s, name, other);
       const responses = plainWatch(s, name, { prefix, since }, { [streamHeader]: '100000' }, other);
-      await s.run(100);
+      await s.runFor(100);
       const before = requestsForChanges(s, leader);
       await putEach(s, program, name, keysOf(40));
       t.deepEqual(eventKeys(responses), keysOf(40));
@@ -246,7 +247,7 @@ for (const name of ['sharded', 'ordered']) {
         [45, 1],
       ] as const) {
         let lost = 0;
-        s.cluster.network.watch = ({ to, message }) => to !== other || !isPushed(message) || lost++ > 0;
+        s.cluster.network.intercept = ({ to, message }) => to !== other || !isPushed(message) || lost++ > 0;
         await putEach(s, program, name, keysOf(count, from));
         await s.until(() => eventKeys(responses).length >= from + count, 1500, 'the lost change arrives');
         t.true(lost > 0);
@@ -260,18 +261,18 @@ for (const name of ['sharded', 'ordered']) {
     storeScenario(threeNodes, async (t, s, program) => {
       const { other } = rolesIn(s);
       const last = plainWatch(s, name, { prefix, since: await tokenAt(s, name, other) }, {}, other);
-      await s.run(100);
+      await s.runFor(100);
       await putEach(s, program, name, keysOf(maxUnusedResponses + 10));
-      await s.run(1500);
+      await s.runFor(1500);
       let sent = 0;
-      s.cluster.network.watch = ({ message }) => {
+      s.cluster.network.intercept = ({ message }) => {
         if (message.headers?.[streamHeader] !== undefined) sent++;
         return true;
       };
       await putEach(s, program, name, keysOf(5, 1000));
       t.is(sent, 0);
       const rest = plainWatch(s, name, { prefix, since: JSON.parse(String(last[0]?.payload)).since }, {}, other);
-      await s.run(500);
+      await s.runFor(500);
       t.deepEqual(eventKeys([...last, ...rest]), [...keysOf(maxUnusedResponses + 10), ...keysOf(5, 1000)]);
     }),
   );
@@ -287,7 +288,7 @@ for (const name of ['sharded', 'ordered']) {
       await putEach(s, program, name, keysOf(1, 3));
       await s.until(() => keys.length === 4, 3000, 'another node delivers the change');
       t.deepEqual(keys, keysOf(4));
-      s.mend();
+      s.healPartitions();
     }),
   );
 
@@ -317,7 +318,7 @@ test.serial(
     t.is(await referral(), leader);
     const since = await tokenAt(s, 'sharded', other);
     for (let at = 0; at <= maxReferringWatches; at++) plainWatch(s, 'sharded', { prefix, since }, {}, other);
-    await s.run(100);
+    await s.runFor(100);
     t.is(await referral(), undefined);
   }),
 );

@@ -19,11 +19,15 @@ test(
   scenario({ ...options, shards: 4 }, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
-    await s.run(100);
-    const before = { messages: s.traffic.raftMessages, keepalives: s.traffic.keepalives, terms: s.checks.elections };
-    await s.run(5000);
+    await s.runFor(100);
+    const before = {
+      messages: s.traffic.raftMessages,
+      keepalives: s.traffic.keepalives,
+      terms: s.checks.electionCount,
+    };
+    await s.runFor(5000);
     t.is(s.traffic.raftMessages - before.messages, 0);
-    t.is(s.checks.elections - before.terms, 0);
+    t.is(s.checks.electionCount - before.terms, 0);
     const keepalives = s.traffic.keepalives - before.keepalives;
     // Six links, each with at most one envelope per two heartbeat intervals, and enough of them to detect a dead peer.
     t.true(keepalives <= 6 * 55 && keepalives >= 6 * 25, `${keepalives} keepalives`);
@@ -37,10 +41,10 @@ test(
     await untilQuiet(s);
     const leader = s.leader();
     const follower = s.follower();
-    s.network.cut(leader.id, follower.id, 0);
-    await s.run(300);
-    s.mend();
-    await s.run(3000);
+    s.network.cutLink(leader.id, follower.id, 0);
+    await s.runFor(300);
+    s.healPartitions();
+    await s.runFor(3000);
     t.true(isQuiet(s, s.shard));
     const progress = s.group(leader, s.shard).raft.progressOf(s.group(follower, s.shard).replicaId);
     t.is(progress?.state, 'replicate');
@@ -51,10 +55,10 @@ test(
   'a quiet group takes a write at once, without an election',
   scenario(options, async (t, s) => {
     await untilQuiet(s);
-    const elections = s.checks.elections;
+    const elections = s.checks.electionCount;
     const tookMs = await s.put('a', '1');
     t.true(tookMs < 20, `${tookMs} ms`);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
     t.true((await untilQuiet(s)) > 0, 'and goes quiet again');
   }),
 );
@@ -64,9 +68,9 @@ test(
   scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
-    const elections = s.checks.elections;
+    const elections = s.checks.electionCount;
     t.is(await s.get('a'), '1');
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
   }),
 );
 
@@ -76,12 +80,12 @@ test(
     await s.put('a', '1');
     await untilQuiet(s);
     const { raft } = s.group(s.leader(), s.shard);
-    t.false(raft.leaseValid(s.leader().life?.clock.nowMs() ?? 0), 'a quiet group has no lease');
+    t.false(raft.isLeaseValid(s.leader().process?.clock.nowMs() ?? 0), 'a quiet group has no lease');
     const answers = s.traffic.byType.get('HeartbeatResponse') ?? 0;
     t.is(await s.get('a', 'lease'), '1');
     t.true((s.traffic.byType.get('HeartbeatResponse') ?? 0) > answers);
-    await s.run(5);
-    t.true(raft.leaseValid(s.leader().life?.clock.nowMs() ?? 0));
+    await s.runFor(5);
+    t.true(raft.isLeaseValid(s.leader().process?.clock.nowMs() ?? 0));
   }),
 );
 
@@ -93,7 +97,7 @@ test(
     const old = s.leader();
     const beside = s.newClient('c2');
     await s.wait(beside.connect());
-    s.cut([old.id, 'c2'], [...s.followers().map(({ id }) => id), 'c1']);
+    s.partition([old.id, 'c2'], [...s.followers().map(({ id }) => id), 'c1']);
     const read = beside.get('a', 'lease', 1500);
     await s.put('a', 'new');
     await t.throwsAsync(s.wait(read));
@@ -126,7 +130,7 @@ test(
     await untilQuiet(s);
     const node = s.leader();
     const before = s.group(node, s.shard).replicaId;
-    node.life?.run(() => node.host?.rebuildReplica(s.shard, 'asked for'));
+    node.process?.run(() => node.host?.rebuildReplica(s.shard, 'asked for'));
     await s.until(() => ![undefined, node].includes(s.leaderOf(s.shard)), 2000, 'another leader');
     await s.put(s.keyOf(s.shard), '2');
     await s.until(() => s.groupOf(node, s.shard)?.raft.appliedIndex !== undefined, 5000, 'a new replica');
@@ -140,15 +144,15 @@ test(
     await s.put('a', '1');
     await untilQuiet(s);
     const leader = s.leader();
-    const elections = s.checks.elections;
+    const elections = s.checks.electionCount;
     const follower = s.follower();
     follower.crash(true);
-    await s.run(3000);
+    await s.runFor(3000);
     follower.start();
     await s.until(() => follower.isServing, 1000, 'it serves');
     await untilQuiet(s);
     t.is(s.leader(), leader);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
     t.is(s.group(follower, s.shard).raft.appliedIndex, s.group(leader, s.shard).raft.appliedIndex);
   }),
 );
@@ -171,13 +175,13 @@ test(
     await s.put('a', '1');
     await untilQuiet(s);
     const leader = s.leader();
-    const elections = s.checks.elections;
-    s.cut([leader.id], [s.follower().id], 2000);
-    await s.run(10_000);
+    const elections = s.checks.electionCount;
+    s.partition([leader.id], [s.follower().id], 2000);
+    await s.runFor(10_000);
     t.is(s.leader(), leader);
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
     await s.put('a', '2');
-    s.mend();
+    s.healPartitions();
     await s.until(() => isQuiet(s, s.shard), 5000, 'all three go quiet again');
     t.is(s.leader(), leader);
   }),
@@ -190,15 +194,15 @@ test(
     await untilQuiet(s);
     const leader = s.leader();
     const follower = s.follower();
-    follower.life?.pause();
-    await s.run(5000);
+    follower.process?.pause();
+    await s.runFor(5000);
     await s.put('a', '2');
     t.is(s.leader(), leader);
-    follower.life?.resume();
+    follower.process?.resume();
     await untilQuiet(s);
-    leader.life?.pause();
+    leader.process?.pause();
     await s.put('a', '3');
-    leader.life?.resume();
+    leader.process?.resume();
     t.is(await s.get('a', 'lease'), '3');
   }),
 );

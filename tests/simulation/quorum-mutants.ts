@@ -4,7 +4,7 @@ import { Raft } from '../../src/raft/index.js';
 import { Proposals } from '../../src/raft/proposals.js';
 import type { ReadIndexQueue } from '../../src/raft/read-index.js';
 import type { RaftReplica } from '../../src/raft/replica.js';
-import type { AppendRequest, Message } from '../../src/raft/types.js';
+import type { AppendRequest, RaftMessage } from '../../src/raft/types.js';
 import { setGetter, undoable } from './patching.js';
 
 /**
@@ -16,9 +16,9 @@ function readWithoutQuorum(): void {
   setGetter(Raft.prototype, 'readPartner', () => noReplica);
   Raft.prototype.readIndex = function (this: Raft, context: unknown) {
     if (!this.isLeader) return 'notLeader';
-    const { log, quiet, reads } = this['replica'];
-    quiet.noteActivity();
-    (reads as ReadIndexQueue)['answered'].push({ context, index: log.committed });
+    const { log, quiescence, reads } = this['replica'];
+    quiescence.recordActivity();
+    (reads as ReadIndexQueue)['confirmedReads'].push({ context, index: log.committed });
     return 'queued';
   };
   Raft.prototype.tick = function (this: Raft, nowMs: number) {
@@ -33,8 +33,8 @@ function readWithoutQuorum(): void {
  */
 function contradicts({ log }: RaftReplica, { prevIndex, prevTerm, entries }: AppendRequest): boolean {
   if (prevIndex + entries.length < log.committed) return true;
-  const pairs = [{ index: prevIndex, term: prevTerm }, ...entries];
-  return pairs.some(({ index, term }) => index <= log.committed && (log.term(index) ?? term) !== term);
+  const positions = [{ index: prevIndex, term: prevTerm }, ...entries];
+  return positions.some(({ index, term }) => index <= log.committed && (log.term(index) ?? term) !== term);
 }
 
 /**
@@ -43,15 +43,15 @@ function contradicts({ log }: RaftReplica, { prevIndex, prevTerm, entries }: App
  */
 function acknowledgedAfterOne(): void {
   Proposals.prototype.maybeCommit = function (this: Proposals) {
-    const { log, standing } = this['replica'];
+    const { log, roleState } = this['replica'];
     const index = log.persisted;
-    if (index <= log.committed || log.term(index) !== standing.currentTerm) return;
+    if (index <= log.committed || log.term(index) !== roleState.currentTerm) return;
     this['commitTo'](index);
   };
   const { step } = Raft.prototype;
-  Raft.prototype.step = function (this: Raft, message: Message, nowMs: number, leaderHeardMs?: number) {
+  Raft.prototype.step = function (this: Raft, message: RaftMessage, nowMs: number, leaderHeardMs?: number) {
     const replica = this['replica'];
-    const isForUs = message.to === replica.id && message.term >= replica.standing.currentTerm;
+    const isForUs = message.to === replica.id && message.term >= replica.roleState.currentTerm;
     if (message.type === 'AppendRequest' && isForUs && contradicts(replica, message)) {
       // The message still counts as a heartbeat, so that no election starts.
       step.call(this, heartbeatOf(message), nowMs, leaderHeardMs);
@@ -61,7 +61,7 @@ function acknowledgedAfterOne(): void {
   };
 }
 
-const heartbeatOf = ({ from, to, term }: AppendRequest): Message => ({
+const heartbeatOf = ({ from, to, term }: AppendRequest): RaftMessage => ({
   type: 'HeartbeatRequest',
   from,
   to,

@@ -6,28 +6,28 @@
  * separates the probe from a node.
  */
 import type { NodeId, ShardId } from '../../src/base/index.js';
-import { decodeReadIndexAnswer, encodeReadIndexRequest, readIndexSubject } from '../../src/protocol/wire/index.js';
-import { type Checks, Violation } from './checks.js';
-import { Life } from './life.js';
-import type { Endpoint, Network } from './network.js';
+import { decodeReadIndexResponse, encodeReadIndexRequest, readIndexSubject } from '../../src/protocol/wire/index.js';
+import { type RaftChecks, Violation } from './checks.js';
+import { SimProcess } from './life.js';
+import type { Network, SimEndpoint } from './network.js';
 
 export class ReadIndexProbe {
-  private readonly bus: Endpoint;
+  private readonly bus: SimEndpoint;
   /** The requests by their reply subjects, each with the highest committed index at its time. */
-  private readonly requests = new Map<string, { readonly node: NodeId; readonly committed: number }>();
+  private readonly requests = new Map<string, { readonly node: NodeId; readonly committedIndex: number }>();
 
   constructor(
     private readonly network: Network,
-    private readonly checks: Checks,
+    private readonly checks: RaftChecks,
     private readonly nodes: readonly NodeId[],
   ) {
-    this.bus = network.connect('probe', new Life('probe', network.world, { rate: 1, wallOffsetMs: 0 }));
+    this.bus = network.connect('probe', new SimProcess('probe', network.world, { rate: 1, wallOffsetMs: 0 }));
     this.bus.subscribe('client', '_INBOX.probe.*', ({ subject, payload, noResponders }) => {
       const request = this.requests.get(subject);
       if (request === undefined || noResponders) return;
-      const { shards, indexes } = decodeReadIndexAnswer(payload);
-      if (indexes.every((index) => index >= request.committed)) return;
-      const text = `${request.node} shard ${shards}: returns ${indexes} after ${request.committed} was committed`;
+      const { shards, indexes } = decodeReadIndexResponse(payload);
+      if (indexes.every((index) => index >= request.committedIndex)) return;
+      const text = `${request.node} shard ${shards}: returns ${indexes} after ${request.committedIndex} was committed`;
       network.world.fail(new Violation('read index', text));
     });
   }
@@ -36,14 +36,14 @@ export class ReadIndexProbe {
     const { world } = this.network;
     // A request causes heartbeats, which could hide other bugs.
     if (world.chance(0.5)) return;
-    for (const delayMs of [0, 20]) world.at(delayMs, () => this.request(shardId));
+    for (const delayMs of [0, 20]) world.schedule(delayMs, () => this.request(shardId));
   }
 
   private request(shardId: ShardId): void {
     const payload = encodeReadIndexRequest({ shards: [shardId] });
     for (const node of this.nodes) {
       const replyTo = `_INBOX.probe.${this.requests.size}`;
-      this.requests.set(replyTo, { node, committed: this.checks.committedIndex(shardId) });
+      this.requests.set(replyTo, { node, committedIndex: this.checks.committedIndex(shardId) });
       this.bus.publish('client', readIndexSubject('sim', node), payload, { replyTo });
     }
   }

@@ -20,7 +20,7 @@ for (const [nodes, gone] of [
     scenario({ nodes, seeds: [1, 2, 3, 4] }, async (t, s) => {
       await s.put('a', '1');
       // Followers learn of the commit with the next heartbeat.
-      await s.run(200);
+      await s.runFor(200);
       const old = s.leader();
       for (const node of s.followers().slice(0, gone - 1)) node.crash(true);
       old.crash(true);
@@ -39,19 +39,19 @@ test(
   'a quorum read waits for a write that is only in the log, and reports itself as stale if it may not wait',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     await s.put('a', 'old');
-    await s.run(200);
+    await s.runFor(200);
     const leader = s.leader();
     const [one, other] = s.followers();
     // The followers have the entry and the leader has acknowledged it, but no follower knows that it is committed.
     const written = s.client.put('a', 'new');
     await s.wait(written);
-    s.cut([leader.id], [one?.id ?? '', other?.id ?? '', s.client.name]);
+    s.partition([leader.id], [one?.id ?? '', other?.id ?? '', s.client.name]);
     const early = await lookUp(s, 'a', { consistency: 'quorum', timeoutMs: 30 }).catch(() => undefined);
     if (early !== undefined && !early.maybeStale) t.is(text(early), 'new');
     const found = await lookUp(s, 'a', { consistency: 'quorum', timeoutMs: 10_000 });
     t.is(text(found), 'new');
     t.false(found.maybeStale);
-    s.mend();
+    s.healPartitions();
   }),
 );
 
@@ -59,7 +59,7 @@ test(
   'a read quorum of 1 of 3 responds at once and reports that it proves nothing; 3 of 3 waits for all',
   scenario({}, async (t, s) => {
     await s.put('a', '1');
-    await s.run(200);
+    await s.runFor(200);
     const loose = await lookUp(s, 'a', { consistency: 'quorum', readQuorum: 1 });
     t.is(loose.consistency, 'quorum');
     const strict = await lookUp(s, 'a', { consistency: 'quorum', readQuorum: 3 });
@@ -78,7 +78,7 @@ test(
   'an available read with one of three replicas left returns local data, reports that, and soon skips the stronger levels',
   scenario({ seeds: [1, 2, 3] }, async (t, s) => {
     await s.put('a', '1');
-    await s.run(200);
+    await s.runFor(200);
     const [one, other] = s.followers();
     one?.crash(true);
     other?.crash(true);
@@ -94,7 +94,7 @@ test(
     one?.start();
     other?.start();
     await s.until(() => s.leaderOf(s.shard) !== undefined, 5000, 'a leader');
-    await s.run(2500);
+    await s.runFor(2500);
     t.is((await lookUp(s, 'a', options)).consistency, 'linearizable');
   }),
 );
@@ -103,7 +103,7 @@ test(
   'an available read with two of three replicas left and no leader yet is proven by both',
   scenario({ seeds: [1, 2, 3] }, async (t, s) => {
     await s.put('a', '1');
-    await s.run(200);
+    await s.runFor(200);
     const leader = s.leader();
     leader.crash(true);
     const found = await lookUp(s, 'a', { available: true, timeoutMs: 200 });
@@ -131,7 +131,7 @@ test(
     const [one, other] = s.followers();
     one?.crash(true);
     other?.crash(true);
-    await s.run(1500);
+    await s.runFor(1500);
     await t.throwsAsync(lookUp(s, 'a', { consistency: 'one', maxStalenessMs: 400, timeoutMs: 1000 }), {
       code: 'TOO_STALE',
     });
@@ -145,9 +145,9 @@ test(
   'two of three replicas are silently partitioned: the first reads at level one wait for them, later ones go to the third',
   scenario({}, async (t, s) => {
     await s.put('a', '1');
-    await s.run(200);
+    await s.runFor(200);
     const [near] = s.nodes;
-    s.cut(
+    s.partition(
       [near?.id ?? '', s.client.name],
       s.nodes.slice(1).map(({ id }) => id),
     );
@@ -164,15 +164,15 @@ test(
     const slow = s.follower();
     await s.put('a', '0');
     for (let n = 1; n <= 10; n++) {
-      s.cut(
+      s.partition(
         [slow.id],
         s.nodes.filter((node) => node !== slow).map(({ id }) => id),
       );
       await s.put('a', `${n}`);
       const found = await lookUp(s, 'a', { consistency: 'one' });
       t.is(text(found), `${n}`, 'this session has seen its own write');
-      s.mend();
-      await s.run(s.world.between(0, 50));
+      s.healPartitions();
+      await s.runFor(s.world.between(0, 50));
     }
   }),
 );
@@ -184,7 +184,7 @@ test(
     await s.wait(s.client.raw.put('default', 'long', 'x', { ttlMs: 3_600_000 }));
     const found = await s.wait(s.client.raw.get('default', 'brief-0', { consistency: 'one' }));
     t.truthy(found?.expiresAtMs);
-    await s.run(1500);
+    await s.runFor(1500);
     for (const consistency of ['linearizable', 'quorum', 'one'] as const) {
       const gone = await s.wait(s.client.raw.get('default', 'brief-0', { consistency }));
       t.is(gone, undefined);
@@ -200,7 +200,7 @@ test(
   scenario({ shards: 4, seeds: [1, 2] }, async (t, s) => {
     const keys = Array.from({ length: 30 }, (_, n) => `k-${String(n).padStart(2, '0')}`);
     for (const key of keys) await s.put(key, 'x');
-    await s.run(300);
+    await s.runFor(300);
     const [survivor, ...others] = s.nodes;
     for (const node of others) node.crash(true);
     const levels: string[] = [];
@@ -225,18 +225,18 @@ test(
     const beside = s.newClient('c2');
     await s.wait(beside.connect());
     await s.put('a', 'old');
-    await s.run(200);
+    await s.runFor(200);
     const leader = s.leader();
     const [follower, ...others] = s.followers();
     const bound = { consistency: 'one', maxStalenessMs: 200, timeoutMs: 40 } as const;
     t.is(text(await s.wait(beside.lookUp('a', bound))), 'old');
-    s.cut([leader.id, follower?.id ?? '', beside.name], [...others.map(({ id }) => id), s.client.name]);
-    await s.run(300);
+    s.partition([leader.id, follower?.id ?? '', beside.name], [...others.map(({ id }) => id), s.client.name]);
+    await s.runFor(300);
     for (let n = 0; n < 15; n++) {
       await t.throwsAsync(s.wait(beside.lookUp('a', bound)));
-      await s.run(10);
+      await s.runFor(10);
     }
     t.is(text(await s.wait(beside.lookUp('a', { consistency: 'one' }))), 'old');
-    s.mend();
+    s.healPartitions();
   }),
 );

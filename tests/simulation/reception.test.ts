@@ -8,8 +8,8 @@ import { emptyBytes } from '../../src/base/index.js';
 import { leadingNodeOf } from '../../src/protocol/wire/index.js';
 import { receiversOf } from '../../src/tools/health/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { Life } from './life.js';
-import type { Endpoint, Passage } from './network.js';
+import { SimProcess } from './life.js';
+import type { SimDelivery, SimEndpoint } from './network.js';
 import { SimLeaf } from './sim-leaf.js';
 import type { SimNode } from './sim-node.js';
 
@@ -24,10 +24,10 @@ const packed = optionsFor('packed');
 const unknownBucket = 'kv.get.unknown.k';
 
 class Story {
-  isDropped: (passage: Passage) => boolean = () => false;
+  isDropped: (delivery: SimDelivery) => boolean = () => false;
   /** The node whose route watch reports a cut. */
   seesCutRoute: string | undefined;
-  readonly bus: Endpoint;
+  readonly bus: SimEndpoint;
   private readonly responses = new Map<string, { node: string; error: string | undefined }>();
   private sent = 0;
 
@@ -36,35 +36,35 @@ class Story {
     private readonly hasLeaf = true,
   ) {
     const { network } = s.cluster;
-    this.bus = network.connect('user', new Life('user', s.world, { rate: 1, wallOffsetMs: 0 }));
+    this.bus = network.connect('user', new SimProcess('user', s.world, { rate: 1, wallOffsetMs: 0 }));
     this.bus.subscribe('client', '_INBOX.user.*', ({ subject, noResponders }) => {
       if (noResponders) this.responses.set(subject, { node: 'no responders', error: 'no responders' });
     });
-    network.watch = (passage) => {
-      const { from, to, message } = passage;
+    network.intercept = (delivery) => {
+      const { from, to, message } = delivery;
       if (to === 'user')
         this.responses.set(message.subject, { node: from, error: message.headers?.['Nats-Service-Error'] });
-      return !this.isDropped(passage);
+      return !this.isDropped(delivery);
     };
   }
 
   async begin(): Promise<this> {
-    await this.s.begin();
+    await this.s.start();
     for (const node of this.s.cluster.founders) await this.serve(node);
-    await this.s.run(1000);
+    await this.s.runFor(1000);
     return this;
   }
 
   async serve(node: SimNode): Promise<void> {
     const { s } = this;
     await s.until(() => node.services !== undefined, 10_000, 'the node starts');
-    const connectLeaf = () => (this.hasLeaf ? new SimLeaf(s.cluster.network, node.endpoint as Endpoint) : undefined);
+    const connectLeaf = () => (this.hasLeaf ? new SimLeaf(s.cluster.network, node.endpoint as SimEndpoint) : undefined);
     const watchRoutes = () => {
       let isCut = false;
       const onMessage = () => {
         isCut = this.seesCutRoute === node.id;
       };
-      return { onMessage, hasCutRoute: () => isCut, close: () => {} };
+      return { onMessage, hasBrokenRoute: () => isCut, close: () => {} };
     };
     await s.wait(Promise.resolve(node.services?.start({ connectLeaf, watchRoutes })));
   }
@@ -99,7 +99,7 @@ class Story {
   /** The percentage of the requests that each node answers. They are invalid, so that no leader is needed. */
   async shares(subject = unknownBucket, count = 200): Promise<Record<string, number>> {
     const inboxes = Array.from({ length: count }, () => this.send(subject));
-    await this.s.run(50);
+    await this.s.runFor(50);
     const shares: Record<string, number> = {};
     for (const inbox of inboxes) {
       const node = this.responses.get(inbox)?.node ?? 'lost';
@@ -111,7 +111,7 @@ class Story {
   async use(subjects: readonly string[], durationMs: number): Promise<void> {
     for (let passedMs = 0; passedMs < durationMs; passedMs += 25) {
       for (const subject of subjects) this.send(subject);
-      await this.s.run(25);
+      await this.s.runFor(25);
     }
   }
 
@@ -127,7 +127,7 @@ class Story {
       const replyTo = `_INBOX.user.${this.sent++}`;
       inboxes.push(replyTo);
       this.bus.publish('client', `kv.put.default.k${this.sent % 8}`, Buffer.from('v'), { replyTo });
-      if (!isOver) this.s.world.at(25, put);
+      if (!isOver) this.s.world.schedule(25, put);
     };
     put();
     await work();
@@ -145,8 +145,8 @@ test(
   clusterScenario(packed, async (t, s) => {
     const story = await new Story(s).begin();
     t.is(story.receivers.message, `${story.leading.id}; standbys: ${idsOf(story.others).join(', ')}`);
-    await s.ask({ op: 'createBucket', name: 'cache', mode: 'available' });
-    await s.run(500);
+    await s.manage({ op: 'createBucket', name: 'cache', mode: 'available' });
+    await s.runFor(500);
     for (const subject of [unknownBucket, 'kv.put.default.k', 'kv.batch.default', 'kv.txn'])
       t.deepEqual(await story.responders(subject), [story.leading.id], subject);
     for (const subject of ['kv.scan.default.k', 'kv.watch.default.k', 'kv.get.cache.k', 'kv.batch.cache'])
@@ -171,9 +171,9 @@ for (const knowsRemoteStandbys of [true, false]) {
       const story = await new Story(s).begin();
       const planned = async (): Promise<void> => {
         for (const settings of [{ receivers: 'all' }, { leaders: 'spread' }] as const) {
-          await s.ask({ op: 'settings', set: settings });
+          await s.manage({ op: 'settings', set: settings });
           await s.until(() => story.weight === 3, 5000, 'all nodes receive');
-          await s.ask({ op: 'settings', set: { receivers: 'auto', leaders: 'packed' } });
+          await s.manage({ op: 'settings', set: { receivers: 'auto', leaders: 'packed' } });
           await story.untilOneReceiver();
         }
         const { leading } = story;
@@ -185,7 +185,7 @@ for (const knowsRemoteStandbys of [true, false]) {
       t.deepEqual(await story.errorsDuring(planned), []);
       await story.untilOneReceiver();
       story.leading.crash(false);
-      t.deepEqual(await story.errorsDuring(() => s.run(500)), []);
+      t.deepEqual(await story.errorsDuring(() => s.runFor(500)), []);
     }),
   );
 }
@@ -200,7 +200,7 @@ for (const [leaders, hasLeaf] of [
       const story = await new Story(s, hasLeaf).begin();
       for (const node of [story.others[0] as SimNode, story.leading]) {
         const thaws = node !== story.leading;
-        node.life?.pause();
+        node.process?.pause();
         const subjects = [unknownBucket, 'kv.scan.default.k'];
         await story.use(subjects, 2000);
         for (const subject of subjects) {
@@ -208,10 +208,10 @@ for (const [leaders, hasLeaf] of [
           t.true(lost < 5, `${lost} % of ${subject}`);
         }
         t.regex(story.receivers.message, new RegExp(`unresponsive connections: ${node.id}`));
-        if (thaws) node.life?.resume();
+        if (thaws) node.process?.resume();
         else node.crash(false);
         await s.until(() => story.weight <= 3, 4000, 'the weights are dropped');
-        await s.run(10);
+        await s.runFor(10);
       }
     }),
   );
@@ -222,14 +222,14 @@ test(
   clusterScenario({ ...optionsFor('spread', 5), replication: 5 }, async (t, s) => {
     const story = await new Story(s, false).begin();
     for (const id of ['n4', 'n5']) {
-      s.node(id).life?.pause();
+      s.node(id).process?.pause();
       await story.use([unknownBucket], 2000);
     }
     for (const node of all.map((id) => s.node(id))) {
       node.crash(false);
       node.start();
       await story.serve(node);
-      await s.run(1000);
+      await s.runFor(1000);
     }
     await story.use([unknownBucket], 1500);
     t.is(story.weight, 1 + 16 + 3 * 128);
@@ -241,12 +241,12 @@ test(
   clusterScenario(packed, async (t, s) => {
     const story = await new Story(s).begin();
     const { network } = s.cluster;
-    const endpoint = story.leading.endpoint as Endpoint;
+    const endpoint = story.leading.endpoint as SimEndpoint;
     const subjects = new Set([unknownBucket]);
     story.isDropped = ({ message }) =>
       message.subject.includes('.reception.') && subjects.add(message.subject).size < 0;
-    await s.run(500);
-    const frozen = network.connect('frozen', new Life('frozen', s.world, { rate: 1, wallOffsetMs: 0 }));
+    await s.runFor(500);
+    const frozen = network.connect('frozen', new SimProcess('frozen', s.world, { rate: 1, wallOffsetMs: 0 }));
     for (const listener of [...subjects].flatMap((subject) => network.subscribersOf(subject))) {
       if (listener.owner !== endpoint) continue;
       network.subscribe({ ...listener, owner: frozen, server: frozen.name, handler: () => {} });
@@ -265,21 +265,21 @@ test(
   'a node without a majority leaves requests to the others, unless they have none either or stop',
   clusterScenario(optionsFor('spread'), async (t, s) => {
     const story = await new Story(s, false).begin();
-    await s.ask({ op: 'createBucket', name: 'cache', mode: 'available' });
-    const isRaft = ({ message }: Passage): boolean => /\.(raft|gossip)/.test(message.subject);
-    story.isDropped = (passage) => isRaft(passage) && [passage.from, passage.to].includes('n1');
-    await s.run(2000);
+    await s.manage({ op: 'createBucket', name: 'cache', mode: 'available' });
+    const isRaft = ({ message }: SimDelivery): boolean => /\.(raft|gossip)/.test(message.subject);
+    story.isDropped = (delivery) => isRaft(delivery) && [delivery.from, delivery.to].includes('n1');
+    await s.runFor(2000);
     t.deepEqual(await story.responders(), ['n2', 'n3']);
     t.deepEqual(await story.responders('kv.scan.cache.k'), all);
     t.is(story.receivers.message, 'n2, n3; cut off: n1');
     const isOfFirst = story.isDropped;
     story.isDropped = isRaft;
     await s.until(() => story.weight === 0 || story.weight === 3, 3000, 'the nodes notice');
-    await s.run(10);
+    await s.runFor(10);
     t.deepEqual(await story.responders(), all);
     story.isDropped = isOfFirst;
     await s.until(() => story.weight === 2, 3000, 'n1 withdraws again');
-    await s.run(500);
+    await s.runFor(500);
     const stopped = Promise.all([s.node('n2').stop(), s.node('n3').stop()]);
     await s.world.runUntil(s.world.nowMs + 500, () => story.weight === 0);
     t.is(story.weight, 1);
@@ -293,9 +293,9 @@ test(
     const story = await new Story(s).begin();
     const { id } = story.others[0] as SimNode;
     s.isolate([id, 'user']);
-    await s.run(2000);
+    await s.runFor(2000);
     t.true(((await story.shares())[id] ?? 0) > 33);
-    s.mend();
+    s.healPartitions();
     s.isolate([id]);
     await story.use([unknownBucket], 1000);
     t.true(((await story.shares())[id] ?? 0) < 5);
@@ -308,7 +308,7 @@ test(
     const story = await new Story(s).begin();
     let probes = 0;
     story.isDropped = ({ message }) => message.subject.includes('.reception.') && ++probes < 0;
-    await s.run(1000);
+    await s.runFor(1000);
     t.true(probes >= 16 && probes <= 5 + 4 * 4, `${probes} probes`);
   }),
 );
@@ -317,12 +317,12 @@ test(
   'a receiver whose probes wait behind a burst keeps its standbys, and is outvoted once it freezes',
   clusterScenario(packed, async (t, s) => {
     const story = await new Story(s).begin();
-    const { id, endpoint, life } = story.leading;
-    (endpoint as Endpoint).flush = () => new Promise(() => {});
+    const { id, endpoint, process } = story.leading;
+    (endpoint as SimEndpoint).flush = () => new Promise(() => {});
     story.isDropped = ({ to, lane }) => to === id && lane === 'client';
     await s.world.runUntil(s.world.nowMs + 4000, () => story.weight > 1);
     t.is(story.weight, 1);
-    life?.pause();
+    process?.pause();
     await story.use([unknownBucket], 2000);
     // The receiver's server may hold the subscriptions of both standbys too.
     t.is(story.weight, 1 + 3 * 32);
@@ -333,10 +333,10 @@ test(
   "nodes that stall in turn do not raise each other's weights",
   clusterScenario(optionsFor('spread'), async (t, s) => {
     const story = await new Story(s, false).begin();
-    for (const { life } of s.cluster.founders) {
-      life?.pause();
+    for (const { process } of s.cluster.founders) {
+      process?.pause();
       await story.use([unknownBucket], 1800);
-      life?.resume();
+      process?.resume();
       await story.use([unknownBucket], 300);
     }
     t.is(story.weight, 1 + 2 * 32);
@@ -360,7 +360,7 @@ test(
     const story = await new Story(s).begin();
     const { id } = story.others[0] as SimNode;
     story.seesCutRoute = id;
-    await s.run(500);
+    await s.runFor(500);
     t.deepEqual(await story.responders(), [story.leading.id, id].sort());
     t.regex(story.receivers.message, new RegExp(`${id} cannot stand by: a nats-server has no working route`));
     story.seesCutRoute = undefined;

@@ -4,31 +4,39 @@ import { type NodeId, nodeId } from '../../src/base/index.js';
 import type { Host } from '../../src/node/multiraft/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { generationOf, type MapShard } from '../../src/protocol/wire/index.js';
-import { Recovery, type RecoveryPlan } from '../../src/tools/recovery/index.js';
+import { ForcedRecovery, type RecoveryPlan } from '../../src/tools/recovery/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import { enterGeneration } from './recovery-truth.js';
 
 export const seeds = [1];
-export const ids = (...names: string[]): NodeId[] => names.map(nodeId);
+export const nodeIds = (...names: string[]): NodeId[] => names.map(nodeId);
 
 export function recoveryOf(
   s: ClusterScenario,
   lost: readonly NodeId[],
   mayEmpty = false,
   signal = new AbortController().signal,
-): Recovery {
-  const { clock } = new Life('operator', s.world, { rate: 1, wallOffsetMs: 0 });
-  return new Recovery({ client: s.client.raw, clock, signal, timeoutMs: 3000, random: s.world.fork(), lost, mayEmpty });
+): ForcedRecovery {
+  const { clock } = new SimProcess('operator', s.world, { rate: 1, wallOffsetMs: 0 });
+  return new ForcedRecovery({
+    client: s.client.raw,
+    clock,
+    signal,
+    timeoutMs: 3000,
+    random: s.world.fork(),
+    lost,
+    mayEmpty,
+  });
 }
 
-export function lose(s: ClusterScenario, lost: readonly NodeId[]): void {
-  for (const id of lost) s.cluster.kill(s.node(id), true);
-  s.mend();
+export function loseNodes(s: ClusterScenario, lostNodes: readonly NodeId[]): void {
+  for (const id of lostNodes) s.cluster.kill(s.node(id), true);
+  s.healPartitions();
 }
 
 /** Call it while the survivors are frozen. */
-export function followRecovery(s: ClusterScenario): void {
+export function trackRecovery(s: ClusterScenario): void {
   const hosts = new Map(s.cluster.nodes.flatMap(({ id, host }): [NodeId, Host][] => (host ? [[id, host]] : [])));
   s.cluster.onMapSaved = (map) => {
     if (generationOf(map) > generationOf(s.map)) enterGeneration(s.cluster, hosts, map);
@@ -43,34 +51,34 @@ export async function recover(
 ): Promise<RecoveryPlan> {
   const recovery = recoveryOf(s, lost, mayEmpty);
   const plan = await s.wait(
-    recovery.carryOut(await s.wait(recovery.plan()), () => {
-      followRecovery(s);
+    recovery.execute(await s.wait(recovery.plan()), () => {
+      trackRecovery(s);
       onFinal();
     }),
   );
-  await s.wait(recovery.untilServing(generationOf(s.map), 20_000));
+  await s.wait(recovery.waitUntilServing(generationOf(s.map), 20_000));
   return plan;
 }
 
-export function returnEmpty(s: ClusterScenario, lost: readonly NodeId[]): Promise<number> {
-  for (const id of lost) {
+export function rejoinEmpty(s: ClusterScenario, lostNodes: readonly NodeId[]): Promise<number> {
+  for (const id of lostNodes) {
     s.node(id).wipe();
     s.cluster.revive(s.node(id));
   }
   s.cluster.wasShardMoved = true;
-  return s.rest('every shard has its replicas again');
+  return s.untilSettled('every shard has its replicas again');
 }
 
 /** Bypasses the scenario's client, whose history must be linearizable. */
-export async function fill(s: ClusterScenario, prefix: string): Promise<ReadonlyMap<string, number>> {
-  const keys = Array.from({ length: 24 }, (_, at) => `${prefix}-${at}`);
-  const done = await s.wait(Promise.all(keys.map((key) => s.client.raw.put('default', key, key))));
-  return new Map(keys.map((key, at) => [key, done[at]?.revision as number]));
+export async function fillKeys(s: ClusterScenario, prefix: string): Promise<ReadonlyMap<string, number>> {
+  const keys = Array.from({ length: 24 }, (_, index) => `${prefix}-${index}`);
+  const results = await s.wait(Promise.all(keys.map((key) => s.client.raw.put('default', key, key))));
+  return new Map(keys.map((key, index) => [key, results[index]?.revision as number]));
 }
 
-export async function expectAll(t: ExecutionContext, s: ClusterScenario, keys: Iterable<string>): Promise<void> {
+export async function expectKeys(t: ExecutionContext, s: ClusterScenario, keys: Iterable<string>): Promise<void> {
   for (const key of keys) t.is((await s.wait(s.client.raw.get('default', key)))?.value.toString(), key);
 }
 
-export const has = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
+export const shardHasKey = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
   ringHash(Buffer.from(key)) >= arcStart && ringHash(Buffer.from(key)) < arcEnd;

@@ -7,7 +7,7 @@ import type { NodeId, ShardId } from '../../src/base/index.js';
 import type { Host } from '../../src/node/multiraft/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { allShards, type ClusterMap } from '../../src/protocol/wire/index.js';
-import { type StateMachine, splitOrderOf } from '../../src/storage/state-machine/index.js';
+import { type StateMachine, splitRecordOf } from '../../src/storage/state-machine/index.js';
 import type { SimCluster } from './sim-cluster.js';
 
 /** The greatest index that is still committed in the shard of a key. */
@@ -17,7 +17,7 @@ export type KeptIndex = (key: Buffer) => number;
  * The highest committed index of the shard that a survivor holds durably, in a log or only in its state. Undefined if
  * no survivor has a replica with entries.
  */
-function heldIndex(
+function survivingIndex(
   { checks }: SimCluster,
   hosts: ReadonlyMap<NodeId, Host>,
   shardId: ShardId,
@@ -26,54 +26,59 @@ function heldIndex(
   const groups = [...hosts.values()]
     .flatMap((host) => [...host.replicas()])
     .filter((group) => group.shardId === shardId);
-  const held = groups.flatMap(({ raft }) => {
-    const durable = Math.max(raft.status.persistedIndex, raft.appliedIndex);
-    let index = Math.min(durable, checks.committedIndex(shardId));
+  const survivingIndexes = groups.flatMap(({ raft }) => {
+    const durableIndex = Math.max(raft.status.persistedIndex, raft.appliedIndex);
+    let index = Math.min(durableIndex, checks.committedIndex(shardId));
     while (index > raft.appliedIndex && raft.term(index) !== checks.committedTerm(shardId, index)) index--;
     // The recovery drops a split from the log if no surviving map has it.
     const lostSplit = raft.isRestoring
       ? undefined
-      : raft.unapplied.find((entry) => (splitOrderOf(entry)?.into ?? 0) > shardCount);
-    return durable === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
+      : raft.unappliedEntries.find((entry) => (splitRecordOf(entry)?.into ?? 0) > shardCount);
+    return durableIndex === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
   });
   for (const host of hosts.values()) {
-    const { places } = (Reflect.get(host, 'parts') as { store: StateMachine }).store;
-    if (![...host.givenUp()].some((replica) => replica.shardId === shardId) || !places.isOpen(shardId)) continue;
-    const position = places.positionOf(shardId);
-    if (position.appliedIndex > 0 && !position.needsSnapshot) held.push(position.appliedIndex);
+    const { openShards } = (Reflect.get(host, 'deps') as { store: StateMachine }).store;
+    if (
+      ![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) ||
+      !openShards.isOpen(shardId)
+    )
+      continue;
+    const position = openShards.positionOf(shardId);
+    if (position.appliedIndex > 0 && !position.needsSnapshot) survivingIndexes.push(position.appliedIndex);
   }
-  return held.length === 0 ? undefined : Math.max(...held);
+  return survivingIndexes.length === 0 ? undefined : Math.max(...survivingIndexes);
 }
 
-/** Call when the first survivor saves `next`. `hosts` are the survivors as they were frozen. */
-export function enterGeneration(cluster: SimCluster, hosts: ReadonlyMap<NodeId, Host>, next: ClusterMap): KeptIndex {
-  const { checks, truth } = cluster;
-  const old = cluster.map;
-  const kept = new Map<ShardId, number>();
-  const all = [...allShards(old), ...next.shards.filter(({ id }) => id > old.shards.length)];
-  for (const { id, split } of all.toSorted((a, b) => a.id - b.id)) {
-    const shard = allShards(next).find((one) => one.id === id);
+/** Call when the first survivor saves `nextMap`. `hosts` are the survivors as they were frozen. */
+export function enterGeneration(cluster: SimCluster, hosts: ReadonlyMap<NodeId, Host>, nextMap: ClusterMap): KeptIndex {
+  const { checks, clusterChecks } = cluster;
+  const oldMap = cluster.map;
+  const keptIndexes = new Map<ShardId, number>();
+  const shards = [...allShards(oldMap), ...nextMap.shards.filter(({ id }) => id > oldMap.shards.length)];
+  for (const { id, split } of shards.toSorted((a, b) => a.id - b.id)) {
+    const shard = allShards(nextMap).find((candidate) => candidate.id === id);
     const isNewlyForced =
-      shard?.forced !== undefined && shard.forced.term !== allShards(old).find((one) => one.id === id)?.forced?.term;
+      shard?.forced !== undefined &&
+      shard.forced.term !== allShards(oldMap).find((candidate) => candidate.id === id)?.forced?.term;
     if (shard !== undefined && !isNewlyForced) {
-      kept.set(id, Number.POSITIVE_INFINITY);
+      keptIndexes.set(id, Number.POSITIVE_INFINITY);
       continue;
     }
-    const own = heldIndex(cluster, hosts, id, next.shards.length);
+    const ownIndex = survivingIndex(cluster, hosts, id, nextMap.shards.length);
     const isEmptied = shard?.forced?.isEmpty === true || shard?.isLost === true;
-    const ofWhole = split === undefined || isEmptied ? 0 : (kept.get(split.from) as number);
+    const parentIndex = split === undefined || isEmptied ? 0 : (keptIndexes.get(split.from) as number);
     const splitIndex = checks.splitIndexOf(id);
-    const index = own ?? Math.min(ofWhole, splitIndex);
-    kept.set(id, index);
-    const isToBeSplitOff = own === undefined && !isEmptied && ofWhole < splitIndex;
-    checks.force(id, isToBeSplitOff ? undefined : index, shard?.forced);
+    const index = ownIndex ?? Math.min(parentIndex, splitIndex);
+    keptIndexes.set(id, index);
+    const isToBeSplitOff = ownIndex === undefined && !isEmptied && parentIndex < splitIndex;
+    checks.recordForcedRecovery(id, isToBeSplitOff ? undefined : index, shard?.forced);
   }
-  truth.enterGeneration(next);
+  clusterChecks.enterGeneration(nextMap);
   return (key) => {
     const position = ringHash(key);
-    const { id } = old.shards.find(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd) as {
+    const { id } = oldMap.shards.find(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd) as {
       id: ShardId;
     };
-    return kept.get(id) as number;
+    return keptIndexes.get(id) as number;
   };
 }

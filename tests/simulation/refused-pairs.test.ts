@@ -5,7 +5,7 @@ import test from '#ava';
 import { levelFor, packageRoot } from '../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
 import { checkResync, createMirror, type MirroredBucket } from '../../src/client/mirror/index.js';
-import type { BucketCommand, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
+import type { BucketAdminCommand, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 /**
@@ -32,17 +32,17 @@ function rowsOfManual(): Record<string, string> {
 test(
   'each refused pair fails with the error of its row, and says that nothing happened',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
-    const { raw: client, life } = s.client;
-    const parts = { client, clock: life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
-    const order = (request: BucketCommand) => runBucketCommand(client, request, parts.timeoutMs);
+    await s.start();
+    const { raw: client, process } = s.client;
+    const deps = { client, clock: process.clock, signal: new AbortController().signal, timeoutMs: 5000 };
+    const order = (request: BucketAdminCommand) => runBucketCommand(client, request, deps.timeoutMs);
     const mirror = { from: 'elsewhere', bucket: 'source' };
     const { bucket: merging } = await s.wait(order({ op: 'createBucket', name: 'merging', mode: 'leaderless' }));
     await s.wait(order({ op: 'createBucket', name: 'mirror', mirror }));
-    await s.wait(createUniqueIndex(client, { name: 'default', index: 'email', on: '$.email' }, parts));
+    await s.wait(createUniqueIndex(client, { name: 'default', index: 'email', on: '$.email' }, deps));
     await s.wait(client.grant('default', '{a}', 60_000));
-    const configure = (name: string, wish: RequestedBucketSettings) => () =>
-      order({ op: 'configureBucket', name, ...wish });
+    const configure = (name: string, requested: RequestedBucketSettings) => () =>
+      order({ op: 'configureBucket', name, ...requested });
     const leased = { op: 'put', key: '{a}1', value: 'v', lease: '{a}' } as const;
     const attempts: Record<string, () => Promise<unknown>> = {
       'leaderless bucket + history': configure('merging', { history: 2 }),
@@ -71,7 +71,7 @@ test(
       'lease + transaction': () => client.transact('default', { do: [leased] }),
       'mirror with leaders + write, lease or lock': () => client.grant('mirror', '{a}', 5000),
       'mirror with leaders + quota or eviction': configure('mirror', { maxBytes: 100_000 }),
-      'mirror with leaders + bucket that exists': () => createMirror(parts, { name: 'default', mirror }),
+      'mirror with leaders + bucket that exists': () => createMirror(deps, { name: 'default', mirror }),
     };
     const codes: Record<string, string> = {};
     for (const [pair, attempt] of Object.entries(attempts)) {
@@ -89,7 +89,7 @@ test(
   'keepTtl and filters are refused until every node knows them',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     for (const node of s.cluster.founders) node.highestLevel = levelFor('keptTtls') - 1;
-    await s.begin();
+    await s.start();
     const { raw: client } = s.client;
     const attempts: readonly (() => Promise<unknown>)[] = [
       () => client.put('default', 'k', 'v', { keepTtl: true }),

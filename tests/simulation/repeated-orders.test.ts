@@ -4,11 +4,11 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import type { BucketCommand } from '../../src/protocol/wire/index.js';
+import type { BucketAdminCommand } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
-const orders: readonly BucketCommand[] = [
+const orders: readonly BucketAdminCommand[] = [
   { op: 'createBucket', name: 'users' },
   { op: 'createIndex', name: 'users', index: 'email', on: '$.email' },
   { op: 'dropIndex', name: 'users', index: 'email' },
@@ -23,22 +23,22 @@ for (const [what, isKilled] of [
   test(
     `${what} repeats the first response to an admin command whose response was lost`,
     clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-      await s.begin();
+      await s.start();
       for (const order of orders) {
         const manager = s.cluster.leaderOf(systemShardId) as SimNode;
-        const changes = s.cluster.truth.changes;
+        const changes = s.cluster.clusterChecks.changes;
         const before = changes.length;
         const made = () => changes.slice(before).filter(({ buckets }) => buckets !== undefined);
-        s.cluster.network.cut(manager.id, s.client.name, Number.POSITIVE_INFINITY);
+        s.cluster.network.cutLink(manager.id, s.client.name, Number.POSITIVE_INFINITY);
         const response = s.client.raw.manage(order, 20_000);
         await s.until(() => made().length > 0, 5000, 'the order is carried out');
-        await s.run(100);
+        await s.runFor(100);
         if (isKilled) manager.crash(false);
-        s.mend();
+        s.healPartitions();
         t.deepEqual(await s.wait(response), { done: true, epoch: made()[0]?.epoch, bucket: made()[0]?.buckets?.[0] });
         t.is(made().length, 1);
         manager.start();
-        await s.rest('the cluster is at rest');
+        await s.untilSettled('the cluster is at rest');
       }
     }),
   );

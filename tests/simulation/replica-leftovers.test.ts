@@ -20,16 +20,16 @@ type Scenario = Parameters<Parameters<typeof clusterScenario>[1]>[1];
  */
 const movedAway = (story: (s: Scenario, move: Move) => Promise<void>) =>
   clusterScenario({ founders: 4, shards: 1, management: { downAfterMs: 600_000 }, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill();
-    await s.run(500);
+    await s.runFor(500);
     const { id: shard, replicas } = s.map.shards[0] as MapShard;
     const homes: readonly string[] = replicas.map(({ nodeId }) => nodeId);
     const to = s.map.nodes.find(({ id }) => !homes.includes(id))?.id as string;
     s.cluster.wasShardMoved = true;
     await story(s, { shard, from: homes.at(-1) as string, to });
-    await s.rest('the shard has moved');
-    await s.run(1000);
+    await s.untilSettled('the shard has moved');
+    await s.runFor(1000);
     t.notThrows(() => s.cluster.compareStates());
     await s.expectFilled(t);
   });
@@ -37,16 +37,17 @@ const movedAway = (story: (s: Scenario, move: Move) => Promise<void>) =>
 test(
   'a replica that waits to be rebuilt leaves no data when its shard moves away',
   movedAway(async (s, { shard, from, to }) => {
-    s.cluster.network.watch = (passage) => passage.from !== from || !passage.message.payload.includes('replaceReplica');
+    s.cluster.network.intercept = (delivery) =>
+      delivery.from !== from || !delivery.message.payload.includes('replaceReplica');
     // The node misses that the shard has left, and next sees it moving back.
     s.isolate([from]);
-    await s.ask({ op: 'move', shard, from, to });
+    await s.manage({ op: 'move', shard, from, to });
     await s.until(() => s.movingShards().length === 0, 20_000, 'the shard has left');
-    await s.ask({ op: 'move', shard, from: to, to: from });
-    await s.run(500);
-    s.mend();
-    await s.until(() => s.logged('found a stale replica') > 0, 20_000, 'the node gives its old replica up');
-    await s.ask({ op: 'cancelMove', shard });
+    await s.manage({ op: 'move', shard, from: to, to: from });
+    await s.runFor(500);
+    s.healPartitions();
+    await s.until(() => s.logCount('found a stale replica') > 0, 20_000, 'the node gives its old replica up');
+    await s.manage({ op: 'cancelMove', shard });
   }),
 );
 
@@ -55,7 +56,7 @@ test(
   movedAway(async (s, move) => {
     const node = s.node(move.from);
     const position = systemKey(move.shard, SystemKind.Position);
-    s.order({ op: 'move', ...move });
+    s.sendCommand({ op: 'move', ...move });
     // The applied position is removed before the data.
     await s.world.runUntil(
       s.world.nowMs + 20_000,
@@ -71,7 +72,7 @@ const hasData = (node: SimNode): boolean => node.machine.engine.dump().some(([ke
 /** Restarts a node that has data to delete, on a slow engine. It must serve before that data is gone. */
 async function restartWithLeftovers(s: Scenario, node: SimNode): Promise<void> {
   node.crash(false);
-  node.machine.weather.engineMs = 300;
+  node.machine.faults.engineWriteMs = 300;
   node.start();
   await s.until(() => node.isServing && hasData(node), 10_000, 'the node serves before it has deleted the data');
 }
@@ -82,19 +83,19 @@ for (const sequel of ['dies again', 'gets the shard back', 'gets a half of the s
     movedAway(async (s, { shard, from, to }) => {
       const node = s.node(from);
       const position = systemKey(shard, SystemKind.Position);
-      s.order({ op: 'move', shard, from, to });
+      s.sendCommand({ op: 'move', shard, from, to });
       await s.until(() => !node.machine.engine.dump().some(([key]) => key.equals(position)), 20_000, 'the removal');
       await restartWithLeftovers(s, node);
       if (sequel === 'dies again') await restartWithLeftovers(s, node);
-      else if (sequel === 'gets the shard back') await s.ask({ op: 'move', shard, from: to, to: from });
+      else if (sequel === 'gets the shard back') await s.manage({ op: 'move', shard, from: to, to: from });
       else {
-        node.machine.weather.engineMs = 2000;
-        await s.ask({ op: 'split', shard, at: 2 ** 31 });
+        node.machine.faults.engineWriteMs = 2000;
+        await s.manage({ op: 'split', shard, at: 2 ** 31 });
         await s.until(() => s.map.shards.every(({ isSplitting }) => !isSplitting), 20_000, 'the split');
-        s.order({ op: 'move', shard: shard + 1, from: to, to: from });
+        s.sendCommand({ op: 'move', shard: shard + 1, from: to, to: from });
       }
-      await s.run(1000);
-      node.machine.weather.engineMs = 0;
+      await s.runFor(1000);
+      node.machine.faults.engineWriteMs = 0;
     }),
   );
 }
@@ -104,47 +105,47 @@ test(
   clusterScenario(
     { founders: 3, spares: 1, shards: 1, limits: { retainedLogBytes: 0, trimEveryBytes: 1000 }, seeds: [1] },
     async (t, s) => {
-      await s.begin();
+      await s.start();
       await s.fill(60, 30_000);
-      await s.run(3000);
+      await s.runFor(3000);
       const node = s.node('n4');
       node.start();
-      await s.rest('n4 has joined', 20_000, () => s.map.nodes.length === 4);
+      await s.untilSettled('n4 has joined', 20_000, () => s.map.nodes.length === 4);
       s.cluster.wasShardMoved = true;
-      s.order({ op: 'move', shard: 1, from: 'n1', to: 'n4' });
+      s.sendCommand({ op: 'move', shard: 1, from: 'n1', to: 'n4' });
       await s.until(() => hasData(node), 20_000, 'a part of the snapshot is stored');
-      s.cluster.network.watch = ({ lane }) => lane !== 'snapshot';
+      s.cluster.network.intercept = ({ lane }) => lane !== 'snapshot';
       await restartWithLeftovers(s, node);
-      node.machine.weather.engineMs = 0;
+      node.machine.faults.engineWriteMs = 0;
       await s.until(() => !hasData(node), 10_000, 'the part is deleted');
-      s.cluster.network.watch = () => true;
-      await s.rest('the shard has moved');
+      s.cluster.network.intercept = () => true;
+      await s.untilSettled('the shard has moved');
       t.true(hasData(node));
     },
   ),
 );
 
 test('a fallback node that dies while it removes its leaderless replica finishes that after its next start', async (t) => {
-  const bench = await LeaderlessBench.begin({ nodes: 4 });
-  const shard = bench.map.shards.find((each) => bench.isOn(each, 'k')) as MapShard;
+  const bench = await LeaderlessBench.start({ nodes: 4 });
+  const shard = bench.map.shards.find((each) => bench.isKeyInShard(each, 'k')) as MapShard;
   const guest = bench.nodes.find(({ id }) => shard.replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;
   const has = (start: Buffer): boolean =>
     guest.machine.engine.dump().some(([key]) => key[0] === leaderlessTag && key.indexOf(start, 1) === 1);
   const position = systemKey(shard.id, SystemKind.Position);
   const data = dataKey(benchBucket, ringHash(Buffer.from('k')), Buffer.from('k'));
-  bench.cutOff(guest);
+  bench.isolate(guest);
   await bench.put(guest, 'k', 'v');
   await bench.until(() => has(position), 10_000);
-  for (const from of bench.nodes) for (const to of bench.nodes) bench.network.mend(from.id, to.id);
-  guest.machine.weather.engineMs = 300;
+  for (const from of bench.nodes) for (const to of bench.nodes) bench.network.healLink(from.id, to.id);
+  guest.machine.faults.engineWriteMs = 300;
   await bench.until(() => !has(position), 20_000);
   guest.crash(false);
   t.true(has(data), 'the position goes before the data');
   guest.start();
   await bench.until(() => guest.isServing, 10_000);
   t.true(has(data), 'it serves first');
-  guest.machine.weather.engineMs = 0;
-  await bench.run(5000);
+  guest.machine.faults.engineWriteMs = 0;
+  await bench.runFor(5000);
   t.deepEqual([has(data), has(systemKey(shard.id, SystemKind.Installing))], [false, false]);
   t.is(await bench.get(guest, 'k'), 'v');
 });

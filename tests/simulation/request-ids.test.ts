@@ -6,7 +6,7 @@ import test from '#ava';
 import { isRingraftError } from '../../src/base/index.js';
 import type { TransactionRequest } from '../../src/client/core/index.js';
 import { UniqueChecks } from '../../src/client/routing/unique/checks.js';
-import { reusedIdWords } from '../../src/node/multiraft/operations/results.js';
+import { reusedIdMessage } from '../../src/node/multiraft/operations/results.js';
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
@@ -35,8 +35,8 @@ const read = async (s: ClusterScenario, key: string): Promise<string | undefined
   (await s.wait(s.client.raw.get(name, key)))?.value.toString();
 
 async function order(s: ClusterScenario, request: ManagerRequest): Promise<void> {
-  await s.ask(request);
-  await s.run(spreadMs);
+  await s.manage(request);
+  await s.runFor(spreadMs);
 }
 
 async function createUniqueIndex(s: ClusterScenario, index: string): Promise<void> {
@@ -50,7 +50,7 @@ const user = (email: string, phone = email): string => JSON.stringify({ email, p
 test(
   'NOT_UNIQUE is repeated with its index after the other key and the index have gone',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await createUniqueIndex(s, 'email');
     await createUniqueIndex(s, 'phone');
     await put(s, 'anna', user('a', '1'), 'anna');
@@ -60,17 +60,17 @@ test(
         { op: 'put', key: 'carl', value: user('a', '2') },
       ],
     };
-    const ask = async () => [await put(s, 'bob', user('b', '1'), 'bob'), await transact(s, signUp, 'carl')];
-    const first = await ask();
+    const sendRequest = async () => [await put(s, 'bob', user('b', '1'), 'bob'), await transact(s, signUp, 'carl')];
+    const first = await sendRequest();
     t.like(first, [
       { code: 'NOT_UNIQUE', happened: 'no', fields: { index: 'phone' } },
       { code: 'NOT_UNIQUE', happened: 'no', fields: { index: 'email' } },
     ]);
     await s.wait(s.client.raw.delete(name, 'anna'));
-    t.deepEqual(await ask(), first);
+    t.deepEqual(await sendRequest(), first);
     for (const index of ['phone', 'email']) {
       await order(s, { op: 'dropIndex', name, index });
-      t.deepEqual(await ask(), first, `without the index ${index}`);
+      t.deepEqual(await sendRequest(), first, `without the index ${index}`);
     }
     t.deepEqual(
       [await read(s, 'bob'), await read(s, 'carl'), await read(s, 'users')],
@@ -82,7 +82,7 @@ test(
 test(
   'a write is done once while a unique index comes and goes and another key takes its value',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const before = await put(s, 'anna', user('a'), 'anna');
     await createUniqueIndex(s, 'email');
     const signUp: TransactionRequest = {
@@ -91,19 +91,19 @@ test(
         { op: 'put', key: 'carl', value: user('c') },
       ],
     };
-    const ask = async () => [
+    const sendRequest = async () => [
       await put(s, 'anna', user('a'), 'anna'),
       await put(s, 'bob', user('b'), 'bob'),
       await transact(s, signUp, 'carl'),
     ];
-    const first = await ask();
+    const first = await sendRequest();
     t.deepEqual(first[0], before);
     t.like(first, [{ code: undefined }, { code: undefined }, { succeeded: true }]);
     await s.wait(s.client.raw.delete(name, 'bob'));
     t.like(await put(s, 'dora', user('b'), 'dora'), { code: undefined });
-    t.deepEqual(await ask(), first);
+    t.deepEqual(await sendRequest(), first);
     await order(s, { op: 'dropIndex', name, index: 'email' });
-    t.deepEqual(await ask(), first);
+    t.deepEqual(await sendRequest(), first);
     t.deepEqual([await read(s, 'bob'), await read(s, 'users')], [undefined, '1']);
   }),
 );
@@ -111,7 +111,7 @@ test(
 test(
   'a write succeeds although the map of its client lacks the newest unique index',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await createUniqueIndex(s, 'email');
     await put(s, 'anna', user('a'), 'anna');
     await createUniqueIndex(s, 'phone');
@@ -140,7 +140,7 @@ async function writeLongValues(s: ClusterScenario, run: string): Promise<unknown
 test(
   'a write keeps its response when the value limit of its bucket is lowered or raised',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const done = await writeLongValues(s, 'early');
     t.like(done, [{ code: undefined }, { succeeded: true }, { succeeded: true }]);
     await limitValues(s, 10);
@@ -159,10 +159,10 @@ test(
 test(
   'a write that is too large for its bucket shares no response with another kind of write',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await limitValues(s, 10);
     const remove = (key: string) => responseTo(s, s.client.raw.delete(name, key, { requestId: 'same' }));
-    const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdWords };
+    const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdMessage };
     await remove('a');
     t.like(await put(s, 'a', 'x'.repeat(11), 'same'), refusal);
     t.like(await put(s, 'b', 'x'.repeat(11), 'same'), tooLarge);
@@ -173,7 +173,7 @@ test(
 test(
   'a transaction over several shards keeps its response when the values that it reads grow or shrink',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const keys = [...'abcdefgh'];
     const fill = async (value: string): Promise<void> => {
       for (const key of keys) await s.wait(s.client.raw.put(name, key, value));
@@ -197,21 +197,25 @@ test(
 test(
   'a write keeps its response when its bucket fills or gets free space',
   clusterScenario({ ...options, shards: 1 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await order(s, { op: 'configureBucket', name, maxBytes: 250 });
-    const ask = async () => [await put(s, 'a', long, 'a'), await put(s, 'b', long, 'b'), await put(s, 'c', long, 'c')];
-    const first = await ask();
+    const sendRequest = async () => [
+      await put(s, 'a', long, 'a'),
+      await put(s, 'b', long, 'b'),
+      await put(s, 'c', long, 'c'),
+    ];
+    const first = await sendRequest();
     t.like(first, [{ code: undefined }, { code: undefined }, { code: 'BUCKET_FULL' }]);
-    t.deepEqual(await ask(), first);
+    t.deepEqual(await sendRequest(), first);
     await order(s, { op: 'configureBucket', name, maxBytes: 0 });
-    t.deepEqual(await ask(), first);
+    t.deepEqual(await sendRequest(), first);
   }),
 );
 
 test(
   'a write is refused under the request id of another kind of write, which keeps its response',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     const others = ['b', 'c', 'd', 'e', 'f'];
     const writes: Readonly<Record<string, (key: string, id: { requestId: string }) => Promise<unknown>>> = {
@@ -226,7 +230,7 @@ test(
       'transaction over shards': (key, id) =>
         raw.transact(name, { do: [key, ...others].map((each) => ({ op: 'incr', key: each })) }, id),
     };
-    const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdWords };
+    const refusal = { code: 'BAD_REQUEST', happened: 'no', message: reusedIdMessage };
     for (const [key, write] of Object.entries(writes)) {
       await s.wait(raw.put(name, key, '1'));
       const first = await responseTo(s, write(key, { requestId: 'same' }));
@@ -244,7 +248,7 @@ test(
 test(
   'a transaction on a bucket that was removed after the client fetched its map is NOT_FOUND',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await order(s, { op: 'createBucket', name: 'gone' });
     await s.wait(s.client.raw.bucketNamed('gone'));
     await order(s, { op: 'removeBucket', name: 'gone' });
@@ -257,7 +261,7 @@ test(
 test.serial(
   'a write that finds its bucket full after the check of a unique index is refused',
   clusterScenario({ ...options, shards: 1 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await createUniqueIndex(s, 'email');
     await order(s, { op: 'configureBucket', name, maxBytes: 1000 });
     const { check } = UniqueChecks.prototype;

@@ -3,7 +3,7 @@ import type { HostLimits } from '../../src/node/multiraft/groups/options.js';
 import type { StateMachine } from '../../src/storage/state-machine/index.js';
 
 /** The log retention limits: one for when members lag, and a smaller one for when none does. */
-export const retention = (
+export const retentionLimits = (
   retainedLogBytes: number,
 ): Pick<HostLimits, 'retainedLogBytes' | 'trailingLogBytes' | 'restoringLogBytes'> => ({
   retainedLogBytes,
@@ -23,7 +23,7 @@ export function delaySnapshots(store: StateMachine, clock: Clock, delayMs = 0): 
 }
 
 /** Memory is trimmed ten times as often as the disk. */
-export const trimming = (trimEveryBytes: number): Pick<HostLimits, 'trimEveryBytes' | 'packEveryBytes'> => ({
+export const trimLimits = (trimEveryBytes: number): Pick<HostLimits, 'trimEveryBytes' | 'packEveryBytes'> => ({
   trimEveryBytes,
   packEveryBytes: trimEveryBytes / 10,
 });

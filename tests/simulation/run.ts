@@ -1,18 +1,18 @@
 /** The options and the result of one seeded run. */
 import type { OperationRecord } from '../harness/checker/index.js';
-import type { Fault, FaultKind } from './faults.js';
-import type { Preset } from './store/features.js';
+import type { FaultKind, SimFault } from './faults.js';
+import type { FeaturePreset } from './store/features.js';
 import type { TransactionLoad } from './transaction-load.js';
 import type { WatchLoad } from './watch-load.js';
 
-export type RunOptions = {
+export type SimRunOptions = {
   readonly kinds?: readonly FaultKind[];
   /** Draws the maximum number of faults, from all of `kinds` instead of a random subset. */
   readonly isDense?: boolean;
   /** Keeps the seed's settings and faults, and varies what is drawn during the run, such as latencies. The default is 0. */
   readonly variant?: number;
   /** Replaces the faults that the seed would draw. */
-  readonly faults?: readonly Fault[];
+  readonly faults?: readonly SimFault[];
   /** Gives each node an in-process client that dies with it, like the one behind the public API. */
   readonly hasResidents?: boolean;
   /** Adds leaderless buckets. A run of bare hosts then has five nodes and three replicas per shard. */
@@ -30,15 +30,15 @@ export type RunOptions = {
   /** For a self-managed cluster: stores values in value files. */
   readonly hasValueFiles?: boolean;
   /** Selects the whole-store simulation, with features forced on or off whatever the seed draws. */
-  readonly preset?: Preset;
+  readonly preset?: FeaturePreset;
   /** Called with every trace line. */
   readonly onTrace?: (line: string) => void;
 };
 
-export type RunResult = {
+export type SimRunResult = {
   readonly seed: number;
   readonly failure: { readonly check: string; readonly message: string } | undefined;
-  readonly faults: readonly Fault[];
+  readonly faults: readonly SimFault[];
   readonly injected: Readonly<Record<string, number>>;
   readonly operations: {
     readonly ok: number;

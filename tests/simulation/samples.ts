@@ -14,20 +14,20 @@ import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { sampled } from '../support/sampled.js';
 import { testSeed } from '../support/seed.js';
-import { BoundLoad, boundRounds, boundScenario } from './bound-load.js';
+import { QuotaLoad, quotaRounds, quotaScenario } from './bound-load.js';
 import { clusterScenario } from './cluster-scenario.js';
-import { LockLoad, lockRounds, underFaults } from './lock-load.js';
+import { LockLoad, lockRounds, runLockFaults } from './lock-load.js';
 import { checkSeed, type SeedResult } from './mode.js';
 import { parseOptions } from './options.js';
 import { scenario } from './scenario.js';
 import { runValueSeed, type ValueRun } from './value-simulation.js';
 
 /** Conditions on all results of a sample, by their descriptions. */
-export type Coverage<Result> = Readonly<Record<string, (results: readonly Result[]) => boolean>>;
+export type SeedCoverage<Result> = Readonly<Record<string, (results: readonly Result[]) => boolean>>;
 
-export type Sample<Result> = { readonly seeds: number; readonly coverage: Coverage<Result> };
+export type SeedSample<Result> = { readonly seeds: number; readonly coverage: SeedCoverage<Result> };
 
-type Implementation = (t: ExecutionContext) => Promise<void>;
+type TestBody = (t: ExecutionContext) => Promise<void>;
 
 /** This timeout only ends a run that hangs. */
 export const seedTimeoutMs = hangGuardMs;
@@ -35,34 +35,38 @@ const maxExtraSeeds = 40;
 /** The second seed, and one in this many after it, is run twice to prove that a seed is always the same run. */
 const repeatEvery = 25;
 
-export const sum = <Result>(results: readonly Result[], of: (result: Result) => number): number =>
-  results.reduce((total, result) => total + of(result), 0);
+export const sum = <Result>(results: readonly Result[], valueOf: (result: Result) => number): number =>
+  results.reduce((total, result) => total + valueOf(result), 0);
 
 /** How many of these kinds of fault no run has injected. */
-export const missing = (results: readonly SeedResult[], kinds: readonly string[]): number =>
+export const missingKindCount = (results: readonly SeedResult[], kinds: readonly string[]): number =>
   kinds.filter((kind) => !results.some(({ injected }) => kind in injected)).length;
 
-export function sampleOf<Result>(
-  { seeds, coverage }: Sample<Result>,
-  run: (t: ExecutionContext, seed: number, twice: boolean) => Promise<Result>,
-): Implementation {
+export function sampleTest<Result>(
+  { seeds, coverage }: SeedSample<Result>,
+  run: (t: ExecutionContext, seed: number, runsTwice: boolean) => Promise<Result>,
+): TestBody {
   return async (t) => {
     const results: Result[] = [];
     const uncovered = (): string[] => Object.keys(coverage).filter((name) => !coverage[name]?.(results));
-    for (let at = 0; at < sampled(seeds, 1) || (at < seeds + maxExtraSeeds && uncovered().length > 0); at++) {
+    for (
+      let index = 0;
+      index < sampled(seeds, 1) || (index < seeds + maxExtraSeeds && uncovered().length > 0);
+      index++
+    ) {
       t.timeout(seedTimeoutMs);
-      results.push(await run(t, testSeed + at, at % repeatEvery === 1));
+      results.push(await run(t, testSeed + index, index % repeatEvery === 1));
     }
     t.deepEqual(uncovered(), [], `not covered by ${results.length} seeds from TEST_SEED=${testSeed} on`);
   };
 }
 
 /** Seeds of `npm run sim` with these flags. */
-export function simulationSample(flags: readonly string[], sample: Sample<SeedResult>): Implementation {
+export function simulationSample(flags: readonly string[], sample: SeedSample<SeedResult>): TestBody {
   const { mode } = parseOptions(flags);
-  return sampleOf(sample, async (t, seed, twice) => {
+  return sampleTest(sample, async (t, seed, runsTwice) => {
     const command = ['npm run sim --', ...flags, '--seed', seed].join(' ');
-    const result = await checkSeed(seed, mode, twice ? 'always' : 'on failure').catch((error: unknown) => {
+    const result = await checkSeed(seed, mode, runsTwice ? 'always' : 'on failure').catch((error: unknown) => {
       throw new Error(command, { cause: error });
     });
     t.is(result.failure, undefined, command);
@@ -72,57 +76,59 @@ export function simulationSample(flags: readonly string[], sample: Sample<SeedRe
 }
 
 /** Seeds of `npm run sim:values`. */
-export const valueSample = (sample: Sample<ValueRun>): Implementation =>
-  sampleOf(sample, async (t, seed, twice) => {
+export const valueSample = (sample: SeedSample<ValueRun>): TestBody =>
+  sampleTest(sample, async (t, seed, runsTwice) => {
     const command = `npm run sim:values -- --from ${seed} --seeds 1`;
     const compression = await loadCompression();
     const result = await runValueSeed(seed, compression);
     t.is(result.failure, undefined, command);
-    if (twice) t.deepEqual(await runValueSeed(seed, compression), result, `two runs differ: ${command}`);
+    if (runsTwice) t.deepEqual(await runValueSeed(seed, compression), result, `two runs differ: ${command}`);
     return result;
   });
 
 /** `npm run sim` does not know the loads that draw their own faults: the small sample repeats a seed of theirs. */
-async function repeatable(t: ExecutionContext, seed: number, implementation: Implementation): Promise<void> {
-  await implementation(t).catch((error: unknown) => {
+async function withRepeatHint(t: ExecutionContext, seed: number, testBody: TestBody): Promise<void> {
+  await testBody(t).catch((error: unknown) => {
     t.log(`TEST_SEED=${seed} npm test -- simulation/seeds.test.ts`);
     throw error;
   });
 }
 
 /** Seeds of `bound-load.ts`; five in a row have every eviction policy. */
-export function boundSample(seeds: number): Implementation {
-  const coverage: Coverage<{ readonly installed: number; readonly refused: number }> = {
-    'replicas that began from a snapshot': (all) => all.filter(({ installed }) => installed > 0).length >= seeds,
-    'a full bucket without a policy': (all) => all.filter(({ refused }) => refused > 0).length >= seeds,
+export function quotaSample(seeds: number): TestBody {
+  const coverage: SeedCoverage<{ readonly installed: number; readonly refused: number }> = {
+    'replicas that began from a snapshot': (results) =>
+      results.filter(({ installed }) => installed > 0).length >= seeds,
+    'a full bucket without a policy': (results) => results.filter(({ refused }) => refused > 0).length >= seeds,
   };
-  return sampleOf({ seeds, coverage }, async (t, seed) => {
+  return sampleTest({ seeds, coverage }, async (t, seed) => {
     const counts = { installed: 0, refused: 0 };
-    const story = clusterScenario({ ...boundScenario, seeds: [seed] }, async (_, s) => {
-      await s.begin();
-      const load = new BoundLoad(s);
-      await load.run(boundRounds);
-      counts.installed = s.logged('installed');
+    const testBody = clusterScenario({ ...quotaScenario, seeds: [seed] }, async (_, s) => {
+      await s.start();
+      const load = new QuotaLoad(s);
+      await load.run(quotaRounds);
+      counts.installed = s.logCount('installed');
       counts.refused = load.counts.refused;
     });
-    await repeatable(t, seed, story);
+    await withRepeatHint(t, seed, testBody);
     return counts;
   });
 }
 
 /** Seeds of `lock-load.ts`. */
-export function lockSample(seeds: number): Implementation {
-  const coverage: Coverage<number> = {
-    'runs in which the lock was held four times': (all) => all.filter((held) => held >= 4).length >= seeds,
+export function lockSample(seeds: number): TestBody {
+  const coverage: SeedCoverage<number> = {
+    'runs in which the lock was held four times': (results) =>
+      results.filter((acquisitions) => acquisitions >= 4).length >= seeds,
   };
-  return sampleOf({ seeds, coverage }, async (t, seed) => {
-    let held = 0;
-    const story = scenario({ level: newestFeatureLevel, seeds: [seed], timeoutMs: 1000 }, async (_, s) => {
+  return sampleTest({ seeds, coverage }, async (t, seed) => {
+    let acquisitions = 0;
+    const testBody = scenario({ level: newestFeatureLevel, seeds: [seed], timeoutMs: 1000 }, async (_, s) => {
       const load = new LockLoad(s);
-      await underFaults(s, load, lockRounds);
-      held = load.counts.held;
+      await runLockFaults(s, load, lockRounds);
+      acquisitions = load.counts.held;
     });
-    await repeatable(t, seed, story);
-    return held;
+    await withRepeatHint(t, seed, testBody);
+    return acquisitions;
   });
 }

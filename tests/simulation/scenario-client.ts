@@ -10,49 +10,49 @@ import type {
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNodeClient } from '../../src/client/routing/index.js';
 import type { OperationRecord } from '../harness/checker/index.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import type { Network } from './network.js';
 import type { SimNode } from './sim-node.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
 export const scenarioBucket = 'default';
 
-export type ScenarioClientParts = {
-  readonly world: World;
+export type ScenarioClientDeps = {
+  readonly world: SimWorld;
   readonly network: Network;
   readonly name: string;
-  readonly number: number;
+  readonly clientNumber: number;
   readonly timeoutMs: number;
   readonly nextStamp: () => number;
   /** The node in whose process the client runs. The client dies with it. */
-  readonly home?: SimNode;
+  readonly hostNode?: SimNode;
 };
 
 export class ScenarioClient {
   readonly history: OperationRecord[] = [];
-  readonly life: Life;
+  readonly process: SimProcess;
   readonly name: string;
   private readonly random: Random;
   private client: RingraftClient | undefined;
 
-  constructor(private readonly parts: ScenarioClientParts) {
-    const { world, name, home } = parts;
+  constructor(private readonly deps: ScenarioClientDeps) {
+    const { world, name, hostNode } = deps;
     this.name = name;
-    this.life = home?.life ?? new Life(name, world, { rate: 1, wallOffsetMs: 0 });
+    this.process = hostNode?.process ?? new SimProcess(name, world, { rate: 1, wallOffsetMs: 0 });
     this.random = world.fork();
   }
 
   async connect(): Promise<void> {
-    const { network, timeoutMs, name, home } = this.parts;
-    const bus = home?.endpoint ?? network.connect(name, this.life);
-    const { clock } = this.life;
-    const door = home?.host?.door;
-    this.client = await (door === undefined ? connectClient : connectNodeClient)(bus, {
+    const { network, timeoutMs, name, hostNode } = this.deps;
+    const bus = hostNode?.endpoint ?? network.connect(name, this.process);
+    const { clock } = this.process;
+    const localChannel = hostNode?.host?.localChannel;
+    this.client = await (localChannel === undefined ? connectClient : connectNodeClient)(bus, {
       cluster: 'sim',
       clock,
       random: this.random,
       timeoutMs,
-      door,
+      door: localChannel,
     });
   }
 
@@ -73,8 +73,8 @@ export class ScenarioClient {
     let value: string | null = null;
     await this.record(key, { op: 'get' }, async () => {
       const options = { consistency, ...(timeoutMs === undefined ? {} : { timeoutMs }) };
-      const found = await this.raw.get(scenarioBucket, key, options);
-      value = found === undefined ? null : found.value.toString('latin1');
+      const result = await this.raw.get(scenarioBucket, key, options);
+      value = result === undefined ? null : result.value.toString('latin1');
       return { kind: 'ok', value };
     });
     return value;
@@ -82,14 +82,14 @@ export class ScenarioClient {
 
   /** Recorded in the history only if the response claims to be current. */
   async lookUp(key: string, options: ReadOptions): Promise<LookUpResult> {
-    const { number: client, nextStamp } = this.parts;
+    const { clientNumber: client, nextStamp } = this.deps;
     const invoked = nextStamp();
-    const found = await this.raw.lookUp(scenarioBucket, key, options);
-    const value = found.item === undefined ? null : found.item.value.toString('latin1');
+    const result = await this.raw.lookUp(scenarioBucket, key, options);
+    const value = result.item === undefined ? null : result.item.value.toString('latin1');
     const output = { kind: 'ok', value } as const;
-    if (!found.maybeStale)
+    if (!result.maybeStale)
       this.history.push({ client, invoked, completed: nextStamp(), key, input: { op: 'get' }, output });
-    return found;
+    return result;
   }
 
   private async record(
@@ -97,14 +97,14 @@ export class ScenarioClient {
     input: OperationRecord['input'],
     run: () => Promise<OperationRecord['output']>,
   ): Promise<void> {
-    const { number: client, nextStamp } = this.parts;
+    const { clientNumber: client, nextStamp } = this.deps;
     const invoked = nextStamp();
     try {
       const output = await run();
       this.history.push({ client, invoked, completed: nextStamp(), key, input, output });
     } catch (error) {
-      const isOpen = input.op !== 'get' && isRingraftError(error) && error.happened !== 'no';
-      if (isOpen) {
+      const isOutcomeUnknown = input.op !== 'get' && isRingraftError(error) && error.happened !== 'no';
+      if (isOutcomeUnknown) {
         const completed = Number.POSITIVE_INFINITY;
         this.history.push({ client, invoked, completed, key, input, output: { kind: 'unknown' } });
       }

@@ -1,7 +1,7 @@
 /** The services of simulated nodes, and JSON or protobuf requests to their NATS API. */
 import type { BusHeaders, BusMessage } from '../../src/protocol/transport/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import type { SimNode } from './sim-node.js';
 
 export type ScenarioService = {
@@ -10,7 +10,7 @@ export type ScenarioService = {
 };
 
 /** Starts the services of a running node, and returns its own client. */
-export async function serve(s: Pick<ClusterScenario, 'wait' | 'world'>, { id, services }: SimNode) {
+export async function startNodeServices(s: Pick<ClusterScenario, 'wait' | 'world'>, { id, services }: SimNode) {
   const started = services && (await s.wait(services.start()));
   if (started === undefined) throw new Error(`${id} is not running`);
   // The other servers must learn of the subscriptions.
@@ -21,8 +21,8 @@ export async function serve(s: Pick<ClusterScenario, 'wait' | 'world'>, { id, se
 /** Call after the scenario has begun. */
 export async function startScenarioService(s: ClusterScenario): Promise<ScenarioService> {
   const { network, founders } = s.cluster;
-  for (const node of founders) await serve(s, node);
-  const bus = network.connect('user', new Life('user', s.world, { rate: 1, wallOffsetMs: 0 }));
+  for (const node of founders) await startNodeServices(s, node);
+  const bus = network.connect('user', new SimProcess('user', s.world, { rate: 1, wallOffsetMs: 0 }));
   const request: ScenarioService['request'] = (subject, payload, headers = {}) =>
     s.wait(
       new Promise((resolve) => {

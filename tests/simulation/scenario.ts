@@ -9,13 +9,13 @@
 import type { ExecutionContext } from 'ava';
 import { nodeId, type ShardId } from '../../src/base/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
-import type { Group } from '../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../src/node/multiraft/groups/group.js';
 import type { HostLimits } from '../../src/node/multiraft/groups/options.js';
-import { arcAt, initHash, ringHash } from '../../src/protocol/ring/index.js';
+import { arcIndexAt, initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import type { RaftOptions } from '../../src/raft/index.js';
 import type { OperationRecord } from '../harness/checker/index.js';
-import { usualSettings, usualTimings, withIdentities, withoutSystem } from '../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings, withIdentities, withoutSystem } from '../support/maps.js';
 import {
   assertLinearizable,
   compareStates,
@@ -24,17 +24,17 @@ import {
   hasConverged,
   restoreMembership,
 } from './agreement.js';
-import { Checks, Violation } from './checks.js';
+import { RaftChecks, Violation } from './checks.js';
 import { bucketsWith, withBuckets } from './leaderless-buckets.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import { Network } from './network.js';
 import { ScenarioClient, scenarioBucket } from './scenario-client.js';
 import { scenarioSeeds } from './scenario-seeds.js';
-import { fairWeather } from './sim-disk.js';
-import { type NodeSettings, SimNode } from './sim-node.js';
-import { Traffic } from './traffic.js';
-import { Workload, type WorkloadOptions } from './workload.js';
-import { World } from './world.js';
+import { noDiskFaults } from './sim-disk.js';
+import { SimNode, type SimNodeSettings } from './sim-node.js';
+import { TrafficMonitor } from './traffic.js';
+import { SimClientWorkload, type WorkloadOptions } from './workload.js';
+import { SimWorld } from './world.js';
 
 export type ScenarioOptions = {
   readonly nodes?: number;
@@ -47,7 +47,7 @@ export type ScenarioOptions = {
   readonly replicas?: number;
   /** Adds leaderless buckets, named after their merge kinds. */
   readonly isLeaderless?: boolean;
-  readonly cpu?: NodeSettings['cpu'];
+  readonly cpu?: SimNodeSettings['cpu'];
   /** The feature level. Default: the first. */
   readonly level?: number;
   /** Only a manager assigns identities. Without them, bare hosts issue the watch tokens of release 0.2. */
@@ -58,7 +58,7 @@ export type ScenarioOptions = {
 };
 
 /** A node's default settings, except for the sizes. */
-export const usualRaft: NodeSettings['raft'] = {
+export const defaultRaftSettings: SimNodeSettings['raft'] = {
   electionTimeoutMs: 1000,
   heartbeatIntervalMs: 50,
   voteHoldMs: 200,
@@ -69,7 +69,7 @@ export const usualRaft: NodeSettings['raft'] = {
   quiesceAfterMs: 1e9,
 };
 
-export const usualLimits: HostLimits = {
+export const defaultHostLimits: HostLimits = {
   maxKeyBytes: 4096,
   maxValueBytes: 32_768,
   maxInflightOperations: 1000,
@@ -83,85 +83,87 @@ export const usualLimits: HostLimits = {
 };
 
 /** The maximum time for a cluster to recover after the faults end. */
-const recoveryMs = 30_000;
-const shownLines = 40;
+const maxRecoveryMs = 30_000;
+const maxReportedLines = 40;
 
 export class Scenario {
-  readonly world: World;
+  readonly world: SimWorld;
   readonly network: Network;
-  readonly traffic: Traffic;
-  readonly checks: Checks;
+  readonly traffic: TrafficMonitor;
+  readonly checks: RaftChecks;
   readonly map: ClusterMap;
   readonly nodes: readonly SimNode[];
   readonly shards: number;
   /** The trace, one line per event. */
-  readonly lines: string[] = [];
+  readonly traceLines: string[] = [];
   /** The default client. A scenario may create more. */
   readonly client: ScenarioClient;
   private readonly clients: ScenarioClient[] = [];
-  private readonly workloads: Workload[] = [];
-  private stamp = 0;
-  private readonly marks: { readonly text: string; readonly action: (node: SimNode) => void }[] = [];
+  private readonly workloads: SimClientWorkload[] = [];
+  private lastStamp = 0;
+  private readonly logTriggers: { readonly text: string; readonly action: (node: SimNode) => void }[] = [];
 
   constructor(
     readonly seed: number,
     private readonly options: ScenarioOptions,
   ) {
-    const world = new World(seed);
+    const world = new SimWorld(seed);
     this.world = world;
     this.network = new Network(world);
-    this.traffic = new Traffic(this.network);
-    this.checks = new Checks(
-      (value) => world.note(value),
+    this.traffic = new TrafficMonitor(this.network);
+    this.checks = new RaftChecks(
+      (value) => world.addToDigest(value),
       () => {},
     );
     const { nodes = 3, shards = 1, replicas = nodes } = options;
     this.shards = shards;
-    const ids = Array.from({ length: nodes }, (_, at) => nodeId(`n${at + 1}`));
-    const founding = withoutSystem(
+    const ids = Array.from({ length: nodes }, (_, index) => nodeId(`n${index + 1}`));
+    const initialMap = withoutSystem(
       foundingMap({
         cluster: 'sim',
         shards,
         replication: replicas,
         nodes: ids.map((id) => ({ id, zone: 'z', weight: 1 })),
         buckets: [{ name: scenarioBucket, id: 1 }],
-        management: usualSettings,
-        raft: usualTimings,
+        management: defaultClusterSettings,
+        raft: defaultRaftTimings,
       }),
     );
-    const map = options.isLeaderless === true ? withBuckets(founding, bucketsWith(2, 2)) : founding;
-    const leveled = options.level === undefined ? map : { ...map, level: options.level };
-    this.map = options.hasIdentities === true ? withIdentities(leveled) : leveled;
-    const settings: NodeSettings = {
-      raft: { ...usualRaft, ...options.raft },
-      limits: { ...usualLimits, ...options.limits },
+    const map = options.isLeaderless === true ? withBuckets(initialMap, bucketsWith(2, 2)) : initialMap;
+    const mapWithLevel = options.level === undefined ? map : { ...map, level: options.level };
+    this.map = options.hasIdentities === true ? withIdentities(mapWithLevel) : mapWithLevel;
+    const settings: SimNodeSettings = {
+      raft: { ...defaultRaftSettings, ...options.raft },
+      limits: { ...defaultHostLimits, ...options.limits },
       segmentBytes: options.segmentBytes ?? 256 * 1024,
       cacheBytes: options.cacheBytes ?? 100_000,
       cpu: options.cpu,
     };
-    const trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void =>
-      this.trace(node, what, fields);
-    const parts = { world, network: this.network, checks: this.checks, map: this.map, settings, trace };
-    this.nodes = ids.map((id) => new SimNode(id, parts));
-    world.afterEvent = (process) => {
-      const node = this.nodes.find(({ id }) => id === process);
+    const trace = (node: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void =>
+      this.trace(node, event, fields);
+    const deps = { world, network: this.network, checks: this.checks, map: this.map, settings, trace };
+    this.nodes = ids.map((id) => new SimNode(id, deps));
+    world.afterEvent = (processName) => {
+      const node = this.nodes.find(({ id }) => id === processName);
       if (node?.host !== undefined) this.checks.observe(node.id, node.host);
     };
     this.client = this.newClient('c1');
   }
 
-  private trace(name: string, what: string, fields: Readonly<Record<string, unknown>>): void {
-    this.lines.push(`${this.world.nowMs.toFixed(2).padStart(9)} ${name.padEnd(5)} ${what} ${JSON.stringify(fields)}`);
+  private trace(name: string, event: string, fields: Readonly<Record<string, unknown>>): void {
+    this.traceLines.push(
+      `${this.world.nowMs.toFixed(2).padStart(9)} ${name.padEnd(5)} ${event} ${JSON.stringify(fields)}`,
+    );
     const node = this.nodes.find(({ id }) => id === name);
-    for (const mark of [...this.marks]) {
-      if (!what.includes(mark.text) || node === undefined) continue;
-      this.marks.splice(this.marks.indexOf(mark), 1);
-      this.world.at(0, () => mark.action(node));
+    for (const trigger of [...this.logTriggers]) {
+      if (!event.includes(trigger.text) || node === undefined) continue;
+      this.logTriggers.splice(this.logTriggers.indexOf(trigger), 1);
+      this.world.schedule(0, () => trigger.action(node));
     }
   }
 
   /** Waits until every node runs, every shard has its preferred leader, and the client is connected. */
-  async begin(): Promise<void> {
+  async start(): Promise<void> {
     for (const node of this.nodes) node.start();
     await this.until(() => this.shardIds.every((shardId) => this.isSettled(shardId)), 10_000, 'the first leaders');
     await this.wait(this.client.connect());
@@ -182,22 +184,22 @@ export class Scenario {
   }
 
   /** A key of that shard; different for every `number`. */
-  keyOf(shardId: ShardId, number = 0): string {
+  keyOf(shardId: ShardId, ordinal = 0): string {
     const starts = this.map.shards.map(({ arcStart }) => arcStart);
-    for (let at = 0, found = 0; ; at++) {
-      const key = `key-${at}`;
-      if (this.map.shards[arcAt(starts, ringHash(Buffer.from(key)))]?.id !== shardId) continue;
-      if (found++ === number) return key;
+    for (let index = 0, matchCount = 0; ; index++) {
+      const key = `key-${index}`;
+      if (this.map.shards[arcIndexAt(starts, ringHash(Buffer.from(key)))]?.id !== shardId) continue;
+      if (matchCount++ === ordinal) return key;
     }
   }
 
-  groupOf(node: SimNode, shardId: ShardId): Group | undefined {
+  groupOf(node: SimNode, shardId: ShardId): RaftGroup | undefined {
     for (const group of node.host?.replicas() ?? []) if (group.shardId === shardId) return group;
     return undefined;
   }
 
   /** This node's replica, which must exist. */
-  group(node: SimNode, shardId: ShardId): Group {
+  group(node: SimNode, shardId: ShardId): RaftGroup {
     const group = this.groupOf(node, shardId);
     if (group === undefined) throw new Error(`${node.id} holds no replica of shard ${shardId}`);
     return group;
@@ -232,25 +234,25 @@ export class Scenario {
     return this.followers(shardId)[0] as SimNode;
   }
 
-  run(ms: number): Promise<void> {
+  runFor(ms: number): Promise<void> {
     return this.world.runUntil(this.world.nowMs + ms);
   }
 
   /** Runs until the condition holds; returns the milliseconds that took. */
-  async until(condition: () => boolean, maxMs: number, what: string): Promise<number> {
+  async until(condition: () => boolean, maxMs: number, description: string): Promise<number> {
     const startMs = this.world.nowMs;
     await this.world.runUntil(startMs + maxMs, condition);
     if (condition()) return this.world.nowMs - startMs;
-    throw new Violation('liveness', `not within ${maxMs} ms: ${what}; ${describeNodes(this.nodes)}`);
+    throw new Violation('liveness', `not within ${maxMs} ms: ${description}; ${describeNodes(this.nodes)}`);
   }
 
   /** Runs until the promise is settled. */
   async wait<T>(promise: Promise<T>, maxMs = 60_000): Promise<T> {
     let isSettled = false;
-    const settled = (): void => {
+    const onSettled = (): void => {
       isSettled = true;
     };
-    promise.then(settled, settled);
+    promise.then(onSettled, onSettled);
     await this.until(() => isSettled, maxMs, 'an operation is answered');
     return promise;
   }
@@ -274,29 +276,29 @@ export class Scenario {
   }
 
   /** Creates an in-process client on this node, like the one behind the public API. */
-  async clientIn(home: SimNode): Promise<ScenarioClient> {
-    const client = this.newClient(home.id, home);
+  async clientIn(hostNode: SimNode): Promise<ScenarioClient> {
+    const client = this.newClient(hostNode.id, hostNode);
     await this.wait(client.connect());
     return client;
   }
 
-  newClient(name: string, home?: SimNode): ScenarioClient {
+  newClient(name: string, hostNode?: SimNode): ScenarioClient {
     const { world, network } = this;
-    const nextStamp = (): number => this.stamp++;
+    const nextStamp = (): number => this.lastStamp++;
     const { timeoutMs = 10_000 } = this.options;
-    const place = home === undefined ? {} : { home };
-    const number = this.clients.length + 1;
-    const client = new ScenarioClient({ world, network, name, number, timeoutMs, nextStamp, ...place });
+    const hostOption = hostNode === undefined ? {} : { hostNode };
+    const clientNumber = this.clients.length + 1;
+    const client = new ScenarioClient({ world, network, name, clientNumber, timeoutMs, nextStamp, ...hostOption });
     this.clients.push(client);
     return client;
   }
 
   /** Runs random operations until `finish`. */
-  startWorkload(options: Partial<WorkloadOptions> = {}): Workload {
-    const number = 100 + this.workloads.length;
-    const life = new Life(`w${number}`, this.world, { rate: 1, wallOffsetMs: 0 });
-    const bus = this.network.connect(life.name, life);
-    const usual = {
+  startWorkload(options: Partial<WorkloadOptions> = {}): SimClientWorkload {
+    const clientNumber = 100 + this.workloads.length;
+    const process = new SimProcess(`w${clientNumber}`, this.world, { rate: 1, wallOffsetMs: 0 });
+    const bus = this.network.connect(process.name, process);
+    const defaults = {
       cluster: 'sim',
       bucket: scenarioBucket,
       keys: 6,
@@ -304,57 +306,57 @@ export class Scenario {
       thinkMs: 20,
       leaseShare: 0.3,
       quorumShare: 0.2,
-      oneShare: 0.1,
+      singleReplicaShare: 0.1,
       largeShare: 0.1,
     };
-    const all = { ...usual, timeoutMs: 3000, ...options };
-    const workload = new Workload(number, this.world, life, bus, all, () => this.stamp++);
+    const fullOptions = { ...defaults, timeoutMs: 3000, ...options };
+    const workload = new SimClientWorkload(clientNumber, this.world, process, bus, fullOptions, () => this.lastStamp++);
     this.workloads.push(workload);
     workload.start();
     return workload;
   }
 
-  private get everyone(): readonly string[] {
-    const workloads = this.workloads.map((_, at) => `w${100 + at}`);
+  private get processNames(): readonly string[] {
+    const workloads = this.workloads.map((_, index) => `w${100 + index}`);
     return [...this.nodes.map(({ id }) => id as string), ...this.clients.map(({ name }) => name), ...workloads];
   }
 
   /** Partitions the two sides. The NATS servers notice after the delay, or never. */
-  cut(one: readonly string[], other: readonly string[], noticedAfterMs = Number.POSITIVE_INFINITY): void {
-    this.trace('fault', `cut ${one.join(' ')} from ${other.join(' ')}`, { noticedAfterMs });
-    for (const a of one) {
-      for (const b of other) {
-        this.network.cut(a, b, noticedAfterMs);
-        this.network.cut(b, a, noticedAfterMs);
+  partition(side: readonly string[], otherSide: readonly string[], noticedAfterMs = Number.POSITIVE_INFINITY): void {
+    this.trace('fault', `cut ${side.join(' ')} from ${otherSide.join(' ')}`, { noticedAfterMs });
+    for (const a of side) {
+      for (const b of otherSide) {
+        this.network.cutLink(a, b, noticedAfterMs);
+        this.network.cutLink(b, a, noticedAfterMs);
       }
     }
   }
 
   /** Partitions these processes from all others. */
   isolate(side: readonly string[], noticedAfterMs?: number): void {
-    const rest = this.everyone.filter((name) => !side.includes(name));
-    this.cut(side, rest, noticedAfterMs);
+    const otherNames = this.processNames.filter((name) => !side.includes(name));
+    this.partition(side, otherNames, noticedAfterMs);
   }
 
-  mend(): void {
+  healPartitions(): void {
     this.trace('fault', 'all links mended', {});
-    this.network.mendAll();
+    this.network.healAllLinks();
   }
 
   /** Hangs the node's log writes for that long. */
-  hang(node: SimNode, forMs: number): void {
+  hangDisk(node: SimNode, forMs: number): void {
     this.trace('fault', `the disk of ${node.id} hangs`, { forMs });
-    node.machine.weather.hangsUntilMs = this.world.nowMs + forMs;
+    node.machine.faults.hangsUntilMs = this.world.nowMs + forMs;
   }
 
   /** How often this text was logged. */
-  logged(text: string): number {
-    return this.lines.filter((line) => line.includes(text)).length;
+  logCount(text: string): number {
+    return this.traceLines.filter((line) => line.includes(text)).length;
   }
 
   /** The first time that a node logs this text, runs the action on that node as a separate event. */
-  when(text: string, action: (node: SimNode) => void): void {
-    this.marks.push({ text, action });
+  whenLogged(text: string, action: (node: SimNode) => void): void {
+    this.logTriggers.push({ text, action });
   }
 
   get history(): readonly OperationRecord[] {
@@ -365,47 +367,47 @@ export class Scenario {
   async finish(): Promise<void> {
     this.trace('fault', 'all faults end', {});
     this.traffic.rules.clear();
-    this.marks.length = 0;
-    this.network.mendAll();
-    Object.assign(this.network.weather, { loss: 0, duplication: 0, reorder: 0, jitterMs: 0 });
+    this.logTriggers.length = 0;
+    this.network.healAllLinks();
+    Object.assign(this.network.faults, { loss: 0, duplication: 0, reorder: 0, jitterMs: 0 });
     for (const node of this.nodes) {
-      Object.assign(node.machine.weather, fairWeather);
-      node.life?.resume();
+      Object.assign(node.machine.faults, noDiskFaults);
+      node.process?.resume();
       node.start();
     }
     for (const workload of this.workloads) workload.stop();
     const restore = (): void => {
       restoreMembership(this.nodes);
-      this.world.at(200, restore);
+      this.world.schedule(200, restore);
     };
     restore();
-    const isOver = (): boolean => this.workloads.every(({ isIdle }) => isIdle) && hasConverged(this.nodes);
-    await this.until(isOver, recoveryMs, 'the cluster comes back and agrees');
+    const isSettled = (): boolean => this.workloads.every(({ isIdle }) => isIdle) && hasConverged(this.nodes);
+    await this.until(isSettled, maxRecoveryMs, 'the cluster comes back and agrees');
     const keys = new Set(this.history.map(({ key }) => key));
     for (const key of keys) await this.get(key);
-    await this.until(isOver, recoveryMs, 'the cluster agrees');
+    await this.until(isSettled, maxRecoveryMs, 'the cluster agrees');
     // Let the applied entries reach the engine.
-    await this.run(engineDelayMs);
+    await this.runFor(engineDelayMs);
     if (this.options.replicas === undefined) compareStates(this.nodes);
     assertLinearizable(this.history);
   }
 }
 
-const usualSeeds = [1, 2, 3];
+const defaultSeeds = [1, 2, 3];
 
 /** Builds a test that runs the scenario, with its final checks, under each seed that `scenarioSeeds` selects. */
 export const scenario =
   (options: ScenarioOptions, body: (t: ExecutionContext, s: Scenario) => Promise<void>) =>
   async (t: ExecutionContext): Promise<void> => {
     await initHash();
-    for (const seed of scenarioSeeds(options.seeds ?? usualSeeds)) {
+    for (const seed of scenarioSeeds(options.seeds ?? defaultSeeds)) {
       const s = new Scenario(seed, options);
       try {
-        await s.begin();
+        await s.start();
         await body(t, s);
         await s.finish();
       } catch (error) {
-        t.log(`seed ${seed}; the last of what happened:\n${s.lines.slice(-shownLines).join('\n')}`);
+        t.log(`seed ${seed}; the last of what happened:\n${s.traceLines.slice(-maxReportedLines).join('\n')}`);
         throw error;
       }
     }

@@ -6,22 +6,30 @@ import test from '#ava';
 import { isFullRun } from '../support/sampled.js';
 import { mistakeKinds } from './faults.js';
 import type { SeedResult } from './mode.js';
-import { boundSample, type Coverage, lockSample, missing, simulationSample, sum, valueSample } from './samples.js';
-import { type Feature, mistakes } from './store/features.js';
+import {
+  lockSample,
+  missingKindCount,
+  quotaSample,
+  type SeedCoverage,
+  simulationSample,
+  sum,
+  valueSample,
+} from './samples.js';
+import { mistakeFeatures, type StoreFeature } from './store/features.js';
 
 const some =
   (of: (result: SeedResult) => number) =>
   (results: readonly SeedResult[]): boolean =>
     sum(results, of) > 0;
 
-const onlyFlags = (on: readonly Feature[]): readonly string[] => ['--store', '--on', on.join(), '--off', 'others'];
+const onlyFlags = (on: readonly StoreFeature[]): readonly string[] => ['--store', '--on', on.join(), '--off', 'others'];
 
 /** In a full run the seed adds further features, which makes it several times longer. Mistakes have their own samples. */
-function storeFlags(on: readonly Feature[], off: readonly Feature[]): readonly string[] {
-  return isFullRun ? ['--store', '--on', on.join(), '--off', [...off, ...mistakes].join()] : onlyFlags(on);
+function storeFlags(on: readonly StoreFeature[], off: readonly StoreFeature[]): readonly string[] {
+  return isFullRun ? ['--store', '--on', on.join(), '--off', [...off, ...mistakeFeatures].join()] : onlyFlags(on);
 }
 
-const samples: readonly (readonly [flags: readonly string[], seeds: number, coverage: Coverage<SeedResult>])[] = [
+const samples: readonly (readonly [flags: readonly string[], seeds: number, coverage: SeedCoverage<SeedResult>])[] = [
   [[], 3, { snapshots: some(({ snapshots }) => snapshots) }],
   [['--residents'], 1, {}],
   [['--leaderless'], 1, { 'leaderless writes': some(({ leaderless }) => leaderless.writes) }],
@@ -49,12 +57,12 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
   [
     onlyFlags(mistakeKinds),
     1,
-    { 'every mistake': (all) => missing(all, [...mistakeKinds, 'stop-refused-during-snapshot']) === 0 },
+    { 'every mistake': (all) => missingKindCount(all, [...mistakeKinds, 'stop-refused-during-snapshot']) === 0 },
   ],
   [
     onlyFlags(['new-cluster', 'old-machines']),
     1,
-    { 'an old machine that withdrew': (all) => missing(all, ['stray-withdrawn']) === 0 },
+    { 'an old machine that withdrew': (all) => missingKindCount(all, ['stray-withdrawn']) === 0 },
   ],
   [['--value-files'], 1, { 'reclaimed value files': some(({ valueFiles }) => valueFiles) }],
 ];
@@ -75,6 +83,6 @@ test.serial(
   valueSample({ seeds: 10, coverage: { crashes: (all) => sum(all, ({ counts }) => counts.crashes) > 0 } }),
 );
 
-test.serial('bucket quotas hold while leaders crash, pause and are partitioned, and a node joins', boundSample(1));
+test.serial('bucket quotas hold while leaders crash, pause and are partitioned, and a node joins', quotaSample(1));
 
 test.serial('a lock has one holder at a time while leaders fail and clocks jump by hours', lockSample(1));

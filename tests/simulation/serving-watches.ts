@@ -2,37 +2,37 @@
 import { type NodeId, randomBetween } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { Watches } from '../../src/node/watch/index.js';
-import type { Life } from './life.js';
+import type { SimProcess } from './life.js';
 import type { SimNode } from './sim-node.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
-export type Serving = {
+export type NodeWatchService = {
   readonly id: NodeId;
-  readonly life: Life;
+  readonly process: SimProcess;
   readonly watches: Watches;
   readonly client: RingraftClient;
 };
 
-export class ServingWatches {
-  private all: Serving[] = [];
+export class WatchServices {
+  private services: NodeWatchService[] = [];
   /** So small that some recent changes are dropped. */
   private readonly recentBytes: number;
 
-  constructor(private readonly world: World) {
+  constructor(private readonly world: SimWorld) {
     this.recentBytes = randomBetween(world.fork(), 0, 1) === 0 ? 1000 : 100_000;
   }
 
-  get there(): readonly Serving[] {
-    this.all = this.all.filter(({ life }) => !life.isDead);
-    return this.all;
+  get live(): readonly NodeWatchService[] {
+    this.services = this.services.filter(({ process }) => !process.isDead);
+    return this.services;
   }
 
   /** Call when an incarnation of the node starts serving. */
-  moveIn(node: SimNode): void {
-    const { id, life, services } = node;
-    if (life === undefined) return;
+  startOn(node: SimNode): void {
+    const { id, process, services } = node;
+    if (process === undefined) return;
     services?.start({ ownClient: { timeoutMs: 1000 }, watchCache: { recentBytes: this.recentBytes } }).then(
-      (started) => started && this.all.push({ id, life, ...started }),
+      (started) => started && this.services.push({ id, process, ...started }),
       (error: unknown) => this.world.fail(error),
     );
   }

@@ -10,7 +10,7 @@ import type { ShardComparison } from '../../src/protocol/wire/index.js';
 import { writeChecksum } from '../../src/storage/state-machine/records/checksums.js';
 import { dataKey } from '../../src/storage/state-machine/records/keys.js';
 import { decodeValue, encodedValueBytes, writeValue } from '../../src/storage/state-machine/records/stored-values.js';
-import { isWhole } from './agreement.js';
+import { hasAllVoters } from './agreement.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -39,14 +39,19 @@ function change(node: SimNode, key: string, value: string | undefined): void {
 
 /** Runs a consistency check of the replicas and returns its result. */
 async function compared(s: Scenario, shardId: ShardId = s.shard): Promise<ShardComparison> {
-  const ask = async (order: readonly number[]) => s.wait(s.client.raw.comparisons(s.leader(shardId).id, 5000, order));
+  const sendRequest = async (order: readonly number[]) =>
+    s.wait(s.client.raw.comparisons(s.leader(shardId).id, 5000, order));
   const indexOf = (found: readonly ShardComparison[]): number =>
     found.find((each) => each.shardId === shardId)?.index ?? 0;
-  const before = indexOf((await ask([])).comparisons);
-  for (let { comparisons, underWay } = await ask([shardId]); ; { comparisons, underWay } = await ask([])) {
+  const before = indexOf((await sendRequest([])).comparisons);
+  for (
+    let { comparisons, underWay } = await sendRequest([shardId]);
+    ;
+    { comparisons, underWay } = await sendRequest([])
+  ) {
     const found = comparisons.find((each) => each.shardId === shardId);
     if (found !== undefined && found.index > before && !underWay.includes(shardId)) return found;
-    await s.run(100);
+    await s.runFor(100);
   }
 }
 
@@ -60,8 +65,8 @@ test(
       const { difference, missing } = await compared(s, shardId);
       t.deepEqual([difference, missing], [undefined, undefined]);
     }
-    await s.run(1000);
-    t.is(s.logged('started a new replica'), 0);
+    await s.runFor(1000);
+    t.is(s.logCount('started a new replica'), 0);
     t.truthy(workload);
   }),
 );
@@ -71,7 +76,7 @@ test(
   scenario({ level }, async (t, s) => {
     await s.fill(30, 100);
     await s.put('a', 'as it was written');
-    await s.run(1000);
+    await s.runFor(1000);
     const node = s.follower();
     const before = idOf(s, node);
     change(node, 'a', 'something else');
@@ -83,8 +88,8 @@ test(
     t.deepEqual(difference?.buckets, [1 as BucketId]);
     const ring = ringHash(Buffer.from('a'));
     t.true(difference?.arcs.some(([start, end]) => ring >= start && ring < end));
-    await s.until(() => idOf(s, node) !== before && isWhole(node), 20_000, 'it has a new replica');
-    await s.until(() => s.logged('the replicas of a shard differ') === 1, 1000, 'it was said once');
+    await s.until(() => idOf(s, node) !== before && hasAllVoters(node), 20_000, 'it has a new replica');
+    await s.until(() => s.logCount('the replicas of a shard differ') === 1, 1000, 'it was said once');
     t.is((await compared(s)).difference, undefined);
     t.is(await s.get('a'), 'as it was written');
   }),
@@ -94,13 +99,13 @@ test(
   'a diverged leader transfers leadership first, and leads again with a new replica',
   scenario({ level }, async (t, s) => {
     await s.put('a', 'good');
-    await s.run(1000);
+    await s.runFor(1000);
     const node = s.leader();
     const before = idOf(s, node);
     change(node, 'a', 'evil');
     t.deepEqual((await compared(s)).difference?.sides[1], [node.id]);
     await s.until(() => s.leaderOf(s.shard) !== node && s.leaderOf(s.shard) !== undefined, 5000, 'another one leads');
-    await s.until(() => idOf(s, node) !== before && isWhole(node), 20_000, 'it has a new replica');
+    await s.until(() => idOf(s, node) !== before && hasAllVoters(node), 20_000, 'it has a new replica');
     await s.until(() => s.leaderOf(s.shard) === node, 20_000, 'it leads again');
     t.is((await compared(s)).difference, undefined);
     t.is(await s.get('a'), 'good');
@@ -111,7 +116,7 @@ test(
   'without an agreeing majority nothing is replaced, and the status reports that',
   scenario({ level }, async (t, s) => {
     await s.put('a', 'good');
-    await s.run(1000);
+    await s.runFor(1000);
     const [one, other] = s.followers() as [SimNode, SimNode];
     change(one, 'a', 'bad');
     change(other, 'a', 'worse');
@@ -120,8 +125,8 @@ test(
     t.false(difference?.isDecided);
     const status = s.leader().host?.status.shards.find(({ shardId }) => shardId === s.shard);
     t.is(status?.difference?.isDecided, false);
-    await s.run(10_000);
-    t.is(s.logged('started a new replica'), 0);
+    await s.runFor(10_000);
+    t.is(s.logCount('started a new replica'), 0);
     // Overwriting the key makes the replicas equal.
     await s.put('a', 'good again');
     t.is((await compared(s)).difference, undefined);
@@ -132,21 +137,21 @@ test(
   'a diverged replica is not replaced while another is down or damaged, and serves no client meanwhile',
   scenario({ level }, async (t, s) => {
     await s.put('a', 'good');
-    await s.run(1000);
+    await s.runFor(1000);
     const [bad, away] = s.followers() as [SimNode, SimNode];
     change(bad, 'a', 'bad');
-    s.cut(
+    s.partition(
       [away.id],
       s.nodes.map(({ id }) => id as string).filter((id) => id !== away.id),
     );
     const alone = await compared(s);
     t.deepEqual([alone.missing, alone.difference?.isDecided], [[away.id], false]);
-    s.mend();
-    await s.run(1000);
-    t.is(s.logged('started a new replica'), 0);
+    s.healPartitions();
+    await s.runFor(1000);
+    t.is(s.logCount('started a new replica'), 0);
     t.true((await compared(s)).difference?.isDecided);
-    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it is replaced when all are there');
-    await s.until(() => s.nodes.every(isWhole), 20_000, 'all is well');
+    await s.until(() => s.logCount('started a new replica') === 1, 20_000, 'it is replaced when all are there');
+    await s.until(() => s.nodes.every(hasAllVoters), 20_000, 'all is well');
   }),
 );
 
@@ -156,7 +161,7 @@ test(
     await s.put('a', 'good');
     const asked = s.client.raw.comparisons(s.leader().id, 5000, [s.shard]);
     await t.throwsAsync(() => s.wait(asked), { message: /requires feature level 5, but the cluster has 4/ });
-    await s.run(2000);
+    await s.runFor(2000);
     t.is(s.leader().host?.status.counters.shardsCompared, 0);
   }),
 );

@@ -11,44 +11,44 @@ import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { type MemoryEngine, memoryEngine } from '../support/memory-engine.js';
 import { Violation } from './checks.js';
 import { imageOf } from './image.js';
-import type { Life } from './life.js';
+import type { SimProcess } from './life.js';
 import { ValueDisk } from './value-disk.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
 /**
  * `writtenTo` is the end of the data written since the file was last started. In a reused file, old content follows it.
  */
-type Inode = { current: Buffer; durable: Buffer; isNamed: boolean; writtenTo: number };
+type Inode = { current: Buffer; durable: Buffer; hasDurableName: boolean; writtenTo: number };
 /** A log file up to `end`, after which damage cannot be distinguished from a torn write. */
-type Sound = { readonly inode: Inode; readonly end: number };
-type WriteUnderway = { readonly inode: Inode; readonly bytes: Buffer; readonly position: number };
+type IntactRange = { readonly inode: Inode; readonly end: number };
+type UnfinishedLogWrite = { readonly inode: Inode; readonly bytes: Buffer; readonly position: number };
 
 /** The current faults of a machine's disk. */
-export type DiskWeather = {
+export type SimDiskFaults = {
   /** The maximum duration of a write. */
-  slowMs: number;
+  maxWriteMs: number;
   /** The duration of each engine write. */
-  engineMs: number;
+  engineWriteMs: number;
   /** Whether there is no free space for new log files. */
   isFull: boolean;
   /** The free space left for the engine, which must never run out of it. */
-  leftBytes: number;
+  remainingBytes: number;
   /** Writes of the log do not return before this moment. */
   hangsUntilMs: number;
   /** Received snapshots are not stored before this moment. */
   snapshotsHangUntilMs: number;
   /** The next write fails with EIO. */
-  failNext: boolean;
+  failsNextWrite: boolean;
 };
 
-export const fairWeather: DiskWeather = {
-  slowMs: 0.5,
-  engineMs: 0,
+export const noDiskFaults: SimDiskFaults = {
+  maxWriteMs: 0.5,
+  engineWriteMs: 0,
   isFull: false,
-  leftBytes: Number.POSITIVE_INFINITY,
+  remainingBytes: Number.POSITIVE_INFINITY,
   hangsUntilMs: 0,
   snapshotsHangUntilMs: 0,
-  failNext: false,
+  failsNextWrite: false,
 };
 
 /** So small that the minimum free space for the engine is 64 KiB. */
@@ -59,54 +59,54 @@ const requestTag = 0x71;
 /** The prefix of leaderless keys. The rest of such a key has the usual layout. */
 const leaderlessTag = 0x4c;
 
-const failure = (code: string, path: string): NodeJS.ErrnoException =>
+const errnoError = (code: string, path: string): NodeJS.ErrnoException =>
   Object.assign(new Error(`${code}: ${path}`), { code });
 
-export class Machine {
-  readonly weather: DiskWeather = { ...fairWeather };
+export class SimMachine {
+  readonly faults: SimDiskFaults = { ...noDiskFaults };
   private readonly inodes = new Map<string, Inode>();
-  private underway: WriteUnderway[] = [];
+  private pendingWrites: UnfinishedLogWrite[] = [];
   /** The start of the last log write that was reported to the node as durable. */
-  private lastWrite: Sound | undefined;
+  private lastWrite: IntactRange | undefined;
   readonly engine: MemoryEngine;
-  readonly values: ValueDisk;
-  private staged = new Map<string, Buffer>();
+  readonly valueDisk: ValueDisk;
+  private stagedSnapshots = new Map<string, Buffer>();
   /** The content of `identity.json`. */
   private identity: string | undefined;
   private stagingNumber = 0;
-  private life: Life | undefined;
+  private process: SimProcess | undefined;
   private unsyncedBatches = 0;
   readonly counts = { writes: 0, tornWrites: 0, lostBatches: 0, flippedBits: 0 };
 
-  constructor(private readonly world: World) {
+  constructor(private readonly world: SimWorld) {
     this.engine = memoryEngine((action) => this.after(0.02, action));
-    this.values = new ValueDisk(world, (delayMs, action) => this.after(delayMs, action));
+    this.valueDisk = new ValueDisk(world, (delayMs, action) => this.after(delayMs, action));
   }
 
   /** Attaches the process that uses the machine from now on. */
-  boot(life: Life): void {
-    this.life = life;
+  boot(process: SimProcess): void {
+    this.process = process;
   }
 
   /** Replaces the disk with an empty one. */
   wipe(): void {
     this.inodes.clear();
-    this.values.inodes.clear();
+    this.valueDisk.inodes.clear();
     this.lastWrite = undefined;
-    this.staged.clear();
+    this.stagedSnapshots.clear();
     this.identity = undefined;
-    for (const [key] of this.engine.dump()) this.forget(key);
+    for (const [key] of this.engine.dump()) this.deleteKey(key);
   }
 
   /** Takes an image of the disk. Returns a function that writes it to `target`; call that while no process runs there. */
-  image(target: Machine = this): () => void {
+  takeImage(target: SimMachine = this): () => void {
     const { identity, stagingNumber, engine } = this;
-    const filesOf = ({ inodes, values, staged }: Machine) => [inodes, values.inodes, staged];
-    const putFilesBack = imageOf(filesOf(this), filesOf(target));
+    const filesOf = ({ inodes, valueDisk, stagedSnapshots }: SimMachine) => [inodes, valueDisk.inodes, stagedSnapshots];
+    const restoreFiles = imageOf(filesOf(this), filesOf(target));
     const pairs = engine.dump();
     return () => {
       target.wipe();
-      putFilesBack();
+      restoreFiles();
       target.identity = identity;
       target.stagingNumber = Math.max(target.stagingNumber, stagingNumber);
       const batch = target.engine.batch();
@@ -119,15 +119,15 @@ export class Machine {
   /** A checksum of the identity, the log and the engine's records, wherever their values are stored. */
   get checksum(): number {
     const log = [...this.inodes.values()].map(({ durable }) => durable);
-    const records = this.engine.dump().flatMap(([key, value]) => [key, this.values.resolve(value)]);
+    const records = this.engine.dump().flatMap(([key, value]) => [key, this.valueDisk.resolve(value)]);
     return crc32(Buffer.concat([Buffer.from(this.identity ?? ''), ...log, ...records]));
   }
 
-  /** Like `image`, for the log only. */
-  logImage(): () => void {
-    const putFilesBack = imageOf([this.inodes]);
+  /** Like `takeImage`, for the log only. */
+  takeLogImage(): () => void {
+    const restoreFiles = imageOf([this.inodes]);
     return () => {
-      putFilesBack();
+      restoreFiles();
       this.lastWrite = undefined;
       this.crash(true);
     };
@@ -135,13 +135,13 @@ export class Machine {
 
   /** The disk space as reported to the node. */
   /** Only the node's reserve is free, so it counts as full although its writes succeed. Healing faults does not end this. */
-  isDownToReserve = false;
+  hasOnlyReserve = false;
 
   get space(): DiskSpace {
-    const { isFull, leftBytes } = this.weather;
-    const leftOfFull = Number.isFinite(leftBytes) ? leftBytes : 0;
-    const freeBytes = this.isDownToReserve ? diskBytes / 8 : diskBytes;
-    return { sizeBytes: diskBytes, freeBytes: isFull ? leftOfFull : freeBytes };
+    const { isFull, remainingBytes } = this.faults;
+    const freeBytesWhenFull = Number.isFinite(remainingBytes) ? remainingBytes : 0;
+    const freeBytes = this.hasOnlyReserve ? diskBytes / 8 : diskBytes;
+    return { sizeBytes: diskBytes, freeBytes: isFull ? freeBytesWhenFull : freeBytes };
   }
 
   /** `identity.json`, which is replaced atomically. */
@@ -149,7 +149,7 @@ export class Machine {
     return {
       read: (): Promise<string | undefined> => Promise.resolve(this.identity),
       write: async (text: string): Promise<void> => {
-        await this.soon();
+        await this.ioDelay();
         this.identity = text;
       },
     };
@@ -160,44 +160,46 @@ export class Machine {
     return JSON.parse(this.identity ?? '{}').formatVersion ?? firstFeatureLevel;
   }
 
-  private forget(key: Buffer): void {
+  private deleteKey(key: Buffer): void {
     const batch = this.engine.batch();
     batch.delete(key);
     batch.write(true, () => {});
   }
 
   private after(delayMs: number, action: () => void): void {
-    this.life?.schedule(delayMs, action);
+    this.process?.schedule(delayMs, action);
   }
 
-  private soon(extraMs = 0): Promise<void> {
-    return new Promise((resolve) => this.after(extraMs + 0.02 + this.world.fraction() * this.weather.slowMs, resolve));
+  private ioDelay(extraMs = 0): Promise<void> {
+    return new Promise((resolve) =>
+      this.after(extraMs + 0.02 + this.world.fraction() * this.faults.maxWriteMs, resolve),
+    );
   }
 
-  /** Ends the process. With `power` the machine fails too, and loses what was not durable. */
-  crash(power: boolean): void {
+  /** Ends the process. With `isPowerLoss` the machine fails too, and loses what was not durable. */
+  crash(isPowerLoss: boolean): void {
     const { world } = this;
-    for (const { inode, bytes, position } of this.underway) {
+    for (const { inode, bytes, position } of this.pendingWrites) {
       // The sectors of a write may reach the disk in any order, or not at all.
-      const whole = !power && world.chance(0.5);
-      let torn = false;
-      for (let at = 0; at < bytes.length; at += sectorBytes) {
-        if (!whole && world.chance(0.5)) torn = true;
-        else bytes.copy(inode.durable, position + at, at, Math.min(bytes.length, at + sectorBytes));
+      const isComplete = !isPowerLoss && world.chance(0.5);
+      let isTorn = false;
+      for (let offset = 0; offset < bytes.length; offset += sectorBytes) {
+        if (!isComplete && world.chance(0.5)) isTorn = true;
+        else bytes.copy(inode.durable, position + offset, offset, Math.min(bytes.length, offset + sectorBytes));
       }
-      if (torn) this.counts.tornWrites++;
+      if (isTorn) this.counts.tornWrites++;
     }
-    this.underway = [];
+    this.pendingWrites = [];
     for (const [path, inode] of this.inodes) {
-      if (!inode.isNamed) this.inodes.delete(path);
+      if (!inode.hasDurableName) this.inodes.delete(path);
       else inode.current = Buffer.from(inode.durable);
     }
-    const keep = power ? world.between(0, this.unsyncedBatches) : this.unsyncedBatches;
-    this.counts.lostBatches += this.unsyncedBatches - keep;
-    this.engine.crash(keep);
-    this.values.crash();
+    const keptBatches = isPowerLoss ? world.between(0, this.unsyncedBatches) : this.unsyncedBatches;
+    this.counts.lostBatches += this.unsyncedBatches - keptBatches;
+    this.engine.crash(keptBatches);
+    this.valueDisk.crash();
     this.unsyncedBatches = 0;
-    this.life = undefined;
+    this.process = undefined;
   }
 
   /**
@@ -205,22 +207,22 @@ export class Machine {
    * the position in the log, in [0, 1), and random by default. Returns whether there was a bit to flip.
    */
   flipBit(share?: number): boolean {
-    const places = this.soundPlaces();
-    if (places.length === 0) return false;
-    const { inode, at } = share === undefined ? this.drawPlace(places) : placeAt(places, share);
-    inode.durable[at] = (inode.durable[at] as number) ^ (1 << this.world.between(0, 7));
+    const ranges = this.intactRanges();
+    if (ranges.length === 0) return false;
+    const { inode, offset } = share === undefined ? this.randomPosition(ranges) : positionAt(ranges, share);
+    inode.durable[offset] = (inode.durable[offset] as number) ^ (1 << this.world.between(0, 7));
     inode.current = Buffer.from(inode.durable);
     this.counts.flippedBits++;
     return true;
   }
 
   /**
-   * Flips a bit in some of the engine's stored values, of both keys and remembered requests. `part` is the fraction to
+   * Flips a bit in some of the engine's stored values, of both keys and remembered requests. `fraction` is the fraction to
    * damage, and random by default. Returns whether there was a bit to flip.
    */
-  damageValues(part?: number): boolean {
+  damageValues(fraction?: number): boolean {
     const { world, engine } = this;
-    const share = part ?? world.pick([0.1, 0.5, 1]);
+    const share = fraction ?? world.pick([0.1, 0.5, 1]);
     const isValue = (key: Buffer): boolean =>
       key[0] === dataTag || key[0] === requestTag || (key[0] === leaderlessTag && key[1] === dataTag);
     const keys = engine.dump().flatMap(([key]) => (isValue(key) ? [key] : []));
@@ -229,18 +231,18 @@ export class Machine {
   }
 
   /** The file ranges before the last write, in log order. */
-  private soundPlaces(): readonly Sound[] {
-    const last = this.lastWrite;
-    if (last === undefined) return [];
+  private intactRanges(): readonly IntactRange[] {
+    const lastWrite = this.lastWrite;
+    if (lastWrite === undefined) return [];
     const segments = [...this.inodes].filter(([path]) => isSegment(path)).sort(([a], [b]) => (a < b ? -1 : 1));
     const inodes = segments.map(([, inode]) => inode);
-    const before = inodes.slice(0, inodes.indexOf(last.inode));
-    return [...before.map((inode) => ({ inode, end: inode.writtenTo })), last];
+    const earlierFiles = inodes.slice(0, inodes.indexOf(lastWrite.inode));
+    return [...earlierFiles.map((inode) => ({ inode, end: inode.writtenTo })), lastWrite];
   }
 
-  private drawPlace(places: readonly Sound[]): { readonly inode: Inode; readonly at: number } {
-    const { inode, end } = this.world.pick(places);
-    return { inode, at: this.world.between(0, end - 1) };
+  private randomPosition(ranges: readonly IntactRange[]): { readonly inode: Inode; readonly offset: number } {
+    const { inode, end } = this.world.pick(ranges);
+    return { inode, offset: this.world.between(0, end - 1) };
   }
 
   get disk(): Disk {
@@ -251,15 +253,15 @@ export class Machine {
         return Promise.resolve(names.map((name) => name.slice(path.length + 1)).sort());
       },
       create: (path, sizeBytes) => this.create(path, sizeBytes),
-      open: async (path) => this.handle(path, this.inode(path)),
+      open: async (path) => this.openHandle(path, this.inode(path)),
       rename: async (from, to) => {
         const inode = this.inode(from);
-        await this.soon();
+        await this.ioDelay();
         this.inodes.delete(from);
         this.inodes.set(to, inode);
       },
       remove: async (path) => {
-        await this.soon();
+        await this.ioDelay();
         this.inodes.delete(path);
       },
     };
@@ -267,33 +269,33 @@ export class Machine {
 
   private inode(path: string): Inode {
     const inode = this.inodes.get(path);
-    if (inode === undefined) throw failure('ENOENT', path);
+    if (inode === undefined) throw errnoError('ENOENT', path);
     return inode;
   }
 
   private async create(path: string, sizeBytes: number): Promise<DiskFile> {
-    if (this.inodes.has(path)) throw failure('EEXIST', path);
-    if (this.weather.isFull) throw failure('ENOSPC', path);
+    if (this.inodes.has(path)) throw errnoError('EEXIST', path);
+    if (this.faults.isFull) throw errnoError('ENOSPC', path);
     const inode: Inode = {
       current: Buffer.alloc(sizeBytes),
       durable: Buffer.alloc(sizeBytes),
-      isNamed: false,
+      hasDurableName: false,
       writtenTo: 0,
     };
     this.inodes.set(path, inode);
-    await this.soon();
-    inode.isNamed = true;
-    return this.handle(path, inode);
+    await this.ioDelay();
+    inode.hasDurableName = true;
+    return this.openHandle(path, inode);
   }
 
-  private handle(path: string, inode: Inode): DiskFile {
+  private openHandle(path: string, inode: Inode): DiskFile {
     return {
       path,
       writeDurably: (chunks, position, callback) => this.write(path, inode, chunks, position, callback),
       read: (position, length) => Promise.resolve(Buffer.from(inode.current.subarray(position, position + length))),
       sizeBytes: () => Promise.resolve(inode.current.length),
       truncate: async (sizeBytes) => {
-        await this.soon();
+        await this.ioDelay();
         inode.current = Buffer.from(inode.current.subarray(0, sizeBytes));
         inode.durable = Buffer.from(inode.current);
       },
@@ -310,31 +312,31 @@ export class Machine {
   ): void {
     this.counts.writes++;
     const bytes = Buffer.concat(chunks);
-    const underway = { inode, bytes, position };
-    this.underway.push(underway);
-    const failed = this.weather.failNext;
-    this.weather.failNext = false;
-    const hangMs = Math.max(0, this.weather.hangsUntilMs - this.world.nowMs);
-    this.after(hangMs + 0.05 + this.world.fraction() * this.weather.slowMs, () => {
-      this.underway.splice(this.underway.indexOf(underway), 1);
+    const pendingWrite = { inode, bytes, position };
+    this.pendingWrites.push(pendingWrite);
+    const hasFailed = this.faults.failsNextWrite;
+    this.faults.failsNextWrite = false;
+    const hangMs = Math.max(0, this.faults.hangsUntilMs - this.world.nowMs);
+    this.after(hangMs + 0.05 + this.world.fraction() * this.faults.maxWriteMs, () => {
+      this.pendingWrites.splice(this.pendingWrites.indexOf(pendingWrite), 1);
       // A failed write may still have reached the disk.
-      if (!failed || this.world.chance(0.5)) {
+      if (!hasFailed || this.world.chance(0.5)) {
         bytes.copy(inode.durable, position);
         bytes.copy(inode.current, position);
       }
-      if (!failed) this.noteWritten(inode, position, bytes.length);
-      callback(failed ? failure('EIO', path) : undefined);
+      if (!hasFailed) this.recordWrite(inode, position, bytes.length);
+      callback(hasFailed ? errnoError('EIO', path) : undefined);
     });
   }
 
-  private noteWritten(inode: Inode, position: number, bytes: number): void {
+  private recordWrite(inode: Inode, position: number, bytes: number): void {
     inode.writtenTo = position + bytes;
     // A segment's header does not count as a log write.
     if (position > 0) this.lastWrite = { inode, end: position };
   }
 
   /** The engine as the process sees it. Unsynced writes are counted, so that a crash can lose them. */
-  get store(): Engine {
+  get processEngine(): Engine {
     const { engine } = this;
     return {
       ...engine,
@@ -351,13 +353,13 @@ export class Machine {
             return batch.size;
           },
           write: (sync, callback) => {
-            this.weather.leftBytes -= bytes;
-            if (this.weather.leftBytes < 0)
+            this.faults.remainingBytes -= bytes;
+            if (this.faults.remainingBytes < 0)
               this.world.fail(new Violation('reserve', 'the engine has met the end of the disk'));
             this.unsyncedBatches = sync ? 0 : this.unsyncedBatches + 1;
-            const { engineMs } = this.weather;
-            if (engineMs === 0) batch.write(sync, callback);
-            else this.after(engineMs, () => batch.write(sync, callback));
+            const { engineWriteMs } = this.faults;
+            if (engineWriteMs === 0) batch.write(sync, callback);
+            else this.after(engineWriteMs, () => batch.write(sync, callback));
           },
         };
       },
@@ -368,43 +370,43 @@ export class Machine {
     return {
       create: async (shardId) => {
         const path = `/staging/shard-${shardId}-${++this.stagingNumber}`;
-        const pieces: Buffer[] = [];
+        const chunks: Buffer[] = [];
         return {
           append: async (bytes) => {
-            pieces.push(Buffer.from(bytes));
-            await this.soon();
+            chunks.push(Buffer.from(bytes));
+            await this.ioDelay();
           },
           finish: async (): Promise<StagedSnapshot> => {
-            await this.soon(Math.max(0, this.weather.snapshotsHangUntilMs - this.world.nowMs));
-            this.staged.set(path, Buffer.concat(pieces));
+            await this.ioDelay(Math.max(0, this.faults.snapshotsHangUntilMs - this.world.nowMs));
+            this.stagedSnapshots.set(path, Buffer.concat(chunks));
             return { path };
           },
           abandon: async () => {},
         };
       },
       read: async (path) => {
-        const bytes = this.staged.get(path);
-        return bytes === undefined ? undefined : pieces(bytes);
+        const bytes = this.stagedSnapshots.get(path);
+        return bytes === undefined ? undefined : chunksOf(bytes);
       },
       remove: async (path) => {
-        this.staged.delete(path);
+        this.stagedSnapshots.delete(path);
       },
     };
   }
 }
 
-async function* pieces(bytes: Buffer): AsyncGenerator<Buffer> {
-  for (let at = 0; at < bytes.length; at += 4096) yield bytes.subarray(at, at + 4096);
+async function* chunksOf(bytes: Buffer): AsyncGenerator<Buffer> {
+  for (let offset = 0; offset < bytes.length; offset += 4096) yield bytes.subarray(offset, offset + 4096);
 }
 
 const isSegment = (path: string): boolean => /\/wal-[^/]*\.log$/.test(path);
 
 /** The byte at this fraction of the concatenated files. */
-function placeAt(files: readonly Sound[], share: number): { readonly inode: Inode; readonly at: number } {
-  let at = Math.floor(share * files.reduce((sum, { end }) => sum + end, 0));
+function positionAt(files: readonly IntactRange[], share: number): { readonly inode: Inode; readonly offset: number } {
+  let offset = Math.floor(share * files.reduce((sum, { end }) => sum + end, 0));
   for (const { inode, end } of files) {
-    if (at < end) return { inode, at };
-    at -= end;
+    if (offset < end) return { inode, offset };
+    offset -= end;
   }
   throw new RangeError(`not a share of the log: ${share}`);
 }

@@ -4,7 +4,7 @@
  */
 import type { Timer } from '../../src/base/index.js';
 import type { BusMessage, BusSubscription, LeafPort, PublishOptions } from '../../src/protocol/transport/index.js';
-import type { Endpoint, Network } from './network.js';
+import type { Network, SimEndpoint } from './network.js';
 
 const announceEveryMs = 20;
 /** No consumer waits this long for a subscriber. */
@@ -14,7 +14,7 @@ const moveMs = 30;
 /** How long the subscriptions stay at the former server. */
 const lingerMs = 100;
 
-type Standby = { readonly join: () => BusSubscription; readonly joined: BusSubscription[] };
+type Standby = { readonly join: () => BusSubscription; readonly subscriptions: BusSubscription[] };
 
 export class SimLeaf implements LeafPort {
   onChange: LeafPort['onChange'] = () => {};
@@ -25,11 +25,11 @@ export class SimLeaf implements LeafPort {
   private readonly standbys = new Set<Standby>();
   /** The process at whose server the standbys subscribe. */
   private server: string;
-  private followed: string | undefined;
+  private followedServer: string | undefined;
 
   constructor(
     private readonly network: Network,
-    private readonly endpoint: Endpoint,
+    private readonly endpoint: SimEndpoint,
   ) {
     this.server = endpoint.name;
     endpoint.onConnectionChange((lane) => {
@@ -41,7 +41,7 @@ export class SimLeaf implements LeafPort {
     return this.endpoint.connected && !this.isClosed ? undefined : 'no leaf connection';
   }
 
-  reaches(subject: string): boolean {
+  hasSubscriber(subject: string): boolean {
     const { network, endpoint, interest } = this;
     if (!interest.has(subject)) {
       const hasSubscriber = network.hasSubscriber(endpoint.name, subject) && network.world.chance(0.7);
@@ -54,15 +54,15 @@ export class SimLeaf implements LeafPort {
   private announceLater(): void {
     if (this.timer !== undefined) return;
     const { network, endpoint, interest } = this;
-    this.timer = endpoint.life.clock.after(announceEveryMs, () => {
+    this.timer = endpoint.process.clock.after(announceEveryMs, () => {
       this.timer = undefined;
       const { nowMs } = network.world;
-      for (const [subject, known] of interest) {
+      for (const [subject, announced] of interest) {
         const hasSubscriber = network.hasSubscriber(endpoint.name, subject);
-        if (hasSubscriber !== known.hasSubscriber) {
+        if (hasSubscriber !== announced.hasSubscriber) {
           interest.set(subject, { hasSubscriber, sinceMs: nowMs });
           this.onChange(subject);
-        } else if (!hasSubscriber && nowMs - known.sinceMs > forgetAfterMs) interest.delete(subject);
+        } else if (!hasSubscriber && nowMs - announced.sinceMs > forgetAfterMs) interest.delete(subject);
       }
       if (interest.size > 0) this.announceLater();
     });
@@ -71,44 +71,51 @@ export class SimLeaf implements LeafPort {
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
     const { network, endpoint } = this;
     if (payload.length > this.network.maxPayloadBytes) return false;
-    if (this.problem !== undefined || endpoint.life.isDead) return true;
+    if (this.problem !== undefined || endpoint.process.isDead) return true;
     // nats-server shows the subscriber the subject that follows the `@` of an acknowledgement subject.
-    const [, replyTo, shownSubject] = /^(\$JS\.ACK\..*)@(.*)$/.exec(options.replyTo ?? '') ?? [];
-    network.publish(endpoint, 'client', subject, payload, { ...options, ...(replyTo && { replyTo }) }, shownSubject);
+    const [, replyTo, deliveredSubject] = /^(\$JS\.ACK\..*)@(.*)$/.exec(options.replyTo ?? '') ?? [];
+    network.publish(
+      endpoint,
+      'client',
+      subject,
+      payload,
+      { ...options, ...(replyTo && { replyTo }) },
+      deliveredSubject,
+    );
     return true;
   }
 
   subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
     const member = { owner: this.endpoint, pattern: subject.split('.'), handler, queue, weight: 1, isStandby: true };
     const join = () => this.network.subscribe({ ...member, lane: 'client', server: this.server });
-    const standby = { join, joined: [join()] };
+    const standby = { join, subscriptions: [join()] };
     this.standbys.add(standby);
     return {
       unsubscribe: () => {
         this.standbys.delete(standby);
-        for (const one of standby.joined) one.unsubscribe();
+        for (const subscription of standby.subscriptions) subscription.unsubscribe();
       },
       drain: async () => {
         this.standbys.delete(standby);
-        await Promise.all(standby.joined.map((one) => one.drain()));
+        await Promise.all(standby.subscriptions.map((subscription) => subscription.drain()));
       },
     };
   }
 
-  follow(server: string): void {
-    if (this.network.knowsRemoteStandbys || server === this.followed) return;
-    this.followed = server;
-    this.endpoint.life.clock.after(moveMs, () => {
+  followServer(server: string): void {
+    if (this.network.knowsRemoteStandbys || server === this.followedServer) return;
+    this.followedServer = server;
+    this.endpoint.process.clock.after(moveMs, () => {
       this.server = server;
       for (const standby of this.standbys) {
-        const former = standby.joined.at(-1);
-        standby.joined.push(standby.join());
-        this.endpoint.life.clock.after(lingerMs - moveMs, () => void former?.drain());
+        const previous = standby.subscriptions.at(-1);
+        standby.subscriptions.push(standby.join());
+        this.endpoint.process.clock.after(lingerMs - moveMs, () => void previous?.drain());
       }
     });
   }
 
-  standsBehind(server: string): boolean {
+  isStandbyFor(server: string): boolean {
     const { network, endpoint } = this;
     if (this.problem !== undefined || !network.isReachable(this.server, endpoint.name)) return false;
     return network.knowsRemoteStandbys || server === this.server;
@@ -124,7 +131,7 @@ export class SimLeaf implements LeafPort {
 
   async close(): Promise<void> {
     this.isClosed = true;
-    for (const { joined } of this.standbys) for (const one of joined) one.unsubscribe();
+    for (const { subscriptions } of this.standbys) for (const subscription of subscriptions) subscription.unsubscribe();
     this.standbys.clear();
   }
 }

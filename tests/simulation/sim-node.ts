@@ -10,22 +10,22 @@ import {
   supports,
 } from '../../src/base/index.js';
 import {
-  beginningOf,
   ClusterNode,
+  type ClusterNodeDeps,
   type ClusterNodeOptions,
-  type ClusterNodeParts,
   type DiskUsage,
   decodeSavedMap,
   type FailureDetectorOptions,
   NameClaim,
-  type Origin,
+  type NodeOrigin,
+  resolveStartupMap,
 } from '../../src/node/cluster/index.js';
 import { type ClaimedDirectory, claimDataDirectory } from '../../src/node/daemon/identity.js';
 import { type DiskSpace, DiskSpaceMonitor, Host, type HostOptions, LocalMap } from '../../src/node/multiraft/index.js';
 import { type ClusterMap, generationOf } from '../../src/protocol/wire/index.js';
 import { type Engine, WaitingEngine } from '../../src/storage/engine/index.js';
 import {
-  leaderlessPart,
+  leaderlessNamespace,
   NodeMetadata,
   StateMachine,
   type StateMachineOptions,
@@ -33,18 +33,18 @@ import {
 } from '../../src/storage/state-machine/index.js';
 import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
 import { openWal, type Wal } from '../../src/storage/wal/index.js';
-import { type Checks, Violation } from './checks.js';
-import type { IndexJudge } from './index-judge.js';
-import { type ClockFault, Life } from './life.js';
-import { mutation } from './mutants.js';
-import type { Endpoint, Network } from './network.js';
+import { type RaftChecks, Violation } from './checks.js';
+import type { IndexChecker } from './index-judge.js';
+import { type ClockFault, SimProcess } from './life.js';
+import { mutationHooks } from './mutants.js';
+import type { Network, SimEndpoint } from './network.js';
 import { NodeServices } from './node-services.js';
 import { delaySnapshots } from './retention.js';
-import { Machine } from './sim-disk.js';
+import { SimMachine } from './sim-disk.js';
 import { valueDirectory } from './value-disk.js';
-import type { World } from './world.js';
+import type { SimWorld } from './world.js';
 
-export type NodeSettings = {
+export type SimNodeSettings = {
   readonly raft: HostOptions['raft'];
   readonly limits: HostOptions['limits'];
   readonly segmentBytes: number;
@@ -58,31 +58,31 @@ export type NodeSettings = {
   readonly cpu?: { readonly isContended: boolean } | undefined;
 };
 
-export type NodeParts = {
-  readonly world: World;
+export type SimNodeDeps = {
+  readonly world: SimWorld;
   readonly network: Network;
-  readonly checks: Checks;
+  readonly checks: RaftChecks;
   readonly map: ClusterMap;
-  readonly settings: NodeSettings;
-  readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly settings: SimNodeSettings;
+  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
   /** When the feature level rises to 2. Each node learns of it a little later, and again after each restart. */
   readonly levelRisesAtMs?: number;
   /** Later maps, each with the time from which nodes learn of it. Every incarnation starts with the first map. */
   readonly laterMaps?: readonly { readonly map: ClusterMap; readonly fromMs: number }[];
-  readonly indexes?: IndexJudge;
+  readonly indexChecker?: IndexChecker;
   /** Called when an incarnation of the node starts serving. */
   readonly onServing?: (node: SimNode) => void;
   /** Called when an incarnation has opened its state machine, before it applies anything. */
   readonly onStore?: (store: StateMachine, node: SimNode) => void;
   /** The parts of a self-managed node. If absent, the node is a bare host on `map`, in which only the level changes. */
-  readonly managed?: ManagedParts;
+  readonly managed?: ManagedNodeDeps;
 };
 
-export type ManagedParts = {
-  readonly originOf: (node: NodeId) => Origin;
+export type ManagedNodeDeps = {
+  readonly originOf: (node: NodeId) => NodeOrigin;
   readonly gossip: Partial<FailureDetectorOptions>;
   /** Wraps the node's log at each start. */
-  readonly watchLog: (node: NodeId, wal: Wal) => Wal;
+  readonly observeLog: (node: NodeId, wal: Wal) => Wal;
   /** Called when the node's machine is wiped. */
   readonly onWiped: (node: NodeId) => void;
   /** Called when a node has saved this map durably. */
@@ -90,30 +90,30 @@ export type ManagedParts = {
 };
 
 /** The process information that a node reports. It is fixed, to keep runs deterministic. */
-const program = { pid: 1, memory: { residentBytes: 100_000_000, heapBytes: 50_000_000 } };
+const processStats = { pid: 1, memory: { residentBytes: 100_000_000, heapBytes: 50_000_000 } };
 /** 2020-01-01. Incarnations are numbered in seconds since then (`NodeMetadata.nextIncarnation`). */
 const incarnationEpochSeconds = 1_577_836_800;
 
 /** So small that shards are flushed separately, as large ones are, and seldom with all applied entries. */
-const pending = { bytesOfShard: 2048, bytes: 6144, added: 30, ageMs: 250, recordsATurn: 3 };
+const pendingLimits = { maxShardBytes: 2048, bytes: 6144, maxAddedKeys: 30, ageMs: 250, recordsPerTurn: 3 };
 
 const compression = await loadCompression();
 
 /** Whether the error is an injected disk failure, the only allowed reason for a node to stop. */
-const isInjected = (error: unknown): boolean => {
-  for (let at = error; at instanceof Error; at = at.cause)
-    if ('code' in at && (at.code === 'EIO' || at.code === 'ENOSPC')) return true;
+const isInjectedFailure = (error: unknown): boolean => {
+  for (let cause = error; cause instanceof Error; cause = cause.cause)
+    if ('code' in cause && (cause.code === 'EIO' || cause.code === 'ENOSPC')) return true;
   return false;
 };
 
 export class SimNode {
   readonly clockFault: ClockFault = { rate: 1, wallOffsetMs: 0 };
-  life: Life | undefined;
-  endpoint: Endpoint | undefined;
+  process: SimProcess | undefined;
+  endpoint: SimEndpoint | undefined;
   directory: ClaimedDirectory | undefined;
   host: Host | undefined;
   store: StateMachine | undefined;
-  objects: StateMachine | undefined;
+  leaderlessStore: StateMachine | undefined;
   cluster: ClusterNode | undefined;
   /** They run only once a test starts them. */
   services: NodeServices | undefined;
@@ -122,33 +122,33 @@ export class SimNode {
   private wal: Wal | undefined;
   private isStopping = false;
   /** The reason that the node gave for refusing to start, or for its exit. */
-  refusal: string | undefined;
+  exitReason: string | undefined;
   /** The last map that the node saved. */
   lastMap: ClusterMap | undefined;
-  starts = 0;
+  startCount = 0;
   /** Whether the node stays down, because it has not joined yet or has left. */
   isRetired = false;
   /** Whether the node was declared dead, and still has its disk from that time. */
-  mayBeLost = false;
+  wasDeclaredDead = false;
   /** Whether a single disk of the cluster was rolled back. If not, evidence of a rollback is a bug. */
   expectsOlderDisks = false;
   /** The highest feature level of the installed version, which the next incarnation runs. */
   highestLevel = newestFeatureLevel;
   /** `kvd --replace-cluster`, for the next incarnation. */
-  replaces: readonly string[] = [];
+  replacedClusters: readonly string[] = [];
   /** Whether the node may exit with this error, at its start or later. It then stays down. */
   mayExitWith: (error: unknown) => boolean = () => false;
 
   constructor(
     readonly id: NodeId,
-    private readonly parts: NodeParts,
+    private readonly deps: SimNodeDeps,
     /** The machine's name on the network and in the trace. It differs from `id` where two machines have one node id. */
     public name: string = id,
-    readonly machine = new Machine(parts.world),
+    readonly machine = new SimMachine(deps.world),
   ) {}
 
   get isUp(): boolean {
-    return this.life !== undefined && !this.life.isDead;
+    return this.process !== undefined && !this.process.isDead;
   }
 
   get isOld(): boolean {
@@ -156,7 +156,7 @@ export class SimNode {
   }
 
   /** Installs another version, which the node runs from its next start. */
-  install(isOld: boolean): void {
+  installVersion(isOld: boolean): void {
     this.highestLevel = isOld ? firstFeatureLevel : newestFeatureLevel;
   }
 
@@ -166,166 +166,169 @@ export class SimNode {
 
   /** Whether a wiped node that starts this much later would fail to get a higher incarnation number. */
   isAheadOfClock(laterMs: number): boolean {
-    const { life, host } = this;
-    if (life === undefined || host === undefined) return true;
-    const seconds = Math.floor((life.clock.wallMs() + laterMs) / 1000) - incarnationEpochSeconds;
+    const { process, host } = this;
+    if (process === undefined || host === undefined) return true;
+    const seconds = Math.floor((process.clock.wallMs() + laterMs) / 1000) - incarnationEpochSeconds;
     return seconds <= host.status.incarnation;
   }
 
   start(): void {
     if (this.isUp || this.isRetired) return;
-    const { world, network } = this.parts;
-    this.starts++;
-    const life = new Life(this.name, world, this.clockFault);
-    this.life = life;
-    this.machine.boot(life);
-    this.endpoint = network.connect(this.name, life);
-    this.refusal = undefined;
-    life.schedule(1, () => void this.run(life, this.endpoint as Endpoint).catch((error) => this.refused(life, error)));
+    const { world, network } = this.deps;
+    this.startCount++;
+    const process = new SimProcess(this.name, world, this.clockFault);
+    this.process = process;
+    this.machine.boot(process);
+    this.endpoint = network.connect(this.name, process);
+    this.exitReason = undefined;
+    process.schedule(
+      1,
+      () => void this.run(process, this.endpoint as SimEndpoint).catch((error) => this.onStartFailed(process, error)),
+    );
   }
 
-  private refused(life: Life, error: unknown): void {
-    if (life.isDead) return;
+  private onStartFailed(process: SimProcess, error: unknown): void {
+    if (process.isDead) return;
     this.trace('refused to start', { error: messageOf(error) });
-    if (this.wasTooOld(error) || this.exitsWith(error)) return;
-    if (isInjected(error)) {
+    if (this.upgradeIfTooOld(error) || this.retireIfExpected(error)) return;
+    if (isInjectedFailure(error)) {
       // The operator tries again.
-      this.refusal = messageOf(error);
+      this.exitReason = messageOf(error);
       this.crash(false);
-      this.parts.world.at(300, () => this.start());
+      this.deps.world.schedule(300, () => this.start());
       return;
     }
-    this.parts.world.fail(error);
+    this.deps.world.fail(error);
   }
 
   /** The operator reads why the node stopped, and installs a newer version. */
-  private wasTooOld(error: unknown): boolean {
+  private upgradeIfTooOld(error: unknown): boolean {
     if (!this.isOld || !isRingraftError(error, 'CONFIG') || !error.message.includes('feature level')) return false;
-    this.install(false);
+    this.installVersion(false);
     this.crash(false);
-    this.parts.world.at(300, () => this.start());
+    this.deps.world.schedule(300, () => this.start());
     return true;
   }
 
   /** Keeps the node down if a forced recovery has excluded it, or if the test expects this error. */
-  private exitsWith(error: unknown): boolean {
+  private retireIfExpected(error: unknown): boolean {
     const isExcluded = isRingraftError(error, 'CONFIG') && error.message.includes('was recovered without');
-    if (!(this.mayBeLost && isExcluded) && !this.mayExitWith(error)) return false;
-    this.refusal = messageOf(error);
+    if (!(this.wasDeclaredDead && isExcluded) && !this.mayExitWith(error)) return false;
+    this.exitReason = messageOf(error);
     this.isRetired = true;
     this.crash(false);
     return true;
   }
 
-  private async run(life: Life, bus: Endpoint): Promise<void> {
-    const { world, map, checks } = this.parts;
-    const { segmentBytes, cacheBytes, sessions, changeBytes, upkeep, valueLimits, ...settings } = this.parts.settings;
+  private async run(process: SimProcess, bus: SimEndpoint): Promise<void> {
+    const { world, map, checks } = this.deps;
+    const { segmentBytes, cacheBytes, sessions, changeBytes, upkeep, valueLimits, ...settings } = this.deps.settings;
     const random = world.fork();
-    const { clock } = life;
-    const onFatal = (error: unknown): void => this.onFatal(life, error);
+    const { clock } = process;
+    const onFatal = (error: unknown): void => this.onFatal(process, error);
     const log = { directory: '/log', segmentBytes, clock };
     const identity = { cluster: map.cluster, nodeId: this.id };
     const directoryLevel = await claimDataDirectory('/', identity, this.machine.identityFile);
     this.directory = directoryLevel;
-    const diskSpace = await this.startDiskSpaceMonitor(life);
-    const { indexes } = this.parts;
-    const tree = indexes?.watchEngine(this, this.machine.store) ?? this.machine.store;
+    const diskSpace = await this.startDiskSpaceMonitor(process);
+    const { indexChecker } = this.deps;
+    const tree = indexChecker?.observeEngine(this, this.machine.processEngine) ?? this.machine.processEngine;
     const machineEngine =
-      valueLimits === undefined ? tree : await this.withValueFiles(tree, valueLimits, life, diskSpace);
-    const engine = new WaitingEngine(mutation.engine(machineEngine), clock, () => diskSpace.hasEngineRoom);
-    diskSpace.onLook(() => engine.goOn());
-    const opened = mutation.wal(await openWal(this.machine.disk, log));
-    const wal = this.parts.managed?.watchLog(this.id, opened) ?? opened;
+      valueLimits === undefined ? tree : await this.withValueFiles(tree, valueLimits, process, diskSpace);
+    const engine = new WaitingEngine(mutationHooks.engine(machineEngine), clock, () => diskSpace.hasEngineSpace);
+    diskSpace.onCheck(() => engine.writeNext());
+    const openedWal = mutationHooks.wal(await openWal(this.machine.disk, log));
+    const wal = this.deps.managed?.observeLog(this.id, openedWal) ?? openedWal;
     const files = this.machine.files;
     const store = await StateMachine.open(engine, {
       clock,
       cacheBytes,
       files,
       onFailure: onFatal,
-      pending,
+      pending: pendingLimits,
       ...(sessions === undefined ? {} : { sessions }),
       ...(changeBytes === undefined ? {} : { changeBytes }),
       ...upkeep,
     });
-    const objects = await StateMachine.open(leaderlessPart(engine), {
+    const leaderlessStore = await StateMachine.open(leaderlessNamespace(engine), {
       clock,
       cacheBytes,
       files,
       onFailure: onFatal,
-      pending,
+      pending: pendingLimits,
     });
     delaySnapshots(store, clock, settings.snapshotDelayMs);
-    this.parts.onStore?.(store, this);
+    this.deps.onStore?.(store, this);
     const apply = store.apply.bind(store);
     store.apply = (shardId, entries, done) => {
-      const isSuperseded = this.host !== undefined && generationOf(this.host.maps.current) < checks.generation;
+      const isSuperseded = this.host !== undefined && generationOf(this.host.localMap.current) < checks.generation;
       for (const entry of isSuperseded ? [] : entries) checks.onApply(this.id, shardId, entry);
-      if (indexes === undefined) apply(shardId, entries, done);
+      if (indexChecker === undefined) apply(shardId, entries, done);
       // Apply entries one at a time, to check after each that index and data agree.
       else
         for (const entry of entries)
           apply(shardId, [entry], (applied) => {
-            indexes.onApplied(this, store, shardId);
+            indexChecker.onApplied(this, store, shardId);
             done(applied);
           });
     };
-    const notebook = new NodeMetadata(engine, clock);
-    const saveMap = notebook.saveMap.bind(notebook);
-    notebook.saveMap = async (bytes) => {
+    const nodeMetadata = new NodeMetadata(engine, clock);
+    const saveMap = nodeMetadata.saveMap.bind(nodeMetadata);
+    nodeMetadata.saveMap = async (bytes) => {
       await saveMap(bytes);
       this.lastMap = decodeSavedMap(bytes);
-      this.parts.managed?.onMapSaved(this.id, this.lastMap);
+      this.deps.managed?.onMapSaved(this.id, this.lastMap);
     };
-    const parts = {
+    const deps = {
       clock,
       random,
       logger: this.logger(),
       bus,
       wal,
       store,
-      objects,
-      notebook,
+      leaderlessStore,
+      nodeMetadata,
       snapshotFiles: files,
       diskSpace,
       directoryLevel,
-      program,
-      cpu: this.parts.settings.cpu,
+      processStats,
+      cpu: this.deps.settings.cpu,
       onFatal,
     };
     const { highestLevel } = this;
     const options = { nodeId: this.id, cluster: map.cluster, version: 'simulated', highestLevel, ...settings };
-    const cluster = await this.startCluster(life, parts, options);
+    const cluster = await this.startCluster(process, deps, options);
     const host =
       cluster?.host ??
       (await Host.start(
-        { ...parts, maps: new LocalMap(map) },
-        { ...options, incarnation: await notebook.nextIncarnation(), mayFound: true },
+        { ...deps, localMap: new LocalMap(map) },
+        { ...options, incarnation: await nodeMetadata.nextIncarnation(), canBootstrap: true },
       ));
-    if (life.isDead) return;
+    if (process.isDead) return;
     this.cluster = cluster;
     this.host = host;
-    this.services = new NodeServices(host, { ...parts, bus: cluster?.bus ?? bus }, options);
+    this.services = new NodeServices(host, { ...deps, bus: cluster?.bus ?? bus }, options);
     this.store = store;
-    this.objects = objects;
+    this.leaderlessStore = leaderlessStore;
     this.engine = engine;
     this.wal = wal;
     this.trace('serving');
-    this.parts.onServing?.(this);
+    this.deps.onServing?.(this);
     if (cluster !== undefined) return;
-    this.hearOfLevel(life, host);
-    for (const { map: later, fromMs } of this.parts.laterMaps ?? []) {
+    this.scheduleLevelRise(process, host);
+    for (const { map: laterMap, fromMs } of this.deps.laterMaps ?? []) {
       const afterMs = Math.max(0, fromMs - world.nowMs) + world.between(0, 300);
-      life.clock.after(afterMs, () => host.adoptMap(later));
+      process.clock.after(afterMs, () => host.adoptMap(laterMap));
     }
   }
 
   private async withValueFiles(
     tree: Engine,
     limits: ValueLimits,
-    { clock }: Life,
+    { clock }: SimProcess,
     diskSpace: DiskSpaceMonitor,
   ): Promise<Engine> {
-    const { values: disk } = this.machine;
+    const { valueDisk: disk } = this.machine;
     const engine = new SeparatingEngine({
       tree,
       disk,
@@ -340,71 +343,77 @@ export class SimNode {
       isLowOnSpace: () => diskSpace.state !== 'roomy',
     });
     await engine.open();
-    const [problem] = await engine.apart.check();
+    const [problem] = await engine.separatedValues.findDamagedFiles();
     if (problem !== undefined) throw new Error(problem);
-    engine.apart.startReclaiming();
+    engine.separatedValues.startReclaiming();
     return engine;
   }
 
   /** Starts the disk space monitor without a ballast file: simulated faults set the free space directly. */
-  private async startDiskSpaceMonitor({ clock }: Life): Promise<DiskSpaceMonitor> {
-    const ballast = { heldBytes: 0, take: () => Promise.resolve(), giveBack: () => Promise.resolve() };
-    const space = (): Promise<DiskSpace> => Promise.resolve(this.machine.space);
-    const diskSpace = new DiskSpaceMonitor({ clock, logger: this.logger(), space, ballast, reserveBytes: undefined });
+  private async startDiskSpaceMonitor({ clock }: SimProcess): Promise<DiskSpaceMonitor> {
+    const ballast = { allocatedBytes: 0, allocate: () => Promise.resolve(), release: () => Promise.resolve() };
+    const readSpace = (): Promise<DiskSpace> => Promise.resolve(this.machine.space);
+    const diskSpace = new DiskSpaceMonitor({
+      clock,
+      logger: this.logger(),
+      readSpace,
+      ballast,
+      reserveBytes: undefined,
+    });
     this.diskSpace = diskSpace;
     await diskSpace.start();
     return diskSpace;
   }
 
   /** An incarnation starts with the saved map, which may predate the rise of the level. */
-  private hearOfLevel(life: Life, host: Host): void {
-    const { world, map, levelRisesAtMs = Number.POSITIVE_INFINITY } = this.parts;
+  private scheduleLevelRise(process: SimProcess, host: Host): void {
+    const { world, map, levelRisesAtMs = Number.POSITIVE_INFINITY } = this.deps;
     if (levelRisesAtMs === Number.POSITIVE_INFINITY) return;
     const afterMs = Math.max(0, levelRisesAtMs - world.nowMs) + world.between(0, 300);
-    life.clock.after(afterMs, () => host.adoptMap({ ...map, epoch: map.epoch + 1, level: 2 }));
+    process.clock.after(afterMs, () => host.adoptMap({ ...map, epoch: map.epoch + 1, level: 2 }));
   }
 
   /** Starts the host with its cluster duties. Returns undefined for a bare host. */
   private async startCluster(
-    life: Life,
-    parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart' | 'name'>,
+    process: SimProcess,
+    deps: Omit<ClusterNodeDeps, 'diskUsage' | 'restart' | 'nameClaim'>,
     options: Omit<ClusterNodeOptions, 'origin'>,
   ): Promise<ClusterNode | undefined> {
-    const { managed } = this.parts;
+    const { managed } = this.deps;
     if (managed === undefined) return undefined;
-    const all = {
+    const fullOptions = {
       ...options,
       origin: managed.originOf(this.id),
       gossip: managed.gossip,
       hostname: this.name,
-      replaces: this.replaces,
+      replaces: this.replacedClusters,
     };
-    const name = new NameClaim({ ...parts, ...options, location: { host: this.name, pid: program.pid } });
-    const beginning = await beginningOf({ ...parts, name }, all);
+    const nameClaim = new NameClaim({ ...deps, ...options, location: { host: this.name, pid: processStats.pid } });
+    const startState = await resolveStartupMap({ ...deps, nameClaim }, fullOptions);
     // A save may be durable although the incarnation that started it never saw it complete.
-    managed.onMapSaved(this.id, beginning.map);
-    if (life.isDead) return undefined;
+    managed.onMapSaved(this.id, startState.map);
+    if (process.isDead) return undefined;
     const diskUsage = (): Promise<DiskUsage> => Promise.resolve({ freeBytes: null, usedBytes: null });
-    const restart = (): void => void this.restart().catch((error: unknown) => this.parts.world.fail(error));
-    return ClusterNode.start({ ...parts, name, diskUsage, restart }, all, beginning);
+    const restart = (): void => void this.restart().catch((error: unknown) => this.deps.world.fail(error));
+    return ClusterNode.start({ ...deps, nameClaim, diskUsage, restart }, fullOptions, startState);
   }
 
   /** Shuts down gracefully, as under a service manager: hands over what it can, and flushes everything to disk. */
   async stop(): Promise<void> {
-    const { life, cluster, store, objects, wal } = this;
-    if (life === undefined || cluster === undefined || this.isStopping) return;
+    const { process, cluster, store, leaderlessStore, wal } = this;
+    if (process === undefined || cluster === undefined || this.isStopping) return;
     this.trace('stopping');
     this.isStopping = true;
     this.engine?.stopWaiting();
     await this.services?.stop(() => cluster.stop());
     try {
-      await objects?.close();
+      await leaderlessStore?.close();
       await store?.close();
     } catch (error) {
       if (!isRingraftError(error, 'DISK_FULL')) throw error;
     }
     await wal?.close();
-    if (this.life === life) this.crash(false);
+    if (this.process === process) this.crash(false);
   }
 
   private async restart(): Promise<void> {
@@ -416,39 +425,39 @@ export class SimNode {
   wipe(): void {
     this.trace('its disk was lost');
     this.machine.wipe();
-    this.mayBeLost = false;
+    this.wasDeclaredDead = false;
     this.lastMap = undefined;
-    this.parts.managed?.onWiped(this.id);
+    this.deps.managed?.onWiped(this.id);
   }
 
-  private onFatal(life: Life, error: unknown): void {
-    if (life.isDead) return;
+  private onFatal(process: SimProcess, error: unknown): void {
+    if (process.isDead) return;
     this.trace('fatal', { error: messageOf(error) });
-    if (this.wasTooOld(error) || this.exitsWith(error)) return;
+    if (this.upgradeIfTooOld(error) || this.retireIfExpected(error)) return;
     // A stopping node does not wait for free space.
-    const isExpected = isInjected(error) || (this.isStopping && isRingraftError(error, 'DISK_FULL'));
-    if (error instanceof AssertionError || !isExpected) this.parts.world.fail(error);
+    const isExpected = isInjectedFailure(error) || (this.isStopping && isRingraftError(error, 'DISK_FULL'));
+    if (error instanceof AssertionError || !isExpected) this.deps.world.fail(error);
     this.crash(false);
     // The operator restarts the node.
-    this.parts.world.at(300, () => this.start());
+    this.deps.world.schedule(300, () => this.start());
   }
 
-  /** Kills the process. With `power`, the machine fails too. */
-  crash(power: boolean): void {
-    if (this.life === undefined) return;
-    this.trace(power ? 'machine crashed' : 'process killed');
-    this.life.end();
+  /** Kills the process. With `isPowerLoss`, the machine fails too. */
+  crash(isPowerLoss: boolean): void {
+    if (this.process === undefined) return;
+    this.trace(isPowerLoss ? 'machine crashed' : 'process killed');
+    this.process.end();
     if (this.endpoint !== undefined) {
-      this.endpoint.lostUnsent = this.parts.world.chance(0.5);
-      this.parts.network.disconnect(this.endpoint);
+      this.endpoint.hasLostUnsent = this.deps.world.chance(0.5);
+      this.deps.network.disconnect(this.endpoint);
     }
-    this.machine.crash(power);
-    this.life = undefined;
+    this.machine.crash(isPowerLoss);
+    this.process = undefined;
     this.endpoint = undefined;
     this.host = undefined;
     this.services = undefined;
     this.store = undefined;
-    this.objects = undefined;
+    this.leaderlessStore = undefined;
     this.diskSpace = undefined;
     this.engine = undefined;
     this.cluster = undefined;
@@ -456,15 +465,15 @@ export class SimNode {
     this.isStopping = false;
   }
 
-  private trace(what: string, fields: Readonly<Record<string, unknown>> = {}): void {
-    this.parts.trace(this.name, what, fields);
+  private trace(event: string, fields: Readonly<Record<string, unknown>> = {}): void {
+    this.deps.trace(this.name, event, fields);
   }
 
   private logger(): Logger {
     const log = (fields: Readonly<Record<string, unknown>>, message: string): void => {
       this.trace(message, fields);
       if (this.expectsOlderDisks || !message.includes('older copy')) return;
-      this.parts.world.fail(new Violation('lost writes', `${this.id}: ${message} ${JSON.stringify(fields)}`));
+      this.deps.world.fail(new Violation('lost writes', `${this.id}: ${message} ${JSON.stringify(fields)}`));
     };
     return { debug: log, info: log, warn: log, error: log };
   }

@@ -29,12 +29,12 @@ const stories: readonly {
   readonly isRead?: boolean;
   readonly harm: (s: Scenario) => void;
 }[] = [
-  { name: "a write waits for the leader's disk", step: 'loggedMs', harm: (s) => s.hang(s.leader(), longMs) },
+  { name: "a write waits for the leader's disk", step: 'loggedMs', harm: (s) => s.hangDisk(s.leader(), longMs) },
   {
     name: "a write waits for the followers' disks",
     step: 'majorityMs',
     harm: (s) => {
-      for (const node of s.followers()) s.hang(node, longMs);
+      for (const node of s.followers()) s.hangDisk(node, longMs);
     },
   },
   {
@@ -42,11 +42,11 @@ const stories: readonly {
     step: 'leaderMs',
     isRead: true,
     harm: (s) => {
-      s.cut(
+      s.partition(
         [s.leader().id],
         s.followers().map(({ id }) => id),
       );
-      s.world.at(longMs, () => s.mend());
+      s.world.schedule(longMs, () => s.healPartitions());
     },
   },
 ];

@@ -8,37 +8,37 @@ import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import type { KeyClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
-import { copiesRest } from './leaderless-scenario.js';
-import { Life } from './life.js';
-import type { Endpoint, Passage } from './network.js';
+import { untilReplicasConverge } from './leaderless-scenario.js';
+import { SimProcess } from './life.js';
+import type { SimDelivery, SimEndpoint } from './network.js';
 import { type Scenario, scenario } from './scenario.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 
 const options = { level: newestFeatureLevel, isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
 const farSide = ['n3', 'n4', 'n5'];
 
-const behindRoutes = (endpoint: Endpoint): Endpoint => Object.assign(endpoint, { hasSingleServer: false });
+const behindRoutes = (endpoint: SimEndpoint): SimEndpoint => Object.assign(endpoint, { hasSingleServer: false });
 
 async function serveAll(s: Scenario): Promise<void> {
   for (const node of s.nodes) {
-    behindRoutes(node.endpoint as Endpoint);
-    await serve(s, node);
+    behindRoutes(node.endpoint as SimEndpoint);
+    await startNodeServices(s, node);
   }
 }
 
 function partsOf(s: Scenario) {
-  const life = new Life('user', s.world, { rate: 1, wallOffsetMs: 0 });
-  return { bus: behindRoutes(s.network.connect('user', life)), clock: life.clock, random: s.world.fork() };
+  const process = new SimProcess('user', s.world, { rate: 1, wallOffsetMs: 0 });
+  return { bus: behindRoutes(s.network.connect('user', process)), clock: process.clock, random: s.world.fork() };
 }
 
 const kinds = {
   direct(s: Scenario): Promise<KeyClient> {
-    const { bus, ...parts } = partsOf(s);
-    return s.wait(connectClient(bus, { cluster: 'sim', ...parts }));
+    const { bus, ...deps } = partsOf(s);
+    return s.wait(connectClient(bus, { cluster: 'sim', ...deps }));
   },
   async application(s: Scenario): Promise<KeyClient> {
-    const { bus, ...parts } = partsOf(s);
-    return connectRequests(bus, { prefix: 'kv', ...parts });
+    const { bus, ...deps } = partsOf(s);
+    return connectRequests(bus, { prefix: 'kv', ...deps });
   },
 };
 
@@ -58,9 +58,9 @@ for (const [kind, connect] of Object.entries(kinds)) {
       await s.wait(s.client.put('plain', 'v'));
       const early = await connect(s);
       await s.wait(early.incr('counter', 'a', 0));
-      await s.run(500);
-      s.cut(['n1', 'n2', 'user'], farSide);
-      await s.run(3000);
+      await s.runFor(500);
+      s.partition(['n1', 'n2', 'user'], farSide);
+      await s.runFor(3000);
       const late = await connect(s);
       for (const [round, client] of [early, late, late].entries()) {
         await s.wait(Promise.all(keys.map((key) => client.incr('counter', key, 1))));
@@ -68,10 +68,10 @@ for (const [kind, connect] of Object.entries(kinds)) {
         t.is((await s.wait(client.get('newest', 'k')))?.value.toString(), `v${round}`);
         t.deepEqual(await s.wait(keysIn(client, 'counter')), keys);
         t.is((await s.wait(client.get('default', 'plain', { consistency: 'one' })))?.value.toString(), 'v');
-        if (round === 1) await s.run(2500);
+        if (round === 1) await s.runFor(2500);
       }
-      s.mend();
-      await copiesRest(s, 60_000);
+      s.healPartitions();
+      await untilReplicasConverge(s, 60_000);
       for (const key of keys) t.is((await s.wait(late.get('counter', key)))?.value.toString(), '3', key);
     }),
   );
@@ -82,12 +82,12 @@ for (const [kind, connect] of Object.entries(kinds)) {
       await serveAll(s);
       const client = await connect(s);
       await s.wait(client.incr('counter', 'a', 1));
-      await s.run(100);
-      const sent: Passage[] = [];
-      s.network.watch = (passage) => passage.from !== 'user' || sent.push(passage) > 0;
+      await s.runFor(100);
+      const sent: SimDelivery[] = [];
+      s.network.intercept = (delivery) => delivery.from !== 'user' || sent.push(delivery) > 0;
       for (let count = 0; count < 8; count++) {
         await s.wait(client.incr('counter', 'a', 1));
-        await s.run(500);
+        await s.runFor(500);
       }
       t.is(sent.length, 8);
       t.false(sent.some(({ message }) => message.headers?.['Kv-Once'] !== undefined));
@@ -100,9 +100,9 @@ test(
   scenario(options, async (t, s) => {
     await serveAll(s);
     const client = await kinds.application(s);
-    s.cut(['n1', 'n2', 'user'], farSide);
+    s.partition(['n1', 'n2', 'user'], farSide);
     let receipts = 0;
-    s.network.watch = ({ to, message }) => to !== 'user' || !/\.t\d/.test(message.subject) || ++receipts < 0;
+    s.network.intercept = ({ to, message }) => to !== 'user' || !/\.t\d/.test(message.subject) || ++receipts < 0;
     s.network.distanceMs = (_, to) => (to === 'user' && receipts > 0 ? 1000 : 0);
     await s.wait(client.incr('counter', 'a', 1));
     t.true(receipts > 1, `${receipts} copies arrived`);
@@ -116,9 +116,9 @@ test(
   scenario({ ...options, level: levelFor('namedRequests') - 1 }, async (t, s) => {
     await serveAll(s);
     const client = await kinds.application(s);
-    s.cut(['n1', 'n2', 'user'], farSide);
+    s.partition(['n1', 'n2', 'user'], farSide);
     let sent = 0;
-    s.network.watch = ({ message }) => message.subject !== 'kv.incr.counter' || ++sent > 0;
+    s.network.intercept = ({ message }) => message.subject !== 'kv.incr.counter' || ++sent > 0;
     const outcomes = await s.wait(
       Promise.allSettled(Array.from({ length: 30 }, (_, at) => client.incr('counter', `k${at}`, 1))),
     );

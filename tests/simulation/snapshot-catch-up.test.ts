@@ -8,13 +8,13 @@ import type { ShardId } from '../../src/base/index.js';
 import { untilCaughtUp } from './catching-up.js';
 import { scenario } from './scenario.js';
 import {
-  counter,
-  failed,
-  installed,
-  limits,
-  options,
-  returnBehind,
+  counterOf,
+  failedTransferCount,
+  installedCount,
+  restartFarBehind,
   slowStaging,
+  smallLogLimits,
+  snapshotScenarioOptions,
   untilReleased,
   writeUntil,
   writeUntilRetained,
@@ -22,57 +22,57 @@ import {
 
 test(
   'a voter catches up with one snapshot of each shard, within the memory limit, and the log is then released',
-  scenario({ ...options, shards: 3 }, async (t, s) => {
-    const node = await returnBehind(s);
+  scenario({ ...snapshotScenarioOptions, shards: 3 }, async (t, s) => {
+    const node = await restartFarBehind(s);
     let heldBytes = 0;
     await writeUntil(s, 'it catches up', () => {
       const leaders = s.shardIds.map((shardId) => s.group(s.leaderOf(shardId) ?? node, shardId));
       heldBytes = Math.max(heldBytes, ...leaders.map(({ raft }) => raft.logDataBytes));
       return leaders.every(({ shardId, raft }) => s.group(node, shardId).raft.lastIndex === raft.lastIndex);
     });
-    t.is(installed(s), 3);
-    t.true(heldBytes <= limits.restoringLogBytes, `${heldBytes} bytes`);
+    t.is(installedCount(s), 3);
+    t.true(heldBytes <= smallLogLimits.restoringLogBytes, `${heldBytes} bytes`);
     for (const each of s.nodes) await untilReleased(s, each, 12);
-    t.is(s.logged('stopped keeping log entries for a replica'), 0);
+    t.is(s.logCount('stopped keeping log entries for a replica'), 0);
   }),
 );
 
 test(
   'a disk that fills releases the log before it refuses writes',
-  scenario(options, async (t, s) => {
-    const node = await returnBehind(s);
+  scenario(snapshotScenarioOptions, async (t, s) => {
+    const node = await restartFarBehind(s);
     await writeUntilRetained(s);
     const leader = s.leader();
     const freeBytes = 1.9 * (leader.diskSpace?.reserveBytes ?? 0);
     Object.defineProperty(leader.machine, 'space', { value: { ...leader.machine.space, freeBytes } });
-    await s.until(() => counter(leader, 'catchUpLogBytes') === 0, 1000, 'the segments are removed');
-    t.is(counter(leader, 'catchUpsAbandoned'), 1);
+    await s.until(() => counterOf(leader, 'catchUpLogBytes') === 0, 1000, 'the segments are removed');
+    t.is(counterOf(leader, 'catchUpsAbandoned'), 1);
     await untilCaughtUp(s, node);
-    t.deepEqual([failed(s), installed(s)], [1, 1]);
+    t.deepEqual([failedTransferCount(s), installedCount(s)], [1, 1]);
   }),
 );
 
 test(
   'damage in a retained segment costs another snapshot, and nothing else',
-  scenario(options, async (t, s) => {
-    const node = await returnBehind(s);
+  scenario(snapshotScenarioOptions, async (t, s) => {
+    const node = await restartFarBehind(s);
     await writeUntilRetained(s);
     const { disk } = s.leader().machine;
     const retained = (await disk.list('/log')).findLast((name) => name.startsWith('spare-'));
     (await disk.open(`/log/${retained}`)).writeDurably([Buffer.from('damage')], 2000, () => {});
     await untilCaughtUp(s, node);
-    t.is(s.logged('a record has a wrong checksum'), 1);
-    t.is(installed(s), 2);
+    t.is(s.logCount('a record has a wrong checksum'), 1);
+    t.is(installedCount(s), 2);
   }),
 );
 
 test(
   'an offer waits for a slow receiver that does not say that it is busy, like one of release 0.3',
-  scenario(options, async (t, s) => {
+  scenario(snapshotScenarioOptions, async (t, s) => {
     slowStaging(s.follower(), { create: 12_000 });
-    s.traffic.lose(({ lane, message }) => lane === 'snapshot' && message.payload.includes('"ack":-1'));
-    await untilCaughtUp(s, await returnBehind(s));
-    t.is(failed(s), 0);
+    s.traffic.dropMatching(({ lane, message }) => lane === 'snapshot' && message.payload.includes('"ack":-1'));
+    await untilCaughtUp(s, await restartFarBehind(s));
+    t.is(failedTransferCount(s), 0);
   }),
 );
 
@@ -83,26 +83,26 @@ for (const [load, intervalsMs, missed, maxMs] of [
   test(
     `a replica catches up while the writes of ${load} keep its engine busy`,
     scenario({ shards: 3, limits: { maxPendingWriteBytes: 300_000, retainedLogBytes: 20_000_000 } }, async (t, s) => {
-      await s.run(2000);
+      await s.runFor(2000);
       const [lagging, busy] = s.shardIds as [ShardId, ShardId];
       const [node, leader] = [s.leader(busy), s.leader(lagging)];
       const lag = (): number => s.group(leader, lagging).raft.lastIndex - s.group(node, lagging).raft.lastIndex;
-      node.machine.weather.engineMs = 200;
+      node.machine.faults.engineWriteMs = 200;
       let isWriting = true;
       for (const [writer, intervalMs] of intervalsMs.entries()) {
         const keys = Array.from({ length: 300 }, (_, at) => s.keyOf(writer === 0 ? busy : lagging, at));
         const write = (count: number): void => {
           s.client.put(keys[count % keys.length] as string, 'x'.repeat(5000)).catch(() => {});
-          if (isWriting) s.world.at(intervalMs, () => write(count + 1));
+          if (isWriting) s.world.schedule(intervalMs, () => write(count + 1));
         };
         write(0);
       }
-      await s.run(1500);
-      s.cut([node.id], [leader.id]);
+      await s.runFor(1500);
+      s.partition([node.id], [leader.id]);
       await s.fill(missed, 8000, 'missed', lagging);
-      await s.run(50);
+      await s.runFor(50);
       t.true(lag() >= missed);
-      s.mend();
+      s.healPartitions();
       await s.until(() => lag() === 0, maxMs, 'it catches up');
       isWriting = false;
     }),

@@ -1,6 +1,6 @@
 /** Known bugs of snapshot scans; see `mutants.ts`. */
 import { ScanPauses } from '../../src/node/multiraft/backups/scan-pauses.js';
-import { readAllSoundly } from '../../src/storage/state-machine/records/isolated-reads.js';
+import { readAllOrThrow } from '../../src/storage/state-machine/records/isolated-reads.js';
 import { PinnedRecords } from '../../src/storage/state-machine/records/pinned-records.js';
 import { BucketView } from '../../src/storage/state-machine/views/bucket-view.js';
 
@@ -17,7 +17,7 @@ function snapshotWithoutPause(): void {
 /** The keys are those of the moment, but their values are the engine's current ones. */
 function snapshotReadsLaterValues(): void {
   PinnedRecords.prototype.getMany = function (this: PinnedRecords, keys) {
-    return readAllSoundly(this['engine'], keys);
+    return readAllOrThrow(this['engine'], keys);
   };
 }
 

@@ -4,16 +4,16 @@
  */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../src/base/index.js';
-import { inSnapshot, type ScanItem, type ScanOptions } from '../../src/client/core/index.js';
+import { type ScanItem, type ScanOptions, snapshotHook } from '../../src/client/core/index.js';
 import { snapshotsOf } from '../../src/client/routing/index.js';
-import { maxPauseMs, pausedShare } from '../../src/node/multiraft/backups/scan-pauses.js';
+import { maxPausedFraction, maxPauseMs } from '../../src/node/multiraft/backups/scan-pauses.js';
 import {
   maxSnapshotAgeMs,
   maxSnapshotIdleMs,
   maxSnapshots,
-  maxSnapshotsOfBucket,
+  maxSnapshotsPerBucket,
 } from '../../src/node/multiraft/backups/scan-snapshots.js';
-import { type MapShard, middleOf, type ScanSnapshotStep } from '../../src/protocol/wire/index.js';
+import { defaultSplitPosition, type MapShard, type ScanSnapshotStep } from '../../src/protocol/wire/index.js';
 import { takeCut } from '../../src/tools/backup/cut.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { startScenarioService } from './scenario-service.js';
@@ -32,7 +32,7 @@ type Taken = Awaited<ReturnType<typeof take>>;
 function read(s: ClusterScenario, snapshot: Taken, options: ScanOptions = {}, bucket = 'default'): Promise<ScanItem[]> {
   const collect = async (): Promise<ScanItem[]> => {
     const items: ScanItem[] = [];
-    const all = { ...options, timeoutMs: 2000, snapshot: true, [inSnapshot]: snapshot };
+    const all = { ...options, timeoutMs: 2000, snapshot: true, [snapshotHook]: snapshot };
     for await (const item of s.client.raw.scan(bucket, all)) items.push(item);
     return items;
   };
@@ -50,9 +50,9 @@ async function putAll(s: ClusterScenario, keys: string, value: string, bucket = 
 
 /** Pauses the writes of node n1 as a client does that never comes back. Resolves with whether the node agreed. */
 async function abandonPause(s: ClusterScenario, number: number): Promise<boolean> {
-  const { ask } = Reflect.get(snapshotsOf(s.client.raw), 'parts');
+  const { sendRequest } = Reflect.get(snapshotsOf(s.client.raw), 'deps');
   const about = { op: 'scanSnapshot', snapshot: number.toString(16).padStart(16, '0'), bucket: 1 };
-  const send = (step: ScanSnapshotStep) => ask('n1', { ...about, ...step }, 1000);
+  const send = (step: ScanSnapshotStep) => sendRequest('n1', { ...about, ...step }, 1000);
   try {
     const { led } = await s.wait<{ led: [] }>(send({ step: 'prepare', mapEpoch: 0 }));
     await s.wait(send({ step: 'hold', shards: led }));
@@ -66,7 +66,7 @@ async function abandonPause(s: ClusterScenario, number: number): Promise<boolean
 test(
   'a snapshot outlasts writes, expiries, the end of a lease, a split and a move',
   clusterScenario({ ...three, spares: 1 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
     const large = 'x'.repeat(2000);
     await putAll(s, 'abcdef', '1');
@@ -75,7 +75,7 @@ test(
     await s.wait(raw.put('default', 'over', '1', { ttlMs: 1 }));
     const { revision } = await s.wait(raw.grant('default', '{door}', 60_000));
     await s.wait(raw.put('default', '{door}/key', large, { lease: '{door}' }));
-    await s.run(5);
+    await s.runFor(5);
     const snapshot = await take(s);
     const before = await read(s, snapshot);
     t.is(shown(before).replaceAll(large, 'L'), 'a=1 b=1 brief=1 c=1 d=1 e=1 f=1 l=L m=L {door}/key=L');
@@ -85,9 +85,9 @@ test(
     await s.wait(raw.delete('default', 'b'));
     await s.wait(raw.revoke('default', '{door}'));
     const shard = s.map.shards[0] as MapShard;
-    await s.ask({ op: 'split', shard: shard.id, at: middleOf(shard) });
+    await s.manage({ op: 'split', shard: shard.id, at: defaultSplitPosition(shard) });
     s.node('n4').start();
-    await s.rest('the fourth node has replicas', 30_000, () => s.changesOf('moveBegan').length > 0);
+    await s.untilSettled('the fourth node has replicas', 30_000, () => s.changesOf('moveBegan').length > 0);
     t.deepEqual(await read(s, snapshot), before);
     t.deepEqual(await read(s, snapshot, { reverse: true }), before.toReversed());
     const heads = before.map((item) => ({ ...item, value: Buffer.alloc(0) }));
@@ -101,7 +101,7 @@ test(
 test(
   'a snapshot whose node is gone or has restarted ends with SNAPSHOT_LOST, and a new one needs no dead node',
   clusterScenario(three, async (t, s) => {
-    await s.begin();
+    await s.start();
     await putAll(s, 'abcdef', '1');
     const snapshot = await take(s);
     const node = s.node(snapshot.nodes[0] as string);
@@ -110,7 +110,7 @@ test(
     await putAll(s, 'abcdef', '2');
     t.is(await s.wait(s.client.raw.count('default', { snapshot: true })), 6);
     node.start();
-    await s.rest('the node is back');
+    await s.untilSettled('the node is back');
     await t.throwsAsync(read(s, snapshot), { ...lost, message: /does not have the read snapshot/ });
   }),
 );
@@ -118,12 +118,12 @@ test(
 test(
   'a leader that was deposed during the pause does not confirm its part',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await putAll(s, 'a', '1');
     const leader = s.cluster.leaderOf((s.map.shards[0] as MapShard).id)?.id as string;
     for (const { id } of s.cluster.members) {
-      s.cluster.network.cut(leader, id, Number.POSITIVE_INFINITY);
-      s.cluster.network.cut(id, leader, Number.POSITIVE_INFINITY);
+      s.cluster.network.cutLink(leader, id, Number.POSITIVE_INFINITY);
+      s.cluster.network.cutLink(id, leader, Number.POSITIVE_INFINITY);
     }
     const once = snapshotsOf(s.client.raw).take('default', { leftMs: () => 5000, retryForMs: 0 });
     await t.throwsAsync(s.wait(once), { message: /^cannot take a snapshot/ });
@@ -134,9 +134,9 @@ test(
 test(
   'the NATS API pages through a snapshot by its id, which is good for no other bucket',
   clusterScenario(three, async (t, s) => {
-    await s.begin();
-    await s.ask({ op: 'createBucket', name: 'ordered', ordered: true });
-    await s.run(500);
+    await s.start();
+    await s.manage({ op: 'createBucket', name: 'ordered', ordered: true });
+    await s.runFor(500);
     const { json } = await startScenarioService(s);
     for (const bucket of ['default', 'ordered']) {
       await putAll(s, 'abcde', '1', bucket);
@@ -169,11 +169,11 @@ test(
 test(
   'a node keeps 16 snapshots, and a finished one makes way',
   clusterScenario(single, async (t, s) => {
-    await s.begin();
+    await s.start();
     const open: Taken[] = [];
-    for (let at = 0; at < maxSnapshots / maxSnapshotsOfBucket; at++) {
-      await s.ask({ op: 'createBucket', name: `b${at}` });
-      for (let count = 0; count < maxSnapshotsOfBucket; count++) open.push(await take(s, `b${at}`));
+    for (let at = 0; at < maxSnapshots / maxSnapshotsPerBucket; at++) {
+      await s.manage({ op: 'createBucket', name: `b${at}` });
+      for (let count = 0; count < maxSnapshotsPerBucket; count++) open.push(await take(s, `b${at}`));
       await t.throwsAsync(take(s, `b${at}`), {
         code: 'BUSY',
         message: /the bucket has reached the limit of 4 open read snapshots/,
@@ -190,13 +190,13 @@ test(
 test(
   'a snapshot expires when it is idle or old, and a slow reader keeps it alive',
   clusterScenario(single, async (t, s) => {
-    await s.begin();
+    await s.start();
     await putAll(s, 'abcd', '1');
     const idle = await take(s);
     const slow = s.client.raw.scan('default', { snapshot: true }) as AsyncGenerator<ScanItem>;
     for (let item = 0; item < 3; item++) {
       await s.wait(slow.next());
-      await s.run(0.4 * maxSnapshotIdleMs);
+      await s.runFor(0.4 * maxSnapshotIdleMs);
     }
     await t.throwsAsync(read(s, idle), lost);
     t.deepEqual([counted(s, 'scanSnapshots'), counted(s, 'scanSnapshotsExpired')], [1, 1]);
@@ -204,11 +204,11 @@ test(
     t.is(counted(s, 'scanSnapshots'), 0);
 
     const old = await take(s);
-    const parts = Reflect.get(Reflect.get(s.node('n1').host ?? {}, 'components').scanSnapshots, 'byRandom');
-    for (const part of parts.values()) part.beganMs -= maxSnapshotAgeMs - 5000;
-    await s.run(4000);
+    const parts = Reflect.get(Reflect.get(s.node('n1').host ?? {}, 'components').scanSnapshots, 'partsByRandomId');
+    for (const part of parts.values()) part.startedMs -= maxSnapshotAgeMs - 5000;
+    await s.runFor(4000);
     t.is((await read(s, old)).length, 4);
-    await s.run(2000);
+    await s.runFor(2000);
     await t.throwsAsync(read(s, old), lost);
   }),
 );
@@ -217,7 +217,7 @@ test(
   'a snapshot is refused until every node knows it',
   clusterScenario(single, async (t, s) => {
     s.node('n1').highestLevel = levelFor('snapshotScans') - 1;
-    await s.begin();
+    await s.start();
     await t.throwsAsync(take(s), { code: 'CONFIG', message: /is needed for a snapshot/ });
   }),
 );
@@ -225,11 +225,11 @@ test(
 test(
   'a full disk ends snapshots and refuses new ones',
   clusterScenario(single, async (t, s) => {
-    await s.begin();
+    await s.start();
     const snapshot = await take(s);
     const { diskSpace } = s.node('n1');
     Object.defineProperty(diskSpace, 'isFull', { value: true, configurable: true });
-    await s.run(500);
+    await s.runFor(500);
     await t.throwsAsync(read(s, snapshot), lost);
     await t.throwsAsync(take(s), { code: 'DISK_FULL' });
     Reflect.deleteProperty(diskSpace ?? {}, 'isFull');
@@ -239,8 +239,8 @@ test(
 test(
   'snapshots pause writes for at most a tenth of the time, and never delay a backup',
   clusterScenario(single, async (t, s) => {
-    await s.begin();
-    const { raw: client, life } = s.client;
+    await s.start();
+    const { raw: client, process } = s.client;
     t.true(await abandonPause(s, 0));
     const beganMs = s.world.nowMs;
     await putAll(s, 'a', '1');
@@ -248,17 +248,20 @@ test(
     t.true(waitedMs > 0.9 * maxPauseMs && waitedMs < 1.1 * maxPauseMs, `a write waited for ${waitedMs} ms`);
     for (let number = 1; s.world.nowMs < beganMs + 20_000; number++) {
       await abandonPause(s, number);
-      await s.run(20);
+      await s.runFor(20);
     }
     const pausedMs = counted(s, 'scanPausedMs');
-    t.true(pausedMs > 2 * maxPauseMs && pausedMs <= maxPauseMs + pausedShare * 20_100, `paused for ${pausedMs} ms`);
+    t.true(
+      pausedMs > 2 * maxPauseMs && pausedMs <= maxPauseMs + maxPausedFraction * 20_100,
+      `paused for ${pausedMs} ms`,
+    );
     t.true(counted(s, 'scanPausesRefused') > 0);
 
-    await s.run(10_000);
+    await s.runFor(10_000);
     t.true(await abandonPause(s, 5000));
     const { signal } = new AbortController();
     const askedMs = s.world.nowMs;
-    await s.wait(takeCut({ client, clock: life.clock, random: s.world.fork(), signal }));
+    await s.wait(takeCut({ client, clock: process.clock, random: s.world.fork(), signal }));
     t.true(s.world.nowMs - askedMs < maxPauseMs / 2);
     t.is(counted(s, 'shardsHeld'), 1, 'the first attempt of the backup succeeded');
   }),

@@ -3,49 +3,52 @@ import { pause } from '../../src/base/index.js';
 import type { Scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
-export const limits = {
+export const smallLogLimits = {
   retainedLogBytes: 10_000,
   restoringLogBytes: 20_000,
   trimEveryBytes: 2000,
   packEveryBytes: 2000,
 };
-export const options = { limits, segmentBytes: 32 * 1024, seeds: [1] };
+export const snapshotScenarioOptions = { limits: smallLogLimits, segmentBytes: 32 * 1024, seeds: [1] };
 /** Few heartbeats make minutes cheap to simulate. */
-export const forMinutes = { ...options, raft: { heartbeatIntervalMs: 900, electionTimeoutMs: 4000, voteHoldMs: 2000 } };
+export const longRunOptions = {
+  ...snapshotScenarioOptions,
+  raft: { heartbeatIntervalMs: 900, electionTimeoutMs: 4000, voteHoldMs: 2000 },
+};
 export const snapshotBytesPerSecond = 65_536;
 
-export const counter = ({ host }: SimNode, name: string): number => host?.status.counters[name] ?? 0;
-export const installed = (s: Scenario): number => s.logged('installed a snapshot');
-export const failed = (s: Scenario): number => s.logged('a snapshot transfer failed');
-export const logFiles = async ({ machine }: SimNode): Promise<number> => (await machine.disk.list('/log')).length;
+export const counterOf = ({ host }: SimNode, name: string): number => host?.status.counters[name] ?? 0;
+export const installedCount = (s: Scenario): number => s.logCount('installed a snapshot');
+export const failedTransferCount = (s: Scenario): number => s.logCount('a snapshot transfer failed');
+export const logFileCount = async ({ machine }: SimNode): Promise<number> => (await machine.disk.list('/log')).length;
 
 /** Restarts a node that has missed 300 KB of every shard. A snapshot takes about 5 s. */
-export async function returnBehind(s: Scenario, node = s.follower()): Promise<SimNode> {
+export async function restartFarBehind(s: Scenario, node = s.follower()): Promise<SimNode> {
   node.crash(true);
   for (const shardId of s.shardIds) await s.fill(10, 30_000, 'filler', shardId);
-  await s.run(300);
+  await s.runFor(300);
   const map = { ...s.map, epoch: 2, settings: { ...s.map.settings, snapshotBytesPerSecond } };
-  for (const each of s.nodes) each.life?.run(() => each.host?.adoptMap(map));
+  for (const peer of s.nodes) peer.process?.run(() => peer.host?.adoptMap(map));
   node.start();
   await s.until(() => node.isServing, 5000, 'it serves');
   return node;
 }
 
 /** Writes to all shards at half the snapshot rate, until the condition holds. */
-export async function writeUntil(s: Scenario, what: string, condition: () => boolean): Promise<void> {
+export async function writeUntil(s: Scenario, description: string, condition: () => boolean): Promise<void> {
   for (let count = 0; count < 400 && !condition(); count++) {
     await s.put(s.keyOf(s.shardIds[count % s.shards] ?? s.shard), `${s.world.nowMs}`.padEnd(3277, 'x'));
-    await s.run(100);
+    await s.runFor(100);
   }
-  await s.until(condition, 0, what);
+  await s.until(condition, 0, description);
 }
 
 export const writeUntilRetained = (s: Scenario, bytes = 50_000): Promise<void> =>
-  writeUntil(s, 'segments are retained', () => counter(s.leader(), 'catchUpLogBytes') > bytes);
+  writeUntil(s, 'segments are retained', () => counterOf(s.leader(), 'catchUpLogBytes') > bytes);
 
 export const untilReleased = async (s: Scenario, leader: SimNode, maxSeconds: number): Promise<void> => {
-  const isReleased = (): boolean => counter(leader, 'catchUps') + counter(leader, 'catchUpLogBytes') === 0;
-  for (let seconds = 0; seconds < maxSeconds && !isReleased(); seconds++) await s.run(1000);
+  const isReleased = (): boolean => counterOf(leader, 'catchUps') + counterOf(leader, 'catchUpLogBytes') === 0;
+  for (let seconds = 0; seconds < maxSeconds && !isReleased(); seconds++) await s.runFor(1000);
   await s.until(isReleased, 0, 'the log is released');
 };
 
@@ -57,14 +60,14 @@ export function holdInstallation({ store }: SimNode): () => void {
   const resumed = new Promise<void>((resolve) => {
     resume = resolve;
   });
-  store.installSnapshot = (...given) => resumed.then(() => install(...given));
+  store.installSnapshot = (...args) => resumed.then(() => install(...args));
   return resume;
 }
 
 /** Slows down the staging files of the node's next start. */
 export function slowStaging(node: SimNode, delaysMs: { create?: number; append?: number; finish?: number }): void {
   const { files } = node.machine;
-  const wait = async (delayMs = 0): Promise<void> => node.life && pause(node.life.clock, delayMs);
+  const wait = async (delayMs = 0): Promise<void> => node.process && pause(node.process.clock, delayMs);
   const create: typeof files.create = async (shardId) => {
     await wait(delaysMs.create);
     const file = await files.create(shardId);

@@ -3,9 +3,9 @@
 import { supports } from '../../src/base/index.js';
 import { Manager } from '../../src/node/cluster/manager.js';
 import { isMoving } from '../../src/node/cluster/planning.js';
-import { split } from '../../src/node/cluster/splits.js';
+import { splitShard } from '../../src/node/cluster/splits.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
-import { levelOf, middleOf, splittingShards } from '../../src/protocol/wire/index.js';
+import { defaultSplitPosition, featureLevelOf, splittingShards } from '../../src/protocol/wire/index.js';
 import { isOnArc } from '../../src/storage/state-machine/records/keys.js';
 import { lockKey } from '../../src/storage/state-machine/records/transaction-records.js';
 import { TransactionTable } from '../../src/storage/state-machine/shards/transaction-table.js';
@@ -18,8 +18,8 @@ function sessionsNotCopied(): void {
 }
 
 function revisionFromZero(): void {
-  const positionOfHalf = Splitter.prototype['positionOfHalf'];
-  Splitter.prototype['positionOfHalf'] = function (shard) {
+  const positionOfHalf = Splitter.prototype['childPosition'];
+  Splitter.prototype['childPosition'] = function (shard) {
     return { ...positionOfHalf.call(this, shard), revision: 0 };
   };
 }
@@ -27,11 +27,12 @@ function revisionFromZero(): void {
 /** Installing a snapshot clears the shard's whole range from before the split. */
 function snapshotClearsTheOtherHalf(): void {
   const install = StateReplacer.prototype['installStaged'];
-  StateReplacer.prototype['installStaged'] = function (this: StateReplacer, shard, ...rest) {
-    const { keptArc } = shard;
-    if (keptArc !== undefined) shard.keptArc = { ...keptArc, end: Math.min(2 ** 32, 2 * keptArc.end - keptArc.start) };
-    const installing = install.call(this, shard, ...rest);
-    shard.keptArc = keptArc;
+  StateReplacer.prototype['installStaged'] = function (this: StateReplacer, shard, ...otherArgs) {
+    const { storedArc } = shard;
+    if (storedArc !== undefined)
+      shard.storedArc = { ...storedArc, end: Math.min(2 ** 32, 2 * storedArc.end - storedArc.start) };
+    const installing = install.call(this, shard, ...otherArgs);
+    shard.storedArc = storedArc;
     return installing;
   };
 }
@@ -42,10 +43,13 @@ function splitWhileMoving(): void {
   Manager.prototype['step'] = async function () {
     await step.call(this);
     await this.keeper.change((map) => {
-      const shard = map.shards.find((one) => isMoving(one) && !splittingShards(map).has(one.id));
-      if (shard === undefined || !supports(levelOf(map), 'splits') || map.shards.length > 8) return undefined;
-      const still = { ...map, shards: map.shards.map((one) => (one === shard ? { ...one, leaving: [] } : one)) };
-      const draft = split(still, shard.id, middleOf(shard));
+      const shard = map.shards.find((candidate) => isMoving(candidate) && !splittingShards(map).has(candidate.id));
+      if (shard === undefined || !supports(featureLevelOf(map), 'splits') || map.shards.length > 8) return undefined;
+      const mapWithoutMove = {
+        ...map,
+        shards: map.shards.map((candidate) => (candidate === shard ? { ...candidate, leaving: [] } : candidate)),
+      };
+      const draft = splitShard(mapWithoutMove, shard.id, defaultSplitPosition(shard));
       const [lower, upper] = draft?.shards ?? [];
       return draft && lower && upper && { ...draft, shards: [{ ...lower, leaving: shard.leaving }, upper] };
     });
@@ -54,11 +58,11 @@ function splitWhileMoving(): void {
 
 /** The new half does not inherit transaction locks. */
 function lockNotCopied(): void {
-  const { giveAway } = TransactionTable.prototype;
-  TransactionTable.prototype.giveAway = function (this: TransactionTable, arc) {
-    const theirs = [...this.locks].filter(({ key }) => isOnArc(ringHash(key), arc));
-    giveAway.call(this, arc);
-    this['over'].push(...theirs.map(lockKey));
+  const { splitOff } = TransactionTable.prototype;
+  TransactionTable.prototype.splitOff = function (this: TransactionTable, arc) {
+    const childLocks = [...this.locks].filter(({ key }) => isOnArc(ringHash(key), arc));
+    splitOff.call(this, arc);
+    this['keysToDelete'].push(...childLocks.map(lockKey));
   };
 }
 

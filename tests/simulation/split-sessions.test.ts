@@ -12,15 +12,15 @@ const keyIn = (isUpper: boolean): string =>
 test(
   'the session that a new half inherits has not acknowledged the writes that wait for it',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const resume = undoable([SplitProposer], () => {
-      setReadonly(SplitProposer.prototype, 'newsFor', () => []);
+      setReadonly(SplitProposer.prototype, 'commandsFor', () => []);
     });
-    await s.ask({ op: 'split', shard: 1, at });
-    await s.run(100);
+    await s.manage({ op: 'split', shard: 1, at });
+    await s.runFor(100);
     t.is((await s.wait(s.client.raw.map())).map.shards.length, 2);
     const waiting = s.client.put(keyIn(true), 'upper');
-    await s.run(1);
+    await s.runFor(1);
     await s.put(keyIn(false), 'lower');
     resume();
     await t.notThrowsAsync(s.wait(waiting));

@@ -9,7 +9,9 @@ const programmingErrors = ['TypeError', 'ReferenceError'];
 export function assertNotStale(mutant: string, seed: number, failure: unknown): void {
   if (typeof failure !== 'object' || failure === null) return;
   const { check, name, message } = failure as { check?: string; name?: string; message?: string };
-  const kind = check ?? name ?? '';
-  if (!programmingErrors.includes(kind)) return;
-  throw new Error(`the mutant "${mutant}" may be stale: seed ${seed} ended in ${kind}: ${message}`, { cause: failure });
+  const errorName = check ?? name ?? '';
+  if (!programmingErrors.includes(errorName)) return;
+  throw new Error(`the mutant "${mutant}" may be stale: seed ${seed} ended in ${errorName}: ${message}`, {
+    cause: failure,
+  });
 }

@@ -2,16 +2,16 @@
 
 import type { Lane } from '../../src/protocol/transport/index.js';
 import { decodeEnvelope } from '../../src/protocol/wire/index.js';
-import type { Message, MessageType } from '../../src/raft/index.js';
-import type { Network, Passage } from './network.js';
+import type { MessageType, RaftMessage } from '../../src/raft/index.js';
+import type { Network, SimDelivery } from './network.js';
 
-export type RaftPassage = { readonly from: string; readonly to: string; readonly message: Message };
+export type RaftDelivery = { readonly from: string; readonly to: string; readonly message: RaftMessage };
 
 /** The kind of a message is the third token of its subject: `raft`, `snap`, `node`, `admin`, `map` or `inbox`. */
 const kindOf = (subject: string): string =>
   subject.startsWith('_INBOX.') ? 'inbox' : (subject.split(/[.@]/)[2] ?? subject);
 
-export class Traffic {
+export class TrafficMonitor {
   readonly byLane: Record<Lane, number> = { raft: 0, snapshot: 0, client: 0 };
   readonly bySubject = new Map<string, number>();
   readonly byType = new Map<MessageType, number>();
@@ -21,15 +21,15 @@ export class Traffic {
   /** Consensus messages in all envelopes. */
   raftMessages = 0;
   /** Predicates applied to every message. If one returns false, the message is dropped. */
-  readonly rules = new Set<(passage: Passage) => boolean>();
-  onRaft: (passage: RaftPassage) => void = () => {};
+  readonly rules = new Set<(delivery: SimDelivery) => boolean>();
+  onRaft: (delivery: RaftDelivery) => void = () => {};
 
   constructor(network: Network) {
-    network.watch = (passage) => this.see(passage);
+    network.intercept = (delivery) => this.observe(delivery);
   }
 
-  private see(passage: Passage): boolean {
-    const { from, to, lane, message } = passage;
+  private observe(delivery: SimDelivery): boolean {
+    const { from, to, lane, message } = delivery;
     this.byLane[lane]++;
     const kind = kindOf(message.subject);
     this.bySubject.set(kind, (this.bySubject.get(kind) ?? 0) + 1);
@@ -43,15 +43,15 @@ export class Traffic {
         this.onRaft({ from, to, message: item.message });
       }
     }
-    let passes = true;
-    for (const rule of this.rules) passes = rule(passage) && passes;
-    return passes;
+    let isDelivered = true;
+    for (const rule of this.rules) isDelivered = rule(delivery) && isDelivered;
+    return isDelivered;
   }
 
   /** Drops every message for which the rule returns false, until the returned function is called. */
-  lose(rule: (passage: Passage) => boolean): () => void {
-    const passes = (passage: Passage): boolean => !rule(passage);
-    this.rules.add(passes);
-    return () => this.rules.delete(passes);
+  dropMatching(shouldDrop: (delivery: SimDelivery) => boolean): () => void {
+    const keepRule = (delivery: SimDelivery): boolean => !shouldDrop(delivery);
+    this.rules.add(keepRule);
+    return () => this.rules.delete(keepRule);
   }
 }

@@ -1,13 +1,13 @@
 /** Mutants of transactions, some modelled on bugs of other systems; see `mutants.ts`. */
 import { UniqueChecks } from '../../src/client/routing/unique/checks.js';
 import { WriteBarrier } from '../../src/node/multiraft/backups/write-barrier.js';
-import type { Group } from '../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../src/node/multiraft/groups/group.js';
 import { ShardWrites } from '../../src/node/multiraft/operations/writes.js';
 import { LockResolver } from '../../src/node/multiraft/transactions/lock-resolver.js';
 import {
-  type Command,
   CommandKind,
-  decodeStep,
+  decodeTransactionStep,
+  type LogCommand,
   type OperationOutcome,
   StepKind,
 } from '../../src/protocol/wire/index.js';
@@ -19,17 +19,17 @@ import { TransactionTable } from '../../src/storage/state-machine/shards/transac
 import { TransactionParticipant } from '../../src/storage/state-machine/transactions/transactions.js';
 import { setGetter } from './patching.js';
 
-const isStep = ({ kind, value }: Command, step: StepKind): boolean =>
-  kind === CommandKind.Transaction && decodeStep(value).kind === step;
+const isStep = ({ kind, value }: LogCommand, step: StepKind): boolean =>
+  kind === CommandKind.Transaction && decodeTransactionStep(value).kind === step;
 
 /** The primary shard reports an attempt as aborted without recording it, so a late commit still takes effect. */
 function decideAfterAbort(): void {
-  TransactionTable.prototype.isGivenUp = () => false;
+  TransactionTable.prototype.isAborted = () => false;
 }
 
 /** A read ignores locks, even if the transaction has committed on another shard (tikv#8589). */
 function readPastALock(): void {
-  LockResolver.prototype.reveal = (_group, _locks, done) => done(true);
+  LockResolver.prototype.resolveOutcomes = (_group, _locks, done) => done(true);
 }
 
 /** Plain writes ignore locks. */
@@ -50,27 +50,33 @@ function writeUnderALock(): void {
 /** A late duplicate of a prepare request locks its keys again. */
 function prepareRepeated(): void {
   const { recall } = EntryDeduplicator.prototype;
-  EntryDeduplicator.prototype.recall = function (this: EntryDeduplicator, command: Command) {
-    const known = recall.call(this, command);
-    return isStep(command, StepKind.Prepare) ? undefined : known;
+  EntryDeduplicator.prototype.recall = function (this: EntryDeduplicator, command: LogCommand) {
+    const recalled = recall.call(this, command);
+    return isStep(command, StepKind.Prepare) ? undefined : recalled;
   };
 }
 
 /** Operations that fail are skipped, and the rest are applied. */
 function partlyApplied(): void {
   type Outcomes = readonly OperationOutcome[];
-  const possible = (outcomes: Outcomes): Outcomes => outcomes.map((outcome) => Object.assign(outcome, { code: 0 }));
-  const carryOut = TransactionParticipant.prototype['carryOutAll'];
-  TransactionParticipant.prototype['carryOutAll'] = function (asked, branch, plan, others) {
-    return carryOut.call(this, asked, branch, { ...plan, outcomes: possible(plan.outcomes) }, possible(others));
+  const asSuccessful = (outcomes: Outcomes): Outcomes => outcomes.map((outcome) => Object.assign(outcome, { code: 0 }));
+  const carryOut = TransactionParticipant.prototype['commitBranch'];
+  TransactionParticipant.prototype['commitBranch'] = function (request, branch, plan, otherOutcomes) {
+    return carryOut.call(
+      this,
+      request,
+      branch,
+      { ...plan, outcomes: asSuccessful(plan.outcomes) },
+      asSuccessful(otherOutcomes),
+    );
   };
 }
 
 /** A writer of a unique value does not notice that another key took the value meanwhile. */
 function lookedForOnce(): void {
   const { check } = UniqueChecks.prototype;
-  UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, options) {
-    return { ...(await check.call(this, asked, options)), comparisons: asked.comparisons };
+  UniqueChecks.prototype.check = async function (this: UniqueChecks, request, options) {
+    return { ...(await check.call(this, request, options)), comparisons: request.comparisons };
   };
 }
 
@@ -82,10 +88,10 @@ function uniqueRuleForgotten(): void {
 /** A deposed and re-elected leader trusts its old write barrier, although other leaders have written meanwhile. */
 function barrierOfAnotherTerm(): void {
   WriteBarrier.prototype['isHeldFor'] = (group, cut) =>
-    group.hold?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm;
+    group.writePause?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm;
 }
 
-const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish);
+const isFinish = (command: LogCommand): boolean => isStep(command, StepKind.Finish);
 
 /**
  * A transaction decided on another shard is applied at once, with the commands batched with it, although the shard is
@@ -93,12 +99,12 @@ const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish)
  */
 function finishDuringHold(): void {
   const { propose } = ShardWrites.prototype;
-  ShardWrites.prototype.propose = function (this: ShardWrites, group: Group) {
-    const gathered = group.builder['building'];
-    const { hold } = group;
-    if (gathered.some(({ batch }) => batch.commands.some(isFinish))) group.hold = undefined;
+  ShardWrites.prototype.propose = function (this: ShardWrites, group: RaftGroup) {
+    const pendingBatches = group.commandBuilder['drafts'];
+    const { writePause } = group;
+    if (pendingBatches.some(({ batch }) => batch.commands.some(isFinish))) group.writePause = undefined;
     propose.call(this, group);
-    group.hold = hold;
+    group.writePause = writePause;
   };
 }
 

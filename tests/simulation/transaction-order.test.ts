@@ -5,54 +5,61 @@
 import test from '#ava';
 import { pause } from '../../src/base/index.js';
 import type { KeyClient } from '../../src/client/core/index.js';
-import { decodeOperationBatch, decodeStep, OperationKind, StepKind } from '../../src/protocol/wire/index.js';
+import { decodeOperationBatch, decodeTransactionStep, OperationKind, StepKind } from '../../src/protocol/wire/index.js';
 import { createBucket } from './bound-load.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import type { Passage } from './network.js';
-import { serve } from './scenario-service.js';
-import { applicationOf, createUniqueIndex, type Door, doorOf, ending, story } from './transaction-stories.js';
+import type { SimDelivery } from './network.js';
+import { startNodeServices } from './scenario-service.js';
+import {
+  connectApplication,
+  createUniqueIndex,
+  outcomeOf,
+  type TransactionFixture,
+  testBothTransports,
+  transactionFixtureOf,
+} from './transaction-stories.js';
 
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
 const upTo = (length: number): number[] => Array.from({ length }, (_, at) => at + 1);
 
-const increment = ({ bucket }: Door, keys: Iterable<string>) =>
+const increment = ({ bucket }: TransactionFixture, keys: Iterable<string>) =>
   [...keys].reduce((transaction, key) => transaction.incr(key), bucket.transaction());
 
 /** The kinds of the transaction steps in a message of the direct client. */
-function stepsIn({ lane, message }: Passage): StepKind[] {
+function stepsIn({ lane, message }: SimDelivery): StepKind[] {
   try {
     const operations = lane === 'client' ? decodeOperationBatch(message.payload).operations : [];
     return operations
       .filter(({ kind }) => kind === OperationKind.Transaction)
-      .map(({ value }) => decodeStep(value).kind);
+      .map(({ value }) => decodeTransactionStep(value).kind);
   } catch {
     return [];
   }
 }
 
-const isRequest = ({ message }: Passage): boolean => message.subject.startsWith('kv.txn');
-const isOfTransaction = (passage: Passage): boolean => isRequest(passage) || stepsIn(passage).length > 0;
+const isRequest = ({ message }: SimDelivery): boolean => message.subject.startsWith('kv.txn');
+const isOfTransaction = (delivery: SimDelivery): boolean => isRequest(delivery) || stepsIn(delivery).length > 0;
 
 /** Holds the chosen messages back until `stop`. `deliver` then sends them in their order. */
-function holdBack({ cluster: { network }, client }: ClusterScenario, isHeld: (passage: Passage) => boolean) {
-  const held: Passage[] = [];
-  network.watch = (passage) => !(isHeld(passage) && held.push(passage));
+function holdBack({ cluster: { network }, client }: ClusterScenario, isHeld: (delivery: SimDelivery) => boolean) {
+  const held: SimDelivery[] = [];
+  network.intercept = (delivery) => !(isHeld(delivery) && held.push(delivery));
   const stop = (): void => {
-    network.watch = () => true;
+    network.intercept = () => true;
   };
   const deliver = async (): Promise<void> => {
-    const bus = network.connect('late', client.life);
+    const bus = network.connect('late', client.process);
     stop();
     for (const { message } of held) {
       bus.publish('client', message.subject, message.payload, {
         replyTo: bus.newInbox(),
         headers: message.headers ?? {},
       });
-      await pause(client.life.clock, 100);
+      await pause(client.process.clock, 100);
     }
   };
   const untilHeld = async (): Promise<void> => {
-    while (held.length === 0) await pause(client.life.clock, 0.1);
+    while (held.length === 0) await pause(client.process.clock, 0.1);
   };
   return { held, stop, deliver, untilHeld };
 }
@@ -60,19 +67,22 @@ function holdBack({ cluster: { network }, client }: ClusterScenario, isHeld: (pa
 const lockCount = (s: ClusterScenario): number =>
   s.map.shards.flatMap(({ id }) => [...(s.node('n1').store?.transactionsIn(id).locks ?? [])]).length;
 
-story('a burst on one key commits in order, in far fewer round trips than it has transactions', async (t, door) => {
-  door.s.cluster.network.distanceMs = () => 50;
-  for (const tag of ['{t}', '']) {
-    const add = (at: number) => increment(door, [`${tag}total`, `${tag}order${at}`]).run({ timeout: 3000 });
-    const done = await Promise.all(upTo(200).map(add));
-    t.deepEqual(
-      done.map(({ results }) => results[0]?.number),
-      upTo(200),
-    );
-  }
-});
+testBothTransports(
+  'a burst on one key commits in order, in far fewer round trips than it has transactions',
+  async (t, door) => {
+    door.s.cluster.network.distanceMs = () => 50;
+    for (const tag of ['{t}', '']) {
+      const add = (at: number) => increment(door, [`${tag}total`, `${tag}order${at}`]).run({ timeout: 3000 });
+      const done = await Promise.all(upTo(200).map(add));
+      t.deepEqual(
+        done.map(({ results }) => results[0]?.number),
+        upTo(200),
+      );
+    }
+  },
+);
 
-story('a burst on one key shares its round trips also if it adds unique values', async (t, door) => {
+testBothTransports('a burst on one key shares its round trips also if it adds unique values', async (t, door) => {
   const { s, keys } = door;
   await createBucket(s, 'counts', {});
   await createUniqueIndex(door);
@@ -93,29 +103,32 @@ story('a burst on one key shares its round trips also if it adds unique values',
   t.deepEqual(await burst(), expected);
 });
 
-story('a burst keeps its order through conditions, unique values, refusals and lost messages', async (t, door) => {
-  const { s, bucket, values } = door;
-  await createUniqueIndex(door);
-  await bucket.put('text', 'no number');
-  const add = (at: number) => {
-    const transaction = increment(door, at % 7 === 0 ? 'ab' : '').incr('total');
-    if (at % 5 === 0) transaction.incr('text');
-    if (at % 5 === 1) transaction.put(`user${at}`, { email: `${at}` });
-    if (at % 5 === 2) transaction.put(`seat${Math.floor(at / 10)}`, at, { ifAbsent: true });
-    return transaction.run({ timeout: 50_000 }).then(
-      ({ results }) => results.find(({ key }) => key === 'total')?.number,
-      ({ code }) => code,
-    );
-  };
-  let total = 0;
-  const expected = upTo(40).map((at) => ({ 0: 'BAD_REQUEST', 5: 'BAD_REQUEST', 7: 'CONFLICT' })[at % 10] ?? ++total);
-  let messages = 0;
-  s.cluster.network.watch = () => ![4, 5, 11, 24, 41].includes(++messages);
-  t.deepEqual(await Promise.all(upTo(40).map(add)), expected);
-  t.deepEqual(await values('total'), [total]);
-});
+testBothTransports(
+  'a burst keeps its order through conditions, unique values, refusals and lost messages',
+  async (t, door) => {
+    const { s, bucket, values } = door;
+    await createUniqueIndex(door);
+    await bucket.put('text', 'no number');
+    const add = (at: number) => {
+      const transaction = increment(door, at % 7 === 0 ? 'ab' : '').incr('total');
+      if (at % 5 === 0) transaction.incr('text');
+      if (at % 5 === 1) transaction.put(`user${at}`, { email: `${at}` });
+      if (at % 5 === 2) transaction.put(`seat${Math.floor(at / 10)}`, at, { ifAbsent: true });
+      return transaction.run({ timeout: 50_000 }).then(
+        ({ results }) => results.find(({ key }) => key === 'total')?.number,
+        ({ code }) => code,
+      );
+    };
+    let total = 0;
+    const expected = upTo(40).map((at) => ({ 0: 'BAD_REQUEST', 5: 'BAD_REQUEST', 7: 'CONFLICT' })[at % 10] ?? ++total);
+    let messages = 0;
+    s.cluster.network.intercept = () => ![4, 5, 11, 24, 41].includes(++messages);
+    t.deepEqual(await Promise.all(upTo(40).map(add)), expected);
+    t.deepEqual(await values('total'), [total]);
+  },
+);
 
-story('getTogether sees the writes that were called before it, and no later ones', async (t, door) => {
+testBothTransports('getTogether sees the writes that were called before it, and no later ones', async (t, door) => {
   const { bucket } = door;
   const calls = upTo(3).map(async () => {
     const [, , entries] = await Promise.all([
@@ -128,7 +141,7 @@ story('getTogether sees the writes that were called before it, and no later ones
   t.deepEqual(await Promise.all(calls), ['1,1,1,,', '2,2,2,,', '3,3,3,,']);
 });
 
-story('a write or transaction that timed out does not land after a later one', async (t, door) => {
+testBothTransports('a write or transaction that timed out does not land after a later one', async (t, door) => {
   const { s, bucket, values } = door;
   const timeout = 200;
   const put = (key: string, value: string) => bucket.put(key, value, { timeout });
@@ -144,38 +157,41 @@ story('a write or transaction that timed out does not land after a later one', a
     ] as const
   ).entries()) {
     const late = holdBack(s, ({ message }) => message.payload.includes('stale'));
-    t.like(await ending(() => first(`{${at}}`, 'stale')), { code: 'TIMEOUT', happened: 'unknown' });
+    t.like(await outcomeOf(() => first(`{${at}}`, 'stale')), { code: 'TIMEOUT', happened: 'unknown' });
     await second(`{${at}}`, 'fresh');
     await late.deliver();
     t.deepEqual(await values(`{${at}}`), ['fresh']);
   }
 });
 
-story('a transaction that is aborted in a batch is neither resent nor applied after the others', async (t, door) => {
-  const { s, bucket, values } = door;
-  const control = new AbortController();
-  const commit = (value: string, signal?: AbortSignal) =>
-    ending(() => bucket.transaction().put('a', value).run({ signal }));
-  const late = holdBack(s, ({ message }) => message.payload.includes('stale'));
-  const calls = Promise.all([commit('alone'), commit('first'), commit('stale', control.signal), commit('fresh')]);
-  await late.untilHeld();
-  control.abort();
-  t.like(await calls, [{ succeeded: true }, { succeeded: true }, { happened: 'unknown' }, { succeeded: true }]);
-  t.is(late.held.length, 1);
-  await late.deliver();
-  t.deepEqual(await values('a'), ['fresh']);
-});
+testBothTransports(
+  'a transaction that is aborted in a batch is neither resent nor applied after the others',
+  async (t, door) => {
+    const { s, bucket, values } = door;
+    const control = new AbortController();
+    const commit = (value: string, signal?: AbortSignal) =>
+      outcomeOf(() => bucket.transaction().put('a', value).run({ signal }));
+    const late = holdBack(s, ({ message }) => message.payload.includes('stale'));
+    const calls = Promise.all([commit('alone'), commit('first'), commit('stale', control.signal), commit('fresh')]);
+    await late.untilHeld();
+    control.abort();
+    t.like(await calls, [{ succeeded: true }, { succeeded: true }, { happened: 'unknown' }, { succeeded: true }]);
+    t.is(late.held.length, 1);
+    await late.deliver();
+    t.deepEqual(await values('a'), ['fresh']);
+  },
+);
 
-story('calls that are aborted while they wait for their key send nothing', async (t, door) => {
+testBothTransports('calls that are aborted while they wait for their key send nothing', async (t, door) => {
   const { s, bucket, clock, transact, values } = door;
   const control = new AbortController();
   const { signal } = control;
   const late = holdBack(s, isOfTransaction);
   const first = increment(door, 'a').run();
   const waiting = [
-    ending(() => increment(door, 'ab').run({ signal })),
-    ending(() => transact(async (tx) => tx.put(bucket, 'a', 7), { signal })),
-    ending(() => bucket.getTogether(['a', 'b'], { signal })),
+    outcomeOf(() => increment(door, 'ab').run({ signal })),
+    outcomeOf(() => transact(async (tx) => tx.put(bucket, 'a', 7), { signal })),
+    outcomeOf(() => bucket.getTogether(['a', 'b'], { signal })),
   ];
   await pause(clock, 10);
   control.abort();
@@ -189,15 +205,17 @@ for (const how of ['aborted', 'closed'] as const) {
   test(
     `a transaction that is ${how} after its prepare steps does not commit, and releases its locks`,
     clusterScenario(oneNode, async (t, s) => {
-      await s.begin();
+      await s.start();
       const other = s.newClient(7);
       await s.wait(other.connect());
       const control = new AbortController();
       const steps = new Set<StepKind>();
       s.cluster.network.distanceMs = () => 10;
-      s.cluster.network.watch = (passage) => stepsIn(passage).every((kind) => steps.add(kind));
-      const call = ending(() => increment(doorOf(s, other.raw), 'abcd').run({ signal: control.signal }));
-      while (lockCount(s) === 0) await s.run(1);
+      s.cluster.network.intercept = (delivery) => stepsIn(delivery).every((kind) => steps.add(kind));
+      const call = outcomeOf(() =>
+        increment(transactionFixtureOf(s, other.raw), 'abcd').run({ signal: control.signal }),
+      );
+      while (lockCount(s) === 0) await s.runFor(1);
       if (how === 'aborted') control.abort();
       else void other.raw.close();
       t.like(await s.wait(call), { code: 'CLOSED', happened: 'no' });
@@ -210,21 +228,21 @@ for (const how of ['aborted', 'closed'] as const) {
 test(
   'a write of a unique value that timed out does not land after a later write',
   clusterScenario(oneNode, async (t, s) => {
-    await s.begin();
-    const door = doorOf(s, s.client.raw);
+    await s.start();
+    const door = transactionFixtureOf(s, s.client.raw);
     await s.wait(createUniqueIndex(door));
     const late = holdBack(
       s,
-      (passage) =>
-        passage.message.payload.includes('older') || stepsIn(passage).some((kind) => kind !== StepKind.Prepare),
+      (delivery) =>
+        delivery.message.payload.includes('older') || stepsIn(delivery).some((kind) => kind !== StepKind.Prepare),
     );
     // While an older write to the shard is pending, the client's session cannot refuse the late step.
     const older = door.bucket.put('{a}older', 1);
-    await s.run(5);
-    t.like(await s.wait(ending(() => door.bucket.put('{a}', { email: 'a' }, { timeout: 100 }))), {
+    await s.runFor(5);
+    t.like(await s.wait(outcomeOf(() => door.bucket.put('{a}', { email: 'a' }, { timeout: 100 }))), {
       happened: 'unknown',
     });
-    await s.run(20);
+    await s.runFor(20);
     await s.wait(door.bucket.put('{a}', 'fresh'));
     await s.wait(late.deliver());
     await s.wait(older);
@@ -235,19 +253,19 @@ test(
 test(
   'copies of a request on one node neither compete with it nor report that it has not happened',
   clusterScenario({ ...oneNode, founders: 3 }, async (t, s) => {
-    await s.begin();
-    const door = doorOf(s, await serve(s, s.node('n1')));
+    await s.start();
+    const door = transactionFixtureOf(s, await startNodeServices(s, s.node('n1')));
     let prepares = 0;
     s.cluster.network.distanceMs = () => 20;
-    s.cluster.network.watch = (passage) => {
-      prepares += stepsIn(passage).filter((kind) => kind === StepKind.Prepare).length;
+    s.cluster.network.intercept = (delivery) => {
+      prepares += stepsIn(delivery).filter((kind) => kind === StepKind.Prepare).length;
       return true;
     };
     const send = (requestId: string, timeout: number) =>
-      ending(() => increment(door, 'abcdef').run({ requestId, timeout }));
+      outcomeOf(() => increment(door, 'abcdef').run({ requestId, timeout }));
     await s.wait(send('alone', 5000));
     const ofOne = prepares;
-    await s.run(500);
+    await s.runFor(500);
     const [first, hasty, ...others] = await s.wait(
       Promise.all([5000, 5, 5000, 5000].map((timeout) => send('id', timeout))),
     );
@@ -257,7 +275,7 @@ test(
   }),
 );
 
-story(
+testBothTransports(
   'competing functions of one store send few commits that cannot succeed',
   async (t, { s, bucket, keys, values }) => {
     let commits = 0;
@@ -265,7 +283,7 @@ story(
       commits++;
       return keys.transact(...given);
     };
-    const door = doorOf(s, { get: keys.get.bind(keys), transact } as KeyClient);
+    const door = transactionFixtureOf(s, { get: keys.get.bind(keys), transact } as KeyClient);
     await Promise.all(
       upTo(20).map(() =>
         door.transact(async (tx) => tx.put(bucket, 'a', Number((await tx.get(bucket, 'a')) ?? 0) + 1)),
@@ -276,7 +294,7 @@ story(
   },
 );
 
-story('a burst whose requests and responses need several messages keeps its order', async (t, door) => {
+testBothTransports('a burst whose requests and responses need several messages keeps its order', async (t, door) => {
   const large = 'x'.repeat(15_000);
   await door.bucket.put('{t}large', large);
   const done = await Promise.all(
@@ -296,10 +314,10 @@ story('a burst whose requests and responses need several messages keeps its orde
 test(
   'a burst commits in order below feature level 16, also through a node that refuses batches',
   clusterScenario({ ...oneNode, management: { level: 15 } }, async (t, s) => {
-    await s.begin();
-    const application = await applicationOf(s);
+    await s.start();
+    const application = await connectApplication(s);
     const burst = async (keys: KeyClient, key: string) => {
-      const done = await s.wait(Promise.all(upTo(40).map(() => increment(doorOf(s, keys), key).run())));
+      const done = await s.wait(Promise.all(upTo(40).map(() => increment(transactionFixtureOf(s, keys), key).run())));
       return done.map(({ results }) => results[0]?.number);
     };
     t.deepEqual(await burst(s.client.raw, 'a'), upTo(40));
@@ -307,9 +325,9 @@ test(
     // Renumbering the field `batch` makes it unknown to this node, as it is to a released one.
     const [batchTag, unknownTag] = [(7 << 3) | 2, (15 << 3) | 2];
     let refused = 0;
-    s.cluster.network.watch = (passage) => {
-      if (!isRequest(passage) || passage.message.payload[0] !== batchTag) return true;
-      passage.message.payload[0] = unknownTag;
+    s.cluster.network.intercept = (delivery) => {
+      if (!isRequest(delivery) || delivery.message.payload[0] !== batchTag) return true;
+      delivery.message.payload[0] = unknownTag;
       refused++;
       return true;
     };

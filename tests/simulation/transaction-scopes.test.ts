@@ -12,23 +12,23 @@ import { json, type Transacting, text } from '../../src/client/sdk/index.js';
 import { transact } from '../../src/client/sdk/transact.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { logIn } from './login.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 
 const timeoutMs = 20_000;
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
 const success = 'then';
 
 async function begin(s: ClusterScenario, buckets: Readonly<Record<string, object>>): Promise<void> {
-  await s.begin();
+  await s.start();
   const { raw } = s.client;
   for (const [name, settings] of Object.entries(buckets)) {
     await s.wait(raw.manage({ op: 'createBucket', name, ...settings }, timeoutMs));
   }
-  for (const node of s.cluster.founders) await serve(s, node);
+  for (const node of s.cluster.founders) await startNodeServices(s, node);
 }
 
 function asker(s: ClusterScenario): (subject: string, body: object) => Promise<object> {
-  const bus = s.cluster.network.connect('plain', s.client.life);
+  const bus = s.cluster.network.connect('plain', s.client.process);
   return (subject, body) =>
     s.wait(
       new Promise((resolve) => {
@@ -40,19 +40,19 @@ function asker(s: ClusterScenario): (subject: string, body: object) => Promise<o
 }
 
 function applicationOf(s: ClusterScenario, ...grants: string[]) {
-  const { clock } = s.client.life;
-  const bus = s.cluster.network.connect(`application ${grants}`, s.client.life);
+  const { clock } = s.client.process;
+  const bus = s.cluster.network.connect(`application ${grants}`, s.client.process);
   const denied: string[] = [];
   logIn(bus, clock, grants, (subject) => denied.push(subject));
   const random = s.world.fork();
-  const keys = connectRequests(bus, { prefix: 'kv', clock, random, timeoutMs });
-  const parts = { keys, watcher: undefined as never, timeoutMs, keyCodec: text, valueCodec: json<number>() };
+  const keyClient = connectRequests(bus, { prefix: 'kv', clock, random, timeoutMs });
+  const deps = { keyClient, watcher: undefined as never, timeoutMs, keyCodec: text, valueCodec: json<number>() };
   return {
-    keys,
+    keys: keyClient,
     denied,
-    bucket: (name: string) => new Bucket(name, parts),
+    bucket: (name: string) => new Bucket(name, deps),
     transact: <T>(work: (tx: Transacting) => Promise<T>, requestId: string) =>
-      transact({ clock, random, keys, timeoutMs }, work, { requestId }),
+      transact({ clock, random, keyClient, timeoutMs }, work, { requestId }),
   };
 }
 
@@ -60,7 +60,7 @@ test(
   'a stored outcome is returned only to a subject that allows its keys',
   clusterScenario(oneNode, async (t, s) => {
     await begin(s, { pay: {}, other: {} });
-    const ask = asker(s);
+    const sendRequest = asker(s);
     // With one tag the keys share a shard, and with two they do not.
     for (const key of ['{a}', '{b}', '{c}'].map((tag) => `hr.${tag}`)) {
       await s.wait(s.client.raw.put('pay', key, 'secret'));
@@ -71,14 +71,14 @@ test(
         ],
         requestId: key,
       });
-      const first = await ask('kv.txn.+.default.pay', reading('pay'));
+      const first = await sendRequest('kv.txn.+.default.pay', reading('pay'));
       t.like(first, { results: [{ key: '{a}' }, { value: 'secret' }] });
       const error = { code: 'DENIED', happened: 'unknown', scope: '+.default.pay.+.*.hr.>' };
-      t.like(await ask('kv.txn.default', reading('default')), { error });
-      t.like(await ask('kv.txn.+.default.other', reading('other')), { error });
-      t.like(await ask('kv.txn.+.default.pay.+.*.web.>', reading('pay', 'web.1')), { error });
+      t.like(await sendRequest('kv.txn.default', reading('default')), { error });
+      t.like(await sendRequest('kv.txn.+.default.other', reading('other')), { error });
+      t.like(await sendRequest('kv.txn.+.default.pay.+.*.web.>', reading('pay', 'web.1')), { error });
       for (const subject of [`kv.txn.${error.scope}`, 'kv.txn.+.default.other.pay', 'kv.txn']) {
-        t.deepEqual(await ask(subject, reading('pay')), first);
+        t.deepEqual(await sendRequest(subject, reading('pay')), first);
       }
     }
     t.is(String((await s.wait(s.client.raw.get('default', '{a}')))?.value), '3');
@@ -89,23 +89,23 @@ test(
   'a stored refusal of a unique index, which quotes a value, is returned only to such a subject too',
   clusterScenario(oneNode, async (t, s) => {
     await begin(s, { users: {} });
-    const { raw, life } = s.client;
+    const { raw, process } = s.client;
     const index = { name: 'users', index: 'email' };
     await s.wait(raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs));
     for (const unique of ['checking', 'kept'] as const) {
-      await s.wait(pause(life.clock, 2000));
+      await s.wait(pause(process.clock, 2000));
       await s.wait(raw.manage({ op: 'setUnique', ...index, unique }, timeoutMs));
     }
-    await s.wait(pause(life.clock, 2000));
+    await s.wait(pause(process.clock, 2000));
     const value = '{"email":"anna"}';
     await s.wait(raw.put('users', 'a', value));
-    const ask = asker(s);
+    const sendRequest = asker(s);
     const count = { op: 'incr', bucket: 'default', key: 'users' };
     const both = { [success]: [count, { op: 'put', bucket: 'users', key: 'b', value }], requestId: 'b' };
-    const first = await ask('kv.txn.+.default.users', both);
+    const first = await sendRequest('kv.txn.+.default.users', both);
     t.like(first, { error: { code: 'NOT_UNIQUE' } });
-    t.like(await ask('kv.txn.default', { [success]: [count], requestId: 'b' }), { error: { code: 'DENIED' } });
-    t.deepEqual(await ask('kv.txn.+.default.users', both), first);
+    t.like(await sendRequest('kv.txn.default', { [success]: [count], requestId: 'b' }), { error: { code: 'DENIED' } });
+    t.deepEqual(await sendRequest('kv.txn.+.default.users', both), first);
   }),
 );
 
@@ -122,9 +122,9 @@ test(
     const { code, happened, message } = await refused;
     t.deepEqual([code, happened], ['CONFIG', 'no']);
     t.regex(message, /level 15 is needed for an application's transaction over several buckets/);
-    const { life } = s.client;
-    const open = { prefix: 'kv', clock: life.clock, random: s.world.fork() };
-    const done = connectRequests(s.cluster.network.connect('open', life), open).transact('default', both);
+    const { process } = s.client;
+    const open = { prefix: 'kv', clock: process.clock, random: s.world.fork() };
+    const done = connectRequests(s.cluster.network.connect('open', process), open).transact('default', both);
     t.like(await s.wait(done), { results: [{ number: 1 }, { number: 1 }] });
   }),
 );
@@ -150,7 +150,7 @@ test(
     await begin(s, { orders: { ordered: true }, carts: {} });
     const shop = applicationOf(s, 'default', 'orders', 'carts.web.>');
     const [stock, orders, carts] = [shop.bucket('default'), shop.bucket('orders'), shop.bucket('carts')];
-    const { clock } = s.client.life;
+    const { clock } = s.client.process;
     const random = s.world.fork();
     await s.wait(stock.put('lamp', 8));
     const sell = async (id: number): Promise<number> => {
@@ -174,10 +174,10 @@ test(
     const ids = Array.from({ length: 10 }, (_, id) => id);
     const selling = Promise.all([...ids, ...ids].map(sell));
     for (const shard of s.map.shards) {
-      await s.run(randomBetween(random, 0, 800));
+      await s.runFor(randomBetween(random, 0, 800));
       const leader = s.cluster.leaderOf(shard.id);
       leader?.crash(false);
-      await s.run(1000);
+      await s.runFor(1000);
       leader?.start();
     }
     const results = await s.wait(selling);

@@ -32,8 +32,8 @@ const put = (s: ClusterScenario, key: string, value: string, client = s.client.r
   s.wait(outcomeOf(client.put(name, key, value)));
 
 async function order(s: ClusterScenario, request: ManagerRequest): Promise<void> {
-  await s.ask(request);
-  await s.run(2000);
+  await s.manage(request);
+  await s.runFor(2000);
 }
 
 async function addUniqueIndex(s: ClusterScenario, index: string): Promise<void> {
@@ -43,8 +43,8 @@ async function addUniqueIndex(s: ClusterScenario, index: string): Promise<void> 
 
 async function connect(s: ClusterScenario, name = 'c2'): Promise<RingraftClient> {
   const { world, cluster } = s;
-  const parts = { world, network: cluster.network, name, number: 2, timeoutMs: 20_000, nextStamp: () => 0 };
-  const client = new ScenarioClient(parts);
+  const deps = { world, network: cluster.network, name, clientNumber: 2, timeoutMs: 20_000, nextStamp: () => 0 };
+  const client = new ScenarioClient(deps);
   await s.wait(client.connect());
   return client.raw;
 }
@@ -59,12 +59,12 @@ type Counts = { readonly commands: number; readonly lookUps: number; readonly re
 /** Counts the requests to all nodes during the work, until its transactions have finished. */
 async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise<Counts> {
   const count = async (): Promise<Counts> => {
-    await s.run(200);
+    await s.runFor(200);
     const all = await s.wait(Promise.all(s.cluster.founders.map(({ id }) => s.client.raw.nodeStatus(id))));
     const sum = (counter: string): number => all.reduce((total, { counters }) => total + (counters[counter] ?? 0), 0);
     return { commands: sum('puts'), lookUps: sum('scans'), reads: sum('gets') };
   };
-  await s.run(2000);
+  await s.runFor(2000);
   const before = await count();
   await work();
   const { commands, lookUps, reads } = await count();
@@ -96,7 +96,7 @@ async function asRelease02<T>(work: () => Promise<T>): Promise<T> {
 test(
   'concurrent writes share their look-up, and a put that keeps its value stays one command',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await addUniqueIndex(s, 'email');
     await putNewValues(s, 'first');
     const putAll = (phone: number) =>
@@ -120,7 +120,7 @@ for (const level of [levelFor('valueFiles'), levelFor('entryQueries')]) {
     `of concurrent writes with one value one succeeds, beside old duplicates, at feature level ${level}`,
     clusterScenario(options, async (t, s) => {
       for (const node of s.cluster.founders) node.highestLevel = level;
-      await s.begin();
+      await s.start();
       await s.wait(Promise.all(numbers(50).map((at) => s.client.raw.put(name, `old${at}`, user(0)))));
       await addUniqueIndex(s, 'email');
       t.is(s.map.level, level);
@@ -146,7 +146,7 @@ for (const level of [levelFor('valueFiles'), levelFor('entryQueries')]) {
 test.serial(
   'a client whose map lacks the newest unique index gets no duplicate into it',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     await addUniqueIndex(s, 'email');
     await put(s, 'anna', JSON.stringify({ email: 'a', phone: 1, nick: 1, badge: 1 }));
     const stale = await connect(s);
@@ -167,9 +167,9 @@ test.serial(
 test.serial(
   'a list of more than 256 elements is refused by name, also where it was there before the index',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
-    const { raw: client, life } = s.client;
-    const waiter = { clock: life.clock, signal: new AbortController().signal, timeoutMs: 20_000 };
+    await s.start();
+    const { raw: client, process } = s.client;
+    const waiter = { clock: process.clock, signal: new AbortController().signal, timeoutMs: 20_000 };
     const makeUnique = () =>
       s.wait(outcomeOf(createUniqueIndex(client, { name, index: 'email', on: '$.email' }, waiter)));
     await put(s, 'full', user(numbers(256)));
@@ -198,7 +198,7 @@ test.serial(
 test.serial(
   'a key with an overlong list keeps it, or a part of it, in writes that add other values',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw: client } = s.client;
     const list = numbers(300);
     await put(s, 'long', user(list, 1));
@@ -226,7 +226,7 @@ test.serial(
 test(
   'a put that keeps its values is not overtaken by the next operation on its key',
   clusterScenario(options, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw: client } = s.client;
     await addUniqueIndex(s, 'email');
     await putNewValues(s, 'a');

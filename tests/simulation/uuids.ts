@@ -3,14 +3,14 @@ import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import type { Undo } from './patching.js';
 
-function useUuids(randomUUID: typeof crypto.randomUUID): void {
+function replaceRandomUuid(randomUUID: typeof crypto.randomUUID): void {
   Object.assign(crypto, { randomUUID });
   syncBuiltinESMExports();
 }
 
-export function countUuids(): Undo {
+export function useSequentialUuids(): Undo {
   const { randomUUID } = crypto;
   let count = 0;
-  useUuids(() => `00000000-0000-4000-8000-${String(++count).padStart(12, '0')}`);
-  return () => useUuids(randomUUID);
+  replaceRandomUuid(() => `00000000-0000-4000-8000-${String(++count).padStart(12, '0')}`);
+  return () => replaceRandomUuid(randomUUID);
 }

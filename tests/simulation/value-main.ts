@@ -4,7 +4,7 @@ import { messageOf } from '../../src/base/index.js';
 import { parseCount } from '../../src/base/text/index.js';
 import { loadCompression } from '../../src/storage/value-files/index.js';
 import { startProgress } from '../../src/tools/terminal/index.js';
-import { noValueCounts, runValueSeed } from './value-simulation.js';
+import { runValueSeed, zeroValueCounts } from './value-simulation.js';
 
 const usage = `npm run sim:values -- [--seeds 1000] [--from 1]
 
@@ -23,7 +23,7 @@ async function main(): Promise<boolean> {
   if (values.help === true) return process.stdout.write(usage);
   const [seeds, from] = [parseCount(values.seeds, '--seeds', 1), parseCount(values.from, '--from', 0)];
   const compression = await loadCompression();
-  const sums = { ...noValueCounts };
+  const sums = { ...zeroValueCounts };
   const progress = startProgress({ err: process.stderr }, 'simulating', seeds, 'seeds');
   let failures = 0;
   for (let seed = from; seed < from + seeds; seed++) {
@@ -40,7 +40,7 @@ async function main(): Promise<boolean> {
 }
 
 main().then(
-  (isWell) => process.exit(isWell ? 0 : 1),
+  (hasPassed) => process.exit(hasPassed ? 0 : 1),
   (error: unknown) => {
     process.stderr.write(`sim:values: ${messageOf(error)}\n`);
     process.exit(2);

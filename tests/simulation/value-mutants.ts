@@ -3,33 +3,33 @@
  * restores it.
  */
 import type { EngineBatch } from '../../src/storage/engine/index.js';
-import { Appender } from '../../src/storage/value-files/appender.js';
+import { ValueFileAppender } from '../../src/storage/value-files/appender.js';
 import { FileTable } from '../../src/storage/value-files/file-table.js';
-import { recordKey } from '../../src/storage/value-files/format.js';
-import { Mover, type MoverParts } from '../../src/storage/value-files/mover.js';
+import { fileRecordKey } from '../../src/storage/value-files/format.js';
+import { type MoverDeps, ValueMover } from '../../src/storage/value-files/mover.js';
 import { ValueBatch } from '../../src/storage/value-files/value-batch.js';
 import { type Undo, undoable } from './patching.js';
 
 /** A file is deleted before the batches that emptied it are durable. */
 const spaceTakenTooEarly = (): Undo =>
-  undoable([Mover], () => {
-    const { empty } = Mover.prototype;
-    Mover.prototype.empty = function (file, rest) {
-      const parts = this['parts'];
+  undoable([ValueMover], () => {
+    const { collectFile } = ValueMover.prototype;
+    ValueMover.prototype.collectFile = function (file, backOff) {
+      const deps = this['deps'];
       const batch = (): EngineBatch => {
-        const inner = parts.tree.batch();
-        const write = inner.write.bind(inner);
-        return Object.assign(inner, { write: (_: boolean, callback: () => void) => write(false, callback) });
+        const innerBatch = deps.tree.batch();
+        const write = innerBatch.write.bind(innerBatch);
+        return Object.assign(innerBatch, { write: (_: boolean, callback: () => void) => write(false, callback) });
       };
-      return empty.call(new Mover({ ...parts, tree: { ...parts.tree, batch } }), file, rest);
+      return collectFile.call(new ValueMover({ ...deps, tree: { ...deps.tree, batch } }), file, backOff);
     };
   });
 
 /** The tree gets the pointer before the value is durable. */
 const pointerBeforeValue = (): Undo =>
-  undoable([Appender], () => {
-    Appender.prototype['write'] = (handle, pieces, offset) => {
-      handle.writeDurably([Buffer.concat(pieces)], offset, () => {});
+  undoable([ValueFileAppender], () => {
+    ValueFileAppender.prototype['write'] = (handle, chunks, offset) => {
+      handle.writeDurably([Buffer.concat(chunks)], offset, () => {});
       return Promise.resolve();
     };
   });
@@ -41,34 +41,34 @@ const spaceTakenUnderReaders = (): Undo =>
 
 /** A file is deleted because none of its samples is live. */
 const estimateTrusted = (): Undo =>
-  undoable([Mover], () => {
-    const { empty } = Mover.prototype;
-    Mover.prototype.empty = async function (file, rest) {
-      const { tree, table, fresh, lasting } = this['parts'];
-      if (file.bytes === 0 || file.liveBytes > 0 || fresh.isWriting(file) || lasting.isWriting(file))
-        return empty.call(this, file, rest);
+  undoable([ValueMover], () => {
+    const { collectFile } = ValueMover.prototype;
+    ValueMover.prototype.collectFile = async function (file, backOff) {
+      const { tree, fileTable, userAppender, gcAppender } = this['deps'];
+      if (file.bytes === 0 || file.liveBytes > 0 || userAppender.isWriting(file) || gcAppender.isWriting(file))
+        return collectFile.call(this, file, backOff);
       const batch = tree.batch();
-      batch.delete(recordKey(file.number));
+      batch.delete(fileRecordKey(file.number));
       await new Promise((resolve) => batch.write(true, resolve));
-      table.release(file);
+      fileTable.release(file);
     };
   });
 
 /** Garbage collection moves values concurrently with user batches, not between them. */
 const moveUndoesWrite = (): Undo =>
-  undoable([Mover], () => {
-    const move = Mover.prototype['move'];
-    Mover.prototype['move'] = function (...rest) {
-      const line: MoverParts['line'] = Object.create(this['parts'].line);
-      line.take = (write) => write();
-      return move.apply(new Mover({ ...this['parts'], line }), rest);
+  undoable([ValueMover], () => {
+    const move = ValueMover.prototype['moveSlice'];
+    ValueMover.prototype['moveSlice'] = function (...args) {
+      const writeQueue: MoverDeps['writeQueue'] = Object.create(this['deps'].writeQueue);
+      writeQueue.enqueueAsync = (write) => write();
+      return move.apply(new ValueMover({ ...this['deps'], writeQueue }), args);
     };
   });
 
 /** A pointer is put last in its batch, even if its key was written again. */
 const pointerUndoesDelete = (): Undo =>
   undoable([ValueBatch], () => {
-    ValueBatch.prototype['noteChange'] = function () {
+    ValueBatch.prototype['trackChange'] = function () {
       this['mayMakeGarbage'] = true;
       return true;
     };

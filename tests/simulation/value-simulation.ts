@@ -11,22 +11,22 @@ import { isDiskFullError, messageOf, pause } from '../../src/base/index.js';
 import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
 import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
-import { lookUp } from '../../src/storage/value-files/tree-reads.js';
+import { getManyFromTree } from '../../src/storage/value-files/tree-reads.js';
 import { memoryEngine } from '../support/memory-engine.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { Violation } from './checks.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import { ValueDisk, valueDirectory } from './value-disk.js';
-import { World } from './world.js';
+import { SimWorld } from './world.js';
 
-type State = ReadonlyMap<string, Buffer>;
+type EngineState = ReadonlyMap<string, Buffer>;
 
 const range = { gte: Buffer.from('d'), lt: Buffer.from('e') };
 const rules = { ranges: [range], isInRanges: (key: Buffer) => key[0] === 0x64, hasChecksum: () => true };
 const uniqueBytes = 12;
 const faultsEndMs = 1500;
 /** Longer than a file's backoff after a failure. */
-const restMs = 130_000;
+const idlePhaseMs = 130_000;
 /** The maximum overhead of a value in a file: its directory entry, and the header of a chunk of its own. */
 const overheadBytes = 28;
 
@@ -34,36 +34,36 @@ const checksumOf = (key: Buffer, value: Buffer): number => crc32(value.subarray(
 const isIntact = (key: Buffer, value: Buffer): boolean =>
   checksumOf(key, value) === value.readUInt32BE(value.length - 4);
 
-export const noValueCounts = { batches: 0, reads: 0, crashes: 0, torn: 0, flips: 0, removed: 0, movedBytes: 0 };
+export const zeroValueCounts = { batches: 0, reads: 0, crashes: 0, torn: 0, flips: 0, removed: 0, movedBytes: 0 };
 export type ValueRun = {
   readonly failure: { readonly check: string; readonly message: string } | undefined;
-  readonly counts: typeof noValueCounts;
+  readonly counts: typeof zeroValueCounts;
 };
 
 class ValueSimulation {
-  readonly counts = { ...noValueCounts };
-  private life: Life | undefined;
+  readonly counts = { ...zeroValueCounts };
+  private process: SimProcess | undefined;
   private engine: SeparatingEngine | undefined;
-  private readonly tree = memoryEngine((action) => this.life?.schedule(0.02 + this.world.fraction(), action));
+  private readonly tree = memoryEngine((action) => this.process?.schedule(0.02 + this.world.fraction(), action));
   readonly disk: ValueDisk;
   private readonly limits: ValueLimits;
   private readonly keys: readonly string[];
   /** The state after each submitted batch. The first is durable. */
-  private states: State[] = [new Map()];
+  private states: EngineState[] = [new Map()];
   /** The position of the last acknowledged state. */
-  private told = 0;
+  private acknowledgedIndex = 0;
   /** Values with a flipped bit. */
-  private readonly flipped = new Set<string>();
+  private readonly flippedValues = new Set<string>();
   /** Every written value, with the forms in which a file may store it. */
   private readonly storedForms: (readonly [value: Buffer, stored: Buffer])[] = [];
-  private isResting = false;
-  private users = 0;
+  private isIdlePhase = false;
+  private activeTasks = 0;
 
   constructor(
-    private readonly world: World,
+    private readonly world: SimWorld,
     private readonly compression: Compression,
   ) {
-    this.disk = new ValueDisk(world, (delayMs, action) => this.life?.schedule(delayMs, action));
+    this.disk = new ValueDisk(world, (delayMs, action) => this.process?.schedule(delayMs, action));
     const fileBytes = world.pick([1000, 4000]);
     this.limits = {
       minValueBytes: 200,
@@ -74,46 +74,47 @@ class ValueSimulation {
       maxFileBytes: 2 * fileBytes,
       slackBytes: fileBytes,
       sliceBytes: world.pick([300, 2000]),
-      minSurveyRestMs: world.pick([5, 100]),
+      minSurveyPauseMs: world.pick([5, 100]),
     };
-    this.keys = Array.from({ length: world.pick([4, 30, 120]) }, (_, at) => `d${at}`);
+    this.keys = Array.from({ length: world.pick([4, 30, 120]) }, (_, index) => `d${index}`);
   }
 
   async run(): Promise<void> {
     const { world } = this;
     this.boot();
-    for (let left = world.between(0, 8); left > 0; left--) world.at(world.between(1, faultsEndMs), () => this.fault());
+    for (let remaining = world.between(0, 8); remaining > 0; remaining--)
+      world.schedule(world.between(1, faultsEndMs), () => this.injectFault());
     await world.runUntil(faultsEndMs + 300);
-    this.isResting = true;
-    await world.runUntil(world.nowMs + restMs);
+    this.isIdlePhase = true;
+    await world.runUntil(world.nowMs + idlePhaseMs);
     const { engine } = this;
-    if (engine === undefined || this.users > 0) throw new Violation('liveness', 'somebody waits for ever');
+    if (engine === undefined || this.activeTasks > 0) throw new Violation('liveness', 'somebody waits for ever');
     this.checkSpace();
     let isClosed = false;
-    this.use(async () => {
+    this.spawn(async () => {
       await this.checkAll(engine);
       await engine.close();
       isClosed = true;
     });
-    await world.runUntil(world.nowMs + restMs);
-    this.counts.movedBytes += engine.apart.figures().movedBytes;
+    await world.runUntil(world.nowMs + idlePhaseMs);
+    this.counts.movedBytes += engine.separatedValues.metrics().movedBytes;
     if (!isClosed || this.disk.openHandles > 0) throw new Violation('liveness', 'the engine does not close its files');
   }
 
-  private use(work: () => Promise<void>): void {
-    this.users++;
+  private spawn(work: () => Promise<void>): void {
+    this.activeTasks++;
     work().then(
-      () => this.users--,
+      () => this.activeTasks--,
       (error) => this.world.fail(error),
     );
   }
 
   private boot(): void {
     const { world, tree, disk, limits, compression } = this;
-    const life = new Life('node', world, { rate: 1, wallOffsetMs: 0 });
-    this.life = life;
-    const surroundings = {
-      clock: life.clock,
+    const process = new SimProcess('node', world, { rate: 1, wallOffsetMs: 0 });
+    this.process = process;
+    const environment = {
+      clock: process.clock,
       logger: silentLogger,
       maySeparate: () => true,
       hasSpaceFor: () => true,
@@ -126,74 +127,75 @@ class ValueSimulation {
       compression,
       rules,
       directory: valueDirectory,
-      ...surroundings,
+      ...environment,
     });
-    this.use(async () => {
+    this.spawn(async () => {
       await engine.open();
-      const [problem] = await engine.apart.check();
+      const [problem] = await engine.separatedValues.findDamagedFiles();
       if (problem !== undefined) throw new Violation('prefix', problem);
       await this.checkAll(engine);
       this.engine = engine;
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       for (const work of [this.write, this.lookUp, this.iterate]) {
-        this.use(async () => {
-          while (!this.isResting) await work.call(this, engine, life);
+        this.spawn(async () => {
+          while (!this.isIdlePhase) await work.call(this, engine, process);
         });
       }
     });
   }
 
-  private fault(): void {
+  private injectFault(): void {
     const { world, disk } = this;
     const kind = world.pick(['kill', 'power', 'power', 'flip', 'full'] as const);
-    if (kind === 'flip') this.flip();
+    if (kind === 'flip') this.flipBit();
     else if (kind !== 'full') this.crash(kind === 'power');
     else {
       disk.isFull = true;
-      world.at(world.between(1, 50), () => {
+      world.schedule(world.between(1, 50), () => {
         disk.isFull = false;
       });
     }
   }
 
-  private crash(isPower: boolean): void {
-    if (this.life === undefined) return;
+  private crash(isPowerLoss: boolean): void {
+    if (this.process === undefined) return;
     this.counts.crashes++;
-    this.counts.movedBytes += this.engine?.apart.figures().movedBytes ?? 0;
-    this.life.end();
-    this.life = undefined;
+    this.counts.movedBytes += this.engine?.separatedValues.metrics().movedBytes ?? 0;
+    this.process.end();
+    this.process = undefined;
     this.engine = undefined;
-    this.users = 0;
+    this.activeTasks = 0;
     this.disk.crash();
-    this.tree.crash(isPower ? this.world.between(0, 4) : Number.POSITIVE_INFINITY);
-    this.world.at(5, () => this.boot());
+    this.tree.crash(isPowerLoss ? this.world.between(0, 4) : Number.POSITIVE_INFINITY);
+    this.world.schedule(5, () => this.boot());
   }
 
   /** Flips a bit anywhere in a file: in a live or dead value, or in a chunk header. */
-  private flip(): void {
+  private flipBit(): void {
     const { world, disk } = this;
     const files = [...disk.inodes].filter(([, { bytes }]) => bytes.length > 0);
     if (files.length === 0) return;
     const [, { bytes }] = world.pick(files);
-    const at = world.between(0, bytes.length - 1);
+    const offset = world.between(0, bytes.length - 1);
     // Each value begins with bytes that no other has, compressed or not.
     for (const [value, stored] of this.storedForms) {
-      const start = bytes.lastIndexOf(stored.subarray(0, uniqueBytes), at);
-      if (start >= 0 && at < start + stored.length) this.flipped.add(value.toString('latin1'));
+      const start = bytes.lastIndexOf(stored.subarray(0, uniqueBytes), offset);
+      if (start >= 0 && offset < start + stored.length) this.flippedValues.add(value.toString('latin1'));
     }
-    bytes[at] = (bytes[at] as number) ^ (1 << world.between(0, 7));
+    bytes[offset] = (bytes[offset] as number) ^ (1 << world.between(0, 7));
     this.counts.flips++;
   }
 
   private isFlipped(value: Buffer | undefined): boolean {
-    return this.flipped.size > 0 && value !== undefined && this.flipped.has(value.toString('latin1'));
+    return this.flippedValues.size > 0 && value !== undefined && this.flippedValues.has(value.toString('latin1'));
   }
 
   private valueFor(key: Buffer): Buffer {
     const { world } = this;
     const value = Buffer.alloc(world.pick([20, 100, 150, 400, 900]));
     const isText = world.chance(0.3);
-    for (let at = 1; at < value.length; at++) value[at] = isText && at > 12 ? at % 7 : world.between(0, 255);
+    for (let offset = 1; offset < value.length; offset++)
+      value[offset] = isText && offset > 12 ? offset % 7 : world.between(0, 255);
     value.writeUInt32BE(checksumOf(key, value), value.length - 4);
     const copy = Buffer.from(value);
     this.storedForms.push([copy, copy]);
@@ -201,12 +203,12 @@ class ValueSimulation {
     return value;
   }
 
-  private async write(engine: Engine, life: Life): Promise<void> {
+  private async write(engine: Engine, process: SimProcess): Promise<void> {
     const { world } = this;
-    await pause(life.clock, world.pick([0, 1, 20]));
+    await pause(process.clock, world.pick([0, 1, 20]));
     const batch = engine.batch();
     const state = new Map(this.states.at(-1));
-    for (let left = world.between(1, 6); left > 0; left--) {
+    for (let remaining = world.between(1, 6); remaining > 0; remaining--) {
       const name = world.pick(this.keys);
       const key = Buffer.from(name);
       if (world.chance(0.15)) {
@@ -231,65 +233,65 @@ class ValueSimulation {
     }
     this.counts.batches++;
     if (sync) this.states = [state];
-    this.told = this.states.length - 1;
+    this.acknowledgedIndex = this.states.length - 1;
   }
 
   /** Whether the engine may show this for what was written. */
-  private isShown(name: string, shown: Buffer | undefined, written: Buffer | undefined): boolean {
-    if (shown === undefined || written === undefined) return shown === written;
-    return shown.equals(written) || (this.isFlipped(written) && !isIntact(Buffer.from(name), shown));
+  private isValidRead(name: string, actual: Buffer | undefined, written: Buffer | undefined): boolean {
+    if (actual === undefined || written === undefined) return actual === written;
+    return actual.equals(written) || (this.isFlipped(written) && !isIntact(Buffer.from(name), actual));
   }
 
-  private async lookUp(engine: Engine, life: Life): Promise<void> {
-    await pause(life.clock, this.world.between(0, 10));
+  private async lookUp(engine: Engine, process: SimProcess): Promise<void> {
+    await pause(process.clock, this.world.between(0, 10));
     const name = this.world.pick(this.keys);
-    const written = this.states.slice(this.told).map((state) => state.get(name));
+    const written = this.states.slice(this.acknowledgedIndex).map((state) => state.get(name));
     this.counts.reads++;
     try {
-      const [shown] = await lookUp(engine, [Buffer.from(name)]);
-      if (!written.some((value) => this.isShown(name, shown, value))) throw new Error('it is another value');
+      const [actual] = await getManyFromTree(engine, [Buffer.from(name)]);
+      if (!written.some((value) => this.isValidRead(name, actual, value))) throw new Error('it is another value');
     } catch (error) {
       const isDamage = messageOf(error).startsWith('Corruption') && written.some((value) => this.isFlipped(value));
       if (!isDamage) throw new Violation('value', `${name}: ${messageOf(error)}`);
     }
   }
 
-  private async iterate(engine: Engine, life: Life): Promise<void> {
-    await pause(life.clock, this.world.between(0, 100));
-    const states = this.states.slice(this.told);
-    const pairs = await this.pairsOf(engine, () => pause(life.clock, this.world.pick([0, 0, 5, 100])));
-    if (!states.some((state) => this.isState(pairs, state)))
+  private async iterate(engine: Engine, process: SimProcess): Promise<void> {
+    await pause(process.clock, this.world.between(0, 100));
+    const states = this.states.slice(this.acknowledgedIndex);
+    const pairs = await this.pairsOf(engine, () => pause(process.clock, this.world.pick([0, 0, 5, 100])));
+    if (!states.some((state) => this.matchesState(pairs, state)))
       throw new Violation('value', 'an iterator shows what never was');
   }
 
-  private async pairsOf(engine: Engine, rest: () => Promise<void>): Promise<readonly EnginePair[]> {
+  private async pairsOf(engine: Engine, pauseBetweenPages: () => Promise<void>): Promise<readonly EnginePair[]> {
     const iterator = engine.iterate(range);
     const pairs: EnginePair[] = [];
     for (;;) {
-      await rest();
-      const some = await new Promise<readonly EnginePair[]>((resolve, reject) =>
+      await pauseBetweenPages();
+      const pagePairs = await new Promise<readonly EnginePair[]>((resolve, reject) =>
         iterator.next(this.world.between(1, 40), (error, page) => (error ? reject(error) : resolve(page))),
       );
-      if (some.length === 0) break;
-      for (const pair of some) pairs.push(pair);
+      if (pagePairs.length === 0) break;
+      for (const pair of pagePairs) pairs.push(pair);
     }
     iterator.close();
     this.counts.reads += pairs.length;
     return pairs;
   }
 
-  private isState(pairs: readonly EnginePair[], state: State): boolean {
-    const isRight = ([key, shown]: EnginePair): boolean => this.isShown(`${key}`, shown, state.get(`${key}`));
-    return pairs.length === state.size && pairs.every(isRight);
+  private matchesState(pairs: readonly EnginePair[], state: EngineState): boolean {
+    const isValidPair = ([key, actual]: EnginePair): boolean => this.isValidRead(`${key}`, actual, state.get(`${key}`));
+    return pairs.length === state.size && pairs.every(isValidPair);
   }
 
   /** Checks the whole engine, and continues from the state that it finds. */
   private async checkAll(engine: Engine): Promise<void> {
     const pairs = await this.pairsOf(engine, () => Promise.resolve());
-    const state = this.states.findLast((one) => this.isState(pairs, one));
+    const state = this.states.findLast((candidate) => this.matchesState(pairs, candidate));
     if (state === undefined) throw new Violation('prefix', 'the engine is as after none of its batches');
     this.states = [state];
-    this.told = 0;
+    this.acknowledgedIndex = 0;
   }
 
   private checkSpace(): void {
@@ -304,7 +306,7 @@ class ValueSimulation {
 }
 
 export async function runValueSeed(seed: number, compression: Compression): Promise<ValueRun> {
-  const simulation = new ValueSimulation(new World(seed), compression);
+  const simulation = new ValueSimulation(new SimWorld(seed), compression);
   const failure = await simulation.run().then(
     () => undefined,
     (error: unknown) => ({

@@ -8,9 +8,9 @@ import { newestFeatureLevel } from '../../src/base/index.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import { scenarioSeeds } from './scenario-seeds.js';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 import type { SimNode } from './sim-node.js';
-import { everything, programAt } from './watch-cuts.js';
+import { programAt, wholeBucketWatch } from './watch-cuts.js';
 
 const boundMs = 3000;
 const never = Number.POSITIVE_INFINITY;
@@ -25,11 +25,11 @@ type Fault = {
   readonly cutOff?: readonly Role[];
 };
 
-const oneWay = (s: Scenario, from: SimNode, to: SimNode): void => s.network.cut(from.id, to.id, never);
+const oneWay = (s: Scenario, from: SimNode, to: SimNode): void => s.network.cutLink(from.id, to.id, never);
 
 const faults: Readonly<Record<string, Fault>> = {
-  'the leader and a follower are cut': { begin: (s, { leader, one }) => s.cut([leader.id], [one.id]) },
-  'two followers are cut': { begin: (s, { one, other }) => s.cut([one.id], [other.id]) },
+  'the leader and a follower are cut': { begin: (s, { leader, one }) => s.partition([leader.id], [one.id]) },
+  'two followers are cut': { begin: (s, { one, other }) => s.partition([one.id], [other.id]) },
   'a follower does not hear the leader': { begin: (s, { leader, one }) => oneWay(s, leader, one) },
   'the leader does not hear a follower': { begin: (s, { leader, one }) => oneWay(s, one, leader) },
   'a follower is isolated': { begin: (s, { one }) => s.isolate([one.id]), cutOff: ['one'] },
@@ -48,18 +48,18 @@ const faults: Readonly<Record<string, Fault>> = {
   },
   'the deposed leader hears a follower, but not its successor': {
     begin: (s, { leader, one, other }) => {
-      s.cut([leader.id], [one.id]);
+      s.partition([leader.id], [one.id]);
       oneWay(s, leader, other);
     },
     cutOff: ['leader'],
   },
-  'the leader is paused': { begin: (_, { leader }) => leader.life?.pause() },
-  'a follower is paused': { begin: (_, { one }) => one.life?.pause() },
+  'the leader is paused': { begin: (_, { leader }) => leader.process?.pause() },
+  'a follower is paused': { begin: (_, { one }) => one.process?.pause() },
   'the leader is killed': { begin: (_, { leader }) => leader.crash(false) },
 };
 
 async function serveAll(s: Scenario): Promise<void> {
-  for (const node of s.nodes) await serve(s, node);
+  for (const node of s.nodes) await startNodeServices(s, node);
 }
 
 for (const [name, { begin, cutOff }] of Object.entries(faults)) {
@@ -81,7 +81,7 @@ for (const [name, { begin, cutOff }] of Object.entries(faults)) {
         const lost = programs.flatMap(({ copies, isCutOff }) => (isCutOff ? copies : []));
         const served = all.filter((copy) => !lost.includes(copy));
         await s.wait(Promise.all(all.map(({ ready }) => ready)));
-        await s.run(2000 + 170 * s.seed);
+        await s.runFor(2000 + 170 * s.seed);
         const write = async (key: string, value: string, copies: typeof all): Promise<void> => {
           await s.client.raw.put(scenarioBucket, key, value);
           const writtenMs = s.world.nowMs;
@@ -89,28 +89,28 @@ for (const [name, { begin, cutOff }] of Object.entries(faults)) {
             const late = copies.filter((copy) => copy.get(key)?.value !== value).length;
             t.is(late, 0, `seed ${s.seed}: copies without ${key} = ${value}, written at ${writtenMs}`);
           };
-          s.world.at(boundMs, look);
+          s.world.schedule(boundMs, look);
         };
 
         begin(s, roles);
         const written = Promise.all(keys.map((key) => write(key, 'during', served)));
-        await s.run(boundMs);
+        await s.runFor(boundMs);
         for (let ms = 0; ms < 4000; ms += 50) {
           t.false(
             lost.some(({ isCurrent }) => isCurrent),
             `seed ${s.seed}: current, ${boundMs + ms} ms after the cut`,
           );
-          await s.run(50);
+          await s.runFor(50);
         }
         await s.wait(written);
-        await s.run(boundMs);
+        await s.runFor(boundMs);
         t.true(
           served.every(({ isCurrent }) => isCurrent),
           `seed ${s.seed}: not current though a path exists`,
         );
 
-        s.mend();
-        for (const node of s.nodes) node.life?.resume();
+        s.healPartitions();
+        for (const node of s.nodes) node.process?.resume();
         const isWhole = (copy: (typeof all)[number]) => keys.every((key) => copy.get(key)?.value === 'during');
         await s.until(() => all.every((copy) => copy.isCurrent && isWhole(copy)), boundMs, 'all copies are current');
       }),
@@ -126,16 +126,16 @@ test(
     const { watcher } = programAt(s, other.id);
     const keys = s.shardIds.flatMap((shardId) => [0, 1, 2, 3].map((number) => s.keyOf(shardId, number)));
     const readers = keys.map((key) =>
-      watcher.read({ ...everything, prefix: Buffer.from(key), isExact: true }, undefined),
+      watcher.openReader({ ...wholeBucketWatch, prefix: Buffer.from(key), isExact: true }, undefined),
     );
     await s.wait(Promise.all(readers.map((reader) => reader.next())));
     const emptyPages = new Set<string>();
     const heard = readers.map(async (reader, at) => {
       while ((await reader.next()).changes.length === 0) emptyPages.add(keys[at] as string);
     });
-    await s.run(1000);
-    s.cut([s.leader().id], [one.id]);
-    await s.run(4000);
+    await s.runFor(1000);
+    s.partition([s.leader().id], [one.id]);
+    await s.runFor(4000);
     const ledByOther = s.shardIds.find((shardId) => s.leader(shardId) === other) ?? s.shard;
     t.false([0, 1, 2, 3].some((number) => emptyPages.has(s.keyOf(ledByOther, number))));
     await s.wait(Promise.all(keys.map((key) => s.client.put(key, 'changed'))));
@@ -150,25 +150,25 @@ test(
     const [one, other] = s.followers() as [SimNode, SimNode];
     const { replicas } = programAt(s, other.id);
     const early = replicas(6);
-    await s.run(1000);
+    await s.runFor(1000);
     let round = 0;
     const busy = (): void => {
       for (const shardId of s.shardIds)
         s.client.raw.put(scenarioBucket, s.keyOf(shardId, 1), `${round}`).catch(() => {});
-      if (++round < 300) s.world.at(20, busy);
+      if (++round < 300) s.world.schedule(20, busy);
     };
     busy();
-    s.cut([s.leader().id], [one.id]);
+    s.partition([s.leader().id], [one.id]);
     const late = replicas(6);
     await s.wait(Promise.all(s.shardIds.map((shardId) => s.client.put(s.keyOf(shardId), 'changed'))));
-    await s.run(boundMs);
+    await s.runFor(boundMs);
     for (const copy of [...early, ...late]) {
       t.deepEqual(
         s.shardIds.map((shardId) => copy.get(s.keyOf(shardId))?.value),
         Array(3).fill('changed'),
       );
     }
-    await s.run(4000);
+    await s.runFor(4000);
   }),
 );
 
@@ -178,7 +178,7 @@ test(
     await serveAll(s);
     const lonely = s.follower();
     const { bus } = programAt(s, lonely.id);
-    const ask = (node: string, body: object): Promise<Record<string, unknown>> =>
+    const sendRequest = (node: string, body: object): Promise<Record<string, unknown>> =>
       s.wait(
         new Promise((resolve) => {
           const replyTo = bus.newInbox();
@@ -188,19 +188,19 @@ test(
         }),
         boundMs,
       );
-    const first = await ask(lonely.id, {});
+    const first = await sendRequest(lonely.id, {});
     s.isolate([lonely.id]);
-    const { since, otherNodes, ...givenUp } = await ask(lonely.id, { since: first.since });
+    const { since, otherNodes, ...givenUp } = await sendRequest(lonely.id, { since: first.since });
     t.deepEqual(givenUp, { events: [], caughtUp: false, noLeader: true });
     t.deepEqual(
       (otherNodes as string[]).toSorted(),
       s.nodes.filter((node) => node !== lonely).map(({ id }) => id),
     );
     const askedMs = s.world.nowMs;
-    t.like(await ask(lonely.id, { since }), { noLeader: true });
+    t.like(await sendRequest(lonely.id, { since }), { noLeader: true });
     t.true(s.world.nowMs - askedMs >= 500);
-    s.mend();
-    t.like(await ask(s.leader().id, { since }), { events: [], caughtUp: true, noLeader: undefined });
+    s.healPartitions();
+    t.like(await sendRequest(s.leader().id, { since }), { events: [], caughtUp: true, noLeader: undefined });
   }),
 );
 
@@ -210,16 +210,16 @@ test(
     await serveAll(s);
     const holders = s.nodes.filter((node) => s.groupOf(node, s.shard) !== undefined).map(({ id }) => id);
     const outsider = s.nodes.find(({ id }) => !holders.includes(id)) as SimNode;
-    await s.run(2000);
+    await s.runFor(2000);
     const served = programAt(s, 'elsewhere', 'newest').replicas(12);
     const lost = programAt(s, outsider.id, 'newest').replicas(12);
     await s.wait(Promise.all([...served, ...lost].map(({ ready }) => ready)), 10_000);
-    s.cut([outsider.id], holders);
+    s.partition([outsider.id], holders);
     await s.wait(s.client.raw.put('newest', 'key', 'changed'));
-    await s.run(boundMs);
+    await s.runFor(boundMs);
     t.true(served.every((copy) => copy.get('key')?.value === 'changed'));
     t.false(lost.some(({ isCurrent }) => isCurrent));
-    s.mend();
+    s.healPartitions();
     await s.until(() => lost.every((copy) => copy.isCurrent && copy.has('key')), 2 * boundMs, 'all copies are current');
   }),
 );
@@ -229,15 +229,15 @@ test(
   scenario({ ...usual, shards: 3 }, async (t, s) => {
     await serveAll(s);
     const copies = programAt(s, 'elsewhere').replicas(10);
-    await s.run(5000);
+    await s.runFor(5000);
     let messages = 0;
-    s.network.watch = ({ lane }) => {
+    s.network.intercept = ({ lane }) => {
       if (lane === 'client') messages++;
       return true;
     };
     const seconds = 20;
     for (let ms = 0; ms < seconds * 1000; ms += 50) {
-      await s.run(50);
+      await s.runFor(50);
       t.true(copies.every(({ isCurrent }) => isCurrent));
       t.true(s.shardIds.every((shardId) => s.group(s.leader(shardId), shardId).raft.isQuiescent));
     }

@@ -7,10 +7,10 @@ test.serial(
   storeScenario({ grants: logins['an application'] }, async (t, s, { store, bus }) => {
     bus.responseGate = (payload, forward) => payload.includes('"waiting":') || forward();
     const replica = store.bucket('sharded').replica();
-    await s.run(3500);
+    await s.runFor(3500);
     for (let ms = 0; ms < 15_000; ms += 100) {
       t.true(replica.isCurrent, `after ${ms} ms`);
-      await s.run(100);
+      await s.runFor(100);
     }
   }),
 );

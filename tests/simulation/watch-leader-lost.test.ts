@@ -5,32 +5,39 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { wholeBucket } from '../../src/protocol/wire/index.js';
+import { normalizeBucket } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import { startScenarioService } from './scenario-service.js';
-import { type Serving, ServingWatches } from './serving-watches.js';
-import { pagesOf } from './watch-load.js';
+import { type NodeWatchService, WatchServices } from './serving-watches.js';
+import { pageFormatOf } from './watch-load.js';
 
 const shards = 12;
 const maxBehindMs = 2000;
-const watched = wholeBucket({ id: 1 as never, name: scenarioBucket });
+const watched = normalizeBucket({ id: 1 as never, name: scenarioBucket });
 
 /** Watches until the run ends. Returns the time at which each value first arrived. */
-function listen(s: Scenario, { watches }: Serving): ReadonlyMap<string, number> {
+function listen(s: Scenario, { watches }: NodeWatchService): ReadonlyMap<string, number> {
   const heardMs = new Map<string, number>();
   const selection = { prefix: Buffer.alloc(0), isExact: false };
-  const ask = async (since: string | undefined): Promise<void> => {
-    const question = { bucket: watched, selection, since, timeoutMs: 60_000, isFresh: false, pages: pagesOf(1000) };
-    const answer = await watches.answer(question);
-    for (const { value } of answer.events) {
+  const sendRequest = async (since: string | undefined): Promise<void> => {
+    const request = {
+      bucket: watched,
+      selection,
+      since,
+      timeoutMs: 60_000,
+      isFresh: false,
+      pageFormat: pageFormatOf(1000),
+    };
+    const response = await watches.watchOnce(request);
+    for (const { value } of response.events) {
       const text = String(value);
       if (!heardMs.has(text)) heardMs.set(text, s.world.nowMs);
     }
-    return ask(answer.since);
+    return sendRequest(response.since);
   };
-  ask(undefined).catch(() => {});
+  sendRequest(undefined).catch(() => {});
   return heardMs;
 }
 
@@ -39,13 +46,13 @@ test(
   scenario(
     { nodes: 5, replicas: 3, shards, level: newestFeatureLevel, timeoutMs: 30_000, seeds: [1, 2, 3, 4, 5, 6] },
     async (t, s) => {
-      const serving = new ServingWatches(s.world);
-      for (const node of s.nodes) serving.moveIn(node);
-      await s.run(500);
+      const serving = new WatchServices(s.world);
+      for (const node of s.nodes) serving.startOn(node);
+      await s.runFor(500);
       const lost = s.leader(s.shardIds[0]);
-      const listeners = serving.there.filter(({ id }) => id !== lost.id).map((one) => listen(s, one));
+      const listeners = serving.live.filter(({ id }) => id !== lost.id).map((one) => listen(s, one));
       t.is(listeners.length, 4);
-      await s.run(2000);
+      await s.runFor(2000);
       s.isolate([lost.id]);
       const acknowledgedMs = new Map<string, number>();
       const write = async (shard: (typeof s.shardIds)[number], round: number): Promise<void> => {
@@ -55,9 +62,9 @@ test(
       };
       for (let round = 0; round < 3; round++) {
         await s.wait(Promise.all(s.shardIds.map((shard) => write(shard, round))));
-        await s.run(1500);
+        await s.runFor(1500);
       }
-      await s.run(maxBehindMs);
+      await s.runFor(maxBehindMs);
       for (const [value, sinceMs] of acknowledgedMs) {
         // A newer value of the key may have come in its place.
         const [shard, round] = value.split(' ').map(Number) as [number, number];
@@ -75,20 +82,20 @@ test(
 test(
   'new watches that wait for a leader do not delay a new watch of a leaderless bucket',
   clusterScenario({ founders: 3, shards: 2, seeds: [1] }, async (t, s) => {
-    await s.begin();
-    await s.ask({ op: 'createBucket', name: 'carts', mode: 'leaderless' });
+    await s.start();
+    await s.manage({ op: 'createBucket', name: 'carts', mode: 'leaderless' });
     const service = await startScenarioService(s);
-    await s.run(2000);
+    await s.runFor(2000);
     s.isolate(['n1', 'user', 'watchers'], 0);
-    await s.run(5000);
-    const watchers = s.cluster.network.connect('watchers', s.client.life);
+    await s.runFor(5000);
+    const watchers = s.cluster.network.connect('watchers', s.client.process);
     for (let at = 0; at < 600; at++) {
       watchers.publish('client', 'kv.watch.default', Buffer.from('{}'), { replyTo: `_INBOX.${at}.1` });
     }
-    await s.run(3000);
+    await s.runFor(3000);
     const beganMs = s.world.nowMs;
     t.like(await service.json('kv.watch.carts', {}), { error: undefined, events: [] });
     t.true(s.world.nowMs - beganMs < 1000);
-    s.mend();
+    s.healPartitions();
   }),
 );

@@ -3,18 +3,18 @@
 import { Cohort } from '../../src/client/api/cohort.js';
 import { WatchedReplicas } from '../../src/node/leaderless/watching/watched-replicas.js';
 import { Backfill } from '../../src/node/watch/backfill.js';
-import { Cursor } from '../../src/node/watch/cursor.js';
+import { WatchCursor } from '../../src/node/watch/cursor.js';
 import { StreamReceiver } from '../../src/protocol/wire/index.js';
 import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.js';
-import { type Change, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
+import { ChangeRing, type ChangeRingEntry, StateMachine } from '../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 
 /** A response has the final token although more events remain (etcd#15220). */
 function progressBeforeEvents(): void {
-  const { told } = Cursor.prototype;
-  Cursor.prototype.told = function (isCaughtUp) {
-    if (this.reading !== undefined) this.startLive(this.reading.targets);
-    return told.call(this, isCaughtUp);
+  const { buildResult } = WatchCursor.prototype;
+  WatchCursor.prototype.buildResult = function (isCaughtUp) {
+    if (this.backfillProgress !== undefined) this.startLive(this.backfillProgress.targets);
+    return buildResult.call(this, isCaughtUp);
   };
 }
 
@@ -30,37 +30,39 @@ function deletionAtTheEdge(): void {
 function tokenFromTheScansEnd(): void {
   const readKeys = Backfill.prototype['readKeys'];
   Backfill.prototype['readKeys'] = async function () {
-    const isWhole = await readKeys.call(this);
+    const isComplete = await readKeys.call(this);
     const cursor = this['cursor'];
-    if (isWhole) for (const [at, { revision }] of cursor.shards.entries()) cursor.advance(at, revision);
-    return isWhole;
+    if (isComplete)
+      for (const [shardIndex, { revision }] of cursor.shards.entries()) cursor.advance(shardIndex, revision);
+    return isComplete;
   };
 }
 
 /** Expired keys are removed without an event. */
 function expiryWithoutRevision(): void {
-  KeyWriter.prototype.expire = function (this: KeyWriter, shard: ShardState, of) {
-    this.forget(shard, of);
+  KeyWriter.prototype.expire = function (this: KeyWriter, shard: ShardState, keyName) {
+    this.deleteRecord(shard, keyName);
     return 0;
   };
 }
 
 /** The revisions that a snapshot skipped are treated as having no changes. */
 function ringKeptOverSnapshot(): void {
-  const { since } = ChangeRing.prototype;
-  ChangeRing.prototype.since = function (this: ChangeRing, head, revision, ...wanted) {
-    let known: Iterable<Change> | undefined;
-    for (let from = revision; known === undefined; from++) known = since.call(this, head, from, ...wanted);
-    return known;
+  const { changesSince } = ChangeRing.prototype;
+  ChangeRing.prototype.changesSince = function (this: ChangeRing, head, revision, ...filterArgs) {
+    let changes: Iterable<ChangeRingEntry> | undefined;
+    for (let from = revision; changes === undefined; from++)
+      changes = changesSince.call(this, head, from, ...filterArgs);
+    return changes;
   };
 }
 
 /** Changes that a leaderless replica has forgotten are treated as never made. */
 function gapTakenForNothing(): void {
-  const { find } = WatchedReplicas.prototype;
-  WatchedReplicas.prototype.find = async function (this: WatchedReplicas, ...asked) {
-    const found = await find.call(this, ...asked);
-    return { ...found, shards: found.shards.map((shard) => ({ ...shard, isForgotten: false })) };
+  const { read } = WatchedReplicas.prototype;
+  WatchedReplicas.prototype.read = async function (this: WatchedReplicas, ...args) {
+    const result = await read.call(this, ...args);
+    return { ...result, shards: result.shards.map((shard) => ({ ...shard, isForgotten: false })) };
   };
 }
 
@@ -75,9 +77,9 @@ function streamGapIgnored(): void {
 
 /** A client does not compare the pages that it has received with the heartbeat's count. */
 function lostLastPageUnnoticed(): void {
-  const { hear } = Cohort.prototype;
-  Cohort.prototype.hear = function (this: Cohort<never>, node, waiting) {
-    hear.call(this, node, waiting);
+  const { onHeartbeat } = Cohort.prototype;
+  Cohort.prototype.onHeartbeat = function (this: Cohort<never>, node, waiting) {
+    onHeartbeat.call(this, node, waiting);
   };
 }
 

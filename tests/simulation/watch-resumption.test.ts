@@ -3,7 +3,7 @@
  * current while a shard is silent. Method: a store on a simulated cluster.
  */
 import test from '#ava';
-import { serve } from './scenario-service.js';
+import { startNodeServices } from './scenario-service.js';
 import { bucketKinds, storeScenario } from './store-scenario.js';
 
 test.serial(
@@ -29,16 +29,16 @@ test.serial(
     for (const node of s.cluster.founders) {
       await s.until(() => replicas.every(({ isCurrent }) => isCurrent), 20_000, 'the replicas are current');
       node.crash(false);
-      await s.run(3000);
+      await s.runFor(3000);
       const current = new Set<number>();
       for (let look = 0; look < 200; look++) {
         for (const [at, { isCurrent }] of replicas.entries()) if (isCurrent) current.add(at);
-        await s.run(25);
+        await s.runFor(25);
       }
       for (const [at, count] of outages.entries()) if (!current.has(at)) outages[at] = count + 1;
       node.start();
-      await s.rest('the node is back');
-      await serve(s, node);
+      await s.untilSettled('the node is back');
+      await startNodeServices(s, node);
     }
     t.deepEqual(outages, [2, 1, 2], 'an ordered bucket is in one shard');
   }),

@@ -23,15 +23,17 @@ async function findPatchable(): Promise<readonly object[]> {
   return [...targets];
 }
 
-const patchable = await findPatchable();
+const patchableTargets = await findPatchable();
 
 export async function withMutant<Result>(name: MutantName, run: () => Promise<Result>): Promise<Result> {
-  const saved = patchable.map((target) => [target, Object.getOwnPropertyDescriptors(target)] as const);
+  const savedDescriptors = patchableTargets.map(
+    (target) => [target, Object.getOwnPropertyDescriptors(target)] as const,
+  );
   try {
     applyMutant(name);
     return await run();
   } finally {
-    for (const [target, members] of saved) {
+    for (const [target, members] of savedDescriptors) {
       // Patching an inherited method adds a member.
       for (const key of Reflect.ownKeys(target)) if (!Object.hasOwn(members, key)) Reflect.deleteProperty(target, key);
       Object.defineProperties(target, members);

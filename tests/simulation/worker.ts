@@ -1,13 +1,13 @@
 /** A process that runs seeds for `pool.ts`: one request, one response. */
-import { checkSeed, type Mode, type Repeat, type SeedResult } from './mode.js';
+import { checkSeed, type RepeatPolicy, type SeedResult, type SimMode } from './mode.js';
 import type { MutantName } from './mutants.js';
 import { withMutant } from './with-mutant.js';
 
 export type WorkerRequest = {
   readonly seed: number;
-  readonly mode: Mode;
+  readonly mode: SimMode;
   readonly mutant: MutantName | undefined;
-  readonly repeat: Repeat;
+  readonly repeat: RepeatPolicy;
 };
 
 process.on('message', ({ seed, mode, mutant, repeat }: WorkerRequest) => {

@@ -8,9 +8,9 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { connectNodeClient } from '../../src/client/routing/index.js';
 import type { LocalChannel } from '../../src/protocol/transport/index.js';
 import type { OperationRecord } from '../harness/checker/index.js';
-import type { Life } from './life.js';
-import type { Endpoint } from './network.js';
-import type { World } from './world.js';
+import type { SimProcess } from './life.js';
+import type { SimEndpoint } from './network.js';
+import type { SimWorld } from './world.js';
 
 export type WorkloadOptions = {
   readonly cluster: string;
@@ -23,14 +23,14 @@ export type WorkloadOptions = {
   readonly leaseShare: number;
   /** The shares of reads that go to a quorum of replicas, and to any one replica. */
   readonly quorumShare: number;
-  readonly oneShare: number;
+  readonly singleReplicaShare: number;
   /** The share of values that are too large to share a message. */
   readonly largeShare: number;
   /** Whether values are JSON strings. */
   readonly isJson?: boolean;
   readonly timeoutMs: number;
   /** The in-memory channel to the node in whose process this client runs. */
-  readonly door?: LocalChannel;
+  readonly localChannel?: LocalChannel;
 };
 
 /**
@@ -46,71 +46,71 @@ export type WorkloadCounts = {
   aged: number;
 };
 
-type Stamped = { readonly timeMs: number; readonly stamp: number };
+type StampedTime = { readonly timeMs: number; readonly stamp: number };
 const counterKey = 'counter';
 /** One in this many operations is a scan. */
 const scanEvery = 20;
-/** An increment with a request id, which any client may repeat. `answer` is the counter's value after it. */
-type Request = { readonly id: string; answer: number | undefined };
+/** An increment with a request id, which any client may repeat. `response` is the counter's value after it. */
+type IncrementRequest = { readonly id: string; response: number | undefined };
 /** Shared by all workloads of a world: the responses to increments, and the number with an unknown outcome. */
-type Tally = { readonly answers: Set<number>; open: number; readonly requests: Request[] };
-const tallyOf = new WeakMap<World, Tally>();
+type CounterTally = { readonly responses: Set<number>; unknownCount: number; readonly requests: IncrementRequest[] };
+const tallyByWorld = new WeakMap<SimWorld, CounterTally>();
 /** The time at which each stamp was issued, across all workloads of a world. */
-const stampsOf = new WeakMap<World, Stamped[]>();
+const stampsByWorld = new WeakMap<SimWorld, StampedTime[]>();
 
-const text = (value: Buffer | undefined): string | null => (value === undefined ? null : value.toString('latin1'));
+const textOf = (value: Buffer | undefined): string | null => (value === undefined ? null : value.toString('latin1'));
 
-export class Workload {
-  private readonly known: OperationRecord[] = [];
-  private readonly underWay = new Set<OperationRecord>();
+export class SimClientWorkload {
+  private readonly finishedRecords: OperationRecord[] = [];
+  private readonly pendingRecords = new Set<OperationRecord>();
   readonly counts: WorkloadCounts = { ok: 0, refused: 0, failed: 0, unknown: 0, proven: 0, aged: 0 };
   private client: RingraftClient | undefined;
-  private stopped = false;
-  private values = 0;
-  private running = 0;
-  private steps = 0;
+  private isStopped = false;
+  private valueCount = 0;
+  private runningLoops = 0;
+  private stepCount = 0;
   private readonly random: Random;
-  private readonly stamps: Stamped[];
-  private readonly tally: Tally;
+  private readonly stamps: StampedTime[];
+  private readonly tally: CounterTally;
   /** The last value that this client saw of each key, which its compare-and-swap expects. */
-  private readonly seen = new Map<string, string | null>();
+  private readonly lastSeenValues = new Map<string, string | null>();
   /** The highest revision that this client has seen of each key. */
   private readonly revisions = new Map<string, number>();
 
   constructor(
-    private readonly number: number,
-    private readonly world: World,
-    private readonly life: Life,
-    private readonly bus: Endpoint,
+    private readonly clientNumber: number,
+    private readonly world: SimWorld,
+    private readonly process: SimProcess,
+    private readonly bus: SimEndpoint,
     private readonly options: WorkloadOptions,
     /** Issues the stamps that order events across all clients. */
     private readonly nextStamp: () => number,
   ) {
     this.random = world.fork();
-    this.stamps = stampsOf.get(world) ?? [];
-    stampsOf.set(world, this.stamps);
-    this.tally = tallyOf.get(world) ?? { answers: new Set(), open: 0, requests: [] };
-    tallyOf.set(world, this.tally);
+    this.stamps = stampsByWorld.get(world) ?? [];
+    stampsByWorld.set(world, this.stamps);
+    this.tally = tallyByWorld.get(world) ?? { responses: new Set(), unknownCount: 0, requests: [] };
+    tallyByWorld.set(world, this.tally);
   }
 
   start(): void {
-    const { clock } = this.life;
-    const { cluster, timeoutMs, door } = this.options;
-    const connect = door === undefined ? connectClient : connectNodeClient;
-    connect(this.bus, { cluster, clock, random: this.random, timeoutMs, door }).then(
+    const { clock } = this.process;
+    const { cluster, timeoutMs, localChannel } = this.options;
+    const connect = localChannel === undefined ? connectClient : connectNodeClient;
+    connect(this.bus, { cluster, clock, random: this.random, timeoutMs, door: localChannel }).then(
       (client) => {
         this.client = client;
         for (let i = 0; i < this.options.concurrency; i++) void this.loop(client, clock);
       },
       () => {
-        if (!this.stopped) clock.after(50, () => this.start());
+        if (!this.isStopped) clock.after(50, () => this.start());
       },
     );
   }
 
   /** Starts no new operation. */
   stop(): void {
-    this.stopped = true;
+    this.isStopped = true;
   }
 
   get isConnected(): boolean {
@@ -118,26 +118,26 @@ export class Workload {
   }
 
   get isIdle(): boolean {
-    return this.running === 0 || this.life.isDead;
+    return this.runningLoops === 0 || this.process.isDead;
   }
 
   /** Operations that were in flight when the client's process died have an unknown outcome. */
   get history(): readonly OperationRecord[] {
-    const open = [...this.underWay].filter(({ input }) => input.op !== 'get');
-    return this.life.isDead ? [...this.known, ...open] : this.known;
+    const pendingWrites = [...this.pendingRecords].filter(({ input }) => input.op !== 'get');
+    return this.process.isDead ? [...this.finishedRecords, ...pendingWrites] : this.finishedRecords;
   }
 
   private async loop(client: RingraftClient, clock: Clock): Promise<void> {
-    this.running++;
-    while (!this.stopped) {
+    this.runningLoops++;
+    while (!this.isStopped) {
       await this.step(client).catch((error: unknown) => this.world.fail(error));
       await new Promise<void>((resolve) => clock.after(randomBetween(this.random, 0, this.options.thinkMs), resolve));
     }
-    this.running--;
+    this.runningLoops--;
   }
 
   private async step(client: RingraftClient): Promise<void> {
-    if (++this.steps % scanEvery === 0) {
+    if (++this.stepCount % scanEvery === 0) {
       await this.scan(client);
       return;
     }
@@ -148,7 +148,7 @@ export class Workload {
     else if (kind < 9) await this.cas(client, key);
     else if (kind < 10) await this.delete(client, key);
     else if (this.chance(0.5)) await this.increment(client);
-    else await this.request(client);
+    else await this.incrementWithId(client);
   }
 
   /** A linearizable read of every key, once faults are over. */
@@ -164,13 +164,13 @@ export class Workload {
   /**
    * A disk may have hung until the faults ended, so its shards elect a leader only then. The caller sets the deadline.
    */
-  private async untilServed(ask: () => Promise<void>): Promise<void> {
+  private async untilServed(request: () => Promise<void>): Promise<void> {
     for (;;) {
       try {
-        return await ask();
+        return await request();
       } catch (error) {
         if (!isRingraftError(error)) throw error;
-        await pause(this.life.clock, 50);
+        await pause(this.process.clock, 50);
       }
     }
   }
@@ -178,41 +178,45 @@ export class Workload {
   /** Every increment must take effect once, across retries and leader changes. */
   private async increment(client: RingraftClient): Promise<void> {
     const { tally } = this;
-    tally.open++;
+    tally.unknownCount++;
     try {
       const { value } = await client.incr(this.options.bucket, counterKey, 1);
-      if (tally.answers.has(value)) this.world.fail(new Error(`two increments were answered ${value}`));
-      tally.answers.add(value);
-      tally.open--;
+      if (tally.responses.has(value)) this.world.fail(new Error(`two increments were answered ${value}`));
+      tally.responses.add(value);
+      tally.unknownCount--;
       this.counts.ok++;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      if (error.happened === 'no') tally.open--;
+      if (error.happened === 'no') tally.unknownCount--;
       this.counts[error.happened === 'no' ? 'failed' : 'unknown']++;
     }
   }
 
   /** A request id must take effect once and get the same response, however often and by whichever client it is sent. */
-  private async request(client: RingraftClient): Promise<void> {
+  private async incrementWithId(client: RingraftClient): Promise<void> {
     const { tally } = this;
     const { requests } = tally;
     const isNew = requests.length === 0 || this.chance(0.4);
     if (isNew) {
-      requests.push({ id: `request-${requests.length}`, answer: undefined });
-      tally.open++;
+      requests.push({ id: `request-${requests.length}`, response: undefined });
+      tally.unknownCount++;
     }
-    const asked = (isNew ? requests.at(-1) : requests[randomBetween(this.random, 0, requests.length - 1)]) as Request;
+    const incrementRequest = (
+      isNew ? requests.at(-1) : requests[randomBetween(this.random, 0, requests.length - 1)]
+    ) as IncrementRequest;
     try {
-      const { value } = await client.incr(this.options.bucket, counterKey, 1, { requestId: asked.id });
+      const { value } = await client.incr(this.options.bucket, counterKey, 1, { requestId: incrementRequest.id });
       this.counts.ok++;
-      if (asked.answer === value) return;
-      if (asked.answer !== undefined || tally.answers.has(value))
+      if (incrementRequest.response === value) return;
+      if (incrementRequest.response !== undefined || tally.responses.has(value))
         this.world.fail(
-          new Error(`${asked.id} was answered ${value}, and ${asked.answer ?? 'another increment'} before`),
+          new Error(
+            `${incrementRequest.id} was answered ${value}, and ${incrementRequest.response ?? 'another increment'} before`,
+          ),
         );
-      asked.answer = value;
-      tally.answers.add(value);
-      tally.open--;
+      incrementRequest.response = value;
+      tally.responses.add(value);
+      tally.unknownCount--;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       // Another client's repeat may still apply it.
@@ -222,18 +226,20 @@ export class Workload {
 
   /** Call after all increments have ended. */
   private async checkCounter(client: RingraftClient): Promise<void> {
-    const { answers, open } = this.tally;
-    const total = Number(text((await client.get(this.options.bucket, counterKey))?.value) ?? '0');
-    if (total >= answers.size && total <= answers.size + open) return;
+    const { responses, unknownCount } = this.tally;
+    const total = Number(textOf((await client.get(this.options.bucket, counterKey))?.value) ?? '0');
+    if (total >= responses.size && total <= responses.size + unknownCount) return;
     this.world.fail(
-      new Error(`the counter is at ${total} after ${answers.size} increments and ${open} that nobody knows of`),
+      new Error(
+        `the counter is at ${total} after ${responses.size} increments and ${unknownCount} that nobody knows of`,
+      ),
     );
   }
 
   private newValue(): string {
     const isLarge = randomBetween(this.random, 0, 99) < 100 * this.options.largeShare;
     const size = isLarge ? randomBetween(this.random, 400, 2000) : 10;
-    const value = `${this.number}-${++this.values}-`.padEnd(size, 'x');
+    const value = `${this.clientNumber}-${++this.valueCount}-`.padEnd(size, 'x');
     return this.options.isJson === true ? JSON.stringify(value) : value;
   }
 
@@ -243,10 +249,10 @@ export class Workload {
     run: () => Promise<OperationRecord['output'] & { readonly kind: 'ok' }>,
   ): Promise<void> {
     const invoked = this.stampNow();
-    const { number: client } = this;
+    const { clientNumber: client } = this;
     const unknown = { kind: 'unknown' } as const;
-    const open = { client, invoked, completed: Number.POSITIVE_INFINITY, key, input, output: unknown };
-    this.underWay.add(open);
+    const pendingRecord = { client, invoked, completed: Number.POSITIVE_INFINITY, key, input, output: unknown };
+    this.pendingRecords.add(pendingRecord);
     let output: OperationRecord['output'];
     try {
       output = await run();
@@ -265,24 +271,24 @@ export class Workload {
         output = unknown;
       }
     } finally {
-      this.underWay.delete(open);
+      this.pendingRecords.delete(pendingRecord);
     }
     const completed = output.kind === 'unknown' ? Number.POSITIVE_INFINITY : this.stampNow();
-    this.world.note(completed);
-    this.known.push({ client, invoked, completed, key, input, output });
+    this.world.addToDigest(completed);
+    this.finishedRecords.push({ client, invoked, completed, key, input, output });
   }
 
   private get(client: RingraftClient, key: string, level?: 'linearizable'): Promise<void> {
-    if (level === undefined && this.chance(this.options.oneShare)) return this.getFromOne(client, key);
+    if (level === undefined && this.chance(this.options.singleReplicaShare)) return this.getFromOneReplica(client, key);
     const isQuorum = level === undefined && this.chance(this.options.quorumShare);
-    const leader = level ?? (this.chance(this.options.leaseShare) ? 'lease' : 'linearizable');
+    const leaderConsistency = level ?? (this.chance(this.options.leaseShare) ? 'lease' : 'linearizable');
     return this.record(key, { op: 'get' }, async () => {
-      const consistency = isQuorum ? 'quorum' : leader;
-      const { item: found, maybeStale } = await client.lookUp(this.options.bucket, key, { consistency });
+      const consistency = isQuorum ? 'quorum' : leaderConsistency;
+      const { item, maybeStale } = await client.lookUp(this.options.bucket, key, { consistency });
       if (maybeStale) throw new RingraftError('NO_QUORUM', 'not proven');
-      this.noteRevision(key, found);
-      const value = text(found?.value);
-      this.seen.set(key, value);
+      this.recordRevision(key, item);
+      const value = textOf(item?.value);
+      this.lastSeenValues.set(key, value);
       if (isQuorum) this.counts.proven++;
       return { kind: 'ok', value };
     });
@@ -293,10 +299,10 @@ export class Workload {
    */
   private async scan(client: RingraftClient): Promise<void> {
     const invoked = this.stampNow();
-    const found = new Map<string, string>();
+    const scannedValues = new Map<string, string>();
     try {
       for await (const { key, value } of client.scan(this.options.bucket))
-        found.set(key.toString(), String(text(value)));
+        scannedValues.set(key.toString(), String(textOf(value)));
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       this.counts.failed++;
@@ -305,8 +311,15 @@ export class Workload {
     this.counts.ok++;
     const completed = this.stampNow();
     for (let n = 1; n <= this.options.keys; n++) {
-      const output = { kind: 'ok' as const, value: found.get(`key-${n}`) ?? null };
-      this.known.push({ client: this.number, invoked, completed, key: `key-${n}`, input: { op: 'get' }, output });
+      const output = { kind: 'ok' as const, value: scannedValues.get(`key-${n}`) ?? null };
+      this.finishedRecords.push({
+        client: this.clientNumber,
+        invoked,
+        completed,
+        key: `key-${n}`,
+        input: { op: 'get' },
+        output,
+      });
     }
   }
 
@@ -322,39 +335,39 @@ export class Workload {
 
   /** Every event since that time has this stamp or a higher one. */
   private firstStampSince(timeMs: number): number {
-    const found = this.stamps.findLastIndex((stamped) => stamped.timeMs < timeMs);
-    return this.stamps[found + 1]?.stamp ?? this.stampNow();
+    const lastEarlierIndex = this.stamps.findLastIndex((stamped) => stamped.timeMs < timeMs);
+    return this.stamps[lastEarlierIndex + 1]?.stamp ?? this.stampNow();
   }
 
-  private noteRevision(key: string, found: GetResult | undefined): void {
-    if (found !== undefined) this.revisions.set(key, Math.max(found.revision, this.revisions.get(key) ?? 0));
+  private recordRevision(key: string, item: GetResult | undefined): void {
+    if (item !== undefined) this.revisions.set(key, Math.max(item.revision, this.revisions.get(key) ?? 0));
   }
 
   /**
    * A read from one replica may be stale, but never older than what this client has seen of the key. If the replica
    * reports a staleness bound, the read enters the history as if it had started that much earlier.
    */
-  private async getFromOne(client: RingraftClient, key: string): Promise<void> {
-    const floor = this.revisions.get(key) ?? 0;
-    const begunMs = this.world.nowMs;
-    const bound = this.chance(0.5) ? { maxStalenessMs: randomBetween(this.random, 1, 500) } : {};
+  private async getFromOneReplica(client: RingraftClient, key: string): Promise<void> {
+    const minRevision = this.revisions.get(key) ?? 0;
+    const startMs = this.world.nowMs;
+    const stalenessOption = this.chance(0.5) ? { maxStalenessMs: randomBetween(this.random, 1, 500) } : {};
     try {
       const { item, stalenessMs, maybeStale } = await client.lookUp(this.options.bucket, key, {
         consistency: 'one',
-        ...bound,
+        ...stalenessOption,
       });
-      if (item !== undefined && item.revision < floor) {
-        this.world.fail(new Error(`${key} went back from revision ${floor} to ${item.revision}`));
+      if (item !== undefined && item.revision < minRevision) {
+        this.world.fail(new Error(`${key} went back from revision ${minRevision} to ${item.revision}`));
       }
-      this.noteRevision(key, item);
+      this.recordRevision(key, item);
       this.counts.ok++;
       if (maybeStale && stalenessMs === undefined) return;
       // Clocks drift by at most 10 %.
-      const invoked = this.firstStampSince(begunMs - 1.2 * (stalenessMs ?? 0)) - 0.5;
-      const output = { kind: 'ok' as const, value: text(item?.value) };
+      const invoked = this.firstStampSince(startMs - 1.2 * (stalenessMs ?? 0)) - 0.5;
+      const output = { kind: 'ok' as const, value: textOf(item?.value) };
       this.counts.aged++;
-      this.known.push({
-        client: this.number,
+      this.finishedRecords.push({
+        client: this.clientNumber,
         invoked,
         completed: this.stampNow(),
         key,
@@ -371,18 +384,18 @@ export class Workload {
     const value = this.newValue();
     return this.record(key, { op: 'put', value }, async () => {
       await client.put(this.options.bucket, key, Buffer.from(value, 'latin1'));
-      this.seen.set(key, value);
+      this.lastSeenValues.set(key, value);
       return { kind: 'ok' };
     });
   }
 
   private cas(client: RingraftClient, key: string): Promise<void> {
     const value = this.newValue();
-    const expected = this.seen.get(key) ?? null;
+    const expected = this.lastSeenValues.get(key) ?? null;
     const condition = expected === null ? { ifAbsent: true } : { ifValue: Buffer.from(expected, 'latin1') };
     return this.record(key, { op: 'cas', expected, value }, async () => {
       await client.put(this.options.bucket, key, Buffer.from(value, 'latin1'), condition);
-      this.seen.set(key, value);
+      this.lastSeenValues.set(key, value);
       return { kind: 'ok' };
     });
   }
@@ -390,7 +403,7 @@ export class Workload {
   private delete(client: RingraftClient, key: string): Promise<void> {
     return this.record(key, { op: 'delete' }, async () => {
       await client.delete(this.options.bucket, key);
-      this.seen.set(key, null);
+      this.lastSeenValues.set(key, null);
       return { kind: 'ok' };
     });
   }

@@ -7,21 +7,26 @@
  */
 import { type Random, randomBetween, seededRandom } from '../../src/base/index.js';
 
-type Event = { readonly atMs: number; readonly order: number; readonly action: () => void; cancelled: boolean };
+type WorldEvent = {
+  readonly atMs: number;
+  readonly sequence: number;
+  readonly action: () => void;
+  isCancelled: boolean;
+};
 
-export type Scheduled = { cancel(): void };
+export type ScheduledHandle = { cancel(): void };
 
-export class World {
+export class SimWorld {
   nowMs = 0;
-  events = 0;
-  private order = 0;
-  private readonly heap: Event[] = [];
+  eventCount = 0;
+  private sequence = 0;
+  private readonly heap: WorldEvent[] = [];
   readonly random: Random;
-  private stopped = false;
+  private isStopped = false;
   /** Runs after every event, with the event's process. An exception ends the run. */
-  afterEvent: (process: string | undefined) => void = () => {};
+  afterEvent: (processName: string | undefined) => void = () => {};
   /** The process whose code runs. */
-  running: string | undefined;
+  currentProcess: string | undefined;
   private failure: unknown;
   private digestState = 0x811c9dc5;
 
@@ -55,12 +60,12 @@ export class World {
   }
 
   /** Skips `variant` random numbers, which changes every later draw. Call when the settings and faults are drawn. */
-  vary(variant = 0): void {
+  applyVariant(variant = 0): void {
     for (let skipped = 0; skipped < variant; skipped++) this.random.nextU32();
   }
 
   /** Adds a value to the run's fingerprint. */
-  note(value: number): void {
+  addToDigest(value: number): void {
     this.digestState = Math.imul(this.digestState ^ (value >>> 0), 0x01000193) >>> 0;
   }
 
@@ -68,44 +73,49 @@ export class World {
     return this.digestState.toString(16).padStart(8, '0');
   }
 
-  at(delayMs: number, action: () => void): Scheduled {
-    const event: Event = { atMs: this.nowMs + Math.max(0, delayMs), order: this.order++, action, cancelled: false };
+  schedule(delayMs: number, action: () => void): ScheduledHandle {
+    const event: WorldEvent = {
+      atMs: this.nowMs + Math.max(0, delayMs),
+      sequence: this.sequence++,
+      action,
+      isCancelled: false,
+    };
     this.push(event);
     return {
       cancel: () => {
-        event.cancelled = true;
+        event.isCancelled = true;
       },
     };
   }
 
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.at(ms, resolve));
+    return new Promise((resolve) => this.schedule(ms, resolve));
   }
 
   /** Ends the run at once with this failure. */
   fail(error: unknown): void {
     this.failure ??= error;
-    this.stopped = true;
+    this.isStopped = true;
   }
 
   /** Runs events until `atMs` or until `isDone` returns true. Throws the error given to `fail`. */
   async runUntil(atMs: number, isDone: () => boolean = () => false): Promise<void> {
     await yieldOnce();
-    while (!this.stopped && !isDone()) {
+    while (!this.isStopped && !isDone()) {
       const event = this.heap[0];
       if (event === undefined || event.atMs > atMs) {
         this.nowMs = Math.max(this.nowMs, atMs);
         break;
       }
       this.pop();
-      if (event.cancelled) continue;
+      if (event.isCancelled) continue;
       this.nowMs = event.atMs;
-      this.events++;
-      this.running = undefined;
+      this.eventCount++;
+      this.currentProcess = undefined;
       try {
         event.action();
-        await settle();
-        this.afterEvent(this.running);
+        await settlePromises();
+        this.afterEvent(this.currentProcess);
       } catch (error) {
         this.fail(error);
       }
@@ -113,40 +123,40 @@ export class World {
     if (this.failure !== undefined) throw this.failure;
   }
 
-  private before(a: Event, b: Event): boolean {
-    return a.atMs < b.atMs || (a.atMs === b.atMs && a.order < b.order);
+  private isEarlier(a: WorldEvent, b: WorldEvent): boolean {
+    return a.atMs < b.atMs || (a.atMs === b.atMs && a.sequence < b.sequence);
   }
 
-  private push(event: Event): void {
+  private push(event: WorldEvent): void {
     const { heap } = this;
-    let at = heap.push(event) - 1;
-    while (at > 0) {
-      const parent = (at - 1) >>> 1;
-      if (!this.before(event, heap[parent] as Event)) break;
-      heap[at] = heap[parent] as Event;
-      at = parent;
+    let index = heap.push(event) - 1;
+    while (index > 0) {
+      const parent = (index - 1) >>> 1;
+      if (!this.isEarlier(event, heap[parent] as WorldEvent)) break;
+      heap[index] = heap[parent] as WorldEvent;
+      index = parent;
     }
-    heap[at] = event;
+    heap[index] = event;
   }
 
   private pop(): void {
     const { heap } = this;
-    const last = heap.pop() as Event;
+    const last = heap.pop() as WorldEvent;
     if (heap.length === 0) return;
-    let at = 0;
+    let index = 0;
     for (;;) {
-      let child = 2 * at + 1;
+      let child = 2 * index + 1;
       if (child >= heap.length) break;
-      if (child + 1 < heap.length && this.before(heap[child + 1] as Event, heap[child] as Event)) child++;
-      if (!this.before(heap[child] as Event, last)) break;
-      heap[at] = heap[child] as Event;
-      at = child;
+      if (child + 1 < heap.length && this.isEarlier(heap[child + 1] as WorldEvent, heap[child] as WorldEvent)) child++;
+      if (!this.isEarlier(heap[child] as WorldEvent, last)) break;
+      heap[index] = heap[child] as WorldEvent;
+      index = child;
     }
-    heap[at] = last;
+    heap[index] = last;
   }
 }
 
 /** Resolves once no other promise is left to settle, without a turn of the event loop. */
-const settle = (): Promise<void> => new Promise((resolve) => process.nextTick(resolve));
+const settlePromises = (): Promise<void> => new Promise((resolve) => process.nextTick(resolve));
 /** Lets other work in this process run. */
 const yieldOnce = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));

@@ -13,33 +13,33 @@ import type { Fence, Tenure } from '../../src/node/jetstream-api/receiver/tenure
 import { WriteSubjects } from '../../src/node/jetstream-api/receiver/write-subjects.js';
 import { fixedReception } from '../../src/node/reception/index.js';
 import { silentLogger } from '../support/silent-logger.js';
-import { Life } from './life.js';
+import { SimProcess } from './life.js';
 import { Network } from './network.js';
 import { SimLeaf } from './sim-leaf.js';
-import { World } from './world.js';
+import { SimWorld } from './world.js';
 
 const ids = ['n1', 'n2', 'n3'];
 const commitMs = 3;
 
 async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true) {
-  const world = new World(seed);
+  const world = new SimWorld(seed);
   const network = new Network(world);
-  network.weather.jitterMs = 4;
+  network.faults.jitterMs = 4;
   network.knowsRemoteStandbys = knowsRemoteStandbys;
   const leadership = { mode: 'packed', node: 'n1', successor: 'n2' };
   const settings = { receivers: 'auto', leaderZones: [] as string[] };
   const map = { level: newestFeatureLevel, nodes: ids.map((id) => ({ id, zone: id })), leadership, settings };
   const shard = { epoch: 0, writer: 0, wroteMs: -Infinity, log: [] as number[] };
   const counts = { sent: 0, noResponders: 0 };
-  const lifeOf = (name: string) => new Life(name, world, { rate: 1, wallOffsetMs: 0 });
+  const lifeOf = (name: string) => new SimProcess(name, world, { rate: 1, wallOffsetMs: 0 });
 
-  function sinkOf(life: Life): WriteSink {
+  function sinkOf(process: SimProcess): WriteSink {
     const fences = new Map<Tenure, Fence>();
     const mayWrite = (tenure: Tenure, arrivedMs: number) => {
       if (tenure.epoch > shard.epoch) {
         shard.epoch = tenure.epoch;
         const idleMs = world.nowMs - shard.wroteMs;
-        fences.set(tenure, { formerEpoch: shard.writer, idleMs, confirmedMs: life.clock.nowMs() });
+        fences.set(tenure, { formerEpoch: shard.writer, idleMs, confirmedMs: process.clock.nowMs() });
       }
       const fence = fences.get(tenure);
       if (fence !== undefined && tenure.epoch === shard.epoch) return tenure.admits(arrivedMs, fence);
@@ -50,7 +50,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
     return {
       execute({ payload }, arrival) {
         writes.pending++;
-        life.schedule(commitMs, () => {
+        process.schedule(commitMs, () => {
           writes.pending--;
           if (arrival !== undefined && !mayWrite(arrival.tenure, arrival.arrivedMs)) return;
           if (arrival !== undefined) Object.assign(shard, { writer: shard.epoch, wroteMs: world.nowMs });
@@ -65,20 +65,20 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
   }
 
   function boot(nodeId: string) {
-    const life = lifeOf(nodeId);
-    const bus = network.connect(nodeId, life);
+    const process = lifeOf(nodeId);
+    const bus = network.connect(nodeId, process);
     const subjects = new WriteSubjects();
     subjects.add('$KV.>', 'kv');
     const reception = { ...fixedReception(bus) };
     const leaf = hasLeaf ? new SimLeaf(network, bus) : undefined;
-    leaf?.follow('n1');
-    const ports = { bus, clock: life.clock, logger: silentLogger, leaf, reception, subjects, sink: sinkOf(life) };
+    leaf?.followServer('n1');
+    const ports = { bus, clock: process.clock, logger: silentLogger, leaf, reception, subjects, sink: sinkOf(process) };
     const election = new ReceiverElection({ ...ports, cluster: 'c', nodeId, map: () => map, maxBytes: 1e7 } as never);
     const crash = () => {
-      life.end();
+      process.end();
       network.disconnect(bus);
     };
-    return { ...ports, nodeId, life, election, crash, stop: () => void election.stop().then(crash) };
+    return { ...ports, nodeId, process, election, crash, stop: () => void election.stop().then(crash) };
   }
 
   const nodes = [boot('n1'), boot('n2'), boot('n3')] as const;
@@ -89,7 +89,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
   const stream = (ms: number) => {
     const write = () =>
       client.publish('client', '$KV.b.k', Buffer.from(String(counts.sent++)), { replyTo: '_INBOX.client' });
-    for (let at = 0; at < ms; at++) world.at(at, write);
+    for (let at = 0; at < ms; at++) world.schedule(at, write);
     return run(ms);
   };
   const outcome = async () => {
@@ -99,7 +99,9 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
       misordered: log.filter((number, at) => number <= (log[at - 1] ?? -1)).length,
       failed: counts.sent - log.length,
       noResponders: counts.noResponders,
-      receivers: nodes.filter(({ life, election }) => !life.isDead && election.isReceiver).map(({ nodeId }) => nodeId),
+      receivers: nodes
+        .filter(({ process, election }) => !process.isDead && election.isReceiver)
+        .map(({ nodeId }) => nodeId),
     };
   };
   await run(3000 + world.between(0, 250));
@@ -175,14 +177,14 @@ test('a crash of either node during a hand-over reorders nothing', async (t) => 
 
 test('a frozen receiver is outvoted, and after it thaws writes nothing that it still holds', async (t) => {
   for await (const { nodes, stream, run, outcome, seed } of clusters()) {
-    nodes[0].life.pause();
+    nodes[0].process.pause();
     await stream(20);
     nodes[1].reception.outvotingWeight = 64;
     await run(2500);
     const before = (await outcome()).failed;
     await stream(500);
     t.true((await outcome()).failed - before < 25, seed);
-    nodes[0].life.resume();
+    nodes[0].process.resume();
     nodes[1].reception.outvotingWeight = 1;
     await stream(1000);
     t.like(await outcome(), { misordered: 0, receivers: ['n1'] }, seed);
@@ -191,8 +193,8 @@ test('a frozen receiver is outvoted, and after it thaws writes nothing that it s
 
 test('a node that reaches two rival receivers replaces both', async (t) => {
   for await (const { network, stream, outcome, seed } of clusters()) {
-    network.cut('n1', 'n2', 0);
-    network.cut('n2', 'n1', 0);
+    network.cutLink('n1', 'n2', 0);
+    network.cutLink('n2', 'n1', 0);
     await stream(4000);
     const { failed } = await outcome();
     await stream(200);
@@ -204,12 +206,12 @@ test('a node that was cut off yields to the receiver that has been writing', asy
   for await (const { network, leadership, run, stream, outcome, seed } of clusters()) {
     leadership.mode = 'spread';
     for (const other of ['n1', 'n2', 'client']) {
-      network.cut('n3', other, 0);
-      network.cut(other, 'n3', 0);
+      network.cutLink('n3', other, 0);
+      network.cutLink(other, 'n3', 0);
     }
     await run(2000);
     t.deepEqual((await outcome()).receivers, ['n1', 'n3'], seed);
-    network.mendAll();
+    network.healAllLinks();
     await run(400);
     await stream(100);
     t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] }, seed);
@@ -251,9 +253,9 @@ test('with spread leaders the receiver moves to the zone of the leaders', async 
 });
 
 test('a write may follow its copy slowly, but is refused once a later write has passed it', async (t) => {
-  const world = new World(1);
+  const world = new SimWorld(1);
   const delivered: string[] = [];
-  const { clock } = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
+  const { clock } = new SimProcess('n1', world, { rate: 1, wallOffsetMs: 0 });
   const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
   const add = (subject: string) => buffer.add({ message: messageOf(subject), arrivedMs: 0 });
   buffer.start([]);
@@ -266,9 +268,9 @@ test('a write may follow its copy slowly, but is refused once a later write has 
 });
 
 test('a write that overtakes its copy takes the turn of the copy, and one without a copy keeps its own', async (t) => {
-  const world = new World(1);
+  const world = new SimWorld(1);
   const delivered: string[] = [];
-  const { clock } = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
+  const { clock } = new SimProcess('n1', world, { rate: 1, wallOffsetMs: 0 });
   const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
   const writeOf = (subject: string) => ({ message: messageOf(subject), arrivedMs: 0 });
   buffer.reserve(messageOf('b'));
@@ -285,7 +287,7 @@ test('a write that overtakes its copy takes the turn of the copy, and one withou
 test('a receiver whose polls wait behind a burst is not replaced', async (t) => {
   const { network, nodes, stream, outcome } = await start(1, false);
   nodes[0].sink.isBusy = () => true;
-  network.watch = ({ from, to }) => to !== 'n1' || from === 'client';
+  network.intercept = ({ from, to }) => to !== 'n1' || from === 'client';
   await stream(3000);
   t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] });
 });
@@ -295,7 +297,7 @@ test('a standby whose leaf link follows a new leading node takes no writes from 
     const { nodes, leadership, stream, outcome } = await start(seed, true, false);
     leadership.node = 'n3';
     for (const { election } of nodes) election.onMap();
-    nodes[1].leaf?.follow('n3');
+    nodes[1].leaf?.followServer('n3');
     await stream(700);
     t.deepEqual(await outcome(), { ...flawless, receivers: ['n3'] }, `seed ${seed}`);
   }
@@ -303,10 +305,10 @@ test('a standby whose leaf link follows a new leading node takes no writes from 
 
 test('a pause of the receiver for under two seconds fails no write', async (t) => {
   for await (const { nodes, stream, run, outcome, seed } of clusters()) {
-    nodes[0].life.pause();
+    nodes[0].process.pause();
     await run(1700);
     await stream(290);
-    nodes[0].life.resume();
+    nodes[0].process.resume();
     await stream(300);
     t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] }, seed);
   }
@@ -314,12 +316,12 @@ test('a pause of the receiver for under two seconds fails no write', async (t) =
 
 test('a node does not take the silence of its own nats-server for that of the receiver', async (t) => {
   const { network, nodes, run, stream, outcome } = await start(1, false);
-  const { bus, life } = nodes[1];
-  const thawed = pause(life.clock, 3000);
+  const { bus, process } = nodes[1];
+  const thawed = pause(process.clock, 3000);
   bus.flush = () => thawed;
-  network.watch = ({ from, to }) => from !== 'n2' && to !== 'n2';
+  network.intercept = ({ from, to }) => from !== 'n2' && to !== 'n2';
   await run(3000);
-  network.watch = () => true;
+  network.intercept = () => true;
   await stream(500);
   t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] });
 });

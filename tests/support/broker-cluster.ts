@@ -13,32 +13,33 @@ import {
   type FaultServerConfig,
   type NetnsPlan,
   type NetnsServerConfig,
+  type ProbeResult,
   type ProxyServerConfig,
-  type Reach,
 } from '../../src/tools/faults/index.js';
 import { findNatsBinary, freePort } from './nats-server.js';
 import { TestProcess } from './test-process.js';
 import { until } from './until.js';
 
 export const nodes = ['n1', 'n2', 'n3'];
-const probeMs = 400;
+const probeTimeoutMs = 400;
 const serverPath = fileURLToPath(new URL('../../bin/fault-server.js', import.meta.url));
 
-export async function timed(work: () => Promise<unknown>): Promise<number> {
+export async function durationMsOf(work: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
   await work();
   return Math.round(performance.now() - startedMs);
 }
 
 /** The links that delivered nothing, as `from>to`. */
-export const unheard = (reach: readonly Reach[]): string[] =>
+export const unreachableLinks = (reach: readonly ProbeResult[]): string[] =>
   reach
     .filter(({ reached }) => !reached)
     .map(({ from, to }) => `${from}>${to}`)
     .sort();
 
 /** The links that a plan partitions, as `from>to`. */
-export const planned = ({ effects }: FaultPlan): string[] => effects.map(({ from, to }) => `${from}>${to}`).sort();
+export const partitionedLinks = ({ effects }: FaultPlan): string[] =>
+  effects.map(({ from, to }) => `${from}>${to}`).sort();
 
 const pairs = [
   [0, 1],
@@ -61,7 +62,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     this.control = connectFaultControl(config.controlSocket);
   }
 
-  static async proxied(): Promise<BrokerCluster<ProxyServerConfig>> {
+  static async startProxied(): Promise<BrokerCluster<ProxyServerConfig>> {
     const ports = await Promise.all(Array.from({ length: 15 }, () => freePort()));
     const port = (kind: number, at: number): number => ports[kind * 3 + at] as number;
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-links-'));
@@ -77,20 +78,20 @@ export class BrokerCluster<Config extends FaultServerConfig> {
       })),
       nodes: nodes.map((node, at) => ({ node, listenPort: port(3, at), targetPort: port(0, at) })),
     };
-    const cluster = await BrokerCluster.serve(directory, config, ports.slice(12));
+    const cluster = await BrokerCluster.startFaultServer(directory, config, ports.slice(12));
     nodes.forEach((node, at) => {
-      const own = config.pairs.filter(({ from }) => from === brokerOf(node));
+      const outgoingPairs = config.pairs.filter(({ from }) => from === brokerOf(node));
       cluster.startBroker(
         at,
         port(2, at),
-        own.map(({ listenPort }) => `127.0.0.1:${listenPort}`),
+        outgoingPairs.map(({ listenPort }) => `127.0.0.1:${listenPort}`),
       );
     });
     return cluster;
   }
 
   /** Starts each host in its network namespace of the plan. The namespaces must exist. */
-  static async inNamespaces(netns: NetnsPlan): Promise<BrokerCluster<NetnsServerConfig>> {
+  static async startInNamespaces(netns: NetnsPlan): Promise<BrokerCluster<NetnsServerConfig>> {
     const [clientPort, routePort, monitorPort] = [4222, 6222, 8222];
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-netns-'));
     const config: NetnsServerConfig = {
@@ -100,15 +101,15 @@ export class BrokerCluster<Config extends FaultServerConfig> {
       netns,
     };
     const ports = nodes.map(() => monitorPort);
-    const cluster = await BrokerCluster.serve(directory, config, ports);
+    const cluster = await BrokerCluster.startFaultServer(directory, config, ports);
     nodes.forEach((node, at) => {
-      const later = netns.hosts.slice(at + 1).map(({ address }) => `${address}:${routePort}`);
-      cluster.startBroker(at, routePort, later, commandPrefix(netns, node));
+      const laterRoutes = netns.hosts.slice(at + 1).map(({ address }) => `${address}:${routePort}`);
+      cluster.startBroker(at, routePort, laterRoutes, commandPrefix(netns, node));
     });
     return cluster;
   }
 
-  private static async serve<C extends FaultServerConfig>(
+  private static async startFaultServer<C extends FaultServerConfig>(
     directory: string,
     config: C,
     monitorPorts: readonly number[],
@@ -149,25 +150,27 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     broker.child = launch(broker.command);
   }
 
-  probe(): Promise<readonly Reach[]> {
-    return this.control.probe(probeMs);
+  probe(): Promise<readonly ProbeResult[]> {
+    return this.control.probe(probeTimeoutMs);
   }
 
   /** Waits until the cluster is fully connected, and returns how long that took. */
-  untilWhole(): Promise<number> {
-    return timed(() => until('all brokers reach each other', async () => unheard(await this.probe()).length === 0));
+  untilFullyConnected(): Promise<number> {
+    return durationMsOf(() =>
+      until('all brokers reach each other', async () => unreachableLinks(await this.probe()).length === 0),
+    );
   }
 
   /** The ports that routes were dialled at, by all brokers. */
   async dialledPorts(): Promise<readonly number[]> {
-    const found = await Promise.all(
+    const portsByBroker = await Promise.all(
       this.config.hosts.map(async ({ address }, at) => {
         const response = await fetch(`http://${address}:${this.monitorPorts[at]}/routez`);
         const { routes } = (await response.json()) as { readonly routes: readonly Route[] };
         return routes.filter((route) => route.did_solicit).map(({ port }) => port);
       }),
     );
-    return found.flat().sort();
+    return portsByBroker.flat().sort();
   }
 
   /** Stops the fault server and returns its exit code. */

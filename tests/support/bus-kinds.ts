@@ -11,7 +11,7 @@ import { dialWire } from '../../src/protocol/transport/wire-dial.js';
 export type BusKind = { readonly name: string; readonly connectBus: typeof connectNats };
 export type DiallingKind = BusKind & { readonly dial: Dial<Connection> };
 
-const dialling: readonly DiallingKind[] = [
+const diallingKinds: readonly DiallingKind[] = [
   { name: 'nats package', connectBus: connectNats, dial: dialLibrary },
   { name: 'own wire code', connectBus: connectWire, dial: dialWire },
 ];
@@ -23,7 +23,7 @@ export const natsVersions = [
 
 export const quickReconnects = { maxReconnectAttempts: -1, reconnectTimeWait: 20, reconnectJitter: 0 };
 
-const borrowing = natsVersions.map(
+const borrowingKinds = natsVersions.map(
   ({ name, connectLibrary }): BusKind => ({
     name: `a connection of ${name}`,
     async connectBus({ servers, user, password }) {
@@ -45,7 +45,7 @@ export const testEach =
   };
 
 /** The kinds take turns, since they may use the same subjects of one server. */
-export const testEveryBus = testEach([...dialling, ...borrowing], test.serial);
+export const testEveryBus = testEach([...diallingKinds, ...borrowingKinds], test.serial);
 /** For the buses that open their own connections. */
-export const testDialling = testEach(dialling);
-export const testDiallingSerially = testEach(dialling, test.serial);
+export const testDialling = testEach(diallingKinds);
+export const testDiallingSerially = testEach(diallingKinds, test.serial);

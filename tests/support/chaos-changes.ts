@@ -2,58 +2,63 @@
  * The watch stream of the in-memory store: the current state, then each change. It can inject faults into the stream.
  */
 import { pause } from '../../src/base/index.js';
-import type { Changes, ChangesConnection, Watched } from '../../src/client/connection/index.js';
-import { type ChaosStore, watchedKeys } from './chaos-store.js';
+import type { ChangePageReader, ChangesConnection, WatchedKeyRange } from '../../src/client/connection/index.js';
+import { type ChaosStore, watchedPrefix } from './chaos-store.js';
 
-const lookEveryMs = 100;
+const pollIntervalMs = 100;
 
-type Page = Awaited<ReturnType<Changes['next']>>;
+type StoreChangePage = Awaited<ReturnType<ChangePageReader['next']>>;
 
-class StoreChanges implements Changes {
+class StoreChanges implements ChangePageReader {
   private isClosed = false;
   private confirms = 0;
-  private confirmed = 0;
+  private answeredConfirms = 0;
 
   constructor(
     private readonly store: ChaosStore,
     private readonly host: string,
-    private readonly watched: Watched,
+    private readonly watched: WatchedKeyRange,
     public since: string | undefined,
   ) {}
 
   private isWatched(key: string): boolean {
     const prefix = this.watched.prefix.toString();
-    return key.startsWith(watchedKeys) && (this.watched.isExact ? key === prefix : key.startsWith(prefix));
+    return key.startsWith(watchedPrefix) && (this.watched.isExact ? key === prefix : key.startsWith(prefix));
   }
 
-  async next(): Promise<Page> {
+  async next(): Promise<StoreChangePage> {
     const { since } = this;
     for (;;) {
-      await pause(this.store.clock, lookEveryMs);
+      await pause(this.store.clock, pollIntervalMs);
       if (this.isClosed) throw new Error('closed');
-      const isAsked = this.confirms > this.confirmed;
-      const place = since === undefined ? 0 : Number(since);
-      const isNew = since === undefined || isAsked || this.store.changes.length > place;
-      if (isNew && !this.store.silent.has(this.host)) return this.page(since === undefined ? undefined : place);
+      const isConfirmRequested = this.confirms > this.answeredConfirms;
+      const position = since === undefined ? 0 : Number(since);
+      const hasUpdates = since === undefined || isConfirmRequested || this.store.changes.length > position;
+      if (hasUpdates && !this.store.silentHosts.has(this.host))
+        return this.page(since === undefined ? undefined : position);
     }
   }
 
-  private page(place: number | undefined): Page {
+  private page(position: number | undefined): StoreChangePage {
     const { store } = this;
-    const all = place === undefined ? store.entries(watchedKeys) : store.changes.slice(place);
-    const told = all.filter(({ key }) => this.isWatched(key));
-    const kept = place === undefined ? told : told.filter(() => !store.lies('silentChange'));
-    const [first] = kept;
-    const earlier =
-      first &&
-      store.versionsOf(first.key).findLast(({ value, revision }) => {
-        return value !== undefined && revision < first.version.revision;
+    const allChanges = position === undefined ? store.entries(watchedPrefix) : store.changes.slice(position);
+    const watchedChanges = allChanges.filter(({ key }) => this.isWatched(key));
+    const deliveredChanges =
+      position === undefined ? watchedChanges : watchedChanges.filter(() => !store.triggersBug('silentChange'));
+    const [firstChange] = deliveredChanges;
+    const earlierVersion =
+      firstChange &&
+      store.versionsOf(firstChange.key).findLast(({ value, revision }) => {
+        return value !== undefined && revision < firstChange.version.revision;
       });
-    const back = earlier !== undefined && store.lies('changeBack') ? [{ key: first?.key ?? '', version: earlier }] : [];
+    const staleChanges =
+      earlierVersion !== undefined && store.triggersBug('changeBack')
+        ? [{ key: firstChange?.key ?? '', version: earlierVersion }]
+        : [];
     this.since = String(store.changes.length);
-    this.confirmed = this.confirms;
-    const changes = [...kept, ...back].map(({ key, version: { value, revision, isOver } }) => ({
-      op: value !== undefined ? ('put' as const) : isOver ? ('expire' as const) : ('del' as const),
+    this.answeredConfirms = this.confirms;
+    const changes = [...deliveredChanges, ...staleChanges].map(({ key, version: { value, revision, isExpired } }) => ({
+      op: value !== undefined ? ('put' as const) : isExpired ? ('expire' as const) : ('del' as const),
       key: Buffer.from(key),
       value,
       revision,
@@ -72,8 +77,8 @@ class StoreChanges implements Changes {
 }
 
 export const changesOf = (store: ChaosStore, host: string): ChangesConnection => ({
-  read: (watched, since) => new StoreChanges(store, host, watched, since),
-  readForSite() {
+  openReader: (watched, since) => new StoreChanges(store, host, watched, since),
+  openSiteReader() {
     throw new RangeError('a store has one site');
   },
   describe: async () => undefined,

@@ -9,57 +9,57 @@ import { seededRandom } from '../../src/base/index.js';
 import { type ChaosOptions, ChaosRun } from '../harness/chaos/index.js';
 import { changesOf } from './chaos-changes.js';
 import { MemoryLocks } from './chaos-locks.js';
-import { ChaosStore, type Lie } from './chaos-store.js';
+import { ChaosStore, type StoreBug } from './chaos-store.js';
 import { VirtualClock } from './virtual-clock.js';
 
 export const hosts = ['n1', 'n2', 'n3'] as const;
 
-export type FixtureOptions = {
+export type ChaosFixtureOptions = {
   readonly seed: number;
-  readonly lie?: Lie;
-  readonly liePercent?: number;
+  readonly bug?: StoreBug;
+  readonly bugPercent?: number;
   readonly durationMs?: number;
   /** Called at the beginning, with everything running. */
-  readonly during?: (run: ChaosRun, store: ChaosStore, clock: VirtualClock) => Promise<void>;
+  readonly duringRun?: (run: ChaosRun, store: ChaosStore, clock: VirtualClock) => Promise<void>;
   readonly options?: Partial<ChaosOptions>;
   /** Options that need the store. */
   readonly optionsFor?: (store: ChaosStore) => Partial<ChaosOptions>;
 };
 
 /** Advances the clock until the promise settles. Real file I/O may be pending while no timer is. */
-export async function drive<T>(clock: VirtualClock, promise: Promise<T>): Promise<T> {
+export async function advanceUntilSettled<T>(clock: VirtualClock, promise: Promise<T>): Promise<T> {
   let isSettled = false;
-  const mark = (): void => {
+  const markSettled = (): void => {
     isSettled = true;
   };
-  promise.then(mark, mark);
+  promise.then(markSettled, markSettled);
   const endMs = clock.nowMs() + 1_000_000;
   while (!isSettled) {
     if (clock.nowMs() > endMs) throw new Error('still pending after 1,000 virtual seconds');
-    if (clock.armed > 0) await clock.advance(50);
+    if (clock.pendingTimers > 0) await clock.advance(50);
     // No timer is pending, so the run is waiting for file I/O.
     else await new Promise((resolve) => setTimeout(resolve, 1));
   }
   return promise;
 }
 
-export async function chaosRun(fixture: FixtureOptions) {
-  const { seed, lie, liePercent, durationMs = 25_000, during } = fixture;
+export async function runChaos(fixture: ChaosFixtureOptions) {
+  const { seed, bug, bugPercent, durationMs = 25_000, duringRun } = fixture;
   const clock = new VirtualClock();
   const random = seededRandom(seed);
-  const lying = { ...(lie === undefined ? {} : { lie }), ...(liePercent === undefined ? {} : { liePercent }) };
-  const store = new ChaosStore({ clock, random: seededRandom(seed + 1), ...lying });
+  const bugOptions = { ...(bug === undefined ? {} : { bug }), ...(bugPercent === undefined ? {} : { bugPercent }) };
+  const store = new ChaosStore({ clock, random: seededRandom(seed + 1), ...bugOptions });
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-chaos-'));
   const connect = async (host: string) => store.client(host);
   const watched = { name: 'watched', connect: async (host: string) => changesOf(store, host) };
-  const { contend } = new MemoryLocks(store);
+  const { contend: startContender } = new MemoryLocks(store);
   const options = { ...fixture.options, ...fixture.optionsFor?.(store) };
-  const run = new ChaosRun({ clock, random, seed, directory, hosts, connect, watched, contend, ...options });
-  await drive(clock, run.start());
-  if (during === undefined) await clock.advance(durationMs);
-  else await during(run, store, clock);
-  await drive(clock, run.stop());
-  const result = await drive(clock, run.finish());
+  const run = new ChaosRun({ clock, random, seed, directory, hosts, connect, watched, startContender, ...options });
+  await advanceUntilSettled(clock, run.start());
+  if (duringRun === undefined) await clock.advance(durationMs);
+  else await duringRun(run, store, clock);
+  await advanceUntilSettled(clock, run.stop());
+  const result = await advanceUntilSettled(clock, run.finish());
   const remove = (): void => rmSync(directory, { recursive: true, force: true });
   return { result, store, directory, remove };
 }

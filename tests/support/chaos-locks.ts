@@ -3,49 +3,49 @@
  * renewed unless the holder is paused.
  */
 import { type Clock, pause, RingraftError, seededRandom } from '../../src/base/index.js';
-import { type Contend, Contender, type HeldLock } from '../harness/chaos/index.js';
+import { type HeldLock, LockContender, type StartContender } from '../harness/chaos/index.js';
 import type { ChaosStore } from './chaos-store.js';
 
-const everyMs = 20;
+const pollIntervalMs = 20;
 
 /** A client whose timers do not fire while it is paused. */
-type Client = { stillUntilMs: number };
+type PausableClient = { pausedUntilMs: number };
 
 class MemoryLease implements HeldLock {
-  private readonly control = new AbortController();
-  private renewedMs: number;
+  private readonly abortController = new AbortController();
+  private renewedAtMs: number;
   isReleased = false;
 
   constructor(
     private readonly clock: Clock,
-    private readonly client: Client,
+    private readonly client: PausableClient,
     private readonly ttlMs: number,
     readonly fencing: number,
   ) {
-    this.renewedMs = clock.nowMs();
+    this.renewedAtMs = clock.nowMs();
   }
 
   get signal(): AbortSignal {
-    return this.control.signal;
+    return this.abortController.signal;
   }
 
   /** Whether the lease has expired as the store sees it. Until then, a holder that is not paused renews it. */
-  get isOver(): boolean {
+  get isExpired(): boolean {
     const nowMs = this.clock.nowMs();
-    if (this.isReleased || nowMs >= this.renewedMs + this.ttlMs) return true;
-    if (nowMs >= this.client.stillUntilMs) this.renewedMs = nowMs;
+    if (this.isReleased || nowMs >= this.renewedAtMs + this.ttlMs) return true;
+    if (nowMs >= this.client.pausedUntilMs) this.renewedAtMs = nowMs;
     return false;
   }
 
   get isHeld(): boolean {
-    if (!this.signal.aborted && !this.isOver) return true;
+    if (!this.signal.aborted && !this.isExpired) return true;
     this.end(undefined);
     return false;
   }
 
   /** The store reports that the lease has ended. */
   end(cause: unknown): void {
-    if (!this.isReleased) this.control.abort(new RingraftError('LEASE_OVER', 'over', { cause }));
+    if (!this.isReleased) this.abortController.abort(new RingraftError('LEASE_OVER', 'over', { cause }));
   }
 
   async release(): Promise<void> {
@@ -55,49 +55,50 @@ class MemoryLease implements HeldLock {
 
 export class MemoryLocks {
   private readonly holders = new Map<string, MemoryLease>();
-  private readonly stuck = new Set<string>();
-  private number = 0;
+  private readonly stuckLocks = new Set<string>();
+  private fencingToken = 0;
 
   constructor(private readonly store: ChaosStore) {}
 
-  private async lock(client: Client, name: string, ttlMs: number, waitMs: number): Promise<HeldLock> {
+  private async lock(client: PausableClient, name: string, ttlMs: number, waitMs: number): Promise<HeldLock> {
     const { store } = this;
     const { clock } = store;
-    const untilMs = clock.nowMs() + waitMs;
-    if (store.lies('stuckLock')) this.stuck.add(name);
+    const deadlineMs = clock.nowMs() + waitMs;
+    if (store.triggersBug('stuckLock')) this.stuckLocks.add(name);
     for (;;) {
-      await pause(clock, everyMs);
+      await pause(clock, pollIntervalMs);
       const holder = this.holders.get(name);
-      const isFree = holder === undefined || holder.isOver || store.lies('sharedLock');
-      if (isFree && !this.stuck.has(name)) break;
-      if (clock.nowMs() > untilMs) throw new RingraftError('TIMEOUT', 'others hold it');
+      const isFree = holder === undefined || holder.isExpired || store.triggersBug('sharedLock');
+      if (isFree && !this.stuckLocks.has(name)) break;
+      if (clock.nowMs() > deadlineMs) throw new RingraftError('TIMEOUT', 'others hold it');
     }
-    this.number += store.lies('numberBack') ? -1 : 1;
-    const lease = new MemoryLease(clock, client, ttlMs, this.number);
+    this.fencingToken += store.triggersBug('numberBack') ? -1 : 1;
+    const lease = new MemoryLease(clock, client, ttlMs, this.fencingToken);
     this.holders.set(name, lease);
-    if (store.lies('leaseCutShort')) clock.after(everyMs, () => lease.end(new RingraftError('LEASE_OVER', 'gone')));
+    if (store.triggersBug('leaseCutShort'))
+      clock.after(pollIntervalMs, () => lease.end(new RingraftError('LEASE_OVER', 'gone')));
     return lease;
   }
 
-  readonly contend: Contend = async (_host, work, { nowMs, tell, use }) => {
+  readonly contend: StartContender = async (_host, work, { nowMs, report, accessResource }) => {
     const { clock } = this.store;
-    const client: Client = { stillUntilMs: 0 };
-    const contender = new Contender({
+    const client: PausableClient = { pausedUntilMs: 0 };
+    const contender = new LockContender({
       ...work,
       clock,
       nowMs,
-      tell,
+      report,
       random: seededRandom(work.seed),
       lock: (name, ttlMs, waitMs) => this.lock(client, name, ttlMs, waitMs),
-      use: async (lock, asked) => use(lock, asked),
-      standStill: (ms) => {
-        client.stillUntilMs = clock.nowMs() + ms;
+      accessResource: async (lock, request) => accessResource(lock, request),
+      freeze: (ms) => {
+        client.pausedUntilMs = clock.nowMs() + ms;
         return pause(clock, ms);
       },
     });
     return {
       stop: () => contender.stop(),
-      takeLast: (waitMs) => contender.takeLast(waitMs),
+      acquireFinal: (waitMs) => contender.acquireFinal(waitMs),
       close: async () => {},
     };
   };

@@ -1,9 +1,15 @@
 /** Shorthand constructors for the operations of a recorded history. */
-import type { Answer, Call, Operation, Outcome, WorkloadName } from '../harness/chaos/index.js';
+import type { ChaosOperation, ChaosOutcome, OkOutcome, SingleKeyCall, WorkloadName } from '../harness/chaos/index.js';
 
 /** The operations on one key of one workload. Timestamps are small integers. */
 export function operationsOf(workload: WorkloadName, key = 'k') {
-  const make = (client: string, startMs: number, endMs: number, call: Call, outcome: Outcome): Operation => ({
+  const make = (
+    client: string,
+    startMs: number,
+    endMs: number,
+    call: SingleKeyCall,
+    outcome: ChaosOutcome,
+  ): ChaosOperation => ({
     workload,
     client,
     host: client,
@@ -22,22 +28,34 @@ export function operationsOf(workload: WorkloadName, key = 'k') {
       startMs: number,
       endMs: number,
       value: string | null,
-      more: Partial<Answer> = {},
-    ): Operation => make(client, startMs, endMs, { op: 'get', level: 'linearizable' }, seen(value, more)),
-    put: (client: string, startMs: number, endMs: number, value: string, outcome: Outcome = done()): Operation =>
-      make(client, startMs, endMs, { op: 'put', value }, outcome),
-    incr: (client: string, startMs: number, endMs: number, number: number, requestId?: string): Operation =>
-      make(client, startMs, endMs, { op: 'incr', by: 1, ...named(requestId) }, done({ number })),
-    append: (client: string, startMs: number, endMs: number, value: string, outcome: Outcome, requestId?: string) =>
-      make(client, startMs, endMs, { op: 'append', value, ...named(requestId) }, outcome),
+      overrides: Partial<OkOutcome> = {},
+    ): ChaosOperation =>
+      make(client, startMs, endMs, { op: 'get', level: 'linearizable' }, readOutcome(value, overrides)),
+    put: (
+      client: string,
+      startMs: number,
+      endMs: number,
+      value: string,
+      outcome: ChaosOutcome = okOutcome(),
+    ): ChaosOperation => make(client, startMs, endMs, { op: 'put', value }, outcome),
+    incr: (client: string, startMs: number, endMs: number, number: number, requestId?: string): ChaosOperation =>
+      make(client, startMs, endMs, { op: 'incr', by: 1, ...requestIdField(requestId) }, okOutcome({ number })),
+    append: (
+      client: string,
+      startMs: number,
+      endMs: number,
+      value: string,
+      outcome: ChaosOutcome,
+      requestId?: string,
+    ) => make(client, startMs, endMs, { op: 'append', value, ...requestIdField(requestId) }, outcome),
   };
 }
 
-const named = (requestId: string | undefined) => (requestId === undefined ? {} : { requestId });
+const requestIdField = (requestId: string | undefined) => (requestId === undefined ? {} : { requestId });
 
-export const done = (more: Partial<Answer> = {}): Answer => ({ kind: 'ok', revision: 1, ...more });
-export const seen = (value: string | null, more: Partial<Answer> = {}): Answer =>
-  done({ value, revision: value === null ? 0 : 1, level: 'linearizable', maybeStale: false, ...more });
-export const failed: Outcome = { kind: 'failed', code: 'NO_LEADER' };
-export const unknown: Outcome = { kind: 'unknown', code: 'TIMEOUT' };
-export const refused: Outcome = { kind: 'refused', revision: 1 };
+export const okOutcome = (overrides: Partial<OkOutcome> = {}): OkOutcome => ({ kind: 'ok', revision: 1, ...overrides });
+export const readOutcome = (value: string | null, overrides: Partial<OkOutcome> = {}): OkOutcome =>
+  okOutcome({ value, revision: value === null ? 0 : 1, level: 'linearizable', maybeStale: false, ...overrides });
+export const failedOutcome: ChaosOutcome = { kind: 'failed', code: 'NO_LEADER' };
+export const unknownOutcome: ChaosOutcome = { kind: 'unknown', code: 'TIMEOUT' };
+export const refusedOutcome: ChaosOutcome = { kind: 'refused', revision: 1 };

@@ -8,26 +8,34 @@ import { FakeCluster } from './fake-cluster.js';
 import { LocalBus } from './local-bus.js';
 import { VirtualClock } from './virtual-clock.js';
 
-export type Fixture = {
+export type ClientFixture = {
   readonly clock: VirtualClock;
   readonly bus: LocalBus;
   readonly cluster: FakeCluster;
   readonly client: RoutingClient;
 };
 
-export type FixtureOptions = Partial<ConnectOptions> & {
+export type ClientFixtureOptions = Partial<ConnectOptions> & {
   readonly nodes?: number;
   readonly shards?: number;
   readonly maxPayloadBytes?: number;
   readonly seed?: number;
   /** The node in whose process the client runs. */
-  readonly home?: string;
+  readonly localNode?: string;
   /** Whether it is a node's client instead of a program's. */
-  readonly isOfNode?: boolean;
+  readonly isNodeClient?: boolean;
 };
 
-export async function startFixture(options: FixtureOptions = {}): Promise<Fixture> {
-  const { nodes, shards, maxPayloadBytes, seed, home, isOfNode = home !== undefined, ...clientOptions } = options;
+export async function startFixture(options: ClientFixtureOptions = {}): Promise<ClientFixture> {
+  const {
+    nodes,
+    shards,
+    maxPayloadBytes,
+    seed,
+    localNode,
+    isNodeClient = localNode !== undefined,
+    ...clientOptions
+  } = options;
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, maxPayloadBytes === undefined ? {} : { maxPayloadBytes });
 
@@ -37,8 +45,8 @@ export async function startFixture(options: FixtureOptions = {}): Promise<Fixtur
     ...(shards === undefined ? {} : { shards }),
   });
   const random = seededRandom(seed ?? 1);
-  const door = home === undefined ? undefined : cluster.doorOf(nodeId(home), clock);
-  const connect = isOfNode ? connectNodeClient : connectClient;
+  const door = localNode === undefined ? undefined : cluster.localChannelOf(nodeId(localNode), clock);
+  const connect = isNodeClient ? connectNodeClient : connectClient;
   const client = await clock.until<RoutingClient>(
     connect(bus, { cluster: 'test', clock, random, door, ...clientOptions }),
   );
@@ -46,7 +54,7 @@ export async function startFixture(options: FixtureOptions = {}): Promise<Fixtur
 }
 
 /** Returns the reason for which the promise was rejected. Throws if it was fulfilled. */
-export async function rejection(clock: VirtualClock, promise: Promise<unknown>): Promise<unknown> {
+export async function rejectionOf(clock: VirtualClock, promise: Promise<unknown>): Promise<unknown> {
   const outcome = await clock.until(
     promise.then(
       (value) => ({ value }),

@@ -22,9 +22,9 @@ import { checkSettled } from './settled.js';
 import { TestProcess } from './test-process.js';
 import { until } from './until.js';
 
-const distribution = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
-export const kvdPath = join(distribution, 'bin', 'kvd.js');
-export const kvctlPath = join(distribution, 'bin', 'kvctl.js');
+const distDirectory = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+export const kvdPath = join(distDirectory, 'bin', 'kvd.js');
+export const kvctlPath = join(distDirectory, 'bin', 'kvctl.js');
 
 export type { RunResult };
 
@@ -85,7 +85,7 @@ export class TestCluster {
   readonly nodeIds: readonly string[];
   private readonly processes = new Map<string, NodeProcess>();
   /** The zones of the nodes that joined without a configuration file. */
-  private readonly joined = new Map<string, string>();
+  private readonly joinedZones = new Map<string, string>();
   private readonly clients: RingraftClient[] = [];
   /** The kvd with which nodes are started from now on. Undefined means this build's. */
   kvd: string | undefined;
@@ -117,7 +117,7 @@ export class TestCluster {
   /** Resolves once the cluster has settled, or once `isReady` holds. Of another build's nodes it asks only for leaders. */
   static async start(
     options: TestClusterOptions = {},
-    isReady = (options.kvd ?? process.env.RINGRAFT_KVD) === undefined ? undefined : allLed,
+    isReady = (options.kvd ?? process.env.RINGRAFT_KVD) === undefined ? undefined : allShardsLed,
   ): Promise<TestCluster> {
     const cluster = await TestCluster.create(options);
     for (const id of cluster.nodeIds) cluster.startNode(id);
@@ -138,31 +138,31 @@ export class TestCluster {
   }
 
   /** From now on the node with this id starts, and restarts, by joining. */
-  joins(id: string, zone: string): void {
-    this.joined.set(id, zone);
+  markAsJoining(id: string, zone: string): void {
+    this.joinedZones.set(id, zone);
   }
 
   dataDirectoryOf(id: string): string {
     return join(this.directory, 'data', id);
   }
 
-  private originOf(id: string): readonly string[] {
-    const zone = this.joined.get(id);
+  private originArgsOf(id: string): readonly string[] {
+    const zone = this.joinedZones.get(id);
     if (zone === undefined) return ['--config', this.configPath];
     const { nats } = this;
     return ['--join', '--cluster', 'test', '--nats', nats.url, '--zone', zone, '--data', this.dataDirectoryOf(id)];
   }
 
   /** `output` is a file descriptor that receives the node's log instead of `logOf`. */
-  startNode(id: string, extra: readonly string[] = [], output?: number): NodeProcess {
-    return this.startProcess(id, ['--node', id, ...this.originOf(id), ...extra], output);
+  startNode(id: string, extraArgs: readonly string[] = [], output?: number): NodeProcess {
+    return this.startProcess(id, ['--node', id, ...this.originArgsOf(id), ...extraArgs], output);
   }
 
   /** Starts a node that has no configuration file and is listed in none. */
-  joinNode(id: string, extra: readonly string[] = []): NodeProcess {
-    const data = join(this.directory, 'data', id);
-    const what = ['--join', '--cluster', 'test', '--node', id];
-    return this.startProcess(id, [...what, '--nats', this.nats.url, '--data', data, ...extra]);
+  joinNode(id: string, extraArgs: readonly string[] = []): NodeProcess {
+    const dataDirectory = join(this.directory, 'data', id);
+    const joinArgs = ['--join', '--cluster', 'test', '--node', id];
+    return this.startProcess(id, [...joinArgs, '--nats', this.nats.url, '--data', dataDirectory, ...extraArgs]);
   }
 
   private startProcess(id: string, args: readonly string[], output: number | 'pipe' = 'pipe'): NodeProcess {
@@ -231,11 +231,16 @@ export class TestCluster {
   }
 
   /** Fails at once if a node has crashed, and with the nodes' logs if the wait never ends. */
-  private async until<T>(what: string, condition: () => T | Promise<T>): Promise<NonNullable<Exclude<T, false>>> {
-    const result = await until(what, async () => this.crashReport() ?? (await condition())).catch((error: Error) => {
-      const logs = [...this.processes.keys()].map((id) => this.logOf(id)).join('');
-      return new Error(`${error.message}\n${logs}`, { cause: error.cause });
-    });
+  private async until<T>(
+    description: string,
+    condition: () => T | Promise<T>,
+  ): Promise<NonNullable<Exclude<T, false>>> {
+    const result = await until(description, async () => this.crashReport() ?? (await condition())).catch(
+      (error: Error) => {
+        const logs = [...this.processes.keys()].map((id) => this.logOf(id)).join('');
+        return new Error(`${error.message}\n${logs}`, { cause: error.cause });
+      },
+    );
     if (result instanceof Error) throw result;
     return result as NonNullable<Exclude<T, false>>;
   }
@@ -255,32 +260,32 @@ export class TestCluster {
     });
   }
 
-  /** Waits until a client sees a leader for every shard, or whatever else `isEnough` asks for. */
-  untilLed(isEnough: (answer: ClusterMapAnswer) => boolean = allLed): Promise<ClusterMapAnswer> {
+  /** Waits until a client sees a leader for every shard, or whatever else `isReady` asks for. */
+  untilLed(isReady: (mapResponse: ClusterMapAnswer) => boolean = allShardsLed): Promise<ClusterMapAnswer> {
     return this.until('the cluster is up', async () => {
-      const answer = await this.probe((client) => client.map());
-      return isEnough(answer) && answer;
+      const mapResponse = await this.probe((client) => client.map());
+      return isReady(mapResponse) && mapResponse;
     });
   }
 
-  untilLogged(id: string, words: string): Promise<true> {
-    return until(`${id} logs "${words}"`, () => this.logOf(id).includes(words));
+  untilLogged(id: string, text: string): Promise<true> {
+    return until(`${id} logs "${text}"`, () => this.logOf(id).includes(text));
   }
 
   /** The arguments that point kvctl at this cluster. */
-  get target(): readonly string[] {
+  get targetArgs(): readonly string[] {
     return ['--config', this.configPath, '--server', this.nats.url];
   }
 
   /** Runs kvctl in this process. */
   kvctl(args: readonly string[], options: KvctlOptions = {}): Promise<RunResult> {
     const env = { KVCTL_TIMEOUT: `${this.options.timeoutMs ?? defaultTimeoutMs}ms`, ...options.env };
-    return kvctl([...this.target, ...args], { ...options, env });
+    return kvctl([...this.targetArgs, ...args], { ...options, env });
   }
 
   /** Runs kvctl as a process of its own. */
   kvctlProcess(args: readonly string[], options: { readonly input?: string | Buffer } = {}): Promise<RunResult> {
-    return runProgram(kvctlPath, [...this.target, ...args], { ...options, env: { NO_COLOR: '1' } });
+    return runProgram(kvctlPath, [...this.targetArgs, ...args], { ...options, env: { NO_COLOR: '1' } });
   }
 
   /** Returns what kvctl prints. Throws if it fails. */
@@ -301,6 +306,7 @@ export class TestCluster {
 }
 
 /** A new cluster reaches its feature level shortly after it accepts writes. */
-export const allNew = (answer: ClusterMapAnswer): boolean => allLed(answer) && answer.map.level === newestFeatureLevel;
+export const isAtNewestLevel = (mapResponse: ClusterMapAnswer): boolean =>
+  allShardsLed(mapResponse) && mapResponse.map.level === newestFeatureLevel;
 
-export const allLed = ({ leaders }: ClusterMapAnswer): boolean => leaders.every((leader) => leader !== null);
+export const allShardsLed = ({ leaders }: ClusterMapAnswer): boolean => leaders.every((leader) => leader !== null);

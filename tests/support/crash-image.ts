@@ -2,10 +2,10 @@
 import { copyFileSync, linkSync, mkdirSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { isMissing } from '../../src/base/index.js';
+import { isFileNotFound } from '../../src/base/index.js';
 
 /** Longer than the resolution of file times, so that a write during the copy changes the listing. */
-const tickMs = 11;
+const fileTimeTickMs = 11;
 
 const listingOf = (directory: string) =>
   readdirSync(directory, { recursive: true, encoding: 'utf8' })
@@ -16,20 +16,20 @@ const listingOf = (directory: string) =>
     });
 
 /** Returns false if a thread has changed the directory meanwhile. */
-function copy(directory: string, image: string): boolean {
-  rmSync(image, { recursive: true, force: true });
-  mkdirSync(image);
+function tryCopy(directory: string, imageDirectory: string): boolean {
+  rmSync(imageDirectory, { recursive: true, force: true });
+  mkdirSync(imageDirectory);
   try {
     const listing = listingOf(directory);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, tickMs);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, fileTimeTickMs);
     for (const { name, isDirectory } of listing) {
-      if (isDirectory) mkdirSync(join(image, name));
+      if (isDirectory) mkdirSync(join(imageDirectory, name));
       // The files of the disk reserve are large, and their content means nothing.
-      else (name.endsWith('reserve') ? linkSync : copyFileSync)(join(directory, name), join(image, name));
+      else (name.endsWith('reserve') ? linkSync : copyFileSync)(join(directory, name), join(imageDirectory, name));
     }
     return isDeepStrictEqual(listing, listingOf(directory));
   } catch (error) {
-    if (isMissing(error)) return false;
+    if (isFileNotFound(error)) return false;
     throw error;
   }
 }
@@ -39,11 +39,11 @@ function copy(directory: string, image: string): boolean {
  * directory with the copy.
  */
 export function takeCrashImage(directory: string): () => void {
-  const image = `${directory}.crashed`;
+  const imageDirectory = `${directory}.crashed`;
   mkdirSync(directory, { recursive: true });
-  while (!copy(directory, image));
+  while (!tryCopy(directory, imageDirectory));
   return () => {
     rmSync(directory, { recursive: true });
-    renameSync(image, directory);
+    renameSync(imageDirectory, directory);
   };
 }

@@ -2,16 +2,16 @@
 import { createAccount, createOperator, createUser, type KeyPair } from 'nkeys.js';
 import {
   authorityYears,
-  type Certified,
-  certifyServer,
+  type CertificateWithKey,
   createAuthority,
+  issueServerCertificate,
   serverYears,
 } from '../../src/tools/security/certificates.js';
 
 export const dayMs = 86_400_000;
 
 /** Rounded to a whole second, as in certificates and JWTs. Never 29 February, which most years lack. */
-export function inDays(days: number): number {
+export function timeInDays(days: number): number {
   const date = new Date(Math.floor(Date.now() / 1000) * 1000 + days * dayMs);
   const isLeapDay = date.getUTCMonth() === 1 && date.getUTCDate() === 29;
   return date.getTime() + (isLeapDay ? Math.sign(days) * dayMs : 0);
@@ -20,16 +20,16 @@ export function inDays(days: number): number {
 const yearsBefore = (endMs: number, years: number): number =>
   new Date(endMs).setUTCFullYear(new Date(endMs).getUTCFullYear() - years);
 
-export const authorityUntil = (name: string, endMs: number): Promise<Certified> =>
+export const authorityUntil = (name: string, endMs: number): Promise<CertificateWithKey> =>
   createAuthority(name, yearsBefore(endMs, authorityYears));
 
 /** For 127.0.0.1, as a server or a client. */
-export const certificateUntil = (authority: Certified, endMs: number): Promise<Certified> =>
-  certifyServer(authority, ['127.0.0.1'], yearsBefore(endMs, serverYears));
+export const certificateUntil = (authority: CertificateWithKey, endMs: number): Promise<CertificateWithKey> =>
+  issueServerCertificate(authority, ['127.0.0.1'], yearsBefore(endMs, serverYears));
 
 const base64 = (value: object): string => Buffer.from(JSON.stringify(value)).toString('base64url');
 
-function signed(issuer: KeyPair, subject: KeyPair, claims: object): string {
+function signJwt(issuer: KeyPair, subject: KeyPair, claims: object): string {
   const body = { iat: 1, iss: issuer.getPublicKey(), sub: subject.getPublicKey(), ...claims };
   const text = `${base64({ typ: 'JWT', alg: 'ed25519-nkey' })}.${base64(body)}`;
   return `${text}.${Buffer.from(issuer.sign(Buffer.from(text))).toString('base64url')}`;
@@ -44,11 +44,11 @@ export class JwtOperator {
 
   get serverConfig(): string {
     const [operator, account] = [this.operator, this.account];
-    const accountJwt = signed(operator, account, {
+    const accountJwt = signJwt(operator, account, {
       nats: { type: 'account', version: 2, limits: { ...unlimited, conn: -1, leaf: -1 } },
     });
     return `
-      operator: "${signed(operator, operator, { nats: { type: 'operator', version: 2 } })}"
+      operator: "${signJwt(operator, operator, { nats: { type: 'operator', version: 2 } })}"
       resolver: MEMORY
       resolver_preload: { ${account.getPublicKey()}: "${accountJwt}" }`;
   }
@@ -56,12 +56,12 @@ export class JwtOperator {
   /** The text of a `.creds` file. With `endMs` 0 it never expires. `claims` may hold permissions. */
   credentials(name: string, endMs: number, claims: object = {}): string {
     const user = createUser();
-    const jwt = signed(this.account, user, {
+    const jwt = signJwt(this.account, user, {
       name,
       exp: endMs / 1000,
       nats: { type: 'user', version: 2, ...unlimited, ...claims },
     });
-    const block = (title: string, text: string) => `-----BEGIN ${title}-----\n${text}\n------END ${title}------\n\n`;
-    return block('NATS USER JWT', jwt) + block('USER NKEY SEED', Buffer.from(user.getSeed()).toString());
+    const pemBlock = (title: string, text: string) => `-----BEGIN ${title}-----\n${text}\n------END ${title}------\n\n`;
+    return pemBlock('NATS USER JWT', jwt) + pemBlock('USER NKEY SEED', Buffer.from(user.getSeed()).toString());
   }
 }

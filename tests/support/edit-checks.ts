@@ -1,58 +1,58 @@
 /** Shared checks of `edit` for every key client, against real nodes. Buckets and keys are as in `merging-checks.ts`. */
 import assert from 'node:assert/strict';
 import type { Change } from '../../src/client/core/index.js';
-import type { MergingCheck } from './merging-checks.js';
+import type { LeaderlessCheck } from './merging-checks.js';
 
-const binary = Buffer.of(0xff, 0);
+const binaryMember = Buffer.of(0xff, 0);
 
-export const editChecks: Readonly<Record<string, MergingCheck>> = {
+export const editChecks: Readonly<Record<string, LeaderlessCheck>> = {
   async 'an edit adds and removes 10,000 members'(client, root) {
     const key = `${root}followers`;
     const members = Array.from({ length: 10_000 }, (_, at) => `u${at}`);
-    await client.edit('set', key, [{ op: 'add', members: [...members, binary] }]);
-    const { members: found, context } = await client.members('set', key);
-    assert.equal(found.length, 10_001);
+    await client.edit('set', key, [{ op: 'add', members: [...members, binaryMember] }]);
+    const { members: storedMembers, context } = await client.members('set', key);
+    assert.equal(storedMembers.length, 10_001);
     const changes: Change[] = [
       { op: 'remove', members: members.slice(1) },
       { op: 'add', members: [''] },
     ];
     await client.edit('set', key, changes, { context });
-    assert.deepEqual((await client.members('set', key)).members, [Buffer.alloc(0), Buffer.from('u0'), binary]);
+    assert.deepEqual((await client.members('set', key)).members, [Buffer.alloc(0), Buffer.from('u0'), binaryMember]);
   },
 
   async 'an edit changes fields of all kinds together, also in a batch'(client, root) {
     const key = `${root}edited`;
-    const shown = async (): Promise<unknown> => JSON.parse(String((await client.get('map', key))?.value));
+    const readMap = async (): Promise<unknown> => JSON.parse(String((await client.get('map', key))?.value));
     await client.edit('map', key, [
       { op: 'put', field: 'name', value: 'Anna' },
-      { op: 'put', field: 'photo', value: binary },
+      { op: 'put', field: 'photo', value: binaryMember },
       { op: 'incr', field: 'visits', by: -2 },
       { op: 'add', field: 'tags', members: ['a', 'b'] },
       { op: 'enable', field: 'open' },
     ]);
     const photo = { base64: '/wA=' };
-    assert.deepEqual(await shown(), { name: 'Anna', photo, visits: -2, tags: ['a', 'b'], open: true });
-    const good: Change[] = [
+    assert.deepEqual(await readMap(), { name: 'Anna', photo, visits: -2, tags: ['a', 'b'], open: true });
+    const validChanges: Change[] = [
       { op: 'delete', field: 'name' },
       { op: 'incr', field: 'visits' },
       { op: 'remove', members: ['a'] },
       { op: 'disable', field: 'open' },
     ];
-    const bad: Change[] = [
+    const oversizedChanges: Change[] = [
       { op: 'delete', field: 'photo' },
       // Within the limit of a value, and above that of a leaderless key with a max_payload of up to 2 MiB.
       { op: 'put', field: 'large', value: Buffer.alloc(524_100) },
     ];
     const { context = '' } = await client.lookUp('map', key);
     const outcomes = await client.batch('map', [
-      { op: 'edit', key, changes: good, options: { field: 'tags', context } },
-      { op: 'edit', key, changes: bad },
+      { op: 'edit', key, changes: validChanges, options: { field: 'tags', context } },
+      { op: 'edit', key, changes: oversizedChanges },
     ]);
     assert.deepEqual(
-      outcomes.map((one) => one.ok || Reflect.get(one.error, 'code')),
+      outcomes.map((outcome) => outcome.ok || Reflect.get(outcome.error, 'code')),
       [true, 'TOO_LARGE'],
     );
-    assert.deepEqual(await shown(), { photo, visits: -1, tags: ['b'] });
+    assert.deepEqual(await readMap(), { photo, visits: -1, tags: ['b'] });
   },
 
   async 'a change has a TTL of its own, and a field is removed by del or delete'(client, root) {
@@ -72,7 +72,7 @@ export const editChecks: Readonly<Record<string, MergingCheck>> = {
   },
 
   async 'a wrong edit is refused with the reason'(client, root) {
-    const wrong: readonly (readonly [string, unknown, RegExp])[] = [
+    const invalidEdits: readonly (readonly [string, unknown, RegExp])[] = [
       ['set', [{ op: 'add', member: 'x' }], /member/],
       ['set', [{ op: 'add', members: 'xy' }], /members must be an array/],
       ['set', [{ op: 'append' }], /unknown change append/],
@@ -82,7 +82,7 @@ export const editChecks: Readonly<Record<string, MergingCheck>> = {
       ['counter', [{ op: 'incr' }], /use incr/],
       ['default', [], /leaderless/],
     ];
-    for (const [bucket, changes, message] of wrong) {
+    for (const [bucket, changes, message] of invalidEdits) {
       await assert.rejects(client.edit(bucket, `${root}k`, changes as Change[]), { code: 'BAD_REQUEST', message });
     }
   },

@@ -1,5 +1,6 @@
-import { joined } from '../../src/base/index.js';
-import { envelopePieces } from '../../src/protocol/wire/index.js';
+import { concatChunks } from '../../src/base/index.js';
+import { encodeEnvelopeChunks } from '../../src/protocol/wire/index.js';
 
 /** Encodes an envelope into one buffer, as its receiver gets it. */
-export const encodeEnvelope = (...all: Parameters<typeof envelopePieces>): Buffer => joined(envelopePieces(...all));
+export const encodeEnvelope = (...args: Parameters<typeof encodeEnvelopeChunks>): Buffer =>
+  concatChunks(encodeEnvelopeChunks(...args));

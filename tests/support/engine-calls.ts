@@ -8,10 +8,10 @@ import {
   openEngine,
 } from '../../src/storage/engine/index.js';
 
-export type Change = readonly [key: string, value: string | undefined];
+export type EngineChange = readonly [key: string, value: string | undefined];
 
 /** Opens the engine for the duration of `work`. */
-export async function engineIn<T>(type: EngineType, path: string, work: (engine: Engine) => Promise<T>): Promise<T> {
+export async function withEngine<T>(type: EngineType, path: string, work: (engine: Engine) => Promise<T>): Promise<T> {
   const engine = openEngine(type, path);
   await engine.open();
   try {
@@ -22,7 +22,7 @@ export async function engineIn<T>(type: EngineType, path: string, work: (engine:
 }
 
 /** Writes one batch; resolves when its callback ran. */
-export function writeChanges(engine: Engine, changes: readonly Change[], sync = false): Promise<void> {
+export function writeChanges(engine: Engine, changes: readonly EngineChange[], sync = false): Promise<void> {
   const batch = engine.batch();
   for (const [key, value] of changes) {
     if (value === undefined) batch.delete(Buffer.from(key, 'latin1'));
@@ -44,15 +44,18 @@ export const nextPairs = (iterator: EngineIterator, count: number): Promise<read
   new Promise((resolve, reject) => iterator.next(count, (error, pairs) => (error ? reject(error) : resolve(pairs))));
 
 /** Reads an iterator to its end, then closes it. */
-export async function drain(iterator: EngineIterator, count = 100): Promise<readonly (readonly [string, string])[]> {
-  const found: (readonly [string, string])[] = [];
+export async function drainIterator(
+  iterator: EngineIterator,
+  count = 100,
+): Promise<readonly (readonly [string, string])[]> {
+  const entries: (readonly [string, string])[] = [];
   for (;;) {
     const pairs = await nextPairs(iterator, count);
     if (pairs.length === 0) break;
-    for (const [key, value] of pairs) found.push([key.toString('latin1'), value.toString('latin1')]);
+    for (const [key, value] of pairs) entries.push([key.toString('latin1'), value.toString('latin1')]);
   }
   await new Promise<void>((resolve) => iterator.close(resolve));
-  return found;
+  return entries;
 }
 
-export const everything: EngineRange = { gte: Buffer.from([0]), lt: Buffer.alloc(40, 0xff) };
+export const fullKeyRange: EngineRange = { gte: Buffer.from([0]), lt: Buffer.alloc(40, 0xff) };

@@ -18,7 +18,7 @@
  */
 import { assert } from '../../src/base/index.js';
 
-export type NodeLimits = { readonly least: number; readonly most: number; readonly fair: number };
+export type NodeLimits = { readonly minReplicas: number; readonly maxReplicas: number; readonly fair: number };
 
 /** Tables are indexed by `shard * nodeCount + node`. */
 export type AssignmentProblem = {
@@ -27,7 +27,7 @@ export type AssignmentProblem = {
   readonly zoneOf: readonly number[];
   readonly limits: readonly NodeLimits[];
   /** The number of replicas of each shard. */
-  readonly copies: number;
+  readonly replication: number;
   /** 1 where the shard is now. */
   readonly present: Uint8Array;
   /** 0 where the shard must not be; without it, it may be anywhere. */
@@ -37,20 +37,20 @@ export type AssignmentProblem = {
 };
 
 const ratioScale = 256;
-const ratioMost = 1024;
-const distanceMost = 16;
+const maxRatio = 1024;
+const maxDistance = 16;
 const unreachable = Number.POSITIVE_INFINITY;
 
 class Assignment {
   private readonly nodeCount: number;
   private readonly zoneCount: number;
   private readonly isZoneShared: boolean;
-  readonly held: Uint8Array;
-  private readonly inZone: Uint8Array;
-  private readonly copiesOf: Uint8Array;
+  readonly assigned: Uint8Array;
+  private readonly replicasInZone: Uint8Array;
+  private readonly replicaCounts: Uint8Array;
   private readonly load: number[];
   private readonly moveCost: number;
-  private readonly breachCost: number;
+  private readonly violationCost: number;
   /** Cheapest hand-over from a to b, at `a * nodeCount + b`, and the shard it hands over. */
   private readonly stepCost: Float64Array;
   private readonly stepShard: Int32Array;
@@ -59,18 +59,18 @@ class Assignment {
   private readonly parent: Int32Array;
 
   constructor(private readonly problem: AssignmentProblem) {
-    const { shardCount, zoneOf, copies } = problem;
+    const { shardCount, zoneOf, replication } = problem;
     this.nodeCount = zoneOf.length;
     this.zoneCount = Math.max(...zoneOf) + 1;
-    this.isZoneShared = this.zoneCount < copies;
-    this.held = new Uint8Array(shardCount * this.nodeCount);
-    this.inZone = new Uint8Array(shardCount * this.zoneCount);
-    this.copiesOf = new Uint8Array(shardCount);
+    this.isZoneShared = this.zoneCount < replication;
+    this.assigned = new Uint8Array(shardCount * this.nodeCount);
+    this.replicasInZone = new Uint8Array(shardCount * this.zoneCount);
+    this.replicaCounts = new Uint8Array(shardCount);
     this.load = zoneOf.map(() => 0);
     // Each level outweighs all that the levels below it can add up to.
-    this.moveCost = shardCount * copies * this.nodeCount * (ratioMost + 1) + 1;
-    this.breachCost = 2 * this.moveCost * (shardCount * copies + 1);
-    assert(Number.isSafeInteger(this.breachCost * distanceMost * 4), 'too many shards and nodes to weigh exactly');
+    this.moveCost = shardCount * replication * this.nodeCount * (maxRatio + 1) + 1;
+    this.violationCost = 2 * this.moveCost * (shardCount * replication + 1);
+    assert(Number.isSafeInteger(this.violationCost * maxDistance * 4), 'too many shards and nodes to weigh exactly');
     this.stepCost = new Float64Array(this.nodeCount ** 2);
     this.stepShard = new Int32Array(this.nodeCount ** 2);
     this.distance = new Float64Array(this.nodeCount);
@@ -79,29 +79,30 @@ class Assignment {
   }
 
   solve(): Uint8Array {
-    this.keepPresent();
+    this.keepCurrentReplicas();
     for (let from = 0; from < this.nodeCount; from++) {
       for (let to = 0; to < this.nodeCount; to++) this.findStep(from, to);
     }
-    while (this.relieve());
+    while (this.tryRebalance());
     for (let shard = 0; shard < this.problem.shardCount; shard++) {
-      while ((this.copiesOf[shard] as number) < this.problem.copies) this.fill(shard);
+      while ((this.replicaCounts[shard] as number) < this.problem.replication) this.addMissingReplica(shard);
     }
-    return this.held;
+    return this.assigned;
   }
 
   /** Starts from every current placement that violates neither the replica count nor the zone rule. */
-  private keepPresent(): void {
-    const { shardCount, present, copies, zoneOf, allowed } = this.problem;
+  private keepCurrentReplicas(): void {
+    const { shardCount, present, replication, zoneOf, allowed } = this.problem;
     for (let shard = 0; shard < shardCount; shard++) {
-      const first = shard * this.nodeCount;
-      const nodes = zoneOf.map((_, node) => node).filter((node) => present[first + node] === 1);
-      const may = nodes.filter((node) => allowed?.[first + node] !== 0);
-      const zones = new Set(may.map((node) => zoneOf[node] as number));
-      const isSpread = may.length <= copies && zones.size === Math.min(may.length, this.zoneCount);
-      for (const node of may) {
-        if ((this.copiesOf[shard] as number) === copies) break;
-        if (isSpread || this.zoneLoad(shard, node) === 0) this.put(shard, node);
+      const rowStart = shard * this.nodeCount;
+      const nodes = zoneOf.map((_, node) => node).filter((node) => present[rowStart + node] === 1);
+      const allowedNodes = nodes.filter((node) => allowed?.[rowStart + node] !== 0);
+      const zones = new Set(allowedNodes.map((node) => zoneOf[node] as number));
+      const isSpread =
+        allowedNodes.length <= replication && zones.size === Math.min(allowedNodes.length, this.zoneCount);
+      for (const node of allowedNodes) {
+        if ((this.replicaCounts[shard] as number) === replication) break;
+        if (isSpread || this.zoneLoad(shard, node) === 0) this.addReplica(shard, node);
       }
     }
   }
@@ -111,60 +112,62 @@ class Assignment {
   }
 
   private zoneLoad(shard: number, node: number): number {
-    return this.inZone[this.zoneAt(shard, node)] as number;
+    return this.replicasInZone[this.zoneAt(shard, node)] as number;
   }
 
-  private put(shard: number, node: number): void {
-    this.held[shard * this.nodeCount + node] = 1;
-    (this.inZone[this.zoneAt(shard, node)] as number)++;
-    (this.copiesOf[shard] as number)++;
+  private addReplica(shard: number, node: number): void {
+    this.assigned[shard * this.nodeCount + node] = 1;
+    (this.replicasInZone[this.zoneAt(shard, node)] as number)++;
+    (this.replicaCounts[shard] as number)++;
     (this.load[node] as number)++;
   }
 
-  private take(shard: number, node: number): void {
-    this.held[shard * this.nodeCount + node] = 0;
-    (this.inZone[this.zoneAt(shard, node)] as number)--;
-    (this.copiesOf[shard] as number)--;
+  private removeReplica(shard: number, node: number): void {
+    this.assigned[shard * this.nodeCount + node] = 0;
+    (this.replicasInZone[this.zoneAt(shard, node)] as number)--;
+    (this.replicaCounts[shard] as number)--;
     (this.load[node] as number)--;
   }
 
   /** The cost of placing the shard on the node. */
-  private placeCost(shard: number, node: number): number {
+  private placementCost(shard: number, node: number): number {
     const at = shard * this.nodeCount + node;
     return this.problem.present[at] === 1 ? 0 : this.moveCost + (this.problem.rank[at] as number);
   }
 
-  private mayTake(shard: number, node: number): boolean {
+  private canAccept(shard: number, node: number): boolean {
     const at = shard * this.nodeCount + node;
-    return this.held[at] === 0 && this.problem.allowed?.[at] !== 0;
+    return this.assigned[at] === 0 && this.problem.allowed?.[at] !== 0;
   }
 
   /** The marginal cost of one more replica at `load`. It never decreases as the load grows. */
   private loadCost(node: number, load: number): number {
-    const { least, most, fair } = this.problem.limits[node] as NodeLimits;
-    const ratio = Math.min(ratioMost, Math.round((ratioScale * (load + 0.5)) / Math.max(fair, 1e-3)));
-    const near = ratio * this.nodeCount;
-    if (load < least) return near - this.breachCost * Math.min(distanceMost, least - load);
-    return load < most ? near : near + this.breachCost * Math.min(distanceMost, load - most + 1);
+    const { minReplicas, maxReplicas, fair } = this.problem.limits[node] as NodeLimits;
+    const ratio = Math.min(maxRatio, Math.round((ratioScale * (load + 0.5)) / Math.max(fair, 1e-3)));
+    const balanceCost = ratio * this.nodeCount;
+    if (load < minReplicas) return balanceCost - this.violationCost * Math.min(maxDistance, minReplicas - load);
+    return load < maxReplicas
+      ? balanceCost
+      : balanceCost + this.violationCost * Math.min(maxDistance, load - maxReplicas + 1);
   }
 
   /** The cost of moving the shard from one node to another, or unreachable if that is not allowed. */
   private handOverCost(shard: number, from: number, to: number): number {
-    if (this.held[shard * this.nodeCount + from] === 0 || !this.mayTake(shard, to)) return unreachable;
-    const cost = this.placeCost(shard, to) - this.placeCost(shard, from);
+    if (this.assigned[shard * this.nodeCount + from] === 0 || !this.canAccept(shard, to)) return unreachable;
+    const cost = this.placementCost(shard, to) - this.placementCost(shard, from);
     if (this.problem.zoneOf[from] === this.problem.zoneOf[to]) return cost;
-    const entered = this.enterCost(shard, to);
-    if (entered === unreachable || !this.isZoneShared) return cost + entered;
-    return cost + entered + (this.zoneLoad(shard, from) === 1 ? this.breachCost : 0);
+    const zoneCost = this.zoneEntryCost(shard, to);
+    if (zoneCost === unreachable || !this.isZoneShared) return cost + zoneCost;
+    return cost + zoneCost + (this.zoneLoad(shard, from) === 1 ? this.violationCost : 0);
   }
 
-  private enterCost(shard: number, node: number): number {
+  private zoneEntryCost(shard: number, node: number): number {
     const isFirst = this.zoneLoad(shard, node) === 0;
-    if (this.isZoneShared) return isFirst ? -this.breachCost : 0;
+    if (this.isZoneShared) return isFirst ? -this.violationCost : 0;
     return isFirst ? 0 : unreachable;
   }
 
-  private offer(from: number, to: number, shard: number): void {
+  private considerStep(from: number, to: number, shard: number): void {
     const at = from * this.nodeCount + to;
     const cost = this.handOverCost(shard, from, to);
     if (cost >= (this.stepCost[at] as number)) return;
@@ -177,56 +180,56 @@ class Assignment {
     this.stepCost[at] = unreachable;
     this.stepShard[at] = -1;
     if (from === to) return;
-    for (let shard = 0; shard < this.problem.shardCount; shard++) this.offer(from, to, shard);
+    for (let shard = 0; shard < this.problem.shardCount; shard++) this.considerStep(from, to, shard);
   }
 
-  private updateSteps(changed: ReadonlySet<number>): void {
+  private updateSteps(changedShards: ReadonlySet<number>): void {
     for (let from = 0; from < this.nodeCount; from++) {
       for (let to = 0; to < this.nodeCount; to++) {
         if (from === to) continue;
-        if (changed.has(this.stepShard[from * this.nodeCount + to] as number)) this.findStep(from, to);
-        else for (const shard of changed) this.offer(from, to, shard);
+        if (changedShards.has(this.stepShard[from * this.nodeCount + to] as number)) this.findStep(from, to);
+        else for (const shard of changedShards) this.considerStep(from, to, shard);
       }
     }
   }
 
   /** Moves one replica from where it costs most to where it costs least, if that lowers the total cost. */
-  private relieve(): boolean {
+  private tryRebalance(): boolean {
     for (let node = 0; node < this.nodeCount; node++) {
       const load = this.load[node] as number;
-      this.begin(node, load === 0 ? unreachable : -this.loadCost(node, load - 1));
+      this.setSource(node, load === 0 ? unreachable : -this.loadCost(node, load - 1));
     }
-    const [end, cost] = this.shortest();
+    const [end, cost] = this.findShortestPath();
     if (end < 0 || cost >= 0) return false;
-    this.follow(end, new Set());
+    this.applyPath(end, new Set());
     return true;
   }
 
   /** Adds one replica of the shard, displacing other shards if that is cheaper. */
-  private fill(shard: number): void {
+  private addMissingReplica(shard: number): void {
     for (let node = 0; node < this.nodeCount; node++) {
-      const mayTake = this.mayTake(shard, node);
-      this.begin(node, mayTake ? this.placeCost(shard, node) + this.enterCost(shard, node) : unreachable);
+      const canAccept = this.canAccept(shard, node);
+      this.setSource(node, canAccept ? this.placementCost(shard, node) + this.zoneEntryCost(shard, node) : unreachable);
     }
-    const [end] = this.shortest();
+    const [end] = this.findShortestPath();
     assert(end >= 0, () => `there is no node left for the shard at ${shard}`);
-    const changed = new Set<number>([shard]);
-    const start = this.follow(end, changed, false);
-    this.put(shard, start);
-    this.updateSteps(changed);
+    const changedShards = new Set<number>([shard]);
+    const start = this.applyPath(end, changedShards, false);
+    this.addReplica(shard, start);
+    this.updateSteps(changedShards);
   }
 
-  private begin(node: number, cost: number): void {
+  private setSource(node: number, cost: number): void {
     this.distance[node] = cost;
     this.steps[node] = 0;
     this.parent[node] = -1;
   }
 
   /**
-   * Runs Bellman-Ford from the sources that `begin` set. Returns the best last node, and the total cost including its
+   * Runs Bellman-Ford from the sources that `setSource` set. Returns the best last node, and the total cost including its
    * load.
    */
-  private shortest(): readonly [number, number] {
+  private findShortestPath(): readonly [number, number] {
     for (let round = 0, hasChanged = true; hasChanged; round++) {
       assert(round <= this.nodeCount, 'a cycle of hand-overs has a negative cost');
       hasChanged = false;
@@ -246,8 +249,9 @@ class Assignment {
   private relax(from: number, to: number): boolean {
     const cost = (this.distance[from] as number) + (this.stepCost[from * this.nodeCount + to] as number);
     const steps = (this.steps[from] as number) + 1;
-    const known = this.distance[to] as number;
-    if (cost > known || cost === unreachable || (cost === known && steps >= (this.steps[to] as number))) return false;
+    const knownDistance = this.distance[to] as number;
+    if (cost > knownDistance || cost === unreachable || (cost === knownDistance && steps >= (this.steps[to] as number)))
+      return false;
     this.distance[to] = cost;
     this.steps[to] = steps;
     this.parent[to] = from;
@@ -255,16 +259,16 @@ class Assignment {
   }
 
   /** Hands over along the path that ends at `end`; returns where it begins. */
-  private follow(end: number, changed: Set<number>, isWhole = true): number {
+  private applyPath(end: number, changedShards: Set<number>, shouldUpdateSteps = true): number {
     let node = end;
     for (let from = this.parent[node] as number; from >= 0; from = this.parent[node] as number) {
       const shard = this.stepShard[from * this.nodeCount + node] as number;
-      this.take(shard, from);
-      this.put(shard, node);
-      changed.add(shard);
+      this.removeReplica(shard, from);
+      this.addReplica(shard, node);
+      changedShards.add(shard);
       node = from;
     }
-    if (isWhole) this.updateSteps(changed);
+    if (shouldUpdateSteps) this.updateSteps(changedShards);
     return node;
   }
 }

@@ -32,25 +32,25 @@ import type {
   NodeTraffic,
 } from '../../src/protocol/wire/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
-import { type Dependencies, run } from '../../src/tools/cli/index.js';
+import { type CliDependencies, run } from '../../src/tools/cli/index.js';
 import type { LocalProcesses } from '../../src/tools/local-cluster/index.js';
 import type { Io } from '../../src/tools/terminal/index.js';
 
 const bytes = (key: Key): Buffer => Buffer.from(key as string);
-const name = (key: Key): string => bytes(key).toString('latin1');
+const keyName = (key: Key): string => bytes(key).toString('latin1');
 
-export type Call = { readonly what: string; readonly bucket: string; readonly options: object };
+export type RecordedCall = { readonly method: string; readonly bucket: string; readonly options: object };
 
-type Entry = { value: Buffer; revision: number; expiresAtMs?: number };
+type FakeEntry = { value: Buffer; revision: number; expiresAtMs?: number };
 
 export class FakeClient extends KeyMethods implements RingraftClient {
-  readonly entries = new Map<string, Entry>();
-  readonly calls: Call[] = [];
+  readonly entries = new Map<string, FakeEntry>();
+  readonly calls: RecordedCall[] = [];
   /** When set, every operation fails with it. */
   failure: Error | undefined;
-  closed = 0;
+  closeCount = 0;
   /** The result of every transaction. */
-  transacted: TransactionResult = { succeeded: true, results: [] };
+  transactionResult: TransactionResult = { succeeded: true, results: [] };
   /** There is no cluster unless a test says what it looks like. */
   clusterMap: ClusterMapAnswer | undefined;
   /** Called for each status request. */
@@ -58,11 +58,11 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   private revision = 0;
 
   override valueOf(key: Key): Buffer | undefined {
-    return this.entries.get(name(key))?.value;
+    return this.entries.get(keyName(key))?.value;
   }
 
-  private note(what: string, bucket: string, options: object = {}): void {
-    this.calls.push({ what, bucket, options });
+  private recordCall(method: string, bucket: string, options: object = {}): void {
+    this.calls.push({ method, bucket, options });
     if (this.failure !== undefined) throw this.failure;
   }
 
@@ -86,31 +86,32 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   override async get(bucket: string, key: Key, options: object = {}): Promise<GetResult | undefined> {
-    this.note('get', bucket, options);
-    const found = this.entries.get(name(key));
-    return found === undefined ? undefined : { ...found, consistency: 'linearizable' as const, maybeStale: false };
+    this.recordCall('get', bucket, options);
+    const entry = this.entries.get(keyName(key));
+    return entry === undefined ? undefined : { ...entry, consistency: 'linearizable' as const, maybeStale: false };
   }
 
   override async put(bucket: string, key: Key, value: Key, options: WriteOptions = {}): Promise<PutResult> {
-    this.note('put', bucket, options);
-    const found = this.entries.get(name(key));
+    this.recordCall('put', bucket, options);
+    const entry = this.entries.get(keyName(key));
     const { ifAbsent, ifRevision, ifValue } = options;
-    const holds =
-      (ifAbsent !== true || found === undefined) &&
-      (ifRevision === undefined || found?.revision === ifRevision) &&
-      (ifValue === undefined || found?.value.equals(ifValue) === true);
-    if (!holds) throw new RingraftError('CONFLICT', 'condition', { fields: { revision: found?.revision ?? 0 } });
-    this.entries.set(name(key), { value: bytes(value), revision: ++this.revision });
+    const conditionHolds =
+      (ifAbsent !== true || entry === undefined) &&
+      (ifRevision === undefined || entry?.revision === ifRevision) &&
+      (ifValue === undefined || entry?.value.equals(ifValue) === true);
+    if (!conditionHolds)
+      throw new RingraftError('CONFLICT', 'condition', { fields: { revision: entry?.revision ?? 0 } });
+    this.entries.set(keyName(key), { value: bytes(value), revision: ++this.revision });
     return { revision: this.revision };
   }
 
   override async delete(bucket: string, key: Key, options: WriteOptions = {}) {
-    this.note('delete', bucket, options);
-    const found = this.entries.get(name(key));
+    this.recordCall('delete', bucket, options);
+    const found = this.entries.get(keyName(key));
     if (options.ifRevision !== undefined && found?.revision !== options.ifRevision) {
       throw new RingraftError('CONFLICT', 'condition', { fields: { revision: found?.revision ?? 0 } });
     }
-    return { found: this.entries.delete(name(key)), revision: ++this.revision };
+    return { found: this.entries.delete(keyName(key)), revision: ++this.revision };
   }
 
   override async lookUp(bucket: string, key: Key, options: object = {}): Promise<LookUpResult> {
@@ -119,10 +120,10 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   override async exists(bucket: string, key: Key, options: object = {}) {
-    const found = await this.get(bucket, key, options);
-    if (found === undefined) return undefined;
-    const { value: _, ...facts } = found;
-    return facts;
+    const entry = await this.get(bucket, key, options);
+    if (entry === undefined) return undefined;
+    const { value: _, ...metadata } = entry;
+    return metadata;
   }
 
   override async incr(bucket: string, key: Key, by = 1, options: WriteOptions = {}) {
@@ -134,20 +135,20 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   override async append(bucket: string, key: Key, value: Key, options: WriteOptions = {}) {
-    const whole = Buffer.concat([this.valueOf(key) ?? Buffer.alloc(0), bytes(value)]);
-    const { revision } = await this.put(bucket, key, whole, options);
-    return { bytes: whole.length, revision };
+    const appendedValue = Buffer.concat([this.valueOf(key) ?? Buffer.alloc(0), bytes(value)]);
+    const { revision } = await this.put(bucket, key, appendedValue, options);
+    return { bytes: appendedValue.length, revision };
   }
 
   override async touch(bucket: string, key: Key, ttlMs: number | undefined, options: WriteOptions = {}) {
-    this.note('touch', bucket, { ...options, ttlMs });
-    return { found: this.entries.has(name(key)), revision: this.revision };
+    this.recordCall('touch', bucket, { ...options, ttlMs });
+    return { found: this.entries.has(keyName(key)), revision: this.revision };
   }
 
   async count(bucket: string, options: ScanOptions = {}): Promise<number> {
-    let keys = 0;
-    for await (const _ of this.scan(bucket, options)) keys++;
-    return keys;
+    let keyCount = 0;
+    for await (const _ of this.scan(bucket, options)) keyCount++;
+    return keyCount;
   }
 
   /** Ignores the query and returns everything, in key order. */
@@ -156,7 +157,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     where: Where,
     { limit, onMore, after, ...options }: FindOptions = {},
   ): AsyncGenerator<FoundItem> {
-    this.note('find', bucket, { where, ...options, ...(after === undefined ? {} : { after }) });
+    this.recordCall('find', bucket, { where, ...options, ...(after === undefined ? {} : { after }) });
     let count = 0;
     for await (const item of this.scan(bucket, { reverse: options.reverse === true })) {
       if (count++ === limit) {
@@ -168,9 +169,9 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   async findCount(bucket: string, where: Where, options: FindOptions = {}): Promise<number> {
-    let keys = 0;
-    for await (const _ of this.find(bucket, where, options)) keys++;
-    return keys;
+    let keyCount = 0;
+    for await (const _ of this.find(bucket, where, options)) keyCount++;
+    return keyCount;
   }
 
   async findRank(bucket: string, where: Where, key: Key, options: FindOptions = {}): Promise<number | undefined> {
@@ -195,8 +196,8 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   async transact(bucket: string, request: TransactionRequest, options: object = {}): Promise<TransactionResult> {
-    this.note('transact', bucket, { request, options });
-    return this.transacted;
+    this.recordCall('transact', bucket, { request, options });
+    return this.transactionResult;
   }
 
   async getTogether(): Promise<never> {
@@ -204,7 +205,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   async batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    this.note('batch', bucket);
+    this.recordCall('batch', bucket);
     return operations.map((operation) => {
       if (operation.op !== 'put') throw new RangeError('kvctl has no mixed batches');
       const settled = this.putOne(operation.key, operation.value, operation.options ?? {});
@@ -213,30 +214,30 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   async putMany(bucket: string, pairs: readonly (readonly [Key, Key])[], options: WriteOptions = {}) {
-    this.note('putMany', bucket, options);
+    this.recordCall('putMany', bucket, options);
     return pairs.map(([key, value]) => this.putOne(key, value, options));
   }
 
   private putOne(key: Key, value: Key, { ifAbsent, ttlMs }: WriteOptions): Settled<PutResult> {
     if (bytes(key).length > 100) return { ok: false, error: new RingraftError('TOO_LARGE', 'key too long') };
     if (bytes(key).length === 0) return { ok: false, error: new RingraftError('BAD_REQUEST', 'the key is empty') };
-    if (ifAbsent === true && this.entries.has(name(key))) {
+    if (ifAbsent === true && this.entries.has(keyName(key))) {
       return { ok: false, error: new RingraftError('CONFLICT', 'the key is there') };
     }
     const expiry = ttlMs === undefined ? {} : { expiresAtMs: Date.now() + ttlMs };
-    this.entries.set(name(key), { value: bytes(value), revision: ++this.revision, ...expiry });
+    this.entries.set(keyName(key), { value: bytes(value), revision: ++this.revision, ...expiry });
     return { ok: true, result: { revision: this.revision } };
   }
 
   async *scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
-    this.note('scan', bucket, options);
-    const prefix = options.prefix === undefined ? '' : name(options.prefix);
-    const [from, to] = [options.gte, options.lt].map((bound) => (bound === undefined ? undefined : name(bound)));
+    this.recordCall('scan', bucket, options);
+    const prefix = options.prefix === undefined ? '' : keyName(options.prefix);
+    const [from, to] = [options.gte, options.lt].map((bound) => (bound === undefined ? undefined : keyName(bound)));
     const isWithin = (key: string): boolean => (from === undefined || key >= from) && (to === undefined || key < to);
     const names = [...this.entries.keys()].filter((key) => key.startsWith(prefix) && isWithin(key)).sort();
     if (options.reverse === true) names.reverse();
     for (const key of names.slice(0, options.limit)) {
-      const { value, revision, expiresAtMs } = this.entries.get(key) as Entry;
+      const { value, revision, expiresAtMs } = this.entries.get(key) as FakeEntry;
       const item = {
         key: Buffer.from(key, 'latin1'),
         value: options.keysOnly === true ? Buffer.alloc(0) : value,
@@ -251,7 +252,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   };
 
   async bucketNamed(name: string): Promise<MapBucket> {
-    const bucket = this.clusterMap?.map.buckets.find((one) => one.name === name);
+    const bucket = this.clusterMap?.map.buckets.find((candidate) => candidate.name === name);
     if (bucket === undefined) throw new RingraftError('NOT_FOUND', `no bucket ${name}`);
     return bucket;
   }
@@ -271,31 +272,35 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   async transferLeader(shardId: number, toNode: string): Promise<void> {
-    this.note('transferLeader', `${shardId}`, { toNode });
+    this.recordCall('transferLeader', `${shardId}`, { toNode });
   }
 
   async rebuildReplica(shardId: number, nodeId: string): Promise<void> {
-    this.note('rebuildReplica', `${shardId}`, { nodeId });
+    this.recordCall('rebuildReplica', `${shardId}`, { nodeId });
   }
 
   /**
    * The replica comparisons that a node reports for the shards it leads. Requested comparisons are recorded in the
    * calls.
    */
-  comparisonsOf: (nodeId: string, order: readonly number[], leaderlessOrder: readonly number[]) => NodeComparisons =
-    () => {
-      throw new RingraftError('BAD_REQUEST', 'unknown operation "comparisons"');
-    };
+  comparisonsOf: (
+    nodeId: string,
+    requestedShards: readonly number[],
+    requestedLeaderlessShards: readonly number[],
+  ) => NodeComparisons = () => {
+    throw new RingraftError('BAD_REQUEST', 'unknown operation "comparisons"');
+  };
 
   async comparisons(
     nodeId: string,
     _timeoutMs?: number,
-    order: readonly number[] = [],
-    leaderlessOrder: readonly number[] = [],
+    requestedShards: readonly number[] = [],
+    requestedLeaderlessShards: readonly number[] = [],
   ): Promise<NodeComparisons> {
-    if (order.length > 0) this.note('compare', order.join(), { nodeId });
-    if (leaderlessOrder.length > 0) this.note('compareLeaderless', leaderlessOrder.join(), { nodeId });
-    return this.comparisonsOf(nodeId, order, leaderlessOrder);
+    if (requestedShards.length > 0) this.recordCall('compare', requestedShards.join(), { nodeId });
+    if (requestedLeaderlessShards.length > 0)
+      this.recordCall('compareLeaderless', requestedLeaderlessShards.join(), { nodeId });
+    return this.comparisonsOf(nodeId, requestedShards, requestedLeaderlessShards);
   }
 
   hasSingleServer = false;
@@ -309,12 +314,12 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   async traffic(nodeId: string): Promise<NodeTraffic> {
-    this.note('traffic', nodeId);
+    this.recordCall('traffic', nodeId);
     return this.trafficOf(nodeId);
   }
 
   async metrics(nodeId: string): Promise<string> {
-    this.note('metrics', nodeId);
+    this.recordCall('metrics', nodeId);
     return 'ringraft_up 1\n';
   }
 
@@ -324,23 +329,23 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   };
 
   async manage(request: ManagerRequest): Promise<ManagerAnswer> {
-    this.note('manage', request.op, request);
+    this.recordCall('manage', request.op, request);
     return this.onManage(request);
   }
 
   async close(): Promise<void> {
-    this.closed++;
+    this.closeCount++;
   }
 }
 
-export type Ran = {
+export type FakeRunResult = {
   readonly code: number;
   readonly out: Buffer;
   readonly err: string;
-  readonly requests: Parameters<Dependencies['connect']>[0][];
+  readonly requests: Parameters<CliDependencies['connect']>[0][];
 };
 
-export type RunOptions = {
+export type FakeRunOptions = {
   /** The content of a JetStream bucket. */
   readonly jetStream?: readonly JetStreamEntry[];
   /** Called with the connection settings with which it is read. */
@@ -366,7 +371,7 @@ export type RunOptions = {
  * A clock on which each wait advances virtual time in full but takes no real time. Everything that can happen meanwhile
  * does.
  */
-export function hastyClock(): Clock {
+export function fastForwardClock(): Clock {
   let nowMs = 0;
   return {
     nowMs: () => nowMs,
@@ -382,7 +387,7 @@ export function hastyClock(): Clock {
   };
 }
 
-function sink(isTTY: boolean): { stream: PassThrough & { isTTY: boolean }; read: () => Buffer } {
+function collectingStream(isTTY: boolean): { stream: PassThrough & { isTTY: boolean }; read: () => Buffer } {
   const stream = Object.assign(new PassThrough(), { isTTY });
   const chunks: Buffer[] = [];
   stream.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -393,15 +398,15 @@ function sink(isTTY: boolean): { stream: PassThrough & { isTTY: boolean }; read:
 await loadCommands(undefined);
 
 /** This server is never contacted, because the client is a fake. */
-export const namedServer = { NATS_URL: 'nats://fake:1' };
+export const fakeServerEnv = { NATS_URL: 'nats://fake:1' };
 
 /** Runs kvctl in this process; the environment names a server unless a test has its own. */
-export async function kvctl(argv: readonly string[], options: RunOptions = {}): Promise<Ran> {
-  const { client = new FakeClient(), input = [], env = namedServer, isTTY = false, errIsTTY = false } = options;
-  const out = sink(isTTY);
+export async function kvctl(argv: readonly string[], options: FakeRunOptions = {}): Promise<FakeRunResult> {
+  const { client = new FakeClient(), input = [], env = fakeServerEnv, isTTY = false, errIsTTY = false } = options;
+  const out = collectingStream(isTTY);
   if (options.onOutput !== undefined) out.stream.on('data', options.onOutput);
-  const err = sink(errIsTTY);
-  const requests: Ran['requests'] = [];
+  const err = collectingStream(errIsTTY);
+  const requests: FakeRunResult['requests'] = [];
   const io: Io = {
     out: out.stream,
     err: err.stream,
@@ -421,7 +426,7 @@ export async function kvctl(argv: readonly string[], options: RunOptions = {}): 
       yield* options.jetStream ?? [];
     },
     readChanges: async function* (_request, watched, since, { signal }) {
-      client.calls.push({ what: 'watch', bucket: watched.bucket, options: { ...watched, since } });
+      client.calls.push({ method: 'watch', bucket: watched.bucket, options: { ...watched, since } });
       yield* options.changes ?? [];
       await new Promise((_, reject) => {
         signal.addEventListener('abort', () => reject(signal.reason));

@@ -11,11 +11,11 @@ import {
   type ShardId,
   shardId,
 } from '../../src/base/index.js';
-import { arcAt, equalArcs, ringHash } from '../../src/protocol/ring/index.js';
+import { arcIndexAt, equalArcs, ringHash } from '../../src/protocol/ring/index.js';
 import type { BusSubscription, LocalChannel } from '../../src/protocol/transport/index.js';
 import {
-  type AdminAnswer,
   type AdminRequest,
+  type AdminResponse,
   adminSubject,
   blankResult,
   type ClusterMap,
@@ -42,13 +42,13 @@ import type { LocalBus } from './local-bus.js';
 import { aClusterMap, aMapShard } from './maps.js';
 import { wallStartMs } from './virtual-clock.js';
 
-export type Received = { readonly node: NodeId; readonly batch: OperationBatch };
+export type ReceivedBatch = { readonly node: NodeId; readonly batch: OperationBatch };
 /**
  * undefined: serve the operation; a result: respond with it; 'lost': never respond; 'unanswered': execute it and lose
  * the response.
  */
-export type Verdict = OperationResult | 'lost' | 'unanswered' | undefined;
-type Session = { ackedBelow: number; readonly outcomes: Map<number, OperationResult> };
+export type ScriptVerdict = OperationResult | 'lost' | 'unanswered' | undefined;
+type FakeSession = { ackedBelow: number; readonly outcomes: Map<number, OperationResult> };
 
 export const result = (requestId: number, fields: Partial<OperationResult> = {}): OperationResult => ({
   ...blankResult(),
@@ -61,18 +61,18 @@ export const refusal = (requestId: number, code: ErrorCode, fields: Partial<Oper
   result(requestId, { code: codeNumber(code), ...fields });
 
 /** The key's value after the operation, and the number that the operation returns. */
-function changed({ kind, value }: Operation, old: Buffer | undefined): { value: Buffer; number: number } {
+function valueAfter({ kind, value }: Operation, previous: Buffer | undefined): { value: Buffer; number: number } {
   switch (kind) {
     case OperationKind.Increment: {
-      const sum = Number(old?.toString() ?? '0') + Number(value);
+      const sum = Number(previous?.toString() ?? '0') + Number(value);
       return { value: Buffer.from(String(sum)), number: sum };
     }
     case OperationKind.Append: {
-      const whole = Buffer.concat([old ?? emptyBytes, value]);
-      return { value: whole, number: whole.length };
+      const appendedValue = Buffer.concat([previous ?? emptyBytes, value]);
+      return { value: appendedValue, number: appendedValue.length };
     }
     case OperationKind.Touch:
-      return { value: old ?? emptyBytes, number: 0 };
+      return { value: previous ?? emptyBytes, number: 0 };
     default:
       return { value: Buffer.from(value), number: 0 };
   }
@@ -100,19 +100,19 @@ export class FakeCluster {
   map: ClusterMap;
   /** By shard position. */
   readonly leaders: (NodeId | null)[];
-  readonly batches: Received[] = [];
+  readonly batches: ReceivedBatch[] = [];
   /** Writes that took effect, `client:sequence`, in order. */
-  readonly applied: string[] = [];
+  readonly appliedWrites: string[] = [];
   readonly data = new Map<string, ScanPair>();
   /** The expiry time of each stored key. The nodes' own clocks stand still. */
   readonly expiries = new Map<string, number>();
-  script: (operation: Operation, node: NodeId) => Verdict = () => undefined;
+  script: (operation: Operation, node: NodeId) => ScriptVerdict = () => undefined;
   /** The maximum number of pairs in one page of a scan. */
   scanPagePairs = 1000;
   /** The maximum number of keys that one page examines, of any shard. */
   scanPageEntries = Number.POSITIVE_INFINITY;
   /** Other keys are examined and skipped, as expired ones are. */
-  isShownInScans: (key: Buffer) => boolean = () => true;
+  isVisibleInScans: (key: Buffer) => boolean = () => true;
   scanRequests = 0;
   /** Whether nodes also serve scans of shards that they do not lead, as followers in contact with the leader do. */
   servesReplicas = false;
@@ -122,8 +122,8 @@ export class FakeCluster {
   /** The error with which a leader refuses a leadership transfer. */
   transferRefusal: ErrorCode | undefined;
   private revision = 0;
-  private starts: readonly number[];
-  private readonly sessions = new Map<string, Session>();
+  private arcStarts: readonly number[];
+  private readonly sessions = new Map<string, FakeSession>();
   private readonly subscriptions = new Map<NodeId, BusSubscription[]>();
 
   constructor(
@@ -132,7 +132,7 @@ export class FakeCluster {
   ) {
     this.nodes = Array.from({ length: options.nodes ?? 3 }, (_, at) => nodeId(`n${at + 1}`));
     const arcs = equalArcs(options.shards ?? 4);
-    this.starts = arcs.map(({ start }) => start);
+    this.arcStarts = arcs.map(({ start }) => start);
     this.map = aClusterMap(
       this.nodes,
       arcs.map(({ shardId: id, start, end }) => aMapShard({ id, arcStart: start, arcEnd: end }, this.nodes)),
@@ -148,22 +148,26 @@ export class FakeCluster {
   }
 
   shardAt(key: Buffer): number {
-    return arcAt(this.starts, ringHash(key));
+    return arcIndexAt(this.arcStarts, ringHash(key));
   }
 
   /** Splits the shard at position `at`. The upper half of its arc goes to a new shard, which inherits the sessions. */
-  cut(at: number): void {
+  splitShard(at: number): void {
     const { shards, epoch } = this.map;
-    const lower = shards[at] as MapShard;
-    const middle = (lower.arcStart + lower.arcEnd) / 2;
-    const upper = { ...lower, id: shardId(shards.length + 1), arcStart: middle };
-    this.map = { ...this.map, epoch: epoch + 1, shards: shards.toSpliced(at, 1, { ...lower, arcEnd: middle }, upper) };
-    this.starts = this.map.shards.map(({ arcStart }) => arcStart);
+    const lowerShard = shards[at] as MapShard;
+    const middle = (lowerShard.arcStart + lowerShard.arcEnd) / 2;
+    const upperShard = { ...lowerShard, id: shardId(shards.length + 1), arcStart: middle };
+    this.map = {
+      ...this.map,
+      epoch: epoch + 1,
+      shards: shards.toSpliced(at, 1, { ...lowerShard, arcEnd: middle }, upperShard),
+    };
+    this.arcStarts = this.map.shards.map(({ arcStart }) => arcStart);
     this.leaders.splice(at, 0, this.leaders[at] as NodeId | null);
     for (const [name, { ackedBelow, outcomes }] of [...this.sessions]) {
       const [id, client] = name.split(/:(.*)/s);
-      if (id === String(lower.id))
-        this.sessions.set(`${upper.id}:${client}`, { ackedBelow, outcomes: new Map(outcomes) });
+      if (id === String(lowerShard.id))
+        this.sessions.set(`${upperShard.id}:${client}`, { ackedBelow, outcomes: new Map(outcomes) });
     }
   }
 
@@ -181,16 +185,16 @@ export class FakeCluster {
         if (replyTo !== undefined) this.scan(node, payload, replyTo);
       }),
       bus.subscribe('client', adminSubject(cluster, node), ({ payload, replyTo }) => {
-        const answer = this.administer(node, JSON.parse(payload.toString()) as AdminRequest);
-        if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+        const response = this.administer(node, JSON.parse(payload.toString()) as AdminRequest);
+        if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
       }),
       bus.subscribe(
         'client',
         mapSubject(cluster),
         ({ replyTo }) => {
           this.mapRequests++;
-          const answer = { map: this.map, leaders: this.leaders };
-          if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+          const response = { map: this.map, leaders: this.leaders };
+          if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
         },
         { queue: queueGroup },
       ),
@@ -203,7 +207,7 @@ export class FakeCluster {
   }
 
   /** The channel to a node in the client's process. It is open while the node runs. */
-  doorOf(nodeId: NodeId, clock: Pick<Clock, 'defer'>): LocalChannel {
+  localChannelOf(nodeId: NodeId, clock: Pick<Clock, 'defer'>): LocalChannel {
     const isRunning = (): boolean => this.subscriptions.has(nodeId);
     return {
       nodeId,
@@ -211,25 +215,26 @@ export class FakeCluster {
         return isRunning();
       },
       // A stopped node does not respond.
-      take: (batch, tell) => {
-        if (isRunning()) this.serve(nodeId, batch, (results) => clock.defer(() => tell(results)));
+      take: (batch, onResults) => {
+        if (isRunning()) this.serve(nodeId, batch, (results) => clock.defer(() => onResults(results)));
       },
     };
   }
 
-  private serve(node: NodeId, batch: OperationBatch, tell: (results: ResultBatch) => void): void {
+  private serve(node: NodeId, batch: OperationBatch, onResults: (results: ResultBatch) => void): void {
     this.batches.push({ node, batch });
     const results: OperationResult[] = [];
     for (const operation of batch.operations) {
       const verdict = this.script(operation, node);
       if (verdict === 'lost') continue;
-      const answer = typeof verdict === 'object' ? verdict : this.execute(node, operation, batch);
-      if (verdict !== 'unanswered') results.push(answer);
+      const response = typeof verdict === 'object' ? verdict : this.execute(node, operation, batch);
+      if (verdict !== 'unanswered') results.push(response);
     }
-    const answer = (some: OperationResult[]): void => tell({ results: some, mapEpoch: this.map.epoch });
+    const respond = (batchResults: OperationResult[]): void =>
+      onResults({ results: batchResults, mapEpoch: this.map.epoch });
     const bytes = results.reduce((sum, { value }) => sum + value.length + 100, 0);
-    if (bytes > this.bus.maxPayloadBytes) for (const one of results) answer([one]);
-    else if (results.length > 0) answer(results);
+    if (bytes > this.bus.maxPayloadBytes) for (const singleResult of results) respond([singleResult]);
+    else if (results.length > 0) respond(results);
   }
 
   private execute(node: NodeId, operation: Operation, batch: OperationBatch): OperationResult {
@@ -238,19 +243,19 @@ export class FakeCluster {
     const leader = this.leaders[shard];
     if (leader !== node) return refusal(requestId, 'NOT_LEADER', { leaderHint: leader ?? '' });
     if (operation.kind === OperationKind.Get || operation.kind === OperationKind.Exists) return this.read(operation);
-    const ownName = operation.clientId.toString('latin1');
+    const ownClientId = operation.clientId.toString('latin1');
     const session = this.session(
-      `${this.map.shards[shard]?.id}:${ownName || batch.clientId}`,
-      ownName === '' ? batch.ackedBelow : 0,
+      `${this.map.shards[shard]?.id}:${ownClientId || batch.clientId}`,
+      ownClientId === '' ? batch.ackedBelow : 0,
     );
-    const known = session.outcomes.get(operation.sequence);
+    const storedOutcome = session.outcomes.get(operation.sequence);
     if (operation.sequence < session.ackedBelow) return refusal(requestId, 'SESSION_EXPIRED');
-    const outcome = known ?? this.apply(operation, batch.clientId);
+    const outcome = storedOutcome ?? this.apply(operation, batch.clientId);
     session.outcomes.set(operation.sequence, outcome);
     return { ...outcome, requestId };
   }
 
-  private session(name: string, ackedBelow: number): Session {
+  private session(name: string, ackedBelow: number): FakeSession {
     const session = this.sessions.get(name) ?? { ackedBelow: 0, outcomes: new Map() };
     this.sessions.set(name, session);
     session.ackedBelow = Math.max(session.ackedBelow, ackedBelow);
@@ -258,95 +263,97 @@ export class FakeCluster {
     return session;
   }
 
-  private place({ bucketId, key }: { readonly bucketId: number; readonly key: Buffer }): string {
+  private storageKeyOf({ bucketId, key }: { readonly bucketId: number; readonly key: Buffer }): string {
     return `${bucketId}/${key.toString('latin1')}`;
   }
 
   private read(operation: Operation): OperationResult {
-    const pair = this.data.get(this.place(operation));
+    const pair = this.data.get(this.storageKeyOf(operation));
     if (pair === undefined) return result(operation.requestId);
     const servedLevel = operation.level || ConsistencyLevel.Linearizable;
-    const expiresAtMs = this.expiries.get(this.place(operation)) ?? 0;
+    const expiresAtMs = this.expiries.get(this.storageKeyOf(operation)) ?? 0;
     const value = operation.kind === OperationKind.Exists ? emptyBytes : pair.value;
     return result(operation.requestId, { found: true, value, revision: pair.revision, servedLevel, expiresAtMs });
   }
 
   private apply(operation: Operation, clientId: string): OperationResult {
-    const place = this.place(operation);
-    const old = this.data.get(place);
+    const storageKey = this.storageKeyOf(operation);
+    const previous = this.data.get(storageKey);
     const { requestId, condition } = operation;
-    const holds =
+    const conditionHolds =
       condition === ConditionKind.None ||
-      (condition === ConditionKind.Absent && old === undefined) ||
-      (condition === ConditionKind.Revision && old?.revision === operation.expectedRevision) ||
-      (condition === ConditionKind.Value && old?.value.equals(operation.expectedValue) === true);
-    this.applied.push(`${Buffer.from(clientId, 'latin1').toString('hex')}:${operation.sequence}`);
-    if (!holds) return refusal(requestId, 'CONFLICT', { revision: old?.revision ?? 0 });
+      (condition === ConditionKind.Absent && previous === undefined) ||
+      (condition === ConditionKind.Revision && previous?.revision === operation.expectedRevision) ||
+      (condition === ConditionKind.Value && previous?.value.equals(operation.expectedValue) === true);
+    this.appliedWrites.push(`${Buffer.from(clientId, 'latin1').toString('hex')}:${operation.sequence}`);
+    if (!conditionHolds) return refusal(requestId, 'CONFLICT', { revision: previous?.revision ?? 0 });
     const needsKey = operation.kind === OperationKind.Delete || operation.kind === OperationKind.Touch;
-    if (needsKey && old === undefined) return result(requestId);
-    const { value, number } = changed(operation, old?.value);
+    if (needsKey && previous === undefined) return result(requestId);
+    const { value, number } = valueAfter(operation, previous?.value);
     if (Number.isNaN(number)) return refusal(requestId, 'BAD_REQUEST', { message: 'not a whole number' });
     const hasGrownTooMuch = operation.kind === OperationKind.Append && value.length > this.bus.maxPayloadBytes - 200;
     if (hasGrownTooMuch) return refusal(requestId, 'TOO_LARGE');
     const { maxOldValueBytes } = operation;
-    if (maxOldValueBytes > 0 && (old?.value.length ?? 0) > maxOldValueBytes) return refusal(requestId, 'TOO_LARGE');
+    if (maxOldValueBytes > 0 && (previous?.value.length ?? 0) > maxOldValueBytes)
+      return refusal(requestId, 'TOO_LARGE');
     const revision = ++this.revision;
-    this.data.delete(place);
-    const told = maxOldValueBytes > 0 ? { found: old !== undefined, value: old?.value ?? emptyBytes } : { found: true };
-    if (operation.kind === OperationKind.Delete) return result(requestId, { ...told, revision });
-    const keepsTime = operation.kind === OperationKind.Increment || operation.kind === OperationKind.Append;
-    if (operation.ttlMs > 0) this.expiries.set(place, wallStartMs + operation.ttlMs);
-    else if (!keepsTime) this.expiries.delete(place);
-    const expiresAtMs = this.expiries.get(place) ?? 0;
-    this.data.set(place, { key: Buffer.from(operation.key), value, revision, expiresAtMs });
-    return result(requestId, { ...told, revision, number });
+    this.data.delete(storageKey);
+    const oldValueFields =
+      maxOldValueBytes > 0 ? { found: previous !== undefined, value: previous?.value ?? emptyBytes } : { found: true };
+    if (operation.kind === OperationKind.Delete) return result(requestId, { ...oldValueFields, revision });
+    const keepsExpiry = operation.kind === OperationKind.Increment || operation.kind === OperationKind.Append;
+    if (operation.ttlMs > 0) this.expiries.set(storageKey, wallStartMs + operation.ttlMs);
+    else if (!keepsExpiry) this.expiries.delete(storageKey);
+    const expiresAtMs = this.expiries.get(storageKey) ?? 0;
+    this.data.set(storageKey, { key: Buffer.from(operation.key), value, revision, expiresAtMs });
+    return result(requestId, { ...oldValueFields, revision, number });
   }
 
   /** Whether scans report expiry times. Nodes of the first release do not. */
-  scansTellExpiry = true;
+  scansReportExpiry = true;
 
   private scan(node: NodeId, payload: Buffer, replyTo: string): void {
     this.scanRequests++;
     const request = decodeScanRequest(payload);
-    const led = new Set<ShardId>();
+    const ledShards = new Set<ShardId>();
     const notLed: number[] = [];
     for (const shard of request.shards) {
       const at = this.map.shards.findIndex(({ id }) => id === shard);
-      if (this.leaders[at] === node || this.servesReplicas) led.add(shardId(shard));
+      if (this.leaders[at] === node || this.servesReplicas) ledShards.add(shardId(shard));
       else notLed.push(shard);
     }
-    const inRange = [...this.data.entries()]
-      .filter(([place]) => place.startsWith(`${request.bucketId}/`))
+    const pairsInRange = [...this.data.entries()]
+      .filter(([storageKey]) => storageKey.startsWith(`${request.bucketId}/`))
       .map(([, pair]) => pair)
       .filter(({ key }) => Buffer.compare(key, request.gte) >= 0)
       .filter(({ key }) => request.lt.length === 0 || Buffer.compare(key, request.lt) < 0)
       .sort((a, b) => (request.reverse ? Buffer.compare(b.key, a.key) : Buffer.compare(a.key, b.key)));
-    const looked = inRange.slice(0, this.scanPageEntries);
-    const wanted = looked.filter(
-      ({ key }) => this.isShownInScans(key) && led.has(this.map.shards[this.shardAt(key)]?.id as ShardId),
+    const examinedPairs = pairsInRange.slice(0, this.scanPageEntries);
+    const visiblePairs = examinedPairs.filter(
+      ({ key }) => this.isVisibleInScans(key) && ledShards.has(this.map.shards[this.shardAt(key)]?.id as ShardId),
     );
-    const room = this.bus.maxPayloadBytes - 1024;
-    const maxBytes = request.maxBytes > 0 ? Math.min(request.maxBytes, room) : room;
-    const pairs = fittingPrefix(wanted.slice(0, Math.min(request.limit, this.scanPagePairs)), maxBytes);
-    const isFull = wanted.length > pairs.length;
-    const more = isFull || inRange.length > looked.length;
+    const maxPageBytes = this.bus.maxPayloadBytes - 1024;
+    const maxBytes = request.maxBytes > 0 ? Math.min(request.maxBytes, maxPageBytes) : maxPageBytes;
+    const pairs = fittingPrefix(visiblePairs.slice(0, Math.min(request.limit, this.scanPagePairs)), maxBytes);
+    const isFull = visiblePairs.length > pairs.length;
+    const more = isFull || pairsInRange.length > examinedPairs.length;
     const page = {
       code: 0,
       message: '',
       pairs: pairs.map((pair) => ({
         ...pair,
         ...(request.keysOnly ? { value: emptyBytes, beside: null } : {}),
-        ...(this.scansTellExpiry ? {} : { expiresAtMs: 0 }),
+        ...(this.scansReportExpiry ? {} : { expiresAtMs: 0 }),
       })),
       more,
-      resumeAfter: more ? ((isFull ? pairs : looked).at(-1)?.key ?? emptyBytes) : emptyBytes,
+      resumeAfter: more ? ((isFull ? pairs : examinedPairs).at(-1)?.key ?? emptyBytes) : emptyBytes,
       notLed,
-      tellsExpiry: this.scansTellExpiry,
+      tellsExpiry: this.scansReportExpiry,
     };
     this.bus.publish('client', replyTo, encodeScanPage(page));
   }
 
-  private administer(node: NodeId, request: AdminRequest): AdminAnswer {
+  private administer(node: NodeId, request: AdminRequest): AdminResponse {
     switch (request.op) {
       case 'metrics':
         return { metrics: `ringraft_node{node="${node}"} 1\n` };
@@ -371,7 +378,7 @@ export class FakeCluster {
     }
   }
 
-  private status(node: NodeId): Extract<AdminAnswer, { status: unknown }>['status'] {
+  private status(node: NodeId): Extract<AdminResponse, { status: unknown }>['status'] {
     const shards = this.map.shards.map(({ id }, at) => ({
       shardId: id,
       replicaId: 1 as never,
@@ -387,7 +394,7 @@ export class FakeCluster {
     }));
     const wal = { segments: 1, bytesOnDisk: 0, bytesWritten: 0, records: 0, syncs: 0, isFull: false };
     const memory = { residentBytes: 1, heapBytes: 1 };
-    const facts = { cluster: 'test', version: '0.0.0', pid: 1, startedAtMs: 0, incarnation: 1, counters: {} };
-    return { nodeId: node, ...facts, shards, wal, memory };
+    const nodeInfo = { cluster: 'test', version: '0.0.0', pid: 1, startedAtMs: 0, incarnation: 1, counters: {} };
+    return { nodeId: node, ...nodeInfo, shards, wal, memory };
   }
 }

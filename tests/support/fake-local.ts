@@ -10,30 +10,30 @@ import type { ManagerAnswer, ManagerRequest, NodeStatus } from '../../src/protoc
 import type { LocalProcesses } from '../../src/tools/local-cluster/index.js';
 import { readMembership } from '../../src/tools/local-cluster/membership.js';
 import { type LocalState, readState, writeState } from '../../src/tools/local-cluster/state.js';
-import { FakeClient, hastyClock, kvctl, type Ran, type RunOptions } from './fake-client.js';
+import { FakeClient, type FakeRunOptions, type FakeRunResult, fastForwardClock, kvctl } from './fake-client.js';
 import { aClusterMap, aMapShard, withoutSystem } from './maps.js';
 import { aNode, aShard } from './statuses.js';
 import { aNodeView, aView } from './views.js';
 
-const founding = ['n1', 'n2', 'n3'];
+const bootstrapNodes = ['n1', 'n2', 'n3'];
 const natsUrl = 'nats://127.0.0.1:4999';
 
 export class FakeLocal {
   readonly directory = mkdtempSync(join(tmpdir(), 'ringraft-local-'));
   readonly client = new FakeClient();
   /** The command lines of started nodes, in order, without the flags that every node has. */
-  readonly started: string[][] = [];
+  readonly startedCommands: string[][] = [];
   readonly signals: string[] = [];
   /** The number of polls for which a signalled process is still running. */
-  looksToStop = 0;
+  pollsToStop = 0;
   /** Whether a started process stays. */
   staysUp: (id: string) => boolean = () => true;
   /** Overrides for a replica's status. */
-  shardOf: (id: string) => Parameters<typeof aShard>[0] = () => ({});
+  shardOverridesOf: (id: string) => Parameters<typeof aShard>[0] = () => ({});
   /** The process id that a node's status reports. */
-  pidTold: (id: string, pid: number) => number = (_id, pid) => pid;
-  members = [...founding];
-  private readonly running = new Map<number, { id: string; looksLeft: number | undefined }>();
+  reportedPidOf: (id: string, pid: number) => number = (_id, pid) => pid;
+  members = [...bootstrapNodes];
+  private readonly running = new Map<number, { id: string; pollsLeft: number | undefined }>();
   private nextPid = 1000;
 
   constructor() {
@@ -41,12 +41,12 @@ export class FakeLocal {
       cluster: 'test',
       nats: { servers: [natsUrl] },
       shards: 1,
-      nodes: founding.map((id) => ({ id })),
+      nodes: bootstrapNodes.map((id) => ({ id })),
     };
     writeFileSync(this.configPath, JSON.stringify(configuration));
-    for (const id of founding) mkdirSync(join(this.directory, 'data', id), { recursive: true });
+    for (const id of bootstrapNodes) mkdirSync(join(this.directory, 'data', id), { recursive: true });
     const brokers = [{ name: 'nats-server', url: natsUrl, command: ['nats-server'], ...this.spawn('nats-server') }];
-    const nodes = founding.map((id) => ({ id, ...this.spawn(id) }));
+    const nodes = bootstrapNodes.map((id) => ({ id, ...this.spawn(id) }));
     const state: LocalState = {
       cluster: 'test',
       configPath: this.configPath,
@@ -57,8 +57,8 @@ export class FakeLocal {
     };
     writeState(this.directory, state);
     this.client.statusOf = (id) => this.statusOf(id);
-    this.client.onManage = (request) => this.answer(request);
-    Object.defineProperty(this.client, 'clusterMap', { get: () => this.mapAnswer() });
+    this.client.onManage = (request) => this.respond(request);
+    Object.defineProperty(this.client, 'clusterMap', { get: () => this.mapResponse() });
   }
 
   get configPath(): string {
@@ -72,7 +72,7 @@ export class FakeLocal {
   readonly processes: LocalProcesses = {
     start: (_command, args) => {
       const id = args[args.indexOf('--node') + 1] as string;
-      this.started.push(
+      this.startedCommands.push(
         args.slice(args.findIndex((arg) => !arg.startsWith('--')) + 1).map((arg) => arg.replace(this.directory, 'DIR')),
       );
       mkdirSync(join(this.directory, 'data', id), { recursive: true });
@@ -82,42 +82,42 @@ export class FakeLocal {
       return target;
     },
     isRunning: ({ pid }) => {
-      const found = this.running.get(pid);
-      if (found?.looksLeft !== undefined && found.looksLeft-- <= 0) this.running.delete(pid);
+      const entry = this.running.get(pid);
+      if (entry?.pollsLeft !== undefined && entry.pollsLeft-- <= 0) this.running.delete(pid);
       return this.running.has(pid);
     },
     signal: ({ pid }, signal) => {
-      const found = this.running.get(pid);
-      if (found === undefined) return false;
-      this.signals.push(`${signal} ${found.id}`);
+      const entry = this.running.get(pid);
+      if (entry === undefined) return false;
+      this.signals.push(`${signal} ${entry.id}`);
       if (signal === 'SIGKILL') this.running.delete(pid);
-      else found.looksLeft = this.looksToStop;
+      else entry.pollsLeft = this.pollsToStop;
       return true;
     },
   };
 
   /** Makes the node's process die unexpectedly. */
   kill(id: string): void {
-    for (const [pid, { id: its }] of this.running) if (its === id) this.running.delete(pid);
+    for (const [pid, { id: processId }] of this.running) if (processId === id) this.running.delete(pid);
   }
 
-  runs(id: string): boolean {
-    return [...this.running.values()].some((found) => found.id === id);
+  isNodeRunning(id: string): boolean {
+    return [...this.running.values()].some((entry) => entry.id === id);
   }
 
-  get recorded(): LocalState {
+  get recordedState(): LocalState {
     return readState(this.directory) as LocalState;
   }
 
-  run(argv: readonly string[], options: RunOptions = {}): Promise<Ran> {
+  run(argv: readonly string[], options: FakeRunOptions = {}): Promise<FakeRunResult> {
     const { client, processes } = this;
-    const where = ['--config', this.configPath, '--state-dir', this.directory];
-    return kvctl([...argv, ...where], { client, processes, clock: hastyClock(), env: {}, ...options });
+    const locationArgs = ['--config', this.configPath, '--state-dir', this.directory];
+    return kvctl([...argv, ...locationArgs], { client, processes, clock: fastForwardClock(), env: {}, ...options });
   }
 
   private spawn(id: string): { readonly pid: number; readonly startTime: undefined } {
     const pid = this.nextPid++;
-    this.running.set(pid, { id, looksLeft: undefined });
+    this.running.set(pid, { id, pollsLeft: undefined });
     return { pid, startTime: undefined };
   }
 
@@ -126,31 +126,31 @@ export class FakeLocal {
   }
 
   private pidOf(id: string): number | undefined {
-    return [...this.running].find(([, found]) => found.id === id && found.looksLeft === undefined)?.[0];
+    return [...this.running].find(([, entry]) => entry.id === id && entry.pollsLeft === undefined)?.[0];
   }
 
   /** The first running bootstrap node leads shard 7. */
   private get leader(): string | undefined {
-    return founding.find((id) => this.pidOf(id) !== undefined);
+    return bootstrapNodes.find((id) => this.pidOf(id) !== undefined);
   }
 
-  private mapAnswer() {
-    const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, founding.map(nodeId));
+  private mapResponse() {
+    const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, bootstrapNodes.map(nodeId));
     const map = withoutSystem(aClusterMap(this.members.map(nodeId), [shard]));
     return { map, leaders: [this.leader === undefined ? null : nodeId(this.leader)] };
   }
 
   private statusOf(id: string): NodeStatus {
-    const running = this.pidOf(id);
-    if (running === undefined) throw new RingraftError('UNREACHABLE', 'nobody listens');
-    const pid = this.pidTold(id, running);
-    if (!founding.includes(id)) return aNode(id, [], { pid });
+    const runningPid = this.pidOf(id);
+    if (runningPid === undefined) throw new RingraftError('UNREACHABLE', 'nobody listens');
+    const pid = this.reportedPidOf(id, runningPid);
+    if (!bootstrapNodes.includes(id)) return aNode(id, [], { pid });
     const leaderNode = nodeId(this.leader as string);
     const role = this.leader === id ? ('leader' as const) : ('follower' as const);
-    return aNode(id, [aShard({ role, leaderNode, ...this.shardOf(id) })], { pid });
+    return aNode(id, [aShard({ role, leaderNode, ...this.shardOverridesOf(id) })], { pid });
   }
 
-  private answer({ op }: ManagerRequest): ManagerAnswer {
+  private respond({ op }: ManagerRequest): ManagerAnswer {
     if (op !== 'view') return { done: true, epoch: 43 };
     const nodes = this.members.map((id) =>
       aNodeView(id, { liveness: this.pidOf(id) === undefined ? 'left' : 'alive' }),

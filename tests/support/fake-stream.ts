@@ -9,7 +9,7 @@ const messagesPerPage = 2;
 export class FakeStream implements JetStreamStream {
   readonly name: string;
   messages: StreamMessage[] = [];
-  last = 0;
+  lastSequence = 0;
   /** The source's clock minus the machine's. */
   skewMs = 0;
   private readonly created = new Date().toISOString();
@@ -23,8 +23,8 @@ export class FakeStream implements JetStreamStream {
 
   put(key: string, value: string | Buffer, headers: BusHeaders = {}): number {
     const [subject, storedAtMs] = [`$KV.${this.bucket}.${key}`, Date.now() + this.skewMs];
-    this.messages.push({ sequence: ++this.last, subject, storedAtMs, payload: Buffer.from(value), headers });
-    return this.last;
+    this.messages.push({ sequence: ++this.lastSequence, subject, storedAtMs, payload: Buffer.from(value), headers });
+    return this.lastSequence;
   }
 
   remove(sequence: number): void {
@@ -45,7 +45,7 @@ export class FakeStream implements JetStreamStream {
       allow_msg_ttl: true,
       ...this.config,
     };
-    const state = { messages: this.messages.length, last_seq: this.last };
+    const state = { messages: this.messages.length, last_seq: this.lastSequence };
     return { config, state, created: this.created, isRingraft: false };
   }
 
@@ -56,7 +56,7 @@ export class FakeStream implements JetStreamStream {
   }
 
   async emptyUpTo(after: number): Promise<number> {
-    return (this.messages.find(({ sequence }) => sequence > after)?.sequence ?? this.last + 1) - 1;
+    return (this.messages.find(({ sequence }) => sequence > after)?.sequence ?? this.lastSequence + 1) - 1;
   }
 
   async close(): Promise<void> {}

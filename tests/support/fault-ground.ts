@@ -9,20 +9,20 @@ import {
   type FaultTarget,
   Ledger,
   type LinkFault,
-  type ProcessCondition,
-  type Reach,
+  type ProbeResult,
+  type ProcessRunState,
 } from '../../src/tools/faults/index.js';
 
-export class FakeGround implements FaultTarget {
+export class FakeFaultTarget implements FaultTarget {
   readonly nodes: readonly string[];
   readonly ledger = new Ledger(join(mkdtempSync(join(tmpdir(), 'ringraft-ground-')), 'in-force'));
-  readonly conditions = new Map<string, ProcessCondition>();
-  readonly told = new Map<string, NodeFaults>();
+  readonly conditions = new Map<string, ProcessRunState>();
+  readonly faultsByNode = new Map<string, NodeFaults>();
   /** What was done, in order. */
-  readonly done: string[] = [];
+  readonly actions: string[] = [];
   links: LinkFault[] = [];
   /** Whether injected faults take effect on the links. */
-  obeys = true;
+  appliesLinkFaults = true;
   refusedWrites = 0;
   private timeMs = 0;
 
@@ -36,14 +36,14 @@ export class FakeGround implements FaultTarget {
 
   readonly processes = {
     signal: (endpoint: string, signal: string): boolean => {
-      this.done.push(`${signal} ${endpoint}`);
-      const next = { SIGKILL: 'ended', SIGTERM: 'ended', SIGSTOP: 'stopped', SIGCONT: 'running' } as const;
-      this.conditions.set(endpoint, next[signal as keyof typeof next]);
+      this.actions.push(`${signal} ${endpoint}`);
+      const conditionBySignal = { SIGKILL: 'ended', SIGTERM: 'ended', SIGSTOP: 'stopped', SIGCONT: 'running' } as const;
+      this.conditions.set(endpoint, conditionBySignal[signal as keyof typeof conditionBySignal]);
       return true;
     },
-    conditionOf: (endpoint: string): ProcessCondition => this.conditions.get(endpoint) ?? 'ended',
+    conditionOf: (endpoint: string): ProcessRunState => this.conditions.get(endpoint) ?? 'ended',
     start: async (endpoint: string): Promise<void> => {
-      this.done.push(`start ${endpoint}`);
+      this.actions.push(`start ${endpoint}`);
       this.conditions.set(endpoint, 'running');
     },
   };
@@ -51,42 +51,48 @@ export class FakeGround implements FaultTarget {
   readonly control: FaultControl = {
     inject: async (fault) => void this.links.push(fault),
     remove: async (id) => {
-      const before = this.links.length;
+      const countBefore = this.links.length;
       this.links = this.links.filter((fault) => fault.id !== id);
-      return this.links.length < before;
+      return this.links.length < countBefore;
     },
     heal: async () => this.links.splice(0).length,
     list: async () => this.links,
     reset: async (links) => links.length,
-    probe: async () => this.reaches(),
+    probe: async () => this.reachability(),
   };
 
-  private reaches(): readonly Reach[] {
-    const effects = this.obeys ? this.links.flatMap((fault) => fault.effects) : [];
+  private reachability(): readonly ProbeResult[] {
+    const effects = this.appliesLinkFaults ? this.links.flatMap((fault) => fault.effects) : [];
     const brokers = this.nodes.map(brokerOf);
     return brokers.flatMap((from) =>
       brokers
         .filter((to) => to !== from)
         .map((to) => {
-          const mine = effects.filter((each) => each.from === from && each.to === to);
-          const reached = !mine.some(({ effect }) => effect.cut === true);
-          return { from, to, reached, afterMs: 1 + Math.max(0, ...mine.map(({ effect }) => effect.delayMs ?? 0)) };
+          const linkEffects = effects.filter((linkEffect) => linkEffect.from === from && linkEffect.to === to);
+          const reached = !linkEffects.some(({ effect }) => effect.cut === true);
+          return {
+            from,
+            to,
+            reached,
+            afterMs: 1 + Math.max(0, ...linkEffects.map(({ effect }) => effect.delayMs ?? 0)),
+          };
         }),
     );
   }
 
-  setNodeFaults = async (nodeId: string, faults: NodeFaults): Promise<void> => void this.told.set(nodeId, faults);
+  setNodeFaults = async (nodeId: string, faults: NodeFaults): Promise<void> =>
+    void this.faultsByNode.set(nodeId, faults);
 
-  nodeFaultsSeen = async (nodeId: string) => ({
+  readNodeFaultReport = async (nodeId: string) => ({
     pid: 7,
-    inForce: this.told.get(nodeId) ?? {},
+    inForce: this.faultsByNode.get(nodeId) ?? {},
     refusedWrites: this.refusedWrites,
     delayedWrites: 0,
     wallMs: 0,
   });
 
   drops = { slow: 0, stale: 0, givenUp: 0 };
-  dropsOf = () => this.drops;
+  disconnectCountsOf = () => this.drops;
   nowMs = (): number => this.timeMs;
   pause = async (ms: number): Promise<void> => {
     this.timeMs += ms;

@@ -13,7 +13,7 @@ const firstPort = 10_000;
 const portCount = 10_000;
 
 /** Processes begin at different ports, so that they seldom try the same ones. */
-let next = process.pid * 37;
+let nextOffset = process.pid * 37;
 
 async function reserve(port: number): Promise<number> {
   const reservation = createSocket('udp4').unref();
@@ -29,12 +29,12 @@ async function reserve(port: number): Promise<number> {
   return port;
 }
 
-/** Rejects if a `requested` port is in use. */
-export async function freePort(requested?: number): Promise<number> {
-  if (requested !== undefined) return reserve(requested);
+/** Rejects if a `requestedPort` port is in use. */
+export async function freePort(requestedPort?: number): Promise<number> {
+  if (requestedPort !== undefined) return reserve(requestedPort);
   for (let attempt = 1; ; attempt++) {
     try {
-      return await reserve(firstPort + (next++ % portCount));
+      return await reserve(firstPort + (nextOffset++ % portCount));
     } catch (error) {
       if (attempt === portCount) throw error;
     }

@@ -3,21 +3,21 @@ import { gunzipSync, gzipSync } from 'node:zlib';
 import type { ExecutionContext } from '#ava';
 import { gzip } from '../../src/tools/backup/gzip.js';
 
-export const gzipAtOnce: typeof gzip = {
+export const syncGzip: typeof gzip = {
   begin() {
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     return {
-      write: async (bytes) => void pieces.push(Buffer.from(bytes)),
-      end: async () => gzipSync(Buffer.concat(pieces)),
+      write: async (bytes) => void chunks.push(Buffer.from(bytes)),
+      end: async () => gzipSync(Buffer.concat(chunks)),
     };
   },
   decompress: async (bytes) => gunzipSync(bytes),
 };
 
-const real = { ...gzip };
+const realGzip = { ...gzip };
 
 /** Installs the synchronous gzip until the test ends. */
-export function useGzipAtOnce(t: ExecutionContext): void {
-  Object.assign(gzip, gzipAtOnce);
-  t.teardown(() => void Object.assign(gzip, real));
+export function useSyncGzip(t: ExecutionContext): void {
+  Object.assign(gzip, syncGzip);
+  t.teardown(() => void Object.assign(gzip, realGzip));
 }

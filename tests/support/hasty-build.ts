@@ -5,21 +5,21 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const distribution = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+const distDirectory = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
 /** The constants to override and their new values, by file of `src`. */
-export type Haste = Readonly<Record<string, Readonly<Record<string, number>>>>;
+export type ConstantOverrides = Readonly<Record<string, Readonly<Record<string, number>>>>;
 
-export function hastyBuild(haste: Haste): { readonly kvd: string; remove(): void } {
-  const directory = mkdtempSync(join(distribution, 'hasty-'));
-  cpSync(join(distribution, 'src'), join(directory, 'src'), { recursive: true });
-  for (const [file, constants] of Object.entries(haste)) {
+export function shortTimeoutBuild(overrides: ConstantOverrides): { readonly kvd: string; remove(): void } {
+  const directory = mkdtempSync(join(distDirectory, 'hasty-'));
+  cpSync(join(distDirectory, 'src'), join(directory, 'src'), { recursive: true });
+  for (const [file, constants] of Object.entries(overrides)) {
     const path = join(directory, 'src', file.replace(/\.ts$/, '.js'));
     let text = readFileSync(path, 'utf8');
     for (const [name, value] of Object.entries(constants)) {
-      const next = text.replace(new RegExp(`(const ${name} = )[\\d_]+;`), `$1${value};`);
-      if (next === text) throw new Error(`${file} has no constant ${name}`);
-      text = next;
+      const patchedText = text.replace(new RegExp(`(const ${name} = )[\\d_]+;`), `$1${value};`);
+      if (patchedText === text) throw new Error(`${file} has no constant ${name}`);
+      text = patchedText;
     }
     writeFileSync(path, text);
   }

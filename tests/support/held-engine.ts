@@ -2,14 +2,14 @@
 import type { EngineBatch } from '../../src/storage/engine/index.js';
 import { type MemoryEngine, memoryEngine } from './memory-engine.js';
 
-export type HeldEngine = { readonly engine: MemoryEngine; readonly writes: { finish(error?: Error): void }[] };
+export type PausedEngine = { readonly engine: MemoryEngine; readonly writes: { finish(error?: Error): void }[] };
 
 /** A write changes the engine and completes only when the test finishes it. */
-export function heldEngine(): HeldEngine {
-  const inner = memoryEngine();
-  const writes: HeldEngine['writes'] = [];
+export function pausedEngine(): PausedEngine {
+  const innerEngine = memoryEngine();
+  const writes: PausedEngine['writes'] = [];
   const batch = (): EngineBatch => {
-    const mutations = inner.batch();
+    const mutations = innerEngine.batch();
     return {
       put: (key, value) => mutations.put(key, value),
       delete: (key) => mutations.delete(key),
@@ -21,5 +21,5 @@ export function heldEngine(): HeldEngine {
       },
     };
   };
-  return { engine: { ...inner, batch }, writes };
+  return { engine: { ...innerEngine, batch }, writes };
 }

@@ -7,13 +7,13 @@
 import type { ChildProcess } from 'node:child_process';
 import {
   buildLogger,
-  configFrom,
   exitCodeOf,
   exitCodes,
+  loadNodeConfig,
   machineMemory,
-  membersOf,
   memoryPlan,
   parseDaemonFlags,
+  planNodeProcesses,
 } from '../../src/node/daemon/index.js';
 import { LogOutput } from '../../src/node/daemon/log-output.js';
 import { runNode } from '../../src/node/run-node.js';
@@ -22,7 +22,7 @@ import { takeCrashImage } from './crash-image.js';
 export class InProcessNode {
   readonly log: string[] = [];
   private readonly stopping = new AbortController();
-  private readonly ended: Promise<number>;
+  private readonly completion: Promise<number>;
   private readonly connections: { close(): Promise<void> }[] = [];
   private directory: string | undefined;
   private restoreImage: (() => void) | undefined;
@@ -33,7 +33,7 @@ export class InProcessNode {
 
   /** The node starts once its `predecessor` has released the data directory. */
   constructor(args: readonly string[], env: NodeJS.ProcessEnv, predecessor?: Promise<unknown>) {
-    this.ended = Promise.resolve(predecessor)
+    this.completion = Promise.resolve(predecessor)
       .then(() => this.run(args, env))
       .catch((error: Error) => {
         this.log.push(`${error.stack}\n`);
@@ -50,15 +50,15 @@ export class InProcessNode {
   private async run(args: readonly string[], env: NodeJS.ProcessEnv): Promise<number> {
     const flags = parseDaemonFlags(args, env);
     if (typeof flags === 'string') throw new Error(`--${flags} needs a process`);
-    const config = configFrom(flags, env);
-    const [member, ...others] = await membersOf(flags, config);
-    if (others.length > 0) throw new Error('--processes needs a process');
+    const config = loadNodeConfig(flags, env);
+    const [member, ...otherMembers] = await planNodeProcesses(flags, config);
+    if (otherMembers.length > 0) throw new Error('--processes needs a process');
     const output = new LogOutput((line) => {
       if (!this.isKilled) this.log.push(line.toString());
       return line.length;
     });
     const logger = buildLogger({ level: config.log.level, format: 'json', node: member.nodeId }, output);
-    const memory = memoryPlan(config, member.memoryBytes, machineMemory(config, env));
+    const memoryBudget = memoryPlan(config, member.memoryBytes, machineMemory(config, env));
     const onConnection = (connection: (typeof this.connections)[number]): void => {
       this.connections.push(connection);
       if (this.isKilled) void connection.close();
@@ -70,7 +70,16 @@ export class InProcessNode {
     };
     this.directory = member.directory;
     if (!this.isKilled)
-      await runNode({ flags, config, member, memory, logger, onConnection, onFatal, stopping: this.stopping.signal });
+      await runNode({
+        flags,
+        config,
+        member,
+        memoryBudget,
+        logger,
+        onConnection,
+        onFatal,
+        stopping: this.stopping.signal,
+      });
     return exitCodes.stopped;
   }
 
@@ -85,7 +94,7 @@ export class InProcessNode {
   /** The exit code that kvd would have. A test that asks for it expects the exit, which is then no crash. */
   get exited(): Promise<number> {
     this.isExitExpected = true;
-    return this.ended;
+    return this.completion;
   }
 
   get isRunning(): boolean {
@@ -112,6 +121,6 @@ export class InProcessNode {
 
   async stop(): Promise<void> {
     this.stopping.abort();
-    await this.ended;
+    await this.completion;
   }
 }

@@ -13,15 +13,15 @@ const root = packageRoot();
 
 export const readJson = <T>(path: string): T => JSON.parse(readFileSync(path, 'utf8')) as T;
 
-type Ran = { readonly code: number | string; readonly stdout: string; readonly stderr: string };
+type ShellCommandResult = { readonly code: number | string; readonly stdout: string; readonly stderr: string };
 
 /** The environment of a user's shell, without the variables that the npm running the tests sets for its scripts. */
 const shellEnvironment = (): NodeJS.ProcessEnv => {
-  const own = Object.entries(process.env).filter(([name]) => !/^(npm_|NATS_URL$|KVCTL_)/.test(name));
-  return Object.fromEntries(own);
+  const userVariables = Object.entries(process.env).filter(([name]) => !/^(npm_|NATS_URL$|KVCTL_)/.test(name));
+  return Object.fromEntries(userVariables);
 };
 
-export const runCommand = (cwd: string, command: string, ...args: string[]): Promise<Ran> =>
+export const runCommand = (cwd: string, command: string, ...args: string[]): Promise<ShellCommandResult> =>
   new Promise((resolve) => {
     execFile(command, args, { cwd, env: shellEnvironment(), maxBuffer: 64 << 20 }, (error, stdout, stderr) =>
       resolve({ code: error === null ? 0 : (error.code ?? 1), stdout, stderr }),
@@ -66,8 +66,8 @@ await store.close();
 /** Checks that a program using the library type-checks under both module resolutions, and runs correctly. */
 export async function checkLibrary(t: Test, directory: string, name: string, server: string): Promise<void> {
   // The compiler and the types of Node, as a project has them; nothing else.
-  for (const each of ['@types/node', 'undici-types']) {
-    cpSync(join(root, 'node_modules', each), join(directory, 'node_modules', each), { recursive: true });
+  for (const packageName of ['@types/node', 'undici-types']) {
+    cpSync(join(root, 'node_modules', packageName), join(directory, 'node_modules', packageName), { recursive: true });
   }
   writeFileSync(join(directory, 'program.mts'), program(name));
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
@@ -99,16 +99,19 @@ main(process.argv.slice(2));
 
 /** Checks that a program which esbuild has bundled, in either format, works where no package is installed. */
 export const checkBundles = (t: Test, directory: string, name: string, server: string): Promise<void> =>
-  inDirectory('bundled', async (elsewhere) => {
-    writeFileSync(join(elsewhere, 'client.json'), '{ "cluster": "main", "nodes": [{ "id": "n1" }], "replication": 1 }');
+  inDirectory('bundled', async (bundleDirectory) => {
+    writeFileSync(
+      join(bundleDirectory, 'client.json'),
+      '{ "cluster": "main", "nodes": [{ "id": "n1" }], "replication": 1 }',
+    );
     const seed = Buffer.from(createUser().getSeed()).toString();
     for (const [format, file] of [
       ['cjs', 'program.cjs'],
       ['esm', 'program.mjs'],
     ] as const) {
       const stdin = { contents: bundledProgram(name), resolveDir: directory };
-      await build({ stdin, outfile: join(elsewhere, file), format, bundle: true, platform: 'node' });
-      const { stdout, stderr } = await runCommand(elsewhere, process.execPath, file, server, seed);
+      await build({ stdin, outfile: join(bundleDirectory, file), format, bundle: true, platform: 'node' });
+      const { stdout, stderr } = await runCommand(bundleDirectory, process.execPath, file, server, seed);
       t.equal(stdout, 'function\n', `${name} works in a bundle as ${format}: ${stderr}`);
     }
   });
@@ -141,20 +144,20 @@ export async function checkPrograms(
   directory: string,
   work: (server: string) => Promise<void>,
 ): Promise<void> {
-  const kvctl = (...args: string[]): Promise<Ran> =>
+  const kvctl = (...args: string[]): Promise<ShellCommandResult> =>
     runCommand(directory, join(directory, 'node_modules', '.bin', 'kvctl'), ...args);
   const { version } = readJson<{ version: string }>(join(root, 'package.json'));
   t.equal((await kvctl('--version')).stdout.trim(), version);
   try {
-    const started = await kvctl('up');
-    t.equal(started.code, 0, started.stderr);
+    const upResult = await kvctl('up');
+    t.equal(upResult.code, 0, upResult.stderr);
     t.equal((await kvctl('put', 'greeting', 'hello')).code, 0);
     t.equal((await kvctl('get', 'greeting')).stdout, 'hello');
     await runCommand(directory, 'git', 'init');
     const status = await runCommand(directory, 'git', 'status', '--short', '--ignored', '.ringraft');
     t.equal(status.stdout, '!! .ringraft/\n', 'git ignores the state of the cluster');
     await checkS3(t, directory);
-    await work(started.stdout.trim());
+    await work(upResult.stdout.trim());
   } finally {
     t.equal((await kvctl('down')).code, 0);
   }
@@ -163,14 +166,14 @@ export async function checkPrograms(
 /** Checks that nothing is installed that is needed only to develop the store. */
 export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
-  const unwanted = files.filter((path) =>
+  const unwantedFiles = files.filter((path) =>
     /^tests\/|^docs\/internals\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path),
   );
-  t.same(unwanted, [], 'no tests, sources, internal pages or data sets');
+  t.same(unwantedFiles, [], 'no tests, sources, internal pages or data sets');
   const readme = readFileSync(join(directory, 'node_modules', 'ringraft', 'README.md'), 'utf8');
-  const linked = [...readme.matchAll(/\]\(([^):#]+)[#)]/g)].map(([, path = '']) => path);
+  const linkedPages = [...readme.matchAll(/\]\(([^):#]+)[#)]/g)].map(([, path = '']) => path);
   t.same(
-    linked.filter((path) => !files.includes(path)),
+    linkedPages.filter((path) => !files.includes(path)),
     [],
     'the pages that the README links to',
   );

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
 import type { BatchOperation, KeyClient, Settled } from '../../src/client/core/index.js';
 
-export type Check = (client: KeyClient, bucket: string, root: string) => Promise<void>;
+export type KeyClientCheck = (client: KeyClient, bucket: string, root: string) => Promise<void>;
 
 /** Request forms word a refusal differently, so only its meaning is compared. */
 async function refusalOf(outcome: Promise<unknown> | (() => Promise<unknown>)): Promise<object> {
@@ -20,10 +20,10 @@ async function refusalOf(outcome: Promise<unknown> | (() => Promise<unknown>)): 
   return assert.fail('it was not refused');
 }
 
-const refused = (code: string, happened = 'no'): object => ({ code, happened });
+const expectedRefusal = (code: string, happened = 'no'): object => ({ code, happened });
 
 function valuesOf<T>(settled: readonly Settled<T>[]): readonly T[] {
-  return settled.map((one) => (one.ok ? one.result : assert.fail(one.error)));
+  return settled.map((outcome) => (outcome.ok ? outcome.result : assert.fail(outcome.error)));
 }
 
 async function listOf<T>(items: AsyncIterable<T>): Promise<readonly T[]> {
@@ -35,20 +35,20 @@ async function listOf<T>(items: AsyncIterable<T>): Promise<readonly T[]> {
 const keysOf = async (items: AsyncIterable<{ readonly key: Buffer }>): Promise<readonly string[]> =>
   (await listOf(items)).map(({ key }) => key.toString());
 
-const fresh = { consistency: 'linearizable', maybeStale: false } as const;
+const linearizableFields = { consistency: 'linearizable', maybeStale: false } as const;
 
-export const keyClientChecks: Readonly<Record<string, Check>> = {
+export const keyClientChecks: Readonly<Record<string, KeyClientCheck>> = {
   async 'a value is written, read, looked up and removed'(client, bucket, root) {
     const key = `${root}k`;
     assert.equal(await client.get(bucket, key), undefined);
-    assert.deepEqual(await client.lookUp(bucket, key), { ...fresh, item: undefined });
+    assert.deepEqual(await client.lookUp(bucket, key), { ...linearizableFields, item: undefined });
     assert.equal(await client.exists(bucket, key), undefined);
     const { revision } = await client.put(bucket, key, 'one');
     assert(revision > 0);
-    const item = { value: Buffer.from('one'), revision, ...fresh };
+    const item = { value: Buffer.from('one'), revision, ...linearizableFields };
     assert.deepEqual(await client.get(bucket, key), item);
-    assert.deepEqual(await client.lookUp(bucket, Buffer.from(key)), { ...fresh, item });
-    assert.deepEqual(await client.exists(bucket, key), { revision, ...fresh });
+    assert.deepEqual(await client.lookUp(bucket, Buffer.from(key)), { ...linearizableFields, item });
+    assert.deepEqual(await client.exists(bucket, key), { revision, ...linearizableFields });
     const removed = await client.delete(bucket, key);
     assert.equal(removed.found, true);
     assert(removed.revision > revision);
@@ -57,11 +57,13 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
   },
 
   async 'null is as good as no option'(client, bucket, root) {
-    const none = { consistency: null, available: null, timeoutMs: null, ifAbsent: null } as object;
-    await client.put(bucket, `${root}k`, 'v', none);
-    const { ifAbsent: _, ...ofReads } = none as { readonly ifAbsent: null };
-    assert.equal((await client.get(bucket, `${root}k`, ofReads))?.value.toString(), 'v');
-    assert.deepEqual(await keysOf(client.scan(bucket, { prefix: Buffer.from(root), ...ofReads })), [`${root}k`]);
+    const nullOptions = { consistency: null, available: null, timeoutMs: null, ifAbsent: null } as object;
+    await client.put(bucket, `${root}k`, 'v', nullOptions);
+    const { ifAbsent: _, ...nullReadOptions } = nullOptions as { readonly ifAbsent: null };
+    assert.equal((await client.get(bucket, `${root}k`, nullReadOptions))?.value.toString(), 'v');
+    assert.deepEqual(await keysOf(client.scan(bucket, { prefix: Buffer.from(root), ...nullReadOptions })), [
+      `${root}k`,
+    ]);
   },
 
   async 'an empty value is a value, and any byte may stand in one'(client, bucket, root) {
@@ -75,13 +77,13 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
   async 'conditions hold or are conflicts that tell the revision'(client, bucket, root) {
     const key = `${root}k`;
     const { revision } = await client.put(bucket, key, 'one', { ifAbsent: true });
-    const conflict = { ...refused('CONFLICT'), revision };
+    const conflict = { ...expectedRefusal('CONFLICT'), revision };
     assert.deepEqual(await refusalOf(client.put(bucket, key, 'two', { ifAbsent: true })), conflict);
     assert.deepEqual(await refusalOf(client.put(bucket, key, 'two', { ifRevision: revision + 1 })), conflict);
     assert.deepEqual(await refusalOf(client.delete(bucket, key, { ifRevision: 0 })), conflict);
     const next = await client.put(bucket, key, 'two', { ifRevision: revision });
     assert(next.revision > revision);
-    const missing = { ...refused('CONFLICT'), revision: 0 };
+    const missing = { ...expectedRefusal('CONFLICT'), revision: 0 };
     assert.deepEqual(await refusalOf(client.put(bucket, `${root}none`, 'x', { ifRevision: 7 })), missing);
     assert.equal((await client.put(bucket, `${root}none`, 'x', { ifRevision: 0 })).revision > 0, true);
   },
@@ -98,9 +100,9 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
 
   async 'a value is taken by one caller'(client, bucket, root) {
     const { revision } = await client.put(bucket, `${root}k`, 'job');
-    const taken = await client.getdel(bucket, `${root}k`);
-    assert.equal(taken?.value.toString(), 'job');
-    assert(taken.revision > revision);
+    const takenEntry = await client.getdel(bucket, `${root}k`);
+    assert.equal(takenEntry?.value.toString(), 'job');
+    assert(takenEntry.revision > revision);
     assert.equal(await client.getdel(bucket, `${root}k`), undefined);
   },
 
@@ -113,7 +115,7 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
 
   async 'what is wrong is refused before anything happens'(client, bucket, root) {
     const key = `${root}k`;
-    const wrong: readonly (() => Promise<unknown>)[] = [
+    const invalidCalls: readonly (() => Promise<unknown>)[] = [
       () => client.get(bucket, ''),
       () => client.get(bucket, key, { ifAbsent: true } as object),
       () => client.get(bucket, key, { readQuorum: 1.5, consistency: 'quorum' }),
@@ -135,26 +137,27 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
       () => listOf(client.scan(bucket, { limit: 0.5 })),
       () => listOf(client.scan(bucket, { maxStalenessMs: 5 } as object)),
     ];
-    for (const ask of wrong) assert.deepEqual(await refusalOf(ask), refused('BAD_REQUEST'), String(ask));
+    for (const call of invalidCalls)
+      assert.deepEqual(await refusalOf(call), expectedRefusal('BAD_REQUEST'), String(call));
     assert.equal(await client.get(bucket, key), undefined);
   },
 
   async 'many keys have an outcome each, in their order'(client, bucket, root) {
     const keys = Array.from({ length: 2300 }, (_, at) => `${root}${at}`);
-    const written = await client.putMany(
+    const putOutcomes = await client.putMany(
       bucket,
       keys.map((key, at) => [key, `v${at}`]),
     );
-    assert(valuesOf(written).every(({ revision }) => revision > 0));
-    const asked = [...keys.toReversed(), `${root}none`, ''];
-    const read = await client.getMany(bucket, asked);
-    assert.equal(read.length, asked.length);
-    for (const [at, one] of read.slice(0, -2).entries()) {
-      assert(one.ok);
-      assert.equal(one.result?.value.toString(), `v${keys.length - 1 - at}`);
+    assert(valuesOf(putOutcomes).every(({ revision }) => revision > 0));
+    const requestedKeys = [...keys.toReversed(), `${root}none`, ''];
+    const getOutcomes = await client.getMany(bucket, requestedKeys);
+    assert.equal(getOutcomes.length, requestedKeys.length);
+    for (const [at, outcome] of getOutcomes.slice(0, -2).entries()) {
+      assert(outcome.ok);
+      assert.equal(outcome.result?.value.toString(), `v${keys.length - 1 - at}`);
     }
-    assert.deepEqual(read.at(-2), { ok: true, result: undefined });
-    const last = read.at(-1);
+    assert.deepEqual(getOutcomes.at(-2), { ok: true, result: undefined });
+    const last = getOutcomes.at(-1);
     assert(last?.ok === false && isRingraftError(last.error, 'BAD_REQUEST'));
     const removed = valuesOf(await client.deleteMany(bucket, [`${root}none`, ...keys]));
     assert.deepEqual([removed[0]?.found, removed.slice(1).every(({ found }) => found)], [false, true]);
@@ -177,14 +180,14 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
       { op: 'delete', key: `${root}none` },
       { op: 'get', key: `${root}k`, options: { ifAbsent: true } } as BatchOperation,
     ]);
-    const shown = outcomes.map((one) => {
-      if (!one.ok) return isRingraftError(one.error) ? one.error.code : one.error;
-      const { op, result } = one.result;
+    const summaries = outcomes.map((outcome) => {
+      if (!outcome.ok) return isRingraftError(outcome.error) ? outcome.error.code : outcome.error;
+      const { op, result } = outcome.result;
       if (result === undefined) return [op];
-      const { revision: _, ...rest } = result;
-      return [op, rest];
+      const { revision: _, ...fields } = result;
+      return [op, fields];
     });
-    assert.deepEqual(shown, [
+    assert.deepEqual(summaries, [
       ['put', {}],
       'CONFLICT',
       ['incr', { value: 7 }],
@@ -198,7 +201,7 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
       'BAD_REQUEST',
     ]);
     const missing = await client.run(bucket, { op: 'get', key: `${root}none` });
-    assert.deepEqual(missing, { op: 'get', result: undefined, served: fresh });
+    assert.deepEqual(missing, { op: 'get', result: undefined, served: linearizableFields });
   },
 
   async 'a scan gives keys in order, as its options want them'(client, bucket, root) {
@@ -220,8 +223,8 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
     assert.deepEqual(levels, ['linearizable']);
     assert.deepEqual(Object.keys(items[0] ?? {}), ['key', 'value', 'revision']);
     assert.deepEqual(await keysOf(client.scan(bucket, { prefix, reverse: true })), all.toReversed());
-    const [bare] = await listOf(client.scan(bucket, { prefix, keysOnly: true, limit: 1 }));
-    assert.equal(bare?.value.length, 0);
+    const [keyOnlyItem] = await listOf(client.scan(bucket, { prefix, keysOnly: true, limit: 1 }));
+    assert.equal(keyOnlyItem?.value.length, 0);
     const gte = Buffer.from(`${root}0100`);
     const lt = Buffer.from(`${root}0103`);
     assert.deepEqual(await keysOf(client.scan(bucket, { gte, lt })), all.slice(100, 103));
@@ -252,10 +255,13 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
 };
 
 /** Checks for users whom NATS allows to name keys in request bodies. */
-export const anyKeyChecks: Readonly<Record<string, Check>> = {
+export const anyKeyChecks: Readonly<Record<string, KeyClientCheck>> = {
   async 'any bytes are a key'(client, bucket, root) {
-    const odd = ['a b', ' ends ', 'a..b', '.', '>', 'a.*', 'Zürich', '\ufffd', 'x'.repeat(4000 - root.length)];
-    const keys = [...odd.map((key) => Buffer.from(root + key)), Buffer.concat([Buffer.from(root), Buffer.of(0, 255)])];
+    const oddKeys = ['a b', ' ends ', 'a..b', '.', '>', 'a.*', 'Zürich', '\ufffd', 'x'.repeat(4000 - root.length)];
+    const keys = [
+      ...oddKeys.map((key) => Buffer.from(root + key)),
+      Buffer.concat([Buffer.from(root), Buffer.of(0, 255)]),
+    ];
     for (const [at, key] of keys.entries()) await client.put(bucket, key, String(at));
     for (const [at, key] of keys.entries()) assert.equal((await client.get(bucket, key))?.value.toString(), String(at));
     const sorted = keys.toSorted(Buffer.compare);
@@ -269,17 +275,17 @@ export const anyKeyChecks: Readonly<Record<string, Check>> = {
   async 'a value may be a condition'(client, bucket, root) {
     const { revision } = await client.put(bucket, `${root}k`, 'one');
     const refusal = await refusalOf(client.put(bucket, `${root}k`, 'two', { ifValue: Buffer.from('other') }));
-    assert.deepEqual(refusal, { ...refused('CONFLICT'), revision });
+    assert.deepEqual(refusal, { ...expectedRefusal('CONFLICT'), revision });
     await client.put(bucket, `${root}k`, 'two', { ifValue: Buffer.from('one') });
     assert.equal((await client.get(bucket, `${root}k`))?.value.toString(), 'two');
   },
 };
 
 /** Checks for users who may access any bucket. */
-export const anyBucketChecks: Readonly<Record<string, Check>> = {
+export const anyBucketChecks: Readonly<Record<string, KeyClientCheck>> = {
   async 'there is no such bucket'(client, _bucket, root) {
     for (const bucket of ['nowhere', 'not.a.bucket']) {
-      const missing = refused('NOT_FOUND');
+      const missing = expectedRefusal('NOT_FOUND');
       assert.deepEqual(await refusalOf(client.get(bucket, `${root}k`)), missing);
       assert.deepEqual(await refusalOf(client.getdel(bucket, `${root}k`)), missing);
       assert.deepEqual(await refusalOf(client.put(bucket, `${root}k`, 'x')), missing);

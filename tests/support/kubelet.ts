@@ -10,7 +10,7 @@ import { packageRoot } from '../../src/base/index.js';
 import { parseSize } from '../../src/base/text/index.js';
 import { type ControlPlane, pathOf, run, stopProcess } from './kubernetes.js';
 
-type Variable = {
+type ContainerVariable = {
   readonly name: string;
   readonly valueFrom: {
     readonly fieldRef?: { readonly fieldPath: string };
@@ -22,7 +22,7 @@ type Container = {
   readonly image: string;
   readonly command: readonly string[];
   readonly args: readonly string[];
-  readonly env: readonly Variable[];
+  readonly env: readonly ContainerVariable[];
   readonly resources: { readonly limits: { readonly memory: string } };
   readonly readinessProbe: { readonly exec: { readonly command: readonly string[] } };
 };
@@ -41,7 +41,10 @@ export const isReady = ({ metadata, status }: Pod): boolean =>
   metadata.deletionTimestamp === undefined &&
   status.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') === true;
 
-function variableOf({ metadata, spec }: Pod, { name, valueFrom: { fieldRef, resourceFieldRef } }: Variable): string {
+function variableOf(
+  { metadata, spec }: Pod,
+  { name, valueFrom: { fieldRef, resourceFieldRef } }: ContainerVariable,
+): string {
   if (fieldRef?.fieldPath === 'metadata.name') return metadata.name;
   if (resourceFieldRef?.resource !== 'limits.memory') throw new Error(`the source of ${name} is not supported`);
   return String(parseSize(spec.containers[0].resources.limits.memory) / parseSize(resourceFieldRef.divisor));
@@ -53,14 +56,14 @@ export class Kubelet {
   /** The processes, by the uid of their pod. */
   readonly processes = new Map<string, ChildProcess | undefined>();
   /** The machines whose kubelet does nothing. */
-  readonly silent = new Set<string | undefined>();
+  readonly silentMachines = new Set<string | undefined>();
   /** Called with each listing of the pods. */
   onPods: (pods: readonly Pod[]) => void = () => {};
   private isStopped = false;
   private readonly running: Promise<void>;
 
   constructor(
-    private readonly plane: ControlPlane,
+    private readonly controlPlane: ControlPlane,
     directory: string,
     config: string,
   ) {
@@ -73,7 +76,7 @@ export class Kubelet {
     const configPath = join(directory, 'cluster.config.json');
     writeFileSync(configPath, config);
     this.env = {
-      ...plane.env,
+      ...controlPlane.env,
       PATH: `${bin}${delimiter}${process.env.PATH}`,
       KVD_CONFIG: configPath,
       KVCTL_CONFIG: configPath,
@@ -83,39 +86,44 @@ export class Kubelet {
   }
 
   async pods(): Promise<readonly Pod[]> {
-    return (await this.plane.api<{ items: Pod[] }>('GET', podsPath)).items;
+    return (await this.controlPlane.api<{ items: Pod[] }>('GET', podsPath)).items;
   }
 
-  async report({ metadata: { name, uid } }: Pod, isReady: boolean): Promise<void> {
+  async reportReadiness({ metadata: { name, uid } }: Pod, isReady: boolean): Promise<void> {
     const status = { phase: 'Running', conditions: [{ type: 'Ready', status: isReady ? 'True' : 'False' }] };
-    await this.plane.api('PATCH', `${podsPath}/${name}/status`, { metadata: { uid }, status });
+    await this.controlPlane.api('PATCH', `${podsPath}/${name}/status`, { metadata: { uid }, status });
   }
 
   private async loop(): Promise<void> {
     while (!this.isStopped) {
       const pods = await this.pods();
       this.onPods(pods);
-      const tended = pods.filter(({ spec }) => spec.nodeName !== undefined && !this.silent.has(spec.nodeName));
-      await Promise.all(tended.map((pod) => this.tend(pod)));
+      const activePods = pods.filter(
+        ({ spec }) => spec.nodeName !== undefined && !this.silentMachines.has(spec.nodeName),
+      );
+      await Promise.all(activePods.map((pod) => this.syncPod(pod)));
       await sleep(500);
     }
   }
 
-  private async tend(pod: Pod): Promise<void> {
+  private async syncPod(pod: Pod): Promise<void> {
     const { name, uid, deletionTimestamp } = pod.metadata;
     if (deletionTimestamp !== undefined) {
       await stopProcess(this.processes.get(uid), 'SIGTERM');
-      await this.plane.api('DELETE', `${podsPath}/${name}?gracePeriodSeconds=0`);
+      await this.controlPlane.api('DELETE', `${podsPath}/${name}?gracePeriodSeconds=0`);
       return;
     }
     const [{ image, command, args, env: variables, readinessProbe }] = pod.spec.containers;
-    const env = { ...this.env, ...Object.fromEntries(variables.map((one) => [one.name, variableOf(pod, one)])) };
+    const env = {
+      ...this.env,
+      ...Object.fromEntries(variables.map((variable) => [variable.name, variableOf(pod, variable)])),
+    };
     if (!this.processes.has(uid)) {
       const start = () => spawn(command[0] as string, [...command.slice(1), ...args], { env, stdio: 'ignore' });
       this.processes.set(uid, image === brokenImage ? undefined : start());
-      await this.report(pod, false);
+      await this.reportReadiness(pod, false);
     } else if (!isReady(pod) && image !== brokenImage && (await run(readinessProbe.exec.command, env)).code === 0) {
-      await this.report(pod, true);
+      await this.reportReadiness(pod, true);
     }
   }
 

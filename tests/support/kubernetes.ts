@@ -13,10 +13,10 @@ const programs = ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-sch
 export const missingPrograms = programs.filter((name) => programPath(name, process.env) === undefined);
 export const pathOf = (name: (typeof programs)[number]): string => programPath(name, process.env) as string;
 
-export type Ended = { readonly code: number | null; readonly output: string };
+export type ProgramResult = { readonly code: number | null; readonly output: string };
 
 /** Runs a program to its end. `output` has both of its streams. */
-export async function run(command: readonly string[], env: NodeJS.ProcessEnv, input = ''): Promise<Ended> {
+export async function run(command: readonly string[], env: NodeJS.ProcessEnv, input = ''): Promise<ProgramResult> {
   const child = spawn(command[0] as string, command.slice(1), { env });
   child.stdin.on('error', () => {}).end(input);
   const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
@@ -50,7 +50,7 @@ export class ControlPlane {
 
   async startApi(): Promise<void> {
     const [clientPort, peerPort, port] = await freePorts(3);
-    const [clients, peers] = [clientPort, peerPort].map((each) => `http://127.0.0.1:${each}`);
+    const [clientUrl, peerUrl] = [clientPort, peerPort].map((listenPort) => `http://127.0.0.1:${listenPort}`);
     this.server = `https://127.0.0.1:${port}`;
     const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
     writeFileSync(join(this.directory, 'signing.pem'), privateKey.export({ type: 'pkcs1', format: 'pem' }));
@@ -62,14 +62,14 @@ export class ControlPlane {
     };
     writeFileSync(this.kubeconfig, JSON.stringify({ ...config, 'current-context': 'test' }));
     this.start('etcd', {
-      'listen-client-urls': clients,
-      'advertise-client-urls': clients,
-      'listen-peer-urls': peers,
-      'initial-advertise-peer-urls': peers,
-      'initial-cluster': `default=${peers}`,
+      'listen-client-urls': clientUrl,
+      'advertise-client-urls': clientUrl,
+      'listen-peer-urls': peerUrl,
+      'initial-advertise-peer-urls': peerUrl,
+      'initial-cluster': `default=${peerUrl}`,
     });
     this.start('kube-apiserver', {
-      'etcd-servers': clients,
+      'etcd-servers': clientUrl,
       'bind-address': '127.0.0.1',
       'advertise-address': '127.0.0.1',
       'secure-port': port,
@@ -96,11 +96,11 @@ export class ControlPlane {
   async api<T = object>(method: string, path: string, body?: object): Promise<T> {
     const type = method === 'PATCH' ? 'application/merge-patch+json' : 'application/json';
     const headers = { authorization: `Bearer ${this.token}`, 'content-type': type };
-    const sent = request(`${this.server}${path}`, { method, headers, ca: readFileSync(this.certificate) });
-    const [response] = await once(sent.end(body && JSON.stringify(body)), 'response');
-    const received = await text(response);
-    if (response.statusCode >= 300) throw new Error(`${method} ${path}: ${received}`);
-    return JSON.parse(received) as T;
+    const pendingRequest = request(`${this.server}${path}`, { method, headers, ca: readFileSync(this.certificate) });
+    const [response] = await once(pendingRequest.end(body && JSON.stringify(body)), 'response');
+    const responseText = await text(response);
+    if (response.statusCode >= 300) throw new Error(`${method} ${path}: ${responseText}`);
+    return JSON.parse(responseText) as T;
   }
 
   async kubectl(args: readonly string[], input?: string): Promise<string> {

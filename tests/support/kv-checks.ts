@@ -12,17 +12,17 @@ export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge' | 'purgeDeletes'> & {
   status(): Promise<{ readonly bucket: string; readonly values: number }>;
 };
 
-const wrongSequence = 10071;
+const wrongSequenceCode = 10071;
 
 export async function collect<T>(items: Promise<AsyncIterable<T>>): Promise<T[]> {
-  const all: T[] = [];
-  for await (const item of await items) all.push(item);
-  return all;
+  const entries: T[] = [];
+  for await (const item of await items) entries.push(item);
+  return entries;
 }
 
-type Check = (t: Test, kv: AnyKv) => Promise<unknown>;
+type KvCheck = (t: Test, kv: AnyKv) => Promise<unknown>;
 
-export const kvChecks: Readonly<Record<string, Check>> = {
+export const kvChecks: Readonly<Record<string, KvCheck>> = {
   async 'a value is created once, updated by its revision, and deleted'(t, kv) {
     t.equal(await kv.get('user.anna'), null);
     const created = await kv.create('user.anna', 'one');
@@ -32,16 +32,16 @@ export const kvChecks: Readonly<Record<string, Check>> = {
     t.equal(entry?.created instanceof Date, true);
     await t.rejects(kv.create('user.anna', 'two'), {
       name: 'JetStreamApiError',
-      code: wrongSequence,
+      code: wrongSequenceCode,
       status: 400,
       message: `wrong last sequence: ${created}`,
     });
     const updated = await kv.update('user.anna', '{"n":2}', created);
     t.ok(updated > created);
     t.same((await kv.get('user.anna'))?.json(), { n: 2 });
-    await t.rejects(kv.update('user.anna', 'late', created), { code: wrongSequence });
-    await t.rejects(kv.put('user.anna', 'late', { previousSeq: created }), { code: wrongSequence });
-    await t.rejects(kv.delete('user.anna', { previousSeq: created }), { code: wrongSequence });
+    await t.rejects(kv.update('user.anna', 'late', created), { code: wrongSequenceCode });
+    await t.rejects(kv.put('user.anna', 'late', { previousSeq: created }), { code: wrongSequenceCode });
+    await t.rejects(kv.delete('user.anna', { previousSeq: created }), { code: wrongSequenceCode });
     await kv.delete('user.anna', { previousSeq: updated });
     t.ok((await kv.create('user.anna', 'anew')) > updated, 'what was deleted can be created');
     await kv.purge('user.anna');
@@ -59,7 +59,7 @@ export const kvChecks: Readonly<Record<string, Check>> = {
     for (const key of ['a', 'a.b', 'a.b.c', 'a.x.c', 'b.b']) await kv.put(key, key);
     await kv.put('a.gone', 'x');
     await kv.delete('a.gone');
-    for (const [filter, found] of [
+    for (const [filter, expectedKeys] of [
       [undefined, 'a a.b a.b.c a.x.c b.b'],
       ['>', 'a a.b a.b.c a.x.c b.b'],
       ['*', 'a'],
@@ -71,7 +71,7 @@ export const kvChecks: Readonly<Record<string, Check>> = {
       ['nothing.>', ''],
     ] as const) {
       const keys = await collect(kv.keys(filter));
-      t.equal(keys.sort().join(' '), found, String(filter));
+      t.equal(keys.sort().join(' '), expectedKeys, String(filter));
     }
     await kv.delete('a.>');
     t.same((await collect(kv.keys())).sort(), ['a', 'b.b']);
@@ -84,19 +84,19 @@ export const kvChecks: Readonly<Record<string, Check>> = {
     const watch = await kv.watch({ key: 'w.*' });
     const changes = watch[Symbol.asyncIterator]();
     const next = async () => (await changes.next()).value;
-    const there = [await next(), await next()];
-    t.same(there.map(({ key }) => key).sort(), ['w.a', 'w.b']);
-    t.match(there, [{ isUpdate: false, operation: 'PUT' }, { delta: 0 }]);
+    const initialEntries = [await next(), await next()];
+    t.same(initialEntries.map(({ key }) => key).sort(), ['w.a', 'w.b']);
+    t.match(initialEntries, [{ isUpdate: false, operation: 'PUT' }, { delta: 0 }]);
     const revision = await kv.put('w.a', 'three');
-    const changed = await next();
-    t.match(changed, { key: 'w.a', revision, operation: 'PUT', isUpdate: true, delta: 0 });
-    t.equal(changed.string(), 'three');
+    const changedEntry = await next();
+    t.match(changedEntry, { key: 'w.a', revision, operation: 'PUT', isUpdate: true, delta: 0 });
+    t.equal(changedEntry.string(), 'three');
     await kv.put('other', 'y');
     await kv.delete('w.b');
     t.match(await next(), { key: 'w.b', operation: 'DEL', isUpdate: true });
-    const waiting = next();
+    const pendingEntry = next();
     watch.stop();
-    t.equal(await waiting, undefined, 'it ends while it waits');
+    t.equal(await pendingEntry, undefined, 'it ends while it waits');
   },
   async 'a watch of updates misses none, however late it is read'(t, kv) {
     await kv.put('u.a', 'before');
@@ -104,31 +104,31 @@ export const kvChecks: Readonly<Record<string, Check>> = {
     await kv.put('u.b', 'one');
     await kv.delete('u.a');
     await kv.put('u.c', 'two');
-    const told: string[] = [];
+    const lines: string[] = [];
     for await (const entry of watch) {
-      told.push(`${entry.key} ${entry.string()} ${entry.isUpdate}`);
-      if (told.length === 2) break;
+      lines.push(`${entry.key} ${entry.string()} ${entry.isUpdate}`);
+      if (lines.length === 2) break;
     }
-    t.same(told.sort(), ['u.b one true', 'u.c two true']);
+    t.same(lines.sort(), ['u.b one true', 'u.c two true']);
   },
   async 'versions of a value are kept, deletions too'(t, kv) {
     const revisions = [await kv.put('h.a', 'one'), await kv.put('h.a', 'two')];
     await kv.delete('h.a');
     revisions.push(await kv.put('h.a', 'three'));
-    const all = await collect(kv.history({ key: 'h.a' }));
-    const told = all.map((entry) => `${entry.operation} ${entry.string()} ${entry.isUpdate}`);
-    t.same(told, ['PUT one false', 'PUT two false', 'DEL  false', 'PUT three false']);
+    const entries = await collect(kv.history({ key: 'h.a' }));
+    const lines = entries.map((entry) => `${entry.operation} ${entry.string()} ${entry.isUpdate}`);
+    t.same(lines, ['PUT one false', 'PUT two false', 'DEL  false', 'PUT three false']);
     t.same(
-      all.filter(({ operation }) => operation === 'PUT').map(({ revision }) => revision),
+      entries.filter(({ operation }) => operation === 'PUT').map(({ revision }) => revision),
       revisions,
     );
-    for (const { created } of all) t.ok(Math.abs(Date.now() - created.getTime()) < 60_000, created.toISOString());
+    for (const { created } of entries) t.ok(Math.abs(Date.now() - created.getTime()) < 60_000, created.toISOString());
     t.equal((await kv.get('h.a', { revision: revisions[0] as number }))?.string(), 'one');
     t.equal(await kv.get('h.a', { revision: (revisions[2] as number) + 1000 }).catch(() => null), null);
     await kv.put('h.b', 'x');
-    const ofBoth = await collect(kv.history({ key: 'h.*' }));
+    const combinedHistory = await collect(kv.history({ key: 'h.*' }));
     t.same(
-      ofBoth.map(({ delta }) => delta),
+      combinedHistory.map(({ delta }) => delta),
       [4, 3, 2, 1, 0],
     );
 

@@ -32,7 +32,7 @@ export type KvctlOptions = {
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
-const collecting = (chunks: Buffer[], onOutput?: KvctlOptions['onOutput']): Writable =>
+const collectingStream = (chunks: Buffer[], onOutput?: KvctlOptions['onOutput']): Writable =>
   new Writable({
     write(chunk: Buffer, _encoding, done) {
       chunks.push(Buffer.from(chunk));
@@ -64,8 +64,8 @@ export async function kvctl(
   const stdout: Buffer[] = [];
   const stderr: Buffer[] = [];
   const io = {
-    out: collecting(stdout, options.onOutput),
-    err: collecting(stderr, options.onErrorOutput),
+    out: collectingStream(stdout, options.onOutput),
+    err: collectingStream(stderr, options.onErrorOutput),
     in: options.input instanceof Readable ? options.input : Readable.from([Buffer.from(options.input ?? '')]),
     env: { ...process.env, NO_COLOR: '1', ...options.env },
     signal: options.signal ?? new AbortController().signal,

@@ -1,32 +1,32 @@
 /** A TCP proxy on loopback that links two sites and can be partitioned. */
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
-export class Link {
+export class SiteLink {
   private readonly sockets = new Set<Socket>();
-  private isCut = false;
-  private to = 0;
-  private readonly server = createServer((near) => {
-    if (this.isCut) {
-      near.destroy();
+  private isPartitioned = false;
+  private targetPort = 0;
+  private readonly server = createServer((clientSocket) => {
+    if (this.isPartitioned) {
+      clientSocket.destroy();
       return;
     }
-    const far = connect(this.to, '127.0.0.1');
-    for (const [one, other] of [
-      [near, far],
-      [far, near],
+    const serverSocket = connect(this.targetPort, '127.0.0.1');
+    for (const [socket, peerSocket] of [
+      [clientSocket, serverSocket],
+      [serverSocket, clientSocket],
     ] as const) {
-      this.sockets.add(one);
-      one.on('error', () => {});
-      one.on('close', () => {
-        this.sockets.delete(one);
-        other.destroy();
+      this.sockets.add(socket);
+      socket.on('error', () => {});
+      socket.on('close', () => {
+        this.sockets.delete(socket);
+        peerSocket.destroy();
       });
-      one.pipe(other);
+      socket.pipe(peerSocket);
     }
   });
 
-  static async open(): Promise<Link> {
-    const link = new Link();
+  static async open(): Promise<SiteLink> {
+    const link = new SiteLink();
     await new Promise<void>((resolve) => link.server.listen(0, '127.0.0.1', resolve));
     return link;
   }
@@ -35,21 +35,21 @@ export class Link {
     return `nats://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
-  leadTo(url: string): void {
-    this.to = Number(new URL(url).port);
+  forwardTo(url: string): void {
+    this.targetPort = Number(new URL(url).port);
   }
 
-  cut(): void {
-    this.isCut = true;
+  partition(): void {
+    this.isPartitioned = true;
     for (const socket of this.sockets) socket.destroy();
   }
 
   heal(): void {
-    this.isCut = false;
+    this.isPartitioned = false;
   }
 
   close(): void {
-    this.cut();
+    this.partition();
     this.server.close();
   }
 }

@@ -22,22 +22,22 @@ type Listener = {
 };
 
 /** What is published, before it is delivered. */
-export type Published = { readonly subject: string; readonly payload: Buffer; readonly options: PublishOptions };
+export type PublishedMessage = { readonly subject: string; readonly payload: Buffer; readonly options: PublishOptions };
 
 export class LocalBus implements Bus {
   readonly maxPayloadBytes: number;
   private readonly listeners = new Set<Listener>();
-  private readonly onChange: ((lane: Lane, connected: boolean) => void)[] = [];
-  private readonly onRefusal: ((lane: Lane, error: RingraftError) => void)[] = [];
+  private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
+  private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
   private readonly refusals = new Map<string, RingraftError>();
-  private inboxes = 0;
+  private inboxCount = 0;
   private connected = true;
   closed = false;
   /** Returns false to drop the message. */
-  filter: (message: Published) => boolean = () => true;
+  filter: (message: PublishedMessage) => boolean = () => true;
   /** Milliseconds that a message takes. */
-  delayMs: (message: Published) => number;
-  readonly published: Published[] = [];
+  delayMs: (message: PublishedMessage) => number;
+  readonly published: PublishedMessage[] = [];
 
   constructor(
     private readonly clock: Clock,
@@ -80,24 +80,24 @@ export class LocalBus implements Bus {
     if (this.filter(message)) this.clock.after(this.delayMs(message), () => this.deliver(message));
   }
 
-  private deliver(message: Published): void {
+  private deliver(message: PublishedMessage): void {
     const { subject, payload, options } = message;
     const tokens = subject.split('.');
-    const found = [...this.listeners].filter(({ pattern }) => matches(pattern, tokens));
+    const matchingListeners = [...this.listeners].filter(({ pattern }) => matches(pattern, tokens));
     const { replyTo, headers } = options;
-    if (found.length === 0) {
-      if (replyTo !== undefined) this.clock.after(this.delayMs(message), () => this.refuse(replyTo));
+    if (matchingListeners.length === 0) {
+      if (replyTo !== undefined) this.clock.after(this.delayMs(message), () => this.replyNoResponders(replyTo));
       return;
     }
     const queues = new Set<string>();
-    for (const { handler, queue } of found.sort((one, other) => other.weight - one.weight)) {
+    for (const { handler, queue } of matchingListeners.sort((one, other) => other.weight - one.weight)) {
       if (queue !== undefined && queues.has(queue)) continue;
       if (queue !== undefined) queues.add(queue);
       handler({ subject, payload, replyTo, headers, noResponders: false });
     }
   }
 
-  private refuse(subject: string): void {
+  private replyNoResponders(subject: string): void {
     const tokens = subject.split('.');
     for (const { pattern, handler } of [...this.listeners]) {
       if (!matches(pattern, tokens)) continue;
@@ -107,7 +107,7 @@ export class LocalBus implements Bus {
 
   setConnected(connected: boolean): void {
     this.connected = connected;
-    for (const listener of this.onChange) listener('client', connected);
+    for (const listener of this.connectionListeners) listener('client', connected);
   }
 
   isConnected(): boolean {
@@ -115,25 +115,25 @@ export class LocalBus implements Bus {
   }
 
   onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void {
-    this.onChange.push(listener);
+    this.connectionListeners.push(listener);
   }
 
   onError(listener: (lane: Lane, error: RingraftError) => void): void {
-    this.onRefusal.push(listener);
+    this.errorListeners.push(listener);
   }
 
   /**
    * Emits the permission violation that NATS reports for a message or a subscription. The test must do the dropping
    * itself.
    */
-  refuseUser(subject: string): void {
+  denySubject(subject: string): void {
     const error = new RingraftError('DENIED', `not permitted: ${subject}`, { fields: { subject } });
     this.refusals.set(subject, error);
-    for (const listener of this.onRefusal) listener('client', error);
+    for (const listener of this.errorListeners) listener('client', error);
   }
 
   /** Simulates a change of permissions that allows the subject again. */
-  permitUser(subject: string): void {
+  permitSubject(subject: string): void {
     this.refusals.delete(subject);
   }
 
@@ -142,7 +142,7 @@ export class LocalBus implements Bus {
   }
 
   newInbox(): string {
-    return `_INBOX.test${this.inboxes++}`;
+    return `_INBOX.test${this.inboxCount++}`;
   }
 
   async flush(): Promise<void> {}

@@ -40,4 +40,4 @@ export const inProject = (work: (project: Project) => Promise<void>): Promise<vo
     }
   });
 
-export const small = ['--nodes', '1', '--shards', '1'];
+export const smallClusterArgs = ['--nodes', '1', '--shards', '1'];

@@ -3,29 +3,29 @@
  * that the client receives. As on a node, a scan lists its keys first and reads their values later.
  */
 import { lowerBound, pause, type Random, RingraftError, seededRandom } from '../../src/base/index.js';
-import type { ChangePage, Watched, WatchedChange } from '../../src/client/api/index.js';
+import type { ChangePage, WatchedChange, WatchedKeyRange } from '../../src/client/api/index.js';
 import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../src/client/core/index.js';
-import type { LockParts } from '../../src/client/locks/index.js';
+import type { LockDeps } from '../../src/client/locks/index.js';
 import { testSeed } from './seed.js';
 import { VirtualClock } from './virtual-clock.js';
 
-export type Cost = { requests: number; keys: number };
+export type LockClientCost = { requests: number; keys: number };
 /** `beforeValues` runs between the two halves of each scan, and `beforeCall` before each request takes effect. */
-export type Hooks = {
+export type LockStoreHooks = {
   readonly beforeValues?: (options: ScanOptions) => Promise<void> | undefined;
   readonly beforeCall?: (operation: string, key: string) => Promise<void> | undefined;
 };
 
-type Stored = { readonly value: Buffer; readonly revision: number; readonly owner: string | undefined };
-type Lease = { readonly revision: number; readonly ttlMs: number; readonly keys: string[]; untilMs: number };
+type LockStoreEntry = { readonly value: Buffer; readonly revision: number; readonly leaseName: string | undefined };
+type StoredLease = { readonly revision: number; readonly ttlMs: number; readonly keys: string[]; expiresAtMs: number };
 
-const leaseOver = (): RingraftError => new RingraftError('LEASE_OVER', 'there is no such lease');
+const leaseOverError = (): RingraftError => new RingraftError('LEASE_OVER', 'there is no such lease');
 
 export class LockStore {
   readonly clock = new VirtualClock();
   readonly random: Random = seededRandom(testSeed);
-  readonly keys = new Map<string, Stored>();
-  readonly leases = new Map<string, Lease>();
+  readonly keys = new Map<string, LockStoreEntry>();
+  readonly leases = new Map<string, StoredLease>();
   private readonly watchers = new Set<(key: string, change: WatchedChange) => void>();
   private revision = 0;
   private readonly sortedKeys: string[] = [];
@@ -40,7 +40,7 @@ export class LockStore {
     const bytes = value === undefined ? undefined : Buffer.from(value);
     this.sortedKeys.splice(this.positionOf(key), this.keys.has(key) ? 1 : 0, ...(bytes === undefined ? [] : [key]));
     if (bytes === undefined) this.keys.delete(key);
-    else this.keys.set(key, { value: bytes, revision, owner: lease });
+    else this.keys.set(key, { value: bytes, revision, leaseName: lease });
     const change = {
       op: bytes ? 'put' : 'del',
       key: Buffer.from(key),
@@ -55,40 +55,40 @@ export class LockStore {
   endLease(name: string): void {
     const keys = this.leases.get(name)?.keys ?? [];
     this.leases.delete(name);
-    for (const key of keys) if (this.keys.get(key)?.owner === name) this.write(key);
+    for (const key of keys) if (this.keys.get(key)?.leaseName === name) this.write(key);
   }
 
   /** Like a new leader, the store then gives every lease its full TTL. */
-  async outage(durationMs: number): Promise<void> {
+  async simulateOutage(durationMs: number): Promise<void> {
     this.failure = new RingraftError('NO_LEADER', 'the shard has no leader');
     await this.clock.advance(durationMs);
     this.failure = undefined;
-    for (const lease of this.leases.values()) lease.untilMs = this.clock.nowMs() + lease.ttlMs;
+    for (const lease of this.leases.values()) lease.expiresAtMs = this.clock.nowMs() + lease.ttlMs;
   }
 
   private grant(name: string, ttlMs: number): { readonly revision: number } {
-    const lease = { revision: ++this.revision, ttlMs, keys: [], untilMs: this.clock.nowMs() + ttlMs };
+    const lease = { revision: ++this.revision, ttlMs, keys: [], expiresAtMs: this.clock.nowMs() + ttlMs };
     this.leases.set(name, lease);
     const expire = (): void => {
       if (!this.leases.has(name)) return;
-      const leftMs = this.failure === undefined ? lease.untilMs - this.clock.nowMs() : ttlMs;
-      if (leftMs > 0) this.clock.after(leftMs, expire);
+      const remainingMs = this.failure === undefined ? lease.expiresAtMs - this.clock.nowMs() : ttlMs;
+      if (remainingMs > 0) this.clock.after(remainingMs, expire);
       else this.endLease(name);
     };
     this.clock.after(ttlMs, expire);
     return lease;
   }
 
-  private renew(name: string): Lease {
+  private renew(name: string): StoredLease {
     const lease = this.leases.get(name);
-    if (lease === undefined) throw leaseOver();
-    lease.untilMs = this.clock.nowMs() + lease.ttlMs;
+    if (lease === undefined) throw leaseOverError();
+    lease.expiresAtMs = this.clock.nowMs() + lease.ttlMs;
     return lease;
   }
 
   private put(key: string, value: string, { lease, ifRevision, requestId = '' }: WriteOptions): { revision: number } {
     if (requestId.length > 256) throw new RingraftError('BAD_REQUEST', 'a request id has 1 to 256 characters');
-    if (!this.leases.has(String(lease))) throw leaseOver();
+    if (!this.leases.has(String(lease))) throw leaseOverError();
     if (ifRevision !== undefined && this.keys.get(key)?.revision !== ifRevision) {
       throw new RingraftError('CONFLICT', 'the key has another revision');
     }
@@ -103,14 +103,18 @@ export class LockStore {
   private keysIn(options: ScanOptions): readonly string[] {
     const bounds = scanBounds(options);
     const [gte, lt] = [String(bounds?.gte), String(bounds?.lt)];
-    const found = this.sortedKeys.slice(this.positionOf(gte), this.positionOf(lt));
-    return options.reverse === true ? found.reverse() : found;
+    const keysInRange = this.sortedKeys.slice(this.positionOf(gte), this.positionOf(lt));
+    return options.reverse === true ? keysInRange.reverse() : keysInRange;
   }
 
-  private async *changes(watched: Watched, signal: AbortSignal, cost: Cost): AsyncGenerator<ChangePage> {
+  private async *changes(
+    watched: WatchedKeyRange,
+    signal: AbortSignal,
+    cost: LockClientCost,
+  ): AsyncGenerator<ChangePage> {
     const prefix = watched.prefix.toString();
-    const present = watched.isExact ? [prefix] : this.keysIn({ prefix: watched.prefix });
-    const pending = present.flatMap((key): WatchedChange[] => {
+    const existingKeys = watched.isExact ? [prefix] : this.keysIn({ prefix: watched.prefix });
+    const pending = existingKeys.flatMap((key): WatchedChange[] => {
       const stored = this.keys.get(key);
       return stored === undefined ? [] : [{ op: 'put', key: Buffer.from(key), expiresAtMs: 0, ...stored }];
     });
@@ -137,7 +141,7 @@ export class LockStore {
     }
   }
 
-  client(hooks: Hooks = {}): LockParts & { readonly cost: Cost } {
+  client(hooks: LockStoreHooks = {}): LockDeps & { readonly cost: LockClientCost } {
     const cost = { requests: 0, keys: 0 };
     const call = async <T>(operation: string, key: string, apply: () => T): Promise<T> => {
       cost.requests++;
@@ -156,12 +160,12 @@ export class LockStore {
       delete: (_: string, key: string) => call('delete', key, () => this.write(key)),
       exists: (_: string, key: string) => call('exists', key, () => stored.get(key)),
       async *scan(_: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-        const listed = await list(options);
+        const listedKeys = await list(options);
         await hooks.beforeValues?.(options);
-        const items = listed.filter((key) => stored.has(key)).slice(0, options.limit);
+        const items = listedKeys.filter((key) => stored.has(key)).slice(0, options.limit);
         cost.keys += items.length;
         yield* items.map((key) => {
-          const { value, revision } = stored.get(key) as Stored;
+          const { value, revision } = stored.get(key) as LockStoreEntry;
           return { key: Buffer.from(key), value, revision };
         });
       },
@@ -171,13 +175,13 @@ export class LockStore {
       random: this.random,
       bucket: 'default',
       cost,
-      keys: keys as unknown as LockParts['keys'],
-      changes: (watched, signal) => this.changes(watched, signal, cost),
+      keyClient: keys as unknown as LockDeps['keyClient'],
+      watchChanges: (watched, signal) => this.changes(watched, signal, cost),
     };
   }
 
   /** A client whose requests take up to `maxMs` each, so that clients overtake one another. */
-  slowClient(maxMs: number): LockParts & { readonly cost: Cost } {
+  slowClient(maxMs: number): LockDeps & { readonly cost: LockClientCost } {
     const delay = (): Promise<void> => pause(this.clock, this.random.nextU32() % (maxMs + 1));
     return this.client({ beforeCall: delay, beforeValues: delay });
   }

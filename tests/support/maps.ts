@@ -1,17 +1,17 @@
 /** Cluster maps for tests. The defaults describe a small healthy cluster. */
 import { type BucketId, type NodeId, seededRandom, systemShardId } from '../../src/base/index.js';
-import { drawIdentities } from '../../src/node/cluster/identities.js';
+import { generateIdentities } from '../../src/node/cluster/identities.js';
 import {
   type ClusterMap,
   type ClusterSettings,
   type MapBucket,
   type MapNode,
   type MapShard,
+  normalizeBucket,
   type RaftTimings,
-  wholeBucket,
 } from '../../src/protocol/wire/index.js';
 
-export const usualSettings: ClusterSettings = {
+export const defaultClusterSettings: ClusterSettings = {
   downAfterMs: 60_000,
   maxMoves: 4,
   snapshotBytesPerSecond: 33_554_432,
@@ -19,7 +19,7 @@ export const usualSettings: ClusterSettings = {
   rebalance: true,
 };
 
-export const usualTimings: RaftTimings = {
+export const defaultRaftTimings: RaftTimings = {
   electionTimeoutMs: 1000,
   heartbeatIntervalMs: 50,
   voteHoldMs: 150,
@@ -27,7 +27,7 @@ export const usualTimings: RaftTimings = {
 };
 
 export const aBucket = (fields: Partial<MapBucket> = {}): MapBucket =>
-  wholeBucket({ id: 1 as BucketId, name: 'default', ...fields });
+  normalizeBucket({ id: 1 as BucketId, name: 'default', ...fields });
 
 export const aMapNode = (id: NodeId, fields: Partial<MapNode> = {}): MapNode => ({
   id,
@@ -54,12 +54,12 @@ export function aClusterMap(
     cluster: 'test',
     epoch: 1,
     replication,
-    raft: usualTimings,
+    raft: defaultRaftTimings,
     system: aMapShard({ id: systemShardId, arcStart: 0, arcEnd: 0 }, nodes.slice(0, replication)),
     nodes: nodes.map((id) => aMapNode(id)),
     shards,
     buckets: [aBucket()],
-    settings: usualSettings,
+    settings: defaultClusterSettings,
     ...fields,
   };
 }
@@ -73,6 +73,6 @@ export const withoutSystem = (map: ClusterMap): ClusterMap => ({
 
 /** The map with the identities that a manager would have given it. */
 export function withIdentities(map: ClusterMap, seed = 1): ClusterMap {
-  const identities = drawIdentities(map, seededRandom(seed));
+  const identities = generateIdentities(map, seededRandom(seed));
   return identities === undefined ? map : { ...map, lineage: { ...identities, removed: [] } };
 }

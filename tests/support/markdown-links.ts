@@ -16,9 +16,9 @@ export function anchorsOf(page: string): ReadonlySet<string> {
       .toLowerCase()
       .replaceAll(/[^\p{L}\p{M}\p{N}\p{Pc} -]/gu, '')
       .replaceAll(' ', '-');
-    let numbered = name;
-    for (let count = 1; anchors.has(numbered); count += 1) numbered = `${name}-${count}`;
-    anchors.add(numbered);
+    let uniqueAnchor = name;
+    for (let count = 1; anchors.has(uniqueAnchor); count += 1) uniqueAnchor = `${name}-${count}`;
+    anchors.add(uniqueAnchor);
   }
   for (const [, id = ''] of page.matchAll(/<a (?:id|name)="([^"]+)"/g)) anchors.add(id);
   return anchors;
@@ -27,13 +27,15 @@ export function anchorsOf(page: string): ReadonlySet<string> {
 /** The link targets within this repository: `[text](target)`, images too, and `[text]: target`. */
 export function linksIn(page: string): readonly string[] {
   const text = withoutCode(page);
-  const inline = text.matchAll(/\]\(\s*<?([^)\s>]+)>?(?:\s+"[^"]*")?\s*\)/g);
-  const named = text.matchAll(/^ {0,3}\[[^\]]+\]: +<?([^\s>]+)/gm);
-  return [...inline, ...named].map(([, target = '']) => target).filter((target) => !/^[a-z][a-z\d+.-]*:/i.test(target));
+  const inlineLinks = text.matchAll(/\]\(\s*<?([^)\s>]+)>?(?:\s+"[^"]*")?\s*\)/g);
+  const referenceLinks = text.matchAll(/^ {0,3}\[[^\]]+\]: +<?([^\s>]+)/gm);
+  return [...inlineLinks, ...referenceLinks]
+    .map(([, target = '']) => target)
+    .filter((target) => !/^[a-z][a-z\d+.-]*:/i.test(target));
 }
 
 /** Returns why a link of the page `from` is broken, or undefined if it resolves. */
-export function brokenLink(from: string, link: string, root = '.'): string | undefined {
+export function brokenLinkReason(from: string, link: string, root = '.'): string | undefined {
   const [file = '', anchor] = link.split('#');
   const path = file === '' ? from : posix.join(posix.dirname(from), decodeURI(file));
   if (path.startsWith('..') || !existsSync(join(root, path))) return `${from}: there is no ${path}`;
@@ -46,5 +48,5 @@ export function brokenLink(from: string, link: string, root = '.'): string | und
 /** Returns a reason for each broken link in the pages, whose paths are relative to `root`. */
 export const brokenLinksIn = (pages: readonly string[], root = '.'): readonly string[] =>
   pages.flatMap((page) =>
-    linksIn(readFileSync(join(root, page), 'utf8')).flatMap((link) => brokenLink(page, link, root) ?? []),
+    linksIn(readFileSync(join(root, page), 'utf8')).flatMap((link) => brokenLinkReason(page, link, root) ?? []),
   );

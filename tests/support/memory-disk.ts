@@ -8,18 +8,22 @@
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 
 /** An operation whose effect is not durable yet. */
-type Underway = { readonly settle: () => void; readonly tear: (keepBytes: number) => void; dead: boolean };
+type PendingDiskOperation = {
+  readonly settle: () => void;
+  readonly tear: (keepBytes: number) => void;
+  isAborted: boolean;
+};
 type Inode = { bytes: Buffer; durable: Buffer };
 
-const failure = (code: string, path: string): NodeJS.ErrnoException =>
+const errnoError = (code: string, path: string): NodeJS.ErrnoException =>
   Object.assign(new Error(`${code}: ${path}`), { code });
 
 export class MemoryDisk implements Disk {
   /** What a reader sees. */
   private names = new Map<string, Inode>();
   private readonly durableNames = new Map<string, Inode>();
-  private readonly underway: Underway[] = [];
-  private held: 'none' | 'writes' | 'all' = 'none';
+  private readonly pendingOperations: PendingDiskOperation[] = [];
+  private pausedOperations: 'none' | 'writes' | 'all' = 'none';
   private generation = 0;
   /** Bytes that may still be allocated. */
   freeBytes = Number.POSITIVE_INFINITY;
@@ -32,18 +36,18 @@ export class MemoryDisk implements Disk {
   readonly counts = { writes: 0, creates: 0, removes: 0 };
 
   /** From now on no operation, or no write, becomes durable until `release`. */
-  hold(what: 'writes' | 'all' = 'all'): void {
-    this.held = what;
+  hold(scope: 'writes' | 'all' = 'all'): void {
+    this.pausedOperations = scope;
   }
 
   release(): void {
-    this.held = 'none';
-    for (const operation of this.underway.splice(0)) operation.settle();
+    this.pausedOperations = 'none';
+    for (const operation of this.pendingOperations.splice(0)) operation.settle();
   }
 
   /** The number of pending operations. */
-  get waiting(): number {
-    return this.underway.length;
+  get pendingCount(): number {
+    return this.pendingOperations.length;
   }
 
   /**
@@ -52,11 +56,11 @@ export class MemoryDisk implements Disk {
    */
   crash(tornBytes = 0): void {
     this.generation++;
-    for (const operation of this.underway.splice(0)) {
+    for (const operation of this.pendingOperations.splice(0)) {
       operation.tear(tornBytes);
-      operation.dead = true;
+      operation.isAborted = true;
     }
-    this.held = 'none';
+    this.pausedOperations = 'none';
     this.names = new Map(this.durableNames);
     for (const inode of this.names.values()) inode.bytes = Buffer.from(inode.durable);
   }
@@ -73,7 +77,7 @@ export class MemoryDisk implements Disk {
     return new Map([...this.durableNames].map(([path, inode]) => [path, Buffer.from(inode.durable)]));
   }
 
-  static of(image: ReadonlyMap<string, Buffer>): MemoryDisk {
+  static fromImage(image: ReadonlyMap<string, Buffer>): MemoryDisk {
     const disk = new MemoryDisk();
     for (const [path, bytes] of image) {
       const inode: Inode = { bytes: Buffer.from(bytes), durable: Buffer.from(bytes) };
@@ -85,36 +89,36 @@ export class MemoryDisk implements Disk {
 
   private inode(path: string): Inode {
     const inode = this.names.get(path);
-    if (inode === undefined) throw failure('ENOENT', path);
+    if (inode === undefined) throw errnoError('ENOENT', path);
     return inode;
   }
 
   /** Makes an effect durable later: on another turn, or when `release` is called. */
-  private later(effect: () => void, done: () => void, tear?: (keepBytes: number) => void): void {
+  private scheduleDurable(effect: () => void, done: () => void, tear?: (keepBytes: number) => void): void {
     const isWrite = tear !== undefined;
     const settle = (): void => {
       effect();
       done();
     };
-    const operation: Underway = { dead: false, tear: tear ?? (() => {}), settle };
-    this.underway.push(operation);
+    const operation: PendingDiskOperation = { isAborted: false, tear: tear ?? (() => {}), settle };
+    this.pendingOperations.push(operation);
     let turns = this.turns();
     const turn = (): void => {
-      const at = this.underway.indexOf(operation);
-      const isHeld = this.held === 'all' || (this.held === 'writes' && isWrite);
-      if (operation.dead || isHeld || at < 0) return;
+      const at = this.pendingOperations.indexOf(operation);
+      const isPaused = this.pausedOperations === 'all' || (this.pausedOperations === 'writes' && isWrite);
+      if (operation.isAborted || isPaused || at < 0) return;
       if (--turns > 0) {
         setImmediate(turn);
         return;
       }
-      this.underway.splice(at, 1);
+      this.pendingOperations.splice(at, 1);
       operation.settle();
     };
     setImmediate(turn);
   }
 
   private durably(effect: () => void): Promise<void> {
-    return new Promise((resolve) => this.later(effect, resolve));
+    return new Promise((resolve) => this.scheduleDurable(effect, resolve));
   }
 
   makeDirectory(): Promise<void> {
@@ -123,13 +127,13 @@ export class MemoryDisk implements Disk {
 
   list(path: string): Promise<readonly string[]> {
     const prefix = `${path}/`;
-    const found = [...this.names.keys()].filter((name) => name.startsWith(prefix));
-    return Promise.resolve(found.map((name) => name.slice(prefix.length)).sort());
+    const paths = [...this.names.keys()].filter((name) => name.startsWith(prefix));
+    return Promise.resolve(paths.map((name) => name.slice(prefix.length)).sort());
   }
 
   async create(path: string, sizeBytes: number): Promise<DiskFile> {
-    if (this.names.has(path)) throw failure('EEXIST', path);
-    if (sizeBytes > this.freeBytes) throw failure('ENOSPC', path);
+    if (this.names.has(path)) throw errnoError('EEXIST', path);
+    if (sizeBytes > this.freeBytes) throw errnoError('ENOSPC', path);
     this.freeBytes -= sizeBytes;
     this.counts.creates++;
     const inode: Inode = { bytes: Buffer.alloc(sizeBytes), durable: Buffer.alloc(sizeBytes) };
@@ -137,17 +141,17 @@ export class MemoryDisk implements Disk {
     await this.durably(() => {
       this.durableNames.set(path, inode);
     });
-    return this.handle(path, inode);
+    return this.fileHandleOf(path, inode);
   }
 
   async open(path: string): Promise<DiskFile> {
-    return this.handle(path, this.inode(path));
+    return this.fileHandleOf(path, this.inode(path));
   }
 
   rename(from: string, to: string): Promise<void> {
     const inode = this.names.get(from);
-    if (inode === undefined) return Promise.reject(failure('ENOENT', from));
-    if (this.failRemove?.(from) === true) return Promise.reject(failure('EIO', from));
+    if (inode === undefined) return Promise.reject(errnoError('ENOENT', from));
+    if (this.failRemove?.(from) === true) return Promise.reject(errnoError('EIO', from));
     this.names.delete(from);
     this.names.set(to, inode);
     return this.durably(() => {
@@ -157,7 +161,7 @@ export class MemoryDisk implements Disk {
   }
 
   remove(path: string): Promise<void> {
-    if (this.names.has(path) && this.failRemove?.(path) === true) return Promise.reject(failure('EIO', path));
+    if (this.names.has(path) && this.failRemove?.(path) === true) return Promise.reject(errnoError('EIO', path));
     const inode = this.names.get(path);
     this.names.delete(path);
     return this.durably(() => {
@@ -167,24 +171,24 @@ export class MemoryDisk implements Disk {
     });
   }
 
-  private handle(path: string, inode: Inode): DiskFile {
+  private fileHandleOf(path: string, inode: Inode): DiskFile {
     const { generation } = this;
-    const check = (): void => {
-      if (generation !== this.generation) throw failure('EBADF', path);
+    const checkAlive = (): void => {
+      if (generation !== this.generation) throw errnoError('EBADF', path);
     };
     return {
       path,
       writeDurably: (chunks, position, callback) => {
-        check();
+        checkAlive();
         this.write(path, inode, Buffer.concat(chunks), position, callback);
       },
       read: async (position, length) => {
-        check();
+        checkAlive();
         return Buffer.from(inode.bytes.subarray(position, position + length));
       },
       sizeBytes: async () => inode.bytes.length,
       truncate: (sizeBytes) => {
-        check();
+        checkAlive();
         inode.bytes = Buffer.from(inode.bytes.subarray(0, sizeBytes));
         return this.durably(() => {
           inode.durable = Buffer.from(inode.durable.subarray(0, sizeBytes));
@@ -203,25 +207,25 @@ export class MemoryDisk implements Disk {
   ): void {
     this.counts.writes++;
     if (this.failWrite > 0 && --this.failWrite === 0) {
-      setImmediate(() => callback(failure('EIO', path)));
+      setImmediate(() => callback(errnoError('EIO', path)));
       return;
     }
     inode.bytes = overwrite(inode.bytes, bytes, position);
-    this.later(
+    this.scheduleDurable(
       () => {
         inode.durable = overwrite(inode.durable, bytes, position);
       },
       () => callback(undefined),
-      (keep) => {
-        inode.durable = overwrite(inode.durable, bytes.subarray(0, keep), position);
+      (keepBytes) => {
+        inode.durable = overwrite(inode.durable, bytes.subarray(0, keepBytes), position);
       },
     );
   }
 }
 
-function overwrite(bytes: Buffer, piece: Buffer, position: number): Buffer {
-  const end = position + piece.length;
+function overwrite(bytes: Buffer, chunk: Buffer, position: number): Buffer {
+  const end = position + chunk.length;
   const result = end > bytes.length ? Buffer.concat([bytes, Buffer.alloc(end - bytes.length)]) : bytes;
-  piece.copy(result, position);
+  chunk.copy(result, position);
   return result;
 }

@@ -16,10 +16,10 @@ import { SortedKeys } from './sorted-keys.js';
 type Mutation = { readonly key: Buffer; readonly value: Buffer | undefined };
 type Table = { readonly keys: SortedKeys; readonly values: Map<string, Buffer> };
 
-const text = (key: Buffer): string => key.toString('latin1');
+const keyName = (key: Buffer): string => key.toString('latin1');
 
 function mutate(table: Table, { key, value }: Mutation): void {
-  const name = text(key);
+  const name = keyName(key);
   if (value !== undefined) {
     if (!table.values.has(name)) table.keys.add({ name, key });
     table.values.set(name, value);
@@ -30,10 +30,10 @@ function mutate(table: Table, { key, value }: Mutation): void {
 
 export type MemoryEngine = Engine & {
   /**
-   * Simulates a machine crash. Of the batches written since the last synced one, the first `keep` survive and the rest
+   * Simulates a machine crash. Of the batches written since the last synced one, the first `keptBatches` survive and the rest
    * are lost.
    */
-  crash(keep?: number): void;
+  crash(keptBatches?: number): void;
   /** Every pair, in order. */
   dump(): readonly EnginePair[];
   /**
@@ -44,31 +44,31 @@ export type MemoryEngine = Engine & {
   /** Whether any value still has a flipped bit. */
   readonly isDamaged: boolean;
   /** Restores all flipped bits, also for open iterators, which read the same simulated disk. */
-  mend(): void;
+  repairBits(): void;
 };
 
 /** `defer` schedules callbacks: `setImmediate`, or the simulator's equivalent. */
 export function memoryEngine(defer: (action: () => void) => void = setImmediate): MemoryEngine {
   let table: Table = { keys: new SortedKeys(), values: new Map() };
   const durable = new Map<string, Buffer>();
-  let unsynced: (readonly Mutation[])[] = [];
+  let unsyncedBatches: (readonly Mutation[])[] = [];
   /** Maps each value with a flipped bit to the original. */
-  const damaged = new WeakMap<Buffer, Buffer>();
+  const originalByDamaged = new WeakMap<Buffer, Buffer>();
   /** The incarnation of the simulated process. A batch created by an earlier incarnation is never written. */
   let incarnation = 0;
 
-  const settle = (batches: readonly (readonly Mutation[])[]): void => {
+  const makeDurable = (batches: readonly (readonly Mutation[])[]): void => {
     for (const batch of batches) {
       for (const { key, value } of batch) {
-        if (value === undefined) durable.delete(text(key));
-        else durable.set(text(key), value);
+        if (value === undefined) durable.delete(keyName(key));
+        else durable.set(keyName(key), value);
       }
     }
   };
 
   const batch = (): EngineBatch => {
     const mutations: Mutation[] = [];
-    const madeIn = incarnation;
+    const createdInIncarnation = incarnation;
     return {
       put: (key, value) => mutations.push({ key: Buffer.from(key), value: Buffer.from(value) }),
       delete: (key) => mutations.push({ key: Buffer.from(key), value: undefined }),
@@ -76,12 +76,12 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
         return mutations.length;
       },
       write(sync, callback) {
-        if (madeIn !== incarnation) return;
+        if (createdInIncarnation !== incarnation) return;
         for (const mutation of mutations) mutate(table, mutation);
-        unsynced.push(mutations);
+        unsyncedBatches.push(mutations);
         if (sync) {
-          settle(unsynced);
-          unsynced = [];
+          makeDurable(unsyncedBatches);
+          unsyncedBatches = [];
         }
         defer(() => callback(undefined));
       },
@@ -89,7 +89,7 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
   };
 
   const range = ({ gte, lt, reverse, keysOnly }: EngineRange): EnginePair[] => {
-    const keys = table.keys.range(text(gte), text(lt));
+    const keys = table.keys.range(keyName(gte), keyName(lt));
     if (reverse === true) keys.reverse();
     return keys.map(({ name, key }) => [key, keysOnly === true ? Buffer.alloc(0) : (table.values.get(name) as Buffer)]);
   };
@@ -102,25 +102,25 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
     },
     close: () => Promise.resolve(),
     getMany(keys, callback: EngineCallback<readonly (Buffer | undefined)[]>) {
-      const values = keys.map((key) => table.values.get(text(key)));
-      const isSound = values.every((value) => value === undefined || !damaged.has(value));
+      const values = keys.map((key) => table.values.get(keyName(key)));
+      const isIntact = values.every((value) => value === undefined || !originalByDamaged.has(value));
       defer(() => {
-        if (isSound) callback(undefined, values);
+        if (isIntact) callback(undefined, values);
         else callback(new Error('Corruption: block checksum mismatch'), []);
       });
     },
     batch,
-    iterate(wanted): EngineIterator {
-      const pairs = range(wanted);
+    iterate(requestedRange): EngineIterator {
+      const pairs = range(requestedRange);
       let at = 0;
       return {
         next: (count, callback) => {
-          const some = pairs.slice(at, at + count);
-          at += some.length;
-          defer(() => callback(undefined, some));
+          const page = pairs.slice(at, at + count);
+          at += page.length;
+          defer(() => callback(undefined, page));
         },
         seek: (key) => {
-          const direction = wanted.reverse === true ? -1 : 1;
+          const direction = requestedRange.reverse === true ? -1 : 1;
           at = lowerBound(pairs, ([other]) => direction * Buffer.compare(other, key) < 0);
         },
         close: (callback = () => {}) => defer(callback),
@@ -129,34 +129,34 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
     tables: () => [],
     compactRange: () => Promise.resolve(),
     approximateBytes: () => Promise.resolve(undefined),
-    crash(keep = 0) {
+    crash(keptBatches = 0) {
       incarnation++;
-      settle(unsynced.slice(0, keep));
-      unsynced = [];
+      makeDurable(unsyncedBatches.slice(0, keptBatches));
+      unsyncedBatches = [];
       table = { keys: new SortedKeys(), values: new Map(durable) };
       for (const name of durable.keys()) table.keys.add({ name, key: Buffer.from(name, 'latin1') });
     },
     flipBit(key, bit) {
-      const name = text(key);
+      const name = keyName(key);
       const value = durable.get(name);
-      if (value !== undefined && damaged.has(value)) return false;
+      if (value !== undefined && originalByDamaged.has(value)) return false;
       if (value === undefined || value.length === 0 || table.values.get(name) !== value) return false;
       const flipped = Buffer.from(value);
       const at = (bit >>> 3) % value.length;
       flipped[at] = (flipped[at] as number) ^ (1 << (bit & 7));
-      damaged.set(flipped, value);
+      originalByDamaged.set(flipped, value);
       table.values.set(name, flipped);
       durable.set(name, flipped);
       return true;
     },
     get isDamaged() {
-      return [...table.values.values()].some((value) => damaged.has(value));
+      return [...table.values.values()].some((value) => originalByDamaged.has(value));
     },
-    mend() {
+    repairBits() {
       for (const values of [table.values, durable]) {
         for (const value of values.values()) {
-          damaged.get(value)?.copy(value);
-          damaged.delete(value);
+          originalByDamaged.get(value)?.copy(value);
+          originalByDamaged.delete(value);
         }
       }
     },

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
 import type { KeyClient, ScanItem } from '../../src/client/core/index.js';
 
-export type MergingCheck = (client: KeyClient, root: string) => Promise<void>;
+export type LeaderlessCheck = (client: KeyClient, root: string) => Promise<void>;
 
 /** A busy node may be skipped. The result reports that, and it is not a failure. */
 const quorums = ['met', 'missed'];
@@ -14,9 +14,9 @@ const quorums = ['met', 'missed'];
 const textOf = (value: Buffer | undefined): string | undefined => value?.toString();
 const textsOf = (values: readonly Buffer[] | undefined): readonly string[] | undefined => values?.map(String);
 
-async function refused(ask: () => Promise<unknown>, reason: RegExp): Promise<void> {
+async function assertRefused(call: () => Promise<unknown>, reason: RegExp): Promise<void> {
   try {
-    await ask();
+    await call();
   } catch (error) {
     assert(isRingraftError(error, 'BAD_REQUEST'), String(error));
     assert.equal(error.happened, 'no');
@@ -29,7 +29,7 @@ async function refused(ask: () => Promise<unknown>, reason: RegExp): Promise<voi
 /** A scan shows what the queried nodes have at that time, so it may need retries. */
 const maxScans = 1000;
 
-async function scanned(client: KeyClient, prefix: string, count: number): Promise<readonly ScanItem[]> {
+async function scanUntilCount(client: KeyClient, prefix: string, count: number): Promise<readonly ScanItem[]> {
   const items: ScanItem[] = [];
   for (let scans = 0; scans < maxScans; scans++) {
     items.length = 0;
@@ -39,18 +39,18 @@ async function scanned(client: KeyClient, prefix: string, count: number): Promis
   return items;
 }
 
-export const mergingChecks: Readonly<Record<string, MergingCheck>> = {
+export const leaderlessChecks: Readonly<Record<string, LeaderlessCheck>> = {
   async 'a scan has all values that stand side by side'(client, root) {
     const prefix = `${root}scan/`;
     const { context = '' } = await client.put('siblings', `${prefix}a`, 'apples');
     await client.put('siblings', `${prefix}a`, 'pears', { context });
     await client.put('siblings', `${prefix}a`, Buffer.of(0xff), { context });
     await client.put('siblings', `${prefix}b`, 'figs');
-    const [several, one, ...others] = await scanned(client, prefix, 3);
-    assert.deepEqual(others, []);
-    assert.deepEqual(several?.siblings?.toSorted(Buffer.compare), [Buffer.from('pears'), Buffer.of(0xff)]);
-    assert.deepEqual(several?.siblings?.[0], several?.value);
-    assert.deepEqual([textOf(one?.value), one !== undefined && 'siblings' in one], ['figs', false]);
+    const [siblingItem, item, ...otherItems] = await scanUntilCount(client, prefix, 3);
+    assert.deepEqual(otherItems, []);
+    assert.deepEqual(siblingItem?.siblings?.toSorted(Buffer.compare), [Buffer.from('pears'), Buffer.of(0xff)]);
+    assert.deepEqual(siblingItem?.siblings?.[0], siblingItem?.value);
+    assert.deepEqual([textOf(item?.value), item !== undefined && 'siblings' in item], ['figs', false]);
     for await (const item of client.scan('siblings', { prefix: Buffer.from(prefix), keysOnly: true })) {
       assert.deepEqual([item.value.length, item.siblings], [0, undefined]);
     }
@@ -69,10 +69,10 @@ export const mergingChecks: Readonly<Record<string, MergingCheck>> = {
     assert.deepEqual(read?.siblings?.[0], read?.value);
     assert.equal((await client.exists('siblings', key))?.context, read?.context);
     await client.put('siblings', key, 'apples, pears, plums', { context: read?.context ?? '' });
-    const settled = await client.get('siblings', key);
-    assert.equal(textOf(settled?.value), 'apples, pears, plums');
-    assert.equal(settled?.siblings, undefined);
-    assert.equal((await client.delete('siblings', key, { context: settled?.context ?? '' })).found, true);
+    const resolvedEntry = await client.get('siblings', key);
+    assert.equal(textOf(resolvedEntry?.value), 'apples, pears, plums');
+    assert.equal(resolvedEntry?.siblings, undefined);
+    assert.equal((await client.delete('siblings', key, { context: resolvedEntry?.context ?? '' })).found, true);
     assert.equal(await client.get('siblings', key), undefined);
     const missing = await client.lookUp('siblings', key);
     assert.equal(missing.item, undefined);
@@ -102,8 +102,8 @@ export const mergingChecks: Readonly<Record<string, MergingCheck>> = {
     assert.equal((await client.contains('set', key, 'red')).found, true);
     assert.equal((await client.contains('set', key, 'green')).found, false);
     assert.deepEqual(textsOf((await client.members('set', key)).members), ['blue', 'red']);
-    const whole = await client.get('set', key);
-    assert.deepEqual([JSON.parse(textOf(whole?.value) ?? ''), whole?.siblings], [['blue', 'red'], undefined]);
+    const setEntry = await client.get('set', key);
+    assert.deepEqual([JSON.parse(textOf(setEntry?.value) ?? ''), setEntry?.siblings], [['blue', 'red'], undefined]);
     await client.remove('set', key, 'red');
     await client.add('set', key, Buffer.of(0xff, 0));
     assert.deepEqual((await client.members('set', key)).members, [Buffer.from('blue'), Buffer.of(0xff, 0)]);
@@ -141,43 +141,43 @@ export const mergingChecks: Readonly<Record<string, MergingCheck>> = {
       { op: 'put', key: `${root}b`, value: 'B' },
       { op: 'append', key: `${root}b`, value: 'B', options: { field: 'name' } },
     ]);
-    const codes = outcomes.map((one) => (one.ok ? 'ok' : isRingraftError(one.error) && one.error.code));
+    const codes = outcomes.map((item) => (item.ok ? 'ok' : isRingraftError(item.error) && item.error.code));
     assert.deepEqual(codes, ['ok', 'ok', 'ok', 'BAD_REQUEST', 'BAD_REQUEST']);
     const [put] = await client.putMany('siblings', [[`${root}many`, 'v']]);
     assert(put?.ok && put.result.context !== undefined);
-    const [got] = await client.getMany('siblings', [`${root}many`]);
-    assert(got?.ok);
-    assert.deepEqual([textOf(got.result?.value), typeof got.result?.context], ['v', 'string']);
+    const [getOutcome] = await client.getMany('siblings', [`${root}many`]);
+    assert(getOutcome?.ok);
+    assert.deepEqual([textOf(getOutcome.result?.value), typeof getOutcome.result?.context], ['v', 'string']);
     assert((await client.deleteMany('siblings', [`${root}many`])).every(({ ok }) => ok));
   },
 
   async 'what leaderless buckets do not do is refused with the reason'(client, root) {
     const key = `${root}k`;
     const leaderless = /leaderless/;
-    await refused(() => client.put('siblings', key, 'v', { ifAbsent: true }), leaderless);
-    await refused(() => client.put('siblings', key, 'v', { ifRevision: 3 }), leaderless);
-    await refused(() => client.put('siblings', key, 'v', { requestId: 'once' }), leaderless);
-    await refused(() => client.append('siblings', key, 'v'), leaderless);
-    await refused(() => client.getdel('siblings', key), leaderless);
-    await refused(() => client.get('siblings', key, { consistency: 'linearizable' }), leaderless);
-    await refused(() => client.get('siblings', key, { consistency: 'lease' }), leaderless);
-    await refused(() => client.put('counter', key, '5'), /use incr/);
-    await refused(() => client.incr('siblings', key), /use put/);
-    await refused(() => client.members('counter', key), /use get/);
-    await refused(() => client.put('map', key, 'v'), /field/);
-    await refused(() => client.put('siblings', key, 'v', { field: 'f' }), /field/);
-    await refused(() => client.put('siblings', key, 'v', { writeQuorum: 99 }), /writeQuorum/);
-    await refused(() => client.put('siblings', key, 'v', { context: 'no context!' }), /context/);
+    await assertRefused(() => client.put('siblings', key, 'v', { ifAbsent: true }), leaderless);
+    await assertRefused(() => client.put('siblings', key, 'v', { ifRevision: 3 }), leaderless);
+    await assertRefused(() => client.put('siblings', key, 'v', { requestId: 'once' }), leaderless);
+    await assertRefused(() => client.append('siblings', key, 'v'), leaderless);
+    await assertRefused(() => client.getdel('siblings', key), leaderless);
+    await assertRefused(() => client.get('siblings', key, { consistency: 'linearizable' }), leaderless);
+    await assertRefused(() => client.get('siblings', key, { consistency: 'lease' }), leaderless);
+    await assertRefused(() => client.put('counter', key, '5'), /use incr/);
+    await assertRefused(() => client.incr('siblings', key), /use put/);
+    await assertRefused(() => client.members('counter', key), /use get/);
+    await assertRefused(() => client.put('map', key, 'v'), /field/);
+    await assertRefused(() => client.put('siblings', key, 'v', { field: 'f' }), /field/);
+    await assertRefused(() => client.put('siblings', key, 'v', { writeQuorum: 99 }), /writeQuorum/);
+    await assertRefused(() => client.put('siblings', key, 'v', { context: 'no context!' }), /context/);
   },
 
   async 'what leaderless buckets alone do is refused elsewhere by name'(client, root) {
     const key = `${root}k`;
-    await refused(() => client.put('default', key, 'v', { context: '' }), /context.*leaderless/);
-    await refused(() => client.put('default', key, 'v', { writeQuorum: 2 }), /writeQuorum.*leaderless/);
-    await refused(() => client.put('default', key, 'v', { strict: true }), /strict.*leaderless/);
-    await refused(() => client.get('default', key, { field: 'f' }), /field.*leaderless/);
-    await refused(() => client.add('default', key, 'm'), /add.*leaderless/);
-    await refused(() => client.members('default', key), /members.*leaderless/);
-    await refused(() => client.enable('default', key), /enable.*leaderless/);
+    await assertRefused(() => client.put('default', key, 'v', { context: '' }), /context.*leaderless/);
+    await assertRefused(() => client.put('default', key, 'v', { writeQuorum: 2 }), /writeQuorum.*leaderless/);
+    await assertRefused(() => client.put('default', key, 'v', { strict: true }), /strict.*leaderless/);
+    await assertRefused(() => client.get('default', key, { field: 'f' }), /field.*leaderless/);
+    await assertRefused(() => client.add('default', key, 'm'), /add.*leaderless/);
+    await assertRefused(() => client.members('default', key), /members.*leaderless/);
+    await assertRefused(() => client.enable('default', key), /enable.*leaderless/);
   },
 };

@@ -2,7 +2,7 @@
 import type { TestCluster } from './cluster.js';
 import { until } from './until.js';
 
-export type ShownMirror = {
+export type MirrorStatusJson = {
   readonly bucket: string;
   readonly state: string;
   readonly node: string;
@@ -15,15 +15,15 @@ export type ShownMirror = {
 export function untilMirror(
   cluster: TestCluster,
   bucket: string,
-  isWanted: (mirror: ShownMirror) => boolean,
-): Promise<ShownMirror> {
-  return until(`mirror ${bucket} is so that ${isWanted}`, async () => {
+  predicate: (mirror: MirrorStatusJson) => boolean,
+): Promise<MirrorStatusJson> {
+  return until(`mirror ${bucket} is so that ${predicate}`, async () => {
     const { stdout, stderr } = await cluster.kvctl(['mirror', 'status', '-o', 'json']);
-    const mirrors: readonly ShownMirror[] = stdout.length === 0 ? [] : JSON.parse(stdout.toString()).mirrors;
-    const found = mirrors.find((mirror) => mirror.bucket === bucket);
-    if (found !== undefined && isWanted(found)) return found;
+    const mirrors: readonly MirrorStatusJson[] = stdout.length === 0 ? [] : JSON.parse(stdout.toString()).mirrors;
+    const status = mirrors.find((mirror) => mirror.bucket === bucket);
+    if (status !== undefined && predicate(status)) return status;
     throw new Error(`${stdout}${stderr}`);
   });
 }
 
-export const follows = ({ state }: ShownMirror): boolean => state === 'follows';
+export const isFollowing = ({ state }: MirrorStatusJson): boolean => state === 'follows';

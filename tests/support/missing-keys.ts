@@ -7,9 +7,9 @@ export async function missingKeys(
   written: ReadonlyMap<string, string>,
 ): Promise<readonly string[]> {
   const keys = [...written.keys()];
-  const found = await client.getMany('default', keys);
+  const outcomes = await client.getMany('default', keys);
   return keys.flatMap((key, at) => {
-    const settled = found[at];
+    const settled = outcomes[at];
     if (settled?.ok !== true) return [`${key}: ${messageOf(settled?.error)}`];
     const value = settled.result?.value.toString();
     return value === written.get(key) ? [] : [`${key}: ${value ?? 'nothing'}`];

@@ -14,10 +14,10 @@ import { until } from './until.js';
 type Test = { teardown(end: () => unknown): unknown };
 
 /** The text of a nats-server configuration with JetStream, whose files are removed with the test. */
-export function jetStreamConfig(t: Test, more = ''): string {
+export function jetStreamConfig(t: Test, extraConfig = ''): string {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-jetstream-'));
   t.teardown(() => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
-  return `jetstream { store_dir: ${JSON.stringify(directory)}\n${more} }`;
+  return `jetstream { store_dir: ${JSON.stringify(directory)}\n${extraConfig} }`;
 }
 
 export async function managerAt(t: Test, options: ConnectionOptions): Promise<JetStreamManager> {
@@ -59,8 +59,8 @@ export async function historyOf(manager: JetStreamManager, name: string): Promis
 }
 
 export function startMoveIn(t: Test, cluster: TestCluster, args: readonly string[], timeout = '60s') {
-  const all = [kvctlPath, ...cluster.target, '--timeout', timeout, '-o', 'json', 'move-in', ...args];
-  const child = spawn(process.execPath, all, { stdio: ['ignore', 'pipe', 'pipe'] });
+  const childArgs = [kvctlPath, ...cluster.targetArgs, '--timeout', timeout, '-o', 'json', 'move-in', ...args];
+  const child = spawn(process.execPath, childArgs, { stdio: ['ignore', 'pipe', 'pipe'] });
   t.teardown(() => child.kill('SIGKILL'));
   const printed = { stdout: '', stderr: '' };
   for (const name of ['stdout', 'stderr'] as const)
@@ -76,9 +76,9 @@ export function startMoveIn(t: Test, cluster: TestCluster, args: readonly string
   });
   return {
     ended,
-    async untilPrinted(words: string): Promise<void> {
-      await until(`kvctl prints "${words}"`, () => hasEnded || printed.stderr.includes(words));
-      if (!printed.stderr.includes(words)) throw new Error(`kvctl ended before "${words}":\n${printed.stderr}`);
+    async untilPrinted(text: string): Promise<void> {
+      await until(`kvctl prints "${text}"`, () => hasEnded || printed.stderr.includes(text));
+      if (!printed.stderr.includes(text)) throw new Error(`kvctl ended before "${text}":\n${printed.stderr}`);
     },
     signal(signal: NodeJS.Signals) {
       child.kill(signal);

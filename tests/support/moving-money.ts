@@ -5,8 +5,8 @@
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 
-const count = 12;
-export const accounts = Array.from({ length: count }, (_, at) => `account-${at}`);
+const accountCount = 12;
+export const accounts = Array.from({ length: accountCount }, (_, at) => `account-${at}`);
 
 /** Opens the accounts with 100 each. The bucket `bank` must exist. */
 export async function openAccounts(client: RingraftClient): Promise<void> {
@@ -14,33 +14,37 @@ export async function openAccounts(client: RingraftClient): Promise<void> {
     'bank',
     accounts.map((account): [string, string] => [account, '100']),
   );
-  for (const one of settled) if (!one.ok) throw one.error;
+  for (const outcome of settled) if (!outcome.ok) throw outcome.error;
 }
 
-/** Returns the number of transfers made during `work`. `movers` is the number of concurrent transfer loops. */
-export async function whileMoneyMoves(client: RingraftClient, work: () => Promise<void>, movers = 3): Promise<number> {
-  let isOver = false;
-  let moved = 0;
-  const move = async (turn: number): Promise<void> => {
-    for (let at = turn; !isOver; at++) {
-      const [from, to] = [accounts[at % count] as string, accounts[(at * 5 + 1) % count] as string];
+/** Returns the number of transfers made during `work`. `workerCount` is the number of concurrent transfer loops. */
+export async function withTransfers(
+  client: RingraftClient,
+  work: () => Promise<void>,
+  workerCount = 3,
+): Promise<number> {
+  let isDone = false;
+  let transferCount = 0;
+  const runTransfers = async (firstIndex: number): Promise<void> => {
+    for (let at = firstIndex; !isDone; at++) {
+      const [from, to] = [accounts[at % accountCount] as string, accounts[(at * 5 + 1) % accountCount] as string];
       if (from === to) continue;
-      const moves = [
+      const operations = [
         { op: 'incr', key: from, by: -1 },
         { op: 'incr', key: to, by: 1 },
       ] as const;
       try {
-        await client.transact('bank', { do: moves });
-        moved++;
+        await client.transact('bank', { do: operations });
+        transferCount++;
       } catch (error) {
         if (!isRingraftError(error)) throw error;
       }
     }
   };
-  const moving = [0, 3, 7].slice(0, movers).map(move);
+  const workers = [0, 3, 7].slice(0, workerCount).map(runTransfers);
   await work().finally(() => {
-    isOver = true;
+    isDone = true;
   });
-  await Promise.all(moving);
-  return moved;
+  await Promise.all(workers);
+  return transferCount;
 }

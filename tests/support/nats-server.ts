@@ -21,7 +21,7 @@ export type NatsServer = {
   /** Replaces the configuration, also for the running server. */
   reload(config: string): void;
   /** Enters lame duck mode, as an operator does before an upgrade: the server asks its clients to go elsewhere. */
-  askToLeave(): void;
+  enterLameDuckMode(): void;
 };
 
 /** In a `leafnodes` block, lets the server choose the port. */
@@ -38,10 +38,10 @@ async function untilReady(server: TestProcess): Promise<string> {
 }
 
 /** `config` is text of a NATS configuration file: max_payload, authorization. */
-export async function startNatsServer(firstConfig = ''): Promise<NatsServer> {
+export async function startNatsServer(initialConfig = ''): Promise<NatsServer> {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-nats-'));
   const configPath = join(directory, 'nats.conf');
-  let config = firstConfig;
+  let config = initialConfig;
   let port = -1;
   let leafAddress: string | undefined;
   /** What `leafListen` stands for in the running server. A reload must not change it. */
@@ -49,9 +49,9 @@ export async function startNatsServer(firstConfig = ''): Promise<NatsServer> {
   let server: TestProcess | undefined;
   const writeConfig = (): void => writeFileSync(configPath, config.replace(leafListen, listen));
   const stop = async (): Promise<void> => {
-    const running = server;
+    const runningServer = server;
     server = undefined;
-    await running?.stop();
+    await runningServer?.stop();
     rmSync(directory, { recursive: true, force: true });
   };
   const start = async (): Promise<true> => {
@@ -87,13 +87,13 @@ export async function startNatsServer(firstConfig = ''): Promise<NatsServer> {
       // The kernel may have given the port to an outgoing connection in the meantime.
       await until(`nats-server listens on ${port} again`, start);
     },
-    reload(next) {
-      config = next;
+    reload(newConfig) {
+      config = newConfig;
       if (server === undefined) return;
       writeConfig();
       server.child.kill('SIGHUP');
     },
-    askToLeave() {
+    enterLameDuckMode() {
       server?.child.kill('SIGUSR2');
     },
   };

@@ -1,13 +1,13 @@
 /** A program that runs one node several times with `runNode`, and prints each outcome. It never calls `process.exit`. */
 import { isRingraftError } from '../../src/base/index.js';
-import { configFrom, membersOf, parseDaemonFlags } from '../../src/node/daemon/index.js';
+import { loadNodeConfig, parseDaemonFlags, planNodeProcesses } from '../../src/node/daemon/index.js';
 import { runNode } from '../../src/node/run-node.js';
 
-async function runUntilServing(more: readonly string[]): Promise<void> {
-  const flags = parseDaemonFlags([...process.argv.slice(2), ...more], {});
+async function runUntilServing(extraArgs: readonly string[]): Promise<void> {
+  const flags = parseDaemonFlags([...process.argv.slice(2), ...extraArgs], {});
   if (typeof flags === 'string') throw new Error(`--${flags} runs no node`);
-  const config = configFrom(flags, {});
-  const [member] = await membersOf(flags, config);
+  const config = loadNodeConfig(flags, {});
+  const [member] = await planNodeProcesses(flags, config);
   const stopping = new AbortController();
   const log = (_: unknown, message: string): void => {
     if (message === 'serving') stopping.abort();

@@ -3,27 +3,27 @@ import { createHash } from 'node:crypto';
 import { type NodeId, type ShardId, shardId, systemClock, systemShardId } from '../../src/base/index.js';
 import { encodeSavedMap } from '../../src/node/cluster/map-follower.js';
 import { LocalMap } from '../../src/node/multiraft/index.js';
-import { arcAt, equalArcs, initHash, ringHash } from '../../src/protocol/ring/index.js';
+import { arcIndexAt, equalArcs, initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { type Engine, type EngineType, openEngine } from '../../src/storage/engine/index.js';
 import { NodeMetadata, StateMachine } from '../../src/storage/state-machine/index.js';
-import { drain, engineIn, everything } from './engine-calls.js';
+import { drainIterator, fullKeyRange, withEngine } from './engine-calls.js';
 import { aClusterMap, aMapShard } from './maps.js';
 import { configuration, entryAt, MemoryFiles } from './store-fixture.js';
 
 const nodes = ['n1', 'n2', 'n3'] as NodeId[];
-const shards = 4;
-const keys = 300;
+const shardCount = 4;
+const keyCount = 300;
 
 /** An incompressible value, long enough for a few dozen blocks per shard. */
-const noise = (key: string): string =>
+const incompressibleValue = (key: string): string =>
   createHash('shake256', { outputLength: 500 }).update(key).digest().toString('latin1');
 
 export async function aNodeMap(): Promise<ClusterMap> {
   await initHash();
-  const arcs = equalArcs(shards);
-  const placed = arcs.map(({ shardId: id, start, end }) => aMapShard({ id, arcStart: start, arcEnd: end }, nodes));
-  return aClusterMap(nodes, placed);
+  const arcs = equalArcs(shardCount);
+  const mapShards = arcs.map(({ shardId: id, start, end }) => aMapShard({ id, arcStart: start, arcEnd: end }, nodes));
+  return aClusterMap(nodes, mapShards);
 }
 
 export async function openStore(engine: Engine): Promise<StateMachine> {
@@ -40,25 +40,25 @@ export async function fillState(type: EngineType, path: string): Promise<void> {
   await engine.open();
   const store = await openStore(engine);
   const maps = new LocalMap(map);
-  store.useArcs((id) => maps.arcOf(id));
-  const notebook = new NodeMetadata(engine, systemClock);
-  await notebook.noteFirstStart('done');
-  await notebook.nextIncarnation();
-  await notebook.saveMap(encodeSavedMap(map));
-  const all = Array.from({ length: keys }, (_, at) => `key ${at}`);
+  store.setArcResolver((id) => maps.arcOf(id));
+  const nodeMetadata = new NodeMetadata(engine, systemClock);
+  await nodeMetadata.saveFirstStart('done');
+  await nodeMetadata.nextIncarnation();
+  await nodeMetadata.saveMap(encodeSavedMap(map));
+  const allKeys = Array.from({ length: keyCount }, (_, at) => `key ${at}`);
   for (const shard of [map.system, ...map.shards]) {
     await store.openShard(shard.id);
     store.createShard(shard.id, configuration);
     const isSystem = shard.id === systemShardId;
-    const own = isSystem ? ['record'] : all.filter((key) => shardOfKey(Buffer.from(key)) === shard.id);
-    const entries = own.map((key, at) =>
+    const shardKeys = isSystem ? ['record'] : allKeys.filter((key) => shardOfKey(Buffer.from(key)) === shard.id);
+    const entries = shardKeys.map((key, at) =>
       entryAt(at + 1, {
         client: 'a client',
         commands: [
           {
             key,
             bucketId: isSystem ? 0 : 1 + (at % 2),
-            value: noise(key),
+            value: incompressibleValue(key),
             sequence: at + 1,
             expiresAtMs: at % 3 === 0 ? 9e12 : 0,
           },
@@ -69,17 +69,17 @@ export async function fillState(type: EngineType, path: string): Promise<void> {
   }
   await store.close();
   await engine.close();
-  await engineIn(type, path, async () => {});
+  await withEngine(type, path, async () => {});
 }
 
-const starts = equalArcs(shards).map(({ start }) => start);
-const shardOfKey = (key: Buffer): ShardId => shardId(1 + arcAt(starts, ringHash(key)));
+const arcStarts = equalArcs(shardCount).map(({ start }) => start);
+const shardOfKey = (key: Buffer): ShardId => shardId(1 + arcIndexAt(arcStarts, ringHash(key)));
 
 /** The shard of an engine key, or undefined for the node's own keys. */
 function shardOf(key: Buffer): ShardId | undefined {
   const [tag, kind] = [String.fromCharCode(key[0] as number), key[3] as number];
   if (tag === 's') return kind > 4 && kind < 9 ? undefined : shardId(key.readUInt16BE(1));
-  if (tag === 'q') return shardId(1 + arcAt(starts, key.readUInt32BE(1)));
+  if (tag === 'q') return shardId(1 + arcIndexAt(arcStarts, key.readUInt32BE(1)));
   const data = tag === 'x' ? key.subarray(7) : key;
   if (data.readUInt16BE(1) === 0) return systemShardId;
   return shardOfKey(data.subarray(tag === 'i' ? 3 : 7));
@@ -87,14 +87,14 @@ function shardOf(key: Buffer): ShardId | undefined {
 
 /** Every pair as text, by shard; the node's own under undefined, without the marker. */
 export async function pairsByShard(engine: Engine): Promise<ReadonlyMap<ShardId | undefined, readonly string[]>> {
-  const found = new Map<ShardId | undefined, string[]>();
-  for (const [key, value] of await drain(engine.iterate(everything))) {
+  const linesByShard = new Map<ShardId | undefined, string[]>();
+  for (const [key, value] of await drainIterator(engine.iterate(fullKeyRange))) {
     const bytes = Buffer.from(key, 'latin1');
     // A synced batch ends with a marker, in both parts of the engine.
-    const inPart = key.startsWith('L') ? key.slice(1) : key;
-    if (inPart[0] === 's' && inPart.charCodeAt(3) === 5) continue;
+    const unprefixedKey = key.startsWith('L') ? key.slice(1) : key;
+    if (unprefixedKey[0] === 's' && unprefixedKey.charCodeAt(3) === 5) continue;
     const shard = shardOf(bytes);
-    found.set(shard, [...(found.get(shard) ?? []), `${key}=${value}`]);
+    linesByShard.set(shard, [...(linesByShard.get(shard) ?? []), `${key}=${value}`]);
   }
-  return found;
+  return linesByShard;
 }

@@ -2,17 +2,17 @@
 import type { NatsConnection } from 'nats';
 
 /** The server's verdict on a message or a subscription, read in connection order. */
-async function verdict(user: NatsConnection, act: () => void): Promise<string> {
+async function verdict(user: NatsConnection, attempt: () => void): Promise<string> {
   const statuses = user.status()[Symbol.asyncIterator]();
-  let said = 'permitted';
+  let result = 'permitted';
   const listening = statuses.next().then(({ value }) => {
-    said = `${value?.data} ${value?.permissionContext?.operation} ${value?.permissionContext?.subject}`;
+    result = `${value?.data} ${value?.permissionContext?.operation} ${value?.permissionContext?.subject}`;
   });
-  act();
+  attempt();
   await user.flush();
   await new Promise((resolve) => setImmediate(resolve));
   void listening;
-  return said;
+  return result;
 }
 
 export const publishVerdict = (user: NatsConnection, subject: string): Promise<string> =>

@@ -7,12 +7,13 @@ export const hangTimeoutMs = 120_000;
 export const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`);
 
 /** Waits until the map has these nodes, as `id@host`, each with a replica, and no move is in progress. */
-export async function untilSpread(client: RingraftClient, wanted: string): Promise<void> {
-  await until(wanted, async () => {
+export async function untilSpread(client: RingraftClient, expectedNodes: string): Promise<void> {
+  await until(expectedNodes, async () => {
     const { map } = (await client.manage({ op: 'map' })) as { map: ClusterMap };
-    const holders = new Set(map.shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
-    const isStill = map.shards.every(({ leaving }) => leaving.length === 0) && holders.size === map.nodes.length;
-    return isStill && map.nodes.map(({ id, host }) => `${id}@${host}`).join(' ') === wanted;
+    const nodesWithReplicas = new Set(map.shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
+    const isStable =
+      map.shards.every(({ leaving }) => leaving.length === 0) && nodesWithReplicas.size === map.nodes.length;
+    return isStable && map.nodes.map(({ id, host }) => `${id}@${host}`).join(' ') === expectedNodes;
   });
 }
 

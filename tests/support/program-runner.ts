@@ -4,27 +4,27 @@
  */
 
 /** The run was stopped by a signal. */
-export class Stopped extends Error {}
+export class RunStoppedError extends Error {}
 
 export type ProgramRun = {
-  /** Returns the exit code. SIGINT, SIGTERM and SIGHUP abort `stop` with `Stopped`. */
+  /** Returns the exit code. SIGINT, SIGTERM and SIGHUP abort `stop` with `RunStoppedError`. */
   run(stop: AbortSignal): Promise<number>;
   /** The message for a usage error, or undefined for any other error. */
   usageOf(error: unknown): string | undefined;
 };
 
 /** Runs the program and then exits the process. */
-export function runToEnd({ run, usageOf }: ProgramRun): void {
+export function runAndExit({ run, usageOf }: ProgramRun): void {
   const stopping = new AbortController();
   // The first signal stops the run. A second one changes nothing, because the child processes must still be stopped.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-    process.on(signal, () => stopping.abort(new Stopped()));
+    process.on(signal, () => stopping.abort(new RunStoppedError()));
   }
   run(stopping.signal).then(
     (code) => process.exit(code),
     (error: unknown) => {
       const usage = usageOf(error);
-      const isStopped = error instanceof Stopped;
+      const isStopped = error instanceof RunStoppedError;
       const text = isStopped ? 'stopped' : (usage ?? String((error as Error).stack ?? error));
       process.stderr.write(`${text}\n`);
       process.exit(isStopped ? 130 : usage === undefined ? 1 : 2);

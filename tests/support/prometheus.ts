@@ -9,26 +9,26 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { packageRoot } from '../../src/base/index.js';
 import { freePorts, programPath } from '../../src/tools/local-cluster/index.js';
 
-const unpacked = join(packageRoot(), '.build', 'prometheus');
-const unpackedPrograms = join(unpacked, 'usr', 'bin');
+const unpackedDirectory = join(packageRoot(), '.build', 'prometheus');
+const unpackedBinDirectory = join(unpackedDirectory, 'usr', 'bin');
 
 /** Returns undefined if the program is neither on this machine nor available from apt. */
 export function findProgram(name: 'prometheus' | 'promtool'): string | undefined {
-  const installed = programPath(name, process.env);
-  if (installed !== undefined) return installed;
-  const path = join(unpackedPrograms, name);
+  const installedPath = programPath(name, process.env);
+  if (installedPath !== undefined) return installedPath;
+  const path = join(unpackedBinDirectory, name);
   if (!existsSync(path)) unpack();
   return existsSync(path) ? path : undefined;
 }
 
 function unpack(): void {
-  mkdirSync(unpacked, { recursive: true });
-  const options = { cwd: unpacked, stdio: 'ignore' } as const;
+  mkdirSync(unpackedDirectory, { recursive: true });
+  const options = { cwd: unpackedDirectory, stdio: 'ignore' } as const;
   if (spawnSync('apt-get', ['download', 'prometheus'], options).status !== 0) {
     spawnSync('apt-get', ['update'], options);
     spawnSync('apt-get', ['download', 'prometheus'], options);
   }
-  const archive = readdirSync(unpacked).find((name) => name.endsWith('.deb'));
+  const archive = readdirSync(unpackedDirectory).find((name) => name.endsWith('.deb'));
   if (archive !== undefined) spawnSync('dpkg', ['-x', archive, '.'], options);
 }
 
@@ -74,19 +74,21 @@ export class Prometheus {
     );
   }
 
-  private async ask(path: string): Promise<{ readonly status: string; readonly error?: string; readonly data: never }> {
+  private async getJson(
+    path: string,
+  ): Promise<{ readonly status: string; readonly error?: string; readonly data: never }> {
     return (await (await fetch(`${this.url}/api/v1/${path}`)).json()) as never;
   }
 
   async query(expression: string): Promise<readonly Series[]> {
-    const { status, error, data } = await this.ask(`query?query=${encodeURIComponent(expression)}`);
+    const { status, error, data } = await this.getJson(`query?query=${encodeURIComponent(expression)}`);
     if (status !== 'success') throw new Error(`${expression}: ${error}`);
     return (data as { readonly result: readonly Series[] }).result;
   }
 
   /** Names of the alerts that fire now. */
-  async firing(): Promise<ReadonlySet<string>> {
-    const { data } = await this.ask('alerts');
+  async firingAlerts(): Promise<ReadonlySet<string>> {
+    const { data } = await this.getJson('alerts');
     const { alerts } = data as {
       readonly alerts: readonly { readonly state: string; readonly labels: { readonly alertname: string } }[];
     };

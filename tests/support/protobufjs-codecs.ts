@@ -6,14 +6,15 @@ import { crc32 } from 'node:zlib';
 import { emptyBytes, mapKey, type NodeId, type ReplicaId, type ShardId } from '../../src/base/index.js';
 import { messages } from '../../src/protocol/proto/index.js';
 import type * as wire from '../../src/protocol/wire/index.js';
-import type { EntryType, Message } from '../../src/raft/index.js';
+import type { EntryType, RaftMessage } from '../../src/raft/index.js';
 
-type Generated = {
+type GeneratedCodec = {
   encode(message: unknown): { finish(): Uint8Array };
   decode(payload: Uint8Array): Record<string, unknown>;
 };
-const generated = (codec: unknown): Generated => codec as Generated;
-const written = (codec: unknown, message: unknown): Buffer => generated(codec).encode(message).finish() as Buffer;
+const asGeneratedCodec = (codec: unknown): GeneratedCodec => codec as GeneratedCodec;
+const encodeWith = (codec: unknown, message: unknown): Buffer =>
+  asGeneratedCodec(codec).encode(message).finish() as Buffer;
 
 const orderFields = ['callSequence', 'writer', 'predecessor'];
 const commandFields = [
@@ -76,7 +77,7 @@ const resultFields = [
   'reason',
 ];
 const batchFields = ['clientId', 'ackedBelow', 'mapEpoch', 'operations', 'notAfterMs', 'mapBranches'];
-const factsFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
+const replicaInfoFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
 
 type Fields = Record<string, unknown>;
 /** Few messages have this field. It is absent when empty. */
@@ -85,12 +86,12 @@ const isAbsent = ([name, value]: readonly [string, unknown]): boolean =>
     ? (value as Uint8Array).length === 0
     : [...orderFields, 'reason'].includes(name) && value === 0;
 /** protobufjs keeps absent fields on the prototype. */
-const named = (message: unknown, names: readonly string[]): Fields =>
+const pickFields = (message: unknown, names: readonly string[]): Fields =>
   Object.fromEntries(
     names.map((name) => [name, (message as Fields)[name]] as const).filter((field) => !isAbsent(field)),
   );
-const each = (list: unknown, names: readonly string[]): Fields[] =>
-  (list as unknown[]).map((message) => named(message, names));
+const pickFieldsOfAll = (list: unknown, names: readonly string[]): Fields[] =>
+  (list as unknown[]).map((message) => pickFields(message, names));
 
 const idBytes = (clientId: string): Buffer => Buffer.from(clientId, 'latin1');
 const idOf = (bytes: unknown): string => mapKey(bytes as Buffer);
@@ -98,43 +99,46 @@ const idOf = (bytes: unknown): string => mapKey(bytes as Buffer);
 export const commandBatchReference = {
   encode: ({ sessions, ...batch }: wire.CommandBatch): Buffer => {
     const ids = sessions.map(({ clientId, ackedBelow }) => ({ clientId: idBytes(clientId), ackedBelow }));
-    return written(messages.CommandBatch, { ...batch, sessions: ids });
+    return encodeWith(messages.CommandBatch, { ...batch, sessions: ids });
   },
   decode: (payload: Buffer): unknown => {
-    const { timeStampMs, featureLevel, sessions, commands, failoverNumber } = generated(messages.CommandBatch).decode(
-      payload,
-    );
+    const { timeStampMs, featureLevel, sessions, commands, failoverNumber } = asGeneratedCodec(
+      messages.CommandBatch,
+    ).decode(payload);
     const ids = (sessions as Fields[]).map(({ clientId, ackedBelow }) => ({ clientId: idOf(clientId), ackedBelow }));
-    const batch = { timeStampMs, featureLevel, sessions: ids, commands: each(commands, commandFields) };
+    const batch = { timeStampMs, featureLevel, sessions: ids, commands: pickFieldsOfAll(commands, commandFields) };
     return failoverNumber === 0 ? batch : { ...batch, failoverNumber };
   },
 };
 
 export const operationBatchReference = {
   encode: (batch: wire.OperationBatch): Buffer =>
-    written(messages.OperationBatch, { ...batch, clientId: idBytes(batch.clientId) }),
+    encodeWith(messages.OperationBatch, { ...batch, clientId: idBytes(batch.clientId) }),
   decode: (payload: Buffer): unknown => {
-    const { clientId, operations, ...rest } = named(generated(messages.OperationBatch).decode(payload), batchFields);
-    return { clientId: idOf(clientId), ...rest, operations: each(operations, operationFields) };
+    const { clientId, operations, ...rest } = pickFields(
+      asGeneratedCodec(messages.OperationBatch).decode(payload),
+      batchFields,
+    );
+    return { clientId: idOf(clientId), ...rest, operations: pickFieldsOfAll(operations, operationFields) };
   },
 };
 
 export const resultBatchReference = {
-  encode: (batch: wire.ResultBatch): Buffer => written(messages.ResultBatch, batch),
+  encode: (batch: wire.ResultBatch): Buffer => encodeWith(messages.ResultBatch, batch),
   decode: (payload: Buffer): unknown => {
-    const { results, mapEpoch, wallMs } = generated(messages.ResultBatch).decode(payload);
-    const whole = (results as Fields[]).map((result) => ({
-      ...named(result, resultFields),
-      replica: result.replica === null ? null : named(result.replica, factsFields),
+    const { results, mapEpoch, wallMs } = asGeneratedCodec(messages.ResultBatch).decode(payload);
+    const decodedResults = (results as Fields[]).map((result) => ({
+      ...pickFields(result, resultFields),
+      replica: result.replica === null ? null : pickFields(result.replica, replicaInfoFields),
     }));
-    return { results: whole, mapEpoch, wallMs };
+    return { results: decodedResults, mapEpoch, wallMs };
   },
 };
 
 const outcomeFields = ['place', 'code', 'found', 'value', 'revision', 'expiresAtMs'];
 const outcomesOf = (list: unknown): Fields[] =>
   (list as Fields[]).map((outcome) => ({
-    ...named(outcome, outcomeFields),
+    ...pickFields(outcome, outcomeFields),
     ...(outcome.number === null ? {} : { number: outcome.number }),
   }));
 const nameFields = ['bucketId', 'key'];
@@ -163,40 +167,47 @@ const workFields = [
 ];
 
 export const stepReference = {
-  encode: (step: wire.TransactionStep): Buffer => written(messages.TransactionStep, step),
+  encode: (step: wire.TransactionStep): Buffer => encodeWith(messages.TransactionStep, step),
   decode: (payload: Buffer): unknown => {
-    const step = generated(messages.TransactionStep).decode(payload);
+    const step = asGeneratedCodec(messages.TransactionStep).decode(payload);
     return {
-      ...named(step, stepFields),
-      ...named(
+      ...pickFields(step, stepFields),
+      ...pickFields(
         step,
         ['thenDigest', 'elseDigest'].filter((field) => Object.hasOwn(step, field)),
       ),
-      home: step.home === null ? null : named(step.home, nameFields),
-      comparisons: each(step.comparisons, [...nameFields, 'part', 'operator', 'revision', 'value', 'isNeeded']),
-      thenDo: each(step.thenDo, workFields),
-      elseDo: each(step.elseDo, workFields),
+      home: step.home === null ? null : pickFields(step.home, nameFields),
+      comparisons: pickFieldsOfAll(step.comparisons, [
+        ...nameFields,
+        'part',
+        'operator',
+        'revision',
+        'value',
+        'isNeeded',
+      ]),
+      thenDo: pickFieldsOfAll(step.thenDo, workFields),
+      elseDo: pickFieldsOfAll(step.elseDo, workFields),
       othersThen: outcomesOf(step.othersThen),
       othersElse: outcomesOf(step.othersElse),
-      keys: each(step.keys, nameFields),
+      keys: pickFieldsOfAll(step.keys, nameFields),
     };
   },
 };
 
-export const transactionAnswerReference = {
-  encode: (answer: wire.TransactionAnswer): Buffer => written(messages.TransactionAnswer, answer),
+export const stepResponseReference = {
+  encode: (response: wire.TransactionStepResponse): Buffer => encodeWith(messages.TransactionAnswer, response),
   decode: (payload: Buffer): unknown => {
-    const answer = generated(messages.TransactionAnswer).decode(payload);
+    const response = asGeneratedCodec(messages.TransactionAnswer).decode(payload);
     return {
-      ...named(answer, ['status', 'attempt', 'branch', 'holds', 'timeMs', 'expiresAtMs']),
-      ...(Object.hasOwn(answer, 'digest') && { digest: answer.digest }),
-      outcomes: outcomesOf(answer.outcomes),
-      elseOutcomes: outcomesOf(answer.elseOutcomes),
+      ...pickFields(response, ['status', 'attempt', 'branch', 'holds', 'timeMs', 'expiresAtMs']),
+      ...(Object.hasOwn(response, 'digest') && { digest: response.digest }),
+      outcomes: outcomesOf(response.outcomes),
+      elseOutcomes: outcomesOf(response.elseOutcomes),
     };
   },
 };
 
-const types = {
+const messageTypes = {
   AppendRequest: 1,
   AppendResponse: 2,
   HeartbeatRequest: 3,
@@ -209,33 +220,33 @@ const types = {
 
 function toWire({ shardId: shard, message }: wire.EnvelopeItem): object {
   const { from, to, term } = message;
-  const both = { type: types[message.type], shard, from, to, term };
+  const commonFields = { type: messageTypes[message.type], shard, from, to, term };
   switch (message.type) {
     case 'AppendRequest': {
       const { prevIndex: index, prevTerm: logTerm, commitIndex, entries } = message;
-      return { ...both, index, logTerm, commitIndex, entries };
+      return { ...commonFields, index, logTerm, commitIndex, entries };
     }
     case 'AppendResponse': {
       const { index, rejected: verdict, hintIndex, hintTerm } = message;
-      return { ...both, index, verdict, hintIndex, hintTerm };
+      return { ...commonFields, index, verdict, hintIndex, hintTerm };
     }
     case 'HeartbeatRequest': {
       const { commitIndex, round, answeredRound: index, confirmedRound: logTerm, quiesce } = message;
       const { leaderCommitIndex: hintIndex } = message;
-      return { ...both, commitIndex, round, verdict: quiesce === true, index, logTerm, hintIndex };
+      return { ...commonFields, commitIndex, round, verdict: quiesce === true, index, logTerm, hintIndex };
     }
     case 'HeartbeatResponse':
-      return { ...both, round: message.round, verdict: message.asksAge };
+      return { ...commonFields, round: message.round, verdict: message.asksAge };
     case 'VoteRequest': {
       const { lastIndex: index, lastTerm: logTerm, preVote, leadershipTransfer } = message;
-      return { ...both, index, logTerm, preVote, leadershipTransfer };
+      return { ...commonFields, index, logTerm, preVote, leadershipTransfer };
     }
     case 'VoteResponse':
-      return { ...both, preVote: message.preVote, verdict: message.granted };
+      return { ...commonFields, preVote: message.preVote, verdict: message.granted };
     case 'SnapshotRequest':
-      return { ...both, snapshot: message.snapshot };
+      return { ...commonFields, snapshot: message.snapshot };
     case 'TimeoutNow':
-      return both;
+      return commonFields;
   }
 }
 
@@ -260,8 +271,8 @@ const snapshotOf = ({ snapshot }: WireMessage) => {
  * Indexes are incremented one by one, as in the project's codec. Beyond 2^53, in damaged input, that differs from a
  * sum.
  */
-const entriesOf = ({ index: previous, entries }: WireMessage) => {
-  let index = previous;
+const entriesOf = ({ index: previousIndex, entries }: WireMessage) => {
+  let index = previousIndex;
   return (entries ?? []).map((entry) => {
     index += 1;
     const { term, type, data } = entry;
@@ -269,29 +280,29 @@ const entriesOf = ({ index: previous, entries }: WireMessage) => {
   });
 };
 
-function fromWire(message: WireMessage): Message | undefined {
+function fromWire(message: WireMessage): RaftMessage | undefined {
   const common = { from: message.from as ReplicaId, to: message.to as ReplicaId, term: message.term };
   const { index, logTerm, commitIndex, round, verdict, preVote, hintIndex, hintTerm, leadershipTransfer } = message;
   switch (message.type as number) {
-    case types.AppendRequest: {
-      const place = { prevIndex: index, prevTerm: logTerm, commitIndex };
-      return { type: 'AppendRequest', ...common, ...place, entries: entriesOf(message) };
+    case messageTypes.AppendRequest: {
+      const logPosition = { prevIndex: index, prevTerm: logTerm, commitIndex };
+      return { type: 'AppendRequest', ...common, ...logPosition, entries: entriesOf(message) };
     }
-    case types.AppendResponse:
+    case messageTypes.AppendResponse:
       return { type: 'AppendResponse', ...common, index, rejected: verdict, hintIndex, hintTerm };
-    case types.HeartbeatRequest: {
+    case messageTypes.HeartbeatRequest: {
       const rounds = { round, answeredRound: index, confirmedRound: logTerm, leaderCommitIndex: hintIndex };
       return { type: 'HeartbeatRequest', ...common, ...rounds, commitIndex, ...(verdict ? { quiesce: true } : {}) };
     }
-    case types.HeartbeatResponse:
+    case messageTypes.HeartbeatResponse:
       return { type: 'HeartbeatResponse', ...common, round, asksAge: verdict };
-    case types.VoteRequest:
+    case messageTypes.VoteRequest:
       return { type: 'VoteRequest', ...common, preVote, lastIndex: index, lastTerm: logTerm, leadershipTransfer };
-    case types.VoteResponse:
+    case messageTypes.VoteResponse:
       return { type: 'VoteResponse', ...common, preVote, granted: verdict };
-    case types.SnapshotRequest:
+    case messageTypes.SnapshotRequest:
       return { type: 'SnapshotRequest', ...common, snapshot: snapshotOf(message) };
-    case types.TimeoutNow:
+    case messageTypes.TimeoutNow:
       return { type: 'TimeoutNow', ...common };
     default:
       return undefined;
@@ -299,7 +310,7 @@ function fromWire(message: WireMessage): Message | undefined {
 }
 
 /** Returns the bytes with the correct checksum in their last four. */
-export function sealed(bytes: Uint8Array): Buffer {
+export function withChecksum(bytes: Uint8Array): Buffer {
   const envelope = Buffer.from(bytes);
   const end = envelope.length - 4;
   envelope.writeUInt32LE(crc32(envelope.subarray(0, end)), end);
@@ -309,12 +320,12 @@ export function sealed(bytes: Uint8Array): Buffer {
 export const envelopeReference = {
   encode: ({ items, ...envelope }: wire.Envelope): Buffer => {
     // protobufjs leaves a checksum of 0 out.
-    return sealed(written(messages.Envelope, { ...envelope, messages: items.map(toWire), checksum: 1 }));
+    return withChecksum(encodeWith(messages.Envelope, { ...envelope, messages: items.map(toWire), checksum: 1 }));
   },
   /** Decodes a sealed payload without verifying the checksum. */
   decode: (payload: Buffer): unknown => {
     const {
-      messages: all,
+      messages: wireMessages,
       fromNode,
       fromIncarnation,
       toIncarnation,
@@ -324,9 +335,9 @@ export const envelopeReference = {
       heardLogMark,
       earlierLogMark,
     } = messages.Envelope.decode(payload);
-    const items = (all as WireMessage[]).flatMap((each) => {
-      const message = fromWire(each);
-      return message === undefined ? [] : [{ shardId: each.shard as ShardId, message }];
+    const items = (wireMessages as WireMessage[]).flatMap((wireMessage) => {
+      const message = fromWire(wireMessage);
+      return message === undefined ? [] : [{ shardId: wireMessage.shard as ShardId, message }];
     });
     const marks = { logMark, heardLogMark, earlierLogMark };
     return { fromNode: fromNode as NodeId, fromIncarnation, toIncarnation, items, diskWriteMs, diskState, ...marks };

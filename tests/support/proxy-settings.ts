@@ -7,18 +7,18 @@ type Agent = { readonly options: { proxyEnv?: unknown } };
 /** Sets up the global agent as NODE_USE_ENV_PROXY does, and returns whether a request of `work` had those settings. */
 export async function followsProxySettings(work: () => Promise<unknown>): Promise<boolean> {
   const { options } = globalAgent as unknown as Agent;
-  const [before, proxyEnv] = [options.proxyEnv, { NO_PROXY: '*' }];
-  let follows = false;
+  const [previousProxyEnv, proxyEnv] = [options.proxyEnv, { NO_PROXY: '*' }];
+  let usedProxySettings = false;
   const onRequest = (message: unknown): void => {
-    follows ||= (message as { request: { agent?: Agent } }).request.agent?.options.proxyEnv === proxyEnv;
+    usedProxySettings ||= (message as { request: { agent?: Agent } }).request.agent?.options.proxyEnv === proxyEnv;
   };
   options.proxyEnv = proxyEnv;
   subscribe('http.client.request.start', onRequest);
   try {
     await work();
-    return follows;
+    return usedProxySettings;
   } finally {
     unsubscribe('http.client.request.start', onRequest);
-    options.proxyEnv = before;
+    options.proxyEnv = previousProxyEnv;
   }
 }

@@ -1,20 +1,20 @@
 /** A cluster of three nats-servers with leafnode ports, real or simulated, behind one interface. */
 import { type Bus, connectNats, LeafLink, type LeafPort } from '../../src/protocol/transport/index.js';
-import { Life } from '../simulation/life.js';
+import { SimProcess } from '../simulation/life.js';
 import { Network } from '../simulation/network.js';
 import { SimLeaf } from '../simulation/sim-leaf.js';
-import { World } from '../simulation/world.js';
+import { SimWorld } from '../simulation/world.js';
 import { freePort, leafListen, type NatsServer, startNatsServer } from './nats-server.js';
 import { until } from './until.js';
 
-export type Ending = { teardown(work: () => unknown): void };
+export type TeardownContext = { teardown(work: () => unknown): void };
 
-export type QueueGround = {
+export type QueueTestbed = {
   /** Connects a client to the server with this index. */
   bus(at: number): Promise<Bus>;
   /** The leaf link of a node whose client connection is at this server. It may use every server. */
   leaf(at: number): Promise<LeafPort>;
-  until(what: string, isDone: () => boolean): Promise<unknown>;
+  until(description: string, isDone: () => boolean): Promise<unknown>;
 };
 
 /** The routes may not be connected yet. */
@@ -30,12 +30,12 @@ export async function startLeafCluster(): Promise<readonly NatsServer[]> {
   return servers;
 }
 
-export function realGround(t: Ending, servers: readonly NatsServer[]): QueueGround {
+export function realTestbed(t: TeardownContext, servers: readonly NatsServer[]): QueueTestbed {
   const options = { name: 'test', connectTimeoutMs: 60_000 };
   const bus = async (at: number): Promise<Bus> => {
-    const connected = await connectNats({ ...options, servers: [(servers[at] as NatsServer).url] }, ['client']);
-    t.teardown(() => connected.close());
-    return connected;
+    const connectedBus = await connectNats({ ...options, servers: [(servers[at] as NatsServer).url] }, ['client']);
+    t.teardown(() => connectedBus.close());
+    return connectedBus;
   };
   const leaf = async (at: number): Promise<LeafPort> => {
     const urls = servers.map(({ leafAddress }) => `nats://${leafAddress}`);
@@ -46,17 +46,18 @@ export function realGround(t: Ending, servers: readonly NatsServer[]): QueueGrou
   return { bus, leaf, until };
 }
 
-export function simulatedGround(knowsRemoteStandbys: boolean) {
-  const world = new World(1);
+export function simulatedTestbed(knowsRemoteStandbys: boolean) {
+  const world = new SimWorld(1);
   const network = Object.assign(new Network(world), { knowsRemoteStandbys });
-  const bus = async (at: number) => network.connect(`s${at}`, new Life(`s${at}`, world, { rate: 1, wallOffsetMs: 0 }));
+  const bus = async (at: number) =>
+    network.connect(`s${at}`, new SimProcess(`s${at}`, world, { rate: 1, wallOffsetMs: 0 }));
   return {
     network,
     bus,
     leaf: async (at: number) => new SimLeaf(network, await bus(at)),
-    async until(what: string, isDone: () => boolean): Promise<void> {
+    async until(description: string, isDone: () => boolean): Promise<void> {
       for (const endMs = world.nowMs + 10_000; !isDone(); await world.runUntil(world.nowMs + 200)) {
-        if (world.nowMs > endMs) throw new Error(`it never happened that ${what}`);
+        if (world.nowMs > endMs) throw new Error(`it never happened that ${description}`);
       }
     },
   };

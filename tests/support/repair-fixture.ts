@@ -12,20 +12,20 @@ export const settings = { wal: { segmentBytes: 65_536 } };
 const writerPauseMs = 10;
 const filler = 'x'.repeat(160);
 
-export type Written = Map<string, string>;
+export type WrittenValues = Map<string, string>;
 
-export async function load(
+export async function loadKeys(
   client: RingraftClient,
-  written: Written,
+  written: WrittenValues,
   prefix: string,
   count: number,
   bucket = 'default',
 ): Promise<void> {
   const pairs = Array.from({ length: count }, (_, at) => [`${prefix}${at}`, `${prefix}${at} ${filler}`] as const);
   for (let from = 0; from < count; from += 500) {
-    const some = pairs.slice(from, from + 500);
-    for (const [at, settled] of (await client.putMany(bucket, some)).entries()) {
-      const [key, value] = some[at] as (typeof some)[number];
+    const batch = pairs.slice(from, from + 500);
+    for (const [at, settled] of (await client.putMany(bucket, batch)).entries()) {
+      const [key, value] = batch[at] as (typeof batch)[number];
       if (!settled.ok) throw settled.error;
       written.set(key, value);
     }
@@ -33,23 +33,23 @@ export async function load(
 }
 
 /** Writes one key after another until told to stop; the acknowledged ones are added to `written`. */
-export function keepWriting(client: RingraftClient, written: Written, prefix: string): () => Promise<number> {
-  let running = true;
-  let acknowledged = 0;
+export function keepWriting(client: RingraftClient, written: WrittenValues, prefix: string): () => Promise<number> {
+  let isRunning = true;
+  let acknowledgedCount = 0;
   const writer = async (name: string): Promise<void> => {
-    for (let at = 0; running; at++) {
+    for (let at = 0; isRunning; at++) {
       const key = `${name}/${at}`;
       await client.put('default', key, key);
       written.set(key, key);
-      acknowledged++;
+      acknowledgedCount++;
       await sleep(writerPauseMs);
     }
   };
   const writers = Promise.all([1, 2, 3, 4].map((at) => writer(`${prefix}${at}`)));
   return async () => {
-    running = false;
+    isRunning = false;
     await writers;
-    return acknowledged;
+    return acknowledgedCount;
   };
 }
 
@@ -58,11 +58,11 @@ export function untilStatus(
   cluster: TestCluster,
   client: RingraftClient,
   node: string,
-  isWanted: (status: NodeStatus) => boolean,
+  predicate: (status: NodeStatus) => boolean,
 ): Promise<NodeStatus> {
   return until(`${node} has the wanted status`, async () => {
     const status = await client.nodeStatus(node, 2000);
-    if (isWanted(status)) return status;
+    if (predicate(status)) return status;
     throw new Error(`${JSON.stringify(status.shards, null, 1)}\n${cluster.logOf(node)}`);
   });
 }
@@ -72,10 +72,12 @@ export const isVoting = ({ role, leaderNode }: ShardStatus): boolean =>
 
 /** Every replica, that of the system shard included, votes, knows a leader, and has none of these ids. */
 export const areRebuilt =
-  (old: ReadonlySet<number>) =>
+  (oldReplicaIds: ReadonlySet<number>) =>
   (status: NodeStatus): boolean =>
-    status.shards.length === shards + 1 && status.shards.every((shard) => isVoting(shard) && !old.has(shard.replicaId));
+    status.shards.length === shards + 1 &&
+    status.shards.every((shard) => isVoting(shard) && !oldReplicaIds.has(shard.replicaId));
 
 export const replicaIds = ({ shards }: NodeStatus): Set<number> => new Set(shards.map(({ replicaId }) => replicaId));
 
-export const logOf = (cluster: TestCluster, node: string): string => join(cluster.directory, 'data', node, 'log');
+export const logDirectoryOf = (cluster: TestCluster, node: string): string =>
+  join(cluster.directory, 'data', node, 'log');

@@ -8,9 +8,9 @@ export async function refusalWithoutResend<T extends { readonly happened: string
   write: () => Promise<T | undefined>,
 ): Promise<T | undefined> {
   for (let attempts = 1; ; attempts++) {
-    const beganMs = performance.now();
+    const startedAtMs = performance.now();
     const failure = await write();
-    const wasResent = failure?.happened === 'unknown' && performance.now() - beganMs > resendMs;
+    const wasResent = failure?.happened === 'unknown' && performance.now() - startedAtMs > resendMs;
     if (!wasResent || attempts === maxAttempts) return failure;
   }
 }

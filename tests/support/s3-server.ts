@@ -22,25 +22,33 @@ const hmac = (key: Buffer | string, text: string): Buffer => createHmac('sha256'
 function signatureOf(request: IncomingMessage, signedHeaders: string, region: string): string {
   const { pathname, searchParams } = new URL(request.url ?? '/', 'http://host');
   const encode = (text: string): string =>
-    encodeURIComponent(text).replace(/[!'()*]/g, (one) => `%${one.charCodeAt(0).toString(16).toUpperCase()}`);
+    encodeURIComponent(text).replace(
+      /[!'()*]/g,
+      (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`,
+    );
   const query = [...searchParams].map(([name, value]) => `${encode(name)}=${encode(value)}`).sort();
   const headers = signedHeaders.split(';').map((name) => `${name}:${request.headers[name]}\n`);
   const path = decodeURIComponent(pathname).split('/').map(encode).join('/');
   const content = String(request.headers['x-amz-content-sha256']);
-  const asked = [request.method, path, query.join('&'), headers.join(''), signedHeaders, content].join('\n');
+  const canonicalRequest = [request.method, path, query.join('&'), headers.join(''), signedHeaders, content].join('\n');
   const time = String(request.headers['x-amz-date']);
   const scope = [time.slice(0, 8), region, 's3', 'aws4_request'];
-  const key = scope.reduce<Buffer | string>((made, one) => hmac(made, one), `AWS4${s3Env.AWS_SECRET_ACCESS_KEY}`);
-  return hmac(key as Buffer, ['AWS4-HMAC-SHA256', time, scope.join('/'), sha256(asked)].join('\n')).toString('hex');
+  const key = scope.reduce<Buffer | string>(
+    (derivedKey, scopePart) => hmac(derivedKey, scopePart),
+    `AWS4${s3Env.AWS_SECRET_ACCESS_KEY}`,
+  );
+  return hmac(key as Buffer, ['AWS4-HMAC-SHA256', time, scope.join('/'), sha256(canonicalRequest)].join('\n')).toString(
+    'hex',
+  );
 }
 
-export const errorDocument = (code: string, more = ''): string =>
-  `<Error><Code>${code}</Code><Message>as the server says</Message>${more}</Error>`;
+export const errorDocument = (code: string, extraXml = ''): string =>
+  `<Error><Code>${code}</Code><Message>as the server says</Message>${extraXml}</Error>`;
 
 /** Returns true if it has handled the request, which the server then ignores. */
 export type Interceptor = (request: IncomingMessage, response: ServerResponse, body: Buffer) => boolean;
 
-const isTooNew = ({ headers, url = '' }: IncomingMessage): boolean =>
+const usesNewSdkFeatures = ({ headers, url = '' }: IncomingMessage): boolean =>
   /[?&]x-id=/.test(url) ||
   Object.keys(headers).some((name) => /^(x-amz-(sdk-)?checksum-.*|x-amz-trailer|content-encoding|expect)$/.test(name));
 
@@ -48,18 +56,18 @@ export class S3Server {
   /** By `bucket/key`. */
   readonly objects = new Map<string, Buffer>();
   /** The number of upcoming requests that get a 503. */
-  refusals = 0;
+  pendingRefusals = 0;
   /** The number of upcoming connections that end without a response. */
-  cuts = 0;
-  requests = 0;
+  pendingDisconnects = 0;
+  requestCount = 0;
   region = s3Env.AWS_REGION;
   intercept: Interceptor = () => false;
-  private readonly server = createServer((request, response) => void this.take(request, response));
+  private readonly server = createServer((request, response) => void this.handleRequest(request, response));
 
   static async start(): Promise<S3Server> {
-    const started = new S3Server();
-    await new Promise<void>((resolve) => started.server.listen(0, '127.0.0.1', resolve));
-    return started;
+    const s3Server = new S3Server();
+    await new Promise<void>((resolve) => s3Server.server.listen(0, '127.0.0.1', resolve));
+    return s3Server;
   }
 
   get url(): string {
@@ -71,71 +79,71 @@ export class S3Server {
     return new Promise((resolve) => this.server.close(() => resolve()));
   }
 
-  private async take(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  private async handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const chunks: Buffer[] = [];
     for await (const chunk of request) chunks.push(chunk as Buffer);
     const body = Buffer.concat(chunks);
-    this.requests++;
+    this.requestCount++;
     if (this.intercept(request, response, body)) return;
-    if (this.cuts > 0) {
-      this.cuts--;
+    if (this.pendingDisconnects > 0) {
+      this.pendingDisconnects--;
       request.socket.destroy();
       return;
     }
-    const answer = (status: number, content: Buffer | string = ''): void =>
+    const respond = (status: number, content: Buffer | string = ''): void =>
       void response.writeHead(status, status === 200 ? { etag: `"${sha256(body)}"` } : {}).end(content);
-    const refuse = (status: number, code: string): void => answer(status, errorDocument(code));
-    if (this.refusals > 0) {
-      this.refusals--;
+    const refuse = (status: number, code: string): void => respond(status, errorDocument(code));
+    if (this.pendingRefusals > 0) {
+      this.pendingRefusals--;
       refuse(503, 'SlowDown');
       return;
     }
-    const [, signed = '', signature] =
+    const [, signedHeaders = '', signature] =
       /SignedHeaders=([^,]+), *Signature=(\w+)/.exec(request.headers.authorization ?? '') ?? [];
-    if (signature !== signatureOf(request, signed, this.region)) refuse(403, 'SignatureDoesNotMatch');
+    if (signature !== signatureOf(request, signedHeaders, this.region)) refuse(403, 'SignatureDoesNotMatch');
     else if (sha256(body) !== request.headers['x-amz-content-sha256']) refuse(400, 'XAmzContentSHA256Mismatch');
-    else if (isTooNew(request)) refuse(400, 'InvalidArgument');
+    else if (usesNewSdkFeatures(request)) refuse(400, 'InvalidArgument');
     else if (request.method === 'PUT' && request.headers['content-md5'] !== md5(body)) refuse(400, 'InvalidRequest');
-    else this.serve(request, body, answer, refuse);
+    else this.serve(request, body, respond, refuse);
   }
 
   private serve(
     { method, url }: IncomingMessage,
     body: Buffer,
-    answer: (status: number, content?: Buffer | string) => void,
+    respond: (status: number, content?: Buffer | string) => void,
     refuse: (status: number, code: string) => void,
   ): void {
     const { pathname, searchParams } = new URL(url ?? '/', this.url);
     const name = decodeURIComponent(pathname.slice(1));
     const [bucket, ...key] = name.split('/');
-    const known = this.objects.get(name);
+    const storedObject = this.objects.get(name);
     if (bucket !== 'backups') refuse(404, 'NoSuchBucket');
-    else if (method === 'GET' && key.join('/') === '') answer(200, this.page(searchParams));
-    else if (method === 'GET' && known === undefined) refuse(404, 'NoSuchKey');
-    else if (method === 'GET') answer(200, known);
+    else if (method === 'GET' && key.join('/') === '') respond(200, this.listingPage(searchParams));
+    else if (method === 'GET' && storedObject === undefined) refuse(404, 'NoSuchKey');
+    else if (method === 'GET') respond(200, storedObject);
     else if (method === 'PUT') {
       this.objects.set(name, body);
-      answer(200);
+      respond(200);
     } else {
       this.objects.delete(name);
-      answer(204);
+      respond(204);
     }
   }
 
   /** Returns one page of a listing, with two keys. */
-  private page(query: URLSearchParams): string {
+  private listingPage(query: URLSearchParams): string {
     const keys = [...this.objects.keys()].map((name) => name.slice('backups/'.length)).sort();
     const after = Buffer.from(query.get('continuation-token') ?? '', 'base64').toString();
-    const left = keys.filter((key) => key.startsWith(query.get('prefix') ?? '') && key > after);
-    const shown = left.slice(0, 2);
-    const next =
-      left.length > shown.length
-        ? `<NextContinuationToken>${Buffer.from(shown.at(-1) ?? '').toString('base64')}</NextContinuationToken>`
+    const remainingKeys = keys.filter((key) => key.startsWith(query.get('prefix') ?? '') && key > after);
+    const pageKeys = remainingKeys.slice(0, 2);
+    const continuationXml =
+      remainingKeys.length > pageKeys.length
+        ? `<NextContinuationToken>${Buffer.from(pageKeys.at(-1) ?? '').toString('base64')}</NextContinuationToken>`
         : '';
-    const contents = shown.map(
+    const contents = pageKeys.map(
       (key) =>
         `<Contents><Key>${encodeURIComponent(key).replace(/%20/g, '+')}</Key><Size>${this.objects.get(`backups/${key}`)?.length}</Size></Contents>`,
     );
-    return `<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>${next !== ''}</IsTruncated>${next}${contents.join('')}</ListBucketResult>`;
+    return `<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>${continuationXml !== ''}</IsTruncated>${continuationXml}${contents.join('')}</ListBucketResult>`;
   }
 }

@@ -3,35 +3,43 @@ import { nodeId, RingraftError } from '../../src/base/index.js';
 import { type Service, type ServiceOptions, startService } from '../../src/node/api/index.js';
 import type { WatchQuery } from '../../src/node/watch/index.js';
 import type { BusMessage } from '../../src/protocol/transport/index.js';
-import { type Fixture, type FixtureOptions, startFixture } from './client-fixture.js';
+import { type ClientFixture, type ClientFixtureOptions, startFixture } from './client-fixture.js';
 
-export type ServiceFixture = Fixture & {
+export type ServiceFixture = ClientFixture & {
   readonly service: Service;
   /** Sends a request and returns the response: its body as text, and its headers. */
-  readonly ask: (subject: string, body?: string | Buffer | object, headers?: Record<string, string>) => Promise<Asked>;
+  readonly request: (
+    subject: string,
+    body?: string | Buffer | object,
+    headers?: Record<string, string>,
+  ) => Promise<ServiceResponse>;
 };
-export type Asked = { readonly body: string; readonly headers: Record<string, string>; readonly message: BusMessage };
+export type ServiceResponse = {
+  readonly body: string;
+  readonly headers: Record<string, string>;
+  readonly message: BusMessage;
+};
 
-type ServiceFixtureOptions = FixtureOptions &
+type ServiceFixtureOptions = ClientFixtureOptions &
   Pick<ServiceOptions, 'limits' | 'maxQueuedBytes' | 'logger' | 'tracer'> & {
     readonly hasMap?: boolean;
     /** Watch requests get no response. */
-    readonly holdsWatches?: boolean;
-    readonly onWatch?: (question: WatchQuery) => void;
+    readonly ignoresWatches?: boolean;
+    readonly onWatch?: (query: WatchQuery) => void;
   };
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
-  const { limits, maxQueuedBytes, logger, tracer, hasMap, holdsWatches, onWatch, ...fixtureOptions } = options;
-  const fixture = await startFixture({ ...fixtureOptions, isOfNode: true });
+  const { limits, maxQueuedBytes, logger, tracer, hasMap, ignoresWatches, onWatch, ...fixtureOptions } = options;
+  const fixture = await startFixture({ ...fixtureOptions, isNodeClient: true });
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
   const service = startService(bus, client, {
     ...identity,
     watches: {
       shardCount: 1,
-      ask: (question, asker) => {
-        onWatch?.(question);
-        if (!holdsWatches) asker.fail(new RingraftError('NO_LEADER', 'these nodes are not there'));
+      watch: (query, caller) => {
+        onWatch?.(query);
+        if (!ignoresWatches) caller.fail(new RingraftError('NO_LEADER', 'these nodes are not there'));
       },
       stop: () => {},
     },
@@ -42,11 +50,11 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
     ...(maxQueuedBytes !== undefined && { maxQueuedBytes }),
     ...(logger && { logger }),
   });
-  const ask: ServiceFixture['ask'] = async (subject, body = '', headers) => {
+  const sendRequest: ServiceFixture['request'] = async (subject, body = '', headers) => {
     const payload =
       typeof body === 'string' ? Buffer.from(body) : Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body));
     const message = await clock.until(bus.request(subject, payload, headers));
     return { body: message.payload.toString(), headers: { ...message.headers }, message };
   };
-  return { ...fixture, service, ask };
+  return { ...fixture, service, request: sendRequest };
 }

@@ -2,8 +2,8 @@
 
 import { fetchView } from '../../src/client/admin/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { levelOf } from '../../src/protocol/wire/index.js';
-import { areLeadersBalanced, fetchHealth, reasonNotBack } from '../../src/tools/health/index.js';
+import { featureLevelOf } from '../../src/protocol/wire/index.js';
+import { areLeadersBalanced, fetchHealth, notRejoinedReason } from '../../src/tools/health/index.js';
 
 const requestTimeoutMs = 2000;
 
@@ -17,15 +17,15 @@ export async function checkSettled(client: RingraftClient, nodeIds?: readonly st
   const { map, nodes } = health;
   const ids = nodeIds ?? nodes.map(({ id }) => id);
   for (const id of ids) {
-    const missing = reasonNotBack(id, health, view);
-    if (missing !== undefined) throw new Error(`${id} is not ready: ${JSON.stringify(missing)}`);
+    const notReadyReason = notRejoinedReason(id, health, view);
+    if (notReadyReason !== undefined) throw new Error(`${id} is not ready: ${JSON.stringify(notReadyReason)}`);
     if ((await client.mapEpoch(id, requestTimeoutMs)) < view.epoch) throw new Error(`${id} lacks the manager's map`);
   }
   if (view.level !== undefined) {
     const { current, highest, heldAt, behind } = view.level;
     // A stopped node holds the level where it is. A running one is about to report its own.
-    const supported = behind.map(({ node, level }) => level ?? (ids.includes(node) ? highest : current));
-    if (levelOf(map) < Math.min(highest, heldAt ?? highest, ...supported))
+    const supportedLevels = behind.map(({ node, level }) => level ?? (ids.includes(node) ? highest : current));
+    if (featureLevelOf(map) < Math.min(highest, heldAt ?? highest, ...supportedLevels))
       throw new Error('the feature level is rising');
   }
   if (view.moves.length + view.waitingMoves > 0) throw new Error('replicas are moving');

@@ -1,5 +1,5 @@
 import type { Logger } from '../../src/base/index.js';
 
-const nothing = (): void => {};
+const noop = (): void => {};
 
-export const silentLogger: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
+export const silentLogger: Logger = { debug: noop, info: noop, warn: noop, error: noop };

@@ -1,10 +1,10 @@
 /** A disk in memory that loses on a crash exactly what a real one may lose: what was not yet durable. */
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 
-type File = { durable: Buffer; current: Buffer };
+type SimpleFile = { durable: Buffer; current: Buffer };
 
 export class SimpleDisk implements Disk {
-  readonly files = new Map<string, File>();
+  readonly files = new Map<string, SimpleFile>();
   /** The number of writes so far. Each was durable when it was acknowledged. */
   writes = 0;
   /** Fails the next writes with this. */
@@ -12,35 +12,35 @@ export class SimpleDisk implements Disk {
   /** Fails the next creations with this. */
   createError: NodeJS.ErrnoException | undefined;
   /** While set, writes wait until `resume`. */
-  private held: (() => void)[] | undefined;
+  private pausedWrites: (() => void)[] | undefined;
 
   hold(): void {
-    this.held = [];
+    this.pausedWrites = [];
   }
 
   resume(): void {
-    const held = this.held ?? [];
-    this.held = undefined;
-    for (const action of held) action();
+    const pausedWrites = this.pausedWrites ?? [];
+    this.pausedWrites = undefined;
+    for (const action of pausedWrites) action();
   }
 
   /**
-   * The disk as a machine that crashes now finds it at its next start. The first `keep` bytes of an unfinished write
+   * The disk as a machine that crashes now finds it at its next start. The first `tornBytes` bytes of an unfinished write
    * may have reached it. Code that is still running in the test keeps the old disk, and cannot change the new one.
    */
-  afterCrash(keep = 0): SimpleDisk {
-    const next = new SimpleDisk();
+  afterCrash(tornBytes = 0): SimpleDisk {
+    const restartedDisk = new SimpleDisk();
     for (const [path, { durable, current }] of this.files) {
-      const torn = Buffer.from(durable);
-      let left = keep;
-      for (let at = 0; at < torn.length && left > 0; at++) {
-        if (torn[at] === current[at]) continue;
-        torn[at] = current[at] as number;
-        left--;
+      const tornContent = Buffer.from(durable);
+      let remainingBytes = tornBytes;
+      for (let at = 0; at < tornContent.length && remainingBytes > 0; at++) {
+        if (tornContent[at] === current[at]) continue;
+        tornContent[at] = current[at] as number;
+        remainingBytes--;
       }
-      next.files.set(path, { durable: torn, current: Buffer.from(torn) });
+      restartedDisk.files.set(path, { durable: tornContent, current: Buffer.from(tornContent) });
     }
-    return next;
+    return restartedDisk;
   }
 
   makeDirectory(): Promise<void> {
@@ -75,7 +75,7 @@ export class SimpleDisk implements Disk {
           }
           setImmediate(() => callback(error));
         };
-        if (this.held !== undefined) this.held.push(finish);
+        if (this.pausedWrites !== undefined) this.pausedWrites.push(finish);
         else finish();
       },
       read: (position, length) => Promise.resolve(Buffer.from(file.current.subarray(position, position + length))),

@@ -13,6 +13,6 @@ function canMount(): boolean {
 }
 
 /** For tap's option `skip`. */
-export const withoutSmallDisk = canMount()
+export const smallDiskSkipReason = canMount()
   ? false
   : 'a small file system cannot be mounted here: that needs Linux and root';

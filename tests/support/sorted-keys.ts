@@ -10,7 +10,7 @@ export type NamedKey = { readonly name: string; readonly key: Buffer };
 
 const maxChunkKeys = 256;
 
-const placeIn = (chunk: readonly NamedKey[], name: string): number => lowerBound(chunk, (other) => other.name < name);
+const indexIn = (chunk: readonly NamedKey[], name: string): number => lowerBound(chunk, (other) => other.name < name);
 
 export class SortedKeys {
   private readonly chunks: NamedKey[][] = [[]];
@@ -19,7 +19,7 @@ export class SortedKeys {
   add(key: NamedKey): void {
     const at = this.chunkIndexOf(key.name);
     const chunk = this.chunks[at] as NamedKey[];
-    chunk.splice(placeIn(chunk, key.name), 0, key);
+    chunk.splice(indexIn(chunk, key.name), 0, key);
     if (chunk.length > maxChunkKeys) this.chunks.splice(at + 1, 0, chunk.splice(maxChunkKeys / 2));
   }
 
@@ -27,20 +27,20 @@ export class SortedKeys {
   delete(name: string): void {
     const at = this.chunkIndexOf(name);
     const chunk = this.chunks[at] as NamedKey[];
-    chunk.splice(placeIn(chunk, name), 1);
+    chunk.splice(indexIn(chunk, name), 1);
     if (chunk.length === 0 && at < this.chunks.length - 1) this.chunks.splice(at, 1);
   }
 
   range(gte: string, lt: string): NamedKey[] {
     const keys: NamedKey[] = [];
     for (const chunk of this.chunks.slice(this.chunkIndexOf(gte), this.chunkIndexOf(lt) + 1)) {
-      keys.push(...chunk.slice(placeIn(chunk, gte), placeIn(chunk, lt)));
+      keys.push(...chunk.slice(indexIn(chunk, gte), indexIn(chunk, lt)));
     }
     return keys;
   }
 
   private chunkIndexOf(name: string): number {
-    const last = this.chunks.at(-1);
-    return lowerBound(this.chunks, (chunk) => chunk !== last && (chunk.at(-1) as NamedKey).name < name);
+    const lastChunk = this.chunks.at(-1);
+    return lowerBound(this.chunks, (chunk) => chunk !== lastChunk && (chunk.at(-1) as NamedKey).name < name);
   }
 }

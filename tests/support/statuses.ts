@@ -57,7 +57,7 @@ export const aFollower = (id: number, fields: Partial<ShardDetail['followers'][n
 });
 
 /** A follower on `n<id>`. */
-export const onNode = (id: number, fields: Partial<ShardStatus> = {}): ShardStatus =>
+export const followerOnNode = (id: number, fields: Partial<ShardStatus> = {}): ShardStatus =>
   aShard({ replicaId: replicaId(id), detail: aDetail(), ...fields });
 
 export const aPeer = (id: string, heardAgoMs: number | null, isSilent = false): PeerStatus => ({
@@ -92,18 +92,18 @@ const aMap = (): ClusterMapAnswer => ({
 });
 
 /** A node's status, or the reason why it reports none. */
-export type Told = NodeStatus | 'down' | 'silent';
+export type ReportedStatus = NodeStatus | 'down' | 'silent';
 
 /** Three nodes and shard 7 on all of them. There is a system shard only if a node reports it. */
-export function clusterTelling(...told: readonly Told[]): FakeClient {
+export function clusterReporting(...statuses: readonly ReportedStatus[]): FakeClient {
   const client = new FakeClient();
   const { map, leaders } = aMap();
-  const hasSystem = told.some(
+  const hasSystem = statuses.some(
     (node) => typeof node !== 'string' && node.shards.some((shard) => shard.shardId === systemShardId),
   );
   client.clusterMap = { map: hasSystem ? map : withoutSystem(map), leaders };
   client.statusOf = (id) => {
-    const status = told[ids.indexOf(id)];
+    const status = statuses[ids.indexOf(id)];
     if (status === undefined || status === 'down') throw new RingraftError('UNREACHABLE', 'nobody listens');
     if (status === 'silent') throw new RingraftError('TIMEOUT', 'no answer');
     return status;

@@ -2,13 +2,13 @@
 import { bucketId, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
 import { initHash, ringSize } from '../../src/protocol/ring/index.js';
 import {
-  type Command,
   CommandKind,
   ConditionKind,
   encodeCommandBatch,
   encodeLease,
+  type LogCommand,
 } from '../../src/protocol/wire/index.js';
-import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
+import { type Configuration, EntryType, type RaftEntry } from '../../src/raft/index.js';
 import {
   type AppliedEntry,
   type ReadValue,
@@ -25,7 +25,7 @@ import { type MemoryEngine, memoryEngine } from './memory-engine.js';
 
 export const bucket = bucketId(1);
 const expiryTag = 0x78;
-export const theShard: ShardId = shardId(1);
+export const testShard: ShardId = shardId(1);
 export const wholeRing = { start: 0, end: ringSize };
 export const configuration: Configuration = {
   voters: [replicaId(1), replicaId(2)],
@@ -33,7 +33,7 @@ export const configuration: Configuration = {
   learners: [],
   learnersNext: [],
 };
-const nothing = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 const isSystem = (key: Buffer, kind: SystemKind): boolean => key[0] === 0x73 && key[3] === kind;
 
 export type CommandSpec = {
@@ -59,7 +59,7 @@ export type CommandSpec = {
   readonly revision?: number;
   /** Name of a lease, and the revision of its grant. */
   readonly lease?: readonly [name: string, revision: number];
-  readonly order?: Pick<Command, 'callSequence' | 'writer' | 'predecessor'>;
+  readonly order?: Pick<LogCommand, 'callSequence' | 'writer' | 'predecessor'>;
 };
 
 const kindOf = ({ kind, drop, value }: CommandSpec): CommandKind => {
@@ -67,7 +67,7 @@ const kindOf = ({ kind, drop, value }: CommandSpec): CommandKind => {
   return kind ?? (value === undefined ? CommandKind.Delete : CommandKind.Put);
 };
 
-export function command(spec: CommandSpec): Command {
+export function command(spec: CommandSpec): LogCommand {
   const { key, value, ifRevision, ifValue, sequence } = spec;
   let condition: ConditionKind = ConditionKind.None;
   if (spec.absent === true) condition = ConditionKind.Absent;
@@ -103,7 +103,10 @@ export type EntrySpec = {
   readonly commands: readonly CommandSpec[];
 };
 
-export const entryAt = (index: number, { timeMs, featureLevel, client, ackedBelow, commands }: EntrySpec): Entry => ({
+export const entryAt = (
+  index: number,
+  { timeMs, featureLevel, client, ackedBelow, commands }: EntrySpec,
+): RaftEntry => ({
   index,
   term: 1,
   type: EntryType.Normal,
@@ -118,17 +121,17 @@ export const entryAt = (index: number, { timeMs, featureLevel, client, ackedBelo
 /** Staged snapshots in memory. */
 export class MemoryFiles implements SnapshotFiles {
   readonly staged = new Map<string, Buffer>();
-  private number = 0;
+  private fileCount = 0;
 
   async create(id: ShardId) {
-    const path = `shard-${id}-${++this.number}`;
-    const pieces: Buffer[] = [];
+    const path = `shard-${id}-${++this.fileCount}`;
+    const chunks: Buffer[] = [];
     return {
       append: async (bytes: Buffer) => {
-        pieces.push(bytes);
+        chunks.push(bytes);
       },
       finish: async () => {
-        this.staged.set(path, Buffer.concat(pieces));
+        this.staged.set(path, Buffer.concat(chunks));
         return { path };
       },
       abandon: async () => {},
@@ -177,9 +180,9 @@ export class StoreFixture {
       onFailure: (error) => this.failures.push(error),
       ...this.options,
     });
-    this.store.useArcs(() => wholeRing);
-    const position = await this.store.openShard(theShard);
-    if (position.appliedIndex === 0 && !position.needsSnapshot) this.store.createShard(theShard, configuration);
+    this.store.setArcResolver(() => wholeRing);
+    const position = await this.store.openShard(testShard);
+    if (position.appliedIndex === 0 && !position.needsSnapshot) this.store.createShard(testShard, configuration);
     this.nextIndex = position.appliedIndex + 1;
     return position.appliedIndex;
   }
@@ -189,8 +192,8 @@ export class StoreFixture {
     return this.open();
   }
 
-  applyEntries(entries: readonly Entry[]): Promise<readonly AppliedEntry[]> {
-    return new Promise((resolve) => this.store.apply(theShard, entries, resolve));
+  applyEntries(entries: readonly RaftEntry[]): Promise<readonly AppliedEntry[]> {
+    return new Promise((resolve) => this.store.apply(testShard, entries, resolve));
   }
 
   /** Applies one entry and returns its outcomes. */
@@ -208,7 +211,7 @@ export class StoreFixture {
   /** Trims the removal records of the shard now. */
   async trimRemovals(): Promise<void> {
     const shards = Reflect.get(this.store, 'shards') as ReadonlyMap<ShardId, ShardState>;
-    this.store.removals.trim(shards.get(theShard) as ShardState);
+    this.store.removals.trim(shards.get(testShard) as ShardState);
     await this.store.removals.untilIdle();
   }
 
@@ -219,13 +222,13 @@ export class StoreFixture {
     });
   }
 
-  async text(key: string, nowMs = 1000): Promise<string | undefined> {
+  async readText(key: string, nowMs = 1000): Promise<string | undefined> {
     return (await this.read(key, nowMs))?.value.toString('latin1');
   }
 
   scan(query: Partial<ScanQuery> = {}): Promise<ScanPageResult> {
-    const whole: ScanQuery = {
-      gte: nothing,
+    const defaultQuery: ScanQuery = {
+      gte: emptyBuffer,
       lt: undefined,
       reverse: false,
       keysOnly: false,
@@ -236,7 +239,7 @@ export class StoreFixture {
       nowMs: 1000,
     };
     return new Promise((resolve, reject) => {
-      this.store.scan(bucket, { ...whole, ...query }, (error, page) => (error ? reject(error) : resolve(page)));
+      this.store.scan(bucket, { ...defaultQuery, ...query }, (error, page) => (error ? reject(error) : resolve(page)));
     });
   }
 
@@ -247,8 +250,8 @@ export class StoreFixture {
   dump(): readonly string[] {
     const pairs = this.engine.dump().filter(([key]) => !isSystem(key, SystemKind.Marker) && key[0] !== expiryTag);
     const outcomes = pairs.filter(([key]) => isSystem(key, SystemKind.Outcomes)).map(([, value]) => value);
-    const others = pairs.filter(([key]) => !isSystem(key, SystemKind.Outcomes));
-    const lines = others.map(([key, value]) => `${key.toString('hex')}=${value.toString('hex')}`);
+    const otherPairs = pairs.filter(([key]) => !isSystem(key, SystemKind.Outcomes));
+    const lines = otherPairs.map(([key, value]) => `${key.toString('hex')}=${value.toString('hex')}`);
     return outcomes.length === 0 ? lines : [...lines, `outcomes=${Buffer.concat(outcomes).toString('hex')}`];
   }
 
@@ -263,10 +266,10 @@ export class StoreFixture {
     return this.engine.dump().filter(([key]) => key[0] === expiryTag).length;
   }
 
-  /** Takes a snapshot and stages it in `to`. Returns its path and its description. */
-  async stageSnapshot(to: MemoryFiles = this.files, chunkBytes = 100) {
-    const source = await this.store.createSnapshot(theShard);
-    const file = await to.create(theShard);
+  /** Takes a snapshot and stages it in `files`. Returns its path and its description. */
+  async stageSnapshot(files: MemoryFiles = this.files, chunkBytes = 100) {
+    const source = await this.store.createSnapshot(testShard);
+    const file = await files.create(testShard);
     for (;;) {
       const chunk = await source.nextChunk(chunkBytes);
       if (chunk === undefined) break;
@@ -274,7 +277,7 @@ export class StoreFixture {
     }
     await source.close();
     const { path } = await file.finish();
-    const { appliedIndex, appliedTerm, configuration: inForce } = source.position;
-    return { path, metadata: { index: appliedIndex, term: appliedTerm, configuration: inForce } };
+    const { appliedIndex, appliedTerm, configuration: currentConfiguration } = source.position;
+    return { path, metadata: { index: appliedIndex, term: appliedTerm, configuration: currentConfiguration } };
   }
 }

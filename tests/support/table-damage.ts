@@ -12,16 +12,16 @@ export const tablesIn = (directory: string): readonly string[] =>
 export const removeTable = (path: string): void => rmSync(path);
 export const truncateTable = (path: string, bytes: number): void => truncateSync(path, bytes);
 
-/** Bytes from `at` on become zeros, or have one bit flipped. */
-export function bend(path: string, at: number, zeros = 0): void {
+/** Bytes from `offset` on become zeros, or have one bit flipped. */
+export function corruptFile(path: string, offset: number, zeroCount = 0): void {
   const bytes = readFileSync(path);
-  if (zeros > 0) bytes.fill(0, at, at + zeros);
-  else bytes[at] = (bytes[at] as number) ^ 0x10;
+  if (zeroCount > 0) bytes.fill(0, offset, offset + zeroCount);
+  else bytes[offset] = (bytes[offset] as number) ^ 0x10;
   writeFileSync(path, bytes);
 }
 
-export function exchangeTables(one: string, other: string): void {
-  renameSync(one, `${one}.x`);
-  renameSync(other, one);
-  renameSync(`${one}.x`, other);
+export function swapTables(firstPath: string, secondPath: string): void {
+  renameSync(firstPath, `${firstPath}.x`);
+  renameSync(secondPath, firstPath);
+  renameSync(`${firstPath}.x`, secondPath);
 }

@@ -1,10 +1,10 @@
 /** A server process of a test. Its output is collected, and it is killed if the test's process exits first. */
 import { type ChildProcess, spawn } from 'node:child_process';
 
-const running = new Set<ChildProcess>();
+const runningProcesses = new Set<ChildProcess>();
 
 process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
+  for (const child of runningProcesses) child.kill('SIGKILL');
 });
 
 export class TestProcess {
@@ -17,12 +17,12 @@ export class TestProcess {
   constructor(command: string, args: readonly string[], env: NodeJS.ProcessEnv, output: number | 'pipe' = 'pipe') {
     const child = spawn(command, args, { stdio: ['ignore', output, output], env });
     this.child = child;
-    running.add(child);
+    runningProcesses.add(child);
     for (const stream of [child.stdout, child.stderr])
       stream?.setEncoding('utf8').on('data', (text) => this.log.push(text));
     child.on('error', ({ message }) => this.log.push(message));
     this.closed = new Promise((resolve) => child.on('close', resolve));
-    void this.closed.then(() => running.delete(child));
+    void this.closed.then(() => runningProcesses.delete(child));
   }
 
   /** The exit code. A test that asks for it expects the exit, which is then no crash. */
@@ -32,7 +32,7 @@ export class TestProcess {
   }
 
   get isRunning(): boolean {
-    return running.has(this.child);
+    return runningProcesses.has(this.child);
   }
 
   get hasCrashed(): boolean {

@@ -13,9 +13,13 @@ import type {
 import { fc } from './fast-check.js';
 
 type Value = string | null;
-type Call = { readonly input: TransactionInput; readonly output: TransactionOutput };
+type HistoryTransaction = { readonly input: TransactionInput; readonly output: TransactionOutput };
 
-export const at = (invoked: number, completed: number, { input, output }: Call): TransactionRecord => ({
+export const timedCall = (
+  invoked: number,
+  completed: number,
+  { input, output }: HistoryTransaction,
+): TransactionRecord => ({
   client: invoked,
   invoked,
   completed: output.kind === 'unknown' ? Number.POSITIVE_INFINITY : completed,
@@ -24,8 +28,8 @@ export const at = (invoked: number, completed: number, { input, output }: Call):
 });
 
 /** A history of sequential calls. */
-export const oneByOne = (...calls: readonly Call[]): readonly TransactionRecord[] =>
-  calls.map((call, place) => at(2 * place, 2 * place + 1, call));
+export const sequentialHistory = (...calls: readonly HistoryTransaction[]): readonly TransactionRecord[] =>
+  calls.map((call, index) => timedCall(2 * index, 2 * index + 1, call));
 
 export const get = (key: string): KeyOperation => ({ op: 'get', key });
 export const put = (key: string, value: string): KeyOperation => ({ op: 'put', key, value });
@@ -33,57 +37,69 @@ export const remove = (key: string): KeyOperation => ({ op: 'delete', key });
 export const add = (key: string, by: number): KeyOperation => ({ op: 'increment', key, by });
 
 /** A transaction without comparisons. `came` holds the results of its operations, if known. */
-export const does = (operations: readonly KeyOperation[], came: readonly KeyOutcome[] = []): Call => ({
+export const transactionOf = (
+  operations: readonly KeyOperation[],
+  outcomes: readonly KeyOutcome[] = [],
+): HistoryTransaction => ({
   input: { comparisons: [], thenDo: operations, elseDo: [] },
-  output: { kind: 'ok', branch: 'then', outcomes: operations.map((_, place) => came[place] ?? {}) },
+  output: { kind: 'ok', branch: 'then', outcomes: operations.map((_, index) => outcomes[index] ?? {}) },
 });
 
-export const sees = (values: Readonly<Record<string, Value>>): Call =>
-  does(
+export const readOf = (values: Readonly<Record<string, Value>>): HistoryTransaction =>
+  transactionOf(
     Object.keys(values).map(get),
     Object.values(values).map((value) => ({ value })),
   );
 
-export const unanswered = ({ input }: Call): Call => ({ input, output: { kind: 'unknown' } });
+export const unanswered = ({ input }: HistoryTransaction): HistoryTransaction => ({
+  input,
+  output: { kind: 'unknown' },
+});
 
-export const when = (comparisons: readonly KeyComparison[], { input, output }: Call): Call => ({
+export const when = (
+  comparisons: readonly KeyComparison[],
+  { input, output }: HistoryTransaction,
+): HistoryTransaction => ({
   input: { ...input, comparisons },
   output,
 });
 
 /** The same transaction with failed comparisons and an empty else branch. */
-export const otherwise = ({ input }: Call): Call => ({ input, output: { kind: 'ok', branch: 'else', outcomes: [] } });
+export const otherwise = ({ input }: HistoryTransaction): HistoryTransaction => ({
+  input,
+  output: { kind: 'ok', branch: 'else', outcomes: [] },
+});
 
 /** A store that executes one transaction at a time. */
-export class PlainStore {
+export class SerialStore {
   private values = new Map<string, string>();
 
-  do({ comparisons, thenDo, elseDo }: TransactionInput): TransactionOutput {
-    const before = this.values;
-    const branch = comparisons.every((each) => this.holds(each)) ? 'then' : 'else';
-    const after = new Map(before);
+  execute({ comparisons, thenDo, elseDo }: TransactionInput): TransactionOutput {
+    const valuesBefore = this.values;
+    const branch = comparisons.every((item) => this.comparisonHolds(item)) ? 'then' : 'else';
+    const valuesAfter = new Map(valuesBefore);
     const outcomes: KeyOutcome[] = [];
     for (const operation of branch === 'then' ? thenDo : elseDo) {
       const { op, key } = operation;
-      const value = before.get(key) ?? null;
+      const value = valuesBefore.get(key) ?? null;
       if (op === 'get') outcomes.push({ value, found: value !== null });
       else if (op === 'delete') {
-        after.delete(key);
+        valuesAfter.delete(key);
         outcomes.push({ found: value !== null });
       } else if (op === 'put') {
-        after.set(key, operation.value);
+        valuesAfter.set(key, operation.value);
         outcomes.push({});
       } else {
         if (!/^(-?\d+)?$/.test(value ?? '')) return { kind: 'refused' };
-        after.set(key, `${Number(value ?? '') + operation.by}`);
-        outcomes.push({ value: after.get(key) as string });
+        valuesAfter.set(key, `${Number(value ?? '') + operation.by}`);
+        outcomes.push({ value: valuesAfter.get(key) as string });
       }
     }
-    this.values = after;
+    this.values = valuesAfter;
     return { kind: 'ok', branch, outcomes };
   }
 
-  private holds(comparison: KeyComparison): boolean {
+  private comparisonHolds(comparison: KeyComparison): boolean {
     const value = this.values.get(comparison.key) ?? null;
     if ('is' in comparison) return comparison.is === value;
     if ('isNot' in comparison) return comparison.isNot !== value;
@@ -97,32 +113,34 @@ export class PlainStore {
  * recorded results?
  */
 export function isSerializableByBruteForce(history: readonly TransactionRecord[]): boolean {
-  const answersSo = (order: readonly TransactionRecord[]): boolean => {
-    const store = new PlainStore();
-    return order.every(({ input, output }) => isSame(output, store.do(input)));
+  const matchesStore = (order: readonly TransactionRecord[]): boolean => {
+    const store = new SerialStore();
+    return order.every(({ input, output }) => isSame(output, store.execute(input)));
   };
-  const goesOn = (order: readonly TransactionRecord[], rest: readonly TransactionRecord[]): boolean => {
-    if (!answersSo(order)) return false;
-    if (rest.every(({ output }) => output.kind === 'unknown')) return true;
-    const mayBeNext = rest.filter((each) => rest.every((other) => other.completed >= each.invoked));
-    return mayBeNext.some((each) =>
-      goesOn(
-        [...order, each],
-        rest.filter((other) => other !== each),
+  const canExtend = (order: readonly TransactionRecord[], remaining: readonly TransactionRecord[]): boolean => {
+    if (!matchesStore(order)) return false;
+    if (remaining.every(({ output }) => output.kind === 'unknown')) return true;
+    const candidates = remaining.filter((item) => remaining.every((other) => other.completed >= item.invoked));
+    return candidates.some((item) =>
+      canExtend(
+        [...order, item],
+        remaining.filter((other) => other !== item),
       ),
     );
   };
-  return goesOn([], history);
+  return canExtend([], history);
 }
 
 /** Whether the reported output matches the actual one, as far as it was reported. */
-function isSame(told: TransactionOutput, done: TransactionOutput): boolean {
-  if (told.kind === 'unknown') return true;
-  if (told.kind !== 'ok' || done.kind !== 'ok') return told.kind === done.kind;
-  if (told.branch !== done.branch) return false;
-  return told.outcomes.every(({ value, found }, place) => {
-    const came = done.outcomes[place] as KeyOutcome;
-    return (value === undefined || value === came.value) && (found === undefined || found === came.found);
+function isSame(reported: TransactionOutput, actual: TransactionOutput): boolean {
+  if (reported.kind === 'unknown') return true;
+  if (reported.kind !== 'ok' || actual.kind !== 'ok') return reported.kind === actual.kind;
+  if (reported.branch !== actual.branch) return false;
+  return reported.outcomes.every(({ value, found }, index) => {
+    const actualOutcome = actual.outcomes[index] as KeyOutcome;
+    return (
+      (value === undefined || value === actualOutcome.value) && (found === undefined || found === actualOutcome.found)
+    );
   });
 }
 
@@ -132,20 +150,20 @@ const keys = ['a', 'b', 'c'];
 export function anyTransactions(maxLength: number): fc.Arbitrary<TransactionRecord[]> {
   const key = fc.constantFrom(...keys);
   const value = fc.constantFrom('1', '2', 'x');
-  const seen = fc.option(value);
+  const observedValue = fc.option(value);
   const comparison: fc.Arbitrary<KeyComparison> = fc.oneof(
-    fc.record({ key, is: seen }),
-    fc.record({ key, isNot: seen }),
+    fc.record({ key, is: observedValue }),
+    fc.record({ key, isNot: observedValue }),
     fc.record({ key, isAtLeast: fc.constantFrom(1, 2) }),
     fc.record({ key, isAtMost: fc.constantFrom(1, 2) }),
   );
   const operation: fc.Arbitrary<KeyOperation> = fc.oneof(
     { weight: 3, arbitrary: key.map(get) },
-    { weight: 3, arbitrary: fc.tuple(key, value).map(([name, next]) => put(name, next)) },
+    { weight: 3, arbitrary: fc.tuple(key, value).map(([name, newValue]) => put(name, newValue)) },
     key.map(remove),
     fc.tuple(key, fc.constantFrom(1, 1, -1)).map(([name, by]) => add(name, by)),
   );
-  const branch = fc.uniqueArray(operation, { minLength: 1, maxLength: 2, selector: (each) => each.key });
+  const branch = fc.uniqueArray(operation, { minLength: 1, maxLength: 2, selector: (item) => item.key });
   const input: fc.Arbitrary<TransactionInput> = fc.record({
     comparisons: fc.oneof(fc.constant([]), fc.array(comparison, { maxLength: 2 })),
     thenDo: branch,
@@ -156,7 +174,7 @@ export function anyTransactions(maxLength: number): fc.Arbitrary<TransactionReco
     if (op === 'delete') return fc.constantFrom({}, { found: true }, { found: false });
     if (op === 'get')
       return fc.oneof(
-        seen.map((read) => ({ value: read })),
+        observedValue.map((read) => ({ value: read })),
         fc.constant({}),
       );
     return fc.oneof(
@@ -165,21 +183,21 @@ export function anyTransactions(maxLength: number): fc.Arbitrary<TransactionReco
     );
   };
   const call = input.chain(({ comparisons, thenDo, elseDo }) => {
-    const done = (name: 'then' | 'else'): fc.Arbitrary<TransactionOutput> =>
+    const branchOutput = (name: 'then' | 'else'): fc.Arbitrary<TransactionOutput> =>
       fc
         .tuple(...(name === 'then' ? thenDo : elseDo).map(outcome))
         .map((outcomes) => ({ kind: 'ok', branch: name, outcomes }));
     const output = fc.oneof(
-      { weight: 6, arbitrary: done('then') },
-      { weight: comparisons.length, arbitrary: done('else') },
+      { weight: 6, arbitrary: branchOutput('then') },
+      { weight: comparisons.length, arbitrary: branchOutput('else') },
       { weight: 2, arbitrary: fc.constant<TransactionOutput>({ kind: 'unknown' }) },
       fc.constant<TransactionOutput>({ kind: 'refused' }),
     );
-    return output.map((came) => ({ input: { comparisons, thenDo, elseDo }, output: came }));
+    return output.map((drawnOutput) => ({ input: { comparisons, thenDo, elseDo }, output: drawnOutput }));
   });
   const record = fc
     .tuple(fc.integer({ min: 0, max: 12 }), fc.integer({ min: 0, max: 6 }), call)
-    .map(([invoked, length, each]) => at(invoked, invoked + length, each));
+    .map(([invoked, length, item]) => timedCall(invoked, invoked + length, item));
   return fc.array(record, { minLength: 1, maxLength });
 }
 
@@ -201,39 +219,43 @@ export function recordedTransactions(workload: TransactionWorkload): HistoryReco
   const chance = (oneIn: number): boolean => oneIn > 0 && randomBetween(random, 1, oneIn) === 1;
   const names = Array.from({ length: workload.keys }, (_, number) => `k${number}`);
   const freeAt = new Array<number>(clients).fill(0);
-  const planned = Array.from({ length: operations }, (_, place) => {
-    const client = place % clients;
+  const plannedTransactions = Array.from({ length: operations }, (_, index) => {
+    const client = index % clients;
     const invoked = (freeAt[client] as number) + randomBetween(random, 0, 3);
     const completed = invoked + randomBetween(random, 1, 12);
     freeAt[client] = completed + 1;
     const isUnknown = chance(unknownEvery);
-    const last = isUnknown && chance(2) ? completed + 100 : completed;
-    const effectAt = isUnknown && chance(2) ? Number.POSITIVE_INFINITY : randomBetween(random, invoked, last);
-    return { client, invoked, completed, effectAt, isUnknown, input: randomInput(random, names, place) };
+    const latestEffectAt = isUnknown && chance(2) ? completed + 100 : completed;
+    const effectAt = isUnknown && chance(2) ? Number.POSITIVE_INFINITY : randomBetween(random, invoked, latestEffectAt);
+    return { client, invoked, completed, effectAt, isUnknown, input: randomInput(random, names, index) };
   });
-  const store = new PlainStore();
-  return planned
+  const store = new SerialStore();
+  return plannedTransactions
     .sort((one, other) => (one.effectAt < other.effectAt ? -1 : 1))
     .map(({ client, invoked, completed, effectAt, isUnknown, input }): HistoryRecord => {
-      const came = effectAt === Number.POSITIVE_INFINITY ? undefined : store.do(input);
-      if (isUnknown || came === undefined) {
+      const actualOutput = effectAt === Number.POSITIVE_INFINITY ? undefined : store.execute(input);
+      if (isUnknown || actualOutput === undefined) {
         return { client, invoked, completed: Number.POSITIVE_INFINITY, input, output: { kind: 'unknown' } };
       }
-      return { client, invoked, completed, input, output: came };
+      return { client, invoked, completed, input, output: actualOutput };
     })
     .sort((one, other) => one.invoked - other.invoked);
 }
 
-function randomInput(random: Random, names: readonly string[], place: number): TransactionInput {
+function randomInput(random: Random, names: readonly string[], index: number): TransactionInput {
   const from = randomBetween(random, 0, names.length - 1);
   const to = (from + randomBetween(random, 1, names.length - 1)) % names.length;
-  const [one, other] = [names[from] as string, names[to] as string];
-  const die = randomBetween(random, 1, 10);
-  const plain = { comparisons: [], elseDo: [] };
-  if (die <= 2) return { ...plain, thenDo: names.map(get) };
-  if (die === 3) return { ...plain, thenDo: [get(one)] };
-  if (die === 4) return { ...plain, thenDo: [put(one, `${place}`)] };
+  const [fromKey, toKey] = [names[from] as string, names[to] as string];
+  const roll = randomBetween(random, 1, 10);
+  const unconditional = { comparisons: [], elseDo: [] };
+  if (roll <= 2) return { ...unconditional, thenDo: names.map(get) };
+  if (roll === 3) return { ...unconditional, thenDo: [get(fromKey)] };
+  if (roll === 4) return { ...unconditional, thenDo: [put(fromKey, `${index}`)] };
   const by = randomBetween(random, 1, 3);
-  if (die <= 7) return { ...plain, thenDo: [add(one, -by), add(other, by)] };
-  return { comparisons: [{ key: one, isAtLeast: by }], thenDo: [add(one, -by), add(other, by)], elseDo: [get(one)] };
+  if (roll <= 7) return { ...unconditional, thenDo: [add(fromKey, -by), add(toKey, by)] };
+  return {
+    comparisons: [{ key: fromKey, isAtLeast: by }],
+    thenDo: [add(fromKey, -by), add(toKey, by)],
+    elseDo: [get(fromKey)],
+  };
 }

@@ -7,9 +7,12 @@ const maxPauseMs = 100;
 
 /**
  * Calls `condition` until it returns something truthy, and returns that. An error that it throws counts as "not yet", and is the cause of the
- * failure if the wait never ends. `what` completes the sentence "waited in vain until ...".
+ * failure if the wait never ends. `description` completes the sentence "waited in vain until ...".
  */
-export async function until<T>(what: string, condition: () => T | Promise<T>): Promise<NonNullable<Exclude<T, false>>> {
+export async function until<T>(
+  description: string,
+  condition: () => T | Promise<T>,
+): Promise<NonNullable<Exclude<T, false>>> {
   const deadlineMs = performance.now() + maxWaitMs;
   for (let pauseMs = 5; ; pauseMs = Math.min(2 * pauseMs, maxPauseMs)) {
     let cause: unknown;
@@ -19,7 +22,7 @@ export async function until<T>(what: string, condition: () => T | Promise<T>): P
     } catch (error) {
       cause = error;
     }
-    if (performance.now() > deadlineMs) throw new Error(`waited in vain until ${what}`, { cause });
+    if (performance.now() > deadlineMs) throw new Error(`waited in vain until ${description}`, { cause });
     await sleep(pauseMs);
   }
 }

@@ -6,27 +6,27 @@ import {
   defaultValueLimits,
   loadCompression,
   SeparatingEngine,
-  type ValueFileParts,
+  type ValueFileDeps,
 } from '../../src/storage/value-files/index.js';
 import { nodeDisk } from '../../src/storage/wal/index.js';
-import { everything } from './engine-calls.js';
+import { fullKeyRange } from './engine-calls.js';
 import { silentLogger } from './silent-logger.js';
 
 const compression = await loadCompression();
 const recordTag = 0x76;
 
-export const valueEngine = (directory: string, parts: Partial<ValueFileParts> = {}): SeparatingEngine =>
+export const valueEngine = (directory: string, deps: Partial<ValueFileDeps> = {}): SeparatingEngine =>
   new SeparatingEngine({
     tree: openEngine('classic-level', directory),
     disk: nodeDisk(),
     directory: join(directory, 'values'),
     clock: systemClock,
     logger: silentLogger,
-    rules: { ranges: [everything], isInRanges: (key) => key[0] !== recordTag, hasChecksum: () => true },
+    rules: { ranges: [fullKeyRange], isInRanges: (key) => key[0] !== recordTag, hasChecksum: () => true },
     limits: defaultValueLimits,
     compression,
     maySeparate: () => true,
     hasSpaceFor: () => true,
     isLowOnSpace: () => false,
-    ...parts,
+    ...deps,
   });

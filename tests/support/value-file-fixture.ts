@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { inPieces } from '../../src/tools/load-generator/index.js';
+import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import type { TestCluster } from './cluster.js';
 
 export const mebibyte = 1024 * 1024;
@@ -10,7 +10,7 @@ export const mebibyte = 1024 * 1024;
 export const settings = { engine: { cacheBytes: mebibyte } };
 const sizes = [600, 5000, 70_000, 300_000];
 
-export async function valueFileFixture(cluster: TestCluster, keys: number) {
+export async function valueFileFixture(cluster: TestCluster, keyCount: number) {
   const client = await cluster.client();
   let round = 0;
 
@@ -21,20 +21,20 @@ export async function valueFileFixture(cluster: TestCluster, keys: number) {
     return createHash('shake256', { outputLength: bytes }).update(`${at} ${round}`).digest();
   }
 
-  const eachKey = (work: (at: number) => Promise<unknown>): Promise<void> =>
-    inPieces({ count: keys, perPiece: 1, atOnce: 8 }, async (at) => void (await work(at)));
+  const forEachKey = (work: (at: number) => Promise<unknown>): Promise<void> =>
+    forEachChunk({ count: keyCount, chunkSize: 1, concurrency: 8 }, async (at) => void (await work(at)));
 
   async function writeAll(): Promise<void> {
     round++;
-    await eachKey((at) => client.put('default', `key-${at}`, valueAt(at)));
+    await forEachKey((at) => client.put('default', `key-${at}`, valueAt(at)));
   }
 
   async function wrongKeys(bucket = 'default'): Promise<readonly number[]> {
-    const wrong: number[] = [];
-    await eachKey(async (at) => {
-      if ((await client.get(bucket, `key-${at}`))?.value.equals(valueAt(at)) !== true) wrong.push(at);
+    const mismatchedKeys: number[] = [];
+    await forEachKey(async (at) => {
+      if ((await client.get(bucket, `key-${at}`))?.value.equals(valueAt(at)) !== true) mismatchedKeys.push(at);
     });
-    return wrong;
+    return mismatchedKeys;
   }
 
   function filesOf(node: string): readonly string[] {
@@ -45,11 +45,11 @@ export async function valueFileFixture(cluster: TestCluster, keys: number) {
   const bytesOf = (node: string): number =>
     filesOf(node).reduce((sum, path) => sum + (statSync(path, { throwIfNoEntry: false })?.size ?? 0), 0);
 
-  async function isWhole(node: string): Promise<boolean> {
+  async function isIntact(node: string): Promise<boolean> {
     const status = await client.nodeStatus(node, 1000).catch(() => undefined);
     const { code } = await cluster.kvctl(['shard', 'check']);
     return status?.shards.every(({ damage }) => damage === null) === true && code === 0;
   }
 
-  return { client, writeAll, wrongKeys, filesOf, bytesOf, isWhole };
+  return { client, writeAll, wrongKeys, filesOf, bytesOf, isIntact };
 }

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
 import type { KeyClient } from '../../src/client/core/index.js';
-import type { Check } from './key-client-checks.js';
+import type { KeyClientCheck } from './key-client-checks.js';
 
 /** The operation of each version, and its value if it left one. */
 export async function historyOf(
@@ -13,40 +13,40 @@ export async function historyOf(
   bucket: string,
   key: string,
 ): Promise<readonly string[] | undefined> {
-  const found = await client.history(bucket, key);
-  return found?.versions.map(({ op, value }) => (op === 'put' ? value.toString() : op));
+  const history = await client.history(bucket, key);
+  return history?.versions.map(({ op, value }) => (op === 'put' ? value.toString() : op));
 }
 
-const isNotKept = (error: unknown): boolean =>
+const isVersionNotKept = (error: unknown): boolean =>
   isRingraftError(error, 'NOT_FOUND') && /^no value of revision \d+ is kept for this key$/.test(error.message);
 
-export const versionChecks: Readonly<Record<string, Check>> = {
+export const versionChecks: Readonly<Record<string, KeyClientCheck>> = {
   async 'versions are listed, the newest last, and read by their revisions'(client, bucket, root) {
     const key = `${root}k`;
     assert.equal(await client.history(bucket, key), undefined);
-    const beganMs = Date.now();
+    const startedAtMs = Date.now();
     const revisions: number[] = [];
     for (const value of ['1', '2', '3']) revisions.push((await client.put(bucket, key, value)).revision);
     revisions.push((await client.incr(bucket, key, 39)).revision);
-    const found = await client.history(bucket, key);
+    const history = await client.history(bucket, key);
     assert.deepEqual(await historyOf(client, bucket, key), ['2', '3', '42']);
     assert.deepEqual(
-      found?.versions.map(({ revision }) => revision),
+      history?.versions.map(({ revision }) => revision),
       revisions.slice(1),
     );
-    assert.deepEqual([found?.revision, found?.more, found?.consistency], [revisions[3], false, 'linearizable']);
-    for (const { writtenAtMs = 0 } of found?.versions ?? []) assert(Math.abs(writtenAtMs - beganMs) < 120_000);
+    assert.deepEqual([history?.revision, history?.more, history?.consistency], [revisions[3], false, 'linearizable']);
+    for (const { writtenAtMs = 0 } of history?.versions ?? []) assert(Math.abs(writtenAtMs - startedAtMs) < 120_000);
     const [first = 0, second = 0] = revisions;
     assert.equal((await client.get(bucket, key, { revision: second }))?.value.toString(), '2');
-    await assert.rejects(client.get(bucket, key, { revision: first }), isNotKept);
+    await assert.rejects(client.get(bucket, key, { revision: first }), isVersionNotKept);
     for (const consistency of ['lease', 'quorum'] as const) {
       assert.equal((await client.history(bucket, key, { consistency }))?.versions.length, 3);
       assert.equal((await client.get(bucket, key, { revision: second, consistency }))?.value.toString(), '2');
-      await assert.rejects(client.get(bucket, key, { revision: first, consistency }), isNotKept);
+      await assert.rejects(client.get(bucket, key, { revision: first, consistency }), isVersionNotKept);
     }
-    const before = await client.history(bucket, key, { revision: revisions[2] as number });
+    const earlierHistory = await client.history(bucket, key, { revision: revisions[2] as number });
     assert.deepEqual(
-      before?.versions.map(({ value }) => value.toString()),
+      earlierHistory?.versions.map(({ value }) => value.toString()),
       ['2', '3'],
     );
   },
@@ -62,7 +62,7 @@ export const versionChecks: Readonly<Record<string, Check>> = {
         ['del', []],
       ],
     );
-    await assert.rejects(client.get(bucket, key, { revision }), isNotKept);
+    await assert.rejects(client.get(bucket, key, { revision }), isVersionNotKept);
     assert.equal(await client.get(bucket, key), undefined);
     assert.equal(await client.exists(bucket, key), undefined);
     assert.equal((await client.delete(bucket, key)).found, false);
@@ -76,7 +76,7 @@ export const versionChecks: Readonly<Record<string, Check>> = {
     // In JSON each byte of these takes six.
     const values = ['1', '2', '3'].map((digit) => `${digit}${'\u0001'.repeat(150_000)}`);
     for (const value of values) await client.put(bucket, key, value);
-    const found = await client.history(bucket, key, { timeoutMs: 60_000 });
-    assert.equal(found?.versions.map(({ value }) => value.toString()).join('') === values.join(''), true);
+    const history = await client.history(bucket, key, { timeoutMs: 60_000 });
+    assert.equal(history?.versions.map(({ value }) => value.toString()).join('') === values.join(''), true);
   },
 };

@@ -1,7 +1,7 @@
 /** Manager responses for tests. The defaults describe a small healthy cluster. */
 import { nodeId, shardId } from '../../src/base/index.js';
 import type { ClusterView, ManagerAnswer, ManagerRequest, MoveView, NodeView } from '../../src/protocol/wire/index.js';
-import { usualSettings } from './maps.js';
+import { defaultClusterSettings } from './maps.js';
 
 export const aNodeView = (id: string, fields: Partial<NodeView> = {}): NodeView => ({
   id: nodeId(id),
@@ -23,7 +23,7 @@ export const aView = (nodes: readonly NodeView[], fields: Partial<ClusterView> =
   moves: [],
   waitingMoves: 0,
   problems: [],
-  settings: usualSettings,
+  settings: defaultClusterSettings,
   ...fields,
 });
 
@@ -39,18 +39,18 @@ export const aMove = (fields: Partial<MoveView> = {}): MoveView => ({
   ...fields,
 });
 
-type Turn = ClusterView | Error;
+type ViewOrError = ClusterView | Error;
 
-/** A fake manager that returns the views in order, repeats the last one, and passes admin commands to `onOrder`. */
-export function managing(
-  turns: readonly Turn[],
-  onOrder: (request: ManagerRequest) => ManagerAnswer = () => ({ done: true, epoch: 43 }),
+/** A fake manager that returns the views in order, repeats the last one, and passes admin commands to `onCommand`. */
+export function fakeManager(
+  views: readonly ViewOrError[],
+  onCommand: (request: ManagerRequest) => ManagerAnswer = () => ({ done: true, epoch: 43 }),
 ): (request: ManagerRequest) => ManagerAnswer {
   let at = 0;
   return (request) => {
-    if (request.op !== 'view') return onOrder(request);
-    const turn = turns[Math.min(at++, turns.length - 1)] as Turn;
-    if (turn instanceof Error) throw turn;
-    return { view: turn };
+    if (request.op !== 'view') return onCommand(request);
+    const nextView = views[Math.min(at++, views.length - 1)] as ViewOrError;
+    if (nextView instanceof Error) throw nextView;
+    return { view: nextView };
   };
 }

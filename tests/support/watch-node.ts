@@ -2,16 +2,16 @@
  * Fake nodes that serve `kv.watch` from a list of changes. They have resume tokens and heartbeats, and can be killed.
  */
 import { type Clock, type RingraftError, seededRandom } from '../../src/base/index.js';
-import { Watcher } from '../../src/client/api/index.js';
+import { WatchClient } from '../../src/client/api/index.js';
 import type { GetResult, Key, KeyClient } from '../../src/client/core/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { type Codec, text } from '../../src/client/sdk/codecs.js';
 import type { BusMessage, BusSubscription } from '../../src/protocol/transport/index.js';
-import { decodePublicRequest, encodePublicAnswer, type ResetReason } from '../../src/protocol/wire/index.js';
+import { decodePublicRequest, encodePublicResponse, type ResetReason } from '../../src/protocol/wire/index.js';
 import { LocalBus } from './local-bus.js';
 import { VirtualClock } from './virtual-clock.js';
 
-export type Told = {
+export type FakeWatchEvent = {
   readonly op: 'put' | 'del' | 'expire';
   readonly key: string;
   readonly value?: Buffer;
@@ -21,7 +21,7 @@ export type Told = {
 
 /** The state that all nodes share. */
 export class WatchedKeys {
-  readonly changes: Told[] = [];
+  readonly changes: FakeWatchEvent[] = [];
   private readonly listeners = new Set<() => void>();
   /** Tokens of another generation are invalid. */
   generation = 1;
@@ -45,7 +45,7 @@ export class WatchedKeys {
     this.add({ op: 'del', key, revision: ++this.revision });
   }
 
-  private add(change: Told): void {
+  private add(change: FakeWatchEvent): void {
     this.changes.push(change);
     for (const listener of [...this.listeners]) listener();
   }
@@ -56,7 +56,7 @@ export class WatchedKeys {
   }
 
   /** Forgets the changes, so that every watcher has to start over. */
-  forget(): void {
+  invalidateTokens(): void {
     this.generation++;
   }
 
@@ -65,26 +65,26 @@ export class WatchedKeys {
     this.changes.length = 0;
     this.revision = 0;
     this.resetReason = 'diverged';
-    this.forget();
+    this.invalidateTokens();
   }
 
   /** The newest change of each key. An initial listing leaves out deleted keys. */
-  since(revision: number, prefix: string): readonly Told[] {
-    const newest = new Map<string, Told>();
+  since(revision: number, prefix: string): readonly FakeWatchEvent[] {
+    const newestByKey = new Map<string, FakeWatchEvent>();
     for (const change of this.changes) {
       if (change.revision <= revision || !change.key.startsWith(prefix)) continue;
-      newest.delete(change.key);
-      newest.set(change.key, change);
+      newestByKey.delete(change.key);
+      newestByKey.set(change.key, change);
     }
-    return [...newest.values()].filter(({ op }) => revision > 0 || op === 'put');
+    return [...newestByKey.values()].filter(({ op }) => revision > 0 || op === 'put');
   }
 
-  get last(): number {
+  get lastRevision(): number {
     return this.revision;
   }
 }
 
-type Request = {
+type FakeWatchRequest = {
   readonly prefix?: Uint8Array;
   readonly since?: string;
   readonly timeoutMs?: number;
@@ -92,22 +92,22 @@ type Request = {
   readonly beat?: string;
 };
 
-type Asked = { readonly prefix: string; readonly since: string | undefined; readonly fresh: boolean };
+type ReceivedWatchRequest = { readonly prefix: string; readonly since: string | undefined; readonly fresh: boolean };
 
 export class WatchNode {
   /** The requests that this node received. */
-  readonly asked: Asked[] = [];
+  readonly received: ReceivedWatchRequest[] = [];
   /** The number of waiting requests, by their heartbeat subject. */
-  private readonly waiting = new Map<string, number>();
-  private readonly ends: (() => void)[] = [];
+  private readonly waitingCounts = new Map<string, number>();
+  private readonly cleanups: (() => void)[] = [];
   private readonly subscriptions: readonly BusSubscription[];
   private isDead = false;
   private isHung = false;
-  beats = true;
+  sendsHeartbeats = true;
   /** The maximum number of events in a response. */
   maxEvents = 1000;
   /** Whether the last response was to a request that had to wait. */
-  lastWaited = false;
+  lastResponseWaited = false;
   /** While set, requests get this error. */
   error: string | undefined;
 
@@ -117,12 +117,12 @@ export class WatchNode {
     private readonly keys: WatchedKeys,
     private readonly name: string,
     /** Whether this is a node of an older release, which requests cannot name. */
-    private readonly isOlder = false,
+    private readonly isOlderRelease = false,
   ) {
     const receive = (message: BusMessage): void => this.receive(message);
     this.subscriptions = [
       bus.subscribe('client', 'kv.watch.>', receive, { queue: 'kv' }),
-      ...(isOlder
+      ...(isOlderRelease
         ? []
         : [
             bus.subscribe(
@@ -131,28 +131,32 @@ export class WatchNode {
               (message) => message.headers?.['Kv-Node'] === name && receive(message),
             ),
           ]),
-      bus.subscribe('client', '$SRV.INFO.ringraft', ({ replyTo }) => this.tellOfItself(replyTo as string)),
+      bus.subscribe('client', '$SRV.INFO.ringraft', ({ replyTo }) => this.sendServiceInfo(replyTo as string)),
     ];
-    this.beatLater();
+    this.scheduleHeartbeat();
   }
 
-  private tellOfItself(replyTo: string): void {
+  private sendServiceInfo(replyTo: string): void {
     if (this.isHung) return;
-    const names = this.isOlder ? ['watch'] : ['watch', 'watch-at'];
+    const names = this.isOlderRelease ? ['watch'] : ['watch', 'watch-at'];
     const endpoints = names.map((name) => ({ name, subject: `kv.${name}.>` }));
     const information = { metadata: { cluster: 'test', node: this.name }, endpoints };
     this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(information)));
   }
 
-  get held(): number {
-    return [...this.waiting.values()].reduce((sum, waiting) => sum + waiting, 0);
+  get waitingCount(): number {
+    return [...this.waitingCounts.values()].reduce((sum, count) => sum + count, 0);
   }
 
   private receive(message: BusMessage): void {
-    const request: Request = decodePublicRequest('KvWatchRequest', message.payload);
+    const request: FakeWatchRequest = decodePublicRequest('KvWatchRequest', message.payload);
     const { prefix, since, timeoutMs, fresh, beat } = request;
-    const asked = { prefix: Buffer.from(prefix ?? '').toString(), since: since ?? undefined, fresh: fresh === true };
-    this.asked.push(asked);
+    const watchRequest = {
+      prefix: Buffer.from(prefix ?? '').toString(),
+      since: since ?? undefined,
+      fresh: fresh === true,
+    };
+    this.received.push(watchRequest);
     if (this.isHung) return;
     const replyTo = message.replyTo as string;
     if (this.error !== undefined) {
@@ -160,65 +164,73 @@ export class WatchNode {
       this.bus.publish('client', replyTo, Buffer.alloc(0), { headers });
       return;
     }
-    this.answer(asked, replyTo, timeoutMs as number, beat as string);
+    this.serveWatch(watchRequest, replyTo, timeoutMs as number, beat as string);
   }
 
-  private answer(asked: Asked, replyTo: string, timeoutMs: number, beat: string): void {
-    const [generation, told] = (asked.since ?? `${this.keys.generation}-0`).split('-').map(Number) as [number, number];
+  private serveWatch(watchRequest: ReceivedWatchRequest, replyTo: string, timeoutMs: number, beat: string): void {
+    const [generation, sinceRevision] = (watchRequest.since ?? `${this.keys.generation}-0`).split('-').map(Number) as [
+      number,
+      number,
+    ];
     const isReset = (): boolean => generation !== this.keys.generation;
-    const tell = (hasWaited: boolean): void => {
-      this.lastWaited = hasWaited;
-      const from = isReset() ? 0 : told;
-      const all = this.keys.since(from, asked.prefix);
-      const events = all.slice(0, this.maxEvents);
-      const isWhole = events.length === all.length;
-      const revision = isWhole ? this.keys.last : (events.at(-1)?.revision ?? 0);
-      const payload = encodePublicAnswer('KvWatchAnswer', {
+    const respond = (hasWaited: boolean): void => {
+      this.lastResponseWaited = hasWaited;
+      const from = isReset() ? 0 : sinceRevision;
+      const pendingEvents = this.keys.since(from, watchRequest.prefix);
+      const events = pendingEvents.slice(0, this.maxEvents);
+      const isComplete = events.length === pendingEvents.length;
+      const revision = isComplete ? this.keys.lastRevision : (events.at(-1)?.revision ?? 0);
+      const payload = encodePublicResponse('KvWatchAnswer', {
         events: events.map(({ key, ...rest }) => ({ ...rest, key: Buffer.from(key) })),
         since: `${this.keys.generation}-${revision}`,
-        caughtUp: isWhole,
+        caughtUp: isComplete,
         reset: isReset(),
         resetReason: isReset() ? this.keys.resetReason : undefined,
       });
       this.bus.publish('client', replyTo, payload, { headers: { 'Content-Type': 'application/protobuf' } });
     };
-    if (asked.since === undefined || isReset() || asked.fresh || this.keys.since(told, asked.prefix).length > 0) {
-      tell(false);
+    if (
+      watchRequest.since === undefined ||
+      isReset() ||
+      watchRequest.fresh ||
+      this.keys.since(sinceRevision, watchRequest.prefix).length > 0
+    ) {
+      respond(false);
       return;
     }
-    this.waiting.set(beat, (this.waiting.get(beat) ?? 0) + 1);
-    const end = (): void => {
+    this.waitingCounts.set(beat, (this.waitingCounts.get(beat) ?? 0) + 1);
+    const endWait = (): void => {
       timer.cancel();
-      forget();
-      this.waiting.set(beat, (this.waiting.get(beat) as number) - 1);
-      if (!this.isDead) tell(true);
+      unsubscribe();
+      this.waitingCounts.set(beat, (this.waitingCounts.get(beat) as number) - 1);
+      if (!this.isDead) respond(true);
     };
-    const forget = this.keys.onChange(() => {
-      if (this.keys.since(told, asked.prefix).length > 0) end();
+    const unsubscribe = this.keys.onChange(() => {
+      if (this.keys.since(sinceRevision, watchRequest.prefix).length > 0) endWait();
     });
-    const timer = this.clock.after(timeoutMs, end);
-    this.ends.push(() => {
+    const timer = this.clock.after(timeoutMs, endWait);
+    this.cleanups.push(() => {
       timer.cancel();
-      forget();
+      unsubscribe();
     });
   }
 
-  private beatLater(): void {
+  private scheduleHeartbeat(): void {
     this.clock.after(500, () => {
       if (this.isDead) return;
-      for (const [subject, waiting] of this.waiting) {
-        if (waiting === 0 || !this.beats) continue;
+      for (const [subject, waiting] of this.waitingCounts) {
+        if (waiting === 0 || !this.sendsHeartbeats) continue;
         this.bus.publish('client', subject, Buffer.from(JSON.stringify({ node: this.name, waiting })));
       }
-      this.beatLater();
+      this.scheduleHeartbeat();
     });
   }
 
   /** The node still receives requests, but sends nothing. */
   hang(): void {
     this.isHung = true;
-    this.beats = false;
-    for (const end of this.ends) end();
+    this.sendsHeartbeats = false;
+    for (const cleanup of this.cleanups) cleanup();
   }
 
   /** New requests go to other nodes. */
@@ -230,7 +242,7 @@ export class WatchNode {
   kill(): void {
     this.isDead = true;
     for (const subscription of this.subscriptions) subscription.unsubscribe();
-    for (const end of this.ends) end();
+    for (const cleanup of this.cleanups) cleanup();
   }
 }
 
@@ -240,13 +252,14 @@ export function watchedBucket(valueCodec: Codec<string> = text, keyCodec: Codec<
   const bus = new LocalBus(clock);
   const keys = new WatchedKeys();
   /** Values that were too long for a response. */
-  const long = new Map<string, GetResult>();
-  const client = { get: async (_: string, key: Key) => long.get(String(key)) } as unknown as KeyClient;
+  const longValues = new Map<string, GetResult>();
+  const client = { get: async (_: string, key: Key) => longValues.get(String(key)) } as unknown as KeyClient;
   const prefix = async (): Promise<string> => 'kv';
-  const troubles: string[] = [];
-  const onFailing = ({ code }: RingraftError): void => void troubles.push(code);
-  const watcher = new Watcher({ bus, clock, random: seededRandom(5), prefix, keys: client, onFailing });
-  const bucket = new Bucket('default', { keys: client, watcher, timeoutMs: 5000, valueCodec, keyCodec });
-  const start = (name: string, isOlder = false): WatchNode => new WatchNode(bus, clock, keys, name, isOlder);
-  return { clock, bus, keys, long, troubles, watcher, bucket, start };
+  const failureCodes: string[] = [];
+  const onFailing = ({ code }: RingraftError): void => void failureCodes.push(code);
+  const watcher = new WatchClient({ bus, clock, random: seededRandom(5), prefix, keyClient: client, onFailing });
+  const bucket = new Bucket('default', { keyClient: client, watcher, timeoutMs: 5000, valueCodec, keyCodec });
+  const start = (name: string, isOlderRelease = false): WatchNode =>
+    new WatchNode(bus, clock, keys, name, isOlderRelease);
+  return { clock, bus, keys, longValues, failureCodes, watcher, bucket, start };
 }

@@ -2,34 +2,38 @@
 
 import { bucketId, mapKey, nodeId, type ReplicaId, shardId } from '../../src/base/index.js';
 import type * as wire from '../../src/protocol/wire/index.js';
-import type { Entry, EntryType, Message } from '../../src/raft/index.js';
+import type { EntryType, RaftEntry, RaftMessage } from '../../src/raft/index.js';
 import { fc } from './fast-check.js';
 
-const atMost = (most: number) => (value: number) => Math.min(most, Math.max(0, value));
+const atMost = (max: number) => (value: number) => Math.min(max, Math.max(0, value));
 /** Around the powers of two: where a number takes one byte more. */
-const edge = fc
+const boundaryNumber = fc
   .tuple(fc.nat({ max: 53 }), fc.integer({ min: -1, max: 1 }))
-  .map(([power, more]) => atMost(Number.MAX_SAFE_INTEGER)(2 ** power + more));
+  .map(([power, delta]) => atMost(Number.MAX_SAFE_INTEGER)(2 ** power + delta));
 
-export const number = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat(), edge, fc.constant(0));
-export const u32 = fc.oneof(fc.integer({ min: 0, max: 0xffff_ffff }), edge.map(atMost(0xffff_ffff)), fc.constant(0));
+export const number = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat(), boundaryNumber, fc.constant(0));
+export const u32 = fc.oneof(
+  fc.integer({ min: 0, max: 0xffff_ffff }),
+  boundaryNumber.map(atMost(0xffff_ffff)),
+  fc.constant(0),
+);
 
-const few = fc.uint8Array({ maxLength: 30 }).map((each) => Buffer.from(each));
+const shortBytes = fc.uint8Array({ maxLength: 30 }).map((array) => Buffer.from(array));
 /** Sizes around those at which the length prefix grows, and the size of a large value. */
-const many = fc
+const longBytes = fc
   .tuple(fc.constantFrom(127, 128, 16_383, 16_384, 65_536), fc.nat({ max: 255 }))
   .map(([length, byte]) => Buffer.alloc(length, byte));
-export const bytes = fc.oneof({ weight: 40, arbitrary: few }, { weight: 1, arbitrary: many });
+export const bytes = fc.oneof({ weight: 40, arbitrary: shortBytes }, { weight: 1, arbitrary: longBytes });
 
-const list = <T>(one: fc.Arbitrary<T>) => fc.array(one, { maxLength: 5 });
+const list = <T>(element: fc.Arbitrary<T>) => fc.array(element, { maxLength: 5 });
 const text = fc.oneof(fc.string(), fc.string({ unit: 'grapheme', maxLength: 100 }), fc.constant(''));
 
 const bucket = fc.integer({ min: 0, max: 0xffff }).map(bucketId);
 const clientId = fc
   .oneof(fc.uint8Array({ minLength: 8, maxLength: 8 }), fc.uint8Array({ maxLength: 200 }))
-  .map((each) => mapKey(Buffer.from(each)));
+  .map((array) => mapKey(Buffer.from(array)));
 const level = fc.constantFrom<wire.ConsistencyLevel>(0, 1, 2, 3, 4);
-const write = {
+const writeFields = {
   bucketId: bucket,
   key: bytes,
   value: bytes,
@@ -39,13 +43,16 @@ const write = {
 };
 
 /** A field that few messages have. */
-const rare = (name: string) => fc.option(fc.record({ [name]: bytes.filter(({ length }) => length > 0) }), { nil: {} });
+const rareField = (name: string) =>
+  fc.option(fc.record({ [name]: bytes.filter(({ length }) => length > 0) }), { nil: {} });
 const withLeaseAnd = <T extends object>(name: string, message: fc.Arbitrary<T>) =>
-  fc.tuple(message, rare('lease'), rare(name)).map(([fields, lease, more]) => ({ ...fields, ...lease, ...more }) as T);
+  fc
+    .tuple(message, rareField('lease'), rareField(name))
+    .map(([fields, lease, extraField]) => ({ ...fields, ...lease, ...extraField }) as T);
 
 const command = fc.record({
   kind: fc.constantFrom<wire.CommandKind>(1, 2, 3, 4, 5, 6, 7, 30, 31, 32, 100),
-  ...write,
+  ...writeFields,
   expiresAtMs: number,
   session: u32,
   sequence: number,
@@ -64,7 +71,7 @@ export const commandBatch: fc.Arbitrary<wire.CommandBatch> = fc.record({
 const operation = fc.record({
   requestId: u32,
   kind: fc.constantFrom<wire.OperationKind>(1, 2, 3, 4, 5, 6, 7, 8, 12, 13, 14, 30, 33),
-  ...write,
+  ...writeFields,
   ttlMs: number,
   level,
   sequence: number,
@@ -163,7 +170,7 @@ export const transactionStep: fc.Arbitrary<wire.TransactionStep> = fc.record({
   attempts: list(bytes),
   maxJsonBytes: u32,
 });
-export const transactionAnswer: fc.Arbitrary<wire.TransactionAnswer> = fc.record({
+export const transactionStepResponse: fc.Arbitrary<wire.TransactionStepResponse> = fc.record({
   status: fc.constantFrom<wire.TransactionStatus>(1, 2, 3, 4, 5, 6),
   attempt: bytes,
   branch: fc.constantFrom<wire.Branch>(0, 1, 2),
@@ -176,14 +183,14 @@ export const transactionAnswer: fc.Arbitrary<wire.TransactionAnswer> = fc.record
 
 const replica = u32.map((id) => id as ReplicaId);
 const replicas = fc.array(replica, { maxLength: 4 });
-const common = { from: replica, to: replica, term: number };
+const commonFields = { from: replica, to: replica, term: number };
 const configuration = fc.record({ voters: replicas, outgoing: replicas, learners: replicas, learnersNext: replicas });
 const newEntry = fc.record({ term: number, type: fc.constantFrom<EntryType>(0, 1, 2), data: bytes });
-const kind = <Type extends Message['type']>(type: Type) => fc.constant(type);
+const kind = <Type extends RaftMessage['type']>(type: Type) => fc.constant(type);
 const append = fc
   .record({
     type: kind('AppendRequest'),
-    ...common,
+    ...commonFields,
     // Entries are numbered from here, and stay below 2^53.
     prevIndex: fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat().map(atMost(2 ** 52))),
     prevTerm: number,
@@ -192,11 +199,11 @@ const append = fc
   })
   .map((message) => ({
     ...message,
-    entries: message.entries.map((entry, at): Entry => ({ ...entry, index: message.prevIndex + 1 + at })),
+    entries: message.entries.map((entry, at): RaftEntry => ({ ...entry, index: message.prevIndex + 1 + at })),
   }));
 const heartbeat = fc.record({
   type: kind('HeartbeatRequest'),
-  ...common,
+  ...commonFields,
   commitIndex: number,
   round: number,
   answeredRound: number,
@@ -204,34 +211,34 @@ const heartbeat = fc.record({
   leaderCommitIndex: number,
 });
 
-export const raftMessage: fc.Arbitrary<Message> = fc.oneof(
+export const raftMessage: fc.Arbitrary<RaftMessage> = fc.oneof(
   append,
   fc.record({
     type: kind('AppendResponse'),
-    ...common,
+    ...commonFields,
     index: number,
     rejected: fc.boolean(),
     hintIndex: number,
     hintTerm: number,
   }),
   heartbeat,
-  heartbeat.map((message): Message => ({ ...message, quiesce: true })),
-  fc.record({ type: kind('HeartbeatResponse'), ...common, round: number, asksAge: fc.boolean() }),
+  heartbeat.map((message): RaftMessage => ({ ...message, quiesce: true })),
+  fc.record({ type: kind('HeartbeatResponse'), ...commonFields, round: number, asksAge: fc.boolean() }),
   fc.record({
     type: kind('VoteRequest'),
-    ...common,
+    ...commonFields,
     preVote: fc.boolean(),
     lastIndex: number,
     lastTerm: number,
     leadershipTransfer: fc.boolean(),
   }),
-  fc.record({ type: kind('VoteResponse'), ...common, preVote: fc.boolean(), granted: fc.boolean() }),
+  fc.record({ type: kind('VoteResponse'), ...commonFields, preVote: fc.boolean(), granted: fc.boolean() }),
   fc.record({
     type: kind('SnapshotRequest'),
-    ...common,
+    ...commonFields,
     snapshot: fc.record({ index: number, term: number, configuration }),
   }),
-  fc.record({ type: kind('TimeoutNow'), ...common }),
+  fc.record({ type: kind('TimeoutNow'), ...commonFields }),
 );
 
 export const envelopeItem: fc.Arbitrary<wire.EnvelopeItem> = fc.record({

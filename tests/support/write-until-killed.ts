@@ -7,7 +7,7 @@ import { readdirSync, writeSync } from 'node:fs';
 import { type EngineType, openEngine } from '../../src/storage/engine/index.js';
 import { writeChanges } from './engine-calls.js';
 
-const [, , type, directory = '', last] = process.argv;
+const [, , type, directory = '', lastBatchMode] = process.argv;
 const valuesPerBatch = 500;
 const value = 'v'.repeat(1000);
 
@@ -19,14 +19,14 @@ const write = (batch: number, sync = false): Promise<void> =>
     Array.from({ length: valuesPerBatch }, (_, at) => [`${String(batch).padStart(6, '0')}-${at}`, value]),
     sync,
   );
-const logs = (): number => readdirSync(directory).filter((name) => name.endsWith('.log')).length;
+const logCount = (): number => readdirSync(directory).filter((name) => name.endsWith('.log')).length;
 
 for (let batch = 0; ; batch++) {
   await write(batch);
-  if (logs() < 2) continue;
-  await write(++batch, last === 'last-synced');
+  if (logCount() < 2) continue;
+  await write(++batch, lastBatchMode === 'last-synced');
   // The old log was flushed to a table meanwhile, so wait for the next one.
-  if (logs() < 2) continue;
+  if (logCount() < 2) continue;
   writeSync(1, String(batch + 1));
   process.kill(process.pid, 'SIGKILL');
 }

@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
-import { shellWord } from '../../src/base/text/index.js';
+import { shellQuote } from '../../src/base/text/index.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -22,7 +22,7 @@ t.test('a cluster below its minimum gets a node, to which its first node is drai
   );
 
   const orders = join(cluster.directory, 'orders');
-  const commands = ['--add', `echo "$KV_NODE $KV_ZONE $KV_CLUSTER" >> ${shellWord(orders)}`, '--remove', 'false'];
+  const commands = ['--add', `echo "$KV_NODE $KV_ZONE $KV_CLUSTER" >> ${shellQuote(orders)}`, '--remove', 'false'];
   const ending = new AbortController();
   const running = cluster.kvctl([...autoscale, ...commands], { signal: ending.signal });
   t.teardown(() => ending.abort());

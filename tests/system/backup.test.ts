@@ -7,10 +7,10 @@ import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { connect } from '../../src/client/sdk/index.js';
-import { findMoment } from '../../src/tools/backup/index.js';
+import { findChainAt } from '../../src/tools/backup/index.js';
 import { openStorage } from '../../src/tools/backup-targets/index.js';
 import { kvctlPath, runProgram, type TestCluster } from '../support/cluster.js';
-import { accounts, openAccounts, whileMoneyMoves } from '../support/moving-money.js';
+import { accounts, openAccounts, withTransfers } from '../support/moving-money.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 4 });
@@ -66,7 +66,7 @@ t.test('a backup is taken while money moves', async (t) => {
     .putMany(Array.from({ length: 1100 }, (_, at): [string, string] => [`key-${at}`, `v${at}`]));
 
   let id = '';
-  const moved = await whileMoneyMoves(client, async () => {
+  const moved = await withTransfers(client, async () => {
     ({ id } = JSON.parse(await kvctl(cluster, 'backup', 'create', directory, '-o', 'json')) as { readonly id: string });
   });
   t.ok(moved > 0, `${moved} transfers`);
@@ -135,7 +135,7 @@ t.test('one bucket, or some of its keys, can be restored into a running cluster'
 });
 
 t.test('a modified file is detected', async (t) => {
-  const { newest } = await findMoment(openStorage(directory, { env: {} }));
+  const { newest } = await findChainAt(openStorage(directory, { env: {} }));
   const { id, buckets, files } = newest.manifest;
   const bank = buckets.find(({ name }) => name === 'bank')?.id as number;
   const name = files.find((file) => file.buckets.includes(bank))?.name as string;
@@ -162,7 +162,7 @@ t.test('a damaged backup is named, is not used as a base, and is not silently re
   const whole = await take();
   await kvctl(cluster, 'put', 'key-1', 'newest');
   const newest = await take();
-  const { files } = (await findMoment(openStorage(directory, { env: {} }))).newest.manifest;
+  const { files } = (await findChainAt(openStorage(directory, { env: {} }))).newest.manifest;
   for (const { name } of files) writeFileSync(join(directory, newest.id, name), 'x');
   await kvctl(cluster, 'put', 'key-2', 'live');
   const { code, stderr } = await cluster.kvctl(['backup', 'restore', directory, 'default', '--prefix', 'key-']);

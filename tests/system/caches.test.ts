@@ -5,7 +5,7 @@
 import t from '#tap';
 import { text } from '../../src/client/sdk/codecs.js';
 import { connect } from '../../src/client/sdk/index.js';
-import type { UsedOfBucket } from '../../src/tools/health/index.js';
+import type { BucketQuotaUsage } from '../../src/tools/health/index.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -19,9 +19,11 @@ const page = 'x'.repeat(1000);
 const pages = administrators.bucket('pages', { codec: text });
 
 /** The bucket's usage once every leader has reported and no shard exceeds its share. */
-const usedAtRest = (bucket: string): Promise<UsedOfBucket> =>
+const usedAtRest = (bucket: string): Promise<BucketQuotaUsage> =>
   until(`bucket ${bucket} is within its bound`, async () => {
-    const { used } = JSON.parse(await cluster.output('bucket', 'info', bucket, '-o', 'json')) as { used: UsedOfBucket };
+    const { used } = JSON.parse(await cluster.output('bucket', 'info', bucket, '-o', 'json')) as {
+      used: BucketQuotaUsage;
+    };
     return used.part === 1 && used.fullest <= 1 && used;
   });
 

@@ -12,19 +12,19 @@ import { until } from '../support/until.js';
 const workers = 8;
 const bucket = 'default';
 
-type Tally = { acknowledged: number; open: number; readonly answers: Set<number>; twice: number };
+type Tally = { acknowledged: number; open: number; readonly responses: Set<number>; twice: number };
 
 /** Increments one counter until told to stop. */
 function keepCounting(client: RingraftClient, key: string): { readonly tally: Tally; stop(): Promise<Tally> } {
-  const tally: Tally = { acknowledged: 0, open: 0, answers: new Set(), twice: 0 };
+  const tally: Tally = { acknowledged: 0, open: 0, responses: new Set(), twice: 0 };
   let running = true;
   const worker = async (): Promise<void> => {
     while (running) {
       try {
         const { value } = await client.incr(bucket, key, 1);
         tally.acknowledged++;
-        if (tally.answers.has(value)) tally.twice++;
-        tally.answers.add(value);
+        if (tally.responses.has(value)) tally.twice++;
+        tally.responses.add(value);
       } catch (error) {
         if (!isRingraftError(error)) throw error;
         if (error.happened !== 'no') tally.open++;

@@ -122,31 +122,33 @@ t.test('bucket info counts the keys and bytes of every kind of bucket, without d
 
 t.test('the NATS API serves history in all its forms', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
-  const ask = async (subject: string, body = '', headers: Record<string, string> = {}) => {
+  const sendRequest = async (subject: string, body = '', headers: Record<string, string> = {}) => {
     const inbox = bus.newInbox();
-    const answer = await new Promise<{ payload: Buffer; headers?: Readonly<Record<string, string>> }>((resolve) => {
+    const response = await new Promise<{ payload: Buffer; headers?: Readonly<Record<string, string>> }>((resolve) => {
       bus.subscribe('client', inbox, resolve as never);
       bus.publish('client', subject, Buffer.from(body), { replyTo: inbox, headers });
     });
-    return { text: answer.payload.toString(), headers: answer.headers ?? {} };
+    return { text: response.payload.toString(), headers: response.headers ?? {} };
   };
-  const first = Number((await ask('kv.put.notes.api', 'one')).headers['Kv-Revision']);
-  await ask('kv.append.notes.api', ' two');
-  const raw = await ask('kv.history.notes.api');
+  const first = Number((await sendRequest('kv.put.notes.api', 'one')).headers['Kv-Revision']);
+  await sendRequest('kv.append.notes.api', ' two');
+  const raw = await sendRequest('kv.history.notes.api');
   t.match(JSON.parse(raw.text), [{ op: 'put', revision: first, value: 'one' }, { value: 'one two' }]);
-  t.match(JSON.parse((await ask('kv.history.notes', '{"key":"api"}')).text), {
+  t.match(JSON.parse((await sendRequest('kv.history.notes', '{"key":"api"}')).text), {
     key: 'api',
     versions: [{ value: 'one' }, { value: 'one two' }],
     more: false,
   });
-  t.equal((await ask('kv.get.notes.api', '', { 'Kv-At-Revision': String(first) })).text, 'one');
-  t.match(JSON.parse((await ask('kv.get.notes', `{"key":"api","atRevision":${first}}`)).text), { value: 'one' });
+  t.equal((await sendRequest('kv.get.notes.api', '', { 'Kv-At-Revision': String(first) })).text, 'one');
+  t.match(JSON.parse((await sendRequest('kv.get.notes', `{"key":"api","atRevision":${first}}`)).text), {
+    value: 'one',
+  });
   const ops = `{"ops":[{"op":"history","key":"api"},{"op":"get","key":"api","atRevision":999999}]}`;
-  t.match(JSON.parse((await ask('kv.batch.notes', ops)).text), {
+  t.match(JSON.parse((await sendRequest('kv.batch.notes', ops)).text), {
     results: [{ versions: [{ value: 'one' }, {}] }, { error: { code: 'NOT_FOUND', message: /no value of revision/ } }],
   });
-  t.equal((await ask('kv.del.notes.api', '', { 'Kv-Purge': 'true' })).headers['Kv-Found'], 'true');
-  t.equal((await ask('kv.history.notes.api')).headers['Nats-Service-Error-Code'], '404');
+  t.equal((await sendRequest('kv.del.notes.api', '', { 'Kv-Purge': 'true' })).headers['Kv-Found'], 'true');
+  t.equal((await sendRequest('kv.history.notes.api')).headers['Nats-Service-Error-Code'], '404');
   await bus.close();
 });
 

@@ -123,37 +123,43 @@ t.test('kvctl queries an index', async (t) => {
 
 t.test('the NATS API queries an index in all its forms', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
-  const ask = async (subject: string, body: unknown, headers: Record<string, string> = {}) => {
+  const sendRequest = async (subject: string, body: unknown, headers: Record<string, string> = {}) => {
     const inbox = bus.newInbox();
-    const answer = await new Promise<{ payload: Buffer; headers?: Readonly<Record<string, string>> }>((resolve) => {
+    const response = await new Promise<{ payload: Buffer; headers?: Readonly<Record<string, string>> }>((resolve) => {
       bus.subscribe('client', inbox, resolve as never);
       bus.publish('client', subject, Buffer.from(JSON.stringify(body)), { replyTo: inbox, headers });
     });
-    return { text: answer.payload.toString(), headers: answer.headers ?? {} };
+    return { text: response.payload.toString(), headers: response.headers ?? {} };
   };
-  const first = JSON.parse((await ask('kv.find.users', { where: { age: { gte: 80 } }, limit: 2 })).text);
+  const first = JSON.parse((await sendRequest('kv.find.users', { where: { age: { gte: 80 } }, limit: 2 })).text);
   t.match(first, {
     items: [{ key: 'eu.170', value: /"age":80/ }, { key: 'eu.260' }],
     more: true,
     consistency: 'linearizable',
   });
   const next = { where: { age: { gte: 80 } }, limit: 2, after: first.resumeAfter, keysOnly: true };
-  t.match(JSON.parse((await ask('kv.find.users', next)).text), { items: [{ key: 'eu.80' }, { key: 'us.171' }] });
-  t.match(JSON.parse((await ask('kv.find.users', { where: { tag: 't0' }, count: true })).text), { count: 100 });
-  t.match(JSON.parse((await ask('kv.find.users', { where: { age: {} }, count: true, limit: 7 })).text), { count: 7 });
-  t.match(JSON.parse((await ask('kv.find.users', { where: { age: {} }, rank: 'eu.90' })).text), {
+  t.match(JSON.parse((await sendRequest('kv.find.users', next)).text), {
+    items: [{ key: 'eu.80' }, { key: 'us.171' }],
+  });
+  t.match(JSON.parse((await sendRequest('kv.find.users', { where: { tag: 't0' }, count: true })).text), { count: 100 });
+  t.match(JSON.parse((await sendRequest('kv.find.users', { where: { age: {} }, count: true, limit: 7 })).text), {
+    count: 7,
+  });
+  t.match(JSON.parse((await sendRequest('kv.find.users', { where: { age: {} }, rank: 'eu.90' })).text), {
     found: true,
     rank: 3,
   });
-  t.match(JSON.parse((await ask('kv.find.users', { where: { age: {} }, rank: 'none' })).text), { found: false });
-  const below = await ask('kv.find.users.us.>', { age: 5 }, { 'Kv-Limit': '10' });
+  t.match(JSON.parse((await sendRequest('kv.find.users', { where: { age: {} }, rank: 'none' })).text), {
+    found: false,
+  });
+  const below = await sendRequest('kv.find.users.us.>', { age: 5 }, { 'Kv-Limit': '10' });
   t.same(
     JSON.parse(below.text).items.map(({ key }: { key: string }) => key),
     ['us.185', 'us.275', 'us.5', 'us.95'],
   );
-  t.equal((await ask('kv.find.users.us.>', { region: 'eu' }, { 'Kv-Count': 'true' })).text, '0');
+  t.equal((await sendRequest('kv.find.users.us.>', { region: 'eu' }, { 'Kv-Count': 'true' })).text, '0');
   for (const wrong of [{}, { where: 5 }, { where: { age: { above: 1 } } }, { where: { age: 1 }, limt: 1 }]) {
-    t.equal((await ask('kv.find.users', wrong)).headers['Nats-Service-Error-Code'], '400');
+    t.equal((await sendRequest('kv.find.users', wrong)).headers['Nats-Service-Error-Code'], '400');
   }
   await bus.close();
 });

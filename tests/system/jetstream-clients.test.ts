@@ -100,17 +100,17 @@ for (const [how, allow_direct] of [
 t.test('a write through the domain is read on the public subjects, and the other way round', async (t) => {
   const kv = await js.views.kv('orders', { bindOnly: true });
   const revision = await kv.put('a.b', 'from JetStream');
-  const answer = await request('kv.get.orders.a.b');
-  t.equal(answer.string(), 'from JetStream');
-  t.equal(answer.headers?.get('Kv-Revision'), String(revision));
+  const response = await request('kv.get.orders.a.b');
+  t.equal(response.string(), 'from JetStream');
+  t.equal(response.headers?.get('Kv-Revision'), String(revision));
   await request('kv.put.orders.a.b', 'from Ringraft');
   t.equal((await kv.get('a.b'))?.string(), 'from Ringraft');
 });
 
 t.test('keys, watch and history name their replacement', async (t) => {
   const kv = await js.views.kv('orders');
-  for (const ask of [() => kv.keys(), () => kv.watch(), () => kv.history({ key: 'a' })]) {
-    const { message, api_error } = await failureOf(ask());
+  for (const sendRequest of [() => kv.keys(), () => kv.watch(), () => kv.history({ key: 'a' })]) {
+    const { message, api_error } = await failureOf(sendRequest());
     t.match(message, /kv\.scan\.orders .*kv\.watch\.orders/);
     t.equal(api_error?.err_code, 10012);
   }
@@ -181,7 +181,9 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
   ): Promise<{ error?: { description: string } }> => {
     const sent = makeHeaders();
     for (const [name, value] of Object.entries(headers)) sent.set(name, value);
-    return nats.request(`$JS.ringraft.API.${subject}`, 'c', { headers: sent, timeout }).then((answer) => answer.json());
+    return nats
+      .request(`$JS.ringraft.API.${subject}`, 'c', { headers: sent, timeout })
+      .then((response) => response.json());
   };
   for (const [headers, sentence] of [
     [{ 'Nats-Expected-Last-Sequence': '7' }, /Nats-Expected-Last-Sequence is not supported/],
@@ -213,8 +215,8 @@ t.test('JetStream on the same server serves only its own buckets', async (t) => 
 });
 
 t.test('clients that omit the domain from writes need a mapping in nats-server', async (t) => {
-  const answer = await request('$KV.orders.mapped', 'as Python writes it');
-  t.match(answer.json(), { stream: 'KV_orders', domain: 'ringraft' });
+  const response = await request('$KV.orders.mapped', 'as Python writes it');
+  t.match(response.json(), { stream: 'KV_orders', domain: 'ringraft' });
   t.equal((await request('kv.get.orders.mapped')).string(), 'as Python writes it');
 });
 

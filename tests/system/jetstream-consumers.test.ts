@@ -118,8 +118,8 @@ t.test('a listing of many windows is whole', async (t) => {
 
 async function create(bucket: string, config: object, rest = '') {
   const body = JSON.stringify({ config: { ack_policy: 'none', deliver_subject: '_INBOX.unheard', ...config } });
-  const answer = await old.request(`${api}.CONSUMER.CREATE.KV_${bucket}${rest}`, body, { timeout: 60_000 });
-  return answer.json<{ name: string; num_pending: number; error?: { description: string } }>();
+  const response = await old.request(`${api}.CONSUMER.CREATE.KV_${bucket}${rest}`, body, { timeout: 60_000 });
+  return response.json<{ name: string; num_pending: number; error?: { description: string } }>();
 }
 
 t.test('a reader that confirms nothing gets two windows, and later the current values', async (t) => {
@@ -156,11 +156,12 @@ t.test('a reader that confirms nothing gets two windows, and later the current v
   t.match(deleted?.reply, /\.0$/, 'nothing is pending after the promised number');
 
   // Each node gets some of these requests.
-  const ask = async (verb: string) =>
+  const sendRequest = async (verb: string) =>
     (await old.request(`${api}.CONSUMER.${verb}.KV_large.${name}`, '', { timeout: 60_000 })).json();
-  for (let times = 0; times < 12; times++) t.match(await ask('INFO'), { name, num_pending: 0, push_bound: true });
-  t.match(await ask('DELETE'), { success: true });
-  t.match(await ask('INFO'), { error: { err_code: 10014 } });
+  for (let times = 0; times < 12; times++)
+    t.match(await sendRequest('INFO'), { name, num_pending: 0, push_bound: true });
+  t.match(await sendRequest('DELETE'), { success: true });
+  t.match(await sendRequest('INFO'), { error: { err_code: 10014 } });
   subscription.unsubscribe();
 });
 

@@ -37,7 +37,7 @@ const manager = await (async () => {
 })();
 const kvm = new Kvm(manager.jetstream());
 
-const ask = async (subject: string, body: object = {}) =>
+const sendRequest = async (subject: string, body: object = {}) =>
   (await old.request(`$JS.API.${subject}`, JSON.stringify(body), { timeout })).json<{
     error?: { err_code: number; description: string };
   }>();
@@ -53,7 +53,7 @@ t.test('a program creates, uses and destroys its bucket', async (t) => {
   for (let at = 0; at < 8; at++) await kv.put(`large.${at}`, new Uint8Array(200_000));
   t.equal((await collect(kv.history({ key: 'large.>' }))).length, 8);
   t.equal(await kv.destroy(), true);
-  t.match(await ask('STREAM.INFO.KV_Shop'), { error: { err_code: 10059 } });
+  t.match(await sendRequest('STREAM.INFO.KV_Shop'), { error: { err_code: 10059 } });
   t.same(await collect((await old.jetstream({ timeout }).views.kv('Shop')).keys()), []);
 });
 
@@ -74,14 +74,16 @@ t.test('the settings are kept, reported, enforced and updated', async (t) => {
   // The client refuses to send metadata to a nats-server before 2.10.
   const update = async (changes: object): Promise<void> => {
     const { config } = await manager.streams.info('KV_staff');
-    t.equal((await ask('STREAM.UPDATE.KV_staff', { ...config, ...changes })).error, undefined);
+    t.equal((await sendRequest('STREAM.UPDATE.KV_staff', { ...config, ...changes })).error, undefined);
   };
   await update({ metadata: labels.metadata });
   const { config } = await manager.streams.info('KV_staff');
   t.has(config, { max_msgs_per_subject: 4, max_age: 3.6e12, max_msg_size: 100, max_bytes: 1_000_000, ...labels });
   await t.rejects(kv.put('a', new Uint8Array(101)), { message: /TOO_LARGE/ });
   t.has(JSON.parse((await cluster.kvctl(['bucket', 'info', 'staff', '-o', 'json'])).stdout.toString()).bucket, labels);
-  t.match(await ask('STREAM.CREATE.KV_staff', { ...config, description: 'other' }), { error: { err_code: 10058 } });
+  t.match(await sendRequest('STREAM.CREATE.KV_staff', { ...config, description: 'other' }), {
+    error: { err_code: 10058 },
+  });
 
   await update({ max_msg_size: 200, max_bytes: -1, description: '' });
   const updated = await manager.streams.info('KV_staff');
@@ -119,12 +121,12 @@ t.test('what a bucket cannot be is refused by name, and creates nothing', async 
     [{ metadata: { a: 1 } }, /metadata must be/],
   ];
   for (const [config, words] of refusals)
-    t.match((await ask('STREAM.CREATE.KV_odd', config)).error?.description, words);
+    t.match((await sendRequest('STREAM.CREATE.KV_odd', config)).error?.description, words);
   for (const verb of ['INFO', 'UPDATE', 'DELETE'])
-    t.match(await ask(`STREAM.${verb}.KV_odd`), { error: { err_code: 10059 } }, verb);
+    t.match(await sendRequest(`STREAM.${verb}.KV_odd`), { error: { err_code: 10059 } }, verb);
   const nested = `{"metadata":{"a":${'['.repeat(20_000)}${']'.repeat(20_000)}}}`;
   t.match((await old.request('$JS.API.STREAM.CREATE.KV_odd', nested, { timeout })).string(), /metadata must be/);
   t.equal((await cluster.kvctl(['bucket', 'create', 'cache', '--max-bytes', '1MiB', '--evict'])).code, 0);
-  t.match((await ask('STREAM.UPDATE.KV_cache')).error?.description, /eviction policy/);
-  t.match((await ask('STREAM.DELETE.KV_carts')).error?.description, /leaderless/);
+  t.match((await sendRequest('STREAM.UPDATE.KV_cache')).error?.description, /eviction policy/);
+  t.match((await sendRequest('STREAM.DELETE.KV_carts')).error?.description, /leaderless/);
 });

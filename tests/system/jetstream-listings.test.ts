@@ -45,8 +45,8 @@ async function heldConsumer(bucket: string, filter: string, settings: object, is
   const delivery = isPull ? {} : { deliver_subject: inbox };
   const config = { ack_policy: 'none', filter_subject: `$KV.${bucket}.${filter}`, inactive_threshold: 60e9 };
   const body = JSON.stringify({ config: { ...config, ...delivery, ...settings } });
-  const answer = await nats.request(`$JS.API.CONSUMER.CREATE.KV_${bucket}`, body, { timeout: hangGuardMs });
-  const { name, num_pending: announced } = answer.json<{ name: string; num_pending: number }>();
+  const response = await nats.request(`$JS.API.CONSUMER.CREATE.KV_${bucket}`, body, { timeout: hangGuardMs });
+  const { name, num_pending: announced } = response.json<{ name: string; num_pending: number }>();
   const keyOf = ({ subject }: Msg): string => subject.slice(`$KV.${bucket}.`.length);
   /** Stops as the Go client does. */
   async function read(): Promise<readonly Msg[]> {

@@ -8,7 +8,7 @@ import { jetstream, jetstreamManager } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
 import t, { type Test } from '#tap';
-import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { parseGrant } from '../../src/tools/security/grants.js';
 import { applicationPermissions, nodePermissions } from '../../src/tools/security/permissions.js';
 import { TestCluster } from '../support/cluster.js';
@@ -28,7 +28,7 @@ type User = keyof typeof permissions;
 
 const authority = await createAuthority('ca', Date.now());
 // The JavaScript client checks the certificate of an IP address against `localhost`.
-const { certificatePem, keyPem } = await certifyServer(authority, ['127.0.0.1', 'localhost'], Date.now());
+const { certificatePem, keyPem } = await issueServerCertificate(authority, ['127.0.0.1', 'localhost'], Date.now());
 const directory = t.testdir({ 'ca.pem': authority.certificatePem, 'own.pem': certificatePem, 'own.key': keyPem });
 const tls = {
   caFile: join(directory, 'ca.pem'),
@@ -99,8 +99,8 @@ async function checkPermissions(t: Test, shop: NatsConnection, web: NatsConnecti
   }
   await t.rejects(consumers.add('KV_orders', pulling('$KV.orders.web.>')), denied, 'another bucket');
   const wider = JSON.stringify({ config: pulling('$KV.carts.>') });
-  const answer = await web.request('$JS.API.CONSUMER.CREATE.KV_carts.own.$KV.carts.web.>', wider, { timeout });
-  t.match(answer.json(), { error: { description: /did not match/ } }, 'a wider filter in the body');
+  const response = await web.request('$JS.API.CONSUMER.CREATE.KV_carts.own.$KV.carts.web.>', wider, { timeout });
+  t.match(response.json(), { error: { description: /did not match/ } }, 'a wider filter in the body');
   const acknowledged = JSON.stringify({ config: { ack_policy: 'explicit', deliver_subject: '_INBOX.app.shop.acks' } });
   const refusal = await shop.request('$JS.API.CONSUMER.CREATE.KV_carts', acknowledged, { timeout });
   t.match(refusal.string(), /may not subscribe to \$JS\.ACK/, 'acknowledgements that would never arrive');

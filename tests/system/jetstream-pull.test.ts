@@ -9,7 +9,7 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { type Consumer, connect, createInbox, type Msg, type NatsConnection } from 'nats';
 import t from '#tap';
-import { type Server, startJetStream, startRingraft } from '../support/jetstream-comparison/servers.js';
+import { type ComparedServer, startJetStream, startRingraft } from '../support/jetstream-comparison/servers.js';
 import { collect } from '../support/kv-checks.js';
 import { until } from '../support/until.js';
 
@@ -49,15 +49,15 @@ function lineOf({ subject, reply = '', headers, data }: Msg): string {
 
 /** Bare requests for the consumers of one bucket. */
 function consumersOf(nats: NatsConnection, bucket: string) {
-  const ask = async (verb: string, name: string, body?: object) => {
-    const answer = await nats.request(`$JS.API.CONSUMER.${verb}.KV_${bucket}.${name}`, body && JSON.stringify(body), {
+  const sendRequest = async (verb: string, name: string, body?: object) => {
+    const response = await nats.request(`$JS.API.CONSUMER.${verb}.KV_${bucket}.${name}`, body && JSON.stringify(body), {
       timeout,
     });
-    return answer.json<{ num_pending: number; num_waiting: number; error?: { err_code: number } }>();
+    return response.json<{ num_pending: number; num_waiting: number; error?: { err_code: number } }>();
   };
   const create = (name: string, more: object = {}) => {
     const config = { name, ack_policy: 'none', inactive_threshold: 600_000 * ms, ...more };
-    return ask('CREATE', name, { stream_name: `KV_${bucket}`, config });
+    return sendRequest('CREATE', name, { stream_name: `KV_${bucket}`, config });
   };
   /** Resolves with the first `count` responses, or without a count with all up to a status that ends the request. */
   const pull = async (
@@ -76,13 +76,13 @@ function consumersOf(nats: NatsConnection, bucket: string) {
     return lines;
   };
   const untilWaiting = (name: string, count: number) =>
-    until(`${count} requests wait`, async () => (await ask('INFO', name)).num_waiting === count);
-  return { ask, create, pull, untilWaiting };
+    until(`${count} requests wait`, async () => (await sendRequest('INFO', name)).num_waiting === count);
+  return { sendRequest, create, pull, untilWaiting };
 }
 
-async function transcriptOf({ manager }: Server, nats: NatsConnection): Promise<Record<string, unknown>> {
+async function transcriptOf({ manager }: ComparedServer, nats: NatsConnection): Promise<Record<string, unknown>> {
   const kv = await new Kvm(manager.jetstream()).create('script', { history: 5 });
-  const { ask, create, pull, untilWaiting } = consumersOf(nats, 'script');
+  const { sendRequest, create, pull, untilWaiting } = consumersOf(nats, 'script');
   const seen: Record<string, unknown> = {};
   for (let at = 1; at <= 8; at++) await kv.put(`k${at % 3}`, `v${at}`);
   await kv.delete('k0');
@@ -101,7 +101,7 @@ async function transcriptOf({ manager }: Server, nats: NatsConnection): Promise<
   seen.heartbeat = await pull('c', { batch: 1, expires: timeout * ms, idle_heartbeat: 100 * ms }, 1);
   await until('the abandoned request is gone', async () => {
     await pull('c', { batch: 1, expires: ms });
-    return (await ask('INFO', 'c')).num_waiting === 0;
+    return (await sendRequest('INFO', 'c')).num_waiting === 0;
   });
 
   const first = pull('c', { batch: 2 }, 2);
@@ -113,9 +113,9 @@ async function transcriptOf({ manager }: Server, nats: NatsConnection): Promise<
   // Before 2.10, a request is filled before the next one gets anything.
   seen.shared = (await first).length;
   await until('the last one is delivered', async () =>
-    JSON.stringify(await ask('INFO', 'c')).includes('"consumer_seq":13'),
+    JSON.stringify(await sendRequest('INFO', 'c')).includes('"consumer_seq":13'),
   );
-  await ask('DELETE', 'c');
+  await sendRequest('DELETE', 'c');
   seen.deleted = (await second).at(-1);
 
   await create('limited', {
@@ -139,7 +139,7 @@ async function transcriptOf({ manager }: Server, nats: NatsConnection): Promise<
     (await create('x', { flow_control: true })).error,
   ];
   await create('brief', { inactive_threshold: 100 * ms });
-  seen.inactive = await until('it expires', async () => (await ask('INFO', 'brief')).error?.err_code);
+  seen.inactive = await until('it expires', async () => (await sendRequest('INFO', 'brief')).error?.err_code);
   return seen;
 }
 

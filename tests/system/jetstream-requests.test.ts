@@ -20,15 +20,15 @@ function doorOf(connection: NatsConnection) {
   };
   const send = (subject: string, body: string, headers: Headers) =>
     connection.request(subject, body, optionsOf(headers));
-  const ask = async (subject: string, body: object = {}, headers: Headers = {}): Promise<Json> =>
+  const sendRequest = async (subject: string, body: object = {}, headers: Headers = {}): Promise<Json> =>
     (await send(`$JS.API.${subject}`, JSON.stringify(body), headers)).json();
   return {
     connection,
-    ask,
+    sendRequest,
     put: async (target: string, value: string, headers: Headers = {}): Promise<Json> =>
       (await send(`$KV.${target}`, value, headers)).json(),
     create: (bucket: string, config: object = {}) =>
-      ask(`STREAM.CREATE.KV_${bucket}`, {
+      sendRequest(`STREAM.CREATE.KV_${bucket}`, {
         name: `KV_${bucket}`,
         subjects: [`$KV.${bucket}.>`],
         max_msgs_per_subject: 5,
@@ -38,7 +38,7 @@ function doorOf(connection: NatsConnection) {
         ...config,
       }),
     consume: (bucket: string, name: string, config: object) =>
-      ask(`CONSUMER.CREATE.KV_${bucket}.${name}`, { stream_name: `KV_${bucket}`, config }),
+      sendRequest(`CONSUMER.CREATE.KV_${bucket}.${name}`, { stream_name: `KV_${bucket}`, config }),
     last: async (bucket: string, key: string) =>
       (await send(`$JS.API.DIRECT.GET.KV_${bucket}.$KV.${bucket}.${key}`, '', {})).headers,
     /** The sequence or the status of each response to a direct get, and after a slash the number of pending messages. */
@@ -67,15 +67,15 @@ const ringraft = await startRingraft(t);
 const connection = await open(ringraft);
 const ours = doorOf(connection);
 const isRecent = Number(connection.info?.version.split('.')[1]) >= 15;
-const doors = { Ringraft: ours, ...(isRecent && { JetStream: doorOf(await open(await startJetStream(t))) }) };
+const apis = { Ringraft: ours, ...(isRecent && { JetStream: doorOf(await open(await startJetStream(t))) }) };
 
 const fieldsOf = (object: object): string => Object.keys(object).sort().join(' ');
 
-for (const [server, { connection, ask, put, create, consume, last, get }] of Object.entries(doors)) {
+for (const [server, { connection, sendRequest, put, create, consume, last, get }] of Object.entries(apis)) {
   t.test(`${server}: a stream has the fields that strict clients know`, async (t) => {
     t.equal(fieldsOf(await create('b')), 'config created did_create state ts type');
     for (const key of ['a.1', 'a.2', 'b.1', 'a.1', 'c', 'a.2']) await put(`b.${key}`, 'v');
-    const { cluster: _, ...info } = await ask('STREAM.INFO.KV_b');
+    const { cluster: _, ...info } = await sendRequest('STREAM.INFO.KV_b');
     t.equal(fieldsOf(info), 'config created limit offset state total ts type');
     const { compression, consumer_limits, metadata, duplicate_window } = info.config;
     const isOld = connection.info?.version.startsWith('2.9.');
@@ -83,19 +83,25 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
       [duplicate_window, compression, consumer_limits, metadata?.['_nats.req.level']],
       isOld ? [120e9, 'none', undefined, undefined] : [120e9, 'none', {}, '1'],
     );
-    t.equal(fieldsOf(await ask('STREAM.INFO.KV_missing')), 'error limit offset total type');
-    t.equal((await ask('STREAM.CREATE.KV_b', info.config)).error, undefined, 'its own configuration is no other');
+    t.equal(fieldsOf(await sendRequest('STREAM.INFO.KV_missing')), 'error limit offset total type');
+    t.equal(
+      (await sendRequest('STREAM.CREATE.KV_b', info.config)).error,
+      undefined,
+      'its own configuration is no other',
+    );
     t.has(await create('b', { storage: 'memory' }), { error: { code: 400, err_code: 10058 } });
-    t.has(await ask('STREAM.UPDATE.KV_b', { ...info.config, storage: 'memory' }), { error: { err_code: 10052 } });
+    t.has(await sendRequest('STREAM.UPDATE.KV_b', { ...info.config, storage: 'memory' }), {
+      error: { err_code: 10052 },
+    });
     t.has(await create('odd', { storage: 'tape' }), { error: { err_code: 10025 } });
-    const requiring = (level: string) => ask('STREAM.INFO.KV_b', {}, { 'Nats-Required-Api-Level': level });
+    const requiring = (level: string) => sendRequest('STREAM.INFO.KV_b', {}, { 'Nats-Required-Api-Level': level });
     t.strictSame([(await requiring('1')).error, (await requiring('99')).error.err_code], [undefined, 10185]);
   });
 
   t.test(`${server}: gets take wildcards, times and batches`, async (t) => {
     const time = (await last('b', 'c'))?.get('Nats-Time-Stamp');
     const sameTime = await get('b', { start_time: time });
-    t.equal((await ask('STREAM.MSG.GET.KV_b', { seq: Number(sameTime) })).message.time, time);
+    t.equal((await sendRequest('STREAM.MSG.GET.KV_b', { seq: Number(sameTime) })).message.time, time);
     for (const [query, expected] of [
       [{ last_by_subj: '$KV.b.*.1' }, '4'],
       [{ last_by_subj: '$KV.b.z.>' }, '(404)'],
@@ -145,9 +151,9 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     for (const [at, [config, pending]] of starts.entries())
       t.has(await consume('b', `user:${at}`, { ...config, inactive_threshold: 600e9 }), { num_pending: pending });
     t.has(await consume('b', 'odd', { opt_start_seq: 4 }), { error: { err_code: 10094 } });
-    await ask('CONSUMER.DELETE.KV_b.plain');
-    t.strictSame((await ask('CONSUMER.NAMES.KV_b')).consumers, names);
-    t.has(await ask('CONSUMER.INFO.KV_missing.plain'), { error: { err_code: 10059 } });
+    await sendRequest('CONSUMER.DELETE.KV_b.plain');
+    t.strictSame((await sendRequest('CONSUMER.NAMES.KV_b')).consumers, names);
+    t.has(await sendRequest('CONSUMER.INFO.KV_missing.plain'), { error: { err_code: 10059 } });
   });
 
   t.test(`${server}: a push consumer repeats a message until it is acknowledged`, async (t) => {
@@ -156,14 +162,14 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     const config = { deliver_subject: subject, filter_subject: '$KV.b.a.*', ack_policy: 'explicit' };
     await consume('b', 'acked', { ...config, ack_wait: 600e9, max_ack_pending: 1 });
     const seen: string[] = [];
-    for (const answer of ['-NAK', '+ACK', '+TERM', '']) {
+    for (const response of ['-NAK', '+ACK', '+TERM', '']) {
       const { reply } = (await messages.next()).value;
       seen.push(reply.split('.').slice(-5, -2).join(' '));
-      await connection.request(reply, answer, { timeout });
+      await connection.request(reply, response, { timeout });
     }
     t.strictSame(seen, ['1 1 1', '2 1 2', '1 2 3', '1 4 4'], 'the deliveries, the revision and the consumer sequence');
     await messages.next();
-    t.has(await ask('CONSUMER.INFO.KV_b.acked'), { num_ack_pending: 1, num_pending: 0 });
+    t.has(await sendRequest('CONSUMER.INFO.KV_b.acked'), { num_ack_pending: 1, num_pending: 0 });
   });
 
   t.test(`${server}: the headers of a write have their effect`, async (t) => {
@@ -251,7 +257,10 @@ t.test('the bucket default is sharded, has true counts, and cannot be created wi
   for (const key of ['one', 'two', 'two', 'gone']) await ours.put(`default.${key}`, 'value');
   await ours.put('default.gone', '', { 'KV-Operation': 'DEL' });
   const counts = { messages: 2, num_subjects: 2, bytes: 16 };
-  await until('the keys are counted', async () => (await ours.ask('STREAM.INFO.KV_default')).state.messages === 2);
+  await until(
+    'the keys are counted',
+    async () => (await ours.sendRequest('STREAM.INFO.KV_default')).state.messages === 2,
+  );
   t.has(await ours.create('default', { max_msgs_per_subject: 1 }), { state: counts });
   t.equal(await ours.get('default', { multi_last: ['>'] }), '(500)');
 });

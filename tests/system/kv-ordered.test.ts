@@ -81,7 +81,7 @@ async function program(kv: KV): Promise<Readonly<Record<string, unknown>>> {
 
 t.test('a program sees the same as with JetStream', async (t) => {
   const kv = await kvm.create('same', { history: 3, ordered: true, timeout });
-  const beganMs = Date.now();
+  const startedMs = Date.now();
   const seen = await program(kv);
   const { counts, ...expected } = await program(
     (await new NatsKvm(theirs).create('same', { history: 3, timeout })) as never,
@@ -97,7 +97,7 @@ t.test('a program sees the same as with JetStream', async (t) => {
   ].map((entry) => Number(entry?.created));
   t.equal(new Set(times).size, 1);
   t.ok(
-    (times[0] as number) >= beganMs - 2000 && (times[0] as number) <= Date.now(),
+    (times[0] as number) >= startedMs - 2000 && (times[0] as number) <= Date.now(),
     'entries have the time of their write',
   );
 });

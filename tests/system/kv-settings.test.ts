@@ -25,8 +25,8 @@ t.teardown(() => nats.close());
 // The client would refuse metadata and compression because of the version of nats-server, which only carries them here.
 Reflect.get(nats, 'features').update('2.11.0');
 const timeout = 60_000;
-const doors = { own: new Kvm(nats), jetstream: new theirs.Kvm(nats) };
-const kvm = doors.own;
+const apis = { own: new Kvm(nats), jetstream: new theirs.Kvm(nats) };
+const kvm = apis.own;
 
 const picked = (from: object, like: object): object =>
   Object.fromEntries(Object.keys(like).map((name) => [name, Reflect.get(from, name)]));
@@ -39,14 +39,14 @@ const cases = {
   markers: { ...plain, markerTTL: 90_000, compression: true },
 } as const;
 
-for (const [door, manager] of Object.entries(doors)) {
-  t.test(`a bucket from the ${door} door reports its settings through both`, async (t) => {
+for (const [api, manager] of Object.entries(apis)) {
+  t.test(`a bucket from the ${api} door reports its settings through both`, async (t) => {
     for (const [kind, settings] of Object.entries(cases)) {
-      const name = `${door}-${kind}`;
+      const name = `${api}-${kind}`;
       await manager.create(name, { ...settings, timeout });
       const expected = { storage: 'file', compression: false, max_bytes: -1, markerTTL: 0, ...settings };
       const own = await ((await kvm.open(name, { timeout })) as Bucket).status();
-      const other = await (await doors.jetstream.open(name)).status();
+      const other = await (await apis.jetstream.open(name)).status();
       t.same(picked(own, expected), expected, name);
       const { metadata: _, ...withoutMetadata } = expected;
       t.same(picked(other, withoutMetadata), withoutMetadata, name);
@@ -54,7 +54,7 @@ for (const [door, manager] of Object.entries(doors)) {
       t.same([own.placement, own.republish], [other.placement, other.republish]);
       const { config } = own.streamInfo;
       t.has({ compression: 'none', subject_delete_marker_ttl: 0, ...other.streamInfo.config }, config, name);
-      t.equal(own.ordered, door === 'jetstream' || kind === 'quota' || kind === 'markers');
+      t.equal(own.ordered, api === 'jetstream' || kind === 'quota' || kind === 'markers');
     }
   });
 }

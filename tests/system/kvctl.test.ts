@@ -223,7 +223,7 @@ t.test('bench reports what it measured, and what changed since', async (t) => {
 t.test('bench that is interrupted reports what it has done', async (t) => {
   const args = [
     kvctlPath,
-    ...cluster.target,
+    ...cluster.targetArgs,
     '-b',
     'other',
     'bench',
@@ -257,7 +257,7 @@ t.test('a scan ends quietly when its reader has seen enough, in every form', asy
   const records = Array.from({ length: 8000 }, (_, at) => `{"key":"city${at}","value":"${'x'.repeat(50)}"}\n`).join('');
   t.equal((await cluster.kvctl(['import', '-t', '60s'], { input: records })).code, 0);
   for (const output of ['table', 'json', 'raw']) {
-    const child = spawn(process.execPath, [kvctlPath, ...cluster.target, 'scan', '-o', output]);
+    const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'scan', '-o', output]);
     t.teardown(() => child.kill('SIGKILL'));
     let errors = '';
     child.stderr.on('data', (bytes: Buffer) => {

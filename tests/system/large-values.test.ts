@@ -6,13 +6,13 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectNats } from 'nats';
 import t from '#tap';
-import { payloadSetting } from '../../src/base/index.js';
+import { maxPayloadConfig } from '../../src/base/index.js';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { bytes, connect } from '../../src/client/sdk/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { collect } from '../support/kv-checks.js';
 import { digestOf, largeBuckets, largeValue, mebibyte } from '../support/large-values.js';
-import { follows, untilMirror } from '../support/mirror-status.js';
+import { isFollowing, untilMirror } from '../support/mirror-status.js';
 import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
@@ -22,7 +22,7 @@ const cluster = await readyCluster(t, {
   inProcess: true,
   shards: 2,
   timeoutMs,
-  natsConfig: `${payloadSetting}leafnodes { ${leafListen} }`,
+  natsConfig: `${maxPayloadConfig}leafnodes { ${leafListen} }`,
   settings: ({ leafAddress }) => ({
     jetstreamDefault: true,
     jetstreamManagesBuckets: true,
@@ -38,7 +38,8 @@ t.teardown(async () => {
   await nats.close();
 });
 const js = nats.jetstream({ timeout: timeoutMs });
-const ask = (subject: string, body: string | Buffer = '') => nats.request(subject, body, { timeout: timeoutMs });
+const sendRequest = (subject: string, body: string | Buffer = '') =>
+  nats.request(subject, body, { timeout: timeoutMs });
 const [first, second] = [largeValue(), largeValue()];
 const [one, two] = [digestOf(first), digestOf(second)];
 const names = ['sharded', 'ordered'];
@@ -51,13 +52,13 @@ async function contentOf(on: TestCluster, bucket: string): Promise<readonly stri
 
 for (const name of names) {
   t.test(`${name}: the NATS API`, async (t) => {
-    await ask(`kv.put.${name}.api`, first);
-    t.equal(digestOf((await ask(`kv.get.${name}.api`)).data), one);
-    await ask(`kv.put.${name}`, JSON.stringify({ key: 'api', valueB64: second.toString('base64') }));
+    await sendRequest(`kv.put.${name}.api`, first);
+    t.equal(digestOf((await sendRequest(`kv.get.${name}.api`)).data), one);
+    await sendRequest(`kv.put.${name}`, JSON.stringify({ key: 'api', valueB64: second.toString('base64') }));
     type Shown = { readonly valueB64: string };
     type Response = Shown & Record<'items' | 'events' | 'versions', Shown[]>;
     const json = async (operation: string, body: object) =>
-      (await ask(`kv.${operation}.${name}`, JSON.stringify(body))).json<Response>();
+      (await sendRequest(`kv.${operation}.${name}`, JSON.stringify(body))).json<Response>();
     const shown = [
       await json('get', { key: 'api' }),
       ...(await json('scan', { prefix: 'api' })).items,
@@ -68,13 +69,13 @@ for (const name of names) {
       shown.map(({ valueB64 }) => digestOf(Buffer.from(valueB64, 'base64'))),
       [two, two, two, two],
     );
-    const refused = await ask(`kv.put.${name}.api`, largeValue(mebibyte + 1));
+    const refused = await sendRequest(`kv.put.${name}.api`, largeValue(mebibyte + 1));
     t.same(refused.json<{ error: object }>().error, {
       code: 'TOO_LARGE',
       message: 'a value can have at most 1048576 bytes',
       happened: 'no',
     });
-    await ask(`kv.del.${name}.api`);
+    await sendRequest(`kv.del.${name}.api`);
   });
 
   t.test(`${name}: the TypeScript client`, async (t) => {
@@ -156,7 +157,7 @@ t.test('backups, exports and mirrors carry the values to another cluster', async
     nodes: 1,
     shards: 3,
     timeoutMs,
-    natsConfig: payloadSetting,
+    natsConfig: maxPayloadConfig,
     settings: { remotes: { source: { servers: [cluster.nats.url] } } },
   });
   const directory = join(cluster.directory, 'backups');
@@ -174,7 +175,7 @@ t.test('backups, exports and mirrors carry the values to another cluster', async
     t.equal((await target.kvctl(['import', '-b', `${name}-import`, '-'], { input })).code, 0);
     t.same(await contentOf(target, `${name}-import`), content, `${name} is imported`);
     await target.output('mirror', 'create', `${name}-mirror`, '--from', 'source', '--source', name);
-    await untilMirror(target, `${name}-mirror`, follows);
+    await untilMirror(target, `${name}-mirror`, isFollowing);
     t.same(await contentOf(target, `${name}-mirror`), content, `${name} is mirrored`);
   }
 });

@@ -15,7 +15,7 @@ t.teardown(() => bus.close());
 
 type Answer = { readonly payload: Buffer; readonly headers?: Readonly<Record<string, string>> };
 
-async function ask(subject: string, body = '', headers: Record<string, string> = {}): Promise<Answer> {
+async function sendRequest(subject: string, body = '', headers: Record<string, string> = {}): Promise<Answer> {
   const inbox = bus.newInbox();
   return new Promise<Answer>((resolve) => {
     bus.subscribe('client', inbox, resolve as never);
@@ -23,7 +23,7 @@ async function ask(subject: string, body = '', headers: Record<string, string> =
   });
 }
 const json = async (operation: string, fields: object) =>
-  JSON.parse((await ask(`kv.${operation}.default`, JSON.stringify(fields))).payload.toString());
+  JSON.parse((await sendRequest(`kv.${operation}.default`, JSON.stringify(fields))).payload.toString());
 
 t.test('leases work in JSON', async (t) => {
   const key = '{mail}/worker';
@@ -61,19 +61,19 @@ t.test('leases work in JSON', async (t) => {
 });
 
 t.test('leases work with the key in the subject', async (t) => {
-  const grant = await ask('kv.grant.default.{fax}.worker', '', { 'Kv-Ttl': '600000' });
+  const grant = await sendRequest('kv.grant.default.{fax}.worker', '', { 'Kv-Ttl': '600000' });
   const revision = grant.headers?.['Kv-Revision'] as string;
-  const put = await ask('kv.put.default.{fax}.address', '10.0.0.8', {
+  const put = await sendRequest('kv.put.default.{fax}.address', '10.0.0.8', {
     'Kv-Lease': '{fax}.worker',
     'Kv-Lease-Revision': revision,
   });
   t.ok(Number(put.headers?.['Kv-Revision']) > Number(revision));
-  const shown = await ask('kv.lease.default.{fax}.worker');
+  const shown = await sendRequest('kv.lease.default.{fax}.worker');
   t.same(JSON.parse(shown.payload.toString()), ['{fax}.address']);
   t.match(shown.headers, { 'Kv-Granted': '600000', 'Kv-Key-Count': '1', 'Kv-Revision': revision });
-  t.equal((await ask('kv.renew.default.{fax}.worker')).headers?.['Kv-Revision'], revision);
-  t.equal((await ask('kv.revoke.default.{fax}.worker')).headers?.['Kv-Found'], 'true');
-  t.equal((await ask('kv.renew.default.{fax}.worker')).headers?.['Nats-Service-Error-Code'], '410');
+  t.equal((await sendRequest('kv.renew.default.{fax}.worker')).headers?.['Kv-Revision'], revision);
+  t.equal((await sendRequest('kv.revoke.default.{fax}.worker')).headers?.['Kv-Found'], 'true');
+  t.equal((await sendRequest('kv.renew.default.{fax}.worker')).headers?.['Nats-Service-Error-Code'], '410');
 });
 
 t.test('leaderless buckets have no leases', async (t) => {

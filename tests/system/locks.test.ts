@@ -81,18 +81,18 @@ t.test('a holder that loses its lock is notified, and so is a waiter that gives 
 });
 
 t.test('a semaphore has a fixed number of permits, and an election one leader', async (t) => {
-  let [holders, most] = [0, 0];
+  let [holders, max] = [0, 0];
   await Promise.all(
     Array.from({ length: 9 }, async (_, at) => {
       const held = await bucketAt(at).semaphore('printers', 3);
-      most = Math.max(most, ++holders);
-      await until('three hold it at once', () => most >= 3);
+      max = Math.max(max, ++holders);
+      await until('three hold it at once', () => max >= 3);
       await sleep(60);
       holders--;
       await held.release();
     }),
   );
-  t.equal(most, 3);
+  t.equal(max, 3);
   const first = await bucketAt(0).elect('primary', 'one');
   t.equal(String(await bucketAt(1).leaderOf('primary')), 'one');
   const next = bucketAt(1).elect('primary', 'two');
@@ -145,7 +145,7 @@ t.test('kvctl runs a command while it holds a lock', async (t) => {
 
 t.test('kvctl ends the command when the lock is lost, and passes signals on', async (t) => {
   const begin = (name: string, script: string) => {
-    const child = spawn(process.execPath, [kvctlPath, ...cluster.target, 'lock', name, '--', 'sh', '-c', script]);
+    const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'lock', name, '--', 'sh', '-c', script]);
     const ended = new Promise<number | null>((resolve) => child.on('close', resolve));
     const begun = new Promise((resolve) => child.stdout.once('data', resolve));
     return { child, ended, begun };

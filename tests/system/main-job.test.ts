@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { allLed, TestCluster } from '../support/cluster.js';
+import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { until } from '../support/until.js';
 
@@ -100,7 +100,7 @@ t.test('SIGKILL of a node under load loses no acknowledged write', async (t) => 
   t.ok(victim, 'shard 1 has a leader');
   await cluster.signal(String(victim), 'SIGKILL');
   const before = journal.acknowledged.size;
-  await cluster.untilLed((answer) => answer.leaders.every((leader) => leader !== null && leader !== victim));
+  await cluster.untilLed((response) => response.leaders.every((leader) => leader !== null && leader !== victim));
   await untilWritten(journal, 500);
   journal.running = false;
   await done;
@@ -110,7 +110,7 @@ t.test('SIGKILL of a node under load loses no acknowledged write', async (t) => 
 
   cluster.startNode(String(victim));
   await client.manage({ op: 'settings', set: { leaders: 'spread' } });
-  await cluster.untilLed((answer) => allLed(answer) && answer.leaders.includes(victim as never));
+  await cluster.untilLed((response) => allShardsLed(response) && response.leaders.includes(victim as never));
   t.same(await missingKeys(client, journal.acknowledged), [], 'and all is there once it is back and leads again');
 });
 

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { follows, untilMirror } from '../support/mirror-status.js';
+import { isFollowing, untilMirror } from '../support/mirror-status.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -33,7 +33,7 @@ t.test('a mirror follows, survives its node, and is complete when promoted', asy
 
   const made = await oslo.kvctl(['mirror', 'create', 'orders', '--from', 'paris', '--source', 'default']);
   t.equal(made.code, 0, made.stderr);
-  await untilMirror(oslo, 'orders', follows);
+  await untilMirror(oslo, 'orders', isFollowing);
   t.same(await contentOf(target, 'orders'), await contentOf(source, 'default'));
 
   const refused = await target.put('orders', 'mine', '1').catch((error) => error);
@@ -55,9 +55,9 @@ t.test('a mirror follows, survives its node, and is complete when promoted', asy
   t.teardown(() => {
     isOver = true;
   });
-  const { node } = await untilMirror(oslo, 'orders', (mirror) => follows(mirror) && mirror.changes > keys);
+  const { node } = await untilMirror(oslo, 'orders', (mirror) => isFollowing(mirror) && mirror.changes > keys);
   await oslo.signal(node, 'SIGKILL');
-  await untilMirror(oslo, 'orders', (mirror) => follows(mirror) && mirror.node !== node);
+  await untilMirror(oslo, 'orders', (mirror) => isFollowing(mirror) && mirror.node !== node);
   const writtenBefore = written;
   await until('more is written', () => written > writtenBefore + 20);
   isOver = true;

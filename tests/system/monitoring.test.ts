@@ -7,16 +7,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import type { PollResult } from '../../src/tools/console/messages/cluster.js';
-import type { KeyChanges, KeyPage, TreePage } from '../../src/tools/console/messages/keys.js';
+import type { KeyPage, KeyRowChanges, TreePage } from '../../src/tools/console/messages/keys.js';
 import { startKvctlServer } from '../support/kvctl-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 const client = await cluster.client();
-const exporter = await startKvctlServer([...cluster.target, '-t', '60s', 'exporter', '--http', '0']);
+const exporter = await startKvctlServer([...cluster.targetArgs, '-t', '60s', 'exporter', '--http', '0']);
 t.teardown(exporter.stop);
-const ui = await startKvctlServer([...cluster.target, '-t', '60s', 'ui']);
+const ui = await startKvctlServer([...cluster.targetArgs, '-t', '60s', 'ui']);
 t.teardown(ui.stop);
 
 const scrape = async (): Promise<string> => (await fetch(exporter.url)).text();
@@ -40,11 +40,7 @@ const valuesOf = (text: string, name: string): readonly number[] =>
   Array.from(text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm')), ([, value]) => Number(value));
 
 /** Waits for the console's first matching server-sent event of this name, and returns its data. */
-async function untilEvent<T>(
-  path: string,
-  name: string,
-  isWanted: (data: T) => boolean | Promise<boolean>,
-): Promise<T> {
+async function untilEvent<T>(path: string, name: string, matches: (data: T) => boolean | Promise<boolean>): Promise<T> {
   const { body } = await fetch(`${ui.url}${path}`);
   let unread = '';
   for await (const text of body?.pipeThrough(new TextDecoderStream()) ?? []) {
@@ -52,7 +48,7 @@ async function untilEvent<T>(
     unread = events.pop() as string;
     for (const event of events) {
       const [, its, data = ''] = /^event: (.*)\ndata: (.*)$/.exec(event) ?? [];
-      if (its === name && (await isWanted(JSON.parse(data)))) return JSON.parse(data);
+      if (its === name && (await matches(JSON.parse(data)))) return JSON.parse(data);
     }
   }
   throw new Error(`${path} ended before the wanted event`);
@@ -111,7 +107,7 @@ t.test('the console writes, lists and watches keys', async (t) => {
     rows.map(({ name, preview }) => [name, preview]),
     [['user/anna', 'Anna']],
   );
-  const { changes } = await untilEvent<KeyChanges>('changes?bucket=default&prefix=new/', 'changes', async (told) => {
+  const { changes } = await untilEvent<KeyRowChanges>('changes?bucket=default&prefix=new/', 'changes', async (told) => {
     if (told.changes.length === 0) await client.put('default', 'new/key', 'live');
     return told.changes.length > 0;
   });

@@ -7,8 +7,8 @@ import t from '#tap';
 import { RingraftError, systemClock } from '../../src/base/index.js';
 import { orderedCallsOf } from '../../src/client/routing/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../src/protocol/transport/index.js';
-import { changeWords } from '../../src/protocol/wire/index.js';
-import { type MoveProgress, moveIn } from '../../src/tools/move-in/index.js';
+import { changeNames } from '../../src/protocol/wire/index.js';
+import { type MoveInProgress, moveIn } from '../../src/tools/move-in/index.js';
 import { FakeStream } from '../support/fake-stream.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { createKv, jetStreamConfig, startSource } from '../support/move-in.js';
@@ -22,7 +22,7 @@ const hourMs = 3_600_000;
 const withMarkers = { subject_delete_marker_ttl: hourMs * 1e6 };
 const deleted = { 'KV-Operation': 'DEL' };
 
-async function move(stream: JetStreamStream, onProgress: (progress: MoveProgress) => void = () => {}) {
+async function move(stream: JetStreamStream, onProgress: (progress: MoveInProgress) => void = () => {}) {
   const notes: string[] = [];
   const result = await moveIn({
     client,
@@ -33,9 +33,9 @@ async function move(stream: JetStreamStream, onProgress: (progress: MoveProgress
     timeoutMs: hangGuardMs,
     stallMs: hangGuardMs,
     switchOver: undefined,
-    stop: new AbortController().signal,
+    stopSignal: new AbortController().signal,
     onRetry() {},
-    note: (text) => notes.push(text),
+    warn: (text) => notes.push(text),
   });
   return { ...result, notes };
 }
@@ -45,18 +45,18 @@ async function versionsIn(name: string) {
 }
 
 const linesOf = async (name: string): Promise<readonly string[]> =>
-  (await versionsIn(name)).map(({ revision, key, kind }) => `${revision} ${key} ${changeWords[kind]}`);
+  (await versionsIn(name)).map(({ revision, key, kind }) => `${revision} ${key} ${changeNames[kind]}`);
 
 t.test('the next revision follows removed messages at the end of the source', async (t) => {
   const source = new FakeStream('compacted');
-  source.last = 1e13;
+  source.lastSequence = 1e13;
   t.match(await move(source), { outcome: 'equal', revision: 1e13, equal: 0 });
   source.put('kept', 'x');
   source.remove(source.put('gone', '', deleted));
   t.match(await move(source), { outcome: 'equal', revision: 1e13 + 2, equal: 1 });
   t.equal((await client.put('compacted', 'next', 'x')).revision, 1e13 + 3);
 
-  const beyond = Object.assign(new FakeStream('beyond'), { last: 2 ** 50 });
+  const beyond = Object.assign(new FakeStream('beyond'), { lastSequence: 2 ** 50 });
   await t.rejects(move(beyond), { code: 'BAD_REQUEST', message: /its revision is 1125899906842624.* below 2\^47/ });
 });
 
@@ -78,18 +78,18 @@ t.test('markers of expiries are copied during the comparison, and only other wri
   const source = new FakeStream('sessions', withMarkers);
   const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
   for (const key of keys) source.put(key, 'x', { 'Nats-TTL': '1h' });
-  const expireOne = ({ phase }: MoveProgress): void => {
+  const expireOne = ({ phase }: MoveInProgress): void => {
     if (phase === 'comparing') source.expire(keys.shift() as string);
   };
   t.match(await move(source, expireOne), { outcome: 'equal', revision: 7 });
   t.same((await linesOf('sessions')).slice(-2), ['6 f put', '7 a expire']);
 
-  const writeAndExpire = (progress: MoveProgress): void => {
-    if (progress.phase === 'comparing') source.put(`new${source.last}`, 'x');
+  const writeAndExpire = (progress: MoveInProgress): void => {
+    if (progress.phase === 'comparing') source.put(`new${source.lastSequence}`, 'x');
     expireOne(progress);
   };
   t.match(await move(source, writeAndExpire), { outcome: 'changing' });
-  t.match(await move(source), { outcome: 'equal', revision: source.last });
+  t.match(await move(source), { outcome: 'equal', revision: source.lastSequence });
 });
 
 t.test('a value that the source expires early, because its clock is ahead, is not missing', async (t) => {

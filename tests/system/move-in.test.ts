@@ -13,7 +13,7 @@ import { KeyChange } from '../../src/protocol/wire/index.js';
 import { moveIn as runMoveIn } from '../../src/tools/move-in/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { startRingraft } from '../support/jetstream-comparison/servers.js';
-import { Link } from '../support/link.js';
+import { SiteLink } from '../support/link.js';
 import {
   createKv,
   historyOf,
@@ -116,9 +116,9 @@ t.test('a move goes on after a kill, a lost connection and a lost leader, while 
   t.teardown(() => {
     isWriting = false;
   });
-  const link = await Link.open();
+  const link = await SiteLink.open();
   t.teardown(() => link.close());
-  link.leadTo(url);
+  link.forwardTo(url);
   const args = ['busy', '--from', link.url, '--follow'];
 
   const killed = startMoveIn(t, cluster, args);
@@ -131,7 +131,7 @@ t.test('a move goes on after a kill, a lost connection and a lost leader, while 
   // A request that is lost in the cut is repeated only after the timeout.
   const resumed = startMoveIn(t, cluster, args, '15s');
   await resumed.untilPrinted('press Ctrl-C');
-  link.cut();
+  link.partition();
   await resumed.untilPrinted('trying again');
   await writeSome();
   link.heal();
@@ -362,10 +362,10 @@ t.test('a copy is not equal if the source delivers fewer messages than it counts
     timeoutMs: hangGuardMs,
     stallMs: hangGuardMs,
     switchOver: undefined,
-    stop: new AbortController().signal,
+    stopSignal: new AbortController().signal,
     onProgress() {},
     onRetry() {},
-    note() {},
+    warn() {},
   });
   await t.rejects(moving, { code: 'CONFLICT', message: /KV_damaged counts 3 messages, but delivers 2/ });
 });

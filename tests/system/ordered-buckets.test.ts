@@ -129,9 +129,9 @@ t.test('announcements name the key and the revision of the bucket', async (t) =>
   await nats.flush();
   await bucket.put('a.b', 'x');
   await bucket.delete('a.b');
-  const heard = [];
-  for await (const message of announcements) heard.push([message.subject, message.json()]);
-  t.match(heard, [
+  const received = [];
+  for await (const message of announcements) received.push([message.subject, message.json()]);
+  t.match(received, [
     ['kv-changed.announced.a.b', { op: 'put', key: /^a\.b$/, revision: 1 }],
     ['kv-changed.announced.a.b', { op: 'del', key: /^a\.b$/, revision: 2 }],
   ]);

@@ -4,7 +4,7 @@
  */
 import t from '#tap';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
-import { allNew, TestCluster } from '../support/cluster.js';
+import { isAtNewestLevel, TestCluster } from '../support/cluster.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../support/process-fixture.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
@@ -14,7 +14,7 @@ t.test('one machine bootstraps three replicas, and another joins with two proces
   const cluster = await TestCluster.create({ nodes: 1, shards: 4, settings: { nodes, replication: 3 } });
   t.teardown(() => cluster.stop());
   cluster.startNode('n1', ['--processes', '3']);
-  await cluster.untilLed(allNew);
+  await cluster.untilLed(isAtNewestLevel);
   const client = await cluster.client(hangTimeoutMs);
   await Promise.all(keys.map((key) => client.put('default', key, key)));
   cluster.joinNode('n2', ['--host', 'b', '--processes', '2']);

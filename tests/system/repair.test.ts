@@ -10,13 +10,13 @@ import { readyCluster } from '../support/ready-cluster.js';
 import {
   areRebuilt,
   keepWriting,
-  load,
-  logOf,
+  loadKeys,
+  logDirectoryOf,
   replicaIds,
   settings,
   shards,
   untilStatus,
-  type Written,
+  type WrittenValues,
 } from '../support/repair-fixture.js';
 import { until } from '../support/until.js';
 
@@ -46,15 +46,15 @@ function damageTheMiddle(directory: string): string {
 t.test('a node with a bit flipped in the middle of its log is rebuilt while writes go on', async (t) => {
   const cluster = await readyCluster(t, { inProcess: ['n1', 'n2'], shards, settings });
   const client = await cluster.client();
-  const written: Written = new Map();
-  await load(client, written, 'before/', 1800);
+  const written: WrittenValues = new Map();
+  await loadKeys(client, written, 'before/', 1800);
   // A slow follower gets many entries in one batch, and a batch is never split over segments.
-  for (let round = 0; segmentsWithBatches(logOf(cluster, 'n3')).length <= minSegments; round++) {
-    await load(client, written, `before/${round}/`, 200);
+  for (let round = 0; segmentsWithBatches(logDirectoryOf(cluster, 'n3')).length <= minSegments; round++) {
+    await loadKeys(client, written, `before/${round}/`, 200);
   }
   const old = replicaIds(await client.nodeStatus('n3'));
   await cluster.signal('n3', 'SIGKILL');
-  const segment = damageTheMiddle(logOf(cluster, 'n3'));
+  const segment = damageTheMiddle(logDirectoryOf(cluster, 'n3'));
 
   const stopWriting = keepWriting(client, written, 'meanwhile/');
   cluster.startNode('n3');
@@ -64,7 +64,7 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   t.match(cluster.logOf('n3'), 'a replica is unusable and will be rebuilt from its leader');
   t.match(cluster.logOf('n3'), `${segment} is unreadable`, 'the log names the file');
   t.equal(status.counters.replicasRebuilt, shards + 1, 'that of the system shard as well');
-  const kept = readdirSync(logOf(cluster, 'n3'));
+  const kept = readdirSync(logDirectoryOf(cluster, 'n3'));
   t.ok(kept.includes(segment) || kept.includes(`${segment}.damaged`), 'the damaged file is kept for people');
   t.same(await missingKeys(client, written), [], 'nothing acknowledged is lost');
 
@@ -78,7 +78,7 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
     }
   }
   await cluster.signal('n1', 'SIGKILL');
-  await load(client, written, 'without n1/', 100);
+  await loadKeys(client, written, 'without n1/', 100);
   t.same(await missingKeys(client, written), [], 'n2 and the rebuilt n3 are a majority');
   cluster.startNode('n1');
 
@@ -88,6 +88,6 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   t.same(replicaIds(again), replicaIds(status), 'the next start finds the new replicas, undamaged');
   await untilStatus(cluster, client, 'n1', areRebuilt(new Set()));
   await cluster.signal('n2', 'SIGKILL');
-  await load(client, written, 'without n2/', 100);
+  await loadKeys(client, written, 'without n2/', 100);
   t.same(await missingKeys(client, written), [], 'n1 and n3, started once more, are a majority');
 });

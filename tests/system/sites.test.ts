@@ -8,8 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { Link } from '../support/link.js';
-import { follows, untilMirror } from '../support/mirror-status.js';
+import { SiteLink } from '../support/link.js';
+import { isFollowing, untilMirror } from '../support/mirror-status.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -28,7 +28,7 @@ async function contentOf(client: RingraftClient, bucket: string) {
 const kvctl = (on: TestCluster, ...args: string[]): Promise<string> => on.output(...args);
 
 t.test('two sites write the same buckets', async (t) => {
-  const [toParis, toOslo] = [await Link.open(), await Link.open()];
+  const [toParis, toOslo] = [await SiteLink.open(), await SiteLink.open()];
   t.teardown(() => {
     toParis.close();
     toOslo.close();
@@ -45,8 +45,8 @@ t.test('two sites write the same buckets', async (t) => {
     shards: 3,
     settings: { remotes: { paris: { servers: [toParis.url] } } },
   });
-  toParis.leadTo(paris.nats.url);
-  toOslo.leadTo(oslo.nats.url);
+  toParis.forwardTo(paris.nats.url);
+  toOslo.forwardTo(oslo.nats.url);
   const [here, there] = [await paris.client(), await oslo.client()];
   const sites = [here, there];
   // What the last comparison found in Oslo. Another scan might read a replica that is still behind.
@@ -91,8 +91,8 @@ t.test('two sites write the same buckets', async (t) => {
   await untilMirror(oslo, 'siblings', ({ otherBehindMs }) => (otherBehindMs ?? Number.POSITIVE_INFINITY) < 60_000);
 
   // Both sites write during a partition.
-  toParis.cut();
-  toOslo.cut();
+  toParis.partition();
+  toOslo.partition();
   await here.delete('siblings', 'paris/0');
   await there.put('siblings', 'paris/1', 'changed');
   // Each site comes back with a token from before the other's split.
@@ -144,7 +144,7 @@ t.test('two sites write the same buckets', async (t) => {
     );
   };
   await untilMoreIsWritten();
-  const { node } = await untilMirror(oslo, 'siblings', follows);
+  const { node } = await untilMirror(oslo, 'siblings', isFollowing);
   await oslo.signal(node, 'SIGKILL');
   await untilMoreIsWritten();
   isOver = true;

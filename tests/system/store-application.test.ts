@@ -92,16 +92,16 @@ t.test('an application runs a transaction over its buckets and key prefixes, and
   t.equal(await sell('till.7.cart', 'last'), 0, 'a repeated call gets the result, although it ends at its first key');
   t.same([await sales.count(), await carts.count({ prefix: 'till.' })], [2, 1]);
 
-  const ask = async (user: string, subject: string, body: object) =>
+  const sendRequest = async (user: string, subject: string, body: object) =>
     (await (await cluster.connectAs(user)).request(subject, JSON.stringify(body), { timeout: 60_000 })).json();
   const reading = (...buckets: string[]) => ({
     if: [{ bucket: 'stock', key: 'lamp', revision: 0 }],
     else: buckets.map((bucket) => ({ op: 'get', bucket, key: 'lamp.1' })),
   });
-  t.match(await ask('app-till', 'kv.txn.+.sales.stock', reading('sales')), { results: [{ value: '1' }] });
-  t.match(await ask('app-till', 'kv.txn.+.sales.stock', reading('users')), { error: { code: 'DENIED' } });
-  await t.rejects(ask('app-till', 'kv.txn.+.carts.stock', reading('carts')), { code: 'PERMISSIONS_VIOLATION' });
-  await t.rejects(ask('app-shop', 'kv.txn.+.stock.users', reading('users')), { code: 'PERMISSIONS_VIOLATION' });
+  t.match(await sendRequest('app-till', 'kv.txn.+.sales.stock', reading('sales')), { results: [{ value: '1' }] });
+  t.match(await sendRequest('app-till', 'kv.txn.+.sales.stock', reading('users')), { error: { code: 'DENIED' } });
+  await t.rejects(sendRequest('app-till', 'kv.txn.+.carts.stock', reading('carts')), { code: 'PERMISSIONS_VIOLATION' });
+  await t.rejects(sendRequest('app-shop', 'kv.txn.+.stock.users', reading('users')), { code: 'PERMISSIONS_VIOLATION' });
 });
 
 t.test('an application with a key prefix reaches only those keys', async (t) => {
@@ -321,10 +321,10 @@ t.test('an application receives the announcements of its bucket', async (t) => {
   await cluster.output('bucket', 'config', 'users', '--announce', 'on');
   const shop = await cluster.connectAs('app-shop');
   const announcements = shop.subscribe('kv-changed.users.>', { max: 1 });
-  const answer = await shop.request('kv.put.users.dora', '{}', { timeout: 60_000 });
-  const { value: heard } = await announcements[Symbol.asyncIterator]().next();
-  t.equal(heard.subject, 'kv-changed.users.dora');
-  t.match(heard.json(), { op: 'put', key: 'dora', revision: Number(answer.headers?.get('Kv-Revision')) });
+  const response = await shop.request('kv.put.users.dora', '{}', { timeout: 60_000 });
+  const { value: received } = await announcements[Symbol.asyncIterator]().next();
+  t.equal(received.subject, 'kv-changed.users.dora');
+  t.match(received.json(), { op: 'put', key: 'dora', revision: Number(response.headers?.get('Kv-Revision')) });
   await shop.close();
 });
 

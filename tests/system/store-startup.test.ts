@@ -302,12 +302,12 @@ for (const { role, store, name } of filtered) {
     await bucket.putMany(keysOf('4.done', '4.open').map((key) => [key, 'v']));
     const resumed = bucket.watch({ filter, since: watch.since });
     const missed = [`delete ${root}.1.open`, ...puts('4.open')];
-    const heard: string[] = [];
-    while (heard.length < missed.length) {
+    const received: string[] = [];
+    while (received.length < missed.length) {
       const { value: event } = await resumed.next();
-      if (event !== undefined && 'key' in event) heard.push(`${event.type} ${event.key}`);
+      if (event !== undefined && 'key' in event) received.push(`${event.type} ${event.key}`);
     }
-    t.same(heard.sort(), missed);
+    t.same(received.sort(), missed);
     await resumed.return();
     await t.rejects(bucket.watch({ prefix: `${root}.`, since: watch.since }).next(), { code: 'BAD_REQUEST' });
   });

@@ -89,8 +89,8 @@ t.test('a reset replaces all buckets in one change of the map', async (t) => {
   await shop.bucket('log').put('a', 'x');
   const before = await epoch();
   await cluster.reset();
-  const answer = await admin.admin.manage({ op: 'history', limit: 100 });
-  const changes = 'changes' in answer ? answer.changes.filter((change) => change.epoch > before) : [];
+  const response = await admin.admin.manage({ op: 'history', limit: 100 });
+  const changes = 'changes' in response ? response.changes.filter((change) => change.epoch > before) : [];
   t.same(
     changes.map(({ kind }) => kind).filter((kind) => kind === 'bucketCreated' || kind === 'bucketRemoved'),
     ['bucketCreated'],

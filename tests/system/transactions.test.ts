@@ -5,7 +5,7 @@
 import { connect as connectNats } from 'nats';
 import t from '#tap';
 import { connect } from '../../src/client/sdk/index.js';
-import { accounts, openAccounts, whileMoneyMoves } from '../support/moving-money.js';
+import { accounts, openAccounts, withTransfers } from '../support/moving-money.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
 type SnapshotPage = {
@@ -35,8 +35,8 @@ t.test('over the NATS API a transaction with a request id happens once', async (
   t.teardown(() => nats.close());
   const body = '{"then":[{"op":"incr","key":"orders"},{"op":"incr","key":"items","by":3}],"requestId":"order-17"}';
   for (const time of ['first', 'second']) {
-    const answer = await nats.request('kv.txn.default', body, { timeout: 60_000 });
-    t.match(answer.json(), { succeeded: true, results: [{ value: 1 }, { value: 3 }] }, `the ${time} time`);
+    const response = await nats.request('kv.txn.default', body, { timeout: 60_000 });
+    t.match(response.json(), { succeeded: true, results: [{ value: 1 }, { value: 3 }] }, `the ${time} time`);
   }
   t.equal(await cluster.output('get', 'items'), '3');
 });
@@ -61,7 +61,7 @@ t.test('a snapshot scan has the same total through every door while money moves'
     return values;
   };
   const totals: number[] = [];
-  const moved = await whileMoneyMoves(client, async () => {
+  const moved = await withTransfers(client, async () => {
     for (const reverse of [false, true, false]) {
       const values: unknown[] = [];
       for await (const { value } of store.bucket('bank').scan({ snapshot: true, reverse })) values.push(value);

@@ -83,11 +83,11 @@ t.test('no API lets a key take the value of another key', async (t) => {
   t.match(await cluster.kvctl(['put', '-b', 'users', 'eve', '{"email":"a@x"}']), { code: 4, stderr: /same email/ });
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
   const inbox = bus.newInbox();
-  const answer = await new Promise<{ readonly headers?: Readonly<Record<string, string>> }>((resolve) => {
+  const response = await new Promise<{ readonly headers?: Readonly<Record<string, string>> }>((resolve) => {
     bus.subscribe('client', inbox, resolve as never);
     bus.publish('client', 'kv.put.users.eve', Buffer.from('{"email":"a@x"}'), { replyTo: inbox, headers: {} });
   }).finally(() => bus.close());
-  t.match(answer.headers, { 'Nats-Service-Error-Code': '409' });
+  t.match(response.headers, { 'Nats-Service-Error-Code': '409' });
 });
 
 t.test('conditions, TTLs, old values and transactions behave as they do elsewhere', async (t) => {

@@ -11,7 +11,7 @@ import { mebibyte, settings, valueFileFixture } from '../support/value-file-fixt
 const keys = 80;
 const minFileBytes = 3 * mebibyte;
 const cluster = await readyCluster(t, { inProcess: true, shards: 3, settings });
-const { client, writeAll, wrongKeys, filesOf, bytesOf, isWhole } = await valueFileFixture(cluster, keys);
+const { client, writeAll, wrongKeys, filesOf, bytesOf, isIntact } = await valueFileFixture(cluster, keys);
 
 await t.test('every node keeps large values in files', async (t) => {
   await writeAll();
@@ -30,14 +30,14 @@ await t.test('a node whose files have flipped bits returns no wrong value, and i
   // The manager may have given its shards to other nodes meanwhile.
   await until('n2 leads a shard', () => client.transferLeader(1, 'n2', 3000).then(() => true));
   t.same(await wrongKeys(), []);
-  await until('n2 is repaired', async () => (await isWhole('n2')) && /damaged/.test(cluster.logOf('n2')));
+  await until('n2 is repaired', async () => (await isIntact('n2')) && /damaged/.test(cluster.logOf('n2')));
 });
 
 await t.test('a node that lacks its files rebuilds its state', async (t) => {
   await cluster.signal('n3', 'SIGTERM');
   for (const path of filesOf('n3')) rmSync(path);
   cluster.startNode('n3');
-  await until('n3 has its values again', async () => (await isWhole('n3')) && bytesOf('n3') > minFileBytes);
+  await until('n3 has its values again', async () => (await isIntact('n3')) && bytesOf('n3') > minFileBytes);
   t.match(cluster.logOf('n3'), /\.values is missing/);
   await cluster.signal('n1', 'SIGKILL');
   t.same(await wrongKeys(), []);

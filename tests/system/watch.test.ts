@@ -23,17 +23,17 @@ t.teardown(async () => {
 });
 
 /** The nodes that sent a heartbeat since the last check. */
-const heard = new Set<string>();
+const received = new Set<string>();
 spy.subscribe('client', '_INBOX.>', ({ payload }) => {
   const [, node] = /^\{"node":"(\w+)","waiting":\d+[,}]/.exec(payload.subarray(0, 100).toString()) ?? [];
-  if (node !== undefined) heard.add(node);
+  if (node !== undefined) received.add(node);
 });
 
 async function holders(): Promise<readonly string[]> {
-  heard.clear();
+  received.clear();
   await sleep(1100);
-  await until('a beat', () => heard.size > 0);
-  return [...heard];
+  await until('a beat', () => received.size > 0);
+  return [...received];
 }
 
 t.test('a watch delivers the current state, then each change of its keys', async (t) => {
@@ -88,13 +88,13 @@ t.test('a watch that is resumed after each undecodable value names each once, an
   // The first round is the listing, the second one a page of changes.
   for (const round of ['u/a', 'u/b']) {
     await bytes.putMany(Array.from({ length: 6 }, (_, at) => [`${round}${at}`, valueAt(at)] as const));
-    const [heard, reported] = [new Set<string>(), [] as unknown[]];
-    while (heard.size < 4 || reported.length < 2) {
+    const [received, reported] = [new Set<string>(), [] as unknown[]];
+    while (received.size < 4 || reported.length < 2) {
       const watch = bucket.watch({ prefix: 'u/', since });
       try {
         for await (const event of watch) {
-          if (event.type === 'put' && event.key.startsWith(round)) heard.add(event.key);
-          if (heard.size === 4 && reported.length >= 2) break;
+          if (event.type === 'put' && event.key.startsWith(round)) received.add(event.key);
+          if (received.size === 4 && reported.length >= 2) break;
         }
       } catch (error) {
         if (!isRingraftError(error, 'BAD_REQUEST') || reported.push(error.fields.key) > 2) throw error;
@@ -103,7 +103,7 @@ t.test('a watch that is resumed after each undecodable value names each once, an
     }
     t.same(reported.sort(), [`${round}1`, `${round}4`]);
     t.same(
-      [...heard].sort(),
+      [...received].sort(),
       [0, 2, 3, 5].map((at) => `${round}${at}`),
     );
   }
@@ -164,13 +164,13 @@ t.test('when the node with the request is killed, the next change arrives long b
     await bucket.put('pulse', `after ${round}`, { timeout: '30s' });
     const written = performance.now();
     await until('the change after a death', () => values.at(-1) === `after ${round}`);
-    const heardMs = performance.now();
+    const receivedMs = performance.now();
     await until('the change in the copy', () => replica.get('pulse')?.value === `after ${round}`);
     t.comment(
-      `${victim} of ${victims.join()}: written after ${Math.round(written - killed)} ms, heard ${Math.round(heardMs - written)} ms later`,
+      `${victim} of ${victims.join()}: written after ${Math.round(written - killed)} ms, heard ${Math.round(receivedMs - written)} ms later`,
     );
     t.equal(values.at(-1), `after ${round}`);
-    t.ok(heardMs - written < 15_000, 'the watcher did not wait for its request to time out');
+    t.ok(receivedMs - written < 15_000, 'the watcher did not wait for its request to time out');
     cluster.startNode(victim);
     // The other two nodes lead every shard already, and the next round kills one of them.
     await cluster.untilLogged(victim, '"serving"');
@@ -200,7 +200,7 @@ t.test('kvctl watch resumes where it was stopped, and misses nothing', async (t)
   const bucket = store.bucket('other', { codec: text });
   const file = join(cluster.directory, 'seen');
   const watch = async (isEnough: (output: string) => boolean, ...argv: string[]) => {
-    const target = [...cluster.target, '-b', 'other'];
+    const target = [...cluster.targetArgs, '-b', 'other'];
     const child = spawn(process.execPath, [kvctlPath, 'watch', 'job/', ...target, '--since-file', file, ...argv]);
     let output = '';
     let said = '';

@@ -12,7 +12,7 @@ import { parseSize } from '../../src/base/text/index.js';
 import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
 import { joinConfig, loadConfig } from '../../src/protocol/config/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
-import { nameOf } from '../../src/tools/cli/frame/command.js';
+import { commandNameOf } from '../../src/tools/cli/frame/command.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/index.js';
 
 const deployFile = (...path: readonly string[]): string => readFileSync(join('scripts', 'deploy', ...path), 'utf8');
@@ -91,9 +91,9 @@ test('the manifests have a valid configuration, whose nodes are the first pods, 
     nodes.map(({ id }): string => id),
     [0, 1, 2].map((at) => `${name}-${at}`),
   );
-  const ask = (pod: string) => parseDaemonFlags(flagsOfPod(pod), { KVD_NODE: pod, KVD_CONFIG: path });
-  for (const at of [0, 1, 2]) t.like(ask(`${name}-${at}`), { join: undefined });
-  for (const at of [3, 10]) t.like(ask(`${name}-${at}`), { join: { cluster } });
+  const sendRequest = (pod: string) => parseDaemonFlags(flagsOfPod(pod), { KVD_NODE: pod, KVD_CONFIG: path });
+  for (const at of [0, 1, 2]) t.like(sendRequest(`${name}-${at}`), { join: undefined });
+  for (const at of [3, 10]) t.like(sendRequest(`${name}-${at}`), { join: { cluster } });
   for (const { nats, jetstreamLeafServers } of [loadConfig(path), joinConfig(path, newcomer)]) {
     t.deepEqual(
       jetstreamLeafServers,
@@ -130,7 +130,7 @@ test('Kubernetes replaces no pod by itself, evicts one at a time, and gives each
 test('the readiness probe runs an existing command', async (t) => {
   const [, group = '', word = ''] = /kvctl (\w+) (\w+) "\$KVD_NODE"/.exec(manifests) ?? [];
   const commands = (await loadCommands(group)).flatMap((found) => ('commands' in found ? found.commands : []));
-  t.true(commands.map(nameOf).includes(word), `kvctl ${group} ${word}`);
+  t.true(commands.map(commandNameOf).includes(word), `kvctl ${group} ${word}`);
 });
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import test from '#ava';
-import { anchorsOf, brokenLink, brokenLinksIn, linksIn } from '../support/markdown-links.js';
+import { anchorsOf, brokenLinkReason, brokenLinksIn, linksIn } from '../support/markdown-links.js';
 
 const read = (path: string): string => readFileSync(join(process.cwd(), path), 'utf8');
 const pagesIn = (folder: string): readonly string[] =>
@@ -46,7 +46,7 @@ test('every page and heading of docs that a source names exists', (t) => {
     );
   t.true(named.length > 20);
   t.deepEqual(
-    named.filter(({ link }) => brokenLink('README.md', link) !== undefined),
+    named.filter(({ link }) => brokenLinkReason('README.md', link) !== undefined),
     [],
   );
 });
@@ -63,11 +63,11 @@ test('the README lists every page of the manual, and CONTRIBUTING every internal
 });
 
 test('the check finds a missing page and a missing heading', (t) => {
-  t.is(brokenLink('docs/guarantees.md', '#not_found'), undefined);
-  t.is(brokenLink('README.md', 'docs/guarantees.md#not_found'), undefined);
-  t.regex(brokenLink('docs/guarantees.md', '#nothing') ?? '', /docs\/guarantees.md has no heading #nothing/);
-  t.regex(brokenLink('docs/guarantees.md', 'nowhere.md') ?? '', /there is no docs\/nowhere.md/);
-  t.regex(brokenLink('README.md', '../README.md') ?? '', /there is no/);
+  t.is(brokenLinkReason('docs/guarantees.md', '#not_found'), undefined);
+  t.is(brokenLinkReason('README.md', 'docs/guarantees.md#not_found'), undefined);
+  t.regex(brokenLinkReason('docs/guarantees.md', '#nothing') ?? '', /docs\/guarantees.md has no heading #nothing/);
+  t.regex(brokenLinkReason('docs/guarantees.md', 'nowhere.md') ?? '', /there is no docs\/nowhere.md/);
+  t.regex(brokenLinkReason('README.md', '../README.md') ?? '', /there is no/);
 });
 
 test("anchors follow GitHub's rules, and code is not taken for a link", (t) => {

@@ -25,8 +25,8 @@ function brokenLink({ title, path }: { readonly title: string; readonly path: st
   if (!existsSync(join(process.cwd(), path))) return `${path} does not exist`;
   if (path.endsWith('.txt')) return title === `script ${path.split('/').at(-1)}` ? undefined : `${path}: ${title}`;
   const source = read(path).replaceAll(/\b(test|testDialling)\(\s*/g, 'test(');
-  const isThere = [`'${title}'`, `"${title}"`, `\`${title}\``].some((quoted) => source.includes(`test(${quoted}`));
-  return isThere ? undefined : `${path} has no test "${title}"`;
+  const isPresent = [`'${title}'`, `"${title}"`, `\`${title}\``].some((quoted) => source.includes(`test(${quoted}`));
+  return isPresent ? undefined : `${path} has no test "${title}"`;
 }
 
 test('every number from 1 to 41 has one row, in order', (t) => {

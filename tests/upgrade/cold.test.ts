@@ -7,10 +7,10 @@ import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
-import { startReleased, storeFeatures } from './features/index.js';
+import { startReleasedCluster, storeFeatures } from './features/index.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 import { untilTrimmed } from './replacement.js';
-import { differences, store } from './stored-data.js';
+import { storeData, storedDataDifferences } from './stored-data.js';
 
 const endings = [
   { engine: 'rocksdb', signal: 'SIGKILL' },
@@ -26,11 +26,11 @@ for (const release of releases) {
     t.test(`this build opens what release ${release.version} on ${engine} leaves after ${signal}`, async (t) => {
       t.setTimeout(hangGuardMs);
       const [released, present] = [await releasedBuild(release), await presentBuild()];
-      const cluster = await startReleased(t, released, { engine });
+      const cluster = await startReleasedCluster(t, released, { engine });
       const checkFeatures = await storeFeatures(t, cluster, released);
       const writer = await connectTo(cluster.nats.url, released);
       t.teardown(() => writer.close());
-      const stored = await store(writer);
+      const stored = await storeData(writer);
       await untilTrimmed(cluster, writer);
       await Promise.all(cluster.nodeIds.map((id) => cluster.signal(id, signal)));
 
@@ -41,7 +41,7 @@ for (const release of releases) {
       t.teardown(() => reader.close());
       await untilLevel(cluster, reader, present.level);
       t.strictSame(
-        await differences(reader, stored),
+        await storedDataDifferences(reader, stored),
         [],
         'keys, TTLs, request ids, buckets and settings are as before',
       );

@@ -14,10 +14,10 @@ import { type Build, importModule } from './releases.js';
 export const operationTimeoutMs = 120_000;
 
 /** The timeout after which a plain request is resent. */
-const answerTimeoutMs = 20_000;
-const pauseBeforeNextMs = 50;
+const responseTimeoutMs = 20_000;
+const retryPauseMs = 50;
 
-export type Door = {
+export type LoadDoor = {
   readonly name: string;
   /** Workers that write and read keys at the same time. */
   readonly writers: number;
@@ -45,7 +45,7 @@ export async function connectTo(url: string, build: Build): Promise<RingraftClie
   return connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
 }
 
-export async function clientDoor(url: string, build: Build): Promise<Door> {
+export async function clientDoor(url: string, build: Build): Promise<LoadDoor> {
   const client = await connectTo(url, build);
   return {
     name: `${build.name}-client`,
@@ -60,7 +60,7 @@ export async function clientDoor(url: string, build: Build): Promise<Door> {
 }
 
 /** Statuses that mean "retry" (docs/guarantees.md). */
-const passingStatuses = ['429', '503', '504'];
+const retryableStatuses = ['429', '503', '504'];
 
 /**
  * Plain requests on the keys of one bucket, as docs/api.md describes them. A request is resent, a write with the same
@@ -69,68 +69,75 @@ const passingStatuses = ['429', '503', '504'];
  */
 export class Requester {
   /** The number of retries, by reason. */
-  readonly again: Record<string, number> = {};
+  readonly retryCounts: Record<string, number> = {};
 
   constructor(
     private readonly connection: NatsConnection,
     private readonly bucket: string,
-    private readonly retries = true,
+    private readonly shouldRetry = true,
   ) {}
 
-  async ask(operation: string, key: string, body = '', requestId?: string): Promise<string> {
-    const given = headers();
-    given.set('Kv-Timeout', String(answerTimeoutMs - 1000));
-    if (requestId !== undefined) given.set('Kv-Request-Id', requestId);
+  async request(operation: string, key: string, body = '', requestId?: string): Promise<string> {
+    const requestHeaders = headers();
+    requestHeaders.set('Kv-Timeout', String(responseTimeoutMs - 1000));
+    if (requestId !== undefined) requestHeaders.set('Kv-Request-Id', requestId);
     const subject = `kv.${operation}.${this.bucket}.${key}`;
     const deadlineMs = performance.now() + operationTimeoutMs;
     for (;;) {
-      const { text, reason, mayPass } = await this.attempt(subject, body, given);
+      const { text, reason, isRetryable } = await this.attempt(subject, body, requestHeaders);
       if (reason === undefined) return text;
-      if (!this.retries || !mayPass || performance.now() > deadlineMs) throw new Error(reason);
+      if (!this.shouldRetry || !isRetryable || performance.now() > deadlineMs) throw new Error(reason);
       const name = reason.split(':', 1)[0] as string;
-      this.again[name] = (this.again[name] ?? 0) + 1;
-      await sleep(pauseBeforeNextMs);
+      this.retryCounts[name] = (this.retryCounts[name] ?? 0) + 1;
+      await sleep(retryPauseMs);
     }
   }
 
-  private async attempt(subject: string, body: string, given: MsgHdrs): Promise<Attempt> {
+  private async attempt(subject: string, body: string, requestHeaders: MsgHdrs): Promise<PlainRequestAttempt> {
     try {
-      const answer = await this.connection.request(subject, body, { timeout: answerTimeoutMs, headers: given });
-      const status = answer.headers?.get('Nats-Service-Error-Code') ?? '';
-      const reason = status === '' ? undefined : answer.headers?.get('Nats-Service-Error');
-      return { text: Buffer.from(answer.data).toString(), reason, mayPass: passingStatuses.includes(status) };
+      const response = await this.connection.request(subject, body, {
+        timeout: responseTimeoutMs,
+        headers: requestHeaders,
+      });
+      const status = response.headers?.get('Nats-Service-Error-Code') ?? '';
+      const reason = status === '' ? undefined : response.headers?.get('Nats-Service-Error');
+      return { text: Buffer.from(response.data).toString(), reason, isRetryable: retryableStatuses.includes(status) };
     } catch (error) {
       const { code } = error as { code?: string };
-      return { text: '', reason: code === 'TIMEOUT' ? 'no answer' : String(error), mayPass: code === 'TIMEOUT' };
+      return { text: '', reason: code === 'TIMEOUT' ? 'no answer' : String(error), isRetryable: code === 'TIMEOUT' };
     }
   }
 }
 
-type Attempt = { readonly text: string; readonly reason: string | undefined; readonly mayPass: boolean };
+type PlainRequestAttempt = {
+  readonly text: string;
+  readonly reason: string | undefined;
+  readonly isRetryable: boolean;
+};
 
 export async function requestDoor(
   url: string,
-  { retries = true } = {},
-): Promise<Door & { readonly requester: Requester }> {
+  { retries: shouldRetry = true } = {},
+): Promise<LoadDoor & { readonly requester: Requester }> {
   const connection = await connect({ servers: [url], name: 'plain requests' });
-  const requester = new Requester(connection, loadBucket, retries);
+  const requester = new Requester(connection, loadBucket, shouldRetry);
   return {
     name: 'requests',
     // More writers make it likely that a request is in flight during a hand-over.
-    writers: retries ? 1 : 4,
+    writers: shouldRetry ? 1 : 4,
     pauseMs: 100,
     requester,
-    put: async (key, value) => void (await requester.ask('put', key, value, randomUUID())),
-    get: (key) => requester.ask('get', key),
-    incr: async (key, requestId = randomUUID()) => Number(await requester.ask('incr', key, '', requestId)),
+    put: async (key, value) => void (await requester.request('put', key, value, randomUUID())),
+    get: (key) => requester.request('get', key),
+    incr: async (key, requestId = randomUUID()) => Number(await requester.request('incr', key, '', requestId)),
     close: () => connection.close(),
   };
 }
 
-export function programDoor(cluster: TestCluster, build: Build): Door {
+export function kvctlDoor(cluster: TestCluster, build: Build): LoadDoor {
   const run = async (...args: string[]): Promise<string> => {
-    const common = ['-t', `${operationTimeoutMs}ms`];
-    const { code, stdout, stderr } = await runKvctl(build, cluster, [...common, '-b', loadBucket, ...args]);
+    const commonArgs = ['-t', `${operationTimeoutMs}ms`];
+    const { code, stdout, stderr } = await runKvctl(build, cluster, [...commonArgs, '-b', loadBucket, ...args]);
     if (code !== 0) throw new Error(`exit code ${code}: ${stderr}`);
     return stdout.toString().trimEnd();
   };

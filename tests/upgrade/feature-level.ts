@@ -7,18 +7,18 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { levelOf } from '../../src/protocol/wire/index.js';
+import { featureLevelOf } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
-import { until, untilWell } from './replacement.js';
+import { until, untilHealthy } from './replacement.js';
 
-const levelNow = async (client: RingraftClient): Promise<number> => levelOf((await client.map()).map);
+const currentLevel = async (client: RingraftClient): Promise<number> => featureLevelOf((await client.map()).map);
 
-export const untilLevel = (cluster: TestCluster, client: RingraftClient, wanted: number): Promise<void> =>
-  until(`the feature level is ${wanted}`, cluster, async () => {
-    const level = await levelNow(client);
-    return level === wanted ? undefined : `it is ${level}`;
+export const untilLevel = (cluster: TestCluster, client: RingraftClient, expectedLevel: number): Promise<void> =>
+  until(`the feature level is ${expectedLevel}`, cluster, async () => {
+    const level = await currentLevel(client);
+    return level === expectedLevel ? undefined : `it is ${level}`;
   });
 
 async function kvctl(cluster: TestCluster, build: Build, ...args: string[]) {
@@ -29,7 +29,7 @@ async function kvctl(cluster: TestCluster, build: Build, ...args: string[]) {
 type Builds = { readonly released: Build; readonly present: Build };
 
 /** Takes an upgraded cluster on the newest level, and starts released nodes where they must not run. */
-export async function checkReleaseIsKeptOut(
+export async function checkReleaseIsRefused(
   t: Test,
   cluster: TestCluster,
   { released, present }: Builds,
@@ -39,16 +39,16 @@ export async function checkReleaseIsKeptOut(
   t.match(JSON.parse(readFileSync(join(directory, 'identity.json'), 'utf8')), { formatVersion: newestFeatureLevel });
   await cluster.signal('n3', 'SIGTERM');
   cluster.kvd = released.kvd;
-  const refused = cluster.startNode('n3');
-  t.not(await refused.exited, 0, 'a released kvd does not start on the directory');
-  t.match(refused.log.join(''), 'has data format');
+  const refusedNode = cluster.startNode('n3');
+  t.not(await refusedNode.exited, 0, 'a released kvd does not start on the directory');
+  t.match(refusedNode.log.join(''), 'has data format');
 
-  const joining = cluster.joinNode('n4');
+  const joiningNode = cluster.joinNode('n4');
   // It exits when it is refused, which is no crash.
-  void joining.exited;
+  void joiningNode.exited;
   await until('the released node is told why it is not taken in', cluster, async () => {
-    const said = joining.log.join('');
-    return said.includes(`needs feature level ${newestFeatureLevel}`) ? undefined : said;
+    const log = joiningNode.log.join('');
+    return log.includes(`needs feature level ${newestFeatureLevel}`) ? undefined : log;
   });
   const { map } = await client.map();
   t.notOk(
@@ -58,7 +58,7 @@ export async function checkReleaseIsKeptOut(
   await cluster.signal('n4', 'SIGKILL');
 
   renameSync(directory, `${directory} of before`);
-  const emptied = cluster.startNode('n3');
+  const emptiedNode = cluster.startNode('n3');
   if (released.name === '0.1') {
     // Release 0.1 knows no levels, and runs without replicas.
     await until('kvctl cluster status names the released node', cluster, async () => {
@@ -67,12 +67,12 @@ export async function checkReleaseIsKeptOut(
     });
     await cluster.signal('n3', 'SIGTERM');
   } else {
-    t.equal(await emptied.exited, 2, 'nor does it start on an empty directory');
-    t.match(emptied.log.join(''), `has feature level ${present.level}, this kvd speaks ${released.level}`);
+    t.equal(await emptiedNode.exited, 2, 'nor does it start on an empty directory');
+    t.match(emptiedNode.log.join(''), `has feature level ${present.level}, this kvd speaks ${released.level}`);
   }
   rmSync(directory, { recursive: true });
   renameSync(`${directory} of before`, directory);
   cluster.kvd = undefined;
   cluster.startNode('n3');
-  await untilWell(cluster, present);
+  await untilHealthy(cluster, present);
 }

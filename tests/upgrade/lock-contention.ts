@@ -7,10 +7,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
 import { json } from '../../src/index.js';
 import { loadBucket } from './doors.js';
-import type { Programs } from './features/feature.js';
+import type { BuildPrograms } from './features/feature.js';
 import { lockOptions } from './features/locks.js';
 
-const counters = ['guarded/a', 'guarded/b', 'guarded/c'];
+const counterKeys = ['guarded/a', 'guarded/b', 'guarded/c'];
 const holdMs = 300;
 /** Per client. It bounds the load however long the upgrade takes. */
 const maxTurns = 2000;
@@ -20,12 +20,12 @@ export class LockContention {
   /** How often the client of each build held the lock. */
   readonly turns: Record<string, number> = {};
   private holder: string | undefined;
-  private fencing = 0;
+  private lastFencing = 0;
   private count = 0;
   private isRunning = true;
   private readonly workers: readonly Promise<void>[];
 
-  constructor(clients: readonly Programs[]) {
+  constructor(clients: readonly BuildPrograms[]) {
     this.workers = clients.map((client) => this.compete(client));
   }
 
@@ -34,7 +34,7 @@ export class LockContention {
     await Promise.all(this.workers);
   }
 
-  private async compete(programs: Programs): Promise<void> {
+  private async compete(programs: BuildPrograms): Promise<void> {
     const { name } = programs.build;
     try {
       for (let turn = 1; this.isRunning && turn <= maxTurns; turn++) {
@@ -46,22 +46,23 @@ export class LockContention {
     }
   }
 
-  private async takeTurn({ build, store }: Programs): Promise<void> {
+  private async takeTurn({ build, store }: BuildPrograms): Promise<void> {
     const bucket = store.bucket(loadBucket, { codec: json<number>() });
-    const held = await bucket.lock('contended', lockOptions);
+    const heldLock = await bucket.lock('contended', lockOptions);
     try {
       if (this.holder !== undefined) throw new Error(`it got the lock while the ${this.holder} client held it`);
-      if (held.fencing <= this.fencing) throw new Error(`fencing number ${held.fencing} after ${this.fencing}`);
+      if (heldLock.fencing <= this.lastFencing)
+        throw new Error(`fencing number ${heldLock.fencing} after ${this.lastFencing}`);
       this.holder = build.name;
-      this.fencing = held.fencing;
-      const found = (await bucket.getMany(counters)).map((entry) => entry?.value ?? 0);
-      if (found.some((value) => value !== this.count)) throw new Error(`it read ${found} after ${this.count} turns`);
+      this.lastFencing = heldLock.fencing;
+      const values = (await bucket.getMany(counterKeys)).map((entry) => entry?.value ?? 0);
+      if (values.some((value) => value !== this.count)) throw new Error(`it read ${values} after ${this.count} turns`);
       await sleep(holdMs);
       this.count++;
-      await counters.reduce((transaction, key) => transaction.put(key, this.count), bucket.transaction()).run();
+      await counterKeys.reduce((transaction, key) => transaction.put(key, this.count), bucket.transaction()).run();
     } finally {
       this.holder = undefined;
-      await held.release();
+      await heldLock.release();
     }
   }
 }

@@ -24,7 +24,7 @@ for (const [tool, nodes] of [
     const before = (await client.map()).map.buckets;
     // Unless they are refused, all of these report `equal`: the first two without having copied anything.
     for (const args of [['prepared'], ['converted', '--source', 'other'], ['twin', '--source', 'used']]) {
-      const moving = promisify(execFile)(process.execPath, [tool.kvctl, ...cluster.target, 'move-in', ...args]);
+      const moving = promisify(execFile)(process.execPath, [tool.kvctl, ...cluster.targetArgs, 'move-in', ...args]);
       await t.rejects(moving, { code: 2, stderr: /it is served by Ringraft, not JetStream.* --from or --domain/ });
     }
     t.same((await client.map()).map.buckets, before);

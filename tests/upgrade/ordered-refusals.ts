@@ -6,27 +6,30 @@ import { connect } from 'nats';
 import type { Test } from 'tap';
 import type { TestCluster } from '../support/cluster.js';
 import { operationTimeoutMs, Requester } from './doors.js';
-import { connectPrograms, listOf, type Programs } from './features/feature.js';
+import { type BuildPrograms, connectPrograms, listOf } from './features/feature.js';
 import type { Build } from './releases.js';
 
 const name = 'ordered';
 
 /** Connects the programs of both builds for the whole upgrade, and returns the checks for its stages. */
-export async function orderedBucketChecks(t: Test, cluster: TestCluster, releasedCode: Build, presentCode: Build) {
-  const released = await connectPrograms(t, cluster, releasedCode);
-  const present = await connectPrograms(t, cluster, presentCode);
+export async function orderedBucketChecks(t: Test, cluster: TestCluster, releasedBuild: Build, presentBuild: Build) {
+  const released = await connectPrograms(t, cluster, releasedBuild);
+  const present = await connectPrograms(t, cluster, presentBuild);
   const bucketNames = async () => (await present.client.map()).map.buckets.map((bucket) => bucket.name);
   const create = () => present.store.admin.createBucket(name, { ordered: true, history: 5 });
-  const refuses = async (when: string, message: RegExp): Promise<void> => {
-    const before = await bucketNames();
+  const checkCreateRefused = async (when: string, message: RegExp): Promise<void> => {
+    const namesBefore = await bucketNames();
     await t.rejects(create(), { code: 'BAD_REQUEST', message }, `no ordered bucket is created ${when}`);
     await t.rejects(present.kvctl('bucket', 'create', name, '--ordered'), { message }, 'nor by kvctl');
-    t.strictSame(await bucketNames(), before, 'and no bucket of another kind takes its place');
+    t.strictSame(await bucketNames(), namesBefore, 'and no bucket of another kind takes its place');
   };
   return {
-    withReleasedManager: () => refuses('with a released manager', /createBucket takes no field "ordered"/),
+    withReleasedManager: () => checkCreateRefused('with a released manager', /createBucket takes no field "ordered"/),
     withOneReleasedNode: () =>
-      refuses('with one released node left', /ordered buckets require feature level 15, but the cluster is at 14/),
+      checkCreateRefused(
+        'with one released node left',
+        /ordered buckets require feature level 15, but the cluster is at 14/,
+      ),
     async afterUpgrade(): Promise<void> {
       await create();
       await present.store.admin.createIndex(name, 'number', '$');
@@ -42,10 +45,12 @@ export async function orderedBucketChecks(t: Test, cluster: TestCluster, release
   };
 }
 
-async function checkDirectClient(t: Test, released: Programs, present: Programs): Promise<void> {
+async function checkDirectClient(t: Test, released: BuildPrograms, present: BuildPrograms): Promise<void> {
   const { client } = released;
   const bucket = released.store.bucket(name);
-  const only = async <T>(outcomes: Promise<readonly ({ ok: true } | { ok: false; error: T })[]>): Promise<void> => {
+  const throwIfFailed = async <T>(
+    outcomes: Promise<readonly ({ ok: true } | { ok: false; error: T })[]>,
+  ): Promise<void> => {
     const [outcome] = await outcomes;
     if (outcome?.ok === false) throw outcome.error;
   };
@@ -55,7 +60,7 @@ async function checkDirectClient(t: Test, released: Programs, present: Programs)
     'get at level quorum': () => client.get(name, 'kept', { consistency: 'quorum' }),
     exists: () => client.exists(name, 'kept'),
     history: () => client.history(name, 'kept'),
-    getMany: () => only(client.getMany(name, ['kept'])),
+    getMany: () => throwIfFailed(client.getMany(name, ['kept'])),
     getTogether: () => client.getTogether(name, ['kept', 'new']),
     scan: () => listOf(client.scan(name)),
     'scan of a prefix': () => listOf(client.scan(name, { prefix: Buffer.from('k') })),
@@ -63,7 +68,7 @@ async function checkDirectClient(t: Test, released: Programs, present: Programs)
     find: () => listOf(client.find(name, { number: 7 })),
     findCount: () => client.findCount(name, { number: 7 }),
     put: () => client.put(name, 'new', '1'),
-    putMany: () => only(client.putMany(name, [['new', '1']])),
+    putMany: () => throwIfFailed(client.putMany(name, [['new', '1']])),
     delete: () => client.delete(name, 'kept'),
     getdel: () => client.getdel(name, 'kept'),
     incr: () => client.incr(name, 'kept'),
@@ -85,9 +90,9 @@ async function checkDirectClient(t: Test, released: Programs, present: Programs)
     await t.rejects(run(), { code: 'BAD_REQUEST', happened: 'no', message }, call);
   await t.rejects(released.kvctl('put', '-b', name, 'new', '1'), { message }, 'kvctl put');
 
-  const stored = await listOf(present.client.scan(name));
+  const storedItems = await listOf(present.client.scan(name));
   t.strictSame(
-    stored.map(({ key, value, revision }) => `${key} ${value} ${revision}`),
+    storedItems.map(({ key, value, revision }) => `${key} ${value} ${revision}`),
     ['kept 7 1'],
   );
   t.equal(await present.client.count('other'), 0, 'no part of a transaction is applied');
@@ -100,32 +105,32 @@ async function checkRequests(t: Test, cluster: TestCluster): Promise<void> {
   const nats = await connect({ servers: cluster.nats.url });
   t.teardown(() => nats.close());
   const requester = new Requester(nats, name);
-  await requester.ask('put', 'plain', 'one', 'first');
-  await requester.ask('put', 'plain', 'one', 'first');
-  t.equal(await requester.ask('get', 'plain'), 'one');
-  t.equal(await requester.ask('incr', 'kept', '', 'second'), '8');
-  const ask = async (operation: string, body: object) =>
+  await requester.request('put', 'plain', 'one', 'first');
+  await requester.request('put', 'plain', 'one', 'first');
+  t.equal(await requester.request('get', 'plain'), 'one');
+  t.equal(await requester.request('incr', 'kept', '', 'second'), '8');
+  const request = async (operation: string, body: object) =>
     (await nats.request(`kv.${operation}.${name}`, JSON.stringify(body), { timeout: operationTimeoutMs })).json();
-  t.match(await ask('put', { key: 'json', value: 'two' }), { revision: 5 }, 'the repeated put took one revision');
-  t.match(await ask('get', { key: 'json' }), { value: 'two', revision: 5 });
-  t.match(await ask('cas', { key: 'json', value: 'three', expectedRevision: 4 }), { error: { code: 'CONFLICT' } });
-  await requester.ask('del', 'next', '', 'third');
-  const { items } = (await ask('scan', {})) as { items: { key: string; value: string }[] };
+  t.match(await request('put', { key: 'json', value: 'two' }), { revision: 5 }, 'the repeated put took one revision');
+  t.match(await request('get', { key: 'json' }), { value: 'two', revision: 5 });
+  t.match(await request('cas', { key: 'json', value: 'three', expectedRevision: 4 }), { error: { code: 'CONFLICT' } });
+  await requester.request('del', 'next', '', 'third');
+  const { items } = (await request('scan', {})) as { items: { key: string; value: string }[] };
   t.strictSame(
     items.map(({ key, value }) => `${key} ${value}`),
     ['json two', 'kept 8', 'plain one'],
   );
 }
 
-async function checkWatch(t: Test, released: Programs, present: Programs): Promise<void> {
+async function checkWatch(t: Test, released: BuildPrograms, present: BuildPrograms): Promise<void> {
   const signal = AbortSignal.timeout(operationTimeoutMs);
-  const seen: string[] = [];
+  const events: string[] = [];
   for await (const event of released.store.bucket(name).watch({ prefix: 'json', signal })) {
-    seen.push(event.type === 'put' ? `put ${event.key} ${event.value} ${event.revision}` : event.type);
+    events.push(event.type === 'put' ? `put ${event.key} ${event.value} ${event.revision}` : event.type);
     if (event.type === 'delete') break;
     if (event.type !== 'caughtUp') continue;
     for (const value of ['a', 'b']) await present.client.put(name, 'json', value);
     await present.client.delete(name, 'json');
   }
-  t.strictSame(seen, ['put json two 5', 'caughtUp', 'put json a 7', 'put json b 8', 'delete']);
+  t.strictSame(events, ['put json two 5', 'caughtUp', 'put json a 7', 'put json b 8', 'delete']);
 }

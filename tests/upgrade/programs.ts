@@ -7,10 +7,10 @@ import type { RunResult, TestCluster } from '../support/cluster.js';
 import { type KvctlOptions, type KvctlProgram, kvctl } from '../support/kvctl.js';
 import { type Build, importModule } from './releases.js';
 
-const load = ({ root }: Build, path: string) => import(pathToFileURL(join(root, 'dist', path)).href);
+const importFrom = ({ root }: Build, path: string) => import(pathToFileURL(join(root, 'dist', path)).href);
 
 /** What a program gets from `import 'ringraft'`. Release 0.1 has no library. */
-export const libraryOf = (build: Build): Promise<typeof library> => load(build, 'lib/index.js');
+export const libraryOf = (build: Build): Promise<typeof library> => importFrom(build, 'lib/index.js');
 
 /** Wires kvctl as the build's `cli/main.ts` does, for a cluster that the arguments name. */
 async function programOf(build: Build): Promise<KvctlProgram> {
@@ -27,4 +27,4 @@ export const runKvctl = async (
   cluster: TestCluster,
   args: readonly string[],
   options: KvctlOptions = {},
-): Promise<RunResult> => kvctl([...cluster.target, ...args], options, await programOf(build));
+): Promise<RunResult> => kvctl([...cluster.targetArgs, ...args], options, await programOf(build));

@@ -5,10 +5,10 @@
 import t from '#tap';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 import { compareDeclarations } from './surface/declarations.js';
-import { describedNames, type EntryPoint, entryPointsOf, type Names } from './surface/described-names.js';
+import { describedNames, type EntryPoint, entryPointsOf, type SurfaceNames } from './surface/described-names.js';
 import { servedNames } from './surface/served-names.js';
 
-const missing = (released: Names, present: Names = []): Names =>
+const missing = (released: SurfaceNames, present: SurfaceNames = []): SurfaceNames =>
   [...new Set(released)].filter((name) => !present.includes(name));
 
 const present = await presentBuild();

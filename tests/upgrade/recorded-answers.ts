@@ -11,24 +11,24 @@ import { recordPrograms } from './recorded-programs.js';
 import { recordRequests } from './recorded-requests.js';
 import { Recording } from './recording.js';
 import type { Build } from './releases.js';
-import { order } from './stored-data.js';
+import { sendAdminCommand } from './stored-data.js';
 
 /** `build` has the programs, which use only the features of `level`. */
-export async function recordAnswers(cluster: TestCluster, build: Build, level = build.level): Promise<Recording> {
+export async function recordResponses(cluster: TestCluster, build: Build, level = build.level): Promise<Recording> {
   const recording = new Recording();
   const { url } = cluster.nats;
   const client = await connectTo(url, build);
   const connection = await connect({ servers: [url], name: 'recorded requests' });
   try {
-    const parts = {
+    const recorders = {
       requests: (bucket: string) => recordRequests(connection, recording, build, bucket),
       calls: (bucket: string) => recordCalls(client, recording, bucket),
       programs: (bucket: string) => recordPrograms(cluster, recording, build, bucket),
     };
-    for (const [bucket, ask] of Object.entries(parts)) {
-      await order(client, { op: 'createBucket', name: bucket });
-      await ask(bucket);
-      await order(client, { op: 'removeBucket', name: bucket });
+    for (const [bucket, record] of Object.entries(recorders)) {
+      await sendAdminCommand(client, { op: 'createBucket', name: bucket });
+      await record(bucket);
+      await sendAdminCommand(client, { op: 'removeBucket', name: bucket });
     }
     if (build.name !== '0.1') await recordFeatures({ cluster, client, connection, build, level }, recording);
   } finally {

@@ -2,13 +2,13 @@
 import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/core/index.js';
 import { refusalWithoutResend } from '../support/resent-writes.js';
 import { until } from '../support/until.js';
-import { maskKeyAnswer, maskState } from './comparison.js';
+import { maskKeyResponse, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 
 type Failure = { readonly code?: string; readonly happened?: string; readonly fields?: unknown };
 
 /** Rejects with the refusal of a write that was sent only once. */
-async function refused(write: () => Promise<unknown>): Promise<void> {
+async function throwRefusal(write: () => Promise<unknown>): Promise<void> {
   const failure = await refusalWithoutResend(() =>
     write().then(
       () => undefined,
@@ -19,27 +19,31 @@ async function refused(write: () => Promise<unknown>): Promise<void> {
 }
 
 export async function recordCalls(client: RingraftClient, recording: Recording, bucket: string): Promise<void> {
-  let at = 0;
-  const call = async <T>(what: string, work: () => Promise<T>, mask = maskKeyAnswer): Promise<T | undefined> => {
-    const question = `client ${++at} ${what}`;
+  let callCount = 0;
+  const call = async <T>(
+    description: string,
+    work: () => Promise<T>,
+    mask = maskKeyResponse,
+  ): Promise<T | undefined> => {
+    const label = `client ${++callCount} ${description}`;
     try {
       const result = await work();
-      recording.add(question, mask(result));
+      recording.add(label, mask(result));
       return result;
     } catch (error) {
       const { code, happened, fields } = error as Failure;
-      recording.add(question, maskKeyAnswer({ code, happened, fields }));
+      recording.add(label, maskKeyResponse({ code, happened, fields }));
       return undefined;
     }
   };
-  const scanned = async (options: ScanOptions) => {
+  const scanAll = async (options: ScanOptions) => {
     const items: unknown[] = [];
     for await (const item of client.scan(bucket, options)) items.push(item);
     return items;
   };
   const bytes = Buffer.from([0, 255, 10]);
-  const written = await call('put', () => client.put(bucket, 'k', 'one'));
-  const revision = written?.revision ?? 0;
+  const putResult = await call('put', () => client.put(bucket, 'k', 'one'));
+  const revision = putResult?.revision ?? 0;
   await call('put if absent', () => client.put(bucket, 'k', 'two', { ifAbsent: true }));
   await call('put if revision', () => client.put(bucket, 'k', 'two', { ifRevision: revision }));
   await call('put if an old revision', () => client.put(bucket, 'k', 'three', { ifRevision: revision }));
@@ -48,20 +52,20 @@ export async function recordCalls(client: RingraftClient, recording: Recording, 
     await call(`get ${consistency}`, () => client.get(bucket, 'k', { consistency }));
   }
   // A replica may rightly lag for a moment.
-  const current = await until('a replica has the last value', async () => {
-    const found = await client.get(bucket, 'k', { consistency: 'one' });
-    return found?.value.toString() === 'three' && found;
+  const currentEntry = await until('a replica has the last value', async () => {
+    const entry = await client.get(bucket, 'k', { consistency: 'one' });
+    return entry?.value.toString() === 'three' && entry;
   });
-  await call('get one', async () => current);
+  await call('get one', async () => currentEntry);
   await call('get a missing key', () => client.get(bucket, 'nothing'));
   await call('get from no bucket', () => client.get('nowhere', 'k'));
   await call('lookUp', () => client.lookUp(bucket, 'nothing'));
   await call('exists', () => client.exists(bucket, 'k'));
   await call('put bytes', () => client.put(bucket, bytes, bytes, { ttlMs: 3_600_000 }));
   await call('get bytes', () => client.get(bucket, bytes));
-  await call('put too much', () => refused(() => client.put(bucket, 'large', Buffer.alloc(524_289))));
+  await call('put too much', () => throwRefusal(() => client.put(bucket, 'large', Buffer.alloc(524_289))));
   await call('incr', () => client.incr(bucket, 'visits', 41));
-  await call('incr text', () => refused(() => client.incr(bucket, 'k')));
+  await call('incr text', () => throwRefusal(() => client.incr(bucket, 'k')));
   await call('append', () => client.append(bucket, 'log', 'one,'));
   await call('touch', () => client.touch(bucket, 'log', 60_000));
   await call('putMany', () =>
@@ -71,8 +75,8 @@ export async function recordCalls(client: RingraftClient, recording: Recording, 
     ),
   );
   await call('getMany', () => client.getMany(bucket, ['a', 'nothing', 'c']));
-  await call('scan', () => scanned({ prefix: Buffer.from('a') }));
-  await call('scan backwards', () => scanned({ reverse: true, limit: 2, keysOnly: true }));
+  await call('scan', () => scanAll({ prefix: Buffer.from('a') }));
+  await call('scan backwards', () => scanAll({ reverse: true, limit: 2, keysOnly: true }));
   await call('count', () => client.count(bucket));
   const operations: readonly BatchOperation[] = [
     { op: 'get', key: 'a' },

@@ -3,14 +3,14 @@ import type { NatsConnection } from 'nats';
 import { supports } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { headingOf, jsonIn, maskKeyAnswer, maskState } from './comparison.js';
+import { headingOf, jsonIn, maskKeyResponse, maskState } from './comparison.js';
 import { runKvctl } from './programs.js';
-import { Requests } from './recorded-requests.js';
+import { RequestRecorder } from './recorded-requests.js';
 import type { Recording } from './recording.js';
 import type { Build } from './releases.js';
-import { order } from './stored-data.js';
+import { sendAdminCommand } from './stored-data.js';
 
-type Parts = {
+type FeatureRecordingDeps = {
   readonly cluster: TestCluster;
   readonly client: RingraftClient;
   readonly connection: NatsConnection;
@@ -80,7 +80,7 @@ const laterKeyCommands = [
 ];
 
 async function recordCommands(
-  { cluster, build }: Parts,
+  { cluster, build }: FeatureRecordingDeps,
   recording: Recording,
   commands: readonly string[],
 ): Promise<void> {
@@ -88,15 +88,17 @@ async function recordCommands(
     const { code, stdout, stderr } = await runKvctl(build, cluster, [...command.split(' '), '-t', '60s', '-o', 'json']);
     const printed = stdout.toString();
     const answer = jsonIn(printed) ?? headingOf(printed);
-    const isState = stateCommands.includes(command) || command.startsWith('bucket');
+    const isStateCommand = stateCommands.includes(command) || command.startsWith('bucket');
     recording.add(
       `kvctl of features ${at} ${command}`,
-      isState ? { code, answer: maskState(answer) } : maskKeyAnswer({ code, answer, said: code === 0 ? '' : stderr }),
+      isStateCommand
+        ? { code, answer: maskState(answer) }
+        : maskKeyResponse({ code, answer, said: code === 0 ? '' : stderr }),
     );
   }
 }
 
-async function recordRequests(requests: Requests): Promise<void> {
+async function recordRequests(requests: RequestRecorder): Promise<void> {
   await requests.raw('history', 'bert');
   await requests.json('history', { key: 'bert' });
   await requests.json('put', { key: 'carl', value: '{"email":"a"}' });
@@ -130,10 +132,10 @@ async function recordRequests(requests: Requests): Promise<void> {
 }
 
 /** Release 0.3 added these. */
-async function recordLaterFeatures(parts: Parts, recording: Recording): Promise<void> {
-  await order(parts.client, { op: 'createBucket', name: 'Ordered', ordered: true, history: 3 });
-  await recordCommands(parts, recording, laterKeyCommands);
-  const requests = new Requests(parts.connection, recording, parts.build, 'Ordered');
+async function recordLaterFeatures(deps: FeatureRecordingDeps, recording: Recording): Promise<void> {
+  await sendAdminCommand(deps.client, { op: 'createBucket', name: 'Ordered', ordered: true, history: 3 });
+  await recordCommands(deps, recording, laterKeyCommands);
+  const requests = new RequestRecorder(deps.connection, recording, deps.build, 'Ordered');
   await requests.json('put', { key: 'order.1.open', value: 'd', keepTtl: true });
   await requests.json('scan', { filter: 'order.>', snapshot: true });
   await requests.json('scan', { filter: 'order/*' });
@@ -141,13 +143,13 @@ async function recordLaterFeatures(parts: Parts, recording: Recording): Promise<
   await requests.json('watch', { since: '1' });
   await requests.json('watch', { since: '99' });
   await requests.json('edit', { key: 'shapes', changes: [{ op: 'remove', members: ['round'] }] }, 'members');
-  await order(parts.client, { op: 'removeBucket', name: 'Ordered' });
+  await sendAdminCommand(deps.client, { op: 'removeBucket', name: 'Ordered' });
 }
 
-export async function recordFeatures(parts: Parts, recording: Recording): Promise<void> {
-  for (const bucket of buckets) await order(parts.client, { op: 'createBucket', ...bucket });
-  await recordCommands(parts, recording, [...keyCommands, ...stateCommands]);
-  await recordRequests(new Requests(parts.connection, recording, parts.build, 'records'));
-  if (supports(parts.level, 'orderedBuckets')) await recordLaterFeatures(parts, recording);
-  for (const { name } of buckets) await order(parts.client, { op: 'removeBucket', name });
+export async function recordFeatures(deps: FeatureRecordingDeps, recording: Recording): Promise<void> {
+  for (const bucket of buckets) await sendAdminCommand(deps.client, { op: 'createBucket', ...bucket });
+  await recordCommands(deps, recording, [...keyCommands, ...stateCommands]);
+  await recordRequests(new RequestRecorder(deps.connection, recording, deps.build, 'records'));
+  if (supports(deps.level, 'orderedBuckets')) await recordLaterFeatures(deps, recording);
+  for (const { name } of buckets) await sendAdminCommand(deps.client, { op: 'removeBucket', name });
 }

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
-import { headingOf, jsonIn, maskKeyAnswer, maskState } from './comparison.js';
+import { headingOf, jsonIn, maskKeyResponse, maskState } from './comparison.js';
 import { runKvctl } from './programs.js';
 import type { Recording } from './recording.js';
 import type { Build } from './releases.js';
@@ -68,10 +68,10 @@ const stateCommands = [
 ];
 
 /** These fail during an election, and while a node is silent or its disk is slow. */
-const needingSteadiness = new Set(['cluster status', 'cluster set maxMoves=3', 'shard info 3', 'status']);
+const steadyStateCommands = new Set(['cluster status', 'cluster set maxMoves=3', 'shard info 3', 'status']);
 
 /** The concurrency of the cluster commands, which do not depend on each other. */
-const programsAtOnce = 4;
+const commandConcurrency = 4;
 
 export async function recordPrograms(
   cluster: TestCluster,
@@ -83,39 +83,39 @@ export async function recordPrograms(
     const { code, stdout, stderr } = await runKvctl(build, cluster, ['-b', bucket, '-t', '30s', ...args]);
     return { code, printed: stdout.toString(), said: stderr };
   };
-  let at = 0;
+  let commandCount = 0;
   for (const command of keyCommands) {
     const { code, printed, said } = await run(...command.split(' '), '-o', 'json');
     const answer = jsonIn(printed) ?? printed;
-    recording.add(`kvctl ${++at} ${command}`, maskKeyAnswer({ code, answer, said }));
+    recording.add(`kvctl ${++commandCount} ${command}`, maskKeyResponse({ code, answer, said }));
   }
   for (const command of ['get greeting', 'mget greeting visits', 'scan', 'count']) {
     const { code, printed } = await run(...command.split(' '));
     recording.add(`kvctl ${command}, as text`, { code, heading: headingOf(printed) });
   }
-  const runWhenSteady = (command: string, ...more: string[]) =>
+  const runWhenSteady = (command: string, ...extraArgs: string[]) =>
     until(`kvctl ${command} meets a steady cluster`, async () => {
-      const result = await run(...command.split(' '), ...more);
+      const result = await run(...command.split(' '), ...extraArgs);
       // `node ls` has other columns if the manager takes more than a second.
-      const isUnsteady = needingSteadiness.has(command)
+      const isUnsteady = steadyStateCommands.has(command)
         ? result.code !== 0 || /\b(Degraded|Down):/.test(result.printed)
         : /nodes up\n|"silent"/.test(result.printed);
       if (isUnsteady) throw new Error(result.printed + result.said);
       return result;
     });
-  const left = [...stateCommands];
-  const askForState = async (): Promise<void> => {
-    for (let command = left.shift(); command !== undefined; command = left.shift()) {
+  const remainingCommands = [...stateCommands];
+  const recordStateCommands = async (): Promise<void> => {
+    for (let command = remainingCommands.shift(); command !== undefined; command = remainingCommands.shift()) {
       const { code, printed } = await runWhenSteady(command, '-o', 'json');
       const answer = jsonIn(printed) ?? headingOf(printed);
       recording.add(`kvctl ${command}`, { code, answer: maskState(answer) });
       // A refused command is not run again for its text output.
       if (code !== 0) continue;
-      const asText = await runWhenSteady(command);
-      recording.add(`kvctl ${command}, as text`, { code: asText.code, heading: headingOf(asText.printed) });
+      const textResult = await runWhenSteady(command);
+      recording.add(`kvctl ${command}, as text`, { code: textResult.code, heading: headingOf(textResult.printed) });
     }
   };
-  await Promise.all(Array.from({ length: programsAtOnce }, askForState));
+  await Promise.all(Array.from({ length: commandConcurrency }, recordStateCommands));
   const path = join(cluster.directory, 'import.ndjson');
   writeFileSync(path, '{"key":"imported","value":"one"}\n');
   recording.add('kvctl import', (await run('import', path)).code);

@@ -3,11 +3,11 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { headers, type Msg, type MsgHdrs, type NatsConnection } from 'nats';
 import type * as proto from '../../src/protocol/proto/index.js';
-import { maskKeyAnswer, maskState } from './comparison.js';
+import { maskKeyResponse, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 import { type Build, importModule } from './releases.js';
 
-type Given = { readonly body?: string | Uint8Array; readonly headers?: Readonly<Record<string, string>> };
+type RequestContent = { readonly body?: string | Uint8Array; readonly headers?: Readonly<Record<string, string>> };
 
 const timeoutMs = 30_000;
 const maxAttempts = 300;
@@ -15,27 +15,27 @@ const retryMs = 100;
 const json = 'application/json';
 const protobuf = 'application/protobuf';
 
-function headersOf(found: MsgHdrs | undefined): Record<string, string> {
-  const names = found?.keys() ?? [];
-  return Object.fromEntries(names.map((name) => [name, found?.get(name) ?? '']));
+function headersOf(receivedHeaders: MsgHdrs | undefined): Record<string, string> {
+  const names = receivedHeaders?.keys() ?? [];
+  return Object.fromEntries(names.map((name) => [name, receivedHeaders?.get(name) ?? '']));
 }
 
 /** Whether a response shows only a stall or a change of leader. Such a request has changed nothing, and can be repeated. */
-function isTransient(subject: string, { body, headers: given = {} }: Given, response: Msg): boolean {
+function isTransient(subject: string, { body, headers: requestHeaders = {} }: RequestContent, response: Msg): boolean {
   const [status, text] = [response.headers?.get('Nats-Service-Error-Code') ?? '', response.string()];
   if (subject.endsWith('.manager')) return /"code":"(BUSY|NOT_LEADER|NO_LEADER)"/.test(text);
   // The node has resent a write that was slow, so the refusal covers only the last attempt.
   if (status === '400' || status === '413') return text.includes('"happened":"unknown"');
-  if (given['Kv-Available'] === 'true') return response.headers?.get('Kv-Consistency') === 'quorum';
+  if (requestHeaders['Kv-Available'] === 'true') return response.headers?.get('Kv-Consistency') === 'quorum';
   const isAtLevelOne =
-    given['Kv-Consistency'] === 'one' || (typeof body === 'string' && body.includes('"consistency":"one"'));
+    requestHeaders['Kv-Consistency'] === 'one' || (typeof body === 'string' && body.includes('"consistency":"one"'));
   // These read keys that were just written, which a replica may rightly lack for a moment.
   if (isAtLevelOne && subject.startsWith('kv.get.')) return status === '404';
   return isAtLevelOne && subject.startsWith('kv.scan.') && text.match(/(?<="key":")s\/\d/g)?.join() !== 's/3,s/2';
 }
 
-export class Requests {
-  private asked = 0;
+export class RequestRecorder {
+  private requestCount = 0;
 
   constructor(
     private readonly connection: NatsConnection,
@@ -44,96 +44,106 @@ export class Requests {
     private readonly bucket: string,
   ) {}
 
-  private async ask(subject: string, { body = '', headers: given = {} }: Given): Promise<Msg> {
-    const all = headers();
-    for (const [name, value] of Object.entries(given)) all.set(name, value);
+  private async send(subject: string, { body = '', headers: requestHeaders = {} }: RequestContent): Promise<Msg> {
+    const natsHeaders = headers();
+    for (const [name, value] of Object.entries(requestHeaders)) natsHeaders.set(name, value);
     for (let attempts = 1; ; attempts++) {
-      const response = await this.connection.request(subject, body, { timeout: timeoutMs, headers: all });
-      if (attempts === maxAttempts || !isTransient(subject, { body, headers: given }, response)) return response;
+      const response = await this.connection.request(subject, body, { timeout: timeoutMs, headers: natsHeaders });
+      if (attempts === maxAttempts || !isTransient(subject, { body, headers: requestHeaders }, response))
+        return response;
       await sleep(retryMs);
     }
   }
 
-  private note(question: string, answer: unknown): void {
-    this.recording.add(`request ${++this.asked} in ${this.bucket}: ${question}`, answer);
+  private record(label: string, response: unknown): void {
+    this.recording.add(`request ${++this.requestCount} in ${this.bucket}: ${label}`, response);
   }
 
   /** Key in the subject, raw bytes. Returns the revision of the response. */
-  async raw(operation: string, key: string, given: Given = {}): Promise<string> {
+  async raw(operation: string, key: string, content: RequestContent = {}): Promise<string> {
     const subject = `kv.${operation}.${this.bucket}${key === '' ? '' : `.${key}`}`;
-    const { data, headers: found } = await this.ask(subject, given);
-    const answered = headersOf(found);
+    const { data, headers: receivedHeaders } = await this.send(subject, content);
+    const responseHeaders = headersOf(receivedHeaders);
     const text = Buffer.from(data).toString();
-    const isJson = answered['Content-Type'] === json || text.startsWith('[{');
+    const isJson = responseHeaders['Content-Type'] === json || text.startsWith('[{');
     const body = isJson ? JSON.parse(text) : operation === 'ttl' && Number(text) > 0 ? 'a number' : text;
-    this.note(`${subject} ${Object.keys(given.headers ?? {}).join(' ')}`, maskKeyAnswer({ headers: answered, body }));
-    return answered['Kv-Revision'] ?? '';
+    this.record(
+      `${subject} ${Object.keys(content.headers ?? {}).join(' ')}`,
+      maskKeyResponse({ headers: responseHeaders, body }),
+    );
+    return responseHeaders['Kv-Revision'] ?? '';
   }
 
   /** Bucket in the subject, JSON. */
   async json(operation: string, fields: unknown, bucket = this.bucket): Promise<{ readonly revision?: number }> {
     const body = typeof fields === 'string' ? fields : JSON.stringify(fields);
-    const { data, headers: found } = await this.ask(`kv.${operation}.${bucket}`, {
+    const { data, headers: receivedHeaders } = await this.send(`kv.${operation}.${bucket}`, {
       body,
       headers: { 'Content-Type': json },
     });
-    const answer = JSON.parse(Buffer.from(data).toString());
-    const question = JSON.stringify(maskKeyAnswer(fields)).slice(0, 200);
-    this.note(`${operation} of JSON ${question}`, maskKeyAnswer({ headers: headersOf(found), body: answer }));
-    return answer;
+    const response = JSON.parse(Buffer.from(data).toString());
+    const label = JSON.stringify(maskKeyResponse(fields)).slice(0, 200);
+    this.record(
+      `${operation} of JSON ${label}`,
+      maskKeyResponse({ headers: headersOf(receivedHeaders), body: response }),
+    );
+    return response;
   }
 
   /** Bucket in the subject, protobuf, written and read by the released schema: that is what programs have. */
   async protobuf(operation: string, fields: object): Promise<void> {
     const { messages }: typeof proto = await importModule(this.build, 'proto');
-    const [request, answer] =
+    const [requestType, responseType] =
       operation === 'batch'
         ? [messages.KvBatchRequest, messages.KvBatchAnswer]
         : operation === 'scan' || operation === 'count'
           ? [messages.KvScanRequest, operation === 'scan' ? messages.KvScanAnswer : messages.KvAnswer]
           : [messages.KvRequest, messages.KvAnswer];
-    const body = request.encode(fields as never).finish();
-    const given = { body, headers: { 'Content-Type': protobuf } };
-    const { data, headers: found } = await this.ask(`kv.${operation}.${this.bucket}`, given);
-    const read = JSON.parse(JSON.stringify(answer.decode(data)));
-    const question = JSON.stringify(maskKeyAnswer(fields)).slice(0, 200);
-    this.note(`${operation} of protobuf ${question}`, maskKeyAnswer({ headers: headersOf(found), body: read }));
+    const body = requestType.encode(fields as never).finish();
+    const content = { body, headers: { 'Content-Type': protobuf } };
+    const { data, headers: receivedHeaders } = await this.send(`kv.${operation}.${this.bucket}`, content);
+    const decoded = JSON.parse(JSON.stringify(responseType.decode(data)));
+    const label = JSON.stringify(maskKeyResponse(fields)).slice(0, 200);
+    this.record(
+      `${operation} of protobuf ${label}`,
+      maskKeyResponse({ headers: headersOf(receivedHeaders), body: decoded }),
+    );
   }
 
   /** Administration and discovery: JSON about nodes and shards. */
   async state(subject: string, body: unknown = ''): Promise<void> {
     const text = body === '' ? '' : JSON.stringify(body);
-    const { data } = await this.ask(subject, { body: text });
-    const answer = JSON.parse(Buffer.from(data).toString());
-    this.note(`${subject} ${text}`, maskState('metrics' in answer ? metricsIn(answer.metrics) : answer));
+    const { data } = await this.send(subject, { body: text });
+    const response = JSON.parse(Buffer.from(data).toString());
+    this.record(`${subject} ${text}`, maskState('metrics' in response ? metricsIn(response.metrics) : response));
   }
 
-  async silence(subject: string): Promise<void> {
-    const outcome = await this.ask(subject, {}).then(
+  async unanswered(subject: string): Promise<void> {
+    const outcome = await this.send(subject, {}).then(
       () => 'answered',
       (error: unknown) => (error as { code?: string }).code,
     );
-    this.note(subject, outcome);
+    this.record(subject, outcome);
   }
 }
 
 /** Names, kinds and labels of the metrics in a Prometheus text. */
 export function metricsIn(text: string): Readonly<Record<string, unknown>> {
-  const found: Record<string, unknown> = {};
-  for (const [, name = '', kind = ''] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) found[name] = { [kind]: 'kind' };
+  const metrics: Record<string, unknown> = {};
+  for (const [, name = '', kind = ''] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) metrics[name] = { [kind]: 'kind' };
   for (const [, name = '', labels = ''] of text.matchAll(/^([a-zA-Z_:]+)\{([^}]*)\}/gm)) {
     const names = labels.match(/[a-z_A-Z]+(?==")/g) ?? [];
-    found[`${name} by`] = Object.fromEntries(names.map((label) => [label, 'label']));
+    metrics[`${name} by`] = Object.fromEntries(names.map((label) => [label, 'label']));
   }
-  return found;
+  return metrics;
 }
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 
-async function askRaw(requests: Requests): Promise<void> {
+async function sendRawRequests(requests: RequestRecorder): Promise<void> {
   const expecting = (revision: string) => ({ headers: { 'Kv-Expected-Revision': revision } });
   await requests.raw('get', 'paris');
-  const first = await requests.raw('put', 'paris', { body: 'capital of France' });
+  const firstRevision = await requests.raw('put', 'paris', { body: 'capital of France' });
   await requests.raw('get', 'paris');
   for (const level of ['linearizable', 'lease', 'quorum', 'one']) {
     await requests.raw('get', 'paris', { headers: { 'Kv-Consistency': level } });
@@ -149,15 +159,15 @@ async function askRaw(requests: Requests): Promise<void> {
   await requests.raw('putIfAbsent', 'a.key.with.dots', { body: 'x' });
   await requests.raw('cas', 'paris', { body: 'x' });
   await requests.raw('cas', 'paris', { body: 'Lutetia', ...expecting('0') });
-  const second = await requests.raw('cas', 'paris', { body: 'Lutetia', ...expecting(first) });
-  await requests.raw('put', 'paris', { body: 'Paris', ...expecting(first) });
+  const secondRevision = await requests.raw('cas', 'paris', { body: 'Lutetia', ...expecting(firstRevision) });
+  await requests.raw('put', 'paris', { body: 'Paris', ...expecting(firstRevision) });
   await requests.raw('put', 'paris', { body: 'Paris', headers: { 'Kv-Ttl': '3600000' } });
   await requests.raw('ttl', 'paris');
-  await requests.raw('del', 'paris', expecting(second));
+  await requests.raw('del', 'paris', expecting(secondRevision));
   await requests.raw('incr', 'visits');
-  const once = { body: '41', headers: { 'Kv-Request-Id': randomUUID() } };
-  await requests.raw('incr', 'visits', once);
-  await requests.raw('incr', 'visits', once);
+  const idempotentRequest = { body: '41', headers: { 'Kv-Request-Id': randomUUID() } };
+  await requests.raw('incr', 'visits', idempotentRequest);
+  await requests.raw('incr', 'visits', idempotentRequest);
   await requests.raw('incr', 'visits', { headers: { 'Kv-By': '-2' } });
   await requests.raw('incr', 'paris');
   await requests.raw('incr', 'visits', { body: 'many' });
@@ -179,7 +189,7 @@ async function askRaw(requests: Requests): Promise<void> {
   await requests.raw('del', 's/1');
 }
 
-async function askJson(requests: Requests): Promise<void> {
+async function sendJsonRequests(requests: RequestRecorder): Promise<void> {
   const { revision } = await requests.json('put', { key: 'oslo', value: 'capital of Norway' });
   await requests.json('get', { key: 'oslo' });
   for (const consistency of ['lease', 'quorum', 'one']) await requests.json('get', { key: 'oslo', consistency });
@@ -220,7 +230,7 @@ async function askJson(requests: Requests): Promise<void> {
   await requests.json('count', { prefix: 's/' });
 }
 
-async function askProtobuf(requests: Requests): Promise<void> {
+async function sendProtobufRequests(requests: RequestRecorder): Promise<void> {
   const key = bytes('protobuf');
   await requests.protobuf('put', { key, value: bytes('bytes') });
   await requests.protobuf('get', { key });
@@ -239,9 +249,9 @@ async function askProtobuf(requests: Requests): Promise<void> {
   await requests.protobuf('del', { key });
 }
 
-async function askForState(requests: Requests): Promise<void> {
+async function sendStateRequests(requests: RequestRecorder): Promise<void> {
   await requests.state('_kv.test.map');
-  const ofNodes = [
+  const nodeRequests = [
     { op: 'status' },
     { op: 'status', shardId: 3 },
     { op: 'metrics' },
@@ -252,8 +262,8 @@ async function askForState(requests: Requests): Promise<void> {
     { op: 'transferLeader', shardId: 99, to: 'n1' },
     { op: 'rebuildReplica', shardId: 99 },
   ];
-  for (const request of ofNodes) await requests.state('_kv.test.admin.n2', request);
-  const ofTheManager = [
+  for (const request of nodeRequests) await requests.state('_kv.test.admin.n2', request);
+  const managerRequests = [
     { op: 'view' },
     { op: 'map' },
     { op: 'history', limit: 1000 },
@@ -271,9 +281,9 @@ async function askForState(requests: Requests): Promise<void> {
     { op: 'configureBucket', name: 'nowhere', ttlMs: 1 },
     { op: 'nonsense' },
   ];
-  for (const request of ofTheManager) await requests.state('_kv.test.manager', request);
+  for (const request of managerRequests) await requests.state('_kv.test.manager', request);
   for (const verb of ['PING', 'INFO', 'STATS']) await requests.state(`$SRV.${verb}.ringraft.test-n1`);
-  await requests.silence('kv.nonsense.default');
+  await requests.unanswered('kv.nonsense.default');
 }
 
 export async function recordRequests(
@@ -282,9 +292,9 @@ export async function recordRequests(
   build: Build,
   bucket: string,
 ): Promise<void> {
-  const requests = new Requests(connection, recording, build, bucket);
-  await askRaw(requests);
-  await askJson(requests);
-  await askProtobuf(requests);
-  await askForState(requests);
+  const requests = new RequestRecorder(connection, recording, build, bucket);
+  await sendRawRequests(requests);
+  await sendJsonRequests(requests);
+  await sendProtobufRequests(requests);
+  await sendStateRequests(requests);
 }

@@ -2,22 +2,22 @@
 import { differencesOf } from './comparison.js';
 
 export class Recording {
-  private readonly answers = new Map<string, unknown>();
+  private readonly responses = new Map<string, unknown>();
 
   get size(): number {
-    return this.answers.size;
+    return this.responses.size;
   }
 
-  /** Every request is recorded once. To repeat one, make its `question` label unique. */
-  add(question: string, answer: unknown): void {
-    if (this.answers.has(question)) throw new Error(`asked twice: ${question}`);
-    this.answers.set(question, answer);
+  /** Every request is recorded once. To repeat one, make its `label` label unique. */
+  add(label: string, response: unknown): void {
+    if (this.responses.has(label)) throw new Error(`asked twice: ${label}`);
+    this.responses.set(label, response);
   }
 
   /** What a program that relies on this recording's responses would miss in a later recording. */
   missingIn(later: Recording): readonly string[] {
-    return [...this.answers].flatMap(([question, answer]) =>
-      differencesOf(answer, later.answers.get(question)).map((difference) => `${question}: ${difference}`),
+    return [...this.responses].flatMap(([label, response]) =>
+      differencesOf(response, later.responses.get(label)).map((difference) => `${label}: ${difference}`),
     );
   }
 }

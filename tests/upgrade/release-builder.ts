@@ -67,25 +67,25 @@ async function repairRocksdb({ version }: Release, directory: string): Promise<v
 }
 
 /** Release 0.2 loads the binding with RTLD_DEEPBIND on Node 22 and later, which aborts there. The repaired binding needs no flag. */
-function loadRocksdbPlainly({ version }: Release, directory: string): void {
+function disableDeepBind({ version }: Release, directory: string): void {
   if (version !== '0.2') return;
   const path = join(directory, 'src', 'engine', 'rocks-binding.ts');
   writeFileSync(path, readFileSync(path, 'utf8').replace('lastPlainNode = 20;', 'lastPlainNode = Infinity;'));
 }
 
 async function build(release: Release, directory: string): Promise<void> {
-  const unfinished = mkdtempSync(`${directory}-unfinished-`);
+  const stagingDirectory = mkdtempSync(`${directory}-unfinished-`);
   try {
-    await extract(release, unfinished);
-    await installPackages(unfinished);
-    loadRocksdbPlainly(release, unfinished);
-    for (const step of buildSteps[release.version]) await run(unfinished, process.execPath, step);
-    await repairRocksdb(release, unfinished);
-    renameSync(unfinished, directory);
+    await extract(release, stagingDirectory);
+    await installPackages(stagingDirectory);
+    disableDeepBind(release, stagingDirectory);
+    for (const step of buildSteps[release.version]) await run(stagingDirectory, process.execPath, step);
+    await repairRocksdb(release, stagingDirectory);
+    renameSync(stagingDirectory, directory);
   } catch (error) {
     if (!existsSync(directory)) throw error;
   } finally {
-    rmSync(unfinished, { recursive: true, force: true });
+    rmSync(stagingDirectory, { recursive: true, force: true });
   }
 }
 
@@ -107,19 +107,19 @@ function tryLock(path: string): boolean {
 
 /** Returns the root directory of the build. */
 export async function buildRelease(release: Release): Promise<string> {
-  const builds = join(packageRoot(), '.build');
-  const directory = join(builds, `release-${release.commit.slice(0, 7)}`);
-  const lock = `${directory}.lock`;
-  mkdirSync(builds, { recursive: true });
+  const buildsDirectory = join(packageRoot(), '.build');
+  const directory = join(buildsDirectory, `release-${release.commit.slice(0, 7)}`);
+  const lockPath = `${directory}.lock`;
+  mkdirSync(buildsDirectory, { recursive: true });
   while (!existsSync(directory)) {
-    if (!tryLock(lock)) {
+    if (!tryLock(lockPath)) {
       await sleep(lockPollMs);
       continue;
     }
     try {
       if (!existsSync(directory)) await build(release, directory);
     } finally {
-      rmSync(lock, { force: true });
+      rmSync(lockPath, { force: true });
     }
   }
   return directory;

@@ -53,8 +53,8 @@ function linkPackage(source: string, target: string): void {
   for (const entry of readdirSync(source, { withFileTypes: true })) {
     if (entry.name === 'node_modules') continue;
     // The builder patches native code in place, which must not reach this checkout.
-    const place = entry.isDirectory() ? linkPackage : entry.name.endsWith('.node') ? copyFileSync : linkFile;
-    place(join(source, entry.name), join(target, entry.name));
+    const install = entry.isDirectory() ? linkPackage : entry.name.endsWith('.node') ? copyFileSync : linkFile;
+    install(join(source, entry.name), join(target, entry.name));
   }
 }
 
@@ -74,13 +74,13 @@ async function fetchPackages(directory: string, packages: readonly LockedPackage
 
 export async function installPackages(directory: string): Promise<void> {
   const root = packageRoot();
-  const installed = new Map(lockedPackages(root).map(({ integrity, path }) => [integrity, join(root, path)]));
-  const missing: LockedPackage[] = [];
-  for (const locked of lockedPackages(directory)) {
-    const source = installed.get(locked.integrity);
-    if (source === undefined) missing.push(locked);
+  const pathByIntegrity = new Map(lockedPackages(root).map(({ integrity, path }) => [integrity, join(root, path)]));
+  const missingPackages: LockedPackage[] = [];
+  for (const lockedPackage of lockedPackages(directory)) {
+    const source = pathByIntegrity.get(lockedPackage.integrity);
+    if (source === undefined) missingPackages.push(lockedPackage);
     // npm leaves out an optional package that does not suit this machine.
-    else if (existsSync(source)) linkPackage(source, join(directory, locked.path));
+    else if (existsSync(source)) linkPackage(source, join(directory, lockedPackage.path));
   }
-  if (missing.length > 0) await fetchPackages(directory, missing);
+  if (missingPackages.length > 0) await fetchPackages(directory, missingPackages);
 }

@@ -9,29 +9,29 @@ import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
 
-const lookEveryMs = 250;
+const pollIntervalMs = 250;
 /** Only guards against a hang; it is not a performance threshold. */
 const stepTimeoutMs = 180_000;
 
-/** Unlike `until` of the fixture, it fails at once if `look` throws: no request may fail during an upgrade. */
+/** Unlike `until` of the fixture, it fails at once if `check` throws: no request may fail during an upgrade. */
 export async function until(
-  what: string,
+  description: string,
   cluster: TestCluster,
-  look: () => Promise<string | undefined>,
+  check: () => Promise<string | undefined>,
 ): Promise<void> {
   const deadlineMs = performance.now() + stepTimeoutMs;
-  let missing: string | undefined = 'nothing was seen';
+  let unmetReason: string | undefined = 'nothing was seen';
   while (performance.now() < deadlineMs) {
-    missing = await look();
-    if (missing === undefined) return;
-    await sleep(lookEveryMs);
+    unmetReason = await check();
+    if (unmetReason === undefined) return;
+    await sleep(pollIntervalMs);
   }
   const logs = cluster.nodeIds.map((id) => cluster.logOf(id).slice(-3000)).join('\n');
-  throw new Error(`${what}: not in time: ${missing}\n${logs}`);
+  throw new Error(`${description}: not in time: ${unmetReason}\n${logs}`);
 }
 
 /** Waits until the build's `kvctl cluster status` exits with 0. */
-export const untilWell = (cluster: TestCluster, build: Build): Promise<void> =>
+export const untilHealthy = (cluster: TestCluster, build: Build): Promise<void> =>
   until('the cluster is healthy', cluster, async () => {
     const { code, stdout, stderr } = await runKvctl(build, cluster, ['cluster', 'status']);
     return code === 0 ? undefined : `exit code ${code}\n${stdout}${stderr}`;
@@ -44,7 +44,7 @@ export async function replaceNode(cluster: TestCluster, id: string, build: Build
   cluster.startNode(id);
   // A manager that has not noticed the node's absence reports a healthy cluster before the new process runs.
   await cluster.untilLogged(id, '"serving"');
-  await untilWell(cluster, build);
+  await untilHealthy(cluster, build);
   return code;
 }
 
@@ -62,7 +62,7 @@ async function shardLedBy(client: RingraftClient, leader: string): Promise<numbe
   return shard.id;
 }
 
-type Copy = { readonly from: string; readonly to: string };
+type SnapshotRoute = { readonly from: string; readonly to: string };
 
 const maxCopyAttempts = 4;
 
@@ -70,61 +70,63 @@ const maxCopyAttempts = 4;
  * Makes `to` rebuild its replica of a shard that `from` leads, so that a snapshot goes from one to the other. A node whose
  * disk is slow for a moment gives up its leaderships, and another node then sends the snapshot. So this may take several attempts.
  */
-export async function copyReplica(cluster: TestCluster, client: RingraftClient, copy: Copy): Promise<void> {
+export async function copyReplica(cluster: TestCluster, client: RingraftClient, route: SnapshotRoute): Promise<void> {
   for (let attempt = 0; attempt < maxCopyAttempts; attempt++) {
-    if (await tryCopy(cluster, client, copy)) return;
+    if (await tryCopy(cluster, client, route)) return;
     await cluster.untilSettled();
   }
-  throw new Error(`${copy.from} lost its leadership during each of ${maxCopyAttempts} copies to ${copy.to}`);
+  throw new Error(`${route.from} lost its leadership during each of ${maxCopyAttempts} copies to ${route.to}`);
 }
 
 /** Returns false if the snapshot came from a later leader. */
-async function tryCopy(cluster: TestCluster, client: RingraftClient, { from, to }: Copy): Promise<boolean> {
+async function tryCopy(cluster: TestCluster, client: RingraftClient, { from, to }: SnapshotRoute): Promise<boolean> {
   const shardId = await shardLedBy(client, from);
   const statuses = () => Promise.all([client.nodeStatus(from), client.nodeStatus(to)]);
   const [senderBefore, receiverBefore] = await statuses();
-  const [led, old] = [replicaOn(senderBefore, shardId), replicaOn(receiverBefore, shardId)];
+  const [senderReplica, oldReplica] = [replicaOn(senderBefore, shardId), replicaOn(receiverBefore, shardId)];
   let isSent = false;
   await client.rebuildReplica(shardId, to, stepTimeoutMs);
   await until(`${to} has a new replica of shard ${shardId} from ${from}`, cluster, async () => {
     const [sender, receiver] = await statuses();
     const replica = replicaOn(receiver, shardId);
-    if (replica === undefined || replica.replicaId === old?.replicaId || replica.role !== 'follower') {
+    if (replica === undefined || replica.replicaId === oldReplica?.replicaId || replica.role !== 'follower') {
       return JSON.stringify(replica) ?? 'no replica';
     }
     isSent = (sender.counters.snapshotsSent ?? 0) > (senderBefore.counters.snapshotsSent ?? 0);
     const isInstalled = (receiver.counters.snapshotsInstalled ?? 0) > (receiverBefore.counters.snapshotsInstalled ?? 0);
-    const hasOtherLeader = led?.role !== 'leader' || replica.term !== led.term;
+    const hasOtherLeader = senderReplica?.role !== 'leader' || replica.term !== senderReplica.term;
     return isSent || (isInstalled && hasOtherLeader) ? undefined : `${from} sent no snapshot`;
   });
   return isSent;
 }
 
 /** Transfers the leadership of a shard to the other node and back. */
-export async function passLeadership(client: RingraftClient, one: string, other: string): Promise<void> {
-  const shardId = await shardLedBy(client, one);
-  await client.transferLeader(shardId, other, stepTimeoutMs);
-  await client.transferLeader(shardId, one, stepTimeoutMs);
+export async function passLeadership(client: RingraftClient, firstNode: string, secondNode: string): Promise<void> {
+  const shardId = await shardLedBy(client, firstNode);
+  await client.transferLeader(shardId, secondNode, stepTimeoutMs);
+  await client.transferLeader(shardId, firstNode, stepTimeoutMs);
 }
 
 /** Waits until every node has trimmed its log, so that older data exists only in snapshots. */
 export const untilTrimmed = (cluster: TestCluster, client: RingraftClient): Promise<void> =>
   until('every log is trimmed', cluster, async () => {
     const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
-    const missing = statuses.filter(({ counters }) => (counters.logTrims ?? 0) === 0).map(({ nodeId }) => nodeId);
-    return missing.length === 0 ? undefined : missing.join(', ');
+    const untrimmedNodes = statuses
+      .filter(({ counters }) => (counters.logTrims ?? 0) === 0)
+      .map(({ nodeId }) => nodeId);
+    return untrimmedNodes.length === 0 ? undefined : untrimmedNodes.join(', ');
   });
 
 /** Waits until all nodes but the leading one are standbys, and returns that node. */
 export async function untilOneReceiver(cluster: TestCluster, client: RingraftClient): Promise<string> {
-  let leading: string | undefined;
+  let leadingNode: string | undefined;
   await until('only the leading node receives', cluster, async () => {
-    leading = leadingNodeOf((await client.map()).map);
+    leadingNode = leadingNodeOf((await client.map()).map);
     const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
     const isDone = statuses.every(
-      ({ nodeId, reception }) => reception?.role === (nodeId === leading ? 'receiver' : 'standby'),
+      ({ nodeId, reception }) => reception?.role === (nodeId === leadingNode ? 'receiver' : 'standby'),
     );
-    return isDone ? undefined : `${leading} leads: ${JSON.stringify(statuses.map(({ reception }) => reception))}`;
+    return isDone ? undefined : `${leadingNode} leads: ${JSON.stringify(statuses.map(({ reception }) => reception))}`;
   });
-  return leading as string;
+  return leadingNode as string;
 }

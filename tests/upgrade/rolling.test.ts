@@ -8,15 +8,15 @@
  */
 import t, { type Test } from '#tap';
 import type { TestCluster } from '../support/cluster.js';
-import { clientDoor, connectTo, programDoor, requestDoor } from './doors.js';
+import { clientDoor, connectTo, kvctlDoor, requestDoor } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { connectPrograms } from './features/feature.js';
-import { startReleased, storeFeatures } from './features/index.js';
+import { startReleasedCluster, storeFeatures } from './features/index.js';
 import { UpgradeLoad } from './load.js';
 import { LockContention } from './lock-contention.js';
 import { type Build, presentBuild, type Release, releasedBuild, releases } from './releases.js';
 import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from './replacement.js';
-import { differences, store } from './stored-data.js';
+import { storeData, storedDataDifferences } from './stored-data.js';
 
 /** Starts the contention, and returns the function that ends and checks it. */
 async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Build[]): Promise<() => Promise<void>> {
@@ -32,12 +32,12 @@ async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Bu
 
 async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
-  const cluster = await startReleased(t, released);
+  const cluster = await startReleasedCluster(t, released);
   const { url } = cluster.nats;
   const client = await connectTo(url, released);
   t.teardown(() => client.close());
   const checkFeatures = await storeFeatures(t, cluster, released);
-  const stored = await store(client);
+  const stored = await storeData(client);
   await untilTrimmed(cluster, client);
 
   const requests = await requestDoor(url, { retries: release.version !== '0.3' });
@@ -45,7 +45,7 @@ async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
     await clientDoor(url, released),
     await clientDoor(url, present),
     requests,
-    programDoor(cluster, released),
+    kvctlDoor(cluster, released),
   ]);
   t.teardown(() => load.close());
   load.start();
@@ -54,39 +54,43 @@ async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const replace = async (id: string, build: Build): Promise<void> => {
     const step = `${id} is ${build === present ? 'upgraded' : 'downgraded'}`;
     const { log } = cluster.nodeOf(id);
-    const code = await load.during(step, () => replaceNode(cluster, id, build));
+    const code = await load.runStep(step, () => replaceNode(cluster, id, build));
     t.equal(code, 0, step, { log: log.join('').slice(-3000) });
   };
   await replace('n1', present);
-  await load.during('a released node sends a snapshot', () => copyReplica(cluster, client, { from: 'n2', to: 'n1' }));
-  await load.during('an upgraded node sends a snapshot', () => copyReplica(cluster, client, { from: 'n1', to: 'n3' }));
-  await load.during('leadership goes there and back', () => passLeadership(client, 'n1', 'n2'));
+  await load.runStep('a released node sends a snapshot', () => copyReplica(cluster, client, { from: 'n2', to: 'n1' }));
+  await load.runStep('an upgraded node sends a snapshot', () => copyReplica(cluster, client, { from: 'n1', to: 'n3' }));
+  await load.runStep('leadership goes there and back', () => passLeadership(client, 'n1', 'n2'));
   await replace('n2', present);
   // While one node runs the release, the others can be downgraded.
   await replace('n2', released);
   await replace('n2', present);
   await replace('n3', present);
-  await load.during('the feature level rises', () => untilLevel(cluster, client, present.level));
+  await load.runStep('the feature level rises', () => untilLevel(cluster, client, present.level));
   if (release.version === '0.3') {
-    const receiver = await load.during('the leaders are packed', async () => {
+    const receiver = await load.runStep('the leaders are packed', async () => {
       await cluster.output('cluster', 'set', 'leaders=packed');
       return untilOneReceiver(cluster, client);
     });
-    await load.during('the leading node restarts', async () => {
+    await load.runStep('the leading node restarts', async () => {
       t.equal(await replaceNode(cluster, receiver, present), 0, 'the leading node restarts');
       await untilOneReceiver(cluster, client);
     });
   }
   await load.stop();
   t.comment(`${load.operations} operations; the slowest, in ms: ${JSON.stringify(Object.fromEntries(load.slowestMs))}`);
-  t.comment(`plain requests sent again: ${JSON.stringify(requests.requester.again)}`);
+  t.comment(`plain requests sent again: ${JSON.stringify(requests.requester.retryCounts)}`);
   t.strictSame(load.failures, [], 'no operation failed');
   await checkLock?.();
 
   const reader = await clientDoor(url, released);
   t.teardown(() => reader.close());
   t.strictSame(await load.verify(reader), [], 'nothing written meanwhile is lost or there twice');
-  t.strictSame(await differences(client, stored), [], 'the client that was there before sees what was stored');
+  t.strictSame(
+    await storedDataDifferences(client, stored),
+    [],
+    'the client that was there before sees what was stored',
+  );
   await checkFeatures(present);
 }
 

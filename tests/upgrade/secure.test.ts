@@ -89,9 +89,9 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   const application = (async () => {
     while (isUpgrading && orders.length < maxOrders) {
       const id = `order-${orders.length}`;
-      await shop.ask('put', id, `of ${id}`, randomUUID());
+      await shop.request('put', id, `of ${id}`, randomUUID());
       orders.push(id);
-      counts.push(Number(await shop.ask('incr', 'count', '', id)));
+      counts.push(Number(await shop.request('incr', 'count', '', id)));
       await sleep(pauseMs);
     }
   })();
@@ -110,13 +110,13 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
       'by this build',
     );
   }
-  t.comment(`${orders.length} orders meanwhile; requests sent again: ${JSON.stringify(shop.again)}`);
+  t.comment(`${orders.length} orders meanwhile; requests sent again: ${JSON.stringify(shop.retryCounts)}`);
   t.strictSame(
     counts,
     orders.map((_, at) => at + 1),
     'each was counted once',
   );
-  const read = await Promise.all(orders.map((id) => shop.ask('get', id)));
+  const read = await Promise.all(orders.map((id) => shop.request('get', id)));
   t.strictSame(
     read,
     orders.map((id) => `of ${id}`),

@@ -5,22 +5,22 @@ import type { Test } from 'tap';
 import { packageRoot, supports } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { LevelView } from '../../src/protocol/wire/index.js';
-import { allLed, TestCluster } from '../support/cluster.js';
+import { allShardsLed, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { runKvctl } from './programs.js';
 import type { Build, Release } from './releases.js';
-import { foundingBuckets } from './stored-data.js';
+import { bootstrapBuckets } from './stored-data.js';
 
 /** How a level is held: by a variable of the nodes, or by a command whose last word ends with the level. */
-export type Hold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
+export type LevelHold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
 
-export function adviceFor({ version }: Release): { readonly hold: Hold; readonly finish: string } {
+export function adviceFor({ version }: Release): { readonly hold: LevelHold; readonly finish: string } {
   const page = readFileSync(join(packageRoot(), 'docs', 'operations.md'), 'utf8');
   const row = page.split('\n').find((line) => line.startsWith(`| ${version} |`)) ?? '';
-  const [, , before = '', finish = ''] = row.split('|').map((cell) => cell.trim());
-  const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(before) ?? [];
+  const [, , holdAdvice = '', finish = ''] = row.split('|').map((cell) => cell.trim());
+  const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(holdAdvice) ?? [];
   if (variable !== undefined) return { hold: { variable, level: Number(level) }, finish };
   if (command !== undefined) return { hold: { command, level: Number(level) }, finish };
   throw new Error(`docs/operations.md does not say how to keep the way back to ${version} open`);
@@ -34,8 +34,8 @@ const deleteLeaderless = (client: RingraftClient, bucket: string, key: string): 
   });
 
 /** A cluster, and the expected value of every key that was written to it. */
-export class Site {
-  private readonly written: { readonly bucket: string; readonly key: string; readonly value?: string }[] = [];
+export class UpgradeSite {
+  private readonly writtenEntries: { readonly bucket: string; readonly key: string; readonly value?: string }[] = [];
   private readonly buckets = ['default'];
 
   private constructor(
@@ -45,12 +45,12 @@ export class Site {
     readonly environment: Record<string, string>,
   ) {}
 
-  static async start(t: Test, released: Build): Promise<Site> {
+  static async start(t: Test, released: Build): Promise<UpgradeSite> {
     const environment = {};
-    const settings = { buckets: [...foundingBuckets, { name: 'other', id: 4 }] };
+    const settings = { buckets: [...bootstrapBuckets, { name: 'other', id: 4 }] };
     const cluster = await TestCluster.start({ kvd: released.kvd, shards: 3, settings, environment, inProcess: true });
     t.teardown(() => cluster.stop());
-    const site = new Site(cluster, await cluster.client(), environment);
+    const site = new UpgradeSite(cluster, await cluster.client(), environment);
     await site.untilLevel(released.level);
     if (supports(released.level, 'leaderlessBuckets')) await site.addBucket('carts', '--mode=leaderless');
     if (supports(released.level, 'history')) await site.addBucket('versions', '--history=3');
@@ -75,38 +75,38 @@ export class Site {
   }
 
   /** Stops the nodes together, and starts the build on their directories. Today's nodes run in this process. */
-  async replace(ids: readonly string[], build: Build): Promise<void> {
+  async replaceNodes(ids: readonly string[], build: Build): Promise<void> {
     await Promise.all(ids.map((id) => this.cluster.signal(id, 'SIGTERM')));
     this.cluster.kvd = build.name === 'present' ? undefined : build.kvd;
     for (const id of ids) this.cluster.startNode(id);
     await this.cluster.untilLed(
-      (answer) => allLed(answer) && ids.every((id) => this.cluster.logOf(id).includes('"serving"')),
+      (response) => allShardsLed(response) && ids.every((id) => this.cluster.logOf(id).includes('"serving"')),
     );
   }
 
-  async hold(hold: Hold, build: Build): Promise<void> {
+  async holdLevel(hold: LevelHold, build: Build): Promise<void> {
     if ('variable' in hold) this.environment[hold.variable] = String(hold.level);
     else await this.kvctl(build, ...`${hold.command}${hold.level}`.split(' '));
   }
 
-  untilLevel(wanted: number): Promise<void> {
-    return untilLevel(this.cluster, this.client, wanted);
+  untilLevel(expectedLevel: number): Promise<void> {
+    return untilLevel(this.cluster, this.client, expectedLevel);
   }
 
   /**
    * The view of an upgraded manager that has the level of every node, and knows of no older node but these. It has then
    * decided whether the level rises.
    */
-  levelView(older: readonly string[] = []): Promise<LevelView> {
+  levelView(olderNodes: readonly string[] = []): Promise<LevelView> {
     return until('the manager knows the level of every node', async () => {
-      const answer = await this.client.manage({ op: 'view' });
-      const view = 'view' in answer ? answer.view.level : undefined;
-      const isKnown = view?.behind.every(({ node, level }) => older.includes(node) && level !== null);
-      return isKnown && view?.behind.length === older.length && view;
+      const response = await this.client.manage({ op: 'view' });
+      const view = 'view' in response ? response.view.level : undefined;
+      const isKnown = view?.behind.every(({ node, level }) => olderNodes.includes(node) && level !== null);
+      return isKnown && view?.behind.length === olderNodes.length && view;
     });
   }
 
-  get formats(): readonly number[] {
+  get formatVersions(): readonly number[] {
     const identityOf = (id: string) => readFileSync(join(this.cluster.dataDirectoryOf(id), 'identity.json'), 'utf8');
     return this.cluster.nodeIds.map((id) => JSON.parse(identityOf(id)).formatVersion);
   }
@@ -125,7 +125,7 @@ export class Site {
           const value = key.repeat(at === 0 ? 5000 : 1);
           await client.put(bucket, key, value, at === 1 ? { ttlMs: 86_400_000 } : {});
           if (at === 2) await (bucket === 'carts' ? deleteLeaderless(client, bucket, key) : client.delete(bucket, key));
-          this.written.push(at === 2 ? { bucket, key } : { bucket, key, value });
+          this.writtenEntries.push(at === 2 ? { bucket, key } : { bucket, key, value });
         }
       }
     });
@@ -134,11 +134,11 @@ export class Site {
   /** The keys that do not read as they were written. */
   wrongKeys(build: Build): Promise<readonly string[]> {
     return this.withClient(build, async (client) => {
-      const wrong: string[] = [];
-      for (const { bucket, key, value } of this.written) {
-        if ((await client.get(bucket, key))?.value.toString() !== value) wrong.push(`${bucket} ${key}`);
+      const mismatchedKeys: string[] = [];
+      for (const { bucket, key, value } of this.writtenEntries) {
+        if ((await client.get(bucket, key))?.value.toString() !== value) mismatchedKeys.push(`${bucket} ${key}`);
       }
-      return wrong;
+      return mismatchedKeys;
     });
   }
 }

@@ -10,18 +10,18 @@
 import { join } from 'node:path';
 import t, { type Test } from '#tap';
 import { supports } from '../../src/base/index.js';
-import { levelOf } from '../../src/protocol/wire/index.js';
-import { checkReleaseIsKeptOut } from './feature-level.js';
+import { featureLevelOf } from '../../src/protocol/wire/index.js';
+import { checkReleaseIsRefused } from './feature-level.js';
 import { orderedBucketChecks } from './ordered-refusals.js';
-import { recordAnswers } from './recorded-answers.js';
+import { recordResponses } from './recorded-answers.js';
 import { type Build, presentBuild, releasedBuild, releases } from './releases.js';
-import { adviceFor, type Hold, Site } from './site.js';
+import { adviceFor, type LevelHold, UpgradeSite } from './site.js';
 
 type Upgrade = {
-  readonly site: Site;
+  readonly site: UpgradeSite;
   readonly released: Build;
   readonly present: Build;
-  readonly hold: Hold;
+  readonly hold: LevelHold;
   readonly finish: string;
 };
 
@@ -30,13 +30,13 @@ const onAllNodes = (format: number) => [format, format, format];
 async function checkHeld(t: Test, { site, released }: Upgrade, title: string): Promise<void> {
   const { current, highest, heldAt } = await site.levelView();
   t.same([current, Math.min(highest, heldAt ?? highest)], [released.level, released.level], title);
-  t.same(site.formats, onAllNodes(released.level), 'the directories keep their format');
+  t.same(site.formatVersions, onAllNodes(released.level), 'the directories keep their format');
 }
 
 /** Upgrades two nodes without a hold, and the last one with a hold that is set just before. */
 async function upgradeWithLateHold(t: Test, upgrade: Upgrade, whileMixed?: () => Promise<void>): Promise<void> {
   const { site, released, present } = upgrade;
-  await site.replace(['n1', 'n2'], present);
+  await site.replaceNodes(['n1', 'n2'], present);
   // n1 is the preferred manager, and a manager of release 0.1 cannot hold a level.
   await site.cluster.untilSettled();
   const expected = { current: released.level, heldAt: null, behind: [{ node: 'n3', level: released.level }] };
@@ -44,26 +44,26 @@ async function upgradeWithLateHold(t: Test, upgrade: Upgrade, whileMixed?: () =>
   await whileMixed?.();
   const setHold = () => site.output('cluster', 'set', `level=${released.level}`);
   await setHold();
-  await site.replace(['n3'], present);
+  await site.replaceNodes(['n3'], present);
   // Setting it again makes the manager ask for the nodes' levels without delay.
   await setHold();
   await checkHeld(t, upgrade, 'and as long as it is held');
-  await site.replace(['n3'], released);
-  t.equal(levelOf((await site.client.map()).map), released.level, 'a released node can come back');
-  await site.replace(['n3'], present);
+  await site.replaceNodes(['n3'], released);
+  t.equal(featureLevelOf((await site.client.map()).map), released.level, 'a released node can come back');
+  await site.replaceNodes(['n3'], present);
 }
 
 async function upgradeAndRollBack(t: Test, upgrade: Upgrade): Promise<void> {
   const { site, released, present, hold } = upgrade;
   await site.write('released', released);
-  await site.hold(hold, released);
+  await site.holdLevel(hold, released);
   // The manager's node is the last, because only a new manager asks for the nodes' levels without delay.
   for (const id of site.cluster.nodeIds.toReversed()) {
-    await site.replace([id], present);
+    await site.replaceNodes([id], present);
     await site.write(`upgraded-${id}`, present);
   }
   await checkHeld(t, upgrade, 'the level is held');
-  await site.replace(site.cluster.nodeIds, released);
+  await site.replaceNodes(site.cluster.nodeIds, released);
   await site.write('rolled-back', released);
   t.same(await site.wrongKeys(released), [], 'the release reads everything after the rollback');
 }
@@ -74,7 +74,7 @@ async function raiseLevel(t: Test, { site, released, present, hold, finish }: Up
   // The variable, where there is one, is at the higher level already.
   await site.output('cluster', 'set', `level=${'variable' in hold ? 'newest' : higher}`);
   await site.untilLevel(higher);
-  t.same(site.formats, onAllNodes(higher), 'one level higher, the directories get another format');
+  t.same(site.formatVersions, onAllNodes(higher), 'one level higher, the directories get another format');
   await cluster.signal('n3', 'SIGTERM');
   cluster.kvd = released.kvd;
   t.equal(await cluster.startNode('n3').exited, 1, 'and the release does not start');
@@ -85,7 +85,7 @@ async function raiseLevel(t: Test, { site, released, present, hold, finish }: Up
   );
 
   if ('variable' in hold) {
-    await site.hold(hold, present);
+    await site.holdLevel(hold, present);
     cluster.kvd = present.kvd;
     t.equal(await cluster.startNode('n3').exited, 2, 'the variable does not lower the level again');
     t.match(
@@ -95,9 +95,9 @@ async function raiseLevel(t: Test, { site, released, present, hold, finish }: Up
     );
     t.equal(finish, 'remove the variable, and restart node by node', 'the page says how to finish');
     delete site.environment[hold.variable];
-    for (const id of cluster.nodeIds.toReversed()) await site.replace([id], present);
+    for (const id of cluster.nodeIds.toReversed()) await site.replaceNodes([id], present);
   } else {
-    await site.replace(['n3'], present);
+    await site.replaceNodes(['n3'], present);
     await site.output(...(/^run `kvctl (.+)`$/.exec(finish)?.[1] ?? '').split(' '));
   }
   await site.untilLevel(present.level);
@@ -107,7 +107,7 @@ async function raiseLevel(t: Test, { site, released, present, hold, finish }: Up
 }
 
 /** Checks that the released kvctl restores what today's kvctl saves at the newest level. */
-async function checkSavedData(t: Test, site: Site, released: Build): Promise<void> {
+async function checkSavedData(t: Test, site: UpgradeSite, released: Build): Promise<void> {
   const exported = join(site.cluster.directory, 'export.ndjson');
   await site.output('export', exported);
   await site.kvctl(released, '-b', 'other', 'import', exported);
@@ -122,31 +122,31 @@ async function checkSavedData(t: Test, site: Site, released: Build): Promise<voi
 for (const release of releases) {
   t.test(`from release ${release.version} to this build, back, and forward again`, async (t) => {
     const [released, present] = [await releasedBuild(release), await presentBuild()];
-    const site = await Site.start(t, released);
+    const site = await UpgradeSite.start(t, released);
     const { cluster } = site;
     const upgrade = { site, released, present, ...adviceFor(release) };
     const { hold } = upgrade;
     await cluster.untilSettled();
     const ordered = release.version === '0.2' ? await orderedBucketChecks(t, cluster, released, present) : undefined;
     await ordered?.withReleasedManager();
-    const before = await recordAnswers(cluster, released);
+    const before = await recordResponses(cluster, released);
     t.comment(`${before.size} responses recorded`);
     if (release === releases.at(-1)) {
-      const ofPresent = await recordAnswers(cluster, present, released.level);
+      const ofPresent = await recordResponses(cluster, present, released.level);
       t.strictSame(before.missingIn(ofPresent), [], "today's programs get the same responses from the released nodes");
     }
 
     await upgradeAndRollBack(t, upgrade);
-    if ('variable' in hold) await site.hold({ ...hold, level: hold.level + 1 }, present);
+    if ('variable' in hold) await site.holdLevel({ ...hold, level: hold.level + 1 }, present);
     else await site.kvctl(released, 'cluster', 'set', 'level=newest');
     await upgradeWithLateHold(t, upgrade, ordered?.withOneReleasedNode);
     await raiseLevel(t, upgrade);
 
     await cluster.untilSettled();
-    const after = await recordAnswers(cluster, released);
+    const after = await recordResponses(cluster, released);
     t.strictSame(before.missingIn(after), [], 'the released programs get the same responses after the upgrade');
     await ordered?.afterUpgrade();
     await checkSavedData(t, site, released);
-    await checkReleaseIsKeptOut(t, cluster, upgrade, site.client);
+    await checkReleaseIsRefused(t, cluster, upgrade, site.client);
   });
 }

@@ -11,7 +11,7 @@ import { until } from '../support/until.js';
 import { differencesOf } from './comparison.js';
 
 /** The buckets with which the upgrade tests bootstrap a cluster. More are created while it runs. */
-export const foundingBuckets = [
+export const bootstrapBuckets = [
   { name: 'default', id: 1 },
   { name: 'load', id: 2 },
   { name: 'brief', id: 3, ttlMs: 3_600_000, mode: 'available', defaultLevel: 'quorum' },
@@ -26,26 +26,31 @@ const readBuckets = ['default', 'brief', 'small', 'open', 'reused'];
 
 export const largestValueBytes = 512 * 1024;
 /** Enough for a node to trim its log. */
-const turnovers = 6;
-const keysTurnedOver = 400;
+const overwriteRounds = 6;
+const overwrittenKeys = 400;
 
 /** Long enough to be read before the upgrade, short enough to end during it. */
 export const shortTtlMs = 10_000;
 
-const maxOrderTries = 100;
-const orderPauseMs = 100;
-const refusalOfRepetition: Readonly<Record<string, string>> = { createBucket: 'CONFLICT', removeBucket: 'NOT_FOUND' };
+const maxCommandAttempts = 100;
+const commandRetryPauseMs = 100;
+const retryRefusalCodes: Readonly<Record<string, string>> = { createBucket: 'CONFLICT', removeBucket: 'NOT_FOUND' };
 
-type Item = { readonly digest: string; readonly revision: number; readonly expiresAtMs: number | undefined };
+type StoredItem = { readonly digest: string; readonly revision: number; readonly expiresAtMs: number | undefined };
 /** By bucket and key; values as their digests. */
-export type Contents = ReadonlyMap<string, Item>;
+export type StoredContents = ReadonlyMap<string, StoredItem>;
 
-type Once = { readonly key: string; readonly by: number; readonly requestId: string; readonly answer: IncrementResult };
+type IdempotentIncrement = {
+  readonly key: string;
+  readonly by: number;
+  readonly requestId: string;
+  readonly answer: IncrementResult;
+};
 
-export type Stored = {
-  readonly contents: Contents;
+export type StoredData = {
+  readonly contents: StoredContents;
   /** Writes with a request id, and their responses. */
-  readonly once: readonly Once[];
+  readonly idempotentWrites: readonly IdempotentIncrement[];
   readonly settings: unknown;
   readonly buckets: unknown;
 };
@@ -60,17 +65,17 @@ function resultOf<T>(settled: Settled<T> | undefined): T {
  * Sends an admin command to the manager, and throws if it is refused. While the system shard changes its leader, as it
  * does soon after bootstrap, the response is BUSY: nothing has happened, and the command is retried.
  */
-export async function order(client: RingraftClient, request: ManagerRequest): Promise<void> {
-  for (let triesLeft = maxOrderTries; ; triesLeft--) {
+export async function sendAdminCommand(client: RingraftClient, request: ManagerRequest): Promise<void> {
+  for (let triesLeft = maxCommandAttempts; ; triesLeft--) {
     try {
       await client.manage(request);
       return;
     } catch (error) {
       const { code } = error as { code?: string };
       // The client retries a command whose response is late, and the retry finds the work done.
-      if (code !== undefined && code === refusalOfRepetition[request.op]) return;
+      if (code !== undefined && code === retryRefusalCodes[request.op]) return;
       if (code !== 'BUSY' || triesLeft === 0) throw error;
-      await sleep(orderPauseMs);
+      await sleep(commandRetryPauseMs);
     }
   }
 }
@@ -82,9 +87,9 @@ async function storeKeys(client: RingraftClient): Promise<void> {
   await client.put('default', 'empty', '');
   await client.put('default', '{together}/a', 'beside b');
   await client.put('default', '{together}/b', 'beside a');
-  for (let round = 0; round < turnovers; round++) {
+  for (let round = 0; round < overwriteRounds; round++) {
     for (let at = 0; at < 4; at++) await client.put('default', `large/${at}`, randomBytes(largestValueBytes));
-    const pairs = Array.from({ length: keysTurnedOver }, (_, at) => [`turned/${at}`, randomBytes(1000)] as const);
+    const pairs = Array.from({ length: overwrittenKeys }, (_, at) => [`turned/${at}`, randomBytes(1000)] as const);
     for (const settled of await client.putMany('default', pairs)) resultOf(settled);
   }
   for (const settled of await client.deleteMany('default', ['turned/1', 'turned/2'])) resultOf(settled);
@@ -97,7 +102,7 @@ async function storeKeys(client: RingraftClient): Promise<void> {
   }
 }
 
-async function storeLifetimes(client: RingraftClient): Promise<void> {
+async function storeTtlKeys(client: RingraftClient): Promise<void> {
   await client.put('default', 'ttl/long', 'stays', { ttlMs: 86_400_000 });
   await client.put('default', 'ttl/touched', 'stays', { ttlMs: shortTtlMs });
   await client.touch('default', 'ttl/touched', undefined);
@@ -105,38 +110,38 @@ async function storeLifetimes(client: RingraftClient): Promise<void> {
   for (let at = 0; at < 20; at++) await client.put('default', `ttl/short/${at}`, 'goes', { ttlMs: shortTtlMs });
 }
 
-async function storeOnce(client: RingraftClient): Promise<readonly Once[]> {
-  const once: Once[] = [];
+async function storeIdempotentWrites(client: RingraftClient): Promise<readonly IdempotentIncrement[]> {
+  const idempotentWrites: IdempotentIncrement[] = [];
   for (let at = 0; at < 40; at++) {
     const [key, by, requestId] = [`once/${at % 10}`, at + 1, `stored ${at}`];
-    once.push({ key, by, requestId, answer: await client.incr('default', key, by, { requestId }) });
+    idempotentWrites.push({ key, by, requestId, answer: await client.incr('default', key, by, { requestId }) });
   }
-  return once;
+  return idempotentWrites;
 }
 
 /** Fills a cluster that has the bootstrap buckets. */
-export async function store(client: RingraftClient): Promise<Stored> {
-  for (const request of createdBuckets) await order(client, request);
-  await order(client, { op: 'configureBucket', name: 'small', maxValueBytes: 2048 });
+export async function storeData(client: RingraftClient): Promise<StoredData> {
+  for (const request of createdBuckets) await sendAdminCommand(client, request);
+  await sendAdminCommand(client, { op: 'configureBucket', name: 'small', maxValueBytes: 2048 });
   const idOfReused = async () =>
     (await client.map()).map.buckets.find(({ name, isRemoved }) => name === 'reused' && !isRemoved)?.id;
   const removedId = await until('the client knows the bucket', idOfReused);
   for (const bucket of ['removed', 'reused']) {
     for (let at = 0; at < 20; at++) await client.put(bucket, `old/${at}`, 'of a bucket that is removed');
-    await order(client, { op: 'removeBucket', name: bucket });
+    await sendAdminCommand(client, { op: 'removeBucket', name: bucket });
   }
-  await order(client, { op: 'createBucket', name: 'reused' });
+  await sendAdminCommand(client, { op: 'createBucket', name: 'reused' });
   // A put to the removed bucket moves on to its successor only if it was not resent, which depends on the machine's speed.
   await until('the client knows the new bucket', async () => ((await idOfReused()) ?? 0) > removedId);
   await client.put('reused', 'new', 'of the new bucket');
-  await order(client, { op: 'settings', set: { maxMoves: 3, snapshotBytesPerSecond: 50_000_000 } });
+  await sendAdminCommand(client, { op: 'settings', set: { maxMoves: 3, snapshotBytesPerSecond: 50_000_000 } });
   await storeKeys(client);
-  const once = await storeOnce(client);
-  await storeLifetimes(client);
-  return { once, ...(await seen(client)) };
+  const idempotentWrites = await storeIdempotentWrites(client);
+  await storeTtlKeys(client);
+  return { idempotentWrites, ...(await readStoredData(client)) };
 }
 
-async function seen(client: RingraftClient): Promise<Omit<Stored, 'once'>> {
+async function readStoredData(client: RingraftClient): Promise<Omit<StoredData, 'idempotentWrites'>> {
   const answer = await client.manage({ op: 'view' });
   const { map } = await client.map();
   return {
@@ -147,15 +152,15 @@ async function seen(client: RingraftClient): Promise<Omit<Stored, 'once'>> {
   };
 }
 
-async function contentsOf(client: RingraftClient): Promise<Contents> {
-  const contents = new Map<string, Item>();
+async function contentsOf(client: RingraftClient): Promise<StoredContents> {
+  const contents = new Map<string, StoredItem>();
   for (const bucket of readBuckets) {
     const keys: Buffer[] = [];
     for await (const { key } of client.scan(bucket, { keysOnly: true, consistency: 'linearizable' })) keys.push(key);
-    const found = await client.getMany(bucket, keys, { consistency: 'linearizable' });
+    const outcomes = await client.getMany(bucket, keys, { consistency: 'linearizable' });
     for (const [at, key] of keys.entries()) {
       // A key whose TTL expired between the scan and the get is gone.
-      const item = resultOf(found[at]);
+      const item = resultOf(outcomes[at]);
       if (item === undefined) continue;
       const digest = createHash('sha256').update(item.value).digest('hex');
       contents.set(`${bucket}/${key.toString('latin1')}`, {
@@ -169,38 +174,40 @@ async function contentsOf(client: RingraftClient): Promise<Contents> {
 }
 
 /** The differences from what was stored. Empty if there are none. */
-export async function differences(client: RingraftClient, stored: Stored): Promise<readonly string[]> {
-  const lastEndMs = Math.max(
-    ...[...stored.contents].map(([key, item]) => (isShort(key) ? (item.expiresAtMs ?? 0) : 0)),
+export async function storedDataDifferences(client: RingraftClient, stored: StoredData): Promise<readonly string[]> {
+  const lastExpiryMs = Math.max(
+    ...[...stored.contents].map(([key, item]) => (hasShortTtl(key) ? (item.expiresAtMs ?? 0) : 0)),
   );
-  await sleep(Math.max(0, lastEndMs + 1000 - Date.now()));
-  const wrong: string[] = [];
-  const now = await seen(client);
+  await sleep(Math.max(0, lastExpiryMs + 1000 - Date.now()));
+  const problems: string[] = [];
+  const current = await readStoredData(client);
   for (const [key, item] of stored.contents) {
-    const found = now.contents.get(key);
-    if (isShort(key)) {
-      if (found !== undefined) wrong.push(`${key} outlives its time`);
-    } else if (found === undefined) wrong.push(`${key} is lost`);
-    else if (!isDeepStrictEqual(found, item)) {
-      wrong.push(`${key} was ${JSON.stringify(item)}, and is ${JSON.stringify(found)}`);
+    const currentItem = current.contents.get(key);
+    if (hasShortTtl(key)) {
+      if (currentItem !== undefined) problems.push(`${key} outlives its time`);
+    } else if (currentItem === undefined) problems.push(`${key} is lost`);
+    else if (!isDeepStrictEqual(currentItem, item)) {
+      problems.push(`${key} was ${JSON.stringify(item)}, and is ${JSON.stringify(currentItem)}`);
     }
   }
-  for (const key of now.contents.keys()) if (!stored.contents.has(key)) wrong.push(`${key} was not there`);
-  for (const what of ['settings', 'buckets'] as const) {
-    wrong.push(...differencesOf(stored[what], now[what], what));
+  for (const key of current.contents.keys()) if (!stored.contents.has(key)) problems.push(`${key} was not there`);
+  for (const field of ['settings', 'buckets'] as const) {
+    problems.push(...differencesOf(stored[field], current[field], field));
   }
-  for (const { key, by, requestId, answer } of stored.once) {
-    const again = await client.incr('default', key, by, { requestId });
-    if (!isDeepStrictEqual(again, answer)) {
-      wrong.push(`request id "${requestId}": ${JSON.stringify(answer)} at first, ${JSON.stringify(again)} now`);
+  for (const { key, by, requestId, answer } of stored.idempotentWrites) {
+    const retriedResult = await client.incr('default', key, by, { requestId });
+    if (!isDeepStrictEqual(retriedResult, answer)) {
+      problems.push(
+        `request id "${requestId}": ${JSON.stringify(answer)} at first, ${JSON.stringify(retriedResult)} now`,
+      );
     }
   }
-  const removed = await client.get('removed', 'old/1').then(
+  const removedBucketOutcome = await client.get('removed', 'old/1').then(
     () => 'is served',
     (error: unknown) => (error as { code?: string }).code,
   );
-  if (removed !== 'NOT_FOUND') wrong.push(`the removed bucket: ${removed}`);
-  return wrong;
+  if (removedBucketOutcome !== 'NOT_FOUND') problems.push(`the removed bucket: ${removedBucketOutcome}`);
+  return problems;
 }
 
-const isShort = (key: string): boolean => key.startsWith('default/ttl/short/');
+const hasShortTtl = (key: string): boolean => key.startsWith('default/ttl/short/');

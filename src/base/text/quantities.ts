@@ -1,12 +1,12 @@
 /** Parses and formats human-readable durations and counts. */
-import { durationOf, RingraftError } from '../index.js';
+import { RingraftError, tryParseDuration } from '../index.js';
 
 /**
  * Parses `500ms`, `90s`, `1h30m`, `30d` or `1w` to milliseconds. A bare number is seconds. Refuses less than `minMs`.
  */
 export function parseDuration(text: string, minMs = 1): number {
-  const given = text.trim();
-  const ms = durationOf(/^\d+(\.\d+)?$/.test(given) ? `${given}s` : given);
+  const trimmedText = text.trim();
+  const ms = tryParseDuration(/^\d+(\.\d+)?$/.test(trimmedText) ? `${trimmedText}s` : trimmedText);
   if (ms === undefined)
     throw new RingraftError('BAD_REQUEST', `invalid duration: ${text} (try 500ms, 90s, 1h30m, 30d)`);
   if (Math.round(ms) < minMs) throw new RingraftError('BAD_REQUEST', `${text} is too short: the minimum is ${minMs}ms`);
@@ -14,20 +14,20 @@ export function parseDuration(text: string, minMs = 1): number {
 }
 
 /** `1,234,567`, as `formatCount` prints it. */
-const grouped = /^[1-9]\d{0,2}(,\d{3})+$/;
+const groupedDigitsPattern = /^[1-9]\d{0,2}(,\d{3})+$/;
 
 /** A whole number of at least `min`, with or without commas between its thousands. */
-export function parseCount(text: string, what: string, min = 0): number {
-  return wholeNumber(grouped.test(text) ? text.replaceAll(',', '') : text, text, what, min);
+export function parseCount(text: string, label: string, min = 0): number {
+  return parseInteger(groupedDigitsPattern.test(text) ? text.replaceAll(',', '') : text, text, label, min);
 }
 
 /** A number that names something, such as a shard or a port. It takes no commas: `1,100` may be meant as a list. */
-export const parseId = (text: string, what: string, min = 0): number => wholeNumber(text, text, what, min);
+export const parseId = (text: string, label: string, min = 0): number => parseInteger(text, text, label, min);
 
-function wholeNumber(digits: string, text: string, what: string, min: number): number {
+function parseInteger(digits: string, text: string, label: string, min: number): number {
   const value = Number(digits);
   if (!/^\d+$/.test(digits) || !Number.isSafeInteger(value) || value < min) {
-    throw new RingraftError('BAD_REQUEST', `${what} must be a whole number of at least ${min}, not ${text}`);
+    throw new RingraftError('BAD_REQUEST', `${label} must be a whole number of at least ${min}, not ${text}`);
   }
   return value;
 }
@@ -36,14 +36,15 @@ function wholeNumber(digits: string, text: string, what: string, min: number): n
 export function formatAge(ms: number): string {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 60_000) return `${(ms / 1000).toFixed(1)} s`;
-  const [unit, size] = ms < 3_600_000 ? ['m', 60_000] : ms < 2 * 86_400_000 ? ['h', 3_600_000] : ['d', 86_400_000];
-  return `${Math.floor(ms / Number(size))} ${unit}`;
+  const [unit, unitMs] = ms < 3_600_000 ? ['m', 60_000] : ms < 2 * 86_400_000 ? ['h', 3_600_000] : ['d', 86_400_000];
+  return `${Math.floor(ms / Number(unitMs))} ${unit}`;
 }
 
 export const formatCount = (value: number): string => Math.round(value).toLocaleString('en-US');
 
 /** `1 replica`, `3 replicas`. */
-export const counted = (count: number, one: string): string => `${formatCount(count)} ${one}${count === 1 ? '' : 's'}`;
+export const pluralize = (count: number, singularNoun: string): string =>
+  `${formatCount(count)} ${singularNoun}${count === 1 ? '' : 's'}`;
 
 /** Formats 0.125 as `12.5 %`. */
-export const percent = (part: number): string => `${(100 * part).toFixed(1)} %`;
+export const formatPercent = (fraction: number): string => `${(100 * fraction).toFixed(1)} %`;

@@ -11,9 +11,9 @@ import type { RingraftClient } from '../core/index.js';
 
 const timeoutMs = 5000;
 /** The minimum interval between two reports of recovery points. */
-const minPauseMs = 5000;
+const minReportIntervalMs = 5000;
 
-export type BackupReporterParts = {
+export type BackupReporterDeps = {
   readonly client: Pick<RingraftClient, 'manage' | 'map'>;
   readonly clock: Clock;
   readonly location: string;
@@ -21,7 +21,7 @@ export type BackupReporterParts = {
   readonly onFailure: (reason: string) => void;
 };
 
-type Moment = { readonly kind: FinishedBackup['kind']; readonly takenAtMs: number };
+type PendingBackupReport = { readonly kind: FinishedBackup['kind']; readonly takenAtMs: number };
 
 /**
  * Whether the cluster cannot record backups, because its feature level is too low or its manager runs an older release.
@@ -32,64 +32,64 @@ const isUnsupported = (error: unknown): boolean =>
   (isRingraftError(error, 'BAD_REQUEST') && /unknown operation/.test(error.message));
 
 export class BackupReporter {
-  private backup: Moment | undefined;
-  private point: Moment | undefined;
-  private sending: Promise<void> | undefined;
-  private sentMs = Number.NEGATIVE_INFINITY;
+  private pendingBackup: PendingBackupReport | undefined;
+  private pendingPoint: PendingBackupReport | undefined;
+  private inFlightSend: Promise<void> | undefined;
+  private lastSentMs = Number.NEGATIVE_INFINITY;
   private isFailing = false;
 
-  constructor(private readonly parts: BackupReporterParts) {}
+  constructor(private readonly deps: BackupReporterDeps) {}
 
   /** Called once the manifest of a backup is stored. */
   onBackup(takenAtMs: number): void {
-    this.backup = { kind: 'backup', takenAtMs };
+    this.pendingBackup = { kind: 'backup', takenAtMs };
     void this.send();
   }
 
-  onPoint(takenAtMs: number): void {
-    this.point = { kind: 'archive', takenAtMs };
-    if (this.parts.clock.nowMs() - this.sentMs >= minPauseMs) void this.send();
+  onRestorePoint(takenAtMs: number): void {
+    this.pendingPoint = { kind: 'archive', takenAtMs };
+    if (this.deps.clock.nowMs() - this.lastSentMs >= minReportIntervalMs) void this.send();
   }
 
   /** Sends the waiting reports, unless the last report failed. */
   async finish(): Promise<void> {
-    await this.sending;
+    await this.inFlightSend;
     if (!this.isFailing) await this.send();
   }
 
   private send(): Promise<void> {
-    this.sending ??= this.sendWaiting().finally(() => {
-      this.sending = undefined;
+    this.inFlightSend ??= this.sendPending().finally(() => {
+      this.inFlightSend = undefined;
     });
-    return this.sending;
+    return this.inFlightSend;
   }
 
-  private async sendWaiting(): Promise<void> {
-    const { backup, point } = this;
+  private async sendPending(): Promise<void> {
+    const { pendingBackup, pendingPoint } = this;
     try {
-      if (backup !== undefined) await this.report(backup);
-      if (this.backup === backup) this.backup = undefined;
-      if (point !== undefined) {
-        this.sentMs = this.parts.clock.nowMs();
-        if (await this.doPointsCoverAllBuckets()) await this.report(point);
+      if (pendingBackup !== undefined) await this.report(pendingBackup);
+      if (this.pendingBackup === pendingBackup) this.pendingBackup = undefined;
+      if (pendingPoint !== undefined) {
+        this.lastSentMs = this.deps.clock.nowMs();
+        if (await this.doPointsCoverAllBuckets()) await this.report(pendingPoint);
       }
-      if (this.point === point) this.point = undefined;
+      if (this.pendingPoint === pendingPoint) this.pendingPoint = undefined;
       this.isFailing = false;
     } catch (error) {
-      if (!this.isFailing && !isUnsupported(error)) this.parts.onFailure(messageOf(error));
+      if (!this.isFailing && !isUnsupported(error)) this.deps.onFailure(messageOf(error));
       this.isFailing = true;
     }
   }
 
   /** A recovery point omits leaderless buckets, whose data is as old as the base backup. */
   private async doPointsCoverAllBuckets(): Promise<boolean> {
-    const { map } = await this.parts.client.map(timeoutMs);
+    const { map } = await this.deps.client.map(timeoutMs);
     return map.buckets.every(({ merging, isRemoved }) => merging === undefined || isRemoved);
   }
 
-  private async report({ kind, takenAtMs }: Moment): Promise<void> {
-    const { client, clock } = this.parts;
-    const location = this.parts.location.slice(0, maxBackupLocationLength);
+  private async report({ kind, takenAtMs }: PendingBackupReport): Promise<void> {
+    const { client, clock } = this.deps;
+    const location = this.deps.location.slice(0, maxBackupLocationLength);
     const ageMs = Math.max(0, Math.round(clock.wallMs() - takenAtMs));
     await client.manage({ op: 'recordBackup', kind, location, ageMs }, timeoutMs);
   }

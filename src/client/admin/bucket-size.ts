@@ -3,7 +3,13 @@
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
 import { type Clock, hasCode, unavailableCodes } from '../../base/index.js';
-import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../core/index.js';
+import {
+  type RingraftClient,
+  remainingTimeHook,
+  type ScanItem,
+  type ScanOptions,
+  withSizesHook,
+} from '../core/index.js';
 
 export type BucketSize = {
   /** The number of keys that a scan lists. Deleted and expired keys do not count. */
@@ -28,37 +34,41 @@ export type SizeLimits = {
   readonly maxKeys?: number;
 };
 
-type Scanning = Pick<RingraftClient, 'scan'>;
+type ScanClient = Pick<RingraftClient, 'scan'>;
 
 /**
  * Resolves with lower bounds if a limit is reached or a shard cannot be read. A shard without a leader is read from any
  * replica. Rejects with NOT_FOUND if the bucket does not exist.
  */
-export function measureBucket(client: Scanning, bucket: string, limits: SizeLimits): Promise<BucketSize> {
-  return measure(client, bucket, limits, { keysOnly: true, [withSizes]: true }, (item) => item.valueBytes);
+export function measureBucket(client: ScanClient, bucket: string, limits: SizeLimits): Promise<BucketSize> {
+  return measureByScan(client, bucket, limits, { keysOnly: true, [withSizesHook]: true }, (item) => item.valueBytes);
 }
 
 /** Like `measureBucket`, for an application. The public subjects report no sizes, so this reads the values. */
-export async function measureCurrentValues(client: Scanning, bucket: string, limits: SizeLimits): Promise<BucketSize> {
+export async function measureCurrentValues(
+  client: ScanClient,
+  bucket: string,
+  limits: SizeLimits,
+): Promise<BucketSize> {
   const bytesOf = ({ value, siblings = [value] }: ScanItem): number =>
     siblings.reduce((sum, { length }) => sum + length, 0);
-  return { ...(await measure(client, bucket, limits, {}, bytesOf)), isCurrentOnly: true };
+  return { ...(await measureByScan(client, bucket, limits, {}, bytesOf)), isCurrentOnly: true };
 }
 
-async function measure(
-  client: Scanning,
+async function measureByScan(
+  client: ScanClient,
   bucket: string,
   { clock, timeoutMs, maxKeys }: SizeLimits,
-  wanted: ScanOptions,
+  baseOptions: ScanOptions,
   valueBytesOf: (item: ScanItem) => number | undefined,
 ): Promise<BucketSize> {
   const deadlineMs = clock.nowMs() + timeoutMs;
   const options: ScanOptions = {
-    ...wanted,
+    ...baseOptions,
     available: true,
     timeoutMs,
     ...(maxKeys !== undefined && { limit: maxKeys + 1 }),
-    [timeLeft]: () => deadlineMs - clock.nowMs(),
+    [remainingTimeHook]: () => deadlineMs - clock.nowMs(),
   };
   let keys = 0;
   let bytes: number | null = 0;

@@ -1,12 +1,12 @@
 /** Queries and admin commands for buckets. */
-import { notInCluster, RingraftError } from '../../base/index.js';
+import { notInClusterError, RingraftError } from '../../base/index.js';
 import {
-  type BucketCommand,
+  type BucketAdminCommand,
   type BucketIndex,
-  liveBucket,
+  findLiveBucket,
   type MapBucket,
+  normalizeBucket,
   type RequestedBucketSettings,
-  wholeBucket,
 } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { fetchMap } from './manager-requests.js';
@@ -17,11 +17,11 @@ import { fetchMap } from './manager-requests.js';
  */
 export async function runBucketCommand(
   client: Pick<RingraftClient, 'manage'>,
-  request: BucketCommand,
+  request: BucketAdminCommand,
   timeoutMs: number,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
-  const answer = await client.manage(request, timeoutMs);
-  if ('bucket' in answer) return { bucket: wholeBucket(answer.bucket), epoch: answer.epoch };
+  const response = await client.manage(request, timeoutMs);
+  if ('bucket' in response) return { bucket: normalizeBucket(response.bucket), epoch: response.epoch };
   throw new RingraftError(
     'BAD_REQUEST',
     'unexpected response from the manager, probably a bug: please report it. If this was a change, `kvctl cluster history` shows whether it took effect',
@@ -30,14 +30,14 @@ export async function runBucketCommand(
 
 export async function fetchBuckets(client: RingraftClient, timeoutMs: number) {
   const { epoch, buckets } = await fetchMap(client, timeoutMs);
-  return { epoch, buckets: buckets.map(wholeBucket).filter(({ isRemoved }) => !isRemoved) };
+  return { epoch, buckets: buckets.map(normalizeBucket).filter(({ isRemoved }) => !isRemoved) };
 }
 
 export async function fetchBucket(client: RingraftClient, cluster: string, name: string, timeoutMs: number) {
   const { epoch, buckets } = await fetchBuckets(client, timeoutMs);
-  const bucket = liveBucket(buckets, name);
+  const bucket = findLiveBucket(buckets, name);
   if (bucket !== undefined) return { epoch, bucket };
-  throw notInCluster(cluster, 'bucket', name);
+  throw notInClusterError(cluster, 'bucket', name);
 }
 
 type ShownIndex = Pick<BucketIndex, 'name' | 'on'> & {
@@ -45,7 +45,7 @@ type ShownIndex = Pick<BucketIndex, 'name' | 'on'> & {
   readonly unique?: boolean;
 };
 
-const shownIndex = ({ name, on, unique }: BucketIndex): ShownIndex =>
+const toIndexSummary = ({ name, on, unique }: BucketIndex): ShownIndex =>
   unique === undefined ? { name, on } : { name, on, unique: unique === 'kept' };
 
 export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' | 'merging' | 'replaces'> & {
@@ -57,7 +57,7 @@ export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' |
  * A bucket with the setting names of admin commands and configuration files. It omits `isRemoved`, since only existing
  * buckets are shown.
  */
-export function shownBucket({
+export function toBucketDescription({
   isRemoved: _,
   replaces: __,
   announce = false,
@@ -65,8 +65,8 @@ export function shownBucket({
   merging,
   ...settings
 }: MapBucket): ShownBucket {
-  const shown = indexes === undefined ? {} : { indexes: indexes.map(shownIndex) };
-  const bucket = { ...settings, announce, ...shown };
+  const indexFields = indexes === undefined ? {} : { indexes: indexes.map(toIndexSummary) };
+  const bucket = { ...settings, announce, ...indexFields };
   if (merging === undefined) return { ...bucket, history: bucket.history ?? 1 };
   const { kind: merge, writeQuorum, readQuorum, isStrict: strict } = merging;
   return { ...bucket, merge, writeQuorum, readQuorum, strict };

@@ -8,7 +8,7 @@ export type BucketLeases = {
   /** The nodes that did not respond. The leases of the shards that they lead are missing. */
   readonly silent: readonly string[];
   /** Whether a node has more leases than it can list. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 };
 
 export async function fetchLeases(client: RingraftClient, bucket: string, timeoutMs: number): Promise<BucketLeases> {
@@ -17,12 +17,12 @@ export async function fetchLeases(client: RingraftClient, bucket: string, timeou
   const nodes = [
     ...new Set(map.shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
   ];
-  const answers = await Promise.allSettled(nodes.map((node) => client.leases(node, id, timeoutMs)));
-  const heard = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
-  const leases = heard
-    .flatMap((answer) => answer.leases)
-    .map(({ name, ...facts }) => ({ name: Buffer.from(name, 'base64'), ...facts }))
-    .sort((one, other) => Buffer.compare(one.name, other.name));
-  const silent = nodes.filter((_, at) => answers[at]?.status === 'rejected');
-  return { leases, silent, isCut: heard.some(({ more }) => more) };
+  const outcomes = await Promise.allSettled(nodes.map((node) => client.leases(node, id, timeoutMs)));
+  const responses = outcomes.flatMap((response) => (response.status === 'fulfilled' ? [response.value] : []));
+  const leases = responses
+    .flatMap((response) => response.leases)
+    .map(({ name, ...leaseInfo }) => ({ name: Buffer.from(name, 'base64'), ...leaseInfo }))
+    .sort((left, right) => Buffer.compare(left.name, right.name));
+  const silent = nodes.filter((_, index) => outcomes[index]?.status === 'rejected');
+  return { leases, silent, isTruncated: responses.some(({ more }) => more) };
 }

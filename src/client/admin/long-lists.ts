@@ -4,7 +4,7 @@
  * count are read.
  */
 import { mapKey } from '../../base/index.js';
-import { maxElements, parseSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
+import { maxElements, parseIndexSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
 import type { RingraftClient } from '../core/index.js';
 
 const counterCount = 2 ** 22;
@@ -12,7 +12,7 @@ const counterCount = 2 ** 22;
  * A key is read once this many of its index entries are counted. It is below `maxElements`, because different elements
  * may share one entry.
  */
-const suspectPlaces = maxElements / 2;
+const suspectEntryCount = maxElements / 2;
 
 /** FNV-1a. The ring hash is unsuitable because it is the same for all keys with one tag. */
 function hashOf(key: Buffer): number {
@@ -21,35 +21,35 @@ function hashOf(key: Buffer): number {
   return hash >>> 0;
 }
 
-export class LongLists {
+export class LongListDetector {
   private readonly counters = new Uint8ClampedArray(counterCount);
-  private readonly suspects = new Set<string>();
+  private readonly suspectKeys = new Set<string>();
 
   /** Counts one index entry of this key. */
-  notePlace(key: Buffer): void {
-    const at = hashOf(key) % counterCount;
-    const places = (this.counters[at] as number) + 1;
-    this.counters[at] = places;
-    if (places >= suspectPlaces) this.suspects.add(mapKey(key));
+  countEntry(key: Buffer): void {
+    const index = hashOf(key) % counterCount;
+    const entryCount = (this.counters[index] as number) + 1;
+    this.counters[index] = entryCount;
+    if (entryCount >= suspectEntryCount) this.suspectKeys.add(mapKey(key));
   }
 
-  /** Reads the keys with a high count, and returns at most `maxNamed` whose lists are too long for the index. */
+  /** Reads the keys with a high count, and returns at most `maxKeys` whose lists are too long for the index. */
   async find(
     client: Pick<RingraftClient, 'bucketNamed' | 'get'>,
-    name: string,
+    bucket: string,
     index: string,
-    maxNamed: number,
+    maxKeys: number,
   ): Promise<readonly string[]> {
-    const found: string[] = [];
-    if (this.suspects.size === 0) return found;
-    const { indexes = [] } = await client.bucketNamed(name);
-    const sources = indexes.filter((one) => one.name === index).map(({ on }) => parseSource(on));
-    for (const suspect of this.suspects) {
-      const key = Buffer.from(suspect, 'latin1');
-      const entry = await client.get(name, key, { consistency: 'linearizable' });
-      const isCut = entry != null && uniqueValuesOf(sources, key, entry.value).some((one) => one.isCut);
-      if (isCut && found.push(key.toString()) === maxNamed) break;
+    const longListKeys: string[] = [];
+    if (this.suspectKeys.size === 0) return longListKeys;
+    const { indexes = [] } = await client.bucketNamed(bucket);
+    const sources = indexes.filter((item) => item.name === index).map(({ on }) => parseIndexSource(on));
+    for (const suspectKey of this.suspectKeys) {
+      const key = Buffer.from(suspectKey, 'latin1');
+      const entry = await client.get(bucket, key, { consistency: 'linearizable' });
+      const isTruncated = entry != null && uniqueValuesOf(sources, key, entry.value).some((item) => item.isTruncated);
+      if (isTruncated && longListKeys.push(key.toString()) === maxKeys) break;
     }
-    return found;
+    return longListKeys;
   }
 }

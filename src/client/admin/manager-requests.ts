@@ -3,22 +3,22 @@ import { failoverCodes, hasCode, RingraftError } from '../../base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 
-const unexpected = (): RingraftError =>
+const unexpectedResponse = (): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
     'unexpected response from the manager, probably a bug: please report it. If this was a change, `kvctl cluster history` shows whether it took effect',
   );
 
 export async function fetchView(client: RingraftClient, timeoutMs: number): Promise<ClusterView> {
-  const answer = await client.manage({ op: 'view' }, timeoutMs);
-  if ('view' in answer) return answer.view;
-  throw unexpected();
+  const response = await client.manage({ op: 'view' }, timeoutMs);
+  if ('view' in response) return response.view;
+  throw unexpectedResponse();
 }
 
 export async function fetchMap(client: Pick<RingraftClient, 'manage'>, timeoutMs: number): Promise<ClusterMap> {
-  const answer = await client.manage({ op: 'map' }, timeoutMs);
-  if ('map' in answer) return answer.map;
-  throw unexpected();
+  const response = await client.manage({ op: 'map' }, timeoutMs);
+  if ('map' in response) return response.map;
+  throw unexpectedResponse();
 }
 
 export async function fetchMapHistory(
@@ -28,26 +28,26 @@ export async function fetchMapHistory(
   timeoutMs: number,
 ): Promise<readonly MapChange[]> {
   const request: ManagerRequest = { op: 'history', limit, ...(before === undefined ? {} : { before }) };
-  const answer = await client.manage(request, timeoutMs);
-  if ('changes' in answer) return answer.changes;
-  throw unexpected();
+  const response = await client.manage(request, timeoutMs);
+  if ('changes' in response) return response.changes;
+  throw unexpectedResponse();
 }
 
 /** Runs an admin command, and returns the epoch of the map that contains the change. */
-export async function order(
+export async function runAdminCommand(
   client: RingraftClient,
   request: ManagerRequest,
   timeoutMs: number,
   onWarning?: (warning: string) => void,
 ): Promise<number> {
-  const answer = await client.manage(request, timeoutMs);
-  if ('warning' in answer) onWarning?.(answer.warning);
-  if ('done' in answer) return answer.epoch;
-  throw unexpected();
+  const response = await client.manage(request, timeoutMs);
+  if ('warning' in response) onWarning?.(response.warning);
+  if ('done' in response) return response.epoch;
+  throw unexpectedResponse();
 }
 
 /** The cluster view, or undefined if no manager responds at the moment. */
-export async function viewIfManaged(client: RingraftClient, timeoutMs: number): Promise<ClusterView | undefined> {
+export async function tryFetchView(client: RingraftClient, timeoutMs: number): Promise<ClusterView | undefined> {
   try {
     return await fetchView(client, timeoutMs);
   } catch (error) {
@@ -56,9 +56,9 @@ export async function viewIfManaged(client: RingraftClient, timeoutMs: number): 
   }
 }
 
-export function nodeIn(view: ClusterView, id: string): NodeView | undefined {
+export function findNode(view: ClusterView, id: string): NodeView | undefined {
   return view.nodes.find((node) => node.id === id);
 }
 
 /** The number of replicas that are being moved or wait to be. */
-export const movesLeft = ({ moves, waitingMoves }: ClusterView): number => moves.length + waitingMoves;
+export const remainingMoveCount = ({ moves, waitingMoves }: ClusterView): number => moves.length + waitingMoves;

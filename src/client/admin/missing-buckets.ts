@@ -3,48 +3,50 @@ import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
   type BucketSetting,
+  bucketKindAdvice,
   bucketSettingList,
-  kindAdvice,
-  liveBucket,
+  findLiveBucket,
   type MapBucket,
   type PolicyName,
   policyOf,
   type RequestedBucketSettings,
   usesSetting,
-  withoutEcho,
+  visibleMetadata,
 } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { fetchBuckets, runBucketCommand, shownBucket } from './buckets.js';
+import { fetchBuckets, runBucketCommand, toBucketDescription } from './buckets.js';
 
 /** Each further attempt needs another client to create the bucket and remove it again in between. */
 const maxAttempts = 3;
 
 /** Gives one form to the values that mean the same, such as 0, `none` and an absent setting. */
-function normalized(settings: RequestedBucketSettings, setting: BucketSetting): unknown {
+function normalizeSetting(settings: RequestedBucketSettings, setting: BucketSetting): unknown {
   const value = settings[setting.name];
-  if (setting.kind === 'labels') return { ...withoutEcho(settings.metadata) };
+  if (setting.kind === 'labels') return { ...visibleMetadata(settings.metadata) };
   if (!usesSetting(settings, setting)) return undefined;
   return setting.kind === 'policy' ? policyOf(value as PolicyName) : value;
 }
 
-/** Throws CONFLICT unless the bucket has every setting in `wanted`. Settings that are left out are not compared. */
-export function checkSameSettings(bucket: MapBucket, wanted: RequestedBucketSettings): void {
-  const actual = shownBucket(bucket);
-  const different = bucketSettingList.filter(
+/** Throws CONFLICT unless the bucket has every setting in `requested`. Settings that are left out are not compared. */
+export function checkSameSettings(bucket: MapBucket, requested: RequestedBucketSettings): void {
+  const actual = toBucketDescription(bucket);
+  const differingSettings = bucketSettingList.filter(
     (setting) =>
-      wanted[setting.name] !== undefined &&
-      !isDeepStrictEqual(normalized(wanted, setting), normalized(actual, setting)),
+      requested[setting.name] !== undefined &&
+      !isDeepStrictEqual(normalizeSetting(requested, setting), normalizeSetting(actual, setting)),
   );
-  if (different.length === 0) return;
-  const shown = (value: unknown): string => (value === undefined ? 'not set' : JSON.stringify(value));
-  const words = different.map(({ name }) => `${name} is ${shown(actual[name])} instead of ${shown(wanted[name])}`);
-  const isOfKind = different.some(({ name }) => name === 'ordered' || name === 'merge');
-  const isPlain = bucket.ordered !== true && bucket.merging === undefined;
-  const advice = isPlain && (isOfKind || wanted.mode === 'leaderless') ? `. ${kindAdvice}` : '';
+  if (differingSettings.length === 0) return;
+  const formatValue = (value: unknown): string => (value === undefined ? 'not set' : JSON.stringify(value));
+  const differences = differingSettings.map(
+    ({ name }) => `${name} is ${formatValue(actual[name])} instead of ${formatValue(requested[name])}`,
+  );
+  const isKindMismatch = differingSettings.some(({ name }) => name === 'ordered' || name === 'merge');
+  const isShardedBucket = bucket.ordered !== true && bucket.merging === undefined;
+  const advice = isShardedBucket && (isKindMismatch || requested.mode === 'leaderless') ? `. ${bucketKindAdvice}` : '';
   throw new RingraftError(
     'CONFLICT',
-    `bucket ${bucket.name} already exists with different settings: ${words.join(', ')}; nothing was changed${advice}`,
-    { fields: { bucket: bucket.name, settings: different.map(({ name }) => name) } },
+    `bucket ${bucket.name} already exists with different settings: ${differences.join(', ')}; nothing was changed${advice}`,
+    { fields: { bucket: bucket.name, settings: differingSettings.map(({ name }) => name) } },
   );
 }
 
@@ -63,7 +65,7 @@ export async function createBucketIfMissing(
       if (!isRingraftError(error, 'CONFLICT') || attempt === maxAttempts) throw error;
     }
     const { buckets, epoch } = await fetchBuckets(client, timeoutMs);
-    const bucket = liveBucket(buckets, name);
+    const bucket = findLiveBucket(buckets, name);
     if (bucket === undefined) continue;
     checkSameSettings(bucket, settings);
     return { bucket, epoch, isCreated: false };

@@ -10,10 +10,10 @@ export type ClusterTraffic = {
   readonly silent: readonly string[];
 };
 
-export async function askTraffic(client: RingraftClient, timeoutMs: number): Promise<ClusterTraffic> {
+export async function fetchTraffic(client: RingraftClient, timeoutMs: number): Promise<ClusterTraffic> {
   const { map } = await client.map(timeoutMs);
   const silent: string[] = [];
-  const asked = map.nodes.map(async ({ id: node }) => {
+  const requests = map.nodes.map(async ({ id: node }) => {
     try {
       return [{ ...(await client.traffic(node, timeoutMs)), node }];
     } catch (error) {
@@ -22,8 +22,8 @@ export async function askTraffic(client: RingraftClient, timeoutMs: number): Pro
       return [];
     }
   });
-  return { map, nodes: (await Promise.all(asked)).flat(), silent };
+  return { map, nodes: (await Promise.all(requests)).flat(), silent };
 }
 
-export const bucketNameIn = ({ buckets }: ClusterMap, id: number): string =>
+export const bucketNameById = ({ buckets }: ClusterMap, id: number): string =>
   buckets.find((bucket) => Number(bucket.id) === id)?.name ?? `bucket ${id}`;

@@ -3,8 +3,8 @@ import { RingraftError } from '../../base/index.js';
 import { parseCount, parseDuration, parseSize, parseSwitch } from '../../base/text/index.js';
 import type { BucketSetting } from '../../protocol/wire/index.js';
 
-/** `what` names the setting in error messages. */
-export function parseSetting({ kind, words = [] }: BucketSetting, text: string, what: string): unknown {
+/** `settingName` names the setting in error messages. */
+export function parseSetting({ kind, words: choices = [] }: BucketSetting, text: string, settingName: string): unknown {
   switch (kind) {
     case 'text':
       return text;
@@ -12,23 +12,26 @@ export function parseSetting({ kind, words = [] }: BucketSetting, text: string, 
       try {
         return JSON.parse(text);
       } catch {
-        throw new RingraftError('BAD_REQUEST', `${what} must be a JSON object, such as {"owner":"shop"}, not ${text}`);
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `${settingName} must be a JSON object, such as {"owner":"shop"}, not ${text}`,
+        );
       }
     case 'boolean':
     case 'switch':
-      return parseSwitch(text, what);
+      return parseSwitch(text, settingName);
     case 'duration':
       return parseDuration(text, 0);
     case 'size':
       return parseSize(text);
     case 'count':
-      return parseCount(text, what, 1);
+      return parseCount(text, settingName, 1);
     case 'fraction':
       if (/^\d*\.?\d+$/.test(text) && Number(text) <= 1) return Number(text);
-      throw new RingraftError('BAD_REQUEST', `${what} must be a number from 0 to 1, not ${text}`);
+      throw new RingraftError('BAD_REQUEST', `${settingName} must be a number from 0 to 1, not ${text}`);
     case 'choice':
     case 'policy':
-      if (words.includes(text)) return text;
-      throw new RingraftError('BAD_REQUEST', `${what} must be one of ${words.join(', ')}, not ${text}`);
+      if (choices.includes(text)) return text;
+      throw new RingraftError('BAD_REQUEST', `${settingName} must be one of ${choices.join(', ')}, not ${text}`);
   }
 }

@@ -8,7 +8,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ClusterTraffic } from './node-traffic.js';
 
-const stepWords: Readonly<Record<OperationStep, string>> = {
+const stepDescriptions: Readonly<Record<OperationStep, string>> = {
   lockedMs: 'waiting for a lock',
   queuedMs: 'waiting for the log',
   loggedMs: 'syncing the log',
@@ -21,7 +21,7 @@ const stepWords: Readonly<Record<OperationStep, string>> = {
 };
 
 /** Steps that take no more than this fraction of the total time are omitted. */
-const minShare = 0.05;
+const minStepFraction = 0.05;
 
 /** The steps that took a noticeable part of the time, in execution order. */
 export function mainStepsOf({
@@ -32,17 +32,17 @@ export function mainStepsOf({
 }: SlowOperation): readonly { readonly ms: number; readonly text: string }[] {
   if (steps !== undefined) {
     return operationSteps
-      .map((step) => ({ ms: steps[step] ?? 0, text: stepWords[step] }))
-      .filter(({ ms }) => ms > tookMs * minShare);
+      .map((step) => ({ ms: steps[step] ?? 0, text: stepDescriptions[step] }))
+      .filter(({ ms }) => ms > tookMs * minStepFraction);
   }
   // A node of an older release reports only two steps.
   if (waitedMs === undefined) return [];
-  const [before, behind] = isReadKind(kind as OperationKind)
+  const [firstStepText, secondStepText] = isReadKind(kind as OperationKind)
     ? (['confirming that the replica is current', 'fetching the value'] as const)
     : (['waiting for the log', 'replicating and applying'] as const);
   return [
-    { ms: waitedMs, text: before },
-    { ms: tookMs - waitedMs, text: behind },
+    { ms: waitedMs, text: firstStepText },
+    { ms: tookMs - waitedMs, text: secondStepText },
   ];
 }
 

@@ -1,27 +1,27 @@
 /** Creates a unique index: builds it, makes all shards enforce it, and then verifies that no two keys share a value. */
-import { afterEffect, isRingraftError, lowest, RingraftError } from '../../base/index.js';
-import { isCompared, keyOfPlace, maxElements } from '../../protocol/indexes/index.js';
+import { isRingraftError, lowest, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { countsForUniqueness, maxElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { runBucketCommand } from './buckets.js';
-import { LongLists } from './long-lists.js';
+import { LongListDetector } from './long-lists.js';
 import { fetchMap } from './manager-requests.js';
-import { type Waiter, waitUntil } from './waiting.js';
+import { type PollContext, waitUntil } from './waiting.js';
 
 export type IndexClient = Pick<RingraftClient, 'manage' | 'nodeStatus' | 'find' | 'get' | 'bucketNamed'>;
 
 export type UniqueIndexCommand = { readonly name: string; readonly index: string; readonly on: string };
 
-export type UniqueIndexOptions = Waiter & {
+export type UniqueIndexOptions = PollContext & {
   readonly timeoutMs: number;
   /** The interval at which the nodes are polled. */
-  readonly everyMs?: number;
+  readonly pollIntervalMs?: number;
   /** Called with the progress from 0 to 1, and the name of the phase. */
-  readonly onProgress?: (part: number, doing: string) => void;
+  readonly onProgress?: (progress: number, phase: string) => void;
 };
 
 /** The default number of duplicate values to list. */
-const defaultMaxNamed = 10;
+const defaultMaxListed = 10;
 /** The timeout of a status request. A healthy node responds sooner. */
 const statusTimeoutMs = 2000;
 
@@ -36,16 +36,18 @@ async function fetchIndexStates(
   id: number,
   timeoutMs: number,
 ): Promise<readonly IndexState[] | undefined> {
-  const homes = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
-  const told = Array.from(homes, (node) => client.nodeStatus(node, Math.min(statusTimeoutMs, timeoutMs)));
-  const statuses = await Promise.all(told.map((one) => one.catch(() => undefined)));
+  const replicaNodes = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
+  const statusRequests = Array.from(replicaNodes, (node) =>
+    client.nodeStatus(node, Math.min(statusTimeoutMs, timeoutMs)),
+  );
+  const statuses = await Promise.all(statusRequests.map((request) => request.catch(() => undefined)));
   return statuses.includes(undefined)
     ? undefined
     : statuses.map((status) => status?.indexes?.find((index) => index.id === id));
 }
 
 /** The duplicates that prevent an index from being unique. */
-export type EqualValues = {
+export type DuplicateIndexValues = {
   /** The number of values that several keys share. `named` lists the keys of the first few such values. */
   readonly count: number;
   readonly named: readonly (readonly string[])[];
@@ -56,46 +58,51 @@ export type EqualValues = {
   readonly longLists?: readonly string[];
 };
 
-export const isAllUnique = ({ count, longLists }: EqualValues): boolean => count === 0 && longLists === undefined;
+export const isAllUnique = ({ count, longLists }: DuplicateIndexValues): boolean =>
+  count === 0 && longLists === undefined;
 
-export function equalValuesWords({ count, named, longLists }: EqualValues): string {
+export function describeDuplicates({ count, named, longLists }: DuplicateIndexValues): string {
   const groups = named.map((keys) => keys.join(', ')).join('; ');
-  const more = count > named.length ? `; and ${count - named.length} more` : '';
-  const values = count === 1 ? '1 value is shared by several keys' : `${count} values are shared by several keys`;
-  const ofLists = `these keys have more than ${maxElements} distinct elements, too many to check for duplicates`;
+  const omittedSuffix = count > named.length ? `; and ${count - named.length} more` : '';
+  const sharedValuesText =
+    count === 1 ? '1 value is shared by several keys' : `${count} values are shared by several keys`;
+  const longListsText = `these keys have more than ${maxElements} distinct elements, too many to check for duplicates`;
   return [
-    ...(count === 0 ? [] : [`${values}: ${groups}${more}`]),
-    ...(longLists === undefined ? [] : [`${ofLists}: ${longLists.join(', ')}`]),
+    ...(count === 0 ? [] : [`${sharedValuesText}: ${groups}${omittedSuffix}`]),
+    ...(longLists === undefined ? [] : [`${longListsText}: ${longLists.join(', ')}`]),
   ].join('; ');
 }
 
-export async function findEqual(
+export async function findDuplicateValues(
   client: IndexClient,
   { name, index }: Omit<UniqueIndexCommand, 'on'>,
-  { maxNamed = defaultMaxNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
-): Promise<EqualValues> {
+  {
+    maxListed = defaultMaxListed,
+    onEntryScanned,
+  }: { readonly maxListed?: number; readonly onEntryScanned?: () => void },
+): Promise<DuplicateIndexValues> {
   const named: string[][] = [];
-  const lists = new LongLists();
+  const longListDetector = new LongListDetector();
   let count = 0;
-  let last: { readonly entry: Buffer; readonly key: Buffer } | undefined;
-  let group: string[] | undefined;
+  let previous: { readonly entry: Buffer; readonly key: Buffer } | undefined;
+  let duplicateKeys: string[] | undefined;
   const options = { consistency: 'linearizable', keysOnly: true, everyPlace: true } as const;
   for await (const { key, place = key } of client.find(name, { [index]: {} }, options)) {
-    onLooked?.();
-    lists.notePlace(key);
-    const entry = place.subarray(0, place.length - keyOfPlace(place).length);
-    const isEqual = last?.entry.equals(entry) === true && isCompared(entry);
-    if (!isEqual) group = undefined;
-    else if (group !== undefined) {
-      if (group.length < maxNamed) group.push(key.toString());
+    onEntryScanned?.();
+    longListDetector.countEntry(key);
+    const entry = place.subarray(0, place.length - userKeyOfIndexKey(place).length);
+    const isDuplicate = previous?.entry.equals(entry) === true && countsForUniqueness(entry);
+    if (!isDuplicate) duplicateKeys = undefined;
+    else if (duplicateKeys !== undefined) {
+      if (duplicateKeys.length < maxListed) duplicateKeys.push(key.toString());
     } else {
       count++;
-      group = [(last?.key ?? key).toString(), key.toString()];
-      if (named.length < maxNamed) named.push(group);
+      duplicateKeys = [(previous?.key ?? key).toString(), key.toString()];
+      if (named.length < maxListed) named.push(duplicateKeys);
     }
-    last = { entry, key };
+    previous = { entry, key };
   }
-  const longLists = await lists.find(client, name, index, maxNamed);
+  const longLists = await longListDetector.find(client, name, index, maxListed);
   return { count, named, ...(longLists.length > 0 && { longLists }) };
 }
 
@@ -105,54 +112,57 @@ export async function findEqual(
  */
 export async function createUniqueIndex(
   client: IndexClient,
-  order: UniqueIndexCommand,
+  command: UniqueIndexCommand,
   options: UniqueIndexOptions,
 ): Promise<AcceptedCommand | undefined> {
-  const { name, index } = order;
-  const created = await runBucketCommand(client, { op: 'createIndex', ...order, unique: true }, options.timeoutMs);
-  const { id, unique } = (created.bucket.indexes ?? []).find((each) => each.name === index) as BucketIndex;
+  const { name, index } = command;
+  const created = await runBucketCommand(client, { op: 'createIndex', ...command, unique: true }, options.timeoutMs);
+  const { id, unique } = (created.bucket.indexes ?? []).find((candidate) => candidate.name === index) as BucketIndex;
   if (unique === 'kept') return created;
   try {
-    return await makeUnique(client, order, id, options);
+    return await makeUnique(client, command, id, options);
   } catch (error) {
     // A NOT_UNIQUE error already says that the index exists and is not unique.
     if (isRingraftError(error, 'NOT_UNIQUE')) throw error;
-    throw afterEffect(error, `index ${index} of bucket ${name} was created, but is not unique yet`);
+    throw withUnknownOutcome(error, `index ${index} of bucket ${name} was created, but is not unique yet`);
   }
 }
 
 async function makeUnique(
   client: IndexClient,
-  order: UniqueIndexCommand,
+  command: UniqueIndexCommand,
   id: number,
-  { timeoutMs, everyMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
+  { timeoutMs, pollIntervalMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
 ): Promise<AcceptedCommand | undefined> {
-  const { name, index } = order;
-  const until = (doing: string, partOf: (held: IndexState) => number): Promise<boolean> =>
+  const { name, index } = command;
+  const waitForPhase = (phase: string, progressOf: (indexState: IndexState) => number): Promise<boolean> =>
     waitUntil(waiter, {
-      unmet: () => `still ${doing}`,
+      describeUnmet: () => `still ${phase}`,
       timeoutMs: undefined,
-      ...(everyMs !== undefined && { everyMs }),
-      look: async () => {
-        const held = await fetchIndexStates(client, await fetchMap(client, timeoutMs), id, timeoutMs);
-        const part = held === undefined || held.length === 0 ? 0 : lowest(held.map(partOf), 1);
-        onProgress(part, held === undefined ? 'waiting for a node that does not respond' : doing);
-        return part === 1;
+      ...(pollIntervalMs !== undefined && { pollIntervalMs }),
+      poll: async () => {
+        const indexState = await fetchIndexStates(client, await fetchMap(client, timeoutMs), id, timeoutMs);
+        const progress =
+          indexState === undefined || indexState.length === 0 ? 0 : lowest(indexState.map(progressOf), 1);
+        onProgress(progress, indexState === undefined ? 'waiting for a node that does not respond' : phase);
+        return progress === 1;
       },
-      onSilence: (reason) => onProgress(0, reason),
+      onTransientError: (reason) => onProgress(0, reason),
     });
-  if (!(await until('building', (held) => held?.part ?? 0))) return undefined;
+  if (!(await waitForPhase('building', (indexState) => indexState?.part ?? 0))) return undefined;
   await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
-  if (!(await until('updating all shards', (held) => (held?.isUnique === true ? 1 : 0)))) return undefined;
-  let looked = 0;
-  const equal = await findEqual(client, order, {
-    onLooked: () => {
-      if (++looked % 10_000 === 0) onProgress(1, `${looked} values compared`);
+  if (!(await waitForPhase('updating all shards', (indexState) => (indexState?.isUnique === true ? 1 : 0))))
+    return undefined;
+  let scannedCount = 0;
+  const duplicates = await findDuplicateValues(client, command, {
+    onEntryScanned: () => {
+      if (++scannedCount % 10_000 === 0) onProgress(1, `${scannedCount} values compared`);
     },
   });
-  if (isAllUnique(equal)) return runBucketCommand(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
+  if (isAllUnique(duplicates))
+    return runBucketCommand(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
   await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
-  const message = `index ${index} of bucket ${name} exists, but cannot be made unique: ${equalValuesWords(equal)}. Change or delete these keys, then create the index again.`;
-  const { named, longLists } = equal;
+  const message = `index ${index} of bucket ${name} exists, but cannot be made unique: ${describeDuplicates(duplicates)}. Change or delete these keys, then create the index again.`;
+  const { named, longLists } = duplicates;
   throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named, ...(longLists && { longLists }) } });
 }

@@ -1,7 +1,7 @@
 /** The interface between `Exchange` and a kind of request: how to encode an attempt and parse its response. */
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 
-export type Outgoing = { readonly subject: string; readonly payload: Buffer; readonly headers: BusHeaders };
+export type OutgoingMessage = { readonly subject: string; readonly payload: Buffer; readonly headers: BusHeaders };
 
 export type ApiCall<T> = {
   readonly isWrite: boolean;
@@ -14,10 +14,10 @@ export type ApiCall<T> = {
   /**
    * Builds the next attempt, for which the node gets `timeoutMs`. Throws if no permitted form can express the request.
    */
-  message(timeoutMs: number): Outgoing;
+  buildMessage(timeoutMs: number): OutgoingMessage;
   /** Parses the response, and throws if it is an error. `isUncertain`: an earlier attempt may have been executed. */
-  read(answer: BusMessage, isUncertain: boolean): T;
-  /** Called before `read`. Returns true if the response has made the call change its request, which is then sent. */
+  parseResponse(response: BusMessage, isUncertain: boolean): T;
+  /** Called before `parseResponse`. Returns true if the response has made the call change its request, which is then sent. */
   needsFollowUp?(response: BusMessage): boolean;
   /** Called when NATS denied the last message. Returns whether there is another form to try. */
   tryOtherForm(): boolean;

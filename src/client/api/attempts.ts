@@ -9,95 +9,95 @@
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import {
+  ackedStreamName,
   type Bus,
   type BusMessage,
   type BusSubscription,
+  type LaneTraffic,
   maxHeaderBytes,
-  streamIn,
-  type Traffic,
   trafficOf,
 } from '../../protocol/transport/index.js';
 import { onceHeader } from '../../protocol/wire/index.js';
-import { LiveList, NumberedTable } from '../core/index.js';
-import type { Outgoing } from './api-call.js';
-import type { Attempt } from './attempt.js';
-import { Denials } from './denials.js';
+import { LiveList, RequestIdTable } from '../core/index.js';
+import type { OutgoingMessage } from './api-call.js';
+import type { RequestAttempt } from './attempt.js';
+import { DenialTracker } from './denials.js';
 import { ReachabilityProbe } from './reachability-probe.js';
 
 /**
  * The last token of a reply subject is the number of an attempt, or begins with one of these letters: for a response to
  * a roll call, or for a node's receipt (see `ReachabilityProbe`).
  */
-const rollCallMark = 'c';
-const receiptMark = 't';
+const rollCallTokenPrefix = 'c';
+const receiptTokenPrefix = 't';
 /** Copies are sent at a growing interval, which gains its initial value over this many copies. */
-const copiesPerStep = 16;
+const resendsPerBackoffStep = 16;
 /** Round trips are made at this interval while there is an attempt of this age. */
 const roundTripIntervalMs = 100;
 /** How long the responses to a message without requests are awaited. */
 const probeLifetimeMs = 60_000;
 
-export type AttemptsDeps = {
+export type AttemptTrackerDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly prefix: string;
   readonly onRollCall: () => void;
   /** Called when NATS has denied the reply subscription: requests are delivered, but responses are not. */
-  readonly onDeaf: (error: RingraftError) => void;
+  readonly onInboxDenied: (error: RingraftError) => void;
 };
 
-export class Attempts {
+export class AttemptTracker {
   readonly reachability: ReachabilityProbe;
-  readonly denials: Denials;
+  readonly denials: DenialTracker;
   readonly subscription: BusSubscription;
-  private readonly root: string;
-  private readonly traffic: Traffic;
-  private readonly numbers = new NumberedTable<Attempt>();
-  private readonly open = new LiveList<Attempt>();
+  private readonly inbox: string;
+  private readonly traffic: LaneTraffic;
+  private readonly attemptsById = new RequestIdTable<RequestAttempt>();
+  private readonly openAttempts = new LiveList<RequestAttempt>();
   /** When the last completed round trip began, and when the next may begin. */
-  private roundTripMs = Number.NEGATIVE_INFINITY;
+  private lastRoundTripMs = Number.NEGATIVE_INFINITY;
   private roundTripDueMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: AttemptsDeps) {
-    const { bus, clock, prefix, onRollCall, onDeaf } = deps;
-    this.root = bus.newInbox();
+  constructor(private readonly deps: AttemptTrackerDeps) {
+    const { bus, clock, prefix, onRollCall, onInboxDenied } = deps;
+    this.inbox = bus.newInbox();
     this.traffic = trafficOf(bus, 'client');
-    const replyRoot = `${this.root}.${rollCallMark}`;
+    const replyRoot = `${this.inbox}.${rollCallTokenPrefix}`;
     this.reachability = new ReachabilityProbe({ bus, clock, prefix, replyRoot, onResult: onRollCall });
-    this.denials = new Denials({
+    this.denials = new DenialTracker({
       isShared: bus.isShared === true,
-      attempts: () => this.open.all,
+      attempts: () => this.openAttempts.all,
       onDenied: (attempt, error) => this.onUndelivered(attempt, error),
     });
-    const replies = `${this.root}.*`;
+    const replySubject = `${this.inbox}.*`;
     bus.onError((lane, error) => {
       const { subject } = error.fields;
       if (lane !== 'client' || error.code !== 'DENIED' || typeof subject !== 'string') return;
-      if (subject === replies) onDeaf(error);
+      if (subject === replySubject) onInboxDenied(error);
       else this.denials.add(subject, error);
       this.reachability.onDenied(subject);
     });
-    this.subscription = bus.subscribe('client', replies, (message) => this.receive(message));
+    this.subscription = bus.subscribe('client', replySubject, (message) => this.receive(message));
   }
 
   get needsSweep(): boolean {
-    return this.open.all.some((attempt) => attempt.mayYetBeDenied);
+    return this.openAttempts.all.some((attempt) => attempt.mayYetBeDenied);
   }
 
-  get(number: number): Attempt | undefined {
-    return this.numbers.get(number);
+  get(id: number): RequestAttempt | undefined {
+    return this.attemptsById.get(id);
   }
 
   /** Throws if the bus refuses the message. */
-  publish(attempt: Attempt, message: Outgoing): void {
-    const { pass, copyIntervalMs } = this.reachability;
-    attempt.number = this.numbers.add(attempt);
-    this.open.add(attempt);
+  publish(attempt: RequestAttempt, message: OutgoingMessage): void {
+    const { pass, resendIntervalMs } = this.reachability;
+    attempt.id = this.attemptsById.add(attempt);
+    this.openAttempts.add(attempt);
     if (pass !== undefined && message.payload.length + maxHeaderBytes <= this.deps.bus.maxPayloadBytes) {
-      const once = `${pass} ${this.root}.${receiptMark}${attempt.number}`;
-      attempt.pass = pass;
-      attempt.message = { ...message, headers: { ...message.headers, [onceHeader]: once } };
-      attempt.copyDueMs = attempt.sentMs + copyIntervalMs;
+      const onceValue = `${pass} ${this.inbox}.${receiptTokenPrefix}${attempt.id}`;
+      attempt.nodePass = pass;
+      attempt.message = { ...message, headers: { ...message.headers, [onceHeader]: onceValue } };
+      attempt.resendDueMs = attempt.sentMs + resendIntervalMs;
     }
     try {
       this.transmit(attempt, attempt.message ?? message);
@@ -108,55 +108,56 @@ export class Attempts {
   }
 
   /** See invariant 3. */
-  isSilent({ confirmedMs, isDisconnected, copies, position }: Attempt): boolean {
-    if (copies > 1) return this.traffic.hasLeft(position);
-    return isDisconnected || this.roundTripMs >= confirmedMs + roundTripIntervalMs;
+  isSilent({ confirmedMs, isDisconnected, sendCount, trafficPosition }: RequestAttempt): boolean {
+    if (sendCount > 1) return this.traffic.hasLeft(trafficPosition);
+    return isDisconnected || this.lastRoundTripMs >= confirmedMs + roundTripIntervalMs;
   }
 
   onDisconnected(): void {
-    for (const attempt of this.open.all) attempt.isDisconnected = true;
+    for (const attempt of this.openAttempts.all) attempt.isDisconnected = true;
     this.roundTripDueMs = Number.NEGATIVE_INFINITY;
   }
 
   sweep(nowMs: number): void {
-    let oldestMs = nowMs;
-    this.open.forEach((attempt) => {
+    let oldestSentMs = nowMs;
+    this.openAttempts.forEach((attempt) => {
       const { requests, sentMs, message } = attempt;
-      if (attempt.copiedMs < this.roundTripMs) attempt.confirmedMs = Math.min(attempt.confirmedMs, nowMs);
+      if (attempt.lastSentMs < this.lastRoundTripMs) attempt.confirmedMs = Math.min(attempt.confirmedMs, nowMs);
       if (attempt.mayYetBeDenied || requests.some((pending) => !pending.isSettled)) {
-        if (!this.isSilent(attempt) || attempt.mayYetBeDenied) oldestMs = Math.min(oldestMs, sentMs);
-        if (message !== undefined && nowMs >= attempt.copyDueMs) this.sendCopy(attempt, message, nowMs);
+        if (!this.isSilent(attempt) || attempt.mayYetBeDenied) oldestSentMs = Math.min(oldestSentMs, sentMs);
+        if (message !== undefined && nowMs >= attempt.resendDueMs) this.resend(attempt, message, nowMs);
       } else if (requests.length > 0 || nowMs - sentMs >= probeLifetimeMs) this.remove(attempt);
     });
     this.denials.sweep();
-    if (nowMs - oldestMs >= roundTripIntervalMs && nowMs >= this.roundTripDueMs) void this.roundTrip(nowMs);
+    if (nowMs - oldestSentMs >= roundTripIntervalMs && nowMs >= this.roundTripDueMs) void this.roundTrip(nowMs);
   }
 
-  private async roundTrip(beganMs: number): Promise<void> {
+  private async roundTrip(startedMs: number): Promise<void> {
     this.roundTripDueMs = Number.POSITIVE_INFINITY;
     try {
       await this.deps.bus.flush('client');
-      this.roundTripMs = Math.max(this.roundTripMs, beganMs);
+      this.lastRoundTripMs = Math.max(this.lastRoundTripMs, startedMs);
     } catch {
       // The connection is lost, which `onDisconnected` handles.
     }
-    this.roundTripDueMs = beganMs + roundTripIntervalMs;
+    this.roundTripDueMs = startedMs + roundTripIntervalMs;
   }
 
-  private transmit(attempt: Attempt, { subject, payload, headers }: Outgoing): void {
-    this.deps.bus.publish('client', subject, payload, { replyTo: `${this.root}.${attempt.number}`, headers });
-    attempt.position = this.traffic.sentBytes;
+  private transmit(attempt: RequestAttempt, { subject, payload, headers }: OutgoingMessage): void {
+    this.deps.bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${attempt.id}`, headers });
+    attempt.trafficPosition = this.traffic.sentBytes;
   }
 
-  private sendCopy(attempt: Attempt, message: Outgoing, nowMs: number): void {
-    if (attempt.requests.length === 0 || attempt.awaiting.length < attempt.requests.length) {
+  private resend(attempt: RequestAttempt, message: OutgoingMessage, nowMs: number): void {
+    if (attempt.requests.length === 0 || attempt.awaitingRequests.length < attempt.requests.length) {
       attempt.message = undefined;
       return;
     }
-    if (!this.traffic.hasLeft(attempt.position) || this.denials.holds(attempt.subject)) return;
+    if (!this.traffic.hasLeft(attempt.trafficPosition) || this.denials.isBlocked(attempt.subject)) return;
     if (!this.deps.bus.isConnected('client')) return;
-    attempt.copyDueMs = nowMs + this.reachability.copyIntervalMs * (1 + attempt.copies++ / copiesPerStep);
-    attempt.copiedMs = nowMs;
+    attempt.resendDueMs =
+      nowMs + this.reachability.resendIntervalMs * (1 + attempt.sendCount++ / resendsPerBackoffStep);
+    attempt.lastSentMs = nowMs;
     attempt.confirmedMs = Number.POSITIVE_INFINITY;
     attempt.isDisconnected = false;
     try {
@@ -168,8 +169,8 @@ export class Attempts {
   }
 
   private receive(message: BusMessage): void {
-    const token = message.subject.slice(this.root.length + 1);
-    const attempt = this.numbers.get(Number(token));
+    const token = message.subject.slice(this.inbox.length + 1);
+    const attempt = this.attemptsById.get(Number(token));
     if (attempt === undefined) {
       this.receiveNotice(token, message.payload);
       return;
@@ -178,35 +179,35 @@ export class Attempts {
       this.onNoResponders(attempt);
       return;
     }
-    const stream = message.headers === undefined ? streamIn(message.payload) : undefined;
+    const stream = message.headers === undefined ? ackedStreamName(message.payload) : undefined;
     if (stream !== undefined) {
       // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
       for (const pending of attempt.requests) pending.stream = stream;
       return;
     }
-    this.reachability.noteResponse(this.deps.clock.nowMs());
+    this.reachability.onResponse(this.deps.clock.nowMs());
     this.onReceived(attempt);
     if (!attempt.handler.onResponse(attempt, message)) this.remove(attempt);
   }
 
   private receiveNotice(token: string, payload: Buffer): void {
-    const number = Number(token.slice(1));
-    if (token.startsWith(rollCallMark)) this.reachability.receive(number, payload);
-    const attempt = token.startsWith(receiptMark) ? this.numbers.get(number) : undefined;
-    if (attempt?.pass === undefined) return;
-    this.reachability.renew(attempt.pass, payload.toString());
+    const id = Number(token.slice(1));
+    if (token.startsWith(rollCallTokenPrefix)) this.reachability.receive(id, payload);
+    const attempt = token.startsWith(receiptTokenPrefix) ? this.attemptsById.get(id) : undefined;
+    if (attempt?.nodePass === undefined) return;
+    this.reachability.renewPass(attempt.nodePass, payload.toString());
     this.onReceived(attempt);
   }
 
-  private onReceived(attempt: Attempt): void {
+  private onReceived(attempt: RequestAttempt): void {
     attempt.isReceived = true;
     attempt.message = undefined;
     this.denials.onPermitted(attempt);
   }
 
   /** Says nothing about the other copies of the attempt. */
-  private onNoResponders(attempt: Attempt): void {
-    const happened = attempt.copies > 1 ? 'unknown' : 'no';
+  private onNoResponders(attempt: RequestAttempt): void {
+    const happened = attempt.sendCount > 1 ? 'unknown' : 'no';
     this.denials.onPermitted(attempt);
     if (happened === 'unknown' && !attempt.requests.every((pending) => pending.isRepeatable)) return;
     this.onUndelivered(
@@ -219,19 +220,19 @@ export class Attempts {
     );
   }
 
-  private onUndelivered(attempt: Attempt, error: RingraftError): void {
+  private onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
     this.remove(attempt);
     attempt.handler.onUndelivered(attempt, error);
   }
 
-  private remove(attempt: Attempt): void {
-    if (!this.open.has(attempt)) return;
-    this.open.remove(attempt);
-    this.numbers.delete(attempt.number);
+  private remove(attempt: RequestAttempt): void {
+    if (!this.openAttempts.has(attempt)) return;
+    this.openAttempts.remove(attempt);
+    this.attemptsById.delete(attempt.id);
   }
 
   close(): void {
     this.subscription.unsubscribe();
-    this.open.forEach((attempt) => void this.remove(attempt));
+    this.openAttempts.forEach((attempt) => void this.remove(attempt));
   }
 }

@@ -3,7 +3,7 @@
 import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { cancelHeader, cancelIdHeader } from '../../protocol/wire/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
+import type { ApiCall, OutgoingMessage } from './api-call.js';
 
 /** The last token of an inbox is random, so other clients cannot guess it. */
 export const cancelIdOf = (inbox: string): string => inbox.slice(inbox.lastIndexOf('.') + 1);
@@ -13,10 +13,10 @@ export const cancelSubjectOf = (prefix: string, subject: string): string =>
   `${prefix}.watch-at${subject.slice(subject.indexOf('.', prefix.length + 1))}`;
 
 /** There is no acknowledgement. If the message is lost or denied, the nodes' timeouts apply. */
-export function sendCancellation(bus: Bus, subject: string, id: string): void {
+export function sendCancellation(bus: Bus, subject: string, cancelId: string): void {
   if (!bus.isConnected('client')) return;
   try {
-    bus.publish('client', subject, emptyBytes, { headers: { [cancelHeader]: id } });
+    bus.publish('client', subject, emptyBytes, { headers: { [cancelHeader]: cancelId } });
   } catch (error) {
     // The subject is slightly longer than that of the request, and may exceed the limit.
     if (!isRingraftError(error)) throw error;
@@ -29,7 +29,7 @@ export class CancellableRead<T> implements ApiCall<T> {
   readonly isRepeatable = true;
   readonly weight: number;
   readonly timeoutFactor: number;
-  private readonly id: string;
+  private readonly cancelId: string;
   private subject = '';
   /** The attempts that were neither answered nor denied. */
   private openAttempts = 0;
@@ -42,20 +42,20 @@ export class CancellableRead<T> implements ApiCall<T> {
   ) {
     this.weight = call.weight ?? 0;
     this.timeoutFactor = call.timeoutFactor;
-    this.id = cancelIdOf(bus.newInbox());
+    this.cancelId = cancelIdOf(bus.newInbox());
   }
 
-  message(timeoutMs: number): Outgoing {
+  buildMessage(timeoutMs: number): OutgoingMessage {
     if (this.isEnded) throw new RingraftError('CLOSED', 'the call has ended');
-    const message = this.call.message(timeoutMs);
+    const message = this.call.buildMessage(timeoutMs);
     this.subject = message.subject;
     this.openAttempts++;
-    return { ...message, headers: { ...message.headers, [cancelIdHeader]: this.id } };
+    return { ...message, headers: { ...message.headers, [cancelIdHeader]: this.cancelId } };
   }
 
-  read(...response: Parameters<ApiCall<T>['read']>): T {
+  parseResponse(...response: Parameters<ApiCall<T>['parseResponse']>): T {
     this.openAttempts--;
-    return this.call.read(...response);
+    return this.call.parseResponse(...response);
   }
 
   tryOtherForm(): boolean {
@@ -67,6 +67,6 @@ export class CancellableRead<T> implements ApiCall<T> {
   readonly end = (): void => {
     if (this.isEnded) return;
     this.isEnded = true;
-    if (this.openAttempts > 0) sendCancellation(this.bus, cancelSubjectOf(this.prefix, this.subject), this.id);
+    if (this.openAttempts > 0) sendCancellation(this.bus, cancelSubjectOf(this.prefix, this.subject), this.cancelId);
   };
 }

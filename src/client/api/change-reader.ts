@@ -8,16 +8,16 @@
  */
 import { mapKey, resultUnlessAborted } from '../../base/index.js';
 import { abortSignal, type KeyClient } from '../core/index.js';
-import { NodeChoice } from './node-choice.js';
+import { WatchNodeSelector } from './node-choice.js';
 import type { RequestForms } from './request-forms.js';
-import { Retry, type RetryParts } from './retry.js';
-import { type ChangePage, WatchCall, type Watched, type WatchedChange } from './watch-call.js';
+import { Retry, type RetryDeps } from './retry.js';
+import { type ChangePage, WatchCall, type WatchedChange, type WatchedKeyRange } from './watch-call.js';
 
-export type ChangeReaderParts = RetryParts & {
+export type ChangeReaderDeps = RetryDeps & {
   readonly forms: RequestForms;
   /** Resolves with the subject prefix of the NATS API. */
   readonly prefix: () => Promise<string>;
-  readonly keys: Pick<KeyClient, 'get'>;
+  readonly keyClient: Pick<KeyClient, 'get'>;
 };
 
 /** `confirms` is the number of calls of `confirm` that this page satisfies, or 0. */
@@ -27,7 +27,7 @@ export type ReadPage = ChangePage & { readonly confirms: number };
  * Timeout of a request for the current state (`confirm`). It is short because a caller is waiting, and the request is
  * retried.
  */
-const freshTimeoutMs = 5000;
+const confirmTimeoutMs = 5000;
 
 /** A long poll: a request that waits for a change. */
 class Poll {
@@ -44,32 +44,34 @@ class Poll {
 }
 
 export class ChangeReader {
-  private readonly control = new AbortController();
+  private readonly abortController = new AbortController();
   /** The subject prefix, once it is discovered. */
-  private root: string | undefined;
+  private subjectPrefix: string | undefined;
   private poll: Poll | undefined;
   /** Aborts `poll`. Successive polls share it, because creating a signal is slow. */
-  private pollControl = new AbortController();
-  private confirms = 0;
-  private confirmed = 0;
+  private pollAbortController = new AbortController();
+  private confirmsRequested = 0;
+  private confirmsSatisfied = 0;
   private wake: () => void = () => {};
   /** The revisions of keys whose value was read separately and turned out newer than the change that announced it. */
-  private readonly ahead = new Map<string, number>();
-  private readonly asking: Retry;
-  private readonly choice: NodeChoice;
+  private readonly newerRevisions = new Map<string, number>();
+  private readonly retry: Retry;
+  private readonly nodeSelector: WatchNodeSelector;
 
   constructor(
-    private readonly parts: ChangeReaderParts,
-    private readonly watched: Watched,
+    private readonly deps: ChangeReaderDeps,
+    private readonly watchedKeys: WatchedKeyRange,
     public since: string | undefined,
   ) {
-    this.asking = new Retry(parts);
-    this.choice = new NodeChoice(parts);
+    this.retry = new Retry(deps);
+    this.nodeSelector = new WatchNodeSelector(deps);
   }
 
   /** Whether the reader believes that its watch request is at a node that is in contact with the shards' leaders. */
-  get isHeard(): boolean {
-    return this.asking.failures === 0 && !this.choice.isInDoubt && this.parts.waiting.isConnected;
+  get isInContact(): boolean {
+    return (
+      this.retry.consecutiveFailures === 0 && !this.nodeSelector.isContactUncertain && this.deps.longPolls.isConnected
+    );
   }
 
   /**
@@ -78,9 +80,9 @@ export class ChangeReader {
    */
   async next(): Promise<ReadPage> {
     for (;;) {
-      this.control.signal.throwIfAborted();
-      if (this.confirms > this.confirmed) return this.nextFresh();
-      this.poll ??= this.begin();
+      this.abortController.signal.throwIfAborted();
+      if (this.confirmsRequested > this.confirmsSatisfied) return this.nextConfirmedPage();
+      this.poll ??= this.startPoll();
       const { outcome } = this.poll;
       if (outcome === undefined) {
         await new Promise<void>((resolve) => {
@@ -95,103 +97,105 @@ export class ChangeReader {
     }
   }
 
-  private begin(): Poll {
+  private startPoll(): Poll {
     const poll = new Poll();
-    void poll.run(this.ask(false, this.pollControl.signal)).then(() => this.wake());
+    void poll.run(this.requestPage(false, this.pollAbortController.signal)).then(() => this.wake());
     return poll;
   }
 
   /** Sends a second request, next to the long poll, that returns as soon as the reader is caught up. */
-  private async nextFresh(): Promise<ReadPage> {
-    const { confirms } = this;
-    const page = await this.ask(true, this.control.signal);
-    if (page.isCaughtUp) this.confirmed = confirms;
+  private async nextConfirmedPage(): Promise<ReadPage> {
+    const { confirmsRequested } = this;
+    const page = await this.requestPage(true, this.abortController.signal);
+    if (page.isCaughtUp) this.confirmsSatisfied = confirmsRequested;
     if (page.changes.length > 0 || page.isReset || !page.isCaughtUp || this.since === undefined) {
       // The long poll began at an older position, so its changes could be older than this page's. Without a token it is
       // a listing, which leaves out the versions that are replaced meanwhile.
-      this.pollControl.abort();
-      this.pollControl = new AbortController();
+      this.pollAbortController.abort();
+      this.pollAbortController = new AbortController();
       this.poll = undefined;
       this.since = page.since;
     }
-    return { ...page, confirms: page.isCaughtUp ? confirms : 0 };
+    return { ...page, confirms: page.isCaughtUp ? confirmsRequested : 0 };
   }
 
   /** Returns a number n. A page with `confirms` >= n includes everything that was committed before this call. */
   confirm(): number {
-    this.confirms++;
+    this.confirmsRequested++;
     this.wake();
-    return this.confirms;
+    return this.confirmsRequested;
   }
 
-  private async ask(isFresh: boolean, signal: AbortSignal): Promise<ChangePage> {
-    const { parts, watched, since } = this;
-    const { forms, prefix } = parts;
-    return this.asking.untilAnswered(signal, async () => {
-      const root = this.root ?? (await resultUnlessAborted(prefix(), signal));
-      if (root === undefined) throw signal.reason;
-      this.root = root;
-      const apiCall = () => new WatchCall(root, forms, watched, { since, isFresh });
-      return this.withValues(await this.choice.ask(apiCall, signal, isFresh ? freshTimeoutMs : undefined));
+  private async requestPage(isFresh: boolean, signal: AbortSignal): Promise<ChangePage> {
+    const { deps, watchedKeys, since } = this;
+    const { forms, prefix } = deps;
+    return this.retry.run(signal, async () => {
+      const subjectPrefix = this.subjectPrefix ?? (await resultUnlessAborted(prefix(), signal));
+      if (subjectPrefix === undefined) throw signal.reason;
+      this.subjectPrefix = subjectPrefix;
+      const createCall = () => new WatchCall(subjectPrefix, forms, watchedKeys, { since, isFresh });
+      return this.withValues(
+        await this.nodeSelector.requestPage(createCall, signal, isFresh ? confirmTimeoutMs : undefined),
+      );
     });
   }
 
   /** Reads the values that did not fit into the response separately. */
   private async withValues(page: ChangePage): Promise<ChangePage> {
     // After a reset, the same revision may belong to another write.
-    if (page.isReset) this.ahead.clear();
-    const isWhole = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
-    if ((isWhole && this.ahead.size === 0) || this.watched.versions === 'outline') return page;
+    if (page.isReset) this.newerRevisions.clear();
+    const hasAllValues = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
+    if ((hasAllValues && this.newerRevisions.size === 0) || this.watchedKeys.versions === 'outline') return page;
     const changes: WatchedChange[] = [];
     for (const change of page.changes) {
-      if (this.isKnown(change)) continue;
-      const told = change.op === 'put' && change.value === undefined ? await this.read(change) : change;
-      if (told !== undefined) changes.push(told);
+      if (this.isAlreadyDelivered(change)) continue;
+      const completeChange = change.op === 'put' && change.value === undefined ? await this.fetchValue(change) : change;
+      if (completeChange !== undefined) changes.push(completeChange);
     }
     return { ...page, changes };
   }
 
   /** Returns undefined if the key was removed in the meantime, which a later page reports. */
-  private async read(change: WatchedChange): Promise<WatchedChange | undefined> {
+  private async fetchValue(change: WatchedChange): Promise<WatchedChange | undefined> {
     const { key, revision, isLeased } = change;
     // A leaderless bucket has no revisions, and no consistency levels.
-    const level = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
-    const options = { ...level, [abortSignal]: this.control.signal };
+    const consistencyOptions = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
+    const options = { ...consistencyOptions, [abortSignal]: this.abortController.signal };
     if (change.version !== undefined) {
       // A newer value would break the order of the revisions.
-      const kept = await this.parts.keys.get(this.watched.bucket, key, { ...options, revision });
-      return kept && { ...change, value: kept.value };
+      const storedVersion = await this.deps.keyClient.get(this.watchedKeys.bucket, key, { ...options, revision });
+      return storedVersion && { ...change, value: storedVersion.value };
     }
-    const found = await this.parts.keys.get(this.watched.bucket, key, options);
-    if (found === undefined) return undefined;
+    const current = await this.deps.keyClient.get(this.watchedKeys.bucket, key, options);
+    if (current === undefined) return undefined;
     // A newer value of a key with a {tag} may be attached to a lease. A read does not show that, so wait until the
     // watch reports the newer value.
-    if (found.revision > revision && key.includes('{')) return undefined;
-    if (found.revision > revision) this.ahead.set(mapKey(key), found.revision);
-    const { value, siblings, expiresAtMs = 0 } = found;
+    if (current.revision > revision && key.includes('{')) return undefined;
+    if (current.revision > revision) this.newerRevisions.set(mapKey(key), current.revision);
+    const { value, siblings, expiresAtMs = 0 } = current;
     return {
       op: 'put',
       key,
       value,
-      revision: found.revision,
+      revision: current.revision,
       expiresAtMs,
       ...(siblings && { siblings }),
       ...(isLeased && { isLeased }),
     };
   }
 
-  private isKnown({ key, revision }: WatchedChange): boolean {
-    if (this.ahead.size === 0) return false;
-    const name = mapKey(key);
-    const known = this.ahead.get(name);
-    if (known === undefined) return false;
-    if (revision >= known) this.ahead.delete(name);
-    return revision <= known;
+  private isAlreadyDelivered({ key, revision }: WatchedChange): boolean {
+    if (this.newerRevisions.size === 0) return false;
+    const keyId = mapKey(key);
+    const deliveredRevision = this.newerRevisions.get(keyId);
+    if (deliveredRevision === undefined) return false;
+    if (revision >= deliveredRevision) this.newerRevisions.delete(keyId);
+    return revision <= deliveredRevision;
   }
 
   /** Stops all requests. `next` then rejects. */
   close(): void {
-    this.control.abort();
-    this.pollControl.abort();
+    this.abortController.abort();
+    this.pollAbortController.abort();
   }
 }

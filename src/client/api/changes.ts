@@ -2,14 +2,14 @@
  * Encodes the changes of an `edit` for the NATS API: as protobuf messages, or as a JSON body if the key is in the
  * subject.
  */
-import { shownBytes } from '../../base/index.js';
-import { nameOfKind } from '../../protocol/operations/index.js';
+import { toJsonBytes } from '../../base/index.js';
+import { operationNameOf } from '../../protocol/operations/index.js';
 import { decodeEdit, type EditPart, OperationKind } from '../../protocol/wire/index.js';
 
 type PublicChange = { op: string; field?: Buffer; members?: Buffer[]; value?: Buffer; by?: number; ttlMs?: number };
 
-function publicChange({ kind, field, values, ttlMs }: EditPart): PublicChange {
-  const change: PublicChange = { op: nameOfKind(kind) };
+function toPublicChange({ kind, field, values, ttlMs }: EditPart): PublicChange {
+  const change: PublicChange = { op: operationNameOf(kind) };
   const [value] = values;
   if (field.length > 0) change.field = field;
   if (ttlMs) change.ttlMs = ttlMs;
@@ -19,13 +19,13 @@ function publicChange({ kind, field, values, ttlMs }: EditPart): PublicChange {
   return change;
 }
 
-export const publicChanges = (edit: Buffer): PublicChange[] => decodeEdit(edit).map(publicChange);
+export const toPublicChanges = (edit: Buffer): PublicChange[] => decodeEdit(edit).map(toPublicChange);
 
-export function changesBody(edit: Buffer): Buffer {
-  const changes = publicChanges(edit).map(({ op, field, members, value, by, ttlMs }) => ({
+export function encodeChangesBody(edit: Buffer): Buffer {
+  const changes = toPublicChanges(edit).map(({ op, field, members, value, by, ttlMs }) => ({
     op,
     fieldB64: field?.toString('base64'),
-    members: members?.map(shownBytes),
+    members: members?.map(toJsonBytes),
     valueB64: value?.toString('base64'),
     by,
     ttlMs,

@@ -11,6 +11,7 @@ import {
   type CallScheduler,
   CoreClient,
   captureBytes,
+  createOrderedScheduler,
   type FindOptions,
   type FoundItem,
   type Key,
@@ -18,18 +19,17 @@ import {
   type ManyKeys,
   type Method,
   OpenSnapshots,
-  orderedCalls,
   type ReadOptions,
   type ScanItem,
   type ScanOptions,
   type Settled,
   scanOptions,
 } from '../core/index.js';
-import { type FindingParts, findNumber, findPages } from './finding.js';
+import { type FindQueryDeps, findCountOrRank, findPages } from './finding.js';
 import { scanPages } from './pages.js';
 import { ApiTransport, type ApiTransportDeps } from './transport.js';
 
-export type RequestsParts = ApiTransportDeps & { readonly timeoutMs: number; readonly ownsBus: boolean };
+export type RequestsDeps = ApiTransportDeps & { readonly timeoutMs: number; readonly ownsBus: boolean };
 
 /** Three full batches keep a node busy. */
 const maxBulkBatches = 3;
@@ -40,20 +40,20 @@ export class RequestsClient extends CoreClient implements KeyClient {
   protected readonly calls: CallScheduler;
   private readonly transport: ApiTransport;
   private readonly snapshots: OpenSnapshots;
-  private closing: Promise<void> | undefined;
+  private closePromise: Promise<void> | undefined;
 
-  constructor(private readonly parts: RequestsParts) {
-    const { clock, random, timeoutMs, traceparent, maxInFlight } = parts;
+  constructor(private readonly deps: RequestsDeps) {
+    const { clock, random, timeoutMs, traceparent, maxInFlight } = deps;
     super({ timeoutMs, traceparent, capture: 'all' });
-    this.transport = new ApiTransport(parts);
+    this.transport = new ApiTransport(deps);
     const maxBulkInFlight = maxPublicBatch * Math.min(maxBulkBatches, Math.ceil(maxInFlight / slotsPerBatch));
-    this.calls = orderedCalls(this.transport, clock, random, { maxInFlight, maxBulkInFlight });
+    this.calls = createOrderedScheduler(this.transport, clock, random, { maxInFlight, maxBulkInFlight });
     this.snapshots = new OpenSnapshots(clock);
   }
 
   /** @internal The `max_payload` of the NATS server. */
   get maxPayloadBytes(): number {
-    return this.parts.bus.maxPayloadBytes;
+    return this.deps.bus.maxPayloadBytes;
   }
 
   protected override askMany<T>(
@@ -72,19 +72,19 @@ export class RequestsClient extends CoreClient implements KeyClient {
   }
 
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {
-    const asked = checkedOptions(options, scanOptions);
-    let keys = 0;
+    const scanRequest = checkedOptions(options, scanOptions);
+    let keyCount = 0;
     // Count by scanning: a node's own count sends nothing until it is done, while pages show progress.
-    for await (const _ of this.scan(bucket, { ...asked, keysOnly: true })) keys++;
-    return keys;
+    for await (const _ of this.scan(bucket, { ...scanRequest, keysOnly: true })) keyCount++;
+    return keyCount;
   }
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
     return scanPages({ ...this.rangeDeps(bucket), client: this }, options);
   }
 
-  private rangeDeps(bucket: string): FindingParts {
-    const { bus, timeoutMs } = this.parts;
+  private rangeDeps(bucket: string): FindQueryDeps {
+    const { bus, timeoutMs } = this.deps;
     const { exchange } = this.transport;
     return {
       bus,
@@ -92,7 +92,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
       snapshots: this.snapshots,
       timeoutMs,
       checkOpen: () => this.checkOpen(),
-      placeOf: () => this.transport.placeOf(bucket),
+      targetOf: () => this.transport.targetOf(bucket),
     };
   }
 
@@ -101,20 +101,20 @@ export class RequestsClient extends CoreClient implements KeyClient {
   }
 
   async findCount(bucket: string, where: Where, options: FindOptions = {}): Promise<number> {
-    return (await findNumber(this.rangeDeps(bucket), where, options, { count: true })) ?? 0;
+    return (await findCountOrRank(this.rangeDeps(bucket), where, options, { count: true })) ?? 0;
   }
 
   async findRank(bucket: string, where: Where, key: Key, options: FindOptions = {}): Promise<number | undefined> {
-    return findNumber(this.rangeDeps(bucket), where, options, { rank: captureBytes(key, 'key') });
+    return findCountOrRank(this.rangeDeps(bucket), where, options, { rank: captureBytes(key, 'key') });
   }
 
   close(): Promise<void> {
-    this.closing ??= this.shutDown();
-    return this.closing;
+    this.closePromise ??= this.shutDown();
+    return this.closePromise;
   }
 
   private async shutDown(): Promise<void> {
-    const { bus, ownsBus } = this.parts;
+    const { bus, ownsBus } = this.deps;
     this.beginClose();
     const writes = this.calls.finishWrites(this.transport.isGatheringBulk);
     if (writes !== undefined) await writes;

@@ -6,7 +6,7 @@ import {
   RingraftError,
   systemClock,
   systemRandom,
-  wrongOption,
+  validateOptions,
 } from '../../base/index.js';
 import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
 import { connectKinds, defaultTimeoutMs } from '../core/index.js';
@@ -18,9 +18,11 @@ const defaultMaxInFlight = 256;
 
 const { unused } = optionKinds;
 /** The same object may also hold the options of `connectNats` and `connectClient`. */
-const others: Readonly<Record<string, OptionKind>> = Object.fromEntries(natsOptionNames.map((name) => [name, unused]));
+const natsOptionKinds: Readonly<Record<string, OptionKind>> = Object.fromEntries(
+  natsOptionNames.map((name) => [name, unused]),
+);
 const requestsOptions = knownOptions({
-  ...others,
+  ...natsOptionKinds,
   ...connectKinds,
   cluster: unused,
   door: unused,
@@ -35,8 +37,8 @@ const requestsOptions = knownOptions({
  * until it is used. Throws BAD_REQUEST for invalid options.
  */
 export function connectRequests(bus: Bus, options: RequestsOptions): RequestsClient {
-  const wrong = wrongOption(options, requestsOptions);
-  if (wrong !== undefined) throw wrong;
+  const optionError = validateOptions(options, requestsOptions);
+  if (optionError !== undefined) throw optionError;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is required');
   return new RequestsClient({
     bus,

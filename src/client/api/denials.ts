@@ -4,86 +4,92 @@
  * subject are known to be denied once there are as many errors as messages that no node has responded to.
  */
 import { RingraftError } from '../../base/index.js';
-import type { Attempt } from './attempt.js';
+import type { RequestAttempt } from './attempt.js';
 
 /** Callers may pass any number of bucket names. */
 const maxPermittedSubjects = 10_000;
 
-type Tally = {
+type DenialTally = {
   readonly subject: string;
   readonly error: RingraftError;
-  readonly suspects: Set<Attempt>;
-  denials: number;
+  readonly suspects: Set<RequestAttempt>;
+  denialCount: number;
 };
 
-export type DenialsDeps = {
+export type DenialTrackerDeps = {
   /** Whether other code publishes on the connection too, whose denials look the same. */
   readonly isShared: boolean;
-  readonly attempts: () => readonly Attempt[];
-  readonly onDenied: (attempt: Attempt, error: RingraftError) => void;
+  readonly attempts: () => readonly RequestAttempt[];
+  readonly onDenied: (attempt: RequestAttempt, error: RingraftError) => void;
 };
 
-export class Denials {
+export class DenialTracker {
   /** By subject, the tallies for which more errors may arrive. */
-  private readonly open = new Map<string, Tally>();
-  private readonly tallies = new WeakMap<Attempt, Tally>();
-  private readonly permitted = new Set<string>();
+  private readonly openTallies = new Map<string, DenialTally>();
+  private readonly tallyByAttempt = new WeakMap<RequestAttempt, DenialTally>();
+  private readonly permittedSubjects = new Set<string>();
 
-  constructor(private readonly deps: DenialsDeps) {}
+  constructor(private readonly deps: DenialTrackerDeps) {}
 
   /** Whether messages to the subject must wait. With a steady flow of them, the numbers would never be equal. */
-  holds(subject: string): boolean {
-    return this.open.size > 0 && this.open.has(subject);
+  isBlocked(subject: string): boolean {
+    return this.openTallies.size > 0 && this.openTallies.has(subject);
   }
 
   add(subject: string, error: RingraftError): void {
-    let tally = this.open.get(subject);
+    let tally = this.openTallies.get(subject);
     if (tally === undefined) {
       const suspects = this.deps.attempts().filter((attempt) => attempt.subject === subject && attempt.mayYetBeDenied);
-      tally = { subject, error, suspects: new Set(suspects), denials: 0 };
-      for (const attempt of suspects) this.tallies.set(attempt, tally);
-      this.open.set(subject, tally);
+      tally = { subject, error, suspects: new Set(suspects), denialCount: 0 };
+      for (const attempt of suspects) this.tallyByAttempt.set(attempt, tally);
+      this.openTallies.set(subject, tally);
     }
-    tally.denials++;
-    this.conclude(tally);
+    tally.denialCount++;
+    this.resolveTally(tally);
   }
 
   /** Called for each response, receipt and "no responders". */
-  onPermitted(attempt: Attempt): void {
-    const tally = this.tallies.get(attempt);
+  onPermitted(attempt: RequestAttempt): void {
+    const tally = this.tallyByAttempt.get(attempt);
     if (tally === undefined) {
-      if (this.permitted.size >= maxPermittedSubjects) this.permitted.clear();
-      this.permitted.add(attempt.subject);
+      if (this.permittedSubjects.size >= maxPermittedSubjects) this.permittedSubjects.clear();
+      this.permittedSubjects.add(attempt.subject);
     } else if (tally.suspects.delete(attempt)) {
       // Its other copies may have been denied.
-      tally.denials -= attempt.copies - 1;
-      this.conclude(tally);
+      tally.denialCount -= attempt.sendCount - 1;
+      this.resolveTally(tally);
     }
   }
 
   /** Closes the tallies whose errors have all arrived. */
   sweep(): void {
-    for (const tally of [...this.open.values()]) {
+    for (const tally of [...this.openTallies.values()]) {
       if ([...tally.suspects].some((attempt) => attempt.mayYetBeDenied)) continue;
-      this.open.delete(tally.subject);
-      this.conclude(tally);
+      this.openTallies.delete(tally.subject);
+      this.resolveTally(tally);
     }
   }
 
-  private conclude(tally: Tally): void {
-    const { subject, error, suspects, denials } = tally;
-    if (denials < suspects.size) return;
-    const denied = [...suspects];
-    const isOpen = this.open.get(subject) === tally;
+  private resolveTally(tally: DenialTally): void {
+    const { subject, error, suspects, denialCount } = tally;
+    if (denialCount < suspects.size) return;
+    const deniedAttempts = [...suspects];
+    const isOpen = this.openTallies.get(subject) === tally;
     // If the permissions have just changed, a response may still show that the error was for a message of other code.
-    const hasChanged = denied.length > 0 && this.permitted.has(subject);
-    if ((hasChanged && isOpen) || denials < denied.reduce((sum, { copies }) => sum + copies, 0)) return;
-    if (isOpen) this.open.delete(subject);
-    this.permitted.delete(subject);
+    const havePermissionsChanged = deniedAttempts.length > 0 && this.permittedSubjects.has(subject);
+    if (
+      (havePermissionsChanged && isOpen) ||
+      denialCount < deniedAttempts.reduce((sum, { sendCount }) => sum + sendCount, 0)
+    )
+      return;
+    if (isOpen) this.openTallies.delete(subject);
+    this.permittedSubjects.delete(subject);
     suspects.clear();
     const { code, message, fields } = error;
-    const outcome =
-      hasChanged && this.deps.isShared ? new RingraftError(code, message, { fields, happened: 'unknown' }) : error;
-    for (const attempt of denied) this.deps.onDenied(attempt, outcome);
+    const denialError =
+      havePermissionsChanged && this.deps.isShared
+        ? new RingraftError(code, message, { fields, happened: 'unknown' })
+        : error;
+    for (const attempt of deniedAttempts) this.deps.onDenied(attempt, denialError);
   }
 }

@@ -1,13 +1,18 @@
 /** The request for the description of a bucket. */
 import { emptyBytes } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { decodeDescription, nodeHeader, requestHeaders, type SourceDescription } from '../../protocol/wire/index.js';
-import type { Outgoing } from './api-call.js';
-import { errorIn, errorOf, parseObject } from './responses.js';
-import { tokensOf } from './scan-call.js';
+import {
+  decodeSourceDescription,
+  nodeHeader,
+  requestHeaders,
+  type SourceDescription,
+} from '../../protocol/wire/index.js';
+import type { OutgoingMessage } from './api-call.js';
+import { errorOf, parseError, parseObject } from './responses.js';
+import { subjectTokensOf } from './scan-call.js';
 
 export class DescribeCall {
-  private isInSubject = false;
+  private isKeyForm = false;
 
   /** `key` goes into the subject if NATS denies the request for the whole bucket. */
   constructor(
@@ -16,26 +21,31 @@ export class DescribeCall {
     private readonly key: Buffer,
   ) {}
 
-  message(_timeoutMs: number, beat: string, node: string | undefined): Outgoing {
+  buildMessage(_timeoutMs: number, heartbeatSubject: string, node: string | undefined): OutgoingMessage {
     const subject = `${this.prefix}.${node === undefined ? 'watch' : 'watch-at'}.${this.bucket}`;
     const headers = node === undefined ? {} : { [nodeHeader]: node };
-    if (!this.isInSubject) return { subject, payload: Buffer.from(JSON.stringify({ describe: true, beat })), headers };
-    const fields = { [requestHeaders.describe]: 'true', [requestHeaders.beat]: beat };
-    return { subject: `${subject}.${tokensOf(this.key)}>`, payload: emptyBytes, headers: { ...headers, ...fields } };
+    if (!this.isKeyForm)
+      return { subject, payload: Buffer.from(JSON.stringify({ describe: true, beat: heartbeatSubject })), headers };
+    const describeHeaders = { [requestHeaders.describe]: 'true', [requestHeaders.beat]: heartbeatSubject };
+    return {
+      subject: `${subject}.${subjectTokensOf(this.key)}>`,
+      payload: emptyBytes,
+      headers: { ...headers, ...describeHeaders },
+    };
   }
 
   /** Returns undefined if the node runs release 0.2, which rejects the field `describe`. Throws any other error. */
-  read(message: BusMessage): SourceDescription | undefined {
-    const refusal = errorIn(message);
-    if (refusal === undefined) return decodeDescription(parseObject(message.payload)?.description);
+  parseResponse(message: BusMessage): SourceDescription | undefined {
+    const refusal = parseError(message);
+    if (refusal === undefined) return decodeSourceDescription(parseObject(message.payload)?.description);
     const error = errorOf(refusal, this.bucket);
     if (error.code === 'BAD_REQUEST') return undefined;
     throw error;
   }
 
   tryOtherForm(): boolean {
-    if (this.isInSubject || tokensOf(this.key) === '') return false;
-    this.isInSubject = true;
+    if (this.isKeyForm || subjectTokensOf(this.key) === '') return false;
+    this.isKeyForm = true;
     return true;
   }
 }

@@ -2,7 +2,7 @@
 import { type Clock, pause, RingraftError } from '../../base/index.js';
 import { type Bus, type BusMessage, gather } from '../../protocol/transport/index.js';
 
-export type FoundCluster = {
+export type DiscoveredCluster = {
   readonly cluster: string;
   /** The first token of the public subjects. */
   readonly prefix: string;
@@ -10,12 +10,12 @@ export type FoundCluster = {
 
 const subject = '$SRV.INFO.ringraft';
 /** How long to wait after the first response, so that nodes of other clusters can respond too. */
-const othersMs = 50;
+const otherNodesWaitMs = 50;
 /** Timeout of one attempt. The request or its response may be lost. */
-const attemptMs = 1000;
-const pauseMs = 100;
+const attemptTimeoutMs = 1000;
+const retryDelayMs = 100;
 /** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
-const maxSilentServers = 2;
+const maxNoResponders = 2;
 
 /**
  * Rejects with UNREACHABLE if no node responds (early if there are no responders), and with CONFIG if there are several
@@ -25,10 +25,10 @@ export async function findCluster(
   bus: Bus,
   clock: Clock,
   timeoutMs: number,
-  name: string | undefined,
+  clusterName: string | undefined,
   isClosed = (): boolean => false,
-): Promise<FoundCluster> {
-  return oneOf(await findClusters(bus, clock, timeoutMs, name, isClosed)) as FoundCluster;
+): Promise<DiscoveredCluster> {
+  return requireSingleCluster(await findClusters(bus, clock, timeoutMs, clusterName, isClosed)) as DiscoveredCluster;
 }
 
 /** Returns the response of each node that matches `name`, at least one. Rejects with UNREACHABLE like `findCluster`. */
@@ -36,28 +36,31 @@ export async function findClusters(
   bus: Bus,
   clock: Clock,
   timeoutMs: number,
-  name: string | undefined,
+  clusterName: string | undefined,
   isClosed = (): boolean => false,
-): Promise<readonly FoundCluster[]> {
+): Promise<readonly DiscoveredCluster[]> {
   const checkOpen = (): void => {
     if (isClosed()) throw new RingraftError('CLOSED', 'the client is closed');
   };
   const deadlineMs = clock.nowMs() + timeoutMs;
-  for (let silentServers = 0; ; ) {
+  for (let noRespondersCount = 0; ; ) {
     checkOpen();
-    const leftMs = deadlineMs - clock.nowMs();
+    const remainingMs = deadlineMs - clock.nowMs();
     const responses = await gather(bus, clock, {
       subject,
-      timeoutMs: Math.min(attemptMs, leftMs),
-      parse: (message) => (message.noResponders ? null : clusterIn(message)),
-      waitMsAfter: untilOthersResponded(othersMs),
+      timeoutMs: Math.min(attemptTimeoutMs, remainingMs),
+      parse: (message) => (message.noResponders ? null : parseClusterInfo(message)),
+      waitMsAfter: untilOthersResponded(otherNodesWaitMs),
     });
     checkOpen();
-    if (responses.includes(null)) silentServers++;
-    const found = responses.filter((one) => one !== null).filter(({ cluster }) => cluster === (name ?? cluster));
-    if (found.length > 0) return found;
-    if (silentServers >= maxSilentServers || clock.nowMs() + pauseMs >= deadlineMs) throw nobodyThere(name);
-    await pause(clock, pauseMs);
+    if (responses.includes(null)) noRespondersCount++;
+    const discoveredClusters = responses
+      .filter((response) => response !== null)
+      .filter(({ cluster }) => cluster === (clusterName ?? cluster));
+    if (discoveredClusters.length > 0) return discoveredClusters;
+    if (noRespondersCount >= maxNoResponders || clock.nowMs() + retryDelayMs >= deadlineMs)
+      throw noNodesError(clusterName);
+    await pause(clock, retryDelayMs);
   }
 }
 
@@ -69,31 +72,31 @@ export const untilOthersResponded =
     return count === 1 ? waitMs : undefined;
   };
 
-function oneOf(found: readonly FoundCluster[]): FoundCluster | undefined {
-  const clusters = new Map(found.map((one) => [one.cluster, one]));
-  if (clusters.size < 2) return found[0];
+function requireSingleCluster(discoveredClusters: readonly DiscoveredCluster[]): DiscoveredCluster | undefined {
+  const clusters = new Map(discoveredClusters.map((response) => [response.cluster, response]));
+  if (clusters.size < 2) return discoveredClusters[0];
   const names = [...clusters.keys()].sort().join(', ');
   throw new RingraftError('CONFIG', `found several clusters: ${names}. Choose one with the option cluster`);
 }
 
-function nobodyThere(name: string | undefined): RingraftError {
-  const which = name === undefined ? 'any cluster' : `cluster ${name}`;
-  const message = `no node of ${which} responded on ${subject}. Check that kvd is running and uses this NATS server and account`;
+function noNodesError(clusterName: string | undefined): RingraftError {
+  const clusterLabel = clusterName === undefined ? 'any cluster' : `cluster ${clusterName}`;
+  const message = `no node of ${clusterLabel} responded on ${subject}. Check that kvd is running and uses this NATS server and account`;
   return new RingraftError('UNREACHABLE', message, { fields: { subject } });
 }
 
-type Information = {
+type ServiceInfo = {
   readonly metadata?: { readonly cluster?: unknown };
   readonly endpoints?: readonly { readonly name?: unknown; readonly subject?: unknown }[];
 };
 
-function clusterIn({ payload }: BusMessage): FoundCluster | undefined {
+function parseClusterInfo({ payload }: BusMessage): DiscoveredCluster | undefined {
   try {
-    const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as Information;
+    const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;
     const cluster = metadata?.cluster;
-    const get = endpoints.find(({ name }) => name === 'get')?.subject;
-    if (typeof cluster !== 'string' || typeof get !== 'string') return undefined;
-    return { cluster, prefix: get.slice(0, get.indexOf('.')) };
+    const getSubject = endpoints.find(({ name }) => name === 'get')?.subject;
+    if (typeof cluster !== 'string' || typeof getSubject !== 'string') return undefined;
+    return { cluster, prefix: getSubject.slice(0, getSubject.indexOf('.')) };
   } catch {
     return undefined;
   }

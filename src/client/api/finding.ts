@@ -3,35 +3,35 @@ import { asBuffer, emptyBytes, RingraftError } from '../../base/index.js';
 import { parseWhere, type Where } from '../../protocol/indexes/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
-  answerHeaders,
   countWeight,
   encodePublicRequest,
   requestHeaders,
+  responseHeaders,
   scanWeight,
 } from '../../protocol/wire/index.js';
 import {
+  abortSignalOf,
   captureRange,
-  eagerly,
   type FindOptions,
   type FoundItem,
   findOptions,
   type Key,
   type OpenSnapshots,
   scanLimit,
-  signalIn,
+  startEagerly,
   toScanItem,
 } from '../core/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
+import type { ApiCall, OutgoingMessage } from './api-call.js';
 import { CancellableRead } from './cancellation.js';
 import type { Exchange } from './exchange.js';
-import { checkedResponse, FormCall, protobufHeaders } from './form-call.js';
-import type { Place } from './key-call.js';
-import { type Page, readPage, withPrefixAdvice } from './scan-call.js';
-import { behindBucket } from './watch-call.js';
+import { checkedResponse, DualFormCall, protobufHeaders } from './form-call.js';
+import type { BucketTarget } from './key-call.js';
+import { parseScanPage, type ScanResponsePage, withPrefixAdvice } from './scan-call.js';
+import { subjectSuffixOf } from './watch-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
-const pageItems = 1000;
-const pageKeys = 5000;
+const maxPageItems = 1000;
+const maxPageKeys = 5000;
 
 type FindParameters = Pick<FindOptions, 'prefix' | 'reverse' | 'keysOnly' | 'after' | 'consistency' | 'available'> & {
   readonly where: Where;
@@ -40,7 +40,7 @@ type FindParameters = Pick<FindOptions, 'prefix' | 'reverse' | 'keysOnly' | 'aft
   readonly rank?: Buffer;
 };
 
-class FindCall<T> extends FormCall implements ApiCall<T> {
+class FindCall<T> extends DualFormCall implements ApiCall<T> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly weight: number;
@@ -48,36 +48,36 @@ class FindCall<T> extends FormCall implements ApiCall<T> {
   protected readonly subject: string;
 
   constructor(
-    { prefix, bucket, forms }: Place,
-    private readonly asked: FindParameters,
-    private readonly readAnswer: (message: BusMessage, subject: string, bucket: string) => T,
+    { prefix, bucket, forms }: BucketTarget,
+    private readonly parameters: FindParameters,
+    private readonly parseResult: (message: BusMessage, subject: string, bucket: string) => T,
   ) {
     super(forms, bucket);
-    const { limit } = asked;
+    const { limit } = parameters;
     this.weight = limit === undefined ? countWeight : scanWeight(limit);
     this.subject = `${prefix}.find.${bucket}`;
   }
 
-  protected bodyForm(timeoutMs: number): Outgoing {
-    const { where, prefix, ...options } = this.asked;
+  protected buildBodyForm(timeoutMs: number): OutgoingMessage {
+    const { where, prefix, ...options } = this.parameters;
     const fields = { ...options, where: JSON.stringify(where), prefix: asBytes(prefix), timeoutMs };
     return { subject: this.subject, payload: encodePublicRequest('KvFindRequest', fields), headers: protobufHeaders };
   }
 
-  protected keyForm(timeoutMs: number): Outgoing | string {
-    const { where, prefix, rank, ...options } = this.asked;
-    const inSubject = behindBucket({ prefix: asBytes(prefix), isExact: false });
-    if (inSubject === undefined) return 'this prefix cannot be part of a subject';
+  protected buildKeyForm(timeoutMs: number): OutgoingMessage | string {
+    const { where, prefix, rank, ...options } = this.parameters;
+    const subjectSuffix = subjectSuffixOf({ prefix: asBytes(prefix), isExact: false });
+    if (subjectSuffix === undefined) return 'this prefix cannot be part of a subject';
     const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
     for (const [name, value] of Object.entries(options)) {
       if (value !== undefined) headers[requestHeaders[name as keyof typeof options]] = String(value);
     }
     if (rank !== undefined) headers[`${requestHeaders.rank}-B64`] = rank.toString('base64');
-    return { subject: `${this.subject}.${inSubject}`, payload: Buffer.from(JSON.stringify(where)), headers };
+    return { subject: `${this.subject}.${subjectSuffix}`, payload: Buffer.from(JSON.stringify(where)), headers };
   }
 
-  read(message: BusMessage): T {
-    return this.readAnswer(message, this.subject, this.bucket);
+  parseResponse(message: BusMessage): T {
+    return this.parseResult(message, this.subject, this.bucket);
   }
 }
 
@@ -85,15 +85,15 @@ const asBytes = (key: Key | undefined): Buffer =>
   key === undefined ? emptyBytes : typeof key === 'string' ? Buffer.from(key) : asBuffer(key);
 
 /** Parses a count or a rank. Returns undefined if the key to rank is not among the results. */
-function readNumber(message: BusMessage, subject: string, bucket: string): number | undefined {
-  const answer = checkedResponse('KvAnswer', message, subject, bucket);
-  if (answer === undefined) {
-    return message.headers?.[answerHeaders.found] === 'false' ? undefined : Number(message.payload.toString());
+function parseCountOrRank(message: BusMessage, subject: string, bucket: string): number | undefined {
+  const response = checkedResponse('KvAnswer', message, subject, bucket);
+  if (response === undefined) {
+    return message.headers?.[responseHeaders.found] === 'false' ? undefined : Number(message.payload.toString());
   }
-  return answer.found === false ? undefined : (answer.rank ?? answer.count ?? 0);
+  return response.found === false ? undefined : (response.rank ?? response.count ?? 0);
 }
 
-export type FindingParts = {
+export type FindQueryDeps = {
   readonly bus: Bus;
   readonly exchange: Exchange;
   readonly snapshots: OpenSnapshots;
@@ -101,14 +101,14 @@ export type FindingParts = {
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
   /** Throws NOT_FOUND for an invalid bucket name. */
-  readonly placeOf: () => Place;
+  readonly targetOf: () => BucketTarget;
 };
 
-const denied = (error: unknown): never => {
+const rethrowWithAdvice = (error: unknown): never => {
   throw withPrefixAdvice(error);
 };
 
-function askedBy(where: Where, options: FindOptions): FindParameters {
+function toFindParameters(where: Where, options: FindOptions): FindParameters {
   const { prefix, reverse, keysOnly, after, consistency, available, everyPlace } = options;
   if (everyPlace === true)
     throw new RingraftError(
@@ -119,29 +119,43 @@ function askedBy(where: Where, options: FindOptions): FindParameters {
   const { index, conditions } = parseWhere(where);
   // Any level other than `one` is served as linearizable.
   const level = consistency && (consistency === 'one' ? 'one' : 'linearizable');
-  const given = Object.entries({ prefix, reverse, keysOnly, after, consistency: level, available });
-  return { where: { [index]: conditions }, ...Object.fromEntries(given.filter(([, value]) => value != null)) };
+  const optionEntries = Object.entries({ prefix, reverse, keysOnly, after, consistency: level, available });
+  return { where: { [index]: conditions }, ...Object.fromEntries(optionEntries.filter(([, value]) => value != null)) };
 }
 
-export const findPages = (parts: FindingParts, where: Where, given: FindOptions): AsyncGenerator<FoundItem> =>
-  eagerly(() => {
-    const options = captureRange(given, findOptions);
-    return itemsOf(parts, askedBy(where, options), options);
+export const findPages = (deps: FindQueryDeps, where: Where, rawOptions: FindOptions): AsyncGenerator<FoundItem> =>
+  startEagerly(() => {
+    const options = captureRange(rawOptions, findOptions);
+    return iterateItems(deps, toFindParameters(where, options), options);
   });
 
-async function* itemsOf(parts: FindingParts, asked: FindParameters, options: FindOptions): AsyncGenerator<FoundItem> {
-  const { exchange, timeoutMs, checkOpen, placeOf } = parts;
+async function* iterateItems(
+  deps: FindQueryDeps,
+  parameters: FindParameters,
+  options: FindOptions,
+): AsyncGenerator<FoundItem> {
+  const { exchange, timeoutMs, checkOpen, targetOf } = deps;
   checkOpen();
-  const place = placeOf();
-  let left = scanLimit(options);
+  const target = targetOf();
+  let remainingItems = scanLimit(options);
   let { after } = options;
-  for (let forMs = options.timeoutMs ?? timeoutMs; left > 0; forMs = options.stallTimeoutMs ?? forMs) {
-    const limit = Math.min(left, options.keysOnly === true ? pageKeys : pageItems);
-    const apiCall = new FindCall<Page>(place, { ...asked, ...(after === undefined ? {} : { after }), limit }, readPage);
-    const { pairs, resumeAfter, level } = await exchange.ask(apiCall, forMs, signalIn(options)).catch(denied);
+  for (
+    let requestTimeoutMs = options.timeoutMs ?? timeoutMs;
+    remainingItems > 0;
+    requestTimeoutMs = options.stallTimeoutMs ?? requestTimeoutMs
+  ) {
+    const limit = Math.min(remainingItems, options.keysOnly === true ? maxPageKeys : maxPageItems);
+    const apiCall = new FindCall<ScanResponsePage>(
+      target,
+      { ...parameters, ...(after === undefined ? {} : { after }), limit },
+      parseScanPage,
+    );
+    const { pairs, resumeAfter, level } = await exchange
+      .request(apiCall, requestTimeoutMs, abortSignalOf(options))
+      .catch(rethrowWithAdvice);
     options.onLevel?.(level);
     for (const pair of pairs) yield toScanItem(pair);
-    left -= pairs.length;
+    remainingItems -= pairs.length;
     if (resumeAfter === undefined) return;
     after = resumeAfter.toString();
   }
@@ -149,20 +163,20 @@ async function* itemsOf(parts: FindingParts, asked: FindParameters, options: Fin
 }
 
 /** Counts the matches, or those before the key `rank`, within the limit. */
-export async function findNumber(
-  { bus, exchange, snapshots, timeoutMs, checkOpen, placeOf }: FindingParts,
+export async function findCountOrRank(
+  { bus, exchange, snapshots, timeoutMs, checkOpen, targetOf }: FindQueryDeps,
   where: Where,
-  given: FindOptions,
-  more: Pick<FindParameters, 'count' | 'rank'>,
+  rawOptions: FindOptions,
+  aggregate: Pick<FindParameters, 'count' | 'rank'>,
 ): Promise<number | undefined> {
-  const options = captureRange(given, findOptions);
-  const asked = { ...askedBy(where, options), ...more };
+  const options = captureRange(rawOptions, findOptions);
+  const parameters = { ...toFindParameters(where, options), ...aggregate };
   checkOpen();
-  const place = placeOf();
-  const call = new CancellableRead(bus, place.prefix, new FindCall(place, asked, readNumber));
-  const response = exchange.ask(call, options.timeoutMs ?? timeoutMs, signalIn(options));
-  const found = await snapshots.during(response, call.end).catch(denied).finally(call.end);
+  const target = targetOf();
+  const call = new CancellableRead(bus, target.prefix, new FindCall(target, parameters, parseCountOrRank));
+  const responsePromise = exchange.request(call, options.timeoutMs ?? timeoutMs, abortSignalOf(options));
+  const countOrRank = await snapshots.during(responsePromise, call.end).catch(rethrowWithAdvice).finally(call.end);
   const limit = scanLimit(options);
-  if (more.count === true) return Math.min(found ?? 0, limit);
-  return found !== undefined && found < limit ? found : undefined;
+  if (aggregate.count === true) return Math.min(countOrRank ?? 0, limit);
+  return countOrRank !== undefined && countOrRank < limit ? countOrRank : undefined;
 }

@@ -2,22 +2,30 @@
 import { type OperationName, operations } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
-  decodeMergeFacts,
+  decodeMergeMetadata,
   encodePublicRequest,
   isReadKind,
-  mergedHeaders,
+  leaderlessHeaders,
   type OperationResult,
-  type PublicKeyAnswer,
   type PublicKeyRequest,
+  type PublicKeyResponse,
 } from '../../protocol/wire/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
-import { FormCall, isProtobuf, protobufHeaders } from './form-call.js';
-import { bodyOf, bytesOf, headersOf, type KeyRequest, mayRepeat, requestOf, unfitForKeyForm } from './key-request.js';
+import type { ApiCall, OutgoingMessage } from './api-call.js';
+import { DualFormCall, isProtobuf, protobufHeaders } from './form-call.js';
+import {
+  bodyOf,
+  estimateBytes,
+  headersOf,
+  isIdempotent,
+  type SingleKeyRequest,
+  toPublicRequest,
+  validateKeyForm,
+} from './key-request.js';
 import type { RequestForms } from './request-forms.js';
-import { answerIn, decodeAnswer, resultOf, senseless } from './responses.js';
+import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from './responses.js';
 
 /** The destination of a request, one bucket under one subject prefix, and what responses have shown about it. */
-export type Place = {
+export type BucketTarget = {
   readonly prefix: string;
   readonly bucket: string;
   readonly forms: RequestForms;
@@ -27,9 +35,9 @@ export type Place = {
 };
 
 /** The frequent operations whose results are usually small. */
-const withSmallResults: ReadonlySet<OperationName> = new Set(['get', 'exists', 'put', 'del', 'incr']);
+const smallResultOperations: ReadonlySet<OperationName> = new Set(['get', 'exists', 'put', 'del', 'incr']);
 
-export class KeyApiCall extends FormCall implements ApiCall<OperationResult> {
+export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult> {
   readonly isWrite: boolean;
   readonly isRepeatable: boolean;
   readonly hasSmallResult: boolean;
@@ -38,18 +46,18 @@ export class KeyApiCall extends FormCall implements ApiCall<OperationResult> {
   private readsSiblings = false;
 
   constructor(
-    readonly place: Place,
-    public request: KeyRequest,
+    readonly target: BucketTarget,
+    public request: SingleKeyRequest,
   ) {
-    super(place.forms, place.bucket);
+    super(target.forms, target.bucket);
     this.isWrite = !isReadKind(request.operation.kind);
-    this.isRepeatable = mayRepeat(request);
-    this.hasSmallResult = withSmallResults.has(request.name);
-    this.bytes = bytesOf(request);
+    this.isRepeatable = isIdempotent(request);
+    this.hasSmallResult = smallResultOperations.has(request.name);
+    this.bytes = estimateBytes(request);
   }
 
   protected get subject(): string {
-    return `${this.place.prefix}.${this.request.name}.${this.bucket}`;
+    return `${this.target.prefix}.${this.request.name}.${this.bucket}`;
   }
 
   get returnsValue(): boolean {
@@ -57,21 +65,21 @@ export class KeyApiCall extends FormCall implements ApiCall<OperationResult> {
   }
 
   /** Like `message`, as an operation of a batch. */
-  operation(timeoutMs: number): PublicKeyRequest {
-    const operation = requestOf(this.request, !this.isWrite, timeoutMs);
+  toBatchOperation(timeoutMs: number): PublicKeyRequest {
+    const operation = toPublicRequest(this.request, !this.isWrite, timeoutMs);
     operation.op = this.request.name;
     return operation;
   }
 
-  protected bodyForm(timeoutMs: number): Outgoing {
-    const payload = encodePublicRequest('KvRequest', requestOf(this.request, !this.isWrite, timeoutMs));
+  protected buildBodyForm(timeoutMs: number): OutgoingMessage {
+    const payload = encodePublicRequest('KvRequest', toPublicRequest(this.request, !this.isWrite, timeoutMs));
     return { subject: this.subject, payload, headers: protobufHeaders };
   }
 
-  protected keyForm(timeoutMs: number): Outgoing | string {
+  protected buildKeyForm(timeoutMs: number): OutgoingMessage | string {
     const { subject, request } = this;
     return (
-      unfitForKeyForm(request, subject) ?? {
+      validateKeyForm(request, subject) ?? {
         subject: `${subject}.${request.operation.key.toString()}`,
         payload: bodyOf(request),
         headers: headersOf(request, !this.isWrite, timeoutMs),
@@ -81,29 +89,29 @@ export class KeyApiCall extends FormCall implements ApiCall<OperationResult> {
 
   /** A `get` in the key form returns only one of a key's siblings. `members` returns them all. */
   needsFollowUp({ headers }: BusMessage): boolean {
-    if (this.request.name !== 'get' || headers?.[mergedHeaders.siblings] === undefined) return false;
+    if (this.request.name !== 'get' || headers?.[leaderlessHeaders.siblings] === undefined) return false;
     this.request = { ...this.request, name: 'members' };
     this.readsSiblings = true;
     return true;
   }
 
-  read(message: BusMessage): OperationResult {
-    return this.readResult(
+  parseResponse(message: BusMessage): OperationResult {
+    return this.parseResult(
       isProtobuf(message)
-        ? decodeAnswer('KvAnswer', message, this.subject, this.isWrite)
-        : answerIn(message, operations[this.request.name]),
+        ? decodeResponse('KvAnswer', message, this.subject, this.isWrite)
+        : parseKeyFormResponse(message, operations[this.request.name]),
     );
   }
 
-  /** Like `read`, for the operation's result in a batch. */
-  readResult(answer: PublicKeyAnswer): OperationResult {
-    if (!answer.error && answer.revision == null && answer.found == null && answer.context == null) {
-      throw senseless(this.subject, 'it has no revision', this.isWrite);
+  /** Like `parseResponse`, for the operation's result in a batch. */
+  parseResult(response: PublicKeyResponse): OperationResult {
+    if (!response.error && response.revision == null && response.found == null && response.context == null) {
+      throw invalidResponseError(this.subject, 'it has no revision', this.isWrite);
     }
-    const result = resultOf(answer, this.bucket);
-    this.place.isLeaderless = result.merged.length > 0;
+    const result = resultOf(response, this.bucket);
+    this.target.isLeaderless = result.merged.length > 0;
     if (!this.readsSiblings) return result;
-    const [value] = decodeMergeFacts(result.merged)?.values ?? [];
+    const [value] = decodeMergeMetadata(result.merged)?.values ?? [];
     result.found = value !== undefined;
     if (value !== undefined) result.value = value;
     return result;

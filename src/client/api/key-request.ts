@@ -12,34 +12,34 @@ import {
   OperationKind,
   type PublicKeyRequest,
   requestHeaders,
-  unfitForSubject,
+  validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
 import type { Key, ReadOptions, WriteOptions } from '../core/index.js';
-import { changesBody, publicChanges } from './changes.js';
+import { encodeChangesBody, toPublicChanges } from './changes.js';
 
-export type KeyRequest = {
+export type SingleKeyRequest = {
   readonly name: OperationName;
   readonly operation: Operation;
   readonly options: ReadOptions & WriteOptions;
 };
 
-const takenBy = (name: OperationName): OperationDescription['takes'] =>
+const argumentKindOf = (name: OperationName): OperationDescription['takes'] =>
   (operations[name] as OperationDescription).takes;
 
 const bytesOfKey = (key: Key): Buffer => (typeof key === 'string' ? Buffer.from(key) : asBuffer(key));
 
 /** Builds the protobuf message of the body form. */
-export function requestOf(
-  { name, operation, options }: KeyRequest,
+export function toPublicRequest(
+  { name, operation, options }: SingleKeyRequest,
   isRead: boolean,
   timeoutMs: number,
 ): PublicKeyRequest {
   const { key, value } = operation;
-  const takes = takenBy(name);
+  const argumentKind = argumentKindOf(name);
   const request: PublicKeyRequest = { key, timeoutMs };
   if (options.field !== undefined) request.field = bytesOfKey(options.field);
   if (options.strict !== undefined) request.strict = options.strict;
-  if (takes === 'member') request.member = value;
+  if (argumentKind === 'member') request.member = value;
   if (isRead) {
     // null means absent, here and in the encoder.
     request.consistency = options.consistency ?? null;
@@ -49,9 +49,9 @@ export function requestOf(
     request.atRevision = options.revision ?? null;
     return request;
   }
-  if (takes === 'value') request.value = value;
-  else if (takes === 'changes') request.changes = publicChanges(value);
-  else if (takes === 'amount') request.by = Number(value.toString('latin1'));
+  if (argumentKind === 'value') request.value = value;
+  else if (argumentKind === 'changes') request.changes = toPublicChanges(value);
+  else if (argumentKind === 'amount') request.by = Number(value.toString('latin1'));
   if (options.context !== undefined) request.context = options.context;
   if (options.writeQuorum !== undefined) request.writeQuorum = options.writeQuorum;
   if (operation.ttlMs > 0) request.ttlMs = operation.ttlMs;
@@ -75,11 +75,11 @@ export function requestOf(
 }
 
 /** Whether the operation is idempotent, so that it is harmless if two attempts both arrive. */
-export const mayRepeat = ({ operation: { kind }, options }: KeyRequest): boolean =>
+export const isIdempotent = ({ operation: { kind }, options }: SingleKeyRequest): boolean =>
   isReadKind(kind) || isLeaseKind(kind) || options.requestId !== undefined;
 
 /** Estimates the operation's size in a message. */
-export function bytesOf({ operation, options }: KeyRequest): number {
+export function estimateBytes({ operation, options }: SingleKeyRequest): number {
   const { key, value, expectedValue } = operation;
   // In the NATS API, each change of an edit spells out its operation's name.
   const valueBytes = operation.kind === OperationKind.Edit ? 2 * value.length : value.length;
@@ -92,59 +92,59 @@ export function bytesOf({ operation, options }: KeyRequest): number {
 const maxSubjectBytes = 3900;
 
 /** Why the key cannot be appended to `subject`; undefined if it can. */
-function unfitKey(key: Buffer, subject: string): string | undefined {
-  const unfit = isUtf8(key) ? unfitForSubject(key.toString()) : 'bytes that are not UTF-8';
-  if (unfit !== undefined) return `a key with ${unfit} cannot be part of a subject`;
+function validateKeyForSubject(key: Buffer, subject: string): string | undefined {
+  const problem = isUtf8(key) ? validateSubjectSuffix(key.toString()) : 'bytes that are not UTF-8';
+  if (problem !== undefined) return `a key with ${problem} cannot be part of a subject`;
   return subject.length + key.length >= maxSubjectBytes
     ? `a key of ${key.length} bytes is too long for a subject`
     : undefined;
 }
 
 /** Why the key form cannot express the operation; undefined if it can. */
-export function unfitForKeyForm({ operation, options }: KeyRequest, subject: string): string | undefined {
+export function validateKeyForm({ operation, options }: SingleKeyRequest, subject: string): string | undefined {
   if (operation.condition === ConditionKind.Value) return 'such a request cannot have ifValue';
   const { requestId } = options;
   if (requestId !== undefined && !fitsHeader(requestId)) {
     return 'such a request cannot have a request id with control characters or surrounding spaces';
   }
-  return unfitKey(operation.key, subject);
+  return validateKeyForSubject(operation.key, subject);
 }
 
-export function headersOf({ operation, options }: KeyRequest, isRead: boolean, timeoutMs: number): BusHeaders {
+export function headersOf({ operation, options }: SingleKeyRequest, isRead: boolean, timeoutMs: number): BusHeaders {
   const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
-  const set = (name: keyof typeof requestHeaders, value: string | number | boolean | null | undefined): void => {
+  const setHeader = (name: keyof typeof requestHeaders, value: string | number | boolean | null | undefined): void => {
     if (value !== undefined && value !== null) headers[requestHeaders[name]] = String(value);
   };
   if (options.field !== undefined) {
     headers[`${requestHeaders.field}-B64`] = bytesOfKey(options.field).toString('base64');
   }
-  set('strict', options.strict);
+  setHeader('strict', options.strict);
   if (isRead) {
-    set('consistency', options.consistency);
-    set('readQuorum', options.readQuorum);
-    set('maxStalenessMs', options.maxStalenessMs);
-    set('available', options.available);
-    set('atRevision', options.revision);
+    setHeader('consistency', options.consistency);
+    setHeader('readQuorum', options.readQuorum);
+    setHeader('maxStalenessMs', options.maxStalenessMs);
+    setHeader('available', options.available);
+    setHeader('atRevision', options.revision);
     return headers;
   }
-  if (operation.ttlMs > 0) set('ttlMs', operation.ttlMs);
-  if (options.keepTtl === true) set('keepTtl', true);
-  set('requestId', options.requestId);
-  if (options.purge === true) set('purge', true);
+  if (operation.ttlMs > 0) setHeader('ttlMs', operation.ttlMs);
+  if (options.keepTtl === true) setHeader('keepTtl', true);
+  setHeader('requestId', options.requestId);
+  if (options.purge === true) setHeader('purge', true);
   if (options.lease !== undefined) {
     headers[`${requestHeaders.lease}-B64`] = bytesOfKey(options.lease).toString('base64');
   }
-  set('leaseRevision', options.leaseRevision);
-  set('context', options.context);
-  set('writeQuorum', options.writeQuorum);
+  setHeader('leaseRevision', options.leaseRevision);
+  setHeader('context', options.context);
+  setHeader('writeQuorum', options.writeQuorum);
   // Revision 0 means that the key must not exist.
-  if (operation.condition !== ConditionKind.None) set('expectedRevision', operation.expectedRevision);
+  if (operation.condition !== ConditionKind.None) setHeader('expectedRevision', operation.expectedRevision);
   return headers;
 }
 
 /** The body of the key form: the operation's argument, if it has one. */
-export function bodyOf({ name, operation }: KeyRequest): Buffer {
-  const takes = takenBy(name);
-  if (takes === 'changes') return changesBody(operation.value);
-  return takes === undefined ? emptyBytes : operation.value;
+export function bodyOf({ name, operation }: SingleKeyRequest): Buffer {
+  const argumentKind = argumentKindOf(name);
+  if (argumentKind === 'changes') return encodeChangesBody(operation.value);
+  return argumentKind === undefined ? emptyBytes : operation.value;
 }

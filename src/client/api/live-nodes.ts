@@ -3,7 +3,7 @@
  * dead node its share of a queue group's requests while its connection seems open, which lasts minutes after a power
  * loss.
  *
- * Requests are addressed to a node only after a request was lost, and only for `doubtMs` after that.
+ * Requests are addressed to a node only after a request was lost, and only for `suspicionPeriodMs` after that.
  */
 import { type Clock, type Random, randomBetween } from '../../base/index.js';
 import { type Bus, type BusMessage, gather } from '../../protocol/transport/index.js';
@@ -11,16 +11,16 @@ import { untilOthersResponded } from './discovery.js';
 
 const subject = '$SRV.INFO.ringraft';
 /** By default, nats-server drops a dead connection after six minutes. */
-export const doubtMs = 400_000;
+export const suspicionPeriodMs = 400_000;
 /** The interval at which the list is refreshed, because nodes may come back. */
-const askAgainMs = 5000;
+const refreshIntervalMs = 5000;
 /** A list younger than this is reused, so requests that fail together share one discovery. */
-const freshMs = 500;
+const maxListAgeMs = 500;
 const responseTimeoutMs = 250;
 /** How long to wait for the other nodes after the first response. */
-const othersMs = 20;
+const otherNodesWaitMs = 20;
 
-export type LiveNodesParts = {
+export type LiveNodesDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
@@ -30,19 +30,19 @@ export type LiveNodesParts = {
 
 export class LiveNodes {
   private nodes: readonly string[] = [];
-  private doubtUntilMs = Number.NEGATIVE_INFINITY;
-  private askedMs = Number.NEGATIVE_INFINITY;
-  private asking: Promise<void> | undefined;
-  private isRefused = false;
+  private suspectUntilMs = Number.NEGATIVE_INFINITY;
+  private lastDiscoveryMs = Number.NEGATIVE_INFINITY;
+  private discovery: Promise<void> | undefined;
+  private isAddressingDenied = false;
 
-  constructor(private readonly parts: LiveNodesParts) {}
+  constructor(private readonly deps: LiveNodesDeps) {}
 
   /** A random node that responded recently. undefined: any node will do, or none can be addressed. */
-  one(): string | undefined {
-    const { clock, random } = this.parts;
+  pickNode(): string | undefined {
+    const { clock, random } = this.deps;
     const nowMs = clock.nowMs();
-    if (this.isRefused || nowMs >= this.doubtUntilMs) return undefined;
-    if (nowMs - this.askedMs > askAgainMs) void this.ask();
+    if (this.isAddressingDenied || nowMs >= this.suspectUntilMs) return undefined;
+    if (nowMs - this.lastDiscoveryMs > refreshIntervalMs) void this.refresh();
     return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
   }
 
@@ -51,70 +51,71 @@ export class LiveNodes {
    * shows only when a request is lost. From then on, the discovery decides.
    */
   mayFollowReferral(node: string): boolean {
-    const isReached = this.nodes.length === 0 || this.nodes.includes(node);
-    return isReached && !this.isRefused && this.parts.clock.nowMs() >= this.doubtUntilMs;
+    const isReachable = this.nodes.length === 0 || this.nodes.includes(node);
+    return isReachable && !this.isAddressingDenied && this.deps.clock.nowMs() >= this.suspectUntilMs;
   }
 
   /** The nodes that respond now, starting at a random one. Empty if NATS does not let this user address a node. */
-  async all(): Promise<readonly string[]> {
-    const { clock, random } = this.parts;
-    if (this.isRefused) return [];
-    if (this.asking !== undefined || clock.nowMs() - this.askedMs > freshMs) await (this.asking ?? this.ask());
-    const first = randomBetween(random, 0, Math.max(0, this.nodes.length - 1));
-    return [...this.nodes.slice(first), ...this.nodes.slice(0, first)];
+  async discoverAll(): Promise<readonly string[]> {
+    const { clock, random } = this.deps;
+    if (this.isAddressingDenied) return [];
+    if (this.discovery !== undefined || clock.nowMs() - this.lastDiscoveryMs > maxListAgeMs)
+      await (this.discovery ?? this.refresh());
+    const startIndex = randomBetween(random, 0, Math.max(0, this.nodes.length - 1));
+    return [...this.nodes.slice(startIndex), ...this.nodes.slice(0, startIndex)];
   }
 
   /** Records that a request was lost. Resolves when the discovery of live nodes has finished or timed out. */
-  doubt(): Promise<void> {
-    this.doubtUntilMs = this.parts.clock.nowMs() + doubtMs;
-    return this.ask();
+  onRequestLost(): Promise<void> {
+    this.suspectUntilMs = this.deps.clock.nowMs() + suspicionPeriodMs;
+    return this.refresh();
   }
 
   /** Records that NATS does not let this user address a node. */
-  refuse(): void {
-    this.isRefused = true;
+  onAddressingDenied(): void {
+    this.isAddressingDenied = true;
   }
 
   /** Resets all state, for example after a reconnect. */
-  forget(): void {
-    this.isRefused = false;
-    this.doubtUntilMs = Number.NEGATIVE_INFINITY;
+  reset(): void {
+    this.isAddressingDenied = false;
+    this.suspectUntilMs = Number.NEGATIVE_INFINITY;
     this.nodes = [];
   }
 
-  private ask(): Promise<void> {
-    this.askedMs = this.parts.clock.nowMs();
-    this.asking ??= this.askNow().finally(() => {
-      this.asking = undefined;
+  private refresh(): Promise<void> {
+    this.lastDiscoveryMs = this.deps.clock.nowMs();
+    this.discovery ??= this.discover().finally(() => {
+      this.discovery = undefined;
     });
-    return this.asking;
+    return this.discovery;
   }
 
-  private async askNow(): Promise<void> {
-    const { bus, clock, prefix } = this.parts;
-    const wanted = `${await prefix()}.watch-at.>`;
+  private async discover(): Promise<void> {
+    const { bus, clock, prefix } = this.deps;
+    const watchSubject = `${await prefix()}.watch-at.>`;
     const responses = await gather(bus, clock, {
       subject,
       timeoutMs: responseTimeoutMs,
       ignoresDenial: true,
-      parse: (message) => (message.noResponders ? null : nodeIn(message, wanted)),
-      waitMsAfter: untilOthersResponded(othersMs),
+      parse: (message) => (message.noResponders ? null : parseNodeName(message, watchSubject)),
+      waitMsAfter: untilOthersResponded(otherNodesWaitMs),
     });
     this.nodes = responses.filter((node) => node !== null);
   }
 }
 
-type Information = {
+type ServiceInfo = {
   readonly metadata?: { readonly node?: unknown };
   readonly endpoints?: readonly { readonly subject?: unknown }[];
 };
 
 /** Returns undefined for a node of another cluster, and for an older node that cannot be addressed. */
-function nodeIn({ payload }: BusMessage, wanted: string): string | undefined {
+function parseNodeName({ payload }: BusMessage, watchSubject: string): string | undefined {
   try {
-    const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as Information;
+    const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;
     const node = metadata?.node;
-    return typeof node === 'string' && endpoints.some(({ subject }) => subject === wanted) ? node : undefined;
+    return typeof node === 'string' && endpoints.some(({ subject }) => subject === watchSubject) ? node : undefined;
   } catch {
     return undefined;
   }

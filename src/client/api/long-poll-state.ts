@@ -1,25 +1,25 @@
 /** What `LongPolls` is given for a request, and what it keeps of the request, its callers and its attempts. */
 import type { BusMessage } from '../../protocol/transport/index.js';
-import type { Outgoing } from './api-call.js';
+import type { OutgoingMessage } from './api-call.js';
 import type { Cohort, CohortMember } from './cohort.js';
 
 /** A long poll, independent of its request form. */
 export type LongPollCall<T> = {
   /**
-   * Builds an attempt. `beat` is the subject for the node's heartbeats. `node` is the node to address, or undefined for
+   * Builds an attempt. `heartbeatSubject` is the subject for the node's heartbeats. `node` is the node to address, or undefined for
    * any.
    */
-  message(timeoutMs: number, beat: string, node: string | undefined): Outgoing;
+  buildMessage(timeoutMs: number, heartbeatSubject: string, node: string | undefined): OutgoingMessage;
   /** Parses the response. Throws if it is an error. */
-  read(message: BusMessage): T;
+  parseResponse(message: BusMessage): T;
   /** Called when NATS denied the last message. Returns whether there is another form to try. */
   tryOtherForm(): boolean;
   /** The subject that cancels an attempt to `subject`. Absent if a node responds at once. */
   cancelSubject?(subject: string): string;
-  /** Whether the node may push further pages in response to one request. That takes `after`. */
+  /** Whether the node may push further pages in response to one request. That takes `nextCall`. */
   readonly mayStream?: boolean;
   /** The call for the page after this result. */
-  after?(result: T): LongPollCall<T> & { readonly identity: string };
+  nextCall?(result: T): LongPollCall<T> & { readonly identity: string };
 };
 
 export type LongPollOptions = {
@@ -39,7 +39,7 @@ export type LongPollOptions = {
 };
 
 /** One call of `ask`. It is also the listener of its own abort signal. */
-export type Caller = {
+export type LongPollCaller = {
   readonly apiCall: LongPollCall<unknown>;
   readonly signal: AbortSignal;
   readonly onLost: (() => void) | undefined;
@@ -48,7 +48,7 @@ export type Caller = {
   readonly handleEvent: () => void;
 };
 
-export type Request = {
+export type LongPollRequest = {
   readonly apiCall: LongPollCall<unknown>;
   readonly options: LongPollOptions;
   /**
@@ -56,7 +56,7 @@ export type Request = {
    * was missed.
    */
   isLost: boolean;
-  readonly callers: Set<Caller>;
+  readonly callers: Set<LongPollCaller>;
   readonly cancelId: string;
   /** The number of attempts that a node may still hold. */
   openAttempts: number;
@@ -64,31 +64,35 @@ export type Request = {
   /** When its open attempts were cancelled. */
   cancelledMs?: number;
   /** The latest attempt. */
-  attempt: Attempt | undefined;
+  attempt: LongPollAttempt | undefined;
   /** For a request that a stream has left open: since when it has had no caller. */
-  unclaimedMs?: number | undefined;
+  unclaimedSinceMs?: number | undefined;
 };
 
-export type Attempt = CohortMember & {
+export type LongPollAttempt = CohortMember & {
   /** A stream passes from the request that one page settles to the request for the next page. */
-  request: Request;
+  request: LongPollRequest;
   /** It was sent with `streamProbe`. */
-  readonly testsStreams: boolean;
-  readonly number: number;
+  readonly isStreamProbe: boolean;
+  readonly id: number;
   readonly subject: string;
   /** The node that the attempt is addressed to, if any. */
   readonly node: string | undefined;
-  readonly cohort: Cohort<Attempt>;
+  readonly cohort: Cohort<LongPollAttempt>;
   readonly sentMs: number;
   /** The time at which the attempt counts as lost if it has no response. */
-  readonly endsMs: number;
+  readonly deadlineMs: number;
 };
 
 /** Whether the attempt is still the latest one of an unsettled request. */
-export const isMissed = (attempt: Attempt): boolean =>
+export const isCurrentAttempt = (attempt: LongPollAttempt): boolean =>
   !attempt.request.isSettled && attempt.request.attempt === attempt;
 
-export function newRequest(apiCall: LongPollCall<unknown>, options: LongPollOptions, cancelId: string): Request {
-  const callers = new Set<Caller>();
+export function newLongPollRequest(
+  apiCall: LongPollCall<unknown>,
+  options: LongPollOptions,
+  cancelId: string,
+): LongPollRequest {
+  const callers = new Set<LongPollCaller>();
   return { apiCall, options, isLost: false, callers, cancelId, openAttempts: 0, isSettled: false, attempt: undefined };
 }

@@ -14,74 +14,74 @@
  */
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
-import { streamIn } from '../../protocol/transport/index.js';
+import { ackedStreamName } from '../../protocol/transport/index.js';
 import {
   cancelIdHeader,
   errorHeaders,
+  parseStreamMark,
   StreamReceiver,
   streamHeader,
-  streamMarkIn,
   streamProbe,
 } from '../../protocol/wire/index.js';
 import { cancelIdOf, sendCancellation } from './cancellation.js';
 import { Cohort } from './cohort.js';
-import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
+import { LiveNodes, type LiveNodesDeps } from './live-nodes.js';
 import {
-  type Attempt,
-  type Caller,
-  isMissed,
+  isCurrentAttempt,
+  type LongPollAttempt,
   type LongPollCall,
+  type LongPollCaller,
   type LongPollOptions,
-  newRequest,
-  type Request,
+  type LongPollRequest,
+  newLongPollRequest,
 } from './long-poll-state.js';
 import { maxPageAgeMs, PushedPages } from './pushed-pages.js';
 
-const lookMs = 200;
+const tickIntervalMs = 200;
 /**
  * Timeouts are aligned to multiples of this interval, one to two intervals ahead. So the requests of one process end
  * together, and their successors form one cohort, which needs only one heartbeat per node.
  */
-const commonEndMs = 60_000;
+const timeoutAlignmentMs = 60_000;
 /** How late a response may be after its timeout. */
 const graceMs = 5000;
 /** The timeout when requests get lost and no heartbeat has ever arrived. */
-const unheardTimeoutMs = 5000;
-/** Replaces `unheardTimeoutMs` in a client with replicas, whose `isCurrent` must turn false within 3 s. */
+const noHeartbeatTimeoutMs = 5000;
+/** Replaces `noHeartbeatTimeoutMs` in a client with replicas, whose `isCurrent` must turn false within 3 s. */
 const replicaTimeoutMs = 2000;
 const maxReplicaSilenceMs = 2700;
-const maxUnheardLosses = 2;
+const maxLossesWithoutHeartbeat = 2;
 /** A node sends at least two heartbeats before a response that takes this long. */
-const minSpokenMs = 1200;
+const heartbeatExpectedAfterMs = 1200;
 /**
  * The timeout of a request that tests whether a node is in contact with the shards' leaders. A node without contact
  * says so before this timeout.
  */
 export const probeTimeoutMs = 1000;
-const beatToken = 'b';
+const heartbeatTokenPrefix = 'b';
 
 export class LongPolls {
-  private readonly root: string;
+  private readonly inbox: string;
   private readonly subscription: BusSubscription;
-  private readonly attempts = new Map<number, Attempt>();
-  private readonly requests = new Set<Request>();
+  private readonly attempts = new Map<number, LongPollAttempt>();
+  private readonly requests = new Set<LongPollRequest>();
   /** The requests that a caller may join, by identity. */
-  private readonly shared = new Map<string, Request>();
-  private readonly pushed: PushedPages;
+  private readonly sharedRequests = new Map<string, LongPollRequest>();
+  private readonly pushedPages: PushedPages;
   readonly nodes: LiveNodes;
-  private readonly cohorts = new Map<string, Cohort<Attempt>>();
-  private newest: Cohort<Attempt> | undefined;
-  private lastNumber = 0;
-  private lastRequest = 0;
-  private lastCohort = 0;
+  private readonly cohorts = new Map<string, Cohort<LongPollAttempt>>();
+  private newestCohort: Cohort<LongPollAttempt> | undefined;
+  private lastAttemptId = 0;
+  private lastRequestId = 0;
+  private lastCohortId = 0;
   private timer: Timer | undefined;
-  private hasHeard = false;
-  private unheardLosses = 0;
+  private hasSeenHeartbeat = false;
+  private lossesWithoutHeartbeat = 0;
   /**
    * Whether heartbeats cannot reach this client although responses do, as between NATS accounts. It is set when a slow
    * response arrives and no heartbeat ever has.
    */
-  private isDeaf = false;
+  private areHeartbeatsBlocked = false;
   /** Set once the client has opened a local replica. */
   hasReplicas = false;
   isClosed = false;
@@ -89,14 +89,14 @@ export class LongPolls {
   private readonly bus: Bus;
   private readonly clock: Clock;
 
-  constructor(parts: LiveNodesParts, onConnected: () => void) {
-    const { bus, clock } = parts;
+  constructor(deps: LiveNodesDeps, onConnected: () => void) {
+    const { bus, clock } = deps;
     this.bus = bus;
     this.clock = clock;
-    this.nodes = new LiveNodes(parts);
-    this.pushed = new PushedPages(clock);
-    this.root = bus.newInbox();
-    const subject = `${this.root}.*`;
+    this.nodes = new LiveNodes(deps);
+    this.pushedPages = new PushedPages(clock);
+    this.inbox = bus.newInbox();
+    const subject = `${this.inbox}.*`;
     bus.onError((lane, error) => {
       if (lane !== 'client' || error.code !== 'DENIED' || this.isClosed) return;
       if (error.fields.subject === subject) this.failAll(error);
@@ -105,14 +105,14 @@ export class LongPolls {
     bus.onConnectionChange((lane, isConnected) => {
       if (lane !== 'client' || !isConnected || this.isClosed) return;
       onConnected();
-      this.nodes.forget();
-      this.pushed.probeAgain();
+      this.nodes.reset();
+      this.pushedPages.resetProbes();
       // Responses may have been lost with the old connection.
       this.cohorts.clear();
-      this.newest = undefined;
+      this.newestCohort = undefined;
       for (const { request } of this.attempts.values()) if (request.isSettled) this.cancel(request);
       for (const request of [...this.requests]) {
-        if (request.attempt !== undefined) this.noteLost(request);
+        if (request.attempt !== undefined) this.markLost(request);
         this.send(request);
       }
     });
@@ -123,91 +123,102 @@ export class LongPolls {
    * Rejects with the error in the response, with UNREACHABLE if there are no responders, with CLOSED after `close`, and
    * with the signal's reason if it is aborted.
    */
-  ask<T>(apiCall: LongPollCall<T>, signal: AbortSignal, options: LongPollOptions = {}): Promise<T> {
+  request<T>(apiCall: LongPollCall<T>, signal: AbortSignal, options: LongPollOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
-      if (this.isClosed) throw closed();
+      if (this.isClosed) throw closedError();
       // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
       const { identity, onLost } = options;
-      const page = identity === undefined ? undefined : this.pushed.find(identity);
-      if (page !== undefined) return resolve(apiCall.read(copyOf(page)));
-      const joined = identity === undefined ? undefined : this.shared.get(identity);
-      const request = joined ?? newRequest(apiCall, options, `${cancelIdOf(this.root)}-${++this.lastRequest}`);
+      const page = identity === undefined ? undefined : this.pushedPages.find(identity);
+      if (page !== undefined) return resolve(apiCall.parseResponse(copyMessage(page)));
+      const existingRequest = identity === undefined ? undefined : this.sharedRequests.get(identity);
+      const request =
+        existingRequest ?? newLongPollRequest(apiCall, options, `${cancelIdOf(this.inbox)}-${++this.lastRequestId}`);
       const handleEvent = (): void => {
         request.callers.delete(caller);
         if (request.callers.size === 0) this.end(request);
         reject(signal.reason);
       };
-      const caller: Caller = { apiCall, signal, onLost, resolve: resolve as Caller['resolve'], reject, handleEvent };
+      const caller: LongPollCaller = {
+        apiCall,
+        signal,
+        onLost,
+        resolve: resolve as LongPollCaller['resolve'],
+        reject,
+        handleEvent,
+      };
       request.callers.add(caller);
       signal.addEventListener('abort', caller);
-      if (joined !== undefined) return;
-      if (identity !== undefined) this.shared.set(identity, request);
+      if (existingRequest !== undefined) return;
+      if (identity !== undefined) this.sharedRequests.set(identity, request);
       this.requests.add(request);
       this.send(request);
-      this.lookLater();
+      this.scheduleTick();
     });
   }
 
-  /** `parsed` is a result that was read from a copy of the response. The response itself is then kept, too. */
-  private succeed(request: Request, answer: BusMessage, parsed?: unknown): void {
-    const isShared = request.callers.size > 1 || parsed !== undefined;
-    let unused = parsed;
+  /** `parsedResult` is a result that was read from a copy of the response. The response itself is then kept, too. */
+  private succeed(request: LongPollRequest, message: BusMessage, parsedResult?: unknown): void {
+    const isShared = request.callers.size > 1 || parsedResult !== undefined;
+    let spareResult = parsedResult;
     for (const { apiCall, resolve, reject } of this.end(request)) {
       try {
-        resolve(unused ?? apiCall.read(isShared ? copyOf(answer) : answer));
+        resolve(spareResult ?? apiCall.parseResponse(isShared ? copyMessage(message) : message));
       } catch (error) {
         reject(error);
       }
-      unused = undefined;
+      spareResult = undefined;
     }
   }
 
   /** Settles the request with a page that is not the stream's last, and opens the request for the next page. */
-  private takePushed(attempt: Attempt, message: BusMessage): void {
+  private onPushedPage(attempt: LongPollAttempt, message: BusMessage): void {
     const { request } = attempt;
     const { apiCall, options } = request;
     let page: unknown;
     try {
-      page = apiCall.read(copyOf(message));
+      page = apiCall.parseResponse(copyMessage(message));
     } catch (error) {
       this.fail(request, error as Error);
       return;
     }
-    const next = apiCall.after?.(page);
+    const nextCall = apiCall.nextCall?.(page);
     const { identity } = options;
-    if (next !== undefined && identity !== undefined && next.identity !== identity) {
-      this.pushed.add(identity, message);
-      this.continueStream(attempt, next);
+    if (nextCall !== undefined && identity !== undefined && nextCall.identity !== identity) {
+      this.pushedPages.add(identity, message);
+      this.continueStream(attempt, nextCall);
     }
     this.succeed(request, message, page);
   }
 
   /** Moves the attempt to the request for the next page. If it stays, it is cancelled with its request. */
-  private continueStream(attempt: Attempt, next: LongPollCall<unknown> & { readonly identity: string }): void {
+  private continueStream(
+    attempt: LongPollAttempt,
+    nextCall: LongPollCall<unknown> & { readonly identity: string },
+  ): void {
     const { request } = attempt;
-    const { identity } = next;
+    const { identity } = nextCall;
     const isSoleAttempt = request.attempt === attempt && request.openAttempts === 1 && !request.isLost;
     // Equal watchers that have come to the same token go on with one stream.
-    if (!isSoleAttempt || this.shared.has(identity)) return;
-    const following = newRequest(next, { identity, keepsUp: true }, request.cancelId);
-    following.attempt = attempt;
-    following.openAttempts = 1;
-    following.unclaimedMs = request.callers.size > 0 ? this.clock.nowMs() : request.unclaimedMs;
+    if (!isSoleAttempt || this.sharedRequests.has(identity)) return;
+    const nextRequest = newLongPollRequest(nextCall, { identity, keepsUp: true }, request.cancelId);
+    nextRequest.attempt = attempt;
+    nextRequest.openAttempts = 1;
+    nextRequest.unclaimedSinceMs = request.callers.size > 0 ? this.clock.nowMs() : request.unclaimedSinceMs;
     request.openAttempts = 0;
-    attempt.request = following;
-    this.requests.add(following);
-    this.shared.set(identity, following);
+    attempt.request = nextRequest;
+    this.requests.add(nextRequest);
+    this.sharedRequests.set(identity, nextRequest);
   }
 
-  private fail(request: Request, error: Error): void {
+  private fail(request: LongPollRequest, error: Error): void {
     for (const { reject } of this.end(request)) reject(error);
   }
 
   /** Returns the callers that still wait. */
-  private end(request: Request): ReadonlySet<Caller> {
+  private end(request: LongPollRequest): ReadonlySet<LongPollCaller> {
     request.isSettled = true;
     this.requests.delete(request);
     this.stopSharing(request);
@@ -217,17 +228,17 @@ export class LongPolls {
     return request.callers;
   }
 
-  private cancel({ apiCall, attempt, openAttempts, cancelId }: Request): void {
+  private cancel({ apiCall, attempt, openAttempts, cancelId }: LongPollRequest): void {
     if (attempt === undefined || openAttempts === 0 || apiCall.cancelSubject === undefined) return;
     sendCancellation(this.bus, apiCall.cancelSubject(attempt.subject), cancelId);
   }
 
-  private stopSharing(request: Request): void {
+  private stopSharing(request: LongPollRequest): void {
     const { identity } = request.options;
-    if (identity !== undefined && this.shared.get(identity) === request) this.shared.delete(identity);
+    if (identity !== undefined && this.sharedRequests.get(identity) === request) this.sharedRequests.delete(identity);
   }
 
-  private noteLost(request: Request): void {
+  private markLost(request: LongPollRequest): void {
     request.isLost = true;
     // A caller that joined now would not learn of the loss.
     this.stopSharing(request);
@@ -238,88 +249,104 @@ export class LongPolls {
     return !this.isClosed && this.bus.isConnected('client');
   }
 
-  private timeoutOf({ options: { timeoutMs }, isLost }: Request, nowMs: number): number {
+  private timeoutOf({ options: { timeoutMs }, isLost }: LongPollRequest, nowMs: number): number {
     if (timeoutMs !== undefined) return timeoutMs;
     if (isLost) return probeTimeoutMs;
     // One delayed response makes the client deaf, and then only the timeout reveals a lost request.
-    const isUnheard = this.isDeaf || (!this.hasHeard && this.unheardLosses >= maxUnheardLosses);
-    if (isUnheard) return this.hasReplicas ? replicaTimeoutMs : unheardTimeoutMs;
-    return Math.ceil(2 * commonEndMs - (nowMs % commonEndMs));
+    const hasNoHeartbeats =
+      this.areHeartbeatsBlocked || (!this.hasSeenHeartbeat && this.lossesWithoutHeartbeat >= maxLossesWithoutHeartbeat);
+    if (hasNoHeartbeats) return this.hasReplicas ? replicaTimeoutMs : noHeartbeatTimeoutMs;
+    return Math.ceil(2 * timeoutAlignmentMs - (nowMs % timeoutAlignmentMs));
   }
 
   /** Sends a new attempt. While disconnected it does nothing, and is called again after the reconnect. */
-  private send(request: Request): void {
+  private send(request: LongPollRequest): void {
     if (request.callers.size === 0) this.end(request);
     if (request.isSettled || !this.isConnected) return;
-    const cohort = this.cohort();
+    const cohort = this.currentCohort();
     const nowMs = this.clock.nowMs();
     const timeoutMs = this.timeoutOf(request, nowMs);
-    const node = (request.attempt === undefined ? request.options.node : undefined) ?? this.nodes.one();
+    const node = (request.attempt === undefined ? request.options.node : undefined) ?? this.nodes.pickNode();
     try {
-      const { subject, payload, headers } = request.apiCall.message(timeoutMs, cohort.subject, node);
-      const number = ++this.lastNumber;
-      const endsMs = nowMs + timeoutMs + graceMs;
-      const offer = this.offerFor(request);
-      const [testsStreams, stream] = [offer === streamProbe, new StreamReceiver()];
-      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs, testsStreams, stream };
+      const { subject, payload, headers } = request.apiCall.buildMessage(timeoutMs, cohort.subject, node);
+      const attemptId = ++this.lastAttemptId;
+      const deadlineMs = nowMs + timeoutMs + graceMs;
+      const streamOffer = this.streamOfferFor(request);
+      const [isStreamProbe, stream] = [streamOffer === streamProbe, new StreamReceiver()];
+      const attempt: LongPollAttempt = {
+        request,
+        id: attemptId,
+        subject,
+        node,
+        cohort,
+        sentMs: nowMs,
+        deadlineMs,
+        isStreamProbe,
+        stream,
+      };
       request.attempt = attempt;
       request.openAttempts++;
-      this.attempts.set(number, attempt);
+      this.attempts.set(attemptId, attempt);
       cohort.members.add(attempt);
       this.bus.publish('client', subject, payload, {
-        replyTo: `${this.root}.${number}`,
-        headers: { ...headers, [cancelIdHeader]: request.cancelId, ...(offer && { [streamHeader]: offer }) },
+        replyTo: `${this.inbox}.${attemptId}`,
+        headers: {
+          ...headers,
+          [cancelIdHeader]: request.cancelId,
+          ...(streamOffer && { [streamHeader]: streamOffer }),
+        },
       });
     } catch (error) {
       this.fail(request, error as Error);
     }
   }
 
-  private offerFor({ apiCall, options, attempt }: Request): string | undefined {
-    const isWanted = options.identity !== undefined && options.keepsUp === true && attempt === undefined;
-    return apiCall.mayStream === true ? this.pushed.offer(isWanted, this.requests.size) : undefined;
+  private streamOfferFor({ apiCall, options, attempt }: LongPollRequest): string | undefined {
+    const wantsStream = options.identity !== undefined && options.keepsUp === true && attempt === undefined;
+    return apiCall.mayStream === true ? this.pushedPages.streamOffer(wantsStream, this.requests.size) : undefined;
   }
 
-  private cohort(): Cohort<Attempt> {
-    if (this.newest?.isOpen !== true) {
-      const token = `${beatToken}${++this.lastCohort}`;
-      this.newest = new Cohort(`${this.root}.${token}`);
-      this.cohorts.set(token, this.newest);
+  private currentCohort(): Cohort<LongPollAttempt> {
+    if (this.newestCohort?.isOpen !== true) {
+      const token = `${heartbeatTokenPrefix}${++this.lastCohortId}`;
+      this.newestCohort = new Cohort(`${this.inbox}.${token}`);
+      this.cohorts.set(token, this.newestCohort);
     }
-    return this.newest;
+    return this.newestCohort;
   }
 
   private receive(message: BusMessage): void {
-    const token = message.subject.slice(this.root.length + 1);
+    const token = message.subject.slice(this.inbox.length + 1);
     if (message.headers?.[streamHeader] === streamProbe) {
-      this.pushed.notePassed(token.startsWith(beatToken) ? 'heartbeats' : 'responses');
+      this.pushedPages.onProbeDelivered(token.startsWith(heartbeatTokenPrefix) ? 'heartbeats' : 'responses');
       return;
     }
-    if (token.startsWith(beatToken)) {
-      this.hear(token, message.payload);
+    if (token.startsWith(heartbeatTokenPrefix)) {
+      this.onHeartbeat(token, message.payload);
       return;
     }
     const attempt = this.attempts.get(Number(token));
     if (attempt === undefined) return;
     // Ignore the acknowledgement of a JetStream stream that captured the request, and wait for the node's response.
-    if (message.headers === undefined && streamIn(message.payload) !== undefined) return;
+    if (message.headers === undefined && ackedStreamName(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
-    const mark = streamMarkIn(message.headers);
-    const isNext = attempt.stream.accept(mark) || message.headers?.[errorHeaders.error] !== undefined;
-    if (mark?.hasMore !== true) this.forget(attempt);
-    else if (request.cancelledMs !== undefined) this.pushed.noteAfterCancellation(request.cancelledMs);
-    if (attempt.testsStreams && mark !== undefined) this.pushed.noteAnsweredProbe();
-    if (!this.hasHeard && !message.noResponders) this.isDeaf ||= this.clock.nowMs() - sentMs >= minSpokenMs;
+    const streamMark = parseStreamMark(message.headers);
+    const isInSequence = attempt.stream.accept(streamMark) || message.headers?.[errorHeaders.error] !== undefined;
+    if (streamMark?.hasMore !== true) this.removeAttempt(attempt);
+    else if (request.cancelledMs !== undefined) this.pushedPages.onPageAfterCancellation(request.cancelledMs);
+    if (attempt.isStreamProbe && streamMark !== undefined) this.pushedPages.onProbeAnswered();
+    if (!this.hasSeenHeartbeat && !message.noResponders)
+      this.areHeartbeatsBlocked ||= this.clock.nowMs() - sentMs >= heartbeatExpectedAfterMs;
     if (request.isSettled) return;
     // The callers ask again from the last token that they have.
-    if (!isNext) this.fail(request, new RingraftError('TIMEOUT', `a response on ${subject} was lost`));
-    else if (mark?.hasMore === true) this.takePushed(attempt, message);
+    if (!isInSequence) this.fail(request, new RingraftError('TIMEOUT', `a response on ${subject} was lost`));
+    else if (streamMark?.hasMore === true) this.onPushedPage(attempt, message);
     else if (!message.noResponders) this.succeed(request, message);
     // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
     else if (node !== undefined) {
       // No node listens for addressed requests any more, so resend this one to any node.
-      this.nodes.forget();
+      this.nodes.reset();
       this.send(request);
     } else {
       const error = new RingraftError(
@@ -331,79 +358,80 @@ export class LongPolls {
     }
   }
 
-  private hear(token: string, payload: Buffer): void {
+  private onHeartbeat(token: string, payload: Buffer): void {
     try {
       const { node, waiting, pushed } = JSON.parse(payload.toString()) as Readonly<Record<string, unknown>>;
       if (typeof node !== 'string' || typeof waiting !== 'number') return;
-      this.hasHeard = true;
-      this.isDeaf = false;
-      this.cohorts.get(token)?.hear(node, waiting, typeof pushed === 'number' ? pushed : 0);
+      this.hasSeenHeartbeat = true;
+      this.areHeartbeatsBlocked = false;
+      this.cohorts.get(token)?.onHeartbeat(node, waiting, typeof pushed === 'number' ? pushed : 0);
     } catch {
       // Any NATS client can publish to the heartbeat subject, so a malformed heartbeat is ignored.
     }
   }
 
-  private forget(attempt: Attempt): void {
-    if (this.attempts.delete(attempt.number)) attempt.request.openAttempts--;
+  private removeAttempt(attempt: LongPollAttempt): void {
+    if (this.attempts.delete(attempt.id)) attempt.request.openAttempts--;
     attempt.cohort.members.delete(attempt);
   }
 
-  private lookLater(): void {
-    const isIdle = this.attempts.size + this.requests.size === 0 && this.pushed.isEmpty;
+  private scheduleTick(): void {
+    const isIdle = this.attempts.size + this.requests.size === 0 && this.pushedPages.isEmpty;
     if (this.timer !== undefined || this.isClosed || isIdle) return;
-    this.timer = this.clock.after(lookMs, () => {
+    this.timer = this.clock.after(tickIntervalMs, () => {
       this.timer = undefined;
-      this.look();
-      this.lookLater();
+      this.tick();
+      this.scheduleTick();
     });
   }
 
-  private look(): void {
-    const lost: Attempt[] = [];
+  private tick(): void {
+    const lostAttempts: LongPollAttempt[] = [];
     for (const [token, cohort] of this.cohorts) {
-      const isShort = cohort.look();
+      const hasLostRequest = cohort.tick();
       if (cohort.members.size === 0 && !cohort.isOpen) this.cohorts.delete(token);
-      if (!isShort || this.isDeaf) continue;
+      if (!hasLostRequest || this.areHeartbeatsBlocked) continue;
       // The heartbeats' counts do not show which request is lost, so all requests of the cohort are sent again.
       this.cohorts.delete(token);
-      this.unheardLosses++;
-      append(lost, cohort.members);
+      this.lossesWithoutHeartbeat++;
+      append(lostAttempts, cohort.members);
     }
     const nowMs = this.clock.nowMs();
-    this.pushed.dropOld();
+    this.pushedPages.dropExpired();
     for (const attempt of this.attempts.values()) {
-      if (isMissed(attempt) && isAbandoned(attempt.request, nowMs)) this.end(attempt.request);
-      if (this.isTooLong(attempt)) this.send(attempt.request);
-      if (this.isOverdue(attempt, nowMs)) this.noteLost(attempt.request);
-      if (nowMs < this.endOf(attempt)) continue;
-      this.forget(attempt);
-      lost.push(attempt);
+      if (isCurrentAttempt(attempt) && isAbandoned(attempt.request, nowMs)) this.end(attempt.request);
+      if (this.hasStaleTimeout(attempt)) this.send(attempt.request);
+      if (this.isOverdue(attempt, nowMs)) this.markLost(attempt.request);
+      if (nowMs < this.deadlineOf(attempt)) continue;
+      this.removeAttempt(attempt);
+      lostAttempts.push(attempt);
     }
-    const left = lost.filter(isMissed);
-    for (const { request } of left) this.noteLost(request);
-    if (left.length > 0) void this.nodes.doubt().then(() => this.sendAgain(left));
+    const attemptsToResend = lostAttempts.filter(isCurrentAttempt);
+    for (const { request } of attemptsToResend) this.markLost(request);
+    if (attemptsToResend.length > 0) void this.nodes.onRequestLost().then(() => this.resend(attemptsToResend));
   }
 
   /** Whether an attempt with an earlier, longer timeout would become overdue although its node is healthy. */
-  private isTooLong(attempt: Attempt): boolean {
-    if (!this.isDeaf || !this.hasReplicas || attempt.request.options.timeoutMs !== undefined) return false;
-    return isMissed(attempt) && attempt.endsMs - graceMs > attempt.sentMs + maxReplicaSilenceMs;
+  private hasStaleTimeout(attempt: LongPollAttempt): boolean {
+    if (!this.areHeartbeatsBlocked || !this.hasReplicas || attempt.request.options.timeoutMs !== undefined)
+      return false;
+    return isCurrentAttempt(attempt) && attempt.deadlineMs - graceMs > attempt.sentMs + maxReplicaSilenceMs;
   }
 
   /** An overdue attempt is reported as lost but not yet resent, because its response may be on a slow link. */
-  private isOverdue({ request, sentMs }: Attempt, nowMs: number): boolean {
-    if (!this.isDeaf || !this.hasReplicas || request.isLost || request.isSettled) return false;
+  private isOverdue({ request, sentMs }: LongPollAttempt, nowMs: number): boolean {
+    if (!this.areHeartbeatsBlocked || !this.hasReplicas || request.isLost || request.isSettled) return false;
     return nowMs - sentMs >= maxReplicaSilenceMs;
   }
 
   /** An attempt from before the client became deaf has a long timeout, and no heartbeat would show its loss. */
-  private endOf({ request, sentMs, endsMs }: Attempt): number {
-    const isUnwatched = this.isDeaf && request.options.timeoutMs === undefined;
-    return isUnwatched ? Math.min(endsMs, sentMs + unheardTimeoutMs + graceMs) : endsMs;
+  private deadlineOf({ request, sentMs, deadlineMs }: LongPollAttempt): number {
+    const isUnmonitored = this.areHeartbeatsBlocked && request.options.timeoutMs === undefined;
+    return isUnmonitored ? Math.min(deadlineMs, sentMs + noHeartbeatTimeoutMs + graceMs) : deadlineMs;
   }
 
-  private sendAgain(lost: readonly Attempt[]): void {
-    for (const attempt of lost) if (isMissed(attempt)) this.send(attempt.request);
+  private resend(lostAttempts: readonly LongPollAttempt[]): void {
+    for (const attempt of lostAttempts) if (isCurrentAttempt(attempt)) this.send(attempt.request);
   }
 
   /** NATS denied one publish. Its error has only the subject, so all requests to that subject count as denied. */
@@ -411,14 +439,15 @@ export class LongPolls {
     const { subject } = error.fields;
     if (typeof subject !== 'string') return;
     // The server escapes special characters in the subject, so compare only the part before the first escape.
-    const escaped = subject.indexOf('\\');
+    const escapeIndex = subject.indexOf('\\');
     for (const request of [...this.requests]) {
       const { attempt, apiCall } = request;
       if (attempt === undefined) continue;
-      const isSame = escaped < 0 ? attempt.subject === subject : attempt.subject.startsWith(subject.slice(0, escaped));
-      if (!isSame) continue;
-      this.forget(attempt);
-      if (attempt.node !== undefined) this.nodes.refuse();
+      const isDeniedSubject =
+        escapeIndex < 0 ? attempt.subject === subject : attempt.subject.startsWith(subject.slice(0, escapeIndex));
+      if (!isDeniedSubject) continue;
+      this.removeAttempt(attempt);
+      if (attempt.node !== undefined) this.nodes.onAddressingDenied();
       if (attempt.node !== undefined || apiCall.tryOtherForm()) this.send(request);
       else this.fail(request, error);
     }
@@ -434,15 +463,15 @@ export class LongPolls {
     this.isClosed = true;
     this.timer?.cancel();
     this.subscription.unsubscribe();
-    this.failAll(closed());
+    this.failAll(closedError());
   }
 }
 
 /** Values are views of the payload, and a program may modify them. */
-const copyOf = (message: BusMessage): BusMessage => ({ ...message, payload: Buffer.from(message.payload) });
+const copyMessage = (message: BusMessage): BusMessage => ({ ...message, payload: Buffer.from(message.payload) });
 
 /** Whether the readers of a stream have ended, or do not keep up with it. */
-const isAbandoned = ({ callers, unclaimedMs = 0 }: Request, nowMs: number): boolean =>
-  callers.size === 0 && nowMs - unclaimedMs > maxPageAgeMs;
+const isAbandoned = ({ callers, unclaimedSinceMs = 0 }: LongPollRequest, nowMs: number): boolean =>
+  callers.size === 0 && nowMs - unclaimedSinceMs > maxPageAgeMs;
 
-const closed = (): RingraftError => new RingraftError('CLOSED', 'the client is closed');
+const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client is closed');

@@ -1,6 +1,6 @@
 /** The state of one NATS API request from call to outcome. */
 import { type Happened, RingraftError } from '../../base/index.js';
-import { streamWords } from '../../protocol/transport/index.js';
+import { streamCaptureMessage } from '../../protocol/transport/index.js';
 import type { Call, Cancellable, KeyCall } from '../core/index.js';
 import type { ApiCall } from './api-call.js';
 import type { KeyApiCall } from './key-call.js';
@@ -12,18 +12,18 @@ export const RequestState = {
   Sent: 1,
   /** The last attempt was refused; the request is resent at `dueMs`. */
   BackingOff: 2,
-  /** Its `Carrier` has it, and will send it. */
+  /** Its `RequestBatcher` has it, and will send it. */
   Gathered: 3,
   Settled: 4,
 } as const;
 export type RequestState = (typeof RequestState)[keyof typeof RequestState];
 
-export type Outcome<T> = { succeed(result: T): void; fail(error: Error): void };
+export type OutcomeCallbacks<T> = { succeed(result: T): void; fail(error: Error): void };
 
 /** Decides when, and in which message, a request is sent. A request without a carrier is sent alone. */
-export type Carrier = {
+export type RequestBatcher = {
   /** Called whenever the request is due for an attempt. */
-  take(pending: PendingRequest, nowMs: number): void;
+  enqueue(pending: PendingRequest, nowMs: number): void;
   onSettled?(pending: PendingRequest): void;
   /** Whether it holds requests back until those that it has sent are settled. */
   readonly isBlocked?: boolean;
@@ -46,19 +46,19 @@ export class PendingRequest implements Cancellable {
   /** When the next attempt is due; Infinity if none is scheduled. */
   dueMs = Number.POSITIVE_INFINITY;
   /** The number of the last attempt while that lacks a response, and otherwise 0. */
-  awaited = 0;
+  awaitedAttemptId = 0;
   /** Attempts with a lower number carried another request (`ApiCall.needsFollowUp`). */
-  firstValid = 0;
+  firstValidAttemptId = 0;
   /** The subject of the last attempt; empty before the first. */
   subject = '';
-  carrier: Carrier | undefined = undefined;
+  batcher: RequestBatcher | undefined = undefined;
   window: RequestWindow | undefined = undefined;
   /** Also false for a read that was sent in one batch with a later write, which a repetition might see. */
   isRepeatable: boolean;
-  silences = 0;
-  backOffs = 0;
+  unansweredAttempts = 0;
+  backoffCount = 0;
   /** How often its result did not fit into the response to a batch. */
-  overflows = 0;
+  overflowCount = 0;
   /** Whether an attempt may have been executed, or may yet be, without the client knowing. */
   isUncertain = false;
   /** Whether a node has executed it: it has succeeded, or its condition has failed. */
@@ -74,7 +74,7 @@ export class PendingRequest implements Cancellable {
   constructor(
     private readonly owner: { settle(pending: PendingRequest): void },
     readonly apiCall: ApiCall<unknown>,
-    readonly outcome: Outcome<unknown>,
+    readonly outcome: OutcomeCallbacks<unknown>,
     limits: Pick<Call, 'timeoutMs' | 'deadlineMs' | 'traceparent'>,
     /** Absent for a range read, which has no place in the order of calls. */
     readonly call: Call | undefined,
@@ -90,7 +90,7 @@ export class PendingRequest implements Cancellable {
   }
 
   get happened(): Happened {
-    return this.apiCall.isWrite && (this.isUncertain || this.awaited !== 0) ? 'unknown' : 'no';
+    return this.apiCall.isWrite && (this.isUncertain || this.awaitedAttemptId !== 0) ? 'unknown' : 'no';
   }
 
   cancel(): Happened {
@@ -99,7 +99,7 @@ export class PendingRequest implements Cancellable {
   }
 
   /** Turns the last attempt's error into that of the request, which is unknown if another attempt may take effect. */
-  asOutcome(error: RingraftError): RingraftError {
+  toFinalError(error: RingraftError): RingraftError {
     // A CONFLICT is certain to be the outcome that the shard has recorded.
     const happened = error.code === 'CONFLICT' ? error.happened : this.happened;
     if (happened === error.happened) return error;
@@ -109,9 +109,9 @@ export class PendingRequest implements Cancellable {
 
   timeoutError(isConnected: boolean): RingraftError {
     const { timeoutMs, subject, refusal, stream, happened } = this;
-    if (this.awaited !== 0 || this.isUncertain) {
-      const also = stream === undefined ? '' : streamWords(stream, subject);
-      return new RingraftError('TIMEOUT', `no response on ${subject} within ${Math.round(timeoutMs)} ms${also}`, {
+    if (this.awaitedAttemptId !== 0 || this.isUncertain) {
+      const streamHint = stream === undefined ? '' : streamCaptureMessage(stream, subject);
+      return new RingraftError('TIMEOUT', `no response on ${subject} within ${Math.round(timeoutMs)} ms${streamHint}`, {
         happened,
         fields: stream === undefined ? { subject } : { subject, stream },
       });

@@ -18,13 +18,13 @@ const maxFailedProbes = 8;
 /** A stream that still pushes this long after its cancellation has not received it, or is behind a slow link. */
 const maxCancellationMs = 500;
 /** The client then polls for this long, because every stream that a reader abandons would run to its end. */
-const pollingMs = 600_000;
+const pollingFallbackMs = 600_000;
 
 export class PushedPages {
   /** By the identity of the request that they answer, oldest first. */
   private readonly pages = new Map<string, { readonly message: BusMessage; readonly arrivedMs: number }>();
   /** A stream needs both: further responses carry its pages, and heartbeats reveal that its latest page was lost. */
-  private readonly passes = { responses: false, heartbeats: false };
+  private readonly isDelivered = { responses: false, heartbeats: false };
   private answeredProbes = 0;
   private pollsUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -34,33 +34,33 @@ export class PushedPages {
     return this.pages.size === 0;
   }
 
-  /** The value of `streamHeader` for a request, if it is to have one. `requests` is the number of open ones. */
-  offer(mayStream: boolean, requests: number): string | undefined {
-    if (!this.passes.responses || !this.passes.heartbeats)
+  /** The value of `streamHeader` for a request, if it is to have one. `openRequests` is the number of open ones. */
+  streamOffer(mayStream: boolean, openRequests: number): string | undefined {
+    if (!this.isDelivered.responses || !this.isDelivered.heartbeats)
       return this.answeredProbes < maxFailedProbes ? streamProbe : undefined;
     // A request without credit still learns which node leads the shards.
     if (!mayStream || this.clock.nowMs() < this.pollsUntilMs) return '0';
-    return String(Math.min(maxStreamCreditBytes, Math.floor(sharedCreditBytes / requests)));
+    return String(Math.min(maxStreamCreditBytes, Math.floor(sharedCreditBytes / openRequests)));
   }
 
-  noteAnsweredProbe(): void {
+  onProbeAnswered(): void {
     this.answeredProbes++;
   }
 
   /** Records a page of a stream that was cancelled at this time. */
-  noteAfterCancellation(cancelledMs: number): void {
+  onPageAfterCancellation(cancelledMs: number): void {
     const nowMs = this.clock.nowMs();
-    if (nowMs - cancelledMs > maxCancellationMs) this.pollsUntilMs = nowMs + pollingMs;
+    if (nowMs - cancelledMs > maxCancellationMs) this.pollsUntilMs = nowMs + pollingFallbackMs;
   }
 
-  notePassed(kind: keyof PushedPages['passes']): void {
-    this.passes[kind] = true;
+  onProbeDelivered(kind: keyof PushedPages['isDelivered']): void {
+    this.isDelivered[kind] = true;
   }
 
   /** Called after a reconnect, which may have brought other permissions. */
-  probeAgain(): void {
-    this.passes.responses = false;
-    this.passes.heartbeats = false;
+  resetProbes(): void {
+    this.isDelivered.responses = false;
+    this.isDelivered.heartbeats = false;
     this.answeredProbes = 0;
     this.pollsUntilMs = Number.NEGATIVE_INFINITY;
   }
@@ -76,10 +76,10 @@ export class PushedPages {
     return page !== undefined && this.clock.nowMs() - page.arrivedMs <= maxPageAgeMs ? page.message : undefined;
   }
 
-  dropOld(): void {
-    const oldMs = this.clock.nowMs() - maxPageAgeMs;
+  dropExpired(): void {
+    const cutoffMs = this.clock.nowMs() - maxPageAgeMs;
     for (const [identity, { arrivedMs }] of this.pages) {
-      if (arrivedMs >= oldMs) return;
+      if (arrivedMs >= cutoffMs) return;
       this.pages.delete(identity);
     }
   }

@@ -11,7 +11,7 @@
 import { type Clock, isRingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { type PassOffer, passRequest } from '../../protocol/wire/index.js';
-import { provenMs } from '../core/index.js';
+import { reachableForMs } from '../core/index.js';
 import type { PendingRequest } from './pending-request.js';
 
 const subject = '$SRV.PING.ringraft';
@@ -19,9 +19,9 @@ const subject = '$SRV.PING.ringraft';
  * How long repeatable requests wait for the first response to a roll call, and the minimum time between two roll calls.
  */
 const responseTimeoutMs = 250;
-const minCopyIntervalMs = 30;
+const minResendIntervalMs = 30;
 
-export type ReachabilityProbeParts = {
+export type ReachabilityProbeDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly prefix: string;
@@ -31,7 +31,7 @@ export type ReachabilityProbeParts = {
   readonly onResult: () => void;
 };
 
-type Response = { readonly id?: unknown; readonly offer?: PassOffer };
+type RollCallResponse = { readonly id?: unknown; readonly offer?: PassOffer };
 
 export class ReachabilityProbe {
   /**
@@ -43,64 +43,65 @@ export class ReachabilityProbe {
    * Whether nodes respond but offer no token to address them by. A missing response is then more likely a lost request
    * than a slow node.
    */
-  isWithoutPass = false;
+  isPassUnavailable = false;
   /**
    * The interval at which a request that is addressed to one node is resent. It is longer than a round trip to that
    * node.
    */
-  copyIntervalMs = minCopyIntervalMs;
+  resendIntervalMs = minResendIntervalMs;
   /** The pass of each node that has responded to the last roll call, by the node's id. */
   private readonly responders = new Map<unknown, string | undefined>();
-  private nodes = 0;
+  private nodeCount = 0;
   /** The last roll call to which only some nodes responded in time. */
-  private incomplete: { readonly calledMs: number; readonly processes: readonly unknown[] } | undefined;
-  private number = 0;
-  private calledMs = Number.NEGATIVE_INFINITY;
-  private heardMs = Number.NEGATIVE_INFINITY;
+  private incompleteRollCall: { readonly rollCallMs: number; readonly processes: readonly unknown[] } | undefined;
+  private rollCallId = 0;
+  private rollCallMs = Number.NEGATIVE_INFINITY;
+  private lastResponseMs = Number.NEGATIVE_INFINITY;
   /** When the wait for a response to the roll call began; undefined once there is one. */
   private awaitedSinceMs: number | undefined;
   private hasPaused = true;
   private isDenied = false;
 
-  constructor(private readonly parts: ReachabilityProbeParts) {}
+  constructor(private readonly deps: ReachabilityProbeDeps) {}
 
   /** Whether a request has to wait for the first response to a roll call. Starts a roll call if one is due. */
-  delays({ apiCall, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
-    const needsPath = !apiCall.isRepeatable && this.parts.bus.hasSingleServer === false;
-    const isAfterPause = this.hasPaused || nowMs - this.heardMs >= provenMs;
-    const isPassOld = this.pass !== undefined && nowMs - this.calledMs >= provenMs;
-    if (isPassOld || (needsPath && (isAfterPause || this.awaitedSinceMs !== undefined))) this.call(nowMs);
+  mustWait({ apiCall, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
+    const needsVerifiedRoute = !apiCall.isRepeatable && this.deps.bus.hasSingleServer === false;
+    const isAfterPause = this.hasPaused || nowMs - this.lastResponseMs >= reachableForMs;
+    const isPassOld = this.pass !== undefined && nowMs - this.rollCallMs >= reachableForMs;
+    if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.awaitedSinceMs !== undefined)))
+      this.startRollCall(nowMs);
     if (this.awaitedSinceMs === undefined || deadlineMs - nowMs <= timeoutMs / 2) return false;
-    return needsPath || nowMs - this.awaitedSinceMs < responseTimeoutMs;
+    return needsVerifiedRoute || nowMs - this.awaitedSinceMs < responseTimeoutMs;
   }
 
   /**
    * Records a response to a request. One response after a pause does not make the roll call unnecessary: NATS may have
    * chosen a reachable node by chance.
    */
-  noteResponse(nowMs: number): void {
-    if (nowMs - this.heardMs >= provenMs) this.hasPaused = true;
-    this.heardMs = nowMs;
+  onResponse(nowMs: number): void {
+    if (nowMs - this.lastResponseMs >= reachableForMs) this.hasPaused = true;
+    this.lastResponseMs = nowMs;
     // Stop waiting for the roll call if only requests get responses, as between NATS accounts that do not share service
     // discovery.
-    if (nowMs - (this.awaitedSinceMs ?? nowMs) >= provenMs) this.release();
+    if (nowMs - (this.awaitedSinceMs ?? nowMs) >= reachableForMs) this.releaseWaiters();
   }
 
   /** Starts a roll call, unless one has just been made. */
-  call(nowMs: number): void {
-    const { bus, replyRoot } = this.parts;
-    if (this.isDenied || nowMs - this.calledMs < responseTimeoutMs || !bus.isConnected('client')) return;
-    this.conclude(nowMs);
+  startRollCall(nowMs: number): void {
+    const { bus, replyRoot } = this.deps;
+    if (this.isDenied || nowMs - this.rollCallMs < responseTimeoutMs || !bus.isConnected('client')) return;
+    this.concludeRollCall(nowMs);
     // A repeated roll call keeps its number, so that late responses count.
-    if (this.awaitedSinceMs === undefined) this.number++;
+    if (this.awaitedSinceMs === undefined) this.rollCallId++;
     this.awaitedSinceMs ??= nowMs;
-    this.calledMs = nowMs;
-    this.heardMs = nowMs;
+    this.rollCallMs = nowMs;
+    this.lastResponseMs = nowMs;
     this.hasPaused = false;
     this.pass = undefined;
     this.responders.clear();
     try {
-      bus.publish('client', subject, Buffer.from(passRequest), { replyTo: `${replyRoot}${this.number}` });
+      bus.publish('client', subject, Buffer.from(passRequest), { replyTo: `${replyRoot}${this.rollCallId}` });
     } catch (error) {
       // A closed bus is the same as a roll call without responses.
       if (!isRingraftError(error)) throw error;
@@ -108,79 +109,79 @@ export class ReachabilityProbe {
   }
 
   /** Handles a response to a roll call. An empty payload means "no responders". */
-  receive(number: number, payload: Buffer): void {
-    if (number !== this.number) return;
-    if (payload.length === 0) this.release();
-    const { id, offer } = parsed(payload);
-    if (id === undefined || (offer !== undefined && offer.prefix !== this.parts.prefix)) return;
+  receive(rollCallId: number, payload: Buffer): void {
+    if (rollCallId !== this.rollCallId) return;
+    if (payload.length === 0) this.releaseWaiters();
+    const { id, offer } = parseRollCallResponse(payload);
+    if (id === undefined || (offer !== undefined && offer.prefix !== this.deps.prefix)) return;
     if (offer === undefined) {
       // A node of an older release offers no pass. It may belong to another cluster, so a node of this cluster may
       // still offer one.
-      this.isWithoutPass = this.pass === undefined;
-      if (this.isWithoutPass) this.release();
+      this.isPassUnavailable = this.pass === undefined;
+      if (this.isPassUnavailable) this.releaseWaiters();
       return;
     }
     if (this.responders.size === 0) {
       this.pass = offer.pass;
-      this.copyIntervalMs = Math.max(minCopyIntervalMs, 2 * (this.parts.clock.nowMs() - this.calledMs));
+      this.resendIntervalMs = Math.max(minResendIntervalMs, 2 * (this.deps.clock.nowMs() - this.rollCallMs));
     }
-    this.nodes = offer.nodes;
+    this.nodeCount = offer.nodes;
     const isComplete = this.responders.set(id, offer.pass).size >= offer.nodes;
     if (isComplete) this.pass = undefined;
-    this.isWithoutPass = !isComplete && this.pass === undefined;
-    this.release();
+    this.isPassUnavailable = !isComplete && this.pass === undefined;
+    this.releaseWaiters();
   }
 
   /** Whether the node that issued `pass`, or any node if there is none, has missed a roll call since `sinceMs`. */
-  hasMissed(pass: string | undefined, sinceMs: number, nowMs: number): boolean {
-    this.conclude(nowMs);
-    const incomplete = this.incomplete;
-    if (incomplete === undefined || incomplete.calledMs < sinceMs) return false;
-    return pass === undefined || !incomplete.processes.includes(processOf(pass));
+  hasMissedRollCall(pass: string | undefined, sinceMs: number, nowMs: number): boolean {
+    this.concludeRollCall(nowMs);
+    const incompleteRollCall = this.incompleteRollCall;
+    if (incompleteRollCall === undefined || incompleteRollCall.rollCallMs < sinceMs) return false;
+    return pass === undefined || !incompleteRollCall.processes.includes(processOf(pass));
   }
 
-  private conclude(nowMs: number): void {
-    const { responders, calledMs } = this;
-    if (nowMs - calledMs < responseTimeoutMs || responders.size === 0 || responders.size >= this.nodes) return;
-    this.incomplete = { calledMs, processes: [...responders.values()].map(processOf) };
+  private concludeRollCall(nowMs: number): void {
+    const { responders, rollCallMs } = this;
+    if (nowMs - rollCallMs < responseTimeoutMs || responders.size === 0 || responders.size >= this.nodeCount) return;
+    this.incompleteRollCall = { rollCallMs, processes: [...responders.values()].map(processOf) };
   }
 
-  /** Replaces `used` with the newer pass that its node sent when it confirmed the receipt of a request. */
-  renew(used: string, pass: string): void {
-    if (this.pass === used) this.pass = pass;
+  /** Replaces `usedPass` with the newer pass that its node sent when it confirmed the receipt of a request. */
+  renewPass(usedPass: string, pass: string): void {
+    if (this.pass === usedPass) this.pass = pass;
   }
 
-  /** Called when NATS denied a message to the subject `denied`. */
-  onDenied(denied: unknown): void {
-    if (denied !== subject) return;
+  /** Called when NATS denied a message to the subject `deniedSubject`. */
+  onDenied(deniedSubject: unknown): void {
+    if (deniedSubject !== subject) return;
     this.isDenied = true;
-    this.release();
+    this.releaseWaiters();
   }
 
   /** Resets all state after a reconnect, which may be to another server and with other permissions. */
-  forget(): void {
-    this.number++;
+  reset(): void {
+    this.rollCallId++;
     this.pass = undefined;
-    this.calledMs = Number.NEGATIVE_INFINITY;
+    this.rollCallMs = Number.NEGATIVE_INFINITY;
     this.hasPaused = true;
     this.awaitedSinceMs = undefined;
     this.isDenied = false;
-    this.isWithoutPass = false;
+    this.isPassUnavailable = false;
   }
 
-  private release(): void {
+  private releaseWaiters(): void {
     if (this.awaitedSinceMs === undefined) return;
     this.awaitedSinceMs = undefined;
-    this.parts.onResult();
+    this.deps.onResult();
   }
 }
 
 /** A pass ends in a generation, which changes while its process runs. */
 const processOf = (pass: unknown): string => String(pass).replace(/\d+$/, '');
 
-function parsed(payload: Buffer): Response {
+function parseRollCallResponse(payload: Buffer): RollCallResponse {
   try {
-    const { id, offer } = JSON.parse(payload.toString()) as Response;
+    const { id, offer } = JSON.parse(payload.toString()) as RollCallResponse;
     return { id, ...(typeof offer?.prefix === 'string' && { offer }) };
   } catch {
     return {};

@@ -5,23 +5,23 @@ import {
   missingVersionMessage,
   type PublicError,
 } from '../../protocol/wire/index.js';
-import { optionRefusedIn } from '../core/index.js';
+import { parseRefusedOption } from '../core/index.js';
 
-const namesIndex = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
+const indexNamePattern = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
 
-export type Reason = Readonly<Partial<Record<'missing' | 'option' | 'index', string | null | undefined>>>;
+export type ErrorReasonFields = Readonly<Partial<Record<'missing' | 'option' | 'index', string | null | undefined>>>;
 
-function missingIn(message: string): string | undefined {
+function parseMissingKind(message: string): string | undefined {
   if (message === missingKeyMessage) return 'key';
   if (message === missingLeaseMessage) return 'lease';
   return message.startsWith(missingVersionMessage) ? 'version' : undefined;
 }
 
-export function reasonOf(error: PublicError): Reason {
+export function reasonOf(error: PublicError): ErrorReasonFields {
   const { code, message, missing, option, index } = error;
   if ((missing ?? option ?? index) != null || !message) return error;
-  if (code === 'NOT_FOUND') return { missing: missingIn(message) };
-  if (code === 'BAD_REQUEST') return { option: optionRefusedIn(message) };
-  const named = code === 'NOT_UNIQUE' || code === 'TOO_LARGE' ? namesIndex.exec(message) : null;
-  return { index: named?.[1] ?? named?.[2] };
+  if (code === 'NOT_FOUND') return { missing: parseMissingKind(message) };
+  if (code === 'BAD_REQUEST') return { option: parseRefusedOption(message) };
+  const indexMatch = code === 'NOT_UNIQUE' || code === 'TOO_LARGE' ? indexNamePattern.exec(message) : null;
+  return { index: indexMatch?.[1] ?? indexMatch?.[2] };
 }

@@ -5,40 +5,40 @@
  */
 
 /** The maximum number of denied subjects, and of buckets, to remember. Callers may pass any number of bucket names. */
-const maxRemembered = 1000;
+const maxCachedDenials = 1000;
 
-const remember = (set: Set<string>, name: string): void => {
-  if (set.size >= maxRemembered) set.clear();
+const addBounded = (set: Set<string>, name: string): void => {
+  if (set.size >= maxCachedDenials) set.clear();
   set.add(name);
 };
 
 export class RequestForms {
-  private readonly refusedSubjects = new Set<string>();
-  private readonly limitedBuckets = new Set<string>();
+  private readonly deniedSubjects = new Set<string>();
+  private readonly keyRestrictedBuckets = new Set<string>();
 
   /** Whether the body form was denied on this subject. */
-  isRefused(subject: string): boolean {
-    return this.refusedSubjects.has(subject);
+  isDenied(subject: string): boolean {
+    return this.deniedSubjects.has(subject);
   }
 
   /** Whether any request in the body form was denied for this bucket, so that others probably will be. */
-  isLimited(bucket: string): boolean {
-    return this.limitedBuckets.size > 0 && this.limitedBuckets.has(bucket);
+  isKeyRestricted(bucket: string): boolean {
+    return this.keyRestrictedBuckets.size > 0 && this.keyRestrictedBuckets.has(bucket);
   }
 
-  noteRefusal(bucket: string, subject: string): void {
-    remember(this.limitedBuckets, bucket);
-    remember(this.refusedSubjects, subject);
+  recordBucketDenial(bucket: string, subject: string): void {
+    addBounded(this.keyRestrictedBuckets, bucket);
+    addBounded(this.deniedSubjects, subject);
   }
 
   /** For a subject that is not about one bucket. */
-  noteRefusedSubject(subject: string): void {
-    remember(this.refusedSubjects, subject);
+  recordDeniedSubject(subject: string): void {
+    addBounded(this.deniedSubjects, subject);
   }
 
   /** Called after a reconnect, since permissions may have changed. */
-  forget(): void {
-    this.refusedSubjects.clear();
-    this.limitedBuckets.clear();
+  reset(): void {
+    this.deniedSubjects.clear();
+    this.keyRestrictedBuckets.clear();
   }
 }

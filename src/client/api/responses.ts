@@ -14,42 +14,42 @@ import {
 import type { OperationDescription } from '../../protocol/operations/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import {
-  answerHeaders,
   blankResult,
-  changeOfWord,
-  decodePublicAnswer,
-  encodeLeaseFacts,
-  encodeMergeFacts,
+  changeOfName,
+  decodePublicResponse,
+  encodeLeaseDetails,
+  encodeMergeMetadata,
   encodeVersions,
   errorHeaders,
   KeyChange,
+  leaderlessHeaders,
   Mark,
-  mergedHeaders,
   type OperationResult,
-  type PublicAnswerName,
   type PublicError,
-  type PublicKeyAnswer,
+  type PublicKeyResponse,
+  type PublicResponseName,
+  responseHeaders,
 } from '../../protocol/wire/index.js';
 import { consistencies, levelOf } from '../core/index.js';
 import { reasonOf } from './released-errors.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
-export const senseless = (subject: string, why: string, isWrite: boolean): RingraftError =>
-  new RingraftError('BAD_REQUEST', `invalid response on ${subject}: ${why}`, {
+export const invalidResponseError = (subject: string, reason: string, isWrite: boolean): RingraftError =>
+  new RingraftError('BAD_REQUEST', `invalid response on ${subject}: ${reason}`, {
     happened: isWrite ? 'unknown' : 'no',
   });
 
-export function decodeAnswer<Name extends PublicAnswerName>(
+export function decodeResponse<Name extends PublicResponseName>(
   name: Name,
   { payload, headers }: BusMessage,
   subject: string,
   isWrite: boolean,
-): ReturnType<typeof decodePublicAnswer<Name>> {
-  if (headers === undefined) throw senseless(subject, 'it has no headers', isWrite);
+): ReturnType<typeof decodePublicResponse<Name>> {
+  if (headers === undefined) throw invalidResponseError(subject, 'it has no headers', isWrite);
   try {
-    return decodePublicAnswer(name, payload);
+    return decodePublicResponse(name, payload);
   } catch (error) {
-    throw senseless(subject, (error as Error).message, isWrite);
+    throw invalidResponseError(subject, (error as Error).message, isWrite);
   }
 }
 
@@ -57,8 +57,9 @@ const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(co
 
 export function errorOf(error: PublicError, bucket: string): RingraftError {
   const { code, message, happened, revision, context, scope } = error;
-  const said = message || `the node responded with ${code}`;
-  if (code === 'CONFLICT' && context == null && happened !== 'unknown') return new ConflictError(said, revision ?? 0);
+  const errorMessage = message || `the node responded with ${code}`;
+  if (code === 'CONFLICT' && context == null && happened !== 'unknown')
+    return new ConflictError(errorMessage, revision ?? 0);
   const { missing, option, index } = reasonOf(error);
   const fields = {
     ...(index != null && { index }),
@@ -68,7 +69,7 @@ export function errorOf(error: PublicError, bucket: string): RingraftError {
     ...(code === 'DENIED' && scope != null && { scope }),
     ...(code === 'CONFLICT' && context != null && { context }),
   };
-  return new RingraftError(isErrorCode(code) ? code : 'BAD_REQUEST', said, {
+  return new RingraftError(isErrorCode(code) ? code : 'BAD_REQUEST', errorMessage, {
     happened: happened === 'unknown' ? 'unknown' : 'no',
     fields,
   });
@@ -78,32 +79,32 @@ export function errorOf(error: PublicError, bucket: string): RingraftError {
  * Converts the response to a single-key operation into the direct client's result format. Throws the error that it
  * contains.
  */
-export function resultOf(answer: PublicKeyAnswer, bucket: string): OperationResult {
-  const { error } = answer;
+export function resultOf(response: PublicKeyResponse, bucket: string): OperationResult {
+  const { error } = response;
   const result = blankResult();
-  noteMerged(result, error ?? answer);
+  copyLeaderlessInfo(result, error ?? response);
   if (error) {
     const isKeyMissing = error.consistency != null || ['key', 'lease'].includes(reasonOf(error).missing ?? '');
     if (error.code !== 'NOT_FOUND' || !isKeyMissing) throw errorOf(error, bucket);
-    noteServed(result, error);
+    copyConsistencyInfo(result, error);
     return result;
   }
-  noteServed(result, answer);
+  copyConsistencyInfo(result, response);
   // For a missing key, a leaderless bucket may respond with an empty result instead of an error, such as an empty
   // member list.
-  result.found = answer.found ?? (answer.context == null || answer.value != null);
-  result.revision = answer.revision ?? 0;
-  if (answer.value) result.value = asBuffer(answer.value);
-  result.number = answer.number ?? answer.bytes ?? 0;
-  result.expiresAtMs = answer.expiresAtMs ?? 0;
-  if (answer.versions?.length) result.value = versionsIn(answer);
-  if (answer.grantedMs != null) result.value = leaseFactsIn(answer);
+  result.found = response.found ?? (response.context == null || response.value != null);
+  result.revision = response.revision ?? 0;
+  if (response.value) result.value = asBuffer(response.value);
+  result.number = response.number ?? response.bytes ?? 0;
+  result.expiresAtMs = response.expiresAtMs ?? 0;
+  if (response.versions?.length) result.value = encodeVersionsOf(response);
+  if (response.grantedMs != null) result.value = encodeLeaseInfoOf(response);
   return result;
 }
 
 /** Encodes the lease's details as the direct client receives them. */
-const leaseFactsIn = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyAnswer): Buffer =>
-  encodeLeaseFacts({
+const encodeLeaseInfoOf = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyResponse): Buffer =>
+  encodeLeaseDetails({
     ttlMs: grantedMs ?? 0,
     leftMs: leftMs ?? 0,
     keys: (keys ?? []).map(asBuffer),
@@ -111,24 +112,24 @@ const leaseFactsIn = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyAnswer): B
   });
 
 /** Encodes the versions as the direct client receives them, newest first. */
-function versionsIn({ versions, more }: PublicKeyAnswer): Buffer {
-  const known = (versions ?? []).map(({ revision, op, value, writtenAtMs, purged }) => ({
+function encodeVersionsOf({ versions, more }: PublicKeyResponse): Buffer {
+  const keyVersions = (versions ?? []).map(({ revision, op, value, writtenAtMs, purged }) => ({
     revision: revision ?? 0,
-    kind: changeOfWord(op) ?? KeyChange.Put,
+    kind: changeOfName(op) ?? KeyChange.Put,
     value: asBuffer(value ?? emptyBytes),
     writtenAtMs: writtenAtMs ?? 0,
     ...(purged === true && { mark: Mark.Purge }),
   }));
-  return encodeVersions({ versions: known.reverse(), more: more ?? false });
+  return encodeVersions({ versions: keyVersions.reverse(), more: more ?? false });
 }
 
 /** Encodes the leaderless metadata as the direct client receives it, so that both clients return the same results. */
-function noteMerged(
+function copyLeaderlessInfo(
   result: OperationResult,
-  { context, copies, quorum, overlap, siblings, members }: PublicKeyAnswer,
+  { context, copies, quorum, overlap, siblings, members }: PublicKeyResponse,
 ): void {
   if (context == null) return;
-  result.merged = encodeMergeFacts({
+  result.merged = encodeMergeMetadata({
     context: Buffer.from(context, 'base64url'),
     values: (siblings?.length ? siblings : (members ?? [])).map(asBuffer),
     copies: copies ?? 0,
@@ -137,9 +138,9 @@ function noteMerged(
   });
 }
 
-function noteServed(
+function copyConsistencyInfo(
   result: OperationResult,
-  { consistency, stale, stalenessMs }: Pick<PublicKeyAnswer, 'consistency' | 'stale' | 'stalenessMs'>,
+  { consistency, stale, stalenessMs }: Pick<PublicKeyResponse, 'consistency' | 'stale' | 'stalenessMs'>,
 ): void {
   result.servedLevel = levelOf(consistencies.find((level) => level === consistency));
   result.maybeStale = stale ?? false;
@@ -159,94 +160,94 @@ export function parseObject(payload: Buffer): Readonly<Record<string, unknown>> 
   }
 }
 
-const wholeNumber = (value: unknown): number | undefined =>
+const asNonNegativeInteger = (value: unknown): number | undefined =>
   Number.isSafeInteger(value) && (value as number) >= 0 ? (value as number) : undefined;
-const textOf = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+const asString = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
 /** The error in a response, if its headers mark it as one. */
-export function errorIn({ headers = {}, payload }: BusMessage): PublicError | undefined {
-  const said = headers[errorHeaders.error];
-  if (headers[errorHeaders.errorCode] === undefined && said === undefined) return undefined;
+export function parseError({ headers = {}, payload }: BusMessage): PublicError | undefined {
+  const errorHeader = headers[errorHeaders.error];
+  if (headers[errorHeaders.errorCode] === undefined && errorHeader === undefined) return undefined;
   const error = payload.length > maxErrorBytes ? undefined : parseObject(payload)?.error;
   if (typeof error !== 'object' || error === null) {
-    const [code = '', ...message] = (said ?? '').split(': ');
+    const [code = '', ...message] = (errorHeader ?? '').split(': ');
     return { code, message: message.join(': '), happened: 'unknown' };
   }
   const fields = error as Readonly<Record<string, unknown>>;
   const { code, message, happened, revision, consistency, stale, stalenessMs } = fields;
   return {
-    code: textOf(code) ?? '',
-    message: textOf(message) ?? '',
-    happened: textOf(happened) ?? 'unknown',
-    revision: wholeNumber(revision) ?? null,
-    consistency: textOf(consistency) ?? null,
+    code: asString(code) ?? '',
+    message: asString(message) ?? '',
+    happened: asString(happened) ?? 'unknown',
+    revision: asNonNegativeInteger(revision) ?? null,
+    consistency: asString(consistency) ?? null,
     stale: stale === true,
-    stalenessMs: wholeNumber(stalenessMs) ?? null,
-    context: textOf(fields.context) ?? null,
-    copies: wholeNumber(fields.copies) ?? null,
-    quorum: textOf(fields.quorum) ?? null,
+    stalenessMs: asNonNegativeInteger(stalenessMs) ?? null,
+    context: asString(fields.context) ?? null,
+    copies: asNonNegativeInteger(fields.copies) ?? null,
+    quorum: asString(fields.quorum) ?? null,
     overlap: fields.overlap === true,
-    missing: textOf(fields.missing) ?? null,
-    option: textOf(fields.option) ?? null,
-    index: textOf(fields.index) ?? null,
+    missing: asString(fields.missing) ?? null,
+    option: asString(fields.option) ?? null,
+    index: asString(fields.index) ?? null,
   };
 }
 
 const asNumber = (text: string | undefined): number | null =>
-  text !== undefined && /^\d{1,16}$/.test(text) ? (wholeNumber(Number(text)) ?? null) : null;
-const numberIn = (headers: BusHeaders, name: keyof typeof answerHeaders): number | null =>
-  asNumber(headers[answerHeaders[name]]);
+  text !== undefined && /^\d{1,16}$/.test(text) ? (asNonNegativeInteger(Number(text)) ?? null) : null;
+const numberHeader = (headers: BusHeaders, name: keyof typeof responseHeaders): number | null =>
+  asNumber(headers[responseHeaders[name]]);
 
 /** Parses a response that has one field as its body and the other fields in headers. */
-export function answerIn(message: BusMessage, { answerBody }: OperationDescription): PublicKeyAnswer {
-  const error = errorIn(message);
+export function parseKeyFormResponse(message: BusMessage, { answerBody }: OperationDescription): PublicKeyResponse {
+  const error = parseError(message);
   if (error !== undefined) return { error };
   const { headers = {}, payload } = message;
-  const found = headers[answerHeaders.found];
+  const foundHeader = headers[responseHeaders.found];
   return {
     value: answerBody === 'value' ? payload : null,
     number: answerBody === 'number' ? Number(payload.toString('latin1')) : null,
-    revision: numberIn(headers, 'revision'),
-    found: found === undefined ? null : found === 'true',
-    bytes: numberIn(headers, 'bytes'),
-    consistency: headers[answerHeaders.consistency] ?? null,
-    stale: headers[answerHeaders.stale] === 'true',
-    stalenessMs: numberIn(headers, 'stalenessMs'),
-    expiresAtMs: numberIn(headers, 'expiresAtMs'),
-    ...(headers[mergedHeaders.context] === undefined ? {} : mergedIn(headers)),
-    ...(answerBody === 'members' ? { members: membersIn(payload) } : {}),
-    ...(answerBody === 'keys' ? leaseIn(message) : {}),
+    revision: numberHeader(headers, 'revision'),
+    found: foundHeader === undefined ? null : foundHeader === 'true',
+    bytes: numberHeader(headers, 'bytes'),
+    consistency: headers[responseHeaders.consistency] ?? null,
+    stale: headers[responseHeaders.stale] === 'true',
+    stalenessMs: numberHeader(headers, 'stalenessMs'),
+    expiresAtMs: numberHeader(headers, 'expiresAtMs'),
+    ...(headers[leaderlessHeaders.context] === undefined ? {} : parseLeaderlessHeaders(headers)),
+    ...(answerBody === 'members' ? { members: parseMembers(payload) } : {}),
+    ...(answerBody === 'keys' ? parseLease(message) : {}),
     ...(answerBody === 'versions'
-      ? { versions: shownVersions(payload), more: headers[answerHeaders.more] === 'true' }
+      ? { versions: parseVersions(payload), more: headers[responseHeaders.more] === 'true' }
       : {}),
   };
 }
 
-const mergedIn = (headers: BusHeaders): PublicKeyAnswer => ({
-  context: headers[mergedHeaders.context] ?? null,
-  copies: asNumber(headers[mergedHeaders.copies]),
-  quorum: headers[mergedHeaders.quorum] ?? null,
-  overlap: headers[mergedHeaders.overlap] === 'true',
+const parseLeaderlessHeaders = (headers: BusHeaders): PublicKeyResponse => ({
+  context: headers[leaderlessHeaders.context] ?? null,
+  copies: asNumber(headers[leaderlessHeaders.copies]),
+  quorum: headers[leaderlessHeaders.quorum] ?? null,
+  overlap: headers[leaderlessHeaders.overlap] === 'true',
 });
 
-const leaseIn = ({ headers = {}, payload }: BusMessage): PublicKeyAnswer => ({
-  leftMs: numberIn(headers, 'leftMs'),
-  grantedMs: numberIn(headers, 'grantedMs'),
-  keyCount: numberIn(headers, 'keyCount'),
-  keys: membersIn(payload),
+const parseLease = ({ headers = {}, payload }: BusMessage): PublicKeyResponse => ({
+  leftMs: numberHeader(headers, 'leftMs'),
+  grantedMs: numberHeader(headers, 'grantedMs'),
+  keyCount: numberHeader(headers, 'keyCount'),
+  keys: parseMembers(payload),
 });
 
 /** Parses a JSON list of versions. */
-function shownVersions(payload: Buffer): NonNullable<PublicKeyAnswer['versions']> {
+function parseVersions(payload: Buffer): NonNullable<PublicKeyResponse['versions']> {
   const list: unknown = parseObject(payload);
   if (!Array.isArray(list)) return [];
   return list.map((item: unknown) => {
     const fields = (item ?? {}) as Readonly<Record<string, unknown>>;
     const { revision, op, writtenAtMs } = fields;
     return {
-      revision: wholeNumber(revision) ?? 0,
-      op: textOf(op) ?? '',
-      writtenAtMs: wholeNumber(writtenAtMs) ?? null,
+      revision: asNonNegativeInteger(revision) ?? 0,
+      op: asString(op) ?? '',
+      writtenAtMs: asNonNegativeInteger(writtenAtMs) ?? null,
       purged: fields.purged === true,
       value: bytesOfField(fields, 'value') ?? emptyBytes,
     };
@@ -254,7 +255,7 @@ function shownVersions(payload: Buffer): NonNullable<PublicKeyAnswer['versions']
 }
 
 /** Parses a JSON list whose elements are text, or `{base64}` for binary data. */
-function membersIn(payload: Buffer): Buffer[] {
+function parseMembers(payload: Buffer): Buffer[] {
   const list: unknown = parseObject(payload);
   if (!Array.isArray(list)) return [];
   return list.map((member: unknown) => {

@@ -8,37 +8,37 @@ import {
   type RingraftError,
 } from '../../base/index.js';
 import type { LongPolls } from './long-polls.js';
-import { isPassing } from './times.js';
+import { isTransient } from './times.js';
 
 const backoff = new Backoff(50, 1000);
 /** The number of failures in a row at which `onFailing` is called. With their pauses, they take about a second. */
-const worthTelling = 5;
+const failuresBeforeReport = 5;
 
-export type RetryParts = {
+export type RetryDeps = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly waiting: LongPolls;
+  readonly longPolls: LongPolls;
   /** Called when a request has failed several times in a row. */
   readonly onFailing?: (error: RingraftError) => void;
 };
 
 export class Retry {
   /** The number of failures in a row. */
-  failures = 0;
+  consecutiveFailures = 0;
 
-  constructor(private readonly parts: RetryParts) {}
+  constructor(private readonly deps: RetryDeps) {}
 
   /** Rejects on a final error, and once the signal is aborted or the client is closed. */
-  async untilAnswered<Answer>(signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
-    const { clock, random, waiting, onFailing } = this.parts;
+  async run<Result>(signal: AbortSignal, attempt: () => Promise<Result>): Promise<Result> {
+    const { clock, random, longPolls, onFailing } = this.deps;
     for (let retries = 0; ; retries++) {
       try {
-        const answer = await ask();
-        this.failures = 0;
-        return answer;
+        const result = await attempt();
+        this.consecutiveFailures = 0;
+        return result;
       } catch (error) {
-        if (signal.aborted || waiting.isClosed || !isRingraftError(error) || !isPassing(error)) throw error;
-        if (++this.failures === worthTelling) onFailing?.(error);
+        if (signal.aborted || longPolls.isClosed || !isRingraftError(error) || !isTransient(error)) throw error;
+        if (++this.consecutiveFailures === failuresBeforeReport) onFailing?.(error);
       }
       await pauseUnlessAborted(clock, backoff.equalJitterMs(random, retries), signal);
     }

@@ -1,6 +1,6 @@
 /** The request for one page of a scan, with a protobuf body or with the key prefix in the subject. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, withAdviceIfDenied } from '../../base/index.js';
+import { asBuffer, bytesOfField, emptyBytes, fromJsonBytes, withAdviceIfDenied } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodeLease,
@@ -8,15 +8,15 @@ import {
   requestHeaders,
   type ScanPair,
   scanWeight,
-  unfitForSubject,
+  validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
 import type { ScanBounds } from '../core/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
-import { checkedResponse, FormCall, protobufHeaders } from './form-call.js';
-import type { Place } from './key-call.js';
-import { type decodeAnswer, parseObject, senseless } from './responses.js';
+import type { ApiCall, OutgoingMessage } from './api-call.js';
+import { checkedResponse, DualFormCall, protobufHeaders } from './form-call.js';
+import type { BucketTarget } from './key-call.js';
+import { type decodeResponse, invalidResponseError, parseObject } from './responses.js';
 
-export type PageRequest = {
+export type ScanPageParameters = {
   readonly bounds: ScanBounds;
   /** The common prefix of all keys of the scan. */
   readonly prefix: Buffer;
@@ -32,7 +32,7 @@ export type PageRequest = {
   readonly snapshot?: true | string | undefined;
 };
 
-export type Page = {
+export type ScanResponsePage = {
   readonly pairs: ScanPair[];
   /** The key after which the next page begins; undefined for the last page. */
   readonly resumeAfter: Buffer | undefined;
@@ -45,19 +45,19 @@ export type Page = {
 const maxTokenBytes = 2000;
 
 /** The leading whole tokens of a prefix that are valid in a subject, each followed by its dot. */
-export function tokensOf(prefix: Buffer): string {
+export function subjectTokensOf(prefix: Buffer): string {
   const end = prefix.subarray(0, maxTokenBytes).lastIndexOf('.');
-  const whole = prefix.subarray(0, end + 1);
-  if (!isUtf8(whole)) return tokensOf(whole.subarray(0, end));
+  const completeTokens = prefix.subarray(0, end + 1);
+  if (!isUtf8(completeTokens)) return subjectTokensOf(completeTokens.subarray(0, end));
   let tokens = '';
-  for (const token of whole.toString().split('.').slice(0, -1)) {
-    if (unfitForSubject(token) !== undefined) break;
+  for (const token of completeTokens.toString().split('.').slice(0, -1)) {
+    if (validateSubjectSuffix(token) !== undefined) break;
     tokens += `${token}.`;
   }
   return tokens;
 }
 
-export class ScanCall extends FormCall implements ApiCall<Page> {
+export class ScanCall extends DualFormCall implements ApiCall<ScanResponsePage> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly weight: number;
@@ -65,18 +65,18 @@ export class ScanCall extends FormCall implements ApiCall<Page> {
   protected readonly subject: string;
 
   constructor(
-    { prefix, bucket, forms }: Place,
-    private readonly asked: PageRequest,
+    { prefix, bucket, forms }: BucketTarget,
+    private readonly request: ScanPageParameters,
   ) {
     super(forms, bucket);
-    this.weight = scanWeight(asked.limit);
+    this.weight = scanWeight(request.limit);
     // Each copy of a request takes its own snapshot, so this one is resent only after a node's time for a page is over.
-    this.timeoutFactor = asked.snapshot === true ? 8 : 4;
+    this.timeoutFactor = request.snapshot === true ? 8 : 4;
     this.subject = `${prefix}.scan.${bucket}`;
   }
 
-  protected bodyForm(timeoutMs: number): Outgoing {
-    const { bounds, filter, reverse, keysOnly, limit, lifetimes, consistency, available, snapshot } = this.asked;
+  protected buildBodyForm(timeoutMs: number): OutgoingMessage {
+    const { bounds, filter, reverse, keysOnly, limit, lifetimes, consistency, available, snapshot } = this.request;
     const fields = {
       reverse,
       keysOnly,
@@ -93,9 +93,9 @@ export class ScanCall extends FormCall implements ApiCall<Page> {
     return { subject: this.subject, payload: encodePublicRequest('KvScanRequest', fields), headers: protobufHeaders };
   }
 
-  protected keyForm(timeoutMs: number): Outgoing {
-    const { prefix, filter, reverse, keysOnly, limit, lifetimes, consistency, available, snapshot } = this.asked;
-    const { gte, lt } = this.asked.bounds;
+  protected buildKeyForm(timeoutMs: number): OutgoingMessage {
+    const { prefix, filter, reverse, keysOnly, limit, lifetimes, consistency, available, snapshot } = this.request;
+    const { gte, lt } = this.request.bounds;
     const headers: Record<string, string> = {
       [requestHeaders.timeoutMs]: String(timeoutMs),
       [requestHeaders.limit]: String(limit),
@@ -109,40 +109,40 @@ export class ScanCall extends FormCall implements ApiCall<Page> {
     if (snapshot !== undefined) headers[requestHeaders[snapshot === true ? 'snapshot' : 'snapshotId']] = `${snapshot}`;
     if (gte.length > 0) headers[`${requestHeaders.gte}-B64`] = gte.toString('base64');
     if (lt !== undefined) headers[`${requestHeaders.lt}-B64`] = lt.toString('base64');
-    return { subject: `${this.subject}.${tokensOf(prefix)}>`, payload: emptyBytes, headers };
+    return { subject: `${this.subject}.${subjectTokensOf(prefix)}>`, payload: emptyBytes, headers };
   }
 
-  read(message: BusMessage): Page {
-    return readPage(message, this.subject, this.bucket);
+  parseResponse(message: BusMessage): ScanResponsePage {
+    return parseScanPage(message, this.subject, this.bucket);
   }
 }
 
-const snapshotFields = (snapshot: PageRequest['snapshot']) =>
+const snapshotFields = (snapshot: ScanPageParameters['snapshot']) =>
   typeof snapshot === 'string' ? { snapshotId: snapshot } : { snapshot: snapshot ?? null };
 
 /** Renews or releases a snapshot. The subject has the scan's prefix, which a user with rights to some keys needs. */
-export class SnapshotNoticeCall implements ApiCall<Page> {
+export class SnapshotNoticeCall implements ApiCall<ScanResponsePage> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly timeoutFactor = 1;
   private readonly subject: string;
 
   constructor(
-    private readonly place: Place,
+    private readonly target: BucketTarget,
     prefix: Buffer,
     private readonly snapshotId: string,
     private readonly notice: 'renew' | 'release',
   ) {
-    this.subject = `${place.prefix}.scan.${place.bucket}.${tokensOf(prefix)}>`;
+    this.subject = `${target.prefix}.scan.${target.bucket}.${subjectTokensOf(prefix)}>`;
   }
 
-  message(): Outgoing {
+  buildMessage(): OutgoingMessage {
     const headers = { [requestHeaders.snapshotId]: this.snapshotId, [requestHeaders[this.notice]]: 'true' };
     return { subject: this.subject, payload: emptyBytes, headers };
   }
 
-  read(message: BusMessage): Page {
-    return readPage(message, this.subject, this.place.bucket);
+  parseResponse(message: BusMessage): ScanResponsePage {
+    return parseScanPage(message, this.subject, this.target.bucket);
   }
 
   tryOtherForm(): boolean {
@@ -151,9 +151,9 @@ export class SnapshotNoticeCall implements ApiCall<Page> {
 }
 
 /** Parses a page. Throws if the response is an error. */
-export function readPage(message: BusMessage, subject: string, bucket: string): Page {
-  const answer = checkedResponse('KvScanAnswer', message, subject, bucket) ?? jsonPage(message, subject);
-  const pairs = (answer.items ?? []).map(
+export function parseScanPage(message: BusMessage, subject: string, bucket: string): ScanResponsePage {
+  const response = checkedResponse('KvScanAnswer', message, subject, bucket) ?? parseJsonPage(message, subject);
+  const pairs = (response.items ?? []).map(
     ({ key, value, revision, siblings, expiresAtMs, lease, leaseRevision, memberExpiries }) => ({
       key: key ? asBuffer(key) : emptyBytes,
       value: value ? asBuffer(value) : emptyBytes,
@@ -161,44 +161,45 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
       expiresAtMs: expiresAtMs ?? 0,
       lease: lease ? encodeLease({ name: asBuffer(lease), revision: leaseRevision ?? 0 }) : null,
       memberExpiries: memberExpiries ?? null,
-      beside: siblings?.length ? besideOf(siblings.map(asBuffer)) : null,
+      beside: siblings?.length ? toWireSiblings(siblings.map(asBuffer)) : null,
     }),
   );
-  const { resumeAfter } = answer;
+  const { resumeAfter } = response;
   // Without `resumeAfter`, the scan would restart from the beginning forever.
-  if (answer.more && !resumeAfter) throw senseless(subject, 'it has no position to resume from', false);
+  if (response.more && !resumeAfter) throw invalidResponseError(subject, 'it has no position to resume from', false);
   return {
     pairs,
-    resumeAfter: answer.more && resumeAfter ? asBuffer(resumeAfter) : undefined,
-    level: answer.consistency === 'one' ? 'one' : 'linearizable',
-    ...(answer.snapshotId ? { snapshotId: answer.snapshotId } : {}),
+    resumeAfter: response.more && resumeAfter ? asBuffer(resumeAfter) : undefined,
+    level: response.consistency === 'one' ? 'one' : 'linearizable',
+    ...(response.snapshotId ? { snapshotId: response.snapshotId } : {}),
   };
 }
 
 /** Converts all siblings of a key to the wire form, which omits the first because it is the pair's value. */
-export const besideOf = (siblings: readonly Buffer[] | undefined): NonNullable<ScanPair['beside']> | null =>
+export const toWireSiblings = (siblings: readonly Buffer[] | undefined): NonNullable<ScanPair['beside']> | null =>
   siblings === undefined ? null : { values: siblings.slice(1) };
 
 type JsonItem = Readonly<Record<string, unknown>>;
 
-const lifetimesIn = (fields: JsonItem) => ({
+const parseLifetimes = (fields: JsonItem) => ({
   lease: bytesOfField(fields, 'lease') ?? null,
   leaseRevision: Number(fields.leaseRevision ?? 0),
   memberExpiries: fields.memberExpiries === undefined ? null : JSON.stringify(fields.memberExpiries),
 });
 
-function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decodeAnswer<'KvScanAnswer'>> {
+function parseJsonPage(message: BusMessage, subject: string): ReturnType<typeof decodeResponse<'KvScanAnswer'>> {
   const page = parseObject(message.payload);
-  if (page === undefined || !Array.isArray(page.items)) throw senseless(subject, 'it is not a scan page', false);
+  if (page === undefined || !Array.isArray(page.items))
+    throw invalidResponseError(subject, 'it is not a scan page', false);
   const items = page.items.map((item: unknown) => {
     const fields = (typeof item === 'object' && item !== null ? item : {}) as JsonItem;
     const key = bytesOfField(fields, 'key');
-    if (key === undefined) throw senseless(subject, 'an item has no key', false);
+    if (key === undefined) throw invalidResponseError(subject, 'an item has no key', false);
     const numbers = { revision: Number(fields.revision ?? 0), expiresAtMs: Number(fields.expiresAtMs ?? 0) };
-    const read = { key, value: bytesOfField(fields, 'value') ?? null, ...numbers, ...lifetimesIn(fields) };
+    const parsedItem = { key, value: bytesOfField(fields, 'value') ?? null, ...numbers, ...parseLifetimes(fields) };
     return Array.isArray(fields.siblings)
-      ? { ...read, siblings: fields.siblings.map((each) => bytesOfShown(each) ?? emptyBytes) }
-      : read;
+      ? { ...parsedItem, siblings: fields.siblings.map((sibling) => fromJsonBytes(sibling) ?? emptyBytes) }
+      : parsedItem;
   });
   return {
     items,

@@ -6,35 +6,42 @@
 import { isRingraftError, levelFor, RingraftError } from '../../base/index.js';
 import {
   checkScopeSize,
+  formatScope,
   maxScopeBuckets,
-  scopeMark,
-  scopeText,
+  scopeSeparator,
   type TransactionScope,
 } from '../../protocol/wire/index.js';
 import type { RequestForms } from './request-forms.js';
 
-export class ScopeChoice {
-  private readonly ofBuckets: string;
-  /** The current subject comes first. They are ordered when the request is first sent, as in `FormCall`. */
-  private untried: string[] | undefined;
+export class TransactionSubjects {
+  private readonly bucketsSubject: string;
+  /** The current subject comes first. They are ordered when the request is first sent, as in `DualFormCall`. */
+  private untriedSubjects: string[] | undefined;
 
-  /** `root` is `<prefix>.txn`. */
+  /** `txnSubject` is `<prefix>.txn`. */
   constructor(
     private readonly forms: RequestForms,
-    private readonly root: string,
+    private readonly txnSubject: string,
     private readonly scope: TransactionScope,
   ) {
-    this.ofBuckets = `${root}.${scopeText(scope.map(({ bucket }) => ({ bucket, tokens: [] })))}`;
+    this.bucketsSubject = `${txnSubject}.${formatScope(scope.map(({ bucket }) => ({ bucket, tokens: [] })))}`;
   }
 
   private get subjects(): string[] {
-    const { forms, root, scope, ofBuckets } = this;
-    if (this.untried !== undefined) return this.untried;
-    const ofPrefixes = `${root}.${scopeText(scope)}`;
-    const isLimited = forms.isRefused(ofBuckets) || scope.some(({ bucket }) => forms.isLimited(bucket));
-    const named = scope.length > maxScopeBuckets ? [] : isLimited ? [ofPrefixes, ofBuckets] : [ofBuckets, ofPrefixes];
-    this.untried = [...new Set(forms.isRefused(root) ? [...named, root] : [root, ...named])];
-    return this.untried;
+    const { forms, txnSubject, scope, bucketsSubject } = this;
+    if (this.untriedSubjects !== undefined) return this.untriedSubjects;
+    const prefixesSubject = `${txnSubject}.${formatScope(scope)}`;
+    const isLimited = forms.isDenied(bucketsSubject) || scope.some(({ bucket }) => forms.isKeyRestricted(bucket));
+    const scopedSubjects =
+      scope.length > maxScopeBuckets
+        ? []
+        : isLimited
+          ? [prefixesSubject, bucketsSubject]
+          : [bucketsSubject, prefixesSubject];
+    this.untriedSubjects = [
+      ...new Set(forms.isDenied(txnSubject) ? [...scopedSubjects, txnSubject] : [txnSubject, ...scopedSubjects]),
+    ];
+    return this.untriedSubjects;
   }
 
   get subject(): string {
@@ -43,33 +50,41 @@ export class ScopeChoice {
 
   /** Moves on after NATS has denied the current subject. Returns false if it was the last. */
   tryOtherForm(): boolean {
-    if (this.subject === this.root) this.forms.noteRefusedSubject(this.root);
+    if (this.subject === this.txnSubject) this.forms.recordDeniedSubject(this.txnSubject);
     if (this.subjects.length === 1) return false;
     this.subjects.shift();
     return true;
   }
 
   /** Called when a node has responded, which shows that NATS permits the current subject. */
-  notePermitted(): void {
-    if (this.subject !== this.root && this.subject !== this.ofBuckets) this.forms.noteRefusedSubject(this.ofBuckets);
+  onPermitted(): void {
+    if (this.subject !== this.txnSubject && this.subject !== this.bucketsSubject)
+      this.forms.recordDeniedSubject(this.bucketsSubject);
   }
 
   /** Turns a denial by NATS, or the refusal of a node that does not know these subjects, into an error with advice. */
-  explained(error: unknown): unknown {
+  withAdvice(error: unknown): unknown {
     if (!isRingraftError(error, 'DENIED')) return error;
     const details = { happened: error.happened, cause: error };
     // Only a node of release 0.2 says this: it takes the mark for the name of a bucket.
-    if (error.message.startsWith(`the subject allows keys of bucket ${scopeMark} alone`)) {
-      const needed = `an application's transaction over several buckets requires feature level ${levelFor('scopedTransactions')}`;
-      return new RingraftError('CONFIG', `${needed}, but a node runs an older release; upgrade all nodes`, details);
+    if (error.message.startsWith(`the subject allows keys of bucket ${scopeSeparator} alone`)) {
+      const requirement = `an application's transaction over several buckets requires feature level ${levelFor('scopedTransactions')}`;
+      return new RingraftError(
+        'CONFIG',
+        `${requirement}, but a node runs an older release; upgrade all nodes`,
+        details,
+      );
     }
     // Only a denial by NATS has a subject.
-    if (error.fields.subject === undefined || !String(error.fields.subject).startsWith(this.root)) return error;
+    if (error.fields.subject === undefined || !String(error.fields.subject).startsWith(this.txnSubject)) return error;
     if (error.happened === 'no') checkScopeSize(this.scope);
     const buckets = this.scope.map(({ bucket }) => bucket).join(', ');
     const message =
-      `NATS refuses this user the publish to ${this.ofBuckets}: the login needs rights to each of the buckets ${buckets}. If it has them, ` +
+      `NATS refuses this user the publish to ${this.bucketsSubject}: the login needs rights to each of the buckets ${buckets}. If it has them, ` +
       'run `kvctl init --secure DIR --refresh`, which also shows how many buckets it may combine, and reload nats-server';
-    return new RingraftError('DENIED', message, { ...details, fields: { ...error.fields, subject: this.ofBuckets } });
+    return new RingraftError('DENIED', message, {
+      ...details,
+      fields: { ...error.fields, subject: this.bucketsSubject },
+    });
   }
 }

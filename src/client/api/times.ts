@@ -2,7 +2,7 @@
 import { type RingraftError, resendableCodes } from '../../base/index.js';
 
 /** The maximum timeout that a node accepts. */
-const maxNodeTimeMs = 600_000;
+const maxNodeTimeoutMs = 600_000;
 const maxMarginMs = 250;
 const minMarginMs = 15;
 
@@ -11,9 +11,9 @@ const minMarginMs = 15;
  */
 export const marginMs = (timeoutMs: number): number => Math.min(maxMarginMs, minMarginMs + timeoutMs / 20);
 
-/** The timeout to give the node when the client has `leftMs` left. */
-export const nodeTimeMs = (leftMs: number): number =>
-  Math.max(1, Math.min(maxNodeTimeMs, Math.floor(leftMs - marginMs(leftMs))));
+/** The timeout to give the node when the client has `remainingMs` left. */
+export const nodeTimeoutMs = (remainingMs: number): number =>
+  Math.max(1, Math.min(maxNodeTimeoutMs, Math.floor(remainingMs - marginMs(remainingMs))));
 
 /** Whether the error is transient: the same request may succeed later or on another node. */
-export const isPassing = ({ code }: RingraftError): boolean => resendableCodes.includes(code);
+export const isTransient = ({ code }: RingraftError): boolean => resendableCodes.includes(code);

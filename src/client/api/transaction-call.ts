@@ -1,6 +1,6 @@
 /**
  * The request for a transaction. Its subject limits the keys that it may use: those of one bucket, those with the
- * prefix after the bucket, those of several buckets (`ScopeChoice`), or any keys if the subject has no bucket.
+ * prefix after the bucket, those of several buckets (`TransactionSubjects`), or any keys if the subject has no bucket.
  */
 import { randomUUID } from 'node:crypto';
 import { asBuffer, emptyBytes, isRingraftError } from '../../base/index.js';
@@ -14,43 +14,43 @@ import {
   type TransactionScope,
 } from '../../protocol/wire/index.js';
 import {
-  namedKeys,
   outcomeOf,
   receiptProbe,
+  referencedKeys,
   type TransactionOptions,
   type TransactionRequest,
   type TransactionResult,
   type TransactionWork,
   toBytes,
-  transactionWords,
-  ttlMsIn,
+  transactionOpNames,
+  ttlMsOf,
 } from '../core/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
+import type { ApiCall, OutgoingMessage } from './api-call.js';
 import { checkBucketName } from './bucket-name.js';
-import { FormCall, protobufHeaders } from './form-call.js';
-import type { Place } from './key-call.js';
-import { decodeAnswer, errorOf, senseless } from './responses.js';
-import { tokensOf } from './scan-call.js';
-import { ScopeChoice } from './scope-choice.js';
+import { DualFormCall, protobufHeaders } from './form-call.js';
+import type { BucketTarget } from './key-call.js';
+import { decodeResponse, errorOf, invalidResponseError } from './responses.js';
+import { subjectTokensOf } from './scan-call.js';
+import { TransactionSubjects } from './scope-choice.js';
 
-const bytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
+const keyBytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
 
-const names = new Map([...transactionWords].map(([name, op]) => [op, name]));
+const opNames = new Map([...transactionOpNames].map(([name, op]) => [op, name]));
 /**
  * The name of the branch for success. It is a constant because an object literal with a `then` field looks like a
  * promise.
  */
-const success = 'then';
+const successBranchKey = 'then';
 
-function requestOf(work: TransactionWork, bucket: string | null): PublicKeyRequest {
+function toPublicRequest(work: TransactionWork, bucket: string | null): PublicKeyRequest {
   const request: PublicKeyRequest = {
-    op: names.get(work.op) ?? work.op,
-    key: bytes(work.key),
+    op: opNames.get(work.op) ?? work.op,
+    key: keyBytes(work.key),
     bucket: work.bucket ?? bucket,
   };
   if (work.op === 'put' || work.op === 'append') request.value = toBytes(work.value, 'value');
   if (work.op === 'incr') request.by = work.by ?? 1;
-  const ttlMs = ttlMsIn(work);
+  const ttlMs = ttlMsOf(work);
   if (ttlMs !== undefined) request.ttlMs = ttlMs;
   if ('keepTtl' in work && work.keepTtl === true) request.keepTtl = true;
   if (work.ifAbsent === true) request.ifAbsent = true;
@@ -60,34 +60,34 @@ function requestOf(work: TransactionWork, bucket: string | null): PublicKeyReque
 }
 
 function commonPrefix(keys: readonly Buffer[]): Buffer {
-  const [first = Buffer.alloc(0), ...others] = keys;
-  let end = first.length;
-  for (const key of others) {
-    let same = 0;
-    while (same < end && key[same] === first[same]) same++;
-    end = same;
+  const [firstKey = Buffer.alloc(0), ...otherKeys] = keys;
+  let end = firstKey.length;
+  for (const key of otherKeys) {
+    let matchedLength = 0;
+    while (matchedLength < end && key[matchedLength] === firstKey[matchedLength]) matchedLength++;
+    end = matchedLength;
   }
-  return first.subarray(0, end);
+  return firstKey.subarray(0, end);
 }
 
 /** Chooses the subject of a transaction in one bucket. The body is the same in both forms. */
-class BucketChoice extends FormCall<[]> {
+class SingleBucketForm extends DualFormCall<[]> {
   constructor(
-    { forms }: Place,
+    { forms }: BucketTarget,
     bucket: string,
     protected readonly subject: string,
-    private readonly keys: ReturnType<typeof namedKeys>,
+    private readonly keys: ReturnType<typeof referencedKeys>,
   ) {
     super(forms, bucket);
   }
 
-  protected bodyForm(): Outgoing {
+  protected buildBodyForm(): OutgoingMessage {
     return { subject: this.subject, payload: emptyBytes, headers: protobufHeaders };
   }
 
-  protected keyForm(): Outgoing {
-    const tokens = tokensOf(commonPrefix(this.keys.map(({ key }) => key)));
-    return { ...this.bodyForm(), subject: `${this.subject}.${tokens}>` };
+  protected buildKeyForm(): OutgoingMessage {
+    const tokens = subjectTokensOf(commonPrefix(this.keys.map(({ key }) => key)));
+    return { ...this.buildBodyForm(), subject: `${this.subject}.${tokens}>` };
   }
 }
 
@@ -102,76 +102,80 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   isResent = (): boolean => false;
   readonly timeoutFactor = 2;
   private readonly subject: string;
-  private readonly keys: ReturnType<typeof namedKeys>;
-  private readonly form: BucketChoice | ScopeChoice;
+  private readonly keys: ReturnType<typeof referencedKeys>;
+  private readonly form: SingleBucketForm | TransactionSubjects;
 
   /** `scope` replaces the narrowest scope that contains the request's keys. */
   constructor(
-    readonly place: Place,
-    private readonly asked: TransactionRequest,
+    readonly target: BucketTarget,
+    private readonly transaction: TransactionRequest,
     options: TransactionOptions,
     scope?: TransactionScope,
   ) {
-    const { prefix, forms } = place;
-    this.keys = namedKeys(asked, place.bucket);
+    const { prefix, forms } = target;
+    this.keys = referencedKeys(transaction, target.bucket);
     const buckets = new Set(this.keys.map(({ bucket }) => bucket));
     for (const bucket of buckets) checkBucketName(bucket);
-    const [bucket = place.bucket] = buckets;
-    const isOfOne = buckets.size < 2 && scope === undefined;
+    const [bucket = target.bucket] = buckets;
+    const isSingleBucket = buckets.size < 2 && scope === undefined;
     this.requestId = options.requestId ?? randomUUID();
-    this.subject = isOfOne ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
-    this.form = isOfOne
-      ? new BucketChoice(place, bucket, this.subject, this.keys)
-      : new ScopeChoice(forms, this.subject, scope ?? scopeOfKeys(this.keys));
+    this.subject = isSingleBucket ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
+    this.form = isSingleBucket
+      ? new SingleBucketForm(target, bucket, this.subject, this.keys)
+      : new TransactionSubjects(forms, this.subject, scope ?? scopeOfKeys(this.keys));
   }
 
   get nextSubject(): string {
-    return this.form instanceof ScopeChoice ? this.form.subject : this.form.message().subject;
+    return this.form instanceof TransactionSubjects ? this.form.subject : this.form.buildMessage().subject;
   }
 
-  message(timeoutMs: number): Outgoing {
-    return this.messageWith(encodePublicRequest('KvTransactionRequest', this.fields(timeoutMs)));
+  buildMessage(timeoutMs: number): OutgoingMessage {
+    return this.messageWithPayload(encodePublicRequest('KvTransactionRequest', this.requestFields(timeoutMs)));
   }
 
-  messageWith(payload: Buffer): Outgoing {
+  messageWithPayload(payload: Buffer): OutgoingMessage {
     return { subject: this.nextSubject, payload, headers: this.isResent() ? resentHeaders : protobufHeaders };
   }
 
-  fields(timeoutMs: number): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
-    const { if: comparisons = [], do: first = [], else: second = [], receipt } = this.asked;
-    const usual = this.form instanceof ScopeChoice ? this.place.bucket : null;
+  requestFields(timeoutMs: number): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
+    const { if: comparisons = [], do: successOps = [], else: failureOps = [], receipt } = this.transaction;
+    const defaultBucket = this.form instanceof TransactionSubjects ? this.target.bucket : null;
     return {
       if: comparisons.map(({ bucket, key, is, revision, value, number }) => ({
-        bucket: bucket ?? usual,
-        key: bytes(key),
+        bucket: bucket ?? defaultBucket,
+        key: keyBytes(key),
         is: is ?? null,
         revision: revision ?? null,
         value: value === undefined ? null : toBytes(value, 'value'),
         number: number ?? null,
       })),
-      [success]: first.map((work) => requestOf(work, usual)),
-      else: second.map((work) => requestOf(work, usual)),
+      [successBranchKey]: successOps.map((work) => toPublicRequest(work, defaultBucket)),
+      else: failureOps.map((work) => toPublicRequest(work, defaultBucket)),
       receipt:
         receipt === undefined
           ? null
-          : { bucket: receipt.bucket ?? usual, key: bytes(receipt.key), value: toBytes(receipt.value, 'value') },
+          : {
+              bucket: receipt.bucket ?? defaultBucket,
+              key: keyBytes(receipt.key),
+              value: toBytes(receipt.value, 'value'),
+            },
       requestId: this.requestId,
       timeoutMs,
     };
   }
 
-  read(message: BusMessage): TransactionResult {
+  parseResponse(message: BusMessage): TransactionResult {
     const { subject } = this;
-    const { bucket } = this.place;
-    if (this.form instanceof ScopeChoice) this.form.notePermitted();
-    const { error, succeeded, results, receipt, receiptRevision } = decodeAnswer(
+    const { bucket } = this.target;
+    if (this.form instanceof TransactionSubjects) this.form.onPermitted();
+    const { error, succeeded, results, receipt, receiptRevision } = decodeResponse(
       'KvTransactionAnswer',
       message,
       subject,
       true,
     );
     if (error) throw errorOf(error, bucket);
-    if (this.asked.receipt !== undefined && succeeded != null) {
+    if (this.transaction.receipt !== undefined && succeeded != null) {
       return {
         succeeded,
         results: [],
@@ -179,11 +183,11 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
         ...(receiptRevision != null && { receiptRevision }),
       };
     }
-    const done = (succeeded ? this.asked.do : this.asked.else) ?? [];
-    if (succeeded == null || (results?.length ?? 0) !== done.length) {
-      throw senseless(subject, `${results?.length ?? 0} results for ${done.length} operations`, true);
+    const executedOps = (succeeded ? this.transaction.do : this.transaction.else) ?? [];
+    if (succeeded == null || (results?.length ?? 0) !== executedOps.length) {
+      throw invalidResponseError(subject, `${results?.length ?? 0} results for ${executedOps.length} operations`, true);
     }
-    return { succeeded, results: done.map((work, at) => outcomeOf(work, results?.[at] ?? {}, bucket)) };
+    return { succeeded, results: executedOps.map((work, index) => outcomeOf(work, results?.[index] ?? {}, bucket)) };
   }
 
   tryOtherForm(): boolean {
@@ -191,19 +195,19 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   }
 
   /** Adds advice to the denial of a transaction over several buckets. */
-  explained(error: unknown): unknown {
-    return this.form instanceof ScopeChoice ? this.form.explained(error) : error;
+  withAdvice(error: unknown): unknown {
+    return this.form instanceof TransactionSubjects ? this.form.withAdvice(error) : error;
   }
 
   /**
    * If the error says that another attempt with this receipt, over other keys, has used the request id: a request for
    * that attempt's outcome.
    */
-  recallAfter(error: unknown): TransactionApiCall | undefined {
-    const { receipt } = this.asked;
+  outcomeQueryAfter(error: unknown): TransactionApiCall | undefined {
+    const { receipt } = this.transaction;
     const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
     if (receipt === undefined || typeof scope !== 'string') return undefined;
-    const request = receiptProbe({ bucket: receipt.bucket ?? this.place.bucket, key: receipt.key });
-    return new TransactionApiCall(this.place, request, { requestId: this.requestId }, parseScope(scope));
+    const request = receiptProbe({ bucket: receipt.bucket ?? this.target.bucket, key: receipt.key });
+    return new TransactionApiCall(this.target, request, { requestId: this.requestId }, parseScope(scope));
   }
 }

@@ -10,12 +10,12 @@ import { asBuffer, isRingraftError, type RingraftError } from '../../base/index.
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../protocol/wire/index.js';
 import { maxPipelinedTransactions, type TransactionCall } from '../core/index.js';
-import type { Attempt, AttemptHandler } from './attempt.js';
+import type { AttemptHandler, RequestAttempt } from './attempt.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
-import { isAbandoned, maxBestEffortSteps, unsupportedMs } from './key-batch.js';
-import { type Carrier, type PendingRequest, RequestState } from './pending-request.js';
-import { decodeAnswer, errorOf } from './responses.js';
-import { nodeTimeMs } from './times.js';
+import { isAbandoned, maxBestEffortSteps, unsupportedCooldownMs } from './key-batch.js';
+import { type PendingRequest, type RequestBatcher, RequestState } from './pending-request.js';
+import { decodeResponse, errorOf } from './responses.js';
+import { nodeTimeoutMs } from './times.js';
 import type { TransactionApiCall } from './transaction-call.js';
 
 export type PendingTransaction = PendingRequest & {
@@ -23,11 +23,11 @@ export type PendingTransaction = PendingRequest & {
   readonly call: TransactionCall;
 };
 
-export class TransactionCarrier implements Carrier, AttemptHandler {
+export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   /** The position of the first transaction that is not settled. */
-  private first = 0;
+  private firstUnsettled = 0;
   /** The limit for the next request: twice as many as the last one completed. */
-  private maxCount = maxPipelinedTransactions;
+  private maxBatchSize = maxPipelinedTransactions;
   private isDeferred = false;
   private needsFence = false;
   private stepsWithoutSupport = 0;
@@ -37,70 +37,72 @@ export class TransactionCarrier implements Carrier, AttemptHandler {
     private readonly requests: readonly PendingTransaction[],
   ) {}
 
-  take(): void {
+  enqueue(): void {
     if (this.isDeferred) return;
     this.isDeferred = true;
     this.deps.clock.defer(this.advance);
   }
 
   onSettled(): void {
-    this.take();
+    this.enqueue();
   }
 
   private readonly advance = (): void => {
     const { clock, exchange } = this.deps;
     this.isDeferred = false;
-    let head = this.requests[this.first];
-    for (; head?.isSettled; head = this.requests[++this.first]) this.needsFence ||= isAbandoned(head);
+    let head = this.requests[this.firstUnsettled];
+    for (; head?.isSettled; head = this.requests[++this.firstUnsettled]) this.needsFence ||= isAbandoned(head);
     if (head?.state !== RequestState.Gathered) return;
     const nowMs = clock.nowMs();
-    const isSupported = nowMs >= head.apiCall.place.keyBatchesDueMs;
+    const isSupported = nowMs >= head.apiCall.target.keyBatchesDueMs;
     if (!isSupported && ++this.stepsWithoutSupport > maxBestEffortSteps) {
-      for (const pending of this.requests.slice(this.first)) {
-        pending.carrier = undefined;
+      for (const pending of this.requests.slice(this.firstUnsettled)) {
+        pending.batcher = undefined;
         exchange.send(pending);
       }
       return;
     }
-    const due = isSupported ? this.due(head.apiCall.nextSubject) : [head];
-    for (const { call } of due) call.needsFence ||= this.needsFence;
-    if (due.length > 1) this.publish(head.apiCall, due, nowMs);
+    const dueRequests = isSupported ? this.dueRequests(head.apiCall.nextSubject) : [head];
+    for (const { call } of dueRequests) call.needsFence ||= this.needsFence;
+    if (dueRequests.length > 1) this.publish(head.apiCall, dueRequests, nowMs);
     else {
-      this.maxCount = Math.max(2, this.maxCount);
+      this.maxBatchSize = Math.max(2, this.maxBatchSize);
       exchange.sendAlone(head, nowMs);
     }
   };
 
-  private due(subject: string): PendingTransaction[] {
-    const due: PendingTransaction[] = [];
-    for (const pending of this.requests.slice(this.first, this.first + this.maxCount)) {
+  private dueRequests(subject: string): PendingTransaction[] {
+    const dueRequests: PendingTransaction[] = [];
+    for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + this.maxBatchSize)) {
       // A node fences each key once in a request, so an abandoned transaction must precede all that it carries.
       if (pending.isSettled ? isAbandoned(pending) : pending.apiCall.nextSubject !== subject) break;
-      if (!pending.isSettled) due.push(pending);
+      if (!pending.isSettled) dueRequests.push(pending);
     }
-    return due;
+    return dueRequests;
   }
 
-  private publish(head: TransactionApiCall, due: readonly PendingTransaction[], nowMs: number): void {
+  private publish(head: TransactionApiCall, dueRequests: readonly PendingTransaction[], nowMs: number): void {
     try {
-      const batch = due.map(({ apiCall, deadlineMs }) => apiCall.fields(nodeTimeMs(deadlineMs - nowMs)));
-      const message = head.messageWith(encodePublicRequest('KvTransactionRequest', { batch }));
-      this.deps.exchange.publish(message, due, this, head.timeoutFactor, nowMs);
+      const batch = dueRequests.map(({ apiCall, deadlineMs }) =>
+        apiCall.requestFields(nodeTimeoutMs(deadlineMs - nowMs)),
+      );
+      const message = head.messageWithPayload(encodePublicRequest('KvTransactionRequest', { batch }));
+      this.deps.exchange.publish(message, dueRequests, this, head.timeoutFactor, nowMs);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       // The request is too large, or one of its transactions is invalid.
-      this.maxCount = Math.floor(due.length / 2);
-      this.take();
+      this.maxBatchSize = Math.floor(dueRequests.length / 2);
+      this.enqueue();
     }
   }
 
-  onResponse(attempt: Attempt, message: BusMessage): boolean {
+  onResponse(attempt: RequestAttempt, message: BusMessage): boolean {
     const { clock, exchange } = this.deps;
-    const { place } = (attempt.requests[0] as PendingTransaction).apiCall;
+    const { target } = (attempt.requests[0] as PendingTransaction).apiCall;
     try {
-      const { error, batch } = decodeAnswer('KvTransactionAnswer', message, attempt.subject, true);
-      if (error) throw errorOf(error, place.bucket);
-      this.takeResults(
+      const { error, batch } = decodeResponse('KvTransactionAnswer', message, attempt.subject, true);
+      if (error) throw errorOf(error, target.bucket);
+      this.deliverResults(
         attempt,
         (batch ?? []).map((payload) => ({ ...message, payload: asBuffer(payload) })),
       );
@@ -108,38 +110,38 @@ export class TransactionCarrier implements Carrier, AttemptHandler {
       if (!isRingraftError(error)) throw error;
       // Nodes up to release 0.3 refuse the unknown field. Later ones refuse only single transactions of a batch.
       const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
-      if (isUnsupported) place.keyBatchesDueMs = clock.nowMs() + unsupportedMs;
-      for (const pending of attempt.awaiting) {
-        if (isUnsupported) exchange.redirect(pending);
+      if (isUnsupported) target.keyBatchesDueMs = clock.nowMs() + unsupportedCooldownMs;
+      for (const pending of attempt.awaitingRequests) {
+        if (isUnsupported) exchange.resendNow(pending);
         else exchange.onRefusal(pending, attempt, error);
       }
     }
     return false;
   }
 
-  private takeResults(attempt: Attempt, results: readonly BusMessage[]): void {
+  private deliverResults(attempt: RequestAttempt, results: readonly BusMessage[]): void {
     const { exchange } = this.deps;
     const requests = attempt.requests as readonly PendingTransaction[];
-    for (const [at, pending] of requests.entries()) {
-      const result = results[at];
+    for (const [index, pending] of requests.entries()) {
+      const result = results[index];
       if (pending.isSettled || result === undefined) continue;
-      exchange.onResult(pending, attempt, () => pending.apiCall.read(result));
+      exchange.onResult(pending, attempt, () => pending.apiCall.parseResponse(result));
       // Only the first one backs off. The others wait for it, or were merely not reached.
-      if (at > 0 && pending.state === RequestState.BackingOff) exchange.send(pending);
+      if (index > 0 && pending.state === RequestState.BackingOff) exchange.send(pending);
     }
-    for (const pending of attempt.awaiting) {
+    for (const pending of attempt.awaitingRequests) {
       // Its result did not fit into the response.
       pending.isUncertain = true;
-      exchange.redirect(pending);
+      exchange.resendNow(pending);
     }
-    const completed = requests.filter(({ isSettled }) => isSettled).length;
-    this.maxCount = Math.min(maxPipelinedTransactions, Math.max(1, 2 * completed));
+    const completedCount = requests.filter(({ isSettled }) => isSettled).length;
+    this.maxBatchSize = Math.min(maxPipelinedTransactions, Math.max(1, 2 * completedCount));
   }
 
-  onUndelivered(attempt: Attempt, error: RingraftError): void {
+  onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
     const { exchange } = this.deps;
-    for (const pending of attempt.awaiting) {
-      if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) exchange.redirect(pending, error);
+    for (const pending of attempt.awaitingRequests) {
+      if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) exchange.resendNow(pending, error);
       else exchange.onRefusal(pending, attempt, error);
     }
   }

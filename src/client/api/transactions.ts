@@ -3,43 +3,45 @@ import { isRingraftError } from '../../base/index.js';
 import type { TransactionCall } from '../core/index.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
 import type { Exchange } from './exchange.js';
-import type { Place } from './key-call.js';
+import type { BucketTarget } from './key-call.js';
 import { TransactionApiCall } from './transaction-call.js';
-import { type PendingTransaction, TransactionCarrier } from './transaction-carrier.js';
+import { type PendingTransaction, TransactionBatcher } from './transaction-carrier.js';
 
 export function sendTransactions(
   deps: AutoBatcherDeps,
-  placeOf: (bucket: string) => Place,
+  targetOf: (bucket: string) => BucketTarget,
   calls: readonly TransactionCall[],
 ): void {
   const { exchange } = deps;
   const requests: PendingTransaction[] = [];
   for (const call of calls) {
     try {
-      if (!call.isSettled) requests.push(open(exchange, placeOf(call.bucket), call));
+      if (!call.isSettled) requests.push(openTransactionRequest(exchange, targetOf(call.bucket), call));
     } catch (error) {
       call.fail(error as Error);
     }
   }
-  const carrier = requests.length > 1 ? new TransactionCarrier(deps, requests) : undefined;
+  const batcher = requests.length > 1 ? new TransactionBatcher(deps, requests) : undefined;
   for (const pending of requests) {
-    pending.carrier = carrier;
+    pending.batcher = batcher;
     exchange.send(pending);
   }
 }
 
-function open(exchange: Exchange, place: Place, call: TransactionCall): PendingTransaction {
-  const apiCall = new TransactionApiCall(place, call.request, call.options);
+function openTransactionRequest(exchange: Exchange, target: BucketTarget, call: TransactionCall): PendingTransaction {
+  const apiCall = new TransactionApiCall(target, call.request, call.options);
   const recover = async (error: Error) => {
-    const recall = apiCall.recallAfter(error);
-    if (recall === undefined) throw apiCall.explained(error);
-    return exchange.run(recall, call).catch((second: unknown) => {
+    const outcomeQuery = apiCall.outcomeQueryAfter(error);
+    if (outcomeQuery === undefined) throw apiCall.withAdvice(error);
+    return exchange.run(outcomeQuery, call).catch((queryError: unknown) => {
       // A stored refusal is the outcome. After any other failure the first attempt may still have been committed.
-      throw isRingraftError(second) && (second.mayRetry || ['DENIED', 'CLOSED'].includes(second.code)) ? error : second;
+      throw isRingraftError(queryError) && (queryError.mayRetry || ['DENIED', 'CLOSED'].includes(queryError.code))
+        ? error
+        : queryError;
     });
   };
   const succeed = call.succeed.bind(call);
-  const fail = (error: Error): void => void recover(error).then(succeed, (last: Error) => call.fail(last));
+  const fail = (error: Error): void => void recover(error).then(succeed, (finalError: Error) => call.fail(finalError));
   const pending = exchange.open(apiCall, call, { succeed, fail });
   apiCall.isResent = () => pending.happened === 'unknown';
   return pending as PendingTransaction;

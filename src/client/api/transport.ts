@@ -13,10 +13,10 @@ import {
 import { AutoBatcher, type AutoBatcherDeps } from './auto-batcher.js';
 import { checkBucketName } from './bucket-name.js';
 import { Exchange, type ExchangeDeps } from './exchange.js';
-import { KeyBatch } from './key-batch.js';
-import { KeyApiCall, type Place } from './key-call.js';
-import type { KeyRequest } from './key-request.js';
-import type { Outcome, PendingKeyRequest } from './pending-request.js';
+import { SameKeyBatch } from './key-batch.js';
+import { type BucketTarget, KeyApiCall } from './key-call.js';
+import type { SingleKeyRequest } from './key-request.js';
+import type { OutcomeCallbacks, PendingKeyRequest } from './pending-request.js';
 import { RequestForms } from './request-forms.js';
 import { Downlink, ReadWindow } from './request-windows.js';
 import { sendTransactions } from './transactions.js';
@@ -26,13 +26,13 @@ export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 /** Callers may pass any number of bucket names. */
 const maxBuckets = 1000;
 /** A placeholder: the node resolves the bucket name. */
-const noBucketId = 0 as BucketId;
+const placeholderBucketId = 0 as BucketId;
 
 /** Refuses a fraction, which protobuf would silently turn into another number. The node checks the upper bound. */
 const isQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
 
 /** Throws BAD_REQUEST or TOO_LARGE. */
-function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes: number): KeyRequest {
+function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes: number): SingleKeyRequest {
   const { name, kind, isRead, tellsOldValue } = method;
   if (isRead) checkReadNumbers(options);
   else if (!isQuorum(options.writeQuorum)) {
@@ -44,14 +44,14 @@ function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes:
     );
   }
   const operation = isRead
-    ? readOperation(noBucketId, key, options, kind)
-    : writeOperation(kind, noBucketId, key, value, options, tellsOldValue);
+    ? readOperation(placeholderBucketId, key, options, kind)
+    : writeOperation(kind, placeholderBucketId, key, value, options, tellsOldValue);
   operation.value = value;
   checkSize(operation, maxPayloadBytes);
   return { name, operation, options };
 }
 
-const measured = (call: KeyCall, window: ReadWindow): Outcome<OperationResult> => ({
+const measuringCallbacks = (call: KeyCall, window: ReadWindow): OutcomeCallbacks<OperationResult> => ({
   succeed(result) {
     window.onResult(result.value.length + result.merged.length);
     call.succeed(result);
@@ -75,22 +75,25 @@ export class ApiTransport implements Transport {
   }
 
   send(call: KeyCall): void {
-    const pending = this.open(call, call.bulk && !call.isWrite ? this.readWindowOf(call.bulk) : undefined);
+    const pending = this.openRequest(
+      call,
+      call.bulkGroup && !call.isWrite ? this.readWindowOf(call.bulkGroup) : undefined,
+    );
     if (pending !== undefined) this.exchange.send(pending);
   }
 
   sendInOrder(calls: readonly KeyCall[]): void {
-    const requests = calls.map((call) => this.open(call, undefined)).filter((pending) => pending !== undefined);
+    const requests = calls.map((call) => this.openRequest(call, undefined)).filter((pending) => pending !== undefined);
     if (requests[0] === undefined) return;
-    const batch = new KeyBatch(this.deps, requests[0].apiCall.place, requests);
+    const batch = new SameKeyBatch(this.deps, requests[0].apiCall.target, requests);
     for (const pending of requests) {
-      pending.carrier = batch;
+      pending.batcher = batch;
       this.exchange.send(pending);
     }
   }
 
   transact(calls: readonly TransactionCall[]): void {
-    sendTransactions(this.deps, (bucket) => this.placeOf(bucket), calls);
+    sendTransactions(this.deps, (bucket) => this.targetOf(bucket), calls);
   }
 
   async flush(): Promise<void> {
@@ -110,17 +113,17 @@ export class ApiTransport implements Transport {
   }
 
   /** Throws NOT_FOUND for an invalid bucket name. */
-  placeOf(bucket: string): Place {
-    return this.batcherOf(bucket).place;
+  targetOf(bucket: string): BucketTarget {
+    return this.batcherOf(bucket).target;
   }
 
   /** Fails the call if it cannot be sent. */
-  private open(call: KeyCall, window: ReadWindow | undefined): PendingKeyRequest | undefined {
+  private openRequest(call: KeyCall, window: ReadWindow | undefined): PendingKeyRequest | undefined {
     try {
       const batcher = this.batcherOf(call.bucket);
-      const apiCall = new KeyApiCall(batcher.place, keyRequestOf(call, this.deps.bus.maxPayloadBytes));
-      const pending = this.exchange.open(apiCall, call, window === undefined ? call : measured(call, window));
-      pending.carrier = batcher;
+      const apiCall = new KeyApiCall(batcher.target, keyRequestOf(call, this.deps.bus.maxPayloadBytes));
+      const pending = this.exchange.open(apiCall, call, window === undefined ? call : measuringCallbacks(call, window));
+      pending.batcher = batcher;
       pending.window = window;
       return pending as PendingKeyRequest;
     } catch (error) {
@@ -135,8 +138,8 @@ export class ApiTransport implements Transport {
     if (batcher !== undefined) return batcher;
     checkBucketName(bucket);
     if (batchers.size >= maxBuckets) batchers.clear();
-    const place = { prefix, bucket, forms, isLeaderless: false, keyBatchesDueMs: Number.NEGATIVE_INFINITY };
-    batcher = new AutoBatcher(this.deps, place);
+    const target = { prefix, bucket, forms, isLeaderless: false, keyBatchesDueMs: Number.NEGATIVE_INFINITY };
+    batcher = new AutoBatcher(this.deps, target);
     batchers.set(bucket, batcher);
     return batcher;
   }
@@ -150,7 +153,7 @@ export class ApiTransport implements Transport {
   }
 
   private onConnected(): void {
-    this.forms.forget();
+    this.forms.reset();
     for (const batcher of this.batchers.values()) batcher.stopStreaming();
   }
 }

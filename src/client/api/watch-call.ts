@@ -1,33 +1,33 @@
 /** The watch request, with a protobuf body or with the prefix in the subject, and the parsing of its response. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, bytesOfField, bytesOfShown, emptyBytes } from '../../base/index.js';
+import { asBuffer, bytesOfField, emptyBytes, fromJsonBytes } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
   leaderHeader,
   lineageHeader,
   type Mark,
-  markOfWord,
+  markOfName,
   nodeHeader,
   type ResetReason,
   requestHeaders,
   resetReasonOf,
   strictLineage,
   traitsOf,
-  unfitForSubject,
   type VersionTraits,
+  validateSubjectSuffix,
   versionsHeader,
   type WatchedSequence,
   type WatchedVersions,
 } from '../../protocol/wire/index.js';
-import type { Outgoing } from './api-call.js';
+import type { OutgoingMessage } from './api-call.js';
 import { cancelSubjectOf } from './cancellation.js';
-import { checkedResponse, FormCall, protobufHeaders } from './form-call.js';
+import { checkedResponse, DualFormCall, protobufHeaders } from './form-call.js';
 import type { RequestForms } from './request-forms.js';
-import { type decodeAnswer, parseObject, senseless } from './responses.js';
+import { type decodeResponse, invalidResponseError, parseObject } from './responses.js';
 
 /** Which keys are watched. */
-export type Watched = {
+export type WatchedKeyRange = {
   readonly bucket: string;
   readonly prefix: Buffer;
   /** Whether `prefix` is one whole key. */
@@ -73,8 +73,8 @@ export type ChangePage = {
   /** In a response for another site: the bucket's CRDT type. Its presence means that values are in storage format. */
   readonly merge?: string;
   /** The node has no contact with the leader of a watched shard. A node of release 0.2 does not report this. */
-  readonly lacksLeader?: true;
-  /** Present if `versions` were asked for and the bucket is ordered, except with `lacksLeader`. */
+  readonly isLeaderUnreachable?: true;
+  /** Present if `versions` were asked for and the bucket is ordered, except with `isLeaderUnreachable`. */
   readonly sequence?: WatchedSequence;
   /** The node that has the changes first, if the responding node suggests one. */
   readonly leader?: string;
@@ -87,31 +87,31 @@ export type WatchParameters = {
   /** The request is from another site that also writes the bucket. */
   readonly isForSite?: boolean;
   /** With `isForSite`: the token up to which every node of the requesting site has received the changes. */
-  readonly settled?: string | undefined;
+  readonly settledToken?: string | undefined;
 };
 
-const identities = new WeakMap<Watched, string>();
+const identities = new WeakMap<WatchedKeyRange, string>();
 
 /** Cached, because a reader needs it for every page. Bucket names contain no space. */
-function identityOf(watched: Watched): string {
-  let identity = identities.get(watched);
+function identityOf(watchedKeys: WatchedKeyRange): string {
+  let identity = identities.get(watchedKeys);
   if (identity === undefined) {
-    const { bucket, prefix, isExact, filter = '', isStrict, versions } = watched;
+    const { bucket, prefix, isExact, filter = '', isStrict, versions } = watchedKeys;
     identity = `${bucket} ${JSON.stringify(filter)} ${isExact} ${isStrict} ${versions} ${prefix.toString('latin1')}`;
-    identities.set(watched, identity);
+    identities.set(watchedKeys, identity);
   }
   return identity;
 }
 
 /** Each of many equal watchers creates one for every page, and only one of them is sent. So it computes nothing early. */
-export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: string | undefined]> {
+export class WatchCall extends DualFormCall<[timeoutMs: number, beat: string, node: string | undefined]> {
   constructor(
     private readonly prefix: string,
     forms: RequestForms,
-    private readonly watched: Watched,
-    private readonly asked: WatchParameters,
+    private readonly watchedKeys: WatchedKeyRange,
+    private readonly parameters: WatchParameters,
   ) {
-    super(forms, watched.bucket);
+    super(forms, watchedKeys.bucket);
   }
 
   protected get subject(): string {
@@ -120,36 +120,40 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
 
   /** Equal for two calls only if they ask for the same. Tokens contain no space. */
   get identity(): string {
-    const { since, isFresh, isForSite, settled } = this.asked;
-    return `${since} ${isFresh} ${isForSite} ${settled} ${identityOf(this.watched)}`;
+    const { since, isFresh, isForSite, settledToken } = this.parameters;
+    return `${since} ${isFresh} ${isForSite} ${settledToken} ${identityOf(this.watchedKeys)}`;
   }
 
   /** False for a mirror, whose every request must be validated, and which writes large pages more cheaply. */
   get mayStream(): boolean {
-    return this.watched.isStrict !== true && this.watched.versions === undefined && this.asked.isForSite !== true;
+    return (
+      this.watchedKeys.isStrict !== true &&
+      this.watchedKeys.versions === undefined &&
+      this.parameters.isForSite !== true
+    );
   }
 
-  after({ since }: ChangePage): WatchCall {
-    return new WatchCall(this.prefix, this.forms, this.watched, { since, isFresh: false });
+  nextCall({ since }: ChangePage): WatchCall {
+    return new WatchCall(this.prefix, this.forms, this.watchedKeys, { since, isFresh: false });
   }
 
   /** The subject and the headers that both forms have. */
   private addressTo(node: string | undefined) {
-    const { isStrict, versions } = this.watched;
+    const { isStrict, versions } = this.watchedKeys;
     const subject = node === undefined ? this.subject : `${this.prefix}.watch-at.${this.bucket}`;
     const lineage = isStrict === true ? strictLineage : 'true';
-    const named = {
+    const commonHeaders = {
       [lineageHeader]: lineage,
       ...(versions && { [versionsHeader]: versions }),
       ...(node === undefined ? {} : { [nodeHeader]: node }),
     };
-    return { subject, named };
+    return { subject, commonHeaders };
   }
 
-  protected bodyForm(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
-    const { subject, named } = this.addressTo(node);
-    const { prefix, isExact, filter } = this.watched;
-    const { since, isFresh, isForSite, settled } = this.asked;
+  protected buildBodyForm(timeoutMs: number, heartbeatSubject: string, node: string | undefined): OutgoingMessage {
+    const { subject, commonHeaders } = this.addressTo(node);
+    const { prefix, isExact, filter } = this.watchedKeys;
+    const { since, isFresh, isForSite, settledToken } = this.parameters;
     const fields = {
       prefix,
       exact: isExact,
@@ -157,41 +161,45 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
       since: since ?? null,
       timeoutMs,
       fresh: isFresh,
-      beat,
-      ...(isForSite && { forSite: true, settled: settled ?? null }),
+      beat: heartbeatSubject,
+      ...(isForSite && { forSite: true, settled: settledToken ?? null }),
     };
     return {
       subject,
       payload: encodePublicRequest('KvWatchRequest', fields),
-      headers: { ...protobufHeaders, ...named },
+      headers: { ...protobufHeaders, ...commonHeaders },
     };
   }
 
-  protected keyForm(timeoutMs: number, beat: string, node: string | undefined): Outgoing | string {
-    const { subject, named } = this.addressTo(node);
-    const { isExact, filter } = this.watched;
-    const { since, isFresh } = this.asked;
-    const behind = behindBucket(this.watched);
-    if (behind === undefined) return 'the watched key or prefix cannot be part of a subject';
+  protected buildKeyForm(
+    timeoutMs: number,
+    heartbeatSubject: string,
+    node: string | undefined,
+  ): OutgoingMessage | string {
+    const { subject, commonHeaders } = this.addressTo(node);
+    const { isExact, filter } = this.watchedKeys;
+    const { since, isFresh } = this.parameters;
+    const subjectSuffix = subjectSuffixOf(this.watchedKeys);
+    if (subjectSuffix === undefined) return 'the watched key or prefix cannot be part of a subject';
     const headers = {
-      ...named,
+      ...commonHeaders,
       [requestHeaders.timeoutMs]: String(timeoutMs),
       [requestHeaders.exact]: String(isExact),
       [requestHeaders.fresh]: String(isFresh),
-      [requestHeaders.beat]: beat,
+      [requestHeaders.beat]: heartbeatSubject,
       ...(filter === undefined ? {} : { [requestHeaders.filter]: filter }),
       ...(since === undefined ? {} : { [requestHeaders.since]: since }),
     };
-    return { subject: `${subject}.${behind}`, payload: emptyBytes, headers };
+    return { subject: `${subject}.${subjectSuffix}`, payload: emptyBytes, headers };
   }
 
   /** Parses a page. Throws if the response is an error. */
-  read(message: BusMessage): ChangePage {
+  parseResponse(message: BusMessage): ChangePage {
     const { subject } = this;
     const body = checkedResponse('KvWatchAnswer', message, subject, this.bucket);
-    const page = body === undefined ? jsonPage(message, subject) : protobufPage(body, subject);
+    const page = body === undefined ? parseJsonPage(message, subject) : parseProtobufPage(body, subject);
     // Without a token, the watch would restart from the beginning forever.
-    if (page.since === '') throw senseless(subject, 'it has no resume token', false);
+    if (page.since === '') throw invalidResponseError(subject, 'it has no resume token', false);
     const leader = message.headers?.[leaderHeader];
     return leader === undefined ? page : { ...page, leader };
   }
@@ -202,24 +210,24 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
 }
 
 /** The subject tokens after the bucket that select the watched keys; undefined if a subject cannot express them. */
-export function behindBucket({ prefix, isExact }: Pick<Watched, 'prefix' | 'isExact'>): string | undefined {
+export function subjectSuffixOf({ prefix, isExact }: Pick<WatchedKeyRange, 'prefix' | 'isExact'>): string | undefined {
   if (prefix.length === 0) return '>';
   if (!isUtf8(prefix)) return undefined;
   const text = prefix.toString();
   // A node would read the `>` as a wildcard.
   if (text === '>' || text.endsWith('.>')) return undefined;
   const tokens = !isExact && text.endsWith('.') ? text.slice(0, -1) : text;
-  if (unfitForSubject(tokens) !== undefined) return undefined;
+  if (validateSubjectSuffix(tokens) !== undefined) return undefined;
   return tokens === text ? text : `${text}>`;
 }
 
-const operationOf = (op: unknown, subject: string): WatchedChange['op'] => {
+const parseEventOp = (op: unknown, subject: string): WatchedChange['op'] => {
   if (op === 'put' || op === 'del' || op === 'expire') return op;
-  throw senseless(subject, 'an event has an unknown type', false);
+  throw invalidResponseError(subject, 'an event has an unknown type', false);
 };
 
-function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
-  const resetReason = resetReasonOf(word);
+function parseResetReason(reasonText: unknown): Pick<ChangePage, 'resetReason'> {
+  const resetReason = resetReasonOf(reasonText);
   return resetReason === undefined ? {} : { resetReason };
 }
 
@@ -229,56 +237,64 @@ type VersionFields = Parameters<typeof traitsOf>[0] & {
   readonly superseded?: unknown;
 };
 
-const versionIn = ({ writtenAtMs, marker, superseded, ...traits }: VersionFields): Pick<WatchedChange, 'version'> => ({
+const parseVersion = ({
+  writtenAtMs,
+  marker,
+  superseded,
+  ...traits
+}: VersionFields): Pick<WatchedChange, 'version'> => ({
   version: {
     writtenAtMs: Number(writtenAtMs ?? 0),
-    mark: markOfWord(marker),
+    mark: markOfName(marker),
     isSuperseded: superseded === true,
     ...traitsOf(traits),
   },
 });
 
-function protobufPage(answer: ReturnType<typeof decodeAnswer<'KvWatchAnswer'>>, subject: string): ChangePage {
-  const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings, leased, ...rest }) => ({
-    ...(answer.sequence && versionIn(rest)),
-    op: operationOf(op, subject),
-    key: key ? asBuffer(key) : emptyBytes,
-    value: value ? asBuffer(value) : undefined,
-    revision: revision ?? 0,
-    expiresAtMs: expiresAtMs ?? 0,
-    ...(siblings && siblings.length > 0 ? { siblings: siblings.map(asBuffer) } : {}),
-    ...(leased === true && { isLeased: leased }),
-  }));
+function parseProtobufPage(response: ReturnType<typeof decodeResponse<'KvWatchAnswer'>>, subject: string): ChangePage {
+  const changes = (response.events ?? []).map(
+    ({ op, key, value, revision, expiresAtMs, siblings, leased, ...versionFields }) => ({
+      ...(response.sequence && parseVersion(versionFields)),
+      op: parseEventOp(op, subject),
+      key: key ? asBuffer(key) : emptyBytes,
+      value: value ? asBuffer(value) : undefined,
+      revision: revision ?? 0,
+      expiresAtMs: expiresAtMs ?? 0,
+      ...(siblings && siblings.length > 0 ? { siblings: siblings.map(asBuffer) } : {}),
+      ...(leased === true && { isLeased: leased }),
+    }),
+  );
   return {
     changes,
-    since: answer.since ?? '',
-    isCaughtUp: answer.caughtUp ?? false,
-    isReset: answer.reset ?? false,
-    ...reasonIn(answer.resetReason),
-    ...(answer.noLeader === true && { lacksLeader: true }),
-    ...(answer.merge && { merge: answer.merge }),
-    ...(answer.sequence && { sequence: answer.sequence as WatchedSequence }),
+    since: response.since ?? '',
+    isCaughtUp: response.caughtUp ?? false,
+    isReset: response.reset ?? false,
+    ...parseResetReason(response.resetReason),
+    ...(response.noLeader === true && { isLeaderUnreachable: true }),
+    ...(response.merge && { merge: response.merge }),
+    ...(response.sequence && { sequence: response.sequence as WatchedSequence }),
   };
 }
 
-function jsonPage(message: BusMessage, subject: string): ChangePage {
+function parseJsonPage(message: BusMessage, subject: string): ChangePage {
   const page = parseObject(message.payload);
-  if (page === undefined || !Array.isArray(page.events)) throw senseless(subject, 'it has no list of events', false);
+  if (page === undefined || !Array.isArray(page.events))
+    throw invalidResponseError(subject, 'it has no list of events', false);
   const sequence = page.sequence as WatchedSequence | undefined;
   const changes = page.events.map((event: unknown) => {
     const fields = (typeof event === 'object' && event !== null ? event : {}) as Readonly<Record<string, unknown>>;
     const key = bytesOfField(fields, 'key');
-    if (key === undefined) throw senseless(subject, 'an event has no key', false);
+    if (key === undefined) throw invalidResponseError(subject, 'an event has no key', false);
     const { op, revision, expiresAtMs, siblings, leased } = fields;
     return {
-      op: operationOf(op, subject),
+      op: parseEventOp(op, subject),
       key,
       value: bytesOfField(fields, 'value'),
       revision: Number(revision ?? 0),
       expiresAtMs: Number(expiresAtMs ?? 0),
-      ...(Array.isArray(siblings) ? { siblings: siblings.map((one) => bytesOfShown(one) ?? emptyBytes) } : {}),
+      ...(Array.isArray(siblings) ? { siblings: siblings.map((sibling) => fromJsonBytes(sibling) ?? emptyBytes) } : {}),
       ...(leased === true && { isLeased: true as const }),
-      ...(sequence && versionIn(fields)),
+      ...(sequence && parseVersion(fields)),
     };
   });
   const { since } = page;
@@ -287,8 +303,8 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
     since: typeof since === 'string' ? since : '',
     isCaughtUp: page.caughtUp === true,
     isReset: page.reset === true,
-    ...(page.noLeader === true && { lacksLeader: true }),
-    ...reasonIn(page.resetReason),
+    ...(page.noLeader === true && { isLeaderUnreachable: true }),
+    ...parseResetReason(page.resetReason),
     ...(sequence && { sequence }),
   };
 }

@@ -32,9 +32,9 @@ const pageMark = 'page--';
 /** The start of an ordered bucket. A node assumes that a watcher at this revision has no key. */
 const revisionZero = '0';
 
-export type Reset = { readonly reason?: ResetReason };
+export type WatchReset = { readonly reason?: ResetReason };
 
-const resetFor = (reason: ResetReason | undefined): Reset => (reason === undefined ? {} : { reason });
+const resetFor = (reason: ResetReason | undefined): WatchReset => (reason === undefined ? {} : { reason });
 
 function digestOf(parts: readonly (Buffer | string)[]): string {
   const hash = createHash('sha256');
@@ -43,7 +43,7 @@ function digestOf(parts: readonly (Buffer | string)[]): string {
 }
 
 /** Includes the values, because leaderless buckets have no revisions. */
-const versionOf = ({ op, revision, value = Buffer.alloc(0), siblings = [] }: WatchedChange): string =>
+const versionDigestOf = ({ op, revision, value = Buffer.alloc(0), siblings = [] }: WatchedChange): string =>
   digestOf([op, String(revision), value, ...siblings]);
 
 const pageMarkOf = (changes: readonly WatchedChange[]): string =>
@@ -61,19 +61,19 @@ export class WatchPosition {
   /** Whether all keys are being listed again. */
   private isListing = false;
   /** Set while the token has the restart mark. */
-  private restart: Reset | undefined;
+  private pendingRestart: WatchReset | undefined;
   /** The page mark, if the watcher has no key but those of the first page. Otherwise empty. */
-  private firstPage = '';
-  private hasBegun = false;
+  private firstPageMark = '';
+  private hasStarted = false;
   /** The reset that the watcher must get before the changes of the current page. */
-  reset: Reset | undefined;
+  reset: WatchReset | undefined;
 
   /** Throws BAD_REQUEST for malformed marks. The node checks its own token. */
   constructor(since: string | undefined) {
-    const dot = since?.indexOf('.') ?? -1;
+    const dotIndex = since?.indexOf('.') ?? -1;
     this.token = since;
-    if (since === undefined || dot < 0) return;
-    const marks = since.slice(dot + 1);
+    if (since === undefined || dotIndex < 0) return;
+    const marks = since.slice(dotIndex + 1);
     if (marks === '' || marks.replace(markPattern, '') !== '') {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -81,16 +81,16 @@ export class WatchPosition {
         { fields: { option: 'since' } },
       );
     }
-    this.token = dot === 0 ? undefined : since.slice(0, dot);
+    this.token = dotIndex === 0 ? undefined : since.slice(0, dotIndex);
     for (const [, key = '', version = ''] of marks.matchAll(markPattern)) {
-      if (key.startsWith(pageMark)) this.firstPage = key + version;
+      if (key.startsWith(pageMark)) this.firstPageMark = key + version;
       else this.marks.set(key, version);
     }
     // Release 0.3 promises a reset after an undecodable change in the first page.
-    if (dot === 0 && this.marks.size > 1) this.firstPage = '';
+    if (dotIndex === 0 && this.marks.size > 1) this.firstPageMark = '';
     const reason = resetReasonOf(this.marks.get(restartMark)?.replaceAll('-', ''));
-    this.isListing = this.marks.delete(restartMark) || dot === 0;
-    if (this.isListing) this.restart = resetFor(reason);
+    this.isListing = this.marks.delete(restartMark) || dotIndex === 0;
+    if (this.isListing) this.pendingRestart = resetFor(reason);
   }
 
   /** The node's token before the current page. */
@@ -99,57 +99,66 @@ export class WatchPosition {
   }
 
   get since(): string | undefined {
-    const { token, marks, restart } = this;
-    if (restart === undefined && (marks.size === 0 || (this.isCaughtUp && this.marksInPage.size === 0))) return token;
-    const last =
-      restart === undefined ? '' : this.firstPage + restartMark + (restart.reason ?? '').padEnd(digestLength, '-');
-    return `${token ?? ''}.${[...marks].flat().join('')}${last}`;
+    const { token, marks, pendingRestart } = this;
+    if (pendingRestart === undefined && (marks.size === 0 || (this.isCaughtUp && this.marksInPage.size === 0)))
+      return token;
+    const restartSuffix =
+      pendingRestart === undefined
+        ? ''
+        : this.firstPageMark + restartMark + (pendingRestart.reason ?? '').padEnd(digestLength, '-');
+    return `${token ?? ''}.${[...marks].flat().join('')}${restartSuffix}`;
   }
 
   /** Begins a page. Returns its changes without those that were reported before. */
-  enter({ changes, isReset, resetReason }: ChangePage): readonly WatchedChange[] {
-    const listed = Number(this.firstPage.slice(pageMark.length, digestLength));
-    if (listed > 0 && !this.hasBegun && pageMarkOf(changes.slice(0, listed)) === this.firstPage)
-      this.restart = undefined;
-    this.firstPage = '';
+  beginPage({ changes, isReset, resetReason }: ChangePage): readonly WatchedChange[] {
+    const listedKeyCount = Number(this.firstPageMark.slice(pageMark.length, digestLength));
+    if (listedKeyCount > 0 && !this.hasStarted && pageMarkOf(changes.slice(0, listedKeyCount)) === this.firstPageMark)
+      this.pendingRestart = undefined;
+    this.firstPageMark = '';
     if (isReset) {
       // The old token may be valid at another node, which would not list the discarded keys again.
       this.token = undefined;
-      this.restart = resetFor(resetReason);
+      this.pendingRestart = resetFor(resetReason);
       this.isListing = true;
     }
-    this.reset = isReset || !this.hasBegun ? this.restart : undefined;
-    this.hasBegun = true;
-    if (changes.length > 0 && this.restart === undefined && (this.token === undefined || this.token === revisionZero)) {
-      this.restart = {};
-      this.firstPage = pageMarkOf(changes);
+    this.reset = isReset || !this.hasStarted ? this.pendingRestart : undefined;
+    this.hasStarted = true;
+    if (
+      changes.length > 0 &&
+      this.pendingRestart === undefined &&
+      (this.token === undefined || this.token === revisionZero)
+    ) {
+      this.pendingRestart = {};
+      this.firstPageMark = pageMarkOf(changes);
     }
     if (this.marks.size === 0) return changes;
-    const keyed = changes.map((change) => ({ change, key: digestOf([change.key]) }));
+    const changesWithDigest = changes.map((change) => ({ change, key: digestOf([change.key]) }));
     // A page of an ordered bucket can have several versions of a key. Those before the marked one were reported too.
     const reportedUpTo = new Map<string, number>();
-    for (const [at, { change, key }] of keyed.entries()) {
-      if (this.marks.has(key) && this.marks.get(key) === versionOf(change)) reportedUpTo.set(key, at);
+    for (const [index, { change, key }] of changesWithDigest.entries()) {
+      if (this.marks.has(key) && this.marks.get(key) === versionDigestOf(change)) reportedUpTo.set(key, index);
     }
-    for (const { key } of keyed) {
+    for (const { key } of changesWithDigest) {
       if (reportedUpTo.has(key)) this.marksInPage.add(key);
       else this.marks.delete(key);
     }
-    return keyed.flatMap(({ change, key }, at) => (at > (reportedUpTo.get(key) ?? -1) ? [change] : []));
+    return changesWithDigest.flatMap(({ change, key }, index) =>
+      index > (reportedUpTo.get(key) ?? -1) ? [change] : [],
+    );
   }
 
   /** Advances past an undecodable change of the current page. */
-  pass(change: WatchedChange): void {
+  skipChange(change: WatchedChange): void {
     const key = digestOf([change.key]);
-    this.marks.set(key, versionOf(change));
+    this.marks.set(key, versionDigestOf(change));
     this.marksInPage.add(key);
   }
 
   /** Advances past the current page. */
-  leave({ since, isCaughtUp, lacksLeader, changes }: ChangePage): void {
+  endPage({ since, isCaughtUp, isLeaderUnreachable, changes }: ChangePage): void {
     // The node could not begin the listing, so the first page is still to come.
-    if (this.restart !== undefined && lacksLeader === true && changes.length === 0) return;
-    this.restart = undefined;
+    if (this.pendingRestart !== undefined && isLeaderUnreachable === true && changes.length === 0) return;
+    this.pendingRestart = undefined;
     this.token = since;
     this.isCaughtUp = isCaughtUp;
     for (const key of this.marksInPage) this.marks.delete(key);

@@ -9,60 +9,60 @@ import { DescribeCall } from './describe-call.js';
 import { LongPolls } from './long-polls.js';
 import { RequestForms } from './request-forms.js';
 import { SiteReader } from './site-reader.js';
-import type { Watched } from './watch-call.js';
+import type { WatchedKeyRange } from './watch-call.js';
 
-export type WatcherParts = {
+export type WatchClientDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
   /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
   readonly prefix: () => Promise<string>;
   /** Reads the values that are too large for a watch response. */
-  readonly keys: Pick<KeyClient, 'get'>;
+  readonly keyClient: Pick<KeyClient, 'get'>;
   /** Called when a request has failed several times in a row. Retries continue indefinitely. */
   readonly onFailing?: (error: RingraftError) => void;
 };
 
 const describeTimeoutMs = 4000;
 
-export class Watcher {
+export class WatchClient {
   private readonly forms = new RequestForms();
-  private waiting: LongPolls | undefined;
-  private found: Promise<string> | undefined;
+  private longPolls: LongPolls | undefined;
+  private prefixPromise: Promise<string> | undefined;
   private isClosed = false;
 
-  constructor(private readonly parts: WatcherParts) {}
+  constructor(private readonly deps: WatchClientDeps) {}
 
   /** Caches the prefix. Only a failed look-up is repeated. */
   private readonly prefix = (): Promise<string> => {
-    this.found ??= this.parts.prefix().catch((error: unknown) => {
-      this.found = undefined;
+    this.prefixPromise ??= this.deps.prefix().catch((error: unknown) => {
+      this.prefixPromise = undefined;
       throw error;
     });
-    return this.found;
+    return this.prefixPromise;
   };
 
   /**
    * `since` is the token of an earlier page. Without one, the reader starts with the existing keys. Throws NOT_FOUND
    * for an invalid bucket name.
    */
-  read(watched: Watched, since: string | undefined): ChangeReader {
-    checkBucketName(watched.bucket);
+  openReader(watchedKeys: WatchedKeyRange, since: string | undefined): ChangeReader {
+    checkBucketName(watchedKeys.bucket);
     const { prefix, forms } = this;
-    return new ChangeReader({ ...this.parts, prefix, forms, waiting: this.requests() }, watched, since);
+    return new ChangeReader({ ...this.deps, prefix, forms, longPolls: this.getLongPolls() }, watchedKeys, since);
   }
 
   /** @internal A reader whose `isHeard` turns false promptly even if no heartbeats reach this client. */
-  readForReplica(watched: Watched): ChangeReader {
-    this.requests().hasReplicas = true;
-    return this.read(watched, undefined);
+  openReplicaReader(watchedKeys: WatchedKeyRange): ChangeReader {
+    this.getLongPolls().hasReplicas = true;
+    return this.openReader(watchedKeys, undefined);
   }
 
   /** Reads the changes of a leaderless bucket on behalf of another site that also writes it. */
-  readForSite(bucket: string, since: string | undefined, settled: () => string | undefined): SiteReader {
+  openSiteReader(bucket: string, since: string | undefined, settledToken: () => string | undefined): SiteReader {
     checkBucketName(bucket);
     const { prefix, forms } = this;
-    return new SiteReader({ ...this.parts, prefix, forms, waiting: this.requests() }, bucket, since, settled);
+    return new SiteReader({ ...this.deps, prefix, forms, longPolls: this.getLongPolls() }, bucket, since, settledToken);
   }
 
   /**
@@ -76,35 +76,35 @@ export class Watcher {
   ): Promise<SourceDescription | undefined> {
     checkBucketName(bucket);
     const apiCall = new DescribeCall(await this.prefix(), bucket, key);
-    const control = new AbortController();
-    const giveUp = (): void => control.abort(signal.reason);
-    const late = (): void =>
-      control.abort(
+    const abortController = new AbortController();
+    const onAbort = (): void => abortController.abort(signal.reason);
+    const onTimeout = (): void =>
+      abortController.abort(
         new RingraftError(
           'TIMEOUT',
           `timed out waiting for the settings of bucket ${bucket}; check that the nodes are running`,
         ),
       );
-    const timer = this.parts.clock.after(describeTimeoutMs, late);
-    signal.addEventListener('abort', giveUp);
+    const timer = this.deps.clock.after(describeTimeoutMs, onTimeout);
+    signal.addEventListener('abort', onAbort);
     try {
       signal.throwIfAborted();
-      return await this.requests().ask(apiCall, control.signal, { timeoutMs: describeTimeoutMs });
+      return await this.getLongPolls().request(apiCall, abortController.signal, { timeoutMs: describeTimeoutMs });
     } finally {
       timer.cancel();
-      signal.removeEventListener('abort', giveUp);
+      signal.removeEventListener('abort', onAbort);
     }
   }
 
-  private requests(): LongPolls {
-    this.waiting ??= new LongPolls({ ...this.parts, prefix: this.prefix }, () => this.forms.forget());
-    if (this.isClosed) this.waiting.close();
-    return this.waiting;
+  private getLongPolls(): LongPolls {
+    this.longPolls ??= new LongPolls({ ...this.deps, prefix: this.prefix }, () => this.forms.reset());
+    if (this.isClosed) this.longPolls.close();
+    return this.longPolls;
   }
 
   /** Pending and later reads reject with CLOSED. */
   close(): void {
     this.isClosed = true;
-    this.waiting?.close();
+    this.longPolls?.close();
   }
 }

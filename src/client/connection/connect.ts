@@ -20,12 +20,12 @@ import {
   findCluster,
   findClusters,
   type SiteReader,
-  type Watched,
-  Watcher,
+  WatchClient,
+  type WatchedKeyRange,
 } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
 import { connectClient } from '../direct/index.js';
-import { askManagers } from './serving-clusters.js';
+import { discoverClusterIds } from './serving-clusters.js';
 
 export type ConnectRequest = {
   /** The login and other NATS settings; undefined for the defaults. */
@@ -76,17 +76,17 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
 
 export async function findServingClusters(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
-  return askManagers(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
+  return discoverClusterIds(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
 }
 
 /** Returns the sorted names of the clusters on the servers. An application's permissions suffice. */
 export async function findClusterNames(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
-  const found = await findClusters(bus, systemClock, request.timeoutMs, undefined).finally(() => bus.close());
-  return [...new Set(found.map(({ cluster }) => cluster))].sort();
+  const clusters = await findClusters(bus, systemClock, request.timeoutMs, undefined).finally(() => bus.close());
+  return [...new Set(clusters.map(({ cluster }) => cluster))].sort();
 }
 
-export type ReadingOptions = {
+export type ReadChangesOptions = {
   /** Stops the reading. */
   readonly signal: AbortSignal;
   /** Called when the cluster has not responded several times in a row. Retries continue indefinitely. */
@@ -94,39 +94,39 @@ export type ReadingOptions = {
 };
 
 /** The pages of one watch, in order. */
-export type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>;
+export type ChangePageReader = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>;
 
 export type ChangesConnection = {
-  read(watched: Watched, since: string | undefined): Changes;
-  readForSite: (...args: Parameters<Watcher['readForSite']>) => Pick<SiteReader, 'next' | 'close'>;
-  describe: Watcher['describe'];
+  openReader(watchTarget: WatchedKeyRange, since: string | undefined): ChangePageReader;
+  openSiteReader: (...args: Parameters<WatchClient['openSiteReader']>) => Pick<SiteReader, 'next' | 'close'>;
+  describe: WatchClient['describe'];
   close(): Promise<void>;
 };
 
 /** If `cluster` is undefined, service discovery finds the only cluster. */
-export type ChangesRequest = Omit<ConnectRequest, 'cluster'> & { readonly cluster: string | undefined };
+export type ChangesConnectRequest = Omit<ConnectRequest, 'cluster'> & { readonly cluster: string | undefined };
 
 /** Opens a connection for watches and keys. It uses only the public subjects, so an application's permissions suffice. */
 export async function connectForChanges(
-  request: ChangesRequest,
-  onFailing?: ReadingOptions['onFailing'],
-): Promise<ChangesConnection & { readonly keys: KeyClient }> {
+  request: ChangesConnectRequest,
+  onFailing?: ReadChangesOptions['onFailing'],
+): Promise<ChangesConnection & { readonly keyClient: KeyClient }> {
   const { cluster, timeoutMs } = request;
   const bus = await connectNats(natsOptions(request), ['client']);
   try {
     const { prefix } = await findCluster(bus, systemClock, timeoutMs, cluster);
-    const keys = connectRequests(bus, { prefix, timeoutMs });
-    const parts = { bus, clock: systemClock, random: systemRandom, keys, ...(onFailing && { onFailing }) };
-    const watcher = new Watcher({ ...parts, prefix: async () => prefix });
+    const keyClient = connectRequests(bus, { prefix, timeoutMs });
+    const watcherDeps = { bus, clock: systemClock, random: systemRandom, keyClient, ...(onFailing && { onFailing }) };
+    const watcher = new WatchClient({ ...watcherDeps, prefix: async () => prefix });
     const close = async (): Promise<void> => {
       watcher.close();
-      await keys.close();
+      await keyClient.close();
       await bus.close();
     };
     return {
-      keys,
-      read: (watched, since) => watcher.read(watched, since),
-      readForSite: (...args) => watcher.readForSite(...args),
+      keyClient,
+      openReader: (watchTarget, since) => watcher.openReader(watchTarget, since),
+      openSiteReader: (...args) => watcher.openSiteReader(...args),
       describe: (...args) => watcher.describe(...args),
       close,
     };
@@ -139,15 +139,15 @@ export async function connectForChanges(
 /** Yields the existing keys, or the changes since a token, and then each new change until the signal is aborted. */
 export async function* readChanges(
   request: ConnectRequest,
-  watched: Watched,
-  since: string | undefined,
-  { signal, onFailing }: ReadingOptions,
+  watchTarget: WatchedKeyRange,
+  resumeToken: string | undefined,
+  { signal, onFailing }: ReadChangesOptions,
 ): AsyncGenerator<ChangePage> {
   const connection = await connectForChanges(request, onFailing);
   try {
-    const changes = connection.read(watched, since);
-    signal.addEventListener('abort', () => changes.close());
-    while (!signal.aborted) yield await changes.next();
+    const reader = connection.openReader(watchTarget, resumeToken);
+    signal.addEventListener('abort', () => reader.close());
+    while (!signal.aborted) yield await reader.next();
   } finally {
     await connection.close();
   }

@@ -1,9 +1,15 @@
 export type { JetStreamEntry, JetStreamStream, StreamAddress } from '../../protocol/transport/index.js';
-export { type ChangePage, type ResetReason, type Watched, type WatchedChange, WatchPosition } from '../api/index.js';
 export {
-  type Changes,
+  type ChangePage,
+  type ResetReason,
+  type WatchedChange,
+  type WatchedKeyRange,
+  WatchPosition,
+} from '../api/index.js';
+export {
+  type ChangePageReader,
   type ChangesConnection,
-  type ChangesRequest,
+  type ChangesConnectRequest,
   type ConnectRequest,
   checkCredentials,
   connect,
@@ -11,8 +17,8 @@ export {
   findClusterNames,
   findServingClusters,
   openJetStream,
-  type ReadingOptions,
+  type ReadChangesOptions,
   readChanges,
   readJetStream,
 } from './connect.js';
-export { remoteOf } from './remotes.js';
+export { remoteConnectRequest } from './remotes.js';

@@ -1,14 +1,14 @@
 import type { ClusterConfig } from '../../protocol/config/index.js';
-import type { ChangesRequest } from './connect.js';
+import type { ChangesConnectRequest } from './connect.js';
 
 const timeoutMs = 5000;
 
 /**
- * The connection settings of another cluster. `from` is a name under `remotes` in the configuration, or a list of
+ * The connection settings of another cluster. `remote` is a name under `remotes` in the configuration, or a list of
  * servers.
  */
-export function remoteOf({ remotes }: ClusterConfig, from: string): ChangesRequest {
-  const nats = remotes[from];
-  const servers = nats?.servers ?? from.split(',');
+export function remoteConnectRequest({ remotes }: ClusterConfig, remote: string): ChangesConnectRequest {
+  const nats = remotes[remote];
+  const servers = nats?.servers ?? remote.split(',');
   return { config: nats && { nats }, servers, cluster: undefined, timeoutMs };
 }

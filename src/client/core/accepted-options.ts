@@ -5,39 +5,39 @@
 import {
   checkArgument,
   checkedOptions,
-  described,
+  describeAllAs,
+  describeValue,
   isRecord,
   type OptionDescription as Kinds,
   type KnownOptions,
-  kindsOfAll,
   knownOptions,
   type OptionKind,
   optionKinds,
   orNull,
   RingraftError,
-  refused,
-  unknownName,
-  wrongOption,
+  refusedOption,
+  unknownNameMessage,
+  validateOptions,
 } from '../../base/index.js';
 import { type OperationDescription, operations } from '../../protocol/operations/index.js';
 import { natsOptionNames } from '../../protocol/transport/index.js';
 import { OperationKind } from '../../protocol/wire/index.js';
 import {
-  calling,
-  conditions,
-  connecting,
-  finding,
-  keeping,
-  leaderless,
-  leaderlessWrites,
-  leases,
-  oldValues,
-  purging,
-  reading,
-  scanning,
-  timed,
-  versions,
-  writing,
+  callOptionKinds,
+  conditionOptionKinds,
+  connectOptionKinds,
+  findOptionKinds,
+  keepTtlOptionKinds,
+  leaderlessOptionKinds,
+  leaderlessWriteOptionKinds,
+  leaseOptionKinds,
+  oldValueOptionKinds,
+  purgeOptionKinds,
+  readOptionKinds,
+  scanOptionKinds,
+  timeoutOptionKinds,
+  versionOptionKinds,
+  writeOptionKinds,
 } from './option-descriptions.js';
 import type { BatchOperation, ReadOptions, WriteOptions } from './types.js';
 
@@ -46,35 +46,42 @@ export const noOptions: ReadOptions & WriteOptions = Object.freeze({});
 
 const { number, text, object, anything, unused } = optionKinds;
 
-const notApplicableTo = (target: string): OptionKind => refused(`does not apply to ${target}`);
+const notApplicableTo = (target: string): OptionKind => refusedOption(`does not apply to ${target}`);
 
 /** Writes are always linearizable, so they ignore the read options. */
-const writeKinds: Kinds = { ...writing, ...kindsOfAll(Object.keys(reading), unused) };
+const writeKinds: Kinds = { ...writeOptionKinds, ...describeAllAs(Object.keys(readOptionKinds), unused) };
 
-const ofLeaderless = { ...leaderless, ...leaderlessWrites };
-const notWithLeader: Kinds = kindsOfAll(
-  Object.keys(ofLeaderless),
-  refused('is for leaderless buckets: this one has leaders'),
+const leaderlessKinds = { ...leaderlessOptionKinds, ...leaderlessWriteOptionKinds };
+const refusedWithLeader: Kinds = describeAllAs(
+  Object.keys(leaderlessKinds),
+  refusedOption('is for leaderless buckets: this one has leaders'),
 );
 /** The options that need a total order of writes. */
-const notLeaderless: Kinds = {
-  ...kindsOfAll(Object.keys(conditions), refused('is no condition of a leaderless bucket: give the context of a read')),
-  requestId: refused('is not for a leaderless bucket: it does not remember what writes came to'),
+const refusedInLeaderless: Kinds = {
+  ...describeAllAs(
+    Object.keys(conditionOptionKinds),
+    refusedOption('is no condition of a leaderless bucket: give the context of a read'),
+  ),
+  requestId: refusedOption('is not for a leaderless bucket: it does not remember what writes came to'),
 };
 
 /** Reads ignore `requestId`, because they are safe to repeat anyway. */
-const notOfReads = (refusal: OptionKind): Kinds => ({
-  ...kindsOfAll([...Object.keys(conditions), 'ttlMs'], refusal),
+const writeOnlyKinds = (refusal: OptionKind): Kinds => ({
+  ...describeAllAs([...Object.keys(conditionOptionKinds), 'ttlMs'], refusal),
   requestId: unused,
 });
 
-const readKinds: Kinds = { ...reading, ...timed, ...notOfReads(refused('means nothing to a read')) };
+const readKinds: Kinds = {
+  ...readOptionKinds,
+  ...timeoutOptionKinds,
+  ...writeOnlyKinds(refusedOption('means nothing to a read')),
+};
 
 const scanKinds: Kinds = {
-  ...scanning,
+  ...scanOptionKinds,
   readQuorum: notApplicableTo('a scan'),
   maxStalenessMs: notApplicableTo('a scan'),
-  ...notOfReads(notApplicableTo('a scan')),
+  ...writeOnlyKinds(notApplicableTo('a scan')),
 };
 
 /** The options that an operation accepts, by kind of bucket. */
@@ -85,81 +92,86 @@ export type TakenOptions = {
   readonly either: KnownOptions;
 };
 
-const takenWrites = (more: Kinds = {}): TakenOptions => ({
-  withLeader: knownOptions({ ...writeKinds, ...more, ...notWithLeader }),
-  leaderless: knownOptions({ ...writeKinds, ...more, ...ofLeaderless, ...notLeaderless }),
-  either: knownOptions({ ...writeKinds, ...more, ...ofLeaderless }),
+const acceptedWriteOptions = (extraKinds: Kinds = {}): TakenOptions => ({
+  withLeader: knownOptions({ ...writeKinds, ...extraKinds, ...refusedWithLeader }),
+  leaderless: knownOptions({ ...writeKinds, ...extraKinds, ...leaderlessKinds, ...refusedInLeaderless }),
+  either: knownOptions({ ...writeKinds, ...extraKinds, ...leaderlessKinds }),
 });
 
-const withoutVersions = refused('is not for a leaderless bucket: it keeps no older versions');
+const noVersionsRefusal = refusedOption('is not for a leaderless bucket: it keeps no older versions');
 
 /** Reads ignore `context` and `writeQuorum`, which weakens no guarantee. */
-const ofLeaderlessReads: Kinds = { ...ofLeaderless, context: unused, writeQuorum: unused };
+const leaderlessReadKinds: Kinds = { ...leaderlessKinds, context: unused, writeQuorum: unused };
 
-const takenReads = (more: Kinds = {}): TakenOptions => ({
-  withLeader: knownOptions({ ...readKinds, ...more, ...notWithLeader }),
+const acceptedReadOptions = (extraKinds: Kinds = {}): TakenOptions => ({
+  withLeader: knownOptions({ ...readKinds, ...extraKinds, ...refusedWithLeader }),
   leaderless: knownOptions({
     ...readKinds,
-    ...kindsOfAll(Object.keys(more), withoutVersions),
-    ...ofLeaderlessReads,
-    maxStalenessMs: refused('is not for a leaderless bucket: no node knows what it lacks'),
+    ...describeAllAs(Object.keys(extraKinds), noVersionsRefusal),
+    ...leaderlessReadKinds,
+    maxStalenessMs: refusedOption('is not for a leaderless bucket: no node knows what it lacks'),
   }),
-  either: knownOptions({ ...readKinds, ...more, ...ofLeaderlessReads }),
+  either: knownOptions({ ...readKinds, ...extraKinds, ...leaderlessReadKinds }),
 });
 
-export const readOptions = takenReads();
-const versionOptions = takenReads(versions);
-export const writeOptions = takenWrites();
+export const readOptions = acceptedReadOptions();
+const versionOptions = acceptedReadOptions(versionOptionKinds);
+export const writeOptions = acceptedWriteOptions();
 
-const notKeptLeaderless: Kinds = {
-  keepTtl: refused('is not for a leaderless bucket: its replicas may disagree on the expiry time'),
+const keepTtlRefusal: Kinds = {
+  keepTtl: refusedOption('is not for a leaderless bucket: its replicas may disagree on the expiry time'),
 };
 
 const putOptions: TakenOptions = {
-  ...takenWrites({ ...leases, ...keeping }),
-  leaderless: takenWrites({
-    ...kindsOfAll(Object.keys(leases), refused('is not for a leaderless bucket: leases need a leader')),
-    ...notKeptLeaderless,
+  ...acceptedWriteOptions({ ...leaseOptionKinds, ...keepTtlOptionKinds }),
+  leaderless: acceptedWriteOptions({
+    ...describeAllAs(
+      Object.keys(leaseOptionKinds),
+      refusedOption('is not for a leaderless bucket: leases need a leader'),
+    ),
+    ...keepTtlRefusal,
   }).leaderless,
 };
 
-const modifyOptions: TakenOptions = { ...takenWrites(keeping), leaderless: takenWrites(notKeptLeaderless).leaderless };
+const modifyOptions: TakenOptions = {
+  ...acceptedWriteOptions(keepTtlOptionKinds),
+  leaderless: acceptedWriteOptions(keepTtlRefusal).leaderless,
+};
 
 /** A lease has no value, so most options do not apply to it. */
-const takenByLeases = (more: Kinds): TakenOptions => {
-  const known = knownOptions({
-    ...kindsOfAll(Object.keys(conditions), notApplicableTo('a lease')),
-    ...kindsOfAll(Object.keys(reading), unused),
+const acceptedLeaseOptions = (extraKinds: Kinds): TakenOptions => {
+  const knownOptionSet = knownOptions({
+    ...describeAllAs(Object.keys(conditionOptionKinds), notApplicableTo('a lease')),
+    ...describeAllAs(Object.keys(readOptionKinds), unused),
     ttlMs: notApplicableTo('an existing lease'),
     requestId: unused,
-    ...timed,
-    ...more,
+    ...timeoutOptionKinds,
+    ...extraKinds,
   });
-  return { withLeader: known, leaderless: known, either: known };
+  return { withLeader: knownOptionSet, leaderless: knownOptionSet, either: knownOptionSet };
 };
-const grantOptions = takenByLeases({ ttlMs: writing.ttlMs, requestId: writing.requestId });
-const leaseOptions = takenByLeases({ ifRevision: conditions.ifRevision });
+const grantOptions = acceptedLeaseOptions({ ttlMs: writeOptionKinds.ttlMs, requestId: writeOptionKinds.requestId });
+const leaseOptions = acceptedLeaseOptions({ ifRevision: conditionOptionKinds.ifRevision });
 
-const ttlOfDeletion: Kinds = { ttlMs: refused('means nothing to a deletion') };
+const deleteTtlRefusal: Kinds = { ttlMs: refusedOption('means nothing to a deletion') };
 export const deleteOptions: TakenOptions = {
-  ...takenWrites({ ...ttlOfDeletion, ...purging }),
-  leaderless: takenWrites({ ...ttlOfDeletion, purge: withoutVersions }).leaderless,
+  ...acceptedWriteOptions({ ...deleteTtlRefusal, ...purgeOptionKinds }),
+  leaderless: acceptedWriteOptions({ ...deleteTtlRefusal, purge: noVersionsRefusal }).leaderless,
 };
 
-/** The wording of these refusals is protocol: clients compare a node's message with it, in `optionRefusedIn`. */
-const kindsByBucket = [putOptions, deleteOptions, versionOptions].flatMap(({ withLeader, leaderless: merging }) => [
-  withLeader.kinds,
-  merging.kinds,
-]);
+/** The wording of these refusals is protocol: clients compare a node's message with it, in `parseRefusedOption`. */
+const kindsByBucketType = [putOptions, deleteOptions, versionOptions].flatMap(
+  ({ withLeader, leaderless: leaderlessOptions }) => [withLeader.kinds, leaderlessOptions.kinds],
+);
 
 /**
  * Extracts from a node's error message the option that was refused for the bucket's kind. Nodes up to release 0.3
  * send no field for it.
  */
-export function optionRefusedIn(message: string): string | undefined {
+export function parseRefusedOption(message: string): string | undefined {
   const [name = ''] = message.split(' ', 1);
   const refusal = message.slice(name.length + 1);
-  return kindsByBucket.some((kinds) => kinds.get(name)?.refusal === refusal) ? name : undefined;
+  return kindsByBucketType.some((kinds) => kinds.get(name)?.refusal === refusal) ? name : undefined;
 }
 
 /** The options that the described operation accepts. */
@@ -170,46 +182,46 @@ export function optionsOf(description: OperationDescription): TakenOptions {
   if (description.mayKeepTtl === true) return modifyOptions;
   if (access === 'read') return readsVersions === true ? versionOptions : readOptions;
   if (mayPurge === true) return deleteOptions;
-  if (tells !== 'oldValue') return hasNoTimeToLive === true ? takenWrites(ttlOfDeletion) : writeOptions;
-  return takenWrites({ ...(hasNoTimeToLive === true ? ttlOfDeletion : {}), ...oldValues });
+  if (tells !== 'oldValue') return hasNoTimeToLive === true ? acceptedWriteOptions(deleteTtlRefusal) : writeOptions;
+  return acceptedWriteOptions({ ...(hasNoTimeToLive === true ? deleteTtlRefusal : {}), ...oldValueOptionKinds });
 }
 
 export const scanOptions = knownOptions(scanKinds);
-const notOfReplicas: OptionKind = notApplicableTo('a scan of specific replicas, which always has consistency one');
+const replicaScanRefusal: OptionKind = notApplicableTo('a scan of specific replicas, which always has consistency one');
 export const replicaScanOptions = knownOptions({
   ...scanKinds,
-  consistency: notOfReplicas,
-  available: notOfReplicas,
-  snapshot: notOfReplicas,
+  consistency: replicaScanRefusal,
+  available: replicaScanRefusal,
+  snapshot: replicaScanRefusal,
 });
 /** Keys that are read together are always read linearizably. */
-export const togetherOptions = knownOptions({
-  ...timed,
-  ...kindsOfAll([...Object.keys(reading), 'requestId'], unused),
+export const getTogetherOptions = knownOptions({
+  ...timeoutOptionKinds,
+  ...describeAllAs([...Object.keys(readOptionKinds), 'requestId'], unused),
 });
-export const transactionOptions = knownOptions({ requestId: text, ...timed });
+export const transactionOptions = knownOptions({ requestId: text, ...timeoutOptionKinds });
 
-const notOfFinds: OptionKind = refused('applies only to scans; query an index with conditions instead');
+const scanOnlyRefusal: OptionKind = refusedOption('applies only to scans; query an index with conditions instead');
 export const findOptions = knownOptions({
   ...scanKinds,
-  filter: notOfFinds,
-  gte: notOfFinds,
-  lt: notOfFinds,
-  withExpiry: notOfFinds,
-  withOver: notOfFinds,
-  snapshot: refused('applies only to scans, not to index queries'),
-  ...finding,
+  filter: scanOnlyRefusal,
+  gte: scanOnlyRefusal,
+  lt: scanOnlyRefusal,
+  withExpiry: scanOnlyRefusal,
+  withOver: scanOnlyRefusal,
+  snapshot: refusedOption('applies only to scans, not to index queries'),
+  ...findOptionKinds,
 });
 
-export const connectKinds: Kinds = { cluster: text, ...calling, ...connecting };
+export const connectKinds: Kinds = { cluster: text, ...callOptionKinds, ...connectOptionKinds };
 const connectOptions = knownOptions(connectKinds);
 /** The same object may also hold the options of `connectNats`. */
-const sharedConnectOptions = knownOptions({ ...kindsOfAll(natsOptionNames, unused), ...connectKinds });
+const sharedConnectOptions = knownOptions({ ...describeAllAs(natsOptionNames, unused), ...connectKinds });
 
-export function wrongConnectOption(options: object): RingraftError | undefined {
+export function validateConnectOptions(options: object): RingraftError | undefined {
   const isShared = object.accepts(options) && 'servers' in options;
-  const wrong = wrongOption(options, isShared ? sharedConnectOptions : connectOptions);
-  if (wrong !== undefined) return wrong;
+  const validationError = validateOptions(options, isShared ? sharedConnectOptions : connectOptions);
+  if (validationError !== undefined) return validationError;
   const { cluster } = options as { readonly cluster?: string };
   if (cluster === undefined) return new RingraftError('BAD_REQUEST', 'the option cluster is required');
   // The name is part of subjects, and NATS closes a connection that sends one with white space.
@@ -228,18 +240,19 @@ export function checkedTimeoutMs(timeoutMs: number): number {
 }
 
 /** Throws BAD_REQUEST unless `list` is an array. Otherwise the characters of a string would be taken for keys. */
-export function checkList(list: readonly unknown[], what = 'keys'): void {
-  if (!Array.isArray(list)) throw new RingraftError('BAD_REQUEST', `${what} must be an array, not ${described(list)}`);
+export function checkList(list: readonly unknown[], argumentName = 'keys'): void {
+  if (!Array.isArray(list))
+    throw new RingraftError('BAD_REQUEST', `${argumentName} must be an array, not ${describeValue(list)}`);
 }
 
 /** Throws BAD_REQUEST for a mistake that affects all keys. A single invalid key only fails its own operation. */
-export function checkedMany<Options extends object>(
+export function checkedBulkOptions<Options extends object>(
   list: readonly unknown[],
   options: Options,
-  known: KnownOptions,
+  knownOptionSet: KnownOptions,
 ): Options {
   checkList(list);
-  return checkedOptions(options, known);
+  return checkedOptions(options, knownOptionSet);
 }
 
 /** Refuses a third element, such as conditions, which would otherwise be silently ignored. */
@@ -248,21 +261,21 @@ export function checkedPair<Pair extends readonly [unknown, unknown]>(pair: Pair
   throw new RingraftError('BAD_REQUEST', 'each pair must be an array of exactly two elements: [key, value]');
 }
 
-const takenFields = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
+const argumentFieldNames = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 /** Reads ignore these fields, because programs often read keys back with the objects that wrote them. */
-const unusedInReads = kindsOfAll(Object.values(takenFields), unused);
+const ignoredReadFields = describeAllAs(Object.values(argumentFieldNames), unused);
 
 /**
  * Refuses an option that is placed next to `options` instead of inside it, which would otherwise be silently ignored.
  */
-function inBatchOf(description: OperationDescription): KnownOptions {
+function batchFieldsOf(description: OperationDescription): KnownOptions {
   const { takes, access } = description;
   const { kinds } = optionsOf(description).either;
-  const misplaced = [...kinds.keys()].filter((name) => kinds.get(name)?.isUnused !== true);
+  const misplacedNames = [...kinds.keys()].filter((name) => kinds.get(name)?.isUnused !== true);
   const fields = {
-    ...kindsOfAll(misplaced, refused('must be in the options of the operation')),
-    ...(access === 'read' ? unusedInReads : {}),
-    ...(takes === undefined ? {} : { [takenFields[takes]]: takes === 'amount' ? orNull(number) : anything }),
+    ...describeAllAs(misplacedNames, refusedOption('must be in the options of the operation')),
+    ...(access === 'read' ? ignoredReadFields : {}),
+    ...(takes === undefined ? {} : { [argumentFieldNames[takes]]: takes === 'amount' ? orNull(number) : anything }),
     op: anything,
     key: anything,
     options: anything,
@@ -270,16 +283,22 @@ function inBatchOf(description: OperationDescription): KnownOptions {
   return knownOptions(fields, 'field');
 }
 
-const batchOperations: ReadonlyMap<string, KnownOptions> = new Map(
-  Object.values<OperationDescription>(operations).map((description) => [description.method, inBatchOf(description)]),
+const batchFieldsByMethod: ReadonlyMap<string, KnownOptions> = new Map(
+  Object.values<OperationDescription>(operations).map((description) => [
+    description.method,
+    batchFieldsOf(description),
+  ]),
 );
 
 /** Validates the fields of a batch operation, but not its options. Returns the error, if any. */
-export function wrongField(operation: BatchOperation): RingraftError | undefined {
+export function validateBatchFields(operation: BatchOperation): RingraftError | undefined {
   if (!isRecord(operation as unknown)) {
     return new RingraftError('BAD_REQUEST', 'each operation of a batch must be an object');
   }
-  const known = batchOperations.get(operation.op);
-  if (known !== undefined) return wrongOption(operation, known);
-  return new RingraftError('BAD_REQUEST', unknownName('operation', String(operation.op), [...batchOperations.keys()]));
+  const knownOptionSet = batchFieldsByMethod.get(operation.op);
+  if (knownOptionSet !== undefined) return validateOptions(operation, knownOptionSet);
+  return new RingraftError(
+    'BAD_REQUEST',
+    unknownNameMessage('operation', String(operation.op), [...batchFieldsByMethod.keys()]),
+  );
 }

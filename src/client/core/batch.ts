@@ -2,7 +2,7 @@
 import type { OperationResult } from '../../protocol/wire/index.js';
 import { encodeChanges } from './edits.js';
 import { methods } from './methods.js';
-import { amountOf } from './operation-builder.js';
+import { encodeAmount } from './operation-builder.js';
 import { toServed } from './results.js';
 import type { BatchOperation, BatchResult, Key } from './types.js';
 
@@ -10,20 +10,20 @@ import type { BatchOperation, BatchResult, Key } from './types.js';
  * The wire value of the operation's argument: value, member, amount or changes. Throws BAD_REQUEST for an invalid
  * amount.
  */
-export function valueIn(asked: BatchOperation): Key {
-  const { takes } = methods[asked.op];
+export function wireValueOf(operation: BatchOperation): Key {
+  const { takes } = methods[operation.op];
   if (takes === undefined) return '';
-  if (asked.op === 'edit') return encodeChanges(asked.changes);
+  if (operation.op === 'edit') return encodeChanges(operation.changes);
   const {
     value,
     member,
     by = 1,
-  } = asked as BatchOperation & { readonly value: Key; readonly member: Key; readonly by?: number };
-  if (takes === 'amount') return amountOf(by);
+  } = operation as BatchOperation & { readonly value: Key; readonly member: Key; readonly by?: number };
+  if (takes === 'amount') return encodeAmount(by);
   return takes === 'member' ? member : value;
 }
 
-export function batchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
+export function toBatchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
   const { isRead, convert } = methods[op];
   return (
     isRead ? { op, result: convert(result), served: toServed(result) } : { op, result: convert(result) }

@@ -1,29 +1,29 @@
 /** Collects the outcomes of a multi-key call, in the order of its operations. */
 import { isRingraftError } from '../../base/index.js';
 import type { Settle } from './key-call.js';
-import { isGone } from './results.js';
+import { isBucketGone } from './results.js';
 import type { Settled } from './types.js';
 
 /** Returns the error with which a multi-key call is rejected as a whole, if any. */
-export type BulkErrorIn = (outcomes: readonly Settled<unknown>[]) => Error | undefined;
+export type BulkErrorFinder = (outcomes: readonly Settled<unknown>[]) => Error | undefined;
 
 export class BulkOutcomes<T> {
   /** Rejects if the bucket does not exist. */
-  readonly all: Promise<Settled<T>[]>;
+  readonly promise: Promise<Settled<T>[]>;
   submittedMs: number | undefined = undefined;
   private readonly outcomes: Settled<T>[];
   private finish: () => void = () => {};
 
   constructor(
     private remaining: number,
-    errorIn: BulkErrorIn = missingBucket,
+    findBulkError: BulkErrorFinder = findMissingBucketError,
   ) {
     this.outcomes = new Array<Settled<T>>(remaining);
-    this.all = new Promise((resolve, reject) => {
+    this.promise = new Promise((resolve, reject) => {
       this.finish = () => {
-        const missing = errorIn(this.outcomes);
-        if (missing === undefined) resolve(this.outcomes);
-        else reject(missing);
+        const bulkError = findBulkError(this.outcomes);
+        if (bulkError === undefined) resolve(this.outcomes);
+        else reject(bulkError);
       };
     });
     if (remaining === 0) this.finish();
@@ -39,12 +39,12 @@ export class BulkOutcomes<T> {
 }
 
 /** The NOT_FOUND error of the bucket, if all operations failed with it, apart from invalid ones. */
-function missingBucket(outcomes: readonly Settled<unknown>[]): Error | undefined {
-  let missing: Error | undefined;
+function findMissingBucketError(outcomes: readonly Settled<unknown>[]): Error | undefined {
+  let bulkError: Error | undefined;
   for (const outcome of outcomes) {
     if (outcome.ok) return undefined;
-    if (isGone(outcome.error)) missing ??= outcome.error;
+    if (isBucketGone(outcome.error)) bulkError ??= outcome.error;
     else if (!isRingraftError(outcome.error, 'BAD_REQUEST') || outcome.error.happened !== 'no') return undefined;
   }
-  return missing;
+  return bulkError;
 }

@@ -2,9 +2,9 @@
 import { type Clock, isRingraftError, isTransientCode, RingraftError } from '../../base/index.js';
 
 /** How the error of a request names the time that it had. */
-const namedTime = /\b(within|gave up after|not connected to NATS for) [\d.]+ ms\b/;
+const timeInMessagePattern = /\b(within|gave up after|not connected to NATS for) [\d.]+ ms\b/;
 /** A node gives up shortly before the deadline, so that its error still reaches the client. */
-const usedUpShare = 0.75;
+const exhaustedFraction = 0.75;
 
 /** Throws BAD_REQUEST unless there is time for a request. */
 export function checkTimeout(timeoutMs: number): void {
@@ -13,24 +13,24 @@ export function checkTimeout(timeoutMs: number): void {
 }
 
 export class CallDeadline {
-  readonly atMs: number;
+  readonly deadlineMs: number;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly timeoutMs: number,
-    private readonly beganMs = clock.nowMs(),
+    private readonly startedMs = clock.nowMs(),
   ) {
-    this.atMs = this.beganMs + timeoutMs;
+    this.deadlineMs = this.startedMs + timeoutMs;
   }
 
   /** At least 1, because a request refuses a timeout of 0. */
-  readonly leftMs = (): number => Math.max(1, Math.round(this.atMs - this.clock.nowMs()));
+  readonly remainingMs = (): number => Math.max(1, Math.round(this.deadlineMs - this.clock.nowMs()));
 
   /** Throws the error of a request. If the call's time is used up, it names the call's timeout instead of the request's share. */
   readonly rethrow = (error: unknown): never => {
-    const isUsedUp = this.clock.nowMs() - this.beganMs >= usedUpShare * this.timeoutMs;
-    if (!isUsedUp || !isRingraftError(error) || !isTransientCode(error.code)) throw error;
-    const message = error.message.replace(namedTime, `$1 ${Math.round(this.timeoutMs)} ms`);
+    const isExhausted = this.clock.nowMs() - this.startedMs >= exhaustedFraction * this.timeoutMs;
+    if (!isExhausted || !isRingraftError(error) || !isTransientCode(error.code)) throw error;
+    const message = error.message.replace(timeInMessagePattern, `$1 ${Math.round(this.timeoutMs)} ms`);
     throw message === error.message ? error : new RingraftError(error.code, message, error);
   };
 }

@@ -1,5 +1,5 @@
 /** Copies a call's arguments, because the caller may reuse its buffers and objects as soon as the call has returned. */
-import { asBuffer, copyOfBytes, emptyBytes, ownOptions } from '../../base/index.js';
+import { asBuffer, copyOfBytes, emptyBytes, withOwnProperties } from '../../base/index.js';
 import { toBytes } from './operation-builder.js';
 import type { TransactionRequest } from './transactions/types.js';
 import type { Key } from './types.js';
@@ -8,17 +8,17 @@ import type { Key } from './types.js';
  * What a client copies. With `allButBytes`, callers leave the keys and values of single and bulk calls, and the bounds of a
  * scan, unchanged until the call has ended. With `nothing`, they never modify what they have passed.
  */
-export type Capture = 'all' | 'allButBytes' | 'nothing';
+export type CaptureMode = 'all' | 'allButBytes' | 'nothing';
 
-export function captureBytes(given: Key, what: string): Buffer {
-  if (given === '') return emptyBytes;
-  const bytes = toBytes(given, what);
-  return typeof given === 'string' ? bytes : copyOfBytes(bytes);
+export function captureBytes(input: Key, argumentName: string): Buffer {
+  if (input === '') return emptyBytes;
+  const bytes = toBytes(input, argumentName);
+  return typeof input === 'string' ? bytes : copyOfBytes(bytes);
 }
 
 /** Copies an object and the byte arrays among its properties. */
 export function captureFields<Fields extends object>(fields: Fields): Fields {
-  const copy = { ...ownOptions(fields) } as Record<string, unknown>;
+  const copy = { ...withOwnProperties(fields) } as Record<string, unknown>;
   for (const name in copy) copy[name] = copyIfBytes(copy[name]);
   return copy as Fields;
 }

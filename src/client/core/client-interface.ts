@@ -59,14 +59,14 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   /**
    * Runs a transaction atomically, across any shards. Keys are in `bucket` unless the request names another bucket.
    * `maxJsonBytes` is for the NATS API: the transaction is refused if the values it reads are larger in JSON. So is
-   * `allowed`: the stored outcome of a transaction over several buckets is returned only if it is within that scope.
+   * `allowedScope`: the stored outcome of a transaction over several buckets is returned only if it is within that scope.
    */
   transact(
     bucket: string,
     request: TransactionRequest,
     options?: TransactionOptions,
     maxJsonBytes?: number,
-    allowed?: TransactionScope,
+    allowedScope?: TransactionScope,
   ): Promise<TransactionResult>;
   /** Reads several keys as of one moment, and returns them in request order. */
   getTogether(

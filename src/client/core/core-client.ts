@@ -1,24 +1,30 @@
 /** Turns the client's methods into calls: checks their options, captures their arguments, and submits them. */
 import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } from '../../base/index.js';
 import type { TransactionScope } from '../../protocol/wire/index.js';
-import { checkedMany, noOptions, togetherOptions, transactionOptions, wrongField } from './accepted-options.js';
-import { valueIn } from './batch.js';
-import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
+import {
+  checkedBulkOptions,
+  getTogetherOptions,
+  noOptions,
+  transactionOptions,
+  validateBatchFields,
+} from './accepted-options.js';
+import { wireValueOf } from './batch.js';
+import { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
 import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionName } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
-import { type Capture, captureBytes, captureFields, captureTransaction } from './capture.js';
-import { KeyCall, type Settle, unordered } from './key-call.js';
-import { asData } from './key-methods.js';
+import { type CaptureMode, captureBytes, captureFields, captureTransaction } from './capture.js';
+import { KeyCall, type Settle, unorderedOption } from './key-call.js';
+import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
 import type { Method } from './methods.js';
 import { checkWellFormed, toBytes } from './operation-builder.js';
 import type { TraceSource } from './trace-source.js';
 import { checkTransaction } from './transactions/fields.js';
 import { getTogether, type TogetherReader } from './transactions/get-together.js';
-import { TogetherCall } from './transactions/together-call.js';
+import { GetTogetherCall } from './transactions/together-call.js';
 import { TransactionCall } from './transactions/transaction-call.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import { dispatchTo, type Transport } from './transport.js';
@@ -34,12 +40,17 @@ export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'closeWaiting'> &
-  Partial<Pick<CallScheduler, 'repeats'>>;
+  Partial<Pick<CallScheduler, 'repeatedWrites'>>;
 
 export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number; readonly writer?: number };
 
 /** For a program's client, whose calls on one key keep their order. */
-export const orderedCalls = (transport: Transport, clock: Clock, random: Random, limits: CallLimits): CallScheduler =>
+export const createOrderedScheduler = (
+  transport: Transport,
+  clock: Clock,
+  random: Random,
+  limits: CallLimits,
+): CallScheduler =>
   new CallScheduler({
     ...limits,
     clock,
@@ -51,7 +62,7 @@ export const orderedCalls = (transport: Transport, clock: Clock, random: Random,
   });
 
 /** For a node, whose calls are those of many clients and have passed its own admission control. */
-export const immediateCalls = (transport: Transport, clock: Clock): CallSink => ({
+export const createImmediateSink = (transport: Transport, clock: Clock): CallSink => ({
   submit(call) {
     call.deadlineMs = clock.nowMs() + call.timeoutMs;
     dispatchTo(transport, call, clock);
@@ -63,8 +74,8 @@ export const immediateCalls = (transport: Transport, clock: Clock): CallSink => 
 export type CoreSettings = {
   readonly timeoutMs: number;
   readonly traceparent: TraceSource | undefined;
-  readonly capture: Capture;
-  readonly bulkErrorIn?: BulkErrorIn;
+  readonly capture: CaptureMode;
+  readonly findBulkError?: BulkErrorFinder;
 };
 
 type Options = ReadOptions & WriteOptions & Abortable;
@@ -79,12 +90,12 @@ const ignore = (): void => {};
 const resolvers: { resolve: Settle<never>; reject: (error: unknown) => void } = { resolve: ignore, reject: ignore };
 
 /** A promise executor that all calls share, which spares each of them a closure. */
-function keepResolvers(resolve: typeof resolvers.resolve, reject: typeof resolvers.reject): void {
+function captureResolvers(resolve: typeof resolvers.resolve, reject: typeof resolvers.reject): void {
   resolvers.resolve = resolve;
   resolvers.reject = reject;
 }
 
-const isOfLease = (call: Call): boolean => call instanceof KeyCall && call.method.isOfLease;
+const isLeaseCall = (call: Call): boolean => call instanceof KeyCall && call.method.isOfLease;
 
 const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client is closed');
 
@@ -103,16 +114,16 @@ export abstract class CoreClient extends ManyMethods {
   }
 
   /** @internal The error to report for a function that commits by transactions under this request id. */
-  static errorOfRepeat(client: object, requestId: string | undefined, error: unknown): unknown {
+  static errorForRepeatedRequest(client: object, requestId: string | undefined, error: unknown): unknown {
     if (requestId === undefined || !(client instanceof CoreClient)) return error;
-    return client.calls.repeats?.errorOf(transactionName(requestId), error) ?? error;
+    return client.calls.repeatedWrites?.errorOf(transactionName(requestId), error) ?? error;
   }
 
   /** @internal From now on only earlier writes start, and calls on leases, which a store needs to clean up before `close`. */
   beginClose(): void {
     this.isClosing = true;
-    for (const backlog of this.backlogs.all) backlog.fail(closedError());
-    this.calls.closeWaiting((call) => !writesAnyKey(call) && !isOfLease(call));
+    for (const backlog of this.backlogs.active) backlog.fail(closedError());
+    this.calls.closeWaiting((call) => !writesAnyKey(call) && !isLeaseCall(call));
   }
 
   /** @internal Throws CLOSED after `beginClose`. */
@@ -127,12 +138,12 @@ export abstract class CoreClient extends ManyMethods {
     value: Key,
     options: ReadOptions & WriteOptions,
   ): Promise<T> {
-    const promise = new Promise<T>(keepResolvers);
+    const promise = new Promise<T>(captureResolvers);
     const { resolve, reject } = resolvers;
-    keepResolvers(ignore, ignore);
+    captureResolvers(ignore, ignore);
     try {
-      const own = this.ownOptions(method, options);
-      this.submit(this.callOf(method, bucket, key, value, own, resolve as Settle<T>, reject), own);
+      const callOptions = this.prepareOptions(method, options);
+      this.submit(this.createCall(method, bucket, key, value, callOptions, resolve as Settle<T>, reject), callOptions);
     } catch (error) {
       reject(error);
     }
@@ -145,20 +156,29 @@ export abstract class CoreClient extends ManyMethods {
     keys: ManyKeys,
     options: ReadOptions & WriteOptions,
   ): Promise<Settled<T>[]> {
-    const own = this.ownOptions(method, options);
-    return this.bulk(keys.count, (at, { onResult, onError }, capture) =>
-      this.callOf(method, bucket, keys.keyAt(at), keys.valueAt(at), own, onResult, onError, capture),
+    const callOptions = this.prepareOptions(method, options);
+    return this.submitBulk(keys.count, (index, { onResult, onError }, capture) =>
+      this.createCall(method, bucket, keys.keyAt(index), keys.valueAt(index), callOptions, onResult, onError, capture),
     );
   }
 
   protected askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    return this.bulk(operations.length, (at, { onResult, onError }, capture) => {
-      const operation = operations[at] as BatchOperation;
-      const wrong = wrongField(operation);
-      if (wrong !== undefined) throw wrong;
+    return this.submitBulk(operations.length, (index, { onResult, onError }, capture) => {
+      const operation = operations[index] as BatchOperation;
+      const validationError = validateBatchFields(operation);
+      if (validationError !== undefined) throw validationError;
       const { op, key, options = noOptions } = operation;
-      const own = this.ownOptions(asData[op], options);
-      return this.callOf(asData[op], bucket, key, valueIn(operation), own, onResult, onError, capture);
+      const callOptions = this.prepareOptions(batchMethods[op], options);
+      return this.createCall(
+        batchMethods[op],
+        bucket,
+        key,
+        wireValueOf(operation),
+        callOptions,
+        onResult,
+        onError,
+        capture,
+      );
     });
   }
 
@@ -167,17 +187,24 @@ export abstract class CoreClient extends ManyMethods {
     request: TransactionRequest,
     options: TransactionOptions = noOptions,
     maxJsonBytes = 0,
-    allowed?: TransactionScope,
+    allowedScope?: TransactionScope,
   ): Promise<TransactionResult> {
     return new Promise((resolve, reject) => {
-      const own: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
-      checkNames(own);
-      checkTransaction(request, own.requestId);
-      const captured = this.settings.capture === 'nothing' ? request : captureTransaction(request);
-      const call = new TransactionCall(bucket, captured, own, this.timeoutOf(own), resolve, reject);
+      const callOptions: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
+      checkNames(callOptions);
+      checkTransaction(request, callOptions.requestId);
+      const capturedRequest = this.settings.capture === 'nothing' ? request : captureTransaction(request);
+      const call = new TransactionCall(
+        bucket,
+        capturedRequest,
+        callOptions,
+        this.timeoutOf(callOptions),
+        resolve,
+        reject,
+      );
       call.maxJsonBytes = maxJsonBytes;
-      call.allowed = allowed;
-      this.submit(call, own);
+      call.allowedScope = allowedScope;
+      this.submit(call, callOptions);
     });
   }
 
@@ -187,51 +214,54 @@ export abstract class CoreClient extends ManyMethods {
     options: Pick<ReadOptions, 'timeoutMs'> = noOptions,
   ): Promise<readonly (GetResult | undefined)[]> {
     return new Promise((resolve, reject) => {
-      const given: Options = checkedMany(keys, options, togetherOptions);
-      const captured = keys.map((key) => captureBytes(key, 'key'));
-      const own = { [abortSignal]: given[abortSignal], [unordered]: true };
+      const checked: Options = checkedBulkOptions(keys, options, getTogetherOptions);
+      const capturedKeys = keys.map((key) => captureBytes(key, 'key'));
+      const callOptions = { [abortSignal]: checked[abortSignal], [unorderedOption]: true };
       const readerFor = (timeoutMs: number): TogetherReader => ({
-        getMany: (some) =>
-          this.getMany(bucket, some, { ...own, timeoutMs, consistency: 'linearizable', available: false }),
-        transact: (request) => this.transact(bucket, request, { ...own, timeoutMs }),
+        getMany: (keySubset) =>
+          this.getMany(bucket, keySubset, { ...callOptions, timeoutMs, consistency: 'linearizable', available: false }),
+        transact: (request) => this.transact(bucket, request, { ...callOptions, timeoutMs }),
       });
       const read = (timeoutMs: number, checkDeadline: () => void) =>
-        getTogether(readerFor(timeoutMs), captured, checkDeadline);
-      this.submit(new TogetherCall(bucket, captured, this.timeoutOf(given), read, resolve, reject), own);
+        getTogether(readerFor(timeoutMs), capturedKeys, checkDeadline);
+      this.submit(
+        new GetTogetherCall(bucket, capturedKeys, this.timeoutOf(checked), read, resolve, reject),
+        callOptions,
+      );
     });
   }
 
-  private bulk<T>(
+  private submitBulk<T>(
     count: number,
-    callAt: (at: number, outcomes: BulkOutcomes<T>, capture: Capture) => KeyCall,
+    callAt: (index: number, outcomes: BulkOutcomes<T>, capture: CaptureMode) => KeyCall,
   ): Promise<Settled<T>[]> {
-    const outcomes = new BulkOutcomes<T>(count, this.settings.bulkErrorIn);
+    const outcomes = new BulkOutcomes<T>(count, this.settings.findBulkError);
     const isLarge = count > maxSubmittedInBulk && !this.isClosing;
     const backlog = isLarge ? new BulkBacklog(this.backlogs, outcomes, count) : undefined;
-    for (let at = 0; at < count; at++) {
+    for (let index = 0; index < count; index++) {
       let call: KeyCall;
       try {
-        call = callAt(at, outcomes, isLarge ? 'allButBytes' : this.settings.capture);
+        call = callAt(index, outcomes, isLarge ? 'allButBytes' : this.settings.capture);
       } catch (error) {
-        outcomes.onError(error as Error, at);
+        outcomes.onError(error as Error, index);
         continue;
       }
-      call.index = at;
-      call.bulk = outcomes;
+      call.index = index;
+      call.bulkGroup = outcomes;
       this.submit(call, call.options as Options, backlog);
     }
     backlog?.start();
-    return outcomes.all;
+    return outcomes.promise;
   }
 
-  private ownOptions(method: Method<unknown>, options: Options): Options {
+  private prepareOptions(method: Method<unknown>, options: Options): Options {
     if (options === noOptions) return options;
     const checked = checkedOptions(options, method.options.either);
     checkNames(checked);
     return this.settings.capture === 'nothing' ? checked : captureFields(checked);
   }
 
-  private callOf<T>(
+  private createCall<T>(
     method: Method<T>,
     bucket: string,
     key: Key,
@@ -254,7 +284,7 @@ export abstract class CoreClient extends ManyMethods {
   }
 
   private refuse(call: Call, error: Error): void {
-    call.fail(this.calls.repeats?.errorOf(call.requestName, error) ?? error);
+    call.fail(this.calls.repeatedWrites?.errorOf(call.requestName, error) ?? error);
   }
 
   private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }, backlog?: BulkBacklog): void {
@@ -266,9 +296,9 @@ export abstract class CoreClient extends ManyMethods {
     }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
-    if (this.isClosing && !isOfLease(call)) this.refuse(call, closedError());
+    if (this.isClosing && !isLeaseCall(call)) this.refuse(call, closedError());
     else if (backlog !== undefined) backlog.add(call as KeyCall);
-    else if (this.backlogs.all.size > 0) this.backlogs.submit(call);
+    else if (this.backlogs.active.size > 0) this.backlogs.submit(call);
     else this.calls.submit(call);
   }
 }

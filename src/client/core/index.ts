@@ -8,22 +8,22 @@ export {
   connectKinds,
   findOptions,
   noOptions,
-  optionRefusedIn,
+  parseRefusedOption,
   replicaScanOptions,
   scanOptions,
   transactionOptions,
-  wrongConnectOption,
+  validateConnectOptions,
 } from './accepted-options.js';
-export { batchResult, valueIn } from './batch.js';
+export { toBatchResult, wireValueOf } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline, checkTimeout } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
-export { Call, type Cancellable, type KeyAccess, type Turn } from './calls/call.js';
+export { Call, type CallTurn, type Cancellable, type KeyAccess } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
 export { LinkEstimate, minWindowBytes } from './calls/link-estimate.js';
 export type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
 export { CallScheduler } from './calls/scheduler.js';
-export { type Capture, captureBytes, copyIfBytes } from './capture.js';
+export { type CaptureMode, captureBytes, copyIfBytes } from './capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export { ClosableClock } from './closable-clock.js';
 export {
@@ -33,89 +33,95 @@ export {
   type CallSink,
   CoreClient,
   callOrder,
-  immediateCalls,
-  orderedCalls,
+  createImmediateSink,
+  createOrderedScheduler,
 } from './core-client.js';
-export { KeyCall, unordered } from './key-call.js';
-export { Lifetime } from './lifetime.js';
-export { type Listed, LiveList } from './live-list.js';
+export { KeyCall, unorderedOption } from './key-call.js';
+export { StoreLifetime } from './lifetime.js';
+export { LiveList, type LiveListItem } from './live-list.js';
 export { LiveRequests } from './live-requests.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
-export { mergingOperation, notOrdered, onlyLeaderless } from './merging.js';
+export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './merging.js';
 export { type Method, methods } from './methods.js';
-export { NumberedTable } from './numbered-table.js';
-export { onBucket } from './on-bucket.js';
+export { RequestIdTable } from './numbered-table.js';
+export { withBucket } from './on-bucket.js';
 export {
+  applyBucketPrefix,
   checkedRevision,
   checkReadNumbers,
   checkSize,
-  identityOf,
   keyBytes,
-  placedIn,
   readOperation,
   restoreOperation,
+  sessionOfRequestId,
   takeOverOperation,
   toBytes,
   writeOperation,
 } from './operation-builder.js';
 export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
-export { filtering } from './option-descriptions.js';
+export { filterOptionKinds } from './option-descriptions.js';
 export { addExpiries } from './page-expiries.js';
-export { abortedWith, captureRange, eagerly, signalIn, untilAborted } from './range-arguments.js';
-export { asMerged, factsOf, isGone, levelOf, toPutResult, toScanItem } from './results.js';
 export {
+  abortableScanOptions,
+  abortSignalOf,
+  captureRange,
+  inheritAbortSignal,
+  startEagerly,
+} from './range-arguments.js';
+export { isBucketGone, levelOf, mergeInfoOf, toMerged, toPutResult, toScanItem } from './results.js';
+export {
+  attemptsPerBackoffStep,
   attemptTimeout,
-  attemptTimeoutAt,
+  attemptTimeoutMsFor,
+  avoidDownNodeMs,
   contentionBackoff,
   defaultTimeoutMs,
-  downMs,
   maxHops,
   maxResendSpanMs,
-  nodesPerBackoffStep,
   probeAfterMs,
-  provenMs,
+  reachableForMs,
   refusalBackoff,
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export {
   boundsAfter,
-  boundsIn,
-  oneOfSamePlace,
+  commonRingKey,
   resumedAfter,
   type ScanBounds,
   scanBounds,
   scanFilter,
   scanLimit,
+  toStoredBounds,
 } from './scan-bounds.js';
 export {
-  inBulk,
-  inSnapshot,
-  onPassed,
-  outOfTime,
+  bulkScanHook,
+  onProgressHook,
+  remainingTimeHook,
   type ScanHooks,
-  timeLeft,
-  withLifetimes,
-  withSizes,
+  scanTimeoutError,
+  snapshotHook,
+  withLifetimesHook,
+  withSizesHook,
 } from './scan-hooks.js';
-export { Slots } from './slots.js';
+export { TimedSemaphore } from './slots.js';
 export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
-export { nameTrace, type TraceSource } from './trace-source.js';
+export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';
 export {
-  type BucketOf,
+  type BucketResolver,
   conditionsOf,
-  type KnownTransaction,
   keepsTtl,
-  knownTransaction,
-  namedKeys,
-  receiptPlace,
+  type ResolvedTransaction,
+  receiptPosition,
   receiptProbe,
-  ttlMsIn,
+  referencedKeys,
+  resolveTransaction,
+  ttlMsOf,
   type WriteCondition,
 } from './transactions/request.js';
 export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
-export { forwarded, maxPipelinedTransactions, TransactionCall } from './transactions/transaction-call.js';
+export { forwardedOption, maxPipelinedTransactions, TransactionCall } from './transactions/transaction-call.js';
 export * from './transactions/types.js';
 export { dispatchTo, type Transport } from './transport.js';
 export * from './types.js';

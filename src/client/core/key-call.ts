@@ -12,16 +12,16 @@ const overheadBytes = 64;
  * The internal option of the calls that keep a lease alive, and of the reads of a `getTogether`. They do not wait for
  * calls on their key. Outside a bulk group they do not wait for admission either.
  */
-export const unordered = Symbol('unordered');
+export const unorderedOption = Symbol('unordered');
 
 /** Receives the result or the error. `index` is the call's position in its bulk group. */
 export type Settle<Value> = (value: Value, index: number) => void;
 
-const isWeak = ({ servedLevel, merged }: OperationResult): boolean =>
+const isWeakRead = ({ servedLevel, merged }: OperationResult): boolean =>
   merged.length > 0 || servedLevel === ConsistencyLevel.One || servedLevel === ConsistencyLevel.Quorum;
 
 const isLinearizable = (result: OperationResult): boolean =>
-  !result.maybeStale && !isWeak(result) && result.servedLevel !== ConsistencyLevel.Lease;
+  !result.maybeStale && !isWeakRead(result) && result.servedLevel !== ConsistencyLevel.Lease;
 
 export class KeyCall extends Call {
   index = 0;
@@ -47,7 +47,7 @@ export class KeyCall extends Call {
   }
 
   get access(): KeyAccess | readonly KeyAccess[] {
-    return unordered in this.options ? [] : this;
+    return unorderedOption in this.options ? [] : this;
   }
 
   get bytes(): number {
@@ -60,7 +60,9 @@ export class KeyCall extends Call {
   }
 
   override get isUrgent(): boolean {
-    return this.method.kind === OperationKind.RenewLease || (unordered in this.options && this.bulk === undefined);
+    return (
+      this.method.kind === OperationKind.RenewLease || (unorderedOption in this.options && this.bulkGroup === undefined)
+    );
   }
 
   override get mayBeStale(): boolean {
@@ -120,7 +122,7 @@ class UnorderedRead extends KeyCall {
   override succeed(result: OperationResult): void {
     if (this.isSettled) return;
     this.settle(undefined);
-    if (!isWeak(result)) return;
+    if (!isWeakRead(result)) return;
     this.read.attempt?.cancel();
     this.read.succeed({ ...result, maybeStale: true });
   }

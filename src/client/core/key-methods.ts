@@ -2,12 +2,12 @@
  * The single-key methods, one for each operation in src/protocol/operations. A subclass implements `ask` to run them.
  */
 import { checkedOptions, RingraftError } from '../../base/index.js';
-import { noOptions, wrongField } from './accepted-options.js';
-import { batchResult, valueIn } from './batch.js';
+import { noOptions, validateBatchFields } from './accepted-options.js';
+import { toBatchResult, wireValueOf } from './batch.js';
 import { captureBytes } from './capture.js';
 import { encodeChanges } from './edits.js';
 import { type Method, methods } from './methods.js';
-import { amountOf } from './operation-builder.js';
+import { encodeAmount } from './operation-builder.js';
 import { toLookUpResult } from './results.js';
 import type {
   AppendResult,
@@ -32,26 +32,26 @@ import type {
   WriteOptions,
 } from './types.js';
 
-const lookingUp: Method<LookUpResult> = { ...methods.get, convert: toLookUpResult };
+const lookUpMethod: Method<LookUpResult> = { ...methods.get, convert: toLookUpResult };
 
-export const asData = Object.fromEntries(
+export const batchMethods = Object.fromEntries(
   Object.entries<Method<unknown>>(methods).map(([op, method]) => [
     op,
-    { ...method, convert: (result) => batchResult(op as BatchOperation['op'], result) } satisfies Method<BatchResult>,
+    { ...method, convert: (result) => toBatchResult(op as BatchOperation['op'], result) } satisfies Method<BatchResult>,
   ]),
 ) as { readonly [Name in BatchOperation['op']]: Method<BatchResult> };
 
 /** Adds the TTL to the options, for a method that takes the TTL as an argument. */
 function withTtl(
-  { name, options: taken }: Method<unknown>,
+  { name, options: acceptedOptions }: Method<unknown>,
   ttlMs: number | undefined,
   options: WriteOptions,
 ): WriteOptions {
-  const asked = checkedOptions(options, taken.either);
-  if (asked.ttlMs !== undefined && asked.ttlMs !== ttlMs) {
+  const callOptions = checkedOptions(options, acceptedOptions.either);
+  if (callOptions.ttlMs !== undefined && callOptions.ttlMs !== ttlMs) {
     throw new RingraftError('BAD_REQUEST', `ttlMs must be passed to ${name} as an argument, not as an option`);
   }
-  return ttlMs === undefined ? asked : { ...asked, ttlMs };
+  return ttlMs === undefined ? callOptions : { ...callOptions, ttlMs };
 }
 
 export abstract class KeyMethods {
@@ -73,7 +73,7 @@ export abstract class KeyMethods {
 
   /** Like `get`, but also reports how the read was served when the key does not exist. */
   lookUp(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<LookUpResult> {
-    return this.ask(lookingUp, bucket, key, '', options);
+    return this.ask(lookUpMethod, bucket, key, '', options);
   }
 
   /** Reads a key's metadata without its value; undefined if the key does not exist. */
@@ -83,18 +83,18 @@ export abstract class KeyMethods {
 
   /** The retained versions of a key, oldest first, including deletions and expiries; undefined if there are none. */
   async history(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<HistoryResult | undefined> {
-    const asked = { ...checkedOptions(options, methods.history.options.either) };
-    const ownKey = captureBytes(key, 'key');
-    const newest = await this.ask(methods.history, bucket, ownKey, '', asked);
-    if (newest === undefined) return undefined;
-    let { versions, more } = newest;
+    const callOptions = { ...checkedOptions(options, methods.history.options.either) };
+    const capturedKey = captureBytes(key, 'key');
+    const newestPage = await this.ask(methods.history, bucket, capturedKey, '', callOptions);
+    if (newestPage === undefined) return undefined;
+    let { versions, more } = newestPage;
     while (more) {
       const revision = (versions[0]?.revision ?? 1) - 1;
-      const older = await this.ask(methods.history, bucket, ownKey, '', { ...asked, revision });
-      versions = [...(older?.versions ?? []), ...versions];
-      more = older?.more === true;
+      const olderPage = await this.ask(methods.history, bucket, capturedKey, '', { ...callOptions, revision });
+      versions = [...(olderPage?.versions ?? []), ...versions];
+      more = olderPage?.more === true;
     }
-    return { ...newest, versions, more };
+    return { ...newestPage, versions, more };
   }
 
   put(bucket: string, key: Key, value: Key, options: WriteOptions = noOptions): Promise<PutResult> {
@@ -118,7 +118,7 @@ export abstract class KeyMethods {
    * BAD_REQUEST if the value is not an integer or the result would exceed +-(2^53 - 1).
    */
   async incr(bucket: string, key: Key, by = 1, options: WriteOptions = noOptions): Promise<IncrementResult> {
-    return this.ask(methods.incr, bucket, key, amountOf(by), options);
+    return this.ask(methods.incr, bucket, key, encodeAmount(by), options);
   }
 
   /**
@@ -212,9 +212,9 @@ export abstract class KeyMethods {
 
   /** Runs a single operation given in the form that `batch` takes. Rejects if the operation fails. */
   async run(bucket: string, operation: BatchOperation): Promise<BatchResult> {
-    const wrong = wrongField(operation);
-    if (wrong !== undefined) throw wrong;
+    const validationError = validateBatchFields(operation);
+    if (validationError !== undefined) throw validationError;
     const { op, key, options = noOptions } = operation;
-    return this.ask(asData[op], bucket, key, valueIn(operation), options);
+    return this.ask(batchMethods[op], bucket, key, wireValueOf(operation), options);
   }
 }

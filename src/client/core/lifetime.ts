@@ -10,7 +10,7 @@ const maxCleanUpMs = 500;
 
 const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client was closed');
 
-export class Lifetime extends ClosableClock {
+export class StoreLifetime extends ClosableClock {
   isClosed = false;
   private readonly listeners = new Set<(error: RingraftError) => void>();
   private readonly cleanUps = new Set<Promise<unknown>>();
@@ -27,9 +27,9 @@ export class Lifetime extends ClosableClock {
 
   /** Makes `end` keep the connection briefly for work that releases something at a node. */
   keepOpenFor(work: Promise<unknown>): void {
-    const forget = (): void => void this.cleanUps.delete(ended);
-    const ended = work.then(forget, forget);
-    this.cleanUps.add(ended);
+    const untrack = (): void => void this.cleanUps.delete(trackedWork);
+    const trackedWork = work.then(untrack, untrack);
+    this.cleanUps.add(trackedWork);
   }
 
   /** Resolves when the store is disconnected and has no timer left. */
@@ -38,7 +38,7 @@ export class Lifetime extends ClosableClock {
     for (const listener of this.listeners) listener(closedError());
     if (this.cleanUps.size > 0) {
       const done = new AbortController();
-      void this.untilCleanedUp().then(() => done.abort());
+      void this.waitForCleanUps().then(() => done.abort());
       await pauseUnlessAborted(this, maxCleanUpMs, done.signal);
     }
     try {
@@ -49,7 +49,7 @@ export class Lifetime extends ClosableClock {
     }
   }
 
-  private async untilCleanedUp(): Promise<void> {
+  private async waitForCleanUps(): Promise<void> {
     while (this.cleanUps.size > 0) await Promise.all(this.cleanUps);
   }
 }

@@ -1,13 +1,13 @@
 /**
  * An unordered list of in-flight items with O(1) removal: each item stores its slot, and the last item moves into a
- * freed slot. It avoids `Set` for the same garbage collection reason that `NumberedTable` avoids `Map`.
+ * freed slot. It avoids `Set` for the same garbage collection reason that `RequestIdTable` avoids `Map`.
  */
-export type Listed = {
+export type LiveListItem = {
   /** The item's index in its list; negative if it is in no list. */
   slot: number;
 };
 
-export class LiveList<Item extends Listed> {
+export class LiveList<Item extends LiveListItem> {
   private readonly items: Item[] = [];
 
   get size(): number {
@@ -42,6 +42,6 @@ export class LiveList<Item extends Listed> {
    * visited.
    */
   forEach(action: (item: Item) => void): void {
-    for (let at = this.items.length - 1; at >= 0; at--) action(this.items[at] as Item);
+    for (let index = this.items.length - 1; index >= 0; index--) action(this.items[index] as Item);
   }
 }

@@ -1,9 +1,9 @@
 /** The requests in flight. There is no timer per request: one sweep runs while there are any. */
 import type { Clock, Timer } from '../../base/index.js';
-import { type Listed, LiveList } from './live-list.js';
+import { LiveList, type LiveListItem } from './live-list.js';
 import { sweepIntervalMs } from './retry-policy.js';
 
-export class LiveRequests<Request extends Listed> extends LiveList<Request> {
+export class LiveRequests<Request extends LiveListItem> extends LiveList<Request> {
   isClosed = false;
   private timer: Timer | undefined;
 

@@ -1,6 +1,13 @@
 /** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
 import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
-import { checkedMany, checkedPair, checkList, deleteOptions, noOptions, readOptions } from './accepted-options.js';
+import {
+  checkedBulkOptions,
+  checkedPair,
+  checkList,
+  deleteOptions,
+  noOptions,
+  readOptions,
+} from './accepted-options.js';
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';
@@ -20,8 +27,8 @@ import type {
 /** Keys and values by their position in the call. `keyAt` throws for an invalid entry. */
 export type ManyKeys = {
   readonly count: number;
-  readonly keyAt: (at: number) => Key;
-  readonly valueAt: (at: number) => Key;
+  readonly keyAt: (index: number) => Key;
+  readonly valueAt: (index: number) => Key;
 };
 
 const noValue = (): Key => '';
@@ -53,8 +60,8 @@ export abstract class ManyMethods extends KeyMethods {
     keys: readonly Key[],
     options: ReadOptions = noOptions,
   ): Promise<Settled<GetResult | undefined>[]> {
-    const asked = checkedMany(keys, options, readOptions.either);
-    return this.askMany(methods.get, bucket, withoutValues(keys), asked);
+    const callOptions = checkedBulkOptions(keys, options, readOptions.either);
+    return this.askMany(methods.get, bucket, withoutValues(keys), callOptions);
   }
 
   async putMany(
@@ -62,15 +69,15 @@ export abstract class ManyMethods extends KeyMethods {
     pairs: readonly (readonly [key: Key, value: Key])[],
     options: WriteOptions = noOptions,
   ): Promise<Settled<PutResult>[]> {
-    const asked = checkedMany(pairs, options, methods.put.options.either);
-    if (asked.requestId !== undefined) refuseRepeatedKeys(pairs);
-    const pairAt = (at: number): readonly [Key, Key] => pairs[at] as readonly [Key, Key];
+    const callOptions = checkedBulkOptions(pairs, options, methods.put.options.either);
+    if (callOptions.requestId !== undefined) refuseRepeatedKeys(pairs);
+    const pairAt = (index: number): readonly [Key, Key] => pairs[index] as readonly [Key, Key];
     const keys = {
       count: pairs.length,
-      keyAt: (at: number) => checkedPair(pairAt(at))[0],
-      valueAt: (at: number) => pairAt(at)[1],
+      keyAt: (index: number) => checkedPair(pairAt(index))[0],
+      valueAt: (index: number) => pairAt(index)[1],
     };
-    return this.askMany(methods.put, bucket, keys, asked);
+    return this.askMany(methods.put, bucket, keys, callOptions);
   }
 
   async deleteMany(
@@ -78,13 +85,17 @@ export abstract class ManyMethods extends KeyMethods {
     keys: readonly Key[],
     options: WriteOptions = noOptions,
   ): Promise<Settled<DeleteResult>[]> {
-    const asked = checkedMany(keys, options, deleteOptions.either);
-    return this.askMany(methods.delete, bucket, withoutValues(keys), asked);
+    const callOptions = checkedBulkOptions(keys, options, deleteOptions.either);
+    return this.askMany(methods.delete, bucket, withoutValues(keys), callOptions);
   }
 
-  async batch(bucket: string, operations: readonly BatchOperation[], ...surplus: []): Promise<Settled<BatchResult>[]> {
+  async batch(
+    bucket: string,
+    operations: readonly BatchOperation[],
+    ...extraArgs: []
+  ): Promise<Settled<BatchResult>[]> {
     checkList(operations, 'operations');
-    refuseOptions('batch, whose operations have options of their own,', surplus);
+    refuseOptions('batch, whose operations have options of their own,', extraArgs);
     return this.askBatch(bucket, operations);
   }
 }
@@ -93,7 +104,7 @@ export abstract class ManyMethods extends KeyMethods {
 function refuseRepeatedKeys(pairs: readonly (readonly [key: Key, value: Key])[]): void {
   const isBytes = optionKinds.textOrBytes.accepts;
   const values = new Map<string, Buffer>();
-  for (const pair of pairs.filter((each) => Array.isArray(each) && each.every(isBytes) && each.length === 2)) {
+  for (const pair of pairs.filter((entry) => Array.isArray(entry) && entry.every(isBytes) && entry.length === 2)) {
     const [key, value] = [toBytes(pair[0], 'key'), toBytes(pair[1], 'value')];
     if (values.get(mapKey(key))?.equals(value) === false) {
       const message = `the key ${JSON.stringify(key.toString())} is given twice with different values; with a request id, each key can be written only once`;
@@ -105,6 +116,6 @@ function refuseRepeatedKeys(pairs: readonly (readonly [key: Key, value: Key])[])
 
 const withoutValues = (keys: readonly Key[]): ManyKeys => ({
   count: keys.length,
-  keyAt: (at) => keys[at] as Key,
+  keyAt: (index) => keys[index] as Key,
   valueAt: noValue,
 });

@@ -10,9 +10,9 @@ import { readOperation, toBytes, writeOperation } from './operation-builder.js';
 import type { Consistency, Key, ReadOptions, WriteOptions } from './types.js';
 
 /** The CRDT types that a field of a map may hold. */
-const kindsOfFields: readonly MergeKind[] = ['newest', 'counter', 'set', 'flag'];
+const mapFieldKinds: readonly MergeKind[] = ['newest', 'counter', 'set', 'flag'];
 
-const writesFor = (kind: MergeKind): string =>
+const writeMethodNamesFor = (kind: MergeKind): string =>
   Object.values<Method<unknown>>(methods)
     .filter(({ isRead, takes, merges }) => !isRead && takes !== 'changes' && merges?.includes(kind) === true)
     .map(({ name }) => name)
@@ -21,10 +21,10 @@ const writesFor = (kind: MergeKind): string =>
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 /** The error for a leaderless-only operation on a bucket with leaders. */
-export const onlyLeaderless = ({ name }: Method<unknown>, bucket: MapBucket): RingraftError =>
+export const requiresLeaderlessError = ({ name }: Method<unknown>, bucket: MapBucket): RingraftError =>
   badRequest(`${name} requires a leaderless bucket, but bucket ${bucket.name} is not leaderless`);
 
-function checkKind(
+function checkMergeKind(
   { name, isRead, isOfLease, merges }: Method<unknown>,
   { name: bucket, merging }: MapBucket,
   field: Buffer,
@@ -37,19 +37,19 @@ function checkKind(
   // The changes of an edit name their own fields.
   if (merges === undefined || (kind === 'map' && merges.includes(kind))) return;
   const isMap = kind === 'map';
-  if (merges.some((each) => (isMap ? kindsOfFields.includes(each) : each === kind))) {
+  if (merges.some((supportedKind) => (isMap ? mapFieldKinds.includes(supportedKind) : supportedKind === kind))) {
     if (isMap && field.length === 0) {
       throw badRequest(`${name} requires a field, because bucket ${bucket} has the merge type map`);
     }
     return;
   }
-  const instead = isMap ? 'put with a field' : isRead ? 'get' : writesFor(kind);
+  const suggestedMethod = isMap ? 'put with a field' : isRead ? 'get' : writeMethodNamesFor(kind);
   throw badRequest(
-    `cannot use ${name} in leaderless bucket ${bucket}, which has the merge type ${kind}; use ${instead}`,
+    `cannot use ${name} in leaderless bucket ${bucket}, which has the merge type ${kind}; use ${suggestedMethod}`,
   );
 }
 
-export const notOrdered = ({ name }: MapBucket, level: Consistency): RingraftError =>
+export const unsupportedConsistencyError = ({ name }: MapBucket, level: Consistency): RingraftError =>
   badRequest(`leaderless bucket ${name} does not support consistency ${level}; use quorum or one`);
 
 function checkedQuorum(name: string, quorum: number | undefined, replication: number): number {
@@ -65,13 +65,13 @@ function readQuorumOf({ consistency, readQuorum }: ReadOptions, replication: num
   return 1;
 }
 
-function contextIn(text: string): Buffer {
+function parseContext(text: string): Buffer {
   if (/^[\w-]*$/.test(text)) return Buffer.from(text, 'base64url');
   throw badRequest('invalid causal context; pass the context from an earlier response, unchanged');
 }
 
 /** Throws BAD_REQUEST. Requires that the types of `options` have been validated. */
-export function mergingOperation(
+export function leaderlessOperation(
   method: Method<unknown>,
   bucket: MapBucket,
   replication: number,
@@ -82,8 +82,9 @@ export function mergingOperation(
   const { kind, isRead } = method;
   const { strict, context, consistency } = options;
   const field = options.field === undefined ? emptyBytes : toBytes(options.field, 'field');
-  checkKind(method, bucket, field);
-  if (isRead && (consistency === 'linearizable' || consistency === 'lease')) throw notOrdered(bucket, consistency);
+  checkMergeKind(method, bucket, field);
+  if (isRead && (consistency === 'linearizable' || consistency === 'lease'))
+    throw unsupportedConsistencyError(bucket, consistency);
   const quorum = isRead
     ? readQuorumOf(options, replication)
     : checkedQuorum('writeQuorum', options.writeQuorum, replication);
@@ -93,7 +94,7 @@ export function mergingOperation(
   if (isRead && method.takes !== undefined) operation.value = toBytes(value, method.takes);
   operation.merging = encodeMergeRequest({
     field,
-    context: isRead || context === undefined ? undefined : contextIn(context),
+    context: isRead || context === undefined ? undefined : parseContext(context),
     quorum,
     isStrict: strict,
   });

@@ -74,9 +74,9 @@ function methodOf(name: OperationName): Method<unknown> {
   };
 }
 
-const isFirst = (name: OperationName): boolean =>
-  operationNames.find((other) => operations[other].method === operations[name].method) === name;
+const isFirstOfMethod = (name: OperationName): boolean =>
+  operationNames.find((otherName) => operations[otherName].method === operations[name].method) === name;
 
 export const methods = Object.fromEntries(
-  operationNames.filter(isFirst).map((name) => [operations[name].method, methodOf(name)]),
+  operationNames.filter(isFirstOfMethod).map((name) => [operations[name].method, methodOf(name)]),
 ) as { readonly [Name in MethodName]: Method<ResultOf<Name>> };

@@ -14,11 +14,11 @@ import { assert } from '../../base/index.js';
 const minSlots = 64;
 const maxSlots = 2 ** 31;
 
-export class NumberedTable<Item> {
+export class RequestIdTable<Item> {
   private items: (Item | undefined)[] = new Array(minSlots).fill(undefined);
-  private numbers = new Uint32Array(minSlots);
+  private ids = new Uint32Array(minSlots);
   private count = 0;
-  private last = 0;
+  private lastId = 0;
 
   get size(): number {
     return this.count;
@@ -27,49 +27,49 @@ export class NumberedTable<Item> {
   /** Returns the item's number: 32 bits, not 0, and unique within the table. */
   add(item: Item): number {
     if (this.count * 2 >= this.items.length) this.grow();
-    const slot = this.slotOf(this.nextNumber());
+    const slot = this.slotOf(this.nextId());
     this.items[slot] = item;
-    this.numbers[slot] = this.last;
+    this.ids[slot] = this.lastId;
     this.count++;
-    return this.last;
+    return this.lastId;
   }
 
   /** Consumes and returns the next free number without storing an item. */
-  nextNumber(): number {
-    do this.last = (this.last + 1) >>> 0;
-    while (this.last === 0 || this.items[this.slotOf(this.last)] !== undefined);
-    return this.last;
+  nextId(): number {
+    do this.lastId = (this.lastId + 1) >>> 0;
+    while (this.lastId === 0 || this.items[this.slotOf(this.lastId)] !== undefined);
+    return this.lastId;
   }
 
-  get(number: number): Item | undefined {
-    const slot = this.slotOf(number);
-    return this.numbers[slot] === number ? this.items[slot] : undefined;
+  get(id: number): Item | undefined {
+    const slot = this.slotOf(id);
+    return this.ids[slot] === id ? this.items[slot] : undefined;
   }
 
-  delete(number: number): void {
-    const slot = this.slotOf(number);
-    if (this.numbers[slot] !== number || this.items[slot] === undefined) return;
+  delete(id: number): void {
+    const slot = this.slotOf(id);
+    if (this.ids[slot] !== id || this.items[slot] === undefined) return;
     this.items[slot] = undefined;
     this.count--;
   }
 
-  private slotOf(number: number): number {
-    return number & (this.items.length - 1);
+  private slotOf(id: number): number {
+    return id & (this.items.length - 1);
   }
 
   private grow(): void {
-    const { items, numbers } = this;
+    const { items, ids } = this;
     const slots = items.length * 2;
     assert(slots <= maxSlots, 'the table must not exceed its maximum number of slots');
     this.items = new Array(slots).fill(undefined);
-    this.numbers = new Uint32Array(slots);
-    for (let at = 0; at < items.length; at++) {
-      const item = items[at];
+    this.ids = new Uint32Array(slots);
+    for (let index = 0; index < items.length; index++) {
+      const item = items[index];
       if (item === undefined) continue;
-      const number = numbers[at] as number;
-      const slot = this.slotOf(number);
+      const id = ids[index] as number;
+      const slot = this.slotOf(id);
       this.items[slot] = item;
-      this.numbers[slot] = number;
+      this.ids[slot] = id;
     }
   }
 }

@@ -3,22 +3,22 @@ import type { MapBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from './client-interface.js';
 
 /**
- * Calls `use` with the bucket of this name. The cached map may be stale, so if that bucket turns out to be removed, `use`
+ * Calls `action` with the bucket of this name. The cached map may be stale, so if that bucket turns out to be removed, `action`
  * is called again with its successor. Rejects with NOT_FOUND if there is none.
  */
-export async function onBucket<T>(
+export async function withBucket<T>(
   client: RingraftClient,
   name: string,
-  use: (bucket: MapBucket) => Promise<T>,
+  action: (bucket: MapBucket) => Promise<T>,
 ): Promise<T> {
   const bucket = await client.bucketNamed(name);
   try {
-    return await use(bucket);
+    return await action(bucket);
   } catch (error) {
     if (!isRingraftError(error, 'NOT_FOUND') || error.happened !== 'no' || bucket.ordered !== true) throw error;
     await client.map();
-    const next = await client.bucketNamed(name);
-    if (next.id === bucket.id) throw error;
-    return use(next);
+    const successor = await client.bucketNamed(name);
+    if (successor.id === bucket.id) throw error;
+    return action(successor);
   }
 }

@@ -3,20 +3,20 @@ import { createHash } from 'node:crypto';
 import {
   asBuffer,
   type BucketId,
-  described,
+  describeValue,
   emptyBytes,
   RingraftError,
-  storedKeyIn,
+  toStoredKey,
   utf8Bytes,
 } from '../../base/index.js';
 import {
   ConditionKind,
   decodeLease,
   encodeLease,
-  encodeRestored,
+  encodeRestoredKey,
   type MapBucket,
   maxLargeValueBytes,
-  needsPayloadWords,
+  needsPayloadMessage,
   type Operation,
   OperationKind,
   payloadForValue,
@@ -31,21 +31,21 @@ import type { Key, ReadOptions, WriteOptions } from './types.js';
 const maxRequestIdLength = 256;
 
 /** UTF-8 would replace each lone surrogate by U+FFFD, so that different names became one. */
-export function checkWellFormed(name: string, what: string): void {
+export function checkWellFormed(name: string, argumentName: string): void {
   if (!/\p{Surrogate}/u.test(name)) return;
-  const message = `invalid ${what} ${JSON.stringify(name.slice(0, 80))}: it contains half of a surrogate pair`;
+  const message = `invalid ${argumentName} ${JSON.stringify(name.slice(0, 80))}: it contains half of a surrogate pair`;
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-/** `what` is the noun for messages. Text other than a value must be well-formed. */
-export function toBytes(given: Key, what: string): Buffer {
-  if (typeof given === 'string') {
-    const bytes = utf8Bytes(given);
-    if (bytes.length !== given.length && !what.startsWith('value')) checkWellFormed(given, what);
+/** `argumentName` is the noun for messages. Text other than a value must be well-formed. */
+export function toBytes(input: Key, argumentName: string): Buffer {
+  if (typeof input === 'string') {
+    const bytes = utf8Bytes(input);
+    if (bytes.length !== input.length && !argumentName.startsWith('value')) checkWellFormed(input, argumentName);
     return bytes;
   }
-  if (ArrayBuffer.isView(given)) return asBuffer(given);
-  throw new RingraftError('BAD_REQUEST', `the ${what} must be a string or bytes, not ${described(given)}`);
+  if (ArrayBuffer.isView(input)) return asBuffer(input);
+  throw new RingraftError('BAD_REQUEST', `the ${argumentName} must be a string or bytes, not ${describeValue(input)}`);
 }
 
 export function keyBytes(key: Key): Buffer {
@@ -89,7 +89,7 @@ export function writeOperation(
   key: Key,
   value: Key,
   options: WriteOptions,
-  tellsOldValue = false,
+  returnsOldValue = false,
 ): Operation {
   const operation: Operation = {
     requestId: 0,
@@ -106,32 +106,32 @@ export function writeOperation(
     clientId: emptyBytes,
     atLeastIndex: 0,
     maxStalenessMs: 0,
-    maxOldValueBytes: tellsOldValue ? checkedOldValueBytes(options.maxOldValueBytes) : 0,
+    maxOldValueBytes: returnsOldValue ? checkedOldValueBytes(options.maxOldValueBytes) : 0,
     merging: emptyBytes,
     callSequence: 0,
   };
   setCondition(operation, options);
   if (options.keepTtl === true) operation.keepsTtl = true;
-  if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = leaseIn(options);
-  if (options.requestId !== undefined) Object.assign(operation, identityOf(options.requestId));
+  if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = encodeLeaseOption(options);
+  if (options.requestId !== undefined) Object.assign(operation, sessionOfRequestId(options.requestId));
   return operation;
 }
 
 /** Puts the prefix of an ordered bucket before the key and the lease name of a new operation. Hot path. */
-export function placedIn(bucket: MapBucket, operation: Operation): Operation {
+export function applyBucketPrefix(bucket: MapBucket, operation: Operation): Operation {
   if (bucket.ringTag === undefined) return operation;
-  operation.key = storedKeyIn(bucket, operation.key);
+  operation.key = toStoredKey(bucket, operation.key);
   if (operation.lease === undefined) return operation;
   const { name, revision } = decodeLease(operation.lease);
-  operation.lease = encodeLease({ name: storedKeyIn(bucket, name), revision });
+  operation.lease = encodeLease({ name: toStoredKey(bucket, name), revision });
   return operation;
 }
 
 /** Builds the operation that restores a key from a backup. */
-export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Operation {
-  const { key, floor, lease } = restored;
+export function restoreOperation(bucketId: BucketId, restoredKey: RestoredKey): Operation {
+  const { key, floor, lease } = restoredKey;
   const options = lease === undefined ? {} : { lease };
-  const operation = writeOperation(OperationKind.Restore, bucketId, key, encodeRestored(restored), options);
+  const operation = writeOperation(OperationKind.Restore, bucketId, key, encodeRestoredKey(restoredKey), options);
   operation.expectedRevision = checkedRevision(floor, 0);
   return operation;
 }
@@ -140,14 +140,14 @@ export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Ope
 export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
   writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
 
-function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
+function encodeLeaseOption({ lease, leaseRevision }: WriteOptions): Buffer {
   if (lease === undefined) throw new RingraftError('BAD_REQUEST', 'the option leaseRevision requires the option lease');
   const revision = leaseRevision === undefined ? 0 : checkedRevision(leaseRevision, 1);
   return encodeLease({ name: toBytes(lease, 'lease'), revision });
 }
 
 /** A request id acts as a session of its own: the client id and the sequence are derived from its hash. */
-export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
+export function sessionOfRequestId(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
   if (requestId.length === 0 || requestId.length > maxRequestIdLength) {
     throw new RingraftError('BAD_REQUEST', `the request id must have 1 to ${maxRequestIdLength} characters`);
   }
@@ -156,9 +156,12 @@ export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'seq
 }
 
 /** The wire form of an increment's amount. Throws BAD_REQUEST unless it is a safe integer. */
-export function amountOf(by: number): string {
+export function encodeAmount(by: number): string {
   if (Number.isSafeInteger(by)) return String(by);
-  throw new RingraftError('BAD_REQUEST', `the amount must be an integer between -2^53 and 2^53, not ${described(by)}`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `the amount must be an integer between -2^53 and 2^53, not ${describeValue(by)}`,
+  );
 }
 
 function setCondition(operation: Operation, options: WriteOptions): void {
@@ -198,16 +201,16 @@ function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
 /** Throws TOO_LARGE, naming the limit, when no message can carry the operation. */
 export function checkSize(operation: Operation, maxPayloadBytes: number, isLeaderless = false): void {
   if (fitsMessage(operation, maxPayloadBytes)) return;
-  const most = maxOperationBytes(maxPayloadBytes);
+  const maxBytes = maxOperationBytes(maxPayloadBytes);
   const { key, value, expectedValue } = operation;
-  const size = key.length + value.length + expectedValue.length;
-  const needed = Math.max(bytesInMessage(operation), payloadForValue(value.length, isLeaderless));
+  const totalBytes = key.length + value.length + expectedValue.length;
+  const neededPayloadBytes = Math.max(bytesInMessage(operation), payloadForValue(value.length, isLeaderless));
   const isBeyondLimit = operation.kind === OperationKind.Put && value.length > maxLargeValueBytes;
   const remedy = isBeyondLimit
     ? `, and no max_payload allows a value of more than ${maxLargeValueBytes} bytes`
-    : `: the request ${needsPayloadWords(needed)}`;
-  const message = `the key and values total ${size} bytes, but the limit with this NATS server is ${most}${remedy}`;
-  throw new RingraftError('TOO_LARGE', message, { fields: { limitBytes: most, bytes: size } });
+    : `: the request ${needsPayloadMessage(neededPayloadBytes)}`;
+  const message = `the key and values total ${totalBytes} bytes, but the limit with this NATS server is ${maxBytes}${remedy}`;
+  throw new RingraftError('TOO_LARGE', message, { fields: { limitBytes: maxBytes, bytes: totalBytes } });
 }
 
 /** Throws BAD_REQUEST if `readQuorum` or `maxStalenessMs` is not a positive integer, at any level. */

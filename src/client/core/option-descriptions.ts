@@ -3,11 +3,11 @@
  * (`accepted-options.ts`) are derived from these descriptions.
  */
 import {
-  anObject,
   type Clock,
-  callback,
+  callbackOption,
   type NodeId,
   type OptionKind,
+  objectOption,
   oneOf,
   optionKind,
   optionKinds,
@@ -20,20 +20,20 @@ import type { TraceSource } from './trace-source.js';
 
 const { flag, number, text, milliseconds, bytes, textOrBytes, positiveCount } = optionKinds;
 
-export const timed = {
+export const timeoutOptionKinds = {
   /** Timeout of the call, including all retries. Default: the client's timeout. */
   timeoutMs: orNull(milliseconds),
 };
 
 /** Options for leaderless buckets only. */
-export const leaderless = {
+export const leaderlessOptionKinds = {
   /** The field to read or write, if the value is a map. */
   field: textOrBytes,
   /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
   strict: flag,
 };
 
-export const leaderlessWrites = {
+export const leaderlessWriteOptionKinds = {
   /** Leaderless buckets: the causal context of an earlier response. The write replaces exactly the values that it covers. */
   context: text,
   /**
@@ -43,7 +43,7 @@ export const leaderlessWrites = {
   writeQuorum: number,
 };
 
-export const reading = {
+export const readOptionKinds = {
   /** The consistency level of the read. Default: the bucket's level. */
   consistency: orNull(oneOf(bucketLevels)),
   /**
@@ -57,7 +57,7 @@ export const reading = {
   available: orNull(flag),
 };
 
-export const versions = {
+export const versionOptionKinds = {
   /**
    * For `get`: reads the version with this revision, or rejects with NOT_FOUND if it is not retained. For `history`:
    * the newest revision to return.
@@ -65,10 +65,10 @@ export const versions = {
   revision: number,
 };
 
-export const conditions = { ifAbsent: orNull(flag), ifRevision: number, ifValue: bytes };
+export const conditionOptionKinds = { ifAbsent: orNull(flag), ifRevision: number, ifValue: bytes };
 
-export const writing = {
-  ...conditions,
+export const writeOptionKinds = {
+  ...conditionOptionKinds,
   ttlMs: milliseconds,
   /**
    * Makes the write idempotent: it takes effect once, however often and by whichever client it is sent with this id.
@@ -76,10 +76,10 @@ export const writing = {
    * deduplicated, but a second call is a second write. In a multi-key call the id applies to each key separately.
    */
   requestId: text,
-  ...timed,
+  ...timeoutOptionKinds,
 };
 
-export const keeping = {
+export const keepTtlOptionKinds = {
   /**
    * For `put`, `incr` and `append`: an existing key keeps its expiry time, or its lack of one. `ttlMs` and the bucket's
    * TTL then apply only to a new key. Needs feature level 15.
@@ -87,7 +87,7 @@ export const keeping = {
   keepTtl: orNull(flag),
 };
 
-export const oldValues = {
+export const oldValueOptionKinds = {
   /**
    * For a write that returns the old value: if the old value is larger, the write fails with TOO_LARGE and changes
    * nothing. Default: what fits into a message.
@@ -95,12 +95,12 @@ export const oldValues = {
   maxOldValueBytes: number,
 };
 
-export const purging = {
+export const purgeOptionKinds = {
   /** For `delete`: also removes all versions of the key, even if the key is already deleted. */
   purge: orNull(flag),
 };
 
-export const leases = {
+export const leaseOptionKinds = {
   /** For `put`: the name of the lease to attach the key to. If the lease has ended, the write fails with LEASE_OVER. */
   lease: textOrBytes,
   /** The revision of the lease's grant, which distinguishes it from a later lease of the same name. */
@@ -109,7 +109,7 @@ export const leases = {
 
 type ScanLevel = 'linearizable' | 'one';
 
-export const filtering = {
+export const filterOptionKinds = {
   /**
    * Selects the keys that match a pattern such as `orders.*.open`, or one of several. As in NATS subjects, `*` is one
    * token between dots and a final `>` is all the rest. The nodes apply it to the stored bytes of the keys.
@@ -120,9 +120,9 @@ export const filtering = {
   ),
 };
 
-export const scanning = {
+export const scanOptionKinds = {
   prefix: bytes,
-  ...filtering,
+  ...filterOptionKinds,
   gte: bytes,
   lt: bytes,
   reverse: orNull(flag),
@@ -133,17 +133,17 @@ export const scanning = {
    * `one` reads from any replica and may be stale. Default: each page is linearizable. Levels in between are served as
    * linearizable.
    */
-  consistency: reading.consistency as OptionKind<ScanLevel>,
+  consistency: readOptionKinds.consistency as OptionKind<ScanLevel>,
   /** Without a leader, continue at level `one`. Default: the bucket's mode. */
-  available: reading.available,
+  available: readOptionKinds.available,
   /** Called with the level at the start, and again if the scan falls back to `one`. Items after that may be stale. */
-  onLevel: callback<(level: ScanLevel) => void>(),
+  onLevel: callbackOption<(level: ScanLevel) => void>(),
   /** Reads all pages as of one moment between the call and the first item. Fails with SNAPSHOT_LOST if it cannot. */
   snapshot: orNull(flag),
   /** Timeout for the first page. */
-  timeoutMs: timed.timeoutMs,
+  timeoutMs: timeoutOptionKinds.timeoutMs,
   /** Timeout from one page to the next. Default: `timeoutMs`. */
-  stallTimeoutMs: timed.timeoutMs,
+  stallTimeoutMs: timeoutOptionKinds.timeoutMs,
   /** Reports each item's expiry time. Older nodes do not include it in a page, which costs one extra read per key. */
   withExpiry: orNull(flag),
   /**
@@ -153,34 +153,34 @@ export const scanning = {
   withOver: orNull(flag),
 };
 
-export const finding = {
+export const findOptionKinds = {
   /** The continuation token that `onMore` received. */
   after: text,
   /** Called with the value for `after` when there are more items than `limit`. */
-  onMore: callback<(after: string) => void>(),
+  onMore: callbackOption<(after: string) => void>(),
   /** Returns a key once for each of its matching values. Needs feature level 8. Direct client only. */
   everyPlace: flag,
 };
 
-export const calling = {
+export const callOptionKinds = {
   /** The default timeout of an operation, including all retries. */
-  timeoutMs: timed.timeoutMs,
+  timeoutMs: timeoutOptionKinds.timeoutMs,
   /** The maximum number of operations in flight. Further operations wait in the client. */
   maxInFlight: orNull(positiveCount),
   /** Called for each operation: the `traceparent` of the caller's trace, if there is one. */
-  traceparent: orNull(callback<TraceSource | undefined>()),
+  traceparent: orNull(callbackOption<TraceSource | undefined>()),
 };
 
-export const connecting = {
-  clock: orNull(anObject<Clock>()),
-  random: orNull(anObject<Random>()),
+export const connectOptionKinds = {
+  clock: orNull(objectOption<Clock>()),
+  random: orNull(objectOption<Random>()),
   /** Whether `close` closes the bus too. */
   ownsBus: orNull(flag),
   /**
    * The channel to a node in this process, which is reached without NATS. With it, the caller must never modify the
    * bytes of keys and values that it passes or receives.
    */
-  door: orNull(anObject<LocalChannel | undefined>()),
+  door: orNull(objectOption<LocalChannel | undefined>()),
   /**
    * Leaderless buckets: sends all operations to this node. At level `one` it answers from its own replica, if it has
    * one.

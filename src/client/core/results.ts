@@ -2,12 +2,12 @@
 import { emptyBytes, isRingraftError, RingraftError, userKeyOf } from '../../base/index.js';
 import {
   ConsistencyLevel,
-  changeWords,
+  changeNames,
   decodeLease,
-  decodeLeaseFacts,
-  decodeMergeFacts,
+  decodeLeaseDetails,
+  decodeMergeMetadata,
   decodeVersions,
-  type MergeFacts,
+  type MergeMetadata,
   type OperationResult,
   type ScanPair,
 } from '../../protocol/wire/index.js';
@@ -62,7 +62,7 @@ const consistencyOf = (level: ConsistencyLevel): Consistency => {
   }
 };
 
-const nothingMerged: MergeFacts = {
+const emptyMergeInfo: MergeMetadata = {
   context: emptyBytes,
   values: [],
   copies: 0,
@@ -71,24 +71,26 @@ const nothingMerged: MergeFacts = {
 };
 
 /** Users see a context as text. */
-export const asMerged = ({ context, copies, isQuorumMissed }: MergeFacts): Merged => ({
+export const toMerged = ({ context, copies, isQuorumMissed }: MergeMetadata): Merged => ({
   context: context.toString('base64url'),
   copies,
   quorum: isQuorumMissed ? 'missed' : 'met',
 });
 
 /** Treats undecodable metadata as empty, because the operation has succeeded regardless. */
-export function factsOf({ merged }: OperationResult): MergeFacts {
+export function mergeInfoOf({ merged }: OperationResult): MergeMetadata {
   try {
-    return decodeMergeFacts(merged) ?? nothingMerged;
+    return decodeMergeMetadata(merged) ?? emptyMergeInfo;
   } catch {
-    return nothingMerged;
+    return emptyMergeInfo;
   }
 }
 
 /** Adds the metadata of a leaderless response. For a bucket with leaders it returns `shown` unchanged. */
-const withMerged = <Shown extends object>(shown: Shown, result: OperationResult): Shown & Partial<Merged> =>
-  result.merged.length === 0 ? shown : { ...shown, ...asMerged(factsOf(result)) };
+const withMergeInfo = <BaseResult extends object>(
+  base: BaseResult,
+  result: OperationResult,
+): BaseResult & Partial<Merged> => (result.merged.length === 0 ? base : { ...base, ...toMerged(mergeInfoOf(result)) });
 
 const toPlainServed = ({ servedLevel, maybeStale, ageMs }: OperationResult): Served => ({
   consistency: consistencyOf(servedLevel),
@@ -96,14 +98,14 @@ const toPlainServed = ({ servedLevel, maybeStale, ageMs }: OperationResult): Ser
   ...(maybeStale && ageMs > 0 ? { stalenessMs: ageMs } : {}),
 });
 
-const toMergedServed = (result: OperationResult, facts: MergeFacts): Served & Merged => ({
+const toMergedServed = (result: OperationResult, metadata: MergeMetadata): Served & Merged => ({
   ...toPlainServed(result),
-  ...asMerged(facts),
-  overlap: facts.isOverlapping,
+  ...toMerged(metadata),
+  overlap: metadata.isOverlapping,
 });
 
 export const toServed = (result: OperationResult): Served =>
-  result.merged.length === 0 ? toPlainServed(result) : toMergedServed(result, factsOf(result));
+  result.merged.length === 0 ? toPlainServed(result) : toMergedServed(result, mergeInfoOf(result));
 
 export const toKeyFacts = (result: OperationResult): KeyFacts | undefined =>
   result.found
@@ -115,10 +117,10 @@ export const toKeyFacts = (result: OperationResult): KeyFacts | undefined =>
     : undefined;
 
 /** Whether the result has none of the optional fields of `Served`. Such results are converted without object spreads. */
-const isBare = ({ merged, maybeStale }: OperationResult): boolean => merged.length === 0 && !maybeStale;
+const isPlainResult = ({ merged, maybeStale }: OperationResult): boolean => merged.length === 0 && !maybeStale;
 
 export const toLookUpResult = (result: OperationResult): LookUpResult =>
-  isBare(result)
+  isPlainResult(result)
     ? { consistency: consistencyOf(result.servedLevel), maybeStale: false, item: toGetResult(result) }
     : { ...toServed(result), item: toGetResult(result) };
 
@@ -126,75 +128,75 @@ export const toLookUpResult = (result: OperationResult): LookUpResult =>
  * The members of a set also arrive as several values, but they are not siblings. A set's value is the list of its
  * members, so it never equals the first of them.
  */
-function siblingsIn(result: OperationResult): readonly Buffer[] | undefined {
-  const { values } = factsOf(result);
+function siblingsOf(result: OperationResult): readonly Buffer[] | undefined {
+  const { values } = mergeInfoOf(result);
   return values.length > 1 && values[0]?.equals(result.value) ? values : undefined;
 }
 
 /** Throws NOT_FOUND if the requested revision is not retained. */
 export const toGetResult = (result: OperationResult): GetResult | undefined => {
-  if (result.found && isBare(result) && result.expiresAtMs === 0) {
+  if (result.found && isPlainResult(result) && result.expiresAtMs === 0) {
     const { value, revision, servedLevel } = result;
     return { value, revision, consistency: consistencyOf(servedLevel), maybeStale: false };
   }
-  const facts = toKeyFacts(result);
-  if (facts === undefined) {
+  const metadata = toKeyFacts(result);
+  if (metadata === undefined) {
     if (result.message === '') return undefined;
     throw new RingraftError('NOT_FOUND', result.message, { fields: { isOfVersion: true, missing: 'version' } });
   }
-  const found = { value: result.value, ...facts };
-  const siblings = result.merged.length === 0 ? undefined : siblingsIn(result);
-  return siblings === undefined ? found : { ...found, siblings };
+  const getResult = { value: result.value, ...metadata };
+  const siblings = result.merged.length === 0 ? undefined : siblingsOf(result);
+  return siblings === undefined ? getResult : { ...getResult, siblings };
 };
 
 export const toHistoryResult = (result: OperationResult): HistoryResult | undefined => {
   if (!result.found) return undefined;
   const { versions, more } = decodeVersions(result.value);
-  const shown = versions.map(({ revision, kind, value, writtenAtMs, mark }) => ({
+  const converted = versions.map(({ revision, kind, value, writtenAtMs, mark }) => ({
     revision,
-    op: changeWords[kind],
+    op: changeNames[kind],
     value,
     ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
-    ...(changeWords[kind] === 'del' && mark !== undefined ? { purged: true as const } : {}),
+    ...(changeNames[kind] === 'del' && mark !== undefined ? { purged: true as const } : {}),
   }));
-  return { versions: shown.reverse(), revision: result.revision, more, ...toServed(result) };
+  return { versions: converted.reverse(), revision: result.revision, more, ...toServed(result) };
 };
 
 export const toMembersResult = (result: OperationResult): MembersResult => {
-  const facts = factsOf(result);
+  const metadata = mergeInfoOf(result);
   // A single value arrives in `value`, not in `values`.
-  const members = facts.values.length === 0 && result.found ? [result.value] : facts.values;
-  return { members, ...toMergedServed(result, facts) };
+  const members = metadata.values.length === 0 && result.found ? [result.value] : metadata.values;
+  return { members, ...toMergedServed(result, metadata) };
 };
 
 export const toContainsResult = (result: OperationResult): ContainsResult => ({
   found: result.found,
-  ...toMergedServed(result, factsOf(result)),
+  ...toMergedServed(result, mergeInfoOf(result)),
 });
 
 export const toIncrementResult = (result: OperationResult): IncrementResult =>
-  withMerged({ value: result.number, revision: result.revision }, result);
+  withMergeInfo({ value: result.number, revision: result.revision }, result);
 
 export const toAppendResult = ({ number, revision }: OperationResult): AppendResult => ({ bytes: number, revision });
 
 export const toOldValueResult = ({ found, value, revision }: OperationResult): OldValueResult | undefined =>
   found ? { value, revision } : undefined;
 
-export const toPutResult = (result: OperationResult): PutResult => withMerged({ revision: result.revision }, result);
+export const toPutResult = (result: OperationResult): PutResult => withMergeInfo({ revision: result.revision }, result);
 
 export const toFoundResult = (result: OperationResult): DeleteResult =>
-  withMerged({ found: result.found, revision: result.revision }, result);
+  withMergeInfo({ found: result.found, revision: result.revision }, result);
 
 export const toLeaseResult = ({ found, revision, value }: OperationResult): LeaseResult | undefined => {
   if (!found) return undefined;
-  const { ttlMs: grantedMs, ...facts } = decodeLeaseFacts(value);
-  return { revision, grantedMs, ...facts };
+  const { ttlMs: grantedMs, ...metadata } = decodeLeaseDetails(value);
+  return { revision, grantedMs, ...metadata };
 };
 
-export const toDoneResult = (result: OperationResult): DoneResult => asMerged(factsOf(result));
+export const toDoneResult = (result: OperationResult): DoneResult => toMerged(mergeInfoOf(result));
 
 /** Whether the error says that the bucket no longer exists. */
-export const isGone = (error: unknown): error is RingraftError =>
+export const isBucketGone = (error: unknown): error is RingraftError =>
   isRingraftError(error, 'NOT_FOUND') && error.happened === 'no' && error.fields.isOfVersion !== true;
 
 /** Copies the public fields, because a decoded pair also has internal ones. */
@@ -204,8 +206,8 @@ export function toScanItem(pair: ScanPair): ScanItem {
   const item = expiresAtMs === 0 ? { key, value, revision } : { key, value, revision, expiresAtMs };
   if (valueBytes != null) return { ...item, valueBytes };
   if (lease != null) {
-    const { name, revision: granted } = decodeLease(lease);
-    return { ...item, lease: { name: userKeyOf(name), revision: granted } };
+    const { name, revision: grantRevision } = decodeLease(lease);
+    return { ...item, lease: { name: userKeyOf(name), revision: grantRevision } };
   }
   if (memberExpiries != null) return { ...item, memberExpiries: JSON.parse(memberExpiries) };
   return beside == null ? item : { ...item, siblings: [value, ...beside.values] };

@@ -8,16 +8,16 @@ export const sweepIntervalMs = 10;
  */
 export const waitingSweepIntervalMs = 50;
 /** How long a node is avoided after "no responders", if there is another choice. */
-export const downMs = 500;
+export const avoidDownNodeMs = 500;
 /** A node with outstanding attempts is probed after this much silence, and again at this interval. */
 export const probeAfterMs = 40;
 /** A node counts as reachable for this long after a response from it. */
-export const provenMs = 2000;
+export const reachableForMs = 2000;
 /** The maximum of immediate retries in a row, so that nodes that redirect to each other cause a backoff. */
 export const maxHops = 3;
 
 /** Leaderless buckets: the number of attempts after which the attempt timeout doubles. */
-export const nodesPerBackoffStep = 4;
+export const attemptsPerBackoffStep = 4;
 
 /**
  * A write is not resent later than this after its first attempt. A shard deduplicates for an hour and would execute an
@@ -33,19 +33,19 @@ export const contentionBackoff: Backoff = new Backoff(4, 200);
 export const attemptTimeout: Backoff = new Backoff(400, 3200);
 
 /** An attempt is not lost before this multiple of its node's mean response time. */
-const answerTimesWaited = 2;
+const responseTimeMultiple = 2;
 const maxSlowTimeoutMs = 3200;
 /** Even when it is doubled, the timeout leaves half of the operation's time for another attempt. */
-const maxTimeoutShare = 1 / 4;
+const maxTimeoutFraction = 1 / 4;
 
 /**
  * `attemptTimeout`, extended for a slow node, because a resent write goes through the log again and slows an overloaded
- * node further. `answerMs` is the node's mean response time, and `timeoutMs` the operation's timeout.
+ * node further. `meanResponseMs` is the node's mean response time, and `timeoutMs` the operation's timeout.
  */
-export const attemptTimeoutAt = (silences: number, answerMs: number, timeoutMs: number): number =>
+export const attemptTimeoutMsFor = (timedOutAttempts: number, meanResponseMs: number, timeoutMs: number): number =>
   Math.max(
-    attemptTimeout.delayMs(silences),
-    Math.min(answerTimesWaited * answerMs, maxTimeoutShare * timeoutMs, maxSlowTimeoutMs),
+    attemptTimeout.delayMs(timedOutAttempts),
+    Math.min(responseTimeMultiple * meanResponseMs, maxTimeoutFraction * timeoutMs, maxSlowTimeoutMs),
   );
 
 export const defaultTimeoutMs = 5000;

@@ -1,7 +1,7 @@
 /** Converts a scan's options into one half-open key range. */
 
-import { asBuffer, emptyBytes, keyAfter, prefixEnd, RingraftError, storedKeyIn } from '../../base/index.js';
-import { placingPrefix } from '../../protocol/ring/index.js';
+import { asBuffer, emptyBytes, keyAfter, prefixEnd, RingraftError, toStoredKey } from '../../base/index.js';
+import { hashTagPrefix } from '../../protocol/ring/index.js';
 import { type MapBucket, WildcardFilter } from '../../protocol/wire/index.js';
 import type { ScanOptions } from './types.js';
 
@@ -15,34 +15,37 @@ export const scanFilter = ({ filter }: Pick<ScanOptions, 'filter'>): WildcardFil
 /** Returns undefined if the range is empty. Throws for an invalid filter. */
 export function scanBounds(options: ScanOptions): ScanBounds | undefined {
   const { gte, lt } = options;
-  let low = gte === undefined ? emptyBytes : asBuffer(gte);
-  let high = lt === undefined ? undefined : asBuffer(lt);
+  let lowerBound = gte === undefined ? emptyBytes : asBuffer(gte);
+  let upperBound = lt === undefined ? undefined : asBuffer(lt);
   for (const prefix of [options.prefix, scanFilter(options)?.prefix]) {
     if (prefix === undefined) continue;
-    const first = asBuffer(prefix);
-    const end = prefixEnd(prefix);
-    if (Buffer.compare(first, low) > 0) low = first;
-    if (end !== undefined && (high === undefined || Buffer.compare(end, high) < 0)) high = end;
+    const rangeStart = asBuffer(prefix);
+    const rangeEnd = prefixEnd(prefix);
+    if (Buffer.compare(rangeStart, lowerBound) > 0) lowerBound = rangeStart;
+    if (rangeEnd !== undefined && (upperBound === undefined || Buffer.compare(rangeEnd, upperBound) < 0))
+      upperBound = rangeEnd;
   }
-  return high !== undefined && Buffer.compare(low, high) >= 0 ? undefined : { gte: low, lt: high };
+  return upperBound !== undefined && Buffer.compare(lowerBound, upperBound) >= 0
+    ? undefined
+    : { gte: lowerBound, lt: upperBound };
 }
 
 /** Converts a range of user keys into one of stored keys, which differ in an ordered bucket. */
-export function boundsIn(bucket: MapBucket, bounds: ScanBounds): ScanBounds {
+export function toStoredBounds(bucket: MapBucket, bounds: ScanBounds): ScanBounds {
   if (bucket.ringTag === undefined) return bounds;
   const { gte, lt } = bounds;
   return {
-    gte: storedKeyIn(bucket, gte),
-    lt: lt ? storedKeyIn(bucket, lt) : prefixEnd(storedKeyIn(bucket, emptyBytes)),
+    gte: toStoredKey(bucket, gte),
+    lt: lt ? toStoredKey(bucket, lt) : prefixEnd(toStoredKey(bucket, emptyBytes)),
   };
 }
 
 /** If all keys of the range hash to the same ring position, returns a key with that position. */
-export function oneOfSamePlace({ gte, lt }: ScanBounds): Buffer | undefined {
+export function commonRingKey({ gte, lt }: ScanBounds): Buffer | undefined {
   if (lt?.equals(keyAfter(gte)) === true) return gte;
-  const first = placingPrefix(gte);
-  const end = first === undefined ? undefined : prefixEnd(first);
-  return end !== undefined && lt !== undefined && Buffer.compare(lt, end) <= 0 ? first : undefined;
+  const rangeStart = hashTagPrefix(gte);
+  const rangeEnd = rangeStart === undefined ? undefined : prefixEnd(rangeStart);
+  return rangeEnd !== undefined && lt !== undefined && Buffer.compare(lt, rangeEnd) <= 0 ? rangeStart : undefined;
 }
 
 /** The rest of the range after `key`, in scan direction. */
@@ -55,8 +58,8 @@ export function boundsAfter(bounds: ScanBounds, key: Buffer, reverse: boolean): 
 export function resumedAfter<Options extends ScanOptions>(options: Options, after: Buffer): Options {
   const { gte, lt, reverse } = options;
   if (reverse === true) return lt !== undefined && after.compare(lt) >= 0 ? options : { ...options, lt: after };
-  const next = keyAfter(after);
-  return gte !== undefined && next.compare(gte) <= 0 ? options : { ...options, gte: next };
+  const nextKey = keyAfter(after);
+  return gte !== undefined && nextKey.compare(gte) <= 0 ? options : { ...options, gte: nextKey };
 }
 
 /** The maximum number of items. Throws BAD_REQUEST for an invalid limit. */

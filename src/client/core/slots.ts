@@ -4,39 +4,39 @@
  */
 import type { Clock } from '../../base/index.js';
 
-export class Slots {
-  private readonly waiting = new Set<() => void>();
+export class TimedSemaphore {
+  private readonly waiters = new Set<() => void>();
 
-  constructor(private free: number) {}
+  constructor(private freeSlots: number) {}
 
-  tryTake(): boolean {
-    if (this.free === 0) return false;
-    this.free--;
+  tryAcquire(): boolean {
+    if (this.freeSlots === 0) return false;
+    this.freeSlots--;
     return true;
   }
 
-  /** Requires that `tryTake` has just failed. Resolves with whether the caller got a slot in time. */
+  /** Requires that `tryAcquire` has just failed. Resolves with whether the caller got a slot in time. */
   wait(clock: Clock, timeoutMs: number): Promise<boolean> {
     const deadlineMs = clock.nowMs() + timeoutMs;
     return new Promise((resolve) => {
       const timer = clock.after(timeoutMs, () => {
-        this.waiting.delete(offer);
+        this.waiters.delete(wakeWaiter);
         resolve(false);
       });
-      const offer = (): void => {
+      const wakeWaiter = (): void => {
         timer.cancel();
-        resolve(clock.nowMs() < deadlineMs && this.tryTake());
+        resolve(clock.nowMs() < deadlineMs && this.tryAcquire());
       };
-      this.waiting.add(offer);
+      this.waiters.add(wakeWaiter);
     });
   }
 
   release(): void {
-    this.free++;
-    for (const offer of this.waiting) {
-      this.waiting.delete(offer);
-      offer();
-      if (this.free === 0) return;
+    this.freeSlots++;
+    for (const wakeWaiter of this.waiters) {
+      this.waiters.delete(wakeWaiter);
+      wakeWaiter();
+      if (this.freeSlots === 0) return;
     }
   }
 }

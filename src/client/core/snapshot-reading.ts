@@ -3,7 +3,7 @@ import { type Clock, isRingraftError, RingraftError } from '../../base/index.js'
 import { addAbortListener, removeAbortListener } from './abort-listeners.js';
 
 /** A sixth of a node's idle timeout. */
-const renewEveryMs = 10_000;
+const renewIntervalMs = 10_000;
 /** The timeout of a renewal or a release. A node that misses a release ends the snapshot after its idle timeout. */
 export const noticeTimeoutMs = 1000;
 
@@ -17,8 +17,8 @@ type LevelOptions = {
 /** Throws BAD_REQUEST if the options of a snapshot scan allow stale reads. */
 export function checkSnapshotLevel({ consistency, available }: LevelOptions): void {
   if (consistency !== 'one' && available !== true) return;
-  const other = consistency === 'one' ? 'consistency one' : 'available';
-  const message = `snapshot cannot be combined with ${other}: a snapshot requires the leaders of all shards`;
+  const conflictingOption = consistency === 'one' ? 'consistency one' : 'available';
+  const message = `snapshot cannot be combined with ${conflictingOption}: a snapshot requires the leaders of all shards`;
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'snapshot' } });
 }
 
@@ -28,7 +28,7 @@ export function ignoreFailure(error: unknown): void {
 }
 
 export class OpenSnapshots {
-  private readonly open = new Set<Tell>();
+  private readonly openScans = new Set<Tell>();
 
   constructor(private readonly clock: Clock) {}
 
@@ -36,22 +36,22 @@ export class OpenSnapshots {
    * Yields the items, and releases their snapshot however the loop ends. A page may keep the caller busy for longer
    * than the idle timeout, so taking an item renews the snapshot. No timer does: an abandoned scan must expire.
    */
-  async *read<T>(items: () => AsyncIterable<T>, tell: Tell, signal?: AbortSignal): AsyncGenerator<T> {
+  async *read<T>(items: () => AsyncIterable<T>, notify: Tell, signal?: AbortSignal): AsyncGenerator<T> {
     const release = async (): Promise<void> => {
-      if (this.open.delete(tell)) await tell('release').catch(ignoreFailure);
+      if (this.openScans.delete(notify)) await notify('release').catch(ignoreFailure);
     };
     // The loop cannot end while it waits for a page, which may be lost.
     const onAbort = (): void => void release();
     addAbortListener(signal, onAbort);
-    this.open.add(tell);
-    let renewedMs = this.clock.nowMs();
+    this.openScans.add(notify);
+    let lastRenewedMs = this.clock.nowMs();
     try {
       for await (const item of items()) {
         yield item;
         const nowMs = this.clock.nowMs();
-        if (nowMs - renewedMs < renewEveryMs) continue;
-        renewedMs = nowMs;
-        void tell('renew').catch(ignoreFailure);
+        if (nowMs - lastRenewedMs < renewIntervalMs) continue;
+        lastRenewedMs = nowMs;
+        void notify('renew').catch(ignoreFailure);
       }
     } finally {
       removeAbortListener(signal, onAbort);
@@ -61,18 +61,18 @@ export class OpenSnapshots {
 
   /** Calls `release` if the client closes during the work. */
   async during<T>(work: Promise<T>, release: () => void): Promise<T> {
-    const tell: Tell = async () => release();
-    this.open.add(tell);
+    const notify: Tell = async () => release();
+    this.openScans.add(notify);
     try {
       return await work;
     } finally {
-      this.open.delete(tell);
+      this.openScans.delete(notify);
     }
   }
 
   /** Sends the releases of all open scans, for a client that is about to close. */
   releaseAll(): void {
-    for (const tell of this.open) void tell('release').catch(ignoreFailure);
-    this.open.clear();
+    for (const notify of this.openScans) void notify('release').catch(ignoreFailure);
+    this.openScans.clear();
   }
 }

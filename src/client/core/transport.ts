@@ -10,9 +10,9 @@
  * 4. Nothing is sent for a call that is settled or cancelled.
  */
 import type { Clock } from '../../base/index.js';
-import type { Turn } from './calls/call.js';
+import type { CallTurn } from './calls/call.js';
 import { KeyCall } from './key-call.js';
-import { TogetherCall } from './transactions/together-call.js';
+import { GetTogetherCall } from './transactions/together-call.js';
 import type { TransactionCall } from './transactions/transaction-call.js';
 
 export type Transport = {
@@ -26,9 +26,9 @@ export type Transport = {
   isConnected(): boolean;
 };
 
-export function dispatchTo(transport: Transport, turn: Turn, clock: Clock): void {
+export function dispatchTo(transport: Transport, turn: CallTurn, clock: Clock): void {
   if (turn instanceof KeyCall) transport.send(turn);
-  else if (turn instanceof TogetherCall) turn.start(clock);
+  else if (turn instanceof GetTogetherCall) turn.start(clock);
   else if (!Array.isArray(turn)) transport.transact([turn as TransactionCall]);
   else if (turn[0] instanceof KeyCall) transport.sendInOrder(turn as KeyCall[]);
   else transport.transact(turn as TransactionCall[]);

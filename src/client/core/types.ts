@@ -4,20 +4,20 @@ import type { OperationName, operations } from '../../protocol/operations/index.
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { bucketLevels } from '../../protocol/wire/index.js';
 import type {
-  calling,
-  connecting,
-  finding,
-  keeping,
-  leaderless,
-  leaderlessWrites,
-  leases,
-  oldValues,
-  purging,
-  reading,
-  scanning,
-  timed,
-  versions,
-  writing,
+  callOptionKinds,
+  connectOptionKinds,
+  findOptionKinds,
+  keepTtlOptionKinds,
+  leaderlessOptionKinds,
+  leaderlessWriteOptionKinds,
+  leaseOptionKinds,
+  oldValueOptionKinds,
+  purgeOptionKinds,
+  readOptionKinds,
+  scanOptionKinds,
+  timeoutOptionKinds,
+  versionOptionKinds,
+  writeOptionKinds,
 } from './option-descriptions.js';
 import type { ScanHooks } from './scan-hooks.js';
 
@@ -28,23 +28,25 @@ export const consistencies = bucketLevels;
 export type Consistency = (typeof consistencies)[number];
 
 /** Options for leaderless buckets only. */
-export type LeaderlessOptions = ExactOptionsOf<typeof leaderless>;
+export type LeaderlessOptions = ExactOptionsOf<typeof leaderlessOptionKinds>;
 
 /** Options of a read. Unknown or mistyped options are refused with BAD_REQUEST, and undefined counts as absent. */
-export type ReadOptions = ExactOptionsOf<typeof leaderless & typeof reading & typeof timed & typeof versions>;
+export type ReadOptions = ExactOptionsOf<
+  typeof leaderlessOptionKinds & typeof readOptionKinds & typeof timeoutOptionKinds & typeof versionOptionKinds
+>;
 
 /**
  * Options of a write. At most one of `ifAbsent`, `ifRevision` and `ifValue` may be given. The condition is evaluated
  * when the write is applied, identically on every replica.
  */
 export type WriteOptions = ExactOptionsOf<
-  typeof leaderless &
-    typeof leaderlessWrites &
-    typeof writing &
-    typeof oldValues &
-    typeof purging &
-    typeof leases &
-    typeof keeping
+  typeof leaderlessOptionKinds &
+    typeof leaderlessWriteOptionKinds &
+    typeof writeOptionKinds &
+    typeof oldValueOptionKinds &
+    typeof purgeOptionKinds &
+    typeof leaseOptionKinds &
+    typeof keepTtlOptionKinds
 >;
 
 /** The metadata in every result from a leaderless bucket. */
@@ -200,7 +202,7 @@ export type BatchResult = {
 /** The outcome of one operation in a batch: its result or a `RingraftError`. Outcomes are in request order. */
 export type Settled<T> = { readonly ok: true; readonly result: T } | { readonly ok: false; readonly error: Error };
 
-export type ScanOptions = ExactOptionsOf<typeof scanning> & ScanHooks;
+export type ScanOptions = ExactOptionsOf<typeof scanOptionKinds> & ScanHooks;
 
 /** The positions `[arcStart, arcEnd)` of the ring. */
 export type RingRange = { readonly arcStart: number; readonly arcEnd: number };
@@ -226,7 +228,7 @@ export type ScanItem = {
 
 /** Options of an index query. Results are ordered by the indexed value, then by key. */
 export type FindOptions = Omit<ScanOptions, 'filter' | 'gte' | 'lt' | 'withExpiry' | 'withOver' | 'snapshot'> &
-  ExactOptionsOf<typeof finding>;
+  ExactOptionsOf<typeof findOptionKinds>;
 
 export type FoundItem = ScanItem & {
   /** The item's position in the index order, if the nodes report it. */
@@ -235,8 +237,8 @@ export type FoundItem = ScanItem & {
 
 export type Key = string | Uint8Array;
 
-export type ClientOptions = { readonly cluster: string } & ExactOptionsOf<typeof calling>;
+export type ClientOptions = { readonly cluster: string } & ExactOptionsOf<typeof callOptionKinds>;
 
-export type ConnectOptions = ClientOptions & ExactOptionsOf<typeof connecting>;
+export type ConnectOptions = ClientOptions & ExactOptionsOf<typeof connectOptionKinds>;
 
 export type { BusHeaders };

@@ -1,6 +1,6 @@
 /** The direct client: the routing layer behind the core's key queues and admission. */
 import type { Bus } from '../../protocol/transport/index.js';
-import { type CallScheduler, type Capture, type ConnectOptions, orderedCalls } from '../core/index.js';
+import { type CallScheduler, type CaptureMode, type ConnectOptions, createOrderedScheduler } from '../core/index.js';
 import { connectRouting, RoutingClient, type RoutingDeps } from '../routing/index.js';
 
 const defaultMaxInFlight = 8192;
@@ -8,13 +8,13 @@ const defaultMaxInFlight = 8192;
 export class Client extends RoutingClient {
   /** @internal */
   protected readonly calls: CallScheduler;
-  private closing: Promise<void> | undefined;
+  private closePromise: Promise<void> | undefined;
 
   /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, capture: Capture) {
+  constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode) {
     super(deps, options, capture);
     const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
-    this.calls = orderedCalls(this.transport, deps.clock, deps.random, {
+    this.calls = createOrderedScheduler(this.transport, deps.clock, deps.random, {
       maxInFlight,
       maxBulkInFlight: maxInFlight,
       writer: this.writer,
@@ -23,8 +23,8 @@ export class Client extends RoutingClient {
 
   override close(): Promise<void> {
     this.beginClose();
-    this.closing ??= this.calls.finishWrites()?.then(() => super.close()) ?? super.close();
-    return this.closing;
+    this.closePromise ??= this.calls.finishWrites()?.then(() => super.close()) ?? super.close();
+    return this.closePromise;
   }
 }
 

@@ -1,10 +1,10 @@
-/** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`Line`). */
+/** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`LockQueue`). */
 import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
 import { copyIfBytes, type Key } from '../core/index.js';
 import { KeptLease } from './kept-lease.js';
-import { type Line, type LineKind, lineOf, newPlaceId, Place } from './line.js';
-import type { LockParts } from './parts.js';
-import { Wait } from './wait.js';
+import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './line.js';
+import type { LockDeps } from './parts.js';
+import { LockWait } from './wait.js';
 
 export type HoldOptions = {
   /** A holder that does not renew for this long loses the lock. */
@@ -48,7 +48,7 @@ export class Held {
 export class Elected<Value = Key> extends Held {
   /** @internal */
   constructor(
-    private readonly parts: LockParts,
+    private readonly deps: LockDeps,
     private readonly encode: (value: Value) => Key,
     name: string,
     fencing: number,
@@ -58,14 +58,14 @@ export class Elected<Value = Key> extends Held {
   }
 
   /** Replaces the leader's value. Rejects with LEASE_OVER if this client no longer leads. */
-  async proclaim(value: Value, ...surplus: []): Promise<void> {
-    refuseOptions('proclaim', surplus);
-    const { keys, bucket } = this.parts;
+  async proclaim(value: Value, ...extraArgs: []): Promise<void> {
+    refuseOptions('proclaim', extraArgs);
+    const { keyClient, bucket } = this.deps;
     // This client's key in the election queue may have been removed while its lease lives on, and the value's key may
     // belong to the next leader by now.
     this.signal.throwIfAborted();
     const { name: lease, revision: leaseRevision } = this.lease;
-    await keys.put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision });
+    await keyClient.put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision });
   }
 }
 
@@ -73,14 +73,14 @@ export class Elected<Value = Key> extends Held {
  * Accepts text and numbers, because JavaScript programs also lock by numeric ids. Other values would become text such
  * as `undefined`, so unrelated callers would share one lock.
  */
-const lockName = optionKind<string>(
+const lockNameKind = optionKind<string>(
   'text',
   (value) => typeof value === 'string' || typeof value === 'bigint' || Number.isFinite(value),
 );
 
 /** Puts all keys of a lock into one shard: by the `{tag}` in its name, or else with the whole name as the tag. */
 export function taggedName(name: string): string {
-  checkArgument('the name', name, lockName);
+  checkArgument('the name', name, lockNameKind);
   if (name === '')
     throw new RingraftError('BAD_REQUEST', 'the name of a lock, semaphore or election must not be empty');
   return /\{[^}]+\}/.test(name) ? name : `{${name}}`;
@@ -89,30 +89,30 @@ export function taggedName(name: string): string {
 /** The key of the elected leader's value. */
 export const leaderKey = (name: string): string => `${taggedName(name)}/leader`;
 
-type Holding = { readonly lease: KeptLease; readonly fencing: number };
+type Acquisition = { readonly lease: KeptLease; readonly fencing: number };
 /**
  * The last step of an acquisition. If the lease is lost meanwhile, the client joins the queue again and repeats all
  * steps.
  */
-type Finish = (place: Place) => Promise<void>;
+type AcquisitionFinisher = (queueEntry: LockWaiter) => Promise<void>;
 
 /**
  * Joins the lock's queue once, and waits to become a holder. Returns undefined if the client lost its place in the
  * queue, after cleaning up its keys.
  */
-async function attempt(
-  parts: LockParts,
-  line: Line,
+async function tryAcquire(
+  deps: LockDeps,
+  queue: LockQueue,
   ttlMs: number,
-  wait: Wait,
-  finish?: Finish,
-): Promise<Holding | undefined> {
-  const id = newPlaceId(parts);
-  const lease = await KeptLease.grantOwn(parts, line.places + id, ttlMs, id, wait);
+  wait: LockWait,
+  finishAcquisition?: AcquisitionFinisher,
+): Promise<Acquisition | undefined> {
+  const id = newWaiterId(deps);
+  const lease = await KeptLease.grantOwn(deps, queue.ticketPrefix + id, ttlMs, id, wait);
   try {
-    const place = new Place(parts, line, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
-    const fencing = await place.acquire();
-    await finish?.(place);
+    const queueEntry = new LockWaiter(deps, queue, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
+    const fencing = await queueEntry.acquire();
+    await finishAcquisition?.(queueEntry);
     if (lease.isHeld) return { lease, fencing };
     throw lease.signal.reason;
   } catch (error) {
@@ -120,7 +120,7 @@ async function attempt(
       // Revoke the lost lease. A new shard leader would restart its TTL, and the client would wait behind its own old
       // place in the queue.
       await wait.retry(() => lease.release());
-      wait.noteObstacle(error);
+      wait.onBlocked(error);
       return undefined;
     }
     // If this fails, the lease expires.
@@ -129,54 +129,54 @@ async function attempt(
   }
 }
 
-async function hold(
-  parts: LockParts,
-  kind: LineKind,
+async function acquire(
+  deps: LockDeps,
+  kind: LockKind,
   name: string,
   limit: number,
   options: HoldOptions,
-  finish?: Finish,
-): Promise<Holding> {
-  const line = lineOf(taggedName(name), kind, limit);
-  const wait = new Wait(parts.clock, name, options.waitMs, options.signal);
-  parts.lifetime?.addListener(wait.abort);
+  finishAcquisition?: AcquisitionFinisher,
+): Promise<Acquisition> {
+  const queue = lockQueueOf(taggedName(name), kind, limit);
+  const wait = new LockWait(deps.clock, name, options.waitMs, options.signal);
+  deps.lifetime?.addListener(wait.abort);
   try {
     for (;;) {
-      const attempted = attempt(parts, line, options.ttlMs, wait, finish);
-      parts.lifetime?.keepOpenFor(attempted);
-      const holding = await attempted;
-      if (holding !== undefined) return holding;
+      const attemptResult = tryAcquire(deps, queue, options.ttlMs, wait, finishAcquisition);
+      deps.lifetime?.keepOpenFor(attemptResult);
+      const acquisition = await attemptResult;
+      if (acquisition !== undefined) return acquisition;
     }
   } finally {
-    parts.lifetime?.removeListener(wait.abort);
+    deps.lifetime?.removeListener(wait.abort);
     wait.end();
   }
 }
 
-export async function lock(parts: LockParts, name: string, options: HoldOptions): Promise<Held> {
-  const { lease, fencing } = await hold(parts, 'lock', name, 1, options);
+export async function lock(deps: LockDeps, name: string, options: HoldOptions): Promise<Held> {
+  const { lease, fencing } = await acquire(deps, 'lock', name, 1, options);
   return new Held(name, fencing, lease);
 }
 
 /** Acquires one of `limit` permits. All clients must give the same limit. */
-export async function semaphore(parts: LockParts, name: string, limit: number, options: HoldOptions): Promise<Held> {
+export async function semaphore(deps: LockDeps, name: string, limit: number, options: HoldOptions): Promise<Held> {
   if (!Number.isSafeInteger(limit) || limit < 1) {
     throw new RingraftError('BAD_REQUEST', `the limit of a semaphore must be a positive integer, not ${limit}`);
   }
-  const { lease, fencing } = await hold(parts, 'semaphore', name, limit, options);
+  const { lease, fencing } = await acquire(deps, 'semaphore', name, limit, options);
   return new Held(name, fencing, lease);
 }
 
 /** Resolves once this client is the leader and its value can be read. */
 export async function elect<Value>(
-  parts: LockParts,
+  deps: LockDeps,
   name: string,
   value: Value,
   encode: (value: Value) => Key,
   options: HoldOptions,
 ): Promise<Elected<Value>> {
   const encoded = copyIfBytes(encode(value));
-  const proclaim: Finish = (place) => place.publish(leaderKey(name), encoded);
-  const { lease, fencing } = await hold(parts, 'election', name, 1, options, proclaim);
-  return new Elected(parts, encode, name, fencing, lease);
+  const proclaim: AcquisitionFinisher = (queueEntry) => queueEntry.publish(leaderKey(name), encoded);
+  const { lease, fencing } = await acquire(deps, 'election', name, 1, options, proclaim);
+  return new Elected(deps, encode, name, fencing, lease);
 }

@@ -15,9 +15,9 @@ import {
   randomId,
   type Timer,
 } from '../../base/index.js';
-import { type Abortable, abortSignal, type PutResult, unordered } from '../core/index.js';
-import { type LeaseParts, linearizable } from './parts.js';
-import type { Wait } from './wait.js';
+import { type Abortable, abortSignal, type PutResult, unorderedOption } from '../core/index.js';
+import { type LeaseDeps, linearizable } from './parts.js';
+import type { LockWait } from './wait.js';
 
 /** The fraction of the TTL between two renewals. */
 const renewalFraction = 1 / 3;
@@ -31,16 +31,16 @@ export type RequiredKey = { readonly key: string; readonly revision?: number };
 
 /** Rejects with LEASE_OVER if one of the keys is gone. */
 export async function checkKeys(
-  { keys, bucket }: LeaseParts,
-  required: readonly RequiredKey[],
+  { keyClient, bucket }: LeaseDeps,
+  requiredKeys: readonly RequiredKey[],
   options: Abortable & { readonly timeoutMs?: number },
 ): Promise<void> {
   const check = async ({ key, revision }: RequiredKey): Promise<void> => {
-    const found = await keys.exists(bucket, key, { ...linearizable, ...options });
-    if (found !== undefined && found.revision === (revision ?? found.revision)) return;
-    throw new RingraftError('LEASE_OVER', `the key ${key} was ${found === undefined ? 'removed' : 'overwritten'}`);
+    const keyInfo = await keyClient.exists(bucket, key, { ...linearizable, ...options });
+    if (keyInfo !== undefined && keyInfo.revision === (revision ?? keyInfo.revision)) return;
+    throw new RingraftError('LEASE_OVER', `the key ${key} was ${keyInfo === undefined ? 'removed' : 'overwritten'}`);
   };
-  await Promise.all(required.map(check));
+  await Promise.all(requiredKeys.map(check));
 }
 
 /**
@@ -48,64 +48,64 @@ export async function checkKeys(
  * request id returns the revision if it is not, and CONFLICT if it is.
  */
 async function revokeIfOwn(
-  { keys, bucket }: LeaseParts,
+  { keyClient, bucket }: LeaseDeps,
   name: string,
   repeatGrant: () => Promise<PutResult>,
 ): Promise<void> {
   // The repetition would take a free name, and make the program's next attempt fail.
-  if ((await keys.lease(bucket, name)) === undefined) return;
-  await keys.revoke(bucket, name, { ifRevision: (await repeatGrant()).revision });
+  if ((await keyClient.lease(bucket, name)) === undefined) return;
+  await keyClient.revoke(bucket, name, { ifRevision: (await repeatGrant()).revision });
 }
 
 export class KeptLease {
-  private readonly control = new AbortController();
-  private untilMs = 0;
-  private renewal: Timer | undefined;
-  private end: Timer | undefined;
+  private readonly abortController = new AbortController();
+  private expiresAtMs = 0;
+  private renewalTimer: Timer | undefined;
+  private expiryTimer: Timer | undefined;
   private isReleased = false;
   /** Aborted when the background work ends. */
-  private readonly running = new AbortController();
-  private required: readonly RequiredKey[] = [];
+  private readonly backgroundWork = new AbortController();
+  private requiredKeys: readonly RequiredKey[] = [];
 
   private constructor(
-    private readonly parts: LeaseParts,
+    private readonly deps: LeaseDeps,
     readonly name: string,
     readonly ttlMs: number,
     /** The revision of the grant, which distinguishes the lease from others of the same name. */
     readonly revision: number,
     sentMs: number,
   ) {
-    this.count(sentMs);
-    parts.lifetime?.addListener(this.onClose);
+    this.restartTimers(sentMs);
+    deps.lifetime?.addListener(this.onClose);
   }
 
   /** The lease is not revoked, because its holder may need the rest of the TTL to stop its work. */
-  private readonly onClose = (error: RingraftError): void => this.lose(error);
+  private readonly onClose = (error: RingraftError): void => this.markLost(error);
 
   /** @internal */
-  static async grant(parts: LeaseParts, name: string, ttlMs: number): Promise<KeptLease> {
-    if (parts.lifetime?.isClosed === true) throw new RingraftError('CLOSED', 'the client is closed');
-    const sentMs = parts.clock.nowMs();
-    const requestId = randomId(parts.random).toString('hex');
-    const grant = () => parts.keys.grant(parts.bucket, name, ttlMs, { requestId });
-    const granted = grant().then(
+  static async grant(deps: LeaseDeps, name: string, ttlMs: number): Promise<KeptLease> {
+    if (deps.lifetime?.isClosed === true) throw new RingraftError('CLOSED', 'the client is closed');
+    const sentMs = deps.clock.nowMs();
+    const requestId = randomId(deps.random).toString('hex');
+    const grant = () => deps.keyClient.grant(deps.bucket, name, ttlMs, { requestId });
+    const grantPromise = grant().then(
       async ({ revision }) => {
-        const lease = new KeptLease(parts, name, ttlMs, revision, sentMs);
-        if (parts.lifetime?.isClosed !== true) return lease;
+        const lease = new KeptLease(deps, name, ttlMs, revision, sentMs);
+        if (deps.lifetime?.isClosed !== true) return lease;
         await lease.release().catch(() => {});
         throw new RingraftError('CLOSED', 'the client was closed', { happened: 'unknown' });
       },
       (error: unknown) => {
         if (isRingraftError(error) && error.happened === 'unknown') {
           // If this fails, the lease expires.
-          const revoked = revokeIfOwn(parts, name, grant).catch(() => {});
-          parts.lifetime?.keepOpenFor(revoked);
+          const revocation = revokeIfOwn(deps, name, grant).catch(() => {});
+          deps.lifetime?.keepOpenFor(revocation);
         }
         throw error;
       },
     );
-    parts.lifetime?.keepOpenFor(granted);
-    return granted;
+    deps.lifetime?.keepOpenFor(grantPromise);
+    return grantPromise;
   }
 
   /**
@@ -113,61 +113,63 @@ export class KeptLease {
    * @internal
    */
   static async grantOwn(
-    parts: LeaseParts,
+    deps: LeaseDeps,
     name: string,
     ttlMs: number,
     requestId: string,
-    wait: Wait,
+    wait: LockWait,
   ): Promise<KeptLease> {
-    const { clock, keys, bucket } = parts;
+    const { clock, keyClient, bucket } = deps;
     const sentMs = clock.nowMs();
     const options = { requestId, [abortSignal]: wait.signal };
     let mayExist = Promise.resolve(false);
     const grant = () => {
-      const earlier = mayExist;
-      const granted = keys.grant(bucket, name, ttlMs, options);
-      mayExist = granted.then(
+      const mayExistBefore = mayExist;
+      const grantPromise = keyClient.grant(bucket, name, ttlMs, options);
+      mayExist = grantPromise.then(
         () => true,
-        (error: unknown) => (isRingraftError(error) && error.happened === 'unknown') || earlier,
+        (error: unknown) => (isRingraftError(error) && error.happened === 'unknown') || mayExistBefore,
       );
-      return granted;
+      return grantPromise;
     };
     try {
-      return new KeptLease(parts, name, ttlMs, (await wait.retry(grant)).revision, sentMs);
+      return new KeptLease(deps, name, ttlMs, (await wait.retry(grant)).revision, sentMs);
     } catch (error) {
       // No other client uses the name, so the revocation needs no revision. If it fails, the lease expires.
-      const revoked = mayExist.then((may) => (may ? keys.revoke(bucket, name) : undefined)).catch(() => {});
-      parts.lifetime?.keepOpenFor(revoked);
+      const revocation = mayExist
+        .then((mayExist) => (mayExist ? keyClient.revoke(bucket, name) : undefined))
+        .catch(() => {});
+      deps.lifetime?.keepOpenFor(revocation);
       throw error;
     }
   }
 
   /** Aborted when the lease may have expired, but not by `release`. The reason is an error that says why. */
   get signal(): AbortSignal {
-    return this.control.signal;
+    return this.abortController.signal;
   }
 
   /** Whether the lease is live at this moment. Correct even if the process was paused and no timer ran. */
   get isHeld(): boolean {
     if (this.isReleased || this.signal.aborted) return false;
-    if (this.parts.clock.nowMs() < this.untilMs) return true;
-    this.lose();
+    if (this.deps.clock.nowMs() < this.expiresAtMs) return true;
+    this.markLost();
     return false;
   }
 
   /** For locks. From now on the lease counts as lost if one of these keys is gone. */
   require(keys: readonly RequiredKey[]): void {
-    this.required = [...this.required, ...keys];
+    this.requiredKeys = [...this.requiredKeys, ...keys];
   }
 
-  /** For locks. Checks the required keys whenever `untilChanged` resolves, and so notices a removal before the next renewal. */
-  checkOnChange(untilChanged: (signal: AbortSignal) => Promise<void>): void {
-    const { signal } = this.running;
+  /** For locks. Checks the required keys whenever `waitForChange` resolves, and so notices a removal before the next renewal. */
+  checkOnChange(waitForChange: (signal: AbortSignal) => Promise<void>): void {
+    const { signal } = this.backgroundWork;
     const watch = async (): Promise<void> => {
       while (!signal.aborted) {
-        await pauseUnlessAborted(this.parts.clock, watchDelayMs, signal);
-        await untilChanged(signal);
-        await this.confirmKeys({ [abortSignal]: signal }).catch((error: unknown) => this.onFailure(error));
+        await pauseUnlessAborted(this.deps.clock, watchDelayMs, signal);
+        await waitForChange(signal);
+        await this.checkRequiredKeys({ [abortSignal]: signal }).catch((error: unknown) => this.onFailure(error));
       }
     };
     // If the watch fails, the next renewal still detects a removed key.
@@ -175,71 +177,73 @@ export class KeptLease {
   }
 
   private get isRunning(): boolean {
-    return !this.running.signal.aborted && this.isHeld;
+    return !this.backgroundWork.signal.aborted && this.isHeld;
   }
 
-  private count(sentMs: number): void {
-    const { clock } = this.parts;
+  private restartTimers(sentMs: number): void {
+    const { clock } = this.deps;
     const nowMs = clock.nowMs();
-    this.untilMs = sentMs + this.ttlMs;
-    this.end?.cancel();
-    this.end = clock.after(Math.max(0, this.untilMs - nowMs), () => void this.isHeld);
-    this.renewIn(Math.max(0, sentMs + this.ttlMs * renewalFraction - nowMs));
+    this.expiresAtMs = sentMs + this.ttlMs;
+    this.expiryTimer?.cancel();
+    this.expiryTimer = clock.after(Math.max(0, this.expiresAtMs - nowMs), () => void this.isHeld);
+    this.scheduleRenewal(Math.max(0, sentMs + this.ttlMs * renewalFraction - nowMs));
   }
 
-  private renewIn(delayMs: number): void {
-    this.renewal = this.parts.clock.after(delayMs, () => void this.renew());
+  private scheduleRenewal(delayMs: number): void {
+    this.renewalTimer = this.deps.clock.after(delayMs, () => void this.renew());
   }
 
   private async renew(): Promise<void> {
     if (!this.isRunning) return;
-    const { clock, keys, bucket } = this.parts;
+    const { clock, keyClient, bucket } = this.deps;
     const sentMs = clock.nowMs();
-    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalFraction, this.untilMs - sentMs)));
-    const options = { timeoutMs, [unordered]: true, [abortSignal]: this.running.signal };
+    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalFraction, this.expiresAtMs - sentMs)));
+    const options = { timeoutMs, [unorderedOption]: true, [abortSignal]: this.backgroundWork.signal };
     try {
-      const renewed = keys.renew(bucket, this.name, { ifRevision: this.revision, ...options });
-      await Promise.all([renewed, this.confirmKeys(options)]);
-      if (this.isRunning) this.count(sentMs);
+      const renewal = keyClient.renew(bucket, this.name, { ifRevision: this.revision, ...options });
+      await Promise.all([renewal, this.checkRequiredKeys(options)]);
+      if (this.isRunning) this.restartTimers(sentMs);
     } catch (error) {
       this.onFailure(error);
-      if (this.isRunning) this.renewIn(this.ttlMs * retryFraction);
+      if (this.isRunning) this.scheduleRenewal(this.ttlMs * retryFraction);
     }
   }
 
-  private confirmKeys(options: Abortable): Promise<void> {
-    return checkKeys(this.parts, this.required, options);
+  private checkRequiredKeys(options: Abortable): Promise<void> {
+    return checkKeys(this.deps, this.requiredKeys, options);
   }
 
   /** Gives the lease up if the error is final. NOT_FOUND means that the bucket was removed. */
   private onFailure(error: unknown): void {
     if (!this.isRunning || !isRingraftError(error) || !['LEASE_OVER', 'NOT_FOUND', 'CLOSED'].includes(error.code))
       return;
-    this.lose(error);
+    this.markLost(error);
   }
 
-  private lose(cause?: unknown): void {
+  private markLost(cause?: unknown): void {
     this.stop();
-    const why = cause === undefined ? 'it could not be renewed in time' : messageOf(cause);
-    this.control.abort(new RingraftError('LEASE_OVER', `lease ${this.name} may have ended: ${why}`, { cause }));
+    const reason = cause === undefined ? 'it could not be renewed in time' : messageOf(cause);
+    this.abortController.abort(
+      new RingraftError('LEASE_OVER', `lease ${this.name} may have ended: ${reason}`, { cause }),
+    );
   }
 
   /** Stops the background work permanently. A renewal in flight does not restart the timers. */
   private stop(): void {
-    this.parts.lifetime?.removeListener(this.onClose);
-    this.running.abort();
-    this.renewal?.cancel();
-    this.end?.cancel();
+    this.deps.lifetime?.removeListener(this.onClose);
+    this.backgroundWork.abort();
+    this.renewalTimer?.cancel();
+    this.expiryTimer?.cancel();
   }
 
   /** Revokes the lease, and resolves once its keys are gone. If that fails, the lease expires. */
   async release(): Promise<void> {
     this.isReleased = true;
     this.stop();
-    const { keys, bucket } = this.parts;
-    const revoked = keys.revoke(bucket, this.name, { ifRevision: this.revision });
-    this.parts.lifetime?.keepOpenFor(revoked);
-    await revoked;
+    const { keyClient, bucket } = this.deps;
+    const revocation = keyClient.revoke(bucket, this.name, { ifRevision: this.revision });
+    this.deps.lifetime?.keepOpenFor(revocation);
+    await revocation;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

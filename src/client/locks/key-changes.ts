@@ -4,14 +4,14 @@
  */
 import { isRingraftError, pauseUnlessAborted } from '../../base/index.js';
 import type { ChangePage } from '../api/index.js';
-import type { LockParts } from './parts.js';
+import type { LockDeps } from './parts.js';
 import { isTransient } from './wait.js';
 
 /**
  * Keys with the revisions at which they were read. All begin with `prefix`, or with `isExact`, `prefix` is the only
  * key.
  */
-export type KnownKeys = {
+export type WatchedLockKeys = {
   readonly prefix: string;
   readonly isExact: boolean;
   readonly revisions: ReadonlyMap<string, number>;
@@ -20,30 +20,37 @@ export type KnownKeys = {
 /** The pause before the next read after a watch has failed. */
 const failurePauseMs = 250;
 
-export const oneKey = (key: string, revision: number): KnownKeys => ({
+export const singleWatchedKey = (key: string, revision: number): WatchedLockKeys => ({
   prefix: key,
   isExact: true,
   revisions: new Map([[key, revision]]),
 });
 
-/** `present` collects the known keys that the watch has reported so far. */
-function showsChange(page: ChangePage, { revisions }: KnownKeys, present: Set<string>): boolean {
-  if (page.isReset) present.clear();
+/** `reportedKeys` collects the known keys that the watch has reported so far. */
+function pageHasChange(page: ChangePage, { revisions }: WatchedLockKeys, reportedKeys: Set<string>): boolean {
+  if (page.isReset) reportedKeys.clear();
   for (const { key: bytes, op, revision } of page.changes) {
     const key = bytes.toString();
-    const known = revisions.get(key);
-    if (known === undefined) continue;
-    if (op !== 'put' || revision > known) return true;
-    present.add(key);
+    const knownRevision = revisions.get(key);
+    if (knownRevision === undefined) continue;
+    if (op !== 'put' || revision > knownRevision) return true;
+    reportedKeys.add(key);
   }
-  return page.isCaughtUp && present.size < revisions.size;
+  return page.isCaughtUp && reportedKeys.size < revisions.size;
 }
 
-async function watch({ bucket, changes, clock }: LockParts, keys: KnownKeys, signal: AbortSignal): Promise<void> {
-  const present = new Set<string>();
+async function watch(
+  { bucket, watchChanges, clock }: LockDeps,
+  keys: WatchedLockKeys,
+  signal: AbortSignal,
+): Promise<void> {
+  const reportedKeys = new Set<string>();
   try {
-    for await (const page of changes({ bucket, prefix: Buffer.from(keys.prefix), isExact: keys.isExact }, signal)) {
-      if (showsChange(page, keys, present)) return;
+    for await (const page of watchChanges(
+      { bucket, prefix: Buffer.from(keys.prefix), isExact: keys.isExact },
+      signal,
+    )) {
+      if (pageHasChange(page, keys, reportedKeys)) return;
     }
   } catch (error) {
     if (signal.aborted) return;
@@ -54,19 +61,23 @@ async function watch({ bucket, changes, clock }: LockParts, keys: KnownKeys, sig
 }
 
 /** Resolves when one of the keys may have been written or removed. Rejects with the signal's reason. */
-export async function untilChanged(parts: LockParts, all: readonly KnownKeys[], signal: AbortSignal): Promise<void> {
+export async function waitForChange(
+  deps: LockDeps,
+  keySets: readonly WatchedLockKeys[],
+  signal: AbortSignal,
+): Promise<void> {
   signal.throwIfAborted();
   // One controller for each watch: Node warns about a signal with many listeners.
-  const watches = all.map((keys) => ({ keys, control: new AbortController() }));
-  const end = (): void => {
-    for (const { control } of watches) control.abort(signal.reason);
+  const watches = keySets.map((keys) => ({ keys, abortController: new AbortController() }));
+  const abortWatches = (): void => {
+    for (const { abortController } of watches) abortController.abort(signal.reason);
   };
-  signal.addEventListener('abort', end);
+  signal.addEventListener('abort', abortWatches);
   try {
-    await Promise.race(watches.map(({ keys, control }) => watch(parts, keys, control.signal)));
+    await Promise.race(watches.map(({ keys, abortController }) => watch(deps, keys, abortController.signal)));
   } finally {
-    signal.removeEventListener('abort', end);
-    end();
+    signal.removeEventListener('abort', abortWatches);
+    abortWatches();
   }
   signal.throwIfAborted();
 }

@@ -13,43 +13,43 @@
  * 2. While an indexed place exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
  *    itself before it draws a ticket: it writes a provisional entry under the revision of its lease. A waiter then moves the entry to its ticket.
  *    In an ordered bucket, keys have lower revisions than leases. There the entry is first moved to its own revision.
- * 3. The ID of an indexed place begins with `indexedMark`. All other places sort before it, and are read in full.
+ * 3. The ID of an indexed place begins with `indexedIdPrefix`. All other places sort before it, and are read in full.
  * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
-import { type Key, type ScanItem, type ScanOptions, untilAborted } from '../core/index.js';
+import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
 import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
-import { type KnownKeys, oneKey, untilChanged } from './key-changes.js';
-import { type LockParts, linearizable } from './parts.js';
-import type { Wait } from './wait.js';
+import { singleWatchedKey, type WatchedLockKeys, waitForChange } from './key-changes.js';
+import { type LockDeps, linearizable } from './parts.js';
+import type { LockWait } from './wait.js';
 
-export type LineKind = 'lock' | 'semaphore' | 'election';
+export type LockKind = 'lock' | 'semaphore' | 'election';
 
 /** The key prefixes of a line, and how many clients may hold it. */
-export type Line = {
-  readonly places: string;
-  readonly index: string;
-  readonly holders: string;
+export type LockQueue = {
+  readonly ticketPrefix: string;
+  readonly indexPrefix: string;
+  readonly holderPrefix: string;
   readonly limit: number;
 };
 
-export const lineOf = (taggedName: string, kind: LineKind, limit: number): Line => ({
-  places: `${taggedName}/${kind}/`,
-  index: `${taggedName}/tickets/${kind}-order/`,
-  holders: `${taggedName}/tickets/${kind}-holders/`,
+export const lockQueueOf = (taggedName: string, kind: LockKind, limit: number): LockQueue => ({
+  ticketPrefix: `${taggedName}/${kind}/`,
+  indexPrefix: `${taggedName}/tickets/${kind}-order/`,
+  holderPrefix: `${taggedName}/tickets/${kind}-holders/`,
   limit,
 });
 
 /**
  * The first character of the ID of a client that has an index entry. It sorts after the hexadecimal IDs of release 0.2.
  */
-const indexedMark = 'q';
+const indexedIdPrefix = 'q';
 const numberDigits = 16;
 const waitingValue = '{}';
 /** The value that a client writes to its keys once it holds a semaphore. The write wakes the next waiter. */
 const holdingValue = (ticket: number): string => JSON.stringify({ holding: ticket });
 
-export const newPlaceId = ({ random }: LockParts): string => indexedMark + randomId(random).toString('hex');
+export const newWaiterId = ({ random }: LockDeps): string => indexedIdPrefix + randomId(random).toString('hex');
 
 /** A client in the line, as its place or its index entry shows it. */
 type Contender = {
@@ -61,62 +61,64 @@ type Contender = {
   readonly isHolding: boolean;
 };
 
-export function contenderAtPlace({ places }: Line, item: ScanItem): Contender {
+export function contenderFromTicket({ ticketPrefix }: LockQueue, item: ScanItem): Contender {
   const { revision } = item;
   const key = item.key.toString();
   const ticket = /^\{"holding":(\d{1,16})\}$/.exec(item.value.toString('latin1'))?.[1];
   const rank = ticket === undefined ? revision : Number(ticket);
-  const id = item.key.subarray(Buffer.byteLength(places)).toString();
+  const id = item.key.subarray(Buffer.byteLength(ticketPrefix)).toString();
   return { id, key, revision, rank, isHolding: ticket !== undefined };
 }
 
-function contenderInIndex(line: Line, item: ScanItem): Contender {
-  const entry = item.key.subarray(Buffer.byteLength(line.index)).toString();
-  const rank = Number(entry.slice(0, numberDigits));
-  return { ...contenderAtPlace(line, item), id: entry.slice(numberDigits + 1), rank };
+function contenderFromIndex(queue: LockQueue, item: ScanItem): Contender {
+  const indexKey = item.key.subarray(Buffer.byteLength(queue.indexPrefix)).toString();
+  const rank = Number(indexKey.slice(0, numberDigits));
+  return { ...contenderFromTicket(queue, item), id: indexKey.slice(numberDigits + 1), rank };
 }
 
-const placeLost = (): RingraftError =>
+const positionLostError = (): RingraftError =>
   new RingraftError('LEASE_OVER', 'the client lost its position in the queue for the lock; acquire the lock again');
 
-export class Place {
+export class LockWaiter {
   private ticket = 0;
   /** The key of this client's index entry. */
-  private entry: string;
-  private entryRevision = 0;
-  private writes = 0;
+  private indexKey: string;
+  private indexKeyRevision = 0;
+  private writeCount = 0;
   /** The options that withdraw a call when `signal` is aborted. */
-  private readonly abortable: object;
+  private readonly abortOptions: object;
 
   constructor(
-    private readonly parts: LockParts,
-    private readonly line: Line,
+    private readonly deps: LockDeps,
+    private readonly queue: LockQueue,
     private readonly id: string,
     private readonly lease: KeptLease,
-    private readonly wait: Wait,
+    private readonly wait: LockWait,
     /** Aborted when the wait is over or the lease is lost. */
     private readonly signal: AbortSignal,
   ) {
-    this.entry = this.entryAt(lease.revision);
-    this.abortable = untilAborted(signal);
+    this.indexKey = this.indexKeyFor(lease.revision);
+    this.abortOptions = abortableScanOptions(signal);
   }
 
   /**
    * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the line.
    */
   async acquire(): Promise<number> {
-    this.entryRevision = await this.put(this.entry, waitingValue);
-    if (this.entryRevision < this.lease.revision) await this.moveEntry(this.entryRevision);
+    this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
+    if (this.indexKeyRevision < this.lease.revision) await this.moveIndexEntry(this.indexKeyRevision);
     this.ticket = await this.put(this.lease.name, waitingValue);
     if (!(await this.isFree())) {
-      if (this.wait.isPastDeadline) this.wait.noteObstacle();
-      await this.moveEntry(this.ticket);
-      await this.untilFirst();
+      if (this.wait.isPastDeadline) this.wait.onBlocked();
+      await this.moveIndexEntry(this.ticket);
+      await this.waitUntilFirst();
       await this.confirmLease();
     }
-    const revision = this.line.limit > 1 ? await this.announceHolding() : this.ticket;
-    await this.require([{ key: this.lease.name, revision }, { key: this.entry }]);
-    this.lease.checkOnChange((signal) => untilChanged(this.parts, [oneKey(this.lease.name, revision)], signal));
+    const revision = this.queue.limit > 1 ? await this.announceHolding() : this.ticket;
+    await this.requireKeys([{ key: this.lease.name, revision }, { key: this.indexKey }]);
+    this.lease.checkOnChange((signal) =>
+      waitForChange(this.deps, [singleWatchedKey(this.lease.name, revision)], signal),
+    );
     this.lease.signal.addEventListener('abort', () => void this.leaveIfRemoved(revision).catch(() => {}));
     return this.ticket;
   }
@@ -127,12 +129,12 @@ export class Place {
    * holder releases them or the lease expires, which gives the holder time to stop its work.
    */
   private async leaveIfRemoved(revision: number): Promise<void> {
-    const { keys, bucket, lifetime } = this.parts;
+    const { keyClient, bucket, lifetime } = this.deps;
     if (lifetime?.isClosed === true) return;
-    const found = await keys.exists(bucket, this.lease.name, linearizable);
-    if (found?.revision === revision) return;
-    await keys.delete(bucket, this.entry, { purge: true });
-    if (this.line.limit > 1) await keys.delete(bucket, this.line.holders + this.id, { purge: true });
+    const keyInfo = await keyClient.exists(bucket, this.lease.name, linearizable);
+    if (keyInfo?.revision === revision) return;
+    await keyClient.delete(bucket, this.indexKey, { purge: true });
+    if (this.queue.limit > 1) await keyClient.delete(bucket, this.queue.holderPrefix + this.id, { purge: true });
   }
 
   /**
@@ -141,25 +143,31 @@ export class Place {
    */
   async publish(key: string, value: Key): Promise<void> {
     await this.put(key, value);
-    await this.require([{ key }]);
+    await this.requireKeys([{ key }]);
   }
 
   /** Checks that the keys exist, now and with every renewal. */
-  private require(keys: readonly RequiredKey[]): Promise<void> {
+  private requireKeys(keys: readonly RequiredKey[]): Promise<void> {
     this.lease.require(keys);
-    return this.retry(() => checkKeys(this.parts, keys, this.abortable));
+    return this.retry(() => checkKeys(this.deps, keys, this.abortOptions));
   }
 
   /** Writes a key that is attached to the lease, exactly once. Resolves with its revision. */
   private async put(key: string, value: Key, ifRevision?: number): Promise<number> {
-    const { keys, bucket } = this.parts;
+    const { keyClient, bucket } = this.deps;
     const { name: lease, revision: leaseRevision } = this.lease;
     const condition = ifRevision === undefined ? {} : { ifRevision };
-    const options = { lease, leaseRevision, requestId: `${this.id}-${++this.writes}`, ...condition, ...this.abortable };
+    const options = {
+      lease,
+      leaseRevision,
+      requestId: `${this.id}-${++this.writeCount}`,
+      ...condition,
+      ...this.abortOptions,
+    };
     try {
-      return (await this.retry(() => keys.put(bucket, key, value, options))).revision;
+      return (await this.retry(() => keyClient.put(bucket, key, value, options))).revision;
     } catch (error) {
-      throw ifRevision !== undefined && isRingraftError(error, 'CONFLICT') ? placeLost() : error;
+      throw ifRevision !== undefined && isRingraftError(error, 'CONFLICT') ? positionLostError() : error;
     }
   }
 
@@ -167,16 +175,16 @@ export class Place {
     return this.wait.retry(call, this.signal);
   }
 
-  private entryAt(number: number): string {
-    return `${this.line.index}${String(number).padStart(numberDigits, '0')}-${this.id}`;
+  private indexKeyFor(rank: number): string {
+    return `${this.queue.indexPrefix}${String(rank).padStart(numberDigits, '0')}-${this.id}`;
   }
 
   private scan(prefix: string, options: ScanOptions): Promise<readonly ScanItem[]> {
-    const { keys, bucket } = this.parts;
+    const { keyClient, bucket } = this.deps;
     return this.retry(async () => {
       const items: ScanItem[] = [];
-      const asked = { prefix: Buffer.from(prefix), ...linearizable, ...options, ...this.abortable };
-      for await (const item of keys.scan(bucket, asked)) items.push(item);
+      const scanOptions = { prefix: Buffer.from(prefix), ...linearizable, ...options, ...this.abortOptions };
+      for await (const item of keyClient.scan(bucket, scanOptions)) items.push(item);
       return items;
     });
   }
@@ -187,34 +195,39 @@ export class Place {
    * more until it has one.
    */
   private async isFree(): Promise<boolean> {
-    const { line, ticket } = this;
-    for (let limit = line.limit + 1; ; limit *= 4) {
-      const places = await this.scan(line.places, { limit });
-      const ahead = places.filter((item) => contenderAtPlace(line, item).rank < ticket);
-      if (ahead.length >= line.limit) return false;
-      if (places.length < limit) return true;
+    const { queue, ticket } = this;
+    for (let limit = queue.limit + 1; ; limit *= 4) {
+      const ticketItems = await this.scan(queue.ticketPrefix, { limit });
+      const predecessors = ticketItems.filter((item) => contenderFromTicket(queue, item).rank < ticket);
+      if (predecessors.length >= queue.limit) return false;
+      if (ticketItems.length < limit) return true;
       if (!this.wait.isPastDeadline) return false;
     }
   }
 
-  private async moveEntry(number: number): Promise<void> {
-    const { keys, bucket } = this.parts;
-    const provisional = this.entry;
-    this.entry = this.entryAt(number);
-    this.entryRevision = await this.put(this.entry, waitingValue);
+  private async moveIndexEntry(rank: number): Promise<void> {
+    const { keyClient, bucket } = this.deps;
+    const provisionalKey = this.indexKey;
+    this.indexKey = this.indexKeyFor(rank);
+    this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
     // A bucket with history would keep the versions of a key that is only deleted.
-    await this.retry(() => keys.delete(bucket, provisional, { purge: true, ...this.abortable }));
+    await this.retry(() => keyClient.delete(bucket, provisionalKey, { purge: true, ...this.abortOptions }));
   }
 
-  private async untilFirst(): Promise<void> {
-    const { limit } = this.line;
+  private async waitUntilFirst(): Promise<void> {
+    const { limit } = this.queue;
     for (;;) {
-      const [indexed, unindexed] = await Promise.all([this.indexedAhead(), this.unindexedAhead()]);
-      const ahead = [...indexed, ...unindexed].sort((one, other) => one.rank - other.rank);
-      if (ahead.length >= limit) {
-        this.wait.noteObstacle();
-        await untilChanged(this.parts, this.toWatch(ahead.slice(-limit)), this.signal);
-      } else if ((await this.recount(ahead)) < limit) return;
+      const [indexedPredecessors, unindexedPredecessors] = await Promise.all([
+        this.scanIndexedPredecessors(),
+        this.scanUnindexedPredecessors(),
+      ]);
+      const predecessors = [...indexedPredecessors, ...unindexedPredecessors].sort(
+        (left, right) => left.rank - right.rank,
+      );
+      if (predecessors.length >= limit) {
+        this.wait.onBlocked();
+        await waitForChange(this.deps, this.keysToWatch(predecessors.slice(-limit)), this.signal);
+      } else if ((await this.recountPredecessors(predecessors)) < limit) return;
     }
   }
 
@@ -223,55 +236,57 @@ export class Place {
    * brings this client's keys back with their revisions, but on another lease.
    */
   private async confirmLease(): Promise<void> {
-    const { keys, bucket } = this.parts;
+    const { keyClient, bucket } = this.deps;
     const { name, revision: ifRevision } = this.lease;
-    await this.retry(() => keys.renew(bucket, name, { ifRevision, ...this.abortable }));
+    await this.retry(() => keyClient.renew(bucket, name, { ifRevision, ...this.abortOptions }));
   }
 
   /**
-   * Counts the clients ahead of this one, from `ahead` and a second scan. A scan is not a snapshot and can miss an
+   * Counts the clients ahead of this one, from `predecessors` and a second scan. A scan is not a snapshot and can miss an
    * index entry that is being moved. An entry moves only once after its ticket is drawn, so one of two scans finds it.
    */
-  private async recount(ahead: readonly Contender[]): Promise<number> {
-    return new Set([...ahead, ...(await this.indexedAhead())].map(({ id }) => id)).size;
+  private async recountPredecessors(predecessors: readonly Contender[]): Promise<number> {
+    return new Set([...predecessors, ...(await this.scanIndexedPredecessors())].map(({ id }) => id)).size;
   }
 
   /** The nearest `limit` index entries before this client's own. */
-  private async indexedAhead(): Promise<readonly Contender[]> {
-    const { line } = this;
-    const lt = keyAfter(Buffer.from(this.entry));
-    const items = await this.scan(line.index, { lt, reverse: true, limit: line.limit + 1 });
-    const [own, ...ahead] = items.map((item) => contenderInIndex(line, item));
-    if (own?.id !== this.id) throw placeLost();
-    return ahead;
+  private async scanIndexedPredecessors(): Promise<readonly Contender[]> {
+    const { queue } = this;
+    const lt = keyAfter(Buffer.from(this.indexKey));
+    const items = await this.scan(queue.indexPrefix, { lt, reverse: true, limit: queue.limit + 1 });
+    const [self, ...predecessors] = items.map((item) => contenderFromIndex(queue, item));
+    if (self?.id !== this.id) throw positionLostError();
+    return predecessors;
   }
 
-  private async unindexedAhead(): Promise<readonly Contender[]> {
-    const { line, ticket } = this;
-    const items = await this.scan(line.places, { lt: Buffer.from(line.places + indexedMark) });
-    return items.map((item) => contenderAtPlace(line, item)).filter(({ rank }) => rank < ticket);
+  private async scanUnindexedPredecessors(): Promise<readonly Contender[]> {
+    const { queue, ticket } = this;
+    const items = await this.scan(queue.ticketPrefix, { lt: Buffer.from(queue.ticketPrefix + indexedIdPrefix) });
+    return items.map((item) => contenderFromTicket(queue, item)).filter(({ rank }) => rank < ticket);
   }
 
-  private toWatch(ahead: readonly Contender[]): readonly KnownKeys[] {
-    const exactly = ({ key, revision }: Contender): KnownKeys => oneKey(key, revision);
-    if (ahead.at(-1)?.isHolding !== true) return ahead.slice(-1).map(exactly);
-    const isListed = ({ id, isHolding }: Contender): boolean => isHolding && id.startsWith(indexedMark);
-    const { holders: prefix } = this.line;
+  private keysToWatch(predecessors: readonly Contender[]): readonly WatchedLockKeys[] {
+    const watchExactKey = ({ key, revision }: Contender): WatchedLockKeys => singleWatchedKey(key, revision);
+    if (predecessors.at(-1)?.isHolding !== true) return predecessors.slice(-1).map(watchExactKey);
+    const isListedHolder = ({ id, isHolding }: Contender): boolean => isHolding && id.startsWith(indexedIdPrefix);
+    const { holderPrefix: prefix } = this.queue;
     // A holder's key is written once, so only its removal counts.
-    const revisions = new Map(ahead.filter(isListed).map(({ id }) => [prefix + id, Number.POSITIVE_INFINITY]));
-    const others = ahead.filter((one) => !isListed(one)).map(exactly);
-    return revisions.size === 0 ? others : [{ prefix, isExact: false, revisions }, ...others];
+    const revisions = new Map(
+      predecessors.filter(isListedHolder).map(({ id }) => [prefix + id, Number.POSITIVE_INFINITY]),
+    );
+    const exactWatches = predecessors.filter((contender) => !isListedHolder(contender)).map(watchExactKey);
+    return revisions.size === 0 ? exactWatches : [{ prefix, isExact: false, revisions }, ...exactWatches];
   }
 
   /** Marks this client as a holder of the semaphore. Resolves with the new revision of its place key. */
   private async announceHolding(): Promise<number> {
-    const { lease, line, id, entry, ticket } = this;
+    const { lease, queue, id, indexKey, ticket } = this;
     const value = holdingValue(ticket);
-    await this.put(line.holders + id, value);
+    await this.put(queue.holderPrefix + id, value);
     // Without the conditions, these writes would bring back keys that were removed by force.
     const [revision] = await Promise.all([
       this.put(lease.name, value, ticket),
-      this.put(entry, value, this.entryRevision),
+      this.put(indexKey, value, this.indexKeyRevision),
     ]);
     return revision;
   }

@@ -1,20 +1,20 @@
 /** What leases, locks, elections and semaphores need from a client. */
 import type { Clock, Random } from '../../base/index.js';
-import type { ChangePage, Watched } from '../api/index.js';
-import type { KeyClient, Lifetime } from '../core/index.js';
+import type { ChangePage, WatchedKeyRange } from '../api/index.js';
+import type { KeyClient, StoreLifetime } from '../core/index.js';
 
-export type LockParts = {
+export type LockDeps = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly keys: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'lease' | 'put' | 'delete' | 'exists' | 'scan'>;
+  readonly keyClient: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'lease' | 'put' | 'delete' | 'exists' | 'scan'>;
   /** Absent if the caller itself releases everything before it closes its client. */
-  readonly lifetime?: Lifetime | undefined;
+  readonly lifetime?: StoreLifetime | undefined;
   readonly bucket: string;
   /** Yields the current keys, then each change, until the signal is aborted. */
-  readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
+  readonly watchChanges: (watchTarget: WatchedKeyRange, signal: AbortSignal) => AsyncIterable<ChangePage>;
 };
 
-export type LeaseParts = Pick<LockParts, 'clock' | 'random' | 'keys' | 'bucket' | 'lifetime'>;
+export type LeaseDeps = Pick<LockDeps, 'clock' | 'random' | 'keyClient' | 'bucket' | 'lifetime'>;
 
 /** Overrides the bucket's defaults: a stale read could give a lock to two clients. */
 export const linearizable = { consistency: 'linearizable', available: false } as const;

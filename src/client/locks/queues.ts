@@ -1,38 +1,42 @@
 /** Shows who holds a lock, an election or a semaphore and who waits for it, without joining its line. */
-import { contenderAtPlace, type LineKind, lineOf } from './line.js';
-import { type LockParts, linearizable } from './parts.js';
+import { contenderFromTicket, type LockKind, lockQueueOf } from './line.js';
+import { type LockDeps, linearizable } from './parts.js';
 
 /** `name` includes the `{tag}`. */
-export type NamedLock = { readonly name: string; readonly kind: LineKind };
+export type NamedLock = { readonly name: string; readonly kind: LockKind };
 
-export type Queued = {
+export type LockQueueEntry = {
   readonly lease: string;
   /** The client's fencing token once it holds the lock. */
   readonly ticket: number;
   readonly isHolder: boolean;
 };
 
-const placePattern = /^(.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
+const ticketKeyPattern = /^(.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
 
 /** The lock that a client took this lease for, or undefined if it is another kind of lease. */
 export function lockOfLease(lease: string): NamedLock | undefined {
-  const [, name = '', kind] = placePattern.exec(lease) ?? [];
-  return /\{[^}]+\}/.test(name) ? { name, kind: kind as LineKind } : undefined;
+  const [, name = '', kind] = ticketKeyPattern.exec(lease) ?? [];
+  return /\{[^}]+\}/.test(name) ? { name, kind: kind as LockKind } : undefined;
 }
 
 /** The clients in the line, first one first. */
 export async function readQueue(
-  { keys, bucket }: Pick<LockParts, 'keys' | 'bucket'>,
+  { keyClient, bucket }: Pick<LockDeps, 'keyClient' | 'bucket'>,
   { name, kind }: NamedLock,
   timeoutMs: number,
-): Promise<readonly Queued[]> {
+): Promise<readonly LockQueueEntry[]> {
   // The store does not know the limit of a semaphore. If it is above 1, the holders mark their places.
-  const line = lineOf(name, kind, 1);
+  const queue = lockQueueOf(name, kind, 1);
   const contenders = [];
-  for await (const item of keys.scan(bucket, { prefix: Buffer.from(line.places), timeoutMs, ...linearizable })) {
-    contenders.push(contenderAtPlace(line, item));
+  for await (const item of keyClient.scan(bucket, {
+    prefix: Buffer.from(queue.ticketPrefix),
+    timeoutMs,
+    ...linearizable,
+  })) {
+    contenders.push(contenderFromTicket(queue, item));
   }
   return contenders
-    .sort((one, other) => one.rank - other.rank)
-    .map(({ key, rank, isHolding }, at) => ({ lease: key, ticket: rank, isHolder: at === 0 || isHolding }));
+    .sort((left, right) => left.rank - right.rank)
+    .map(({ key, rank, isHolding }, index) => ({ lease: key, ticket: rank, isHolder: index === 0 || isHolding }));
 }

@@ -21,23 +21,23 @@ export const isTransient = (error: unknown): boolean =>
   isRingraftError(error) && error.code !== 'CLOSED' && (error.mayRetry || error.happened === 'unknown');
 
 /** Rejects with the signal's reason as soon as it is aborted. */
-function unlessAborted<T>(signal: AbortSignal, begin: () => Promise<T>): Promise<T> {
+function unlessAborted<T>(signal: AbortSignal, start: () => Promise<T>): Promise<T> {
   signal.throwIfAborted();
   return new Promise((resolve, reject) => {
-    const end = (): void => reject(signal.reason);
-    signal.addEventListener('abort', end, { once: true });
-    begin()
+    const onAbort = (): void => reject(signal.reason);
+    signal.addEventListener('abort', onAbort, { once: true });
+    start()
       .then(resolve, reject)
-      .finally(() => signal.removeEventListener('abort', end));
+      .finally(() => signal.removeEventListener('abort', onAbort));
   });
 }
 
-export class Wait {
-  private readonly control = new AbortController();
+export class LockWait {
+  private readonly abortController = new AbortController();
   private readonly deadlineMs: number;
   private timer: Timer | undefined;
   /** The error of the failed request that last delayed the caller; undefined if another client last delayed it. */
-  private failure: unknown;
+  private lastFailure: unknown;
 
   constructor(
     private readonly clock: Clock,
@@ -46,21 +46,21 @@ export class Wait {
     private readonly callerSignal: AbortSignal | undefined,
   ) {
     this.deadlineMs = clock.nowMs() + (waitMs ?? Number.POSITIVE_INFINITY);
-    if (callerSignal?.aborted === true) this.giveUp();
-    addAbortListener(callerSignal, this.giveUp);
+    if (callerSignal?.aborted === true) this.onCallerAbort();
+    addAbortListener(callerSignal, this.onCallerAbort);
   }
 
-  private readonly giveUp = (): void => {
+  private readonly onCallerAbort = (): void => {
     const cause = this.callerSignal?.reason;
-    this.control.abort(new RingraftError('CLOSED', 'the call was cancelled by its abort signal', { cause }));
+    this.abortController.abort(new RingraftError('CLOSED', 'the call was cancelled by its abort signal', { cause }));
   };
 
   /** Ends the wait with this error. */
-  readonly abort = (error: RingraftError): void => this.control.abort(error);
+  readonly abort = (error: RingraftError): void => this.abortController.abort(error);
 
   /** Aborted with TIMEOUT at the deadline, and with CLOSED when the caller gives up. */
   get signal(): AbortSignal {
-    return this.control.signal;
+    return this.abortController.signal;
   }
 
   get isPastDeadline(): boolean {
@@ -68,11 +68,11 @@ export class Wait {
   }
 
   /**
-   * Records that the caller has to wait, because a request failed with `failure` or else because of another client.
+   * Records that the caller has to wait, because a request failed with `lastFailure` or else because of another client.
    * Throws if the wait is over.
    */
-  noteObstacle(failure?: unknown): void {
-    this.failure = failure;
+  onBlocked(lastFailure?: unknown): void {
+    this.lastFailure = lastFailure;
     if (this.isPastDeadline) this.timeOut();
     this.signal.throwIfAborted();
     if (this.waitMs === undefined) return;
@@ -80,7 +80,7 @@ export class Wait {
   }
 
   private timeOut(): void {
-    const cause = this.failure;
+    const cause = this.lastFailure;
     const error =
       cause === undefined
         ? new RingraftError(
@@ -90,7 +90,7 @@ export class Wait {
         : new RingraftError('TIMEOUT', `${this.name} was not acquired within ${this.waitMs} ms: ${messageOf(cause)}`, {
             cause,
           });
-    this.control.abort(error);
+    this.abortController.abort(error);
   }
 
   /** Retries an idempotent call until it succeeds or fails permanently. `signal` must include this wait's own. */
@@ -101,7 +101,7 @@ export class Wait {
       } catch (error) {
         signal.throwIfAborted();
         if (!isTransient(error)) throw error;
-        this.noteObstacle(error);
+        this.onBlocked(error);
         await pauseUnlessAborted(this.clock, backoff.delayMs(retries), signal);
       }
     }
@@ -109,6 +109,6 @@ export class Wait {
 
   end(): void {
     this.timer?.cancel();
-    removeAbortListener(this.callerSignal, this.giveUp);
+    removeAbortListener(this.callerSignal, this.onCallerAbort);
   }
 }

@@ -1,21 +1,21 @@
 /**
- * Creates a mirror. It first refuses a source that cannot be followed, if a node can reach that source. `MirrorKeeper`
+ * Creates a mirror. It first refuses a source that cannot be followed, if a node can reach that source. `MirrorSupervisor`
  * checks again later.
  */
 import {
-  afterEffect,
   isRingraftError,
   levelFor,
   parseNatsAddress,
   RingraftError,
   supports,
+  validateNatsAddress,
   warnOnce,
-  whyNotNatsAddress,
+  withUnknownOutcome,
 } from '../../base/index.js';
 import {
   type BucketAddress,
   type ClusterMap,
-  levelOf,
+  featureLevelOf,
   linkKeyOf,
   type MapBucket,
   type MergeKind,
@@ -23,11 +23,11 @@ import {
   mirrorsBucket,
   type SourceDescription,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, fetchMap, runBucketCommand, type Waiter, waitUntil } from '../admin/index.js';
+import { fetchBuckets, fetchMap, type PollContext, runBucketCommand, waitUntil } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { checkJoin, noteJoined } from './joined-before.js';
-import { confirmEveryMs } from './remote-bucket.js';
-import { cycleOf, isLeaderlessSource, linkTo, otherKindWords, thirdSiteOf } from './topology.js';
+import { checkJoin, recordJoin } from './joined-before.js';
+import { confirmIntervalMs } from './remote-bucket.js';
+import { describeCycle, describeThirdSite, isLeaderlessSource, kindMismatchMessage, linkTo } from './topology.js';
 
 export type MirrorRequest = {
   readonly name: string;
@@ -39,12 +39,12 @@ export type MirrorRequest = {
 };
 
 /** The dependencies of creation, promotion and resync. `timeoutMs` is the timeout of one request. */
-export type MirrorCommandParts = Waiter & { readonly client: RingraftClient; readonly timeoutMs: number };
+export type MirrorCommandDeps = PollContext & { readonly client: RingraftClient; readonly timeoutMs: number };
 
 /** A source that takes longer to respond is treated as unreachable. */
 const inspectTimeoutMs = 5000;
 
-const refusal = (message: string): RingraftError => new RingraftError('CONFLICT', message, { happened: 'no' });
+const conflictError = (message: string): RingraftError => new RingraftError('CONFLICT', message, { happened: 'no' });
 
 /** Refuses credentials in `from`, because the cluster map stores it and every client can read the map. */
 function checkNoSecret(from: string): void {
@@ -53,20 +53,20 @@ function checkNoSecret(from: string): void {
     return password !== undefined || token !== undefined || user !== undefined;
   });
   if (!hasSecret) return;
-  const instead = 'Add the cluster to "remotes" in the configuration of the nodes, and pass its name instead.';
+  const remedy = 'Add the cluster to "remotes" in the configuration of the nodes, and pass its name instead.';
   throw new RingraftError(
     'BAD_REQUEST',
-    `--from must not contain credentials, because other clients could read them. ${instead}`,
+    `--from must not contain credentials, because other clients could read them. ${remedy}`,
   );
 }
 
 /** The nodes try such an address over TCP, for ever if its port is one for WebSockets. */
-function warnOfWebSocket(from: string): void {
-  const reason = from.split(',').map(whyNotNatsAddress).find(Boolean);
+function warnIfWebSocket(from: string): void {
+  const reason = from.split(',').map(validateNatsAddress).find(Boolean);
   if (reason !== undefined) warnOnce(`--from ${reason}`);
 }
 
-async function createNotesBucket({ client, timeoutMs }: MirrorCommandParts): Promise<void> {
+async function ensureMetadataBucket({ client, timeoutMs }: MirrorCommandDeps): Promise<void> {
   const { buckets } = await fetchBuckets(client, timeoutMs);
   if (buckets.some(({ name }) => name === mirrorsBucket)) return;
   try {
@@ -77,7 +77,7 @@ async function createNotesBucket({ client, timeoutMs }: MirrorCommandParts): Pro
 }
 
 /** Returns undefined if the source is unreachable, or one of the two clusters runs release 0.2. */
-async function inspect(
+async function inspectSource(
   client: RingraftClient,
   { nodes }: ClusterMap,
   mirror: Mirroring,
@@ -99,28 +99,33 @@ async function inspect(
  * and found the bucket there.
  */
 async function checkNoThirdSite(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   map: ClusterMap,
-  own: BucketAddress,
+  localBucket: BucketAddress,
   mirror: Mirroring,
-  first: SourceDescription,
+  initialSource: SourceDescription,
 ): Promise<void> {
-  const hasLookedAgain = async (): Promise<boolean> => {
-    const source = await inspect(parts.client, map, mirror);
+  const hasSourceRechecked = async (): Promise<boolean> => {
+    const source = await inspectSource(deps.client, map, mirror);
     if (source?.follows === undefined) return true;
     const { link } = source.follows;
-    const conflict = thirdSiteOf(own, mirror, source);
+    const conflict = describeThirdSite(localBucket, mirror, source);
     if (link === undefined) return false;
     if (conflict === undefined) return true;
-    if (link.seenMs <= first.nowMs) return false;
-    if (link.exists) throw refusal(conflict);
+    if (link.seenMs <= initialSource.nowMs) return false;
+    if (link.exists) throw conflictError(conflict);
     return true;
   };
-  const waiting = { unmet: () => '', timeoutMs: 2 * confirmEveryMs, happened: 'no', onSilence: () => {} } as const;
-  await waitUntil(parts, { ...waiting, look: hasLookedAgain }).catch((error: unknown) => {
+  const waitOptions = {
+    describeUnmet: () => '',
+    timeoutMs: 2 * confirmIntervalMs,
+    happened: 'no',
+    onTransientError: () => {},
+  } as const;
+  await waitUntil(deps, { ...waitOptions, poll: hasSourceRechecked }).catch((error: unknown) => {
     if (!isRingraftError(error, 'TIMEOUT')) throw error;
   });
-  if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted: no mirror was created', { happened: 'no' });
+  if (deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted: no mirror was created', { happened: 'no' });
 }
 
 /**
@@ -128,58 +133,61 @@ async function checkNoThirdSite(
  * address of that partner, or a site that replaces a lost one. Anything else is refused.
  */
 async function checkOtherSiteIsGone(
-  { client }: MirrorCommandParts,
+  { client }: MirrorCommandDeps,
   map: ClusterMap,
-  own: BucketAddress,
-  { name, mirror: former }: MapBucket,
+  localBucket: BucketAddress,
+  { name, mirror: formerMirror }: MapBucket,
   mirror: Mirroring,
   source: SourceDescription,
 ): Promise<void> {
-  if (former === undefined || (former.from === mirror.from && former.bucket === mirror.bucket)) return;
-  const partner = await inspect(client, map, former);
+  if (formerMirror === undefined || (formerMirror.from === mirror.from && formerMirror.bucket === mirror.bucket))
+    return;
+  const partner = await inspectSource(client, map, formerMirror);
   if (partner?.cluster === undefined || partner.follows === undefined || source.cluster === undefined) return;
-  if (partner.cluster === source.cluster && former.bucket === mirror.bucket) return;
+  if (partner.cluster === source.cluster && formerMirror.bucket === mirror.bucket) return;
   // The former partner has since joined another site.
-  if (thirdSiteOf(own, former, partner) !== undefined) return;
-  const joined = `bucket ${name} already replicates with ${former.bucket} of ${former.from}`;
-  throw refusal(
-    `${joined}, and a leaderless bucket can have only two sites; end that replication first: kvctl mirror promote ${name}`,
+  if (describeThirdSite(localBucket, formerMirror, partner) !== undefined) return;
+  const conflictMessage = `bucket ${name} already replicates with ${formerMirror.bucket} of ${formerMirror.from}`;
+  throw conflictError(
+    `${conflictMessage}, and a leaderless bucket can have only two sites; end that replication first: kvctl mirror promote ${name}`,
   );
 }
 
 async function checkSource(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   { name, mirror }: MirrorRequest,
-  known: MapBucket | undefined,
+  existingBucket: MapBucket | undefined,
 ): Promise<SourceDescription | undefined> {
-  const map = await fetchMap(parts.client, parts.timeoutMs);
-  const source = await inspect(parts.client, map, mirror);
+  const map = await fetchMap(deps.client, deps.timeoutMs);
+  const source = await inspectSource(deps.client, map, mirror);
   const cluster = map.lineage?.cluster;
   if (source === undefined || cluster === undefined) return source;
-  const own = { cluster, bucket: name };
-  const cycle = cycleOf(own, mirror, source);
-  if (cycle !== undefined) throw refusal(cycle);
-  if (known?.merging !== undefined) await checkOtherSiteIsGone(parts, map, own, known, mirror, source);
-  if (isLeaderlessSource(source) && source.follows) await checkNoThirdSite(parts, map, own, mirror, source);
+  const localBucket = { cluster, bucket: name };
+  const cycle = describeCycle(localBucket, mirror, source);
+  if (cycle !== undefined) throw conflictError(cycle);
+  if (existingBucket?.merging !== undefined)
+    await checkOtherSiteIsGone(deps, map, localBucket, existingBucket, mirror, source);
+  if (isLeaderlessSource(source) && source.follows) await checkNoThirdSite(deps, map, localBucket, mirror, source);
   return source;
 }
 
 /** Whether the new mirror is ordered. Throws BAD_REQUEST if it cannot be of the same kind as its source. */
-function isToBeOrdered(
+function resolveOrdered(
   { mirror, merge, ordered }: MirrorRequest,
   source: SourceDescription | undefined,
-  known: MapBucket | undefined,
+  existingBucket: MapBucket | undefined,
   level: number,
 ): boolean {
   const isOrdered = source?.rules === undefined ? ordered === true : source.rules.ordered === true;
-  const bad = (message: string) => new RingraftError('BAD_REQUEST', message, { happened: 'no' });
-  if (isOrdered !== (ordered ?? isOrdered)) throw bad(otherKindWords(mirror, isOrdered));
+  const badRequest = (message: string) => new RingraftError('BAD_REQUEST', message, { happened: 'no' });
+  if (isOrdered !== (ordered ?? isOrdered)) throw badRequest(kindMismatchMessage(mirror, isOrdered));
   if (!isOrdered) return false;
-  const what = `the mirror of the ordered bucket ${mirror.bucket} of ${mirror.from}`;
-  if (merge !== undefined || known?.merging !== undefined) throw bad(`${what} cannot be leaderless`);
+  const mirrorLabel = `the mirror of the ordered bucket ${mirror.bucket} of ${mirror.from}`;
+  if (merge !== undefined || existingBucket?.merging !== undefined)
+    throw badRequest(`${mirrorLabel} cannot be leaderless`);
   if (supports(level, 'orderedBuckets')) return true;
-  throw bad(
-    `${what} requires feature level ${levelFor('orderedBuckets')}, but this cluster has level ${level}; upgrade all its nodes`,
+  throw badRequest(
+    `${mirrorLabel} requires feature level ${levelFor('orderedBuckets')}, but this cluster has level ${level}; upgrade all its nodes`,
   );
 }
 
@@ -188,39 +196,39 @@ function isToBeOrdered(
  * leaderless bucket keeps its data.
  */
 export async function createMirror(
-  parts: MirrorCommandParts,
-  wish: MirrorRequest,
+  deps: MirrorCommandDeps,
+  request: MirrorRequest,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
-  const { client, timeoutMs } = parts;
-  const { name, mirror, merge } = wish;
+  const { client, timeoutMs } = deps;
+  const { name, mirror, merge } = request;
   checkNoSecret(mirror.from);
-  warnOfWebSocket(mirror.from);
+  warnIfWebSocket(mirror.from);
   const { buckets } = await fetchBuckets(client, timeoutMs);
-  const known = buckets.find((bucket) => bucket.name === name);
-  const source = await checkSource(parts, wish, known);
-  if (source && isLeaderlessSource(source) && known === undefined && merge === undefined) {
-    const why = 'its mirror must be leaderless too; pass its merge type with --merge';
-    throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${why}`);
+  const existingBucket = buckets.find((bucket) => bucket.name === name);
+  const source = await checkSource(deps, request, existingBucket);
+  if (source && isLeaderlessSource(source) && existingBucket === undefined && merge === undefined) {
+    const reason = 'its mirror must be leaderless too; pass its merge type with --merge';
+    throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${reason}`);
   }
-  const ordered = isToBeOrdered(wish, source, known, levelOf(await fetchMap(client, timeoutMs)));
-  await createNotesBucket(parts);
-  const isJoin = known?.merging !== undefined;
-  if (isJoin) await checkJoin(client, known, mirror, buckets);
+  const ordered = resolveOrdered(request, source, existingBucket, featureLevelOf(await fetchMap(client, timeoutMs)));
+  await ensureMetadataBucket(deps);
+  const isJoin = existingBucket?.merging !== undefined;
+  if (isJoin) await checkJoin(client, existingBucket, mirror, buckets);
   // Both sites write a leaderless bucket from the start, so its TTL cannot wait for a promotion.
   const ttlMs = source && isLeaderlessSource(source) ? source.rules?.ttlMs : undefined;
-  const merging = merge && ({ mode: 'leaderless', merge, ...(ttlMs && { ttlMs }) } as const);
-  const order = isJoin
+  const leaderlessSettings = merge && ({ mode: 'leaderless', merge, ...(ttlMs && { ttlMs }) } as const);
+  const command = isJoin
     ? ({ op: 'configureBucket', name, mirror, ...(merge && { merge }) } as const)
-    : ({ op: 'createBucket', name, mirror, ...merging, ...(ordered && { ordered }) } as const);
-  const made = await runBucketCommand(client, order, timeoutMs);
+    : ({ op: 'createBucket', name, mirror, ...leaderlessSettings, ...(ordered && { ordered }) } as const);
+  const created = await runBucketCommand(client, command, timeoutMs);
   try {
     // Record which source the mirror follows now: a `mirror create` that would form a cycle or add a third site may run
-    // before `MirrorKeeper` has recorded it.
+    // before `MirrorSupervisor` has recorded it.
     const link = source && linkTo(mirror, source, 0);
-    if (link) await client.put(mirrorsBucket, linkKeyOf(made.bucket), JSON.stringify(link));
-    if (made.bucket.merging !== undefined) await noteJoined(client, made.bucket, mirror);
+    if (link) await client.put(mirrorsBucket, linkKeyOf(created.bucket), JSON.stringify(link));
+    if (created.bucket.merging !== undefined) await recordJoin(client, created.bucket, mirror);
   } catch (error) {
-    throw afterEffect(error, `bucket ${name} now mirrors ${mirror.from}`);
+    throw withUnknownOutcome(error, `bucket ${name} now mirrors ${mirror.from}`);
   }
-  return made;
+  return created;
 }

@@ -1,12 +1,12 @@
 /** Runs the steps of an operator's command on a mirror whose shards may be split meanwhile. */
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { fetchMap } from '../admin/index.js';
-import { ClusterTarget, Outgrown } from './cluster-target.js';
-import type { MirrorCommandParts } from './creation.js';
+import { ClusterTarget, ShardLayoutChangedError } from './cluster-target.js';
+import type { MirrorCommandDeps } from './creation.js';
 
 /** Runs `step` with the manager's current shards, and again whenever a split has outgrown them. It must be safe to repeat. */
 export async function withCurrentTarget<T>(
-  { client, clock, timeoutMs }: MirrorCommandParts,
+  { client, clock, timeoutMs }: MirrorCommandDeps,
   bucket: MapBucket,
   step: (target: ClusterTarget) => Promise<T>,
 ): Promise<T> {
@@ -15,7 +15,7 @@ export async function withCurrentTarget<T>(
     try {
       return await step(target);
     } catch (error) {
-      if (!(error instanceof Outgrown)) throw error;
+      if (!(error instanceof ShardLayoutChangedError)) throw error;
     }
   }
 }

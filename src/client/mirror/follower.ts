@@ -15,7 +15,7 @@
  */
 import { highest, isRingraftError, mapKey, type Random, randomId } from '../../base/index.js';
 import type { BucketRules, ResetReason } from '../../protocol/wire/index.js';
-import type { Progress } from './progress.js';
+import type { MirrorProgress } from './progress.js';
 
 export type MirroredChange = {
   readonly key: Buffer;
@@ -36,7 +36,7 @@ export type MirroredPage = {
   /** The reason for `isReset`. A source of release 0.2 gives none. */
   readonly resetReason?: ResetReason | undefined;
   /** Whether every node of the source sets `isLeased`. */
-  readonly flagsLeases?: boolean;
+  readonly reportsLeases?: boolean;
   /** The source's settings and indexes, as it reported them before this page was requested. */
   readonly rules?: BucketRules | undefined;
   /**
@@ -52,15 +52,15 @@ export type MirrorSource = {
   close(): void;
 };
 
-export type HeldProgress = { readonly progress: Progress | undefined; readonly revision: number };
+export type StoredProgress = { readonly progress: MirrorProgress | undefined; readonly revision: number };
 
-export type OldKey = { readonly key: Buffer; readonly revision: number };
+export type KeyWithRevision = { readonly key: Buffer; readonly revision: number };
 
 export type MirrorTarget = {
   readonly shards: number;
   /** The index of the key's shard, below `shards`. */
   shardOf(key: Buffer): number;
-  progressOf(shard: number): Promise<HeldProgress>;
+  progressOf(shard: number): Promise<StoredProgress>;
   /**
    * Atomically writes the progress and the changes if the shard's progress still has `revision`. Returns the new
    * revision, or undefined if the revision differed. If it rejects, the write may have happened.
@@ -68,14 +68,14 @@ export type MirrorTarget = {
   write(
     shard: number,
     revision: number,
-    progress: Progress,
+    progress: MirrorProgress,
     changes: readonly MirroredChange[],
   ): Promise<number | undefined>;
   /** All keys with their revisions, in pages. */
-  keys(): AsyncIterable<readonly OldKey[]>;
+  keys(): AsyncIterable<readonly KeyWithRevision[]>;
 };
 
-export type FollowerParts = {
+export type MirrorFollowerDeps = {
   readonly random: Random;
   readonly target: MirrorTarget;
   /** Starts to read the changes after `since`. Without a token, it starts with all existing keys. */
@@ -83,26 +83,26 @@ export type FollowerParts = {
   /**
    * Combines two tokens into one that yields every change after `since`, but no version older than those up to `told`.
    */
-  readonly joined: (since: string, told: string) => string;
+  readonly combineTokens: (since: string, partialToken: string) => string;
   /**
    * The source's highest revision according to a token. The changes do not show it, because the keys with the highest
    * revisions, such as lock keys, may have been deleted.
    */
-  readonly greatestRevision?: (token: string) => number;
+  readonly highestRevision?: (token: string) => number;
   /** Converts a token into a form that every node of this cluster can resume from. */
-  readonly readable?: (token: string) => string;
+  readonly toCompatibleToken?: (token: string) => string;
   /** Pauses before a failed write is retried. */
-  readonly rest: () => Promise<void>;
+  readonly backOff: () => Promise<void>;
   /**
    * Called with the source's settings and indexes, once a page has shown that the source has not diverged from the
    * mirror.
    */
   readonly onRules?: (rules: BucketRules) => Promise<void>;
   /** Called after each page is written. */
-  readonly onPage: (state: FollowerState) => void;
+  readonly onPage: (state: MirrorFollowerState) => void;
 };
 
-export type FollowerState = {
+export type MirrorFollowerState = {
   /** The wall-clock time up to which the mirror has all the source's changes; 0 if none is known. */
   readonly wholeMs: number;
   readonly isCopying: boolean;
@@ -113,17 +113,17 @@ export type FollowerState = {
 };
 
 /** This follower must stop, because another one has taken over or the mirror has ended. */
-export class Superseded extends Error {}
+export class MirrorSupersededError extends Error {}
 
 /** A promotion has stopped the mirror. */
-export class Ended extends Superseded {
+export class MirrorEndedError extends MirrorSupersededError {
   constructor() {
     super('a promotion has stopped the mirror; if it was interrupted, run kvctl mirror promote again');
   }
 }
 
 /** The source has another history than the mirror, which has stopped and keeps its data. */
-export class Diverged extends Error {}
+export class MirrorDivergedError extends Error {}
 
 /** Whether the mirror has stopped at a divergence that no operator has resolved. */
 export async function hasDiverged(target: Pick<MirrorTarget, 'progressOf'>): Promise<boolean> {
@@ -140,24 +140,24 @@ export const maxBytesPerWrite = 256 * 1024;
  */
 export const idleCheckpointMs = 60_000;
 
-const noPlace: Partial<Progress> = {};
+const emptyProgress: Partial<MirrorProgress> = {};
 
 /**
  * Reads until the leader of every shard has accepted the token, or one has rejected it. Changes alone prove nothing,
  * since they may come from a node that lags in other shards.
  */
-async function verdictPage(source: MirrorSource): Promise<MirroredPage> {
+async function readUntilValidated(source: MirrorSource): Promise<MirroredPage> {
   for (;;) {
     const page = await source.next();
     if (page.isReset || page.isCaughtUp) return page;
   }
 }
 
-export class Follower {
+export class MirrorFollower {
   private readonly writer: string;
   /** The signal of `run`. It also ends the retries of a write, which a node without a majority would repeat for ever. */
   private signal: AbortSignal | undefined;
-  private writes = 0;
+  private writeCount = 0;
   private revisions: number[] = [];
   private floors: (number | undefined)[] = [];
   private isCopying = false;
@@ -167,33 +167,33 @@ export class Follower {
   private omitsLeased = false;
   private sourceRevision = 0;
   private isDiverged = false;
-  private notedMs = 0;
-  private wholeMs = 0;
+  private lastCheckpointMs = 0;
+  private caughtUpMs = 0;
   private changes = 0;
 
-  constructor(private readonly parts: FollowerParts) {
-    this.writer = randomId(parts.random).toString('hex');
+  constructor(private readonly deps: MirrorFollowerDeps) {
+    this.writer = randomId(deps.random).toString('hex');
   }
 
   /**
-   * Runs until the signal is aborted. Rejects with `Superseded`, `Diverged`, or a permanent error of the source or the
+   * Runs until the signal is aborted. Rejects with `MirrorSupersededError`, `MirrorDivergedError`, or a permanent error of the source or the
    * target.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.signal = signal;
     for (let token = await this.takeOver(); !signal.aborted; token = undefined) {
       const since = token;
-      await this.reading(since, signal, (source) => this.follow(source, since === undefined, signal));
+      await this.withSource(since, signal, (source) => this.follow(source, since === undefined, signal));
     }
   }
 
-  private async reading<T>(
+  private async withSource<T>(
     since: string | undefined,
     signal: AbortSignal,
     read: (source: MirrorSource) => Promise<T>,
   ): Promise<T> {
     signal.throwIfAborted();
-    const source = this.parts.open(since);
+    const source = this.deps.open(since);
     const close = (): void => source.close();
     signal.addEventListener('abort', close);
     try {
@@ -206,17 +206,18 @@ export class Follower {
 
   /** Resolves when the signal is aborted, or when a new full copy is needed to remove leased keys. */
   private async follow(source: MirrorSource, isFromScratch: boolean, signal: AbortSignal): Promise<void> {
-    for (let isFirst = isFromScratch; !signal.aborted; isFirst = false) {
+    for (let isFirstPage = isFromScratch; !signal.aborted; isFirstPage = false) {
       const page = await source.next();
       // A request without a token cannot detect that the source has diverged, so also send `anchor`, a token for the
       // data that the mirror holds. It is sent after the first page, so that the source cannot be replaced between the
       // check and the copy.
       const anchor = this.anchor;
-      if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, verdictPage));
+      if (isFirstPage && anchor !== undefined)
+        await this.checkHistory(await this.withSource(anchor, signal, readUntilValidated));
       await this.checkHistory(page);
-      if (isFirst || page.isReset) await this.beginCopy(page);
-      await this.take(page);
-      if (page.flagsLeases !== true || this.omitsLeased) continue;
+      if (isFirstPage || page.isReset) await this.beginCopy(page);
+      await this.applyPage(page);
+      if (page.reportsLeases !== true || this.omitsLeased) continue;
       this.anchor = page.since;
       return;
     }
@@ -231,7 +232,7 @@ export class Follower {
    * What a change writes into the mirror. A leased key is deleted, because its lease stays at the source and the key
    * would never expire.
    */
-  mirrored(change: MirroredChange): MirroredChange {
+  toMirroredChange(change: MirroredChange): MirroredChange {
     return change.isLeased === true ? { ...change, value: undefined } : change;
   }
 
@@ -239,113 +240,115 @@ export class Follower {
     if (!this.mustStop(page)) return;
     this.isDiverged = true;
     await this.write(0, [], undefined);
-    throw new Diverged();
+    throw new MirrorDivergedError();
   }
 
   /** Fences off any other follower. Returns the token to resume from, or undefined if a full copy must start. */
   private async takeOver(): Promise<string | undefined> {
-    const { target, joined } = this.parts;
-    const places = Array.from({ length: target.shards }, (_, shard) => shard);
-    const held = await Promise.all(places.map((shard) => target.progressOf(shard)));
-    this.revisions = held.map(({ revision }) => revision);
-    this.floors = held.map(({ progress }) => progress?.floor);
-    const known = held.flatMap(({ progress }) => progress ?? []);
-    if (known.some(({ isEnded }) => isEnded)) throw new Ended();
-    if (known.some(({ isDiverged }) => isDiverged)) throw new Diverged();
-    const newest = known.reduce<Progress | undefined>(
-      (one, other) => (one && one.page >= other.page ? one : other),
+    const { target, combineTokens } = this.deps;
+    const shardIndexes = Array.from({ length: target.shards }, (_, shard) => shard);
+    const storedProgress = await Promise.all(shardIndexes.map((shard) => target.progressOf(shard)));
+    this.revisions = storedProgress.map(({ revision }) => revision);
+    this.floors = storedProgress.map(({ progress }) => progress?.floor);
+    const progressRecords = storedProgress.flatMap(({ progress }) => progress ?? []);
+    if (progressRecords.some(({ isEnded }) => isEnded)) throw new MirrorEndedError();
+    if (progressRecords.some(({ isDiverged }) => isDiverged)) throw new MirrorDivergedError();
+    const newestProgress = progressRecords.reduce<MirrorProgress | undefined>(
+      (newestSoFar, record) => (newestSoFar && newestSoFar.page >= record.page ? newestSoFar : record),
       undefined,
     );
-    const isResync = known.some(({ isResyncAsked }) => isResyncAsked);
-    const place = isResync ? noPlace : (newest ?? noPlace);
-    const { since, told } = place.withLineage ?? place;
-    this.page = (newest?.page ?? 0) + (isResync ? 1 : 0);
+    const isResync = progressRecords.some(({ isResyncAsked }) => isResyncAsked);
+    const resumePoint = isResync ? emptyProgress : (newestProgress ?? emptyProgress);
+    const { since, told: partialToken } = resumePoint.withLineage ?? resumePoint;
+    this.page = (newestProgress?.page ?? 0) + (isResync ? 1 : 0);
     this.since = since;
-    this.anchor = since === undefined ? (place.anchor ?? told) : undefined;
-    this.omitsLeased = newest?.omitsLeased === true;
-    this.isCopying = since === undefined || known.some(({ isCopying }) => isCopying);
+    this.anchor = since === undefined ? (resumePoint.anchor ?? partialToken) : undefined;
+    this.omitsLeased = newestProgress?.omitsLeased === true;
+    this.isCopying = since === undefined || progressRecords.some(({ isCopying }) => isCopying);
     this.sourceRevision = highest(
-      known.map(({ sourceRevision = 0 }) => sourceRevision),
+      progressRecords.map(({ sourceRevision = 0 }) => sourceRevision),
       0,
     );
-    if (since !== undefined) this.noteRevision(since);
-    await Promise.all(places.map((shard) => this.write(shard, [], told)));
+    if (since !== undefined) this.trackSourceRevision(since);
+    await Promise.all(shardIndexes.map((shard) => this.write(shard, [], partialToken)));
     // A shard that was split off has the floor of the other half, which may have been taken after the split. Nothing was
     // copied into this half since then, and all that will be gets a revision above the current one.
     this.floors = this.floors.map((floor, shard) => floor && Math.min(floor, this.revisions[shard] as number));
-    return since === undefined || told === undefined ? since : joined(since, told);
+    return since === undefined || partialToken === undefined ? since : combineTokens(since, partialToken);
   }
 
   /**
    * Starts a full copy. Unless its first page is completely written, the next follower starts the copy again, because
    * any key that a copy misses is deleted at its end.
    */
-  private async beginCopy(first: MirroredPage): Promise<void> {
+  private async beginCopy(firstPage: MirroredPage): Promise<void> {
     this.isCopying = true;
     this.since = undefined;
-    this.anchor = first.since;
-    this.omitsLeased = first.flagsLeases === true;
+    this.anchor = firstPage.since;
+    this.omitsLeased = firstPage.reportsLeases === true;
     this.page++;
-    const begin = async (_: unknown, shard: number): Promise<void> => {
+    const beginShardCopy = async (_: unknown, shard: number): Promise<void> => {
       await this.write(shard, [], undefined);
       this.floors[shard] = this.revisions[shard];
       await this.write(shard, [], undefined);
     };
-    await Promise.all(this.floors.map(begin));
+    await Promise.all(this.floors.map(beginShardCopy));
   }
 
-  private async take(page: MirroredPage): Promise<void> {
-    const { onPage, onRules } = this.parts;
+  private async applyPage(page: MirroredPage): Promise<void> {
+    const { onPage, onRules } = this.deps;
     if (page.rules !== undefined) await onRules?.(page.rules);
-    this.noteRevision(page.since);
+    this.trackSourceRevision(page.since);
     // A transaction can write a key only once, so keep only its newest change.
-    const newest = new Map(page.changes.map((change) => [mapKey(change.key), this.mirrored(change)]));
-    const byShard = this.byShard(newest.values());
-    if (byShard.size > 0) this.page++;
-    await Promise.all([...byShard].map(([shard, changes]) => this.writeAll(shard, changes, page.since)));
+    const newestByKey = new Map(page.changes.map((change) => [mapKey(change.key), this.toMirroredChange(change)]));
+    const changesByShard = this.groupByShard(newestByKey.values());
+    if (changesByShard.size > 0) this.page++;
+    await Promise.all([...changesByShard].map(([shard, changes]) => this.writeAll(shard, changes, page.since)));
     this.since = page.since;
     this.anchor = undefined;
-    this.changes += newest.size;
+    this.changes += newestByKey.size;
     if (page.isCaughtUp && this.isCopying) await this.endCopy();
-    if (page.isCaughtUp && page.asOfMs !== undefined) await this.noteCaughtUp(page.asOfMs, byShard.size > 0);
-    onPage({ wholeMs: this.wholeMs, isCopying: this.isCopying, changes: this.changes });
+    if (page.isCaughtUp && page.asOfMs !== undefined) await this.onCaughtUp(page.asOfMs, changesByShard.size > 0);
+    onPage({ wholeMs: this.caughtUpMs, isCopying: this.isCopying, changes: this.changes });
   }
 
-  private noteRevision(token: string): void {
-    this.sourceRevision = Math.max(this.sourceRevision, this.parts.greatestRevision?.(token) ?? 0);
+  private trackSourceRevision(token: string): void {
+    this.sourceRevision = Math.max(this.sourceRevision, this.deps.highestRevision?.(token) ?? 0);
   }
 
-  private byShard(changes: Iterable<MirroredChange>): ReadonlyMap<number, readonly MirroredChange[]> {
-    const found = new Map<number, MirroredChange[]>();
+  private groupByShard(changes: Iterable<MirroredChange>): ReadonlyMap<number, readonly MirroredChange[]> {
+    const changesByShard = new Map<number, MirroredChange[]>();
     for (const change of changes) {
-      const shard = this.parts.target.shardOf(change.key);
-      const others = found.get(shard);
-      if (others === undefined) found.set(shard, [change]);
-      else others.push(change);
+      const shard = this.deps.target.shardOf(change.key);
+      const shardChanges = changesByShard.get(shard);
+      if (shardChanges === undefined) changesByShard.set(shard, [change]);
+      else shardChanges.push(change);
     }
-    return found;
+    return changesByShard;
   }
 
-  private async noteCaughtUp(asOfMs: number, isNoted: boolean): Promise<void> {
+  private async onCaughtUp(asOfMs: number, isCheckpointed: boolean): Promise<void> {
     // Read the progress, because an idle follower seldom writes and would not notice a request to resync.
-    const { revision } = await this.parts.target.progressOf(0);
+    const { revision } = await this.deps.target.progressOf(0);
     if (revision !== this.revisions[0])
-      throw new Superseded("another process has changed the mirror's progress record");
-    this.wholeMs = asOfMs;
-    if (!isNoted && asOfMs - this.notedMs < idleCheckpointMs) return;
-    this.notedMs = asOfMs;
-    if (isNoted) return;
+      throw new MirrorSupersededError("another process has changed the mirror's progress record");
+    this.caughtUpMs = asOfMs;
+    if (!isCheckpointed && asOfMs - this.lastCheckpointMs < idleCheckpointMs) return;
+    this.lastCheckpointMs = asOfMs;
+    if (isCheckpointed) return;
     this.page++;
     await this.write(0, [], undefined);
   }
 
   /** Deletes the keys from before the copy that the source did not send again. */
   private async endCopy(): Promise<void> {
-    const { target } = this.parts;
+    const { target } = this.deps;
     for await (const keys of target.keys()) {
-      const old = keys.filter(({ key, revision }) => revision <= (this.floors[target.shardOf(key)] as number));
-      const gone = this.byShard(old.map(({ key }) => ({ key, value: undefined, expiresAtMs: 0 })));
-      await Promise.all([...gone].map(([shard, changes]) => this.writeAll(shard, changes, undefined)));
+      const staleKeys = keys.filter(({ key, revision }) => revision <= (this.floors[target.shardOf(key)] as number));
+      const deletionsByShard = this.groupByShard(
+        staleKeys.map(({ key }) => ({ key, value: undefined, expiresAtMs: 0 })),
+      );
+      await Promise.all([...deletionsByShard].map(([shard, changes]) => this.writeAll(shard, changes, undefined)));
     }
     this.isCopying = false;
     this.page++;
@@ -353,28 +356,32 @@ export class Follower {
   }
 
   /** Writes the changes in their order, in as many transactions as needed. */
-  private async writeAll(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
-    let together: MirroredChange[] = [];
-    let bytes = 0;
+  private async writeAll(
+    shard: number,
+    changes: readonly MirroredChange[],
+    partialToken: string | undefined,
+  ): Promise<void> {
+    let batch: MirroredChange[] = [];
+    let batchBytes = 0;
     for (const change of changes) {
-      const more = change.key.length + (change.value?.length ?? 0);
-      if (together.length === maxChangesPerWrite || (together.length > 0 && bytes + more > maxBytesPerWrite)) {
-        await this.write(shard, together, told);
-        together = [];
-        bytes = 0;
+      const changeBytes = change.key.length + (change.value?.length ?? 0);
+      if (batch.length === maxChangesPerWrite || (batch.length > 0 && batchBytes + changeBytes > maxBytesPerWrite)) {
+        await this.write(shard, batch, partialToken);
+        batch = [];
+        batchBytes = 0;
       }
-      together.push(change);
-      bytes += more;
+      batch.push(change);
+      batchBytes += changeBytes;
     }
-    await this.write(shard, together, told);
+    await this.write(shard, batch, partialToken);
   }
 
   private async write(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
-    const { target, rest, readable = (token) => token } = this.parts;
+    const { target, backOff, toCompatibleToken = (token) => token } = this.deps;
     const { page, since, anchor, isCopying, omitsLeased, sourceRevision } = this;
-    const writer = `${this.writer}.${++this.writes}`;
-    const tokens = { since: since && readable(since), told: told && readable(told) };
-    const progress: Progress = {
+    const writer = `${this.writer}.${++this.writeCount}`;
+    const tokens = { since: since && toCompatibleToken(since), told: told && toCompatibleToken(told) };
+    const progress: MirrorProgress = {
       writer,
       page,
       ...tokens,
@@ -386,16 +393,16 @@ export class Follower {
       ...((tokens.since !== since || tokens.told !== told) && { withLineage: { since, told } }),
       ...(this.isDiverged && { isDiverged: true }),
     };
-    const known = this.revisions[shard] as number;
+    const expectedRevision = this.revisions[shard] as number;
     for (;;) {
       try {
-        const revision = await target.write(shard, known, progress, changes);
-        if (revision === undefined) await this.findOwn(shard, writer);
+        const revision = await target.write(shard, expectedRevision, progress, changes);
+        if (revision === undefined) await this.checkOwnWrite(shard, writer);
         else this.revisions[shard] = revision;
         return;
       } catch (error) {
         if (!isRingraftError(error) || (error.happened === 'no' && !error.mayRetry)) throw error;
-        await rest();
+        await backOff();
         this.signal?.throwIfAborted();
       }
     }
@@ -404,9 +411,10 @@ export class Follower {
   /**
    * The progress has another revision than expected. Checks whether an earlier attempt of the same write caused that.
    */
-  private async findOwn(shard: number, writer: string): Promise<void> {
-    const { progress, revision } = await this.parts.target.progressOf(shard);
-    if (progress?.writer !== writer) throw new Superseded(`another node has taken over shard ${shard} of the mirror`);
+  private async checkOwnWrite(shard: number, writer: string): Promise<void> {
+    const { progress, revision } = await this.deps.target.progressOf(shard);
+    if (progress?.writer !== writer)
+      throw new MirrorSupersededError(`another node has taken over shard ${shard} of the mirror`);
     this.revisions[shard] = revision;
   }
 }

@@ -10,31 +10,31 @@ import { RingraftError } from '../../base/index.js';
 import { type MapBucket, type Mirroring, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 
-const prefixOf = ({ bucket }: Mirroring): string => `joined/${bucket}/`;
+const joinKeyPrefixOf = ({ bucket }: Mirroring): string => `joined/${bucket}/`;
 
-export async function noteJoined(client: RingraftClient, { id }: MapBucket, mirror: Mirroring): Promise<void> {
-  await client.put(mirrorsBucket, `${prefixOf(mirror)}${id}`, mirror.from);
+export async function recordJoin(client: RingraftClient, { id }: MapBucket, mirror: Mirroring): Promise<void> {
+  await client.put(mirrorsBucket, `${joinKeyPrefixOf(mirror)}${id}`, mirror.from);
 }
 
 /**
  * Throws CONFLICT if this bucket has writes of its own and another local bucket was joined with the same remote bucket
- * before. `live` is all local buckets. A site can have several addresses, so the record of a removed bucket counts
+ * before. `liveBuckets` is all local buckets. A site can have several addresses, so the record of a removed bucket counts
  * whichever address it names.
  */
 export async function checkJoin(
   client: RingraftClient,
   { id, name, merging }: MapBucket,
   mirror: Mirroring,
-  live: readonly MapBucket[],
+  liveBuckets: readonly MapBucket[],
 ): Promise<void> {
   if (merging === undefined || merging.sharedSince === merging.since) return;
-  const prefix = prefixOf(mirror);
+  const prefix = joinKeyPrefixOf(mirror);
   for await (const { key, value } of client.scan(mirrorsBucket, { prefix: Buffer.from(prefix), available: false })) {
     const otherId = Number(key.toString().slice(prefix.length));
-    const isElsewhere = value.toString() !== mirror.from && live.some((bucket) => bucket.id === otherId);
-    if (otherId === id || isElsewhere) continue;
-    const why = `another bucket of this cluster has replicated with ${mirror.bucket} before, so mirroring it into ${name} would delete that bucket's writes on both sites`;
-    const instead = `export the keys that only ${name} has, remove ${name}, and run: kvctl mirror create ${name} --from ${mirror.from} --merge ${merging.kind}`;
-    throw new RingraftError('CONFLICT', `${why}. Instead, ${instead}`, { happened: 'no' });
+    const isOtherRemote = value.toString() !== mirror.from && liveBuckets.some((bucket) => bucket.id === otherId);
+    if (otherId === id || isOtherRemote) continue;
+    const reason = `another bucket of this cluster has replicated with ${mirror.bucket} before, so mirroring it into ${name} would delete that bucket's writes on both sites`;
+    const remedy = `export the keys that only ${name} has, remove ${name}, and run: kvctl mirror create ${name} --from ${mirror.from} --merge ${merging.kind}`;
+    throw new RingraftError('CONFLICT', `${reason}. Instead, ${remedy}`, { happened: 'no' });
   }
 }

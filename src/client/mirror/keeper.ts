@@ -18,8 +18,8 @@ import { ringHash } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type FollowedMirror,
+  featureLevelOf,
   type InspectedSource,
-  levelOf,
   type MapBucket,
   type Merging,
   type Mirroring,
@@ -27,30 +27,37 @@ import {
   type TakenKey,
   type VersionPage,
 } from '../../protocol/wire/index.js';
-import type { Watched } from '../api/index.js';
+import type { WatchedKeyRange } from '../api/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { ClusterTarget } from './cluster-target.js';
-import { Diverged, Ended, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
 import {
-  divergedWords,
+  hasDiverged,
+  MirrorDivergedError,
+  MirrorEndedError,
+  MirrorFollower,
+  type MirrorFollowerDeps,
+  MirrorSupersededError,
+} from './follower.js';
+import {
+  divergedMessage,
   fetchMirrorStatus,
   isMirror,
   type MirroredBucket,
-  otherKeyOf,
-  placeKeyOf,
+  otherSiteKeyOf,
+  resumeTokenKeyOf,
   statusKeyOf,
 } from './metadata-keys.js';
-import { OrderedFollower, Renewing } from './ordered-follower.js';
-import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
-import { type Remote, RemoteBucket } from './remote-bucket.js';
+import { MirrorRenewingError, OrderedFollower } from './ordered-follower.js';
+import { decodeOtherSite, encodeSettledToken, type OtherSiteProgress } from './other-sites.js';
+import { RemoteBucket, type RemoteCluster } from './remote-bucket.js';
 import { inheritRules, renewMirror } from './renewal.js';
-import { RuleKeeper } from './rules.js';
-import { SiteFollower, type SitePage } from './site-follower.js';
+import { RuleAdopter } from './rules.js';
+import { type MergeablePage, SiteFollower } from './site-follower.js';
 import { SiteTombstoneCollector } from './site-tombstone-collector.js';
 import { SourceMonitor } from './source-monitor.js';
 import { StatusReporter } from './status-reporter.js';
 
-export type MirrorKeeperParts = {
+export type MirrorSupervisorDeps = {
   readonly clock: Clock;
   /**
    * The cluster's clock, for expiry times and for times that other nodes read. A wrong local clock would delete keys
@@ -65,37 +72,37 @@ export type MirrorKeeperParts = {
   /** Whether this node leads the shard at this ring position. */
   readonly leadsAt: (ringPosition: number) => boolean;
   /** Connects to a source cluster. `onFailing` is called when it has not responded several times in a row. */
-  readonly connect: (from: string, onFailing: (error: Error) => void) => Promise<Remote>;
+  readonly connect: (from: string, onFailing: (error: Error) => void) => Promise<RemoteCluster>;
   /** The operations on watch tokens that a follower needs. */
-  readonly tokens: Pick<Required<FollowerParts>, 'joined' | 'greatestRevision'> & {
+  readonly tokens: Pick<Required<MirrorFollowerDeps>, 'combineTokens' | 'highestRevision'> & {
     readonly withoutLineage: (token: string) => string;
-    readonly rewound: (token: string, revision: number) => string;
+    readonly rewindToken: (token: string, revision: number) => string;
   };
   /** Reads the ordered buckets of this cluster. */
   readonly ordered: { outline(bucket: MapBucket & { readonly ringTag: number }, after: number): Promise<VersionPage> };
-  /** Tombstone collection for leaderless buckets that two sites write. See `SiteTombstoneCollectorParts`. */
+  /** Tombstone collection for leaderless buckets that two sites write. See `SiteTombstoneCollectorDeps`. */
   readonly sites: {
-    settled(signal: AbortSignal): Promise<DotsOfSite | undefined>;
-    hasSeen(token: string, bucket: MapBucket, events: DotsOfSite): boolean;
-    forget(bucketId: BucketId, beforeMs: number): void;
+    collectDots(signal: AbortSignal): Promise<OpaqueSiteDots | undefined>;
+    hasSeen(token: string, bucket: MapBucket, dots: OpaqueSiteDots): boolean;
+    dropTombstones(bucketId: BucketId, beforeMs: number): void;
   };
 };
 
 const reconcileIntervalMs = 500;
 /** The timeout for merging one group of keys from another site. */
-const takeOverTimeoutMs = 10_000;
+const mergeTimeoutMs = 10_000;
 /** The pause after an error. */
 const retryPauseMs = 1000;
 
 /** The dots that the replicas of leaderless buckets have, by shard. They are opaque to this module. */
-type DotsOfSite = ReadonlyMap<ShardId, object>;
+type OpaqueSiteDots = ReadonlyMap<ShardId, object>;
 
 /** Returns the token up to which every local node has received the other site's changes. */
-type Settled = () => string | undefined;
+type SettledTokenGetter = () => string | undefined;
 
 /** One connection to a source. The signal is aborted when it ends. */
-type Connection = {
-  readonly remote: Remote;
+type SourceConnection = {
+  readonly remote: RemoteCluster;
   readonly monitor: SourceMonitor;
   readonly reporter: StatusReporter;
   readonly signal: AbortSignal;
@@ -104,27 +111,32 @@ type Connection = {
 /** Whether two sites write the bucket, or once did. Its tombstones then need `SiteTombstoneCollector`. */
 const isShared = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
 
-const allOf = ({ bucket }: Mirroring): Watched => ({ bucket, prefix: emptyBytes, isExact: false, isStrict: true });
+const allKeysOf = ({ bucket }: Mirroring): WatchedKeyRange => ({
+  bucket,
+  prefix: emptyBytes,
+  isExact: false,
+  isStrict: true,
+});
 
 /** Identifies the work for a bucket. When it changes, the work is restarted. */
-const taskOf = ({ name, mirror }: MapBucket): string => JSON.stringify([name, mirror?.from, mirror?.bucket]);
+const taskIdOf = ({ name, mirror }: MapBucket): string => JSON.stringify([name, mirror?.from, mirror?.bucket]);
 
-export class MirrorKeeper {
-  private readonly followed = new Map<
+export class MirrorSupervisor {
+  private readonly runningTasks = new Map<
     BucketId,
-    { readonly control: AbortController; readonly end: Promise<void>; readonly task: string }
+    { readonly abortController: AbortController; readonly done: Promise<void>; readonly taskId: string }
   >();
-  private readonly statuses = new Set<StatusReporter>();
-  private readonly stopping = new AbortController();
+  private readonly reporters = new Set<StatusReporter>();
+  private readonly stopController = new AbortController();
   private timer: { cancel(): void } | undefined;
 
-  constructor(private readonly parts: MirrorKeeperParts) {
+  constructor(private readonly deps: MirrorSupervisorDeps) {
     this.reconcile();
   }
 
   /** The mirrors whose sources this node follows. */
   get status(): readonly FollowedMirror[] {
-    return Array.from(this.statuses, ({ summary }) => summary);
+    return Array.from(this.reporters, ({ summary }) => summary);
   }
 
   /**
@@ -133,8 +145,8 @@ export class MirrorKeeper {
    */
   async inspect({ from, bucket }: Mirroring): Promise<InspectedSource> {
     try {
-      const remote = await this.parts.connect(from, () => {});
-      const source = await remote.describe(bucket, this.stopping.signal).finally(() => remote.close());
+      const remote = await this.deps.connect(from, () => {});
+      const source = await remote.describe(bucket, this.stopController.signal).finally(() => remote.close());
       return { source: source ?? null };
     } catch (error) {
       return { source: null, problem: messageOf(error) };
@@ -142,112 +154,114 @@ export class MirrorKeeper {
   }
 
   private readonly reconcile = (): void => {
-    const { clock, map, leadsAt } = this.parts;
-    const mine = new Map(
+    const { clock, map, leadsAt } = this.deps;
+    const ledBuckets = new Map(
       map()
         .buckets.filter((bucket) => !bucket.isRemoved && (isMirror(bucket) || isShared(bucket)))
         .map((bucket) => [bucket.id, bucket]),
     );
-    for (const [id, bucket] of mine) if (!leadsAt(ringHash(Buffer.from(statusKeyOf(bucket))))) mine.delete(id);
-    for (const [id, { control, task }] of this.followed) {
-      const bucket = mine.get(id);
-      if (bucket === undefined || taskOf(bucket) !== task) control.abort();
+    for (const [id, bucket] of ledBuckets)
+      if (!leadsAt(ringHash(Buffer.from(statusKeyOf(bucket))))) ledBuckets.delete(id);
+    for (const [id, { abortController, taskId }] of this.runningTasks) {
+      const bucket = ledBuckets.get(id);
+      if (bucket === undefined || taskIdOf(bucket) !== taskId) abortController.abort();
     }
-    for (const [id, bucket] of mine) {
-      if (this.followed.has(id)) continue;
-      const control = new AbortController();
-      const end = this.keep(bucket, control.signal).finally(() => this.followed.delete(id));
-      this.followed.set(id, { control, end, task: taskOf(bucket) });
+    for (const [id, bucket] of ledBuckets) {
+      if (this.runningTasks.has(id)) continue;
+      const abortController = new AbortController();
+      const done = this.runBucketTasks(bucket, abortController.signal).finally(() => this.runningTasks.delete(id));
+      this.runningTasks.set(id, { abortController, done, taskId: taskIdOf(bucket) });
     }
     this.timer = clock.after(reconcileIntervalMs, this.reconcile);
   };
 
-  private async keep(bucket: MapBucket, signal: AbortSignal): Promise<void> {
+  private async runBucketTasks(bucket: MapBucket, signal: AbortSignal): Promise<void> {
     const collector = isShared(bucket) ? this.tombstoneCollectorOf(bucket) : undefined;
     const isMirrored = isMirror(bucket);
     await Promise.all([
       collector?.run(signal),
-      isMirrored ? this.follow(bucket, () => collector?.settled, signal) : undefined,
+      isMirrored ? this.follow(bucket, () => collector?.settledToken, signal) : undefined,
     ]);
   }
 
-  private tombstoneCollectorOf(bucket: MapBucket): SiteTombstoneCollector<DotsOfSite> {
-    const { clock, client, sites } = this.parts;
-    const other = async (): Promise<OtherSite | undefined> => {
-      const found = await client.get(mirrorsBucket, otherKeyOf(bucket));
-      return found && decodeOtherSite(found.value);
+  private tombstoneCollectorOf(bucket: MapBucket): SiteTombstoneCollector<OpaqueSiteDots> {
+    const { clock, client, sites } = this.deps;
+    const fetchOtherSite = async (): Promise<OtherSiteProgress | undefined> => {
+      const record = await client.get(mirrorsBucket, otherSiteKeyOf(bucket));
+      return record && decodeOtherSite(record.value);
     };
     return new SiteTombstoneCollector({
       clock,
-      place: () => this.placeOf(bucket),
-      other: isMirror(bucket) ? other : undefined,
-      settled: (signal) => sites.settled(signal),
-      hasSeen: (token, events) => sites.hasSeen(token, bucket, events),
-      forget: (beforeMs) => sites.forget(bucket.id, beforeMs),
+      loadToken: () => this.fetchMergedToken(bucket),
+      fetchOtherSite: isMirror(bucket) ? fetchOtherSite : undefined,
+      collectDots: (signal) => sites.collectDots(signal),
+      hasSeen: (token, dots) => sites.hasSeen(token, bucket, dots),
+      dropTombstones: (beforeMs) => sites.dropTombstones(bucket.id, beforeMs),
     });
   }
 
   /** The token up to which all the other site's changes have been merged. */
-  private async placeOf(bucket: MapBucket): Promise<string | undefined> {
+  private async fetchMergedToken(bucket: MapBucket): Promise<string | undefined> {
     const options = { consistency: 'linearizable', available: false } as const;
-    return (await this.parts.client.get(mirrorsBucket, placeKeyOf(bucket), options))?.value.toString();
+    return (await this.deps.client.get(mirrorsBucket, resumeTokenKeyOf(bucket), options))?.value.toString();
   }
 
-  private async follow(bucket: MirroredBucket, settled: Settled, signal: AbortSignal): Promise<void> {
-    const { clock, logger } = this.parts;
+  private async follow(bucket: MirroredBucket, settledToken: SettledTokenGetter, signal: AbortSignal): Promise<void> {
+    const { clock, logger } = this.deps;
     logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'mirroring a bucket of another cluster');
-    const reporter = new StatusReporter({ ...this.parts, clock: this.parts.clusterClock }, bucket);
-    this.statuses.add(reporter);
+    const reporter = new StatusReporter({ ...this.deps, clock: this.deps.clusterClock }, bucket);
+    this.reporters.add(reporter);
     while (!signal.aborted) {
       try {
-        await this.followOnce(bucket, reporter, settled, signal);
+        await this.followOnce(bucket, reporter, settledToken, signal);
       } catch (error) {
         if (signal.aborted) break;
-        if (!(error instanceof Superseded) || error instanceof Ended) await this.report(bucket, reporter, error);
+        if (!(error instanceof MirrorSupersededError) || error instanceof MirrorEndedError)
+          await this.reportError(bucket, reporter, error);
         await pauseUnlessAborted(clock, retryPauseMs, signal);
       }
     }
     reporter.stop();
-    this.statuses.delete(reporter);
+    this.reporters.delete(reporter);
   }
 
-  private report(bucket: MirroredBucket, reporter: StatusReporter, error: unknown): Promise<void> {
-    const isDiverged = error instanceof Diverged;
-    const problem = isDiverged ? divergedWords(bucket) : messageOf(error);
+  private reportError(bucket: MirroredBucket, reporter: StatusReporter, error: unknown): Promise<void> {
+    const isDiverged = error instanceof MirrorDivergedError;
+    const problem = isDiverged ? divergedMessage(bucket) : messageOf(error);
     if (problem !== reporter.summary.problem) {
       const fields = { bucket: bucket.name, from: bucket.mirror.from, error: problem };
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         fields,
         'a mirror cannot replicate from its source, and falls behind until the error is resolved',
       );
     }
-    return isDiverged ? reporter.fail(problem, true) : reporter.fail(problem);
+    return isDiverged ? reporter.reportProblem(problem, true) : reporter.reportProblem(problem);
   }
 
   private targetOf(bucket: MapBucket): ClusterTarget {
-    const { clusterClock, client, map } = this.parts;
+    const { clusterClock, client, map } = this.deps;
     return new ClusterTarget({ clock: clusterClock, client, bucket, map: map() });
   }
 
   private async followOnce(
     bucket: MirroredBucket,
     reporter: StatusReporter,
-    settled: Settled,
-    ended: AbortSignal,
+    settledToken: SettledTokenGetter,
+    stopSignal: AbortSignal,
   ): Promise<void> {
-    const { clusterClock: clock, client, map } = this.parts;
+    const { clusterClock: clock, client, map } = this.deps;
     reporter.resume((await fetchMirrorStatus(client, bucket))?.wholeMs ?? 0);
     // Check this before connecting, so that the operator sees a divergence even while the source is unreachable.
-    if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new Diverged();
+    if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new MirrorDivergedError();
     reporter.endDivergence();
     if (bucket.ordered === true) await this.continueRenewal(bucket);
-    const remote = await this.parts.connect(bucket.mirror.from, (error) => void reporter.fail(error.message));
-    const control = new AbortController();
-    const { signal } = control;
-    const end = (): void => control.abort();
-    ended.addEventListener('abort', end);
+    const remote = await this.deps.connect(bucket.mirror.from, (error) => void reporter.reportProblem(error.message));
+    const abortController = new AbortController();
+    const { signal } = abortController;
+    const abort = (): void => abortController.abort();
+    stopSignal.addEventListener('abort', abort);
     try {
-      ended.throwIfAborted();
+      stopSignal.throwIfAborted();
       const monitor = new SourceMonitor({
         clock,
         client,
@@ -261,11 +275,11 @@ export class MirrorKeeper {
       const { merging } = bucket;
       const { ringTag } = bucket;
       if (ringTag !== undefined) await this.followOrdered({ ...bucket, ringTag }, connection);
-      else if (merging === undefined) await this.followLeaders(bucket, connection);
-      else await Promise.race([this.followSite({ ...bucket, merging }, connection, settled), monitor.run()]);
+      else if (merging === undefined) await this.followSharded(bucket, connection);
+      else await Promise.race([this.followSite({ ...bucket, merging }, connection, settledToken), monitor.run()]);
     } finally {
-      ended.removeEventListener('abort', end);
-      end();
+      stopSignal.removeEventListener('abort', abort);
+      abort();
       await remote.close();
     }
   }
@@ -276,34 +290,37 @@ export class MirrorKeeper {
    */
   private async followSite(
     bucket: MirroredBucket & { readonly merging: Merging },
-    { remote, reporter, signal }: Connection,
-    settled: Settled,
+    { remote, reporter, signal }: SourceConnection,
+    settledToken: SettledTokenGetter,
   ): Promise<void> {
-    const { clock, clusterClock, client, logger } = this.parts;
+    const { clock, clusterClock, client, logger } = this.deps;
     const { name, mirror, merging } = bucket;
-    const place = placeKeyOf(bucket);
+    const tokenKey = resumeTokenKeyOf(bucket);
     const follower = new SiteFollower({
       clock,
       merge: merging.kind,
-      place: () => this.placeOf(bucket),
-      notePlace: async (since) => void (await client.put(mirrorsBucket, place, since)),
-      takeOver: async (keys) => {
-        const outcomes = await client.takeOverMany(name, keys, takeOverTimeoutMs);
-        return outcomes.flatMap((outcome, at) =>
-          outcome.ok ? [] : [{ key: keys[at] as TakenKey, error: outcome.error }],
+      loadToken: () => this.fetchMergedToken(bucket),
+      storeToken: async (since) => void (await client.put(mirrorsBucket, tokenKey, since)),
+      mergeKeys: async (keys) => {
+        const outcomes = await client.takeOverMany(name, keys, mergeTimeoutMs);
+        return outcomes.flatMap((outcome, index) =>
+          outcome.ok ? [] : [{ key: keys[index] as TakenKey, error: outcome.error }],
         );
       },
       open: (since) => {
-        const reader = remote.readForSite(mirror.bucket, since, () => {
-          const token = settled();
-          return token && settledWord(token, clusterClock.wallMs());
+        const reader = remote.openSiteReader(mirror.bucket, since, () => {
+          const token = settledToken();
+          return token && encodeSettledToken(token, clusterClock.wallMs());
         });
         // The reader timestamps pages by the local clock. Convert to the cluster clock.
-        const dated = (page: SitePage) => ({ ...page, askedMs: page.askedMs + clusterClock.wallMs() - clock.wallMs() });
-        return { next: () => reader.next().then(dated), close: () => reader.close() };
+        const toClusterTime = (page: MergeablePage) => ({
+          ...page,
+          requestedAtMs: page.requestedAtMs + clusterClock.wallMs() - clock.wallMs(),
+        });
+        return { next: () => reader.next().then(toClusterTime), close: () => reader.close() };
       },
-      rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
-      onPage: ({ wholeMs, isCopying, changes }) => reporter.note({ wholeMs, isCopying, changes }),
+      backOff: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
+      onPage: ({ wholeMs, isCopying, changes }) => reporter.update({ wholeMs, isCopying, changes }),
       onTooLarge: (key) =>
         logger.warn(
           { bucket: name, key: key.toString() },
@@ -314,16 +331,16 @@ export class MirrorKeeper {
   }
 
   private open(
-    watched: Watched,
+    watchedKeys: WatchedKeyRange,
     since: string | undefined,
     from: string,
-    { remote, monitor, reporter }: Connection,
+    { remote, monitor, reporter }: SourceConnection,
   ): RemoteBucket {
     const onSilence = (silentMs: number): void =>
-      void reporter.fail(`${from} has not responded for ${formatDuration(silentMs)}`);
+      void reporter.reportProblem(`${from} has not responded for ${formatDuration(silentMs)}`);
     return new RemoteBucket({
-      clock: this.parts.clusterClock,
-      changes: remote.read(watched, since),
+      clock: this.deps.clusterClock,
+      reader: remote.openReader(watchedKeys, since),
       monitor,
       onSilence,
     });
@@ -333,28 +350,28 @@ export class MirrorKeeper {
   private async continueRenewal(bucket: MirroredBucket): Promise<void> {
     const { progress } = await this.targetOf(bucket).progressOf(0);
     if (progress?.isEnded) return;
-    if (progress?.ordered === undefined) await inheritRules(this.parts.client, bucket);
+    if (progress?.ordered === undefined) await inheritRules(this.deps.client, bucket);
     if (progress?.ordered?.isRenewing !== true) return;
-    await renewMirror(this.parts.client, bucket);
-    throw new Renewing();
+    await renewMirror(this.deps.client, bucket);
+    throw new MirrorRenewingError();
   }
 
   private async followOrdered(
     bucket: MirroredBucket & { readonly ringTag: number },
-    connection: Connection,
+    connection: SourceConnection,
   ): Promise<void> {
-    const { clusterClock: clock, random, client, logger, tokens, ordered } = this.parts;
+    const { clusterClock: clock, random, client, logger, tokens, ordered } = this.deps;
     const { remote, monitor, reporter, signal } = connection;
     const { mirror } = bucket;
-    const rules = new RuleKeeper({ client, logger, bucket });
+    const rules = new RuleAdopter({ client, logger, bucket });
     const follower = new OrderedFollower({
       random,
-      rewound: tokens.rewound,
+      rewindToken: tokens.rewindToken,
       target: this.targetOf(bucket),
-      open: (since) => this.open({ ...allOf(mirror), versions: 'all' }, since, mirror.from, connection),
+      open: (since) => this.open({ ...allKeysOf(mirror), versions: 'all' }, since, mirror.from, connection),
       sourceOutline: async (after) => {
         signal.throwIfAborted();
-        const reader = remote.read({ ...allOf(mirror), versions: 'outline' }, String(after));
+        const reader = remote.openReader({ ...allKeysOf(mirror), versions: 'outline' }, String(after));
         const close = (): void => reader.close();
         signal.addEventListener('abort', close);
         return reader.next().finally(() => {
@@ -362,44 +379,44 @@ export class MirrorKeeper {
           close();
         });
       },
-      ownOutline: (after) => ordered.outline(bucket, after),
-      notOrdered: () => monitor.otherKind(),
-      rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
-      onRules: async (reported, isEmpty) => {
-        await rules.take(reported);
+      localOutline: (after) => ordered.outline(bucket, after),
+      notOrderedError: () => monitor.kindMismatchError(),
+      backOff: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
+      onRules: async (reportedRules, isEmpty) => {
+        await rules.onSourceRules(reportedRules);
         // The markers of a first copy may be old, so their TTL is looked up at once.
-        if (isEmpty) await rules.attempt;
+        if (isEmpty) await rules.latestAttempt;
       },
-      onPage: (state) => reporter.note(state),
+      onPage: (state) => reporter.update(state),
     });
     await follower.run(signal);
   }
 
-  private async followLeaders(bucket: MirroredBucket, connection: Connection): Promise<void> {
-    const { clusterClock: clock, random, client, logger, tokens, map } = this.parts;
+  private async followSharded(bucket: MirroredBucket, connection: SourceConnection): Promise<void> {
+    const { clusterClock: clock, random, client, logger, tokens, map } = this.deps;
     const { reporter, signal } = connection;
-    const rules = new RuleKeeper({ client, logger, bucket });
-    const follower: Follower = new Follower({
+    const rules = new RuleAdopter({ client, logger, bucket });
+    const follower: MirrorFollower = new MirrorFollower({
       random,
-      joined: tokens.joined,
-      greatestRevision: tokens.greatestRevision,
-      readable: (token) => (supports(levelOf(map()), 'lineage') ? token : tokens.withoutLineage(token)),
+      combineTokens: tokens.combineTokens,
+      highestRevision: tokens.highestRevision,
+      toCompatibleToken: (token) => (supports(featureLevelOf(map()), 'lineage') ? token : tokens.withoutLineage(token)),
       target: this.targetOf(bucket),
       // Only an ordered source honours `versions`, and so gives itself away before anything is copied.
       open: (since) =>
-        this.open({ ...allOf(bucket.mirror), versions: 'newest' }, since, bucket.mirror.from, connection),
-      rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
-      onRules: (reported) => rules.take(reported),
-      onPage: ({ wholeMs, isCopying, changes }) => reporter.note({ wholeMs, isCopying, changes }),
+        this.open({ ...allKeysOf(bucket.mirror), versions: 'newest' }, since, bucket.mirror.from, connection),
+      backOff: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
+      onRules: (reportedRules) => rules.onSourceRules(reportedRules),
+      onPage: ({ wholeMs, isCopying, changes }) => reporter.update({ wholeMs, isCopying, changes }),
     });
     await follower.run(signal);
   }
 
   async stop(): Promise<void> {
     this.timer?.cancel();
-    this.stopping.abort();
-    const all = [...this.followed.values()];
-    for (const { control } of all) control.abort();
-    await Promise.all(all.map(({ end }) => end));
+    this.stopController.abort();
+    const tasks = [...this.runningTasks.values()];
+    for (const { abortController } of tasks) abortController.abort();
+    await Promise.all(tasks.map(({ done }) => done));
   }
 }

@@ -6,24 +6,24 @@
 import type { MirrorTarget } from './follower.js';
 
 /** Each pattern begins with a name that has a tag. */
-const place = /^(.*\{[^}]+\}.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
-const ticket = /\{[^}]+\}.*\/tickets\/(lock|semaphore|election)(-holders\/|-order\/\d{16}-)q[0-9a-f]{16}$/s;
+const queueKeyPattern = /^(.*\{[^}]+\}.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
+const ticketKeyPattern = /\{[^}]+\}.*\/tickets\/(lock|semaphore|election)(-holders\/|-order\/\d{16}-)q[0-9a-f]{16}$/s;
 
 /**
  * The result includes the leader's value key of every election that has a candidate, although that key may not exist.
  */
 export async function findLockKeys(target: Pick<MirrorTarget, 'keys'>): Promise<readonly Buffer[]> {
-  const found = new Set<string>();
+  const lockKeys = new Set<string>();
   for await (const keys of target.keys()) {
     for (const { key } of keys) {
       const text = key.toString('latin1');
-      const [, name, kind] = place.exec(text) ?? [];
-      if (kind !== undefined || ticket.test(text)) found.add(text);
-      if (kind === 'election') found.add(`${name}/leader`);
+      const [, name, kind] = queueKeyPattern.exec(text) ?? [];
+      if (kind !== undefined || ticketKeyPattern.test(text)) lockKeys.add(text);
+      if (kind === 'election') lockKeys.add(`${name}/leader`);
     }
   }
   // Elected leaders' value keys come first. They are found through the candidates' keys, so those must still exist if
   // the removal is interrupted.
-  const isLeader = (text: string): number => Number(text.endsWith('/leader'));
-  return [...found].sort((one, other) => isLeader(other) - isLeader(one)).map((text) => Buffer.from(text, 'latin1'));
+  const leaderRank = (text: string): number => Number(text.endsWith('/leader'));
+  return [...lockKeys].sort((a, b) => leaderRank(b) - leaderRank(a)).map((text) => Buffer.from(text, 'latin1'));
 }

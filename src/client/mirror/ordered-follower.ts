@@ -23,57 +23,62 @@ import type { ChangePage, WatchedChange } from '../api/index.js';
 import type { CopyStep, ReplayedVersion } from '../routing/index.js';
 import type { ClusterTarget } from './cluster-target.js';
 import {
-  Diverged,
-  Ended,
-  type FollowerState,
   idleCheckpointMs,
+  MirrorDivergedError,
+  MirrorEndedError,
+  type MirrorFollowerState,
+  MirrorSupersededError,
   maxBytesPerWrite,
   maxChangesPerWrite,
-  Superseded,
 } from './follower.js';
-import { noProgress, type OrderedProgress, type Progress } from './progress.js';
+import { type MirrorProgress, noProgress, type OrderedProgress } from './progress.js';
 import type { DescribedPage, RemoteBucket } from './remote-bucket.js';
 
-export type OrderedSource = Pick<RemoteBucket, 'read' | 'confirm' | 'close'>;
+export type OrderedMirrorSource = Pick<RemoteBucket, 'read' | 'confirm' | 'close'>;
 
-export type OrderedFollowerParts = {
+export type OrderedFollowerDeps = {
   readonly random: Random;
-  readonly target: Pick<ClusterTarget, 'progressOf' | 'write' | 'copy'>;
+  readonly target: Pick<ClusterTarget, 'progressOf' | 'write' | 'copyVersions'>;
   /** Starts to read the versions after `since`. Without a token, it starts with all that the source retains. */
-  readonly open: (since: string | undefined) => OrderedSource;
+  readonly open: (since: string | undefined) => OrderedMirrorSource;
   /** One page of the versions after a revision, without their values: at the source, and in the mirror. */
   readonly sourceOutline: (after: number) => Promise<ChangePage>;
-  readonly ownOutline: (after: number) => Promise<Pick<VersionPage, 'versions' | 'upTo' | 'head'>>;
+  readonly localOutline: (after: number) => Promise<Pick<VersionPage, 'versions' | 'upTo' | 'head'>>;
   /** Sets a token back to a revision. */
-  readonly rewound: (token: string, revision: number) => string;
+  readonly rewindToken: (token: string, revision: number) => string;
   /** The error for a source that is not ordered. */
-  readonly notOrdered: () => Error;
+  readonly notOrderedError: () => Error;
   /** Pauses before a failed write is retried. */
-  readonly rest: () => Promise<void>;
+  readonly backOff: () => Promise<void>;
   /** Called with the source's settings and indexes, once a page has shown that they are those of the mirror's history. */
   readonly onRules: (rules: BucketRules, isEmpty: boolean) => Promise<void>;
   /** Called after each page is written. */
-  readonly onPage: (state: FollowerState) => void;
+  readonly onPage: (state: MirrorFollowerState) => void;
 };
 
 /** The follower has recorded that the bucket is to be replaced by an empty one (`renewal.ts`). */
-export class Renewing extends Superseded {}
+export class MirrorRenewingError extends MirrorSupersededError {}
 
-type Held = Progress & { readonly ordered: OrderedProgress };
+type OrderedMirrorProgress = MirrorProgress & { readonly ordered: OrderedProgress };
 
 /** A page of the source's outline, which waits for the confirmation of this number. */
-type Listed = {
+type SourceOutlinePage = {
   readonly revisions: ReadonlySet<number>;
   readonly upTo: number;
   readonly isLast: boolean;
   readonly confirmation: number;
 };
 
-const nothingCopied: OrderedProgress = { copiedUpTo: 0, hasSuperseded: false, purgeNumber: 0, isComparisonDue: false };
-const kinds = { put: KeyChange.Put, del: KeyChange.Delete, expire: KeyChange.Expire } as const;
+const initialOrderedProgress: OrderedProgress = {
+  copiedUpTo: 0,
+  hasSuperseded: false,
+  purgeNumber: 0,
+  isComparisonDue: false,
+};
+const changeKindByOp = { put: KeyChange.Put, del: KeyChange.Delete, expire: KeyChange.Expire } as const;
 
 /** A leased value becomes a marker, because its lease stays at the source and the key would never expire. */
-function versionOf({
+function toReplayedVersion({
   op,
   key,
   value = emptyBytes,
@@ -83,59 +88,60 @@ function versionOf({
   version,
 }: WatchedChange): ReplayedVersion {
   const { writtenAtMs = 0, mark = Mark.Plain } = version ?? {};
-  const written = { key, revision, writtenAtMs };
+  const versionBase = { key, revision, writtenAtMs };
   if (isLeased === true)
-    return { ...written, kind: KeyChange.Delete, mark: Mark.Transient, value: emptyBytes, expiresAtMs: 0 };
-  return { ...written, kind: kinds[op], mark, value, expiresAtMs, ...traitsOf(version ?? {}) };
+    return { ...versionBase, kind: KeyChange.Delete, mark: Mark.Transient, value: emptyBytes, expiresAtMs: 0 };
+  return { ...versionBase, kind: changeKindByOp[op], mark, value, expiresAtMs, ...traitsOf(version ?? {}) };
 }
 
 /** Divides items into those of single writes. There is always one list. */
-function portionsOf<Item extends { readonly key: Buffer; readonly value?: Buffer | undefined }>(
+function splitIntoBatches<Item extends { readonly key: Buffer; readonly value?: Buffer | undefined }>(
   items: readonly Item[],
 ): readonly Item[][] {
-  const portions: Item[][] = [[]];
-  let bytes = 0;
+  const batches: Item[][] = [[]];
+  let batchBytes = 0;
   for (const item of items) {
-    const last = portions.at(-1) as Item[];
-    const more = item.key.length + (item.value?.length ?? 0);
-    const isFull = last.length === maxChangesPerWrite || (last.length > 0 && bytes + more > maxBytesPerWrite);
-    if (isFull) portions.push([item]);
-    else last.push(item);
-    bytes = isFull ? more : bytes + more;
+    const lastBatch = batches.at(-1) as Item[];
+    const itemBytes = item.key.length + (item.value?.length ?? 0);
+    const isFull =
+      lastBatch.length === maxChangesPerWrite || (lastBatch.length > 0 && batchBytes + itemBytes > maxBytesPerWrite);
+    if (isFull) batches.push([item]);
+    else lastBatch.push(item);
+    batchBytes = isFull ? itemBytes : batchBytes + itemBytes;
   }
-  return portions;
+  return batches;
 }
 
 export class OrderedFollower {
   private readonly writer: string;
   /** The signal of `run`. It also ends the retries of a write, which a node without a majority would repeat for ever. */
   private signal: AbortSignal | undefined;
-  private writes = 0;
-  private held: Held = { ...noProgress, isCopying: true, ordered: nothingCopied };
+  private writeCount = 0;
+  private progress: OrderedMirrorProgress = { ...noProgress, isCopying: true, ordered: initialOrderedProgress };
   /** The revision of the key that has `held`. */
   private revision = 0;
-  private listed: Listed | undefined;
+  private pendingOutline: SourceOutlinePage | undefined;
   /** The time up to which the mirror is complete once the running comparison has ended. */
-  private comparedMs = 0;
-  private notedMs = 0;
-  private wholeMs = 0;
+  private comparisonAsOfMs = 0;
+  private lastCheckpointMs = 0;
+  private caughtUpMs = 0;
   private changes = 0;
   private compared = 0;
 
-  constructor(private readonly parts: OrderedFollowerParts) {
-    this.writer = randomId(parts.random).toString('hex');
+  constructor(private readonly deps: OrderedFollowerDeps) {
+    this.writer = randomId(deps.random).toString('hex');
   }
 
-  /** Runs until the signal is aborted. Rejects like `Follower.run`, and with `Renewing`. */
+  /** Runs until the signal is aborted. Rejects like `Follower.run`, and with `MirrorRenewingError`. */
   async run(signal: AbortSignal): Promise<void> {
     this.signal = signal;
     const since = await this.takeOver();
     signal.throwIfAborted();
-    const source = this.parts.open(since);
+    const source = this.deps.open(since);
     const close = (): void => source.close();
     signal.addEventListener('abort', close);
     try {
-      while (!signal.aborted) await this.take(await source.read(), source);
+      while (!signal.aborted) await this.applyPage(await source.read(), source);
     } finally {
       signal.removeEventListener('abort', close);
       source.close();
@@ -144,58 +150,63 @@ export class OrderedFollower {
 
   /** Fences off any other follower. Returns the token to resume from. */
   private async takeOver(): Promise<string | undefined> {
-    const { progress, revision } = await this.parts.target.progressOf(0);
-    if (progress?.isEnded) throw new Ended();
-    if (progress?.isDiverged) throw new Diverged();
-    if (progress?.ordered?.isRenewing) throw new Renewing();
+    const { progress, revision } = await this.deps.target.progressOf(0);
+    if (progress?.isEnded) throw new MirrorEndedError();
+    if (progress?.isDiverged) throw new MirrorDivergedError();
+    if (progress?.ordered?.isRenewing) throw new MirrorRenewingError();
     this.revision = revision;
-    if (progress?.ordered !== undefined) this.held = { ...progress, ordered: progress.ordered };
-    await this.write(this.held);
-    const { since, ordered } = this.held;
-    return since && this.parts.rewound(since, ordered.copiedUpTo);
+    if (progress?.ordered !== undefined) this.progress = { ...progress, ordered: progress.ordered };
+    await this.write(this.progress);
+    const { since, ordered } = this.progress;
+    return since && this.deps.rewindToken(since, ordered.copiedUpTo);
   }
 
-  private async take(page: DescribedPage, source: OrderedSource): Promise<void> {
-    const { onRules, onPage, notOrdered } = this.parts;
-    const { sequence, rules, resetReason, isReset, lacksLeader } = page;
+  private async applyPage(page: DescribedPage, source: OrderedMirrorSource): Promise<void> {
+    const { onRules, onPage, notOrderedError } = this.deps;
+    const { sequence, rules, resetReason, isReset, isLeaderUnreachable } = page;
     if (resetReason === 'diverged') {
-      await this.write({ ...this.held, isDiverged: true });
-      throw new Diverged();
+      await this.write({ ...this.progress, isDiverged: true });
+      throw new MirrorDivergedError();
     }
     if (sequence === undefined) {
-      if (lacksLeader === true) return;
-      throw notOrdered();
+      if (isLeaderUnreachable === true) return;
+      throw notOrderedError();
     }
-    if (isReset || this.held.isResyncAsked) await this.renew();
-    if (rules !== undefined) await onRules(rules, this.held.ordered.copiedUpTo === 0);
-    await this.copy(page, sequence);
+    if (isReset || this.progress.isResyncAsked) await this.renew();
+    if (rules !== undefined) await onRules(rules, this.progress.ordered.copiedUpTo === 0);
+    await this.copyPage(page, sequence);
     if (page.isCaughtUp) await this.compare(page, source);
-    if (page.isCaughtUp && page.asOfMs !== undefined) await this.noteCaughtUp(page.asOfMs);
-    onPage({ wholeMs: this.wholeMs, isCopying: this.held.isCopying, changes: this.changes, compared: this.compared });
+    if (page.isCaughtUp && page.asOfMs !== undefined) await this.onCaughtUp(page.asOfMs);
+    onPage({
+      wholeMs: this.caughtUpMs,
+      isCopying: this.progress.isCopying,
+      changes: this.changes,
+      compared: this.compared,
+    });
   }
 
   /** Called only after a page has shown that the source is there to be copied. */
   private async renew(): Promise<never> {
-    await this.write({ ...this.held, ordered: { ...this.held.ordered, isRenewing: true } });
-    throw new Renewing();
+    await this.write({ ...this.progress, ordered: { ...this.progress.ordered, isRenewing: true } });
+    throw new MirrorRenewingError();
   }
 
-  private async copy(page: DescribedPage, sequence: WatchedSequence): Promise<void> {
+  private async copyPage(page: DescribedPage, sequence: WatchedSequence): Promise<void> {
     const { upTo, history, purgeNumber, droppedUpTo, revision } = sequence;
-    const { ordered, isCopying, sourceRevision = 0 } = this.held;
+    const { ordered, isCopying, sourceRevision = 0 } = this.progress;
     const after = ordered.copiedUpTo;
     // A long poll may end with less than a confirmation has brought meanwhile.
     if (upTo < after) return;
     const changes = page.changes.filter((change) => change.revision > after);
     const mayLackMarker = after > 0 && droppedUpTo > after && changes.length < upTo - after;
     const isPurged = purgeNumber > ordered.purgeNumber;
-    const isSettled = !page.isCaughtUp || !(isCopying || ordered.hasSuperseded);
-    if (upTo === after && !isPurged && isSettled && this.held.since !== undefined) {
-      this.held = { ...this.held, since: page.since };
+    const isStateUnchanged = !page.isCaughtUp || !(isCopying || ordered.hasSuperseded);
+    if (upTo === after && !isPurged && isStateUnchanged && this.progress.since !== undefined) {
+      this.progress = { ...this.progress, since: page.since };
       return;
     }
-    const during: Held = {
-      ...this.held,
+    const interimProgress: OrderedMirrorProgress = {
+      ...this.progress,
       since: page.since,
       sourceRevision: Math.max(sourceRevision, revision),
       ordered: {
@@ -205,107 +216,116 @@ export class OrderedFollower {
         isComparisonDue: ordered.isComparisonDue || isPurged || mayLackMarker,
       },
     };
-    const atEnd: Held = page.isCaughtUp
-      ? { ...during, isCopying: false, ordered: { ...during.ordered, hasSuperseded: false } }
-      : during;
-    const portions = portionsOf(changes);
-    for (const portion of portions) {
-      const isLast = portion === portions.at(-1);
-      const held = isLast ? atEnd : during;
-      const copiedUpTo = isLast ? upTo : (portion.at(-1) as WatchedChange).revision;
+    const finalProgress: OrderedMirrorProgress = page.isCaughtUp
+      ? { ...interimProgress, isCopying: false, ordered: { ...interimProgress.ordered, hasSuperseded: false } }
+      : interimProgress;
+    const batches = splitIntoBatches(changes);
+    for (const batch of batches) {
+      const isLast = batch === batches.at(-1);
+      const batchProgress = isLast ? finalProgress : interimProgress;
+      const copiedUpTo = isLast ? upTo : (batch.at(-1) as WatchedChange).revision;
       await this.write(
-        { ...held, ordered: { ...held.ordered, copiedUpTo } },
-        { versions: portion.map(versionOf), history },
+        { ...batchProgress, ordered: { ...batchProgress.ordered, copiedUpTo } },
+        { versions: batch.map(toReplayedVersion), history },
       );
-      this.changes += portion.length;
+      this.changes += batch.length;
     }
   }
 
   /** Takes the next step of a comparison, between the pages of changes. Requires that the mirror has caught up. */
-  private async compare({ confirms, asOfMs }: DescribedPage, source: OrderedSource): Promise<void> {
-    if (this.listed !== undefined) {
-      if (confirms < this.listed.confirmation) return;
-      await this.dropUnlisted(this.listed);
-      this.listed = undefined;
+  private async compare({ confirms, asOfMs }: DescribedPage, source: OrderedMirrorSource): Promise<void> {
+    if (this.pendingOutline !== undefined) {
+      if (confirms < this.pendingOutline.confirmation) return;
+      await this.dropUnlisted(this.pendingOutline);
+      this.pendingOutline = undefined;
     }
-    const { ordered } = this.held;
+    const { ordered } = this.progress;
     if (ordered.comparedUpTo === undefined) {
       // Beginning only with the periodic confirmation lets one comparison cover a series of purges.
       if (!ordered.isComparisonDue || asOfMs === undefined) return;
-      await this.write({ ...this.held, ordered: { ...ordered, isComparisonDue: false, comparedUpTo: 0 } });
-      this.comparedMs = asOfMs;
+      await this.write({ ...this.progress, ordered: { ...ordered, isComparisonDue: false, comparedUpTo: 0 } });
+      this.comparisonAsOfMs = asOfMs;
     }
-    const { changes, sequence, isReset, isCaughtUp } = await this.parts.sourceOutline(
-      this.held.ordered.comparedUpTo as number,
+    const { changes, sequence, isReset, isCaughtUp } = await this.deps.sourceOutline(
+      this.progress.ordered.comparedUpTo as number,
     );
     // The request has no token. If it was answered from another history, the confirmation shows that.
     const confirmation = source.confirm();
     if (sequence === undefined || isReset) return;
     const revisions = new Set(changes.map(({ revision }) => revision));
-    this.listed = { revisions, upTo: sequence.upTo, isLast: isCaughtUp, confirmation };
+    this.pendingOutline = { revisions, upTo: sequence.upTo, isLast: isCaughtUp, confirmation };
   }
 
-  private async dropUnlisted({ revisions, upTo, isLast }: Listed): Promise<void> {
-    const end = Math.min(upTo, this.held.ordered.copiedUpTo);
-    for (let after = this.held.ordered.comparedUpTo as number; after < end; ) {
-      const own = await this.parts.ownOutline(after);
-      const unlisted = own.versions.filter(({ revision }) => revision <= end && !revisions.has(revision));
-      for (const portion of unlisted.length === 0 ? [] : portionsOf(unlisted)) {
-        await this.write(this.held, { trims: portion.map(({ key, revision }) => ({ key, below: revision + 1 })) });
-        this.changes += portion.length;
+  private async dropUnlisted({ revisions, upTo, isLast }: SourceOutlinePage): Promise<void> {
+    const endRevision = Math.min(upTo, this.progress.ordered.copiedUpTo);
+    for (let after = this.progress.ordered.comparedUpTo as number; after < endRevision; ) {
+      const localPage = await this.deps.localOutline(after);
+      const unlistedVersions = localPage.versions.filter(
+        ({ revision }) => revision <= endRevision && !revisions.has(revision),
+      );
+      for (const batch of unlistedVersions.length === 0 ? [] : splitIntoBatches(unlistedVersions)) {
+        await this.write(this.progress, { trims: batch.map(({ key, revision }) => ({ key, below: revision + 1 })) });
+        this.changes += batch.length;
       }
-      after = own.upTo < own.head.revision ? own.upTo : end;
+      after = localPage.upTo < localPage.head.revision ? localPage.upTo : endRevision;
     }
-    await this.write({ ...this.held, ordered: { ...this.held.ordered, comparedUpTo: isLast ? undefined : end } });
+    await this.write({
+      ...this.progress,
+      ordered: { ...this.progress.ordered, comparedUpTo: isLast ? undefined : endRevision },
+    });
     this.compared++;
-    if (isLast) this.wholeMs = Math.max(this.wholeMs, this.comparedMs);
+    if (isLast) this.caughtUpMs = Math.max(this.caughtUpMs, this.comparisonAsOfMs);
   }
 
-  private async noteCaughtUp(asOfMs: number): Promise<void> {
+  private async onCaughtUp(asOfMs: number): Promise<void> {
     // Read the progress, because an idle follower seldom writes and would not notice a request to resync.
-    const { revision } = await this.parts.target.progressOf(0);
-    if (revision !== this.revision) throw new Superseded("another process has changed the mirror's progress record");
-    const { isComparisonDue, comparedUpTo } = this.held.ordered;
-    if (!isComparisonDue && comparedUpTo === undefined) this.wholeMs = asOfMs;
-    if (asOfMs - this.notedMs < idleCheckpointMs) return;
-    this.notedMs = asOfMs;
-    await this.write(this.held);
+    const { revision } = await this.deps.target.progressOf(0);
+    if (revision !== this.revision)
+      throw new MirrorSupersededError("another process has changed the mirror's progress record");
+    const { isComparisonDue, comparedUpTo } = this.progress.ordered;
+    if (!isComparisonDue && comparedUpTo === undefined) this.caughtUpMs = asOfMs;
+    if (asOfMs - this.lastCheckpointMs < idleCheckpointMs) return;
+    this.lastCheckpointMs = asOfMs;
+    await this.write(this.progress);
   }
 
-  /** Without `copied`, only the progress is written, whatever the bucket's newest revision is. */
-  private async write(held: Held, copied?: Pick<CopyStep, 'versions' | 'history' | 'trims'>): Promise<void> {
-    const { target, rest } = this.parts;
-    const progress = { ...held, writer: `${this.writer}.${++this.writes}` };
-    const step = copied && {
-      ...copied,
-      after: this.held.ordered.copiedUpTo,
-      upTo: held.ordered.copiedUpTo,
+  /** Without `copyStep`, only the progress is written, whatever the bucket's newest revision is. */
+  private async write(
+    nextProgress: OrderedMirrorProgress,
+    copyStep?: Pick<CopyStep, 'versions' | 'history' | 'trims'>,
+  ): Promise<void> {
+    const { target, backOff } = this.deps;
+    const progress = { ...nextProgress, writer: `${this.writer}.${++this.writeCount}` };
+    const step = copyStep && {
+      ...copyStep,
+      after: this.progress.ordered.copiedUpTo,
+      upTo: nextProgress.ordered.copiedUpTo,
       isLast: false,
     };
-    const attempt = async () =>
+    const attemptWrite = async () =>
       step === undefined
         ? ((await target.write(0, this.revision, progress, [])) ?? 'superseded')
-        : target.copy(this.revision, progress, step);
+        : target.copyVersions(this.revision, progress, step);
     for (;;) {
       try {
-        const outcome = await attempt();
+        const outcome = await attemptWrite();
         // A forced recovery of this cluster has moved the bucket's sequence past the source's.
         if (outcome === 'outdated') return await this.renew();
-        this.revision = outcome === 'superseded' ? await this.findOwn(progress.writer) : outcome;
-        this.held = progress;
+        this.revision = outcome === 'superseded' ? await this.checkOwnWrite(progress.writer) : outcome;
+        this.progress = progress;
         return;
       } catch (error) {
         if (!isRingraftError(error) || (error.happened === 'no' && !error.mayRetry)) throw error;
-        await rest();
+        await backOff();
         this.signal?.throwIfAborted();
       }
     }
   }
 
   /** The progress has another revision than expected. Returns that if an earlier attempt of the same write caused it. */
-  private async findOwn(writer: string): Promise<number> {
-    const { progress, revision } = await this.parts.target.progressOf(0);
-    if (progress?.writer !== writer) throw new Superseded('another node has taken over the mirror');
+  private async checkOwnWrite(writer: string): Promise<number> {
+    const { progress, revision } = await this.deps.target.progressOf(0);
+    if (progress?.writer !== writer) throw new MirrorSupersededError('another node has taken over the mirror');
     return revision;
   }
 }

@@ -6,19 +6,19 @@
 import type { Clock } from '../../base/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { otherKeyOf } from './metadata-keys.js';
+import { otherSiteKeyOf } from './metadata-keys.js';
 
-export type OtherSite = {
+export type OtherSiteProgress = {
   /** The wall-clock time up to which the other site has all local changes. */
   readonly wholeMs: number;
   /** The token up to which every node of the other site has received the changes. */
   readonly settled: string | undefined;
 };
 
-type Answered = { readonly since: string; readonly isCaughtUp: boolean };
+type SentPage = { readonly since: string; readonly isCaughtUp: boolean };
 
 const maxTokens = 32;
-const noteEveryMs = 2000;
+const recordIntervalMs = 2000;
 /**
  * If the clocks of two sites differ by more than this, the other site's `settled` token is ignored, so no tombstones
  * are collected.
@@ -26,46 +26,49 @@ const noteEveryMs = 2000;
 const maxSkewMs = 30_000;
 
 /** Prefixes a settled token with the time, so that the other site can compare clocks. */
-export const settledWord = (token: string, wallMs: number): string => `${wallMs}:${token}`;
+export const encodeSettledToken = (token: string, wallMs: number): string => `${wallMs}:${token}`;
 
-function settledIn(word: string | undefined, wallMs: number): string | undefined {
-  const [time = '', token] = word?.split(':') ?? [];
+function decodeSettledToken(encodedToken: string | undefined, wallMs: number): string | undefined {
+  const [time = '', token] = encodedToken?.split(':') ?? [];
   return Math.abs(Number(time) - wallMs) < maxSkewMs ? token : undefined;
 }
 
-export class OtherSites {
+export class OtherSiteTracker {
   /** For each bucket, the recent caught-up tokens with the wall-clock time at which each was issued. */
   private readonly tokens = new Map<number, Map<string, number>>();
-  private readonly notedMs = new Map<number, number>();
+  private readonly lastRecordedMs = new Map<number, number>();
 
-  constructor(private readonly parts: { readonly clock: Clock; readonly client: Pick<RingraftClient, 'put'> }) {}
+  constructor(private readonly deps: { readonly clock: Clock; readonly client: Pick<RingraftClient, 'put'> }) {}
 
-  told({ id }: MapBucket, { since, isCaughtUp }: Answered): void {
+  onPageSent({ id }: MapBucket, { since, isCaughtUp }: SentPage): void {
     if (!isCaughtUp) return;
-    const known = this.tokens.get(id) ?? new Map<string, number>();
-    this.tokens.set(id, known);
-    known.delete(since);
-    known.set(since, this.parts.clock.wallMs());
-    const [oldest] = known.keys();
-    if (known.size > maxTokens && oldest !== undefined) known.delete(oldest);
+    const issuedAtByToken = this.tokens.get(id) ?? new Map<string, number>();
+    this.tokens.set(id, issuedAtByToken);
+    issuedAtByToken.delete(since);
+    issuedAtByToken.set(since, this.deps.clock.wallMs());
+    const [oldestToken] = issuedAtByToken.keys();
+    if (issuedAtByToken.size > maxTokens && oldestToken !== undefined) issuedAtByToken.delete(oldestToken);
   }
 
-  heard(bucket: MapBucket, since: string | undefined, word: string | undefined): void {
-    const { clock, client } = this.parts;
+  onRequest(bucket: MapBucket, since: string | undefined, encodedToken: string | undefined): void {
+    const { clock, client } = this.deps;
     const wholeMs = this.tokens.get(bucket.id)?.get(since ?? '');
     const nowMs = clock.nowMs();
-    if (wholeMs === undefined || nowMs - (this.notedMs.get(bucket.id) ?? Number.NEGATIVE_INFINITY) < noteEveryMs)
+    if (
+      wholeMs === undefined ||
+      nowMs - (this.lastRecordedMs.get(bucket.id) ?? Number.NEGATIVE_INFINITY) < recordIntervalMs
+    )
       return;
-    this.notedMs.set(bucket.id, nowMs);
-    const settled = settledIn(word, clock.wallMs());
-    const other: OtherSite = { wholeMs, settled };
+    this.lastRecordedMs.set(bucket.id, nowMs);
+    const settled = decodeSettledToken(encodedToken, clock.wallMs());
+    const progress: OtherSiteProgress = { wholeMs, settled };
     // If this fails, a later request writes it again.
-    client.put(mirrorsBucket, otherKeyOf(bucket), JSON.stringify(other)).catch(() => {});
+    client.put(mirrorsBucket, otherSiteKeyOf(bucket), JSON.stringify(progress)).catch(() => {});
   }
 }
 
-export function decodeOtherSite(bytes: Buffer): OtherSite | undefined {
-  const found: unknown = JSON.parse(bytes.toString());
-  if (!isObject(found) || typeof found.wholeMs !== 'number') return undefined;
-  return { wholeMs: found.wholeMs, settled: typeof found.settled === 'string' ? found.settled : undefined };
+export function decodeOtherSite(bytes: Buffer): OtherSiteProgress | undefined {
+  const parsed: unknown = JSON.parse(bytes.toString());
+  if (!isObject(parsed) || typeof parsed.wholeMs !== 'number') return undefined;
+  return { wholeMs: parsed.wholeMs, settled: typeof parsed.settled === 'string' ? parsed.settled : undefined };
 }

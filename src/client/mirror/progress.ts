@@ -1,5 +1,5 @@
 /** A mirror's progress in one shard. The record is written in the same log entry as the data that it describes. */
-import { type Fields, isObject } from '../../protocol/wire/index.js';
+import { isObject, type JsonRequestFields } from '../../protocol/wire/index.js';
 
 /** The part of the progress that only the mirror of an ordered bucket has. */
 export type OrderedProgress = {
@@ -18,9 +18,9 @@ export type OrderedProgress = {
 };
 
 /** Identifies the shards of a cluster map. */
-export type ShardLayout = { readonly generation: number; readonly shards: number };
+export type MirrorShardLayout = { readonly generation: number; readonly shards: number };
 
-export type Progress = {
+export type MirrorProgress = {
   /** Identifies the write, so that a follower that got no response can find out whether it happened. */
   readonly writer: string;
   /** The number of the newest page of changes that was at least partly written. */
@@ -61,10 +61,10 @@ export type Progress = {
   readonly isEnded?: true;
   readonly ordered?: OrderedProgress;
   /** The shards that the writer knew. Absent if none had been split, and below feature level 15. */
-  readonly layout?: ShardLayout;
+  readonly layout?: MirrorShardLayout;
 };
 
-export const noProgress: Progress = {
+export const noProgress: MirrorProgress = {
   writer: '',
   page: 0,
   since: undefined,
@@ -77,15 +77,15 @@ export const noProgress: Progress = {
  * A node of release 0.2 does not know about divergence and would continue and delete the data. So a diverged mirror is
  * also stored as ended, which such a node leaves alone.
  */
-export function encodeProgress(progress: Progress): Buffer {
+export function encodeProgress(progress: MirrorProgress): Buffer {
   const isResumable = progress.isDiverged === true && progress.isEnded !== true;
   return Buffer.from(JSON.stringify(isResumable ? { ...progress, isEnded: true, isResumable } : progress));
 }
 
-const tokenIn = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+const asToken = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
-function orderedIn(found: Fields): OrderedProgress {
-  const { copiedUpTo, hasSuperseded, purgeNumber, isComparisonDue, comparedUpTo, isRenewing } = found;
+function parseOrderedProgress(parsed: JsonRequestFields): OrderedProgress {
+  const { copiedUpTo, hasSuperseded, purgeNumber, isComparisonDue, comparedUpTo, isRenewing } = parsed;
   return {
     copiedUpTo: Number(copiedUpTo),
     hasSuperseded: hasSuperseded === true,
@@ -97,32 +97,32 @@ function orderedIn(found: Fields): OrderedProgress {
 }
 
 /** Returns undefined if the bytes are not a progress record. */
-export function decodeProgress(bytes: Buffer): Progress | undefined {
-  let found: unknown;
+export function decodeProgress(bytes: Buffer): MirrorProgress | undefined {
+  let parsed: unknown;
   try {
-    found = JSON.parse(bytes.toString());
+    parsed = JSON.parse(bytes.toString());
   } catch {
     return undefined;
   }
-  if (!isObject(found) || typeof found.writer !== 'string' || typeof found.page !== 'number') return undefined;
-  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded, withLineage, layout } = found;
+  if (!isObject(parsed) || typeof parsed.writer !== 'string' || typeof parsed.page !== 'number') return undefined;
+  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded, withLineage, layout } = parsed;
   return {
     writer,
     page,
-    since: tokenIn(found.since),
-    told: tokenIn(found.told),
+    since: asToken(parsed.since),
+    told: asToken(parsed.told),
     ...(isObject(withLineage) && {
-      withLineage: { since: tokenIn(withLineage.since), told: tokenIn(withLineage.told) },
+      withLineage: { since: asToken(withLineage.since), told: asToken(withLineage.told) },
     }),
-    anchor: tokenIn(found.anchor),
-    isCopying: found.isCopying === true,
+    anchor: asToken(parsed.anchor),
+    isCopying: parsed.isCopying === true,
     floor: typeof floor === 'number' ? floor : undefined,
-    omitsLeased: found.omitsLeased === true,
+    omitsLeased: parsed.omitsLeased === true,
     sourceRevision: typeof sourceRevision === 'number' ? sourceRevision : 0,
     ...(isDiverged === true && { isDiverged }),
     ...(isResyncAsked === true && { isResyncAsked }),
-    ...(isEnded === true && found.isResumable !== true && { isEnded }),
-    ...(isObject(found.ordered) && { ordered: orderedIn(found.ordered) }),
+    ...(isEnded === true && parsed.isResumable !== true && { isEnded }),
+    ...(isObject(parsed.ordered) && { ordered: parseOrderedProgress(parsed.ordered) }),
     ...(isObject(layout) && { layout: { generation: Number(layout.generation), shards: Number(layout.shards) } }),
   };
 }

@@ -7,27 +7,27 @@
  * 2. The bucket accepts writes only after the last step, so no client sees it without its rules. Every step is safe to
  *    repeat.
  */
-import { afterEffect, highest, isRingraftError, levelFor, RingraftError, supports } from '../../base/index.js';
+import { highest, isRingraftError, levelFor, RingraftError, supports, withUnknownOutcome } from '../../base/index.js';
 import {
   type BucketIndex,
   type BucketRules,
-  levelOf,
+  featureLevelOf,
   maxOrdinaryValueBytes,
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
-import { equalValuesWords, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
-import { type ClusterTarget, Outgrown } from './cluster-target.js';
-import type { MirrorCommandParts } from './creation.js';
+import { describeDuplicates, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
+import { type ClusterTarget, ShardLayoutChangedError } from './cluster-target.js';
+import type { MirrorCommandDeps } from './creation.js';
 import { withCurrentTarget } from './current-target.js';
 import { hasDiverged, type MirrorTarget } from './follower.js';
 import { findLockKeys } from './lock-keys.js';
-import { divergedWords, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
-import { noProgress, type Progress } from './progress.js';
-import { adoptRules, askRules } from './rules.js';
+import { divergedMessage, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
+import { type MirrorProgress, noProgress } from './progress.js';
+import { adoptRules, fetchRules } from './rules.js';
 import type { MirrorStatus } from './status.js';
-import { builtUniqueIndexes, type Duplicates, enforceUnique, findDuplicates } from './unique-indexes.js';
+import { enforceUnique, findDuplicates, type IndexDuplicates, waitForUniqueIndexes } from './unique-indexes.js';
 
-export type Promoted = {
+export type PromotionResult = {
   readonly epoch: number;
   /** Whether the source confirmed, after the promotion began, that the mirror has everything. */
   readonly isWhole: boolean;
@@ -39,7 +39,7 @@ export type Promoted = {
    */
   readonly rules?: BucketRules;
   /** Keys that have the same value in a unique index. */
-  readonly duplicates: readonly Duplicates[];
+  readonly duplicates: readonly IndexDuplicates[];
   /** The guarantees of the source that the promoted bucket lacks. */
   readonly warnings: readonly string[];
 };
@@ -70,7 +70,7 @@ const maxRevisionFloor = 2 ** 47;
 const maxDeletionsPerWrite = 100;
 
 /** Describes how current the mirror is known to be. */
-export const wholeWords = (wholeMs: number, formatTime = (ms: number) => new Date(ms).toISOString()): string =>
+export const caughtUpMessage = (wholeMs: number, formatTime = (ms: number) => new Date(ms).toISOString()): string =>
   wholeMs === 0
     ? 'the mirror never caught up with its source'
     : `the mirror has all of its source's writes up to ${formatTime(wholeMs)}`;
@@ -79,29 +79,39 @@ export const wholeWords = (wholeMs: number, formatTime = (ms: number) => new Dat
  * Waits for two confirmations that the mirror is caught up, for as long as it makes progress. Returns its last status.
  */
 async function untilCaughtUp(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   bucket: MirroredBucket,
 ): Promise<{ readonly isWhole: boolean; readonly status: MirrorStatus | undefined }> {
-  const { client, clock, timeoutMs } = parts;
-  const silenceMs = Math.max(timeoutMs, minSilenceMs);
+  const { client, clock, timeoutMs } = deps;
+  const maxSilenceMs = Math.max(timeoutMs, minSilenceMs);
   let status = await fetchMirrorStatus(client, bucket, timeoutMs);
-  let first = status;
+  let firstStatus = status;
   let isWhole = false;
-  let advancedMs = clock.nowMs();
-  const look = async (): Promise<boolean> => {
-    const last = status;
+  let lastProgressMs = clock.nowMs();
+  const check = async (): Promise<boolean> => {
+    const previousStatus = status;
     status = (await fetchMirrorStatus(client, bucket, timeoutMs)) ?? status;
     if (status === undefined) return false;
     // Each node counts its own confirmations, from 0 when it begins to follow.
-    if (status.node !== first?.node || status.confirmed < first.confirmed) first = status;
-    if (hasAdvanced(last, status)) advancedMs = clock.nowMs();
+    if (status.node !== firstStatus?.node || status.confirmed < firstStatus.confirmed) firstStatus = status;
+    if (hasAdvanced(previousStatus, status)) lastProgressMs = clock.nowMs();
     isWhole =
-      !status.isCopying && status.problem === undefined && status.confirmed >= first.confirmed + requiredConfirmations;
+      !status.isCopying &&
+      status.problem === undefined &&
+      status.confirmed >= firstStatus.confirmed + requiredConfirmations;
     return isWhole || status.isDiverged === true;
   };
-  for (let leftMs = silenceMs; leftMs > 0; leftMs = advancedMs + silenceMs - clock.nowMs()) {
+  for (let remainingMs = maxSilenceMs; remainingMs > 0; remainingMs = lastProgressMs + maxSilenceMs - clock.nowMs()) {
     try {
-      if (await waitUntil(parts, { unmet: () => '', timeoutMs: leftMs, happened: 'no', onSilence: () => {}, look }))
+      if (
+        await waitUntil(deps, {
+          describeUnmet: () => '',
+          timeoutMs: remainingMs,
+          happened: 'no',
+          onTransientError: () => {},
+          poll: check,
+        })
+      )
         break;
       throw new RingraftError('CLOSED', 'interrupted: the bucket is still a mirror');
     } catch (error) {
@@ -115,43 +125,44 @@ async function untilCaughtUp(
  * Changes after the full copy do not count as progress. Otherwise a busy source could keep the promotion waiting
  * forever.
  */
-function hasAdvanced(last: MirrorStatus | undefined, next: MirrorStatus): boolean {
-  if (next.problem !== undefined) return false;
-  if (last === undefined || next.confirmed > last.confirmed) return true;
-  if ((next.compared ?? 0) > (last.compared ?? 0)) return true;
-  return last.isCopying && (!next.isCopying || next.changes > last.changes);
+function hasAdvanced(previousStatus: MirrorStatus | undefined, nextStatus: MirrorStatus): boolean {
+  if (nextStatus.problem !== undefined) return false;
+  if (previousStatus === undefined || nextStatus.confirmed > previousStatus.confirmed) return true;
+  if ((nextStatus.compared ?? 0) > (previousStatus.compared ?? 0)) return true;
+  return previousStatus.isCopying && (!nextStatus.isCopying || nextStatus.changes > previousStatus.changes);
 }
 
-type Whole = Pick<Promoted, 'isWhole' | 'wholeMs'>;
+type Completeness = Pick<PromotionResult, 'isWhole' | 'wholeMs'>;
 
 /** Rejects if the mirror may lack changes, unless the promotion is forced. */
 async function checkCaughtUp(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   bucket: MirroredBucket,
   { isForced, formatTime }: PromotionOptions,
-): Promise<Whole> {
+): Promise<Completeness> {
   const hasProgress = bucket.merging === undefined;
-  const isDiverged = async (): Promise<boolean> => hasProgress && withCurrentTarget(parts, bucket, hasDiverged);
+  const isDiverged = async (): Promise<boolean> => hasProgress && withCurrentTarget(deps, bucket, hasDiverged);
   // An earlier promotion passed this point and was interrupted, so no more changes can arrive.
-  const isEnded = hasProgress && (await withCurrentTarget(parts, bucket, readProgress)).some(({ isEnded }) => isEnded);
+  const isEnded = hasProgress && (await withCurrentTarget(deps, bucket, readProgress)).some(({ isEnded }) => isEnded);
   const { isWhole, status } =
     isEnded || (await isDiverged())
-      ? { isWhole: false, status: await fetchMirrorStatus(parts.client, bucket, parts.timeoutMs) }
-      : await untilCaughtUp(parts, bucket);
+      ? { isWhole: false, status: await fetchMirrorStatus(deps.client, bucket, deps.timeoutMs) }
+      : await untilCaughtUp(deps, bucket);
   const wholeMs = status?.wholeMs ?? 0;
   if (isWhole || isForced || isEnded) return { isWhole, wholeMs };
-  if (await isDiverged()) throw new RingraftError('CONFLICT', divergedWords(bucket), { happened: 'no' });
-  const why = status?.problem === undefined ? '' : ` (${status.problem})`;
-  const message = `cannot confirm that the mirror has caught up with ${bucket.mirror.from}${why}: ${wholeWords(wholeMs, formatTime)}. Retry when the source responds, or use --force and lose the unreplicated writes.`;
+  if (await isDiverged()) throw new RingraftError('CONFLICT', divergedMessage(bucket), { happened: 'no' });
+  const reason = status?.problem === undefined ? '' : ` (${status.problem})`;
+  const message = `cannot confirm that the mirror has caught up with ${bucket.mirror.from}${reason}: ${caughtUpMessage(wholeMs, formatTime)}. Retry when the source responds, or use --force and lose the unreplicated writes.`;
   throw new RingraftError('UNREACHABLE', message, { happened: 'no' });
 }
 
-const shardsOf = ({ shards }: MirrorTarget): readonly number[] => Array.from({ length: shards }, (_, shard) => shard);
+const shardIndexesOf = ({ shards }: MirrorTarget): readonly number[] =>
+  Array.from({ length: shards }, (_, shard) => shard);
 
-export const readProgress = (target: MirrorTarget): Promise<readonly Progress[]> =>
-  Promise.all(shardsOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
+export const readProgress = (target: MirrorTarget): Promise<readonly MirrorProgress[]> =>
+  Promise.all(shardIndexesOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
 
-class IsRenewing extends RingraftError {
+class RenewalInProgressError extends RingraftError {
   constructor() {
     super('CONFLICT', 'the mirror is being emptied for a resync; promote it when the resync has finished', {
       happened: 'no',
@@ -164,78 +175,78 @@ async function endShard(target: MirrorTarget, shard: number, keys: readonly Buff
   const deletions = keys.map((key) => ({ key, value: undefined, expiresAtMs: 0 }));
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(shard);
-    if (progress.ordered?.isRenewing) throw new IsRenewing();
+    if (progress.ordered?.isRenewing) throw new RenewalInProgressError();
     if (progress.isEnded && keys.length === 0) return;
-    const ended = { ...progress, writer: '', isEnded: true } as const;
-    if ((await target.write(shard, revision, ended, deletions)) !== undefined) return;
+    const endedProgress = { ...progress, writer: '', isEnded: true } as const;
+    if ((await target.write(shard, revision, endedProgress, deletions)) !== undefined) return;
   }
 }
 
 /** Afterwards no follower can write to the mirror, even changes that it has already received. */
 export async function endMirror(target: MirrorTarget): Promise<void> {
-  await Promise.all(shardsOf(target).map((shard) => endShard(target, shard)));
+  await Promise.all(shardIndexesOf(target).map((shard) => endShard(target, shard)));
 }
 
 async function deleteLockKeys(target: MirrorTarget): Promise<void> {
   const keys = await findLockKeys(target);
-  for (const shard of shardsOf(target)) {
-    const own = keys.filter((key) => target.shardOf(key) === shard);
-    for (let at = 0; at < own.length; at += maxDeletionsPerWrite) {
-      await endShard(target, shard, own.slice(at, at + maxDeletionsPerWrite));
+  for (const shard of shardIndexesOf(target)) {
+    const shardKeys = keys.filter((key) => target.shardOf(key) === shard);
+    for (let index = 0; index < shardKeys.length; index += maxDeletionsPerWrite) {
+      await endShard(target, shard, shardKeys.slice(index, index + maxDeletionsPerWrite));
     }
   }
 }
 
 /** Frees the source's locks, and makes fencing tokens continue above the source's. Returns warnings. */
-async function freeLocks(parts: MirrorCommandParts, target: ClusterTarget, level: number): Promise<readonly string[]> {
+async function freeLocks(deps: MirrorCommandDeps, target: ClusterTarget, level: number): Promise<readonly string[]> {
   const progress = await readProgress(target);
   const warnings: string[] = [];
   const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
   const floor = highest(revisions, 0) + revisionHeadroom;
   if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
-  else warnings.push(smallerFencesWords);
+  else warnings.push(smallerFencesWarning);
   // A half that was split off just before has not been raised. One that is split off from now on inherits the revisions.
-  if (target.isOutgrownBy(await fetchMap(parts.client, parts.timeoutMs))) throw new Outgrown();
+  if (target.isOutdatedBy(await fetchMap(deps.client, deps.timeoutMs))) throw new ShardLayoutChangedError();
   if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
   await deleteLockKeys(target);
   if (progress.every(({ omitsLeased, page }) => omitsLeased || page === 0)) return warnings;
-  return [...warnings, unflaggedWords];
+  return [...warnings, unflaggedLeasesWarning];
 }
 
 /**
  * Like `freeLocks`, for an ordered bucket, which from now on assigns its own revisions. It continues the sequence without a
  * gap if it has everything. Otherwise clients may hold revisions of the source that must not be assigned again.
  */
-async function takeSequenceOver(target: ClusterTarget, isWhole: boolean): Promise<readonly string[]> {
+async function takeOverSequence(target: ClusterTarget, isWhole: boolean): Promise<readonly string[]> {
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(0);
     const floor = (progress.sourceRevision ?? 0) + (isWhole ? 0 : revisionHeadroom);
     const upTo = floor < maxRevisionFloor ? floor : 0;
-    if (typeof (await target.copy(revision, progress, { after: 0, upTo, isLast: true })) !== 'number') continue;
+    if (typeof (await target.copyVersions(revision, progress, { after: 0, upTo, isLast: true })) !== 'number') continue;
     const { hasSuperseded, isComparisonDue, comparedUpTo } = progress.ordered ?? {};
     if (hasSuperseded) await deleteLockKeys(target);
     return [
-      ...(upTo < floor ? [smallerFencesWords] : []),
-      ...(hasSuperseded ? [supersededWords] : []),
-      ...(isComparisonDue || comparedUpTo !== undefined ? [uncomparedWords] : []),
+      ...(upTo < floor ? [smallerFencesWarning] : []),
+      ...(hasSuperseded ? [supersededWarning] : []),
+      ...(isComparisonDue || comparedUpTo !== undefined ? [uncomparedWarning] : []),
     ];
   }
 }
 
-const smallerFencesWords =
+const smallerFencesWarning =
   'fencing tokens may be smaller here than they were at the source: stop the old lock holders, and reset the highest token that your resources remember';
-const supersededWords =
+const supersededWarning =
   'some keys may have an older value from the history of the source, without its TTL or lease: the keys of locks were deleted, and other such keys stay until they are deleted. Delete those that should have expired';
-const uncomparedWords =
+const uncomparedWarning =
   'versions that the source has purged may still be here: purge those keys again if they must be gone';
-const unflaggedWords =
+const unflaggedLeasesWarning =
   'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted. Delete those yourself';
-const copyingWords =
+const incompleteCopyWarning =
   'copying the source had not finished: some keys may be missing or outdated. Compare them with the source or a backup';
-const undescribedWords =
+const unknownRulesWarning =
   'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket config and kvctl bucket index';
 
-type Takeover = {
+type PreparedRules = {
   readonly rules: BucketRules | undefined;
   /** The bucket settings that the last step of the promotion applies. */
   readonly settings: RequestedBucketSettings;
@@ -246,15 +257,15 @@ type Takeover = {
 /** Leaves out the settings that the manager would refuse at this feature level, and adds the reasons to `refusals`. */
 function supportedRules(source: BucketRules, level: number, refusals: string[]): BucketRules {
   let rules = source;
-  const { maxBytes, evict: _evict, ...unbounded } = rules;
+  const { maxBytes, evict: _evict, ...rulesWithoutQuota } = rules;
   if (maxBytes !== undefined && !supports(level, 'caches')) {
     refusals.push(`maxBytes requires feature level ${levelFor('caches')}`);
-    rules = unbounded;
+    rules = rulesWithoutQuota;
   }
-  const { maxValueBytes = 0, ...unlimited } = rules;
+  const { maxValueBytes = 0, ...rulesWithoutValueLimit } = rules;
   if (maxValueBytes > maxOrdinaryValueBytes && !supports(level, 'largeValues')) {
     refusals.push(`a maxValueBytes above ${maxOrdinaryValueBytes} requires feature level ${levelFor('largeValues')}`);
-    rules = unlimited;
+    rules = rulesWithoutValueLimit;
   }
   return rules;
 }
@@ -264,70 +275,84 @@ function supportedRules(source: BucketRules, level: number, refusals: string[]):
  * meanwhile, and also if this rejects.
  */
 async function prepareRules(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   bucket: MirroredBucket,
   level: number,
   isForced: boolean,
-): Promise<Takeover> {
-  const { source: rules, adopted } = await askRules(parts.client, bucket);
-  const refusals = rules === undefined ? [] : [...(await adoptRules(parts.client, bucket, rules, adopted))];
-  const taken = rules && supportedRules(rules, level, refusals);
-  const { indexes: _indexes, history: _history, ...settings } = taken ?? { indexes: [] };
-  const lacks = refusals.map((refusal) => `cannot apply a setting or index of the source: ${refusal}`);
-  if (lacks.length > 0 && !isForced) {
-    throw new RingraftError('CONFLICT', `${lacks.join('; ')}. Use --force to promote anyway.`, { happened: 'no' });
+): Promise<PreparedRules> {
+  const { source: rules, adopted } = await fetchRules(deps.client, bucket);
+  const refusals = rules === undefined ? [] : [...(await adoptRules(deps.client, bucket, rules, adopted))];
+  const applicableRules = rules && supportedRules(rules, level, refusals);
+  const { indexes: _indexes, history: _history, ...settings } = applicableRules ?? { indexes: [] };
+  const ruleWarnings = refusals.map((refusal) => `cannot apply a setting or index of the source: ${refusal}`);
+  if (ruleWarnings.length > 0 && !isForced) {
+    throw new RingraftError('CONFLICT', `${ruleWarnings.join('; ')}. Use --force to promote anyway.`, {
+      happened: 'no',
+    });
   }
-  const uniqueIndexes = await builtUniqueIndexes(parts, bucket);
-  for (const index of isForced ? [] : uniqueIndexes) await checkNoDuplicates(parts, bucket, index);
-  const warnings = rules === undefined ? [undescribedWords] : lacks;
-  return { rules: taken, settings, uniqueIndexes, warnings };
+  const uniqueIndexes = await waitForUniqueIndexes(deps, bucket);
+  for (const index of isForced ? [] : uniqueIndexes) await checkNoDuplicates(deps, bucket, index);
+  const warnings = rules === undefined ? [unknownRulesWarning] : ruleWarnings;
+  return { rules: applicableRules, settings, uniqueIndexes, warnings };
 }
 
-async function checkNoDuplicates(parts: MirrorCommandParts, bucket: MirroredBucket, index: BucketIndex): Promise<void> {
-  const found = await findDuplicates(parts, bucket, index);
-  if (found === undefined) return;
-  const message = `index ${index.name} of bucket ${bucket.name} is not unique: ${equalValuesWords(found)}. The bucket is still a mirror: correct the keys at the source, or use --force`;
-  throw new RingraftError('NOT_UNIQUE', message, { happened: 'no', fields: { index: index.name, keys: found.named } });
+async function checkNoDuplicates(deps: MirrorCommandDeps, bucket: MirroredBucket, index: BucketIndex): Promise<void> {
+  const indexDuplicates = await findDuplicates(deps, bucket, index);
+  if (indexDuplicates === undefined) return;
+  const message = `index ${index.name} of bucket ${bucket.name} is not unique: ${describeDuplicates(indexDuplicates)}. The bucket is still a mirror: correct the keys at the source, or use --force`;
+  throw new RingraftError('NOT_UNIQUE', message, {
+    happened: 'no',
+    fields: { index: index.name, keys: indexDuplicates.named },
+  });
 }
 
 export async function promoteMirror(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   bucket: MirroredBucket,
   options: PromotionOptions,
-): Promise<Promoted> {
-  const { client, timeoutMs } = parts;
-  const open = (settings: RequestedBucketSettings) =>
+): Promise<PromotionResult> {
+  const { client, timeoutMs } = deps;
+  const makeWritable = (settings: RequestedBucketSettings) =>
     runBucketCommand(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
   if (bucket.merging !== undefined) {
     // The follower need not be stopped first: nodes refuse its merges once they have the new map.
-    const whole = await checkCaughtUp(parts, bucket, options);
-    return { epoch: (await open({})).epoch, ...whole, duplicates: [], warnings: [] };
+    const completeness = await checkCaughtUp(deps, bucket, options);
+    return { epoch: (await makeWritable({})).epoch, ...completeness, duplicates: [], warnings: [] };
   }
   const map = await fetchMap(client, timeoutMs);
-  const whole = await checkCaughtUp(parts, bucket, options);
+  const completeness = await checkCaughtUp(deps, bucket, options);
   const { rules, settings, uniqueIndexes, warnings } = await prepareRules(
-    parts,
+    deps,
     bucket,
-    levelOf(map),
+    featureLevelOf(map),
     options.isForced,
   );
   try {
-    const { ofLocks, ofCopy } = await withCurrentTarget(parts, bucket, async (target) => {
+    const { lockWarnings, copyWarnings } = await withCurrentTarget(deps, bucket, async (target) => {
       await endMirror(target);
-      const ofLocks = await (bucket.ordered === true
-        ? takeSequenceOver(target, whole.isWhole)
-        : freeLocks(parts, target, levelOf(map)));
-      return { ofLocks, ofCopy: (await readProgress(target)).some(({ isCopying }) => isCopying) ? [copyingWords] : [] };
+      const lockWarnings = await (bucket.ordered === true
+        ? takeOverSequence(target, completeness.isWhole)
+        : freeLocks(deps, target, featureLevelOf(map)));
+      return {
+        lockWarnings,
+        copyWarnings: (await readProgress(target)).some(({ isCopying }) => isCopying) ? [incompleteCopyWarning] : [],
+      };
     });
-    const duplicates: Duplicates[] = [];
+    const duplicates: IndexDuplicates[] = [];
     for (const index of uniqueIndexes) {
-      const found = await enforceUnique(parts, bucket, index);
-      if (found !== undefined) duplicates.push(found);
+      const indexDuplicates = await enforceUnique(deps, bucket, index);
+      if (indexDuplicates !== undefined) duplicates.push(indexDuplicates);
     }
-    const { epoch } = await open(settings);
-    return { epoch, ...whole, ...(rules && { rules }), duplicates, warnings: [...ofCopy, ...warnings, ...ofLocks] };
+    const { epoch } = await makeWritable(settings);
+    return {
+      epoch,
+      ...completeness,
+      ...(rules && { rules }),
+      duplicates,
+      warnings: [...copyWarnings, ...warnings, ...lockWarnings],
+    };
   } catch (error) {
-    if (error instanceof IsRenewing) throw error;
-    throw afterEffect(error, `bucket ${bucket.name} has stopped mirroring, so run kvctl mirror promote again`);
+    if (error instanceof RenewalInProgressError) throw error;
+    throw withUnknownOutcome(error, `bucket ${bucket.name} has stopped mirroring, so run kvctl mirror promote again`);
   }
 }

@@ -8,45 +8,45 @@ import { isRingraftError } from '../../base/index.js';
 import {
   type BucketRules,
   decodeRules,
-  jsonOfNote,
   type MapBucket,
+  mirrorKeyPrefixOf,
   mirrorsBucket,
-  notesPrefixOf,
+  parseJsonRecord,
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { askRules, commandTimeoutMs } from './rules.js';
+import { commandTimeoutMs, fetchRules } from './rules.js';
 
 /** The note has the settings that came from the former source, and the indexes that did not. */
-const handoverKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${notesPrefixOf(bucket)}/handover`;
+const handoverKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${mirrorKeyPrefixOf(bucket)}/handover`;
 
 /** Requires that the progress has `isRenewing`. Safe to repeat. */
 export async function renewMirror(client: RingraftClient, { id }: MapBucket): Promise<void> {
-  const bucket = (await fetchBuckets(client, commandTimeoutMs)).buckets.find((each) => each.id === id);
+  const bucket = (await fetchBuckets(client, commandTimeoutMs)).buckets.find((candidate) => candidate.id === id);
   if (bucket === undefined) return;
-  const { source, adopted } = await askRules(client, bucket);
-  const ofSource = source ?? adopted;
+  const { source, adopted } = await fetchRules(client, bucket);
+  const sourceRules = source ?? adopted;
   const indexes = (bucket.indexes ?? [])
-    .filter(({ name }) => ofSource?.indexes.some((rule) => rule.name === name) !== true)
+    .filter(({ name }) => sourceRules?.indexes.some((rule) => rule.name === name) !== true)
     .map(({ name, on, unique }) => ({ name, on, isUnique: unique !== undefined }));
-  const note: BucketRules = { ...ofSource, indexes };
-  await client.put(mirrorsBucket, handoverKeyOf(bucket), JSON.stringify(note));
+  const handoverRules: BucketRules = { ...sourceRules, indexes };
+  await client.put(mirrorsBucket, handoverKeyOf(bucket), JSON.stringify(handoverRules));
   await runBucketCommand(client, { op: 'renewMirror', name: bucket.name, id }, commandTimeoutMs);
 }
 
 /** Gives a renewed mirror what its predecessor has left. Requires that it has no progress yet. Safe to repeat. */
 export async function inheritRules(client: RingraftClient, bucket: MapBucket): Promise<void> {
   const { name, replaces: [id] = [] } = bucket;
-  const note =
+  const handoverRules =
     id === undefined
       ? undefined
-      : decodeRules(jsonOfNote(await client.get(mirrorsBucket, handoverKeyOf({ name, id }))));
-  if (note === undefined) return;
-  await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify({ adopted: { ...note, indexes: [] } }));
-  for (const { name: index, on, isUnique } of note.indexes) {
-    const order = { op: 'createIndex', name, index, on, ...(isUnique && { unique: true }) } as const;
-    await runBucketCommand(client, order, commandTimeoutMs).catch((error: unknown) => {
+      : decodeRules(parseJsonRecord(await client.get(mirrorsBucket, handoverKeyOf({ name, id }))));
+  if (handoverRules === undefined) return;
+  await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify({ adopted: { ...handoverRules, indexes: [] } }));
+  for (const { name: index, on, isUnique } of handoverRules.indexes) {
+    const command = { op: 'createIndex', name, index, on, ...(isUnique && { unique: true }) } as const;
+    await runBucketCommand(client, command, commandTimeoutMs).catch((error: unknown) => {
       // An operator has created another index of that name meanwhile.
       if (!isRingraftError(error, 'CONFLICT')) throw error;
     });

@@ -3,16 +3,16 @@
  * deleted when the copy is complete. An ordered bucket is emptied first (`renewal.ts`).
  */
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
-import { liveBucket } from '../../protocol/wire/index.js';
+import { findLiveBucket } from '../../protocol/wire/index.js';
 import { fetchMap, waitUntil } from '../admin/index.js';
-import type { MirrorCommandParts } from './creation.js';
+import type { MirrorCommandDeps } from './creation.js';
 import { withCurrentTarget } from './current-target.js';
 import type { MirrorTarget } from './follower.js';
 import { fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { noProgress } from './progress.js';
 import { readProgress } from './promotion.js';
 
-async function unmark(target: MirrorTarget, shard: number): Promise<void> {
+async function clearDivergence(target: MirrorTarget, shard: number): Promise<void> {
   for (;;) {
     const { progress, revision } = await target.progressOf(shard);
     if (progress?.isDiverged !== true) return;
@@ -24,11 +24,11 @@ async function unmark(target: MirrorTarget, shard: number): Promise<void> {
  * Records a resync request in the first shard's progress, and is safe to repeat. The running follower's next write to
  * that shard fails, and the next follower finds the request.
  */
-export async function askForResync(target: MirrorTarget): Promise<void> {
+export async function requestResync(target: MirrorTarget): Promise<void> {
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(0);
-    const all = await readProgress(target);
-    if (all.some(({ isEnded }) => isEnded)) {
+    const shardProgress = await readProgress(target);
+    if (shardProgress.some(({ isEnded }) => isEnded)) {
       throw new RingraftError(
         'CONFLICT',
         'cannot resync a mirror whose promotion has started; run kvctl mirror promote again to finish it',
@@ -36,35 +36,46 @@ export async function askForResync(target: MirrorTarget): Promise<void> {
       );
     }
     // A split copies the mark of a divergence. The first shard loses it last, so the mirror stays stopped until then.
-    await Promise.all(all.flatMap(({ isDiverged }, shard) => (isDiverged && shard > 0 ? unmark(target, shard) : [])));
+    await Promise.all(
+      shardProgress.flatMap(({ isDiverged }, shard) => (isDiverged && shard > 0 ? clearDivergence(target, shard) : [])),
+    );
     // A node of release 0.2 does not know the request, but it too begins a copy when the newest page has no token.
-    const pages = all.map(({ page }) => page);
-    const noPlace = { since: undefined, told: undefined, withLineage: undefined, page: highest(pages, 0) + 1 };
-    const asked = { ...progress, ...noPlace, writer: '', isDiverged: undefined, isResyncAsked: true } as const;
-    if ((await target.write(0, revision, asked, [])) !== undefined) return;
+    const pages = shardProgress.map(({ page }) => page);
+    const clearedPosition = { since: undefined, told: undefined, withLineage: undefined, page: highest(pages, 0) + 1 };
+    const resyncProgress = {
+      ...progress,
+      ...clearedPosition,
+      writer: '',
+      isDiverged: undefined,
+      isResyncAsked: true,
+    } as const;
+    if ((await target.write(0, revision, resyncProgress, [])) !== undefined) return;
   }
 }
 
 /** Throws BAD_REQUEST for a leaderless bucket. */
 export function checkResync({ name, merging }: MirroredBucket): void {
   if (merging === undefined) return;
-  const why =
+  const reason =
     'it merges with the other site and cannot diverge. Check kvctl mirror status. Removing the bucket and creating the mirror again refills it, but loses the writes that have not reached the other site.';
-  throw new RingraftError('BAD_REQUEST', `cannot resync leaderless bucket ${name}: ${why}`);
+  throw new RingraftError('BAD_REQUEST', `cannot resync leaderless bucket ${name}: ${reason}`);
 }
 
 /** Resolves before the copy is complete. */
-export async function resyncMirror(parts: MirrorCommandParts, bucket: MirroredBucket): Promise<void> {
-  const { client, timeoutMs } = parts;
+export async function resyncMirror(deps: MirrorCommandDeps, bucket: MirroredBucket): Promise<void> {
+  const { client, timeoutMs } = deps;
   checkResync(bucket);
-  await withCurrentTarget(parts, bucket, askForResync);
+  await withCurrentTarget(deps, bucket, requestResync);
   // The request holds even if this wait times out. The wait only keeps the next `mirror status` from showing the old
   // divergence.
   const isRenewed = async (): Promise<boolean> =>
-    bucket.ordered === true && liveBucket((await fetchMap(client, timeoutMs)).buckets, bucket.name)?.id !== bucket.id;
-  const look = async (): Promise<boolean> =>
+    bucket.ordered === true &&
+    findLiveBucket((await fetchMap(client, timeoutMs)).buckets, bucket.name)?.id !== bucket.id;
+  const check = async (): Promise<boolean> =>
     (await fetchMirrorStatus(client, bucket, timeoutMs))?.isDiverged !== true || isRenewed();
-  await waitUntil(parts, { unmet: () => '', timeoutMs, look, onSilence: () => {} }).catch((error: unknown) => {
-    if (!isRingraftError(error, 'TIMEOUT')) throw error;
-  });
+  await waitUntil(deps, { describeUnmet: () => '', timeoutMs, poll: check, onTransientError: () => {} }).catch(
+    (error: unknown) => {
+      if (!isRingraftError(error, 'TIMEOUT')) throw error;
+    },
+  );
 }

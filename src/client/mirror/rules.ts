@@ -15,66 +15,68 @@ import {
   type RingraftError,
 } from '../../base/index.js';
 import {
-  type BucketCommand,
+  type BucketAdminCommand,
   type BucketRules,
-  decodeNotedRules,
+  decodeStoredRules,
   type IndexRule,
-  jsonOfNote,
   type MapBucket,
   mirrorsBucket,
-  type NotedRules,
+  parseJsonRecord,
   rulesKeyOf,
+  type StoredMirrorRules,
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 
 export const commandTimeoutMs = 10_000;
-const unset = { history: 1, ttlMs: 0, markerTtlMs: 0 } as const;
+const defaultSettings = { history: 1, ttlMs: 0, markerTtlMs: 0 } as const;
 
-export async function askRules(client: RingraftClient, bucket: MapBucket): Promise<NotedRules> {
-  return decodeNotedRules(jsonOfNote(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
+export async function fetchRules(client: RingraftClient, bucket: MapBucket): Promise<StoredMirrorRules> {
+  return decodeStoredRules(parseJsonRecord(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
 }
 
-function indexOrders(
+function indexCommands(
   { name, indexes = [] }: MapBucket,
   rule: IndexRule,
-  before: IndexRule | undefined,
-): BucketCommand[] {
+  previousRule: IndexRule | undefined,
+): BucketAdminCommand[] {
   const { name: index, on, isUnique } = rule;
-  const own = indexes.find((each) => each.name === index);
-  const create = { op: 'createIndex', name, index, on, ...(isUnique && { unique: true }) } as const;
-  if (own === undefined) return [create];
-  if (own.on !== on) return [{ op: 'dropIndex', name, index }, create];
-  if (own.unique === undefined) return isUnique ? [create] : [];
-  return before?.isUnique === true && !isUnique ? [{ op: 'setUnique', name, index, unique: 'none' }] : [];
+  const localIndex = indexes.find((candidate) => candidate.name === index);
+  const createCommand = { op: 'createIndex', name, index, on, ...(isUnique && { unique: true }) } as const;
+  if (localIndex === undefined) return [createCommand];
+  if (localIndex.on !== on) return [{ op: 'dropIndex', name, index }, createCommand];
+  if (localIndex.unique === undefined) return isUnique ? [createCommand] : [];
+  return previousRule?.isUnique === true && !isUnique ? [{ op: 'setUnique', name, index, unique: 'none' }] : [];
 }
 
 /**
  * The admin commands that give a mirror the history and indexes of `source`. `adopted` is the rules that it adopted
  * last. Pure.
  */
-export function adoptionOrders(
+export function adoptionCommands(
   bucket: MapBucket,
   source: BucketRules,
   adopted: BucketRules | undefined,
-): BucketCommand[] {
+): BucketAdminCommand[] {
   const { name, indexes = [] } = bucket;
-  const before = adopted?.indexes ?? [];
-  const dropped = before
-    .filter((old) => !source.indexes.some((rule) => rule.name === old.name))
-    .filter((old) => indexes.some((own) => own.name === old.name && own.on === old.on));
+  const previousRules = adopted?.indexes ?? [];
+  const droppedRules = previousRules
+    .filter((oldRule) => !source.indexes.some((rule) => rule.name === oldRule.name))
+    .filter((oldRule) =>
+      indexes.some((localIndex) => localIndex.name === oldRule.name && localIndex.on === oldRule.on),
+    );
   const settings = (bucket.ordered === true ? (['history', 'ttlMs', 'markerTtlMs'] as const) : (['history'] as const))
     .filter((setting) => source[setting] !== undefined || adopted?.[setting] !== undefined)
-    .map((setting) => [setting, source[setting] ?? unset[setting]] as const)
-    .filter(([setting, value]) => value !== (bucket[setting] ?? unset[setting]));
+    .map((setting) => [setting, source[setting] ?? defaultSettings[setting]] as const)
+    .filter(([setting, value]) => value !== (bucket[setting] ?? defaultSettings[setting]));
   return [
     ...(settings.length > 0 ? [{ op: 'configureBucket', name, ...Object.fromEntries(settings) } as const] : []),
-    ...dropped.map(({ name: index }) => ({ op: 'dropIndex', name, index }) as const),
+    ...droppedRules.map(({ name: index }) => ({ op: 'dropIndex', name, index }) as const),
     ...source.indexes.flatMap((rule) =>
-      indexOrders(
+      indexCommands(
         bucket,
         rule,
-        before.find((old) => old.name === rule.name),
+        previousRules.find((oldRule) => oldRule.name === rule.name),
       ),
     ),
   ];
@@ -93,36 +95,36 @@ export async function adoptRules(
   adopted: BucketRules | undefined,
 ): Promise<readonly string[]> {
   const { buckets } = await fetchBuckets(client, commandTimeoutMs);
-  const bucket = buckets.find((each) => each.id === id);
+  const bucket = buckets.find((candidate) => candidate.id === id);
   if (bucket?.mirror === undefined) return [];
   const refusals: string[] = [];
-  for (const order of adoptionOrders(bucket, source, adopted)) {
+  for (const command of adoptionCommands(bucket, source, adopted)) {
     try {
-      await runBucketCommand(client, order, commandTimeoutMs);
+      await runBucketCommand(client, command, commandTimeoutMs);
     } catch (error) {
       if (!isRefusal(error)) throw error;
       // The following node or a promotion has dropped the index in the meantime.
-      if (order.op === 'dropIndex' && error.code === 'NOT_FOUND') continue;
-      refusals.push(`${'index' in order ? `index ${order.index}` : 'history'}: ${error.message}`);
+      if (command.op === 'dropIndex' && error.code === 'NOT_FOUND') continue;
+      refusals.push(`${'index' in command ? `index ${command.index}` : 'history'}: ${error.message}`);
     }
   }
   return refusals;
 }
 
-const isEqual = <Rules>(one: Rules, other: Rules): boolean => JSON.stringify(one) === JSON.stringify(other);
+const isEqual = <Rules>(a: Rules, b: Rules): boolean => JSON.stringify(a) === JSON.stringify(b);
 
 /**
  * The rules that the mirror may have adopted. They include the source's recorded rules, because a follower may have
  * adopted those, fully or partly, and stopped before it recorded that.
  */
-function mayHaveAdopted({ source, adopted }: NotedRules): BucketRules | undefined {
+function possiblyAdoptedRules({ source, adopted }: StoredMirrorRules): BucketRules | undefined {
   if (source === undefined || adopted === undefined) return source ?? adopted;
-  const others = adopted.indexes.filter((old) => !source.indexes.some((rule) => isEqual(rule, old)));
-  const indexes = [...source.indexes, ...others].sort((one, other) => Number(other.isUnique) - Number(one.isUnique));
+  const leftoverIndexes = adopted.indexes.filter((oldRule) => !source.indexes.some((rule) => isEqual(rule, oldRule)));
+  const indexes = [...source.indexes, ...leftoverIndexes].sort((a, b) => Number(b.isUnique) - Number(a.isUnique));
   return { ...adopted, ...source, indexes };
 }
 
-export type RuleKeeperParts = {
+export type RuleAdopterDeps = {
   readonly client: RingraftClient;
   readonly logger: Logger;
   readonly bucket: MapBucket;
@@ -132,33 +134,41 @@ export type RuleKeeperParts = {
  * Records the rules that the source reports, and adopts them in the background, so that replication does not wait for
  * the manager.
  */
-export class RuleKeeper {
-  private noted: NotedRules | undefined;
+export class RuleAdopter {
+  private recordedRules: StoredMirrorRules | undefined;
   /** The rules that are being adopted, or were adopted last. */
   private adoption: { readonly rules: BucketRules; isRunning: boolean } | undefined;
 
   /** Resolves when the latest attempt to adopt rules has ended. */
-  attempt: Promise<void> = Promise.resolve();
+  latestAttempt: Promise<void> = Promise.resolve();
 
-  constructor(private readonly parts: RuleKeeperParts) {}
+  constructor(private readonly deps: RuleAdopterDeps) {}
 
   /** Resolves once the rules are recorded. */
-  async take(source: BucketRules): Promise<void> {
-    const { client, bucket } = this.parts;
-    this.noted ??= await askRules(client, bucket);
+  async onSourceRules(source: BucketRules): Promise<void> {
+    const { client, bucket } = this.deps;
+    this.recordedRules ??= await fetchRules(client, bucket);
     const adoption = this.adoption;
-    const earlier = isEqual(source, this.noted.source) ? this.noted.adopted : mayHaveAdopted(this.noted);
-    const next = { source, adopted: adoption === undefined || adoption.isRunning ? earlier : adoption.rules };
-    if (!isEqual(next.source, this.noted.source) || !isEqual(next.adopted, this.noted.adopted)) {
-      await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify(next));
-      this.noted = next;
+    const previousRules = isEqual(source, this.recordedRules.source)
+      ? this.recordedRules.adopted
+      : possiblyAdoptedRules(this.recordedRules);
+    const nextRecord = {
+      source,
+      adopted: adoption === undefined || adoption.isRunning ? previousRules : adoption.rules,
+    };
+    if (
+      !isEqual(nextRecord.source, this.recordedRules.source) ||
+      !isEqual(nextRecord.adopted, this.recordedRules.adopted)
+    ) {
+      await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify(nextRecord));
+      this.recordedRules = nextRecord;
     }
     if (adoption?.isRunning !== true && !isEqual(adoption?.rules, source))
-      this.attempt = this.adopt(source, next.adopted);
+      this.latestAttempt = this.adopt(source, nextRecord.adopted);
   }
 
   private async adopt(rules: BucketRules, adopted: BucketRules | undefined): Promise<void> {
-    const { client, logger, bucket } = this.parts;
+    const { client, logger, bucket } = this.deps;
     const adoption = { rules, isRunning: true };
     this.adoption = adoption;
     try {

@@ -11,9 +11,9 @@
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import type { MergeKind, TakenKey } from '../../protocol/wire/index.js';
-import type { FollowerState } from './follower.js';
+import type { MirrorFollowerState } from './follower.js';
 
-export type SitePage = {
+export type MergeablePage = {
   readonly changes: readonly { readonly key: Buffer; readonly value: Buffer | undefined }[];
   readonly since: string;
   readonly isCaughtUp: boolean;
@@ -21,22 +21,22 @@ export type SitePage = {
   /** The bucket's CRDT type; undefined if the other site does not support buckets that two sites write. */
   readonly merge?: string;
   /** A wall-clock time up to which all the other site's changes are in this page or an earlier one. */
-  readonly askedMs: number;
+  readonly requestedAtMs: number;
 };
 
-export type SiteFollowerParts = {
+export type SiteFollowerDeps = {
   readonly clock: Clock;
   readonly merge: MergeKind;
   /** Reads the token that the last follower stored; undefined if there is none yet. */
-  readonly place: () => Promise<string | undefined>;
-  readonly notePlace: (since: string) => Promise<void>;
+  readonly loadToken: () => Promise<string | undefined>;
+  readonly storeToken: (since: string) => Promise<void>;
   /** Merges the keys. Returns those that failed, with their errors. */
-  readonly takeOver: (
+  readonly mergeKeys: (
     keys: readonly TakenKey[],
   ) => Promise<readonly { readonly key: TakenKey; readonly error: Error }[]>;
-  readonly open: (since: string | undefined) => { next(): Promise<SitePage>; close(): void };
-  readonly rest: () => Promise<void>;
-  readonly onPage: (state: FollowerState) => void;
+  readonly open: (since: string | undefined) => { next(): Promise<MergeablePage>; close(): void };
+  readonly backOff: () => Promise<void>;
+  readonly onPage: (state: MirrorFollowerState) => void;
   /** Called for a key whose merged value exceeds the message size limit. Only a new write of the key resolves that. */
   readonly onTooLarge: (key: Buffer) => void;
 };
@@ -46,79 +46,79 @@ export const sitePageTimeoutMs = 60_000;
 const checkpointIntervalMs = 1000;
 
 export class SiteFollower {
-  private wholeMs = 0;
+  private caughtUpMs = 0;
   private changes = 0;
   private isCopying = false;
-  private notedMs = Number.NEGATIVE_INFINITY;
-  private noted: string | undefined;
+  private lastCheckpointMs = Number.NEGATIVE_INFINITY;
+  private storedToken: string | undefined;
 
-  constructor(private readonly parts: SiteFollowerParts) {}
+  constructor(private readonly deps: SiteFollowerDeps) {}
 
   /** Runs until the signal is aborted. Rejects with a permanent error of either site. */
   async run(signal: AbortSignal): Promise<void> {
-    this.noted = await this.parts.place();
-    this.isCopying = this.noted === undefined;
-    const source = this.parts.open(this.noted);
+    this.storedToken = await this.deps.loadToken();
+    this.isCopying = this.storedToken === undefined;
+    const source = this.deps.open(this.storedToken);
     const close = (): void => source.close();
     signal.addEventListener('abort', close);
     try {
-      while (!signal.aborted) await this.take(await source.next(), signal);
+      while (!signal.aborted) await this.applyPage(await source.next(), signal);
     } finally {
       signal.removeEventListener('abort', close);
       source.close();
     }
   }
 
-  private async take(page: SitePage, signal: AbortSignal): Promise<void> {
-    const { clock, onPage } = this.parts;
-    this.check(page);
+  private async applyPage(page: MergeablePage, signal: AbortSignal): Promise<void> {
+    const { clock, onPage } = this.deps;
+    this.checkMergeKind(page);
     if (page.isReset) this.isCopying = true;
-    await this.takeAll(page, signal);
+    await this.mergePage(page, signal);
     if (signal.aborted) return;
     this.changes += page.changes.length;
     if (page.isCaughtUp) {
       this.isCopying = false;
-      this.wholeMs = page.askedMs;
+      this.caughtUpMs = page.requestedAtMs;
     }
     const nowMs = clock.nowMs();
-    if (page.since !== this.noted && (page.isCaughtUp || nowMs - this.notedMs >= checkpointIntervalMs)) {
-      await this.parts.notePlace(page.since);
-      this.noted = page.since;
-      this.notedMs = nowMs;
+    if (page.since !== this.storedToken && (page.isCaughtUp || nowMs - this.lastCheckpointMs >= checkpointIntervalMs)) {
+      await this.deps.storeToken(page.since);
+      this.storedToken = page.since;
+      this.lastCheckpointMs = nowMs;
     }
-    onPage({ wholeMs: this.wholeMs, isCopying: this.isCopying, changes: this.changes });
+    onPage({ wholeMs: this.caughtUpMs, isCopying: this.isCopying, changes: this.changes });
   }
 
-  private check({ merge }: SitePage): void {
-    if (merge === this.parts.merge) return;
+  private checkMergeKind({ merge }: MergeablePage): void {
+    if (merge === this.deps.merge) return;
     const message =
       merge === undefined
         ? 'the other cluster does not support active-active replication; upgrade it'
-        : `the bucket has the merge type ${merge} at the other site, but ${this.parts.merge} here; both must be the same. Nothing is replicated until you export the keys of one site, remove its bucket, and create its mirror again with --merge`;
+        : `the bucket has the merge type ${merge} at the other site, but ${this.deps.merge} here; both must be the same. Nothing is replicated until you export the keys of one site, remove its bucket, and create its mirror again with --merge`;
     throw new RingraftError('BAD_REQUEST', message);
   }
 
-  private async takeAll({ changes }: SitePage, signal: AbortSignal): Promise<void> {
-    const { clock, takeOver, rest, onTooLarge } = this.parts;
+  private async mergePage({ changes }: MergeablePage, signal: AbortSignal): Promise<void> {
+    const { clock, mergeKeys, backOff, onTooLarge } = this.deps;
     // Use both clocks, because one of them may stop while the machine is suspended.
-    const [latestMs, latestWallMs] = [clock.nowMs() + sitePageTimeoutMs, clock.wallMs() + sitePageTimeoutMs];
-    let left = changes.flatMap(({ key, value }) => {
+    const [deadlineMs, wallDeadlineMs] = [clock.nowMs() + sitePageTimeoutMs, clock.wallMs() + sitePageTimeoutMs];
+    let remainingKeys = changes.flatMap(({ key, value }) => {
       if (value === undefined) onTooLarge(key);
       return value === undefined ? [] : [{ key, value }];
     });
-    while (left.length > 0 && !signal.aborted) {
-      if (clock.nowMs() > latestMs || clock.wallMs() > latestWallMs)
+    while (remainingKeys.length > 0 && !signal.aborted) {
+      if (clock.nowMs() > deadlineMs || clock.wallMs() > wallDeadlineMs)
         throw new RingraftError(
           'TIMEOUT',
           'timed out writing the changes of the other site to this cluster; the mirror retries. If this persists, check kvctl status',
         );
-      const failed = await takeOver(left);
-      const final = failed.find(
+      const failures = await mergeKeys(remainingKeys);
+      const permanentFailure = failures.find(
         ({ error }) => !isRingraftError(error) || !(error.mayRetry || error.happened === 'unknown'),
       );
-      if (final !== undefined) throw final.error;
-      left = failed.map(({ key }) => key);
-      if (left.length > 0) await rest();
+      if (permanentFailure !== undefined) throw permanentFailure.error;
+      remainingKeys = failures.map(({ key }) => key);
+      if (remainingKeys.length > 0) await backOff();
     }
   }
 }

@@ -9,55 +9,56 @@
  *    can still be in flight from there.
  */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
-import type { OtherSite } from './other-sites.js';
+import type { OtherSiteProgress } from './other-sites.js';
 import { sitePageTimeoutMs } from './site-follower.js';
 
-/** The dots that existed at `atMs`. `sinceMs` is when the other site was found to have them all. */
-type DotsAtTime<T> = { readonly events: T; readonly atMs: number; sinceMs: number | undefined };
+/** The dots that existed at `atMs`. `confirmedMs` is when the other site was found to have them all. */
+type DotsAtTime<T> = { readonly dots: T; readonly atMs: number; confirmedMs: number | undefined };
 
-export type SiteTombstoneCollectorParts<T> = {
+export type SiteTombstoneCollectorDeps<T> = {
   readonly clock: Clock;
   /** Reads the token up to which all the other site's changes have been merged. */
-  readonly place: () => Promise<string | undefined>;
+  readonly loadToken: () => Promise<string | undefined>;
   /** Reads the other site's progress; undefined if there is no other site any more. */
-  readonly other: (() => Promise<OtherSite | undefined>) | undefined;
-  readonly settled: (signal: AbortSignal) => Promise<T | undefined>;
-  readonly hasSeen: (token: string, events: T) => boolean;
+  readonly fetchOtherSite: (() => Promise<OtherSiteProgress | undefined>) | undefined;
+  readonly collectDots: (signal: AbortSignal) => Promise<T | undefined>;
+  readonly hasSeen: (token: string, dots: T) => boolean;
   /** Drops the tombstones from before this time of the monotonic clock. */
-  readonly forget: (beforeMs: number) => void;
+  readonly dropTombstones: (beforeMs: number) => void;
 };
 
-const everyMs = 30_000;
+const collectIntervalMs = 30_000;
 
 export class SiteTombstoneCollector<T> {
   /** The token up to which every local node has received the other site's changes. */
-  settled: string | undefined;
-  private waiting: DotsAtTime<T> | undefined;
+  settledToken: string | undefined;
+  private pendingDots: DotsAtTime<T> | undefined;
 
-  constructor(private readonly parts: SiteTombstoneCollectorParts<T>) {}
+  constructor(private readonly deps: SiteTombstoneCollectorDeps<T>) {}
 
   async run(signal: AbortSignal): Promise<void> {
-    const { clock } = this.parts;
-    for (; !signal.aborted; await pauseUnlessAborted(clock, everyMs, signal)) await this.round(signal).catch(() => {});
+    const { clock } = this.deps;
+    for (; !signal.aborted; await pauseUnlessAborted(clock, collectIntervalMs, signal))
+      await this.runRound(signal).catch(() => {});
   }
 
   /** If a request fails, the next round tries again. */
-  private async round(signal: AbortSignal): Promise<void> {
-    const { clock, place, other, settled, hasSeen, forget } = this.parts;
-    const written = await place();
+  private async runRound(signal: AbortSignal): Promise<void> {
+    const { clock, loadToken, fetchOtherSite, collectDots, hasSeen, dropTombstones } = this.deps;
+    const mergedToken = await loadToken();
     const atMs = clock.nowMs();
-    const events = await settled(signal);
-    if (events === undefined) return;
-    this.settled = written;
-    this.waiting ??= { events, atMs, sinceMs: undefined };
-    const waiting = this.waiting;
-    if (other !== undefined) {
-      const token = (await other())?.settled;
-      if (token === undefined || !hasSeen(token, waiting.events)) return;
+    const dots = await collectDots(signal);
+    if (dots === undefined) return;
+    this.settledToken = mergedToken;
+    this.pendingDots ??= { dots, atMs, confirmedMs: undefined };
+    const pendingDots = this.pendingDots;
+    if (fetchOtherSite !== undefined) {
+      const token = (await fetchOtherSite())?.settled;
+      if (token === undefined || !hasSeen(token, pendingDots.dots)) return;
     }
-    waiting.sinceMs ??= clock.nowMs();
-    if (other !== undefined && clock.nowMs() - waiting.sinceMs < 2 * sitePageTimeoutMs) return;
-    forget(waiting.atMs);
-    this.waiting = undefined;
+    pendingDots.confirmedMs ??= clock.nowMs();
+    if (fetchOtherSite !== undefined && clock.nowMs() - pendingDots.confirmedMs < 2 * sitePageTimeoutMs) return;
+    dropTombstones(pendingDots.atMs);
+    this.pendingDots = undefined;
   }
 }

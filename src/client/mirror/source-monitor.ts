@@ -15,13 +15,13 @@ import {
 import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import type { MirroredBucket } from './metadata-keys.js';
-import { confirmEveryMs, type Remote } from './remote-bucket.js';
-import { cycleOf, linkTo, otherKindWords, thirdSiteOf } from './topology.js';
+import { confirmIntervalMs, type RemoteCluster } from './remote-bucket.js';
+import { describeCycle, describeThirdSite, kindMismatchMessage, linkTo } from './topology.js';
 
-export type SourceMonitorParts = {
+export type SourceMonitorDeps = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'put'>;
-  readonly remote: Pick<Remote, 'describe'>;
+  readonly remote: Pick<RemoteCluster, 'describe'>;
   readonly bucket: MirroredBucket;
   /** Returns the identity of this cluster, or undefined if it has none yet. */
   readonly cluster: () => string | undefined;
@@ -32,9 +32,9 @@ const maxLinkTries = 3;
 
 export class SourceMonitor {
   /** The latest description; undefined if the source has sent none on this connection. */
-  latest: SourceDescription | undefined;
+  latestDescription: SourceDescription | undefined;
 
-  constructor(private readonly parts: SourceMonitorParts) {}
+  constructor(private readonly deps: SourceMonitorDeps) {}
 
   /**
    * Returns undefined if no description arrived, which must not delay replication. Rejects with CONFLICT for a source
@@ -51,9 +51,9 @@ export class SourceMonitor {
 
   /** Refreshes periodically until the signal is aborted. Rejects like `refresh`. */
   async run(): Promise<void> {
-    const { clock, signal } = this.parts;
+    const { clock, signal } = this.deps;
     for (;;) {
-      await pauseUnlessAborted(clock, confirmEveryMs, signal);
+      await pauseUnlessAborted(clock, confirmIntervalMs, signal);
       if (signal.aborted) return;
       await this.refresh();
     }
@@ -65,39 +65,41 @@ export class SourceMonitor {
    * identify its own source, which it never does if that one runs release 0.2.
    */
   async checkReset(): Promise<void> {
-    const { clock, signal } = this.parts;
+    const { clock, signal } = this.deps;
     for (let tries = 0; tries < maxLinkTries; tries++) {
       const follows = (await this.describe())?.follows;
       if (follows === undefined || follows.link !== undefined) return;
-      await pauseUnlessAborted(clock, confirmEveryMs, signal);
+      await pauseUnlessAborted(clock, confirmIntervalMs, signal);
     }
   }
 
   /** The error for a source that is ordered while the mirror is not, or the other way round. */
-  otherKind(): RingraftError {
-    const { name, mirror, ordered } = this.parts.bucket;
+  kindMismatchError(): RingraftError {
+    const { name, mirror, ordered } = this.deps.bucket;
     const remedy = `remove bucket ${name} and run kvctl mirror create again, or keep its data with kvctl mirror promote ${name} --force`;
-    return new RingraftError('CONFLICT', `${otherKindWords(mirror, ordered !== true)}: ${remedy}`);
+    return new RingraftError('CONFLICT', `${kindMismatchMessage(mirror, ordered !== true)}: ${remedy}`);
   }
 
   private async describe(): Promise<SourceDescription | undefined> {
-    const { clock, client, remote, bucket, signal } = this.parts;
+    const { clock, client, remote, bucket, signal } = this.deps;
     const source = await remote.describe(bucket.mirror.bucket, signal);
     if (source === undefined) return undefined;
-    this.latest = source;
+    this.latestDescription = source;
     const link = linkTo(bucket.mirror, source, clock.wallMs());
-    if (link !== undefined) await client.put(mirrorsBucket, linkKeyOf(bucket), JSON.stringify(link)).catch(unlessBug);
-    if (source.rules !== undefined && source.rules.ordered !== bucket.ordered) throw this.otherKind();
-    const cluster = this.parts.cluster();
+    if (link !== undefined)
+      await client.put(mirrorsBucket, linkKeyOf(bucket), JSON.stringify(link)).catch(ignoreOperationalError);
+    if (source.rules !== undefined && source.rules.ordered !== bucket.ordered) throw this.kindMismatchError();
+    const cluster = this.deps.cluster();
     if (cluster === undefined) return source;
-    const own = { cluster, bucket: bucket.name };
-    const conflict = cycleOf(own, bucket.mirror, source) ?? thirdSiteOf(own, bucket.mirror, source);
+    const localBucket = { cluster, bucket: bucket.name };
+    const conflict =
+      describeCycle(localBucket, bucket.mirror, source) ?? describeThirdSite(localBucket, bucket.mirror, source);
     if (conflict !== undefined) throw new RingraftError('CONFLICT', conflict);
     return source;
   }
 }
 
 /** Ignores a failed write of the link, because the next description writes it again. */
-function unlessBug(error: unknown): void {
+function ignoreOperationalError(error: unknown): void {
   if (!isRingraftError(error)) throw error;
 }

@@ -7,13 +7,13 @@ import { encodeStatus } from './status.js';
 
 const reportIntervalMs = 1000;
 
-export type StatusReporterParts = {
+export type StatusReporterDeps = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'put'>;
   readonly nodeId: string;
 };
 
-type Report = {
+type StatusReport = {
   readonly wholeMs: number;
   readonly isCopying: boolean;
   readonly changes: number;
@@ -23,18 +23,18 @@ type Report = {
 };
 
 export class StatusReporter {
-  private report: Report = { wholeMs: 0, isCopying: false, changes: 0 };
+  private report: StatusReport = { wholeMs: 0, isCopying: false, changes: 0 };
   private confirmed = 0;
   private timer: { cancel(): void } | undefined;
 
   constructor(
-    private readonly parts: StatusReporterParts,
+    private readonly deps: StatusReporterDeps,
     private readonly bucket: Pick<MapBucket, 'id' | 'name'>,
   ) {}
 
   get summary(): FollowedMirror {
     const { wholeMs, problem, isDiverged = false } = this.report;
-    const behindMs = wholeMs === 0 ? null : Math.max(0, Math.round(this.parts.clock.wallMs() - wholeMs));
+    const behindMs = wholeMs === 0 ? null : Math.max(0, Math.round(this.deps.clock.wallMs() - wholeMs));
     return { bucket: this.bucket.name, isDiverged, behindMs, ...(problem !== undefined && { problem }) };
   }
 
@@ -43,27 +43,27 @@ export class StatusReporter {
     if (this.report.wholeMs === 0) this.report = { ...this.report, wholeMs };
   }
 
-  note(report: Report): void {
+  update(report: StatusReport): void {
     // A follower that has just started does not know the time that the previous one reached.
     const wholeMs = report.wholeMs || this.report.wholeMs;
     if (wholeMs !== this.report.wholeMs) this.confirmed++;
     this.report = { ...report, wholeMs };
-    this.timer ??= this.parts.clock.after(reportIntervalMs, () => {
+    this.timer ??= this.deps.clock.after(reportIntervalMs, () => {
       this.timer = undefined;
       void this.write();
     });
   }
 
   /** Reports a problem, which stays in the status until the next page arrives. */
-  fail(problem: string, isDiverged = this.report.isDiverged === true): Promise<void> {
-    const { wholeMs, isCopying, changes, problem: before } = this.report;
+  reportProblem(problem: string, isDiverged = this.report.isDiverged === true): Promise<void> {
+    const { wholeMs, isCopying, changes, problem: previousProblem } = this.report;
     // A transient error, such as a local election, does not replace the report of a divergence.
-    const isKept = this.report.isDiverged === true && isDiverged;
+    const keepsDivergence = this.report.isDiverged === true && isDiverged;
     this.report = {
       wholeMs,
       isCopying,
       changes,
-      problem: isKept ? (before ?? problem) : problem,
+      problem: keepsDivergence ? (previousProblem ?? problem) : problem,
       ...(isDiverged && { isDiverged }),
     };
     return this.write();
@@ -74,12 +74,12 @@ export class StatusReporter {
    * starts.
    */
   endDivergence(): void {
-    if (this.report.isDiverged) this.note({ wholeMs: 0, isCopying: true, changes: this.report.changes });
+    if (this.report.isDiverged) this.update({ wholeMs: 0, isCopying: true, changes: this.report.changes });
   }
 
   /** A failed write is ignored, because the next one replaces it. */
   private async write(): Promise<void> {
-    const { clock, client, nodeId: node } = this.parts;
+    const { clock, client, nodeId: node } = this.deps;
     const status = { node, saidMs: clock.wallMs(), confirmed: this.confirmed, ...this.report };
     await client.put(mirrorsBucket, statusKeyOf(this.bucket), encodeStatus(status)).catch(() => {});
   }

@@ -23,19 +23,19 @@ export type MirrorStatus = {
 
 export const encodeStatus = (status: MirrorStatus): string => JSON.stringify(status);
 
-const count = (value: unknown): number => (typeof value === 'number' ? value : 0);
+const numberOrZero = (value: unknown): number => (typeof value === 'number' ? value : 0);
 
 export function decodeStatus(bytes: Buffer): MirrorStatus | undefined {
-  const found: unknown = JSON.parse(bytes.toString());
-  if (!isObject(found)) return undefined;
-  const { node, saidMs, wholeMs, confirmed, isCopying, changes, compared, problem, isDiverged } = found;
+  const parsed: unknown = JSON.parse(bytes.toString());
+  if (!isObject(parsed)) return undefined;
+  const { node, saidMs, wholeMs, confirmed, isCopying, changes, compared, problem, isDiverged } = parsed;
   return {
     node: String(node),
-    saidMs: count(saidMs),
-    wholeMs: count(wholeMs),
-    confirmed: count(confirmed),
+    saidMs: numberOrZero(saidMs),
+    wholeMs: numberOrZero(wholeMs),
+    confirmed: numberOrZero(confirmed),
     isCopying: isCopying === true,
-    changes: count(changes),
+    changes: numberOrZero(changes),
     ...(typeof compared === 'number' && { compared }),
     ...(typeof problem === 'string' && { problem }),
     ...(isDiverged === true && { isDiverged }),

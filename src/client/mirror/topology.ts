@@ -5,13 +5,12 @@
 import {
   type BucketAddress,
   type Mirroring,
-  maxUpstream,
+  maxUpstreamChain,
   type SourceDescription,
   type SourceLink,
 } from '../../protocol/wire/index.js';
 
-const isSame = (one: BucketAddress, other: BucketAddress): boolean =>
-  one.cluster === other.cluster && one.bucket === other.bucket;
+const isSameBucket = (a: BucketAddress, b: BucketAddress): boolean => a.cluster === b.cluster && a.bucket === b.bucket;
 
 export const isLeaderlessSource = ({ rules }: SourceDescription): boolean => rules?.mode === 'leaderless';
 
@@ -19,35 +18,46 @@ export const isLeaderlessSource = ({ rules }: SourceDescription): boolean => rul
 export function linkTo({ bucket }: Mirroring, source: SourceDescription, seenMs: number): SourceLink | undefined {
   const { cluster, rules, follows } = source;
   if (cluster === undefined) return undefined;
-  const first = { cluster, bucket };
+  const sourceAddress = { cluster, bucket };
   // Two leaderless sites follow each other, which does not count as a chain.
-  const further = isLeaderlessSource(source) ? [] : (follows?.link?.upstream ?? []);
-  const upstream = [first, ...further.filter((address) => !isSame(address, first))].slice(0, maxUpstream);
+  const furtherUpstream = isLeaderlessSource(source) ? [] : (follows?.link?.upstream ?? []);
+  const upstream = [sourceAddress, ...furtherUpstream.filter((address) => !isSameBucket(address, sourceAddress))].slice(
+    0,
+    maxUpstreamChain,
+  );
   return { upstream, exists: rules !== undefined, seenMs };
 }
 
 /** Describes the cycle that following the source would form; undefined if none is known. */
-export function cycleOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
-  const at = linkTo(mirror, source, 0)?.upstream.findIndex((address) => isSame(address, own)) ?? -1;
-  if (at < 0) return undefined;
-  if (at === 0) return `bucket ${own.bucket} cannot mirror itself: ${mirror.from} refers to this cluster`;
-  const how = at === 1 ? 'is a mirror of it' : 'is an indirect mirror of it';
-  return `bucket ${own.bucket} cannot mirror ${mirror.bucket} of ${mirror.from}, which ${how}: that would be a cycle; promote that bucket first`;
+export function describeCycle(
+  localBucket: BucketAddress,
+  mirror: Mirroring,
+  source: SourceDescription,
+): string | undefined {
+  const index = linkTo(mirror, source, 0)?.upstream.findIndex((address) => isSameBucket(address, localBucket)) ?? -1;
+  if (index < 0) return undefined;
+  if (index === 0) return `bucket ${localBucket.bucket} cannot mirror itself: ${mirror.from} refers to this cluster`;
+  const relation = index === 1 ? 'is a mirror of it' : 'is an indirect mirror of it';
+  return `bucket ${localBucket.bucket} cannot mirror ${mirror.bucket} of ${mirror.from}, which ${relation}: that would be a cycle; promote that bucket first`;
 }
 
 /**
  * Describes why the bucket would be a third site; undefined if the source follows this bucket or has no known partner.
  */
-export function thirdSiteOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
+export function describeThirdSite(
+  localBucket: BucketAddress,
+  mirror: Mirroring,
+  source: SourceDescription,
+): string | undefined {
   const partner = source.follows?.link?.upstream[0];
-  if (!isLeaderlessSource(source) || partner === undefined || isSame(partner, own)) return undefined;
-  const joined = `bucket ${mirror.bucket} of ${mirror.from} already replicates with ${partner.bucket} of ${source.follows?.from}`;
-  const instead = `if this site replaces its partner, first run at the source: kvctl mirror create ${mirror.bucket} --from <this cluster>`;
-  return `${joined}, and a leaderless bucket can have only two sites; ${instead}`;
+  if (!isLeaderlessSource(source) || partner === undefined || isSameBucket(partner, localBucket)) return undefined;
+  const conflictMessage = `bucket ${mirror.bucket} of ${mirror.from} already replicates with ${partner.bucket} of ${source.follows?.from}`;
+  const remedy = `if this site replaces its partner, first run at the source: kvctl mirror create ${mirror.bucket} --from <this cluster>`;
+  return `${conflictMessage}, and a leaderless bucket can have only two sites; ${remedy}`;
 }
 
 /** Why a mirror cannot follow this source, if only one of the two is ordered. */
-export const otherKindWords = ({ from, bucket }: Mirroring, isSourceOrdered: boolean): string =>
+export const kindMismatchMessage = ({ from, bucket }: Mirroring, isSourceOrdered: boolean): string =>
   isSourceOrdered
     ? `bucket ${bucket} of ${from} is ordered, but its mirror is not`
     : `bucket ${bucket} of ${from} is not ordered, but its mirror is`;

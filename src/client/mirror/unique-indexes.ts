@@ -6,35 +6,35 @@
 import { type NodeId, RingraftError } from '../../base/index.js';
 import type { BucketIndex, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
 import {
-  type EqualValues,
+  type DuplicateIndexValues,
   fetchBucket,
   fetchMap,
-  findEqual,
+  findDuplicateValues,
   isAllUnique,
   runBucketCommand,
   waitUntil,
 } from '../admin/index.js';
-import type { MirrorCommandParts } from './creation.js';
+import type { MirrorCommandDeps } from './creation.js';
 
-export type Duplicates = EqualValues & { readonly index: string };
+export type IndexDuplicates = DuplicateIndexValues & { readonly index: string };
 
 type IndexState = NonNullable<NodeStatus['indexes']>[number];
 
 /** The maximum number of duplicate values to list, and of keys for each. */
-const maxNamed = 100;
-const maxStatusMs = 2000;
+const maxListedDuplicates = 100;
+const statusTimeoutMs = 2000;
 
 /**
  * Waits until a majority of each shard's replicas respond, and the index is in the wanted state on every node that
  * responds.
  */
-async function untilIndex(
-  parts: MirrorCommandParts,
+async function waitForIndexState(
+  deps: MirrorCommandDeps,
   { id, name }: BucketIndex,
-  isWanted: (state: IndexState) => boolean,
+  isDesiredState: (state: IndexState) => boolean,
 ): Promise<void> {
-  const { client, timeoutMs } = parts;
-  const look = async (): Promise<boolean> => {
+  const { client, timeoutMs } = deps;
+  const check = async (): Promise<boolean> => {
     const { shards, buckets } = await fetchMap(client, timeoutMs);
     if (!buckets.some(({ indexes }) => indexes?.some((index) => index.id === id))) {
       throw new RingraftError(
@@ -43,40 +43,47 @@ async function untilIndex(
       );
     }
     const nodes = [...new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)))];
-    const ask = (node: NodeId) => client.nodeStatus(node, Math.min(maxStatusMs, timeoutMs)).catch(() => undefined);
-    const statuses = (await Promise.all(nodes.map(ask))).flatMap((status) => status ?? []);
-    const answering = new Set(statuses.map(({ nodeId }) => nodeId));
+    const fetchStatus = (node: NodeId) =>
+      client.nodeStatus(node, Math.min(statusTimeoutMs, timeoutMs)).catch(() => undefined);
+    const statuses = (await Promise.all(nodes.map(fetchStatus))).flatMap((status) => status ?? []);
+    const respondingNodes = new Set(statuses.map(({ nodeId }) => nodeId));
     return (
-      statuses.every(({ indexes }) => indexes?.some((state) => state.id === id && isWanted(state))) &&
+      statuses.every(({ indexes }) => indexes?.some((state) => state.id === id && isDesiredState(state))) &&
       shards.every(
-        ({ replicas }) => 2 * replicas.filter(({ nodeId }) => answering.has(nodeId)).length > replicas.length,
+        ({ replicas }) => 2 * replicas.filter(({ nodeId }) => respondingNodes.has(nodeId)).length > replicas.length,
       )
     );
   };
-  const waiting = { unmet: () => '', timeoutMs: undefined, happened: 'no', onSilence: () => {}, look } as const;
-  if (!(await waitUntil(parts, waiting)))
+  const waitOptions = {
+    describeUnmet: () => '',
+    timeoutMs: undefined,
+    happened: 'no',
+    onTransientError: () => {},
+    poll: check,
+  } as const;
+  if (!(await waitUntil(deps, waitOptions)))
     throw new RingraftError('CLOSED', `interrupted while waiting for index ${name}`);
 }
 
 /** Waits until the indexes that are unique, or requested to be, are built, and returns them. */
-export async function builtUniqueIndexes(
-  parts: MirrorCommandParts,
+export async function waitForUniqueIndexes(
+  deps: MirrorCommandDeps,
   { name }: MapBucket,
 ): Promise<readonly BucketIndex[]> {
-  const { client, timeoutMs } = parts;
+  const { client, timeoutMs } = deps;
   const { bucket } = await fetchBucket(client, (await fetchMap(client, timeoutMs)).cluster, name, timeoutMs);
   const indexes = (bucket.indexes ?? []).filter(({ unique }) => unique !== undefined);
-  for (const index of indexes) await untilIndex(parts, index, ({ part }) => part === 1);
+  for (const index of indexes) await waitForIndexState(deps, index, ({ part }) => part === 1);
   return indexes;
 }
 
 export async function findDuplicates(
-  { client }: MirrorCommandParts,
+  { client }: MirrorCommandDeps,
   { name }: MapBucket,
   { name: index }: BucketIndex,
-): Promise<Duplicates | undefined> {
-  const equal = await findEqual(client, { name, index }, { maxNamed });
-  return isAllUnique(equal) ? undefined : { index, ...equal };
+): Promise<IndexDuplicates | undefined> {
+  const equalValues = await findDuplicateValues(client, { name, index }, { maxListed: maxListedDuplicates });
+  return isAllUnique(equalValues) ? undefined : { index, ...equalValues };
 }
 
 /**
@@ -85,23 +92,23 @@ export async function findDuplicates(
  * none.
  */
 export async function enforceUnique(
-  parts: MirrorCommandParts,
+  deps: MirrorCommandDeps,
   bucket: MapBucket,
   index: BucketIndex,
-): Promise<Duplicates | undefined> {
-  const { client, timeoutMs } = parts;
-  const names = { name: bucket.name, index: index.name };
-  const set = (unique: 'checking' | 'kept' | 'none') =>
-    runBucketCommand(client, { op: 'setUnique', ...names, unique }, timeoutMs);
-  const duplicates = await findDuplicates(parts, bucket, index);
-  const { indexes = [] } = (await set('checking')).bucket;
+): Promise<IndexDuplicates | undefined> {
+  const { client, timeoutMs } = deps;
+  const indexRef = { name: bucket.name, index: index.name };
+  const setUniqueness = (unique: 'checking' | 'kept' | 'none') =>
+    runBucketCommand(client, { op: 'setUnique', ...indexRef, unique }, timeoutMs);
+  const duplicates = await findDuplicates(deps, bucket, index);
+  const { indexes = [] } = (await setUniqueness('checking')).bucket;
   if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
     // A manager of release 0.2 cannot change an index's uniqueness from `kept` (verified) directly back to `checking`.
-    await set('none');
-    await runBucketCommand(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
-    await set('checking');
+    await setUniqueness('none');
+    await runBucketCommand(client, { op: 'createIndex', ...indexRef, on: index.on, unique: true }, timeoutMs);
+    await setUniqueness('checking');
   }
-  await untilIndex(parts, index, ({ isUnique }) => isUnique === true);
-  if (duplicates === undefined) await set('kept');
+  await waitForIndexState(deps, index, ({ isUnique }) => isUnique === true);
+  if (duplicates === undefined) await setUniqueness('kept');
   return duplicates;
 }

@@ -8,7 +8,7 @@ const recheckIntervalMs = 10_000;
 export class BucketBinding {
   /** Undefined until the bucket is checked, and again once it was found missing. */
   kind: BucketKind | undefined;
-  private checkedMs = 0;
+  private lastCheckMs = 0;
 
   constructor(
     readonly requester: Requester,
@@ -17,7 +17,7 @@ export class BucketBinding {
 
   get needsCheck(): boolean {
     if (this.kind === undefined) return true;
-    return !this.kind.keepsCallOrder && this.requester.clock.nowMs() >= this.checkedMs + recheckIntervalMs;
+    return !this.kind.keepsCallOrder && this.requester.clock.nowMs() >= this.lastCheckMs + recheckIntervalMs;
   }
 
   /**
@@ -25,7 +25,7 @@ export class BucketBinding {
    * share no check: NATS may deny one key, or its shard may be down.
    */
   async check(key: string, timeoutMs: number | undefined): Promise<BucketKind> {
-    this.checkedMs = this.requester.clock.nowMs();
+    this.lastCheckMs = this.requester.clock.nowMs();
     this.kind = await this.requester.checkBucket(this.name, key, timeoutMs);
     return this.kind;
   }

@@ -1,77 +1,79 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { described, emptyBytes, warnOnce } from '../../base/index.js';
+import { describeValue, emptyBytes, warnOnce } from '../../base/index.js';
 import {
-  answerHeaders,
   hasWildcards,
   type KeyFilter,
   markerHeaders,
   maxTtlMs,
   requestHeaders,
+  responseHeaders,
   type WatchedVersions,
 } from '../../protocol/wire/index.js';
 import { BucketBinding } from './bucket-binding.js';
-import { type Change, nothing, operationOf } from './changes.js';
-import type { Cluster } from './cluster.js';
-import { encodeKey, encodeValue, type KvCodecs, type Payload, undecodable } from './codecs.js';
-import { listedEntry, namedEntry, type Stored } from './entries.js';
-import { isDenied, isMissingKey, refused } from './errors.js';
-import { versionsOf } from './history.js';
-import { Iteration } from './iteration.js';
+import { emptyValue, type KvChange, operationOf } from './changes.js';
+import type { KvClusterClient } from './cluster.js';
+import { decodeError, encodeKey, encodeValue, type KvCodecs, type Payload } from './codecs.js';
+import { decodedEntry, lazyErrorEntry, type StoredKvEntry } from './entries.js';
+import { badRequestError, isDenied, isMissingKey } from './errors.js';
+import { fetchVersions } from './history.js';
+import { LazyQueuedIterator } from './iteration.js';
 import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
-import { type KeyRequest, KvCall } from './kv-call.js';
-import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
+import { KvCall, type KvKeyRequest } from './kv-call.js';
+import { KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf, validateOptions } from './options.js';
 import { orderedHistory, removedKeys, withValues } from './ordered-listing.js';
 import { removeAll } from './removal.js';
-import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
-import { keysOf } from './scanning.js';
+import { type ApiRequest, type KvResponse, type Requester, sampleKeyOf, textOf } from './requester.js';
+import { scanKeys } from './scanning.js';
 import { submit } from './scheduling.js';
 import type { BucketMethods, FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
-import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
+import { beginWatch, type ReceivedChange, resumeWatch, watchChanges } from './watching.js';
 
 /** As in `@nats-io/kv`. */
-const usualMarkerAgeMs = 30 * 60_000;
+const defaultMarkerAgeMs = 30 * 60_000;
 
-type Question = Omit<ApiRequest, 'bucket'>;
+type BucketScopedRequest = Omit<ApiRequest, 'bucket'>;
 
-export type BucketParts = {
-  readonly asker: Requester;
-  readonly cluster: Cluster;
+export type KvBucketDeps = {
+  readonly requester: Requester;
+  readonly cluster: KvClusterClient;
   readonly name: string;
   readonly codec: KvCodecs;
   readonly timeoutMs: number | undefined;
 };
 
-const revisionOf = ({ headers }: Answer): number => Number(headers.get(answerHeaders.revision));
+const revisionOf = ({ headers }: KvResponse): number => Number(headers.get(responseHeaders.revision));
 
-function ttlOf(ttl: string): number {
+function parseTtlMs(ttl: string): number {
   const ms = ttlMsOf(ttl);
   if (ms !== undefined && ms > 0) return Math.ceil(ms);
-  const shown = typeof ttl === 'string' ? JSON.stringify(ttl) : described(ttl);
-  throw refused(`invalid TTL: ${shown}; use a positive duration such as 90s or 1h30m, or a number of seconds`);
+  const formatted = typeof ttl === 'string' ? JSON.stringify(ttl) : describeValue(ttl);
+  throw badRequestError(
+    `invalid TTL: ${formatted}; use a positive duration such as 90s or 1h30m, or a number of seconds`,
+  );
 }
 
 /** Undefined for a purge without a TTL. With 0, its marker stays for the bucket's marker TTL. */
-function markerTtlOf(ttl: string | undefined): number | undefined {
+function parseMarkerTtlMs(ttl: string | undefined): number | undefined {
   if (!ttl || ttl === 'never') return undefined;
   const ms = ttlMsOf(ttl);
   if (ms !== undefined) return Math.min(Math.max(Math.ceil(ms), 0), maxTtlMs);
-  warnOnce(`purge ignores its ttl, which must be a duration such as 90s, not ${described(ttl)}`);
+  warnOnce(`purge ignores its ttl, which must be a duration such as 90s, not ${describeValue(ttl)}`);
   return undefined;
 }
 
 /** For options where 0 and null mean absent. */
-const unlessZero = (number: number | undefined): number | undefined => Number(number ?? 0) || undefined;
+const nonZeroOrUndefined = (value: number | undefined): number | undefined => Number(value ?? 0) || undefined;
 
-export class Bucket implements BucketMethods {
+export class KvBucket implements BucketMethods {
   private readonly binding: BucketBinding;
 
-  constructor(private readonly parts: BucketParts) {
-    this.binding = new BucketBinding(parts.asker, parts.name);
+  constructor(private readonly deps: KvBucketDeps) {
+    this.binding = new BucketBinding(deps.requester, deps.name);
   }
 
   get bucket(): string {
-    return this.parts.name;
+    return this.deps.name;
   }
 
   private get isOrdered(): boolean | undefined {
@@ -79,19 +81,19 @@ export class Bucket implements BucketMethods {
   }
 
   /** Encodes and validates a key. */
-  private stored(key: string): string {
-    const stored = encodeKey(this.parts.codec, key);
-    validateKey(stored);
-    return stored;
+  private toStoredKey(key: string): string {
+    const storedKey = encodeKey(this.deps.codec, key);
+    validateKey(storedKey);
+    return storedKey;
   }
 
   /** Sends a request that has no order. */
-  private async ask(question: Question): Promise<Answer> {
+  private async request(bucketRequest: BucketScopedRequest): Promise<KvResponse> {
     const { binding } = this;
-    const timeoutMs = question.timeoutMs ?? this.parts.timeoutMs;
-    if (binding.kind === undefined) await binding.check(oneKeyOf(question.key), timeoutMs);
+    const timeoutMs = bucketRequest.timeoutMs ?? this.deps.timeoutMs;
+    if (binding.kind === undefined) await binding.check(sampleKeyOf(bucketRequest.key), timeoutMs);
     try {
-      return await binding.requester.ask({ ...question, bucket: binding.name, timeoutMs });
+      return await binding.requester.request({ ...bucketRequest, bucket: binding.name, timeoutMs });
     } catch (error) {
       binding.onError(error);
       throw error;
@@ -99,17 +101,17 @@ export class Bucket implements BucketMethods {
   }
 
   /** Runs after the connection's earlier calls on the key. Resolves with null for a read of a missing key. */
-  private call(
-    given: Pick<KeyRequest, 'operation' | 'key' | 'options' | 'markers'> & Partial<KeyRequest>,
-  ): Promise<Answer | null> {
-    const { operation, key, options, markers, payload = emptyBytes, timeoutMs = this.parts.timeoutMs } = given;
+  private submitCall(
+    callOptions: Pick<KvKeyRequest, 'operation' | 'key' | 'options' | 'markers'> & Partial<KvKeyRequest>,
+  ): Promise<KvResponse | null> {
+    const { operation, key, options, markers, payload = emptyBytes, timeoutMs = this.deps.timeoutMs } = callOptions;
     const request = { operation, key, options, markers, payload, timeoutMs };
     return new Promise((resolve, reject) => submit(new KvCall(this.binding, request, resolve, reject)));
   }
 
   /** Asks again, because a bucket of the other kind may have taken the name. */
   private async isOrderedNow({ prefix, isOneKey }: KeyFilter): Promise<boolean> {
-    return (await this.binding.check(oneKeyOf(isOneKey ? prefix : `${prefix}>`), this.parts.timeoutMs)).isOrdered;
+    return (await this.binding.check(sampleKeyOf(isOneKey ? prefix : `${prefix}>`), this.deps.timeoutMs)).isOrdered;
   }
 
   /** Like `isOrderedNow`, without a request for a bucket that was not ordered. */
@@ -119,9 +121,9 @@ export class Bucket implements BucketMethods {
 
   private watchRequests(filter: KeyFilter, versions: WatchedVersions | undefined): WatchRequests {
     return new WatchRequests(
-      (question) => this.ask(question),
+      (bucketRequest) => this.request(bucketRequest),
       filter,
-      () => this.parts.asker.liveNode(),
+      () => this.deps.requester.findLiveNode(),
       versions,
     );
   }
@@ -129,58 +131,65 @@ export class Bucket implements BucketMethods {
   private async write(
     key: string,
     value: Payload,
-    options: KeyRequest['options'],
+    options: KvKeyRequest['options'],
     markers?: 'true',
     timeout?: number,
   ): Promise<number> {
-    const payload = encodeValue(this.parts.codec, value);
-    const timeoutMs = unlessZero(timeout);
+    const payload = encodeValue(this.deps.codec, value);
+    const timeoutMs = nonZeroOrUndefined(timeout);
     return revisionOf(
-      (await this.call({ operation: 'put', key: this.stored(key), payload, options, markers, timeoutMs })) as Answer,
+      (await this.submitCall({
+        operation: 'put',
+        key: this.toStoredKey(key),
+        payload,
+        options,
+        markers,
+        timeoutMs,
+      })) as KvResponse,
     );
   }
 
   async create(key: string, value: Payload, ttl?: string): Promise<number> {
-    const ttlMs = ttl === undefined || ttl === '' ? undefined : ttlOf(ttl);
+    const ttlMs = ttl === undefined || ttl === '' ? undefined : parseTtlMs(ttl);
     // Without `markers`, revision 0 also matches a key that has only a marker.
     return this.write(key, value, { [requestHeaders.expectedRevision]: 0, [requestHeaders.ttlMs]: ttlMs });
   }
 
   async update(key: string, value: Payload, revision: number, timeout?: number): Promise<number> {
     if (!(revision > 0)) throw new Error('version must be greater than 0');
-    checked({ revision, timeout }, knownKvOptions.update);
+    validateOptions({ revision, timeout }, knownKvOptions.update);
     return this.write(key, value, { [requestHeaders.expectedRevision]: revision }, 'true', timeout);
   }
 
   async put(key: string, value: Payload, options: OptionsOfCall['put'] = {}): Promise<number> {
-    const { previousSeq, timeout } = checked(options, knownKvOptions.put);
+    const { previousSeq, timeout } = validateOptions(options, knownKvOptions.put);
     return this.write(key, value, { [requestHeaders.expectedRevision]: previousSeq }, 'true', timeout);
   }
 
   async get(key: string, options: OptionsOfCall['get'] = {}): Promise<KvEntry | null> {
-    const { revision } = checked(options, knownKvOptions.get);
-    const found = await this.read(this.stored(key), unlessZero(revision));
-    return found === null ? null : namedEntry(this.parts.name, this.parts.codec, found);
+    const { revision } = validateOptions(options, knownKvOptions.get);
+    const storedEntry = await this.readStored(this.toStoredKey(key), nonZeroOrUndefined(revision));
+    return storedEntry === null ? null : decodedEntry(this.deps.name, this.deps.codec, storedEntry);
   }
 
-  private async read(rawKey: string, revision?: number): Promise<Stored | null> {
+  private async readStored(rawKey: string, revision?: number): Promise<StoredKvEntry | null> {
     const options = { [requestHeaders.atRevision]: revision };
-    const answer = await this.call({ operation: 'get', key: rawKey, options, markers: 'true' });
-    if (answer === null) return null;
-    const { headers, data: bytes } = answer;
-    const op = (headers.get(markerHeaders.op) ?? 'put') as Change['op'];
+    const response = await this.submitCall({ operation: 'get', key: rawKey, options, markers: 'true' });
+    if (response === null) return null;
+    const { headers, data: bytes } = response;
+    const op = (headers.get(markerHeaders.op) ?? 'put') as KvChange['op'];
     const operation = operationOf({ op, marker: headers.get(markerHeaders.marker) });
     const writtenAtMs = Number(headers.get(markerHeaders.writtenAtMs) ?? 0);
-    return { rawKey, bytes, revision: revisionOf(answer), operation, writtenAtMs };
+    return { rawKey, bytes, revision: revisionOf(response), operation, writtenAtMs };
   }
 
   async delete(key: string, options: OptionsOfCall['delete'] = {}): Promise<void> {
-    const { previousSeq } = checked(options, knownKvOptions.delete);
+    const { previousSeq } = validateOptions(options, knownKvOptions.delete);
     return this.removeKeys(key, { previousSeq });
   }
 
   async purge(key: string, options: OptionsOfCall['purge'] = {}): Promise<void> {
-    return this.removeKeys(key, checked(options, knownKvOptions.purge), true);
+    return this.removeKeys(key, validateOptions(options, knownKvOptions.purge), true);
   }
 
   remove(key: string): Promise<void> {
@@ -189,25 +198,29 @@ export class Bucket implements BucketMethods {
 
   /** The NATS API removes no value without a marker, so in an ordered bucket each purge is followed by a drop of its marker. */
   async purgeBucket(options: OptionsOfCall['purgeBucket'] = {}): Promise<PurgeResponse> {
-    const root = `$KV.${this.bucket}.`;
-    const { filter: subject = `${root}>` } = checked(options, knownKvOptions.purgeBucket);
-    if (!subject.startsWith(root)) throw refused(`filter must be a subject that begins with ${root}`, 'filter');
+    const subjectPrefix = `$KV.${this.bucket}.`;
+    const { filter: subject = `${subjectPrefix}>` } = validateOptions(options, knownKvOptions.purgeBucket);
+    if (!subject.startsWith(subjectPrefix))
+      throw badRequestError(`filter must be a subject that begins with ${subjectPrefix}`, 'filter');
     // The subject has the keys as they are stored.
-    const raw = new Bucket({ ...this.parts, codec: NoopKvCodecs() });
+    const rawBucket = new KvBucket({ ...this.deps, codec: NoopKvCodecs() });
     const keys = new Set<string>();
     let purged = 0;
-    for await (const { rawKey } of await raw.history({ key: subject.slice(root.length), headers_only: true })) {
+    for await (const { rawKey } of await rawBucket.history({
+      key: subject.slice(subjectPrefix.length),
+      headers_only: true,
+    })) {
       keys.add(rawKey);
       purged++;
     }
     await removeAll(keys, async (key) => {
-      const marker = await this.call({
+      const marker = await this.submitCall({
         operation: 'del',
         key,
         options: { [requestHeaders.purge]: true },
         markers: 'true',
       });
-      if (this.isOrdered === true) await this.dropVersions(key, revisionOf(marker as Answer) + 1);
+      if (this.isOrdered === true) await this.dropVersions(key, revisionOf(marker as KvResponse) + 1);
     });
     return { success: true, purged };
   }
@@ -215,19 +228,19 @@ export class Bucket implements BucketMethods {
   /** Resolves with the number of dropped versions. */
   private async dropVersions(key: string, below: number): Promise<number> {
     const options = { [markerHeaders.markers]: true, [markerHeaders.dropBelow]: below };
-    return Number(textOf((await this.ask({ operation: 'del', key, options })).data));
+    return Number(textOf((await this.request({ operation: 'del', key, options })).data));
   }
 
   async purgeDeletes(olderMillis?: number): Promise<PurgeResponse> {
-    checked({ olderMillis }, knownKvOptions.purgeDeletes);
-    const filter = this.filter(undefined);
+    validateOptions({ olderMillis }, knownKvOptions.purgeDeletes);
+    const filter = this.toKeyFilter(undefined);
     const isOrdered = await this.isOrderedNow(filter).catch((error: unknown) => {
       // This user is limited to some keys of the bucket.
       if (!isDenied(error) || this.isOrdered === true) throw error;
     });
     if (isOrdered !== true) return { success: true, purged: 0 };
     let purged = 0;
-    const keys = removedKeys(this.watchRequests(filter, 'outline'), filter, olderMillis ?? usualMarkerAgeMs);
+    const keys = removedKeys(this.watchRequests(filter, 'outline'), filter, olderMillis ?? defaultMarkerAgeMs);
     await removeAll(keys, async ({ key, below }) => {
       const dropped = await this.dropVersions(key, below);
       purged += dropped;
@@ -236,122 +249,135 @@ export class Bucket implements BucketMethods {
   }
 
   private async removeKeys(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
-    const ttlMs = markerTtlOf(ttl);
+    const ttlMs = parseMarkerTtlMs(ttl);
     const markers = ttlMs === undefined ? 'true' : 'transient';
-    const options = { [requestHeaders.purge]: purge, [markerHeaders.ownTtlMs]: unlessZero(ttlMs) };
-    const expected = unlessZero(previousSeq);
+    const options = { [requestHeaders.purge]: purge, [markerHeaders.ownTtlMs]: nonZeroOrUndefined(ttlMs) };
+    const expectedRevision = nonZeroOrUndefined(previousSeq);
     if (!hasWildcards(key)) {
-      const condition = { [requestHeaders.expectedRevision]: expected };
-      await this.call({ operation: 'del', key: this.stored(key), options: { ...options, ...condition }, markers });
+      const condition = { [requestHeaders.expectedRevision]: expectedRevision };
+      await this.submitCall({
+        operation: 'del',
+        key: this.toStoredKey(key),
+        options: { ...options, ...condition },
+        markers,
+      });
       return;
     }
-    if (expected !== undefined) {
-      throw refused('previousSeq cannot be combined with wildcards; name a single key', 'previousSeq');
+    if (expectedRevision !== undefined) {
+      throw badRequestError('previousSeq cannot be combined with wildcards; name a single key', 'previousSeq');
     }
-    const keys = this.storedKeys(this.filter(key), new AbortController().signal);
-    await removeAll(keys, (found) => this.call({ operation: 'del', key: found, options, markers }));
+    const keys = this.storedKeys(this.toKeyFilter(key), new AbortController().signal);
+    await removeAll(keys, (storedKey) => this.submitCall({ operation: 'del', key: storedKey, options, markers }));
   }
 
-  private filter(key: string | readonly string[] | undefined): KeyFilter {
-    return keyFilter(key, (each) => encodeKey(this.parts.codec, each));
+  private toKeyFilter(key: string | readonly string[] | undefined): KeyFilter {
+    return keyFilter(key, (pattern) => encodeKey(this.deps.codec, pattern));
   }
 
   private storedKeys(filter: KeyFilter, signal: AbortSignal): AsyncGenerator<string> {
-    return keysOf((question) => this.ask(question), filter, signal);
+    return scanKeys((bucketRequest) => this.request(bucketRequest), filter, signal);
   }
 
-  async keys(filter?: string | string[], ...more: readonly unknown[]): Promise<QueuedIterator<string>> {
-    checked({ filter }, knownKvOptions.keys);
+  async keys(filter?: string | string[], ...extraArgs: readonly unknown[]): Promise<QueuedIterator<string>> {
+    validateOptions({ filter }, knownKvOptions.keys);
     // `Array.map` passes an index after the filter.
-    if (typeof more[0] !== 'number' && more.some((argument) => argument !== undefined)) {
-      throw refused('keys takes one argument: pass several filters as an array');
+    if (typeof extraArgs[0] !== 'number' && extraArgs.some((argument) => argument !== undefined)) {
+      throw badRequestError('keys takes one argument: pass several filters as an array');
     }
-    const wanted = this.filter(filter);
+    const requestedFilter = this.toKeyFilter(filter);
     const decode = (rawKey: string): string => this.decodedKey(rawKey);
-    const storedKeys = (signal: AbortSignal): AsyncGenerator<string> => this.storedKeys(wanted, signal);
-    return new Iteration(async function* (signal) {
+    const storedKeys = (signal: AbortSignal): AsyncGenerator<string> => this.storedKeys(requestedFilter, signal);
+    return new LazyQueuedIterator(async function* (signal) {
       for await (const key of storedKeys(signal)) yield decode(key);
     });
   }
 
   private decodedKey(rawKey: string): string {
     try {
-      return this.parts.codec.key.decode(rawKey);
+      return this.deps.codec.key.decode(rawKey);
     } catch (cause) {
-      throw undecodable(this.parts.name, rawKey, cause);
+      throw decodeError(this.deps.name, rawKey, cause);
     }
   }
 
-  async history(given: OptionsOfCall['history'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
-    const options = checked(given, knownKvOptions.history);
-    const filter = this.filter(options.key);
-    const entry = this.entriesFor(options.headers_only);
+  async history(rawOptions: OptionsOfCall['history'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
+    const options = validateOptions(rawOptions, knownKvOptions.history);
+    const filter = this.toKeyFilter(options.key);
+    const toEntry = this.entryFactory(options.headers_only);
     if (await this.isStillOrdered(filter)) {
       const requests = this.watchRequests(filter, 'all');
-      const read = (rawKey: string, revision?: number): Promise<Stored | null> => this.read(rawKey, revision);
-      return new Iteration(async function* (signal) {
-        for await (const stored of withValues(orderedHistory(requests, filter, signal), read)) yield entry(stored);
+      const readStored = (rawKey: string, revision?: number): Promise<StoredKvEntry | null> =>
+        this.readStored(rawKey, revision);
+      return new LazyQueuedIterator(async function* (signal) {
+        for await (const storedEntry of withValues(orderedHistory(requests, filter, signal), readStored))
+          yield toEntry(storedEntry);
       });
     }
     // A scan does not list deleted keys, so their history is found only by the exact key.
-    const keysIn = (signal: AbortSignal): AsyncIterable<string> | readonly string[] =>
+    const listKeys = (signal: AbortSignal): AsyncIterable<string> | readonly string[] =>
       filter.isOneKey ? [filter.prefix] : this.storedKeys(filter, signal);
-    const versions = (key: string): Promise<readonly Stored[]> => this.versions(key);
-    return new Iteration(async function* (signal) {
+    const fetchVersions = (key: string): Promise<readonly StoredKvEntry[]> => this.fetchVersions(key);
+    return new LazyQueuedIterator(async function* (signal) {
       // A key's versions are held until those of the next key are known, since `delta` is 0 only if nothing follows.
-      let held: readonly Stored[] = [];
-      const release = (following: number): readonly KvWatchEntry[] =>
-        held.map((version, at) => entry({ ...version, delta: held.length - 1 - at + following }));
-      for await (const key of keysIn(signal)) {
-        const next = await versions(key);
-        if (next.length === 0) continue;
-        yield* release(next.length);
-        held = next;
+      let bufferedVersions: readonly StoredKvEntry[] = [];
+      const flushBuffered = (followingCount: number): readonly KvWatchEntry[] =>
+        bufferedVersions.map((version, index) =>
+          toEntry({ ...version, delta: bufferedVersions.length - 1 - index + followingCount }),
+        );
+      for await (const key of listKeys(signal)) {
+        const nextVersions = await fetchVersions(key);
+        if (nextVersions.length === 0) continue;
+        yield* flushBuffered(nextVersions.length);
+        bufferedVersions = nextVersions;
       }
-      yield* release(0);
+      yield* flushBuffered(0);
     });
   }
 
-  private async versions(rawKey: string, until?: number): Promise<readonly Stored[]> {
+  private async fetchVersions(rawKey: string, maxRevision?: number): Promise<readonly StoredKvEntry[]> {
     try {
-      return await versionsOf((question) => this.ask(question), rawKey, until);
+      return await fetchVersions((bucketRequest) => this.request(bucketRequest), rawKey, maxRevision);
     } catch (error) {
       if (isMissingKey(error)) return [];
       throw error;
     }
   }
 
-  private entriesFor(isWithoutValues = false): (stored: Stored) => KvWatchEntry {
-    const { name, codec } = this.parts;
-    return (stored) =>
-      listedEntry(name, codec, isWithoutValues ? { ...stored, bytes: nothing, length: stored.bytes.length } : stored);
+  private entryFactory(isWithoutValues = false): (storedEntry: StoredKvEntry) => KvWatchEntry {
+    const { name, codec } = this.deps;
+    return (storedEntry) =>
+      lazyErrorEntry(
+        name,
+        codec,
+        isWithoutValues ? { ...storedEntry, bytes: emptyValue, length: storedEntry.bytes.length } : storedEntry,
+      );
   }
 
-  async watch(given: OptionsOfCall['watch'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
-    const options = checked(given, knownKvOptions.watch);
+  async watch(rawOptions: OptionsOfCall['watch'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
+    const options = validateOptions(rawOptions, knownKvOptions.watch);
     const { include, ignoreDeletes, initializedFn = () => {} } = options;
-    const from = unlessZero(options.resumeFromRevision);
-    const filter = this.filter(options.key);
-    const isOrdered = await (from === undefined ? this.isStillOrdered(filter) : this.isOrderedNow(filter));
-    if (from !== undefined && !isOrdered) {
-      throw refused(
-        `bucket ${this.parts.name} is not ordered, so a watch cannot start at a revision; omit resumeFromRevision`,
+    const startRevision = nonZeroOrUndefined(options.resumeFromRevision);
+    const filter = this.toKeyFilter(options.key);
+    const isOrdered = await (startRevision === undefined ? this.isStillOrdered(filter) : this.isOrderedNow(filter));
+    if (startRevision !== undefined && !isOrdered) {
+      throw badRequestError(
+        `bucket ${this.deps.name} is not ordered, so a watch cannot start at a revision; omit resumeFromRevision`,
         'resumeFromRevision',
       );
     }
     const isWithHistory = include === KvWatchInclude.AllHistory;
-    const versions = isWithHistory || from !== undefined ? 'all' : 'newest';
+    const versions = isWithHistory || startRevision !== undefined ? 'all' : 'newest';
     const requests = this.watchRequests(filter, isOrdered ? versions : undefined);
-    const beginning = await (from === undefined
+    const watchStart = await (startRevision === undefined
       ? beginWatch(requests, include === KvWatchInclude.UpdatesOnly)
-      : resumeWatch(requests, from));
-    const storedOf = (told: ReceivedChange): Promise<readonly Stored[]> =>
-      this.whole(told, isWithHistory && !isOrdered);
-    const entry = this.entriesFor(options.headers_only);
-    return new Iteration(async function* (signal) {
-      for await (const told of watched(requests, filter, beginning, signal, initializedFn)) {
-        if (ignoreDeletes === true && told.operation === 'DEL') continue;
-        for (const stored of await storedOf(told)) yield entry(stored);
+      : resumeWatch(requests, startRevision));
+    const toStoredEntries = (change: ReceivedChange): Promise<readonly StoredKvEntry[]> =>
+      this.completeChange(change, isWithHistory && !isOrdered);
+    const toEntry = this.entryFactory(options.headers_only);
+    return new LazyQueuedIterator(async function* (signal) {
+      for await (const change of watchChanges(requests, filter, watchStart, signal, initializedFn)) {
+        if (ignoreDeletes === true && change.operation === 'DEL') continue;
+        for (const storedEntry of await toStoredEntries(change)) yield toEntry(storedEntry);
       }
     });
   }
@@ -360,28 +386,31 @@ export class Bucket implements BucketMethods {
    * Completes a change: reads a value that was too large for the response, and the earlier versions if wanted. Empty if
    * the key has been removed since.
    */
-  private async whole({ bytes, ...told }: ReceivedChange, isWithHistory: boolean): Promise<readonly Stored[]> {
-    const { rawKey, revision, isUpdate, delta } = told;
+  private async completeChange(
+    { bytes, ...change }: ReceivedChange,
+    isWithHistory: boolean,
+  ): Promise<readonly StoredKvEntry[]> {
+    const { rawKey, revision, isUpdate, delta } = change;
     if (isWithHistory && !isUpdate) {
-      const versions = await this.versions(rawKey, revision);
-      return versions.map((version, at) => ({ ...version, delta: delta + versions.length - 1 - at }));
+      const versions = await this.fetchVersions(rawKey, revision);
+      return versions.map((version, index) => ({ ...version, delta: delta + versions.length - 1 - index }));
     }
     // In an ordered bucket, a newer value would break the order of the revisions.
-    const exactly = told.writtenAtMs === undefined ? undefined : revision;
-    const found = bytes === undefined ? await this.read(rawKey, exactly) : { bytes };
-    return found === null ? [] : [{ ...told, ...found }];
+    const exactRevision = change.writtenAtMs === undefined ? undefined : revision;
+    const fetched = bytes === undefined ? await this.readStored(rawKey, exactRevision) : { bytes };
+    return fetched === null ? [] : [{ ...change, ...fetched }];
   }
 
   status(): Promise<FullStatus> {
-    return this.parts.cluster.statusOf(this.parts.name);
+    return this.deps.cluster.statusOf(this.deps.name);
   }
 
   /** A bucket holds nothing that needs closing. */
   async close(): Promise<void> {}
 
   async destroy(): Promise<boolean> {
-    const { cluster, name } = this.parts;
-    await cluster.order({ op: 'removeBucket', name }, `kvctl bucket rm ${name}`);
+    const { cluster, name } = this.deps;
+    await cluster.runCommand({ op: 'removeBucket', name }, `kvctl bucket rm ${name}`);
     return true;
   }
 }

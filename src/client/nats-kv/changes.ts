@@ -2,7 +2,7 @@
 import { bytesOfField } from '../../base/index.js';
 import type { WatchedSequence } from '../../protocol/wire/index.js';
 
-export type Change = {
+export type KvChange = {
   readonly op: 'put' | 'del' | 'expire';
   readonly value?: string;
   readonly valueB64?: string;
@@ -15,26 +15,29 @@ export type Change = {
 };
 
 /** `@nats-io/kv` reports the expiry of a TTL as a purge. */
-const operations = { put: 'PUT', del: 'DEL', expire: 'PURGE' } as const;
+const kvOperationByOp = { put: 'PUT', del: 'DEL', expire: 'PURGE' } as const;
 
-export const operationOf = ({ op, marker }: Pick<Change, 'op' | 'marker'>): (typeof operations)[Change['op']] =>
-  marker === undefined ? operations[op] : 'PURGE';
+export const operationOf = ({
+  op,
+  marker,
+}: Pick<KvChange, 'op' | 'marker'>): (typeof kvOperationByOp)[KvChange['op']] =>
+  marker === undefined ? kvOperationByOp[op] : 'PURGE';
 
 /** Whether JetStream would still have a version of an ordered bucket. It drops an older version after the bucket's TTL. */
 export function isRetained(
-  { marker, superseded, writtenAtMs = 0, expiresAtMs = 0 }: Change,
+  { marker, superseded, writtenAtMs = 0, expiresAtMs = 0 }: KvChange,
   { ttlMs, nowMs }: WatchedSequence,
 ): boolean {
-  const endMs = superseded === true && ttlMs > 0 ? writtenAtMs + ttlMs : expiresAtMs;
-  return marker !== 'hidden' && (endMs === 0 || endMs > nowMs);
+  const expiryMs = superseded === true && ttlMs > 0 ? writtenAtMs + ttlMs : expiresAtMs;
+  return marker !== 'hidden' && (expiryMs === 0 || expiryMs > nowMs);
 }
 
-export const nothing = new Uint8Array();
+export const emptyValue = new Uint8Array();
 
 /** Returns undefined if the value was too large for the response. */
-export function bytesOf(change: Change): Uint8Array | undefined {
+export function valueBytesOf(change: KvChange): Uint8Array | undefined {
   const bytes = bytesOfField(change, 'value');
-  if (bytes === undefined) return change.op === 'put' ? undefined : nothing;
+  if (bytes === undefined) return change.op === 'put' ? undefined : emptyValue;
   // The program gets a plain array with its own memory, not a Buffer that shares a pool.
   return new Uint8Array(bytes);
 }

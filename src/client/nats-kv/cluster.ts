@@ -17,27 +17,27 @@ import {
   updatesOnlyHeader,
   versionsHeader,
 } from '../../protocol/wire/index.js';
-import { errorOf, isDenied, isStoreError, refused } from './errors.js';
-import { type Information, type Requester, textOf, usualTimeoutMs } from './requester.js';
-import { type DescribedBucket, statusOf, type Totals } from './status.js';
+import { badRequestError, errorOf, isDenied, isStoreError } from './errors.js';
+import { defaultTimeoutMs, type Requester, type ServiceInfo, textOf } from './requester.js';
+import { type DescribedBucket, type KvBucketTotals, statusOf } from './status.js';
 import type { FullStatus, NatsMessage } from './types.js';
-import type { Page } from './watch-requests.js';
+import type { KvWatchPage } from './watch-requests.js';
 
-export type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
+export type KvBucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
 
 /** The connections of `nats` 2 and 3 have this method. */
-type ManyResponses = {
+type RequestManyConnection = {
   requestMany(subject: string, payload: string, options: { maxWait: number }): Promise<AsyncIterable<NatsMessage>>;
 };
 
-const bytesOf = (data: Uint8Array): Buffer => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+const toBuffer = (data: Uint8Array): Buffer => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
 
-export class Cluster {
+export class KvClusterClient {
   private name: string | undefined;
 
   /** `name` is needed if several clusters share the NATS servers. */
   constructor(
-    private readonly asker: Requester,
+    private readonly requester: Requester,
     name: string | undefined,
     private readonly timeoutMs?: number,
   ) {
@@ -45,52 +45,61 @@ export class Cluster {
   }
 
   /** The same cluster with the timeout of one bucket. */
-  withTimeout(timeoutMs: number | undefined): Cluster {
-    return timeoutMs === undefined ? this : new Cluster(this.asker, this.name, timeoutMs);
+  withTimeout(timeoutMs: number | undefined): KvClusterClient {
+    return timeoutMs === undefined ? this : new KvClusterClient(this.requester, this.name, timeoutMs);
   }
 
-  private async found(): Promise<string> {
+  private async resolveName(): Promise<string> {
     if (this.name !== undefined) return this.name;
-    const { connection, prefix } = this.asker;
-    const { data } = await connection.request('$SRV.INFO.ringraft', '', { timeout: this.timeoutMs ?? usualTimeoutMs });
-    const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as Information;
-    const isThis = endpoints.some(({ subject }) => subject?.startsWith(`${prefix}.`));
-    if (metadata?.cluster === undefined || !isThis) {
-      throw refused('several clusters use these NATS servers; choose one with new Kvm(connection, { cluster })');
+    const { connection, prefix } = this.requester;
+    const { data } = await connection.request('$SRV.INFO.ringraft', '', {
+      timeout: this.timeoutMs ?? defaultTimeoutMs,
+    });
+    const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as ServiceInfo;
+    const isOwnCluster = endpoints.some(({ subject }) => subject?.startsWith(`${prefix}.`));
+    if (metadata?.cluster === undefined || !isOwnCluster) {
+      throw badRequestError(
+        'several clusters use these NATS servers; choose one with new Kvm(connection, { cluster })',
+      );
     }
     this.name = metadata.cluster;
     return this.name;
   }
 
-  /** `instead` is the equivalent kvctl command, for the error message if NATS denies the request. */
-  private async ask<Answer>(subject: string, request: object | undefined, instead: string): Promise<Answer> {
+  /** `kvctlCommand` is the equivalent kvctl command, for the error message if NATS denies the request. */
+  private async requestJson<Result>(
+    subject: string,
+    request: object | undefined,
+    kvctlCommand: string,
+  ): Promise<Result> {
     const payload = request === undefined ? '' : JSON.stringify(request);
-    const { connection, resender } = this.asker;
+    const { connection, resender } = this.requester;
     const send = (timeout: number) => connection.request(subject, payload, { timeout });
-    const asked = resender.send(send, this.timeoutMs ?? usualTimeoutMs, request === undefined);
-    const { data } = await asked.catch((error: unknown) => {
+    const responsePromise = resender.send(send, this.timeoutMs ?? defaultTimeoutMs, request === undefined);
+    const { data } = await responsePromise.catch((error: unknown) => {
       throw isDenied(error)
-        ? refused(`this call requires an administrator's login; an administrator can run: ${instead}`)
+        ? badRequestError(`this call requires an administrator's login; an administrator can run: ${kvctlCommand}`)
         : error;
     });
-    const whole = request === undefined && isPart(bytesOf(data)) ? await this.askInParts(subject) : undefined;
-    const answer = JSON.parse(textOf(whole ?? data)) as Answer & { readonly error?: object };
-    if (answer.error !== undefined) throw errorOf(answer.error);
-    return answer;
+    const fullPayload =
+      request === undefined && isPart(toBuffer(data)) ? await this.requestMultipart(subject) : undefined;
+    const response = JSON.parse(textOf(fullPayload ?? data)) as Result & { readonly error?: object };
+    if (response.error !== undefined) throw errorOf(response.error);
+    return response;
   }
 
   /**
    * Repeats an empty request whose response is larger than a message, since `request` yields only the first part.
    * Returns undefined if the connection cannot read several responses.
    */
-  private async askInParts(subject: string): Promise<Buffer | undefined> {
-    const connection = this.asker.connection as Partial<ManyResponses>;
+  private async requestMultipart(subject: string): Promise<Buffer | undefined> {
+    const connection = this.requester.connection as Partial<RequestManyConnection>;
     if (connection.requestMany === undefined) return undefined;
-    const maxWait = this.timeoutMs ?? usualTimeoutMs;
+    const maxWait = this.timeoutMs ?? defaultTimeoutMs;
     const joiner = new PartJoiner();
     for await (const { data } of await connection.requestMany(subject, '', { maxWait })) {
-      const whole = joiner.take(bytesOf(data));
-      if (whole !== undefined) return whole;
+      const fullPayload = joiner.accept(toBuffer(data));
+      if (fullPayload !== undefined) return fullPayload;
     }
     throw errorOf({
       code: 'TIMEOUT',
@@ -99,18 +108,22 @@ export class Cluster {
     });
   }
 
-  private async map(instead = 'kvctl bucket ls'): Promise<ClusterMap> {
-    const { map } = await this.ask<{ readonly map: ClusterMap }>(mapSubject(await this.found()), undefined, instead);
+  private async fetchMap(kvctlCommand = 'kvctl bucket ls'): Promise<ClusterMap> {
+    const { map } = await this.requestJson<{ readonly map: ClusterMap }>(
+      mapSubject(await this.resolveName()),
+      undefined,
+      kvctlCommand,
+    );
     return map;
   }
 
-  async replication(instead: string): Promise<number> {
-    return (await this.map(instead)).replication;
+  async replication(kvctlCommand: string): Promise<number> {
+    return (await this.fetchMap(kvctlCommand)).replication;
   }
 
   /** The statuses of all buckets except leaderless ones. */
   async statuses(): Promise<FullStatus[]> {
-    const map = await this.map();
+    const map = await this.fetchMap();
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
     const statuses: FullStatus[] = [];
     // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
@@ -122,7 +135,7 @@ export class Cluster {
   /** Asks as a watcher of the bucket, and otherwise for the cluster map: nodes up to release 0.3 tell a watcher too little. */
   async describe(name: string): Promise<DescribedBucket> {
     const request = { operation: 'watch', bucket: name, key: '>', timeoutMs: this.timeoutMs };
-    let { bucket, replication } = await this.asker.ask({ ...request, options: { 'Kv-Describe': true } }).then(
+    let { bucket, replication } = await this.requester.request({ ...request, options: { 'Kv-Describe': true } }).then(
       ({ data }): Partial<SourceDescription> => JSON.parse(textOf(data)).description ?? {},
       (error: unknown): Partial<SourceDescription> => {
         if (isDenied(error) || isStoreError(error, 'BAD_REQUEST')) return {};
@@ -130,8 +143,8 @@ export class Cluster {
       },
     );
     if (replication === undefined) {
-      const map = await this.map();
-      bucket = map.buckets.find((one) => one.name === name && !one.isRemoved);
+      const map = await this.fetchMap();
+      bucket = map.buckets.find((candidate) => candidate.name === name && !candidate.isRemoved);
       replication = map.replication;
     }
     if (bucket === undefined) throw errorOf({ code: 'NOT_FOUND', message: `bucket ${name} not found` });
@@ -143,25 +156,25 @@ export class Cluster {
     return statusOf(described, await this.totalsOf(described.bucket));
   }
 
-  private async totalsOf({ name: bucket, ordered }: MapBucket): Promise<Totals> {
-    const asked = { bucket, key: '>', timeoutMs: this.timeoutMs };
+  private async totalsOf({ name: bucket, ordered }: MapBucket): Promise<KvBucketTotals> {
+    const target = { bucket, key: '>', timeoutMs: this.timeoutMs };
     if (ordered !== true) {
-      const { data, headers } = await this.asker.ask({
+      const { data, headers } = await this.requester.request({
         operation: 'count',
-        ...asked,
+        ...target,
         options: { [sizesHeader]: true },
       });
       return { values: Number(textOf(data)), size: Number(headers.get(bytesHeader)) };
     }
     const options = { [versionsHeader]: 'outline', [updatesOnlyHeader]: true };
-    const { data } = await this.asker.ask({ operation: 'watch', ...asked, options });
-    const { sequence } = JSON.parse(textOf(data)) as Page;
+    const { data } = await this.requester.request({ operation: 'watch', ...target, options });
+    const { sequence } = JSON.parse(textOf(data)) as KvWatchPage;
     if (sequence === undefined)
       throw errorOf({ code: 'BUSY', message: `bucket ${bucket} has just been replaced; try again` });
     return { values: sequence.versions, size: sequence.bytes };
   }
 
-  async order(request: BucketCommand, instead: string): Promise<void> {
-    await this.ask<ManagerAnswer>(managerSubject(await this.found()), request, instead);
+  async runCommand(request: KvBucketCommand, kvctlCommand: string): Promise<void> {
+    await this.requestJson<ManagerAnswer>(managerSubject(await this.resolveName()), request, kvctlCommand);
   }
 }

@@ -1,7 +1,7 @@
 /** The codecs of a bucket, and the checks on what they return. */
 import { isUint8Array } from 'node:util/types';
-import { described, messageOf, RingraftError } from '../../base/index.js';
-import { JetStreamApiError, refused } from './errors.js';
+import { describeValue, messageOf, RingraftError } from '../../base/index.js';
+import { badRequestError, JetStreamApiError } from './errors.js';
 
 export type Payload = Uint8Array | string;
 
@@ -23,17 +23,17 @@ export function isCodecs(codecs: unknown): boolean {
  * Converts a key or a bucket name to text. Numbers are accepted, because JavaScript programs also pass numeric ids.
  * Other values are refused, because they would become text such as `undefined`.
  */
-export function textOfName(what: string, name: unknown): string {
+export function nameToString(label: string, name: unknown): string {
   if (typeof name === 'string' || typeof name === 'bigint' || Number.isFinite(name)) return String(name);
-  throw refused(`${what} must be a string, not ${described(name)}`);
+  throw badRequestError(`${label} must be a string, not ${describeValue(name)}`);
 }
 
 /** Checks what the codec returns, not what it is given: a program's own codec may take objects. */
 export function encodeKey({ key: codec }: KvCodecs, key: string): string {
-  const encoded = textOfName('a key', key === undefined || key === null ? key : codec.encode(key));
+  const encoded = nameToString('a key', key === undefined || key === null ? key : codec.encode(key));
   // A codec that goes through UTF-8 would merge such keys.
   if (typeof key === 'string' && /\p{Surrogate}/u.test(key) && codec.decode(encoded) !== key)
-    throw refused(`invalid key ${JSON.stringify(key)}: it contains half of a surrogate pair`);
+    throw badRequestError(`invalid key ${JSON.stringify(key)}: it contains half of a surrogate pair`);
   return encoded;
 }
 
@@ -41,11 +41,11 @@ export function encodeKey({ key: codec }: KvCodecs, key: string): string {
 export function encodeValue({ value: codec }: KvCodecs, value: Payload): Buffer {
   const encoded: unknown = value === undefined ? value : codec.encode(value);
   if (typeof encoded === 'string' || isUint8Array(encoded)) return Buffer.from(encoded);
-  throw refused(`a value must be a string or a Uint8Array, not ${described(encoded)}`);
+  throw badRequestError(`a value must be a string or a Uint8Array, not ${describeValue(encoded)}`);
 }
 
 /** The error for a listed entry that the codec cannot decode. It names the key, which the program does not know yet. */
-export function undecodable(bucket: string, rawKey: string, cause: unknown): JetStreamApiError {
+export function decodeError(bucket: string, rawKey: string, cause: unknown): JetStreamApiError {
   const message = `key ${JSON.stringify(rawKey)} of bucket ${bucket}: ${messageOf(cause)}`;
   return new JetStreamApiError(new RingraftError('BAD_REQUEST', message, { cause, fields: { bucket, key: rawKey } }));
 }

@@ -6,36 +6,36 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf, warnOnce } from '../../base/index.js';
-import { echoEntry, encodeEchoed } from '../../protocol/wire/index.js';
-import type { BucketCommand, Cluster } from './cluster.js';
-import { isStoreError, refused } from './errors.js';
+import { echoMetadataKey, encodeEchoedSettings } from '../../protocol/wire/index.js';
+import type { KvBucketCommand, KvClusterClient } from './cluster.js';
+import { badRequestError, isStoreError } from './errors.js';
 import type { OptionsOfCall } from './options.js';
-import { type Settings, settingsOf } from './status.js';
+import { type KvBucketSettings, settingsOf } from './status.js';
 
 export type BucketOptions = OptionsOfCall['bucket'];
 
-const unservedOptions = ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const;
+const unsupportedOptions = ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const;
 const echoedSettings = ['storage', 'compression', 'replicas'] as const;
 
 export const namesOtherStream = (bucket: string, { streamName }: BucketOptions): boolean =>
   (streamName ?? `KV_${bucket}`) !== `KV_${bucket}`;
 
 /** As in JetStream, 0 and -1 both mean no limit. */
-const limitOf = (given: number | undefined, none: number): number | undefined =>
-  given == null ? undefined : given > 0 ? given : none;
+const limitOf = (limit: number | undefined, unlimitedValue: number): number | undefined =>
+  limit == null ? undefined : limit > 0 ? limit : unlimitedValue;
 
 /** A status has an empty `placement` and `republish`, and programs pass it on as the options of another bucket. */
 const isSet = (value: unknown): boolean =>
   typeof value === 'object' && value !== null ? Object.values(value).some(isSet) : Boolean(value);
 
-const unservedIn = (options: BucketOptions): readonly string[] =>
-  unservedOptions.filter((name) => isSet(options[name]));
+const unsupportedOptionsIn = (options: BucketOptions): readonly string[] =>
+  unsupportedOptions.filter((name) => isSet(options[name]));
 
 /** The settings that the options name, in the form of a status. */
-function wantedSettings(options: BucketOptions): Partial<Settings> {
+function requestedSettings(options: BucketOptions): Partial<KvBucketSettings> {
   const { ordered, description, metadata, ttl, compression, max_bytes, maxBucketSize } = options;
   const storage = options.storage ?? options.backingStore;
-  const all = {
+  const settings = {
     ordered,
     description,
     metadata,
@@ -48,31 +48,41 @@ function wantedSettings(options: BucketOptions): Partial<Settings> {
     storage: storage == null ? undefined : String(storage).toLowerCase() === 'memory' ? 'memory' : 'file',
     compression: compression == null ? undefined : Boolean(compression) && String(compression) !== 'none',
   };
-  return Object.fromEntries(Object.entries(all).filter(([, value]) => value != null));
+  return Object.fromEntries(Object.entries(settings).filter(([, value]) => value != null));
 }
 
 /** Never rejects, because the bucket can be used whatever its settings are. */
-export async function warnOfOtherSettings(cluster: Cluster, name: string, options: BucketOptions): Promise<void> {
-  const differences = unservedIn(options).map((option) => `${option} is not supported`);
-  const wanted = Object.entries(wantedSettings(options)).filter(([option, value]) => option !== 'ordered' || !value);
+export async function warnIfSettingsDiffer(
+  cluster: KvClusterClient,
+  name: string,
+  options: BucketOptions,
+): Promise<void> {
+  const differences = unsupportedOptionsIn(options).map((option) => `${option} is not supported`);
+  const requested = Object.entries(requestedSettings(options)).filter(
+    ([option, value]) => option !== 'ordered' || !value,
+  );
   try {
-    const described = wanted.length === 0 ? undefined : await cluster.describe(name);
-    for (const [option, value] of wanted) {
-      const actual = described && settingsOf(described)[option as keyof Settings];
-      const isMet = option === 'replicas' && (value as number) <= (described?.replication ?? 0);
-      if (isMet || isDeepStrictEqual(actual, value)) continue;
+    const described = requested.length === 0 ? undefined : await cluster.describe(name);
+    for (const [option, value] of requested) {
+      const actual = described && settingsOf(described)[option as keyof KvBucketSettings];
+      const isSatisfied = option === 'replicas' && (value as number) <= (described?.replication ?? 0);
+      if (isSatisfied || isDeepStrictEqual(actual, value)) continue;
       differences.push(`${option} is ${JSON.stringify(actual)}, not ${JSON.stringify(value)}`);
     }
   } catch (error) {
-    differences.push(`its ${wanted.map(([option]) => option).join(', ')} could not be read: ${messageOf(error)}`);
+    differences.push(`its ${requested.map(([option]) => option).join(', ')} could not be read: ${messageOf(error)}`);
   }
   if (differences.length > 0)
     warnOnce(`bucket ${name} already exists and keeps its settings: ${differences.join('; ')}`);
 }
 
 /** The hidden metadata for settings without effect. It is left out if the nodes report the same without it. */
-function echoOf(wanted: Partial<Settings>, isOrdered: boolean, replication: number): Record<string, string> {
-  const { storage = 'file', compression = false, replicas = replication, ttl = 0 } = wanted;
+function echoMetadataOf(
+  requested: Partial<KvBucketSettings>,
+  isOrdered: boolean,
+  replication: number,
+): Record<string, string> {
+  const { storage = 'file', compression = false, replicas = replication, ttl = 0 } = requested;
   if (storage === 'file' && !compression && replicas >= replication) return {};
   const config = {
     storage,
@@ -86,17 +96,17 @@ function echoOf(wanted: Partial<Settings>, isOrdered: boolean, replication: numb
     discard: 'new',
     max_age: ttl * 1_000_000,
   };
-  return { [echoEntry]: encodeEchoed(config) };
+  return { [echoMetadataKey]: encodeEchoedSettings(config) };
 }
 
 /** Only an ordered bucket has markers, and a quota that is not divided among shards. */
-const needsOrder = ({ ordered, markerTTL = 0, max_bytes = -1 }: Partial<Settings>): boolean =>
+const needsOrderedBucket = ({ ordered, markerTTL = 0, max_bytes = -1 }: Partial<KvBucketSettings>): boolean =>
   ordered ?? (markerTTL > 0 || max_bytes > 0);
 
-function commandOf(name: string, wanted: Partial<Settings>, replication: number): BucketCommand {
-  const { history, ttl, maxValueSize = -1, max_bytes = -1, markerTTL = 0, description } = wanted;
-  const ordered = needsOrder(wanted);
-  const metadata = { ...wanted.metadata, ...echoOf(wanted, ordered, replication) };
+function createCommandOf(name: string, requested: Partial<KvBucketSettings>, replication: number): KvBucketCommand {
+  const { history, ttl, maxValueSize = -1, max_bytes = -1, markerTTL = 0, description } = requested;
+  const ordered = needsOrderedBucket(requested);
+  const metadata = { ...requested.metadata, ...echoMetadataOf(requested, ordered, replication) };
   return {
     op: 'createBucket',
     name,
@@ -115,38 +125,39 @@ function commandOf(name: string, wanted: Partial<Settings>, replication: number)
  * Earlier releases created a bucket without these settings. So if the cluster cannot store them, because of their size or
  * its feature level, they are given up group by group.
  */
-const dispensableSettings = [echoedSettings, ['description', 'metadata'], ['markerTTL']] as const;
+const optionalSettingGroups = [echoedSettings, ['description', 'metadata'], ['markerTTL']] as const;
 
 /** Rejects with CONFLICT as its cause if the bucket exists. */
-export async function createBucket(cluster: Cluster, name: string, options: BucketOptions): Promise<void> {
-  const [unserved] = namesOtherStream(name, options) ? ['streamName'] : unservedIn(options);
-  if (unserved !== undefined) throw refused(`Ringraft does not support the bucket option ${unserved}`, unserved);
-  const instead = `kvctl bucket create ${name}`;
-  const wanted = wantedSettings(options);
-  const { replicas = 1, markerTTL = 0, storage, compression } = wanted;
-  const mayEcho = wanted.replicas !== undefined || storage === 'memory' || compression === true;
-  const replication = mayEcho ? await cluster.replication(instead) : 1;
-  const groups = dispensableSettings.filter((group) => group[0] !== 'markerTTL' || wanted.ordered === undefined);
+export async function createBucket(cluster: KvClusterClient, name: string, options: BucketOptions): Promise<void> {
+  const [unsupportedOption] = namesOtherStream(name, options) ? ['streamName'] : unsupportedOptionsIn(options);
+  if (unsupportedOption !== undefined)
+    throw badRequestError(`Ringraft does not support the bucket option ${unsupportedOption}`, unsupportedOption);
+  const kvctlCommand = `kvctl bucket create ${name}`;
+  const requested = requestedSettings(options);
+  const { replicas = 1, markerTTL = 0, storage, compression } = requested;
+  const mayEcho = requested.replicas !== undefined || storage === 'memory' || compression === true;
+  const replication = mayEcho ? await cluster.replication(kvctlCommand) : 1;
+  const groups = optionalSettingGroups.filter((group) => group[0] !== 'markerTTL' || requested.ordered === undefined);
   const warnings: string[] = [];
-  for (let command = commandOf(name, wanted, replication); ; ) {
+  for (let command = createCommandOf(name, requested, replication); ; ) {
     try {
-      await cluster.order(command, instead);
+      await cluster.runCommand(command, kvctlCommand);
       break;
     } catch (error) {
       if (!(isStoreError(error, 'BAD_REQUEST') || isStoreError(error, 'TOO_LARGE'))) throw error;
-      const failed = command;
-      let given: readonly (keyof Settings)[] = [];
-      while (isDeepStrictEqual(command, failed)) {
-        const group: readonly (keyof Settings)[] | undefined = groups.shift();
+      const failedCommand = command;
+      let droppedSettings: readonly (keyof KvBucketSettings)[] = [];
+      while (isDeepStrictEqual(command, failedCommand)) {
+        const group: readonly (keyof KvBucketSettings)[] | undefined = groups.shift();
         if (group === undefined) throw error;
-        given = group.filter((setting) => wanted[setting]);
-        for (const setting of group) delete wanted[setting];
-        command = commandOf(name, wanted, replication);
+        droppedSettings = group.filter((setting) => requested[setting]);
+        for (const setting of group) delete requested[setting];
+        command = createCommandOf(name, requested, replication);
       }
-      warnings.push(`was created without its ${given.join(' and ')}: ${messageOf(error)}`);
+      warnings.push(`was created without its ${droppedSettings.join(' and ')}: ${messageOf(error)}`);
     }
   }
-  if (markerTTL > 0 && wanted.ordered === false)
+  if (markerTTL > 0 && requested.ordered === false)
     warnings.push('is not ordered, so it has no markers and markerTTL is ignored');
   if (replicas > replication)
     warnings.push(`has the cluster's replication factor ${replication}, not ${replicas} replicas`);

@@ -1,11 +1,11 @@
 /** `KvEntry` objects: one version of a key, decoded by the bucket's codecs. */
-import { type KvCodecs, undecodable } from './codecs.js';
+import { decodeError, type KvCodecs } from './codecs.js';
 import type { KvWatchEntry } from './types.js';
 
 /** An unknown creation time is reported as 1970, as in the JetStream-compatible API (src/node/jetstream-api). */
-const unknownMs = 0;
+const unknownCreatedMs = 0;
 
-export type Stored = {
+export type StoredKvEntry = {
   readonly rawKey: string;
   readonly bytes: Uint8Array;
   readonly revision: number;
@@ -33,12 +33,21 @@ class Entry implements KvWatchEntry {
   constructor(
     readonly bucket: string,
     { key, value }: Pick<KvWatchEntry, 'key' | 'value'>,
-    { rawKey, bytes, revision, operation, writtenAtMs, delta = 0, isUpdate = false, length = bytes.length }: Stored,
+    {
+      rawKey,
+      bytes,
+      revision,
+      operation,
+      writtenAtMs,
+      delta = 0,
+      isUpdate = false,
+      length = bytes.length,
+    }: StoredKvEntry,
   ) {
     this.key = key;
     this.rawKey = rawKey;
     this.value = value;
-    this.created = new Date(writtenAtMs ?? unknownMs);
+    this.created = new Date(writtenAtMs ?? unknownCreatedMs);
     this.revision = revision;
     this.delta = delta;
     this.operation = operation;
@@ -55,25 +64,25 @@ class Entry implements KvWatchEntry {
   }
 }
 
-const decodedValue = (codec: KvCodecs, { bytes }: Stored): Uint8Array =>
+const decodedValue = (codec: KvCodecs, { bytes }: StoredKvEntry): Uint8Array =>
   bytes.length === 0 ? bytes : codec.value.decode(bytes);
 
 /** The entry of a key that the program has named. Throws what a codec throws. */
-export const namedEntry = (bucket: string, codec: KvCodecs, stored: Stored): KvWatchEntry =>
+export const decodedEntry = (bucket: string, codec: KvCodecs, stored: StoredKvEntry): KvWatchEntry =>
   new Entry(bucket, { key: codec.key.decode(stored.rawKey), value: decodedValue(codec, stored) }, stored);
 
 /**
  * An entry of a watch or a history. As in `@nats-io/kv`, a codec's error is thrown only when the property is read, so
  * iteration continues.
  */
-export function listedEntry(bucket: string, codec: KvCodecs, stored: Stored): KvWatchEntry {
+export function lazyErrorEntry(bucket: string, codec: KvCodecs, stored: StoredKvEntry): KvWatchEntry {
   const entry = new Entry(bucket, { key: stored.rawKey, value: stored.bytes }, stored);
-  const decode = (property: 'key' | 'value', decoded: () => unknown): void => {
+  const decode = (property: 'key' | 'value', decodeProperty: () => unknown): void => {
     try {
-      Object.defineProperty(entry, property, { value: decoded() });
+      Object.defineProperty(entry, property, { value: decodeProperty() });
     } catch (cause) {
       const get = (): never => {
-        throw undecodable(bucket, stored.rawKey, cause);
+        throw decodeError(bucket, stored.rawKey, cause);
       };
       // Not enumerable, so that the entry can still be logged.
       Object.defineProperty(entry, property, { get, enumerable: false });

@@ -50,7 +50,7 @@ type ErrorBody = {
 };
 
 /** Nodes up to release 0.3 say what is missing only in the message. */
-function missingIn(message: string): string | undefined {
+function parseMissingKind(message: string): string | undefined {
   if (message.startsWith(missingKeyMessage)) return 'key';
   return message.startsWith(missingVersionMessage) ? 'version' : undefined;
 }
@@ -63,19 +63,19 @@ export function isMissingKey(error: unknown): boolean {
 
 /** Converts the `error` field of a response. */
 export function errorOf({ code, message, happened, revision, missing, consistency }: ErrorBody): JetStreamApiError {
-  const known = errorCodes.includes(code as ErrorCode) ? (code as ErrorCode) : 'BAD_REQUEST';
+  const errorCode = errorCodes.includes(code as ErrorCode) ? (code as ErrorCode) : 'BAD_REQUEST';
   return new JetStreamApiError(
-    new RingraftError(known, String(message), {
+    new RingraftError(errorCode, String(message), {
       happened: (happened === 'unknown' ? 'unknown' : 'no') satisfies Happened,
       fields:
-        known === 'NOT_FOUND'
-          ? { missing: consistency ? 'key' : (missing ?? missingIn(String(message))) }
+        errorCode === 'NOT_FOUND'
+          ? { missing: consistency ? 'key' : (missing ?? parseMissingKind(String(message))) }
           : { revision },
     }),
   );
 }
 
-export const refused = (message: string, option?: string): JetStreamApiError =>
+export const badRequestError = (message: string, option?: string): JetStreamApiError =>
   new JetStreamApiError(new RingraftError('BAD_REQUEST', message, { fields: option === undefined ? {} : { option } }));
 
 /** Whether the error is a NATS permission violation. The two NATS client packages report it differently. */

@@ -1,21 +1,21 @@
 /** A `QueuedIterator` that fetches items on demand, so a slow reader buffers nothing and delays no other reader. */
 import type { QueuedIterator } from './types.js';
 
-export class Iteration<T> implements QueuedIterator<T> {
-  private readonly stopping = new AbortController();
+export class LazyQueuedIterator<T> implements QueuedIterator<T> {
+  private readonly stopController = new AbortController();
   private readonly source: AsyncIterable<T>;
   private processed = 0;
   private failure: Error | undefined;
 
-  /** The iterable that `begin` returns must end soon after the signal is aborted. */
-  constructor(begin: (signal: AbortSignal) => AsyncIterable<T>) {
-    this.source = begin(this.stopping.signal);
+  /** The iterable that `openSource` returns must end soon after the signal is aborted. */
+  constructor(openSource: (signal: AbortSignal) => AsyncIterable<T>) {
+    this.source = openSource(this.stopController.signal);
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<T> {
     try {
       for await (const item of this.source) {
-        if (this.stopping.signal.aborted) break;
+        if (this.stopController.signal.aborted) break;
         this.processed++;
         yield item;
       }
@@ -28,7 +28,7 @@ export class Iteration<T> implements QueuedIterator<T> {
   /** Ends the iteration. If `error` is given, the iterating loop throws it. */
   stop(error?: Error): void {
     this.failure ??= error;
-    this.stopping.abort();
+    this.stopController.abort();
   }
 
   getProcessed(): number {

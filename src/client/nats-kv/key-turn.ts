@@ -11,28 +11,28 @@
  */
 import { emptyBytes, highest, lowest, RingraftError, type Timer, takeWhile } from '../../base/index.js';
 import {
-  answerHeaders,
   encodeRawBatch,
+  formatCallOrder,
   markerHeaders,
   orderHeader,
-  orderText,
   type RawWrite,
   type RawWriteResult,
   rawBatchHeader,
   requestHeaders,
+  responseHeaders,
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { errorOf, isMissingKey, isPublishDenied, isStoreError } from './errors.js';
 import { copyOf, type KvCall } from './kv-call.js';
 import {
-  type Answer,
   type BucketKind,
+  defaultTimeoutMs,
   headerEntries,
+  type KvResponse,
   type Requester,
   textOf,
   timeoutFactor,
-  usualTimeoutMs,
 } from './requester.js';
 import type { BlockingWrite } from './resending.js';
 import type { NatsHeaders } from './types.js';
@@ -51,18 +51,18 @@ const unreachableRevision = 2 ** 47;
 
 const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
 
-export class KeyTurn {
+export class KeyCallRunner {
   private readonly bucket: BucketBinding;
   private readonly requester: Requester;
   private readonly key: string;
   private kind: BucketKind | undefined;
   /** What a get would return at this point of the turn, if that is known. */
-  private current: Answer | null | undefined;
+  private knownGetResult: KvResponse | null | undefined;
   /** Learned in each turn, because a new unique index ends it. */
   private hasWriteTimes = false;
   private needsFence = false;
   /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
-  private mayMix = true;
+  private canMixOperations = true;
   private timer: Timer | undefined;
 
   /** `calls` shrinks to those that are not settled. */
@@ -79,8 +79,8 @@ export class KeyTurn {
     // A single call needs no timer, because each of its requests ends at its deadline.
     if (this.calls.length > 1) this.watchDeadlines();
     try {
-      this.kind = bucket.needsCheck ? await bucket.check(key, this.nodeTimeMs(this.calls)) : bucket.kind;
-      while (this.expire()) await this.sendNext();
+      this.kind = bucket.needsCheck ? await bucket.check(key, this.nodeTimeoutMs(this.calls)) : bucket.kind;
+      while (this.expireCalls()) await this.sendNext();
     } catch (error) {
       for (const call of this.calls) call.failWith(error);
     }
@@ -89,14 +89,14 @@ export class KeyTurn {
 
   private watchDeadlines(): void {
     const { clock } = this.requester;
-    const leftMs = lowest(this.calls.map(({ deadlineMs }) => deadlineMs)) - clock.nowMs();
-    this.timer = clock.after(Math.max(minExpiryIntervalMs, leftMs), () => {
-      if (this.expire()) this.watchDeadlines();
+    const remainingMs = lowest(this.calls.map(({ deadlineMs }) => deadlineMs)) - clock.nowMs();
+    this.timer = clock.after(Math.max(minExpiryIntervalMs, remainingMs), () => {
+      if (this.expireCalls()) this.watchDeadlines();
     });
   }
 
   /** Fails the calls whose time is up. Returns whether any call remains. */
-  private expire(): boolean {
+  private expireCalls(): boolean {
     const nowMs = this.requester.clock.nowMs();
     this.calls = this.calls.filter((call) => this.isLive(call, nowMs));
     return this.calls.length > 0;
@@ -111,60 +111,66 @@ export class KeyTurn {
   }
 
   /** The node's share of the longest time that any of the calls has left. */
-  private nodeTimeMs(calls: readonly KvCall[]): number {
-    const leftMs = highest(calls.map(({ deadlineMs }) => deadlineMs)) - this.requester.clock.nowMs();
-    return Math.max(1, Math.round(leftMs / timeoutFactor));
+  private nodeTimeoutMs(calls: readonly KvCall[]): number {
+    const remainingMs = highest(calls.map(({ deadlineMs }) => deadlineMs)) - this.requester.clock.nowMs();
+    return Math.max(1, Math.round(remainingMs / timeoutFactor));
   }
 
   private sendNext(): Promise<unknown> | undefined {
     const { calls } = this;
-    const first = calls[0] as KvCall;
-    const isShort = calls.length <= maxSerialCalls;
-    if (this.current !== undefined && this.isDerivable(first)) return void first.succeed(copyOf(this.current));
-    if (!this.kind?.keepsCallOrder && !isShort) {
+    const firstCall = calls[0] as KvCall;
+    const isShortQueue = calls.length <= maxSerialCalls;
+    if (this.knownGetResult !== undefined && this.isDerivable(firstCall))
+      return void firstCall.succeed(copyOf(this.knownGetResult));
+    if (!this.kind?.keepsCallOrder && !isShortQueue) {
       // One round trip for each call would be too slow. The last write waits for the others, and so prevails.
-      const lastWriteAt = calls.findLastIndex(({ isWrite }) => isWrite);
-      if (lastWriteAt > 0) return this.sendTogether(calls.slice(0, lastWriteAt));
+      const lastWriteIndex = calls.findLastIndex(({ isWrite }) => isWrite);
+      if (lastWriteIndex > 0) return this.sendConcurrently(calls.slice(0, lastWriteIndex));
     }
-    if (!first.isWrite && !this.isDerivable(first)) {
-      return this.sendTogether(takeWhile(calls, ({ isWrite }) => !isWrite));
+    if (!firstCall.isWrite && !this.isDerivable(firstCall)) {
+      return this.sendConcurrently(takeWhile(calls, ({ isWrite }) => !isWrite));
     }
-    const mayBatch = first.isWrite && this.kind?.keepsCallOrder && !(isShort && this.requester.resender.expectsLoss);
+    const mayBatch =
+      firstCall.isWrite && this.kind?.keepsCallOrder && !(isShortQueue && this.requester.resender.expectsLoss);
     const batch = mayBatch ? this.nextBatch() : [];
-    return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(first);
+    return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(firstCall);
   }
 
   /** A get in an ordered bucket also reports the time of the write. */
   private isDerivable(call: KvCall): boolean {
-    const lacksTime = this.kind?.isOrdered && !this.hasWriteTimes;
-    return !call.isWrite && !lacksTime && !hasOption(call, requestHeaders.atRevision);
+    const isWriteTimeMissing = this.kind?.isOrdered && !this.hasWriteTimes;
+    return !call.isWrite && !isWriteTimeMissing && !hasOption(call, requestHeaders.atRevision);
   }
 
   /** The writes that fit one request, and the gets between them that need none. */
   private nextBatch(): readonly KvCall[] {
     const { operation } = (this.calls[0] as KvCall).request;
     let freeBytes = (this.requester.connection.info?.max_payload ?? defaultMaxPayloadBytes) - bytesPerWrite;
-    let isCurrentKnown = this.current !== undefined;
-    let mayMix = this.mayMix;
+    let isCurrentKnown = this.knownGetResult !== undefined;
+    let canMixOperations = this.canMixOperations;
     let isMixed = false;
     return takeWhile(this.calls, (call) => {
       if (!call.isWrite) return isCurrentKnown && this.isDerivable(call);
       isCurrentKnown &&= !hasOption(call, requestHeaders.expectedRevision);
-      mayMix &&= !hasOption(call, requestHeaders.purge);
+      canMixOperations &&= !hasOption(call, requestHeaders.purge);
       isMixed ||= call.request.operation !== operation;
       freeBytes -= call.request.payload.length + bytesPerWrite;
-      return freeBytes >= 0 && (mayMix || !isMixed);
+      return freeBytes >= 0 && (canMixOperations || !isMixed);
     });
   }
 
   private fetchHeaders(calls: readonly KvCall[]): Promise<NatsHeaders> {
-    return this.requester.fetchHeaders({ bucket: this.bucket.name, key: this.key, timeoutMs: this.nodeTimeMs(calls) });
+    return this.requester.fetchHeaders({
+      bucket: this.bucket.name,
+      key: this.key,
+      timeoutMs: this.nodeTimeoutMs(calls),
+    });
   }
 
   /** Marks the call as sent, and returns its headers. */
-  private begin(call: KvCall): KvCall['request']['options'] {
+  private markSent(call: KvCall): KvCall['request']['options'] {
     const { options, markers, timeoutMs } = call.request;
-    const leftMs = this.nodeTimeMs([call]);
+    const remainingMs = this.nodeTimeoutMs([call]);
     if (call.isWrite) {
       call.happened = 'unknown';
       call.needsFence ||= this.needsFence;
@@ -173,36 +179,36 @@ export class KeyTurn {
       ...options,
       [markerHeaders.markers]: this.kind?.isOrdered ? markers : undefined,
       [markerHeaders.ownTtlMs]: this.kind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
-      [orderHeader]: call.isWrite && this.kind?.keepsCallOrder ? orderText([call]) : undefined,
+      [orderHeader]: call.isWrite && this.kind?.keepsCallOrder ? formatCallOrder([call]) : undefined,
       [requestHeaders.timeoutMs]:
-        timeoutMs === undefined && leftMs > usualTimeoutMs - negligibleWaitMs ? undefined : leftMs,
+        timeoutMs === undefined && remainingMs > defaultTimeoutMs - negligibleWaitMs ? undefined : remainingMs,
     };
   }
 
-  /** `last` is the last call of the write's request. Without fences, a write that is given up could undo later ones. */
-  private blockingWrite(write: KvCall, last = write): BlockingWrite | undefined {
+  /** `lastCall` is the last call of the write's request. Without fences, a write that is given up could undo later ones. */
+  private blockingWrite(write: KvCall, lastCall = write): BlockingWrite | undefined {
     if (!write.isWrite || !this.kind?.keepsCallOrder) return undefined;
-    return { isBlocking: () => this.isBlocking(last), probe: () => this.probe(write) };
+    return { isBlocking: () => this.isBlocking(lastCall), probe: () => this.probe(write) };
   }
 
-  private isBlocking(last: KvCall): boolean {
-    const unsettled = this.calls.findLast((call) => !call.isSettled);
-    return unsettled !== undefined && (unsettled.sequence > last.sequence || unsettled.hasSuccessor);
+  private isBlocking(lastCall: KvCall): boolean {
+    const lastUnsettled = this.calls.findLast((call) => !call.isSettled);
+    return lastUnsettled !== undefined && (lastUnsettled.sequence > lastCall.sequence || lastUnsettled.hasSuccessor);
   }
 
   /** Sends a write whose condition cannot hold. A read would also pass while a shard holds back all writes. */
   private async probe({ request: { operation, key } }: KvCall): Promise<void> {
     const options = { [requestHeaders.expectedRevision]: unreachableRevision };
     try {
-      await this.requester.ask({ operation, bucket: this.bucket.name, key, options, timeoutMs: probeTimeoutMs });
+      await this.requester.request({ operation, bucket: this.bucket.name, key, options, timeoutMs: probeTimeoutMs });
     } catch (error) {
       if (!isStoreError(error, 'CONFLICT')) throw error;
     }
   }
 
-  private async sendTogether(calls: readonly KvCall[]): Promise<void> {
+  private async sendConcurrently(calls: readonly KvCall[]): Promise<void> {
     await Promise.all(calls.map((call) => this.sendOne(call)));
-    if (calls.length > 1 || !this.isDerivable(calls[0] as KvCall)) this.current = undefined;
+    if (calls.length > 1 || !this.isDerivable(calls[0] as KvCall)) this.knownGetResult = undefined;
   }
 
   private async sendOne(call: KvCall): Promise<void> {
@@ -211,9 +217,9 @@ export class KeyTurn {
     try {
       const headers = requester.newHeaders() ?? (await this.fetchHeaders([call]));
       if (!this.isLive(call)) return;
-      const [options, write] = [this.begin(call), this.blockingWrite(call)];
+      const [options, write] = [this.markSent(call), this.blockingWrite(call)];
       const request = { operation, bucket: this.bucket.name, key, payload, headers, options, write };
-      this.succeed(call, await requester.ask(request, this.nodeTimeMs([call])));
+      this.succeed(call, await requester.request(request, this.nodeTimeoutMs([call])));
     } catch (error) {
       if (!call.isWrite && isMissingKey(error)) this.succeed(call, null);
       else this.fail(call, error);
@@ -225,27 +231,34 @@ export class KeyTurn {
     const headers = requester.newHeaders() ?? (await this.fetchHeaders(this.calls));
     const writes = calls.filter((call) => call.isWrite && this.isLive(call));
     if (writes.length === 0) return;
-    const list = writes.map((call): RawWrite => {
+    const rawWrites = writes.map((call): RawWrite => {
       const { operation, payload } = call.request;
-      return { op: operation as RawWrite['op'], headers: Object.fromEntries(headerEntries(this.begin(call))), payload };
+      return {
+        op: operation as RawWrite['op'],
+        headers: Object.fromEntries(headerEntries(this.markSent(call))),
+        payload,
+      };
     });
-    const { op } = list[0] as RawWrite;
-    const operation = list.every((write) => write.op === op) ? op : 'txn';
+    const { op } = rawWrites[0] as RawWrite;
+    const operation = rawWrites.every((write) => write.op === op) ? op : 'txn';
     const write = this.blockingWrite(writes[0] as KvCall, calls.at(-1));
     const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true }, write };
     try {
-      const { data } = await requester.ask({ ...request, payload: encodeRawBatch(list) }, this.nodeTimeMs(writes));
+      const { data } = await requester.request(
+        { ...request, payload: encodeRawBatch(rawWrites) },
+        this.nodeTimeoutMs(writes),
+      );
       this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[]);
     } catch (error) {
       if (operation === 'txn' && isPublishDenied(error)) {
-        this.mayMix = false;
+        this.canMixOperations = false;
         for (const call of writes) call.happened = 'no';
         return;
       }
       // A get that was sent now could see a write that was called after it.
       for (const call of calls) {
         if (call.isWrite) this.fail(call, error);
-        else call.succeed(copyOf(this.current ?? null));
+        else call.succeed(copyOf(this.knownGetResult ?? null));
       }
     }
   }
@@ -253,30 +266,31 @@ export class KeyTurn {
   private settleBatch(calls: readonly KvCall[], writes: readonly KvCall[], results: readonly RawWriteResult[]): void {
     if (results.length !== writes.length)
       throw errorOf({ message: 'invalid response to a batch', happened: 'unknown' });
-    let at = 0;
+    let index = 0;
     for (const call of calls) {
-      if (!call.isWrite) call.succeed(copyOf(this.current ?? null));
-      if (call !== writes[at]) continue;
-      const result = results[at++] as RawWriteResult;
+      if (!call.isWrite) call.succeed(copyOf(this.knownGetResult ?? null));
+      if (call !== writes[index]) continue;
+      const result = results[index++] as RawWriteResult;
       if ('error' in result) this.fail(call, errorOf(result.error));
       else {
-        const headers = new Map<string, string>([[answerHeaders.revision, `${result.revision}`]]);
+        const headers = new Map<string, string>([[responseHeaders.revision, `${result.revision}`]]);
         if (call.request.markers !== undefined) headers.set(markerHeaders.writtenAtMs, `${result.writtenAtMs ?? 0}`);
         this.succeed(call, { data: emptyBytes, headers });
       }
     }
   }
 
-  private succeed(call: KvCall, response: Answer | null): void {
+  private succeed(call: KvCall, response: KvResponse | null): void {
     this.hasWriteTimes ||= response?.headers.has(writeTimesHeader) === true;
-    if (this.calls.length > 1 && this.isDerivable(call)) this.current = copyOf(response);
-    else if (call.isWrite && this.current !== undefined) this.current = this.readAfter(call, response as Answer);
+    if (this.calls.length > 1 && this.isDerivable(call)) this.knownGetResult = copyOf(response);
+    else if (call.isWrite && this.knownGetResult !== undefined)
+      this.knownGetResult = this.deriveGetAfter(call, response as KvResponse);
     if (call.needsFence) this.needsFence = false;
     call.succeed(response);
   }
 
   /** What a get would return directly after the write, if its response tells. */
-  private readAfter(write: KvCall, response: Answer): Answer | null | undefined {
+  private deriveGetAfter(write: KvCall, response: KvResponse): KvResponse | null | undefined {
     const { operation, payload } = write.request;
     if (!this.kind?.isOrdered) return operation === 'put' ? { ...response, data: payload } : null;
     if (!response.headers.has(markerHeaders.writtenAtMs)) return undefined;
@@ -289,6 +303,6 @@ export class KeyTurn {
     call.failWith(error);
     this.needsFence ||= call.happened === 'unknown';
     // A failed condition may have seen another client's write.
-    if (hasOption(call, requestHeaders.expectedRevision)) this.current = undefined;
+    if (hasOption(call, requestHeaders.expectedRevision)) this.knownGetResult = undefined;
   }
 }

@@ -1,14 +1,14 @@
 /** A get, put or delete of one key, with its captured arguments. */
 import { type Happened, isRingraftError, messageOf, RingraftError } from '../../base/index.js';
-import { answerHeaders, requestHeaders } from '../../protocol/wire/index.js';
+import { requestHeaders, responseHeaders } from '../../protocol/wire/index.js';
 import { Call, type CurrentGet, type KeyAccess, type Overlap } from '../core/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { JetStreamApiError } from './errors.js';
-import { type Answer, type ApiRequest, timeoutFactor, usualTimeoutMs } from './requester.js';
+import { type ApiRequest, defaultTimeoutMs, type KvResponse, timeoutFactor } from './requester.js';
 
 const overheadBytes = 64;
 
-export type KeyRequest = {
+export type KvKeyRequest = {
   readonly operation: 'get' | 'put' | 'del';
   readonly key: string;
   readonly payload: Buffer;
@@ -18,16 +18,16 @@ export type KeyRequest = {
   readonly timeoutMs: number | undefined;
 };
 
-export const copyOf = (response: Answer | null): Answer | null =>
+export const copyOf = (response: KvResponse | null): KvResponse | null =>
   response && { ...response, data: new Uint8Array(response.data) };
 
-function isWeak(response: Answer | null): boolean {
-  const level = response?.headers.get(answerHeaders.consistency);
+function isWeakRead(response: KvResponse | null): boolean {
+  const level = response?.headers.get(responseHeaders.consistency);
   return level === 'one' || level === 'quorum';
 }
 
 export class KvCall extends Call {
-  overlap: Overlap<Answer | null> | undefined = undefined;
+  overlap: Overlap<KvResponse | null> | undefined = undefined;
   readonly copyOf = copyOf;
   private readonly keyAccess: KeyAccess;
   /** What to report if the call ends without a node's response. */
@@ -38,11 +38,11 @@ export class KvCall extends Call {
   /** `onResult` gets null for a read of a missing key. */
   constructor(
     readonly bucket: BucketBinding,
-    readonly request: KeyRequest,
-    private readonly onResult: (response: Answer | null) => void,
+    readonly request: KvKeyRequest,
+    private readonly onResult: (response: KvResponse | null) => void,
     private readonly onError: (error: unknown) => void,
   ) {
-    super((request.timeoutMs ?? usualTimeoutMs) * timeoutFactor);
+    super((request.timeoutMs ?? defaultTimeoutMs) * timeoutFactor);
     const { isWrite } = this;
     this.keyAccess = { bucket: `${bucket.requester.prefix}.${bucket.name}`, key: Buffer.from(request.key), isWrite };
   }
@@ -65,23 +65,23 @@ export class KvCall extends Call {
   }
 
   override unorderedCopy(): Call {
-    const onResult = (response: Answer | null): void => {
-      if (isWeak(response)) this.succeed(response);
+    const onResult = (response: KvResponse | null): void => {
+      if (isWeakRead(response)) this.succeed(response);
     };
     return new UnorderedRead(this.bucket, this.request, onResult, () => {});
   }
 
-  override get asCurrentGet(): CurrentGet<Answer | null> | undefined {
+  override get asCurrentGet(): CurrentGet<KvResponse | null> | undefined {
     return this.isWrite || this.request.options[requestHeaders.atRevision] !== undefined ? undefined : this;
   }
 
   /** Does nothing if the call is settled. A get outside a batch may stay unsettled, so that its turn sends it again. */
-  succeed(response: Answer | null): void {
-    if (this.overlap === undefined || this.isSettled || isWeak(response)) this.deliver(response);
-    else this.overlap.gets.onResult(this, response, Number(response?.headers.get(answerHeaders.revision) ?? 0));
+  succeed(response: KvResponse | null): void {
+    if (this.overlap === undefined || this.isSettled || isWeakRead(response)) this.deliver(response);
+    else this.overlap.gets.onResult(this, response, Number(response?.headers.get(responseHeaders.revision) ?? 0));
   }
 
-  deliver(response: Answer | null): void {
+  deliver(response: KvResponse | null): void {
     if (this.isSettled) return;
     this.settle(undefined);
     this.onResult(response);

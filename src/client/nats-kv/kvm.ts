@@ -1,48 +1,48 @@
 /** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
-import { described, warnOnce } from '../../base/index.js';
-import { Bucket as OpenedBucket } from './bucket.js';
-import { Cluster } from './cluster.js';
-import { textOfName } from './codecs.js';
-import { type BucketOptions, createBucket, namesOtherStream, warnOfOtherSettings } from './creation.js';
-import { isDenied, isStoreError, refused } from './errors.js';
+import { describeValue, warnOnce } from '../../base/index.js';
+import { KvBucket as OpenedBucket } from './bucket.js';
+import { KvClusterClient } from './cluster.js';
+import { nameToString } from './codecs.js';
+import { type BucketOptions, createBucket, namesOtherStream, warnIfSettingsDiffer } from './creation.js';
+import { badRequestError, isDenied, isStoreError } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
-import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
+import { knownKvOptions, type OptionsOfCall, validateOptions } from './options.js';
 import { Requester } from './requester.js';
 import type { BucketMethods, JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
 /** Throws for a wrong name or option. */
-function checkedBucket(givenName: string, given: BucketOptions): { name: string; options: BucketOptions } {
-  const name = textOfName('a bucket name', givenName);
+function checkedBucket(rawName: string, rawOptions: BucketOptions): { name: string; options: BucketOptions } {
+  const name = nameToString('a bucket name', rawName);
   validateBucket(name);
-  const options = checked(given, knownKvOptions.bucket);
+  const options = validateOptions(rawOptions, knownKvOptions.bucket);
   return { name, options: options.metadata ? { ...options, metadata: { ...options.metadata } } : options };
 }
 
 const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout ? Number(timeout) : undefined);
 
 /** Both packages keep a JetStream client's connection in `nc`, where `@nats-io/kv` reads it too. */
-function connectionOf(given: unknown): NatsConnection {
-  const connection = ((given as { readonly nc?: unknown } | undefined)?.nc ?? given) as NatsConnection | undefined;
+function connectionOf(source: unknown): NatsConnection {
+  const connection = ((source as { readonly nc?: unknown } | undefined)?.nc ?? source) as NatsConnection | undefined;
   if (typeof connection?.request === 'function') return connection;
-  throw refused(`Kvm requires a NATS connection or a JetStream client, not ${described(given)}`);
+  throw badRequestError(`Kvm requires a NATS connection or a JetStream client, not ${describeValue(source)}`);
 }
 
 export class Kvm {
-  private readonly asker: Requester;
-  private readonly cluster: Cluster;
+  private readonly requester: Requester;
+  private readonly cluster: KvClusterClient;
 
   /** The caller keeps ownership of the connection. */
-  constructor(given: NatsConnection | JetStreamClient, options: OptionsOfCall['Kvm'] = {}) {
-    const connection = connectionOf(given);
-    const { prefix = 'kv', cluster } = checked(options, knownKvOptions.Kvm);
-    this.asker = new Requester(connection, prefix);
-    this.cluster = new Cluster(this.asker, cluster);
+  constructor(connectionOrClient: NatsConnection | JetStreamClient, options: OptionsOfCall['Kvm'] = {}) {
+    const connection = connectionOf(connectionOrClient);
+    const { prefix = 'kv', cluster } = validateOptions(options, knownKvOptions.Kvm);
+    this.requester = new Requester(connection, prefix);
+    this.cluster = new KvClusterClient(this.requester, cluster);
   }
 
   /** Opens a bucket without a request. If the bucket does not exist, the first operation fails. */
   async open(name: string, options: BucketOptions = {}): Promise<KV> {
-    const wanted = checkedBucket(name, options);
-    return this.bucket(wanted.name, wanted.options);
+    const validated = checkedBucket(name, options);
+    return this.openBucket(validated.name, validated.options);
   }
 
   /**
@@ -50,32 +50,32 @@ export class Kvm {
    * those that differ from the options.
    */
   async create(name: string, options: BucketOptions = {}): Promise<KV> {
-    const wanted = checkedBucket(name, options);
-    if (wanted.options.bindOnly !== true) await this.makeIfAbsent(wanted.name, wanted.options);
-    return this.bucket(wanted.name, wanted.options);
+    const validated = checkedBucket(name, options);
+    if (validated.options.bindOnly !== true) await this.createIfAbsent(validated.name, validated.options);
+    return this.openBucket(validated.name, validated.options);
   }
 
-  private async makeIfAbsent(name: string, options: BucketOptions): Promise<void> {
+  private async createIfAbsent(name: string, options: BucketOptions): Promise<void> {
     const cluster = this.cluster.withTimeout(timeoutMsOf(options));
-    if (!(await this.isThere(name, options))) {
+    if (!(await this.bucketExists(name, options))) {
       try {
         return await createBucket(cluster, name, options);
       } catch (error) {
         // Another client created it first.
         if (!isStoreError(error, 'CONFLICT')) throw error;
-        if (options.ordered) await this.isThere(name, options);
+        if (options.ordered) await this.bucketExists(name, options);
       }
     }
-    await warnOfOtherSettings(cluster, name, options);
+    await warnIfSettingsDiffer(cluster, name, options);
   }
 
-  private bucket(name: string, options: BucketOptions): KV {
+  private openBucket(name: string, options: BucketOptions): KV {
     if (namesOtherStream(name, options))
       warnOnce(`the option streamName is ignored: bucket ${name} is opened by its name`);
     const { codec = NoopKvCodecs() } = options;
     const timeoutMs = timeoutMsOf(options);
     return new OpenedBucket({
-      asker: this.asker,
+      requester: this.requester,
       cluster: this.cluster.withTimeout(timeoutMs),
       name,
       codec,
@@ -84,11 +84,11 @@ export class Kvm {
   }
 
   /** Throws if the program relies on an order that the existing bucket lacks. */
-  private async isThere(name: string, options: BucketOptions): Promise<boolean> {
+  private async bucketExists(name: string, options: BucketOptions): Promise<boolean> {
     try {
-      const { isOrdered } = await this.asker.checkBucket(name, 'a', timeoutMsOf(options));
+      const { isOrdered } = await this.requester.checkBucket(name, 'a', timeoutMsOf(options));
       if (options.ordered && !isOrdered)
-        throw refused(
+        throw badRequestError(
           `bucket ${name} already exists and is not ordered; omit the option ordered, or use another name`,
           'ordered',
         );
@@ -103,11 +103,11 @@ export class Kvm {
 
   list(): Lister<KvStatus> {
     const { cluster } = this;
-    let all: Promise<KvStatus[]> | undefined;
+    let statusesPromise: Promise<KvStatus[]> | undefined;
     const next = async (): Promise<KvStatus[]> => {
-      if (all !== undefined) return [];
-      all = cluster.statuses();
-      return all;
+      if (statusesPromise !== undefined) return [];
+      statusesPromise = cluster.statuses();
+      return statusesPromise;
     };
     return {
       next,

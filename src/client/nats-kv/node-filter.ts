@@ -7,7 +7,7 @@ import { type KeyFilter, WildcardFilter } from '../../protocol/wire/index.js';
 import { isStoreError } from './errors.js';
 
 /** Undefined if the prefix selects exactly the matching keys, or if the nodes do not accept these patterns. */
-function textOf({ patterns, prefix, isOneKey }: KeyFilter): string | undefined {
+function filterTextOf({ patterns, prefix, isOneKey }: KeyFilter): string | undefined {
   if (isOneKey || patterns.includes(`${prefix}>`)) return undefined;
   try {
     return new WildcardFilter(patterns).text;
@@ -20,23 +20,23 @@ function textOf({ patterns, prefix, isOneKey }: KeyFilter): string | undefined {
 export class NodeFilter {
   private text: string | undefined;
   /** Once a request has succeeded the choice is final, because a resume token is valid for one selection of keys. */
-  private isSettled = false;
+  private isFinal = false;
 
   constructor(filter: KeyFilter) {
-    this.text = textOf(filter);
+    this.text = filterTextOf(filter);
   }
 
   /** Calls `send` with the value of the filter header, and once more without one if the node refuses it. */
-  async ask<T>(send: (filter: string | undefined) => Promise<T>): Promise<T> {
+  async sendWithFilter<T>(send: (filter: string | undefined) => Promise<T>): Promise<T> {
     try {
-      const answer = await send(this.text);
-      this.isSettled = true;
-      return answer;
+      const response = await send(this.text);
+      this.isFinal = true;
+      return response;
     } catch (error) {
       const isRefused = isStoreError(error, 'BAD_REQUEST') || isStoreError(error, 'CONFIG');
-      if (!isRefused || this.isSettled || this.text === undefined) throw error;
+      if (!isRefused || this.isFinal || this.text === undefined) throw error;
       this.text = undefined;
-      return this.ask(send);
+      return this.sendWithFilter(send);
     }
   }
 }

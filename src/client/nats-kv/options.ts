@@ -1,23 +1,23 @@
 /** The options of every call of `ringraft/kv`, named as in `@nats-io/kv` and `nats` 2. Checks and types both come from these descriptions. */
 import {
-  anObject,
-  callback,
+  callbackOption,
   checkedOptions,
+  describeAllAs,
   type ExactOptionsOf,
-  ignoredBy,
   isRingraftError,
   type KnownOptions,
-  kindsOfAll,
   knownOptions,
   lenientOptions,
-  messageTtlOf,
   type OptionKind,
   type OptionsOf,
+  objectOption,
   oneOf,
   optionKind,
   optionKinds,
+  optionsIgnoredBy,
   orNull,
-  refused,
+  parseMessageTtl,
+  refusedOption,
 } from '../../base/index.js';
 import { isCodecs, type KvCodecs } from './codecs.js';
 import { JetStreamApiError } from './errors.js';
@@ -29,24 +29,24 @@ export type KvWatchInclude = (typeof KvWatchInclude)[keyof typeof KvWatchInclude
 /** Parses a Go duration or a whole number of seconds. Returns undefined for anything else. */
 export function ttlMsOf(ttl: unknown): number | undefined {
   if (typeof ttl !== 'string' && typeof ttl !== 'number') return undefined;
-  return messageTtlOf(String(ttl));
+  return parseMessageTtl(String(ttl));
 }
 
-const wholeNumber = (min: number): OptionKind<number> =>
+const integerAtLeast = (min: number): OptionKind<number> =>
   optionKind(`an integer of at least ${min}`, (value) => Number.isSafeInteger(value) && (value as number) >= min);
 
 /** A number that is sent in a header. A string of digits, as from a URL or the environment, is accepted too. */
-const headerNumber = (is: string, min: number): OptionKind<number> =>
+const headerNumber = (expected: string, min: number): OptionKind<number> =>
   optionKind(
-    is,
+    expected,
     (value) =>
       ['number', 'bigint', 'string'].includes(typeof value) && /^\d+$/.test(String(value)) && Number(value) >= min,
   );
 
 const flag = orNull(optionKinds.flag);
 const text = orNull(optionKinds.text);
-const count = orNull(wholeNumber(0));
-const byteLimit = orNull(wholeNumber(-1));
+const count = orNull(integerAtLeast(0));
+const byteLimit = orNull(integerAtLeast(-1));
 const revision = headerNumber('a non-negative integer', 0);
 const timeout = orNull(headerNumber('a positive integer (milliseconds)', 1));
 
@@ -90,7 +90,7 @@ const bucketOptions = {
   /** Every bucket has the cluster's replication factor. A higher number causes a warning. */
   replicas: anySetting<number>(),
   description: text,
-  metadata: orNull(anObject<Record<string, string>>()),
+  metadata: orNull(objectOption<Record<string, string>>()),
   /** Reported in the status, and without effect: every bucket is on disk, which also meets the guarantees of `memory`. */
   storage,
   /** Reported in the status, and without effect. */
@@ -98,7 +98,7 @@ const bucketOptions = {
   /** Accepted and ignored: it only permits stale reads, and every read is linearizable. */
   allow_direct: anySetting<boolean>(),
   /** For how many milliseconds the marker of an expiry is shown. It makes a new bucket ordered. */
-  markerTTL: orNull(wholeNumber(-1)),
+  markerTTL: orNull(integerAtLeast(-1)),
   /** The quota in bytes; -1 or 0 means no limit. A limit makes a new bucket ordered, unless `ordered` is false. */
   max_bytes: byteLimit,
   /** Refused when a bucket is created. */
@@ -111,7 +111,7 @@ const bucketOptions = {
   sources: orNull(optionKind<unknown[]>('a list', Array.isArray)),
 };
 
-const ownBucketOptions = {
+const ringraftBucketOptions = {
   /**
    * Gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. The default is
    * true with `max_bytes` or `markerTTL`, and otherwise false.
@@ -120,7 +120,7 @@ const ownBucketOptions = {
 };
 
 /** The aliases that `nats` 2 has for `max_bytes`, `placement` and `storage`. */
-const olderBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, backingStore: storage };
+const legacyBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, backingStore: storage };
 
 const putOptions = {
   /** The key must have this revision. 0: it must not exist. */
@@ -164,30 +164,33 @@ const watchOptions = {
   /** The first revision to deliver. Refused above 0 unless the bucket is ordered. */
   resumeFromRevision: orNull(revision),
   /** Called once, after the entries that existed at the start. */
-  initializedFn: callback<() => void>(),
+  initializedFn: callbackOption<() => void>(),
 };
 
 /** A write refuses names that no call has, because they could be meant as a condition. */
-const ofOtherCalls = Object.keys({ ...bucketOptions, ...watchOptions });
-const wrongFilters = kindsOfAll(['filter', 'prefix'], refused('cannot select keys: use the option key'));
+const otherCallOptionNames = Object.keys({ ...bucketOptions, ...watchOptions });
+const refusedFilterOptions = describeAllAs(
+  ['filter', 'prefix'],
+  refusedOption('cannot select keys: use the option key'),
+);
 
 /** The options of each call, by its name. For `update`, `purgeDeletes` and `keys` they are positional arguments. */
 export const knownKvOptions = {
   Kvm: lenientOptions('Kvm', kvmOptions),
-  bucket: lenientOptions('a bucket of Kvm', { ...bucketOptions, ...olderBucketOptions, ...ownBucketOptions }),
+  bucket: lenientOptions('a bucket of Kvm', { ...bucketOptions, ...legacyBucketOptions, ...ringraftBucketOptions }),
   put: knownOptions({
-    ...ignoredBy(
+    ...optionsIgnoredBy(
       'put',
-      ofOtherCalls.filter((name) => name !== 'ttl'),
+      otherCallOptionNames.filter((name) => name !== 'ttl'),
     ),
     ...putOptions,
   }),
   update: knownOptions({ revision, timeout }, 'argument'),
   get: lenientOptions('get', getOptions),
-  delete: knownOptions({ ...ignoredBy('delete', ofOtherCalls), ...deleteOptions }),
-  purge: knownOptions({ ...ignoredBy('purge', ofOtherCalls), ...purgeOptions }),
+  delete: knownOptions({ ...optionsIgnoredBy('delete', otherCallOptionNames), ...deleteOptions }),
+  purge: knownOptions({ ...optionsIgnoredBy('purge', otherCallOptionNames), ...purgeOptions }),
   purgeBucket: knownOptions({
-    ...kindsOfAll(['seq', 'keep'], refused('is not supported: only whole keys are purged')),
+    ...describeAllAs(['seq', 'keep'], refusedOption('is not supported: only whole keys are purged')),
     ...purgeBucketOptions,
   }),
   purgeDeletes: knownOptions(
@@ -195,14 +198,14 @@ export const knownKvOptions = {
     'argument',
   ),
   keys: knownOptions({ filter }, 'argument'),
-  history: lenientOptions('history', { ...wrongFilters, ...historyOptions }),
-  watch: lenientOptions('watch', { ...wrongFilters, ...watchOptions }),
+  history: lenientOptions('history', { ...refusedFilterOptions, ...historyOptions }),
+  watch: lenientOptions('watch', { ...refusedFilterOptions, ...watchOptions }),
 } satisfies Record<string, KnownOptions>;
 
 /** Returns a copy. Throws a `JetStreamApiError` that names the first unknown or mistyped option. */
-export function checked<Options extends object>(options: Options, known: KnownOptions): Options {
+export function validateOptions<Options extends object>(options: Options, schema: KnownOptions): Options {
   try {
-    return { ...checkedOptions(options, known) };
+    return { ...checkedOptions(options, schema) };
   } catch (error) {
     throw isRingraftError(error) ? new JetStreamApiError(error) : error;
   }
@@ -213,7 +216,7 @@ type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
 type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
 
 export type KvmOptions = ExactOptionsOf<typeof kvmOptions>;
-export type KvOptions = AllOf<typeof bucketOptions> & Writable<ExactOptionsOf<typeof ownBucketOptions>>;
+export type KvOptions = AllOf<typeof bucketOptions> & Writable<ExactOptionsOf<typeof ringraftBucketOptions>>;
 export type KvPutOptions = AllOf<typeof putOptions>;
 export type KvDeleteOptions = AllOf<typeof deleteOptions>;
 export type KvPurgeOptions = AllOf<typeof purgeOptions>;
@@ -233,7 +236,7 @@ export const defaultBucketOpts = (): Partial<KvOptions> => ({
 /** What each call takes: every option may be absent or `undefined`. */
 export type OptionsOfCall = {
   readonly Kvm: OptionsOf<typeof kvmOptions>;
-  readonly bucket: OptionsOf<typeof bucketOptions & typeof olderBucketOptions & typeof ownBucketOptions>;
+  readonly bucket: OptionsOf<typeof bucketOptions & typeof legacyBucketOptions & typeof ringraftBucketOptions>;
   readonly put: OptionsOf<typeof putOptions>;
   readonly get: OptionsOf<typeof getOptions>;
   readonly delete: OptionsOf<typeof deleteOptions>;

@@ -2,18 +2,21 @@
 import { resultUnlessAborted } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { isRetained } from './changes.js';
-import type { Stored } from './entries.js';
+import type { StoredKvEntry } from './entries.js';
 import { errorOf } from './errors.js';
-import type { Page, WatchRequests } from './watch-requests.js';
-import { matchingIn, openingPage, type ReceivedChange, receivedOf } from './watching.js';
+import type { KvWatchPage, WatchRequests } from './watch-requests.js';
+import { fetchPageWithRetry, matchingChanges, type ReceivedChange, toReceivedChange } from './watching.js';
 
 /** Unlike a watch, a listing fails in an outage. */
-async function* pagesOf(
+async function* iteratePages(
   requests: WatchRequests,
   signal: AbortSignal,
-): AsyncGenerator<Required<Pick<Page, 'sequence'>> & Page> {
+): AsyncGenerator<Required<Pick<KvWatchPage, 'sequence'>> & KvWatchPage> {
   for (let since: string | undefined, failures = 0; ; ) {
-    const page: Page | undefined = await resultUnlessAborted(openingPage(requests, since, false, signal), signal);
+    const page: KvWatchPage | undefined = await resultUnlessAborted(
+      fetchPageWithRetry(requests, since, false, signal),
+      signal,
+    );
     if (page === undefined) return;
     const { sequence, noLeader, reset, caughtUp } = page;
     if (noLeader === true) {
@@ -37,16 +40,20 @@ export async function* orderedHistory(
   signal: AbortSignal,
 ): AsyncGenerator<ReceivedChange> {
   // A page is held until the next one is known, since `delta` is 0 only if nothing follows.
-  let held: readonly ReturnType<typeof receivedOf>[] = [];
-  const release = (following: number): readonly ReceivedChange[] =>
-    held.map((version, at) => ({ ...version, isUpdate: false, delta: held.length - 1 - at + following }));
-  for await (const page of pagesOf(requests, signal)) {
-    const next = matchingIn(page, filter).filter((change) => isRetained(change, page.sequence));
-    if (next.length === 0) continue;
-    yield* release(next.length);
-    held = next.map(receivedOf);
+  let bufferedVersions: readonly ReturnType<typeof toReceivedChange>[] = [];
+  const flushBuffered = (followingCount: number): readonly ReceivedChange[] =>
+    bufferedVersions.map((version, index) => ({
+      ...version,
+      isUpdate: false,
+      delta: bufferedVersions.length - 1 - index + followingCount,
+    }));
+  for await (const page of iteratePages(requests, signal)) {
+    const retainedChanges = matchingChanges(page, filter).filter((change) => isRetained(change, page.sequence));
+    if (retainedChanges.length === 0) continue;
+    yield* flushBuffered(retainedChanges.length);
+    bufferedVersions = retainedChanges.map(toReceivedChange);
   }
-  yield* release(0);
+  yield* flushBuffered(0);
 }
 
 /**
@@ -55,40 +62,40 @@ export async function* orderedHistory(
  */
 export async function* withValues(
   history: AsyncIterable<ReceivedChange>,
-  read: (rawKey: string, revision?: number) => Promise<Stored | null>,
-): AsyncGenerator<Stored> {
-  const displaced = new Set<string>();
+  read: (rawKey: string, revision?: number) => Promise<StoredKvEntry | null>,
+): AsyncGenerator<StoredKvEntry> {
+  const displacedKeys = new Set<string>();
   // An entry is held until the next one is known, since `delta` is 0 only if nothing follows.
-  let held: Stored | undefined;
-  for await (const { bytes, ...told } of history) {
-    const found = bytes === undefined ? await read(told.rawKey, told.revision) : { bytes };
-    if (found === null) {
-      displaced.add(told.rawKey);
+  let bufferedEntry: StoredKvEntry | undefined;
+  for await (const { bytes, ...change } of history) {
+    const fetched = bytes === undefined ? await read(change.rawKey, change.revision) : { bytes };
+    if (fetched === null) {
+      displacedKeys.add(change.rawKey);
       continue;
     }
-    displaced.delete(told.rawKey);
-    if (held !== undefined) yield held;
-    held = { ...told, ...found };
+    displacedKeys.delete(change.rawKey);
+    if (bufferedEntry !== undefined) yield bufferedEntry;
+    bufferedEntry = { ...change, ...fetched };
   }
-  const rest = held === undefined ? [] : [held];
-  for (const rawKey of displaced) {
-    const newest = await read(rawKey);
-    if (newest !== null) rest.push(newest);
+  const trailingEntries = bufferedEntry === undefined ? [] : [bufferedEntry];
+  for (const rawKey of displacedKeys) {
+    const newestEntry = await read(rawKey);
+    if (newestEntry !== null) trailingEntries.push(newestEntry);
   }
-  rest.sort((one, other) => one.revision - other.revision);
-  yield* rest.map((stored, at) => ({ ...stored, delta: rest.length - 1 - at }));
+  trailingEntries.sort((a, b) => a.revision - b.revision);
+  yield* trailingEntries.map((stored, index) => ({ ...stored, delta: trailingEntries.length - 1 - index }));
 }
 
 /** For each removed key, the revision below which its versions are dropped: with the marker once that has this age. */
 export async function* removedKeys(
   requests: WatchRequests,
   filter: KeyFilter,
-  olderMs: number,
+  minAgeMs: number,
 ): AsyncGenerator<{ readonly key: string; readonly below: number }> {
-  for await (const page of pagesOf(requests, new AbortController().signal)) {
-    for (const { op, key, revision, marker, superseded, writtenAtMs = 0 } of matchingIn(page, filter)) {
+  for await (const page of iteratePages(requests, new AbortController().signal)) {
+    for (const { op, key, revision, marker, superseded, writtenAtMs = 0 } of matchingChanges(page, filter)) {
       if (op === 'put' || superseded === true || marker === 'hidden') continue;
-      const isOld = Math.max(0, page.sequence.nowMs - writtenAtMs) >= olderMs;
+      const isOld = Math.max(0, page.sequence.nowMs - writtenAtMs) >= minAgeMs;
       yield { key, below: isOld ? revision + 1 : revision };
     }
   }

@@ -1,8 +1,8 @@
 /** A delete with wildcards, `purgeBucket` or `purgeDeletes`: one request for each key. */
-import { afterEffect, isRingraftError } from '../../base/index.js';
+import { isRingraftError, withUnknownOutcome } from '../../base/index.js';
 import { JetStreamApiError } from './errors.js';
 
-const deletionsAtATime = 100;
+const maxConcurrentDeletions = 100;
 
 /** Rejects with the first failure, which says `happened: no` only if no key was removed. */
 export async function removeAll<Key>(
@@ -10,29 +10,29 @@ export async function removeAll<Key>(
   remove: (key: Key) => Promise<unknown>,
 ): Promise<void> {
   const failures: unknown[] = [];
-  let begun = 0;
-  let removing: Promise<unknown>[] = [];
+  let startedCount = 0;
+  let pendingRemovals: Promise<unknown>[] = [];
   try {
     for await (const key of keys) {
-      begun++;
-      removing.push(remove(key).catch((error: unknown) => failures.push(error)));
-      if (removing.length < deletionsAtATime) continue;
-      await Promise.all(removing);
-      removing = [];
+      startedCount++;
+      pendingRemovals.push(remove(key).catch((error: unknown) => failures.push(error)));
+      if (pendingRemovals.length < maxConcurrentDeletions) continue;
+      await Promise.all(pendingRemovals);
+      pendingRemovals = [];
       if (failures.length > 0) break;
     }
   } catch (error) {
     // The listing failed. It counts as one more request.
-    begun++;
+    startedCount++;
     failures.push(error);
   }
-  await Promise.all(removing);
+  await Promise.all(pendingRemovals);
   if (failures.length === 0) return;
-  const [first] = failures;
-  const isNothingDone = failures.length === begun && failures.every(isRefusal);
-  if (isNothingDone || !(first instanceof JetStreamApiError)) throw first;
-  const cause = afterEffect(first.cause, 'some keys may have been removed');
-  throw isRingraftError(cause) ? new JetStreamApiError(cause) : first;
+  const [firstFailure] = failures;
+  const isNothingDone = failures.length === startedCount && failures.every(isRefusal);
+  if (isNothingDone || !(firstFailure instanceof JetStreamApiError)) throw firstFailure;
+  const cause = withUnknownOutcome(firstFailure.cause, 'some keys may have been removed');
+  throw isRingraftError(cause) ? new JetStreamApiError(cause) : firstFailure;
 }
 
 const isRefusal = (error: unknown): boolean => error instanceof JetStreamApiError && error.api_error.happened === 'no';

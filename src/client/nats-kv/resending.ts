@@ -5,27 +5,27 @@
  * Invariant: a write is sent more than once only with a request id. An id costs the shard a record, so writes get one
  * only after a request has gone unanswered.
  */
-import { type Clock, QueueDelay, type Random, randomId, type Timer } from '../../base/index.js';
+import { type Clock, QueueDelayEstimator, type Random, randomId, type Timer } from '../../base/index.js';
 import { errorOf } from './errors.js';
 
 /** A request without a response for this long may be lost. */
-const silenceMs = 400;
+const resendAfterMs = 400;
 /** The time between the later copies. */
-const copyIntervalMs = 200;
+const resendIntervalMs = 200;
 /** The maximum number of copies of one request, including the first, so that they do not overload a slow node. */
-const maxCopies = 20;
+const maxSends = 20;
 /**
  * For this long after a request went unanswered, writes get a request id. nats-server drops a silent route after six
  * minutes by default.
  */
-const doubtMs = 400_000;
+const suspicionPeriodMs = 400_000;
 /** Beyond this many unanswered requests, silence is more likely a node's queue than a loss, and copies would lengthen it. */
 const maxUnqueuedRequests = 256;
 /** The time allowed for each further request ahead. */
 const queuedRequestMs = 2;
 
 /** A write that cannot be resent gets at least this long, or a third of its timeout if that is less. */
-const minPatienceMs = 2000;
+const minWriteWaitMs = 2000;
 
 /** A write that later calls on its key may wait for. */
 export type BlockingWrite = {
@@ -34,7 +34,7 @@ export type BlockingWrite = {
   probe(): Promise<unknown>;
 };
 
-const lostWrite = (): Error =>
+const lostWriteError = (): Error =>
   errorOf({
     code: 'TIMEOUT',
     message:
@@ -43,9 +43,9 @@ const lostWrite = (): Error =>
   });
 
 export class Resender {
-  private doubtUntilMs = Number.NEGATIVE_INFINITY;
-  private unanswered = 0;
-  private readonly delay = new QueueDelay();
+  private suspectUntilMs = Number.NEGATIVE_INFINITY;
+  private pendingRequests = 0;
+  private readonly queueDelay = new QueueDelayEstimator();
 
   /** `flush` makes a round trip to the NATS server, behind all that is on the link in either direction. */
   constructor(
@@ -56,7 +56,7 @@ export class Resender {
 
   /** Whether a request went unanswered recently. */
   get expectsLoss(): boolean {
-    return this.clock.nowMs() < this.doubtUntilMs;
+    return this.clock.nowMs() < this.suspectUntilMs;
   }
 
   /** A new request id, or undefined if no request was lost recently. */
@@ -80,53 +80,55 @@ export class Resender {
     const { clock } = this;
     const sentMs = clock.nowMs();
     const deadlineMs = sentMs + timeoutMs;
-    const queuedMs = queuedRequestMs * Math.max(0, this.unanswered++ - maxUnqueuedRequests);
+    const queuedMs = queuedRequestMs * Math.max(0, this.pendingRequests++ - maxUnqueuedRequests);
     let timer: Timer | undefined;
     let hasEnded = false;
     const response = new Promise<T>((resolve, reject) => {
-      const onSilence = (copies: number): void => {
-        if (this.delay.postpones(timeoutFactor, sentMs + timeoutFactor * silenceMs, clock.nowMs())) {
-          timer = clock.after(copyIntervalMs, () => onSilence(copies));
+      const onSilence = (sendCount: number): void => {
+        if (
+          this.queueDelay.shouldPostponeResend(timeoutFactor, sentMs + timeoutFactor * resendAfterMs, clock.nowMs())
+        ) {
+          timer = clock.after(resendIntervalMs, () => onSilence(sendCount));
           return;
         }
         // A copy would only queue behind a backlog. Once that has passed, the node still needs time to respond.
         const flushedAtMs = clock.nowMs();
         const onFlushed = (): void => {
           if (hasEnded) return;
-          if (clock.nowMs() - flushedAtMs < copyIntervalMs) sendCopy(copies);
-          else timer = clock.after(timeoutFactor * silenceMs, () => sendCopy(copies));
+          if (clock.nowMs() - flushedAtMs < resendIntervalMs) resend(sendCount);
+          else timer = clock.after(timeoutFactor * resendAfterMs, () => resend(sendCount));
         };
         this.flush().then(onFlushed, onFlushed);
       };
-      const sendCopy = (copies: number): void => {
-        const leftMs = Math.floor(deadlineMs - clock.nowMs());
-        if (timeoutFactor === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
+      const resend = (sendCount: number): void => {
+        const remainingMs = Math.floor(deadlineMs - clock.nowMs());
+        if (timeoutFactor === 1) this.suspectUntilMs = clock.nowMs() + suspicionPeriodMs;
         if (!isRepeatable && write !== undefined) giveUpIfLost(write);
-        if (!isRepeatable || copies >= maxCopies || leftMs < 1) return;
-        send(leftMs).then(resolve, () => {});
-        timer = clock.after(timeoutFactor * copyIntervalMs, () => onSilence(copies + 1));
+        if (!isRepeatable || sendCount >= maxSends || remainingMs < 1) return;
+        send(remainingMs).then(resolve, () => {});
+        timer = clock.after(timeoutFactor * resendIntervalMs, () => onSilence(sendCount + 1));
       };
-      const giveUpIfLost = (silent: BlockingWrite): void => {
-        const after = (delayMs: number, action: () => void): void => {
+      const giveUpIfLost = (unansweredWrite: BlockingWrite): void => {
+        const schedule = (delayMs: number, action: () => void): void => {
           if (!hasEnded) timer = clock.after(delayMs, action);
         };
-        const checkLater = (): void => after(copyIntervalMs, () => giveUpIfLost(silent));
+        const checkLater = (): void => schedule(resendIntervalMs, () => giveUpIfLost(unansweredWrite));
         const nowMs = clock.nowMs();
         // A node that has waited for the same election or backlog as the probe needs time to finish the write.
-        const onResponse = (): void => after(silenceMs + clock.nowMs() - nowMs, () => reject(lostWrite()));
-        if (nowMs - sentMs < Math.min(minPatienceMs, timeoutMs / 3) || !silent.isBlocking()) checkLater();
-        else silent.probe().then(onResponse, checkLater);
+        const onResponse = (): void => schedule(resendAfterMs + clock.nowMs() - nowMs, () => reject(lostWriteError()));
+        if (nowMs - sentMs < Math.min(minWriteWaitMs, timeoutMs / 3) || !unansweredWrite.isBlocking()) checkLater();
+        else unansweredWrite.probe().then(onResponse, checkLater);
       };
-      send(timeoutMs).then((first) => {
+      send(timeoutMs).then((firstResponse) => {
         const nowMs = clock.nowMs();
-        this.delay.note(timeoutFactor, nowMs - sentMs, nowMs);
-        resolve(first);
+        this.queueDelay.recordResponse(timeoutFactor, nowMs - sentMs, nowMs);
+        resolve(firstResponse);
       }, reject);
-      timer = clock.after(timeoutFactor * (silenceMs + queuedMs), () => onSilence(1));
+      timer = clock.after(timeoutFactor * (resendAfterMs + queuedMs), () => onSilence(1));
     });
     return response.finally(() => {
       hasEnded = true;
-      this.unanswered--;
+      this.pendingRequests--;
       timer?.cancel();
     });
   }

@@ -7,9 +7,9 @@ import { NodeFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** A larger page would count as many requests in a node's admission control. */
-const pageKeys = 2000;
+const maxPageKeys = 2000;
 
-type Page = {
+type KeyScanPage = {
   readonly items: readonly { readonly key?: string }[];
   readonly more: boolean;
   readonly resumeAfter?: string;
@@ -17,23 +17,27 @@ type Page = {
 };
 
 /** Yields the keys in byte order. Binary keys are not valid in JetStream and are skipped. */
-export async function* keysOf(ask: SendRequest, filter: KeyFilter, signal: AbortSignal): AsyncGenerator<string> {
+export async function* scanKeys(
+  sendRequest: SendRequest,
+  filter: KeyFilter,
+  signal: AbortSignal,
+): AsyncGenerator<string> {
   const { prefix, isOneKey, matches } = filter;
-  const atNode = new NodeFilter(filter);
+  const nodeFilter = new NodeFilter(filter);
   const key = isOneKey ? prefix : `${prefix}>`;
-  let page: Page | undefined;
+  let page: KeyScanPage | undefined;
   do {
     const options = {
       [requestHeaders.keysOnly]: true,
-      [requestHeaders.limit]: pageKeys,
+      [requestHeaders.limit]: maxPageKeys,
       [requestHeaders.after]: page?.resumeAfter,
       'Kv-After-B64': page?.resumeAfterB64,
     };
-    const send = (text: string | undefined) =>
-      ask({ operation: 'scan', key, options: { ...options, [requestHeaders.filter]: text } });
-    const answer = await resultUnlessAborted(atNode.ask(send), signal);
-    if (answer === undefined) return;
-    page = JSON.parse(textOf(answer.data)) as Page;
+    const send = (filterText: string | undefined) =>
+      sendRequest({ operation: 'scan', key, options: { ...options, [requestHeaders.filter]: filterText } });
+    const response = await resultUnlessAborted(nodeFilter.sendWithFilter(send), signal);
+    if (response === undefined) return;
+    page = JSON.parse(textOf(response.data)) as KeyScanPage;
     for (const item of page.items) if (item.key !== undefined && matches(item.key)) yield item.key;
   } while (page.more && !signal.aborted);
 }

@@ -1,6 +1,6 @@
 /** One scheduler for each NATS connection, so that all its buckets and `Kvm` objects agree on the order of calls. */
-import { CallScheduler, type Turn } from '../core/index.js';
-import { KeyTurn } from './key-turn.js';
+import { CallScheduler, type CallTurn } from '../core/index.js';
+import { KeyCallRunner } from './key-turn.js';
 import type { KvCall } from './kv-call.js';
 import type { Requester } from './requester.js';
 import type { NatsConnection } from './types.js';
@@ -10,7 +10,8 @@ const maxInFlight = 1024;
 
 const schedulers = new WeakMap<NatsConnection, CallScheduler>();
 
-const dispatch = (turn: Turn): void => void new KeyTurn((Array.isArray(turn) ? turn : [turn]) as KvCall[]).run();
+const dispatch = (turn: CallTurn): void =>
+  void new KeyCallRunner((Array.isArray(turn) ? turn : [turn]) as KvCall[]).run();
 
 /**
  * Makes `drain` and `close` wait for the writes that the scheduler holds. A NATS client refuses requests from the moment
@@ -20,11 +21,11 @@ function finishWritesFirst(connection: NatsConnection, scheduler: CallScheduler)
   for (const name of ['drain', 'close']) {
     const method: unknown = Reflect.get(connection, name);
     if (typeof method !== 'function') continue;
-    function value(this: unknown, ...given: unknown[]): unknown {
-      const end = (): unknown => Reflect.apply(method as () => unknown, this, given);
-      return scheduler.finishWrites()?.then(end) ?? end();
+    function wrappedMethod(this: unknown, ...args: unknown[]): unknown {
+      const callOriginal = (): unknown => Reflect.apply(method as () => unknown, this, args);
+      return scheduler.finishWrites()?.then(callOriginal) ?? callOriginal();
     }
-    Reflect.defineProperty(connection, name, { value, writable: true, configurable: true });
+    Reflect.defineProperty(connection, name, { value: wrappedMethod, writable: true, configurable: true });
   }
 }
 

@@ -1,33 +1,33 @@
 /** Describes a bucket in the terms of `@nats-io/kv`, with the settings that the nodes report to JetStream clients. Pure. */
-import { echoedIn, type MapBucket, withoutEcho } from '../../protocol/wire/index.js';
+import { type MapBucket, storedEchoedSettings, visibleMetadata } from '../../protocol/wire/index.js';
 import type { FullStatus } from './types.js';
 
 export type DescribedBucket = { readonly bucket: MapBucket; readonly replication: number };
-export type Totals = Pick<FullStatus, 'values' | 'size'>;
+export type KvBucketTotals = Pick<FullStatus, 'values' | 'size'>;
 
-const nanosecondsOfMs = 1_000_000;
+const nanosecondsPerMs = 1_000_000;
 
 export function settingsOf({ bucket, replication }: DescribedBucket) {
   const { ttlMs, maxValueBytes, history = 1, maxBytes = -1, markerTtlMs = 0, description = '' } = bucket;
-  const echoed = echoedIn(bucket);
+  const echoedConfig = storedEchoedSettings(bucket);
   return {
     ordered: bucket.ordered === true,
     description,
-    metadata: { ...withoutEcho(bucket.metadata) },
+    metadata: { ...visibleMetadata(bucket.metadata) },
     markerTTL: markerTtlMs,
     max_bytes: maxBytes,
     history,
     ttl: ttlMs,
-    replicas: echoed?.num_replicas ?? replication,
+    replicas: echoedConfig?.num_replicas ?? replication,
     maxValueSize: maxValueBytes === 0 ? -1 : maxValueBytes,
-    storage: echoed?.storage === 'memory' ? 'memory' : 'file',
-    compression: (echoed?.compression ?? 'none') !== 'none',
+    storage: echoedConfig?.storage === 'memory' ? 'memory' : 'file',
+    compression: (echoedConfig?.compression ?? 'none') !== 'none',
   } satisfies Partial<FullStatus>;
 }
 
-export type Settings = ReturnType<typeof settingsOf>;
+export type KvBucketSettings = ReturnType<typeof settingsOf>;
 
-export function statusOf(described: DescribedBucket, totals: Totals): FullStatus {
+export function statusOf(described: DescribedBucket, totals: KvBucketTotals): FullStatus {
   const { name, createdAtMs = 0 } = described.bucket;
   const settings = settingsOf(described);
   return {
@@ -48,8 +48,8 @@ export function statusOf(described: DescribedBucket, totals: Totals): FullStatus
         max_msgs_per_subject: settings.history,
         max_bytes: settings.max_bytes,
         max_msg_size: settings.maxValueSize,
-        max_age: settings.ttl * nanosecondsOfMs,
-        subject_delete_marker_ttl: settings.markerTTL * nanosecondsOfMs,
+        max_age: settings.ttl * nanosecondsPerMs,
+        subject_delete_marker_ttl: settings.markerTTL * nanosecondsPerMs,
         num_replicas: settings.replicas,
         storage: settings.storage,
         compression: settings.compression ? 's2' : 'none',

@@ -7,30 +7,30 @@
 import type { KeyFilter, WatchedSequence, WatchedVersions } from '../../protocol/wire/index.js';
 import {
   lineageHeader,
-  maxTokenInHeader,
+  maxHeaderTokenLength,
   requestHeaders,
   updatesOnlyHeader,
   versionsHeader,
 } from '../../protocol/wire/index.js';
-import type { Change } from './changes.js';
+import type { KvChange } from './changes.js';
 import { isDenied } from './errors.js';
 import { NodeFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** The timeout of a request that may have to read keys. */
-const readMs = 5000;
+const readTimeoutMs = 5000;
 /** The timeout of a long poll, and how much later its response may arrive. */
-const waitMs = 2000;
-const lateMs = 200;
+const pollTimeoutMs = 2000;
+const graceMs = 200;
 /**
  * The maximum number of requests in a row that are addressed to one node. Addressing is costly, because NATS delivers
  * such a request to every node.
  */
-const maxNamedRequests = 200;
+const maxAddressedRequests = 200;
 
-export type Page = {
+export type KvWatchPage = {
   /** An event has no `key` if the key is binary, which JetStream does not allow. */
-  readonly events: readonly (Change & { readonly key?: string })[];
+  readonly events: readonly (KvChange & { readonly key?: string })[];
   readonly since: string;
   readonly caughtUp: boolean;
   readonly reset?: boolean;
@@ -40,60 +40,62 @@ export type Page = {
   readonly sequence?: WatchedSequence;
 };
 
-type Response = { readonly node: string | undefined; readonly page: Page };
+type NodeResponse = { readonly node: string | undefined; readonly page: KvWatchPage };
 
 export class WatchRequests {
   /** The nodes that get the next request; undefined stands for any node. */
   private nodes: readonly (string | undefined)[] = [undefined];
-  private namedRequests = 0;
-  private mayName = true;
+  private addressedRequests = 0;
+  private canAddressNodes = true;
   private isCaughtUp = false;
   private hasFailed = false;
-  private readonly atNode: NodeFilter;
+  private readonly nodeFilter: NodeFilter;
 
-  /** `liveNode` resolves with the name of a node that responds now, if there is one. `versions` is for an ordered bucket. */
+  /** `findLiveNode` resolves with the name of a node that responds now, if there is one. `versions` is for an ordered bucket. */
   constructor(
-    private readonly ask: SendRequest,
+    private readonly sendRequest: SendRequest,
     private readonly filter: KeyFilter,
-    private readonly liveNode: () => Promise<string | undefined>,
+    private readonly findLiveNode: () => Promise<string | undefined>,
     private readonly versions?: WatchedVersions,
   ) {
-    this.atNode = new NodeFilter(filter);
+    this.nodeFilter = new NodeFilter(filter);
   }
 
   /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
-  async pageAfter(since: string | undefined, isUpdatesOnly: boolean, signal: AbortSignal): Promise<Page> {
+  async pageAfter(since: string | undefined, isUpdatesOnly: boolean, signal: AbortSignal): Promise<KvWatchPage> {
     signal.throwIfAborted();
-    if (this.hasFailed) this.nodes = this.withAny(this.mayName ? [await this.liveNode()] : []);
+    if (this.hasFailed) this.nodes = this.withAnyNode(this.canAddressNodes ? [await this.findLiveNode()] : []);
     signal.throwIfAborted();
     this.hasFailed = true;
-    const timeoutMs = this.isCaughtUp ? waitMs : readMs;
+    const timeoutMs = this.isCaughtUp ? pollTimeoutMs : readTimeoutMs;
     this.isCaughtUp = false;
-    const { node, page } = await this.atNode.ask((filter) =>
-      best(this.nodes.map((one) => this.askAt(one, { since, filter }, timeoutMs, isUpdatesOnly))),
+    const { node, page } = await this.nodeFilter.sendWithFilter((filter) =>
+      bestResponse(
+        this.nodes.map((targetNode) => this.requestFromNode(targetNode, { since, filter }, timeoutMs, isUpdatesOnly)),
+      ),
     );
     this.hasFailed = false;
     this.isCaughtUp = page.caughtUp;
-    this.namedRequests = this.nodes.length === 1 && node !== undefined ? this.namedRequests + 1 : 0;
-    if (page.noLeader === true) this.nodes = this.withAny(this.mayName ? (page.otherNodes ?? []) : []);
-    else this.nodes = [this.namedRequests < maxNamedRequests ? node : undefined];
+    this.addressedRequests = this.nodes.length === 1 && node !== undefined ? this.addressedRequests + 1 : 0;
+    if (page.noLeader === true) this.nodes = this.withAnyNode(this.canAddressNodes ? (page.otherNodes ?? []) : []);
+    else this.nodes = [this.addressedRequests < maxAddressedRequests ? node : undefined];
     return page;
   }
 
-  private withAny(nodes: readonly (string | undefined)[]): readonly (string | undefined)[] {
+  private withAnyNode(nodes: readonly (string | undefined)[]): readonly (string | undefined)[] {
     return [...new Set([...nodes, undefined])];
   }
 
-  private async askAt(
+  private async requestFromNode(
     node: string | undefined,
     { since, filter }: { readonly since: string | undefined; readonly filter: string | undefined },
     timeoutMs: number,
     isUpdatesOnly: boolean,
-  ): Promise<Response> {
+  ): Promise<NodeResponse> {
     const { prefix, isOneKey } = this.filter;
     const exact = isOneKey ? true : undefined;
-    const question =
-      since !== undefined && since.length > maxTokenInHeader
+    const request =
+      since !== undefined && since.length > maxHeaderTokenLength
         ? { key: undefined, payload: JSON.stringify({ prefix, exact, filter, since, timeoutMs }) }
         : {
             key: isOneKey ? prefix : `${prefix}>`,
@@ -108,10 +110,10 @@ export class WatchRequests {
           };
     const operation = node === undefined ? 'watch' : 'watch-at';
     try {
-      const { data } = await this.ask({ operation, timeoutMs, lateMs, node, ...question });
-      return { node, page: JSON.parse(textOf(data)) as Page };
+      const { data } = await this.sendRequest({ operation, timeoutMs, graceMs, node, ...request });
+      return { node, page: JSON.parse(textOf(data)) as KvWatchPage };
     } catch (error) {
-      if (node !== undefined && isDenied(error)) this.mayName = false;
+      if (node !== undefined && isDenied(error)) this.canAddressNodes = false;
       throw error;
     }
   }
@@ -121,19 +123,21 @@ export class WatchRequests {
  * The first response of a node in contact with the leaders, or else the one with the most events. If all fail, it
  * rejects with the last request's error.
  */
-function best(responses: readonly Promise<Response>[]): Promise<Response> {
-  const first = new Promise<Response>((resolve) => {
+function bestResponse(responses: readonly Promise<NodeResponse>[]): Promise<NodeResponse> {
+  const firstWithLeader = new Promise<NodeResponse>((resolve) => {
     for (const response of responses) {
       response.then(
-        (one) => one.page.noLeader !== true && resolve(one),
+        (candidate) => candidate.page.noLeader !== true && resolve(candidate),
         () => {},
       );
     }
   });
-  const fullest = Promise.allSettled(responses).then((all) => {
-    const given = all.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
-    const [most] = given.sort((one, other) => other.page.events.length - one.page.events.length);
-    return most ?? (responses.at(-1) as Promise<Response>);
+  const fullest = Promise.allSettled(responses).then((outcomes) => {
+    const fulfilled = outcomes.flatMap((candidate) => (candidate.status === 'fulfilled' ? [candidate.value] : []));
+    const [fullestResponse] = fulfilled.sort(
+      (candidate, other) => other.page.events.length - candidate.page.events.length,
+    );
+    return fullestResponse ?? (responses.at(-1) as Promise<NodeResponse>);
   });
-  return Promise.race([first, fullest]);
+  return Promise.race([firstWithLeader, fullest]);
 }

@@ -11,22 +11,26 @@
  */
 import { pauseUnlessAborted, resultUnlessAborted, systemClock, warnOnce } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
-import { bytesOf, type Change, isRetained, operationOf } from './changes.js';
-import type { Stored } from './entries.js';
-import { isDenied, isStoreError, JetStreamApiError, refused } from './errors.js';
-import type { Page, WatchRequests } from './watch-requests.js';
+import { isRetained, type KvChange, operationOf, valueBytesOf } from './changes.js';
+import type { StoredKvEntry } from './entries.js';
+import { badRequestError, isDenied, isStoreError, JetStreamApiError } from './errors.js';
+import type { KvWatchPage, WatchRequests } from './watch-requests.js';
 
-const retryMs = 250;
+const retryDelayMs = 250;
 const maxBusyRetries = 20;
 /** The maximum number of keys tracked. With more, a program that was disconnected for an hour has to watch again. */
 const maxKnownKeys = 100_000;
 
-const closed = /^(CONNECTION_CLOSED|CONNECTION_DRAINING|ClosedConnectionError|DrainingConnectionError)$/;
+const closedErrorPattern = /^(CONNECTION_CLOSED|CONNECTION_DRAINING|ClosedConnectionError|DrainingConnectionError)$/;
 
 /** Whether the program has closed its connection. The two NATS client packages report it differently. */
 function isClosed(error: unknown): boolean {
   const { code, name, cause } = error as { readonly code?: unknown; readonly name?: unknown; readonly cause?: unknown };
-  return closed.test(String(code)) || closed.test(String(name)) || (cause instanceof Error && isClosed(cause));
+  return (
+    closedErrorPattern.test(String(code)) ||
+    closedErrorPattern.test(String(name)) ||
+    (cause instanceof Error && isClosed(cause))
+  );
 }
 
 /** Whether a retry would fail the same way. All other errors are transient, because nodes and servers come back. */
@@ -36,19 +40,19 @@ const isFinal = (error: unknown): boolean =>
 const partialResetWarning =
   'a watch was reset, for example by a restore. Because it started without listing the keys, it reports removals only for keys that it has delivered. If you cache other keys, read them again';
 
-type KnownChange = Change & { readonly key: string };
+type KvKeyedChange = KvChange & { readonly key: string };
 
 /**
  * The keys that the program believes to exist, with their revisions. They are used to derive the deletions after a
  * reset.
  */
-class KnownKeys {
+class DeliveredKeySet {
   private revisions: Map<string, number> | undefined = new Map();
   /** The keys that have not been reported again since a reset. */
-  private doubtful: Map<string, number> | undefined;
+  private unconfirmedKeys: Map<string, number> | undefined;
 
-  note({ op, key, revision }: KnownChange): void {
-    this.doubtful?.delete(key);
+  record({ op, key, revision }: KvKeyedChange): void {
+    this.unconfirmedKeys?.delete(key);
     if (op === 'put') this.revisions?.set(key, revision);
     else this.revisions?.delete(key);
     if ((this.revisions?.size ?? 0) > maxKnownKeys) this.revisions = undefined;
@@ -56,16 +60,16 @@ class KnownKeys {
 
   reset(): void {
     if (this.revisions === undefined) {
-      throw refused('the watch was disconnected for too long and may have missed deletions; start a new watch');
+      throw badRequestError('the watch was disconnected for too long and may have missed deletions; start a new watch');
     }
-    this.doubtful = new Map([...this.revisions, ...(this.doubtful ?? [])]);
+    this.unconfirmedKeys = new Map([...this.revisions, ...(this.unconfirmedKeys ?? [])]);
     this.revisions = new Map();
   }
 
   /** Yields a deletion for each key that was not reported again. Call it once the watch has caught up. */
-  *takeGone(): Generator<KnownChange> {
-    for (const [key, revision] of this.doubtful ?? []) yield { op: 'del', key, revision };
-    this.doubtful = undefined;
+  *takeDeletions(): Generator<KvKeyedChange> {
+    for (const [key, revision] of this.unconfirmedKeys ?? []) yield { op: 'del', key, revision };
+    this.unconfirmedKeys = undefined;
   }
 }
 
@@ -73,20 +77,20 @@ class KnownKeys {
  * Fetches the next page, retrying through outages. Returns undefined once the watch is stopped or the connection is
  * closed.
  */
-async function nextPage(requests: WatchRequests, since: string, signal: AbortSignal): Promise<Page | undefined> {
+async function nextPage(requests: WatchRequests, since: string, signal: AbortSignal): Promise<KvWatchPage | undefined> {
   for (let failures = 0; !signal.aborted; failures++) {
     try {
       return await resultUnlessAborted(requests.pageAfter(since, false, signal), signal);
     } catch (error) {
       if (isClosed(error)) return undefined;
       if (isFinal(error)) throw error;
-      if (failures > 0) await pauseUnlessAborted(systemClock, retryMs, signal);
+      if (failures > 0) await pauseUnlessAborted(systemClock, retryDelayMs, signal);
     }
   }
   return undefined;
 }
 
-export type ReceivedChange = Omit<Stored, 'bytes'> & {
+export type ReceivedChange = Omit<StoredKvEntry, 'bytes'> & {
   /** undefined if the value was too large for the response and must be read separately. */
   readonly bytes: Uint8Array | undefined;
   readonly isUpdate: boolean;
@@ -96,7 +100,7 @@ export type ReceivedChange = Omit<Stored, 'bytes'> & {
 export type WatchStart = {
   readonly since: string;
   /** The first page of existing entries; undefined if only updates are wanted. */
-  readonly first: Page | undefined;
+  readonly firstPage: KvWatchPage | undefined;
   /** The program may hold keys that this watch does not deliver. */
   readonly isPartial: boolean;
 };
@@ -104,12 +108,12 @@ export type WatchStart = {
 /**
  * Retries once, at several nodes, because the first node may be silent or have no leader. It retries BUSY for longer.
  */
-export async function openingPage(
+export async function fetchPageWithRetry(
   requests: WatchRequests,
   since: string | undefined,
   isUpdatesOnly = false,
   signal: AbortSignal = new AbortController().signal,
-): Promise<Page> {
+): Promise<KvWatchPage> {
   for (let failures = 0; ; failures++) {
     try {
       return await requests.pageAfter(since, isUpdatesOnly, signal);
@@ -117,17 +121,17 @@ export async function openingPage(
       signal.throwIfAborted();
       if (isClosed(error) || isFinal(error) || failures >= (isStoreError(error, 'BUSY') ? maxBusyRetries : 1))
         throw error;
-      if (failures > 0) await pauseUnlessAborted(systemClock, retryMs, signal);
+      if (failures > 0) await pauseUnlessAborted(systemClock, retryDelayMs, signal);
     }
   }
 }
 
 /** Starts a watch. Once it resolves, no change is missed, however late the program starts reading. */
 export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<WatchStart> {
-  let page = await openingPage(requests, undefined, isUpdatesOnly);
-  if (!isUpdatesOnly) return { since: page.since, first: page, isPartial: false };
-  while (!page.caughtUp) page = await openingPage(requests, page.since);
-  return { since: page.since, first: undefined, isPartial: true };
+  let page = await fetchPageWithRetry(requests, undefined, isUpdatesOnly);
+  if (!isUpdatesOnly) return { since: page.since, firstPage: page, isPartial: false };
+  while (!page.caughtUp) page = await fetchPageWithRetry(requests, page.since);
+  return { since: page.since, firstPage: undefined, isPartial: true };
 }
 
 /**
@@ -135,49 +139,49 @@ export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean
  * before a restore starts over, because the restored values have older revisions.
  */
 export async function resumeWatch(requests: WatchRequests, revision: number): Promise<WatchStart> {
-  const page = await openingPage(requests, String(revision - 1));
+  const page = await fetchPageWithRetry(requests, String(revision - 1));
   if (page.reset === true) return beginWatch(requests, true);
   const isStale = revision > 1 && revision - 1 <= (page.sequence?.restoredUpTo ?? 0);
-  const first = isStale ? { ...(await openingPage(requests, undefined)), reset: true } : page;
-  return { since: first.since, first, isPartial: revision > 1 };
+  const firstPage = isStale ? { ...(await fetchPageWithRetry(requests, undefined)), reset: true } : page;
+  return { since: firstPage.since, firstPage, isPartial: revision > 1 };
 }
 
-export const matchingIn = ({ events }: Page, filter: KeyFilter): readonly KnownChange[] =>
+export const matchingChanges = ({ events }: KvWatchPage, filter: KeyFilter): readonly KvKeyedChange[] =>
   events.flatMap(({ key, ...change }) => (key !== undefined && filter.matches(key) ? { ...change, key } : []));
 
-export const receivedOf = (change: KnownChange): Omit<ReceivedChange, 'isUpdate' | 'delta'> => {
+export const toReceivedChange = (change: KvKeyedChange): Omit<ReceivedChange, 'isUpdate' | 'delta'> => {
   const { key: rawKey, revision, writtenAtMs } = change;
-  return { rawKey, revision, writtenAtMs, operation: operationOf(change), bytes: bytesOf(change) };
+  return { rawKey, revision, writtenAtMs, operation: operationOf(change), bytes: valueBytesOf(change) };
 };
 
 /** Yields the changes of a watch. `onCaughtUp` is called once all existing entries have been yielded. */
-export async function* watched(
+export async function* watchChanges(
   requests: WatchRequests,
   filter: KeyFilter,
-  { since: begunAt, first, isPartial }: WatchStart,
+  { since: startToken, firstPage, isPartial }: WatchStart,
   signal: AbortSignal,
   onCaughtUp: () => void,
 ): AsyncGenerator<ReceivedChange> {
-  const known = new KnownKeys();
-  let isCaughtUp = first === undefined;
+  const deliveredKeys = new DeliveredKeySet();
+  let isCaughtUp = firstPage === undefined;
   if (isCaughtUp) onCaughtUp();
-  let since = begunAt;
-  for (let page = first; ; page = undefined) {
+  let since = startToken;
+  for (let page = firstPage; ; page = undefined) {
     page ??= await nextPage(requests, since, signal);
     if (page === undefined) return;
     const { caughtUp, reset, sequence } = page;
-    if (reset === true) known.reset();
+    if (reset === true) deliveredKeys.reset();
     if (reset === true && isPartial) warnOnce(partialResetWarning);
-    const matching = matchingIn(page, filter);
-    for (const change of matching) known.note(change);
+    const matching = matchingChanges(page, filter);
+    for (const change of matching) deliveredKeys.record(change);
     // An update is delivered even if it has expired since, as it would have been a moment earlier.
     const changes = matching.filter((change) =>
       sequence === undefined || isCaughtUp ? change.marker !== 'hidden' : isRetained(change, sequence),
     );
-    const all = caughtUp ? [...changes, ...known.takeGone()] : changes;
-    for (const [at, change] of all.entries()) {
-      const left = all.length - 1 - at + (caughtUp ? 0 : 1);
-      yield { ...receivedOf(change), isUpdate: isCaughtUp, delta: isCaughtUp ? 0 : left };
+    const pageChanges = caughtUp ? [...changes, ...deliveredKeys.takeDeletions()] : changes;
+    for (const [index, change] of pageChanges.entries()) {
+      const remainingCount = pageChanges.length - 1 - index + (caughtUp ? 0 : 1);
+      yield { ...toReceivedChange(change), isUpdate: isCaughtUp, delta: isCaughtUp ? 0 : remainingCount };
     }
     ({ since } = page);
     if (!caughtUp || isCaughtUp) continue;

@@ -39,10 +39,15 @@ export abstract class AdministeredClient extends CoreClient {
   async comparisons(
     nodeId: string,
     timeoutMs = this.timeoutMs,
-    order: readonly number[] = [],
-    leaderlessOrder: readonly number[] = [],
+    shardsToCheck: readonly number[] = [],
+    leaderlessShardsToCheck: readonly number[] = [],
   ): Promise<NodeComparisons> {
-    return this.openAdministration().comparisons(nodeId, checkedTimeoutMs(timeoutMs), order, leaderlessOrder);
+    return this.openAdministration().comparisons(
+      nodeId,
+      checkedTimeoutMs(timeoutMs),
+      shardsToCheck,
+      leaderlessShardsToCheck,
+    );
   }
 
   async leases(nodeId: string, bucket: number, timeoutMs = this.timeoutMs): Promise<ListedLeases> {

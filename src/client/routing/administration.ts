@@ -1,7 +1,6 @@
 /** Admin requests to one node: status, metrics, leadership transfer, replica rebuild, backup and recovery. */
 
 import {
-  afterEffect,
   type Clock,
   hasCode,
   isNodeId,
@@ -9,21 +8,22 @@ import {
   messageOf,
   type NodeId,
   noResponseCodes,
-  notInCluster,
+  notInClusterError,
   pause,
   RingraftError,
   systemShardId,
+  withUnknownOutcome,
 } from '../../base/index.js';
 import { ClusterHealth, isVoting, type SurveyedNode } from '../../protocol/health/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
 import {
-  type AdminAnswer,
   type AdminRequest,
+  type AdminResponse,
   adminSubject,
   type BackupAnswer,
   type BackupRequest,
-  decodeCopyPiece,
+  decodeCheckpointChunk,
   type InspectedSource,
   type ListedLeases,
   type ManagerAnswer,
@@ -39,9 +39,9 @@ import {
   type ShardStatus,
 } from '../../protocol/wire/index.js';
 import { ManagerCall } from './manager-call.js';
-import { type MapSource, parseAnswer } from './map-source.js';
+import { type MapSource, parseResponse } from './map-source.js';
 
-const pollMs = 25;
+const pollIntervalMs = 25;
 /** Timeout of one leadership transfer request, and the interval at which the request is repeated. */
 const transferAttemptMs = 1000;
 
@@ -51,7 +51,7 @@ const asNodeId = (text: string): NodeId => {
 };
 
 export class Administration {
-  private orders = 0;
+  private commandCount = 0;
 
   /** @internal */
   constructor(
@@ -65,9 +65,9 @@ export class Administration {
 
   async nodeStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
     const request: AdminRequest = { op: 'status', withVoters: true, ...(shardId !== undefined && { shardId }) };
-    const answer = await this.ask(asNodeId(nodeId), request, timeoutMs);
-    if ('status' in answer) return answer.status;
-    throw unexpected(nodeId);
+    const response = await this.requestAdmin(asNodeId(nodeId), request, timeoutMs);
+    if ('status' in response) return response.status;
+    throw unexpectedResponse(nodeId);
   }
 
   async comparisons(
@@ -81,69 +81,73 @@ export class Administration {
       ...(order.length === 0 ? {} : { order }),
       ...(leaderlessOrder.length === 0 ? {} : { leaderlessOrder }),
     };
-    const answer = await this.ask(asNodeId(nodeId), request, timeoutMs);
-    if ('comparisons' in answer) return answer;
-    throw unexpected(nodeId);
+    const response = await this.requestAdmin(asNodeId(nodeId), request, timeoutMs);
+    if ('comparisons' in response) return response;
+    throw unexpectedResponse(nodeId);
   }
 
   async leases(nodeId: string, timeoutMs: number, bucket: number): Promise<ListedLeases> {
     const pages: ListedLeases[] = [];
     for (;;) {
       const after = pages.at(-1)?.last;
-      const answer = await this.ask(asNodeId(nodeId), { op: 'leases', bucket, ...(after && { after }) }, timeoutMs);
-      if (!('leases' in answer)) throw unexpected(nodeId);
-      pages.push(answer);
-      if (answer.last === undefined) return { leases: pages.flatMap(({ leases }) => leases), more: answer.more };
+      const response = await this.requestAdmin(
+        asNodeId(nodeId),
+        { op: 'leases', bucket, ...(after && { after }) },
+        timeoutMs,
+      );
+      if (!('leases' in response)) throw unexpectedResponse(nodeId);
+      pages.push(response);
+      if (response.last === undefined) return { leases: pages.flatMap(({ leases }) => leases), more: response.more };
     }
   }
 
   async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs: number): Promise<InspectedSource> {
-    const answer = await this.ask(asNodeId(nodeId), { op: 'inspectSource', from, bucket }, timeoutMs);
-    if ('source' in answer) return answer;
-    throw unexpected(nodeId);
+    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'inspectSource', from, bucket }, timeoutMs);
+    if ('source' in response) return response;
+    throw unexpectedResponse(nodeId);
   }
 
   async metrics(nodeId: string, timeoutMs: number): Promise<string> {
-    const answer = await this.ask(asNodeId(nodeId), { op: 'metrics' }, timeoutMs);
-    if ('metrics' in answer) return answer.metrics;
-    throw unexpected(nodeId);
+    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'metrics' }, timeoutMs);
+    if ('metrics' in response) return response.metrics;
+    throw unexpectedResponse(nodeId);
   }
 
   async traffic(nodeId: string, timeoutMs: number): Promise<NodeTraffic> {
-    const answer = await this.ask(asNodeId(nodeId), { op: 'traffic' }, timeoutMs);
-    if ('traffic' in answer) return answer.traffic;
-    throw unexpected(nodeId);
+    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'traffic' }, timeoutMs);
+    if ('traffic' in response) return response.traffic;
+    throw unexpectedResponse(nodeId);
   }
 
   async mapEpoch(nodeId: string, timeoutMs: number): Promise<number> {
-    const answer = await this.ask(asNodeId(nodeId), { op: 'map' }, timeoutMs);
-    if ('map' in answer) return answer.map.epoch;
-    throw unexpected(nodeId);
+    const response = await this.requestAdmin(asNodeId(nodeId), { op: 'map' }, timeoutMs);
+    if ('map' in response) return response.map.epoch;
+    throw unexpectedResponse(nodeId);
   }
 
   async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
     const message = await this.send(asNodeId(nodeId), request, timeoutMs);
-    return decodeCopyPiece(message.payload) ?? parseAnswer<BackupAnswer>(message);
+    return decodeCheckpointChunk(message.payload) ?? parseResponse<BackupAnswer>(message);
   }
 
   async scanSnapshot(nodeId: string, request: ScanSnapshotRequest, timeoutMs: number): Promise<ScanSnapshotAnswer> {
-    return parseAnswer<ScanSnapshotAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
+    return parseResponse<ScanSnapshotAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
   }
 
   async recovery(nodeId: string, request: RecoveryRequest, timeoutMs: number): Promise<RecoveryAnswer> {
-    return parseAnswer<RecoveryAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
+    return parseResponse<RecoveryAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
   }
 
-  private async ask(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminAnswer> {
-    return parseAnswer<AdminAnswer>(await this.send(nodeId, request, timeoutMs));
+  private async requestAdmin(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminResponse> {
+    return parseResponse<AdminResponse>(await this.send(nodeId, request, timeoutMs));
   }
 
   private async send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
     const payload = Buffer.from(JSON.stringify(request));
-    const isOrder = request.op === 'rebuildReplica' || request.op === 'transferLeader';
+    const isCommand = request.op === 'rebuildReplica' || request.op === 'transferLeader';
     const subject = this.inbox.route(adminSubject(this.cluster, nodeId));
     try {
-      return await this.inbox.requestInParts(subject, payload, timeoutMs, isOrder);
+      return await this.inbox.requestInParts(subject, payload, timeoutMs, isCommand);
     } catch (error) {
       if (!isNoResponders(error)) throw error;
       const message = `node ${nodeId} of cluster ${this.cluster} is not running or not connected to NATS (no responders on ${subject})`;
@@ -154,8 +158,8 @@ export class Administration {
   /** See `RingraftClient.manage`. */
   manage(request: ManagerRequest, timeoutMs: number): Promise<ManagerAnswer> {
     const { cluster, inbox, clock } = this;
-    const newOrderId = (): string => `${Buffer.from(this.clientId, 'latin1').toString('hex')}-${++this.orders}`;
-    return new ManagerCall({ cluster, inbox, clock, newOrderId }, request).run(timeoutMs);
+    const newCommandId = (): string => `${Buffer.from(this.clientId, 'latin1').toString('hex')}-${++this.commandCount}`;
+    return new ManagerCall({ cluster, inbox, clock, newCommandId }, request).run(timeoutMs);
   }
 
   /**
@@ -166,28 +170,30 @@ export class Administration {
   async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
     const nodeId = asNodeId(node);
     const { map } = await this.maps.fetch(timeoutMs);
-    const found = map.shards.find(({ id }) => id === shard);
-    if (found === undefined) throw notInCluster(this.cluster, 'shard', shard);
-    const { replicas } = found;
+    const mapShard = map.shards.find(({ id }) => id === shard);
+    if (mapShard === undefined) throw notInClusterError(this.cluster, 'shard', shard);
+    const { replicas } = mapShard;
     if (!replicas.some((replica) => replica.nodeId === nodeId)) {
       throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
     }
-    const nodes = await Promise.all(replicas.map((replica) => this.surveyed(replica.nodeId, shard, timeoutMs)));
-    const { excluded = [] } = new ClusterHealth({ ...map, shards: [found] }, nodes).shards[0] ?? {};
+    const nodes = await Promise.all(replicas.map((replica) => this.surveyNode(replica.nodeId, shard, timeoutMs)));
+    const { excluded = [] } = new ClusterHealth({ ...map, shards: [mapShard] }, nodes).shards[0] ?? {};
     // A voter counts during an election too: the rebuild then waits for the new leader.
-    const unfit = excluded.filter(({ reason }) => reason.type !== 'leaderUnknown').map(({ node }) => node);
+    const unfitNodes = excluded.filter(({ reason }) => reason.type !== 'leaderUnknown').map(({ node }) => node);
     const isVoter = ({ status }: SurveyedNode): boolean =>
       status?.shards.some((replica) => replica.shardId === shard && isVoting(replica)) === true;
-    const votes = nodes.filter((other) => other.id !== nodeId && isVoter(other) && !unfit.includes(other.id)).length;
-    if (2 * votes <= replicas.length) {
+    const voterCount = nodes.filter(
+      (peer) => peer.id !== nodeId && isVoter(peer) && !unfitNodes.includes(peer.id),
+    ).length;
+    if (2 * voterCount <= replicas.length) {
       const advice = replicas.length > 1 ? '; start the other nodes and let them catch up' : '';
-      const message = `cannot rebuild the replica of shard ${shard} on node ${nodeId}: the caught-up voters on other nodes (${votes} of ${replicas.length} replicas) are not a majority${advice}`;
+      const message = `cannot rebuild the replica of shard ${shard} on node ${nodeId}: the caught-up voters on other nodes (${voterCount} of ${replicas.length} replicas) are not a majority${advice}`;
       throw new RingraftError('NO_QUORUM', message);
     }
-    await this.ask(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
+    await this.requestAdmin(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
   }
 
-  private async surveyed(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
+  private async surveyNode(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
     try {
       return { id, state: 'up', status: await this.nodeStatus(id, timeoutMs, shard) };
     } catch (error) {
@@ -204,35 +210,37 @@ export class Administration {
   async transferLeader(shard: number, toNode: string, timeoutMs: number): Promise<void> {
     const target = asNodeId(toNode);
     const deadlineMs = this.clock.nowMs() + timeoutMs;
-    let begun = false;
+    let hasStarted = false;
     let isUncertain = false;
-    let askMs = 0;
+    let nextRequestMs = 0;
     let refusal: RingraftError | undefined;
     for (;;) {
-      const leftMs = deadlineMs - this.clock.nowMs();
-      if (leftMs <= 0)
-        throw begun || isUncertain ? notYet(target, shard, timeoutMs) : notBegun(shard, timeoutMs, refusal);
+      const remainingMs = deadlineMs - this.clock.nowMs();
+      if (remainingMs <= 0)
+        throw hasStarted || isUncertain
+          ? transferTimeoutError(target, shard, timeoutMs)
+          : transferNotStartedError(shard, timeoutMs, refusal);
       try {
-        const replica = await this.replicaOn(target, shard, leftMs);
+        const replica = await this.fetchReplicaStatus(target, shard, remainingMs);
         if (replica?.role === 'leader') return;
-        if (!begun || this.clock.nowMs() >= askMs) {
-          refusal = await this.beginTransfer(shard, target, replica, leftMs);
+        if (!hasStarted || this.clock.nowMs() >= nextRequestMs) {
+          refusal = await this.beginTransfer(shard, target, replica, remainingMs);
           isUncertain ||= refusal?.happened === 'unknown';
-          begun ||= refusal === undefined;
+          hasStarted ||= refusal === undefined;
           // Request it again later: the transfer may be aborted, or the target may have handed leadership back between
           // two polls.
-          askMs = this.clock.nowMs() + transferAttemptMs;
+          nextRequestMs = this.clock.nowMs() + transferAttemptMs;
         }
       } catch (error) {
         // The deadline passed during a request. The earlier results give a more useful error than this timeout.
-        const isLate = isRingraftError(error, 'TIMEOUT') && (begun || refusal !== undefined);
-        if (!isLate) throw begun || isUncertain ? afterEffect(error, 'the transfer was requested') : error;
+        const isLate = isRingraftError(error, 'TIMEOUT') && (hasStarted || refusal !== undefined);
+        if (!isLate) throw hasStarted || isUncertain ? withUnknownOutcome(error, 'the transfer was requested') : error;
       }
-      await pause(this.clock, pollMs);
+      await pause(this.clock, pollIntervalMs);
     }
   }
 
-  private async replicaOn(nodeId: NodeId, shard: number, timeoutMs: number): Promise<ShardStatus | undefined> {
+  private async fetchReplicaStatus(nodeId: NodeId, shard: number, timeoutMs: number): Promise<ShardStatus | undefined> {
     const { shards } = await this.nodeStatus(nodeId, timeoutMs, shard);
     return shards.find(({ shardId }) => shardId === shard);
   }
@@ -245,13 +253,13 @@ export class Administration {
     timeoutMs: number,
   ): Promise<RingraftError | undefined> {
     try {
-      const leader = shard === systemShardId ? replica?.leaderNode : await this.leaderOf(shard, timeoutMs);
+      const leader = shard === systemShardId ? replica?.leaderNode : await this.fetchLeader(shard, timeoutMs);
       if (shard === systemShardId && replica === undefined) {
         throw new RingraftError('BAD_REQUEST', `node ${target} holds no replica of the system shard`);
       }
       if (leader === null || leader === undefined) return new RingraftError('NO_LEADER', 'no leader is known');
       const request = { op: 'transferLeader', shardId: shard, to: target } as const;
-      await this.ask(leader, request, Math.min(timeoutMs, transferAttemptMs));
+      await this.requestAdmin(leader, request, Math.min(timeoutMs, transferAttemptMs));
       return undefined;
     } catch (error) {
       if (hasCode(error, noResponseCodes, 'NOT_LEADER', 'NO_LEADER', 'BUSY')) return error;
@@ -263,15 +271,15 @@ export class Administration {
    * The leader of a data shard; null if the responding node knows of none. The system shard is not supported, because
    * the map response omits its leader.
    */
-  private async leaderOf(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
+  private async fetchLeader(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
     const { map, leaders } = await this.maps.fetch(timeoutMs);
-    const at = map.shards.findIndex(({ id }) => id === shard);
-    if (at < 0) throw notInCluster(this.cluster, 'shard', shard);
-    return leaders[at];
+    const index = map.shards.findIndex(({ id }) => id === shard);
+    if (index < 0) throw notInClusterError(this.cluster, 'shard', shard);
+    return leaders[index];
   }
 }
 
-const notYet = (target: NodeId, shard: number, timeoutMs: number): RingraftError =>
+const transferTimeoutError = (target: NodeId, shard: number, timeoutMs: number): RingraftError =>
   new RingraftError(
     'TIMEOUT',
     `node ${target} did not become the leader of shard ${shard} in ${timeoutMs} ms; check that it is running and has caught up, and try again`,
@@ -280,13 +288,13 @@ const notYet = (target: NodeId, shard: number, timeoutMs: number): RingraftError
     },
   );
 
-function notBegun(shard: number, timeoutMs: number, refusal: unknown): RingraftError {
+function transferNotStartedError(shard: number, timeoutMs: number, refusal: unknown): RingraftError {
   if (isRingraftError(refusal, 'BUSY')) return refusal;
   const message = `no leader of shard ${shard} accepted the transfer within ${timeoutMs} ms: ${messageOf(refusal)}`;
   return new RingraftError('NO_LEADER', message, { cause: refusal });
 }
 
-const unexpected = (nodeId: string): RingraftError =>
+const unexpectedResponse = (nodeId: string): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
     `unexpected response from node ${nodeId}; check that the client and the node run compatible releases`,

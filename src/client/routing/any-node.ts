@@ -7,62 +7,75 @@ import type { NodeId } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 
-export class AnyNode {
-  private turn = 0;
+export class CoordinatorChooser {
+  private roundRobinCounter = 0;
 
   constructor(
     private readonly routes: RoutingTable,
     /** The node in this process, if any. No partition can separate it from the client. */
-    private readonly home: NodeId | undefined,
+    private readonly localNodeId: NodeId | undefined,
     /** If set, all operations go to this node, even when it fails. */
-    private readonly only: NodeId | undefined,
+    private readonly pinnedNodeId: NodeId | undefined,
   ) {}
 
   /**
-   * `last`: the node of the previous, failed attempt. `isOnce`: the operation cannot be retried if it gets no response.
+   * `previousLink`: the node of the previous, failed attempt. `isSingleAttempt`: the operation cannot be retried if it gets no response.
    */
-  choose(route: ShardRoute, last: NodeLink | undefined, nowMs: number, isOnce = false): NodeLink | undefined {
-    if (this.only !== undefined) return this.routes.link(this.only);
-    const isThere = (link: NodeLink): boolean =>
-      link !== last && !link.isDown(nowMs) && !(link.isMute && link.isSilent(nowMs));
-    const isCertain = (link: NodeLink): boolean => isThere(link) && !link.isDoubtful(nowMs);
+  choose(
+    route: ShardRoute,
+    previousLink: NodeLink | undefined,
+    nowMs: number,
+    isSingleAttempt = false,
+  ): NodeLink | undefined {
+    if (this.pinnedNodeId !== undefined) return this.routes.link(this.pinnedNodeId);
+    const isReachable = (link: NodeLink): boolean =>
+      link !== previousLink && !link.isDown(nowMs) && !(link.isMute && link.isSilent(nowMs));
+    const isSurelyReachable = (link: NodeLink): boolean => isReachable(link) && !link.isDoubtful(nowMs);
     return (
-      (isOnce ? this.among(route, last, isCertain) : undefined) ??
-      this.among(route, last, isThere) ??
-      this.any(last, nowMs)
+      (isSingleAttempt ? this.chooseMatching(route, previousLink, isSurelyReachable) : undefined) ??
+      this.chooseMatching(route, previousLink, isReachable) ??
+      this.chooseFallback(previousLink, nowMs)
     );
   }
 
   /** Chooses the first node for a read among the nearest replicas. undefined: use `choose`. */
-  chooseAmong(route: ShardRoute, nearest: readonly NodeLink[]): NodeLink | undefined {
+  chooseNearest(route: ShardRoute, nearest: readonly NodeLink[]): NodeLink | undefined {
     const isLeaderNear = route.leader !== undefined && nearest.includes(route.leader);
-    return isLeaderNear || nearest.length === 0 ? undefined : this.oneOf(nearest);
+    return isLeaderNear || nearest.length === 0 ? undefined : this.pickRoundRobin(nearest);
   }
 
-  private among(
+  private chooseMatching(
     { leader, replicas }: ShardRoute,
-    last: NodeLink | undefined,
-    isThere: (link: NodeLink) => boolean,
+    previousLink: NodeLink | undefined,
+    isReachable: (link: NodeLink) => boolean,
   ): NodeLink | undefined {
     // A client that uses only leaderless buckets may never learn the leader. Taking turns would reorder a key's writes.
-    const first = leader ?? replicas[0];
-    if (last === undefined && first !== undefined && isThere(first)) return first;
-    const home = last === undefined || this.home === undefined ? undefined : this.routes.link(this.home);
-    if (home !== undefined && isThere(home)) return home;
-    return this.oneOf(replicas.filter(isThere)) ?? this.oneOf(this.others(last).filter(isThere));
+    const preferredLink = leader ?? replicas[0];
+    if (previousLink === undefined && preferredLink !== undefined && isReachable(preferredLink)) return preferredLink;
+    const localLink =
+      previousLink === undefined || this.localNodeId === undefined ? undefined : this.routes.link(this.localNodeId);
+    if (localLink !== undefined && isReachable(localLink)) return localLink;
+    return (
+      this.pickRoundRobin(replicas.filter(isReachable)) ??
+      this.pickRoundRobin(this.otherLinks(previousLink).filter(isReachable))
+    );
   }
 
   /** The last resort when no node seems reachable. */
-  private any(last: NodeLink | undefined, nowMs: number): NodeLink | undefined {
-    const others = this.others(last);
-    return this.oneOf(others.filter((link) => !link.isDown(nowMs))) ?? this.oneOf(others) ?? last;
+  private chooseFallback(previousLink: NodeLink | undefined, nowMs: number): NodeLink | undefined {
+    const otherLinks = this.otherLinks(previousLink);
+    return (
+      this.pickRoundRobin(otherLinks.filter((link) => !link.isDown(nowMs))) ??
+      this.pickRoundRobin(otherLinks) ??
+      previousLink
+    );
   }
 
-  private others(last: NodeLink | undefined): readonly NodeLink[] {
-    return this.routes.map.nodes.map(({ id }) => this.routes.link(id)).filter((link) => link !== last);
+  private otherLinks(previousLink: NodeLink | undefined): readonly NodeLink[] {
+    return this.routes.map.nodes.map(({ id }) => this.routes.link(id)).filter((link) => link !== previousLink);
   }
 
-  private oneOf(links: readonly NodeLink[]): NodeLink | undefined {
-    return links[this.turn++ % links.length];
+  private pickRoundRobin(links: readonly NodeLink[]): NodeLink | undefined {
+    return links[this.roundRobinCounter++ % links.length];
   }
 }

@@ -7,27 +7,27 @@
  * 2. A link's `outstanding` is the number of attempts on that node that are not yet answered, refused or abandoned.
  */
 import { assert } from '../../base/index.js';
-import { NumberedTable } from '../core/index.js';
+import { RequestIdTable } from '../core/index.js';
 import type { NodeLink } from './node-link.js';
 import { type LostAttempt, OperationState, type PendingOperation } from './pending-operation.js';
 
 /** A separate function, so that its callers allocate no closure in the common case of a single attempt. */
-const lostAttemptOf = (lost: readonly LostAttempt[], requestId: number): LostAttempt | undefined =>
-  lost.find((attempt) => attempt.requestId === requestId);
+const lostAttemptOf = (lostAttempts: readonly LostAttempt[], requestId: number): LostAttempt | undefined =>
+  lostAttempts.find((attempt) => attempt.requestId === requestId);
 
-export class Attempts {
+export class OperationAttempts {
   /** The operations by the request ids of their attempts. */
-  private readonly table = new NumberedTable<PendingOperation>();
+  private readonly operationsByRequestId = new RequestIdTable<PendingOperation>();
 
   /** undefined: the operation is settled, or the id is not from this client. */
   operationOf(requestId: number): PendingOperation | undefined {
-    return this.table.get(requestId);
+    return this.operationsByRequestId.get(requestId);
   }
 
   begin(pending: PendingOperation): void {
     const { operation, link, sentMs } = pending;
     assert(link !== undefined, 'an attempt must have a node');
-    operation.requestId = this.table.add(pending);
+    operation.requestId = this.operationsByRequestId.add(pending);
     if (link.outstanding === 0) link.owesSinceMs = sentMs;
     link.outstanding++;
     pending.attempts++;
@@ -35,47 +35,51 @@ export class Attempts {
   }
 
   /** Records the response time of an attempt with its node. Lost attempts count too, since they are the slowest. */
-  noteAnswer(pending: PendingOperation, requestId: number, nowMs: number): void {
+  recordResponseTime(pending: PendingOperation, requestId: number, nowMs: number): void {
     const attempt = (pending.lost && lostAttemptOf(pending.lost, requestId)) ?? pending;
     attempt.link?.noteAnswer(attempt, nowMs);
   }
 
   /** Removes one attempt. Returns true if it was the operation's current attempt. */
   end(pending: PendingOperation, requestId: number): boolean {
-    this.table.delete(requestId);
+    this.operationsByRequestId.delete(requestId);
     if (pending.state === OperationState.Sent && pending.operation.requestId === requestId) {
       (pending.link as NodeLink).outstanding--;
       pending.state = OperationState.BackingOff;
       return true;
     }
-    const lost = pending.lost && lostAttemptOf(pending.lost, requestId);
-    assert(lost !== undefined, 'an attempt must be the current one or a lost one');
-    lost.link.outstanding--;
-    const others = pending.lost?.toSpliced(pending.lost.indexOf(lost), 1) ?? [];
-    pending.lost = others.length > 0 ? others : undefined;
+    const lostAttempt = pending.lost && lostAttemptOf(pending.lost, requestId);
+    assert(lostAttempt !== undefined, 'an attempt must be the current one or a lost one');
+    lostAttempt.link.outstanding--;
+    const remainingAttempts = pending.lost?.toSpliced(pending.lost.indexOf(lostAttempt), 1) ?? [];
+    pending.lost = remainingAttempts.length > 0 ? remainingAttempts : undefined;
     return false;
   }
 
   /** Records the current attempt as lost, before a retry. A late response to it is still accepted. */
-  lose(pending: PendingOperation): void {
-    const lost = { requestId: pending.operation.requestId, link: pending.link as NodeLink, sentMs: pending.sentMs };
-    pending.lost = pending.lost === undefined ? [lost] : [...pending.lost, lost];
+  markLost(pending: PendingOperation): void {
+    const lostAttempt = {
+      requestId: pending.operation.requestId,
+      link: pending.link as NodeLink,
+      sentMs: pending.sentMs,
+    };
+    pending.lost = pending.lost === undefined ? [lostAttempt] : [...pending.lost, lostAttempt];
     pending.state = OperationState.BackingOff;
   }
 
   /** Removes the lost attempts that went to this node. */
-  endLost(pending: PendingOperation, link: NodeLink): void {
+  endLostAttempts(pending: PendingOperation, link: NodeLink): void {
     for (const attempt of pending.lost ?? []) if (attempt.link === link) this.end(pending, attempt.requestId);
   }
 
   /** Stops waiting for responses to the operation's outstanding attempts. */
   abandon({ state, operation, link, lost }: PendingOperation): void {
     if (state === OperationState.Sent) {
-      this.table.delete(operation.requestId);
+      this.operationsByRequestId.delete(operation.requestId);
       link?.abandon(1);
     }
     for (const attempt of lost ?? []) {
-      this.table.delete(attempt.requestId);
+      this.operationsByRequestId.delete(attempt.requestId);
       attempt.link.abandon(1);
     }
   }

@@ -5,35 +5,35 @@ import { encodeOperationBatch, type Operation, type ResultBatch } from '../../pr
 import type { NodeLink } from './node-link.js';
 import type { RoutingTable } from './routing-table.js';
 
-export type BatchRouterParts = {
+export type BatchRouterDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   /** 8 random bytes as a latin1 string. */
   readonly clientId: string;
   readonly routes: Pick<RoutingTable, 'map' | 'branches'>;
   /** The channel to the node in this process, if there is one. */
-  readonly door: LocalChannel | undefined;
+  readonly localChannel: LocalChannel | undefined;
 };
 
 export class BatchRouter {
   /** The link to the node in this process, set by the first batch sent to it. */
-  private near: NodeLink | undefined;
+  private localLink: NodeLink | undefined;
 
   constructor(
-    private readonly parts: BatchRouterParts,
+    private readonly deps: BatchRouterDeps,
     /** Receives the results from the node in this process. Other nodes respond with NATS messages. */
     private readonly onResults: (link: NodeLink, batch: ResultBatch) => void,
   ) {}
 
   /** Whether batches currently reach this node in memory, without NATS. */
-  isNear({ id }: NodeLink): boolean {
-    const { door } = this.parts;
-    return door !== undefined && door.nodeId === id && door.isOpen;
+  isLocal({ id }: NodeLink): boolean {
+    const { localChannel } = this.deps;
+    return localChannel !== undefined && localChannel.nodeId === id && localChannel.isOpen;
   }
 
   /**
    * Sends a batch and passes ownership of the operations to the node. A lost batch is not reported: its attempts time
-   * out. `givenUpMs` is when the first leaderless operation of the batch will be retried elsewhere, or `Infinity` if
+   * out. `giveUpAtMs` is when the first leaderless operation of the batch will be retried elsewhere, or `Infinity` if
    * there is none. The node gets it as a deadline, because it cannot deduplicate leaderless writes. Returns TOO_LARGE,
    * with nothing sent, if the bus rejects the message for its size.
    */
@@ -42,10 +42,10 @@ export class BatchRouter {
     operations: Operation[],
     ackedBelow: number,
     replyTo: string,
-    givenUpMs = Number.POSITIVE_INFINITY,
+    giveUpAtMs = Number.POSITIVE_INFINITY,
   ): RingraftError | undefined {
-    const { bus, clientId, routes, door } = this.parts;
-    const notAfterMs = givenUpMs === Number.POSITIVE_INFINITY ? 0 : this.wallAt(link, givenUpMs);
+    const { bus, clientId, routes, localChannel } = this.deps;
+    const notAfterMs = giveUpAtMs === Number.POSITIVE_INFINITY ? 0 : this.toNodeWallMs(link, giveUpAtMs);
     const batch = {
       clientId,
       ackedBelow,
@@ -54,9 +54,9 @@ export class BatchRouter {
       notAfterMs,
       mapBranches: routes.branches,
     };
-    if (door !== undefined && this.isNear(link)) {
-      this.near = link;
-      door.take(batch, this.tell);
+    if (localChannel !== undefined && this.isLocal(link)) {
+      this.localLink = link;
+      localChannel.take(batch, this.onLocalResults);
       return undefined;
     }
     const payload = encodeOperationBatch(batch);
@@ -70,12 +70,12 @@ export class BatchRouter {
     return undefined;
   }
 
-  private wallAt(link: NodeLink, atMs: number): number {
-    const { clock } = this.parts;
+  private toNodeWallMs(link: NodeLink, atMs: number): number {
+    const { clock } = this.deps;
     return link.wallAt(atMs, clock.wallMs() - clock.nowMs());
   }
 
-  private readonly tell = (batch: ResultBatch): void => {
-    if (this.near !== undefined) this.onResults(this.near, batch);
+  private readonly onLocalResults = (batch: ResultBatch): void => {
+    if (this.localLink !== undefined) this.onResults(this.localLink, batch);
   };
 }

@@ -26,18 +26,18 @@ const bytesInBatch = (operation: Operation): number =>
   (operation.stamp?.length ?? 0);
 
 /** Splits operations into batches that each fit into a message. */
-export function inBatches(operations: readonly Operation[], maxPayloadBytes: number): Operation[][] {
+export function splitIntoBatches(operations: readonly Operation[], maxPayloadBytes: number): Operation[][] {
   const batches: Operation[][] = [];
   let bytes = 0;
   for (const operation of operations) {
-    const size = bytesInBatch(operation);
-    const last = batches.at(-1);
-    if (last === undefined || last.length === maxBatchOperations || bytes + size > maxPayloadBytes) {
+    const operationSize = bytesInBatch(operation);
+    const lastBatch = batches.at(-1);
+    if (lastBatch === undefined || lastBatch.length === maxBatchOperations || bytes + operationSize > maxPayloadBytes) {
       batches.push([operation]);
-      bytes = batchOverheadBytes + size;
+      bytes = batchOverheadBytes + operationSize;
     } else {
-      last.push(operation);
-      bytes += size;
+      lastBatch.push(operation);
+      bytes += operationSize;
     }
   }
   return batches;
@@ -46,7 +46,7 @@ export function inBatches(operations: readonly Operation[], maxPayloadBytes: num
 export class BatchSender {
   constructor(
     private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
-    private readonly post: BatchRouter,
+    private readonly batchRouter: BatchRouter,
     private readonly sequences: SequenceWindow,
     /** Called for an attempt that was not sent because it alone exceeds the message size limit. */
     private readonly onTooLarge: (requestId: number, error: RingraftError) => void,
@@ -57,19 +57,19 @@ export class BatchSender {
     const { outgoing } = link;
     link.outgoing = [];
     // A node in this process gets copies, because a retry changes the request id of the original.
-    const isShared = this.post.isNear(link);
+    const isLocal = this.batchRouter.isLocal(link);
     let operations: Operation[] = [];
     let ackedBelow = this.sequences.nextSequence;
     let bytes = batchOverheadBytes;
-    let givenUpMs = Number.POSITIVE_INFINITY;
+    let giveUpAtMs = Number.POSITIVE_INFINITY;
     link.beginBatch();
     for (const pending of outgoing) {
-      const size = bytesInBatch(pending.operation);
-      const isFull = operations.length === maxBatchOperations || bytes + size > this.bus.maxPayloadBytes;
+      const operationSize = bytesInBatch(pending.operation);
+      const isFull = operations.length === maxBatchOperations || bytes + operationSize > this.bus.maxPayloadBytes;
       if (isFull && operations.length > 0) {
-        this.publish(link, operations, ackedBelow, givenUpMs);
+        this.publish(link, operations, ackedBelow, giveUpAtMs);
         link.beginBatch();
-        givenUpMs = Number.POSITIVE_INFINITY;
+        giveUpAtMs = Number.POSITIVE_INFINITY;
         operations = [];
         ackedBelow = this.sequences.nextSequence;
         bytes = batchOverheadBytes;
@@ -77,12 +77,12 @@ export class BatchSender {
       // The failure of another operation may have cancelled it.
       if (pending.state === OperationState.Settled) continue;
       onSend(pending);
-      operations = withItem(operations, isShared ? { ...pending.operation } : pending.operation);
-      if (pending.isMerging) givenUpMs = Math.min(givenUpMs, pending.dueMs);
+      operations = withItem(operations, isLocal ? { ...pending.operation } : pending.operation);
+      if (pending.isLeaderless) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
       if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequences.ackedBelow(pending.shard));
-      bytes += size;
+      bytes += operationSize;
     }
-    this.publish(link, operations, ackedBelow, givenUpMs);
+    this.publish(link, operations, ackedBelow, giveUpAtMs);
   }
 
   /**
@@ -90,11 +90,11 @@ export class BatchSender {
    * never answers an empty batch, but NATS reports "no responders" at once. The node in this process needs no probe.
    */
   probe(link: NodeLink): void {
-    if (!this.post.isNear(link)) this.post.send(link, [], 0, link.probeReplyTo);
+    if (!this.batchRouter.isLocal(link)) this.batchRouter.send(link, [], 0, link.probeReplyTo);
   }
 
-  private publish(link: NodeLink, operations: Operation[], ackedBelow: number, givenUpMs: number): void {
-    const refusal = this.post.send(link, operations, ackedBelow, link.replyTo, givenUpMs);
+  private publish(link: NodeLink, operations: Operation[], ackedBelow: number, giveUpAtMs: number): void {
+    const refusal = this.batchRouter.send(link, operations, ackedBelow, link.replyTo, giveUpAtMs);
     if (refusal === undefined) return;
     link.cancelBatch();
     // The size of a batch is an estimate, so its operations may still fit one by one.
@@ -102,7 +102,7 @@ export class BatchSender {
       if (operations.length === 1) this.onTooLarge(operation.requestId, refusal);
       else {
         link.beginBatch();
-        this.publish(link, [operation], ackedBelow, givenUpMs);
+        this.publish(link, [operation], ackedBelow, giveUpAtMs);
       }
     }
   }

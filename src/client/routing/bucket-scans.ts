@@ -7,67 +7,67 @@ import {
   orderedPrefix,
   type Random,
   RingraftError,
-  storedKeyIn,
   supports,
+  toStoredKey,
   userKeyOf,
 } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Inbox } from '../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
+  featureLevelOf,
   type IndexQuery,
-  levelOf,
   type MapBucket,
   type ScanPair,
-  splitsLeaderless,
+  supportsLeaderlessSplits,
 } from '../../protocol/wire/index.js';
-import type { Capture, RingRange, RingraftClient, ScanItem, ScanOptions } from '../core/index.js';
+import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } from '../core/index.js';
 import {
+  abortSignalOf,
   addExpiries,
-  boundsIn,
+  bulkScanHook,
   captureRange,
   checkSnapshotLevel,
-  eagerly,
-  inBulk,
-  inSnapshot,
-  isGone,
-  notOrdered,
-  oneOfSamePlace,
-  onPassed,
+  commonRingKey,
+  isBucketGone,
+  onProgressHook,
+  remainingTimeHook,
   replicaScanOptions,
   type ScanBounds,
   scanBounds,
   scanFilter,
   scanLimit,
   scanOptions,
-  signalIn,
-  timeLeft,
+  snapshotHook,
+  startEagerly,
   toScanItem,
-  withSizes,
+  toStoredBounds,
+  unsupportedConsistencyError,
+  withSizesHook,
 } from '../core/index.js';
 import type { BucketNames } from './bucket-names.js';
-import { type LevelWait, lacksLevel as lacksFeature } from './feature-gates.js';
+import { type LevelWait, featureLevelError as lacksFeature } from './feature-gates.js';
 import type { LinkBacklog } from './link-backlog.js';
-import type { Presence } from './presence.js';
+import type { NodeReachability } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan } from './scan.js';
 import { ScanProgress } from './scan-progress.js';
-import { noSnapshotOf, type Snapshots } from './snapshots.js';
+import { type Snapshots, snapshotUnsupportedError } from './snapshots.js';
 
 const pageItems = 5000;
 const pageBytes = 256 * 1024;
 /** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
-const retryShare = 0.8;
+const retryFraction = 0.8;
 
-export type BucketScansParts = {
+export type BucketScansDeps = {
   readonly cluster: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly inbox: Inbox;
   readonly backlog: LinkBacklog;
-  readonly capture: Capture;
+  readonly capture: CaptureMode;
   readonly routes: RoutingTable;
-  readonly presence: Presence;
+  readonly reachability: NodeReachability;
   readonly buckets: BucketNames;
   readonly snapshots: Snapshots;
   readonly levels: Pick<LevelWait, 'until'>;
@@ -79,146 +79,158 @@ export type BucketScansParts = {
 };
 
 /** Selects one node's replicas of the shards that start within these ring ranges. */
-type Replicas = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
+type ReplicaSelection = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
 
-const beginsIn = ({ arcStart }: RingRange, ranges: readonly RingRange[]): boolean =>
+const startsInRanges = ({ arcStart }: RingRange, ranges: readonly RingRange[]): boolean =>
   ranges.some((range) => arcStart >= range.arcStart && arcStart < range.arcEnd);
 
-const lacksLevel = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
+const isLevelUnsupported = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
   merging !== undefined && consistency != null && consistency !== 'one';
 
 export class BucketScans {
-  constructor(private readonly parts: BucketScansParts) {}
+  constructor(private readonly deps: BucketScansDeps) {}
 
   scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    return eagerly(() => this.items(bucket, captureRange(options, scanOptions, this.parts.capture)));
+    return startEagerly(() => this.scanItems(bucket, captureRange(options, scanOptions, this.deps.capture)));
   }
 
-  private async *items(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    const { buckets, checkOpen } = this.parts;
+  private async *scanItems(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
+    const { buckets, checkOpen } = this.deps;
     checkOpen();
     const bounds = scanBounds(options);
     const limit = scanLimit(options);
     const isEmpty = bounds === undefined || limit === 0;
     if (options.snapshot === true) checkSnapshotLevel(options);
-    const lacksSnapshot = ({ merging }: MapBucket): boolean => merging !== undefined && options.snapshot === true;
-    if (options.filter !== undefined) await this.untilFiltering(options);
-    const known = buckets.known(bucket);
+    const isSnapshotUnsupported = ({ merging }: MapBucket): boolean =>
+      merging !== undefined && options.snapshot === true;
+    if (options.filter !== undefined) await this.requireFilterSupport(options);
+    const cachedBucket = buckets.known(bucket);
     // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
-    if (known !== undefined && (isEmpty || lacksLevel(known, options) || lacksSnapshot(known))) await buckets.renew();
-    const found = await buckets.find(bucket);
-    if (lacksSnapshot(found)) throw noSnapshotOf(found);
+    if (
+      cachedBucket !== undefined &&
+      (isEmpty || isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
+    )
+      await buckets.renew();
+    const mapBucket = await buckets.find(bucket);
+    if (isSnapshotUnsupported(mapBucket)) throw snapshotUnsupportedError(mapBucket);
     if (isEmpty) return;
-    let hasBegun = false;
-    const show = (pair: ScanPair): ScanItem => {
-      hasBegun = true;
+    let hasYielded = false;
+    const convert = (pair: ScanPair): ScanItem => {
+      hasYielded = true;
       return toScanItem(pair);
     };
-    const read = (from: MapBucket, given = options): AsyncGenerator<ScanItem> =>
-      given.snapshot === true && given[inSnapshot] === undefined
-        ? this.inNewSnapshot(from, given, (taken) => read(from, taken))
-        : this.read(from, bounds, limit, given, show);
+    const read = (source: MapBucket, effectiveOptions = options): AsyncGenerator<ScanItem> =>
+      effectiveOptions.snapshot === true && effectiveOptions[snapshotHook] === undefined
+        ? this.scanInNewSnapshot(source, effectiveOptions, (snapshotOptions) => read(source, snapshotOptions))
+        : this.read(source, bounds, limit, effectiveOptions, convert);
     try {
-      yield* read(found);
+      yield* read(mapBucket);
     } catch (error) {
-      const next = hasBegun || !isGone(error) ? undefined : await buckets.after(found);
-      if (next === undefined) throw error;
-      yield* read(next);
+      const successor = hasYielded || !isBucketGone(error) ? undefined : await buckets.after(mapBucket);
+      if (successor === undefined) throw error;
+      yield* read(successor);
     }
   }
 
   /** Taking the snapshot counts towards the timeout of the first page. */
-  private async *inNewSnapshot(
+  private async *scanInNewSnapshot(
     bucket: MapBucket,
     options: ScanOptions,
     read: (options: ScanOptions) => AsyncGenerator<ScanItem>,
   ): AsyncGenerator<ScanItem> {
-    const { clock, snapshots } = this.parts;
-    const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
-    const untilMs = clock.nowMs() + timeoutMs;
-    const leftMs = (): number => Math.min(untilMs - clock.nowMs(), options[timeLeft]?.() ?? timeoutMs);
-    const snapshot = await snapshots.takeIn(bucket, { leftMs, retryForMs: retryShare * timeoutMs });
-    const times = { timeoutMs: Math.max(1, Math.ceil(leftMs())), stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs };
+    const { clock, snapshots } = this.deps;
+    const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    const remainingMs = (): number => Math.min(deadlineMs - clock.nowMs(), options[remainingTimeHook]?.() ?? timeoutMs);
+    const snapshot = await snapshots.takeIn(bucket, { leftMs: remainingMs, retryForMs: retryFraction * timeoutMs });
+    const timeouts = {
+      timeoutMs: Math.max(1, Math.ceil(remainingMs())),
+      stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs,
+    };
     yield* snapshots.open.read(
-      () => read({ ...options, ...times, [inSnapshot]: snapshot }),
+      () => read({ ...options, ...timeouts, [snapshotHook]: snapshot }),
       snapshot.tell,
-      signalIn(options),
+      abortSignalOf(options),
     );
   }
 
   scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
-    return eagerly(() => {
-      const own = ranges.map(({ arcStart, arcEnd }) => ({ arcStart, arcEnd }));
-      return this.itemsOfReplicas(bucket, nodeId, own, captureRange(options, replicaScanOptions));
+    return startEagerly(() => {
+      const copiedRanges = ranges.map(({ arcStart, arcEnd }) => ({ arcStart, arcEnd }));
+      return this.itemsOfReplicas(bucket, nodeId, copiedRanges, captureRange(options, replicaScanOptions));
     });
   }
 
   private async *itemsOfReplicas(bucket: string, nodeId: string, ranges: readonly RingRange[], options: ScanOptions) {
     if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `invalid node id ${JSON.stringify(nodeId)}`);
-    this.parts.checkOpen();
+    this.deps.checkOpen();
     const bounds = scanBounds(options);
-    if (options.filter !== undefined) await this.untilFiltering(options);
-    const found = await this.parts.buckets.find(bucket);
+    if (options.filter !== undefined) await this.requireFilterSupport(options);
+    const mapBucket = await this.deps.buckets.find(bucket);
     if (bounds === undefined) return;
-    const atLevelOne = { ...options, consistency: 'one' } as const;
-    yield* this.read(found, bounds, scanLimit(options), atLevelOne, toScanItem, undefined, { nodeId, ranges });
+    const levelOneOptions = { ...options, consistency: 'one' } as const;
+    yield* this.read(mapBucket, bounds, scanLimit(options), levelOneOptions, toScanItem, undefined, { nodeId, ranges });
   }
 
   /** An older node would ignore a filter, and return every key. */
-  private async untilFiltering({ timeoutMs }: ScanOptions): Promise<void> {
-    const { levels, routes } = this.parts;
-    await levels.until('wildcardFilters', timeoutMs ?? this.parts.timeoutMs);
-    const level = levelOf(routes.map);
+  private async requireFilterSupport({ timeoutMs }: ScanOptions): Promise<void> {
+    const { levels, routes } = this.deps;
+    await levels.until('wildcardFilters', timeoutMs ?? this.deps.timeoutMs);
+    const level = featureLevelOf(routes.map);
     if (!supports(level, 'wildcardFilters')) throw lacksFeature('for a filter', 'wildcardFilters', level);
   }
 
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'>): Promise<number> {
-    const asked = checkedOptions(options, scanOptions);
-    let keys = 0;
-    for await (const _ of this.scan(bucket, { ...asked, keysOnly: true })) keys++;
-    return keys;
+    const validOptions = checkedOptions(options, scanOptions);
+    let keyCount = 0;
+    for await (const _ of this.scan(bucket, { ...validOptions, keysOnly: true })) keyCount++;
+    return keyCount;
   }
 
   /** With an `index` query, the bounds and the keys of the returned pairs are index positions. */
   read<T>(
     bucket: MapBucket,
-    asked: ScanBounds,
+    requestedBounds: ScanBounds,
     limit: number,
     options: ScanOptions,
-    show: (pair: ScanPair) => T,
+    convert: (pair: ScanPair) => T,
     index?: IndexQuery,
-    replicas?: Replicas,
+    replicas?: ReplicaSelection,
   ): AsyncGenerator<T> {
-    const { cluster, inbox, routes, presence, clock, random, onMapDoubted, batch } = this.parts;
+    const { cluster, inbox, routes, reachability, clock, random, onMapDoubted, batch } = this.deps;
     const { id: bucketId, name, defaultLevel, mode, merging, ringTag } = bucket;
-    const bounds = index === undefined ? boundsIn(bucket, asked) : asked;
-    const query = index && { ...index, prefix: storedKeyIn(bucket, index.prefix) };
-    const passed = options[onPassed];
+    const bounds = index === undefined ? toStoredBounds(bucket, requestedBounds) : requestedBounds;
+    const query = index && { ...index, prefix: toStoredKey(bucket, index.prefix) };
+    const onProgress = options[onProgressHook];
     const { consistency } = options;
-    if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
-    const snapshot = options[inSnapshot];
+    if (consistency != null && isLevelUnsupported(bucket, options))
+      throw unsupportedConsistencyError(bucket, consistency);
+    const snapshot = options[snapshotHook];
     // A leaderless bucket has no leader to ask, so it is always scanned at level `one`.
-    const isOne = snapshot === undefined && (merging !== undefined || (consistency ?? defaultLevel) === 'one');
+    const isLevelOne = snapshot === undefined && (merging !== undefined || (consistency ?? defaultLevel) === 'one');
     const isAvailable = snapshot === undefined && (options.available ?? mode === 'available');
     const { onLevel = () => {} } = options;
-    const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
+    const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
     const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
-    onLevel(isOne ? 'one' : 'linearizable');
+    onLevel(isLevelOne ? 'one' : 'linearizable');
     // Index positions do not show where the keys are on the ring.
-    const place =
-      query === undefined ? oneOfSamePlace(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
-    const isMerging = merging !== undefined;
-    const ignoresSplits = isMerging && !splitsLeaderless(routes.map);
+    const ringKey =
+      query === undefined ? commonRingKey(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
+    const isLeaderless = merging !== undefined;
+    const ignoresSplits = isLeaderless && !supportsLeaderlessSplits(routes.map);
     const allRoutes = ignoresSplits ? routes.foundingShards : routes.shards;
     const routeAt = (position: number) => (ignoresSplits ? routes.foundingRouteAt(position) : routes.routeAt(position));
-    const possible = place === undefined ? allRoutes : [routeAt(ringHash(place))];
-    const shards = replicas === undefined ? possible : possible.filter((route) => beginsIn(route, replicas.ranges));
-    if (isOne) presence.avoidOverdue(clock.nowMs());
+    const candidateShards = ringKey === undefined ? allRoutes : [routeAt(ringHash(ringKey))];
+    const shards =
+      replicas === undefined
+        ? candidateShards
+        : candidateShards.filter((route) => startsInRanges(route, replicas.ranges));
+    if (isLevelOne) reachability.avoidOverdue(clock.nowMs());
     return mergedScan(
       {
         cluster,
         bucketId,
-        isMerging,
+        isLeaderless,
         ignoresSplits,
         shards,
         node: replicas && routes.link(replicas.nodeId),
@@ -228,31 +240,31 @@ export class BucketScans {
         keysOnly: options.keysOnly ?? false,
         reverse: options.reverse ?? false,
         withOver: options.withOver ?? false,
-        withMemberExpiries: isMerging && options.withExpiry === true,
-        withSizes: options[withSizes] === true,
+        withMemberExpiries: isLeaderless && options.withExpiry === true,
+        withSizes: options[withSizesHook] === true,
         pageItems: Math.min(limit, pageItems),
         pageBytes,
-        isBulk: options[inBulk] === true && supports(levelOf(routes.map), 'bulkScans'),
-        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),
+        isBulk: options[bulkScanHook] === true && supports(featureLevelOf(routes.map), 'bulkScans'),
+        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, remainingMs: options[remainingTimeHook] }),
         inbox,
-        backlog: this.parts.backlog,
+        backlog: this.deps.backlog,
         routes,
-        presence,
+        reachability,
         clock,
         random,
         onMapDoubted,
-        onPassed: passed && query === undefined ? (key) => passed(userKeyOf(key)) : passed,
-        checkHistory: () => this.parts.buckets.checkHistory(bucket),
+        onProgress: onProgress && query === undefined ? (key) => onProgress(userKeyOf(key)) : onProgress,
+        checkHistory: () => this.deps.buckets.checkHistory(bucket),
         addExpiries:
           options.withExpiry === true
-            ? (pairs) => addExpiries((asked) => batch(name, asked), pairs, options)
+            ? (pairs) => addExpiries((requestedBounds) => batch(name, requestedBounds), pairs, options)
             : undefined,
-        level: isOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
-        onWeaker: isAvailable ? () => onLevel('one') : undefined,
+        level: isLevelOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
+        onFallback: isAvailable ? () => onLevel('one') : undefined,
       },
       bounds,
       limit,
-      show,
+      convert,
     );
   }
 }

@@ -4,15 +4,15 @@
  */
 import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
 import {
+  applyBucketPrefix,
   BulkOutcomes,
   type Call,
   type CallOrder,
-  isGone,
+  isBucketGone,
   KeyCall,
   type Method,
   methods,
   noOptions,
-  placedIn,
   type Settled,
   type TraceSource,
 } from '../core/index.js';
@@ -44,7 +44,7 @@ export class OperationCall<Result = unknown> extends KeyCall {
   ) {
     const { onResult, onError } = outcomes;
     super(method, target.name, operation.key, operation.value, noOptions, timeoutMs, onResult, onError);
-    if (outcomes instanceof BulkOutcomes) this.bulk = outcomes;
+    if (outcomes instanceof BulkOutcomes) this.bulkGroup = outcomes;
   }
 
   /** It joins no key's queue: a page has many keys, and replayed versions must be sent in the order given. */
@@ -76,17 +76,20 @@ export class BulkOperations {
     checkOpen();
     const bucket = await buckets.find(name);
     const outcomes = await this.runOn(bucket, items, request);
-    const gone = outcomes.flatMap((outcome, at) => (!outcome.ok && isGone(outcome.error) ? [at] : []));
-    if (gone.length === 0) return outcomes;
+    const goneIndexes = outcomes.flatMap((outcome, index) =>
+      !outcome.ok && isBucketGone(outcome.error) ? [index] : [],
+    );
+    if (goneIndexes.length === 0) return outcomes;
     try {
-      const next = await buckets.after(bucket);
-      if (next === undefined) return outcomes;
-      const remaining = gone.map((at) => items[at] as Item);
-      const retried = await this.runOn(next, remaining, request);
-      for (const [at, position] of gone.entries()) outcomes[position] = retried[at] as Settled<Result>;
+      const successor = await buckets.after(bucket);
+      if (successor === undefined) return outcomes;
+      const retryItems = goneIndexes.map((index) => items[index] as Item);
+      const retryOutcomes = await this.runOn(successor, retryItems, request);
+      for (const [index, position] of goneIndexes.entries())
+        outcomes[position] = retryOutcomes[index] as Settled<Result>;
     } catch (error) {
       // The other items keep their outcomes, since some may have taken effect.
-      for (const position of gone) outcomes[position] = { ok: false, error: error as Error };
+      for (const position of goneIndexes) outcomes[position] = { ok: false, error: error as Error };
     }
     return outcomes;
   }
@@ -101,16 +104,22 @@ export class BulkOperations {
     const method = { ...methods.put, convert };
     const traceparent = this.deps.traceparent?.();
     const outcomes = new BulkOutcomes<Result>(items.length, () => undefined);
-    for (const [at, item] of items.entries()) {
+    for (const [index, item] of items.entries()) {
       try {
-        const call = new OperationCall(method, bucket, placedIn(bucket, build(item, bucket)), timeoutMs, outcomes);
-        call.index = at;
+        const call = new OperationCall(
+          method,
+          bucket,
+          applyBucketPrefix(bucket, build(item, bucket)),
+          timeoutMs,
+          outcomes,
+        );
+        call.index = index;
         call.traceparent = traceparent;
         this.deps.submit(call);
       } catch (error) {
-        outcomes.onError(error as Error, at);
+        outcomes.onError(error as Error, index);
       }
     }
-    return outcomes.all;
+    return outcomes.promise;
   }
 }

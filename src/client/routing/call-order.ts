@@ -1,27 +1,27 @@
 /** Puts a call's order on its operations, and fences the writes that its writer has given up. */
 import { emptyBytes, supports } from '../../base/index.js';
-import { type KeyName, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { featureLevelOf, type KeyName, type Operation, OperationKind } from '../../protocol/wire/index.js';
 import { type CallOrder, noOptions, writeOperation } from '../core/index.js';
 import type { CallScope } from './call-scope.js';
 import type { RoutingTable } from './routing-table.js';
-import type { Submit } from './transactions/steps.js';
+import type { SubmitOperation } from './transactions/steps.js';
 
 export class CallOrdering {
   constructor(
     private readonly routes: RoutingTable,
-    private readonly submit: Submit,
+    private readonly submit: SubmitOperation,
     /** The writer that nodes derive from this client's id, which operations therefore omit. */
     private readonly ownWriter: number,
   ) {}
 
   /** Whether the call has an order, and the cluster's logs enforce it. */
-  covers({ sequence }: CallOrder): boolean {
-    return sequence > 0 && supports(levelOf(this.routes.map), 'callOrder');
+  isEnforcedFor({ sequence }: CallOrder): boolean {
+    return sequence > 0 && supports(featureLevelOf(this.routes.map), 'callOrder');
   }
 
   /** For an operation that goes through the log. Does nothing unless the call is covered. */
   stamp(operation: Operation, call: CallOrder): void {
-    if (!this.covers(call)) return;
+    if (!this.isEnforcedFor(call)) return;
     operation.callSequence = call.sequence;
     if (call.writer !== this.ownWriter) operation.writer = call.writer;
   }
@@ -31,7 +31,7 @@ export class CallOrdering {
    * A fence changes no data, so its errors have `happened: 'no'`.
    */
   async fence(keys: readonly KeyName[], call: CallOrder, timeoutMs: number, scope?: CallScope): Promise<void> {
-    if (!this.covers(call)) return;
+    if (!this.isEnforcedFor(call)) return;
     const fence = async ({ bucketId, key }: KeyName): Promise<void> => {
       const operation = writeOperation(OperationKind.FenceKey, bucketId, key, emptyBytes, noOptions);
       this.stamp(operation, call);

@@ -9,26 +9,26 @@ export class CallScope implements Cancellable {
   isCancelled = false;
   /** Becomes 'unknown' when a write of the scope has succeeded, or has ended without a known outcome. */
   happened: Happened = 'no';
-  private readonly steps = new Set<() => void>();
+  private readonly cancelCallbacks = new Set<() => void>();
 
   /** Throws once the scope is cancelled. */
-  check(): void {
+  throwIfCancelled(): void {
     if (this.isCancelled) throw cancelledError('no');
   }
 
   /** `cancel` is called if the scope is cancelled before `remove`. */
   add(cancel: () => void): void {
-    this.steps.add(cancel);
+    this.cancelCallbacks.add(cancel);
   }
 
   remove(cancel: () => void): void {
-    this.steps.delete(cancel);
+    this.cancelCallbacks.delete(cancel);
   }
 
   cancel(): Happened {
     this.isCancelled = true;
-    for (const cancel of this.steps) cancel();
-    this.steps.clear();
+    for (const cancel of this.cancelCallbacks) cancel();
+    this.cancelCallbacks.clear();
     return this.happened;
   }
 }

@@ -4,11 +4,11 @@
  */
 import { checkedOptions, isRingraftError, type Random, systemClock } from '../../base/index.js';
 import type { Bus, Inbox } from '../../protocol/transport/index.js';
-import { type ClusterMapAnswer, type MapBucket, writerOfClient } from '../../protocol/wire/index.js';
+import { type ClusterMapAnswer, type MapBucket, writerIdOfClient } from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
   BatchResult,
-  Capture,
+  CaptureMode,
   ConnectOptions,
   ManyKeys,
   Method,
@@ -29,31 +29,31 @@ import { BucketScans } from './bucket-scans.js';
 import { BulkOperations } from './bulk-operations.js';
 import { CallOrdering } from './call-order.js';
 import { newClientId } from './client-id.js';
-import { copyCalls } from './copy-calls.js';
+import { createRestoreMethods } from './copy-calls.js';
 import { LevelWait } from './feature-gates.js';
-import { KeyBatch } from './key-batch.js';
+import { DirectKeyBatch } from './key-batch.js';
 import { KeyRouter } from './key-router.js';
 import { LinkBacklog } from './link-backlog.js';
 import type { MapSource } from './map-source.js';
-import { hadNoEffect, lookupErrorIn, MapWaits } from './map-waits.js';
-import { OldValues } from './old-values.js';
+import { findLookupError, hadNoEffect, MapWaits } from './map-waits.js';
+import { OldValueWrites } from './old-values.js';
 import { OperationPipeline } from './operation-pipeline.js';
 import { OrderedCalls } from './ordered-calls.js';
 import { PagedWrites } from './paged-writes.js';
-import { Presence } from './presence.js';
-import { Reads } from './reads.js';
-import { ReplicaReads, replicaToken } from './replica-reads.js';
+import { NodeReachability } from './presence.js';
+import { ReadRouter } from './reads.js';
+import { ReplicaReads, replicaTokenPrefix } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
 import { SeenIndexes } from './seen-indexes.js';
 import { Shutdown } from './shutdown.js';
 import { Snapshots } from './snapshots.js';
 import type { StampedCalls } from './stamped-calls.js';
 import { Submitter } from './submitter.js';
-import { type BoundSteps, bindSteps } from './transactions/bound-steps.js';
+import { createTransactionComponents, type TransactionComponents } from './transactions/bound-steps.js';
 import { Coordinator } from './transactions/coordinator.js';
 import { PrimaryClient } from './transactions/primary-client.js';
 import { TransactionCalls } from './transactions/transaction-calls.js';
-import { Transactions } from './transactions/transactions.js';
+import { TransactionRunner } from './transactions/transactions.js';
 
 /** Minimum interval between refreshes of a map that still works although nodes have a newer one. */
 const mapStaleMs = 1000;
@@ -82,12 +82,12 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   /** @internal */
   protected readonly pipeline: OperationPipeline;
   private readonly administration: Administration;
-  private readonly replicas: ReplicaReads;
+  private readonly replicaReads: ReplicaReads;
   private readonly buckets: BucketNames;
   private readonly scans: BucketScans;
   /** See `snapshotsOf`. */
   readonly snapshots: Snapshots;
-  readonly scanReplicas: RingraftClient['scanReplicas'] = (...asked) => this.scans.scanReplicas(...asked);
+  readonly scanReplicas: RingraftClient['scanReplicas'] = (...args) => this.scans.scanReplicas(...args);
   readonly find: RingraftClient['find'];
   readonly findCount: RingraftClient['findCount'];
   readonly findRank: RingraftClient['findRank'];
@@ -99,132 +99,151 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   readonly paged: PagedWrites;
   /** @internal See `stampedCallsOf`. */
   readonly stamped: StampedCalls;
-  private steps: BoundSteps;
+  private transactionSteps: TransactionComponents;
   /** Used by the node in this process to resolve transaction locks. */
   readonly homeDoor: PrimaryClient;
-  private readonly ending: Shutdown;
+  private readonly shutdown: Shutdown;
 
   /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, capture: Capture) {
-    const { cluster, door, node, traceparent } = options;
+  constructor(deps: RoutingDeps, options: ConnectOptions, capture: CaptureMode) {
+    const { cluster, door: localChannel, node, traceparent } = options;
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    super({ timeoutMs, traceparent, capture, bulkErrorIn: lookupErrorIn });
+    super({ timeoutMs, traceparent, capture, findBulkError: findLookupError });
     const { bus, inbox, maps, routes, clock, random } = deps;
     this.deps = deps;
     this.timeoutMs = timeoutMs;
-    const checkOpen = (): void => this.ending.checkOpen();
+    const checkOpen = (): void => this.shutdown.checkOpen();
     this.buckets = new BucketNames({ cluster, maps, routes, clock, timeoutMs, checkOpen });
     const clientId = newClientId(random);
-    this.writer = writerOfClient(clientId);
+    this.writer = writerIdOfClient(clientId);
     const newIdentity = (): string => newClientId(random);
     const levels = new LevelWait(deps);
-    const oldValues = new OldValues({ routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
-    const seen = new SeenIndexes();
-    const presence = new Presence({ bus, clock, routes, home: door?.nodeId });
+    const oldValues = new OldValueWrites({ routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
+    const seenIndexes = new SeenIndexes();
+    const reachability = new NodeReachability({ bus, clock, routes, localNodeId: localChannel?.nodeId });
     const backlog = new LinkBacklog(bus, clock);
     this.pipeline = new OperationPipeline({
       ...deps,
       // It cancels its own timers, so the hot path need not track them.
       clock: options.clock ?? systemClock,
       clientId,
-      door,
+      localChannel,
       node,
-      seen,
-      presence,
+      seenIndexes,
+      reachability,
       backlog,
-      onMapDoubted: () => this.doubtMap(),
-      nearestFor: ({ operation }, route) => this.replicas.nearestFor(operation, route),
-      onMapOutdated: () => this.doubtMap(mapStaleMs),
+      onMapDoubted: () => this.refreshMapInBackground(),
+      nearestFor: ({ operation }, route) => this.replicaReads.nearestFor(operation, route),
+      onMapOutdated: () => this.refreshMapInBackground(mapStaleMs),
     });
     this.administration = new Administration(options.cluster, inbox, clock, maps, clientId);
-    const replicas = new ReplicaReads({
+    const replicaReads = new ReplicaReads({
       ...deps,
       clientId,
-      door,
-      seen,
+      localChannel,
+      seenIndexes,
       backlog,
       replySubject: (token) => inbox.subjectOf(token),
-      onMapOutdated: () => this.doubtMap(mapStaleMs),
-      onMapDoubted: () => this.doubtMap(),
+      onMapOutdated: () => this.refreshMapInBackground(mapStaleMs),
+      onMapDoubted: () => this.refreshMapInBackground(),
     });
-    this.replicas = replicas;
+    this.replicaReads = replicaReads;
     const { buckets, pipeline } = this;
-    const unique = () => this.steps.unique;
-    const submitter = new Submitter({ ...deps, pipeline, oldValues, traceparent, unique, checkOpen });
-    const lead = submitter.submit;
-    const reads = new Reads({ clock, routes, replicas, lead });
-    const waits = new MapWaits({ ...deps, buckets, levels, timeoutMs, isClosed: () => this.ending.isOver });
-    const order = new CallOrdering(routes, lead, this.writer);
-    const router = new KeyRouter({ ...deps, order, waits, pipeline, submitter, reads, unique, checkOpen });
-    const bulk = new BulkOperations({
+    const uniqueWrites = () => this.transactionSteps.uniqueWrites;
+    const submitter = new Submitter({ ...deps, pipeline, oldValues, traceparent, uniqueWrites, checkOpen });
+    const submitToLeader = submitter.submit;
+    const reads = new ReadRouter({ clock, routes, replicaReads, submitToLeader });
+    const mapWaits = new MapWaits({ ...deps, buckets, levels, timeoutMs, isClosed: () => this.shutdown.isClosed });
+    const callOrdering = new CallOrdering(routes, submitToLeader, this.writer);
+    const router = new KeyRouter({
+      ...deps,
+      callOrdering,
+      mapWaits,
+      pipeline,
+      submitter,
+      reads,
+      uniqueWrites,
+      checkOpen,
+    });
+    const bulkOperations = new BulkOperations({
       buckets,
       timeoutMs,
       traceparent,
       checkOpen,
       submit: (call) => this.calls.submit(call),
     });
-    this.paged = new PagedWrites({ bus, routes, buckets, bulk });
-    ({ restoreMany: this.restoreMany, takeOverMany: this.takeOverMany } = copyCalls(bulk, this.paged));
-    this.ordered = new OrderedCalls({ ...deps, bulk, submit: lead, timeoutMs });
-    const submit = levels.onceKnown('transactions', lead);
+    this.paged = new PagedWrites({ bus, routes, buckets, bulkOperations });
+    ({ restoreMany: this.restoreMany, takeOverMany: this.takeOverMany } = createRestoreMethods(
+      bulkOperations,
+      this.paged,
+    ));
+    this.ordered = new OrderedCalls({ ...deps, bulkOperations, submit: submitToLeader, timeoutMs });
+    const submit = levels.onceKnown('transactions', submitToLeader);
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
-    const endings = () => this.steps.coordinator.endings;
+    const pendingReleases = () => this.transactionSteps.coordinator.pendingReleases;
     const cancel = (): void => {
       this.calls.close();
       transactionCalls.close();
     };
-    this.ending = new Shutdown({
+    this.shutdown = new Shutdown({
       clock,
-      endings,
+      pendingReleases,
       cancel,
       stop: () => this.stop(),
       bus: options.ownsBus ? bus : undefined,
     });
-    const scanParts = { ...deps, levels, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
-    this.snapshots = new Snapshots({ ...scanParts, ask: (...all) => this.administration.scanSnapshot(...all) });
+    const scanDeps = { ...deps, levels, buckets: this.buckets, onMapDoubted: () => this.refreshMapInBackground() };
+    this.snapshots = new Snapshots({ ...scanDeps, ask: (...args) => this.administration.scanSnapshot(...args) });
     this.scans = new BucketScans({
       capture,
       backlog,
-      ...scanParts,
+      ...scanDeps,
       cluster,
       timeoutMs,
-      presence,
+      reachability,
       snapshots: this.snapshots,
       checkOpen: () => this.checkOpen(),
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
     const { scans } = this;
-    const stepParts = { ...deps, levels, scans, lead, newIdentity, checkOpen };
-    this.steps = bindSteps(stepParts);
-    this.stamped = { ...deps, buckets, timeoutMs, submit: lead, unique };
+    const stepDeps = { ...deps, levels, scans, submitToLeader, newIdentity, checkOpen };
+    this.transactionSteps = createTransactionComponents(stepDeps);
+    this.stamped = { ...deps, buckets, timeoutMs, submit: submitToLeader, uniqueWrites };
     routes.onNewHistory = () => {
-      this.steps = bindSteps(stepParts);
-      seen.clear();
-      replicas.onNewHistory();
+      this.transactionSteps = createTransactionComponents(stepDeps);
+      seenIndexes.clear();
+      replicaReads.onNewHistory();
       this.pipeline.onNewHistory();
     };
-    const transactions = new Transactions({ ...deps, levels, buckets, order, steps: () => this.steps });
-    const transactionCalls = new TransactionCalls({ clock, transactions, order });
+    const transactions = new TransactionRunner({
+      ...deps,
+      levels,
+      buckets,
+      callOrdering,
+      components: () => this.transactionSteps,
+    });
+    const transactionCalls = new TransactionCalls({ clock, transactions, callOrdering });
     this.transport = {
       send: (call) => router.send(call),
-      sendInOrder: (calls) => new KeyBatch({ clock, router, waits, pipeline, submitter, order }, calls).startRound(),
+      sendInOrder: (calls) =>
+        new DirectKeyBatch({ clock, router, mapWaits, pipeline, submitter, callOrdering }, calls).startRound(),
       transact: (calls) => transactionCalls.run(calls),
-      flush: () => pipeline.untilSent().then(() => bus.flush('client')),
+      flush: () => pipeline.waitUntilSent().then(() => bus.flush('client')),
       isConnected: () => bus.isConnected('client'),
     };
     const finds = new BucketFinds({
       buckets,
       scans,
       checkOpen: () => this.checkOpen(),
-      get: (...asked) => this.get(...asked),
+      get: (...args) => this.get(...args),
     });
     ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
     inbox.handleResults((token, message) => {
-      if (token.startsWith(replicaToken)) replicas.onMessage(token, message);
+      if (token.startsWith(replicaTokenPrefix)) replicaReads.onMessage(token, message);
       else this.pipeline.onMessage(token, message);
     });
     bus.onConnectionChange((lane, connected) => {
-      if (lane === 'client' && connected && !this.ending.isOver) this.pipeline.onConnected();
+      if (lane === 'client' && connected && !this.shutdown.isClosed) this.pipeline.onConnected();
     });
   }
 
@@ -236,7 +255,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   /** @internal */
   protected override checkOpen(): void {
     super.checkOpen();
-    this.ending.checkOpen();
+    this.shutdown.checkOpen();
   }
 
   /** Rejects as a whole if the options are for the other kind of bucket. */
@@ -274,9 +293,9 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   /** Refreshes the map in the background, one request at a time. It ignores errors: operations will report them. */
-  private doubtMap(freshMs = mapFreshMs): void {
+  private refreshMapInBackground(freshMs = mapFreshMs): void {
     const { maps } = this.deps;
-    if (this.ending.isOver || maps.ageMs() < freshMs) return;
+    if (this.shutdown.isClosed || maps.ageMs() < freshMs) return;
     maps.fetch(this.timeoutMs, true).catch(() => {});
   }
 
@@ -300,13 +319,13 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   close(): Promise<void> {
-    return this.ending.close();
+    return this.shutdown.close();
   }
 
   private stop(): void {
     this.snapshots.open.releaseAll();
     this.pipeline.close();
-    this.replicas.close();
+    this.replicaReads.close();
     this.deps.inbox.close();
     this.deps.clock.close();
   }

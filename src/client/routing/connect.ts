@@ -5,7 +5,7 @@ import type { Bus } from '../../protocol/transport/index.js';
 import { Inbox, rejectWhenClosed } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/index.js';
 import type { ConnectOptions } from '../core/index.js';
-import { ClosableClock, defaultTimeoutMs, wrongConnectOption } from '../core/index.js';
+import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../core/index.js';
 import type { RoutingDeps } from './client.js';
 import { MapSource } from './map-source.js';
 import { RollbackCheck } from './rollback-check.js';
@@ -20,50 +20,50 @@ export async function connectRouting<Client>(
   options: ConnectOptions,
   create: (deps: RoutingDeps) => Client,
 ): Promise<Client> {
-  const wrong = wrongConnectOption(options);
-  if (wrong !== undefined) {
+  const validationError = validateConnectOptions(options);
+  if (validationError !== undefined) {
     if (options?.ownsBus) await bus.close();
-    throw wrong;
+    throw validationError;
   }
   const clock = new ClosableClock(options.clock ?? systemClock);
-  const closed = rejectWhenClosed(bus);
+  const closedRejection = rejectWhenClosed(bus);
   await initHash();
   const inbox = new Inbox(bus, clock);
-  let onAnswer: (answer: ClusterMapAnswer) => void = () => {};
-  const serving = new ServingCluster(inbox, options.door?.map);
+  let onMapResponse: (response: ClusterMapAnswer) => void = () => {};
+  const servingCluster = new ServingCluster(inbox, options.door?.map);
   const maps = new MapSource(
     options.cluster,
     inbox,
     clock,
-    (answer) => onAnswer(answer),
-    (answer, leftMs) => serving.select(answer, leftMs),
+    (response) => onMapResponse(response),
+    (response, remainingMs) => servingCluster.select(response, remainingMs),
   );
   // A request that names this cluster would never reach its successor. Only a map request finds one.
   const refreshMap = (): void => {
     if (maps.ageMs() > maxScopeAgeMs) maps.fetch(defaultTimeoutMs, true).catch(() => {});
   };
   inbox.route = (subject) => {
-    const routed = serving.route(subject);
-    if (routed !== subject) refreshMap();
-    return routed;
+    const routedSubject = servingCluster.route(subject);
+    if (routedSubject !== subject) refreshMap();
+    return routedSubject;
   };
   inbox.commandHeaders = () => {
-    const id = serving.clusterId;
+    const id = servingCluster.clusterId;
     if (id === undefined) return undefined;
     refreshMap();
     return { [clusterIdHeader]: id };
   };
   try {
-    const answer = await Promise.race([maps.fetch(options.timeoutMs ?? defaultTimeoutMs), closed]);
+    const response = await Promise.race([maps.fetch(options.timeoutMs ?? defaultTimeoutMs), closedRejection]);
     const routes = new RoutingTable(
-      answer,
+      response,
       (token) => inbox.subjectOf(token),
-      (subject) => serving.route(subject),
+      (subject) => servingCluster.route(subject),
     );
-    const rollback = new RollbackCheck(inbox, routes);
-    routes.onOlderMap = () => void rollback.run();
-    onAnswer = (newer) => routes.update(newer, clock.nowMs());
-    options.door?.followBuckets?.((map) => onAnswer({ map, leaders: [] }));
+    const rollbackCheck = new RollbackCheck(inbox, routes);
+    routes.onOlderMap = () => void rollbackCheck.run();
+    onMapResponse = (newerMap) => routes.update(newerMap, clock.nowMs());
+    options.door?.followBuckets?.((map) => onMapResponse({ map, leaders: [] }));
     return create({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom });
   } catch (error) {
     inbox.close();

@@ -7,27 +7,27 @@ import type { PagedWrites } from './paged-writes.js';
 
 /** Undefined unless the key has a single value, without history or lease. */
 function plainRecord({ key, versions, expiresAtMs, lease }: RestoredKey): PageRecord | undefined {
-  const [only] = versions;
-  if (only === undefined || versions.length > 1 || lease !== undefined) return undefined;
-  const { kind, writtenAtMs, value, revision } = only;
+  const [onlyVersion] = versions;
+  if (onlyVersion === undefined || versions.length > 1 || lease !== undefined) return undefined;
+  const { kind, writtenAtMs, value, revision } = onlyVersion;
   return kind === KeyChange.Put && writtenAtMs === 0 ? { key, value, revision, expiresAtMs } : undefined;
 }
 
-export const copyCalls = (
+export const createRestoreMethods = (
   bulk: BulkOperations,
-  paged: PagedWrites,
+  pagedWrites: PagedWrites,
 ): Pick<RingraftClient, 'restoreMany' | 'takeOverMany'> => ({
   async restoreMany(bucket, keys, timeoutMs) {
     const options = timeoutMs === undefined ? noOptions : { timeoutMs: checkedTimeoutMs(timeoutMs) };
-    const singly = (places: readonly number[]) =>
-      bulk.run(bucket, places, {
-        build: (at, { id }) => restoreOperation(id, keys[at] as RestoredKey),
+    const writeSingly = (indexes: readonly number[]) =>
+      bulk.run(bucket, indexes, {
+        build: (index, { id }) => restoreOperation(id, keys[index] as RestoredKey),
         convert: toPutResult,
         timeoutMs,
       });
     const floor = keys[0]?.floor ?? 0;
     const records = keys.map((key) => (key.floor === floor ? plainRecord(key) : undefined));
-    return paged.write(bucket, { records, floor, options, singly });
+    return pagedWrites.write(bucket, { records, floor, options, writeSingly });
   },
 
   async takeOverMany(bucket, keys, timeoutMs) {

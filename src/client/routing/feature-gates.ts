@@ -6,7 +6,7 @@
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
 import {
   type ClusterMap,
-  levelOf,
+  featureLevelOf,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -20,38 +20,38 @@ import type { RoutingTable } from './routing-table.js';
  * rolling upgrade may take indefinitely long, so a client does not wait again after one wait has failed.
  */
 const maxWaitMs = 3000;
-const lookEveryMs = 100;
+const pollIntervalMs = 100;
 
 export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; readonly routes: RoutingTable };
 
 export type GivenOptions = (ReadOptions & WriteOptions) | null;
 
-const isAboutVersions = (kind: OperationKind, options: GivenOptions): boolean =>
+const needsHistory = (kind: OperationKind, options: GivenOptions): boolean =>
   kind === OperationKind.History || options?.revision !== undefined || options?.purge === true;
 
-const isAboutLeases = (kind: OperationKind, options: GivenOptions): boolean =>
+const needsLeases = (kind: OperationKind, options: GivenOptions): boolean =>
   kind >= OperationKind.GrantLease || options?.lease !== undefined;
 
 /** The feature that the operation needs, if any. */
 function neededFeature({ kind, tellsOldValue }: Method<unknown>, options: GivenOptions): Feature | undefined {
   if (kind === OperationKind.Edit) return 'edits';
   if (options?.keepTtl === true) return 'keptTtls';
-  if (isAboutLeases(kind, options)) return 'leases';
-  if (isAboutVersions(kind, options)) return 'history';
+  if (needsLeases(kind, options)) return 'leases';
+  if (needsHistory(kind, options)) return 'history';
   return tellsOldValue ? 'oldValues' : undefined;
 }
 
 /** The feature that the operation needs and this map lacks, if any. A newer map may have it. */
 export function missingFeature(map: ClusterMap, method: Method<unknown>, options: GivenOptions): Feature | undefined {
-  const level = levelOf(map);
+  const level = featureLevelOf(map);
   if (supports(level, 'edits')) return undefined;
-  const needed = neededFeature(method, options);
-  return needed === undefined || supports(level, needed) ? undefined : needed;
+  const feature = neededFeature(method, options);
+  return feature === undefined || supports(level, feature) ? undefined : feature;
 }
 
-/** `what` completes the phrase "is needed ...", for example "for leases". */
-export function lacksLevel(what: string, needed: Feature, level: number): RingraftError {
-  const message = `feature level ${levelFor(needed)} is needed ${what}, but the cluster has level ${level}; upgrade all its nodes`;
+/** `purpose` completes the phrase "is needed ...", for example "for leases". */
+export function featureLevelError(purpose: string, feature: Feature, level: number): RingraftError {
+  const message = `feature level ${levelFor(feature)} is needed ${purpose}, but the cluster has level ${level}; upgrade all its nodes`;
   return new RingraftError('CONFIG', message);
 }
 
@@ -61,36 +61,36 @@ export class LevelWait {
     calls: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
     timeoutMs: number,
   ) => Promise<void>;
-  private wasInVain = false;
+  private hasTimedOut = false;
 
-  constructor(private readonly parts: LevelParts) {}
+  constructor(private readonly deps: LevelParts) {}
 
   /**
    * Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not
    * show it yet.
    */
-  onceKnown<Rest extends unknown[] = []>(
-    wanted: Feature,
-    submit: (operation: Operation, timeoutMs: number, ...rest: Rest) => Promise<OperationResult>,
+  onceKnown<Args extends unknown[] = []>(
+    feature: Feature,
+    submit: (operation: Operation, timeoutMs: number, ...args: Args) => Promise<OperationResult>,
   ): typeof submit {
-    return async (operation, timeoutMs, ...rest) => {
-      if (!supports(levelOf(this.parts.routes.map), wanted)) await this.until(wanted, timeoutMs);
-      return submit(operation, timeoutMs, ...rest);
+    return async (operation, timeoutMs, ...args) => {
+      if (!supports(featureLevelOf(this.deps.routes.map), feature)) await this.until(feature, timeoutMs);
+      return submit(operation, timeoutMs, ...args);
     };
   }
 
   /** Resolves once the cluster supports the feature, or the wait has timed out. The caller must check which. */
-  async until(wanted: Feature, timeoutMs: number): Promise<void> {
-    const { clock, maps, routes } = this.parts;
-    const deadlineMs = clock.nowMs() + (this.wasInVain ? 0 : Math.min(timeoutMs / 2, maxWaitMs));
-    while (!supports(levelOf(routes.map), wanted)) {
+  async until(feature: Feature, timeoutMs: number): Promise<void> {
+    const { clock, maps, routes } = this.deps;
+    const deadlineMs = clock.nowMs() + (this.hasTimedOut ? 0 : Math.min(timeoutMs / 2, maxWaitMs));
+    while (!supports(featureLevelOf(routes.map), feature)) {
       await maps.fetch(timeoutMs);
-      if (supports(levelOf(routes.map), wanted)) return;
+      if (supports(featureLevelOf(routes.map), feature)) return;
       if (clock.nowMs() >= deadlineMs) {
-        this.wasInVain = true;
+        this.hasTimedOut = true;
         return;
       }
-      await pause(clock, lookEveryMs);
+      await pause(clock, pollIntervalMs);
     }
   }
 }
@@ -99,15 +99,17 @@ export class LevelWait {
  * Downgrades a purge to a delete if necessary. Throws CONFIG for an operation that an older node would misinterpret.
  */
 export function prepareForLevel(operation: Operation, map: ClusterMap): void {
-  const level = levelOf(map);
+  const level = featureLevelOf(map);
   if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
-    throw lacksLevel('to change several members or fields in one write', 'edits', level);
+    throw featureLevelError('to change several members or fields in one write', 'edits', level);
   }
-  if (operation.keepsTtl === true && !supports(level, 'keptTtls')) throw lacksLevel('for keepTtl', 'keptTtls', level);
+  if (operation.keepsTtl === true && !supports(level, 'keptTtls'))
+    throw featureLevelError('for keepTtl', 'keptTtls', level);
   if (supports(level, 'leases')) return;
   if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
-    throw lacksLevel('for leases', 'leases', level);
+    throw featureLevelError('for leases', 'leases', level);
   if (supports(level, 'history')) return;
   if (operation.kind === OperationKind.Purge) operation.kind = OperationKind.Delete;
-  if (operation.kind === OperationKind.History) throw lacksLevel('to read versions of a value', 'history', level);
+  if (operation.kind === OperationKind.History)
+    throw featureLevelError('to read versions of a value', 'history', level);
 }

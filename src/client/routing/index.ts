@@ -8,10 +8,10 @@ export {
   orderedWriteOperation,
   placedTrimOperation,
   type ReplayedVersion,
-  type Trim,
+  type VersionTrim,
 } from './ordered-calls.js';
 export { pagedWritesOf } from './paged-writes.js';
 export { snapshotsOf } from './snapshots.js';
 export { type StampedCalls, stampedCallsOf } from './stamped-calls.js';
-export type { Submit } from './transactions/steps.js';
-export { isUnlookedFor } from './unique/writes.js';
+export type { SubmitOperation } from './transactions/steps.js';
+export { isUniqueCheckMissing } from './unique/writes.js';

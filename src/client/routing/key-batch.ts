@@ -25,7 +25,7 @@ import {
   type OperationResult,
   OrderRefusal,
 } from '../../protocol/wire/index.js';
-import { isGone, type KeyCall } from '../core/index.js';
+import { isBucketGone, type KeyCall } from '../core/index.js';
 import type { CallOrdering } from './call-order.js';
 import { type KeyRouter, replicaOptionsOf } from './key-router.js';
 import type { MapWaits } from './map-waits.js';
@@ -35,7 +35,7 @@ import type { PendingOperation } from './pending-operation.js';
 import { checkReplicaOptions } from './reads.js';
 import { RoutedCall } from './routed-call.js';
 import type { Submitter } from './submitter.js';
-import { isUnlookedFor } from './unique/writes.js';
+import { isUniqueCheckMissing } from './unique/writes.js';
 
 /** More reads than this after the last write get a round of their own, because a shard keeps each logged result. */
 const maxLoggedTrailingReads = 16;
@@ -45,35 +45,35 @@ const maxExpectedBytes = 1024 * 1024;
  * Without linked chains, each change between reading and writing costs a round trip. Once this share of a call's
  * timeout has passed, the remaining writes go first and the reads after them, so that a burst does not time out.
  */
-const exactOrderShare = 1 / 20;
+const exactOrderFraction = 1 / 20;
 
 export type KeyBatchDeps = {
   readonly clock: Clock;
   readonly router: KeyRouter;
-  readonly waits: MapWaits;
+  readonly mapWaits: MapWaits;
   readonly pipeline: OperationPipeline;
   readonly submitter: Submitter;
-  readonly order: CallOrdering;
+  readonly callOrdering: CallOrdering;
 };
 
 /** The value of a put, which the gets behind it in a chain expect to find, so that the shard need not remember it. */
 type ExpectedValue = { readonly value: Buffer; readonly digest: Buffer };
 
 /** Copies the value, because a borrowed one may change once its put has ended. */
-const expectedAfter = ({ method, value }: KeyCall, logsReads: boolean): ExpectedValue | undefined =>
+const expectedValueAfter = ({ method, value }: KeyCall, logsReads: boolean): ExpectedValue | undefined =>
   method.kind === OperationKind.Put && (!logsReads || value.length > maxSessionReadBytes)
     ? { value: Buffer.from(value), digest: digestOfValue(value) }
     : undefined;
 
-class Member extends RoutedCall {
+class KeyBatchMember extends RoutedCall {
   state: 'waiting' | 'chained' | 'alone' | 'ended' = 'waiting';
   /** A refusal in a chain, which the router handles when it is this call's turn. */
   refusal: RingraftError | undefined = undefined;
   /** Applies only while it is chained. */
-  expected: ExpectedValue | undefined = undefined;
+  expectedValue: ExpectedValue | undefined = undefined;
 
   constructor(
-    private readonly batch: KeyBatch,
+    private readonly batch: DirectKeyBatch,
     router: KeyRouter,
     call: KeyCall,
   ) {
@@ -82,12 +82,13 @@ class Member extends RoutedCall {
 
   override succeed(_pending: PendingOperation, result: OperationResult): void {
     if (result.code === OrderRefusal.ReadTooLarge) this.batch.onReadTooLarge(this);
-    else if (this.expected === undefined || this.state !== 'chained' || !result.found) this.resolve(result);
-    else this.resolve({ ...result, value: Buffer.from(this.expected.value) });
+    else if (this.expectedValue === undefined || this.state !== 'chained' || !result.found) this.resolve(result);
+    else this.resolve({ ...result, value: Buffer.from(this.expectedValue.value) });
   }
 
   override fail(pending: PendingOperation, error: RingraftError): void {
-    if (this.state === 'chained' && (isUnlookedFor(error) || isGone(error))) this.batch.onRefusal(this, error);
+    if (this.state === 'chained' && (isUniqueCheckMissing(error) || isBucketGone(error)))
+      this.batch.onRefusal(this, error);
     else super.fail(pending, error);
   }
 
@@ -101,12 +102,12 @@ class Member extends RoutedCall {
   }
 
   override reject(error: Error): void {
-    const isOpen =
+    const isOutcomeUnknown =
       isRingraftError(error) &&
       (error.happened === 'unknown' ||
         (this.call.isWrite && this.call.options.requestId !== undefined && error.mayRetry));
     // Another node may have a copy of a write with a request id, and a transient refusal is not recorded.
-    this.end(isOpen ? 'unknown' : 'no');
+    this.end(isOutcomeUnknown ? 'unknown' : 'no');
     super.reject(error);
   }
 
@@ -119,17 +120,17 @@ class Member extends RoutedCall {
   /** The `needsFence` of an ended call passes to the next write. */
   private end(happened: Happened): void {
     if (happened === 'unknown') this.needsFence = true;
-    this.batch.move(this, 'ended');
+    this.batch.setState(this, 'ended');
   }
 }
 
-const isRunning = ({ state }: Member): boolean => state === 'chained' || state === 'alone';
-const isWrite = ({ call }: Member): boolean => call.isWrite;
+const isRunning = ({ state }: KeyBatchMember): boolean => state === 'chained' || state === 'alone';
+const isWrite = ({ call }: KeyBatchMember): boolean => call.isWrite;
 
 const isLoggable = ({ method: { kind }, options }: KeyCall): boolean =>
   (kind === OperationKind.Get || kind === OperationKind.Exists) && options.revision === undefined;
 
-const additions: ReadonlySet<OperationKind> = new Set([
+const additiveKinds: ReadonlySet<OperationKind> = new Set([
   OperationKind.Put,
   OperationKind.Increment,
   OperationKind.Add,
@@ -138,7 +139,7 @@ const additions: ReadonlySet<OperationKind> = new Set([
 
 /** Whether a leaderless write's coordinator may read other replicas before it writes, while later writes do not wait. */
 const mayReadFirst = ({ method, options }: KeyCall, { merging }: MapBucket): boolean =>
-  options.context != null || ((options.strict ?? merging?.isStrict) === true && !additions.has(method.kind));
+  options.context != null || ((options.strict ?? merging?.isStrict) === true && !additiveKinds.has(method.kind));
 
 function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBucket): void {
   const replicaOptions = replicaOptionsOf(call, bucket);
@@ -146,10 +147,10 @@ function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBuck
   operation.kind = operation.kind === OperationKind.Get ? OperationKind.LoggedGet : OperationKind.LoggedExists;
 }
 
-export class KeyBatch {
+export class DirectKeyBatch {
   /** The calls that had not ended when the round began. */
-  private members: Member[];
-  private running = 0;
+  private members: KeyBatchMember[];
+  private runningCount = 0;
   private isRoundScheduled = false;
   private logsReads = true;
   private isOrdered = true;
@@ -163,7 +164,7 @@ export class KeyBatch {
     calls: readonly KeyCall[],
   ) {
     this.startMs = deps.clock.nowMs();
-    this.members = calls.map((call) => new Member(this, deps.router, call));
+    this.members = calls.map((call) => new KeyBatchMember(this, deps.router, call));
     // One fence serves consecutive writes that need one.
     let isFenced = false;
     for (const member of this.members) {
@@ -173,44 +174,45 @@ export class KeyBatch {
   }
 
   startRound(): void {
-    this.expire();
+    this.expireWaiting();
     this.dropEnded();
     const { members } = this;
-    const [first] = members;
-    if (first !== undefined) {
-      const bucket = this.deps.waits.known(first.call);
-      if (bucket === undefined || first.refusal !== undefined) this.startAlone(first);
-      else if (bucket.merging === undefined && this.deps.order.covers(first.call)) this.startLinked(first, bucket);
-      else this.startUnlinked(first, bucket);
+    const [firstMember] = members;
+    if (firstMember !== undefined) {
+      const bucket = this.deps.mapWaits.cachedBucketFor(firstMember.call);
+      if (bucket === undefined || firstMember.refusal !== undefined) this.startAlone(firstMember);
+      else if (bucket.merging === undefined && this.deps.callOrdering.isEnforcedFor(firstMember.call))
+        this.startLinked(firstMember, bucket);
+      else this.startUnlinked(firstMember, bucket);
     }
     this.watchDeadlines();
   }
 
-  move(member: Member, state: Member['state']): void {
-    if (isRunning(member)) this.running--;
+  setState(member: KeyBatchMember, state: KeyBatchMember['state']): void {
+    if (isRunning(member)) this.runningCount--;
     member.state = state;
-    if (isRunning(member)) this.running++;
-    if (this.running > 0 || this.isRoundScheduled) return;
+    if (isRunning(member)) this.runningCount++;
+    if (this.runningCount > 0 || this.isRoundScheduled) return;
     this.isRoundScheduled = true;
     // The pipeline, or the abort of a signal, may be about to end further calls.
     void Promise.resolve().then(() => {
       this.isRoundScheduled = false;
-      if (this.running === 0) this.startRound();
+      if (this.runningCount === 0) this.startRound();
     });
   }
 
-  onReadTooLarge(member: Member): void {
+  onReadTooLarge(member: KeyBatchMember): void {
     this.logsReads = false;
-    this.withdrawFollowers(member);
-    this.move(member, 'waiting');
+    this.withdrawLaterMembers(member);
+    this.setState(member, 'waiting');
     this.watchDeadlines();
   }
 
-  onRefusal(member: Member, refusal: RingraftError): void {
+  onRefusal(member: KeyBatchMember, refusal: RingraftError): void {
     member.refusal = refusal;
-    if (isUnlookedFor(refusal) && member.pending?.chain?.isLinked) this.withdrawFollowers(member);
-    this.move(member, 'waiting');
-    if (this.timer === undefined || isUnlookedFor(refusal)) this.watchDeadlines();
+    if (isUniqueCheckMissing(refusal) && member.pending?.chain?.isLinked) this.withdrawLaterMembers(member);
+    this.setState(member, 'waiting');
+    if (this.timer === undefined || isUniqueCheckMissing(refusal)) this.watchDeadlines();
   }
 
   giveUpOrder(): void {
@@ -221,14 +223,14 @@ export class KeyBatch {
   }
 
   /** No copy of the member counts as decided, so the shard refuses every copy of the followers. */
-  private withdrawFollowers(member: Member): void {
-    const at = this.members.indexOf(member);
-    this.maxChainLength = at + 1;
-    for (const follower of this.members.slice(at + 1).reverse()) {
-      if (follower.state !== 'chained') continue;
-      this.deps.pipeline.cancel(follower.pending as PendingOperation);
-      follower.pending = undefined;
-      this.move(follower, 'waiting');
+  private withdrawLaterMembers(member: KeyBatchMember): void {
+    const index = this.members.indexOf(member);
+    this.maxChainLength = index + 1;
+    for (const laterMember of this.members.slice(index + 1).reverse()) {
+      if (laterMember.state !== 'chained') continue;
+      this.deps.pipeline.cancel(laterMember.pending as PendingOperation);
+      laterMember.pending = undefined;
+      this.setState(laterMember, 'waiting');
     }
   }
 
@@ -244,29 +246,34 @@ export class KeyBatch {
     this.members = this.members.filter(({ state }) => state !== 'ended');
   }
 
-  private startAlone(member: Member): void {
+  private startAlone(member: KeyBatchMember): void {
     const { refusal } = member;
     member.refusal = undefined;
-    this.move(member, 'alone');
+    this.setState(member, 'alone');
     if (refusal === undefined) this.deps.router.start(member);
     else this.deps.router.onFailure(member, refusal);
   }
 
-  private startLinked(first: Member, bucket: MapBucket): void {
+  private startLinked(firstMember: KeyBatchMember, bucket: MapBucket): void {
     const { members } = this;
-    const afterWrites = members.findLastIndex(isWrite) + 1;
-    const logsTail = afterWrites > 0 && members.length - afterWrites <= maxLoggedTrailingReads;
-    const candidates = members.slice(0, Math.min(this.maxChainLength, logsTail ? members.length : afterWrites));
+    const writesEndIndex = members.findLastIndex(isWrite) + 1;
+    const logsTrailingReads = writesEndIndex > 0 && members.length - writesEndIndex <= maxLoggedTrailingReads;
+    const candidates = members.slice(
+      0,
+      Math.min(this.maxChainLength, logsTrailingReads ? members.length : writesEndIndex),
+    );
     this.maxChainLength *= 2;
     if (this.startChain(candidates, bucket, true)) return;
     // Only reads that the log cannot serve go together, unless no write follows.
-    const isPlainRead = ({ call }: Member) => !call.isWrite && !(afterWrites > 0 && this.logsReads && isLoggable(call));
-    for (const member of isPlainRead(first) ? takeWhile(members, isPlainRead) : [first]) this.startAlone(member);
+    const isPlainRead = ({ call }: KeyBatchMember) =>
+      !call.isWrite && !(writesEndIndex > 0 && this.logsReads && isLoggable(call));
+    for (const member of isPlainRead(firstMember) ? takeWhile(members, isPlainRead) : [firstMember])
+      this.startAlone(member);
   }
 
-  private startUnlinked(first: Member, bucket: MapBucket): void {
+  private startUnlinked(firstMember: KeyBatchMember, bucket: MapBucket): void {
     const { members } = this;
-    const isLate = this.deps.clock.nowMs() - this.startMs > exactOrderShare * first.call.timeoutMs;
+    const isLate = this.deps.clock.nowMs() - this.startMs > exactOrderFraction * firstMember.call.timeoutMs;
     const writes = isLate ? members.filter(isWrite) : takeWhile(members, isWrite);
     const [write] = writes;
     if (write === undefined) for (const read of takeWhile(members, (member) => !isWrite(member))) this.startAlone(read);
@@ -280,52 +287,59 @@ export class KeyBatch {
   }
 
   /** The round ends with a write that later ones could overtake: the first such write, or the last if time is short. */
-  private leaderlessRound(writes: readonly Member[], bucket: MapBucket, isLate: boolean): readonly Member[] {
-    const isSlow = ({ call }: Member): boolean => mayReadFirst(call, bucket);
-    const at = isLate ? writes.slice(0, -1).findLastIndex(isSlow) : writes.findIndex(isSlow);
-    return at < 0 ? writes : writes.slice(0, at + 1);
+  private leaderlessRound(
+    writes: readonly KeyBatchMember[],
+    bucket: MapBucket,
+    isLate: boolean,
+  ): readonly KeyBatchMember[] {
+    const isSlow = ({ call }: KeyBatchMember): boolean => mayReadFirst(call, bucket);
+    const index = isLate ? writes.slice(0, -1).findLastIndex(isSlow) : writes.findIndex(isSlow);
+    return index < 0 ? writes : writes.slice(0, index + 1);
   }
 
   /** Sends the candidates up to the first one that cannot be part of a chain. Returns whether there were any. */
-  private startChain(candidates: readonly Member[], bucket: MapBucket, isLinked: boolean): boolean {
+  private startChain(candidates: readonly KeyBatchMember[], bucket: MapBucket, isLinked: boolean): boolean {
     const { pipeline, router } = this.deps;
-    const chain = new OperationChain(isLinked, (head, onFenced) => router.fence(head.sink as Member, head, onFenced));
+    const chain = new OperationChain(isLinked, (head, onFenced) =>
+      router.fence(head.sink as KeyBatchMember, head, onFenced),
+    );
     let expectedBytes = 0;
     let write: KeyCall | undefined;
-    let expected: ExpectedValue | undefined;
+    let expectedValue: ExpectedValue | undefined;
     for (const member of candidates) {
       if (member.call.isWrite) {
         write = member.call;
-        expected = undefined;
+        expectedValue = undefined;
       } else if (member.call.method.kind === OperationKind.Get) {
-        expected ??= write && expectedAfter(write, this.logsReads);
-        member.expected = expected;
-        expectedBytes += expected?.value.length ?? 0;
+        expectedValue ??= write && expectedValueAfter(write, this.logsReads);
+        member.expectedValue = expectedValue;
+        expectedBytes += expectedValue?.value.length ?? 0;
         if (expectedBytes > maxExpectedBytes) break;
       }
       const pending = this.prepare(member, bucket, isLinked);
       if (pending === undefined) break;
       member.bucket = bucket;
       member.pending = pending;
-      this.move(member, 'chained');
+      this.setState(member, 'chained');
       chain.add(pending);
       pipeline.submit(pending);
     }
     return chain.head !== undefined;
   }
 
-  private prepare(member: Member, bucket: MapBucket, isLinked: boolean): PendingOperation | undefined {
-    const { router, submitter, order } = this.deps;
-    const { call, needsFence, refusal, expected } = member;
+  private prepare(member: KeyBatchMember, bucket: MapBucket, isLinked: boolean): PendingOperation | undefined {
+    const { router, submitter, callOrdering } = this.deps;
+    const { call, needsFence, refusal, expectedValue } = member;
     const isLogged = call.isWrite
       ? !call.method.isOfLease
-      : (this.logsReads || expected !== undefined) && isLoggable(call);
-    if (!isLogged || refusal !== undefined || (isLinked && (needsFence || !order.covers(call)))) return undefined;
+      : (this.logsReads || expectedValue !== undefined) && isLoggable(call);
+    if (!isLogged || refusal !== undefined || (isLinked && (needsFence || !callOrdering.isEnforcedFor(call))))
+      return undefined;
     try {
       const operation = router.operationOf(call, bucket);
       if (!call.isWrite) turnIntoLoggedRead(operation, call, bucket);
-      if (expected !== undefined) operation.expectedValue = expected.digest;
-      order.stamp(operation, call);
+      if (expectedValue !== undefined) operation.expectedValue = expectedValue.digest;
+      callOrdering.stamp(operation, call);
       return submitter.prepare(operation, call, member, false);
     } catch {
       // The call gets a round of its own, in which the router handles the error.
@@ -336,18 +350,18 @@ export class KeyBatch {
   /** The pipeline and the router watch the deadlines of running calls. */
   private watchDeadlines(): void {
     const { clock } = this.deps;
-    const waiting = this.members.filter(({ state }) => state === 'waiting');
+    const waitingMembers = this.members.filter(({ state }) => state === 'waiting');
     this.timer?.cancel();
     this.timer = undefined;
-    if (waiting.length === 0) return;
-    const delayMs = lowest(waiting.map(({ call }) => call.deadlineMs)) - clock.nowMs();
+    if (waitingMembers.length === 0) return;
+    const delayMs = lowest(waitingMembers.map(({ call }) => call.deadlineMs)) - clock.nowMs();
     this.timer = clock.after(Math.max(1, delayMs), () => {
-      this.expire();
+      this.expireWaiting();
       this.watchDeadlines();
     });
   }
 
-  private expire(): void {
+  private expireWaiting(): void {
     const nowMs = this.deps.clock.nowMs();
     for (const member of this.members) {
       const { deadlineMs, timeoutMs } = member.call;

@@ -1,10 +1,10 @@
 /** Routes an operation to the leader of its key's shard. That leader executes a write once, however often it is sent. */
 import type { RingraftError } from '../../base/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
-import { attemptTimeoutAt } from '../core/index.js';
-import type { Attempts } from './attempts.js';
+import { attemptTimeoutMsFor } from '../core/index.js';
+import type { OperationAttempts } from './attempts.js';
 import type { NodeLink } from './node-link.js';
-import { errorOfDeadline, errorOfLostRange, whyNoLeader } from './operation-errors.js';
+import { deadlineExceededError, lostRangeError, raftDeadlineCauses } from './operation-errors.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
 import type { RoutingTable } from './routing-table.js';
@@ -12,41 +12,50 @@ import type { RoutingTable } from './routing-table.js';
 export class LeaderRouting implements RoutingStrategy {
   constructor(
     private readonly routes: RoutingTable,
-    private readonly local: LocalChannel | undefined,
-    private readonly attempts: Attempts,
+    private readonly localChannel: LocalChannel | undefined,
+    private readonly attempts: OperationAttempts,
   ) {}
 
   isLocal(pending: PendingOperation): boolean {
-    return this.local !== undefined && this.routes.routeAt(pending.ringPosition).leader?.id === this.local.nodeId;
+    return (
+      this.localChannel !== undefined &&
+      this.routes.routeAt(pending.ringPosition).leader?.id === this.localChannel.nodeId
+    );
   }
 
   choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
-    const { routes, local } = this;
+    const { routes, localChannel } = this;
     const shard = routes.routeAt(pending.ringPosition);
     // Only the first attempt goes to a local follower. It redirects what it cannot serve.
-    const isLocal = pending.attempts === 0 && local?.isOpen && local.servesAsFollower?.(pending.operation, shard.id);
-    return isLocal ? routes.link(local.nodeId) : routes.choose(shard, pending.link, nowMs);
+    const isLocal =
+      pending.attempts === 0 && localChannel?.isOpen && localChannel.servesAsFollower?.(pending.operation, shard.id);
+    return isLocal ? routes.link(localChannel.nodeId) : routes.choose(shard, pending.link, nowMs);
   }
 
   onAttempt(): void {}
 
   onSuccess(pending: PendingOperation, requestId: number, nowMs: number): void {
-    this.attempts.noteAnswer(pending, requestId, nowMs);
+    this.attempts.recordResponseTime(pending, requestId, nowMs);
   }
 
-  verdictOn(): 'retry' {
+  classifyRefusal(): 'retry' {
     return 'retry';
   }
 
-  redirects({ ringPosition, link }: PendingOperation, refusal: Refusal, leaderHint: string, nowMs: number): boolean {
+  shouldRedirect(
+    { ringPosition, link }: PendingOperation,
+    refusal: Refusal,
+    leaderHint: string,
+    nowMs: number,
+  ): boolean {
     const { routes } = this;
     const route = routes.routeAt(ringPosition);
     if (refusal === 'wrongShard') routes.onSilent(route, link as NodeLink);
     return refusal === 'noLeader' && routes.onNotLeader(route, link as NodeLink, leaderHint, nowMs);
   }
 
-  attemptTimeoutMs({ silences, link, timeoutMs }: PendingOperation): number {
-    return attemptTimeoutAt(silences, (link as NodeLink).answerMs, timeoutMs);
+  attemptTimeoutMs({ silences: timedOutAttempts, link, timeoutMs }: PendingOperation): number {
+    return attemptTimeoutMsFor(timedOutAttempts, (link as NodeLink).answerMs, timeoutMs);
   }
 
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean): void {
@@ -60,6 +69,6 @@ export class LeaderRouting implements RoutingStrategy {
   deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
     const { id } = this.routes.routeAt(pending.ringPosition);
     const isLost = pending.refusal === 'wrongShard' && this.routes.isRangeLost(id);
-    return isLost ? errorOfLostRange(pending, id) : errorOfDeadline(pending, isConnected, whyNoLeader);
+    return isLost ? lostRangeError(pending, id) : deadlineExceededError(pending, isConnected, raftDeadlineCauses);
   }
 }

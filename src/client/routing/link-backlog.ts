@@ -3,7 +3,7 @@
  * the downlink. A copy would only queue behind them, and slow the link further.
  */
 import type { Clock } from '../../base/index.js';
-import { type Bus, type Traffic, trafficOf } from '../../protocol/transport/index.js';
+import { type Bus, type LaneTraffic, trafficOf } from '../../protocol/transport/index.js';
 
 /** How long a measured wait in the uplink predicts that of later messages. */
 const delayValidMs = 10_000;
@@ -11,13 +11,13 @@ const delayValidMs = 10_000;
 const congestedAfterMs = 250;
 
 export class LinkBacklog {
-  private readonly traffic: Traffic;
+  private readonly traffic: LaneTraffic;
   /** All that the server had for this client at this time has arrived. */
   private drainedMs = Number.NEGATIVE_INFINITY;
-  private roundTrip: { readonly startMs: number; movedBytes: number; movedMs: number } | undefined;
+  private roundTrip: { readonly startMs: number; movedBytes: number; lastMovedMs: number } | undefined;
   /** The message whose wait in the uplink is being measured. */
   private sample: { readonly position: number; readonly sentMs: number } | undefined;
-  private delay = { ms: 0, untilMs: 0 };
+  private uplinkDelay = { waitedMs: 0, validUntilMs: 0 };
 
   constructor(
     private readonly bus: Bus,
@@ -35,25 +35,26 @@ export class LinkBacklog {
     const position = this.traffic.sentBytes;
     if (this.traffic.hasLeft(position)) return 0;
     // A sample that has left unobserved would count idle time.
-    if (this.sample === undefined || this.hasLeft(this.sample.position)) this.sample = { position, sentMs: nowMs };
+    if (this.sample === undefined || this.hasLeftUplink(this.sample.position))
+      this.sample = { position, sentMs: nowMs };
     return position;
   }
 
-  hasLeft(position = this.traffic.sentBytes): boolean {
+  hasLeftUplink(position = this.traffic.sentBytes): boolean {
     return this.traffic.hasLeft(position);
   }
 
   /** Called periodically while operations are in flight. */
   measure(nowMs: number): void {
     const { sample } = this;
-    if (sample === undefined || this.hasLeft(sample.position)) return;
-    const ms = nowMs - sample.sentMs;
-    if (ms > this.uplinkDelayMs(nowMs)) this.delay = { ms, untilMs: nowMs + delayValidMs };
+    if (sample === undefined || this.hasLeftUplink(sample.position)) return;
+    const waitedMs = nowMs - sample.sentMs;
+    if (waitedMs > this.uplinkDelayMs(nowMs)) this.uplinkDelay = { waitedMs, validUntilMs: nowMs + delayValidMs };
   }
 
   /** The longest recent wait of a message in the uplink. */
   uplinkDelayMs(nowMs: number): number {
-    return nowMs < this.delay.untilMs ? this.delay.ms : 0;
+    return nowMs < this.uplinkDelay.validUntilMs ? this.uplinkDelay.waitedMs : 0;
   }
 
   /** Whether a response that reached the server by `dueMs` would have arrived. If that is not known, it finds out. */
@@ -61,13 +62,13 @@ export class LinkBacklog {
     if (this.bus.traffic === undefined || this.drainedMs >= dueMs) return true;
     if (this.roundTrip !== undefined) return false;
     const startMs = this.clock.nowMs();
-    this.roundTrip = { startMs, movedBytes: this.traffic.movedBytes, movedMs: Number.NEGATIVE_INFINITY };
-    const end = (): void => {
+    this.roundTrip = { startMs, movedBytes: this.traffic.movedBytes, lastMovedMs: Number.NEGATIVE_INFINITY };
+    const onFlushed = (): void => {
       if (this.roundTrip?.startMs !== startMs) return;
       this.roundTrip = undefined;
       this.drainedMs = startMs;
     };
-    this.bus.flush('client').then(end, end);
+    this.bus.flush('client').then(onFlushed, onFlushed);
     return false;
   }
 
@@ -77,8 +78,8 @@ export class LinkBacklog {
     if (roundTrip === undefined || this.drainedMs >= dueMs) return false;
     if (traffic.movedBytes > roundTrip.movedBytes) {
       roundTrip.movedBytes = traffic.movedBytes;
-      roundTrip.movedMs = nowMs;
+      roundTrip.lastMovedMs = nowMs;
     }
-    return nowMs - roundTrip.startMs > congestedAfterMs && nowMs - roundTrip.movedMs < withinMs;
+    return nowMs - roundTrip.startMs > congestedAfterMs && nowMs - roundTrip.lastMovedMs < withinMs;
   }
 }

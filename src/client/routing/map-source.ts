@@ -10,7 +10,12 @@ import {
   RingraftError,
 } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { type Inbox, isNoResponders, missingPartsWords, streamWords } from '../../protocol/transport/index.js';
+import {
+  type Inbox,
+  isNoResponders,
+  missingPartsMessage,
+  streamCaptureMessage,
+} from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, type ErrorBody, mapSubject } from '../../protocol/wire/index.js';
 
 /** The first timeout is short because NATS delivers the request to one node of many, which may be unreachable. */
@@ -19,7 +24,7 @@ const pauseMs = 100;
 /**
  * After a timeout, the request is resent at this interval: on the minority side of a partition few copies reach a node.
  */
-const copyIntervalMs = 80;
+const resendIntervalMs = 80;
 /** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
 const noResponderAttempts = 2;
 
@@ -36,9 +41,9 @@ export class MapSource {
     private readonly cluster: string,
     private readonly inbox: Inbox,
     private readonly clock: Clock,
-    private readonly onAnswer: (answer: ClusterMapAnswer) => void,
+    private readonly onResponse: (response: ClusterMapAnswer) => void,
     /** See `ServingCluster.select`. */
-    private readonly select?: (answer: ClusterMapAnswer, leftMs: number) => Promise<ClusterMapAnswer>,
+    private readonly select?: (response: ClusterMapAnswer, remainingMs: number) => Promise<ClusterMapAnswer>,
   ) {}
 
   /** Time since the last response. */
@@ -50,7 +55,7 @@ export class MapSource {
   fetch(timeoutMs: number, isInBackground = false): Promise<ClusterMapAnswer> {
     this.isAwaited ||= !isInBackground;
     if (this.inFlight !== undefined) return this.join(this.inFlight, timeoutMs);
-    this.inFlight = this.ask(timeoutMs).finally(() => {
+    this.inFlight = this.requestMap(timeoutMs).finally(() => {
       this.inFlight = undefined;
       this.isAwaited = false;
     });
@@ -67,38 +72,38 @@ export class MapSource {
     });
   }
 
-  private async ask(timeoutMs: number): Promise<ClusterMapAnswer> {
+  private async requestMap(timeoutMs: number): Promise<ClusterMapAnswer> {
     const deadlineMs = this.clock.nowMs() + timeoutMs;
     const subject = mapSubject(this.cluster);
     // The JetStream stream that captured the request, if any. It is kept over all attempts, since the last one can time
     // out before the stream acknowledges it.
-    let stream: unknown;
+    let capturingStream: unknown;
     let isIncomplete = false;
     for (let retries = 0, noResponders = 0; ; retries++) {
-      const leftMs = deadlineMs - this.clock.nowMs();
+      const remainingMs = deadlineMs - this.clock.nowMs();
       try {
-        const copies = this.isAwaited && retries > 0 ? copyIntervalMs : undefined;
-        const first = parseMapAnswer(
+        const resendEveryMs = this.isAwaited && retries > 0 ? resendIntervalMs : undefined;
+        const firstResponse = parseMapResponse(
           await this.inbox.request(
             subject,
             emptyBytes,
-            Math.min(attemptTimeout.delayMs(retries), leftMs),
+            Math.min(attemptTimeout.delayMs(retries), remainingMs),
             false,
-            copies,
-            leftMs,
+            resendEveryMs,
+            remainingMs,
           ),
         );
-        const answer = (await this.select?.(first, deadlineMs - this.clock.nowMs())) ?? first;
+        const response = (await this.select?.(firstResponse, deadlineMs - this.clock.nowMs())) ?? firstResponse;
         this.fetchedAtMs = this.clock.nowMs();
-        this.onAnswer(answer);
-        return answer;
+        this.onResponse(response);
+        return response;
       } catch (error) {
         if (isNoResponders(error)) noResponders++;
-        if (isRingraftError(error)) stream ??= error.fields.stream;
+        if (isRingraftError(error)) capturingStream ??= error.fields.stream;
         isIncomplete ||= isRingraftError(error) && error.fields.isIncomplete === true;
-        const isOver = this.clock.nowMs() + pauseMs >= deadlineMs;
-        if (noResponders >= noResponderAttempts || isOver || !isWorthRepeating(error)) {
-          throw explain(error, this.cluster, timeoutMs, stream, isIncomplete);
+        const isOutOfTime = this.clock.nowMs() + pauseMs >= deadlineMs;
+        if (noResponders >= noResponderAttempts || isOutOfTime || !isRetryable(error)) {
+          throw toMapFetchError(error, this.cluster, timeoutMs, capturingStream, isIncomplete);
         }
         await pause(this.clock, pauseMs);
       }
@@ -106,23 +111,29 @@ export class MapSource {
   }
 }
 
-const isWorthRepeating = (error: unknown): boolean =>
+const isRetryable = (error: unknown): boolean =>
   isNoResponders(error) || hasCode(error, ['TIMEOUT', 'BUSY', 'NO_LEADER', 'NOT_LEADER']);
 
-function explain(error: unknown, cluster: string, timeoutMs: number, stream: unknown, isIncomplete: boolean): unknown {
+function toMapFetchError(
+  error: unknown,
+  cluster: string,
+  timeoutMs: number,
+  capturingStream: unknown,
+  isIncomplete: boolean,
+): unknown {
   const subject = mapSubject(cluster);
-  const isSilence = isNoResponders(error) || (isRingraftError(error, 'TIMEOUT') && error.fields.subject === subject);
-  if (!isSilence) return error;
+  const isUnanswered = isNoResponders(error) || (isRingraftError(error, 'TIMEOUT') && error.fields.subject === subject);
+  if (!isUnanswered) return error;
   if (isIncomplete && !isNoResponders(error))
-    return new RingraftError('TIMEOUT', missingPartsWords(subject, timeoutMs), { cause: error, fields: { subject } });
-  const what = isNoResponders(error) ? 'no responders on' : `no response within ${Math.round(timeoutMs)} ms on`;
-  const also = typeof stream === 'string' ? streamWords(stream, subject) : '';
-  const message = `cannot reach any node of cluster ${cluster}: ${what} ${subject}${also}`;
+    return new RingraftError('TIMEOUT', missingPartsMessage(subject, timeoutMs), { cause: error, fields: { subject } });
+  const symptom = isNoResponders(error) ? 'no responders on' : `no response within ${Math.round(timeoutMs)} ms on`;
+  const streamHint = typeof capturingStream === 'string' ? streamCaptureMessage(capturingStream, subject) : '';
+  const message = `cannot reach any node of cluster ${cluster}: ${symptom} ${subject}${streamHint}`;
   return new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject } });
 }
 
 /** Parses a JSON response. Throws the error that it contains, or BAD_REQUEST if it is not a JSON object. */
-export function parseAnswer<T extends object>({ subject, payload }: BusMessage): T {
+export function parseResponse<T extends object>({ subject, payload }: BusMessage): T {
   let parsed: unknown;
   try {
     parsed = JSON.parse(payload.toString());
@@ -144,9 +155,9 @@ function errorOfBody({ code, message, happened, missing }: Partial<ErrorBody>): 
   });
 }
 
-function parseMapAnswer(message: BusMessage): ClusterMapAnswer {
-  const answer = parseAnswer<Partial<ClusterMapAnswer>>(message);
-  const { map, leaders, hasStrays } = answer;
+function parseMapResponse(message: BusMessage): ClusterMapAnswer {
+  const response = parseResponse<Partial<ClusterMapAnswer>>(message);
+  const { map, leaders, hasStrays } = response;
   if (map === undefined || !Array.isArray(map.shards) || !Array.isArray(map.buckets) || !Array.isArray(leaders)) {
     throw new RingraftError('BAD_REQUEST', 'the response is not a cluster map');
   }

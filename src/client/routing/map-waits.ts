@@ -35,7 +35,7 @@ export const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unkno
   !outcome.ok && !(isRingraftError(outcome.error) && outcome.error.happened !== 'no');
 
 /** A multi-key call is rejected as a whole if its bucket could not be looked up. */
-export const lookupErrorIn = (outcomes: readonly Settled<unknown>[]): Error | undefined =>
+export const findLookupError = (outcomes: readonly Settled<unknown>[]): Error | undefined =>
   outcomes.every(hadNoEffect) ? outcomes.find(({ error }) => lookupErrors.has(error))?.error : undefined;
 
 /** A call that is made later than this after a lookup began gets its own, since a node's map may lag. */
@@ -44,10 +44,10 @@ const maxLookups = 256;
 
 type Lookup = {
   readonly outcome: Promise<MapBucket | undefined> /** It serves the calls that were made before this time. */;
-  untilMs: number;
+  joinableUntilMs: number;
   isRunning: boolean;
 };
-type Resume = (bucket: MapBucket) => void;
+type ResumeCall = (bucket: MapBucket) => void;
 
 export class MapWaits {
   private readonly lookups = new Map<string, Lookup>();
@@ -55,82 +55,98 @@ export class MapWaits {
   constructor(private readonly deps: MapWaitsDeps) {}
 
   /** The call's bucket, unless the call needs a newer map. */
-  known({ bucket, method, options }: KeyCall): MapBucket | undefined {
+  cachedBucketFor({ bucket, method, options }: KeyCall): MapBucket | undefined {
     const { routes } = this.deps;
     return missingFeature(routes.map, method, options) === undefined ? routes.bucket(bucket) : undefined;
   }
 
   /** Waits for the call's bucket, and briefly for the feature level that the call needs. */
-  find(routed: RoutedCall, resume: Resume): void {
+  find(routedCall: RoutedCall, resume: ResumeCall): void {
     const { clock, maps, routes, buckets, levels, timeoutMs } = this.deps;
-    const { call } = routed;
+    const { call } = routedCall;
     const feature = missingFeature(routes.map, call.method, call.options);
     const startMs = clock.nowMs();
-    const isShort = call.deadlineMs - startMs < 4 * mapFreshMs;
+    const hasShortDeadline = call.deadlineMs - startMs < 4 * mapFreshMs;
     const find = async (): Promise<MapBucket> => {
       if (feature !== undefined) await levels.until(feature, call.timeoutMs);
       // A call with little time cannot wait until the cached map is old enough to be fetched again.
-      else if (isShort) await maps.fetch(timeoutMs);
+      else if (hasShortDeadline) await maps.fetch(timeoutMs);
       return buckets.find(call.bucket);
     };
-    const expired = (): Error => {
+    const makeTimeoutError = (): Error => {
       const isMissing = routes.bucket(call.bucket) === undefined && maps.ageMs() <= clock.nowMs() - startMs;
       const message = `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`;
       return asLookupError(isMissing ? buckets.notFound(call.bucket) : new RingraftError('UNREACHABLE', message));
     };
     const lookup = () => find().catch((error: Error) => Promise.reject(asLookupError(error)));
-    this.wait(routed, `find ${feature} ${feature ? call.timeoutMs : isShort} ${call.bucket}`, lookup, expired, resume);
+    this.wait(
+      routedCall,
+      `find ${feature} ${feature ? call.timeoutMs : hasShortDeadline} ${call.bucket}`,
+      lookup,
+      makeTimeoutError,
+      resume,
+    );
   }
 
   /** After a node has reported that the bucket is gone. Fails the call with that error unless the name has a new bucket. */
-  afterRemoval(routed: RoutedCall, gone: MapBucket, error: Error, resume: Resume): void {
-    const lookup = () => this.deps.buckets.after(gone);
-    this.wait(routed, `removed ${gone.id}`, lookup, () => error, resume);
+  afterRemoval(routedCall: RoutedCall, removedBucket: MapBucket, error: Error, resume: ResumeCall): void {
+    const lookup = () => this.deps.buckets.after(removedBucket);
+    this.wait(routedCall, `removed ${removedBucket.id}`, lookup, () => error, resume);
   }
 
   /** After the client has refused the call for this kind of bucket, which no node could then report as gone. */
-  afterRefusal(routed: RoutedCall, bucket: MapBucket, error: Error, resume: Resume): void {
+  afterRefusal(routedCall: RoutedCall, bucket: MapBucket, error: Error, resume: ResumeCall): void {
     const lookup = () => this.deps.buckets.successorOf(bucket);
-    this.wait(routed, `refused ${bucket.id}`, lookup, () => error, resume);
+    this.wait(routedCall, `refused ${bucket.id}`, lookup, () => error, resume);
   }
 
   private wait(
-    routed: RoutedCall,
-    name: string,
+    routedCall: RoutedCall,
+    lookupKey: string,
     lookup: () => Promise<MapBucket | undefined>,
-    errorOf: () => Error,
-    resume: Resume,
+    makeError: () => Error,
+    resume: ResumeCall,
   ): void {
     const { clock, routes, isClosed } = this.deps;
-    const { call, scope } = routed;
-    const end = (bucket?: MapBucket, error?: Error): void => {
+    const { call, scope } = routedCall;
+    const finish = (bucket?: MapBucket, error?: Error): void => {
       timer.cancel();
       if (call.isSettled) return;
-      if (isClosed()) routed.reject(asLookupError(new RingraftError('CLOSED', 'the client was closed')));
-      else if (bucket === undefined) routed.reject(error ?? errorOf());
-      else if (routes.isLost(bucket)) this.find(routed, resume);
+      if (isClosed()) routedCall.reject(asLookupError(new RingraftError('CLOSED', 'the client was closed')));
+      else if (bucket === undefined) routedCall.reject(error ?? makeError());
+      else if (routes.isLost(bucket)) this.find(routedCall, resume);
       else resume(bucket);
     };
-    const timer = clock.after(Math.max(0, call.deadlineMs - clock.nowMs()), () => end());
+    const timer = clock.after(Math.max(0, call.deadlineMs - clock.nowMs()), () => finish());
     scope.add(() => timer.cancel());
-    this.shared(call, `${name} ${routes.generation}`, lookup).then(end, (error: Error) => end(undefined, error));
+    this.shareLookup(call, `${lookupKey} ${routes.generation}`, lookup).then(finish, (error: Error) =>
+      finish(undefined, error),
+    );
   }
 
-  private shared(call: KeyCall, name: string, start: () => Lookup['outcome']): Lookup['outcome'] {
+  private shareLookup(call: KeyCall, lookupKey: string, start: () => Lookup['outcome']): Lookup['outcome'] {
     const lookups = this.lookups;
     const { clock } = this.deps;
-    const madeMs = call.bulk?.submittedMs ?? call.deadlineMs - call.timeoutMs;
-    const earlier = lookups.get(name);
+    const calledAtMs = call.bulkGroup?.submittedMs ?? call.deadlineMs - call.timeoutMs;
+    const existingLookup = lookups.get(lookupKey);
     // An unordered read is the copy of an earlier one, which it only tries to speed up.
     const isCopy = !call.isWrite && call.access !== call;
-    if (earlier !== undefined && (madeMs < earlier.untilMs || (isCopy && earlier.isRunning))) return earlier.outcome;
+    if (
+      existingLookup !== undefined &&
+      (calledAtMs < existingLookup.joinableUntilMs || (isCopy && existingLookup.isRunning))
+    )
+      return existingLookup.outcome;
     const onEnd = (): void => {
       lookup.isRunning = false;
-      lookup.untilMs = Math.min(lookup.untilMs, clock.nowMs());
+      lookup.joinableUntilMs = Math.min(lookup.joinableUntilMs, clock.nowMs());
     };
-    const lookup: Lookup = { outcome: start().finally(onEnd), isRunning: true, untilMs: clock.nowMs() + joinWithinMs };
+    const lookup: Lookup = {
+      outcome: start().finally(onEnd),
+      isRunning: true,
+      joinableUntilMs: clock.nowMs() + joinWithinMs,
+    };
     if (lookups.size === maxLookups) lookups.clear();
-    lookups.set(name, lookup);
+    lookups.set(lookupKey, lookup);
     return lookup.outcome;
   }
 }

@@ -3,7 +3,7 @@
  * admission control, so it neither queues them nor copies their arguments.
  */
 import type { Bus } from '../../protocol/transport/index.js';
-import { type Call, type CallSink, type ConnectOptions, dispatchTo, immediateCalls } from '../core/index.js';
+import { type Call, type CallSink, type ConnectOptions, createImmediateSink, dispatchTo } from '../core/index.js';
 import { RoutingClient, type RoutingDeps } from './client.js';
 import { connectRouting } from './connect.js';
 
@@ -12,7 +12,7 @@ export class NodeClient extends RoutingClient {
 
   constructor(deps: RoutingDeps, options: ConnectOptions) {
     super(deps, options, 'nothing');
-    this.calls = immediateCalls(this.transport, deps.clock);
+    this.calls = createImmediateSink(this.transport, deps.clock);
   }
 
   get waitsForLeader(): boolean {

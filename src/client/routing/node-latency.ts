@@ -6,7 +6,7 @@
 import { lowest } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
 
-const probeEveryMs = 2000;
+const probeIntervalMs = 2000;
 /**
  * A node counts as nearest if its round trip is at most this factor times the shortest, plus the margin. Reads are
  * spread over these nodes.
@@ -17,15 +17,15 @@ const marginMs = 2;
  * The weight of a slower sample. A faster one replaces the estimate at once, because delays are transient and distance
  * is not.
  */
-const risingPart = 0.125;
+const slowSampleWeight = 0.125;
 
 type Distance = {
   /** Infinity until the node has responded. */
   roundTripMs: number;
   /** When the node last responded or was probed. */
-  triedMs: number;
+  lastTriedMs: number;
   /** The request id of the node's unanswered probe. */
-  probe: number | undefined;
+  probeRequestId: number | undefined;
 };
 
 export class NodeLatency {
@@ -36,7 +36,11 @@ export class NodeLatency {
   private distanceOf(link: NodeLink): Distance {
     let distance = this.distances.get(link);
     if (distance === undefined) {
-      distance = { roundTripMs: Number.POSITIVE_INFINITY, triedMs: Number.NEGATIVE_INFINITY, probe: undefined };
+      distance = {
+        roundTripMs: Number.POSITIVE_INFINITY,
+        lastTriedMs: Number.NEGATIVE_INFINITY,
+        probeRequestId: undefined,
+      };
       this.distances.set(link, distance);
     }
     return distance;
@@ -48,36 +52,36 @@ export class NodeLatency {
     return links.filter((link) => this.distanceOf(link).roundTripMs <= maxMs);
   }
 
-  note(link: NodeLink, tookMs: number, nowMs: number): void {
+  record(link: NodeLink, tookMs: number, nowMs: number): void {
     const distance = this.distanceOf(link);
     const { roundTripMs } = distance;
-    distance.roundTripMs = tookMs < roundTripMs ? tookMs : roundTripMs + risingPart * (tookMs - roundTripMs);
-    distance.triedMs = nowMs;
+    distance.roundTripMs = tookMs < roundTripMs ? tookMs : roundTripMs + slowSampleWeight * (tookMs - roundTripMs);
+    distance.lastTriedMs = nowMs;
   }
 
-  /** Another node responded first, so `forMs` is a lower bound of this node's round trip. */
-  noteUnanswered(link: NodeLink, forMs: number, nowMs: number): void {
-    if (forMs > this.distanceOf(link).roundTripMs) this.note(link, forMs, nowMs);
+  /** Another node responded first, so `waitedMs` is a lower bound of this node's round trip. */
+  recordUnanswered(link: NodeLink, waitedMs: number, nowMs: number): void {
+    if (waitedMs > this.distanceOf(link).roundTripMs) this.record(link, waitedMs, nowMs);
   }
 
   isProbeDue(link: NodeLink, nowMs: number): boolean {
-    return nowMs - this.distanceOf(link).triedMs >= probeEveryMs;
+    return nowMs - this.distanceOf(link).lastTriedMs >= probeIntervalMs;
   }
 
-  noteProbe(link: NodeLink, requestId: number, nowMs: number): void {
+  recordProbe(link: NodeLink, requestId: number, nowMs: number): void {
     const distance = this.distanceOf(link);
-    if (distance.probe !== undefined) this.probes.delete(distance.probe);
-    distance.probe = requestId;
-    distance.triedMs = nowMs;
+    if (distance.probeRequestId !== undefined) this.probes.delete(distance.probeRequestId);
+    distance.probeRequestId = requestId;
+    distance.lastTriedMs = nowMs;
     this.probes.set(requestId, { link, sentMs: nowMs });
   }
 
   /** Handles a response that no read waits for. It may be the response to a probe. */
-  onAnswer(requestId: number, nowMs: number): void {
+  onResponse(requestId: number, nowMs: number): void {
     const probe = this.probes.get(requestId);
     if (probe === undefined) return;
     this.probes.delete(requestId);
-    this.distanceOf(probe.link).probe = undefined;
-    this.note(probe.link, nowMs - probe.sentMs, nowMs);
+    this.distanceOf(probe.link).probeRequestId = undefined;
+    this.record(probe.link, nowMs - probe.sentMs, nowMs);
   }
 }

@@ -6,18 +6,18 @@
  * was executed. Otherwise any of them may have been.
  */
 import type { NodeId } from '../../base/index.js';
-import { Slots } from '../core/index.js';
+import { TimedSemaphore } from '../core/index.js';
 import { LatencyEstimate } from './latency-estimate.js';
 
 const probeEpoch = 'probe';
 /** How long a node is avoided after it left a request unanswered, if there are other nodes. */
-export const silentMs = 2000;
+export const avoidSilentNodeMs = 2000;
 /** Most responses arrive within this time. */
-const usualMs = 60;
+const typicalResponseMs = 60;
 /** No response is delayed this long, so a larger drop in the clock offset means that the node's clock was set back. */
-const jumpMs = 1000;
+const clockJumpMs = 1000;
 /** The weight of a new sample in `answerMs`. */
-const answerWeight = 1 / 16;
+const responseTimeWeight = 1 / 16;
 /** More than a node's own API runs at a time, and far fewer than a node queues. */
 const maxPageRequests = 96;
 
@@ -38,11 +38,11 @@ export class NodeLink<Queued = unknown> {
   /** The latency of reads at level `one`, which the node answers on its own. */
   readonly readTime = new LatencyEstimate();
   /** @internal For the page requests of scans, finds and counts. */
-  readonly pageSlots = new Slots(maxPageRequests);
+  readonly pageSlots = new TimedSemaphore(maxPageRequests);
   /**
    * The offset of the node's wall clock from this client's monotonic clock; undefined until the node reports its time.
    */
-  private wallAheadMs: number | undefined = undefined;
+  private wallOffsetMs: number | undefined = undefined;
   /** Reply subject of the current epoch. */
   replyTo: string;
   /** Reply subject of probes, separate so that a 503 for a probe is not counted for a batch. */
@@ -50,9 +50,9 @@ export class NodeLink<Queued = unknown> {
   /** The operations queued for the next batch. */
   outgoing: Queued[] = [];
   private epoch = 0;
-  private batches = 0;
-  private refusedBatches = 0;
-  private abandoned = false;
+  private batchCount = 0;
+  private refusedBatchCount = 0;
+  private hasAbandonedAttempts = false;
 
   constructor(
     readonly id: NodeId,
@@ -78,7 +78,7 @@ export class NodeLink<Queued = unknown> {
 
   /** Takes the attempt and not its duration, which would be boxed for the call. */
   noteAnswer(attempt: { readonly sentMs: number }, nowMs: number): void {
-    this.answerMs += (nowMs - attempt.sentMs - this.answerMs) * answerWeight;
+    this.answerMs += (nowMs - attempt.sentMs - this.answerMs) * responseTimeWeight;
   }
 
   /**
@@ -86,18 +86,20 @@ export class NodeLink<Queued = unknown> {
    * the offset.
    */
   noteWall(wallMs: number, nowMs: number): void {
-    const aheadMs = wallMs - nowMs;
-    const before = this.wallAheadMs ?? aheadMs;
-    const wasSet = before - aheadMs > jumpMs;
-    this.wallAheadMs = wasSet ? aheadMs : Math.max(aheadMs, before - (before - aheadMs) / 64);
+    const offsetMs = wallMs - nowMs;
+    const previousOffsetMs = this.wallOffsetMs ?? offsetMs;
+    const wasClockSetBack = previousOffsetMs - offsetMs > clockJumpMs;
+    this.wallOffsetMs = wasClockSetBack
+      ? offsetMs
+      : Math.max(offsetMs, previousOffsetMs - (previousOffsetMs - offsetMs) / 64);
   }
 
   /**
    * Estimates the node's wall clock at monotonic time `atMs`. Until the node reports its time, it uses the client's own
-   * offset, `aheadMs`.
+   * offset, `offsetMs`.
    */
-  wallAt(atMs: number, aheadMs: number): number {
-    return Math.ceil(atMs + (this.wallAheadMs ?? aheadMs));
+  wallAt(atMs: number, offsetMs: number): number {
+    return Math.ceil(atMs + (this.wallOffsetMs ?? offsetMs));
   }
 
   isSilent(nowMs: number): boolean {
@@ -106,18 +108,18 @@ export class NodeLink<Queued = unknown> {
 
   /** Whether the node left a request unanswered and has sent nothing since. */
   get isMute(): boolean {
-    return this.lastHeardMs < this.silentUntilMs - silentMs;
+    return this.lastHeardMs < this.silentUntilMs - avoidSilentNodeMs;
   }
 
   /** Lets one operation test whether a silent node is back, while the other operations keep avoiding it. */
   noteTrial(nowMs: number): void {
-    if (this.isMute) this.silentUntilMs = nowMs + silentMs;
+    if (this.isMute) this.silentUntilMs = nowMs + avoidSilentNodeMs;
   }
 
   /** Whether the node did not answer its last request, or a response is taking longer than usual. */
   isDoubtful(nowMs: number): boolean {
     if (this.isMute) return true;
-    return this.outstanding > 0 && nowMs - Math.max(this.lastHeardMs, this.owesSinceMs) > usualMs;
+    return this.outstanding > 0 && nowMs - Math.max(this.lastHeardMs, this.owesSinceMs) > typicalResponseMs;
   }
 
   isDown(nowMs: number): boolean {
@@ -129,26 +131,26 @@ export class NodeLink<Queued = unknown> {
     if (this.outstanding === 0) {
       // If the last epoch had refused or abandoned attempts, change the reply subject so that its late 503s are not
       // counted for the next.
-      if (this.refusedBatches > 0 || this.abandoned) {
+      if (this.refusedBatchCount > 0 || this.hasAbandonedAttempts) {
         this.epoch++;
         this.replyTo = this.replySubject(`${this.number}-${this.epoch}`);
       }
-      this.batches = 0;
-      this.refusedBatches = 0;
-      this.abandoned = false;
+      this.batchCount = 0;
+      this.refusedBatchCount = 0;
+      this.hasAbandonedAttempts = false;
     }
-    this.batches++;
+    this.batchCount++;
   }
 
   /** Undoes `beginBatch` for a batch that was not sent, since no 503 can come back for it. */
   cancelBatch(): void {
-    this.batches--;
+    this.batchCount--;
   }
 
   /** Records that attempts were abandoned without a response. */
   abandon(attempts: number): void {
     this.outstanding -= attempts;
-    this.abandoned = true;
+    this.hasAbandonedAttempts = true;
   }
 
   /**
@@ -156,7 +158,7 @@ export class NodeLink<Queued = unknown> {
    */
   onNoResponders(token: string): boolean | undefined {
     if (token !== `${this.number}-${this.epoch}`) return undefined;
-    this.refusedBatches++;
-    return this.refusedBatches === this.batches;
+    this.refusedBatchCount++;
+    return this.refusedBatchCount === this.batchCount;
   }
 }

@@ -8,31 +8,32 @@
  * 2. No such write takes effect if its response would not fit into a message.
  */
 import { supports } from '../../base/index.js';
-import { levelOf, maxReturnedValueBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
-import { lacksLevel } from './feature-gates.js';
+import { featureLevelOf, maxReturnedValueBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { featureLevelError } from './feature-gates.js';
 import type { RoutingTable } from './routing-table.js';
 
-export type OldValuesParts = {
+export type OldValuesDeps = {
   readonly routes: RoutingTable;
   readonly maxPayloadBytes: () => number;
   /** Returns a new unique id: 8 bytes as a latin1 string. */
   readonly newIdentity: () => string;
 };
 
-export class OldValues {
-  constructor(private readonly parts: OldValuesParts) {}
+export class OldValueWrites {
+  constructor(private readonly deps: OldValuesDeps) {}
 
   /** Throws CONFIG if the cluster's feature level does not support such writes. */
   prepare(operation: Operation): void {
-    const level = levelOf(this.parts.routes.map);
-    if (!supports(level, 'oldValues')) throw lacksLevel('to return the previous value of a key', 'oldValues', level);
+    const level = featureLevelOf(this.deps.routes.map);
+    if (!supports(level, 'oldValues'))
+      throw featureLevelError('to return the previous value of a key', 'oldValues', level);
     operation.maxOldValueBytes = Math.min(
       operation.maxOldValueBytes,
-      maxReturnedValueBytes(this.parts.maxPayloadBytes()),
+      maxReturnedValueBytes(this.deps.maxPayloadBytes()),
     );
     // A transaction step without its own identity is deduplicated in the client's session, like other writes.
     if (operation.clientId.length > 0 || operation.kind === OperationKind.Transaction) return;
-    operation.clientId = Buffer.from(this.parts.newIdentity(), 'latin1');
+    operation.clientId = Buffer.from(this.deps.newIdentity(), 'latin1');
     operation.sequence = 1;
   }
 }

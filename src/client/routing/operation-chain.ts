@@ -6,17 +6,17 @@
  * 2. In a linked chain they name that predecessor, so every copy of the message takes effect in order.
  * 3. A linked chain's head is not sent while an earlier write that was given up is not fenced.
  */
-import { type Chain, OperationState, type PendingOperation } from './pending-operation.js';
+import { OperationState, type PendingOperation, type PipelineChain } from './pending-operation.js';
 
-export class OperationChain implements Chain {
+export class OperationChain implements PipelineChain {
   private readonly members: PendingOperation[] = [];
-  private headAt = 0;
-  private abandoned: Set<PendingOperation> | undefined;
+  private headIndex = 0;
+  private abandonedMembers: Set<PendingOperation> | undefined;
   private needsFence = false;
   /** The head that was last sent with followers. Its retries go alone, so that an outage does not multiply the load. */
-  private followed: PendingOperation | undefined;
+  private lastHeadWithSuccessors: PendingOperation | undefined;
   /** The head for which a fence was last requested. */
-  private fencing: PendingOperation | undefined;
+  private fencedHead: PendingOperation | undefined;
 
   constructor(
     readonly isLinked: boolean,
@@ -25,7 +25,7 @@ export class OperationChain implements Chain {
   ) {}
 
   get head(): PendingOperation | undefined {
-    return this.members[this.headAt];
+    return this.members[this.headIndex];
   }
 
   add(pending: PendingOperation): void {
@@ -35,8 +35,8 @@ export class OperationChain implements Chain {
 
   awaitsFence(head: PendingOperation, resume: (head: PendingOperation) => void): boolean {
     if (!this.needsFence) return false;
-    if (this.fencing === head) return true;
-    this.fencing = head;
+    if (this.fencedHead === head) return true;
+    this.fencedHead = head;
     this.fence(head, () => {
       if (this.head !== head) return;
       this.needsFence = false;
@@ -45,26 +45,27 @@ export class OperationChain implements Chain {
     return true;
   }
 
-  takeFollowers(head: PendingOperation, maySend: (follower: PendingOperation) => boolean): PendingOperation[] {
-    const followers: PendingOperation[] = [];
-    if (this.followed === head) return followers;
-    this.followed = head;
+  takeSuccessors(head: PendingOperation, maySend: (successor: PendingOperation) => boolean): PendingOperation[] {
+    const successors: PendingOperation[] = [];
+    if (this.lastHeadWithSuccessors === head) return successors;
+    this.lastHeadWithSuccessors = head;
     if (this.isLinked) head.operation.predecessor = 0;
-    for (let at = this.headAt + 1, previous = head; at < this.members.length; at++) {
-      const next = this.members[at] as PendingOperation;
+    for (let index = this.headIndex + 1, previous = head; index < this.members.length; index++) {
+      const next = this.members[index] as PendingOperation;
       if (next.state !== OperationState.BackingOff || !maySend(next)) break;
       if (this.isLinked) next.operation.predecessor = previous.operation.callSequence as number;
-      followers.push(next);
+      successors.push(next);
       previous = next;
     }
-    return followers;
+    return successors;
   }
 
   onSettled(pending: PendingOperation, isAbandoned: boolean): PendingOperation | undefined {
-    if (isAbandoned && this.isLinked) this.abandoned = (this.abandoned ?? new Set<PendingOperation>()).add(pending);
+    if (isAbandoned && this.isLinked)
+      this.abandonedMembers = (this.abandonedMembers ?? new Set<PendingOperation>()).add(pending);
     if (pending !== this.head) return undefined;
-    for (; this.head?.state === OperationState.Settled; this.headAt++) {
-      if (this.abandoned?.has(this.head)) this.needsFence = true;
+    for (; this.head?.state === OperationState.Settled; this.headIndex++) {
+      if (this.abandonedMembers?.has(this.head)) this.needsFence = true;
     }
     return this.head;
   }

@@ -22,20 +22,26 @@ import {
 } from '../../protocol/wire/index.js';
 import {
   attemptTimeout,
-  downMs,
+  avoidDownNodeMs,
   LiveRequests,
   maxHops,
   maxResendSpanMs,
   probeAfterMs,
   refusalBackoff,
 } from '../core/index.js';
-import { Attempts } from './attempts.js';
+import { OperationAttempts } from './attempts.js';
 import { BatchRouter } from './batch-router.js';
 import { BatchSender } from './batch-sender.js';
 import { LeaderRouting } from './leader-routing.js';
 import { LeaderlessRouting, type LeaderlessRoutingDeps } from './leaderless-routing.js';
-import { type NodeLink, silentMs } from './node-link.js';
-import { errorOfAge, errorOfLostHistory, errorOfResult, happenedSoFar, refusalOf } from './operation-errors.js';
+import { avoidSilentNodeMs, type NodeLink } from './node-link.js';
+import {
+  errorOfResult,
+  happenedSoFar,
+  lostHistoryError,
+  retryReasonOf,
+  tooOldToRetryError,
+} from './operation-errors.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
 import type { SeenIndexes } from './seen-indexes.js';
@@ -43,13 +49,13 @@ import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WindowQueues } from './window-queues.js';
 
-export type PipelineParts = LeaderlessRoutingDeps & {
+export type PipelineDeps = LeaderlessRoutingDeps & {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
   /** 8 random bytes as a latin1 string. */
   readonly clientId: string;
-  readonly seen: SeenIndexes;
+  readonly seenIndexes: SeenIndexes;
   /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
   readonly onMapDoubted: () => void;
   /** Called when a node reports a different map epoch. It is called often and must be cheap. */
@@ -60,49 +66,50 @@ export type PipelineParts = LeaderlessRoutingDeps & {
 const maxRetriesPerBackoff = 4096;
 
 export class OperationPipeline {
-  private readonly live: LiveRequests<PendingOperation>;
-  private readonly attempts = new Attempts();
+  private readonly liveOperations: LiveRequests<PendingOperation>;
+  private readonly attempts = new OperationAttempts();
   private readonly sequences = new SequenceWindow();
-  private readonly waiting = new WindowQueues();
-  private onSent: (() => void)[] = [];
+  private readonly windowQueues = new WindowQueues();
+  private sentListeners: (() => void)[] = [];
   private readonly sender: BatchSender;
   private readonly pacing: SendPacing;
-  private readonly withLeader: RoutingStrategy;
-  private readonly leaderless: RoutingStrategy;
+  private readonly leaderRouting: RoutingStrategy;
+  private readonly leaderlessRouting: RoutingStrategy;
   private outgoing: PendingOperation[] = [];
   /**
    * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
    * it never has.
    */
-  private stranded: WeakSet<PendingOperation> | undefined;
-  private readonly noteSent = (pending: PendingOperation): void => this.attempts.begin(pending);
+  private preRollbackOperations: WeakSet<PendingOperation> | undefined;
+  private readonly beginAttempt = (pending: PendingOperation): void => this.attempts.begin(pending);
 
-  constructor(private readonly parts: PipelineParts) {
-    this.live = new LiveRequests(parts.clock, (nowMs) => this.sweep(nowMs));
-    parts.routes.onNewArcs = (halves, changed) => {
-      this.sequences.noteNewArcs(changed);
-      for (const pending of this.waiting.takeAll()) this.submit(pending);
+  constructor(private readonly deps: PipelineDeps) {
+    this.liveOperations = new LiveRequests(deps.clock, (nowMs) => this.sweep(nowMs));
+    deps.routes.onNewArcs = (childShards, changedShards) => {
+      this.sequences.onArcsChanged(changedShards);
+      for (const pending of this.windowQueues.takeAll()) this.submit(pending);
       // After a split, the new shard's log indexes continue from those of its parent.
-      for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
+      for (const [childShard, parentShard] of childShards)
+        deps.seenIndexes.record(childShard, deps.seenIndexes.get(parentShard));
     };
-    this.withLeader = new LeaderRouting(parts.routes, parts.door, this.attempts);
-    this.leaderless = new LeaderlessRouting(parts);
-    const post = new BatchRouter(parts, (link, batch) => {
-      if (this.live.isClosed) return;
-      link.hear(parts.clock.nowMs());
+    this.leaderRouting = new LeaderRouting(deps.routes, deps.localChannel, this.attempts);
+    this.leaderlessRouting = new LeaderlessRouting(deps);
+    const batchRouter = new BatchRouter(deps, (link, batch) => {
+      if (this.liveOperations.isClosed) return;
+      link.hear(deps.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);
     });
-    this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
-    const load = () => ({ toSend: this.outgoing.length, inFlight: this.live.size });
-    this.pacing = new SendPacing(parts.clock, load, () => this.flush(), parts.door);
+    this.sender = new BatchSender(deps.bus, batchRouter, this.sequences, (id, error) => this.onTooLarge(id, error));
+    const load = () => ({ toSend: this.outgoing.length, inFlight: this.liveOperations.size });
+    this.pacing = new SendPacing(deps.clock, load, () => this.flush(), deps.localChannel);
   }
 
   /** Ignores an operation that has been cancelled. */
   submit(pending: PendingOperation): void {
     if (pending.state === OperationState.Settled) return;
-    if (pending.takesSequence) pending.shard = this.parts.routes.routeAt(pending.ringPosition).sessionShard;
-    if ((this.waiting.has(pending.shard) && needsCapacity(pending)) || !this.tryAdmit(pending))
-      this.waiting.add(pending);
+    if (pending.takesSequence) pending.shard = this.deps.routes.routeAt(pending.ringPosition).sessionShard;
+    if ((this.windowQueues.has(pending.shard) && needsCapacity(pending)) || !this.tryAdmit(pending))
+      this.windowQueues.add(pending);
   }
 
   /** Ends the operation without calling its sink. Returns whether it may take effect. */
@@ -113,32 +120,32 @@ export class OperationPipeline {
   }
 
   /** Resolves when the operations that are queued for the next messages have been published. */
-  untilSent(): Promise<void> {
-    return this.outgoing.length === 0 ? Promise.resolve() : new Promise((resolve) => this.onSent.push(resolve));
+  waitUntilSent(): Promise<void> {
+    return this.outgoing.length === 0 ? Promise.resolve() : new Promise((resolve) => this.sentListeners.push(resolve));
   }
 
   private admitWaiting(): void {
-    this.waiting.admit(this.tryAdmit);
+    this.windowQueues.admit(this.tryAdmit);
   }
 
   private readonly tryAdmit = (pending: PendingOperation): boolean => {
     if (pending.takesSequence) {
       if (!this.sequences.hasCapacity(pending.shard) && needsCapacity(pending)) return false;
-      pending.operation.sequence = this.sequences.take(pending.shard);
+      pending.operation.sequence = this.sequences.allocate(pending.shard);
     }
-    this.live.add(pending);
-    this.live.scheduleSweep();
+    this.liveOperations.add(pending);
+    this.liveOperations.scheduleSweep();
     this.sendSoon(pending);
     return true;
   };
 
-  private strategyOf({ isMerging }: PendingOperation): RoutingStrategy {
-    return isMerging ? this.leaderless : this.withLeader;
+  private strategyOf({ isLeaderless }: PendingOperation): RoutingStrategy {
+    return isLeaderless ? this.leaderlessRouting : this.leaderRouting;
   }
 
   private sendSoon(pending: PendingOperation): void {
     if (pending.chain !== undefined && pending.chain.head !== pending) {
-      hold(pending);
+      waitForChain(pending);
       return;
     }
     pending.state = OperationState.Outgoing;
@@ -147,23 +154,23 @@ export class OperationPipeline {
   }
 
   private readonly resume = (pending: PendingOperation | undefined): void => {
-    if (pending?.state === OperationState.BackingOff && !this.live.isClosed) this.sendSoon(pending);
+    if (pending?.state === OperationState.BackingOff && !this.liveOperations.isClosed) this.sendSoon(pending);
   };
 
   private flush(): void {
     const { outgoing } = this;
-    if (outgoing.length === 0 || this.live.isClosed) return;
+    if (outgoing.length === 0 || this.liveOperations.isClosed) return;
     this.outgoing = [];
-    const { routes, bus, clock } = this.parts;
+    const { routes, bus, clock } = this.deps;
     const nowMs = clock.nowMs();
     const wallMs = clock.wallMs();
     const isConnected = bus.isConnected('client');
-    for (let at = 0; at < outgoing.length; at++) {
-      const pending = outgoing[at] as PendingOperation;
+    for (let index = 0; index < outgoing.length; index++) {
+      const pending = outgoing[index] as PendingOperation;
       if (pending.state !== OperationState.Outgoing) continue;
-      const error = this.whyNotSent(pending, wallMs);
+      const error = this.sendBlocker(pending, wallMs);
       if (error !== undefined) this.fail(pending, error);
-      else if (pending.chain?.awaitsFence(pending, this.resume)) hold(pending);
+      else if (pending.chain?.awaitsFence(pending, this.resume)) waitForChain(pending);
       else {
         const link = isConnected ? this.strategyOf(pending).choose(pending, nowMs) : undefined;
         if (link === undefined) this.backOff(pending);
@@ -172,13 +179,13 @@ export class OperationPipeline {
       }
     }
     for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sendTo(link, nowMs);
-    while (this.onSent.length > 0) this.onSent.pop()?.();
+    while (this.sentListeners.length > 0) this.sentListeners.pop()?.();
   }
 
-  private whyNotSent(pending: PendingOperation, wallMs: number): RingraftError | undefined {
-    if (this.stranded?.has(pending)) return errorOfLostHistory(happenedSoFar(pending));
+  private sendBlocker(pending: PendingOperation, wallMs: number): RingraftError | undefined {
+    if (this.preRollbackOperations?.has(pending)) return lostHistoryError(happenedSoFar(pending));
     const isTooOld = pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs;
-    return isTooOld ? errorOfAge(pending) : undefined;
+    return isTooOld ? tooOldToRetryError(pending) : undefined;
   }
 
   private assign(pending: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
@@ -192,15 +199,15 @@ export class OperationPipeline {
   }
 
   private assignChain(head: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
-    const followers = head.chain?.takeFollowers(head, (next) => this.whyNotSent(next, wallMs) === undefined) ?? [];
+    const successors = head.chain?.takeSuccessors(head, (next) => this.sendBlocker(next, wallMs) === undefined) ?? [];
     this.assign(head, link, nowMs, wallMs);
-    for (const follower of followers) this.assign(follower, link, nowMs, wallMs);
+    for (const successor of successors) this.assign(successor, link, nowMs, wallMs);
   }
 
   private sendTo(link: NodeLink<PendingOperation>, nowMs: number): void {
     const { outgoing } = link;
-    this.sender.send(link, this.noteSent);
-    const position = link.id === this.parts.door?.nodeId ? 0 : this.parts.backlog.position(nowMs);
+    this.sender.send(link, this.beginAttempt);
+    const position = link.id === this.deps.localChannel?.nodeId ? 0 : this.deps.backlog.position(nowMs);
     if (position > 0) for (const pending of outgoing) pending.backlog = { position };
   }
 
@@ -213,15 +220,15 @@ export class OperationPipeline {
 
   /** A node answered a ping, so the increments that were waiting for a reachable node can be sent. */
   private onPong(): void {
-    for (const pending of this.live.all) {
+    for (const pending of this.liveOperations.all) {
       if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
     }
   }
 
   /** Handles a message on the reply subject of a `NodeLink`. */
   onMessage(token: string, message: BusMessage): void {
-    const link = this.parts.routes.linkOfToken(token);
-    if (link === undefined || this.live.isClosed) return;
+    const link = this.deps.routes.linkOfToken(token);
+    if (link === undefined || this.liveOperations.isClosed) return;
     if (message.noResponders) {
       if (link.isProbe(token)) {
         this.onNoResponders(link, false);
@@ -231,7 +238,7 @@ export class OperationPipeline {
       if (allRefused !== undefined) this.onNoResponders(link, allRefused);
       return;
     }
-    link.hear(this.parts.clock.nowMs());
+    link.hear(this.deps.clock.nowMs());
     if (link.isProbe(token)) {
       this.onPong();
       return;
@@ -248,7 +255,7 @@ export class OperationPipeline {
   }
 
   private onResults({ results, mapEpoch }: ResultBatch, nowMs: number): void {
-    if (mapEpoch !== this.parts.routes.map.epoch) this.parts.onMapOutdated();
+    if (mapEpoch !== this.deps.routes.map.epoch) this.deps.onMapOutdated();
     for (const result of results) this.onResult(result, nowMs);
     this.admitWaiting();
   }
@@ -263,9 +270,9 @@ export class OperationPipeline {
     const isReadRefused =
       code === OrderRefusal.ReadTooLarge && (result.appliedIndex > 0 || !(pending.isUncertain || result.maybeHappened));
     if (code === okCode || isStampRefusal(code) || isReadRefused) {
-      if (isCurrent) this.pacing.noteAnswer(nowMs - pending.sentMs);
+      if (isCurrent) this.pacing.recordResponseTime(nowMs - pending.sentMs);
       if (result.appliedIndex > 0)
-        this.parts.seen.note(this.parts.routes.routeAt(pending.ringPosition).id, result.appliedIndex);
+        this.deps.seenIndexes.record(this.deps.routes.routeAt(pending.ringPosition).id, result.appliedIndex);
       this.succeed(pending, result);
     } else if (code === OrderRefusal.OutOfOrder && pending.chain !== undefined) {
       if (result.maybeHappened) pending.maybeHappened = true;
@@ -275,25 +282,25 @@ export class OperationPipeline {
 
   private onRefusal(pending: PendingOperation, result: OperationResult, isCurrent: boolean, nowMs: number): void {
     const strategy = this.strategyOf(pending);
-    const refusal = refusalOf(result);
-    const verdict = refusal && strategy.verdictOn(pending, refusal, result, nowMs);
+    const refusal = retryReasonOf(result);
+    const verdict = refusal && strategy.classifyRefusal(pending, refusal, result, nowMs);
     if (verdict === 'succeed') this.succeed(pending, { ...result, code: okCode, message: '' });
     else if (refusal === undefined || verdict === 'fail') {
       const error = errorOfResult(pending, result);
-      this.fail(pending, this.stranded?.has(pending) ? errorOfLostHistory(error.happened) : error);
+      this.fail(pending, this.preRollbackOperations?.has(pending) ? lostHistoryError(error.happened) : error);
     } else {
       if (result.maybeHappened) pending.maybeHappened = true;
       pending.refusal = refusal;
       pending.refusalMessage = result.message;
       if (!isCurrent) return;
-      if (refusal === 'wrongShard') this.parts.onMapDoubted();
-      this.sendElsewhere(pending, strategy.redirects(pending, refusal, result.leaderHint, nowMs));
+      if (refusal === 'wrongShard') this.deps.onMapDoubted();
+      this.sendElsewhere(pending, strategy.shouldRedirect(pending, refusal, result.leaderHint, nowMs));
     }
   }
 
-  /** Retries at once if `isFree` and the hop limit allow it, and otherwise after a backoff. */
-  private sendElsewhere(pending: PendingOperation, isFree: boolean): void {
-    if (!isFree || pending.hops >= maxHops) {
+  /** Retries at once if `mayRetryAtOnce` and the hop limit allow it, and otherwise after a backoff. */
+  private sendElsewhere(pending: PendingOperation, mayRetryAtOnce: boolean): void {
+    if (!mayRetryAtOnce || pending.hops >= maxHops) {
       this.backOff(pending);
       return;
     }
@@ -302,47 +309,47 @@ export class OperationPipeline {
   }
 
   private backOff(pending: PendingOperation): void {
-    const { random, clock } = this.parts;
+    const { random, clock } = this.deps;
     pending.hops = 0;
     pending.state = OperationState.BackingOff;
-    const stretch = Math.max(1, this.live.size / maxRetriesPerBackoff);
-    pending.dueMs = clock.nowMs() + stretch * refusalBackoff.equalJitterMs(random, pending.backOffs++);
+    const backoffScale = Math.max(1, this.liveOperations.size / maxRetriesPerBackoff);
+    pending.dueMs = clock.nowMs() + backoffScale * refusalBackoff.equalJitterMs(random, pending.backOffs++);
   }
 
   get waitsForLeader(): boolean {
-    const lacksLeader = ({ refusal, silences, ringPosition }: PendingOperation): boolean =>
+    const lacksLeader = ({ refusal, silences: timedOutAttempts, ringPosition }: PendingOperation): boolean =>
       refusal === 'noLeader' ||
       refusal === 'unreachable' ||
-      (silences > 0 && !this.parts.routes.routeAt(ringPosition).leader);
-    return this.live.all.some((pending) => pending.backOffs + pending.silences > 0 && lacksLeader(pending));
+      (timedOutAttempts > 0 && !this.deps.routes.routeAt(ringPosition).leader);
+    return this.liveOperations.all.some((pending) => pending.backOffs + pending.silences > 0 && lacksLeader(pending));
   }
 
   /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */
   private onNoResponders(link: NodeLink, allRefused: boolean): void {
-    const { routes, clock, onMapDoubted } = this.parts;
+    const { routes, clock, onMapDoubted } = this.deps;
     const nowMs = clock.nowMs();
-    routes.onUnreachable(link, nowMs + downMs);
+    routes.onUnreachable(link, nowMs + avoidDownNodeMs);
     onMapDoubted();
-    for (const pending of this.live.all) {
-      if (allRefused) this.attempts.endLost(pending, link);
+    for (const pending of this.liveOperations.all) {
+      if (allRefused) this.attempts.endLostAttempts(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
       if (!allRefused && !pending.isRepeatable) continue;
       if (allRefused) this.attempts.end(pending, pending.operation.requestId);
-      else this.attempts.lose(pending);
+      else this.attempts.markLost(pending);
       pending.refusal = 'unreachable';
-      const next = this.strategyOf(pending).choose(pending, nowMs);
-      this.sendElsewhere(pending, next !== undefined && !next.isDown(nowMs));
+      const nextLink = this.strategyOf(pending).choose(pending, nowMs);
+      this.sendElsewhere(pending, nextLink !== undefined && !nextLink.isDown(nowMs));
     }
   }
 
   private sweep(nowMs: number): void {
-    const { bus, backlog } = this.parts;
+    const { bus, backlog } = this.deps;
     const isConnected = bus.isConnected('client');
     const expire = (pending: PendingOperation): void =>
       this.fail(pending, this.strategyOf(pending).deadlineError(pending, isConnected));
     backlog.measure(nowMs);
-    this.live.forEach((pending) => {
-      if (nowMs >= pending.deadlineMs && !this.outlastsDeadline(pending, nowMs)) {
+    this.liveOperations.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs && !this.mayExceedDeadline(pending, nowMs)) {
         expire(pending);
         return;
       }
@@ -350,20 +357,20 @@ export class OperationPipeline {
       if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
       this.strategyOf(pending).onSweep(pending, nowMs);
     });
-    if (isConnected && backlog.hasLeft()) this.probeSilentNodes(nowMs);
-    for (const pending of this.waiting.takeExpired(nowMs)) expire(pending);
+    if (isConnected && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
+    for (const pending of this.windowQueues.takeExpired(nowMs)) expire(pending);
     this.admitWaiting();
   }
 
   /** The size of responses is not known in advance, so a bulk read may request more than the link carries in time. */
-  private outlastsDeadline({ sink, state, isWrite, dueMs, timeoutMs }: PendingOperation, nowMs: number): boolean {
+  private mayExceedDeadline({ sink, state, isWrite, dueMs, timeoutMs }: PendingOperation, nowMs: number): boolean {
     const isBulkRead = sink.isBulk === true && !isWrite && state === OperationState.Sent;
-    return isBulkRead && this.parts.backlog.isBehindData(dueMs, nowMs, timeoutMs);
+    return isBulkRead && this.deps.backlog.isBehindData(dueMs, nowMs, timeoutMs);
   }
 
   /** The timeout of an attempt starts when it has left the uplink. */
   private restartTimeout(pending: PendingOperation, position: number, nowMs: number): void {
-    if (pending.state !== OperationState.Sent || this.parts.backlog.hasLeft(position)) pending.backlog = undefined;
+    if (pending.state !== OperationState.Sent || this.deps.backlog.hasLeftUplink(position)) pending.backlog = undefined;
     else {
       pending.sentMs = nowMs;
       pending.dueMs = Math.max(pending.dueMs, nowMs + attemptTimeout.delayMs(pending.silences));
@@ -372,7 +379,7 @@ export class OperationPipeline {
 
   /** Probes the nodes that have outstanding attempts and have been silent. */
   private probeSilentNodes(nowMs: number): void {
-    for (const link of this.parts.routes.allLinks) {
+    for (const link of this.deps.routes.allLinks) {
       if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterMs) continue;
       if (nowMs - link.lastProbedMs < probeAfterMs) continue;
       link.lastProbedMs = nowMs;
@@ -384,16 +391,16 @@ export class OperationPipeline {
     if (pending.state === OperationState.BackingOff) {
       this.sendSoon(pending);
     } else if (pending.state === OperationState.Sent) {
-      this.onSilence(pending, nowMs);
+      this.onAttemptOverdue(pending, nowMs);
     }
   }
 
-  private onSilence(pending: PendingOperation, nowMs: number): void {
+  private onAttemptOverdue(pending: PendingOperation, nowMs: number): void {
     const link = pending.link as NodeLink;
-    if (!this.parts.backlog.isDrained(pending.dueMs)) return;
+    if (!this.deps.backlog.isDrained(pending.dueMs)) return;
     if (!pending.isRepeatable) {
       pending.dueMs = Number.POSITIVE_INFINITY;
-      if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + silentMs;
+      if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
       return;
     }
     const ageMs = nowMs - pending.sentMs;
@@ -401,20 +408,20 @@ export class OperationPipeline {
     const timeoutMs = strategy.attemptTimeoutMs(pending);
     // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
     const hasFrozen = timeoutMs > attemptTimeout.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
-    const wasHeard = link.lastHeardMs >= pending.sentMs && !hasFrozen;
+    const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
     // A node that answers other requests is busy rather than down, so it gets twice the time.
-    if (ageMs < (wasHeard ? 2 : 1) * timeoutMs) return;
-    strategy.onAttemptTimeout(pending, !wasHeard, nowMs);
-    if (!wasHeard) this.parts.onMapDoubted();
-    this.attempts.lose(pending);
+    if (ageMs < (hasResponded ? 2 : 1) * timeoutMs) return;
+    strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
+    if (!hasResponded) this.deps.onMapDoubted();
+    this.attempts.markLost(pending);
     pending.refusal = 'none';
     this.sendSoon(pending);
   }
 
   /** Retries after a reconnect, because responses may have been lost with the old connection. */
   onConnected(): void {
-    for (const pending of this.live.all) {
-      if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.lose(pending);
+    for (const pending of this.liveOperations.all) {
+      if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.markLost(pending);
       if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
     }
   }
@@ -425,10 +432,11 @@ export class OperationPipeline {
    * happened.
    */
   onNewHistory(): void {
-    this.stranded = new WeakSet(this.live.all);
-    this.sequences.noteNewArcs();
-    for (const pending of this.waiting.takeAll()) this.fail(pending, errorOfLostHistory('no'));
-    for (const pending of this.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+    this.preRollbackOperations = new WeakSet(this.liveOperations.all);
+    this.sequences.onArcsChanged();
+    for (const pending of this.windowQueues.takeAll()) this.fail(pending, lostHistoryError('no'));
+    for (const pending of this.liveOperations.all)
+      if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
   }
 
   private succeed(pending: PendingOperation, result: OperationResult): void {
@@ -446,25 +454,25 @@ export class OperationPipeline {
   /** `lateEffect` says whether the operation may still take effect. */
   private settle(pending: PendingOperation, lateEffect: Happened): void {
     const { operation } = pending;
-    const isLive = this.live.has(pending);
+    const isLive = this.liveOperations.has(pending);
     if (isLive) this.attempts.abandon(pending);
     pending.state = OperationState.Settled;
     if (pending.chain !== undefined) this.resume(pending.chain.onSettled(pending, lateEffect === 'unknown'));
     if (!isLive) return;
     if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
-    this.live.remove(pending);
+    this.liveOperations.remove(pending);
   }
 
   /** Fails everything with CLOSED; nothing may be submitted afterwards. */
   close(): void {
-    this.live.close();
+    this.liveOperations.close();
     this.pacing.stop();
     const closedError = (pending: PendingOperation): RingraftError =>
       new RingraftError('CLOSED', 'the client was closed', { happened: happenedSoFar(pending) });
-    this.live.forEach((pending) => {
+    this.liveOperations.forEach((pending) => {
       this.fail(pending, closedError(pending));
     });
-    for (const pending of this.waiting.takeAll()) this.fail(pending, closedError(pending));
+    for (const pending of this.windowQueues.takeAll()) this.fail(pending, closedError(pending));
   }
 }
 
@@ -473,7 +481,7 @@ const needsCapacity = (pending: PendingOperation): boolean =>
   pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
 
 /** The operation waits for its chain. */
-function hold(pending: PendingOperation): void {
+function waitForChain(pending: PendingOperation): void {
   pending.state = OperationState.BackingOff;
   pending.dueMs = Number.POSITIVE_INFINITY;
 }

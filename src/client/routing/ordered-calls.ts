@@ -2,7 +2,7 @@
  * The operations of ordered buckets that treat markers as JetStream does. They serve the JetStream API and the copying of
  * a JetStream bucket. All other operations reach an ordered bucket through the client's usual methods.
  */
-import { assert, emptyBytes, storedKeyIn } from '../../base/index.js';
+import { assert, emptyBytes, toStoredKey } from '../../base/index.js';
 import {
   Branch,
   ComparedPart,
@@ -11,7 +11,7 @@ import {
   type CopiedRange,
   decodeVersions,
   encodeCopiedRange,
-  encodeRestored,
+  encodeRestoredKey,
   encodeRevision,
   encodeSkip,
   type KeyName,
@@ -26,23 +26,26 @@ import {
   type VersionPage,
 } from '../../protocol/wire/index.js';
 import {
+  applyBucketPrefix,
   type CallOrder,
   callOrder,
   checkedRevision,
   errorOfOutcome,
   type Key,
   keyBytes,
-  placedIn,
   readOperation,
   type Settled,
   type WriteOptions,
   writeOperation,
 } from '../core/index.js';
 import type { BulkOperations } from './bulk-operations.js';
-import { answerIn, type Submit, stepOperation } from './transactions/steps.js';
-import { readVersionPage, type VersionPagesParts } from './version-pages.js';
+import { decodeStepResponse, type SubmitOperation, stepOperation } from './transactions/steps.js';
+import { readVersionPage, type VersionPagesDeps } from './version-pages.js';
 
-export type OrderedCallsParts = VersionPagesParts & { readonly bulk: BulkOperations; readonly submit: Submit };
+export type OrderedCallsDeps = VersionPagesDeps & {
+  readonly bulkOperations: BulkOperations;
+  readonly submit: SubmitOperation;
+};
 
 /** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. `ttlMs` may also be that of a transient marker. */
 export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'> & {
@@ -50,7 +53,7 @@ export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' 
 };
 
 /** Drops the versions of a key whose revisions are below `below`. More than `maxCount` of them are a CONFLICT. */
-export type Trim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
+export type VersionTrim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
 
 export type ReplayedVersion = Version & {
   readonly key: Key;
@@ -64,51 +67,51 @@ export type CopyStep = CopiedRange & {
   readonly versions?: readonly ReplayedVersion[];
   /** The number of versions that the source keeps of each key. */
   readonly history?: number;
-  readonly trims?: readonly Trim[];
+  readonly trims?: readonly VersionTrim[];
 };
 
 /** The key with a mirror's progress, in the shard of its bucket: the revision that it must have, and its next value. */
 export type ProgressWrite = KeyName & { readonly revision: number; readonly value: Buffer };
 
-function trimOperation({ id }: MapBucket, { key, below, maxCount }: Trim): Operation {
+function trimOperation({ id }: MapBucket, { key, below, maxCount }: VersionTrim): Operation {
   const value = maxCount === undefined ? emptyBytes : Buffer.of(Math.min(maxCount, 0xff));
   return { ...writeOperation(OperationKind.Trim, id, key, value, {}), expectedRevision: below };
 }
 
-export const placedTrimOperation = (bucket: MapBucket, trim: Trim): Operation =>
-  placedIn(bucket, trimOperation(bucket, trim));
+export const placedTrimOperation = (bucket: MapBucket, trim: VersionTrim): Operation =>
+  applyBucketPrefix(bucket, trimOperation(bucket, trim));
 
 /** See `OrderedCalls.write`. */
 export function orderedWriteOperation(
   bucket: MapBucket,
   key: Key,
-  what: Buffer | Mark,
+  valueOrMarker: Buffer | Mark,
   options: OrderedWriteOptions,
 ): Operation {
   const operation =
-    typeof what === 'number'
-      ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(what), options)
-      : writeOperation(OperationKind.Put, bucket.id, key, what, options);
+    typeof valueOrMarker === 'number'
+      ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(valueOrMarker), options)
+      : writeOperation(OperationKind.Put, bucket.id, key, valueOrMarker, options);
   if (options.ifRevision !== undefined) operation.condition = ConditionKind.LastRevision;
   // In a bucket with a history, JetStream raises a TTL to the marker TTL.
-  if (typeof what === 'number' && operation.ttlMs > 0 && (bucket.history ?? 1) > 1)
+  if (typeof valueOrMarker === 'number' && operation.ttlMs > 0 && (bucket.history ?? 1) > 1)
     operation.ttlMs = Math.max(operation.ttlMs, bucket.markerTtlMs ?? 0);
-  return placedIn(bucket, operation);
+  return applyBucketPrefix(bucket, operation);
 }
 
 /** The methods that take a `MapBucket` reject with NOT_FOUND if it was removed, even if another has its name now. */
 export class OrderedCalls {
-  constructor(private readonly parts: OrderedCallsParts) {}
+  constructor(private readonly deps: OrderedCallsDeps) {}
 
   /** The key's newest version, which may be a marker. The read is linearizable. */
-  async last(
+  async lastVersion(
     bucket: MapBucket,
     key: Key,
-    timeoutMs = this.parts.timeoutMs,
+    timeoutMs = this.deps.timeoutMs,
   ): Promise<(Version & { readonly expiresAtMs: number }) | undefined> {
     const operation = readOperation(bucket.id, key, { consistency: 'linearizable' }, OperationKind.History);
     operation.condition = ConditionKind.LastRevision;
-    const { found, value, expiresAtMs } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
+    const { found, value, expiresAtMs } = await this.deps.submit(applyBucketPrefix(bucket, operation), timeoutMs);
     const version = found ? decodeVersions(value).versions[0] : undefined;
     return version && { ...version, expiresAtMs };
   }
@@ -118,43 +121,48 @@ export class OrderedCalls {
     bucket: MapBucket,
     key: Key,
     revision: number,
-    timeoutMs = this.parts.timeoutMs,
+    timeoutMs = this.deps.timeoutMs,
   ): Promise<Version | undefined> {
     const operation = readOperation(bucket.id, key, { consistency: 'linearizable', revision }, OperationKind.History);
-    const { found, value } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
+    const { found, value } = await this.deps.submit(applyBucketPrefix(bucket, operation), timeoutMs);
     return found ? decodeVersions(value).versions.find((version) => version.revision === revision) : undefined;
   }
 
   /** Writes a value, or a marker whether or not the key exists. Returns the revision. */
-  async write(bucket: MapBucket, key: Key, what: Buffer | Mark, options: OrderedWriteOptions): Promise<number> {
-    return (await this.writeVersion(bucket, key, what, options)).revision;
+  async write(
+    bucket: MapBucket,
+    key: Key,
+    valueOrMarker: Buffer | Mark,
+    options: OrderedWriteOptions,
+  ): Promise<number> {
+    return (await this.writeVersion(bucket, key, valueOrMarker, options)).revision;
   }
 
   /** Like `write`. The time is 0 for a write without a call order, or with a uniqueness check. */
   async writeVersion(
     bucket: MapBucket,
     key: Key,
-    what: Buffer | Mark,
+    valueOrMarker: Buffer | Mark,
     options: OrderedWriteOptions,
   ): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
-    const operation = orderedWriteOperation(bucket, key, what, options);
-    const { bulk, submit } = this.parts;
-    const { timeoutMs = this.parts.timeoutMs, [callOrder]: order } = options;
+    const operation = orderedWriteOperation(bucket, key, valueOrMarker, options);
+    const { bulkOperations, submit } = this.deps;
+    const { timeoutMs = this.deps.timeoutMs, [callOrder]: order } = options;
     const { revision, number } = await (order
-      ? bulk.runOrdered(bucket, operation, order, timeoutMs)
+      ? bulkOperations.runOrdered(bucket, operation, order, timeoutMs)
       : submit(operation, timeoutMs));
     return { revision, writtenAtMs: number };
   }
 
   /** Returns the number of dropped versions for each key. */
-  trim(bucket: MapBucket, trims: readonly Trim[]): Promise<Settled<number>[]> {
-    const build = (trim: Trim): Operation => trimOperation(bucket, trim);
-    return this.parts.bulk.runOn(bucket, trims, { build, convert: ({ number }) => number });
+  trim(bucket: MapBucket, trims: readonly VersionTrim[]): Promise<Settled<number>[]> {
+    const build = (trim: VersionTrim): Operation => trimOperation(bucket, trim);
+    return this.deps.bulkOperations.runOn(bucket, trims, { build, convert: ({ number }) => number });
   }
 
   /** Like `trim`, for one key. */
-  async trimKey(bucket: MapBucket, trim: Trim, timeoutMs = this.parts.timeoutMs): Promise<number> {
-    return (await this.parts.submit(placedTrimOperation(bucket, trim), timeoutMs)).number;
+  async trimKey(bucket: MapBucket, trim: VersionTrim, timeoutMs = this.deps.timeoutMs): Promise<number> {
+    return (await this.deps.submit(placedTrimOperation(bucket, trim), timeoutMs)).number;
   }
 
   /**
@@ -163,13 +171,13 @@ export class OrderedCalls {
    * That happens after a write of another client, and when a retry has changed the order.
    */
   replay(bucket: MapBucket, after: number, versions: readonly ReplayedVersion[]): Promise<Settled<void>[]> {
-    const build = (at: number): Operation => {
-      const { key, expiresAtMs, ...version } = versions[at] as ReplayedVersion;
-      const value = encodeRestored({ versions: [version], expiresAtMs });
-      const expectedRevision = checkedRevision(versions[at - 1]?.revision ?? after, 0);
+    const build = (index: number): Operation => {
+      const { key, expiresAtMs, ...version } = versions[index] as ReplayedVersion;
+      const value = encodeRestoredKey({ versions: [version], expiresAtMs });
+      const expectedRevision = checkedRevision(versions[index - 1]?.revision ?? after, 0);
       return { ...writeOperation(OperationKind.Replay, bucket.id, key, value, {}), expectedRevision };
     };
-    return this.parts.bulk.runOn(bucket, [...versions.keys()], { build, convert: () => {} });
+    return this.deps.bulkOperations.runOn(bucket, [...versions.keys()], { build, convert: () => {} });
   }
 
   /** Like `replay`, for revisions without versions: the bucket's newest revision goes from `after` to `revision`. */
@@ -177,12 +185,12 @@ export class OrderedCalls {
     // The key only routes the operation.
     const operation = writeOperation(OperationKind.Replay, bucket.id, 'skip', encodeSkip(revision), {});
     operation.expectedRevision = checkedRevision(after, 0);
-    await this.parts.submit(placedIn(bucket, operation), this.parts.timeoutMs);
+    await this.deps.submit(applyBucketPrefix(bucket, operation), this.deps.timeoutMs);
   }
 
   /** See `readVersionPage`. */
   versions(bucket: MapBucket, after: number, maxCount: number): Promise<VersionPage> {
-    return readVersionPage(this.parts, bucket, after, maxCount);
+    return readVersionPage(this.deps, bucket, after, maxCount);
   }
 
   /**
@@ -192,30 +200,32 @@ export class OrderedCalls {
   async copy(bucket: MapBucket, step: CopyStep, progress: ProgressWrite): Promise<number | 'superseded' | 'outdated'> {
     const { versions = [], trims = [], history = 0 } = step;
     const { bucketId, key, revision, value } = progress;
-    const plain = { ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0 };
-    const copying = (kind: OperationKind, key: Key, value: Buffer): TransactionOperation => ({
-      ...plain,
+    const operationDefaults = { ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0 };
+    const copyOperation = (kind: OperationKind, key: Key, value: Buffer): TransactionOperation => ({
+      ...operationDefaults,
       kind,
       value,
       maxVersions: history,
       bucketId: bucket.id,
-      key: storedKeyIn(bucket, keyBytes(key)),
+      key: toStoredKey(bucket, keyBytes(key)),
     });
     const thenDo = [
-      { ...plain, kind: OperationKind.Put, bucketId, key, value },
+      { ...operationDefaults, kind: OperationKind.Put, bucketId, key, value },
       ...versions.map(({ key, expiresAtMs, ...version }) =>
-        copying(OperationKind.Replay, key, encodeRestored({ versions: [version], expiresAtMs })),
+        copyOperation(OperationKind.Replay, key, encodeRestoredKey({ versions: [version], expiresAtMs })),
       ),
-      ...trims.map(({ key, below }) => copying(OperationKind.Trim, key, encodeRevision(below))),
-      copying(OperationKind.Restore, 'range', encodeCopiedRange(step)),
+      ...trims.map(({ key, below }) => copyOperation(OperationKind.Trim, key, encodeRevision(below))),
+      copyOperation(OperationKind.Restore, 'range', encodeCopiedRange(step)),
     ];
     const comparison = { part: ComparedPart.Revision, operator: ComparisonOperator.Equal, value: emptyBytes };
-    const asked = { kind: StepKind.Transact, comparisons: [{ ...comparison, bucketId, key, revision }], thenDo };
-    const answer = answerIn(await this.parts.submit(stepOperation(progress, asked), this.parts.timeoutMs));
-    if (answer.status === TransactionStatus.Outdated) return 'outdated';
-    const [outcome] = answer.outcomes;
-    if (answer.branch !== Branch.Then || outcome === undefined) return 'superseded';
-    if (answer.status === TransactionStatus.Impossible) throw errorOfOutcome(undefined, outcome);
+    const transactStep = { kind: StepKind.Transact, comparisons: [{ ...comparison, bucketId, key, revision }], thenDo };
+    const response = decodeStepResponse(
+      await this.deps.submit(stepOperation(progress, transactStep), this.deps.timeoutMs),
+    );
+    if (response.status === TransactionStatus.Outdated) return 'outdated';
+    const [outcome] = response.outcomes;
+    if (response.branch !== Branch.Then || outcome === undefined) return 'superseded';
+    if (response.status === TransactionStatus.Impossible) throw errorOfOutcome(undefined, outcome);
     return outcome.revision;
   }
 }

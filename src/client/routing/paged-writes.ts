@@ -8,8 +8,9 @@ import { isRingraftError, RingraftError, supports } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
+  acceptsKeyPages,
   encodeKeyPage,
-  levelOf,
+  featureLevelOf,
   type MapBucket,
   maxKeyPageBytes,
   maxPageRecords,
@@ -17,7 +18,6 @@ import {
   OperationKind,
   type PageRecord,
   pageRecordBytes,
-  takesPages,
 } from '../../protocol/wire/index.js';
 import type { PutResult, Settled, WriteOptions } from '../core/index.js';
 import { checkedRevision, writeOperation } from '../core/index.js';
@@ -28,11 +28,11 @@ import type { RoutingTable, ShardRoute } from './routing-table.js';
 /** A larger record gains nothing from a page. */
 const maxRecordBytes = 16 * 1024;
 
-export type PagedWritesParts = {
+export type PagedWritesDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  readonly bulk: BulkOperations;
+  readonly bulkOperations: BulkOperations;
 };
 
 export type BulkWrite = {
@@ -42,100 +42,105 @@ export type BulkWrite = {
   readonly floor?: number;
   readonly options: Pick<WriteOptions, 'timeoutMs'>;
   /** Writes the records at these positions one by one. */
-  readonly singly: (places: readonly number[]) => Promise<readonly Settled<PutResult>[]>;
+  readonly writeSingly: (indexes: readonly number[]) => Promise<readonly Settled<PutResult>[]>;
 };
 
-type Page = { readonly places: number[]; readonly records: PageRecord[]; bytes: number };
+type RecordPage = { readonly indexes: number[]; readonly records: PageRecord[]; bytes: number };
 
 /** Whether the page as such may be at fault, or its bucket may have been replaced. */
 const isRefusal = (error: unknown): error is RingraftError =>
   isRingraftError(error) && ['CONFLICT', 'BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND'].includes(error.code);
 
 /** An earlier attempt of the page may have written what the single write could not. */
-function afterUnknown(outcome: Settled<PutResult>): Settled<PutResult> {
+function withUnknownOutcome(outcome: Settled<PutResult>): Settled<PutResult> {
   if (outcome.ok || !isRingraftError(outcome.error)) return outcome;
   const { code, message, fields } = outcome.error;
   return { ok: false, error: new RingraftError(code, message, { happened: 'unknown', fields, cause: outcome.error }) };
 }
 
 export class PagedWrites {
-  constructor(private readonly parts: PagedWritesParts) {}
+  constructor(private readonly deps: PagedWritesDeps) {}
 
   /** Whether plain puts to the bucket travel in pages. False as long as the bucket is not known. */
-  takesPuts(name: string): boolean {
-    const bucket = this.parts.buckets.known(name);
-    return bucket !== undefined && this.takes(bucket, false);
+  supportsPagedPuts(name: string): boolean {
+    const bucket = this.deps.buckets.known(name);
+    return bucket !== undefined && this.supportsPages(bucket, false);
   }
 
-  private takes(bucket: MapBucket, isRestore: boolean): boolean {
-    return supports(levelOf(this.parts.routes.map), 'keyPages') && takesPages(bucket, isRestore);
+  private supportsPages(bucket: MapBucket, isRestore: boolean): boolean {
+    return supports(featureLevelOf(this.deps.routes.map), 'keyPages') && acceptsKeyPages(bucket, isRestore);
   }
 
   /** Resolves with the outcomes in the order of the records. */
   async write(name: string, write: BulkWrite): Promise<Settled<PutResult>[]> {
-    const { records, floor, options, singly } = write;
-    const bucket = await this.parts.buckets.find(name);
+    const { records, floor, options, writeSingly } = write;
+    const bucket = await this.deps.buckets.find(name);
     const isRestore = floor !== undefined;
-    if (!this.takes(bucket, isRestore)) return [...(await singly([...records.keys()]))];
-    const { pages, others } = this.divide(records, isRestore);
-    const settled = new Array<Settled<PutResult>>(records.length);
-    const writeSingly = async (places: readonly number[], isUnknown = false): Promise<void> => {
-      if (places.length === 0) return;
+    if (!this.supportsPages(bucket, isRestore)) return [...(await writeSingly([...records.keys()]))];
+    const { pages, unpagedIndexes } = this.splitIntoPages(records, isRestore);
+    const results = new Array<Settled<PutResult>>(records.length);
+    const writeUnpaged = async (indexes: readonly number[], isUnknown = false): Promise<void> => {
+      if (indexes.length === 0) return;
       // The other records may be written by now, so the call as a whole must not fail.
-      const outcomes = await singly(places).catch((error: Error) => places.map(() => ({ ok: false, error }) as const));
-      for (const [at, outcome] of outcomes.entries())
-        settled[places[at] as number] = isUnknown ? afterUnknown(outcome) : outcome;
+      const outcomes = await writeSingly(indexes).catch((error: Error) =>
+        indexes.map(() => ({ ok: false, error }) as const),
+      );
+      for (const [index, outcome] of outcomes.entries())
+        results[indexes[index] as number] = isUnknown ? withUnknownOutcome(outcome) : outcome;
     };
     const writePages = async (): Promise<void> => {
-      const outcomes = await this.parts.bulk.runOn(bucket, pages, {
+      const outcomes = await this.deps.bulkOperations.runOn(bucket, pages, {
         build: (page) => pageOperation(bucket, page, floor),
         convert: ({ revision }) => revision,
         timeoutMs: options.timeoutMs,
       });
-      const settle = async (outcome: Settled<number>, { places }: Page): Promise<void> => {
-        if (!outcome.ok && isRefusal(outcome.error)) return writeSingly(places, outcome.error.happened !== 'no');
+      const settle = async (outcome: Settled<number>, { indexes }: RecordPage): Promise<void> => {
+        if (!outcome.ok && isRefusal(outcome.error)) return writeUnpaged(indexes, outcome.error.happened !== 'no');
         // The puts of a page get consecutive revisions, and the outcome has the last one.
-        let next = outcome.ok ? outcome.result - places.length + 1 : 0;
-        for (const place of places)
-          settled[place] = outcome.ok
-            ? { ok: true, result: { revision: records[place]?.revision ?? next++ } }
+        let nextRevision = outcome.ok ? outcome.result - indexes.length + 1 : 0;
+        for (const recordIndex of indexes)
+          results[recordIndex] = outcome.ok
+            ? { ok: true, result: { revision: records[recordIndex]?.revision ?? nextRevision++ } }
             : outcome;
       };
-      await Promise.all(outcomes.map((outcome, at) => settle(outcome, pages[at] as Page)));
+      await Promise.all(outcomes.map((outcome, index) => settle(outcome, pages[index] as RecordPage)));
     };
-    await Promise.all([writePages(), writeSingly(others)]);
-    return settled;
+    await Promise.all([writePages(), writeUnpaged(unpagedIndexes)]);
+    return results;
   }
 
-  private divide(records: BulkWrite['records'], isRestore: boolean): { pages: Page[]; others: number[] } {
-    const { routes, bus } = this.parts;
+  private splitIntoPages(
+    records: BulkWrite['records'],
+    isRestore: boolean,
+  ): { pages: RecordPage[]; unpagedIndexes: number[] } {
+    const { routes, bus } = this.deps;
     const maxBytes = Math.min(maxKeyPageBytes, bus.maxPayloadBytes / 2);
-    const open = new Map<ShardRoute, Page>();
-    const pages: Page[] = [];
-    const others: number[] = [];
-    records.forEach((record, place) => {
+    const openPages = new Map<ShardRoute, RecordPage>();
+    const pages: RecordPage[] = [];
+    const unpagedIndexes: number[] = [];
+    records.forEach((record, recordIndex) => {
       const bytes = record === undefined ? Number.POSITIVE_INFINITY : pageRecordBytes(record, isRestore);
       if (record === undefined || bytes > maxRecordBytes) {
-        others.push(place);
+        unpagedIndexes.push(recordIndex);
         return;
       }
       const route = routes.routeAt(ringHash(record.key));
-      let page = open.get(route);
-      if (page === undefined || page.bytes + bytes > maxBytes || page.places.length === maxPageRecords) {
-        page = { places: [], records: [], bytes: 0 };
-        open.set(route, page);
+      let page = openPages.get(route);
+      if (page === undefined || page.bytes + bytes > maxBytes || page.indexes.length === maxPageRecords) {
+        page = { indexes: [], records: [], bytes: 0 };
+        openPages.set(route, page);
         pages.push(page);
       }
-      page.places.push(place);
+      page.indexes.push(recordIndex);
       page.records.push(record);
       page.bytes += bytes;
     });
-    for (const { places } of pages) if (places.length === 1) others.push(places[0] as number);
-    return { pages: pages.filter(({ places }) => places.length > 1), others };
+    for (const { indexes } of pages) if (indexes.length === 1) unpagedIndexes.push(indexes[0] as number);
+    return { pages: pages.filter(({ indexes }) => indexes.length > 1), unpagedIndexes };
   }
 }
 
-function pageOperation({ id }: MapBucket, { records }: Page, floor: number | undefined): Operation {
+function pageOperation({ id }: MapBucket, { records }: RecordPage, floor: number | undefined): Operation {
   const isRestore = floor !== undefined;
   const kind = isRestore ? OperationKind.RestorePage : OperationKind.PutPage;
   const operation = writeOperation(kind, id, (records[0] as PageRecord).key, encodeKeyPage(records, isRestore), {});

@@ -40,13 +40,13 @@ export type OutcomeSink = {
 };
 
 /** @internal What the pipeline needs of an `OperationChain`. */
-export type Chain = {
+export type PipelineChain = {
   readonly isLinked: boolean;
   readonly head: PendingOperation | undefined;
   /** Whether the head must wait for a fence, after which `resume` is called. */
   awaitsFence(head: PendingOperation, resume: (head: PendingOperation) => void): boolean;
   /** The operations to send directly behind the head. */
-  takeFollowers(head: PendingOperation, maySend: (follower: PendingOperation) => boolean): PendingOperation[];
+  takeSuccessors(head: PendingOperation, maySend: (successor: PendingOperation) => boolean): PendingOperation[];
   /** Returns the new head, if the head has changed. */
   onSettled(pending: PendingOperation, isAbandoned: boolean): PendingOperation | undefined;
 };
@@ -86,7 +86,7 @@ export class PendingOperation {
   /** The message of the last refusal. */
   refusalMessage = '';
   /** @internal */
-  chain: Chain | undefined = undefined;
+  chain: PipelineChain | undefined = undefined;
   /** @internal Set while the current attempt waits in the uplink. */
   backlog: { readonly position: number } | undefined = undefined;
 
@@ -97,7 +97,7 @@ export class PendingOperation {
     readonly timeoutMs: number,
     readonly sink: OutcomeSink,
     /** Whether the bucket is leaderless. */
-    readonly isMerging: boolean,
+    readonly isLeaderless: boolean,
   ) {}
 
   /** Whether it changes data. */
@@ -108,7 +108,7 @@ export class PendingOperation {
 
   /** Whether shards deduplicate it. A fence is idempotent, and must not wait for a sequence. */
   get isRemembered(): boolean {
-    return !this.isMerging && (this.isWrite || isLoggedRead(this.operation.kind)) && !this.endsTransaction;
+    return !this.isLeaderless && (this.isWrite || isLoggedRead(this.operation.kind)) && !this.endsTransaction;
   }
 
   /** The Finish and Forget steps of a transaction, which return nothing and are idempotent. */
@@ -123,7 +123,7 @@ export class PendingOperation {
 
   /** Whether it may be sent again while an earlier attempt may have been executed, or may yet be. */
   get isRepeatable(): boolean {
-    if (!this.isMerging) return true;
+    if (!this.isLeaderless) return true;
     const { kind, value } = this.operation;
     return kind === OperationKind.Edit ? isEditRepeatable(value) : kind !== OperationKind.Increment;
   }

@@ -17,7 +17,7 @@
  */
 import type { OperationResult } from '../../protocol/wire/index.js';
 
-export type Verdict = {
+export type QuorumVerdict = {
   /** The response with the highest applied index. */
   readonly newest: OperationResult;
   /** Whether `newest` is linearizable. */
@@ -29,28 +29,28 @@ export type Verdict = {
   readonly hasMajority: boolean;
 };
 
-const holdsMajority = (ids: readonly number[], present: ReadonlySet<number>): boolean => {
-  let held = 0;
-  for (const id of ids) if (present.has(id)) held++;
-  return 2 * held > ids.length;
+const holdsMajority = (ids: readonly number[], respondedIds: ReadonlySet<number>): boolean => {
+  let respondedCount = 0;
+  for (const id of ids) if (respondedIds.has(id)) respondedCount++;
+  return 2 * respondedCount > ids.length;
 };
 
 /** Requires at least one response. All must be from different replicas and given after the read began. */
-export function judge(answers: readonly OperationResult[]): Verdict {
-  const replicas = answers.map(({ replica }) => replica);
-  const present = new Set(replicas.map((replica) => replica?.replicaId ?? 0));
+export function evaluateQuorum(responses: readonly OperationResult[]): QuorumVerdict {
+  const replicas = responses.map(({ replica }) => replica);
+  const respondedIds = new Set(replicas.map((replica) => replica?.replicaId ?? 0));
   const hasMajority = replicas.every(
     (replica) =>
       replica !== null &&
       replica.voters.length > 0 &&
-      holdsMajority(replica.voters, present) &&
-      (replica.outgoing.length === 0 || holdsMajority(replica.outgoing, present)),
+      holdsMajority(replica.voters, respondedIds) &&
+      (replica.outgoing.length === 0 || holdsMajority(replica.outgoing, respondedIds)),
   );
-  let newest = answers[0] as OperationResult;
-  let touched = 0;
-  for (const answer of answers) {
-    if (answer.appliedIndex > newest.appliedIndex) newest = answer;
-    touched = Math.max(touched, answer.replica?.touchedIndex ?? 0);
+  let newest = responses[0] as OperationResult;
+  let maxTouchedIndex = 0;
+  for (const response of responses) {
+    if (response.appliedIndex > newest.appliedIndex) newest = response;
+    maxTouchedIndex = Math.max(maxTouchedIndex, response.replica?.touchedIndex ?? 0);
   }
-  return { newest, hasMajority, isProven: hasMajority && newest.appliedIndex >= touched };
+  return { newest, hasMajority, isProven: hasMajority && newest.appliedIndex >= maxTouchedIndex };
 }

@@ -12,28 +12,28 @@ import type { ReadOptions } from '../core/index.js';
 import { checkReadNumbers } from '../core/index.js';
 import type { CallScope } from './call-scope.js';
 import { prepareForLevel } from './feature-gates.js';
-import { errorOfLostHistory } from './operation-errors.js';
+import { lostHistoryError } from './operation-errors.js';
 import type { ReplicaReads } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
-import type { Submit } from './transactions/steps.js';
+import type { SubmitOperation } from './transactions/steps.js';
 
 /** The share of the remaining time that a level gets before the next weaker level is tried. */
-const strongerShare = 0.4;
-const maxForStrongerMs = 1000;
+const strongerLevelFraction = 0.4;
+const maxStrongerLevelMs = 1000;
 /** Interval between checks of whether a shard can be read at a stronger level again. */
-const probeEveryMs = 500;
+const probeIntervalMs = 500;
 const weakerLevels = [ConsistencyLevel.Quorum, ConsistencyLevel.One] as const;
 
-export type ReadsParts = {
+export type ReadRouterDeps = {
   readonly clock: Clock;
   readonly routes: RoutingTable;
-  readonly replicas: ReplicaReads;
+  readonly replicaReads: ReplicaReads;
   /** Sends a read to the shard's leader. */
-  readonly lead: Submit;
+  readonly submitToLeader: SubmitOperation;
 };
 
 /** Whether the read goes only to the leader, with no replica options and no fallback. */
-export function isPlain(options: ReadOptions): boolean {
+export function isLeaderOnlyRead(options: ReadOptions): boolean {
   const { consistency } = options;
   if (consistency === 'quorum' || consistency === 'one' || options.available === true) return false;
   return options.readQuorum === undefined && options.maxStalenessMs === undefined;
@@ -47,11 +47,11 @@ const isUnavailable = (error: unknown): boolean =>
   isRingraftError(error, 'BUSY') ||
   isRingraftError(error, 'UNREACHABLE');
 
-export class Reads {
+export class ReadRouter {
   /** The time of the next probe, for each pair of shard and level that is unavailable. */
-  private readonly degraded = new Map<string, number>();
+  private readonly nextProbeMsByLevel = new Map<string, number>();
 
-  constructor(private readonly parts: ReadsParts) {}
+  constructor(private readonly deps: ReadRouterDeps) {}
 
   async read(
     operation: Operation,
@@ -60,46 +60,47 @@ export class Reads {
     timeoutMs: number,
     scope: CallScope,
   ): Promise<OperationResult> {
-    prepareForLevel(operation, this.parts.routes.map);
-    if (options.available !== true) return this.at(operation.level, operation, ringPosition, options, timeoutMs, scope);
-    const { clock, routes } = this.parts;
+    prepareForLevel(operation, this.deps.routes.map);
+    if (options.available !== true)
+      return this.readAtLevel(operation.level, operation, ringPosition, options, timeoutMs, scope);
+    const { clock, routes } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const { generation } = routes;
     const shard = routes.routeAt(ringPosition).id;
     const levels = [operation.level, ...weakerLevels.filter((level) => level > operation.level)];
     for (const level of levels) {
-      if (routes.generation !== generation) throw errorOfLostHistory('no');
-      const ask = (forMs: number): Promise<OperationResult> =>
-        this.at(level, operation, ringPosition, options, forMs, scope);
-      const leftMs = Math.max(1, deadlineMs - clock.nowMs());
-      if (level === levels.at(-1)) return ask(leftMs);
-      const name = `${shard} ${level}`;
-      if (this.degraded.has(name)) {
-        this.probe(name, ask);
+      if (routes.generation !== generation) throw lostHistoryError('no');
+      const tryRead = (attemptTimeoutMs: number): Promise<OperationResult> =>
+        this.readAtLevel(level, operation, ringPosition, options, attemptTimeoutMs, scope);
+      const remainingMs = Math.max(1, deadlineMs - clock.nowMs());
+      if (level === levels.at(-1)) return tryRead(remainingMs);
+      const shardLevelKey = `${shard} ${level}`;
+      if (this.nextProbeMsByLevel.has(shardLevelKey)) {
+        this.probe(shardLevelKey, tryRead);
         continue;
       }
       try {
-        return await ask(Math.min(strongerShare * leftMs, maxForStrongerMs));
+        return await tryRead(Math.min(strongerLevelFraction * remainingMs, maxStrongerLevelMs));
       } catch (error) {
         if (!isUnavailable(error)) throw error;
-        this.degraded.set(name, clock.nowMs() + probeEveryMs);
+        this.nextProbeMsByLevel.set(shardLevelKey, clock.nowMs() + probeIntervalMs);
       }
     }
     throw new RingraftError('TIMEOUT', `no response within ${timeoutMs} ms`);
   }
 
   /** Checks in the background whether an unavailable level works again. Reads do not wait for the check. */
-  private probe(name: string, ask: (forMs: number) => Promise<OperationResult>): void {
-    const nowMs = this.parts.clock.nowMs();
-    if (nowMs < (this.degraded.get(name) ?? nowMs)) return;
-    this.degraded.set(name, nowMs + probeEveryMs);
-    ask(maxForStrongerMs).then(
-      () => this.degraded.delete(name),
+  private probe(shardLevelKey: string, tryRead: (attemptTimeoutMs: number) => Promise<OperationResult>): void {
+    const nowMs = this.deps.clock.nowMs();
+    if (nowMs < (this.nextProbeMsByLevel.get(shardLevelKey) ?? nowMs)) return;
+    this.nextProbeMsByLevel.set(shardLevelKey, nowMs + probeIntervalMs);
+    tryRead(maxStrongerLevelMs).then(
+      () => this.nextProbeMsByLevel.delete(shardLevelKey),
       () => {},
     );
   }
 
-  private at(
+  private readAtLevel(
     level: ConsistencyLevel,
     operation: Operation,
     ringPosition: number,
@@ -107,9 +108,9 @@ export class Reads {
     timeoutMs: number,
     scope: CallScope,
   ): Promise<OperationResult> {
-    const asked = { ...operation, level, maxStalenessMs: level === ConsistencyLevel.One ? (maxStalenessMs ?? 0) : 0 };
-    if (level <= ConsistencyLevel.Lease) return this.parts.lead(asked, timeoutMs, scope);
-    return this.parts.replicas.read({ operation: asked, ringPosition, timeoutMs, readQuorum, scope });
+    const request = { ...operation, level, maxStalenessMs: level === ConsistencyLevel.One ? (maxStalenessMs ?? 0) : 0 };
+    if (level <= ConsistencyLevel.Lease) return this.deps.submitToLeader(request, timeoutMs, scope);
+    return this.deps.replicaReads.read({ operation: request, ringPosition, timeoutMs, readQuorum, scope });
   }
 }
 

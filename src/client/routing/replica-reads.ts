@@ -13,55 +13,55 @@ import { type Clock, lowest, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
-  codeOf,
   decodeResultBatch,
+  errorCodeOf,
   type Operation,
   type OperationResult,
   okCode,
   type ResultBatch,
 } from '../../protocol/wire/index.js';
-import type { Listed } from '../core/index.js';
-import { LiveRequests, NumberedTable, sweepIntervalMs } from '../core/index.js';
+import type { LiveListItem } from '../core/index.js';
+import { LiveRequests, RequestIdTable, sweepIntervalMs } from '../core/index.js';
 import { BatchRouter } from './batch-router.js';
-import { inBatches } from './batch-sender.js';
+import { splitIntoBatches } from './batch-sender.js';
 import { type CallScope, cancelledError } from './call-scope.js';
 import type { LinkBacklog } from './link-backlog.js';
 import { NodeLatency } from './node-latency.js';
 import type { NodeLink } from './node-link.js';
-import { errorOfLostHistory } from './operation-errors.js';
-import { judge } from './quorum-proof.js';
+import { lostHistoryError } from './operation-errors.js';
+import { evaluateQuorum } from './quorum-proof.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 
 /** The sweep interval while a hedged request is about to be due. */
-const secondSweepMs = 2;
+const hedgeSweepMs = 2;
 /**
  * Delay of the next round of a quorum read when a majority has responded, but has yet to apply log entries that touch
  * the key.
  */
-const askAgainMs = 10;
+const nextRoundMs = 10;
 /** Delay of the next round when the replicas were unreachable or refused. */
 const retryMs = 40;
 /** Timeout of a round. At level `one` the next replica is tried after it. */
 const responseTimeoutMs = 250;
 /** How long a replica is avoided after a timeout, if other replicas respond. */
-const silentMs = 2000;
+const avoidSilentNodeMs = 2000;
 /** The maximum of tracked requests per read, since a read may retry for days. Older requests count as lost. */
-const maxQuestions = 64;
-const nobody: ReadonlySet<NodeLink> = new Set();
+const maxTrackedRequests = 64;
+const emptyLinkSet: ReadonlySet<NodeLink> = new Set();
 const noLinks: readonly NodeLink[] = [];
 /** The first letter of reply tokens, which distinguishes these responses from those to the pipeline's batches. */
-export const replicaToken = 'q';
+export const replicaTokenPrefix = 'q';
 
-export type ReplicaReadsParts = {
+export type ReplicaReadsDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly routes: RoutingTable;
   readonly clientId: string;
   /** The channel to the node in this process, if there is one. */
-  readonly door: LocalChannel | undefined;
-  readonly seen: SeenIndexes;
+  readonly localChannel: LocalChannel | undefined;
+  readonly seenIndexes: SeenIndexes;
   readonly backlog: LinkBacklog;
   /** The reply subject for a token. */
   readonly replySubject: (token: string) => string;
@@ -80,7 +80,7 @@ export type ReplicaRead = {
   readonly scope: CallScope;
 };
 
-type Live = Listed & {
+type LiveRead = LiveListItem & {
   readonly read: ReplicaRead;
   readonly deadlineMs: number;
   readonly resolve: (result: OperationResult) => void;
@@ -88,42 +88,47 @@ type Live = Listed & {
   /** The responses of this round; `null` while a response is outstanding. */
   readonly round: Map<NodeLink, OperationResult | null>;
   /** The request ids of recent rounds, because a response may take longer than a round. */
-  readonly asked: number[];
+  readonly requestIds: number[];
   /** Level `one`: the round-robin counter that selects the next replica. */
-  turn: number;
+  roundRobinIndex: number;
   /** Level `one` with regions: the replicas already tried. */
-  tried: readonly NodeLink[];
+  triedLinks: readonly NodeLink[];
   /** When the next round begins; Infinity if none is scheduled. */
   dueMs: number;
   /** Level `one`: when to send a hedged request to a second replica because the first is slower than usual. */
-  secondDueMs: number;
+  hedgeDueMs: number;
   /** The last refusal from a replica. */
   refusal: OperationResult | undefined;
   /** The replicas that reported the key as corrupt. The other replicas may have it intact. */
-  damaged: ReadonlySet<NodeLink>;
+  corruptLinks: ReadonlySet<NodeLink>;
 };
 
 /** One request to one replica for a read. */
-type ReadAttempt = { readonly live: Live; readonly link: NodeLink; readonly operation: Operation; sentMs: number };
+type ReadAttempt = {
+  readonly liveRead: LiveRead;
+  readonly link: NodeLink;
+  readonly operation: Operation;
+  sentMs: number;
+};
 
 export class ReplicaReads {
-  private readonly live: LiveRequests<Live>;
+  private readonly live: LiveRequests<LiveRead>;
   /**
    * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
    */
-  private readonly asked = new NumberedTable<ReadAttempt>();
+  private readonly attempts = new RequestIdTable<ReadAttempt>();
   private outgoing = new Map<NodeLink, Operation[]>();
   private toSend: ReadAttempt[] = [];
-  private readonly post: BatchRouter;
+  private readonly batchRouter: BatchRouter;
   private readonly pacing: SendPacing;
-  private readonly nearness = new NodeLatency();
-  private turns = 0;
+  private readonly nodeLatency = new NodeLatency();
+  private roundRobinCounter = 0;
 
-  constructor(private readonly parts: ReplicaReadsParts) {
-    this.live = new LiveRequests(parts.clock, (nowMs) => this.sweep(nowMs));
-    this.post = new BatchRouter(parts, (_, batch) => this.onResults(batch));
-    const load = () => ({ toSend: this.toSend.length, inFlight: this.asked.size });
-    this.pacing = new SendPacing(parts.clock, load, () => this.flush());
+  constructor(private readonly deps: ReplicaReadsDeps) {
+    this.live = new LiveRequests(deps.clock, (nowMs) => this.sweep(nowMs));
+    this.batchRouter = new BatchRouter(deps, (_, batch) => this.onResults(batch));
+    const load = () => ({ toSend: this.toSend.length, inFlight: this.attempts.size });
+    this.pacing = new SendPacing(deps.clock, load, () => this.flush());
   }
 
   /**
@@ -133,117 +138,121 @@ export class ReplicaReads {
   read(read: ReplicaRead): Promise<OperationResult> {
     if (this.live.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
     return new Promise((resolve, reject) => {
-      read.scope.check();
-      const deadlineMs = this.parts.clock.nowMs() + read.timeoutMs;
-      const live: Live = {
+      read.scope.throwIfCancelled();
+      const deadlineMs = this.deps.clock.nowMs() + read.timeoutMs;
+      const liveRead: LiveRead = {
         read,
         deadlineMs,
         resolve,
         reject,
         round: new Map(),
-        asked: [],
-        turn: this.turns++,
-        tried: noLinks,
+        requestIds: [],
+        roundRobinIndex: this.roundRobinCounter++,
+        triedLinks: noLinks,
         dueMs: Number.POSITIVE_INFINITY,
-        secondDueMs: Number.POSITIVE_INFINITY,
+        hedgeDueMs: Number.POSITIVE_INFINITY,
         refusal: undefined,
-        damaged: nobody,
+        corruptLinks: emptyLinkSet,
         slot: -1,
       };
-      this.live.add(live);
+      this.live.add(liveRead);
       read.scope.add(() => {
-        if (this.live.has(live)) this.fail(live, cancelledError('no'));
+        if (this.live.has(liveRead)) this.fail(liveRead, cancelledError('no'));
       });
-      this.begin(live);
+      this.beginRound(liveRead);
       this.live.scheduleSweep();
     });
   }
 
-  private route({ read }: Live): ShardRoute {
-    return this.parts.routes.routeAt(read.ringPosition);
+  private routeOf({ read }: LiveRead): ShardRoute {
+    return this.deps.routes.routeAt(read.ringPosition);
   }
 
-  private begin(live: Live): void {
-    const nowMs = this.parts.clock.nowMs();
-    live.dueMs = Number.POSITIVE_INFINITY;
-    const { replicas } = this.route(live);
-    if (live.read.operation.level === ConsistencyLevel.Quorum) {
-      live.round.clear();
-      for (const link of replicas) this.ask(live, link);
+  private beginRound(liveRead: LiveRead): void {
+    const nowMs = this.deps.clock.nowMs();
+    liveRead.dueMs = Number.POSITIVE_INFINITY;
+    const { replicas } = this.routeOf(liveRead);
+    if (liveRead.read.operation.level === ConsistencyLevel.Quorum) {
+      liveRead.round.clear();
+      for (const link of replicas) this.sendToReplica(liveRead, link);
       // If the read is undecided by then, all replicas are asked again.
-      live.dueMs = nowMs + responseTimeoutMs;
+      liveRead.dueMs = nowMs + responseTimeoutMs;
       return;
     }
-    for (const [link, answer] of live.round) if (answer === null) link.silentUntilMs = nowMs + silentMs;
-    const there = replicas.filter((link) => !link.isDown(nowMs));
-    const answering = there.filter((link) => !link.isSilent(nowMs));
-    const candidates = [answering, there].find((links) => links.length > 0) ?? replicas;
-    const link = this.next(live, candidates);
-    live.round.clear();
-    this.ask(live, link);
-    if (this.parts.routes.hasRegions)
+    for (const [link, response] of liveRead.round)
+      if (response === null) link.silentUntilMs = nowMs + avoidSilentNodeMs;
+    const reachable = replicas.filter((link) => !link.isDown(nowMs));
+    const responsive = reachable.filter((link) => !link.isSilent(nowMs));
+    const candidates = [responsive, reachable].find((links) => links.length > 0) ?? replicas;
+    const link = this.chooseReplica(liveRead, candidates);
+    liveRead.round.clear();
+    this.sendToReplica(liveRead, link);
+    if (this.deps.routes.hasRegions)
       this.probe(
-        live.read.operation,
-        answering.filter((other) => other !== link),
+        liveRead.read.operation,
+        responsive.filter((otherLink) => otherLink !== link),
         nowMs,
       );
-    live.dueMs = nowMs + responseTimeoutMs;
+    liveRead.dueMs = nowMs + responseTimeoutMs;
     // Hedge after the usual latency of the fastest replica, so that a replica that is always slow does not set the
     // standard.
-    live.secondDueMs =
-      answering.length > 1 ? nowMs + lowest(answering.map(({ readTime }) => readTime.ms)) : Number.POSITIVE_INFINITY;
+    liveRead.hedgeDueMs =
+      responsive.length > 1 ? nowMs + lowest(responsive.map(({ readTime }) => readTime.ms)) : Number.POSITIVE_INFINITY;
   }
 
   /** Chooses a replica round-robin. With regions, it chooses among the nearest that this read has not tried yet. */
-  private next(live: Live, links: readonly NodeLink[]): NodeLink {
-    let open = links;
-    if (this.parts.routes.hasRegions) {
-      const untried = links.filter((link) => !live.tried.includes(link));
-      if (untried.length > 0) open = this.nearness.nearest(untried);
+  private chooseReplica(liveRead: LiveRead, links: readonly NodeLink[]): NodeLink {
+    let candidates = links;
+    if (this.deps.routes.hasRegions) {
+      const untried = links.filter((link) => !liveRead.triedLinks.includes(link));
+      if (untried.length > 0) candidates = this.nodeLatency.nearest(untried);
     }
-    const link = open[live.turn++ % open.length] as NodeLink;
-    if (open !== links) live.tried = [...live.tried, link];
+    const link = candidates[liveRead.roundRobinIndex++ % candidates.length] as NodeLink;
+    if (candidates !== links) liveRead.triedLinks = [...liveRead.triedLinks, link];
     return link;
   }
 
   /** Sends a copy of the read to the nodes whose latency is unknown or outdated. Returns whether there were any. */
   private probe(operation: Operation, links: readonly NodeLink[], nowMs: number): boolean {
-    const due = links.filter((link) => this.nearness.isProbeDue(link, nowMs));
-    for (const link of due) {
-      const requestId = this.asked.nextNumber();
-      this.nearness.noteProbe(link, requestId, nowMs);
+    const dueLinks = links.filter((link) => this.nodeLatency.isProbeDue(link, nowMs));
+    for (const link of dueLinks) {
+      const requestId = this.attempts.nextId();
+      this.nodeLatency.recordProbe(link, requestId, nowMs);
       this.enqueue(link, { ...operation, level: ConsistencyLevel.One, requestId });
     }
-    return due.length > 0;
+    return dueLinks.length > 0;
   }
 
   /** The nearest replicas for a read of a leaderless bucket, which `OperationPipeline` sends. */
   nearestFor(operation: Operation, { replicas }: ShardRoute): readonly NodeLink[] {
-    const nowMs = this.parts.clock.nowMs();
-    const there = replicas.filter((link) => !link.isDown(nowMs) && !link.isSilent(nowMs));
-    if (this.probe(operation, there, nowMs)) this.flush();
-    return this.nearness.nearest(there);
+    const nowMs = this.deps.clock.nowMs();
+    const reachable = replicas.filter((link) => !link.isDown(nowMs) && !link.isSilent(nowMs));
+    if (this.probe(operation, reachable, nowMs)) this.flush();
+    return this.nodeLatency.nearest(reachable);
   }
 
   /** Sends the hedged request. The first response wins. */
-  private askSecond(live: Live, nowMs: number): void {
-    live.secondDueMs = Number.POSITIVE_INFINITY;
-    const others = this.route(live).replicas.filter(
-      (link) => !live.round.has(link) && !link.isDown(nowMs) && !link.isSilent(nowMs),
+  private sendHedgedRequest(liveRead: LiveRead, nowMs: number): void {
+    liveRead.hedgeDueMs = Number.POSITIVE_INFINITY;
+    const untriedLinks = this.routeOf(liveRead).replicas.filter(
+      (link) => !liveRead.round.has(link) && !link.isDown(nowMs) && !link.isSilent(nowMs),
     );
-    if (others.length === 0) return;
-    this.ask(live, this.next(live, others));
-    live.dueMs = nowMs + responseTimeoutMs;
+    if (untriedLinks.length === 0) return;
+    this.sendToReplica(liveRead, this.chooseReplica(liveRead, untriedLinks));
+    liveRead.dueMs = nowMs + responseTimeoutMs;
   }
 
-  private ask(live: Live, link: NodeLink): void {
-    live.round.set(link, null);
-    const operation = { ...live.read.operation, atLeastIndex: this.parts.seen.at(this.route(live).id) };
-    const question: ReadAttempt = { live, link, operation, sentMs: 0 };
-    operation.requestId = this.asked.add(question);
-    live.asked.push(operation.requestId);
-    if (live.asked.length > maxQuestions) this.asked.delete(live.asked.shift() as number);
-    this.toSend.push(question);
+  private sendToReplica(liveRead: LiveRead, link: NodeLink): void {
+    liveRead.round.set(link, null);
+    const operation = {
+      ...liveRead.read.operation,
+      atLeastIndex: this.deps.seenIndexes.get(this.routeOf(liveRead).id),
+    };
+    const attempt: ReadAttempt = { liveRead, link, operation, sentMs: 0 };
+    operation.requestId = this.attempts.add(attempt);
+    liveRead.requestIds.push(operation.requestId);
+    if (liveRead.requestIds.length > maxTrackedRequests) this.attempts.delete(liveRead.requestIds.shift() as number);
+    this.toSend.push(attempt);
     this.pacing.request();
   }
 
@@ -255,32 +264,37 @@ export class ReplicaReads {
 
   private flush(): void {
     const { outgoing, toSend } = this;
-    for (const { live, link, operation } of toSend) if (this.live.has(live)) this.enqueue(link, operation);
+    for (const { liveRead, link, operation } of toSend) if (this.live.has(liveRead)) this.enqueue(link, operation);
     this.outgoing = new Map();
     this.toSend = [];
     if (this.live.isClosed) return;
-    const nowMs = this.parts.clock.nowMs();
-    for (const question of toSend) question.sentMs = nowMs;
+    const nowMs = this.deps.clock.nowMs();
+    for (const attempt of toSend) attempt.sentMs = nowMs;
     for (const [link, operations] of outgoing) {
-      for (const batch of inBatches(operations, this.parts.bus.maxPayloadBytes)) this.publish(link, batch);
+      for (const batch of splitIntoBatches(operations, this.deps.bus.maxPayloadBytes)) this.publish(link, batch);
     }
   }
 
   private publish(link: NodeLink, operations: Operation[]): void {
     // The reply subject identifies the node, because a "no responders" status carries nothing else.
-    const refusal = this.post.send(link, operations, 0, this.parts.replySubject(`${replicaToken}${link.number}`));
+    const refusal = this.batchRouter.send(
+      link,
+      operations,
+      0,
+      this.deps.replySubject(`${replicaTokenPrefix}${link.number}`),
+    );
     if (refusal === undefined) return;
     for (const operation of operations) {
-      const question = this.asked.get(operation.requestId);
+      const attempt = this.attempts.get(operation.requestId);
       if (operations.length > 1) this.publish(link, [operation]);
-      else if (question !== undefined) this.fail(question.live, refusal);
+      else if (attempt !== undefined) this.fail(attempt.liveRead, refusal);
     }
   }
 
   onMessage(token: string, message: BusMessage): void {
     if (this.live.isClosed) return;
     if (message.noResponders) {
-      this.onNobody(token);
+      this.onNoResponders(token);
       return;
     }
     let batch: ResultBatch;
@@ -294,202 +308,207 @@ export class ReplicaReads {
 
   private onResults({ results, mapEpoch }: ResultBatch): void {
     if (this.live.isClosed) return;
-    if (mapEpoch < this.parts.routes.map.epoch) this.parts.onMapOutdated();
+    if (mapEpoch < this.deps.routes.map.epoch) this.deps.onMapOutdated();
     for (const result of results) this.onResult(result);
   }
 
   /** The node's subject has no responders, so none of the requests to it will be answered. */
-  private onNobody(token: string): void {
-    const link = this.parts.routes.linkOfToken(token.slice(replicaToken.length));
+  private onNoResponders(token: string): void {
+    const link = this.deps.routes.linkOfToken(token.slice(replicaTokenPrefix.length));
     if (link === undefined) return;
-    const nowMs = this.parts.clock.nowMs();
-    this.parts.routes.onUnreachable(link, nowMs + responseTimeoutMs);
-    this.parts.onMapDoubted();
-    this.live.forEach((live) => {
-      if (live.round.get(link) !== null) return;
-      live.round.delete(link);
-      if (live.read.operation.level === ConsistencyLevel.Quorum) this.weigh(live);
-      else if (live.round.size === 0) live.dueMs = nowMs + (this.hasTriedAll(live) ? retryMs : 0);
+    const nowMs = this.deps.clock.nowMs();
+    this.deps.routes.onUnreachable(link, nowMs + responseTimeoutMs);
+    this.deps.onMapDoubted();
+    this.live.forEach((liveRead) => {
+      if (liveRead.round.get(link) !== null) return;
+      liveRead.round.delete(link);
+      if (liveRead.read.operation.level === ConsistencyLevel.Quorum) this.evaluateRound(liveRead);
+      else if (liveRead.round.size === 0) liveRead.dueMs = nowMs + (this.hasTriedAll(liveRead) ? retryMs : 0);
     });
   }
 
-  private hasTriedAll(live: Live): boolean {
-    const { replicas } = this.route(live);
-    const nowMs = this.parts.clock.nowMs();
-    const isOpen = (link: NodeLink): boolean =>
-      !live.tried.includes(link) && !link.isDown(nowMs) && !link.isSilent(nowMs);
-    const isLeftOut = live.tried.length > 0 && replicas.some(isOpen);
-    return !isLeftOut && live.turn % replicas.length === 0;
+  private hasTriedAll(liveRead: LiveRead): boolean {
+    const { replicas } = this.routeOf(liveRead);
+    const nowMs = this.deps.clock.nowMs();
+    const isUntried = (link: NodeLink): boolean =>
+      !liveRead.triedLinks.includes(link) && !link.isDown(nowMs) && !link.isSilent(nowMs);
+    const hasUntried = liveRead.triedLinks.length > 0 && replicas.some(isUntried);
+    return !hasUntried && liveRead.roundRobinIndex % replicas.length === 0;
   }
 
   private onResult(result: OperationResult): void {
-    const question = this.asked.get(result.requestId);
-    if (question === undefined) {
-      this.nearness.onAnswer(result.requestId, this.parts.clock.nowMs());
+    const attempt = this.attempts.get(result.requestId);
+    if (attempt === undefined) {
+      this.nodeLatency.onResponse(result.requestId, this.deps.clock.nowMs());
       return;
     }
-    this.asked.delete(result.requestId);
-    const { live, link, sentMs } = question;
-    const isOne = live.read.operation.level === ConsistencyLevel.One;
+    this.attempts.delete(result.requestId);
+    const { liveRead, link, sentMs } = attempt;
+    const isLevelOne = liveRead.read.operation.level === ConsistencyLevel.One;
     // At level `one` the value of any attempt will do. An overloaded replica may never respond within its round.
-    if (live.round.get(link) !== null && !(isOne && result.code === okCode)) return;
-    link.lastHeardMs = this.parts.clock.nowMs();
+    if (liveRead.round.get(link) !== null && !(isLevelOne && result.code === okCode)) return;
+    link.lastHeardMs = this.deps.clock.nowMs();
     link.silentUntilMs = Number.NEGATIVE_INFINITY;
-    this.pacing.noteAnswer(link.lastHeardMs - sentMs);
+    this.pacing.recordResponseTime(link.lastHeardMs - sentMs);
     if (result.code !== okCode) {
-      this.onRefusal(live, link, result);
+      this.onRefusal(liveRead, link, result);
       return;
     }
-    live.round.set(link, result);
-    if (isOne) {
+    liveRead.round.set(link, result);
+    if (isLevelOne) {
       link.readTime.note(link.lastHeardMs - sentMs);
-      if (this.parts.routes.hasRegions) this.nearness.note(link, link.lastHeardMs - sentMs, link.lastHeardMs);
-      this.settle(live, result);
-    } else this.weigh(live);
+      if (this.deps.routes.hasRegions) this.nodeLatency.record(link, link.lastHeardMs - sentMs, link.lastHeardMs);
+      this.settle(liveRead, result);
+    } else this.evaluateRound(liveRead);
   }
 
-  private onRefusal(live: Live, link: NodeLink, result: OperationResult): void {
-    const code = codeOf(result.code);
-    live.round.delete(link);
-    if (code === 'CORRUPT') live.damaged = new Set([...live.damaged, link]);
-    const isOnAll = code === 'CORRUPT' && this.route(live).replicas.every((replica) => live.damaged.has(replica));
-    if (code === 'BAD_REQUEST' || code === 'NOT_FOUND' || isOnAll || code === undefined) {
+  private onRefusal(liveRead: LiveRead, link: NodeLink, result: OperationResult): void {
+    const code = errorCodeOf(result.code);
+    liveRead.round.delete(link);
+    if (code === 'CORRUPT') liveRead.corruptLinks = new Set([...liveRead.corruptLinks, link]);
+    const isCorruptOnAll =
+      code === 'CORRUPT' && this.routeOf(liveRead).replicas.every((replica) => liveRead.corruptLinks.has(replica));
+    if (code === 'BAD_REQUEST' || code === 'NOT_FOUND' || isCorruptOnAll || code === undefined) {
       this.fail(
-        live,
+        liveRead,
         new RingraftError(code ?? 'BAD_REQUEST', result.message || `the node responded with code ${result.code}`),
       );
       return;
     }
-    live.refusal = result;
-    if (code === 'WRONG_SHARD') this.parts.onMapDoubted();
-    if (live.read.operation.level === ConsistencyLevel.Quorum) {
-      this.weigh(live);
+    liveRead.refusal = result;
+    if (code === 'WRONG_SHARD') this.deps.onMapDoubted();
+    if (liveRead.read.operation.level === ConsistencyLevel.Quorum) {
+      this.evaluateRound(liveRead);
       return;
     }
     // A request to another replica is still outstanding and may succeed.
-    if (live.round.size > 0) return;
-    live.dueMs = this.parts.clock.nowMs() + (this.hasTriedAll(live) ? retryMs : 0);
+    if (liveRead.round.size > 0) return;
+    liveRead.dueMs = this.deps.clock.nowMs() + (this.hasTriedAll(liveRead) ? retryMs : 0);
     this.live.scheduleSweep(0);
   }
 
   /** Evaluates the responses of a quorum read, and settles it or schedules another round. */
-  private weigh(live: Live): void {
-    const answers = [...live.round.values()].filter((answer) => answer !== null);
-    const wanted = this.wanted(live);
-    const open = live.round.size - answers.length;
-    if (answers.length >= wanted && answers.length > 0) {
-      const verdict = judge(answers);
+  private evaluateRound(liveRead: LiveRead): void {
+    const responses = [...liveRead.round.values()].filter((response) => response !== null);
+    const requiredCount = this.requiredResponses(liveRead);
+    const outstandingCount = liveRead.round.size - responses.length;
+    if (responses.length >= requiredCount && responses.length > 0) {
+      const verdict = evaluateQuorum(responses);
       if (verdict.isProven) {
         // Modify it in place: a copy would lose the default fields, which a decoded message inherits from its
         // prototype.
         verdict.newest.maybeStale = false;
-        this.settle(live, verdict.newest);
+        this.settle(liveRead, verdict.newest);
         return;
       }
       // The caller asked for fewer than a majority, so waiting for a proof is pointless.
-      if (!verdict.hasMajority && wanted < this.route(live).majority) {
-        this.settle(live, verdict.newest);
+      if (!verdict.hasMajority && requiredCount < this.routeOf(liveRead).majority) {
+        this.settle(liveRead, verdict.newest);
         return;
       }
       // Refresh the map if the shard has more replicas than this client knows of.
-      const known = this.route(live).replicas.length;
-      if (answers.some(({ replica }) => (replica?.voters.length ?? 0) > known)) this.parts.onMapDoubted();
-      if (verdict.hasMajority || open === 0) {
-        live.dueMs = this.parts.clock.nowMs() + (verdict.hasMajority ? askAgainMs : retryMs);
+      const knownReplicaCount = this.routeOf(liveRead).replicas.length;
+      if (responses.some(({ replica }) => (replica?.voters.length ?? 0) > knownReplicaCount)) this.deps.onMapDoubted();
+      if (verdict.hasMajority || outstandingCount === 0) {
+        liveRead.dueMs = this.deps.clock.nowMs() + (verdict.hasMajority ? nextRoundMs : retryMs);
       }
       return;
     }
-    if (open === 0) live.dueMs = this.parts.clock.nowMs() + retryMs;
+    if (outstandingCount === 0) liveRead.dueMs = this.deps.clock.nowMs() + retryMs;
   }
 
-  private wanted(live: Live): number {
-    const { read } = live;
-    return read.readQuorum ?? this.route(live).majority;
+  private requiredResponses(liveRead: LiveRead): number {
+    const { read } = liveRead;
+    return read.readQuorum ?? this.routeOf(liveRead).majority;
   }
 
   private sweep(nowMs: number): void {
-    let isSecondDue = false;
-    this.live.forEach((live) => {
-      if (nowMs >= live.deadlineMs) this.expire(live);
-      else if (nowMs >= live.dueMs) this.onDue(live);
-      else if (nowMs >= live.secondDueMs) this.askSecond(live, nowMs);
-      else if (nowMs + sweepIntervalMs > live.secondDueMs) isSecondDue = true;
+    let isHedgeDue = false;
+    this.live.forEach((liveRead) => {
+      if (nowMs >= liveRead.deadlineMs) this.expire(liveRead);
+      else if (nowMs >= liveRead.dueMs) this.onDue(liveRead);
+      else if (nowMs >= liveRead.hedgeDueMs) this.sendHedgedRequest(liveRead, nowMs);
+      else if (nowMs + sweepIntervalMs > liveRead.hedgeDueMs) isHedgeDue = true;
     });
-    if (isSecondDue) this.live.scheduleSweep(secondSweepMs);
+    if (isHedgeDue) this.live.scheduleSweep(hedgeSweepMs);
   }
 
   /** A response that may be queued on a slow link is not requested again. */
-  private onDue(live: Live): void {
-    const responses = [...live.round.values()];
-    const isSilent = responses.includes(null) && responses.filter(Boolean).length < this.wanted(live);
-    if (!isSilent || this.parts.backlog.isDrained(live.dueMs)) this.begin(live);
+  private onDue(liveRead: LiveRead): void {
+    const responses = [...liveRead.round.values()];
+    const isSilent = responses.includes(null) && responses.filter(Boolean).length < this.requiredResponses(liveRead);
+    if (!isSilent || this.deps.backlog.isDrained(liveRead.dueMs)) this.beginRound(liveRead);
   }
 
   /**
    * At the deadline, returns the newest unproven response if enough replicas responded, and otherwise fails the read.
    */
-  private expire(live: Live): void {
-    const { operation, timeoutMs } = live.read;
-    const answers = [...live.round.values()].filter((answer) => answer !== null);
+  private expire(liveRead: LiveRead): void {
+    const { operation, timeoutMs } = liveRead.read;
+    const responses = [...liveRead.round.values()].filter((response) => response !== null);
     if (operation.level === ConsistencyLevel.Quorum) {
-      const wanted = this.wanted(live);
-      if (answers.length >= wanted) {
-        this.settle(live, judge(answers).newest);
+      const requiredCount = this.requiredResponses(liveRead);
+      if (responses.length >= requiredCount) {
+        this.settle(liveRead, evaluateQuorum(responses).newest);
         return;
       }
-      const message = `only ${answers.length} of the ${wanted} required replicas responded within ${timeoutMs} ms`;
-      this.fail(live, new RingraftError('NO_QUORUM', message));
+      const message = `only ${responses.length} of the ${requiredCount} required replicas responded within ${timeoutMs} ms`;
+      this.fail(liveRead, new RingraftError('NO_QUORUM', message));
       return;
     }
-    const refused = live.refusal === undefined ? undefined : codeOf(live.refusal.code);
-    const why = live.refusal?.message ?? '';
-    if (refused === 'TOO_STALE' || refused === 'CORRUPT') this.fail(live, new RingraftError(refused, why));
+    const refusalCode = liveRead.refusal === undefined ? undefined : errorCodeOf(liveRead.refusal.code);
+    const reason = liveRead.refusal?.message ?? '';
+    if (refusalCode === 'TOO_STALE' || refusalCode === 'CORRUPT')
+      this.fail(liveRead, new RingraftError(refusalCode, reason));
     else
-      this.fail(live, new RingraftError('TIMEOUT', `no replica responded within ${timeoutMs} ms${why && `: ${why}`}`));
+      this.fail(
+        liveRead,
+        new RingraftError('TIMEOUT', `no replica responded within ${timeoutMs} ms${reason && `: ${reason}`}`),
+      );
   }
 
-  private settle(live: Live, result: OperationResult): void {
-    if (live.read.operation.level === ConsistencyLevel.One) this.noteLate(live);
-    this.end(live);
-    this.parts.seen.note(this.route(live).id, Math.max(result.appliedIndex, result.shownIndex));
-    live.resolve(result);
+  private settle(liveRead: LiveRead, result: OperationResult): void {
+    if (liveRead.read.operation.level === ConsistencyLevel.One) this.recordUnanswered(liveRead);
+    this.end(liveRead);
+    this.deps.seenIndexes.record(this.routeOf(liveRead).id, Math.max(result.appliedIndex, result.shownIndex));
+    liveRead.resolve(result);
   }
 
   /** Records the elapsed time as a lower bound of the latency of each replica that has not responded. */
-  private noteLate(live: Live): void {
-    for (const requestId of live.asked) {
-      const question = this.asked.get(requestId);
-      if (question === undefined || question.sentMs <= 0) continue;
-      const nowMs = this.parts.clock.nowMs();
-      question.link.readTime.note(nowMs - question.sentMs);
-      if (this.parts.routes.hasRegions) this.nearness.noteUnanswered(question.link, nowMs - question.sentMs, nowMs);
+  private recordUnanswered(liveRead: LiveRead): void {
+    for (const requestId of liveRead.requestIds) {
+      const attempt = this.attempts.get(requestId);
+      if (attempt === undefined || attempt.sentMs <= 0) continue;
+      const nowMs = this.deps.clock.nowMs();
+      attempt.link.readTime.note(nowMs - attempt.sentMs);
+      if (this.deps.routes.hasRegions) this.nodeLatency.recordUnanswered(attempt.link, nowMs - attempt.sentMs, nowMs);
     }
   }
 
-  private fail(live: Live, error: RingraftError): void {
-    this.end(live);
-    live.reject(error);
+  private fail(liveRead: LiveRead, error: RingraftError): void {
+    this.end(liveRead);
+    liveRead.reject(error);
   }
 
   /** Forgets the read, so that late responses are ignored. */
-  private end(live: Live): void {
-    this.live.remove(live);
-    for (const requestId of live.asked) this.asked.delete(requestId);
+  private end(liveRead: LiveRead): void {
+    this.live.remove(liveRead);
+    for (const requestId of liveRead.requestIds) this.attempts.delete(requestId);
   }
 
   onNewHistory(): void {
     this.outgoing = new Map();
     this.toSend = [];
-    this.live.forEach((live) => {
-      this.fail(live, errorOfLostHistory('no'));
+    this.live.forEach((liveRead) => {
+      this.fail(liveRead, lostHistoryError('no'));
     });
   }
 
   close(): void {
     this.live.close();
     this.pacing.stop();
-    this.live.forEach((live) => {
-      this.fail(live, new RingraftError('CLOSED', 'the client was closed'));
+    this.live.forEach((liveRead) => {
+      this.fail(liveRead, new RingraftError('CLOSED', 'the client was closed'));
     });
   }
 }

@@ -5,14 +5,14 @@
 import { isRingraftError } from '../../base/index.js';
 import type { Inbox } from '../../protocol/transport/index.js';
 import { type ClusterMap, isSuperseded, managerSubject } from '../../protocol/wire/index.js';
-import { parseAnswer } from './map-source.js';
+import { parseResponse } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
 const timeoutMs = 1000;
 const request = Buffer.from(JSON.stringify({ op: 'map' }));
 
 export class RollbackCheck {
-  private isAsking = false;
+  private isChecking = false;
 
   constructor(
     private readonly inbox: Inbox,
@@ -24,19 +24,23 @@ export class RollbackCheck {
    * run.
    */
   async run(): Promise<void> {
-    if (this.isAsking) return;
-    this.isAsking = true;
-    const doubted = this.routes.map;
+    if (this.isChecking) return;
+    this.isChecking = true;
+    const cachedMap = this.routes.map;
     try {
-      const response = await this.inbox.request(this.inbox.route(managerSubject(doubted.cluster)), request, timeoutMs);
-      const { map } = parseAnswer<{ readonly map?: ClusterMap }>(response);
+      const response = await this.inbox.request(
+        this.inbox.route(managerSubject(cachedMap.cluster)),
+        request,
+        timeoutMs,
+      );
+      const { map } = parseResponse<{ readonly map?: ClusterMap }>(response);
       // A map that arrived in the meantime may be newer than the manager's response.
-      if (map === undefined || this.routes.map !== doubted) return;
-      if (map.epoch < doubted.epoch && !isSuperseded(map, doubted)) this.routes.replace(map);
+      if (map === undefined || this.routes.map !== cachedMap) return;
+      if (map.epoch < cachedMap.epoch && !isSuperseded(map, cachedMap)) this.routes.replace(map);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
     } finally {
-      this.isAsking = false;
+      this.isChecking = false;
     }
   }
 }

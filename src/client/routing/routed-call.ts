@@ -6,7 +6,7 @@ import { CallScope } from './call-scope.js';
 import type { OutcomeSink, PendingOperation } from './pending-operation.js';
 
 export type CallRouter = {
-  onFailure(routed: RoutedCall, error: Error): void;
+  onFailure(routedCall: RoutedCall, error: Error): void;
   cancel(pending: PendingOperation): Happened;
 };
 
@@ -16,7 +16,7 @@ export class RoutedCall implements OutcomeSink, Cancellable {
   pending: PendingOperation | undefined = undefined;
   /** Whether a fence must be set before the call is sent. */
   needsFence: boolean;
-  private steps: CallScope | undefined = undefined;
+  private lazyScope: CallScope | undefined = undefined;
 
   constructor(
     private readonly router: CallRouter,
@@ -28,12 +28,12 @@ export class RoutedCall implements OutcomeSink, Cancellable {
 
   /** Created on first use, because most calls are a single operation. */
   get scope(): CallScope {
-    this.steps ??= new CallScope();
-    return this.steps;
+    this.lazyScope ??= new CallScope();
+    return this.lazyScope;
   }
 
   get isBulk(): boolean {
-    return this.call.bulk !== undefined;
+    return this.call.bulkGroup !== undefined;
   }
 
   onDelay(): void {

@@ -14,14 +14,14 @@ export type RoutingStrategy = {
   /** Called for a successful attempt, before it is removed. */
   onSuccess(pending: PendingOperation, requestId: number, nowMs: number): void;
   /** What a transient refusal means for the operation. With 'succeed', the refusal carries the result. */
-  verdictOn(
+  classifyRefusal(
     pending: PendingOperation,
     refusal: Refusal,
     result: OperationResult,
     nowMs: number,
   ): 'retry' | 'fail' | 'succeed';
   /** Learns from the refusal of the current attempt. Returns whether another node is worth trying without a backoff. */
-  redirects(pending: PendingOperation, refusal: Refusal, leaderHint: string, nowMs: number): boolean;
+  shouldRedirect(pending: PendingOperation, refusal: Refusal, leaderHint: string, nowMs: number): boolean;
   /** How long the current attempt waits for a response. */
   attemptTimeoutMs(pending: PendingOperation): number;
   /** Called when the current attempt has timed out. `isNodeSilent`: its node has not responded to anything else. */

@@ -9,7 +9,7 @@
  * 3. A route belongs to one map. Code that keeps a route for longer than one request must refresh it with `present`.
  */
 import { emptyBytes, isNodeId, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
-import { arcAt, regionsOf } from '../../protocol/ring/index.js';
+import { arcIndexAt, regionsOf } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type ClusterMapAnswer,
@@ -20,7 +20,7 @@ import {
   isSuperseded,
   type MapBucket,
   nodeSubject,
-  splitsLeaderless,
+  supportsLeaderlessSplits,
 } from '../../protocol/wire/index.js';
 import { NodeLink } from './node-link.js';
 import type { PendingOperation } from './pending-operation.js';
@@ -45,20 +45,20 @@ export type NodeShards = { readonly link: NodeLink; readonly routes: readonly Sh
 
 export class RoutingTable {
   private readonly links: NodeLink<PendingOperation>[] = [];
-  private readonly linkOf = new Map<NodeId, NodeLink<PendingOperation>>();
+  private readonly linksByNode = new Map<NodeId, NodeLink<PendingOperation>>();
   private clusterMap: ClusterMap;
   private arcStarts: readonly number[] = [];
   private routes: readonly ShardRoute[] = [];
   /** The routes of the shards that the cluster was bootstrapped with. */
-  private founding: readonly ShardRoute[] = [];
+  private foundingRoutes: readonly ShardRoute[] = [];
   private foundingStarts: readonly number[] = [];
-  private buckets: ReadonlyMap<string, MapBucket> = new Map();
+  private bucketsByName: ReadonlyMap<string, MapBucket> = new Map();
   /**
    * The buckets of all maps since the cluster's last rollback or new bootstrap; undefined if the client has seen
    * neither.
    */
-  private ofGeneration: WeakSet<MapBucket> | undefined;
-  private nextCover = 0;
+  private generationBuckets: WeakSet<MapBucket> | undefined;
+  private coverRotation = 0;
   /** Incremented whenever a map shows that the cluster was rolled back or bootstrapped again. */
   generation = 0;
   /** The encoded history branches of the map, which requests carry. */
@@ -73,17 +73,19 @@ export class RoutingTable {
    * Called when a newer map begins or ends a split, with each new shard and the shard that held its keys before.
    * `changed` has the shards between whose sessions keys have moved, or are about to.
    */
-  onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[], changed?: ReadonlySet<ShardId>) => void =
-    () => {};
+  onNewArcs: (
+    childShards: readonly (readonly [half: ShardId, whole: ShardId])[],
+    changedShards?: ReadonlySet<ShardId>,
+  ) => void = () => {};
 
   constructor(
-    answer: ClusterMapAnswer,
+    response: ClusterMapAnswer,
     private readonly replySubject: (token: string) => string,
     readonly routeSubject: (subject: string) => string = (subject) => subject,
   ) {
-    this.clusterMap = answer.map;
-    this.install(answer.map);
-    this.learnLeaders(answer, Number.NEGATIVE_INFINITY);
+    this.clusterMap = response.map;
+    this.install(response.map);
+    this.learnLeaders(response, Number.NEGATIVE_INFINITY);
   }
 
   get map(): ClusterMap {
@@ -94,8 +96,8 @@ export class RoutingTable {
     return this.routes;
   }
 
-  update(answer: ClusterMapAnswer, nowMs: number): void {
-    const { map } = answer;
+  update(response: ClusterMapAnswer, nowMs: number): void {
+    const { map } = response;
     for (const link of this.links) link.subject = this.subjectOf(link.id);
     // Nodes that a forced recovery removed may keep running behind a partition and serve their old map.
     if (isSuperseded(map, this.clusterMap)) return;
@@ -108,7 +110,7 @@ export class RoutingTable {
     }
     if (relation !== 'related') this.replace(map);
     else if (map.epoch > this.clusterMap.epoch) this.install(map);
-    this.learnLeaders(answer, nowMs);
+    this.learnLeaders(response, nowMs);
   }
 
   /**
@@ -118,7 +120,7 @@ export class RoutingTable {
   replace(map: ClusterMap): void {
     checkShards(map);
     this.generation++;
-    this.ofGeneration = new WeakSet();
+    this.generationBuckets = new WeakSet();
     this.routes = [];
     this.install(map);
     this.onNewHistory();
@@ -129,7 +131,7 @@ export class RoutingTable {
    * another bucket.
    */
   isLost(bucket: MapBucket): boolean {
-    return this.ofGeneration !== undefined && !this.ofGeneration.has(bucket);
+    return this.generationBuckets !== undefined && !this.generationBuckets.has(bucket);
   }
 
   /** Whether a forced recovery found no replica of the shard. */
@@ -141,21 +143,21 @@ export class RoutingTable {
 
   private install(map: ClusterMap): void {
     checkShards(map);
-    const known = new Map(this.routes.map((route) => [route.id, route.leader]));
+    const knownLeaders = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
     this.clusterMap = map;
     this.branches = encodeBranches(map);
     this.hasRegions = regionsOf(map.nodes.filter(({ region }) => region !== undefined)).length > 0;
-    const before = this.routes;
-    const startsBefore = this.arcStarts;
-    const wholeOf = ({ arcStart }: { readonly arcStart: number }): ShardRoute | undefined =>
-      before[arcAt(startsBefore, arcStart)];
+    const oldRoutes = this.routes;
+    const oldArcStarts = this.arcStarts;
+    const parentRouteOf = ({ arcStart }: { readonly arcStart: number }): ShardRoute | undefined =>
+      oldRoutes[arcIndexAt(oldArcStarts, arcStart)];
     this.arcStarts = shards.map((shard) => shard.arcStart);
     this.routes = shards.map((shard) => {
-      const homes = [...shard.replicas.map(({ nodeId }) => nodeId), ...shard.leaving];
-      const replicas = homes.map((nodeId) => this.link(nodeId));
-      const leader = known.has(shard.id) ? known.get(shard.id) : wholeOf(shard)?.leader;
-      const keep = leader !== undefined && replicas.includes(leader);
+      const replicaNodes = [...shard.replicas.map(({ nodeId }) => nodeId), ...shard.leaving];
+      const replicas = replicaNodes.map((nodeId) => this.link(nodeId));
+      const leader = knownLeaders.has(shard.id) ? knownLeaders.get(shard.id) : parentRouteOf(shard)?.leader;
+      const keepsLeader = leader !== undefined && replicas.includes(leader);
       const { id, arcStart, arcEnd } = shard;
       const majority = Math.floor((replicas.length - (shard.adding ?? 0)) / 2) + 1;
       const sessionShard = (shard.isSplitting && shard.split?.from) ?? id;
@@ -166,29 +168,31 @@ export class RoutingTable {
         arcEnd,
         replicas,
         majority,
-        leader: keep ? leader : undefined,
+        leader: keepsLeader ? leader : undefined,
         nextReplica: id,
       };
     });
-    this.founding = this.routes.filter((_, at) => shards[at]?.split === undefined);
-    this.foundingStarts = this.founding.map(({ arcStart }) => arcStart);
-    const haveSessionsMoved = before.some(({ sessionShard }, at) => sessionShard !== this.routes[at]?.sessionShard);
-    if (haveSessionsMoved || (before.length > 0 && !haveSameArcs(before, this.routes))) {
-      const halves = this.routes.filter(({ id }) => !known.has(id));
+    this.foundingRoutes = this.routes.filter((_, index) => shards[index]?.split === undefined);
+    this.foundingStarts = this.foundingRoutes.map(({ arcStart }) => arcStart);
+    const haveSessionsMoved = oldRoutes.some(
+      ({ sessionShard }, index) => sessionShard !== this.routes[index]?.sessionShard,
+    );
+    if (haveSessionsMoved || (oldRoutes.length > 0 && !haveSameArcs(oldRoutes, this.routes))) {
+      const childShards = this.routes.filter(({ id }) => !knownLeaders.has(id));
       this.onNewArcs(
-        halves.map((half) => [half.id, (wholeOf(half) as ShardRoute).id]),
-        changedSessions(before, this.routes),
+        childShards.map((childShard) => [childShard.id, (parentRouteOf(childShard) as ShardRoute).id]),
+        changedSessions(oldRoutes, this.routes),
       );
     }
-    const live = map.buckets.filter(({ isRemoved }) => !isRemoved);
-    this.buckets = new Map(live.map((bucket) => [bucket.name, bucket]));
-    for (const bucket of live) this.ofGeneration?.add(bucket);
+    const liveBuckets = map.buckets.filter(({ isRemoved }) => !isRemoved);
+    this.bucketsByName = new Map(liveBuckets.map((bucket) => [bucket.name, bucket]));
+    for (const bucket of liveBuckets) this.generationBuckets?.add(bucket);
   }
 
   private learnLeaders({ map, leaders }: ClusterMapAnswer, nowMs: number): void {
-    const leaderOf = new Map(map.shards.map((shard, at) => [shard.id, leaders[at] ?? null]));
+    const leadersByShard = new Map(map.shards.map((shard, index) => [shard.id, leaders[index] ?? null]));
     for (const route of this.routes) {
-      const leader = leaderOf.get(route.id) ?? null;
+      const leader = leadersByShard.get(route.id) ?? null;
       if (leader === null || (route.leader !== undefined && !route.leader.isDown(nowMs))) continue;
       const link = this.link(leader);
       if (!link.isDown(nowMs)) route.leader = link;
@@ -196,11 +200,11 @@ export class RoutingTable {
   }
 
   link(id: NodeId): NodeLink {
-    let link = this.linkOf.get(id);
+    let link = this.linksByNode.get(id);
     if (link === undefined) {
       link = new NodeLink(id, this.subjectOf(id), this.links.length, this.replySubject);
       this.links.push(link);
-      this.linkOf.set(id, link);
+      this.linksByNode.set(id, link);
     }
     return link;
   }
@@ -219,25 +223,25 @@ export class RoutingTable {
   }
 
   bucket(name: string): MapBucket | undefined {
-    return this.buckets.get(name);
+    return this.bucketsByName.get(name);
   }
 
   routeAt(ringPosition: number): ShardRoute {
-    return this.routes[arcAt(this.arcStarts, ringPosition)] as ShardRoute;
+    return this.routes[arcIndexAt(this.arcStarts, ringPosition)] as ShardRoute;
   }
 
   /** The shards of the bootstrap. Below feature level 15, the keys of leaderless buckets stay in them. */
   get foundingShards(): readonly ShardRoute[] {
-    return this.founding;
+    return this.foundingRoutes;
   }
 
   /** The route for a key of a leaderless bucket. */
   mergingRouteAt(ringPosition: number): ShardRoute {
-    return splitsLeaderless(this.clusterMap) ? this.routeAt(ringPosition) : this.foundingRouteAt(ringPosition);
+    return supportsLeaderlessSplits(this.clusterMap) ? this.routeAt(ringPosition) : this.foundingRouteAt(ringPosition);
   }
 
   foundingRouteAt(ringPosition: number): ShardRoute {
-    return this.founding[arcAt(this.foundingStarts, ringPosition)] as ShardRoute;
+    return this.foundingRoutes[arcIndexAt(this.foundingStarts, ringPosition)] as ShardRoute;
   }
 
   /** The current routes for the ring ranges of `routes`, which may be from an older map. */
@@ -267,40 +271,40 @@ export class RoutingTable {
    * that holds the most remaining shards. Ties rotate between calls.
    */
   cover(routes: readonly ShardRoute[], nowMs: number): readonly NodeShards[] {
-    const first = this.nextCover++;
-    const rank = ({ number }: NodeLink): number => (number + first) % this.links.length;
+    const rotation = this.coverRotation++;
+    const rank = ({ number }: NodeLink): number => (number + rotation) % this.links.length;
     const chosen: NodeShards[] = [];
-    let left = routes;
-    while (left.length > 0) {
-      const held = new Map<NodeLink, ShardRoute[]>();
-      for (const route of left) {
-        const up = route.replicas.filter((link) => !link.isDown(nowMs));
-        for (const link of up.length > 0 ? up : route.replicas) {
-          const of = held.get(link);
-          if (of === undefined) held.set(link, [route]);
-          else of.push(route);
+    let uncovered = routes;
+    while (uncovered.length > 0) {
+      const routesByLink = new Map<NodeLink, ShardRoute[]>();
+      for (const route of uncovered) {
+        const upLinks = route.replicas.filter((link) => !link.isDown(nowMs));
+        for (const link of upLinks.length > 0 ? upLinks : route.replicas) {
+          const linkRoutes = routesByLink.get(link);
+          if (linkRoutes === undefined) routesByLink.set(link, [route]);
+          else linkRoutes.push(route);
         }
       }
       let best: NodeShards | undefined;
-      for (const [link, of] of held) {
-        const isBetter = best === undefined || of.length > best.routes.length;
-        const isTurn = of.length === best?.routes.length && rank(link) < rank(best.link);
-        if (isBetter || isTurn) best = { link, routes: of };
+      for (const [link, linkRoutes] of routesByLink) {
+        const isBetter = best === undefined || linkRoutes.length > best.routes.length;
+        const winsTie = linkRoutes.length === best?.routes.length && rank(link) < rank(best.link);
+        if (isBetter || winsTie) best = { link, routes: linkRoutes };
       }
-      if (best === undefined) throw new RingraftError('NO_LEADER', `shard ${left[0]?.id} has no replicas`);
+      if (best === undefined) throw new RingraftError('NO_LEADER', `shard ${uncovered[0]?.id} has no replicas`);
       chosen.push(best);
-      const taken = new Set(best.routes);
-      left = left.filter((route) => !taken.has(route));
+      const covered = new Set(best.routes);
+      uncovered = uncovered.filter((route) => !covered.has(route));
     }
     return chosen;
   }
 
-  /** Handles a NOT_LEADER response from `by`. Returns whether another node is now believed to lead. */
-  onNotLeader(route: ShardRoute, by: NodeLink, hint: string, nowMs: number): boolean {
-    if (route.leader === by) route.leader = undefined;
+  /** Handles a NOT_LEADER response from `responder`. Returns whether another node is now believed to lead. */
+  onNotLeader(route: ShardRoute, responder: NodeLink, hint: string, nowMs: number): boolean {
+    if (route.leader === responder) route.leader = undefined;
     if (route.leader === undefined && isNodeId(hint)) {
-      const hinted = this.link(hint);
-      if (hinted !== by && !hinted.isDown(nowMs)) route.leader = hinted;
+      const hintedLink = this.link(hint);
+      if (hintedLink !== responder && !hintedLink.isDown(nowMs)) route.leader = hintedLink;
     }
     return route.leader !== undefined && !route.leader.isDown(nowMs);
   }
@@ -319,13 +323,17 @@ function checkShards({ shards, cluster }: ClusterMap): void {
   if (shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of cluster ${cluster} has no shards`);
 }
 
-function changedSessions(before: readonly ShardRoute[], after: readonly ShardRoute[]): ReadonlySet<ShardId> {
+function changedSessions(oldRoutes: readonly ShardRoute[], newRoutes: readonly ShardRoute[]): ReadonlySet<ShardId> {
   const nameOf = ({ sessionShard, arcStart, arcEnd }: ShardRoute): string => `${sessionShard} ${arcStart} ${arcEnd}`;
-  const [earlier, later] = [new Set(before.map(nameOf)), new Set(after.map(nameOf))];
-  const changed = [...before, ...after].filter((route) => earlier.has(nameOf(route)) !== later.has(nameOf(route)));
-  return new Set(changed.flatMap(({ id, sessionShard }) => [id, sessionShard]));
+  const [oldNames, newNames] = [new Set(oldRoutes.map(nameOf)), new Set(newRoutes.map(nameOf))];
+  const changedRoutes = [...oldRoutes, ...newRoutes].filter(
+    (route) => oldNames.has(nameOf(route)) !== newNames.has(nameOf(route)),
+  );
+  return new Set(changedRoutes.flatMap(({ id, sessionShard }) => [id, sessionShard]));
 }
 
-const haveSameArcs = (some: readonly ShardRoute[], others: readonly ShardRoute[]): boolean =>
-  some.length === others.length &&
-  some.every(({ id, arcStart }, at) => id === others[at]?.id && arcStart === others[at]?.arcStart);
+const haveSameArcs = (leftRoutes: readonly ShardRoute[], rightRoutes: readonly ShardRoute[]): boolean =>
+  leftRoutes.length === rightRoutes.length &&
+  leftRoutes.every(
+    ({ id, arcStart }, index) => id === rightRoutes[index]?.id && arcStart === rightRoutes[index]?.arcStart,
+  );

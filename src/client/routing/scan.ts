@@ -16,38 +16,39 @@ export async function* mergedScan<T>(
   context: ScanContext,
   bounds: ScanBounds,
   limit: number,
-  show: (pair: ScanPair) => T,
+  convert: (pair: ScanPair) => T,
 ): AsyncGenerator<T> {
   const sources: ScanSource[] = [];
-  const add = (part: ScanPart): void => {
-    sources.push(new ScanSource(context, part, (parts) => parts.forEach(add)));
+  const addSource = (part: ScanPart): void => {
+    sources.push(new ScanSource(context, part, (parts) => parts.forEach(addSource)));
   };
   const { routes: table, shards, level } = context;
   // If one shard holds the whole range, read from its leader, which saves a follower's ReadIndex round trip.
-  const isForLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
-  const holders = context.snapshot?.nodes;
-  if (holders !== undefined) for (const node of holders) add({ routes: [], bounds, replica: table.link(node) });
-  else if (isForLeader || context.node !== undefined) add({ routes: shards, bounds });
-  else for (const { link, routes } of coverOf(context)) add({ routes, bounds, replica: link });
+  const readsFromLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
+  const snapshotNodes = context.snapshot?.nodes;
+  if (snapshotNodes !== undefined)
+    for (const node of snapshotNodes) addSource({ routes: [], bounds, replica: table.link(node) });
+  else if (readsFromLeader || context.node !== undefined) addSource({ routes: shards, bounds });
+  else for (const { link, routes } of coveringNodes(context)) addSource({ routes, bounds, replica: link });
   let isReady = false;
-  let filled = 0;
+  let filledCount = 0;
   try {
-    for (let given = 0; given < limit; ) {
+    for (let yieldedCount = 0; yieldedCount < limit; ) {
       // Sources are added only during a fill or by a prefetch, and a new source is not filled yet.
-      if (!isReady || sources.length > filled) {
+      if (!isReady || sources.length > filledCount) {
         await fillAll(sources);
-        filled = sources.length;
+        filledCount = sources.length;
       }
       const source = firstSource(sources, context.reverse);
       const item = source?.peek();
       if (source === undefined || item === undefined) return;
       source.shift();
-      if (limit - given > context.pageItems) source.prefetch();
+      if (limit - yieldedCount > context.pageItems) source.prefetch();
       isReady = source.peek() !== undefined;
-      if (item.isMark === true) context.onPassed?.(item.key);
+      if (item.isPositionMarker === true) context.onProgress?.(item.key);
       else {
-        given++;
-        yield show(item);
+        yieldedCount++;
+        yield convert(item);
       }
     }
   } finally {
@@ -59,13 +60,13 @@ export async function* mergedScan<T>(
  * A source has one page in flight, and its node reads the keys and then the values of that page. A bulk scan therefore
  * gets two sources even if one node has all shards. More would each walk the whole index for ever fewer keys.
  */
-function coverOf({ routes: table, shards, clock, isBulk }: ScanContext): readonly NodeShards[] {
+function coveringNodes({ routes: table, shards, clock, isBulk }: ScanContext): readonly NodeShards[] {
   const nodes = table.cover(shards, clock.nowMs());
   if (isBulk !== true || nodes.length > 1) return nodes;
   // Ties rotate between calls, so the halves go to different nodes if there are several.
-  return [0, 1].flatMap((half) =>
+  return [0, 1].flatMap((parity) =>
     table.cover(
-      shards.filter((_, at) => at % 2 === half),
+      shards.filter((_, index) => index % 2 === parity),
       clock.nowMs(),
     ),
   );
@@ -74,26 +75,26 @@ function coverOf({ routes: table, shards, clock, isBulk }: ScanContext): readonl
 /** Fetches until every source has its next item, and removes the sources that are done. */
 async function fillAll(sources: ScanSource[]): Promise<void> {
   for (;;) {
-    const empty = sources.filter((source) => source.peek() === undefined && !source.isDone);
-    if (empty.length === 0) break;
-    for (const source of empty) source.fetch();
-    for (const source of empty) await source.fill();
+    const emptySources = sources.filter((source) => source.peek() === undefined && !source.isDone);
+    if (emptySources.length === 0) break;
+    for (const source of emptySources) source.fetch();
+    for (const source of emptySources) await source.fill();
   }
-  for (let at = sources.length - 1; at >= 0; at--) if (sources[at]?.isDone) sources.splice(at, 1);
+  for (let index = sources.length - 1; index >= 0; index--) if (sources[index]?.isDone) sources.splice(index, 1);
 }
 
 function firstSource(sources: readonly ScanSource[], reverse: boolean): ScanSource | undefined {
-  let first: ScanSource | undefined;
-  let firstItem: SourceItem | undefined;
+  let bestSource: ScanSource | undefined;
+  let bestItem: SourceItem | undefined;
   for (const source of sources) {
     const item = source.peek();
     if (item === undefined) continue;
-    const order = firstItem === undefined ? -1 : Buffer.compare(item.key, firstItem.key) * (reverse ? -1 : 1);
+    const order = bestItem === undefined ? -1 : Buffer.compare(item.key, bestItem.key) * (reverse ? -1 : 1);
     // One node's position marker may equal the key of another node's item. The item must come first.
-    if (order < 0 || (order === 0 && firstItem?.isMark === true)) {
-      first = source;
-      firstItem = item;
+    if (order < 0 || (order === 0 && bestItem?.isPositionMarker === true)) {
+      bestSource = source;
+      bestItem = item;
     }
   }
-  return first;
+  return bestSource;
 }

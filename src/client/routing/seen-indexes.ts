@@ -2,18 +2,18 @@
 import { assert, type ShardId } from '../../base/index.js';
 
 export class SeenIndexes {
-  private readonly seen = new Map<ShardId, number>();
+  private readonly indexByShard = new Map<ShardId, number>();
 
-  at(shard: ShardId): number {
-    return this.seen.get(shard) ?? 0;
+  get(shard: ShardId): number {
+    return this.indexByShard.get(shard) ?? 0;
   }
 
-  note(shard: ShardId, index: number): void {
+  record(shard: ShardId, index: number): void {
     assert(index >= 0, () => `invalid log index ${index} for shard ${shard}`);
-    if (index > this.at(shard)) this.seen.set(shard, index);
+    if (index > this.get(shard)) this.indexByShard.set(shard, index);
   }
 
   clear(): void {
-    this.seen.clear();
+    this.indexByShard.clear();
   }
 }

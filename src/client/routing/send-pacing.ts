@@ -13,19 +13,19 @@
 import type { Clock, Timer } from '../../base/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 
-const manyInFlight = 8;
+const minInFlightToBatch = 8;
 /** With spread leaders a local operation is soon followed by a remote one, and the node's turn would be wasted. */
-const minLocalRun = 8;
+const minLocalStreak = 8;
 /** Send once this share of the in-flight operations is queued, since there are few left to wait for. */
-const enoughPart = 2 / 3;
+const sendThresholdFraction = 2 / 3;
 /** The maximum interval between sends, as a multiple of the response time, clamped to the bounds below. */
-const gatherPart = 3 / 2;
+const gatherFactor = 3 / 2;
 const minGatherMs = 1;
 const maxGatherMs = 10;
 /** The maximum for a node's own client while the node paces its proposals, since a write would otherwise wait twice. */
 const maxPacedGatherMs = 3;
 /** The weight of a new sample in the moving average of the response time. */
-const answerWeight = 1 / 64;
+const responseTimeWeight = 1 / 64;
 
 /** `inFlight` includes the `toSend` operations that are queued. */
 export type SendLoad = { readonly toSend: number; readonly inFlight: number };
@@ -33,40 +33,45 @@ export type SendLoad = { readonly toSend: number; readonly inFlight: number };
 export class SendPacing {
   private lastSentMs = Number.NEGATIVE_INFINITY;
   /** The moving average of the response time. */
-  private answerMs = 0;
-  private isTurnWaiting = false;
-  private isNodeTurnWaiting = false;
+  private meanResponseMs = 0;
+  private isSendScheduled = false;
+  private isNodeTurnScheduled = false;
   /** Whether the local node leads the shards of all queued operations. */
   private areAllLocal = true;
   /** How many operations in a row have had a local leader. */
-  private localRun = minLocalRun;
+  private localStreak = minLocalStreak;
   private timer: Timer | undefined;
 
   constructor(
     private readonly clock: Clock,
     private readonly load: () => SendLoad,
     private readonly send: () => void,
-    private readonly node?: Pick<LocalChannel, 'isOpen' | 'pacesWrites' | 'beforeTurn'>,
+    private readonly localChannel?: Pick<LocalChannel, 'isOpen' | 'pacesWrites' | 'beforeTurn'>,
   ) {}
 
   /** Schedules a call of `send`. All requests until then share that call. */
   request(isLeaderLocal = false): void {
-    const { node } = this;
-    this.localRun = isLeaderLocal ? Math.min(this.localRun + 1, minLocalRun) : 0;
-    if (this.localRun === minLocalRun && this.areAllLocal && node?.beforeTurn !== undefined && node.isOpen) {
-      if (!this.isNodeTurnWaiting) node.beforeTurn(this.onNodeTurn);
-      this.isNodeTurnWaiting = true;
+    const { localChannel } = this;
+    this.localStreak = isLeaderLocal ? Math.min(this.localStreak + 1, minLocalStreak) : 0;
+    if (
+      this.localStreak === minLocalStreak &&
+      this.areAllLocal &&
+      localChannel?.beforeTurn !== undefined &&
+      localChannel.isOpen
+    ) {
+      if (!this.isNodeTurnScheduled) localChannel.beforeTurn(this.onNodeTurn);
+      this.isNodeTurnScheduled = true;
       return;
     }
     this.areAllLocal = false;
-    if (this.isTurnWaiting) return;
-    this.isTurnWaiting = true;
+    if (this.isSendScheduled) return;
+    this.isSendScheduled = true;
     this.clock.defer(this.onEndOfTurn);
   }
 
   /** Records the response time of an operation. */
-  noteAnswer(tookMs: number): void {
-    this.answerMs += (tookMs - this.answerMs) * answerWeight;
+  recordResponseTime(tookMs: number): void {
+    this.meanResponseMs += (tookMs - this.meanResponseMs) * responseTimeWeight;
   }
 
   stop(): void {
@@ -75,19 +80,20 @@ export class SendPacing {
   }
 
   private readonly onNodeTurn = (): void => {
-    this.isNodeTurnWaiting = false;
+    this.isNodeTurnScheduled = false;
     if (this.areAllLocal) this.send();
   };
 
   private readonly onEndOfTurn = (): void => {
-    this.isTurnWaiting = false;
+    this.isSendScheduled = false;
     const { toSend, inFlight } = this.load();
     if (toSend === 0) return;
-    const agoMs = this.clock.nowMs() - this.lastSentMs;
-    const maxMs = this.node?.pacesWrites?.() === true ? maxPacedGatherMs : maxGatherMs;
-    const gatherMs = Math.min(Math.max(this.answerMs * gatherPart, minGatherMs), maxMs);
-    if (inFlight < manyInFlight || toSend >= inFlight * enoughPart || agoMs >= gatherMs) this.sendNow();
-    else this.timer ??= this.clock.after(gatherMs - agoMs, this.sendNow);
+    const sinceLastSendMs = this.clock.nowMs() - this.lastSentMs;
+    const maxMs = this.localChannel?.pacesWrites?.() === true ? maxPacedGatherMs : maxGatherMs;
+    const gatherMs = Math.min(Math.max(this.meanResponseMs * gatherFactor, minGatherMs), maxMs);
+    if (inFlight < minInFlightToBatch || toSend >= inFlight * sendThresholdFraction || sinceLastSendMs >= gatherMs)
+      this.sendNow();
+    else this.timer ??= this.clock.after(gatherMs - sinceLastSendMs, this.sendNow);
   };
 
   private readonly sendNow = (): void => {

@@ -16,28 +16,28 @@ import { assert, type ShardId, withItem } from '../../base/index.js';
 
 /** Must be less than the number of responses that a node keeps per session. */
 export const maxSpan = 4000;
-const compactAt = 1024;
+const compactionThreshold = 1024;
 
 class ShardWindow {
   /** The sequences in ascending order. The one at `head` is the lowest unsettled one. */
-  private taken: number[] = [];
+  private sequences: number[] = [];
   private head = 0;
   private readonly settled = new Set<number>();
 
   get lowest(): number | undefined {
-    return this.taken[this.head];
+    return this.sequences[this.head];
   }
 
   get span(): number {
-    return this.taken.length - this.head;
+    return this.sequences.length - this.head;
   }
 
   get unsettled(): readonly number[] {
-    return this.taken.slice(this.head).filter((sequence) => !this.settled.has(sequence));
+    return this.sequences.slice(this.head).filter((sequence) => !this.settled.has(sequence));
   }
 
-  take(sequence: number): void {
-    this.taken = withItem(this.taken, sequence);
+  add(sequence: number): void {
+    this.sequences = withItem(this.sequences, sequence);
   }
 
   settle(sequence: number): void {
@@ -47,12 +47,12 @@ class ShardWindow {
       return;
     }
     do this.head++;
-    while (this.settled.size > 0 && this.settled.delete(this.taken[this.head] as number));
-    if (this.head === this.taken.length) {
-      this.taken = [];
+    while (this.settled.size > 0 && this.settled.delete(this.sequences[this.head] as number));
+    if (this.head === this.sequences.length) {
+      this.sequences = [];
       this.head = 0;
-    } else if (this.head >= compactAt && this.head * 2 >= this.taken.length) {
-      this.taken = this.taken.slice(this.head);
+    } else if (this.head >= compactionThreshold && this.head * 2 >= this.sequences.length) {
+      this.sequences = this.sequences.slice(this.head);
       this.head = 0;
     }
   }
@@ -61,12 +61,12 @@ class ShardWindow {
 export class SequenceWindow {
   private next = 1;
   private readonly shards = new Map<ShardId, ShardWindow>();
-  /** The unsettled sequences of `oldShards` from the time when they had other ring ranges. */
-  private old = new ShardWindow();
+  /** The unsettled sequences of `preSplitShards` from the time when they had other ring ranges. */
+  private preSplitWindow = new ShardWindow();
   /** Undefined means all shards. */
-  private oldShards: ReadonlySet<ShardId> | undefined;
+  private preSplitShards: ReadonlySet<ShardId> | undefined;
   /** An upper bound of the number of responses that a node keeps in one session for the sequences of that time. */
-  private oldSpan = 0;
+  private preSplitSpan = 0;
 
   /** The sequence that the next write gets. */
   get nextSequence(): number {
@@ -74,18 +74,18 @@ export class SequenceWindow {
   }
 
   hasCapacity(shard: ShardId): boolean {
-    const oldSpan = this.waitsForOld(shard) ? this.oldSpan : 0;
-    return (this.shards.get(shard)?.span ?? 0) + oldSpan < maxSpan;
+    const preSplitSpan = this.waitsForPreSplit(shard) ? this.preSplitSpan : 0;
+    return (this.shards.get(shard)?.span ?? 0) + preSplitSpan < maxSpan;
   }
 
-  take(shard: ShardId): number {
+  allocate(shard: ShardId): number {
     let window = this.shards.get(shard);
     if (window === undefined) {
       window = new ShardWindow();
       this.shards.set(shard, window);
     }
     const sequence = this.next++;
-    window.take(sequence);
+    window.add(sequence);
     return sequence;
   }
 
@@ -93,31 +93,31 @@ export class SequenceWindow {
   settle(shard: ShardId, sequence: number): void {
     const window = this.shards.get(shard);
     if (window !== undefined && sequence >= (window.lowest ?? this.next)) window.settle(sequence);
-    else this.old.settle(sequence);
+    else this.preSplitWindow.settle(sequence);
   }
 
   /** The shard's lowest unsettled sequence, or the next one when all are settled. */
   ackedBelow(shard: ShardId): number {
-    return (this.waitsForOld(shard) ? this.old : this.shards.get(shard))?.lowest ?? this.next;
+    return (this.waitsForPreSplit(shard) ? this.preSplitWindow : this.shards.get(shard))?.lowest ?? this.next;
   }
 
-  private waitsForOld(shard: ShardId): boolean {
-    return this.old.span > 0 && (this.oldShards?.has(shard) ?? true);
+  private waitsForPreSplit(shard: ShardId): boolean {
+    return this.preSplitWindow.span > 0 && (this.preSplitShards?.has(shard) ?? true);
   }
 
   /** Must be called when the ring ranges of these shards, by default all, have changed. */
-  noteNewArcs(changed?: ReadonlySet<ShardId>): void {
-    const { old, oldSpan } = this;
-    const earlier = old.span > 0 ? this.oldShards : [];
-    this.oldShards = changed && earlier && new Set([...earlier, ...changed]);
-    // `ackedBelow` relies on `old` being older than the windows of all `oldShards`, those of earlier splits too.
-    const shards = [...(this.oldShards ?? this.shards.keys())];
+  onArcsChanged(changedShards?: ReadonlySet<ShardId>): void {
+    const { preSplitWindow, preSplitSpan } = this;
+    const previousShards = preSplitWindow.span > 0 ? this.preSplitShards : [];
+    this.preSplitShards = changedShards && previousShards && new Set([...previousShards, ...changedShards]);
+    // `ackedBelow` relies on `preSplitWindow` being older than the windows of all `preSplitShards`, those of earlier splits too.
+    const shards = [...(this.preSplitShards ?? this.shards.keys())];
     const windows = shards.flatMap((shard) => this.shards.get(shard) ?? []);
-    const span = windows.reduce((most, window) => Math.max(most, window.span), 0);
-    this.oldSpan = span + (old.span > 0 ? oldSpan : 0);
-    this.old = new ShardWindow();
-    const unsettled = [old, ...windows].flatMap((window) => window.unsettled);
-    for (const sequence of unsettled.sort((one, other) => one - other)) this.old.take(sequence);
+    const span = windows.reduce((max, window) => Math.max(max, window.span), 0);
+    this.preSplitSpan = span + (preSplitWindow.span > 0 ? preSplitSpan : 0);
+    this.preSplitWindow = new ShardWindow();
+    const unsettled = [preSplitWindow, ...windows].flatMap((window) => window.unsettled);
+    for (const sequence of unsettled.sort((left, right) => left - right)) this.preSplitWindow.add(sequence);
     for (const shard of shards) this.shards.delete(shard);
   }
 }

@@ -9,9 +9,9 @@ import type { Coordinator } from './transactions/coordinator.js';
 /** The maximum wait for that release. After it, the shards resolve the locks themselves. */
 const maxFinishMs = 300;
 
-export type ShutdownParts = {
+export type ShutdownDeps = {
   readonly clock: Clock;
-  readonly endings: () => Coordinator['endings'];
+  readonly pendingReleases: () => Coordinator['pendingReleases'];
   /** Fails the calls that wait, and the running transactions. */
   readonly cancel: () => void;
   /** Fails the operations in flight and accepts no new ones. */
@@ -21,41 +21,41 @@ export type ShutdownParts = {
 };
 
 export class Shutdown {
-  private closing: Promise<void> | undefined;
+  private closePromise: Promise<void> | undefined;
   private isFinishing = false;
 
-  constructor(private readonly parts: ShutdownParts) {}
+  constructor(private readonly deps: ShutdownDeps) {}
 
   /** Throws CLOSED once the client is closed. */
   readonly checkOpen = (): void => {
-    if (this.isOver) throw new RingraftError('CLOSED', 'the client is closed');
+    if (this.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
   };
 
-  get isOver(): boolean {
-    return this.closing !== undefined && !this.isFinishing;
+  get isClosed(): boolean {
+    return this.closePromise !== undefined && !this.isFinishing;
   }
 
   close(): Promise<void> {
-    this.parts.cancel();
-    this.closing ??= this.parts.endings().size === 0 ? this.shutDown() : this.finish();
-    return this.closing;
+    this.deps.cancel();
+    this.closePromise ??= this.deps.pendingReleases().size === 0 ? this.shutDown() : this.finish();
+    return this.closePromise;
   }
 
   private async finish(): Promise<void> {
-    const { clock, endings } = this.parts;
+    const { clock, pendingReleases } = this.deps;
     this.isFinishing = true;
-    const control = new AbortController();
+    const abortController = new AbortController();
     // A cancelled attempt ends by starting the release of its locks.
-    void Promise.all(endings())
-      .then(() => Promise.all(endings()))
-      .then(() => control.abort());
-    await pauseUnlessAborted(clock, maxFinishMs, control.signal);
+    void Promise.all(pendingReleases())
+      .then(() => Promise.all(pendingReleases()))
+      .then(() => abortController.abort());
+    await pauseUnlessAborted(clock, maxFinishMs, abortController.signal);
     this.isFinishing = false;
     await this.shutDown();
   }
 
   private async shutDown(): Promise<void> {
-    const { stop, bus } = this.parts;
+    const { stop, bus } = this.deps;
     stop();
     try {
       await bus?.close();

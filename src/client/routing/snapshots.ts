@@ -13,10 +13,10 @@ import {
   supports,
 } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import { levelOf, type MapBucket, nodesOfSnapshot, type ScanSnapshotNotice } from '../../protocol/wire/index.js';
+import { featureLevelOf, type MapBucket, nodesOfSnapshot, type ScanSnapshotNotice } from '../../protocol/wire/index.js';
 import { noticeTimeoutMs, OpenSnapshots } from '../core/index.js';
 import type { BucketNames } from './bucket-names.js';
-import { type LevelWait, lacksLevel } from './feature-gates.js';
+import { featureLevelError, type LevelWait } from './feature-gates.js';
 import type { RoutingTable } from './routing-table.js';
 import { type AskNode, SnapshotAttempt } from './snapshot-attempt.js';
 
@@ -46,7 +46,7 @@ export type SnapshotTimes = {
   readonly retryForMs: number;
 };
 
-export const noSnapshotOf = ({ name }: MapBucket): RingraftError =>
+export const snapshotUnsupportedError = ({ name }: MapBucket): RingraftError =>
   new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless, and leaderless buckets do not support snapshots`, {
     fields: { option: 'snapshot' },
   });
@@ -55,46 +55,46 @@ export class Snapshots {
   /** The snapshots that this client's own scans are reading. */
   readonly open: OpenSnapshots;
 
-  constructor(private readonly parts: SnapshotsParts) {
-    this.open = new OpenSnapshots(parts.clock);
+  constructor(private readonly deps: SnapshotsParts) {
+    this.open = new OpenSnapshots(deps.clock);
   }
 
   /** The caller must release the snapshot. */
   async take(name: string, times: SnapshotTimes): Promise<Snapshot> {
-    const { buckets } = this.parts;
+    const { buckets } = this.deps;
     const bucket = await this.find(name);
     return this.takeIn(bucket, times).catch((error: unknown) =>
-      buckets.again(bucket, error, (next) => this.takeIn(next, times)),
+      buckets.again(bucket, error, (successor) => this.takeIn(successor, times)),
     );
   }
 
   private async find(name: string): Promise<MapBucket> {
-    const { buckets } = this.parts;
+    const { buckets } = this.deps;
     // A refusal reaches no node, so no node would report that the name belongs to another bucket by now.
     if (buckets.known(name)?.merging !== undefined) await buckets.renew();
     return buckets.find(name);
   }
 
-  async takeIn(bucket: MapBucket, { leftMs, retryForMs }: SnapshotTimes): Promise<Snapshot> {
-    const { clock, random, routes, buckets, levels, ask, onMapDoubted } = this.parts;
-    if (bucket.merging !== undefined) throw noSnapshotOf(bucket);
-    const untilMs = clock.nowMs() + retryForMs;
-    await levels.until('snapshotScans', Math.max(1, leftMs()));
-    const level = levelOf(routes.map);
-    if (!supports(level, 'snapshotScans')) throw lacksLevel('for a snapshot', 'snapshotScans', level);
+  async takeIn(bucket: MapBucket, { leftMs: remainingMs, retryForMs }: SnapshotTimes): Promise<Snapshot> {
+    const { clock, random, routes, buckets, levels, ask: sendRequest, onMapDoubted } = this.deps;
+    if (bucket.merging !== undefined) throw snapshotUnsupportedError(bucket);
+    const retryUntilMs = clock.nowMs() + retryForMs;
+    await levels.until('snapshotScans', Math.max(1, remainingMs()));
+    const level = featureLevelOf(routes.map);
+    if (!supports(level, 'snapshotScans')) throw featureLevelError('for a snapshot', 'snapshotScans', level);
     const position = bucket.ringTag === undefined ? undefined : ringHash(orderedPrefix(bucket.ringTag));
-    for (let tries = 0; ; tries++) {
+    for (let attemptCount = 0; ; attemptCount++) {
       buckets.checkHistory(bucket);
-      const parts = { ask, map: routes.map, bucketId: bucket.id, position, leftMs };
+      const deps = { sendRequest, map: routes.map, bucketId: bucket.id, position, remainingMs };
       try {
-        const attempt = new SnapshotAttempt({ ...parts, random: randomId(random).toString('hex') });
+        const attempt = new SnapshotAttempt({ ...deps, randomId: randomId(random).toString('hex') });
         const id = await this.open.during(attempt.run(), () => attempt.releaseAllBut([]));
         return this.snapshotOf(bucket, id, nodesOfSnapshot(id) as readonly NodeId[]);
       } catch (error) {
         if (!isRingraftError(error) || !error.mayRetry) throw error;
         onMapDoubted();
-        const delayMs = backoff.equalJitterMs(random, tries);
-        if (error.code === 'DISK_FULL' || delayMs >= Math.min(untilMs - clock.nowMs(), leftMs())) {
+        const delayMs = backoff.equalJitterMs(random, attemptCount);
+        if (error.code === 'DISK_FULL' || delayMs >= Math.min(retryUntilMs - clock.nowMs(), remainingMs())) {
           throw new RingraftError(error.code, `cannot take a snapshot: ${error.message}`, { cause: error });
         }
         await pause(clock, delayMs);
@@ -104,11 +104,11 @@ export class Snapshots {
 
   /** The snapshot with an id that a caller of the NATS API sent. The nodes check that it is one of this bucket. */
   async named(name: string, id: string): Promise<Snapshot> {
-    const { routes, buckets } = this.parts;
+    const { routes, buckets } = this.deps;
     const nodes = nodesOfSnapshot(id);
     if (nodes === undefined)
       throw new RingraftError('BAD_REQUEST', 'invalid snapshot id; pass the id that a scan returned, unchanged');
-    const areKnown = (): boolean => nodes.every((node) => routes.map.nodes.some((known) => known.id === node));
+    const areKnown = (): boolean => nodes.every((node) => routes.map.nodes.some((knownNode) => knownNode.id === node));
     if (!areKnown()) await buckets.renew();
     if (!areKnown())
       throw new RingraftError(
@@ -116,17 +116,17 @@ export class Snapshots {
         'a node that held part of the snapshot is not in the cluster; start the scan again',
       );
     const bucket = await this.find(name);
-    if (bucket.merging !== undefined) throw noSnapshotOf(bucket);
+    if (bucket.merging !== undefined) throw snapshotUnsupportedError(bucket);
     return this.snapshotOf(bucket, id, nodes);
   }
 
   private snapshotOf({ id: bucket }: MapBucket, id: string, nodes: readonly NodeId[]): Snapshot {
-    const tell = async (step: ScanSnapshotNotice): Promise<void> => {
+    const notifyNodes = async (step: ScanSnapshotNotice): Promise<void> => {
       const request = { op: 'scanSnapshot', snapshot: id, bucket, step } as const;
-      const told = await Promise.allSettled(nodes.map((node) => this.parts.ask(node, request, noticeTimeoutMs)));
-      for (const one of told) if (one.status === 'rejected') throw one.reason;
+      const outcomes = await Promise.allSettled(nodes.map((node) => this.deps.ask(node, request, noticeTimeoutMs)));
+      for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
     };
-    return { id, nodes, tell };
+    return { id, nodes, tell: notifyNodes };
   }
 }
 

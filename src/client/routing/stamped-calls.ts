@@ -4,7 +4,7 @@
 import { assert, type Clock, type Random } from '../../base/index.js';
 import type { BucketNames } from './bucket-names.js';
 import type { RoutingTable } from './routing-table.js';
-import type { Submit } from './transactions/steps.js';
+import type { SubmitOperation } from './transactions/steps.js';
 import type { UniqueWrites } from './unique/writes.js';
 
 export type StampedCalls = {
@@ -14,11 +14,11 @@ export type StampedCalls = {
   readonly routes: Pick<RoutingTable, 'routeAt'>;
   readonly buckets: Pick<BucketNames, 'known' | 'find' | 'after' | 'isSame' | 'checkHistory'>;
   /**
-   * Resolves also with a `StampRefusal`. A stamped write that needs a uniqueness check is rejected (`isUnlookedFor`),
+   * Resolves also with a `StampRefusal`. A stamped write that needs a uniqueness check is rejected (`isUniqueCheckMissing`),
    * because only the caller knows when that check is in order.
    */
-  readonly submit: Submit;
-  readonly unique: () => Pick<UniqueWrites, 'write'>;
+  readonly submit: SubmitOperation;
+  readonly uniqueWrites: () => Pick<UniqueWrites, 'write'>;
 };
 
 /** These calls are not part of the public type `RingraftClient`, which programs may implement. */

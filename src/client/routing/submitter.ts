@@ -3,34 +3,34 @@ import type { Clock } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../protocol/wire/index.js';
-import { checkSize, checkTimeout, nameTrace, type TraceSource } from '../core/index.js';
+import { attachTrace, checkSize, checkTimeout, type TraceSource } from '../core/index.js';
 import { cancelledError } from './call-scope.js';
 import { prepareForLevel } from './feature-gates.js';
-import type { OldValues } from './old-values.js';
+import type { OldValueWrites } from './old-values.js';
 import type { OperationPipeline } from './operation-pipeline.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
 import type { RoutingTable } from './routing-table.js';
-import type { Submit } from './transactions/steps.js';
-import { isUnlookedFor, type UniqueWrites } from './unique/writes.js';
+import type { SubmitOperation } from './transactions/steps.js';
+import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
 
 export type SubmitterDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly routes: RoutingTable;
   readonly pipeline: OperationPipeline;
-  readonly oldValues: OldValues;
+  readonly oldValues: OldValueWrites;
   readonly traceparent: TraceSource | undefined;
-  readonly unique: () => UniqueWrites;
+  readonly uniqueWrites: () => UniqueWrites;
   readonly checkOpen: () => void;
 };
 
-type Timing = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
+type OperationTiming = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
 
 export class Submitter {
   constructor(private readonly deps: SubmitterDeps) {}
 
   /** Throws if the operation is too large, or needs a higher feature level. */
-  prepare(operation: Operation, timing: Timing, sink: OutcomeSink, isLeaderless: boolean): PendingOperation {
+  prepare(operation: Operation, timing: OperationTiming, sink: OutcomeSink, isLeaderless: boolean): PendingOperation {
     const { bus, oldValues, routes } = this.deps;
     checkSize(operation, bus.maxPayloadBytes, isLeaderless);
     if (operation.maxOldValueBytes > 0) oldValues.prepare(operation);
@@ -41,12 +41,12 @@ export class Submitter {
     return new PendingOperation(operation, ringHash(operation.key), deadlineMs, timeoutMs, sink, isLeaderless);
   }
 
-  readonly submit: Submit = (operation, timeoutMs, scope) => {
-    const { clock, pipeline, unique, checkOpen, traceparent } = this.deps;
+  readonly submit: SubmitOperation = (operation, timeoutMs, scope) => {
+    const { clock, pipeline, uniqueWrites, checkOpen, traceparent } = this.deps;
     checkOpen();
-    nameTrace(operation, traceparent);
+    attachTrace(operation, traceparent);
     return new Promise((resolve, reject) => {
-      scope?.check();
+      scope?.throwIfCancelled();
       checkTimeout(timeoutMs);
       const cancel = (): void => sink.fail(pending, cancelledError(pipeline.cancel(pending)));
       const sink: OutcomeSink = {
@@ -59,13 +59,13 @@ export class Submitter {
         fail({ deadlineMs }, error) {
           scope?.remove(cancel);
           if (scope !== undefined && error.happened === 'unknown') scope.happened = 'unknown';
-          if (!isUnlookedFor(error) || operation.stamp !== undefined) reject(error);
-          else resolve(unique().write(operation, deadlineMs, undefined, scope));
+          if (!isUniqueCheckMissing(error) || operation.stamp !== undefined) reject(error);
+          else resolve(uniqueWrites().write(operation, deadlineMs, undefined, scope));
         },
       };
       const pending = this.prepare(operation, { deadlineMs: clock.nowMs() + timeoutMs, timeoutMs }, sink, false);
       scope?.add(cancel);
-      unique().submit(pending, pipeline);
+      uniqueWrites().submit(pending, pipeline);
     });
   };
 }

@@ -5,17 +5,17 @@ import type { Inbox } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
-  type ChangesAnswer,
-  decodeChangesAnswer,
+  type ChangeFeedResponse,
+  decodeChangesResponse,
   type MapBucket,
   removedBucketsOf,
   type VersionPage,
 } from '../../protocol/wire/index.js';
-import { type MapSource, parseAnswer } from './map-source.js';
+import { type MapSource, parseResponse } from './map-source.js';
 import type { NodeLink } from './node-link.js';
 import type { RoutingTable } from './routing-table.js';
 
-export type VersionPagesParts = {
+export type VersionPagesDeps = {
   readonly inbox: Inbox;
   readonly maps: MapSource;
   readonly routes: RoutingTable;
@@ -23,21 +23,21 @@ export type VersionPagesParts = {
   readonly timeoutMs: number;
 };
 
-const attemptMs = 2000;
+const attemptTimeoutMs = 2000;
 const retryMs = 25;
 const leftBrace = 0x7b;
 
 /** Undefined if the node does not respond. */
-async function ask(
-  { inbox, routes }: VersionPagesParts,
+async function requestVersions(
+  { inbox, routes }: VersionPagesDeps,
   link: NodeLink,
   request: AdminRequest,
-): Promise<ChangesAnswer | undefined> {
+): Promise<ChangeFeedResponse | undefined> {
   const subject = inbox.route(adminSubject(routes.map.cluster, link.id));
   try {
-    const message = await inbox.request(subject, Buffer.from(JSON.stringify(request)), attemptMs);
+    const message = await inbox.request(subject, Buffer.from(JSON.stringify(request)), attemptTimeoutMs);
     // Only an error is JSON.
-    return message.payload[0] === leftBrace ? parseAnswer<never>(message) : decodeChangesAnswer(message.payload);
+    return message.payload[0] === leftBrace ? parseResponse<never>(message) : decodeChangesResponse(message.payload);
   } catch (error) {
     if (hasCode(error, noResponseCodes)) return undefined;
     throw error;
@@ -46,23 +46,30 @@ async function ask(
 
 /** A linearizable read of the versions above `after`. With `maxCount` 0 the page has only the bucket's head. */
 export async function readVersionPage(
-  parts: VersionPagesParts,
+  deps: VersionPagesDeps,
   bucket: MapBucket,
   after: number,
   maxCount: number,
 ): Promise<VersionPage> {
-  const { maps, routes, clock, timeoutMs } = parts;
+  const { maps, routes, clock, timeoutMs } = deps;
   const { id, name, ringTag } = bucket;
   if (ringTag === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} is not ordered`);
-  const endsMs = clock.nowMs() + timeoutMs;
-  for (let link: NodeLink | undefined; clock.nowMs() < endsMs; await pause(clock, retryMs)) {
+  const deadlineMs = clock.nowMs() + timeoutMs;
+  for (let link: NodeLink | undefined; clock.nowMs() < deadlineMs; await pause(clock, retryMs)) {
     const route = routes.routeAt(ringHash(orderedPrefix(ringTag)));
     link = routes.choose(route, link, clock.nowMs());
     if (link === undefined) continue;
-    const answer = await ask(parts, link, { op: 'versions', shardId: route.id, bucket: id, ringTag, after, maxCount });
-    if (answer?.versions) return answer.versions;
-    if (answer === undefined) routes.onSilent(route, link);
-    else if (answer.notLed.length > 0) routes.onNotLeader(route, link, answer.leaders[0] ?? '', clock.nowMs());
+    const response = await requestVersions(deps, link, {
+      op: 'versions',
+      shardId: route.id,
+      bucket: id,
+      ringTag,
+      after,
+      maxCount,
+    });
+    if (response?.versions) return response.versions;
+    if (response === undefined) routes.onSilent(route, link);
+    else if (response.notLed.length > 0) routes.onNotLeader(route, link, response.leaders[0] ?? '', clock.nowMs());
     // The shard may have been split or moved, or the bucket removed.
     await maps.fetch(timeoutMs);
     if (routes.isLost(bucket) || removedBucketsOf(routes.map).has(id))

@@ -34,14 +34,14 @@ export class WindowQueues {
   takeExpired(nowMs: number): PendingOperation[] {
     if (this.queues.size === 0 || nowMs < this.nextExpiryMs) return [];
     this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
-    const all = this.takeAll();
-    for (const pending of all) if (nowMs < pending.deadlineMs) this.add(pending);
-    return all.filter((pending) => nowMs >= pending.deadlineMs);
+    const operations = this.takeAll();
+    for (const pending of operations) if (nowMs < pending.deadlineMs) this.add(pending);
+    return operations.filter((pending) => nowMs >= pending.deadlineMs);
   }
 
   takeAll(): PendingOperation[] {
-    const all: PendingOperation[] = [];
-    this.admit((pending) => all.push(pending) > 0);
-    return all;
+    const operations: PendingOperation[] = [];
+    this.admit((pending) => operations.push(pending) > 0);
+    return operations;
   }
 }

@@ -6,16 +6,16 @@ import { abortedError, addAbortListener, removeAbortListener } from '../core/ind
 export function unlessAborted<T>(
   signal: AbortSignal | undefined,
   happened: Happened,
-  begin: () => Promise<T>,
+  start: () => Promise<T>,
 ): Promise<T> {
-  if (signal === undefined) return begin();
+  if (signal === undefined) return start();
   if (signal.aborted) return Promise.reject(abortedError(signal, 'no'));
   return new Promise((resolve, reject) => {
-    const giveUp = (): void => reject(abortedError(signal, happened));
-    addAbortListener(signal, giveUp);
-    begin()
+    const onAbort = (): void => reject(abortedError(signal, happened));
+    addAbortListener(signal, onAbort);
+    start()
       .then(resolve, reject)
-      .finally(() => removeAbortListener(signal, giveUp));
+      .finally(() => removeAbortListener(signal, onAbort));
   });
 }
 
@@ -24,30 +24,30 @@ export async function* listUnlessAborted<T, Item>(
   signal: AbortSignal | undefined,
   convert: (item: T) => Item,
 ): AsyncGenerator<Item> {
-  const items = list[Symbol.asyncIterator]();
+  const iterator = list[Symbol.asyncIterator]();
   // Do not wait for the iterator's pending request, and ignore its errors.
-  const end = (): void => void items.return?.().catch(() => {});
+  const closeIterator = (): void => void iterator.return?.().catch(() => {});
   let onAbort = (): void => {};
   // After an abort the caller may never ask for another item.
   const abort = (): void => {
     onAbort();
-    end();
+    closeIterator();
   };
-  const nextUnlessAborted = (given: AbortSignal): Promise<IteratorResult<T>> =>
+  const nextUnlessAborted = (activeSignal: AbortSignal): Promise<IteratorResult<T>> =>
     new Promise((resolve, reject) => {
-      onAbort = () => reject(abortedError(given, 'no'));
-      if (given.aborted) onAbort();
-      else items.next().then(resolve, reject);
+      onAbort = () => reject(abortedError(activeSignal, 'no'));
+      if (activeSignal.aborted) onAbort();
+      else iterator.next().then(resolve, reject);
     });
   addAbortListener(signal, abort);
   try {
     for (;;) {
-      const next = await (signal === undefined ? items.next() : nextUnlessAborted(signal));
+      const next = await (signal === undefined ? iterator.next() : nextUnlessAborted(signal));
       if (next.done === true) return;
       yield convert(next.value);
     }
   } finally {
     removeAbortListener(signal, abort);
-    end();
+    closeIterator();
   }
 }

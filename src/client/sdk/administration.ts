@@ -1,14 +1,14 @@
 /** The SDK's admin API (`store.admin`): buckets, indexes and the cluster. */
 import {
-  anObject,
   type Clock,
   checkedOptions,
   type ExactOptionsOf,
-  ignoredBy,
   knownOptions,
   type OptionsOf,
+  objectOption,
   oneOf,
   optionKinds,
+  optionsIgnoredBy,
   orNull,
   RingraftError,
   refuseOptions,
@@ -21,9 +21,9 @@ import {
   type RequestedBucketSettings,
   runBucketCommand,
   type ShownBucket,
-  shownBucket,
+  toBucketDescription,
 } from '../admin/index.js';
-import { type RingraftClient, untilAborted } from '../core/index.js';
+import { abortableScanOptions, type RingraftClient } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
 
@@ -62,7 +62,7 @@ const bucketSettings = {
   /** What the bucket is for. An empty text removes it. */
   description: text,
   /** Names and texts for your own use. An empty object removes them. */
-  metadata: anObject<Readonly<Record<string, string>>>(),
+  metadata: objectOption<Readonly<Record<string, string>>>(),
   /**
    * Leaderless buckets: how concurrent writes merge (the CRDT type). `newest` is last write wins. It cannot be changed
    * later.
@@ -110,7 +110,7 @@ const indexOptions = {
 
 export type IndexOptions = OptionsOf<typeof indexOptions>;
 
-const creating = {
+const createOptionKinds = {
   /**
    * Resolves with the existing bucket, if there is one and it has the given settings. Settings that are left out are not
    * compared. If one differs, the call rejects with CONFLICT and changes nothing.
@@ -118,7 +118,7 @@ const creating = {
   ifMissing: flag,
 };
 
-export type CreateBucketOptions = BucketSettings & OptionsOf<typeof creating>;
+export type CreateBucketOptions = BucketSettings & OptionsOf<typeof createOptionKinds>;
 
 /** A modified `BucketInfo` can be passed back as settings, so its `name`, `ttlMs` and `mirror` are accepted too. */
 export const acceptedSettings = {
@@ -128,11 +128,11 @@ export const acceptedSettings = {
   mirror: unused,
 };
 
-export const knownAdministration = {
+export const acceptedAdminOptions = {
   settings: knownOptions(acceptedSettings, 'setting'),
-  create: knownOptions({ ...acceptedSettings, ...creating }, 'setting'),
+  create: knownOptions({ ...acceptedSettings, ...createOptionKinds }, 'setting'),
   /** An `IndexInfo` can be passed as the options. */
-  index: knownOptions({ ...ignoredBy('createIndex', ['bucket', 'name', 'on', 'timeout']), ...indexOptions }),
+  index: knownOptions({ ...optionsIgnoredBy('createIndex', ['bucket', 'name', 'on', 'timeout']), ...indexOptions }),
 };
 
 export type BucketInfo = Required<
@@ -170,30 +170,35 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     this.manage = client.manage.bind(client);
   }
 
-  async buckets(...surplus: []): Promise<BucketInfo[]> {
-    refuseOptions('buckets', surplus);
+  async buckets(...extraArgs: []): Promise<BucketInfo[]> {
+    refuseOptions('buckets', extraArgs);
     const { buckets } = await fetchBuckets(this.client, this.timeoutMs);
-    return buckets.map(shownBucket).map(infoOf);
+    return buckets.map(toBucketDescription).map(toBucketInfo);
   }
 
   /** Creates a bucket. Rejects with CONFLICT if one of that name exists, unless `ifMissing` is set. */
-  async createBucket(name: string, options: CreateBucketOptions = {}, ...surplus: []): Promise<BucketInfo> {
-    refuseOptions('createBucket', surplus);
-    const { ifMissing, ...settings } = checkedOptions(options, knownAdministration.create);
-    if (ifMissing !== true) return this.order('createBucket', name, settings);
-    const { bucket } = await createBucketIfMissing(this.client, name, requested(name, settings), this.timeoutMs);
-    return infoOf(shownBucket(bucket));
+  async createBucket(name: string, options: CreateBucketOptions = {}, ...extraArgs: []): Promise<BucketInfo> {
+    refuseOptions('createBucket', extraArgs);
+    const { ifMissing, ...settings } = checkedOptions(options, acceptedAdminOptions.create);
+    if (ifMissing !== true) return this.runSettingsCommand('createBucket', name, settings);
+    const { bucket } = await createBucketIfMissing(
+      this.client,
+      name,
+      toRequestedSettings(name, settings),
+      this.timeoutMs,
+    );
+    return toBucketInfo(toBucketDescription(bucket));
   }
 
   /** Changes the given settings and keeps the rest. */
-  async changeBucket(name: string, settings: BucketSettings, ...surplus: []): Promise<BucketInfo> {
-    refuseOptions('changeBucket', surplus);
-    return this.order('configureBucket', name, settings);
+  async changeBucket(name: string, settings: BucketSettings, ...extraArgs: []): Promise<BucketInfo> {
+    refuseOptions('changeBucket', extraArgs);
+    return this.runSettingsCommand('configureBucket', name, settings);
   }
 
   /** Removes the bucket and all its data permanently. */
-  async removeBucket(name: string, ...surplus: []): Promise<void> {
-    refuseOptions('removeBucket', surplus);
+  async removeBucket(name: string, ...extraArgs: []): Promise<void> {
+    refuseOptions('removeBucket', extraArgs);
     await runBucketCommand(this.client, { op: 'removeBucket', name }, this.timeoutMs);
   }
 
@@ -205,63 +210,67 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
    */
   async createIndex(bucket: string, name: string, on: string, options: IndexOptions = {}): Promise<void> {
     const { timeoutMs } = this;
-    const order = { name: bucket, index: name, on };
+    const command = { name: bucket, index: name, on };
     const { unique = false, signal = new AbortController().signal } = checkedOptions(
       options,
-      knownAdministration.index,
+      acceptedAdminOptions.index,
     );
     const client = abortableClient(this.client, signal);
     const create = (): Promise<unknown> =>
       unique
-        ? createUniqueIndex(client, order, { clock: this.clock, signal, timeoutMs })
-        : runBucketCommand(client, { op: 'createIndex', ...order }, timeoutMs);
+        ? createUniqueIndex(client, command, { clock: this.clock, signal, timeoutMs })
+        : runBucketCommand(client, { op: 'createIndex', ...command }, timeoutMs);
     await unlessAborted(signal, 'unknown', create).finally(() => signal.throwIfAborted());
   }
 
-  async dropIndex(bucket: string, name: string, ...surplus: []): Promise<void> {
-    refuseOptions('dropIndex', surplus);
+  async dropIndex(bucket: string, name: string, ...extraArgs: []): Promise<void> {
+    refuseOptions('dropIndex', extraArgs);
     await runBucketCommand(this.client, { op: 'dropIndex', name: bucket, index: name }, this.timeoutMs);
   }
 
-  private async order(
+  private async runSettingsCommand(
     op: 'createBucket' | 'configureBucket',
     name: string,
-    given: BucketSettings,
+    sdkSettings: BucketSettings,
   ): Promise<BucketInfo> {
-    const { bucket } = await runBucketCommand(this.client, { op, name, ...requested(name, given) }, this.timeoutMs);
-    return infoOf(shownBucket(bucket));
+    const { bucket } = await runBucketCommand(
+      this.client,
+      { op, name, ...toRequestedSettings(name, sdkSettings) },
+      this.timeoutMs,
+    );
+    return toBucketInfo(toBucketDescription(bucket));
   }
 }
 
 /** The calls that create an index. None sends a request after the signal is aborted. */
 function abortableClient(client: RingraftClient, signal: AbortSignal): IndexClient {
-  const hooks: object = untilAborted(signal);
+  const hooks: object = abortableScanOptions(signal);
   return {
     manage: (request, timeoutMs) => client.manage({ ...request, ...hooks }, timeoutMs),
     find: (bucket, where, options) => client.find(bucket, where, { ...options, ...hooks }),
     get: (bucket, key, options) => client.get(bucket, key, { ...options, ...hooks }),
-    nodeStatus: (...given) => unlessAborted(signal, 'no', () => client.nodeStatus(...given)),
+    nodeStatus: (...args) => unlessAborted(signal, 'no', () => client.nodeStatus(...args)),
     bucketNamed: (name) => unlessAborted(signal, 'no', () => client.bucketNamed(name)),
   };
 }
 
 /** Converts the SDK's settings into those of an admin command. Throws BAD_REQUEST. */
-export function requested(
+export function toRequestedSettings(
   name: string,
-  given: BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>>,
+  sdkSettings: BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>>,
 ): RequestedBucketSettings {
-  const { ttl, name: named = name, ...settings } = checkedOptions(given, knownAdministration.settings);
-  if (named !== name) {
-    const message = `the setting name is ${JSON.stringify(named)}, but the bucket is named ${JSON.stringify(name)}; omit the setting`;
+  const { ttl, name: settingsName = name, ...settings } = checkedOptions(sdkSettings, acceptedAdminOptions.settings);
+  if (settingsName !== name) {
+    const message = `the setting name is ${JSON.stringify(settingsName)}, but the bucket is named ${JSON.stringify(name)}; omit the setting`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
   }
-  const own = settings.metadata ? { ...settings, metadata: { ...settings.metadata } } : settings;
-  return ttl === undefined ? own : { ...own, ttlMs: millisecondsOf(ttl) };
+  const copiedSettings = settings.metadata ? { ...settings, metadata: { ...settings.metadata } } : settings;
+  return ttl === undefined ? copiedSettings : { ...copiedSettings, ttlMs: millisecondsOf(ttl) };
 }
 
-export const infoOf = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;
+export const toBucketInfo = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;
 
-export const noAdministrator = (): RingraftError =>
+export const adminRequiredError = (): RingraftError =>
   new RingraftError(
     'DENIED',
     "administration requires an administrator's login, but this client has an application's login",

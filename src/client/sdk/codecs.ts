@@ -1,6 +1,6 @@
 /** Codecs convert a program's values, and keys, to and from bytes. */
 import { isUtf8 } from 'node:buffer';
-import { described, isRingraftError, messageOf, RingraftError, shownBytes } from '../../base/index.js';
+import { describeValue, isRingraftError, messageOf, RingraftError, toJsonBytes } from '../../base/index.js';
 import { captureBytes } from '../core/index.js';
 
 export type Codec<Read, Write = Read> = {
@@ -21,7 +21,7 @@ export const bytes: Codec<Buffer, string | Uint8Array> = {
 export const text: Codec<string> = {
   encode(value) {
     if (typeof value === 'string') return value;
-    throw new RingraftError('BAD_REQUEST', `the codec \`text\` requires a string, not ${described(value)}`);
+    throw new RingraftError('BAD_REQUEST', `the codec \`text\` requires a string, not ${describeValue(value)}`);
   },
   decode(value) {
     if (isUtf8(value)) return value.toString();
@@ -45,8 +45,8 @@ const jsonCodec: Codec<unknown> = {
     // JSON.stringify would store null.
     if (typeof value === 'number' && !Number.isFinite(value))
       throw new RingraftError('BAD_REQUEST', `cannot encode ${value} as JSON`);
-    const written = JSON.stringify(value) as string | undefined;
-    if (written !== undefined) return written;
+    const jsonText = JSON.stringify(value) as string | undefined;
+    if (jsonText !== undefined) return jsonText;
     throw new RingraftError('BAD_REQUEST', `cannot encode a value of type ${typeof value} as JSON`);
   },
   decode(value) {
@@ -79,7 +79,7 @@ export class Codecs<Value, Key> {
   ) {}
 
   /** The same codecs with `wrapsErrors`, for watches, whose errors must say which change was skipped. */
-  get wrapping(): Codecs<Value, Key> {
+  get withWrappedErrors(): Codecs<Value, Key> {
     return new Codecs(this.bucket, this.keyCodec, this.valueCodec, true);
   }
 
@@ -91,7 +91,7 @@ export class Codecs<Value, Key> {
     try {
       return this.keyCodec.decode(bytes);
     } catch (error) {
-      throw this.undecodable(bytes, undefined, error);
+      throw this.decodeError(bytes, undefined, error);
     }
   }
 
@@ -99,7 +99,7 @@ export class Codecs<Value, Key> {
     try {
       return this.valueCodec.decode(bytes);
     } catch (error) {
-      throw this.undecodable(this.keyBytes(key), key, error);
+      throw this.decodeError(this.keyBytes(key), key, error);
     }
   }
 
@@ -110,21 +110,21 @@ export class Codecs<Value, Key> {
       const entry = { key, value: decode(value ?? Buffer.alloc(0)) };
       return siblings === undefined ? entry : { ...entry, siblings: siblings.map(decode) };
     } catch (error) {
-      throw this.undecodable(keyBytes, key, error);
+      throw this.decodeError(keyBytes, key, error);
     }
   }
 
-  private undecodable(keyBytes: Buffer, key: Key | undefined, cause: unknown): unknown {
+  private decodeError(keyBytes: Buffer, key: Key | undefined, cause: unknown): unknown {
     if (!this.wrapsErrors && !isRingraftError(cause)) return cause;
     const { bucket } = this;
     const code = isRingraftError(cause) ? cause.code : 'BAD_REQUEST';
-    const message = `key ${nameOf(keyBytes, key)} of bucket ${bucket}: ${messageOf(cause)}`;
-    return new RingraftError(code, message, { cause, fields: { bucket, key: shownBytes(keyBytes) } });
+    const message = `key ${formatKey(keyBytes, key)} of bucket ${bucket}: ${messageOf(cause)}`;
+    return new RingraftError(code, message, { cause, fields: { bucket, key: toJsonBytes(keyBytes) } });
   }
 }
 
 /** Formats a key for a message: the program's key if it is a primitive, and otherwise the stored bytes. */
-function nameOf(bytes: Buffer, key: unknown): string {
+function formatKey(bytes: Buffer, key: unknown): string {
   if (key !== undefined && typeof key !== 'object') return JSON.stringify(String(key));
   return isUtf8(bytes) ? JSON.stringify(bytes.toString()) : `0x${bytes.toString('hex')}`;
 }

@@ -3,7 +3,7 @@
  * sends to the leader of each key. An application, which NATS limits to the public subjects, gets the NATS API client.
  */
 import {
-  callback,
+  callbackOption,
   checkedOptions,
   isRingraftError,
   knownOptions,
@@ -23,11 +23,17 @@ import {
   connectNats,
   type NatsClient,
   type NatsOptions,
-  natsLogin,
+  natsLoginOptions,
   rejectWhenClosed,
 } from '../../protocol/transport/index.js';
-import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
-import { type CoreClient, defaultTimeoutMs, type KeyClient, Lifetime, type RingraftClient } from '../core/index.js';
+import { connectRequests, findCluster, type RequestsOptions, WatchClient } from '../api/index.js';
+import {
+  type CoreClient,
+  defaultTimeoutMs,
+  type KeyClient,
+  type RingraftClient,
+  StoreLifetime,
+} from '../core/index.js';
 import { connectCopyingClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
@@ -41,7 +47,7 @@ const addresses: OptionKind<string | readonly string[]> = {
   isSecret: true,
 };
 
-const connecting = {
+const storeOptionKinds = {
   /**
    * One or more addresses of NATS servers that are connected with each other. Default: those of `config`, or else
    * NATS_URL.
@@ -64,23 +70,23 @@ const connecting = {
   /** The connection's name in the NATS server's connection list. */
   name: text,
   /** Called for each operation: the `traceparent` of the caller's trace, if there is one. Nodes report their spans to a collector. */
-  traceparent: callback<() => string | undefined>(),
+  traceparent: callbackOption<() => string | undefined>(),
   /** The default timeout of each call, including all retries. Default: 5 s. */
   timeout: duration,
-  ...natsLogin,
+  ...natsLoginOptions,
 };
 
-export type StoreOptions = OptionsOf<typeof connecting>;
+export type StoreOptions = OptionsOf<typeof storeOptionKinds>;
 
-export const connectOptions = knownOptions(connecting);
+export const connectOptions = knownOptions(storeOptionKinds);
 
-type Target = {
+type ConnectTarget = {
   readonly nats: NatsOptions;
   readonly cluster: string | undefined;
   /** The first token of the public subjects, if it is known. */
   readonly prefix: string | undefined;
   readonly timeoutMs: number;
-  readonly asked: Pick<RequestsOptions, 'maxInFlight' | 'traceparent'>;
+  readonly clientOptions: Pick<RequestsOptions, 'maxInFlight' | 'traceparent'>;
 };
 
 /**
@@ -93,34 +99,37 @@ export function connect(options?: StoreOptions): Promise<Store>;
  * are a list, or are separated by commas. No error contains a password or token.
  */
 export function connect(url: string | URL | readonly (string | URL)[], options?: StoreOptions): Promise<Store>;
-export async function connect(first: unknown = {}, second?: StoreOptions): Promise<Store> {
-  const { connection, ...options } = optionsIn(first, second);
-  if (connection !== undefined) return connectOver(connection, options);
-  const target = await targetOf(options);
+export async function connect(urlOrOptions: unknown = {}, maybeOptions?: StoreOptions): Promise<Store> {
+  const { connection, ...options } = parseConnectArguments(urlOrOptions, maybeOptions);
+  if (connection !== undefined) return connectOverExisting(connection, options);
+  const target = await resolveTarget(options);
   const bus = await connectNats(target.nats, ['client']);
   try {
-    return await storeAt(bus, target);
+    return await connectStoreAt(bus, target);
   } catch (error) {
     await bus.close();
     throw target.nats.inboxPrefix === undefined ? withInboxHint(error) : error;
   }
 }
 
-async function connectOver(connection: NatsClient, options: StoreOptions): Promise<Store> {
-  const { cluster, timeout = defaultTimeoutMs, maxInFlight, traceparent, inboxPrefix, ...others } = options;
-  const [option] = Object.entries(others).find(([, value]) => value != null) ?? [];
+async function connectOverExisting(connection: NatsClient, options: StoreOptions): Promise<Store> {
+  const { cluster, timeout = defaultTimeoutMs, maxInFlight, traceparent, inboxPrefix, ...otherOptions } = options;
+  const [option] = Object.entries(otherOptions).find(([, value]) => value != null) ?? [];
   if (option !== undefined) {
     const message = `the option connection cannot be combined with ${option}. Set servers, login and name on the connection`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { option } });
   }
   const timeoutMs = millisecondsOf(timeout);
-  const asked = { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) };
+  const clientOptions = { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) };
   const bus = await borrowConnection(connection, timeoutMs, inboxPrefix);
-  const closed = rejectWhenClosed(bus);
-  const lifetime = new Lifetime(systemClock);
+  const closedRejection = rejectWhenClosed(bus);
+  const lifetime = new StoreLifetime(systemClock);
   try {
-    const store = await Promise.race([storeAt(bus, { cluster, timeoutMs, asked }, lifetime), closed]);
-    void closed.catch(() => store.close());
+    const store = await Promise.race([
+      connectStoreAt(bus, { cluster, timeoutMs, clientOptions }, lifetime),
+      closedRejection,
+    ]);
+    void closedRejection.catch(() => store.close());
     return store;
   } catch (error) {
     await lifetime.end(() => bus.close());
@@ -134,22 +143,22 @@ function withInboxHint(error: unknown): unknown {
   return withAdviceIfDenied(error, "set the option inboxPrefix to the nats.inboxPrefix of this login's configuration");
 }
 
-function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptions {
-  const hasUrl = typeof first === 'string' || first instanceof URL || Array.isArray(first);
+function parseConnectArguments(urlOrOptions: unknown, maybeOptions: StoreOptions | undefined): StoreOptions {
+  const hasUrl = typeof urlOrOptions === 'string' || urlOrOptions instanceof URL || Array.isArray(urlOrOptions);
   if (!hasUrl) {
     // `connect(process.env.URL, options)` with an unset variable must not drop the options. A number is the index of `Array.map`.
-    if (second !== undefined && typeof second !== 'number')
+    if (maybeOptions !== undefined && typeof maybeOptions !== 'number')
       throw new RingraftError('BAD_REQUEST', 'the URL passed to connect is missing; pass a URL, or only the options');
-    return checkedOptions(first as StoreOptions, connectOptions);
+    return checkedOptions(urlOrOptions as StoreOptions, connectOptions);
   }
-  const options = checkedOptions(second ?? {}, connectOptions);
-  if (options.servers === undefined) return { ...options, servers: serversOfUrls(first) };
+  const options = checkedOptions(maybeOptions ?? {}, connectOptions);
+  if (options.servers === undefined) return { ...options, servers: serversOfUrls(urlOrOptions) };
   throw new RingraftError('BAD_REQUEST', 'a URL cannot be combined with the option servers', {
     fields: { option: 'servers' },
   });
 }
 
-async function targetOf(options: StoreOptions): Promise<Target> {
+async function resolveTarget(options: StoreOptions): Promise<ConnectTarget> {
   const {
     servers,
     config: configPath,
@@ -157,18 +166,18 @@ async function targetOf(options: StoreOptions): Promise<Target> {
     timeout = defaultTimeoutMs,
     maxInFlight,
     traceparent,
-    ...given
+    ...loginOptions
   } = options;
   // An option that is undefined must not hide what the configuration says.
-  const login = Object.fromEntries(Object.entries(given).filter(([, value]) => value != null));
+  const login = Object.fromEntries(Object.entries(loginOptions).filter(([, value]) => value != null));
   const config = configPath === undefined ? undefined : await readConfig(configPath);
   // A key in the options replaces the configuration's, which could otherwise log in as another user.
   const hasKey = ['credentials', 'credentialsFile', 'nkeySeed', 'nkeySeedFile'].some((name) => name in login);
-  const files = hasKey ? { credentialsFile: undefined, nkeySeedFile: undefined } : {};
+  const clearedKeyFiles = hasKey ? { credentialsFile: undefined, nkeySeedFile: undefined } : {};
   const urls = servers ?? config?.nats.servers ?? process.env.NATS_URL;
-  const list = (typeof urls === 'string' ? splitUrls(urls) : (urls ?? [])).map((one) => one.trim());
-  const named = list.filter((one) => one !== '');
-  if (named.length === 0) {
+  const trimmedUrls = (typeof urls === 'string' ? splitUrls(urls) : (urls ?? [])).map((url) => url.trim());
+  const serverUrls = trimmedUrls.filter((url) => url !== '');
+  if (serverUrls.length === 0) {
     throw new RingraftError(
       'BAD_REQUEST',
       'no NATS server specified; set the option servers or config, or the environment variable NATS_URL',
@@ -176,11 +185,18 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   }
   const timeoutMs = millisecondsOf(timeout);
   return {
-    nats: { name: 'ringraft', ...config?.nats, ...files, ...login, servers: named, connectTimeoutMs: timeoutMs },
+    nats: {
+      name: 'ringraft',
+      ...config?.nats,
+      ...clearedKeyFiles,
+      ...login,
+      servers: serverUrls,
+      connectTimeoutMs: timeoutMs,
+    },
     cluster: cluster ?? config?.cluster,
     prefix: config?.subjectPrefix,
     timeoutMs,
-    asked: { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) },
+    clientOptions: { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) },
   };
 }
 
@@ -190,22 +206,23 @@ async function readConfig(file: string): Promise<ClusterConfig> {
   return loadConfig(file);
 }
 
-export async function storeAt(
+export async function connectStoreAt(
   bus: Bus,
-  target: Omit<Target, 'nats' | 'prefix'>,
-  lifetime = new Lifetime(systemClock),
+  target: Omit<ConnectTarget, 'nats' | 'prefix'>,
+  lifetime = new StoreLifetime(systemClock),
 ): Promise<Store> {
   const { timeoutMs } = target;
-  const asked = { ...target.asked, clock: lifetime };
+  const clientOptions = { ...target.clientOptions, clock: lifetime };
   const discover = () => findCluster(bus, lifetime, timeoutMs, target.cluster, () => lifetime.isClosed);
-  const found = target.cluster === undefined ? await discover() : undefined;
-  const cluster = target.cluster ?? (found?.cluster as string);
-  const find = async (): Promise<string> => (found ?? (await discover())).prefix;
-  const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...asked });
-  if (client !== undefined) return storeOf(bus, { cluster, keys: client, client, timeoutMs, lifetime }, find);
-  const prefix = await find();
-  const keys = await connectRequests(bus, { prefix, timeoutMs, ...asked });
-  return storeOf(bus, { cluster, keys, client: undefined, timeoutMs, lifetime }, async () => prefix);
+  const discovered = target.cluster === undefined ? await discover() : undefined;
+  const cluster = target.cluster ?? (discovered?.cluster as string);
+  const findPrefix = async (): Promise<string> => (discovered ?? (await discover())).prefix;
+  const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions });
+  if (client !== undefined)
+    return createStore(bus, { cluster, keyClient: client, client, timeoutMs, lifetime }, findPrefix);
+  const prefix = await findPrefix();
+  const keyClient = await connectRequests(bus, { prefix, timeoutMs, ...clientOptions });
+  return createStore(bus, { cluster, keyClient, client: undefined, timeoutMs, lifetime }, async () => prefix);
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
@@ -221,34 +238,34 @@ async function directClientIfPermitted(
   }
 }
 
-type Connected = {
-  readonly lifetime: Lifetime;
+type StoreConnection = {
+  readonly lifetime: StoreLifetime;
   readonly cluster: string;
-  readonly keys: KeyClient & CoreClient;
+  readonly keyClient: KeyClient & CoreClient;
   readonly client: RingraftClient | undefined;
   readonly timeoutMs: number;
 };
 
 /** `prefix` resolves with the first token of the public subjects, which both clients use for watches. */
-function storeOf(bus: Bus, connected: Connected, prefix: () => Promise<string>): Store {
-  let closing: Promise<void> | undefined;
-  const { keys, lifetime } = connected;
-  const watcher = new Watcher({ bus, clock: lifetime, random: systemRandom, prefix, keys });
+function createStore(bus: Bus, storeConnection: StoreConnection, prefix: () => Promise<string>): Store {
+  let closePromise: Promise<void> | undefined;
+  const { keyClient, lifetime } = storeConnection;
+  const watcher = new WatchClient({ bus, clock: lifetime, random: systemRandom, prefix, keyClient });
   lifetime.addListener(() => {
     watcher.close();
-    keys.beginClose();
+    keyClient.beginClose();
   });
   const disconnect = async (): Promise<void> => {
-    await keys.close();
+    await keyClient.close();
     await bus.close();
   };
   return new Store({
-    ...connected,
+    ...storeConnection,
     watcher,
     close() {
       // The abort listener of a holder may call this again before the first call has returned.
-      if (!lifetime.isClosed) closing = lifetime.end(disconnect);
-      return Promise.resolve().then(() => closing);
+      if (!lifetime.isClosed) closePromise = lifetime.end(disconnect);
+      return Promise.resolve().then(() => closePromise);
     },
   });
 }

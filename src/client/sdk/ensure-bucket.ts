@@ -3,7 +3,6 @@
  * An application may not, so it checks that the bucket is as declared, and the same start-up code runs with both logins.
  */
 import {
-  afterEffect,
   Backoff,
   type Clock,
   checkArgument,
@@ -16,43 +15,49 @@ import {
   pause,
   RingraftError,
   withAdviceIfDenied,
+  withUnknownOutcome,
 } from '../../base/index.js';
-import { checkSameSettings, createBucketIfMissing, type RequestedBucketSettings, shownBucket } from '../admin/index.js';
-import type { Watcher } from '../api/index.js';
+import {
+  checkSameSettings,
+  createBucketIfMissing,
+  type RequestedBucketSettings,
+  toBucketDescription,
+} from '../admin/index.js';
+import type { WatchClient } from '../api/index.js';
 import type { RingraftClient } from '../core/index.js';
 import {
   acceptedSettings,
   type BucketInfo,
   type BucketSettings,
   type IndexInfo,
-  infoOf,
-  requested,
   StoreAdministration,
+  toBucketInfo,
+  toRequestedSettings,
 } from './administration.js';
 
 const { text, flag } = optionKinds;
 
-const declaring = {
+const ensureOptionKinds = {
   /** The secondary indexes that the bucket must have, as for `createIndex`. It may have others too. */
   indexes: optionKind<readonly IndexInfo[]>('a list of indexes', Array.isArray),
 };
 
-export type EnsureBucketOptions = BucketSettings & OptionsOf<typeof declaring>;
+export type EnsureBucketOptions = BucketSettings & OptionsOf<typeof ensureOptionKinds>;
 
-export const knownDeclarations = {
-  bucket: knownOptions({ ...acceptedSettings, ...declaring }, 'setting'),
+export const acceptedDeclarationFields = {
+  bucket: knownOptions({ ...acceptedSettings, ...ensureOptionKinds }, 'setting'),
   index: knownOptions({ name: text, on: text, unique: flag }, 'field'),
 };
 
-export type EnsureParts = {
+export type EnsureDeps = {
   /** Undefined for an application's login. */
   readonly client: RingraftClient | undefined;
-  readonly watcher: Pick<Watcher, 'describe'>;
+  readonly watcher: Pick<WatchClient, 'describe'>;
   readonly timeoutMs: number;
   readonly clock: Clock;
 };
 
-type Declared = {
+type BucketDeclaration = {
   readonly name: string;
   readonly settings: RequestedBucketSettings;
   readonly indexes: readonly IndexInfo[];
@@ -60,71 +65,70 @@ type Declared = {
 
 const backoff = new Backoff(100, 400);
 /** A node learns of a change shortly after the administrator, so a difference counts only if it lasts this many looks. */
-const maxLooks = 4;
+const maxChecks = 4;
 
-export async function ensureBucket(
-  parts: EnsureParts,
-  name: string,
-  options: EnsureBucketOptions,
-): Promise<BucketInfo> {
+export async function ensureBucket(deps: EnsureDeps, name: string, options: EnsureBucketOptions): Promise<BucketInfo> {
   checkArgument('the name of a bucket', name, text);
-  const { indexes = [], ...settings } = checkedOptions(options, knownDeclarations.bucket);
-  const declared = { name, settings: requested(name, settings), indexes: indexes.map(checkedIndex) };
-  return parts.client === undefined ? check(parts, declared) : create(parts.client, parts, declared);
+  const { indexes = [], ...settings } = checkedOptions(options, acceptedDeclarationFields.bucket);
+  const declaration = { name, settings: toRequestedSettings(name, settings), indexes: indexes.map(checkedIndex) };
+  return deps.client === undefined ? verifyBucket(deps, declaration) : createMissing(deps.client, deps, declaration);
 }
 
 function checkedIndex(index: IndexInfo): IndexInfo {
-  const checked = checkedOptions(index, knownDeclarations.index);
+  const checked = checkedOptions(index, acceptedDeclarationFields.index);
   checkArgument('the name of an index', checked.name, text);
   checkArgument('`on` of an index', checked.on, text);
   return { ...checked };
 }
 
-async function create(
+async function createMissing(
   client: RingraftClient,
-  { timeoutMs, clock }: EnsureParts,
-  { name, settings, indexes }: Declared,
+  { timeoutMs, clock }: EnsureDeps,
+  { name, settings, indexes }: BucketDeclaration,
 ) {
   const ensure = () => createBucketIfMissing(client, name, settings, timeoutMs);
   const { bucket, isCreated } = await ensure();
-  const info = infoOf(shownBucket(bucket));
+  const info = toBucketInfo(toBucketDescription(bucket));
   const missing = missingIndexes(info, indexes);
   if (missing.length === 0) return info;
   const admin = new StoreAdministration(client, timeoutMs, clock);
-  const created = isCreated ? [`bucket ${name}`] : [];
+  const createdItems = isCreated ? [`bucket ${name}`] : [];
   try {
     for (const { name: index, on, unique } of missing) {
       await admin.createIndex(name, index, on, { unique });
-      created.push(`index ${index}`);
+      createdItems.push(`index ${index}`);
     }
-    return infoOf(shownBucket((await ensure()).bucket));
+    return toBucketInfo(toBucketDescription((await ensure()).bucket));
   } catch (error) {
-    throw created.length === 0 ? error : afterEffect(error, `created ${created.join(', ')}`);
+    throw createdItems.length === 0 ? error : withUnknownOutcome(error, `created ${createdItems.join(', ')}`);
   }
 }
 
 /** Like the other calls of a store, it retries until the timeout while no node can respond. */
-async function check({ watcher, timeoutMs, clock }: EnsureParts, declared: Declared): Promise<BucketInfo> {
+async function verifyBucket(
+  { watcher, timeoutMs, clock }: EnsureDeps,
+  declaration: BucketDeclaration,
+): Promise<BucketInfo> {
   const deadlineMs = clock.nowMs() + timeoutMs;
-  const late = new AbortController();
+  const timeoutController = new AbortController();
   const timer = clock.after(timeoutMs, () => {
-    late.abort(
+    timeoutController.abort(
       new RingraftError(
         'TIMEOUT',
-        `timed out waiting for the settings of bucket ${declared.name}; check that the nodes are running`,
+        `timed out waiting for the settings of bucket ${declaration.name}; check that the nodes are running`,
       ),
     );
   });
   try {
-    for (let retries = 0, looks = 0; ; retries++) {
+    for (let retries = 0, checkCount = 0; ; retries++) {
       let isDescribed = false;
       try {
-        const bucket = await describe(watcher, declared.name, late.signal);
+        const bucket = await describe(watcher, declaration.name, timeoutController.signal);
         isDescribed = true;
-        return compared(bucket, declared);
+        return checkAgainstDeclaration(bucket, declaration);
       } catch (error) {
-        const mayPass = isDescribed ? ++looks < maxLooks : isRingraftError(error) && error.mayRetry;
-        if (!mayPass || clock.nowMs() + backoff.delayMs(retries) >= deadlineMs) throw error;
+        const isTransient = isDescribed ? ++checkCount < maxChecks : isRingraftError(error) && error.mayRetry;
+        if (!isTransient || clock.nowMs() + backoff.delayMs(retries) >= deadlineMs) throw error;
       }
       await pause(clock, backoff.delayMs(retries));
     }
@@ -134,30 +138,33 @@ async function check({ watcher, timeoutMs, clock }: EnsureParts, declared: Decla
 }
 
 /** Throws unless the bucket is as declared. */
-function compared(bucket: Awaited<ReturnType<typeof describe>>, { name, settings, indexes }: Declared): BucketInfo {
-  if (bucket === undefined) throw needsAdministrator(`bucket ${name} does not exist`, name);
+function checkAgainstDeclaration(
+  bucket: Awaited<ReturnType<typeof describe>>,
+  { name, settings, indexes }: BucketDeclaration,
+): BucketInfo {
+  if (bucket === undefined) throw needsAdministratorError(`bucket ${name} does not exist`, name);
   checkSameSettings(bucket, settings);
-  const info = infoOf(shownBucket(bucket));
+  const info = toBucketInfo(toBucketDescription(bucket));
   const [missing] = missingIndexes(info, indexes);
   if (missing === undefined) return info;
-  throw needsAdministrator(`bucket ${name} has no ${missing.unique ? 'unique ' : ''}index ${missing.name}`, name);
+  throw needsAdministratorError(`bucket ${name} has no ${missing.unique ? 'unique ' : ''}index ${missing.name}`, name);
 }
 
 /** Includes an index that is not unique yet, if it should be. Throws CONFLICT for one that indexes something else. */
 function missingIndexes(
   { name: bucket, indexes = [] }: BucketInfo,
-  wanted: readonly IndexInfo[],
+  declaredIndexes: readonly IndexInfo[],
 ): readonly IndexInfo[] {
-  return wanted.filter(({ name, on, unique }) => {
-    const known = indexes.find((index) => index.name === name);
-    if (known === undefined || known.on === on)
-      return known === undefined || (unique === true && known.unique !== true);
-    const message = `bucket ${bucket} already has an index ${name} on ${known.on} instead of ${on}; nothing was changed. Use another name, or drop that index first`;
+  return declaredIndexes.filter(({ name, on, unique }) => {
+    const existingIndex = indexes.find((index) => index.name === name);
+    if (existingIndex === undefined || existingIndex.on === on)
+      return existingIndex === undefined || (unique === true && existingIndex.unique !== true);
+    const message = `bucket ${bucket} already has an index ${name} on ${existingIndex.on} instead of ${on}; nothing was changed. Use another name, or drop that index first`;
     throw new RingraftError('CONFLICT', message, { fields: { bucket, index: name } });
   });
 }
 
-async function describe(watcher: EnsureParts['watcher'], name: string, signal: AbortSignal) {
+async function describe(watcher: EnsureDeps['watcher'], name: string, signal: AbortSignal) {
   const description = await watcher.describe(name, signal).catch((error: unknown) => {
     throw withAdviceIfDenied(
       error,
@@ -173,5 +180,5 @@ async function describe(watcher: EnsureParts['watcher'], name: string, signal: A
   return description.bucket;
 }
 
-const needsAdministrator = (what: string, bucket: string): RingraftError =>
-  new RingraftError('DENIED', `${what}, and only an administrator can create it`, { fields: { bucket } });
+const needsAdministratorError = (problem: string, bucket: string): RingraftError =>
+  new RingraftError('DENIED', `${problem}, and only an administrator can create it`, { fields: { bucket } });

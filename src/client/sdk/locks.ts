@@ -1,25 +1,29 @@
 /** Adapts the SDK's options and clients to the leases, locks, elections and semaphores of src/client/locks. */
 import { checkedOptions, systemClock, systemRandom } from '../../base/index.js';
-import type { ChangePage, Watched, Watcher } from '../api/index.js';
-import type { KeyClient, Lifetime } from '../core/index.js';
-import type { HoldOptions, LockParts } from '../locks/index.js';
-import { known, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
+import type { ChangePage, WatchClient, WatchedKeyRange } from '../api/index.js';
+import type { KeyClient, StoreLifetime } from '../core/index.js';
+import type { HoldOptions, LockDeps } from '../locks/index.js';
+import { acceptedOptions, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
 
 const defaultTtlMs = 10_000;
 
-export function ttlOf(options: LeaseOptions, kinds = known.lease): number {
+export function ttlOf(options: LeaseOptions, kinds = acceptedOptions.lease): number {
   checkedOptions(options, kinds);
   return options.ttl === undefined ? defaultTtlMs : millisecondsOf(options.ttl);
 }
 
 export const holdOptionsOf = (options: LockOptions): HoldOptions => ({
-  ttlMs: ttlOf(options, known.lock),
+  ttlMs: ttlOf(options, acceptedOptions.lock),
   waitMs: options.wait === undefined ? undefined : millisecondsOf(options.wait),
   signal: options.signal,
 });
 
-async function* changesOf(watcher: Watcher, watched: Watched, signal: AbortSignal): AsyncGenerator<ChangePage> {
-  const reader = watcher.read(watched, undefined);
+async function* watchChanges(
+  watcher: WatchClient,
+  watchTarget: WatchedKeyRange,
+  signal: AbortSignal,
+): AsyncGenerator<ChangePage> {
+  const reader = watcher.openReader(watchTarget, undefined);
   const close = (): void => reader.close();
   signal.addEventListener('abort', close);
   try {
@@ -30,11 +34,16 @@ async function* changesOf(watcher: Watcher, watched: Watched, signal: AbortSigna
   }
 }
 
-export const lockPartsOf = (bucket: string, keys: KeyClient, watcher: Watcher, lifetime?: Lifetime): LockParts => ({
+export const lockDepsOf = (
+  bucket: string,
+  keyClient: KeyClient,
+  watcher: WatchClient,
+  lifetime?: StoreLifetime,
+): LockDeps => ({
   lifetime,
   clock: systemClock,
   random: systemRandom,
   bucket,
-  keys,
-  changes: (watched, signal) => changesOf(watcher, watched, signal),
+  keyClient,
+  watchChanges: (watchTarget, signal) => watchChanges(watcher, watchTarget, signal),
 });

@@ -1,5 +1,11 @@
 /** Multi-key writes, of which some may fail. */
-import { described, type Happened, markIdempotent, RingraftError, underRequestId } from '../../base/index.js';
+import {
+  describeValue,
+  type Happened,
+  markIdempotent,
+  RingraftError,
+  retryableWithRequestId,
+} from '../../base/index.js';
 import { abortedError, type Settled } from '../core/index.js';
 
 /**
@@ -8,20 +14,20 @@ import { abortedError, type Settled } from '../core/index.js';
  */
 export class PartlyFailedError<Result = unknown> extends RingraftError {
   constructor(
-    first: RingraftError,
+    firstError: RingraftError,
     failed: number,
     readonly outcomes: readonly Settled<Result>[],
   ) {
-    super(first.code, `${failed} of ${outcomes.length} writes failed; first error: ${first.message}`, {
+    super(firstError.code, `${failed} of ${outcomes.length} writes failed; first error: ${firstError.message}`, {
       happened: happenedOf(outcomes),
-      fields: first.fields,
-      cause: first,
+      fields: firstError.fields,
+      cause: firstError,
     });
   }
 }
 
 const happenedOf = (outcomes: readonly Settled<unknown>[]): Happened =>
-  outcomes.every((one) => !one.ok && one.error instanceof RingraftError && one.error.happened === 'no')
+  outcomes.every((outcome) => !outcome.ok && outcome.error instanceof RingraftError && outcome.error.happened === 'no')
     ? 'no'
     : 'unknown';
 
@@ -30,14 +36,21 @@ const happenedOf = (outcomes: readonly Settled<unknown>[]): Happened =>
  * It refuses text and bytes, which are iterable too, and other objects, which
  * `Array.from` would turn into an empty list.
  */
-export function listOf<Item, Encoded>(items: Iterable<Item>, what: string, encode: (item: Item) => Encoded): Encoded[] {
+export function encodeAll<Item, Encoded>(
+  items: Iterable<Item>,
+  argumentName: string,
+  encode: (item: Item) => Encoded,
+): Encoded[] {
   const isIterable = typeof items === 'object' && items !== null && Symbol.iterator in items;
   if (isIterable && !ArrayBuffer.isView(items)) return Array.from(items, encode);
-  throw new RingraftError('BAD_REQUEST', `${what} must be an array or another iterable, not ${described(items)}`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `${argumentName} must be an array or another iterable, not ${describeValue(items)}`,
+  );
 }
 
 /** Returns the results, or throws unless all operations succeeded. */
-export function allOf<Result>(
+export function unwrapOutcomes<Result>(
   outcomes: readonly Settled<Result>[],
   requestId?: string,
   signal?: AbortSignal,
@@ -48,11 +61,13 @@ export function allOf<Result>(
     if (outcome.ok) results.push(outcome.result);
     else errors.push(outcome.error);
   }
-  const [first] = errors;
-  if (first === undefined) return results;
-  if (signal?.aborted) throw underRequestId(abortedError(signal, happenedOf(outcomes)), requestId);
-  if (!(first instanceof RingraftError)) throw first;
-  if (requestId === undefined) throw new PartlyFailedError(first, errors.length, outcomes);
-  const marked = outcomes.map((each) => (each.ok ? each : { ...each, error: underRequestId(each.error, requestId) }));
-  throw markIdempotent(new PartlyFailedError(first, errors.length, marked));
+  const [firstError] = errors;
+  if (firstError === undefined) return results;
+  if (signal?.aborted) throw retryableWithRequestId(abortedError(signal, happenedOf(outcomes)), requestId);
+  if (!(firstError instanceof RingraftError)) throw firstError;
+  if (requestId === undefined) throw new PartlyFailedError(firstError, errors.length, outcomes);
+  const markedOutcomes = outcomes.map((outcome) =>
+    outcome.ok ? outcome : { ...outcome, error: retryableWithRequestId(outcome.error, requestId) },
+  );
+  throw markIdempotent(new PartlyFailedError(firstError, errors.length, markedOutcomes));
 }

@@ -13,34 +13,35 @@ import {
   toBytes,
 } from '../core/index.js';
 
-type Client = Pick<KeyClient, 'get' | 'transact'>;
+type CommitClient = Pick<KeyClient, 'get' | 'transact'>;
 
 /** The keys that the commits in flight write. A missing name only costs an attempt. */
-const inFlight = new WeakMap<Client, Set<string>>();
+const inFlightKeysByClient = new WeakMap<CommitClient, Set<string>>();
 
-/** The request's comparisons must be of equal revisions. `optionsNow` returns the options with the time that is left. */
+/** The request's comparisons must be of equal revisions. `currentOptions` returns the options with the time that is left. */
 export async function commitOptimistically(
-  client: Client,
+  client: CommitClient,
   bucket: string,
   request: TransactionRequest,
-  optionsNow: () => TransactionOptions & { readonly timeoutMs?: number },
+  currentOptions: () => TransactionOptions & { readonly timeoutMs?: number },
 ): Promise<TransactionResult> {
   const nameOf = (part: { readonly bucket?: string | undefined; readonly key: Key }): string =>
     `${part.bucket ?? bucket} ${mapKey(toBytes(part.key, 'key'))}`;
-  const busy = inFlight.get(client) ?? new Set<string>();
-  inFlight.set(client, busy);
-  const written = request.do?.map(nameOf) ?? [];
-  const contested = written.length > 0 ? request.if?.find((part) => busy.has(nameOf(part))) : undefined;
-  if (contested !== undefined) {
-    const { requestId: _, ...limits } = optionsNow();
-    const read = { ...limits, consistency: 'linearizable', available: false } as const;
-    const found = await client.get(contested.bucket ?? bucket, contested.key, read);
-    if ((found?.revision ?? 0) !== contested.revision) return { succeeded: false, results: [] };
+  const inFlightKeys = inFlightKeysByClient.get(client) ?? new Set<string>();
+  inFlightKeysByClient.set(client, inFlightKeys);
+  const writtenKeys = request.do?.map(nameOf) ?? [];
+  const contestedComparison =
+    writtenKeys.length > 0 ? request.if?.find((part) => inFlightKeys.has(nameOf(part))) : undefined;
+  if (contestedComparison !== undefined) {
+    const { requestId: _, ...limits } = currentOptions();
+    const readOptions = { ...limits, consistency: 'linearizable', available: false } as const;
+    const currentEntry = await client.get(contestedComparison.bucket ?? bucket, contestedComparison.key, readOptions);
+    if ((currentEntry?.revision ?? 0) !== contestedComparison.revision) return { succeeded: false, results: [] };
   }
-  for (const name of written) busy.add(name);
+  for (const name of writtenKeys) inFlightKeys.add(name);
   try {
-    return await client.transact(bucket, request, optionsNow());
+    return await client.transact(bucket, request, currentOptions());
   } finally {
-    for (const name of written) busy.delete(name);
+    for (const name of writtenKeys) inFlightKeys.delete(name);
   }
 }

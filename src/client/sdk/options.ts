@@ -3,31 +3,31 @@
  * underlying clients.
  */
 import {
-  anObject,
-  callback,
+  callbackOption,
   checkedOptions,
-  described,
-  durationOf,
+  describeValue,
   type KnownOptions,
   knownOptions,
   type OptionsOf,
+  objectOption,
   oneOf,
   optionKind,
   optionKinds,
   RingraftError,
+  tryParseDuration,
 } from '../../base/index.js';
 import {
+  abortableScanOptions,
   abortSignal,
   consistencies,
   type FindOptions,
-  filtering,
+  filterOptionKinds,
   type Key,
   noOptions,
   type ReadOptions,
   resumedAfter,
   type ScanOptions,
   toBytes,
-  untilAborted,
   type WriteOptions,
 } from '../core/index.js';
 
@@ -38,18 +38,18 @@ const { flag, number, text, textOrBytes, signal, bucketKey, bucketValue } = opti
 
 export const duration = optionKind<Duration>(
   "a duration, such as 500 (milliseconds) or '1h30m'",
-  (value) => number.accepts(value) || (typeof value === 'string' && durationOf(value) !== undefined),
+  (value) => number.accepts(value) || (typeof value === 'string' && tryParseDuration(value) !== undefined),
 );
 
 type Lease = { readonly name: string; readonly revision: number };
 
 const lease = optionKind<Lease>('a lease returned by bucket.lease', (value) => {
-  if (!anObject().accepts(value)) return false;
+  if (!objectOption().accepts(value)) return false;
   const { name, revision } = value as Partial<Lease>;
   return textOrBytes.accepts(name) && (revision === undefined || number.accepts(revision));
 });
 
-export const calling = {
+export const callOptionKinds = {
   /** Timeout of the call, including all retries. Default: the store's timeout. */
   timeout: duration,
   /** Aborts the call. A write that was sent may still take effect, and its error has `happened: 'unknown'`. */
@@ -57,16 +57,16 @@ export const calling = {
 };
 
 /** Options for leaderless buckets only. */
-const leaderless = {
+const leaderlessOptionKinds = {
   /** The field to read or write, if the value is a map. */
   field: textOrBytes,
   /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
   strict: flag,
 };
 
-const reading = {
-  ...calling,
-  ...leaderless,
+const getOptionKinds = {
+  ...callOptionKinds,
+  ...leaderlessOptionKinds,
   /** The consistency level of the read. Default: the bucket's level. */
   consistency: oneOf(consistencies),
   /**
@@ -80,8 +80,8 @@ const reading = {
   available: flag,
 };
 
-const versions = {
-  ...reading,
+const versionOptionKinds = {
+  ...getOptionKinds,
   /**
    * For `get`: reads the version with this revision, or rejects with NOT_FOUND if it is not retained. For `history`:
    * the newest revision to return.
@@ -89,9 +89,9 @@ const versions = {
   revision: number,
 };
 
-const changing = {
-  ...calling,
-  ...leaderless,
+const changeOptionKinds = {
+  ...callOptionKinds,
+  ...leaderlessOptionKinds,
   /** Makes the write idempotent: it takes effect once however often, and by whichever client, it is sent with this id. */
   requestId: text,
   /** Leaderless buckets: the causal context of an earlier response. The write replaces exactly the values that it covers. */
@@ -100,14 +100,14 @@ const changing = {
   writeQuorum: number,
 };
 
-export const conditions = { ifAbsent: flag, ifRevision: number, ifValue: bucketValue };
+export const conditionOptionKinds = { ifAbsent: flag, ifRevision: number, ifValue: bucketValue };
 
-export const expiring = {
+export const ttlOptionKinds = {
   /** The key's TTL, counted from now. Default: the bucket's TTL, if it has one. */
   ttl: duration,
 };
 
-export const keeping = {
+export const keepTtlOptionKinds = {
   /**
    * An existing key keeps its expiry time, or its lack of one. `ttl` and the bucket's TTL then apply only if the write
    * creates the key. Not for leaderless buckets.
@@ -115,7 +115,7 @@ export const keeping = {
   keepTtl: flag,
 };
 
-const attaching = {
+const attachOptionKinds = {
   /**
    * A lease from `bucket.lease`. The key is deleted when the lease ends. If it has already ended, the write fails with
    * LEASE_OVER.
@@ -123,16 +123,16 @@ const attaching = {
   lease,
 };
 
-const purging = {
+const purgeOptionKinds = {
   /** Also removes all versions of the key, even if the key is already deleted. */
   purge: flag,
 };
 
-const updating = {
-  ...calling,
-  ...leaderless,
-  ...expiring,
-  ...keeping,
+const updateOptionKinds = {
+  ...callOptionKinds,
+  ...leaderlessOptionKinds,
+  ...ttlOptionKinds,
+  ...keepTtlOptionKinds,
   /**
    * Makes the update idempotent: one call with this id changes the key, and a repeated call returns that call's result.
    * Not for leaderless buckets.
@@ -142,16 +142,16 @@ const updating = {
   initial: bucketValue,
 };
 
-const selecting = {
-  ...calling,
+const selectionOptionKinds = {
+  ...callOptionKinds,
   prefix: bucketKey,
   available: flag,
   consistency: oneOf(['linearizable', 'one']),
 };
 
-const ranging = {
-  ...selecting,
-  ...filtering,
+const rangeOptionKinds = {
+  ...selectionOptionKinds,
+  ...filterOptionKinds,
   /** The lower bound of the keys, inclusive. */
   gte: bucketKey,
   /** The upper bound of the keys, exclusive. */
@@ -163,61 +163,61 @@ const ranging = {
   snapshot: flag,
 };
 
-const listing = {
-  ...ranging,
+const listOptionKinds = {
+  ...rangeOptionKinds,
   reverse: flag,
   limit: number,
   /** Continues after this key, the last one of the previous page. With `reverse`, it continues before it. */
   after: bucketKey,
 };
 
-const scanning = {
-  ...listing,
+const scanOptionKinds = {
+  ...listOptionKinds,
   /** Reports each entry's expiry time. */
   withExpiry: flag,
 };
 
-const ranking = {
-  ...selecting,
+const rankOptionKinds = {
+  ...selectionOptionKinds,
   /** Orders from the greatest indexed value to the smallest. */
   reverse: flag,
 };
 
-const finding = {
-  ...ranking,
+const findOptionKinds = {
+  ...rankOptionKinds,
   limit: number,
   /** The continuation token that `onMore` received. */
   after: text,
   /** Called with the value for `after` when there are more entries than `limit`. */
-  onMore: callback<(after: string) => void>(),
+  onMore: callbackOption<(after: string) => void>(),
 };
 
-const leasing = {
+const leaseOptionKinds = {
   /** The lease expires if its holder does not renew it for this long. Default: 10 s. */
   ttl: duration,
 };
 
-const locking = {
-  ...leasing,
+const lockOptionKinds = {
+  ...leaseOptionKinds,
   /** How long to wait while another client holds the lock. Default: indefinitely. */
   wait: duration,
   /** Aborts the wait. */
   signal,
 };
 
-const creating = { ...changing, ...expiring, ...attaching };
-const merging = { ...changing, ...expiring };
-const removing = { ...changing, ...conditions };
-const modifying = { ...removing, ...expiring, ...keeping };
-const storing = { ...modifying, ...attaching };
-const deleting = { ...removing, ...purging };
+const createOptionKinds = { ...changeOptionKinds, ...ttlOptionKinds, ...attachOptionKinds };
+const mergeOptionKinds = { ...changeOptionKinds, ...ttlOptionKinds };
+const removeOptionKinds = { ...changeOptionKinds, ...conditionOptionKinds };
+const modifyOptionKinds = { ...removeOptionKinds, ...ttlOptionKinds, ...keepTtlOptionKinds };
+const putOptionKinds = { ...modifyOptionKinds, ...attachOptionKinds };
+const deleteOptionKinds = { ...removeOptionKinds, ...purgeOptionKinds };
 
-const onDecodeError = callback<(error: RingraftError) => unknown>();
+const onDecodeError = callbackOption<(error: RingraftError) => unknown>();
 
-const watching = {
+const watchOptionKinds = {
   /** Watches the keys with this prefix. Default: the whole bucket. */
   prefix: bucketKey,
-  ...filtering,
+  ...filterOptionKinds,
   /** Watches only this key. */
   key: bucketKey,
   /** Resume at the `since` of an earlier watch of the same keys. Without it the existing entries come first. */
@@ -233,80 +233,80 @@ const watching = {
   onDecodeError,
 };
 
-const replicating = <Change>() => ({
+const replicaOptionKinds = <Change>() => ({
   /** Copies the keys with this prefix. Default: the whole bucket. */
   prefix: bucketKey,
-  ...filtering,
+  ...filterOptionKinds,
   /** Called for each change once the copy has it, and first for the existing entries. */
-  onChange: callback<(change: Change) => void>(),
+  onChange: callbackOption<(change: Change) => void>(),
   /** Called instead of `onChange` for a key or value that its codec cannot decode. Iterating the copy then skips that entry. */
   onDecodeError,
 });
 
-export type CallOptions = OptionsOf<typeof calling>;
+export type CallOptions = OptionsOf<typeof callOptionKinds>;
 /** Options for leaderless buckets only. */
-export type LeaderlessCallOptions = OptionsOf<typeof leaderless>;
-export type GetOptions = OptionsOf<typeof reading>;
-export type VersionOptions = OptionsOf<typeof versions>;
-export type PurgeOptions = OptionsOf<typeof purging>;
-export type ChangeOptions = OptionsOf<typeof changing>;
-export type TtlOptions = OptionsOf<typeof expiring>;
-export type HangingOptions = OptionsOf<typeof attaching>;
+export type LeaderlessCallOptions = OptionsOf<typeof leaderlessOptionKinds>;
+export type GetOptions = OptionsOf<typeof getOptionKinds>;
+export type VersionOptions = OptionsOf<typeof versionOptionKinds>;
+export type PurgeOptions = OptionsOf<typeof purgeOptionKinds>;
+export type ChangeOptions = OptionsOf<typeof changeOptionKinds>;
+export type TtlOptions = OptionsOf<typeof ttlOptionKinds>;
+export type HangingOptions = OptionsOf<typeof attachOptionKinds>;
 /** The conditions of a write. At most one may be given, and it is evaluated when the write is applied. */
-export type Conditions<Value> = OptionsOf<typeof conditions, never, Value>;
-export type CreateOptions = OptionsOf<typeof creating>;
-export type MergeOptions = OptionsOf<typeof merging>;
-export type RemoveOptions<Value> = OptionsOf<typeof removing, never, Value>;
-export type ModifyOptions<Value> = OptionsOf<typeof modifying, never, Value>;
-export type PutOptions<Value> = OptionsOf<typeof storing, never, Value>;
-export type DeleteOptions<Value> = OptionsOf<typeof deleting, never, Value>;
-export type UpdateOptions<Value> = OptionsOf<typeof updating, never, Value>;
-export type RangeOptions<Key> = OptionsOf<typeof ranging, Key>;
-export type ListOptions<Key> = OptionsOf<typeof listing, Key>;
-export type EntryListOptions<Key> = OptionsOf<typeof scanning, Key>;
-export type FoundRangeOptions<Key> = OptionsOf<typeof ranking, Key>;
-export type FoundListOptions<Key> = OptionsOf<typeof finding, Key>;
-export type WatchOptions<Key = string> = OptionsOf<typeof watching, Key>;
-export type ReplicatingOptions<Change, Key> = OptionsOf<ReturnType<typeof replicating<Change>>, Key>;
-export type LeaseOptions = OptionsOf<typeof leasing>;
-export type LockOptions = OptionsOf<typeof locking>;
+export type Conditions<Value> = OptionsOf<typeof conditionOptionKinds, never, Value>;
+export type CreateOptions = OptionsOf<typeof createOptionKinds>;
+export type MergeOptions = OptionsOf<typeof mergeOptionKinds>;
+export type RemoveOptions<Value> = OptionsOf<typeof removeOptionKinds, never, Value>;
+export type ModifyOptions<Value> = OptionsOf<typeof modifyOptionKinds, never, Value>;
+export type PutOptions<Value> = OptionsOf<typeof putOptionKinds, never, Value>;
+export type DeleteOptions<Value> = OptionsOf<typeof deleteOptionKinds, never, Value>;
+export type UpdateOptions<Value> = OptionsOf<typeof updateOptionKinds, never, Value>;
+export type RangeOptions<Key> = OptionsOf<typeof rangeOptionKinds, Key>;
+export type ListOptions<Key> = OptionsOf<typeof listOptionKinds, Key>;
+export type EntryListOptions<Key> = OptionsOf<typeof scanOptionKinds, Key>;
+export type FoundRangeOptions<Key> = OptionsOf<typeof rankOptionKinds, Key>;
+export type FoundListOptions<Key> = OptionsOf<typeof findOptionKinds, Key>;
+export type WatchOptions<Key = string> = OptionsOf<typeof watchOptionKinds, Key>;
+export type ReplicatingOptions<Change, Key> = OptionsOf<ReturnType<typeof replicaOptionKinds<Change>>, Key>;
+export type LeaseOptions = OptionsOf<typeof leaseOptionKinds>;
+export type LockOptions = OptionsOf<typeof lockOptionKinds>;
 
-export const known = {
-  get: knownOptions(reading),
-  versions: knownOptions(versions),
-  put: knownOptions(modifying),
-  store: knownOptions(storing),
-  create: knownOptions(creating),
-  lease: knownOptions(leasing),
-  lock: knownOptions(locking),
-  merge: knownOptions(merging),
-  change: knownOptions(changing),
-  update: knownOptions(updating),
-  remove: knownOptions(removing),
-  delete: knownOptions(deleting),
-  together: knownOptions(calling),
-  count: knownOptions(ranging),
-  keys: knownOptions(listing),
-  scan: knownOptions(scanning),
-  find: knownOptions(finding),
-  findRange: knownOptions(ranking),
-  watch: knownOptions(watching),
-  replica: knownOptions(replicating<unknown>()),
-  fresh: knownOptions(calling),
+export const acceptedOptions = {
+  get: knownOptions(getOptionKinds),
+  versions: knownOptions(versionOptionKinds),
+  put: knownOptions(modifyOptionKinds),
+  store: knownOptions(putOptionKinds),
+  create: knownOptions(createOptionKinds),
+  lease: knownOptions(leaseOptionKinds),
+  lock: knownOptions(lockOptionKinds),
+  merge: knownOptions(mergeOptionKinds),
+  change: knownOptions(changeOptionKinds),
+  update: knownOptions(updateOptionKinds),
+  remove: knownOptions(removeOptionKinds),
+  delete: knownOptions(deleteOptionKinds),
+  together: knownOptions(callOptionKinds),
+  count: knownOptions(rangeOptionKinds),
+  keys: knownOptions(listOptionKinds),
+  scan: knownOptions(scanOptionKinds),
+  find: knownOptions(findOptionKinds),
+  findRange: knownOptions(rankOptionKinds),
+  watch: knownOptions(watchOptionKinds),
+  replica: knownOptions(replicaOptionKinds<unknown>()),
+  fresh: knownOptions(callOptionKinds),
 } satisfies Record<string, KnownOptions>;
 
-export function millisecondsOf(given: Duration): number {
-  const ms = typeof given === 'string' ? durationOf(given) : given;
+export function millisecondsOf(input: Duration): number {
+  const ms = typeof input === 'string' ? tryParseDuration(input) : input;
   if (number.accepts(ms)) return Math.round(ms as number);
-  const shown = typeof given === 'string' ? JSON.stringify(given) : described(given);
+  const formatted = typeof input === 'string' ? JSON.stringify(input) : describeValue(input);
   throw new RingraftError(
     'BAD_REQUEST',
-    `invalid duration: ${shown}; use milliseconds, or a string such as '90s' or '1h30m'`,
+    `invalid duration: ${formatted}; use milliseconds, or a string such as '90s' or '1h30m'`,
   );
 }
 
 /** An undefined option counts as absent, in the underlying clients too. */
-type Given = CallOptions &
+type SdkCallOptions = CallOptions &
   HangingOptions &
   VersionOptions &
   PurgeOptions &
@@ -314,9 +314,9 @@ type Given = CallOptions &
   TtlOptions &
   Omit<Conditions<unknown>, 'ifValue'>;
 
-export function readOptionsOf(options: VersionOptions | undefined, kinds = known.get): ReadOptions {
+export function readOptionsOf(options: VersionOptions | undefined, kinds = acceptedOptions.get): ReadOptions {
   if (options === undefined) return noOptions;
-  return translated(checkedOptions(options, kinds));
+  return toClientOptions(checkedOptions(options, kinds));
 }
 
 export function writeOptionsOf<Value>(
@@ -325,9 +325,9 @@ export function writeOptionsOf<Value>(
   encode: (value: Value) => Key,
 ): WriteOptions {
   if (options === undefined) return noOptions;
-  const { ifValue, ...others } = checkedOptions(options, kinds);
-  if (ifValue === undefined) return translated(others);
-  return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value of ifValue') };
+  const { ifValue, ...otherOptions } = checkedOptions(options, kinds);
+  if (ifValue === undefined) return toClientOptions(otherOptions);
+  return { ...toClientOptions(otherOptions), ifValue: toBytes(encode(ifValue), 'value of ifValue') };
 }
 
 /** The `timeout` of a call as the option of the underlying clients. */
@@ -336,11 +336,18 @@ export const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: numb
 
 /** Like `timeoutOf`, with the call's `signal`. */
 export const limitsOf = ({ timeout, signal }: CallOptions): Pick<ReadOptions, 'timeoutMs'> =>
-  translated({ timeout, signal });
+  toClientOptions({ timeout, signal });
 
-function translated({ timeout, maxStaleness, ttl, lease, signal, ...same }: Given): ReadOptions & WriteOptions {
+function toClientOptions({
+  timeout,
+  maxStaleness,
+  ttl,
+  lease,
+  signal,
+  ...passThroughOptions
+}: SdkCallOptions): ReadOptions & WriteOptions {
   return {
-    ...(same as ReadOptions & WriteOptions),
+    ...(passThroughOptions as ReadOptions & WriteOptions),
     ...timeoutOf({ timeout }),
     ...(signal === undefined ? {} : { [abortSignal]: signal }),
     ...(maxStaleness === undefined ? {} : { maxStalenessMs: millisecondsOf(maxStaleness) }),
@@ -354,15 +361,15 @@ export function scanOptionsOf<Bound>(
   kinds: KnownOptions,
   encode: (key: Bound) => Key,
 ): ScanOptions & FindOptions {
-  const { prefix, gte, lt, timeout, signal, ...same } = checkedOptions(options, kinds);
-  const bound = (name: string, key: Bound | undefined) =>
+  const { prefix, gte, lt, timeout, signal, ...passThroughOptions } = checkedOptions(options, kinds);
+  const boundOption = (name: string, key: Bound | undefined) =>
     key === undefined ? {} : { [name]: toBytes(encode(key), `key of ${name}`) };
   return {
-    ...(same as ScanOptions & FindOptions),
-    ...bound('prefix', prefix),
-    ...bound('gte', gte),
-    ...bound('lt', lt),
-    ...untilAborted(signal),
+    ...(passThroughOptions as ScanOptions & FindOptions),
+    ...boundOption('prefix', prefix),
+    ...boundOption('gte', gte),
+    ...boundOption('lt', lt),
+    ...abortableScanOptions(signal),
     ...timeoutOf({ timeout }),
   };
 }
@@ -373,7 +380,7 @@ export function listOptionsOf<Bound>(
   kinds: KnownOptions,
   encode: (key: Bound) => Key,
 ): ScanOptions {
-  const { after, ...others } = checkedOptions(options, kinds);
-  const asked = scanOptionsOf(others, kinds, encode);
-  return after === undefined ? asked : resumedAfter(asked, toBytes(encode(after), 'key of after'));
+  const { after, ...otherOptions } = checkedOptions(options, kinds);
+  const clientOptions = scanOptionsOf(otherOptions, kinds, encode);
+  return after === undefined ? clientOptions : resumedAfter(clientOptions, toBytes(encode(after), 'key of after'));
 }

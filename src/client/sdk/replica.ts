@@ -10,7 +10,7 @@ import { checkedOptions, mapKey, RingraftError, systemClock } from '../../base/i
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
 import { abortedError, addAbortListener, removeAbortListener } from '../core/index.js';
 import type { Codecs } from './codecs.js';
-import { type CallOptions, known, millisecondsOf, type ReplicatingOptions } from './options.js';
+import { acceptedOptions, type CallOptions, millisecondsOf, type ReplicatingOptions } from './options.js';
 import { eventOf, type GoneEvent, type PutEvent } from './watch.js';
 
 export type ReplicaOptions<Value, Key = string> = ReplicatingOptions<PutEvent<Value, Key> | GoneEvent<Key>, Key>;
@@ -19,7 +19,7 @@ export type ReplicaOptions<Value, Key = string> = ReplicatingOptions<PutEvent<Va
 export type CopiedEntry<Value, Key = string> = Omit<PutEvent<Value, Key>, 'type'>;
 
 /** An entry that is decoded on first use, so that an undecodable one does not affect the others. */
-class Copied<Value, Key> {
+class LazyReplicaEntry<Value, Key> {
   private entry: CopiedEntry<Value, Key> | undefined;
   private change: WatchedChange | undefined;
   readonly revision: number;
@@ -47,23 +47,23 @@ class Copied<Value, Key> {
   }
 }
 
-type Copies<Value, Key> = Map<string, Copied<Value, Key>>;
+type ReplicaEntries<Value, Key> = Map<string, LazyReplicaEntry<Value, Key>>;
 
-type Waiter = { readonly confirms: number; readonly settle: (failure?: unknown) => void };
+type FreshnessWaiter = { readonly requiredConfirms: number; readonly settle: (failure?: unknown) => void };
 
 export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value, Key>> {
   /** Resolves when the initial copy is complete. */
   readonly ready: Promise<void>;
-  private copies: Copies<Value, Key> | undefined;
+  private entries: ReplicaEntries<Value, Key> | undefined;
   /** The copy that is being built, at the start or after a reset. */
-  private pendingCopy: Copies<Value, Key> | undefined = new Map();
-  private readonly waiters = new Set<Waiter>();
+  private pendingEntries: ReplicaEntries<Value, Key> | undefined = new Map();
+  private readonly waiters = new Set<FreshnessWaiter>();
   private isCaughtUp = false;
   /**
    * Whether the bucket has diverged or was replaced since the old copy, so that the same revision of a key may have
    * another value in the new copy.
    */
-  private hasOtherRevisions = false;
+  private revisionsDiverged = false;
   /** Whether any key has had a TTL. */
   private hasExpiringKeys = false;
   private failure: { readonly error: unknown } | undefined;
@@ -81,43 +81,43 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.onChange = onChange;
     this.onDecodeError = onDecodeError;
     this.ready = new Promise((resolve, reject) => {
-      this.follow(resolve).catch((error: unknown) => reject(this.end(error)));
+      this.runWatchLoop(resolve).catch((error: unknown) => reject(this.end(error)));
     });
     // Avoid an unhandled rejection. Reads throw the same error.
     this.ready.catch(() => {});
   }
 
-  private async follow(onReady: () => void): Promise<never> {
+  private async runWatchLoop(onReady: () => void): Promise<never> {
     for (;;) {
       const page = await this.reader.next();
-      this.take(page);
-      if (this.copies !== undefined) onReady();
-      for (const waiter of this.waiters) if (waiter.confirms <= page.confirms) waiter.settle();
+      this.applyPage(page);
+      if (this.entries !== undefined) onReady();
+      for (const waiter of this.waiters) if (waiter.requiredConfirms <= page.confirms) waiter.settle();
     }
   }
 
-  private take({ changes, isCaughtUp, isReset, resetReason }: ReadPage): void {
-    this.hasOtherRevisions ||= resetReason === 'diverged' || resetReason === 'replaced';
-    if (isReset) this.pendingCopy = new Map();
+  private applyPage({ changes, isCaughtUp, isReset, resetReason }: ReadPage): void {
+    this.revisionsDiverged ||= resetReason === 'diverged' || resetReason === 'replaced';
+    if (isReset) this.pendingEntries = new Map();
     for (const change of changes) this.apply(change);
     this.isCaughtUp = isCaughtUp;
-    const { pendingCopy } = this;
-    if (!isCaughtUp || pendingCopy === undefined) return;
-    const before = this.copies ?? new Map<string, Copied<Value, Key>>();
-    this.copies = pendingCopy;
-    this.pendingCopy = undefined;
-    if (this.hasListener) this.emitDifference(before, pendingCopy);
-    this.hasOtherRevisions = false;
+    const { pendingEntries } = this;
+    if (!isCaughtUp || pendingEntries === undefined) return;
+    const oldEntries = this.entries ?? new Map<string, LazyReplicaEntry<Value, Key>>();
+    this.entries = pendingEntries;
+    this.pendingEntries = undefined;
+    if (this.hasListener) this.emitDifference(oldEntries, pendingEntries);
+    this.revisionsDiverged = false;
   }
 
   private apply(change: WatchedChange): void {
     const { key, op } = change;
-    const copies = this.pendingCopy ?? (this.copies as Copies<Value, Key>);
+    const entries = this.pendingEntries ?? (this.entries as ReplicaEntries<Value, Key>);
     const name = mapKey(key);
     this.hasExpiringKeys ||= change.expiresAtMs > 0;
-    if (op === 'put') copies.set(name, new Copied(change));
-    else if (!copies.delete(name)) return;
-    if (this.pendingCopy === undefined) this.emit(() => eventOf(this.codecs.wrapping, change));
+    if (op === 'put') entries.set(name, new LazyReplicaEntry(change));
+    else if (!entries.delete(name)) return;
+    if (this.pendingEntries === undefined) this.emit(() => eventOf(this.codecs.withWrappedErrors, change));
   }
 
   /** Without a listener a value is decoded only when it is read. */
@@ -151,15 +151,20 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     }
   }
 
-  private emitDifference(before: Copies<Value, Key>, now: Copies<Value, Key>): void {
-    for (const [name, { revision }] of before) {
-      if (now.has(name)) continue;
-      this.emit(() => ({ type: 'delete', key: this.codecs.wrapping.key(Buffer.from(name, 'latin1')), revision }));
+  private emitDifference(oldEntries: ReplicaEntries<Value, Key>, newEntries: ReplicaEntries<Value, Key>): void {
+    for (const [name, { revision }] of oldEntries) {
+      if (newEntries.has(name)) continue;
+      this.emit(() => ({
+        type: 'delete',
+        key: this.codecs.withWrappedErrors.key(Buffer.from(name, 'latin1')),
+        revision,
+      }));
     }
-    for (const [name, copied] of now) {
+    for (const [name, lazyEntry] of newEntries) {
       // Leaderless buckets have no revisions, so any of their values may have changed.
-      if (copied.revision > 0 && !this.hasOtherRevisions && before.get(name)?.revision === copied.revision) continue;
-      this.emit(() => ({ type: 'put', ...copied.read(this.codecs.wrapping) }));
+      if (lazyEntry.revision > 0 && !this.revisionsDiverged && oldEntries.get(name)?.revision === lazyEntry.revision)
+        continue;
+      this.emit(() => ({ type: 'put', ...lazyEntry.read(this.codecs.withWrappedErrors) }));
     }
   }
 
@@ -171,17 +176,17 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     return this.failure.error;
   }
 
-  private get completeCopy(): Copies<Value, Key> {
+  private get loadedEntries(): ReplicaEntries<Value, Key> {
     if (this.failure !== undefined) throw this.failure.error;
-    if (this.copies === undefined) {
+    if (this.entries === undefined) {
       throw new RingraftError('BAD_REQUEST', 'the local replica is still loading: await its `ready` first');
     }
-    return this.copies;
+    return this.entries;
   }
 
-  private find(key: Key): Copied<Value, Key> | undefined {
-    const copied = this.completeCopy.get(mapKey(this.codecs.keyBytes(key)));
-    return copied?.isExpired === true ? undefined : copied;
+  private find(key: Key): LazyReplicaEntry<Value, Key> | undefined {
+    const lazyEntry = this.loadedEntries.get(mapKey(this.codecs.keyBytes(key)));
+    return lazyEntry?.isExpired === true ? undefined : lazyEntry;
   }
 
   /**
@@ -197,10 +202,10 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   }
 
   get size(): number {
-    const copies = this.completeCopy;
-    if (!this.hasExpiringKeys) return copies.size;
+    const entries = this.loadedEntries;
+    if (!this.hasExpiringKeys) return entries.size;
     let size = 0;
-    for (const { isExpired } of copies.values()) if (!isExpired) size++;
+    for (const { isExpired } of entries.values()) if (!isExpired) size++;
     return size;
   }
 
@@ -209,11 +214,11 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
    * `onDecodeError`.
    */
   *[Symbol.iterator](): Generator<CopiedEntry<Value, Key>> {
-    for (const copied of this.completeCopy.values()) {
-      if (copied.isExpired) continue;
+    for (const lazyEntry of this.loadedEntries.values()) {
+      if (lazyEntry.isExpired) continue;
       let entry: CopiedEntry<Value, Key>;
       try {
-        entry = copied.read(this.codecs);
+        entry = lazyEntry.read(this.codecs);
       } catch (error) {
         if (this.onDecodeError === undefined) throw error;
         continue;
@@ -227,7 +232,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
    * reloaded.
    */
   get isCurrent(): boolean {
-    return this.failure === undefined && this.isCaughtUp && this.reader.isHeard;
+    return this.failure === undefined && this.isCaughtUp && this.reader.isInContact;
   }
 
   /**
@@ -235,14 +240,14 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
    * linearizable.
    */
   async fresh(options: CallOptions = {}): Promise<void> {
-    checkedOptions(options, known.fresh);
+    checkedOptions(options, acceptedOptions.fresh);
     const { timeout, signal } = options;
     const timeoutMs = timeout === undefined ? this.timeoutMs : millisecondsOf(timeout);
     if (signal?.aborted) throw abortedError(signal, 'no');
-    await this.confirmed(timeoutMs, signal);
+    await this.waitForConfirmation(timeoutMs, signal);
   }
 
-  private confirmed(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  private waitForConfirmation(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) throw this.failure.error;
       const timer = systemClock.after(timeoutMs, () => {
@@ -255,8 +260,8 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
       });
       const abort = (): void => waiter.settle(abortedError(signal as AbortSignal, 'no'));
       addAbortListener(signal, abort);
-      const waiter: Waiter = {
-        confirms: this.reader.confirm(),
+      const waiter: FreshnessWaiter = {
+        requiredConfirms: this.reader.confirm(),
         settle: (failure) => {
           timer.cancel();
           removeAbortListener(signal, abort);

@@ -7,14 +7,14 @@ import {
   lenientOptions,
   optionKind,
   optionKinds,
-  refused,
+  refusedOption,
   systemClock,
   systemRandom,
 } from '../../base/index.js';
-import type { Watcher } from '../api/index.js';
+import type { WatchClient } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
-import { copyIfBytes, type Lifetime } from '../core/index.js';
-import { type BucketInfo, noAdministrator, StoreAdministration } from './administration.js';
+import { copyIfBytes, type StoreLifetime } from '../core/index.js';
+import { adminRequiredError, type BucketInfo, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, text } from './codecs.js';
 import { type EnsureBucketOptions, ensureBucket } from './ensure-bucket.js';
@@ -22,14 +22,14 @@ import { transact } from './transact.js';
 import type { Transacting } from './transacting.js';
 import type { TransactionCallOptions } from './transaction-options.js';
 
-export type StoreParts = {
+export type StoreDeps = {
   readonly cluster: string;
-  readonly keys: KeyClient;
+  readonly keyClient: KeyClient;
   /** The same client as `keys`, if this user has an administrator's permissions. */
   readonly client: RingraftClient | undefined;
-  readonly watcher: Watcher;
+  readonly watcher: WatchClient;
   readonly timeoutMs: number;
-  readonly lifetime?: Lifetime | undefined;
+  readonly lifetime?: StoreLifetime | undefined;
   readonly close: () => Promise<void>;
 };
 
@@ -46,27 +46,27 @@ const codec = optionKind<Codec<never>>(
  * Binds a codec's methods, because a bucket passes `encode` on as a function and a user's class needs its `this`. What a
  * user's codec returns is copied, since it may encode every key and value into one buffer.
  */
-const bound = (given: Codec<unknown>): Codec<unknown> => ({
-  encode: given === bytes ? given.encode : (value) => copyIfBytes(given.encode(value)),
-  decode: (stored) => given.decode(stored),
+const bindCodec = (userCodec: Codec<unknown>): Codec<unknown> => ({
+  encode: userCodec === bytes ? userCodec.encode : (value) => copyIfBytes(userCodec.encode(value)),
+  decode: (storedBytes) => userCodec.decode(storedBytes),
 });
 
 export const bucketOptions = lenientOptions('store.bucket', {
   codec,
   keys: codec,
-  encode: refused('is part of a codec: pass { codec }'),
+  encode: refusedOption('is part of a codec: pass { codec }'),
 });
 
 export class Store {
   /** @internal */
-  constructor(private readonly parts: StoreParts) {}
+  constructor(private readonly deps: StoreDeps) {}
 
   private get clock(): Clock {
-    return this.parts.lifetime ?? systemClock;
+    return this.deps.lifetime ?? systemClock;
   }
 
   get cluster(): string {
-    return this.parts.cluster;
+    return this.deps.cluster;
   }
 
   /**
@@ -85,14 +85,14 @@ export class Store {
   ): Bucket<Read, Write, Key>;
   bucket(name: string, options: object = {}): unknown {
     checkArgument('the name of a bucket', name, optionKinds.text);
-    const given: { readonly codec?: Codec<unknown>; readonly keys?: Codec<unknown> } = checkedOptions(
+    const codecs: { readonly codec?: Codec<unknown>; readonly keys?: Codec<unknown> } = checkedOptions(
       options,
       bucketOptions,
     );
-    const { keys, watcher, timeoutMs, lifetime } = this.parts;
-    const valueCodec = bound(given.codec ?? (bytes as Codec<unknown>));
-    const keyCodec = bound(given.keys ?? (text as Codec<unknown>));
-    return new Bucket(name, { keys, watcher, timeoutMs, lifetime, valueCodec, keyCodec });
+    const { keyClient, watcher, timeoutMs, lifetime } = this.deps;
+    const valueCodec = bindCodec(codecs.codec ?? (bytes as Codec<unknown>));
+    const keyCodec = bindCodec(codecs.keys ?? (text as Codec<unknown>));
+    return new Bucket(name, { keyClient, watcher, timeoutMs, lifetime, valueCodec, keyCodec });
   }
 
   /**
@@ -104,8 +104,8 @@ export class Store {
    * with the same key.
    */
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
-    const { keys, timeoutMs } = this.parts;
-    return transact({ clock: this.clock, random: systemRandom, keys, timeoutMs }, work, options);
+    const { keyClient, timeoutMs } = this.deps;
+    return transact({ clock: this.clock, random: systemRandom, keyClient, timeoutMs }, work, options);
   }
 
   /**
@@ -114,15 +114,15 @@ export class Store {
    * is ever changed or removed: a setting or index that differs is a CONFLICT.
    */
   ensureBucket(name: string, options: EnsureBucketOptions = {}): Promise<BucketInfo> {
-    return ensureBucket({ ...this.parts, clock: this.clock }, name, options);
+    return ensureBucket({ ...this.deps, clock: this.clock }, name, options);
   }
 
   /**
    * The admin API for buckets, nodes and the cluster. Throws DENIED for a user with only an application's permissions.
    */
   get admin(): StoreAdministration {
-    const { client, timeoutMs } = this.parts;
-    if (client === undefined) throw noAdministrator();
+    const { client, timeoutMs } = this.deps;
+    if (client === undefined) throw adminRequiredError();
     return new StoreAdministration(client, timeoutMs, this.clock);
   }
 
@@ -131,7 +131,7 @@ export class Store {
    * are then in flight fail with CLOSED. A lock or lease that is still held has its `signal` aborted, and expires after its TTL.
    */
   close(): Promise<void> {
-    return this.parts.close();
+    return this.deps.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

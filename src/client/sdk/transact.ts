@@ -18,7 +18,7 @@ import {
   pause,
   type Random,
   RingraftError,
-  underRequestId,
+  retryableWithRequestId,
 } from '../../base/index.js';
 import {
   CallDeadline,
@@ -32,71 +32,77 @@ import {
 import { unlessAborted } from './aborting.js';
 import { commitOptimistically } from './optimistic-commits.js';
 import { limitsOf, millisecondsOf } from './options.js';
-import { type BucketAndKey, Footprint, Transacting } from './transacting.js';
-import { knownInTransactions, type TransactionCallOptions } from './transaction-options.js';
+import { type BucketAndKey, ReadWriteSet, Transacting } from './transacting.js';
+import { acceptedTransactionOptions, type TransactionCallOptions } from './transaction-options.js';
 
-export type TransactParts = {
+export type TransactDeps = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly keys: Pick<KeyClient, 'get' | 'transact'>;
+  readonly keyClient: Pick<KeyClient, 'get' | 'transact'>;
   readonly timeoutMs: number;
 };
 
-type Work<T> = (transaction: Transacting) => Promise<T>;
-type Outcome<T> = { readonly result: T } | { readonly error: unknown };
+type TransactFunction<T> = (transaction: Transacting) => Promise<T>;
+type RunOutcome<T> = { readonly result: T } | { readonly error: unknown };
 
-export async function transact<T>(parts: TransactParts, work: Work<T>, options: TransactionCallOptions): Promise<T> {
+export async function transact<T>(
+  deps: TransactDeps,
+  work: TransactFunction<T>,
+  options: TransactionCallOptions,
+): Promise<T> {
   checkArgument('the first argument of transact', work, optionKinds.action);
-  const checked = checkedOptions(options, knownInTransactions.transact);
-  const { requestId } = checked;
-  const outcome = await new Call(parts, work, checked).outcome().catch((error: unknown) => {
-    throw CoreClient.errorOfRepeat(parts.keys, requestId, error);
+  const validOptions = checkedOptions(options, acceptedTransactionOptions.transact);
+  const { requestId } = validOptions;
+  const outcome = await new TransactCall(deps, work, validOptions).runUntilSettled().catch((error: unknown) => {
+    throw CoreClient.errorForRepeatedRequest(deps.keyClient, requestId, error);
   });
   if ('error' in outcome) throw outcome.error;
   return outcome.result;
 }
 
-class Call<T> {
+class TransactCall<T> {
   private readonly deadline: CallDeadline;
   /** The first key that the function used in any of its runs. A request id is recorded in that key's shard. */
   private firstKey: BucketAndKey | undefined;
 
   constructor(
-    private readonly parts: TransactParts,
-    private readonly work: Work<T>,
+    private readonly deps: TransactDeps,
+    private readonly work: TransactFunction<T>,
     private readonly options: TransactionCallOptions,
   ) {
-    const { timeout = parts.timeoutMs } = options;
-    this.deadline = new CallDeadline(parts.clock, millisecondsOf(timeout));
+    const { timeout = deps.timeoutMs } = options;
+    this.deadline = new CallDeadline(deps.clock, millisecondsOf(timeout));
   }
 
-  async outcome(): Promise<Outcome<T>> {
-    const { clock, random, keys } = this.parts;
+  async runUntilSettled(): Promise<RunOutcome<T>> {
+    const { clock, random, keyClient } = this.deps;
     for (let retries = 0; ; retries++) {
-      const footprint = new Footprint(keys, this.deadline, this.options.signal);
-      const outcome = await this.run(footprint);
-      this.firstKey ??= footprint.firstKey;
+      const readWriteSet = new ReadWriteSet(keyClient, this.deadline, this.options.signal);
+      const outcome = await this.run(readWriteSet);
+      this.firstKey ??= readWriteSet.firstKey;
       if (this.firstKey === undefined) return outcome;
-      const final = await this.settle(outcome, footprint, this.firstKey);
-      if (final !== undefined) return final;
-      if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadline.atMs) throw contended();
+      const finalOutcome = await this.settle(outcome, readWriteSet, this.firstKey);
+      if (finalOutcome !== undefined) return finalOutcome;
+      if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadline.deadlineMs) throw contentionError();
       await unlessAborted(this.options.signal, 'no', () =>
         pause(clock, contentionBackoff.fullJitterMs(random, retries)),
       );
     }
   }
 
-  private async run(footprint: Footprint): Promise<Outcome<T>> {
+  private async run(readWriteSet: ReadWriteSet): Promise<RunOutcome<T>> {
     try {
-      const result = await unlessAborted(this.options.signal, 'no', async () => this.work(new Transacting(footprint)));
-      return footprint.conflict === undefined ? { result } : { error: footprint.conflict };
+      const result = await unlessAborted(this.options.signal, 'no', async () =>
+        this.work(new Transacting(readWriteSet)),
+      );
+      return readWriteSet.conflict === undefined ? { result } : { error: readWriteSet.conflict };
     } catch (error) {
       // The signal was aborted, or the cluster did not serve a read. Throw at once: the requests that settle a failed
       // run would only hide this error.
       if (isRingraftError(error) && (error.mayRetry || error.code === 'CLOSED')) throw error;
       return { error };
     } finally {
-      footprint.hasEnded = true;
+      readWriteSet.hasEnded = true;
     }
   }
 
@@ -105,14 +111,14 @@ class Call<T> {
    * changed.
    */
   private async settle(
-    outcome: Outcome<T>,
-    { comparisons, writes }: Footprint,
+    outcome: RunOutcome<T>,
+    { comparisons, writes }: ReadWriteSet,
     firstKey: BucketAndKey,
-  ): Promise<Outcome<T> | undefined> {
+  ): Promise<RunOutcome<T> | undefined> {
     const { requestId } = this.options;
     if ('error' in outcome) {
-      const earlier = await this.earlierOutcome(firstKey);
-      if (earlier !== undefined) return earlier;
+      const committedOutcome = await this.earlierOutcome(firstKey);
+      if (committedOutcome !== undefined) return committedOutcome;
       if (comparisons.length === 0 || isRingraftError(outcome.error)) return outcome;
       // The function may have thrown only because its reads were from different moments, so validate them.
       return (await this.send({ if: comparisons })).succeeded ? outcome : undefined;
@@ -123,9 +129,9 @@ class Call<T> {
       return isEmpty || (await this.send(request)).succeeded ? outcome : undefined;
     }
     try {
-      const value = receiptOf(outcome.result);
+      const value = encodeReceipt(outcome.result);
       const { receipt } = await this.send({ ...request, receipt: { ...firstKey, value } });
-      if (receipt !== undefined) return receipt.equals(value) ? outcome : outcomeIn(receipt);
+      if (receipt !== undefined) return receipt.equals(value) ? outcome : decodeReceipt(receipt);
     } catch (error) {
       if (!isRefusedEarly(error)) throw error;
       return (await this.earlierOutcome(firstKey)) ?? { error };
@@ -134,48 +140,48 @@ class Call<T> {
   }
 
   /** Returns the outcome of an earlier call that committed under the same request id, if any. */
-  private async earlierOutcome(firstKey: BucketAndKey): Promise<Outcome<T> | undefined> {
+  private async earlierOutcome(firstKey: BucketAndKey): Promise<RunOutcome<T> | undefined> {
     if (this.options.requestId === undefined) return undefined;
     const { receipt } = await this.send(receiptProbe(firstKey));
-    return receipt === undefined ? undefined : outcomeIn(receipt);
+    return receipt === undefined ? undefined : decodeReceipt(receipt);
   }
 
   /** Requires that the request has at least one key, and a bucket for each key. */
   private send(request: TransactionRequest): Promise<TransactionResult> {
     const { bucket } = (request.if?.[0] ?? request.do?.[0] ?? request.receipt) as BucketAndKey;
-    const { clock, keys } = this.parts;
+    const { clock, keyClient } = this.deps;
     const { signal, requestId } = this.options;
     const isWrite = (request.do?.length ?? 0) > 0;
-    const optionsNow = () => {
-      if (isWrite && clock.nowMs() >= this.deadline.atMs) {
+    const currentOptions = () => {
+      if (isWrite && clock.nowMs() >= this.deadline.deadlineMs) {
         throw new RingraftError(
           'TIMEOUT',
           'the transaction timed out before its function returned; nothing was changed. Raise its timeout, or shorten the function',
         );
       }
-      const limits = limitsOf({ timeout: this.deadline.leftMs(), signal });
+      const limits = limitsOf({ timeout: this.deadline.remainingMs(), signal });
       return { ...limits, ...(request.receipt !== undefined && { requestId }) };
     };
     // Only the client knows whether an aborted write had been sent.
     return unlessAborted(isWrite ? undefined : signal, 'no', () =>
-      commitOptimistically(keys, bucket, request, optionsNow).catch(this.deadline.rethrow),
-    ).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
+      commitOptimistically(keyClient, bucket, request, currentOptions).catch(this.deadline.rethrow),
+    ).catch((error: unknown) => Promise.reject(retryableWithRequestId(error, requestId)));
   }
 }
 
-const earlyRefusals: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND', 'DENIED'];
+const earlyRefusalCodes: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND', 'DENIED'];
 
 /** Whether a commit may have been refused before it reached the shard that remembers its request id. */
 export const isRefusedEarly = (error: unknown): boolean =>
-  isRingraftError(error) && error.happened === 'no' && earlyRefusals.includes(error.code);
+  isRingraftError(error) && error.happened === 'no' && earlyRefusalCodes.includes(error.code);
 
-const contended = (): RingraftError =>
+const contentionError = (): RingraftError =>
   new RingraftError(
     'CONFLICT',
     'other clients kept changing the keys that the transaction reads; nothing was changed. Retry later, or read fewer keys',
   );
 
-function receiptOf(result: unknown): Buffer {
+function encodeReceipt(result: unknown): Buffer {
   try {
     return serialize(result);
   } catch (cause) {
@@ -184,7 +190,7 @@ function receiptOf(result: unknown): Buffer {
   }
 }
 
-function outcomeIn<T>(receipt: Buffer): Outcome<T> {
+function decodeReceipt<T>(receipt: Buffer): RunOutcome<T> {
   try {
     return { result: deserialize(receipt) as T };
   } catch (cause) {

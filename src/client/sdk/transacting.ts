@@ -2,7 +2,7 @@
  * The object that the function of `store.transact` gets. It records a run's reads and buffers its writes until the
  * commit.
  */
-import { ConflictError, described, mapKey, RingraftError, refuseOptions } from '../../base/index.js';
+import { ConflictError, describeValue, mapKey, RingraftError, refuseOptions } from '../../base/index.js';
 import type {
   CallDeadline,
   KeyClient,
@@ -13,8 +13,8 @@ import type {
 import { limitsOf } from './options.js';
 import type { Coding } from './transaction.js';
 import {
-  ignoredByGet,
-  knownInTransactions,
+  acceptedTransactionOptions,
+  optionsIgnoredByGet,
   type TransactionConditions,
   type TransactionWriteOptions,
   type WriteFields,
@@ -31,7 +31,7 @@ type Write = BucketAndKey & WriteFields & ({ readonly op: 'put'; readonly value:
 const nameOf = ({ bucket, key }: BucketAndKey): string => `${bucket} ${mapKey(key)}`;
 
 /** The read set and write set of one run of the function. */
-export class Footprint {
+export class ReadWriteSet {
   /** The revision of each key that was read. */
   readonly comparisons: TransactionComparison[] = [];
   /**
@@ -43,7 +43,7 @@ export class Footprint {
   conflict: ConflictError | undefined;
   hasEnded = false;
   private readonly reads = new Map<string, Promise<Buffer | undefined>>();
-  private readonly written = new Map<string, Write>();
+  private readonly writesByKey = new Map<string, Write>();
 
   constructor(
     private readonly client: Pick<KeyClient, 'get'>,
@@ -52,29 +52,29 @@ export class Footprint {
   ) {}
 
   get writes(): readonly TransactionWork[] {
-    return [...this.written.values()];
+    return [...this.writesByKey.values()];
   }
 
   /** Each key is read once, also by calls that overlap: the commit can check only one revision of it. */
-  async read(wanted: BucketAndKey): Promise<Buffer | undefined> {
-    this.firstKey ??= wanted;
-    const name = nameOf(wanted);
-    const own = this.written.get(name);
-    if (own !== undefined) return own.op === 'put' ? Buffer.from(own.value) : undefined;
-    const read = this.reads.get(name) ?? this.fetch(wanted, name);
+  async read(target: BucketAndKey): Promise<Buffer | undefined> {
+    this.firstKey ??= target;
+    const name = nameOf(target);
+    const bufferedWrite = this.writesByKey.get(name);
+    if (bufferedWrite !== undefined) return bufferedWrite.op === 'put' ? Buffer.from(bufferedWrite.value) : undefined;
+    const read = this.reads.get(name) ?? this.fetch(target, name);
     this.reads.set(name, read);
     return read;
   }
 
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
-    const limits = limitsOf({ timeout: this.deadline.leftMs(), signal: this.signal });
+    const limits = limitsOf({ timeout: this.deadline.remainingMs(), signal: this.signal });
     const options = { ...limits, consistency: 'linearizable', available: false } as const;
-    const found = await this.client.get(bucket, key, options).catch((error: unknown) => {
+    const entry = await this.client.get(bucket, key, options).catch((error: unknown) => {
       this.reads.delete(name);
       return this.deadline.rethrow(error);
     });
-    if (!this.hasEnded) this.comparisons.push({ bucket, key, revision: found?.revision ?? 0 });
-    return found?.value;
+    if (!this.hasEnded) this.comparisons.push({ bucket, key, revision: entry?.revision ?? 0 });
+    return entry?.value;
   }
 
   /**
@@ -84,48 +84,50 @@ export class Footprint {
   write(write: Write): void {
     this.firstKey ??= { bucket: write.bucket, key: write.key };
     const name = nameOf(write);
-    const earlier = this.written.get(name);
-    if (earlier === undefined) {
-      this.written.set(name, write);
+    const earlierWrite = this.writesByKey.get(name);
+    if (earlierWrite === undefined) {
+      this.writesByKey.set(name, write);
       return;
     }
-    if (!holdsAfter(earlier, write)) {
+    if (!conditionHoldsAfter(earlierWrite, write)) {
       const message = `${write.op} of ${write.key}: the condition does not hold after the earlier write of this key in the same transaction`;
       this.conflict ??= new ConflictError(`${message}; nothing was changed`, 0);
     }
-    const { ifAbsent, ifRevision, ifValue } = earlier;
-    this.written.set(name, { ...write, ...ttlAfter(earlier, write), ifAbsent, ifRevision, ifValue });
+    const { ifAbsent, ifRevision, ifValue } = earlierWrite;
+    this.writesByKey.set(name, { ...write, ...ttlAfter(earlierWrite, write), ifAbsent, ifRevision, ifValue });
   }
 }
 
 /** With `keepTtl`, a write keeps the TTL of the function's earlier put. After a delete, the key is new. */
-function ttlAfter(earlier: Write, { keepTtl }: Write): Pick<WriteFields, 'ttlMs' | 'keepTtl'> {
+function ttlAfter(earlierWrite: Write, { keepTtl }: Write): Pick<WriteFields, 'ttlMs' | 'keepTtl'> {
   if (keepTtl !== true) return {};
-  return earlier.op === 'put' ? { ttlMs: earlier.ttlMs, keepTtl: earlier.keepTtl } : { keepTtl: undefined };
+  return earlierWrite.op === 'put'
+    ? { ttlMs: earlierWrite.ttlMs, keepTtl: earlierWrite.keepTtl }
+    : { keepTtl: undefined };
 }
 
-function holdsAfter(earlier: Write, { ifAbsent, ifRevision, ifValue }: Write): boolean {
-  if (ifAbsent === true || ifRevision === 0) return earlier.op === 'delete';
-  if (ifValue !== undefined) return earlier.op === 'put' && earlier.value.equals(ifValue);
+function conditionHoldsAfter(earlierWrite: Write, { ifAbsent, ifRevision, ifValue }: Write): boolean {
+  if (ifAbsent === true || ifRevision === 0) return earlierWrite.op === 'delete';
+  if (ifValue !== undefined) return earlierWrite.op === 'put' && earlierWrite.value.equals(ifValue);
   if (ifRevision === undefined) return true;
-  const message = `ifRevision cannot follow a write of ${earlier.key} in the same transaction, because that write has no revision yet`;
+  const message = `ifRevision cannot follow a write of ${earlierWrite.key} in the same transaction, because that write has no revision yet`;
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'ifRevision' } });
 }
 
 /** The reads and writes of one run of `store.transact`. Its methods throw BAD_REQUEST once the function has ended. */
 export class Transacting {
   /** @internal */
-  constructor(private readonly footprint: Footprint) {}
+  constructor(private readonly readWriteSet: ReadWriteSet) {}
 
   /** Reads a key; undefined if it does not exist. It sees the function's own earlier writes. */
   async get<Read, Write, Key>(
     bucket: TransactedBucket<Read, Write, Key>,
     key: Key,
-    ...surplus: []
+    ...extraArgs: []
   ): Promise<Read | undefined> {
     const { name, keyBytes, value } = this.codingOf(bucket, 'get');
-    refuseOptions('get in a transaction', surplus, ignoredByGet);
-    const bytes = await this.footprint.read({ bucket: name, key: keyBytes(key) });
+    refuseOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
+    const bytes = await this.readWriteSet.read({ bucket: name, key: keyBytes(key) });
     return bytes === undefined ? undefined : value(key, bytes);
   }
 
@@ -136,8 +138,8 @@ export class Transacting {
     options: TransactionWriteOptions<Write> = {},
   ): void {
     const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'put');
-    const fields = writeFieldsOf(options, knownInTransactions.write, valueBytes);
-    this.footprint.write({ op: 'put', bucket: name, key: keyBytes(key), value: valueBytes(value), ...fields });
+    const fields = writeFieldsOf(options, acceptedTransactionOptions.write, valueBytes);
+    this.readWriteSet.write({ op: 'put', bucket: name, key: keyBytes(key), value: valueBytes(value), ...fields });
   }
 
   delete<Read, Write, Key>(
@@ -146,30 +148,30 @@ export class Transacting {
     options: TransactionConditions<Write> = {},
   ): void {
     const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'delete');
-    const fields = writeFieldsOf(options, knownInTransactions.conditions, valueBytes);
-    this.footprint.write({ op: 'delete', bucket: name, key: keyBytes(key), ...fields });
+    const fields = writeFieldsOf(options, acceptedTransactionOptions.conditions, valueBytes);
+    this.readWriteSet.write({ op: 'delete', bucket: name, key: keyBytes(key), ...fields });
   }
 
   /** Whether the function has neither read nor written so far. */
   get isEmpty(): boolean {
-    return this.footprint.firstKey === undefined;
+    return this.readWriteSet.firstKey === undefined;
   }
 
   /** The commit request for the reads and writes so far. */
   get request(): TransactionRequest {
-    return { if: [...this.footprint.comparisons], do: this.footprint.writes };
+    return { if: [...this.readWriteSet.comparisons], do: this.readWriteSet.writes };
   }
 
   /** The bucket of the function's first key. */
   get bucket(): string {
-    return this.footprint.firstKey?.bucket ?? '';
+    return this.readWriteSet.firstKey?.bucket ?? '';
   }
 
   private codingOf<Read, Write, Key>(
     bucket: TransactedBucket<Read, Write, Key>,
     method: string,
   ): Coding<Read, Write, Key> {
-    if (this.footprint.hasEnded) {
+    if (this.readWriteSet.hasEnded) {
       const message = `${method} was called after the function of its transaction had ended; await it in the function`;
       throw new RingraftError('BAD_REQUEST', message);
     }
@@ -177,7 +179,7 @@ export class Transacting {
     if (coding !== undefined) return coding;
     throw new RingraftError(
       'BAD_REQUEST',
-      `${method} requires a bucket from store.bucket() as its first argument, not ${described(bucket)}`,
+      `${method} requires a bucket from store.bucket() as its first argument, not ${describeValue(bucket)}`,
     );
   }
 }

@@ -2,67 +2,73 @@
 import {
   checkedOptions,
   deadlineOptions,
-  ignoredBy,
   type KnownOptions,
   knownOptions,
   type OptionsOf,
   oneOf,
   optionKinds,
+  optionsIgnoredBy,
 } from '../../base/index.js';
 import {
   checkOneCondition,
-  comparisonSigns,
+  comparisonOperators,
+  ignoredComparisonFields,
   readLevelOptions,
   singleKeyOptions,
-  unusedInComparisons,
 } from '../core/index.js';
-import { calling, conditions, expiring, keeping, millisecondsOf } from './options.js';
+import {
+  callOptionKinds,
+  conditionOptionKinds,
+  keepTtlOptionKinds,
+  millisecondsOf,
+  ttlOptionKinds,
+} from './options.js';
 
 const { number, text, bucketValue, unused } = optionKinds;
 
-const running = {
-  ...calling,
+const runOptionKinds = {
+  ...callOptionKinds,
   /** Makes the transaction idempotent: it takes effect once however often, and by whichever client, it is sent with this id. */
   requestId: text,
 };
 
-const requirement = {
+const requirementKinds = {
   /** Compared with the key's revision. A missing key has revision 0. */
   revision: number,
   value: bucketValue,
   number,
   /** The comparison operator. Default: `=`. */
-  is: oneOf(comparisonSigns),
+  is: oneOf(comparisonOperators),
 };
 
-const writing = { ...conditions, ...expiring, ...keeping };
+const writeOptionKinds = { ...conditionOptionKinds, ...ttlOptionKinds, ...keepTtlOptionKinds };
 
-export type TransactionCallOptions = OptionsOf<typeof running>;
+export type TransactionCallOptions = OptionsOf<typeof runOptionKinds>;
 
 /** A comparison on one key, with exactly one of `revision`, `value` and `number`. */
-export type Requirement<Value> = OptionsOf<typeof requirement, never, Value>;
+export type Requirement<Value> = OptionsOf<typeof requirementKinds, never, Value>;
 
 /**
  * At most one condition may be given. If it does not hold, the transaction rejects with CONFLICT and changes nothing.
  */
-export type TransactionWriteOptions<Value> = OptionsOf<typeof writing, never, Value>;
+export type TransactionWriteOptions<Value> = OptionsOf<typeof writeOptionKinds, never, Value>;
 
 /** The options of `delete` and `touch` in a transaction. */
-export type TransactionConditions<Value> = OptionsOf<typeof conditions, never, Value>;
+export type TransactionConditions<Value> = OptionsOf<typeof conditionOptionKinds, never, Value>;
 
-export const ignoredByGet = [...deadlineOptions, ...readLevelOptions, 'ttl'];
+export const optionsIgnoredByGet = [...deadlineOptions, ...readLevelOptions, 'ttl'];
 
-export const knownInTransactions = {
-  run: knownOptions(running),
-  transact: knownOptions({ ...running, ...ignoredBy('store.transact', [...readLevelOptions, 'ttl']) }),
-  when: knownOptions({ ...unusedInComparisons, key: unused, ...requirement }),
+export const acceptedTransactionOptions = {
+  run: knownOptions(runOptionKinds),
+  transact: knownOptions({ ...runOptionKinds, ...optionsIgnoredBy('store.transact', [...readLevelOptions, 'ttl']) }),
+  when: knownOptions({ ...ignoredComparisonFields, key: unused, ...requirementKinds }),
   /** For `put`, `incr` and `append`. */
-  write: knownOptions({ ...singleKeyOptions, ...writing }),
+  write: knownOptions({ ...singleKeyOptions, ...writeOptionKinds }),
   /** For `delete` and `touch`. */
   conditions: knownOptions({
     ...singleKeyOptions,
-    ...ignoredBy('delete and touch in a transaction', ['ttl']),
-    ...conditions,
+    ...optionsIgnoredBy('delete and touch in a transaction', ['ttl']),
+    ...conditionOptionKinds,
   }),
 } satisfies Record<string, KnownOptions>;
 
@@ -75,17 +81,17 @@ export type WriteFields = {
   readonly ifValue?: Buffer | undefined;
 };
 
-/** Throws BAD_REQUEST for an option that `known` lacks, and for several conditions. */
+/** Throws BAD_REQUEST for an option that `accepted` lacks, and for several conditions. */
 export function writeFieldsOf<Value>(
   options: TransactionWriteOptions<Value>,
-  known: KnownOptions,
+  accepted: KnownOptions,
   encode: (value: Value) => Buffer,
 ): WriteFields {
-  const given = checkedOptions(options, known);
-  checkOneCondition(given);
-  const { ttl, keepTtl, ifAbsent, ifRevision, ifValue } = given;
+  const validOptions = checkedOptions(options, accepted);
+  checkOneCondition(validOptions);
+  const { ttl, keepTtl, ifAbsent, ifRevision, ifValue } = validOptions;
   return {
-    ...(ttl !== undefined && known === knownInTransactions.write && { ttlMs: millisecondsOf(ttl) }),
+    ...(ttl !== undefined && accepted === acceptedTransactionOptions.write && { ttlMs: millisecondsOf(ttl) }),
     ...(keepTtl === true && { keepTtl }),
     ...(ifAbsent === true && { ifAbsent }),
     ...(ifRevision !== undefined && { ifRevision }),

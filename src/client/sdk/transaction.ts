@@ -1,11 +1,17 @@
 /** A builder for transactions on one bucket. */
-import { afterEffect, checkedOptions, RingraftError, refuseOptions, underRequestId } from '../../base/index.js';
+import {
+  checkedOptions,
+  RingraftError,
+  refuseOptions,
+  retryableWithRequestId,
+  withUnknownOutcome,
+} from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
 import { copyIfBytes } from '../core/index.js';
 import { type Duration, limitsOf, millisecondsOf } from './options.js';
 import {
-  ignoredByGet,
-  knownInTransactions as known,
+  acceptedTransactionOptions as known,
+  optionsIgnoredByGet,
   type Requirement,
   type TransactionCallOptions,
   type TransactionConditions,
@@ -47,23 +53,23 @@ export class Transaction<Read, Write = Read, Key = string> {
   /** @internal */
   constructor(
     private readonly coding: Coding<Read, Write, Key>,
-    private readonly keys: Pick<KeyClient, 'transact'>,
+    private readonly keyClient: Pick<KeyClient, 'transact'>,
   ) {}
 
   /** Adds a requirement. The operations before `otherwise()` run only if all requirements hold. */
-  when(key: Key, requirement: Requirement<Write>, ...surplus: []): this {
+  when(key: Key, requirement: Requirement<Write>, ...extraArgs: []): this {
     const { revision, value, number, is } = checkedOptions(requirement, known.when);
-    refuseOptions('when, beside its requirement,', surplus);
+    refuseOptions('when, beside its requirement,', extraArgs);
     const { keyBytes, valueBytes } = this.coding;
-    const compared = value === undefined ? undefined : valueBytes(value as Write);
-    this.comparisons.push({ key: keyBytes(key), revision, value: compared, number, is });
+    const comparedBytes = value === undefined ? undefined : valueBytes(value as Write);
+    this.comparisons.push({ key: keyBytes(key), revision, value: comparedBytes, number, is });
     this.isElseIf = this.isElse;
     return this;
   }
 
   /** The operations that follow run if any requirement does not hold. */
-  otherwise(...surplus: []): this {
-    if ((surplus as readonly unknown[]).some((argument) => argument !== undefined)) {
+  otherwise(...extraArgs: []): this {
+    if ((extraArgs as readonly unknown[]).some((argument) => argument !== undefined)) {
       throw new RingraftError('BAD_REQUEST', '`otherwise` takes no arguments: chain its operations after it');
     }
     if (this.isElse) throw new RingraftError('BAD_REQUEST', 'a transaction can have only one `otherwise`');
@@ -81,8 +87,8 @@ export class Transaction<Read, Write = Read, Key = string> {
     return this;
   }
 
-  get(key: Key, ...surplus: []): this {
-    refuseOptions('get in a transaction', surplus, ignoredByGet);
+  get(key: Key, ...extraArgs: []): this {
+    refuseOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
     return this.add(key, { op: 'get', key: this.coding.keyBytes(key) });
   }
 
@@ -104,18 +110,18 @@ export class Transaction<Read, Write = Read, Key = string> {
   }
 
   /** Appends raw bytes to a value, bypassing the bucket's codec. */
-  append(key: Key, more: string | Uint8Array, options: TransactionWriteOptions<Write> = {}): this {
+  append(key: Key, suffix: string | Uint8Array, options: TransactionWriteOptions<Write> = {}): this {
     const { keyBytes, valueBytes } = this.coding;
     const fields = writeFieldsOf(options, known.write, valueBytes);
-    return this.add(key, { op: 'append', key: keyBytes(key), value: copyIfBytes(more), ...fields });
+    return this.add(key, { op: 'append', key: keyBytes(key), value: copyIfBytes(suffix), ...fields });
   }
 
   /** Sets the key's TTL, counted from now. `'forever'` removes the TTL. */
   touch(key: Key, ttl: Duration | 'forever', options: TransactionConditions<Write> = {}): this {
     const { keyBytes, valueBytes } = this.coding;
     const fields = writeFieldsOf(options, known.conditions, valueBytes);
-    const time = ttl === 'forever' ? {} : { ttlMs: millisecondsOf(ttl) };
-    return this.add(key, { op: 'touch', key: keyBytes(key), ...time, ...fields });
+    const ttlField = ttl === 'forever' ? {} : { ttlMs: millisecondsOf(ttl) };
+    return this.add(key, { op: 'touch', key: keyBytes(key), ...ttlField, ...fields });
   }
 
   /**
@@ -124,29 +130,32 @@ export class Transaction<Read, Write = Read, Key = string> {
    */
   async run(options: TransactionCallOptions = {}): Promise<TransactionDone<Read, Key>> {
     const { timeout, signal, requestId } = checkedOptions(options, known.run);
-    const asked = { requestId, ...limitsOf({ timeout, signal }) };
-    const [first, second] = this.branches;
+    const clientOptions = { requestId, ...limitsOf({ timeout, signal }) };
+    const [thenSteps, elseSteps] = this.branches;
     const request = {
       if: [...this.comparisons],
-      do: first.map(({ work }) => work),
-      else: second.map(({ work }) => work),
+      do: thenSteps.map(({ work }) => work),
+      else: elseSteps.map(({ work }) => work),
     };
-    const { succeeded, results } = await this.keys
-      .transact(this.coding.name, request, asked)
-      .catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
-    const steps = succeeded ? first : second;
+    const { succeeded, results } = await this.keyClient
+      .transact(this.coding.name, request, clientOptions)
+      .catch((error: unknown) => Promise.reject(retryableWithRequestId(error, requestId)));
+    const steps = succeeded ? thenSteps : elseSteps;
     try {
-      return { succeeded, results: results.map((result, at) => this.shown((steps[at] as Step<Key>).key, result)) };
+      return {
+        succeeded,
+        results: results.map((result, index) => this.toEntry((steps[index] as Step<Key>).key, result)),
+      };
     } catch (error) {
       const hasWritten = results.some(({ op }) => op !== 'get');
-      throw hasWritten ? afterEffect(error, 'the transaction was committed', { succeeded, results }) : error;
+      throw hasWritten ? withUnknownOutcome(error, 'the transaction was committed', { succeeded, results }) : error;
     }
   }
 
-  private shown(
+  private toEntry(
     key: Key,
-    { value, key: _key, bucket: _bucket, ...facts }: TransactionOutcome,
+    { value, key: _key, bucket: _bucket, ...metadata }: TransactionOutcome,
   ): TransactionEntry<Read, Key> {
-    return Object.assign(facts, value === undefined ? { key } : { key, value: this.coding.value(key, value) });
+    return Object.assign(metadata, value === undefined ? { key } : { key, value: this.coding.value(key, value) });
   }
 }

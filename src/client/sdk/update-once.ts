@@ -3,7 +3,13 @@
  * is a transaction with a receipt: a failed comparison records nothing, and at most one attempt of all calls commits.
  */
 import { createHash } from 'node:crypto';
-import { afterEffect, ConflictError, RingraftError, systemClock, underRequestId } from '../../base/index.js';
+import {
+  ConflictError,
+  RingraftError,
+  retryableWithRequestId,
+  systemClock,
+  withUnknownOutcome,
+} from '../../base/index.js';
 import {
   CallDeadline,
   CoreClient,
@@ -30,8 +36,8 @@ const receiptOf = (value: Buffer): Buffer =>
     ? Buffer.concat([Buffer.of(valueTag), value])
     : Buffer.concat([Buffer.of(hashTag), createHash('sha256').update(value).digest()]);
 
-export class UpdateOnce<Read, Write, Key> {
-  private readonly stored: Buffer;
+export class IdempotentUpdate<Read, Write, Key> {
+  private readonly keyBytes: Buffer;
 
   constructor(
     private readonly client: Pick<KeyClient, 'get' | 'exists' | 'transact'>,
@@ -39,54 +45,60 @@ export class UpdateOnce<Read, Write, Key> {
     private readonly key: Key,
     private readonly requestId: string,
   ) {
-    this.stored = coding.keyBytes(key);
+    this.keyBytes = coding.keyBytes(key);
   }
 
   /** Makes an error account for an earlier call with this request id. */
   errorOf(error: unknown): unknown {
-    return underRequestId(CoreClient.errorOfRepeat(this.client, this.requestId, error), this.requestId);
+    return retryableWithRequestId(
+      CoreClient.errorForRepeatedRequest(this.client, this.requestId, error),
+      this.requestId,
+    );
   }
 
   /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */
   async write(value: Write, options: PutOptions<Write>): Promise<Changed<Write, Key>> {
     const { ttl, keepTtl, ifRevision = 0 } = options;
-    const key = this.stored;
+    const key = this.keyBytes;
     const bytes = this.coding.valueBytes(value);
-    const own = receiptOf(bytes);
+    const ownReceipt = receiptOf(bytes);
     const ttlMs = ttl === undefined ? undefined : millisecondsOf(ttl);
     const request = {
       if: [{ key, revision: ifRevision }],
       do: [{ op: 'put', key, value: bytes, ttlMs, keepTtl }],
-      receipt: { key, value: own },
+      receipt: { key, value: ownReceipt },
     } as const;
     const result = await this.send(request, options);
     const { receipt, receiptRevision: revision } = result;
-    if (receipt === undefined) throw await this.conflict(options);
-    if (revision !== undefined && receipt.equals(own)) return { key: this.key, value, revision };
-    return this.resultIn(receipt, revision, options);
+    if (receipt === undefined) throw await this.conflictError(options);
+    if (revision !== undefined && receipt.equals(ownReceipt)) return { key: this.key, value, revision };
+    return this.resultFromReceipt(receipt, revision, options);
   }
 
   /** The result of an earlier call with this id, if one has committed. Nothing is written. */
-  async earlier(options: CallOptions): Promise<Changed<Write, Key> | undefined> {
-    const request = receiptProbe({ key: this.stored });
+  async earlierResult(options: CallOptions): Promise<Changed<Write, Key> | undefined> {
+    const request = receiptProbe({ key: this.keyBytes });
     const { receipt, receiptRevision } = await unlessAborted(options.signal, 'no', () => this.send(request, options));
-    return receipt === undefined ? undefined : this.resultIn(receipt, receiptRevision, options);
+    return receipt === undefined ? undefined : this.resultFromReceipt(receipt, receiptRevision, options);
   }
 
   private send(request: TransactionRequest, options: CallOptions): Promise<TransactionResult> {
     const { timeout, signal } = options;
     const deadline = timeout === undefined ? undefined : new CallDeadline(systemClock, millisecondsOf(timeout));
-    const optionsNow = () => ({ requestId: this.requestId, ...limitsOf({ timeout: deadline?.leftMs(), signal }) });
-    return commitOptimistically(this.client, this.coding.name, request, optionsNow);
+    const currentOptions = () => ({
+      requestId: this.requestId,
+      ...limitsOf({ timeout: deadline?.remainingMs(), signal }),
+    });
+    return commitOptimistically(this.client, this.coding.name, request, currentOptions);
   }
 
   /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */
-  private async conflict(options: CallOptions): Promise<ConflictError> {
-    const found = await this.client.exists(this.coding.name, this.stored, limitsOf(options));
-    return new ConflictError('the key was changed after it was read; nothing was changed', found?.revision ?? 0);
+  private async conflictError(options: CallOptions): Promise<ConflictError> {
+    const entry = await this.client.exists(this.coding.name, this.keyBytes, limitsOf(options));
+    return new ConflictError('the key was changed after it was read; nothing was changed', entry?.revision ?? 0);
   }
 
-  private async resultIn(receipt: Buffer, revision: number | undefined, options: CallOptions) {
+  private async resultFromReceipt(receipt: Buffer, revision: number | undefined, options: CallOptions) {
     const [tag] = receipt;
     if (revision === undefined || (tag !== valueTag && tag !== hashTag)) {
       const fields = { option: 'requestId' };
@@ -99,15 +111,17 @@ export class UpdateOnce<Read, Write, Key> {
       // The value that the earlier call wrote is known only as the codec reads it.
       return { key: this.key, value: this.coding.value(this.key, bytes) as unknown as Write, revision };
     } catch (error) {
-      throw afterEffect(error, `an earlier call with this request id has written revision ${revision}`, { revision });
+      throw withUnknownOutcome(error, `an earlier call with this request id has written revision ${revision}`, {
+        revision,
+      });
     }
   }
 
   /** Rejects with NOT_FOUND if the key was written again and the bucket does not retain this version. */
   private async valueAt(revision: number, options: CallOptions): Promise<Buffer> {
-    const read = { revision, consistency: 'linearizable', available: false, ...limitsOf(options) } as const;
-    const found = await this.client.get(this.coding.name, this.stored, read);
-    if (found === undefined) throw new RingraftError('NOT_FOUND', 'its value is no longer stored');
-    return found.value;
+    const readOptions = { revision, consistency: 'linearizable', available: false, ...limitsOf(options) } as const;
+    const entry = await this.client.get(this.coding.name, this.keyBytes, readOptions);
+    if (entry === undefined) throw new RingraftError('NOT_FOUND', 'its value is no longer stored');
+    return entry.value;
   }
 }

@@ -4,8 +4,8 @@ import {
   type ChangePage,
   type ChangeReader,
   type ResetReason,
-  type Watched,
   type WatchedChange,
+  type WatchedKeyRange,
   WatchPosition,
 } from '../api/index.js';
 import { addAbortListener, removeAbortListener, scanFilter } from '../core/index.js';
@@ -45,21 +45,21 @@ export type WatchEvent<Value, Key = string> =
   | ResetEvent;
 
 /** Throws BAD_REQUEST for invalid options. */
-export function watchedOf<Key>(
+export function watchTargetOf<Key>(
   bucket: string,
   { prefix, key, filter: patterns }: Pick<WatchOptions<Key>, 'prefix' | 'key' | 'filter'>,
   codecs: Codecs<unknown, Key>,
-): Watched {
+): WatchedKeyRange {
   if ((prefix !== undefined || patterns !== undefined) && key !== undefined) {
-    const other = prefix === undefined ? 'filter' : 'prefix';
-    throw new RingraftError('BAD_REQUEST', `the option ${other} cannot be combined with key`);
+    const conflictingOption = prefix === undefined ? 'filter' : 'prefix';
+    throw new RingraftError('BAD_REQUEST', `the option ${conflictingOption} cannot be combined with key`);
   }
-  const only = key ?? prefix;
-  const given = only === undefined ? Buffer.alloc(0) : codecs.keyBytes(only);
+  const keyOrPrefix = key ?? prefix;
+  const prefixBytes = keyOrPrefix === undefined ? Buffer.alloc(0) : codecs.keyBytes(keyOrPrefix);
   const filter = patterns === undefined ? undefined : scanFilter({ filter: patterns });
-  if (filter === undefined) return { bucket, prefix: given, isExact: key !== undefined };
+  if (filter === undefined) return { bucket, prefix: prefixBytes, isExact: key !== undefined };
   // A login that is limited to some keys must name their prefix in the subject.
-  return { bucket, prefix: filter.narrowed(given), isExact: false, filter: filter.text };
+  return { bucket, prefix: filter.narrowPrefix(prefixBytes), isExact: false, filter: filter.text };
 }
 
 type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
@@ -67,8 +67,8 @@ type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
 /** Nodes accept a revision in place of a token. */
 function startOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRevision'>): string | undefined {
   if (afterRevision === undefined) return since;
-  const refusal = (why: string) =>
-    new RingraftError('BAD_REQUEST', `"afterRevision" ${why}`, { fields: { option: 'afterRevision' } });
+  const refusal = (reason: string) =>
+    new RingraftError('BAD_REQUEST', `"afterRevision" ${reason}`, { fields: { option: 'afterRevision' } });
   if (since !== undefined) throw refusal('cannot be combined with "since"');
   if (!Number.isSafeInteger(afterRevision) || afterRevision < 0) throw refusal('must be a non-negative integer');
   return String(afterRevision);
@@ -82,7 +82,7 @@ function startOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRe
  */
 export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEvent<Value, Key>> {
   private steps: readonly Step[] = [];
-  private at = 0;
+  private nextStepIndex = 0;
   /** The page that `steps` came from. */
   private page: ChangePage | undefined;
   private readonly position: WatchPosition;
@@ -90,9 +90,9 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private readonly signal: AbortSignal | undefined;
   private readonly onDecodeError: WatchOptions['onDecodeError'];
   private isCaughtUp = false;
-  private isOver = false;
+  private isClosed = false;
   /** Serializes concurrent calls of `next`, so that they get the events in order. */
-  private turn: Promise<unknown> = Promise.resolve();
+  private previousNext: Promise<unknown> = Promise.resolve();
 
   /** @internal */
   constructor(
@@ -120,8 +120,8 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   }
 
   next(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
-    const next = this.turn.then(() => this.take());
-    this.turn = next.catch(() => {});
+    const next = this.previousNext.then(() => this.nextEvent());
+    this.previousNext = next.catch(() => {});
     return next;
   }
 
@@ -134,11 +134,11 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     return this;
   }
 
-  private async take(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
-    while (!this.isOver) {
-      const step = this.steps[this.at];
+  private async nextEvent(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
+    while (!this.isClosed) {
+      const step = this.steps[this.nextStepIndex];
       if (step === undefined) {
-        await this.read();
+        await this.readPage();
         continue;
       }
       try {
@@ -151,25 +151,25 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     return { done: true, value: undefined };
   }
 
-  private async read(): Promise<void> {
+  private async readPage(): Promise<void> {
     try {
       const page = await this.reader.next();
-      if (this.isOver) return;
-      const changes = this.position.enter(page);
+      if (this.isClosed) return;
+      const changes = this.position.beginPage(page);
       const { reset } = this.position;
       if (reset !== undefined) this.isCaughtUp = false;
-      const isNews = page.isCaughtUp && !this.isCaughtUp;
-      if (isNews) this.isCaughtUp = true;
+      const hasJustCaughtUp = page.isCaughtUp && !this.isCaughtUp;
+      if (hasJustCaughtUp) this.isCaughtUp = true;
       this.steps = [
         ...(reset ? [{ type: 'reset', ...reset } as const] : []),
         ...changes,
-        ...(isNews ? [{ type: 'caughtUp' } as const] : []),
+        ...(hasJustCaughtUp ? [{ type: 'caughtUp' } as const] : []),
       ];
-      this.at = 0;
+      this.nextStepIndex = 0;
       this.page = page;
       this.leaveFinishedPage();
     } catch (error) {
-      if (this.isOver) return;
+      if (this.isClosed) return;
       this.close();
       throw error;
     }
@@ -177,11 +177,11 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
 
   /** Advances past the step, even if it cannot be decoded. */
   private advance(step: Step): WatchEvent<Value, Key> {
-    this.at++;
+    this.nextStepIndex++;
     try {
       return 'key' in step ? eventOf(this.codecs, step) : step;
     } catch (error) {
-      if ('key' in step) this.position.pass(step);
+      if ('key' in step) this.position.skipChange(step);
       throw error;
     } finally {
       this.leaveFinishedPage();
@@ -189,11 +189,11 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   }
 
   private leaveFinishedPage(): void {
-    if (this.page !== undefined && this.at === this.steps.length) this.position.leave(this.page);
+    if (this.page !== undefined && this.nextStepIndex === this.steps.length) this.position.endPage(this.page);
   }
 
   private readonly close = (): void => {
-    this.isOver = true;
+    this.isClosed = true;
     removeAbortListener(this.signal, this.close);
     this.reader.close();
   };

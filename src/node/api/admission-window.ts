@@ -14,20 +14,20 @@ const minTimedOutMs = 4500;
 const growthFactor = 1.08;
 const shrinkFactor = 0.8;
 /** After this many resizes without the end of a request, the requests are waiting for something outside the node. */
-const maxQuietResizes = 3;
+const maxIdleResizes = 3;
 
 export class AdmissionWindow {
   /** The weight in progress. */
   load = 0;
   size: number;
   /** The requests that have ended since the last `resize`, and the time that they were in progress. */
-  private ended = 0;
+  private completedCount = 0;
   private totalDurationMs = 0;
   /** The lowest mean duration during the current backlog. */
-  private baseMs = Number.POSITIVE_INFINITY;
-  private factor = growthFactor;
-  private quietResizes = 0;
-  private endedSinceStall = 0;
+  private baselineMs = Number.POSITIVE_INFINITY;
+  private resizeFactor = growthFactor;
+  private idleResizes = 0;
+  private completedSinceStall = 0;
 
   constructor(
     readonly minSize: number,
@@ -36,32 +36,32 @@ export class AdmissionWindow {
     this.size = minSize;
   }
 
-  noteDuration(durationMs: number): void {
+  recordDuration(durationMs: number): void {
     if (durationMs >= minTimedOutMs) return;
-    this.ended++;
-    this.endedSinceStall++;
+    this.completedCount++;
+    this.completedSinceStall++;
     this.totalDurationMs += durationMs;
   }
 
   /** The requests from before the backlog are not timed. While only they end, nothing shows that growth would help. */
-  noteUntimed(): void {
-    this.factor = 1;
-    this.endedSinceStall++;
-    this.quietResizes = 0;
+  recordUntimed(): void {
+    this.resizeFactor = 1;
+    this.completedSinceStall++;
+    this.idleResizes = 0;
   }
 
   /** Called periodically while requests wait. A node whose event loop lags gains nothing from a larger window. */
   resize(isLoopLagging: boolean): void {
-    if (this.ended > 0) {
-      const meanMs = this.totalDurationMs / this.ended;
-      this.baseMs = Math.min(this.baseMs, meanMs);
-      const isSlow = meanMs > Math.min(this.baseMs + maxExtraDelayMs, maxMeanDurationMs);
-      this.factor = isSlow ? shrinkFactor : growthFactor;
-      this.quietResizes = 0;
-    } else if (++this.quietResizes > maxQuietResizes) this.factor = growthFactor;
-    this.ended = 0;
+    if (this.completedCount > 0) {
+      const meanMs = this.totalDurationMs / this.completedCount;
+      this.baselineMs = Math.min(this.baselineMs, meanMs);
+      const isSlow = meanMs > Math.min(this.baselineMs + maxExtraDelayMs, maxMeanDurationMs);
+      this.resizeFactor = isSlow ? shrinkFactor : growthFactor;
+      this.idleResizes = 0;
+    } else if (++this.idleResizes > maxIdleResizes) this.resizeFactor = growthFactor;
+    this.completedCount = 0;
     this.totalDurationMs = 0;
-    const size = this.size * (isLoopLagging ? shrinkFactor : this.factor);
+    const size = this.size * (isLoopLagging ? shrinkFactor : this.resizeFactor);
     this.size = Math.max(this.minSize, Math.min(this.maxSize, Math.round(size)));
   }
 
@@ -70,9 +70,9 @@ export class AdmissionWindow {
    * doubles, so that the wait behind a burst of them grows only with the logarithm of its size.
    */
   removeStalled(weight: number, isLoopLagging: boolean): void {
-    const isIdle = !isLoopLagging && this.endedSinceStall < weight / 8;
+    const isIdle = !isLoopLagging && this.completedSinceStall < weight / 8;
     if (isIdle && 2 * weight > this.size) this.size = Math.min(this.maxSize, 2 * this.size);
-    if (weight > 0) this.endedSinceStall = 0;
+    if (weight > 0) this.completedSinceStall = 0;
     this.load -= weight;
   }
 
@@ -82,11 +82,11 @@ export class AdmissionWindow {
   }
 
   /** Called when the queue has drained. The next backlog may be of another kind of request. */
-  forgetDurations(): void {
-    this.factor = growthFactor;
-    this.baseMs = Number.POSITIVE_INFINITY;
-    this.endedSinceStall = 0;
-    this.ended = 0;
+  resetDurations(): void {
+    this.resizeFactor = growthFactor;
+    this.baselineMs = Number.POSITIVE_INFINITY;
+    this.completedSinceStall = 0;
+    this.completedCount = 0;
     this.totalDurationMs = 0;
   }
 }

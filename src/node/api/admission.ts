@@ -17,7 +17,7 @@ import { AdmissionWindow } from './admission-window.js';
 import { FairQueue, sharedFlow } from './fair-queue.js';
 import { maxTimeoutMs } from './options.js';
 import { OverloadDetector, targetWaitMs } from './overload-detector.js';
-import { type Handler, QueuedRequest, queuedBytesOf } from './queued-request.js';
+import { QueuedRequest, type QueueHandler, queuedBytesOf } from './queued-request.js';
 
 export type AdmissionLimits = {
   /**
@@ -31,10 +31,10 @@ export type AdmissionLimits = {
   readonly maxBytes: number;
 };
 
-export const usualLimits: AdmissionLimits = { minRequests: 1024, maxRequests: 3072, maxBytes: 64 * 1024 * 1024 };
+export const defaultLimits: AdmissionLimits = { minRequests: 1024, maxRequests: 3072, maxBytes: 64 * 1024 * 1024 };
 
 /** The separate limits for long polls. */
-export const waitingLimits: AdmissionLimits = { maxRequests: 20_000, maxBytes: 64 * 1024 * 1024 };
+export const longPollLimits: AdmissionLimits = { maxRequests: 20_000, maxBytes: 64 * 1024 * 1024 };
 
 export const defaultMaxQueuedBytes = 128 * 1024 * 1024;
 
@@ -49,9 +49,9 @@ export class QueueBudget {
   constructor(readonly maxBytes: number) {}
 }
 
-export type RequestHandler = Handler<Ticket>;
+export type AdmittedRequestHandler = QueueHandler<AdmissionTicket>;
 
-export const expiredInQueue = new RingraftError(
+export const queueTimeoutError = new RingraftError(
   'TIMEOUT',
   'the request timed out in the queue of this node; raise the timeout, or send fewer requests at once',
 );
@@ -68,7 +68,7 @@ const maxRefusalsPerTick = 2048;
 const maxStartsPerTurn = 512;
 const flowOverheadBytes = 160;
 /** The weight of the stalled requests is limited to about this multiple of the largest window. */
-const stalledPerSlot = 8;
+const maxStalledFactor = 8;
 
 /** The weight in progress in the window, or in the reserve. */
 type Pool = { load: number };
@@ -79,11 +79,11 @@ type Generation = { load: number; isStalled: boolean };
 const newGeneration = (): Generation => ({ load: 0, isStalled: false });
 
 /** One admitted request. */
-export class Ticket {
+export class AdmissionTicket {
   weight = 1;
 
   constructor(
-    private readonly admission: Admission,
+    private readonly admission: AdmissionController,
     readonly pool: Pool,
     readonly generation: Generation | undefined,
     readonly bytes: number,
@@ -104,22 +104,22 @@ export class Ticket {
   }
 
   /** Must be called once, when the response is ready. */
-  leave(): void {
+  release(): void {
     this.admission.release(this, this.weight, this.bytes);
   }
 }
 
 /** A client is identified by its reply subject without the last token. */
-const flowOf = ({ isOrdered }: RequestHandler, { replyTo }: BusMessage): string =>
+const flowOf = ({ isOrdered }: AdmittedRequestHandler, { replyTo }: BusMessage): string =>
   isOrdered === true || replyTo === undefined ? sharedFlow : replyTo.slice(0, replyTo.lastIndexOf('.') + 1);
 
-export class Admission {
-  private readonly queue = new FairQueue<QueuedRequest<Ticket>>();
+export class AdmissionController {
+  private readonly queue = new FairQueue<QueuedRequest<AdmissionTicket>>();
   private readonly window: AdmissionWindow;
   private readonly reserve: Pool = { load: 0 };
   private readonly stalled: Pool = { load: 0 };
-  private younger = newGeneration();
-  private older = newGeneration();
+  private youngGeneration = newGeneration();
+  private oldGeneration = newGeneration();
   private bytes = 0;
   private detector = new OverloadDetector();
   private timer: Timer | undefined;
@@ -155,30 +155,31 @@ export class Admission {
   }
 
   /** `waiting` is a gauge. `refused` counts BUSY, and `dropped` TIMEOUT. */
-  get figures(): Readonly<Record<'waiting' | 'refused' | 'dropped', number>> {
+  get stats(): Readonly<Record<'waiting' | 'refused' | 'dropped', number>> {
     return { waiting: this.queue.length, refused: this.refused, dropped: this.dropped };
   }
 
   /** Starts, queues or refuses the request. The handler may be called before this returns. */
-  submit(handler: RequestHandler, message: BusMessage): void {
+  submit(handler: AdmittedRequestHandler, message: BusMessage): void {
     const bytes = message.payload.length;
     const { queue } = this;
     if (queue.length === 0 && this.window.load < this.window.size && this.fits(bytes)) {
-      handler.start(message, this.enter(this.window, bytes, undefined), 0);
+      handler.start(message, this.admit(this.window, bytes, undefined), 0);
       return;
     }
     const flow = flowOf(handler, message);
-    const ahead = queue.lengthOf(flow);
-    if (ahead === 0 && this.mayPass(bytes)) handler.start(message, this.enter(this.reserve, bytes, undefined), 0);
-    else this.enqueue(handler, message, flow, ahead);
+    const queuedAhead = queue.lengthOf(flow);
+    if (queuedAhead === 0 && this.canBypassQueue(bytes))
+      handler.start(message, this.admit(this.reserve, bytes, undefined), 0);
+    else this.enqueue(handler, message, flow, queuedAhead);
   }
 
   /** Moves an admitted request into this window if there is room, and returns its new ticket. */
-  takeOver(ticket: Ticket): Ticket | undefined {
+  transfer(ticket: AdmissionTicket): AdmissionTicket | undefined {
     const { window } = this;
     if (ticket.pool === window || window.load >= window.size || !this.fits(ticket.bytes)) return undefined;
-    ticket.leave();
-    return this.enter(window, ticket.bytes, undefined);
+    ticket.release();
+    return this.admit(window, ticket.bytes, undefined);
   }
 
   /** A request of any size is admitted if no other has a body. */
@@ -187,44 +188,51 @@ export class Admission {
   }
 
   /** A passing request leaves the bytes that the next waiting one needs, which could otherwise wait forever. */
-  private mayPass(bytes: number): boolean {
-    const next = this.queue.peek();
+  private canBypassQueue(bytes: number): boolean {
+    const nextRequest = this.queue.peek();
     const { size, minSize } = this.window;
     // The request that begins a backlog is most likely part of a burst, which must not use up the reserve.
-    if ((next === undefined && size === minSize) || this.reserve.load + 1 > minSize / 4) return false;
-    return bytes === 0 || this.fits(bytes + (next?.payloadBytes ?? 0));
+    if ((nextRequest === undefined && size === minSize) || this.reserve.load + 1 > minSize / 4) return false;
+    return bytes === 0 || this.fits(bytes + (nextRequest?.payloadBytes ?? 0));
   }
 
-  private enter(pool: Pool, bytes: number, dequeuedMs: number | undefined): Ticket {
-    const ticket = new Ticket(this, pool, pool === this.window ? this.younger : undefined, bytes, dequeuedMs);
+  private admit(pool: Pool, bytes: number, dequeuedMs: number | undefined): AdmissionTicket {
+    const ticket = new AdmissionTicket(
+      this,
+      pool,
+      pool === this.window ? this.youngGeneration : undefined,
+      bytes,
+      dequeuedMs,
+    );
     this.addLoad(ticket, 1);
     this.bytes += bytes;
     return ticket;
   }
 
-  /** Called only here and by `Ticket`. */
-  addLoad({ pool, generation }: Ticket, weight: number): void {
+  /** Called only here and by `AdmissionTicket`. */
+  addLoad({ pool, generation }: AdmissionTicket, weight: number): void {
     if (generation !== undefined) generation.load += weight;
     (generation?.isStalled ? this.stalled : pool).load += weight;
   }
 
   /** Called once a tick, so the older generation has been in progress for at least that long. */
   private shedStalled(isLoopLagging: boolean): void {
-    const [older, stalled] = [this.older, this.stalled];
-    if (older.load > 0 && (stalled.load >= stalledPerSlot * this.limits.maxRequests || !this.isShardDown())) return;
-    older.isStalled = true;
-    stalled.load += older.load;
-    this.window.removeStalled(older.load, isLoopLagging);
-    this.older = this.younger;
-    this.younger = newGeneration();
+    const [oldGeneration, stalled] = [this.oldGeneration, this.stalled];
+    if (oldGeneration.load > 0 && (stalled.load >= maxStalledFactor * this.limits.maxRequests || !this.isShardDown()))
+      return;
+    oldGeneration.isStalled = true;
+    stalled.load += oldGeneration.load;
+    this.window.removeStalled(oldGeneration.load, isLoopLagging);
+    this.oldGeneration = this.youngGeneration;
+    this.youngGeneration = newGeneration();
   }
 
-  private enqueue(handler: RequestHandler, message: BusMessage, flow: string, ahead: number): void {
+  private enqueue(handler: AdmittedRequestHandler, message: BusMessage, flow: string, queuedAhead: number): void {
     const { budget, clock } = this;
-    const bytes = queuedBytesOf(message) + (ahead === 0 ? flowOverheadBytes : 0);
+    const bytes = queuedBytesOf(message) + (queuedAhead === 0 ? flowOverheadBytes : 0);
     if (this.timer !== undefined) this.detector.interval.arrived++;
     const isFull = budget.bytes + bytes > budget.maxBytes;
-    if (isFull || this.wouldWaitTooLong(flow, ahead)) {
+    if (isFull || this.wouldWaitTooLong(flow, queuedAhead)) {
       this.refuse(handler, message, isFull ? this.errors.full : this.errors.overloaded, 0);
       return;
     }
@@ -243,24 +251,24 @@ export class Admission {
   }
 
   /** Under overload, a flow may hold its share of the requests that start within `overloadWaitMs`. */
-  private wouldWaitTooLong(flow: string, ahead: number): boolean {
+  private wouldWaitTooLong(flow: string, queuedAhead: number): boolean {
     const { isOverloaded, drainRate } = this.detector;
     if (!isOverloaded) return false;
     const maxWaiting = Math.max((drainRate * overloadWaitMs) / targetWaitMs, this.window.minSize / 4);
-    return ahead + 1 > maxWaiting * this.queue.shareOf(flow);
+    return queuedAhead + 1 > maxWaiting * this.queue.shareOf(flow);
   }
 
-  private refuse(handler: RequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {
+  private refuse(handler: AdmittedRequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {
     this.detector.interval.refused++;
-    if (error === expiredInQueue) {
+    if (error === queueTimeoutError) {
       this.dropped++;
       this.budget.timeouts++;
     } else this.refused++;
     handler.refuse(message, error, waitedMs);
   }
 
-  /** Called only by `Ticket`. */
-  release(ticket: Ticket, weight: number, bytes: number): void {
+  /** Called only by `AdmissionTicket`. */
+  release(ticket: AdmissionTicket, weight: number, bytes: number): void {
     const { pool, dequeuedMs } = ticket;
     this.addLoad(ticket, -weight);
     this.bytes -= bytes;
@@ -269,8 +277,8 @@ export class Admission {
       return;
     }
     if (pool === this.window) this.detector.interval.completedWeight += weight;
-    if (dequeuedMs !== undefined) this.window.noteDuration(this.clock.nowMs() - dequeuedMs);
-    else if (pool === this.window) this.window.noteUntimed();
+    if (dequeuedMs !== undefined) this.window.recordDuration(this.clock.nowMs() - dequeuedMs);
+    else if (pool === this.window) this.window.recordUntimed();
     this.startSoon();
   }
 
@@ -283,10 +291,10 @@ export class Admission {
 
   private readonly startWaiting = (): void => {
     this.isStartDeferred = false;
-    for (let left = maxStartsPerTurn; this.window.load < this.window.size; left--) {
+    for (let remainingStarts = maxStartsPerTurn; this.window.load < this.window.size; remainingStarts--) {
       const request = this.queue.peek();
       if (request === undefined || !this.fits(request.payloadBytes)) break;
-      if (left === 0) {
+      if (remainingStarts === 0) {
         this.startSoon();
         break;
       }
@@ -297,23 +305,23 @@ export class Admission {
     this.timer?.cancel();
     this.timer = undefined;
     this.ticks = 0;
-    this.window.forgetDurations();
+    this.window.resetDurations();
     this.detector = new OverloadDetector();
   };
 
   /** Starts a request that has left the queue, unless it has expired or there is a `refusal`. */
-  private dispatch(request: QueuedRequest<Ticket>, refusal: RingraftError | undefined): void {
+  private dispatch(request: QueuedRequest<AdmissionTicket>, refusal: RingraftError | undefined): void {
     const { handler, arrivedMs } = request;
     const nowMs = this.clock.nowMs();
     this.budget.requests--;
     this.budget.bytes -= request.queuedBytes;
-    const error = request.isExpired(nowMs) ? expiredInQueue : refusal;
+    const error = request.isExpired(nowMs) ? queueTimeoutError : refusal;
     if (error !== undefined) {
-      this.refuse(handler, request.message(), error, nowMs - arrivedMs);
+      this.refuse(handler, request.toMessage(), error, nowMs - arrivedMs);
       return;
     }
     this.detector.interval.started++;
-    handler.start(request.message(), this.enter(this.window, request.payloadBytes, nowMs), nowMs - arrivedMs);
+    handler.start(request.toMessage(), this.admit(this.window, request.payloadBytes, nowMs), nowMs - arrivedMs);
   }
 
   /** Intervals are counted in ticks, so that a pause of the whole process does not look like overload. */
@@ -324,8 +332,8 @@ export class Admission {
     let longestWaitMs = 0;
     for (const { arrivedMs } of this.queue.heads()) longestWaitMs = Math.max(longestWaitMs, nowMs - arrivedMs);
     if (++this.ticks % (targetWaitMs / tickMs) === 0) this.detector.endInterval(longestWaitMs);
-    const usualWaitMs = this.detector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
-    const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : usualWaitMs;
+    const normalMaxWaitMs = this.detector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
+    const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : normalMaxWaitMs;
     if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
     if (this.queue.length > 0) this.window.resize(isLoopLagging);
     this.shedStalled(isLoopLagging);
@@ -334,11 +342,11 @@ export class Admission {
 
   private shed(nowMs: number, maxWaitMs: number): void {
     let nextExpiryMs = Number.POSITIVE_INFINITY;
-    const late = this.queue.remove((request) => {
+    const shedRequests = this.queue.remove((request) => {
       nextExpiryMs = Math.min(nextExpiryMs, request.arrivedMs + request.timeoutMs);
       return request.isExpired(nowMs) || nowMs - request.arrivedMs > maxWaitMs;
     }, maxRefusalsPerTick);
-    this.nextExpiryMs = late.length === maxRefusalsPerTick ? nowMs : nextExpiryMs;
-    for (const request of late) this.dispatch(request, this.errors.overloaded);
+    this.nextExpiryMs = shedRequests.length === maxRefusalsPerTick ? nowMs : nextExpiryMs;
+    for (const request of shedRequests) this.dispatch(request, this.errors.overloaded);
   }
 }

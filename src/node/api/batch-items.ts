@@ -4,30 +4,31 @@ import { type BatchOperation, type BatchResult, type CallOrder, callOrder } from
 import { inOrder } from '../../client/routing/index.js';
 import { type OperationName, operationNames } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { maxPublicBatch, orderHeader, parseOrder } from '../../protocol/wire/index.js';
-import type { Serving } from './endpoint.js';
-import { badRequest, type Fields, quoted } from './fields.js';
-import { type KeyOperation, keyOperations } from './operations.js';
+import { maxPublicBatch, orderHeader, parseCallOrder } from '../../protocol/wire/index.js';
+import type { RequestContext } from './endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from './fields.js';
+import { type KeyOperationHandler, keyOperations } from './operations.js';
 import { timeoutOf } from './options.js';
 
-export type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
+export type BatchItem = { readonly operation: KeyOperationHandler; readonly request: BatchOperation };
 /** An invalid operation is an error in its position. */
-export type Items = readonly (Item | RingraftError)[];
+export type BatchItems = readonly (BatchItem | RingraftError)[];
 
-export const isItem = (item: Item | RingraftError): item is Item => !(item instanceof RingraftError);
+export const isItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
 
 /** Parsing gives each operation options of its own, which may therefore be changed. */
-export const optionsOf = ({ asked }: Item): { timeoutMs?: number; [callOrder]?: CallOrder } => asked.options as object;
+export const optionsOf = ({ request }: BatchItem): { timeoutMs?: number; [callOrder]?: CallOrder } =>
+  request.options as object;
 
-function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | RingraftError {
+function parseItem(openFields: () => RequestFieldReader, timeoutMs: number | undefined): BatchItem | RingraftError {
   try {
-    const fields = open();
+    const fields = openFields();
     const name = fields.string('op');
     if (name === undefined) throw badRequest(`${fields.nameOf('op')} is missing`);
     const operation = keyOperations.get(name as OperationName);
     if (operation === undefined)
       throw badRequest(`unknown op ${quoted(name)}; it must be one of ${operationNames.join(', ')}`);
-    const item = { operation, asked: operation.parse(fields) };
+    const item = { operation, request: operation.parse(fields) };
     fields.finish();
     if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
     return item;
@@ -38,26 +39,29 @@ function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | Ri
 }
 
 /** Gives the operations of a request the order that its header states. Throws BAD_REQUEST. */
-export function applyOrder(items: Items, headers: BusMessage['headers']): void {
-  const text = headers?.[orderHeader];
-  if (text === undefined) return;
-  parseOrder(text, items.length).forEach((order, at) => {
-    const item = items[at] as Item | RingraftError;
+export function applyOrder(items: BatchItems, headers: BusMessage['headers']): void {
+  const orderText = headers?.[orderHeader];
+  if (orderText === undefined) return;
+  parseCallOrder(orderText, items.length).forEach((order, index) => {
+    const item = items[index] as BatchItem | RingraftError;
     // A fence refuses writes, so the right to read must not suffice for one.
     if (isItem(item)) optionsOf(item)[callOrder] = item.operation.isRead ? { ...order, needsFence: false } : order;
   });
 }
 
 /** Throws if the batch as a whole is invalid. */
-export function parseItems(fields: Fields, headers: BusMessage['headers']): Items {
+export function parseItems(fields: RequestFieldReader, headers: BusMessage['headers']): BatchItems {
   const timeoutMs = timeoutOf(fields);
-  const opens = fields.list('ops');
+  const openers = fields.list('ops');
   fields.finish();
-  if (opens === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
-  if (opens.length > maxPublicBatch) {
-    throw new RingraftError('TOO_LARGE', `a batch can have at most ${maxPublicBatch} operations, not ${opens.length}`);
+  if (openers === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
+  if (openers.length > maxPublicBatch) {
+    throw new RingraftError(
+      'TOO_LARGE',
+      `a batch can have at most ${maxPublicBatch} operations, not ${openers.length}`,
+    );
   }
-  const items = opens.map((open) => parseItem(open, timeoutMs));
+  const items = openers.map((openFields) => parseItem(openFields, timeoutMs));
   applyOrder(items, headers);
   return items;
 }
@@ -68,21 +72,21 @@ export class KeyChain {
   private writer: number | undefined;
 
   constructor(
-    private readonly items: Items,
+    private readonly items: BatchItems,
     readonly positions: readonly number[],
   ) {}
 
   /** Runs some of the operations. The earlier ones must have ended. */
-  run({ client, newWriter }: Serving, bucket: string, positions = this.positions): Promise<BatchResult>[] {
-    const start = (at: number): Promise<BatchResult> => {
-      const item = this.items[at] as Item;
+  run({ client, newWriter }: RequestContext, bucket: string, positions = this.positions): Promise<BatchResult>[] {
+    const start = (index: number): Promise<BatchResult> => {
+      const item = this.items[index] as BatchItem;
       const options = optionsOf(item);
       if (options[callOrder] === undefined) {
         this.writer ??= newWriter();
-        options[callOrder] = { writer: this.writer, sequence: at + 1, needsFence: false };
+        options[callOrder] = { writer: this.writer, sequence: index + 1, needsFence: false };
       }
       if (this.needsFence && !item.operation.isRead) options[callOrder] = { ...options[callOrder], needsFence: true };
-      return client.run(bucket, item.asked).catch(this.onError);
+      return client.run(bucket, item.request).catch(this.onError);
     };
     return inOrder(client, () => positions.map(start));
   }
@@ -94,20 +98,20 @@ export class KeyChain {
 }
 
 /** The chain of each position that is part of one. */
-export function chainsOf(items: Items): ReadonlyMap<number, KeyChain> {
+export function chainsOf(items: BatchItems): ReadonlyMap<number, KeyChain> {
   const chains = new Map<number, KeyChain>();
-  const isWrite = (item: Items[number] | undefined): boolean => !!item && isItem(item) && !item.operation.isRead;
+  const isWrite = (item: BatchItems[number] | undefined): boolean => !!item && isItem(item) && !item.operation.isRead;
   if (!items.some(isWrite)) return chains;
   const byKey = new Map<string, number[]>();
-  items.forEach((item, at) => {
+  items.forEach((item, index) => {
     if (!isItem(item)) return;
-    const key = mapKey(item.asked.key as Buffer);
-    if (byKey.get(key)?.push(at) === undefined) byKey.set(key, [at]);
+    const key = mapKey(item.request.key as Buffer);
+    if (byKey.get(key)?.push(index) === undefined) byKey.set(key, [index]);
   });
   for (const positions of byKey.values()) {
-    if (positions.length === 1 || !positions.some((at) => isWrite(items[at]))) continue;
+    if (positions.length === 1 || !positions.some((index) => isWrite(items[index]))) continue;
     const chain = new KeyChain(items, positions);
-    for (const at of positions) chains.set(at, chain);
+    for (const index of positions) chains.set(index, chain);
   }
   return chains;
 }

@@ -11,14 +11,21 @@
  * 4. The operations on one key take effect in the order of the request.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import { type BatchOperation, type BatchResult, isGone, type Settled } from '../../client/core/index.js';
+import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../client/core/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { encodePublicAnswer } from '../../protocol/wire/index.js';
-import { chainsOf, type Item, type Items, isItem, type KeyChain, parseItems } from './batch-items.js';
-import type { Serving, Work } from './endpoint.js';
-import type { Fields } from './fields.js';
-import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './response.js';
-import { surroundingBytes, tellingWithin } from './response-budget.js';
+import { encodePublicResponse } from '../../protocol/wire/index.js';
+import { type BatchItem, type BatchItems, chainsOf, isItem, type KeyChain, parseItems } from './batch-items.js';
+import type { PreparedRequest, RequestContext } from './endpoint.js';
+import type { RequestFieldReader } from './fields.js';
+import {
+  type EncodedResponse,
+  errorFields,
+  headersOf,
+  jsonFields,
+  type ResponseFields,
+  type WireForm,
+} from './response.js';
+import { limitOldValue, responseOverheadBytes } from './response-budget.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
 export const shortFormBytes = 256;
@@ -28,17 +35,18 @@ export const shortFormBytes = 256;
  */
 const firstRoundGets = 64;
 
-type Outcome = AnswerFields | RingraftError;
+type BatchItemOutcome = ResponseFields | RingraftError;
 
-const tellsOldValue = (item: Item | RingraftError): boolean => !isRingraftError(item) && item.operation.tellsOldValue;
+const returnsOldValue = (item: BatchItem | RingraftError): boolean =>
+  !isRingraftError(item) && item.operation.tellsOldValue;
 
 const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
 
 /** The size of the values that were read, which is a lower bound on their encoded size. */
-const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
+const valueBytesOf = ({ value, versions = [] }: ResponseFields): number =>
   versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
-export const noSpace = new RingraftError(
+export const noSpaceError = new RingraftError(
   'TOO_LARGE',
   'the result does not fit into the response of the batch; request it separately',
 );
@@ -46,7 +54,7 @@ export const noSpace = new RingraftError(
  * The error for a write that was done but whose result does not fit. The result may have a long causal context, or, for
  * a retry, an old value that was sized for an earlier attempt with more space.
  */
-export const doneWithoutSpace = new RingraftError(
+export const doneWithoutSpaceError = new RingraftError(
   'TOO_LARGE',
   'the write succeeded, but its result does not fit into the response of the batch; use smaller batches',
   { happened: 'unknown' },
@@ -60,108 +68,118 @@ export const operationsPerRequest = 4;
 
 export const batchWeight = (operations: number): number => Math.max(1, Math.ceil(operations / operationsPerRequest));
 
-export function prepareBatch(fields: Fields, bucket: string, form: Form, headers: BusMessage['headers']): Work {
+export function prepareBatch(
+  fields: RequestFieldReader,
+  bucket: string,
+  form: WireForm,
+  headers: BusMessage['headers'],
+): PreparedRequest {
   const items = parseItems(fields, headers);
-  return { weight: batchWeight(items.length), run: (serving) => new BatchRun(serving, bucket, form, items).run() };
+  return { weight: batchWeight(items.length), run: (context) => new BatchRun(context, bucket, form, items).run() };
 }
 
-type OnSettled = (at: number, settled: Settled<BatchResult>) => void;
+type OnSettled = (position: number, settled: Settled<BatchResult>) => void;
 
 export class BatchRun {
-  private readonly items: Items;
+  private readonly items: BatchItems;
   private readonly chains: ReadonlyMap<number, KeyChain>;
-  private readonly pieces: Buffer[] = [];
+  private readonly chunks: Buffer[] = [];
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
-  private readonly overflowed = new Set<BatchOperation['op']>();
+  private readonly overflowedOps = new Set<BatchOperation['op']>();
   /** The space reserved for each write that returns an old value. */
   private readonly reservedBytes: number;
 
   constructor(
-    private readonly serving: Serving,
+    private readonly context: RequestContext,
     private readonly bucket: string,
-    private readonly form: Form,
-    items: Items,
+    private readonly form: WireForm,
+    items: BatchItems,
   ) {
-    this.freeBytes = serving.maxPayloadBytes - surroundingBytes - items.length * shortFormBytes;
+    this.freeBytes = context.maxPayloadBytes - responseOverheadBytes - items.length * shortFormBytes;
     if (this.freeBytes < 0) {
-      const most = Math.floor((serving.maxPayloadBytes - surroundingBytes) / shortFormBytes);
+      const maxOperations = Math.floor((context.maxPayloadBytes - responseOverheadBytes) / shortFormBytes);
       throw new RingraftError(
         'TOO_LARGE',
-        `a response can hold the results of at most ${most} operations, not ${items.length}; split the batch`,
+        `a response can hold the results of at most ${maxOperations} operations, not ${items.length}; split the batch`,
       );
     }
-    const telling = items.filter(tellsOldValue).length;
-    this.reservedBytes = telling === 0 ? 0 : Math.floor(this.freeBytes / (2 * telling));
-    this.freeBytes -= telling * this.reservedBytes;
+    const oldValueWrites = items.filter(returnsOldValue).length;
+    this.reservedBytes = oldValueWrites === 0 ? 0 : Math.floor(this.freeBytes / (2 * oldValueWrites));
+    this.freeBytes -= oldValueWrites * this.reservedBytes;
     this.items = items.map((item) =>
-      isItem(item) && tellsOldValue(item)
-        ? { ...item, asked: tellingWithin(this.reservedBytes, form, item.asked) }
+      isItem(item) && returnsOldValue(item)
+        ? { ...item, request: limitOldValue(this.reservedBytes, form, item.request) }
         : item,
     );
     this.chains = chainsOf(this.items);
   }
 
-  async run(): Promise<Answer> {
-    const [first = [], ...later] = this.rounds();
-    const single = first.filter((at) => !this.chains.has(at));
+  async run(): Promise<EncodedResponse> {
+    const [firstRound = [], ...laterRounds] = this.planRounds();
+    const unchainedIndexes = firstRound.filter((position) => !this.chains.has(position));
     const results: Settled<BatchResult>[] = [];
-    const keep: OnSettled = (at, settled) => {
-      results[at] = settled;
+    const storeResult: OnSettled = (position, settled) => {
+      results[position] = settled;
     };
-    const [ofSingle] = await Promise.all([
-      this.runSingle(single.map((at) => (this.items[at] as Item).asked)),
+    const [unchainedResults] = await Promise.all([
+      this.runUnchained(unchainedIndexes.map((position) => (this.items[position] as BatchItem).request)),
       this.runRound(
-        first.filter((at) => this.chains.has(at)),
-        keep,
+        firstRound.filter((position) => this.chains.has(position)),
+        storeResult,
       ),
     ]);
-    ofSingle.forEach((settled, index) => void keep(single[index] as number, settled));
-    const gone = results.flatMap((settled) => (!settled.ok && isGone(settled.error) ? [settled.error] : []));
-    if (gone[0] !== undefined && gone.length === first.length) throw gone[0];
-    results.forEach((settled, at) => void this.settle(at, this.outcome(at, settled)));
+    unchainedResults.forEach(
+      (settled, groupIndex) => void storeResult(unchainedIndexes[groupIndex] as number, settled),
+    );
+    const bucketGoneErrors = results.flatMap((settled) =>
+      !settled.ok && isBucketGone(settled.error) ? [settled.error] : [],
+    );
+    if (bucketGoneErrors[0] !== undefined && bucketGoneErrors.length === firstRound.length) throw bucketGoneErrors[0];
+    results.forEach((settled, position) => void this.settle(position, this.toOutcome(position, settled)));
     // These results are encoded on arrival, so that a large round retains no values.
-    for (const round of later) await this.runRound(round, (at, settled) => this.settle(at, this.outcome(at, settled)));
-    return this.answer();
+    for (const round of laterRounds)
+      await this.runRound(round, (position, settled) => this.settle(position, this.toOutcome(position, settled)));
+    return this.buildResponse();
   }
 
   /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
-  private runSingle(operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    const results = this.serving.client.batch(this.bucket, operations);
+  private runUnchained(operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    const results = this.context.client.batch(this.bucket, operations);
     if (this.chains.size === 0) return results;
     return results.catch((error: Error) => operations.map(() => ({ ok: false, error })));
   }
 
   /** Runs a key's batch, whose values are expected to fit, in one round. Its results omit the key. */
-  async runOnKey(onEnd: (at: number, error: RingraftError | undefined) => void): Promise<Answer> {
+  async runOnKey(onEnd: (position: number, error: RingraftError | undefined) => void): Promise<EncodedResponse> {
     await this.runRound(
-      this.rounds()
+      this.planRounds()
         .flat()
-        .sort((one, other) => one - other),
-      (at, settled) => {
-        const outcome = this.outcome(at, settled, false);
-        onEnd(at, isRingraftError(outcome) ? outcome : undefined);
-        this.settle(at, outcome);
+        .sort((a, b) => a - b),
+      (position, settled) => {
+        const outcome = this.toOutcome(position, settled, false);
+        onEnd(position, isRingraftError(outcome) ? outcome : undefined);
+        this.settle(position, outcome);
       },
     );
-    return this.answer();
+    return this.buildResponse();
   }
 
   /** Settles the invalid operations, and returns the positions of the others. */
-  private rounds(): number[][] {
+  private planRounds(): number[][] {
     const rounds: number[][] = [[]];
     const lastRounds = new Map<KeyChain | undefined, number[]>();
     let freeGets = firstRoundGets;
-    for (const [at, item] of this.items.entries()) {
+    for (const [position, item] of this.items.entries()) {
       if (!isItem(item)) {
-        this.settle(at, item);
+        this.settle(position, item);
         continue;
       }
-      const chain = this.chains.get(at);
-      const isValueRead = readsValues(item.asked);
+      const chain = this.chains.get(position);
+      const isValueRead = readsValues(item.request);
       if (isValueRead && freeGets-- === 0) freeGets += firstRoundGets * 2 ** (rounds.push([]) - 1);
       const round = (isValueRead ? rounds.at(-1) : (lastRounds.get(chain) ?? rounds[0])) as number[];
-      round.push(at);
+      round.push(position);
       if (chain !== undefined) lastRounds.set(chain, round);
     }
     return rounds;
@@ -169,56 +187,57 @@ export class BatchRun {
 
   /** An error becomes the outcome of its operation, so that the outcomes of writes are not lost. */
   private async runRound(positions: readonly number[], onSettled: OnSettled): Promise<void> {
-    const { serving, bucket } = this;
+    const { context, bucket } = this;
     const groups = new Map<KeyChain | undefined, number[]>();
-    for (const at of positions) {
-      const { operation, asked } = this.items[at] as Item;
-      const chain = this.chains.get(at);
-      if (operation.isRead && this.overflowed.has(asked.op)) onSettled(at, { ok: false, error: noSpace });
-      else if (groups.get(chain)?.push(at) === undefined) groups.set(chain, [at]);
+    for (const position of positions) {
+      const { operation, request } = this.items[position] as BatchItem;
+      const chain = this.chains.get(position);
+      if (operation.isRead && this.overflowedOps.has(request.op))
+        onSettled(position, { ok: false, error: noSpaceError });
+      else if (groups.get(chain)?.push(position) === undefined) groups.set(chain, [position]);
     }
-    const ends = [...groups].flatMap(([chain, group]) => {
+    const completions = [...groups].flatMap(([chain, group]) => {
       const results =
-        chain?.run(serving, bucket, group) ??
-        group.map((at) => serving.client.run(bucket, (this.items[at] as Item).asked));
-      return group.map((at, index) =>
-        (results[index] as Promise<BatchResult>).then(
-          (result) => onSettled(at, { ok: true, result }),
-          (error: Error) => onSettled(at, { ok: false, error }),
+        chain?.run(context, bucket, group) ??
+        group.map((position) => context.client.run(bucket, (this.items[position] as BatchItem).request));
+      return group.map((position, groupIndex) =>
+        (results[groupIndex] as Promise<BatchResult>).then(
+          (result) => onSettled(position, { ok: true, result }),
+          (error: Error) => onSettled(position, { ok: false, error }),
         ),
       );
     });
-    await Promise.all(ends);
+    await Promise.all(completions);
   }
 
-  private outcome(at: number, settled: Settled<BatchResult>, hasKey = true): Outcome {
+  private toOutcome(position: number, settled: Settled<BatchResult>, hasKey = true): BatchItemOutcome {
     try {
       if (!settled.ok) throw settled.error;
-      const { operation, asked } = this.items[at] as Item;
-      const shown = operation.show(settled.result, this.serving.clock.wallMs());
-      return hasKey ? { key: asked.key as Buffer, ...shown } : shown;
+      const { operation, request } = this.items[position] as BatchItem;
+      const responseFields = operation.toResponseFields(settled.result, this.context.clock.wallMs());
+      return hasKey ? { key: request.key as Buffer, ...responseFields } : responseFields;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return error;
     }
   }
 
-  private settle(at: number, outcome: Outcome): void {
-    const item = this.items[at] as Item | RingraftError;
+  private settle(position: number, outcome: BatchItemOutcome): void {
+    const item = this.items[position] as BatchItem | RingraftError;
     if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
-      this.serving.onLostWrite?.(outcome);
-    if (tellsOldValue(item)) this.freeBytes += this.reservedBytes;
+      this.context.onLostWrite?.(outcome);
+    if (returnsOldValue(item)) this.freeBytes += this.reservedBytes;
     const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
-    const whole = valueBytes - shortFormBytes > this.freeBytes ? undefined : this.encode(outcome);
-    const more = Math.max(0, (whole?.length ?? valueBytes) - shortFormBytes);
-    if (whole !== undefined && more <= this.freeBytes) {
-      this.freeBytes -= more;
-      this.pieces[at] = whole;
+    const fullForm = valueBytes - shortFormBytes > this.freeBytes ? undefined : this.encode(outcome);
+    const extraBytes = Math.max(0, (fullForm?.length ?? valueBytes) - shortFormBytes);
+    if (fullForm !== undefined && extraBytes <= this.freeBytes) {
+      this.freeBytes -= extraBytes;
+      this.chunks[position] = fullForm;
     } else {
-      if (valueBytes > 0 && !isRingraftError(item)) this.overflowed.add(item.asked.op);
-      const piece = this.shortened(item, outcome);
-      this.freeBytes -= Math.max(0, piece.length - shortFormBytes);
-      this.pieces[at] = piece;
+      if (valueBytes > 0 && !isRingraftError(item)) this.overflowedOps.add(item.request.op);
+      const chunk = this.encodeShortened(item, outcome);
+      this.freeBytes -= Math.max(0, chunk.length - shortFormBytes);
+      this.chunks[position] = chunk;
     }
   }
 
@@ -226,37 +245,37 @@ export class BatchRun {
    * Encodes an outcome without its key or error message. If even that is too large, encodes an error that says whether
    * the operation happened.
    */
-  private shortened(item: Item | RingraftError, outcome: Outcome): Buffer {
+  private encodeShortened(item: BatchItem | RingraftError, outcome: BatchItemOutcome): Buffer {
     const isRead = isRingraftError(item) || item.operation.isRead;
     const isValueRead =
       isRead &&
       !isRingraftError(outcome) &&
       (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + shortFormBytes);
-    const short = isValueRead ? undefined : this.encode(outcome, true);
-    if (short !== undefined && short.length - shortFormBytes <= this.freeBytes) return short;
-    if (!isRingraftError(outcome)) return this.encode(isRead ? noSpace : doneWithoutSpace);
+    const shortForm = isValueRead ? undefined : this.encode(outcome, true);
+    if (shortForm !== undefined && shortForm.length - shortFormBytes <= this.freeBytes) return shortForm;
+    if (!isRingraftError(outcome)) return this.encode(isRead ? noSpaceError : doneWithoutSpaceError);
     return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
   }
 
-  private encode(outcome: Outcome, isShort = false): Buffer {
+  private encode(outcome: BatchItemOutcome, isShort = false): Buffer {
     let fields: object;
     if (isRingraftError(outcome)) {
       const error = errorFields(outcome);
       fields = { error: isShort ? { ...error, message: '' } : error };
     } else {
-      const { key: _, ...rest } = outcome;
-      const shown = isShort ? rest : outcome;
-      fields = this.form === 'protobuf' ? shown : jsonFields(shown);
+      const { key: _, ...withoutKey } = outcome;
+      const responseFields = isShort ? withoutKey : outcome;
+      fields = this.form === 'protobuf' ? responseFields : jsonFields(responseFields);
     }
     // Concatenated protobuf messages decode as one message with all their results.
-    if (this.form === 'protobuf') return encodePublicAnswer('KvBatchAnswer', { results: [fields] });
+    if (this.form === 'protobuf') return encodePublicResponse('KvBatchAnswer', { results: [fields] });
     return Buffer.from(`${JSON.stringify(fields)},`);
   }
 
-  private answer(): Answer {
+  private buildResponse(): EncodedResponse {
     const headers = headersOf(this.form);
-    if (this.form === 'protobuf') return { payload: Buffer.concat(this.pieces), headers };
-    const results = Buffer.concat(this.pieces);
+    if (this.form === 'protobuf') return { payload: Buffer.concat(this.chunks), headers };
+    const results = Buffer.concat(this.chunks);
     const list = results.subarray(0, Math.max(0, results.length - 1));
     return { payload: Buffer.concat([Buffer.from('{"results":['), list, Buffer.from(']}')]), headers };
   }

@@ -8,11 +8,11 @@ import { cancelHeader, cancelIdHeader, maxCancelIdLength } from '../../protocol/
 import { badRequest } from './fields.js';
 
 /** A cancellation is remembered, because its request may still be queued or on its way. */
-const maxRemembered = 1024;
+const maxRememberedCancellations = 1024;
 /** More than the number of snapshots that a node admits. */
 const maxRetained = 256;
 
-type Holder = { cancel(): void };
+type CancellableResource = { cancel(): void };
 
 const keyOf = (id: string, subject: string, subjectRoot: string): string =>
   `${subject.slice(subjectRoot.length)} ${id}`;
@@ -27,45 +27,46 @@ export function cancelKeyOf({ subject, headers }: BusMessage, subjectRoot: strin
 
 export class Cancellations {
   /** The attempts of one request share a key. */
-  private readonly holders = new Map<string, Holder[]>();
-  private readonly cancelled = new Set<string>();
-  private readonly retained: { readonly key: string; readonly holder: Holder }[] = [];
+  private readonly resources = new Map<string, CancellableResource[]>();
+  private readonly cancelledKeys = new Set<string>();
+  private readonly retained: { readonly key: string; readonly resource: CancellableResource }[] = [];
 
   /** Ignores a message that is not a cancellation. */
   receive({ subject, headers }: BusMessage, subjectRoot: string): void {
     const id = headers?.[cancelHeader];
     if (id === undefined || id.length > maxCancelIdLength) return;
     const key = keyOf(id, subject, subjectRoot);
-    const { cancelled } = this;
-    if (cancelled.add(key).size > maxRemembered) cancelled.delete(cancelled.values().next().value as string);
-    const holders = this.holders.get(key) ?? [];
-    this.holders.delete(key);
-    for (const holder of holders) holder.cancel();
+    const { cancelledKeys } = this;
+    if (cancelledKeys.add(key).size > maxRememberedCancellations)
+      cancelledKeys.delete(cancelledKeys.values().next().value as string);
+    const resources = this.resources.get(key) ?? [];
+    this.resources.delete(key);
+    for (const resource of resources) resource.cancel();
   }
 
   has(key: string | undefined): boolean {
-    return key !== undefined && this.cancelled.has(key);
+    return key !== undefined && this.cancelledKeys.has(key);
   }
 
   /** Cancels the holder at once if the cancellation has already arrived. */
-  add(key: string, holder: Holder): void {
-    const others = this.holders.get(key);
-    if (this.cancelled.has(key)) holder.cancel();
-    else if (others === undefined) this.holders.set(key, [holder]);
-    else others.push(holder);
+  add(key: string, resource: CancellableResource): void {
+    const resourcesForKey = this.resources.get(key);
+    if (this.cancelledKeys.has(key)) resource.cancel();
+    else if (resourcesForKey === undefined) this.resources.set(key, [resource]);
+    else resourcesForKey.push(resource);
   }
 
-  remove(key: string, holder: Holder): void {
-    const holders = this.holders.get(key) ?? [];
-    const at = holders.indexOf(holder);
-    if (at >= 0) holders.splice(at, 1);
-    if (holders.length === 0) this.holders.delete(key);
+  remove(key: string, resource: CancellableResource): void {
+    const resources = this.resources.get(key) ?? [];
+    const index = resources.indexOf(resource);
+    if (index >= 0) resources.splice(index, 1);
+    if (resources.length === 0) this.resources.delete(key);
   }
 
   /** Like `add`, for something that outlives its response, and whose end this node does not learn of. */
-  retain(key: string, holder: Holder): void {
-    this.add(key, holder);
-    const oldest = this.retained.push({ key, holder }) > maxRetained ? this.retained.shift() : undefined;
-    if (oldest !== undefined) this.remove(oldest.key, oldest.holder);
+  retain(key: string, resource: CancellableResource): void {
+    this.add(key, resource);
+    const oldest = this.retained.push({ key, resource }) > maxRetained ? this.retained.shift() : undefined;
+    if (oldest !== undefined) this.remove(oldest.key, oldest.resource);
   }
 }

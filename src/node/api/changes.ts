@@ -1,9 +1,9 @@
 /** Parses the changes of an `edit` request. */
 import type { Change } from '../../client/core/index.js';
 import { checkEditItems } from '../../protocol/wire/index.js';
-import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
+import { badRequest, quoted, type RequestFieldReader, requiredBytes } from './fields.js';
 
-function takenBy(op: string, fields: Fields): Change {
+function parseChangeArguments(op: string, fields: RequestFieldReader): Change {
   switch (op) {
     case 'add':
     case 'remove': {
@@ -27,22 +27,22 @@ function takenBy(op: string, fields: Fields): Change {
   }
 }
 
-const takingTtl: ReadonlySet<string> = new Set(['add', 'put', 'incr', 'enable']);
+const opsWithTtl: ReadonlySet<string> = new Set(['add', 'put', 'incr', 'enable']);
 
-function changeIn(fields: Fields): Change {
+function parseChange(fields: RequestFieldReader): Change {
   const op = fields.string('op');
   if (op === undefined) throw badRequest(`${fields.nameOf('op')} of a change is missing`);
   const field = fields.bytes('field');
-  const change = takenBy(op, fields);
-  const ttlMs = takingTtl.has(op) ? fields.integer('ttlMs', 1) : undefined;
+  const change = parseChangeArguments(op, fields);
+  const ttlMs = opsWithTtl.has(op) ? fields.integer('ttlMs', 1) : undefined;
   fields.finish();
   return { ...change, ...(field !== undefined && { field }), ...(ttlMs !== undefined && { ttlMs }) };
 }
 
 /** Throws BAD_REQUEST or TOO_LARGE. */
-export function changesIn(fields: Fields): readonly Change[] {
-  const opens = fields.list('changes');
-  if (opens === undefined) throw badRequest(`${fields.nameOf('changes')} is missing`);
-  checkEditItems(opens.length);
-  return opens.map((open) => changeIn(open()));
+export function parseChanges(fields: RequestFieldReader): readonly Change[] {
+  const openers = fields.list('changes');
+  if (openers === undefined) throw badRequest(`${fields.nameOf('changes')} is missing`);
+  checkEditItems(openers.length);
+  return openers.map((openFields) => parseChange(openFields()));
 }

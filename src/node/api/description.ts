@@ -6,21 +6,21 @@ import type { RingraftClient } from '../../client/core/index.js';
 import {
   areLocksHeld,
   type BucketRules,
-  decodeLink,
-  decodeNotedRules,
-  encodePublicAnswer,
-  jsonOfNote,
+  decodeSourceLink,
+  decodeStoredRules,
+  encodePublicResponse,
+  findLiveBucket,
   linkKeyOf,
-  liveBucket,
   type MapBucket,
   mirrorsBucket,
+  normalizeBucket,
+  parseJsonRecord,
   rulesKeyOf,
   rulesOfBucket,
   type SourceDescription,
-  wholeBucket,
 } from '../../protocol/wire/index.js';
-import type { Work } from './endpoint.js';
-import { type Form, headersOf } from './response.js';
+import type { PreparedRequest } from './endpoint.js';
+import { headersOf, type WireForm } from './response.js';
 
 type Client = Pick<RingraftClient, 'map' | 'get'>;
 
@@ -29,41 +29,50 @@ type Client = Pick<RingraftClient, 'map' | 'get'>;
  * of mirrors.
  */
 function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRules {
-  const own = rulesOfBucket(bucket);
-  if (source === undefined) return own;
-  const others = own.indexes.filter(({ name }) => !source.indexes.some((index) => index.name === name));
-  return { ...own, ...source, indexes: [...source.indexes, ...others] };
+  const localRules = rulesOfBucket(bucket);
+  if (source === undefined) return localRules;
+  const localOnlyIndexes = localRules.indexes.filter(
+    ({ name }) => !source.indexes.some((index) => index.name === name),
+  );
+  return { ...localRules, ...source, indexes: [...source.indexes, ...localOnlyIndexes] };
 }
 
 /** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
 export async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
   const { map } = await client.map();
-  const head = {
+  const baseDescription = {
     ...(map.lineage && { cluster: map.lineage.cluster }),
     nowMs,
     replication: map.replication,
     ...(areLocksHeld(map, nowMs) && { areLocksHeld: true as const }),
   };
-  const found = liveBucket(map.buckets, name);
-  if (found === undefined) return head;
-  const bucket = wholeBucket(found);
-  const { mirror: _, ...own } = bucket;
-  if (bucket.mirror === undefined) return { ...head, bucket: own, rules: rulesOfBucket(bucket) };
-  const hasNotes = liveBucket(map.buckets, mirrorsBucket) !== undefined;
-  const read = async (key: string) => jsonOfNote(hasNotes ? await client.get(mirrorsBucket, key) : undefined);
-  const [linkNote, rulesNote] = await Promise.all([read(linkKeyOf(bucket)), read(rulesKeyOf(bucket))]);
-  const link = decodeLink(linkNote);
+  const mapBucket = findLiveBucket(map.buckets, name);
+  if (mapBucket === undefined) return baseDescription;
+  const bucket = normalizeBucket(mapBucket);
+  const { mirror: _, ...bucketWithoutMirror } = bucket;
+  if (bucket.mirror === undefined)
+    return { ...baseDescription, bucket: bucketWithoutMirror, rules: rulesOfBucket(bucket) };
+  const hasMirrorsBucket = findLiveBucket(map.buckets, mirrorsBucket) !== undefined;
+  const readRecord = async (key: string) =>
+    parseJsonRecord(hasMirrorsBucket ? await client.get(mirrorsBucket, key) : undefined);
+  const [linkRecord, rulesRecord] = await Promise.all([readRecord(linkKeyOf(bucket)), readRecord(rulesKeyOf(bucket))]);
+  const link = decodeSourceLink(linkRecord);
   const follows = { from: bucket.mirror.from, ...(link && { link }) };
-  return { ...head, bucket: own, rules: rulesOf(bucket, decodeNotedRules(rulesNote).source), follows };
+  return {
+    ...baseDescription,
+    bucket: bucketWithoutMirror,
+    rules: rulesOf(bucket, decodeStoredRules(rulesRecord).source),
+    follows,
+  };
 }
 
-export const descriptionWork = (bucket: string, form: Form): Work => ({
+export const descriptionWork = (bucket: string, form: WireForm): PreparedRequest => ({
   weight: 1,
   async run({ client, clock }) {
     const description = await describeBucket(client, bucket, clock.wallMs());
     const payload =
       form === 'protobuf'
-        ? encodePublicAnswer('KvWatchAnswer', { description: JSON.stringify(description) })
+        ? encodePublicResponse('KvWatchAnswer', { description: JSON.stringify(description) })
         : Buffer.from(JSON.stringify({ description }));
     return { payload, headers: headersOf(form) };
   },

@@ -20,24 +20,28 @@ const verbs = ['PING', 'INFO', 'STATS'] as const;
 type Verb = (typeof verbs)[number];
 
 /**
- * Responds on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. `mayAnswer` checks whether a reply
+ * Responds on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. `isReplyAllowed` checks whether a reply
  * subject is allowed.
  */
 export function serveDiscovery(
   bus: Bus,
   identity: ServiceIdentity,
   endpoints: () => readonly EndpointStatistics[],
-  mayAnswer: (replyTo: string) => boolean,
-  offer: () => PassOffer,
+  isReplyAllowed: (replyTo: string) => boolean,
+  createPassOffer: () => PassOffer,
 ): readonly BusSubscription[] {
   const subscriptions: BusSubscription[] = [];
   for (const verb of verbs) {
     for (const suffix of ['', `.${serviceName}`, `.${serviceName}.${identity.id}`]) {
       const subscription = bus.subscribe('client', `$SRV.${verb}${suffix}`, ({ replyTo, payload }) => {
-        if (replyTo === undefined || !mayAnswer(replyTo)) return;
-        const answer = discoveryAnswer(verb, identity, verb === 'PING' ? [] : endpoints());
+        if (replyTo === undefined || !isReplyAllowed(replyTo)) return;
+        const response = discoveryResponse(verb, identity, verb === 'PING' ? [] : endpoints());
         const wantsPass = verb === 'PING' && payload.toString() === passRequest;
-        bus.publish('client', replyTo, Buffer.from(JSON.stringify(wantsPass ? { ...answer, offer: offer() } : answer)));
+        bus.publish(
+          'client',
+          replyTo,
+          Buffer.from(JSON.stringify(wantsPass ? { ...response, offer: createPassOffer() } : response)),
+        );
       });
       subscriptions.push(subscription);
     }
@@ -45,15 +49,21 @@ export function serveDiscovery(
   return subscriptions;
 }
 
-function discoveryAnswer(verb: Verb, identity: ServiceIdentity, endpoints: readonly EndpointStatistics[]): object {
+function discoveryResponse(verb: Verb, identity: ServiceIdentity, endpoints: readonly EndpointStatistics[]): object {
   const { id, version, metadata, startedAtMs } = identity;
-  const head = { type: `io.nats.micro.v1.${verb.toLowerCase()}_response`, name: serviceName, id, version, metadata };
+  const commonFields = {
+    type: `io.nats.micro.v1.${verb.toLowerCase()}_response`,
+    name: serviceName,
+    id,
+    version,
+    metadata,
+  };
   switch (verb) {
     case 'PING':
-      return head;
+      return commonFields;
     case 'INFO':
       return {
-        ...head,
+        ...commonFields,
         description,
         endpoints: endpoints.map(({ name, subject, queueGroup }) => ({
           name,
@@ -64,7 +74,7 @@ function discoveryAnswer(verb: Verb, identity: ServiceIdentity, endpoints: reado
       };
     case 'STATS':
       return {
-        ...head,
+        ...commonFields,
         started: new Date(startedAtMs).toISOString(),
         endpoints: endpoints.map(({ name, subject, queueGroup, requests, errors, lastError, processingTimeNs }) => ({
           name,

@@ -4,37 +4,40 @@
  *
  * A feed hands all its watchers the same buffers for one change, so the key's buffer identifies the change.
  */
-import type { WatchEvent } from '../watch/index.js';
+import type { WatchResponseEvent } from '../watch/index.js';
 
 const maxBytes = 256 * 1024;
 /** The memory of an entry beyond its encoding. */
-const entryBytes = 200;
+const entryOverheadBytes = 200;
 /** A longer event would displace many others. */
 const maxEventBytes = 16 * 1024;
 
-type Encoded = Pick<WatchEvent, 'op' | 'revision'> & { readonly value: Buffer | undefined; readonly piece: Buffer };
+type CachedEvent = Pick<WatchResponseEvent, 'op' | 'revision'> & {
+  readonly value: Buffer | undefined;
+  readonly encoded: Buffer;
+};
 
-export class EncodedEvents {
+export class EncodedEventCache {
   /** Weak, because a key may be a view of a much larger message. */
-  private byKey = new WeakMap<Buffer, Encoded>();
+  private byKey = new WeakMap<Buffer, CachedEvent>();
   private bytes = 0;
 
-  constructor(private readonly encode: (event: WatchEvent) => Buffer) {}
+  constructor(private readonly encode: (event: WatchResponseEvent) => Buffer) {}
 
-  of(event: WatchEvent): Buffer {
+  getOrEncode(event: WatchResponseEvent): Buffer {
     const { op, key, revision, value } = event;
     // Only the revision of a plain event determines all its fields.
     if (revision === 0 || event.version !== undefined) return this.encode(event);
-    const known = this.byKey.get(key);
-    if (known?.revision === revision && known.op === op && known.value === value) return known.piece;
-    const piece = this.encode(event);
-    if (piece.length > maxEventBytes) return piece;
-    this.bytes += entryBytes + piece.length;
+    const cached = this.byKey.get(key);
+    if (cached?.revision === revision && cached.op === op && cached.value === value) return cached.encoded;
+    const encoded = this.encode(event);
+    if (encoded.length > maxEventBytes) return encoded;
+    this.bytes += entryOverheadBytes + encoded.length;
     if (this.bytes > maxBytes) {
       this.byKey = new WeakMap();
-      this.bytes = entryBytes + piece.length;
+      this.bytes = entryOverheadBytes + encoded.length;
     }
-    this.byKey.set(key, { op, revision, value, piece });
-    return piece;
+    this.byKey.set(key, { op, revision, value, encoded });
+    return encoded;
   }
 }

@@ -5,61 +5,61 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
 import type { ResponseSink, Watches } from '../watch/index.js';
 import type { Cancellations } from './cancellations.js';
-import type { Fields } from './fields.js';
-import type { HeldKeepalive, Keepalives } from './keepalives.js';
-import type { RangeReads } from './range-reads.js';
+import type { RequestFieldReader } from './fields.js';
+import type { KeepaliveSubject, Keepalives } from './keepalives.js';
+import type { RangeReadAdmission } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
-import type { Answer, Form } from './response.js';
+import type { EncodedResponse, WireForm } from './response.js';
 import type { StreamOffer } from './watch-stream.js';
 
-/** A long poll, as an endpoint sees it. `LongRequest` implements it. */
-export type WaitingRequest = ResponseSink<Answer> & {
+/** A long poll, as an endpoint sees it. `LongPollRequestState` implements it. */
+export type LongPollHandle = ResponseSink<EncodedResponse> & {
   /** Attaches a keepalive, which is released when the request is answered. */
-  hold(beat: HeldKeepalive): void;
+  attachKeepalive(keepalive: KeepaliveSubject): void;
   /** Lets the request be answered several times. */
   openStream(offer: StreamOffer): void;
 };
 
 /** The dependencies for executing a request. */
-export type Serving = {
+export type RequestContext = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
   /** Returns a writer that no other request has. */
   readonly newWriter: () => number;
-  readonly watches: Pick<Watches, 'ask' | 'shardCount'>;
-  readonly beats: Keepalives;
-  readonly ranges: RangeReads;
+  readonly watches: Pick<Watches, 'watch' | 'shardCount'>;
+  readonly keepalives: Keepalives;
+  readonly rangeReads: RangeReadAdmission;
   /** Whether the cluster's feature level has the order of calls. */
   readonly keepsCallOrder: () => boolean;
   readonly cancellations: Cancellations;
   /** Undefined if the client cannot cancel the request. */
   readonly cancelKey: string | undefined;
   /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */
-  readonly count: (endpoint: string | undefined, tookMs: number, error: RingraftError | undefined) => void;
+  readonly countOperation: (endpoint: string | undefined, elapsedMs: number, error: RingraftError | undefined) => void;
   /** Set for a request without a reply subject. A batch reports its failed writes here. */
   readonly onLostWrite?: ((error: RingraftError) => void) | undefined;
 };
 
 /** Sends a small response that is not the last one. `weight` is what remains of the request's weight. */
-export type SendEarly = (answer: Answer, weight: number) => void;
+export type SendEarly = (response: EncodedResponse, weight: number) => void;
 
 /** A parsed request that has not been executed yet. */
-export type Work = {
+export type PreparedRequest = {
   /** The request's weight in admission control, counted in single-key requests. */
   readonly weight: number;
 } & (
-  | { readonly run: (serving: Serving) => Promise<Answer> }
+  | { readonly run: (context: RequestContext) => Promise<EncodedResponse> }
   /** Like `run`, and may send small responses before the last one. */
-  | { readonly stream: (serving: Serving, sendEarly: SendEarly) => Promise<Answer> }
+  | { readonly stream: (context: RequestContext, sendEarly: SendEarly) => Promise<EncodedResponse> }
   /**
    * Starts a long poll, which responds through `request`, possibly minutes later. It may throw only before the wait has
    * begun.
    */
-  | { readonly wait: (serving: Serving, request: WaitingRequest) => void }
+  | { readonly wait: (context: RequestContext, request: LongPollHandle) => void }
 );
 
-export type Endpoint = {
+export type ApiEndpoint = {
   readonly name: string;
   /** A read without a reply subject is not executed. */
   readonly isRead: boolean;
@@ -67,18 +67,18 @@ export type Endpoint = {
    * Undefined if the endpoint has no raw form. Its subject then has only the bucket, and its body has the other fields.
    */
   readonly raw: RawShape | undefined;
-  readonly message: PublicRequestName;
+  readonly requestType: PublicRequestName;
   /**
    * The requests are long polls. They have their own admission limit, and do not count against that of other requests.
    */
-  readonly waits?: true;
-  /** The requests read many keys, and are admitted by `RangeReads`. */
+  readonly isLongPoll?: true;
+  /** The requests read many keys, and are admitted by `RangeReadAdmission`. */
   readonly readsRange?: true;
   /**
    * Every node receives the request, and the one that `Kv-Node` names responds, so that a client can avoid a silent
    * node. Without that header any one node responds.
    */
-  readonly isForOne?: true;
+  readonly isNodeAddressed?: true;
   /**
    * The subject limits the keys that the body may name: `kv.<name>` allows all, `kv.<name>.<bucket>` those of one
    * bucket, and a key prefix may follow. `kv.<name>.+.<buckets>` allows several buckets.
@@ -90,10 +90,10 @@ export type Endpoint = {
   readonly mayBeEmpty: boolean;
   /** Parses the request. Throws BAD_REQUEST, also for fields that do not apply to this endpoint. */
   readonly prepare: (
-    fields: Fields,
+    fields: RequestFieldReader,
     bucket: string,
-    form: Form,
+    form: WireForm,
     prefix: Buffer,
     headers: BusMessage['headers'],
-  ) => Work;
+  ) => PreparedRequest;
 };

@@ -7,77 +7,85 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import { keepsOrderHeader, orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batch.js';
 import { applyOrder } from './batch-items.js';
-import type { Endpoint, Serving, Work } from './endpoint.js';
-import type { Fields } from './fields.js';
+import type { ApiEndpoint, PreparedRequest, RequestContext } from './endpoint.js';
+import type { RequestFieldReader } from './fields.js';
 import { prepareFind } from './find.js';
-import { markingIn, runMarked } from './marked-keys.js';
-import { type KeyOperation, keyOperations } from './operations.js';
-import { type Answer, type Form, keyAnswer } from './response.js';
-import { maxEscapedBytes, surroundingBytes, tellingWithin } from './response-budget.js';
+import { parseMarkerOptions, runMarked } from './marked-keys.js';
+import { type KeyOperationHandler, keyOperations } from './operations.js';
+import { type EncodedResponse, keyResponse, type WireForm } from './response.js';
+import { limitOldValue, maxEscapedBytes, responseOverheadBytes } from './response-budget.js';
 import { prepareCount, prepareScan } from './scan.js';
 import { prepareStreamedBatch } from './streamed-batch.js';
 import { prepareTransaction } from './transaction.js';
-import { fittingVersions } from './versions.js';
+import { trimVersionsToFit } from './versions.js';
 import { prepareWatch } from './watch.js';
 
-function keyEndpoint([name, operation]: readonly [string, KeyOperation]): Endpoint {
+function keyEndpoint([name, operation]: readonly [string, KeyOperationHandler]): ApiEndpoint {
   return {
     name,
     isRead: operation.isRead,
     raw: { subject: 'key', body: operation.body },
-    message: 'KvRequest',
+    requestType: 'KvRequest',
     mayBeEmpty: false,
-    prepare: (fields, bucket, form, _prefix, headers) => prepareOne(operation, fields, bucket, form, headers),
+    prepare: (fields, bucket, form, _prefix, headers) => prepareKeyRequest(operation, fields, bucket, form, headers),
   };
 }
 
-function prepareOne(
-  operation: KeyOperation,
-  fields: Fields,
+function prepareKeyRequest(
+  operation: KeyOperationHandler,
+  fields: RequestFieldReader,
   bucket: string,
-  form: Form,
+  form: WireForm,
   headers: BusMessage['headers'],
-): Work {
-  const asked = operation.parse(fields);
+): PreparedRequest {
+  const parsed = operation.parse(fields);
   fields.finish();
-  applyOrder([{ operation, asked }], headers);
+  applyOrder([{ operation, request: parsed }], headers);
   const { name } = operation;
-  const { options = {} } = asked;
-  const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: Serving): Promise<Answer> => {
-    const key = asked.key as Buffer;
-    const freeBytes = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
-    const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(freeBytes, form, asked) : asked);
-    const shown = fittingVersions(operation.show(result, clock.wallMs()), form, freeBytes);
-    const answer = keyAnswer(form, { key, ...shown }, operation.answerBody);
-    if (name !== 'exists' || form !== 'raw') return answer;
+  const { options = {} } = parsed;
+  const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: RequestContext): Promise<EncodedResponse> => {
+    const key = parsed.key as Buffer;
+    const freeBytes = maxPayloadBytes - responseOverheadBytes - maxEscapedBytes * key.length;
+    const result = await client.run(bucket, operation.tellsOldValue ? limitOldValue(freeBytes, form, parsed) : parsed);
+    const responseFields = trimVersionsToFit(operation.toResponseFields(result, clock.wallMs()), form, freeBytes);
+    const response = keyResponse(form, { key, ...responseFields }, operation.answerBody);
+    if (name !== 'exists' || form !== 'raw') return response;
     const { ordered, merging } = await client.bucketNamed(bucket);
     const keepsOrder = merging === undefined && keepsCallOrder();
-    const traits = { ...(ordered && { [orderedHeader]: 'true' }), ...(keepsOrder && { [keepsOrderHeader]: 'true' }) };
-    return { ...answer, headers: { ...answer.headers, ...traits } };
+    const traitHeaders = {
+      ...(ordered && { [orderedHeader]: 'true' }),
+      ...(keepsOrder && { [keepsOrderHeader]: 'true' }),
+    };
+    return { ...response, headers: { ...response.headers, ...traitHeaders } };
   };
-  const marking = markingIn(headers, name, options, fields, form);
+  const marking = parseMarkerOptions(headers, name, options, fields, form);
   if (marking === undefined) return { weight: 1, run };
-  const value = asked.op === 'put' ? (asked.value as Buffer) : undefined;
-  const request = { name, key: asked.key as Buffer, value, options, ...marking };
-  return { weight: 1, run: (serving) => runMarked(serving, bucket, request, () => run(serving)) };
+  const value = parsed.op === 'put' ? (parsed.value as Buffer) : undefined;
+  const request = { name, key: parsed.key as Buffer, value, options, ...marking };
+  return { weight: 1, run: (context) => runMarked(context, bucket, request, () => run(context)) };
 }
 
-const ranges = {
+const rangeEndpointDefaults = {
   isRead: true,
   raw: { subject: 'prefix', body: undefined },
-  message: 'KvScanRequest',
+  requestType: 'KvScanRequest',
   mayBeEmpty: true,
 } as const;
 
-const watches = { ...ranges, message: 'KvWatchRequest', waits: true, prepare: prepareWatch } as const;
+const watchEndpointDefaults = {
+  ...rangeEndpointDefaults,
+  requestType: 'KvWatchRequest',
+  isLongPoll: true,
+  prepare: prepareWatch,
+} as const;
 
-export const endpoints: readonly Endpoint[] = [
+export const endpoints: readonly ApiEndpoint[] = [
   ...[...keyOperations].map(keyEndpoint),
   {
     name: 'batch',
     isRead: false,
     raw: undefined,
-    message: 'KvBatchRequest',
+    requestType: 'KvBatchRequest',
     mayBeEmpty: false,
     prepare: (fields, bucket, form, _prefix, headers) => {
       if (headers?.[streamedHeader] === undefined) return prepareBatch(fields, bucket, form, headers);
@@ -88,23 +96,23 @@ export const endpoints: readonly Endpoint[] = [
     name: 'txn',
     isRead: false,
     raw: undefined,
-    message: 'KvTransactionRequest',
+    requestType: 'KvTransactionRequest',
     refusesRepeatedFields: true,
     limitsKeys: true,
     mayBeEmpty: false,
     prepare: prepareTransaction,
   },
-  { name: 'scan', ...ranges, readsRange: true, prepare: prepareScan },
-  { name: 'count', ...ranges, readsRange: true, prepare: prepareCount },
+  { name: 'scan', ...rangeEndpointDefaults, readsRange: true, prepare: prepareScan },
+  { name: 'count', ...rangeEndpointDefaults, readsRange: true, prepare: prepareCount },
   {
     name: 'find',
     isRead: true,
     readsRange: true,
     raw: { subject: 'prefix', body: 'where' },
-    message: 'KvFindRequest',
+    requestType: 'KvFindRequest',
     mayBeEmpty: false,
     prepare: prepareFind,
   },
-  { name: 'watch', ...watches },
-  { name: 'watch-at', ...watches, isForOne: true },
+  { name: 'watch', ...watchEndpointDefaults },
+  { name: 'watch-at', ...watchEndpointDefaults, isNodeAddressed: true },
 ];

@@ -24,9 +24,9 @@ export class FairQueue<Item extends Linked<Item>> {
   /** The fraction of all turns that a flow gets. */
   shareOf(name: string): number {
     const hasShared = this.flows.has(sharedFlow);
-    const others = this.flows.size - Number(hasShared);
-    if (name === sharedFlow) return others === 0 ? 1 : 0.5;
-    return (hasShared ? 0.5 : 1) / Math.max(1, others);
+    const otherFlowCount = this.flows.size - Number(hasShared);
+    if (name === sharedFlow) return otherFlowCount === 0 ? 1 : 0.5;
+    return (hasShared ? 0.5 : 1) / Math.max(1, otherFlowCount);
   }
 
   lengthOf(name: string): number {
@@ -43,9 +43,9 @@ export class FairQueue<Item extends Linked<Item>> {
     item.next = undefined;
     const flow = this.flows.get(name);
     if (flow === undefined) {
-      const created = { name, first: item, last: item, length: 1, next: undefined };
-      this.flows.set(name, created);
-      this.schedule(created);
+      const newFlow = { name, first: item, last: item, length: 1, next: undefined };
+      this.flows.set(name, newFlow);
+      this.schedule(newFlow);
       return;
     }
     flow.last.next = item;

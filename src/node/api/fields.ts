@@ -5,7 +5,7 @@
  */
 import { messageOf, RingraftError } from '../../base/index.js';
 
-export type Fields = {
+export type RequestFieldReader = {
   string(name: string): string | undefined;
   boolean(name: string): boolean | undefined;
   /** An integer of at least `min`. */
@@ -14,13 +14,13 @@ export type Fields = {
   /** Any JSON value. */
   json(name: string): unknown;
   /** Nested requests. Each is opened separately, so that an invalid one does not fail the rest. */
-  list(name: string): readonly (() => Fields)[] | undefined;
+  list(name: string): readonly (() => RequestFieldReader)[] | undefined;
   /** A list of byte strings. Only the changes of an edit have one. */
   byteStrings?(name: string): readonly Buffer[] | undefined;
   /** A nested message. Only protobuf has such fields. */
-  part?(name: string): Fields | undefined;
+  nested?(name: string): RequestFieldReader | undefined;
   /** Whether the request has a field that has not been read yet. */
-  hasMore(): boolean;
+  hasUnreadFields(): boolean;
   /** Whether all fields but `timeoutMs` have been read. A form has it if that is cheaper than looking for each option. */
   hasOnlyTimeout?(): boolean;
   /** The field's name in this form, for error messages. A bytes field may have two names. */
@@ -32,21 +32,21 @@ export type Fields = {
 export const badRequest = (message: string, cause?: unknown): RingraftError =>
   new RingraftError('BAD_REQUEST', message, cause === undefined ? {} : { cause });
 
-const longestShownText = 80;
+const maxQuotedLength = 80;
 
 /** Quotes untrusted input for an error message, truncated. */
 export function quoted(text: string): string {
-  const shown = text.length > longestShownText ? `${text.slice(0, longestShownText)}...` : text;
-  return JSON.stringify(shown);
+  const truncated = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
+  return JSON.stringify(truncated);
 }
 
-export function requiredBytes(fields: Fields, name: string): Buffer {
+export function requiredBytes(fields: RequestFieldReader, name: string): Buffer {
   const bytes = fields.bytes(name);
   if (bytes === undefined) throw badRequest(`${fields.nameOf(name, true)} is missing`);
   return bytes;
 }
 
-export function checkedInteger(fields: Fields, name: string, value: unknown, min: number): number {
+export function checkedInteger(fields: RequestFieldReader, name: string, value: unknown, min: number): number {
   if (Number.isSafeInteger(value) && (value as number) >= min) return value as number;
   const range = min === Number.MIN_SAFE_INTEGER ? 'between -2^53 and 2^53' : `of at least ${min}`;
   throw badRequest(`${fields.nameOf(name)} must be an integer ${range}`);
@@ -55,17 +55,17 @@ export function checkedInteger(fields: Fields, name: string, value: unknown, min
 const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** Padding is optional. */
-export function fromBase64(text: string, what: string): Buffer {
-  const unpadded = text.replace(/=+$/, '').length % 4;
-  const isWhole = text.endsWith('=') ? text.length % 4 === 0 : unpadded !== 1;
-  if (!isWhole || !base64Pattern.test(text)) throw badRequest(`${what} is not valid base64`);
+export function fromBase64(text: string, label: string): Buffer {
+  const remainder = text.replace(/=+$/, '').length % 4;
+  const hasValidLength = text.endsWith('=') ? text.length % 4 === 0 : remainder !== 1;
+  if (!hasValidLength || !base64Pattern.test(text)) throw badRequest(`${label} is not valid base64`);
   return Buffer.from(text, 'base64');
 }
 
-export function parsedJson(text: string, what: string): unknown {
+export function parsedJson(text: string, label: string): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw badRequest(`${what} is not valid JSON: ${messageOf(cause)}`, cause);
+    throw badRequest(`${label} is not valid JSON: ${messageOf(cause)}`, cause);
   }
 }

@@ -1,81 +1,96 @@
 /** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
-import { type FindOptions, onPassed, timeLeft } from '../../client/core/index.js';
+import { type FindOptions, onProgressHook, remainingTimeHook } from '../../client/core/index.js';
 import { parseWhere, type Where } from '../../protocol/indexes/index.js';
-import type { Serving, Work } from './endpoint.js';
-import { badRequest, type Fields } from './fields.js';
-import { defined } from './options.js';
-import type { RangeTurn } from './range-reads.js';
-import { type Answer, type Form, keyAnswer } from './response.js';
-import { surroundingBytes } from './response-budget.js';
-import { rangeOptions, ScanLevel, ScanPage, scanLimitOf } from './scan.js';
+import type { PreparedRequest, RequestContext } from './endpoint.js';
+import { badRequest, type RequestFieldReader } from './fields.js';
+import { omitUndefined } from './options.js';
+import type { RangeReadBudget } from './range-reads.js';
+import { type EncodedResponse, keyResponse, type WireForm } from './response.js';
+import { responseOverheadBytes } from './response-budget.js';
+import { rangeOptions, ScanLevelTracker, ScanPageBuilder, scanLimitOf } from './scan.js';
 
-export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
+export function prepareFind(fields: RequestFieldReader, bucket: string, form: WireForm): PreparedRequest {
   const where = fields.json('where');
   parseWhere(where);
   const after = fields.string('after');
   const reverse = fields.boolean('reverse');
   const keysOnly = fields.boolean('keysOnly');
-  const counts = fields.boolean('count') === true;
-  const rankOf = fields.bytes('rank');
+  const isCount = fields.boolean('count') === true;
+  const rankKey = fields.bytes('rank');
   // Only a page has a default limit.
-  const limit = counts || rankOf !== undefined ? fields.integer('limit', 1) : scanLimitOf(fields);
-  const options = { ...rangeOptions(fields), ...defined<FindOptions>({ after, reverse, keysOnly, limit }) };
+  const limit = isCount || rankKey !== undefined ? fields.integer('limit', 1) : scanLimitOf(fields);
+  const options = { ...rangeOptions(fields), ...omitUndefined<FindOptions>({ after, reverse, keysOnly, limit }) };
   fields.finish();
-  if (counts && rankOf !== undefined) throw badRequest('count cannot be combined with rank; send two requests');
-  const asked = { bucket, form, where: where as Where };
-  const run = (serving: Serving): Promise<Answer> => {
-    const { ranges } = serving;
+  if (isCount && rankKey !== undefined) throw badRequest('count cannot be combined with rank; send two requests');
+  const target = { bucket, form, where: where as Where };
+  const run = (context: RequestContext): Promise<EncodedResponse> => {
+    const { rangeReads } = context;
     const { timeoutMs } = options;
-    if (counts) return ranges.count(serving, (turn) => count(serving, asked, { ...options, [timeLeft]: turn.leftMs }));
-    if (rankOf === undefined) return ranges.page(timeoutMs, (turn) => find(serving, turn, asked, options));
-    return ranges.count(serving, (turn) => rank(serving, asked, rankOf, { ...options, [timeLeft]: turn.leftMs }));
+    if (isCount)
+      return rangeReads.runCount(context, (turn) =>
+        count(context, target, { ...options, [remainingTimeHook]: turn.remainingMs }),
+      );
+    if (rankKey === undefined) return rangeReads.runPage(timeoutMs, (turn) => find(context, turn, target, options));
+    return rangeReads.runCount(context, (turn) =>
+      rank(context, target, rankKey, { ...options, [remainingTimeHook]: turn.remainingMs }),
+    );
   };
   return { weight: 1, run };
 }
 
 /** Whether a find asks for a count or a rank, and so reads every match. */
-export const isCountingFind = (fields: Fields): boolean =>
+export const isCountingFind = (fields: RequestFieldReader): boolean =>
   fields.boolean('count') === true || fields.bytes('rank') !== undefined;
 
-type FindTarget = { readonly bucket: string; readonly form: Form; readonly where: Where };
+type FindTarget = { readonly bucket: string; readonly form: WireForm; readonly where: Where };
 
-async function count({ client }: Serving, { bucket, form, where }: FindTarget, options: FindOptions): Promise<Answer> {
-  const level = new ScanLevel();
-  const found = await client.findCount(bucket, where, { ...options, onLevel: level.note });
-  return keyAnswer(form, { count: found, ...level.facts }, 'count');
+async function count(
+  { client }: RequestContext,
+  { bucket, form, where }: FindTarget,
+  options: FindOptions,
+): Promise<EncodedResponse> {
+  const level = new ScanLevelTracker();
+  const matchCount = await client.findCount(bucket, where, { ...options, onLevel: level.record });
+  return keyResponse(form, { count: matchCount, ...level.responseFields }, 'count');
 }
 
 async function rank(
-  { client }: Serving,
+  { client }: RequestContext,
   { bucket, form, where }: FindTarget,
   key: Buffer,
   options: FindOptions,
-): Promise<Answer> {
-  const level = new ScanLevel();
-  const before = await client.findRank(bucket, where, key, { ...options, onLevel: level.note });
-  const fields = before === undefined ? { found: false } : { found: true, rank: before };
-  return keyAnswer(form, { key, ...fields, ...level.facts }, 'rank');
+): Promise<EncodedResponse> {
+  const level = new ScanLevelTracker();
+  const position = await client.findRank(bucket, where, key, { ...options, onLevel: level.record });
+  const fields = position === undefined ? { found: false } : { found: true, rank: position };
+  return keyResponse(form, { key, ...fields, ...level.responseFields }, 'rank');
 }
 
-const tokenOf = (place: Buffer): Buffer => Buffer.from(place.toString('base64url'));
+const tokenOf = (position: Buffer): Buffer => Buffer.from(position.toString('base64url'));
 
 async function find(
-  { client, maxPayloadBytes }: Serving,
-  turn: RangeTurn,
+  { client, maxPayloadBytes }: RequestContext,
+  turn: RangeReadBudget,
   { bucket, form, where }: FindTarget,
   options: FindOptions,
-): Promise<Answer> {
-  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true, turn, tokenOf);
-  const level = new ScanLevel();
+): Promise<EncodedResponse> {
+  const page = new ScanPageBuilder(
+    form,
+    maxPayloadBytes - responseOverheadBytes,
+    options.keysOnly === true,
+    turn,
+    tokenOf,
+  );
+  const level = new ScanLevelTracker();
   let hasMore = false;
   const onMore = (): void => {
     hasMore = true;
   };
   // A resume position reveals a key and its indexed value. With a prefix in the subject, the client may have no
   // permission to see those of keys outside it.
-  const mayTellAnyPlace = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
-  const hooks = mayTellAnyPlace ? page.hooks : { ...page.hooks, [onPassed]: () => {} };
-  const items = client.find(bucket, where, { ...options, ...hooks, onLevel: level.note, onMore });
-  const isCut = await page.fill(items, Number.POSITIVE_INFINITY, ({ place }) => place as Buffer);
-  return page.finish(isCut || hasMore, level.facts);
+  const canRevealAnyPosition = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
+  const hooks = canRevealAnyPosition ? page.hooks : { ...page.hooks, [onProgressHook]: () => {} };
+  const items = client.find(bucket, where, { ...options, ...hooks, onLevel: level.record, onMore });
+  const isTruncated = await page.fill(items, Number.POSITIVE_INFINITY, ({ place: position }) => position as Buffer);
+  return page.finish(isTruncated || hasMore, level.responseFields);
 }

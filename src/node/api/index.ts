@@ -1,14 +1,14 @@
 export {
-  type Admission,
+  type AdmissionController,
+  type AdmissionTicket,
+  type AdmittedRequestHandler,
+  defaultLimits,
   defaultMaxQueuedBytes,
-  type RequestHandler,
-  type Ticket,
-  usualLimits,
-  waitingLimits,
+  longPollLimits,
 } from './admission.js';
 export { forbiddenReplyReason } from './lost-writes.js';
 export { Responder } from './responder.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
 export type { EndpointStatistics } from './statistics.js';
-export { streamNamesSubject, warnOfStreams } from './streams.js';
+export { streamNamesSubject, warnIfStreamsOverlap } from './streams.js';
 export type { Span, Tracer } from './traces.js';

@@ -1,8 +1,8 @@
 /** The fields that `lifetimes` adds to the items of a scan: what ends a key, which an export must know. */
 import type { ScanItem } from '../../client/core/index.js';
-import { bytesField, type Form } from './response.js';
+import { bytesField, type WireForm } from './response.js';
 
-export function lifetimeFields({ expiresAtMs, lease, memberExpiries }: ScanItem, form: Form): object {
+export function lifetimeFields({ expiresAtMs, lease, memberExpiries }: ScanItem, form: WireForm): object {
   const isProtobuf = form === 'protobuf';
   return {
     ...(expiresAtMs !== undefined && { expiresAtMs }),

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { isRecord } from '../../base/index.js';
 import { checkEditItems } from '../../protocol/wire/index.js';
-import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
+import { badRequest, checkedInteger, fromBase64, parsedJson, quoted, type RequestFieldReader } from './fields.js';
 
 function parsedBody(payload: Buffer): unknown {
   // Invalid UTF-8 would be decoded as replacement characters, and stored as such.
@@ -16,8 +16,8 @@ function checkedText(text: string, name: string): string {
   return text;
 }
 
-export class JsonBody implements Fields {
-  private readonly asked = new Set<string>();
+export class JsonBody implements RequestFieldReader {
+  private readonly readNames = new Set<string>();
 
   private constructor(private readonly fields: Readonly<Record<string, unknown>>) {}
 
@@ -27,13 +27,13 @@ export class JsonBody implements Fields {
   }
 
   /** Throws BAD_REQUEST unless the payload is a JSON array. Its items are opened like those of `list`. */
-  static parseList(payload: Buffer, name: string): readonly (() => Fields)[] | undefined {
+  static parseList(payload: Buffer, name: string): readonly (() => RequestFieldReader)[] | undefined {
     return new JsonBody({ [name]: parsedBody(payload) }).list(name);
   }
 
-  private static of(value: unknown, what: string): JsonBody {
+  private static of(value: unknown, label: string): JsonBody {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-      throw badRequest(`${what} must be a JSON object`);
+      throw badRequest(`${label} must be a JSON object`);
     }
     return new JsonBody(value as Record<string, unknown>);
   }
@@ -42,26 +42,26 @@ export class JsonBody implements Fields {
     return isBytes ? `"${name}" or "${name}B64"` : `"${name}"`;
   }
 
-  private take(name: string): unknown {
-    this.asked.add(name);
+  private readField(name: string): unknown {
+    this.readNames.add(name);
     return Object.hasOwn(this.fields, name) ? this.fields[name] : undefined;
   }
 
   string(name: string): string | undefined {
-    const value = this.take(name);
+    const value = this.readField(name);
     if (value === undefined) return undefined;
     if (typeof value !== 'string') throw badRequest(`"${name}" must be a string`);
     return checkedText(value, name);
   }
 
   boolean(name: string): boolean | undefined {
-    const value = this.take(name);
+    const value = this.readField(name);
     if (value !== undefined && typeof value !== 'boolean') throw badRequest(`"${name}" must be true or false`);
     return value;
   }
 
   integer(name: string, min: number): number | undefined {
-    const value = this.take(name);
+    const value = this.readField(name);
     return value === undefined ? undefined : checkedInteger(this, name, value, min);
   }
 
@@ -76,7 +76,7 @@ export class JsonBody implements Fields {
 
   /** Each item is text or `{"base64":"..."}`, as in responses. */
   byteStrings(name: string): readonly Buffer[] | undefined {
-    const list = this.take(name);
+    const list = this.readField(name);
     if (list === undefined) return undefined;
     if (!Array.isArray(list)) throw badRequest(`"${name}" must be an array`);
     checkEditItems(list.length);
@@ -89,27 +89,27 @@ export class JsonBody implements Fields {
   }
 
   json(name: string): unknown {
-    return this.take(name);
+    return this.readField(name);
   }
 
-  list(name: string): readonly (() => Fields)[] | undefined {
-    const value = this.take(name);
+  list(name: string): readonly (() => RequestFieldReader)[] | undefined {
+    const value = this.readField(name);
     if (value === undefined) return undefined;
     if (!Array.isArray(value)) throw badRequest(`"${name}" must be an array`);
     return value.map((item: unknown) => () => JsonBody.of(item, `an item of "${name}"`));
   }
 
-  private unasked(): string | undefined {
-    return Object.keys(this.fields).find((name) => !this.asked.has(name));
+  private firstUnreadField(): string | undefined {
+    return Object.keys(this.fields).find((name) => !this.readNames.has(name));
   }
 
-  hasMore(): boolean {
-    return this.unasked() !== undefined;
+  hasUnreadFields(): boolean {
+    return this.firstUnreadField() !== undefined;
   }
 
   finish(): void {
-    const name = this.unasked();
+    const name = this.firstUnreadField();
     if (name === undefined) return;
-    throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.asked].join(', ')}`);
+    throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.readNames].join(', ')}`);
   }
 }

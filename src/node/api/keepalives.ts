@@ -10,44 +10,44 @@ import { type Clock, emptyBytes, type NodeId } from '../../base/index.js';
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
 import { badRequest, quoted } from './fields.js';
 
-const everyMs = 500;
+const keepaliveIntervalMs = 500;
 
 /** One keepalive subject, shared by all requests that name it. */
-export class HeldKeepalive {
+export class KeepaliveSubject {
   waiting = 0;
   /** The pages that the waiting requests have been pushed, in all. A client that has fewer has lost one. */
   pushed = 0;
 
   constructor(
     readonly subject: string,
-    private readonly all: Map<string, HeldKeepalive>,
+    private readonly registry: Map<string, KeepaliveSubject>,
   ) {}
 
   /** `pushed` is the request's own number of pushed pages. */
   release(pushed = 0): void {
     this.pushed -= pushed;
-    if (--this.waiting === 0) this.all.delete(this.subject);
+    if (--this.waiting === 0) this.registry.delete(this.subject);
   }
 }
 
 export class Keepalives {
-  private readonly held = new Map<string, HeldKeepalive>();
-  private isBeating = false;
-  private readonly echoes: string;
+  private readonly bySubject = new Map<string, KeepaliveSubject>();
+  private isScheduled = false;
+  private readonly echoInbox: string;
   private readonly subscription: BusSubscription;
-  private lastEcho = 0;
+  private lastEchoNumber = 0;
 
   constructor(
     private readonly bus: Bus,
     private readonly clock: Clock,
     private readonly nodeId: NodeId,
     /** Keeps a client from making the node publish to a subject that the client may not publish to. */
-    private readonly mayAnswer: (subject: string) => boolean,
+    private readonly isReplyAllowed: (subject: string) => boolean,
   ) {
-    this.echoes = bus.newInbox();
+    this.echoInbox = bus.newInbox();
     // Only the latest echo counts, because a delayed one proves nothing about the connection now.
-    this.subscription = bus.subscribe('client', `${this.echoes}.*`, ({ subject }) => {
-      if (subject === `${this.echoes}.${this.lastEcho}`) this.beat();
+    this.subscription = bus.subscribe('client', `${this.echoInbox}.*`, ({ subject }) => {
+      if (subject === `${this.echoInbox}.${this.lastEchoNumber}`) this.sendKeepalives();
     });
   }
 
@@ -55,30 +55,30 @@ export class Keepalives {
    * Sends keepalives to the subject until the result is released. Throws BAD_REQUEST for one of the cluster's own
    * subjects.
    */
-  hold(subject: string): HeldKeepalive {
-    if (!this.mayAnswer(subject))
+  acquire(subject: string): KeepaliveSubject {
+    if (!this.isReplyAllowed(subject))
       throw badRequest(`cannot send heartbeats to ${quoted(subject)}; set beat to an inbox subject of your own`);
-    let held = this.held.get(subject);
-    if (held === undefined) {
-      held = new HeldKeepalive(subject, this.held);
-      this.held.set(subject, held);
+    let keepalive = this.bySubject.get(subject);
+    if (keepalive === undefined) {
+      keepalive = new KeepaliveSubject(subject, this.bySubject);
+      this.bySubject.set(subject, keepalive);
     }
-    held.waiting++;
-    if (!this.isBeating) this.beatLater();
-    return held;
+    keepalive.waiting++;
+    if (!this.isScheduled) this.scheduleEcho();
+    return keepalive;
   }
 
-  private beatLater(): void {
-    this.isBeating = this.held.size > 0;
-    if (!this.isBeating) return;
-    this.clock.after(everyMs, () => {
-      this.bus.publish('client', `${this.echoes}.${++this.lastEcho}`, emptyBytes);
-      this.beatLater();
+  private scheduleEcho(): void {
+    this.isScheduled = this.bySubject.size > 0;
+    if (!this.isScheduled) return;
+    this.clock.after(keepaliveIntervalMs, () => {
+      this.bus.publish('client', `${this.echoInbox}.${++this.lastEchoNumber}`, emptyBytes);
+      this.scheduleEcho();
     });
   }
 
-  private beat(): void {
-    for (const { subject, waiting, pushed } of this.held.values()) {
+  private sendKeepalives(): void {
+    for (const { subject, waiting, pushed } of this.bySubject.values()) {
       const report = { node: this.nodeId, waiting, ...(pushed > 0 && { pushed }) };
       this.bus.publish('client', subject, Buffer.from(JSON.stringify(report)));
     }

@@ -3,18 +3,18 @@ import type { ClusterMap } from '../../protocol/wire/index.js';
 import { targetOf } from './request.js';
 
 export class LeaderlessSubjects {
-  private map: ClusterMap | undefined;
-  private names: ReadonlySet<string> = new Set();
+  private cachedMap: ClusterMap | undefined;
+  private bucketNames: ReadonlySet<string> = new Set();
 
   constructor(private readonly currentMap: (() => ClusterMap) | undefined) {}
 
-  has(subject: string, subjectRoot: string): boolean {
-    const map = this.currentMap?.();
-    if (map !== this.map) {
-      this.map = map;
-      const buckets = map?.buckets.filter(({ merging, isRemoved }) => merging !== undefined && !isRemoved);
-      this.names = new Set(buckets?.map(({ name }) => name));
+  isLeaderless(subject: string, subjectRoot: string): boolean {
+    const latestMap = this.currentMap?.();
+    if (latestMap !== this.cachedMap) {
+      this.cachedMap = latestMap;
+      const buckets = latestMap?.buckets.filter(({ merging, isRemoved }) => merging !== undefined && !isRemoved);
+      this.bucketNames = new Set(buckets?.map(({ name }) => name));
     }
-    return this.names.size > 0 && this.names.has(targetOf(subject, subjectRoot).bucket);
+    return this.bucketNames.size > 0 && this.bucketNames.has(targetOf(subject, subjectRoot).bucket);
   }
 }

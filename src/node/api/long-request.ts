@@ -5,44 +5,52 @@
 
 import type { NodeId } from '../../base/index.js';
 import type { TraceParent } from '../../protocol/wire/index.js';
-import type { Ticket } from './admission.js';
+import type { AdmissionTicket } from './admission.js';
 import type { Cancellations } from './cancellations.js';
-import type { Endpoint, WaitingRequest } from './endpoint.js';
-import type { HeldKeepalive } from './keepalives.js';
-import type { Answer, Form } from './response.js';
+import type { ApiEndpoint, LongPollHandle } from './endpoint.js';
+import type { KeepaliveSubject } from './keepalives.js';
+import type { EncodedResponse, WireForm } from './response.js';
 import type { EndpointCounter } from './statistics.js';
-import { type StreamOffer, WatchStream, type WatchStreamParts } from './watch-stream.js';
+import { type StreamOffer, WatchStream, type WatchStreamDeps } from './watch-stream.js';
 
-export type Served = { readonly endpoint: Endpoint; readonly counter: EndpointCounter; readonly subjectRoot: string };
+export type EndpointBinding = {
+  readonly endpoint: ApiEndpoint;
+  readonly counter: EndpointCounter;
+  readonly subjectRoot: string;
+};
 
 /** The data needed to respond to any request. */
-export type Received = {
-  readonly served: Served;
+export type ReceivedApiRequest = {
+  readonly binding: EndpointBinding;
   readonly subject: string;
   readonly replyTo: string | undefined;
-  readonly form: Form;
-  readonly beganMs: number;
+  readonly form: WireForm;
+  readonly startedMs: number;
   /** Set for a request that is part of a distributed trace. */
-  readonly traced?: { readonly parent: TraceParent; readonly bucket: string };
+  readonly trace?: { readonly parent: TraceParent; readonly bucket: string };
 };
 
 /** What all long polls of a node share. */
-export type LongRequestParts = WatchStreamParts & {
-  readonly onSettled: (received: Received, ticket: Ticket, answer: Promise<Answer>) => Promise<void>;
+export type LongPollDeps = WatchStreamDeps & {
+  readonly onSettled: (
+    request: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    responsePromise: Promise<EncodedResponse>,
+  ) => Promise<void>;
   readonly cancellations: Cancellations;
 };
 
-export class LongRequest implements WaitingRequest {
-  private beat: HeldKeepalive | undefined;
+export class LongPollRequestState implements LongPollHandle {
+  private keepalive: KeepaliveSubject | undefined;
   private stream: WatchStream | undefined;
   private isSettled = false;
   isCancelled = false;
   onCancel: (() => void) | undefined;
 
   constructor(
-    private readonly parts: LongRequestParts,
-    private readonly received: Received,
-    private ticket: Ticket,
+    private readonly deps: LongPollDeps,
+    private readonly request: ReceivedApiRequest,
+    private ticket: AdmissionTicket,
     private readonly cancelKey: string | undefined,
   ) {}
 
@@ -51,42 +59,44 @@ export class LongRequest implements WaitingRequest {
     this.onCancel?.();
   }
 
-  hold(beat: HeldKeepalive): void {
-    this.beat = beat;
+  attachKeepalive(keepalive: KeepaliveSubject): void {
+    this.keepalive = keepalive;
   }
 
   openStream(offer: StreamOffer): void {
-    const { replyTo } = this.received;
-    if (replyTo !== undefined) this.stream = new WatchStream(this.parts, replyTo, offer);
+    const { replyTo } = this.request;
+    if (replyTo !== undefined) this.stream = new WatchStream(this.deps, replyTo, offer);
   }
 
   /** A waiting request must not keep the slot of a new watch. */
   onWaiting(): void {
-    if (!this.isSettled) this.ticket = this.parts.longPolls.takeOver(this.ticket) ?? this.ticket;
+    if (!this.isSettled) this.ticket = this.deps.longPolls.transfer(this.ticket) ?? this.ticket;
   }
 
-  push(message: Answer): boolean {
-    if (this.stream?.push(message) !== true) return false;
-    if (this.beat !== undefined) this.beat.pushed++;
+  push(response: EncodedResponse): boolean {
+    if (this.stream?.push(response) !== true) return false;
+    if (this.keepalive !== undefined) this.keepalive.pushed++;
     this.onWaiting();
     return true;
   }
 
-  answer(message: Answer, leader?: NodeId): Promise<void> {
-    const { stream, beat } = this;
-    if (stream === undefined) return this.settle(Promise.resolve(message));
-    return this.settle(Promise.resolve(stream.last(message, leader))).then(() => stream.afterLast(beat?.subject));
+  respond(response: EncodedResponse, leader?: NodeId): Promise<void> {
+    const { stream, keepalive } = this;
+    if (stream === undefined) return this.settle(Promise.resolve(response));
+    return this.settle(Promise.resolve(stream.lastResponse(response, leader))).then(() =>
+      stream.sendProbes(keepalive?.subject),
+    );
   }
 
   fail(reason: unknown): void {
     void this.settle(Promise.reject(reason));
   }
 
-  private settle(answer: Promise<Answer>): Promise<void> {
-    const { cancellations, onSettled } = this.parts;
-    this.beat?.release(this.stream?.pushed ?? 0);
+  private settle(responsePromise: Promise<EncodedResponse>): Promise<void> {
+    const { cancellations, onSettled } = this.deps;
+    this.keepalive?.release(this.stream?.pushedPages ?? 0);
     if (this.cancelKey !== undefined) cancellations.remove(this.cancelKey, this);
     this.isSettled = true;
-    return onSettled(this.received, this.ticket, answer);
+    return onSettled(this.request, this.ticket, responsePromise);
   }
 }

@@ -6,10 +6,10 @@ const maxLoggedLength = 300;
 
 export const forbiddenReplyReason = 'the reply subject is reserved for the cluster';
 
-export class LostWrites {
+export class LostWriteLog {
   total = 0;
   /** The latest failure since the last log line. */
-  private unlogged: { readonly subject: string; readonly reason: string } | undefined;
+  private lastUnloggedFailure: { readonly subject: string; readonly reason: string } | undefined;
   private timer: Timer | undefined;
 
   constructor(
@@ -17,9 +17,9 @@ export class LostWrites {
     private readonly logger: Logger | undefined,
   ) {}
 
-  note(subject: string, reason: string): void {
+  record(subject: string, reason: string): void {
     this.total++;
-    this.unlogged = { subject, reason };
+    this.lastUnloggedFailure = { subject, reason };
     if (this.timer === undefined) this.logAndPause();
   }
 
@@ -27,9 +27,9 @@ export class LostWrites {
   flush(): void {
     this.timer?.cancel();
     this.timer = undefined;
-    if (this.unlogged === undefined) return;
-    const { subject, reason } = this.unlogged;
-    this.unlogged = undefined;
+    if (this.lastUnloggedFailure === undefined) return;
+    const { subject, reason } = this.lastUnloggedFailure;
+    this.lastUnloggedFailure = undefined;
     this.logger?.warn(
       { subject: subject.slice(0, maxLoggedLength), reason: reason.slice(0, maxLoggedLength), total: this.total },
       'a write without a usable reply subject has failed: send writes as requests to learn their outcome',
@@ -37,7 +37,7 @@ export class LostWrites {
   }
 
   private logAndPause(): void {
-    const hasFailures = this.unlogged !== undefined;
+    const hasFailures = this.lastUnloggedFailure !== undefined;
     this.flush();
     if (hasFailures) this.timer = this.clock.after(logIntervalMs, () => this.logAndPause());
   }

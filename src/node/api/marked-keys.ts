@@ -3,32 +3,32 @@
  * key, as JetStream does.
  */
 import { emptyBytes, RingraftError } from '../../base/index.js';
-import { onBucket, type ReadOptions, type RingraftClient, type WriteOptions } from '../../client/core/index.js';
+import { type ReadOptions, type RingraftClient, type WriteOptions, withBucket } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
-  answerHeaders,
-  changeWords,
+  changeNames,
   KeyChange,
   type MapBucket,
   Mark,
   markerHeaders,
-  markerWords,
+  markerNames,
   missingKeyMessage,
+  responseHeaders,
   type Version,
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
-import type { Serving } from './endpoint.js';
-import { badRequest, type Fields } from './fields.js';
-import type { Answer, Form } from './response.js';
+import type { RequestContext } from './endpoint.js';
+import { badRequest, type RequestFieldReader } from './fields.js';
+import type { EncodedResponse, WireForm } from './response.js';
 
-type Marking = {
+type MarkerOptions = {
   readonly isTransient: boolean;
   readonly ownTtlMs: number | undefined;
   readonly dropBelow: number | undefined;
 };
 
-type MarkedRequest = Marking & {
+type MarkedRequest = MarkerOptions & {
   readonly name: string;
   readonly key: Buffer;
   /** Undefined except for a put. */
@@ -38,70 +38,78 @@ type MarkedRequest = Marking & {
 
 const { markers: markersHeader, dropBelow: dropHeader, ownTtlMs: ttlHeader } = markerHeaders;
 
-const ofEveryRequest = ['timeoutMs'];
-const ofWrites = [...ofEveryRequest, 'ifRevision', 'requestId'];
-const allowed: Readonly<Record<string, readonly string[]>> = {
-  get: [...ofEveryRequest, 'revision'],
-  put: [...ofWrites, 'ttlMs'],
-  del: [...ofWrites, 'purge'],
+const commonOptions = ['timeoutMs'];
+const writeOptionNames = [...commonOptions, 'ifRevision', 'requestId'];
+const allowedOptions: Readonly<Record<string, readonly string[]>> = {
+  get: [...commonOptions, 'revision'],
+  put: [...writeOptionNames, 'ttlMs'],
+  del: [...writeOptionNames, 'purge'],
 };
 const fieldNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
 
 /** Undefined for a request without the header. Throws BAD_REQUEST. */
-export function markingIn(
+export function parseMarkerOptions(
   headers: BusMessage['headers'],
   name: string,
   options: MarkedRequest['options'],
-  fields: Fields,
-  form: Form,
-): Marking | undefined {
-  const word = headers?.[markersHeader];
-  const below = headers?.[dropHeader];
-  const ttl = headers?.[ttlHeader];
-  if (word === undefined && below === undefined && ttl === undefined) return undefined;
-  if (below !== undefined && (word !== 'true' || name !== 'del' || !/^\d{1,15}$/.test(below)))
+  fields: RequestFieldReader,
+  form: WireForm,
+): MarkerOptions | undefined {
+  const markersValue = headers?.[markersHeader];
+  const dropBelowText = headers?.[dropHeader];
+  const ttlText = headers?.[ttlHeader];
+  if (markersValue === undefined && dropBelowText === undefined && ttlText === undefined) return undefined;
+  if (dropBelowText !== undefined && (markersValue !== 'true' || name !== 'del' || !/^\d{1,15}$/.test(dropBelowText)))
     throw badRequest(`header ${dropHeader} must be a revision, and requires del with ${markersHeader}: true`);
-  const known = below === undefined ? allowed[name] : ofEveryRequest;
-  if (known === undefined || form !== 'raw')
+  const permittedOptions = dropBelowText === undefined ? allowedOptions[name] : commonOptions;
+  if (permittedOptions === undefined || form !== 'raw')
     throw badRequest(`header ${markersHeader} is only valid for get, put and del with the key in the subject`);
-  const isTransient = word === 'transient' && options.purge === true;
-  if (word !== 'true' && !isTransient)
+  const isTransient = markersValue === 'transient' && options.purge === true;
+  if (markersValue !== 'true' && !isTransient)
     throw badRequest(`header ${markersHeader} must be true, or transient for a purge`);
-  if (ttl !== undefined && !(isTransient && /^[1-9]\d{0,14}$/.test(ttl)))
+  if (ttlText !== undefined && !(isTransient && /^[1-9]\d{0,14}$/.test(ttlText)))
     throw badRequest(`header ${ttlHeader} must be a number of milliseconds, and requires ${markersHeader}: transient`);
-  const other = Object.keys(options).find((option) => !known.includes(option));
-  if (other !== undefined) {
-    const header = below === undefined ? markersHeader : dropHeader;
-    throw badRequest(`${fields.nameOf(fieldNames[other] ?? other)} cannot be combined with header ${header}`);
+  const conflictingOption = Object.keys(options).find((option) => !permittedOptions.includes(option));
+  if (conflictingOption !== undefined) {
+    const header = dropBelowText === undefined ? markersHeader : dropHeader;
+    throw badRequest(
+      `${fields.nameOf(fieldNames[conflictingOption] ?? conflictingOption)} cannot be combined with header ${header}`,
+    );
   }
   return {
     isTransient,
-    ownTtlMs: ttl === undefined ? undefined : Number(ttl),
-    dropBelow: below === undefined ? undefined : Number(below),
+    ownTtlMs: ttlText === undefined ? undefined : Number(ttlText),
+    dropBelow: dropBelowText === undefined ? undefined : Number(dropBelowText),
   };
 }
 
 async function visibleVersion(
-  { client, clock }: Serving,
+  { client, clock }: RequestContext,
   bucket: MapBucket,
   { key, options: { revision, timeoutMs } }: MarkedRequest,
 ): Promise<Version | undefined> {
-  const calls = orderedCallsOf(client);
-  const last = await calls.last(bucket, key, timeoutMs);
-  if (last === undefined || last.mark === Mark.Hidden) return undefined;
-  if (revision === undefined || revision === last.revision) return last;
-  const older = await calls.versionAt(bucket, key, revision, timeoutMs);
-  return bucket.ttlMs > 0 && (older?.writtenAtMs ?? 0) + bucket.ttlMs <= clock.wallMs() ? undefined : older;
+  const orderedCalls = orderedCallsOf(client);
+  const lastVersion = await orderedCalls.lastVersion(bucket, key, timeoutMs);
+  if (lastVersion === undefined || lastVersion.mark === Mark.Hidden) return undefined;
+  if (revision === undefined || revision === lastVersion.revision) return lastVersion;
+  const olderVersion = await orderedCalls.versionAt(bucket, key, revision, timeoutMs);
+  return bucket.ttlMs > 0 && (olderVersion?.writtenAtMs ?? 0) + bucket.ttlMs <= clock.wallMs()
+    ? undefined
+    : olderVersion;
 }
 
-async function read(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer | undefined> {
-  const version = await visibleVersion(serving, bucket, request);
+async function readMarked(
+  context: RequestContext,
+  bucket: MapBucket,
+  request: MarkedRequest,
+): Promise<EncodedResponse | undefined> {
+  const version = await visibleVersion(context, bucket, request);
   if (version === undefined) return undefined;
-  const marker = markerWords[version.mark ?? Mark.Plain];
-  const hasWriteTimes = serving.keepsCallOrder() && !bucket.indexes?.some(({ unique }) => unique !== undefined);
+  const marker = markerNames[version.mark ?? Mark.Plain];
+  const hasWriteTimes = context.keepsCallOrder() && !bucket.indexes?.some(({ unique }) => unique !== undefined);
   const headers = {
-    [answerHeaders.revision]: String(version.revision),
-    [markerHeaders.op]: changeWords[version.kind],
+    [responseHeaders.revision]: String(version.revision),
+    [markerHeaders.op]: changeNames[version.kind],
     [markerHeaders.writtenAtMs]: String(version.writtenAtMs),
     ...(marker && { [markerHeaders.marker]: marker }),
     ...(hasWriteTimes && { [writeTimesHeader]: 'true' }),
@@ -114,21 +122,21 @@ async function read(serving: Serving, bucket: MapBucket, request: MarkedRequest)
  * watchers of the bucket, and the caller may have the permission for this key only.
  */
 async function dropVersions(
-  { client }: Serving,
+  { client }: RequestContext,
   bucket: MapBucket,
   { key, options: { timeoutMs } }: MarkedRequest,
   below: number,
 ): Promise<number> {
-  const calls = orderedCallsOf(client);
-  const last = await calls.last(bucket, key, timeoutMs);
-  if (last === undefined) return 0;
-  const { kind, revision } = last;
+  const orderedCalls = orderedCallsOf(client);
+  const lastVersion = await orderedCalls.lastVersion(bucket, key, timeoutMs);
+  if (lastVersion === undefined) return 0;
+  const { kind, revision } = lastVersion;
   if (kind === KeyChange.Put && revision < below) {
     const message = `header ${dropHeader}: cannot drop the current value (revision ${revision}); delete the key instead`;
     throw new RingraftError('CONFLICT', message, { happened: 'no', fields: { revision } });
   }
   // A value that is written after the read has a higher revision, and so is spared.
-  return calls.trimKey(bucket, { key, below: Math.min(below, revision + 1) }, timeoutMs);
+  return orderedCalls.trimKey(bucket, { key, below: Math.min(below, revision + 1) }, timeoutMs);
 }
 
 /** Submits the write before it returns. */
@@ -137,35 +145,40 @@ export function writeMarked(
   bucket: MapBucket,
   request: MarkedRequest,
 ): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
-  const { purge, ...given } = request.options;
-  const options = request.ownTtlMs === undefined ? given : { ...given, ttlMs: request.ownTtlMs };
+  const { purge, ...writeOptions } = request.options;
+  const options = request.ownTtlMs === undefined ? writeOptions : { ...writeOptions, ttlMs: request.ownTtlMs };
   const mark = request.isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
   return orderedCallsOf(client).writeVersion(bucket, request.key, request.value ?? mark, options);
 }
 
-async function write(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
+async function respondToWrite(
+  context: RequestContext,
+  bucket: MapBucket,
+  request: MarkedRequest,
+): Promise<EncodedResponse> {
   const { dropBelow } = request;
   if (dropBelow !== undefined) {
-    const count = await dropVersions(serving, bucket, request, dropBelow);
+    const count = await dropVersions(context, bucket, request, dropBelow);
     return { payload: Buffer.from(String(count)), headers: {} };
   }
-  const { revision } = await writeMarked(serving.client, bucket, request);
-  return { payload: emptyBytes, headers: { [answerHeaders.revision]: String(revision) } };
+  const { revision } = await writeMarked(context.client, bucket, request);
+  return { payload: emptyBytes, headers: { [responseHeaders.revision]: String(revision) } };
 }
 
-/** `asUsual` serves the request in a bucket that is not ordered. */
+/** `runUnordered` serves the request in a bucket that is not ordered. */
 export async function runMarked(
-  serving: Serving,
-  name: string,
+  context: RequestContext,
+  bucketName: string,
   request: MarkedRequest,
-  asUsual: () => Promise<Answer>,
-): Promise<Answer> {
-  const answer = await onBucket(serving.client, name, async (bucket) => {
-    if (bucket.ordered === true) return (request.name === 'get' ? read : write)(serving, bucket, request);
+  runUnordered: () => Promise<EncodedResponse>,
+): Promise<EncodedResponse> {
+  const response = await withBucket(context.client, bucketName, async (bucket) => {
+    if (bucket.ordered === true)
+      return (request.name === 'get' ? readMarked : respondToWrite)(context, bucket, request);
     if (request.dropBelow !== undefined)
-      throw badRequest(`header ${dropHeader} requires an ordered bucket, and ${name} is not ordered`);
-    return asUsual();
+      throw badRequest(`header ${dropHeader} requires an ordered bucket, and ${bucketName} is not ordered`);
+    return runUnordered();
   });
-  if (answer === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage, { fields: { missing: 'key' } });
-  return answer;
+  if (response === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage, { fields: { missing: 'key' } });
+  return response;
 }

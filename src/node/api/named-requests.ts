@@ -19,32 +19,32 @@ export const maxGenerationRequests = 50_000;
 /** The value of `Kv-Once`: the pass `<node>/<process>/<generation>`, then the subject on which receipt is confirmed. */
 const headerPattern = /^([^/\s]+)\/([^/\s]+)\/(\d{1,15}) ([!-~]{1,200})$/;
 
-export type NamedRequestsParts = {
+export type AtMostOnceDeps = {
   readonly bus: Bus;
   readonly cluster: string;
   readonly nodeId: NodeId;
-  readonly mayAnswer: (subject: string) => boolean;
+  readonly isReplyAllowed: (subject: string) => boolean;
   /** Called once per request, with the header removed. */
   readonly execute: (message: BusMessage) => void;
   readonly refuse: (message: BusMessage, reason: string) => void;
 };
 
-export class NamedRequests {
-  private readonly process: string;
+export class AtMostOnceRequests {
+  private readonly processId: string;
   private generation = 0;
-  private taken = new Set<string>();
-  private takenBefore = new Set<string>();
+  private seenRequests = new Set<string>();
+  private previousSeenRequests = new Set<string>();
 
-  constructor(private readonly parts: NamedRequestsParts) {
-    this.process = parts.bus.newInbox().split('.').at(-1) ?? '';
+  constructor(private readonly deps: AtMostOnceDeps) {
+    this.processId = deps.bus.newInbox().split('.').at(-1) ?? '';
   }
 
   get pass(): string {
-    return `${this.parts.nodeId}/${this.process}/${this.generation}`;
+    return `${this.deps.nodeId}/${this.processId}/${this.generation}`;
   }
 
   listen(): BusSubscription {
-    const { bus, cluster, nodeId } = this.parts;
+    const { bus, cluster, nodeId } = this.deps;
     return bus.subscribe('client', relaySubject(cluster, nodeId), (message) => {
       const { [subjectHeader]: subject, ...headers } = message.headers ?? {};
       if (subject !== undefined) this.receive({ ...message, subject, headers });
@@ -52,10 +52,10 @@ export class NamedRequests {
   }
 
   receive(message: BusMessage): void {
-    const { bus, nodeId, mayAnswer, execute, refuse } = this.parts;
-    const { [onceHeader]: once = '', ...headers } = message.headers ?? {};
-    const [, node = '', process, generation, receipt = ''] = headerPattern.exec(once) ?? [];
-    if (!isNodeId(node) || !mayAnswer(receipt)) {
+    const { bus, nodeId, isReplyAllowed, execute, refuse } = this.deps;
+    const { [onceHeader]: onceValue = '', ...headers } = message.headers ?? {};
+    const [, node = '', processId, generation, receiptSubject = ''] = headerPattern.exec(onceValue) ?? [];
+    if (!isNodeId(node) || !isReplyAllowed(receiptSubject)) {
       refuse(message, `header ${onceHeader} must be a pass and an inbox subject, separated by a space`);
       return;
     }
@@ -65,24 +65,24 @@ export class NamedRequests {
     }
     // A copy with an outdated pass is dropped without a response. A refusal would be untrue, because an earlier copy
     // may have been executed.
-    if (process !== this.process || Number(generation) < this.generation - 1) {
+    if (processId !== this.processId || Number(generation) < this.generation - 1) {
       if (message.replyTo === undefined)
         refuse(message, `the pass in header ${onceHeader} has expired; request a new pass`);
       return;
     }
-    const isFirst = this.take(receipt);
-    bus.publish('client', receipt, Buffer.from(this.pass));
-    if (isFirst) execute({ ...message, headers });
+    const isFirstCopy = this.markSeen(receiptSubject);
+    bus.publish('client', receiptSubject, Buffer.from(this.pass));
+    if (isFirstCopy) execute({ ...message, headers });
   }
 
   /** Records the request, and returns whether this is its first copy. */
-  take(receipt: string): boolean {
-    if (this.taken.has(receipt) || this.takenBefore.has(receipt)) return false;
+  markSeen(receiptSubject: string): boolean {
+    if (this.seenRequests.has(receiptSubject) || this.previousSeenRequests.has(receiptSubject)) return false;
     // Copied, because a substring keeps all headers of its message alive.
-    this.taken.add(Buffer.from(receipt).toString());
-    if (this.taken.size >= maxGenerationRequests) {
-      this.takenBefore = this.taken;
-      this.taken = new Set();
+    this.seenRequests.add(Buffer.from(receiptSubject).toString());
+    if (this.seenRequests.size >= maxGenerationRequests) {
+      this.previousSeenRequests = this.seenRequests;
+      this.seenRequests = new Set();
       this.generation++;
     }
     return true;
@@ -90,14 +90,14 @@ export class NamedRequests {
 
   private relay(node: NodeId, message: BusMessage): void {
     const { subject, payload, replyTo, headers } = message;
-    const { bus, cluster } = this.parts;
+    const { bus, cluster } = this.deps;
     const options = { headers: { ...headers, [subjectHeader]: subject }, ...(replyTo !== undefined && { replyTo }) };
     try {
       bus.publish('client', relaySubject(cluster, node), payload, options);
     } catch (error) {
       // A copy that is too large to relay counts as lost. Another copy may reach the named node directly.
       if (!isRingraftError(error)) throw error;
-      if (replyTo === undefined) this.parts.refuse(message, error.message);
+      if (replyTo === undefined) this.deps.refuse(message, error.message);
     }
   }
 }

@@ -18,85 +18,97 @@ import {
   operations,
 } from '../../protocol/operations/index.js';
 import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
-import { changesIn } from './changes.js';
-import { badRequest, type Fields, requiredBytes } from './fields.js';
-import { conditions, defined, isConditional, leaseOptions, readOptions, timeoutOf, writeOptions } from './options.js';
+import { parseChanges } from './changes.js';
+import { badRequest, type RequestFieldReader, requiredBytes } from './fields.js';
+import {
+  isConditional,
+  leaseOptions,
+  omitUndefined,
+  parseConditions,
+  readOptions,
+  timeoutOf,
+  writeOptions,
+} from './options.js';
 import type { RawShape } from './raw-request.js';
-import type { AnswerFields } from './response.js';
+import type { ResponseFields } from './response.js';
 
-export type KeyOperation = {
+export type KeyOperationHandler = {
   readonly name: OperationName;
   readonly isRead: boolean;
   /** In the raw form: the field that is the body of the request, and (`answerBody`) that of the response. */
   readonly body: RawShape['body'];
-  readonly answerBody: keyof AnswerFields | undefined;
+  readonly answerBody: keyof ResponseFields | undefined;
   /**
    * The write returns the old value, which cannot be fetched again. So it must not happen if that value would not fit
    * into the response.
    */
   readonly tellsOldValue: boolean;
   /** Reads all fields of the operation. Throws BAD_REQUEST. */
-  readonly parse: (fields: Fields) => BatchOperation;
+  readonly parse: (fields: RequestFieldReader) => BatchOperation;
   /** Throws NOT_FOUND if the operation reports a missing key as an error. */
-  readonly show: (answer: BatchResult, wallMs: number) => AnswerFields;
+  readonly toResponseFields: (batchResult: BatchResult, wallMs: number) => ResponseFields;
 };
 
-function write(description: OperationDescription, fields: Fields): WriteOptions {
-  const options = conditionalWrite(description, fields);
-  return description.mayHang === true && fields.hasMore() ? { ...options, ...leaseOptions(fields) } : options;
+function parseWriteOptions(description: OperationDescription, fields: RequestFieldReader): WriteOptions {
+  const options = parseConditionalOptions(description, fields);
+  return description.mayHang === true && fields.hasUnreadFields() ? { ...options, ...leaseOptions(fields) } : options;
 }
 
-function conditionalWrite(description: OperationDescription, fields: Fields): WriteOptions {
+function parseConditionalOptions(description: OperationDescription, fields: RequestFieldReader): WriteOptions {
   const { condition, hasNoTimeToLive, mayPurge } = description;
   if (condition === 'absent') return { ...writeOptions(fields), ifAbsent: true };
   const purge = mayPurge === true ? fields.boolean('purge') : undefined;
   const keepTtl = description.mayKeepTtl === true ? fields.boolean('keepTtl') : undefined;
-  const asked = conditions(fields);
-  if (condition === 'needed' && !isConditional(asked)) {
+  const requestedConditions = parseConditions(fields);
+  if (condition === 'needed' && !isConditional(requestedConditions)) {
     const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((name) => fields.nameOf(name));
     throw badRequest(`cas requires a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
   }
-  const options = { ...asked, ...defined<WriteOptions>({ purge, keepTtl }), ...writeOptions(fields) };
+  const options = {
+    ...requestedConditions,
+    ...omitUndefined<WriteOptions>({ purge, keepTtl }),
+    ...writeOptions(fields),
+  };
   if (hasNoTimeToLive === true && options.ttlMs !== undefined) {
-    const what = description.isOfLease === true ? 'an existing lease' : 'a delete';
-    throw badRequest(`${fields.nameOf('ttlMs')} cannot be set for ${what}`);
+    const target = description.isOfLease === true ? 'an existing lease' : 'a delete';
+    throw badRequest(`${fields.nameOf('ttlMs')} cannot be set for ${target}`);
   }
   return options;
 }
 
 /** The revision is read first, because `readOptions` looks for the rare options only if unread fields remain. */
-function read({ readsVersions }: OperationDescription, fields: Fields): ReadOptions {
+function parseReadOptions({ readsVersions }: OperationDescription, fields: RequestFieldReader): ReadOptions {
   if (readsVersions !== true) return readOptions(fields);
   const revision = fields.integer('atRevision', 1);
   return revision === undefined ? readOptions(fields) : { revision, ...readOptions(fields) };
 }
 
-function optionsIn(description: OperationDescription, fields: Fields): ReadOptions | WriteOptions {
+function parseOptions(description: OperationDescription, fields: RequestFieldReader): ReadOptions | WriteOptions {
   if (description.condition === undefined && fields.hasOnlyTimeout?.()) {
     const timeoutMs = timeoutOf(fields);
     return timeoutMs === undefined ? {} : { timeoutMs };
   }
-  return description.access === 'read' ? read(description, fields) : write(description, fields);
+  return description.access === 'read' ? parseReadOptions(description, fields) : parseWriteOptions(description, fields);
 }
 
 /** The result is a `BatchOperation`, whose fields the description determines. Hot path, so it is built without spreads. */
-function parse(description: OperationDescription, fields: Fields): object {
+function parse(description: OperationDescription, fields: RequestFieldReader): object {
   const { method: op, takes } = description;
   const key = requiredBytes(fields, 'key');
-  if (takes === undefined) return { op, key, options: optionsIn(description, fields) };
+  if (takes === undefined) return { op, key, options: parseOptions(description, fields) };
   switch (takes) {
     case 'value':
-      return { op, key, value: requiredBytes(fields, takes), options: optionsIn(description, fields) };
+      return { op, key, value: requiredBytes(fields, takes), options: parseOptions(description, fields) };
     case 'member':
-      return { op, key, member: requiredBytes(fields, takes), options: optionsIn(description, fields) };
+      return { op, key, member: requiredBytes(fields, takes), options: parseOptions(description, fields) };
     case 'changes':
-      return { op, key, changes: changesIn(fields), options: optionsIn(description, fields) };
+      return { op, key, changes: parseChanges(fields), options: parseOptions(description, fields) };
     case 'amount':
       return {
         op,
         key,
         by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1,
-        options: optionsIn(description, fields),
+        options: parseOptions(description, fields),
       };
   }
 }
@@ -105,38 +117,43 @@ function parse(description: OperationDescription, fields: Fields): object {
  * The fields of a response from a leaderless bucket. The client's `revision` is left out, because such a bucket has
  * none.
  */
-const mergedIn = ({ context, copies, quorum, overlap }: Partial<Served>): AnswerFields =>
-  defined<AnswerFields>({ context, copies, quorum, overlap });
+const leaderlessFieldsOf = ({ context, copies, quorum, overlap }: Partial<Served>): ResponseFields =>
+  omitUndefined<ResponseFields>({ context, copies, quorum, overlap });
 
-const plainServed = ({ consistency, maybeStale, stalenessMs }: Served): AnswerFields => ({
+const consistencyFieldsOf = ({ consistency, maybeStale, stalenessMs }: Served): ResponseFields => ({
   consistency,
   stale: maybeStale,
   ...(stalenessMs === undefined ? {} : { stalenessMs }),
 });
 
-const servedAs = (served: Served): AnswerFields =>
-  served.context === undefined ? plainServed(served) : { ...plainServed(served), ...mergedIn(served) };
+const servedFieldsOf = (served: Served): ResponseFields =>
+  served.context === undefined
+    ? consistencyFieldsOf(served)
+    : { ...consistencyFieldsOf(served), ...leaderlessFieldsOf(served) };
 
-function factsOf(found: KeyFacts): AnswerFields {
-  const expiry = found.expiresAtMs === undefined ? {} : { expiresAtMs: found.expiresAtMs };
-  if (found.context === undefined) return { revision: found.revision, ...plainServed(found), ...expiry };
-  return { ...servedAs(found), ...expiry };
+function metadataFieldsOf(keyInfo: KeyFacts): ResponseFields {
+  const expiry = keyInfo.expiresAtMs === undefined ? {} : { expiresAtMs: keyInfo.expiresAtMs };
+  if (keyInfo.context === undefined) return { revision: keyInfo.revision, ...consistencyFieldsOf(keyInfo), ...expiry };
+  return { ...servedFieldsOf(keyInfo), ...expiry };
 }
 
 /** The response for a missing key. It includes the consistency level, because an absence can be as stale as a value. */
-function missing({ tellsOfMissingKeys, isOfLease }: OperationDescription, answer: BatchResult): AnswerFields {
-  const served = 'served' in answer ? servedAs(answer.served) : {};
+function missingKeyResponse(
+  { tellsOfMissingKeys, isOfLease }: OperationDescription,
+  batchResult: BatchResult,
+): ResponseFields {
+  const served = 'served' in batchResult ? servedFieldsOf(batchResult.served) : {};
   if (tellsOfMissingKeys === true) return { found: false, ...served };
   const message = isOfLease === true ? missingLeaseMessage : missingKeyMessage;
   throw new RingraftError('NOT_FOUND', message, { fields: { served, missing: isOfLease === true ? 'lease' : 'key' } });
 }
 
-const timeLeft = ({ expiresAtMs }: KeyFacts, wallMs: number): number =>
+const remainingTtlMs = ({ expiresAtMs }: KeyFacts, wallMs: number): number =>
   expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - wallMs);
 
-function show(description: OperationDescription, answer: BatchResult, wallMs: number): AnswerFields {
-  const { result } = answer;
-  if (result === undefined) return missing(description, answer);
+function toResponseFields(description: OperationDescription, batchResult: BatchResult, wallMs: number): ResponseFields {
+  const { result } = batchResult;
+  if (result === undefined) return missingKeyResponse(description, batchResult);
   switch (description.tells) {
     case 'value': {
       const found = result as NonNullable<Results['value']>;
@@ -144,43 +161,48 @@ function show(description: OperationDescription, answer: BatchResult, wallMs: nu
       // Hot path: the usual result needs no spreads.
       if ((found.context ?? found.expiresAtMs ?? found.stalenessMs) === undefined)
         return { value, revision, consistency, stale };
-      const shown = { value, ...factsOf(found) };
-      return found.siblings === undefined ? shown : { ...shown, siblings: found.siblings };
+      const responseFields = { value, ...metadataFieldsOf(found) };
+      return found.siblings === undefined ? responseFields : { ...responseFields, siblings: found.siblings };
     }
     case 'oldValue':
       return result as NonNullable<Results['oldValue']>;
     case 'facts': {
       const found = result as NonNullable<Results['facts']>;
-      const isTime = description.answerBody === 'ttlMs';
-      return { ...(isTime ? { ttlMs: timeLeft(found, wallMs) } : { found: true }), ...factsOf(found) };
+      const isTtlQuery = description.answerBody === 'ttlMs';
+      return {
+        ...(isTtlQuery ? { ttlMs: remainingTtlMs(found, wallMs) } : { found: true }),
+        ...metadataFieldsOf(found),
+      };
     }
     case 'number': {
       const found = result as Results['number'];
       const { value, revision } = found;
-      return found.context === undefined ? { number: value, revision } : { number: value, ...mergedIn(found) };
+      return found.context === undefined
+        ? { number: value, revision }
+        : { number: value, ...leaderlessFieldsOf(found) };
     }
     case 'found': {
       const found = result as Results['found'];
-      return found.context === undefined ? found : { found: found.found, ...mergedIn(found) };
+      return found.context === undefined ? found : { found: found.found, ...leaderlessFieldsOf(found) };
     }
     case 'revision': {
-      const done = result as Results['revision'];
-      return done.context === undefined ? done : mergedIn(done);
+      const writeResult = result as Results['revision'];
+      return writeResult.context === undefined ? writeResult : leaderlessFieldsOf(writeResult);
     }
     case 'members': {
       const found = result as Results['members'];
-      return { members: found.members, ...servedAs(found) };
+      return { members: found.members, ...servedFieldsOf(found) };
     }
     case 'membership': {
       const found = result as Results['membership'];
-      return { found: found.found, ...servedAs(found) };
+      return { found: found.found, ...servedFieldsOf(found) };
     }
     case 'versions': {
       const { versions, more, revision, ...served } = result as NonNullable<Results['versions']>;
-      return { versions, more, revision, ...servedAs(served) };
+      return { versions, more, revision, ...servedFieldsOf(served) };
     }
     case 'done':
-      return mergedIn(result as Results['done']);
+      return leaderlessFieldsOf(result as Results['done']);
     case 'lease':
       return result as NonNullable<Results['lease']>;
     case 'length':
@@ -188,18 +210,18 @@ function show(description: OperationDescription, answer: BatchResult, wallMs: nu
   }
 }
 
-const bodies = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
+const bodyFieldByArgument = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 
-const keyOperationOf = (name: OperationName, description: OperationDescription): KeyOperation => ({
+const keyOperationOf = (name: OperationName, description: OperationDescription): KeyOperationHandler => ({
   name,
   isRead: description.access === 'read',
-  body: description.takes === undefined ? undefined : bodies[description.takes],
+  body: description.takes === undefined ? undefined : bodyFieldByArgument[description.takes],
   answerBody: description.answerBody,
   tellsOldValue: description.tells === 'oldValue',
   parse: (fields) => parse(description, fields) as BatchOperation,
-  show: (answer, wallMs) => show(description, answer, wallMs),
+  toResponseFields: (batchResult, wallMs) => toResponseFields(description, batchResult, wallMs),
 });
 
-export const keyOperations: ReadonlyMap<OperationName, KeyOperation> = new Map(
+export const keyOperations: ReadonlyMap<OperationName, KeyOperationHandler> = new Map(
   operationNames.map((name) => [name, keyOperationOf(name, operations[name])]),
 );

@@ -18,36 +18,40 @@ import {
 } from '../../client/core/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import {
-  answerHeaders,
   missingKeyMessage,
   orderHeader,
-  parseOrder,
-  unfitForSubject,
+  parseCallOrder,
+  responseHeaders,
+  validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
-import type { Ticket } from './admission.js';
-import type { Received, Served } from './long-request.js';
-import { type KeyOperation, keyOperations } from './operations.js';
+import type { AdmissionTicket } from './admission.js';
+import type { EndpointBinding, ReceivedApiRequest } from './long-request.js';
+import { type KeyOperationHandler, keyOperations } from './operations.js';
 import type { Responder } from './responder.js';
-import { type Answer, errorAnswer, keyAnswer } from './response.js';
+import { type EncodedResponse, errorResponse, keyResponse } from './response.js';
 
-export type PlainRequestsParts = {
+export type FastPathDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly responder: Responder;
   /** Sends the response or the error as the general path does, and ends the request. */
-  readonly settle: (received: Received, ticket: Ticket, answer: Promise<Answer>) => Promise<void>;
+  readonly settle: (
+    request: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    responsePromise: Promise<EncodedResponse>,
+  ) => Promise<void>;
   /** Ends a request whose response this path has sent. */
-  readonly finish: (received: Received, error?: string) => void;
+  readonly finish: (request: ReceivedApiRequest, error?: string) => void;
 };
 
-type PlainName = 'get' | 'put' | 'del';
+type FastPathOperation = 'get' | 'put' | 'del';
 
 /** Covers the headers of every usual response. */
 const headerReserveBytes = 256;
-const { revision: revisionHeader, consistency: consistencyHeader, stale: staleHeader } = answerHeaders;
+const { revision: revisionHeader, consistency: consistencyHeader, stale: staleHeader } = responseHeaders;
 
 /** Prepared once, because a miss is common and an Error with its stack trace costs more than the read. */
-const notFound = errorAnswer(
+const notFoundResponse = errorResponse(
   'raw',
   new RingraftError('NOT_FOUND', missingKeyMessage, {
     fields: { served: { consistency: 'linearizable', stale: false } },
@@ -55,60 +59,60 @@ const notFound = errorAnswer(
 );
 
 /** Undefined if there is another header, or the order is invalid. */
-function orderIn(headers: BusHeaders): WriteOptions | undefined {
+function parseOrderOptions(headers: BusHeaders): WriteOptions | undefined {
   for (const name in headers) if (name !== orderHeader) return undefined;
   try {
-    return { [callOrder]: parseOrder(headers[orderHeader] ?? '', 1)[0] } as WriteOptions;
+    return { [callOrder]: parseCallOrder(headers[orderHeader] ?? '', 1)[0] } as WriteOptions;
   } catch {
     return undefined;
   }
 }
 
-export class PlainRequests {
-  constructor(private readonly parts: PlainRequestsParts) {}
+export class FastPathRequests {
+  constructor(private readonly deps: FastPathDeps) {}
 
   /** Starts the request and returns true, or returns false without any effect if it is not a plain request. */
-  begin(
-    served: Served,
+  tryStart(
+    binding: EndpointBinding,
     { subject, payload, replyTo, headers, hasBadHeaders }: BusMessage,
-    ticket: Ticket,
-    beganMs: number,
+    ticket: AdmissionTicket,
+    startedMs: number,
   ): boolean {
-    const { name } = served.endpoint;
+    const { name } = binding.endpoint;
     if (hasBadHeaders === true) return false;
     if (name !== 'put' && !((name === 'get' || name === 'del') && payload.length === 0)) return false;
-    const bucketAt = served.subjectRoot.length;
-    const dotAt = subject.indexOf('.', bucketAt);
-    if (dotAt < 0) return false;
-    const key = subject.slice(dotAt + 1);
-    if (unfitForSubject(key) !== undefined) return false;
-    const options = headers === undefined ? noOptions : orderIn(headers);
+    const bucketStart = binding.subjectRoot.length;
+    const dotIndex = subject.indexOf('.', bucketStart);
+    if (dotIndex < 0) return false;
+    const key = subject.slice(dotIndex + 1);
+    if (validateSubjectSuffix(key) !== undefined) return false;
+    const options = headers === undefined ? noOptions : parseOrderOptions(headers);
     if (options === undefined) return false;
-    const { client, settle } = this.parts;
-    const bucket = subject.slice(bucketAt, dotAt);
-    const received: Received = { served, replyTo, form: 'raw', beganMs, subject };
-    const fail = (error: unknown): Promise<void> => settle(received, ticket, Promise.reject(error));
-    if (name === 'get') void client.lookUp(bucket, key).then((found) => this.onGet(received, ticket, found), fail);
+    const { client, settle } = this.deps;
+    const bucket = subject.slice(bucketStart, dotIndex);
+    const request: ReceivedApiRequest = { binding, replyTo, form: 'raw', startedMs, subject };
+    const fail = (error: unknown): Promise<void> => settle(request, ticket, Promise.reject(error));
+    if (name === 'get') void client.lookUp(bucket, key).then((lookup) => this.onGet(request, ticket, lookup), fail);
     else if (name === 'put')
-      void client.put(bucket, key, payload, options).then((done) => this.onPut(received, ticket, done), fail);
-    else void client.delete(bucket, key, options).then((done) => this.onDelete(received, ticket, done), fail);
+      void client.put(bucket, key, payload, options).then((result) => this.onPut(request, ticket, result), fail);
+    else void client.delete(bucket, key, options).then((result) => this.onDelete(request, ticket, result), fail);
     return true;
   }
 
-  private onGet(received: Received, ticket: Ticket, served: LookUpResult): void {
-    const { item } = served;
+  private onGet(request: ReceivedApiRequest, ticket: AdmissionTicket, lookup: LookUpResult): void {
+    const { item } = lookup;
     if (
       item === undefined &&
-      served.consistency === 'linearizable' &&
-      !served.maybeStale &&
-      served.context === undefined
+      lookup.consistency === 'linearizable' &&
+      !lookup.maybeStale &&
+      lookup.context === undefined
     ) {
-      this.respond(received, ticket, notFound.payload, notFound.headers, notFound.text);
+      this.respond(request, ticket, notFoundResponse.payload, notFoundResponse.headers, notFoundResponse.text);
       return;
     }
-    const isUsual = item !== undefined && !item.maybeStale && item.context === undefined;
-    if (!isUsual || !this.parts.responder.sendsAtOnce(item.value.length + headerReserveBytes)) {
-      this.render(received, ticket, 'get', { op: 'get', result: item, served });
+    const isSimpleHit = item !== undefined && !item.maybeStale && item.context === undefined;
+    if (!isSimpleHit || !this.deps.responder.canSendImmediately(item.value.length + headerReserveBytes)) {
+      this.respondViaGeneralPath(request, ticket, 'get', { op: 'get', result: item, served: lookup });
       return;
     }
     const headers: Record<string, string> = {
@@ -116,34 +120,46 @@ export class PlainRequests {
       [consistencyHeader]: item.consistency,
       [staleHeader]: 'false',
     };
-    if (item.expiresAtMs !== undefined) headers[answerHeaders.expiresAtMs] = String(item.expiresAtMs);
-    this.respond(received, ticket, item.value, headers);
+    if (item.expiresAtMs !== undefined) headers[responseHeaders.expiresAtMs] = String(item.expiresAtMs);
+    this.respond(request, ticket, item.value, headers);
   }
 
-  private onPut(received: Received, ticket: Ticket, result: PutResult): void {
-    if (result.context !== undefined) this.render(received, ticket, 'put', { op: 'put', result });
-    else this.respond(received, ticket, emptyBytes, { [revisionHeader]: String(result.revision) });
+  private onPut(request: ReceivedApiRequest, ticket: AdmissionTicket, result: PutResult): void {
+    if (result.context !== undefined) this.respondViaGeneralPath(request, ticket, 'put', { op: 'put', result });
+    else this.respond(request, ticket, emptyBytes, { [revisionHeader]: String(result.revision) });
   }
 
-  private onDelete(received: Received, ticket: Ticket, result: DeleteResult): void {
+  private onDelete(request: ReceivedApiRequest, ticket: AdmissionTicket, result: DeleteResult): void {
     if (result.context !== undefined) {
-      this.render(received, ticket, 'del', { op: 'delete', result });
+      this.respondViaGeneralPath(request, ticket, 'del', { op: 'delete', result });
       return;
     }
-    const headers = { [revisionHeader]: String(result.revision), [answerHeaders.found]: String(result.found) };
-    this.respond(received, ticket, emptyBytes, headers);
+    const headers = { [revisionHeader]: String(result.revision), [responseHeaders.found]: String(result.found) };
+    this.respond(request, ticket, emptyBytes, headers);
   }
 
-  private respond(received: Received, ticket: Ticket, payload: Buffer, headers: BusHeaders, error?: string): void {
-    ticket.leave();
-    if (received.replyTo !== undefined) this.parts.responder.sendSmall(received.replyTo, payload, { headers });
-    this.parts.finish(received, error);
+  private respond(
+    request: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    payload: Buffer,
+    headers: BusHeaders,
+    error?: string,
+  ): void {
+    ticket.release();
+    if (request.replyTo !== undefined) this.deps.responder.sendSmall(request.replyTo, payload, { headers });
+    this.deps.finish(request, error);
   }
 
-  private render(received: Received, ticket: Ticket, name: PlainName, result: BatchResult): void {
-    const { show, answerBody } = keyOperations.get(name) as KeyOperation;
-    // `show` throws for a missing key, which must reject the promise.
-    const answer = async (): Promise<Answer> => keyAnswer('raw', show(result, this.parts.clock.wallMs()), answerBody);
-    void this.parts.settle(received, ticket, answer());
+  private respondViaGeneralPath(
+    request: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    name: FastPathOperation,
+    result: BatchResult,
+  ): void {
+    const { toResponseFields, answerBody } = keyOperations.get(name) as KeyOperationHandler;
+    // `toResponseFields` throws for a missing key, which must reject the promise.
+    const buildResponse = async (): Promise<EncodedResponse> =>
+      keyResponse('raw', toResponseFields(result, this.deps.clock.wallMs()), answerBody);
+    void this.deps.settle(request, ticket, buildResponse());
   }
 }

@@ -3,7 +3,7 @@ import { emptyBytes, type RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 
 /** What an API does with the requests that it submits. Exactly one of `start` and `refuse` is called for each. */
-export type Handler<Ticket> = {
+export type QueueHandler<Ticket> = {
   start(message: BusMessage, ticket: Ticket, waitedMs: number): void;
   /** The request was not executed. The error is BUSY or TIMEOUT. */
   refuse(message: BusMessage, error: RingraftError, waitedMs: number): void;
@@ -27,11 +27,11 @@ export function queuedBytesOf({ subject, replyTo = '', payload, headers }: BusMe
 
 export class QueuedRequest<Ticket> {
   next: QueuedRequest<Ticket> | undefined;
-  private readonly kept: BusMessage;
+  private readonly retainedMessage: BusMessage;
   private readonly payloadText: string;
 
   constructor(
-    readonly handler: Handler<Ticket>,
+    readonly handler: QueueHandler<Ticket>,
     message: BusMessage,
     readonly queuedBytes: number,
     readonly arrivedMs: number,
@@ -39,16 +39,18 @@ export class QueuedRequest<Ticket> {
   ) {
     const { payload } = message;
     this.payloadText = payload.length < minKeptPayloadBytes ? payload.toString('latin1') : '';
-    this.kept = this.payloadText === '' ? message : { ...message, payload: emptyBytes };
+    this.retainedMessage = this.payloadText === '' ? message : { ...message, payload: emptyBytes };
   }
 
   get payloadBytes(): number {
-    return this.payloadText.length + this.kept.payload.length;
+    return this.payloadText.length + this.retainedMessage.payload.length;
   }
 
   /** The message as it was submitted, with every field that its receiver attached. */
-  message(): BusMessage {
-    return this.payloadText === '' ? this.kept : { ...this.kept, payload: Buffer.from(this.payloadText, 'latin1') };
+  toMessage(): BusMessage {
+    return this.payloadText === ''
+      ? this.retainedMessage
+      : { ...this.retainedMessage, payload: Buffer.from(this.payloadText, 'latin1') };
   }
 
   /** Less than a millisecond cannot be passed on as a timeout. */

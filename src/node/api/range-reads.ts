@@ -4,7 +4,7 @@
  * until it has seen every key.
  */
 import type { Clock } from '../../base/index.js';
-import { Admission, type AdmissionLimits, type QueueBudget } from './admission.js';
+import { AdmissionController, type AdmissionLimits, type QueueBudget } from './admission.js';
 import type { Cancellations } from './cancellations.js';
 import { maxTimeoutMs } from './options.js';
 
@@ -16,7 +16,7 @@ export const maxRunningPages = 64;
  */
 const minRunningPages = 24;
 /** The default timeout of a scan or find. */
-const usualTimeoutMs = 5000;
+const defaultTimeoutMs = 5000;
 /**
  * The time limit of a page that can be resumed, from the request's admission. It is short because a node cannot detect
  * that a client has disconnected.
@@ -26,35 +26,35 @@ export const maxPageMs = 2000;
 const bytesPerPage = 512 * 1024;
 
 /** The time and memory budget of an admitted request. */
-export type RangeTurn = {
+export type RangeReadBudget = {
   /** The time until the request's deadline. */
-  readonly leftMs: () => number;
+  readonly remainingMs: () => number;
   /** The time until the page must end, if it has a position to resume from. */
-  readonly pageLeftMs: () => number;
+  readonly pageRemainingMs: () => number;
   /** The size at which a page takes no further item. It shrinks as more requests run. */
   readonly shareBytes: () => number;
 };
 
 type CancellableRequest = { readonly cancellations: Cancellations; readonly cancelKey: string | undefined };
-type Read<T> = (turn: RangeTurn) => Promise<T>;
+type RangeRead<T> = (budget: RangeReadBudget) => Promise<T>;
 
-export class RangeReads {
-  readonly pages: Admission;
-  readonly counts: Admission;
+export class RangeReadAdmission {
+  readonly pages: AdmissionController;
+  readonly counts: AdmissionController;
 
   constructor(
     private readonly clock: Clock,
     private readonly limits: AdmissionLimits,
-    queued: QueueBudget,
+    queueBudget: QueueBudget,
   ) {
     const maxBytes = limits.maxBytes / 8;
     const pages = Math.min(maxRunningPages, Math.max(minRunningPages, Math.floor(limits.maxBytes / bytesPerPage)));
-    this.pages = new Admission(clock, 'scans', { maxRequests: pages, maxBytes }, queued);
-    this.counts = new Admission(clock, 'counts', { maxRequests: maxRunningCounts, maxBytes }, queued);
+    this.pages = new AdmissionController(clock, 'scans', { maxRequests: pages, maxBytes }, queueBudget);
+    this.counts = new AdmissionController(clock, 'counts', { maxRequests: maxRunningCounts, maxBytes }, queueBudget);
   }
 
   get counters(): Readonly<Record<string, number>> {
-    const [pages, counts] = [this.pages.figures, this.counts.figures];
+    const [pages, counts] = [this.pages.stats, this.counts.stats];
     return {
       apiScansWaiting: pages.waiting + counts.waiting,
       apiScansRefused: pages.refused + counts.refused,
@@ -62,21 +62,21 @@ export class RangeReads {
     };
   }
 
-  page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return read(this.turnOf(timeoutMs ?? usualTimeoutMs));
+  runPage<T>(timeoutMs: number | undefined, read: RangeRead<T>): Promise<T> {
+    return read(this.budgetOf(timeoutMs ?? defaultTimeoutMs));
   }
 
   /** A count cannot be resumed, so its timeout applies to the wait for a slot and to each page, not to the whole count. */
-  count<T>({ cancellations, cancelKey }: CancellableRequest, read: Read<T>): Promise<T> {
-    const turn = this.turnOf(maxTimeoutMs);
-    return read({ ...turn, leftMs: () => (cancellations.has(cancelKey) ? 0 : turn.leftMs()) });
+  runCount<T>({ cancellations, cancelKey }: CancellableRequest, read: RangeRead<T>): Promise<T> {
+    const budget = this.budgetOf(maxTimeoutMs);
+    return read({ ...budget, remainingMs: () => (cancellations.has(cancelKey) ? 0 : budget.remainingMs()) });
   }
 
-  private turnOf(maxRunMs: number): RangeTurn {
-    const beganMs = this.clock.nowMs();
+  private budgetOf(maxRunMs: number): RangeReadBudget {
+    const startedMs = this.clock.nowMs();
     return {
-      leftMs: () => beganMs + maxRunMs - this.clock.nowMs(),
-      pageLeftMs: () => beganMs + Math.min(maxRunMs, maxPageMs) - this.clock.nowMs(),
+      remainingMs: () => startedMs + maxRunMs - this.clock.nowMs(),
+      pageRemainingMs: () => startedMs + Math.min(maxRunMs, maxPageMs) - this.clock.nowMs(),
       shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.load),
     };
   }

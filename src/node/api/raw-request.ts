@@ -4,7 +4,7 @@
  */
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { requestHeaders } from '../../protocol/wire/index.js';
-import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
+import { badRequest, checkedInteger, fromBase64, parsedJson, quoted, type RequestFieldReader } from './fields.js';
 import { JsonBody } from './json-body.js';
 import { keyInSubject, prefixInSubject } from './subject-key.js';
 
@@ -15,7 +15,7 @@ const headerOf = (name: string): string | undefined =>
  * The replacement character, which the NATS client substitutes for invalid UTF-8. The original bytes are lost, so
  * different keys would become one.
  */
-const lostBytes = '\ufffd';
+const replacementCharacter = '\ufffd';
 
 /** The fields that the subject and the body carry for an endpoint. */
 export type RawShape = {
@@ -25,11 +25,11 @@ export type RawShape = {
   readonly body: 'value' | 'by' | 'member' | 'changes' | 'where' | undefined;
 };
 
-export class RawRequest implements Fields {
-  private readonly asked = new Set<string>();
+export class RawRequest implements RequestFieldReader {
+  private readonly readHeaders = new Set<string>();
   private readonly headers: Readonly<Record<string, string>>;
   private readonly subjectBytes: Buffer;
-  private isBodyTaken = false;
+  private isBodyRead = false;
 
   constructor(
     private readonly shape: RawShape,
@@ -37,35 +37,35 @@ export class RawRequest implements Fields {
     private readonly message: BusMessage,
   ) {
     this.headers = message.headers ?? {};
-    const read = shape.subject === 'key' ? keyInSubject : prefixInSubject;
-    this.subjectBytes = read(subjectRest, message.subject);
+    const parseSubject = shape.subject === 'key' ? keyInSubject : prefixInSubject;
+    this.subjectBytes = parseSubject(subjectRest, message.subject);
   }
 
   nameOf(name: string): string {
     return `header ${headerOf(name) ?? name}`;
   }
 
-  private take(header: string): string | undefined {
-    this.asked.add(header);
+  private readHeader(header: string): string | undefined {
+    this.readHeaders.add(header);
     const text = Object.hasOwn(this.headers, header) ? this.headers[header] : undefined;
-    if (text?.includes(lostBytes))
+    if (text?.includes(replacementCharacter))
       throw badRequest(
         `header ${header} is not valid UTF-8; send binary data as base64 in ${header}-B64, if that header exists`,
       );
     return text;
   }
 
-  private header(name: string): string | undefined {
+  private headerForField(name: string): string | undefined {
     const header = headerOf(name);
-    return header === undefined ? undefined : this.take(header);
+    return header === undefined ? undefined : this.readHeader(header);
   }
 
   string(name: string): string | undefined {
-    return this.header(name);
+    return this.headerForField(name);
   }
 
   boolean(name: string): boolean | undefined {
-    const text = this.header(name);
+    const text = this.headerForField(name);
     if (text === undefined || text === 'true') return text === undefined ? undefined : true;
     if (text === 'false') return false;
     throw badRequest(`${this.nameOf(name)} must be true or false`);
@@ -73,9 +73,9 @@ export class RawRequest implements Fields {
 
   integer(name: string, min: number): number | undefined {
     const { payload } = this.message;
-    const header = this.header(name);
+    const header = this.headerForField(name);
     const isBody = this.shape.body === name && payload.length > 0;
-    this.isBodyTaken ||= isBody;
+    this.isBodyRead ||= isBody;
     if (isBody && header !== undefined) throw badRequest(`${this.nameOf(name)} cannot be combined with a body`);
     const text = isBody ? payload.toString('latin1').trim() : header;
     if (text === undefined) return undefined;
@@ -85,45 +85,45 @@ export class RawRequest implements Fields {
   bytes(name: string): Buffer | undefined {
     if (name === this.shape.subject) return this.subjectBytes;
     if (name === this.shape.body) {
-      this.isBodyTaken = true;
+      this.isBodyRead = true;
       return this.message.payload;
     }
     const header = headerOf(name);
     if (header === undefined) return undefined;
-    const text = this.take(header);
-    const base64 = this.take(`${header}-B64`);
+    const text = this.readHeader(header);
+    const base64 = this.readHeader(`${header}-B64`);
     if (text !== undefined && base64 !== undefined) throw badRequest(`${header} cannot be combined with ${header}-B64`);
     if (base64 !== undefined) return fromBase64(base64, `header ${header}-B64`);
     return text === undefined ? undefined : Buffer.from(text);
   }
 
   json(name: string): unknown {
-    const text = name === this.shape.body ? this.bytes(name)?.toString() : this.header(name);
+    const text = name === this.shape.body ? this.bytes(name)?.toString() : this.headerForField(name);
     return text === undefined ? undefined : parsedJson(text, name === this.shape.body ? 'the body' : this.nameOf(name));
   }
 
-  list(name: string): readonly (() => Fields)[] | undefined {
+  list(name: string): readonly (() => RequestFieldReader)[] | undefined {
     if (name !== this.shape.body) return undefined;
-    this.isBodyTaken = true;
+    this.isBodyRead = true;
     return JsonBody.parseList(this.message.payload, name);
   }
 
   /** Finds an unread `Kv-` header. Other headers, such as those for tracing, are ignored. */
-  private unasked(): string | undefined {
-    return Object.keys(this.headers).find((header) => !this.asked.has(header) && /^kv-/i.test(header));
+  private firstUnreadHeader(): string | undefined {
+    return Object.keys(this.headers).find((header) => !this.readHeaders.has(header) && /^kv-/i.test(header));
   }
 
-  hasMore(): boolean {
-    return this.unasked() !== undefined;
+  hasUnreadFields(): boolean {
+    return this.firstUnreadHeader() !== undefined;
   }
 
   /** Refuses `Kv-` headers that are misspelt or do not apply to this operation. */
   finish(): void {
-    const header = this.unasked();
+    const header = this.firstUnreadHeader();
     if (header !== undefined) {
-      throw badRequest(`unknown header ${quoted(header)}; valid headers: ${[...this.asked].join(', ')}`);
+      throw badRequest(`unknown header ${quoted(header)}; valid headers: ${[...this.readHeaders].join(', ')}`);
     }
-    if (this.message.payload.length > 0 && !this.isBodyTaken) {
+    if (this.message.payload.length > 0 && !this.isBodyRead) {
       throw badRequest('the body must be empty for this operation when the key is in the subject');
     }
   }

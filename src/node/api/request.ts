@@ -1,37 +1,39 @@
 /**
- * Turns a request in any of the three forms into `Fields`. The raw form has the key in the subject, a raw body and
+ * Turns a request in any of the three forms into `RequestFieldReader`. The raw form has the key in the subject, a raw body and
  * headers. The other two have the bucket in the subject and a JSON or protobuf body.
  */
-import { emptyBytes, isRingraftError, repeatedField } from '../../base/index.js';
+import { emptyBytes, findDuplicateField, isRingraftError } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
-import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeMark } from '../../protocol/wire/index.js';
-import type { Endpoint, Work } from './endpoint.js';
-import { badRequest, type Fields, quoted } from './fields.js';
+import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeSeparator } from '../../protocol/wire/index.js';
+import type { ApiEndpoint, PreparedRequest } from './endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from './fields.js';
 import { JsonBody } from './json-body.js';
 import { prepareKeyBatch } from './key-batch.js';
-import type { Served } from './long-request.js';
+import type { EndpointBinding } from './long-request.js';
 import { timeoutOf } from './options.js';
 import { ProtobufBody } from './protobuf-body.js';
-import { afterWaiting } from './queue-time.js';
+import { deductQueueTime } from './queue-time.js';
 import { prepareRawBatch } from './raw-batch.js';
 import { RawRequest } from './raw-request.js';
-import type { Form } from './response.js';
+import type { WireForm } from './response.js';
 import { prefixInSubject } from './subject-key.js';
 
 /** The part of the subject after `<prefix>.<op>.`: the bucket, and the key if there is one. */
-export type Target = { readonly bucket: string; readonly key: string | undefined };
+export type SubjectTarget = { readonly bucket: string; readonly key: string | undefined };
 
-export function targetOf(subject: string, subjectRoot: string): Target {
-  const rest = subject.slice(subjectRoot.length);
-  const dot = rest.indexOf('.');
-  return dot < 0 ? { bucket: rest, key: undefined } : { bucket: rest.slice(0, dot), key: rest.slice(dot + 1) };
+export function targetOf(subject: string, subjectRoot: string): SubjectTarget {
+  const subjectRest = subject.slice(subjectRoot.length);
+  const dotIndex = subjectRest.indexOf('.');
+  return dotIndex < 0
+    ? { bucket: subjectRest, key: undefined }
+    : { bucket: subjectRest.slice(0, dotIndex), key: subjectRest.slice(dotIndex + 1) };
 }
 
 const contentTypeOf = ({ headers }: BusMessage): string | undefined =>
   headers?.[contentTypeHeader]?.split(';')[0]?.trim().toLowerCase();
 
 /** The form of the response. It is determined before any parsing, because an error response needs it too. */
-export function formOf(endpoint: Endpoint, { key }: Target, message: BusMessage): Form {
+export function formOf(endpoint: ApiEndpoint, { key }: SubjectTarget, message: BusMessage): WireForm {
   if (message.headers?.[keyBatchHeader] !== undefined) return 'protobuf';
   if (key !== undefined && endpoint.limitsKeys !== true) return 'raw';
   return contentTypeOf(message) === 'application/protobuf' ? 'protobuf' : 'json';
@@ -41,16 +43,16 @@ export function formOf(endpoint: Endpoint, { key }: Target, message: BusMessage)
  * The prefix that the subject requires of all keys in the body, or the unparsed rest of a subject that names several
  * buckets. Throws BAD_REQUEST.
  */
-export function prefixOf(endpoint: Endpoint, { bucket, key }: Target, { subject }: BusMessage): Buffer {
+export function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subject }: BusMessage): Buffer {
   if (key === undefined || endpoint.limitsKeys !== true) return emptyBytes;
-  return bucket === scopeMark ? Buffer.from(key) : prefixInSubject(key, subject);
+  return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
 }
 
 /** Reads fields before admission. Returns undefined for an invalid request, which is refused once it is admitted. */
-export function peek<T>(
-  { endpoint, subjectRoot }: Served,
+export function peekFields<T>(
+  { endpoint, subjectRoot }: EndpointBinding,
   message: BusMessage,
-  read: (fields: Fields) => T,
+  read: (fields: RequestFieldReader) => T,
 ): T | undefined {
   const target = targetOf(message.subject, subjectRoot);
   try {
@@ -62,13 +64,18 @@ export function peek<T>(
 }
 
 /** The timeout that a request states. Without headers, only a JSON body can have one. */
-export const statedTimeoutOf = (served: Served, message: BusMessage): number | undefined =>
+export const statedTimeoutOf = (binding: EndpointBinding, message: BusMessage): number | undefined =>
   message.headers === undefined && !message.payload.includes('timeoutMs')
     ? undefined
-    : peek(served, message, timeoutOf);
+    : peekFields(binding, message, timeoutOf);
 
 /** Throws BAD_REQUEST. */
-export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message: BusMessage): Fields {
+export function fieldsOf(
+  endpoint: ApiEndpoint,
+  target: SubjectTarget,
+  form: WireForm,
+  message: BusMessage,
+): RequestFieldReader {
   if (message.hasBadHeaders === true)
     throw badRequest(`the headers are malformed, or have more than ${maxHeaderBytes} bytes`);
   const { payload } = message;
@@ -81,28 +88,34 @@ export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message
       }
       return new RawRequest(endpoint.raw, target.key ?? '', message);
     case 'protobuf':
-      return ProtobufBody.parse(endpoint.message, payload);
+      return ProtobufBody.parse(endpoint.requestType, payload);
     case 'json': {
-      const type = contentTypeOf(message);
-      if (type !== undefined && type !== 'application/json') {
+      const contentType = contentTypeOf(message);
+      if (contentType !== undefined && contentType !== 'application/json') {
         throw badRequest(
-          `unsupported Content-Type ${quoted(type)}; it must be application/json or application/protobuf`,
+          `unsupported Content-Type ${quoted(contentType)}; it must be application/json or application/protobuf`,
         );
       }
       const body = payload.length === 0 && endpoint.mayBeEmpty ? Buffer.from('{}') : payload;
       const fields = JsonBody.parse(body);
-      const repeated = endpoint.refusesRepeatedFields === true ? repeatedField(body.toString()) : undefined;
-      if (repeated !== undefined) throw badRequest(`the field ${quoted(repeated)} is given twice`);
+      const duplicateField = endpoint.refusesRepeatedFields === true ? findDuplicateField(body.toString()) : undefined;
+      if (duplicateField !== undefined) throw badRequest(`the field ${quoted(duplicateField)} is given twice`);
       return fields;
     }
   }
 }
 
 /** Parses a request that has been queued for `waitedMs`. Throws BAD_REQUEST, or TIMEOUT if that has used up its time. */
-export function workOf(endpoint: Endpoint, target: Target, form: Form, message: BusMessage, waitedMs: number): Work {
+export function prepareRequest(
+  endpoint: ApiEndpoint,
+  target: SubjectTarget,
+  form: WireForm,
+  message: BusMessage,
+  waitedMs: number,
+): PreparedRequest {
   if (message.headers?.[keyBatchHeader] !== undefined) return prepareKeyBatch(endpoint.name, target, message, waitedMs);
   if (message.headers?.[rawBatchHeader] !== undefined)
     return prepareRawBatch(endpoint.name, target.bucket, target.key, message, waitedMs);
-  const fields = afterWaiting(fieldsOf(endpoint, target, form, message), waitedMs);
+  const fields = deductQueueTime(fieldsOf(endpoint, target, form, message), waitedMs);
   return endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
 }

@@ -2,20 +2,26 @@
  * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
  * on either one is held to the same limits.
  */
-import { afterEffect, type Clock, type Logger, RingraftError } from '../../base/index.js';
+import { type Clock, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type Bus,
-  holding,
   LargeResponses,
+  limitsWithBuffer,
   type MessageStatus,
   minLargeBytes,
   type PublishOptions,
 } from '../../protocol/transport/index.js';
-import { announcementRoot, responseNeedsWords } from '../../protocol/wire/index.js';
-import { Admission, type AdmissionLimits, defaultMaxQueuedBytes, QueueBudget, usualLimits } from './admission.js';
-import { LostWrites } from './lost-writes.js';
+import { announcementRoot, responseTooLargeAdvice } from '../../protocol/wire/index.js';
+import {
+  AdmissionController,
+  type AdmissionLimits,
+  defaultLimits,
+  defaultMaxQueuedBytes,
+  QueueBudget,
+} from './admission.js';
+import { LostWriteLog } from './lost-writes.js';
 import { RefusalCounts } from './refusal-counts.js';
-import { type Answer, headerBytes } from './response.js';
+import { type EncodedResponse, headerBytes } from './response.js';
 
 export type ResponderOptions = {
   /** The first token or tokens of the API's subjects. */
@@ -32,24 +38,27 @@ const minCostlyRequests = 128;
 /** A leader reads only a few versions at a time, and drops a read that waits for half a second. */
 const maxSequenceGets = 32;
 
-const tooMuchWaits = new RingraftError('BUSY', 'this node has too many responses waiting to be sent; retry later');
+const responseBacklogError = new RingraftError(
+  'BUSY',
+  'this node has too many responses waiting to be sent; retry later',
+);
 
 export class Responder {
   /** For single-key requests and batches. */
-  readonly admission: Admission;
+  readonly admission: AdmissionController;
   /** A late renewal ends its lease, so renewals wait behind no other request. */
-  readonly renewals: Admission;
-  readonly transactions: Admission;
+  readonly renewals: AdmissionController;
+  readonly transactions: AdmissionController;
   /** For the JetStream requests that describe or manage streams and consumers. */
-  readonly streamCalls: Admission;
-  readonly sequenceGets: Admission;
+  readonly streamCalls: AdmissionController;
+  readonly sequenceGets: AdmissionController;
   /** These requests are resent after a short silence, and must stay available while Raft shards are down. */
-  readonly leaderless: Admission;
-  readonly queued: QueueBudget;
-  readonly lostWrites: LostWrites;
+  readonly leaderless: AdmissionController;
+  readonly queueBudget: QueueBudget;
+  readonly lostWrites: LostWriteLog;
   readonly refusals = new RefusalCounts();
-  private readonly largeAnswers: LargeResponses;
-  private readonly ownSubjects: readonly string[];
+  private readonly largeResponses: LargeResponses;
+  private readonly reservedPrefixes: readonly string[];
 
   constructor(
     private readonly bus: Bus,
@@ -58,36 +67,36 @@ export class Responder {
       clock,
       logger,
       isShardDown,
-      limits = usualLimits,
+      limits = defaultLimits,
       maxQueuedBytes = defaultMaxQueuedBytes,
     }: ResponderOptions,
   ) {
-    const smallBodies = { ...limits, maxBytes: limits.maxBytes / 16 };
-    const costly = { ...limits, minRequests: minCostlyRequests, maxBytes: limits.maxBytes / 2 };
-    this.queued = new QueueBudget(maxQueuedBytes);
-    this.admission = new Admission(clock, 'requests', limits, this.queued, isShardDown);
-    this.renewals = new Admission(clock, 'renewals', smallBodies, this.queued, isShardDown);
-    this.transactions = new Admission(clock, 'transactions', costly, this.queued, isShardDown);
-    this.leaderless = new Admission(clock, 'leaderless requests', costly, this.queued);
-    this.streamCalls = new Admission(
+    const smallBodyLimits = { ...limits, maxBytes: limits.maxBytes / 16 };
+    const costlyLimits = { ...limits, minRequests: minCostlyRequests, maxBytes: limits.maxBytes / 2 };
+    this.queueBudget = new QueueBudget(maxQueuedBytes);
+    this.admission = new AdmissionController(clock, 'requests', limits, this.queueBudget, isShardDown);
+    this.renewals = new AdmissionController(clock, 'renewals', smallBodyLimits, this.queueBudget, isShardDown);
+    this.transactions = new AdmissionController(clock, 'transactions', costlyLimits, this.queueBudget, isShardDown);
+    this.leaderless = new AdmissionController(clock, 'leaderless requests', costlyLimits, this.queueBudget);
+    this.streamCalls = new AdmissionController(
       clock,
       'stream requests',
-      { ...smallBodies, minRequests: minCostlyRequests },
-      this.queued,
+      { ...smallBodyLimits, minRequests: minCostlyRequests },
+      this.queueBudget,
     );
-    this.sequenceGets = new Admission(
+    this.sequenceGets = new AdmissionController(
       clock,
       'gets by sequence',
-      { ...smallBodies, maxRequests: maxSequenceGets },
-      this.queued,
+      { ...smallBodyLimits, maxRequests: maxSequenceGets },
+      this.queueBudget,
     );
-    this.lostWrites = new LostWrites(clock, logger);
-    this.largeAnswers = new LargeResponses(bus, clock, undefined, holding(limits.maxBytes));
-    this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
+    this.lostWrites = new LostWriteLog(clock, logger);
+    this.largeResponses = new LargeResponses(bus, clock, undefined, limitsWithBuffer(limits.maxBytes));
+    this.reservedPrefixes = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 
   get counters(): Readonly<Record<string, number>> {
-    const all = [
+    const admissions = [
       this.admission,
       this.renewals,
       this.transactions,
@@ -96,10 +105,10 @@ export class Responder {
       this.sequenceGets,
     ];
     return {
-      apiInflightRequests: all.reduce((sum, { load }) => sum + load, 0),
-      apiQueuedRequests: this.queued.requests,
-      apiQueuedBytes: this.queued.bytes,
-      apiQueueTimeouts: this.queued.timeouts,
+      apiInflightRequests: admissions.reduce((sum, { load }) => sum + load, 0),
+      apiQueuedRequests: this.queueBudget.requests,
+      apiQueuedBytes: this.queueBudget.bytes,
+      apiQueueTimeouts: this.queueBudget.timeouts,
       apiLostWrites: this.lostWrites.total,
     };
   }
@@ -108,18 +117,18 @@ export class Responder {
    * Rejects the cluster's own subjects as reply subjects. A client that may not publish there must not make a node do
    * so.
    */
-  mayAnswer(replyTo: string): boolean {
-    for (const own of this.ownSubjects) if (replyTo.startsWith(own)) return false;
+  isReplyAllowed(replyTo: string): boolean {
+    for (const reservedPrefix of this.reservedPrefixes) if (replyTo.startsWith(reservedPrefix)) return false;
     return true;
   }
 
   /** Whether a response of this size, headers included, may be passed to `sendSmall`. */
-  sendsAtOnce(bytes: number): boolean {
+  canSendImmediately(bytes: number): boolean {
     return bytes < minLargeBytes && bytes <= this.bus.maxPayloadBytes;
   }
 
   sendSmall(replyTo: string, payload: Buffer, options: PublishOptions): void {
-    this.largeAnswers.noteSmallAnswer();
+    this.largeResponses.recordSmallResponse();
     this.bus.publish('client', replyTo, payload, options);
   }
 
@@ -130,7 +139,7 @@ export class Responder {
    */
   send(
     replyTo: string,
-    { payload, headers, status }: Answer & { readonly status?: MessageStatus },
+    { payload, headers, status }: EncodedResponse & { readonly status?: MessageStatus },
     isRead: boolean,
     hint: string,
   ): Promise<undefined> | undefined {
@@ -139,27 +148,27 @@ export class Responder {
     if (bytes > maxPayloadBytes) {
       const error = new RingraftError(
         'TOO_LARGE',
-        `the response does not fit into a message of ${maxPayloadBytes} bytes: it ${responseNeedsWords(bytes)}; ${hint}`,
+        `the response does not fit into a message of ${maxPayloadBytes} bytes: it ${responseTooLargeAdvice(bytes)}; ${hint}`,
       );
-      throw isRead ? error : afterEffect(error, 'the request was executed');
+      throw isRead ? error : withUnknownOutcome(error, 'the request was executed');
     }
     const options = status === undefined ? { headers } : { headers, status };
-    if (payload.length >= minLargeBytes) return this.sendInTurn(replyTo, payload, options, isRead);
+    if (payload.length >= minLargeBytes) return this.sendQueued(replyTo, payload, options, isRead);
     this.sendSmall(replyTo, payload, options);
     return undefined;
   }
 
-  private sendInTurn(replyTo: string, payload: Buffer, options: PublishOptions, isRead: boolean): Promise<undefined> {
+  private sendQueued(replyTo: string, payload: Buffer, options: PublishOptions, isRead: boolean): Promise<undefined> {
     const bytes = payload.length;
     return new Promise((resolve, reject) => {
-      this.largeAnswers.add(replyTo, {
+      this.largeResponses.add(replyTo, {
         bytes,
-        heldBytes: bytes,
+        bufferedBytes: bytes,
         send: () => {
           this.bus.publish('client', replyTo, payload, options);
           resolve(undefined);
         },
-        ...(isRead ? { refuse: () => reject(tooMuchWaits) } : {}),
+        ...(isRead ? { refuse: () => reject(responseBacklogError) } : {}),
       });
     });
   }

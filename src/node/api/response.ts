@@ -1,14 +1,14 @@
 /** Responses of the NATS API: their fields, and their encoding in each form. */
 import { isUtf8 } from 'node:buffer';
-import { emptyBytes, type RingraftError, type ShownBytes, shownBytes } from '../../base/index.js';
+import { emptyBytes, type JsonBytes, type RingraftError, toJsonBytes } from '../../base/index.js';
 import type { KeptVersion } from '../../client/core/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import {
-  answerHeaders,
   contentTypeHeader,
-  encodePublicAnswer,
+  encodePublicResponse,
   errorHeaders,
-  mergedHeaders,
+  leaderlessHeaders,
+  responseHeaders,
 } from '../../protocol/wire/index.js';
 import { statusOf } from './statuses.js';
 
@@ -16,12 +16,12 @@ import { statusOf } from './statuses.js';
  * The encoding of a response. `raw` has one field as the body and the rest in headers; `json` and `protobuf` have all
  * fields in the body.
  */
-export type Form = 'raw' | 'json' | 'protobuf';
+export type WireForm = 'raw' | 'json' | 'protobuf';
 
-export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders };
+export type EncodedResponse = { readonly payload: Buffer; readonly headers: BusHeaders };
 
 /** The additional fields of a response from a leaderless bucket. */
-export type MergedFields = {
+export type LeaderlessFields = {
   readonly context?: string;
   readonly copies?: number;
   readonly quorum?: string;
@@ -31,7 +31,7 @@ export type MergedFields = {
 };
 
 /** All possible fields of a response. Each operation uses a subset. */
-export type AnswerFields = MergedFields & {
+export type ResponseFields = LeaderlessFields & {
   readonly key?: Buffer;
   readonly versions?: readonly KeptVersion[];
   /** Older versions exist that are not in `versions`. */
@@ -79,93 +79,100 @@ const jsonNames = {
   leftMs: 'leftMs',
   grantedMs: 'grantedMs',
   keyCount: 'keyCount',
-} as const satisfies Record<Exclude<keyof AnswerFields, keyof MergedFields | 'versions' | 'keys'>, string>;
+} as const satisfies Record<Exclude<keyof ResponseFields, keyof LeaderlessFields | 'versions' | 'keys'>, string>;
 
-const jsonFieldNames = Object.entries(jsonNames).map(([name, as]) => ({ name: name as keyof typeof jsonNames, as }));
+const jsonFieldNames = Object.entries(jsonNames).map(([name, jsonName]) => ({
+  name: name as keyof typeof jsonNames,
+  jsonName,
+}));
 
-const mergedNames = ['siblings', 'members', 'context', 'copies', 'quorum', 'overlap'] as const;
+const leaderlessFieldNames = ['siblings', 'members', 'context', 'copies', 'quorum', 'overlap'] as const;
 
-const jsonType: BusHeaders = { [contentTypeHeader]: 'application/json' };
-const protobufType: BusHeaders = { [contentTypeHeader]: 'application/protobuf' };
-export const headersOf = (form: Form): BusHeaders => (form === 'protobuf' ? protobufType : jsonType);
+const jsonHeaders: BusHeaders = { [contentTypeHeader]: 'application/json' };
+const protobufHeaders: BusHeaders = { [contentTypeHeader]: 'application/protobuf' };
+export const headersOf = (form: WireForm): BusHeaders => (form === 'protobuf' ? protobufHeaders : jsonHeaders);
 
-/** Returns `{[name]: text}`, or `{[name + 'B64']: base64}` if the bytes are not UTF-8 or `isFit` rejects the text. */
+/** Returns `{[name]: text}`, or `{[name + 'B64']: base64}` if the bytes are not UTF-8 or `acceptsText` rejects the text. */
 export function bytesField(
   name: string,
   bytes: Buffer,
-  isFit: (text: string) => boolean = () => true,
+  acceptsText: (text: string) => boolean = () => true,
 ): Readonly<Record<string, string>> {
   const text = isUtf8(bytes) ? bytes.toString() : undefined;
-  return text !== undefined && isFit(text) ? { [name]: text } : { [`${name}B64`]: bytes.toString('base64') };
+  return text !== undefined && acceptsText(text) ? { [name]: text } : { [`${name}B64`]: bytes.toString('base64') };
 }
 
 /** Renders each item as text, or as `{base64}` if it is not UTF-8. The values of sets and maps use the same form. */
-export const shownList = (list: readonly Buffer[]): readonly ShownBytes[] => list.map(shownBytes);
+export const formatByteList = (list: readonly Buffer[]): readonly JsonBytes[] => list.map(toJsonBytes);
 
 /** Renders one version as JSON. Only a put has a value. */
-export const shownVersion = ({ op, value, ...version }: KeptVersion): object => ({
+export const formatVersion = ({ op, value, ...version }: KeptVersion): object => ({
   op,
   ...version,
   ...(op === 'put' ? bytesField('value', value) : {}),
 });
 
-function addMerged(fields: MergedFields, shown: Record<string, unknown>): void {
-  for (const name of mergedNames) {
+function addLeaderlessFields(fields: LeaderlessFields, json: Record<string, unknown>): void {
+  for (const name of leaderlessFieldNames) {
     const field = fields[name];
-    if (field !== undefined) shown[name] = typeof field === 'object' ? shownList(field) : field;
+    if (field !== undefined) json[name] = typeof field === 'object' ? formatByteList(field) : field;
   }
 }
 
-export function jsonFields(fields: AnswerFields): Readonly<Record<string, unknown>> {
-  const shown: Record<string, unknown> = {};
-  for (const { name, as } of jsonFieldNames) {
+export function jsonFields(fields: ResponseFields): Readonly<Record<string, unknown>> {
+  const json: Record<string, unknown> = {};
+  for (const { name, jsonName } of jsonFieldNames) {
     const field = fields[name];
-    if (Buffer.isBuffer(field)) Object.assign(shown, bytesField(as, field));
-    else if (field !== undefined) shown[as] = field;
-    if (name === 'key' && fields.versions !== undefined) shown.versions = fields.versions.map(shownVersion);
+    if (Buffer.isBuffer(field)) Object.assign(json, bytesField(jsonName, field));
+    else if (field !== undefined) json[jsonName] = field;
+    if (name === 'key' && fields.versions !== undefined) json.versions = fields.versions.map(formatVersion);
   }
-  if (fields.keys !== undefined) shown.keys = shownList(fields.keys);
-  if (fields.context !== undefined) addMerged(fields, shown);
-  return shown;
+  if (fields.keys !== undefined) json.keys = formatByteList(fields.keys);
+  if (fields.context !== undefined) addLeaderlessFields(fields, json);
+  return json;
 }
 
-const headerFields = Object.entries(answerHeaders).map(([name, header]) => ({
-  name: name as keyof typeof answerHeaders,
+const headerFields = Object.entries(responseHeaders).map(([name, header]) => ({
+  name: name as keyof typeof responseHeaders,
   header,
 }));
 
-function rawAnswer(fields: AnswerFields, body: keyof AnswerFields | undefined): Answer {
+function rawResponse(fields: ResponseFields, body: keyof ResponseFields | undefined): EncodedResponse {
   const headers: Record<string, string> = {};
   for (const { name, header } of headerFields) {
     const field = fields[name];
     if (field !== undefined) headers[header] = String(field);
   }
   if (fields.context !== undefined) {
-    for (const [name, header] of Object.entries(mergedHeaders) as [keyof typeof mergedHeaders, string][]) {
+    for (const [name, header] of Object.entries(leaderlessHeaders) as [keyof typeof leaderlessHeaders, string][]) {
       const field = fields[name];
       if (field !== undefined) headers[header] = String(typeof field === 'object' ? field.length : field);
     }
   }
   if (body === 'versions') {
-    return { payload: Buffer.from(JSON.stringify((fields.versions ?? []).map(shownVersion))), headers };
+    return { payload: Buffer.from(JSON.stringify((fields.versions ?? []).map(formatVersion))), headers };
   }
   const field = body === undefined ? undefined : fields[body];
   if (field === undefined) return { payload: emptyBytes, headers };
   if (typeof field === 'object' && !Buffer.isBuffer(field)) {
-    return { payload: Buffer.from(JSON.stringify(shownList(field))), headers };
+    return { payload: Buffer.from(JSON.stringify(formatByteList(field))), headers };
   }
   return { payload: Buffer.isBuffer(field) ? field : Buffer.from(String(field)), headers };
 }
 
 /** `body` names the field that is the body in the raw form. */
-export function keyAnswer(form: Form, fields: AnswerFields, body: keyof AnswerFields | undefined): Answer {
+export function keyResponse(
+  form: WireForm,
+  fields: ResponseFields,
+  body: keyof ResponseFields | undefined,
+): EncodedResponse {
   switch (form) {
     case 'raw':
-      return rawAnswer(fields, body);
+      return rawResponse(fields, body);
     case 'json':
-      return { payload: Buffer.from(JSON.stringify(jsonFields(fields))), headers: jsonType };
+      return { payload: Buffer.from(JSON.stringify(jsonFields(fields))), headers: jsonHeaders };
     case 'protobuf':
-      return { payload: encodePublicAnswer('KvAnswer', fields), headers: protobufType };
+      return { payload: encodePublicResponse('KvAnswer', fields), headers: protobufHeaders };
   }
 }
 
@@ -181,10 +188,10 @@ export function headerBytes(headers: BusHeaders): number {
 const maxMessageLength = 512;
 
 /** A header value must be one line of printable ASCII. */
-const oneLine = (text: string): string => text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, maxMessageLength);
+const toHeaderValue = (text: string): string => text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, maxMessageLength);
 
 /** The round trip through a Buffer replaces half of a surrogate pair that the truncation may leave. */
-const shortened = (text: string): string =>
+const truncateMessage = (text: string): string =>
   text.length <= maxMessageLength ? text : `${Buffer.from(text.slice(0, maxMessageLength - 3)).toString()}...`;
 
 /**
@@ -199,33 +206,34 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   readonly missing?: string;
   readonly option?: string;
   readonly index?: string;
-} & Pick<AnswerFields, 'revision' | 'consistency' | 'stale' | 'stalenessMs'> &
-  MergedFields {
+} & Pick<ResponseFields, 'revision' | 'consistency' | 'stale' | 'stalenessMs'> &
+  LeaderlessFields {
   const { revision, context, scope, missing, option, index } = fields;
-  const served = code === 'NOT_FOUND' ? (fields.served as AnswerFields | undefined) : undefined;
-  const shown = { code, message: shortened(message), happened, ...served };
+  const served = code === 'NOT_FOUND' ? (fields.served as ResponseFields | undefined) : undefined;
+  const baseFields = { code, message: truncateMessage(message), happened, ...served };
   // A consistency level already shows that a read has missed its key.
   if (code === 'NOT_FOUND' && typeof missing === 'string' && served?.consistency === undefined)
-    return { ...shown, missing };
-  if (code === 'DENIED' && typeof scope === 'string') return { ...shown, scope };
-  if (code === 'BAD_REQUEST' && typeof option === 'string') return { ...shown, option: shortened(option) };
-  if ((code === 'NOT_UNIQUE' || code === 'TOO_LARGE') && typeof index === 'string') return { ...shown, index };
-  if (code !== 'CONFLICT') return shown;
-  if (typeof context === 'string') return { ...shown, context };
-  return typeof revision === 'number' ? { ...shown, revision } : shown;
+    return { ...baseFields, missing };
+  if (code === 'DENIED' && typeof scope === 'string') return { ...baseFields, scope };
+  if (code === 'BAD_REQUEST' && typeof option === 'string') return { ...baseFields, option: truncateMessage(option) };
+  if ((code === 'NOT_UNIQUE' || code === 'TOO_LARGE') && typeof index === 'string') return { ...baseFields, index };
+  if (code !== 'CONFLICT') return baseFields;
+  if (typeof context === 'string') return { ...baseFields, context };
+  return typeof revision === 'number' ? { ...baseFields, revision } : baseFields;
 }
 
 /** The error as the headers and the statistics show it. */
-export const errorText = ({ code, message }: RingraftError): string => oneLine(`${code}: ${shortened(message)}`);
+export const errorText = ({ code, message }: RingraftError): string =>
+  toHeaderValue(`${code}: ${truncateMessage(message)}`);
 
 /** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
-export function errorAnswer(form: Form, error: RingraftError): Answer & { readonly text: string } {
-  const shown = errorFields(error);
+export function errorResponse(form: WireForm, error: RingraftError): EncodedResponse & { readonly text: string } {
+  const errorBody = errorFields(error);
   const text = errorText(error);
   const payload =
     form === 'protobuf'
-      ? encodePublicAnswer('KvAnswer', { error: shown })
-      : Buffer.from(JSON.stringify({ error: shown }));
+      ? encodePublicResponse('KvAnswer', { error: errorBody })
+      : Buffer.from(JSON.stringify({ error: errorBody }));
   return {
     text,
     payload,
@@ -233,7 +241,7 @@ export function errorAnswer(form: Form, error: RingraftError): Answer & { readon
       ...headersOf(form),
       [errorHeaders.error]: text,
       [errorHeaders.errorCode]: String(statusOf(error.code)),
-      ...rawAnswer(shown, undefined).headers,
+      ...rawResponse(errorBody, undefined).headers,
     },
   };
 }

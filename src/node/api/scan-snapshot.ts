@@ -1,27 +1,27 @@
 /**
  * The snapshot of an API scan or count. Its id names the nodes that have it, so the next request may reach any node.
  */
-import { checkSnapshotLevel, ignoreFailure, inSnapshot, type ScanOptions } from '../../client/core/index.js';
+import { checkSnapshotLevel, ignoreFailure, type ScanOptions, snapshotHook } from '../../client/core/index.js';
 import { snapshotsOf } from '../../client/routing/index.js';
-import type { Serving, Work } from './endpoint.js';
-import { badRequest, type Fields } from './fields.js';
-import type { RangeTurn } from './range-reads.js';
-import type { Answer } from './response.js';
+import type { PreparedRequest, RequestContext } from './endpoint.js';
+import { badRequest, type RequestFieldReader } from './fields.js';
+import type { RangeReadBudget } from './range-reads.js';
+import type { EncodedResponse } from './response.js';
 
 /** A request that waits for a snapshot occupies a slot that other scans need, so it soon leaves retries to its client. */
 const retryForMs = 500;
 
 /** Without `id`, the request takes a new snapshot. */
-export type AskedSnapshot = { readonly id: string | undefined };
+export type RequestedSnapshot = { readonly id: string | undefined };
 
 /** Returns undefined if the request is not for a snapshot. */
-export function askedSnapshot(fields: Fields, options: ScanOptions): AskedSnapshot | undefined {
-  const isAsked = fields.boolean('snapshot');
+export function parseSnapshotRequest(fields: RequestFieldReader, options: ScanOptions): RequestedSnapshot | undefined {
+  const isRequested = fields.boolean('snapshot');
   const id = fields.string('snapshotId');
-  if (id !== undefined && isAsked === false) {
+  if (id !== undefined && isRequested === false) {
     throw badRequest(`${fields.nameOf('snapshotId')} cannot be used when ${fields.nameOf('snapshot')} is false`);
   }
-  if (id === undefined && isAsked !== true) return undefined;
+  if (id === undefined && isRequested !== true) return undefined;
   checkSnapshotLevel(options);
   return { id };
 }
@@ -31,20 +31,20 @@ export function askedSnapshot(fields: Fields, options: ScanOptions): AskedSnapsh
  * snapshot is released if the caller does not; one that the caller named stays, because the response may be lost.
  */
 export async function withSnapshot<T extends { readonly more: boolean }>(
-  { client, cancellations, cancelKey }: Serving,
-  { leftMs }: RangeTurn,
-  { bucket, asked }: { readonly bucket: string; readonly asked: AskedSnapshot | undefined },
+  { client, cancellations, cancelKey }: RequestContext,
+  { remainingMs }: RangeReadBudget,
+  { bucket, snapshotRequest }: { readonly bucket: string; readonly snapshotRequest: RequestedSnapshot | undefined },
   read: (options: ScanOptions, id: string | undefined) => Promise<T>,
 ): Promise<T> {
-  if (asked === undefined) return read({}, undefined);
+  if (snapshotRequest === undefined) return read({}, undefined);
   const snapshots = snapshotsOf(client);
-  const { id } = asked;
+  const { id } = snapshotRequest;
   const snapshot = await (id === undefined
-    ? snapshots.take(bucket, { leftMs, retryForMs })
+    ? snapshots.take(bucket, { leftMs: remainingMs, retryForMs })
     : snapshots.named(bucket, id));
   let result: T | undefined;
   try {
-    result = await read({ snapshot: true, [inSnapshot]: snapshot }, snapshot.id);
+    result = await read({ snapshot: true, [snapshotHook]: snapshot }, snapshot.id);
     return result;
   } finally {
     if (id === undefined && result?.more !== true) await snapshot.tell('release').catch(ignoreFailure);
@@ -54,24 +54,28 @@ export async function withSnapshot<T extends { readonly more: boolean }>(
 }
 
 /** For a client that never gets the response with the id. The closure must not retain the page. */
-const releaserOf = (tell: (notice: 'release') => Promise<void>) => ({
-  cancel: () => void tell('release').catch(ignoreFailure),
+const releaserOf = (sendNotice: (notice: 'release') => Promise<void>) => ({
+  cancel: () => void sendNotice('release').catch(ignoreFailure),
 });
 
 /** The work of a scan request that only renews or releases its snapshot. Undefined for any other request. */
-export function prepareNotice(fields: Fields, bucket: string, response: () => Answer): Work | undefined {
-  const [first, second] = (['renew', 'release'] as const).filter((name) => fields.boolean(name) === true);
-  if (first === undefined) return undefined;
-  if (second !== undefined)
-    throw badRequest(`${fields.nameOf(first)} cannot be combined with ${fields.nameOf(second)}`);
+export function prepareSnapshotNotice(
+  fields: RequestFieldReader,
+  bucket: string,
+  emptyResponse: () => EncodedResponse,
+): PreparedRequest | undefined {
+  const [notice, conflictingNotice] = (['renew', 'release'] as const).filter((name) => fields.boolean(name) === true);
+  if (notice === undefined) return undefined;
+  if (conflictingNotice !== undefined)
+    throw badRequest(`${fields.nameOf(notice)} cannot be combined with ${fields.nameOf(conflictingNotice)}`);
   const id = fields.string('snapshotId');
-  if (id === undefined) throw badRequest(`${fields.nameOf(first)} requires ${fields.nameOf('snapshotId')}`);
+  if (id === undefined) throw badRequest(`${fields.nameOf(notice)} requires ${fields.nameOf('snapshotId')}`);
   // A caller with rights to some keys must name them in the subject of every request.
   fields.bytes('prefix');
   fields.finish();
-  const run = async ({ client }: Serving) => {
-    await (await snapshotsOf(client).named(bucket, id)).tell(first);
-    return response();
+  const run = async ({ client }: RequestContext) => {
+    await (await snapshotsOf(client).named(bucket, id)).tell(notice);
+    return emptyResponse();
   };
   return { weight: 1, run };
 }

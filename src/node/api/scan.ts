@@ -1,158 +1,171 @@
 /** The `scan` and `count` endpoints. A scan returns one page per request. */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
-  onPassed,
+  onProgressHook,
+  remainingTimeHook,
   resumedAfter,
   type ScanItem,
   type ScanOptions,
-  timeLeft,
-  withSizes,
+  withSizesHook,
 } from '../../client/core/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { bytesHeader, encodePublicAnswer, fitsHeader, sizesHeader } from '../../protocol/wire/index.js';
-import type { Serving, Work } from './endpoint.js';
-import { badRequest, type Fields, quoted } from './fields.js';
+import { bytesHeader, encodePublicResponse, fitsHeader, sizesHeader } from '../../protocol/wire/index.js';
+import type { PreparedRequest, RequestContext } from './endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from './fields.js';
 import { lifetimeFields } from './item-lifetimes.js';
-import { defined, timeoutOf } from './options.js';
-import type { RangeTurn } from './range-reads.js';
-import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './response.js';
-import { maxEscapedBytes, surroundingBytes } from './response-budget.js';
-import { type AskedSnapshot, askedSnapshot, prepareNotice, withSnapshot } from './scan-snapshot.js';
+import { omitUndefined, timeoutOf } from './options.js';
+import type { RangeReadBudget } from './range-reads.js';
+import { bytesField, type EncodedResponse, formatByteList, headersOf, keyResponse, type WireForm } from './response.js';
+import { maxEscapedBytes, responseOverheadBytes } from './response-budget.js';
+import { parseSnapshotRequest, prepareSnapshotNotice, type RequestedSnapshot, withSnapshot } from './scan-snapshot.js';
 
 const defaultScanLimit = 100;
 export const maxScanLimit = 10_000;
 /** Memory pressure never shortens a page below this size. */
 const minShareBytes = 64 * 1024;
 
-function boundsOf(fields: Fields): ScanOptions {
+function boundsOf(fields: RequestFieldReader): ScanOptions {
   const bounds = { gte: fields.bytes('gte'), lt: fields.bytes('lt'), filter: fields.string('filter')?.split(' ') };
-  return { ...rangeOptions(fields), ...defined<ScanOptions>(bounds) };
+  return { ...rangeOptions(fields), ...omitUndefined<ScanOptions>(bounds) };
 }
 
 /** The options that scans, counts and finds share. */
-export function rangeOptions(fields: Fields): Omit<ScanOptions, 'gte' | 'lt'> {
+export function rangeOptions(fields: RequestFieldReader): Omit<ScanOptions, 'gte' | 'lt'> {
   const prefix = fields.bytes('prefix');
   const consistency = fields.string('consistency');
   if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {
     throw badRequest(`the consistency of a scan must be linearizable or one, not ${quoted(consistency)}`);
   }
   const available = fields.boolean('available');
-  return defined<ScanOptions>({ prefix, consistency, available, timeoutMs: timeoutOf(fields) });
+  return omitUndefined<ScanOptions>({ prefix, consistency, available, timeoutMs: timeoutOf(fields) });
 }
 
-export function scanLimitOf(fields: Fields): number {
+export function scanLimitOf(fields: RequestFieldReader): number {
   const limit = fields.integer('limit', 1) ?? defaultScanLimit;
   if (limit <= maxScanLimit) return limit;
   throw badRequest(`limit must be at most ${maxScanLimit}, not ${limit}; read more keys page by page`);
 }
 
 /** `after` resumes after a key of an earlier page, in the direction of the scan. */
-function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
+function scanOptions(fields: RequestFieldReader): ScanOptions & { readonly limit: number } {
   const bounds = boundsOf(fields);
   const after = fields.bytes('after');
   const reverse = fields.boolean('reverse');
   const keysOnly = fields.boolean('keysOnly');
   const withExpiry = fields.boolean('lifetimes');
-  const options = { ...bounds, ...defined<ScanOptions>({ reverse, keysOnly, withExpiry }), limit: scanLimitOf(fields) };
+  const options = {
+    ...bounds,
+    ...omitUndefined<ScanOptions>({ reverse, keysOnly, withExpiry }),
+    limit: scanLimitOf(fields),
+  };
   return after === undefined ? options : resumedAfter(options, after);
 }
 
-export function prepareScan(fields: Fields, bucket: string, form: Form): Work {
-  const notice = prepareNotice(fields, bucket, () => pageAnswer(form, [], undefined, {}));
-  if (notice !== undefined) return notice;
+export function prepareScan(fields: RequestFieldReader, bucket: string, form: WireForm): PreparedRequest {
+  const noticeRequest = prepareSnapshotNotice(fields, bucket, () => pageResponse(form, [], undefined, {}));
+  if (noticeRequest !== undefined) return noticeRequest;
   const options = scanOptions(fields);
-  const asked = askedSnapshot(fields, options);
+  const snapshotRequest = parseSnapshotRequest(fields, options);
   // A caller that only repeats `snapshot` would get each page from another moment, and not know it.
-  if (asked !== undefined && asked.id === undefined && fields.bytes('after') !== undefined) {
+  if (snapshotRequest !== undefined && snapshotRequest.id === undefined && fields.bytes('after') !== undefined) {
     const id = fields.nameOf('snapshotId');
     throw badRequest(
       `the next page of a read snapshot requires ${id}; to start a new snapshot at a key, use gte or lt instead of after`,
     );
   }
   fields.finish();
-  const run = (serving: Serving): Promise<Answer> =>
-    serving.ranges.page(options.timeoutMs, (turn) => scan(serving, turn, { bucket, form, asked }, options));
+  const run = (context: RequestContext): Promise<EncodedResponse> =>
+    context.rangeReads.runPage(options.timeoutMs, (budget) =>
+      scan(context, budget, { bucket, form, snapshotRequest }, options),
+    );
   return { weight: 1, run };
 }
 
 /** Reads one item beyond the limit, to find out whether there are more. */
 async function scan(
-  serving: Serving,
-  turn: RangeTurn,
-  request: { readonly bucket: string; readonly form: Form; readonly asked: AskedSnapshot | undefined },
+  context: RequestContext,
+  budget: RangeReadBudget,
+  request: {
+    readonly bucket: string;
+    readonly form: WireForm;
+    readonly snapshotRequest: RequestedSnapshot | undefined;
+  },
   options: ScanOptions & { readonly limit: number },
-): Promise<Answer> {
-  const { client, maxPayloadBytes } = serving;
+): Promise<EncodedResponse> {
+  const { client, maxPayloadBytes } = context;
   const { bucket, form } = request;
   const { limit } = options;
-  const { answer } = await withSnapshot(serving, turn, request, async (snapshot, snapshotId) => {
-    const maxBytes = maxPayloadBytes - surroundingBytes - (snapshotId?.length ?? 0);
-    const page = new ScanPage(form, maxBytes, options.keysOnly === true, turn);
+  const { response } = await withSnapshot(context, budget, request, async (snapshot, snapshotId) => {
+    const maxBytes = maxPayloadBytes - responseOverheadBytes - (snapshotId?.length ?? 0);
+    const page = new ScanPageBuilder(form, maxBytes, options.keysOnly === true, budget);
     page.snapshotId = snapshotId;
     page.hasLifetimes = options.withExpiry === true;
-    const level = new ScanLevel();
+    const level = new ScanLevelTracker();
     const items = client.scan(bucket, {
       ...options,
       ...snapshot,
       ...page.hooks,
       limit: limit + 1,
-      onLevel: level.note,
+      onLevel: level.record,
     });
     const more = await page.fill(items, limit, ({ key }) => key);
-    return { more, answer: page.finish(more, level.facts) };
+    return { more, response: page.finish(more, level.responseFields) };
   });
-  return answer;
+  return response;
 }
 
-const noItemFits = (): RingraftError =>
+const itemTooLargeError = (): RingraftError =>
   new RingraftError(
     'TOO_LARGE',
     'an item of the scan does not fit into a NATS message (max_payload); scan keys only, and get the value separately',
   );
 
 /** Tracks the weakest consistency level at which any part of the response was served. */
-export class ScanLevel {
+export class ScanLevelTracker {
   private level: 'linearizable' | 'one' = 'linearizable';
 
-  readonly note = (level: 'linearizable' | 'one'): void => {
+  readonly record = (level: 'linearizable' | 'one'): void => {
     this.level = level;
   };
 
-  get facts(): { readonly consistency: string; readonly stale: boolean } {
+  get responseFields(): { readonly consistency: string; readonly stale: boolean } {
     return { consistency: this.level, stale: this.level === 'one' };
   }
 }
 
 /** Collects the items of a scan until the message is full, or the request's time or memory budget is spent. */
-export class ScanPage {
-  private readonly pieces: Buffer[] = [];
+export class ScanPageBuilder {
+  private readonly chunks: Buffer[] = [];
   private bytes = 0;
-  private last: Buffer | undefined;
+  private resumeToken: Buffer | undefined;
   /** Set for the page of a snapshot. Its items have their expiry times, which no later request could tell. */
   snapshotId: string | undefined;
   hasLifetimes = false;
 
   constructor(
-    private readonly form: Form,
+    private readonly form: WireForm,
     private readonly maxBytes: number,
     private readonly keysOnly: boolean,
-    private readonly turn: RangeTurn,
+    private readonly budget: RangeReadBudget,
     /** Converts a key or index position into the token that the client sends as `after`. */
-    private readonly tokenOf: (place: Buffer) => Buffer = (key) => key,
+    private readonly tokenOf: (position: Buffer) => Buffer = (key) => key,
   ) {}
 
   /** The options for the scan or find whose items are passed to `fill`. */
   get hooks(): ScanOptions {
-    return { [timeLeft]: () => this.leftMs, [onPassed]: (place) => this.pass(place) };
+    return {
+      [remainingTimeHook]: () => this.remainingMs,
+      [onProgressHook]: (position) => this.onPassedPosition(position),
+    };
   }
 
-  private get leftMs(): number {
-    return this.last === undefined ? this.turn.leftMs() : this.turn.pageLeftMs();
+  private get remainingMs(): number {
+    return this.resumeToken === undefined ? this.budget.remainingMs() : this.budget.pageRemainingMs();
   }
 
-  private pass(place: Buffer): void {
-    const token = this.tokenOf(place);
-    if (this.bytes + maxEscapedBytes * token.length <= this.maxBytes) this.last = token;
+  private onPassedPosition(position: Buffer): void {
+    const token = this.tokenOf(position);
+    if (this.bytes + maxEscapedBytes * token.length <= this.maxBytes) this.resumeToken = token;
   }
 
   /**
@@ -162,44 +175,45 @@ export class ScanPage {
   async fill<Item extends ScanItem>(
     items: AsyncIterable<Item>,
     limit: number,
-    placeOf: (item: Item) => Buffer,
+    positionOf: (item: Item) => Buffer,
   ): Promise<boolean> {
-    const { pieces } = this;
+    const { chunks } = this;
     try {
       for await (const item of items) {
-        const isAdded = pieces.length < limit && this.add(item, this.tokenOf(placeOf(item)));
-        if (!isAdded && pieces.length === 0) throw noItemFits();
-        if (!isAdded || this.hasItsShare) return true;
+        const isAdded = chunks.length < limit && this.add(item, this.tokenOf(positionOf(item)));
+        if (!isAdded && chunks.length === 0) throw itemTooLargeError();
+        if (!isAdded || this.hasUsedShare) return true;
       }
       return false;
     } catch (error) {
-      if (this.last !== undefined && this.leftMs <= 0 && isRingraftError(error) && error.mayRetry) return true;
+      if (this.resumeToken !== undefined && this.remainingMs <= 0 && isRingraftError(error) && error.mayRetry)
+        return true;
       throw error;
     }
   }
 
-  private get hasItsShare(): boolean {
-    return this.bytes >= minShareBytes && this.bytes >= this.turn.shareBytes();
+  private get hasUsedShare(): boolean {
+    return this.bytes >= minShareBytes && this.bytes >= this.budget.shareBytes();
   }
 
   /** Returns false if the item and its resume token do not fit. */
   private add(item: ScanItem, resumeAfter: Buffer): boolean {
-    const piece = this.encode(item);
+    const chunk = this.encode(item);
     const resumeBytes = maxEscapedBytes * resumeAfter.length;
-    if (this.bytes + piece.length + resumeBytes > this.maxBytes) return false;
-    this.pieces.push(piece);
-    this.bytes += piece.length;
-    this.last = resumeAfter;
+    if (this.bytes + chunk.length + resumeBytes > this.maxBytes) return false;
+    this.chunks.push(chunk);
+    this.bytes += chunk.length;
+    this.resumeToken = resumeAfter;
     return true;
   }
 
-  private encode(scanned: ScanItem): Buffer {
-    const { key, value, revision, siblings, expiresAtMs } = scanned;
-    const ofSnapshot = this.snapshotId === undefined || expiresAtMs === undefined ? undefined : { expiresAtMs };
-    const expiry = this.hasLifetimes ? lifetimeFields(scanned, this.form) : ofSnapshot;
+  private encode(scanItem: ScanItem): Buffer {
+    const { key, value, revision, siblings, expiresAtMs } = scanItem;
+    const snapshotExpiry = this.snapshotId === undefined || expiresAtMs === undefined ? undefined : { expiresAtMs };
+    const expiry = this.hasLifetimes ? lifetimeFields(scanItem, this.form) : snapshotExpiry;
     if (this.form === 'protobuf') {
       const item = this.keysOnly ? { key, revision, ...expiry } : { key, value, revision, siblings, ...expiry };
-      return encodePublicAnswer('KvScanAnswer', { items: [item] });
+      return encodePublicResponse('KvScanAnswer', { items: [item] });
     }
     const fields = {
       ...bytesField('key', key),
@@ -208,47 +222,47 @@ export class ScanPage {
       ...expiry,
     };
     // Leaderless buckets have no revisions, and JSON omits undefined fields.
-    const shown =
-      revision === 0 ? { ...fields, revision: undefined, siblings: siblings && shownList(siblings) } : fields;
-    return Buffer.from(`${JSON.stringify(shown)},`);
+    const json =
+      revision === 0 ? { ...fields, revision: undefined, siblings: siblings && formatByteList(siblings) } : fields;
+    return Buffer.from(`${JSON.stringify(json)},`);
   }
 
   /** `more` tells the client to request the next page, with `after` set to `resumeAfter`. */
-  finish(more: boolean, level: ScanLevel['facts']): Answer {
-    const next = more ? { resumeAfter: this.last, snapshotId: this.snapshotId } : undefined;
-    return pageAnswer(this.form, this.pieces, next, level);
+  finish(more: boolean, level: ScanLevelTracker['responseFields']): EncodedResponse {
+    const nextPage = more ? { resumeAfter: this.resumeToken, snapshotId: this.snapshotId } : undefined;
+    return pageResponse(this.form, this.chunks, nextPage, level);
   }
 }
 
 /** Where the next page begins. */
 type NextPage = { readonly resumeAfter: Buffer | undefined; readonly snapshotId: string | undefined };
 
-function pageAnswer(
-  form: Form,
-  pieces: Buffer[],
-  next: NextPage | undefined,
-  level: Partial<ScanLevel['facts']>,
-): Answer {
+function pageResponse(
+  form: WireForm,
+  chunks: Buffer[],
+  nextPage: NextPage | undefined,
+  level: Partial<ScanLevelTracker['responseFields']>,
+): EncodedResponse {
   const headers = headersOf(form);
-  const more = next !== undefined;
-  const { resumeAfter, snapshotId } = next ?? {};
+  const more = nextPage !== undefined;
+  const { resumeAfter, snapshotId } = nextPage ?? {};
   if (form === 'protobuf') {
-    const rest = encodePublicAnswer('KvScanAnswer', defined({ more, resumeAfter, snapshotId, ...level }));
-    return { payload: Buffer.concat([...pieces, rest]), headers };
+    const trailer = encodePublicResponse('KvScanAnswer', omitUndefined({ more, resumeAfter, snapshotId, ...level }));
+    return { payload: Buffer.concat([...chunks, trailer]), headers };
   }
   // A client of the raw form sends the token back in a header, so it must be valid there.
-  const isFit = form === 'raw' ? fitsHeader : undefined;
-  const resume = resumeAfter === undefined ? {} : bytesField('resumeAfter', resumeAfter, isFit);
-  const items = Buffer.concat(pieces);
+  const acceptsText = form === 'raw' ? fitsHeader : undefined;
+  const resumeField = resumeAfter === undefined ? {} : bytesField('resumeAfter', resumeAfter, acceptsText);
+  const items = Buffer.concat(chunks);
   const list = items.subarray(0, Math.max(0, items.length - 1));
-  const rest = Buffer.from(`],${JSON.stringify({ more, ...resume, snapshotId, ...level }).slice(1)}`);
-  return { payload: Buffer.concat([Buffer.from('{"items":['), list, rest]), headers };
+  const trailer = Buffer.from(`],${JSON.stringify({ more, ...resumeField, snapshotId, ...level }).slice(1)}`);
+  return { payload: Buffer.concat([Buffer.from('{"items":['), list, trailer]), headers };
 }
 
 /** Counts the keys, and their stored bytes. Those are NaN if a node of release 0.2 reports no sizes. */
-async function measure({ client }: Serving, bucket: string, options: ScanOptions) {
+async function countWithSizes({ client }: RequestContext, bucket: string, options: ScanOptions) {
   const totals = { count: 0, bytes: 0 };
-  for await (const { key, valueBytes } of client.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
+  for await (const { key, valueBytes } of client.scan(bucket, { ...options, keysOnly: true, [withSizesHook]: true })) {
     totals.count++;
     totals.bytes += key.length + (valueBytes ?? Number.NaN);
   }
@@ -256,33 +270,40 @@ async function measure({ client }: Serving, bucket: string, options: ScanOptions
 }
 
 export function prepareCount(
-  fields: Fields,
+  fields: RequestFieldReader,
   bucket: string,
-  form: Form,
+  form: WireForm,
   _prefix: Buffer,
   headers: BusMessage['headers'],
-): Work {
-  const sizes = headers?.[sizesHeader] ?? 'false';
-  if (sizes !== 'true' && sizes !== 'false') throw badRequest(`header ${sizesHeader} must be true or false`);
+): PreparedRequest {
+  const sizesValue = headers?.[sizesHeader] ?? 'false';
+  if (sizesValue !== 'true' && sizesValue !== 'false') throw badRequest(`header ${sizesHeader} must be true or false`);
   const options = boundsOf(fields);
-  const asked = askedSnapshot(fields, options);
+  const snapshotRequest = parseSnapshotRequest(fields, options);
   fields.finish();
-  const run = async (serving: Serving): Promise<Answer> => {
-    const { client, ranges } = serving;
-    const level = new ScanLevel();
-    const { count, bytes } = await ranges.count(serving, (turn) =>
-      withSnapshot(serving, turn, { bucket, asked }, async (snapshot) => {
-        const all = { ...options, ...snapshot, [timeLeft]: turn.leftMs, onLevel: level.note };
+  const run = async (context: RequestContext): Promise<EncodedResponse> => {
+    const { client, rangeReads } = context;
+    const level = new ScanLevelTracker();
+    const { count, bytes } = await rangeReads.runCount(context, (budget) =>
+      withSnapshot(context, budget, { bucket, snapshotRequest }, async (snapshot) => {
+        const countOptions = {
+          ...options,
+          ...snapshot,
+          [remainingTimeHook]: budget.remainingMs,
+          onLevel: level.record,
+        };
         const totals =
-          sizes === 'true'
-            ? await measure(serving, bucket, all)
-            : { count: await client.count(bucket, all), bytes: Number.NaN };
+          sizesValue === 'true'
+            ? await countWithSizes(context, bucket, countOptions)
+            : { count: await client.count(bucket, countOptions), bytes: Number.NaN };
         // A count does not finish a snapshot that a scan is reading.
-        return { ...totals, more: asked?.id !== undefined };
+        return { ...totals, more: snapshotRequest?.id !== undefined };
       }),
     );
-    const answer = keyAnswer(form, { count, ...level.facts }, 'count');
-    return Number.isNaN(bytes) ? answer : { ...answer, headers: { ...answer.headers, [bytesHeader]: String(bytes) } };
+    const response = keyResponse(form, { count, ...level.responseFields }, 'count');
+    return Number.isNaN(bytes)
+      ? response
+      : { ...response, headers: { ...response.headers, [bytesHeader]: String(bytes) } };
   };
   return { weight: 1, run };
 }

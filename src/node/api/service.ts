@@ -26,43 +26,48 @@ import { waitsForLeader } from '../../client/routing/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
+  featureLevelOf,
   keyBatchHeader,
-  levelOf,
   nodeHeader,
   onceHeader,
   type PassOffer,
+  parseTraceParent,
   queueGroup,
-  traceParentIn,
 } from '../../protocol/wire/index.js';
 import { fixedReception, type Reception } from '../reception/index.js';
 import type { Watches } from '../watch/index.js';
 import {
-  type Admission,
+  type AdmissionController,
   type AdmissionLimits,
-  type RequestHandler,
-  type Ticket,
-  usualLimits,
-  waitingLimits,
+  type AdmissionTicket,
+  type AdmittedRequestHandler,
+  defaultLimits,
+  longPollLimits,
 } from './admission.js';
 import { Cancellations, cancelKeyOf } from './cancellations.js';
 import { serveDiscovery } from './discovery.js';
-import type { Endpoint, SendEarly, Serving } from './endpoint.js';
+import type { ApiEndpoint, RequestContext, SendEarly } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { isCountingFind } from './find.js';
 import { Keepalives } from './keepalives.js';
 import { LeaderlessSubjects } from './leaderless-subjects.js';
-import { LongRequest, type LongRequestParts, type Received, type Served } from './long-request.js';
+import {
+  type EndpointBinding,
+  type LongPollDeps,
+  LongPollRequestState,
+  type ReceivedApiRequest,
+} from './long-request.js';
 import { forbiddenReplyReason } from './lost-writes.js';
-import { NamedRequests } from './named-requests.js';
-import { PlainRequests } from './plain-requests.js';
-import { RangeReads } from './range-reads.js';
-import { formOf, peek, statedTimeoutOf, type Target, targetOf, workOf } from './request.js';
+import { AtMostOnceRequests } from './named-requests.js';
+import { FastPathRequests } from './plain-requests.js';
+import { RangeReadAdmission } from './range-reads.js';
+import { formOf, peekFields, prepareRequest, type SubjectTarget, statedTimeoutOf, targetOf } from './request.js';
 import { Responder } from './responder.js';
-import { type Answer, errorAnswer, errorText } from './response.js';
+import { type EncodedResponse, errorResponse, errorText } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 import { WatchAdmission } from './watch-admission.js';
-import { writerSource } from './writers.js';
+import { writerIdGenerator } from './writers.js';
 
 export type ServiceOptions = {
   /** The first token or tokens of the API's subjects. The configuration defaults it to `kv`. */
@@ -81,8 +86,8 @@ export type ServiceOptions = {
   readonly maxQueuedBytes?: number;
   readonly logger?: Logger;
   /** The admission limits for long polls. */
-  readonly waitingLimits?: AdmissionLimits;
-  readonly watches: Pick<Watches, 'ask' | 'stop' | 'shardCount'>;
+  readonly longPollLimits?: AdmissionLimits;
+  readonly watches: Pick<Watches, 'watch' | 'stop' | 'shardCount'>;
   /** Receives a span for each request that is part of a distributed trace. Absent if tracing is off. */
   readonly tracer?: Tracer | undefined;
 };
@@ -94,7 +99,7 @@ export type Service = {
   readonly statistics: readonly EndpointStatistics[];
   /** Shared with the node's JetStream API. */
   readonly responder: Responder;
-  readonly ranges: Pick<RangeReads, 'counters'>;
+  readonly rangeReads: Pick<RangeReadAdmission, 'counters'>;
 };
 
 /** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
@@ -103,32 +108,32 @@ export function startService(bus: Bus, client: RingraftClient, options: ServiceO
 }
 
 /** An endpoint, with its handler for admission control. */
-type Route = Served & RequestHandler;
+type Route = EndpointBinding & AdmittedRequestHandler;
 
-const narrowestForm = 'a request with the key in the subject gets the smallest response';
+const smallestFormHint = 'a request with the key in the subject gets the smallest response';
 
 class KvService implements Service {
   private readonly clock: Clock;
   private readonly nodeId: NodeId;
   private readonly tracer: Tracer | undefined;
-  private readonly served: readonly Route[];
+  private readonly routes: readonly Route[];
   private readonly counters: ReadonlyMap<string, EndpointCounter>;
   readonly responder: Responder;
-  readonly ranges: RangeReads;
+  readonly rangeReads: RangeReadAdmission;
   private readonly watchAdmission: WatchAdmission;
-  private readonly longRequests: LongRequestParts;
+  private readonly longPollDeps: LongPollDeps;
   private readonly watches: ServiceOptions['watches'];
-  private readonly beats: Keepalives;
+  private readonly keepalives: Keepalives;
   private readonly cancellations = new Cancellations();
-  private readonly leaderless: LeaderlessSubjects;
-  private readonly named: NamedRequests;
+  private readonly leaderlessSubjects: LeaderlessSubjects;
+  private readonly atMostOnce: AtMostOnceRequests;
   private readonly keepsCallOrder: () => boolean;
-  private readonly plain: PlainRequests;
+  private readonly fastPath: FastPathRequests;
   private readonly subscriptions: BusSubscription[] = [];
-  private readonly newWriter = writerSource(() => this.bus.newInbox());
+  private readonly newWriter = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
-  private stopping: Promise<void> | undefined;
+  private stopPromise: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
   constructor(
@@ -146,57 +151,61 @@ class KvService implements Service {
       limits: options.limits,
       isShardDown: () => waitsForLeader(client),
     });
-    this.plain = new PlainRequests({
+    this.fastPath = new FastPathRequests({
       client,
       clock: this.clock,
       responder: this.responder,
       settle: this.onSettled,
       finish: (received, error) => this.finish(received, error),
     });
-    this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
-    this.watchAdmission = new WatchAdmission(this.clock, options.waitingLimits ?? waitingLimits, this.responder.queued);
+    this.rangeReads = new RangeReadAdmission(this.clock, options.limits ?? defaultLimits, this.responder.queueBudget);
+    this.watchAdmission = new WatchAdmission(
+      this.clock,
+      options.longPollLimits ?? longPollLimits,
+      this.responder.queueBudget,
+    );
     const { responder, cancellations, onSettled } = this;
-    this.longRequests = { bus, nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
-    this.leaderless = new LeaderlessSubjects(options.map);
-    this.keepsCallOrder = () => options.map !== undefined && supports(levelOf(options.map()), 'callOrder');
+    this.longPollDeps = { bus, nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
+    this.leaderlessSubjects = new LeaderlessSubjects(options.map);
+    this.keepsCallOrder = () => options.map !== undefined && supports(featureLevelOf(options.map()), 'callOrder');
     this.watches = options.watches;
-    this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.mayAnswer(subject));
-    this.served = endpoints.map((endpoint) => {
+    this.keepalives = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.isReplyAllowed(subject));
+    this.routes = endpoints.map((endpoint) => {
       const subjectRoot = `${prefix}.${endpoint.name}.`;
-      const queue = endpoint.isForOne ? '' : queueGroup;
+      const queue = endpoint.isNodeAddressed ? '' : queueGroup;
       return this.routeOf({
         endpoint,
         subjectRoot,
         counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue),
       });
     });
-    this.counters = new Map(this.served.map(({ endpoint, counter }) => [endpoint.name, counter]));
-    this.named = new NamedRequests({
+    this.counters = new Map(this.routes.map(({ endpoint, counter }) => [endpoint.name, counter]));
+    this.atMostOnce = new AtMostOnceRequests({
       bus,
       cluster,
       nodeId,
-      mayAnswer: (subject) => this.responder.mayAnswer(subject),
+      isReplyAllowed: (subject) => this.responder.isReplyAllowed(subject),
       execute: (message) => {
-        const served = this.servedAt(message);
-        if (served !== undefined) this.receive(served, message);
+        const route = this.routeFor(message);
+        if (route !== undefined) this.receive(route, message);
       },
       refuse: (message, reason) => this.refuse(message, reason),
     });
-    this.subscriptions.push(this.named.listen());
-    for (const served of this.served) {
+    this.subscriptions.push(this.atMostOnce.listen());
+    for (const route of this.routes) {
       const handle = (message: BusMessage): void =>
-        message.headers?.[onceHeader] === undefined ? this.receive(served, message) : this.named.receive(message);
+        message.headers?.[onceHeader] === undefined ? this.receive(route, message) : this.atMostOnce.receive(message);
       const subjects = [
-        served.counter.subject,
-        ...(served.endpoint.limitsKeys ? [`${prefix}.${served.endpoint.name}`] : []),
+        route.counter.subject,
+        ...(route.endpoint.limitsKeys ? [`${prefix}.${route.endpoint.name}`] : []),
       ];
-      const ofBucket = (bucket: string) => [served.subjectRoot + bucket, `${served.subjectRoot}${bucket}.>`];
-      const reach = served.endpoint.readsRange || served.endpoint.waits ? 'every-node' : 'receiver';
+      const subjectsOfBucket = (bucket: string) => [route.subjectRoot + bucket, `${route.subjectRoot}${bucket}.>`];
+      const reach = route.endpoint.readsRange || route.endpoint.isLongPoll ? 'every-node' : 'receiver';
       for (const subject of subjects) {
-        const subjectsOf = subject === served.counter.subject ? ofBucket : undefined;
+        const subjectsOf = subject === route.counter.subject ? subjectsOfBucket : undefined;
         this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle, subjectsOf));
-        if (!served.endpoint.isForOne) continue;
-        this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveNamed(served, message)));
+        if (!route.endpoint.isNodeAddressed) continue;
+        this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveAddressed(route, message)));
       }
     }
     const startedAtMs = this.clock.wallMs();
@@ -205,161 +214,173 @@ class KvService implements Service {
       bus,
       identity,
       () => this.statistics,
-      (replyTo) => this.responder.mayAnswer(replyTo),
-      () => this.offer(prefix, options.map?.()),
+      (replyTo) => this.responder.isReplyAllowed(replyTo),
+      () => this.createPassOffer(prefix, options.map?.()),
     );
     append(this.subscriptions, discovery);
   }
 
-  private routeOf(served: Served): Route {
+  private routeOf(binding: EndpointBinding): Route {
     return {
-      ...served,
-      timeoutOf: (message) => statedTimeoutOf(served, message),
-      start: (message, ticket, waitedMs) => this.begin(served, message, ticket, waitedMs),
+      ...binding,
+      timeoutOf: (message) => statedTimeoutOf(binding, message),
+      start: (message, ticket, waitedMs) => this.startRequest(binding, message, ticket, waitedMs),
       refuse: (message, error, waitedMs) => {
-        const target = targetOf(message.subject, served.subjectRoot);
-        const received = this.receivedOf(served, target, message, this.clock.nowMs() - waitedMs);
+        const target = targetOf(message.subject, binding.subjectRoot);
+        const received = this.toReceivedRequest(binding, target, message, this.clock.nowMs() - waitedMs);
         this.finish(received, this.replyError(received, error));
       },
     };
   }
 
-  private offer(prefix: string, map: ClusterMap | undefined): PassOffer {
-    const hasPass = map !== undefined && supports(levelOf(map), 'namedRequests');
-    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.named.pass }) };
+  private createPassOffer(prefix: string, map: ClusterMap | undefined): PassOffer {
+    const hasPass = map !== undefined && supports(featureLevelOf(map), 'namedRequests');
+    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.atMostOnce.pass }) };
   }
 
-  private servedAt({ subject }: BusMessage): Route | undefined {
-    return this.served.find(({ subjectRoot }) => `${subject}.`.startsWith(subjectRoot));
+  private routeFor({ subject }: BusMessage): Route | undefined {
+    return this.routes.find(({ subjectRoot }) => `${subject}.`.startsWith(subjectRoot));
   }
 
   private refuse(message: BusMessage, reason: string): void {
     const { replyTo, subject } = message;
-    const served = this.servedAt(message);
-    if (served === undefined || !this.accepts(served, message)) return;
-    const form = formOf(served.endpoint, targetOf(subject, served.subjectRoot), message);
+    const route = this.routeFor(message);
+    if (route === undefined || !this.accepts(route, message)) return;
+    const form = formOf(route.endpoint, targetOf(subject, route.subjectRoot), message);
     this.replyError({ subject, replyTo, form }, new RingraftError('BAD_REQUEST', reason));
   }
 
   get statistics(): readonly EndpointStatistics[] {
-    return this.served.map(({ counter }) => counter.snapshot());
+    return this.routes.map(({ counter }) => counter.snapshot());
   }
 
-  private servingFor({ subject, replyTo }: Received, cancelKey: string | undefined): Serving {
+  private contextFor({ subject, replyTo }: ReceivedApiRequest, cancelKey: string | undefined): RequestContext {
     return {
       client: this.client,
       clock: this.clock,
       maxPayloadBytes: this.bus.maxPayloadBytes,
       newWriter: this.newWriter,
       watches: this.watches,
-      beats: this.beats,
-      ranges: this.ranges,
+      keepalives: this.keepalives,
+      rangeReads: this.rangeReads,
       keepsCallOrder: this.keepsCallOrder,
       cancellations: this.cancellations,
       cancelKey,
-      count: this.count,
+      countOperation: this.countOperation,
       onLostWrite:
-        replyTo === undefined ? (error) => this.responder.lostWrites.note(subject, errorText(error)) : undefined,
+        replyTo === undefined ? (error) => this.responder.lostWrites.record(subject, errorText(error)) : undefined,
     };
   }
 
   /** Every node receives this message, and only the one that it names responds. */
-  private receiveNamed(served: Route, message: BusMessage): void {
-    this.cancellations.receive(message, served.subjectRoot);
-    const { [nodeHeader]: named, ...headers } = message.headers ?? {};
-    if (named === this.nodeId) this.receive(served, { ...message, headers });
+  private receiveAddressed(route: Route, message: BusMessage): void {
+    this.cancellations.receive(message, route.subjectRoot);
+    const { [nodeHeader]: targetNode, ...headers } = message.headers ?? {};
+    if (targetNode === this.nodeId) this.receive(route, { ...message, headers });
   }
 
-  private receive(served: Route, message: BusMessage): void {
-    if (served.endpoint.isForOne && message.headers?.[nodeHeader] !== undefined) return;
-    if (!this.accepts(served, message)) return;
+  private receive(route: Route, message: BusMessage): void {
+    if (route.endpoint.isNodeAddressed && message.headers?.[nodeHeader] !== undefined) return;
+    if (!this.accepts(route, message)) return;
     this.inFlight++;
     // Admission comes before parsing, so that a refusal costs less than the work.
-    this.admissionOf(served, message).submit(served, message);
+    this.admissionOf(route, message).submit(route, message);
   }
 
   /** Applies invariants 2 and 3. */
-  private accepts({ endpoint }: Served, { subject, replyTo }: BusMessage): boolean {
+  private accepts({ endpoint }: EndpointBinding, { subject, replyTo }: BusMessage): boolean {
     if (replyTo === undefined) return !endpoint.isRead;
-    if (this.responder.mayAnswer(replyTo)) return true;
-    if (!endpoint.isRead) this.responder.lostWrites.note(subject, forbiddenReplyReason);
+    if (this.responder.isReplyAllowed(replyTo)) return true;
+    if (!endpoint.isRead) this.responder.lostWrites.record(subject, forbiddenReplyReason);
     return false;
   }
 
-  private receivedOf(served: Served, target: Target, message: BusMessage, beganMs: number): Received {
+  private toReceivedRequest(
+    binding: EndpointBinding,
+    target: SubjectTarget,
+    message: BusMessage,
+    startedMs: number,
+  ): ReceivedApiRequest {
     const { subject, replyTo } = message;
-    const form = formOf(served.endpoint, target, message);
-    const parent = this.tracer && traceParentIn(message.headers?.traceparent);
-    return { served, replyTo, form, beganMs, subject, ...(parent && { traced: { parent, bucket: target.bucket } }) };
+    const form = formOf(binding.endpoint, target, message);
+    const parent = this.tracer && parseTraceParent(message.headers?.traceparent);
+    return { binding, replyTo, form, startedMs, subject, ...(parent && { trace: { parent, bucket: target.bucket } }) };
   }
 
   /** After this call only the parsed request is retained, not the message, because the response may take long. */
-  private begin(served: Served, message: BusMessage, ticket: Ticket, waitedMs: number): void {
-    const beganMs = this.clock.nowMs() - waitedMs;
-    if (this.plain.begin(served, message, ticket, beganMs)) return;
-    const { endpoint } = served;
-    const target = targetOf(message.subject, served.subjectRoot);
-    const received = this.receivedOf(served, target, message, beganMs);
+  private startRequest(binding: EndpointBinding, message: BusMessage, ticket: AdmissionTicket, waitedMs: number): void {
+    const startedMs = this.clock.nowMs() - waitedMs;
+    if (this.fastPath.tryStart(binding, message, ticket, startedMs)) return;
+    const { endpoint } = binding;
+    const target = targetOf(message.subject, binding.subjectRoot);
+    const received = this.toReceivedRequest(binding, target, message, startedMs);
     const { form } = received;
-    let answer: Promise<Answer>;
+    let responsePromise: Promise<EncodedResponse>;
     try {
-      const cancelKey = cancelKeyOf(message, served.subjectRoot);
-      const serving = this.servingFor(received, cancelKey);
-      const work = workOf(endpoint, target, form, message, waitedMs);
-      ticket.grow(work.weight);
-      if ('wait' in work) {
-        const request = new LongRequest(this.longRequests, received, ticket, cancelKey);
-        work.wait(serving, request);
+      const cancelKey = cancelKeyOf(message, binding.subjectRoot);
+      const context = this.contextFor(received, cancelKey);
+      const prepared = prepareRequest(endpoint, target, form, message, waitedMs);
+      ticket.grow(prepared.weight);
+      if ('wait' in prepared) {
+        const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);
+        prepared.wait(context, request);
         if (cancelKey !== undefined) this.cancellations.add(cancelKey, request);
         return;
       }
-      if ('run' in work) answer = work.run(serving);
-      else answer = work.stream(serving, this.earlySender(received, ticket));
+      if ('run' in prepared) responsePromise = prepared.run(context);
+      else responsePromise = prepared.stream(context, this.earlySender(received, ticket));
     } catch (error) {
-      answer = Promise.reject(error);
+      responsePromise = Promise.reject(error);
     }
-    void this.onSettled(received, ticket, answer);
+    void this.onSettled(received, ticket, responsePromise);
   }
 
-  private earlySender({ replyTo }: Received, ticket: Ticket): SendEarly {
+  private earlySender({ replyTo }: ReceivedApiRequest, ticket: AdmissionTicket): SendEarly {
     return ({ payload, headers }, weight) => {
       ticket.shrink(weight);
       if (replyTo !== undefined) this.responder.sendSmall(replyTo, payload, { headers });
     };
   }
 
-  private readonly count: Serving['count'] = (endpoint, tookMs, error) => {
-    if (error !== undefined) this.responder.refusals.note(error.code);
-    if (endpoint !== undefined) this.counters.get(endpoint)?.count(tookMs, error && errorText(error));
+  private readonly countOperation: RequestContext['countOperation'] = (endpoint, elapsedMs, error) => {
+    if (error !== undefined) this.responder.refusals.record(error.code);
+    if (endpoint !== undefined) this.counters.get(endpoint)?.count(elapsedMs, error && errorText(error));
   };
 
-  private admissionOf(served: Served, message: BusMessage): Admission {
-    const { name, waits, readsRange } = served.endpoint;
-    if (waits === true) return this.watchAdmission.of(served, message);
+  private admissionOf(binding: EndpointBinding, message: BusMessage): AdmissionController {
+    const { name, isLongPoll, readsRange } = binding.endpoint;
+    if (isLongPoll === true) return this.watchAdmission.admissionFor(binding, message);
     if (readsRange === true) {
-      const isCount = name === 'count' || (name === 'find' && peek(served, message, isCountingFind) === true);
-      return isCount ? this.ranges.counts : this.ranges.pages;
+      const isCount = name === 'count' || (name === 'find' && peekFields(binding, message, isCountingFind) === true);
+      return isCount ? this.rangeReads.counts : this.rangeReads.pages;
     }
     if (name === 'txn' && message.headers?.[keyBatchHeader] === undefined) return this.responder.transactions;
-    if (this.leaderless.has(message.subject, served.subjectRoot)) return this.responder.leaderless;
+    if (this.leaderlessSubjects.isLeaderless(message.subject, binding.subjectRoot)) return this.responder.leaderless;
     return name === 'renew' ? this.responder.renewals : this.responder.admission;
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
-  private readonly onSettled = (received: Received, ticket: Ticket, answer: Promise<Answer>): Promise<void> =>
-    this.end(received, ticket, answer);
+  private readonly onSettled = (
+    received: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    responsePromise: Promise<EncodedResponse>,
+  ): Promise<void> => this.sendOutcome(received, ticket, responsePromise);
 
-  private async end(received: Received, ticket: Ticket, answer: Promise<Answer>): Promise<void> {
-    const { served, replyTo } = received;
+  private async sendOutcome(
+    received: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    responsePromise: Promise<EncodedResponse>,
+  ): Promise<void> {
+    const { binding, replyTo } = received;
     let error: string | undefined;
     try {
-      let message: Answer;
+      let response: EncodedResponse;
       try {
-        message = await answer;
+        response = await responsePromise;
       } finally {
-        ticket.leave();
+        ticket.release();
       }
-      error = await this.reply(served.endpoint, replyTo, message);
+      error = await this.reply(binding.endpoint, replyTo, response);
     } catch (cause) {
       error = this.replyError(received, cause);
     }
@@ -367,45 +388,51 @@ class KvService implements Service {
   }
 
   /** `error` is the text of the request's error, if it failed. */
-  private finish({ served, beganMs, traced }: Received, error: string | undefined): void {
-    const tookMs = this.clock.nowMs() - beganMs;
-    served.counter.count(tookMs, error);
-    if (traced !== undefined) {
-      const beganAtMs = this.clock.wallMs() - tookMs;
-      this.tracer?.note({ ...traced, name: served.endpoint.name, beganAtMs, tookMs, error });
+  private finish({ binding, startedMs, trace }: ReceivedApiRequest, error: string | undefined): void {
+    const elapsedMs = this.clock.nowMs() - startedMs;
+    binding.counter.count(elapsedMs, error);
+    if (trace !== undefined) {
+      const beganAtMs = this.clock.wallMs() - elapsedMs;
+      this.tracer?.record({ ...trace, name: binding.endpoint.name, beganAtMs, tookMs: elapsedMs, error });
     }
     this.inFlight--;
     if (this.inFlight === 0) this.onIdle();
   }
 
-  private reply(endpoint: Endpoint, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
-    return replyTo === undefined ? undefined : this.responder.send(replyTo, answer, endpoint.isRead, narrowestForm);
+  private reply(
+    endpoint: ApiEndpoint,
+    replyTo: string | undefined,
+    response: EncodedResponse,
+  ): Promise<undefined> | undefined {
+    return replyTo === undefined
+      ? undefined
+      : this.responder.send(replyTo, response, endpoint.isRead, smallestFormHint);
   }
 
   /** Sends an error response, and returns its text for the statistics. */
   private replyError(
-    { subject, replyTo, form }: Pick<Received, 'subject' | 'replyTo' | 'form'>,
+    { subject, replyTo, form }: Pick<ReceivedApiRequest, 'subject' | 'replyTo' | 'form'>,
     cause: unknown,
   ): string {
     if (!isRingraftError(cause)) throw cause;
-    this.responder.refusals.note(cause.code);
-    const { payload, headers, text } = errorAnswer(form, cause);
-    if (replyTo === undefined) this.responder.lostWrites.note(subject, text);
+    this.responder.refusals.record(cause.code);
+    const { payload, headers, text } = errorResponse(form, cause);
+    if (replyTo === undefined) this.responder.lostWrites.record(subject, text);
     else this.bus.publish('client', replyTo, payload, { headers });
     return text;
   }
 
   stop(): Promise<void> {
-    this.stopping ??= this.drain().finally(() => this.responder.lostWrites.flush());
-    return this.stopping;
+    this.stopPromise ??= this.drain().finally(() => this.responder.lostWrites.flush());
+    return this.stopPromise;
   }
 
   private async drain(): Promise<void> {
-    this.responder.queued.stoppingSinceMs = this.clock.nowMs();
+    this.responder.queueBudget.stoppingSinceMs = this.clock.nowMs();
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
     this.watches.stop();
-    this.beats.stop();
+    this.keepalives.stop();
     if (this.inFlight === 0) return;
     await new Promise<void>((resolve) => {
       this.onIdle = resolve;

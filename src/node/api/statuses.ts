@@ -1,7 +1,7 @@
 /** The HTTP-like status codes for the `Nats-Service-Error-Code` header (ADR-32). */
 import type { ErrorCode } from '../../base/index.js';
 
-const statuses: Readonly<Record<ErrorCode, number>> = {
+const statusByCode: Readonly<Record<ErrorCode, number>> = {
   BAD_REQUEST: 400,
   DENIED: 403,
   NOT_FOUND: 404,
@@ -27,4 +27,4 @@ const statuses: Readonly<Record<ErrorCode, number>> = {
   BUCKET_FULL: 507,
 };
 
-export const statusOf = (code: ErrorCode): number => statuses[code];
+export const statusOf = (code: ErrorCode): number => statusByCode[code];

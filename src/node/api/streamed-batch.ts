@@ -11,12 +11,12 @@
 import { isRingraftError, RingraftError, type Timer } from '../../base/index.js';
 import type { BatchResult } from '../../client/core/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
-import { encodePublicAnswer, streamedHeader } from '../../protocol/wire/index.js';
-import { batchWeight, doneWithoutSpace, noSpace } from './batch.js';
-import { chainsOf, type Item, type Items, isItem, parseItems } from './batch-items.js';
-import type { SendEarly, Serving, Work } from './endpoint.js';
-import { badRequest, type Fields } from './fields.js';
-import { type Answer, type AnswerFields, errorFields, type Form, headersOf } from './response.js';
+import { encodePublicResponse, streamedHeader } from '../../protocol/wire/index.js';
+import { batchWeight, doneWithoutSpaceError, noSpaceError } from './batch.js';
+import { type BatchItem, type BatchItems, chainsOf, isItem, parseItems } from './batch-items.js';
+import type { PreparedRequest, RequestContext, SendEarly } from './endpoint.js';
+import { badRequest, type RequestFieldReader } from './fields.js';
+import { type EncodedResponse, errorFields, headersOf, type ResponseFields, type WireForm } from './response.js';
 
 const lingerMs = 10;
 /** The size of a result without its value and lists. */
@@ -29,18 +29,23 @@ const maxSingleCalls = 128;
 const weightOf = (operations: number): number =>
   Math.max(Math.min(operations, maxSingleCalls), batchWeight(operations));
 
-const refusingOldValue = (item: Items[number]): Items[number] =>
+const rejectOldValueWrite = (item: BatchItems[number]): BatchItems[number] =>
   isItem(item) && item.operation.tellsOldValue
     ? badRequest(`a streamed batch cannot return the value of ${item.operation.name}; send it separately`)
     : item;
 
-export function prepareStreamedBatch(fields: Fields, bucket: string, form: Form, headers: BusHeaders): Work {
+export function prepareStreamedBatch(
+  fields: RequestFieldReader,
+  bucket: string,
+  form: WireForm,
+  headers: BusHeaders,
+): PreparedRequest {
   if (headers[streamedHeader] !== 'true') throw badRequest(`header ${streamedHeader} must be true, or absent`);
   if (form !== 'protobuf') throw badRequest(`header ${streamedHeader} requires a protobuf body`);
-  const items = parseItems(fields, headers).map(refusingOldValue);
+  const items = parseItems(fields, headers).map(rejectOldValueWrite);
   return {
     weight: weightOf(items.length),
-    stream: (serving, sendEarly) => new StreamedBatch(serving, bucket, sendEarly).run(items),
+    stream: (context, sendEarly) => new StreamedBatch(context, bucket, sendEarly).run(items),
   };
 }
 
@@ -49,100 +54,101 @@ class StreamedBatch {
   private results: object[] = [];
   private positions: number[] = [];
   private bytes = 0;
-  private open = 0;
+  private pendingCount = 0;
   private timer: Timer | undefined;
-  private finish: (last: Answer) => void = () => {};
-  private readonly beganMs: number;
+  private finish: (lastResponse: EncodedResponse) => void = () => {};
+  private readonly startedMs: number;
   private readonly maxResultBytes: number;
 
   constructor(
-    private readonly serving: Serving,
+    private readonly context: RequestContext,
     private readonly bucket: string,
     private readonly sendEarly: SendEarly,
   ) {
-    this.beganMs = serving.clock.nowMs();
-    this.maxResultBytes = Math.min(maxResultBytes, serving.maxPayloadBytes / 4);
+    this.startedMs = context.clock.nowMs();
+    this.maxResultBytes = Math.min(maxResultBytes, context.maxPayloadBytes / 4);
   }
 
   /** Resolves with the last response. */
-  run(items: Items): Promise<Answer> {
+  run(items: BatchItems): Promise<EncodedResponse> {
     if (items.length === 0) {
       // With an empty batch, a client tests whether NATS passes on a second response. Between accounts it may not.
-      this.sendKnown();
-      return Promise.resolve(this.response());
+      this.sendPartialResults();
+      return Promise.resolve(this.takeResponse());
     }
-    this.open = items.length;
+    this.pendingCount = items.length;
     return new Promise((resolve) => {
       this.finish = resolve;
-      const { serving } = this;
+      const { context } = this;
       const chains = chainsOf(items);
-      items.forEach((item, at) => {
-        if (!isItem(item)) this.refuse(at, item);
-        else if (!chains.has(at)) this.follow(at, item, serving.client.run(this.bucket, item.asked));
+      items.forEach((item, position) => {
+        if (!isItem(item)) this.refuse(position, item);
+        else if (!chains.has(position)) this.trackResult(position, item, context.client.run(this.bucket, item.request));
       });
       for (const chain of new Set(chains.values())) {
-        const results = chain.run(serving, this.bucket);
-        for (const [index, at] of chain.positions.entries())
-          this.follow(at, items[at] as Item, results[index] as Promise<BatchResult>);
+        const results = chain.run(context, this.bucket);
+        for (const [index, position] of chain.positions.entries())
+          this.trackResult(position, items[position] as BatchItem, results[index] as Promise<BatchResult>);
       }
     });
   }
 
-  private refuse(at: number, error: RingraftError): void {
-    this.serving.count(undefined, 0, error);
-    this.serving.onLostWrite?.(error);
-    this.addError(at, error);
+  private refuse(position: number, error: RingraftError): void {
+    this.context.countOperation(undefined, 0, error);
+    this.context.onLostWrite?.(error);
+    this.addError(position, error);
   }
 
-  private follow(at: number, item: Item, running: Promise<BatchResult>): void {
+  private trackResult(position: number, item: BatchItem, resultPromise: Promise<BatchResult>): void {
     const fail = (error: unknown): void => {
       if (!isRingraftError(error)) throw error;
-      this.settle(at, item, error);
+      this.settle(position, item, error);
     };
-    void running.then((result) => {
-      let shown: AnswerFields;
+    void resultPromise.then((result) => {
+      let responseFields: ResponseFields;
       try {
-        shown = item.operation.show(result, this.serving.clock.wallMs());
+        responseFields = item.operation.toResponseFields(result, this.context.clock.wallMs());
       } catch (error) {
         fail(error);
         return;
       }
-      this.settle(at, item, shown);
+      this.settle(position, item, responseFields);
     }, fail);
   }
 
-  private settle(at: number, { operation }: Item, outcome: AnswerFields | RingraftError): void {
-    const { clock, count } = this.serving;
+  private settle(position: number, { operation }: BatchItem, outcome: ResponseFields | RingraftError): void {
+    const { clock, countOperation } = this.context;
     const isError = outcome instanceof RingraftError;
-    if (isError && !operation.isRead) this.serving.onLostWrite?.(outcome);
+    if (isError && !operation.isRead) this.context.onLostWrite?.(outcome);
     const bytes = isError ? 0 : sizeOf(outcome);
     const fits = bytes <= this.maxResultBytes;
     // The client repeats a read that did not fit, and it is counted then.
-    if (fits || !operation.isRead) count(operation.name, clock.nowMs() - this.beganMs, isError ? outcome : undefined);
-    if (isError) this.addError(at, outcome);
-    else if (fits) this.add(at, outcome, bytes);
-    else this.addError(at, operation.isRead ? noSpace : doneWithoutSpace);
+    if (fits || !operation.isRead)
+      countOperation(operation.name, clock.nowMs() - this.startedMs, isError ? outcome : undefined);
+    if (isError) this.addError(position, outcome);
+    else if (fits) this.add(position, outcome, bytes);
+    else this.addError(position, operation.isRead ? noSpaceError : doneWithoutSpaceError);
   }
 
-  private addError(at: number, error: RingraftError): void {
+  private addError(position: number, error: RingraftError): void {
     const result = { error: errorFields(error) };
-    this.add(at, result, encodedSize(result));
+    this.add(position, result, encodedSize(result));
   }
 
-  private add(at: number, result: object, bytes: number): void {
+  private add(position: number, result: object, bytes: number): void {
     this.results.push(result);
-    this.positions.push(at);
+    this.positions.push(position);
     this.bytes += bytes;
-    if (--this.open === 0) this.finish(this.response());
-    else if (this.bytes >= 2 * this.maxResultBytes) this.sendKnown();
-    else this.timer ??= this.serving.clock.after(lingerMs, () => this.sendKnown());
+    if (--this.pendingCount === 0) this.finish(this.takeResponse());
+    else if (this.bytes >= 2 * this.maxResultBytes) this.sendPartialResults();
+    else this.timer ??= this.context.clock.after(lingerMs, () => this.sendPartialResults());
   }
 
-  private sendKnown(): void {
-    this.sendEarly(this.response(true), weightOf(this.open));
+  private sendPartialResults(): void {
+    this.sendEarly(this.takeResponse(true), weightOf(this.pendingCount));
   }
 
-  private response(more = false): Answer {
+  private takeResponse(more = false): EncodedResponse {
     const { results, positions } = this;
     this.timer?.cancel();
     this.timer = undefined;
@@ -150,16 +156,16 @@ class StreamedBatch {
     this.positions = [];
     this.bytes = 0;
     return {
-      payload: encodePublicAnswer('KvBatchAnswer', { results, positions, more }),
+      payload: encodePublicResponse('KvBatchAnswer', { results, positions, more }),
       headers: headersOf('protobuf'),
     };
   }
 }
 
-const encodedSize = (result: object): number => encodePublicAnswer('KvBatchAnswer', { results: [result] }).length;
+const encodedSize = (result: object): number => encodePublicResponse('KvBatchAnswer', { results: [result] }).length;
 
 /** Encodes only a result with lists, or one that may be near the limit. */
-function sizeOf(fields: AnswerFields): number {
+function sizeOf(fields: ResponseFields): number {
   const valueBytes = fields.value?.length ?? 0;
   const isSimple = valueBytes < 1024 && (fields.context ?? fields.versions ?? fields.keys) === undefined;
   return isSimple || valueBytes > maxResultBytes ? valueBytes + maxScalarBytes : encodedSize(fields);

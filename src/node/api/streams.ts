@@ -9,13 +9,13 @@ import { type Bus, type BusMessage, gather } from '../../protocol/transport/inde
 export const streamNamesSubject = '$JS.API.STREAM.NAMES';
 const timeoutMs = 5000;
 
-function namesIn(payload: Buffer): readonly string[] {
+function parseStreamNames(payload: Buffer): readonly string[] {
   const { streams } = JSON.parse(payload.toString()) as { readonly streams?: readonly string[] | null };
   return streams ?? [];
 }
 
 /** Checks the streams of the node's own NATS account. Does nothing if the server has no JetStream. */
-export function warnOfStreams(
+export function warnIfStreamsOverlap(
   bus: Bus,
   subjects: readonly string[],
   { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
@@ -23,10 +23,10 @@ export function warnOfStreams(
   if (bus.keepsStreams !== true) return;
   for (const subject of subjects) {
     const warn = ({ payload, noResponders }: BusMessage): void => {
-      for (const stream of noResponders ? [] : namesIn(payload)) {
+      for (const stream of noResponders ? [] : parseStreamNames(payload)) {
         // The start of this text must stay: released manuals tell operators to look for it.
-        const what = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
-        logger.warn({ stream, subject }, `${what}: remove these subjects from the stream`);
+        const problem = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
+        logger.warn({ stream, subject }, `${problem}: remove these subjects from the stream`);
       }
     };
     const payload = Buffer.from(JSON.stringify({ subject }));

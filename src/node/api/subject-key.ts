@@ -1,13 +1,15 @@
 /** Parses a key or prefix from the end of a subject. Not every key can be written there. */
-import { unfitForSubject } from '../../protocol/wire/index.js';
+import { validateSubjectSuffix } from '../../protocol/wire/index.js';
 import { badRequest } from './fields.js';
 
 /** `subject` ends with the key. Throws BAD_REQUEST for a key that is not allowed in a subject. */
-export function keyInSubject(key: string, subject: string, what: 'key' | 'prefix' = 'key'): Buffer {
-  const unfit = unfitForSubject(key);
-  if (unfit === undefined) return Buffer.from(key);
-  const other = subject.slice(0, subject.length - key.length - 1);
-  throw badRequest(`a ${what} with ${unfit} cannot be part of a subject; send it in the body of a request to ${other}`);
+export function keyInSubject(key: string, subject: string, label: 'key' | 'prefix' = 'key'): Buffer {
+  const problem = validateSubjectSuffix(key);
+  if (problem === undefined) return Buffer.from(key);
+  const bucketSubject = subject.slice(0, subject.length - key.length - 1);
+  throw badRequest(
+    `a ${label} with ${problem} cannot be part of a subject; send it in the body of a request to ${bucketSubject}`,
+  );
 }
 
 /**

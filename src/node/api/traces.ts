@@ -13,4 +13,4 @@ export type Span = {
   readonly error: string | undefined;
 };
 
-export type Tracer = { note(span: Span): void };
+export type Tracer = { record(span: Span): void };

@@ -9,51 +9,55 @@ import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
   type CallOrder,
   callOrder,
-  forwarded,
+  forwardedOption,
   maxPipelinedTransactions,
   type TransactionComparison,
   type TransactionOptions,
   type TransactionReceipt,
   type TransactionRequest,
   type TransactionWork,
-  transactionWords,
+  transactionOpNames,
 } from '../../client/core/index.js';
 import { inOrder } from '../../client/routing/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   checkScopeSize,
   orderHeader,
-  parseOrder,
+  parseCallOrder,
   parseScope,
   prefixOfTokens,
   resentHeader,
-  scopeMark,
+  scopeSeparator,
   type TransactionScope,
 } from '../../protocol/wire/index.js';
-import type { Serving, Work } from './endpoint.js';
-import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
-import { conditions, defined, timeoutOf } from './options.js';
-import type { Answer, Form } from './response.js';
-import { batchAnswer, maxJsonBytesOf, transactionAnswer } from './transaction-response.js';
+import type { PreparedRequest, RequestContext } from './endpoint.js';
+import { badRequest, quoted, type RequestFieldReader, requiredBytes } from './fields.js';
+import { omitUndefined, parseConditions, timeoutOf } from './options.js';
+import type { EncodedResponse, WireForm } from './response.js';
+import { maxJsonBytesOf, transactionBatchResponse, transactionResponse } from './transaction-response.js';
 
 /** The key prefix that the subject allows in each bucket. It is empty if the subject allows all buckets. */
-type Allowed = ReadonlyMap<string, Buffer>;
+type AllowedPrefixes = ReadonlyMap<string, Buffer>;
 
 const stepsPerRequest = 4;
 
 /** Reads the key and bucket of one step. Throws DENIED if the subject does not allow them. */
-function keyOf(fields: Fields, allowed: Allowed): { readonly bucket: string; readonly key: Buffer } {
+function parseStepKey(
+  fields: RequestFieldReader,
+  allowedPrefixes: AllowedPrefixes,
+): { readonly bucket: string; readonly key: Buffer } {
   const key = requiredBytes(fields, 'key');
-  const bucket = fields.string('bucket') ?? (allowed.size === 1 ? allowed.keys().next().value : undefined);
+  const bucket =
+    fields.string('bucket') ?? (allowedPrefixes.size === 1 ? allowedPrefixes.keys().next().value : undefined);
   if (bucket === undefined) {
     throw badRequest(
-      `${fields.nameOf('bucket')} is required, because the subject names ${allowed.size === 0 ? 'no bucket' : 'several buckets'}`,
+      `${fields.nameOf('bucket')} is required, because the subject names ${allowedPrefixes.size === 0 ? 'no bucket' : 'several buckets'}`,
     );
   }
-  if (allowed.size === 0) return { bucket, key };
-  const prefix = allowed.get(bucket);
+  if (allowedPrefixes.size === 0) return { bucket, key };
+  const prefix = allowedPrefixes.get(bucket);
   if (prefix === undefined) {
-    const buckets = `${allowed.size === 1 ? 'bucket' : 'buckets'} ${[...allowed.keys()].join(', ')}`;
+    const buckets = `${allowedPrefixes.size === 1 ? 'bucket' : 'buckets'} ${[...allowedPrefixes.keys()].join(', ')}`;
     throw new RingraftError(
       'DENIED',
       `the transaction uses bucket ${quoted(bucket)}, but its subject allows only ${buckets}`,
@@ -69,43 +73,46 @@ function keyOf(fields: Fields, allowed: Allowed): { readonly bucket: string; rea
 }
 
 /** `bucket` and `prefix` are from the subject, and empty if it has none. Throws BAD_REQUEST or TOO_LARGE. */
-function limitsOf(bucket: string, prefix: Buffer): { readonly allowed: Allowed; readonly scope?: TransactionScope } {
-  if (bucket === '') return { allowed: new Map() };
+function subjectLimitsOf(
+  bucket: string,
+  prefix: Buffer,
+): { readonly allowedPrefixes: AllowedPrefixes; readonly scope?: TransactionScope } {
+  if (bucket === '') return { allowedPrefixes: new Map() };
   // A stored scope has several buckets, so one bucket never contains it, whatever the prefix is.
-  if (bucket !== scopeMark) return { allowed: new Map([[bucket, prefix]]), scope: [] };
-  const scope = parseScope(`${scopeMark}.${prefix}`);
+  if (bucket !== scopeSeparator) return { allowedPrefixes: new Map([[bucket, prefix]]), scope: [] };
+  const scope = parseScope(`${scopeSeparator}.${prefix}`);
   checkScopeSize(scope);
-  return { allowed: new Map(scope.map((part) => [part.bucket, prefixOfTokens(part.tokens)])), scope };
+  return { allowedPrefixes: new Map(scope.map((part) => [part.bucket, prefixOfTokens(part.tokens)])), scope };
 }
 
-function comparisonOf(fields: Fields, allowed: Allowed): TransactionComparison {
+function parseComparison(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionComparison {
   const comparison = {
-    ...keyOf(fields, allowed),
+    ...parseStepKey(fields, allowedPrefixes),
     is: fields.string('is') as TransactionComparison['is'],
     revision: fields.integer('revision', 0),
     value: fields.bytes('value'),
     number: fields.integer('number', Number.MIN_SAFE_INTEGER),
   };
   fields.finish();
-  return defined<TransactionComparison>(comparison);
+  return omitUndefined<TransactionComparison>(comparison);
 }
 
-function workOf(fields: Fields, allowed: Allowed): TransactionWork {
+function parseOperation(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionWork {
   const name = fields.string('op');
-  const op = transactionWords.get(name ?? '');
+  const op = transactionOpNames.get(name ?? '');
   if (op === undefined) {
-    const said = name === undefined ? `${fields.nameOf('op')} is missing` : `unknown op ${quoted(name)}`;
-    throw badRequest(`${said}; in a transaction it must be one of ${[...transactionWords.keys()].join(', ')}`);
+    const problem = name === undefined ? `${fields.nameOf('op')} is missing` : `unknown op ${quoted(name)}`;
+    throw badRequest(`${problem}; in a transaction it must be one of ${[...transactionOpNames.keys()].join(', ')}`);
   }
   const takesValue = op === 'put' || op === 'append';
   const work = {
     op,
-    ...keyOf(fields, allowed),
+    ...parseStepKey(fields, allowedPrefixes),
     ...(takesValue ? { value: requiredBytes(fields, 'value') } : {}),
     ...(op === 'incr' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {}),
-    ...(op === 'get' || op === 'delete' ? {} : defined({ ttlMs: fields.integer('ttlMs', 1) })),
-    ...(takesValue || op === 'incr' ? defined({ keepTtl: fields.boolean('keepTtl') }) : {}),
-    ...(op === 'get' ? {} : conditions(fields)),
+    ...(op === 'get' || op === 'delete' ? {} : omitUndefined({ ttlMs: fields.integer('ttlMs', 1) })),
+    ...(takesValue || op === 'incr' ? omitUndefined({ keepTtl: fields.boolean('keepTtl') }) : {}),
+    ...(op === 'get' ? {} : parseConditions(fields)),
   };
   fields.finish();
   return work as TransactionWork;
@@ -115,35 +122,42 @@ function workOf(fields: Fields, allowed: Allowed): TransactionWork {
  * Reads the receipt, a value that is stored with the commit and returned to every retry. Only protobuf requests have
  * one, because in JSON it could make the response too large after the commit.
  */
-function receiptOf(fields: Fields, allowed: Allowed): TransactionReceipt | undefined {
-  const part = fields.part?.('receipt');
-  if (part === undefined) return undefined;
-  const receipt = { ...keyOf(part, allowed), value: requiredBytes(part, 'value') };
-  part.finish();
+function parseReceipt(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionReceipt | undefined {
+  const receiptFields = fields.nested?.('receipt');
+  if (receiptFields === undefined) return undefined;
+  const receipt = { ...parseStepKey(receiptFields, allowedPrefixes), value: requiredBytes(receiptFields, 'value') };
+  receiptFields.finish();
   return receipt;
 }
 
-const listOf = <T>(fields: Fields, name: string, allowed: Allowed, read: (part: Fields, allowed: Allowed) => T): T[] =>
-  (fields.list(name) ?? []).map((open) => read(open(), allowed));
+const parseList = <T>(
+  fields: RequestFieldReader,
+  name: string,
+  allowedPrefixes: AllowedPrefixes,
+  parseItem: (itemFields: RequestFieldReader, allowedPrefixes: AllowedPrefixes) => T,
+): T[] => (fields.list(name) ?? []).map((openFields) => parseItem(openFields(), allowedPrefixes));
 
-type Context = ReturnType<typeof limitsOf> & {
+type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
   readonly bucket: string;
-  readonly form: Form;
+  readonly form: WireForm;
   readonly isResent: boolean;
 };
-type Parsed = { readonly weight: number; readonly run: (serving: Serving) => Promise<Answer> };
+type ParsedTransaction = {
+  readonly weight: number;
+  readonly run: (requestContext: RequestContext) => Promise<EncodedResponse>;
+};
 
 export function prepareTransaction(
-  fields: Fields,
+  fields: RequestFieldReader,
   bucket: string,
-  form: Form,
+  form: WireForm,
   prefix: Buffer,
   headers: BusMessage['headers'],
-): Work {
-  const context = { ...limitsOf(bucket, prefix), bucket, form, isResent: headers?.[resentHeader] !== undefined };
+): PreparedRequest {
+  const context = { ...subjectLimitsOf(bucket, prefix), bucket, form, isResent: headers?.[resentHeader] !== undefined };
   const batch = (form === 'protobuf' && fields.list('batch')) || [];
-  const text = headers?.[orderHeader];
-  const orders = text === undefined ? undefined : parseOrder(text, Math.max(1, batch.length));
+  const orderText = headers?.[orderHeader];
+  const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));
   if (batch.length === 0) return parseTransaction(fields, context, orders?.[0]);
   fields.finish();
   if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${orderHeader}`);
@@ -157,43 +171,62 @@ export function prepareTransaction(
 }
 
 /** The batch stops at a transaction that is refused here, as at any other whose outcome is not stored. */
-function parseBatch(batch: readonly (() => Fields)[], context: Context, orders: readonly CallOrder[]): Work {
-  const parsed: Parsed[] = [];
+function parseBatch(
+  batch: readonly (() => RequestFieldReader)[],
+  context: TransactionParseContext,
+  orders: readonly CallOrder[],
+): PreparedRequest {
+  const parsed: ParsedTransaction[] = [];
   let refusals: PromiseRejectedResult[] = [];
   try {
-    for (const [at, open] of batch.entries()) parsed.push(parseTransaction(open(), context, orders[at]));
+    for (const [index, openFields] of batch.entries())
+      parsed.push(parseTransaction(openFields(), context, orders[index]));
   } catch (error) {
     if (!isRingraftError(error)) throw error;
-    const skipped = new RingraftError('BUSY', 'an earlier transaction of the batch was refused; send this one again');
-    refusals = batch.slice(parsed.length).map((_, at) => ({ status: 'rejected', reason: at === 0 ? error : skipped }));
+    const skippedError = new RingraftError(
+      'BUSY',
+      'an earlier transaction of the batch was refused; send this one again',
+    );
+    refusals = batch
+      .slice(parsed.length)
+      .map((_, index) => ({ status: 'rejected', reason: index === 0 ? error : skippedError }));
   }
   return {
     weight: parsed.reduce((sum, { weight }) => sum + weight, 1),
-    run: async (serving) => {
-      const outcomes = await Promise.allSettled(inOrder(serving.client, () => parsed.map(({ run }) => run(serving))));
-      return batchAnswer([...outcomes, ...refusals], serving.maxPayloadBytes);
+    run: async (requestContext) => {
+      const outcomes = await Promise.allSettled(
+        inOrder(requestContext.client, () => parsed.map(({ run }) => run(requestContext))),
+      );
+      return transactionBatchResponse([...outcomes, ...refusals], requestContext.maxPayloadBytes);
     },
   };
 }
 
-function parseTransaction(fields: Fields, context: Context, order: CallOrder | undefined): Parsed {
-  const { allowed, scope, bucket, form, isResent } = context;
+function parseTransaction(
+  fields: RequestFieldReader,
+  context: TransactionParseContext,
+  order: CallOrder | undefined,
+): ParsedTransaction {
+  const { allowedPrefixes, scope, bucket, form, isResent } = context;
   const request: TransactionRequest = {
-    if: listOf(fields, 'if', allowed, comparisonOf),
-    do: listOf(fields, 'then', allowed, workOf),
-    else: listOf(fields, 'else', allowed, workOf),
-    ...defined({ receipt: receiptOf(fields, allowed) }),
+    if: parseList(fields, 'if', allowedPrefixes, parseComparison),
+    do: parseList(fields, 'then', allowedPrefixes, parseOperation),
+    else: parseList(fields, 'else', allowedPrefixes, parseOperation),
+    ...omitUndefined({ receipt: parseReceipt(fields, allowedPrefixes) }),
   };
-  const given = defined<TransactionOptions>({ requestId: fields.string('requestId'), timeoutMs: timeoutOf(fields) });
-  const options = { ...given, [callOrder]: order, [forwarded]: { isResent } };
+  const parsedOptions = omitUndefined<TransactionOptions>({
+    requestId: fields.string('requestId'),
+    timeoutMs: timeoutOf(fields),
+  });
+  const options = { ...parsedOptions, [callOrder]: order, [forwardedOption]: { isResent } };
   fields.finish();
   const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
   return {
     weight: 1 + Math.ceil(steps / stepsPerRequest),
     run: async ({ client, maxPayloadBytes }) => {
       const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
-      const done = await client.transact(bucket, request, options, maxJsonBytes, scope);
-      return transactionAnswer(form, done, maxPayloadBytes);
+      const result = await client.transact(bucket, request, options, maxJsonBytes, scope);
+      return transactionResponse(form, result, maxPayloadBytes);
     },
   };
 }

@@ -5,36 +5,36 @@
 import type { Clock } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { updatesOnlyHeader } from '../../protocol/wire/index.js';
-import { Admission, type AdmissionLimits, QueueBudget } from './admission.js';
-import type { Fields } from './fields.js';
-import type { Served } from './long-request.js';
-import { peek } from './request.js';
+import { AdmissionController, type AdmissionLimits, QueueBudget } from './admission.js';
+import type { RequestFieldReader } from './fields.js';
+import type { EndpointBinding } from './long-request.js';
+import { peekFields } from './request.js';
 
 /** The window starts small, because a node refuses a listing that waits for seconds behind other admitted ones. */
 const listingWindow = { minRequests: 16, maxRequests: 1024 };
 
 export class WatchAdmission {
-  readonly longPolls: Admission;
-  private readonly ofPrefixes: Admission;
+  readonly longPolls: AdmissionController;
+  private readonly prefixListings: AdmissionController;
   /** A client that waits for a lock watches one key, and must not wait behind listings. */
-  private readonly ofKeys: Admission;
+  private readonly keyListings: AdmissionController;
 
-  constructor(clock: Clock, limits: AdmissionLimits, queued: QueueBudget) {
+  constructor(clock: Clock, limits: AdmissionLimits, queueBudget: QueueBudget) {
     const listingLimits = { ...listingWindow, maxBytes: limits.maxBytes / 16 };
-    this.longPolls = new Admission(clock, 'watches', limits, new QueueBudget(0));
-    this.ofPrefixes = new Admission(clock, 'new watches', listingLimits, queued);
-    this.ofKeys = new Admission(clock, 'new watches', listingLimits, queued);
+    this.longPolls = new AdmissionController(clock, 'watches', limits, new QueueBudget(0));
+    this.prefixListings = new AdmissionController(clock, 'new watches', listingLimits, queueBudget);
+    this.keyListings = new AdmissionController(clock, 'new watches', listingLimits, queueBudget);
   }
 
-  of(served: Served, message: BusMessage): Admission {
+  admissionFor(binding: EndpointBinding, message: BusMessage): AdmissionController {
     if (message.headers?.[updatesOnlyHeader] === 'true') return this.longPolls;
-    return peek(served, message, this.choose) ?? this.longPolls;
+    return peekFields(binding, message, this.choose) ?? this.longPolls;
   }
 
   /** A queued request gets no heartbeats, so a client that expects them would take the node for dead. */
-  private readonly choose = (fields: Fields): Admission => {
+  private readonly choose = (fields: RequestFieldReader): AdmissionController => {
     const isListing = fields.string('since') === undefined && fields.boolean('describe') !== true;
     if (!isListing || fields.string('beat') !== undefined) return this.longPolls;
-    return fields.boolean('exact') === true ? this.ofKeys : this.ofPrefixes;
+    return fields.boolean('exact') === true ? this.keyListings : this.prefixListings;
   };
 }

@@ -5,9 +5,9 @@
 import { emptyBytes } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
-  encodePublicAnswer,
+  encodePublicResponse,
   lineageHeader,
-  maxTokenInHeader,
+  maxHeaderTokenLength,
   streamHeader,
   strictLineage,
   tokenBytesPerShard,
@@ -15,34 +15,44 @@ import {
   versionsHeader,
   type WatchedVersions,
   WildcardFilter,
-  watchedVersions,
+  watchedVersionModes,
 } from '../../protocol/wire/index.js';
-import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
+import {
+  type EventSink,
+  hasIdentity,
+  type PageFormat,
+  type WatchResponseEvent,
+  type WatchResult,
+} from '../watch/index.js';
 import { descriptionWork } from './description.js';
-import { EncodedEvents } from './encoded-events.js';
-import type { Serving, WaitingRequest, Work } from './endpoint.js';
-import { badRequest, type Fields, quoted } from './fields.js';
+import { EncodedEventCache } from './encoded-events.js';
+import type { LongPollHandle, PreparedRequest, RequestContext } from './endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from './fields.js';
 import { timeoutOf } from './options.js';
-import { type Answer, bytesField, type Form, headersOf, shownList } from './response.js';
-import { surroundingBytes } from './response-budget.js';
-import { streamOfferIn } from './watch-stream.js';
+import { bytesField, type EncodedResponse, formatByteList, headersOf, type WireForm } from './response.js';
+import { responseOverheadBytes } from './response-budget.js';
+import { parseStreamOffer } from './watch-stream.js';
 
-const usualTimeoutMs = 30_000;
+const defaultTimeoutMs = 30_000;
 /** The minimum share of a message that is reserved for the resume token, which takes a few bytes per shard. */
 const tokenShare = 0.1;
-const maxBeatLength = 200;
+const maxHeartbeatSubjectLength = 200;
 /**
  * The maximum length of a resume token in a header, unless the request asks for lineage. The `ringraft/kv` client of
  * release 0.2 would send a longer token in a request body, a form that NATS denies to an application that is limited to
  * some keys.
  */
-const maxUnaskedTokenInHeader = 4096;
+const maxLegacyTokenInHeader = 4096;
 
-function beatOf(fields: Fields): string | undefined {
-  const beat = fields.string('beat');
-  if (beat === undefined || (/^[^\s.*>]+(\.[^\s.*>]+)*$/.test(beat) && beat.length <= maxBeatLength)) return beat;
+function parseHeartbeatSubject(fields: RequestFieldReader): string | undefined {
+  const heartbeatSubject = fields.string('beat');
+  if (
+    heartbeatSubject === undefined ||
+    (/^[^\s.*>]+(\.[^\s.*>]+)*$/.test(heartbeatSubject) && heartbeatSubject.length <= maxHeartbeatSubjectLength)
+  )
+    return heartbeatSubject;
   throw badRequest(
-    `${fields.nameOf('beat')} must be a subject without wildcards of at most ${maxBeatLength} characters, not ${quoted(beat)}`,
+    `${fields.nameOf('beat')} must be a subject without wildcards of at most ${maxHeartbeatSubjectLength} characters, not ${quoted(heartbeatSubject)}`,
   );
 }
 
@@ -50,7 +60,7 @@ function beatOf(fields: Fields): string | undefined {
  * Whether the request asks for resume tokens with lineage, which identify the history of the cluster and bucket that
  * they belong to. Undefined if the request does not say.
  */
-function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | undefined {
+function parseLineage(fields: RequestFieldReader, headers: BusMessage['headers']): boolean | undefined {
   const field = fields.boolean('lineage');
   const header = headers?.[lineageHeader];
   if (header === undefined) return field;
@@ -62,7 +72,7 @@ function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | un
   return header !== 'false';
 }
 
-function isFromNowIn(headers: BusMessage['headers'], since: string | undefined): boolean {
+function parseUpdatesOnly(headers: BusMessage['headers'], since: string | undefined): boolean {
   const header = headers?.[updatesOnlyHeader] ?? 'false';
   if (header !== 'true' && header !== 'false') throw badRequest(`header ${updatesOnlyHeader} must be true or false`);
   if (header === 'true' && since !== undefined)
@@ -72,64 +82,64 @@ function isFromNowIn(headers: BusMessage['headers'], since: string | undefined):
   return header === 'true';
 }
 
-function versionsIn(headers: BusMessage['headers']): WatchedVersions | undefined {
+function parseVersions(headers: BusMessage['headers']): WatchedVersions | undefined {
   const header = headers?.[versionsHeader];
-  const versions = watchedVersions.find((word) => word === header);
+  const versions = watchedVersionModes.find((candidate) => candidate === header);
   if (versions === header) return versions;
-  throw badRequest(`header ${versionsHeader} must be one of ${watchedVersions.join(', ')}`);
+  throw badRequest(`header ${versionsHeader} must be one of ${watchedVersionModes.join(', ')}`);
 }
 
 export function prepareWatch(
-  fields: Fields,
+  fields: RequestFieldReader,
   bucketName: string,
-  form: Form,
+  form: WireForm,
   _prefix: Buffer,
   headers: BusMessage['headers'],
-): Work {
+): PreparedRequest {
   if (fields.boolean('describe') === true) {
-    // `describe` responds at once, so the timeout and the keepalive subject (`beat`) are accepted but unused.
+    // `describe` responds at once, so the timeout and the keepalive subject (`heartbeatSubject`) are accepted but unused.
     timeoutOf(fields);
-    beatOf(fields);
+    parseHeartbeatSubject(fields);
     fields.finish();
     return descriptionWork(bucketName, form);
   }
   const patterns = fields.string('filter');
-  const filter = patterns === undefined ? undefined : WildcardFilter.ofText(patterns);
-  const given = fields.bytes('prefix') ?? emptyBytes;
-  const prefix = filter?.narrowed(given) ?? given;
+  const filter = patterns === undefined ? undefined : WildcardFilter.parse(patterns);
+  const requestedPrefix = fields.bytes('prefix') ?? emptyBytes;
+  const prefix = filter?.narrowPrefix(requestedPrefix) ?? requestedPrefix;
   const isExact = fields.boolean('exact') === true;
   const since = fields.string('since');
-  const timeoutMs = timeoutOf(fields) ?? usualTimeoutMs;
+  const timeoutMs = timeoutOf(fields) ?? defaultTimeoutMs;
   const isFresh = fields.boolean('fresh') === true;
-  const isFromNow = isFromNowIn(headers, since);
-  const versions = versionsIn(headers);
+  const isFromNow = parseUpdatesOnly(headers, since);
+  const versions = parseVersions(headers);
   const isForSite = fields.boolean('forSite') === true;
-  const settled = fields.string('settled');
-  const beat = beatOf(fields);
-  const askedLineage = lineageOf(fields, headers);
+  const settledToken = fields.string('settled');
+  const heartbeatSubject = parseHeartbeatSubject(fields);
+  const requestedLineage = parseLineage(fields, headers);
   const isStrict = headers?.[lineageHeader] === strictLineage;
-  // A mirror of release 0.2 parses its resume tokens and would fail on one with lineage. It always sends `beat`.
-  const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
-  const offer = streamOfferIn(headers);
-  const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
+  // A mirror of release 0.2 parses its resume tokens and would fail on one with lineage. It always sends `heartbeatSubject`.
+  const hasLineage = requestedLineage ?? (heartbeatSubject === undefined || hasIdentity(since ?? ''));
+  const streamOffer = parseStreamOffer(headers);
+  const maxTokenLength = requestedLineage === true ? maxHeaderTokenLength : maxLegacyTokenInHeader;
   fields.finish();
   if (filter !== undefined && (isExact || isForSite)) {
     throw badRequest(
       `${fields.nameOf('filter')} cannot be combined with ${fields.nameOf(isExact ? 'exact' : 'forSite')}`,
     );
   }
-  if (offer !== undefined && (isForSite || isStrict))
+  if (streamOffer !== undefined && (isForSite || isStrict))
     throw badRequest(`header ${streamHeader} cannot be used by a mirror`);
   if (isExact && prefix.length === 0)
     throw badRequest(`${fields.nameOf('exact')} requires the key to watch as the prefix`);
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
-  const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: WaitingRequest): void => {
-    if (beat !== undefined) request.hold(beats.hold(beat));
-    if (offer !== undefined) request.openStream(offer);
+  const wait = ({ client, watches, keepalives, maxPayloadBytes }: RequestContext, request: LongPollHandle): void => {
+    if (heartbeatSubject !== undefined) request.attachKeepalive(keepalives.acquire(heartbeatSubject));
+    if (streamOffer !== undefined) request.openStream(streamOffer);
     const tokenBytes = Math.max(maxPayloadBytes * tokenShare, watches.shardCount * tokenBytesPerShard);
-    const maxBytes = maxPayloadBytes - tokenBytes - surroundingBytes;
-    const pages = pagesOf(form, maxBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
-    const asked = {
+    const maxBytes = maxPayloadBytes - tokenBytes - responseOverheadBytes;
+    const pageFormat = pageFormatOf(form, maxBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
+    const query = {
       selection: { prefix, isExact, filter },
       since,
       timeoutMs,
@@ -137,100 +147,123 @@ export function prepareWatch(
       isFromNow,
       versions,
       isStrict,
-      hasBeat: beat !== undefined,
+      hasHeartbeats: heartbeatSubject !== undefined,
       isForSite,
-      settled,
-      pages,
+      settledToken,
+      pageFormat,
     };
     client.bucketNamed(bucketName).then(
-      (bucket) => watches.ask({ bucket, ...asked }, request),
+      (bucket) => watches.watch({ bucket, ...query }, request),
       (error) => request.fail(error),
     );
   };
   return { weight: 1, wait };
 }
 
-const allPages = new Map<string, Pages<Answer>>();
+const pageFormats = new Map<string, PageFormat<EncodedResponse>>();
 
 /** Returns one shared object per format, because waiting watchers are grouped by its identity. */
-function pagesOf(form: Form, maxBytes: number, hasLineage: boolean, maxTokenLength?: number): Pages<Answer> {
+function pageFormatOf(
+  form: WireForm,
+  maxBytes: number,
+  hasLineage: boolean,
+  maxTokenLength?: number,
+): PageFormat<EncodedResponse> {
   const name = `${form} ${maxBytes} ${hasLineage} ${maxTokenLength}`;
-  let pages = allPages.get(name);
-  if (pages === undefined) {
-    const encoded = new EncodedEvents((event) => encodeEvent(form, event));
-    pages = {
-      begin: () => new EventPage(form, maxBytes, encoded),
+  let pageFormat = pageFormats.get(name);
+  if (pageFormat === undefined) {
+    const eventCache = new EncodedEventCache((event) => encodeEvent(form, event));
+    pageFormat = {
+      newSink: () => new EventPage(form, maxBytes, eventCache),
       hasLineage,
       ...(maxTokenLength !== undefined && { maxTokenLength }),
     };
-    allPages.set(name, pages);
+    pageFormats.set(name, pageFormat);
   }
-  return pages;
+  return pageFormat;
 }
 
 function encodeEvent(
-  form: Form,
-  { op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchEvent,
+  form: WireForm,
+  { op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchResponseEvent,
 ): Buffer {
   const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
   if (form === 'protobuf') {
-    return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
+    return encodePublicResponse('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
   }
-  const shown = value === undefined ? {} : bytesField('value', value);
-  const facts = revision === 0 ? { siblings: siblings && shownList(siblings) } : { revision };
-  return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...lifetime })},`);
+  const valueField = value === undefined ? {} : bytesField('value', value);
+  const revisionFields = revision === 0 ? { siblings: siblings && formatByteList(siblings) } : { revision };
+  return Buffer.from(
+    `${JSON.stringify({ op, ...bytesField('key', key), ...valueField, ...revisionFields, ...lifetime })},`,
+  );
 }
 
 /** Collects events until the message is full. */
-class EventPage implements EventSink<Answer> {
-  private pieces: Buffer[] = [];
+class EventPage implements EventSink<EncodedResponse> {
+  private encodedEvents: Buffer[] = [];
   private bytes = 0;
 
   constructor(
-    private readonly form: Form,
+    private readonly form: WireForm,
     private readonly maxBytes: number,
-    private readonly encoded: EncodedEvents,
+    private readonly eventCache: EncodedEventCache,
   ) {}
 
   get count(): number {
-    return this.pieces.length;
+    return this.encodedEvents.length;
   }
 
   clear(): void {
-    this.pieces = [];
+    this.encodedEvents = [];
     this.bytes = 0;
   }
 
-  add(event: WatchEvent): boolean {
-    let piece = this.encoded.of(event);
-    if (this.bytes + piece.length > this.maxBytes) {
+  add(event: WatchResponseEvent): boolean {
+    let encodedEvent = this.eventCache.getOrEncode(event);
+    if (this.bytes + encodedEvent.length > this.maxBytes) {
       if (this.count > 0) return false;
       // The event does not fit even alone, so it is sent without its value. The watcher can get the key.
-      const { value: _, siblings: __, ...rest } = event;
-      piece = encodeEvent(this.form, rest);
+      const { value: _, siblings: __, ...eventWithoutValue } = event;
+      encodedEvent = encodeEvent(this.form, eventWithoutValue);
     }
-    this.pieces.push(piece);
-    this.bytes += piece.length;
+    this.encodedEvents.push(encodedEvent);
+    this.bytes += encodedEvent.length;
     return true;
   }
 
-  finish(answer: WatchAnswer): Answer {
-    const { since, isCaughtUp: caughtUp, isReset, resetReason, merge, lacksLeader, otherNodes, sequence } = answer;
+  finish(result: WatchResult): EncodedResponse {
+    const {
+      since,
+      isCaughtUp: caughtUp,
+      isReset,
+      resetReason,
+      merge,
+      isLeaderUnreachable,
+      otherNodes,
+      sequence,
+    } = result;
     const headers = headersOf(this.form);
-    const rest = {
+    const trailerFields = {
       since,
       caughtUp,
       ...(isReset ? { reset: true, resetReason } : {}),
       ...(merge === undefined ? {} : { merge }),
       ...(sequence && { sequence }),
-      ...(lacksLeader === true && { noLeader: true, otherNodes: [...(otherNodes ?? [])] }),
+      ...(isLeaderUnreachable === true && { noLeader: true, otherNodes: [...(otherNodes ?? [])] }),
     };
     if (this.form === 'protobuf') {
-      return { payload: Buffer.concat([...this.pieces, encodePublicAnswer('KvWatchAnswer', rest)]), headers };
+      return {
+        payload: Buffer.concat([...this.encodedEvents, encodePublicResponse('KvWatchAnswer', trailerFields)]),
+        headers,
+      };
     }
-    const list = Buffer.concat(this.pieces);
-    const end = Buffer.from(`],${JSON.stringify(rest).slice(1)}`);
-    const payload = Buffer.concat([Buffer.from('{"events":['), list.subarray(0, Math.max(0, list.length - 1)), end]);
+    const list = Buffer.concat(this.encodedEvents);
+    const trailer = Buffer.from(`],${JSON.stringify(trailerFields).slice(1)}`);
+    const payload = Buffer.concat([
+      Buffer.from('{"events":['),
+      list.subarray(0, Math.max(0, list.length - 1)),
+      trailer,
+    ]);
     return { payload, headers };
   }
 }

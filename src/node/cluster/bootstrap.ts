@@ -35,76 +35,79 @@ import {
 } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
-  type AdminAnswer,
+  type AdminResponse,
   adminSubject,
   type ClusterMap,
-  errorAnswer,
-  type FoundingAnswer,
+  errorResponse,
+  type FoundingResponse,
   isForeignMap,
-  joiningParts,
   mapSubject,
-  withWholeBuckets,
+  withNormalizedBuckets,
+  withPartJoining,
 } from '../../protocol/wire/index.js';
-import type { FirstStart } from '../../storage/state-machine/index.js';
-import { type DirectoryMarks, foreignDirectory, ownSubject, scopeOf } from './directory-marks.js';
+import type { FirstStartStage } from '../../storage/state-machine/index.js';
+import { type DirectoryMarks, foreignDirectoryMessage, scopeOf, subjectInScope } from './directory-marks.js';
 import { FoundingId } from './founding-id.js';
 import { FoundingStates } from './founding-states.js';
-import { withFirstLeaders } from './leaders/packing.js';
-import { shardOverflow } from './map-size.js';
-import { idOrNone } from './strays/census.js';
-import { ClusterChoice } from './strays/cluster-choice.js';
+import { withInitialLeaders } from './leaders/packing.js';
+import { validateShardCount } from './map-size.js';
+import { clusterIdOrNone } from './strays/census.js';
+import { ClusterChooser } from './strays/cluster-choice.js';
 
-const askEveryMs = 100;
-const firstLogMs = 3000;
-const logEveryMs = 10_000;
+const requestIntervalMs = 100;
+const firstLogDelayMs = 3000;
+const logIntervalMs = 10_000;
 
-export type BootstrapResult = { readonly map: ClusterMap; readonly mayFound: boolean };
+export type BootstrapResult = { readonly map: ClusterMap; readonly mayBootstrap: boolean };
 
-export type BootstrapParts = {
+export type BootstrapDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly nodeId: NodeId;
   /** How far the node's first start got in an earlier incarnation. */
-  readonly reached: FirstStart;
+  readonly firstStartPhase: FirstStartStage;
   /** The node's log has data, even if its state is empty. */
   readonly hasData?: boolean;
   /** The map computed from the configuration, with epoch 0. */
-  readonly founding: ClusterMap;
+  readonly foundingMap: ClusterMap;
   readonly directory?: DirectoryMarks;
   /** Generates the cluster id. Without it, the node bootstraps as release 0.3 does. */
   readonly random?: Random;
   readonly highestLevel?: number | undefined;
   /** The ids of the clusters that the new one replaces. */
   readonly replaces?: readonly string[] | undefined;
-  readonly stopping?: AbortSignal;
+  readonly stopSignal?: AbortSignal;
 };
 
 /**
- * Resolves with the map to start from, waiting as long as it takes to be certain. Rejects with CLOSED if `stopping` is
+ * Resolves with the map to start from, waiting as long as it takes to be certain. Rejects with CLOSED if `stopSignal` is
  * aborted, and with CONFIG if a new cluster would have more shards than the NATS server's `max_payload` allows.
  */
-export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapResult> {
-  const { reached, founding } = parts;
-  if (reached !== 'none') return { map: withId(founding, scopeOf(parts.directory)), mayFound: reached === 'begun' };
-  const inquiry = new ClusterDiscovery(parts);
+export async function decideBootstrap(deps: BootstrapDeps): Promise<BootstrapResult> {
+  const { firstStartPhase, foundingMap } = deps;
+  if (firstStartPhase !== 'none')
+    return { map: withFoundingId(foundingMap, scopeOf(deps.directory)), mayBootstrap: firstStartPhase === 'begun' };
+  const discovery = new ClusterDiscovery(deps);
   try {
-    const beginning = await inquiry.run();
-    const overflow = beginning.mayFound ? shardOverflow(founding.shards.length, parts.bus.maxPayloadBytes) : undefined;
-    if (overflow === undefined) return beginning;
+    const result = await discovery.run();
+    const overflow = result.mayBootstrap
+      ? validateShardCount(foundingMap.shards.length, deps.bus.maxPayloadBytes)
+      : undefined;
+    if (overflow === undefined) return result;
     throw new RingraftError('CONFIG', `${overflow.message}, or configure fewer shards`);
   } finally {
-    inquiry.close();
+    discovery.close();
   }
 }
 
-const withId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
-  foundingId === undefined ? map : withFirstLeaders({ ...map, foundingId });
+const withFoundingId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
+  foundingId === undefined ? map : withInitialLeaders({ ...map, foundingId });
 
 class ClusterDiscovery {
   private readonly id: FoundingId;
-  private readonly states: FoundingStates;
-  private readonly choice: ClusterChoice;
+  private readonly foundingStates: FoundingStates;
+  private readonly clusterChoice: ClusterChooser;
   private readonly inbox: string;
   private readonly subscriptions;
   /** A map of the cluster that this node knows to be its own. */
@@ -112,9 +115,9 @@ class ClusterDiscovery {
   /** No node serves a map, or the one that responded has no established map of this node's cluster. */
   private isMapMissing = false;
 
-  constructor(private readonly parts: BootstrapParts) {
-    const { bus, founding, nodeId, random, highestLevel = newestFeatureLevel } = parts;
-    const mayHaveId = supports(Math.min(highestLevel, founding.settings.level || highestLevel), 'scopedSubjects');
+  constructor(private readonly deps: BootstrapDeps) {
+    const { bus, foundingMap, nodeId, random, highestLevel = newestFeatureLevel } = deps;
+    const mayHaveId = supports(Math.min(highestLevel, foundingMap.settings.level || highestLevel), 'scopedSubjects');
     if (this.isReplacing && !mayHaveId) {
       const problem = `--replace-cluster requires feature level ${levelFor('scopedSubjects')}`;
       throw new RingraftError(
@@ -122,173 +125,184 @@ class ClusterDiscovery {
         `${problem}: unset RINGRAFT_MAX_LEVEL, or stop the old nodes and omit the flag`,
       );
     }
-    this.choice = new ClusterChoice(parts, founding.cluster);
-    this.states = new FoundingStates(bus, founding, nodeId, (response) => this.isForeignResponse(response));
-    this.id = new FoundingId(founding, nodeId, this.states.responses, mayHaveId ? random : undefined);
+    this.clusterChoice = new ClusterChooser(deps, foundingMap.cluster);
+    this.foundingStates = new FoundingStates(bus, foundingMap, nodeId, (response) => this.isForeignResponse(response));
+    this.id = new FoundingId(foundingMap, nodeId, this.foundingStates.responses, mayHaveId ? random : undefined);
     this.inbox = bus.newInbox();
     this.subscriptions = [
-      bus.subscribe('client', adminSubject(founding.cluster, nodeId), (message) => this.tell(message)),
+      bus.subscribe('client', adminSubject(foundingMap.cluster, nodeId), (message) => this.respondToFounder(message)),
       bus.subscribe(
         'client',
         this.inbox,
-        joiningParts((message) => this.hearMap(message)),
+        withPartJoining((message) => this.onMapResponse(message)),
       ),
     ];
   }
 
   close(): void {
-    this.choice.close();
-    this.states.close();
+    this.clusterChoice.close();
+    this.foundingStates.close();
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
 
   async run(): Promise<BootstrapResult> {
-    const { bus, clock, founding, stopping } = this.parts;
-    const word = new WaitLogger(this.parts, () => this.states.heard);
+    const { bus, clock, foundingMap, stopSignal } = this.deps;
+    const waitLogger = new WaitLogger(this.deps, () => this.foundingStates.heard);
     for (;;) {
-      const decided = this.decide();
-      if (decided !== undefined) return decided;
-      word.say('waiting for the other founding nodes to confirm that no cluster exists yet');
-      this.states.ask();
-      if (!this.knowsCluster) this.choice.ask(founding.nodes.map(({ id }) => id));
-      bus.publish('client', ownSubject(mapSubject(founding.cluster), this.scope), emptyBytes, { replyTo: this.inbox });
-      await pause(clock, askEveryMs);
-      if (stopping?.aborted === true)
+      const result = this.decide();
+      if (result !== undefined) return result;
+      waitLogger.logIfDue('waiting for the other founding nodes to confirm that no cluster exists yet');
+      this.foundingStates.poll();
+      if (!this.knowsCluster) this.clusterChoice.startRound(foundingMap.nodes.map(({ id }) => id));
+      bus.publish('client', subjectInScope(mapSubject(foundingMap.cluster), this.scope), emptyBytes, {
+        replyTo: this.inbox,
+      });
+      await pause(clock, requestIntervalMs);
+      if (stopSignal?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped while waiting for the other founding nodes');
     }
   }
 
   private decide(): BootstrapResult | undefined {
-    const { founding, nodeId, logger, directory, hasData = false } = this.parts;
-    const map = this.knowsCluster ? this.map : this.choice.chosen;
+    const { foundingMap, nodeId, logger, directory, hasData = false } = this.deps;
+    const map = this.knowsCluster ? this.map : this.clusterChoice.chosenMap;
     if (map !== undefined) {
       logger.warn(
         { epoch: map.epoch },
-        `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty: its replicas are rebuilt from the other nodes. If it should have data, check --data`,
+        `cluster ${foundingMap.cluster} exists; ${nodeId} has no data and starts empty: its replicas are rebuilt from the other nodes. If it should have data, check --data`,
       );
-      return { map, mayFound: false };
+      return { map, mayBootstrap: false };
     }
     if (hasData) {
-      const isAsked = this.isMapMissing && this.states.isEach((state) => state !== 'new');
-      return isAsked ? { map: withId(founding, scopeOf(directory)), mayFound: false } : undefined;
+      const haveAllResponded = this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'new');
+      return haveAllResponded
+        ? { map: withFoundingId(foundingMap, scopeOf(directory)), mayBootstrap: false }
+        : undefined;
     }
-    const isVacant = this.knowsCluster || this.choice.isVacant;
-    const isNew = isVacant && this.isMapMissing && this.states.isEach((state) => state !== 'established');
+    const isVacant = this.knowsCluster || this.clusterChoice.hasSeenNoCluster;
+    const isNew = isVacant && this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'established');
     const id = isNew ? this.id.decide() : null;
     if (id === null) return undefined;
     if (directory?.clusterId !== undefined && directory.clusterId !== id)
-      throw new RingraftError('CONFIG', foreignDirectory(founding.cluster, directory.clusterId));
-    return { map: withId(founding, id), mayFound: true };
+      throw new RingraftError('CONFIG', foreignDirectoryMessage(foundingMap.cluster, directory.clusterId));
+    return { map: withFoundingId(foundingMap, id), mayBootstrap: true };
   }
 
   /** The id of this node's cluster, if that is known to use scoped subjects. */
   private get scope(): string | undefined {
-    return scopeOf(this.parts.directory);
+    return scopeOf(this.deps.directory);
   }
 
-  private isForeignResponse({ founding, clusterId }: FoundingAnswer): boolean {
+  private isForeignResponse({ founding, clusterId }: FoundingResponse): boolean {
     // Release 0.3 names no id. If its cluster is not the replaced one, its map prevents the bootstrap.
-    if (clusterId === undefined ? this.isReplacing : this.parts.replaces?.includes(clusterId ?? '')) return true;
+    if (clusterId === undefined ? this.isReplacing : this.deps.replaces?.includes(clusterId ?? '')) return true;
     return founding === 'established' && this.scope !== undefined && clusterId !== this.scope;
   }
 
   private get isReplacing(): boolean {
-    return (this.parts.replaces?.length ?? 0) > 0;
+    return (this.deps.replaces?.length ?? 0) > 0;
   }
 
   private get ownId(): string | undefined {
-    return this.parts.directory?.clusterId;
+    return this.deps.directory?.clusterId;
   }
 
   /** An empty node that knows no id has to choose a cluster. */
   private get knowsCluster(): boolean {
-    return this.ownId !== undefined || this.parts.hasData === true;
+    return this.ownId !== undefined || this.deps.hasData === true;
   }
 
   /** Responds to the same inquiry from another founding node. */
-  private tell({ payload, replyTo }: BusMessage): void {
+  private respondToFounder({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
-    const own: FoundingAnswer = this.parts.hasData
-      ? { founding: 'established', clusterId: this.parts.directory?.clusterId }
-      : { founding: 'new', clusterId: this.id.reported };
-    const answer = bootstrapResponse(payload, own);
-    this.parts.bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+    const ownState: FoundingResponse = this.deps.hasData
+      ? { founding: 'established', clusterId: this.deps.directory?.clusterId }
+      : { founding: 'new', clusterId: this.id.reportedId };
+    const response = bootstrapResponse(payload, ownState);
+    this.deps.bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
   }
 
-  private hearMap({ payload, noResponders }: BusMessage): void {
+  private onMapResponse({ payload, noResponders }: BusMessage): void {
     if (noResponders) {
       this.isMapMissing = true;
       return;
     }
     try {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
-      if (map === undefined || !(map.epoch > 0) || this.parts.replaces?.includes(idOrNone(map)))
+      if (map === undefined || !(map.epoch > 0) || this.deps.replaces?.includes(clusterIdOrNone(map)))
         this.isMapMissing = true;
-      else if (!this.knowsCluster) this.choice.offer(withWholeBuckets(map));
-      else if (!isForeignMap(map, this.ownId)) this.map = withWholeBuckets(map);
+      else if (!this.knowsCluster) this.clusterChoice.recordMap(withNormalizedBuckets(map));
+      else if (!isForeignMap(map, this.ownId)) this.map = withNormalizedBuckets(map);
     } catch {
       // The request is repeated soon.
     }
   }
 }
 
-export type RollCallParts = Omit<BootstrapParts, 'reached'> & {
+export type AwaitFoundersDeps = Omit<BootstrapDeps, 'firstStartPhase'> & {
   /** Returns false once the caller no longer needs the result. */
-  readonly goesOn: () => boolean;
+  readonly shouldContinue: () => boolean;
 };
 
 /**
- * Resolves with true once every founding node has created its initial replicas, or with false if `goesOn` ends the
+ * Resolves with true once every founding node has created its initial replicas, or with false if `shouldContinue` ends the
  * wait.
  */
-export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesOn }: RollCallParts): Promise<boolean> {
-  const states = new FoundingStates(bus, founding, nodeId);
-  const word = new WaitLogger({ clock, logger }, () => states.heard);
+export async function awaitAllFounders({
+  bus,
+  clock,
+  logger,
+  nodeId,
+  foundingMap,
+  shouldContinue,
+}: AwaitFoundersDeps): Promise<boolean> {
+  const foundingStates = new FoundingStates(bus, foundingMap, nodeId);
+  const waitLogger = new WaitLogger({ clock, logger }, () => foundingStates.heard);
   try {
-    while (goesOn()) {
+    while (shouldContinue()) {
       // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
       // been interrupted between records.
-      if (states.isEach((state) => state !== 'new')) return true;
-      word.say('waiting for every founding node to start before bootstrapping the cluster');
-      states.ask();
-      await pause(clock, askEveryMs);
+      if (foundingStates.allMatch((state) => state !== 'new')) return true;
+      waitLogger.logIfDue('waiting for every founding node to start before bootstrapping the cluster');
+      foundingStates.poll();
+      await pause(clock, requestIntervalMs);
     }
     return false;
   } finally {
-    states.close();
+    foundingStates.close();
   }
 }
 
 /** Periodically logs what the node is waiting for, and which nodes have responded. */
 class WaitLogger {
   private readonly startedMs: number;
-  private nextMs: number;
+  private nextLogMs: number;
 
   constructor(
-    private readonly parts: { readonly clock: Clock; readonly logger: Logger },
-    private readonly heard: () => FoundingStates['heard'],
+    private readonly deps: { readonly clock: Clock; readonly logger: Logger },
+    private readonly progressFields: () => FoundingStates['heard'],
   ) {
-    this.startedMs = parts.clock.nowMs();
-    this.nextMs = this.startedMs + firstLogMs;
+    this.startedMs = deps.clock.nowMs();
+    this.nextLogMs = this.startedMs + firstLogDelayMs;
   }
 
-  say(message: string): void {
-    if (this.parts.clock.nowMs() < this.nextMs) return;
-    this.nextMs += logEveryMs;
-    const { clock, logger } = this.parts;
-    logger[waitLogLevel(clock.nowMs() - this.startedMs)](this.heard(), message);
+  logIfDue(message: string): void {
+    if (this.deps.clock.nowMs() < this.nextLogMs) return;
+    this.nextLogMs += logIntervalMs;
+    const { clock, logger } = this.deps;
+    logger[waitLogLevel(clock.nowMs() - this.startedMs)](this.progressFields(), message);
   }
 }
 
-function bootstrapResponse(payload: Buffer, own: FoundingAnswer): AdminAnswer {
+function bootstrapResponse(payload: Buffer, ownState: FoundingResponse): AdminResponse {
   let op: unknown;
   try {
     op = (JSON.parse(payload.toString()) as { op?: unknown }).op;
   } catch {
     op = undefined;
   }
-  if (op === 'founding') return own;
-  return errorAnswer(
+  if (op === 'founding') return ownState;
+  return errorResponse(
     new RingraftError('NO_LEADER', 'this node is still starting, and waits for the other founding nodes'),
   );
 }

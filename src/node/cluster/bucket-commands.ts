@@ -9,81 +9,87 @@ import {
   type IdRange,
   IdRanges,
   levelFor,
-  notInCluster,
+  notInClusterError,
   RingraftError,
   supports,
 } from '../../base/index.js';
 import {
+  bucketKindAdvice,
   bucketSettingList,
   type ClusterMap,
   checkLabels,
   checkNewBucketName,
-  kindAdvice,
-  levelOf,
-  liveBucket,
+  featureLevelOf,
+  findLiveBucket,
   type ManagerRequest,
   type MapBucket,
   type Merging,
   maxBuckets,
-  maxBucketsEver,
+  maxLifetimeBuckets,
   maxOrdinaryValueBytes,
+  normalizeBucket,
   type RequestedBucketSettings,
   removedBucketsOf,
   usesSetting,
-  wholeBucket,
 } from '../../protocol/wire/index.js';
-import { bad } from './admin-commands.js';
+import { badRequest } from './admin-commands.js';
 import { checkOrigin } from './bucket-origin.js';
 import { requestedSettings } from './bucket-settings.js';
-import { levelTooLow, upgradeAdvice } from './level-refusal.js';
+import { levelTooLowError, upgradeAdvice } from './level-refusal.js';
 import type { ChangeDraft } from './map-keeper.js';
 
-type BucketCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
+type ManagerBucketRequest<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
 export function bucketOf(map: ClusterMap, name: string): MapBucket {
-  const bucket = liveBucket(map.buckets, name);
+  const bucket = findLiveBucket(map.buckets, name);
   if (bucket !== undefined) return bucket;
-  throw notInCluster(map.cluster, 'bucket', name);
+  throw notInClusterError(map.cluster, 'bucket', name);
 }
 
 /** Formats the given settings for the change history. */
-const wordsOf = (set: object): string =>
-  Object.entries(set)
+const formatSettings = (requested: object): string =>
+  Object.entries(requested)
     .map(([name, value]) => (name === 'description' || name === 'metadata' ? name : `${name}=${JSON.stringify(value)}`))
     .join(', ');
 
-export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket'>, wallMs?: number): ChangeDraft {
-  const { op: _op, name, ringTag, ...set } = order;
-  checkNewBucketName(name, levelOf(map));
-  const known = liveBucket(map.buckets, name);
-  if (known !== undefined) {
-    const isSharded = known.ordered !== true && known.merging === undefined;
-    const advice = isSharded && (set.ordered === true || set.mode === 'leaderless') ? `. ${kindAdvice}` : '';
+export function createBucket(
+  map: ClusterMap,
+  command: ManagerBucketRequest<'createBucket'>,
+  wallMs?: number,
+): ChangeDraft {
+  const { op: _op, name, ringTag, ...requested } = command;
+  checkNewBucketName(name, featureLevelOf(map));
+  const existingBucket = findLiveBucket(map.buckets, name);
+  if (existingBucket !== undefined) {
+    const isSharded = existingBucket.ordered !== true && existingBucket.merging === undefined;
+    const advice =
+      isSharded && (requested.ordered === true || requested.mode === 'leaderless') ? `. ${bucketKindAdvice}` : '';
     throw new RingraftError('CONFLICT', `bucket ${name} already exists${advice}`);
   }
   checkBucketCount(map);
-  const settings = requestedSettings(set, map.replication, undefined, map.epoch + 1);
+  const settings = requestedSettings(requested, map.replication, undefined, map.epoch + 1);
   const createdAtMs = settings.ordered === true ? wallMs : undefined;
-  const bucket = wholeBucket({ ...settings, id: unusedId(map), name, ringTag, createdAtMs });
+  const bucket = normalizeBucket({ ...settings, id: nextBucketId(map), name, ringTag, createdAtMs });
   checkLevel(map, bucket);
   checkLabels([...map.buckets, bucket]);
   checkOrigin(map, bucket);
-  const words = wordsOf(set);
+  const details = formatSettings(requested);
   return {
     kind: 'bucketCreated',
-    summary: `bucket ${name} (${bucket.id})${words === '' ? '' : `: ${words}`}`,
+    summary: `bucket ${name} (${bucket.id})${details === '' ? '' : `: ${details}`}`,
     buckets: [bucket],
   };
 }
 
 function checkBucketCount(map: ClusterMap): void {
   if (map.buckets.length < maxBuckets) return;
-  const live = map.buckets.filter(({ isRemoved }) => !isRemoved).length;
-  if (live >= maxBuckets) throw bad(`the cluster already has the maximum of ${maxBuckets} buckets. Remove one first`);
+  const liveCount = map.buckets.filter(({ isRemoved }) => !isRemoved).length;
+  if (liveCount >= maxBuckets)
+    throw badRequest(`the cluster already has the maximum of ${maxBuckets} buckets. Remove one first`);
   const message =
-    `the cluster has reached the maximum of ${maxBuckets} buckets: it has ${live}, but removed ones count too ` +
-    `below feature level ${levelFor('bucketIdRanges')}, and it is at ${levelOf(map)}. ${upgradeAdvice}`;
-  throw bad(message);
+    `the cluster has reached the maximum of ${maxBuckets} buckets: it has ${liveCount}, but removed ones count too ` +
+    `below feature level ${levelFor('bucketIdRanges')}, and it is at ${featureLevelOf(map)}. ${upgradeAdvice}`;
+  throw badRequest(message);
 }
 
 /** The newest feature that a bucket needs, if any. */
@@ -95,7 +101,7 @@ export function featureOfBucket(bucket: RequestedBucketSettings): Feature | unde
   return features.sort((a, b) => levelFor(b) - levelFor(a))[0];
 }
 
-const needWords: Partial<Record<Feature, string>> = {
+const requirementMessages: Partial<Record<Feature, string>> = {
   caches: 'maxBytes, evict and cacheEvict require',
   sharedBuckets: 'buckets that two sites write require',
   mirrors: 'mirrors require',
@@ -108,123 +114,139 @@ const needWords: Partial<Record<Feature, string>> = {
 };
 
 function checkLevel(map: ClusterMap, bucket: MapBucket): void {
-  const needed = featureOfBucket(bucket);
-  if (needed === undefined || supports(levelOf(map), needed)) return;
-  throw levelTooLow(map, needed, needWords[needed] ?? 'these settings require');
+  const feature = featureOfBucket(bucket);
+  if (feature === undefined || supports(featureLevelOf(map), feature)) return;
+  throw levelTooLowError(map, feature, requirementMessages[feature] ?? 'these settings require');
 }
 
 /**
  * Returns the id after the highest one ever used. Once the maximum id has been used, returns the lowest that never was.
  */
-function unusedId(map: ClusterMap): MapBucket['id'] {
-  const used = removedBucketsOf(map).and(IdRanges.of(map.buckets.map(({ id }) => id)));
-  const last = used.ranges.at(-1)?.[1] ?? 0;
-  if (last < maxBucketsEver) return bucketId(last + 1);
-  const first = used.ranges[0] as IdRange;
-  const id = first[0] > 1 ? 1 : first[1] + 1;
-  if (id <= maxBucketsEver) return bucketId(id);
-  throw bad(
-    `the cluster has used all ${maxBucketsEver} bucket ids, and ids of removed buckets are not reused. Use an existing bucket, or restore a backup into a new cluster`,
+function nextBucketId(map: ClusterMap): MapBucket['id'] {
+  const usedIds = removedBucketsOf(map).union(IdRanges.of(map.buckets.map(({ id }) => id)));
+  const lastUsedId = usedIds.ranges.at(-1)?.[1] ?? 0;
+  if (lastUsedId < maxLifetimeBuckets) return bucketId(lastUsedId + 1);
+  const firstRange = usedIds.ranges[0] as IdRange;
+  const id = firstRange[0] > 1 ? 1 : firstRange[1] + 1;
+  if (id <= maxLifetimeBuckets) return bucketId(id);
+  throw badRequest(
+    `the cluster has used all ${maxLifetimeBuckets} bucket ids, and ids of removed buckets are not reused. Use an existing bucket, or restore a backup into a new cluster`,
   );
 }
 
-export function configureBucket(map: ClusterMap, order: BucketCommand<'configureBucket'>): ChangeDraft | undefined {
-  const { op: _op, name, ...set } = order;
-  const known = bucketOf(map, name);
-  const settings = requestedSettings(set, map.replication, known, map.epoch + 1);
-  const bucket = wholeBucket({ ...settings, id: known.id, name });
-  if (JSON.stringify(bucket) === JSON.stringify(wholeBucket(known))) return undefined;
+export function configureBucket(
+  map: ClusterMap,
+  command: ManagerBucketRequest<'configureBucket'>,
+): ChangeDraft | undefined {
+  const { op: _op, name, ...requested } = command;
+  const existingBucket = bucketOf(map, name);
+  const settings = requestedSettings(requested, map.replication, existingBucket, map.epoch + 1);
+  const bucket = normalizeBucket({ ...settings, id: existingBucket.id, name });
+  if (JSON.stringify(bucket) === JSON.stringify(normalizeBucket(existingBucket))) return undefined;
   checkLevel(map, bucket);
-  checkLabels(map.buckets.map((other) => (other === known ? bucket : other)));
-  checkOrigin(map, bucket, known);
-  return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
+  checkLabels(map.buckets.map((otherBucket) => (otherBucket === existingBucket ? bucket : otherBucket)));
+  checkOrigin(map, bucket, existingBucket);
+  return {
+    kind: 'bucketChanged',
+    summary: `bucket ${name} (${existingBucket.id}): ${formatSettings(requested)}`,
+    buckets: [bucket],
+  };
 }
 
 /** A rename can replace the bucket that had the name. The renamed bucket lists at most this many such predecessors. */
 const maxReplaced = 16;
 
-function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
-  if (other === undefined || !supports(levelOf(map), 'orphanedLeases')) return {};
-  return { replaces: [other.id, ...(other.replaces ?? [])].slice(0, maxReplaced) };
+function replacesField(map: ClusterMap, otherBucket: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
+  if (otherBucket === undefined || !supports(featureLevelOf(map), 'orphanedLeases')) return {};
+  return { replaces: [otherBucket.id, ...(otherBucket.replaces ?? [])].slice(0, maxReplaced) };
 }
 
-export function renameBucket(map: ClusterMap, order: BucketCommand<'renameBucket'>): ChangeDraft | undefined {
-  const { name, to, replace = false } = order;
-  checkNewBucketName(to, levelOf(map));
-  const known = bucketOf(map, name);
-  if (!supports(levelOf(map), 'bucketRenames')) {
-    throw levelTooLow(map, 'bucketRenames', 'renaming a bucket requires');
+export function renameBucket(map: ClusterMap, command: ManagerBucketRequest<'renameBucket'>): ChangeDraft | undefined {
+  const { name, to, replace = false } = command;
+  checkNewBucketName(to, featureLevelOf(map));
+  const existingBucket = bucketOf(map, name);
+  if (!supports(featureLevelOf(map), 'bucketRenames')) {
+    throw levelTooLowError(map, 'bucketRenames', 'renaming a bucket requires');
   }
   if (name === to) return undefined;
-  const other = liveBucket(map.buckets, to);
-  if (other !== undefined && !replace) throw new RingraftError('CONFLICT', `bucket ${to} already exists`);
-  const gone = other === undefined ? [] : [{ ...other, isRemoved: true }];
-  const words = other === undefined ? '' : `, replacing bucket id ${other.id}`;
+  const otherBucket = findLiveBucket(map.buckets, to);
+  if (otherBucket !== undefined && !replace) throw new RingraftError('CONFLICT', `bucket ${to} already exists`);
+  const removedBuckets = otherBucket === undefined ? [] : [{ ...otherBucket, isRemoved: true }];
+  const details = otherBucket === undefined ? '' : `, replacing bucket id ${otherBucket.id}`;
   return {
     kind: 'bucketChanged',
-    summary: `bucket ${name} (${known.id}) was renamed to ${to}${words}`,
-    buckets: [{ ...known, name: to, ...replacing(map, other) }, ...gone],
+    summary: `bucket ${name} (${existingBucket.id}) was renamed to ${to}${details}`,
+    buckets: [{ ...existingBucket, name: to, ...replacesField(map, otherBucket) }, ...removedBuckets],
   };
 }
 
 export function renewMirror(
   map: ClusterMap,
-  { name, id }: BucketCommand<'renewMirror'>,
+  { name, id }: ManagerBucketRequest<'renewMirror'>,
   wallMs: number,
 ): ChangeDraft | undefined {
-  const known = bucketOf(map, name);
-  if (known.id !== id || known.mirror === undefined) return undefined;
-  if (known.ordered !== true)
-    throw bad(`cannot recreate mirror ${name}: only an ordered mirror is recreated for a resync`);
-  const bucket = wholeBucket({
-    ...known,
-    ...replacing(map, known),
-    id: unusedId(map),
+  const existingBucket = bucketOf(map, name);
+  if (existingBucket.id !== id || existingBucket.mirror === undefined) return undefined;
+  if (existingBucket.ordered !== true)
+    throw badRequest(`cannot recreate mirror ${name}: only an ordered mirror is recreated for a resync`);
+  const bucket = normalizeBucket({
+    ...existingBucket,
+    ...replacesField(map, existingBucket),
+    id: nextBucketId(map),
     indexes: [],
     createdAtMs: wallMs,
   });
   return {
     kind: 'bucketCreated',
     summary: `bucket ${name} (${bucket.id}) replaces bucket id ${id}, to resync the mirror`,
-    buckets: [bucket, { ...known, isRemoved: true }],
+    buckets: [bucket, { ...existingBucket, isRemoved: true }],
   };
 }
 
 /** The settings for a new leaderless bucket, which begins at this epoch and has never been shared. */
-const mergingFrom = (since: number, { sharedSince: _, ...merging }: Merging): Merging => ({ ...merging, since });
+const newLeaderlessSettings = (since: number, { sharedSince: _, ...merging }: Merging): Merging => ({
+  ...merging,
+  since,
+});
 
 export function renewBuckets(
   map: ClusterMap,
   { ids }: Extract<ManagerRequest, { readonly op: 'renewBuckets' }>,
   wallMs: number,
 ): ChangeDraft | undefined {
-  if (!supports(levelOf(map), 'bucketRenewals')) {
-    throw levelTooLow(map, 'bucketRenewals', 'replacing buckets with empty ones requires');
+  if (!supports(featureLevelOf(map), 'bucketRenewals')) {
+    throw levelTooLowError(map, 'bucketRenewals', 'replacing buckets with empty ones requires');
   }
-  const wanted = new Set(ids);
-  const old = map.buckets.filter(({ id, isRemoved }) => !isRemoved && wanted.has(id));
-  if (old.length === 0) return undefined;
-  const renewed: MapBucket[] = [];
-  for (const { ringTag: _tag, createdAtMs: _at, indexes: _indexes, replaces: _replaces, ...kept } of old) {
-    if (kept.mirror !== undefined)
-      throw bad(`cannot empty bucket ${kept.name}: it is a mirror. Promote or remove it first`);
-    const id = unusedId({ ...map, buckets: [...map.buckets, ...renewed] });
-    const createdAtMs = kept.ordered === true ? wallMs : undefined;
-    const merging = kept.merging && mergingFrom(map.epoch + 1, kept.merging);
-    renewed.push(wholeBucket({ ...kept, id, createdAtMs, merging }));
+  const requestedIds = new Set(ids);
+  const oldBuckets = map.buckets.filter(({ id, isRemoved }) => !isRemoved && requestedIds.has(id));
+  if (oldBuckets.length === 0) return undefined;
+  const newBuckets: MapBucket[] = [];
+  for (const {
+    ringTag: _tag,
+    createdAtMs: _at,
+    indexes: _indexes,
+    replaces: _replaces,
+    ...keptSettings
+  } of oldBuckets) {
+    if (keptSettings.mirror !== undefined)
+      throw badRequest(`cannot empty bucket ${keptSettings.name}: it is a mirror. Promote or remove it first`);
+    const id = nextBucketId({ ...map, buckets: [...map.buckets, ...newBuckets] });
+    const createdAtMs = keptSettings.ordered === true ? wallMs : undefined;
+    const merging = keptSettings.merging && newLeaderlessSettings(map.epoch + 1, keptSettings.merging);
+    newBuckets.push(normalizeBucket({ ...keptSettings, id, createdAtMs, merging }));
   }
   return {
     kind: 'bucketCreated',
-    summary: `empty buckets replace ${old.map(({ name, id }) => `${name} (${id})`).join(', ')}`,
-    buckets: [...renewed, ...old.map((bucket) => ({ ...bucket, isRemoved: true }))],
+    summary: `empty buckets replace ${oldBuckets.map(({ name, id }) => `${name} (${id})`).join(', ')}`,
+    buckets: [...newBuckets, ...oldBuckets.map((bucket) => ({ ...bucket, isRemoved: true }))],
   };
 }
 
-export function removeBucket(map: ClusterMap, { name }: BucketCommand<'removeBucket'>): ChangeDraft {
-  const known = bucketOf(map, name);
+export function removeBucket(map: ClusterMap, { name }: ManagerBucketRequest<'removeBucket'>): ChangeDraft {
+  const existingBucket = bucketOf(map, name);
   return {
     kind: 'bucketRemoved',
-    summary: `bucket ${name} (${known.id}), with all its keys`,
-    buckets: [{ ...known, isRemoved: true }],
+    summary: `bucket ${name} (${existingBucket.id}), with all its keys`,
+    buckets: [{ ...existingBucket, isRemoved: true }],
   };
 }

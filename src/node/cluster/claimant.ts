@@ -35,40 +35,40 @@ export type Claimant = ProcessLocation &
   };
 
 /** A response has the `startId` of the claim that caused it in `inResponseTo`. */
-export type Claim = Claimant & { readonly inResponseTo?: string | undefined };
+export type NameClaimMessage = Claimant & { readonly inResponseTo?: string | undefined };
 
-const text = optional('a string', isText);
-const count = required('a whole number', isCount);
-const flag = required('true or false', isFlag);
-const checks = {
+const optionalText = optional('a string', isText);
+const requiredCount = required('a whole number', isCount);
+const requiredFlag = required('true or false', isFlag);
+const claimChecks = {
   claim: {
     startId: required('a string', isText),
     phase: required('a string', isText),
-    clusterId: text,
-    directoryId: text,
-    host: text,
-    directory: text,
-    inResponseTo: text,
-    generation: count,
-    epoch: count,
-    incarnation: count,
-    isStopping: flag,
+    clusterId: optionalText,
+    directoryId: optionalText,
+    host: optionalText,
+    directory: optionalText,
+    inResponseTo: optionalText,
+    generation: requiredCount,
+    epoch: requiredCount,
+    incarnation: requiredCount,
+    isStopping: requiredFlag,
     pid: optional('a process id', isCount),
   },
 };
 
-export const encodeClaim = (claim: Claim): Buffer => Buffer.from(JSON.stringify({ op: 'claim', ...claim }));
+export const encodeClaim = (claim: NameClaimMessage): Buffer => Buffer.from(JSON.stringify({ op: 'claim', ...claim }));
 
 /** Returns undefined if the payload is malformed. */
-export function decodeClaim(payload: Buffer): Claim | undefined {
+export function decodeClaim(payload: Buffer): NameClaimMessage | undefined {
   try {
-    return parseRequest(payload, 'a claim', checks, () => false) as unknown as Claim;
+    return parseRequest(payload, 'a claim', claimChecks, () => false) as unknown as NameClaimMessage;
   } catch {
     return undefined;
   }
 }
 
-export const positionIn = (map: ClusterMap): ClusterPosition => ({
+export const clusterPositionOf = (map: ClusterMap): ClusterPosition => ({
   clusterId: clusterIdOf(map),
   generation: generationOf(map),
   epoch: map.epoch,
@@ -78,21 +78,21 @@ export const positionIn = (map: ClusterMap): ClusterPosition => ({
  * Whether a starting process must assume that the other one is in its cluster. Two processes that are both about to
  * bootstrap compete, whatever ids they have drawn. A committed map without an id may be an old copy of any cluster's.
  */
-export const mayShareCluster = (own: ClusterPosition, other: ClusterPosition): boolean =>
-  own.clusterId === other.clusterId || (own.epoch === 0 ? other.epoch === 0 : own.clusterId === undefined);
+export const mayShareCluster = (self: ClusterPosition, other: ClusterPosition): boolean =>
+  self.clusterId === other.clusterId || (self.epoch === 0 ? other.epoch === 0 : self.clusterId === undefined);
 
 /**
  * A total order that is constant within a phase. Of two running processes it prefers the one that the peers follow, and
  * of two starting ones the one whose directory was used last.
  */
-export function outranks(one: Claimant, other: Claimant): boolean {
-  const order = one.generation - other.generation || one.incarnation - other.incarnation;
-  return order === 0 ? one.startId > other.startId : order > 0;
+export function outranks(claimant: Claimant, other: Claimant): boolean {
+  const comparison = claimant.generation - other.generation || claimant.incarnation - other.incarnation;
+  return comparison === 0 ? claimant.startId > other.startId : comparison > 0;
 }
 
 /** Describes the other process for an error message. */
-export function describeProcess({ pid, host, directory, directoryId }: Partial<Claimant>, own: Claimant): string {
-  const isCopy = directoryId !== undefined && directoryId === own.directoryId;
+export function describeProcess({ pid, host, directory, directoryId }: Partial<Claimant>, self: Claimant): string {
+  const isCopy = directoryId !== undefined && directoryId === self.directoryId;
   return [
     pid === undefined ? 'another process' : `process ${pid}`,
     ...(host === undefined ? [] : [`on ${host}`]),

@@ -22,36 +22,42 @@ import {
   arcOf,
   type DirectoryLevel,
   Host,
+  type HostDeps,
   type HostOptions,
-  type HostParts,
   LocalMap,
   SupersededError,
 } from '../multiraft/index.js';
-import { type BootstrapResult, decideBeginning } from './bootstrap.js';
+import { type BootstrapResult, decideBootstrap } from './bootstrap.js';
 import { admitMap } from './directory-marks.js';
 import { FencedBus } from './fenced-bus.js';
 import { checkConfiguration } from './founding-map.js';
-import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
+import {
+  enterGeneration,
+  exclusionError,
+  GenerationCheck,
+  type GenerationDeps,
+  mayBeRecovered,
+} from './generations.js';
 import { joinCluster, type NodeAttributes } from './joining.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
-import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
+import { decodeSavedMap, encodeSavedMap, MapSubscriber } from './map-follower.js';
 import type { NameClaim } from './name-claim.js';
 import type { NodeLiveness, NodeWatch } from './node-watch.js';
 import { RecoveryAgent } from './recovery-agent.js';
-import { idOrNone } from './strays/census.js';
+import { clusterIdOrNone } from './strays/census.js';
 import { chooseClusterToJoin } from './strays/cluster-choice.js';
 import type { StrayOptions } from './strays/precedence.js';
 import { StrayWatch } from './strays/stray-watch.js';
-import { checkNotReplaced, type WithdrawalParts, waitWhileStray } from './strays/withdrawal.js';
+import { checkNotReplaced, type WithdrawalDeps, waitWhileStray } from './strays/withdrawal.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
 
 export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes: number | null };
 
-export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
+export type ClusterNodeDeps = Omit<HostDeps, 'localMap' | 'saveMap'> & {
   readonly directoryLevel: DirectoryLevel;
-  /** The claim that `beginningOf` has acquired. */
-  readonly name: NameClaim;
+  /** The claim that `resolveStartupMap` has acquired. */
+  readonly nameClaim: NameClaim;
   /** Polled periodically. A value is null if it cannot be determined. */
   readonly diskUsage: () => Promise<DiskUsage>;
   /** Restarts the node as a new incarnation. */
@@ -59,17 +65,17 @@ export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
 };
 
 /** How a node without data starts: by bootstrapping a cluster or by joining one. */
-export type Origin =
+export type NodeOrigin =
   /** `map` is the founding map from the node's configuration, and includes the node. */
   { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & NodeAttributes);
 
-export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> &
+export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'canBootstrap'> &
   StrayOptions & {
-    readonly origin: Origin;
+    readonly origin: NodeOrigin;
     readonly gossip?: Partial<FailureDetectorOptions>;
   };
 
-const factsEveryMs = 2000;
+const metadataIntervalMs = 2000;
 const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
 
 /**
@@ -77,77 +83,85 @@ const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
  * for other nodes where necessary. Rejects with CONFIG if the configuration contradicts the existing cluster, with
  * LOCKED if another process has the node's name, and with CLOSED if `stopping` is aborted.
  */
-export async function beginningOf(
-  parts: WithdrawalParts & {
+export async function resolveStartupMap(
+  deps: WithdrawalDeps & {
     readonly random?: Random;
-    readonly notebook: NodeMetadata;
-    readonly name: Pick<NameClaim, 'acquire' | 'release'>;
+    readonly nodeMetadata: NodeMetadata;
+    readonly nameClaim: Pick<NameClaim, 'acquire' | 'release'>;
     /** The node's log has data, even if its state is empty. */
     readonly hasData?: boolean;
     readonly directoryLevel: DirectoryLevel;
   },
   options: Pick<ClusterNodeOptions, 'cluster' | 'origin' | 'highestLevel'> & StrayOptions,
 ): Promise<BootstrapResult> {
-  const { notebook, directoryLevel, name, ...ports } = parts;
-  const asking = {
+  const { nodeMetadata, directoryLevel, nameClaim, ...ports } = deps;
+  const discoveryDeps = {
     ...ports,
     directory: directoryLevel,
     highestLevel: options.highestLevel,
     replaces: options.replaces,
   };
   const { cluster, nodeId, origin } = options;
-  const reached = await notebook.firstStart();
-  const bytes = await notebook.savedMap();
-  const stored = bytes && decodeSavedMap(bytes);
-  checkNotReplaced(directoryLevel.clusterId ?? (stored && idOrNone(stored)), options);
-  const saved = stored && (await waitWhileStray(parts, options, () => ofLatestGeneration(parts, nodeId, stored)));
-  if (saved !== undefined) await admitMap(saved, directoryLevel, options);
-  const join = async (standing: NodeAttributes): Promise<BootstrapResult> => {
-    const scope = directoryLevel.clusterId === undefined ? await chooseClusterToJoin(asking, cluster) : undefined;
-    const map = await joinCluster({ ...asking, cluster, scope, name, node: joinerOf(options, standing) });
-    await name.acquire(map);
-    await admitMap(map, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(map)));
-    return { map, mayFound: false };
+  const firstStartPhase = await nodeMetadata.firstStart();
+  const bytes = await nodeMetadata.savedMap();
+  const storedMap = bytes && decodeSavedMap(bytes);
+  checkNotReplaced(directoryLevel.clusterId ?? (storedMap && clusterIdOrNone(storedMap)), options);
+  const savedMap =
+    storedMap && (await waitWhileStray(deps, options, () => latestGenerationMap(deps, nodeId, storedMap)));
+  if (savedMap !== undefined) await admitMap(savedMap, directoryLevel, options);
+  const join = async (attributes: NodeAttributes): Promise<BootstrapResult> => {
+    const scope =
+      directoryLevel.clusterId === undefined ? await chooseClusterToJoin(discoveryDeps, cluster) : undefined;
+    const map = await joinCluster({
+      ...discoveryDeps,
+      cluster,
+      scope,
+      nameClaim,
+      node: joiningNodeOf(options, attributes),
+    });
+    await nameClaim.acquire(map);
+    await admitMap(map, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(map)));
+    return { map, mayBootstrap: false };
   };
   // A node that is missing from its own saved map was decommissioned. Starting it to join makes it join anew.
   if (origin.type === 'join') {
-    if (!saved?.nodes.some(({ id }) => id === nodeId)) return join(origin);
-    await name.acquire(saved);
-    return { map: saved, mayFound: false };
+    if (!savedMap?.nodes.some(({ id }) => id === nodeId)) return join(origin);
+    await nameClaim.acquire(savedMap);
+    return { map: savedMap, mayBootstrap: false };
   }
-  if (saved !== undefined) {
-    checkConfiguration(origin.map, saved);
-    await name.acquire(saved);
-    return { map: saved, mayFound: saved.epoch === 0 && reached !== 'done' };
+  if (savedMap !== undefined) {
+    checkConfiguration(origin.map, savedMap);
+    await nameClaim.acquire(savedMap);
+    return { map: savedMap, mayBootstrap: savedMap.epoch === 0 && firstStartPhase !== 'done' };
   }
-  const beginning = await decideBeginning({ ...asking, nodeId, reached, founding: origin.map });
-  checkConfiguration(origin.map, beginning.map);
-  const { recovery, nodes } = beginning.map;
+  const bootstrap = await decideBootstrap({ ...discoveryDeps, nodeId, firstStartPhase, foundingMap: origin.map });
+  checkConfiguration(origin.map, bootstrap.map);
+  const { recovery, nodes } = bootstrap.map;
   if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
-    if (parts.hasData === true) throw exclusionOf(nodeId, beginning.map, recovery.generation);
+    if (deps.hasData === true) throw exclusionError(nodeId, bootstrap.map, recovery.generation);
     // A founding node that a forced recovery removed returns empty, with its old configuration, and joins anew.
     return join(origin.map.nodes.find(({ id }) => id === nodeId) as NodeAttributes);
   }
-  await name.acquire(beginning.map);
+  await nameClaim.acquire(bootstrap.map);
   // Persist the decision, so that a later change of the configuration is detected.
-  await admitMap(beginning.map, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(beginning.map)));
-  return beginning;
+  await admitMap(bootstrap.map, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(bootstrap.map)));
+  return bootstrap;
 }
 
 /** The map to start with. Throws CONFIG if a forced recovery has gone on without this node. */
-async function ofLatestGeneration(
-  parts: GenerationParts & { readonly notebook: NodeMetadata },
+async function latestGenerationMap(
+  deps: GenerationDeps & { readonly nodeMetadata: NodeMetadata },
   nodeId: NodeId,
-  saved: ClusterMap,
+  savedMap: ClusterMap,
 ): Promise<ClusterMap> {
-  if (saved.supersededBy !== undefined) throw exclusionOf(nodeId, saved, saved.supersededBy);
-  const later = mayBeRecovered(saved) ? await new GenerationCheck(parts).findLater(saved) : undefined;
-  if (later === undefined) return saved;
-  await enterOrRefuse(nodeId, saved, later, (map) => parts.notebook.saveMap(encodeSavedMap(map)));
-  return later;
+  if (savedMap.supersededBy !== undefined) throw exclusionError(nodeId, savedMap, savedMap.supersededBy);
+  const laterMap = mayBeRecovered(savedMap) ? await new GenerationCheck(deps).findLaterMap(savedMap) : undefined;
+  if (laterMap === undefined) return savedMap;
+  await enterGeneration(nodeId, savedMap, laterMap, (map) => deps.nodeMetadata.saveMap(encodeSavedMap(map)));
+  return laterMap;
 }
 
-const joinerOf = (
+const joiningNodeOf = (
   { nodeId, highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'nodeId' | 'highestLevel'>,
   { zone, weight, host, region }: NodeAttributes,
 ) => ({
@@ -160,42 +174,42 @@ const joinerOf = (
 });
 
 export class ClusterNode {
-  private readonly follower: MapFollower;
+  private readonly mapSubscriber: MapSubscriber;
   private readonly manager: ManagerServer;
   private readonly loadReporter: LoadReporter;
-  private readonly strays: StrayWatch;
-  private factsTimer: Timer | undefined;
-  private usage: DiskUsage = unknownUsage;
+  private readonly strayWatch: StrayWatch;
+  private metadataTimer: Timer | undefined;
+  private lastDiskUsage: DiskUsage = unknownUsage;
   /** According to the maps received in this incarnation. */
   private membership: 'unknown' | 'member' | 'removed' = 'unknown';
   private stopped = false;
 
   private constructor(
-    private readonly parts: ClusterNodeParts,
+    private readonly deps: ClusterNodeDeps,
     private readonly options: ClusterNodeOptions,
-    /** Reaches only this cluster, unlike `parts.bus`. */
+    /** Reaches only this cluster, unlike `deps.bus`. */
     readonly bus: FencedBus,
     readonly host: Host,
     readonly detector: FailureDetector,
     private readonly recovery: RecoveryAgent,
   ) {
-    const { clock, logger, directoryLevel, onFatal } = parts;
+    const { clock, logger, directoryLevel, onFatal } = deps;
     const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
-    this.follower = new MapFollower({ bus, clock, logger, host, cluster, onFatal });
-    this.strays = new StrayWatch(
-      { ...parts, map: () => host.maps.current, isManager: () => host.system.leaderTerm > 0 },
+    this.mapSubscriber = new MapSubscriber({ bus, clock, logger, host, cluster, onFatal });
+    this.strayWatch = new StrayWatch(
+      { ...deps, map: () => host.localMap.current, isManager: () => host.systemShard.leaderTerm > 0 },
       options,
     );
-    const watch = watchOf(detector, clock);
+    const nodeWatch = createNodeWatch(detector, clock);
     const levels = { highestLevel, directoryLevel };
     this.manager = new ManagerServer({
       bus,
-      plainBus: parts.bus,
+      plainBus: deps.bus,
       clock,
-      random: parts.random,
+      random: deps.random,
       logger,
       host,
-      watch,
+      nodeWatch,
       cluster,
       nodeId,
       ...levels,
@@ -203,81 +217,78 @@ export class ClusterNode {
     });
     this.loadReporter = new LoadReporter({
       clock,
-      map: () => host.maps.current,
-      takeWork: () => host.takeWork(),
+      map: () => host.localMap.current,
+      takeWork: () => host.takeLoad(),
       takeLagMs: () => host.takeLagMs(),
-      program: () => host.program,
+      program: () => host.processStats,
       ledShards: () => new Set([...host.replicas()].filter(({ raft }) => raft.isLeader).map(({ shardId }) => shardId)),
-      bytesOf: (shard) => bytesOf(parts, host.maps.current, shard),
+      bytesOf: (shard) => bytesOf(deps, host.localMap.current, shard),
       send: (report) => this.sendToManager({ op: 'load', node: nodeId, ...report }),
     });
   }
 
-  /** Starts the node from the result of `beginningOf`. Rejects if its stored data is inconsistent. */
+  /** Starts the node from the result of `resolveStartupMap`. Rejects if its stored data is inconsistent. */
   static async start(
-    parts: ClusterNodeParts,
+    deps: ClusterNodeDeps,
     options: ClusterNodeOptions,
-    beginning: BootstrapResult,
+    bootstrap: BootstrapResult,
   ): Promise<ClusterNode> {
-    const { clock, random, logger, notebook, directoryLevel } = parts;
+    const { clock, random, logger, nodeMetadata, directoryLevel } = deps;
     const { nodeId, cluster, gossip } = options;
-    const { map, mayFound } = beginning;
-    const incarnation = await parts.name.beginIncarnation();
-    const saveMap = async (newer: ClusterMap): Promise<void> => {
-      await admitMap(newer, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(newer)));
+    const { map, mayBootstrap } = bootstrap;
+    const incarnation = await deps.nameClaim.beginIncarnation();
+    const saveMap = async (newerMap: ClusterMap): Promise<void> => {
+      await admitMap(newerMap, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(newerMap)));
     };
-    const bus = new FencedBus(parts.bus, clock, map, directoryLevel.clusterId);
+    const bus = new FencedBus(deps.bus, clock, map, directoryLevel.clusterId);
     const host = await Host.start(
-      { ...parts, bus, maps: new LocalMap(map, directoryLevel.clusterId), saveMap },
-      { ...options, incarnation, mayFound },
+      { ...deps, bus, localMap: new LocalMap(map, directoryLevel.clusterId), saveMap },
+      { ...options, incarnation, canBootstrap: mayBootstrap },
     );
-    const detector = new FailureDetector(
-      { bus, clock, random, logger },
-      { ...gossip, cluster, nodeId, life: incarnation },
-    );
-    const recovery = new RecoveryAgent({ ...parts, host, nodeId, incarnation, saveMap });
-    const node = new ClusterNode(parts, options, bus, host, detector, recovery);
+    const detector = new FailureDetector({ bus, clock, random, logger }, { ...gossip, cluster, nodeId, incarnation });
+    const recovery = new RecoveryAgent({ ...deps, host, nodeId, incarnation, saveMap });
+    const node = new ClusterNode(deps, options, bus, host, detector, recovery);
     node.run();
     return node;
   }
 
   private run(): void {
-    const { host, detector, follower, manager } = this;
+    const { host, detector, mapSubscriber, manager } = this;
     host.onReports = (reports) => this.report(reports);
     host.onMap = (map) => this.onMap(map);
-    host.statusSources.push(manager, manager.backups, this.strays);
-    host.hasStrays = () => this.strays.hasServingStrays;
-    detector.onMapEpoch((epoch, from) => follower.heardOf(epoch, from));
-    detector.start(host.maps.current.nodes.map(({ id }) => id));
+    host.statusSources.push(manager, manager.backups, this.strayWatch);
+    host.hasStrays = () => this.strayWatch.hasServingStrays;
+    detector.onMapEpoch((epoch, from) => mapSubscriber.onPeerEpoch(epoch, from));
+    detector.start(host.localMap.current.nodes.map(({ id }) => id));
     host.recovery = this.recovery;
     this.recovery.start();
-    follower.start();
+    mapSubscriber.start();
     manager.start();
-    this.strays.start();
-    host.askForFullDisks((node) => detector.member(node)?.facts?.diskRoom === 'full');
+    this.strayWatch.start();
+    host.setFullDiskLookup((node) => detector.member(node)?.metadata?.diskRoom === 'full');
     this.gossipFreeSpaceChanges();
-    void this.refreshFacts();
+    void this.refreshMetadata();
   }
 
   private onMap(map: ClusterMap): void {
     const { detector, options } = this;
     this.bus.onMap(map);
-    const known = new Set(map.nodes.map(({ id }) => id));
-    detector.expect([...known]);
+    const memberIds = new Set(map.nodes.map(({ id }) => id));
+    detector.expectMembers([...memberIds]);
     for (const { nodeId } of detector.members())
-      if (!known.has(nodeId) && nodeId !== options.nodeId) detector.forget(nodeId);
-    if (known.has(options.nodeId)) this.onListed();
+      if (!memberIds.has(nodeId) && nodeId !== options.nodeId) detector.removeMember(nodeId);
+    if (memberIds.has(options.nodeId)) this.onListed();
     else this.onRemoved(map);
-    this.parts.name.onMap(map);
-    this.follower.onMap();
-    this.gossipFacts();
+    this.deps.nameClaim.onMap(map);
+    this.mapSubscriber.onMap();
+    this.gossipMetadata();
   }
 
   /** If a removed node is listed again, a new node has joined under its name. This one must not take its replicas. */
   private onListed(): void {
     if (this.membership === 'removed') {
       this.host.freeze();
-      this.parts.onFatal(new SupersededError(this.options.nodeId, 'a new node that has joined under its name'));
+      this.deps.onFatal(new SupersededError(this.options.nodeId, 'a new node that has joined under its name'));
     } else this.membership = 'member';
   }
 
@@ -286,25 +297,26 @@ export class ClusterNode {
    * join.
    */
   private onRemoved({ epoch }: ClusterMap): void {
-    const { logger, name, restart, onFatal } = this.parts;
+    const { logger, nameClaim, restart, onFatal } = this.deps;
     logger.warn(
       { epoch },
       'this node has been removed from the cluster: stop it, or start it with --join to add it again',
     );
-    const rejoins = this.options.origin.type === 'join' && this.membership === 'unknown' && !this.follower.isConfirmed;
+    const shouldRejoin =
+      this.options.origin.type === 'join' && this.membership === 'unknown' && !this.mapSubscriber.isConfirmed;
     this.membership = 'removed';
-    name.release();
+    nameClaim.release();
     // The next start joins, with an incarnation that gossip has not forgotten.
-    if (rejoins) this.host.saveMap().then(() => this.stopped || restart(), onFatal);
+    if (shouldRejoin) this.host.saveMap().then(() => this.stopped || restart(), onFatal);
   }
 
   /** The peers ignore the gossip of a removed node. If it has missed its removal, they merely seem dead to it. */
   private checkForMissedRemoval(): void {
-    const { nodes, epoch } = this.host.maps.current;
-    const dead = nodes.filter(({ id }) => this.detector.member(id)?.state === 'dead');
-    if (this.membership === 'removed' || 2 * dead.length < nodes.length) return;
-    const peer = dead[randomBetween(this.parts.random, 0, dead.length - 1)];
-    if (peer !== undefined) this.follower.heardOf(epoch + 1, peer.id);
+    const { nodes, epoch } = this.host.localMap.current;
+    const deadNodes = nodes.filter(({ id }) => this.detector.member(id)?.state === 'dead');
+    if (this.membership === 'removed' || 2 * deadNodes.length < nodes.length) return;
+    const peer = deadNodes[randomBetween(this.deps.random, 0, deadNodes.length - 1)];
+    if (peer !== undefined) this.mapSubscriber.onPeerEpoch(epoch + 1, peer.id);
   }
 
   /** Returns false if the request is too large for a message. */
@@ -323,25 +335,25 @@ export class ClusterNode {
     this.report(shards.slice(middle));
   }
 
-  private gossipFacts(): void {
+  private gossipMetadata(): void {
     const { host, options } = this;
-    const map = host.maps.current;
-    const own = map.nodes.find(({ id }) => id === options.nodeId);
+    const map = host.localMap.current;
+    const ownNode = map.nodes.find(({ id }) => id === options.nodeId);
     const groups = [...host.replicas()];
-    const diskRoom = this.parts.diskSpace?.state;
-    const diskSpareBytes = this.parts.diskSpace?.spareBytes;
+    const diskRoom = this.deps.diskSpace?.state;
+    const diskSpareBytes = this.deps.diskSpace?.spareBytes;
     const differingShards = groups.filter(({ difference }) => difference !== undefined).length;
-    this.detector.setFacts({
+    this.detector.setMetadata({
       version: options.version,
-      zone: own?.zone ?? '',
-      weight: own?.weight ?? 0,
+      zone: ownNode?.zone ?? '',
+      weight: ownNode?.weight ?? 0,
       groups: groups.length,
       leaders: groups.filter(({ raft }) => raft.isLeader).length,
-      diskFreeBytes: this.usage.freeBytes,
-      diskUsedBytes: this.usage.usedBytes,
+      diskFreeBytes: this.lastDiskUsage.freeBytes,
+      diskUsedBytes: this.lastDiskUsage.usedBytes,
       ...(diskRoom === undefined || diskRoom === 'roomy' ? {} : { diskRoom }),
       ...(diskSpareBytes === undefined ? {} : { diskSpareBytes }),
-      ...(host.leaderlessCopies === 0 ? {} : { leaderlessCopies: host.leaderlessCopies }),
+      ...(host.leaderlessReplicaCount === 0 ? {} : { leaderlessCopies: host.leaderlessReplicaCount }),
       ...(differingShards === 0 ? {} : { differingShards }),
       mapEpoch: map.epoch,
       startedAtMs: host.startedAtMs,
@@ -350,22 +362,22 @@ export class ClusterNode {
 
   /** Gossips a change of the free space state promptly, before other nodes try to move leadership back to this node. */
   private gossipFreeSpaceChanges(): void {
-    let told = this.parts.diskSpace?.state;
-    this.parts.diskSpace?.onLook(() => {
-      if (this.stopped || told === this.parts.diskSpace?.state) return;
-      told = this.parts.diskSpace?.state;
-      this.gossipFacts();
+    let gossipedState = this.deps.diskSpace?.state;
+    this.deps.diskSpace?.onCheck(() => {
+      if (this.stopped || gossipedState === this.deps.diskSpace?.state) return;
+      gossipedState = this.deps.diskSpace?.state;
+      this.gossipMetadata();
     });
   }
 
-  private async refreshFacts(): Promise<void> {
-    const { clock, diskUsage } = this.parts;
-    this.usage = await diskUsage().catch(() => unknownUsage);
+  private async refreshMetadata(): Promise<void> {
+    const { clock, diskUsage } = this.deps;
+    this.lastDiskUsage = await diskUsage().catch(() => unknownUsage);
     if (this.stopped) return;
-    this.gossipFacts();
-    this.loadReporter.look();
+    this.gossipMetadata();
+    this.loadReporter.reportIfDue();
     this.checkForMissedRemoval();
-    this.factsTimer = clock.after(factsEveryMs, () => void this.refreshFacts());
+    this.metadataTimer = clock.after(metadataIntervalMs, () => void this.refreshMetadata());
   }
 
   /**
@@ -375,42 +387,42 @@ export class ClusterNode {
   async stop(): Promise<void> {
     this.stopped = true;
     this.recovery.stop();
-    this.strays.stop();
+    this.strayWatch.stop();
     this.detector.leave();
-    this.factsTimer?.cancel();
-    const measuring = this.loadReporter.stop();
+    this.metadataTimer?.cancel();
+    const reporterStopped = this.loadReporter.stop();
     await this.host.stop();
     this.manager.stop();
-    this.follower.stop();
+    this.mapSubscriber.stop();
     this.detector.stop();
     this.bus.stop();
-    await measuring;
+    await reporterStopped;
   }
 }
 
 async function bytesOf(
-  { store, objects }: Pick<HostParts, 'store' | 'objects'>,
+  { store, leaderlessStore }: Pick<HostDeps, 'store' | 'leaderlessStore'>,
   { buckets }: ClusterMap,
   shard: MapShard,
 ): Promise<number | undefined> {
-  let sum = 0;
+  let totalBytes = 0;
   for (const { id, merging } of buckets) {
-    const bytes = await (merging === undefined ? store : objects)?.approximateBytes(id, arcOf(shard));
+    const bytes = await (merging === undefined ? store : leaderlessStore)?.approximateBytes(id, arcOf(shard));
     if (bytes === undefined) return undefined;
-    sum += bytes;
+    totalBytes += bytes;
   }
-  return sum;
+  return totalBytes;
 }
 
-function watchOf(detector: FailureDetector, clock: Clock): NodeWatch {
+function createNodeWatch(detector: FailureDetector, clock: Clock): NodeWatch {
   return {
-    sightOf(node: NodeId): NodeLiveness {
+    livenessOf(node: NodeId): NodeLiveness {
       const member = detector.member(node);
-      if (member === undefined) return { state: 'unknown', forMs: 0, lastHeardAgoMs: null, facts: undefined };
+      if (member === undefined) return { state: 'unknown', durationMs: 0, lastHeardAgoMs: null, metadata: undefined };
       const nowMs = clock.nowMs();
-      const { state, sinceMs, lastHeardMs, facts } = member;
-      const lastHeardAgoMs = Number.isFinite(lastHeardMs) ? Math.round(nowMs - lastHeardMs) : null;
-      return { state, forMs: nowMs - sinceMs, lastHeardAgoMs, facts };
+      const { state, sinceMs, lastSeenMs, metadata } = member;
+      const lastHeardAgoMs = Number.isFinite(lastSeenMs) ? Math.round(nowMs - lastSeenMs) : null;
+      return { state, durationMs: nowMs - sinceMs, lastHeardAgoMs, metadata };
     },
   };
 }

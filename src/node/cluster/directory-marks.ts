@@ -1,6 +1,12 @@
 /** What a data directory records of its cluster: the feature level and the cluster id. Every saved map passes here. */
 import { levelFor, newestFeatureLevel, RingraftError, supports } from '../../base/index.js';
-import { type ClusterMap, clusterIdOf, isFenced, levelOf, scopedSubject } from '../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  clusterIdOf,
+  featureLevelOf,
+  scopedSubject,
+  usesScopedSubjects,
+} from '../../protocol/wire/index.js';
 import type { DirectoryLevel } from '../multiraft/index.js';
 
 export type DirectoryMarks = Pick<DirectoryLevel, 'current' | 'clusterId'>;
@@ -10,11 +16,11 @@ export const scopeOf = (directory: DirectoryMarks | undefined): string | undefin
   directory !== undefined && supports(directory.current, 'scopedSubjects') ? directory.clusterId : undefined;
 
 /** The subject on which a node without a map asks its cluster. */
-export const ownSubject = (subject: string, scope: string | undefined): string =>
+export const subjectInScope = (subject: string, scope: string | undefined): string =>
   scope === undefined ? subject : scopedSubject(subject, scope);
 
-export const foreignDirectory = (cluster: string, ownId: string): string =>
-  `the data directory belongs to another cluster named ${cluster}, with id ${ownId}: ` +
+export const foreignDirectoryMessage = (cluster: string, ownClusterId: string): string =>
+  `the data directory belongs to another cluster named ${cluster}, with id ${ownClusterId}: ` +
   'start that cluster, or move the whole directory away and start the node empty';
 
 /**
@@ -30,8 +36,8 @@ export async function admitMap(
 ): Promise<void> {
   const id = clusterIdOf(map);
   if (id !== undefined && directory.clusterId !== undefined && id !== directory.clusterId)
-    throw new RingraftError('CONFIG', foreignDirectory(map.cluster, directory.clusterId));
-  const level = Math.max(levelOf(map), isFenced(map) ? levelFor('scopedSubjects') : 0);
+    throw new RingraftError('CONFIG', foreignDirectoryMessage(map.cluster, directory.clusterId));
+  const level = Math.max(featureLevelOf(map), usesScopedSubjects(map) ? levelFor('scopedSubjects') : 0);
   if (level > highestLevel) {
     const message = `cluster ${map.cluster} has feature level ${level}, but this kvd supports only ${highestLevel}: upgrade kvd, or unset RINGRAFT_MAX_LEVEL`;
     throw new RingraftError('CONFIG', message);

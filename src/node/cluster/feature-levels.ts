@@ -15,13 +15,13 @@
 import { type Clock, firstFeatureLevel, levelFor, lowest, type NodeId, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
-  type AdminAnswer,
   type AdminRequest,
+  type AdminResponse,
   adminSubject,
   type ClusterMap,
   clusterIdOf,
+  featureLevelOf,
   type LevelView,
-  levelOf,
   type NodeLevel,
 } from '../../protocol/wire/index.js';
 import type { ChangeDraft } from './map-keeper.js';
@@ -31,40 +31,40 @@ const pollMs = 2000;
 /** The polling interval otherwise, which only serves to detect nodes that restarted with an older version. */
 const idlePollMs = 15_000;
 
-export type FeatureLevelsParts = {
+export type FeatureLevelsDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   /** The highest level that this node supports. */
   readonly highestLevel: number;
   readonly map: () => ClusterMap;
-  /** Called when it is safe to commit the change that `raised` returns. */
-  readonly onCertain: () => void;
+  /** Called when it is safe to commit the change that `draftRaise` returns. */
+  readonly onReadyToRaise: () => void;
 };
 
 /** The cap on the feature level that the cluster setting `level` imposes, or undefined if there is none. */
-export const holdOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
+export const levelCapOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
 
 export class FeatureLevels {
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
   private timer: Timer | undefined;
   private round = 0;
-  private asked: readonly NodeId[] = [];
+  private queriedNodes: readonly NodeId[] = [];
   /** The responses of the current round. Undefined means that the node is down or still starting. */
-  private answers = new Map<NodeId, NodeLevel | undefined>();
+  private responses = new Map<NodeId, NodeLevel | undefined>();
   /** The responses of the last finished round. */
-  private known: ReadonlyMap<NodeId, NodeLevel | undefined> = new Map();
+  private lastResponses: ReadonlyMap<NodeId, NodeLevel | undefined> = new Map();
   /** The level for which the nodes are asked to mark their directories. */
-  private goal = firstFeatureLevel;
-  /** In the previous round, all nodes had marked their directories for `goal`. */
+  private targetLevel = firstFeatureLevel;
+  /** In the previous round, all nodes had marked their directories for `targetLevel`. */
   private wasPrepared = false;
-  private certain: { readonly level: number; readonly nodes: ReadonlySet<NodeId> } | undefined;
+  private confirmed: { readonly level: number; readonly nodes: ReadonlySet<NodeId> } | undefined;
 
-  constructor(private readonly parts: FeatureLevelsParts) {
-    const { bus } = parts;
+  constructor(private readonly deps: FeatureLevelsDeps) {
+    const { bus } = deps;
     this.inbox = bus.newInbox();
-    this.subscription = bus.subscribe('client', `${this.inbox}.*.*`, (message) => this.hear(message));
-    this.ask();
+    this.subscription = bus.subscribe('client', `${this.inbox}.*.*`, (message) => this.onResponse(message));
+    this.startRound();
   }
 
   stop(): void {
@@ -76,114 +76,114 @@ export class FeatureLevels {
    * Starts a round by querying every node in the map. Rounds repeat on a timer, so call this only to react to a change
    * sooner.
    */
-  ask(): void {
-    const { bus, clock } = this.parts;
-    const map = this.parts.map();
+  startRound(): void {
+    const { bus, clock } = this.deps;
+    const map = this.deps.map();
     this.timer?.cancel();
     this.round++;
-    this.certain = undefined;
-    this.answers = new Map();
-    this.asked = map.nodes.map(({ id }) => id);
-    const isPreparing = this.goal > levelOf(map);
-    const request: AdminRequest = { op: 'featureLevel', ...(isPreparing ? { prepare: this.goal } : {}) };
+    this.confirmed = undefined;
+    this.responses = new Map();
+    this.queriedNodes = map.nodes.map(({ id }) => id);
+    const isPreparing = this.targetLevel > featureLevelOf(map);
+    const request: AdminRequest = { op: 'featureLevel', ...(isPreparing ? { prepare: this.targetLevel } : {}) };
     const payload = Buffer.from(JSON.stringify(request));
-    for (const node of this.asked) {
+    for (const node of this.queriedNodes) {
       bus.publish('client', adminSubject(map.cluster, node), payload, {
         replyTo: `${this.inbox}.${this.round}.${node}`,
       });
     }
-    this.timer = clock.after(this.mayRise(map) ? pollMs : idlePollMs, () => this.giveUp());
+    this.timer = clock.after(this.mayRise(map) ? pollMs : idlePollMs, () => this.onRoundTimeout());
   }
 
   private mayRise(map: ClusterMap): boolean {
-    return Math.min(this.parts.highestLevel, holdOf(map) ?? Number.POSITIVE_INFINITY) > levelOf(map);
+    return Math.min(this.deps.highestLevel, levelCapOf(map) ?? Number.POSITIVE_INFINITY) > featureLevelOf(map);
   }
 
   /** Called when the next round is due. Ends the current one first if some node has not responded. */
-  private giveUp(): void {
-    if (this.answers.size < this.asked.length) this.end();
-    this.ask();
+  private onRoundTimeout(): void {
+    if (this.responses.size < this.queriedNodes.length) this.finishRound();
+    this.startRound();
   }
 
-  private hear({ subject, payload, noResponders }: BusMessage): void {
+  private onResponse({ subject, payload, noResponders }: BusMessage): void {
     const [round, node] = subject.slice(this.inbox.length + 1).split('.') as [string, NodeId];
-    if (Number(round) !== this.round || this.answers.has(node)) return;
-    this.answers.set(node, noResponders ? undefined : levelIn(payload));
-    if (this.answers.size === this.asked.length) this.end();
+    if (Number(round) !== this.round || this.responses.has(node)) return;
+    this.responses.set(node, noResponders ? undefined : parseNodeLevel(payload));
+    if (this.responses.size === this.queriedNodes.length) this.finishRound();
   }
 
   /** Evaluates the round, and starts the next one immediately if this one made progress. */
-  private end(): void {
-    this.known = this.answers;
-    const map = this.parts.map();
-    const goal = this.nextGoal(map);
-    const isPrepared = this.asked.every((node) => (this.answers.get(node)?.prepared ?? 0) >= goal);
-    const isNew = goal !== this.goal;
-    const wasPrepared = this.wasPrepared && !isNew;
-    this.goal = goal;
-    this.wasPrepared = isPrepared && !isNew;
-    if (goal <= levelOf(map)) return;
+  private finishRound(): void {
+    this.lastResponses = this.responses;
+    const map = this.deps.map();
+    const targetLevel = this.nextTargetLevel(map);
+    const isPrepared = this.queriedNodes.every((node) => (this.responses.get(node)?.prepared ?? 0) >= targetLevel);
+    const isNewTarget = targetLevel !== this.targetLevel;
+    const wasPrepared = this.wasPrepared && !isNewTarget;
+    this.targetLevel = targetLevel;
+    this.wasPrepared = isPrepared && !isNewTarget;
+    if (targetLevel <= featureLevelOf(map)) return;
     if (isPrepared && wasPrepared) {
-      this.certain = { level: goal, nodes: new Set(this.asked) };
-      this.parts.onCertain();
-    } else if (isNew || isPrepared) this.ask();
+      this.confirmed = { level: targetLevel, nodes: new Set(this.queriedNodes) };
+      this.deps.onReadyToRaise();
+    } else if (isNewTarget || isPrepared) this.startRound();
   }
 
   /** The highest level that all nodes support and that the cluster setting `level` allows. */
-  private nextGoal(map: ClusterMap): number {
-    const levels = this.asked.map((node) => this.answers.get(node)?.level ?? firstFeatureLevel);
+  private nextTargetLevel(map: ClusterMap): number {
+    const levels = this.queriedNodes.map((node) => this.responses.get(node)?.level ?? firstFeatureLevel);
     if (clusterIdOf(map) === undefined) levels.push(levelFor('lineage'));
-    return lowest(levels, Math.min(this.parts.highestLevel, holdOf(map) ?? Number.POSITIVE_INFINITY));
+    return lowest(levels, Math.min(this.deps.highestLevel, levelCapOf(map) ?? Number.POSITIVE_INFINITY));
   }
 
   /** Returns the change that raises the level, if that is known to be safe for this map. */
-  raised(map: ClusterMap): ChangeDraft | undefined {
-    const { level, nodes } = this.certain ?? { level: firstFeatureLevel, nodes: new Set() };
-    if (level <= levelOf(map)) return undefined;
-    if (level > (holdOf(map) ?? level) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
+  draftRaise(map: ClusterMap): ChangeDraft | undefined {
+    const { level, nodes } = this.confirmed ?? { level: firstFeatureLevel, nodes: new Set() };
+    if (level <= featureLevelOf(map)) return undefined;
+    if (level > (levelCapOf(map) ?? level) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
     return { kind: 'levelRaised', summary: `feature level ${level}: every node supports it`, level };
   }
 
   /** Whether no known obstacle remains, so that the level is about to reach the highest one. */
   isRising(map: ClusterMap): boolean {
-    const { highestLevel } = this.parts;
-    return this.mayRise(map) && [...this.known.values()].every((node) => (node?.level ?? 0) >= highestLevel);
+    const { highestLevel } = this.deps;
+    return this.mayRise(map) && [...this.lastResponses.values()].every((node) => (node?.level ?? 0) >= highestLevel);
   }
 
   view(map: ClusterMap): LevelView {
-    const { highestLevel } = this.parts;
+    const { highestLevel } = this.deps;
     const behind = map.nodes.flatMap(({ id }) => {
-      const level = this.known.get(id)?.level ?? null;
+      const level = this.lastResponses.get(id)?.level ?? null;
       return level !== null && level >= highestLevel ? [] : [{ node: id, level }];
     });
-    return { current: levelOf(map), highest: highestLevel, heldAt: holdOf(map) ?? null, behind };
+    return { current: featureLevelOf(map), highest: highestLevel, heldAt: levelCapOf(map) ?? null, behind };
   }
 
   /**
-   * Describes the running nodes whose version is too old to take part. `least` is the level that directories are marked
+   * Describes the running nodes whose version is too old to take part. `markedLevel` is the level that directories are marked
    * for.
    */
-  problems(map: ClusterMap, least: number): readonly string[] {
-    const needed = Math.max(levelOf(map), least);
+  problems(map: ClusterMap, markedLevel: number): readonly string[] {
+    const requiredLevel = Math.max(featureLevelOf(map), markedLevel);
     return map.nodes.flatMap(({ id }) => {
-      const level = this.known.get(id)?.level;
-      if (level === undefined || level >= needed) return [];
+      const level = this.lastResponses.get(id)?.level;
+      if (level === undefined || level >= requiredLevel) return [];
       return [
-        `${id} supports only feature level ${level}, but the cluster requires ${needed}: it gets no data until you upgrade its kvd`,
+        `${id} supports only feature level ${level}, but the cluster requires ${requiredLevel}: it gets no data until you upgrade its kvd`,
       ];
     });
   }
 }
 
 /** Returns undefined if the node cannot report its level yet. */
-function levelIn(payload: Buffer): NodeLevel | undefined {
+function parseNodeLevel(payload: Buffer): NodeLevel | undefined {
   try {
-    const answer = JSON.parse(payload.toString()) as AdminAnswer;
+    const response = JSON.parse(payload.toString()) as AdminResponse;
     // The first release does not know this request.
-    if ('error' in answer && answer.error.code === 'BAD_REQUEST') {
+    if ('error' in response && response.error.code === 'BAD_REQUEST') {
       return { level: firstFeatureLevel, prepared: firstFeatureLevel };
     }
-    return 'prepared' in answer ? answer : undefined;
+    return 'prepared' in response ? response : undefined;
   } catch {
     return undefined;
   }

@@ -13,12 +13,12 @@ import type {
   BusMessage,
   BusSubscription,
   Lane,
+  LaneTraffic,
   PublishOptions,
   SubscribeOptions,
-  Traffic,
 } from '../../protocol/transport/index.js';
 import { trafficOf } from '../../protocol/transport/index.js';
-import { type ClusterMap, clusterIdOf, isFenced, scopedSubject } from '../../protocol/wire/index.js';
+import { type ClusterMap, clusterIdOf, scopedSubject, usesScopedSubjects } from '../../protocol/wire/index.js';
 
 /** How long plain messages are still accepted, because the peers switch a moment later. */
 const overlapMs = 2000;
@@ -28,23 +28,23 @@ const clientKinds: ReadonlySet<string> = new Set(['map', 'manager', 'admin', 'no
 /** The client subjects on which some requests are reserved for nodes. */
 const mixedKinds: ReadonlySet<string> = new Set(['manager', 'admin']);
 
-type Listener = {
+type FencedSubscription = {
   readonly lane: Lane;
   readonly subject: string;
   readonly kind: string;
   readonly handler: (message: BusMessage) => void;
   readonly options: SubscribeOptions | undefined;
-  plain?: BusSubscription | undefined;
-  scoped?: BusSubscription;
+  plainSubscription?: BusSubscription | undefined;
+  scopedSubscription?: BusSubscription;
 };
 
 export class FencedBus implements Bus {
   readonly publishPieces?: NonNullable<Bus['publishPieces']>;
-  private readonly root: string;
-  private readonly listeners = new Set<Listener>();
-  private readonly routes = new Map<string, string>();
+  private readonly subjectPrefix: string;
+  private readonly listeners = new Set<FencedSubscription>();
+  private readonly scopedSubjects = new Map<string, string>();
   private state: 'open' | 'overlapping' | 'closed';
-  private overlap: Timer | undefined;
+  private overlapTimer: Timer | undefined;
 
   /** `clusterId` is that of the data directory, which may be ahead of the saved map. */
   constructor(
@@ -53,11 +53,11 @@ export class FencedBus implements Bus {
     map: ClusterMap,
     private clusterId = clusterIdOf(map),
   ) {
-    this.root = `_kv.${map.cluster}.`;
-    this.state = isFenced(map) ? 'closed' : 'open';
+    this.subjectPrefix = `_kv.${map.cluster}.`;
+    this.state = usesScopedSubjects(map) ? 'closed' : 'open';
     if (bus.publishPieces === undefined) return;
-    this.publishPieces = (lane, subject, pieces, replyTo) =>
-      bus.publishPieces?.(lane, this.route(subject), pieces, replyTo);
+    this.publishPieces = (lane, subject, chunks, replyTo) =>
+      bus.publishPieces?.(lane, this.route(subject), chunks, replyTo);
   }
 
   onMap(map: ClusterMap): void {
@@ -65,34 +65,35 @@ export class FencedBus implements Bus {
       this.clusterId = clusterIdOf(map);
       for (const listener of this.listeners) this.listenScoped(listener);
     }
-    if (isFenced(map)) this.switchOver();
+    if (usesScopedSubjects(map)) this.switchOver();
   }
 
   stop(): void {
-    this.overlap?.cancel();
+    this.overlapTimer?.cancel();
   }
 
   private switchOver(): void {
     if (this.state !== 'open') return;
     this.state = 'overlapping';
-    this.overlap = this.clock.after(overlapMs, () => {
+    this.overlapTimer = this.clock.after(overlapMs, () => {
       this.state = 'closed';
       for (const listener of this.listeners) {
         if (clientKinds.has(listener.kind)) continue;
-        listener.plain?.unsubscribe();
-        listener.plain = undefined;
+        listener.plainSubscription?.unsubscribe();
+        listener.plainSubscription = undefined;
       }
     });
   }
 
   /** The subject on which a message for `subject` is sent. */
   route(subject: string): string {
-    if (this.state === 'open' || this.clusterId === undefined || !subject.startsWith(this.root)) return subject;
-    let scoped = this.routes.get(subject);
+    if (this.state === 'open' || this.clusterId === undefined || !subject.startsWith(this.subjectPrefix))
+      return subject;
+    let scoped = this.scopedSubjects.get(subject);
     if (scoped === undefined) {
-      if (this.routes.size >= maxCachedSubjects) this.routes.clear();
+      if (this.scopedSubjects.size >= maxCachedSubjects) this.scopedSubjects.clear();
       scoped = scopedSubject(subject, this.clusterId);
-      this.routes.set(subject, scoped);
+      this.scopedSubjects.set(subject, scoped);
     }
     return scoped;
   }
@@ -101,37 +102,47 @@ export class FencedBus implements Bus {
     this.bus.publish(lane, this.route(subject), payload, options);
   }
 
-  subscribe(lane: Lane, subject: string, handler: Listener['handler'], options?: Listener['options']): BusSubscription {
-    if (!subject.startsWith(this.root)) return this.bus.subscribe(lane, subject, handler, options);
-    const listener: Listener = { lane, subject, kind: subject.split('.')[2] as string, handler, options };
+  subscribe(
+    lane: Lane,
+    subject: string,
+    handler: FencedSubscription['handler'],
+    options?: FencedSubscription['options'],
+  ): BusSubscription {
+    if (!subject.startsWith(this.subjectPrefix)) return this.bus.subscribe(lane, subject, handler, options);
+    const listener: FencedSubscription = { lane, subject, kind: subject.split('.')[2] as string, handler, options };
     this.listeners.add(listener);
     this.listenScoped(listener);
     this.listenPlain(listener);
     return {
       get refusal() {
-        return listener.scoped?.refusal ?? listener.plain?.refusal;
+        return listener.scopedSubscription?.refusal ?? listener.plainSubscription?.refusal;
       },
       unsubscribe: () => {
         this.listeners.delete(listener);
-        listener.plain?.unsubscribe();
-        listener.scoped?.unsubscribe();
+        listener.plainSubscription?.unsubscribe();
+        listener.scopedSubscription?.unsubscribe();
       },
       drain: async () => {
         this.listeners.delete(listener);
-        await Promise.all([listener.plain?.drain(), listener.scoped?.drain()]);
+        await Promise.all([listener.plainSubscription?.drain(), listener.scopedSubscription?.drain()]);
       },
     };
   }
 
-  private listenPlain(listener: Listener): void {
+  private listenPlain(listener: FencedSubscription): void {
     const { lane, subject, kind, handler, options } = listener;
     if (this.state === 'closed' && !clientKinds.has(kind)) return;
-    const marking = (message: BusMessage): void =>
+    const markingHandler = (message: BusMessage): void =>
       handler(this.state === 'closed' ? { ...message, isFromOutside: true } : message);
-    listener.plain = this.bus.subscribe(lane, subject, mixedKinds.has(kind) ? marking : handler, options);
+    listener.plainSubscription = this.bus.subscribe(
+      lane,
+      subject,
+      mixedKinds.has(kind) ? markingHandler : handler,
+      options,
+    );
   }
 
-  private listenScoped(listener: Listener): void {
+  private listenScoped(listener: FencedSubscription): void {
     const { lane, subject, kind, handler, options } = listener;
     if (this.clusterId === undefined) return;
     const scope = `@${this.clusterId}`;
@@ -143,7 +154,7 @@ export class FencedBus implements Bus {
       if (isFromPeer) this.switchOver();
       handler(isWildcard ? { ...message, subject: message.subject.replace(scope, '') } : message);
     };
-    listener.scoped = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);
+    listener.scopedSubscription = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);
   }
 
   get maxPayloadBytes(): number {
@@ -166,7 +177,7 @@ export class FencedBus implements Bus {
     return this.bus.hasSingleServer !== false;
   }
 
-  traffic(lane: Lane): Traffic {
+  traffic(lane: Lane): LaneTraffic {
     return trafficOf(this.bus, lane);
   }
 

@@ -8,43 +8,44 @@
  * 3. It generates an id only if every founder supports that. Otherwise the manager generates one later.
  */
 import { type NodeId, type Random, randomId } from '../../base/index.js';
-import type { ClusterMap, FoundingAnswer } from '../../protocol/wire/index.js';
+import type { ClusterMap, FoundingResponse } from '../../protocol/wire/index.js';
 
-type Choice = FoundingAnswer['clusterId'];
+type ClusterIdDecision = FoundingResponse['clusterId'];
 
 export class FoundingId {
-  private readonly first: NodeId;
+  private readonly firstFounder: NodeId;
 
   /** `random` is undefined if this node must stay below the feature level of scoped subjects. */
   constructor(
     { nodes }: ClusterMap,
     private readonly self: NodeId,
-    private readonly responses: ReadonlyMap<NodeId, FoundingAnswer>,
+    private readonly responses: ReadonlyMap<NodeId, FoundingResponse>,
     private readonly random: Random | undefined,
   ) {
-    this.first = nodes.map(({ id }) => id).sort()[0] as NodeId;
+    this.firstFounder = nodes.map(({ id }) => id).sort()[0] as NodeId;
   }
 
   /** The id that this node has heard and must use. */
-  private get heard(): string | undefined {
+  private get receivedId(): string | undefined {
     for (const [node, { founding, clusterId }] of this.responses) {
-      const counts = founding !== 'established' && (this.self === this.first || node === this.first);
-      if (counts && typeof clusterId === 'string') return clusterId;
+      const isAuthoritative =
+        founding !== 'established' && (this.self === this.firstFounder || node === this.firstFounder);
+      if (isAuthoritative && typeof clusterId === 'string') return clusterId;
     }
     return undefined;
   }
 
   /** What this node tells the other founders. */
-  get reported(): Choice {
-    const ofFirst = this.responses.get(this.first);
-    if (ofFirst !== undefined && ofFirst.clusterId !== null) return this.heard;
+  get reportedId(): ClusterIdDecision {
+    const firstFounderResponse = this.responses.get(this.firstFounder);
+    if (firstFounderResponse !== undefined && firstFounderResponse.clusterId !== null) return this.receivedId;
     return this.random === undefined ? undefined : null;
   }
 
   /** Requires a response from every other founder. Returns null while the first founder is undecided. */
-  decide(): Choice {
-    if (this.self !== this.first) return this.responses.get(this.first)?.clusterId;
+  decide(): ClusterIdDecision {
+    if (this.self !== this.firstFounder) return this.responses.get(this.firstFounder)?.clusterId;
     const areUndecided = [...this.responses.values()].every(({ clusterId }) => clusterId === null);
-    return areUndecided && this.random !== undefined ? randomId(this.random).toString('hex') : this.heard;
+    return areUndecided && this.random !== undefined ? randomId(this.random).toString('hex') : this.receivedId;
   }
 }

@@ -11,18 +11,18 @@ import {
   RingraftError,
   systemShardId,
 } from '../../base/index.js';
-import { equalArcs, place, ringSize } from '../../protocol/ring/index.js';
+import { equalArcs, placeShards, ringSize } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type ClusterSettings,
   checkLabels,
   foundingShards,
-  isNarrowBucketName,
+  isLegacyBucketName,
   type MapNode,
   type MapReplica,
+  normalizeBucket,
   type RaftTimings,
   type RequestedBucketSettings,
-  wholeBucket,
 } from '../../protocol/wire/index.js';
 import { featureOfBucket } from './bucket-commands.js';
 import { requestedSettings } from './bucket-settings.js';
@@ -43,18 +43,20 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const { electionTimeoutMs, heartbeatIntervalMs, voteHoldMs, leaseMs } = input.raft;
   const arcs = equalArcs(input.shards);
   const replicasOf = (ids: readonly NodeId[] | undefined): MapReplica[] => (ids ?? []).map((nodeId) => ({ nodeId }));
-  const { replicas } = place(arcs, input.nodes, replication);
-  const system = place([{ shardId: systemShardId, start: 0, end: ringSize }], input.nodes, replication);
+  const { replicas } = placeShards(arcs, input.nodes, replication);
+  const system = placeShards([{ shardId: systemShardId, start: 0, end: ringSize }], input.nodes, replication);
   const buckets = input.buckets
-    .map(({ id, name, ...wish }) => wholeBucket({ ...requestedSettings(wish, replication), id: bucketId(id), name }))
+    .map(({ id, name, ...requested }) =>
+      normalizeBucket({ ...requestedSettings(requested, replication), id: bucketId(id), name }),
+    )
     .sort((a, b) => a.id - b.id);
   checkLabels(buckets);
   // The map can start at the feature level that the configured buckets, hosts and regions need. Every founding node
   // supports that level, because an older version could not have read this configuration.
-  const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
+  const hasLocations = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
   const features = buckets.flatMap((bucket) => featureOfBucket(bucket) ?? []);
-  if (isLocated) features.push('hostsAndRegions');
-  if (!buckets.every(({ name }) => isNarrowBucketName(name))) features.push('wideBucketNames');
+  if (hasLocations) features.push('hostsAndRegions');
+  if (!buckets.every(({ name }) => isLegacyBucketName(name))) features.push('wideBucketNames');
   return {
     cluster,
     epoch: 0,
@@ -77,11 +79,11 @@ export function foundingMap(input: FoundingInput): ClusterMap {
       ...(host === undefined ? {} : { host }),
       ...(region === undefined ? {} : { region }),
     })),
-    shards: arcs.map((arc, at) => ({
+    shards: arcs.map((arc, index) => ({
       id: arc.shardId,
       arcStart: arc.start,
       arcEnd: arc.end,
-      replicas: replicasOf(replicas[at]),
+      replicas: replicasOf(replicas[index]),
       leaving: [],
       epoch: 1,
     })),
@@ -96,23 +98,32 @@ export function foundingMap(input: FoundingInput): ClusterMap {
  * management settings and buckets may differ, since they change at run time. So may `replication`, once an admin
  * command has set it.
  */
-export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
+export function checkConfiguration(configuredMap: ClusterMap, existingMap: ClusterMap): void {
   // Until the bootstrap completes the buckets are fixed too, because the other founding nodes have the same list.
-  const facts = (map: ClusterMap) => [...fixedFacts(map), ...(founded.epoch === 0 ? [namesOf(map)] : [])];
+  const comparedSettings = (map: ClusterMap) => [
+    ...immutableSettings(map),
+    ...(existingMap.epoch === 0 ? [bucketListSetting(map)] : []),
+  ];
   // The configuration may state the current numbers of shards and replicas instead of the original ones.
-  const shards = own.shards.length === founded.shards.length ? founded.shards : own.shards;
-  const wanted = facts({ ...own, shards, replication: founded.settings.replication ?? own.replication });
-  const texts = facts(founded).flatMap(([name, value], at) =>
-    value === wanted[at]?.[1] ? [] : [`${name} is ${wanted[at]?.[1]}, but was ${value} at bootstrap`],
+  const shards = configuredMap.shards.length === existingMap.shards.length ? existingMap.shards : configuredMap.shards;
+  const configuredSettings = comparedSettings({
+    ...configuredMap,
+    shards,
+    replication: existingMap.settings.replication ?? configuredMap.replication,
+  });
+  const conflicts = comparedSettings(existingMap).flatMap(([name, value], index) =>
+    value === configuredSettings[index]?.[1]
+      ? []
+      : [`${name} is ${configuredSettings[index]?.[1]}, but was ${value} at bootstrap`],
   );
-  if (texts.length === 0) return;
+  if (conflicts.length === 0) return;
   throw new RingraftError(
     'CONFIG',
-    `the configuration conflicts with the existing cluster ${founded.cluster}: ${texts.join('; ')}. Restore the original settings`,
+    `the configuration conflicts with the existing cluster ${existingMap.cluster}: ${conflicts.join('; ')}. Restore the original settings`,
   );
 }
 
-const fixedFacts = ({ shards, replication, raft }: ClusterMap): readonly (readonly [string, unknown])[] => [
+const immutableSettings = ({ shards, replication, raft }: ClusterMap): readonly (readonly [string, unknown])[] => [
   ['shards', foundingShards({ shards }).length],
   ['replication', replication],
   ['raft.electionTimeoutMs', raft.electionTimeoutMs],
@@ -121,7 +132,7 @@ const fixedFacts = ({ shards, replication, raft }: ClusterMap): readonly (readon
   ['raft.leaseMs', raft.leaseMs],
 ];
 
-const namesOf = ({ buckets }: ClusterMap): readonly [string, unknown] => [
+const bucketListSetting = ({ buckets }: ClusterMap): readonly [string, unknown] => [
   'buckets',
   buckets.map(({ name, id, merging }) => `${name} (${[id, merging?.kind].filter(Boolean).join(', ')})`).join(', '),
 ];

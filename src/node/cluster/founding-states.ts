@@ -5,15 +5,15 @@ import {
   type AdminRequest,
   adminSubject,
   type ClusterMap,
-  type FoundingAnswer,
+  type FoundingResponse,
   type FoundingState,
   isClusterId,
 } from '../../protocol/wire/index.js';
 
 export class FoundingStates {
   /** The latest response of each node. */
-  readonly responses = new Map<NodeId, FoundingAnswer>();
-  private readonly others: readonly NodeId[];
+  readonly responses = new Map<NodeId, FoundingResponse>();
+  private readonly otherFounders: readonly NodeId[];
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
 
@@ -21,12 +21,12 @@ export class FoundingStates {
     private readonly bus: Bus,
     private readonly founding: ClusterMap,
     self: NodeId,
-    isForeign: (response: FoundingAnswer) => boolean = () => false,
+    isForeign: (response: FoundingResponse) => boolean = () => false,
   ) {
-    this.others = founding.nodes.map(({ id }) => id).filter((id) => id !== self);
+    this.otherFounders = founding.nodes.map(({ id }) => id).filter((id) => id !== self);
     this.inbox = bus.newInbox();
     this.subscription = bus.subscribe('client', `${this.inbox}.*`, ({ subject, payload, noResponders }) => {
-      const response = noResponders ? undefined : responseIn(payload);
+      const response = noResponders ? undefined : parseFoundingResponse(payload);
       if (response === undefined || isForeign(response)) return;
       this.responses.set(subject.slice(this.inbox.length + 1) as NodeId, response);
     });
@@ -36,9 +36,9 @@ export class FoundingStates {
     this.subscription.unsubscribe();
   }
 
-  ask(): void {
+  poll(): void {
     const request: AdminRequest = { op: 'founding' };
-    for (const node of this.others) {
+    for (const node of this.otherFounders) {
       const payload = Buffer.from(JSON.stringify(request));
       const subject = adminSubject(this.founding.cluster, node);
       this.bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${node}` });
@@ -46,10 +46,10 @@ export class FoundingStates {
   }
 
   /** Whether every other founding node has responded with a wanted state. */
-  isEach(isWanted: (state: FoundingState) => boolean): boolean {
-    return this.others.every((node) => {
+  allMatch(predicate: (state: FoundingState) => boolean): boolean {
+    return this.otherFounders.every((node) => {
       const state = this.responses.get(node)?.founding;
-      return state !== undefined && isWanted(state);
+      return state !== undefined && predicate(state);
     });
   }
 
@@ -57,12 +57,12 @@ export class FoundingStates {
   get heard(): { readonly heard: string; readonly missing: readonly NodeId[] } {
     return {
       heard: [...this.responses].map(([node, { founding }]) => `${node}: ${founding}`).join(', ') || 'no node',
-      missing: this.others.filter((node) => !this.responses.has(node)),
+      missing: this.otherFounders.filter((node) => !this.responses.has(node)),
     };
   }
 }
 
-function responseIn(payload: Buffer): FoundingAnswer | undefined {
+function parseFoundingResponse(payload: Buffer): FoundingResponse | undefined {
   try {
     const { founding, clusterId } = JSON.parse(payload.toString()) as Record<string, unknown>;
     if (founding !== 'new' && founding !== 'founding' && founding !== 'established') return undefined;

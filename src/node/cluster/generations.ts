@@ -11,32 +11,32 @@ import { type Bus, type BusSubscription, gather } from '../../protocol/transport
 import {
   type ClusterMap,
   clusterIdOf,
+  featureLevelOf,
   generationAnnouncementSubject,
   generationOf,
   generationSubject,
-  inParts,
   isForeignMap,
   isLowerRank,
   isSuperseded,
-  levelOf,
   type RecoveryRank,
-  rankOf,
-  withWholeBuckets,
+  recoveryRankOf,
+  splitIntoParts,
+  withNormalizedBuckets,
 } from '../../protocol/wire/index.js';
 import { checkMap } from './map-changes.js';
 
-const askEveryMs = 50;
+const requestIntervalMs = 50;
 const maxForeignRanks = 64;
 const maxWaitMs = 1000;
 /**
  * A single "no responders" is not trusted, because a NATS server learns of subscriptions on other servers with a delay.
  */
-const noRespondersBelieved = 2;
-const minAnnounceEveryMs = 1000;
+const minNoResponders = 2;
+const minAnnounceIntervalMs = 1000;
 /** Every node hears every announcement, so a larger cluster announces more rarely. */
-const announceEveryMsPerNode = 200;
+const announceIntervalPerNodeMs = 200;
 
-const encodeGeneration = (map: ClusterMap): Buffer => Buffer.from(rankOf(map).join(' '));
+const encodeGeneration = (map: ClusterMap): Buffer => Buffer.from(recoveryRankOf(map).join(' '));
 
 function decodeGeneration(payload: Buffer): RecoveryRank {
   const [generation = 0, lostNodes = 0, atMs = 0] = payload.toString('latin1').split(' ', 3).map(Number);
@@ -44,7 +44,7 @@ function decodeGeneration(payload: Buffer): RecoveryRank {
 }
 
 /** The error with which an excluded node refuses to start. */
-export function exclusionOf(nodeId: NodeId, { cluster }: ClusterMap, generation: number): RingraftError {
+export function exclusionError(nodeId: NodeId, { cluster }: ClusterMap, generation: number): RingraftError {
   const message = `cluster ${cluster} was recovered without ${nodeId} (generation ${generation}): move its data directory away, and start it empty`;
   return new RingraftError('CONFIG', message);
 }
@@ -53,29 +53,29 @@ export function exclusionOf(nodeId: NodeId, { cluster }: ClusterMap, generation:
  * Whether the node may enter the later generation with its data. It may not if it has seen a split since the recovery
  * surveyed the replicas, because it then has a shard that the later map lacks.
  */
-export function mayEnter(nodeId: NodeId, own: ClusterMap, { recovery }: ClusterMap): boolean {
-  if (recovery?.generation !== generationOf(own) + 1) return false;
-  return recovery.survivors.includes(nodeId) && own.shards.length <= recovery.shardCount;
+export function canEnterGeneration(nodeId: NodeId, ownMap: ClusterMap, { recovery }: ClusterMap): boolean {
+  if (recovery?.generation !== generationOf(ownMap) + 1) return false;
+  return recovery.survivors.includes(nodeId) && ownMap.shards.length <= recovery.shardCount;
 }
 
 /**
  * Saves the later map for the node's next start. If the recovery excluded the node, records that instead and throws
  * CONFIG.
  */
-export async function enterOrRefuse(
+export async function enterGeneration(
   nodeId: NodeId,
-  own: ClusterMap,
-  later: ClusterMap,
+  ownMap: ClusterMap,
+  laterMap: ClusterMap,
   saveMap: (map: ClusterMap) => Promise<void>,
 ): Promise<void> {
-  if (mayEnter(nodeId, own, later)) return saveMap(later);
-  await saveMap({ ...own, supersededBy: generationOf(later) });
-  throw exclusionOf(nodeId, own, generationOf(later));
+  if (canEnterGeneration(nodeId, ownMap, laterMap)) return saveMap(laterMap);
+  await saveMap({ ...ownMap, supersededBy: generationOf(laterMap) });
+  throw exclusionError(nodeId, ownMap, generationOf(laterMap));
 }
 
-function mapIn(payload: Buffer): ClusterMap | undefined {
+function parseMap(payload: Buffer): ClusterMap | undefined {
   try {
-    const map = withWholeBuckets(JSON.parse(payload.toString()) as ClusterMap);
+    const map = withNormalizedBuckets(JSON.parse(payload.toString()) as ClusterMap);
     checkMap(map);
     return map;
   } catch {
@@ -83,29 +83,29 @@ function mapIn(payload: Buffer): ClusterMap | undefined {
   }
 }
 
-export type GenerationParts = { readonly bus: Bus; readonly clock: Clock };
+export type GenerationDeps = { readonly bus: Bus; readonly clock: Clock };
 
 export class GenerationCheck {
-  constructor(private readonly parts: GenerationParts) {}
+  constructor(private readonly deps: GenerationDeps) {}
 
-  /** Returns a map of a later generation than `own`, or undefined if no node sent one in time. */
-  async findLater(own: ClusterMap, onForeign?: (map: ClusterMap) => void): Promise<ClusterMap | undefined> {
-    const { bus, clock } = this.parts;
+  /** Returns a map of a later generation than `ownMap`, or undefined if no node sent one in time. */
+  async findLaterMap(ownMap: ClusterMap, onForeignMap?: (map: ClusterMap) => void): Promise<ClusterMap | undefined> {
+    const { bus, clock } = this.deps;
     // Null stands for "no responders".
     const responses = await gather(bus, clock, {
-      subject: generationSubject(own.cluster),
-      payload: encodeGeneration(own),
+      subject: generationSubject(ownMap.cluster),
+      payload: encodeGeneration(ownMap),
       timeoutMs: maxWaitMs,
-      resendIntervalMs: askEveryMs,
+      resendIntervalMs: requestIntervalMs,
       joinsParts: true,
       ignoresDenial: true,
       parse: ({ payload, noResponders }) => {
         if (noResponders) return null;
-        const map = mapIn(payload);
-        if (map !== undefined && isForeignMap(map, clusterIdOf(own))) onForeign?.(map);
-        return map !== undefined && isSuperseded(own, map) ? map : undefined;
+        const map = parseMap(payload);
+        if (map !== undefined && isForeignMap(map, clusterIdOf(ownMap))) onForeignMap?.(map);
+        return map !== undefined && isSuperseded(ownMap, map) ? map : undefined;
       },
-      waitMsAfter: (later, count) => (later !== null || count >= noRespondersBelieved ? 0 : undefined),
+      waitMsAfter: (laterMap, count) => (laterMap !== null || count >= minNoResponders ? 0 : undefined),
     });
     return responses.at(-1) ?? undefined;
   }
@@ -115,30 +115,31 @@ export class GenerationCheck {
  * Whether to ask for a later generation at startup. A node whose saved map predates the feature level of forced
  * recovery does not ask, and learns of a recovery from the announcements shortly after it starts.
  */
-export const mayBeRecovered = (map: ClusterMap): boolean => supports(levelOf(map), 'forcedRecovery');
+export const mayBeRecovered = (map: ClusterMap): boolean => supports(featureLevelOf(map), 'forcedRecovery');
 
-export type GenerationWatchParts = GenerationParts & {
+export type GenerationWatchDeps = GenerationDeps & {
   readonly map: () => ClusterMap;
-  readonly onLater: (map: ClusterMap) => void;
+  readonly onLaterGeneration: (map: ClusterMap) => void;
 };
 
 /** Watches for a later generation and announces this node's own, which is constant for one incarnation. */
 export class GenerationWatch {
   private readonly subscriptions: BusSubscription[] = [];
   private timer: Timer | undefined;
-  private isAsking = false;
+  private isChecking = false;
   /** The announcements of other clusters with the same name, which need not be asked again. */
-  private readonly foreign = new Set<string>();
+  private readonly foreignAnnouncements = new Set<string>();
 
-  constructor(private readonly parts: GenerationWatchParts) {}
+  constructor(private readonly deps: GenerationWatchDeps) {}
 
   start(): void {
-    const { bus, map } = this.parts;
+    const { bus, map } = this.deps;
     const { cluster } = map();
-    const rank = rankOf(map());
+    const rank = recoveryRankOf(map());
     this.subscriptions.push(
       bus.subscribe('client', generationAnnouncementSubject(cluster), ({ payload }) => {
-        if (isLowerRank(rank, decodeGeneration(payload)) && !this.foreign.has(payload.toString())) void this.ask();
+        if (isLowerRank(rank, decodeGeneration(payload)) && !this.foreignAnnouncements.has(payload.toString()))
+          void this.checkForLater();
       }),
     );
     if (generationOf(map()) === 0) return;
@@ -146,8 +147,8 @@ export class GenerationWatch {
       bus.subscribe('client', generationSubject(cluster), ({ payload, replyTo }) => {
         if (replyTo === undefined) return;
         const isBehind = isLowerRank(decodeGeneration(payload), rank);
-        const answer = isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes;
-        for (const part of inParts(answer, bus.maxPayloadBytes, {})) bus.publish('client', replyTo, part);
+        const response = isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes;
+        for (const chunk of splitIntoParts(response, bus.maxPayloadBytes, {})) bus.publish('client', replyTo, chunk);
       }),
     );
     this.announce();
@@ -159,21 +160,24 @@ export class GenerationWatch {
   }
 
   private announce(): void {
-    const { bus, clock, map } = this.parts;
+    const { bus, clock, map } = this.deps;
     bus.publish('client', generationAnnouncementSubject(map().cluster), encodeGeneration(map()));
-    const everyMs = Math.max(minAnnounceEveryMs, announceEveryMsPerNode * map().nodes.length);
-    this.timer = clock.after(everyMs, () => this.announce());
+    const intervalMs = Math.max(minAnnounceIntervalMs, announceIntervalPerNodeMs * map().nodes.length);
+    this.timer = clock.after(intervalMs, () => this.announce());
   }
 
-  private async ask(): Promise<void> {
-    if (this.isAsking) return;
-    this.isAsking = true;
-    const onForeign = (map: ClusterMap): void => {
-      if (this.foreign.size < maxForeignRanks) this.foreign.add(encodeGeneration(map).toString());
+  private async checkForLater(): Promise<void> {
+    if (this.isChecking) return;
+    this.isChecking = true;
+    const onForeignMap = (map: ClusterMap): void => {
+      if (this.foreignAnnouncements.size < maxForeignRanks)
+        this.foreignAnnouncements.add(encodeGeneration(map).toString());
     };
     // The bus is closed if the node stops meanwhile.
-    const later = await new GenerationCheck(this.parts).findLater(this.parts.map(), onForeign).catch(() => undefined);
-    this.isAsking = false;
-    if (later !== undefined && this.subscriptions.length > 0) this.parts.onLater(later);
+    const laterMap = await new GenerationCheck(this.deps)
+      .findLaterMap(this.deps.map(), onForeignMap)
+      .catch(() => undefined);
+    this.isChecking = false;
+    if (laterMap !== undefined && this.subscriptions.length > 0) this.deps.onLaterGeneration(laterMap);
   }
 }

@@ -7,42 +7,45 @@ import { type Random, randomId, supports } from '../../base/index.js';
 import {
   type ClusterMap,
   clusterIdOf,
-  levelOf,
+  featureLevelOf,
   type MapChange,
   type MapLineage,
   maxRemovedIdentities,
 } from '../../protocol/wire/index.js';
 
-type Drawn = MapChange['identities'];
+type NewIdentities = MapChange['identities'];
 
 /** Whether the level allows identities and the map has none. Buckets get theirs with the cluster, or when they are created. */
-export const lacksIdentities = (map: ClusterMap): boolean =>
-  supports(levelOf(map), 'lineage') && map.lineage === undefined;
+export const isMissingIdentities = (map: ClusterMap): boolean =>
+  supports(featureLevelOf(map), 'lineage') && map.lineage === undefined;
 
 /** Generates the identities that the map lacks. Returns undefined if it lacks none. */
-export function drawIdentities(map: ClusterMap, random: Random): Drawn {
-  if (!supports(levelOf(map), 'lineage')) return undefined;
+export function generateIdentities(map: ClusterMap, random: Random): NewIdentities {
+  if (!supports(featureLevelOf(map), 'lineage')) return undefined;
   const { lineage } = map;
-  const lacking = map.buckets.filter(({ id }) => lineage?.buckets[id] === undefined);
-  if (lineage !== undefined && lacking.length === 0) return undefined;
-  const draw = (): string => randomId(random).toString('hex');
-  return { cluster: clusterIdOf(map) ?? draw(), buckets: Object.fromEntries(lacking.map(({ id }) => [id, draw()])) };
+  const bucketsWithoutId = map.buckets.filter(({ id }) => lineage?.buckets[id] === undefined);
+  if (lineage !== undefined && bucketsWithoutId.length === 0) return undefined;
+  const generateId = (): string => randomId(random).toString('hex');
+  return {
+    cluster: clusterIdOf(map) ?? generateId(),
+    buckets: Object.fromEntries(bucketsWithoutId.map(({ id }) => [id, generateId()])),
+  };
 }
 
 /** Returns the lineage after a change, with the change's new identities and a record of the buckets that it removes. */
 export function lineageAfter(
-  known: MapLineage | undefined,
+  previous: MapLineage | undefined,
   { identities, buckets = [] }: MapChange,
 ): MapLineage | undefined {
-  const cluster = known?.cluster ?? identities?.cluster;
+  const cluster = previous?.cluster ?? identities?.cluster;
   if (cluster === undefined) return undefined;
-  const gone = new Set(buckets.filter(({ isRemoved }) => isRemoved).map(({ id }) => String(id)));
-  if (identities === undefined && gone.size === 0) return known;
-  const all = Object.entries({ ...known?.buckets, ...identities?.buckets });
-  const removed = all.filter(([id]) => gone.has(id)).map(([, identity]) => identity);
+  const removedIds = new Set(buckets.filter(({ isRemoved }) => isRemoved).map(({ id }) => String(id)));
+  if (identities === undefined && removedIds.size === 0) return previous;
+  const bucketIdentities = Object.entries({ ...previous?.buckets, ...identities?.buckets });
+  const removed = bucketIdentities.filter(([id]) => removedIds.has(id)).map(([, identity]) => identity);
   return {
     cluster,
-    buckets: Object.fromEntries(all.filter(([id]) => !gone.has(id))),
-    removed: [...(known?.removed ?? []), ...removed].slice(-maxRemovedIdentities),
+    buckets: Object.fromEntries(bucketIdentities.filter(([id]) => !removedIds.has(id))),
+    removed: [...(previous?.removed ?? []), ...removed].slice(-maxRemovedIdentities),
   };
 }

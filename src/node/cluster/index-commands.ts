@@ -4,22 +4,22 @@
  */
 
 import { type Feature, RingraftError, supports } from '../../base/index.js';
-import { parseSource } from '../../protocol/indexes/index.js';
+import { parseIndexSource } from '../../protocol/indexes/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
+  featureLevelOf,
   gatesBucketId,
-  levelOf,
   type ManagerRequest,
   type MapBucket,
+  maxClusterIndexes,
   maxIndexes,
-  maxIndexesOfCluster,
+  normalizeBucket,
   removedBucketsOf,
-  wholeBucket,
 } from '../../protocol/wire/index.js';
-import { bad } from './admin-commands.js';
+import { badRequest } from './admin-commands.js';
 import { bucketOf } from './bucket-commands.js';
-import { levelTooLow } from './level-refusal.js';
+import { levelTooLowError } from './level-refusal.js';
 import type { ChangeDraft } from './map-keeper.js';
 
 type IndexCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
@@ -27,95 +27,112 @@ type IndexCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op
 /** Index names appear in conditions (`age>=18`) and in JSON. */
 const namePattern = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;
 
-const changed = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: string): ChangeDraft => ({
+const indexChangeDraft = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: string): ChangeDraft => ({
   kind: 'bucketChanged',
   summary: `bucket ${bucket.name} (${bucket.id}): ${summary}`,
-  buckets: [wholeBucket({ ...bucket, indexes })],
+  buckets: [normalizeBucket({ ...bucket, indexes })],
 });
 
 /** Returns undefined if the bucket already has this index. */
-export function createIndex(map: ClusterMap, order: IndexCommand<'createIndex'>): ChangeDraft | undefined {
-  const bucket = bucketOf(map, order.name);
+export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'>): ChangeDraft | undefined {
+  const bucket = bucketOf(map, command.name);
   if (bucket.merging !== undefined) {
-    throw bad(`bucket ${bucket.name} is leaderless, and cannot have indexes. Use a sharded or ordered bucket`);
+    throw badRequest(`bucket ${bucket.name} is leaderless, and cannot have indexes. Use a sharded or ordered bucket`);
   }
-  if (!namePattern.test(order.index)) {
-    throw bad(
-      `invalid index name ${JSON.stringify(order.index)}: use up to 63 letters, digits, - and _, starting with a letter or _`,
+  if (!namePattern.test(command.index)) {
+    throw badRequest(
+      `invalid index name ${JSON.stringify(command.index)}: use up to 63 letters, digits, - and _, starting with a letter or _`,
     );
   }
-  parseSource(order.on);
+  parseIndexSource(command.on);
   const { indexes = [] } = bucket;
-  const unique = order.unique === true ? { unique: 'building' as const } : {};
-  if (order.unique === true) {
+  const unique = command.unique === true ? { unique: 'building' as const } : {};
+  if (command.unique === true) {
     checkLevel(map, 'unique indexes', 'uniqueIndexes');
-    const hasHadAll = removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
-    if (hasHadAll)
-      throw bad(
+    const isGatesIdTaken =
+      removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
+    if (isGatesIdTaken)
+      throw badRequest(
         `this cluster cannot have unique indexes: they require bucket id ${gatesBucketId}, which one of its buckets has used`,
       );
   }
-  const known = indexes.find(({ name }) => name === order.index);
-  if (known?.on === order.on) {
-    if (order.unique !== true || known.unique !== undefined) return undefined;
-    return changed(bucket, withIndex(indexes, { ...known, ...unique }), `index ${order.index} is being made unique`);
+  const existingIndex = indexes.find(({ name }) => name === command.index);
+  if (existingIndex?.on === command.on) {
+    if (command.unique !== true || existingIndex.unique !== undefined) return undefined;
+    return indexChangeDraft(
+      bucket,
+      withIndex(indexes, { ...existingIndex, ...unique }),
+      `index ${command.index} is being made unique`,
+    );
   }
-  if (known !== undefined) {
-    const message = `bucket ${bucket.name} already has an index ${known.name} on ${known.on}. Drop it first, or choose another name`;
+  if (existingIndex !== undefined) {
+    const message = `bucket ${bucket.name} already has an index ${existingIndex.name} on ${existingIndex.on}. Drop it first, or choose another name`;
     throw new RingraftError('CONFLICT', message);
   }
   checkLevel(map, 'indexes', 'indexes');
   if (indexes.length >= maxIndexes)
-    throw bad(`bucket ${bucket.name} already has the maximum of ${maxIndexes} indexes. Drop one first`);
-  const all = map.buckets.reduce((sum, each) => sum + (each.indexes?.length ?? 0), 0);
-  if (all >= maxIndexesOfCluster)
-    throw bad(`the cluster already has the maximum of ${maxIndexesOfCluster} indexes. Drop one first`);
-  const added = withIndex(indexes, { name: order.index, on: order.on, id: map.epoch + 1, ...unique });
-  return changed(bucket, added, `${order.unique === true ? 'unique ' : ''}index ${order.index} over ${order.on}`);
+    throw badRequest(`bucket ${bucket.name} already has the maximum of ${maxIndexes} indexes. Drop one first`);
+  const totalIndexes = map.buckets.reduce((sum, otherBucket) => sum + (otherBucket.indexes?.length ?? 0), 0);
+  if (totalIndexes >= maxClusterIndexes)
+    throw badRequest(`the cluster already has the maximum of ${maxClusterIndexes} indexes. Drop one first`);
+  const newIndexes = withIndex(indexes, { name: command.index, on: command.on, id: map.epoch + 1, ...unique });
+  return indexChangeDraft(
+    bucket,
+    newIndexes,
+    `${command.unique === true ? 'unique ' : ''}index ${command.index} over ${command.on}`,
+  );
 }
 
-function checkLevel(map: ClusterMap, what: string, needed: Feature): void {
-  if (supports(levelOf(map), needed)) return;
-  throw levelTooLow(map, needed, `${what} require`);
+function checkLevel(map: ClusterMap, subject: string, feature: Feature): void {
+  if (supports(featureLevelOf(map), feature)) return;
+  throw levelTooLowError(map, feature, `${subject} require`);
 }
 
 /** Adds or replaces an index, keeping the list sorted by name. */
-const withIndex = (indexes: readonly BucketIndex[], added: BucketIndex): readonly BucketIndex[] =>
-  [...indexes.filter(({ name }) => name !== added.name), added].sort((one, other) => (one.name < other.name ? -1 : 1));
+const withIndex = (indexes: readonly BucketIndex[], newIndex: BucketIndex): readonly BucketIndex[] =>
+  [...indexes.filter(({ name }) => name !== newIndex.name), newIndex].sort((a, b) => (a.name < b.name ? -1 : 1));
 
-const summaries = { checking: 'now refuses duplicate values', kept: 'is unique', none: 'is not unique' } as const;
+const uniquenessSummaries = {
+  checking: 'now refuses duplicate values',
+  kept: 'is unique',
+  none: 'is not unique',
+} as const;
 
 /** Returns undefined if the index is already in that state. */
 export function setUnique(
   map: ClusterMap,
-  { name, index: wanted, unique }: IndexCommand<'setUnique'>,
+  { name, index: indexName, unique }: IndexCommand<'setUnique'>,
 ): ChangeDraft | undefined {
   const bucket = bucketOf(map, name);
-  const { unique: before, ...index } = indexNamed(bucket, wanted);
-  const known = before ?? 'none';
+  const { unique: previousState, ...index } = findIndex(bucket, indexName);
+  const currentState = previousState ?? 'none';
   // A mirror does not enforce uniqueness, so it may have received duplicates since the last check.
-  const isStillKept = known === 'kept' && bucket.mirror === undefined;
-  if (known === unique || (isStillKept && unique === 'checking')) return undefined;
-  if (unique !== 'none' && before === undefined)
-    throw bad(`index ${wanted} of bucket ${name} is not a unique index. Create it again as unique`);
-  if (unique === 'kept' && before !== 'checking')
-    throw bad(`index ${wanted} has not been checked for duplicate values yet. Create it again as unique`);
-  const next = unique === 'none' ? index : { ...index, unique };
-  return changed(bucket, withIndex(bucket.indexes ?? [], next), `index ${wanted} ${summaries[unique]}`);
+  const isStillUnique = currentState === 'kept' && bucket.mirror === undefined;
+  if (currentState === unique || (isStillUnique && unique === 'checking')) return undefined;
+  if (unique !== 'none' && previousState === undefined)
+    throw badRequest(`index ${indexName} of bucket ${name} is not a unique index. Create it again as unique`);
+  if (unique === 'kept' && previousState !== 'checking')
+    throw badRequest(`index ${indexName} has not been checked for duplicate values yet. Create it again as unique`);
+  const updatedIndex = unique === 'none' ? index : { ...index, unique };
+  return indexChangeDraft(
+    bucket,
+    withIndex(bucket.indexes ?? [], updatedIndex),
+    `index ${indexName} ${uniquenessSummaries[unique]}`,
+  );
 }
 
-function indexNamed(bucket: MapBucket, wanted: string): BucketIndex {
+function findIndex(bucket: MapBucket, indexName: string): BucketIndex {
   const { indexes = [] } = bucket;
-  const index = indexes.find(({ name }) => name === wanted);
+  const index = indexes.find(({ name }) => name === indexName);
   if (index !== undefined) return index;
   const names = indexes.map(({ name }) => name).join(', ');
-  const there = names === '' ? 'it has none' : `its indexes are: ${names}`;
-  throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} has no index ${JSON.stringify(wanted)}; ${there}`);
+  const hint = names === '' ? 'it has none' : `its indexes are: ${names}`;
+  throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} has no index ${JSON.stringify(indexName)}; ${hint}`);
 }
 
-export function dropIndex(map: ClusterMap, order: IndexCommand<'dropIndex'>): ChangeDraft {
-  const bucket = bucketOf(map, order.name);
-  const { id } = indexNamed(bucket, order.index);
-  const left = (bucket.indexes ?? []).filter((index) => index.id !== id);
-  return changed(bucket, left, `index ${order.index} was dropped`);
+export function dropIndex(map: ClusterMap, command: IndexCommand<'dropIndex'>): ChangeDraft {
+  const bucket = bucketOf(map, command.name);
+  const { id } = findIndex(bucket, command.index);
+  const remainingIndexes = (bucket.indexes ?? []).filter((index) => index.id !== id);
+  return indexChangeDraft(bucket, remainingIndexes, `index ${command.index} was dropped`);
 }

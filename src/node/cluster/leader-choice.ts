@@ -6,15 +6,17 @@
  * another shard in its place.
  */
 import { type NodeId, supports } from '../../base/index.js';
-import { type ClusterMap, levelOf, type MapShard } from '../../protocol/wire/index.js';
-import { leadersToSpread, receivers, replicaNodesOf } from './planning.js';
+import { type ClusterMap, featureLevelOf, type MapShard } from '../../protocol/wire/index.js';
+import { leadersToSpread, replicaNodesOf, upNodesOf } from './planning.js';
 
 export const leaderOf = (shard: MapShard): NodeId => replicaNodesOf(shard)[0] as NodeId;
 
-export const followsLoad = (map: ClusterMap): boolean =>
-  supports(levelOf(map), 'leadersByLoad') && map.settings.leadersByLoad !== false && map.leadership?.mode !== 'packed';
+export const balancesByLoad = (map: ClusterMap): boolean =>
+  supports(featureLevelOf(map), 'leadersByLoad') &&
+  map.settings.leadersByLoad !== false &&
+  map.leadership?.mode !== 'packed';
 
-export function ledBy({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader = leader): MapShard {
+export function withLeader({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader = leader): MapShard {
   const replicas = [{ nodeId: leader }, ...shard.replicas.filter(({ nodeId }) => nodeId !== leader)];
   return { ...shard, replicas, ...(evenLeader === leader ? {} : { evenLeader }) };
 }
@@ -23,29 +25,33 @@ export function ledBy({ evenLeader: _, ...shard }: MapShard, leader: NodeId, eve
 const evenLeaderOf = (shard: MapShard): NodeId =>
   replicaNodesOf(shard).find((node) => node === shard.evenLeader) ?? leaderOf(shard);
 
-export const ledByLoad = (shard: MapShard, leader: NodeId): MapShard => ledBy(shard, leader, evenLeaderOf(shard));
+export const withLoadChosenLeader = (shard: MapShard, leader: NodeId): MapShard =>
+  withLeader(shard, leader, evenLeaderOf(shard));
 
 /**
  * The replicas that the settings allow to lead: those that `leadersToSpread` would keep as leader if this were the only
  * shard.
  */
 export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly NodeId[] {
-  const homes = replicaNodesOf(shard);
-  const nodes = receivers(map).filter(({ id }) => homes.includes(id));
+  const replicaNodes = replicaNodesOf(shard);
+  const nodes = upNodesOf(map).filter(({ id }) => replicaNodes.includes(id));
   return nodes
     .map(({ id }) => id)
-    .filter((id) => leadersToSpread({ ...map, nodes, shards: [ledBy(shard, id)] }).length === 0);
+    .filter((id) => leadersToSpread({ ...map, nodes, shards: [withLeader(shard, id)] }).length === 0);
 }
 
 /** Like `leadersToSpread`, but leaders that were chosen by load stay as long as the settings allow them. */
-export function leadersToSpreadBesideLoad(map: ClusterMap): readonly MapShard[] {
-  const even = map.shards.map((shard) => ledBy(shard, evenLeaderOf(shard)));
-  const spread = new Map(leadersToSpread({ ...map, shards: even }).map((shard) => [shard.id, leaderOf(shard)]));
+export function spreadLeadersKeepingLoadChoices(map: ClusterMap): readonly MapShard[] {
+  const evenShards = map.shards.map((shard) => withLeader(shard, evenLeaderOf(shard)));
+  const spreadLeaders = new Map(
+    leadersToSpread({ ...map, shards: evenShards }).map((shard) => [shard.id, leaderOf(shard)]),
+  );
   return map.shards.flatMap((shard) => {
     const leader = leaderOf(shard);
-    const evenLeader = spread.get(shard.id) ?? evenLeaderOf(shard);
-    const stays = evenLeaderOf(shard) !== leader && followsLoad(map) && possibleLeaders(map, shard).includes(leader);
-    const wanted = ledBy(shard, stays ? leader : evenLeader, evenLeader);
-    return leaderOf(wanted) === leader && wanted.evenLeader === shard.evenLeader ? [] : [wanted];
+    const evenLeader = spreadLeaders.get(shard.id) ?? evenLeaderOf(shard);
+    const keepsLeader =
+      evenLeaderOf(shard) !== leader && balancesByLoad(map) && possibleLeaders(map, shard).includes(leader);
+    const desiredShard = withLeader(shard, keepsLeader ? leader : evenLeader, evenLeader);
+    return leaderOf(desiredShard) === leader && desiredShard.evenLeader === shard.evenLeader ? [] : [desiredShard];
   });
 }

@@ -3,10 +3,10 @@
  * exist.
  */
 import {
+  acceptsOrderId,
   type BucketSetting,
   backupKinds,
   bucketSettingList,
-  type Check,
   type FieldCheck,
   hasSettingType,
   isCount,
@@ -19,18 +19,18 @@ import {
   listOf,
   type ManagerRequest,
   maxBackupLocationLength,
-  maxBucketsEver,
+  maxLifetimeBuckets,
   type OperationChecks,
   optional,
   parseRequest,
   required,
   type ShardReport,
-  takesOrderId,
+  type ValueCheck,
 } from '../../protocol/wire/index.js';
 
 const phases: readonly unknown[] = ['waiting', 'copying', 'swapping', 'settled'] satisfies ShardReport['phase'][];
 
-const isReport: Check = (value) =>
+const isReport: ValueCheck = (value) =>
   isObject(value) &&
   isShardId(value.shardId) &&
   isCount(value.epoch) &&
@@ -40,17 +40,17 @@ const isReport: Check = (value) =>
   isCount(value.matchIndex) &&
   isCount(value.lastIndex);
 
-const isWork: Check = (value) =>
+const isShardWork: ValueCheck = (value) =>
   isObject(value) &&
   isShardId(value.shardId) &&
   [value.reads, value.writes, value.hottestPosition, value.hottestOperations].every(isCount);
 
-const isSize: Check = (value) =>
+const isShardSize: ValueCheck = (value) =>
   isObject(value) && isShardId(value.shardId) && [value.arcStart, value.arcEnd, value.bytes].every(isCount);
 
-const isMachine: Check = (value) => isObject(value) && isText(value.hostname) && isPositive(value.cores);
+const isMachine: ValueCheck = (value) => isObject(value) && isText(value.hostname) && isPositive(value.cores);
 
-const isJoiner: Check = (value) =>
+const isJoiningNode: ValueCheck = (value) =>
   isObject(value) &&
   isText(value.id) &&
   isText(value.zone) &&
@@ -58,21 +58,22 @@ const isJoiner: Check = (value) =>
   [value.host, value.region].every((name) => name === undefined || isText(name)) &&
   (value.level === undefined || isPositive(value.level));
 
-const isMirroring: Check = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
+const isMirroring: ValueCheck = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
 
 const node = required('the name of a node', isText);
 const shard = required('the number of a shard', isShardId);
 
 const bucketName = required('the name of a bucket', isText);
 const indexName = required('the name of an index', isText);
-const oneOf = (words: readonly unknown[]) => optional(`one of ${words.join(', ')}`, (value) => words.includes(value));
+const oneOf = (allowedValues: readonly unknown[]) =>
+  optional(`one of ${allowedValues.join(', ')}`, (value) => allowedValues.includes(value));
 
-function checkOf(setting: BucketSetting): FieldCheck {
-  const { words, expected = 'true or false', max } = setting;
-  if (words !== undefined) return oneOf(words);
+function fieldCheckOf(setting: BucketSetting): FieldCheck {
+  const { words: allowedValues, expected = 'true or false', max } = setting;
+  if (allowedValues !== undefined) return oneOf(allowedValues);
   return optional(expected, (value) => hasSettingType(setting, value) && (max === undefined || Number(value) <= max));
 }
-const bucketSettings = Object.fromEntries(bucketSettingList.map((setting) => [setting.name, checkOf(setting)]));
+const bucketSettings = Object.fromEntries(bucketSettingList.map((setting) => [setting.name, fieldCheckOf(setting)]));
 
 const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknown>> = {
   report: { node, shards: required('a list of reports', listOf(isReport)) },
@@ -86,12 +87,12 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
     eventLoopMs: optional('milliseconds', isCount),
     lagMs: optional('milliseconds', isCount),
     machine: optional('an object with hostname and cores', isMachine),
-    shards: required('a list of shard loads', listOf(isWork)),
-    sizes: required('a list of shard sizes', listOf(isSize)),
+    shards: required('a list of shard loads', listOf(isShardWork)),
+    sizes: required('a list of shard sizes', listOf(isShardSize)),
   },
   map: {},
   history: { limit: required('a whole number above 0', isPositive), before: optional('an epoch', isCount) },
-  join: { node: required('an object with id, zone and weight', isJoiner) },
+  join: { node: required('an object with id, zone and weight', isJoiningNode) },
   drain: { node },
   recommission: { node },
   decommission: { node, force: optional('true or false', isFlag) },
@@ -109,7 +110,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   createBucket: {
     name: bucketName,
     ...bucketSettings,
-    ringTag: optional('the ring tag of a bucket', (tag) => isCount(tag) && (tag as number) <= maxBucketsEver),
+    ringTag: optional('the ring tag of a bucket', (tag) => isCount(tag) && (tag as number) <= maxLifetimeBuckets),
     mirror: optional('an object with from and bucket', isMirroring),
   },
   configureBucket: {
@@ -139,25 +140,30 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   },
 };
 
-const maxOrderIdLength = 64;
+const maxCommandIdLength = 64;
 const orderId = optional(
-  `a string of 1 to ${maxOrderIdLength} characters`,
-  (value) => typeof value === 'string' && value.length > 0 && value.length <= maxOrderIdLength,
+  `a string of 1 to ${maxCommandIdLength} characters`,
+  (value) => typeof value === 'string' && value.length > 0 && value.length <= maxCommandIdLength,
 );
 
 const operationsWithIds: OperationChecks = Object.fromEntries(
   Object.entries<OperationChecks[string]>(operations).map(([op, checks]) => [
     op,
-    takesOrderId(op) ? { ...checks, orderId } : checks,
+    acceptsOrderId(op) ? { ...checks, orderId } : checks,
   ]),
 );
 
 export type ReceivedRequest = { readonly request: ManagerRequest; readonly orderId: string | undefined };
 
-const isOrder = (op: string): boolean => op !== 'report' && op !== 'load';
+const isAdminCommand = (op: string): boolean => op !== 'report' && op !== 'load';
 
 /** Throws BAD_REQUEST with a human-readable description of the mistake. */
 export function parseManagerRequest(payload: Buffer): ReceivedRequest {
-  const { orderId: id, ...request } = parseRequest(payload, 'a request to the manager', operationsWithIds, isOrder);
+  const { orderId: id, ...request } = parseRequest(
+    payload,
+    'a request to the manager',
+    operationsWithIds,
+    isAdminCommand,
+  );
   return { request: request as unknown as ManagerRequest, orderId: id as string | undefined };
 }

@@ -24,47 +24,47 @@ import {
   type ClusterView,
   clusterIdHeader,
   clusterIdOf,
-  encodeAnswer,
-  errorAnswer,
-  inParts,
-  isFenced,
-  levelOf,
+  encodeJsonResponse,
+  errorResponse,
+  featureLevelOf,
   type ManagerAnswer,
   type MapBucket,
   type MapChange,
   managerSubject,
   mapChangeSubject,
+  membersOnlyError,
   type NodeStatus,
-  reservedForMembers,
-  slowDiskWords,
+  slowDiskMessage,
+  splitIntoParts,
+  usesScopedSubjects,
 } from '../../protocol/wire/index.js';
 import type { DirectoryLevel, Host } from '../multiraft/index.js';
-import * as orders from './admin-commands.js';
+import * as adminCommands from './admin-commands.js';
 import { BackupRecord } from './backup-record.js';
-import { allHaveBegun } from './bootstrap.js';
-import * as bucketOrders from './bucket-commands.js';
+import { awaitAllFounders } from './bootstrap.js';
+import * as bucketCommands from './bucket-commands.js';
 import { FeatureLevels } from './feature-levels.js';
-import * as indexOrders from './index-commands.js';
+import * as indexCommands from './index-commands.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map-keeper.js';
-import { mapOverflow } from './map-size.js';
+import { validateMapSize } from './map-size.js';
 import type { NodeWatch } from './node-watch.js';
 import { placementView } from './placement-view.js';
-import { holdsNothing } from './planning.js';
-import { checkNoMirror, split } from './splits.js';
+import { holdsNoReplicas } from './planning.js';
+import { checkNoMirror, splitShard } from './splits.js';
 import { StatusRequests } from './status-requests.js';
 import { clusterView } from './views.js';
 
-const lookEveryMs = 100;
-const maxChanges = 1000;
+const pollIntervalMs = 100;
+const maxHistoryChanges = 1000;
 /**
  * The longest wait for the feature level to rise. It is below the clients' retry timeout: released clients send no
  * command id, so their retry would find that the bucket already exists.
  */
-const maxRisingMs = 1000;
+const maxLevelWaitMs = 1000;
 
-export type ManagerServerParts = {
+export type ManagerServerDeps = {
   readonly bus: Bus;
   /** Publishes on subjects without the cluster id. */
   readonly plainBus?: Bus;
@@ -72,7 +72,7 @@ export type ManagerServerParts = {
   readonly random: Random;
   readonly logger: Logger;
   readonly host: Host;
-  readonly watch: NodeWatch;
+  readonly nodeWatch: NodeWatch;
   readonly cluster: string;
   readonly nodeId: NodeId;
   /** The highest feature level that this node supports. */
@@ -83,76 +83,76 @@ export type ManagerServerParts = {
 
 export class ManagerServer {
   readonly backups: BackupRecord;
-  private readonly statuses: StatusRequests;
+  private readonly statusRequests: StatusRequests;
   private manager: Manager | undefined;
-  private levels: FeatureLevels | undefined;
+  private featureLevels: FeatureLevels | undefined;
   /** The term in which the manager is running or starting, or 0 if it is neither. */
   private term = 0;
   private subscription: BusSubscription | undefined;
   private timer: Timer | undefined;
   private stopped = false;
 
-  constructor(private readonly parts: ManagerServerParts) {
-    this.backups = new BackupRecord(parts);
-    this.statuses = new StatusRequests(parts, (status) => this.manager?.moves.takeStatus(status));
+  constructor(private readonly deps: ManagerServerDeps) {
+    this.backups = new BackupRecord(deps);
+    this.statusRequests = new StatusRequests(deps, (status) => this.manager?.moveWatch.recordStatus(status));
   }
 
   start(): void {
-    const look = (): void => {
-      this.look();
+    const poll = (): void => {
+      this.syncWithLeadership();
       this.manager?.checkLeadingNode();
-      void this.backups.follow();
-      if (!this.stopped) this.timer = this.parts.clock.after(lookEveryMs, look);
+      void this.backups.refresh();
+      if (!this.stopped) this.timer = this.deps.clock.after(pollIntervalMs, poll);
     };
-    look();
+    poll();
   }
 
   stop(): void {
     this.stopped = true;
     this.timer?.cancel();
-    this.end();
+    this.stopManager();
   }
 
   get status(): Pick<NodeStatus, 'placement'> {
     if (this.manager === undefined) return {};
-    const { problems, warnings } = placementView(this.manager, this.parts.watch);
+    const { problems, warnings } = placementView(this.manager, this.deps.nodeWatch);
     return problems.length + warnings.length === 0 ? {} : { placement: { problems, warnings } };
   }
 
   /** Starts or stops the manager to follow the leadership of the system shard. */
-  private look(): void {
-    const { leaderTerm } = this.parts.host.system;
+  private syncWithLeadership(): void {
+    const { leaderTerm } = this.deps.host.systemShard;
     if (leaderTerm === this.term) return;
-    this.end();
+    this.stopManager();
     this.term = leaderTerm;
-    if (leaderTerm > 0) void this.begin(leaderTerm);
+    if (leaderTerm > 0) void this.startManager(leaderTerm);
   }
 
-  private end(): void {
+  private stopManager(): void {
     this.manager?.stop();
     this.manager = undefined;
-    this.statuses.close();
-    this.levels?.stop();
-    this.levels = undefined;
+    this.statusRequests.close();
+    this.featureLevels?.stop();
+    this.featureLevels = undefined;
     this.subscription?.unsubscribe();
     this.subscription = undefined;
   }
 
-  private async begin(term: number): Promise<void> {
-    const { clock, logger, host, watch, bus, cluster, highestLevel, onFatal } = this.parts;
+  private async startManager(term: number): Promise<void> {
+    const { clock, logger, host, nodeWatch, bus, cluster, highestLevel, onFatal } = this.deps;
     const onChange = (change: MapChange, map: ClusterMap): void => this.announce(change, map);
     try {
-      const keeping = {
+      const keeperDeps = {
         clock,
-        random: this.parts.random,
-        system: host.system,
+        random: this.deps.random,
+        system: host.systemShard,
         term,
         onChange,
-        ownMap: () => host.maps.current,
+        ownMap: () => host.localMap.current,
       };
-      const requestStatus = (node: NodeId, shardId: ShardId): void => this.statuses.request(node, shardId);
-      const parts = { clock, logger, watch, raftSight: host, bus, onFatal, requestStatus };
-      const manager = await Manager.begin(parts, keeping, () => this.mayFound(term));
+      const requestStatus = (node: NodeId, shardId: ShardId): void => this.statusRequests.request(node, shardId);
+      const deps = { clock, logger, nodeWatch, raftView: host, bus, onFatal, requestStatus };
+      const manager = await Manager.start(deps, keeperDeps, () => this.awaitFoundingMap(term));
       if (this.stopped || this.term !== term) {
         manager.stop();
         return;
@@ -160,13 +160,13 @@ export class ManagerServer {
       this.manager = manager;
       this.subscription = bus.subscribe('client', managerSubject(cluster), (message) => this.receive(message));
       logger.info({ term, epoch: manager.map.epoch }, 'became cluster manager');
-      this.adopt(manager.map);
-      this.levels = new FeatureLevels({
+      this.adoptMap(manager.map);
+      this.featureLevels = new FeatureLevels({
         bus,
         clock,
         highestLevel,
         map: () => manager.map,
-        onCertain: () => void this.raiseLevel(manager),
+        onReadyToRaise: () => void this.raiseLevel(manager),
       });
     } catch (error) {
       if (!isRingraftError(error) || error.code === 'CORRUPT') {
@@ -190,12 +190,12 @@ export class ManagerServer {
   private async raiseLevel(manager: Manager): Promise<void> {
     try {
       const hadId = clusterIdOf(manager.map) !== undefined;
-      await manager.keeper.change((map) => this.levels?.raised(map));
+      await manager.keeper.change((map) => this.featureLevels?.draftRaise(map));
       // The next level may have waited only for the id.
-      if (!hadId && clusterIdOf(manager.map) !== undefined) this.levels?.ask();
+      if (!hadId && clusterIdOf(manager.map) !== undefined) this.featureLevels?.startRound();
     } catch (error) {
       // After an operating error, either the term has ended or the next round retries.
-      if (!isRingraftError(error)) this.parts.onFatal(error);
+      if (!isRingraftError(error)) this.deps.onFatal(error);
     }
   }
 
@@ -203,68 +203,69 @@ export class ManagerServer {
    * Resolves with the founding map once every founding node is ready for it, or with undefined if that does not happen
    * in this term.
    */
-  private async mayFound(term: number): Promise<ClusterMap | undefined> {
-    const { bus, clock, logger, nodeId, host } = this.parts;
-    const founding = host.maps.current;
-    const goesOn = (): boolean => !this.stopped && this.term === term && host.maps.current.epoch === 0;
-    if (!goesOn() || !(await allHaveBegun({ bus, clock, logger, nodeId, founding, goesOn }))) return undefined;
-    return founding;
+  private async awaitFoundingMap(term: number): Promise<ClusterMap | undefined> {
+    const { bus, clock, logger, nodeId, host } = this.deps;
+    const foundingMap = host.localMap.current;
+    const shouldContinue = (): boolean => !this.stopped && this.term === term && host.localMap.current.epoch === 0;
+    if (!shouldContinue() || !(await awaitAllFounders({ bus, clock, logger, nodeId, foundingMap, shouldContinue })))
+      return undefined;
+    return foundingMap;
   }
 
-  private adopt(map: ClusterMap): void {
+  private adoptMap(map: ClusterMap): void {
     try {
-      this.parts.host.confirmMap(map);
+      this.deps.host.confirmMap(map);
     } catch (error) {
-      this.parts.onFatal(error);
+      this.deps.onFatal(error);
     }
   }
 
   private announce(change: MapChange, map: ClusterMap): void {
-    const { bus, plainBus, host, cluster, logger } = this.parts;
+    const { bus, plainBus, host, cluster, logger } = this.deps;
     logger.info({ epoch: change.epoch, kind: change.kind }, change.summary);
-    this.adopt(map);
+    this.adoptMap(map);
     // Nodes of the first release would ignore the level and pass on a map without it. Announcing the change as
     // `founded` makes them fetch the whole map.
-    const told: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
-    const payload = Buffer.from(JSON.stringify({ ...told, clusterId: clusterIdOf(map) }));
+    const announcedChange: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
+    const payload = Buffer.from(JSON.stringify({ ...announcedChange, clusterId: clusterIdOf(map) }));
     // A node that misses a change fetches the whole map.
-    if (payload.length > bus.maxPayloadBytes && !supports(levelOf(map), 'largeMaps')) return;
+    if (payload.length > bus.maxPayloadBytes && !supports(featureLevelOf(map), 'largeMaps')) return;
     // Programs subscribe to the plain subject. So does a stray of release 0.3, which would apply the change to its data.
-    const copies = isFenced(map) && !host.hasStrays() ? plainBus : undefined;
-    for (const part of inParts(payload, bus.maxPayloadBytes, {})) {
-      bus.publish('client', mapChangeSubject(cluster), part);
-      copies?.publish('client', mapChangeSubject(cluster), part);
+    const copyBus = usesScopedSubjects(map) && !host.hasStrays() ? plainBus : undefined;
+    for (const chunk of splitIntoParts(payload, bus.maxPayloadBytes, {})) {
+      bus.publish('client', mapChangeSubject(cluster), chunk);
+      copyBus?.publish('client', mapChangeSubject(cluster), chunk);
     }
   }
 
   private receive(message: BusMessage): void {
     const { replyTo, headers } = message;
-    const { bus, host } = this.parts;
-    const addressee = headers?.[clusterIdHeader];
-    if (addressee !== undefined && addressee !== host.maps.clusterId) return;
-    void this.answer(message).then((answer) => {
+    const { bus, host } = this.deps;
+    const targetClusterId = headers?.[clusterIdHeader];
+    if (targetClusterId !== undefined && targetClusterId !== host.localMap.clusterId) return;
+    void this.handleRequest(message).then((response) => {
       if (replyTo === undefined) return;
-      for (const part of encodeAnswer(answer, bus.maxPayloadBytes, 'request fewer entries'))
-        bus.publish('client', replyTo, part);
+      for (const chunk of encodeJsonResponse(response, bus.maxPayloadBytes, 'request fewer entries'))
+        bus.publish('client', replyTo, chunk);
     });
   }
 
-  private async answer({ payload, isFromOutside }: BusMessage): Promise<ManagerAnswer> {
+  private async handleRequest({ payload, isFromOutside }: BusMessage): Promise<ManagerAnswer> {
     try {
       const received = parseManagerRequest(payload);
       const { op } = received.request;
-      if (isFromOutside && (op === 'report' || op === 'load')) throw reservedForMembers(op);
+      if (isFromOutside && (op === 'report' || op === 'load')) throw membersOnlyError(op);
       const { manager } = this;
       if (manager === undefined)
         throw new RingraftError('NOT_LEADER', 'this node is no longer the manager. Retry the command');
       return await this.execute(manager, received);
     } catch (error) {
-      if (isRingraftError(error)) return errorAnswer(error);
-      this.parts.logger.warn(
+      if (isRingraftError(error)) return errorResponse(error);
+      this.deps.logger.warn(
         { error: messageOf(error) },
         'a request to the manager failed, and its sender receives the error: if this recurs, check that the sender runs the same release',
       );
-      return errorAnswer(new RingraftError('BAD_REQUEST', messageOf(error)));
+      return errorResponse(new RingraftError('BAD_REQUEST', messageOf(error)));
     }
   }
 
@@ -272,9 +273,10 @@ export class ManagerServer {
    * A node that lost its data may join again under its name, but two running nodes with one name would respond for each
    * other.
    */
-  private checkUnused(map: ClusterMap, id: string): void {
-    const known = map.nodes.find((node) => node.id === id);
-    const { state } = known === undefined ? { state: 'unknown' } : this.parts.watch.sightOf(known.id);
+  private checkNameUnused(map: ClusterMap, id: string): void {
+    const existingNode = map.nodes.find((node) => node.id === id);
+    const { state } =
+      existingNode === undefined ? { state: 'unknown' } : this.deps.nodeWatch.livenessOf(existingNode.id);
     if (state !== 'alive' && state !== 'suspect') return;
     throw new RingraftError(
       'BUSY',
@@ -283,162 +285,167 @@ export class ManagerServer {
   }
 
   private view(manager: Manager): ClusterView {
-    const { nodeId, watch, directoryLevel, host } = this.parts;
-    const view = clusterView(manager, nodeId, watch);
-    const { levels } = this;
-    const problems = [...view.problems, ...host.slowDisks.map((disk) => slowDiskWords(disk.nodeId, disk))];
-    if (levels === undefined) return { ...view, problems };
-    append(problems, levels.problems(manager.map, directoryLevel.current));
-    return { ...view, problems, level: levels.view(manager.map) };
+    const { nodeId, nodeWatch, directoryLevel, host } = this.deps;
+    const view = clusterView(manager, nodeId, nodeWatch);
+    const { featureLevels } = this;
+    const problems = [...view.problems, ...host.slowDisks.map((disk) => slowDiskMessage(disk.nodeId, disk))];
+    if (featureLevels === undefined) return { ...view, problems };
+    append(problems, featureLevels.problems(manager.map, directoryLevel.current));
+    return { ...view, problems, level: featureLevels.view(manager.map) };
   }
 
   /**
    * Waits briefly for a feature if the level is about to rise. Users create buckets right after the bootstrap, a moment
    * before it does.
    */
-  private async untilSupported(manager: Manager, needed: Feature | undefined): Promise<void> {
-    if (needed === undefined) return;
-    const { clock } = this.parts;
-    const untilMs = clock.nowMs() + maxRisingMs;
-    const isSoon = (): boolean => clock.nowMs() < untilMs && this.levels?.isRising(manager.map) === true;
-    while (!supports(levelOf(manager.map), needed) && isSoon()) await pause(clock, lookEveryMs);
+  private async waitForFeature(manager: Manager, feature: Feature | undefined): Promise<void> {
+    if (feature === undefined) return;
+    const { clock } = this.deps;
+    const untilMs = clock.nowMs() + maxLevelWaitMs;
+    const isLevelRising = (): boolean => clock.nowMs() < untilMs && this.featureLevels?.isRising(manager.map) === true;
+    while (!supports(featureLevelOf(manager.map), feature) && isLevelRising()) await pause(clock, pollIntervalMs);
   }
 
   /** Throws TOO_LARGE if the change would make the map too large. */
-  private fitting(map: ClusterMap, draft: ChangeDraft | undefined): ChangeDraft | undefined {
-    const overflow = mapOverflow(map, draft, this.parts.bus.maxPayloadBytes);
+  private checkMapSize(map: ClusterMap, draft: ChangeDraft | undefined): ChangeDraft | undefined {
+    const overflow = validateMapSize(map, draft, this.deps.bus.maxPayloadBytes);
     if (overflow !== undefined) throw overflow;
     return draft;
   }
 
   private async execute(manager: Manager, { request, orderId }: ReceivedRequest): Promise<ManagerAnswer> {
     const change = async (draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<ManagerAnswer> => {
-      const epoch = await manager.keeper.change((map) => this.fitting(map, draft(map)));
+      const epoch = await manager.keeper.change((map) => this.checkMapSize(map, draft(map)));
       manager.wake();
       return { done: true, epoch };
     };
-    const ofBucket = async (
+    const changeBucket = async (
       name: string,
       draft: (map: ClusterMap) => ChangeDraft | undefined,
     ): Promise<ManagerAnswer> => {
       let bucket: MapBucket | undefined;
-      let first: MapChange | undefined;
-      const newest = await manager.keeper.change((map) => {
+      let originalChange: MapChange | undefined;
+      const latestEpoch = await manager.keeper.change((map) => {
         // Check for a retry inside the serialized step, because the command's first attempt may have been in flight
         // until now.
-        first = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
-        const drafted = first === undefined ? this.fitting(map, draft(map)) : undefined;
-        bucket = (first ?? drafted)?.buckets?.[0] ?? bucketOrders.bucketOf(map, name);
-        return drafted === undefined || orderId === undefined ? drafted : { ...drafted, orderId };
+        originalChange = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
+        const checkedDraft = originalChange === undefined ? this.checkMapSize(map, draft(map)) : undefined;
+        bucket = (originalChange ?? checkedDraft)?.buckets?.[0] ?? bucketCommands.bucketOf(map, name);
+        return checkedDraft === undefined || orderId === undefined ? checkedDraft : { ...checkedDraft, orderId };
       });
-      const epoch = first?.epoch ?? newest;
+      const epoch = originalChange?.epoch ?? latestEpoch;
       return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
     };
     // A command that is refused or changes nothing does not remove the shard from the manager's rebalancing plan.
-    const ofShard = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
-      if (draft !== undefined) manager.queue.forget(manager.map, shard as ShardId);
+    const overridePlan = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
+      if (draft !== undefined) manager.moveQueue.dropShard(manager.map, shard as ShardId);
       return draft;
     };
     switch (request.op) {
       case 'report':
-        manager.takeReports(request.shards, manager.map.nodes.find(({ id }) => id === request.node)?.id);
+        manager.recordReports(request.shards, manager.map.nodes.find(({ id }) => id === request.node)?.id);
         return { done: true, epoch: manager.map.epoch };
       case 'load':
-        manager.loads.take(request.node as NodeId, request);
+        manager.loads.recordReport(request.node as NodeId, request);
         return { done: true, epoch: manager.map.epoch };
       case 'recordBackup':
-        await this.untilSupported(manager, 'lastBackup');
+        await this.waitForFeature(manager, 'lastBackup');
         await this.backups.record(request, this.term);
         return { done: true, epoch: manager.map.epoch };
       case 'view':
         return { view: this.view(manager) };
       case 'map':
         // The caller acts on this map, so confirm that this manager has not been replaced.
-        await this.parts.host.system.confirm(this.term);
+        await this.deps.host.systemShard.confirmLeadership(this.term);
         return { map: manager.map };
       case 'history':
-        return { changes: manager.keeper.history(Math.min(request.limit, maxChanges), request.before) };
+        return { changes: manager.keeper.history(Math.min(request.limit, maxHistoryChanges), request.before) };
       case 'join':
-        await this.untilSupported(manager, orders.featureOfCommand(request.node));
-        this.checkUnused(manager.map, request.node.id);
-        await change((map) => orders.join(map, request, this.parts.directoryLevel.current));
+        await this.waitForFeature(manager, adminCommands.featureOfCommand(request.node));
+        this.checkNameUnused(manager.map, request.node.id);
+        await change((map) => adminCommands.joinNode(map, request, this.deps.directoryLevel.current));
         return { map: manager.map };
       case 'releaseLocks':
-        return change(orders.releaseLocks);
+        return change(adminCommands.releaseLocks);
       case 'drain':
-        return change((map) => orders.drain(map, request.node));
+        return change((map) => adminCommands.drainNode(map, request.node));
       case 'recommission':
-        return change((map) => orders.recommission(map, request.node));
+        return change((map) => adminCommands.recommission(map, request.node));
       case 'decommission': {
-        const answer = await change((map) =>
-          map.nodes.some(({ id }) => id === request.node) ? orders.decommission(map, request.node) : undefined,
+        const response = await change((map) =>
+          map.nodes.some(({ id }) => id === request.node) ? adminCommands.decommission(map, request.node) : undefined,
         );
-        const left = manager.map.nodes.find(({ id }) => id === request.node);
-        if (left === undefined) return answer;
-        const holds = holdsNothing(manager.map, left.id) ? 'has no replicas left' : 'still has replicas';
+        const remainingNode = manager.map.nodes.find(({ id }) => id === request.node);
+        if (remainingNode === undefined) return response;
+        const replicaStatus = holdsNoReplicas(manager.map, remainingNode.id)
+          ? 'has no replicas left'
+          : 'still has replicas';
         throw new RingraftError(
           'BUSY',
-          `${request.node} is being drained and ${holds}. Repeat the command when it is drained`,
+          `${request.node} is being drained and ${replicaStatus}. Repeat the command when it is drained`,
         );
       }
       case 'setNode':
-        await this.untilSupported(manager, orders.featureOfCommand(request));
-        return change((map) => orders.setNode(map, request));
+        await this.waitForFeature(manager, adminCommands.featureOfCommand(request));
+        return change((map) => adminCommands.setNode(map, request));
       case 'move': {
-        const { targets, moves } = manager;
+        const { moveTargets, moveWatch } = manager;
         const [shardId, to] = [request.shard as ShardId, request.to as NodeId];
         let warning: string | undefined;
-        const answer = await change((map) => {
-          const draft = orders.move(map, request, moves.stuck.has(shardId));
+        const response = await change((map) => {
+          const draft = adminCommands.moveReplica(map, request, moveWatch.stuck.has(shardId));
           // Sizes are estimates and gossip is late, so the administrator has the last word.
-          if (draft !== undefined && !targets.hasSpaceFor(to, shardId))
-            warning = `${targets.describeLack(to)}. The move is cancelled if it gets stuck`;
-          return ofShard(shardId, draft);
+          if (draft !== undefined && !moveTargets.hasSpaceFor(to, shardId))
+            warning = `${moveTargets.rejectionReason(to)}. The move is cancelled if it gets stuck`;
+          return overridePlan(shardId, draft);
         });
-        return warning === undefined ? answer : { ...answer, warning };
+        return warning === undefined ? response : { ...response, warning };
       }
       case 'cancelMove':
         return change((map) =>
-          ofShard(request.shard, orders.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId))),
+          overridePlan(
+            request.shard,
+            adminCommands.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId)),
+          ),
         );
       case 'split':
-        await this.untilSupported(manager, 'splits');
-        return change((map) => ofShard(request.shard, split(map, request.shard, request.at)));
+        await this.waitForFeature(manager, 'splits');
+        return change((map) => overridePlan(request.shard, splitShard(map, request.shard, request.at)));
       case 'settings': {
-        await this.untilSupported(manager, orders.featureOfCommand(request.set));
-        const answer = await change((map) => {
+        await this.waitForFeature(manager, adminCommands.featureOfCommand(request.set));
+        const response = await change((map) => {
           if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
-          return orders.settings(map, request.set);
+          return adminCommands.changeSettings(map, request.set);
         });
         // The setting `level` caps the feature level, and that cap may just have been lifted.
-        if (request.set.level !== undefined) this.levels?.ask();
-        return answer;
+        if (request.set.level !== undefined) this.featureLevels?.startRound();
+        return response;
       }
       case 'createBucket':
-        await this.untilSupported(manager, bucketOrders.featureOfBucket(request));
-        return ofBucket(request.name, (map) =>
-          bucketOrders.createBucket(map, request, Math.floor(this.parts.clock.wallMs())),
+        await this.waitForFeature(manager, bucketCommands.featureOfBucket(request));
+        return changeBucket(request.name, (map) =>
+          bucketCommands.createBucket(map, request, Math.floor(this.deps.clock.wallMs())),
         );
       case 'configureBucket':
-        await this.untilSupported(manager, bucketOrders.featureOfBucket(request));
-        return ofBucket(request.name, (map) => bucketOrders.configureBucket(map, request));
+        await this.waitForFeature(manager, bucketCommands.featureOfBucket(request));
+        return changeBucket(request.name, (map) => bucketCommands.configureBucket(map, request));
       case 'renameBucket':
-        return ofBucket(request.to, (map) => bucketOrders.renameBucket(map, request));
+        return changeBucket(request.to, (map) => bucketCommands.renameBucket(map, request));
       case 'renewMirror':
-        return ofBucket(request.name, (map) =>
-          bucketOrders.renewMirror(map, request, Math.floor(this.parts.clock.wallMs())),
+        return changeBucket(request.name, (map) =>
+          bucketCommands.renewMirror(map, request, Math.floor(this.deps.clock.wallMs())),
         );
       case 'renewBuckets':
-        return change((map) => bucketOrders.renewBuckets(map, request, Math.floor(this.parts.clock.wallMs())));
+        return change((map) => bucketCommands.renewBuckets(map, request, Math.floor(this.deps.clock.wallMs())));
       case 'removeBucket':
-        return ofBucket(request.name, (map) => bucketOrders.removeBucket(map, request));
+        return changeBucket(request.name, (map) => bucketCommands.removeBucket(map, request));
       case 'createIndex':
-        await this.untilSupported(manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
-        return ofBucket(request.name, (map) => indexOrders.createIndex(map, request));
+        await this.waitForFeature(manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
+        return changeBucket(request.name, (map) => indexCommands.createIndex(map, request));
       case 'setUnique':
-        return ofBucket(request.name, (map) => indexOrders.setUnique(map, request));
+        return changeBucket(request.name, (map) => indexCommands.setUnique(map, request));
       case 'dropIndex':
-        return ofBucket(request.name, (map) => indexOrders.dropIndex(map, request));
+        return changeBucket(request.name, (map) => indexCommands.dropIndex(map, request));
       default:
         return assertNever(request, 'request to the manager');
     }

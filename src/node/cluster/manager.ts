@@ -17,7 +17,7 @@ import {
   type ShardId,
   type Timer,
 } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
+import { pluralize } from '../../base/text/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   allShards,
@@ -27,45 +27,45 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
-import { lacksIdentities } from './identities.js';
-import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
-import { LeaderMode, type RaftSight } from './leaders/leader-mode.js';
-import { LeadersByLoad } from './leaders-by-load.js';
-import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
-import { mapOverflow } from './map-size.js';
+import { isMissingIdentities } from './identities.js';
+import { balancesByLoad, spreadLeadersKeepingLoadChoices } from './leader-choice.js';
+import { LeaderMode, type RaftLivenessView } from './leaders/leader-mode.js';
+import { LeaderLoadBalancer } from './leaders-by-load.js';
+import { type ChangeDraft, MapKeeper, type MapKeeperDeps, shardsPerChange } from './map-keeper.js';
+import { validateMapSize } from './map-size.js';
 import { MoveQueue } from './move-queue.js';
 import { MoveTargets } from './move-targets.js';
-import { MoveWatch, type MoveWatchParts } from './move-watch.js';
+import { MoveWatch, type MoveWatchDeps } from './move-watch.js';
 import type { NodeWatch } from './node-watch.js';
-import { holdsNothing, inPlace, isMoving, replicaNodesOf } from './planning.js';
+import { holdsNoReplicas, isMoving, replicaNodesOf, withMoveFinished } from './planning.js';
 import { ShardLoads } from './shard-loads.js';
-import { AutoSplits, growthSplits, splitsDone } from './splits.js';
+import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './splits.js';
 
-const stepEveryMs = 250;
+const stepIntervalMs = 250;
 /** The step interval while nothing moves. */
 const idleStepMs = 1000;
 
-export type ManagerParts = {
+export type ManagerDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly watch: NodeWatch;
-  readonly raftSight: RaftSight;
+  readonly nodeWatch: NodeWatch;
+  readonly raftView: RaftLivenessView;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly requestStatus: MoveWatchParts['requestStatus'];
+  readonly requestStatus: MoveWatchDeps['requestStatus'];
   /** Called for an error that no later term can repair. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 };
 
 export class Manager {
   readonly reports = new Map<ShardId, ShardReport>();
-  readonly moves: MoveWatch;
-  readonly targets: MoveTargets;
-  readonly queue: MoveQueue;
+  readonly moveWatch: MoveWatch;
+  readonly moveTargets: MoveTargets;
+  readonly moveQueue: MoveQueue;
   readonly loads: ShardLoads;
-  private readonly autoSplits = new AutoSplits({ ofShard: (shardId) => this.loads.ofShard(shardId) });
-  private readonly leadersByLoad: LeadersByLoad;
+  private readonly autoSplits = new AutoSplitter({ loadOf: (shardId) => this.loads.loadOf(shardId) });
+  private readonly leaderBalancer: LeaderLoadBalancer;
   private readonly leaderMode: LeaderMode;
-  private leadersSpreadFor = '';
+  private lastSpreadKey = '';
   private timer: Timer | undefined;
   private isStepping = false;
   /** `wake` was called since the current step began. */
@@ -73,24 +73,24 @@ export class Manager {
   private stopped = false;
 
   private constructor(
-    private readonly parts: ManagerParts,
+    private readonly deps: ManagerDeps,
     readonly keeper: MapKeeper,
   ) {
-    this.loads = new ShardLoads(parts.clock, () => keeper.current);
-    this.moves = new MoveWatch(parts, () => keeper.current);
-    this.targets = new MoveTargets({ ...parts, shardBytes: (shardId) => this.loads.estimatedBytes(shardId) });
-    this.queue = new MoveQueue({ ...parts, moves: this.moves, targets: this.targets });
-    this.leaderMode = new LeaderMode({ ...parts, loads: this.loads });
-    this.leadersByLoad = new LeadersByLoad({ ...parts, loads: this.loads });
+    this.loads = new ShardLoads(deps.clock, () => keeper.current);
+    this.moveWatch = new MoveWatch(deps, () => keeper.current);
+    this.moveTargets = new MoveTargets({ ...deps, shardBytes: (shardId) => this.loads.estimatedBytes(shardId) });
+    this.moveQueue = new MoveQueue({ ...deps, moveWatch: this.moveWatch, moveTargets: this.moveTargets });
+    this.leaderMode = new LeaderMode({ ...deps, loads: this.loads });
+    this.leaderBalancer = new LeaderLoadBalancer({ ...deps, loads: this.loads });
   }
 
   /** Starts a manager in the keeper's term. Rejects with NOT_LEADER if the term ends before the map is read. */
-  static async begin(
-    parts: ManagerParts,
-    keeping: MapKeeperParts,
-    mayFound: () => Promise<ClusterMap | undefined>,
+  static async start(
+    deps: ManagerDeps,
+    keeperDeps: MapKeeperDeps,
+    awaitFoundingMap: () => Promise<ClusterMap | undefined>,
   ): Promise<Manager> {
-    const manager = new Manager(parts, await MapKeeper.open(keeping, mayFound));
+    const manager = new Manager(deps, await MapKeeper.open(keeperDeps, awaitFoundingMap));
     manager.schedule();
     return manager;
   }
@@ -101,7 +101,7 @@ export class Manager {
 
   /** The number of planned shard moves that have not started yet. */
   get waitingMoves(): number {
-    return this.queue.length;
+    return this.moveQueue.length;
   }
 
   stop(): void {
@@ -124,12 +124,12 @@ export class Manager {
   private schedule(): void {
     this.timer?.cancel();
     if (this.stopped) return;
-    const afterMs = this.isWoken ? 0 : this.isIdle ? idleStepMs : stepEveryMs;
-    this.timer = this.parts.clock.after(afterMs, () => {
+    const afterMs = this.isWoken ? 0 : this.isIdle ? idleStepMs : stepIntervalMs;
+    this.timer = this.deps.clock.after(afterMs, () => {
       this.isStepping = true;
       this.isWoken = false;
       this.step()
-        .catch((error: unknown) => this.failed(error))
+        .catch((error: unknown) => this.onStepError(error))
         .finally(() => {
           this.isStepping = false;
           this.schedule();
@@ -138,48 +138,48 @@ export class Manager {
   }
 
   private get isIdle(): boolean {
-    return this.queue.isIdle(this.map);
+    return this.moveQueue.isIdle(this.map);
   }
 
-  private failed(error: unknown): void {
+  private onStepError(error: unknown): void {
     if (!isRingraftError(error)) {
-      this.parts.onFatal(error);
+      this.deps.onFatal(error);
       return;
     }
     // Plan again: moves that were taken from the plan may not have started.
-    this.queue.discardPlan();
+    this.moveQueue.discardPlan();
     // After NOT_LEADER, `ManagerServer` stops this manager. Any other error is transient.
     if (error.code !== 'NOT_LEADER')
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { error: messageOf(error) },
         'the manager could not update the cluster map, and will retry: run `kvctl status` if this recurs',
       );
   }
 
-  takeReports(reports: readonly ShardReport[], leader?: NodeId): void {
+  recordReports(reports: readonly ShardReport[], leader?: NodeId): void {
     const shards = new Set(allShards(this.map).map(({ id }) => id));
     for (const report of reports) {
       if (!shards.has(report.shardId)) continue;
-      const known = this.reports.get(report.shardId);
-      if (known !== undefined && report.term < known.term) continue;
+      const previousReport = this.reports.get(report.shardId);
+      if (previousReport !== undefined && report.term < previousReport.term) continue;
       this.reports.set(report.shardId, report);
-      this.moves.takeReport(report, leader);
-      for (const node of report.missing) this.targets.noteArriving(report.shardId, node);
+      this.moveWatch.recordReport(report, leader);
+      for (const node of report.missing) this.moveTargets.recordArriving(report.shardId, node);
     }
     if (reports.some(({ phase }) => phase === 'settled')) this.wake();
   }
 
   private async step(): Promise<void> {
     if (this.stopped) return;
-    if (lacksIdentities(this.map)) await this.keeper.change(identitiesDrawn);
-    await this.keeper.change((map) => this.nodesChanged(map));
-    await this.keeper.change((map) => this.movesDone(map));
-    await this.keeper.change((map) => this.nodeDrained(map));
+    if (isMissingIdentities(this.map)) await this.keeper.change(draftIdentities);
+    await this.keeper.change((map) => this.draftNodeConditions(map));
+    await this.keeper.change((map) => this.draftFinishedMoves(map));
+    await this.keeper.change((map) => this.draftDrainedNodes(map));
     if (this.mayHaveSplits) await this.splitShards();
-    await this.keeper.change((map) => this.movesBegin(map));
-    await this.keeper.change((map) => this.leaderModeChanges(map) ?? this.leadersMove(map));
-    if (!this.isIdle) this.leadersByLoad.forget();
-    if (this.leadersByLoad.isDue) await this.keeper.change((map) => this.leadersByLoad.next(map));
+    await this.keeper.change((map) => this.draftNewMoves(map));
+    await this.keeper.change((map) => this.draftLeaderMode(map) ?? this.draftLeaderSpread(map));
+    if (!this.isIdle) this.leaderBalancer.discardSamples();
+    if (this.leaderBalancer.isDue) await this.keeper.change((map) => this.leaderBalancer.draftChange(map));
   }
 
   private get mayHaveSplits(): boolean {
@@ -192,24 +192,24 @@ export class Manager {
   }
 
   private async splitShards(): Promise<void> {
-    await this.keeper.change((map) => splitsDone(map, this.reports));
-    await this.keeper.change(growthSplits);
+    await this.keeper.change((map) => draftFinishedSplits(map, this.reports));
+    await this.keeper.change(draftGrowthSplits);
     await this.keeper.change((map) => {
-      const draft = this.autoSplits.draft(map, this.parts.clock.nowMs());
-      return mapOverflow(map, draft, this.parts.bus.maxPayloadBytes) === undefined ? draft : undefined;
+      const draft = this.autoSplits.draft(map, this.deps.clock.nowMs());
+      return validateMapSize(map, draft, this.deps.bus.maxPayloadBytes) === undefined ? draft : undefined;
     });
   }
 
   /** Marks nodes as down that have been unreachable for too long, and as up when they return. */
-  private nodesChanged(map: ClusterMap): ChangeDraft | undefined {
+  private draftNodeConditions(map: ClusterMap): ChangeDraft | undefined {
     const nodes: MapNode[] = [];
     const summary: string[] = [];
     for (const node of map.nodes) {
-      const { state, forMs } = this.parts.watch.sightOf(node.id);
-      const isGone = state !== 'alive' && state !== 'suspect';
-      if (node.condition === 'up' && isGone && forMs >= map.settings.downAfterMs) {
+      const { state, durationMs } = this.deps.nodeWatch.livenessOf(node.id);
+      const isUnreachable = state !== 'alive' && state !== 'suspect';
+      if (node.condition === 'up' && isUnreachable && durationMs >= map.settings.downAfterMs) {
         nodes.push({ ...node, condition: 'down' });
-        summary.push(`${node.id} has been unreachable for ${Math.round(forMs / 1000)} s`);
+        summary.push(`${node.id} has been unreachable for ${Math.round(durationMs / 1000)} s`);
       } else if (node.condition === 'down' && state === 'alive') {
         nodes.push({ ...node, condition: 'up' });
         summary.push(`${node.id} is back`);
@@ -218,72 +218,74 @@ export class Manager {
     return nodes.length === 0 ? undefined : { kind: 'nodeChanged', summary: summary.join('; '), nodes };
   }
 
-  private movesDone(map: ClusterMap): ChangeDraft | undefined {
-    const done: MapShard[] = [];
+  private draftFinishedMoves(map: ClusterMap): ChangeDraft | undefined {
+    const finishedShards: MapShard[] = [];
     const summary: string[] = [];
     for (const shard of allShards(map)) {
       const report = this.reports.get(shard.id);
       if (!isMoving(shard) || report?.phase !== 'settled' || report.epoch !== shard.epoch) continue;
-      done.push(inPlace(shard));
-      const where =
+      finishedShards.push(withMoveFinished(shard));
+      const locationText =
         shard.leaving.length > 0 ? `off ${shard.leaving.join(', ')}` : `on ${replicaNodesOf(shard).join(', ')}`;
-      summary.push(`shard ${shard.id} ${where}`);
+      summary.push(`shard ${shard.id} ${locationText}`);
       this.reports.delete(shard.id);
-      for (const node of replicaNodesOf(shard)) this.targets.noteArrived(shard.id, node);
-      if (done.length === shardsPerChange) break;
+      for (const node of replicaNodesOf(shard)) this.moveTargets.recordArrived(shard.id, node);
+      if (finishedShards.length === shardsPerChange) break;
     }
-    return done.length === 0 ? undefined : { kind: 'moveDone', summary: summary.join('; '), shards: done };
+    return finishedShards.length === 0
+      ? undefined
+      : { kind: 'moveDone', summary: summary.join('; '), shards: finishedShards };
   }
 
   /**
    * Whether the node still holds leaderless data that other replicas may lack. It hands that off by itself as long as
    * it runs.
    */
-  private holdsCopies(node: NodeId): boolean {
-    const { state, facts } = this.parts.watch.sightOf(node);
-    return state === 'alive' && (facts?.leaderlessCopies ?? 0) > 0;
+  private holdsLeaderlessData(node: NodeId): boolean {
+    const { state, metadata } = this.deps.nodeWatch.livenessOf(node);
+    return state === 'alive' && (metadata?.leaderlessCopies ?? 0) > 0;
   }
 
-  private nodeDrained(map: ClusterMap): ChangeDraft | undefined {
-    const empty = map.nodes.filter(
-      ({ id, condition }) => condition === 'draining' && holdsNothing(map, id) && !this.holdsCopies(id),
+  private draftDrainedNodes(map: ClusterMap): ChangeDraft | undefined {
+    const emptyNodes = map.nodes.filter(
+      ({ id, condition }) => condition === 'draining' && holdsNoReplicas(map, id) && !this.holdsLeaderlessData(id),
     );
-    if (empty.length === 0) return undefined;
+    if (emptyNodes.length === 0) return undefined;
     return {
       kind: 'nodeChanged',
-      summary: `${empty.map(({ id }) => id).join(', ')}: drained`,
-      nodes: empty.map((node) => ({ ...node, condition: 'drained' })),
+      summary: `${emptyNodes.map(({ id }) => id).join(', ')}: drained`,
+      nodes: emptyNodes.map((node) => ({ ...node, condition: 'drained' })),
     };
   }
 
-  private movesBegin(map: ClusterMap): ChangeDraft | undefined {
-    this.moves.check();
-    this.queue.plan(map);
-    const draft = this.queue.begin(map);
+  private draftNewMoves(map: ClusterMap): ChangeDraft | undefined {
+    this.moveWatch.check();
+    this.moveQueue.plan(map);
+    const draft = this.moveQueue.startMoves(map);
     for (const { id } of draft?.shards ?? []) this.reports.delete(id);
     return draft;
   }
 
-  private leaderModeChanges(map: ClusterMap): ChangeDraft | undefined {
-    const draft = this.leaderMode.next(map, this.isIdle);
+  private draftLeaderMode(map: ClusterMap): ChangeDraft | undefined {
+    const draft = this.leaderMode.draftChange(map, this.isIdle);
     if (draft === undefined) return undefined;
-    this.leadersSpreadFor = '';
+    this.lastSpreadKey = '';
     if (draft.shards?.length === shardsPerChange) this.wake();
     return draft;
   }
 
   /** Rebalances the leaders over the nodes once nothing is moving. */
-  private leadersMove(map: ClusterMap): ChangeDraft | undefined {
+  private draftLeaderSpread(map: ClusterMap): ChangeDraft | undefined {
     if (!this.isIdle || map.leadership?.mode === 'packed') return undefined;
     const { leaderZones, leaderRegions } = map.settings;
-    const key = JSON.stringify([this.queue.revision, leaderZones, leaderRegions, followsLoad(map)]);
-    if (key === this.leadersSpreadFor) return undefined;
-    const shards = leadersToSpreadBesideLoad(map);
-    if (shards.length <= shardsPerChange) this.leadersSpreadFor = key;
+    const key = JSON.stringify([this.moveQueue.revision, leaderZones, leaderRegions, balancesByLoad(map)]);
+    if (key === this.lastSpreadKey) return undefined;
+    const shards = spreadLeadersKeepingLoadChoices(map);
+    if (shards.length <= shardsPerChange) this.lastSpreadKey = key;
     if (shards.length === 0) return undefined;
-    this.leadersByLoad.forget();
-    const some = shards.slice(0, shardsPerChange);
-    return { kind: 'leadersSpread', summary: `new leaders for ${counted(some.length, 'shard')}`, shards: some };
+    this.leaderBalancer.discardSamples();
+    const batch = shards.slice(0, shardsPerChange);
+    return { kind: 'leadersSpread', summary: `new leaders for ${pluralize(batch.length, 'shard')}`, shards: batch };
   }
 }
 
@@ -291,7 +293,7 @@ export class Manager {
  * An empty change suffices, because `MapKeeper` adds missing cluster and bucket identities to every change. Usually the
  * change that raises the feature level has already added them.
  */
-const identitiesDrawn = (map: ClusterMap): ChangeDraft | undefined =>
-  lacksIdentities(map)
+const draftIdentities = (map: ClusterMap): ChangeDraft | undefined =>
+  isMissingIdentities(map)
     ? { kind: 'settingsChanged', summary: 'assigned unique ids to the cluster and its buckets' }
     : undefined;

@@ -23,22 +23,22 @@ import {
   type AdminRequest,
   adminSubject,
   type ClusterMap,
-  joiningParts,
   type ManagerRequest,
   type MapChange,
   managerSubject,
   mapChangeSubject,
   mapSubject,
-  withWholeBuckets,
+  withNormalizedBuckets,
+  withPartJoining,
 } from '../../protocol/wire/index.js';
 import type { Host } from '../multiraft/index.js';
 import { applyChange, checkMap } from './map-changes.js';
 
-const fetchEveryMs = 500;
-const askEveryMs = 500;
+const fetchIntervalMs = 500;
+const requestIntervalMs = 500;
 const maxEarlyChanges = 64;
 
-export type MapFollowerParts = {
+export type MapSubscriberDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -52,7 +52,7 @@ export const encodeSavedMap = (map: ClusterMap): Buffer => gzipSync(JSON.stringi
 /** Throws CORRUPT. */
 export function decodeSavedMap(bytes: Buffer): ClusterMap {
   try {
-    return withWholeBuckets(JSON.parse(gunzipSync(bytes).toString()) as ClusterMap);
+    return withNormalizedBuckets(JSON.parse(gunzipSync(bytes).toString()) as ClusterMap);
   } catch (cause) {
     throw new RingraftError(
       'CORRUPT',
@@ -62,23 +62,23 @@ export function decodeSavedMap(bytes: Buffer): ClusterMap {
   }
 }
 
-export class MapFollower {
+export class MapSubscriber {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** Changes that arrived too early, keyed by epoch, in arrival order. */
-  private readonly early = new Map<number, MapChange>();
+  private readonly earlyChanges = new Map<number, MapChange>();
   /** The manager has sent its map in this incarnation. */
   isConfirmed = false;
-  private asker: Timer | undefined;
+  private retryTimer: Timer | undefined;
   private nextFetchMs = Number.NEGATIVE_INFINITY;
   private stopped = false;
 
-  constructor(private readonly parts: MapFollowerParts) {
-    this.inbox = parts.bus.newInbox();
+  constructor(private readonly deps: MapSubscriberDeps) {
+    this.inbox = deps.bus.newInbox();
   }
 
   private get map(): ClusterMap {
-    return this.parts.host.maps.current;
+    return this.deps.host.localMap.current;
   }
 
   private get epoch(): number {
@@ -86,41 +86,41 @@ export class MapFollower {
   }
 
   start(): void {
-    const { bus, cluster } = this.parts;
+    const { bus, cluster } = this.deps;
     this.subscriptions.push(
       bus.subscribe(
         'client',
         mapChangeSubject(cluster),
-        joiningParts((message) => this.receiveChange(message)),
+        withPartJoining((message) => this.receiveChange(message)),
       ),
       bus.subscribe(
         'client',
         `${this.inbox}.*`,
-        joiningParts((message) => this.receiveMap(message)),
+        withPartJoining((message) => this.receiveMap(message)),
       ),
     );
-    this.askManager();
+    this.pollManager();
   }
 
   stop(): void {
     this.stopped = true;
-    this.asker?.cancel();
+    this.retryTimer?.cancel();
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
   /** Requests the manager's map until it arrives. A saved map may be stale, and a founding map is not committed yet. */
-  private askManager(): void {
+  private pollManager(): void {
     if (this.stopped || this.isConfirmed) return;
     this.fetchFromManager();
-    this.asker = this.parts.clock.after(askEveryMs, () => {
+    this.retryTimer = this.deps.clock.after(requestIntervalMs, () => {
       // A node from before the cluster had an id cannot hear its peers, which may need it to elect a manager.
-      if (!this.isConfirmed && this.parts.host.maps.clusterId === undefined) this.fetch();
-      this.askManager();
+      if (!this.isConfirmed && this.deps.host.localMap.clusterId === undefined) this.fetchFromAnyNode();
+      this.pollManager();
     });
   }
 
   private fetchFromManager(): void {
-    const { bus, cluster } = this.parts;
+    const { bus, cluster } = this.deps;
     const request: ManagerRequest = { op: 'map' };
     bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), {
       replyTo: `${this.inbox}.manager`,
@@ -133,11 +133,11 @@ export class MapFollower {
   }
 
   /** Called when another node reports its map epoch. Fetches its map if that is newer. */
-  heardOf(epoch: number, from: NodeId): void {
-    const { bus, clock, cluster } = this.parts;
+  onPeerEpoch(epoch: number, from: NodeId): void {
+    const { bus, clock, cluster } = this.deps;
     const nowMs = clock.nowMs();
     if (this.stopped || epoch <= this.epoch || nowMs < this.nextFetchMs) return;
-    this.nextFetchMs = nowMs + fetchEveryMs;
+    this.nextFetchMs = nowMs + fetchIntervalMs;
     const request: AdminRequest = { op: 'map' };
     bus.publish('client', adminSubject(cluster, from), Buffer.from(JSON.stringify(request)), {
       replyTo: `${this.inbox}.any`,
@@ -148,56 +148,60 @@ export class MapFollower {
     try {
       const { clusterId, ...change } = JSON.parse(payload.toString()) as MapChange & { readonly clusterId?: string };
       if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
-      const ownId = this.parts.host.maps.clusterId;
-      if (clusterId !== ownId) {
+      const ownClusterId = this.deps.host.localMap.clusterId;
+      if (clusterId !== ownClusterId) {
         // Only the whole map can tell, if this node has no id yet or a manager of release 0.3 names none.
-        if (clusterId === undefined || ownId === undefined) this.fetchFromManager();
+        if (clusterId === undefined || ownClusterId === undefined) this.fetchFromManager();
         return;
       }
       // A level change is announced as `founded` only to make first-release nodes fetch the whole map. This node can
       // apply it.
-      if (change.kind !== 'founded' || change.level !== undefined) this.keepEarly(change);
-      this.applyEarly();
+      if (change.kind !== 'founded' || change.level !== undefined) this.bufferChange(change);
+      this.applyBuffered();
       if (change.epoch <= this.epoch) return;
     } catch (error) {
       this.logDroppedChange(error);
     }
-    this.fetch();
+    this.fetchFromAnyNode();
   }
 
-  private keepEarly(change: MapChange): void {
-    this.early.set(change.epoch, change);
-    const [oldest] = this.early.keys();
-    if (this.early.size > maxEarlyChanges) this.early.delete(oldest as number);
+  private bufferChange(change: MapChange): void {
+    this.earlyChanges.set(change.epoch, change);
+    const [oldestEpoch] = this.earlyChanges.keys();
+    if (this.earlyChanges.size > maxEarlyChanges) this.earlyChanges.delete(oldestEpoch as number);
   }
 
   /** Applies the buffered changes that follow the current map, in order. */
-  private applyEarly(): void {
-    for (let change = this.early.get(this.epoch + 1); change !== undefined; change = this.early.get(this.epoch + 1)) {
-      this.early.delete(change.epoch);
+  private applyBuffered(): void {
+    for (
+      let change = this.earlyChanges.get(this.epoch + 1);
+      change !== undefined;
+      change = this.earlyChanges.get(this.epoch + 1)
+    ) {
+      this.earlyChanges.delete(change.epoch);
       try {
         this.adopt(applyChange(this.map, change));
       } catch (error) {
         this.logDroppedChange(error);
       }
     }
-    for (const epoch of this.early.keys()) if (epoch <= this.epoch) this.early.delete(epoch);
+    for (const epoch of this.earlyChanges.keys()) if (epoch <= this.epoch) this.earlyChanges.delete(epoch);
   }
 
   /** Whatever the cause, fetching the whole map resolves it. */
   private logDroppedChange(error: unknown): void {
-    this.parts.logger.warn(
+    this.deps.logger.warn(
       { error: messageOf(error) },
       'dropped an invalid cluster map change: the node fetches the whole map instead; no action is needed',
     );
   }
 
   /** Requests the map from any node, rate-limited. That node may have nothing newer either. */
-  private fetch(): void {
-    const { bus, clock, cluster } = this.parts;
+  private fetchFromAnyNode(): void {
+    const { bus, clock, cluster } = this.deps;
     const nowMs = clock.nowMs();
     if (nowMs < this.nextFetchMs) return;
-    this.nextFetchMs = nowMs + fetchEveryMs;
+    this.nextFetchMs = nowMs + fetchIntervalMs;
     bus.publish('client', mapSubject(cluster), emptyBytes, { replyTo: `${this.inbox}.any` });
   }
 
@@ -207,33 +211,33 @@ export class MapFollower {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
       // Ignore a map of epoch 0, which the other node merely computed from its configuration.
       if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
-      if (this.parts.host.maps.isForeign(map)) return;
-      const whole = withWholeBuckets(map);
-      checkMap(whole);
-      this.adopt(whole, subject.endsWith('.manager'));
-      this.applyEarly();
+      if (this.deps.host.localMap.isForeign(map)) return;
+      const completeMap = withNormalizedBuckets(map);
+      checkMap(completeMap);
+      this.adopt(completeMap, subject.endsWith('.manager'));
+      this.applyBuffered();
     } catch (error) {
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { error: messageOf(error) },
         'dropped an invalid cluster map: the node keeps its current map; if this recurs, check what else publishes on the subjects of the cluster',
       );
     }
   }
 
-  private adopt(map: ClusterMap, isManagers = false): void {
-    const { host } = this.parts;
+  private adopt(map: ClusterMap, isFromManager = false): void {
+    const { host } = this.deps;
     try {
-      if (isManagers) {
+      if (isFromManager) {
         host.confirmMap(map);
         this.isConfirmed = true;
       } else host.adoptMap(map);
     } catch (error) {
-      this.parts.onFatal(error);
+      this.deps.onFatal(error);
     }
   }
 
   /** Persists the map for the next start. */
   private save(): void {
-    this.parts.host.saveMap().catch((error: unknown) => this.parts.onFatal(error));
+    this.deps.host.saveMap().catch((error: unknown) => this.deps.onFatal(error));
   }
 }

@@ -9,16 +9,22 @@
  */
 
 import { type Clock, type Random, RingraftError, supports } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
-import { type ClusterMap, generationOf, levelOf, type MapChange, type MapRecovery } from '../../protocol/wire/index.js';
+import { pluralize } from '../../base/text/index.js';
+import {
+  type ClusterMap,
+  featureLevelOf,
+  generationOf,
+  type MapChange,
+  type MapRecovery,
+} from '../../protocol/wire/index.js';
 import type { SystemShard } from '../multiraft/index.js';
-import { drawIdentities } from './identities.js';
+import { generateIdentities } from './identities.js';
 import { applyChange, checkMap } from './map-changes.js';
 import {
   foundingRecords,
   historyOfRecords,
-  keptChanges,
   mapOfRecords,
+  maxHistoryLength,
   recordsOfChange,
   recoveryRecords,
 } from './map-records.js';
@@ -28,7 +34,7 @@ export const shardsPerChange = 256;
 
 export type ChangeDraft = Omit<MapChange, 'epoch' | 'atMs'>;
 
-export type MapKeeperParts = {
+export type MapKeeperDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly system: SystemShard;
@@ -40,44 +46,44 @@ export type MapKeeperParts = {
 };
 
 export class MapKeeper {
-  private work: Promise<unknown> = Promise.resolve();
+  private pendingWork: Promise<unknown> = Promise.resolve();
   private failure: unknown;
   /** Whether this keeper has added its `MapBranch` to the map: a random mark that identifies the maps of this term. */
   private hasBranch = false;
 
   private constructor(
-    private readonly parts: MapKeeperParts,
+    private readonly deps: MapKeeperDeps,
     private map: ClusterMap,
     private readonly changes: MapChange[],
   ) {}
 
   /**
-   * Reads the map. If there is none, bootstraps the cluster with the map from `mayFound`, which resolves with undefined
+   * Reads the map. If there is none, bootstraps the cluster with the map from `awaitFoundingMap`, which resolves with undefined
    * if this node may not do so in this term. Rejects with NOT_LEADER if the term ends.
    */
-  static async open(parts: MapKeeperParts, mayFound: () => Promise<ClusterMap | undefined>): Promise<MapKeeper> {
-    const { system, term, clock } = parts;
+  static async open(deps: MapKeeperDeps, awaitFoundingMap: () => Promise<ClusterMap | undefined>): Promise<MapKeeper> {
+    const { system, term, clock } = deps;
     const records = await system.read(term);
-    const known = mapOfRecords(records);
-    const own = parts.ownMap?.();
-    if (own !== undefined && generationOf(own) > generationOf(known ?? {}))
-      return MapKeeper.recover(parts, own, records);
-    if (known !== undefined) {
-      checkMap(known);
-      return new MapKeeper(parts, known, historyOfRecords(records).slice(-keptChanges));
+    const storedMap = mapOfRecords(records);
+    const ownMap = deps.ownMap?.();
+    if (ownMap !== undefined && generationOf(ownMap) > generationOf(storedMap ?? {}))
+      return MapKeeper.recover(deps, ownMap, records);
+    if (storedMap !== undefined) {
+      checkMap(storedMap);
+      return new MapKeeper(deps, storedMap, historyOfRecords(records).slice(-maxHistoryLength));
     }
-    const founding = await mayFound();
-    if (founding === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
-    const founded = founding.foundingId === undefined ? {} : { foundedAtMs: Math.floor(clock.wallMs()) };
-    const map: ClusterMap = { ...founding, ...founded, epoch: 1 };
+    const foundingMap = await awaitFoundingMap();
+    if (foundingMap === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
+    const foundingFields = foundingMap.foundingId === undefined ? {} : { foundedAtMs: Math.floor(clock.wallMs()) };
+    const map: ClusterMap = { ...foundingMap, ...foundingFields, epoch: 1 };
     checkMap(map);
     const { nodes, shards } = map;
-    const summary = `${counted(shards.length, 'shard')} of ${counted(map.replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
+    const summary = `${pluralize(shards.length, 'shard')} of ${pluralize(map.replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
     const change: MapChange = { epoch: 1, atMs: clock.wallMs(), kind: 'founded', summary };
-    const portions = foundingRecords(map, change, shardsPerChange, [...records.keys()]);
-    for (const portion of portions) await system.write(portion, term);
-    parts.onChange(change, map);
-    return new MapKeeper(parts, map, [change]);
+    const batches = foundingRecords(map, change, shardsPerChange, [...records.keys()]);
+    for (const batch of batches) await system.write(batch, term);
+    deps.onChange(change, map);
+    return new MapKeeper(deps, map, [change]);
   }
 
   /**
@@ -85,20 +91,20 @@ export class MapKeeper {
    * unchanged. The record with the generation is written last.
    */
   private static async recover(
-    parts: MapKeeperParts,
+    deps: MapKeeperDeps,
     map: ClusterMap,
     records: ReadonlyMap<string, string>,
   ): Promise<MapKeeper> {
     const { generation, atMs, fromEpoch, survivors } = map.recovery as MapRecovery;
     const summary = `generation ${generation}: recovered by force on ${survivors.join(', ')}`;
     const change: MapChange = { epoch: map.epoch, atMs, kind: 'recovered', summary };
-    const before = historyOfRecords(records)
+    const earlierChanges = historyOfRecords(records)
       .filter(({ epoch }) => epoch <= fromEpoch)
-      .slice(1 - keptChanges);
-    for (const portion of recoveryRecords(map, change, shardsPerChange, records, before))
-      await parts.system.write(portion, parts.term);
-    parts.onChange(change, map);
-    return new MapKeeper(parts, map, [...before, change]);
+      .slice(1 - maxHistoryLength);
+    for (const batch of recoveryRecords(map, change, shardsPerChange, records, earlierChanges))
+      await deps.system.write(batch, deps.term);
+    deps.onChange(change, map);
+    return new MapKeeper(deps, map, [...earlierChanges, change]);
   }
 
   get current(): ClusterMap {
@@ -106,9 +112,9 @@ export class MapKeeper {
   }
 
   /** Returns the changes before epoch `before`, newest first. */
-  history(limit: number, before = Number.POSITIVE_INFINITY): readonly MapChange[] {
+  history(limit: number, beforeEpoch = Number.POSITIVE_INFINITY): readonly MapChange[] {
     return this.changes
-      .filter(({ epoch }) => epoch < before)
+      .filter(({ epoch }) => epoch < beforeEpoch)
       .reverse()
       .slice(0, limit);
   }
@@ -123,34 +129,39 @@ export class MapKeeper {
    * Resolves with the resulting epoch once the change is committed.
    */
   change(draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<number> {
-    const step = this.work.then(async () => {
+    const step = this.pendingWork.then(async () => {
       if (this.failure !== undefined) throw this.failure;
-      const drafted = draft(this.map);
-      if (drafted === undefined) return this.map.epoch;
-      return await this.commit(drafted);
+      const draftedChange = draft(this.map);
+      if (draftedChange === undefined) return this.map.epoch;
+      return await this.commit(draftedChange);
     });
-    this.work = step.catch(() => {});
+    this.pendingWork = step.catch(() => {});
     return step;
   }
 
   private async commit(draft: ChangeDraft): Promise<number> {
-    const { clock, random, system, term, onChange } = this.parts;
+    const { clock, random, system, term, onChange } = this.deps;
     const epoch = this.map.epoch + 1;
     // A change of leadership only reorders replicas. Moves in flight and leaderless replicas would take a new epoch for
     // a new placement.
     const shards = draft.leadership !== undefined ? draft.shards : draft.shards?.map((shard) => ({ ...shard, epoch }));
-    const drafted: MapChange = { ...draft, ...(shards === undefined ? {} : { shards }), epoch, atMs: clock.wallMs() };
-    const draftedMap = applyChange(this.map, drafted);
-    const identities = drawIdentities(draftedMap, random);
-    const identified = identities === undefined ? drafted : { ...drafted, identities };
-    const beginsBranch = !this.hasBranch && supports(levelOf(draftedMap), 'lineage');
-    const change = beginsBranch ? { ...identified, branchMark: random.nextU32() || 1 } : identified;
-    const map = change === drafted ? draftedMap : applyChange(this.map, change);
+    const draftedChange: MapChange = {
+      ...draft,
+      ...(shards === undefined ? {} : { shards }),
+      epoch,
+      atMs: clock.wallMs(),
+    };
+    const draftedMap = applyChange(this.map, draftedChange);
+    const identities = generateIdentities(draftedMap, random);
+    const changeWithIdentities = identities === undefined ? draftedChange : { ...draftedChange, identities };
+    const beginsBranch = !this.hasBranch && supports(featureLevelOf(draftedMap), 'lineage');
+    const change = beginsBranch ? { ...changeWithIdentities, branchMark: random.nextU32() || 1 } : changeWithIdentities;
+    const map = change === draftedChange ? draftedMap : applyChange(this.map, change);
     // Below the level of `orderIds`, the command id is kept only in this manager's memory.
-    const { orderId: _, ...anonymous } = change;
-    const stored = supports(levelOf(map), 'orderIds') ? change : anonymous;
+    const { orderId: _, ...changeWithoutId } = change;
+    const storedChange = supports(featureLevelOf(map), 'orderIds') ? change : changeWithoutId;
     try {
-      await system.write(recordsOfChange(map, stored), term);
+      await system.write(recordsOfChange(map, storedChange), term);
     } catch (error) {
       // BUSY means that nothing was written. After any other error the outcome is unknown until a later term.
       if (!(error instanceof RingraftError && error.code === 'BUSY')) this.failure = error;
@@ -159,8 +170,8 @@ export class MapKeeper {
     this.map = map;
     this.hasBranch ||= beginsBranch;
     this.changes.push(change);
-    if (this.changes.length > keptChanges) this.changes.shift();
-    onChange(stored, map);
+    if (this.changes.length > maxHistoryLength) this.changes.shift();
+    onChange(storedChange, map);
     return epoch;
   }
 }

@@ -9,7 +9,7 @@ import {
   type MapChange,
   type MapNode,
   type MapShard,
-  withWholeBuckets,
+  withNormalizedBuckets,
 } from '../../protocol/wire/index.js';
 import type { SystemRecord } from '../multiraft/index.js';
 
@@ -20,74 +20,77 @@ const shardPrefix = 'shard/';
 const historyPrefix = 'history/';
 
 /** The number of changes that the history keeps. */
-export const keptChanges = 1000;
+export const maxHistoryLength = 1000;
 
 type ClusterRecord = Omit<ClusterMap, 'nodes' | 'shards' | 'system'> & { readonly formatVersion: number };
 
-const numbered = (prefix: string, number: number): string => prefix + String(number).padStart(10, '0');
-const put = (key: string, value: unknown): SystemRecord => ({ key, value: JSON.stringify(value) });
-const nodeRecord = (node: MapNode): SystemRecord => put(nodePrefix + node.id, node);
-const shardRecord = (shard: MapShard): SystemRecord => put(numbered(shardPrefix, shard.id), shard);
+const numberedKey = (prefix: string, number: number): string => prefix + String(number).padStart(10, '0');
+const jsonRecord = (key: string, value: unknown): SystemRecord => ({ key, value: JSON.stringify(value) });
+const nodeRecord = (node: MapNode): SystemRecord => jsonRecord(nodePrefix + node.id, node);
+const shardRecord = (shard: MapShard): SystemRecord => jsonRecord(numberedKey(shardPrefix, shard.id), shard);
 
 function clusterRecord(map: ClusterMap): SystemRecord {
-  const { nodes: _nodes, shards: _shards, system: _system, ...rest } = map;
-  return put(clusterKey, { formatVersion, ...rest } satisfies ClusterRecord);
+  const { nodes: _nodes, shards: _shards, system: _system, ...clusterFields } = map;
+  return jsonRecord(clusterKey, { formatVersion, ...clusterFields } satisfies ClusterRecord);
 }
 
 /**
  * Splits a founding map into batches that each fit in one log entry. The cluster record that makes the map valid is in
  * the last batch. Until then the bootstrap can start over, even with another configuration, so leftover keys in
- * `behind` are deleted.
+ * `leftoverKeys` are deleted.
  */
 export function foundingRecords(
   map: ClusterMap,
   change: MapChange,
-  perEntry: number,
-  behind: readonly string[] = [],
+  recordsPerEntry: number,
+  leftoverKeys: readonly string[] = [],
 ): readonly SystemRecord[][] {
-  const founded = [...map.nodes.map(nodeRecord), ...allShards(map).map(shardRecord)];
-  const keys = new Set(founded.map(({ key }) => key));
-  const stray = behind.filter((key) => !keys.has(key)).map((key): SystemRecord => ({ key, value: undefined }));
-  const all = [...stray, ...founded];
-  const portions: SystemRecord[][] = [];
-  for (let at = 0; at < all.length; at += perEntry) portions.push(all.slice(at, at + perEntry));
-  const { shards: _shards, nodes: _nodes, ...brief } = change;
-  portions.push([clusterRecord(map), put(numbered(historyPrefix, change.epoch), brief)]);
-  return portions;
+  const mapRecords = [...map.nodes.map(nodeRecord), ...allShards(map).map(shardRecord)];
+  const keys = new Set(mapRecords.map(({ key }) => key));
+  const deletions = leftoverKeys
+    .filter((key) => !keys.has(key))
+    .map((key): SystemRecord => ({ key, value: undefined }));
+  const allRecords = [...deletions, ...mapRecords];
+  const batches: SystemRecord[][] = [];
+  for (let offset = 0; offset < allRecords.length; offset += recordsPerEntry)
+    batches.push(allRecords.slice(offset, offset + recordsPerEntry));
+  const { shards: _shards, nodes: _nodes, ...briefChange } = change;
+  batches.push([clusterRecord(map), jsonRecord(numberedKey(historyPrefix, change.epoch), briefChange)]);
+  return batches;
 }
 
 /**
- * Like `foundingRecords`, for the map of a forced recovery. Stored changes that are not in `before` are deleted now,
+ * Like `foundingRecords`, for the map of a forced recovery. Stored changes that are not in `keptHistory` are deleted now,
  * because the recovery skips the epochs at which they would normally be deleted.
  */
 export function recoveryRecords(
   map: ClusterMap,
   change: MapChange,
-  perEntry: number,
+  recordsPerEntry: number,
   records: ReadonlyMap<string, string>,
-  before: readonly MapChange[],
+  keptHistory: readonly MapChange[],
 ): readonly SystemRecord[][] {
-  const kept = new Set(before.map(({ epoch }) => numbered(historyPrefix, epoch)));
-  const isOfMap = (key: string): boolean =>
+  const keptKeys = new Set(keptHistory.map(({ epoch }) => numberedKey(historyPrefix, epoch)));
+  const isMapKey = (key: string): boolean =>
     [nodePrefix, shardPrefix, historyPrefix].some((prefix) => key.startsWith(prefix));
   return foundingRecords(
     map,
     change,
-    perEntry,
-    [...records.keys()].filter((key) => isOfMap(key) && !kept.has(key)),
+    recordsPerEntry,
+    [...records.keys()].filter((key) => isMapKey(key) && !keptKeys.has(key)),
   );
 }
 
 /** The records that a change writes. `map` is the map after it. */
 export function recordsOfChange(map: ClusterMap, change: MapChange): readonly SystemRecord[] {
-  const forgotten = change.epoch - keptChanges;
+  const expiredEpoch = change.epoch - maxHistoryLength;
   return [
     ...(change.removedNodes ?? []).map((id): SystemRecord => ({ key: nodePrefix + id, value: undefined })),
     ...(change.nodes ?? []).map(nodeRecord),
     ...(change.shards ?? []).map(shardRecord),
     clusterRecord(map),
-    put(numbered(historyPrefix, change.epoch), change),
-    ...(forgotten > 0 ? [{ key: numbered(historyPrefix, forgotten), value: undefined }] : []),
+    jsonRecord(numberedKey(historyPrefix, change.epoch), change),
+    ...(expiredEpoch > 0 ? [{ key: numberedKey(historyPrefix, expiredEpoch), value: undefined }] : []),
   ];
 }
 
@@ -103,7 +106,7 @@ const parse = <T>(key: string, text: string): T => {
   }
 };
 
-const all = <T>(records: ReadonlyMap<string, string>, prefix: string): T[] =>
+const parseAll = <T>(records: ReadonlyMap<string, string>, prefix: string): T[] =>
   [...records].flatMap(([key, text]) => (key.startsWith(prefix) ? [parse<T>(key, text)] : []));
 
 /** Reads the map from the records. Returns undefined if the cluster is not bootstrapped yet. Throws CORRUPT. */
@@ -118,18 +121,18 @@ export function mapOfRecords(records: ReadonlyMap<string, string>): ClusterMap |
       { fields: { hasAdvice: true } },
     );
   }
-  const shards = all<MapShard>(records, shardPrefix);
+  const shards = parseAll<MapShard>(records, shardPrefix);
   const system = shards.find(({ id }) => id === systemShardId);
   if (system === undefined)
     throw new RingraftError('CORRUPT', 'the cluster map is damaged: the record of the system shard is missing');
   return {
-    ...withWholeBuckets(cluster),
+    ...withNormalizedBuckets(cluster),
     system,
-    nodes: all<MapNode>(records, nodePrefix).sort((a, b) => (a.id < b.id ? -1 : 1)),
+    nodes: parseAll<MapNode>(records, nodePrefix).sort((a, b) => (a.id < b.id ? -1 : 1)),
     shards: shards.filter(({ id }) => id !== systemShardId).sort((a, b) => a.arcStart - b.arcStart),
   };
 }
 
 /** The stored history of changes, oldest first. */
 export const historyOfRecords = (records: ReadonlyMap<string, string>): readonly MapChange[] =>
-  all<MapChange>(records, historyPrefix).sort((a, b) => a.epoch - b.epoch);
+  parseAll<MapChange>(records, historyPrefix).sort((a, b) => a.epoch - b.epoch);

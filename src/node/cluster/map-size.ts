@@ -7,9 +7,9 @@ import { levelFor, RingraftError, supports } from '../../base/index.js';
 import {
   type ChangeKind,
   type ClusterMap,
-  levelOf,
+  featureLevelOf,
   maxKeptBranches,
-  maxPartedBytes,
+  maxMultipartBytes,
   tokenBytesPerShard,
 } from '../../protocol/wire/index.js';
 import { applyChange } from './map-changes.js';
@@ -34,11 +34,11 @@ const splitBytes = 40;
 const replicaBytes = 30;
 
 /** Half the limit of a message in parts, which leaves space for what the cluster adds by itself. */
-export const maxMapBytes = maxPartedBytes / 2;
+export const maxMapBytes = maxMultipartBytes / 2;
 /** A page of a watch has a resume token, which grows with the shards. It may take this share of a message. */
 const maxTokenShare = 3 / 8;
 
-const growing: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
+const growingChangeKinds: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
   'nodeJoined',
   'splitBegan',
   'settingsChanged',
@@ -52,18 +52,18 @@ const jsonBytes = (value: unknown): number => Buffer.byteLength(JSON.stringify(v
  * Estimates the size of the response with the map and its leaders, once the cluster has the shards and replicas that
  * its settings require.
  */
-function eventualBytes(map: ClusterMap): number {
+function projectedMapBytes(map: ClusterMap): number {
   const { shards, nodes, settings } = map;
   const { minShards = 0, replication = map.replication } = settings;
   const nameBytes = nodes.reduce((longest, { id }) => Math.max(longest, id.length), 0);
-  const allShards = Math.max(shards.length, minShards);
-  const newShards = allShards - shards.length;
+  const totalShards = Math.max(shards.length, minShards);
+  const newShards = totalShards - shards.length;
   const missingReplicas = shards.reduce((sum, { replicas }) => sum + Math.max(0, replication - replicas.length), 0);
   return Math.ceil(
     jsonBytes({ map, leaders: [] }) +
-      allShards * (nameBytes + '"",'.length) +
+      totalShards * (nameBytes + '"",'.length) +
       (newShards === 0 ? 0 : newShards * (jsonBytes(shards) / shards.length + splitBytes)) +
-      ((missingReplicas * allShards) / shards.length) * (replicaBytes + nameBytes),
+      ((missingReplicas * totalShards) / shards.length) * (replicaBytes + nameBytes),
   );
 }
 
@@ -71,16 +71,17 @@ function eventualBytes(map: ClusterMap): number {
  * The space that a change must leave free. It includes the `MapBranch` records of future managers, which cannot be
  * refused.
  */
-function bytesToLeave({ branches = [] }: ClusterMap, kind: ChangeKind, addedBytes: number): number {
+function reservedBytesFor({ branches = [] }: ClusterMap, kind: ChangeKind, addedBytes: number): number {
   const isSmall = addedBytes <= smallChangeBytes;
   if (kind === 'nodeJoined' || (isSmall && kind === 'settingsChanged')) return 0;
   return (isSmall ? nodeReserveBytes : reserveBytes) + (maxKeptBranches - branches.length) * branchBytes;
 }
 
-const eventualShards = ({ shards, settings }: ClusterMap): number => Math.max(shards.length, settings.minShards ?? 0);
+const projectedShardCount = ({ shards, settings }: ClusterMap): number =>
+  Math.max(shards.length, settings.minShards ?? 0);
 
 /** Returns TOO_LARGE if a cluster with this many shards needs larger messages. */
-export function shardOverflow(shards: number, maxPayloadBytes: number): RingraftError | undefined {
+export function validateShardCount(shards: number, maxPayloadBytes: number): RingraftError | undefined {
   const neededBytes = (shards * tokenBytesPerShard) / maxTokenShare;
   if (neededBytes <= maxPayloadBytes) return undefined;
   const message = `watches of ${shards} shards need a max_payload of ${neededBytes} bytes, but this NATS server has ${maxPayloadBytes}: raise max_payload`;
@@ -91,26 +92,27 @@ export function shardOverflow(shards: number, maxPayloadBytes: number): Ringraft
  * Returns an error if the change would make the map too large, otherwise undefined. A change that does not grow the map
  * is never refused.
  */
-export function mapOverflow(
+export function validateMapSize(
   map: ClusterMap,
   draft: ChangeDraft | undefined,
   maxPayloadBytes: number,
 ): RingraftError | undefined {
-  if (draft === undefined || !growing.has(draft.kind)) return undefined;
-  const next = applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
-  const hasParts = supports(levelOf(map), 'largeMaps');
-  const shards = eventualShards(next);
-  const ofShards = hasParts && shards > eventualShards(map) ? shardOverflow(shards, maxPayloadBytes) : undefined;
-  if (ofShards !== undefined) return ofShards;
-  const maxBytes = hasParts ? Math.max(maxPayloadBytes, maxMapBytes) : maxPayloadBytes;
-  const bytes = eventualBytes(next);
+  if (draft === undefined || !growingChangeKinds.has(draft.kind)) return undefined;
+  const nextMap = applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
+  const supportsChunks = supports(featureLevelOf(map), 'largeMaps');
+  const shards = projectedShardCount(nextMap);
+  const shardCountError =
+    supportsChunks && shards > projectedShardCount(map) ? validateShardCount(shards, maxPayloadBytes) : undefined;
+  if (shardCountError !== undefined) return shardCountError;
+  const maxBytes = supportsChunks ? Math.max(maxPayloadBytes, maxMapBytes) : maxPayloadBytes;
+  const bytes = projectedMapBytes(nextMap);
   if (bytes <= maxBytes - reserveBytes - maxKeptBranches * branchBytes) return undefined;
-  const addedBytes = bytes - eventualBytes({ ...map, epoch: map.epoch + 1 });
-  const limitBytes = maxBytes - bytesToLeave(map, draft.kind, addedBytes);
+  const addedBytes = bytes - projectedMapBytes({ ...map, epoch: map.epoch + 1 });
+  const limitBytes = maxBytes - reservedBytesFor(map, draft.kind, addedBytes);
   if (bytes <= limitBytes || addedBytes <= 0) return undefined;
-  const why = hasParts
+  const explanation = supportsChunks
     ? `its limit is ${limitBytes}: remove buckets or indexes`
     : `this NATS server allows only ${limitBytes}: raise its max_payload, remove buckets or indexes, or upgrade to feature level ${levelFor('largeMaps')}`;
-  const message = `the cluster map would take ${bytes} bytes, and ${why}`;
+  const message = `the cluster map would take ${bytes} bytes, and ${explanation}`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes, limitBytes } });
 }

@@ -9,7 +9,7 @@ import type { FollowerStatus, NodeStatus, ShardReport } from '../../protocol/wir
 const maxRestarts = 3;
 /** Further means by this factor, because a shard may grow between attempts. */
 const minGainFactor = 1.25;
-const lagSampleEveryMs = 10_000;
+const lagSampleIntervalMs = 10_000;
 /** Older nodes do not show how the installation of a snapshot advances. It is given the time that it takes at this rate. */
 const minInstalledBytesPerMs = 1024;
 /** More than a leader sends in offers that are refused, between two status requests. */
@@ -17,14 +17,14 @@ const minSentBytes = 32 * 1024;
 /** The same moment of progress seems later in a status that took longer to arrive. */
 const statusJitterMs = 1000;
 
-export class MoveProgress {
+export class MoveProgressTracker {
   /** The leader's last report on the move. */
-  last: { readonly report: ShardReport; readonly leader: NodeId | undefined; readonly atMs: number } | undefined;
+  lastReport: { readonly report: ShardReport; readonly leader: NodeId | undefined; readonly atMs: number } | undefined;
   /** The nodes of the voters, or undefined if they may have changed since the leader's last status. */
   voters: readonly NodeId[] | undefined;
   /** Why the last snapshot failed, if the move has not advanced since. */
   failure: string | undefined;
-  private advancedMs: number;
+  private lastProgressMs: number;
   private installMs = 0;
   private lagSample: { readonly entries: number; readonly atMs: number } | undefined;
   private snapshotBytes = 0;
@@ -36,87 +36,90 @@ export class MoveProgress {
 
   constructor(
     private readonly shardId: ShardId,
-    readonly beganMs: number,
+    readonly startedMs: number,
   ) {
-    this.advancedMs = beganMs;
+    this.lastProgressMs = startedMs;
   }
 
   /** The time without progress. */
   stalledMs(nowMs: number): number {
-    return nowMs - this.advancedMs - this.installMs;
+    return nowMs - this.lastProgressMs - this.installMs;
   }
 
   get keepsRestarting(): boolean {
     return Math.max(this.restarts, this.failures) > maxRestarts;
   }
 
-  takeReport(report: ShardReport, leader: NodeId | undefined, nowMs: number): void {
-    const before = this.last?.report;
-    if (report.phase !== before?.phase || report.missing.length !== before.missing.length) {
+  recordReport(report: ShardReport, leader: NodeId | undefined, nowMs: number): void {
+    const previousReport = this.lastReport?.report;
+    if (report.phase !== previousReport?.phase || report.missing.length !== previousReport.missing.length) {
       this.voters = undefined;
       this.lagSample = undefined;
-      this.advance(nowMs);
+      this.markProgress(nowMs);
     }
-    if (leader !== this.last?.leader) this.leaderSentBytes = Number.POSITIVE_INFINITY;
-    if (report.matchIndex > 0) this.takeLag(report.lastIndex - report.matchIndex, nowMs);
-    this.last = { report, leader, atMs: nowMs };
+    if (leader !== this.lastReport?.leader) this.leaderSentBytes = Number.POSITIVE_INFINITY;
+    if (report.matchIndex > 0) this.recordLag(report.lastIndex - report.matchIndex, nowMs);
+    this.lastReport = { report, leader, atMs: nowMs };
   }
 
   /** `listsSnapshots` is false if the leader may be of a release that only counts the bytes of all its snapshots. */
-  takeStatus(status: NodeStatus, listsSnapshots: boolean, nowMs: number): void {
+  recordStatus(status: NodeStatus, listsSnapshots: boolean, nowMs: number): void {
     const { role, detail } = status.shards.find(({ shardId }) => shardId === this.shardId) ?? {};
-    if (status.nodeId !== this.last?.leader || role !== 'leader' || detail === undefined) return;
+    if (status.nodeId !== this.lastReport?.leader || role !== 'leader' || detail === undefined) return;
     this.voters = detail.voters.flatMap((id) => detail.nodes[id] ?? []);
     const { sendingSnapshots = [], counters } = status;
-    const own = sendingSnapshots.filter(({ shardId }) => shardId === this.shardId);
-    this.takeSnapshotBytes(
-      own.reduce((sum, { bytes }) => sum + bytes, 0),
+    const shardSnapshots = sendingSnapshots.filter(({ shardId }) => shardId === this.shardId);
+    this.recordSnapshotBytes(
+      shardSnapshots.reduce((sum, { bytes }) => sum + bytes, 0),
       nowMs,
     );
-    this.takeLearners(
+    this.recordLearners(
       detail.followers.filter(({ replicaId, matchIndex }) => detail.learners.includes(replicaId) && matchIndex === 0),
       nowMs,
     );
     // A leader sends only a few snapshots at a time. A move that is queued behind running transfers is not stuck.
     const sentBytes = counters.snapshotBytesSent ?? 0;
-    const isQueued = own.length === 0 && (sendingSnapshots.length > 0 || !listsSnapshots);
-    if (isQueued && this.last.report.phase === 'copying' && sentBytes >= this.leaderSentBytes + minSentBytes)
-      this.advancedMs = nowMs;
+    const isQueued = shardSnapshots.length === 0 && (sendingSnapshots.length > 0 || !listsSnapshots);
+    if (isQueued && this.lastReport.report.phase === 'copying' && sentBytes >= this.leaderSentBytes + minSentBytes)
+      this.lastProgressMs = nowMs;
     this.leaderSentBytes = sentBytes;
   }
 
   /** A learner that falls behind, or merely keeps up with new writes, gets no nearer to its promotion. */
-  private takeLag(entries: number, nowMs: number): void {
-    const before = this.lagSample;
-    if (before !== undefined && nowMs - before.atMs < lagSampleEveryMs) return;
-    if (before === undefined || (entries < before.entries && !this.keepsRestarting)) this.advance(nowMs);
+  private recordLag(entries: number, nowMs: number): void {
+    const previousSample = this.lagSample;
+    if (previousSample !== undefined && nowMs - previousSample.atMs < lagSampleIntervalMs) return;
+    if (previousSample === undefined || (entries < previousSample.entries && !this.keepsRestarting))
+      this.markProgress(nowMs);
     this.lagSample = { entries, atMs: nowMs };
   }
 
-  private takeLearners(learners: readonly FollowerStatus[], nowMs: number): void {
+  private recordLearners(learners: readonly FollowerStatus[], nowMs: number): void {
     const [failure] = learners.flatMap(({ snapshotFailure }) => snapshotFailure ?? []);
     const progressedMs =
       nowMs - lowest(learners.map(({ snapshotProgressAgoMs }) => snapshotProgressAgoMs ?? Number.POSITIVE_INFINITY));
-    if (progressedMs > this.advancedMs + statusJitterMs && !this.keepsRestarting) {
-      this.advancedMs = progressedMs;
+    if (progressedMs > this.lastProgressMs + statusJitterMs && !this.keepsRestarting) {
+      this.lastProgressMs = progressedMs;
       if (failure !== undefined) this.failures++;
     }
     this.failure = failure ?? this.failure;
   }
 
-  private takeSnapshotBytes(bytes: number, nowMs: number): void {
-    const before = this.snapshotBytes;
-    if (bytes < before) {
+  private recordSnapshotBytes(bytes: number, nowMs: number): void {
+    const previousBytes = this.snapshotBytes;
+    if (bytes < previousBytes) {
       this.restarts++;
-      this.maxSnapshotBytes = Math.max(this.maxSnapshotBytes, before);
+      this.maxSnapshotBytes = Math.max(this.maxSnapshotBytes, previousBytes);
     }
-    if (bytes > Math.max(before, this.keepsRestarting ? minGainFactor * this.maxSnapshotBytes : 0)) this.advance(nowMs);
-    if (bytes === 0 && before > 0 && !this.keepsRestarting) this.installMs = before / minInstalledBytesPerMs;
+    if (bytes > Math.max(previousBytes, this.keepsRestarting ? minGainFactor * this.maxSnapshotBytes : 0))
+      this.markProgress(nowMs);
+    if (bytes === 0 && previousBytes > 0 && !this.keepsRestarting)
+      this.installMs = previousBytes / minInstalledBytesPerMs;
     this.snapshotBytes = bytes;
   }
 
-  private advance(nowMs: number): void {
-    this.advancedMs = nowMs;
+  private markProgress(nowMs: number): void {
+    this.lastProgressMs = nowMs;
     this.installMs = 0;
     this.failure = undefined;
   }

@@ -13,13 +13,13 @@ const gossipDelayMs = 15_000;
 /** Planned moves wait this long for a node that is starting or restarting, before the plan does without it. */
 const maxAbsenceMs = 30_000;
 /** Moves wait this long for a live node's first report of its disk. */
-const maxFactsWaitMs = 5000;
+const maxMetadataWaitMs = 5000;
 const minBackoffMs = 30_000;
 const maxBackoffMs = 16 * 60_000;
 
-export type MoveTargetsParts = {
+export type MoveTargetsDeps = {
   readonly clock: Pick<Clock, 'nowMs'>;
-  readonly watch: NodeWatch;
+  readonly nodeWatch: NodeWatch;
   readonly shardBytes: (shardId: ShardId) => number;
 };
 
@@ -30,13 +30,13 @@ function reportedSpareBytes(facts: NodeFacts | undefined): number {
   return Math.max(1, facts.diskFreeBytes - defaultReserveBytes(facts.diskFreeBytes + (facts.diskUsedBytes ?? 0)));
 }
 
-export const isReachable = (watch: NodeWatch, node: NodeId): boolean =>
-  ['alive', 'suspect'].includes(watch.sightOf(node).state);
+export const isReachable = (nodeWatch: NodeWatch, node: NodeId): boolean =>
+  ['alive', 'suspect'].includes(nodeWatch.livenessOf(node).state);
 
 /** Why the node cannot store data now, if its gossip shows a reason. */
-export function faultOf(watch: NodeWatch, node: NodeId): string | undefined {
-  if (!isReachable(watch, node)) return `${node} does not respond`;
-  return watch.sightOf(node).facts?.diskRoom === 'full' ? `the disk of ${node} is full` : undefined;
+export function unavailableReason(nodeWatch: NodeWatch, node: NodeId): string | undefined {
+  if (!isReachable(nodeWatch, node)) return `${node} does not respond`;
+  return nodeWatch.livenessOf(node).metadata?.diskRoom === 'full' ? `the disk of ${node} is full` : undefined;
 }
 
 export class MoveTargets implements FreeSpace {
@@ -44,20 +44,20 @@ export class MoveTargets implements FreeSpace {
   private readonly arrivals = new Map<NodeId, Map<ShardId, number>>();
   private readonly backoffs = new Map<NodeId, { readonly sinceMs: number; readonly forMs: number }>();
 
-  constructor(private readonly parts: MoveTargetsParts) {}
+  constructor(private readonly deps: MoveTargetsDeps) {}
 
   shardBytes(shardId: ShardId): number {
-    return this.parts.shardBytes(shardId);
+    return this.deps.shardBytes(shardId);
   }
 
   /** A replica on its way counts in full, although the node's gossip may already include a part of it. */
   spareBytes(node: NodeId): number {
-    if (this.lastingFaultOf(node) !== undefined) return 0;
-    return Math.max(0, reportedSpareBytes(this.parts.watch.sightOf(node).facts) - this.arrivingBytes(node));
+    if (this.lastingUnavailableReason(node) !== undefined) return 0;
+    return Math.max(0, reportedSpareBytes(this.deps.nodeWatch.livenessOf(node).metadata) - this.arrivingBytes(node));
   }
 
   /** The free space without that of the nodes on which a move got stuck lately. */
-  readonly preferred: FreeSpace = {
+  readonly preferredSpace: FreeSpace = {
     shardBytes: (shardId) => this.shardBytes(shardId),
     spareBytes: (node) => (this.isBackingOff(node) ? 0 : this.spareBytes(node)),
   };
@@ -67,25 +67,27 @@ export class MoveTargets implements FreeSpace {
   }
 
   /** The reason to give for a node that does not receive a replica. */
-  describeLack(node: NodeId): string {
-    const other = this.isBackingOff(node) ? `a move to ${node} got stuck` : `${node} has too little free space`;
-    return this.lastingFaultOf(node) ?? other;
+  rejectionReason(node: NodeId): string {
+    const fallbackReason = this.isBackingOff(node)
+      ? `a move to ${node} got stuck`
+      : `${node} has too little free space`;
+    return this.lastingUnavailableReason(node) ?? fallbackReason;
   }
 
-  private lastingFaultOf(node: NodeId): string | undefined {
-    const { watch } = this.parts;
-    const isExpected = !isReachable(watch, node) && watch.sightOf(node).forMs < maxAbsenceMs;
-    return isExpected ? undefined : faultOf(watch, node);
+  private lastingUnavailableReason(node: NodeId): string | undefined {
+    const { nodeWatch } = this.deps;
+    const isExpectedBack = !isReachable(nodeWatch, node) && nodeWatch.livenessOf(node).durationMs < maxAbsenceMs;
+    return isExpectedBack ? undefined : unavailableReason(nodeWatch, node);
   }
 
   /** Whether the node runs and has reported its disk. */
   isReady(node: NodeId): boolean {
-    const { facts, forMs } = this.parts.watch.sightOf(node);
-    return isReachable(this.parts.watch, node) && (facts !== undefined || forMs >= maxFactsWaitMs);
+    const { metadata, durationMs } = this.deps.nodeWatch.livenessOf(node);
+    return isReachable(this.deps.nodeWatch, node) && (metadata !== undefined || durationMs >= maxMetadataWaitMs);
   }
 
-  noteArriving(shardId: ShardId, node: NodeId): void {
-    this.arrivals.set(node, (this.arrivals.get(node) ?? new Map()).set(shardId, this.parts.clock.nowMs()));
+  recordArriving(shardId: ShardId, node: NodeId): void {
+    this.arrivals.set(node, (this.arrivals.get(node) ?? new Map()).set(shardId, this.deps.clock.nowMs()));
   }
 
   /**
@@ -93,26 +95,26 @@ export class MoveTargets implements FreeSpace {
    * is larger than estimated would fill the same disk again as soon as its last attempt has been deleted.
    */
   backOff(node: NodeId): void {
-    const nowMs = this.parts.clock.nowMs();
-    const last = this.backoffs.get(node);
-    const forMs = last === undefined ? minBackoffMs : last.forMs * (this.isBackingOff(node) ? 1 : 2);
-    this.backoffs.set(node, { sinceMs: nowMs, forMs: Math.min(forMs, maxBackoffMs) });
+    const nowMs = this.deps.clock.nowMs();
+    const lastBackoff = this.backoffs.get(node);
+    const durationMs = lastBackoff === undefined ? minBackoffMs : lastBackoff.forMs * (this.isBackingOff(node) ? 1 : 2);
+    this.backoffs.set(node, { sinceMs: nowMs, forMs: Math.min(durationMs, maxBackoffMs) });
   }
 
-  noteArrived(shardId: ShardId, node: NodeId): void {
+  recordArrived(shardId: ShardId, node: NodeId): void {
     if (this.arrivals.get(node)?.has(shardId) === true) this.backoffs.delete(node);
   }
 
   private isBackingOff(node: NodeId): boolean {
     const backoff = this.backoffs.get(node);
-    return backoff !== undefined && this.parts.clock.nowMs() < backoff.sinceMs + backoff.forMs;
+    return backoff !== undefined && this.deps.clock.nowMs() < backoff.sinceMs + backoff.forMs;
   }
 
   arrivingBytes(node: NodeId): number {
     const arrivals = this.arrivals.get(node);
     let bytes = 0;
     for (const [shardId, atMs] of arrivals ?? []) {
-      if (this.parts.clock.nowMs() - atMs > gossipDelayMs) arrivals?.delete(shardId);
+      if (this.deps.clock.nowMs() - atMs > gossipDelayMs) arrivals?.delete(shardId);
       else bytes += this.shardBytes(shardId);
     }
     return bytes;

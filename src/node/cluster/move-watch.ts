@@ -6,14 +6,14 @@ import { type Clock, type NodeId, type ShardId, supports } from '../../base/inde
 import {
   allShards,
   type ClusterMap,
+  featureLevelOf,
   isMoving,
-  levelOf,
   type MapShard,
   type NodeStatus,
   type ShardReport,
 } from '../../protocol/wire/index.js';
-import { MoveProgress } from './move-progress.js';
-import { faultOf } from './move-targets.js';
+import { MoveProgressTracker } from './move-progress.js';
+import { unavailableReason } from './move-targets.js';
 import type { NodeWatch } from './node-watch.js';
 import { replicaNodesOf } from './planning.js';
 
@@ -24,12 +24,12 @@ const withdrawAfterFaultMs = 30_000;
 const stuckAfterStallMs = 30_000;
 /** This doubles with each withdrawal of a shard, so that a step that is only very slow gets its time in the end. */
 const withdrawAfterStallMs = 120_000;
-const statusEveryMs = 3000;
+const statusIntervalMs = 3000;
 
-export type MoveWatchParts = {
+export type MoveWatchDeps = {
   readonly clock: Pick<Clock, 'nowMs'>;
-  readonly watch: NodeWatch;
-  /** Requests a node's status of one shard. The response goes to `takeStatus`. */
+  readonly nodeWatch: NodeWatch;
+  /** Requests a node's status of one shard. The response goes to `recordStatus`. */
   readonly requestStatus: (node: NodeId, shardId: ShardId) => void;
 };
 
@@ -38,15 +38,15 @@ export type StuckMove = {
   /** The targets that the move waits for. */
   readonly targets: readonly NodeId[];
   /** Set once the move should be withdrawn: the shard's nodes without `targets`, and with the voters that were to leave. */
-  readonly fallback?: readonly NodeId[];
+  readonly fallbackNodes?: readonly NodeId[];
 };
 
 type WatchedMove = {
   readonly epoch: number;
-  readonly progress: MoveProgress;
-  requestedMs: number;
+  readonly progress: MoveProgressTracker;
+  statusRequestedMs: number;
   /** The last time at which no target had a fault. */
-  faultlessMs: number;
+  lastHealthyMs: number;
 };
 
 export class MoveWatch {
@@ -54,114 +54,125 @@ export class MoveWatch {
   readonly stuck = new Map<ShardId, StuckMove>();
   private moves = new Map<ShardId, WatchedMove>();
   private readonly withdrawals = new Map<ShardId, number>();
-  private followed: ClusterMap | undefined;
+  private syncedMap: ClusterMap | undefined;
 
   constructor(
-    private readonly parts: MoveWatchParts,
+    private readonly deps: MoveWatchDeps,
     private readonly map: () => ClusterMap,
   ) {}
 
   ageMs(shardId: ShardId): number {
-    const move = this.follow().get(shardId);
-    return move === undefined ? 0 : this.parts.clock.nowMs() - move.progress.beganMs;
+    const move = this.syncWithMap().get(shardId);
+    return move === undefined ? 0 : this.deps.clock.nowMs() - move.progress.startedMs;
   }
 
   withdrawalsOf(shardId: ShardId): number {
     return this.withdrawals.get(shardId) ?? 0;
   }
 
-  noteWithdrawn(shardId: ShardId): void {
+  recordWithdrawal(shardId: ShardId): void {
     this.withdrawals.set(shardId, this.withdrawalsOf(shardId) + 1);
   }
 
   /** Called when no move is in flight, planned or held back. */
-  forgetWithdrawals(): void {
+  clearWithdrawals(): void {
     this.withdrawals.clear();
   }
 
-  takeReport(report: ShardReport, leader: NodeId | undefined): void {
-    const move = this.follow().get(report.shardId);
-    if (move?.epoch === report.epoch) move.progress.takeReport(report, leader, this.parts.clock.nowMs());
+  recordReport(report: ShardReport, leader: NodeId | undefined): void {
+    const move = this.syncWithMap().get(report.shardId);
+    if (move?.epoch === report.epoch) move.progress.recordReport(report, leader, this.deps.clock.nowMs());
   }
 
-  takeStatus(status: NodeStatus): void {
+  recordStatus(status: NodeStatus): void {
     // The list of running snapshots came with the same release as this feature.
-    const listsSnapshots = supports(levelOf(this.map()), 'snapshotPreloads');
+    const listsSnapshots = supports(featureLevelOf(this.map()), 'snapshotPreloads');
     for (const { shardId } of status.shards)
-      this.follow().get(shardId)?.progress.takeStatus(status, listsSnapshots, this.parts.clock.nowMs());
+      this.syncWithMap().get(shardId)?.progress.recordStatus(status, listsSnapshots, this.deps.clock.nowMs());
   }
 
   check(): void {
-    const nowMs = this.parts.clock.nowMs();
-    const moves = this.follow();
+    const nowMs = this.deps.clock.nowMs();
+    const moves = this.syncWithMap();
     for (const shard of allShards(this.map())) {
       const move = moves.get(shard.id);
       if (move === undefined) continue;
-      const leader = move.progress.last?.leader;
-      if (leader !== undefined && nowMs - move.requestedMs >= statusEveryMs) {
-        move.requestedMs = nowMs;
-        this.parts.requestStatus(leader, shard.id);
+      const leader = move.progress.lastReport?.leader;
+      if (leader !== undefined && nowMs - move.statusRequestedMs >= statusIntervalMs) {
+        move.statusRequestedMs = nowMs;
+        this.deps.requestStatus(leader, shard.id);
       }
-      const stuck = this.judge(shard, move, nowMs);
+      const stuck = this.detectStuck(shard, move, nowMs);
       if (stuck === undefined) this.stuck.delete(shard.id);
       else this.stuck.set(shard.id, stuck);
     }
   }
 
-  private judge(shard: MapShard, move: WatchedMove, nowMs: number): StuckMove | undefined {
+  private detectStuck(shard: MapShard, move: WatchedMove, nowMs: number): StuckMove | undefined {
     const { progress } = move;
-    const faultAt = (node: NodeId): string | undefined => faultOf(this.parts.watch, node);
-    const missing = progress.last?.report.missing ?? [];
-    const faulty = missing.filter((node) => faultAt(node) !== undefined);
-    if (faulty.length === 0) move.faultlessMs = nowMs;
-    if (nowMs - (progress.last?.atMs ?? progress.beganMs) >= stuckAfterFaultMs) {
+    const unavailableReasonOf = (node: NodeId): string | undefined => unavailableReason(this.deps.nodeWatch, node);
+    const missing = progress.lastReport?.report.missing ?? [];
+    const unavailableNodes = missing.filter((node) => unavailableReasonOf(node) !== undefined);
+    if (unavailableNodes.length === 0) move.lastHealthyMs = nowMs;
+    if (nowMs - (progress.lastReport?.atMs ?? progress.startedMs) >= stuckAfterFaultMs) {
       // The targets are not to blame for this time, so the next report starts afresh.
-      progress.last = undefined;
+      progress.lastReport = undefined;
       return { reason: 'the shard has no leader that reports to the manager', targets: [] };
     }
-    const stuckOn = (targets: readonly NodeId[], reason: string, isOverdue: boolean): StuckMove => {
+    const stuckMove = (targets: readonly NodeId[], reason: string, isOverdue: boolean): StuckMove => {
       const { voters } = progress;
-      if (!isOverdue || voters === undefined || progress.last?.report.phase === 'swapping') return { reason, targets };
-      return { reason, targets, fallback: fallbackOf(shard, targets, voters) };
+      if (!isOverdue || voters === undefined || progress.lastReport?.report.phase === 'swapping')
+        return { reason, targets };
+      return { reason, targets, fallbackNodes: fallbackNodesOf(shard, targets, voters) };
     };
-    const faultyMs = nowMs - move.faultlessMs;
-    if (faultyMs >= stuckAfterFaultMs)
-      return stuckOn(faulty, faulty.map(faultAt).join(', '), faultyMs >= withdrawAfterFaultMs);
+    const unavailableMs = nowMs - move.lastHealthyMs;
+    if (unavailableMs >= stuckAfterFaultMs)
+      return stuckMove(
+        unavailableNodes,
+        unavailableNodes.map(unavailableReasonOf).join(', '),
+        unavailableMs >= withdrawAfterFaultMs,
+      );
     const stalledMs = progress.stalledMs(nowMs);
     if (stalledMs < stuckAfterStallMs) return undefined;
     if (missing.length === 0) return { reason: 'the shard cannot complete its Raft membership change', targets: [] };
     const isOverdue = stalledMs >= withdrawAfterStallMs * 2 ** this.withdrawalsOf(shard.id);
-    return stuckOn(missing, describeStall(progress, missing.join(', ')), isOverdue);
+    return stuckMove(missing, describeStall(progress, missing.join(', ')), isOverdue);
   }
 
   /** Returns the moves of the current map. A move that was redirected counts as a new one. */
-  private follow(): ReadonlyMap<ShardId, WatchedMove> {
+  private syncWithMap(): ReadonlyMap<ShardId, WatchedMove> {
     const map = this.map();
-    if (map === this.followed) return this.moves;
-    this.followed = map;
-    const nowMs = this.parts.clock.nowMs();
-    const before = this.moves;
+    if (map === this.syncedMap) return this.moves;
+    this.syncedMap = map;
+    const nowMs = this.deps.clock.nowMs();
+    const previousMoves = this.moves;
     this.moves = new Map();
     for (const { id, epoch } of allShards(map).filter(isMoving)) {
-      const known = before.get(id);
-      if (known?.epoch === epoch) this.moves.set(id, known);
-      else this.moves.set(id, { epoch, progress: new MoveProgress(id, nowMs), requestedMs: nowMs, faultlessMs: nowMs });
+      const existingMove = previousMoves.get(id);
+      if (existingMove?.epoch === epoch) this.moves.set(id, existingMove);
+      else
+        this.moves.set(id, {
+          epoch,
+          progress: new MoveProgressTracker(id, nowMs),
+          statusRequestedMs: nowMs,
+          lastHealthyMs: nowMs,
+        });
     }
-    for (const id of this.stuck.keys()) if (this.moves.get(id) !== before.get(id)) this.stuck.delete(id);
+    for (const id of this.stuck.keys()) if (this.moves.get(id) !== previousMoves.get(id)) this.stuck.delete(id);
     return this.moves;
   }
 }
 
-function describeStall({ last, keepsRestarting, failure }: MoveProgress, targets: string): string {
-  if (last?.report.phase === 'waiting') return `the new replica on ${targets} has not started`;
+function describeStall({ lastReport, keepsRestarting, failure }: MoveProgressTracker, targets: string): string {
+  if (lastReport?.report.phase === 'waiting') return `the new replica on ${targets} has not started`;
   if (failure !== undefined) return `the snapshot for ${targets} failed: ${failure}`;
-  if ((last?.report.matchIndex ?? 0) > 0) return `the new replica on ${targets} does not catch up with the log`;
+  if ((lastReport?.report.matchIndex ?? 0) > 0) return `the new replica on ${targets} does not catch up with the log`;
   return keepsRestarting
     ? `the snapshot for ${targets} keeps failing`
     : `the new replica on ${targets} makes no progress`;
 }
 
-function fallbackOf(shard: MapShard, targets: readonly NodeId[], voters: readonly NodeId[]): readonly NodeId[] {
-  const staying = replicaNodesOf(shard).filter((node) => !targets.includes(node));
-  return [...staying, ...shard.leaving.filter((node) => voters.includes(node))];
+function fallbackNodesOf(shard: MapShard, targets: readonly NodeId[], voters: readonly NodeId[]): readonly NodeId[] {
+  const stayingNodes = replicaNodesOf(shard).filter((node) => !targets.includes(node));
+  return [...stayingNodes, ...shard.leaving.filter((node) => voters.includes(node))];
 }

@@ -15,13 +15,13 @@ import {
   type AdminRequest,
   adminSubject,
   type ClusterMap,
-  joiningParts,
   type NodeStatus,
+  withPartJoining,
 } from '../../protocol/wire/index.js';
-import { type Claimant, describeProcess, mayShareCluster, outranks, positionIn } from './claimant.js';
+import { type Claimant, clusterPositionOf, describeProcess, mayShareCluster, outranks } from './claimant.js';
 
 const tickMs = 50;
-const probeEveryMs = 200;
+const probeIntervalMs = 200;
 /** A NATS server learns of subscriptions on other servers with a delay, so one "no responders" is not trusted. */
 const minNoResponders = 2;
 /** How long a subscriber may be silent before it counts as dead. NATS keeps subscriptions for a while after a power loss. */
@@ -31,7 +31,7 @@ const silenceIfEmptyMs = 3000;
 /** A release before 0.4 does not report that it is stopping, so it gets the time of a graceful stop. */
 const oldReleaseStopMs = 5000;
 
-export type NameCheckParts = {
+export type NameCheckDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -43,34 +43,34 @@ export type NameCheckParts = {
 export class NameCheck {
   private elapsedMs = 0;
   private noResponders = 0;
-  private rivalHeardMs: number | undefined;
+  private rivalLastSeenMs: number | undefined;
   /** A process of this cluster has responded to a claim, so its admin responses add nothing. */
   private hasClaimResponse = false;
-  private oldRelease: Partial<Claimant> = {};
+  private oldReleaseRival: Partial<Claimant> = {};
   private winner: Partial<Claimant> | undefined;
   private wake = (): void => {};
 
   constructor(
-    private readonly parts: NameCheckParts,
-    private readonly own: Claimant,
+    private readonly deps: NameCheckDeps,
+    private readonly self: Claimant,
   ) {}
 
   /** Resolves if the name is free. Rejects with LOCKED if it is not, and with CLOSED if `stopping` is aborted. */
   async run(sendClaim: () => void): Promise<void> {
-    const { bus, clock, cluster, nodeId, stopping } = this.parts;
+    const { bus, clock, cluster, nodeId, stopping } = this.deps;
     const replyTo = bus.newInbox();
     const subscription = bus.subscribe(
       'client',
       replyTo,
-      joiningParts((message) => this.onAdminResponse(message)),
+      withPartJoining((message) => this.onAdminResponse(message)),
     );
     const probe = (request: AdminRequest): void =>
       bus.publish('client', adminSubject(cluster, nodeId), Buffer.from(JSON.stringify(request)), { replyTo });
     try {
-      while (this.winner === undefined && !this.isFree) {
-        if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeEveryMs === 0) {
+      while (this.winner === undefined && !this.isNameFree) {
+        if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeIntervalMs === 0) {
           sendClaim();
-          if (this.rivalHeardMs !== undefined && !this.hasClaimResponse)
+          if (this.rivalLastSeenMs !== undefined && !this.hasClaimResponse)
             probe({ op: 'status', shardId: systemShardId });
           probe({ op: 'map' });
         }
@@ -86,52 +86,52 @@ export class NameCheck {
       subscription.unsubscribe();
     }
     if (this.winner === undefined) return;
-    const other = describeProcess(this.winner, this.own);
+    const rivalDescription = describeProcess(this.winner, this.self);
     throw new RingraftError(
       'LOCKED',
-      `node ${nodeId} of cluster ${cluster} is already running as ${other}. Stop that process first, or start this one with another name, an empty directory and --join`,
+      `node ${nodeId} of cluster ${cluster} is already running as ${rivalDescription}. Stop that process first, or start this one with another name, an empty directory and --join`,
     );
   }
 
   /** Handles a response to this process's claim. */
-  onResponse(other: Claimant): void {
-    if (!mayShareCluster(this.own, other)) return;
+  onResponse(rival: Claimant): void {
+    if (!mayShareCluster(this.self, rival)) return;
     this.hasClaimResponse = true;
     const keepsName =
-      other.phase === 'checking' ? outranks(other, this.own) : !other.isStopping || this.isBootstrapping;
-    this.onRival(other, keepsName);
+      rival.phase === 'checking' ? outranks(rival, this.self) : !rival.isStopping || this.isBootstrapping;
+    this.onRival(rival, keepsName);
   }
 
-  private get isFree(): boolean {
-    if (this.rivalHeardMs === undefined && this.noResponders >= minNoResponders) return true;
-    const mayDisplaceData = this.own.incarnation === 0 && this.noResponders < minNoResponders;
-    return this.elapsedMs - (this.rivalHeardMs ?? 0) >= (mayDisplaceData ? silenceIfEmptyMs : silenceMs);
+  private get isNameFree(): boolean {
+    if (this.rivalLastSeenMs === undefined && this.noResponders >= minNoResponders) return true;
+    const mayDisplaceData = this.self.incarnation === 0 && this.noResponders < minNoResponders;
+    return this.elapsedMs - (this.rivalLastSeenMs ?? 0) >= (mayDisplaceData ? silenceIfEmptyMs : silenceMs);
   }
 
   /** Such a process must not succeed a rival, because it would create the initial replicas under the same ids again. */
   private get isBootstrapping(): boolean {
-    return this.own.epoch === 0 && this.own.incarnation === 0;
+    return this.self.epoch === 0 && this.self.incarnation === 0;
   }
 
-  private onRival(other: Partial<Claimant>, keepsName: boolean): void {
-    if (keepsName) this.winner ??= other;
-    else if (this.rivalHeardMs === undefined)
-      this.parts.logger.warn(
+  private onRival(rival: Partial<Claimant>, keepsName: boolean): void {
+    if (keepsName) this.winner ??= rival;
+    else if (this.rivalLastSeenMs === undefined)
+      this.deps.logger.warn(
         {},
-        `waiting for ${describeProcess(other, this.own)} to release the name of this node: this process starts once that one has ended`,
+        `waiting for ${describeProcess(rival, this.self)} to release the name of this node: this process starts once that one has ended`,
       );
-    this.rivalHeardMs = this.elapsedMs;
+    this.rivalLastSeenMs = this.elapsedMs;
   }
 
   private onAdminResponse({ payload, noResponders }: BusMessage): void {
     this.noResponders = noResponders ? this.noResponders + 1 : 0;
-    if (noResponders && this.isFree) this.wake();
+    if (noResponders && this.isNameFree) this.wake();
     if (noResponders || this.hasClaimResponse) return;
     try {
       const { map, status } = JSON.parse(payload.toString()) as { map?: ClusterMap; status?: NodeStatus };
-      if (status !== undefined) this.oldRelease = { pid: status.pid };
-      if (map !== undefined && mayShareCluster(this.own, positionIn(map)))
-        this.onRival(this.oldRelease, this.isBootstrapping || this.elapsedMs >= oldReleaseStopMs);
+      if (status !== undefined) this.oldReleaseRival = { pid: status.pid };
+      if (map !== undefined && mayShareCluster(this.self, clusterPositionOf(map)))
+        this.onRival(this.oldReleaseRival, this.isBootstrapping || this.elapsedMs >= oldReleaseStopMs);
     } catch {
       // A malformed response counts as silence.
     }

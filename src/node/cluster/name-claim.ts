@@ -11,28 +11,28 @@
  */
 import { assert, isNodeId, type NodeId, type Random, randomId, type Timer } from '../../base/index.js';
 import type { BusMessage, BusSubscription } from '../../protocol/transport/index.js';
-import { type ClusterMap, nameRelaySubject, nameSubject } from '../../protocol/wire/index.js';
+import { type ClusterMap, nameClaimSubject, nameRelaySubject } from '../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { SupersededError } from '../multiraft/index.js';
 import {
   type Claimant,
+  clusterPositionOf,
   decodeClaim,
   describeProcess,
   encodeClaim,
   mayShareCluster,
   outranks,
   type ProcessLocation,
-  positionIn,
 } from './claimant.js';
-import { NameCheck, type NameCheckParts } from './name-check.js';
+import { NameCheck, type NameCheckDeps } from './name-check.js';
 
-const announceEveryMs = 1000;
+const announceIntervalMs = 1000;
 /** A claim arrives once through every relay. Copies within this time get one response. */
 const duplicateWithinMs = 25;
 
-export type NameClaimParts = NameCheckParts & {
+export type NameClaimDeps = NameCheckDeps & {
   readonly random: Random;
-  readonly notebook: Pick<NodeMetadata, 'lastIncarnation' | 'nextIncarnation'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'lastIncarnation' | 'nextIncarnation'>;
   readonly location: ProcessLocation;
   /** Called with a `SupersededError`. The node must stop at once. */
   readonly onFatal: (error: unknown) => void;
@@ -40,113 +40,115 @@ export type NameClaimParts = NameCheckParts & {
 
 export class NameClaim {
   /** Undefined while this process neither has the name nor checks it. */
-  private own: Claimant | undefined;
-  private check: NameCheck | undefined;
+  private self: Claimant | undefined;
+  private nameCheck: NameCheck | undefined;
   private readonly subscriptions: BusSubscription[] = [];
   private timer: Timer | undefined;
   private lastResponse = { to: '', atMs: 0 };
 
-  constructor(private readonly parts: NameClaimParts) {}
+  constructor(private readonly deps: NameClaimDeps) {}
 
   /**
    * Takes the name in the cluster of `map`. Rejects with LOCKED if another process has it, and with CLOSED if `stopping`
    * is aborted.
    */
   async acquire(map: ClusterMap): Promise<void> {
-    const { bus, cluster, nodeId, notebook, random, location } = this.parts;
-    const { incarnation, directoryId } = await notebook.lastIncarnation();
-    this.own = {
+    const { bus, cluster, nodeId, nodeMetadata, random, location } = this.deps;
+    const { incarnation, directoryId } = await nodeMetadata.lastIncarnation();
+    this.self = {
       ...location,
-      ...positionIn(map),
+      ...clusterPositionOf(map),
       startId: randomId(random).toString('hex'),
       directoryId,
       incarnation,
       phase: 'checking',
       isStopping: false,
     };
-    this.subscriptions.push(bus.subscribe('client', nameSubject(cluster, nodeId), (message) => this.receive(message)));
-    this.check = new NameCheck(this.parts, this.own);
+    this.subscriptions.push(
+      bus.subscribe('client', nameClaimSubject(cluster, nodeId), (message) => this.receive(message)),
+    );
+    this.nameCheck = new NameCheck(this.deps, this.self);
     try {
-      await this.check.run(() => this.send([nameSubject, nameRelaySubject]));
+      await this.nameCheck.run(() => this.send([nameClaimSubject, nameRelaySubject]));
       this.update({ phase: 'opening' });
     } catch (error) {
       this.release();
       throw error;
     } finally {
-      this.check = undefined;
+      this.nameCheck = undefined;
     }
   }
 
   /** Allocates this start's incarnation, and announces it from now on. Requires `acquire`. */
   async beginIncarnation(): Promise<number> {
-    const { bus, cluster, notebook } = this.parts;
-    assert(this.own?.phase === 'opening', 'a node acquires its name before it starts');
-    const { startId, directoryId = startId } = this.own;
-    const incarnation = await notebook.nextIncarnation(directoryId);
+    const { bus, cluster, nodeMetadata } = this.deps;
+    assert(this.self?.phase === 'opening', 'a node acquires its name before it starts');
+    const { startId, directoryId = startId } = this.self;
+    const incarnation = await nodeMetadata.nextIncarnation(directoryId);
     this.update({ phase: 'running', incarnation, directoryId });
     this.subscriptions.push(bus.subscribe('client', nameRelaySubject(cluster, '*'), (message) => this.relay(message)));
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane === 'client' && isConnected) this.send([nameSubject]);
+      if (lane === 'client' && isConnected) this.send([nameClaimSubject]);
     });
     this.announce();
     return incarnation;
   }
 
   onMap(map: ClusterMap): void {
-    this.update(positionIn(map));
+    this.update(clusterPositionOf(map));
   }
 
   release(): void {
-    this.own = undefined;
+    this.self = undefined;
     this.timer?.cancel();
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
   private update(fields: Partial<Claimant>): void {
-    this.own &&= { ...this.own, ...fields };
+    this.self &&= { ...this.self, ...fields };
   }
 
   private announce(): void {
-    this.send([nameSubject]);
-    this.timer = this.parts.clock.after(announceEveryMs, () => this.announce());
+    this.send([nameClaimSubject]);
+    this.timer = this.deps.clock.after(announceIntervalMs, () => this.announce());
   }
 
-  private send(subjects: readonly (typeof nameSubject)[], inResponseTo?: string): void {
-    const { bus, cluster, nodeId, stopping } = this.parts;
-    if (this.own === undefined || !bus.isConnected('client')) return;
-    const claim = { ...this.own, isStopping: stopping?.aborted === true, inResponseTo };
+  private send(subjects: readonly (typeof nameClaimSubject)[], inResponseTo?: string): void {
+    const { bus, cluster, nodeId, stopping } = this.deps;
+    if (this.self === undefined || !bus.isConnected('client')) return;
+    const claim = { ...this.self, isStopping: stopping?.aborted === true, inResponseTo };
     for (const subject of subjects) bus.publish('client', subject(cluster, nodeId), encodeClaim(claim));
   }
 
   private relay({ subject, payload }: BusMessage): void {
-    const { bus, cluster, nodeId } = this.parts;
-    const claimed = subject.slice(subject.lastIndexOf('.') + 1);
-    if (isNodeId(claimed) && claimed !== nodeId && payload.length <= bus.maxPayloadBytes)
-      bus.publish('client', nameSubject(cluster, claimed as NodeId), payload);
+    const { bus, cluster, nodeId } = this.deps;
+    const claimedNodeId = subject.slice(subject.lastIndexOf('.') + 1);
+    if (isNodeId(claimedNodeId) && claimedNodeId !== nodeId && payload.length <= bus.maxPayloadBytes)
+      bus.publish('client', nameClaimSubject(cluster, claimedNodeId as NodeId), payload);
   }
 
   private receive({ payload }: BusMessage): void {
-    const { own } = this;
-    const other = decodeClaim(payload);
-    if (own === undefined || other === undefined || other.startId === own.startId) return;
-    if (supersedes(other, own)) {
+    const { self } = this;
+    const rival = decodeClaim(payload);
+    if (self === undefined || rival === undefined || rival.startId === self.startId) return;
+    if (supersedes(rival, self)) {
       this.release();
-      this.parts.onFatal(new SupersededError(this.parts.nodeId, describeProcess(other, own)));
-    } else if (other.inResponseTo === own.startId) this.check?.onResponse(other);
-    else if (other.inResponseTo === undefined && mayShareCluster(other, own)) this.respondTo(other.startId);
+      this.deps.onFatal(new SupersededError(this.deps.nodeId, describeProcess(rival, self)));
+    } else if (rival.inResponseTo === self.startId) this.nameCheck?.onResponse(rival);
+    else if (rival.inResponseTo === undefined && mayShareCluster(rival, self)) this.respondTo(rival.startId);
   }
 
   private respondTo(to: string): void {
-    const atMs = this.parts.clock.nowMs();
+    const atMs = this.deps.clock.nowMs();
     if (to === this.lastResponse.to && atMs - this.lastResponse.atMs < duplicateWithinMs) return;
     this.lastResponse = { to, atMs };
-    this.send([nameSubject, nameRelaySubject], to);
+    this.send([nameClaimSubject, nameRelaySubject], to);
   }
 }
 
 /** A node of an earlier generation is left to `generations.ts`, which also records its exclusion on disk. */
-function supersedes(other: Claimant, own: Claimant): boolean {
-  if (own.phase !== 'running' || other.phase !== 'running') return false;
-  if (other.clusterId !== own.clusterId || other.generation !== own.generation) return false;
-  return outranks(other, own);
+function supersedes(rival: Claimant, self: Claimant): boolean {
+  if (self.phase !== 'running' || rival.phase !== 'running') return false;
+  if (rival.clusterId !== self.clusterId || rival.generation !== self.generation) return false;
+  return outranks(rival, self);
 }

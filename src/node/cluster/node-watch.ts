@@ -5,10 +5,10 @@ import type { Liveness, NodeFacts } from '../../protocol/wire/index.js';
 export type NodeLiveness = {
   readonly state: Liveness;
   /** How long the node has been in that state, as observed locally. */
-  readonly forMs: number;
+  readonly durationMs: number;
   /** Null if the node was never heard from. */
   readonly lastHeardAgoMs: number | null;
-  readonly facts: NodeFacts | undefined;
+  readonly metadata: NodeFacts | undefined;
 };
 
-export type NodeWatch = { sightOf(node: NodeId): NodeLiveness };
+export type NodeWatch = { livenessOf(node: NodeId): NodeLiveness };

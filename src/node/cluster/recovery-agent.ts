@@ -23,22 +23,22 @@ import {
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
+  featureLevelOf,
   generationOf,
-  levelOf,
   maxFrozenMs,
   type RecoveryAnswer,
   type RecoveryRequest,
   type SurveyedReplica,
-  withWholeBuckets,
+  withNormalizedBuckets,
 } from '../../protocol/wire/index.js';
 import type { StateMachine } from '../../storage/state-machine/index.js';
 import type { Host } from '../multiraft/index.js';
-import { enterOrRefuse, GenerationWatch, mayEnter } from './generations.js';
+import { canEnterGeneration, enterGeneration, GenerationWatch } from './generations.js';
 import { checkMap } from './map-changes.js';
 import { mapOfRecords } from './map-records.js';
 import { surveyReplicas } from './replica-survey.js';
 
-export type RecoveryAgentParts = {
+export type RecoveryAgentDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -53,35 +53,35 @@ export type RecoveryAgentParts = {
 };
 
 export class RecoveryAgent {
-  private readonly watch: GenerationWatch;
+  private readonly generationWatch: GenerationWatch;
   /** The attempts that have frozen the node, oldest first. */
   private readonly attempts: string[] = [];
-  private thaw: Timer | undefined;
-  private entering: Promise<void> | undefined;
+  private restartTimer: Timer | undefined;
+  private pendingEntry: Promise<void> | undefined;
   private isRestarting = false;
 
-  constructor(private readonly parts: RecoveryAgentParts) {
-    const onLater = (map: ClusterMap): void => void this.enter(map).catch(parts.onFatal);
-    this.watch = new GenerationWatch({ ...parts, map: () => this.map, onLater });
+  constructor(private readonly deps: RecoveryAgentDeps) {
+    const onLaterGeneration = (map: ClusterMap): void => void this.enterNextGeneration(map).catch(deps.onFatal);
+    this.generationWatch = new GenerationWatch({ ...deps, map: () => this.map, onLaterGeneration });
   }
 
   private get map(): ClusterMap {
-    return this.parts.host.maps.current;
+    return this.deps.host.localMap.current;
   }
 
   start(): void {
-    this.watch.start();
+    this.generationWatch.start();
   }
 
   stop(): void {
     this.isRestarting = true;
-    this.watch.stop();
-    this.thaw?.cancel();
+    this.generationWatch.stop();
+    this.restartTimer?.cancel();
   }
 
-  async answer(request: RecoveryRequest): Promise<RecoveryAnswer> {
-    const { host, incarnation, nodeId } = this.parts;
-    if (this.isRestarting || this.entering !== undefined)
+  async respond(request: RecoveryRequest): Promise<RecoveryAnswer> {
+    const { host, incarnation, nodeId } = this.deps;
+    if (this.isRestarting || this.pendingEntry !== undefined)
       throw new RingraftError('BUSY', `${nodeId} is restarting. Run the command again shortly`);
     if (this.attempts.length === 0 && host.isReplacingState) {
       // Removals give way to moves, and the moves of a cluster that needs a recovery may never end.
@@ -103,7 +103,7 @@ export class RecoveryAgent {
         return { done: true };
       case 'commit':
         this.checkFrozen(request.attempt, request.incarnation);
-        await this.enter(this.checked(request.map));
+        await this.enterNextGeneration(this.validateRecoveredMap(request.map));
         return { done: true };
       default:
         return assertNever(request, 'recovery step');
@@ -115,29 +115,36 @@ export class RecoveryAgent {
    * it wins a tie.
    */
   private async newestMap(): Promise<ClusterMap> {
-    const own = this.map;
+    const ownMap = this.map;
     try {
-      const logged = mapOfRecords(await this.parts.host.system.readOwnLog());
-      if (logged === undefined || logged.epoch <= own.epoch || generationOf(logged) !== generationOf(own)) return own;
-      checkMap(logged);
-      return logged;
+      const loggedMap = mapOfRecords(await this.deps.host.systemShard.readOwnLog());
+      if (
+        loggedMap === undefined ||
+        loggedMap.epoch <= ownMap.epoch ||
+        generationOf(loggedMap) !== generationOf(ownMap)
+      )
+        return ownMap;
+      checkMap(loggedMap);
+      return loggedMap;
     } catch (error) {
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { error: String(error) },
         'the replica of the system shard has no readable map: the recovery uses the saved map of this node; no action is needed',
       );
-      return own;
+      return ownMap;
     }
   }
 
   private replicasFrom(from: number): { readonly replicas: readonly SurveyedReplica[]; readonly more: boolean } {
-    const { host, store, bus } = this.parts;
+    const { host, store, bus } = this.deps;
     const replicas: SurveyedReplica[] = [];
     const maxBytes = bus.maxPayloadBytes / 2;
     let bytes = 0;
-    for (const whole of surveyReplicas(store, host, from)) {
+    for (const fullReplica of surveyReplicas(store, host, from)) {
       const replica =
-        JSON.stringify(whole).length > maxBytes ? { ...whole, prepared: whole.prepared.slice(0, 1) } : whole;
+        JSON.stringify(fullReplica).length > maxBytes
+          ? { ...fullReplica, prepared: fullReplica.prepared.slice(0, 1) }
+          : fullReplica;
       bytes += JSON.stringify(replica).length;
       if (bytes > maxBytes && replicas.length > 0) return { replicas, more: true };
       replicas.push(replica);
@@ -146,7 +153,7 @@ export class RecoveryAgent {
   }
 
   private freeze(attempt: string | undefined, generation: number): void {
-    const { host, logger, nodeId, incarnation } = this.parts;
+    const { host, logger, nodeId, incarnation } = this.deps;
     if (attempt === undefined) throw new RingraftError('BAD_REQUEST', 'a freeze request requires an attempt id');
     if (generation !== generationOf(this.map))
       throw new RingraftError(
@@ -167,37 +174,40 @@ export class RecoveryAgent {
    * Syncs the state of replicas that have no log. A crash could otherwise roll it back to before what the plan assumes.
    */
   private async syncStates(): Promise<void> {
-    const { host, store } = this.parts;
-    if ([...host.givenUp()].length === 0) return;
+    const { host, store } = this.deps;
+    if ([...host.replicasAwaitingRebuild()].length === 0) return;
     await new Promise<void>((resolve, reject) => {
       store.syncMarker((error) => (error === undefined ? resolve() : reject(error)));
     });
   }
 
   private checkFrozen(attempt: string, incarnation: number): void {
-    const { clock, logger, nodeId } = this.parts;
-    if (this.attempts.length === 0 || this.attempts.at(-1) !== attempt || incarnation !== this.parts.incarnation)
+    const { clock, logger, nodeId } = this.deps;
+    if (this.attempts.length === 0 || this.attempts.at(-1) !== attempt || incarnation !== this.deps.incarnation)
       throw new RingraftError(
         'CONFLICT',
         `${nodeId} has restarted, or another recovery has begun. Run the recovery again`,
       );
-    this.thaw?.cancel();
-    this.thaw = clock.after(maxFrozenMs, () => {
+    this.restartTimer?.cancel();
+    this.restartTimer = clock.after(maxFrozenMs, () => {
       logger.warn({}, 'the forced recovery stalled: restarting without it. Run `kvctl cluster recover` again');
       this.restart();
     });
   }
 
-  private checked(map: ClusterMap): ClusterMap {
+  private validateRecoveredMap(map: ClusterMap): ClusterMap {
     try {
-      const whole = withWholeBuckets(map);
-      checkMap(whole);
-      const isOwn =
-        whole.cluster === this.map.cluster &&
-        !this.parts.host.maps.isForeign(whole) &&
-        levelOf(whole) <= newestFeatureLevel;
-      assert(isOwn && mayEnter(this.parts.nodeId, this.map, whole), 'the map must be of the next generation');
-      return whole;
+      const completeMap = withNormalizedBuckets(map);
+      checkMap(completeMap);
+      const isOwnCluster =
+        completeMap.cluster === this.map.cluster &&
+        !this.deps.host.localMap.isForeign(completeMap) &&
+        featureLevelOf(completeMap) <= newestFeatureLevel;
+      assert(
+        isOwnCluster && canEnterGeneration(this.deps.nodeId, this.map, completeMap),
+        'the map must be of the next generation',
+      );
+      return completeMap;
     } catch (cause) {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -207,28 +217,28 @@ export class RecoveryAgent {
     }
   }
 
-  private enter(map: ClusterMap): Promise<void> {
-    const { host, logger, nodeId, saveMap, onFatal } = this.parts;
-    const enter = async (): Promise<void> => {
+  private enterNextGeneration(map: ClusterMap): Promise<void> {
+    const { host, logger, nodeId, saveMap, onFatal } = this.deps;
+    const enterNextGeneration = async (): Promise<void> => {
       host.freeze();
-      this.thaw?.cancel();
+      this.restartTimer?.cancel();
       // Wait for a save of the old map that is in flight, so that it cannot overwrite the new one.
       await host.saveMap();
-      await enterOrRefuse(nodeId, this.map, map, saveMap);
+      await enterGeneration(nodeId, this.map, map, saveMap);
       logger.warn(
         { generation: generationOf(map) },
         'the cluster was recovered by force: restarting with the recovered cluster map; no action is needed',
       );
       // Restart only after the response has been sent.
-      this.thaw = this.parts.clock.after(1, () => this.restart());
+      this.restartTimer = this.deps.clock.after(1, () => this.restart());
     };
-    this.entering ??= enter().catch(onFatal);
-    return this.entering;
+    this.pendingEntry ??= enterNextGeneration().catch(onFatal);
+    return this.pendingEntry;
   }
 
   private restart(): void {
     if (this.isRestarting) return;
     this.isRestarting = true;
-    this.parts.restart();
+    this.deps.restart();
   }
 }

@@ -2,7 +2,7 @@
  * The manager's view of shard and node load: the nodes' reports, averaged over the last `loadWindowMs`. It is kept only
  * in memory, so a new manager starts empty. A node that does not report counts as idle.
  *
- * Invariant: `ofShard` returns nothing until the shard has had its current arc for a whole window, so a half is never
+ * Invariant: `loadOf` returns nothing until the shard has had its current arc for a whole window, so a half is never
  * split again for the load of its parent.
  */
 import { type Clock, type NodeId, type ShardId, systemShardId } from '../../base/index.js';
@@ -15,19 +15,19 @@ import type {
   NodeMachine,
   ShardLoad,
 } from '../../protocol/wire/index.js';
-import { reportEveryMs } from './load-reporter.js';
+import { reportIntervalMs } from './load-reporter.js';
 
 export const loadWindowMs = 20_000;
 /** A node that has not reported for longer than this counts as idle. */
-const maxSilenceMs = 1.5 * reportEveryMs;
+const maxSilenceMs = 1.5 * reportIntervalMs;
 /** Averages are cached for this long. */
-const freshMs = 1000;
+const averagesCacheMs = 1000;
 const maxViewedShards = 32;
 
 /** The interface for components that make load-based decisions. */
-export type Loads = {
+export type ShardLoadSource = {
   /** Undefined if the shard does not exist or has not been observed for a whole window. */
-  ofShard(shardId: ShardId): ShardLoad | undefined;
+  loadOf(shardId: ShardId): ShardLoad | undefined;
 };
 
 type ReceivedReport = LoadReport & { readonly atMs: number };
@@ -36,26 +36,26 @@ type WatchedArc = Pick<MapShard, 'arcStart' | 'arcEnd'> & { readonly sinceMs: nu
 type ShardRates = { reads: number; writes: number; readonly byPosition: Map<number, number> };
 /** `busyShare` is from 0 to 1. */
 type EventLoopLoad = { readonly busyShare: number; readonly lagMs: number };
-type Means = {
+type LoadAverages = {
   readonly atMs: number;
   readonly nodes: ReadonlyMap<NodeId, NodeLoad>;
   readonly eventLoops: ReadonlyMap<NodeId, EventLoopLoad>;
   readonly shards: ReadonlyMap<ShardId, ShardRates>;
 };
 
-const isSameArc = (one: Pick<MapShard, 'arcStart' | 'arcEnd'>, other: typeof one): boolean =>
-  one.arcStart === other.arcStart && one.arcEnd === other.arcEnd;
+const isSameArc = (arc: Pick<MapShard, 'arcStart' | 'arcEnd'>, other: typeof arc): boolean =>
+  arc.arcStart === other.arcStart && arc.arcEnd === other.arcEnd;
 
 /**
  * The factor that converts a count in this report to its contribution to the per-second average of the window ending at
  * `endMs`.
  */
 function weightOf({ atMs, periodMs }: ReceivedReport, endMs: number): number {
-  const insideMs = Math.min(periodMs, atMs - (endMs - loadWindowMs));
-  return (Math.max(0, insideMs) / periodMs) * (1000 / loadWindowMs);
+  const overlapMs = Math.min(periodMs, atMs - (endMs - loadWindowMs));
+  return (Math.max(0, overlapMs) / periodMs) * (1000 / loadWindowMs);
 }
 
-function addShards(shards: Map<ShardId, ShardRates>, report: LoadReport, weight: number): void {
+function addShardRates(shards: Map<ShardId, ShardRates>, report: LoadReport, weight: number): void {
   for (const { shardId, reads, writes, hottestPosition, hottestOperations } of report.shards) {
     const rates = shards.get(shardId) ?? { reads: 0, writes: 0, byPosition: new Map() };
     shards.set(shardId, rates);
@@ -65,29 +65,31 @@ function addShards(shards: Map<ShardId, ShardRates>, report: LoadReport, weight:
   }
 }
 
-export class ShardLoads implements Loads {
+export class ShardLoads implements ShardLoadSource {
   /** The mean of the sizes that were reported, or 0 if there are none. */
   meanShardBytes = 0;
-  private readonly beganMs: number;
+  private readonly startedMs: number;
   /** Each node's reports, oldest first. */
   private readonly reports = new Map<NodeId, readonly ReceivedReport[]>();
   private arcs = new Map<ShardId, WatchedArc>();
-  private followed: ClusterMap | undefined;
-  private means: Means | undefined;
+  private syncedMap: ClusterMap | undefined;
+  private averages: LoadAverages | undefined;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly map: () => ClusterMap,
   ) {
-    this.beganMs = clock.nowMs();
-    this.follow();
+    this.startedMs = clock.nowMs();
+    this.syncWithMap();
   }
 
-  take(node: NodeId, report: LoadReport): void {
-    if (!this.follow().nodes.some(({ id }) => id === node)) return;
+  recordReport(node: NodeId, report: LoadReport): void {
+    if (!this.syncWithMap().nodes.some(({ id }) => id === node)) return;
     const atMs = this.clock.nowMs();
-    const kept = (this.reports.get(node) ?? []).filter((known) => known.atMs > atMs - loadWindowMs);
-    this.reports.set(node, [...kept, { ...report, atMs }]);
+    const recentReports = (this.reports.get(node) ?? []).filter(
+      (earlierReport) => earlierReport.atMs > atMs - loadWindowMs,
+    );
+    this.reports.set(node, [...recentReports, { ...report, atMs }]);
     for (const size of report.sizes) {
       const arc = this.arcs.get(size.shardId);
       if (arc !== undefined && isSameArc(arc, size)) arc.bytes = size.bytes;
@@ -98,23 +100,23 @@ export class ShardLoads implements Loads {
 
   /** A shard whose size has not been reported yet counts as an average one. */
   estimatedBytes(shardId: ShardId): number {
-    this.follow();
+    this.syncWithMap();
     return shardId === systemShardId ? 0 : (this.arcs.get(shardId)?.bytes ?? this.meanShardBytes);
   }
 
-  ofShard(shardId: ShardId): ShardLoad | undefined {
-    this.follow();
+  loadOf(shardId: ShardId): ShardLoad | undefined {
+    this.syncWithMap();
     const arc = this.arcs.get(shardId);
-    return arc !== undefined && this.isWholeSince(arc.sinceMs) ? this.shardLoad(shardId) : undefined;
+    return arc !== undefined && this.hasFullWindowSince(arc.sinceMs) ? this.shardLoad(shardId) : undefined;
   }
 
   /** The rate of all nodes together. */
   get operationsPerSecond(): number {
-    return [...this.currentMeans().nodes.values()].reduce((sum, load) => sum + load.operationsPerSecond, 0);
+    return [...this.currentAverages().nodes.values()].reduce((sum, load) => sum + load.operationsPerSecond, 0);
   }
 
   eventLoopOf(node: NodeId): EventLoopLoad {
-    return this.currentMeans().eventLoops.get(node) ?? { busyShare: 0, lagMs: 0 };
+    return this.currentAverages().eventLoops.get(node) ?? { busyShare: 0, lagMs: 0 };
   }
 
   machineOf(node: NodeId): NodeMachine | undefined {
@@ -122,10 +124,10 @@ export class ShardLoads implements Loads {
   }
 
   get view(): LoadView {
-    const { nodes, shards } = this.follow();
+    const { nodes, shards } = this.syncWithMap();
     return {
       windowMs: loadWindowMs,
-      isComplete: this.isWholeSince(this.beganMs),
+      isComplete: this.hasFullWindowSince(this.startedMs),
       nodes: nodes.map(({ id }) => this.nodeLoad(id)),
       shards: shards
         .map(({ id }) => this.shardLoad(id))
@@ -136,46 +138,46 @@ export class ShardLoads implements Loads {
   }
 
   /** Whether every node's window lies entirely after `sinceMs`. */
-  private isWholeSince(sinceMs: number): boolean {
+  private hasFullWindowSince(sinceMs: number): boolean {
     return this.clock.nowMs() - sinceMs >= loadWindowMs + maxSilenceMs;
   }
 
   private nodeLoad(node: NodeId): NodeLoad {
-    return this.currentMeans().nodes.get(node) ?? { node, operationsPerSecond: 0, processorShare: 0 };
+    return this.currentAverages().nodes.get(node) ?? { node, operationsPerSecond: 0, processorShare: 0 };
   }
 
   private shardLoad(shardId: ShardId): ShardLoad {
-    const { reads = 0, writes = 0, byPosition } = this.currentMeans().shards.get(shardId) ?? {};
-    const hottest = [...(byPosition?.values() ?? [])].reduce((max, rate) => Math.max(max, rate), 0);
+    const { reads = 0, writes = 0, byPosition } = this.currentAverages().shards.get(shardId) ?? {};
+    const hottestRate = [...(byPosition?.values() ?? [])].reduce((max, rate) => Math.max(max, rate), 0);
     return {
       shardId,
       operationsPerSecond: Math.round(reads + writes),
       writesPerSecond: Math.round(writes),
-      hottestShare: reads + writes === 0 ? 0 : Math.min(1, Math.round((100 * hottest) / (reads + writes)) / 100),
+      hottestShare: reads + writes === 0 ? 0 : Math.min(1, Math.round((100 * hottestRate) / (reads + writes)) / 100),
       bytes: this.arcs.get(shardId)?.bytes ?? null,
     };
   }
 
   /** Updates the tracked arcs and nodes to the current map, and returns that map. */
-  private follow(): ClusterMap {
+  private syncWithMap(): ClusterMap {
     const map = this.map();
-    if (map === this.followed) return map;
-    this.followed = map;
+    if (map === this.syncedMap) return map;
+    this.syncedMap = map;
     const sinceMs = this.clock.nowMs();
-    const watched = ({ id, arcStart, arcEnd }: MapShard): WatchedArc => {
-      const known = this.arcs.get(id);
-      const isSame = known !== undefined && isSameArc(known, { arcStart, arcEnd });
-      return isSame ? known : { arcStart, arcEnd, sinceMs, bytes: null };
+    const toWatchedArc = ({ id, arcStart, arcEnd }: MapShard): WatchedArc => {
+      const existingArc = this.arcs.get(id);
+      const isSame = existingArc !== undefined && isSameArc(existingArc, { arcStart, arcEnd });
+      return isSame ? existingArc : { arcStart, arcEnd, sinceMs, bytes: null };
     };
-    this.arcs = new Map(map.shards.map((shard) => [shard.id, watched(shard)]));
+    this.arcs = new Map(map.shards.map((shard) => [shard.id, toWatchedArc(shard)]));
     const members = new Set(map.nodes.map(({ id }) => id));
     for (const node of this.reports.keys()) if (!members.has(node)) this.reports.delete(node);
     return map;
   }
 
-  private currentMeans(): Means {
+  private currentAverages(): LoadAverages {
     const nowMs = this.clock.nowMs();
-    if (this.means !== undefined && nowMs - this.means.atMs < freshMs) return this.means;
+    if (this.averages !== undefined && nowMs - this.averages.atMs < averagesCacheMs) return this.averages;
     const nodes = new Map<NodeId, NodeLoad>();
     const eventLoops = new Map<NodeId, EventLoopLoad>();
     const shards = new Map<ShardId, ShardRates>();
@@ -189,13 +191,13 @@ export class ShardLoads implements Loads {
         processorMs += weight * report.processorMs;
         eventLoopMs += weight * (report.eventLoopMs ?? 0);
         lagMs += (weight * report.periodMs * (report.lagMs ?? 0)) / 1000;
-        addShards(shards, report, weight);
+        addShardRates(shards, report, weight);
       }
       eventLoops.set(node, { busyShare: eventLoopMs / 1000, lagMs });
       const processorShare = Math.round(processorMs) / 1000;
       nodes.set(node, { node, operationsPerSecond: Math.round(operations), processorShare });
     }
-    this.means = { atMs: nowMs, nodes, eventLoops, shards };
-    return this.means;
+    this.averages = { atMs: nowMs, nodes, eventLoops, shards };
+    return this.averages;
   }
 }

@@ -2,26 +2,26 @@
 import { type Logger, messageOf, type NodeId, type ShardId } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
-  type AdminAnswer,
   type AdminRequest,
+  type AdminResponse,
   adminSubject,
-  joiningParts,
   type NodeStatus,
+  withPartJoining,
 } from '../../protocol/wire/index.js';
 
 export class StatusRequests {
   private inbox: { readonly subject: string; readonly subscription: BusSubscription } | undefined;
 
   constructor(
-    private readonly parts: { readonly bus: Bus; readonly logger: Logger; readonly cluster: string },
+    private readonly deps: { readonly bus: Bus; readonly logger: Logger; readonly cluster: string },
     private readonly onStatus: (status: NodeStatus) => void,
   ) {}
 
   request(node: NodeId, shardId: ShardId): void {
-    const { bus, cluster } = this.parts;
+    const { bus, cluster } = this.deps;
     if (this.inbox === undefined) {
       const subject = bus.newInbox();
-      const receive = joiningParts((message: BusMessage) => this.receive(message));
+      const receive = withPartJoining((message: BusMessage) => this.receive(message));
       this.inbox = { subject, subscription: bus.subscribe('client', `${subject}.*`, receive) };
     }
     const request: AdminRequest = { op: 'status', shardId };
@@ -38,10 +38,10 @@ export class StatusRequests {
   private receive({ payload, noResponders }: BusMessage): void {
     if (noResponders) return;
     try {
-      const answer = JSON.parse(payload.toString()) as AdminAnswer;
-      if ('status' in answer) this.onStatus(answer.status);
+      const response = JSON.parse(payload.toString()) as AdminResponse;
+      if ('status' in response) this.onStatus(response.status);
     } catch (error) {
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { error: messageOf(error) },
         'dropped an invalid status response: if this recurs, check what else publishes on the subjects of the cluster',
       );

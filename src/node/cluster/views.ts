@@ -1,12 +1,12 @@
 /** Builds the cluster status view that the manager shows to operators. */
 
 import { type NodeId, supports } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
+import { pluralize } from '../../base/text/index.js';
 import {
   allShards,
   type ClusterMap,
   type ClusterView,
-  levelOf,
+  featureLevelOf,
   type MapShard,
   type MoveView,
   type NodeView,
@@ -14,17 +14,17 @@ import {
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
 import { placementView } from './placement-view.js';
-import { isMoving, isStranded, receivers, replicaNodesOf } from './planning.js';
+import { isMoving, isStranded, replicaNodesOf, upNodesOf } from './planning.js';
 
-function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
+function nodeViews(map: ClusterMap, nodeWatch: NodeWatch): readonly NodeView[] {
   const counts = new Map<NodeId, { replicas: number; leaving: number; preferred: number }>();
   for (const { id } of map.nodes) counts.set(id, { replicas: 0, leaving: 0, preferred: 0 });
   for (const shard of allShards(map)) {
-    replicaNodesOf(shard).forEach((home, at) => {
-      const count = counts.get(home);
+    replicaNodesOf(shard).forEach((replicaNode, index) => {
+      const count = counts.get(replicaNode);
       if (count === undefined) return;
       count.replicas++;
-      if (at === 0) count.preferred++;
+      if (index === 0) count.preferred++;
     });
     for (const node of shard.leaving) {
       const count = counts.get(node);
@@ -32,7 +32,7 @@ function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
     }
   }
   return map.nodes.map(({ id, zone, weight, condition }) => {
-    const { state, lastHeardAgoMs, facts } = watch.sightOf(id);
+    const { state, lastHeardAgoMs, metadata } = nodeWatch.livenessOf(id);
     const { replicas, leaving, preferred } = counts.get(id) ?? { replicas: 0, leaving: 0, preferred: 0 };
     return {
       id,
@@ -44,7 +44,7 @@ function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
       replicas,
       leaving,
       preferredLeaders: preferred,
-      ...(facts === undefined ? {} : { facts }),
+      ...(metadata === undefined ? {} : { facts: metadata }),
     };
   });
 }
@@ -52,8 +52,8 @@ function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
 function moveView(shard: MapShard, manager: Manager): MoveView {
   const report = manager.reports.get(shard.id);
   const isCurrent = report !== undefined && report.epoch === shard.epoch;
-  const ageMs = Math.round(manager.moves.ageMs(shard.id));
-  const stuck = manager.moves.stuck.get(shard.id);
+  const ageMs = Math.round(manager.moveWatch.ageMs(shard.id));
+  const stuck = manager.moveWatch.stuck.get(shard.id);
   return {
     shardId: shard.id,
     from: shard.leaving,
@@ -66,45 +66,45 @@ function moveView(shard: MapShard, manager: Manager): MoveView {
 }
 
 /** Why the replicas of a node that is not alive cannot be moved, if it stays away. */
-function whyUnmovable(node: NodeId, map: ClusterMap, watch: NodeWatch): string | undefined {
-  const isAlive = (id: NodeId): boolean => watch.sightOf(id).state === 'alive';
-  if (receivers(map).filter(({ id }) => isAlive(id)).length < map.replication) {
+function unmovableReason(node: NodeId, map: ClusterMap, nodeWatch: NodeWatch): string | undefined {
+  const isAlive = (id: NodeId): boolean => nodeWatch.livenessOf(id).state === 'alive';
+  if (upNodesOf(map).filter(({ id }) => isAlive(id)).length < map.replication) {
     return 'there is no spare node for its replicas';
   }
-  const isStuck = (homes: readonly NodeId[]): boolean =>
-    homes.includes(node) && 2 * homes.filter(isAlive).length <= homes.length;
+  const isStuck = (replicaNodes: readonly NodeId[]): boolean =>
+    replicaNodes.includes(node) && 2 * replicaNodes.filter(isAlive).length <= replicaNodes.length;
   if (map.shards.map(replicaNodesOf).some(isStuck)) return 'its replicas in shards without a majority cannot be moved';
   return undefined;
 }
 
-function absenceOf({ id, condition }: NodeView, map: ClusterMap, watch: NodeWatch): Pick<NodeView, 'absence'> {
-  const { state, forMs } = watch.sightOf(id);
+function absenceOf({ id, condition }: NodeView, map: ClusterMap, nodeWatch: NodeWatch): Pick<NodeView, 'absence'> {
+  const { state, durationMs } = nodeWatch.livenessOf(id);
   if (condition === 'down') return { absence: { problem: `${id} is down`, willMove: false } };
   if (condition !== 'up' || state === 'alive') return {};
-  const obstacle = whyUnmovable(id, map, watch);
-  const leftMs = Math.max(0, map.settings.downAfterMs - forMs);
-  const outlook = obstacle ?? `its replicas are moved elsewhere in ${Math.ceil(leftMs / 1000)} s`;
-  return { absence: { problem: `${id} is ${state}; ${outlook}`, willMove: obstacle === undefined } };
+  const blocker = unmovableReason(id, map, nodeWatch);
+  const remainingMs = Math.max(0, map.settings.downAfterMs - durationMs);
+  const outlook = blocker ?? `its replicas are moved elsewhere in ${Math.ceil(remainingMs / 1000)} s`;
+  return { absence: { problem: `${id} is ${state}; ${outlook}`, willMove: blocker === undefined } };
 }
 
 function problemsOf(map: ClusterMap, nodes: readonly NodeView[]): readonly string[] {
   const problems: string[] = [];
-  const up = receivers(map);
-  const upIds = new Set(up.map(({ id }) => id));
-  const stranded = allShards(map).filter((shard) => isStranded(shard, upIds)).length;
-  if (stranded > 0 && up.length < map.replication) {
+  const upNodes = upNodesOf(map);
+  const upIds = new Set(upNodes.map(({ id }) => id));
+  const strandedCount = allShards(map).filter((shard) => isStranded(shard, upIds)).length;
+  if (strandedCount > 0 && upNodes.length < map.replication) {
     problems.push(
-      `cannot move the replicas of ${counted(stranded, 'shard')} off nodes that are down or draining: ` +
-        `the replication factor is ${map.replication}, with only ${counted(up.length, 'node')} up. Start or add a node`,
+      `cannot move the replicas of ${pluralize(strandedCount, 'shard')} off nodes that are down or draining: ` +
+        `the replication factor is ${map.replication}, with only ${pluralize(upNodes.length, 'node')} up. Start or add a node`,
     );
   }
   return [...problems, ...nodes.flatMap(({ absence }) => absence?.problem ?? [])];
 }
 
-export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch): ClusterView {
+export function clusterView(manager: Manager, node: NodeId, nodeWatch: NodeWatch): ClusterView {
   const { map } = manager;
-  const placement = placementView(manager, watch);
-  const nodes = nodeViews(map, watch).map((view) => ({ ...view, ...absenceOf(view, map, watch) }));
+  const placement = placementView(manager, nodeWatch);
+  const nodes = nodeViews(map, nodeWatch).map((view) => ({ ...view, ...absenceOf(view, map, nodeWatch) }));
   return {
     epoch: map.epoch,
     manager: node,
@@ -116,7 +116,7 @@ export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch): C
     problems: [...problemsOf(map, nodes), ...placement.problems],
     placement,
     settings: map.settings,
-    ...(supports(levelOf(map), 'loadReports') ? { load: manager.loads.view } : {}),
+    ...(supports(featureLevelOf(map), 'loadReports') ? { load: manager.loads.view } : {}),
     replication: map.replication,
   };
 }

@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/index.js';
 
-const sampleEveryMs = 250;
+const sampleIntervalMs = 250;
 /** The thread is contended if it has waited for more than this share of the time that it has run. */
 const maxWaitShare = 0.3;
 
@@ -14,31 +14,31 @@ const maxWaitShare = 0.3;
 const readSchedulerStatistics = (): string => readFileSync('/proc/self/schedstat', 'latin1');
 
 export class CpuContention {
-  private sampledMs = Number.NEGATIVE_INFINITY;
+  private lastSampleMs = Number.NEGATIVE_INFINITY;
   private ranNs = Number.NaN;
   private waitedNs = Number.NaN;
   private wasContended = false;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
-    private readonly read: () => string = readSchedulerStatistics,
+    private readonly readStatistics: () => string = readSchedulerStatistics,
   ) {}
 
   /** Describes the time between the last two samples. A sample is taken only on request. */
   get isContended(): boolean {
     const nowMs = this.clock.nowMs();
-    if (nowMs - this.sampledMs < sampleEveryMs) return this.wasContended;
-    this.sampledMs = nowMs;
-    const [ranNs = Number.NaN, waitedNs = Number.NaN] = this.counters();
+    if (nowMs - this.lastSampleMs < sampleIntervalMs) return this.wasContended;
+    this.lastSampleMs = nowMs;
+    const [ranNs = Number.NaN, waitedNs = Number.NaN] = this.readCounters();
     this.wasContended = waitedNs - this.waitedNs > maxWaitShare * (ranNs - this.ranNs);
     this.ranNs = ranNs;
     this.waitedNs = waitedNs;
     return this.wasContended;
   }
 
-  private counters(): readonly number[] {
+  private readCounters(): readonly number[] {
     try {
-      return this.read().split(' ').map(Number);
+      return this.readStatistics().split(' ').map(Number);
     } catch {
       return [];
     }

@@ -14,72 +14,72 @@ import {
   DeleteReserve,
   type DiskSpace,
   DiskSpaceMonitor,
-  type DiskSpaceMonitorParts,
+  type DiskSpaceMonitorDeps,
   defaultReserveBytes,
   type ReserveFile,
 } from '../multiraft/index.js';
 
 export type FileSystemSpace = DiskSpace & { readonly usedBytes: number };
 
-export async function spaceOf(directory: string): Promise<FileSystemSpace> {
+export async function measureSpace(directory: string): Promise<FileSystemSpace> {
   const { bsize, bavail, blocks, bfree } = await statfs(directory);
   return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize, usedBytes: (blocks - bfree) * bsize };
 }
 
 /** The configured reserve, or the default for the file system. 0 if its size is unknown. */
 export async function diskReserveBytes(directory: string, configuredBytes: number | undefined): Promise<number> {
-  return configuredBytes ?? defaultReserveBytes((await spaceOf(directory).catch(() => undefined))?.sizeBytes ?? 0);
+  return configuredBytes ?? defaultReserveBytes((await measureSpace(directory).catch(() => undefined))?.sizeBytes ?? 0);
 }
 
-const pieceBytes = 1024 * 1024;
+const chunkBytes = 1024 * 1024;
 
 class FillerFile implements Ballast, ReserveFile {
   private constructor(
     private readonly path: string,
-    public heldBytes: number,
+    public allocatedBytes: number,
   ) {}
 
   /** Takes over the file that an earlier run left at `path`, if there is one. */
-  static async at(path: string): Promise<FillerFile> {
-    const held = await stat(path).catch(() => undefined);
-    return new FillerFile(path, held?.size ?? 0);
+  static async open(path: string): Promise<FillerFile> {
+    const existingStats = await stat(path).catch(() => undefined);
+    return new FillerFile(path, existingStats?.size ?? 0);
   }
 
   async resize(bytes: number): Promise<void> {
-    await this.change(bytes).catch((error: unknown) => {
+    await this.setSize(bytes).catch((error: unknown) => {
       if (!isDiskFullError(error)) throw error;
     });
   }
 
-  async take(bytes: number): Promise<void> {
-    await this.change(bytes).catch(async (error: unknown) => {
-      await this.giveBack();
+  async allocate(bytes: number): Promise<void> {
+    await this.setSize(bytes).catch(async (error: unknown) => {
+      await this.release();
       throw error;
     });
   }
 
-  async giveBack(): Promise<void> {
+  async release(): Promise<void> {
     await rm(this.path, { force: true });
-    this.heldBytes = 0;
+    this.allocatedBytes = 0;
   }
 
   /** Detects a file that was deleted or truncated by hand. */
   async refresh(): Promise<void> {
-    const { heldBytes } = this;
+    const { allocatedBytes } = this;
     const size = (await stat(this.path).catch(() => undefined))?.size ?? 0;
-    if (heldBytes === this.heldBytes) this.heldBytes = Math.min(heldBytes, size);
+    if (allocatedBytes === this.allocatedBytes) this.allocatedBytes = Math.min(allocatedBytes, size);
   }
 
-  private async change(bytes: number): Promise<void> {
+  private async setSize(bytes: number): Promise<void> {
     const file = await open(this.path, constants.O_WRONLY | constants.O_CREAT, 0o600);
     try {
       const { size } = await file.stat();
       if (bytes < size) await file.truncate(bytes);
-      this.heldBytes = Math.min(bytes, size);
+      this.allocatedBytes = Math.min(bytes, size);
       // The content is random, because some file systems store zeros without using space.
-      const piece = randomFillSync(Buffer.allocUnsafe(Math.min(pieceBytes, bytes - this.heldBytes)));
-      for (let at = this.heldBytes; at < bytes; this.heldBytes = at) {
-        at += (await file.write(piece, 0, Math.min(piece.length, bytes - at), at)).bytesWritten;
+      const chunk = randomFillSync(Buffer.allocUnsafe(Math.min(chunkBytes, bytes - this.allocatedBytes)));
+      for (let offset = this.allocatedBytes; offset < bytes; this.allocatedBytes = offset) {
+        offset += (await file.write(chunk, 0, Math.min(chunk.length, bytes - offset), offset)).bytesWritten;
       }
     } finally {
       await file.close();
@@ -90,16 +90,16 @@ class FillerFile implements Ballast, ReserveFile {
 /** Creates the disk space monitor for a data directory, with its files `reserve` and `delete-reserve`. */
 export async function openDiskSpaceMonitor(
   directory: string,
-  parts: Pick<DiskSpaceMonitorParts, 'clock' | 'logger' | 'reserveBytes' | 'writeBufferBytes'>,
+  deps: Pick<DiskSpaceMonitorDeps, 'clock' | 'logger' | 'reserveBytes' | 'writeBufferBytes'>,
 ): Promise<DiskSpaceMonitor> {
-  const ballast = await FillerFile.at(join(directory, 'reserve'));
-  const file = await FillerFile.at(join(directory, 'delete-reserve'));
-  const deleteReserve = new DeleteReserve(file, async () => (await spaceOf(directory)).freeBytes);
-  const space = async (): Promise<DiskSpace> => {
-    await Promise.all([ballast.refresh(), file.refresh()]);
-    return spaceOf(directory);
+  const ballast = await FillerFile.open(join(directory, 'reserve'));
+  const deleteReserveFile = await FillerFile.open(join(directory, 'delete-reserve'));
+  const deleteReserve = new DeleteReserve(deleteReserveFile, async () => (await measureSpace(directory)).freeBytes);
+  const readSpace = async (): Promise<DiskSpace> => {
+    await Promise.all([ballast.refresh(), deleteReserveFile.refresh()]);
+    return measureSpace(directory);
   };
-  return new DiskSpaceMonitor({ ...parts, space, ballast, deleteReserve });
+  return new DiskSpaceMonitor({ ...deps, readSpace, ballast, deleteReserve });
 }
 
 /**
@@ -124,6 +124,7 @@ async function lendForSegment<T>(diskSpace: DiskSpaceMonitor, bytes: number, cre
 }
 
 export const segmentSpace = (directory: string, diskSpace: DiskSpaceMonitor): SegmentSpace => ({
-  hasSpare: async (bytes) => diskSpace.hasSpare(bytes, (await spaceOf(directory).catch(() => diskSpace)).freeBytes),
+  hasFreeSpaceFor: async (bytes) =>
+    diskSpace.hasSpare(bytes, (await measureSpace(directory).catch(() => diskSpace)).freeBytes),
   lend: (bytes, create) => lendForSegment(diskSpace, bytes, create),
 });

@@ -71,18 +71,20 @@ export function parseDaemonFlags(
   args: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
 ): DaemonFlags | 'help' | 'version' {
-  const { values } = parse(args);
+  const { values } = parseRawArgs(args);
   if (values.help) return 'help';
   if (values.version) return 'version';
   const node = values.node ?? env.KVD_NODE;
   if (node === undefined)
     throw new RingraftError('CONFIG', '--node is required: give the id of this node, such as --node n1');
-  const join = values.join === true ? joinFlags(values, env) : undefined;
-  const idle = (['cluster', 'zone', 'host', 'region', 'weight'] as const).find((name) => values[name] !== undefined);
-  if (join === undefined && idle !== undefined)
+  const join = values.join === true ? parseJoinFlags(values, env) : undefined;
+  const joinOnlyFlag = (['cluster', 'zone', 'host', 'region', 'weight'] as const).find(
+    (name) => values[name] !== undefined,
+  );
+  if (join === undefined && joinOnlyFlag !== undefined)
     throw new RingraftError(
       'CONFIG',
-      `--${idle} requires --join. For a founding node, set it in the configuration file`,
+      `--${joinOnlyFlag} requires --join. For a founding node, set it in the configuration file`,
     );
   const logFormat = values['log-format'];
   if (logFormat !== undefined && logFormat !== 'pretty' && logFormat !== 'json') {
@@ -92,7 +94,7 @@ export function parseDaemonFlags(
     config: values.config ?? env.KVD_CONFIG,
     node,
     join,
-    ...(values['replace-cluster'] && { replaces: replacedIds(values['replace-cluster']) }),
+    ...(values['replace-cluster'] && { replaces: parseReplacedIds(values['replace-cluster']) }),
     nats: (values.nats ?? env.NATS_URL)?.split(',').map((url) => url.trim()),
     data: values.data,
     set: values.set ?? [],
@@ -106,19 +108,19 @@ export function parseDaemonFlags(
   };
 }
 
-function replacedIds(lists: readonly string[]): readonly string[] {
+function parseReplacedIds(lists: readonly string[]): readonly string[] {
   const ids = lists.flatMap((list) => list.split(','));
-  const invalid = ids.find((id) => id !== noClusterId && !isClusterId(id));
-  if (invalid === undefined) return ids;
-  const valid = `16 hexadecimal digits, as \`kvctl backup ls\` shows them, or ${noClusterId} for a cluster without an id`;
+  const invalidId = ids.find((id) => id !== noClusterId && !isClusterId(id));
+  if (invalidId === undefined) return ids;
+  const validFormat = `16 hexadecimal digits, as \`kvctl backup ls\` shows them, or ${noClusterId} for a cluster without an id`;
   throw new RingraftError(
     'CONFIG',
-    `invalid --replace-cluster ${JSON.stringify(invalid)}: a cluster id must be ${valid}`,
+    `invalid --replace-cluster ${JSON.stringify(invalidId)}: a cluster id must be ${validFormat}`,
   );
 }
 
-function joinFlags(
-  values: ReturnType<typeof parse>['values'],
+function parseJoinFlags(
+  values: ReturnType<typeof parseRawArgs>['values'],
   env: Readonly<Record<string, string | undefined>>,
 ): JoinFlags {
   const cluster = values.cluster ?? env.KVD_CLUSTER;
@@ -136,7 +138,7 @@ function joinFlags(
   };
 }
 
-function parse(args: readonly string[]) {
+function parseRawArgs(args: readonly string[]) {
   try {
     return parseArgs({
       args: [...args],

@@ -12,7 +12,7 @@ import { engineLogBytes, hasSpaceToStart } from './start-space.js';
 const reopenBackoff = new Backoff(7000, 224_000);
 const maxRecoveryMs = 5000;
 
-export type FullDiskEngineParts = {
+export type FullDiskEngineDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly diskSpace: DiskSpaceMonitor;
@@ -23,14 +23,14 @@ export type FullDiskEngineParts = {
    */
   readonly isDamaged?: boolean;
   /** Restarts the node to reopen the storage engine, after it has run out of space and space is available again. */
-  readonly beginAnew: () => void;
+  readonly restartNode: () => void;
 };
 
 /**
  * Returns whether the engine can be closed. It may first need space for a table that it failed to write. An engine that
  * has this space and still refuses writes has stopped retrying, and only reopening helps.
  */
-async function letRecover({ recover }: Engine, { diskSpace, directory }: FullDiskEngineParts): Promise<boolean> {
+async function tryRecoverEngine({ recover }: Engine, { diskSpace, directory }: FullDiskEngineDeps): Promise<boolean> {
   if (recover === undefined || (await diskSpace.lend(0, () => recover(0)))) return true;
   const logBytes = await engineLogBytes(directory);
   const hadSpace = !diskSpace.isFull && diskSpace.hasSpare(logBytes);
@@ -41,28 +41,31 @@ async function letRecover({ recover }: Engine, { diskSpace, directory }: FullDis
  * Wraps the engine so that writes use free space or the delete reserve, and wait if there is neither. `stopWaiting` ends the
  * waiting.
  */
-export function withFullDiskHandling(engine: Engine, parts: FullDiskEngineParts): WaitingEngine {
-  const { clock, logger, diskSpace, directory, isDamaged, beginAnew } = parts;
-  const waiting = new WaitingEngine(engine, clock, () => diskSpace.hasEngineRoom, diskSpace);
-  const { apart } = engine;
+export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): WaitingEngine {
+  const { clock, logger, diskSpace, directory, isDamaged, restartNode } = deps;
+  const waitingEngine = new WaitingEngine(engine, clock, () => diskSpace.hasEngineSpace, diskSpace);
+  const { separatedValues } = engine;
   // Writes that an earlier incarnation had not stored in the engine are in the log, and are applied again.
   diskSpace.backlogBytes = () => 0;
-  diskSpace.valueFiles = () => ({ bytes: apart?.figures().bytes ?? 0, largestBytes: apart?.largestFileBytes() ?? 0 });
+  diskSpace.valueFileSizes = () => ({
+    bytes: separatedValues?.metrics().bytes ?? 0,
+    largestBytes: separatedValues?.largestFileBytes() ?? 0,
+  });
   let wasBroken = false;
   let lastState = diskSpace.state;
   const reclaim = (): void => {
-    if (!isDamaged) apart?.startReclaiming();
+    if (!isDamaged) separatedValues?.startReclaiming();
   };
   reclaim();
   let spaceSinceMs: number | undefined;
   let isReopening = false;
-  const look = (): void => {
-    waiting.goOn();
+  const checkEngine = (): void => {
+    waitingEngine.writeNext();
     if (diskSpace.state !== lastState && diskSpace.state !== 'roomy') reclaim();
     lastState = diskSpace.state;
-    if (apart?.hasRunOutOfSpace() === true) waiting.isBroken = true;
-    if (waiting.hasStoppedWaiting) stopLooking();
-    if (!waiting.isBroken || waiting.hasStoppedWaiting) return;
+    if (separatedValues?.hasRunOutOfSpace() === true) waitingEngine.hasHitFullDisk = true;
+    if (waitingEngine.hasStoppedWaiting) stopChecking();
+    if (!waitingEngine.hasHitFullDisk || waitingEngine.hasStoppedWaiting) return;
     if (!wasBroken)
       logger.error(
         {},
@@ -77,18 +80,19 @@ export function withFullDiskHandling(engine: Engine, parts: FullDiskEngineParts)
   };
   const reopenIfDue = async (): Promise<void> => {
     // On a full disk, reopening helps only if deletes can free value files.
-    const hasRoom = (!diskSpace.isFull || apart?.hasFiles() === true) && (await hasSpaceToStart(directory, diskSpace));
-    const waitMs = reopenBackoff.delayMs(Math.max(0, diskSpace.fruitlessStarts - 1));
-    spaceSinceMs = hasRoom ? (spaceSinceMs ?? clock.nowMs()) : undefined;
-    if (waiting.hasStoppedWaiting || spaceSinceMs === undefined || clock.nowMs() - spaceSinceMs < waitMs) return;
+    const hasFreeSpace =
+      (!diskSpace.isFull || separatedValues?.hasFiles() === true) && (await hasSpaceToStart(directory, diskSpace));
+    const waitMs = reopenBackoff.delayMs(Math.max(0, diskSpace.startsWithoutProgress - 1));
+    spaceSinceMs = hasFreeSpace ? (spaceSinceMs ?? clock.nowMs()) : undefined;
+    if (waitingEngine.hasStoppedWaiting || spaceSinceMs === undefined || clock.nowMs() - spaceSinceMs < waitMs) return;
     spaceSinceMs = undefined;
-    const canClose = await letRecover(engine, parts).catch(() => false);
-    if (!canClose || waiting.hasStoppedWaiting) return;
-    stopLooking();
+    const canClose = await tryRecoverEngine(engine, deps).catch(() => false);
+    if (!canClose || waitingEngine.hasStoppedWaiting) return;
+    stopChecking();
     const reason = diskSpace.isFull ? 'the delete reserve has free space' : 'the disk has free space again';
     logger.warn({}, `${reason}: restarting briefly to reopen the storage engine; no action is needed`);
-    beginAnew();
+    restartNode();
   };
-  const stopLooking = diskSpace.onLook(look);
-  return waiting;
+  const stopChecking = diskSpace.onCheck(checkEngine);
+  return waitingEngine;
 }

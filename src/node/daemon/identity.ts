@@ -19,12 +19,12 @@ import { isClusterId } from '../../protocol/wire/index.js';
 
 const fileName = 'identity.json';
 const restoreAdvice = 'Restore the file, or start the node with an empty directory if other nodes have its data';
-const tryAgainMs = 1000;
+const retryDelayMs = 1000;
 
-export type Identity = { readonly cluster: string; readonly nodeId: string };
+export type DirectoryIdentity = { readonly cluster: string; readonly nodeId: string };
 
 /** `formatVersion` is the highest feature level that the directory's records may have. */
-type IdentityRecord = Identity & { readonly formatVersion: number; readonly clusterId?: string };
+type IdentityRecord = DirectoryIdentity & { readonly formatVersion: number; readonly clusterId?: string };
 
 export type IdentityFile = {
   /** Resolves with undefined if the file does not exist. */
@@ -35,7 +35,7 @@ export type IdentityFile = {
 
 /** A data directory that belongs to this node. */
 export class ClaimedDirectory {
-  private work: Promise<unknown> = Promise.resolve();
+  private pendingUpdates: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly file: IdentityFile,
@@ -64,16 +64,16 @@ export class ClaimedDirectory {
     });
   }
 
-  private update(changeOf: () => Partial<IdentityRecord> | undefined): Promise<void> {
-    const step = this.work.then(async () => {
-      const change = changeOf();
+  private update(computeChange: () => Partial<IdentityRecord> | undefined): Promise<void> {
+    const updateDone = this.pendingUpdates.then(async () => {
+      const change = computeChange();
       if (change === undefined) return;
       const record = { ...this.record, ...change };
       await retryWhileDiskFull(() => this.file.write(JSON.stringify(record)));
       this.record = record;
     });
-    this.work = step.catch(() => {});
-    return step;
+    this.pendingUpdates = updateDone.catch(() => {});
+    return updateDone;
   }
 }
 
@@ -83,7 +83,7 @@ export class ClaimedDirectory {
  */
 export async function claimDataDirectory(
   directory: string,
-  identity: Identity,
+  identity: DirectoryIdentity,
   file = identityFileIn(directory),
 ): Promise<ClaimedDirectory> {
   const text = await file.read();
@@ -93,7 +93,7 @@ export async function claimDataDirectory(
     return new ClaimedDirectory(file, record);
   }
   const path = join(directory, fileName);
-  const record = parse(path, text);
+  const record = parseIdentity(path, text);
   const { formatVersion, nodeId, cluster, clusterId } = record;
   if (clusterId !== undefined && !isClusterId(clusterId))
     throw new RingraftError(
@@ -119,9 +119,9 @@ export async function claimDataDirectory(
 }
 
 /** Reads the cluster id of a directory that another process may be using. */
-export async function clusterIdIn(directory: string): Promise<string | undefined> {
+export async function readClusterId(directory: string): Promise<string | undefined> {
   const text = await identityFileIn(directory).read();
-  return text === undefined ? undefined : parse(join(directory, fileName), text).clusterId;
+  return text === undefined ? undefined : parseIdentity(join(directory, fileName), text).clusterId;
 }
 
 /**
@@ -133,12 +133,12 @@ async function retryWhileDiskFull(write: () => Promise<void>): Promise<void> {
       return await write();
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
-      await setTimeout(tryAgainMs);
+      await setTimeout(retryDelayMs);
     }
   }
 }
 
-function parse(path: string, text: string): IdentityRecord {
+function parseIdentity(path: string, text: string): IdentityRecord {
   try {
     return JSON.parse(text) as IdentityRecord;
   } catch (cause) {
@@ -162,14 +162,14 @@ const identityFileIn = (directory: string): IdentityFile => ({
 
 async function writeIdentity(directory: string, text: string): Promise<void> {
   const path = join(directory, fileName);
-  const temporary = `${path}.new`;
-  const file = await open(temporary, 'w');
+  const temporaryPath = `${path}.new`;
+  const file = await open(temporaryPath, 'w');
   try {
     await file.writeFile(text);
     await syncHandle(file);
   } finally {
     await file.close();
   }
-  await rename(temporary, path);
+  await rename(temporaryPath, path);
   await syncDirectory(directory);
 }

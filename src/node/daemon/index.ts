@@ -15,7 +15,7 @@ export * from './memory-parts.js';
 export * from './memory-plan.js';
 export { runMultiProcess } from './multi-process.js';
 export * from './node-config.js';
-export { type NodeView, nodePages, reasonsNotReady } from './node-pages.js';
+export { type NodeHealthSource, nodePages, reasonsNotReady } from './node-pages.js';
 export * from './open-state.js';
 export { packageVersion } from './package-version.js';
 export { ParentLink } from './parent-link.js';

@@ -17,7 +17,7 @@ export type SystemMemory = {
   readonly lowestLimitBytes?: number;
 };
 
-const thisSystem = (): SystemMemory => ({
+const readSystemMemory = (): SystemMemory => ({
   machineBytes: totalmem(),
   limitBytes: process.constrainedMemory(),
   lowestLimitBytes: lowestCgroupLimit(),
@@ -26,7 +26,7 @@ const thisSystem = (): SystemMemory => ({
 /** The rest of a machine is left to other nodes, to nats-server, and to the page cache, which holds the engine's files. */
 const shareOfMachine = 0.25;
 
-function statedBytes(env: Environment): number | undefined {
+function availableBytesFromEnv(env: Environment): number | undefined {
   const text = env[availableMemoryVariable];
   if (text === undefined || text === '') return undefined;
   try {
@@ -40,17 +40,18 @@ function statedBytes(env: Environment): number | undefined {
 export function machineMemory(
   { processes }: Pick<ClusterConfig, 'processes'>,
   env: Environment,
-  system = thisSystem(),
+  system = readSystemMemory(),
 ): MachineMemory {
-  const ownBytes = Math.min(system.machineBytes, system.limitBytes || system.machineBytes);
-  const maxBytes = Math.min(ownBytes, system.lowestLimitBytes ?? ownBytes);
+  const processLimitBytes = Math.min(system.machineBytes, system.limitBytes || system.machineBytes);
+  const maxBytes = Math.min(processLimitBytes, system.lowestLimitBytes ?? processLimitBytes);
   // The limit of a cgroup further up is shared with other programs, as a machine is.
-  const machineBytes = maxBytes < ownBytes ? maxBytes : system.machineBytes;
-  const availableBytes = statedBytes(env) ?? (maxBytes < machineBytes ? maxBytes : machineBytes * shareOfMachine);
-  const nodes = processes === 'cores' ? availableParallelism() : processes;
+  const machineBytes = maxBytes < processLimitBytes ? maxBytes : system.machineBytes;
+  const availableBytes =
+    availableBytesFromEnv(env) ?? (maxBytes < machineBytes ? maxBytes : machineBytes * shareOfMachine);
+  const nodeCount = processes === 'cores' ? availableParallelism() : processes;
   return {
-    nodeBytes: maxBytes / nodes,
-    availableBytes: Math.min(availableBytes, maxBytes) / nodes,
+    nodeBytes: maxBytes / nodeCount,
+    availableBytes: Math.min(availableBytes, maxBytes) / nodeCount,
     heapBytes: getHeapStatistics().heap_size_limit,
   };
 }

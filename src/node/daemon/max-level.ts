@@ -19,6 +19,6 @@ export function maxLevelOf(env: Readonly<Record<string, string | undefined>>): n
 /** Throws CONFIG if the data directory is already above the limit. */
 export function checkMaxLevel(maxLevel: number, directoryLevel: number): void {
   if (directoryLevel <= maxLevel) return;
-  const found = `the data directory has feature level ${directoryLevel}, which cannot be lowered`;
-  throw new RingraftError('CONFIG', `${maxLevelVariable} is ${maxLevel}, but ${found}: remove the variable`);
+  const levelMessage = `the data directory has feature level ${directoryLevel}, which cannot be lowered`;
+  throw new RingraftError('CONFIG', `${maxLevelVariable} is ${maxLevel}, but ${levelMessage}: remove the variable`);
 }

@@ -11,11 +11,11 @@ import { join } from 'node:path';
 import { isNodeId, type NodeId, RingraftError } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import type { DaemonFlags } from './flags.js';
-import { shareOfMemory } from './memory-plan.js';
+import { memoryLimitPerNode } from './memory-plan.js';
 import { SiblingMarkers } from './sibling-markers.js';
-import { namesIn } from './state-directory.js';
+import { listDirectory } from './state-directory.js';
 
-export type Member = {
+export type NodeProcessSpec = {
   readonly nodeId: NodeId;
   readonly directory: string;
   /**
@@ -29,66 +29,72 @@ export type Member = {
   readonly memoryBytes: number | undefined;
 };
 
-const refusal = (message: string): RingraftError => new RingraftError('CONFIG', message);
+const configError = (message: string): RingraftError => new RingraftError('CONFIG', message);
 
-export const firstDirectory = (flags: DaemonFlags, config: ClusterConfig): string =>
+export const firstNodeDirectory = (flags: DaemonFlags, config: ClusterConfig): string =>
   flags.data ?? join(config.dataDirectory, flags.node);
 
 /** Returns the first node followed by its siblings. Throws CONFIG. */
-export async function membersOf(
+export async function planNodeProcesses(
   flags: DaemonFlags,
   config: ClusterConfig,
   cores = availableParallelism(),
-): Promise<readonly [Member, ...Member[]]> {
-  const own = config.nodes.find(({ id }) => id === flags.node);
-  if (own === undefined) {
-    const known = config.nodes.map(({ id }) => id).join(', ');
-    throw refusal(
-      `node ${flags.node} is not in the configuration, which lists ${known}. Use one of these, or add a new node with --join`,
+): Promise<readonly [NodeProcessSpec, ...NodeProcessSpec[]]> {
+  const nodeConfig = config.nodes.find(({ id }) => id === flags.node);
+  if (nodeConfig === undefined) {
+    const configuredIds = config.nodes.map(({ id }) => id).join(', ');
+    throw configError(
+      `node ${flags.node} is not in the configuration, which lists ${configuredIds}. Use one of these, or add a new node with --join`,
     );
   }
   const processes = config.processes === 'cores' ? cores : config.processes;
   // `--data` may be the root of a volume, so siblings go inside it, not beside it.
-  const root = flags.data ?? config.dataDirectory;
-  const marked = await markedNumbers(root, own.id);
-  const asked = Array.from({ length: processes - 1 }, (_, at) => at + 2);
-  const numbers = [...asked, ...marked.filter((number) => number > processes)];
-  if (numbers.length > 0 && flags.faults !== undefined)
-    throw refusal('--faults cannot be used with more than one process');
-  const memoryBytes = shareOfMemory(config, 1 + numbers.length);
-  const first = { nodeId: own.id, host: own.host ?? own.id };
-  const siblings = numbers.map((number): Member => {
-    const nodeId = `${own.id}-p${number}`;
+  const rootDirectory = flags.data ?? config.dataDirectory;
+  const existingNumbers = await findSiblingNumbers(rootDirectory, nodeConfig.id);
+  const requestedNumbers = Array.from({ length: processes - 1 }, (_, index) => index + 2);
+  const siblingNumbers = [...requestedNumbers, ...existingNumbers.filter((siblingNumber) => siblingNumber > processes)];
+  if (siblingNumbers.length > 0 && flags.faults !== undefined)
+    throw configError('--faults cannot be used with more than one process');
+  const memoryBytes = memoryLimitPerNode(config, 1 + siblingNumbers.length);
+  const first = { nodeId: nodeConfig.id, host: nodeConfig.host ?? nodeConfig.id };
+  const siblings = siblingNumbers.map((siblingNumber): NodeProcessSpec => {
+    const nodeId = `${nodeConfig.id}-p${siblingNumber}`;
     if (!isNodeId(nodeId))
-      throw refusal(`processes: the node id ${nodeId} would exceed 63 characters. Use a shorter --node`);
-    const named = config.nodes.find(({ id }) => id === nodeId);
-    const member = { nodeId, directory: join(root, nodeId), first, memoryBytes };
-    if (named === undefined)
-      return { ...member, role: number > processes ? 'leaving' : marked.includes(number) ? 'joined' : 'new' };
-    if (number > processes)
-      throw refusal(
+      throw configError(`processes: the node id ${nodeId} would exceed 63 characters. Use a shorter --node`);
+    const siblingConfig = config.nodes.find(({ id }) => id === nodeId);
+    const member = { nodeId, directory: join(rootDirectory, nodeId), first, memoryBytes };
+    if (siblingConfig === undefined)
+      return {
+        ...member,
+        role: siblingNumber > processes ? 'leaving' : existingNumbers.includes(siblingNumber) ? 'joined' : 'new',
+      };
+    if (siblingNumber > processes)
+      throw configError(
         `processes: with fewer processes, ${nodeId} would leave the cluster. Remove it from "nodes" in the configuration first`,
       );
-    if (named.host === undefined || named.host !== own.host)
-      throw refusal(
-        `processes: ${nodeId} is also a node in the configuration. If it runs on this machine, give it the same "host" as ${own.id}`,
+    if (siblingConfig.host === undefined || siblingConfig.host !== nodeConfig.host)
+      throw configError(
+        `processes: ${nodeId} is also a node in the configuration. If it runs on this machine, give it the same "host" as ${nodeConfig.id}`,
       );
     return { ...member, role: 'founding' };
   });
-  return [{ nodeId: own.id, directory: firstDirectory(flags, config), role: 'first', memoryBytes }, ...siblings];
+  return [
+    { nodeId: nodeConfig.id, directory: firstNodeDirectory(flags, config), role: 'first', memoryBytes },
+    ...siblings,
+  ];
 }
 
 /**
  * The numbers of the siblings that earlier starts left here, in ascending order. Read errors are left for the first
  * node to report.
  */
-async function markedNumbers(root: string, first: NodeId): Promise<readonly number[]> {
-  const pattern = new RegExp(`^${first}-p([1-9]\\d*)$`);
-  const numbers: number[] = [];
-  for (const name of await namesIn(root).catch(() => [])) {
+async function findSiblingNumbers(rootDirectory: string, firstNodeId: NodeId): Promise<readonly number[]> {
+  const pattern = new RegExp(`^${firstNodeId}-p([1-9]\\d*)$`);
+  const siblingNumbers: number[] = [];
+  for (const name of await listDirectory(rootDirectory).catch(() => [])) {
     const [, digits] = pattern.exec(name) ?? [];
-    if (digits !== undefined && (await new SiblingMarkers(join(root, name)).has('sibling')))
-      numbers.push(Number(digits));
+    if (digits !== undefined && (await new SiblingMarkers(join(rootDirectory, name)).has('sibling')))
+      siblingNumbers.push(Number(digits));
   }
-  return numbers.sort((a, b) => a - b);
+  return siblingNumbers.sort((a, b) => a - b);
 }

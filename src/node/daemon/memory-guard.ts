@@ -24,9 +24,9 @@ import type { MemoryAdmission } from '../multiraft/index.js';
 export type MemoryLimits = {
   readonly boundBytes: number;
   /** The high-water mark. The memory above it is for writes already accepted, and for entries from other leaders. */
-  readonly markBytes: number;
+  readonly highWaterBytes: number;
   /** The memory held by a nearly idle node with full caches, without the overhead of the value cache. */
-  readonly restingBytes: number;
+  readonly idleBytes: number;
   /** The size of the value cache while the engine is within its shares. */
   readonly cacheBytes: number;
   /** The share of the engine's indexes and filters. */
@@ -48,7 +48,7 @@ export type MemoryLimits = {
  * The places where entries pile up in a follower whose disk is slower than the majority's, and the value cache's
  * overhead, and the engine's own memory.
  */
-export type Backlog = {
+export type NodeMemoryBacklog = {
   readonly wal: { readonly writingSinceMs: number | undefined };
   readonly store: { readonly pendingWriteBytes: number; readonly cacheOverheadBytes: number };
   readonly engine: Pick<Engine, 'memoryUse'>;
@@ -57,16 +57,16 @@ export type Backlog = {
 export type MemoryGauge = {
   residentBytes(): number;
   /** The size of the heap and its buffers, including garbage. */
-  heldBytes(): number;
+  allocatedBytes(): number;
   /** Runs a minor collection, which is quick and enough to free refused messages. */
   collectYoung(): void;
   collectAll(): void;
 };
 
-export type MemoryGuardParts = { readonly clock: Clock; readonly logger: Logger; readonly gauge: MemoryGauge };
+export type MemoryGuardDeps = { readonly clock: Clock; readonly logger: Logger; readonly gauge: MemoryGauge };
 
 /** At `full`, writes are refused. At `tight`, large appends are dropped too. */
-type Pressure = 'roomy' | 'full' | 'tight';
+type MemoryPressure = 'roomy' | 'full' | 'tight';
 
 const checkIntervalMs = 25;
 /** Memory is also checked whenever this many bytes of writes and entries have arrived. */
@@ -76,157 +76,158 @@ const pauseFactors = { full: 4, tight: 1 };
 /** The pause between full collections while memory stays full and its usage does not change. */
 const idlePauseMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
-const largeAppendEveryMs = 250;
-const warnEveryMs = 60_000;
-const weighEngineEveryMs = 1000;
+const largeAppendIntervalMs = 250;
+const warnIntervalMs = 60_000;
+const engineCheckIntervalMs = 1000;
 /** The cache shrinks in steps of this fraction, so that not every flush and compaction resizes it. */
 const cacheStep = 1 / 16;
-const minCachePart = 0.25;
+const minCacheFraction = 0.25;
 
 export class MemoryGuard implements MemoryAdmission {
-  private pressure: Pressure = 'roomy';
-  private unseenBytes = 0;
+  private pressure: MemoryPressure = 'roomy';
+  private bytesSinceCheck = 0;
   /** The last full collection: when it ended, how long it took, and the memory still held after it. */
-  private collected = { atMs: Number.NEGATIVE_INFINITY, tookMs: 0, heldBytes: 0 };
-  private largeAppendMs = Number.NEGATIVE_INFINITY;
-  private warnedMs = Number.NEGATIVE_INFINITY;
-  private refusals = 0;
+  private lastCollection = { atMs: Number.NEGATIVE_INFINITY, durationMs: 0, heldBytes: 0 };
+  private lastLargeAppendMs = Number.NEGATIVE_INFINITY;
+  private lastWarningMs = Number.NEGATIVE_INFINITY;
+  private refusedWrites = 0;
   private droppedAppends = 0;
   /** The bytes that have arrived since the log began its current write. */
-  private unlogged: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
+  private unloggedBacklog: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
   /** The log and store of the node's current incarnation. */
-  backlog: Backlog | undefined;
-  cachePart = 1;
-  /** Called when `cachePart` has changed. */
-  onCachePart: (() => void) | undefined;
+  backlog: NodeMemoryBacklog | undefined;
+  cacheFraction = 1;
+  /** Called when `cacheFraction` has changed. */
+  onCacheFractionChange: (() => void) | undefined;
   /** The engine's indexes, filters and write buffers beyond their shares. */
   private engineExcessBytes = 0;
-  private weighedMs = Number.NEGATIVE_INFINITY;
+  private lastEngineCheckMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly parts: MemoryGuardParts,
-    private readonly bound: MemoryLimits,
+    private readonly deps: MemoryGuardDeps,
+    private readonly limits: MemoryLimits,
   ) {}
 
   get counters(): Readonly<Record<string, number>> {
     return {
-      memoryBoundBytes: this.bound.boundBytes,
+      memoryBoundBytes: this.limits.boundBytes,
       memoryFull: this.pressure === 'roomy' ? 0 : 1,
-      memoryRefusals: this.refusals,
+      memoryRefusals: this.refusedWrites,
       memoryDroppedAppends: this.droppedAppends,
     };
   }
 
   /** Starts the periodic check, which runs for the lifetime of the process. */
   start(): void {
-    this.weighEngine();
-    this.look();
-    this.parts.clock.after(checkIntervalMs, () => this.start());
+    this.checkEngineMemory();
+    this.checkMemory();
+    this.deps.clock.after(checkIntervalMs, () => this.start());
   }
 
-  private weighEngine(): void {
-    const nowMs = this.parts.clock.nowMs();
-    if (nowMs - this.weighedMs < weighEngineEveryMs) return;
-    const use = this.backlog?.engine.memoryUse?.();
-    if (use === undefined) return;
-    this.weighedMs = nowMs;
-    const { cacheBytes, tableIndexBytes, writeBufferBytes } = this.bound;
+  private checkEngineMemory(): void {
+    const nowMs = this.deps.clock.nowMs();
+    if (nowMs - this.lastEngineCheckMs < engineCheckIntervalMs) return;
+    const engineMemory = this.backlog?.engine.memoryUse?.();
+    if (engineMemory === undefined) return;
+    this.lastEngineCheckMs = nowMs;
+    const { cacheBytes, tableIndexBytes, writeBufferBytes } = this.limits;
     this.engineExcessBytes =
-      Math.max(0, use.tableIndexBytes - tableIndexBytes) + Math.max(0, use.writeBufferBytes - writeBufferBytes);
-    const unusedShareBytes = Math.max(0, tableIndexBytes - use.tableIndexBytes);
-    const retainedBytes = Math.max(0, use.retainedIndexBytes - unusedShareBytes);
+      Math.max(0, engineMemory.tableIndexBytes - tableIndexBytes) +
+      Math.max(0, engineMemory.writeBufferBytes - writeBufferBytes);
+    const unusedShareBytes = Math.max(0, tableIndexBytes - engineMemory.tableIndexBytes);
+    const retainedBytes = Math.max(0, engineMemory.retainedIndexBytes - unusedShareBytes);
     const steps = Math.ceil((this.engineExcessBytes + retainedBytes) / Math.max(1, cacheBytes * cacheStep));
-    const cachePart = Math.max(minCachePart, 1 - steps * cacheStep);
-    if (cachePart === this.cachePart) return;
-    this.cachePart = cachePart;
-    this.onCachePart?.();
+    const cacheFraction = Math.max(minCacheFraction, 1 - steps * cacheStep);
+    if (cacheFraction === this.cacheFraction) return;
+    this.cacheFraction = cacheFraction;
+    this.onCacheFractionChange?.();
   }
 
-  refusalOf(bytes: number, inflightBytes: number): string | undefined {
-    const { boundBytes, maxInflightBytes } = this.bound;
-    this.note(bytes);
-    const fits = inflightBytes === 0 || inflightBytes + bytes <= maxInflightBytes;
-    if (fits && this.pressure === 'roomy') return undefined;
-    this.refusals++;
+  writeRefusalReason(bytes: number, inflightBytes: number): string | undefined {
+    const { boundBytes, maxInflightBytes } = this.limits;
+    this.recordReceivedBytes(bytes);
+    const isWithinLimit = inflightBytes === 0 || inflightBytes + bytes <= maxInflightBytes;
+    if (isWithinLimit && this.pressure === 'roomy') return undefined;
+    this.refusedWrites++;
     if (this.pressure === 'roomy')
       return `nothing was written: the node has ${formatBytes(inflightBytes)} of writes in flight, the maximum for its memory limit. Retry later`;
-    this.warn();
+    this.warnAtLimit();
     return `nothing was written: the node is at its memory limit of ${formatBytes(boundBytes)}. Retry later, or raise the limit`;
   }
 
-  takesEntries(entries: readonly { readonly data: Uint8Array }[]): boolean {
+  acceptsEntries(entries: readonly { readonly data: Uint8Array }[]): boolean {
     let bytes = 0;
     for (const { data } of entries) bytes += data.length;
-    this.note(bytes);
+    this.recordReceivedBytes(bytes);
     if (bytes <= maxSmallAppendBytes) return true;
-    const isTaken = this.hasLogCapacity() && this.takesLargeAppend();
-    if (isTaken) this.unlogged.bytes += bytes;
+    const isAccepted = this.hasLogCapacity() && this.acceptsLargeAppend();
+    if (isAccepted) this.unloggedBacklog.bytes += bytes;
     else this.droppedAppends++;
-    return isTaken;
+    return isAccepted;
   }
 
   private hasLogCapacity(): boolean {
     const sinceMs = this.backlog?.wal.writingSinceMs;
-    if (sinceMs === undefined || sinceMs !== this.unlogged.sinceMs) this.unlogged = { sinceMs, bytes: 0 };
-    return this.unlogged.bytes < this.bound.maxUnloggedBytes;
+    if (sinceMs === undefined || sinceMs !== this.unloggedBacklog.sinceMs) this.unloggedBacklog = { sinceMs, bytes: 0 };
+    return this.unloggedBacklog.bytes < this.limits.maxUnloggedBytes;
   }
 
-  private takesLargeAppend(): boolean {
-    const isEngineBehind = (this.backlog?.store.pendingWriteBytes ?? 0) > this.bound.maxPendingWriteBytes;
+  private acceptsLargeAppend(): boolean {
+    const isEngineBehind = (this.backlog?.store.pendingWriteBytes ?? 0) > this.limits.maxPendingWriteBytes;
     if (this.pressure !== 'tight' && !isEngineBehind) return true;
-    const nowMs = this.parts.clock.nowMs();
-    if (nowMs - this.largeAppendMs < largeAppendEveryMs) return false;
-    this.largeAppendMs = nowMs;
+    const nowMs = this.deps.clock.nowMs();
+    if (nowMs - this.lastLargeAppendMs < largeAppendIntervalMs) return false;
+    this.lastLargeAppendMs = nowMs;
     return true;
   }
 
-  private note(bytes: number): void {
-    this.unseenBytes += bytes;
-    if (this.unseenBytes >= checkEveryBytes) this.look();
+  private recordReceivedBytes(bytes: number): void {
+    this.bytesSinceCheck += bytes;
+    if (this.bytesSinceCheck >= checkEveryBytes) this.checkMemory();
   }
 
-  private look(): void {
-    const { clock, gauge } = this.parts;
-    const hasMuchCome = this.unseenBytes >= checkEveryBytes;
-    this.unseenBytes = 0;
-    this.pressure = this.pressureNow();
+  private checkMemory(): void {
+    const { clock, gauge } = this.deps;
+    const hasReceivedMuch = this.bytesSinceCheck >= checkEveryBytes;
+    this.bytesSinceCheck = 0;
+    this.pressure = this.currentPressure();
     if (this.pressure === 'roomy') return;
     if (this.isCollectionDue(this.pressure)) {
-      const beganMs = clock.nowMs();
+      const startMs = clock.nowMs();
       gauge.collectAll();
       const atMs = clock.nowMs();
-      this.collected = { atMs, tookMs: atMs - beganMs, heldBytes: gauge.heldBytes() };
-    } else if (hasMuchCome) gauge.collectYoung();
-    this.pressure = this.pressureNow();
+      this.lastCollection = { atMs, durationMs: atMs - startMs, heldBytes: gauge.allocatedBytes() };
+    } else if (hasReceivedMuch) gauge.collectYoung();
+    this.pressure = this.currentPressure();
   }
 
-  private pressureNow(): Pressure {
-    const { gauge } = this.parts;
-    const { markBytes, boundBytes, restingBytes } = this.bound;
+  private currentPressure(): MemoryPressure {
+    const { gauge } = this.deps;
+    const { highWaterBytes, boundBytes, idleBytes } = this.limits;
     const residentBytes = gauge.residentBytes();
-    if (residentBytes < markBytes) return 'roomy';
+    if (residentBytes < highWaterBytes) return 'roomy';
     // The cache's overhead is allowed for, because refusing writes does not reduce it.
     const overheadBytes = this.backlog?.store.cacheOverheadBytes ?? 0;
-    if (gauge.heldBytes() + this.engineExcessBytes <= restingBytes + overheadBytes) return 'roomy';
-    return residentBytes < (markBytes + boundBytes) / 2 ? 'full' : 'tight';
+    if (gauge.allocatedBytes() + this.engineExcessBytes <= idleBytes + overheadBytes) return 'roomy';
+    return residentBytes < (highWaterBytes + boundBytes) / 2 ? 'full' : 'tight';
   }
 
   private isCollectionDue(pressure: 'full' | 'tight'): boolean {
-    const { clock, gauge } = this.parts;
-    const { atMs, tookMs, heldBytes } = this.collected;
-    const hasChanged = Math.abs(gauge.heldBytes() - heldBytes) >= checkEveryBytes;
-    return clock.nowMs() - atMs >= Math.max(pauseFactors[pressure] * tookMs, hasChanged ? 0 : idlePauseMs);
+    const { clock, gauge } = this.deps;
+    const { atMs, durationMs, heldBytes } = this.lastCollection;
+    const hasChanged = Math.abs(gauge.allocatedBytes() - heldBytes) >= checkEveryBytes;
+    return clock.nowMs() - atMs >= Math.max(pauseFactors[pressure] * durationMs, hasChanged ? 0 : idlePauseMs);
   }
 
-  private warn(): void {
-    const { clock, logger, gauge } = this.parts;
-    if (clock.nowMs() - this.warnedMs < warnEveryMs) return;
-    this.warnedMs = clock.nowMs();
-    const { boundBytes } = this.bound;
+  private warnAtLimit(): void {
+    const { clock, logger, gauge } = this.deps;
+    if (clock.nowMs() - this.lastWarningMs < warnIntervalMs) return;
+    this.lastWarningMs = clock.nowMs();
+    const { boundBytes } = this.limits;
     const fields = {
       boundBytes,
       residentBytes: gauge.residentBytes(),
-      heldBytes: gauge.heldBytes(),
+      heldBytes: gauge.allocatedBytes(),
       ...this.backlog?.engine.memoryUse?.(),
     };
     logger.warn(

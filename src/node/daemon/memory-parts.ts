@@ -15,7 +15,7 @@ export type ProcessMemory = {
   readonly externalBytes: number;
 };
 
-export type MemoryHolders = {
+export type MemoryConsumers = {
   readonly engine: Pick<Engine, 'memoryUse'>;
   readonly stores: readonly {
     readonly statistics: { readonly cachedBytes: number };
@@ -32,7 +32,7 @@ function mappedFileBytes(): number {
   }
 }
 
-function thisProcess(): ProcessMemory {
+function readProcessMemory(): ProcessMemory {
   const heap = getHeapStatistics();
   return {
     residentBytes: process.memoryUsage.rss(),
@@ -43,26 +43,32 @@ function thisProcess(): ProcessMemory {
   };
 }
 
-const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, value) => total + value, 0);
 
-function engineParts(use: EngineMemoryUse | undefined): Partial<MemoryParts> {
-  if (use === undefined) return {};
-  const { retainedIndexBytes, ...parts } = use;
-  return { ...parts, tableIndexBytes: parts.tableIndexBytes + retainedIndexBytes };
+function engineBreakdown(engineMemory: EngineMemoryUse | undefined): Partial<MemoryParts> {
+  if (engineMemory === undefined) return {};
+  const { retainedIndexBytes, ...breakdown } = engineMemory;
+  return { ...breakdown, tableIndexBytes: breakdown.tableIndexBytes + retainedIndexBytes };
 }
 
 /** The parts add up to the resident size, or to more while some of what is allocated has not been touched. */
-export function memoryStatus({ engine, stores, host }: MemoryHolders, own = thisProcess()): NodeStatus['memory'] {
+export function memoryStatus(
+  { engine, stores, host }: MemoryConsumers,
+  processUsage = readProcessMemory(),
+): NodeStatus['memory'] {
   const valueCacheBytes = sum(stores.map((store) => store.statistics.cachedBytes + store.cacheOverheadBytes));
   const { logEntryBytes } = host;
-  const known = {
-    programBytes: own.programBytes,
-    heapBytes: own.heapBytes,
+  const knownBreakdown = {
+    programBytes: processUsage.programBytes,
+    heapBytes: processUsage.heapBytes,
     valueCacheBytes,
     logEntryBytes,
-    bufferBytes: Math.max(0, own.externalBytes - valueCacheBytes - logEntryBytes),
-    ...engineParts(engine.memoryUse?.()),
+    bufferBytes: Math.max(0, processUsage.externalBytes - valueCacheBytes - logEntryBytes),
+    ...engineBreakdown(engine.memoryUse?.()),
   };
-  const parts: MemoryParts = { ...known, otherBytes: Math.max(0, own.residentBytes - sum(Object.values(known))) };
-  return { residentBytes: own.residentBytes, heapBytes: own.usedHeapBytes, parts };
+  const deps: MemoryParts = {
+    ...knownBreakdown,
+    otherBytes: Math.max(0, processUsage.residentBytes - sum(Object.values(knownBreakdown))),
+  };
+  return { residentBytes: processUsage.residentBytes, heapBytes: processUsage.usedHeapBytes, parts: deps };
 }

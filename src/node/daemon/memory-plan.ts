@@ -10,7 +10,7 @@ import { formatBytes, formatSize } from '../../base/text/index.js';
 import { type ClusterConfig, defaultCacheBytes } from '../../protocol/config/index.js';
 import type { EngineMemory } from '../../storage/engine/index.js';
 import { defaultPageLimits } from '../../storage/state-machine/index.js';
-import { defaultMaxQueuedBytes, type ServiceOptions, usualLimits, waitingLimits } from '../api/index.js';
+import { defaultLimits, defaultMaxQueuedBytes, longPollLimits, type ServiceOptions } from '../api/index.js';
 import type { HostLimits } from '../multiraft/index.js';
 import { defaultHeapLimits, type HeapLimits } from './memory.js';
 import type { MemoryLimits } from './memory-guard.js';
@@ -21,7 +21,7 @@ const mebibyte = 1024 * 1024;
 const programBytes = 96 * mebibyte;
 export const minNodeBytes = 192 * mebibyte;
 /** The memory of the supervisor process that runs several nodes. */
-export const parentBytes = 80 * mebibyte;
+export const supervisorBytes = 80 * mebibyte;
 /** Each large value has its own allocation, and Linux allows a process 65,530 mappings by default. */
 const maxCacheBytes = 16 * 1024 * mebibyte;
 /**
@@ -30,11 +30,11 @@ const maxCacheBytes = 16 * 1024 * mebibyte;
  */
 const maxOrderBytes = 768 * mebibyte;
 /** The live heap of a node without data, plus some garbage. */
-const restingHeapBytes = 32 * mebibyte;
+const idleHeapBytes = 32 * mebibyte;
 /** The memory that a busy node needs with the smallest defaults. Only what is available beyond it enlarges them. */
 const baseBytes = 512 * mebibyte;
 const maxBlockCacheBytes = 1024 * mebibyte;
-const usualWriteBufferBytes = 16 * mebibyte;
+const defaultWriteBufferBytes = 16 * mebibyte;
 /** A start replays up to two write buffers from the engine's log, so their size bounds the time that it takes. */
 const maxWriteBufferBytes = 64 * mebibyte;
 
@@ -69,69 +69,72 @@ export type MemoryPlan = {
   };
   readonly limits: Pick<
     HostLimits,
-    'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes' | 'maxPageReadBytes'
+    'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxQueuedResponseBytes' | 'maxLeaseBytes' | 'maxPageReadBytes'
   >;
-  readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits' | 'maxQueuedBytes'>;
+  readonly service: Pick<ServiceOptions, 'limits' | 'longPollLimits' | 'maxQueuedBytes'>;
   readonly heap: HeapLimits;
   /** Absent if no memory limit is configured. */
-  readonly bound?: MemoryLimits;
+  readonly guardLimits?: MemoryLimits;
 };
 
-const usual = {
+const defaultPlan = {
   log: { laggingBytes: 12 * mebibyte, trailingBytes: 4 * mebibyte },
   limits: { maxPendingWriteBytes: 64 * mebibyte, restoringLogBytes: 64 * mebibyte },
   service: {},
   heap: defaultHeapLimits,
 };
 
-/** Divides the memory limit among `nodes` nodes. If it is too small, throws CONFIG with the minimum that works. */
-export function shareOfMemory(
+/** Divides the memory limit among `nodeCount` nodes. If it is too small, throws CONFIG with the minimum that works. */
+export function memoryLimitPerNode(
   { memory, engine }: Pick<ClusterConfig, 'memory' | 'engine'>,
-  nodes: number,
+  nodeCount: number,
 ): number | undefined {
   if (memory === undefined) return undefined;
-  const ownBytes = nodes === 1 ? 0 : parentBytes;
+  const supervisorOverheadBytes = nodeCount === 1 ? 0 : supervisorBytes;
   const { cacheBytes = 0 } = engine;
   // The cache may take at most half of what the program leaves.
   const neededBytes = Math.max(minNodeBytes, programBytes + 2 * cacheBytes);
-  const minBytes = Math.ceil((ownBytes + nodes * neededBytes) / mebibyte) * mebibyte;
-  if (memory >= minBytes) return Math.floor((memory - ownBytes) / nodes);
-  const who = nodes === 1 ? 'a node' : `${nodes} processes`;
-  const cache = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatSize(cacheBytes)}` : '';
-  const message = `memory: ${formatSize(memory)} is too little for ${who}${cache}; the minimum is ${formatSize(minBytes)}`;
+  const minBytes = Math.ceil((supervisorOverheadBytes + nodeCount * neededBytes) / mebibyte) * mebibyte;
+  if (memory >= minBytes) return Math.floor((memory - supervisorOverheadBytes) / nodeCount);
+  const subjectText = nodeCount === 1 ? 'a node' : `${nodeCount} processes`;
+  const cacheText = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatSize(cacheBytes)}` : '';
+  const message = `memory: ${formatSize(memory)} is too little for ${subjectText}${cacheText}; the minimum is ${formatSize(minBytes)}`;
   throw new RingraftError('CONFIG', message);
 }
 
-const maxOrderBytesOn = ({ heapBytes }: MachineMemory): number => Math.min(maxOrderBytes, Math.floor(heapBytes / 4));
+const maxOrderBytesFor = ({ heapBytes }: MachineMemory): number => Math.min(maxOrderBytes, Math.floor(heapBytes / 4));
 
 /**
  * Caps the cache at what the machine can hold. A larger one would get the node killed, and the other replicas too,
  * since all cache the same writes.
  */
-function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
-  const halfBytes = Math.max(defaultCacheBytes, Math.floor(machine.nodeBytes / 2));
-  const cacheBytes = Math.min(wantedBytes, halfBytes, maxCacheBytes);
-  const orderBytes = Math.min(cacheBytes, maxOrderBytesOn(machine));
+function cachePlan(requestedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
+  const halfMachineBytes = Math.max(defaultCacheBytes, Math.floor(machine.nodeBytes / 2));
+  const cacheBytes = Math.min(requestedBytes, halfMachineBytes, maxCacheBytes);
+  const orderBytes = Math.min(cacheBytes, maxOrderBytesFor(machine));
   const store = { cacheBytes, orderBytes, policyBytes: orderBytes };
-  if (cacheBytes === wantedBytes) return { store };
-  const limit =
-    cacheBytes === halfBytes ? "half of this node's share of the machine's memory" : 'the maximum for one node';
+  if (cacheBytes === requestedBytes) return { store };
+  const limitText =
+    cacheBytes === halfMachineBytes ? "half of this node's share of the machine's memory" : 'the maximum for one node';
   return {
     store,
-    warning: `the value cache is reduced from ${formatBytes(wantedBytes)} to ${formatBytes(cacheBytes)}, which is ${limit}. Lower engine.cacheBytes to avoid this warning`,
+    warning: `the value cache is reduced from ${formatBytes(requestedBytes)} to ${formatBytes(cacheBytes)}, which is ${limitText}. Lower engine.cacheBytes to avoid this warning`,
   };
 }
 
 function planWithoutLimit({ cacheBytes }: ClusterConfig['engine'], machine: MachineMemory): MemoryPlan {
   // The bookkeeping of a cache takes up to a quarter of its size.
-  const leftBytes = machine.nodeBytes - 1.25 * (cacheBytes ?? 0);
-  const spareBytes = Math.max(0, Math.min(machine.availableBytes, leftBytes) - baseBytes);
-  const grown = (minBytes: number, percent: number, maxBytes: number): number =>
+  const remainingBytes = machine.nodeBytes - 1.25 * (cacheBytes ?? 0);
+  const spareBytes = Math.max(0, Math.min(machine.availableBytes, remainingBytes) - baseBytes);
+  const scaledBytes = (minBytes: number, percent: number, maxBytes: number): number =>
     Math.min(maxBytes, minBytes + Math.floor((spareBytes * percent) / 100));
-  const plan = { ...usual, ...cachePlan(cacheBytes ?? grown(defaultCacheBytes, 20, maxCacheBytes), machine) };
+  const plan = {
+    ...defaultPlan,
+    ...cachePlan(cacheBytes ?? scaledBytes(defaultCacheBytes, 20, maxCacheBytes), machine),
+  };
   if (spareBytes === 0) return plan;
-  const blockCacheBytes = grown(8 * mebibyte, 5, maxBlockCacheBytes);
-  const writeBufferBytes = grown(usualWriteBufferBytes, 4, maxWriteBufferBytes);
+  const blockCacheBytes = scaledBytes(8 * mebibyte, 5, maxBlockCacheBytes);
+  const writeBufferBytes = scaledBytes(defaultWriteBufferBytes, 4, maxWriteBufferBytes);
   return { ...plan, engine: { blockCacheBytes, writeBufferBytes } };
 }
 
@@ -141,7 +144,7 @@ function planWithoutLimit({ cacheBytes }: ClusterConfig['engine'], machine: Mach
  */
 export function withinDiskReserve(plan: MemoryPlan, reserveBytes: number): MemoryPlan {
   const { engine } = plan;
-  const writeBufferBytes = Math.max(usualWriteBufferBytes, Math.floor(reserveBytes / 4));
+  const writeBufferBytes = Math.max(defaultWriteBufferBytes, Math.floor(reserveBytes / 4));
   if (engine === undefined || engine.writeBufferBytes <= writeBufferBytes) return plan;
   return { ...plan, engine: { ...engine, writeBufferBytes } };
 }
@@ -149,61 +152,56 @@ export function withinDiskReserve(plan: MemoryPlan, reserveBytes: number): Memor
 /** `boundBytes` is the limit of this node alone. */
 export function memoryPlan(
   { engine }: Pick<ClusterConfig, 'engine'>,
-  boundBytes: number | undefined,
+  limitBytes: number | undefined,
   machine: MachineMemory,
 ): MemoryPlan {
-  if (boundBytes === undefined) return planWithoutLimit(engine, machine);
-  const freeBytes = boundBytes - programBytes;
-  const share = (percent: number, maxBytes: number): number =>
-    Math.min(maxBytes, Math.floor((freeBytes * percent) / 100));
-  const cache = cachePlan(engine.cacheBytes ?? share(20, maxCacheBytes), machine);
+  if (limitBytes === undefined) return planWithoutLimit(engine, machine);
+  const budgetBytes = limitBytes - programBytes;
+  const shareBytes = (percent: number, maxBytes: number): number =>
+    Math.min(maxBytes, Math.floor((budgetBytes * percent) / 100));
+  const cache = cachePlan(engine.cacheBytes ?? shareBytes(20, maxCacheBytes), machine);
   const store = {
     cacheBytes: cache.store.cacheBytes,
-    changeBytes: share(2, 8 * mebibyte),
-    orderBytes: share(10, maxOrderBytesOn(machine)),
-    policyBytes: share(20, cache.store.policyBytes),
+    changeBytes: shareBytes(2, 8 * mebibyte),
+    orderBytes: shareBytes(10, maxOrderBytesFor(machine)),
+    policyBytes: shareBytes(20, cache.store.policyBytes),
   };
   const log = {
-    laggingBytes: share(6, usual.log.laggingBytes),
-    trailingBytes: share(2, usual.log.trailingBytes),
+    laggingBytes: shareBytes(6, defaultPlan.log.laggingBytes),
+    trailingBytes: shareBytes(2, defaultPlan.log.trailingBytes),
   };
-  const writeBufferBytes = share(4, maxWriteBufferBytes);
-  const inFlightBytes = share(8, usualLimits.maxBytes);
-  const maxPendingWriteBytes = share(10, usual.limits.maxPendingWriteBytes);
+  const writeBufferBytes = shareBytes(4, maxWriteBufferBytes);
+  const inFlightBytes = shareBytes(8, defaultLimits.maxBytes);
+  const maxPendingWriteBytes = shareBytes(10, defaultPlan.limits.maxPendingWriteBytes);
   return {
     ...cache,
     store,
-    engine: { blockCacheBytes: share(3, maxBlockCacheBytes), writeBufferBytes },
+    engine: { blockCacheBytes: shareBytes(3, maxBlockCacheBytes), writeBufferBytes },
     log,
     limits: {
       maxPendingWriteBytes,
-      restoringLogBytes: share(15, usual.limits.restoringLogBytes),
-      maxHeldAnswerBytes: inFlightBytes,
-      maxPageReadBytes: share(1, defaultPageLimits.maxReadBytes),
-      maxLeaseBytes: share(10, freeBytes),
+      restoringLogBytes: shareBytes(15, defaultPlan.limits.restoringLogBytes),
+      maxQueuedResponseBytes: inFlightBytes,
+      maxPageReadBytes: shareBytes(1, defaultPageLimits.maxReadBytes),
+      maxLeaseBytes: shareBytes(10, budgetBytes),
     },
     service: {
-      maxQueuedBytes: share(25, defaultMaxQueuedBytes),
-      limits: { ...usualLimits, maxBytes: inFlightBytes },
-      waitingLimits: { ...waitingLimits, maxBytes: inFlightBytes },
+      maxQueuedBytes: shareBytes(25, defaultMaxQueuedBytes),
+      limits: { ...defaultLimits, maxBytes: inFlightBytes },
+      longPollLimits: { ...longPollLimits, maxBytes: inFlightBytes },
     },
-    heap: { headroomBytes: share(8, defaultHeapLimits.headroomBytes), youngBytes: share(12, 32 * mebibyte) },
-    bound: {
-      boundBytes,
-      markBytes: boundBytes - share(30, 256 * mebibyte),
+    heap: { headroomBytes: shareBytes(8, defaultHeapLimits.headroomBytes), youngBytes: shareBytes(12, 32 * mebibyte) },
+    guardLimits: {
+      boundBytes: limitBytes,
+      highWaterBytes: limitBytes - shareBytes(30, 256 * mebibyte),
       cacheBytes: store.cacheBytes,
-      tableIndexBytes: share(5, freeBytes),
+      tableIndexBytes: shareBytes(5, budgetBytes),
       writeBufferBytes: 2 * writeBufferBytes,
-      maxInflightBytes: share(3, 64 * mebibyte),
-      maxUnloggedBytes: share(4, 128 * mebibyte),
+      maxInflightBytes: shareBytes(3, 64 * mebibyte),
+      maxUnloggedBytes: shareBytes(4, 128 * mebibyte),
       maxPendingWriteBytes,
-      restingBytes:
-        restingHeapBytes +
-        store.cacheBytes +
-        store.orderBytes +
-        2 * store.changeBytes +
-        log.laggingBytes +
-        inFlightBytes,
+      idleBytes:
+        idleHeapBytes + store.cacheBytes + store.orderBytes + 2 * store.changeBytes + log.laggingBytes + inFlightBytes,
     },
   };
 }

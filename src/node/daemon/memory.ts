@@ -19,28 +19,28 @@ export type HeapLimits = {
 };
 
 export const defaultHeapLimits: HeapLimits = { headroomBytes: 20 * 1024 * 1024 };
-const minPercent = 50;
-const maxPercent = 400;
+const minGrowthPercent = 50;
+const maxGrowthPercent = 400;
 
 /** How much the heap may grow before the next full collection, as a percentage of its live size. */
-export function heapGrowthPercent(aliveBytes: number, headroomBytes = defaultHeapLimits.headroomBytes): number {
-  return Math.min(maxPercent, minPercent + Math.round((100 * headroomBytes) / aliveBytes));
+export function heapGrowthPercent(liveBytes: number, headroomBytes = defaultHeapLimits.headroomBytes): number {
+  return Math.min(maxGrowthPercent, minGrowthPercent + Math.round((100 * headroomBytes) / liveBytes));
 }
 
-const isWhole = (entry: PerformanceEntry): boolean =>
+const isMajorCollection = (entry: PerformanceEntry): boolean =>
   (entry as { detail?: { kind?: number } }).detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 
 /** A retained small buffer keeps its whole pool alive. Node.js 24 and newer default to pools of 64 KiB. */
 const bufferPoolBytes = 8192;
 
 /** Caps the young generation through its growth factor, because its maximum size is fixed when the process starts. */
-function holdYoungGeneration(maxBytes: number): void {
-  const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-  const mayDouble = 2 * (young?.space_size ?? 0) <= maxBytes;
-  setFlagsFromString(`--semi-space-growth-factor=${mayDouble ? 2 : 1}`);
+function capYoungGeneration(maxBytes: number): void {
+  const youngSpace = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+  const canDouble = 2 * (youngSpace?.space_size ?? 0) <= maxBytes;
+  setFlagsFromString(`--semi-space-growth-factor=${canDouble ? 2 : 1}`);
 }
 
-function collector(): (options?: { type: 'minor' }) => void {
+function exposeGarbageCollector(): (options?: { type: 'minor' }) => void {
   setFlagsFromString('--expose-gc');
   return runInNewContext('gc');
 }
@@ -55,7 +55,7 @@ let uncollectedBytes = 0;
  * would take much of a node's time with large values.
  */
 export function youngBufferCollector(): (payloadBytes: number) => void {
-  const collect = collector();
+  const collect = exposeGarbageCollector();
   return (payloadBytes) => {
     uncollectedBytes += payloadBytes;
     if (uncollectedBytes < youngPayloadBytes) return;
@@ -65,16 +65,16 @@ export function youngBufferCollector(): (payloadBytes: number) => void {
 }
 
 /** The gauge of this process's memory for `MemoryGuard`. */
-export function processMemory(logger: Logger): MemoryGauge {
+export function processMemoryGauge(logger: Logger): MemoryGauge {
   if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
     logger.warn(
       {},
       'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the memory limit may be exceeded (docs/performance.md)',
     );
-  const collect = collector();
+  const collect = exposeGarbageCollector();
   return {
     residentBytes: () => process.memoryUsage.rss(),
-    heldBytes() {
+    allocatedBytes() {
       const { used_heap_size, external_memory } = getHeapStatistics();
       return used_heap_size + external_memory;
     },
@@ -86,15 +86,15 @@ export function processMemory(logger: Logger): MemoryGauge {
 /** Must be called once, before the heap grows. */
 export function keepHeapSmall({ headroomBytes, youngBytes }: HeapLimits): void {
   Buffer.poolSize = bufferPoolBytes;
-  const adjust = (): void => {
+  const adjustHeapGrowth = (): void => {
     setFlagsFromString(
       `--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, headroomBytes)}`,
     );
   };
-  adjust();
+  adjustHeapGrowth();
   new PerformanceObserver((list) => {
     uncollectedBytes = 0;
-    if (list.getEntries().some(isWhole)) adjust();
-    if (youngBytes !== undefined) holdYoungGeneration(youngBytes);
+    if (list.getEntries().some(isMajorCollection)) adjustHeapGrowth();
+    if (youngBytes !== undefined) capYoungGeneration(youngBytes);
   }).observe({ entryTypes: ['gc'] });
 }

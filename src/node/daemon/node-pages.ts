@@ -1,32 +1,32 @@
 /** A node's HTTP endpoints: metrics, liveness and readiness. */
 
-import { notReadyText, ownReasons } from '../../protocol/health/index.js';
-import { metricsContentType, metricsText, type Page } from '../../protocol/metrics/index.js';
+import { notReadyText, selfReportedReasons } from '../../protocol/health/index.js';
+import { metricsContentType, metricsText, type TextPage } from '../../protocol/metrics/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 
-/** `status` is set only while the node is serving, and `withdrawal` only while it is a withdrawn stray. */
-export type NodeView = {
+/** `status` is set only while the node is serving, and `withdrawalReason` only while it is a withdrawn stray. */
+export type NodeHealthSource = {
   readonly isStopping: () => boolean;
   status?: (() => NodeStatus) | undefined;
-  withdrawal?: string | undefined;
+  withdrawalReason?: string | undefined;
 };
 
-export const well: Page = { status: 200, text: 'ok' };
-export const unready = (why: string): Page => ({ status: 503, text: why });
+export const okPage: TextPage = { status: 200, text: 'ok' };
+export const notReadyPage = (reason: string): TextPage => ({ status: 503, text: reason });
 
 /** The reasons why the node is not ready. Empty if it votes and has caught up in all of its shards. */
-export const reasonsNotReady = (status: NodeStatus): readonly string[] => ownReasons(status).map(notReadyText);
+export const reasonsNotReady = (status: NodeStatus): readonly string[] => selfReportedReasons(status).map(notReadyText);
 
-export const nodePages = (view: NodeView) => ({
-  '/metrics': async (): Promise<Page> =>
-    view.status === undefined
-      ? unready('the node is not serving')
-      : { status: 200, text: await metricsText([view.status()]), type: metricsContentType },
-  '/livez': (): Page => well,
-  '/readyz': (): Page => {
-    if (view.isStopping()) return unready('the node is stopping');
-    if (view.status === undefined) return unready(view.withdrawal ?? 'the node is starting');
-    const reasons = reasonsNotReady(view.status());
-    return reasons.length === 0 ? well : unready(reasons.join('\n'));
+export const nodePages = (healthSource: NodeHealthSource) => ({
+  '/metrics': async (): Promise<TextPage> =>
+    healthSource.status === undefined
+      ? notReadyPage('the node is not serving')
+      : { status: 200, text: await metricsText([healthSource.status()]), type: metricsContentType },
+  '/livez': (): TextPage => okPage,
+  '/readyz': (): TextPage => {
+    if (healthSource.isStopping()) return notReadyPage('the node is stopping');
+    if (healthSource.status === undefined) return notReadyPage(healthSource.withdrawalReason ?? 'the node is starting');
+    const reasons = reasonsNotReady(healthSource.status());
+    return reasons.length === 0 ? okPage : notReadyPage(reasons.join('\n'));
   },
 });

@@ -20,11 +20,22 @@ import {
   type ShardId,
 } from '../../base/index.js';
 import { allShards, type ClusterMap } from '../../protocol/wire/index.js';
-import { type Engine, type KeyRange, unreadableRanges, writtenBy, wrongTables } from '../../storage/engine/index.js';
-import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../../storage/state-machine/index.js';
+import {
+  type Engine,
+  findTableProblems,
+  type KeyRange,
+  unreadableRanges,
+  writtenEngineType,
+} from '../../storage/engine/index.js';
+import {
+  copyReadableShards,
+  damagedLeaderlessRanges,
+  leaderlessNamespace,
+  savedMapIn,
+} from '../../storage/state-machine/index.js';
 import { decodeSavedMap } from '../cluster/index.js';
 import { salvageReplicas } from '../leaderless/index.js';
-import { LocalMap, type LogFacts } from '../multiraft/index.js';
+import { LocalMap, type LogSummary } from '../multiraft/index.js';
 import type { StateDirectory } from './state-directory.js';
 
 /**
@@ -32,49 +43,50 @@ import type { StateDirectory } from './state-directory.js';
  * damaged block.
  */
 const maxEarlyCrashes = 3;
-const settledAfterMs = 60_000;
+const earlyCrashWindowMs = 60_000;
 /** The space that must remain free beside a new engine, for the log. */
 const spareBytes = 64 * 1024 * 1024;
 
-export type StateParts = {
+export type StateDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly place: StateDirectory;
+  readonly stateDirectory: StateDirectory;
   /** Creates the engine for a directory, without opening it. */
   readonly engineAt: (path: string) => Engine;
   /** Called only if the state is damaged, and only when no other process can have the log open. */
-  readonly logFacts: () => Promise<LogFacts>;
+  readonly readLogMetadata: () => Promise<LogSummary>;
   readonly freeBytes: () => Promise<number>;
   readonly stopping: AbortSignal;
 };
 
-export type OpenState = {
+export type OpenedState = {
   readonly engine: Engine;
   /** Whether the state is damaged and could not be renewed. Another attempt in this incarnation would be useless. */
   readonly isDamaged: boolean;
   /** Returns why a shard's state was dropped in the renewal, or undefined if it was not. */
-  readonly lostState: (shardId: ShardId) => string | undefined;
+  readonly lostStateReason: (shardId: ShardId) => string | undefined;
 };
 
 /** The result of the check at start. `engine` is undefined if it does not open. */
-type Found = { readonly engine: Engine | undefined; readonly damage: string | undefined };
+type StateCheckResult = { readonly engine: Engine | undefined; readonly damage: string | undefined };
 
 /**
  * Resolves with undefined if stopped before it is done. If the state is unusable, rejects with CORRUPT and changes
  * nothing.
  */
-export async function openState(parts: StateParts): Promise<OpenState | undefined> {
-  const { place } = parts;
-  if (await place.isRenewing()) await alone(parts, () => place.finish());
-  const found = await look(parts);
-  const { engine, damage } = found;
-  if (engine !== undefined && damage === undefined) return { engine, isDamaged: false, lostState: () => undefined };
-  return alone(parts, () => renew(parts, found.engine, damage ?? ''));
+export async function openState(deps: StateDeps): Promise<OpenedState | undefined> {
+  const { stateDirectory } = deps;
+  if (await stateDirectory.isRenewing()) await withStateLock(deps, () => stateDirectory.finishRenewal());
+  const checkResult = await checkState(deps);
+  const { engine, damage } = checkResult;
+  if (engine !== undefined && damage === undefined)
+    return { engine, isDamaged: false, lostStateReason: () => undefined };
+  return withStateLock(deps, () => rebuildState(deps, checkResult.engine, damage ?? ''));
 }
 
 /** Runs `work` while holding `state.lock`. Rejects with LOCKED if another process is renewing the state. */
-async function alone<T>({ place, engineAt }: StateParts, work: () => Promise<T>): Promise<T> {
-  const lock = engineAt(place.lock);
+async function withStateLock<T>({ stateDirectory, engineAt }: StateDeps, work: () => Promise<T>): Promise<T> {
+  const lock = engineAt(stateDirectory.lockPath);
   await lock.open();
   try {
     return await work();
@@ -83,142 +95,168 @@ async function alone<T>({ place, engineAt }: StateParts, work: () => Promise<T>)
   }
 }
 
-async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
-  if (await place.hasLostItsFiles()) return { engine: undefined, damage: `${place.path}/CURRENT is missing` };
-  const engine = engineAt(place.path);
-  const writer = await writtenBy(place.path);
-  if (writer !== undefined && writer !== engine.name) {
-    const message = `${place.path} was written by engine ${writer}, but the configuration selects ${engine.name}: set engine.type to ${writer}`;
+async function checkState({ clock, stateDirectory, engineAt }: StateDeps): Promise<StateCheckResult> {
+  if (await stateDirectory.isCurrentFileMissing())
+    return { engine: undefined, damage: `${stateDirectory.path}/CURRENT is missing` };
+  const engine = engineAt(stateDirectory.path);
+  const writerEngineName = await writtenEngineType(stateDirectory.path);
+  if (writerEngineName !== undefined && writerEngineName !== engine.name) {
+    const message = `${stateDirectory.path} was written by engine ${writerEngineName}, but the configuration selects ${engine.name}: set engine.type to ${writerEngineName}`;
     throw new RingraftError('CONFIG', message);
   }
-  const earlyCrashes = await place.beginIncarnation();
-  clock.after(settledAfterMs, () => void place.settle().catch(() => {}));
+  const earlyCrashes = await stateDirectory.beginIncarnation();
+  clock.after(earlyCrashWindowMs, () => void stateDirectory.resetCrashCount().catch(() => {}));
   try {
     await engine.open();
   } catch (error) {
     // A full disk is no sign of damage, so this start does not count as a crash.
-    if (isDiskFullError(error)) await place.settle();
+    if (isDiskFullError(error)) await stateDirectory.resetCrashCount();
     if (!isRingraftError(error, 'CORRUPT')) throw error;
     return { engine: undefined, damage: error.message };
   }
-  if (await place.isRenewing()) {
+  if (await stateDirectory.isRenewing()) {
     await engine.close();
     throw new RingraftError(
       'LOCKED',
-      `${place.path} is being rebuilt by another process. Wait for that process, or stop it`,
+      `${stateDirectory.path} is being rebuilt by another process. Wait for that process, or stop it`,
     );
   }
-  const problems = [await place.askedFor(), ...(await wrongTables(engine))].filter((each) => each !== undefined);
+  const problems = [await stateDirectory.renewalReason(), ...(await findTableProblems(engine))].filter(
+    (problem) => problem !== undefined,
+  );
   if (problems.length === 0 && earlyCrashes >= maxEarlyCrashes) {
-    const damaged = await unreadableRanges(engine, () => {});
-    if (damaged.length > 0)
+    const damagedRanges = await unreadableRanges(engine, () => {});
+    if (damagedRanges.length > 0)
       problems.push(`the node crashed ${earlyCrashes} times, and its files have unreadable blocks`);
   }
   // The value files are checked last, because their check reads the LSM tree.
-  if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
+  if (problems.length === 0) append(problems, (await engine.separatedValues?.findDamagedFiles()) ?? []);
   return { engine, damage: problems.length === 0 ? undefined : problems.join(', ') };
 }
 
-async function renew(parts: StateParts, old: Engine | undefined, damage: string): Promise<OpenState | undefined> {
-  const { place, logger, engineAt, stopping } = parts;
-  const obstacle = await obstacleTo(parts, old);
-  if (obstacle !== undefined) return asItIs(parts, old, damage, obstacle);
+async function rebuildState(
+  deps: StateDeps,
+  oldEngine: Engine | undefined,
+  damage: string,
+): Promise<OpenedState | undefined> {
+  const { stateDirectory, logger, engineAt, stopping } = deps;
+  const blocker = await rebuildBlocker(deps, oldEngine);
+  if (blocker !== undefined) return useDamagedState(deps, oldEngine, damage, blocker);
   logger.warn(
     { damage },
     'the state is damaged: rebuilding it from the readable data. The node starts when that is done; check the disk',
   );
-  let leftOut: ReadonlyMap<ShardId, string> | undefined;
+  let omittedShards: ReadonlyMap<ShardId, string> | undefined;
   try {
-    leftOut = await build(parts, old);
+    omittedShards = await copyToNewEngine(deps, oldEngine);
   } catch (error) {
-    await place.finish();
-    if (!stopping.aborted) return asItIs(parts, old, damage, messageOf(error));
-    await old?.close();
-    await place.settle();
+    await stateDirectory.finishRenewal();
+    if (!stopping.aborted) return useDamagedState(deps, oldEngine, damage, messageOf(error));
+    await oldEngine?.close();
+    await stateDirectory.resetCrashCount();
     return undefined;
   }
   // A failed close is harmless: whatever the old engine cannot write is in the new one.
-  await old?.close().catch(() => {});
-  await place.replace();
-  const replaced = leftOut === undefined ? 'all' : [...leftOut.keys()];
+  await oldEngine?.close().catch(() => {});
+  await stateDirectory.swapInRenewed();
+  const replaced = omittedShards === undefined ? 'all' : [...omittedShards.keys()];
   const outcome =
     replaced.length === 0
       ? 'the state was rebuilt with no data missing; the old files are kept'
       : 'the state was rebuilt: these shards are restored from the log or from other nodes; the old files are kept';
   logger.warn(
-    { damage, replaced, kept: place.damaged },
+    { damage, replaced, kept: stateDirectory.damagedPath },
     `${outcome}. Check the disk, and read "A damaged state" in docs/operations.md before you delete them`,
   );
-  const engine = engineAt(place.path);
+  const engine = engineAt(stateDirectory.path);
   await engine.open();
-  const lostState = (shardId: ShardId): string | undefined =>
-    leftOut === undefined || leftOut.has(shardId) ? `its state was damaged: ${damage}` : undefined;
-  return { engine, isDamaged: false, lostState };
+  const lostStateReason = (shardId: ShardId): string | undefined =>
+    omittedShards === undefined || omittedShards.has(shardId) ? `its state was damaged: ${damage}` : undefined;
+  return { engine, isDamaged: false, lostStateReason };
 }
 
 /** Returns why the state must not be renewed, if there is a reason. */
-async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | undefined): Promise<string | undefined> {
-  const { hasReplicas, soleReplicas } = await logFacts();
+async function rebuildBlocker(
+  { readLogMetadata, freeBytes }: StateDeps,
+  oldEngine: Engine | undefined,
+): Promise<string | undefined> {
+  const { hasReplicas, soleReplicas } = await readLogMetadata();
   if (!hasReplicas) return 'the log does not record which replicas this node had';
   if (soleReplicas.length > 0) return 'no other node has a replica of its shards';
-  const bytesApart = old?.apart?.figures().bytes ?? 0;
-  const wanted = (old?.tables() ?? []).reduce((sum, { bytes }) => sum + bytes, spareBytes + bytesApart);
-  const free = await freeBytes();
-  return free < wanted ? `a rebuild needs ${wanted} bytes of disk space, and ${free} are free` : undefined;
+  const valueFileBytes = oldEngine?.separatedValues?.metrics().bytes ?? 0;
+  const requiredBytes = (oldEngine?.tables() ?? []).reduce(
+    (sum, { bytes }) => sum + bytes,
+    spareBytes + valueFileBytes,
+  );
+  const availableBytes = await freeBytes();
+  return availableBytes < requiredBytes
+    ? `a rebuild needs ${requiredBytes} bytes of disk space, and ${availableBytes} are free`
+    : undefined;
 }
 
 /**
- * Fills `state.renewing`. Resolves with the shards that were left out, or with undefined if all were because the old
+ * Fills `state.renewingPath`. Resolves with the shards that were left out, or with undefined if all were because the old
  * engine or the cluster map saved in it is unreadable.
  */
-async function build(
-  { clock, place, engineAt, stopping }: StateParts,
-  old: Engine | undefined,
+async function copyToNewEngine(
+  { clock, stateDirectory, engineAt, stopping }: StateDeps,
+  oldEngine: Engine | undefined,
 ): Promise<ReadonlyMap<ShardId, string> | undefined> {
-  const goesOn = (): void => stopping.throwIfAborted();
-  const next = engineAt(place.renewing);
-  await next.open();
+  const throwIfStopping = (): void => stopping.throwIfAborted();
+  const newEngine = engineAt(stateDirectory.renewingPath);
+  await newEngine.open();
   try {
-    if (old === undefined) return undefined;
-    const damaged = await unreadableRanges(old, goesOn);
-    const map = await mapIn(old, damaged);
+    if (oldEngine === undefined) return undefined;
+    const damagedRanges = await unreadableRanges(oldEngine, throwIfStopping);
+    const map = await readSavedMap(oldEngine, damagedRanges);
     if (map === undefined) return undefined;
-    const maps = new LocalMap(map);
-    const shards = allShards(map).map(({ id }) => ({ shardId: id, arc: maps.firstArcOf(id) }));
-    const leftOut = await copyReadable({ clock, from: old, to: next, damaged, shards, goesOn });
-    const part = { from: leaderlessPart(old), to: leaderlessPart(next), damaged: rangesOfPart(damaged, old.tables()) };
-    await salvageReplicas({ clock, ...part, goesOn }, map);
-    return leftOut;
+    const localMap = new LocalMap(map);
+    const shards = allShards(map).map(({ id }) => ({ shardId: id, arc: localMap.originalArcOf(id) }));
+    const omittedShards = await copyReadableShards({
+      clock,
+      sourceEngine: oldEngine,
+      targetEngine: newEngine,
+      damagedRanges,
+      shards,
+      throwIfAborted: throwIfStopping,
+    });
+    const leaderlessCopy = {
+      sourceEngine: leaderlessNamespace(oldEngine),
+      targetEngine: leaderlessNamespace(newEngine),
+      damagedRanges: damagedLeaderlessRanges(damagedRanges, oldEngine.tables()),
+    };
+    await salvageReplicas({ clock, ...leaderlessCopy, throwIfAborted: throwIfStopping }, map);
+    return omittedShards;
   } finally {
-    await next.close();
+    await newEngine.close();
   }
 }
 
-async function mapIn(engine: Engine, damaged: readonly KeyRange[]): Promise<ClusterMap | undefined> {
-  const saved = await savedMapIn(engine, damaged);
+async function readSavedMap(engine: Engine, damagedRanges: readonly KeyRange[]): Promise<ClusterMap | undefined> {
+  const savedMapBytes = await savedMapIn(engine, damagedRanges);
   try {
-    return saved === undefined ? undefined : decodeSavedMap(saved);
+    return savedMapBytes === undefined ? undefined : decodeSavedMap(savedMapBytes);
   } catch {
     return undefined;
   }
 }
 
-function asItIs(
-  { logger, place }: StateParts,
+function useDamagedState(
+  { logger, stateDirectory }: StateDeps,
   engine: Engine | undefined,
   damage: string,
-  obstacle: string,
-): OpenState {
+  blocker: string,
+): OpenedState {
   if (engine === undefined) {
     throw new RingraftError(
       'CORRUPT',
-      `${damage}. The state cannot be rebuilt: ${obstacle}. Nothing was changed; restore ${place.path} from a copy, or see docs/operations.md`,
+      `${damage}. The state cannot be rebuilt: ${blocker}. Nothing was changed; restore ${stateDirectory.path} from a copy, or see docs/operations.md`,
       { fields: { hasAdvice: true } },
     );
   }
   logger.error(
-    { damage, obstacle },
+    { damage, obstacle: blocker },
     'the state is damaged and cannot be rebuilt: serving the data that is still readable. See "A damaged state" in docs/operations.md',
   );
-  return { engine, isDamaged: true, lostState: () => undefined };
+  return { engine, isDamaged: true, lostStateReason: () => undefined };
 }

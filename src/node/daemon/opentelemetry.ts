@@ -21,10 +21,10 @@ export type ExportSettings = {
   readonly protocol: 'http/json' | 'http/protobuf';
   readonly headers: Record<string, string>;
   readonly agent: AgentOptions | undefined;
-  readonly batches: NonNullable<ConstructorParameters<typeof BatchSpanProcessor>[1]>;
+  readonly batchOptions: NonNullable<ConstructorParameters<typeof BatchSpanProcessor>[1]>;
 };
 
-export type ExportParts = {
+export type ExportDeps = {
   readonly logger: Logger;
   readonly nodeId: string;
   readonly cluster: string;
@@ -33,12 +33,12 @@ export type ExportParts = {
 
 /** Logs each of the SDK's warnings once. Those that differ only in numbers count as one. */
 function logWarnings(logger: Logger): void {
-  const logged = new Set<string>();
-  const warn = (...parts: readonly unknown[]): void => {
-    const message = parts.filter((part) => typeof part === 'string').join(' ');
+  const loggedWarnings = new Set<string>();
+  const warn = (...args: readonly unknown[]): void => {
+    const message = args.filter((part) => typeof part === 'string').join(' ');
     const kind = message.replace(/\d+/g, '');
-    if (logged.has(kind) || logged.size >= maxWarnings) return;
-    logged.add(kind);
+    if (loggedWarnings.has(kind) || loggedWarnings.size >= maxWarnings) return;
+    loggedWarnings.add(kind);
     logger.warn({ advice: 'only tracing is affected: check the OTEL_ variables' }, `OpenTelemetry: ${message}`);
   };
   // The SDK discards a malformed OTEL_RESOURCE_ATTRIBUTES with a mere debug message.
@@ -53,7 +53,7 @@ function logWarnings(logger: Logger): void {
 }
 
 /** Logs only the first of consecutive failures, because a collector may be down for a long time. */
-function exporterOf({ url, protocol, headers, agent }: ExportSettings, logger: Logger): SpanExporter {
+function createExporter({ url, protocol, headers, agent }: ExportSettings, logger: Logger): SpanExporter {
   const options = { url, headers, ...(agent && { httpAgentOptions: agent }) };
   const exporter = protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
   const { origin, pathname } = new URL(url);
@@ -79,7 +79,7 @@ function exporterOf({ url, protocol, headers, agent }: ExportSettings, logger: L
   };
 }
 
-export function exportSpans(settings: ExportSettings, { logger, nodeId, cluster, version }: ExportParts) {
+export function exportSpans(settings: ExportSettings, { logger, nodeId, cluster, version }: ExportDeps) {
   logWarnings(logger);
   const defaults = resourceFromAttributes({
     'service.name': 'ringraft',
@@ -88,16 +88,20 @@ export function exportSpans(settings: ExportSettings, { logger, nodeId, cluster,
   });
   const provider = new BasicTracerProvider({
     resource: defaults.merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor(exporterOf(settings, logger), { ...settings.batches })],
+    spanProcessors: [new BatchSpanProcessor(createExporter(settings, logger), { ...settings.batchOptions })],
   });
   const tracer = provider.getTracer('ringraft', version);
-  const note = ({ parent, name, bucket, beganAtMs, tookMs, error }: Span): void => {
-    const caller = trace.setSpanContext(ROOT_CONTEXT, { ...parent, traceFlags: TraceFlags.SAMPLED, isRemote: true });
+  const recordSpan = ({ parent, name, bucket, beganAtMs, tookMs, error }: Span): void => {
+    const callerContext = trace.setSpanContext(ROOT_CONTEXT, {
+      ...parent,
+      traceFlags: TraceFlags.SAMPLED,
+      isRemote: true,
+    });
     const attributes = { 'db.system.name': 'ringraft', 'db.operation.name': name, 'db.namespace': bucket };
     const options = { kind: SpanKind.SERVER, startTime: beganAtMs, attributes };
-    const span = tracer.startSpan(`${name} ${bucket}`.trim(), options, caller);
+    const span = tracer.startSpan(`${name} ${bucket}`.trim(), options, callerContext);
     if (error !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: error });
     span.end(beganAtMs + tookMs);
   };
-  return { note, shutDown: (): Promise<void> => provider.shutdown() };
+  return { recordSpan, shutDown: (): Promise<void> => provider.shutdown() };
 }

@@ -1,9 +1,9 @@
 /** The IPC messages between a node's process and the supervisor that forked it. */
 import type { NodeStatus } from '../../protocol/wire/index.js';
-import type { Member } from './members.js';
-import type { NodeView } from './node-pages.js';
+import type { NodeProcessSpec } from './members.js';
+import type { NodeHealthSource } from './node-pages.js';
 
-/** The environment variable that holds the child's `Member` as JSON. */
+/** The environment variable that holds the child's `NodeProcessSpec` as JSON. */
 export const memberVariable = 'RINGRAFT_MEMBER';
 
 export type ParentMessage = { readonly type: 'status' };
@@ -16,33 +16,35 @@ export type ChildMessage =
   | { readonly type: 'status'; readonly status: NodeStatus | undefined };
 
 export class ParentLink {
-  private constructor(readonly member: Member) {}
+  private constructor(readonly member: NodeProcessSpec) {}
 
   /** Returns undefined if this process was not forked by a kvd supervisor. */
   static ofThisProcess(): ParentLink | undefined {
     const text = process.env[memberVariable];
-    return text === undefined || process.send === undefined ? undefined : new ParentLink(JSON.parse(text) as Member);
+    return text === undefined || process.send === undefined
+      ? undefined
+      : new ParentLink(JSON.parse(text) as NodeProcessSpec);
   }
 
-  whenGone(action: () => void): void {
+  onDisconnect(action: () => void): void {
     if (process.connected) process.once('disconnect', action);
     else action();
   }
 
-  answerFrom(view: NodeView): void {
-    process.on('message', () => this.tell({ type: 'status', status: view.status?.() }));
+  serveStatusFrom(healthSource: NodeHealthSource): void {
+    process.on('message', () => this.send({ type: 'status', status: healthSource.status?.() }));
   }
 
-  tellServing(): void {
-    this.tell({ type: 'serving' });
+  reportServing(): void {
+    this.send({ type: 'serving' });
   }
 
-  tellLeft(): void {
-    this.tell({ type: 'left' });
+  reportLeft(): void {
+    this.send({ type: 'left' });
   }
 
-  /** A failed send means that the parent is gone, which `whenGone` reports. */
-  private tell(word: ChildMessage): void {
-    process.send?.(word, undefined, {}, () => {});
+  /** A failed send means that the parent is gone, which `onDisconnect` reports. */
+  private send(message: ChildMessage): void {
+    process.send?.(message, undefined, {}, () => {});
   }
 }

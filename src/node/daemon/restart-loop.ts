@@ -1,24 +1,24 @@
 /** Restarts the node within one process, for example to renew its state. Each run is a new incarnation. */
 
-export type Running = { stop(): Promise<void> };
+export type RunningIncarnation = { stop(): Promise<void> };
 
 /**
- * Resolves after `stopping` is aborted and the node has stopped cleanly. `begin` receives a callback that requests a
+ * Resolves after `stopping` is aborted and the node has stopped cleanly. `startNode` receives a callback that requests a
  * restart.
  */
 export async function runRestartLoop(
-  begin: (again: () => void) => Promise<Running>,
+  startNode: (requestRestart: () => void) => Promise<RunningIncarnation>,
   stopping: AbortSignal,
 ): Promise<void> {
   while (!stopping.aborted) {
-    let end = (): void => {};
-    const ended = new Promise<void>((resolve) => {
-      end = resolve;
+    let endIncarnation = (): void => {};
+    const incarnationEnded = new Promise<void>((resolve) => {
+      endIncarnation = resolve;
     });
-    stopping.addEventListener('abort', end, { once: true });
-    const running = await begin(end);
-    if (!stopping.aborted) await ended;
-    await running.stop();
-    stopping.removeEventListener('abort', end);
+    stopping.addEventListener('abort', endIncarnation, { once: true });
+    const incarnation = await startNode(endIncarnation);
+    if (!stopping.aborted) await incarnationEnded;
+    await incarnation.stop();
+    stopping.removeEventListener('abort', endIncarnation);
   }
 }

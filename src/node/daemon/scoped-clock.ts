@@ -7,28 +7,28 @@ export type ScopedClock = Clock & {
 };
 
 export function scopedClock(clock: Clock): ScopedClock {
-  const pending = new Set<Timer>();
+  const pendingTimers = new Set<Timer>();
   let isClosed = false;
   return {
     ...clock,
     after(delayMs, action) {
       if (isClosed) return { cancel: () => {} };
       const timer = clock.after(delayMs, () => {
-        pending.delete(timer);
+        pendingTimers.delete(timer);
         action();
       });
-      pending.add(timer);
+      pendingTimers.add(timer);
       return {
         cancel() {
-          pending.delete(timer);
+          pendingTimers.delete(timer);
           timer.cancel();
         },
       };
     },
     close() {
       isClosed = true;
-      for (const timer of pending) timer.cancel();
-      pending.clear();
+      for (const timer of pendingTimers) timer.cancel();
+      pendingTimers.clear();
     },
   };
 }

@@ -8,26 +8,26 @@ import { access, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncDirectory } from '../../base/index.js';
 
-export type Marker = 'sibling' | 'leaving';
+export type SiblingMarker = 'sibling' | 'leaving';
 
 /** Each change is durable when its promise resolves. */
 export class SiblingMarkers {
   constructor(private readonly directory: string) {}
 
-  has(mark: Marker): Promise<boolean> {
-    return access(join(this.directory, mark)).then(
+  has(marker: SiblingMarker): Promise<boolean> {
+    return access(join(this.directory, marker)).then(
       () => true,
       () => false,
     );
   }
 
-  async set(mark: Marker): Promise<void> {
-    await writeFile(join(this.directory, mark), '');
+  async set(marker: SiblingMarker): Promise<void> {
+    await writeFile(join(this.directory, marker), '');
     await syncDirectory(this.directory);
   }
 
-  async clear(mark: Marker): Promise<void> {
-    await rm(join(this.directory, mark), { force: true });
+  async clear(marker: SiblingMarker): Promise<void> {
+    await rm(join(this.directory, marker), { force: true });
     await syncDirectory(this.directory);
   }
 }

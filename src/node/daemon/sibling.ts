@@ -21,91 +21,94 @@ import {
 import {
   type ClusterMap,
   clusterIdOf,
-  levelOf,
+  featureLevelOf,
   type ManagerAnswer,
   type ManagerRequest,
   type MapNode,
 } from '../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
-import { decodeSavedMap, type Origin } from '../cluster/index.js';
-import type { Member } from './members.js';
-import { type Marker, SiblingMarkers } from './sibling-markers.js';
+import { decodeSavedMap, type NodeOrigin } from '../cluster/index.js';
+import type { NodeProcessSpec } from './members.js';
+import { type SiblingMarker, SiblingMarkers } from './sibling-markers.js';
 import { retryWhileDiskIsFull } from './start-space.js';
 
 const retryMs = 500;
 
 export type ManagerClient = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
 
-export type SiblingParts = {
+export type SiblingDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stopping: AbortSignal;
-  readonly notebook: Pick<NodeMetadata, 'savedMap'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'savedMap'>;
   /** The cluster id in the sibling's data directory, or else in the first node's. */
   readonly clusterId: () => Promise<string | undefined>;
   readonly connect: () => Promise<ManagerClient>;
 };
 
-const joiningAs = ({ id: _id, condition: _condition, ...standing }: MapNode): Origin => ({ type: 'join', ...standing });
-const nodeIn = (map: ClusterMap | undefined, nodeId: string): MapNode | undefined =>
+const joinOriginOf = ({ id: _id, condition: _condition, ...placement }: MapNode): NodeOrigin => ({
+  type: 'join',
+  ...placement,
+});
+const findNode = (map: ClusterMap | undefined, nodeId: string): MapNode | undefined =>
   map?.nodes.find(({ id }) => id === nodeId);
 
-async function mapFrom(manager: ManagerClient): Promise<ClusterMap> {
-  const answer = await manager.manage({ op: 'map' });
-  assert('map' in answer, 'the response to a map request must contain a map');
-  return answer.map;
+async function fetchMap(manager: ManagerClient): Promise<ClusterMap> {
+  const response = await manager.manage({ op: 'map' });
+  assert('map' in response, 'the response to a map request must contain a map');
+  return response.map;
 }
 
 export class Sibling {
-  private readonly marks: SiblingMarkers;
+  private readonly markers: SiblingMarkers;
   private isStopped = false;
 
   constructor(
-    private readonly parts: SiblingParts,
-    private readonly member: Member,
+    private readonly deps: SiblingDeps,
+    private readonly member: NodeProcessSpec,
   ) {
-    this.marks = new SiblingMarkers(member.directory);
+    this.markers = new SiblingMarkers(member.directory);
   }
 
   /**
    * Determines how the node enters the cluster. Resolves with undefined if it has nothing to serve or was stopped.
    * Rejects with CONFIG if its name is taken.
    */
-  async origin(founding: () => Origin): Promise<Origin | undefined> {
+  async resolveOrigin(foundingOrigin: () => NodeOrigin): Promise<NodeOrigin | undefined> {
     const { role, nodeId } = this.member;
     if (role === 'founding') {
-      await this.mark('sibling');
-      return founding();
+      await this.setMarker('sibling');
+      return foundingOrigin();
     }
-    const bytes = await this.parts.notebook.savedMap();
-    const saved = bytes === undefined ? undefined : decodeSavedMap(bytes);
-    const own = nodeIn(saved, nodeId);
+    const savedMapBytes = await this.deps.nodeMetadata.savedMap();
+    const savedMap = savedMapBytes === undefined ? undefined : decodeSavedMap(savedMapBytes);
+    const ownNode = findNode(savedMap, nodeId);
     // A leaving node starts as a bootstrap node, because such a node does not ask to rejoin once the map has dropped
     // it.
-    if (role === 'leaving') return saved && own && { type: 'found', map: saved };
-    if (own !== undefined && (await this.marks.has('sibling'))) return joiningAs(own);
-    const first = await this.until('join', (manager) => this.firstWithHost(manager));
-    if (first === undefined) return undefined;
-    await this.mark('sibling');
-    return joiningAs(first);
+    if (role === 'leaving') return savedMap && ownNode && { type: 'found', map: savedMap };
+    if (ownNode !== undefined && (await this.markers.has('sibling'))) return joinOriginOf(ownNode);
+    const firstNode = await this.retryWithManager('join', (manager) => this.ensureFirstNodeHost(manager));
+    if (firstNode === undefined) return undefined;
+    await this.setMarker('sibling');
+    return joinOriginOf(firstNode);
   }
 
   /**
    * Decommissions the node if it is no longer requested, or cancels an earlier decommission if it is requested again.
    */
-  async followWish(onLeft: () => void): Promise<void> {
-    const { logger } = this.parts;
+  async reconcileMembership(onLeft: () => void): Promise<void> {
+    const { logger } = this.deps;
     const { role, nodeId: node, directory } = this.member;
     if (role === 'leaving') {
-      await this.mark('leaving');
-      if ((await this.until('leave', (manager) => this.leave(manager))) === undefined) return;
-      await this.marks.clear('sibling');
-      await this.marks.clear('leaving');
+      await this.setMarker('leaving');
+      if ((await this.retryWithManager('leave', (manager) => this.leave(manager))) === undefined) return;
+      await this.markers.clear('sibling');
+      await this.markers.clear('leaving');
       logger.info({ directory }, 'this node has left the cluster: its directory can be deleted');
       onLeft();
-    } else if (await this.marks.has('leaving')) {
-      const answer = await this.until('rejoin', (manager) => manager.manage({ op: 'recommission', node }));
-      if (answer !== undefined) await this.marks.clear('leaving');
+    } else if (await this.markers.has('leaving')) {
+      const response = await this.retryWithManager('rejoin', (manager) => manager.manage({ op: 'recommission', node }));
+      if (response !== undefined) await this.markers.clear('leaving');
     }
   }
 
@@ -114,52 +117,55 @@ export class Sibling {
     this.isStopped = true;
   }
 
-  private async mark(mark: Marker): Promise<void> {
-    await retryWhileDiskIsFull(() => this.marks.set(mark), { ...this.parts, directory: this.member.directory });
+  private async setMarker(marker: SiblingMarker): Promise<void> {
+    await retryWhileDiskIsFull(() => this.markers.set(marker), { ...this.deps, directory: this.member.directory });
   }
 
-  private async firstWithHost(manager: ManagerClient): Promise<MapNode> {
-    const { nodeId, first: given } = this.member;
-    assert(given !== undefined, 'a sibling process must know the first node');
-    let map = await mapFrom(manager);
-    if (!supports(levelOf(map), 'hostsAndRegions'))
+  private async ensureFirstNodeHost(manager: ManagerClient): Promise<MapNode> {
+    const { nodeId, first: firstSpec } = this.member;
+    assert(firstSpec !== undefined, 'a sibling process must know the first node');
+    let map = await fetchMap(manager);
+    if (!supports(featureLevelOf(map), 'hostsAndRegions'))
       throw new RingraftError(
         'BUSY',
-        `--processes requires feature level ${levelFor('hostsAndRegions')}, but the cluster is at ${levelOf(map)}: finish upgrading the nodes`,
+        `--processes requires feature level ${levelFor('hostsAndRegions')}, but the cluster is at ${featureLevelOf(map)}: finish upgrading the nodes`,
       );
-    if (nodeIn(map, given.nodeId)?.host === undefined) {
-      await manager.manage({ op: 'setNode', node: given.nodeId, host: given.host });
-      map = await mapFrom(manager);
+    if (findNode(map, firstSpec.nodeId)?.host === undefined) {
+      await manager.manage({ op: 'setNode', node: firstSpec.nodeId, host: firstSpec.host });
+      map = await fetchMap(manager);
     }
-    const first = nodeIn(map, given.nodeId);
-    if (first?.host === undefined)
+    const firstNode = findNode(map, firstSpec.nodeId);
+    if (firstNode?.host === undefined)
       throw new RingraftError(
         'BUSY',
-        `the cluster does not know the host of ${given.nodeId} yet; if this lasts, set it with \`kvctl node set\``,
+        `the cluster does not know the host of ${firstSpec.nodeId} yet; if this lasts, set it with \`kvctl node set\``,
       );
-    const namesake = nodeIn(map, nodeId);
-    if (namesake === undefined || namesake.host === first.host) return first;
+    const sameNameNode = findNode(map, nodeId);
+    if (sameNameNode === undefined || sameNameNode.host === firstNode.host) return firstNode;
     throw new RingraftError(
       'CONFIG',
-      `processes: the cluster already has a node ${nodeId} that is not on host ${first.host}. Decommission it, or use another --node`,
+      `processes: the cluster already has a node ${nodeId} that is not on host ${firstNode.host}. Decommission it, or use another --node`,
     );
   }
 
   /** The manager responds with BUSY while the node is being drained. */
   private async leave(manager: ManagerClient): Promise<true> {
     const { nodeId: node } = this.member;
-    if (nodeIn(await mapFrom(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
+    if (findNode(await fetchMap(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
     return true;
   }
 
   /** Retries until the attempt succeeds, and logs each new reason for failure. Resolves with undefined if stopped. */
-  private async until<T>(what: string, attempt: (manager: ManagerClient) => Promise<T>): Promise<T | undefined> {
-    const { clock, logger, stopping, connect, clusterId } = this.parts;
-    const ask = async (): Promise<T | undefined> => {
+  private async retryWithManager<T>(
+    actionName: string,
+    attempt: (manager: ManagerClient) => Promise<T>,
+  ): Promise<T | undefined> {
+    const { clock, logger, stopping: stopSignal, connect, clusterId } = this.deps;
+    const runAttempt = async (): Promise<T | undefined> => {
       if (this.isStopped) return undefined;
       const manager = await connect();
       try {
-        if (clusterIdOf(await mapFrom(manager)) !== (await clusterId()))
+        if (clusterIdOf(await fetchMap(manager)) !== (await clusterId()))
           throw new RingraftError(
             'BUSY',
             "the cluster that responds does not have the cluster id of this machine's data directory; if this lasts, check that this node connects to the right NATS servers",
@@ -169,13 +175,13 @@ export class Sibling {
         await manager.close();
       }
     };
-    const isFinal = (error: unknown): boolean => isRingraftError(error, 'CONFIG');
-    return retryUntilAvailable(ask, {
+    const isPermanent = (error: unknown): boolean => isRingraftError(error, 'CONFIG');
+    return retryUntilAvailable(runAttempt, {
       clock,
       logger,
-      stopping,
-      what: `the cluster to let this node ${what}`,
-      isFinal,
+      stopSignal,
+      dependencyName: `the cluster to let this node ${actionName}`,
+      isPermanent,
       isExpected: ({ code }) => code !== 'DENIED',
       pauseMs: retryMs,
     });

@@ -18,7 +18,7 @@ export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): A
   process.on('SIGTERM', () => stop('SIGTERM'));
   process.on('SIGINT', () => stop('SIGINT'));
   // The child exits as a killed single node would, so that its directory is free when the service restarts.
-  parent?.whenGone(() => {
+  parent?.onDisconnect(() => {
     logger.error(
       {},
       'stopping at once: the process that started this one has ended. Start kvd again, unless its service manager does',
@@ -29,7 +29,7 @@ export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): A
 }
 
 /** Returns a function that sets the action for SIGHUP. If a signal has come in the meantime, the action runs at once. */
-export function watchHangUps(): (action: () => void) => void {
+export function listenForHangUps(): (action: () => void) => void {
   let isPending = false;
   let onHangUp = (): void => {
     isPending = true;

@@ -12,7 +12,7 @@ const checkIntervalMs = 500;
 /** The space for a small log segment and the first batches. */
 const spareBytes = 1024 * 1024;
 
-export type WaitingParts = {
+export type WaitingDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly directory: string;
@@ -22,21 +22,21 @@ export type WaitingParts = {
 /** Runs `work`, and retries it while the disk is too full. Resolves with undefined if stopped. */
 export async function retryWhileDiskIsFull<T>(
   work: () => Promise<T>,
-  { clock, logger, directory, stopping }: WaitingParts,
+  { clock, logger, directory, stopping }: WaitingDeps,
 ): Promise<T | undefined> {
-  let told = '';
+  let lastLoggedReason = '';
   while (!stopping.aborted) {
     try {
       return await work();
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
-      const why = messageOf(error);
-      if (why !== told)
+      const reason = messageOf(error);
+      if (reason !== lastLoggedReason)
         logger.error(
           { directory },
-          `waiting for free disk space: ${why}. Free space on this disk, and the node continues by itself`,
+          `waiting for free disk space: ${reason}. Free space on this disk, and the node continues by itself`,
         );
-      told = why;
+      lastLoggedReason = reason;
       await pause(clock, checkIntervalMs);
     }
   }
@@ -45,12 +45,12 @@ export async function retryWhileDiskIsFull<T>(
 
 /** The size of the engine's own logs. To open or recover, it writes them to a table and then removes them. */
 export async function engineLogBytes(directory: string): Promise<number> {
-  const state = join(directory, 'state');
-  const names = await readdir(state).catch((): string[] => []);
-  const logs = names.filter((name) => name.endsWith('.log'));
+  const statePath = join(directory, 'state');
+  const names = await readdir(statePath).catch((): string[] => []);
+  const logNames = names.filter((name) => name.endsWith('.log'));
   // A running engine may remove a log meanwhile.
-  const found = await Promise.all(logs.map((name) => stat(join(state, name)).catch(() => undefined)));
-  return found.reduce((sum, log) => sum + (log?.size ?? 0), 0);
+  const logStats = await Promise.all(logNames.map((name) => stat(join(statePath, name)).catch(() => undefined)));
+  return logStats.reduce((sum, log) => sum + (log?.size ?? 0), 0);
 }
 
 export async function hasSpaceToStart(directory: string, diskSpace: SpaceLender): Promise<boolean> {
@@ -66,7 +66,7 @@ export async function withSpaceToStart<T>(
   diskSpace: DiskSpaceMonitor,
   open: () => Promise<T>,
 ): Promise<T> {
-  await diskSpace.look();
+  await diskSpace.checkNow();
   const logBytes = await engineLogBytes(directory);
   if (diskSpace.canLend(logBytes + spareBytes)) return diskSpace.lend(logBytes, open, logBytes);
   const freeBytes = diskSpace.freeBytes + diskSpace.deleteReserveBytes;

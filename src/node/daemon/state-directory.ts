@@ -9,7 +9,7 @@
  *   state.lives      the number of consecutive starts that ended in an early crash
  *   state.lock       an empty engine, whose lock is held while the directories are renamed
  *
- * Invariant: `finish` can recover from a crash at any point, and `state.damaged` is never the only complete engine.
+ * Invariant: `finishRenewal` can recover from a crash at any point, and `state.damagedPath` is never the only complete engine.
  */
 import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
 import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -17,13 +17,13 @@ import { dirname, join } from 'node:path';
 import { syncDirectory } from '../../base/index.js';
 
 /** Each operation is durable when its promise resolves. */
-export type DirectoryWork = {
+export type DirectoryOperations = {
   rename(from: string, to: string): Promise<void>;
   /** Removes recursively. A missing path is not an error. */
   remove(path: string): Promise<void>;
 };
 
-const directoryWork: DirectoryWork = {
+const durableOperations: DirectoryOperations = {
   async rename(from, to) {
     await rename(from, to);
     await syncDirectory(dirname(to));
@@ -34,7 +34,7 @@ const directoryWork: DirectoryWork = {
   },
 };
 
-export const namesIn = (directory: string): Promise<readonly string[]> =>
+export const listDirectory = (directory: string): Promise<readonly string[]> =>
   readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return [];
     throw error;
@@ -42,93 +42,93 @@ export const namesIn = (directory: string): Promise<readonly string[]> =>
 
 export class StateDirectory {
   readonly path: string;
-  readonly renewing: string;
-  readonly damaged: string;
-  readonly lock: string;
-  private readonly renewed: string;
-  private readonly reason: string;
-  private readonly lives: string;
+  readonly renewingPath: string;
+  readonly damagedPath: string;
+  readonly lockPath: string;
+  private readonly renewedPath: string;
+  private readonly reasonPath: string;
+  private readonly crashCountPath: string;
 
   constructor(
-    private readonly parent: string,
-    readonly work: DirectoryWork = directoryWork,
+    private readonly parentPath: string,
+    readonly operations: DirectoryOperations = durableOperations,
   ) {
-    this.path = join(parent, 'state');
-    this.renewing = `${this.path}.renewing`;
-    this.renewed = `${this.path}.renewed`;
-    this.damaged = `${this.path}.damaged`;
-    this.reason = `${this.path}.reason`;
-    this.lock = `${this.path}.lock`;
-    this.lives = `${this.path}.lives`;
+    this.path = join(parentPath, 'state');
+    this.renewingPath = `${this.path}.renewing`;
+    this.renewedPath = `${this.path}.renewed`;
+    this.damagedPath = `${this.path}.damaged`;
+    this.reasonPath = `${this.path}.reason`;
+    this.lockPath = `${this.path}.lock`;
+    this.crashCountPath = `${this.path}.lives`;
   }
 
   /** Whether a renewal is in progress, or was when its process ended. */
   async isRenewing(): Promise<boolean> {
-    const names = await namesIn(this.parent);
+    const names = await listDirectory(this.parentPath);
     return names.includes('state.renewing') || names.includes('state.renewed');
   }
 
   /** Swaps in the new engine. It must be complete, synced and closed, and the old one must be closed. */
-  async replace(): Promise<void> {
-    await this.work.rename(this.renewing, this.renewed);
-    await this.finish();
+  async swapInRenewed(): Promise<void> {
+    await this.operations.rename(this.renewingPath, this.renewedPath);
+    await this.finishRenewal();
   }
 
   /** Completes or rolls back a renewal, also one that a crash interrupted. */
-  async finish(): Promise<void> {
-    await this.work.remove(this.renewing);
-    const names = await namesIn(this.parent);
+  async finishRenewal(): Promise<void> {
+    await this.operations.remove(this.renewingPath);
+    const names = await listDirectory(this.parentPath);
     if (!names.includes('state.renewed')) return;
-    await this.work.remove(this.reason);
+    await this.operations.remove(this.reasonPath);
     if (names.includes('state')) {
-      await this.work.remove(this.damaged);
-      await this.work.rename(this.path, this.damaged);
+      await this.operations.remove(this.damagedPath);
+      await this.operations.rename(this.path, this.damagedPath);
     }
-    await this.work.rename(this.renewed, this.path);
+    await this.operations.rename(this.renewedPath, this.path);
   }
 
   /** Why the state must be renewed, or undefined if no renewal was requested. */
-  async askedFor(): Promise<string | undefined> {
-    return readFile(this.reason, 'utf8').catch((error: NodeJS.ErrnoException) => {
+  async renewalReason(): Promise<string | undefined> {
+    return readFile(this.reasonPath, 'utf8').catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return undefined;
       throw error;
     });
   }
 
   /** Requests a renewal at the next start. It is synchronous and durable, because the process may be about to exit. */
-  ask(reason: string): void {
-    const temporary = `${this.reason}.new`;
-    writeFileSync(temporary, reason, { flush: true });
-    renameSync(temporary, this.reason);
-    const parent = openSync(this.parent, 'r');
+  requestRenewal(reason: string): void {
+    const temporaryPath = `${this.reasonPath}.new`;
+    writeFileSync(temporaryPath, reason, { flush: true });
+    renameSync(temporaryPath, this.reasonPath);
+    const parentDescriptor = openSync(this.parentPath, 'r');
     try {
-      fsyncSync(parent);
+      fsyncSync(parentDescriptor);
     } finally {
-      closeSync(parent);
+      closeSync(parentDescriptor);
     }
   }
 
   /**
-   * Counts a start, and returns how many starts before it ended without `settle`. The count need not survive a machine
+   * Counts a start, and returns how many starts before it ended without `resetCrashCount`. The count need not survive a machine
    * crash.
    */
   async beginIncarnation(): Promise<number> {
-    const before = Number(await readFile(this.lives, 'utf8').catch(() => '0')) || 0;
-    await writeFile(this.lives, String(before + 1));
-    return before;
+    const earlierCrashes = Number(await readFile(this.crashCountPath, 'utf8').catch(() => '0')) || 0;
+    await writeFile(this.crashCountPath, String(earlierCrashes + 1));
+    return earlierCrashes;
   }
 
   /** Resets the crash count, once the node has run for a while or stops cleanly. */
-  settle(): Promise<void> {
-    return rm(this.lives, { force: true });
+  resetCrashCount(): Promise<void> {
+    return rm(this.crashCountPath, { force: true });
   }
 
   /**
    * Whether the engine has data files but no `CURRENT` file. LevelDB would treat that as a new database and delete
    * them.
    */
-  async hasLostItsFiles(): Promise<boolean> {
-    const names = await namesIn(this.path);
+  async isCurrentFileMissing(): Promise<boolean> {
+    const names = await listDirectory(this.path);
     return !names.includes('CURRENT') && names.some((name) => /\.(sst|ldb|log)$/.test(name));
   }
 }

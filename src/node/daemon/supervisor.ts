@@ -12,184 +12,189 @@
 import { assertNever, Backoff, type Clock, type Logger, type NodeId, type Timer } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import { exitCodes } from './exit-codes.js';
-import type { Member } from './members.js';
+import type { NodeProcessSpec } from './members.js';
 import type { ChildMessage } from './parent-link.js';
 
 const restartBackoff = new Backoff(250, 30_000);
 /** The backoff is reset after a process has run for this long. */
-const steadyMs = 60_000;
+const stableUptimeMs = 60_000;
 /** A node that takes longer to report its status counts as silent. */
-const maxStatusMs = 800;
+const statusTimeoutMs = 800;
 
 /** A process's exit code, or the signal that ended it. */
-export type Ending = number | NodeJS.Signals;
+export type ExitStatus = number | NodeJS.Signals;
 
-const isRefusal = (ending: Ending): ending is number => ending === exitCodes.usage || ending === exitCodes.locked;
+const isStartRefusal = (exitStatus: ExitStatus): exitStatus is number =>
+  exitStatus === exitCodes.usage || exitStatus === exitCodes.locked;
 
-export type ChildEvents = { onWord(word: ChildMessage): void; onEnd(ending: Ending): void };
-export type Child = { readonly pid: number | undefined; signal(signal: NodeJS.Signals): void; askForStatus(): void };
+export type ChildEvents = { onMessage(message: ChildMessage): void; onExit(exitStatus: ExitStatus): void };
+export type SupervisedChild = {
+  readonly pid: number | undefined;
+  signal(signal: NodeJS.Signals): void;
+  requestStatus(): void;
+};
 
-export type SupervisorParts = {
+export type SupervisorDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Must not emit an event before it returns. */
-  readonly startChild: (member: Member, events: ChildEvents) => Child;
+  readonly startChild: (member: NodeProcessSpec, events: ChildEvents) => SupervisedChild;
 };
 
 /** `status` is undefined if the node is not serving or does not respond. */
 export type ChildStatus = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
 
-type Slot = {
-  readonly member: Member;
-  child: Child | undefined;
-  restart: Timer | undefined;
+type ChildSlot = {
+  readonly member: NodeProcessSpec;
+  child: SupervisedChild | undefined;
+  restartTimer: Timer | undefined;
   retries: number;
   hasServed: boolean;
   hasLeft: boolean;
   /** The node last exited because of its configuration, its directory or its name, and has not served since. */
   isRefused: boolean;
   /** The callers that wait for the node's status. They share one request. */
-  readonly askers: Set<(status: NodeStatus | undefined) => void>;
+  readonly statusWaiters: Set<(status: NodeStatus | undefined) => void>;
 };
 
-export class Supervisor {
-  private readonly places: readonly Slot[];
+export class NodeProcessSupervisor {
+  private readonly slots: readonly ChildSlot[];
   private exitCode: number = exitCodes.stopped;
-  private onEnded: (exitCode: number) => void = () => {};
+  private onAllExited: (exitCode: number) => void = () => {};
   isStopping = false;
 
   constructor(
-    private readonly parts: SupervisorParts,
-    members: readonly Member[],
+    private readonly deps: SupervisorDeps,
+    members: readonly NodeProcessSpec[],
   ) {
-    const fresh = {
+    const initialState = {
       child: undefined,
-      restart: undefined,
+      restartTimer: undefined,
       retries: 0,
       hasServed: false,
       hasLeft: false,
       isRefused: false,
     };
-    this.places = members.map((member) => ({ ...fresh, member, askers: new Set() }));
+    this.slots = members.map((member) => ({ ...initialState, member, statusWaiters: new Set() }));
   }
 
   /** Resolves with the overall exit code once the supervisor has stopped and no process is left. */
   run(): Promise<number> {
     return new Promise((resolve) => {
-      this.onEnded = resolve;
+      this.onAllExited = resolve;
       if (this.isStopping) resolve(this.exitCode);
-      else for (const place of this.places) if (place.member.role !== 'new') this.start(place);
+      else for (const slot of this.slots) if (slot.member.role !== 'new') this.start(slot);
     });
   }
 
   stop(): void {
     if (this.isStopping) return;
     this.isStopping = true;
-    for (const { child, restart } of this.places) {
-      restart?.cancel();
+    for (const { child, restartTimer } of this.slots) {
+      restartTimer?.cancel();
       child?.signal('SIGTERM');
     }
-    this.endIfAlone();
+    this.finishIfAllExited();
   }
 
   /** Makes every node reload its credentials. A process that has no signal handler yet ends, and is restarted. */
   reload(): void {
-    if (!this.isStopping) for (const { child } of this.places) child?.signal('SIGHUP');
+    if (!this.isStopping) for (const { child } of this.slots) child?.signal('SIGHUP');
   }
 
   /** Kills all children when the supervisor exits abruptly. A hung child would not notice its exit. */
   kill(): void {
-    for (const { child } of this.places) child?.signal('SIGKILL');
+    for (const { child } of this.slots) child?.signal('SIGKILL');
   }
 
   /** The status of every node that has not left the cluster. */
-  sightings(): Promise<readonly ChildStatus[]> {
-    const present = this.places.filter(({ hasLeft }) => !hasLeft);
+  childStatuses(): Promise<readonly ChildStatus[]> {
+    const activeSlots = this.slots.filter(({ hasLeft }) => !hasLeft);
     return Promise.all(
-      present.map(async (place) => ({ nodeId: place.member.nodeId, status: await this.statusOf(place) })),
+      activeSlots.map(async (slot) => ({ nodeId: slot.member.nodeId, status: await this.statusOf(slot) })),
     );
   }
 
-  private statusOf({ child, askers }: Slot): Promise<NodeStatus | undefined> {
+  private statusOf({ child, statusWaiters }: ChildSlot): Promise<NodeStatus | undefined> {
     if (child === undefined) return Promise.resolve(undefined);
     return new Promise((resolve) => {
-      const answer = (status: NodeStatus | undefined): void => {
+      const resolveStatus = (status: NodeStatus | undefined): void => {
         timer.cancel();
-        askers.delete(answer);
+        statusWaiters.delete(resolveStatus);
         resolve(status);
       };
-      const timer = this.parts.clock.after(maxStatusMs, () => answer(undefined));
-      if (askers.size === 0) child.askForStatus();
-      askers.add(answer);
+      const timer = this.deps.clock.after(statusTimeoutMs, () => resolveStatus(undefined));
+      if (statusWaiters.size === 0) child.requestStatus();
+      statusWaiters.add(resolveStatus);
     });
   }
 
-  private start(place: Slot): void {
-    const { clock, logger, startChild } = this.parts;
+  private start(slot: ChildSlot): void {
+    const { clock, logger, startChild } = this.deps;
     const startedMs = clock.nowMs();
-    place.child = startChild(place.member, {
-      onWord: (word) => this.hear(place, word),
-      onEnd: (ending) => this.onEnd(place, ending, clock.nowMs() - startedMs),
+    slot.child = startChild(slot.member, {
+      onMessage: (message) => this.handleMessage(slot, message),
+      onExit: (exitStatus) => this.onExit(slot, exitStatus, clock.nowMs() - startedMs),
     });
-    logger.info({ process: place.member.nodeId, processId: place.child.pid }, 'started a process');
+    logger.info({ process: slot.member.nodeId, processId: slot.child.pid }, 'started a process');
   }
 
-  private hear(place: Slot, word: ChildMessage): void {
-    switch (word.type) {
+  private handleMessage(slot: ChildSlot, message: ChildMessage): void {
+    switch (message.type) {
       case 'status':
-        for (const answer of place.askers) answer(word.status);
+        for (const resolveStatus of slot.statusWaiters) resolveStatus(message.status);
         return;
       case 'left':
-        place.hasLeft = true;
-        place.child?.signal('SIGTERM');
+        slot.hasLeft = true;
+        slot.child?.signal('SIGTERM');
         return;
       case 'serving':
-        if (place.member.role === 'first' && !place.hasServed && !this.isStopping)
-          for (const other of this.places) if (other.member.role === 'new') this.start(other);
-        place.hasServed = true;
-        place.isRefused = false;
+        if (slot.member.role === 'first' && !slot.hasServed && !this.isStopping)
+          for (const siblingSlot of this.slots) if (siblingSlot.member.role === 'new') this.start(siblingSlot);
+        slot.hasServed = true;
+        slot.isRefused = false;
         return;
       default:
-        assertNever(word, 'message from a child process');
+        assertNever(message, 'message from a child process');
     }
   }
 
-  private onEnd(place: Slot, ending: Ending, livedMs: number): void {
-    const { clock, logger } = this.parts;
-    const fields = { process: place.member.nodeId, ending };
-    place.child = undefined;
-    place.isRefused = isRefusal(ending);
-    const areAllRefused = this.places.every(({ isRefused, hasLeft }) => isRefused || hasLeft);
-    for (const answer of place.askers) answer(undefined);
+  private onExit(slot: ChildSlot, exitStatus: ExitStatus, uptimeMs: number): void {
+    const { clock, logger } = this.deps;
+    const fields = { process: slot.member.nodeId, ending: exitStatus };
+    slot.child = undefined;
+    slot.isRefused = isStartRefusal(exitStatus);
+    const areAllRefused = this.slots.every(({ isRefused, hasLeft }) => isRefused || hasLeft);
+    for (const resolveStatus of slot.statusWaiters) resolveStatus(undefined);
     if (this.isStopping) {
       // A process that has just started has no signal handler yet, and nothing to clean up.
-      const isClean = ending === exitCodes.stopped || ending === 'SIGTERM' || ending === 'SIGINT';
+      const isClean = exitStatus === exitCodes.stopped || exitStatus === 'SIGTERM' || exitStatus === 'SIGINT';
       if (!isClean)
         logger.error(
           fields,
           'a process did not stop cleanly: it recovers from its log at the next start; see its own log lines for the cause',
         );
       if (!isClean && this.exitCode === exitCodes.stopped) this.exitCode = exitCodes.error;
-      this.endIfAlone();
-    } else if (isRefusal(ending) && (!place.hasServed || areAllRefused)) {
+      this.finishIfAllExited();
+    } else if (isStartRefusal(exitStatus) && (!slot.hasServed || areAllRefused)) {
       logger.error(
         fields,
         'a process cannot start: stopping the others. Correct the error that it has logged, and start kvd again',
       );
-      this.exitCode = ending;
+      this.exitCode = exitStatus;
       this.stop();
-    } else if (!place.hasLeft) {
-      if (livedMs >= steadyMs) place.retries = 0;
-      const pauseMs = restartBackoff.delayMs(place.retries++);
+    } else if (!slot.hasLeft) {
+      if (uptimeMs >= stableUptimeMs) slot.retries = 0;
+      const pauseMs = restartBackoff.delayMs(slot.retries++);
       logger.warn(
         { ...fields, pauseMs },
         'a process has exited: restarting it. If this recurs, see its own log lines for the cause',
       );
-      place.restart = clock.after(pauseMs, () => this.start(place));
+      slot.restartTimer = clock.after(pauseMs, () => this.start(slot));
     }
   }
 
-  private endIfAlone(): void {
-    if (this.places.every(({ child }) => child === undefined)) this.onEnded(this.exitCode);
+  private finishIfAllExited(): void {
+    if (this.slots.every(({ child }) => child === undefined)) this.onAllExited(this.exitCode);
   }
 }

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { unescape as percentDecoded } from 'node:querystring';
 import { type Clock, type Logger, messageOf, proxyOptions } from '../../base/index.js';
 import type { Tracer } from '../api/index.js';
-import type { ExportParts, ExportSettings } from './opentelemetry.js';
+import type { ExportDeps, ExportSettings } from './opentelemetry.js';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -16,15 +16,15 @@ const protocols = ['http/json', 'http/protobuf'] as const;
 const defaultEndpoint = 'http://localhost:4318';
 /** A stopping node waits no longer for an unreachable collector, whatever the exporter's timeout is. */
 const maxFlushMs = 3000;
-const headerEntry = /^\s*[\w!#$%&'*+.^`|~-]+\s*=/;
-const strayPercent = /%(?![\da-f]{2})/i;
+const headerEntryPattern = /^\s*[\w!#$%&'*+.^`|~-]+\s*=/;
+const strayPercentPattern = /%(?![\da-f]{2})/i;
 
 export type Tracing = Tracer & {
   /** Sends the buffered spans. Never rejects. */
   stop(): Promise<void>;
 };
 
-class Variables {
+class OtelVariables {
   constructor(
     private readonly env: Environment,
     private readonly logger: Logger,
@@ -35,26 +35,26 @@ class Variables {
   }
 
   /** The variable for traces takes precedence over the one for all signals. */
-  exporterName(suffix: string): string {
-    const own = `OTEL_EXPORTER_OTLP_TRACES_${suffix}`;
-    return this.text(own) === undefined ? `OTEL_EXPORTER_OTLP_${suffix}` : own;
+  exporterVariable(suffix: string): string {
+    const tracesVariable = `OTEL_EXPORTER_OTLP_TRACES_${suffix}`;
+    return this.text(tracesVariable) === undefined ? `OTEL_EXPORTER_OTLP_${suffix}` : tracesVariable;
   }
 
   /** Returns the supported words of a comma-separated list. */
-  words<Word extends string>(name: string, supported: readonly Word[]): readonly Word[] {
-    const given = this.text(name)?.split(',') ?? [];
-    return given.flatMap((text) => {
-      const word = supported.find((one) => one === text.trim().toLowerCase());
-      if (word === undefined) this.ignore(name, text, supported.join(' or '));
-      return word ?? [];
+  parseChoices<AllowedValue extends string>(name: string, supported: readonly AllowedValue[]): readonly AllowedValue[] {
+    const items = this.text(name)?.split(',') ?? [];
+    return items.flatMap((text) => {
+      const choice = supported.find((candidate) => candidate === text.trim().toLowerCase());
+      if (choice === undefined) this.warnIgnored(name, text, supported.join(' or '));
+      return choice ?? [];
     });
   }
 
-  count(name: string, fallback: number): number {
+  parseCount(name: string, fallback: number): number {
     const text = this.text(name);
     if (text === undefined) return fallback;
     if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
-    this.ignore(name, text, 'a whole number from 1 to 999999999');
+    this.warnIgnored(name, text, 'a whole number from 1 to 999999999');
     return fallback;
   }
 
@@ -64,11 +64,12 @@ class Variables {
    */
   headers(name: string): Record<string, string> {
     const headers: Record<string, string> = {};
-    for (const [at, entry] of (this.text(name)?.split(',') ?? []).entries()) {
+    for (const [index, entry] of (this.text(name)?.split(',') ?? []).entries()) {
       const [header = '', value = ''] = entry.split(/=(.*)/s);
-      if (headerEntry.test(entry) && !strayPercent.test(entry)) headers[header.trim()] = percentDecoded(value.trim());
+      if (headerEntryPattern.test(entry) && !strayPercentPattern.test(entry))
+        headers[header.trim()] = percentDecoded(value.trim());
       else if (entry.trim() !== '')
-        this.logger.warn({}, `${name}: entry ${at + 1} is ignored: it must be name=value with percent encoding`);
+        this.logger.warn({}, `${name}: entry ${index + 1} is ignored: it must be name=value with percent encoding`);
     }
     return headers;
   }
@@ -76,23 +77,23 @@ class Variables {
   /** Returns undefined if the file is not named or cannot be read. The SDK warns of the latter. */
   file(suffix: string): Buffer | undefined {
     try {
-      return readFileSync(this.text(this.exporterName(suffix)) ?? '');
+      return readFileSync(this.text(this.exporterVariable(suffix)) ?? '');
     } catch {
       return undefined;
     }
   }
 
-  private ignore(name: string, text: string, wanted: string): void {
-    this.logger.warn({}, `${name}=${text} is not supported, and is ignored: use ${wanted}`);
+  private warnIgnored(name: string, text: string, expected: string): void {
+    this.logger.warn({}, `${name}=${text} is not supported, and is ignored: use ${expected}`);
   }
 }
 
 /** Returns undefined if tracing is off. */
 export function traceSettingsOf(env: Environment, logger: Logger): ExportSettings | undefined {
-  const variables = new Variables(env, logger);
-  if (variables.words('OTEL_SDK_DISABLED', ['true', 'false']).includes('true')) return undefined;
-  const exporters = variables.words('OTEL_TRACES_EXPORTER', ['otlp', 'none']);
-  const name = variables.exporterName('ENDPOINT');
+  const variables = new OtelVariables(env, logger);
+  if (variables.parseChoices('OTEL_SDK_DISABLED', ['true', 'false']).includes('true')) return undefined;
+  const exporters = variables.parseChoices('OTEL_TRACES_EXPORTER', ['otlp', 'none']);
+  const name = variables.exporterVariable('ENDPOINT');
   const endpoint = variables.text(name) ?? (exporters.includes('otlp') ? defaultEndpoint : undefined);
   if (endpoint === undefined || exporters.includes('none')) return undefined;
   const url = name.includes('_TRACES_') ? endpoint : `${endpoint.replace(/\/$/, '')}/v1/traces`;
@@ -116,24 +117,24 @@ export function traceSettingsOf(env: Environment, logger: Logger): ExportSetting
       key: variables.file('CLIENT_KEY'),
     },
     // Node.js would refuse a password with a `%` that encodes nothing.
-    url: url.replace(/^\w+:\/\/[^/]*@/, (login) => login.split(strayPercent).join('%25')),
-    protocol: variables.words(variables.exporterName('PROTOCOL'), protocols)[0] ?? protocols[0],
-    batches: {
-      scheduledDelayMillis: variables.count('OTEL_BSP_SCHEDULE_DELAY', 2000),
-      exportTimeoutMillis: variables.count('OTEL_BSP_EXPORT_TIMEOUT', 30_000),
-      maxQueueSize: variables.count('OTEL_BSP_MAX_QUEUE_SIZE', 4096),
-      maxExportBatchSize: variables.count('OTEL_BSP_MAX_EXPORT_BATCH_SIZE', 512),
+    url: url.replace(/^\w+:\/\/[^/]*@/, (login) => login.split(strayPercentPattern).join('%25')),
+    protocol: variables.parseChoices(variables.exporterVariable('PROTOCOL'), protocols)[0] ?? protocols[0],
+    batchOptions: {
+      scheduledDelayMillis: variables.parseCount('OTEL_BSP_SCHEDULE_DELAY', 2000),
+      exportTimeoutMillis: variables.parseCount('OTEL_BSP_EXPORT_TIMEOUT', 30_000),
+      maxQueueSize: variables.parseCount('OTEL_BSP_MAX_QUEUE_SIZE', 4096),
+      maxExportBatchSize: variables.parseCount('OTEL_BSP_MAX_EXPORT_BATCH_SIZE', 512),
     },
   };
 }
 
 /** Returns undefined if tracing is off. It takes no environment, because the SDK always reads that of the process. */
-export async function startTracing(parts: ExportParts & { readonly clock: Clock }): Promise<Tracing | undefined> {
-  const { clock, logger } = parts;
+export async function startTracing(deps: ExportDeps & { readonly clock: Clock }): Promise<Tracing | undefined> {
+  const { clock, logger } = deps;
   const settings = traceSettingsOf(process.env, logger);
   if (settings === undefined) return undefined;
   const { exportSpans } = await import('./opentelemetry.js');
-  const { note, shutDown } = exportSpans(settings, parts);
+  const { recordSpan, shutDown } = exportSpans(settings, deps);
   const stop = (): Promise<void> =>
     new Promise((resolve) => {
       const timer = clock.after(maxFlushMs, resolve);
@@ -149,5 +150,5 @@ export async function startTracing(parts: ExportParts & { readonly clock: Clock 
           resolve();
         });
     });
-  return { note, stop };
+  return { record: recordSpan, stop };
 }

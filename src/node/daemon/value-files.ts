@@ -11,7 +11,7 @@ import { defaultValueLimits, loadCompression, SeparatingEngine } from '../../sto
 import type { Disk } from '../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../multiraft/index.js';
 
-export type ValueFileSetting = {
+export type ValueFilesDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;
@@ -27,7 +27,7 @@ async function descriptorLimit(): Promise<number | undefined> {
 }
 
 export async function withValueFiles(
-  { clock, logger, disk, diskSpace, directoryLevel }: ValueFileSetting,
+  { clock, logger, disk, diskSpace, directoryLevel }: ValueFilesDeps,
   treeAt: (path: string) => Engine,
 ): Promise<(path: string) => Engine> {
   const compression = await loadCompression();

@@ -27,9 +27,9 @@ export class ActiveFaults {
 
   /** Replaces all active faults. Returns whether that changed anything. */
   replace(faults: NodeFaults): boolean {
-    const merged = mergeNodeFaults([faults]);
-    if (JSON.stringify(merged) === JSON.stringify(this.faults)) return false;
-    this.faults = merged;
+    const mergedFaults = mergeNodeFaults([faults]);
+    if (JSON.stringify(mergedFaults) === JSON.stringify(this.faults)) return false;
+    this.faults = mergedFaults;
     for (const listener of this.listeners) listener();
     return true;
   }

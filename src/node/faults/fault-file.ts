@@ -1,32 +1,32 @@
 /**
- * Fault injection for test clusters. The node applies the faults in its faults file within `pollMs`, and acknowledges
+ * Fault injection for test clusters. The node applies the faults in its faults file within `pollIntervalMs`, and acknowledges
  * them in `FILE.seen`.
  *
  * Invariants:
  * 1. Without a file there are no faults. An unreadable or invalid file changes nothing, and is logged once per content.
  * 2. `FILE.seen` is written right after the faults that it lists take effect. If only its counters change, it is
- *    written at most every `countersMs`.
+ *    written at most every `countersIntervalMs`.
  * 3. A problem with either file never stops the node.
  */
 import { type Clock, type Logger, messageOf, type Timer } from '../../base/index.js';
-import { parseNodeFaults, readIfThere, writeNodeFaultsSeen } from '../../protocol/node-faults/index.js';
+import { parseNodeFaults, readFileIfExists, writeNodeFaultsSeen } from '../../protocol/node-faults/index.js';
 import type { Disk } from '../../storage/wal/index.js';
 import { ActiveFaults } from './active-faults.js';
 import { faultyClock } from './faulty-clock.js';
 import { faultyDisk } from './faulty-disk.js';
 
-const pollMs = 50;
-const countersMs = 100;
+const pollIntervalMs = 50;
+const countersIntervalMs = 100;
 
 export class FaultFile {
-  readonly inForce = new ActiveFaults();
+  readonly activeFaults = new ActiveFaults();
   private timer: Timer | undefined;
-  private stopped = false;
+  private isStopped = false;
   /** The file's content at the last poll. Any error in it has been logged. */
   private lastText: string | undefined;
-  private lastComplaint: string | undefined;
+  private lastErrorMessage: string | undefined;
   /** The sum of the counters when they were last written. */
-  private writtenSum = 0;
+  private writtenCounterSum = 0;
   private writtenAtMs = Number.NEGATIVE_INFINITY;
   private mustWrite = true;
 
@@ -38,37 +38,37 @@ export class FaultFile {
 
   /** Resolves once the file's faults are active, and keeps polling it. */
   async start(): Promise<void> {
-    await this.look();
-    this.schedule();
+    await this.poll();
+    this.schedulePoll();
   }
 
   stop(): void {
-    this.stopped = true;
+    this.isStopped = true;
     this.timer?.cancel();
   }
 
-  private schedule(): void {
-    if (this.stopped) return;
-    this.timer = this.clock.after(pollMs, () => void this.look().then(() => this.schedule()));
+  private schedulePoll(): void {
+    if (this.isStopped) return;
+    this.timer = this.clock.after(pollIntervalMs, () => void this.poll().then(() => this.schedulePoll()));
   }
 
-  private async look(): Promise<void> {
+  private async poll(): Promise<void> {
     try {
-      const text = await readIfThere(this.path);
+      const text = await readFileIfExists(this.path);
       if (text !== this.lastText) {
         this.lastText = text;
-        this.take(text);
+        this.applyFaults(text);
       }
-      await this.tell();
-      this.lastComplaint = undefined;
+      await this.writeAcknowledgement();
+      this.lastErrorMessage = undefined;
     } catch (error) {
-      this.complain(messageOf(error));
+      this.logErrorOnce(messageOf(error));
     }
   }
 
-  private take(text: string | undefined): void {
+  private applyFaults(text: string | undefined): void {
     try {
-      if (!this.inForce.replace(text === undefined ? {} : parseNodeFaults(text))) return;
+      if (!this.activeFaults.replace(text === undefined ? {} : parseNodeFaults(text))) return;
     } catch (error) {
       this.logger.warn(
         { file: this.path, error: messageOf(error) },
@@ -78,28 +78,29 @@ export class FaultFile {
     }
     this.mustWrite = true;
     this.logger.warn(
-      { faults: this.inForce.all },
+      { faults: this.activeFaults.all },
       'the injected faults of this node have changed, as the file of --faults requests; no action is needed',
     );
   }
 
-  private async tell(): Promise<void> {
-    const { refusedWrites, delayedWrites, all } = this.inForce;
+  private async writeAcknowledgement(): Promise<void> {
+    const { refusedWrites, delayedWrites, all } = this.activeFaults;
     const nowMs = this.clock.nowMs();
-    const isDue = refusedWrites + delayedWrites !== this.writtenSum && nowMs - this.writtenAtMs >= countersMs;
+    const isDue =
+      refusedWrites + delayedWrites !== this.writtenCounterSum && nowMs - this.writtenAtMs >= countersIntervalMs;
     if (!this.mustWrite && !isDue) return;
     // The time is reported as the node sees it, with the injected offset.
-    const wallMs = faultyClock(this.clock, this.inForce).wallMs();
+    const wallMs = faultyClock(this.clock, this.activeFaults).wallMs();
     await writeNodeFaultsSeen(this.path, { pid: process.pid, inForce: all, refusedWrites, delayedWrites, wallMs });
     this.mustWrite = false;
-    this.writtenSum = refusedWrites + delayedWrites;
+    this.writtenCounterSum = refusedWrites + delayedWrites;
     this.writtenAtMs = nowMs;
   }
 
   /** Logs an error only if it differs from the last one, because it recurs at every poll. */
-  private complain(message: string): void {
-    if (message === this.lastComplaint) return;
-    this.lastComplaint = message;
+  private logErrorOnce(message: string): void {
+    if (message === this.lastErrorMessage) return;
+    this.lastErrorMessage = message;
     this.logger.warn(
       { file: this.path, error: message },
       'cannot read or acknowledge the faults file of --faults, which only tests use: the node keeps its current faults, and retries. Check that it can read the file and write to its directory',
@@ -107,19 +108,19 @@ export class FaultFile {
   }
 }
 
-export type NodeSurroundings = { readonly clock: Clock; readonly disk: Disk };
+export type ClockAndDisk = { readonly clock: Clock; readonly disk: Disk };
 
 /** Wraps the node's clock and disk so that they follow the faults file. For test clusters. */
-export async function takeFaultsFrom(
+export async function injectFaultsFrom(
   path: string,
-  { clock, disk }: NodeSurroundings,
+  { clock, disk }: ClockAndDisk,
   logger: Logger,
-): Promise<NodeSurroundings> {
+): Promise<ClockAndDisk> {
   logger.warn(
     { file: path },
     'fault injection from a file is enabled: for tests only. In production, start kvd without --faults',
   );
   const file = new FaultFile(path, clock, logger);
   await file.start();
-  return { clock: faultyClock(clock, file.inForce), disk: faultyDisk(disk, file.inForce, clock) };
+  return { clock: faultyClock(clock, file.activeFaults), disk: faultyDisk(disk, file.activeFaults, clock) };
 }

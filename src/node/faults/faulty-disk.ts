@@ -15,46 +15,46 @@ import type { Disk, DiskFile } from '../../storage/wal/index.js';
 import type { ActiveFaults } from './active-faults.js';
 
 /** A write that is durable and not yet reported. */
-type Held = { readonly sinceMs: number; readonly report: () => void; timer: Timer | undefined };
+type DelayedWrite = { readonly sinceMs: number; readonly report: () => void; timer: Timer | undefined };
 
-class Delays {
-  private readonly held = new Set<Held>();
+class WriteDelayer {
+  private readonly delayedWrites = new Set<DelayedWrite>();
 
   constructor(
     private readonly clock: Clock,
     private readonly faults: ActiveFaults,
   ) {
     faults.onChange(() => {
-      for (const one of this.held) this.arm(one);
+      for (const write of this.delayedWrites) this.scheduleReport(write);
     });
   }
 
   /** Calls `report` once the currently configured delay has passed. */
-  hold(report: () => void): void {
+  delay(report: () => void): void {
     if (this.faults.writeDelayMs === 0) {
       report();
       return;
     }
     this.faults.delayedWrites++;
-    const one: Held = { sinceMs: this.clock.nowMs(), report, timer: undefined };
-    this.held.add(one);
-    this.arm(one);
+    const write: DelayedWrite = { sinceMs: this.clock.nowMs(), report, timer: undefined };
+    this.delayedWrites.add(write);
+    this.scheduleReport(write);
   }
 
-  private arm(one: Held): void {
-    one.timer?.cancel();
-    const leftMs = one.sinceMs + this.faults.writeDelayMs - this.clock.nowMs();
-    one.timer = this.clock.after(Math.max(0, leftMs), () => {
-      this.held.delete(one);
-      one.report();
+  private scheduleReport(write: DelayedWrite): void {
+    write.timer?.cancel();
+    const remainingMs = write.sinceMs + this.faults.writeDelayMs - this.clock.nowMs();
+    write.timer = this.clock.after(Math.max(0, remainingMs), () => {
+      this.delayedWrites.delete(write);
+      write.report();
     });
   }
 }
 
-const slowed = (file: DiskFile, delays: Delays): DiskFile => ({
+const withWriteDelay = (file: DiskFile, delayer: WriteDelayer): DiskFile => ({
   path: file.path,
   writeDurably: (chunks, position, callback) =>
-    file.writeDurably(chunks, position, (error) => delays.hold(() => callback(error))),
+    file.writeDurably(chunks, position, (error) => delayer.delay(() => callback(error))),
   read: (position, length, into) => file.read(position, length, into),
   sizeBytes: () => file.sizeBytes(),
   truncate: (sizeBytes) => file.truncate(sizeBytes),
@@ -62,25 +62,25 @@ const slowed = (file: DiskFile, delays: Delays): DiskFile => ({
 });
 
 export function faultyDisk(disk: Disk, faults: ActiveFaults, clock: Clock): Disk {
-  const delays = new Delays(clock, faults);
+  const delayer = new WriteDelayer(clock, faults);
   return {
     makeDirectory: (path) => disk.makeDirectory(path),
     list: (path) => disk.list(path),
     async create(path, sizeBytes) {
       if (faults.isDiskFull) {
         faults.refusedWrites++;
-        throw noSpace();
+        throw noSpaceError();
       }
-      return slowed(await disk.create(path, sizeBytes), delays);
+      return withWriteDelay(await disk.create(path, sizeBytes), delayer);
     },
-    open: async (path) => slowed(await disk.open(path), delays),
+    open: async (path) => withWriteDelay(await disk.open(path), delayer),
     rename: (from, to) => disk.rename(from, to),
     remove: (path) => disk.remove(path),
   };
 }
 
 /** The exact error with which Node.js's own `write` fails. */
-const noSpace = (): NodeJS.ErrnoException =>
+const noSpaceError = (): NodeJS.ErrnoException =>
   Object.assign(new Error('ENOSPC: no space left on device, write'), {
     errno: -constants.errno.ENOSPC,
     code: 'ENOSPC',

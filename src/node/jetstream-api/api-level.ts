@@ -7,15 +7,20 @@ export const requiredLevelHeader = 'Nats-Required-Api-Level';
 
 type Metadata = Readonly<Record<string, string>>;
 
-export function lacksRequiredLevel(headers: BusHeaders | undefined): boolean {
-  const required = headers?.[requiredLevelHeader];
-  return !!required && !(/^[+-]?\d+$/.test(required) && Number(required) <= apiVersion);
+export function requiresHigherLevel(headers: BusHeaders | undefined): boolean {
+  const requiredLevel = headers?.[requiredLevelHeader];
+  return !!requiredLevel && !(/^[+-]?\d+$/.test(requiredLevel) && Number(requiredLevel) <= apiVersion);
 }
 
 /** Without the entries that a server adds, which clients send back in an update. Undefined instead of empty. */
 export function withoutLevels(metadata: Metadata | undefined): Metadata | undefined {
-  const { '_nats.level': _level, '_nats.req.level': _required, '_nats.ver': _version, ...own } = metadata ?? {};
-  return Object.keys(own).length === 0 ? undefined : own;
+  const {
+    '_nats.level': _level,
+    '_nats.req.level': _required,
+    '_nats.ver': _version,
+    ...userMetadata
+  } = metadata ?? {};
+  return Object.keys(userMetadata).length === 0 ? undefined : userMetadata;
 }
 
 /** The metadata of a stream or consumer in a response. */

@@ -6,12 +6,12 @@
  * responds to its probe, such as JetStream on another server. It must not take over while that responder restarts.
  */
 import { type Clock, emptyBytes, type Logger, type Timer } from '../../base/index.js';
-import { flowControlRoot, jetStreamRoot } from '../../protocol/config/index.js';
+import { flowControlPrefix, jetStreamApiPrefix } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import type { Reception } from '../reception/index.js';
 import type { WriteSubjects } from './receiver/write-subjects.js';
 
-export type DefaultSubjectsParts = {
+export type DefaultSubjectsDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -19,88 +19,88 @@ export type DefaultSubjectsParts = {
   readonly reception: Pick<Reception, 'subscribe'>;
   readonly writeSubjects: WriteSubjects;
   readonly handle: (message: BusMessage) => void;
-  readonly mayAnswer: (subject: string) => boolean;
+  readonly canReplyTo: (subject: string) => boolean;
 };
 
 const writeSubject = '$KV.>';
 const probeSubject = '$JS.API.INFO';
 /** Marks a probe, and names the cluster in the response to it. */
 const probeHeader = 'Ringraft-Probe';
-const probeEveryMs = 10_000;
-const responseMs = 1000;
+const probeIntervalMs = 10_000;
+const probeTimeoutMs = 1000;
 const serverHasJetStream = 'nats-server has JetStream';
 
 export class DefaultSubjects {
   private subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
-  private readonly responses: BusSubscription;
+  private readonly responseSubscription: BusSubscription;
   private timer: Timer | undefined;
 
-  constructor(private readonly parts: DefaultSubjectsParts) {
-    this.inbox = parts.bus.newInbox();
-    this.responses = parts.bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
+  constructor(private readonly deps: DefaultSubjectsDeps) {
+    this.inbox = deps.bus.newInbox();
+    this.responseSubscription = deps.bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
     this.probe();
   }
 
   private probe(): void {
-    const { bus, clock } = this.parts;
+    const { bus, clock } = this.deps;
     if (bus.keepsStreams === true) {
-      this.refuse(serverHasJetStream);
+      this.stopServing(serverHasJetStream);
       return;
     }
     bus.publish('client', probeSubject, emptyBytes, { replyTo: this.inbox, headers: { [probeHeader]: '?' } });
-    this.timer = clock.after(responseMs, () => {
+    this.timer = clock.after(probeTimeoutMs, () => {
       this.serve();
-      this.timer = clock.after(probeEveryMs, () => this.probe());
+      this.timer = clock.after(probeIntervalMs, () => this.probe());
     });
   }
 
   private onResponse({ noResponders, headers }: BusMessage): void {
-    const other = headers?.[probeHeader];
-    if (noResponders || other === this.parts.cluster) this.serve();
+    const respondingCluster = headers?.[probeHeader];
+    if (noResponders || respondingCluster === this.deps.cluster) this.serve();
     else
-      this.refuse(
-        other === undefined
+      this.stopServing(
+        respondingCluster === undefined
           ? 'another nats-server has JetStream'
-          : `cluster ${other.slice(0, 64)} already serves these subjects`,
+          : `cluster ${respondingCluster.slice(0, 64)} already serves these subjects`,
       );
   }
 
   private serve(): void {
-    const { reception, writeSubjects, cluster, logger } = this.parts;
+    const { reception, writeSubjects, cluster, logger } = this.deps;
     if (this.subscriptions.length > 0) return;
     // Each cluster has its own queue group, so that a probe reaches all of them.
     const queue = `ringraft-${cluster}`;
     writeSubjects.add(writeSubject, queue);
-    this.subscriptions = [jetStreamRoot(undefined), flowControlRoot(undefined)].map((root) =>
-      reception.subscribe('every-node', `${root}>`, queue, (message) => this.receive(message)),
+    this.subscriptions = [jetStreamApiPrefix(undefined), flowControlPrefix(undefined)].map((subjectPrefix) =>
+      reception.subscribe('every-node', `${subjectPrefix}>`, queue, (message) => this.receive(message)),
     );
     // This text must stay: released manuals tell operators to look for it.
     logger.info({}, 'JetStream clients are served without a domain');
   }
 
-  private refuse(problem: string): void {
+  private stopServing(problem: string): void {
     for (const subscription of this.stopProbing()) subscription.unsubscribe();
-    this.parts.writeSubjects.remove(writeSubject);
-    const what = 'jetstreamDefault is set, but the default subjects are not served until the node restarts';
-    this.parts.logger.warn({ problem }, `${what}: use jetstreamDomain`);
+    this.deps.writeSubjects.remove(writeSubject);
+    const message = 'jetstreamDefault is set, but the default subjects are not served until the node restarts';
+    this.deps.logger.warn({ problem }, `${message}: use jetstreamDomain`);
   }
 
   /** Returns the subscriptions to the default subjects, which the caller must end. */
   private stopProbing(): readonly BusSubscription[] {
     this.timer?.cancel();
-    this.responses.unsubscribe();
+    this.responseSubscription.unsubscribe();
     return this.subscriptions.splice(0);
   }
 
   /** Takes a request on the default subjects. Writes come from the receiver. */
   receive(message: BusMessage): void {
-    const { bus, cluster, handle, mayAnswer } = this.parts;
+    const { bus, cluster, handle, canReplyTo } = this.deps;
     const { subject, headers, replyTo } = message;
     // The server may have been restarted with JetStream since the last probe.
-    if (bus.keepsStreams === true) this.refuse(serverHasJetStream);
+    if (bus.keepsStreams === true) this.stopServing(serverHasJetStream);
     else if (subject !== probeSubject || headers?.[probeHeader] === undefined) handle(message);
-    else if (replyTo !== undefined && mayAnswer(replyTo)) {
+    else if (replyTo !== undefined && canReplyTo(replyTo)) {
       bus.publish('client', replyTo, emptyBytes, { headers: { [probeHeader]: cluster } });
     }
   }

@@ -2,42 +2,42 @@
 import type { RingraftError } from '../../base/index.js';
 import { type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
 
-export type Refusal = { readonly error: JetStreamError };
+export type JetStreamRefusal = { readonly error: JetStreamError };
 
-const refusal = (code: number, errCode: number, description: string): Refusal => ({
+const refusal = (code: number, errCode: number, description: string): JetStreamRefusal => ({
   error: { code, err_code: errCode, description },
 });
 
-export const noMessage = refusal(404, 10037, 'no message found');
-export const noStream = refusal(404, 10059, 'stream not found');
-export const noConsumer = refusal(404, 10014, 'consumer not found');
+export const messageNotFound = refusal(404, 10037, 'no message found');
+export const streamNotFound = refusal(404, 10059, 'stream not found');
+export const consumerNotFound = refusal(404, 10014, 'consumer not found');
 export const filterMismatch = refusal(
   400,
   10131,
   'Consumer create request did not match filtered subject from create subject',
 );
-export const pushOnly = {
+export const pushOnlyRefusals = {
   heartbeat: refusal(400, 10088, 'consumer idle heartbeat requires a push based consumer'),
   flowControl: refusal(400, 10089, 'consumer flow control requires a push based consumer'),
 } as const;
-export const otherStream = refusal(400, 10060, 'expected stream does not match');
-export const otherStorage = refusal(500, 10052, 'stream configuration update can not change storage type');
+export const streamMismatch = refusal(400, 10060, 'expected stream does not match');
+export const storageTypeMismatch = refusal(500, 10052, 'stream configuration update can not change storage type');
 export const mirrorDirectWithoutMirror = refusal(500, 10052, 'stream has no mirror but does have mirror direct');
-export const otherStreamName = refusal(400, 10056, 'stream name in subject does not match request');
+export const streamNameMismatch = refusal(400, 10056, 'stream name in subject does not match request');
 export const levelRequired = refusal(412, 10185, 'JetStream minimum api level required');
 export const invalidTtl = refusal(400, 10165, 'invalid per-message TTL');
 export const missingSequence = refusal(400, 10193, 'missing sequence for expected last sequence per subject');
-export const rollupFailed = (why: string): Refusal => refusal(500, 10111, why);
-export const invalidPolicy = (why: string): Refusal => refusal(400, 10094, why);
-export const invalidJson = (why: string): Refusal => refusal(400, 10025, `invalid JSON: ${why}`);
-export const badRequest = (what: string): Refusal => refusal(400, 10003, what);
-export const otherConfiguration = (what: string): Refusal =>
-  refusal(400, 10058, `stream name already in use with a different configuration: ${what}`);
+export const rollupFailed = (reason: string): JetStreamRefusal => refusal(500, 10111, reason);
+export const invalidPolicy = (reason: string): JetStreamRefusal => refusal(400, 10094, reason);
+export const invalidJson = (reason: string): JetStreamRefusal => refusal(400, 10025, `invalid JSON: ${reason}`);
+export const badRequest = (description: string): JetStreamRefusal => refusal(400, 10003, description);
+export const configMismatch = (description: string): JetStreamRefusal =>
+  refusal(400, 10058, `stream name already in use with a different configuration: ${description}`);
 
 /**
  * The JetStream error codes for unsupported operations, by subject prefix. These codes allow a free-form description.
  */
-const unservedNumbers = {
+const unsupportedErrorCodes = {
   'CONSUMER.': 10012,
   'STREAM.CREATE.': 10049,
   'STREAM.UPDATE.': 10069,
@@ -45,15 +45,15 @@ const unservedNumbers = {
   'STREAM.PURGE.': 10110,
   'STREAM.MSG.DELETE.': 10057,
 } as const;
-const generalNumber = 10051;
+const generalErrorCode = 10051;
 
-export function unserved(operation: string, what: string): Refusal {
-  const found = Object.entries(unservedNumbers).find(([first]) => `${operation}.`.startsWith(first));
-  return refusal(500, found?.[1] ?? generalNumber, what);
+export function unsupported(operation: string, description: string): JetStreamRefusal {
+  const match = Object.entries(unsupportedErrorCodes).find(([prefix]) => `${operation}.`.startsWith(prefix));
+  return refusal(500, match?.[1] ?? generalErrorCode, description);
 }
 
 /** The error has only JetStream's fields, because Python's client raises a TypeError for any other. */
-export function refusalOf(error: RingraftError): Refusal {
+export function refusalFromError(error: RingraftError): JetStreamRefusal {
   if (error.code === 'BUCKET_FULL') return refusal(503, 10077, 'maximum bytes exceeded');
   const { code, err_code, description } = jetStreamErrorOf(error);
   return refusal(code, err_code, description);

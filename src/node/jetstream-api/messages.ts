@@ -2,34 +2,34 @@
 import { RingraftError } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import {
+  defaultMarkerTtlMs,
   KeyChange,
-  type KeyVersion,
   type MapBucket,
   Mark,
   maxTtlMs,
+  type OrderedKeyVersion,
   positionAfter,
-  responseNeedsWords,
-  usualMarkerTtlMs,
+  responseTooLargeAdvice,
   type VersionPage,
 } from '../../protocol/wire/index.js';
 import { type OrderedBucket, type OrderedReads, retainedVersions, type Selection } from '../watch/index.js';
 
-const none: BusHeaders = {};
-const created: BusHeaders = { 'Nats-Expected-Last-Subject-Sequence': '0' };
-const deleted: BusHeaders = { 'KV-Operation': 'DEL' };
-const purged: BusHeaders = { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub' };
+const noHeaders: BusHeaders = {};
+const createHeaders: BusHeaders = { 'Nats-Expected-Last-Subject-Sequence': '0' };
+const deleteHeaders: BusHeaders = { 'KV-Operation': 'DEL' };
+const purgeHeaders: BusHeaders = { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub' };
 /** nats-server sends no `KV-Operation` here, so clients older than its markers take an expiry for an empty value. */
-const expired: BusHeaders = { ...purged, 'Nats-Marker-Reason': 'MaxAge' };
+const expiryHeaders: BusHeaders = { ...purgeHeaders, 'Nats-Marker-Reason': 'MaxAge' };
 
 /** The headers as nats-server sends them, for a kind of consumer that no client older than its markers makes. */
 export function exactHeaders(headers: BusHeaders): BusHeaders {
   if (headers['Nats-Marker-Reason'] === undefined) return headers;
-  const { 'KV-Operation': _, ...exact } = headers;
-  return exact;
+  const { 'KV-Operation': _, ...remainingHeaders } = headers;
+  return remainingHeaders;
 }
 
 /** In the format of Go's durations, such as `1m30s`. */
-function ttlText(ms: number): string {
+function formatTtl(ms: number): string {
   if (ms >= maxTtlMs) return 'never';
   if (ms < 1000) return `${ms}ms`;
   const [hours, minutes] = [Math.floor(ms / 3_600_000), Math.floor(ms / 60_000)];
@@ -45,36 +45,38 @@ export function headersOf(
     expiresAtMs,
     isCreate,
     ownTtlMs,
-  }: Pick<KeyVersion, 'kind' | 'writtenAtMs' | 'expiresAtMs' | 'isCreate' | 'ownTtlMs'> & { readonly mark?: Mark },
+  }: Pick<OrderedKeyVersion, 'kind' | 'writtenAtMs' | 'expiresAtMs' | 'isCreate' | 'ownTtlMs'> & {
+    readonly mark?: Mark;
+  },
   { ttlMs, markerTtlMs }: MapBucket,
 ): BusHeaders {
   if (kind === KeyChange.Put) {
-    const [headers, lifetimeMs] = [isCreate ? created : none, expiresAtMs - writtenAtMs];
-    return lifetimeMs > 0 && lifetimeMs !== ttlMs ? { ...headers, 'Nats-TTL': ttlText(lifetimeMs) } : headers;
+    const [headers, lifetimeMs] = [isCreate ? createHeaders : noHeaders, expiresAtMs - writtenAtMs];
+    return lifetimeMs > 0 && lifetimeMs !== ttlMs ? { ...headers, 'Nats-TTL': formatTtl(lifetimeMs) } : headers;
   }
-  if (mark < Mark.Transient) return mark === Mark.Plain ? deleted : purged;
-  const headers = kind === KeyChange.Expire ? expired : purged;
-  return { ...headers, 'Nats-TTL': ttlText(ownTtlMs || (markerTtlMs ?? usualMarkerTtlMs(ttlMs))) };
+  if (mark < Mark.Transient) return mark === Mark.Plain ? deleteHeaders : purgeHeaders;
+  const headers = kind === KeyChange.Expire ? expiryHeaders : purgeHeaders;
+  return { ...headers, 'Nats-TTL': formatTtl(ownTtlMs || (markerTtlMs ?? defaultMarkerTtlMs(ttlMs))) };
 }
 
 /**
  * Whether JetStream would have the version as a message at `wallMs`. It removes each older version when its TTL
  * has passed, whereas they stay here until the key is written or expires.
  */
-export function isMessage(version: KeyVersion, { ttlMs }: MapBucket, wallMs: number): boolean {
+export function isMessage(version: OrderedKeyVersion, { ttlMs }: MapBucket, wallMs: number): boolean {
   const { mark, expiresAtMs, isSuperseded, writtenAtMs, ownTtlMs } = version;
   const lifetimeMs = Math.min(ttlMs || Infinity, ownTtlMs || Infinity);
   const endMs = isSuperseded ? writtenAtMs + lifetimeMs : expiresAtMs;
   return mark !== Mark.Hidden && (endMs === 0 || endMs > wallMs);
 }
 
-export const messagesIn = ({ versions, wallMs }: VersionPage, bucket: MapBucket): readonly KeyVersion[] =>
+export const messagesIn = ({ versions, wallMs }: VersionPage, bucket: MapBucket): readonly OrderedKeyVersion[] =>
   versions.filter((version) => isMessage(version, bucket, wallMs));
 
 /** No header can have such a subject. */
 export const hasLineBreak = (subject: string): boolean => /[\r\n]/.test(subject);
 
-export const selectionIn = ({
+export const selectionOf = ({
   prefix,
   isOneKey,
 }: {
@@ -85,33 +87,33 @@ export const selectionIn = ({
   isExact: isOneKey,
 });
 
-export const everyKey = selectionIn({ prefix: '', isOneKey: false });
+export const allKeysSelection = selectionOf({ prefix: '', isOneKey: false });
 
 /** Clients wait five seconds. */
-export const readMs = 4000;
+export const readTimeoutMs = 4000;
 
 /**
  * Yields the pages of retained versions after a revision, without their values, up to the bucket's newest revision at the
  * start.
  */
-export async function* outlinePages(
+export async function* pagesWithoutValues(
   reads: Pick<OrderedReads, 'read'>,
   bucket: OrderedBucket,
   selection: Selection,
-  first: Partial<typeof retainedVersions> = {},
+  initialQuery: Partial<typeof retainedVersions> = {},
 ): AsyncGenerator<VersionPage> {
-  let query = { ...retainedVersions, withoutValues: true, ...first };
-  for (let last: number | undefined; last === undefined || query.after < last; ) {
-    const page = await reads.read(bucket, selection, query, readMs);
+  let query = { ...retainedVersions, withoutValues: true, ...initialQuery };
+  for (let lastRevision: number | undefined; lastRevision === undefined || query.after < lastRevision; ) {
+    const page = await reads.read(bucket, selection, query, readTimeoutMs);
     if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
-    last ??= page.head.revision;
+    lastRevision ??= page.head.revision;
     yield page;
     query = { ...query, ...positionAfter(page), maxCount: retainedVersions.maxCount };
   }
 }
 
 /** An allowance for the key and the headers that accompany a value. */
-const besideValueBytes = 8192;
+const valueOverheadBytes = 8192;
 
-export const unsendableWords = (valueBytes: number): string =>
-  `a value of ${valueBytes} bytes ${responseNeedsWords(valueBytes + besideValueBytes)}`;
+export const valueTooLargeMessage = (valueBytes: number): string =>
+  `a value of ${valueBytes} bytes ${responseTooLargeAdvice(valueBytes + valueOverheadBytes)}`;

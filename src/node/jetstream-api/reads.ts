@@ -4,21 +4,21 @@ import type { RingraftClient } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import {
-  filterOfAll,
+  combineFilters,
   hasWildcards,
+  isValueOmitted,
   type KeyFilter,
-  type KeyVersion,
-  lacksValue,
   type MapBucket,
   Mark,
+  type OrderedKeyVersion,
   type Version,
 } from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
-import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
+import { badRequest, type JetStreamRefusal, messageNotFound, streamNotFound, unsupported } from './errors.js';
 import { MessageSearch } from './message-search.js';
-import { hasLineBreak, headersOf, unsendableWords } from './messages.js';
-import { type Body, type FieldTypes, firstMsFrom, setFieldsOf } from './request-fields.js';
-import { bucketOf, keyOf, leaderlessRefusal, onBucket, type StreamParts, subjectOf } from './streams.js';
+import { hasLineBreak, headersOf, valueTooLargeMessage } from './messages.js';
+import { type FieldTypes, firstMsFrom, parseSetFields, type RequestBody } from './request-fields.js';
+import { bucketOf, type JetStreamDeps, keyOf, leaderlessRefusal, subjectOf, withBucket } from './streams.js';
 
 /** The fields of a get request that are set. */
 export type MessageQuery = {
@@ -53,10 +53,10 @@ const queryFields: FieldTypes = {
   up_to_time: 'time',
 };
 
-export function queryOf(body: Body): MessageQuery | Refusal {
-  const checked = setFieldsOf(body, queryFields);
-  if ('error' in checked) return checked;
-  const { max_bytes: maxBytes, ...query } = checked.fields as MessageQuery;
+export function parseMessageQuery(body: RequestBody): MessageQuery | JetStreamRefusal {
+  const parsed = parseSetFields(body, queryFields);
+  if ('error' in parsed) return parsed;
+  const { max_bytes: maxBytes, ...query } = parsed.fields as MessageQuery;
   return maxBytes !== undefined && maxBytes > 0 ? { ...query, max_bytes: maxBytes } : query;
 }
 
@@ -65,12 +65,18 @@ export const selectsNothing = (query: MessageQuery): boolean =>
 
 /** Whether it has two fields that nats-server does not combine. */
 export function isContradictory(query: MessageQuery): boolean {
-  const { last_by_subj: last, next_by_subj: next, multi_last: several, seq, start_time: time } = query;
-  if (last !== undefined) return (seq ?? time ?? next ?? several ?? query.batch) !== undefined;
-  return Boolean((seq && time) || (next && several) || (query.up_to_seq && query.up_to_time));
+  const {
+    last_by_subj: lastBySubject,
+    next_by_subj: nextBySubject,
+    multi_last: multiLast,
+    seq,
+    start_time: time,
+  } = query;
+  if (lastBySubject !== undefined) return (seq ?? time ?? nextBySubject ?? multiLast ?? query.batch) !== undefined;
+  return Boolean((seq && time) || (nextBySubject && multiLast) || (query.up_to_seq && query.up_to_time));
 }
 
-export type Found = Pick<Version, 'revision' | 'value'> & {
+export type FoundMessage = Pick<Version, 'revision' | 'value'> & {
   readonly subject: string;
   /** Absent if it is unknown. */
   readonly writtenAtMs?: number;
@@ -78,92 +84,96 @@ export type Found = Pick<Version, 'revision' | 'value'> & {
   readonly headers?: BusHeaders;
 };
 
-const bySequence =
+const bySequenceMessage =
   'a get by revision without a key requires an ordered bucket; omit the revision, or use an ordered bucket';
-const withoutWildcards = badRequest(
-  'a get with wildcards requires an ordered bucket; give the full subject of the key',
-);
+const wildcardRefusal = badRequest('a get with wildcards requires an ordered bucket; give the full subject of the key');
 
 /** The filter for those subjects that can match in the bucket. Undefined if there are none. */
-export function filterIn({ name }: MapBucket, subjects: readonly string[]): KeyFilter | undefined {
+export function filterForSubjects({ name }: MapBucket, subjects: readonly string[]): KeyFilter | undefined {
   const patterns = subjects.flatMap((subject) => {
-    const [root, bucket, ...rest] = subject.split('.');
-    if (root === '>') return '>';
-    if (root !== '$KV' && root !== '*') return [];
+    const [firstToken, bucket, ...keyTokens] = subject.split('.');
+    if (firstToken === '>') return '>';
+    if (firstToken !== '$KV' && firstToken !== '*') return [];
     if (bucket === '>') return '>';
-    return ((bucket === name || bucket === '*') && rest.join('.')) || [];
+    return ((bucket === name || bucket === '*') && keyTokens.join('.')) || [];
   });
-  return patterns.length === 0 ? undefined : filterOfAll(patterns);
+  return patterns.length === 0 ? undefined : combineFilters(patterns);
 }
 
 /** The first revision that the query asks for. */
-export const startOf = async (search: MessageSearch, { seq = 1, start_time: time }: MessageQuery): Promise<number> =>
-  time === undefined ? seq : search.revisionAt(firstMsFrom(time));
+export const startRevisionOf = async (
+  search: MessageSearch,
+  { seq = 1, start_time: time }: MessageQuery,
+): Promise<number> => (time === undefined ? seq : search.revisionAt(firstMsFrom(time)));
 
 /** Calls `read` with the bucket of a stream. Rejects with a RingraftError if the store refuses the read. */
 export async function readStream<T>(
-  parts: StreamParts,
+  deps: JetStreamDeps,
   operation: string,
   stream: string,
-  read: (bucket: MapBucket) => Promise<T | Refusal>,
-): Promise<T | Refusal> {
+  read: (bucket: MapBucket) => Promise<T | JetStreamRefusal>,
+): Promise<T | JetStreamRefusal> {
   const name = bucketOf(stream);
-  if (name === undefined) return noStream;
-  return onBucket(parts.client, name, async (bucket) =>
+  if (name === undefined) return streamNotFound;
+  return withBucket(deps.client, name, async (bucket) =>
     bucket.merging === undefined ? read(bucket) : leaderlessRefusal(operation, bucket),
   );
 }
 
 /** The query selects something, and is not contradictory. */
 export async function findMessage(
-  parts: StreamParts,
+  deps: JetStreamDeps,
   operation: string,
   stream: string,
   query: MessageQuery,
-): Promise<Found | Refusal> {
+): Promise<FoundMessage | JetStreamRefusal> {
   const subject = query.last_by_subj ?? query.next_by_subj;
   // The response repeats the subject in a header.
   if (hasLineBreak(subject ?? '')) return badRequest('a subject cannot contain a line break');
-  return readStream(parts, operation, stream, async (bucket) => {
+  return readStream(deps, operation, stream, async (bucket) => {
     if (isOrdered(bucket))
       return query.last_by_subj === undefined
-        ? nextMessage(new MessageSearch(parts, bucket), query)
-        : lastMessage(parts, bucket, query.last_by_subj, query.isInSubject === true);
-    if (query.start_time !== undefined) return unserved(operation, 'start_time requires an ordered bucket');
-    if (subject === undefined) return unserved(operation, bySequence);
-    if (hasWildcards(subject)) return withoutWildcards;
-    return shardedValue(parts.client, bucket.name, keyOf(subject, bucket.name), query.seq);
+        ? nextMessage(new MessageSearch(deps, bucket), query)
+        : lastMessage(deps, bucket, query.last_by_subj, query.isInSubject === true);
+    if (query.start_time !== undefined) return unsupported(operation, 'start_time requires an ordered bucket');
+    if (subject === undefined) return unsupported(operation, bySequenceMessage);
+    if (hasWildcards(subject)) return wildcardRefusal;
+    return getShardedValue(deps.client, bucket.name, keyOf(subject, bucket.name), query.seq);
   });
 }
 
-async function shardedValue(
+async function getShardedValue(
   client: RingraftClient,
   name: string,
   key: string | undefined,
   revision: number | undefined,
-): Promise<Found | Refusal> {
-  if (key === undefined) return noMessage;
-  const found = await (revision === undefined
+): Promise<FoundMessage | JetStreamRefusal> {
+  if (key === undefined) return messageNotFound;
+  const entry = await (revision === undefined
     ? client.get(name, key)
-    : client.get(name, key, { revision }).catch(whereNotKept));
-  return found === undefined
-    ? noMessage
-    : { subject: subjectOf(name, key), revision: found.revision, value: found.value };
+    : client.get(name, key, { revision }).catch(ignoreNotFound));
+  return entry === undefined
+    ? messageNotFound
+    : { subject: subjectOf(name, key), revision: entry.revision, value: entry.value };
 }
 
 /** The bucket was just looked up, so NOT_FOUND means that the version is no longer kept. */
-function whereNotKept(error: unknown): undefined {
+function ignoreNotFound(error: unknown): undefined {
   if (!isRingraftError(error, 'NOT_FOUND')) throw error;
 }
 
-function messageOf(bucket: OrderedBucket, key: string, version: Version & Pick<KeyVersion, 'expiresAtMs'>): Found {
+function messageOf(
+  bucket: OrderedBucket,
+  key: string,
+  version: Version & Pick<OrderedKeyVersion, 'expiresAtMs'>,
+): FoundMessage {
   const { revision, value, writtenAtMs } = version;
   return { subject: subjectOf(bucket.name, key), revision, value, writtenAtMs, headers: headersOf(version, bucket) };
 }
 
 /** Throws if no response can carry the version. */
-export function foundOf(bucket: OrderedBucket, version: KeyVersion): Found {
-  if (lacksValue(version)) throw new RingraftError('TOO_LARGE', unsendableWords(version.valueBytes));
+export function toFoundMessage(bucket: OrderedBucket, version: OrderedKeyVersion): FoundMessage {
+  if (isValueOmitted(version)) throw new RingraftError('TOO_LARGE', valueTooLargeMessage(version.valueBytes));
   const key = version.key.toString();
   if (hasLineBreak(key))
     throw new RingraftError(
@@ -174,32 +184,32 @@ export function foundOf(bucket: OrderedBucket, version: KeyVersion): Found {
 }
 
 async function lastMessage(
-  parts: StreamParts,
+  deps: JetStreamDeps,
   bucket: OrderedBucket,
   subject: string,
   isInSubject: boolean,
-): Promise<Found | Refusal> {
+): Promise<FoundMessage | JetStreamRefusal> {
   const key = keyOf(subject, bucket.name);
   // A wildcard may be part of a key that a client wrote with its validation turned off.
-  const exact = key ? await orderedCallsOf(parts.client).last(bucket, key) : undefined;
-  if (exact !== undefined && exact.mark !== Mark.Hidden) return messageOf(bucket, key as string, exact);
+  const exactMatch = key ? await orderedCallsOf(deps.client).lastVersion(bucket, key) : undefined;
+  if (exactMatch !== undefined && exactMatch.mark !== Mark.Hidden) return messageOf(bucket, key as string, exactMatch);
   // NATS lets a user with a permission for one token (`*`) publish to `>`.
   if (isInSubject && subject.split('.').includes('>'))
     return badRequest('the subject of a request cannot contain ">"; put last_by_subj into the body, or use *');
-  const filter = hasWildcards(subject) ? filterIn(bucket, [subject]) : undefined;
-  const version = filter && (await new MessageSearch(parts, bucket).last(filter)).version;
-  return version === undefined ? noMessage : foundOf(bucket, version);
+  const filter = hasWildcards(subject) ? filterForSubjects(bucket, [subject]) : undefined;
+  const version = filter && (await new MessageSearch(deps, bucket).lastMatch(filter)).version;
+  return version === undefined ? messageNotFound : toFoundMessage(bucket, version);
 }
 
 /** The subject's first message from the start on or, without a subject, the message with exactly that revision. */
-async function nextMessage(search: MessageSearch, query: MessageQuery): Promise<Found | Refusal> {
+async function nextMessage(search: MessageSearch, query: MessageQuery): Promise<FoundMessage | JetStreamRefusal> {
   const { bucket } = search;
-  const revision = await startOf(search, query);
+  const revision = await startRevisionOf(search, query);
   if (query.next_by_subj === undefined) {
-    const version = await search.at(revision);
-    return version === undefined ? noMessage : foundOf(bucket, version);
+    const version = await search.messageAt(revision);
+    return version === undefined ? messageNotFound : toFoundMessage(bucket, version);
   }
-  const filter = filterIn(bucket, [query.next_by_subj]);
-  const version = filter && (await search.first(filter, revision));
-  return version === undefined ? noMessage : foundOf(bucket, version);
+  const filter = filterForSubjects(bucket, [query.next_by_subj]);
+  const version = filter && (await search.firstMatch(filter, revision));
+  return version === undefined ? messageNotFound : toFoundMessage(bucket, version);
 }

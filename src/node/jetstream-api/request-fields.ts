@@ -1,7 +1,7 @@
 /** Checks the fields of a JSON request against their types in nats-server, which takes null and a zero value for "not set". */
-import { invalidJson, type Refusal } from './errors.js';
+import { invalidJson, type JetStreamRefusal } from './errors.js';
 
-export type Body = Readonly<Record<string, unknown>>;
+export type RequestBody = Readonly<Record<string, unknown>>;
 
 const isText = (value: unknown): boolean => typeof value === 'string';
 const timePattern = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
@@ -16,43 +16,46 @@ export function firstMsFrom(time: string): number {
   return Date.parse(`${seconds}${zone}`) + Math.ceil((nanoseconds - 1000) / 1_000_000);
 }
 
-const types = {
-  text: { expected: 'a string', fits: isText },
-  flag: { expected: 'a boolean', fits: (value: unknown) => typeof value === 'boolean' },
-  number: { expected: 'a number', fits: (value: unknown) => typeof value === 'number' },
+const fieldTypeChecks = {
+  text: { expected: 'a string', isValid: isText },
+  flag: { expected: 'a boolean', isValid: (value: unknown) => typeof value === 'boolean' },
+  number: { expected: 'a number', isValid: (value: unknown) => typeof value === 'number' },
   count: {
     expected: 'a non-negative integer',
-    fits: (value: unknown) => Number.isInteger(value) && (value as number) >= 0,
+    isValid: (value: unknown) => Number.isInteger(value) && (value as number) >= 0,
   },
   time: {
     expected: 'an RFC 3339 time',
-    fits: (value: unknown) => isText(value) && !Number.isNaN(firstMsFrom(value as string)),
+    isValid: (value: unknown) => isText(value) && !Number.isNaN(firstMsFrom(value as string)),
   },
-  texts: { expected: 'a list of strings', fits: (value: unknown) => [value].flat().every(isText) },
+  texts: { expected: 'a list of strings', isValid: (value: unknown) => [value].flat().every(isText) },
   numbers: {
     expected: 'a list of numbers',
-    fits: (value: unknown) => Array.isArray(value) && value.every((item) => typeof item === 'number'),
+    isValid: (value: unknown) => Array.isArray(value) && value.every((item) => typeof item === 'number'),
   },
   labels: {
     expected: 'an object of strings',
-    fits: (value: unknown) =>
+    isValid: (value: unknown) =>
       typeof value === 'object' && !Array.isArray(value) && Object.values(value as object).every(isText),
   },
 } as const;
 
-export type FieldTypes = Readonly<Record<string, keyof typeof types>>;
+export type FieldTypes = Readonly<Record<string, keyof typeof fieldTypeChecks>>;
 
 const isUnset = (value: unknown): boolean =>
   !value || (typeof value === 'object' && Object.keys(value as object).length === 0);
 
 /** Returns the known fields that are set. A single string stands for a list of one. */
-export function setFieldsOf(body: Body, known: FieldTypes): { readonly fields: Body } | Refusal {
+export function parseSetFields(
+  body: RequestBody,
+  knownFields: FieldTypes,
+): { readonly fields: RequestBody } | JetStreamRefusal {
   const fields: Record<string, unknown> = {};
   for (const name in body) {
     const value = body[name];
-    if (!Object.hasOwn(known, name) || isUnset(value)) continue;
-    const type = known[name] as keyof typeof types;
-    if (!types[type].fits(value)) return invalidJson(`${name} must be ${types[type].expected}`);
+    if (!Object.hasOwn(knownFields, name) || isUnset(value)) continue;
+    const type = knownFields[name] as keyof typeof fieldTypeChecks;
+    if (!fieldTypeChecks[type].isValid(value)) return invalidJson(`${name} must be ${fieldTypeChecks[type].expected}`);
     fields[name] = type === 'texts' ? [value].flat() : value;
   }
   return { fields };

@@ -1,71 +1,99 @@
 /** Routes each JetStream API request to its handler. */
 
 import { isRingraftError, type RingraftError } from '../../base/index.js';
-import { flowControlRoot, flowControlVerb } from '../../protocol/config/index.js';
-import { type BusMessage, overlaps } from '../../protocol/transport/index.js';
+import { flowControlPrefix, flowControlVerb } from '../../protocol/config/index.js';
+import { type BusMessage, overlapsSubject } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
-import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer, statusAnswer } from './answers.js';
-import { apiVersion, lacksRequiredLevel } from './api-level.js';
+import {
+  apiResponse,
+  directGetResponse,
+  type JetStreamResponse,
+  jsonResponse,
+  messageResponse,
+  statusResponse,
+} from './answers.js';
+import { apiVersion, requiresHigherLevel } from './api-level.js';
 import { getBatch } from './batch-gets.js';
-import type { Consumers } from './consumers/consumers.js';
-import { badRequest, invalidJson, levelRequired, noConsumer, type Refusal, refusalOf, unserved } from './errors.js';
+import type { ConsumerRegistry } from './consumers/consumers.js';
+import {
+  badRequest,
+  consumerNotFound,
+  invalidJson,
+  type JetStreamRefusal,
+  levelRequired,
+  refusalFromError,
+  unsupported,
+} from './errors.js';
 import { MessageSearch } from './message-search.js';
-import type { WriteOrder } from './ordering/write-order.js';
+import type { WriteSequencer } from './ordering/write-order.js';
 import { purgeStream } from './purges.js';
-import { findMessage, isContradictory, type MessageQuery, queryOf, readStream, selectsNothing } from './reads.js';
-import type { Body } from './request-fields.js';
+import {
+  findMessage,
+  isContradictory,
+  type MessageQuery,
+  parseMessageQuery,
+  readStream,
+  selectsNothing,
+} from './reads.js';
+import type { RequestBody } from './request-fields.js';
 import { configureStream, deleteStream } from './stream-commands.js';
-import { infoOf, streamInfo, streamsIn } from './stream-info.js';
-import { bucketOf, firstToken, type StreamParts, streamOf, subjectOf } from './streams.js';
-import { refusedAck, write } from './writes.js';
+import { streamInfo, streamInfoOf, streamsIn } from './stream-info.js';
+import { bucketOf, firstToken, type JetStreamDeps, streamOf, subjectOf } from './streams.js';
+import { handleWrite, refusedAck } from './writes.js';
 
 /** The dependencies of the handlers. */
-export type HandlerParts = StreamParts & {
+export type JetStreamHandlerDeps = JetStreamDeps & {
   /** Undefined for a request on the default subjects. */
   readonly domain: string | undefined;
-  readonly consumers: Consumers;
-  readonly order: WriteOrder;
+  readonly consumers: ConsumerRegistry;
+  readonly writeSequencer: WriteSequencer;
 };
 
-/** `rest` is the subject after the tokens of the operation, usually a stream name. */
-type Handler = (asking: HandlerParts, rest: string, body: Body, message: BusMessage) => Promise<object | Refusal>;
+/** `subjectSuffix` is the subject after the tokens of the operation, usually a stream name. */
+type Handler = (
+  deps: JetStreamHandlerDeps,
+  subjectSuffix: string,
+  body: RequestBody,
+  message: BusMessage,
+) => Promise<object | JetStreamRefusal>;
 
 /** The page sizes of listings, which are the same as in nats-server. */
 const maxStreamsListed = 256;
 const maxNames = 1024;
 
-const writeRoot = '$KV.';
+const writePrefix = '$KV.';
 const directGet = 'DIRECT.GET';
-const directGetRoot = `${directGet}.`;
-const pullRoot = 'CONSUMER.MSG.NEXT.';
+const directGetPrefix = `${directGet}.`;
+const pullPrefix = 'CONSUMER.MSG.NEXT.';
 const messageGet = 'STREAM.MSG.GET';
 
-type Page<Item> = {
+type StreamListPage<Item> = {
   readonly total: number;
   readonly offset: number;
   readonly limit: number;
   readonly streams: readonly Item[];
 };
 
-const offsetIn = ({ offset }: Body): number => (typeof offset === 'number' && offset > 0 ? Math.floor(offset) : 0);
+const offsetIn = ({ offset }: RequestBody): number =>
+  typeof offset === 'number' && offset > 0 ? Math.floor(offset) : 0;
 
-function pageOf(map: ClusterMap, body: Body, limit: number): Page<MapBucket> {
+function pageOf(map: ClusterMap, body: RequestBody, limit: number): StreamListPage<MapBucket> {
   const { subject } = body;
-  const isWanted = ({ name }: MapBucket): boolean =>
-    typeof subject !== 'string' || subject === '' || overlaps(subject, subjectOf(name, '>'));
-  const all = streamsIn(map).filter(isWanted);
+  const matchesSubject = ({ name }: MapBucket): boolean =>
+    typeof subject !== 'string' || subject === '' || overlapsSubject(subject, subjectOf(name, '>'));
+  const matchingBuckets = streamsIn(map).filter(matchesSubject);
   const offset = offsetIn(body);
-  return { total: all.length, offset, limit, streams: all.slice(offset, offset + limit) };
+  return { total: matchingBuckets.length, offset, limit, streams: matchingBuckets.slice(offset, offset + limit) };
 }
 
 /** As in JetStream, a stream whose state cannot be read now is named in `missing`. */
-async function listed(asking: HandlerParts, body: Body): Promise<object> {
-  const { map } = await asking.client.map();
+async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promise<object> {
+  const { map } = await deps.client.map();
   const page = pageOf(map, body, maxStreamsListed);
   const missing: string[] = [];
   const describe = (bucket: MapBucket) =>
-    infoOf(bucket, map, asking).catch((error: unknown) => {
+    streamInfoOf(bucket, map, deps).catch((error: unknown) => {
       if (!isRingraftError(error)) throw error;
       missing.push(streamOf(bucket.name));
       return [];
@@ -74,26 +102,34 @@ async function listed(asking: HandlerParts, body: Body): Promise<object> {
   return { ...page, streams, ...(missing.length > 0 && { missing }) };
 }
 
-async function named({ client }: HandlerParts, body: Body): Promise<Page<string>> {
+async function listStreamNames({ client }: JetStreamHandlerDeps, body: RequestBody): Promise<StreamListPage<string>> {
   const page = pageOf((await client.map()).map, body, maxNames);
   return { ...page, streams: page.streams.map(({ name }) => streamOf(name)) };
 }
 
-async function consumerNames({ consumers }: HandlerParts, stream: string, body: Body): Promise<object | Refusal> {
+async function consumerNames(
+  { consumers }: JetStreamHandlerDeps,
+  stream: string,
+  body: RequestBody,
+): Promise<object | JetStreamRefusal> {
   const names = await consumers.names(stream);
   if ('error' in names) return names;
   const offset = offsetIn(body);
   return { total: names.length, offset, limit: maxNames, consumers: names.slice(offset, offset + maxNames) };
 }
 
-async function createStream(asking: HandlerParts, stream: string, body: Body): Promise<object | Refusal> {
-  const info = await configureStream(asking, 'STREAM.CREATE', stream, body);
+async function createStream(
+  deps: JetStreamHandlerDeps,
+  stream: string,
+  body: RequestBody,
+): Promise<object | JetStreamRefusal> {
+  const info = await configureStream(deps, 'STREAM.CREATE', stream, body);
   // nats-server says so even if the stream existed.
   return 'error' in info ? info : { ...info, did_create: true };
 }
 
-async function accountInfo(asking: HandlerParts): Promise<object> {
-  const { domain } = asking;
+async function accountInfo(deps: JetStreamHandlerDeps): Promise<object> {
+  const { domain } = deps;
   const limits = {
     max_memory: -1,
     max_storage: -1,
@@ -105,169 +141,192 @@ async function accountInfo(asking: HandlerParts): Promise<object> {
     max_bytes_required: false,
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
-  const streams = streamsIn((await asking.client.map()).map).length;
+  const streams = streamsIn((await deps.client.map()).map).length;
   return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
 /** The bucket named by the first token that is a key-value stream name. */
-const bucketIn = (rest: string): string =>
-  rest
+const bucketIn = (subjectSuffix: string): string =>
+  subjectSuffix
     .split('.')
     .map(bucketOf)
     .find((name) => name !== undefined) ?? '<bucket>';
 
 /** For each unsupported request, a message that says what to use instead. */
-const refusals: Readonly<Record<string, (bucket: string) => string>> = {
+const unsupportedMessages: Readonly<Record<string, (bucket: string) => string>> = {
   CONSUMER: () => 'only ephemeral consumers are supported, with CREATE, INFO, NAMES, DELETE and MSG.NEXT',
   'STREAM.MSG.DELETE': (bucket) =>
     `deleting a single message is not supported; delete its key instead, for example with kv.del.${bucket}`,
 };
 
-function refused(operation: string): Refusal {
-  const [first, sentence] = Object.entries(refusals).find(([name]) => operation.startsWith(`${name}.`)) ?? [];
-  const bucket = bucketIn(operation.slice((first ?? '').length));
+function unsupportedRefusal(operation: string): JetStreamRefusal {
+  const [prefix, messageFor] =
+    Object.entries(unsupportedMessages).find(([name]) => operation.startsWith(`${name}.`)) ?? [];
+  const bucket = bucketIn(operation.slice((prefix ?? '').length));
   const text =
-    sentence?.(bucket) ??
+    messageFor?.(bucket) ??
     'unsupported JetStream request: this domain is served by Ringraft, which has only key-value buckets';
-  return unserved(operation, text);
+  return unsupported(operation, text);
 }
 
-const forConsumer =
-  (verb: Parameters<Consumers['order']>[0]): Handler =>
-  async ({ consumers, client }, rest) => {
-    const answer = await consumers.order(verb, rest);
+const consumerHandler =
+  (verb: Parameters<ConsumerRegistry['executeCommand']>[0]): Handler =>
+  async ({ consumers, client }, subjectSuffix) => {
+    const response = await consumers.executeCommand(verb, subjectSuffix);
     // This rejects if the stream is missing too, which nats-server reports first.
-    if (answer === noConsumer && verb !== 'FLOW') await client.bucketNamed(bucketIn(rest));
-    return answer;
+    if (response === consumerNotFound && verb !== 'FLOW') await client.bucketNamed(bucketIn(subjectSuffix));
+    return response;
   };
 
 const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
-  'CONSUMER.CREATE': ({ consumers, domain }, rest, { config }, { replyTo = '' }) =>
-    consumers.create(rest, config, flowControlRoot(domain), replyTo),
+  'CONSUMER.CREATE': ({ consumers, domain }, subjectSuffix, { config }, { replyTo = '' }) =>
+    consumers.create(subjectSuffix, config, flowControlPrefix(domain), replyTo),
   'CONSUMER.NAMES': consumerNames,
-  'CONSUMER.INFO': forConsumer('INFO'),
-  'CONSUMER.DELETE': forConsumer('DELETE'),
-  'CONSUMER.FLOW': forConsumer('FLOW'),
+  'CONSUMER.INFO': consumerHandler('INFO'),
+  'CONSUMER.DELETE': consumerHandler('DELETE'),
+  'CONSUMER.FLOW': consumerHandler('FLOW'),
   'STREAM.INFO': streamInfo,
-  'STREAM.LIST': (asking, _, body) => listed(asking, body),
-  'STREAM.NAMES': (asking, _, body) => named(asking, body),
+  'STREAM.LIST': (deps, _, body) => listStreams(deps, body),
+  'STREAM.NAMES': (deps, _, body) => listStreamNames(deps, body),
   'STREAM.CREATE': createStream,
-  'STREAM.UPDATE': (asking, stream, body) => configureStream(asking, 'STREAM.UPDATE', stream, body),
+  'STREAM.UPDATE': (deps, stream, body) => configureStream(deps, 'STREAM.UPDATE', stream, body),
   'STREAM.DELETE': deleteStream,
   'STREAM.PURGE': purgeStream,
 };
 
 /** Returns undefined if the body is not a JSON object. */
-function bodyOf({ payload }: BusMessage): Body | undefined {
+function parseBody({ payload }: BusMessage): RequestBody | undefined {
   if (payload.length === 0) return {};
   try {
     const body: unknown = JSON.parse(payload.toString());
-    return typeof body === 'object' && body !== null && !Array.isArray(body) ? (body as Body) : undefined;
+    return typeof body === 'object' && body !== null && !Array.isArray(body) ? (body as RequestBody) : undefined;
   } catch {
     return undefined;
   }
 }
 
 /** The query of a direct get, or the description of status 408. `subject` is the end of the request's subject. */
-function directQueryOf(subject: string, message: BusMessage): MessageQuery | string {
+function parseDirectQuery(subject: string, message: BusMessage): MessageQuery | string {
   if (subject !== '' && message.payload.length === 0) return { last_by_subj: subject, isInSubject: true };
-  const body = bodyOf(message);
-  const query = body && queryOf(body);
+  const body = parseBody(message);
+  const query = body && parseMessageQuery(body);
   if (query === undefined || 'error' in query) return 'Malformed Request';
   if (subject !== '') {
-    const selects = Object.keys(query).some((field) => field !== 'no_hdr' && field !== 'max_bytes');
-    return selects ? 'Bad Request' : { ...query, last_by_subj: subject, isInSubject: true };
+    const hasSelector = Object.keys(query).some((field) => field !== 'no_hdr' && field !== 'max_bytes');
+    return hasSelector ? 'Bad Request' : { ...query, last_by_subj: subject, isInSubject: true };
   }
   if (selectsNothing(query)) return 'Empty Request';
   return isContradictory(query) ? 'Bad Request' : query;
 }
 
 /** A direct get. The key's subject follows the stream name, where permissions can match it, or is in the body. */
-async function directValue(asking: HandlerParts, rest: string, message: BusMessage): Promise<Answer> {
-  if (lacksRequiredLevel(message.headers)) return statusAnswer(412, 'Required Api Level');
-  const stream = firstToken(rest);
-  const query = directQueryOf(rest.slice(stream.length + 1), message);
-  if (typeof query === 'string') return statusAnswer(408, query);
+async function handleDirectGet(
+  deps: JetStreamHandlerDeps,
+  subjectSuffix: string,
+  message: BusMessage,
+): Promise<JetStreamResponse> {
+  if (requiresHigherLevel(message.headers)) return statusResponse(412, 'Required Api Level');
+  const stream = firstToken(subjectSuffix);
+  const query = parseDirectQuery(subjectSuffix.slice(stream.length + 1), message);
+  if (typeof query === 'string') return statusResponse(408, query);
   if (query.batch === undefined && query.multi_last === undefined) {
-    const answer = directAnswer(stream, await findMessage(asking, directGet, stream, query));
-    return query.no_hdr ? { ...answer, headers: {} } : answer;
+    const response = directGetResponse(stream, await findMessage(deps, directGet, stream, query));
+    return query.no_hdr ? { ...response, headers: {} } : response;
   }
-  const batch = await readStream(asking, directGet, stream, async (bucket) =>
+  const batch = await readStream(deps, directGet, stream, async (bucket) =>
     isOrdered(bucket)
-      ? getBatch(new MessageSearch(asking, bucket), query)
-      : unserved(directGet, 'batch and multi_last require an ordered bucket'),
+      ? getBatch(new MessageSearch(deps, bucket), query)
+      : unsupported(directGet, 'batch and multi_last require an ordered bucket'),
   );
-  return 'error' in batch ? directAnswer(stream, batch) : batch;
+  return 'error' in batch ? directGetResponse(stream, batch) : batch;
 }
 
-async function storedMessage(asking: HandlerParts, stream: string, body: Body): Promise<Answer> {
-  const query = queryOf(body);
-  if ('error' in query) return apiAnswer(messageGet, query);
+async function handleMessageGet(
+  deps: JetStreamHandlerDeps,
+  stream: string,
+  body: RequestBody,
+): Promise<JetStreamResponse> {
+  const query = parseMessageQuery(body);
+  if ('error' in query) return apiResponse(messageGet, query);
   const isBatch = (query.batch ?? query.max_bytes ?? query.multi_last) !== undefined;
   if (isBatch || selectsNothing(query) || isContradictory(query))
-    return apiAnswer(messageGet, badRequest('bad request'));
-  return messageAnswer(messageGet, await findMessage(asking, messageGet, stream, query), query.no_hdr !== true);
+    return apiResponse(messageGet, badRequest('bad request'));
+  return messageResponse(messageGet, await findMessage(deps, messageGet, stream, query), query.no_hdr !== true);
 }
 
-const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
+const isDirect = (apiSubject: string): boolean => apiSubject.startsWith(directGetPrefix);
 
-export const isGet = (asked: string): boolean => isDirect(asked) || asked.startsWith(messageGet);
+export const isGet = (apiSubject: string): boolean => isDirect(apiSubject) || apiSubject.startsWith(messageGet);
 
-const searching = /"seq"\s*:\s*[1-9]|"(?:next_by_subj|start_time)"\s*:\s*"[^"]|"multi_last"\s*:\s*\[|[*>]|\\u003e/i;
+const searchPattern = /"seq"\s*:\s*[1-9]|"(?:next_by_subj|start_time)"\s*:\s*"[^"]|"multi_last"\s*:\s*\[|[*>]|\\u003e/i;
 
 /** Whether a get searches by sequence, time or wildcards, which costs much more than reading the last message of a key. */
 export const isSearch = ({ subject, payload }: BusMessage): boolean =>
-  subject.endsWith('>') || subject.includes('*') || (payload.length > 0 && searching.test(payload.toString('latin1')));
+  subject.endsWith('>') ||
+  subject.includes('*') ||
+  (payload.length > 0 && searchPattern.test(payload.toString('latin1')));
 
-export const isPull = (asked: string): boolean => asked.startsWith(pullRoot);
+export const isPull = (apiSubject: string): boolean => apiSubject.startsWith(pullPrefix);
 
-async function pull({ consumers }: HandlerParts, rest: string, message: BusMessage): Promise<Answer | undefined> {
-  const status = await consumers.pull(rest, message.replyTo ?? '', message.payload);
-  return status && statusAnswer(status.code, status.description);
+async function handlePull(
+  { consumers }: JetStreamHandlerDeps,
+  subjectSuffix: string,
+  message: BusMessage,
+): Promise<JetStreamResponse | undefined> {
+  const status = await consumers.pull(subjectSuffix, message.replyTo ?? '', message.payload);
+  return status && statusResponse(status.code, status.description);
 }
 
 /** Whether it is a client's answer to flow control, which has no reply subject. */
-export const isFlowControl = (asked: string): boolean => asked.startsWith(flowControlVerb);
+export const isFlowControl = (apiSubject: string): boolean => apiSubject.startsWith(flowControlVerb);
 
 /** Whether the request writes no key. Only a publish to a key's subject does. */
-export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
+export const isRead = (apiSubject: string): boolean => !apiSubject.startsWith(writePrefix);
 
 /**
- * `asked` is the subject without the API's prefix. Rejects with a RingraftError if the store refuses the request. Resolves
+ * `apiSubject` is the subject without the API's prefix. Rejects with a RingraftError if the store refuses the request. Resolves
  * with undefined for a pull request that is not refused here.
  */
-export function answerTo(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer | undefined> {
-  if (!isRead(asked)) return write(asking, asked.slice(writeRoot.length), message).then(jsonAnswer);
-  if (isDirect(asked)) return directValue(asking, asked.slice(directGetRoot.length), message);
-  if (isPull(asked)) return pull(asking, asked.slice(pullRoot.length), message);
-  return apiCall(asking, asked, message);
+export function handleRequest(
+  deps: JetStreamHandlerDeps,
+  apiSubject: string,
+  message: BusMessage,
+): Promise<JetStreamResponse | undefined> {
+  if (!isRead(apiSubject)) return handleWrite(deps, apiSubject.slice(writePrefix.length), message).then(jsonResponse);
+  if (isDirect(apiSubject)) return handleDirectGet(deps, apiSubject.slice(directGetPrefix.length), message);
+  if (isPull(apiSubject)) return handlePull(deps, apiSubject.slice(pullPrefix.length), message);
+  return handleApiCall(deps, apiSubject, message);
 }
 
 const operations = [messageGet, ...Object.keys(handlers)];
 
-const operationOf = (asked: string): string | undefined =>
-  operations.find((name) => `${asked}.`.startsWith(`${name}.`));
+const operationOf = (apiSubject: string): string | undefined =>
+  operations.find((name) => `${apiSubject}.`.startsWith(`${name}.`));
 
-async function apiCall(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer> {
-  const operation = operationOf(asked);
-  if (operation === undefined) return jsonAnswer(refused(asked));
-  if (lacksRequiredLevel(message.headers)) return apiAnswer(operation, levelRequired);
-  const body = bodyOf(message);
-  if (body === undefined) return apiAnswer(operation, invalidJson('the request must be an object'));
-  const rest = asked.slice(operation.length + 1);
+async function handleApiCall(
+  deps: JetStreamHandlerDeps,
+  apiSubject: string,
+  message: BusMessage,
+): Promise<JetStreamResponse> {
+  const operation = operationOf(apiSubject);
+  if (operation === undefined) return jsonResponse(unsupportedRefusal(apiSubject));
+  if (requiresHigherLevel(message.headers)) return apiResponse(operation, levelRequired);
+  const body = parseBody(message);
+  if (body === undefined) return apiResponse(operation, invalidJson('the request must be an object'));
+  const subjectSuffix = apiSubject.slice(operation.length + 1);
   const { [operation]: handler } = handlers;
-  if (handler === undefined) return storedMessage(asking, rest, body);
-  return apiAnswer(operation, await handler(asking, rest, body, message));
+  if (handler === undefined) return handleMessageGet(deps, subjectSuffix, body);
+  return apiResponse(operation, await handler(deps, subjectSuffix, body, message));
 }
 
 /** Encodes an error in the form that the request expects. */
-export function errorAnswer(asked: string, error: RingraftError): Answer {
-  const refusal = refusalOf(error);
+export function errorResponse(apiSubject: string, error: RingraftError): JetStreamResponse {
+  const refusal = refusalFromError(error);
   // A client would take a body for a message of the stream. Status 409 lets it ask again.
-  if (isPull(asked)) return statusAnswer(409, refusal.error.description);
-  if (isDirect(asked)) return directAnswer('', refusal);
-  if (!isRead(asked)) return jsonAnswer(refusedAck(asked.slice(writeRoot.length), refusal));
-  const operation = operationOf(asked);
-  return operation === undefined ? jsonAnswer(refusal) : apiAnswer(operation, refusal);
+  if (isPull(apiSubject)) return statusResponse(409, refusal.error.description);
+  if (isDirect(apiSubject)) return directGetResponse('', refusal);
+  if (!isRead(apiSubject)) return jsonResponse(refusedAck(apiSubject.slice(writePrefix.length), refusal));
+  const operation = operationOf(apiSubject);
+  return operation === undefined ? jsonResponse(refusal) : apiResponse(operation, refusal);
 }

@@ -13,30 +13,35 @@
  */
 import { isRingraftError, type Logger, type RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import { flowControlRoot, flowControlVerb, jetStreamRoot } from '../../protocol/config/index.js';
+import { flowControlPrefix, flowControlVerb, jetStreamApiPrefix } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
-import { forbiddenReplyReason, type RequestHandler, type Responder, type Ticket } from '../api/index.js';
+import {
+  type AdmissionTicket,
+  type AdmittedRequestHandler,
+  forbiddenReplyReason,
+  type Responder,
+} from '../api/index.js';
 import { fixedReception, type Reception } from '../reception/index.js';
-import type { Answer } from './answers.js';
-import { Consumers, type ConsumersParts } from './consumers/consumers.js';
+import type { JetStreamResponse } from './answers.js';
+import { ConsumerRegistry, type ConsumerRegistryDeps } from './consumers/consumers.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
-import { WriteOrder } from './ordering/write-order.js';
-import { type ElectionParts, ReceiverElection, receiveOnEveryNode } from './receiver/election.js';
+import { WriteSequencer } from './ordering/write-order.js';
+import { ReceiverElection, type ReceiverElectionDeps, receiveOnEveryNode } from './receiver/election.js';
 import type { WriteSink } from './receiver/intake.js';
 import { WriteSubjects } from './receiver/write-subjects.js';
 import {
-  answerTo,
-  errorAnswer,
-  type HandlerParts,
+  errorResponse,
+  handleRequest,
   isFlowControl,
   isGet,
   isPull,
   isRead,
   isSearch,
+  type JetStreamHandlerDeps,
 } from './requests.js';
-import { ShardedCounts } from './sharded-counts.js';
+import { ShardedBucketCounter } from './sharded-counts.js';
 import { streamOf } from './streams.js';
 
 export type JetStreamOptions = {
@@ -49,8 +54,8 @@ export type JetStreamOptions = {
   readonly logger: Logger;
   readonly reception?: Reception;
   /** Without it, the service takes part in no election, and always receives writes. */
-  readonly node?: Pick<ElectionParts, 'nodeId' | 'map'>;
-  readonly delivery: Pick<ConsumersParts, 'leaf' | 'watches' | 'clock' | 'cluster' | 'level' | 'maxBytes'>;
+  readonly node?: Pick<ReceiverElectionDeps, 'nodeId' | 'map'>;
+  readonly delivery: Pick<ConsumerRegistryDeps, 'leaf' | 'watches' | 'clock' | 'cluster' | 'featureLevel' | 'maxBytes'>;
 };
 
 export type JetStreamApi = {
@@ -65,85 +70,92 @@ export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStr
   new JetStreamService(bus, client, options);
 
 /** The subjects of a domain, or the default ones. */
-type Route = {
-  readonly asking: HandlerParts;
+type ApiRoute = {
+  readonly handlerDeps: JetStreamHandlerDeps;
   /** The subject without the API's prefix. */
-  readonly askedIn: (message: BusMessage) => string;
-  readonly reads: RequestHandler;
-  readonly writes: RequestHandler;
+  readonly apiSubjectOf: (message: BusMessage) => string;
+  readonly readHandler: AdmittedRequestHandler;
+  readonly writeHandler: AdmittedRequestHandler;
 };
 
 /** This many pull requests and answers to flow control at a time skip admission: a refusal stalls a reader. */
 const maxInFlightForFlow = 8192;
-const narrowestForm = 'a direct get (allow_direct) has the smallest response';
-const ignoredRoot = `${jetStreamRoot(undefined)}$KV.`;
+const smallerResponseHint = 'a direct get (allow_direct) has the smallest response';
+const ignoredPrefix = `${jetStreamApiPrefix(undefined)}$KV.`;
 
 const isDefaultWrite = ({ subject }: BusMessage): boolean => subject.startsWith('$KV.');
 
 function warnOfSameDomain(bus: Bus, domain: string, logger: Logger): void {
   if (bus.streamDomain !== domain) return;
-  const what = `nats-server has the JetStream domain ${domain} itself, so this cluster cannot serve JetStream clients in it`;
-  logger.warn({ domain }, `${what}: set jetstreamDomain to a different name`);
+  const message = `nats-server has the JetStream domain ${domain} itself, so this cluster cannot serve JetStream clients in it`;
+  logger.warn({ domain }, `${message}: set jetstreamDomain to a different name`);
 }
 
 export class JetStreamService implements JetStreamApi {
   private readonly election: ReceiverElection | undefined;
-  private readonly consumers: Consumers;
+  private readonly consumers: ConsumerRegistry;
   private readonly responder: Responder;
   private readonly subscriptions: Pick<BusSubscription, 'drain'>[] = [];
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
   private flowInFlight = 0;
-  private readonly writes = { pending: 0, succeeded: 0 };
+  private readonly writeCounts = { pending: 0, succeeded: 0 };
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
   constructor(bus: Bus, client: RingraftClient, options: JetStreamOptions) {
     const { domain, isDefault, managesBuckets = false, responder, logger, delivery } = options;
-    const mayAnswer = (subject: string): boolean => responder.mayAnswer(subject);
-    const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer, nodeId: options.node?.nodeId });
+    const canReplyTo = (subject: string): boolean => responder.isReplyAllowed(subject);
+    const consumers = new ConsumerRegistry({
+      ...delivery,
+      bus,
+      client,
+      logger,
+      canReplyTo,
+      nodeId: options.node?.nodeId,
+    });
     this.consumers = consumers;
     this.responder = responder;
-    const order = new WriteOrder(client);
+    const writeSequencer = new WriteSequencer(client);
     const { clock, watches } = delivery;
-    const counts = new ShardedCounts(client, clock);
-    const routeFor = (domain: string | undefined): Route =>
+    const bucketCounter = new ShardedBucketCounter(client, clock);
+    const routeFor = (domain: string | undefined): ApiRoute =>
       this.routeOf({
         client,
         domain,
         consumers,
-        order,
+        writeSequencer,
         managesBuckets,
-        counts,
+        bucketCounter,
         clock,
         servers: bus,
-        ordered: watches.ordered,
+        orderedReads: watches.ordered,
       });
-    const [inDomain, withoutDomain] = [routeFor(domain), routeFor(undefined)];
+    const [domainRoute, defaultRoute] = [routeFor(domain), routeFor(undefined)];
     const { reception = fixedReception(bus), node } = options;
     const subjects = new WriteSubjects();
     const handle = (message: BusMessage): void => {
-      if (!message.subject.startsWith(ignoredRoot)) this.receive(withoutDomain, message);
+      if (!message.subject.startsWith(ignoredPrefix)) this.receive(defaultRoute, message);
     };
-    const defaults = isDefault
-      ? new DefaultSubjects({ ...delivery, bus, logger, mayAnswer, reception, writeSubjects: subjects, handle })
+    const defaultSubjects = isDefault
+      ? new DefaultSubjects({ ...delivery, bus, logger, canReplyTo, reception, writeSubjects: subjects, handle })
       : undefined;
-    if (defaults !== undefined) this.subscriptions.push(defaults);
+    if (defaultSubjects !== undefined) this.subscriptions.push(defaultSubjects);
     if (domain !== undefined) {
       warnOfSameDomain(bus, domain, logger);
-      const root = jetStreamRoot(domain);
-      const handleOther = (message: BusMessage): void => this.receive(inDomain, message);
-      this.subscribeInDomain(reception, root, handleOther);
-      subjects.add(`${root}$KV.>`, queueGroup, { subject: `${root}>`, handleOther });
+      const subjectPrefix = jetStreamApiPrefix(domain);
+      const handleOther = (message: BusMessage): void => this.receive(domainRoute, message);
+      this.subscribeInDomain(reception, subjectPrefix, handleOther);
+      subjects.add(`${subjectPrefix}$KV.>`, queueGroup, { subject: `${subjectPrefix}>`, handleOther });
     }
     const sink: WriteSink = {
       execute: (message, arrival) => {
         const write = arrival === undefined ? message : { arrival, ...message };
-        if (isDefaultWrite(write)) defaults?.receive(write);
-        else this.receive(inDomain, write);
+        if (isDefaultWrite(write)) defaultSubjects?.receive(write);
+        else this.receive(domainRoute, write);
       },
-      refuse: (write, error) => this.receive(isDefaultWrite(write) ? withoutDomain : inDomain, write, error),
-      progress: () => this.writes,
+      refuse: (write, error) => this.receive(isDefaultWrite(write) ? defaultRoute : domainRoute, write, error),
+      progress: () => this.writeCounts,
       isBusy: () => responder.admission.load > 0,
     };
     this.election = node && new ReceiverElection({ ...delivery, ...node, bus, logger, reception, subjects, sink });
@@ -159,92 +171,111 @@ export class JetStreamService implements JetStreamApi {
   }
 
   /** NATS cannot subtract the writes from a wildcard, so the parts that every node serves are listed. */
-  private subscribeInDomain(reception: Reception, root: string, handle: (message: BusMessage) => void): void {
-    const getsOf = (bucket: string) => ['', '.>'].map((rest) => `${root}DIRECT.GET.${streamOf(bucket)}${rest}`);
-    this.subscriptions.push(reception.subscribe('receiver', `${root}DIRECT.>`, queueGroup, handle, getsOf));
-    for (const rest of ['INFO', 'STREAM.>', 'CONSUMER.>'])
-      this.subscriptions.push(reception.subscribe('every-node', root + rest, queueGroup, handle));
+  private subscribeInDomain(reception: Reception, subjectPrefix: string, handle: (message: BusMessage) => void): void {
+    const directGetSubjectsOf = (bucket: string) =>
+      ['', '.>'].map((suffix) => `${subjectPrefix}DIRECT.GET.${streamOf(bucket)}${suffix}`);
+    this.subscriptions.push(
+      reception.subscribe('receiver', `${subjectPrefix}DIRECT.>`, queueGroup, handle, directGetSubjectsOf),
+    );
+    for (const suffix of ['INFO', 'STREAM.>', 'CONSUMER.>'])
+      this.subscriptions.push(reception.subscribe('every-node', subjectPrefix + suffix, queueGroup, handle));
   }
 
-  private routeOf(asking: HandlerParts): Route {
-    const [root, flowRoot] = [jetStreamRoot(asking.domain), flowControlRoot(asking.domain)];
-    const askedIn = ({ subject }: BusMessage): string => {
-      if (subject.startsWith(flowRoot)) return flowControlVerb + subject.slice(flowRoot.length);
-      return subject.startsWith(root) ? subject.slice(root.length) : subject;
+  private routeOf(handlerDeps: JetStreamHandlerDeps): ApiRoute {
+    const [subjectPrefix, flowPrefix] = [jetStreamApiPrefix(handlerDeps.domain), flowControlPrefix(handlerDeps.domain)];
+    const apiSubjectOf = ({ subject }: BusMessage): string => {
+      if (subject.startsWith(flowPrefix)) return flowControlVerb + subject.slice(flowPrefix.length);
+      return subject.startsWith(subjectPrefix) ? subject.slice(subjectPrefix.length) : subject;
     };
-    const reads: RequestHandler = {
-      start: (message, ticket) => this.begin(asking, askedIn(message), message, ticket),
-      refuse: (message, error) => void this.serve(askedIn(message), message.replyTo, undefined, Promise.reject(error)),
+    const readHandler: AdmittedRequestHandler = {
+      start: (message, ticket) => this.startRequest(handlerDeps, apiSubjectOf(message), message, ticket),
+      refuse: (message, error) =>
+        void this.serve(apiSubjectOf(message), message.replyTo, undefined, Promise.reject(error)),
     };
-    return { asking, askedIn, reads, writes: { ...reads, isOrdered: true } };
+    return { handlerDeps, apiSubjectOf, readHandler, writeHandler: { ...readHandler, isOrdered: true } };
   }
 
   /** With a `refusal`, the request is not executed, and fails with that error. */
-  private receive({ asking, askedIn, reads, writes }: Route, message: BusMessage, refusal?: RingraftError): void {
+  private receive(
+    { handlerDeps, apiSubjectOf, readHandler, writeHandler }: ApiRoute,
+    message: BusMessage,
+    refusal?: RingraftError,
+  ): void {
     const { admission, streamCalls, sequenceGets, lostWrites } = this.responder;
     const { payload, replyTo } = message;
-    const asked = askedIn(message);
-    const isWrite = !isRead(asked);
-    if (replyTo === undefined ? !isWrite && !isFlowControl(asked) : !this.responder.mayAnswer(replyTo)) {
-      if (isWrite) lostWrites.note(asked, forbiddenReplyReason);
+    const apiSubject = apiSubjectOf(message);
+    const isWrite = !isRead(apiSubject);
+    if (replyTo === undefined ? !isWrite && !isFlowControl(apiSubject) : !this.responder.isReplyAllowed(replyTo)) {
+      if (isWrite) lostWrites.record(apiSubject, forbiddenReplyReason);
       return;
     }
     this.inFlight++;
-    if (isWrite) this.writes.pending++;
-    const isFlow = isPull(asked)
+    if (isWrite) this.writeCounts.pending++;
+    const isFlow = isPull(apiSubject)
       ? payload.length <= maxPullRequestBytes
-      : isFlowControl(asked) && payload.length === 0 && replyTo === undefined;
+      : isFlowControl(apiSubject) && payload.length === 0 && replyTo === undefined;
     // Admission comes before parsing, so that a refusal costs less than the work.
-    if (refusal !== undefined) writes.refuse(message, refusal, 0);
-    else if (isWrite) admission.submit(writes, message);
+    if (refusal !== undefined) writeHandler.refuse(message, refusal, 0);
+    else if (isWrite) admission.submit(writeHandler, message);
     else if (isFlow && this.flowInFlight < maxInFlightForFlow) {
       this.flowInFlight++;
-      this.begin(asking, asked, message, { leave: () => this.flowInFlight-- });
-    } else if (!isGet(asked)) streamCalls.submit(reads, message);
-    else (isSearch(message) ? sequenceGets : admission).submit(reads, message);
+      this.startRequest(handlerDeps, apiSubject, message, { release: () => this.flowInFlight-- });
+    } else if (!isGet(apiSubject)) streamCalls.submit(readHandler, message);
+    else (isSearch(message) ? sequenceGets : admission).submit(readHandler, message);
   }
 
-  private begin(asking: HandlerParts, asked: string, message: BusMessage, ticket: Pick<Ticket, 'leave'>): void {
-    let answer: Promise<Answer | undefined>;
+  private startRequest(
+    handlerDeps: JetStreamHandlerDeps,
+    apiSubject: string,
+    message: BusMessage,
+    ticket: Pick<AdmissionTicket, 'release'>,
+  ): void {
+    let response: Promise<JetStreamResponse | undefined>;
     try {
-      answer = answerTo(asking, asked, message);
+      response = handleRequest(handlerDeps, apiSubject, message);
     } catch (error) {
-      answer = Promise.reject(error);
+      response = Promise.reject(error);
     }
-    void this.serve(asked, message.replyTo, ticket, answer);
+    void this.serve(apiSubject, message.replyTo, ticket, response);
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
   private async serve(
-    asked: string,
+    apiSubject: string,
     replyTo: string | undefined,
-    ticket: Pick<Ticket, 'leave'> | undefined,
-    answer: Promise<Answer | undefined>,
+    ticket: Pick<AdmissionTicket, 'release'> | undefined,
+    pendingResponse: Promise<JetStreamResponse | undefined>,
   ): Promise<void> {
     try {
-      let message: Answer | undefined;
+      let message: JetStreamResponse | undefined;
       try {
-        message = await answer;
+        message = await pendingResponse;
         // The ticket bounds the memory of batches, so it is held until their messages are sent.
-        if (message?.preceding) for (const part of message.preceding) await this.send(asked, replyTo, part);
+        if (message?.precedingMessages)
+          for (const batchMessage of message.precedingMessages) await this.send(apiSubject, replyTo, batchMessage);
       } finally {
-        ticket?.leave();
+        ticket?.release();
       }
-      if (!isRead(asked)) this.writes.succeeded++;
-      const queued = message && this.send(asked, replyTo, message);
-      if (queued !== undefined) await queued;
+      if (!isRead(apiSubject)) this.writeCounts.succeeded++;
+      const pendingSend = message && this.send(apiSubject, replyTo, message);
+      if (pendingSend !== undefined) await pendingSend;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.responder.refusals.note(error.code);
-      await this.send(asked, replyTo, errorAnswer(asked, error));
+      this.responder.refusals.record(error.code);
+      await this.send(apiSubject, replyTo, errorResponse(apiSubject, error));
     }
-    if (!isRead(asked)) this.writes.pending--;
+    if (!isRead(apiSubject)) this.writeCounts.pending--;
     if (--this.inFlight === 0) this.onIdle();
   }
 
-  private send(asked: string, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
-    if (replyTo !== undefined) return this.responder.send(replyTo, answer, isRead(asked), narrowestForm);
-    if (answer.failure !== undefined && !isRead(asked)) this.responder.lostWrites.note(asked, answer.failure);
+  private send(
+    apiSubject: string,
+    replyTo: string | undefined,
+    response: JetStreamResponse,
+  ): Promise<undefined> | undefined {
+    if (replyTo !== undefined) return this.responder.send(replyTo, response, isRead(apiSubject), smallerResponseHint);
+    if (response.errorDescription !== undefined && !isRead(apiSubject))
+      this.responder.lostWrites.record(apiSubject, response.errorDescription);
     return undefined;
   }
 

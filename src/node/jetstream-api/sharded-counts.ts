@@ -9,10 +9,10 @@
  * 4. After a count that was slow or found a shard without a leader, requests do not wait for the next one.
  */
 import { type Clock, isRingraftError, withDeadline } from '../../base/index.js';
-import { type RingraftClient, withSizes } from '../../client/core/index.js';
+import { type RingraftClient, withSizesHook } from '../../client/core/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 
-export type Counts = { readonly keys: number; readonly bytes: number };
+export type BucketTotals = { readonly keys: number; readonly bytes: number };
 
 const keysPerSecond = 1000;
 const burstKeys = 100_000;
@@ -21,25 +21,25 @@ const overheadKeys = 20;
 /** Clients wait five seconds. */
 const maxWaitMs = 2000;
 /** For how long a slow count spares requests the wait. */
-const slowMemoryMs = 30_000;
+const slowCooldownMs = 30_000;
 
-type Counting = { readonly startedMs: number; readonly found: Counts; readonly done: Promise<void> };
+type RunningCount = { readonly startedMs: number; readonly totals: BucketTotals; readonly done: Promise<void> };
 
-type Counted = {
+type BucketCountState = {
   /** The last whole count or, until there is one, the last that has failed. */
-  known: Counts;
-  isWhole: boolean;
-  running: Counting | undefined;
+  lastTotals: BucketTotals;
+  isComplete: boolean;
+  runningCount: RunningCount | undefined;
   /** When the allowance is above zero again. */
   allowedFromMs: number;
   /** Until then, requests do not wait for a count. */
   slowUntilMs: number;
 };
 
-const msFor = (keys: number): number => (1000 * keys) / keysPerSecond;
+const allowanceMsFor = (keys: number): number => (1000 * keys) / keysPerSecond;
 
-export class ShardedCounts {
-  private readonly buckets = new Map<number, Counted>();
+export class ShardedBucketCounter {
+  private readonly buckets = new Map<number, BucketCountState>();
 
   constructor(
     private readonly client: Pick<RingraftClient, 'scan'>,
@@ -47,69 +47,75 @@ export class ShardedCounts {
   ) {}
 
   /** Never rejects, because a bucket must open while one of its shards is down. Without a whole count, it is a lower bound. */
-  async of(bucket: MapBucket, map: ClusterMap): Promise<Counts> {
+  async totalsOf(bucket: MapBucket, map: ClusterMap): Promise<BucketTotals> {
     const { clock } = this;
-    const counted = this.buckets.get(bucket.id) ?? this.add(bucket, map);
-    const earlier = counted.running;
+    const countState = this.buckets.get(bucket.id) ?? this.add(bucket, map);
+    const earlierCount = countState.runningCount;
     const nowMs = clock.nowMs();
-    const waitMs = nowMs < counted.slowUntilMs ? 0 : (earlier?.startedMs ?? nowMs) + maxWaitMs - nowMs;
-    const renew = () => this.renew(bucket, counted);
-    if (waitMs > 0) await withDeadline(clock, waitMs, earlier?.done.then(renew) ?? renew(), undefined);
-    else void renew();
-    const { known, isWhole, running } = counted;
-    return !isWhole && running !== undefined && running.found.keys > known.keys ? { ...running.found } : known;
+    const waitMs = nowMs < countState.slowUntilMs ? 0 : (earlierCount?.startedMs ?? nowMs) + maxWaitMs - nowMs;
+    const refresh = () => this.refresh(bucket, countState);
+    if (waitMs > 0) await withDeadline(clock, waitMs, earlierCount?.done.then(refresh) ?? refresh(), undefined);
+    else void refresh();
+    const { lastTotals, isComplete, runningCount } = countState;
+    return !isComplete && runningCount !== undefined && runningCount.totals.keys > lastTotals.keys
+      ? { ...runningCount.totals }
+      : lastTotals;
   }
 
   /** Resolves when the running count ends. If there is none, it starts one, within the allowance. */
-  private async renew(bucket: MapBucket, counted: Counted): Promise<void> {
+  private async refresh(bucket: MapBucket, countState: BucketCountState): Promise<void> {
     const startedMs = this.clock.nowMs();
-    if (counted.running === undefined && startedMs >= counted.allowedFromMs) {
-      const found = { keys: 0, bytes: 0 };
-      const done = this.count(bucket, counted, found).finally(() => {
-        counted.running = undefined;
+    if (countState.runningCount === undefined && startedMs >= countState.allowedFromMs) {
+      const totals = { keys: 0, bytes: 0 };
+      const done = this.count(bucket, countState, totals).finally(() => {
+        countState.runningCount = undefined;
       });
-      counted.running = { startedMs, found, done };
+      countState.runningCount = { startedMs, totals, done };
     }
-    await counted.running?.done;
+    await countState.runningCount?.done;
   }
 
-  private add({ id }: MapBucket, map: ClusterMap): Counted {
-    const live = new Set<number>(map.buckets.map((bucket) => bucket.id));
-    for (const known of this.buckets.keys()) if (!live.has(known)) this.buckets.delete(known);
-    const counted = {
-      known: { keys: 0, bytes: 0 },
-      isWhole: false,
-      running: undefined,
+  private add({ id }: MapBucket, map: ClusterMap): BucketCountState {
+    const liveBucketIds = new Set<number>(map.buckets.map((bucket) => bucket.id));
+    for (const bucketId of this.buckets.keys()) if (!liveBucketIds.has(bucketId)) this.buckets.delete(bucketId);
+    const countState = {
+      lastTotals: { keys: 0, bytes: 0 },
+      isComplete: false,
+      runningCount: undefined,
       allowedFromMs: -Infinity,
       slowUntilMs: -Infinity,
     };
-    this.buckets.set(id, counted);
-    return counted;
+    this.buckets.set(id, countState);
+    return countState;
   }
 
-  /** Adds to `found` as it goes. */
-  private async count({ name }: MapBucket, counted: Counted, found: { keys: number; bytes: number }): Promise<void> {
+  /** Adds to `totals` as it goes. */
+  private async count(
+    { name }: MapBucket,
+    countState: BucketCountState,
+    totals: { keys: number; bytes: number },
+  ): Promise<void> {
     const startedMs = this.clock.nowMs();
     let isDegraded = false;
     const onLevel = (level: string): void => {
       isDegraded ||= level === 'one';
     };
-    const options = { keysOnly: true, consistency: 'linearizable', available: true, [withSizes]: true } as const;
+    const options = { keysOnly: true, consistency: 'linearizable', available: true, [withSizesHook]: true } as const;
     try {
       for await (const { key, valueBytes = 0 } of this.client.scan(name, { ...options, onLevel })) {
-        found.keys++;
-        found.bytes += key.length + valueBytes;
+        totals.keys++;
+        totals.bytes += key.length + valueBytes;
       }
-      counted.known = found;
-      counted.isWhole = true;
+      countState.lastTotals = totals;
+      countState.isComplete = true;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      if (!counted.isWhole) counted.known = found;
+      if (!countState.isComplete) countState.lastTotals = totals;
       isDegraded = true;
     }
     const endedMs = this.clock.nowMs();
-    counted.slowUntilMs = isDegraded || endedMs - startedMs > maxWaitMs ? endedMs + slowMemoryMs : -Infinity;
-    const fromMs = Math.max(counted.allowedFromMs, startedMs - msFor(burstKeys));
-    counted.allowedFromMs = fromMs + msFor(overheadKeys + found.keys);
+    countState.slowUntilMs = isDegraded || endedMs - startedMs > maxWaitMs ? endedMs + slowCooldownMs : -Infinity;
+    const fromMs = Math.max(countState.allowedFromMs, startedMs - allowanceMsFor(burstKeys));
+    countState.allowedFromMs = fromMs + allowanceMsFor(overheadKeys + totals.keys);
   }
 }

@@ -6,130 +6,139 @@
  * bucket at every start.
  */
 
-import { afterEffect, isRingraftError } from '../../base/index.js';
+import { isRingraftError, withUnknownOutcome } from '../../base/index.js';
 import { runBucketCommand } from '../../client/admin/index.js';
 import {
   type ClusterMap,
-  echoedIn,
-  echoedOf,
-  filterOfAll,
-  isDeclared,
-  liveBucket,
+  combineFilters,
+  echoedSettingsOf,
+  findLiveBucket,
+  hasDeclaredSettings,
   type MapBucket,
-  withoutEcho,
+  storedEchoedSettings,
+  visibleMetadata,
 } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
 import {
+  configMismatch,
+  type JetStreamRefusal,
   mirrorDirectWithoutMirror,
-  noStream,
-  otherConfiguration,
-  otherStorage,
-  otherStreamName,
-  type Refusal,
-  unserved,
+  storageTypeMismatch,
+  streamNameMismatch,
+  streamNotFound,
+  unsupported,
 } from './errors.js';
 import { dropMessages } from './purges.js';
 import {
   differences,
+  parseStreamSettings,
+  type RequestedStreamSettings,
   type StreamConfig,
   settingsFor,
-  type WantedSettings,
-  wantedSettings,
-  whyUnserved,
+  unsupportedReason,
   withoutPlacement,
 } from './stream-config.js';
-import { infoOf, type StreamInfo } from './stream-info.js';
-import { bucketOf, leaderlessRefusal, type StreamParts } from './streams.js';
+import { type StreamInfo, streamInfoOf } from './stream-info.js';
+import { bucketOf, type JetStreamDeps, leaderlessRefusal } from './streams.js';
 
 type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
 
 /** Clients wait five seconds. */
-const managerMs = 4500;
-const orAllow = 'or set jetstreamManagesBuckets in the configuration of the nodes';
+const managerTimeoutMs = 4500;
+const manageBucketsHint = 'or set jetstreamManagesBuckets in the configuration of the nodes';
 
 export async function configureStream(
-  parts: StreamParts,
+  deps: JetStreamDeps,
   operation: Operation,
   stream: string,
   config: StreamConfig,
-  isRepeated = false,
-): Promise<StreamInfo | Refusal> {
-  if ((config.name ?? stream) !== stream) return otherStreamName;
+  isRetry = false,
+): Promise<StreamInfo | JetStreamRefusal> {
+  if ((config.name ?? stream) !== stream) return streamNameMismatch;
   if (config.mirror_direct && !config.mirror) return mirrorDirectWithoutMirror;
   const name = bucketOf(stream);
   if (name === undefined) {
-    return unserved(operation, 'Ringraft does not support streams: this domain has only key-value buckets');
+    return unsupported(operation, 'Ringraft does not support streams: this domain has only key-value buckets');
   }
-  const { map } = await parts.client.map();
-  const known = liveBucket(map.buckets, name);
-  if (known === undefined && !parts.managesBuckets) {
-    return unserved(
+  const { map } = await deps.client.map();
+  const existingBucket = findLiveBucket(map.buckets, name);
+  if (existingBucket === undefined && !deps.managesBuckets) {
+    return unsupported(
       operation,
-      `bucket ${name} does not exist, and JetStream clients may not create buckets; run kvctl bucket create ${name}, ${orAllow}`,
+      `bucket ${name} does not exist, and JetStream clients may not create buckets; run kvctl bucket create ${name}, ${manageBucketsHint}`,
     );
   }
-  if (known?.merging !== undefined) return leaderlessRefusal(operation, known);
-  const isUpdate = operation === 'STREAM.UPDATE' && parts.managesBuckets;
+  if (existingBucket?.merging !== undefined) return leaderlessRefusal(operation, existingBucket);
+  const isUpdate = operation === 'STREAM.UPDATE' && deps.managesBuckets;
   // Programs for release 0.2 open an administrator's bucket with labels and replicas that it lacks. The response has the real ones.
-  const isSharded = known !== undefined && known.ordered !== true;
-  const isUnlabelled = isSharded && known.description === undefined && withoutEcho(known.metadata) === undefined;
-  const ignoresLabels = !parts.managesBuckets || (isUnlabelled && !isUpdate);
-  const wanted = wantedSettings(ignoresLabels ? { ...config, description: null, metadata: null } : config);
-  if ('error' in wanted) return wanted;
-  if (known !== undefined && !isUpdate) return unchanged(parts, map, known, config, wanted);
-  if (known === undefined && isUpdate) return noStream;
-  const why = whyUnserved(name, isSharded ? withoutPlacement(config) : config, map.replication);
-  if (why !== undefined) return unserved(operation, why);
-  const storage = known !== undefined && isDeclared(known) ? echoedIn(known)?.storage : undefined;
-  if (storage !== undefined && storage !== echoedOf(config).storage) return otherStorage;
-  if (known?.evict !== undefined && wanted.maxBytes === 0) {
-    return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
+  const isSharded = existingBucket !== undefined && existingBucket.ordered !== true;
+  const isUnlabelled =
+    isSharded && existingBucket.description === undefined && visibleMetadata(existingBucket.metadata) === undefined;
+  const ignoresLabels = !deps.managesBuckets || (isUnlabelled && !isUpdate);
+  const requested = parseStreamSettings(ignoresLabels ? { ...config, description: null, metadata: null } : config);
+  if ('error' in requested) return requested;
+  if (existingBucket !== undefined && !isUpdate) return confirmUnchanged(deps, map, existingBucket, config, requested);
+  if (existingBucket === undefined && isUpdate) return streamNotFound;
+  const reason = unsupportedReason(name, isSharded ? withoutPlacement(config) : config, map.replication);
+  if (reason !== undefined) return unsupported(operation, reason);
+  const storage =
+    existingBucket !== undefined && hasDeclaredSettings(existingBucket)
+      ? storedEchoedSettings(existingBucket)?.storage
+      : undefined;
+  if (storage !== undefined && storage !== echoedSettingsOf(config).storage) return storageTypeMismatch;
+  if (existingBucket?.evict !== undefined && requested.maxBytes === 0) {
+    return unsupported(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
   }
-  const op = known === undefined ? 'createBucket' : 'configureBucket';
+  const op = existingBucket === undefined ? 'createBucket' : 'configureBucket';
   let isConfigured = false;
   try {
     const { bucket } = await runBucketCommand(
-      parts.client,
-      { op, name, ...settingsFor(config, wanted, known, map) },
-      managerMs,
+      deps.client,
+      { op, name, ...settingsFor(config, requested, existingBucket, map) },
+      managerTimeoutMs,
     );
     isConfigured = true;
-    if (isOrdered(bucket) && wanted.history < (known?.history ?? 1))
-      await dropMessages(parts, bucket, filterOfAll(['>']), (revisions) => revisions.slice(0, -wanted.history));
-    return await infoOf(bucket, map, parts, known === undefined);
+    if (isOrdered(bucket) && requested.history < (existingBucket?.history ?? 1))
+      await dropMessages(deps, bucket, combineFilters(['>']), (revisions) => revisions.slice(0, -requested.history));
+    return await streamInfoOf(bucket, map, deps, existingBucket === undefined);
   } catch (error) {
-    if (isConfigured) throw afterEffect(error, 'the bucket has the new settings');
-    if (!isRingraftError(error, 'CONFLICT') || isRepeated) throw error;
+    if (isConfigured) throw withUnknownOutcome(error, 'the bucket has the new settings');
+    if (!isRingraftError(error, 'CONFLICT') || isRetry) throw error;
     // Another client has created it meanwhile.
-    return configureStream(parts, operation, stream, config, true);
+    return configureStream(deps, operation, stream, config, true);
   }
 }
 
-async function unchanged(
-  parts: StreamParts,
+async function confirmUnchanged(
+  deps: JetStreamDeps,
   map: ClusterMap,
   bucket: MapBucket,
   config: StreamConfig,
-  wanted: WantedSettings,
-): Promise<StreamInfo | Refusal> {
+  requested: RequestedStreamSettings,
+): Promise<StreamInfo | JetStreamRefusal> {
   const { name } = bucket;
-  const different = differences(config, wanted, bucket, parts.managesBuckets);
-  if (different.length === 0) return infoOf(bucket, map, parts);
-  const how = parts.managesBuckets ? 'Update it instead' : `To change it, run kvctl bucket config ${name}, ${orAllow}`;
-  return otherConfiguration(`${different.join('; ')}. ${how}`);
+  const mismatches = differences(config, requested, bucket, deps.managesBuckets);
+  if (mismatches.length === 0) return streamInfoOf(bucket, map, deps);
+  const advice = deps.managesBuckets
+    ? 'Update it instead'
+    : `To change it, run kvctl bucket config ${name}, ${manageBucketsHint}`;
+  return configMismatch(`${mismatches.join('; ')}. ${advice}`);
 }
 
-export async function deleteStream({ client, managesBuckets }: StreamParts, stream: string): Promise<object | Refusal> {
+export async function deleteStream(
+  { client, managesBuckets }: JetStreamDeps,
+  stream: string,
+): Promise<object | JetStreamRefusal> {
   const name = bucketOf(stream);
   if (!managesBuckets) {
-    return unserved(
+    return unsupported(
       'STREAM.DELETE',
-      `JetStream clients may not remove buckets; run kvctl bucket rm ${name ?? '<bucket>'}, ${orAllow}`,
+      `JetStream clients may not remove buckets; run kvctl bucket rm ${name ?? '<bucket>'}, ${manageBucketsHint}`,
     );
   }
-  const bucket = name === undefined ? undefined : liveBucket((await client.map()).map.buckets, name);
-  if (bucket === undefined) return noStream;
+  const bucket = name === undefined ? undefined : findLiveBucket((await client.map()).map.buckets, name);
+  if (bucket === undefined) return streamNotFound;
   if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.DELETE', bucket);
-  await runBucketCommand(client, { op: 'removeBucket', name: bucket.name }, managerMs);
+  await runBucketCommand(client, { op: 'removeBucket', name: bucket.name }, managerTimeoutMs);
   return { success: true };
 }

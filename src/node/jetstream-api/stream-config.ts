@@ -5,28 +5,28 @@ import { supports } from '../../base/index.js';
 import {
   bucketSettingList,
   type ClusterMap,
-  echoEntry,
-  echoedIn,
-  echoedOf,
-  encodeEchoed,
+  echoedSettingsOf,
+  echoMetadataKey,
+  encodeEchoedSettings,
+  featureLevelOf,
+  findMisspeltField,
+  findMistypedField,
+  hasDeclaredSettings,
   hasSettingType,
-  isDeclared,
-  levelOf,
   type MapBucket,
-  misspeltField,
-  mistypedField,
-  originEntry,
+  originMetadataKey,
   type RequestedBucketSettings,
-  withoutEcho,
+  storedEchoedSettings,
+  visibleMetadata,
 } from '../../protocol/wire/index.js';
 import { withoutLevels } from './api-level.js';
-import { badRequest, invalidJson, type Refusal } from './errors.js';
-import { nanosecondsOfMs, subjectOf } from './streams.js';
+import { badRequest, invalidJson, type JetStreamRefusal } from './errors.js';
+import { nanosecondsPerMs, subjectOf } from './streams.js';
 
 /** The body of `STREAM.CREATE` or `STREAM.UPDATE`. */
 export type StreamConfig = Readonly<Record<string, unknown>>;
 
-export type WantedSettings = Required<
+export type RequestedStreamSettings = Required<
   Pick<RequestedBucketSettings, 'ttlMs' | 'history' | 'maxValueBytes' | 'maxBytes'>
 > &
   Pick<RequestedBucketSettings, 'description' | 'metadata' | 'markerTtlMs'>;
@@ -41,7 +41,7 @@ const numberFields = [
   'subject_delete_marker_ttl',
 ];
 const labelSettings = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
-const unservedFields = [
+const unsupportedFields = [
   'mirror',
   'sources',
   'republish',
@@ -58,7 +58,7 @@ const unservedFields = [
   'allow_msg_schedules',
 ];
 /** The settings without effect that a program chooses. Clients set the others as they like, so those never conflict. */
-const chosenFields = ['storage', 'compression', 'num_replicas', 'discard'] as const;
+const comparedEchoFields = ['storage', 'compression', 'num_replicas', 'discard'] as const;
 
 /** Clients send null, false, 0 or an empty value for a field that the program has not set. */
 const isSet = (value: unknown): boolean =>
@@ -68,22 +68,22 @@ const isSet = (value: unknown): boolean =>
 const limitOf = (value: unknown): number => Math.max(0, (value ?? 0) as number);
 
 /** The manager checks the ranges of the numbers. */
-export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
-  const notNumber = numberFields.find((name) => typeof (config[name] ?? 0) !== 'number');
-  if (notNumber !== undefined) return badRequest(`${notNumber} must be a number`);
-  const mistyped = mistypedField(config);
-  if (mistyped !== undefined) return badRequest(`${mistyped} has the wrong type`);
-  const misspelt = misspeltField(config);
-  if (misspelt !== undefined) return invalidJson(`${misspelt} has an unknown value`);
-  const wrong = labelSettings.find(
+export function parseStreamSettings(config: StreamConfig): RequestedStreamSettings | JetStreamRefusal {
+  const nonNumericField = numberFields.find((name) => typeof (config[name] ?? 0) !== 'number');
+  if (nonNumericField !== undefined) return badRequest(`${nonNumericField} must be a number`);
+  const mistypedName = findMistypedField(config);
+  if (mistypedName !== undefined) return badRequest(`${mistypedName} has the wrong type`);
+  const misspeltName = findMisspeltField(config);
+  if (misspeltName !== undefined) return invalidJson(`${misspeltName} has an unknown value`);
+  const invalidSetting = labelSettings.find(
     (setting) => config[setting.name] != null && !hasSettingType(setting, config[setting.name]),
   );
-  if (wrong !== undefined) return badRequest(`${wrong.name} must be ${wrong.expected}`);
-  const { description, metadata: given } = config as Pick<WantedSettings, 'description' | 'metadata'>;
-  const metadata = withoutLevels(withoutEcho(given));
-  const markerTtlMs = Math.ceil(limitOf(config.subject_delete_marker_ttl) / nanosecondsOfMs);
+  if (invalidSetting !== undefined) return badRequest(`${invalidSetting.name} must be ${invalidSetting.expected}`);
+  const { description, metadata: rawMetadata } = config as Pick<RequestedStreamSettings, 'description' | 'metadata'>;
+  const metadata = withoutLevels(visibleMetadata(rawMetadata));
+  const markerTtlMs = Math.ceil(limitOf(config.subject_delete_marker_ttl) / nanosecondsPerMs);
   return {
-    ttlMs: Math.ceil(limitOf(config.max_age) / nanosecondsOfMs),
+    ttlMs: Math.ceil(limitOf(config.max_age) / nanosecondsPerMs),
     history: Math.max(1, limitOf(config.max_msgs_per_subject)),
     maxValueBytes: limitOf(config.max_msg_size),
     maxBytes: limitOf(config.max_bytes),
@@ -94,10 +94,10 @@ export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
 }
 
 /** Why no bucket can have this configuration; undefined if one can. */
-export function whyUnserved(bucket: string, config: StreamConfig, replication: number): string | undefined {
+export function unsupportedReason(bucket: string, config: StreamConfig, replication: number): string | undefined {
   const { subjects, retention, max_msgs_per_subject: versions, num_replicas: replicas } = config;
   const subject = subjectOf(bucket, '>');
-  const field = unservedFields.find((field) => isSet(config[field]));
+  const field = unsupportedFields.find((field) => isSet(config[field]));
   if (field !== undefined) return `Ringraft does not support the stream setting ${field}`;
   if (!isDeepStrictEqual(subjects ?? [subject], [subject])) return `subjects must contain only ${subject}`;
   if ((retention ?? 'limits') !== 'limits') return 'retention must be "limits"';
@@ -115,31 +115,36 @@ export function whyUnserved(bucket: string, config: StreamConfig, replication: n
  */
 export function differences(
   config: StreamConfig,
-  wanted: WantedSettings,
+  requested: RequestedStreamSettings,
   bucket: MapBucket,
   managesBuckets: boolean,
 ): readonly string[] {
   const { name, ttlMs, maxValueBytes, maxBytes = 0, history = 1 } = bucket;
-  const echoed = managesBuckets && isDeclared(bucket) ? echoedIn(bucket) : undefined;
-  const differs = (asked: unknown, actual: unknown): boolean =>
-    (echoed !== undefined || Boolean(asked)) && !isDeepStrictEqual(asked, actual);
-  const found: string[] = [];
-  if (wanted.ttlMs !== ttlMs) found.push(`its TTL is ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}, not ${wanted.ttlMs} ms`);
-  if (wanted.history !== history) found.push(`its history is ${history}, not ${wanted.history}`);
-  if (differs(wanted.maxValueBytes, maxValueBytes))
-    found.push(`its maximum value size is ${maxValueBytes || 'not set'}, not ${wanted.maxValueBytes || 'unlimited'}`);
-  if (differs(wanted.maxBytes, maxBytes))
-    found.push(`its maximum size is ${maxBytes || 'not set'}, not ${wanted.maxBytes || 'unlimited'}`);
-  if (bucket.ordered === true && wanted.markerTtlMs !== bucket.markerTtlMs) found.push('its marker TTL differs');
-  if (differs(wanted.description, bucket.description)) found.push('its description differs');
-  if (differs(wanted.metadata, withoutLevels(withoutEcho(bucket.metadata)))) found.push('its metadata differs');
-  const asked = echoedOf(config);
-  for (const field of chosenFields) {
-    if (echoed !== undefined && echoed[field] !== asked[field])
-      found.push(`its ${field} is ${echoed[field]}, not ${asked[field]}`);
+  const echoedConfig = managesBuckets && hasDeclaredSettings(bucket) ? storedEchoedSettings(bucket) : undefined;
+  const differs = (requestedValue: unknown, actual: unknown): boolean =>
+    (echoedConfig !== undefined || Boolean(requestedValue)) && !isDeepStrictEqual(requestedValue, actual);
+  const mismatches: string[] = [];
+  if (requested.ttlMs !== ttlMs)
+    mismatches.push(`its TTL is ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}, not ${requested.ttlMs} ms`);
+  if (requested.history !== history) mismatches.push(`its history is ${history}, not ${requested.history}`);
+  if (differs(requested.maxValueBytes, maxValueBytes))
+    mismatches.push(
+      `its maximum value size is ${maxValueBytes || 'not set'}, not ${requested.maxValueBytes || 'unlimited'}`,
+    );
+  if (differs(requested.maxBytes, maxBytes))
+    mismatches.push(`its maximum size is ${maxBytes || 'not set'}, not ${requested.maxBytes || 'unlimited'}`);
+  if (bucket.ordered === true && requested.markerTtlMs !== bucket.markerTtlMs)
+    mismatches.push('its marker TTL differs');
+  if (differs(requested.description, bucket.description)) mismatches.push('its description differs');
+  if (differs(requested.metadata, withoutLevels(visibleMetadata(bucket.metadata))))
+    mismatches.push('its metadata differs');
+  const requestedValue = echoedSettingsOf(config);
+  for (const field of comparedEchoFields) {
+    if (echoedConfig !== undefined && echoedConfig[field] !== requestedValue[field])
+      mismatches.push(`its ${field} is ${echoedConfig[field]}, not ${requestedValue[field]}`);
   }
-  const why = whyUnserved(name, withoutPlacement(config), Infinity);
-  return why === undefined ? found : [...found, why];
+  const reason = unsupportedReason(name, withoutPlacement(config), Infinity);
+  return reason === undefined ? mismatches : [...mismatches, reason];
 }
 
 /** The administrator chooses the replicas and placement of an existing bucket, so a request's values are ignored. */
@@ -149,33 +154,38 @@ export const withoutPlacement = (config: StreamConfig): StreamConfig => ({
   placement: null,
 });
 
-/** The settings of an admin command that gives a bucket the requested configuration. `known` is the bucket, if it exists. */
+/** The settings of an admin command that gives a bucket the requested configuration. `existingBucket` is the bucket, if it exists. */
 export function settingsFor(
   config: StreamConfig,
-  wanted: WantedSettings,
-  known: MapBucket | undefined,
+  requested: RequestedStreamSettings,
+  existingBucket: MapBucket | undefined,
   map: ClusterMap,
 ): RequestedBucketSettings {
-  if (known === undefined || known.ordered === true) {
-    const origin = known?.metadata?.[originEntry];
+  if (existingBucket === undefined || existingBucket.ordered === true) {
+    const origin = existingBucket?.metadata?.[originMetadataKey];
     const metadata = {
-      ...wanted.metadata,
-      [echoEntry]: encodeEchoed(config, supports(levelOf(map), 'declaredBuckets')),
-      ...(origin && { [originEntry]: origin }),
+      ...requested.metadata,
+      [echoMetadataKey]: encodeEchoedSettings(config, supports(featureLevelOf(map), 'declaredBuckets')),
+      ...(origin && { [originMetadataKey]: origin }),
     };
-    return { description: '', markerTtlMs: 0, ...wanted, metadata, ordered: true };
+    return { description: '', markerTtlMs: 0, ...requested, metadata, ordered: true };
   }
   // An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed.
-  const { markerTtlMs: _, ...ofSharded } = wanted;
+  const { markerTtlMs: _, ...shardedSettings } = requested;
   const settings = {
-    ...(known.description && { description: '' }),
-    ...(known.metadata && { metadata: {} }),
-    ...ofSharded,
+    ...(existingBucket.description && { description: '' }),
+    ...(existingBucket.metadata && { metadata: {} }),
+    ...shardedSettings,
   };
-  const echoed = echoedIn(known);
-  if (echoed === undefined) return settings;
+  const echoedConfig = storedEchoedSettings(existingBucket);
+  if (echoedConfig === undefined) return settings;
   // `ringraft/kv` has created the bucket. These are the settings without effect that it can choose.
-  const { storage, compression, num_replicas: replicas } = echoedOf(config);
-  const echo = encodeEchoed({ ...echoed, storage, compression, num_replicas: Math.min(replicas, map.replication) });
-  return { ...settings, metadata: { ...wanted.metadata, [echoEntry]: echo } };
+  const { storage, compression, num_replicas: replicas } = echoedSettingsOf(config);
+  const echo = encodeEchoedSettings({
+    ...echoedConfig,
+    storage,
+    compression,
+    num_replicas: Math.min(replicas, map.replication),
+  });
+  return { ...settings, metadata: { ...requested.metadata, [echoMetadataKey]: echo } };
 }

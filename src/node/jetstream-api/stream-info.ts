@@ -2,34 +2,34 @@
 import { supports } from '../../base/index.js';
 import {
   type ClusterMap,
-  echoedIn,
-  levelOf,
+  defaultDuplicateWindow,
+  featureLevelOf,
   type MapBucket,
-  usualDuplicateWindow,
-  withoutEcho,
+  storedEchoedSettings,
+  visibleMetadata,
 } from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { withLevels } from './api-level.js';
-import { badRequest, noStream, type Refusal } from './errors.js';
-import { everyKey, messagesIn, outlinePages } from './messages.js';
+import { badRequest, type JetStreamRefusal, streamNotFound } from './errors.js';
+import { allKeysSelection, messagesIn, pagesWithoutValues } from './messages.js';
 import {
   bucketOf,
+  formatTime,
+  type JetStreamDeps,
   leaderlessRefusal,
-  nanosecondsOfMs,
-  onBucket,
-  type StreamParts,
+  nanosecondsPerMs,
+  placeholderTime,
   streamOf,
   subjectOf,
-  timeOf,
-  unknownTime,
+  withBucket,
 } from './streams.js';
 
 /** Through an older server than 2.10, nats.js refuses to send back a configuration that has the fields of that version. */
 function configOf(bucket: MapBucket, { replication }: ClusterMap, hasOldServer = false) {
   const { name, ttlMs, maxValueBytes, maxBytes = -1, history = 1, description, ordered, markerTtlMs } = bucket;
-  const echoed = echoedIn(bucket);
-  const labels = withoutEcho(bucket.metadata);
-  const hasTtls = (echoed?.allow_msg_ttl ?? true) || markerTtlMs !== undefined;
+  const echoedConfig = storedEchoedSettings(bucket);
+  const labels = visibleMetadata(bucket.metadata);
+  const hasTtls = (echoedConfig?.allow_msg_ttl ?? true) || markerTtlMs !== undefined;
   return {
     name: streamOf(name),
     description,
@@ -39,13 +39,13 @@ function configOf(bucket: MapBucket, { replication }: ClusterMap, hasOldServer =
     max_consumers: -1,
     max_msgs: -1,
     max_bytes: maxBytes,
-    max_age: ttlMs * nanosecondsOfMs,
+    max_age: ttlMs * nanosecondsPerMs,
     max_msgs_per_subject: history,
     max_msg_size: maxValueBytes === 0 ? -1 : maxValueBytes,
     discard: 'new',
     storage: 'file',
     num_replicas: replication,
-    duplicate_window: usualDuplicateWindow(ttlMs * nanosecondsOfMs),
+    duplicate_window: defaultDuplicateWindow(ttlMs * nanosecondsPerMs),
     ...(!hasOldServer && { compression: 'none', consumer_limits: {} }),
     allow_direct: true,
     mirror_direct: false,
@@ -53,8 +53,8 @@ function configOf(bucket: MapBucket, { replication }: ClusterMap, hasOldServer =
     deny_delete: true,
     deny_purge: ordered !== true,
     allow_rollup_hdrs: true,
-    subject_delete_marker_ttl: markerTtlMs && markerTtlMs * nanosecondsOfMs,
-    ...echoed,
+    subject_delete_marker_ttl: markerTtlMs && markerTtlMs * nanosecondsPerMs,
+    ...echoedConfig,
     allow_msg_ttl: hasTtls,
   };
 }
@@ -63,77 +63,81 @@ const emptyState = {
   messages: 0,
   bytes: 0,
   first_seq: 0,
-  first_ts: unknownTime,
+  first_ts: placeholderTime,
   last_seq: 0,
-  last_ts: unknownTime,
+  last_ts: placeholderTime,
   consumer_count: 0,
 };
 
 /** nats-server leaves out these two if they are 0. */
-type State = typeof emptyState & { readonly num_subjects?: number; readonly num_deleted?: number };
+type StreamState = typeof emptyState & { readonly num_subjects?: number; readonly num_deleted?: number };
 
 /** After this many pages of hidden markers, `first_seq` is only a lower bound. */
 const maxPagesForFirst = 4;
 
-async function stateOf({ ordered }: StreamParts, bucket: OrderedBucket): Promise<State> {
-  let state: State = emptyState;
-  let pages = 0;
-  for await (const page of outlinePages(ordered, bucket, everyKey, { maxCount: 1 })) {
+async function stateOf({ orderedReads }: JetStreamDeps, bucket: OrderedBucket): Promise<StreamState> {
+  let state: StreamState = emptyState;
+  let pageCount = 0;
+  for await (const page of pagesWithoutValues(orderedReads, bucket, allKeysSelection, { maxCount: 1 })) {
     const { revision, writtenAtMs, versions, keys, bytes } = page.head;
-    const [first] = messagesIn(page, bucket);
-    const skipped = versions === 0 ? revision : page.upTo;
-    const firstRevision = first?.revision ?? (skipped && skipped + 1);
+    const [firstMessage] = messagesIn(page, bucket);
+    const skippedRevision = versions === 0 ? revision : page.upTo;
+    const firstRevision = firstMessage?.revision ?? (skippedRevision && skippedRevision + 1);
     const gaps = versions === 0 ? 0 : revision - firstRevision + 1 - versions;
     state = {
       ...emptyState,
       messages: versions,
       bytes,
       first_seq: firstRevision,
-      first_ts: timeOf(first?.writtenAtMs),
+      first_ts: formatTime(firstMessage?.writtenAtMs),
       last_seq: revision,
-      last_ts: timeOf(writtenAtMs),
+      last_ts: formatTime(writtenAtMs),
       ...(keys > 0 && { num_subjects: keys }),
       ...(gaps > 0 && { num_deleted: gaps }),
     };
-    if (first !== undefined || versions === 0 || ++pages > maxPagesForFirst) break;
+    if (firstMessage !== undefined || versions === 0 || ++pageCount > maxPagesForFirst) break;
   }
   return state;
 }
 
 /** Each key counts as one message. The sequences stay 0, because the revisions of two keys have no order. */
-async function shardedStateOf({ counts }: StreamParts, bucket: MapBucket, map: ClusterMap): Promise<State> {
-  const { keys, bytes } = await counts.of(bucket, map);
+async function shardedStateOf(
+  { bucketCounter }: JetStreamDeps,
+  bucket: MapBucket,
+  map: ClusterMap,
+): Promise<StreamState> {
+  const { keys, bytes } = await bucketCounter.totalsOf(bucket, map);
   return { ...emptyState, messages: keys, bytes, ...(keys > 0 && { num_subjects: keys }) };
 }
 
 /** `isNew`: the bucket was just created, so it is empty. */
-export const infoOf = async (bucket: MapBucket, map: ClusterMap, parts: StreamParts, isNew = false) => ({
-  config: configOf(bucket, map, parts.servers?.hasOldServer),
-  created: timeOf(bucket.createdAtMs),
-  state: isNew ? emptyState : await (isOrdered(bucket) ? stateOf(parts, bucket) : shardedStateOf(parts, bucket, map)),
-  ts: timeOf(parts.clock.wallMs()),
+export const streamInfoOf = async (bucket: MapBucket, map: ClusterMap, deps: JetStreamDeps, isNew = false) => ({
+  config: configOf(bucket, map, deps.servers?.hasOldServer),
+  created: formatTime(bucket.createdAtMs),
+  state: isNew ? emptyState : await (isOrdered(bucket) ? stateOf(deps, bucket) : shardedStateOf(deps, bucket, map)),
+  ts: formatTime(deps.clock.wallMs()),
 });
 
-export type StreamInfo = Awaited<ReturnType<typeof infoOf>>;
+export type StreamInfo = Awaited<ReturnType<typeof streamInfoOf>>;
 
 export async function streamInfo(
-  parts: StreamParts,
+  deps: JetStreamDeps,
   stream: string,
   request: { readonly subjects_filter?: unknown; readonly deleted_details?: unknown },
-): Promise<StreamInfo | Refusal> {
+): Promise<StreamInfo | JetStreamRefusal> {
   const name = bucketOf(stream);
-  if (name === undefined) return noStream;
-  const { map } = await parts.client.map();
-  return onBucket(parts.client, name, async (bucket) => {
+  if (name === undefined) return streamNotFound;
+  const { map } = await deps.client.map();
+  return withBucket(deps.client, name, async (bucket) => {
     if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.INFO', bucket);
-    const info = await infoOf(bucket, map, parts);
-    const { num_subjects: keys, num_deleted: gaps }: State = info.state;
+    const info = await streamInfoOf(bucket, map, deps);
+    const { num_subjects: keys, num_deleted: gaps }: StreamState = info.state;
     // A user that is limited to some keys may ask for the info.
     if (request.subjects_filter && keys)
       return badRequest('subjects_filter is not supported: list the keys with a consumer');
     if (request.deleted_details && gaps) return badRequest('deleted_details is not supported');
     // A manager of release 0.3 does not check the origin of a bucket, so only this field stops that release's `kvctl move-in`.
-    return supports(levelOf(map), 'declaredBuckets') ? info : { ...info, served_by: 'ringraft' };
+    return supports(featureLevelOf(map), 'declaredBuckets') ? info : { ...info, served_by: 'ringraft' };
   });
 }
 
@@ -141,4 +145,4 @@ export async function streamInfo(
 export const streamsIn = ({ buckets }: ClusterMap): readonly MapBucket[] =>
   buckets
     .filter(({ isRemoved, merging }) => !isRemoved && merging === undefined)
-    .sort((one, other) => (one.name < other.name ? -1 : 1));
+    .sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -1,14 +1,21 @@
 /** Translates the headers of a JetStream publish into a write. As in nats-server, an empty value counts as absent. Pure. */
 import { createHash } from 'node:crypto';
-import { messageTtlOf } from '../../base/index.js';
+import { parseMessageTtl } from '../../base/index.js';
 import type { WriteOptions } from '../../client/core/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { type MapBucket, Mark, maxTtlMs } from '../../protocol/wire/index.js';
 import { requiredLevelHeader } from './api-level.js';
-import { badRequest, invalidTtl, missingSequence, otherStream, type Refusal, rollupFailed } from './errors.js';
+import {
+  badRequest,
+  invalidTtl,
+  type JetStreamRefusal,
+  missingSequence,
+  rollupFailed,
+  streamMismatch,
+} from './errors.js';
 import { streamOf, subjectOf } from './streams.js';
 
-const names = {
+const headerNames = {
   operation: 'KV-Operation',
   rollup: 'Nats-Rollup',
   lastSequence: 'Nats-Expected-Last-Subject-Sequence',
@@ -21,7 +28,7 @@ const names = {
   /** nats-server checks this only in API requests and atomic batches. */
   level: requiredLevelHeader,
 } as const;
-const known: ReadonlySet<string> = new Set(Object.values(names));
+const knownHeaders: ReadonlySet<string> = new Set(Object.values(headerNames));
 
 /** No key reaches this revision, so a write that expects it fails with the key's real one. */
 const impossibleRevision = 2 ** 48 - 1;
@@ -30,7 +37,7 @@ const maxRequestIdLength = 256;
 export type WriteRequest = {
   readonly key: string;
   /** The value, or the marker of a removal. */
-  readonly what: Buffer | Mark;
+  readonly valueOrMark: Buffer | Mark;
   readonly conditions: WriteOptions;
   /** The TTL of a value or of a purge's marker. Infinity: it is to outlast the bucket's TTL. */
   readonly ttlMs: number | undefined;
@@ -44,57 +51,68 @@ function ttlOf(text: string | undefined): number | undefined {
   // nats-server refuses 0 as a duration, but takes more zeros for a number of seconds.
   if (!text || /^00+$/.test(text)) return undefined;
   if (text.toLowerCase() === 'never') return Infinity;
-  return Math.ceil(messageTtlOf(text) || Number.NaN);
+  return Math.ceil(parseMessageTtl(text) || Number.NaN);
 }
 
-function conditionsOf({ [names.lastSequence]: last, [names.messageId]: id }: BusHeaders): WriteOptions {
+function conditionsOf({
+  [headerNames.lastSequence]: lastSequence,
+  [headerNames.messageId]: id,
+}: BusHeaders): WriteOptions {
   return {
-    ...(last && { ifRevision: /^\d+$/.test(last) ? Math.min(Number(last), impossibleRevision) : impossibleRevision }),
+    ...(lastSequence && {
+      ifRevision: /^\d+$/.test(lastSequence) ? Math.min(Number(lastSequence), impossibleRevision) : impossibleRevision,
+    }),
     ...(id && { requestId: id.length > maxRequestIdLength ? createHash('sha256').update(id).digest('hex') : id }),
   };
 }
 
 /** An unknown `Nats-` header is refused. It may be a condition, and ignoring it would make the write unconditional. */
-function refusalOf(bucket: string, key: string, headers: BusHeaders): Refusal | undefined {
-  const unknown = Object.keys(headers).find(
-    (name) => /^nats-(?!trace-)/i.test(name) && !known.has(name) && headers[name],
+function validateHeaders(bucket: string, key: string, headers: BusHeaders): JetStreamRefusal | undefined {
+  const unknownHeader = Object.keys(headers).find(
+    (name) => /^nats-(?!trace-)/i.test(name) && !knownHeaders.has(name) && headers[name],
   );
-  if (unknown !== undefined) return badRequest(`header ${unknown.slice(0, 80)} is not supported by Ringraft`);
-  const { [names.stream]: stream, [names.sequenceSubject]: subject, [names.rollup]: rollup } = headers;
-  if (stream && stream !== streamOf(bucket)) return otherStream;
-  if (subject && !headers[names.lastSequence]) return missingSequence;
+  if (unknownHeader !== undefined)
+    return badRequest(`header ${unknownHeader.slice(0, 80)} is not supported by Ringraft`);
+  const {
+    [headerNames.stream]: stream,
+    [headerNames.sequenceSubject]: subject,
+    [headerNames.rollup]: rollup,
+  } = headers;
+  if (stream && stream !== streamOf(bucket)) return streamMismatch;
+  if (subject && !headers[headerNames.lastSequence]) return missingSequence;
   // NATS checks permissions only for the subject, so a write may not read or remove other keys.
   if (subject && subject !== subjectOf(bucket, key))
-    return badRequest(`${names.sequenceSubject} must be the subject of the write`);
+    return badRequest(`${headerNames.sequenceSubject} must be the subject of the write`);
   if (!rollup || rollup.toLowerCase() === 'sub') return undefined;
   return rollup.toLowerCase() === 'all'
     ? rollupFailed('rollup not permitted for all keys: purge the stream instead')
     : rollupFailed(`rollup value invalid: ${JSON.stringify(rollup.slice(0, 80).toLowerCase())}`);
 }
 
-export function writeRequestOf(
+export function parseWriteRequest(
   bucket: string,
   key: string,
   value: Buffer,
   headers: BusHeaders,
-): WriteRequest | Refusal {
-  const refusal = refusalOf(bucket, key, headers);
+): WriteRequest | JetStreamRefusal {
+  const refusal = validateHeaders(bucket, key, headers);
   if (refusal !== undefined) return refusal;
-  const operation = headers[names.operation] || 'PUT';
-  if (!['PUT', 'DEL', 'PURGE'].includes(operation)) return badRequest(`${names.operation} must be PUT, DEL or PURGE`);
-  const ttlMs = ttlOf(headers[names.ttl]);
+  const operation = headers[headerNames.operation] || 'PUT';
+  if (!['PUT', 'DEL', 'PURGE'].includes(operation))
+    return badRequest(`${headerNames.operation} must be PUT, DEL or PURGE`);
+  const ttlMs = ttlOf(headers[headerNames.ttl]);
   if (Number.isNaN(ttlMs)) return invalidTtl;
   const isPurge = operation === 'PURGE';
-  const isRollup = !isPurge && Boolean(headers[names.rollup]);
+  const isRollup = !isPurge && Boolean(headers[headerNames.rollup]);
   const conditions = conditionsOf(headers);
-  if (operation === 'PUT') return { key, what: value, conditions, ttlMs, isPurge, isRollup };
+  if (operation === 'PUT') return { key, valueOrMark: value, conditions, ttlMs, isPurge, isRollup };
   if (isPurge && ttlMs !== undefined && ttlMs !== Infinity)
-    return { key, what: Mark.Transient, conditions, ttlMs, isPurge, isRollup };
-  return { key, what: isPurge ? Mark.Purge : Mark.Plain, conditions, ttlMs: undefined, isPurge, isRollup };
+    return { key, valueOrMark: Mark.Transient, conditions, ttlMs, isPurge, isRollup };
+  return { key, valueOrMark: isPurge ? Mark.Purge : Mark.Plain, conditions, ttlMs: undefined, isPurge, isRollup };
 }
 
 /** A write without a TTL gets its bucket's, so only the longest TTL can stand for "never" there. */
-export function optionsIn(bucket: MapBucket, { conditions, ttlMs, isPurge }: WriteRequest): WriteOptions {
+export function writeOptionsFor(bucket: MapBucket, { conditions, ttlMs, isPurge }: WriteRequest): WriteOptions {
   if (isPurge && bucket.ordered !== true) return conditions;
   if (ttlMs === undefined || (ttlMs === Infinity && bucket.ttlMs === 0)) return conditions;
   return { ...conditions, ttlMs: Math.min(ttlMs, maxTtlMs) };

@@ -1,20 +1,27 @@
 export { type ScheduledShard, ScrubSchedule, scrubDelays } from './anti-entropy/scrub-schedule.js';
-export type { SiteDots, Sites } from './anti-entropy/sites.js';
-export { tooLate } from './coordinator/coordinated-request.js';
+export type { SharedTombstoneCollector, SiteDots } from './anti-entropy/sites.js';
+export { lateWriteResult } from './coordinator/coordinated-request.js';
 export { ByteReader, ByteWriter } from './crdt/bytes.js';
 export { encodeObject } from './crdt/crdt-object.js';
 export { memberExpiries } from './crdt/member-expiries.js';
-export { shown } from './crdt/read-view.js';
-export { beyond, joined, noContext, readContext, type VersionVector, writeContext } from './crdt/version-vector.js';
+export { readViewOf } from './crdt/read-view.js';
+export {
+  emptyVector,
+  joinVectors,
+  readContext,
+  uncoveredBy,
+  type VersionVector,
+  writeContext,
+} from './crdt/version-vector.js';
 export {
   isLeaderless,
-  Leaderless,
   type LeaderlessBucket,
-  type LeaderlessOptions,
-  type LeaderlessParts,
+  type LeaderlessDeps,
+  LeaderlessService,
+  type LeaderlessServiceOptions,
 } from './leaderless.js';
 export { shareMemory } from './memory.js';
 export { ClusterTime } from './nodes/cluster-time.js';
 export { isLeaderlessGroup } from './replicas/journal.js';
 export { salvageReplicas } from './replicas/replica-salvage.js';
-export type { Found, FoundKey, WatchedReplicas } from './watching/watched-replicas.js';
+export type { KeyWithObject, WatchedReplicas, WatchReadResult } from './watching/watched-replicas.js';

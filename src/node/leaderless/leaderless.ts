@@ -28,14 +28,14 @@ import { ClockExchange } from './anti-entropy/clock-exchange.js';
 import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
 import { ReplicaMaintenance } from './anti-entropy/maintenance.js';
 import { ScrubScheduler } from './anti-entropy/scrub-scheduler.js';
-import { Sites } from './anti-entropy/sites.js';
+import { SharedTombstoneCollector } from './anti-entropy/sites.js';
 import { SyncClient } from './anti-entropy/sync-client.js';
 import { SyncServer } from './anti-entropy/sync-server.js';
 import { TombstoneCollector } from './anti-entropy/tombstone-collector.js';
-import { type CoordinatedRequest, keyOf, refusal } from './coordinator/coordinated-request.js';
-import { LargeObjects, type LargeObjectsParts } from './coordinator/large-objects.js';
+import { type CoordinatedRequest, keyOf, refusalResult } from './coordinator/coordinated-request.js';
+import { LargeObjectAdmission, type LargeObjectAdmissionDeps } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
-import type { PageLimits, ScanAnswer } from './coordinator/scans.js';
+import type { ScanPageCallback, ScanPageLimits } from './coordinator/scans.js';
 import { SplitScans } from './coordinator/split-scans.js';
 import { UpdateReceiver } from './coordinator/update-receiver.js';
 import { WriteCoordinator } from './coordinator/writes.js';
@@ -49,12 +49,12 @@ import { PreferenceList } from './nodes/preference-list.js';
 import { Journal } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
 import { ReplicaSplitter } from './replicas/replica-splitter.js';
-import { type MapSource, ShardLayout } from './replicas/shard-layout.js';
-import { nothingShared } from './replicas/shared.js';
+import { LeaderlessLayout, type LeaderlessMapSource } from './replicas/shard-layout.js';
+import { noSharedBuckets } from './replicas/shared.js';
 import { BackupReader } from './watching/backup-reader.js';
 import { WatchedReplicas } from './watching/watched-replicas.js';
 
-export type LeaderlessParts = {
+export type LeaderlessDeps = {
   /**
    * The cluster time. This module polls the peers' wall clocks to maintain it, even if there are no leaderless buckets.
    */
@@ -65,17 +65,17 @@ export type LeaderlessParts = {
   readonly wal: Wal;
   /** A separate store, which no Raft group writes to. */
   readonly store: StateMachine;
-  readonly maps: MapSource;
+  readonly localMap: LeaderlessMapSource;
   /** Resolves once the current cluster map is durable. */
-  readonly keepMap: () => Promise<void>;
-  readonly memory?: LargeObjectsParts['memory'];
+  readonly persistMap: () => Promise<void>;
+  readonly memory?: LargeObjectAdmissionDeps['memory'];
   readonly onFatal: (error: unknown) => void;
 };
 
-export type LeaderlessOptions = {
+export type LeaderlessServiceOptions = {
   readonly cluster: string;
   readonly nodeId: NodeId;
-  readonly limits: Pick<LargeObjectsParts, 'maxPendingWriteBytes'>;
+  readonly limits: Pick<LargeObjectAdmissionDeps, 'maxPendingWriteBytes'>;
 };
 
 export type LeaderlessBucket = MapBucket & { readonly merging: Merging };
@@ -85,7 +85,7 @@ export const isLeaderless = (bucket: MapBucket): bucket is LeaderlessBucket => b
  * Returns the reason to refuse an operation that a leaderless bucket cannot serve, mostly because it needs a total
  * order of writes.
  */
-function misfitOf(
+function unsupportedReason(
   { kind, condition, clientId, maxOldValueBytes, lease }: Operation,
   { name, mirror }: LeaderlessBucket,
 ): string | undefined {
@@ -94,157 +94,184 @@ function misfitOf(
   }
   if (kind >= OperationKind.GrantLease || lease !== undefined)
     return `bucket ${name} is leaderless and does not support leases or locks; use a sharded or ordered bucket`;
-  const why = `bucket ${name} is leaderless and does not support`;
+  const prefix = `bucket ${name} is leaderless and does not support`;
   if (kind === OperationKind.Purge || kind === OperationKind.History)
-    return `${why} history or purge, because it keeps no older versions`;
-  if (condition !== ConditionKind.None) return `${why} conditions; use a sharded or ordered bucket`;
-  if (maxOldValueBytes > 0) return `${why} getdel; use get and then del`;
-  return clientId.length > 0 ? `${why} request ids; omit the id, or use a sharded or ordered bucket` : undefined;
+    return `${prefix} history or purge, because it keeps no older versions`;
+  if (condition !== ConditionKind.None) return `${prefix} conditions; use a sharded or ordered bucket`;
+  if (maxOldValueBytes > 0) return `${prefix} getdel; use get and then del`;
+  return clientId.length > 0 ? `${prefix} request ids; omit the id, or use a sharded or ordered bucket` : undefined;
 }
 
 /** No client waits longer than this for one attempt. */
 const maxWaitMs = 3200;
 
-export class Leaderless {
+export class LeaderlessService {
   private readonly peers: LeaderlessPeers;
-  private readonly places: PreferenceList;
-  private readonly layout: ShardLayout;
+  private readonly preferenceList: PreferenceList;
+  private readonly layout: LeaderlessLayout;
   private readonly splitter: ReplicaSplitter;
   private readonly scans: SplitScans;
-  readonly poll: ClockPoll;
-  readonly copies: ReplicaSet;
-  readonly comparing: ScrubScheduler;
-  readonly watched: WatchedReplicas;
+  readonly clockPoll: ClockPoll;
+  readonly localReplicas: ReplicaSet;
+  readonly scrubScheduler: ScrubScheduler;
+  readonly watchedReplicas: WatchedReplicas;
   /** Reads whole buckets for backups. */
-  readonly gathered: BackupReader;
+  readonly backupReader: BackupReader;
   /** Collects the tombstones of buckets that another site also writes. */
-  readonly sites: Sites;
+  readonly siteTombstones: SharedTombstoneCollector;
   private readonly reads: ReadCoordinator;
   private readonly writes: WriteCoordinator;
-  private readonly living: readonly { start?(): void; stop(): void }[];
-  private readonly counting: readonly { readonly counters: Readonly<Record<string, number>> }[];
+  private readonly components: readonly { start?(): void; stop(): void }[];
+  private readonly counterSources: readonly { readonly counters: Readonly<Record<string, number>> }[];
 
   private isStopped = false;
-  private sharedBuckets = nothingShared;
+  private sharedBuckets = noSharedBuckets;
 
   private constructor(
-    private readonly parts: LeaderlessParts,
-    options: LeaderlessOptions,
+    private readonly deps: LeaderlessDeps,
+    options: LeaderlessServiceOptions,
   ) {
-    const { clock, bus, store, maps } = parts;
-    const layout = new ShardLayout(maps);
-    const places = new PreferenceList(layout, options.nodeId, clock);
-    const journal = new Journal(parts);
-    const copies = new ReplicaSet({
-      ...parts,
+    const { clock, bus, store, localMap } = deps;
+    const layout = new LeaderlessLayout(localMap);
+    const preferenceList = new PreferenceList(layout, options.nodeId, clock);
+    const journal = new Journal(deps);
+    const localReplicas = new ReplicaSet({
+      ...deps,
       journal,
       layout,
-      isNew: (shardId, firstEpoch) => places.isNew(shardId, firstEpoch),
-      isReplica: (shardId) => places.isReplica(shardId),
-      shared: () => places.shared,
-      supportsHeads: () => places.supports('objectHeads'),
+      startsComplete: (shardId, firstEpoch) => preferenceList.startsComplete(shardId, firstEpoch),
+      isReplica: (shardId) => preferenceList.isReplica(shardId),
+      shared: () => preferenceList.shared,
+      supportsHeads: () => preferenceList.supports('objectHeads'),
     });
     const peers = new LeaderlessPeers({
       bus,
       clock,
       layout,
       ...options,
-      sendsParts: () => places.supports('largeValues'),
+      sendsParts: () => preferenceList.supports('largeValues'),
     });
-    const times = new HybridClock(clock);
+    const hybridClock = new HybridClock(clock);
     // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
     // one.
     const onFatal = (error: unknown): void => {
-      if (!isUnreadable(error)) parts.onFatal(error);
+      if (!isUnreadable(error)) deps.onFatal(error);
     };
     const buckets = (): readonly MapBucket[] =>
-      maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
-    const poll = new ClockPoll({ ...parts, time: clock, peers, places });
-    const shared = {
-      ...parts,
-      maps: layout,
+      localMap.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
+    const clockPoll = new ClockPoll({ ...deps, clusterTime: clock, peers, preferenceList });
+    const sharedDeps = {
+      ...deps,
+      localMap: layout,
       layout,
       onFatal,
       journal,
-      copies,
+      localReplicas,
       peers,
-      places,
-      time: clock,
-      times,
-      poll,
+      preferenceList,
+      clusterTime: clock,
+      hybridClock,
+      clockPoll,
     };
-    const large = new LargeObjects({ ...parts, maxPendingWriteBytes: options.limits.maxPendingWriteBytes });
-    const reads = new ReadCoordinator({ ...shared, large });
-    const writes = new WriteCoordinator({ ...shared, large, reads });
+    const largeObjects = new LargeObjectAdmission({
+      ...deps,
+      maxPendingWriteBytes: options.limits.maxPendingWriteBytes,
+    });
+    const reads = new ReadCoordinator({ ...sharedDeps, largeObjects });
+    const writes = new WriteCoordinator({ ...sharedDeps, largeObjects, reads });
     const exchange: ClockExchange = new ClockExchange({
-      ...shared,
-      onBehind: (copy, node) => syncClient.begin(copy, node),
+      ...sharedDeps,
+      onBehind: (replica, node) => syncClient.scheduleSync(replica, node),
     });
     const syncClient = new SyncClient({
-      ...shared,
-      maxBytesPerSecond: () => maps.current.settings.snapshotBytesPerSecond,
+      ...sharedDeps,
+      maxBytesPerSecond: () => localMap.current.settings.snapshotBytesPerSecond,
       buckets,
       clockOf: (node, shardId) => exchange.clockOf(node, shardId),
     });
-    new SyncServer(shared);
-    const comparing = new ScrubScheduler({ ...shared, reads, buckets });
-    reads.onContradiction = (shardId) => comparing.suspect(shardId);
-    const stability = new CausalStability(shared);
-    const tombstones = new TombstoneCollector({ ...shared, stability });
-    const sites = new Sites({ ...shared, stability, shards: () => layout.arcs.shards });
-    const waiting = new HandoffBacklog(shared);
-    const maintenance = new ReplicaMaintenance({ ...shared, waiting, map: () => layout.current });
-    store.useArcs((shardId) => {
+    new SyncServer(sharedDeps);
+    const scrubScheduler = new ScrubScheduler({ ...sharedDeps, reads, buckets });
+    reads.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
+    const stability = new CausalStability(sharedDeps);
+    const tombstoneCollector = new TombstoneCollector({ ...sharedDeps, stability });
+    const siteTombstones = new SharedTombstoneCollector({ ...sharedDeps, stability, shards: () => layout.arcs.shards });
+    const handoffBacklog = new HandoffBacklog(sharedDeps);
+    const maintenance = new ReplicaMaintenance({ ...sharedDeps, handoffBacklog, map: () => layout.current });
+    store.setArcResolver((shardId) => {
       // A half is opened just before the layout has it.
-      const shard = layout.shard(shardId) ?? layout.next?.shard(shardId);
+      const shard = layout.shard(shardId) ?? layout.nextLayout?.shard(shardId);
       return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
     });
     journal.onFlush = () => writes.flush();
-    const receiver = new UpdateReceiver(shared);
-    peers.onBack = () => exchange.tellSoon();
+    const receiver = new UpdateReceiver(sharedDeps);
+    peers.onReachable = () => exchange.sendSoon();
     const onSplit = (): void => {
       exchange.onSplit();
       receiver.onSplit();
-      copies.beginLacking(layout.current);
+      localReplicas.createMissing(layout.current);
       this.onMap();
     };
-    const splitter = new ReplicaSplitter({ ...shared, onFatal: parts.onFatal, onSplit });
+    const splitter = new ReplicaSplitter({ ...sharedDeps, onFatal: deps.onFatal, onSplit });
     this.layout = layout;
     this.splitter = splitter;
-    this.scans = new SplitScans({ ...shared, wallMs: () => clock.wallMs() });
-    this.places = places;
+    this.scans = new SplitScans({ ...sharedDeps, wallMs: () => clock.wallMs() });
+    this.preferenceList = preferenceList;
     this.peers = peers;
-    this.poll = poll;
-    this.copies = copies;
+    this.clockPoll = clockPoll;
+    this.localReplicas = localReplicas;
     this.reads = reads;
     this.writes = writes;
-    this.comparing = comparing;
-    this.watched = new WatchedReplicas(shared);
-    this.gathered = new BackupReader(shared);
-    this.sites = sites;
-    this.living = [peers, poll, journal, exchange, syncClient, maintenance, comparing, tombstones, sites, splitter];
-    this.counting = [waiting, peers, poll, large, reads, writes, syncClient, maintenance, comparing, tombstones, sites];
+    this.scrubScheduler = scrubScheduler;
+    this.watchedReplicas = new WatchedReplicas(sharedDeps);
+    this.backupReader = new BackupReader(sharedDeps);
+    this.siteTombstones = siteTombstones;
+    this.components = [
+      peers,
+      clockPoll,
+      journal,
+      exchange,
+      syncClient,
+      maintenance,
+      scrubScheduler,
+      tombstoneCollector,
+      siteTombstones,
+      splitter,
+    ];
+    this.counterSources = [
+      handoffBacklog,
+      peers,
+      clockPoll,
+      largeObjects,
+      reads,
+      writes,
+      syncClient,
+      maintenance,
+      scrubScheduler,
+      tombstoneCollector,
+      siteTombstones,
+    ];
   }
 
-  static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
+  static async start(deps: LeaderlessDeps, options: LeaderlessServiceOptions): Promise<LeaderlessService> {
     // Work that is still in flight when the node stops fails on the closed engine. That is not fatal.
     const onFatal = (error: unknown): void => {
-      if (!leaderless.isStopped) parts.onFatal(error);
+      if (!leaderless.isStopped) deps.onFatal(error);
     };
-    const leaderless: Leaderless = new Leaderless({ ...parts, onFatal }, options);
-    await leaderless.copies.open();
-    for (const { copy } of leaderless.copies) parts.clock.notePassed(copy.mentions.newestMs);
-    for (const part of leaderless.living) part.start?.();
+    const leaderless: LeaderlessService = new LeaderlessService({ ...deps, onFatal }, options);
+    await leaderless.localReplicas.open();
+    for (const { state } of leaderless.localReplicas) deps.clock.raiseFloor(state.dotReferences.newestMs);
+    for (const component of leaderless.components) component.start?.();
     leaderless.onMap();
     return leaderless;
   }
 
   /** Opens the local replicas as soon as a leaderless bucket exists, so that the first write does not wait for that. */
   onMap(): void {
-    this.splitter.follow();
+    this.splitter.splitIfNeeded();
     const { current } = this.layout;
-    if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved)) this.copies.beginAll(current);
-    this.noteShared();
+    if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved))
+      this.localReplicas.openAll(current);
+    this.refreshSharedBuckets();
   }
 
   /**
@@ -252,70 +279,70 @@ export class Leaderless {
    * bucket with the same name, and an actor that wrote to both buckets would seem to have seen, and replaced, its
    * writes to the earlier one.
    */
-  private noteShared(): void {
-    const { shared } = this.places;
+  private refreshSharedBuckets(): void {
+    const { shared } = this.preferenceList;
     const isNew = [...shared].some(([id, sharing]) => sharing === 'always' && !this.sharedBuckets.has(id));
     this.sharedBuckets = shared;
-    if (isNew) this.copies.renewActors();
+    if (isNew) this.localReplicas.renewActors();
   }
 
   stop(): void {
     this.isStopped = true;
-    for (const part of this.living) part.stop();
+    for (const component of this.components) component.stop();
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return Object.assign({}, ...this.counting.map(({ counters }) => counters));
+    return Object.assign({}, ...this.counterSources.map(({ counters }) => counters));
   }
 
-  /** Coordinates one operation, and calls `answer` once. `leftMs` is the caller's remaining timeout, if known. */
-  take(
+  /** Coordinates one operation, and calls `respond` once. `remainingMs` is the caller's remaining timeout, if known. */
+  coordinate(
     operation: Operation,
     bucket: LeaderlessBucket,
-    answer: (result: OperationResult) => void,
-    leftMs = maxWaitMs,
+    respond: (result: OperationResult) => void,
+    remainingMs = maxWaitMs,
   ): void {
-    const wrong = misfitOf(operation, bucket);
-    if (wrong !== undefined) {
-      answer(refusal(operation.requestId, 'BAD_REQUEST', wrong, false));
+    const problem = unsupportedReason(operation, bucket);
+    if (problem !== undefined) {
+      respond(refusalResult(operation.requestId, 'BAD_REQUEST', problem, false));
       return;
     }
-    let request: MergeRequest;
-    let more: Pick<CoordinatedRequest, 'sent' | 'edits'> | undefined;
+    let mergeRequest: MergeRequest;
+    let extraFields: Pick<CoordinatedRequest, 'remoteObject' | 'edits'> | undefined;
     try {
-      request = decodeMergeRequest(operation.merging);
-      if (operation.kind === OperationKind.TakeOver) more = { sent: decodeObject(operation.value) };
+      mergeRequest = decodeMergeRequest(operation.merging);
+      if (operation.kind === OperationKind.TakeOver) extraFields = { remoteObject: decodeObject(operation.value) };
       else if (operation.kind === OperationKind.Edit) {
-        more = { edits: fieldEdits(decodeEdit(operation.value), bucket.merging.kind, request.field) };
+        extraFields = { edits: fieldEdits(decodeEdit(operation.value), bucket.merging.kind, mergeRequest.field) };
       }
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       const code = error.code === 'TOO_LARGE' ? error.code : 'BAD_REQUEST';
-      answer(refusal(operation.requestId, code, error.message, false));
+      respond(refusalResult(operation.requestId, code, error.message, false));
       return;
     }
-    const isStrict = request.isStrict ?? bucket.merging.isStrict;
-    const deadlineMs = this.parts.clock.nowMs() + Math.min(leftMs, maxWaitMs);
-    const asked: CoordinatedRequest = {
+    const isStrict = mergeRequest.isStrict ?? bucket.merging.isStrict;
+    const deadlineMs = this.deps.clock.nowMs() + Math.min(remainingMs, maxWaitMs);
+    const clientRequest: CoordinatedRequest = {
       operation,
       key: keyOf(operation),
       bucket,
-      request,
+      mergeRequest,
       isStrict,
       deadlineMs,
-      answer,
-      ...more,
+      respond,
+      ...extraFields,
     };
-    if (isReadKind(operation.kind)) this.reads.take(asked);
-    else this.writes.take(asked);
+    if (isReadKind(operation.kind)) this.reads.coordinate(clientRequest);
+    else this.writes.coordinate(clientRequest);
   }
 
-  scan(request: ScanRequest, bucket: LeaderlessBucket, pageLimits: PageLimits, answer: ScanAnswer): void {
-    this.scans.scan(request, bucket, pageLimits, answer);
+  scan(request: ScanRequest, bucket: LeaderlessBucket, pageLimits: ScanPageLimits, respond: ScanPageCallback): void {
+    this.scans.scan(request, bucket, pageLimits, respond);
   }
 
   /** Whether the node is currently considered unreachable. */
-  isAway(node: NodeId): boolean {
-    return this.peers.isAway(node);
+  isUnreachable(node: NodeId): boolean {
+    return this.peers.isUnreachable(node);
   }
 }

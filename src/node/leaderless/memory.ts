@@ -7,25 +7,27 @@ import type { MapBucket } from '../../protocol/wire/index.js';
 import type { StateMachine } from '../../storage/state-machine/index.js';
 
 /** The share of a store that has no buckets. Every store needs some memory to work. */
-const minPart = 0.05;
+const minShare = 0.05;
 
-/** The two stores together get `cachePart` of the cache's configured size. */
+/** The two stores together get `cacheFraction` of the cache's configured size. */
 export function shareMemory(
-  led: StateMachine,
-  leaderless: StateMachine | undefined,
+  raftStore: StateMachine,
+  leaderlessStore: StateMachine | undefined,
   buckets: readonly MapBucket[],
-  cachePart = 1,
+  cacheFraction = 1,
 ): void {
-  const live = buckets.filter(({ isRemoved }) => !isRemoved);
-  const withoutLeader = live.filter(({ merging }) => merging !== undefined);
-  const withLeader = live.filter(({ merging }) => merging === undefined);
-  const part = withoutLeader.length === 0 ? 0 : withLeader.length === 0 ? 1 - minPart : 0.5;
-  led.usePartOfMemory(cachePart * (1 - part));
-  led.useBuckets(sharesWithin(withLeader, 1 - part));
-  leaderless?.usePartOfMemory(cachePart * Math.max(part, minPart));
-  leaderless?.useBuckets(sharesWithin(withoutLeader, part));
+  const liveBuckets = buckets.filter(({ isRemoved }) => !isRemoved);
+  const leaderlessBuckets = liveBuckets.filter(({ merging }) => merging !== undefined);
+  const raftBuckets = liveBuckets.filter(({ merging }) => merging === undefined);
+  const leaderlessShare = leaderlessBuckets.length === 0 ? 0 : raftBuckets.length === 0 ? 1 - minShare : 0.5;
+  raftStore.setCacheFraction(cacheFraction * (1 - leaderlessShare));
+  raftStore.configureBuckets(sharesWithin(raftBuckets, 1 - leaderlessShare));
+  leaderlessStore?.setCacheFraction(cacheFraction * Math.max(leaderlessShare, minShare));
+  leaderlessStore?.configureBuckets(sharesWithin(leaderlessBuckets, leaderlessShare));
 }
 
 /** Converts each bucket's share of the whole cache into a share of its store's part. */
-const sharesWithin = (buckets: readonly MapBucket[], part: number): readonly MapBucket[] =>
-  part === 1 ? buckets : buckets.map((bucket) => ({ ...bucket, cacheShare: Math.min(1, bucket.cacheShare / part) }));
+const sharesWithin = (buckets: readonly MapBucket[], storeShare: number): readonly MapBucket[] =>
+  storeShare === 1
+    ? buckets
+    : buckets.map((bucket) => ({ ...bucket, cacheShare: Math.min(1, bucket.cacheShare / storeShare) }));

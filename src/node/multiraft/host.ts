@@ -9,24 +9,30 @@
 import { type Clock, type NodeId, type ShardId, systemShardId } from '../../base/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, NodeTraffic, ShardComparisons, ShardReport } from '../../protocol/wire/index.js';
-import { ClusterTime, Leaderless, type Sites, type WatchedReplicas } from '../leaderless/index.js';
+import {
+  ClusterTime,
+  LeaderlessService,
+  type SharedTombstoneCollector,
+  type WatchedReplicas,
+} from '../leaderless/index.js';
 import type { NodeMirrors, NodeRecovery } from './administration/admin-server.js';
-import { nodeStatus, type Program, thisProgram } from './administration/status.js';
+import { currentProcessStats, nodeStatus, type ProcessStats } from './administration/status.js';
 import type { SystemShard } from './administration/system-shard.js';
 import type { ChangeServer } from './changes/change-server.js';
 import type { ShardLocations } from './changes/shard-locations.js';
-import type { SlowDiskOf } from './disks/slow-disk.js';
-import type { Group } from './groups/group.js';
+import type { NodeDiskSpeed } from './disks/slow-disk.js';
+import type { RaftGroup } from './groups/group.js';
 import type { RaftGroups } from './groups/groups.js';
 import type { HostOptions } from './groups/options.js';
-import type { HostParts } from './host-parts.js';
+import type { HostDeps } from './host-parts.js';
 import type { LocalMap } from './map/local-map.js';
-import type { Work } from './operations/work-meter.js';
+import type { NodeWorkload } from './operations/work-meter.js';
 import { stopGracefully } from './replicas/graceful-stop.js';
 import type { DamagedReplica } from './replicas/open-groups.js';
-import { sizeCaches, useBuckets } from './stores.js';
+import { applyBucketSettings, sizeCaches } from './stores.js';
 import type { TransactionClient } from './transactions/lock-resolver.js';
 import {
+  type AdoptedMapListener,
   buildAdministration,
   buildEventLoop,
   buildMaintenance,
@@ -34,33 +40,32 @@ import {
   buildReplication,
   buildRequestPath,
   buildShared,
-  type Components,
-  type Counting,
+  type CounterSource,
   counterSourcesOf,
+  type HostComponents,
   type HostHooks,
-  type MapFollower,
-  mapFollowersOf,
+  mapListenersOf,
   startOrderOf,
 } from './wiring.js';
 
 export class Host {
   /** A clock with the cluster's wall time, by which expiry times are set and checked. */
   readonly clusterClock: Clock;
-  readonly maps: LocalMap;
-  readonly system: SystemShard;
+  readonly localMap: LocalMap;
+  readonly systemShard: SystemShard;
   /** The in-process channel for this node's own client. */
-  readonly door: LocalChannel;
+  readonly localChannel: LocalChannel;
   /** The source of changes for this node's watchers. */
-  readonly changes: ChangeServer;
-  readonly homes: ShardLocations;
+  readonly changeServer: ChangeServer;
+  readonly shardLocations: ShardLocations;
   readonly startedAtMs: number;
   private readonly startedMs: number;
   private readonly groups: RaftGroups;
-  private readonly components: Components;
-  private leaderless: Leaderless | undefined;
-  private readonly mapFollowers: readonly MapFollower[];
+  private readonly components: HostComponents;
+  private leaderless: LeaderlessService | undefined;
+  private readonly mapListeners: readonly AdoptedMapListener[];
   /** The sources of the status counters. Components outside the host add their own. */
-  readonly counting: Counting[];
+  readonly counterSources: CounterSource[];
   /**
    * Receives, about every second, the reports of the shards led here that do not match the map. Never called with an
    * empty list.
@@ -81,11 +86,11 @@ export class Host {
   readonly statusSources: { readonly status: Partial<NodeStatus> }[] = [];
 
   private constructor(
-    private readonly parts: HostParts & { readonly clock: ClusterTime },
+    private readonly deps: HostDeps & { readonly clock: ClusterTime },
     private readonly options: HostOptions,
   ) {
-    const hooks = this.hooks();
-    const shared = buildShared(parts, options);
+    const hooks = this.createHooks();
+    const shared = buildShared(deps, options);
     const withPeers = buildPeers(shared);
     const withRequestPath = { ...withPeers, ...buildRequestPath(shared, withPeers, hooks) };
     const withReplication = { ...withRequestPath, ...buildReplication(shared, withRequestPath, hooks) };
@@ -94,20 +99,20 @@ export class Host {
     const components = { ...withEventLoop, ...buildAdministration(shared, withEventLoop, hooks) };
 
     this.components = components;
-    this.mapFollowers = mapFollowersOf(parts, components, hooks);
-    this.counting = counterSourcesOf(parts, components);
+    this.mapListeners = mapListenersOf(deps, components, hooks);
+    this.counterSources = counterSourcesOf(deps, components);
     this.groups = shared.groups;
-    this.maps = parts.maps;
-    this.system = components.system;
-    this.door = components.operations.door;
-    this.changes = components.changes;
-    this.homes = components.homes;
-    this.clusterClock = parts.clock;
-    this.startedAtMs = parts.clock.wallMs();
-    this.startedMs = parts.clock.nowMs();
+    this.localMap = deps.localMap;
+    this.systemShard = components.systemShard;
+    this.localChannel = components.operationServer.localChannel;
+    this.changeServer = components.changeServer;
+    this.shardLocations = components.shardLocations;
+    this.clusterClock = deps.clock;
+    this.startedAtMs = deps.clock.wallMs();
+    this.startedMs = deps.clock.nowMs();
   }
 
-  private hooks(): HostHooks {
+  private createHooks(): HostHooks {
     return {
       leaderless: () => this.leaderless,
       transactionClient: () => this.transactionClient,
@@ -115,38 +120,38 @@ export class Host {
       recovery: () => this.recovery,
       hasStrays: () => this.hasStrays(),
       onReports: (reports) => this.onReports(reports),
-      status: (only) => this.statusOf(only),
+      status: (onlyShardId) => this.statusOf(onlyShardId),
       traffic: () => this.traffic,
-      compareLeaderless: (order) => this.compareLeaderless(order),
+      compareLeaderless: (requestedShardIds) => this.compareLeaderless(requestedShardIds),
     };
   }
 
   /** Opens and starts this node's replicas. Rejects if its data is inconsistent. */
-  static async start(given: HostParts, options: HostOptions): Promise<Host> {
+  static async start(providedDeps: HostDeps, options: HostOptions): Promise<Host> {
     // Log entries are stamped, and TTLs checked, with the cluster's time, so that one wrong wall clock cannot expire
     // keys.
-    const parts = { ...given, clock: new ClusterTime(given.clock) };
-    const host = new Host(parts, options);
-    host.components.peers.onMap(host.maps.current);
-    useBuckets(parts, host.maps.current);
+    const deps = { ...providedDeps, clock: new ClusterTime(providedDeps.clock) };
+    const host = new Host(deps, options);
+    host.components.peers.onMap(host.localMap.current);
+    applyBucketSettings(deps, host.localMap.current);
     await host.components.replicas.open();
-    await host.components.rollback.open();
-    const { objects: store } = parts;
+    await host.components.rollbackDetector.open();
+    const { leaderlessStore: store } = deps;
     if (store !== undefined)
-      host.leaderless = await Leaderless.start({ ...parts, store, keepMap: () => host.saveMap() }, options);
-    parts.wal.forgetRecovered();
-    for (const part of startOrderOf(host.components)) part.start();
+      host.leaderless = await LeaderlessService.start({ ...deps, store, persistMap: () => host.saveMap() }, options);
+    deps.wal.forgetRecovered();
+    for (const component of startOrderOf(host.components)) component.start();
     return host;
   }
 
   /** Coarse timers for periodic work outside the host. They end with the host. */
-  get ticks(): Pick<Clock, 'after'> {
+  get coarseTimers(): Pick<Clock, 'after'> {
     return this.components.ticker;
   }
 
   /** Includes the group in the next turn, after code outside the host has changed it. */
-  wake(group: Group): void {
-    this.groups.mark(group);
+  wake(group: RaftGroup): void {
+    this.groups.markForTurn(group);
   }
 
   /** For a forced recovery: no replica sends, votes or serves again in this incarnation. */
@@ -156,7 +161,7 @@ export class Host {
 
   /** Whether a replica's state is in transition, because of a snapshot, a split or a removal. */
   get isReplacingState(): boolean {
-    return this.components.replicas.isChangingState || [...this.groups].some(({ installing }) => installing);
+    return this.components.replicas.isChangingState || [...this.groups].some(({ isInstalling }) => isInstalling);
   }
 
   /** See `Replicas.hurryRemovals`. */
@@ -166,7 +171,7 @@ export class Host {
 
   /** Adopts a newer cluster map, and ignores an older or foreign one. Throws CONFIG if it places keys differently. */
   adoptMap(map: ClusterMap): boolean {
-    return !this.groups.hasEnded && this.components.replicas.adopt(map) && this.tookOver(map);
+    return !this.groups.hasEnded && this.components.replicas.adoptMap(map) && this.notifyMapAdopted(map);
   }
 
   /**
@@ -174,25 +179,25 @@ export class Host {
    * does not place on this node are removed.
    */
   confirmMap(map: ClusterMap): boolean {
-    if (this.groups.hasEnded || this.maps.isForeign(map)) return false;
-    return this.components.replicas.confirm(map) && this.tookOver(map);
+    if (this.groups.hasEnded || this.localMap.isForeign(map)) return false;
+    return this.components.replicas.confirmMap(map) && this.notifyMapAdopted(map);
   }
 
-  private tookOver(map: ClusterMap): true {
-    for (const follower of this.mapFollowers) follower.onMap(map);
+  private notifyMapAdopted(map: ClusterMap): true {
+    for (const listener of this.mapListeners) listener.onMap(map);
     this.onMap(map);
     this.onBuckets();
     return true;
   }
 
   /** Sets the function that reports whether a node's disk is full. Such nodes are not asked to lead. */
-  askForFullDisks(isFullOn: (node: NodeId) => boolean): void {
-    this.components.disks.askForFullDisks(isFullOn);
+  setFullDiskLookup(isDiskFullOn: (node: NodeId) => boolean): void {
+    this.components.diskHealth.setFullDiskLookup(isDiskFullOn);
   }
 
   /** Resolves once the map, or a newer one, is durable. */
   saveMap(): Promise<void> {
-    return this.components.saver.save();
+    return this.components.mapSaver.save();
   }
 
   /** See `Replicas.rebuild`. */
@@ -201,38 +206,38 @@ export class Host {
   }
 
   /** Every replica this node holds. */
-  replicas(): Iterable<Group> {
+  replicas(): Iterable<RaftGroup> {
     return this.groups;
   }
 
   /** The replicas that wait to be rebuilt. Their old state is still on disk. */
-  givenUp(): Iterable<DamagedReplica> {
-    return this.components.replicas.waiting;
+  replicasAwaitingRebuild(): Iterable<DamagedReplica> {
+    return this.components.replicas.waitingReplicas;
   }
 
-  /** Reports the comparisons of leaderless replicas, and schedules new ones for the shards in `order`. */
-  compareLeaderless(order: readonly ShardId[]): ShardComparisons {
-    return this.leaderless?.comparing.tell(order) ?? { comparisons: [], underWay: [] };
+  /** Reports the comparisons of leaderless replicas, and schedules new ones for the shards in `requestedShardIds`. */
+  compareLeaderless(requestedShardIds: readonly ShardId[]): ShardComparisons {
+    return this.leaderless?.scrubScheduler.requestScrubs(requestedShardIds) ?? { comparisons: [], underWay: [] };
   }
 
   /** The number of shards of which this node holds leaderless data. */
-  get leaderlessCopies(): number {
-    return this.leaderless?.copies.size ?? 0;
+  get leaderlessReplicaCount(): number {
+    return this.leaderless?.localReplicas.size ?? 0;
   }
 
   /** The source of changes in leaderless buckets for this node's watchers. */
-  get watchedCopies(): WatchedReplicas | undefined {
-    return this.leaderless?.watched;
+  get watchedReplicas(): WatchedReplicas | undefined {
+    return this.leaderless?.watchedReplicas;
   }
 
   /** Multi-site support for the leaderless buckets that another site writes too. */
-  get sites(): Sites | undefined {
-    return this.leaderless?.sites;
+  get sites(): SharedTombstoneCollector | undefined {
+    return this.leaderless?.siteTombstones;
   }
 
   /** The nodes whose disks are much slower than the rest, as far as this node knows. */
-  get slowDisks(): readonly SlowDiskOf[] {
-    return this.components.disks.slowOnes;
+  get slowDisks(): readonly NodeDiskSpeed[] {
+    return this.components.diskHealth.slowDisks;
   }
 
   get status(): NodeStatus {
@@ -240,26 +245,26 @@ export class Host {
   }
 
   /** Whether Raft messages of the node have arrived within the election timeout. True for this node. */
-  hears(node: NodeId): boolean {
+  hasRecentContact(node: NodeId): boolean {
     const { nodeId, raft } = this.options;
     return (
-      node === nodeId || this.parts.clock.nowMs() - this.components.peers.lastHeardMs(node) < raft.electionTimeoutMs
+      node === nodeId || this.deps.clock.nowMs() - this.components.peers.lastContactMs(node) < raft.electionTimeoutMs
     );
   }
 
   /** Hot keys and slow operations. */
   get traffic(): NodeTraffic {
-    return this.components.times.traffic;
+    return this.components.operationMetrics.traffic;
   }
 
   /** Returns the load served since the last call. */
-  takeWork(): Work {
-    return this.components.times.work.take();
+  takeLoad(): NodeWorkload {
+    return this.components.operationMetrics.workMeter.take();
   }
 
-  /** Follows a change of `MemoryAdmission.cachePart`. */
+  /** Follows a change of `MemoryAdmission.cacheFraction`. */
   resizeCaches(): void {
-    if (!this.groups.hasEnded) sizeCaches(this.parts, this.maps.current);
+    if (!this.groups.hasEnded) sizeCaches(this.deps, this.localMap.current);
   }
 
   /** The data of the log entries that all groups keep in memory. */
@@ -272,13 +277,13 @@ export class Host {
     return this.components.ticker.takeLagMs();
   }
 
-  get program(): Program {
-    return this.parts.program ?? thisProgram;
+  get processStats(): ProcessStats {
+    return this.deps.processStats ?? currentProcessStats;
   }
 
   /** The time since the last Raft envelope from the node; 0 for this node. */
   silenceMsOf(node: NodeId): number {
-    return node === this.options.nodeId ? 0 : this.parts.clock.nowMs() - this.components.peers.lastHeardMs(node);
+    return node === this.options.nodeId ? 0 : this.deps.clock.nowMs() - this.components.peers.lastContactMs(node);
   }
 
   /** Whether other nodes are known to lead most of the data shards that have a replica here. */
@@ -289,33 +294,36 @@ export class Host {
 
   /** Whether the node's disk is slow or full. */
   hasUnfitDisk(node: NodeId): boolean {
-    return this.components.disks.isUnfit(node);
+    return this.components.diskHealth.isUnfit(node);
   }
 
-  private statusOf(only?: ShardId): NodeStatus {
-    const { clock, program = thisProgram, wal, diskSpace } = this.parts;
-    const { replicas, disks, peers, times, ticker, bounds } = this.components;
+  private statusOf(onlyShardId?: ShardId): NodeStatus {
+    const { clock, processStats = currentProcessStats, wal, diskSpace } = this.deps;
+    const { replicas, diskHealth, peers, operationMetrics, ticker, quotas } = this.components;
     const nowMs = clock.nowMs();
-    const facts = {
+    const statusInputs = {
       options: this.options,
-      maps: this.maps,
+      localMap: this.localMap,
       groups: this.groups,
-      program,
+      processStats,
       wal,
       diskSpace,
       nowMs,
-      damaged: replicas.waiting,
-      diskSpeed: disks.speed,
+      damagedReplicas: replicas.waitingReplicas,
+      diskSpeed: diskHealth.speed,
       startedAtMs: this.startedAtMs,
       uptimeMs: Math.round(nowMs - this.startedMs),
       peers: peers.status(nowMs),
-      latencies: { operations: times.figures, logSyncs: wal.syncLatencies, eventLoop: ticker.delays },
-      counters: Object.assign({}, ...this.counting.map(({ counters }) => counters), this.leaderless?.counters),
+      latencies: { operations: operationMetrics.latencyStats, logSyncs: wal.syncLatencies, eventLoop: ticker.lagStats },
+      counters: Object.assign({}, ...this.counterSources.map(({ counters }) => counters), this.leaderless?.counters),
     };
-    const status = nodeStatus({ ...facts, indexes: this.parts.store.indexes.progress, buckets: bounds.uses }, only);
+    const status = nodeStatus(
+      { ...statusInputs, indexes: this.deps.store.indexes.progress, buckets: quotas.bucketUsage },
+      onlyShardId,
+    );
     for (const source of this.statusSources) Object.assign(status, source.status);
-    const { sentNow } = this.components.snapshots;
-    if (sentNow.length > 0) Object.assign(status, { sendingSnapshots: sentNow });
+    const { activeTransfers } = this.components.snapshotTransport;
+    if (activeTransfers.length > 0) Object.assign(status, { sendingSnapshots: activeTransfers });
     const mirrors = this.mirrors?.status ?? [];
     return mirrors.length === 0 ? status : { ...status, mirrors };
   }
@@ -326,15 +334,15 @@ export class Host {
    */
   async stop(): Promise<void> {
     const { groups } = this;
-    if (groups.isParting) return;
-    groups.isParting = true;
+    if (groups.isShuttingDown) return;
+    groups.isShuttingDown = true;
     await stopGracefully({
-      clock: this.parts.clock,
+      clock: this.deps.clock,
       groups,
-      answers: this.components.answers,
-      isUnfit: (node) => this.components.disks.isUnfit(node),
+      responder: this.components.responder,
+      isUnfit: (node) => this.components.diskHealth.isUnfit(node),
     });
-    for (const part of startOrderOf(this.components).toReversed()) part.stop?.();
+    for (const component of startOrderOf(this.components).toReversed()) component.stop?.();
     this.leaderless?.stop();
     groups.end();
     this.components.outbox.close();

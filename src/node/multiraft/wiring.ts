@@ -3,9 +3,9 @@
  * changes, start and stop. Each stage may use the components of the stages before it.
  */
 import type { NodeId, ShardId } from '../../base/index.js';
-import { holding, LargeResponses } from '../../protocol/transport/index.js';
+import { LargeResponses, limitsWithBuffer } from '../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, NodeTraffic, ShardComparisons, ShardReport } from '../../protocol/wire/index.js';
-import type { ClusterTime, Leaderless } from '../leaderless/index.js';
+import type { ClusterTime, LeaderlessService } from '../leaderless/index.js';
 import { AdminServer, type NodeMirrors, type NodeRecovery } from './administration/admin-server.js';
 import { MapServer } from './administration/map-server.js';
 import { SystemShard } from './administration/system-shard.js';
@@ -14,25 +14,25 @@ import { BackupServer } from './backups/backup-server.js';
 import { ScanSnapshots } from './backups/scan-snapshots.js';
 import { ChangeServer } from './changes/change-server.js';
 import { ShardLocations } from './changes/shard-locations.js';
-import { Comparisons } from './digests/comparisons.js';
-import { Disks } from './disks/disks.js';
-import type { SlowDiskOf } from './disks/slow-disk.js';
+import { ReplicaComparisons } from './digests/comparisons.js';
+import { DiskHealth } from './disks/disks.js';
+import type { NodeDiskSpeed } from './disks/slow-disk.js';
 import { GroupInbox } from './event-loop/group-inbox.js';
 import { RaftPeers } from './event-loop/peers.js';
 import { Ticker } from './event-loop/ticker.js';
 import { TurnLoop } from './event-loop/turn.js';
-import type { Group } from './groups/group.js';
+import type { RaftGroup } from './groups/group.js';
 import { RaftGroups } from './groups/groups.js';
 import type { HostOptions } from './groups/options.js';
-import type { HostParts } from './host-parts.js';
+import type { HostDeps } from './host-parts.js';
 import { LeaseKeeper } from './leases/lease-keeper.js';
-import { BucketDrops } from './maintenance/bucket-drops.js';
+import { BucketDropProposer } from './maintenance/bucket-drops.js';
 import { ExpirySweeper } from './maintenance/expiry-sweeper.js';
 import { LogTrimmer } from './maintenance/log-trimmer.js';
 import { LostSplitProposer, SplitProposer } from './maintenance/split-proposer.js';
-import { UniqueRules } from './maintenance/unique-rules.js';
+import { UniqueRuleProposer } from './maintenance/unique-rules.js';
 import { MapSaver } from './map/map-saver.js';
-import { Answers } from './operations/answers.js';
+import { OperationResponder } from './operations/answers.js';
 import { FollowerReads } from './operations/follower-reads.js';
 import { OperationServer } from './operations/operation-server.js';
 import { ReadIndexes } from './operations/read-indexes.js';
@@ -41,161 +41,202 @@ import { ResultOutbox } from './operations/result-outbox.js';
 import { ScanServer } from './operations/scan-server.js';
 import { StepValidator } from './operations/step-validator.js';
 import { TermChecks } from './operations/term-checks.js';
-import { TimedOperations } from './operations/timed-operations.js';
-import { Validator } from './operations/validator.js';
+import { OperationMetrics } from './operations/timed-operations.js';
+import { OperationValidator } from './operations/validator.js';
 import { ShardWrites } from './operations/writes.js';
 import { BucketQuotas } from './quotas/bucket-quotas.js';
 import { fixedDirectoryLevel } from './replicas/directory-level.js';
-import { Placement } from './replicas/placement.js';
+import { PlacementReconciler } from './replicas/placement.js';
 import { Replicas } from './replicas/replicas.js';
-import { RollbackWatch } from './replicas/rollback-watch.js';
-import { StateDamage } from './replicas/state-damage.js';
+import { RollbackDetector } from './replicas/rollback-watch.js';
+import { StateDamageHandler } from './replicas/state-damage.js';
 import { LogRetention } from './snapshots/log-retention.js';
-import { SnapshotMover } from './snapshots/snapshot-mover.js';
-import { storeCounters, useBuckets } from './stores.js';
+import { SnapshotTransport } from './snapshots/snapshot-mover.js';
+import { applyBucketSettings, storeCounters } from './stores.js';
 import { LockResolver, type TransactionClient } from './transactions/lock-resolver.js';
 
 /** Calls back into the host, for what is set or started only after the components are built. */
 export type HostHooks = {
-  readonly leaderless: () => Leaderless | undefined;
+  readonly leaderless: () => LeaderlessService | undefined;
   readonly transactionClient: () => TransactionClient | undefined;
   readonly mirrors: () => NodeMirrors | undefined;
   readonly recovery: () => NodeRecovery | undefined;
   readonly hasStrays: () => boolean;
   readonly onReports: (reports: readonly ShardReport[]) => void;
-  readonly status: (only?: ShardId) => NodeStatus;
+  readonly status: (onlyShardId?: ShardId) => NodeStatus;
   readonly traffic: () => NodeTraffic;
-  readonly compareLeaderless: (order: readonly ShardId[]) => ShardComparisons;
+  readonly compareLeaderless: (requestedShardIds: readonly ShardId[]) => ShardComparisons;
 };
 
-type Shared = ReturnType<typeof buildShared>;
+type SharedDeps = ReturnType<typeof buildShared>;
 type WithPeers = ReturnType<typeof buildPeers>;
 type WithRequestPath = WithPeers & ReturnType<typeof buildRequestPath>;
 type WithReplication = WithRequestPath & ReturnType<typeof buildReplication>;
 type WithMaintenance = WithReplication & ReturnType<typeof buildMaintenance>;
 type WithEventLoop = WithMaintenance & ReturnType<typeof buildEventLoop>;
-export type Components = WithEventLoop & ReturnType<typeof buildAdministration>;
+export type HostComponents = WithEventLoop & ReturnType<typeof buildAdministration>;
 
 /** A component that must be started, and possibly stopped. */
 type Startable = { start(): void; stop?(): void };
 
 /** Receives every adopted map, after the local replicas have been updated for it. */
-export type MapFollower = { onMap(map: ClusterMap): void };
+export type AdoptedMapListener = { onMap(map: ClusterMap): void };
 
 /** Contributes counters to the node's status. Their keys are the public metric names. */
-export type Counting = { readonly counters: Readonly<Record<string, number>> };
+export type CounterSource = { readonly counters: Readonly<Record<string, number>> };
 
 /** The maximum wait of a large response in the send queue. A client retries after 400 ms without a response. */
 const maxLargeWaitMs = 300;
 
 /** The dependencies that every component receives. */
-export function buildShared(parts: HostParts & { readonly clock: ClusterTime }, options: HostOptions) {
-  const { directoryLevel = fixedDirectoryLevel } = parts;
-  return { ...parts, directoryLevel, options, groups: new RaftGroups(parts) };
+export function buildShared(deps: HostDeps & { readonly clock: ClusterTime }, options: HostOptions) {
+  const { directoryLevel = fixedDirectoryLevel } = deps;
+  return { ...deps, directoryLevel, options, groups: new RaftGroups(deps) };
 }
 
 /** The links to the other nodes, and the disk health that travels over them. */
-export function buildPeers(shared: Shared) {
-  const peers = new RaftPeers(shared.bus, shared.clock, shared.options, shared.logger);
-  const disks = new Disks({ ...shared, peers });
-  return { peers, disks };
+export function buildPeers(sharedDeps: SharedDeps) {
+  const peers = new RaftPeers(sharedDeps.bus, sharedDeps.clock, sharedDeps.options, sharedDeps.logger);
+  const diskHealth = new DiskHealth({ ...sharedDeps, peers });
+  return { peers, diskHealth };
 }
 
 /** The path of client requests: writes, reads, leases, changes and scans, and their responses. */
-export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderless, transactionClient }: HostHooks) {
-  const { bus, clock, maps, groups, options } = shared;
-  const largeAnswers = new LargeResponses(bus, clock, maxLargeWaitMs, holding(options.limits.maxHeldAnswerBytes));
+export function buildRequestPath(
+  sharedDeps: SharedDeps,
+  { peers }: WithPeers,
+  { leaderless, transactionClient }: HostHooks,
+) {
+  const { bus, clock, localMap, groups, options } = sharedDeps;
+  const largeResponses = new LargeResponses(
+    bus,
+    clock,
+    maxLargeWaitMs,
+    limitsWithBuffer(options.limits.maxQueuedResponseBytes),
+  );
   const outbox = new ResultOutbox(
     bus,
-    () => maps.current.epoch,
-    largeAnswers,
+    () => localMap.current.epoch,
+    largeResponses,
     groups,
     () => clock.wallMs(),
   );
-  const times = new TimedOperations(shared);
-  const answers = new Answers({ outbox, options, times });
-  const lockResolver = new LockResolver({ ...shared, client: transactionClient });
-  const bounds = new BucketQuotas(shared);
-  const writes = new ShardWrites({ ...shared, answers, bounds });
-  const leases = new LeaseKeeper({ ...shared, answers });
-  const termChecks = new TermChecks(shared);
-  const reads = new ShardReads({ ...shared, largeAnswers, answers, lockResolver, leases, bounds, termChecks });
-  const followerReads = new FollowerReads({ ...shared, largeAnswers, answers, reads, termChecks });
-  const judge = new Validator({ ...shared, answers });
-  const stepJudge = new StepValidator(shared);
-  const operations = new OperationServer({
-    ...shared,
-    judge,
-    stepJudge,
-    answers,
+  const operationMetrics = new OperationMetrics(sharedDeps);
+  const responder = new OperationResponder({ outbox, options, operationMetrics });
+  const lockResolver = new LockResolver({ ...sharedDeps, client: transactionClient });
+  const quotas = new BucketQuotas(sharedDeps);
+  const writes = new ShardWrites({ ...sharedDeps, responder, quotas });
+  const leaseKeeper = new LeaseKeeper({ ...sharedDeps, responder });
+  const termChecks = new TermChecks(sharedDeps);
+  const reads = new ShardReads({
+    ...sharedDeps,
+    largeResponses,
+    responder,
+    lockResolver,
+    leases: leaseKeeper,
+    quotas,
+    termChecks,
+  });
+  const followerReads = new FollowerReads({ ...sharedDeps, largeResponses, responder, reads, termChecks });
+  const validator = new OperationValidator({ ...sharedDeps, responder });
+  const stepValidator = new StepValidator(sharedDeps);
+  const operationServer = new OperationServer({
+    ...sharedDeps,
+    validator,
+    stepValidator,
+    responder,
     writes,
     reads,
     followerReads,
     leaderless,
-    bounds,
+    quotas,
   });
-  const readIndexes = new ReadIndexes({ ...shared, reads, termChecks });
-  const changes = new ChangeServer({ ...shared, reads, peers });
-  const scanSnapshots = new ScanSnapshots({ ...shared, reads });
-  const demand = (): number => outbox.results;
-  const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, scanSnapshots, leaderless, demand });
+  const readIndexes = new ReadIndexes({ ...sharedDeps, reads, termChecks });
+  const changeServer = new ChangeServer({ ...sharedDeps, reads, peers });
+  const scanSnapshots = new ScanSnapshots({ ...sharedDeps, reads });
+  const pointOperationCount = (): number => outbox.results;
+  const scanServer = new ScanServer({
+    ...sharedDeps,
+    largeResponses,
+    readIndexes,
+    scanSnapshots,
+    leaderless,
+    pointOperationCount,
+  });
   return {
     outbox,
-    times,
-    answers,
+    operationMetrics,
+    responder,
     lockResolver,
-    bounds,
+    quotas,
     writes,
-    leases,
+    leaseKeeper,
     termChecks,
     reads,
     followerReads,
-    operations,
+    operationServer,
     readIndexes,
-    changes,
+    changeServer,
     scanSnapshots,
-    scans,
+    scanServer,
   };
 }
 
 /** The lifecycle of the local replicas: opening, repair, comparison, placement and snapshots. */
 export function buildReplication(
-  shared: Shared,
-  { peers, disks, writes, reads, leases }: WithRequestPath,
+  sharedDeps: SharedDeps,
+  { peers, diskHealth, writes, reads, leaseKeeper }: WithRequestPath,
   hooks: HostHooks,
 ) {
-  const { clock, store, maps, options } = shared;
-  const saver = new MapSaver(maps, shared.saveMap);
-  const keepMap = (): Promise<void> => saver.save();
-  const followers = { removalFollowers: [writes, reads, leases], cutFollowers: [leases] };
-  const isHeard = (node: NodeId): boolean => clock.nowMs() - peers.lastHeardMs(node) < options.raft.electionTimeoutMs;
-  const replicas = new Replicas({ ...shared, ...followers, keepMap, isHeard }, options);
-  const onRollback = (): void => hooks.leaderless()?.copies.onRollback();
-  const rollback = new RollbackWatch({ ...shared, peers, replicas, onRollback });
-  const { claims, halves } = replicas;
-  store.useArcs((shardId) => claims.arcOf(shardId));
-  store.splitter.follower = halves;
-  const damage = new StateDamage({ ...shared, replicas, reads, peers });
-  const onOutvoted = (group: Group, index: number, mayGo: boolean): void =>
-    damage.outvote(group, index, mayGo, clock.nowMs());
-  const comparisons = new Comparisons({ ...shared, onOutvoted });
-  const isUnfit = (node: NodeId): boolean => disks.isUnfit(node);
-  const placement = new Placement({ ...shared, replicas, isUnfit, onReports: hooks.onReports });
-  const retention = new LogRetention({ ...shared, peers });
-  const snapshots = new SnapshotMover({ ...shared, files: shared.snapshotFiles, halves, retention, isHeard });
-  return { saver, replicas, rollback, damage, onOutvoted, comparisons, placement, retention, snapshots };
+  const { clock, store, localMap, options } = sharedDeps;
+  const mapSaver = new MapSaver(localMap, sharedDeps.saveMap);
+  const persistMap = (): Promise<void> => mapSaver.save();
+  const listeners = { removalListeners: [writes, reads, leaseKeeper], splitListeners: [leaseKeeper] };
+  const hasRecentContact = (node: NodeId): boolean =>
+    clock.nowMs() - peers.lastContactMs(node) < options.raft.electionTimeoutMs;
+  const replicas = new Replicas({ ...sharedDeps, ...listeners, persistMap, hasRecentContact }, options);
+  const onRollback = (): void => hooks.leaderless()?.localReplicas.onRollback();
+  const rollbackDetector = new RollbackDetector({ ...sharedDeps, peers, replicas, onRollback });
+  const { claims, splitReplicas } = replicas;
+  store.setArcResolver((shardId) => claims.arcOf(shardId));
+  store.splitter.listener = splitReplicas;
+  const damageHandler = new StateDamageHandler({ ...sharedDeps, replicas, reads, peers });
+  const onOutvoted = (group: RaftGroup, index: number, canReplace: boolean): void =>
+    damageHandler.onOutvoted(group, index, canReplace, clock.nowMs());
+  const comparisons = new ReplicaComparisons({ ...sharedDeps, onOutvoted });
+  const isUnfit = (node: NodeId): boolean => diskHealth.isUnfit(node);
+  const placement = new PlacementReconciler({ ...sharedDeps, replicas, isUnfit, onReports: hooks.onReports });
+  const retention = new LogRetention({ ...sharedDeps, peers });
+  const snapshotTransport = new SnapshotTransport({
+    ...sharedDeps,
+    files: sharedDeps.snapshotFiles,
+    splitReplicas,
+    retention,
+    hasRecentContact,
+  });
+  return {
+    mapSaver,
+    replicas,
+    rollbackDetector,
+    damageHandler,
+    onOutvoted,
+    comparisons,
+    placement,
+    retention,
+    snapshotTransport,
+  };
 }
 
 /** Background work on logs and keys, and the components that only observe them. */
-export function buildMaintenance(shared: Shared, { replicas, retention }: WithReplication) {
+export function buildMaintenance(sharedDeps: SharedDeps, { replicas, retention }: WithReplication) {
   return {
-    trimmer: new LogTrimmer({ ...shared, retention }),
-    sweeper: new ExpirySweeper({ ...shared, halves: replicas.halves }),
-    bucketDrops: new BucketDrops(shared),
-    uniqueRules: new UniqueRules(shared),
-    splitNews: new SplitProposer(shared),
-    announcer: new Announcer(shared),
-    homes: new ShardLocations(shared.maps, shared.groups),
+    trimmer: new LogTrimmer({ ...sharedDeps, retention }),
+    sweeper: new ExpirySweeper({ ...sharedDeps, splitReplicas: replicas.splitReplicas }),
+    bucketDropProposer: new BucketDropProposer(sharedDeps),
+    uniqueRuleProposer: new UniqueRuleProposer(sharedDeps),
+    splitProposer: new SplitProposer(sharedDeps),
+    announcer: new Announcer(sharedDeps),
+    shardLocations: new ShardLocations(sharedDeps.localMap, sharedDeps.groups),
   };
 }
 
@@ -203,75 +244,88 @@ export function buildMaintenance(shared: Shared, { replicas, retention }: WithRe
  * The event loop with the components that it notifies, the periodic tick with its tasks, and the inbox of Raft
  * messages.
  */
-export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: HostHooks) {
-  const { clock, logger, groups, wal, store, maps } = shared;
-  const { peers, disks, outbox, times, lockResolver, bounds, writes, leases, reads, readIndexes, changes } = built;
-  const { termChecks, followerReads, rollback, damage, comparisons, placement, snapshots } = built;
-  const { trimmer, bucketDrops, uniqueRules, splitNews, announcer, homes } = built;
-  const turns = new TurnLoop({
+export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenance, hooks: HostHooks) {
+  const { clock, logger, groups, wal, store, localMap } = sharedDeps;
+  const {
+    peers,
+    diskHealth,
+    outbox,
+    operationMetrics,
+    lockResolver,
+    quotas,
+    writes,
+    leaseKeeper,
+    reads,
+    readIndexes,
+    changeServer,
+  } = components;
+  const { termChecks, followerReads, rollbackDetector, damageHandler, comparisons, placement, snapshotTransport } =
+    components;
+  const { trimmer, bucketDropProposer, uniqueRuleProposer, splitProposer, announcer, shardLocations } = components;
+  const turnLoop = new TurnLoop({
     clock,
     logger,
     groups,
     wal,
     store,
-    snapshots,
+    snapshots: snapshotTransport,
     links: peers,
-    beforeVote: (node) => hooks.leaderless()?.poll.beforeVote(node),
+    beforeVote: (node) => hooks.leaderless()?.clockPoll.beforeVote(node),
     subscribers: {
       proposers: [writes],
-      readAsker: reads,
+      readIndexRequester: reads,
       // Writes come first, because their clients have already waited for the log and a majority.
-      appliedFollowers: [writes, reads, leases, changes, announcer, bounds],
-      roleFollowers: [writes, leases, changes, announcer, bounds],
-      leaderFollowers: [homes],
-      membershipFollowers: [peers],
+      appliedListeners: [writes, reads, leaseKeeper, changeServer, announcer, quotas],
+      roleListeners: [writes, leaseKeeper, changeServer, announcer, quotas],
+      leaderListeners: [shardLocations],
+      membershipListeners: [peers],
       // Reads produce responses, so they precede the outbox. Raft messages leave before client responses, because
       // the node waits for the replies to them.
-      turnEnders: [writes, reads, followerReads, termChecks, peers, outbox, times, changes],
+      flushers: [writes, reads, followerReads, termChecks, peers, outbox, operationMetrics, changeServer],
     },
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
-  const duties = [
+  const tasks = [
     trimmer,
-    disks,
-    damage,
+    diskHealth,
+    damageHandler,
     peers,
     termChecks,
     readIndexes,
-    changes,
-    leases,
-    bucketDrops,
+    changeServer,
+    leaseKeeper,
+    bucketDropProposer,
     comparisons,
     placement,
     lockResolver,
     writes,
-    uniqueRules,
-    splitNews,
-    new LostSplitProposer(shared),
-    bounds,
-    built.scanSnapshots,
-    built.retention,
+    uniqueRuleProposer,
+    splitProposer,
+    new LostSplitProposer(sharedDeps),
+    quotas,
+    components.scanSnapshots,
+    components.retention,
   ];
-  const ticker = new Ticker({ clock, groups, peers, duties });
-  const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
-  const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks, wasSplit, rollback });
-  return { turns, ticker, inbox };
+  const ticker = new Ticker({ clock, groups, peers, tasks });
+  const wasSplit = (shardId: ShardId): boolean => localMap.childShardsOf(shardId).length > 0;
+  const inbox = new GroupInbox({ ...sharedDeps, peers, ticker, diskFitness: diskHealth, wasSplit, rollbackDetector });
+  return { turnLoop, ticker, inbox };
 }
 
 /** The services for backups, the manager, operators and map requests. */
-export function buildAdministration(shared: Shared, built: WithEventLoop, hooks: HostHooks) {
-  const { disks, reads, leases, changes, replicas, comparisons, onOutvoted } = built;
+export function buildAdministration(sharedDeps: SharedDeps, components: WithEventLoop, hooks: HostHooks) {
+  const { diskHealth, reads, leaseKeeper, changeServer, replicas, comparisons, onOutvoted } = components;
   const { leaderless, compareLeaderless, status, traffic, mirrors, recovery } = hooks;
-  const backups = new BackupServer({ ...shared, leaderless });
-  const system = new SystemShard({ ...shared, reads });
-  const slowDisks = (): readonly SlowDiskOf[] => disks.slowOnes;
-  const admin = new AdminServer({
-    ...shared,
+  const backupServer = new BackupServer({ ...sharedDeps, leaderless });
+  const systemShard = new SystemShard({ ...sharedDeps, reads });
+  const slowDisks = (): readonly NodeDiskSpeed[] => diskHealth.slowDisks;
+  const adminServer = new AdminServer({
+    ...sharedDeps,
     replicas,
-    system,
-    leases,
-    changes,
-    backups,
+    systemShard,
+    leaseKeeper,
+    changeServer,
+    backupServer,
     comparisons,
     onOutvoted,
     slowDisks,
@@ -280,91 +334,95 @@ export function buildAdministration(shared: Shared, built: WithEventLoop, hooks:
     traffic,
     mirrors,
     recovery,
-    scanSnapshots: built.scanSnapshots,
+    scanSnapshots: components.scanSnapshots,
   });
-  const mapServer = new MapServer({ ...shared, hasStrays: hooks.hasStrays });
-  return { backups, system, admin, mapServer };
+  const mapServer = new MapServer({ ...sharedDeps, hasStrays: hooks.hasStrays });
+  return { backupServer, systemShard, adminServer, mapServer };
 }
 
 /** The components in the order in which they start. They stop in reverse order. */
-export const startOrderOf = (all: Components): readonly Startable[] => [
-  all.damage,
-  all.rollback,
-  all.inbox,
-  all.termChecks,
-  all.operations,
-  all.readIndexes,
-  all.changes,
-  all.scanSnapshots,
-  all.scans,
-  all.snapshots,
-  all.comparisons,
-  all.admin,
-  all.replicas,
-  all.trimmer,
-  all.sweeper,
-  all.bounds,
-  all.mapServer,
-  all.placement,
+export const startOrderOf = (components: HostComponents): readonly Startable[] => [
+  components.damageHandler,
+  components.rollbackDetector,
+  components.inbox,
+  components.termChecks,
+  components.operationServer,
+  components.readIndexes,
+  components.changeServer,
+  components.scanSnapshots,
+  components.scanServer,
+  components.snapshotTransport,
+  components.comparisons,
+  components.adminServer,
+  components.replicas,
+  components.trimmer,
+  components.sweeper,
+  components.quotas,
+  components.mapServer,
+  components.placement,
   // The periodic tick starts last, when all the components that it calls are ready.
-  all.ticker,
+  components.ticker,
 ];
 
 /** The components in the order in which they receive a new cluster map. */
-export const mapFollowersOf = (parts: HostParts, all: Components, hooks: HostHooks): readonly MapFollower[] => [
+export const mapListenersOf = (
+  deps: HostDeps,
+  components: HostComponents,
+  hooks: HostHooks,
+): readonly AdoptedMapListener[] => [
   // The links to other nodes come first, because a message to a node without a link is dropped.
-  all.peers,
-  all.snapshots,
-  { onMap: (map) => useBuckets(parts, map) },
-  all.bucketDrops,
-  all.uniqueRules,
-  all.splitNews,
-  all.operations,
-  all.changes,
-  all.bounds,
-  all.announcer,
-  all.backups,
-  all.placement,
+  components.peers,
+  components.snapshotTransport,
+  { onMap: (map) => applyBucketSettings(deps, map) },
+  components.bucketDropProposer,
+  components.uniqueRuleProposer,
+  components.splitProposer,
+  components.operationServer,
+  components.changeServer,
+  components.quotas,
+  components.announcer,
+  components.backupServer,
+  components.placement,
   { onMap: () => hooks.leaderless()?.onMap() },
 ];
 
 /** The components whose counters appear in the node's status and metrics. */
-export function counterSourcesOf(parts: HostParts, all: Components): Counting[] {
-  const caches: Counting = {
+export function counterSourcesOf(deps: HostDeps, components: HostComponents): CounterSource[] {
+  const storeCounterSource: CounterSource = {
     get counters() {
-      return storeCounters(parts);
+      return storeCounters(deps);
     },
   };
   return [
-    caches,
-    all.rollback,
-    all.turns,
-    all.inbox,
-    all.reads,
-    all.writes,
-    all.leases,
-    all.answers,
-    all.operations,
-    all.scans,
-    all.changes,
-    all.readIndexes,
-    all.peers,
-    all.outbox,
-    all.trimmer,
-    all.sweeper,
-    all.snapshots,
-    all.replicas,
-    all.disks,
-    all.damage,
-    all.comparisons,
-    all.announcer,
-    all.lockResolver,
-    all.backups,
-    all.bounds,
-    all.termChecks,
-    all.followerReads,
-    all.scanSnapshots,
-    all.retention,
-    ...(parts.memory === undefined ? [] : [parts.memory]),
+    storeCounterSource,
+    components.rollbackDetector,
+    components.turnLoop,
+    components.inbox,
+    components.reads,
+    components.writes,
+    components.leaseKeeper,
+    components.responder,
+    components.operationServer,
+    components.scanServer,
+    components.changeServer,
+    components.readIndexes,
+    components.peers,
+    components.outbox,
+    components.trimmer,
+    components.sweeper,
+    components.snapshotTransport,
+    components.replicas,
+    components.diskHealth,
+    components.damageHandler,
+    components.comparisons,
+    components.announcer,
+    components.lockResolver,
+    components.backupServer,
+    components.quotas,
+    components.termChecks,
+    components.followerReads,
+    components.scanSnapshots,
+    components.retention,
+    ...(deps.memory === undefined ? [] : [deps.memory]),
   ];
 }

@@ -14,32 +14,32 @@ import type { Bus, LeafPort, RouteWatch, WatchRoutes } from '../../protocol/tran
 import {
   allowsOneReceiver,
   type ClusterMap,
+  featureLevelOf,
   leadingNodeOf,
-  levelOf,
-  maxBucketsOfEveryNode,
+  maxAnyNodeBuckets,
   type NodeStatus,
   type StandbyObstacle,
 } from '../../protocol/wire/index.js';
-import { bucketsOfEveryNode, type ClusterView, lacksMajority } from './cluster-view.js';
+import { bucketsServedEverywhere, lacksMajority, type ReceptionClusterView } from './cluster-view.js';
 import { ConnectionProbes } from './connection-probes.js';
-import { isReliable, type Presence, type Role } from './presence.js';
+import { type ConnectionPresence, isReliable, type ReceptionRole } from './presence.js';
 import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
 import { maxWeight, weightsFor } from './weights.js';
 
-export type NodeReceptionParts = ClusterView & {
+export type NodeReceptionDeps = ReceptionClusterView & {
   readonly bus: Bus;
   readonly leaf: LeafPort | undefined;
   readonly watchRoutes?: WatchRoutes | undefined;
   readonly clock: Clock;
   /** Schedules the periodic work. The default is `clock`. */
-  readonly ticks?: Pick<Clock, 'after'>;
+  readonly timers?: Pick<Clock, 'after'>;
   readonly logger: Logger;
   readonly cluster: string;
   readonly nodeId: NodeId;
 };
 
-const tickMs = 250;
+const tickIntervalMs = 250;
 /** The first of these ticks may follow at once. */
 const overlapTicks = 2;
 const holdTicks = 8;
@@ -50,22 +50,22 @@ export class NodeReception implements Reception {
   isCutOff = false;
   private readonly subscriptions: QueueSubscriptions;
   private readonly probes: ConnectionProbes;
-  private own: Presence;
+  private ownPresence: ConnectionPresence;
   private map: ClusterMap | undefined;
-  private others: readonly NodeId[] = [];
+  private otherNodes: readonly NodeId[] = [];
   private buckets: readonly string[] = [];
   /** This node's part of the weight that all live nodes need together. */
-  private share = 1;
+  private weightShare = 1;
   /** These two fall when NATS refuses subscriptions for their number. */
   private allowedWeight = maxWeight;
-  private allowedBuckets = maxBucketsOfEveryNode;
-  /** The first version of `own` that names the current cover. */
+  private allowedBuckets = maxAnyNodeBuckets;
+  /** The first version of `ownPresence` that names the current cover. */
   private reliesSinceVersion = 0;
-  private ticks = 0;
-  private holdsUntilTick = 0;
+  private tickCount = 0;
+  private holdWeightUntilTick = 0;
   private isAwaitingServer = false;
   /** The ticks from which the leaf link's subscriptions count, and at which they end. */
-  private leafTicks = { from: 0, until: 0 };
+  private leafTickRange = { from: 0, until: 0 };
   /** Watches the routes of the server of the cover, or of the connection that would be the cover. */
   private routes:
     | { readonly key: string; readonly subject?: string; readonly watch?: RouteWatch | undefined }
@@ -74,20 +74,20 @@ export class NodeReception implements Reception {
   private timer: Timer | undefined;
   /** Set while the node is stopping. */
   private onReleased: (() => void) | undefined;
-  private handingOver: Promise<void> | undefined;
+  private handOverDone: Promise<void> | undefined;
 
-  constructor(private readonly parts: NodeReceptionParts) {
-    this.subscriptions = new QueueSubscriptions(parts.bus, parts.leaf);
+  constructor(private readonly deps: NodeReceptionDeps) {
+    this.subscriptions = new QueueSubscriptions(deps.bus, deps.leaf);
     this.probes = new ConnectionProbes({
-      ...parts,
-      own: () => this.own,
-      onChange: () => this.decide(),
+      ...deps,
+      ownPresence: () => this.ownPresence,
+      onChange: () => this.reconcile(),
       onResponse: (subject) => {
         if (subject === this.routes?.subject) this.routes.watch?.onMessage();
       },
     });
-    this.own = {
-      node: parts.nodeId,
+    this.ownPresence = {
+      node: deps.nodeId,
       connection: this.newConnection(),
       version: 1,
       role: 'leaving',
@@ -101,11 +101,11 @@ export class NodeReception implements Reception {
 
   /** Call it after the services have subscribed. */
   start(): void {
-    const { bus, leaf } = this.parts;
-    leaf?.onStandbyLost(() => this.decide());
+    const { bus, leaf } = this.deps;
+    leaf?.onStandbyLost(() => this.reconcile());
     bus.onConnectionChange((lane, isConnected) => {
       if (lane !== 'client' || this.timer === undefined) return;
-      if (isConnected) this.decide();
+      if (isConnected) this.reconcile();
       else this.onDisconnect();
     });
     bus.onError((lane, { fields }) => {
@@ -117,35 +117,35 @@ export class NodeReception implements Reception {
 
   /** Resolves when the services may drain their subscriptions. Idempotent. */
   handOver(): Promise<void> {
-    this.handingOver ??= new Promise((resolve) => {
+    this.handOverDone ??= new Promise((resolve) => {
       const release = (): void => {
-        limit.cancel();
+        timeoutTimer.cancel();
         this.timer?.cancel();
         this.timer = undefined;
-        this.update({ role: 'stopped', reliesOn: undefined });
+        this.updatePresence({ role: 'stopped', reliesOn: undefined });
         this.watchRoutesOf(undefined);
         this.probes.stop();
         resolve();
       };
-      const limit = this.parts.clock.after(maxHandOverMs, release);
+      const timeoutTimer = this.deps.clock.after(maxHandOverMs, release);
       this.onReleased = release;
-      this.decide();
+      this.reconcile();
     });
-    return this.handingOver;
+    return this.handOverDone;
   }
 
   get status(): Pick<NodeStatus, 'reception'> {
     if (!this.isActive) return {};
-    const { role, weight } = this.own;
+    const { role, weight } = this.ownPresence;
     const isRefused = role === 'standby' && this.subscriptions.isLeafRefused;
     const hasLeft = (role === 'standby' && !isRefused) || role === 'withdrawn';
-    const obstacle = isRefused ? 'leafRefused' : this.obstacle;
-    const leafProblem = obstacle === 'leafNotBehind' ? this.parts.leaf?.standbyProblem : undefined;
+    const standbyBlocker = isRefused ? 'leafRefused' : this.standbyBlocker;
+    const leafProblem = standbyBlocker === 'leafNotBehind' ? this.deps.leaf?.standbyProblem : undefined;
     const outvoted = [...new Set(this.probes.silent.map(({ node }) => node))].sort();
     return {
       reception: {
         role: hasLeft ? role : 'receiver',
-        ...(!hasLeft && obstacle && { obstacle }),
+        ...(!hasLeft && standbyBlocker && { obstacle: standbyBlocker }),
         ...(leafProblem && { leafProblem }),
         ...(weight > 1 && outvoted.length > 0 && { outvoted }),
       },
@@ -153,52 +153,52 @@ export class NodeReception implements Reception {
   }
 
   private get isActive(): boolean {
-    return supports(levelOf(this.parts.map()), 'receivers');
+    return supports(featureLevelOf(this.deps.map()), 'receivers');
   }
 
   private newConnection(): string {
-    return this.parts.bus.newInbox().split('.').at(-1) as string;
+    return this.deps.bus.newInbox().split('.').at(-1) as string;
   }
 
   private onDisconnect(): void {
-    this.own = { ...this.own, connection: this.newConnection() };
+    this.ownPresence = { ...this.ownPresence, connection: this.newConnection() };
     this.probes.listen();
     this.endOutvoting();
     this.subscriptions.dropWeights();
-    this.decide();
+    this.reconcile();
   }
 
   private onSubscriptionLimit(): void {
     if (this.timer === undefined) return;
-    if (this.outvotingWeight > 1) this.allowedWeight = Math.max(1, this.own.weight >> 1);
+    if (this.outvotingWeight > 1) this.allowedWeight = Math.max(1, this.ownPresence.weight >> 1);
     else if (this.subscriptions.holdsBuckets) this.allowedBuckets = this.buckets.length - 1;
     else return;
     this.outvotingWeight = Math.min(this.outvotingWeight, this.allowedWeight);
-    this.decide();
+    this.reconcile();
     this.subscriptions.renew();
   }
 
   private tick(): void {
-    const { bus, clock, ticks = clock, nodeId } = this.parts;
-    this.timer = ticks.after(tickMs, () => this.tick());
+    const { bus, clock, timers: ticks = clock, nodeId } = this.deps;
+    this.timer = ticks.after(tickIntervalMs, () => this.tick());
     if (!this.isActive) return;
-    this.ticks++;
-    const map = this.parts.map();
+    this.tickCount++;
+    const map = this.deps.map();
     if (map !== this.map) {
       this.map = map;
-      this.others = map.nodes.map(({ id }) => id).filter((id) => id !== nodeId);
-      this.buckets = bucketsOfEveryNode(map);
+      this.otherNodes = map.nodes.map(({ id }) => id).filter((id) => id !== nodeId);
+      this.buckets = bucketsServedEverywhere(map);
     }
-    this.isCutOff = lacksMajority(this.parts);
+    this.isCutOff = lacksMajority(this.deps);
     // While the own server is slow or the lane has a backlog, silence proves nothing, and more subscriptions add load.
     const isServerReady = bus.isConnected('client') && !this.isAwaitingServer;
     if (isServerReady) {
-      this.probes.tick(this.others);
-      this.weigh();
-    } else this.probes.sendHeartbeat(this.others);
-    this.decide();
+      this.probes.tick(this.otherNodes);
+      this.updateWeights();
+    } else this.probes.sendHeartbeat(this.otherNodes);
+    this.reconcile();
     if (!isServerReady || this.timer === undefined) return;
-    this.subscriptions.approach(this.own.weight);
+    this.subscriptions.stepTowardsWeight(this.ownPresence.weight);
     this.isAwaitingServer = true;
     const onResponse = (): void => {
       this.isAwaitingServer = false;
@@ -207,72 +207,76 @@ export class NodeReception implements Reception {
   }
 
   /** Weights only rise, until no connection has been silent for `holdTicks`. */
-  private weigh(): void {
-    const { own, isCutOff, probes } = this;
-    const { live } = probes;
+  private updateWeights(): void {
+    const { ownPresence, isCutOff, probes } = this;
+    const { livePresences } = probes;
     // Starved nodes stall in turn. If each were outvoted with its full weight at once, all would reach the maximum.
-    const silent = probes.silent.map((each) => (probes.isLongSilent(each) ? each : { ...each, weight: 1 }));
-    const { total, share } = weightsFor({ own, isCutOff, live, silent });
+    const silentPresences = probes.silent.map((presence) =>
+      probes.isLongSilent(presence) ? presence : { ...presence, weight: 1 },
+    );
+    const { total, share: weightShare } = weightsFor({ ownPresence, isCutOff, livePresences, silentPresences });
     if (total === 1) {
-      if (isCutOff || this.ticks >= this.holdsUntilTick) this.endOutvoting();
+      if (isCutOff || this.tickCount >= this.holdWeightUntilTick) this.endOutvoting();
       return;
     }
-    if (this.ticks > this.holdsUntilTick) {
-      const nodes = silent.map(({ node }) => node);
-      this.parts.logger.info(
+    if (this.tickCount > this.holdWeightUntilTick) {
+      const nodes = silentPresences.map(({ node }) => node);
+      this.deps.logger.info(
         { nodes },
         'NATS still sends requests to connections that do not respond: adding subscriptions to draw the requests to this node',
       );
     }
-    this.holdsUntilTick = this.ticks + holdTicks;
+    this.holdWeightUntilTick = this.tickCount + holdTicks;
     this.outvotingWeight = Math.min(Math.max(total, this.outvotingWeight), this.allowedWeight);
-    this.share = Math.max(share, this.share);
+    this.weightShare = Math.max(weightShare, this.weightShare);
   }
 
   private endOutvoting(): void {
     this.outvotingWeight = 1;
-    this.share = 1;
+    this.weightShare = 1;
     this.allowedWeight = maxWeight;
   }
 
   /** The node that should receive alone. */
   private get receiverNode(): NodeId | undefined {
-    const map = this.parts.map();
+    const map = this.deps.map();
     return allowsOneReceiver(map) ? leadingNodeOf(map) : undefined;
   }
 
-  private get receiver(): Presence | undefined {
+  private get receiver(): ConnectionPresence | undefined {
     const { receiverNode } = this;
-    return receiverNode && this.probes.live.find(({ node, role }) => node === receiverNode && role === 'leading');
+    return (
+      receiverNode && this.probes.livePresences.find(({ node, role }) => node === receiverNode && role === 'leading')
+    );
   }
 
   /** What keeps this node from standing by, if it should. */
-  private get obstacle(): StandbyObstacle | undefined {
-    const { leaf, nodeId, hasStrays } = this.parts;
+  private get standbyBlocker(): StandbyObstacle | undefined {
+    const { leaf, nodeId, hasStrays } = this.deps;
     const { receiverNode, buckets } = this;
     if (receiverNode === undefined || receiverNode === nodeId) return undefined;
     if (leaf === undefined) return 'noLeafLink';
-    if (buckets.length > maxBucketsOfEveryNode) return 'tooManyBuckets';
+    if (buckets.length > maxAnyNodeBuckets) return 'tooManyBuckets';
     if (buckets.length > this.allowedBuckets) return 'subscriptionLimit';
     // The strays would get the share that this node gives up.
     if (hasStrays()) return 'strays';
     const server = this.receiver?.server;
     if (server === undefined) return 'receiverUnheard';
-    if (!leaf.standsBehind(server)) return 'leafNotBehind';
-    return this.routes?.watch?.hasCutRoute() ? 'routeCut' : undefined;
+    if (!leaf.isStandbyFor(server)) return 'leafNotBehind';
+    return this.routes?.watch?.hasBrokenRoute() ? 'routeCut' : undefined;
   }
 
   /** The connection to which this node can leave requests. */
-  private findCover(): Presence | undefined {
+  private findCover(): ConnectionPresence | undefined {
     const candidate = this.findCandidate();
     this.watchRoutesOf(candidate);
-    return this.routes?.watch?.hasCutRoute() ? undefined : candidate;
+    return this.routes?.watch?.hasBrokenRoute() ? undefined : candidate;
   }
 
-  private watchRoutesOf(cover: Presence | undefined): void {
-    const { bus, watchRoutes } = this.parts;
+  private watchRoutesOf(cover: ConnectionPresence | undefined): void {
+    const { bus, watchRoutes } = this.deps;
     const server = bus.serverOf?.('client');
-    const key = `${this.own.connection} ${server} ${cover?.connection} ${cover?.server}`;
+    const key = `${this.ownPresence.connection} ${server} ${cover?.connection} ${cover?.server}`;
     if (key === this.routes?.key) return;
     this.routes?.watch?.close();
     this.routes = { key };
@@ -282,24 +286,26 @@ export class NodeReception implements Reception {
     this.routes = { key, subject, watch: watchRoutes?.(subject, cover.server) };
   }
 
-  private findCandidate(): Presence | undefined {
+  private findCandidate(): ConnectionPresence | undefined {
     if (!this.isCutOff) {
       const { receiver } = this;
-      if (receiver?.server !== undefined) this.parts.leaf?.follow(receiver.server);
-      const { obstacle } = this;
-      return obstacle === undefined || obstacle === 'routeCut' ? receiver : undefined;
+      if (receiver?.server !== undefined) this.deps.leaf?.followServer(receiver.server);
+      const { standbyBlocker } = this;
+      return standbyBlocker === undefined || standbyBlocker === 'routeCut' ? receiver : undefined;
     }
     if (this.buckets.length > this.allowedBuckets) return undefined;
-    const able = this.probes.live.filter((each) => isReliable(each) && each.subjects === this.subscriptions.checksum);
-    return able.find(({ connection }) => connection === this.own.reliesOn) ?? able[0];
+    const reliableNodes = this.probes.livePresences.filter(
+      (presence) => isReliable(presence) && presence.subjects === this.subscriptions.checksum,
+    );
+    return reliableNodes.find(({ connection }) => connection === this.ownPresence.reliesOn) ?? reliableNodes[0];
   }
 
-  private roleWith(cover: Presence | undefined): Role {
-    const { nodeId, map, leaderOf } = this.parts;
+  private roleWith(cover: ConnectionPresence | undefined): ReceptionRole {
+    const { nodeId, map, leaderOf } = this.deps;
     if (cover !== undefined) {
-      if (!this.probes.hasSeen(cover, this.reliesSinceVersion)) return 'leaving';
+      if (!this.probes.hasAcknowledged(cover, this.reliesSinceVersion)) return 'leaving';
       if (this.isCutOff) return 'withdrawn';
-      return this.ticks >= this.leafTicks.from ? 'standby' : 'leaving';
+      return this.tickCount >= this.leafTickRange.from ? 'standby' : 'leaving';
     }
     if (this.isCutOff || this.onReleased !== undefined) return 'leaving';
     return this.receiverNode === nodeId && map().shards.some(({ id }) => leaderOf(id) === nodeId)
@@ -307,35 +313,38 @@ export class NodeReception implements Reception {
       : 'member';
   }
 
-  private decide(): void {
+  private reconcile(): void {
     if (this.timer === undefined) return;
-    const { subscriptions, own, ticks, leafTicks, buckets } = this;
-    const weight = Math.min(this.share, this.outvotingWeight);
+    const { subscriptions, ownPresence, tickCount, leafTickRange, buckets } = this;
+    const weight = Math.min(this.weightShare, this.outvotingWeight);
     const cover = this.findCover();
     const reliesOn = cover?.connection;
-    if (reliesOn !== own.reliesOn) this.reliesSinceVersion = own.version + 1;
+    if (reliesOn !== ownPresence.reliesOn) this.reliesSinceVersion = ownPresence.version + 1;
     if (cover !== undefined && !this.isCutOff) {
-      if (ticks >= leafTicks.until || reliesOn !== own.reliesOn) leafTicks.from = ticks + overlapTicks;
-      leafTicks.until = ticks + overlapTicks;
+      if (tickCount >= leafTickRange.until || reliesOn !== ownPresence.reliesOn)
+        leafTickRange.from = tickCount + overlapTicks;
+      leafTickRange.until = tickCount + overlapTicks;
     }
     const role = this.roleWith(cover);
-    subscriptions.apply({ role, buckets, usesLeaf: ticks < leafTicks.until });
-    this.update({
+    subscriptions.apply({ role, buckets, usesLeaf: tickCount < leafTickRange.until });
+    this.updatePresence({
       role,
       weight,
       reliesOn,
-      server: this.parts.bus.serverOf?.('client'),
+      server: this.deps.bus.serverOf?.('client'),
       subjects: subscriptions.checksum,
     });
-    if (this.onReleased && !this.probes.live.some((each) => each.reliesOn === own.connection)) this.onReleased();
+    if (this.onReleased && !this.probes.livePresences.some((presence) => presence.reliesOn === ownPresence.connection))
+      this.onReleased();
   }
 
   /** Announces a change. It follows the subscriptions on their connection, so the server already has them. */
-  private update(change: Partial<Presence>): void {
-    const { own, probes } = this;
-    if (Object.entries(change).every(([field, value]) => own[field as keyof Presence] === value)) return;
-    this.own = { ...own, ...change, version: own.version + 1 };
+  private updatePresence(change: Partial<ConnectionPresence>): void {
+    const { ownPresence, probes } = this;
+    if (Object.entries(change).every(([field, value]) => ownPresence[field as keyof ConnectionPresence] === value))
+      return;
+    this.ownPresence = { ...ownPresence, ...change, version: ownPresence.version + 1 };
     // A node that the map no longer lists may still rely on this one.
-    probes.announce(new Set([...this.others, ...probes.live.map(({ node }) => node)]));
+    probes.announce(new Set([...this.otherNodes, ...probes.livePresences.map(({ node }) => node)]));
   }
 }

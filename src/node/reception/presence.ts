@@ -10,17 +10,17 @@ import { isNodeId, type NodeId } from '../../base/index.js';
  * - `stopped`: it is ending all its subscriptions, and responds no more.
  */
 const roles = ['leading', 'member', 'leaving', 'standby', 'withdrawn', 'stopped'] as const;
-export type Role = (typeof roles)[number];
+export type ReceptionRole = (typeof roles)[number];
 
 /** The state of one client connection of a node. NATS may keep its subscriptions long after the node has lost it. */
-export type Presence = {
+export type ConnectionPresence = {
   readonly node: NodeId;
   /** A subject token that is new for each connection. */
   readonly connection: string;
   /** Grows with every change. */
   readonly version: number;
   readonly server?: string | undefined;
-  readonly role: Role;
+  readonly role: ReceptionRole;
   readonly weight: number;
   /** A checksum of the subjects that the node serves, which depend on its own configuration. */
   readonly subjects: number;
@@ -29,16 +29,16 @@ export type Presence = {
 };
 
 export type PresenceMessage = {
-  readonly from: Presence;
+  readonly from: ConnectionPresence;
   /** In a response: the version of the probe's sender. In a heartbeat: 0. */
   readonly seen?: number;
   /** In a response: the silent connections, which a node that started later has never heard. */
-  readonly silent?: readonly Presence[];
+  readonly silent?: readonly ConnectionPresence[];
 };
 
-export const isReliable = ({ role }: Presence): boolean => role === 'leading' || role === 'member';
+export const isReliable = ({ role }: ConnectionPresence): boolean => role === 'leading' || role === 'member';
 
-const isPresence = (value: Presence | null | undefined): boolean =>
+const isPresence = (value: ConnectionPresence | null | undefined): boolean =>
   typeof value?.node === 'string' &&
   isNodeId(value.node) &&
   typeof value.connection === 'string' &&
@@ -64,7 +64,7 @@ export function decodePresence(payload: Buffer): PresenceMessage | undefined {
 /** A routine probe is only the version that the prober knows. If that is current, the response is empty. */
 const shortProbeBytes = 4;
 
-export function encodeShortProbe({ version }: Presence): Buffer {
+export function encodeShortProbe({ version }: ConnectionPresence): Buffer {
   const payload = Buffer.allocUnsafe(shortProbeBytes);
   payload.writeUInt32BE(version >>> 0);
   return payload;

@@ -9,11 +9,11 @@
  */
 import { crc32 } from 'node:zlib';
 import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../protocol/transport/index.js';
-import type { Role } from './presence.js';
-import type { Reach } from './reception.js';
+import type { ReceptionRole } from './presence.js';
+import type { SubscriptionReach } from './reception.js';
 
-export type Registration = {
-  readonly reach: Reach;
+export type QueueRegistration = {
+  readonly reach: SubscriptionReach;
   readonly subject: string;
   readonly queue: string;
   readonly handler: (message: BusMessage) => void;
@@ -21,22 +21,22 @@ export type Registration = {
 };
 
 export type SubscriptionPlan = {
-  readonly role: Role;
+  readonly role: ReceptionRole;
   readonly usesLeaf: boolean;
   /** The buckets that every node receives. */
   readonly buckets: readonly string[];
 };
 
-type Entry = Registration & {
+type QueueSubscriptionEntry = QueueRegistration & {
   /** The subscriptions on the client lane, by subject. */
-  readonly client: Map<string, BusSubscription>;
+  readonly clientSubscriptions: Map<string, BusSubscription>;
   /** The subscriptions that raise the weight of `subject` above 1. */
-  readonly extras: BusSubscription[];
+  readonly extraSubscriptions: BusSubscription[];
   weight: number;
   /** The step in which the last request arrived. */
   usedAtStep: number;
   standby?: BusSubscription | undefined;
-  readonly draining: Set<Promise<void>>;
+  readonly pendingDrains: Set<Promise<void>>;
 };
 
 /** The subscriptions that must remain available to the node's other parts. */
@@ -49,7 +49,7 @@ const inUseSteps = 240;
 export class QueueSubscriptions {
   /** See `Presence.subjects`. */
   checksum = 0;
-  private readonly entries = new Set<Entry>();
+  private readonly entries = new Set<QueueSubscriptionEntry>();
   private plan: SubscriptionPlan = { role: 'member', usesLeaf: false, buckets: [] };
   private refusedStandbys = 0;
   private step = 0;
@@ -59,39 +59,41 @@ export class QueueSubscriptions {
     private readonly leaf: LeafPort | undefined,
   ) {}
 
-  add(registration: Registration): BusSubscription {
+  add(registration: QueueRegistration): BusSubscription {
     const handler = (message: BusMessage): void => {
       entry.usedAtStep = this.step;
       registration.handler(message);
     };
-    const entry: Entry = {
+    const entry: QueueSubscriptionEntry = {
       ...registration,
       handler,
-      extras: [],
+      extraSubscriptions: [],
       weight: 1,
       usedAtStep: Number.NEGATIVE_INFINITY,
-      client: new Map(),
-      draining: new Set(),
+      clientSubscriptions: new Map(),
+      pendingDrains: new Set(),
     };
     const checksum = crc32(entry.subject);
     this.entries.add(entry);
     this.checksum += checksum;
-    this.place(entry);
+    this.syncSubscriptions(entry);
     const remove = (): readonly BusSubscription[] => {
       if (!this.entries.delete(entry)) return [];
       this.checksum -= checksum;
-      return [...entry.client.values(), ...entry.extras, entry.standby].filter((each) => each !== undefined);
+      return [...entry.clientSubscriptions.values(), ...entry.extraSubscriptions, entry.standby].filter(
+        (subscription) => subscription !== undefined,
+      );
     };
     return {
       get refusal() {
-        return entry.client.get(entry.subject)?.refusal;
+        return entry.clientSubscriptions.get(entry.subject)?.refusal;
       },
       unsubscribe: () => {
         for (const subscription of remove()) subscription.unsubscribe();
       },
       drain: async () => {
         for (const subscription of remove()) drain(entry, subscription);
-        await Promise.all(entry.draining);
+        await Promise.all(entry.pendingDrains);
       },
     };
   }
@@ -102,16 +104,16 @@ export class QueueSubscriptions {
   }
 
   apply(plan: SubscriptionPlan): void {
-    const former = this.plan;
-    let refused = 0;
-    for (const { standby } of this.entries) if (standby?.refusal !== undefined) refused++;
-    const isSame = (['role', 'usesLeaf', 'buckets'] as const).every((field) => plan[field] === former[field]);
-    if (isSame && refused === this.refusedStandbys) return;
+    const previousPlan = this.plan;
+    let refusedCount = 0;
+    for (const { standby } of this.entries) if (standby?.refusal !== undefined) refusedCount++;
+    const isSame = (['role', 'usesLeaf', 'buckets'] as const).every((field) => plan[field] === previousPlan[field]);
+    if (isSame && refusedCount === this.refusedStandbys) return;
     this.plan = plan;
-    this.refusedStandbys = refused;
-    for (const entry of this.entries) this.place(entry);
-    if (this.holdsBuckets && (plan.role !== former.role || plan.buckets.length > former.buckets.length))
-      this.testReserve();
+    this.refusedStandbys = refusedCount;
+    for (const entry of this.entries) this.syncSubscriptions(entry);
+    if (this.holdsBuckets && (plan.role !== previousPlan.role || plan.buckets.length > previousPlan.buckets.length))
+      this.probeSubscriptionLimit();
   }
 
   get holdsBuckets(): boolean {
@@ -120,52 +122,54 @@ export class QueueSubscriptions {
   }
 
   /** Takes one step towards this weight. */
-  approach(weight: number): void {
+  stepTowardsWeight(weight: number): void {
     const step = ++this.step;
-    const weightOf = ({ client, subject }: Entry): number => (client.has(subject) ? weight : 1);
-    const due = [...this.entries].filter((entry) => entry.weight !== weightOf(entry));
-    if (due.length === 0) return;
-    const used = due.filter(({ usedAtStep }) => step - usedAtStep <= inUseSteps);
-    used.sort((one, other) => other.usedAtStep - one.usedAtStep);
-    const unused = step % stepsPerUnusedSubject === 0 ? due.slice(0, 1) : [];
-    const chosen = used.length > 0 ? used.slice(0, usedSubjectsPerStep) : unused;
-    for (const entry of chosen) this.weigh(entry, weightOf(entry));
-    if (weight > 1 && chosen.length === due.length) this.testReserve();
+    const weightOf = ({ clientSubscriptions, subject }: QueueSubscriptionEntry): number =>
+      clientSubscriptions.has(subject) ? weight : 1;
+    const outdatedEntries = [...this.entries].filter((entry) => entry.weight !== weightOf(entry));
+    if (outdatedEntries.length === 0) return;
+    const usedEntries = outdatedEntries.filter(({ usedAtStep }) => step - usedAtStep <= inUseSteps);
+    usedEntries.sort((a, b) => b.usedAtStep - a.usedAtStep);
+    const unusedEntries = step % stepsPerUnusedSubject === 0 ? outdatedEntries.slice(0, 1) : [];
+    const chosenEntries = usedEntries.length > 0 ? usedEntries.slice(0, usedSubjectsPerStep) : unusedEntries;
+    for (const entry of chosenEntries) this.setWeight(entry, weightOf(entry));
+    if (weight > 1 && chosenEntries.length === outdatedEntries.length) this.probeSubscriptionLimit();
   }
 
   dropWeights(): void {
-    for (const entry of this.entries) this.weigh(entry, 1);
+    for (const entry of this.entries) this.setWeight(entry, 1);
   }
 
   /** Subscribes again after NATS has refused subscriptions for their number, because it does not say which. */
   renew(): void {
     this.dropWeights();
     for (const entry of this.entries) {
-      const former = [...entry.client.values()];
-      entry.client.clear();
-      this.place(entry);
-      for (const subscription of former) drain(entry, subscription);
+      const previousSubscriptions = [...entry.clientSubscriptions.values()];
+      entry.clientSubscriptions.clear();
+      this.syncSubscriptions(entry);
+      for (const subscription of previousSubscriptions) drain(entry, subscription);
     }
   }
 
   /** Makes NATS report its limit now if it is near, and not when another part of the node needs a subscription. */
-  private testReserve(): void {
+  private probeSubscriptionLimit(): void {
     const options = { queue: 'reserve', weight: reservedSubscriptions };
     this.bus.subscribe('client', this.bus.newInbox(), () => {}, options).unsubscribe();
   }
 
-  private place(entry: Entry): void {
-    const { reach, subject, queue, handler, subjectsOf, client } = entry;
+  private syncSubscriptions(entry: QueueSubscriptionEntry): void {
+    const { reach, subject, queue, handler, subjectsOf, clientSubscriptions } = entry;
     const { role, usesLeaf, buckets } = this.plan;
     if (usesLeaf && reach === 'receiver') entry.standby ??= this.leaf?.subscribe(subject, queue, handler);
     const hasLeft = role === 'withdrawn' || (role === 'standby' && isAccepted(entry.standby));
-    const wanted = new Set(hasLeft ? buckets.flatMap((bucket) => subjectsOf?.(bucket) ?? []) : [subject]);
-    for (const each of wanted) {
-      if (!client.has(each)) client.set(each, this.bus.subscribe('client', each, handler, { queue }));
+    const desiredSubjects = new Set(hasLeft ? buckets.flatMap((bucket) => subjectsOf?.(bucket) ?? []) : [subject]);
+    for (const desiredSubject of desiredSubjects) {
+      if (!clientSubscriptions.has(desiredSubject))
+        clientSubscriptions.set(desiredSubject, this.bus.subscribe('client', desiredSubject, handler, { queue }));
     }
-    for (const [each, subscription] of client) {
-      if (wanted.has(each)) continue;
-      client.delete(each);
+    for (const [desiredSubject, subscription] of clientSubscriptions) {
+      if (desiredSubjects.has(desiredSubject)) continue;
+      clientSubscriptions.delete(desiredSubject);
       drain(entry, subscription);
     }
     if (usesLeaf) return;
@@ -173,14 +177,14 @@ export class QueueSubscriptions {
     entry.standby = undefined;
   }
 
-  private weigh(entry: Entry, weight: number): void {
-    const { subject, queue, handler, extras } = entry;
+  private setWeight(entry: QueueSubscriptionEntry, weight: number): void {
+    const { subject, queue, handler, extraSubscriptions } = entry;
     if (weight < entry.weight) {
-      for (const extra of extras.splice(0)) drain(entry, extra);
+      for (const extraSubscription of extraSubscriptions.splice(0)) drain(entry, extraSubscription);
       entry.weight = 1;
     }
     if (weight === entry.weight) return;
-    extras.push(this.bus.subscribe('client', subject, handler, { queue, weight: weight - entry.weight }));
+    extraSubscriptions.push(this.bus.subscribe('client', subject, handler, { queue, weight: weight - entry.weight }));
     entry.weight = weight;
   }
 }
@@ -188,8 +192,8 @@ export class QueueSubscriptions {
 const isAccepted = (subscription: BusSubscription | undefined): boolean =>
   subscription !== undefined && subscription.refusal === undefined;
 
-function drain({ draining }: Entry, subscription: BusSubscription | undefined): void {
+function drain({ pendingDrains }: QueueSubscriptionEntry, subscription: BusSubscription | undefined): void {
   if (subscription === undefined) return;
-  const drained: Promise<void> = subscription.drain().then(() => void draining.delete(drained));
-  draining.add(drained);
+  const drained: Promise<void> = subscription.drain().then(() => void pendingDrains.delete(drained));
+  pendingDrains.add(drained);
 }

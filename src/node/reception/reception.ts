@@ -2,7 +2,7 @@
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 
 /** Which nodes get a subject's requests: only the receiver while the cluster has one, or every node. */
-export type Reach = 'receiver' | 'every-node';
+export type SubscriptionReach = 'receiver' | 'every-node';
 
 export type Reception = {
   /**
@@ -10,7 +10,7 @@ export type Reception = {
    * every node can stay subscribed for the buckets that need no leader.
    */
   subscribe(
-    reach: Reach,
+    reach: SubscriptionReach,
     subject: string,
     queue: string,
     handler: (message: BusMessage) => void,

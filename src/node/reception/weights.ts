@@ -1,30 +1,36 @@
 /** How often the live nodes subscribe, so that silent subscriptions get few requests. Pure. */
-import { isReliable, type Presence } from './presence.js';
+import { type ConnectionPresence, isReliable } from './presence.js';
 
 /** nats-server pays for every subscription of a queue group with every message. */
 export const maxWeight = 128;
 const minTotalWeight = 64;
 const weightPerSilentSubscription = 32;
 
-export type Electorate = {
-  readonly own: Presence;
-  readonly live: readonly Presence[];
-  readonly silent: readonly Presence[];
+export type WeightInputs = {
+  readonly ownPresence: ConnectionPresence;
+  readonly livePresences: readonly ConnectionPresence[];
+  readonly silentPresences: readonly ConnectionPresence[];
   readonly isCutOff: boolean;
 };
 
 /** Returns the weight that all live nodes need together, and this node's share of it. Neither is limited. */
-export function weightsFor({ own, live, silent, isCutOff }: Electorate): { total: number; share: number } {
+export function weightsFor({ ownPresence, livePresences, silentPresences, isCutOff }: WeightInputs): {
+  total: number;
+  share: number;
+} {
   // A cut-off node must not outvote the majority, which some clients may reach. A silent connection at a server that it
   // reaches is not behind the partition, however.
-  const isNear = ({ server }: Presence): boolean =>
-    server !== undefined && [own, ...live].some((each) => each.server === server);
-  const outvoted = isCutOff ? silent.filter(isNear) : silent;
-  if (outvoted.length === 0) return { total: 1, share: 1 };
+  const isOnReachableServer = ({ server }: ConnectionPresence): boolean =>
+    server !== undefined && [ownPresence, ...livePresences].some((presence) => presence.server === server);
+  const outvotedPresences = isCutOff ? silentPresences.filter(isOnReachableServer) : silentPresences;
+  if (outvotedPresences.length === 0) return { total: 1, share: 1 };
   // The standbys' subscriptions may be left at the leading node's server too.
-  const standbysOf = ({ node, role }: Presence): number =>
-    role === 'leading' ? [own, ...live].filter((each) => each.node !== node).length : 0;
-  const subscriptions = outvoted.reduce((sum, each) => sum + each.weight + standbysOf(each), 0);
-  const total = Math.max(minTotalWeight, weightPerSilentSubscription * subscriptions);
-  return { total, share: Math.ceil(total / (1 + live.filter(isReliable).length)) };
+  const standbyCountOf = ({ node, role }: ConnectionPresence): number =>
+    role === 'leading' ? [ownPresence, ...livePresences].filter((presence) => presence.node !== node).length : 0;
+  const silentSubscriptions = outvotedPresences.reduce(
+    (sum, presence) => sum + presence.weight + standbyCountOf(presence),
+    0,
+  );
+  const total = Math.max(minTotalWeight, weightPerSilentSubscription * silentSubscriptions);
+  return { total, share: Math.ceil(total / (1 + livePresences.filter(isReliable).length)) };
 }

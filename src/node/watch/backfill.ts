@@ -4,19 +4,19 @@
  *
  * Invariants:
  * 1. It sends only changes up to the target revisions, which are fixed when it begins. Later changes follow afterwards.
- * 2. The cursor's `reading` always records the progress, so a page can end whenever its budget is spent, even without
+ * 2. The cursor's `backfillProgress` always records the progress, so a page can end whenever its budget is spent, even without
  *    an event.
  */
 import { hasCode, isRingraftError, keyAfter, RingraftError, unavailableCodes } from '../../base/index.js';
-import { onPassed, type ScanItem } from '../../client/core/index.js';
+import { onProgressHook, type ScanItem } from '../../client/core/index.js';
 import { placementBytes, ringHash } from '../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
-import type { Change } from '../../storage/state-machine/index.js';
+import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
-import type { Cursor } from './cursor.js';
+import type { WatchCursor } from './cursor.js';
 import { isSelected } from './prefix-index.js';
-import { backfillKind, maxRecordsAPage, minReadMs } from './read-admission.js';
-import type { Reading } from './resume-token.js';
+import { backfillKind, maxRecordsPerPage, minReadMs } from './read-admission.js';
+import type { BackfillProgress } from './resume-token.js';
 import type { FoundValue } from './shared-values.js';
 
 /** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */
@@ -25,7 +25,7 @@ const keysPerScan = 5000;
  * A scan page has already been fetched in full, so it is processed for this long even if the request's read budget is
  * spent.
  */
-const minScanUseMs = 20;
+const minScanProcessingMs = 20;
 /**
  * Failed reads are retried for at most this long while the leaders are reachable, because the watcher may have
  * disconnected.
@@ -41,147 +41,157 @@ const maxValuesPerRead = 64;
 const valueBytesPerRead = 256 * 1024;
 
 /** Ends a filtered scan whose page has used up its budget. All matching keys up to `key` have been yielded. */
-class PassedKey {
+class ScanBudgetStop {
   constructor(readonly key: Buffer) {}
 }
 
 const stopAt = (key: Buffer): never => {
-  throw new PassedKey(key);
+  throw new ScanBudgetStop(key);
 };
 
 export class Backfill {
-  private places: ReadonlyMap<number, number> | undefined;
+  private indexByShard: ReadonlyMap<number, number> | undefined;
   private valuesPerRead = 1;
   private largestValueBytes = 1;
 
-  constructor(private readonly cursor: Cursor) {}
+  constructor(private readonly cursor: WatchCursor) {}
 
   /** Starts a backfill by fixing its target revisions. Returns false if a shard's leader does not respond in time. */
   async begin(): Promise<boolean> {
     const { feed } = this.cursor;
     while (!this.cursor.shards.every(({ isKnown }) => isKnown)) {
-      if (this.cursor.leftMs === 0) return false;
-      if (this.cursor.holdDeadline.lacksLeader) this.cursor.query.turns.release();
-      await feed.nextNews(this.cursor.leftMs);
+      if (this.cursor.remainingMs === 0) return false;
+      if (this.cursor.holdDeadline.isLeaderUnreachable) this.cursor.query.readAdmission.release();
+      await feed.nextUpdate(this.cursor.remainingMs);
     }
-    this.cursor.noteReading({
+    this.cursor.setBackfillProgress({
       // A target is never below the token's revision, because the token may come from a node whose feed was further
       // ahead.
-      targets: this.cursor.shards.map(({ revision }, at) => Math.max(revision, this.cursor.since[at] as number)),
+      targets: this.cursor.shards.map(({ revision }, shardIndex) =>
+        Math.max(revision, this.cursor.since[shardIndex] as number),
+      ),
       // Even a watcher at revision 0 may have keys, from a page that it did not finish.
       removals: this.cursor.isNew ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
-      last: undefined,
+      lastKey: undefined,
     });
     return true;
   }
 
   /** Reads the next page. Returns false if more remains than there is space or time for. Rejects with BUSY. */
   async read(): Promise<boolean> {
-    const { parts, query } = this.cursor;
-    const { turns, selection } = query;
-    const giveUpMs = parts.clock.nowMs() + maxReadMs;
-    while (!turns.isClosed) {
-      await turns.take(backfillKind(selection));
-      if (turns.isClosed) break;
+    const { deps, query } = this.cursor;
+    const { readAdmission, selection } = query;
+    const retryDeadlineMs = deps.clock.nowMs() + maxReadMs;
+    while (!readAdmission.isClosed) {
+      await readAdmission.acquire(backfillKind(selection));
+      if (readAdmission.isClosed) break;
       try {
-        return (await this.readRemovals(this.cursor.reading as Reading)) && (await this.readKeys());
+        return (await this.readRemovals(this.cursor.backfillProgress as BackfillProgress)) && (await this.readKeys());
       } catch (error) {
         if (!hasCode(error, unavailableCodes)) throw error;
-        if (!this.mayRepeat(error, giveUpMs)) return false;
+        if (!this.shouldRetry(error, retryDeadlineMs)) return false;
       }
-      await this.cursor.rest();
+      await this.cursor.backOff();
     }
     return false;
   }
 
   /** Whether to retry a failed read. Rethrows the error if it is more useful to the watcher than an empty response. */
-  private mayRepeat(error: unknown, giveUpMs: number): boolean {
-    const { isNew, isReset, query, holdDeadline, parts, leftMs } = this.cursor;
-    if (holdDeadline.lacksLeader) return leftMs > 0;
+  private shouldRetry(error: unknown, retryDeadlineMs: number): boolean {
+    const { isNew, isReset, query, holdDeadline, deps, remainingMs } = this.cursor;
+    if (holdDeadline.isLeaderUnreachable) return remainingMs > 0;
     const isBusy = isRingraftError(error, 'BUSY');
-    const isLast = leftMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
-    if (query.events.count === 0 && (isBusy || isLast)) throw error;
-    return !isBusy && leftMs > 0 && parts.clock.nowMs() < giveUpMs;
+    const isLastAttempt = remainingMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
+    if (query.events.count === 0 && (isBusy || isLastAttempt)) throw error;
+    return !isBusy && remainingMs > 0 && deps.clock.nowMs() < retryDeadlineMs;
   }
 
-  private async readRemovals(reading: Reading): Promise<boolean> {
-    const { removals, targets } = reading;
+  private async readRemovals(backfillProgress: BackfillProgress): Promise<boolean> {
+    const { removals, targets } = backfillProgress;
     if (removals === undefined) return true;
-    const { turns } = this.cursor.query;
-    let { shard: at, revision } = removals;
-    for (let pages = 0; at < this.cursor.shards.length; ) {
-      if (revision >= (targets[at] as number)) {
-        revision = this.cursor.since[++at] ?? 0;
+    const { readAdmission } = this.cursor.query;
+    let { shard: shardIndex, revision } = removals;
+    for (let pageCount = 0; shardIndex < this.cursor.shards.length; ) {
+      if (revision >= (targets[shardIndex] as number)) {
+        revision = this.cursor.since[++shardIndex] ?? 0;
         continue;
       }
-      this.cursor.noteReading({ ...reading, removals: { shard: at, revision } });
-      if (pages++ > 0 && turns.isSpent()) return turns.cut();
-      const told = await this.cursor.removalsAfter(this.cursor.shards[at] as ShardFeed, revision);
-      if (told === undefined)
+      this.cursor.setBackfillProgress({ ...backfillProgress, removals: { shard: shardIndex, revision } });
+      if (pageCount++ > 0 && readAdmission.isBudgetSpent()) return readAdmission.recordTruncation();
+      const removalsPage = await this.cursor.removalsAfter(this.cursor.shards[shardIndex] as ShardFeed, revision);
+      if (removalsPage === undefined)
         throw new RingraftError(
           'NO_LEADER',
           'a shard leader did not respond to a request for deleted keys; retry the watch',
         );
-      if (told.isForgotten) {
-        this.beginAnew(targets);
+      if (removalsPage.isForgotten) {
+        this.restartAsListing(targets);
         return true;
       }
       // The budget is charged by revisions, because the leader also reads the removals of other buckets without sending
       // them.
-      turns.spend(Math.min(removalsPerResponse, told.revision - revision));
-      if (!this.addRemovals(told.changes, reading, at)) return false;
-      revision = told.revision;
+      readAdmission.chargeRecords(Math.min(removalsPerResponse, removalsPage.revision - revision));
+      if (!this.addRemovals(removalsPage.changes, backfillProgress, shardIndex)) return false;
+      revision = removalsPage.revision;
     }
-    this.cursor.noteReading({ targets, removals: undefined, last: undefined });
+    this.cursor.setBackfillProgress({ targets, removals: undefined, lastKey: undefined });
     return true;
   }
 
-  private addRemovals(removals: readonly ShardChange[], reading: Reading, at: number): boolean {
+  private addRemovals(
+    removals: readonly ShardChange[],
+    backfillProgress: BackfillProgress,
+    shardIndex: number,
+  ): boolean {
     for (const removal of removals) {
-      if (removal.revision > (reading.targets[at] as number)) break;
+      if (removal.revision > (backfillProgress.targets[shardIndex] as number)) break;
       if (!isSelected(this.cursor.query.selection, removal.key)) continue;
       if (!this.cursor.add(changeOf(removal))) return false;
-      this.cursor.noteReading({ ...reading, removals: { shard: at, revision: removal.revision } });
+      this.cursor.setBackfillProgress({
+        ...backfillProgress,
+        removals: { shard: shardIndex, revision: removal.revision },
+      });
     }
     return true;
   }
 
   /** Resets the watch to a full listing, because the record of removed keys no longer reaches back far enough. */
-  private beginAnew(targets: Reading['targets']): void {
+  private restartAsListing(targets: BackfillProgress['targets']): void {
     this.cursor.startOver('expired');
-    this.cursor.noteReading({ targets, removals: undefined, last: undefined });
+    this.cursor.setBackfillProgress({ targets, removals: undefined, lastKey: undefined });
   }
 
   private async readKeys(): Promise<boolean> {
-    const reading = this.cursor.reading as Reading;
+    const backfillProgress = this.cursor.backfillProgress as BackfillProgress;
     const { selection } = this.cursor.query;
-    const isWhole = selection.isExact && this.isFirst ? await this.readOne(selection.prefix) : await this.readRange();
+    const isComplete =
+      selection.isExact && this.isInitialListing ? await this.readSingleKey(selection.prefix) : await this.readRange();
     // Keys that were removed during the scan are missing from it, so the watcher must also reach the leaders' current
     // revisions.
-    if (!isWhole || !(await this.cursor.reachNow())) return false;
-    this.cursor.startLive(reading.targets);
+    if (!isComplete || !(await this.cursor.syncUntilDone())) return false;
+    this.cursor.startLive(backfillProgress.targets);
     return true;
   }
 
   /** Whether the watcher has no data yet. */
-  private get isFirst(): boolean {
+  private get isInitialListing(): boolean {
     return this.cursor.since.every((revision) => revision === 0);
   }
 
   private get scanOptions() {
-    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.cursor.leftMs));
+    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.cursor.remainingMs));
     return { consistency: 'linearizable', available: false, timeoutMs } as const;
   }
 
-  private async readOne(key: Buffer): Promise<boolean> {
-    const { parts, query } = this.cursor;
-    const [found] = await parts.watch.readMany([key]);
-    if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
+  private async readSingleKey(key: Buffer): Promise<boolean> {
+    const { deps, query } = this.cursor;
+    const [stored] = await deps.watch.readMany([key]);
+    if (stored === undefined || !this.isInBackfill(stored.revision, 0)) return true;
     // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
-    if (placementBytes(key).length === key.length) return this.cursor.add(this.putOf(key, found));
+    if (placementBytes(key).length === key.length) return this.cursor.add(this.toPutChange(key, stored));
     const options = { gte: key, lt: keyAfter(key), keysOnly: true, withOver: true, ...this.scanOptions };
-    for await (const { revision, lease } of parts.client.scan(query.bucket.name, options)) {
-      if (this.isOfReading(revision, 0)) return this.cursor.add(this.putOf(key, found, lease));
+    for await (const { revision, lease } of deps.client.scan(query.bucket.name, options)) {
+      if (this.isInBackfill(revision, 0)) return this.cursor.add(this.toPutChange(key, stored, lease));
     }
     // The key was changed or removed meanwhile. That change is sent after the backfill.
     return true;
@@ -191,100 +201,100 @@ export class Backfill {
    * Whether a revision belongs to this backfill. A key that is newer than the target is sent with the later changes;
    * raising `ahead` keeps the watcher from counting as caught up until then.
    */
-  private isOfReading(revision: number, at: number): boolean {
-    if (revision <= ((this.cursor.reading as Reading).targets[at] as number))
-      return revision > (this.cursor.since[at] as number);
-    this.cursor.mustReach(at, revision);
+  private isInBackfill(revision: number, shardIndex: number): boolean {
+    if (revision <= ((this.cursor.backfillProgress as BackfillProgress).targets[shardIndex] as number))
+      return revision > (this.cursor.since[shardIndex] as number);
+    this.cursor.requireRevision(shardIndex, revision);
     return false;
   }
 
-  private putOf(key: Buffer, found: FoundValue, lease?: ScanItem['lease']): Change {
+  private toPutChange(key: Buffer, stored: FoundValue, lease?: ScanItem['lease']): ChangeRingEntry {
     const bucketId = this.cursor.query.bucket.id;
-    return { kind: KeyChange.Put, bucketId, key, ...found, ...(lease && { isLeased: true }) };
+    return { kind: KeyChange.Put, bucketId, key, ...stored, ...(lease && { isLeased: true }) };
   }
 
   private async readRange(): Promise<boolean> {
-    const { turns } = this.cursor.query;
+    const { readAdmission } = this.cursor.query;
     for (;;) {
-      const outcome = await this.readSome();
+      const outcome = await this.readScanPage();
       if (outcome === 'all' || outcome === 'no room') return outcome === 'all';
-      if (turns.isSpent()) return turns.cut();
+      if (readAdmission.isBudgetSpent()) return readAdmission.recordTruncation();
     }
   }
 
-  /** With a filter, the scan could examine the whole bucket between two items, so it ends with a `PassedKey` instead. */
-  private async *filtered(): AsyncGenerator<ScanItem | PassedKey> {
+  /** With a filter, the scan could examine the whole bucket between two items, so it ends with a `ScanBudgetStop` instead. */
+  private async *scanFiltered(): AsyncGenerator<ScanItem | ScanBudgetStop> {
     try {
       yield* this.scan();
     } catch (error) {
-      if (!(error instanceof PassedKey)) throw error;
+      if (!(error instanceof ScanBudgetStop)) throw error;
       yield error;
     }
   }
 
   private scan(): AsyncIterable<ScanItem> {
-    const { isFirst } = this;
-    const { last } = this.cursor.reading as Reading;
+    const { isInitialListing } = this;
+    const { lastKey } = this.cursor.backfillProgress as BackfillProgress;
     const { bucket, selection } = this.cursor.query;
     const { prefix, isExact, filter } = selection;
-    return this.cursor.parts.client.scan(bucket.name, {
+    return this.cursor.deps.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
-      ...(filter && { filter: filter.patterns, [onPassed]: stopAt }),
-      ...(last === undefined ? {} : { gte: keyAfter(last) }),
+      ...(filter && { filter: filter.patterns, [onProgressHook]: stopAt }),
+      ...(lastKey === undefined ? {} : { gte: keyAfter(lastKey) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.
-      keysOnly: !isFirst,
+      keysOnly: !isInitialListing,
       withExpiry: true,
-      withOver: !isFirst,
+      withOver: !isInitialListing,
       limit: keysPerScan,
       ...this.scanOptions,
     });
   }
 
-  private async readSome(): Promise<'all' | 'some' | 'no room'> {
-    const { isFirst } = this;
-    const { clock } = this.cursor.parts;
-    const { turns } = this.cursor.query;
-    let changed: ScanItem[] = [];
-    let keys = 0;
-    let last: Buffer | undefined;
-    let usedUntilMs: number | undefined;
-    let isCut = false;
-    for await (const item of this.cursor.query.selection.filter === undefined ? this.scan() : this.filtered()) {
-      usedUntilMs ??= clock.nowMs() + minScanUseMs;
-      last = item.key;
-      if (item instanceof PassedKey) {
-        turns.spend(maxRecordsAPage);
-        isCut = true;
+  private async readScanPage(): Promise<'all' | 'some' | 'no room'> {
+    const { isInitialListing } = this;
+    const { clock } = this.cursor.deps;
+    const { readAdmission } = this.cursor.query;
+    let changedItems: ScanItem[] = [];
+    let keyCount = 0;
+    let lastKey: Buffer | undefined;
+    let processUntilMs: number | undefined;
+    let isTruncated = false;
+    for await (const item of this.cursor.query.selection.filter === undefined ? this.scan() : this.scanFiltered()) {
+      processUntilMs ??= clock.nowMs() + minScanProcessingMs;
+      lastKey = item.key;
+      if (item instanceof ScanBudgetStop) {
+        readAdmission.chargeRecords(maxRecordsPerPage);
+        isTruncated = true;
         break;
       }
-      turns.spend(1);
-      if (this.isOfReading(item.revision, this.placeOf(item.key))) {
-        if (!isFirst) changed.push(item);
+      readAdmission.chargeRecords(1);
+      if (this.isInBackfill(item.revision, this.shardIndexOf(item.key))) {
+        if (!isInitialListing) changedItems.push(item);
         else if (!this.addItem(item)) return 'no room';
       }
-      if (changed.length >= this.valuesPerRead) {
-        if (!(await this.addChanged(changed))) return 'no room';
-        changed = [];
+      if (changedItems.length >= this.valuesPerRead) {
+        if (!(await this.addChanged(changedItems))) return 'no room';
+        changedItems = [];
       }
-      isCut = ++keys === keysPerScan || (clock.nowMs() >= usedUntilMs && turns.isSpent());
-      if (isCut) break;
+      isTruncated = ++keyCount === keysPerScan || (clock.nowMs() >= processUntilMs && readAdmission.isBudgetSpent());
+      if (isTruncated) break;
     }
-    if (!(await this.addChanged(changed))) return 'no room';
-    if (!isCut) return 'all';
-    this.cursor.noteReading({ ...(this.cursor.reading as Reading), last });
+    if (!(await this.addChanged(changedItems))) return 'no room';
+    if (!isTruncated) return 'all';
+    this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey });
     return 'some';
   }
 
-  private placeOf(key: Buffer): number {
-    const { parts, shards } = this.cursor;
-    this.places ??= new Map(shards.map(({ shardId }, at) => [shardId, at]));
-    return this.places.get(parts.shardAt(ringHash(key))) ?? -1;
+  private shardIndexOf(key: Buffer): number {
+    const { deps, shards } = this.cursor;
+    this.indexByShard ??= new Map(shards.map(({ shardId }, shardIndex) => [shardId, shardIndex]));
+    return this.indexByShard.get(deps.shardAt(ringHash(key))) ?? -1;
   }
 
   private addItem({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
-    if (!this.cursor.add(this.putOf(key, { value, revision, expiresAtMs }, lease))) return false;
-    this.cursor.noteReading({ ...(this.cursor.reading as Reading), last: key });
+    if (!this.cursor.add(this.toPutChange(key, { value, revision, expiresAtMs }, lease))) return false;
+    this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey: key });
     return true;
   }
 
@@ -292,7 +302,7 @@ export class Backfill {
   private addExpired(key: Buffer, revision: number): boolean {
     const change = { kind: KeyChange.Expire, bucketId: this.cursor.query.bucket.id, key, revision };
     if (!this.cursor.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
-    this.cursor.noteReading({ ...(this.cursor.reading as Reading), last: key });
+    this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey: key });
     return true;
   }
 
@@ -302,22 +312,23 @@ export class Backfill {
    */
   private async addChanged(items: readonly ScanItem[]): Promise<boolean> {
     if (items.length === 0) return true;
-    const found = await this.cursor.parts.watch.readMany(items.map(({ key }) => key));
-    this.noteSizes(found);
-    for (const [at, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
-      const now = found[at];
-      if (now === undefined && expiresAtMs > 0 && !this.addExpired(key, revision)) return false;
-      if (now === undefined || !this.isOfReading(now.revision, this.placeOf(key))) continue;
-      if (!this.addItem({ key, ...now, ...(lease && { lease }) })) return false;
+    const values = await this.cursor.deps.watch.readMany(items.map(({ key }) => key));
+    this.adaptBatchSize(values);
+    for (const [index, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
+      const current = values[index];
+      if (current === undefined && expiresAtMs > 0 && !this.addExpired(key, revision)) return false;
+      if (current === undefined || !this.isInBackfill(current.revision, this.shardIndexOf(key))) continue;
+      if (!this.addItem({ key, ...current, ...(lease && { lease }) })) return false;
     }
     return true;
   }
 
   /** Adapts the batch size, which grows only while the values are small. */
-  private noteSizes(found: readonly (FoundValue | undefined)[]): void {
-    for (const one of found) this.largestValueBytes = Math.max(this.largestValueBytes, one?.value.length ?? 0);
-    const share = maxValuesPerRead / Math.max(1, this.cursor.query.turns.queues.running('backfills'));
-    const fitting = valueBytesPerRead / this.largestValueBytes;
-    this.valuesPerRead = Math.max(1, Math.floor(Math.min(4 * this.valuesPerRead, share, fitting)));
+  private adaptBatchSize(values: readonly (FoundValue | undefined)[]): void {
+    for (const value of values) this.largestValueBytes = Math.max(this.largestValueBytes, value?.value.length ?? 0);
+    const valuesShare =
+      maxValuesPerRead / Math.max(1, this.cursor.query.readAdmission.queues.runningCount('backfills'));
+    const valuesThatFit = valueBytesPerRead / this.largestValueBytes;
+    this.valuesPerRead = Math.max(1, Math.floor(Math.min(4 * this.valuesPerRead, valuesShare, valuesThatFit)));
   }
 }

@@ -11,21 +11,21 @@
  */
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../../base/index.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
   FailoverLog,
   type ShardChange,
   type ShardChanges,
 } from '../../protocol/wire/index.js';
-import type { Change } from '../../storage/state-machine/index.js';
+import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
 import type { ChangeRequests } from './change-requests.js';
-import type { Leaders } from './leaders.js';
-import { changesAfter, noneRecent, type Recent, type RecentChanges } from './recent-changes.js';
+import type { LeaderResolver } from './leaders.js';
+import { changesAfter, emptyRecentChanges, type RecentChanges, type RecentShardChanges } from './recent-changes.js';
 
 /** How long a leader holds a request. This also bounds the time to notice that the leader has died. */
-const waitMs = 1000;
+const pollWaitMs = 1000;
 /** The retry delay when no leader is known, or the leader does not respond. */
-const retryMs = 50;
+const retryDelayMs = 50;
 /** A shard counts as lost after this long without a response from its leader, whatever happened to the requests. */
 const maxSilenceMs = 2200;
 /**
@@ -40,27 +40,27 @@ export type ShardFeed = {
   /** False until the first response from the shard's leader has set `revision`. */
   isKnown: boolean;
   /** From this time on the shard counts as lost: it may have changes that this node does not receive. */
-  lostMs: number;
+  lostAtMs: number;
   /** The shard's recent changes. They start afresh after a gap. */
-  recent: Recent;
+  recent: RecentShardChanges;
   /** The shard's failover log, as of `revision` or later. */
   failoverLog: FailoverLog;
   /** When a resume token was first found to be ahead of `revision`. */
-  overtakenMs: number | undefined;
+  overtakenAtMs: number | undefined;
 };
 
-export type BucketFeedParts = {
+export type BucketFeedDeps = {
   readonly clock: Clock;
-  readonly questions: Pick<ChangeRequests, 'ask'>;
-  readonly leaders: Leaders;
+  readonly changeRequests: Pick<ChangeRequests, 'send'>;
+  readonly leaders: LeaderResolver;
   readonly bucketId: BucketId;
   /** In ring order. */
   readonly shards: readonly ShardId[];
   /** The node's cache of recent changes. */
   readonly recent: RecentChanges;
-  readonly onChanges: (shard: ShardFeed, changes: readonly Change[]) => void;
-  /** Called when the changes after revision `known` are no longer in the leader's memory. */
-  readonly onGap: (shard: ShardFeed, known: number) => void;
+  readonly onChanges: (shard: ShardFeed, changes: readonly ChangeRingEntry[]) => void;
+  /** Called when the changes after revision `knownRevision` are no longer in the leader's memory. */
+  readonly onGap: (shard: ShardFeed, knownRevision: number) => void;
   /** Called when the feed's state belongs to a history that a shard no longer has. */
   readonly onRewound: () => void;
   readonly onLost: (shard: ShardFeed) => void;
@@ -68,57 +68,57 @@ export type BucketFeedParts = {
 
 export class BucketFeed {
   readonly shards: readonly ShardFeed[];
-  private readonly byId: ReadonlyMap<ShardId, ShardFeed>;
+  private readonly shardsById: ReadonlyMap<ShardId, ShardFeed>;
   /** The latest request in flight to each node. The response to an older one is used too. */
   private readonly inFlight = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
   /** For each shard, the node that its request in flight went to. */
-  private readonly asked = new Map<ShardFeed, NodeId>();
+  private readonly nodeByShard = new Map<ShardFeed, NodeId>();
   /** The shards whose leader has changed since they were polled. */
-  private readonly moved = new Set<ShardFeed>();
+  private readonly movedShards = new Set<ShardFeed>();
   private timer: Timer | undefined;
   /** Fires when the next shard would count as lost. */
-  private alarm: { readonly atMs: number; readonly timer: Timer } | undefined;
-  private lookedMs = Number.NEGATIVE_INFINITY;
+  private lossTimer: { readonly atMs: number; readonly timer: Timer } | undefined;
+  private lastLossCheckMs = Number.NEGATIVE_INFINITY;
   private isStopped = false;
-  private onKnown: (() => void)[] = [];
-  /** Counts the wake-ups of `nextNews`: responses and lost shards. */
-  answers = 0;
+  private updateWaiters: (() => void)[] = [];
+  /** Counts the wake-ups of `nextUpdate`: responses and lost shards. */
+  updateCount = 0;
   /** See `onRewound`. */
   isRewound = false;
 
-  constructor(private readonly parts: BucketFeedParts) {
-    this.shards = parts.shards.map((shardId) => ({
+  constructor(private readonly deps: BucketFeedDeps) {
+    this.shards = deps.shards.map((shardId) => ({
       shardId,
       revision: 0,
       isKnown: false,
-      lostMs: parts.clock.nowMs() + graceMs,
-      recent: noneRecent(0),
+      lostAtMs: deps.clock.nowMs() + graceMs,
+      recent: emptyRecentChanges(0),
       failoverLog: FailoverLog.initial,
-      overtakenMs: undefined,
+      overtakenAtMs: undefined,
     }));
-    this.byId = new Map(this.shards.map((shard) => [shard.shardId, shard]));
-    this.lookBy(parts.clock.nowMs() + graceMs);
-    this.pump();
+    this.shardsById = new Map(this.shards.map((shard) => [shard.shardId, shard]));
+    this.scheduleLossCheck(deps.clock.nowMs() + graceMs);
+    this.pollLeaders();
   }
 
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();
-    this.alarm?.timer.cancel();
-    this.tellNews();
+    this.lossTimer?.timer.cancel();
+    this.notifyUpdate();
   }
 
-  private tellNews(): void {
-    this.answers++;
-    for (const done of this.onKnown.splice(0)) done();
+  private notifyUpdate(): void {
+    this.updateCount++;
+    for (const resolve of this.updateWaiters.splice(0)) resolve();
   }
 
-  /** Resolves when the feed's `answers` exceeds the given count, a shard is lost, or the timeout expires. */
-  nextNews(forMs: number, answers = this.answers): Promise<void> {
-    if (this.answers > answers) return Promise.resolve();
+  /** Resolves when the feed's `updateCount` exceeds the given count, a shard is lost, or the timeout expires. */
+  nextUpdate(timeoutMs: number, updateCount = this.updateCount): Promise<void> {
+    if (this.updateCount > updateCount) return Promise.resolve();
     return new Promise((resolve) => {
-      const timer = this.parts.clock.after(forMs, resolve);
-      this.onKnown.push(() => {
+      const timer = this.deps.clock.after(timeoutMs, resolve);
+      this.updateWaiters.push(() => {
         timer.cancel();
         resolve();
       });
@@ -126,38 +126,38 @@ export class BucketFeed {
   }
 
   /** Whether the shard's leader has responded recently. */
-  isHeard(shard: ShardFeed): boolean {
+  isInContact(shard: ShardFeed): boolean {
     return shard.isKnown && !this.isRewound && !this.isLost(shard);
   }
 
-  isLost({ lostMs }: ShardFeed): boolean {
-    return this.parts.clock.nowMs() >= lostMs;
+  isLost({ lostAtMs }: ShardFeed): boolean {
+    return this.deps.clock.nowMs() >= lostAtMs;
   }
 
-  private lookBy(atMs: number): void {
-    if (this.isStopped || atMs >= (this.alarm?.atMs ?? Number.POSITIVE_INFINITY)) return;
-    const { clock } = this.parts;
-    this.alarm?.timer.cancel();
-    this.alarm = { atMs, timer: clock.after(Math.max(1, atMs - clock.nowMs()), () => this.lookForLost()) };
+  private scheduleLossCheck(atMs: number): void {
+    if (this.isStopped || atMs >= (this.lossTimer?.atMs ?? Number.POSITIVE_INFINITY)) return;
+    const { clock } = this.deps;
+    this.lossTimer?.timer.cancel();
+    this.lossTimer = { atMs, timer: clock.after(Math.max(1, atMs - clock.nowMs()), () => this.checkForLostShards()) };
   }
 
-  private lookForLost(): void {
-    const nowMs = this.parts.clock.nowMs();
-    const lost = this.shards.filter(({ lostMs }) => lostMs > this.lookedMs && lostMs <= nowMs);
-    this.lookedMs = nowMs;
-    this.alarm = undefined;
-    for (const { lostMs } of this.shards) if (lostMs > nowMs) this.lookBy(lostMs);
-    for (const shard of lost) this.parts.onLost(shard);
-    if (lost.length > 0) this.tellNews();
+  private checkForLostShards(): void {
+    const nowMs = this.deps.clock.nowMs();
+    const lostShards = this.shards.filter(({ lostAtMs }) => lostAtMs > this.lastLossCheckMs && lostAtMs <= nowMs);
+    this.lastLossCheckMs = nowMs;
+    this.lossTimer = undefined;
+    for (const { lostAtMs } of this.shards) if (lostAtMs > nowMs) this.scheduleLossCheck(lostAtMs);
+    for (const shard of lostShards) this.deps.onLost(shard);
+    if (lostShards.length > 0) this.notifyUpdate();
   }
 
-  private expect(shard: ShardFeed, lostMs: number): void {
-    shard.lostMs = lostMs;
-    this.lookBy(lostMs);
+  private setLossDeadline(shard: ShardFeed, lostAtMs: number): void {
+    shard.lostAtMs = lostAtMs;
+    this.scheduleLossCheck(lostAtMs);
   }
 
   /** All changes of the bucket in the shard after `revision`, or undefined if some are no longer in memory. */
-  since(shard: ShardFeed, revision: number): readonly Change[] | undefined {
+  changesSince(shard: ShardFeed, revision: number): readonly ChangeRingEntry[] | undefined {
     return changesAfter(shard.recent, revision);
   }
 
@@ -166,38 +166,45 @@ export class BucketFeed {
    * failed: the leader was not confirmed, or the changes did not fit into one response.
    */
   async confirm(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
-    const { leaders, questions, bucketId } = this.parts;
-    const { byNode, others: open } = this.byLeader(shards);
-    const ask = async (node: NodeId, led: readonly ShardFeed[]): Promise<void> => {
-      const request = { ...requestFor(led), waitMs: 0, isFresh: true, removals: false, isOver: false, bucketId };
-      const answer = await questions.ask(node, request);
-      const confirmed = new Set(answer?.shards.map(({ shard }) => shard));
-      const missed = new Set(this.takeAll(request, answer?.shards));
-      const cut = new Set(answer?.shards.flatMap(({ shard, hasMore }) => (hasMore === true ? shard : [])));
-      for (const shard of led) if (cut.has(shard.shardId)) missed.add(shard);
-      for (const shard of led) {
-        if (confirmed.has(shard.shardId) && !missed.has(shard)) continue;
-        open.push(shard);
-        if (missed.has(shard)) continue;
-        const at = answer?.notLed.indexOf(shard.shardId) ?? -1;
-        leaders.noteWrong(shard.shardId, node, (answer?.leaders[at] || undefined) as NodeId | undefined);
+    const { leaders, changeRequests, bucketId } = this.deps;
+    const { byNode, shardsWithoutLeader: unconfirmed } = this.groupByLeader(shards);
+    const confirmAt = async (node: NodeId, ledShards: readonly ShardFeed[]): Promise<void> => {
+      const request = { ...requestFor(ledShards), waitMs: 0, isFresh: true, removals: false, isOver: false, bucketId };
+      const response = await changeRequests.send(node, request);
+      const confirmedIds = new Set(response?.shards.map(({ shard }) => shard));
+      const missedShards = new Set(this.applyResponse(request, response?.shards));
+      const truncatedIds = new Set(response?.shards.flatMap(({ shard, hasMore }) => (hasMore === true ? shard : [])));
+      for (const shard of ledShards) if (truncatedIds.has(shard.shardId)) missedShards.add(shard);
+      for (const shard of ledShards) {
+        if (confirmedIds.has(shard.shardId) && !missedShards.has(shard)) continue;
+        unconfirmed.push(shard);
+        if (missedShards.has(shard)) continue;
+        const notLedIndex = response?.notLed.indexOf(shard.shardId) ?? -1;
+        leaders.recordNotLeader(
+          shard.shardId,
+          node,
+          (response?.leaders[notLedIndex] || undefined) as NodeId | undefined,
+        );
       }
     };
-    await Promise.all([...byNode].map(([node, led]) => ask(node, led)));
-    return open;
+    await Promise.all([...byNode].map(([node, ledShards]) => confirmAt(node, ledShards)));
+    return unconfirmed;
   }
 
-  /** Groups shards by leader. `others` are those without a known leader. */
-  private byLeader(shards: readonly ShardFeed[]): { byNode: Map<NodeId, ShardFeed[]>; others: ShardFeed[] } {
+  /** Groups shards by leader. `shardsWithoutLeader` are those without a known leader. */
+  private groupByLeader(shards: readonly ShardFeed[]): {
+    byNode: Map<NodeId, ShardFeed[]>;
+    shardsWithoutLeader: ShardFeed[];
+  } {
     const byNode = new Map<NodeId, ShardFeed[]>();
-    const others: ShardFeed[] = [];
+    const shardsWithoutLeader: ShardFeed[] = [];
     for (const shard of shards) {
-      const node = this.parts.leaders.of(shard.shardId);
-      const led = node === undefined ? others : byNode.get(node);
-      if (led !== undefined) led.push(shard);
+      const node = this.deps.leaders.nodeFor(shard.shardId);
+      const ledShards = node === undefined ? shardsWithoutLeader : byNode.get(node);
+      if (ledShards !== undefined) ledShards.push(shard);
       else byNode.set(node as NodeId, [shard]);
     }
-    return { byNode, others };
+    return { byNode, shardsWithoutLeader };
   }
 
   /**
@@ -205,96 +212,99 @@ export class BucketFeed {
    * which never comes if that node is dead.
    */
   onLeader(shardId: ShardId): void {
-    const shard = this.byId.get(shardId);
-    if (shard === undefined || !this.asked.has(shard)) return;
-    this.moved.add(shard);
-    this.pumpLater();
+    const shard = this.shardsById.get(shardId);
+    if (shard === undefined || !this.nodeByShard.has(shard)) return;
+    this.movedShards.add(shard);
+    this.schedulePoll();
   }
 
-  private pump(): void {
+  private pollLeaders(): void {
     if (this.isStopped) return;
-    for (const shard of this.moved) {
-      if (this.asked.get(shard) !== this.parts.leaders.of(shard.shardId)) this.asked.delete(shard);
+    for (const shard of this.movedShards) {
+      if (this.nodeByShard.get(shard) !== this.deps.leaders.nodeFor(shard.shardId)) this.nodeByShard.delete(shard);
     }
-    this.moved.clear();
-    const { byNode, others } = this.byLeader(this.shards.filter((shard) => !this.asked.has(shard)));
+    this.movedShards.clear();
+    const { byNode, shardsWithoutLeader } = this.groupByLeader(
+      this.shards.filter((shard) => !this.nodeByShard.has(shard)),
+    );
     // The new request covers all shards that the node leads. Otherwise requests would multiply, each for fewer shards.
-    for (const [node, shards] of byNode) void this.ask(node, [...this.askedOf(node), ...shards]);
-    if (others.length > 0) this.pumpLater();
+    for (const [node, shards] of byNode) void this.poll(node, [...this.shardsPolledAt(node), ...shards]);
+    if (shardsWithoutLeader.length > 0) this.schedulePoll();
   }
 
-  private askedOf(node: NodeId): readonly ShardFeed[] {
-    return this.inFlight.get(node)?.shards.filter((shard) => this.asked.get(shard) === node) ?? [];
+  private shardsPolledAt(node: NodeId): readonly ShardFeed[] {
+    return this.inFlight.get(node)?.shards.filter((shard) => this.nodeByShard.get(shard) === node) ?? [];
   }
 
-  private pumpLater(): void {
-    this.timer ??= this.parts.clock.after(retryMs, () => {
+  private schedulePoll(): void {
+    this.timer ??= this.deps.clock.after(retryDelayMs, () => {
       this.timer = undefined;
-      this.pump();
+      this.pollLeaders();
     });
   }
 
-  private async ask(node: NodeId, shards: readonly ShardFeed[]): Promise<void> {
-    const { questions, bucketId } = this.parts;
+  private async poll(node: NodeId, shards: readonly ShardFeed[]): Promise<void> {
+    const { changeRequests, bucketId } = this.deps;
     const query = { shards };
     this.inFlight.set(node, query);
-    for (const shard of shards) this.asked.set(shard, node);
+    for (const shard of shards) this.nodeByShard.set(shard, node);
     // A leader that has been silent is asked to respond at once, which shows sooner whether it is alive.
     const request = {
       ...requestFor(shards),
 
-      waitMs: shards.every((shard) => this.canWait(shard)) ? waitMs : 0,
+      waitMs: shards.every((shard) => this.canWait(shard)) ? pollWaitMs : 0,
       isFresh: false,
       removals: false,
       isOver: false,
       bucketId,
     };
-    const hear = (answer: ChangesAnswer): void => {
-      this.takeAll(request, answer.shards);
-      const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
-      for (const shard of shards) if (!answer.notLed.includes(shard.shardId)) this.expect(shard, heardUntilMs);
+    const onResponse = (response: ChangeFeedResponse): void => {
+      this.applyResponse(request, response.shards);
+      const contactUntilMs = this.deps.clock.nowMs() + maxSilenceMs;
+      for (const shard of shards)
+        if (!response.notLed.includes(shard.shardId)) this.setLossDeadline(shard, contactUntilMs);
     };
-    const answer = await questions.ask(node, request, (pushed) => {
+    const response = await changeRequests.send(node, request, (pushedResponse) => {
       if (this.isStopped) return;
-      hear(pushed);
-      this.tellNews();
+      onResponse(pushedResponse);
+      this.notifyUpdate();
     });
     if (this.isStopped) return;
-    if (answer !== undefined) hear(answer);
+    if (response !== undefined) onResponse(response);
     // If a later request to the node exists, it covers these shards too.
-    const isLast = this.inFlight.get(node) === query;
-    if (isLast) {
+    const isLatestRequest = this.inFlight.get(node) === query;
+    if (isLatestRequest) {
       // Only the shards still assigned to this node count. The request's other shards have been requested from another
       // node meanwhile.
-      const asked = this.askedOf(node);
+      const polledShards = this.shardsPolledAt(node);
       this.inFlight.delete(node);
-      this.noteLeaders(node, asked, answer);
-      for (const shard of asked) this.asked.delete(shard);
+      this.updateLeaderHints(node, polledShards, response);
+      for (const shard of polledShards) this.nodeByShard.delete(shard);
     }
-    this.tellNews();
-    if (isLast) this.pump();
+    this.notifyUpdate();
+    if (isLatestRequest) this.pollLeaders();
   }
 
   /** Whether a long poll would return before the shard counts as lost. */
-  private canWait({ isKnown, lostMs }: ShardFeed): boolean {
-    return isKnown && lostMs - this.parts.clock.nowMs() > waitMs + graceMs / 2;
+  private canWait({ isKnown, lostAtMs }: ShardFeed): boolean {
+    return isKnown && lostAtMs - this.deps.clock.nowMs() > pollWaitMs + graceMs / 2;
   }
 
-  private noteLeaders(
+  private updateLeaderHints(
     node: NodeId,
     shards: readonly ShardFeed[],
-    answer: { readonly notLed: readonly number[]; readonly leaders: readonly string[] } | undefined,
+    response: { readonly notLed: readonly number[]; readonly leaders: readonly string[] } | undefined,
   ): void {
-    const { leaders, clock } = this.parts;
+    const { leaders, clock } = this.deps;
     const nowMs = clock.nowMs();
     for (const shard of shards) {
-      const at = answer === undefined ? -1 : answer.notLed.indexOf(shard.shardId);
-      if (answer !== undefined && at < 0) {
-        leaders.noteRight(shard.shardId, node);
+      const notLedIndex = response === undefined ? -1 : response.notLed.indexOf(shard.shardId);
+      if (response !== undefined && notLedIndex < 0) {
+        leaders.recordLeader(shard.shardId, node);
         continue;
       }
-      if (nowMs + graceMs < shard.lostMs) this.expect(shard, nowMs + graceMs);
-      leaders.noteWrong(shard.shardId, node, (answer?.leaders[at] || undefined) as NodeId | undefined);
+      if (nowMs + graceMs < shard.lostAtMs) this.setLossDeadline(shard, nowMs + graceMs);
+      leaders.recordNotLeader(shard.shardId, node, (response?.leaders[notLedIndex] || undefined) as NodeId | undefined);
     }
   }
 
@@ -302,71 +312,71 @@ export class BucketFeed {
    * Applies a response. Returns the shards for which it would leave a gap, because the request was sent before their
    * revision was known.
    */
-  private takeAll(
-    { shards, since, isFresh }: Pick<ChangesRequest, 'shards' | 'since' | 'isFresh'>,
-    all: readonly ShardChanges[] = [],
+  private applyResponse(
+    { shards, since, isFresh }: Pick<ChangeFeedRequest, 'shards' | 'since' | 'isFresh'>,
+    shardChanges: readonly ShardChanges[] = [],
   ): readonly ShardFeed[] {
-    const behind: ShardFeed[] = [];
-    const missed = all.flatMap((told) => {
-      const shard = this.byId.get(told.shard as ShardId);
+    const laggingShards: ShardFeed[] = [];
+    const missedShards = shardChanges.flatMap((reported) => {
+      const shard = this.shardsById.get(reported.shard as ShardId);
       if (shard === undefined) return [];
-      const known = (since[shards.indexOf(told.shard)] as number) - 1;
-      const isFromHere = !shard.isKnown || known >= 0;
-      if (told.revision < known) behind.push(shard);
-      if (isFromHere) this.take(shard, told);
-      return isFromHere || told.revision <= shard.revision ? [] : [shard];
+      const knownRevision = (since[shards.indexOf(reported.shard)] as number) - 1;
+      const isContiguous = !shard.isKnown || knownRevision >= 0;
+      if (reported.revision < knownRevision) laggingShards.push(shard);
+      if (isContiguous) this.applyShardChanges(shard, reported);
+      return isContiguous || reported.revision <= shard.revision ? [] : [shard];
     });
     // A leader is behind the feed. A new leader may not have applied everything yet, so only a confirmed one proves a
     // rollback.
-    if (behind.length > 0 && isFresh) this.rewind();
-    else if (behind.length > 0) void this.confirm(behind);
-    return missed;
+    if (laggingShards.length > 0 && isFresh) this.rewind();
+    else if (laggingShards.length > 0) void this.confirm(laggingShards);
+    return missedShards;
   }
 
   private rewind(): void {
     if (this.isRewound) return;
     this.isRewound = true;
-    this.parts.onRewound();
+    this.deps.onRewound();
   }
 
   /** Whether the failover log continues the history that the feed knows. */
-  continues(shard: ShardFeed, log: FailoverLog): boolean {
+  continuesHistory(shard: ShardFeed, log: FailoverLog): boolean {
     return !shard.isKnown || log.numberAt(shard.revision) === shard.failoverLog.numberAt(shard.revision);
   }
 
-  private take(shard: ShardFeed, { revision, isForgotten, changes, failoverLog }: ShardChanges): void {
+  private applyShardChanges(shard: ShardFeed, { revision, isForgotten, changes, failoverLog }: ShardChanges): void {
     if (this.isRewound) return;
     if (failoverLog !== undefined && failoverLog.length > 0 && revision >= shard.revision) {
       const log = FailoverLog.decode(failoverLog);
-      if (!this.continues(shard, log)) {
+      if (!this.continuesHistory(shard, log)) {
         this.rewind();
         return;
       }
       shard.failoverLog = log;
     }
-    if (revision > shard.revision) shard.overtakenMs = undefined;
+    if (revision > shard.revision) shard.overtakenAtMs = undefined;
     if (!shard.isKnown) {
       shard.isKnown = true;
       shard.revision = revision;
-      shard.recent = noneRecent(revision);
+      shard.recent = emptyRecentChanges(revision);
       return;
     }
     if (revision <= shard.revision) return;
-    const known = shard.revision;
+    const knownRevision = shard.revision;
     if (isForgotten) {
       shard.revision = revision;
-      shard.recent = noneRecent(revision);
-      this.parts.onGap(shard, known);
+      shard.recent = emptyRecentChanges(revision);
+      this.deps.onGap(shard, knownRevision);
       return;
     }
-    const news = changes.filter((change) => change.revision > known).map(changeOf);
-    for (const change of news) this.parts.recent.add(shard.recent, change);
+    const newChanges = changes.filter((change) => change.revision > knownRevision).map(changeOf);
+    for (const change of newChanges) this.deps.recent.add(shard.recent, change);
     shard.revision = revision;
-    if (news.length > 0) this.parts.onChanges(shard, news);
+    if (newChanges.length > 0) this.deps.onChanges(shard, newChanges);
   }
 }
 
-const requestFor = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
+const requestFor = (shards: readonly ShardFeed[]): Pick<ChangeFeedRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
   shards: shards.map(({ shardId }) => shardId),
   since: shards.map(({ isKnown, revision }) => (isKnown ? revision + 1 : 0)),
   failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.numberAt(revision) ?? 0),
@@ -382,7 +392,7 @@ export const changeOf = ({
   lacksValue,
   expiresAtMs,
   isLeased,
-}: ShardChange): Change => ({
+}: ShardChange): ChangeRingEntry => ({
   revision,
   kind,
   bucketId: bucketId as BucketId,

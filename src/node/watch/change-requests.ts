@@ -1,27 +1,27 @@
 /** Sends requests for changes to shard leaders: as a direct call on this node, and over NATS to other nodes. */
 import { type Clock, isRingraftError, type NodeId, RingraftError } from '../../base/index.js';
-import { type Bus, type BusMessage, Inbox, streamIn } from '../../protocol/transport/index.js';
+import { ackedStreamName, type Bus, type BusMessage, Inbox } from '../../protocol/transport/index.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
   type ClusterMap,
   changesSubject,
-  decodeChangesAnswer,
+  decodeChangesResponse,
   encodeChangesRequest,
   type ManagerRequest,
   managerSubject,
   maxStreamCreditBytes,
+  parseStreamMark,
   type ResetReason,
   StreamReceiver,
   streamHeader,
-  streamMarkIn,
-  withWholeBuckets,
+  withNormalizedBuckets,
 } from '../../protocol/wire/index.js';
 import type { LimitCounter } from './read-admission.js';
 
 /** The local source of changes for the shards that this node leads. */
-export type OwnChanges = {
-  ask(request: ChangesRequest, done: (answer: ChangesAnswer) => void): void;
+export type LocalChangeSource = {
+  handleRequest(request: ChangeFeedRequest, onResponse: (response: ChangeFeedResponse) => void): void;
   /** For the node's metrics. */
   countResets?(reason: ResetReason, watchers: number): void;
   countLimit?: LimitCounter;
@@ -34,66 +34,67 @@ const freshTimeoutMs = 1000;
 /** A node that failed to respond is avoided for this long. */
 const backoffMs = 500;
 
-export type ChangeRequestsParts = {
+export type ChangeRequestsDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly cluster: string;
   readonly nodeId: NodeId;
-  readonly own: OwnChanges;
+  readonly localSource: LocalChangeSource;
 };
 
 /** A response that reports nothing, so that its requester asks again from what it has. */
-const noChanges: ChangesAnswer = { shards: [], notLed: [], leaders: [] };
+const noChanges: ChangeFeedResponse = { shards: [], notLed: [], leaders: [] };
 const streamHeaders = { [streamHeader]: String(maxStreamCreditBytes) };
 
 export class ChangeRequests {
   private readonly inbox: Inbox;
   /** The receiver of each open stream, by the last token of its reply subject. */
   private readonly streams = new Map<string, (message: BusMessage | undefined) => void>();
-  private lastStream = 0;
+  private lastStreamId = 0;
   /** When each node last responded, and when a request to it last failed with no response since it was sent. */
-  private readonly heardMs = new Map<NodeId, number>();
-  private readonly silentMs = new Map<NodeId, number>();
+  private readonly lastResponseMs = new Map<NodeId, number>();
+  private readonly lastFailureMs = new Map<NodeId, number>();
 
-  constructor(private readonly parts: ChangeRequestsParts) {
-    this.inbox = new Inbox(parts.bus, parts.clock);
+  constructor(private readonly deps: ChangeRequestsDeps) {
+    this.inbox = new Inbox(deps.bus, deps.clock);
     this.inbox.handleResults((token, message) => this.streams.get(token)?.(message));
   }
 
   /** Whether the node recently failed to respond. */
-  isResting(node: NodeId): boolean {
-    const silentMs = this.silentMs.get(node);
-    return silentMs !== undefined && this.parts.clock.nowMs() - silentMs < backoffMs;
+  isBackedOff(node: NodeId): boolean {
+    const lastFailureMs = this.lastFailureMs.get(node);
+    return lastFailureMs !== undefined && this.deps.clock.nowMs() - lastFailureMs < backoffMs;
   }
 
   /**
    * Returns undefined if the node does not respond. With `onPushed`, a long poll at another node is a stream: `onPushed`
    * gets all responses but the last, each of which continues the one before it.
    */
-  async ask(
+  async send(
     node: NodeId,
-    request: ChangesRequest,
-    onPushed?: (answer: ChangesAnswer) => void,
-  ): Promise<ChangesAnswer | undefined> {
-    const { cluster, clock, nodeId, own } = this.parts;
-    if (node === nodeId) return new Promise((resolve) => own.ask(request, resolve));
-    const askedMs = clock.nowMs();
+    request: ChangeFeedRequest,
+    onPushed?: (response: ChangeFeedResponse) => void,
+  ): Promise<ChangeFeedResponse | undefined> {
+    const { cluster, clock, nodeId, localSource } = this.deps;
+    if (node === nodeId) return new Promise((resolve) => localSource.handleRequest(request, resolve));
+    const sentMs = clock.nowMs();
     // A node that was silent gets no long poll, so that its recovery shows at once.
-    const waitMs = this.silentMs.has(node) ? 0 : request.waitMs;
+    const waitMs = this.lastFailureMs.has(node) ? 0 : request.waitMs;
     try {
       const payload = encodeChangesRequest({ ...request, waitMs });
-      const forMs = waitMs + (request.isFresh ? freshTimeoutMs : timeoutMarginMs);
+      const timeoutMs = waitMs + (request.isFresh ? freshTimeoutMs : timeoutMarginMs);
       const subject = changesSubject(cluster, node);
-      const answer =
+      const response =
         onPushed === undefined || waitMs === 0
-          ? decodeChangesAnswer((await this.inbox.request(subject, payload, forMs)).payload)
-          : await this.stream(subject, payload, forMs, onPushed);
-      this.heardMs.set(node, clock.nowMs());
-      this.silentMs.delete(node);
-      return answer;
+          ? decodeChangesResponse((await this.inbox.request(subject, payload, timeoutMs)).payload)
+          : await this.stream(subject, payload, timeoutMs, onPushed);
+      this.lastResponseMs.set(node, clock.nowMs());
+      this.lastFailureMs.delete(node);
+      return response;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      if ((this.heardMs.get(node) ?? Number.NEGATIVE_INFINITY) < askedMs) this.silentMs.set(node, clock.nowMs());
+      if ((this.lastResponseMs.get(node) ?? Number.NEGATIVE_INFINITY) < sentMs)
+        this.lastFailureMs.set(node, clock.nowMs());
       return undefined;
     }
   }
@@ -103,26 +104,26 @@ export class ChangeRequests {
     subject: string,
     payload: Buffer,
     timeoutMs: number,
-    onPushed: (answer: ChangesAnswer) => void,
-  ): Promise<ChangesAnswer> {
-    const { bus, clock } = this.parts;
-    const token = `s${++this.lastStream}`;
+    onPushed: (response: ChangeFeedResponse) => void,
+  ): Promise<ChangeFeedResponse> {
+    const { bus, clock } = this.deps;
+    const token = `s${++this.lastStreamId}`;
     return new Promise((resolve, reject) => {
       const receiver = new StreamReceiver();
       const receive = (message: BusMessage | undefined): void => {
         // A JetStream stream that captures the request acknowledges it.
-        if (message !== undefined && streamIn(message.payload) !== undefined) return;
-        const mark = streamMarkIn(message?.headers);
-        const answer = message === undefined || message.noResponders ? undefined : decodedOrNone(message.payload);
-        const isNext = receiver.accept(mark);
-        if (answer !== undefined && isNext && mark?.hasMore === true) {
-          onPushed(answer);
+        if (message !== undefined && ackedStreamName(message.payload) !== undefined) return;
+        const streamMark = parseStreamMark(message?.headers);
+        const response = message === undefined || message.noResponders ? undefined : tryDecode(message.payload);
+        const isInSequence = receiver.accept(streamMark);
+        if (response !== undefined && isInSequence && streamMark?.hasMore === true) {
+          onPushed(response);
           return;
         }
         timer.cancel();
         this.streams.delete(token);
-        if (answer === undefined) reject(new RingraftError('TIMEOUT', `no response on ${subject}`));
-        else resolve(isNext ? answer : noChanges);
+        if (response === undefined) reject(new RingraftError('TIMEOUT', `no response on ${subject}`));
+        else resolve(isInSequence ? response : noChanges);
       };
       bus.publish('client', subject, payload, { replyTo: this.inbox.subjectOf(token), headers: streamHeaders });
       const timer = clock.after(timeoutMs, () => receive(undefined));
@@ -131,12 +132,12 @@ export class ChangeRequests {
   }
 
   /** Fetches the cluster map from a manager that has confirmed its leadership; undefined if none responds. */
-  async askForMap(): Promise<ClusterMap | undefined> {
+  async fetchMap(): Promise<ClusterMap | undefined> {
     const payload = Buffer.from(JSON.stringify({ op: 'map' } satisfies ManagerRequest));
     try {
-      const answer = await this.inbox.request(managerSubject(this.parts.cluster), payload, freshTimeoutMs);
-      const { map } = JSON.parse(answer.payload.toString()) as { readonly map?: ClusterMap };
-      return map && withWholeBuckets(map);
+      const response = await this.inbox.request(managerSubject(this.deps.cluster), payload, freshTimeoutMs);
+      const { map } = JSON.parse(response.payload.toString()) as { readonly map?: ClusterMap };
+      return map && withNormalizedBuckets(map);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return undefined;
@@ -149,9 +150,9 @@ export class ChangeRequests {
   }
 }
 
-function decodedOrNone(payload: Buffer): ChangesAnswer | undefined {
+function tryDecode(payload: Buffer): ChangeFeedResponse | undefined {
   try {
-    return decodeChangesAnswer(payload);
+    return decodeChangesResponse(payload);
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return undefined;

@@ -10,48 +10,48 @@ import type { BucketFeed, ShardFeed } from './bucket-feed.js';
  * leader.
  */
 export const minHoldMs = 500;
-const lookEveryMs = 100;
+const checkIntervalMs = 100;
 
 export class HoldDeadline {
-  private readonly endsMs: number;
-  private readonly heldUntilMs: number;
+  private readonly deadlineMs: number;
+  private readonly minHoldUntilMs: number;
   /**
    * Whether the request may end before its timeout. False while that would give the watcher an error that it does not
    * expect so early.
    */
-  mayGiveUp: boolean;
+  mayEndEarly: boolean;
 
   constructor(
     private readonly clock: Clock,
     private readonly feed: BucketFeed,
     private readonly shards: readonly ShardFeed[],
-    request: { readonly timeoutMs: number; readonly hasWaited: boolean; readonly hasBeat: boolean },
+    request: { readonly timeoutMs: number; readonly hasWaited: boolean; readonly hasHeartbeats: boolean },
   ) {
     const nowMs = clock.nowMs();
-    this.endsMs = nowMs + request.timeoutMs;
-    this.heldUntilMs = Math.min(this.endsMs, request.hasWaited ? nowMs : nowMs + minHoldMs);
-    this.mayGiveUp = request.hasBeat;
+    this.deadlineMs = nowMs + request.timeoutMs;
+    this.minHoldUntilMs = Math.min(this.deadlineMs, request.hasWaited ? nowMs : nowMs + minHoldMs);
+    this.mayEndEarly = request.hasHeartbeats;
   }
 
   /** Whether the leader of a watched shard is unreachable. */
-  get lacksLeader(): boolean {
+  get isLeaderUnreachable(): boolean {
     return this.shards.some((shard) => this.feed.isLost(shard));
   }
 
-  get leftMs(): number {
-    const endsMs = this.mayGiveUp && this.lacksLeader ? this.heldUntilMs : this.endsMs;
-    return Math.max(0, endsMs - this.clock.nowMs());
+  get remainingMs(): number {
+    const deadlineMs = this.mayEndEarly && this.isLeaderUnreachable ? this.minHoldUntilMs : this.deadlineMs;
+    return Math.max(0, deadlineMs - this.clock.nowMs());
   }
 
   /**
    * Awaits reads that may block on a leader. Returns undefined if the request has to end first; the reads then finish
    * unobserved.
    */
-  async unlessGivenUp<T>(work: Promise<T>): Promise<T | undefined> {
-    const done = work.then((result) => ({ result }));
+  async unlessEndedEarly<T>(work: Promise<T>): Promise<T | undefined> {
+    const wrappedResult = work.then((result) => ({ result }));
     for (;;) {
-      const outcome = await withDeadline(this.clock, lookEveryMs, done, undefined);
-      if (outcome !== undefined || (this.lacksLeader && this.leftMs === 0)) return outcome?.result;
+      const outcome = await withDeadline(this.clock, checkIntervalMs, wrappedResult, undefined);
+      if (outcome !== undefined || (this.isLeaderUnreachable && this.remainingMs === 0)) return outcome?.result;
     }
   }
 }

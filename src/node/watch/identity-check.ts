@@ -8,47 +8,47 @@
 import { type BucketId, RingraftError } from '../../base/index.js';
 import {
   type ClusterMap,
+  findLiveBucket,
   foundingShards,
-  liveBucket,
   type ResetReason,
   removedBucketsOf,
 } from '../../protocol/wire/index.js';
-import { headOf, type Identity } from './resume-token.js';
+import { parseTokenHead, type TokenIdentity } from './resume-token.js';
 import type { WatchQuery } from './watch-source.js';
 
-export type Presented = Pick<WatchQuery, 'bucket' | 'selection'> & { readonly since: string };
+export type PresentedToken = Pick<WatchQuery, 'bucket' | 'selection'> & { readonly since: string };
 
 /** `own`: there is no sign that the token is foreign. `unknown`: this cluster map cannot decide. */
 export type IdentityVerdict = Exclude<ResetReason, 'expired'> | 'own' | 'unknown';
 
 /** Returns undefined if the map has no identities yet, or none for this bucket. */
-export function identityIn(map: ClusterMap | undefined, bucketId: BucketId): Identity | undefined {
+export function identityIn(map: ClusterMap | undefined, bucketId: BucketId): TokenIdentity | undefined {
   const bucket = map?.lineage?.buckets[bucketId];
   return map?.lineage === undefined || bucket === undefined ? undefined : { cluster: map.lineage.cluster, bucket };
 }
 
-function verdictOfIdentity({ lineage }: ClusterMap, bucketId: BucketId, identity: Identity): IdentityVerdict {
+function verdictOfIdentity({ lineage }: ClusterMap, bucketId: BucketId, identity: TokenIdentity): IdentityVerdict {
   if (lineage === undefined) return 'unknown';
   if (lineage.cluster !== identity.cluster) return 'diverged';
   if (lineage.buckets[bucketId] === identity.bucket) return 'own';
   return lineage.removed.includes(identity.bucket) ? 'replaced' : 'unknown';
 }
 
-function verdictOfId(map: ClusterMap, bucketId: BucketId, given: BucketId): IdentityVerdict {
-  if (given === bucketId) return 'own';
-  return removedBucketsOf(map).has(given) ? 'replaced' : 'unknown';
+function verdictOfId(map: ClusterMap, bucketId: BucketId, tokenBucketId: BucketId): IdentityVerdict {
+  if (tokenBucketId === bucketId) return 'own';
+  return removedBucketsOf(map).has(tokenBucketId) ? 'replaced' : 'unknown';
 }
 
 export class IdentityCheck {
   /** The request to the manager that is in flight, and the one that is queued behind it. */
-  private asking: Promise<unknown> = Promise.resolve();
-  private next: Promise<ClusterMap | undefined> | undefined;
+  private fetchInFlight: Promise<unknown> = Promise.resolve();
+  private queuedFetch: Promise<ClusterMap | undefined> | undefined;
 
-  /** `confirmedMap` returns the manager's map as of a moment after the call, or undefined if no manager responds. */
-  constructor(private readonly confirmedMap: () => Promise<ClusterMap | undefined>) {}
+  /** `fetchConfirmedMap` returns the manager's map as of a moment after the call, or undefined if no manager responds. */
+  constructor(private readonly fetchConfirmedMap: () => Promise<ClusterMap | undefined>) {}
 
-  verdictOf(map: ClusterMap, { bucket, selection, since }: Presented): IdentityVerdict {
-    const head = headOf(since);
+  verdictOf(map: ClusterMap, { bucket, selection, since }: PresentedToken): IdentityVerdict {
+    const head = parseTokenHead(since);
     // A malformed token is handled later: the request refuses it or resets the watch.
     if (head === undefined) return 'own';
     const { identity, bucketId, shards } = head;
@@ -67,7 +67,7 @@ export class IdentityCheck {
   /**
    * Judges an `unknown` token by the manager's map. Rejects with NO_LEADER, or with BUSY if this node's map is stale.
    */
-  async askManager(presented: Presented): Promise<ResetReason> {
+  async resolveWithManager(presented: PresentedToken): Promise<ResetReason> {
     const { id, name } = presented.bucket;
     const map = await this.nextMap();
     if (map === undefined) {
@@ -76,7 +76,7 @@ export class IdentityCheck {
         'cannot verify the resume token, because the manager is not responding; retry with the same token',
       );
     }
-    const verdict = liveBucket(map.buckets, name)?.id === id ? this.verdictOf(map, presented) : 'own';
+    const verdict = findLiveBucket(map.buckets, name)?.id === id ? this.verdictOf(map, presented) : 'own';
     if (verdict === 'own')
       throw new RingraftError(
         'BUSY',
@@ -87,13 +87,13 @@ export class IdentityCheck {
 
   /** Fetches the manager's map. All watchers that arrive while one fetch is in flight share the next fetch. */
   private nextMap(): Promise<ClusterMap | undefined> {
-    if (this.next !== undefined) return this.next;
-    const next = this.asking.then(() => {
-      this.next = undefined;
-      return this.confirmedMap();
+    if (this.queuedFetch !== undefined) return this.queuedFetch;
+    const queuedFetch = this.fetchInFlight.then(() => {
+      this.queuedFetch = undefined;
+      return this.fetchConfirmedMap();
     });
-    this.next = next;
-    this.asking = next.catch(() => {});
-    return next;
+    this.queuedFetch = queuedFetch;
+    this.fetchInFlight = queuedFetch.catch(() => {});
+    return queuedFetch;
   }
 }

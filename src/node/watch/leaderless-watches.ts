@@ -4,84 +4,84 @@ import { leaderlessShards, type MapBucket } from '../../protocol/wire/index.js';
 import type { LeaderlessBucket, WatchedReplicas } from '../leaderless/index.js';
 import { identityIn } from './identity-check.js';
 import { LeaderlessRequest } from './leaderless-request.js';
-import { Listeners } from './listeners.js';
+import { KeyChangeListeners } from './listeners.js';
 import { type PageServer, queryAfter } from './page-server.js';
-import type { WatchAnswer } from './response-format.js';
-import { headOf, selectionOf } from './resume-token.js';
-import type { CheckedWatchQuery, PageInProgress, SourcePage, WatchSource } from './watch-source.js';
-import { errorOfRemoved, type WatchedMap } from './watched-map.js';
-import type { Waiter } from './watcher-groups.js';
+import type { WatchResult } from './response-format.js';
+import { parseTokenHead, selectionHashOf } from './resume-token.js';
+import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from './watch-source.js';
+import { bucketRemovedError, type WatchedMap } from './watched-map.js';
+import type { WatchWaiter } from './watcher-groups.js';
 
-export type LeaderlessWatchesParts = {
+export type LeaderlessWatchesDeps = {
   readonly clock: Clock;
   readonly cluster: string;
   readonly map: WatchedMap;
-  readonly pages: PageServer;
+  readonly pageServer: PageServer;
   /** Observes the watch requests of other sites, and the responses to them. */
   readonly otherSites?: {
-    heard(bucket: MapBucket, since: string | undefined, settled: string | undefined): void;
-    told(bucket: MapBucket, answer: WatchAnswer): void;
+    onRequest(bucket: MapBucket, since: string | undefined, settledToken: string | undefined): void;
+    onPageSent(bucket: MapBucket, result: WatchResult): void;
   };
   /** The data source for leaderless buckets; undefined if this node serves none. */
-  readonly copies?: WatchedReplicas | undefined;
+  readonly replicas?: WatchedReplicas | undefined;
   /** Throws if the bucket was removed, or this node is stopping. */
-  readonly check: (bucket: MapBucket) => void;
+  readonly checkBucket: (bucket: MapBucket) => void;
 };
 
-type Query = CheckedWatchQuery<LeaderlessBucket>;
+type LeaderlessQuery = CheckedWatchQuery<LeaderlessBucket>;
 
 export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
-  private readonly listeners: Listeners;
+  private readonly listeners: KeyChangeListeners;
 
-  constructor(private readonly parts: LeaderlessWatchesParts) {
-    this.listeners = new Listeners(parts.clock);
-    parts.copies?.follow((bucketId, key) => this.listeners.onChange(bucketId, key));
+  constructor(private readonly deps: LeaderlessWatchesDeps) {
+    this.listeners = new KeyChangeListeners(deps.clock);
+    deps.replicas?.onKeyChange((bucketId, key) => this.listeners.onChange(bucketId, key));
   }
 
-  get waiting(): number {
+  get waitingCount(): number {
     return this.listeners.size;
   }
 
-  ask(query: Query, waiter: Waiter): void {
-    const group = { pages: query.pages, waiters: [waiter] };
-    void this.parts.pages.serve(group, (page) => this.build(query, waiter, page), waiter.asker);
+  watch(query: LeaderlessQuery, waiter: WatchWaiter): void {
+    const group = { pageFormat: query.pageFormat, waiters: [waiter] };
+    void this.deps.pageServer.serve(group, (page) => this.build(query, waiter, page), waiter.responseSink);
   }
 
-  private async build(query: Query, waiter: Waiter, page: PageInProgress): Promise<SourcePage> {
-    const { clock, cluster, map, check } = this.parts;
-    const { bucket, selection, pages, isForSite = false } = query;
-    const { asker, endsMs } = waiter;
-    check(bucket);
-    const parts = { clock, copies: this.copiesFor(query), selectionNumber: selectionOf(cluster, selection) };
-    const identity = pages.hasLineage === true && !isForSite ? identityIn(map.current, bucket.id) : undefined;
-    const active = { ...query, ...page, identity, timeoutMs: Math.max(0, endsMs - clock.nowMs()) };
-    const otherSites = isForSite ? this.parts.otherSites : undefined;
-    otherSites?.heard(bucket, query.since, query.settled);
-    const answer = await this.listeners.during(bucket.id, selection, (listener) => {
-      if (asker.isCancelled === true) listener.release(undefined);
-      else asker.onCancel = () => listener.release(undefined);
-      return new LeaderlessRequest({ ...parts, listener }, active).answer();
+  private async build(query: LeaderlessQuery, waiter: WatchWaiter, page: PageInProgress): Promise<WatchSourcePage> {
+    const { clock, cluster, map, checkBucket } = this.deps;
+    const { bucket, selection, pageFormat, isForSite = false } = query;
+    const { responseSink, deadlineMs } = waiter;
+    checkBucket(bucket);
+    const deps = { clock, replicas: this.replicasFor(query), selectionNumber: selectionHashOf(cluster, selection) };
+    const identity = pageFormat.hasLineage === true && !isForSite ? identityIn(map.current, bucket.id) : undefined;
+    const activeQuery = { ...query, ...page, identity, timeoutMs: Math.max(0, deadlineMs - clock.nowMs()) };
+    const otherSites = isForSite ? this.deps.otherSites : undefined;
+    otherSites?.onRequest(bucket, query.since, query.settledToken);
+    const result = await this.listeners.withListener(bucket.id, selection, (listener) => {
+      if (responseSink.isCancelled === true) listener.release(undefined);
+      else responseSink.onCancel = () => listener.release(undefined);
+      return new LeaderlessRequest({ ...deps, listener }, activeQuery).run();
     });
-    otherSites?.told(bucket, answer);
-    return { answer, follow: () => this.ask(queryAfter(query, answer), waiter), leader: () => undefined };
+    otherSites?.onPageSent(bucket, result);
+    return { result, follow: () => this.watch(queryAfter(query, result), waiter), leader: () => undefined };
   }
 
   /** Throws BUSY if they cannot serve the request yet. */
-  private copiesFor({ since }: Query): WatchedReplicas {
-    const { copies, map } = this.parts;
-    if (copies === undefined) throw new RingraftError('BUSY', 'this node is still starting; retry shortly');
+  private replicasFor({ since }: LeaderlessQuery): WatchedReplicas {
+    const { replicas, map } = this.deps;
+    if (replicas === undefined) throw new RingraftError('BUSY', 'this node is still starting; retry shortly');
     // The token is from a node that has finished a split which this node is still making.
-    const shardCount = (since !== undefined && headOf(since)?.shards) || 0;
-    if (shardCount > copies.arcs.shards.length && map.current && shardCount <= leaderlessShards(map.current).length) {
+    const shardCount = (since !== undefined && parseTokenHead(since)?.shards) || 0;
+    if (shardCount > replicas.arcs.shards.length && map.current && shardCount <= leaderlessShards(map.current).length) {
       throw new RingraftError('BUSY', 'this node is splitting its leaderless replicas; retry shortly');
     }
-    return copies;
+    return replicas;
   }
 
   onMap(): void {
-    const { map } = this.parts;
+    const { map } = this.deps;
     for (const id of this.listeners.bucketIds as readonly BucketId[]) {
-      if (map.isRemoved({ id })) this.listeners.release(id, errorOfRemoved(map, id));
+      if (map.isRemoved({ id })) this.listeners.release(id, bucketRemovedError(map, id));
     }
   }
 

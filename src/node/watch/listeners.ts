@@ -5,7 +5,7 @@
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
 
-export class Listener {
+export class KeyChangeListener {
   private isNotified = false;
   private wake: (() => void) | undefined;
   private failure: RingraftError | undefined;
@@ -32,10 +32,10 @@ export class Listener {
    * Resolves once a key has changed since the last call, or since the listener was created, or when the timeout
    * expires.
    */
-  async change(forMs: number): Promise<void> {
+  async waitForChange(timeoutMs: number): Promise<void> {
     if (!this.isNotified) {
       await new Promise<void>((resolve) => {
-        const timer = this.clock.after(forMs, resolve);
+        const timer = this.clock.after(timeoutMs, resolve);
         this.wake = () => {
           timer.cancel();
           resolve();
@@ -48,43 +48,47 @@ export class Listener {
   }
 }
 
-export class Listeners {
-  private readonly buckets = new Map<number, PrefixIndex<Listener>>();
+export class KeyChangeListeners {
+  private readonly buckets = new Map<number, PrefixIndex<KeyChangeListener>>();
 
   constructor(private readonly clock: Clock) {}
 
   get size(): number {
     let size = 0;
-    for (const listening of this.buckets.values()) size += listening.all.size;
+    for (const bucketListeners of this.buckets.values()) size += bucketListeners.all.size;
     return size;
   }
 
   onChange(bucketId: number, key: Buffer): void {
     if (this.buckets.size === 0) return;
-    for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) {
+    for (const listener of this.buckets.get(bucketId)?.matching(key) ?? []) {
       if (listener.filter?.matches(key) !== false) listener.notify();
     }
   }
 
   /** Registers a listener for the duration of `use`. */
-  async during<T>(bucketId: number, selection: Selection, use: (listener: Listener) => Promise<T>): Promise<T> {
-    const listener = new Listener(this.clock, selection.filter);
-    const listening = this.buckets.get(bucketId) ?? new PrefixIndex<Listener>();
-    this.buckets.set(bucketId, listening);
-    listening.add(selection, listener);
+  async withListener<T>(
+    bucketId: number,
+    selection: Selection,
+    use: (listener: KeyChangeListener) => Promise<T>,
+  ): Promise<T> {
+    const listener = new KeyChangeListener(this.clock, selection.filter);
+    const bucketListeners = this.buckets.get(bucketId) ?? new PrefixIndex<KeyChangeListener>();
+    this.buckets.set(bucketId, bucketListeners);
+    bucketListeners.add(selection, listener);
     try {
       return await use(listener);
     } finally {
-      listening.remove(selection, listener);
-      if (listening.all.size === 0) this.buckets.delete(bucketId);
+      bucketListeners.remove(selection, listener);
+      if (bucketListeners.all.size === 0) this.buckets.delete(bucketId);
     }
   }
 
   /** Releases the listeners of one bucket, or of all buckets. */
   release(bucketId?: number, reason?: RingraftError): void {
-    for (const [id, listening] of this.buckets) {
+    for (const [id, bucketListeners] of this.buckets) {
       if (bucketId !== undefined && id !== bucketId) continue;
-      for (const listener of [...listening.all]) listener.release(reason);
+      for (const listener of [...bucketListeners.all]) listener.release(reason);
     }
   }
 

@@ -10,13 +10,13 @@
 import type { Clock, NodeId } from '../../base/index.js';
 import type { ResetReason } from '../../protocol/wire/index.js';
 import { type HeldRequest, type LimitCounter, ReadAdmission, ReadQueues } from './read-admission.js';
-import type { WatchAnswer } from './response-format.js';
-import type { CheckedWatchQuery, PageInProgress, SourcePage } from './watch-source.js';
-import { earliestOf, type Waiter, type WatcherGroup } from './watcher-groups.js';
+import type { WatchResult } from './response-format.js';
+import type { CheckedWatchQuery, PageInProgress, WatchSourcePage } from './watch-source.js';
+import { earliestDeadlineOf, type WatcherGroup, type WatchWaiter } from './watcher-groups.js';
 
 const maxOtherNodes = 4;
 
-export type PageServerParts = {
+export type PageServerDeps = {
   readonly clock: Clock;
   /** The other nodes that have replicas. */
   readonly otherNodes: () => readonly NodeId[];
@@ -25,21 +25,21 @@ export type PageServerParts = {
 };
 
 /** The request that a watcher would send after this page. */
-export const queryAfter = <Query extends CheckedWatchQuery>(query: Query, { since }: WatchAnswer): Query => ({
+export const queryAfter = <Query extends CheckedWatchQuery>(query: Query, { since }: WatchResult): Query => ({
   ...query,
   since,
-  foreign: undefined,
+  foreignReason: undefined,
   isFresh: false,
   isFromNow: false,
 });
 
 export class PageServer {
-  private readonly reads: ReadQueues;
+  private readonly readQueues: ReadQueues;
   private rotations = 0;
   private isStopped = false;
 
-  constructor(private readonly parts: PageServerParts) {
-    this.reads = new ReadQueues(parts.clock, parts.countLimit);
+  constructor(private readonly deps: PageServerDeps) {
+    this.readQueues = new ReadQueues(deps.clock, deps.countLimit);
   }
 
   /**
@@ -47,56 +47,64 @@ export class PageServer {
    * building. Never rejects.
    */
   async serve(
-    { pages, waiters }: Pick<WatcherGroup, 'pages' | 'waiters'>,
-    build: (page: PageInProgress) => Promise<SourcePage | undefined>,
+    { pageFormat, waiters }: Pick<WatcherGroup, 'pageFormat' | 'waiters'>,
+    build: (page: PageInProgress) => Promise<WatchSourcePage | undefined>,
     request?: HeldRequest,
   ): Promise<void> {
-    const turns = new ReadAdmission(this.reads, earliestOf(waiters), request);
-    const events = pages.begin();
-    let page: SourcePage | undefined;
+    const readAdmission = new ReadAdmission(this.readQueues, earliestDeadlineOf(waiters), request);
+    const events = pageFormat.newSink();
+    let page: WatchSourcePage | undefined;
     let message: unknown;
     try {
-      page = await build({ events, turns });
-      message = page && events.finish(this.withOtherNodes(page.answer));
+      page = await build({ events, readAdmission });
+      message = page && events.finish(this.withOtherNodes(page.result));
     } catch (error) {
-      for (const { asker } of waiters) asker.fail(error);
+      for (const { responseSink } of waiters) responseSink.fail(error);
       page = undefined;
     }
-    turns.close(page && this.send(page, message, events.count > 0, waiters));
+    readAdmission.close(page && this.send(page, message, events.count > 0, waiters));
   }
 
   /** Returns the results of `ResponseSink.answer`. */
-  private send(page: SourcePage, message: unknown, hasEvents: boolean, waiters: readonly Waiter[]): unknown[] {
-    const { isCaughtUp, resetReason } = page.answer;
-    if (resetReason !== undefined) this.parts.countResets(resetReason, waiters.length);
-    const nowMs = this.parts.clock.nowMs();
-    const following: Waiter[] = [];
-    const ending: Waiter[] = [];
+  private send(
+    page: WatchSourcePage,
+    message: unknown,
+    hasEvents: boolean,
+    waiters: readonly WatchWaiter[],
+  ): unknown[] {
+    const { isCaughtUp, resetReason } = page.result;
+    if (resetReason !== undefined) this.deps.countResets(resetReason, waiters.length);
+    const nowMs = this.deps.clock.nowMs();
+    const continuingWaiters: WatchWaiter[] = [];
+    const endingWaiters: WatchWaiter[] = [];
     for (const waiter of waiters) {
-      const { asker, endsMs } = waiter;
-      const mayGoOn = isCaughtUp && hasEvents && nowMs < endsMs && asker.isCancelled !== true;
-      (mayGoOn && asker.push?.(message) === true ? following : ending).push(waiter);
+      const { responseSink, deadlineMs } = waiter;
+      const canContinue = isCaughtUp && hasEvents && nowMs < deadlineMs && responseSink.isCancelled !== true;
+      (canContinue && responseSink.push?.(message) === true ? continuingWaiters : endingWaiters).push(waiter);
     }
-    if (following.length > 0) page.follow(following);
+    if (continuingWaiters.length > 0) page.follow(continuingWaiters);
     // A stopping node may still lead, but will not answer the next request.
-    const leader = ending.length > 0 && isCaughtUp && !this.isStopped ? page.leader() : undefined;
-    return ending.map(({ asker }) => asker.answer(message, leader));
+    const leader = endingWaiters.length > 0 && isCaughtUp && !this.isStopped ? page.leader() : undefined;
+    return endingWaiters.map(({ responseSink }) => responseSink.respond(message, leader));
   }
 
   /**
    * Suggests other nodes to the watcher. The list rotates, so that a watcher eventually tries every node of a large
    * cluster.
    */
-  private withOtherNodes(answer: WatchAnswer): WatchAnswer {
-    if (answer.lacksLeader !== true) return answer;
-    const others = this.parts.otherNodes();
-    const first = this.rotations++ % Math.max(1, others.length);
-    return { ...answer, otherNodes: [...others.slice(first), ...others.slice(0, first)].slice(0, maxOtherNodes) };
+  private withOtherNodes(result: WatchResult): WatchResult {
+    if (result.isLeaderUnreachable !== true) return result;
+    const otherNodes = this.deps.otherNodes();
+    const startIndex = this.rotations++ % Math.max(1, otherNodes.length);
+    return {
+      ...result,
+      otherNodes: [...otherNodes.slice(startIndex), ...otherNodes.slice(0, startIndex)].slice(0, maxOtherNodes),
+    };
   }
 
   /** Refuses the requests that wait for admission. */
   stop(): void {
     this.isStopped = true;
-    this.reads.refuseWaiting();
+    this.readQueues.refuseWaiting();
   }
 }

@@ -13,27 +13,27 @@ export type Selection = {
 };
 
 /** A selection nearly always has a single watch, and a Set for each would dominate the memory per watcher. */
-type Some<Watch> = Watch | Set<Watch>;
-type ByName<Watch> = Map<string, Some<Watch>>;
+type OneOrMany<Watch> = Watch | Set<Watch>;
+type WatchesByKey<Watch> = Map<string, OneOrMany<Watch>>;
 
-const none: readonly never[] = [];
+const noWatches: readonly never[] = [];
 
-function allOf<Watch>(some: Some<Watch> | undefined): Iterable<Watch> {
-  if (some === undefined) return none;
-  return some instanceof Set ? some : [some];
+function toIterable<Watch>(watches: OneOrMany<Watch> | undefined): Iterable<Watch> {
+  if (watches === undefined) return noWatches;
+  return watches instanceof Set ? watches : [watches];
 }
 
 export class PrefixIndex<Watch> {
-  private readonly exact: ByName<Watch> = new Map();
+  private readonly exact: WatchesByKey<Watch> = new Map();
   /** Keyed by the length of the prefix. */
-  private readonly prefixes = new Map<number, ByName<Watch>>();
+  private readonly prefixes = new Map<number, WatchesByKey<Watch>>();
   private readonly watchSet = new Set<Watch>();
 
   get all(): ReadonlySet<Watch> {
     return this.watchSet;
   }
 
-  private mapOf({ prefix, isExact }: Selection): ByName<Watch> {
+  private mapOf({ prefix, isExact }: Selection): WatchesByKey<Watch> {
     if (isExact) return this.exact;
     let map = this.prefixes.get(prefix.length);
     if (map === undefined) {
@@ -44,38 +44,38 @@ export class PrefixIndex<Watch> {
   }
 
   /** The watches with exactly this prefix or key. */
-  at(selection: Selection): Iterable<Watch> {
+  withSelection(selection: Selection): Iterable<Watch> {
     const { prefix, isExact } = selection;
     const map = isExact ? this.exact : this.prefixes.get(prefix.length);
-    return allOf(map?.get(prefix.toString('latin1')));
+    return toIterable(map?.get(prefix.toString('latin1')));
   }
 
   add(selection: Selection, watch: Watch): void {
     this.watchSet.add(watch);
     const map = this.mapOf(selection);
-    const name = selection.prefix.toString('latin1');
-    const others = map.get(name);
-    if (others === undefined) map.set(name, watch);
-    else if (others instanceof Set) others.add(watch);
-    else if (others !== watch) map.set(name, new Set([others, watch]));
+    const keyText = selection.prefix.toString('latin1');
+    const existing = map.get(keyText);
+    if (existing === undefined) map.set(keyText, watch);
+    else if (existing instanceof Set) existing.add(watch);
+    else if (existing !== watch) map.set(keyText, new Set([existing, watch]));
   }
 
   remove(selection: Selection, watch: Watch): void {
     this.watchSet.delete(watch);
     const map = this.mapOf(selection);
-    const name = selection.prefix.toString('latin1');
-    const others = map.get(name);
-    if (others instanceof Set) others.delete(watch);
-    if (others === watch || (others instanceof Set && others.size === 0)) map.delete(name);
+    const keyText = selection.prefix.toString('latin1');
+    const existing = map.get(keyText);
+    if (existing instanceof Set) existing.delete(watch);
+    if (existing === watch || (existing instanceof Set && existing.size === 0)) map.delete(keyText);
     if (map.size === 0 && !selection.isExact) this.prefixes.delete(selection.prefix.length);
   }
 
-  *of(key: Buffer): Generator<Watch> {
+  *matching(key: Buffer): Generator<Watch> {
     if (this.watchSet.size === 0) return;
-    const name = key.toString('latin1');
-    yield* allOf(this.exact.get(name));
+    const keyText = key.toString('latin1');
+    yield* toIterable(this.exact.get(keyText));
     for (const [length, watches] of this.prefixes) {
-      if (length <= name.length) yield* allOf(watches.get(name.slice(0, length)));
+      if (length <= keyText.length) yield* toIterable(watches.get(keyText.slice(0, length)));
     }
   }
 }
@@ -86,6 +86,6 @@ export class PrefixIndex<Watch> {
  */
 export function isSelected({ prefix, isExact, filter }: Selection, key: Buffer): boolean {
   if (isExact ? key.length !== prefix.length : key.length < prefix.length) return false;
-  for (let at = prefix.length - 1; at >= 0; at--) if (key[at] !== prefix[at]) return false;
+  for (let index = prefix.length - 1; index >= 0; index--) if (key[index] !== prefix[index]) return false;
   return filter === undefined || filter.matches(key);
 }

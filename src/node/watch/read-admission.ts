@@ -14,7 +14,7 @@
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
 import type { Selection } from './prefix-index.js';
 
-const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
+const commonLimits = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
 
 /**
  * Each kind of read has its own queue, so that neither a client that waits for a lock nor a live change waits behind
@@ -22,13 +22,13 @@ const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxShared
  */
 export const readLimits = {
   /** Scans of all keys with a prefix. */
-  backfills: { ...shared, maxRunning: 4 },
+  backfills: { ...commonLimits, maxRunning: 4 },
   /** Backfills of one key, and changes with large values. */
-  values: { ...shared, maxRunning: 8 },
+  values: { ...commonLimits, maxRunning: 8 },
   /** Fetches of changes that the leaders have in memory and this node does not. They mostly wait for the network. */
-  changes: { ...shared, maxRunning: 32 },
+  changes: { ...commonLimits, maxRunning: 32 },
   /** Reads of the changed keys of a leaderless bucket. */
-  leaderless: { ...shared, maxRunning: 16 },
+  leaderless: { ...commonLimits, maxRunning: 16 },
 } as const satisfies Record<string, WorkLimits>;
 
 export type ReadKind = keyof typeof readLimits;
@@ -36,7 +36,7 @@ export type ReadKind = keyof typeof readLimits;
 export const backfillKind = ({ isExact }: Selection): ReadKind => (isExact ? 'values' : 'backfills');
 
 /** The maximum number of keys and removals that one request examines, whether or not they yield events. */
-export const maxRecordsAPage = 20_000;
+export const maxRecordsPerPage = 20_000;
 /** A request with a very short timeout still gets this long, or it would never make progress. */
 export const minReadMs = 100;
 
@@ -47,7 +47,7 @@ export class ReadQueues {
 
   constructor(
     readonly clock: Clock,
-    readonly count: LimitCounter = () => {},
+    readonly countLimit: LimitCounter = () => {},
   ) {}
 
   /** Rejects with BUSY. */
@@ -56,7 +56,7 @@ export class ReadQueues {
     this.queues.set(kind, queue);
     return new Promise((run, reject) => {
       const refuse = (): void => {
-        this.count('watchReadsRefused');
+        this.countLimit('watchReadsRefused');
         reject(new RingraftError('BUSY', 'too many watchers are catching up on this node; retry later'));
       };
       queue.add({ deadlineMs, run, refuse });
@@ -64,11 +64,11 @@ export class ReadQueues {
   }
 
   refuseWaiting(): void {
-    for (const queue of this.queues.values()) queue.refuseWaiting();
+    for (const queue of this.queues.values()) queue.refuseWaitingJobs();
   }
 
-  running(kind: ReadKind): number {
-    return this.queues.get(kind)?.figures.running ?? 0;
+  runningCount(kind: ReadKind): number {
+    return this.queues.get(kind)?.stats.running ?? 0;
   }
 }
 
@@ -83,71 +83,72 @@ export type HeldRequest = {
 
 /** The admission slots (turns) that one request holds, and the read budget of its page. */
 export class ReadAdmission {
-  private held: Map<ReadKind, WorkTurn> | undefined;
-  private records = 0;
-  private reading: Promise<unknown> | undefined;
+  private heldSlots: Map<ReadKind, WorkTurn> | undefined;
+  private examinedRecords = 0;
+  private pendingRead: Promise<unknown> | undefined;
   /** The request has been answered. Reads that are still in flight must stop. */
   isClosed = false;
 
   constructor(
     readonly queues: ReadQueues,
-    private readonly endsMs: number,
+    private readonly deadlineMs: number,
     readonly request?: HeldRequest,
   ) {}
 
   /** Rejects with BUSY. */
-  async take(kind: ReadKind): Promise<void> {
-    if (this.held?.has(kind) === true || this.held?.has('backfills') === true) return;
-    if (kind === 'backfills' || kind === 'changes') this.endTurns();
-    const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minReadMs));
+  async acquire(kind: ReadKind): Promise<void> {
+    if (this.heldSlots?.has(kind) === true || this.heldSlots?.has('backfills') === true) return;
+    if (kind === 'backfills' || kind === 'changes') this.releaseSlots();
+    const slot = await this.queues.admit(kind, Math.max(this.deadlineMs, this.queues.clock.nowMs() + minReadMs));
     // A request that starts over after a split may have been queued twice.
-    this.held?.get(kind)?.end();
-    this.held = (this.held ?? new Map()).set(kind, turn);
-    if (this.isClosed) this.endTurns();
+    this.heldSlots?.get(kind)?.end();
+    this.heldSlots = (this.heldSlots ?? new Map()).set(kind, slot);
+    if (this.isClosed) this.releaseSlots();
   }
 
   /** Makes `close` keep the request's admission slots until this read has finished. */
-  keepFor(read: Promise<unknown>): void {
-    this.reading = read.catch(() => {});
+  holdSlotsUntil(read: Promise<unknown>): void {
+    this.pendingRead = read.catch(() => {});
   }
 
   /** Counts examined records against the page's budget. */
-  spend(records: number): void {
-    this.records += records;
+  chargeRecords(examinedRecords: number): void {
+    this.examinedRecords += examinedRecords;
   }
 
   /** Whether the request should be answered with what it has so far. */
-  isSpent(): boolean {
-    if (this.isClosed || this.records >= maxRecordsAPage) return true;
-    for (const turn of this.held?.values() ?? []) if (turn.isSpent) return true;
+  isBudgetSpent(): boolean {
+    if (this.isClosed || this.examinedRecords >= maxRecordsPerPage) return true;
+    for (const slot of this.heldSlots?.values() ?? []) if (slot.shouldYield) return true;
     return false;
   }
 
   /** Counts a page that ends because its budget is spent. */
-  cut(): false {
-    this.queues.count('watchPagesCut');
+  recordTruncation(): false {
+    this.queues.countLimit('watchPagesCut');
     return false;
   }
 
   /** Call it before the request waits. */
   release(): void {
-    this.endTurns();
+    this.releaseSlots();
     this.request?.onWaiting?.();
   }
 
-  private endTurns(): void {
-    const { held } = this;
-    this.held = undefined;
-    for (const turn of held?.values() ?? []) turn.end();
+  private releaseSlots(): void {
+    const { heldSlots } = this;
+    this.heldSlots = undefined;
+    for (const slot of heldSlots?.values() ?? []) slot.end();
   }
 
   /**
-   * Releases the request's admission slots once the response has been sent. `sending` holds the results of
+   * Releases the request's admission slots once the response has been sent. `pendingSends` holds the results of
    * `ResponseSink.answer`.
    */
-  close(sending: readonly unknown[] = []): void {
+  close(pendingSends: readonly unknown[] = []): void {
     if (this.isClosed) return;
     this.isClosed = true;
-    if (this.held !== undefined) void Promise.all([...sending, this.reading]).finally(() => this.endTurns());
+    if (this.heldSlots !== undefined)
+      void Promise.all([...pendingSends, this.pendingRead]).finally(() => this.releaseSlots());
   }
 }

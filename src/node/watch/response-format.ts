@@ -1,7 +1,7 @@
 /** The contents of a watch response, and the interface through which an API encodes them. */
-import type { ChangeName, MarkerWord, ResetReason, VersionTraits, WatchedSequence } from '../../protocol/wire/index.js';
+import type { ChangeName, MarkerName, ResetReason, VersionTraits, WatchedSequence } from '../../protocol/wire/index.js';
 
-export type WatchEvent = {
+export type WatchResponseEvent = {
   readonly op: ChangeName;
   readonly key: Buffer;
   readonly value?: Buffer;
@@ -16,7 +16,7 @@ export type WatchEvent = {
   /** For a watcher that has asked for the versions of an ordered bucket. */
   readonly version?: VersionTraits & {
     readonly writtenAtMs: number;
-    readonly marker?: NonNullable<MarkerWord>;
+    readonly marker?: NonNullable<MarkerName>;
     readonly superseded?: true;
   };
 };
@@ -24,15 +24,15 @@ export type WatchEvent = {
 /** Collects the events of one response, up to its size limit, and encodes the message. */
 export type EventSink<Message = unknown> = {
   /** Returns false if the event does not fit. The first event is always accepted. */
-  add(event: WatchEvent): boolean;
+  add(event: WatchResponseEvent): boolean;
   clear(): void;
   readonly count: number;
-  finish(answer: WatchAnswer): Message;
+  finish(result: WatchResult): Message;
 };
 
-/** A response format. Waiting requests with the same selection and the same `Pages` object share one message. */
-export type Pages<Message = unknown> = {
-  begin(): EventSink<Message>;
+/** A response format. Waiting requests with the same selection and the same `PageFormat` object share one message. */
+export type PageFormat<Message = unknown> = {
+  newSink(): EventSink<Message>;
   /** Whether tokens identify their history. They do from feature level 15 on. */
   readonly hasLineage?: boolean;
   /**
@@ -43,7 +43,7 @@ export type Pages<Message = unknown> = {
 };
 
 /** The fields of a response other than its events. */
-export type WatchAnswer = {
+export type WatchResult = {
   readonly since: string;
   readonly isCaughtUp: boolean;
   readonly isReset: boolean;
@@ -51,8 +51,8 @@ export type WatchAnswer = {
   /** In a response to another site: the bucket's merge kind. */
   readonly merge?: string;
   /** This node cannot reach the leader of a watched shard, or any replica in a leaderless bucket. Another node may. */
-  readonly lacksLeader?: boolean;
-  /** With `lacksLeader`: some nodes that the watcher can ask instead. */
+  readonly isLeaderUnreachable?: boolean;
+  /** With `isLeaderUnreachable`: some nodes that the watcher can ask instead. */
   readonly otherNodes?: readonly string[];
   /** For a watcher that has asked for the versions of an ordered bucket. */
   readonly sequence?: WatchedSequence;

@@ -18,10 +18,10 @@ import { crc32 } from 'node:zlib';
 import { highest, RingraftError } from '../../base/index.js';
 import type { Selection } from './prefix-index.js';
 
-const version = 1;
+const tokenVersion = 1;
 /** The version byte of a leaderless token, which has version vectors instead of revisions. */
 export const leaderlessVersion = 2;
-const Flag = { isTold: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16, isAheadUnsent: 32 } as const;
+const Flag = { isCaughtUpSent: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16, isAheadUnsent: 32 } as const;
 /** The first two bytes of an identity, in hexadecimal. */
 const identityMark = '0300';
 /**
@@ -35,24 +35,24 @@ const maxShards = 65_535;
 export type Revisions = readonly number[];
 
 /** The progress of a backfill. */
-export type Reading = {
+export type BackfillProgress = {
   /** When the backfill ends, the watcher has every change up to these revisions. */
   readonly targets: Revisions;
   /** Removals are sent first, shard by shard. This is their position, or undefined once all have been sent. */
   readonly removals: { readonly shard: number; readonly revision: number } | undefined;
   /** The last key that the scan has passed; undefined before the first. */
-  readonly last: Buffer | undefined;
+  readonly lastKey: Buffer | undefined;
 };
 
 /** The identities of the cluster and the bucket, from the cluster map. */
-export type Identity = { readonly cluster: string; readonly bucket: string };
+export type TokenIdentity = { readonly cluster: string; readonly bucket: string };
 
 /** A token's claim about one shard's history: this revision was assigned under this number of the failover log. */
-export type Claim = { readonly revision: number; readonly number: number };
+export type RevisionClaim = { readonly revision: number; readonly failoverNumber: number };
 
-export type Place = {
+export type ResumePosition = {
   readonly bucketId: number;
-  /** A hash of the watched keys (`selectionOf`). A token is valid for that selection only. */
+  /** A hash of the watched keys (`selectionHashOf`). A token is valid for that selection only. */
   readonly selection: number;
   /** Every change up to these revisions has been sent. */
   readonly since: Revisions;
@@ -67,68 +67,84 @@ export type Place = {
    */
   readonly isAheadUnsent?: boolean | undefined;
   /** The watcher has been told that it is caught up at `since`. */
-  readonly isTold: boolean;
-  readonly reading: Reading | undefined;
-  readonly identity?: Identity | undefined;
-  /** The failover numbers of the revisions that `newestOf` returns. */
-  readonly numbers?: readonly number[] | undefined;
+  readonly isCaughtUpSent: boolean;
+  readonly backfillProgress: BackfillProgress | undefined;
+  readonly identity?: TokenIdentity | undefined;
+  /** The failover numbers of the revisions that `highestRevisionsOf` returns. */
+  readonly failoverNumbers?: readonly number[] | undefined;
 };
 
 /**
  * For each shard, the highest revision that the token depends on. Its failover number proves all earlier revisions too.
  */
-export const newestOf = ({ since, ahead, reading }: Pick<Place, 'since' | 'ahead' | 'reading'>): Revisions =>
-  since.map((revision, at) => Math.max(revision, ahead?.[at] ?? 0, reading?.targets[at] ?? 0));
+export const highestRevisionsOf = ({
+  since,
+  ahead,
+  backfillProgress,
+}: Pick<ResumePosition, 'since' | 'ahead' | 'backfillProgress'>): Revisions =>
+  since.map((revision, shardIndex) =>
+    Math.max(revision, ahead?.[shardIndex] ?? 0, backfillProgress?.targets[shardIndex] ?? 0),
+  );
 
-export function claimsOf(place: Place): readonly Claim[] | undefined {
-  const { numbers } = place;
-  return numbers && newestOf(place).map((revision, at) => ({ revision, number: numbers[at] as number }));
+export function claimsOf(position: ResumePosition): readonly RevisionClaim[] | undefined {
+  const { failoverNumbers } = position;
+  return (
+    failoverNumbers &&
+    highestRevisionsOf(position).map((revision, shardIndex) => ({
+      revision,
+      failoverNumber: failoverNumbers[shardIndex] as number,
+    }))
+  );
 }
 
-export const withIdentity = (identity: Identity | undefined, token: string): string =>
+export const withIdentity = (identity: TokenIdentity | undefined, token: string): string =>
   identity === undefined
     ? token
     : Buffer.from(identityMark + identity.cluster + identity.bucket, 'hex').toString('base64url') + token;
 
 /** Splits a token into its identity, if it has one, and the rest. */
-export function partsOfToken(token: string): { readonly identity: Identity | undefined; readonly rest: string } {
+export function splitToken(token: string): {
+  readonly identity: TokenIdentity | undefined;
+  readonly tokenBody: string;
+} {
   const hex = Buffer.from(token.slice(0, identityLength), 'base64url').toString('hex');
-  if (hex.length < 36 || !hex.startsWith(identityMark)) return { identity: undefined, rest: token };
-  return { identity: { cluster: hex.slice(4, 20), bucket: hex.slice(20) }, rest: token.slice(identityLength) };
+  if (hex.length < 36 || !hex.startsWith(identityMark)) return { identity: undefined, tokenBody: token };
+  return { identity: { cluster: hex.slice(4, 20), bucket: hex.slice(20) }, tokenBody: token.slice(identityLength) };
 }
 
 /** The revision that a watcher of an ordered bucket gives in place of a token. No token begins with a digit. */
-export const revisionIn = (since: string): number | undefined => (/^\d{1,15}$/.test(since) ? Number(since) : undefined);
+export const parsePlainRevision = (since: string): number | undefined =>
+  /^\d{1,15}$/.test(since) ? Number(since) : undefined;
 
-export const hasIdentity = (token: string): boolean => partsOfToken(token).identity !== undefined;
+export const hasIdentity = (token: string): boolean => splitToken(token).identity !== undefined;
 
 /** A hash of the cluster name and the watched keys. */
-export const selectionOf = (cluster: string, { prefix, isExact, filter }: Selection): number =>
+export const selectionHashOf = (cluster: string, { prefix, isExact, filter }: Selection): number =>
   crc32(prefix, crc32(`${cluster}${filter === undefined ? '' : ` ${filter.text} `}${isExact ? '=' : '*'}`));
 
-class Writer {
+class TokenWriter {
   private readonly bytes: number[] = [];
 
-  count(value: number): void {
-    let left = value;
-    while (left > 127) {
-      this.bytes.push((left % 128) | 128);
-      left = Math.floor(left / 128);
+  varint(value: number): void {
+    let remaining = value;
+    while (remaining > 127) {
+      this.bytes.push((remaining % 128) | 128);
+      remaining = Math.floor(remaining / 128);
     }
-    this.bytes.push(left);
+    this.bytes.push(remaining);
   }
 
   vector(values: Revisions): void {
-    for (const value of values) this.count(value);
+    for (const value of values) this.varint(value);
   }
 
   u32(value: number): void {
     this.bytes.push(value >>> 24, (value >>> 16) & 255, (value >>> 8) & 255, value & 255);
   }
 
-  piece(piece: Buffer): void {
-    this.count(piece.length);
-    for (const byte of piece) this.bytes.push(byte);
+  lengthPrefixed(chunk: Buffer): void {
+    this.varint(chunk.length);
+    for (const byte of chunk) this.bytes.push(byte);
   }
 
   get text(): string {
@@ -136,87 +152,104 @@ class Writer {
   }
 }
 
-export function encodePlace(place: Place): string {
-  const { bucketId, selection, since, ahead, isAheadUnsent, isTold, reading, identity, numbers } = place;
-  const writer = new Writer();
-  writer.count(version);
-  writer.count(
-    (isTold ? Flag.isTold : 0) |
+export function encodeToken(position: ResumePosition): string {
+  const {
+    bucketId,
+    selection,
+    since,
+    ahead,
+    isAheadUnsent,
+    isCaughtUpSent,
+    backfillProgress,
+    identity,
+    failoverNumbers,
+  } = position;
+  const writer = new TokenWriter();
+  writer.varint(tokenVersion);
+  writer.varint(
+    (isCaughtUpSent ? Flag.isCaughtUpSent : 0) |
       (ahead === undefined ? 0 : Flag.hasAhead) |
       (isAheadUnsent === true ? Flag.isAheadUnsent : 0) |
-      (reading === undefined ? 0 : Flag.isReading) |
-      (reading?.last === undefined ? 0 : Flag.hasLast) |
-      (numbers === undefined ? 0 : Flag.hasNumbers),
+      (backfillProgress === undefined ? 0 : Flag.isReading) |
+      (backfillProgress?.lastKey === undefined ? 0 : Flag.hasLast) |
+      (failoverNumbers === undefined ? 0 : Flag.hasNumbers),
   );
-  writer.count(bucketId);
-  writer.count(selection);
-  writer.count(since.length);
+  writer.varint(bucketId);
+  writer.varint(selection);
+  writer.varint(since.length);
   writer.vector(since);
-  if (ahead !== undefined) writer.vector(ahead.map((revision, at) => Math.max(0, revision - (since[at] as number))));
-  if (reading !== undefined) {
-    writer.vector(reading.targets);
-    writer.count(reading.removals === undefined ? 0 : reading.removals.shard + 1);
-    writer.count(reading.removals?.revision ?? 0);
-    if (reading.last !== undefined) writer.piece(reading.last);
+  if (ahead !== undefined)
+    writer.vector(ahead.map((revision, shardIndex) => Math.max(0, revision - (since[shardIndex] as number))));
+  if (backfillProgress !== undefined) {
+    writer.vector(backfillProgress.targets);
+    writer.varint(backfillProgress.removals === undefined ? 0 : backfillProgress.removals.shard + 1);
+    writer.varint(backfillProgress.removals?.revision ?? 0);
+    if (backfillProgress.lastKey !== undefined) writer.lengthPrefixed(backfillProgress.lastKey);
   }
-  for (const number of numbers ?? []) writer.u32(number);
+  for (const failoverNumber of failoverNumbers ?? []) writer.u32(failoverNumber);
   return withIdentity(identity, writer.text);
 }
 
-const wrong = (what: string): RingraftError =>
+const invalidTokenError = (problem: string): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    `invalid resume token: ${what}; use the token of an earlier watch, or start without one`,
+    `invalid resume token: ${problem}; use the token of an earlier watch, or start without one`,
   );
 
-class Reader {
-  private at = 0;
+class TokenReader {
+  private offset = 0;
 
   constructor(private readonly bytes: Buffer) {}
 
-  count(): number {
+  varint(): number {
     let value = 0;
     for (let factor = 1; factor <= Number.MAX_SAFE_INTEGER; factor *= 128) {
-      const byte = this.bytes[this.at++];
-      if (byte === undefined) throw wrong('it is truncated');
+      const byte = this.bytes[this.offset++];
+      if (byte === undefined) throw invalidTokenError('it is truncated');
       value += (byte & 127) * factor;
       if (byte < 128 && Number.isSafeInteger(value)) return value;
     }
-    throw wrong('a number in it is too large');
+    throw invalidTokenError('a number in it is too large');
   }
 
   vector(length: number): Revisions {
-    return Array.from({ length }, () => this.count());
+    return Array.from({ length }, () => this.varint());
   }
 
   u32(): number {
-    if (this.bytes.length - this.at < 4) throw wrong('it is truncated');
-    this.at += 4;
-    return this.bytes.readUInt32BE(this.at - 4);
+    if (this.bytes.length - this.offset < 4) throw invalidTokenError('it is truncated');
+    this.offset += 4;
+    return this.bytes.readUInt32BE(this.offset - 4);
   }
 
-  piece(): Buffer {
-    const length = this.count();
-    if (length > this.bytes.length - this.at) throw wrong('it is truncated');
-    this.at += length;
-    return this.bytes.subarray(this.at - length, this.at);
+  lengthPrefixed(): Buffer {
+    const length = this.varint();
+    if (length > this.bytes.length - this.offset) throw invalidTokenError('it is truncated');
+    this.offset += length;
+    return this.bytes.subarray(this.offset - length, this.offset);
   }
 
   finish(): void {
-    if (this.at < this.bytes.length) throw wrong('it has trailing bytes');
+    if (this.offset < this.bytes.length) throw invalidTokenError('it has trailing bytes');
   }
 }
 
 /** The fields that the tokens of both kinds of bucket begin with. */
-export type TokenHead = { readonly identity: Identity | undefined; readonly bucketId: number; readonly shards: number };
+export type TokenHead = {
+  readonly identity: TokenIdentity | undefined;
+  readonly bucketId: number;
+  readonly shards: number;
+};
 
 /** Returns undefined if the text is not a token. */
-export function headOf(token: string): TokenHead | undefined {
-  const { identity, rest } = partsOfToken(token);
-  const reader = new Reader(Buffer.from(rest.slice(0, identityLength), 'base64url'));
+export function parseTokenHead(token: string): TokenHead | undefined {
+  const { identity, tokenBody } = splitToken(token);
+  const reader = new TokenReader(Buffer.from(tokenBody.slice(0, identityLength), 'base64url'));
   try {
-    const [given, , bucketId, , shards] = reader.vector(5) as readonly [number, number, number, number, number];
-    return given === version || given === leaderlessVersion ? { identity, bucketId, shards } : undefined;
+    const [formatVersion, , bucketId, , shards] = reader.vector(5) as readonly [number, number, number, number, number];
+    return formatVersion === tokenVersion || formatVersion === leaderlessVersion
+      ? { identity, bucketId, shards }
+      : undefined;
   } catch (error) {
     if (error instanceof RingraftError) return undefined;
     throw error;
@@ -224,79 +257,108 @@ export function headOf(token: string): TokenHead | undefined {
 }
 
 /** Throws BAD_REQUEST if the text is not a token. Returns undefined for the token of a leaderless bucket. */
-export function decodePlace(text: string): Place | undefined {
-  if (!/^[\w-]+$/.test(text)) throw wrong('it has invalid characters');
-  if (revisionIn(text) !== undefined) throw wrong('only a watch of an ordered bucket can resume from a revision');
-  const { identity, rest } = partsOfToken(text);
-  const reader = new Reader(Buffer.from(rest, 'base64url'));
-  const given = reader.count();
-  if (given === leaderlessVersion) return undefined;
-  if (given !== version) throw wrong(`its format version is ${given}, not ${version}`);
-  const flags = reader.count();
-  const bucketId = reader.count();
-  const selection = reader.count();
-  const shards = reader.count();
-  if (shards > maxShards) throw wrong('it lists too many shards');
+export function decodeToken(text: string): ResumePosition | undefined {
+  if (!/^[\w-]+$/.test(text)) throw invalidTokenError('it has invalid characters');
+  if (parsePlainRevision(text) !== undefined)
+    throw invalidTokenError('only a watch of an ordered bucket can resume from a revision');
+  const { identity, tokenBody } = splitToken(text);
+  const reader = new TokenReader(Buffer.from(tokenBody, 'base64url'));
+  const formatVersion = reader.varint();
+  if (formatVersion === leaderlessVersion) return undefined;
+  if (formatVersion !== tokenVersion)
+    throw invalidTokenError(`its format version is ${formatVersion}, not ${tokenVersion}`);
+  const flags = reader.varint();
+  const bucketId = reader.varint();
+  const selection = reader.varint();
+  const shards = reader.varint();
+  if (shards > maxShards) throw invalidTokenError('it lists too many shards');
   const since = reader.vector(shards);
-  const has = (flag: number): boolean => (flags & flag) !== 0;
-  const ahead = has(Flag.hasAhead) ? reader.vector(shards).map((more, at) => (since[at] as number) + more) : undefined;
-  const reading = has(Flag.isReading) ? readingIn(reader, shards, has(Flag.hasLast)) : undefined;
-  const numbers = has(Flag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
+  const hasFlag = (flag: number): boolean => (flags & flag) !== 0;
+  const ahead = hasFlag(Flag.hasAhead)
+    ? reader.vector(shards).map((delta, shardIndex) => (since[shardIndex] as number) + delta)
+    : undefined;
+  const backfillProgress = hasFlag(Flag.isReading)
+    ? readBackfillProgress(reader, shards, hasFlag(Flag.hasLast))
+    : undefined;
+  const failoverNumbers = hasFlag(Flag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
   reader.finish();
-  const lineage = { ...(identity && { identity }), ...(numbers && { numbers }) };
-  const unsent = has(Flag.isAheadUnsent) && { isAheadUnsent: true };
-  return { bucketId, selection, since, ahead, ...unsent, isTold: has(Flag.isTold), reading, ...lineage };
+  const lineage = { ...(identity && { identity }), ...(failoverNumbers && { failoverNumbers }) };
+  const unsentFlag = hasFlag(Flag.isAheadUnsent) && { isAheadUnsent: true };
+  return {
+    bucketId,
+    selection,
+    since,
+    ahead,
+    ...unsentFlag,
+    isCaughtUpSent: hasFlag(Flag.isCaughtUpSent),
+    backfillProgress,
+    ...lineage,
+  };
 }
 
-function readingIn(reader: Reader, shards: number, hasLast: boolean): Reading {
+function readBackfillProgress(reader: TokenReader, shards: number, hasLast: boolean): BackfillProgress {
   const targets = reader.vector(shards);
-  const shard = reader.count() - 1;
-  const revision = reader.count();
+  const shard = reader.varint() - 1;
+  const revision = reader.varint();
   const removals = shard < 0 ? undefined : { shard, revision };
-  return { targets, removals, last: hasLast ? reader.piece() : undefined };
+  return { targets, removals, lastKey: hasLast ? reader.lengthPrefixed() : undefined };
 }
 
 /** Converts a token to the format that release 0.2 reads. Throws BAD_REQUEST if the text is not a token. */
 export function withoutLineage(token: string): string {
-  const place = decodePlace(token);
-  return place ? encodePlace({ ...place, identity: undefined, numbers: undefined }) : partsOfToken(token).rest;
+  const position = decodeToken(token);
+  return position
+    ? encodeToken({ ...position, identity: undefined, failoverNumbers: undefined })
+    : splitToken(token).tokenBody;
 }
 
 /** The token's highest revision of any shard; 0 for a leaderless bucket. */
-export function greatestRevision(token: string): number {
-  const place = decodePlace(token);
-  return place ? highest(newestOf(place), 0) : 0;
+export function highestRevision(token: string): number {
+  const position = decodeToken(token);
+  return position ? highest(highestRevisionsOf(position), 0) : 0;
 }
 
 /**
  * Combines two tokens of one watch. The result resumes at the token `since`, but never yields a change of a key that is
- * older than one already delivered up to the token `told`.
+ * older than one already delivered up to the token `deliveredToken`.
  */
-export function joinedTokens(since: string, told: string): string {
-  const [first, last] = [decodePlace(since), decodePlace(told)];
-  if (first === undefined) return since;
-  if (last === undefined || first.since.length !== last.since.length)
-    return first.isAheadUnsent === true ? encodePlace({ ...first, isAheadUnsent: false }) : since;
-  // A failover number in `told` belongs to that token's newest revision, so the combined token must reach that revision
+export function combineTokens(since: string, deliveredToken: string): string {
+  const [resumeAt, delivered] = [decodeToken(since), decodeToken(deliveredToken)];
+  if (resumeAt === undefined) return since;
+  if (delivered === undefined || resumeAt.since.length !== delivered.since.length)
+    return resumeAt.isAheadUnsent === true ? encodeToken({ ...resumeAt, isAheadUnsent: false }) : since;
+  // A failover number in `deliveredToken` belongs to that token's newest revision, so the combined token must reach that revision
   // too.
-  const reached = newestOf(last.numbers === undefined ? { ...last, reading: undefined } : last);
-  const ahead = first.since.map((revision, at) => Math.max(revision, first.ahead?.[at] ?? 0, reached[at] as number));
-  const numbers = newestOf(first).map(
-    (revision, at) => ((reached[at] as number) >= revision ? last : first).numbers?.[at],
+  const reachedRevisions = highestRevisionsOf(
+    delivered.failoverNumbers === undefined ? { ...delivered, backfillProgress: undefined } : delivered,
   );
-  const identity = first.identity ?? last.identity;
-  return encodePlace({
-    ...first,
+  const ahead = resumeAt.since.map((revision, shardIndex) =>
+    Math.max(revision, resumeAt.ahead?.[shardIndex] ?? 0, reachedRevisions[shardIndex] as number),
+  );
+  const failoverNumbers = highestRevisionsOf(resumeAt).map(
+    (revision, shardIndex) =>
+      ((reachedRevisions[shardIndex] as number) >= revision ? delivered : resumeAt).failoverNumbers?.[shardIndex],
+  );
+  const identity = resumeAt.identity ?? delivered.identity;
+  return encodeToken({
+    ...resumeAt,
     ahead,
     isAheadUnsent: false,
     identity,
-    numbers: numbers.every((number) => number !== undefined) ? numbers : undefined,
+    failoverNumbers: failoverNumbers.every((failoverNumber) => failoverNumber !== undefined)
+      ? failoverNumbers
+      : undefined,
   });
 }
 
 /** Sets the token of an ordered bucket back to an earlier revision. It still proves the history that it was issued for. */
-export function rewoundToken(token: string, revision: number): string {
-  const place = decodePlace(token);
-  if (place?.since.length !== 2) throw wrong('it does not belong to an ordered bucket');
-  return encodePlace({ ...place, since: [revision, place.since[1] as number], ahead: newestOf(place), isTold: false });
+export function rewindToken(token: string, revision: number): string {
+  const position = decodeToken(token);
+  if (position?.since.length !== 2) throw invalidTokenError('it does not belong to an ordered bucket');
+  return encodeToken({
+    ...position,
+    since: [revision, position.since[1] as number],
+    ahead: highestRevisionsOf(position),
+    isCaughtUpSent: false,
+  });
 }

@@ -1,17 +1,17 @@
 /** Lists the removals that the shards still remember, for a watcher that has no resume token but may have old keys. */
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import { changeWords } from '../../protocol/wire/index.js';
+import { changeNames } from '../../protocol/wire/index.js';
 import { removalsPerResponse } from './backfill.js';
 import type { ShardAt } from './bucket-watch.js';
 import type { ChangeRequests } from './change-requests.js';
-import type { Leaders } from './leaders.js';
+import type { LeaderResolver } from './leaders.js';
 import { isSelected, type Selection } from './prefix-index.js';
-import type { WatchEvent } from './response-format.js';
+import type { WatchResponseEvent } from './response-format.js';
 
-export type RetainedRemovalsParts = {
-  readonly questions: Pick<ChangeRequests, 'ask'>;
-  readonly leaders: Leaders;
+export type RetainedRemovalsDeps = {
+  readonly changeRequests: Pick<ChangeRequests, 'send'>;
+  readonly leaders: LeaderResolver;
   /** The current shards. The listing starts over after a split. */
   readonly map: { readonly layout: { readonly shards: readonly ShardId[]; readonly shardAt: ShardAt } };
 };
@@ -24,43 +24,45 @@ export class RetainedRemovals {
   private since = 0;
 
   constructor(
-    private readonly parts: RetainedRemovalsParts,
+    private readonly deps: RetainedRemovalsDeps,
     private readonly bucketId: BucketId,
     private readonly selection: Selection,
   ) {}
 
   /** The next page, possibly empty, or undefined at the end. After NO_LEADER, the next call continues at the same place. */
-  async next(): Promise<readonly WatchEvent[] | undefined> {
-    const { questions, leaders } = this.parts;
+  async next(): Promise<readonly WatchResponseEvent[] | undefined> {
+    const { changeRequests, leaders } = this.deps;
     this.followLayout();
     const since = this.since;
     const scope = { bucketId: this.bucketId, shardCount: this.shardCount };
     const [shardId] = this.shards;
     if (shardId === undefined) return undefined;
-    const node = leaders.of(shardId);
+    const node = leaders.nodeFor(shardId);
     const request = { waitMs: 0, isFresh: false, removals: true, isOver: false, ...scope };
-    const answer =
-      node === undefined ? undefined : await questions.ask(node, { ...request, shards: [shardId], since: [since] });
-    const [page] = answer?.shards ?? [];
+    const response =
+      node === undefined
+        ? undefined
+        : await changeRequests.send(node, { ...request, shards: [shardId], since: [since] });
+    const [page] = response?.shards ?? [];
     if (page === undefined) {
       // A leader that is busy responds without shards, and names none that it does not lead.
-      if (node !== undefined && answer?.notLed.length !== 0) leaders.noteWrong(shardId, node, undefined);
+      if (node !== undefined && response?.notLed.length !== 0) leaders.recordNotLeader(shardId, node, undefined);
       throw new RingraftError(
         'NO_LEADER',
         `the leader of shard ${shardId} did not respond to a request for deleted keys; retry the watch`,
       );
     }
     // A full page covers at least that many revisions. Any other page ends at the shard's newest revision.
-    const isLast = !page.isForgotten && page.hasMore !== true && page.revision - since + 1 < removalsPerResponse;
-    if (isLast) this.shards.shift();
-    this.since = isLast || page.isForgotten ? 0 : page.revision + 1;
+    const isLastPage = !page.isForgotten && page.hasMore !== true && page.revision - since + 1 < removalsPerResponse;
+    if (isLastPage) this.shards.shift();
+    this.since = isLastPage || page.isForgotten ? 0 : page.revision + 1;
     return page.changes
       .filter(({ key }) => isSelected(this.selection, key))
-      .map(({ kind, key, revision }) => ({ op: changeWords[kind], key, revision, expiresAtMs: 0 }));
+      .map(({ kind, key, revision }) => ({ op: changeNames[kind], key, revision, expiresAtMs: 0 }));
   }
 
   private followLayout(): void {
-    const { shards, shardAt } = this.parts.map.layout;
+    const { shards, shardAt } = this.deps.map.layout;
     if (shards.length === this.shardCount) return;
     const { isExact, prefix } = this.selection;
     this.shardCount = shards.length;

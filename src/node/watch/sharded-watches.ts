@@ -14,180 +14,188 @@ import type { RingraftClient } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { BucketWatch } from './bucket-watch.js';
 import type { ChangeRequests } from './change-requests.js';
-import type { CursorQuery, WatchRequestParts } from './cursor.js';
-import { keptMs } from './feed-lifetime.js';
+import type { CursorQuery, WatchRequestDeps } from './cursor.js';
+import { idleFeedLifetimeMs } from './feed-lifetime.js';
 import { identityIn } from './identity-check.js';
-import type { Leaders } from './leaders.js';
+import type { LeaderResolver } from './leaders.js';
 import type { PageServer } from './page-server.js';
 import { backfillKind } from './read-admission.js';
 import { RecentChanges } from './recent-changes.js';
-import { selectionOf } from './resume-token.js';
+import { selectionHashOf } from './resume-token.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
-import type { CheckedWatchQuery, PageInProgress, SourcePage, WatchSource } from './watch-source.js';
-import { errorOfRemoved, type WatchedMap } from './watched-map.js';
-import { earliestOf, type Waiter, WatcherGroup, type Woken } from './watcher-groups.js';
+import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from './watch-source.js';
+import { bucketRemovedError, type WatchedMap } from './watched-map.js';
+import { earliestDeadlineOf, type WakePositions, WatcherGroup, type WatchWaiter } from './watcher-groups.js';
 
 /** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
 const maxRecentShares = 4;
-const usualRecentBytes = 1024 * 1024;
-const sweepMs = 10_000;
+const defaultRecentBytes = 1024 * 1024;
+const sweepIntervalMs = 10_000;
 
-export type ShardedWatchesParts = {
+export type ShardedWatchesDeps = {
   readonly clock: Clock;
   readonly cluster: string;
   readonly map: WatchedMap;
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
-  readonly questions: Pick<ChangeRequests, 'ask'>;
-  readonly leaders: Leaders;
-  readonly pages: PageServer;
+  readonly changeRequests: Pick<ChangeRequests, 'send'>;
+  readonly leaders: LeaderResolver;
+  readonly pageServer: PageServer;
   /** The size of the cache of recent changes, per bucket. */
   readonly recentBytes?: number;
   /** Throws if the bucket was removed, or this node is stopping. */
-  readonly check: (bucket: MapBucket) => void;
+  readonly checkBucket: (bucket: MapBucket) => void;
 };
 
 /** Where a page starts: at the token of a new request, or at the position of a group that was woken. */
-type Start = Pick<CursorQuery, 'since' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreign' | 'hasBeat' | 'woken'>;
+type PageStart = Pick<
+  CursorQuery,
+  'since' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreignReason' | 'hasHeartbeats' | 'wakePositions'
+>;
 
 export class ShardedWatches implements WatchSource {
-  private readonly buckets = new Map<number, WatchRequestParts>();
+  private readonly buckets = new Map<number, WatchRequestDeps>();
   private readonly recent: RecentChanges;
-  private readonly values: SharedValues;
+  private readonly sharedValues: SharedValues;
   private timer: Timer | undefined;
   private isStopped = false;
 
-  constructor(private readonly parts: ShardedWatchesParts) {
-    const { recentBytes = usualRecentBytes } = parts;
+  constructor(private readonly deps: ShardedWatchesDeps) {
+    const { recentBytes = defaultRecentBytes } = deps;
     this.recent = new RecentChanges(() => recentBytes * Math.min(maxRecentShares, this.buckets.size));
-    this.values = new SharedValues(parts.clock);
-    this.sweepLater();
+    this.sharedValues = new SharedValues(deps.clock);
+    this.scheduleSweep();
   }
 
-  get waiting(): number {
-    let waiting = 0;
-    for (const { watch } of this.buckets.values()) waiting += watch.watcherGroups.size;
-    return waiting;
+  get waitingCount(): number {
+    let waitingCount = 0;
+    for (const { watch } of this.buckets.values()) waitingCount += watch.watcherGroups.size;
+    return waitingCount;
   }
 
-  ask(query: CheckedWatchQuery, waiter: Waiter): void {
-    const { bucket, selection, pages, since, isFresh, isFromNow, isStrict, foreign, hasBeat } = query;
-    const group = new WatcherGroup(selection, pages, [waiter]);
-    const start = { since, isFresh, isFromNow, isStrict, foreign, hasBeat, woken: undefined };
-    const build = (page: PageInProgress) => this.build(this.partsOf(bucket), group, start, page);
+  watch(query: CheckedWatchQuery, waiter: WatchWaiter): void {
+    const { bucket, selection, pageFormat, since, isFresh, isFromNow, isStrict, foreignReason, hasHeartbeats } = query;
+    const group = new WatcherGroup(selection, pageFormat, [waiter]);
+    const start = { since, isFresh, isFromNow, isStrict, foreignReason, hasHeartbeats, wakePositions: undefined };
+    const build = (page: PageInProgress) => this.build(this.depsOf(bucket), group, start, page);
     // A request without a token is a backfill. It waits for admission before it starts, because it then takes much less
     // memory while it waits.
-    const buildInTurn = async (page: PageInProgress) => {
-      await page.turns.take(backfillKind(selection));
-      this.parts.check(bucket);
+    const buildWhenAdmitted = async (page: PageInProgress) => {
+      await page.readAdmission.acquire(backfillKind(selection));
+      this.deps.checkBucket(bucket);
       return build(page);
     };
-    void this.parts.pages.serve(group, since === undefined && isFromNow !== true ? buildInTurn : build, waiter.asker);
+    void this.deps.pageServer.serve(
+      group,
+      since === undefined && isFromNow !== true ? buildWhenAdmitted : build,
+      waiter.responseSink,
+    );
   }
 
-  private wake(parts: WatchRequestParts, group: WatcherGroup, woken: Woken): void {
-    const start = { since: undefined, isFresh: false, woken };
-    void this.parts.pages.serve(group, (page) => this.build(parts, group, start, page));
+  private wake(deps: WatchRequestDeps, group: WatcherGroup, wakePositions: WakePositions): void {
+    const start = { since: undefined, isFresh: false, wakePositions };
+    void this.deps.pageServer.serve(group, (page) => this.build(deps, group, start, page));
   }
 
   private async build(
-    parts: WatchRequestParts,
+    deps: WatchRequestDeps,
     group: WatcherGroup,
-    start: Start,
+    start: PageStart,
     page: PageInProgress,
-  ): Promise<SourcePage | undefined> {
-    const { watch, clock } = parts;
-    const { selection, pages } = group;
+  ): Promise<WatchSourcePage | undefined> {
+    const { watch, clock } = deps;
+    const { selection, pageFormat } = group;
     // The whole group is answered by the earliest deadline of its requests.
-    const endsMs = earliestOf(group.waiters);
-    watch.users++;
-    watch.identity ??= identityIn(this.parts.map.current, watch.bucket.id);
+    const deadlineMs = earliestDeadlineOf(group.waiters);
+    watch.activeRequests++;
+    watch.identity ??= identityIn(this.deps.map.current, watch.bucket.id);
     try {
-      const request = new WatchRequest(parts, {
+      const request = new WatchRequest(deps, {
         ...start,
         ...page,
         bucket: watch.bucket,
         selection,
-        timeoutMs: Math.max(0, endsMs - clock.nowMs()),
-        identity: pages.hasLineage === true ? watch.identity : undefined,
-        maxTokenLength: pages.maxTokenLength,
-        selectionNumber: selectionOf(this.parts.cluster, selection),
+        timeoutMs: Math.max(0, deadlineMs - clock.nowMs()),
+        identity: pageFormat.hasLineage === true ? watch.identity : undefined,
+        maxTokenLength: pageFormat.maxTokenLength,
+        selectionNumber: selectionHashOf(this.deps.cluster, selection),
         onWait: () => watch.watcherGroups.add(group),
       });
-      const answer = await request.answer();
+      const result = await request.run();
       const { cursor } = request;
-      const follow = (waiters: Waiter[]): void => {
-        const following = new WatcherGroup(selection, pages, waiters);
-        if (cursor.isAtHead) watch.watcherGroups.add(following);
-        else this.wake(parts, following, cursor.position);
+      const follow = (waiters: WatchWaiter[]): void => {
+        const continuingGroup = new WatcherGroup(selection, pageFormat, waiters);
+        if (cursor.isAtHead) watch.watcherGroups.add(continuingGroup);
+        else this.wake(deps, continuingGroup, cursor.position);
       };
-      const leader = () => this.parts.leaders.ofAll(cursor.shards.map(({ shardId }) => shardId));
-      return answer && { answer, follow, leader };
+      const leader = () => this.deps.leaders.commonLeaderOf(cursor.shards.map(({ shardId }) => shardId));
+      return result && { result, follow, leader };
     } catch (error) {
-      const mayStartOver = start.woken === undefined && clock.nowMs() < endsMs && hasCode(error, unavailableCodes);
+      const mayStartOver =
+        start.wakePositions === undefined && clock.nowMs() < deadlineMs && hasCode(error, unavailableCodes);
       if (!mayStartOver || !this.isOutdated(watch)) throw error;
       // The shards have been split or rolled back. Nothing has been sent yet, so the request starts over on a new feed.
       page.events.clear();
-      return await this.build(this.partsOf(watch.bucket), group, start, page);
+      return await this.build(this.depsOf(watch.bucket), group, start, page);
     } finally {
-      watch.users--;
-      watch.noteUse();
+      watch.activeRequests--;
+      watch.markUsed();
     }
   }
 
   private isOutdated({ feed, bucket }: BucketWatch): boolean {
-    const { map } = this.parts;
+    const { map } = this.deps;
     if (this.isStopped || map.isRemoved(bucket)) return false;
     return feed.isRewound || feed.shards.length !== map.layout.shards.length;
   }
 
-  private partsOf(bucket: MapBucket): WatchRequestParts {
-    let parts = this.buckets.get(bucket.id);
-    if (parts === undefined) {
-      parts = this.newParts(bucket);
-      this.buckets.set(bucket.id, parts);
+  private depsOf(bucket: MapBucket): WatchRequestDeps {
+    let deps = this.buckets.get(bucket.id);
+    if (deps === undefined) {
+      deps = this.newDeps(bucket);
+      this.buckets.set(bucket.id, deps);
     }
-    return parts;
+    return deps;
   }
 
-  private newParts(bucket: MapBucket): WatchRequestParts {
-    const { clock, client, map, leaders } = this.parts;
+  private newDeps(bucket: MapBucket): WatchRequestDeps {
+    const { clock, client, map, leaders } = this.deps;
     const { shards, shardAt } = map.layout;
-    const questions: WatchRequestParts['questions'] = {
-      ask: (node, request, onPushed) =>
-        this.parts.questions.ask(node, { ...request, shardCount: shards.length }, onPushed),
+    const changeRequests: WatchRequestDeps['changeRequests'] = {
+      send: (node, request, onPushed) =>
+        this.deps.changeRequests.send(node, { ...request, shardCount: shards.length }, onPushed),
     };
-    const end = (): void => {
-      if (!watch.isReleased) this.end(watch);
+    const stopWatch = (): void => {
+      if (!watch.isReleased) this.releaseWatch(watch);
     };
     const watch: BucketWatch = new BucketWatch({
       clock,
       client,
-      questions,
+      changeRequests,
       leaders,
       bucket,
       shards,
       recent: this.recent,
-      values: this.values,
-      onWoken: (group, woken) => this.wake(parts, group, woken),
+      values: this.sharedValues,
+      onWoken: (group, wakePositions) => this.wake(deps, group, wakePositions),
       // After a rollback the watchers get tokens of the old history, which the next feed then validates.
-      onRewound: end,
-      onUnused: end,
+      onRewound: stopWatch,
+      onUnused: stopWatch,
     });
-    const parts = { clock, client, watch, questions, leaders, shardAt, minShards: map.founding.shards.length };
-    return parts;
+    const deps = { clock, client, watch, changeRequests, leaders, shardAt, minShards: map.initialLayout.shards.length };
+    return deps;
   }
 
-  private sweepLater(): void {
-    this.timer = this.parts.clock.after(sweepMs, () => {
-      const nowMs = this.parts.clock.nowMs();
+  private scheduleSweep(): void {
+    this.timer = this.deps.clock.after(sweepIntervalMs, () => {
+      const nowMs = this.deps.clock.nowMs();
       for (const { watch } of this.buckets.values())
-        if (!watch.isUsed && nowMs - watch.usedMs > keptMs) this.end(watch);
-      this.sweepLater();
+        if (!watch.isUsed && nowMs - watch.lastUsedMs > idleFeedLifetimeMs) this.releaseWatch(watch);
+      this.scheduleSweep();
     });
   }
 
-  private end(watch: BucketWatch, reason?: RingraftError): void {
+  private releaseWatch(watch: BucketWatch, reason?: RingraftError): void {
     this.buckets.delete(watch.bucket.id);
     watch.stop(reason);
   }
@@ -197,18 +205,18 @@ export class ShardedWatches implements WatchSource {
   }
 
   onMap(): void {
-    const { map } = this.parts;
+    const { map } = this.deps;
     for (const { watch } of this.buckets.values()) {
       const { bucket } = watch;
-      if (map.isRemoved(bucket)) this.end(watch, errorOfRemoved(map, bucket.id, bucket.name));
+      if (map.isRemoved(bucket)) this.releaseWatch(watch, bucketRemovedError(map, bucket.id, bucket.name));
       // The watchers get tokens for the old shards, and ask again.
-      else if (this.isOutdated(watch)) this.end(watch);
+      else if (this.isOutdated(watch)) this.releaseWatch(watch);
     }
   }
 
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();
-    for (const { watch } of this.buckets.values()) this.end(watch);
+    for (const { watch } of this.buckets.values()) this.releaseWatch(watch);
   }
 }

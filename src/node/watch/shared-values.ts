@@ -10,62 +10,62 @@ export type FoundValue = {
   readonly expiresAtMs: number;
 };
 
-type Read = Promise<FoundValue | undefined>;
+type ValueRead = Promise<FoundValue | undefined>;
 
-const keptMs = 500;
+const cacheTtlMs = 500;
 /** The cache limit for all buckets together. The oldest values are evicted first. */
-export const maxKeptBytes = 4 * 1024 * 1024;
+export const maxCachedBytes = 4 * 1024 * 1024;
 /** The memory that a cached read takes apart from its name and value. */
 const overheadBytes = 400;
 
 export class SharedValues {
-  private readonly reads = new Map<string, Read>();
+  private readonly reads = new Map<string, ValueRead>();
   /** The finished reads, oldest first. */
-  private readonly kept = new Map<string, { readonly bytes: number; readonly untilMs: number }>();
+  private readonly cached = new Map<string, { readonly bytes: number; readonly untilMs: number }>();
   private bytes = 0;
-  private readers = 0;
+  private lastReaderId = 0;
   private isSweeping = false;
 
   constructor(private readonly clock: Clock) {}
 
   /** Returns a unique prefix for names, for a reader that must not share values with other readers. */
   newReader(): number {
-    return ++this.readers;
+    return ++this.lastReaderId;
   }
 
-  read(name: string, readNow: () => Read): Read {
-    let read = this.reads.get(name);
+  read(cacheKey: string, readUncached: () => ValueRead): ValueRead {
+    let read = this.reads.get(cacheKey);
     if (read === undefined) {
-      read = readNow();
-      this.reads.set(name, read);
+      read = readUncached();
+      this.reads.set(cacheKey, read);
       read.then(
-        (found) => this.keep(name, overheadBytes + name.length + (found?.value.length ?? 0)),
-        () => this.reads.delete(name),
+        (value) => this.addToCache(cacheKey, overheadBytes + cacheKey.length + (value?.value.length ?? 0)),
+        () => this.reads.delete(cacheKey),
       );
     }
     return read;
   }
 
-  private keep(name: string, bytes: number): void {
-    this.kept.set(name, { bytes, untilMs: this.clock.nowMs() + keptMs });
+  private addToCache(cacheKey: string, bytes: number): void {
+    this.cached.set(cacheKey, { bytes, untilMs: this.clock.nowMs() + cacheTtlMs });
     this.bytes += bytes;
     this.sweep();
   }
 
   private sweep(): void {
     const nowMs = this.clock.nowMs();
-    for (const [name, { bytes, untilMs }] of this.kept) {
-      if (untilMs > nowMs && this.bytes <= maxKeptBytes) {
-        this.sweepIn(untilMs - nowMs);
+    for (const [cacheKey, { bytes, untilMs }] of this.cached) {
+      if (untilMs > nowMs && this.bytes <= maxCachedBytes) {
+        this.scheduleSweep(untilMs - nowMs);
         return;
       }
-      this.kept.delete(name);
-      this.reads.delete(name);
+      this.cached.delete(cacheKey);
+      this.reads.delete(cacheKey);
       this.bytes -= bytes;
     }
   }
 
-  private sweepIn(delayMs: number): void {
+  private scheduleSweep(delayMs: number): void {
     if (this.isSweeping) return;
     this.isSweeping = true;
     this.clock.after(Math.max(1, delayMs), () => {

@@ -4,15 +4,15 @@
  * half.
  */
 import type { ShardId } from '../../base/index.js';
-import { type Claim, claimsOf, type Place, type Revisions } from './resume-token.js';
+import { claimsOf, type ResumePosition, type RevisionClaim, type Revisions } from './resume-token.js';
 
-export type PlaceNow = {
+export type ConvertedPosition = {
   /** Undefined if the token gives no position in the current shards. */
-  readonly place: Place | undefined;
-  /** See `Cursor.unsure`. */
-  readonly unsure: readonly number[];
+  readonly position: ResumePosition | undefined;
+  /** See `WatchCursor.unverifiedShards`. */
+  readonly unverifiedShards: readonly number[];
   /** The token's claims for each current shard; both halves inherit the failover log. An expired token has them too. */
-  readonly claims?: readonly Claim[] | undefined;
+  readonly claims?: readonly RevisionClaim[] | undefined;
   /** The token belongs to these shards, but cannot be resumed. */
   readonly isExpired?: true;
 };
@@ -21,40 +21,48 @@ export type PlaceNow = {
  * `shards` must be in ring order. Each split allocates the next shard id, so the token's shards are those with the
  * lowest ids.
  */
-export function afterSplits(place: Place | undefined, shards: readonly ShardId[], minShards: number): PlaceNow {
-  const count = place?.since.length ?? 0;
-  if (place === undefined || count === shards.length) return { place, unsure: [], claims: place && claimsOf(place) };
+export function convertAfterSplits(
+  position: ResumePosition | undefined,
+  shards: readonly ShardId[],
+  minShards: number,
+): ConvertedPosition {
+  const tokenShardCount = position?.since.length ?? 0;
+  if (position === undefined || tokenShardCount === shards.length)
+    return { position, unverifiedShards: [], claims: position && claimsOf(position) };
   // Either this node has not learned of a split yet, or the token is from another cluster. The leaders can tell which.
-  if (count > shards.length) return { place: undefined, unsure: [...shards.keys()] };
-  if (count < minShards) return { place: undefined, unsure: [] };
-  let last = -1;
-  const olds = shards.map((id) => (id <= count ? ++last : last));
-  const isSplit = (old: number): boolean => olds.indexOf(old) !== olds.lastIndexOf(old);
-  const spread = (revisions: Revisions): Revisions => olds.map((old) => revisions[old] as number);
-  const { since, ahead = since, reading } = place;
-  const removals = reading?.removals;
-  const before = claimsOf(place);
-  const claims = before && olds.map((old) => before[old] as Claim);
+  if (tokenShardCount > shards.length) return { position: undefined, unverifiedShards: [...shards.keys()] };
+  if (tokenShardCount < minShards) return { position: undefined, unverifiedShards: [] };
+  let parentIndex = -1;
+  const parentIndexes = shards.map((id) => (id <= tokenShardCount ? ++parentIndex : parentIndex));
+  const isSplit = (parent: number): boolean => parentIndexes.indexOf(parent) !== parentIndexes.lastIndexOf(parent);
+  const spreadToChildren = (revisions: Revisions): Revisions =>
+    parentIndexes.map((parent) => revisions[parent] as number);
+  const { since, ahead = since, backfillProgress } = position;
+  const removals = backfillProgress?.removals;
+  const parentClaims = claimsOf(position);
+  const claims = parentClaims && parentIndexes.map((parent) => parentClaims[parent] as RevisionClaim);
   // A backfill that is in the middle of a split shard's removals cannot resume, because a token holds only one such
   // position and not one for each half.
   if (removals !== undefined && isSplit(removals.shard))
-    return { place: undefined, unsure: [], claims, isExpired: true };
+    return { position: undefined, unverifiedShards: [], claims, isExpired: true };
   return {
     claims,
-    place: {
-      ...place,
-      since: spread(since),
+    position: {
+      ...position,
+      since: spreadToChildren(since),
       // The `ahead` revision of a split shard is dropped, because it came from a read and may belong to either half.
-      ahead: spread(ahead.map((revision, old) => (isSplit(old) ? (since[old] as number) : revision))),
-      reading: reading && {
-        ...reading,
-        targets: spread(reading.targets),
-        removals: removals && { ...removals, shard: olds.indexOf(removals.shard) },
+      ahead: spreadToChildren(
+        ahead.map((revision, parent) => (isSplit(parent) ? (since[parent] as number) : revision)),
+      ),
+      backfillProgress: backfillProgress && {
+        ...backfillProgress,
+        targets: spreadToChildren(backfillProgress.targets),
+        removals: removals && { ...removals, shard: parentIndexes.indexOf(removals.shard) },
       },
     },
-    unsure: [...olds.keys()].filter((at) => {
-      const old = olds[at] as number;
-      return isSplit(old) && (ahead[old] as number) > (since[old] as number);
+    unverifiedShards: [...parentIndexes.keys()].filter((shardIndex) => {
+      const parent = parentIndexes[shardIndex] as number;
+      return isSplit(parent) && (ahead[parent] as number) > (since[parent] as number);
     }),
   };
 }

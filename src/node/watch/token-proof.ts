@@ -12,7 +12,7 @@
  */
 import { type Clock, RingraftError, withDeadline } from '../../base/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
-import type { Claim, Revisions } from './resume-token.js';
+import type { RevisionClaim, Revisions } from './resume-token.js';
 
 /**
  * `ahead`: the feed has not reached the revision. `differs`: the failover log has another number for it, or no longer
@@ -28,7 +28,7 @@ const maxLagMs = 250;
 /** The longest time that the changes of other shards wait for a leader's confirmation. */
 const confirmTimeoutMs = 500;
 
-export type TokenProofParts = {
+export type TokenProofDeps = {
   readonly clock: Clock;
   readonly feed: BucketFeed;
   readonly shards: readonly ShardFeed[];
@@ -36,38 +36,40 @@ export type TokenProofParts = {
 
 export class TokenProof {
   /** The claims that are not proven yet, by shard index. */
-  private readonly open = new Map<number, Claim>();
+  private readonly unprovenClaims = new Map<number, RevisionClaim>();
   /** The indexes of the shards whose leaders have brought the feed up to date since the token arrived. */
-  private readonly confirmed = new Set<number>();
+  private readonly confirmedShards = new Set<number>();
 
   constructor(
-    private readonly parts: TokenProofParts,
-    claims: readonly Claim[] = [],
+    private readonly deps: TokenProofDeps,
+    claims: readonly RevisionClaim[] = [],
   ) {
-    for (const [at, claim] of claims.entries()) {
-      if (this.verdictOf(this.shardAt(at), claim) !== 'proven') this.open.set(at, claim);
+    for (const [shardIndex, claim] of claims.entries()) {
+      if (this.verdictOf(this.shardAt(shardIndex), claim) !== 'proven') this.unprovenClaims.set(shardIndex, claim);
     }
   }
 
-  private shardAt(at: number): ShardFeed {
-    return this.parts.shards[at] as ShardFeed;
+  private shardAt(shardIndex: number): ShardFeed {
+    return this.deps.shards[shardIndex] as ShardFeed;
   }
 
-  verdictOf(shard: ShardFeed, { revision, number }: Claim): ClaimVerdict {
+  verdictOf(shard: ShardFeed, { revision, failoverNumber }: RevisionClaim): ClaimVerdict {
     if (revision > shard.revision) return 'ahead';
-    return shard.failoverLog.numberAt(revision) === number ? 'proven' : 'differs';
+    return shard.failoverLog.numberAt(revision) === failoverNumber ? 'proven' : 'differs';
   }
 
-  isProven(at: number): boolean {
-    const claim = this.open.get(at);
-    if (claim !== undefined && this.verdictOf(this.shardAt(at), claim) !== 'proven') return false;
-    this.open.delete(at);
+  isProven(shardIndex: number): boolean {
+    const claim = this.unprovenClaims.get(shardIndex);
+    if (claim !== undefined && this.verdictOf(this.shardAt(shardIndex), claim) !== 'proven') return false;
+    this.unprovenClaims.delete(shardIndex);
     return true;
   }
 
   /** The indexes of the shards whose claims are not proven. */
   get unproven(): readonly number[] {
-    return this.open.size === 0 ? [] : [...this.open.keys()].filter((at) => !this.isProven(at));
+    return this.unprovenClaims.size === 0
+      ? []
+      : [...this.unprovenClaims.keys()].filter((shardIndex) => !this.isProven(shardIndex));
   }
 
   get isComplete(): boolean {
@@ -78,50 +80,57 @@ export class TokenProof {
    * Asks the leaders about the doubtful claims or, if `isUrgent`, about all unproven ones. Returns true if the token
    * has diverged; its claims are then dropped.
    */
-  async judge(isUrgent: boolean): Promise<boolean> {
-    const asked = this.unproven.filter((at) => !this.confirmed.has(at) && (isUrgent || this.isInDoubt(at)));
-    for (const at of await this.confirm(asked, isUrgent)) this.confirmed.add(at);
-    const isRefuted = this.unproven.some((at) => this.confirmed.has(at));
-    if (isRefuted) this.open.clear();
+  async checkClaims(isUrgent: boolean): Promise<boolean> {
+    const shardsToConfirm = this.unproven.filter(
+      (shardIndex) => !this.confirmedShards.has(shardIndex) && (isUrgent || this.isSuspect(shardIndex)),
+    );
+    for (const shardIndex of await this.confirm(shardsToConfirm, isUrgent)) this.confirmedShards.add(shardIndex);
+    const isRefuted = this.unproven.some((shardIndex) => this.confirmedShards.has(shardIndex));
+    if (isRefuted) this.unprovenClaims.clear();
     return isRefuted;
   }
 
-  private isInDoubt(at: number): boolean {
-    const { feed, clock } = this.parts;
-    const shard = this.shardAt(at);
-    const { revision, number } = this.open.get(at) as Claim;
-    if (!feed.isHeard(shard)) return false;
-    if (revision <= shard.revision || shard.failoverLog.numberAt(shard.revision) !== number) return true;
-    shard.overtakenMs ??= clock.nowMs();
-    return clock.nowMs() - shard.overtakenMs >= maxLagMs;
+  private isSuspect(shardIndex: number): boolean {
+    const { feed, clock } = this.deps;
+    const shard = this.shardAt(shardIndex);
+    const { revision, failoverNumber } = this.unprovenClaims.get(shardIndex) as RevisionClaim;
+    if (!feed.isInContact(shard)) return false;
+    if (revision <= shard.revision || shard.failoverLog.numberAt(shard.revision) !== failoverNumber) return true;
+    shard.overtakenAtMs ??= clock.nowMs();
+    return clock.nowMs() - shard.overtakenAtMs >= maxLagMs;
   }
 
   /**
    * Returns the indexes of the shards whose leaders brought the feed up to date. Throws BUSY if the feed itself belongs
    * to another history.
    */
-  private async confirm(places: readonly number[], isUrgent: boolean): Promise<readonly number[]> {
-    if (places.length === 0) return places;
-    const { feed, clock } = this.parts;
-    const shards = places.map((at) => this.shardAt(at));
-    const confirming = feed.confirm(shards);
-    const silent = new Set(await (isUrgent ? confirming : withDeadline(clock, confirmTimeoutMs, confirming, shards)));
+  private async confirm(shardIndexes: readonly number[], isUrgent: boolean): Promise<readonly number[]> {
+    if (shardIndexes.length === 0) return shardIndexes;
+    const { feed, clock } = this.deps;
+    const shards = shardIndexes.map((shardIndex) => this.shardAt(shardIndex));
+    const confirmation = feed.confirm(shards);
+    const silentShards = new Set(
+      await (isUrgent ? confirmation : withDeadline(clock, confirmTimeoutMs, confirmation, shards)),
+    );
     if (feed.isRewound) throw new RingraftError('BUSY', 'a shard was rolled back to an earlier state; retry the watch');
-    return places.filter((at) => !silent.has(this.shardAt(at)));
+    return shardIndexes.filter((shardIndex) => !silentShards.has(this.shardAt(shardIndex)));
   }
 
   /** The failover number of a revision; undefined if a read returned a revision that the feed has not reached yet. */
-  numberAt(at: number, revision: number): number | undefined {
-    const claim = this.open.get(at);
-    if (claim !== undefined && !this.isProven(at)) return claim.revision === revision ? claim.number : undefined;
-    const shard = this.shardAt(at);
+  failoverNumberAt(shardIndex: number, revision: number): number | undefined {
+    const claim = this.unprovenClaims.get(shardIndex);
+    if (claim !== undefined && !this.isProven(shardIndex))
+      return claim.revision === revision ? claim.failoverNumber : undefined;
+    const shard = this.shardAt(shardIndex);
     // A revision whose span has left the failover log cannot be proven under any number.
     return revision > shard.revision ? undefined : (shard.failoverLog.numberAt(revision) ?? 0);
   }
 
   /** Asks the leaders for the failover numbers that the feed lacks for these revisions. */
-  async learn(revisions: Revisions): Promise<void> {
-    const lacking = [...revisions.keys()].filter((at) => this.numberAt(at, revisions[at] as number) === undefined);
-    await this.confirm(lacking, true);
+  async fetchFailoverNumbers(revisions: Revisions): Promise<void> {
+    const shardsWithoutNumber = [...revisions.keys()].filter(
+      (shardIndex) => this.failoverNumberAt(shardIndex, revisions[shardIndex] as number) === undefined,
+    );
+    await this.confirm(shardsWithoutNumber, true);
   }
 }

@@ -7,16 +7,16 @@
 import {
   type ByteReader,
   type ByteWriter,
-  noContext,
+  emptyVector,
   readContext,
   type VersionVector,
   writeContext,
 } from '../leaderless/index.js';
 
 export function writeVectors(writer: ByteWriter, vectors: readonly VersionVector[]): void {
-  let previous = noContext;
+  let previous = emptyVector;
   for (const vector of vectors) {
-    const differences = new Map([...vector].filter(([actor, number]) => previous.get(actor) !== number));
+    const differences = new Map([...vector].filter(([actor, counter]) => previous.get(actor) !== counter));
     for (const actor of previous.keys()) if (!vector.has(actor)) differences.set(actor, 0);
     const isShorter = differences.size < vector.size;
     writer.u8(isShorter ? 1 : 0);
@@ -26,19 +26,19 @@ export function writeVectors(writer: ByteWriter, vectors: readonly VersionVector
 }
 
 /** Far above any real token. Each vector may repeat the previous one, so a short token could otherwise fill the memory. */
-const maxActorsInAll = 2 ** 21;
+const maxTotalActors = 2 ** 21;
 
 /** Throws CORRUPT. */
 export function readVectors(reader: ByteReader, count: number): readonly VersionVector[] {
-  let [previous, actors] = [noContext, 0];
+  let [previous, totalActors] = [emptyVector, 0];
   return Array.from({ length: count }, () => {
-    const vector = new Map(reader.u8() === 1 ? previous : noContext);
-    for (const [actor, number] of readContext(reader)) {
-      if (number === 0) vector.delete(actor);
-      else vector.set(actor, number);
+    const vector = new Map(reader.u8() === 1 ? previous : emptyVector);
+    for (const [actor, counter] of readContext(reader)) {
+      if (counter === 0) vector.delete(actor);
+      else vector.set(actor, counter);
     }
-    actors += vector.size;
-    if (actors > maxActorsInAll) reader.refuse('a resume token lists too many writers');
+    totalActors += vector.size;
+    if (totalActors > maxTotalActors) reader.throwCorrupt('a resume token lists too many writers');
     previous = vector;
     return vector;
   });

@@ -11,19 +11,19 @@
  */
 import { append, hasCode, RingraftError, unavailableCodes, withDeadline } from '../../base/index.js';
 import { KeyChange, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
-import type { Change } from '../../storage/state-machine/index.js';
+import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
 import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
-import { Cursor, type CursorQuery, type WatchRequestParts } from './cursor.js';
+import { type CursorQuery, WatchCursor, type WatchRequestDeps } from './cursor.js';
 import { isSelected } from './prefix-index.js';
-import type { WatchAnswer } from './response-format.js';
+import type { WatchResult } from './response-format.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
 const caughtUpWaitMs = 50;
 /** How long a response waits for a value that has to be read. */
 const readWaitMs = 100;
 /** How long a response waits for the leaders to report their revisions. */
-const reachWaitMs = 500;
+const leaderSyncWaitMs = 500;
 
 /** A page up to this size is built without waiting for admission (`ReadAdmission`). */
 const maxUnadmittedBytes = 16 * 1024;
@@ -33,20 +33,20 @@ const maxUnadmittedBytes = 16 * 1024;
  */
 const maxKeptValueBytes = 1024 * 1024;
 /** The size of an event apart from its key and value. */
-const eventBytes = 40;
+const eventOverheadBytes = 40;
 
 /** The next step for a request that has no response yet. */
-type Next = 'look again' | 'wait';
+type NextStep = 'look again' | 'wait';
 
 /** The outcome of adding a change to the response. `later` means that the shard's leader is not responding. */
-type Outcome = 'told' | 'no room' | 'later';
+type AddOutcome = 'told' | 'no room' | 'later';
 
 export class WatchRequest {
-  readonly cursor: Cursor;
+  readonly cursor: WatchCursor;
   private readonly backfill: Backfill;
   /** For a fresh request: the indexes of the shards whose leaders have not reported their revisions yet. */
-  private unreached: readonly number[] = [];
-  private reaching: Promise<void> | undefined;
+  private unsyncedShards: readonly number[] = [];
+  private leaderSync: Promise<void> | undefined;
   /** A shard needed data from its leader, and the leader was unreachable. */
   private isWithoutLeader = false;
   /** The last call of `news` skipped a shard. */
@@ -57,45 +57,46 @@ export class WatchRequest {
   /** The deadline for the current read of a value. */
   private readDeadlineMs = 0;
 
-  constructor(parts: WatchRequestParts, query: CursorQuery) {
-    this.cursor = new Cursor(parts, query);
+  constructor(deps: WatchRequestDeps, query: CursorQuery) {
+    this.cursor = new WatchCursor(deps, query);
     this.backfill = new Backfill(this.cursor);
   }
 
   /** Returns undefined if the request has joined the waiting watchers. */
-  async answer(): Promise<WatchAnswer | undefined> {
-    const found = await this.findAnswer();
-    const answer = found && (await this.cursor.named(found));
-    const isPartial = answer?.isCaughtUp === false && this.cursor.holdDeadline.lacksLeader;
-    return isPartial ? { ...answer, lacksLeader: true } : answer;
+  async run(): Promise<WatchResult | undefined> {
+    const baseResult = await this.buildResult();
+    const result = baseResult && (await this.cursor.withFailoverNumbers(baseResult));
+    const isPartial = result?.isCaughtUp === false && this.cursor.holdDeadline.isLeaderUnreachable;
+    return isPartial ? { ...result, isLeaderUnreachable: true } : result;
   }
 
-  private async findAnswer(): Promise<WatchAnswer | undefined> {
-    const { unsure, query, proof, isNew } = this.cursor;
-    const needsProof = isNew || unsure.length > 0 || query.isStrict === true;
-    if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeader(proof.unproven);
-    if (unsure.length > 0 && !(await this.cursor.reachNow(unsure))) throw this.noLeader(unsure);
-    if (this.cursor.isNew && !(await this.backfill.begin())) throw this.noLeader();
+  private async buildResult(): Promise<WatchResult | undefined> {
+    const { unverifiedShards, query, proof, isNew } = this.cursor;
+    const needsProof = isNew || unverifiedShards.length > 0 || query.isStrict === true;
+    if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeaderError(proof.unproven);
+    if (unverifiedShards.length > 0 && !(await this.cursor.syncUntilDone(unverifiedShards)))
+      throw this.noLeaderError(unverifiedShards);
+    if (this.cursor.isNew && !(await this.backfill.begin())) throw this.noLeaderError();
     if (query.isFromNow === true) await this.skipExisting();
     const { holdDeadline } = this.cursor;
     // From here on there is a resume token to respond with, so the request may end early without an error.
-    holdDeadline.mayGiveUp = true;
+    holdDeadline.mayEndEarly = true;
     const { isFresh, events } = query;
     if (isFresh) {
-      this.unreached = this.cursor.places;
+      this.unsyncedShards = this.cursor.shardIndexes;
       // A fresh request gets a response even if nothing has changed.
-      this.cursor.forgetTold();
+      this.cursor.clearCaughtUpSent();
     }
     for (;;) {
-      if (!proof.isComplete) await this.prove(this.cursor.reading !== undefined);
-      if (this.cursor.reading !== undefined && !(proof.isComplete && (await this.catchUp()))) {
-        return this.cursor.told(false);
+      if (!proof.isComplete) await this.prove(this.cursor.backfillProgress !== undefined);
+      if (this.cursor.backfillProgress !== undefined && !(proof.isComplete && (await this.catchUp()))) {
+        return this.cursor.buildResult(false);
       }
       // Events of other shards do not wait for a slow leader.
-      if (this.unreached.length > 0 && events.count === 0) await this.reachSoon();
-      const answer = await this.live();
-      if (answer === 'wait') return undefined;
-      if (answer !== 'look again') return answer;
+      if (this.unsyncedShards.length > 0 && events.count === 0) await this.syncWithLeadersBriefly();
+      const result = await this.addLiveChanges();
+      if (result === 'wait') return undefined;
+      if (result !== 'look again') return result;
     }
   }
 
@@ -105,14 +106,14 @@ export class WatchRequest {
     const read = this.backfill.read();
     // An abandoned scan still puts load on the shards that have leaders, so it keeps its admission slot. An abandoned
     // read of one key only waits, and must not hold up other keys.
-    if (!query.selection.isExact) query.turns.keepFor(read);
-    return (await holdDeadline.unlessGivenUp(read)) === true;
+    if (!query.selection.isExact) query.readAdmission.holdSlotsUntil(read);
+    return (await holdDeadline.unlessEndedEarly(read)) === true;
   }
 
   /** Starts the watch after everything that was committed when the request arrived. */
   private async skipExisting(): Promise<void> {
     const { cursor } = this;
-    if (!(await cursor.reachNow())) throw this.noLeader();
+    if (!(await cursor.syncUntilDone())) throw this.noLeaderError();
     cursor.startLive(cursor.ahead);
   }
 
@@ -121,108 +122,114 @@ export class WatchRequest {
    * unproven.
    */
   private async prove(isUrgent: boolean): Promise<boolean> {
-    if ((await this.cursor.isRefuted(isUrgent)) && !(await this.backfill.begin())) throw this.noLeader();
+    if ((await this.cursor.resetIfRefuted(isUrgent)) && !(await this.backfill.begin())) throw this.noLeaderError();
     return this.cursor.proof.isComplete;
   }
 
   /**
    * Asks the leaders for their revisions, but waits only briefly, so that the caller can check for changes meanwhile.
    */
-  private async reachSoon(): Promise<void> {
-    this.cursor.query.turns.release();
-    this.reaching ??= this.cursor.reach(this.unreached).then((silent) => {
-      this.unreached = silent;
-      this.reaching = undefined;
+  private async syncWithLeadersBriefly(): Promise<void> {
+    this.cursor.query.readAdmission.release();
+    this.leaderSync ??= this.cursor.syncWithLeaders(this.unsyncedShards).then((silentShards) => {
+      this.unsyncedShards = silentShards;
+      this.leaderSync = undefined;
     });
-    await withDeadline(this.cursor.parts.clock, Math.min(reachWaitMs, this.cursor.leftMs), this.reaching, undefined);
+    await withDeadline(
+      this.cursor.deps.clock,
+      Math.min(leaderSyncWaitMs, this.cursor.remainingMs),
+      this.leaderSync,
+      undefined,
+    );
   }
 
-  private noLeader(asked: readonly number[] = []): RingraftError {
+  private noLeaderError(unconfirmedShards: readonly number[] = []): RingraftError {
     const { feed } = this.cursor;
-    const silent = this.cursor.shards
-      .filter((shard, at) => !feed.isHeard(shard) || asked.includes(at))
+    const silentShards = this.cursor.shards
+      .filter((shard, shardIndex) => !feed.isInContact(shard) || unconfirmedShards.includes(shardIndex))
       .map(({ shardId }) => shardId);
     return new RingraftError(
       'NO_LEADER',
-      `no leader is responding for ${silent.length === 1 ? 'shard' : 'shards'} ${silent.join(', ')}; check that the nodes are up`,
+      `no leader is responding for ${silentShards.length === 1 ? 'shard' : 'shards'} ${silentShards.join(', ')}; check that the nodes are up`,
     );
   }
 
   /** Adds the live changes to the response. */
-  private async live(): Promise<WatchAnswer | Next> {
+  private async addLiveChanges(): Promise<WatchResult | NextStep> {
     const { feed } = this.cursor;
-    const { events, turns } = this.cursor.query;
-    const { answers } = feed;
-    const news = await this.news();
-    if (news === undefined) {
+    const { events, readAdmission } = this.cursor.query;
+    const { updateCount } = feed;
+    const updates = await this.collectUpdates();
+    if (updates === undefined) {
       if ((await this.prove(true)) && (await this.backfill.begin())) return 'look again';
-      return this.cursor.told(false);
+      return this.cursor.buildResult(false);
     }
-    if (this.isCostly(news)) await turns.take('values');
-    const isWhole = await this.tell(news);
-    if (!isWhole) return this.cursor.told(false);
-    if (this.hasMore) return this.cursor.told(false);
-    if (events.count === 0) turns.release();
-    return this.conclude(answers);
+    if (this.isCostly(updates)) await readAdmission.acquire('values');
+    const isComplete = await this.addUpdates(updates);
+    if (!isComplete) return this.cursor.buildResult(false);
+    if (this.hasMore) return this.cursor.buildResult(false);
+    if (events.count === 0) readAdmission.release();
+    return this.decideNextStep(updateCount);
   }
 
   /**
    * Whether sending the changes needs reads or much memory. Reads of a shard without a leader do not count, because
    * they would occupy an admission slot for nothing.
    */
-  private isCostly(news: readonly ShardUpdate[]): boolean {
+  private isCostly(updates: readonly ShardUpdate[]): boolean {
     let bytes = 0;
-    for (const [at, { changes }] of news.entries()) {
+    for (const [shardIndex, { changes }] of updates.entries()) {
       for (const change of changes) {
-        bytes += eventBytes + change.key.length + (change.value?.length ?? 0);
+        bytes += eventOverheadBytes + change.key.length + (change.value?.length ?? 0);
         if (bytes > maxUnadmittedBytes) return true;
-        if (lacksValue(change) && !this.cursor.feed.isLost(this.cursor.shards[at] as ShardFeed)) return true;
+        if (lacksValue(change) && !this.cursor.feed.isLost(this.cursor.shards[shardIndex] as ShardFeed)) return true;
       }
     }
     return false;
   }
 
   /**
-   * Decides, once all known changes are added, whether to respond, look again or wait. `answers` is the feed's count
+   * Decides, once all known changes are added, whether to respond, look again or wait. `updateCount` is the feed's count
    * from before the changes were collected.
    */
-  private async conclude(answers: number): Promise<WatchAnswer | Next> {
+  private async decideNextStep(updateCount: number): Promise<WatchResult | NextStep> {
     const { feed } = this.cursor;
     const { events } = this.cursor.query;
-    const isSure = this.unreached.length === 0 && !this.isWithoutLeader;
+    const hasAllLeaders = this.unsyncedShards.length === 0 && !this.isWithoutLeader;
     const isCurrent =
-      isSure &&
+      hasAllLeaders &&
       this.cursor.proof.isComplete &&
-      this.cursor.shards.every((shard, at) => {
-        const since = this.cursor.since[at] as number;
-        return feed.isHeard(shard) && shard.revision >= since && (this.cursor.ahead[at] as number) <= since;
+      this.cursor.shards.every((shard, shardIndex) => {
+        const since = this.cursor.since[shardIndex] as number;
+        return feed.isInContact(shard) && shard.revision >= since && (this.cursor.ahead[shardIndex] as number) <= since;
       });
     // The skipped shard became known, or its claim proven, while the other shards were processed.
     if (isCurrent && this.hasSkippedShard) return 'look again';
-    const { leftMs } = this.cursor;
-    const hasSomething = events.count > 0 || this.cursor.isReset;
-    if (isCurrent && (hasSomething || !this.cursor.isTold)) return this.cursor.told(true);
-    if (leftMs === 0) return this.cursor.told(isCurrent);
+    const { remainingMs } = this.cursor;
+    const hasContent = events.count > 0 || this.cursor.isReset;
+    if (isCurrent && (hasContent || !this.cursor.isCaughtUpSent)) return this.cursor.buildResult(true);
+    if (remainingMs === 0) return this.cursor.buildResult(isCurrent);
     if (!isCurrent) {
-      if (hasSomething && !(await this.isSoonCurrent())) return this.cursor.told(false);
-      if (!hasSomething) await (isSure ? feed.nextNews(leftMs, answers) : this.cursor.rest());
+      if (hasContent && !(await this.waitForCatchUp())) return this.cursor.buildResult(false);
+      if (!hasContent) await (hasAllLeaders ? feed.nextUpdate(remainingMs, updateCount) : this.cursor.backOff());
       return 'look again';
     }
     // A waiting request is woken only by future changes, so it must not wait if any have arrived since they were last
     // collected.
-    if (!this.cursor.shards.every(({ revision }, at) => revision === this.cursor.since[at])) return 'look again';
+    if (!this.cursor.shards.every(({ revision }, shardIndex) => revision === this.cursor.since[shardIndex]))
+      return 'look again';
     this.cursor.query.onWait();
     return 'wait';
   }
 
   private caughtUpByMs: number | undefined;
 
-  private async isSoonCurrent(): Promise<boolean> {
-    const { clock, watch } = this.cursor.parts;
+  private async waitForCatchUp(): Promise<boolean> {
+    const { clock, watch } = this.cursor.deps;
     this.caughtUpByMs ??= clock.nowMs() + caughtUpWaitMs;
-    const leftMs = Math.min(this.cursor.leftMs, this.caughtUpByMs - clock.nowMs());
-    if (leftMs <= 0) return false;
-    await watch.feed.nextNews(leftMs);
+    const remainingMs = Math.min(this.cursor.remainingMs, this.caughtUpByMs - clock.nowMs());
+    if (remainingMs <= 0) return false;
+    await watch.feed.nextUpdate(remainingMs);
     return true;
   }
 
@@ -230,29 +237,36 @@ export class WatchRequest {
    * For each shard, the changes after the cursor and the revision up to which they are complete. Returns undefined if a
    * backfill is needed.
    */
-  private async news(): Promise<readonly ShardUpdate[] | undefined> {
+  private async collectUpdates(): Promise<readonly ShardUpdate[] | undefined> {
     const { feed } = this.cursor;
-    const all: ShardUpdate[] = [];
-    const forgotten: number[] = [];
+    const updates: ShardUpdate[] = [];
+    const evictedShards: number[] = [];
     this.isWithoutLeader = false;
     this.hasSkippedShard = false;
     this.hasMore = false;
-    for (const [at, shard] of this.cursor.shards.entries()) {
-      const since = this.cursor.since[at] as number;
+    for (const [shardIndex, shard] of this.cursor.shards.entries()) {
+      const since = this.cursor.since[shardIndex] as number;
       // Skips a shard that the feed does not know yet, whose feed is behind the token, or whose claim is unproven.
-      if (!shard.isKnown || shard.revision < (this.cursor.ahead[at] as number) || !this.cursor.proof.isProven(at)) {
+      if (
+        !shard.isKnown ||
+        shard.revision < (this.cursor.ahead[shardIndex] as number) ||
+        !this.cursor.proof.isProven(shardIndex)
+      ) {
         this.hasSkippedShard = true;
-        all.push({ revision: since, changes: [] });
+        updates.push({ revision: since, changes: [] });
         continue;
       }
-      const known = feed.since(shard, since);
-      if (known === undefined) forgotten.push(at);
-      all.push({ revision: known === undefined ? since : shard.revision, changes: this.selected(known ?? []) });
+      const cachedChanges = feed.changesSince(shard, since);
+      if (cachedChanges === undefined) evictedShards.push(shardIndex);
+      updates.push({
+        revision: cachedChanges === undefined ? since : shard.revision,
+        changes: this.filterSelected(cachedChanges ?? []),
+      });
     }
-    return forgotten.length === 0 || (await this.askFor(forgotten, all)) ? all : undefined;
+    return evictedShards.length === 0 || (await this.fetchFromLeaders(evictedShards, updates)) ? updates : undefined;
   }
 
-  private selected<One extends { readonly key: Buffer }>(changes: readonly One[]): readonly One[] {
+  private filterSelected<Keyed extends { readonly key: Buffer }>(changes: readonly Keyed[]): readonly Keyed[] {
     const { selection } = this.cursor.query;
     return changes.length === 0 ? changes : changes.filter(({ key }) => isSelected(selection, key));
   }
@@ -261,30 +275,35 @@ export class WatchRequest {
    * Fetches from the leaders the changes that this node no longer has. Returns false if a leader no longer has them
    * either.
    */
-  private async askFor(places: readonly number[], all: ShardUpdate[]): Promise<boolean> {
-    const open = new Map(places.map((at) => [at, this.cursor.since[at] as number]));
-    const found = new Map(places.map((at): [number, Change[]] => [at, []]));
-    await this.cursor.query.turns.take('changes');
-    const heard = this.cursor.shards.map(({ revision }) => revision);
-    while (open.size > 0) {
-      const told = await this.cursor.changesAfter(open);
-      for (const [at, revision] of [...open]) {
-        const one = told.get(at);
-        if (one !== 'later' && one?.isForgotten === true) return false;
-        open.delete(at);
-        if (!this.isUsable(one, revision, at)) continue;
-        const changes = found.get(at) as Change[];
+  private async fetchFromLeaders(shardIndexes: readonly number[], updates: ShardUpdate[]): Promise<boolean> {
+    const pendingRevisions = new Map(
+      shardIndexes.map((shardIndex) => [shardIndex, this.cursor.since[shardIndex] as number]),
+    );
+    const changesByShard = new Map(shardIndexes.map((shardIndex): [number, ChangeRingEntry[]] => [shardIndex, []]));
+    await this.cursor.query.readAdmission.acquire('changes');
+    const feedRevisions = this.cursor.shards.map(({ revision }) => revision);
+    while (pendingRevisions.size > 0) {
+      const responses = await this.cursor.changesAfter(pendingRevisions);
+      for (const [shardIndex, revision] of [...pendingRevisions]) {
+        const shardChanges = responses.get(shardIndex);
+        if (shardChanges !== 'later' && shardChanges?.isForgotten === true) return false;
+        pendingRevisions.delete(shardIndex);
+        if (!this.isUsable(shardChanges, revision, shardIndex)) continue;
+        const changes = changesByShard.get(shardIndex) as ChangeRingEntry[];
         append(
           changes,
-          this.selected(one.changes).map((change) => this.kept(change)),
+          this.filterSelected(shardChanges.changes).map((change) => this.retainChange(change)),
         );
         // Fetching continues up to `ahead` only for a watcher that may already have changes up to there. Doing so for
         // other watchers would make each page cost as much as their whole lag.
-        if (this.cursor.mayHaveAhead && one.revision < (this.cursor.ahead[at] as number)) open.set(at, one.revision);
+        if (this.cursor.mayHaveAhead && shardChanges.revision < (this.cursor.ahead[shardIndex] as number))
+          pendingRevisions.set(shardIndex, shardChanges.revision);
         else {
           // A leader of release 0.2 does not report that it has truncated its response.
-          this.hasMore ||= one.hasMore === true || (one.revision > revision && one.revision < (heard[at] as number));
-          all[at] = { revision: one.revision, changes };
+          this.hasMore ||=
+            shardChanges.hasMore === true ||
+            (shardChanges.revision > revision && shardChanges.revision < (feedRevisions[shardIndex] as number));
+          updates[shardIndex] = { revision: shardChanges.revision, changes };
         }
       }
     }
@@ -292,44 +311,49 @@ export class WatchRequest {
   }
 
   /** Whether a leader's response for a shard can be used; if not, records why. `revision` is the one in the request. */
-  private isUsable(one: ShardChanges | 'later' | undefined, revision: number, at: number): one is ShardChanges {
-    const ahead = this.cursor.ahead[at] as number;
-    if (one === 'later') this.hasMore = true;
+  private isUsable(
+    shardChanges: ShardChanges | 'later' | undefined,
+    revision: number,
+    shardIndex: number,
+  ): shardChanges is ShardChanges {
+    const ahead = this.cursor.ahead[shardIndex] as number;
+    if (shardChanges === 'later') this.hasMore = true;
     // A new leader may be behind what the watcher has received, and would send an older change of a key.
-    else if (one === undefined || (one.revision < ahead && one.revision <= revision)) this.isWithoutLeader = true;
+    else if (shardChanges === undefined || (shardChanges.revision < ahead && shardChanges.revision <= revision))
+      this.isWithoutLeader = true;
     else return true;
     return false;
   }
 
-  private kept(change: ShardChange): Change {
+  private retainChange(change: ShardChange): ChangeRingEntry {
     this.keptValueBytes += change.value.length;
     const isDropped = change.value.length > 0 && this.keptValueBytes > maxKeptValueBytes;
     return changeOf(isDropped ? { ...change, lacksValue: true } : change);
   }
 
   /** Adds the newest change of each key to the response. Returns false if not all fit. */
-  private async tell(news: readonly ShardUpdate[]): Promise<boolean> {
-    this.readDeadlineMs = this.cursor.parts.clock.nowMs() + readWaitMs;
-    for (const [at, { revision, changes }] of news.entries()) {
+  private async addUpdates(updates: readonly ShardUpdate[]): Promise<boolean> {
+    this.readDeadlineMs = this.cursor.deps.clock.nowMs() + readWaitMs;
+    for (const [shardIndex, { revision, changes }] of updates.entries()) {
       // Fast path, since most shards have no change for a given watcher.
       if (changes.length === 0) {
-        this.cursor.advance(at, revision);
+        this.cursor.advance(shardIndex, revision);
         continue;
       }
-      const newest = new Map<string, Change>();
+      const newestByKey = new Map<string, ChangeRingEntry>();
       for (const change of changes) {
-        const name = change.key.toString('latin1');
+        const keyText = change.key.toString('latin1');
         // Reinserting keeps the map in the order of each key's newest change.
-        newest.delete(name);
-        newest.set(name, change);
+        newestByKey.delete(keyText);
+        newestByKey.set(keyText, change);
       }
-      const outcome = await this.tellAll(newest.values(), at);
+      const outcome = await this.addShardChanges(newestByKey.values(), shardIndex);
       if (outcome === 'told') {
-        this.cursor.advance(at, revision);
+        this.cursor.advance(shardIndex, revision);
         continue;
       }
       // Older changes of keys that changed again were skipped, so the watcher has to reach this revision.
-      this.cursor.mustReach(at, revision);
+      this.cursor.requireRevision(shardIndex, revision);
       if (outcome === 'no room') return false;
       // The changes of other shards do not wait for this one.
       this.isWithoutLeader = true;
@@ -338,22 +362,22 @@ export class WatchRequest {
   }
 
   /** Adds the changes of one shard until one cannot be added. */
-  private async tellAll(changes: Iterable<Change>, at: number): Promise<Outcome> {
-    const { turns, events } = this.cursor.query;
+  private async addShardChanges(changes: Iterable<ChangeRingEntry>, shardIndex: number): Promise<AddOutcome> {
+    const { readAdmission, events } = this.cursor.query;
     for (const change of changes) {
-      if (lacksValue(change) && events.count > 0 && turns.isSpent()) {
-        turns.cut();
+      if (lacksValue(change) && events.count > 0 && readAdmission.isBudgetSpent()) {
+        readAdmission.recordTruncation();
         return 'no room';
       }
-      const outcome = await this.tellOne(change, at);
+      const outcome = await this.addChange(change, shardIndex);
       if (outcome !== 'told') return outcome;
-      this.cursor.advance(at, change.revision);
+      this.cursor.advance(shardIndex, change.revision);
     }
     return 'told';
   }
 
-  private async isReadSoon({ key, revision }: Change): Promise<boolean> {
-    const { clock, watch } = this.cursor.parts;
+  private async tryReadValue({ key, revision }: ChangeRingEntry): Promise<boolean> {
+    const { clock, watch } = this.cursor.deps;
     const read = watch.read(key, revision).then(
       () => true,
       (error: unknown) => {
@@ -367,24 +391,24 @@ export class WatchRequest {
     return isRead;
   }
 
-  private async tellOne(change: Change, at: number): Promise<Outcome> {
-    const add = (told: Change): Outcome => (this.cursor.add(told) ? 'told' : 'no room');
+  private async addChange(change: ChangeRingEntry, shardIndex: number): Promise<AddOutcome> {
+    const add = (sentChange: ChangeRingEntry): AddOutcome => (this.cursor.add(sentChange) ? 'told' : 'no room');
     if (!lacksValue(change)) return add(change);
-    if (!(await this.isReadSoon(change))) return 'later';
-    const found = await this.cursor.parts.watch.read(change.key, change.revision);
-    if (found === undefined) {
+    if (!(await this.tryReadValue(change))) return 'later';
+    const stored = await this.cursor.deps.watch.read(change.key, change.revision);
+    if (stored === undefined) {
       // The key has expired, or was deleted. A deletion is sent later, and the watcher is not caught up until then.
-      if ((await this.cursor.reach([at])).length > 0) return 'later';
+      if ((await this.cursor.syncWithLeaders([shardIndex])).length > 0) return 'later';
       return change.expiresAtMs > 0 ? add({ ...change, kind: KeyChange.Expire }) : 'told';
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
-    if (found.revision === change.revision) return add({ ...change, ...found });
-    this.cursor.mustReach(at, found.revision);
+    if (stored.revision === change.revision) return add({ ...change, ...stored });
+    this.cursor.requireRevision(shardIndex, stored.revision);
     return 'told';
   }
 }
 
 /** Whether the change is a put whose value was too large to be kept with it. */
-const lacksValue = ({ kind, value }: Change): boolean => kind === KeyChange.Put && value === undefined;
+const lacksValue = ({ kind, value }: ChangeRingEntry): boolean => kind === KeyChange.Put && value === undefined;
 
-type ShardUpdate = { readonly revision: number; readonly changes: readonly Change[] };
+type ShardUpdate = { readonly revision: number; readonly changes: readonly ChangeRingEntry[] };

@@ -3,9 +3,9 @@ import type { NodeId } from '../../base/index.js';
 import type { MapBucket, ResetReason, WatchedVersions } from '../../protocol/wire/index.js';
 import type { Selection } from './prefix-index.js';
 import type { ReadAdmission } from './read-admission.js';
-import type { EventSink, Pages, WatchAnswer } from './response-format.js';
-import type { Identity } from './resume-token.js';
-import type { Waiter } from './watcher-groups.js';
+import type { EventSink, PageFormat, WatchResult } from './response-format.js';
+import type { TokenIdentity } from './resume-token.js';
+import type { WatchWaiter } from './watcher-groups.js';
 
 export type WatchQuery<Message = unknown> = {
   readonly bucket: MapBucket;
@@ -25,36 +25,36 @@ export type WatchQuery<Message = unknown> = {
    */
   readonly isStrict?: boolean | undefined;
   /** The watcher retries on its own, so even a request without a token may be ended before its timeout. */
-  readonly hasBeat?: boolean | undefined;
+  readonly hasHeartbeats?: boolean | undefined;
   /** The watcher is another site that also writes the bucket. It receives the encoded CRDT objects. */
   readonly isForSite?: boolean;
   /** With `isForSite`: a token up to which every node of the other site has all changes. */
-  readonly settled?: string | undefined;
-  readonly pages: Pages<Message>;
+  readonly settledToken?: string | undefined;
+  readonly pageFormat: PageFormat<Message>;
 };
 
 /** A request whose token has been compared with the identities of the cluster and the bucket. */
 export type CheckedWatchQuery<Bucket extends MapBucket = MapBucket> = WatchQuery & {
   readonly bucket: Bucket;
   /** Why `since` does not belong to this bucket (`IdentityCheck`); undefined if there is no sign of that. */
-  readonly foreign?: ResetReason | undefined;
+  readonly foreignReason?: ResetReason | undefined;
 };
 
 /** What a source needs to build one page. */
-export type PageInProgress = { readonly events: EventSink; readonly turns: ReadAdmission };
+export type PageInProgress = { readonly events: EventSink; readonly readAdmission: ReadAdmission };
 
 /** A watch request while its response is being built. */
-export type ActiveWatchQuery = Omit<CheckedWatchQuery, 'pages'> &
+export type ActiveWatchQuery = Omit<CheckedWatchQuery, 'pageFormat'> &
   PageInProgress & {
     /** The identity for the response's token. Without one, the token has the format of release 0.2. */
-    readonly identity?: Identity | undefined;
+    readonly identity?: TokenIdentity | undefined;
   };
 
 /** A finished page. Its events are in the `EventSink`. */
-export type SourcePage = {
-  readonly answer: WatchAnswer;
+export type WatchSourcePage = {
+  readonly result: WatchResult;
   /** Serves the next page to watchers that were pushed this one. Called only if the page is caught up. */
-  follow(waiters: Waiter[]): void;
+  follow(waiters: WatchWaiter[]): void;
   /** The node that leads all watched shards, if there is one. */
   leader(): NodeId | undefined;
 };
@@ -62,9 +62,9 @@ export type SourcePage = {
 /** Serves the watches of one kind of bucket. It has `PageServer` send what it finds. */
 export type WatchSource<Bucket extends MapBucket = MapBucket> = {
   /** The number of requests that wait for a change. */
-  readonly waiting: number;
+  readonly waitingCount: number;
   /** Never throws: the waiter gets the outcome. */
-  ask(query: CheckedWatchQuery<Bucket>, waiter: Waiter): void;
+  watch(query: CheckedWatchQuery<Bucket>, waiter: WatchWaiter): void;
   /** Called when the cluster map has changed. */
   onMap(): void;
   /** Responds to all waiting requests. */

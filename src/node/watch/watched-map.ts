@@ -5,7 +5,7 @@ import type { ShardAt } from './bucket-watch.js';
 import type { LeaderLocations } from './leaders.js';
 
 /** The placement of shards on the ring. */
-export type Layout = {
+export type WatchedLayout = {
   readonly shardAt: ShardAt;
   /** The shards of user keys, in ring order. */
   readonly shards: readonly ShardId[];
@@ -17,9 +17,9 @@ export type WatchedMap = LeaderLocations & {
   /** If absent, resume tokens do not identify their cluster, bucket and history. */
   readonly current?: ClusterMap;
   /** A snapshot of the current shards. A later split does not change the returned object. */
-  readonly layout: Layout;
+  readonly layout: WatchedLayout;
   /** The shards before any split. */
-  readonly founding: Layout;
+  readonly initialLayout: WatchedLayout;
   isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
   /** Whether the bucket mirrors a bucket of another cluster. */
   follows(bucket: Pick<MapBucket, 'id'>): boolean;
@@ -29,7 +29,7 @@ export type WatchedMap = LeaderLocations & {
  * A bucket that a restore has replaced is not reported as missing. Its watchers retry, and get a reset from the new
  * bucket.
  */
-export function errorOfRemoved({ current }: WatchedMap, id: BucketId, name?: string): RingraftError {
+export function bucketRemovedError({ current }: WatchedMap, id: BucketId, name?: string): RingraftError {
   const successor = current?.buckets.find(({ replaces }) => replaces?.includes(id));
   if (successor !== undefined)
     return new RingraftError('BUSY', `bucket ${successor.name} was replaced; retry the watch`);

@@ -8,16 +8,16 @@
  *    sent.
  */
 import { append, type Clock, type NodeId, type RingraftError, type Timer } from '../../base/index.js';
-import type { Change } from '../../storage/state-machine/index.js';
+import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
 import type { HeldRequest } from './read-admission.js';
-import type { Pages } from './response-format.js';
+import type { PageFormat } from './response-format.js';
 
 /** The position of a woken group in each shard that woke it. In the other shards it is at the feed's revision. */
-export type Woken = ReadonlyMap<ShardFeed, number>;
+export type WakePositions = ReadonlyMap<ShardFeed, number>;
 
-/** Receives the outcome of a request: any number of pushed pages, and then exactly one call of `answer` or `fail`. */
+/** Receives the outcome of a request: any number of pushed pages, and then exactly one call of `respond` or `fail`. */
 export type ResponseSink<Message = unknown> = HeldRequest & {
   /** Sends a page at once, and leaves the request open. Returns false, and sends nothing, if the page must end it. */
   push?(message: Message): boolean;
@@ -25,26 +25,26 @@ export type ResponseSink<Message = unknown> = HeldRequest & {
    * May return a promise that resolves when the message has left the node, or was refused. `leader` is the node that
    * leads all watched shards, if there is one.
    */
-  answer(message: Message, leader?: NodeId): unknown;
+  respond(message: Message, leader?: NodeId): unknown;
   fail(reason: unknown): void;
 };
 
 /** One waiting request. */
-export type Waiter = { readonly endsMs: number; readonly asker: ResponseSink };
+export type WatchWaiter = { readonly deadlineMs: number; readonly responseSink: ResponseSink };
 
 /** Timeouts fire up to this much late, because all requests share one timer. */
-const lookEveryMs = 100;
+const timeoutCheckIntervalMs = 100;
 
 export class WatcherGroup {
-  woken: Map<ShardFeed, number> | undefined;
+  wakePositions: Map<ShardFeed, number> | undefined;
   private readonly prefix: string;
   private readonly isExact: boolean;
   readonly filter: Selection['filter'];
 
   constructor(
     { prefix, isExact, filter }: Selection,
-    readonly pages: Pages,
-    public waiters: Waiter[],
+    readonly pageFormat: PageFormat,
+    public waiters: WatchWaiter[],
   ) {
     // Stored as a string, because a slice of a Buffer would retain the whole Buffer.
     this.prefix = prefix.toString('latin1');
@@ -57,142 +57,143 @@ export class WatcherGroup {
   }
 }
 
-const deadlineOf = ({ endsMs, asker }: Waiter): number => (asker.isCancelled === true ? 0 : endsMs);
+const deadlineOf = ({ deadlineMs, responseSink }: WatchWaiter): number =>
+  responseSink.isCancelled === true ? 0 : deadlineMs;
 
-export function earliestOf(waiters: readonly Waiter[]): number {
+export function earliestDeadlineOf(waiters: readonly WatchWaiter[]): number {
   let earliestMs = Number.POSITIVE_INFINITY;
   for (const waiter of waiters) earliestMs = Math.min(earliestMs, deadlineOf(waiter));
   return earliestMs;
 }
 
-const nothing: Woken = new Map();
+const noWakePositions: WakePositions = new Map();
 
-export type WatcherGroupsParts = {
+export type WatcherGroupsDeps = {
   readonly clock: Clock;
   /** Called when a group stops waiting, because of a change or a timeout. */
-  readonly onWoken: (group: WatcherGroup, woken: Woken) => void;
+  readonly onWoken: (group: WatcherGroup, wakePositions: WakePositions) => void;
 };
 
 export class WatcherGroups {
-  private readonly waiting = new PrefixIndex<WatcherGroup>();
+  private readonly waitingGroups = new PrefixIndex<WatcherGroup>();
   private timer: Timer | undefined;
   /** When the timer next checks for timeouts. */
-  private lookMs = Number.POSITIVE_INFINITY;
-  private lookedMs = Number.NEGATIVE_INFINITY;
+  private nextCheckMs = Number.POSITIVE_INFINITY;
+  private lastCheckMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly parts: WatcherGroupsParts) {}
+  constructor(private readonly deps: WatcherGroupsDeps) {}
 
   /** The number of waiting requests. */
   get size(): number {
     let size = 0;
-    for (const { waiters } of this.waiting.all) size += waiters.length;
+    for (const { waiters } of this.waitingGroups.all) size += waiters.length;
     return size;
   }
 
   get isEmpty(): boolean {
-    return this.waiting.all.size === 0;
+    return this.waitingGroups.all.size === 0;
   }
 
   /** Makes the group's requests wait. They must all be caught up with the feed. */
   add(group: WatcherGroup): void {
-    const { selection, pages, waiters } = group;
+    const { selection, pageFormat, waiters } = group;
     if (waiters.length === 0) return;
-    let joined: WatcherGroup | undefined;
-    for (const other of this.waiting.at(selection)) {
-      const isAlike = other.pages === pages && other.filter?.text === selection.filter?.text;
-      if (isAlike && other.woken === undefined) joined = other;
+    let targetGroup: WatcherGroup | undefined;
+    for (const candidate of this.waitingGroups.withSelection(selection)) {
+      const isCompatible = candidate.pageFormat === pageFormat && candidate.filter?.text === selection.filter?.text;
+      if (isCompatible && candidate.wakePositions === undefined) targetGroup = candidate;
     }
-    if (joined === undefined) {
-      joined = new WatcherGroup(selection, pages, [...waiters]);
-      this.waiting.add(selection, joined);
-    } else append(joined.waiters, waiters);
-    for (const { asker } of waiters) asker.onCancel = this.lookSoon;
-    this.lookBy(earliestOf(waiters));
+    if (targetGroup === undefined) {
+      targetGroup = new WatcherGroup(selection, pageFormat, [...waiters]);
+      this.waitingGroups.add(selection, targetGroup);
+    } else append(targetGroup.waiters, waiters);
+    for (const { responseSink } of waiters) responseSink.onCancel = this.checkSoon;
+    this.scheduleCheck(earliestDeadlineOf(waiters));
   }
 
-  private readonly lookSoon = (): void => this.lookBy(0);
+  private readonly checkSoon = (): void => this.scheduleCheck(0);
 
-  private lookBy(endsMs: number): void {
-    const { clock } = this.parts;
-    const atMs = Math.max(endsMs, this.lookedMs + lookEveryMs);
-    if (atMs >= this.lookMs) return;
+  private scheduleCheck(deadlineMs: number): void {
+    const { clock } = this.deps;
+    const atMs = Math.max(deadlineMs, this.lastCheckMs + timeoutCheckIntervalMs);
+    if (atMs >= this.nextCheckMs) return;
     this.timer?.cancel();
-    this.lookMs = atMs;
-    this.timer = clock.after(Math.max(0, atMs - clock.nowMs()), () => this.look());
+    this.nextCheckMs = atMs;
+    this.timer = clock.after(Math.max(0, atMs - clock.nowMs()), () => this.checkTimeouts());
   }
 
-  private rest(): void {
+  private cancelTimer(): void {
     this.timer?.cancel();
-    this.lookMs = Number.POSITIVE_INFINITY;
+    this.nextCheckMs = Number.POSITIVE_INFINITY;
   }
 
   /** Wakes the requests that have timed out. */
-  private look(): void {
-    const nowMs = Math.max(this.parts.clock.nowMs(), this.lookMs);
-    this.lookedMs = nowMs;
-    this.rest();
-    const over: WatcherGroup[] = [];
-    let nextMs = Number.POSITIVE_INFINITY;
-    for (const group of this.waiting.all) {
-      const { waiters, pages } = group;
-      const endsMs = earliestOf(waiters);
-      if (endsMs > nowMs || group.woken !== undefined) {
-        nextMs = Math.min(nextMs, endsMs);
+  private checkTimeouts(): void {
+    const nowMs = Math.max(this.deps.clock.nowMs(), this.nextCheckMs);
+    this.lastCheckMs = nowMs;
+    this.cancelTimer();
+    const expiredGroups: WatcherGroup[] = [];
+    let nextDeadlineMs = Number.POSITIVE_INFINITY;
+    for (const group of this.waitingGroups.all) {
+      const { waiters, pageFormat } = group;
+      const deadlineMs = earliestDeadlineOf(waiters);
+      if (deadlineMs > nowMs || group.wakePositions !== undefined) {
+        nextDeadlineMs = Math.min(nextDeadlineMs, deadlineMs);
         continue;
       }
       const { selection } = group;
-      const left = waiters.filter((waiter) => deadlineOf(waiter) > nowMs);
-      const ended = waiters.filter((waiter) => deadlineOf(waiter) <= nowMs);
-      over.push(new WatcherGroup(selection, pages, ended));
-      group.waiters = left;
-      if (left.length === 0) this.waiting.remove(selection, group);
-      else nextMs = Math.min(nextMs, earliestOf(left));
+      const remainingWaiters = waiters.filter((waiter) => deadlineOf(waiter) > nowMs);
+      const expiredWaiters = waiters.filter((waiter) => deadlineOf(waiter) <= nowMs);
+      expiredGroups.push(new WatcherGroup(selection, pageFormat, expiredWaiters));
+      group.waiters = remainingWaiters;
+      if (remainingWaiters.length === 0) this.waitingGroups.remove(selection, group);
+      else nextDeadlineMs = Math.min(nextDeadlineMs, earliestDeadlineOf(remainingWaiters));
     }
-    if (nextMs < Number.POSITIVE_INFINITY) this.lookBy(nextMs);
-    for (const group of over) this.parts.onWoken(group, nothing);
+    if (nextDeadlineMs < Number.POSITIVE_INFINITY) this.scheduleCheck(nextDeadlineMs);
+    for (const group of expiredGroups) this.deps.onWoken(group, noWakePositions);
   }
 
-  onChanges(shard: ShardFeed, changes: readonly Change[]): void {
+  onChanges(shard: ShardFeed, changes: readonly ChangeRingEntry[]): void {
     for (const { key, revision } of changes) {
-      for (const group of this.waiting.of(key)) {
+      for (const group of this.waitingGroups.matching(key)) {
         if (group.filter?.matches(key) !== false) this.wake(group, shard, revision - 1);
       }
     }
   }
 
-  onGap(shard: ShardFeed, known: number): void {
-    for (const group of this.waiting.all) this.wake(group, shard, known);
+  onGap(shard: ShardFeed, knownRevision: number): void {
+    for (const group of this.waitingGroups.all) this.wake(group, shard, knownRevision);
   }
 
-  private wake(group: WatcherGroup, shard: ShardFeed, known: number): void {
-    const woken = group.woken ?? this.wakeSoon(group);
-    if (!woken.has(shard)) woken.set(shard, known);
+  private wake(group: WatcherGroup, shard: ShardFeed, knownRevision: number): void {
+    const wakePositions = group.wakePositions ?? this.wakeSoon(group);
+    if (!wakePositions.has(shard)) wakePositions.set(shard, knownRevision);
   }
 
   /** Wakes the group in a microtask, because the same message may have changes for it in other shards. */
   private wakeSoon(group: WatcherGroup): Map<ShardFeed, number> {
-    const woken = new Map<ShardFeed, number>();
-    group.woken = woken;
+    const wakePositions = new Map<ShardFeed, number>();
+    group.wakePositions = wakePositions;
     void Promise.resolve().then(() => {
       this.remove(group);
-      this.parts.onWoken(group, woken);
+      this.deps.onWoken(group, wakePositions);
     });
-    return woken;
+    return wakePositions;
   }
 
   /** Ends all waiting requests: with the error if one is given, otherwise as if they had timed out. */
   end(reason: RingraftError | undefined): void {
-    for (const group of [...this.waiting.all]) {
-      if (reason === undefined) group.woken ?? this.wakeSoon(group);
+    for (const group of [...this.waitingGroups.all]) {
+      if (reason === undefined) group.wakePositions ?? this.wakeSoon(group);
       else {
         this.remove(group);
-        for (const { asker } of group.waiters) asker.fail(reason);
+        for (const { responseSink } of group.waiters) responseSink.fail(reason);
       }
     }
   }
 
   private remove(group: WatcherGroup): void {
-    this.waiting.remove(group.selection, group);
-    if (this.isEmpty) this.rest();
+    this.waitingGroups.remove(group.selection, group);
+    if (this.isEmpty) this.cancelTimer();
   }
 }

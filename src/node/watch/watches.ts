@@ -6,24 +6,24 @@
 import { levelFor, type NodeId, RingraftError, supports } from '../../base/index.js';
 import type { MapBucket, ResetReason } from '../../protocol/wire/index.js';
 import { isLeaderless } from '../leaderless/index.js';
-import { ChangeRequests, type ChangeRequestsParts } from './change-requests.js';
+import { ChangeRequests, type ChangeRequestsDeps } from './change-requests.js';
 import { IdentityCheck } from './identity-check.js';
-import { LeaderlessWatches, type LeaderlessWatchesParts } from './leaderless-watches.js';
-import { Leaders } from './leaders.js';
+import { LeaderlessWatches, type LeaderlessWatchesDeps } from './leaderless-watches.js';
+import { LeaderResolver } from './leaders.js';
 import { OrderedReads } from './ordered/ordered-reads.js';
 import { OrderedWatches } from './ordered/ordered-watches.js';
 import { isOrdered } from './ordered/version-requests.js';
 import { PageServer } from './page-server.js';
 import type { Selection } from './prefix-index.js';
 import { RetainedRemovals } from './retained-removals.js';
-import { ShardedWatches, type ShardedWatchesParts } from './sharded-watches.js';
+import { ShardedWatches, type ShardedWatchesDeps } from './sharded-watches.js';
 import type { WatchQuery } from './watch-source.js';
-import { errorOfRemoved } from './watched-map.js';
+import { bucketRemovedError } from './watched-map.js';
 import type { ResponseSink } from './watcher-groups.js';
 
-export type WatchesParts = ChangeRequestsParts &
-  Pick<ShardedWatchesParts, 'map' | 'client' | 'recentBytes'> &
-  Pick<LeaderlessWatchesParts, 'otherSites' | 'copies'>;
+export type WatchesDeps = ChangeRequestsDeps &
+  Pick<ShardedWatchesDeps, 'map' | 'client' | 'recentBytes'> &
+  Pick<LeaderlessWatchesDeps, 'otherSites' | 'replicas'>;
 
 /**
  * Throws unless the bucket is leaderless and this site mirrors the requesting site, which also writes the bucket.
@@ -43,137 +43,146 @@ function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
 }
 
 export class Watches {
-  private readonly questions: ChangeRequests;
-  private readonly leaders: Leaders;
-  private readonly pages: PageServer;
+  private readonly changeRequests: ChangeRequests;
+  private readonly leaders: LeaderResolver;
+  private readonly pageServer: PageServer;
   private readonly sources: {
     readonly sharded: ShardedWatches;
     readonly ordered: OrderedWatches;
     readonly leaderless: LeaderlessWatches;
   };
   readonly ordered: OrderedReads;
-  private readonly identities = new IdentityCheck(() => this.questions.askForMap());
+  private readonly identityCheck = new IdentityCheck(() => this.changeRequests.fetchMap());
   private isStopped = false;
 
-  constructor(private readonly parts: WatchesParts) {
-    const { clock, map, own } = parts;
-    const questions = new ChangeRequests(parts);
-    const leaders = new Leaders(map, clock, (node) => questions.isResting(node));
-    const pages = new PageServer({
+  constructor(private readonly deps: WatchesDeps) {
+    const { clock, map, localSource } = deps;
+    const changeRequests = new ChangeRequests(deps);
+    const leaders = new LeaderResolver(map, clock, (node) => changeRequests.isBackedOff(node));
+    const pageServer = new PageServer({
       clock,
       otherNodes: () => this.otherNodes,
-      countLimit: (name) => own.countLimit?.(name),
-      countResets: (reason, watchers) => own.countResets?.(reason, watchers),
+      countLimit: (name) => localSource.countLimit?.(name),
+      countResets: (reason, watchers) => localSource.countResets?.(reason, watchers),
     });
-    const shared = { ...parts, questions, leaders, pages, check: (bucket: MapBucket) => this.check(bucket) };
-    this.questions = questions;
-    this.leaders = leaders;
-    this.pages = pages;
-    this.ordered = new OrderedReads({ ...shared, shardAt: (position) => map.layout.shardAt(position) });
-    this.sources = {
-      sharded: new ShardedWatches(shared),
-      ordered: new OrderedWatches({ ...shared, reads: this.ordered }),
-      leaderless: new LeaderlessWatches(shared),
+    const sharedDeps = {
+      ...deps,
+      changeRequests,
+      leaders,
+      pageServer,
+      checkBucket: (bucket: MapBucket) => this.checkBucket(bucket),
     };
-    map.followLeaders((shardId) => {
+    this.changeRequests = changeRequests;
+    this.leaders = leaders;
+    this.pageServer = pageServer;
+    this.ordered = new OrderedReads({ ...sharedDeps, shardAt: (position) => map.layout.shardAt(position) });
+    this.sources = {
+      sharded: new ShardedWatches(sharedDeps),
+      ordered: new OrderedWatches({ ...sharedDeps, reads: this.ordered }),
+      leaderless: new LeaderlessWatches(sharedDeps),
+    };
+    map.setLeaderListener((shardId) => {
       this.sources.sharded.onLeader(shardId);
       this.ordered.onLeader(shardId);
     });
   }
 
   /** The number of requests that wait for a change. */
-  get waiting(): number {
-    return Object.values(this.sources).reduce((sum, { waiting }) => sum + waiting, 0);
+  get waitingCount(): number {
+    return Object.values(this.sources).reduce((sum, { waitingCount }) => sum + waitingCount, 0);
   }
 
   private get otherNodes(): readonly NodeId[] {
-    const { map, nodeId } = this.parts;
+    const { map, nodeId } = this.deps;
     const nodes = new Set(map.layout.shards.flatMap((shardId) => map.replicasOf(shardId)));
     return [...nodes].filter((node) => node !== nodeId);
   }
 
   get shardCount(): number {
-    return this.parts.map.layout.shards.length;
+    return this.deps.map.layout.shards.length;
   }
 
   /**
    * Rejects with NOT_FOUND once the bucket is removed, and with NO_LEADER if no starting position can be found in time.
    */
-  answer<Message>(query: WatchQuery<Message>): Promise<Message> {
-    return new Promise((answer, fail) => this.ask(query, { answer, fail }));
+  watchOnce<Message>(query: WatchQuery<Message>): Promise<Message> {
+    return new Promise((respond, fail) => this.watch(query, { respond, fail }));
   }
 
   /**
    * Like `answer`, with callbacks, so that a waiting request retains only those callbacks and its selection of keys.
    */
-  ask<Message>(query: WatchQuery<Message>, asker: ResponseSink<Message>): void {
+  watch<Message>(query: WatchQuery<Message>, responseSink: ResponseSink<Message>): void {
     const { bucket, selection, since, isForSite } = query;
-    const { current } = this.parts.map;
+    const { current } = this.deps.map;
     // Another site merges what it receives and deletes nothing on a reset, so the history of its tokens need not be
     // checked.
     if (since === undefined || current === undefined || isForSite === true) {
-      this.askSource(query, asker, undefined);
+      this.dispatchToSource(query, responseSink, undefined);
       return;
     }
     const presented = { bucket, selection, since };
-    const verdict = this.identities.verdictOf(current, presented);
+    const verdict = this.identityCheck.verdictOf(current, presented);
     if (verdict !== 'unknown') {
-      this.askSource(query, asker, verdict === 'own' ? undefined : verdict);
+      this.dispatchToSource(query, responseSink, verdict === 'own' ? undefined : verdict);
       return;
     }
-    this.identities.askManager(presented).then(
-      (reason) => this.askSource(query, asker, reason),
-      (error) => asker.fail(error),
+    this.identityCheck.resolveWithManager(presented).then(
+      (reason) => this.dispatchToSource(query, responseSink, reason),
+      (error) => responseSink.fail(error),
     );
   }
 
   /** Throws BUSY below the feature level that it needs. */
   removals({ id }: MapBucket, selection: Selection): RetainedRemovals {
-    const { map } = this.parts;
+    const { map } = this.deps;
     if (!supports(map.level, 'retainedRemovals')) {
-      const what = `resuming a watch requires feature level ${levelFor('retainedRemovals')}`;
-      throw new RingraftError('BUSY', `${what}; upgrade all nodes`);
+      const requirement = `resuming a watch requires feature level ${levelFor('retainedRemovals')}`;
+      throw new RingraftError('BUSY', `${requirement}; upgrade all nodes`);
     }
-    return new RetainedRemovals({ questions: this.questions, leaders: this.leaders, map }, id, selection);
+    return new RetainedRemovals({ changeRequests: this.changeRequests, leaders: this.leaders, map }, id, selection);
   }
 
-  /** `foreign` says why the token does not belong to the bucket. */
-  private askSource<Message>(
+  /** `foreignReason` says why the token does not belong to the bucket. */
+  private dispatchToSource<Message>(
     query: WatchQuery<Message>,
-    asker: ResponseSink<Message>,
-    foreign: ResetReason | undefined,
+    responseSink: ResponseSink<Message>,
+    foreignReason: ResetReason | undefined,
   ): void {
     try {
       this.checkRequest(query);
     } catch (error) {
-      asker.fail(error);
+      responseSink.fail(error);
       return;
     }
     const { bucket } = query;
     const { sharded, ordered, leaderless } = this.sources;
-    const waiter = { endsMs: this.parts.clock.nowMs() + query.timeoutMs, asker: asker as ResponseSink };
-    if (isOrdered(bucket)) ordered.ask({ ...query, bucket, foreign }, waiter);
-    else if (isLeaderless(bucket)) leaderless.ask({ ...query, bucket, foreign }, waiter);
-    else sharded.ask({ ...query, foreign }, waiter);
+    const waiter = {
+      deadlineMs: this.deps.clock.nowMs() + query.timeoutMs,
+      responseSink: responseSink as ResponseSink,
+    };
+    if (isOrdered(bucket)) ordered.watch({ ...query, bucket, foreignReason }, waiter);
+    else if (isLeaderless(bucket)) leaderless.watch({ ...query, bucket, foreignReason }, waiter);
+    else sharded.watch({ ...query, foreignReason }, waiter);
   }
 
-  private check(bucket: MapBucket): void {
-    const { map } = this.parts;
+  private checkBucket(bucket: MapBucket): void {
+    const { map } = this.deps;
     if (this.isStopped)
       throw new RingraftError('BUSY', 'this node is stopping; retry, so that another node can serve the watch');
     // The caller may have found the bucket in an older cluster map, and no later map change would end this watch.
-    if (map.isRemoved(bucket)) throw errorOfRemoved(map, bucket.id, bucket.name);
+    if (map.isRemoved(bucket)) throw bucketRemovedError(map, bucket.id, bucket.name);
   }
 
   private checkRequest({ bucket, selection, isForSite }: WatchQuery): void {
-    const { map } = this.parts;
-    this.check(bucket);
+    const { map } = this.deps;
+    this.checkBucket(bucket);
     if (!supports(map.level, 'watches')) {
       throw new RingraftError('BUSY', `watches require feature level ${levelFor('watches')}; upgrade all nodes`);
     }
     if (selection.filter !== undefined && !supports(map.level, 'wildcardFilters')) {
-      const what = `a filter requires feature level ${levelFor('wildcardFilters')}`;
-      throw new RingraftError('BAD_REQUEST', `${what}; upgrade all nodes`);
+      const requirement = `a filter requires feature level ${levelFor('wildcardFilters')}`;
+      throw new RingraftError('BAD_REQUEST', `${requirement}; upgrade all nodes`);
     }
     if (isForSite === true) checkSite(bucket, map.follows(bucket));
   }
@@ -186,8 +195,8 @@ export class Watches {
   /** Responds to all waiting requests, so that their watchers move to another node. */
   stop(): void {
     this.isStopped = true;
-    this.pages.stop();
+    this.pageServer.stop();
     for (const source of Object.values(this.sources)) source.stop();
-    this.questions.close();
+    this.changeRequests.close();
   }
 }

@@ -1,4 +1,4 @@
 export * from './jetstream.js';
 export * from './load.js';
-export { type Problem, problemsOf } from './problems.js';
+export { type ConfigProblem, problemsOf } from './problems.js';
 export { availableMemoryVariable, configJsonSchema, defaultCacheBytes } from './schema.js';

@@ -1,44 +1,44 @@
 /** Finds the position of a JSON syntax error. `JSON.parse` includes it in only some of its messages. */
 
-const token =
+const tokenPattern =
   /[ \t\r\n]*(?:([{}[\],:])|("(?:[ !#-[\]-\uffff]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*")|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)/y;
-const space = /[ \t\r\n]*/y;
+const whitespacePattern = /[ \t\r\n]*/y;
 
-type Expected = 'value' | 'valueOrEnd' | 'name' | 'nameOrEnd' | 'colon' | 'commaOrEnd';
+type ExpectedToken = 'value' | 'valueOrEnd' | 'name' | 'nameOrEnd' | 'colon' | 'commaOrEnd';
 
-const closing = { '{': '}', '[': ']' } as const;
+const closingBrackets = { '{': '}', '[': ']' } as const;
 
 /** Returns the position of the first unexpected token, or the length of the text if it ends too early. */
 export function jsonErrorPosition(text: string): number {
-  const open: (keyof typeof closing)[] = [];
-  let expected: Expected = 'value';
-  for (let at = 0; ; at = token.lastIndex) {
-    space.lastIndex = at;
-    space.test(text);
-    const start = space.lastIndex;
-    token.lastIndex = at;
-    const match = token.exec(text);
+  const openBrackets: (keyof typeof closingBrackets)[] = [];
+  let expected: ExpectedToken = 'value';
+  for (let offset = 0; ; offset = tokenPattern.lastIndex) {
+    whitespacePattern.lastIndex = offset;
+    whitespacePattern.test(text);
+    const start = whitespacePattern.lastIndex;
+    tokenPattern.lastIndex = offset;
+    const match = tokenPattern.exec(text);
     if (match === null) return start;
-    const [, mark, string] = match;
-    const innermost = open.at(-1);
-    const mayEnd = expected === 'commaOrEnd' || expected === 'valueOrEnd' || expected === 'nameOrEnd';
-    const isEnd = innermost !== undefined && mark === closing[innermost];
-    if (isEnd && mayEnd) {
-      open.pop();
+    const [, punctuation, stringLiteral] = match;
+    const innermostBracket = openBrackets.at(-1);
+    const canClose = expected === 'commaOrEnd' || expected === 'valueOrEnd' || expected === 'nameOrEnd';
+    const isClosingBracket = innermostBracket !== undefined && punctuation === closingBrackets[innermostBracket];
+    if (isClosingBracket && canClose) {
+      openBrackets.pop();
       expected = 'commaOrEnd';
     } else if (expected === 'commaOrEnd') {
-      if (innermost === undefined || mark !== ',') return start;
-      expected = innermost === '{' ? 'name' : 'value';
+      if (innermostBracket === undefined || punctuation !== ',') return start;
+      expected = innermostBracket === '{' ? 'name' : 'value';
     } else if (expected === 'colon') {
-      if (mark !== ':') return start;
+      if (punctuation !== ':') return start;
       expected = 'value';
     } else if (expected === 'name' || expected === 'nameOrEnd') {
-      if (string === undefined) return start;
+      if (stringLiteral === undefined) return start;
       expected = 'colon';
-    } else if (mark === '{' || mark === '[') {
-      open.push(mark);
-      expected = mark === '{' ? 'nameOrEnd' : 'valueOrEnd';
-    } else if (mark === undefined) {
+    } else if (punctuation === '{' || punctuation === '[') {
+      openBrackets.push(punctuation);
+      expected = punctuation === '{' ? 'nameOrEnd' : 'valueOrEnd';
+    } else if (punctuation === undefined) {
       expected = 'commaOrEnd';
     } else {
       return start;

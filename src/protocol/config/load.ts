@@ -1,9 +1,9 @@
 /** Loads the configuration. In rising precedence, the sources are defaults, file, environment and flags. */
 import { dirname, resolve } from 'node:path';
-import { messageOf, type NodeId, RingraftError, readTextFile, whyNotNatsAddress } from '../../base/index.js';
+import { messageOf, type NodeId, RingraftError, readTextFile, validateNatsAddress } from '../../base/index.js';
 import { jsonErrorPosition } from './json-position.js';
-import { type Problem, problemsOf } from './problems.js';
-import { readQuantities } from './quantities.js';
+import { type ConfigProblem, problemsOf } from './problems.js';
+import { convertQuantities } from './quantities.js';
 import { type ConfigShape, configJsonSchema, configSchema } from './schema.js';
 
 type DeepReadonly<T> = T extends (infer Item)[]
@@ -24,23 +24,23 @@ export type LoadOptions = {
 };
 
 /** Environment variables of kvd that are not settings. */
-const reserved = new Set(['KVD_', 'KVD_NODE', 'KVD_CONFIG', 'KVD_CLUSTER', 'KVD_HTTP']);
+const reservedVariables = new Set(['KVD_', 'KVD_NODE', 'KVD_CONFIG', 'KVD_CLUSTER', 'KVD_HTTP']);
 /** The variables that Kubernetes and Docker links inject into containers for a service named `kvd`. */
-const ofService = /^KVD_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$/;
+const serviceVariablePattern = /^KVD_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$/;
 
-const failure = (source: string, problems: readonly Problem[]): RingraftError => {
+const configError = (source: string, problems: readonly ConfigProblem[]): RingraftError => {
   const lines = problems.map(({ path, message }) => `  ${path}: ${message}`);
-  const count = problems.length === 1 ? 'an error' : `${problems.length} errors`;
-  return new RingraftError('CONFIG', `${source} has ${count}:\n${lines.join('\n')}`, { fields: { problems } });
+  const countText = problems.length === 1 ? 'an error' : `${problems.length} errors`;
+  return new RingraftError('CONFIG', `${source} has ${countText}:\n${lines.join('\n')}`, { fields: { problems } });
 };
 
-function syntaxProblem(text: string, error: unknown): Problem {
-  const before = text.slice(0, jsonErrorPosition(text)).split('\n');
-  const line = before.length;
-  const column = (before[before.length - 1]?.length ?? 0) + 1;
+function syntaxProblem(text: string, error: unknown): ConfigProblem {
+  const linesBeforeError = text.slice(0, jsonErrorPosition(text)).split('\n');
+  const line = linesBeforeError.length;
+  const column = (linesBeforeError[linesBeforeError.length - 1]?.length ?? 0) + 1;
   // Strip the excerpt that the message may quote. It can span lines, and the position is more useful.
-  const what = messageOf(error).replace(/ in JSON.*$|, (\.\.\.)?".*$/s, '');
-  return { path: `line ${line}, column ${column}`, message: `invalid JSON: ${what}` };
+  const reason = messageOf(error).replace(/ in JSON.*$|, (\.\.\.)?".*$/s, '');
+  return { path: `line ${line}, column ${column}`, message: `invalid JSON: ${reason}` };
 }
 
 function readJson(path: string): unknown {
@@ -53,7 +53,7 @@ function readJson(path: string): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw failure(path, [syntaxProblem(text, cause)]);
+    throw configError(path, [syntaxProblem(text, cause)]);
   }
 }
 
@@ -65,46 +65,53 @@ const parseValue = (text: string): unknown => {
   }
 };
 
-function assign(target: unknown, path: readonly string[], value: unknown): void {
+function setAtPath(target: unknown, path: readonly string[], value: unknown): void {
   // Guard against prototype pollution.
   if (path.includes('__proto__')) throw new RingraftError('CONFIG', `${path.join('.')}: unknown setting`);
-  let at = target as Record<string, unknown>;
-  for (const part of path.slice(0, -1)) {
-    if (!Object.hasOwn(at, part) || typeof at[part] !== 'object' || at[part] === null) at[part] = {};
-    at = at[part] as Record<string, unknown>;
+  let parent = target as Record<string, unknown>;
+  for (const segment of path.slice(0, -1)) {
+    if (!Object.hasOwn(parent, segment) || typeof parent[segment] !== 'object' || parent[segment] === null)
+      parent[segment] = {};
+    parent = parent[segment] as Record<string, unknown>;
   }
-  at[path[path.length - 1] as string] = value;
+  parent[path[path.length - 1] as string] = value;
 }
 
 /** Converts one segment of a variable name, so that KVD_RAFT__LEASE_MS becomes raft.leaseMs. */
-const camelCase = (words: string): string =>
-  words.toLowerCase().replace(/_([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
+const camelCase = (snakeCaseName: string): string =>
+  snakeCaseName.toLowerCase().replace(/_([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
 
 function applyEnvironment(input: unknown, env: NonNullable<LoadOptions['env']>): void {
   if (env.NATS_URL)
-    assign(
+    setAtPath(
       input,
       ['nats', 'servers'],
       env.NATS_URL.split(',').map((url) => url.trim()),
     );
   for (const [name, text] of Object.entries(env)) {
-    if (!name.startsWith('KVD_') || reserved.has(name) || ofService.test(name) || text === undefined) continue;
-    assign(input, name.slice('KVD_'.length).split('__').map(camelCase), parseValue(text));
+    if (
+      !name.startsWith('KVD_') ||
+      reservedVariables.has(name) ||
+      serviceVariablePattern.test(name) ||
+      text === undefined
+    )
+      continue;
+    setAtPath(input, name.slice('KVD_'.length).split('__').map(camelCase), parseValue(text));
   }
 }
 
 function applyOverrides(input: unknown, overrides: readonly string[]): void {
   for (const override of overrides) {
-    const equals = override.indexOf('=');
-    if (equals < 1)
+    const equalsIndex = override.indexOf('=');
+    if (equalsIndex < 1)
       throw new RingraftError('CONFIG', `--set must be PATH=VALUE, such as log.level=debug, not ${override}`);
-    assign(input, override.slice(0, equals).split('.'), parseValue(override.slice(equals + 1)));
+    setAtPath(input, override.slice(0, equalsIndex).split('.'), parseValue(override.slice(equalsIndex + 1)));
   }
 }
 
-function freeze<T>(value: T): T {
+function deepFreeze<T>(value: T): T {
   if (typeof value === 'object' && value !== null) {
-    Object.values(value).forEach(freeze);
+    Object.values(value).forEach(deepFreeze);
     Object.freeze(value);
   }
   return value;
@@ -115,7 +122,7 @@ function freeze<T>(value: T): T {
  * with the path of its setting (`fields.problems`).
  */
 export function loadConfig(path: string, options: LoadOptions = {}): ClusterConfig {
-  return build(path, dirname(path), readObject(path), options);
+  return buildConfig(path, dirname(path), readObject(path), options);
 }
 
 /**
@@ -128,7 +135,7 @@ export function joinConfig(
   options: LoadOptions = {},
 ): ClusterConfig {
   const input = path === undefined ? {} : readObject(path);
-  return build(
+  return buildConfig(
     path ?? 'the command line',
     path === undefined ? '.' : dirname(path),
     { ...input, cluster, nodes: [node], replication: 1 },
@@ -139,29 +146,29 @@ export function joinConfig(
 function readObject(path: string): object {
   const input = readJson(path);
   if (typeof input === 'object' && input !== null && !Array.isArray(input)) return input;
-  throw failure(path, [{ path: '(the file)', message: 'must be a JSON object' }]);
+  throw configError(path, [{ path: '(the file)', message: 'must be a JSON object' }]);
 }
 
 /** Resolves the connection's file paths, so that they do not depend on the working directory. */
 function withAbsolutePaths(nats: ConfigShape['nats'], directory: string): ConfigShape['nats'] {
-  const absolute = <T extends object>(settings: T): T => {
+  const resolvePaths = <T extends object>(settings: T): T => {
     const entries = Object.entries(settings).map(([name, value]) => {
       const isPath = name.endsWith('File') && typeof value === 'string';
       return [name, isPath ? resolve(directory, value) : value];
     });
     return Object.fromEntries(entries) as T;
   };
-  return { ...absolute(nats), ...(nats.tls === undefined ? {} : { tls: absolute(nats.tls) }) };
+  return { ...resolvePaths(nats), ...(nats.tls === undefined ? {} : { tls: resolvePaths(nats.tls) }) };
 }
 
 /** This check is not in the schema, whose messages quote the value: an address may contain a password. */
-function addressProblems({ jetstreamLeafServers = [] }: ConfigShape): readonly Problem[] {
+function addressProblems({ jetstreamLeafServers = [] }: ConfigShape): readonly ConfigProblem[] {
   return jetstreamLeafServers
-    .map(whyNotNatsAddress)
-    .flatMap((message, at) => (message ? [{ path: `jetstreamLeafServers[${at}]`, message }] : []));
+    .map(validateNatsAddress)
+    .flatMap((message, index) => (message ? [{ path: `jetstreamLeafServers[${index}]`, message }] : []));
 }
 
-function build(
+function buildConfig(
   source: string,
   directory: string,
   input: object,
@@ -169,12 +176,12 @@ function build(
 ): ClusterConfig {
   applyEnvironment(input, env);
   applyOverrides(input, overrides);
-  readQuantities(input);
-  const parsed = configSchema.safeParse(input);
-  if (!parsed.success) throw failure(source, problemsOf(parsed.error, input, configJsonSchema()));
-  const problems = addressProblems(parsed.data);
-  if (problems.length > 0) throw failure(source, problems);
-  const dataDirectory = resolve(directory, parsed.data.dataDirectory);
-  const nats = withAbsolutePaths(parsed.data.nats, directory);
-  return freeze({ ...parsed.data, nats, dataDirectory }) as unknown as ClusterConfig;
+  convertQuantities(input);
+  const parseResult = configSchema.safeParse(input);
+  if (!parseResult.success) throw configError(source, problemsOf(parseResult.error, input, configJsonSchema()));
+  const problems = addressProblems(parseResult.data);
+  if (problems.length > 0) throw configError(source, problems);
+  const dataDirectory = resolve(directory, parseResult.data.dataDirectory);
+  const nats = withAbsolutePaths(parseResult.data.nats, directory);
+  return deepFreeze({ ...parseResult.data, nats, dataDirectory }) as unknown as ClusterConfig;
 }

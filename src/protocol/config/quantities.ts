@@ -2,10 +2,10 @@
  * Durations and sizes in a configuration. A setting named `...Ms` is a number of milliseconds, or text such as "1h30m".
  * `memory` and a setting named `...Bytes` or `...BytesPerSecond` is a number of bytes, or text such as "512Mi".
  */
-import { durationOf, isRingraftError } from '../../base/index.js';
+import { isRingraftError, tryParseDuration } from '../../base/index.js';
 import { parseByteRate, parseSize } from '../../base/text/index.js';
 
-type Quantity = {
+type QuantityKind = {
   readonly names: RegExp;
   /** Returns undefined if the text is not a valid quantity of this kind. */
   readonly read: (text: string) => number | undefined;
@@ -24,21 +24,21 @@ const orUndefined = (parse: (text: string) => number) => (text: string) => {
 
 const sizePattern = '\\d*\\.?\\d+ *[A-Za-z]*';
 
-const quantities: readonly Quantity[] = [
-  { names: /Ms$/, read: (text) => durationOf(text.trim()), pattern: '^( *\\d+(\\.\\d+)? *[A-Za-z]+)+ *$' },
+const quantityKinds: readonly QuantityKind[] = [
+  { names: /Ms$/, read: (text) => tryParseDuration(text.trim()), pattern: '^( *\\d+(\\.\\d+)? *[A-Za-z]+)+ *$' },
   { names: /Bytes$|^memory$/, read: orUndefined(parseSize), pattern: `^ *${sizePattern} *$` },
   { names: /BytesPerSecond$/, read: orUndefined(parseByteRate), pattern: `^ *${sizePattern}(/s)? *$` },
 ];
 
-const quantityNamed = (name: string): Quantity | undefined => quantities.find(({ names }) => names.test(name));
+const quantityKindOf = (name: string): QuantityKind | undefined => quantityKinds.find(({ names }) => names.test(name));
 
 /** Converts durations and sizes to milliseconds and bytes, in place. Invalid text is left for the schema to refuse. */
-export function readQuantities(input: unknown): void {
+export function convertQuantities(input: unknown): void {
   if (typeof input !== 'object' || input === null) return;
   const settings = input as Record<string, unknown>;
   for (const [name, value] of Object.entries(settings)) {
-    const number = typeof value === 'string' ? quantityNamed(name)?.read(value) : undefined;
-    if (number === undefined) readQuantities(value);
+    const number = typeof value === 'string' ? quantityKindOf(name)?.read(value) : undefined;
+    if (number === undefined) convertQuantities(value);
     else settings[name] = Math.round(number);
   }
 }
@@ -49,9 +49,9 @@ export function readQuantities(input: unknown): void {
 export function describeQuantities(schema: object): object {
   const nodes = Object.entries(schema).map(([name, node]): [string, unknown] => {
     if (typeof node !== 'object' || node === null || Array.isArray(node)) return [name, node];
-    const pattern = quantityNamed(name)?.pattern;
-    const asText = pattern === undefined ? {} : { type: ['integer', 'string'], pattern };
-    return [name, { ...describeQuantities(node), ...asText }];
+    const pattern = quantityKindOf(name)?.pattern;
+    const stringSchema = pattern === undefined ? {} : { type: ['integer', 'string'], pattern };
+    return [name, { ...describeQuantities(node), ...stringSchema }];
   });
   return Object.fromEntries(nodes);
 }

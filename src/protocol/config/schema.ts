@@ -4,26 +4,26 @@ import {
   type BucketSetting,
   type BucketSettingName,
   bucketNamePattern,
-  bucketNameWords,
+  bucketNameRule,
   bucketSettingList,
   hasSettingType,
   leadersSettings,
   maxLargeValueBytes,
   type RequestedBucketSettings,
   receiversSettings,
-  whyNotOrdered,
+  validateOrderedSettings,
 } from '../wire/index.js';
 import { servesJetStream } from './jetstream.js';
 import { describeQuantities } from './quantities.js';
 
-const token = z
+const tokenSchema = z
   .string()
   .regex(
     /^[a-z0-9][a-z0-9_-]{0,62}$/,
     'must be up to 63 lower-case letters, digits, - and _, starting with a letter or digit',
   )
   .describe('A name that is valid in a NATS subject');
-const positive = z.int().min(1);
+const positiveInteger = z.int().min(1);
 const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
 
@@ -31,7 +31,7 @@ export const defaultCacheBytes = 33_554_432;
 /** The environment variable that states the memory from which a kvd derives its default sizes. Older releases ignore it. */
 export const availableMemoryVariable = 'RINGRAFT_AVAILABLE_MEMORY';
 export const maxProcesses = 256;
-const processesWanted = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;
+const processesMessage = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;
 
 const nats = z
   .strictObject({
@@ -66,34 +66,36 @@ const nats = z
   .describe('How to reach NATS');
 
 const node = z.strictObject({
-  id: token.describe('Name of the node, as passed to `kvd --node`'),
-  zone: token
+  id: tokenSchema.describe('Name of the node, as passed to `kvd --node`'),
+  zone: tokenSchema
     .default('default')
     .describe('Rack or availability zone of the node; the replicas of a shard are spread over zones'),
-  host: token.exactOptional().describe('The machine that the node shares with other nodes; unset if it has its own'),
-  region: token.exactOptional().describe('The data centre that the zone is in; unset in a single-region cluster'),
+  host: tokenSchema
+    .exactOptional()
+    .describe('The machine that the node shares with other nodes; unset if it has its own'),
+  region: tokenSchema.exactOptional().describe('The data centre that the zone is in; unset in a single-region cluster'),
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas, relative to the other nodes'),
 });
 
-function typeOf(setting: BucketSetting): z.ZodType {
-  const { kind, words, max, expected } = setting;
+function baseSchemaOf(setting: BucketSetting): z.ZodType {
+  const { kind, words: allowedValues, max, expected } = setting;
   if (kind === 'text' || kind === 'labels') {
     const type: z.ZodType = kind === 'text' ? z.string() : z.record(z.string(), z.string());
     return type.refine((value) => hasSettingType(setting, value), expected);
   }
-  if (words !== undefined) return z.enum(words);
+  if (allowedValues !== undefined) return z.enum(allowedValues);
   if (kind === 'switch' || kind === 'boolean') return z.boolean();
-  const number = kind === 'fraction' ? z.number().min(0) : kind === 'count' ? positive : count;
-  return max === undefined ? number : number.max(max);
+  const numberSchema = kind === 'fraction' ? z.number().min(0) : kind === 'count' ? positiveInteger : count;
+  return max === undefined ? numberSchema : numberSchema.max(max);
 }
 
 function schemaOf(setting: BucketSetting): z.ZodType {
-  const type = typeOf(setting);
+  const type = baseSchemaOf(setting);
   if (setting.default === undefined) return type.exactOptional();
   // A leaderless bucket refuses `defaultLevel` and `history` even at their defaults, so those defaults are documented
   // but not filled in.
-  const isFilledIn = setting.name !== 'defaultLevel' && setting.name !== 'history';
-  return isFilledIn ? type.default(setting.default) : type.exactOptional().meta({ default: setting.default });
+  const appliesDefault = setting.name !== 'defaultLevel' && setting.name !== 'history';
+  return appliesDefault ? type.default(setting.default) : type.exactOptional().meta({ default: setting.default });
 }
 
 const bucketSettings = Object.fromEntries(
@@ -101,7 +103,7 @@ const bucketSettings = Object.fromEntries(
 ) as { [Name in BucketSettingName]: z.ZodExactOptional<z.ZodType<Required<RequestedBucketSettings>[Name]>> };
 
 const bucket = z.strictObject({
-  name: z.string().regex(bucketNamePattern, bucketNameWords).describe('A name that is valid in a NATS subject'),
+  name: z.string().regex(bucketNamePattern, bucketNameRule).describe('A name that is valid in a NATS subject'),
   id: z
     .int()
     .min(1)
@@ -132,15 +134,15 @@ const raft = z
       .describe(
         'Length of the leader lease, shorter than voteHoldMs by the tolerated clock drift; fixed at bootstrap, because a lease is safe only if all nodes use the same times',
       ),
-    maxAppendBytes: positive
+    maxAppendBytes: positiveInteger
       .max(900_000)
       .default(262_144)
       .describe('Maximum size of the entries in one append message'),
-    maxInflightAppends: positive
+    maxInflightAppends: positiveInteger
       .max(4096)
       .default(64)
       .describe('Maximum number of append messages in flight to one follower'),
-    maxUncommittedBytes: positive
+    maxUncommittedBytes: positiveInteger
       .default(16_777_216)
       .describe('Maximum size of the uncommitted entries of a shard; further writes get BUSY'),
     quiesceAfterMs: milliseconds
@@ -158,13 +160,13 @@ const management = z
       .max(86_400_000)
       .default(60_000)
       .describe('Time after which the replicas of an unreachable node are rebuilt on other nodes'),
-    maxMoves: positive.max(256).default(2).describe('Maximum number of concurrent replica moves'),
+    maxMoves: positiveInteger.max(256).default(2).describe('Maximum number of concurrent replica moves'),
     snapshotBytesPerSecond: z
       .int()
       .min(65_536)
       .default(33_554_432)
       .describe('Maximum rate at which one node sends snapshots'),
-    leaderZones: z.array(token).default([]).describe('Preferred zones for leaders, in order of preference'),
+    leaderZones: z.array(tokenSchema).default([]).describe('Preferred zones for leaders, in order of preference'),
     leaders: z
       .enum(leadersSettings)
       .exactOptional()
@@ -184,30 +186,30 @@ const management = z
 
 const limits = z
   .strictObject({
-    maxKeyBytes: positive.max(65_535).default(4096).describe('Maximum size of a key'),
-    maxValueBytes: positive
+    maxKeyBytes: positiveInteger.max(65_535).default(4096).describe('Maximum size of a key'),
+    maxValueBytes: positiveInteger
       .max(maxLargeValueBytes)
       .exactOptional()
       .describe(
         'Maximum size of a value; if unset, 1048576 where NATS has a max_payload of 2 MiB, and otherwise 524288. Above 900000 it always needs that max_payload',
       ),
-    maxInflightOperations: positive
+    maxInflightOperations: positiveInteger
       .default(16_384)
       .describe('Maximum number of operations in flight on a node; further ones get BUSY'),
   })
   .prefault({})
   .describe('Limits on the requests that a node accepts');
 
-const shape = z.strictObject({
+const baseConfigSchema = z.strictObject({
   $schema: z.string().optional().describe('Used by editors only'),
-  cluster: token.describe('Name of the cluster; part of its NATS subjects'),
+  cluster: tokenSchema.describe('Name of the cluster; part of its NATS subjects'),
   nats,
   remotes: z
-    .record(token, nats)
+    .record(tokenSchema, nats)
     .default({})
     .describe('NATS settings of other clusters, under the names that `kvctl mirror create --from` accepts'),
-  subjectPrefix: token.default('kv').describe('First token of the public subjects'),
-  jetstreamDomain: token
+  subjectPrefix: tokenSchema.default('kv').describe('First token of the public subjects'),
+  jetstreamDomain: tokenSchema
     .exactOptional()
     .describe(
       'JetStream domain under which clients of JetStream key-value buckets reach this cluster; must differ from every domain of nats-server',
@@ -240,7 +242,7 @@ const shape = z.strictObject({
     .default('.ringraft/data')
     .describe('Parent of the data directories; each node uses <dataDirectory>/<node id>'),
   processes: z
-    .union([z.int().min(1, processesWanted).max(maxProcesses, processesWanted), z.literal('cores')], processesWanted)
+    .union([z.int().min(1, processesMessage).max(maxProcesses, processesMessage), z.literal('cores')], processesMessage)
     .default(1)
     .describe('Number of nodes that one kvd runs, each in its own process; "cores" means one per core'),
   memory: z
@@ -293,94 +295,97 @@ const shape = z.strictObject({
     .describe('The diagnostic log'),
 });
 
-type Shape = z.infer<typeof shape>;
-type Issue = (message: string, path: (string | number)[]) => void;
+type ParsedConfig = z.infer<typeof baseConfigSchema>;
+type ReportIssue = (message: string, path: (string | number)[]) => void;
 
 function checkDuplicates(
   values: readonly (string | number)[],
-  path: (at: number) => (string | number)[],
-  issue: Issue,
+  path: (index: number) => (string | number)[],
+  reportIssue: ReportIssue,
 ): void {
-  values.forEach((value, at) => {
-    if (values.indexOf(value) < at) issue(`${JSON.stringify(value)} is used twice`, path(at));
+  values.forEach((value, index) => {
+    if (values.indexOf(value) < index) reportIssue(`${JSON.stringify(value)} is used twice`, path(index));
   });
 }
 
 /** Checks the settings that only leaderless or ordered buckets may have, and those that they may not. */
-function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
-  for (const [at, bucket] of buckets.entries()) {
-    const wrong = (name: keyof typeof bucket, message: string): void => issue(message, ['buckets', at, name]);
-    const conflict = whyNotOrdered(bucket);
-    if (conflict !== undefined) wrong('ordered', conflict);
+function checkBucketModes({ buckets, replication }: ParsedConfig, reportIssue: ReportIssue): void {
+  for (const [index, bucket] of buckets.entries()) {
+    const reportInvalid = (name: keyof typeof bucket, message: string): void =>
+      reportIssue(message, ['buckets', index, name]);
+    const conflict = validateOrderedSettings(bucket);
+    if (conflict !== undefined) reportInvalid('ordered', conflict);
     if (bucket.mode !== 'leaderless') {
       for (const { name, isLeaderless } of bucketSettingList)
         if (isLeaderless && bucket[name] !== undefined)
-          wrong(name, 'applies only to buckets with "mode": "leaderless"');
+          reportInvalid(name, 'applies only to buckets with "mode": "leaderless"');
       continue;
     }
     if (bucket.defaultLevel !== undefined)
-      wrong('defaultLevel', 'cannot be set on a leaderless bucket; set readQuorum instead');
-    if (bucket.history !== undefined) wrong('history', 'cannot be set on a leaderless bucket');
-    if (bucket.announce) wrong('announce', 'cannot be set on a leaderless bucket');
+      reportInvalid('defaultLevel', 'cannot be set on a leaderless bucket; set readQuorum instead');
+    if (bucket.history !== undefined) reportInvalid('history', 'cannot be set on a leaderless bucket');
+    if (bucket.announce) reportInvalid('announce', 'cannot be set on a leaderless bucket');
     for (const name of ['writeQuorum', 'readQuorum'] as const)
-      if ((bucket[name] ?? 1) > replication) wrong(name, `must be at most the replication factor, ${replication}`);
+      if ((bucket[name] ?? 1) > replication)
+        reportInvalid(name, `must be at most the replication factor, ${replication}`);
   }
 }
 
 /** Checks that each eviction policy has the quota or cache share that it applies to. */
-function checkBounds({ buckets }: Shape, issue: Issue): void {
-  for (const [at, { mode, maxBytes, evict = 'none', cacheShare, cacheEvict = 'none' }] of buckets.entries()) {
-    const wrong = (name: string, message: string): void => issue(message, ['buckets', at, name]);
+function checkQuotas({ buckets }: ParsedConfig, reportIssue: ReportIssue): void {
+  for (const [index, { mode, maxBytes, evict = 'none', cacheShare, cacheEvict = 'none' }] of buckets.entries()) {
+    const reportInvalid = (name: string, message: string): void => reportIssue(message, ['buckets', index, name]);
     if (mode === 'leaderless' && (maxBytes || evict !== 'none'))
-      wrong(maxBytes ? 'maxBytes' : 'evict', 'cannot be set on a leaderless bucket');
-    else if (evict !== 'none' && !maxBytes) wrong('evict', 'requires maxBytes, the size at which keys are evicted');
-    if (cacheEvict !== 'none' && cacheShare === 0) wrong('cacheEvict', 'requires a cacheShare above 0');
+      reportInvalid(maxBytes ? 'maxBytes' : 'evict', 'cannot be set on a leaderless bucket');
+    else if (evict !== 'none' && !maxBytes)
+      reportInvalid('evict', 'requires maxBytes, the size at which keys are evicted');
+    if (cacheEvict !== 'none' && cacheShare === 0) reportInvalid('cacheEvict', 'requires a cacheShare above 0');
   }
 }
 
 /** Checks the constraints that span several fields. */
-function crossCheck(config: Shape, issue: Issue): void {
-  const { raft: times, nodes, buckets, replication } = config;
+function crossCheck(config: ParsedConfig, reportIssue: ReportIssue): void {
+  const { raft: raftTimings, nodes, buckets, replication } = config;
   if (config.jetstreamManagesBuckets && !servesJetStream(config)) {
-    issue('requires jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
+    reportIssue('requires jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
   }
   if (replication > nodes.length) {
-    issue(`must not exceed the number of nodes, which is ${nodes.length}`, ['replication']);
+    reportIssue(`must not exceed the number of nodes, which is ${nodes.length}`, ['replication']);
   }
   checkDuplicates(
     nodes.map(({ id }) => id),
-    (at) => ['nodes', at, 'id'],
-    issue,
+    (index) => ['nodes', index, 'id'],
+    reportIssue,
   );
   checkDuplicates(
     buckets.map(({ name }) => name),
-    (at) => ['buckets', at, 'name'],
-    issue,
+    (index) => ['buckets', index, 'name'],
+    reportIssue,
   );
   checkDuplicates(
     buckets.map(({ id }) => id),
-    (at) => ['buckets', at, 'id'],
-    issue,
+    (index) => ['buckets', index, 'id'],
+    reportIssue,
   );
-  checkMerging(config, issue);
-  checkBounds(config, issue);
-  if (times.leaseMs >= times.voteHoldMs) {
-    issue('must be less than voteHoldMs, by the tolerated clock drift', ['raft', 'leaseMs']);
+  checkBucketModes(config, reportIssue);
+  checkQuotas(config, reportIssue);
+  if (raftTimings.leaseMs >= raftTimings.voteHoldMs) {
+    reportIssue('must be less than voteHoldMs, by the tolerated clock drift', ['raft', 'leaseMs']);
   }
-  if (times.heartbeatIntervalMs * 2 > times.voteHoldMs) {
-    issue('must be at most half of voteHoldMs', ['raft', 'heartbeatIntervalMs']);
+  if (raftTimings.heartbeatIntervalMs * 2 > raftTimings.voteHoldMs) {
+    reportIssue('must be at most half of voteHoldMs', ['raft', 'heartbeatIntervalMs']);
   }
-  if (times.electionTimeoutMs < times.voteHoldMs * 2) {
-    issue('must be at least twice voteHoldMs', ['raft', 'electionTimeoutMs']);
+  if (raftTimings.electionTimeoutMs < raftTimings.voteHoldMs * 2) {
+    reportIssue('must be at least twice voteHoldMs', ['raft', 'electionTimeoutMs']);
   }
 }
 
-export const configSchema = shape.superRefine((config, context) => {
+export const configSchema = baseConfigSchema.superRefine((config, context) => {
   crossCheck(config, (message, path) => context.addIssue({ code: 'custom', message, path }));
 });
 
-export type ConfigShape = Shape;
+export type ConfigShape = ParsedConfig;
 
 /** The JSON Schema that editors use. */
 export const configJsonSchema = (): object =>
-  describeQuantities(z.toJSONSchema(shape, { io: 'input', target: 'draft-7' }));
+  describeQuantities(z.toJSONSchema(baseConfigSchema, { io: 'input', target: 'draft-7' }));

@@ -5,23 +5,25 @@ import type { ClusterMap, MapBucket, MapShard } from '../wire/index.js';
 /** The largest read or write quorum of these buckets, or 0 if none of them is leaderless. */
 export const maxQuorumOf = (buckets: readonly MapBucket[]): number =>
   highest(
-    buckets.flatMap(({ merging, isRemoved }) =>
-      merging === undefined || isRemoved ? [] : [merging.writeQuorum, merging.readQuorum],
+    buckets.flatMap(({ merging: leaderless, isRemoved }) =>
+      leaderless === undefined || isRemoved ? [] : [leaderless.writeQuorum, leaderless.readQuorum],
     ),
     0,
   );
 
 /**
- * The shards in which a leaderless bucket refuses reads or writes while only the nodes `up` run. That needs a strict
+ * The shards in which a leaderless bucket refuses reads or writes while only the nodes `upNodes` run. That needs a strict
  * quorum: otherwise any node serves any key.
  */
 export function shardsWithoutQuorum(
   { shards }: ClusterMap,
   bucket: MapBucket,
-  up: readonly NodeId[],
+  upNodes: readonly NodeId[],
 ): readonly MapShard[] {
   if (bucket.merging === undefined) return [];
-  if (up.length === 0) return shards;
-  const needed = bucket.merging.isStrict ? maxQuorumOf([bucket]) : 0;
-  return shards.filter(({ replicas }) => replicas.filter(({ nodeId }) => up.includes(nodeId)).length < needed);
+  if (upNodes.length === 0) return shards;
+  const requiredReplicas = bucket.merging.isStrict ? maxQuorumOf([bucket]) : 0;
+  return shards.filter(
+    ({ replicas }) => replicas.filter(({ nodeId }) => upNodes.includes(nodeId)).length < requiredReplicas,
+  );
 }

@@ -12,7 +12,7 @@ import type { ReplicaReport } from './reports.js';
 export const maxLagBytes = 16 * 1024 * 1024;
 
 /** The lag that counts as normal if its size is unknown. Under load, followers are always some hundred entries behind. */
-export const usualLagEntries = 1000;
+export const normalLagEntries = 1000;
 
 /** Why a replica does not count. */
 export type ReplicaReason =
@@ -26,7 +26,7 @@ export type ReplicaReason =
   /** A node reports how many of its leaderless replicas are being filled, but not which. */
   | { readonly type: 'incompleteCopies'; readonly copies: number };
 
-export type Excluded = { readonly node: NodeId; readonly reason: ReplicaReason };
+export type ExcludedReplica = { readonly node: NodeId; readonly reason: ReplicaReason };
 
 export const isLag = ({ type }: ReplicaReason): boolean =>
   type === 'snapshot' || type === 'lacksBytes' || type === 'lacksEntries';
@@ -48,13 +48,13 @@ export function roleReason({
   return role === 'follower' && leaderNode !== null ? undefined : { type: 'leaderUnknown', shard };
 }
 
-export const ownLag = ({ shardId: shard, overdueEntries: entries }: ShardStatus): ReplicaReason | undefined =>
+export const selfReportedLag = ({ shardId: shard, overdueEntries: entries }: ShardStatus): ReplicaReason | undefined =>
   entries === undefined ? undefined : { type: 'lacksEntries', shard, entries };
 
-export function lagBehind(follower: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
+export function lagBehindLeader(follower: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
   const { shardId: shard, replicaId } = follower.replica;
   const { voters = [], outgoingVoters = [] } = leader.replica;
-  const voter = [...voters, ...outgoingVoters].find((each) => each.replicaId === replicaId);
+  const voter = [...voters, ...outgoingVoters].find((candidate) => candidate.replicaId === replicaId);
   if (voter?.needsSnapshot === true) return { type: 'snapshot', shard };
   if (voter?.lagBytes === undefined) return estimatedLag(follower, leader);
   // A follower that is overdue has shown that it does not make up even a small lag in time.
@@ -67,27 +67,29 @@ function estimatedLag({ id, replica }: ReplicaReport, leader: ReplicaReport): Re
   const { shardId: shard } = replica;
   const { firstIndex, lastIndex, commitIndex, lagEntries } = leader.replica;
   // The follower has at least what the leader's slowest follower has acknowledged, however old its own report is.
-  const heldIndex = Math.max(replica.commitIndex, lastIndex - (lagEntries ?? lastIndex));
-  const isSent = leader.node.sendingSnapshots?.some(({ shardId, to }) => shardId === shard && to === id) === true;
-  if (isSent || Math.max(heldIndex, replica.lastIndex) + 1 < firstIndex) return { type: 'snapshot', shard };
-  const entries = Math.max(commitIndex - heldIndex, replica.commitIndex - replica.appliedIndex);
-  return entries > usualLagEntries ? { type: 'lacksEntries', shard, entries } : undefined;
+  const storedIndex = Math.max(replica.commitIndex, lastIndex - (lagEntries ?? lastIndex));
+  const isSendingSnapshot =
+    leader.node.sendingSnapshots?.some(({ shardId, to }) => shardId === shard && to === id) === true;
+  if (isSendingSnapshot || Math.max(storedIndex, replica.lastIndex) + 1 < firstIndex)
+    return { type: 'snapshot', shard };
+  const entries = Math.max(commitIndex - storedIndex, replica.commitIndex - replica.appliedIndex);
+  return entries > normalLagEntries ? { type: 'lacksEntries', shard, entries } : undefined;
 }
 
-export const logReason = ({ wal }: NodeStatus): ReplicaReason | undefined =>
+export const logFullReason = ({ wal }: NodeStatus): ReplicaReason | undefined =>
   wal.isFull ? { type: 'logFull' } : undefined;
 
 export function leaderlessReason({ counters }: NodeStatus): ReplicaReason | undefined {
-  const { leaderlessIncomplete: copies = 0 } = counters;
-  return copies > 0 ? { type: 'incompleteCopies', copies } : undefined;
+  const { leaderlessIncomplete: incompleteReplicas = 0 } = counters;
+  return incompleteReplicas > 0 ? { type: 'incompleteCopies', copies: incompleteReplicas } : undefined;
 }
 
 /** Why a node is not ready, as far as its own report shows. */
-export const ownReasons = (status: NodeStatus): readonly ReplicaReason[] =>
+export const selfReportedReasons = (status: NodeStatus): readonly ReplicaReason[] =>
   [
     ...status.shards
       .filter(({ isInTransit }) => isInTransit !== true)
-      .map((replica) => roleReason(replica) ?? ownLag(replica)),
-    logReason(status),
+      .map((replica) => roleReason(replica) ?? selfReportedLag(replica)),
+    logFullReason(status),
     leaderlessReason(status),
   ].filter((reason) => reason !== undefined);

@@ -13,12 +13,12 @@
  */
 import { createHash } from 'node:crypto';
 import { prefixEnd, RingraftError } from '../../base/index.js';
-import { partOfKey, type Source, selected } from './source.js';
+import { type IndexSource, partOfKey, selectValues } from './source.js';
 
 /** The values that can be indexed. Objects get no entries. */
 export type Scalar = null | boolean | number | string;
 
-const Kind = { Null: 16, False: 17, True: 18, Number: 32, Text: 48, End: 64 } as const;
+const IndexEntryKind = { Null: 16, False: 17, True: 18, Number: 32, Text: 48, End: 64 } as const;
 
 /** Longer strings are ordered only by this many leading bytes. Equality still works, through their hash. */
 export const maxTextBytes = 512;
@@ -30,39 +30,39 @@ const hashBytes = 16;
 const textEnd = Buffer.from([0, 1]);
 const longTextEnd = Buffer.from([0, 2]);
 
-const kindOnly = (kind: number): Buffer => Buffer.from([kind]);
+const kindByte = (kind: number): Buffer => Buffer.from([kind]);
 
 /** Returns the common prefix of the entries of all strings that begin with `text`. */
-function textHead(text: Buffer): Buffer {
-  if (!text.includes(0)) return Buffer.concat([kindOnly(Kind.Text), text]);
-  const escaped: number[] = [Kind.Text];
+function textEntryPrefix(text: Buffer): Buffer {
+  if (!text.includes(0)) return Buffer.concat([kindByte(IndexEntryKind.Text), text]);
+  const escapedBytes: number[] = [IndexEntryKind.Text];
   for (const byte of text) {
-    escaped.push(byte);
-    if (byte === 0) escaped.push(0xff);
+    escapedBytes.push(byte);
+    if (byte === 0) escapedBytes.push(0xff);
   }
-  return Buffer.from(escaped);
+  return Buffer.from(escapedBytes);
 }
 
 function textEntry(text: Buffer): Buffer {
-  if (text.length <= maxTextBytes) return Buffer.concat([textHead(text), textEnd]);
+  if (text.length <= maxTextBytes) return Buffer.concat([textEntryPrefix(text), textEnd]);
   const hash = createHash('sha256').update(text).digest().subarray(0, hashBytes);
-  return Buffer.concat([textHead(text.subarray(0, maxTextBytes)), longTextEnd, hash]);
+  return Buffer.concat([textEntryPrefix(text.subarray(0, maxTextBytes)), longTextEnd, hash]);
 }
 
 function numberEntry(number: number): Buffer {
   const bytes = Buffer.allocUnsafe(numberBytes);
-  bytes[0] = Kind.Number;
+  bytes[0] = IndexEntryKind.Number;
   // Normalize -0 to 0.
   bytes.writeDoubleBE(number === 0 ? 0 : number, 1);
   const isNegative = (bytes[1] as number) >= 0x80;
-  if (isNegative) for (let at = 1; at < numberBytes; at++) bytes[at] = ~(bytes[at] as number);
+  if (isNegative) for (let index = 1; index < numberBytes; index++) bytes[index] = ~(bytes[index] as number);
   else bytes[1] = (bytes[1] as number) | 0x80;
   return bytes;
 }
 
 export function entryOf(scalar: Scalar): Buffer {
-  if (scalar === null) return kindOnly(Kind.Null);
-  if (typeof scalar === 'boolean') return kindOnly(scalar ? Kind.True : Kind.False);
+  if (scalar === null) return kindByte(IndexEntryKind.Null);
+  if (typeof scalar === 'boolean') return kindByte(scalar ? IndexEntryKind.True : IndexEntryKind.False);
   return typeof scalar === 'number' ? numberEntry(scalar) : textEntry(Buffer.from(scalar));
 }
 
@@ -70,46 +70,47 @@ const isScalar = (value: unknown): value is Scalar =>
   value === null || typeof value === 'boolean' || typeof value === 'number' || typeof value === 'string';
 
 /** Yields the scalars at the path. An array yields each of its scalar elements. */
-function* scalarsIn(value: unknown, steps: Extract<Source, { type: 'value' }>['steps']): Generator<Scalar> {
-  for (const found of selected(value, steps)) {
-    if (isScalar(found)) yield found;
-    else if (Array.isArray(found)) for (const element of found) if (isScalar(element)) yield element;
+function* scalarsIn(value: unknown, steps: Extract<IndexSource, { type: 'value' }>['steps']): Generator<Scalar> {
+  for (const selectedValue of selectValues(value, steps)) {
+    if (isScalar(selectedValue)) yield selectedValue;
+    else if (Array.isArray(selectedValue)) for (const element of selectedValue) if (isScalar(element)) yield element;
   }
 }
 
 /**
- * One key's entries in one index. `isCut` means that the value has more than `maxElements` distinct elements, and the
+ * One key's entries in one index. `isTruncated` means that the value has more than `maxElements` distinct elements, and the
  * rest are not indexed.
  */
-export type Indexed = { readonly entries: readonly Buffer[]; readonly isCut: boolean };
+export type IndexedEntries = { readonly entries: readonly Buffer[]; readonly isTruncated: boolean };
 
-const nothingIndexed: Indexed = { entries: [], isCut: false };
+const noIndexedEntries: IndexedEntries = { entries: [], isTruncated: false };
 
-function indexedIn(value: unknown, steps: Extract<Source, { type: 'value' }>['steps']): Indexed {
+function entriesAtPath(value: unknown, steps: Extract<IndexSource, { type: 'value' }>['steps']): IndexedEntries {
   const entries = new Map<Scalar, Buffer>();
-  let isCut = false;
+  let isTruncated = false;
   for (const scalar of scalarsIn(value, steps)) {
     if (entries.has(scalar)) continue;
-    isCut = entries.size === maxElements;
-    if (isCut) break;
+    isTruncated = entries.size === maxElements;
+    if (isTruncated) break;
     entries.set(scalar, entryOf(scalar));
   }
-  const found = [...entries.values()];
-  if (found.length < 2) return { entries: found, isCut };
+  const entryList = [...entries.values()];
+  if (entryList.length < 2) return { entries: entryList, isTruncated };
   // Deduplicate again: strings with different lone surrogates encode to the same bytes.
-  const isFirst = (entry: Buffer, at: number): boolean => at === 0 || !entry.equals(found[at - 1] as Buffer);
-  return { entries: found.sort(Buffer.compare).filter(isFirst), isCut };
+  const isFirst = (entry: Buffer, index: number): boolean =>
+    index === 0 || !entry.equals(entryList[index - 1] as Buffer);
+  return { entries: entryList.sort(Buffer.compare).filter(isFirst), isTruncated };
 }
 
-const objectBegins = /^\s*[[{]/;
+const containerStartPattern = /^\s*[[{]/;
 
 /**
- * Returns undefined, in which no path matches, if the value is not JSON. Unless `isWhole`, only objects and arrays are
+ * Returns undefined, in which no path matches, if the value is not JSON. Unless `includesScalars`, only objects and arrays are
  * parsed.
  */
-function parsed(value: Buffer, isWhole: boolean): unknown {
+function tryParseJson(value: Buffer, includesScalars: boolean): unknown {
   const text = value.toString();
-  if (!isWhole && !objectBegins.test(text)) return undefined;
+  if (!includesScalars && !containerStartPattern.test(text)) return undefined;
   try {
     return JSON.parse(text);
   } catch {
@@ -117,53 +118,65 @@ function parsed(value: Buffer, isWhole: boolean): unknown {
   }
 }
 
-function indexedOf(sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] {
-  const paths = sources.filter((source) => source.type === 'value');
-  const isWhole = paths.some(({ steps }) => steps.length === 0);
-  const document = paths.length === 0 ? undefined : parsed(value, isWhole);
+function indexEntriesOf(sources: readonly IndexSource[], key: Buffer, value: Buffer): readonly IndexedEntries[] {
+  const pathSources = sources.filter((source) => source.type === 'value');
+  const includesScalars = pathSources.some(({ steps }) => steps.length === 0);
+  const document = pathSources.length === 0 ? undefined : tryParseJson(value, includesScalars);
   return sources.map((source) => {
-    if (source.type === 'value') return document === undefined ? nothingIndexed : indexedIn(document, source.steps);
-    const part = partOfKey(key, source.part);
-    return part === undefined ? nothingIndexed : { entries: [textEntry(part)], isCut: false };
+    if (source.type === 'value')
+      return document === undefined ? noIndexedEntries : entriesAtPath(document, source.steps);
+    const keyPart = partOfKey(key, source.part);
+    return keyPart === undefined ? noIndexedEntries : { entries: [textEntry(keyPart)], isTruncated: false };
   });
 }
 
 /** Returns a key's entries in each index, distinct and sorted. */
-export const entriesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly (readonly Buffer[])[] =>
-  indexedOf(sources, key, value).map(({ entries }) => entries);
+export const entriesOf = (
+  sources: readonly IndexSource[],
+  key: Buffer,
+  value: Buffer,
+): readonly (readonly Buffer[])[] => indexEntriesOf(sources, key, value).map(({ entries }) => entries);
 
 /** Returns the distinct values that an index finds in a key, without the limit of `maxElements`. */
-export function indexedValues(source: Source, key: Buffer, value: Buffer): readonly Scalar[] {
-  if (source.type === 'value') return [...new Set(scalarsIn(parsed(value, source.steps.length === 0), source.steps))];
-  const part = partOfKey(key, source.part);
-  return part === undefined ? [] : [part.toString()];
+export function indexedValues(source: IndexSource, key: Buffer, value: Buffer): readonly Scalar[] {
+  if (source.type === 'value')
+    return [...new Set(scalarsIn(tryParseJson(value, source.steps.length === 0), source.steps))];
+  const keyPart = partOfKey(key, source.part);
+  return keyPart === undefined ? [] : [keyPart.toString()];
 }
 
-/** Whether the path selects no element of `after` that `before` lacks. Elements beyond `maxElements` count too. */
-export function addsNoElement(source: Source, before: Buffer, after: Buffer): boolean {
+/** Whether the path selects no element of `newValue` that `oldValue` lacks. Elements beyond `maxElements` count too. */
+export function addsNoElement(source: IndexSource, oldValue: Buffer, newValue: Buffer): boolean {
   if (source.type !== 'value') return true;
-  const known = new Set(scalarsIn(parsed(before, true), source.steps));
-  return [...scalarsIn(parsed(after, true), source.steps)].every((element) => known.has(element));
+  const existingElements = new Set(scalarsIn(tryParseJson(oldValue, true), source.steps));
+  return [...scalarsIn(tryParseJson(newValue, true), source.steps)].every((element) => existingElements.has(element));
 }
 
 /** Whether the entry counts for uniqueness. Null does not. */
-export const isCompared = (entry: Buffer): boolean => entry[0] !== Kind.Null;
+export const countsForUniqueness = (entry: Buffer): boolean => entry[0] !== IndexEntryKind.Null;
 
 /** Returns the entries that a unique index compares, which excludes null. */
-export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] =>
-  indexedOf(sources, key, value).map(({ entries, isCut }) => ({ entries: entries.filter(isCompared), isCut }));
+export const uniqueValuesOf = (
+  sources: readonly IndexSource[],
+  key: Buffer,
+  value: Buffer,
+): readonly IndexedEntries[] =>
+  indexEntriesOf(sources, key, value).map(({ entries, isTruncated }) => ({
+    entries: entries.filter(countsForUniqueness),
+    isTruncated,
+  }));
 
 export const tooManyElementsMessage = ({ name, on }: { readonly name: string; readonly on: string }): string =>
   // This text must stay: clients extract the name of the index from it when an error has no field for it.
   `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
 
 /** Returns the offset in an index key (a "place") at which the entry ends and the user key begins. */
-function endOfEntry(place: Buffer): number {
-  if (place[0] === Kind.Number) return numberBytes;
-  if (place[0] !== Kind.Text) return 1;
-  for (let at = place.indexOf(0, 1); at >= 0; at = place.indexOf(0, at + 2)) {
-    if (place[at + 1] === textEnd[1]) return at + textEnd.length;
-    if (place[at + 1] === longTextEnd[1]) return at + longTextEnd.length + hashBytes;
+function endOfEntry(indexKey: Buffer): number {
+  if (indexKey[0] === IndexEntryKind.Number) return numberBytes;
+  if (indexKey[0] !== IndexEntryKind.Text) return 1;
+  for (let offset = indexKey.indexOf(0, 1); offset >= 0; offset = indexKey.indexOf(0, offset + 2)) {
+    if (indexKey[offset + 1] === textEnd[1]) return offset + textEnd.length;
+    if (indexKey[offset + 1] === longTextEnd[1]) return offset + longTextEnd.length + hashBytes;
   }
   throw new RingraftError(
     'BAD_REQUEST',
@@ -171,36 +184,38 @@ function endOfEntry(place: Buffer): number {
   );
 }
 
-export const keyOfPlace = (place: Buffer): Buffer => place.subarray(endOfEntry(place));
+export const userKeyOfIndexKey = (indexKey: Buffer): Buffer => indexKey.subarray(endOfEntry(indexKey));
 
 /** A range [gte, lt) of index keys ("places"), each an encoded value followed by the user key. */
-export type Places = { readonly gte: Buffer; readonly lt: Buffer };
+export type IndexKeyRange = { readonly gte: Buffer; readonly lt: Buffer };
 
-const from = (start: Buffer): Places => ({ gte: start, lt: prefixEnd(start) as Buffer });
+const rangeWithPrefix = (start: Buffer): IndexKeyRange => ({ gte: start, lt: prefixEnd(start) as Buffer });
 
 /** The whole index, in the order null, false, true, numbers, strings. */
-export const allPlaces: Places = { gte: kindOnly(Kind.Null), lt: kindOnly(Kind.End) };
+export const fullIndexRange: IndexKeyRange = { gte: kindByte(IndexEntryKind.Null), lt: kindByte(IndexEntryKind.End) };
 
 /** The range of index keys of all user keys that have this entry. */
-export const placesOfEntry = from;
+export const rangeOfEntry = rangeWithPrefix;
 
-export const placesOf = (scalar: Scalar): Places => from(entryOf(scalar));
+export const rangeOfValue = (scalar: Scalar): IndexKeyRange => rangeWithPrefix(entryOf(scalar));
 
 /** Returns the string's bytes. Throws BAD_REQUEST if it is longer than the part by which the index orders strings. */
-export function checkedLength(text: string): Buffer {
+export function encodeRangeOperand(text: string): Buffer {
   const bytes = Buffer.from(text);
   if (bytes.length <= maxTextBytes) return bytes;
   const message = `a string in a range or prefix query can have at most ${maxTextBytes} bytes, not ${bytes.length}; shorten it, or use eq`;
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-export const placesOfPrefix = (prefix: string): Places => from(textHead(checkedLength(prefix)));
+export const rangeOfTextPrefix = (prefix: string): IndexKeyRange =>
+  rangeWithPrefix(textEntryPrefix(encodeRangeOperand(prefix)));
 
 /**
  * The range of index keys of all values comparable with `scalar`: those of the same type, where true and false are one
  * type.
  */
-export function placesLike(scalar: Scalar): Places {
-  if (typeof scalar === 'boolean') return { gte: kindOnly(Kind.False), lt: kindOnly(Kind.True + 1) };
-  return from(entryOf(scalar).subarray(0, 1));
+export function rangeOfSameType(scalar: Scalar): IndexKeyRange {
+  if (typeof scalar === 'boolean')
+    return { gte: kindByte(IndexEntryKind.False), lt: kindByte(IndexEntryKind.True + 1) };
+  return rangeWithPrefix(entryOf(scalar).subarray(0, 1));
 }

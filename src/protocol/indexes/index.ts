@@ -3,23 +3,23 @@ export {
   type IndexSelection,
   parseCondition,
   parseWhere,
-  placesFor,
-  placesIn,
+  rangeForConditions,
+  rangeForSource,
   type Where,
 } from './conditions.js';
 export {
   addsNoElement,
+  countsForUniqueness,
   entriesOf,
-  type Indexed,
+  type IndexedEntries,
+  type IndexKeyRange,
   indexedValues,
-  isCompared,
-  keyOfPlace,
   maxElements,
   maxTextBytes,
-  type Places,
-  placesOfEntry,
+  rangeOfEntry,
   type Scalar,
   tooManyElementsMessage,
   uniqueValuesOf,
+  userKeyOfIndexKey,
 } from './entries.js';
-export { parseSource, type Source } from './source.js';
+export { type IndexSource, parseIndexSource } from './source.js';

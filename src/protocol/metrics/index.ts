@@ -1,2 +1,8 @@
-export { type HttpEndpoint, openHttpEndpoint, type Page, type Pages, parseWebAddress } from './http-endpoint.js';
+export {
+  type HttpEndpoint,
+  openHttpEndpoint,
+  type PageHandlers,
+  parseListenAddress,
+  type TextPage,
+} from './http-endpoint.js';
 export { type ClusterMetrics, metricsContentType, metricsText } from './metrics-text.js';

@@ -8,16 +8,16 @@ export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
 type Labels = Readonly<Record<string, string>>;
 type Sample = { readonly metricName?: string; readonly labels: Labels; readonly value: number };
-type Type = 'gauge' | 'counter' | 'histogram';
+type MetricType = 'gauge' | 'counter' | 'histogram';
 
 /** All samples of one metric name. The format requires them to be adjacent, whichever node they come from. */
-class Family {
+class MetricFamily {
   private readonly values: Sample[] = [];
 
   constructor(
     readonly name: string,
     readonly help: string,
-    readonly type: Type,
+    readonly type: MetricType,
   ) {}
 
   add(labels: Labels, value: number): void {
@@ -26,15 +26,15 @@ class Family {
 
   /** Adds a histogram in seconds, with cumulative buckets. */
   addLatencies(labels: Labels, { counts, sumMs }: LatencySnapshot): void {
-    let passed = 0;
-    for (const [at, count] of counts.entries()) {
-      passed += count;
-      const boundMs = latencyBoundsMs[at];
+    let cumulativeCount = 0;
+    for (const [index, count] of counts.entries()) {
+      cumulativeCount += count;
+      const boundMs = latencyBoundsMs[index];
       const le = boundMs === undefined ? '+Inf' : String(boundMs / 1000);
-      this.values.push({ metricName: `${this.name}_bucket`, labels: { ...labels, le }, value: passed });
+      this.values.push({ metricName: `${this.name}_bucket`, labels: { ...labels, le }, value: cumulativeCount });
     }
     this.values.push({ metricName: `${this.name}_sum`, labels, value: sumMs / 1000 });
-    this.values.push({ metricName: `${this.name}_count`, labels, value: passed });
+    this.values.push({ metricName: `${this.name}_count`, labels, value: cumulativeCount });
   }
 
   /** The interface that prom-client's registry expects of a metric. */
@@ -54,30 +54,30 @@ export type ClusterMetrics = {
 };
 
 /** One scrape. Every sample of a node has the labels `node` and `cluster`. */
-export function metricsText(statuses: readonly NodeStatus[], ofCluster?: ClusterMetrics): Promise<string> {
-  const families = new Map<string, Family>();
-  const family = (type: Type, name: string, help: string): Family => {
-    const known = families.get(name);
-    if (known !== undefined) return known;
-    const made = new Family(`ringraft_${name}`, help, type);
-    families.set(name, made);
-    return made;
+export function metricsText(statuses: readonly NodeStatus[], clusterMetrics?: ClusterMetrics): Promise<string> {
+  const families = new Map<string, MetricFamily>();
+  const familyFor = (type: MetricType, name: string, help: string): MetricFamily => {
+    const existingFamily = families.get(name);
+    if (existingFamily !== undefined) return existingFamily;
+    const metricFamily = new MetricFamily(`ringraft_${name}`, help, type);
+    families.set(name, metricFamily);
+    return metricFamily;
   };
   for (const status of statuses) {
-    const own = { node: status.nodeId, cluster: status.cluster };
+    const nodeLabels = { node: status.nodeId, cluster: status.cluster };
     collectNodeMetrics(status, {
-      gauge: (name, help, value, labels) => family('gauge', name, help).add({ ...labels, ...own }, value),
-      counter: (name, help, value, labels) => family('counter', name, help).add({ ...labels, ...own }, value),
-      latencies: (name, help, figures, labels) =>
-        family('histogram', name, help).addLatencies({ ...labels, ...own }, figures),
+      gauge: (name, help, value, labels) => familyFor('gauge', name, help).add({ ...labels, ...nodeLabels }, value),
+      counter: (name, help, value, labels) => familyFor('counter', name, help).add({ ...labels, ...nodeLabels }, value),
+      latencies: (name, help, histogram, labels) =>
+        familyFor('histogram', name, help).addLatencies({ ...labels, ...nodeLabels }, histogram),
     });
   }
-  if (ofCluster !== undefined) {
-    const { cluster, silentNodes, gauges } = ofCluster;
-    for (const node of silentNodes) family('gauge', 'up', upHelp).add({ node, cluster }, 0);
-    for (const { name, help, value } of gauges) family('gauge', `cluster_${name}`, help).add({ cluster }, value);
+  if (clusterMetrics !== undefined) {
+    const { cluster, silentNodes, gauges } = clusterMetrics;
+    for (const node of silentNodes) familyFor('gauge', 'up', upHelp).add({ node, cluster }, 0);
+    for (const { name, help, value } of gauges) familyFor('gauge', `cluster_${name}`, help).add({ cluster }, value);
   }
   const registry = new Registry();
-  for (const made of families.values()) registry.registerMetric(made as unknown as Metric);
+  for (const metricFamily of families.values()) registry.registerMetric(metricFamily as unknown as Metric);
   return registry.metrics();
 }

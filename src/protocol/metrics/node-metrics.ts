@@ -1,16 +1,16 @@
 /** Defines the Prometheus metrics of a node. A value that only grows is a counter, and its name ends in `_total`. */
 
 import type { LatencySnapshot } from '../../base/index.js';
-import { ownReasons } from '../health/index.js';
+import { selfReportedReasons } from '../health/index.js';
 import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
 
 type Labels = Readonly<Record<string, string>>;
-type Note<Value> = (name: string, help: string, value: Value, labels?: Labels) => void;
+type RecordMetric<Value> = (name: string, help: string, value: Value, labels?: Labels) => void;
 
 export type MetricSink = {
-  readonly gauge: Note<number>;
-  readonly counter: Note<number>;
-  readonly latencies: Note<LatencySnapshot>;
+  readonly gauge: RecordMetric<number>;
+  readonly counter: RecordMetric<number>;
+  readonly latencies: RecordMetric<LatencySnapshot>;
 };
 
 const snakeCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
@@ -18,31 +18,31 @@ const snakeCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `
 export const upHelp = '1 if the node responds';
 
 export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
-  noteCounts(status, sink);
-  noteProgram(status, sink);
-  noteDisk(status, sink);
-  noteLatencies(status, sink);
-  noteShards(status.shards, sink);
+  collectCounters(status, sink);
+  collectProcessMetrics(status, sink);
+  collectDiskMetrics(status, sink);
+  collectLatencies(status, sink);
+  collectShardMetrics(status.shards, sink);
   sink.gauge(
     'ready',
     '1 if the node is ready: all its replicas vote and have caught up',
-    ownReasons(status).length === 0 ? 1 : 0,
+    selfReportedReasons(status).length === 0 ? 1 : 0,
   );
-  noteMirrors(status, sink);
-  noteCredentials(status, sink);
-  noteBackup(status, sink);
-  noteStrays(status, sink);
+  collectMirrorMetrics(status, sink);
+  collectCredentialMetrics(status, sink);
+  collectBackupMetrics(status, sink);
+  collectStrayMetrics(status, sink);
 }
 
-function noteStrays({ strays = [] }: NodeStatus, { gauge }: MetricSink): void {
-  const serving = strays.filter(({ state }) => state !== 'withdrawn');
+function collectStrayMetrics({ strays = [] }: NodeStatus, { gauge }: MetricSink): void {
+  const servingStrays = strays.filter(({ state }) => state !== 'withdrawn');
   gauge('stray_nodes', 'Running nodes of other clusters with the same name', strays.length);
-  gauge('stray_nodes_serving', 'Nodes of other clusters with the same name that serve clients', serving.length);
+  gauge('stray_nodes_serving', 'Nodes of other clusters with the same name that serve clients', servingStrays.length);
   const hasMajority = strays.some((stray) => stray.hasMajority);
   gauge('stray_majority', '1 while another cluster with the same name has a majority', hasMajority ? 1 : 0);
 }
 
-function noteCredentials({ credentials }: NodeStatus, { gauge }: MetricSink): void {
+function collectCredentialMetrics({ credentials }: NodeStatus, { gauge }: MetricSink): void {
   for (const { kind, source, subject, expiresAtMs } of credentials?.expiries ?? []) {
     const [name, labels] =
       kind === 'login' ? ['login', { source, subject }] : ['certificate', { kind, source, subject }];
@@ -58,7 +58,7 @@ function noteCredentials({ credentials }: NodeStatus, { gauge }: MetricSink): vo
   }
 }
 
-function noteBackup({ lastBackup }: NodeStatus, { gauge }: MetricSink): void {
+function collectBackupMetrics({ lastBackup }: NodeStatus, { gauge }: MetricSink): void {
   if (lastBackup === undefined) return;
   const help = 'Unix time of the data in the last successful backup; 0 if none is recorded';
   gauge('last_backup_timestamp_seconds', help, (lastBackup?.takenAtMs ?? 0) / 1000);
@@ -66,7 +66,7 @@ function noteBackup({ lastBackup }: NodeStatus, { gauge }: MetricSink): void {
     gauge('last_backup_age_seconds', 'Age of the last successful backup', lastBackup.ageMs / 1000);
 }
 
-function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: MetricSink): void {
+function collectMirrorMetrics({ mirrors = [] }: NodeStatus, { gauge }: MetricSink): void {
   for (const { bucket, problem, isDiverged, behindMs } of mirrors) {
     const labels = { bucket };
     gauge('mirror_failing', '1 while a mirror fails to copy from its source', problem === undefined ? 0 : 1, labels);
@@ -77,7 +77,7 @@ function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: MetricSink): void 
 }
 
 /** The keys of `counters` that can also decrease, and are therefore exported as gauges. */
-const amounts: ReadonlySet<string> = new Set([
+const gaugeCounterNames: ReadonlySet<string> = new Set([
   'apiInflightRequests',
   'jetstreamReceiver',
   'apiQueuedRequests',
@@ -103,7 +103,7 @@ const amounts: ReadonlySet<string> = new Set([
   'valueFileBytes',
   'valueFileLiveBytes',
 ]);
-const milliseconds = /Ms$/;
+const msSuffixPattern = /Ms$/;
 
 /** The first release exported these counters as gauges. The gauges remain, alongside the counters. */
 const releasedAsGauges: ReadonlySet<string> = new Set([
@@ -132,18 +132,19 @@ const releasedAsGauges: ReadonlySet<string> = new Set([
   'turns',
 ]);
 
-function noteCounts({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {
+function collectCounters({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {
   for (const [name, value] of Object.entries(counters)) {
     const help = `The internal counter ${name} of the node`;
-    if (!amounts.has(name)) {
+    if (!gaugeCounterNames.has(name)) {
       counter(`${snakeCase(name)}_total`, `${help}, counted since the node started`, value);
       if (releasedAsGauges.has(name)) gauge(snakeCase(name), `${help}, counted since the node started`, value);
-    } else if (milliseconds.test(name)) gauge(snakeCase(name.replace(milliseconds, 'Seconds')), help, value / 1000);
+    } else if (msSuffixPattern.test(name))
+      gauge(snakeCase(name.replace(msSuffixPattern, 'Seconds')), help, value / 1000);
     else gauge(snakeCase(name), help, value);
   }
 }
 
-function noteProgram({ memory, startedAtMs, version }: NodeStatus, { gauge }: MetricSink): void {
+function collectProcessMetrics({ memory, startedAtMs, version }: NodeStatus, { gauge }: MetricSink): void {
   gauge('up', upHelp, 1);
   gauge('resident_memory_bytes', 'Resident memory of the process', memory.residentBytes);
   gauge('heap_used_bytes', 'Used JavaScript heap', memory.heapBytes);
@@ -153,7 +154,7 @@ function noteProgram({ memory, startedAtMs, version }: NodeStatus, { gauge }: Me
   gauge('build_info', 'Always 1; the version is a label', 1, { version });
 }
 
-function noteDisk({ wal, diskSpeed, disk }: NodeStatus, { gauge, counter }: MetricSink): void {
+function collectDiskMetrics({ wal, diskSpeed, disk }: NodeStatus, { gauge, counter }: MetricSink): void {
   gauge('wal_segments', 'Segments of the write-ahead log on disk', wal.segments);
   gauge('wal_disk_bytes', 'Bytes of the write-ahead log on disk', wal.bytesOnDisk);
   gauge('wal_written_bytes', 'Bytes written to the write-ahead log since the start', wal.bytesWritten);
@@ -177,49 +178,65 @@ function noteDisk({ wal, diskSpeed, disk }: NodeStatus, { gauge, counter }: Metr
   gauge('disk_nearly_full', '1 while free disk space is less than twice the reserve', state === 'roomy' ? 0 : 1);
 }
 
-function noteLatencies({ latencies }: NodeStatus, { latencies: note }: MetricSink): void {
+function collectLatencies({ latencies }: NodeStatus, { latencies: recordLatencies }: MetricSink): void {
   if (latencies === undefined) return;
-  for (const { bucketKind, level, ...figures } of latencies.operations) {
+  for (const { bucketKind, level, ...histogram } of latencies.operations) {
     const labels = { bucket_kind: bucketKind };
     if (level === undefined)
-      note('write_seconds', 'Latency of writes, from arrival at the node to the response', figures, labels);
+      recordLatencies(
+        'write_seconds',
+        'Latency of writes, from arrival at the node to the response',
+        histogram,
+        labels,
+      );
     else
-      note('read_seconds', 'Latency of reads, from arrival at the node to the response', figures, { ...labels, level });
+      recordLatencies('read_seconds', 'Latency of reads, from arrival at the node to the response', histogram, {
+        ...labels,
+        level,
+      });
   }
-  note('wal_sync_seconds', 'Latency of synced writes to the write-ahead log', latencies.logSyncs);
-  note(
+  recordLatencies('wal_sync_seconds', 'Latency of synced writes to the write-ahead log', latencies.logSyncs);
+  recordLatencies(
     'event_loop_delay_seconds',
     'Delay of the event loop; high values mean that the node is short of CPU',
     latencies.eventLoop,
   );
 }
 
-function noteShards(shards: readonly ShardStatus[], { gauge }: MetricSink): void {
-  const count = (name: string, help: string, isMeant: (shard: ShardStatus) => boolean): void =>
-    gauge(name, help, shards.filter(isMeant).length);
-  count('replicas_damaged', 'Damaged replicas on this node that wait to be replaced', ({ role }) => role === 'damaged');
-  count(
+function collectShardMetrics(shards: readonly ShardStatus[], { gauge }: MetricSink): void {
+  const countShards = (name: string, help: string, matches: (shard: ShardStatus) => boolean): void =>
+    gauge(name, help, shards.filter(matches).length);
+  countShards(
+    'replicas_damaged',
+    'Damaged replicas on this node that wait to be replaced',
+    ({ role }) => role === 'damaged',
+  );
+  countShards(
     'shards_differing',
     'Shards led by this node whose replicas differed at the last comparison',
     ({ difference }) => difference !== undefined,
   );
-  count('shards_without_leader', 'Shards whose replica on this node knows no leader', ({ leaderNode }) => !leaderNode);
-  count(
+  countShards(
+    'shards_without_leader',
+    'Shards whose replica on this node knows no leader',
+    ({ leaderNode }) => !leaderNode,
+  );
+  countShards(
     'shards_short',
     'Shards led by this node that have an unresponsive replica',
     ({ silentReplicas = 0 }) => silentReplicas > 0,
   );
-  const perShard = (name: string, help: string, value: (shard: ShardStatus) => number | null): void => {
+  const gaugePerShard = (name: string, help: string, valueOf: (shard: ShardStatus) => number | null): void => {
     for (const shard of shards) {
-      const figure = value(shard);
-      if (figure !== null) gauge(`shard_${name}`, help, figure, { shard: String(shard.shardId) });
+      const gaugeValue = valueOf(shard);
+      if (gaugeValue !== null) gauge(`shard_${name}`, help, gaugeValue, { shard: String(shard.shardId) });
     }
   };
-  perShard('is_leader', '1 if this node leads the shard', ({ role }) => (role === 'leader' ? 1 : 0));
-  perShard('term', 'Current Raft term', ({ term }) => term);
-  perShard('commit_index', 'Index of the last committed Raft log entry', ({ commitIndex }) => commitIndex);
-  perShard('applied_index', 'Index of the last applied Raft log entry', ({ appliedIndex }) => appliedIndex);
-  perShard(
+  gaugePerShard('is_leader', '1 if this node leads the shard', ({ role }) => (role === 'leader' ? 1 : 0));
+  gaugePerShard('term', 'Current Raft term', ({ term }) => term);
+  gaugePerShard('commit_index', 'Index of the last committed Raft log entry', ({ commitIndex }) => commitIndex);
+  gaugePerShard('applied_index', 'Index of the last applied Raft log entry', ({ appliedIndex }) => appliedIndex);
+  gaugePerShard(
     'lag_entries',
     'Log entries that the slowest follower lacks, reported by the leader',
     ({ lagEntries }) => lagEntries,

@@ -1,5 +1,5 @@
 /**
- * Fault injection for one node, controlled through files: `FILE` has the requested faults, and `FILE.seen` those that
+ * Fault injection for one node, controlled through files: `FILE` has the requested faults, and `FILE.report` those that
  * the node reports as active. Both are JSON and are replaced atomically, so a reader never sees a partial file.
  */
 import { randomUUID } from 'node:crypto';
@@ -37,21 +37,24 @@ const maxDelayMs = 3_600_000;
 
 export const seenPathOf = (path: string): string => `${path}.seen`;
 
-type Fields = Readonly<Record<string, unknown>>;
+type JsonFields = Readonly<Record<string, unknown>>;
 
-function fieldsOf(value: unknown, name: string, known: readonly string[]): Fields {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong(`${name} must be an object`);
-  const unknown = Object.keys(value).find((field) => !known.includes(field));
-  if (unknown !== undefined) throw wrong(`${name} has an unknown field ${unknown}; valid fields: ${known.join(', ')}`);
-  return value as Fields;
+function checkedFields(value: unknown, name: string, knownFields: readonly string[]): JsonFields {
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
+    throw invalidFaultsError(`${name} must be an object`);
+  const unknownField = Object.keys(value).find((field) => !knownFields.includes(field));
+  if (unknownField !== undefined)
+    throw invalidFaultsError(`${name} has an unknown field ${unknownField}; valid fields: ${knownFields.join(', ')}`);
+  return value as JsonFields;
 }
 
-const wrong = (what: string): RingraftError => new RingraftError('BAD_REQUEST', `invalid node faults: ${what}`);
+const invalidFaultsError = (reason: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `invalid node faults: ${reason}`);
 
-function numberOf(value: unknown, name: string, least: number, most: number): number | undefined {
+function checkedNumber(value: unknown, name: string, min: number, max: number): number | undefined {
   if (value === undefined) return undefined;
-  if (typeof value !== 'number' || !(value >= least && value <= most))
-    throw wrong(`${name} must be a number from ${least} to ${most}`);
+  if (typeof value !== 'number' || !(value >= min && value <= max))
+    throw invalidFaultsError(`${name} must be a number from ${min} to ${max}`);
   return value;
 }
 
@@ -61,18 +64,18 @@ export function parseNodeFaults(text: string): NodeFaults {
   try {
     value = JSON.parse(text);
   } catch (cause) {
-    throw wrong(messageOf(cause));
+    throw invalidFaultsError(messageOf(cause));
   }
-  const fields = fieldsOf(value, 'the file', ['disk', 'clockOffsetMs']);
-  const clockOffsetMs = numberOf(fields.clockOffsetMs, 'clockOffsetMs', -maxOffsetMs, maxOffsetMs);
-  const disk = fields.disk === undefined ? {} : fieldsOf(fields.disk, 'disk', ['full', 'writeDelayMs']);
+  const fields = checkedFields(value, 'the file', ['disk', 'clockOffsetMs']);
+  const clockOffsetMs = checkedNumber(fields.clockOffsetMs, 'clockOffsetMs', -maxOffsetMs, maxOffsetMs);
+  const disk = fields.disk === undefined ? {} : checkedFields(fields.disk, 'disk', ['full', 'writeDelayMs']);
   const { full } = disk;
-  if (full !== undefined && typeof full !== 'boolean') throw wrong('disk.full must be true or false');
+  if (full !== undefined && typeof full !== 'boolean') throw invalidFaultsError('disk.full must be true or false');
   return mergeNodeFaults([
     {
       disk: {
         full: full === true,
-        writeDelayMs: numberOf(disk.writeDelayMs, 'disk.writeDelayMs', 0, maxDelayMs) ?? 0,
+        writeDelayMs: checkedNumber(disk.writeDelayMs, 'disk.writeDelayMs', 0, maxDelayMs) ?? 0,
       },
       clockOffsetMs: clockOffsetMs ?? 0,
     },
@@ -80,10 +83,10 @@ export function parseNodeFaults(text: string): NodeFaults {
 }
 
 /** Combines faults. Delays and offsets add up, and settings without effect are omitted. */
-export function mergeNodeFaults(all: readonly NodeFaults[]): NodeFaults {
-  const full = all.some(({ disk }) => disk?.full === true);
-  const writeDelayMs = all.reduce((sum, { disk }) => sum + (disk?.writeDelayMs ?? 0), 0);
-  const clockOffsetMs = all.reduce((sum, one) => sum + (one.clockOffsetMs ?? 0), 0);
+export function mergeNodeFaults(faultSets: readonly NodeFaults[]): NodeFaults {
+  const full = faultSets.some(({ disk }) => disk?.full === true);
+  const writeDelayMs = faultSets.reduce((sum, { disk }) => sum + (disk?.writeDelayMs ?? 0), 0);
+  const clockOffsetMs = faultSets.reduce((sum, faults) => sum + (faults.clockOffsetMs ?? 0), 0);
   const disk = { ...(full ? { full } : {}), ...(writeDelayMs > 0 ? { writeDelayMs } : {}) };
   return {
     ...(Object.keys(disk).length > 0 ? { disk } : {}),
@@ -91,20 +94,20 @@ export function mergeNodeFaults(all: readonly NodeFaults[]): NodeFaults {
   };
 }
 
-export const writeNodeFaults = (path: string, faults: NodeFaults): Promise<void> => replace(path, faults);
+export const writeNodeFaults = (path: string, faults: NodeFaults): Promise<void> => writeAtomically(path, faults);
 
-export const writeNodeFaultsSeen = (path: string, seen: NodeFaultsSeen): Promise<void> =>
-  replace(seenPathOf(path), seen);
+export const writeNodeFaultsSeen = (path: string, report: NodeFaultsSeen): Promise<void> =>
+  writeAtomically(seenPathOf(path), report);
 
 /**
  * Returns the latest report of the node that reads its faults from `path`, or undefined if it has not written one yet.
  */
 export async function readNodeFaultsSeen(path: string): Promise<NodeFaultsSeen | undefined> {
-  const text = await readIfThere(seenPathOf(path));
+  const text = await readFileIfExists(seenPathOf(path));
   return text === undefined ? undefined : (JSON.parse(text) as NodeFaultsSeen);
 }
 
-export async function readIfThere(path: string): Promise<string | undefined> {
+export async function readFileIfExists(path: string): Promise<string | undefined> {
   try {
     return await readFile(path, 'utf8');
   } catch (error) {
@@ -114,13 +117,13 @@ export async function readIfThere(path: string): Promise<string | undefined> {
 }
 
 /** Replaces the file atomically, even if there are concurrent writers. */
-async function replace(path: string, value: NodeFaults | NodeFaultsSeen): Promise<void> {
-  const staged = `${path}.${randomUUID()}`;
+async function writeAtomically(path: string, value: NodeFaults | NodeFaultsSeen): Promise<void> {
+  const tempPath = `${path}.${randomUUID()}`;
   try {
-    await writeFile(staged, `${JSON.stringify(value, undefined, 2)}\n`);
-    await rename(staged, path);
+    await writeFile(tempPath, `${JSON.stringify(value, undefined, 2)}\n`);
+    await rename(tempPath, path);
   } catch (error) {
-    await rm(staged, { force: true });
+    await rm(tempPath, { force: true });
     throw error;
   }
 }

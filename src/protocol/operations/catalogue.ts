@@ -337,5 +337,5 @@ const internalNames: Readonly<Record<number, string>> = {
 };
 
 /** Returns the user-facing name for a wire operation code. */
-export const nameOfKind = (kind: number): string =>
+export const operationNameOf = (kind: number): string =>
   operationNames.find((name) => operations[name].kind === kind) ?? internalNames[kind] ?? `kind ${kind}`;

@@ -3,9 +3,9 @@
  */
 import { type AnswerBody, type OperationDescription, operations, type ResultKind } from './catalogue.js';
 
-const described = Object.entries<OperationDescription>(operations);
+const operationEntries = Object.entries<OperationDescription>(operations);
 
-const answerBodies: Readonly<Record<AnswerBody, string>> = {
+const responseBodyDocs: Readonly<Record<AnswerBody, string>> = {
   value: 'the value',
   found: '`true` or `false`',
   ttlMs: 'the remaining TTL in milliseconds; `-1`: no TTL',
@@ -15,12 +15,15 @@ const answerBodies: Readonly<Record<AnswerBody, string>> = {
   keys: 'a JSON list of the keys',
 };
 
-const rawRow = ([name, { about, taken = 'empty', answerBody }]: (typeof described)[number]): string => {
-  const bodyOut = answerBody === undefined ? 'empty' : answerBodies[answerBody];
-  return `| \`kv.${name}.<bucket>.<key>\` | ${about} | ${taken} | ${bodyOut} |`;
+const subjectRequestRow = ([
+  name,
+  { about: summary, taken: requestBodyText = 'empty', answerBody: responseBody },
+]: (typeof operationEntries)[number]): string => {
+  const responseBodyText = responseBody === undefined ? 'empty' : responseBodyDocs[responseBody];
+  return `| \`kv.${name}.<bucket>.<key>\` | ${summary} | ${requestBodyText} | ${responseBodyText} |`;
 };
 
-const told: Readonly<Record<ResultKind, string>> = {
+const resultFieldDocs: Readonly<Record<ResultKind, string>> = {
   value: '`value`, `revision`, *read metadata*',
   facts: '`revision`, *read metadata*',
   revision: '`revision`',
@@ -41,44 +44,65 @@ function leaseFields({ access, hasNoTimeToLive }: OperationDescription): readonl
   return hasNoTimeToLive === true ? ['`expectedRevision`', '`timeoutMs`'] : ['`ttlMs`', '`requestId`', '`timeoutMs`'];
 }
 
-function requestOf(description: OperationDescription): string {
-  const { access, takes, condition, hasNoTimeToLive, readsVersions, mayPurge, isOfLease, mayHang } = description;
+function requestFieldsText(description: OperationDescription): string {
+  const {
+    access,
+    takes: argumentKind,
+    condition,
+    hasNoTimeToLive,
+    readsVersions,
+    mayPurge,
+    isOfLease: isLeaseOperation,
+    mayHang: canAttachLease,
+  } = description;
   const fields = ['`key`'];
   if (readsVersions === true) fields.push('`atRevision`');
   if (mayPurge === true) fields.push('`purge`');
-  if (takes !== undefined && takes !== 'amount') fields.push(`\`${takes}\``);
-  if (mayHang === true) fields.push('`lease`', '`leaseRevision`');
-  if (takes === 'amount') fields.push('`by` (default 1)');
+  if (argumentKind !== undefined && argumentKind !== 'amount') fields.push(`\`${argumentKind}\``);
+  if (canAttachLease === true) fields.push('`lease`', '`leaseRevision`');
+  if (argumentKind === 'amount') fields.push('`by` (default 1)');
   if (description.mayKeepTtl === true) fields.push('`keepTtl`');
-  if (isOfLease === true) return `${[...fields, ...leaseFields(description)].join(', ')}`;
+  if (isLeaseOperation === true) return `${[...fields, ...leaseFields(description)].join(', ')}`;
   if (access === 'read') return `${fields.join(', ')}; *read options*`;
   if (condition === 'needed') fields.push('*one of the conditions*');
   const options = hasNoTimeToLive === true ? '*write options* except `ttlMs`' : '*write options*';
   return `${fields.join(', ')}; ${options}${condition === undefined ? ', *one of the conditions*' : ''}`;
 }
 
-function answerOf({ tells, answerBody, tellsOfMissingKeys }: OperationDescription): string {
-  if (answerBody === 'ttlMs') return `\`ttlMs\` (-1: no TTL), ${told[tells]}`;
-  const isFound = tells === 'facts' && tellsOfMissingKeys === true;
-  return isFound ? `\`found\`; if it is true, ${told[tells]}` : told[tells];
+function responseFieldsText({
+  tells: resultKind,
+  answerBody: responseBody,
+  tellsOfMissingKeys: allowsMissingKey,
+}: OperationDescription): string {
+  if (responseBody === 'ttlMs') return `\`ttlMs\` (-1: no TTL), ${resultFieldDocs[resultKind]}`;
+  const hasFoundField = resultKind === 'facts' && allowsMissingKey === true;
+  return hasFoundField ? `\`found\`; if it is true, ${resultFieldDocs[resultKind]}` : resultFieldDocs[resultKind];
 }
 
-const fieldsRow = ([name, description]: (typeof described)[number]): string =>
-  `| ${name} | ${requestOf(description)} | ${answerOf(description)} |`;
+const fieldsRow = ([name, description]: (typeof operationEntries)[number]): string =>
+  `| ${name} | ${requestFieldsText(description)} | ${responseFieldsText(description)} |`;
 
-const isOfOperation = (row: string, begin: (name: string) => string): boolean =>
-  described.some(([name]) => row.startsWith(begin(name)));
+const isOperationRow = (row: string, rowPrefixOf: (name: string) => string): boolean =>
+  operationEntries.some(([name]) => row.startsWith(rowPrefixOf(name)));
 
 /** Replaces the existing operation rows with `rows`, at the position of the first one. */
-function replaceRows(lines: readonly string[], begin: (name: string) => string, rows: readonly string[]): string[] {
-  const first = lines.findIndex((line) => isOfOperation(line, begin));
-  const others = (from: number, to?: number): readonly string[] =>
-    lines.slice(from, to).filter((line) => !isOfOperation(line, begin));
-  return [...others(0, first), ...rows, ...others(first)];
+function replaceRows(
+  lines: readonly string[],
+  rowPrefixOf: (name: string) => string,
+  rows: readonly string[],
+): string[] {
+  const firstRowIndex = lines.findIndex((line) => isOperationRow(line, rowPrefixOf));
+  const nonOperationLines = (from: number, to?: number): readonly string[] =>
+    lines.slice(from, to).filter((line) => !isOperationRow(line, rowPrefixOf));
+  return [...nonOperationLines(0, firstRowIndex), ...rows, ...nonOperationLines(firstRowIndex)];
 }
 
 /** Returns the page with up-to-date rows. */
 export function withOperationTables(page: string): string {
-  const lines = replaceRows(page.split('\n'), (name) => `| \`kv.${name}.<bucket>.<key>\` |`, described.map(rawRow));
-  return replaceRows(lines, (name) => `| ${name} | `, described.map(fieldsRow)).join('\n');
+  const lines = replaceRows(
+    page.split('\n'),
+    (name) => `| \`kv.${name}.<bucket>.<key>\` |`,
+    operationEntries.map(subjectRequestRow),
+  );
+  return replaceRows(lines, (name) => `| ${name} | `, operationEntries.map(fieldsRow)).join('\n');
 }

@@ -21,29 +21,29 @@ export function strictReader(payload: Uint8Array): protobuf.Reader {
 export const { Reader, Writer } = protobuf;
 
 /** The initial size of the shared writer's buffer. A larger message grows it, up to the maximum NATS payload. */
-const usualMessageBytes = 64 * 1024;
-const maxKeptBytes = 4 * 1024 * 1024;
+const initialBufferBytes = 64 * 1024;
+const maxRetainedBytes = 4 * 1024 * 1024;
 
 /**
  * One writer is shared by all messages, because a new writer starts small and copies its contents each time it grows.
- * This is safe because no encoder re-enters `encoded`.
+ * This is safe because no encoder re-enters `encodeWith`.
  */
-let kept: protobuf.Writer | undefined;
+let sharedWriter: protobuf.Writer | undefined;
 
 function newWriter(): protobuf.Writer {
   const writer = protobuf.Writer.create();
-  writer.buf = Buffer.allocUnsafeSlow(usualMessageBytes);
+  writer.buf = Buffer.allocUnsafeSlow(initialBufferBytes);
   return writer;
 }
 
 /** Returns what `write` writes, in a new buffer. */
-export function encoded(write: (writer: protobuf.Writer) => unknown): Buffer {
-  const writer = kept ?? newWriter();
+export function encodeWith(write: (writer: protobuf.Writer) => unknown): Buffer {
+  const writer = sharedWriter ?? newWriter();
   // If `write` throws, the half-used writer is not reused.
-  kept = undefined;
+  sharedWriter = undefined;
   write(writer);
   const bytes = writer.finish() as Buffer;
   writer.pos = 0;
-  if (writer.buf.length <= maxKeptBytes) kept = writer;
+  if (writer.buf.length <= maxRetainedBytes) sharedWriter = writer;
   return bytes;
 }

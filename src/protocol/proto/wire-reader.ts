@@ -17,44 +17,44 @@ const twoTo32 = 2 ** 32;
 const maxDepth = 100;
 
 /** ASCII text below this length is faster to decode character by character. Other text goes to the `TextDecoder`. */
-const shortText = 64;
-const strictText = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const shortTextBytes = 64;
+const strictUtf8Decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export const WireType = { Varint: 0, Fixed64: 1, Length: 2, Group: 3, GroupEnd: 4, Fixed32: 5 } as const;
 
 export class WireReader {
-  private at = 0;
+  private offset = 0;
   private end: number;
 
   /** `what` names the expected message in error messages. */
   constructor(
     private readonly bytes: Buffer,
-    private readonly what: string,
+    private readonly messageName: string,
   ) {
     this.end = bytes.length;
   }
 
   /** Whether the current message has more fields. */
   get hasMore(): boolean {
-    return this.at < this.end;
+    return this.offset < this.end;
   }
 
   /** Enters a nested message. Pass the result to `leave`. */
   enter(): number {
     const length = this.length();
-    const outer = this.end;
-    this.end = this.at + length;
-    return outer;
+    const outerEnd = this.end;
+    this.end = this.offset + length;
+    return outerEnd;
   }
 
   /** Returns to the outer message after the last field of the nested one. */
-  leave(outer: number): void {
-    this.end = outer;
+  leave(outerEnd: number): void {
+    this.end = outerEnd;
   }
 
   tag(): number {
     const byte = this.firstByte();
-    return byte < 128 ? byte : this.short(15, 'tag');
+    return byte < 128 ? byte : this.shortVarint(15, 'tag');
   }
 
   uint32(): number {
@@ -74,49 +74,49 @@ export class WireReader {
   flag(): boolean {
     let isSet = false;
     for (let count = 0; count < 10; count++) {
-      const byte = this.next();
+      const byte = this.nextByte();
       if ((byte & 127) !== 0) isSet = true;
       if (byte < 128) return isSet;
     }
-    return this.refuse('a number has more than ten bytes');
+    return this.fail('a number has more than ten bytes');
   }
 
   double(): number {
-    const at = this.skipBytes(8);
-    return this.bytes.readDoubleLE(at);
+    const offset = this.skipBytes(8);
+    return this.bytes.readDoubleLE(offset);
   }
 
   view(): Buffer {
     const length = this.length();
-    const at = this.skipBytes(length);
-    return length === 0 ? emptyBytes : this.bytes.subarray(at, at + length);
+    const offset = this.skipBytes(length);
+    return length === 0 ? emptyBytes : this.bytes.subarray(offset, offset + length);
   }
 
   /** Reads bytes as a string with one character per byte. */
   latin1(): string {
     const length = this.length();
-    const at = this.skipBytes(length);
-    return this.bytes.toString('latin1', at, at + length);
+    const offset = this.skipBytes(length);
+    return this.bytes.toString('latin1', offset, offset + length);
   }
 
   /** Reads UTF-8 text, and refuses invalid UTF-8. */
   text(): string {
     const length = this.length();
-    const at = this.skipBytes(length);
-    if (length < shortText) {
+    const offset = this.skipBytes(length);
+    if (length < shortTextBytes) {
       let text = '';
-      let place = at;
-      for (; place < at + length; place++) {
-        const byte = this.bytes[place] as number;
+      let cursor = offset;
+      for (; cursor < offset + length; cursor++) {
+        const byte = this.bytes[cursor] as number;
         if (byte > 127) break;
         text += String.fromCharCode(byte);
       }
-      if (place === at + length) return text;
+      if (cursor === offset + length) return text;
     }
     try {
-      return strictText.decode(this.bytes.subarray(at, at + length));
+      return strictUtf8Decoder.decode(this.bytes.subarray(offset, offset + length));
     } catch (error) {
-      return this.refuse(messageOf(error));
+      return this.fail(messageOf(error));
     }
   }
 
@@ -126,19 +126,19 @@ export class WireReader {
       list.push(this.uint32());
       return;
     }
-    const outer = this.enter();
+    const outerEnd = this.enter();
     while (this.hasMore) list.push(this.uint32());
-    this.leave(outer);
+    this.leave(outerEnd);
   }
 
   /** Skips an unknown field. `depth` is the nesting depth of its message, 0 for the outermost. */
   skip(tag: number, depth: number): void {
-    if (depth > maxDepth) this.refuse('it is nested too deeply');
-    if (tag >>> 3 === 0) this.refuse('a field has the number 0');
+    if (depth > maxDepth) this.fail('it is nested too deeply');
+    if (tag >>> 3 === 0) this.fail('a field has the number 0');
     switch (tag & 7) {
       case WireType.Varint:
         // A skipped varint may have any length.
-        while (this.next() > 127);
+        while (this.nextByte() > 127);
         break;
       case WireType.Fixed64:
         this.skipBytes(8);
@@ -153,39 +153,39 @@ export class WireReader {
         this.skipBytes(4);
         break;
       default:
-        this.refuse(`a field has the invalid wire type ${tag & 7}`);
+        this.fail(`a field has the invalid wire type ${tag & 7}`);
     }
   }
 
-  private skipGroup(number: number, depth: number): void {
+  private skipGroup(fieldNumber: number, depth: number): void {
     for (;;) {
       const tag = this.tag();
       if ((tag & 7) === WireType.GroupEnd) {
-        if (tag >>> 3 !== number) this.refuse('a group ends without a matching start');
+        if (tag >>> 3 !== fieldNumber) this.fail('a group ends without a matching start');
         return;
       }
       this.skip(tag, depth + 1);
     }
   }
 
-  private next(): number {
-    if (this.at >= this.end) this.refuse('it is truncated');
-    return this.bytes[this.at++] as number;
+  private nextByte(): number {
+    if (this.offset >= this.end) this.fail('it is truncated');
+    return this.bytes[this.offset++] as number;
   }
 
   /** Advances by `length` bytes, and returns the offset of the first. */
   private skipBytes(length: number): number {
-    const { at } = this;
-    if (at + length > this.end) this.refuse('it is truncated');
-    this.at = at + length;
-    return at;
+    const { offset } = this;
+    if (offset + length > this.end) this.fail('it is truncated');
+    this.offset = offset + length;
+    return offset;
   }
 
   /** Reads a length prefix, and checks that so many bytes remain in the message. */
   private length(): number {
     const byte = this.firstByte();
-    const length = byte < 128 ? byte : this.short(7, 'length');
-    if (this.at + length > this.end) this.refuse('it is truncated');
+    const length = byte < 128 ? byte : this.shortVarint(7, 'length');
+    if (this.offset + length > this.end) this.fail('it is truncated');
     return length;
   }
 
@@ -194,24 +194,24 @@ export class WireReader {
    * has ended.
    */
   private firstByte(): number {
-    const { at } = this;
-    if (at >= this.end) return 128;
-    const byte = this.bytes[at] as number;
+    const { offset } = this;
+    if (offset >= this.end) return 128;
+    const byte = this.bytes[offset] as number;
     if (byte >= 128) return 128;
-    this.at = at + 1;
+    this.offset = offset + 1;
     return byte;
   }
 
-  /** Reads a varint of at most five bytes, whose fifth byte may not exceed `last`. */
-  private short(last: number, what: string): number {
+  /** Reads a varint of at most five bytes, whose fifth byte may not exceed `maxLastByte`. */
+  private shortVarint(maxLastByte: number, fieldName: string): number {
     let value = 0;
     for (let shift = 0; shift < 28; shift += 7) {
-      const byte = this.next();
+      const byte = this.nextByte();
       value |= (byte & 127) << shift;
       if (byte < 128) return value;
     }
-    const byte = this.next();
-    if (byte > last) this.refuse(`a ${what} has more than 32 bits`);
+    const byte = this.nextByte();
+    if (byte > maxLastByte) this.fail(`a ${fieldName} has more than 32 bits`);
     return (value | (byte << 28)) >>> 0;
   }
 
@@ -219,34 +219,34 @@ export class WireReader {
   private longUint32(): number {
     let value = 0;
     for (let count = 0; count < 10; count++) {
-      const byte = this.next();
+      const byte = this.nextByte();
       if (count < 5) value |= (byte & 127) << (7 * count);
       if (byte < 128) return value >>> 0;
     }
-    return this.refuse('a number has more than ten bytes');
+    return this.fail('a number has more than ten bytes');
   }
 
   private longUint64(): number {
     let low = 0;
     for (let shift = 0; shift < 28; shift += 7) {
-      const byte = this.next();
+      const byte = this.nextByte();
       low |= (byte & 127) << shift;
       if (byte < 128) return low;
     }
-    const middle = this.next();
-    low = (low | (middle << 28)) >>> 0;
-    let high = (middle & 127) >>> 4;
-    if (middle < 128) return low + high * twoTo32;
+    const fifthByte = this.nextByte();
+    low = (low | (fifthByte << 28)) >>> 0;
+    let high = (fifthByte & 127) >>> 4;
+    if (fifthByte < 128) return low + high * twoTo32;
     for (let shift = 3; shift < 38; shift += 7) {
-      const byte = this.next();
+      const byte = this.nextByte();
       // Only one bit of the tenth byte belongs to the number.
       high |= (byte & 127) << shift;
       if (byte < 128) return low + (high >>> 0) * twoTo32;
     }
-    return this.refuse('a number has more than ten bytes');
+    return this.fail('a number has more than ten bytes');
   }
 
-  private refuse(why: string): never {
-    throw new RingraftError('BAD_REQUEST', `malformed ${this.what}: ${why}`);
+  private fail(reason: string): never {
+    throw new RingraftError('BAD_REQUEST', `malformed ${this.messageName}: ${reason}`);
   }
 }

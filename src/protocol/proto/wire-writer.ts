@@ -53,68 +53,68 @@ export const packedFieldBytes = (values: readonly number[]): number =>
   values.length > 0 ? lengthFieldBytes(packedBytes(values)) : 0;
 
 export class WireWriter {
-  private at = 0;
-  private pieceStart = 0;
-  private pieces: Buffer[] | undefined;
+  private offset = 0;
+  private chunkStart = 0;
+  private chunks: Buffer[] | undefined;
 
   /**
-   * `bytes` must have the size of the message, minus the data that `dataField` does not copy: that of `minApartBytes`
+   * `bytes` must have the size of the message, minus the data that `dataField` does not copy: that of `minZeroCopyBytes`
    * or more.
    */
   constructor(
     private readonly bytes: Buffer,
-    private readonly minApartBytes = 2 ** 30 - 1,
+    private readonly minZeroCopyBytes = 2 ** 30 - 1,
   ) {}
 
   /** The output so far, as consecutive buffers. */
   get writtenPieces(): Buffer[] {
-    const last = this.bytes.subarray(this.pieceStart, this.at);
-    return this.pieces === undefined ? [last] : [...this.pieces, last];
+    const lastChunk = this.bytes.subarray(this.chunkStart, this.offset);
+    return this.chunks === undefined ? [lastChunk] : [...this.chunks, lastChunk];
   }
 
   /** Like `bytesField`, but large data becomes a piece of its own instead of being copied. */
   dataField(tag: number, value: Buffer): void {
-    if (value.length < this.minApartBytes) {
+    if (value.length < this.minZeroCopyBytes) {
       this.bytesField(tag, value);
       return;
     }
     this.lengthField(tag, value.length);
-    this.pieces ??= [];
-    this.pieces.push(this.bytes.subarray(this.pieceStart, this.at), value);
-    this.pieceStart = this.at;
+    this.chunks ??= [];
+    this.chunks.push(this.bytes.subarray(this.chunkStart, this.offset), value);
+    this.chunkStart = this.offset;
   }
 
   /** Returns the buffer, which must be full. */
   finish(): Buffer {
-    assert(this.at === this.bytes.length, 'the encoded message has its computed size');
+    assert(this.offset === this.bytes.length, 'the encoded message has its computed size');
     return this.bytes;
   }
 
   varint(value: number): void {
-    if (value >= 0 && value < 128) this.bytes[this.at++] = value;
+    if (value >= 0 && value < 128) this.bytes[this.offset++] = value;
     else this.longVarint(value);
   }
 
   private longVarint(value: number): void {
     const { bytes } = this;
-    let { at } = this;
+    let { offset } = this;
     let low = value >>> 0;
     let high = low === value ? 0 : Math.floor(value / twoTo32) >>> 0;
     while (high > 0) {
-      bytes[at++] = (low & 127) | 128;
+      bytes[offset++] = (low & 127) | 128;
       low = ((low >>> 7) | (high << 25)) >>> 0;
       high >>>= 7;
     }
     while (low > 127) {
-      bytes[at++] = (low & 127) | 128;
+      bytes[offset++] = (low & 127) | 128;
       low >>>= 7;
     }
-    bytes[at] = low;
-    this.at = at + 1;
+    bytes[offset] = low;
+    this.offset = offset + 1;
   }
 
   fixed32(value: number): void {
-    this.at = this.bytes.writeUInt32LE(value, this.at);
+    this.offset = this.bytes.writeUInt32LE(value, this.offset);
   }
 
   numberField(tag: number, value: number): void {
@@ -143,14 +143,14 @@ export class WireWriter {
 
   /** Writes the contents of a field after `lengthField`. */
   append(value: Uint8Array): void {
-    this.bytes.set(value, this.at);
-    this.at += value.length;
+    this.bytes.set(value, this.offset);
+    this.offset += value.length;
   }
 
   textField(tag: number, text: string): void {
     if (!text) return;
     this.lengthField(tag, Buffer.byteLength(text));
-    this.at += this.bytes.write(text, this.at, 'utf8');
+    this.offset += this.bytes.write(text, this.offset, 'utf8');
   }
 
   /** Writes one byte per character. For client ids of eight characters, a loop is faster than `Buffer.write`. */
@@ -158,9 +158,9 @@ export class WireWriter {
     const { length } = text;
     if (length === 0) return;
     this.lengthField(tag, length);
-    const { bytes, at } = this;
-    for (let character = 0; character < length; character++) bytes[at + character] = text.charCodeAt(character);
-    this.at = at + length;
+    const { bytes, offset } = this;
+    for (let charIndex = 0; charIndex < length; charIndex++) bytes[offset + charIndex] = text.charCodeAt(charIndex);
+    this.offset = offset + length;
   }
 
   doubleField(tag: number, value: number): void {
@@ -170,7 +170,7 @@ export class WireWriter {
   /** Writes an `optional double` that is present, even if it is 0. */
   presentDoubleField(tag: number, value: number): void {
     this.varint(tag);
-    this.at = this.bytes.writeDoubleLE(value, this.at);
+    this.offset = this.bytes.writeDoubleLE(value, this.offset);
   }
 
   packedField(tag: number, values: readonly number[]): void {

@@ -10,21 +10,21 @@ export type ShardArc = { readonly shardId: ShardId; readonly start: number; read
 /** The arcs of `count` shards, in ring order, shard ids from `firstShardId`. */
 export function equalArcs(count: number, firstShardId = 1): readonly ShardArc[] {
   assert(Number.isInteger(count) && count >= 1, 'a ring has at least one arc');
-  const edge = (at: number): number => Math.floor((at * ringSize) / count);
-  return Array.from({ length: count }, (_, at) => ({
-    shardId: shardId(firstShardId + at),
-    start: edge(at),
-    end: edge(at + 1),
+  const boundaryAt = (index: number): number => Math.floor((index * ringSize) / count);
+  return Array.from({ length: count }, (_, index) => ({
+    shardId: shardId(firstShardId + index),
+    start: boundaryAt(index),
+    end: boundaryAt(index + 1),
   }));
 }
 
-/** Returns the index in `starts` (ascending, beginning with 0) of the arc that contains `position`. */
-export function arcAt(starts: readonly number[], position: number): number {
+/** Returns the index in `arcStarts` (ascending, beginning with 0) of the arc that contains `position`. */
+export function arcIndexAt(arcStarts: readonly number[], position: number): number {
   let low = 0;
-  let high = starts.length - 1;
+  let high = arcStarts.length - 1;
   while (low < high) {
     const middle = (low + high + 1) >>> 1;
-    if ((starts[middle] as number) <= position) low = middle;
+    if ((arcStarts[middle] as number) <= position) low = middle;
     else high = middle - 1;
   }
   return low;

@@ -11,268 +11,289 @@
  *
  * For speed, every replica that may stay is kept. Replicas are then moved one at a time from overloaded to underloaded
  * nodes along the cheapest chain of hand-overs (augmenting path). That is nearly always a single step of the known
- * minimum cost 1, which `straight` finds without a search. `AugmentingPaths` searches for the rest.
+ * minimum cost 1, which `applyDirectMoves` finds without a search. `AugmentingPaths` searches for the rest.
  *
  * Invariant: within a stage the cost of the cheapest chain never decreases, so a chain of the known minimum cost is a
  * cheapest one.
  */
 import { assert, lowest } from '../../base/index.js';
-import { AugmentingPaths, type Start, type Survey, unreachable } from './augmenting-paths.js';
-import { type AssignmentProblem, Holdings, type NodeLimits, none } from './holdings.js';
-import { wholeUp } from './shares.js';
+import { AugmentingPaths, type PathCosts, type PathStart, unreachableCost } from './augmenting-paths.js';
+import { type AssignmentProblem, AssignmentTable, type NodeLimits, noIndex } from './holdings.js';
+import { ceilShare } from './shares.js';
 import { ZoneLists } from './zone-lists.js';
 
 /**
- * A class of chains. They start at nodes loaded above `high` (and, with `takesLacking`, at shards that lack a replica),
- * and end at nodes loaded below `low`.
+ * A class of chains. They start at nodes loaded above `highWatermarks` (and, with `includesMissing`, at shards that lack a replica),
+ * and end at nodes loaded below `lowWatermarks`.
  */
-type Kind = { readonly takesLacking: boolean; readonly high: Int32Array; readonly low: Int32Array };
+type PathKind = {
+  readonly includesMissing: boolean;
+  readonly highWatermarks: Int32Array;
+  readonly lowWatermarks: Int32Array;
+};
 
-class Assignment {
-  private readonly holdings: Holdings;
-  private readonly handOvers: AugmentingPaths;
-  private readonly least: Int32Array;
-  private readonly most: Int32Array;
-  private readonly fairUp: Int32Array;
-  private readonly spare: ZoneLists;
+class AssignmentSolver {
+  private readonly assignment: AssignmentTable;
+  private readonly paths: AugmentingPaths;
+  private readonly minLoad: Int32Array;
+  private readonly maxLoad: Int32Array;
+  private readonly fairLoadCeiling: Int32Array;
+  private readonly spareNodes: ZoneLists;
   /** The shards that lack replicas. */
-  private lacking: readonly number[];
+  private incompleteShards: readonly number[];
 
   constructor(private readonly problem: AssignmentProblem) {
-    this.holdings = new Holdings(problem);
-    this.handOvers = new AugmentingPaths(this.holdings);
-    const of = (value: (limits: NodeLimits) => number): Int32Array => Int32Array.from(problem.limits, value);
-    this.least = of(({ least }) => least);
-    this.most = of(({ most }) => most);
-    this.fairUp = of(({ least, most, fair }) => Math.min(most, Math.max(least, wholeUp(fair))));
-    this.spare = new ZoneLists(this.holdings.zoneOf);
-    this.lacking = Array.from({ length: problem.shardCount }, (_, shard) => shard);
+    this.assignment = new AssignmentTable(problem);
+    this.paths = new AugmentingPaths(this.assignment);
+    const limitsArray = (value: (limits: NodeLimits) => number): Int32Array => Int32Array.from(problem.limits, value);
+    this.minLoad = limitsArray(({ minReplicas }) => minReplicas);
+    this.maxLoad = limitsArray(({ maxReplicas }) => maxReplicas);
+    this.fairLoadCeiling = limitsArray(({ minReplicas, maxReplicas, fair }) =>
+      Math.min(maxReplicas, Math.max(minReplicas, ceilShare(fair))),
+    );
+    this.spareNodes = new ZoneLists(this.assignment.zoneOf);
+    this.incompleteShards = Array.from({ length: problem.shardCount }, (_, shard) => shard);
   }
 
   solve(): readonly (readonly number[])[] {
-    const { shardCount, present } = this.problem;
-    const { least, most } = this;
-    this.updateLacking();
-    const isAllKept = present.every((nodes, shard) => nodes.length === this.holdings.nodesOf(shard).length);
-    this.stage([{ takesLacking: true, high: most, low: least }], isAllKept);
-    this.stage(
+    const { shardCount, currentNodes } = this.problem;
+    const { minLoad, maxLoad } = this;
+    this.updateIncompleteShards();
+    const keepsAllReplicas = currentNodes.every(
+      (nodes, shard) => nodes.length === this.assignment.nodesOf(shard).length,
+    );
+    this.runStage([{ includesMissing: true, highWatermarks: maxLoad, lowWatermarks: minLoad }], keepsAllReplicas);
+    this.runStage(
       [
-        { takesLacking: true, high: most, low: most },
-        { takesLacking: false, high: least, low: least },
+        { includesMissing: true, highWatermarks: maxLoad, lowWatermarks: maxLoad },
+        { includesMissing: false, highWatermarks: minLoad, lowWatermarks: minLoad },
       ],
       false,
     );
     // Undo early moves that have become unnecessary.
-    this.stage([{ takesLacking: false, high: least, low: most }], false, 0);
-    this.placeAnyhow();
-    this.evenOut();
-    return Array.from({ length: shardCount }, (_, shard) => this.holdings.nodesOf(shard));
+    this.runStage([{ includesMissing: false, highWatermarks: minLoad, lowWatermarks: maxLoad }], false, 0);
+    this.placeIgnoringLimits();
+    this.balanceExcess();
+    return Array.from({ length: shardCount }, (_, shard) => this.assignment.nodesOf(shard));
   }
 
-  private updateLacking(): void {
-    this.lacking = this.lacking.filter((shard) => this.holdings.lacks(shard) > 0);
+  private updateIncompleteShards(): void {
+    this.incompleteShards = this.incompleteShards.filter((shard) => this.assignment.missingReplicas(shard) > 0);
   }
 
-  /** Applies chains of these kinds in order of rising cost, while the cost is below `end`. */
-  private stage(kinds: readonly Kind[], isStraightCheapest: boolean, end = unreachable): void {
-    if (isStraightCheapest) for (const kind of kinds) this.straight(kind);
-    let last = -unreachable;
+  /** Applies chains of these kinds in order of rising cost, while the cost is below `maxCost`. */
+  private runStage(kinds: readonly PathKind[], isDirectMoveCheapest: boolean, maxCost = unreachableCost): void {
+    if (isDirectMoveCheapest) for (const kind of kinds) this.applyDirectMoves(kind);
+    let lastCost = -unreachableCost;
     for (;;) {
-      const surveys = kinds.map((kind) => this.survey(kind));
-      const cost = lowest(surveys.map((survey) => survey.cost));
-      if (cost >= end) return;
-      assert(cost > last, 'the cost of augmenting paths must increase');
-      if (cost === 1) for (const kind of kinds) this.straight(kind);
-      for (const [at, kind] of kinds.entries()) {
-        const survey = surveys[at] as Survey;
-        if (survey.cost === cost) this.followAll(kind, survey);
+      const distanceSets = kinds.map((kind) => this.computeDistances(kind));
+      const cost = lowest(distanceSets.map((pathCosts) => pathCosts.cost));
+      if (cost >= maxCost) return;
+      assert(cost > lastCost, 'the cost of augmenting paths must increase');
+      if (cost === 1) for (const kind of kinds) this.applyDirectMoves(kind);
+      for (const [index, kind] of kinds.entries()) {
+        const pathCosts = distanceSets[index] as PathCosts;
+        if (pathCosts.cost === cost) this.augmentAll(kind, pathCosts);
       }
-      last = cost;
+      lastCost = cost;
     }
   }
 
   private loadOf(node: number): number {
-    return this.holdings.load[node] as number;
+    return this.assignment.load[node] as number;
   }
 
   private nodesWhere(accept: (node: number) => boolean): number[] {
     return this.problem.limits.map((_, node) => node).filter(accept);
   }
 
-  private givers({ high }: Kind): number[] {
-    return this.nodesWhere((node) => this.loadOf(node) > (high[node] as number));
+  private sourceNodes({ highWatermarks }: PathKind): number[] {
+    return this.nodesWhere((node) => this.loadOf(node) > (highWatermarks[node] as number));
   }
 
-  private takers({ low }: Kind): number[] {
-    return this.nodesWhere((node) => this.loadOf(node) < (low[node] as number));
+  private targetNodes({ lowWatermarks }: PathKind): number[] {
+    return this.nodesWhere((node) => this.loadOf(node) < (lowWatermarks[node] as number));
   }
 
-  private survey(kind: Kind): Survey {
-    const { low, takesLacking } = kind;
-    if (this.takers(kind).length === 0) return { cost: unreachable, distances: low };
-    const starts: Start[] = this.givers(kind).map((node) => ({ node }));
-    if (takesLacking) for (const shard of this.lacking) starts.push({ shard });
-    return this.handOvers.survey(starts, (node) => this.loadOf(node) < (low[node] as number));
+  private computeDistances(kind: PathKind): PathCosts {
+    const { lowWatermarks, includesMissing } = kind;
+    if (this.targetNodes(kind).length === 0) return { cost: unreachableCost, distances: lowWatermarks };
+    const starts: PathStart[] = this.sourceNodes(kind).map((node) => ({ node }));
+    if (includesMissing) for (const shard of this.incompleteShards) starts.push({ shard });
+    return this.paths.computeDistances(starts, (node) => this.loadOf(node) < (lowWatermarks[node] as number));
   }
 
-  private followAll(kind: Kind, survey: Survey): void {
-    const { high, low } = kind;
-    let missing = this.takers(kind).reduce((sum, node) => sum + (low[node] as number) - this.loadOf(node), 0);
-    const isTaker = (node: number): boolean => this.loadOf(node) < (low[node] as number);
-    this.handOvers.forget();
-    const follow = (start: Start): boolean =>
-      missing > 0 && this.handOvers.follow(start, isTaker, survey) && missing-- > 0;
-    if (kind.takesLacking) {
-      for (const shard of this.lacking) while (this.holdings.lacks(shard) > 0 && follow({ shard }));
-      this.updateLacking();
+  private augmentAll(kind: PathKind, pathCosts: PathCosts): void {
+    const { highWatermarks, lowWatermarks } = kind;
+    let openSlots = this.targetNodes(kind).reduce(
+      (sum, node) => sum + (lowWatermarks[node] as number) - this.loadOf(node),
+      0,
+    );
+    const isTarget = (node: number): boolean => this.loadOf(node) < (lowWatermarks[node] as number);
+    this.paths.clearDeadEnds();
+    const augmentFrom = (start: PathStart): boolean =>
+      openSlots > 0 && this.paths.augment(start, isTarget, pathCosts) && openSlots-- > 0;
+    if (kind.includesMissing) {
+      for (const shard of this.incompleteShards)
+        while (this.assignment.missingReplicas(shard) > 0 && augmentFrom({ shard }));
+      this.updateIncompleteShards();
     }
-    for (const node of this.givers(kind)) while (this.loadOf(node) > (high[node] as number) && follow({ node }));
+    for (const node of this.sourceNodes(kind))
+      while (this.loadOf(node) > (highWatermarks[node] as number) && augmentFrom({ node }));
   }
 
   /** Applies all single-step chains of cost 1. */
-  private straight(kind: Kind): void {
-    if (kind.takesLacking) {
-      const isToFill = kind.low === this.most;
-      for (const low of isToFill ? [this.fairUp, kind.low] : [kind.low]) this.placeLacking(low);
+  private applyDirectMoves(kind: PathKind): void {
+    if (kind.includesMissing) {
+      const fillsToMax = kind.lowWatermarks === this.maxLoad;
+      for (const lowWatermarks of fillsToMax ? [this.fairLoadCeiling, kind.lowWatermarks] : [kind.lowWatermarks])
+        this.placeMissingReplicas(lowWatermarks);
     }
-    const givers = this.givers(kind);
-    if (this.problem.allowed !== undefined) for (const from of givers) this.giveFrom(from, kind);
-    else for (const to of this.takers(kind)) this.drawTo(to, givers, kind);
+    const sources = this.sourceNodes(kind);
+    if (this.problem.allowedNodes !== undefined) for (const from of sources) this.moveReplicasFrom(from, kind);
+    else for (const to of this.targetNodes(kind)) this.moveReplicasTo(to, sources, kind);
   }
 
-  /** Places missing replicas on nodes loaded below `low`. */
-  private placeLacking(low: Int32Array): void {
+  /** Places missing replicas on nodes loaded below `lowWatermarks`. */
+  private placeMissingReplicas(lowWatermarks: Int32Array): void {
     const { walk, limits } = this.problem;
-    const spare = Int32Array.from(limits, (_, node) => (low[node] as number) - this.loadOf(node));
-    this.spare.fill((node) => (spare[node] as number) > 0);
-    for (const shard of this.lacking) {
-      const isOpen = (node: number): boolean => (spare[node] as number) > 0 && this.holdings.fits(shard, node, none);
-      while (!this.spare.isEmpty && this.holdings.lacks(shard) > 0) {
-        const to = walk?.(shard, isOpen) ?? this.emptiest(shard, spare);
+    const spareSlots = Int32Array.from(limits, (_, node) => (lowWatermarks[node] as number) - this.loadOf(node));
+    this.spareNodes.fill((node) => (spareSlots[node] as number) > 0);
+    for (const shard of this.incompleteShards) {
+      const isEligible = (node: number): boolean =>
+        (spareSlots[node] as number) > 0 && this.assignment.canPlace(shard, node, noIndex);
+      while (!this.spareNodes.isEmpty && this.assignment.missingReplicas(shard) > 0) {
+        const to = walk?.(shard, isEligible) ?? this.leastLoadedNode(shard, spareSlots);
         if (to === undefined) break;
-        this.holdings.put(shard, to);
-        (spare[to] as number)--;
+        this.assignment.addReplica(shard, to);
+        (spareSlots[to] as number)--;
       }
     }
-    this.updateLacking();
+    this.updateIncompleteShards();
   }
 
   /** Returns the eligible node with the lowest load for its share. */
-  private emptiest(shard: number, spare: Int32Array): number | undefined {
-    let best: number | undefined;
+  private leastLoadedNode(shard: number, spareSlots: Int32Array): number | undefined {
+    let bestNode: number | undefined;
     const consider = (node: number): void => {
-      if (best !== undefined && this.holdings.share(node) >= this.holdings.share(best)) return;
-      if (this.holdings.fits(shard, node, none)) best = node;
+      if (bestNode !== undefined && this.assignment.loadRatio(node) >= this.assignment.loadRatio(bestNode)) return;
+      if (this.assignment.canPlace(shard, node, noIndex)) bestNode = node;
     };
-    const allowed = this.problem.allowed?.[shard];
-    for (const node of allowed ?? []) if ((spare[node] as number) > 0) consider(node);
-    if (allowed !== undefined) return best;
-    this.spare.drain((zone) => {
-      if (!this.holdings.mayEnter(shard, zone, none)) return undefined;
+    const allowed = this.problem.allowedNodes?.[shard];
+    for (const node of allowed ?? []) if ((spareSlots[node] as number) > 0) consider(node);
+    if (allowed !== undefined) return bestNode;
+    this.spareNodes.drain((zone) => {
+      if (!this.assignment.canEnterZone(shard, zone, noIndex)) return undefined;
       return (node) => {
-        if ((spare[node] as number) <= 0) return true;
+        if ((spareSlots[node] as number) <= 0) return true;
         consider(node);
         return false;
       };
     });
-    return best;
+    return bestNode;
   }
 
   /**
    * Moves replicas off one node. Used when each shard has few allowed nodes, so that trying those is faster than trying
    * all overloaded nodes.
    */
-  private giveFrom(from: number, { high, low }: Kind): void {
-    let at = this.holdings.firstOf(from);
-    while (at !== none && this.loadOf(from) > (high[from] as number)) {
-      const holding = at;
-      const shard = this.holdings.shardOf(holding);
-      at = this.holdings.following(at);
-      let best: number | undefined;
-      for (const to of this.problem.allowed?.[shard] ?? []) {
-        if (this.loadOf(to) >= (low[to] as number) || !this.isStraight(holding, from, to)) continue;
-        if (best === undefined || this.holdings.share(to) < this.holdings.share(best)) best = to;
+  private moveReplicasFrom(from: number, { highWatermarks, lowWatermarks }: PathKind): void {
+    let nextSlot = this.assignment.firstSlotOf(from);
+    while (nextSlot !== noIndex && this.loadOf(from) > (highWatermarks[from] as number)) {
+      const slot = nextSlot;
+      const shard = this.assignment.shardOf(slot);
+      nextSlot = this.assignment.slotAfter(nextSlot);
+      let bestNode: number | undefined;
+      for (const to of this.problem.allowedNodes?.[shard] ?? []) {
+        if (this.loadOf(to) >= (lowWatermarks[to] as number) || !this.isDirectMove(slot, from, to)) continue;
+        if (bestNode === undefined || this.assignment.loadRatio(to) < this.assignment.loadRatio(bestNode))
+          bestNode = to;
       }
-      if (best !== undefined) this.handOver(shard, from, best);
+      if (bestNode !== undefined) this.moveReplica(shard, from, bestNode);
     }
   }
 
-  private handOver(shard: number, from: number, to: number): void {
-    this.holdings.take(shard, from);
-    this.holdings.put(shard, to);
+  private moveReplica(shard: number, from: number, to: number): void {
+    this.assignment.removeReplica(shard, from);
+    this.assignment.addReplica(shard, to);
   }
 
   /** Moves replicas to one node from the overloaded nodes (`givers`), fullest first. */
-  private drawTo(to: number, givers: readonly number[], { high, low }: Kind): void {
-    let open = givers.filter((node) => node !== to);
+  private moveReplicasTo(to: number, sources: readonly number[], { highWatermarks, lowWatermarks }: PathKind): void {
+    let candidates = sources.filter((node) => node !== to);
     // While only `to` gains replicas, a shard that did not fit will not fit later, so each giver's list is traversed
     // once.
-    const reached = new Map(open.map((node) => [node, this.holdings.firstOf(node)]));
-    while (this.loadOf(to) < (low[to] as number)) {
-      open = open.filter((node) => this.loadOf(node) > (high[node] as number));
-      const from = open.reduce<number | undefined>((fullest, node) => {
-        return fullest === undefined || this.holdings.share(node) > this.holdings.share(fullest) ? node : fullest;
+    const cursorByNode = new Map(candidates.map((node) => [node, this.assignment.firstSlotOf(node)]));
+    while (this.loadOf(to) < (lowWatermarks[to] as number)) {
+      candidates = candidates.filter((node) => this.loadOf(node) > (highWatermarks[node] as number));
+      const from = candidates.reduce<number | undefined>((fullest, node) => {
+        return fullest === undefined || this.assignment.loadRatio(node) > this.assignment.loadRatio(fullest)
+          ? node
+          : fullest;
       }, undefined);
       if (from === undefined) return;
-      let at = reached.get(from) as number;
-      while (at !== none && !this.isStraight(at, from, to)) at = this.holdings.following(at);
-      if (at === none) {
-        open = open.filter((node) => node !== from);
+      let slot = cursorByNode.get(from) as number;
+      while (slot !== noIndex && !this.isDirectMove(slot, from, to)) slot = this.assignment.slotAfter(slot);
+      if (slot === noIndex) {
+        candidates = candidates.filter((node) => node !== from);
         continue;
       }
-      reached.set(from, this.holdings.following(at));
-      this.handOver(this.holdings.shardOf(at), from, to);
+      cursorByNode.set(from, this.assignment.slotAfter(slot));
+      this.moveReplica(this.assignment.shardOf(slot), from, to);
     }
   }
 
   /** Whether this replica can move directly to `to` at cost 1. */
-  private isStraight(holding: number, from: number, to: number): boolean {
-    const shard = this.holdings.shardOf(holding);
-    if (this.holdings.costOf(holding) === 1 || this.holdings.cost(shard, to) === 0) return false;
-    const allowed = this.problem.allowed?.[shard];
-    return (allowed === undefined || allowed.includes(to)) && this.holdings.fits(shard, to, from);
+  private isDirectMove(slot: number, from: number, to: number): boolean {
+    const shard = this.assignment.shardOf(slot);
+    if (this.assignment.slotCost(slot) === 1 || this.assignment.placementCost(shard, to) === 0) return false;
+    const allowed = this.problem.allowedNodes?.[shard];
+    return (allowed === undefined || allowed.includes(to)) && this.assignment.canPlace(shard, to, from);
   }
 
   /** Places the replicas that fit within no limit, ignoring the load limits. */
-  private placeAnyhow(): void {
-    if (this.lacking.length === 0) return;
-    this.placeLacking(new Int32Array(this.holdings.nodeCount).fill(unreachable));
+  private placeIgnoringLimits(): void {
+    if (this.incompleteShards.length === 0) return;
+    this.placeMissingReplicas(new Int32Array(this.assignment.nodeCount).fill(unreachableCost));
   }
 
   /**
    * If the limits cannot be met, brings the loads as close to them as possible, worst node first. Nodes reached by a
    * failed search cannot give anything away, so each takes part in at most one failed search.
    */
-  private evenOut(): void {
-    if (this.nodesWhere((node) => this.excess(node) !== 0).length === 0) return;
-    const handOvers = new AugmentingPaths(this.holdings, true);
-    const anywhere: Survey = { cost: 0, distances: new Int32Array(this.holdings.nodeCount) };
-    let open = this.nodesWhere(() => true);
-    while (open.length > 0) {
-      const from = open.reduce((worst, node) => (this.relief(node) > this.relief(worst) ? node : worst));
-      const relief = this.relief(from);
-      if (handOvers.follow({ node: from }, (node) => this.burden(node) < relief, anywhere)) continue;
-      open = open.filter((node) => !handOvers.isInVain(node));
+  private balanceExcess(): void {
+    if (this.nodesWhere((node) => this.excessLoad(node) !== 0).length === 0) return;
+    const paths = new AugmentingPaths(this.assignment, true);
+    const zeroDistances: PathCosts = { cost: 0, distances: new Int32Array(this.assignment.nodeCount) };
+    let candidates = this.nodesWhere(() => true);
+    while (candidates.length > 0) {
+      const from = candidates.reduce((worst, node) =>
+        this.removalGain(node) > this.removalGain(worst) ? node : worst,
+      );
+      const removalGain = this.removalGain(from);
+      if (paths.augment({ node: from }, (node) => this.additionCost(node) < removalGain, zeroDistances)) continue;
+      candidates = candidates.filter((node) => !paths.isDeadEnd(node));
     }
   }
 
   /** The number of replicas above the node's limits. It is negative below them, and 0 within. */
-  private excess(node: number): number {
+  private excessLoad(node: number): number {
     const load = this.loadOf(node);
-    return Math.max(0, load - (this.most[node] as number)) + Math.min(0, load - (this.least[node] as number));
+    return Math.max(0, load - (this.maxLoad[node] as number)) + Math.min(0, load - (this.minLoad[node] as number));
   }
 
-  /** The gain from removing one replica, measured by the squared excess. `burden` is the cost of adding one. */
-  private relief(node: number): number {
-    if (this.loadOf(node) <= (this.least[node] as number)) return 2 * this.excess(node) - 1;
-    return Math.max(0, 2 * this.excess(node) - 1);
+  /** The gain from removing one replica, measured by the squared excess. `additionCost` is the cost of adding one. */
+  private removalGain(node: number): number {
+    if (this.loadOf(node) <= (this.minLoad[node] as number)) return 2 * this.excessLoad(node) - 1;
+    return Math.max(0, 2 * this.excessLoad(node) - 1);
   }
 
-  private burden(node: number): number {
-    if (this.loadOf(node) >= (this.most[node] as number)) return 2 * this.excess(node) + 1;
-    return Math.min(0, 2 * this.excess(node) + 1);
+  private additionCost(node: number): number {
+    if (this.loadOf(node) >= (this.maxLoad[node] as number)) return 2 * this.excessLoad(node) + 1;
+    return Math.min(0, 2 * this.excessLoad(node) + 1);
   }
 }
 
 /** Returns the nodes of every shard. */
-export const assign = (problem: AssignmentProblem): readonly (readonly number[])[] => new Assignment(problem).solve();
+export const assignShards = (problem: AssignmentProblem): readonly (readonly number[])[] =>
+  new AssignmentSolver(problem).solve();

@@ -12,128 +12,134 @@
  *    a dead-end node stays a dead end. So no node is searched in vain twice between two surveys.
  */
 import { assert } from '../../base/index.js';
-import { type Holdings, none } from './holdings.js';
+import { type AssignmentTable, noIndex } from './holdings.js';
 import { ZoneLists } from './zone-lists.js';
 
-type Step = { readonly shard: number; readonly from: number; readonly to: number };
+type PathStep = { readonly shard: number; readonly from: number; readonly to: number };
 
 /** A chain begins at a node that gives one replica away, or at a shard that lacks a replica. */
-export type Start = { readonly node: number } | { readonly shard: number };
+export type PathStart = { readonly node: number } | { readonly shard: number };
 
 /** The shortest-path costs, computed before any chain of that cost is applied. */
-export type Survey = {
-  /** The cost of the cheapest chain to an end node, or `unreachable` if there is none. */
+export type PathCosts = {
+  /** The cost of the cheapest chain to an end node, or `unreachableCost` if there is none. */
   readonly cost: number;
   /** The cost of the cheapest chain to each node. */
   readonly distances: Int32Array;
 };
 
-export const unreachable = 0x7fff_ffff;
+export const unreachableCost = 0x7fff_ffff;
 
 export class AugmentingPaths {
   /** Cost of the cheapest chain to each node found so far, and its last step. */
-  private readonly label: Int32Array;
+  private readonly distance: Int32Array;
   private readonly parent: Int32Array;
-  private readonly shardHanded: Int32Array;
+  private readonly movedShard: Int32Array;
   private readonly isQueued: Uint8Array;
   private readonly queue: number[] = [];
   /** Nodes labelled by the present search. */
-  private readonly touched: number[] = [];
+  private readonly touchedNodes: number[] = [];
   /**
-   * The nodes whose labels (cheapest known costs) can still improve. `leaving` has the targets for replicas that are on
-   * their original node, and `wandering` those for replicas that have already moved.
+   * The nodes whose labels (cheapest known costs) can still improve. `unmovedTargets` has the targets for replicas that are on
+   * their original node, and `movedTargets` those for replicas that have already moved.
    */
-  private readonly leaving: ZoneLists;
-  private readonly wandering: ZoneLists;
-  /** Whether the current search should record this cost (`label`) for the node. */
-  private isWanted: (node: number, label: number) => boolean = () => false;
-  private isEnd: (node: number) => boolean = () => false;
-  private end = none;
+  private readonly unmovedTargets: ZoneLists;
+  private readonly movedTargets: ZoneLists;
+  /** Whether the current search should record this cost (`distance`) for the node. */
+  private shouldRelax: (node: number, distance: number) => boolean = () => false;
+  private isEndNode: (node: number) => boolean = () => false;
+  private endNode = noIndex;
 
-  /** With `isFree` all steps cost nothing. */
+  /** With `ignoresCost` all steps cost nothing. */
   constructor(
-    private readonly holdings: Holdings,
-    private readonly isFree = false,
+    private readonly assignment: AssignmentTable,
+    private readonly ignoresCost = false,
   ) {
-    const { nodeCount, zoneOf } = holdings;
-    this.label = new Int32Array(nodeCount).fill(unreachable);
+    const { nodeCount, zoneOf } = assignment;
+    this.distance = new Int32Array(nodeCount).fill(unreachableCost);
     this.parent = new Int32Array(nodeCount);
-    this.shardHanded = new Int32Array(nodeCount);
+    this.movedShard = new Int32Array(nodeCount);
     this.isQueued = new Uint8Array(nodeCount);
-    this.leaving = new ZoneLists(zoneOf);
-    this.wandering = new ZoneLists(zoneOf);
+    this.unmovedTargets = new ZoneLists(zoneOf);
+    this.movedTargets = new ZoneLists(zoneOf);
   }
 
   /** Clears the labels that mark dead ends. */
-  forget(): void {
-    this.label.fill(unreachable);
+  clearDeadEnds(): void {
+    this.distance.fill(unreachableCost);
   }
 
   /** Whether a failed search has reached the node. */
-  isInVain(node: number): boolean {
-    return this.label[node] !== unreachable;
+  isDeadEnd(node: number): boolean {
+    return this.distance[node] !== unreachableCost;
   }
 
   /** Computes the distances from `starts` to all nodes and to the nearest end. Clears the dead-end labels. */
-  survey(starts: Iterable<Start>, isEnd: (node: number) => boolean): Survey {
-    this.forget();
-    this.begin(
-      (node, label) => label < (this.label[node] as number),
+  computeDistances(starts: Iterable<PathStart>, isEndNode: (node: number) => boolean): PathCosts {
+    this.clearDeadEnds();
+    this.beginSearch(
+      (node, distance) => distance < (this.distance[node] as number),
       () => false,
     );
-    for (const start of starts) this.seed(start);
+    for (const start of starts) this.seedSearch(start);
     while (this.queue.length > 0) this.expandNext();
-    const distances = this.label.slice();
-    this.forget();
+    const distances = this.distance.slice();
+    this.clearDeadEnds();
     return {
-      cost: distances.reduce((best, label, node) => (isEnd(node) ? Math.min(best, label) : best), unreachable),
+      cost: distances.reduce(
+        (best, distance, node) => (isEndNode(node) ? Math.min(best, distance) : best),
+        unreachableCost,
+      ),
       distances,
     };
   }
 
   /** Applies a cheapest chain from `start` to an end node. Returns false if there is none of the survey's cost. */
-  follow(start: Start, isEnd: (node: number) => boolean, { cost, distances }: Survey): boolean {
-    this.begin(
-      (node, label) => this.label[node] === unreachable && label === distances[node],
-      (node) => distances[node] === cost && isEnd(node),
+  augment(start: PathStart, isEndNode: (node: number) => boolean, { cost, distances }: PathCosts): boolean {
+    this.beginSearch(
+      (node, distance) => this.distance[node] === unreachableCost && distance === distances[node],
+      (node) => distances[node] === cost && isEndNode(node),
     );
-    this.seed(start);
-    while (this.end === none && this.queue.length > 0) this.expandNext();
-    if (this.end === none) return false;
-    this.apply(this.steps(this.end));
-    for (const node of this.touched) this.label[node] = unreachable;
+    this.seedSearch(start);
+    while (this.endNode === noIndex && this.queue.length > 0) this.expandNext();
+    if (this.endNode === noIndex) return false;
+    this.applyPath(this.tracePath(this.endNode));
+    for (const node of this.touchedNodes) this.distance[node] = unreachableCost;
     return true;
   }
 
-  private begin(isWanted: (node: number, label: number) => boolean, isEnd: (node: number) => boolean): void {
-    this.isWanted = isWanted;
-    this.isEnd = isEnd;
-    this.end = none;
-    this.touched.length = 0;
+  private beginSearch(
+    shouldRelax: (node: number, distance: number) => boolean,
+    isEndNode: (node: number) => boolean,
+  ): void {
+    this.shouldRelax = shouldRelax;
+    this.isEndNode = isEndNode;
+    this.endNode = noIndex;
+    this.touchedNodes.length = 0;
     for (const node of this.queue) this.isQueued[node] = 0;
     this.queue.length = 0;
   }
 
   private get stepCost(): number {
-    return this.isFree ? 0 : 1;
+    return this.ignoresCost ? 0 : 1;
   }
 
-  private seed(start: Start): void {
+  private seedSearch(start: PathStart): void {
     if ('node' in start) {
-      this.offer(start.node, 0, none, none);
+      this.updateDistance(start.node, 0, noIndex, noIndex);
       return;
     }
-    this.leaving.fill((node) => this.isWanted(node, this.stepCost));
-    this.relax(start.shard, none, 0, this.leaving);
+    this.unmovedTargets.fill((node) => this.shouldRelax(node, this.stepCost));
+    this.relax(start.shard, noIndex, 0, this.unmovedTargets);
   }
 
-  private offer(to: number, label: number, from: number, shard: number): void {
-    if (!this.isWanted(to, label)) return;
-    this.touched.push(to);
-    this.label[to] = label;
+  private updateDistance(to: number, distance: number, from: number, shard: number): void {
+    if (!this.shouldRelax(to, distance)) return;
+    this.touchedNodes.push(to);
+    this.distance[to] = distance;
     this.parent[to] = from;
-    this.shardHanded[to] = shard;
-    if (shard !== none && this.end === none && this.isEnd(to)) this.end = to;
+    this.movedShard[to] = shard;
+    if (shard !== noIndex && this.endNode === noIndex && this.isEndNode(to)) this.endNode = to;
     if (this.isQueued[to] === 1) return;
     this.isQueued[to] = 1;
     this.queue.push(to);
@@ -142,50 +148,57 @@ export class AugmentingPaths {
   private expandNext(): void {
     const from = this.queue.shift() as number;
     this.isQueued[from] = 0;
-    const label = this.label[from] as number;
-    assert(label >= -this.holdings.nodeCount, 'the residual graph has a negative cycle');
-    let isWanderingFilled = false;
-    this.leaving.fill((node) => this.isWanted(node, label + this.stepCost));
-    for (let at = this.holdings.firstOf(from); at !== none && this.end === none; at = this.holdings.following(at)) {
-      const shard = this.holdings.shardOf(at);
-      if (this.isFree || this.holdings.costOf(at) === 0) {
-        this.relax(shard, from, label, this.leaving);
+    const distance = this.distance[from] as number;
+    assert(distance >= -this.assignment.nodeCount, 'the residual graph has a negative cycle');
+    let hasMovedTargets = false;
+    this.unmovedTargets.fill((node) => this.shouldRelax(node, distance + this.stepCost));
+    for (
+      let slot = this.assignment.firstSlotOf(from);
+      slot !== noIndex && this.endNode === noIndex;
+      slot = this.assignment.slotAfter(slot)
+    ) {
+      const shard = this.assignment.shardOf(slot);
+      if (this.ignoresCost || this.assignment.slotCost(slot) === 0) {
+        this.relax(shard, from, distance, this.unmovedTargets);
         continue;
       }
-      if (!isWanderingFilled) this.wandering.fill((node) => this.isWanted(node, label));
-      isWanderingFilled = true;
-      this.relax(shard, from, label - 1, this.wandering);
+      if (!hasMovedTargets) this.movedTargets.fill((node) => this.shouldRelax(node, distance));
+      hasMovedTargets = true;
+      this.relax(shard, from, distance - 1, this.movedTargets);
     }
   }
 
   /**
-   * Labels the nodes to which `from` can hand the shard. `base` is the cost of reaching a node that holds the shard
+   * Labels the nodes to which `from` can hand the shard. `baseCost` is the cost of reaching a node that holds the shard
    * today.
    */
-  private relax(shard: number, from: number, base: number, nodes: ZoneLists): void {
-    const { present, allowed } = this.holdings.problem;
-    for (const to of allowed?.[shard] ?? (present[shard] as readonly number[])) {
-      const label = base + (this.isFree || allowed === undefined ? 0 : this.holdings.cost(shard, to));
-      if (this.isWanted(to, label) && this.holdings.fits(shard, to, from)) this.offer(to, label, from, shard);
+  private relax(shard: number, from: number, baseCost: number, nodes: ZoneLists): void {
+    const { currentNodes, allowedNodes } = this.assignment.problem;
+    for (const to of allowedNodes?.[shard] ?? (currentNodes[shard] as readonly number[])) {
+      const distance =
+        baseCost + (this.ignoresCost || allowedNodes === undefined ? 0 : this.assignment.placementCost(shard, to));
+      if (this.shouldRelax(to, distance) && this.assignment.canPlace(shard, to, from))
+        this.updateDistance(to, distance, from, shard);
     }
-    if (allowed !== undefined || nodes.isEmpty) return;
-    const label = base + this.stepCost;
-    const take = (to: number): boolean => this.holdings.fits(shard, to, from) && this.accept(to, label, from, shard);
-    nodes.drain((zone) => (this.holdings.mayEnter(shard, zone, from) ? take : undefined));
+    if (allowedNodes !== undefined || nodes.isEmpty) return;
+    const distance = baseCost + this.stepCost;
+    const tryTarget = (to: number): boolean =>
+      this.assignment.canPlace(shard, to, from) && this.acceptTarget(to, distance, from, shard);
+    nodes.drain((zone) => (this.assignment.canEnterZone(shard, zone, from) ? tryTarget : undefined));
   }
 
-  private accept(to: number, label: number, from: number, shard: number): boolean {
-    this.offer(to, label, from, shard);
+  private acceptTarget(to: number, distance: number, from: number, shard: number): boolean {
+    this.updateDistance(to, distance, from, shard);
     return true;
   }
 
-  private steps(end: number): readonly Step[] {
-    const steps: Step[] = [];
-    for (let to = end; ; ) {
-      const [shard, from] = [this.shardHanded[to] as number, this.parent[to] as number];
-      if (shard === none) break;
+  private tracePath(endNode: number): readonly PathStep[] {
+    const steps: PathStep[] = [];
+    for (let to = endNode; ; ) {
+      const [shard, from] = [this.movedShard[to] as number, this.parent[to] as number];
+      if (shard === noIndex) break;
       steps.push({ shard, from, to });
-      if (from === none) break;
+      if (from === noIndex) break;
       to = from;
     }
     return steps.reverse();
@@ -195,10 +208,13 @@ export class AugmentingPaths {
    * A chain never has two conflicting steps for one shard. If it did, the shard could move directly from its first
    * source to its last target at no higher cost, and the breadth-first search would have found that first.
    */
-  private apply(steps: readonly Step[]): void {
-    for (const { shard, from } of steps) if (from !== none) this.holdings.take(shard, from);
-    for (const { shard, to } of steps) this.holdings.put(shard, to);
+  private applyPath(steps: readonly PathStep[]): void {
+    for (const { shard, from } of steps) if (from !== noIndex) this.assignment.removeReplica(shard, from);
+    for (const { shard, to } of steps) this.assignment.addReplica(shard, to);
     for (const { shard } of steps)
-      assert(this.holdings.isSpread(shard), () => `the shard at ${shard} is no longer spread over its failure domains`);
+      assert(
+        this.assignment.isWithinBounds(shard),
+        () => `the shard at ${shard} is no longer spread over its failure domains`,
+      );
   }
 }

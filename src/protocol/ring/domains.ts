@@ -20,13 +20,13 @@ export type PlacementNode = {
   readonly region?: string | undefined;
 };
 
-export type Domain = {
+export type FailureDomain = {
   readonly kind: 'cluster' | 'region' | 'zone' | 'host';
   /** The child domains, or nodes by their index in the input list. */
-  readonly parts: readonly (Domain | number)[];
+  readonly children: readonly (FailureDomain | number)[];
   /** The minimum and maximum number of replicas of one shard in this domain. */
-  least: number;
-  most: number;
+  minReplicas: number;
+  maxReplicas: number;
 };
 
 /**
@@ -51,11 +51,11 @@ function hasSharedHosts(nodes: readonly PlacementNode[]): boolean {
 export const hostOf = ({ id, host }: PlacementNode): string => host ?? ` ${id}`;
 
 /** Whether hosts or regions affect placement. */
-export const isBeyondZones = (nodes: readonly PlacementNode[]): boolean =>
+export const usesHostsOrRegions = (nodes: readonly PlacementNode[]): boolean =>
   hasSharedHosts(nodes) || regionsOf(nodes).length > 0;
 
 /** Groups the items by key, in order of first appearance. */
-export function groupsOf<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): readonly Item[][] {
+export function groupBy<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): readonly Item[][] {
   const groups = new Map<unknown, Item[]>();
   for (const item of items) {
     const group = groups.get(keyOf(item));
@@ -65,74 +65,79 @@ export function groupsOf<Item>(items: readonly Item[], keyOf: (item: Item) => un
   return [...groups.values()];
 }
 
-const leastOf = (part: Domain | number): number => (typeof part === 'number' ? 0 : part.least);
-const mostOf = (part: Domain | number): number => (typeof part === 'number' ? 1 : part.most);
+const minReplicasOf = (child: FailureDomain | number): number => (typeof child === 'number' ? 0 : child.minReplicas);
+const maxReplicasOf = (child: FailureDomain | number): number => (typeof child === 'number' ? 1 : child.maxReplicas);
 
 /** Creates a domain whose bounds are the sums of its parts' bounds. */
-const domainOf = (kind: Domain['kind'], parts: Domain['parts']): Domain => ({
+const domainOf = (kind: FailureDomain['kind'], children: FailureDomain['children']): FailureDomain => ({
   kind,
-  parts,
-  least: parts.reduce<number>((sum, part) => sum + leastOf(part), 0),
-  most: parts.reduce<number>((sum, part) => sum + mostOf(part), 0),
+  children,
+  minReplicas: children.reduce<number>((sum, child) => sum + minReplicasOf(child), 0),
+  maxReplicas: children.reduce<number>((sum, child) => sum + maxReplicasOf(child), 0),
 });
 
 /**
  * Narrows the bounds so that `replicas` are spread evenly: no domain gets two more than another that could take one
  * more.
  */
-function evenOut(domains: readonly Domain[], replicas: number): void {
-  const heldAt = ({ least, most }: Domain, level: number): number => Math.min(most, Math.max(least, level));
+function narrowBoundsEvenly(domains: readonly FailureDomain[], replicas: number): void {
+  const replicasAtLevel = ({ minReplicas, maxReplicas }: FailureDomain, level: number): number =>
+    Math.min(maxReplicas, Math.max(minReplicas, level));
   let level = 1;
-  while (domains.reduce((sum, domain) => sum + heldAt(domain, level), 0) < replicas) level++;
-  for (const domain of domains) [domain.least, domain.most] = [heldAt(domain, level - 1), heldAt(domain, level)];
+  while (domains.reduce((sum, domain) => sum + replicasAtLevel(domain, level), 0) < replicas) level++;
+  for (const domain of domains)
+    [domain.minReplicas, domain.maxReplicas] = [replicasAtLevel(domain, level - 1), replicasAtLevel(domain, level)];
 }
 
 /** A host, and the node whose zone and region give its location. */
-type Machine = { readonly host: Domain; readonly place: PlacementNode };
+type Machine = { readonly host: FailureDomain; readonly locationNode: PlacementNode };
 
 function machinesOf(nodes: readonly PlacementNode[]): readonly Machine[] {
-  const nodeAt = (at: number): PlacementNode => nodes[at] as PlacementNode;
-  const isShared = hasSharedHosts(nodes);
-  return groupsOf([...nodes.keys()], (at) => (isShared ? hostOf(nodeAt(at)) : at)).map((members) => ({
+  const nodeAt = (index: number): PlacementNode => nodes[index] as PlacementNode;
+  const sharesHosts = hasSharedHosts(nodes);
+  return groupBy([...nodes.keys()], (index) => (sharesHosts ? hostOf(nodeAt(index)) : index)).map((members) => ({
     host: domainOf('host', members),
     // A machine has one location. If its nodes disagree, the one with the lowest id decides.
-    place: members.map(nodeAt).reduce((first, node) => (node.id < first.id ? node : first)),
+    locationNode: members.map(nodeAt).reduce((first, node) => (node.id < first.id ? node : first)),
   }));
 }
 
 /** A single-node host without a lower bound adds no constraint, so the node stands for it. */
-const partOf = ({ host }: Machine): Domain | number =>
-  host.parts.length === 1 && host.least === 0 ? (host.parts[0] as number) : host;
+const childOf = ({ host }: Machine): FailureDomain | number =>
+  host.children.length === 1 && host.minReplicas === 0 ? (host.children[0] as number) : host;
 
-function regionsWithHosts(nodes: readonly PlacementNode[], replication: number): readonly Domain[] {
+function regionDomains(nodes: readonly PlacementNode[], replication: number): readonly FailureDomain[] {
   const machines = machinesOf(nodes);
-  evenOut(
+  narrowBoundsEvenly(
     machines.map(({ host }) => host),
     replication,
   );
   const hasRegions = regionsOf(nodes).length > 0;
-  const regions = groupsOf(machines, ({ place }) => hasRegions && place.region).map((inRegion) => {
-    const zones = groupsOf(inRegion, ({ place }) => place.zone).map((inZone) => domainOf('zone', inZone.map(partOf)));
+  const regions = groupBy(machines, ({ locationNode }) => hasRegions && locationNode.region).map((regionMachines) => {
+    const zones = groupBy(regionMachines, ({ locationNode }) => locationNode.zone).map((zoneMachines) =>
+      domainOf('zone', zoneMachines.map(childOf)),
+    );
     return domainOf('region', zones);
   });
-  evenOut(regions, replication);
-  for (const { parts, most } of regions) evenOut(parts as readonly Domain[], most);
+  narrowBoundsEvenly(regions, replication);
+  for (const { children, maxReplicas } of regions)
+    narrowBoundsEvenly(children as readonly FailureDomain[], maxReplicas);
   return regions;
 }
 
-function zonesAlone(nodes: readonly PlacementNode[], replication: number): readonly Domain[] {
-  const zones = groupsOf([...nodes.keys()], (at) => nodes[at]?.zone);
-  const spare = replication - zones.length;
-  return zones.map((parts) =>
-    spare <= 0
-      ? { kind: 'zone', parts, least: 0, most: 1 }
-      : { kind: 'zone', parts, least: 1, most: Math.min(parts.length, spare + 1) },
+function zoneDomains(nodes: readonly PlacementNode[], replication: number): readonly FailureDomain[] {
+  const zones = groupBy([...nodes.keys()], (index) => nodes[index]?.zone);
+  const extraReplicas = replication - zones.length;
+  return zones.map((children) =>
+    extraReplicas <= 0
+      ? { kind: 'zone', children, minReplicas: 0, maxReplicas: 1 }
+      : { kind: 'zone', children, minReplicas: 1, maxReplicas: Math.min(children.length, extraReplicas + 1) },
   );
 }
 
 /** Returns the root domain. With fewer nodes than replicas, its bounds cannot be met. */
-export function domainsOf(nodes: readonly PlacementNode[], replication: number): Domain {
-  const isEven = isBeyondZones(nodes) && nodes.length >= replication;
-  const parts = isEven ? regionsWithHosts(nodes, replication) : zonesAlone(nodes, replication);
-  return { kind: 'cluster', parts, least: replication, most: replication };
+export function domainTreeOf(nodes: readonly PlacementNode[], replication: number): FailureDomain {
+  const usesFullTree = usesHostsOrRegions(nodes) && nodes.length >= replication;
+  const children = usesFullTree ? regionDomains(nodes, replication) : zoneDomains(nodes, replication);
+  return { kind: 'cluster', children, minReplicas: replication, maxReplicas: replication };
 }

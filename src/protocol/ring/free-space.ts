@@ -8,7 +8,7 @@
  */
 import type { NodeId, ShardId } from '../../base/index.js';
 import { hostOf, type PlacementNode } from './domains.js';
-import { Spread } from './spread.js';
+import { DomainSpread } from './spread.js';
 
 export type FreeSpace = {
   /** The bytes that the node can receive. With 0, it does not even receive an empty replica. */
@@ -27,13 +27,13 @@ export type WithheldReplica = { readonly shardId: ShardId; readonly node: NodeId
 const balancingFactor = 2;
 
 export class SpaceBudget {
-  readonly withheld: WithheldReplica[] = [];
+  readonly withheldReplicas: WithheldReplica[] = [];
   /** The shards that need a new replica for which no node has space. */
-  readonly unplaced: ShardId[] = [];
+  readonly unplacedShards: ShardId[] = [];
   private readonly spareBytes: Map<NodeId, number>;
   private readonly replicaCounts: Map<NodeId, number>;
-  private readonly indexOf: ReadonlyMap<NodeId, number>;
-  private readonly spread: Spread;
+  private readonly indexByNode: ReadonlyMap<NodeId, number>;
+  private readonly spread: DomainSpread;
 
   /** `plannedCounts` has the number of replicas that the plan gives each node. */
   constructor(
@@ -44,69 +44,74 @@ export class SpaceBudget {
   ) {
     this.spareBytes = new Map(nodes.map(({ id }) => [id, space.spareBytes(id)]));
     this.replicaCounts = new Map(plannedCounts);
-    this.indexOf = new Map(nodes.map(({ id }, at) => [id, at]));
-    this.spread = new Spread(nodes, replication);
+    this.indexByNode = new Map(nodes.map(({ id }, index) => [id, index]));
+    this.spread = new DomainSpread(nodes, replication);
   }
 
-  /** Returns the nodes that the shard gets in place of `planned`, and deducts the space that it takes on them. */
-  fit(shardId: ShardId, current: readonly NodeId[], planned: readonly NodeId[]): readonly NodeId[] {
+  /** Returns the nodes that the shard gets in place of `plannedNodes`, and deducts the space that it takes on them. */
+  fitToSpace(shardId: ShardId, currentNodes: readonly NodeId[], plannedNodes: readonly NodeId[]): readonly NodeId[] {
     const bytes = this.space.shardBytes(shardId);
-    const staying = current.filter((node) => this.indexOf.has(node));
-    const neededBytes = staying.length < this.replication ? bytes : balancingFactor * bytes;
+    const stayingNodes = currentNodes.filter((node) => this.indexByNode.has(node));
+    const neededBytes = stayingNodes.length < this.replication ? bytes : balancingFactor * bytes;
     const hasSpace = (node: NodeId): boolean =>
-      current.includes(node) || neededBytes < (this.spareBytes.get(node) ?? 0);
-    let homes = planned;
-    if (!planned.every(hasSpace)) {
-      for (const node of planned) if (!hasSpace(node)) this.withheld.push({ shardId, node, neededBytes });
-      const completed = this.complete(planned.filter(hasSpace), staying, hasSpace);
-      const isBound = staying.length < this.replication && this.space.ignoresDomains !== true;
-      const isPlaced = completed !== undefined && !(isBound && this.countSpread(completed) < this.countSpread(planned));
-      if (!isPlaced) this.unplaced.push(shardId);
-      homes = isPlaced ? completed : current;
-      for (const node of planned) addTo(this.replicaCounts, node, -1);
-      for (const node of homes) addTo(this.replicaCounts, node, 1);
+      currentNodes.includes(node) || neededBytes < (this.spareBytes.get(node) ?? 0);
+    let chosenNodes = plannedNodes;
+    if (!plannedNodes.every(hasSpace)) {
+      for (const node of plannedNodes) if (!hasSpace(node)) this.withheldReplicas.push({ shardId, node, neededBytes });
+      const completedNodes = this.fillRemaining(plannedNodes.filter(hasSpace), stayingNodes, hasSpace);
+      const mustRespectDomains = stayingNodes.length < this.replication && this.space.ignoresDomains !== true;
+      const isPlaced =
+        completedNodes !== undefined &&
+        !(mustRespectDomains && this.countWithinBounds(completedNodes) < this.countWithinBounds(plannedNodes));
+      if (!isPlaced) this.unplacedShards.push(shardId);
+      chosenNodes = isPlaced ? completedNodes : currentNodes;
+      for (const node of plannedNodes) addTo(this.replicaCounts, node, -1);
+      for (const node of chosenNodes) addTo(this.replicaCounts, node, 1);
     }
-    for (const node of homes) if (!current.includes(node)) addTo(this.spareBytes, node, -bytes);
-    return homes;
+    for (const node of chosenNodes) if (!currentNodes.includes(node)) addTo(this.spareBytes, node, -bytes);
+    return chosenNodes;
   }
 
   /** Fills the places that are left, first with the replicas that were to leave. */
-  private complete(
-    kept: readonly NodeId[],
-    staying: readonly NodeId[],
+  private fillRemaining(
+    keptNodes: readonly NodeId[],
+    stayingNodes: readonly NodeId[],
     hasSpace: (node: NodeId) => boolean,
   ): readonly NodeId[] | undefined {
-    const homes = [...kept];
-    const isFree = (node: NodeId): boolean => !homes.includes(node) && hasSpace(node);
-    while (homes.length < this.replication) {
-      const candidates = staying.some(isFree) ? staying : this.nodes.map(({ id }) => id);
-      const next = this.best(candidates.filter(isFree), homes);
-      if (next === undefined) return undefined;
-      homes.push(next);
+    const chosenNodes = [...keptNodes];
+    const isAvailable = (node: NodeId): boolean => !chosenNodes.includes(node) && hasSpace(node);
+    while (chosenNodes.length < this.replication) {
+      const candidates = stayingNodes.some(isAvailable) ? stayingNodes : this.nodes.map(({ id }) => id);
+      const nextNode = this.bestCandidate(candidates.filter(isAvailable), chosenNodes);
+      if (nextNode === undefined) return undefined;
+      chosenNodes.push(nextNode);
     }
-    const isWorse = staying.length === this.replication && this.countSpread(homes) < this.countSpread(staying);
-    return isWorse ? staying : homes;
+    const isWorse =
+      stayingNodes.length === this.replication &&
+      this.countWithinBounds(chosenNodes) < this.countWithinBounds(stayingNodes);
+    return isWorse ? stayingNodes : chosenNodes;
   }
 
-  private best(candidates: readonly NodeId[], homes: readonly NodeId[]): NodeId | undefined {
-    const hosts = new Set(homes.map((id) => hostOf(this.nodeOf(id))));
-    const ranked = candidates.map((id) => ({
+  private bestCandidate(candidates: readonly NodeId[], chosenNodes: readonly NodeId[]): NodeId | undefined {
+    const hosts = new Set(chosenNodes.map((id) => hostOf(this.nodeOf(id))));
+    const rankedCandidates = candidates.map((id) => ({
       id,
-      spread: this.countSpread([...homes, id]),
+      spread: this.countWithinBounds([...chosenNodes, id]),
       sharesHost: Number(hosts.has(hostOf(this.nodeOf(id)))),
       load: (this.replicaCounts.get(id) ?? 0) / this.nodeOf(id).weight,
     }));
-    return ranked.sort((a, b) => b.spread - a.spread || a.sharesHost - b.sharesHost || a.load - b.load)[0]?.id;
+    return rankedCandidates.sort((a, b) => b.spread - a.spread || a.sharesHost - b.sharesHost || a.load - b.load)[0]
+      ?.id;
   }
 
   /** The number of these replicas that are within the bounds of their failure domains. */
-  private countSpread(homes: readonly NodeId[]): number {
+  private countWithinBounds(chosenNodes: readonly NodeId[]): number {
     this.spread.clear();
-    return this.spread.addSome(homes.map((id) => this.indexOf.get(id) as number)).length;
+    return this.spread.addAdmissible(chosenNodes.map((id) => this.indexByNode.get(id) as number)).length;
   }
 
   private nodeOf(id: NodeId): PlacementNode {
-    return this.nodes[this.indexOf.get(id) as number] as PlacementNode;
+    return this.nodes[this.indexByNode.get(id) as number] as PlacementNode;
   }
 }
 

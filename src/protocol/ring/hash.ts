@@ -6,7 +6,7 @@
  * format: changing it, the seed or the tag rule loses data.
  */
 import xxhash from 'xxhash-wasm';
-import { assert, shortBytes } from '../../base/index.js';
+import { assert, maxLoopCopyBytes } from '../../base/index.js';
 
 /** Number of positions on the ring. */
 export const ringSize = 0x1_0000_0000;
@@ -25,9 +25,9 @@ export async function initHash(): Promise<void> {
   xxh64 = h64Raw;
 }
 
-function openingBraceIn(key: Buffer): number {
-  if (key.length > shortBytes) return key.indexOf(openingBrace);
-  for (let at = 0; at < key.length; at++) if (key[at] === openingBrace) return at;
+function indexOfOpeningBrace(key: Buffer): number {
+  if (key.length > maxLoopCopyBytes) return key.indexOf(openingBrace);
+  for (let offset = 0; offset < key.length; offset++) if (key[offset] === openingBrace) return offset;
   return -1;
 }
 
@@ -36,20 +36,20 @@ function openingBraceIn(key: Buffer): number {
  * `}`, or the whole key if there is no tag or it is empty. So `{user1}/name` and `{user1}/mail` share a shard.
  */
 export function placementBytes(key: Buffer): Buffer {
-  const open = openingBraceIn(key);
-  if (open < 0) return key;
-  const close = key.indexOf(closingBrace, open + 1);
-  return close > open + 1 ? key.subarray(open + 1, close) : key;
+  const openIndex = indexOfOpeningBrace(key);
+  if (openIndex < 0) return key;
+  const closeIndex = key.indexOf(closingBrace, openIndex + 1);
+  return closeIndex > openIndex + 1 ? key.subarray(openIndex + 1, closeIndex) : key;
 }
 
 /**
  * Returns the key up to and including the closing brace of its hash tag. Every key with this prefix has the same
  * position. Returns undefined if the key has no tag.
  */
-export function placingPrefix(key: Buffer): Buffer | undefined {
-  const placing = placementBytes(key);
-  if (placing === key) return undefined;
-  return key.subarray(0, placing.byteOffset - key.byteOffset + placing.length + 1);
+export function hashTagPrefix(key: Buffer): Buffer | undefined {
+  const hashTag = placementBytes(key);
+  if (hashTag === key) return undefined;
+  return key.subarray(0, hashTag.byteOffset - key.byteOffset + hashTag.length + 1);
 }
 
 /** The position of a key on the ring. */

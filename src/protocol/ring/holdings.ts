@@ -4,16 +4,16 @@
  * table would take hundreds of megabytes.
  *
  * Invariants:
- * 1. A shard is held by at most `copies` nodes, all distinct.
- * 2. The nodes that hold a shard are within the bounds of their domains, or can be completed to be (`Spread`).
+ * 1. A shard is held by at most `replication` nodes, all distinct.
+ * 2. The nodes that hold a shard are within the bounds of their domains, or can be completed to be (`DomainSpread`).
  * 3. Every holding is in its node's linked list, so a node's shards are found without scanning all shards.
  */
 import { assert } from '../../base/index.js';
-import type { Spread } from './spread.js';
+import type { DomainSpread } from './spread.js';
 
 export type NodeLimits = {
-  readonly least: number;
-  readonly most: number;
+  readonly minReplicas: number;
+  readonly maxReplicas: number;
   readonly fair: number;
   /** Additional replicas on the node that count as load but never move. */
   readonly fixed: number;
@@ -22,180 +22,182 @@ export type NodeLimits = {
 /** Shards and nodes are numbered from 0. */
 export type AssignmentProblem = {
   readonly shardCount: number;
-  /** The failure domain bounds of the nodes, for `copies` replicas. */
-  readonly spread: Spread;
+  /** The failure domain bounds of the nodes, for `replication` replicas. */
+  readonly spread: DomainSpread;
   readonly limits: readonly NodeLimits[];
   /** The number of replicas of each shard. */
-  readonly copies: number;
+  readonly replication: number;
   /** The current nodes of each shard. The first is kept if possible. */
-  readonly present: readonly (readonly number[])[];
+  readonly currentNodes: readonly (readonly number[])[];
   /** The nodes allowed for each shard. If absent, all are. */
-  readonly allowed?: readonly (readonly number[])[];
+  readonly allowedNodes?: readonly (readonly number[])[];
   /** Returns the first node early in the shard's ring walk that `accept` accepts. If absent, no node is preferred. */
   readonly walk?: (shard: number, accept: (node: number) => boolean) => number | undefined;
 };
 
 /** No node, or no holding. */
-export const none = -1;
+export const noIndex = -1;
 
-export class Holdings {
+export class AssignmentTable {
   readonly nodeCount: number;
   readonly load: Int32Array;
-  readonly copies: number;
+  readonly replication: number;
   readonly zoneOf: Int32Array;
-  /** Caches what the problem's `spread` currently holds: the nodes of `spreadShard`, except `spreadExcept`. */
-  private spreadShard = none;
-  private spreadExcept = none;
-  private readonly copiesOf: Uint8Array;
+  /** Caches what the problem's `spread` currently holds: the nodes of `spreadShard`, except `spreadExcludedNode`. */
+  private spreadShard = noIndex;
+  private spreadExcludedNode = noIndex;
+  private readonly replicaCounts: Uint8Array;
   /** The node of holding `shard * copies + slot`, and the holding's neighbours in the list of that node. */
-  private readonly nodeOf: Int32Array;
-  private readonly next: Int32Array;
-  private readonly previous: Int32Array;
-  private readonly head: Int32Array;
+  private readonly nodeBySlot: Int32Array;
+  private readonly nextSlot: Int32Array;
+  private readonly previousSlot: Int32Array;
+  private readonly headSlot: Int32Array;
   /** 1 for a holding that is not in the current placement. */
   private readonly isNew: Uint8Array;
 
   constructor(readonly problem: AssignmentProblem) {
-    const { shardCount, spread, copies, limits, present } = problem;
+    const { shardCount, spread, replication, limits, currentNodes } = problem;
     this.nodeCount = limits.length;
-    this.copies = copies;
+    this.replication = replication;
     this.zoneOf = spread.zoneOf;
     this.load = Int32Array.from(limits, ({ fixed }) => fixed);
-    this.copiesOf = new Uint8Array(shardCount);
-    this.nodeOf = new Int32Array(shardCount * copies).fill(none);
-    this.next = new Int32Array(shardCount * copies).fill(none);
-    this.previous = new Int32Array(shardCount * copies).fill(none);
-    this.head = new Int32Array(this.nodeCount).fill(none);
-    this.isNew = new Uint8Array(shardCount * copies);
-    const isChoice = present.map((nodes) => nodes.length > copies);
+    this.replicaCounts = new Uint8Array(shardCount);
+    this.nodeBySlot = new Int32Array(shardCount * replication).fill(noIndex);
+    this.nextSlot = new Int32Array(shardCount * replication).fill(noIndex);
+    this.previousSlot = new Int32Array(shardCount * replication).fill(noIndex);
+    this.headSlot = new Int32Array(this.nodeCount).fill(noIndex);
+    this.isNew = new Uint8Array(shardCount * replication);
+    const hasSurplus = currentNodes.map((nodes) => nodes.length > replication);
     // The shards are added in reverse order, because each node's linked list grows at its head.
-    for (let shard = shardCount - 1; shard >= 0; shard--) if (!isChoice[shard]) this.keep(shard);
-    for (let shard = shardCount - 1; shard >= 0; shard--) if (isChoice[shard]) this.keep(shard);
+    for (let shard = shardCount - 1; shard >= 0; shard--) if (!hasSurplus[shard]) this.keepCurrentReplicas(shard);
+    for (let shard = shardCount - 1; shard >= 0; shard--) if (hasSurplus[shard]) this.keepCurrentReplicas(shard);
   }
 
   /** Keeps the replicas that may stay: the first one, then those on the nodes with the lowest load for their share. */
-  private keep(shard: number): void {
-    const nodes = this.problem.present[shard] as readonly number[];
-    const [first = none] = nodes;
-    const ordered = nodes.length <= this.copies ? nodes : [first, ...this.byShare(nodes.slice(1))];
-    for (const node of ordered) {
-      if (this.lacks(shard) > 0 && this.fits(shard, node, none)) this.put(shard, node);
+  private keepCurrentReplicas(shard: number): void {
+    const nodes = this.problem.currentNodes[shard] as readonly number[];
+    const [firstNode = noIndex] = nodes;
+    const orderedNodes =
+      nodes.length <= this.replication ? nodes : [firstNode, ...this.sortByLoadRatio(nodes.slice(1))];
+    for (const node of orderedNodes) {
+      if (this.missingReplicas(shard) > 0 && this.canPlace(shard, node, noIndex)) this.addReplica(shard, node);
     }
   }
 
   /** The node's load relative to its fair load. */
-  share(node: number): number {
+  loadRatio(node: number): number {
     return (this.load[node] as number) / Math.max((this.problem.limits[node] as NodeLimits).fair, 1e-3);
   }
 
-  private byShare(nodes: readonly number[]): readonly number[] {
-    return [...nodes].sort((a, b) => this.share(a) - this.share(b) || a - b);
+  private sortByLoadRatio(nodes: readonly number[]): readonly number[] {
+    return [...nodes].sort((a, b) => this.loadRatio(a) - this.loadRatio(b) || a - b);
   }
 
   /** The number of replicas that the shard still lacks. */
-  lacks(shard: number): number {
-    return this.copies - (this.copiesOf[shard] as number);
+  missingReplicas(shard: number): number {
+    return this.replication - (this.replicaCounts[shard] as number);
   }
 
-  /** Whether the shard may be placed on `to` after leaving `from`, which may be `none`. */
-  fits(shard: number, to: number, from: number): boolean {
+  /** Whether the shard may be placed on `to` after leaving `from`, which may be `noIndex`. */
+  canPlace(shard: number, to: number, from: number): boolean {
     return to !== from && this.spreadOf(shard, from).admits(to);
   }
 
   /** Returns false if the shard fits on no node of the zone, even after leaving `from`. */
-  mayEnter(shard: number, zone: number, from: number): boolean {
-    return this.spreadOf(shard, from).mayAdmitIn(zone);
+  canEnterZone(shard: number, zone: number, from: number): boolean {
+    return this.spreadOf(shard, from).canAdmitInZone(zone);
   }
 
-  private spreadOf(shard: number, except: number): Spread {
+  private spreadOf(shard: number, excludedNode: number): DomainSpread {
     const { spread } = this.problem;
-    if (shard === this.spreadShard && except === this.spreadExcept) return spread;
+    if (shard === this.spreadShard && excludedNode === this.spreadExcludedNode) return spread;
     this.spreadShard = shard;
-    this.spreadExcept = except;
+    this.spreadExcludedNode = excludedNode;
     spread.clear();
-    const first = shard * this.copies;
-    for (let at = first; at < first + this.copies; at++) {
-      const node = this.nodeOf[at] as number;
-      if (node !== none && node !== except) spread.add(node);
+    const firstSlot = shard * this.replication;
+    for (let slot = firstSlot; slot < firstSlot + this.replication; slot++) {
+      const node = this.nodeBySlot[slot] as number;
+      if (node !== noIndex && node !== excludedNode) spread.add(node);
     }
     return spread;
   }
 
   /** Whether the shard satisfies invariant 2. */
-  isSpread(shard: number): boolean {
+  isWithinBounds(shard: number): boolean {
     const { spread } = this.problem;
     const nodes = this.nodesOf(shard);
-    this.spreadShard = none;
+    this.spreadShard = noIndex;
     spread.clear();
-    return spread.addSome(nodes).length === nodes.length;
+    return spread.addAdmissible(nodes).length === nodes.length;
   }
 
   nodesOf(shard: number): readonly number[] {
-    const first = shard * this.copies;
+    const firstSlot = shard * this.replication;
     const nodes: number[] = [];
-    for (let at = first; at < first + this.copies; at++) {
-      if (this.nodeOf[at] !== none) nodes.push(this.nodeOf[at] as number);
+    for (let slot = firstSlot; slot < firstSlot + this.replication; slot++) {
+      if (this.nodeBySlot[slot] !== noIndex) nodes.push(this.nodeBySlot[slot] as number);
     }
     return nodes;
   }
 
-  private holding(shard: number, node: number): number {
-    const first = shard * this.copies;
-    for (let at = first; at < first + this.copies; at++) if (this.nodeOf[at] === node) return at;
-    return none;
+  private findSlot(shard: number, node: number): number {
+    const firstSlot = shard * this.replication;
+    for (let slot = firstSlot; slot < firstSlot + this.replication; slot++)
+      if (this.nodeBySlot[slot] === node) return slot;
+    return noIndex;
   }
 
   /**
    * 0 if the node holds the shard in the current placement, otherwise 1. A plan's cost is the number of replicas that
    * move.
    */
-  cost(shard: number, node: number): number {
-    return (this.problem.present[shard] as readonly number[]).includes(node) ? 0 : 1;
+  placementCost(shard: number, node: number): number {
+    return (this.problem.currentNodes[shard] as readonly number[]).includes(node) ? 0 : 1;
   }
 
-  put(shard: number, node: number): void {
-    const at = this.holding(shard, none);
-    assert(at !== none, () => `the shard at ${shard} already has all its replicas`);
-    const next = this.head[node] as number;
-    this.nodeOf[at] = node;
-    this.isNew[at] = this.cost(shard, node);
-    this.next[at] = next;
-    this.previous[at] = none;
-    if (next !== none) this.previous[next] = at;
-    this.head[node] = at;
-    this.spreadShard = none;
-    (this.copiesOf[shard] as number)++;
+  addReplica(shard: number, node: number): void {
+    const slot = this.findSlot(shard, noIndex);
+    assert(slot !== noIndex, () => `the shard at ${shard} already has all its replicas`);
+    const nextSlot = this.headSlot[node] as number;
+    this.nodeBySlot[slot] = node;
+    this.isNew[slot] = this.placementCost(shard, node);
+    this.nextSlot[slot] = nextSlot;
+    this.previousSlot[slot] = noIndex;
+    if (nextSlot !== noIndex) this.previousSlot[nextSlot] = slot;
+    this.headSlot[node] = slot;
+    this.spreadShard = noIndex;
+    (this.replicaCounts[shard] as number)++;
     (this.load[node] as number)++;
   }
 
-  take(shard: number, node: number): void {
-    const at = this.holding(shard, node);
-    assert(at !== none, () => `the shard at ${shard} is not on the node at ${node}`);
-    const [next, previous] = [this.next[at] as number, this.previous[at] as number];
-    if (previous === none) this.head[node] = next;
-    else this.next[previous] = next;
-    if (next !== none) this.previous[next] = previous;
-    this.nodeOf[at] = none;
-    this.spreadShard = none;
-    (this.copiesOf[shard] as number)--;
+  removeReplica(shard: number, node: number): void {
+    const slot = this.findSlot(shard, node);
+    assert(slot !== noIndex, () => `the shard at ${shard} is not on the node at ${node}`);
+    const [nextSlot, previousSlot] = [this.nextSlot[slot] as number, this.previousSlot[slot] as number];
+    if (previousSlot === noIndex) this.headSlot[node] = nextSlot;
+    else this.nextSlot[previousSlot] = nextSlot;
+    if (nextSlot !== noIndex) this.previousSlot[nextSlot] = previousSlot;
+    this.nodeBySlot[slot] = noIndex;
+    this.spreadShard = noIndex;
+    (this.replicaCounts[shard] as number)--;
     (this.load[node] as number)--;
   }
 
-  /** `firstOf` and `following` iterate over a node's holdings, and return `none` at the end. */
-  firstOf(node: number): number {
-    return this.head[node] as number;
+  /** `firstSlotOf` and `slotAfter` iterate over a node's holdings, and return `noIndex` at the end. */
+  firstSlotOf(node: number): number {
+    return this.headSlot[node] as number;
   }
 
-  following(holding: number): number {
-    return this.next[holding] as number;
+  slotAfter(slot: number): number {
+    return this.nextSlot[slot] as number;
   }
 
-  /** `cost` of the holding's shard on its node. */
-  costOf(holding: number): number {
-    return this.isNew[holding] as number;
+  /** `placementCost` of the holding's shard on its node. */
+  slotCost(slot: number): number {
+    return this.isNew[slot] as number;
   }
 
-  shardOf(holding: number): number {
-    return Math.floor(holding / this.copies);
+  shardOf(slot: number): number {
+    return Math.floor(slot / this.replication);
   }
 }

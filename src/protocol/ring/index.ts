@@ -1,9 +1,9 @@
 export * from './arcs.js';
-export { groupsOf, hostOf, isBeyondZones, type PlacementNode, regionsOf } from './domains.js';
+export { groupBy, hostOf, type PlacementNode, regionsOf, usesHostsOrRegions } from './domains.js';
 export * from './free-space.js';
 export * from './hash.js';
 export * from './leaders.js';
 export * from './placement.js';
 export * from './plan.js';
 export { fairShares } from './shares.js';
-export { Spread } from './spread.js';
+export { DomainSpread } from './spread.js';

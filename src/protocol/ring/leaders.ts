@@ -8,11 +8,11 @@
  * 3. Subject to that, as few leaders as possible differ from the current preference, which is the first replica.
  */
 import { append, assert, type NodeId, type ShardId } from '../../base/index.js';
-import { assign } from './assignment.js';
+import { assignShards } from './assignment.js';
 import type { PlacementNode } from './domains.js';
-import { numbersOf, type PlacedShard } from './plan.js';
-import { wholeDown, wholeUp } from './shares.js';
-import { Spread } from './spread.js';
+import { nodeIndexesOf, type PlacedShard } from './plan.js';
+import { ceilShare, floorShare } from './shares.js';
+import { DomainSpread } from './spread.js';
 
 export type LeaderOptions = {
   /** The zones that should lead, most preferred first. If absent, all zones are equal. */
@@ -22,36 +22,41 @@ export type LeaderOptions = {
 };
 
 /** Chooses each shard's leader among its replicas on `nodes`. Every shard must have at least one there. */
-function spreadAmong(
+function assignLeaders(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
 ): readonly (readonly [ShardId, NodeId])[] {
   if (shards.length === 0) return [];
-  const indexOf = new Map(nodes.map(({ id }, at) => [id, at]));
+  const indexByNode = new Map(nodes.map(({ id }, index) => [id, index]));
   const totalWeight = nodes.reduce((sum, { weight }) => sum + weight, 0);
   const limits = nodes.map(({ weight }) => {
-    const fair = (shards.length * weight) / totalWeight;
-    return { fair, least: Math.max(0, wholeUp(fair - 1)), most: wholeDown(fair + 1), fixed: 0 };
+    const fairLoad = (shards.length * weight) / totalWeight;
+    return {
+      fair: fairLoad,
+      minReplicas: Math.max(0, ceilShare(fairLoad - 1)),
+      maxReplicas: floorShare(fairLoad + 1),
+      fixed: 0,
+    };
   });
-  const allowed = shards.map(({ replicas }) => numbersOf(replicas, indexOf));
-  const assigned = assign({
+  const allowedNodes = shards.map(({ replicas }) => nodeIndexesOf(replicas, indexByNode));
+  const assignment = assignShards({
     shardCount: shards.length,
-    spread: new Spread(nodes, 1),
+    spread: new DomainSpread(nodes, 1),
     limits,
-    copies: 1,
-    present: shards.map(({ replicas }) => numbersOf(replicas.slice(0, 1), indexOf)),
-    allowed,
+    replication: 1,
+    currentNodes: shards.map(({ replicas }) => nodeIndexesOf(replicas.slice(0, 1), indexByNode)),
+    allowedNodes,
   });
   return shards.map(({ shardId }, shard) => {
-    const [node] = assigned[shard] as readonly number[];
+    const [node] = assignment[shard] as readonly number[];
     assert(node !== undefined, () => `shard ${shardId} has no replica that could lead`);
     return [shardId, (nodes[node] as PlacementNode).id];
   });
 }
 
 /** A name that is not listed ranks last. */
-const rankIn = (wanted: readonly string[], name: string): number =>
-  wanted.includes(name) ? wanted.indexOf(name) : wanted.length;
+const rankIn = (preferredNames: readonly string[], name: string): number =>
+  preferredNames.includes(name) ? preferredNames.indexOf(name) : preferredNames.length;
 
 /** How much the options want leaders on the node. Lower is better. */
 export const leaderRankOf = (
@@ -65,19 +70,19 @@ export function spreadLeaders(
   nodes: readonly PlacementNode[],
   options: LeaderOptions = {},
 ): ReadonlyMap<ShardId, NodeId> {
-  const sorted = [...nodes].sort((a, b) => (a.id < b.id ? -1 : 1));
+  const sortedNodes = [...nodes].sort((a, b) => (a.id < b.id ? -1 : 1));
   assert(new Set(nodes.map(({ id }) => id)).size === nodes.length, 'a node is given twice');
   const rankOf = (node: PlacementNode): number => leaderRankOf(node, options);
-  const ranks = [...new Set(sorted.map(rankOf))].sort((a, b) => a - b);
+  const ranks = [...new Set(sortedNodes.map(rankOf))].sort((a, b) => a - b);
   const leaders: (readonly [ShardId, NodeId])[] = [];
-  let left: readonly PlacedShard[] = [...shards].sort((a, b) => a.shardId - b.shardId);
+  let remainingShards: readonly PlacedShard[] = [...shards].sort((a, b) => a.shardId - b.shardId);
   for (const rank of ranks) {
-    const members = sorted.filter((node) => rankOf(node) === rank);
-    const ids = new Set(members.map(({ id }) => id));
-    const isHere = ({ replicas }: PlacedShard): boolean => replicas.some((id) => ids.has(id));
-    append(leaders, spreadAmong(left.filter(isHere), members));
-    left = left.filter((shard) => !isHere(shard));
+    const rankNodes = sortedNodes.filter((node) => rankOf(node) === rank);
+    const ids = new Set(rankNodes.map(({ id }) => id));
+    const hasReplicaAtRank = ({ replicas }: PlacedShard): boolean => replicas.some((id) => ids.has(id));
+    append(leaders, assignLeaders(remainingShards.filter(hasReplicaAtRank), rankNodes));
+    remainingShards = remainingShards.filter((shard) => !hasReplicaAtRank(shard));
   }
-  assert(left.length === 0, () => `shard ${left[0]?.shardId} has no replica that could lead`);
+  assert(remainingShards.length === 0, () => `shard ${remainingShards[0]?.shardId} has no replica that could lead`);
   return new Map(leaders.sort(([a], [b]) => a - b));
 }

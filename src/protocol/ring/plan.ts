@@ -15,13 +15,13 @@
  */
 import { assert, type NodeId, type ShardId } from '../../base/index.js';
 import type { ShardArc } from './arcs.js';
-import { assign } from './assignment.js';
+import { assignShards } from './assignment.js';
 import type { PlacementNode } from './domains.js';
 import { type FreeSpace, SpaceBudget, unlimitedSpace, type WithheldReplica } from './free-space.js';
 import type { AssignmentProblem } from './holdings.js';
-import { firstOnWalk, loadFactor, middleOf, type Point, virtualPoints } from './placement.js';
-import { fairShares, wholeDown, wholeUp } from './shares.js';
-import { Spread } from './spread.js';
+import { arcMidpoint, firstOnWalk, loadFactor, type VirtualPoint, virtualPoints } from './placement.js';
+import { ceilShare, fairShares, floorShare } from './shares.js';
+import { DomainSpread } from './spread.js';
 
 /** A shard with its current nodes. The first replica is its preferred leader. */
 export type PlacedShard = ShardArc & { readonly replicas: readonly NodeId[] };
@@ -29,15 +29,15 @@ export type PlacedShard = ShardArc & { readonly replicas: readonly NodeId[] };
 /** A null `from` adds a replica, and a null `to` drops one. */
 export type Move = { readonly shardId: ShardId; readonly from: NodeId | null; readonly to: NodeId | null };
 
-export type NodeLoad = {
+export type PlannedNodeLoad = {
   readonly id: NodeId;
   /** The node's replica count before and after the moves. */
   readonly before: number;
   readonly after: number;
   /** The node's fair replica count by weight, and its bounds. All are 0 for a node that leaves. */
   readonly fair: number;
-  readonly least: number;
-  readonly most: number;
+  readonly minReplicas: number;
+  readonly maxReplicas: number;
 };
 
 export type PlacementPlan = {
@@ -46,7 +46,7 @@ export type PlacementPlan = {
   /** The shards with their nodes after the moves. */
   readonly target: readonly PlacedShard[];
   /** The nodes that stay or join, sorted by id, then those that leave. */
-  readonly replicasPerNode: readonly NodeLoad[];
+  readonly replicasPerNode: readonly PlannedNodeLoad[];
   /**
    * The number of replicas that any plan must move: the fair shares of the joining nodes or the replicas left without a
    * node, whichever is more.
@@ -62,57 +62,64 @@ export type PlacementPlan = {
   readonly unplaced: readonly ShardId[];
 };
 
-const minFactor = 2 - loadFactor;
+const minLoadFactor = 2 - loadFactor;
 
 const byId = (a: { readonly id: NodeId }, b: { readonly id: NodeId }): number => (a.id < b.id ? -1 : 1);
 
 /** Computes the node's load limits. A node holds at most one replica per shard. */
-function loadOf(id: NodeId, before: number, fair: number, shardCount: number): Omit<NodeLoad, 'after'> {
-  const most = Math.min(shardCount, wholeUp(loadFactor * fair));
+function loadLimitsOf(
+  id: NodeId,
+  currentCount: number,
+  fair: number,
+  shardCount: number,
+): Omit<PlannedNodeLoad, 'after'> {
+  const maxReplicas = Math.min(shardCount, ceilShare(loadFactor * fair));
   // Never empty a node that should hold a replica. The next plan would take it for a new node and give it its whole
   // share.
-  const kept = Math.max(Math.min(1, wholeDown(fair)), wholeDown(minFactor * fair));
-  const least = Math.min(shardCount, before === 0 ? wholeDown(fair) : kept);
-  return { id, before, fair, least, most };
+  const minRetained = Math.max(Math.min(1, floorShare(fair)), floorShare(minLoadFactor * fair));
+  const minReplicas = Math.min(shardCount, currentCount === 0 ? floorShare(fair) : minRetained);
+  return { id, before: currentCount, fair, minReplicas, maxReplicas };
 }
 
 const walkSteps = 32;
 
 /** Returns the `walk` function for the assignment: a shard's ring walk, limited to `walkSteps` points. */
-function walkOf(
+function ringWalkOf(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
 ): NonNullable<AssignmentProblem['walk']> {
-  let points: readonly Point[] | undefined;
-  const indexOf = new Map(nodes.map((node, at) => [node, at]));
+  let points: readonly VirtualPoint[] | undefined;
+  const indexByNode = new Map(nodes.map((node, index) => [node, index]));
   return (shard, accept) => {
     points ??= virtualPoints(nodes);
-    const isOpen = (node: PlacementNode): boolean => accept(indexOf.get(node) as number);
-    const found = firstOnWalk(points, middleOf(shards[shard] as PlacedShard), isOpen, walkSteps);
-    return found && indexOf.get(found);
+    const isEligible = (node: PlacementNode): boolean => accept(indexByNode.get(node) as number);
+    const walkedNode = firstOnWalk(points, arcMidpoint(shards[shard] as PlacedShard), isEligible, walkSteps);
+    return walkedNode && indexByNode.get(walkedNode);
   };
 }
 
 /** Maps node ids to their indexes, and skips unknown ones. */
-export const numbersOf = (ids: readonly NodeId[], indexOf: ReadonlyMap<NodeId, number>): readonly number[] =>
-  ids.flatMap((id) => indexOf.get(id) ?? []);
+export const nodeIndexesOf = (ids: readonly NodeId[], indexByNode: ReadonlyMap<NodeId, number>): readonly number[] =>
+  ids.flatMap((id) => indexByNode.get(id) ?? []);
 
 /** Pairs a shard's old and new nodes into moves, within the same zone where possible. */
 function movesOf(
   shardId: ShardId,
-  left: readonly NodeId[],
-  joined: readonly NodeId[],
+  leavingNodes: readonly NodeId[],
+  joiningNodes: readonly NodeId[],
   zoneOf: ReadonlyMap<NodeId, string>,
 ): readonly Move[] {
-  const waiting = [...joined];
-  const takeFrom = (at: number): NodeId | null => (at < 0 ? null : (waiting.splice(at, 1)[0] as NodeId));
-  const paired = new Map<NodeId, NodeId | null>();
-  const sameZone = (id: NodeId): number => waiting.findIndex((to) => zoneOf.get(to) === zoneOf.get(id));
-  for (const id of left) paired.set(id, takeFrom(sameZone(id)));
-  for (const id of left) if (paired.get(id) === null) paired.set(id, takeFrom(waiting.length === 0 ? -1 : 0));
+  const unpairedNodes = [...joiningNodes];
+  const takeUnpaired = (index: number): NodeId | null =>
+    index < 0 ? null : (unpairedNodes.splice(index, 1)[0] as NodeId);
+  const targetBySource = new Map<NodeId, NodeId | null>();
+  const sameZoneIndex = (id: NodeId): number => unpairedNodes.findIndex((to) => zoneOf.get(to) === zoneOf.get(id));
+  for (const id of leavingNodes) targetBySource.set(id, takeUnpaired(sameZoneIndex(id)));
+  for (const id of leavingNodes)
+    if (targetBySource.get(id) === null) targetBySource.set(id, takeUnpaired(unpairedNodes.length === 0 ? -1 : 0));
   return [
-    ...left.map((from): Move => ({ shardId, from, to: paired.get(from) ?? null })),
-    ...waiting.map((to): Move => ({ shardId, from: null, to })),
+    ...leavingNodes.map((from): Move => ({ shardId, from, to: targetBySource.get(from) ?? null })),
+    ...unpairedNodes.map((to): Move => ({ shardId, from: null, to })),
   ];
 }
 
@@ -121,14 +128,14 @@ function movesOf(
  * replica moves.
  */
 function applyMoves(shard: PlacedShard, moves: readonly Move[]): PlacedShard {
-  const kept = shard.replicas.flatMap((id) => {
+  const updatedReplicas = shard.replicas.flatMap((id) => {
     const move = moves.find(({ from }) => from === id);
     if (move === undefined) return [id];
     return move.to === null ? [] : [move.to];
   });
   return {
     ...shard,
-    replicas: [...kept, ...moves.flatMap(({ from, to }) => (from === null && to !== null ? [to] : []))],
+    replicas: [...updatedReplicas, ...moves.flatMap(({ from, to }) => (from === null && to !== null ? [to] : []))],
   };
 }
 
@@ -136,33 +143,33 @@ export type PlanOptions = {
   /**
    * Shards that must stay as they are even if misplaced, for example because they are being moved. They count as load.
    */
-  readonly pinned?: ReadonlySet<ShardId>;
-  readonly space?: FreeSpace;
+  readonly pinnedShards?: ReadonlySet<ShardId>;
+  readonly freeSpace?: FreeSpace;
 };
 
-const countById = (shards: readonly PlacedShard[]): ReadonlyMap<NodeId, number> => {
+const countReplicasByNode = (shards: readonly PlacedShard[]): ReadonlyMap<NodeId, number> => {
   const counts = new Map<NodeId, number>();
   for (const { replicas } of shards) for (const id of replicas) counts.set(id, (counts.get(id) ?? 0) + 1);
   return counts;
 };
 
 /** Returns the target node indexes, ascending, of each shard that may move. */
-function assigned(
+function assignNodes(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
   replication: number,
   limits: AssignmentProblem['limits'],
 ): readonly (readonly number[])[] {
-  const indexOf = new Map(nodes.map(({ id }, at) => [id, at]));
-  const chosen = assign({
+  const indexByNode = new Map(nodes.map(({ id }, index) => [id, index]));
+  const assignment = assignShards({
     shardCount: shards.length,
-    spread: new Spread(nodes, replication),
+    spread: new DomainSpread(nodes, replication),
     limits,
-    copies: replication,
-    present: shards.map(({ replicas }) => numbersOf(replicas, indexOf)),
-    walk: walkOf(shards, nodes),
+    replication,
+    currentNodes: shards.map(({ replicas }) => nodeIndexesOf(replicas, indexByNode)),
+    walk: ringWalkOf(shards, nodes),
   });
-  return chosen.map((numbers) => [...numbers].sort((a, b) => a - b));
+  return assignment.map((nodeIndexes) => [...nodeIndexes].sort((a, b) => a - b));
 }
 
 /**
@@ -173,68 +180,75 @@ export function planPlacement(
   current: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
   replication: number,
-  { pinned = new Set(), space = unlimitedSpace }: PlanOptions = {},
+  { pinnedShards = new Set(), freeSpace = unlimitedSpace }: PlanOptions = {},
 ): PlacementPlan {
   assert(
     nodes.length >= replication,
     () => `replication factor ${replication} exceeds the number of nodes, ${nodes.length}`,
   );
-  const sorted = [...nodes].sort(byId);
-  const zoneOf = new Map(sorted.map(({ id, zone }) => [id, zone]));
+  const sortedNodes = [...nodes].sort(byId);
+  const zoneOf = new Map(sortedNodes.map(({ id, zone }) => [id, zone]));
   assert(zoneOf.size === nodes.length, 'a node is given twice');
   const shards = [...current].sort((a, b) => a.shardId - b.shardId);
-  const free = shards.filter(({ shardId }) => !pinned.has(shardId));
-  const held = countById(shards);
-  const fixed = countById(shards.filter(({ shardId }) => pinned.has(shardId)));
-  const fair = fairShares(sorted, shards.length, replication);
-  const limits = sorted.map(({ id }, at) => loadOf(id, held.get(id) ?? 0, fair[at] as number, shards.length));
-  const nodesOf = assigned(
-    free,
-    sorted,
+  const movableShards = shards.filter(({ shardId }) => !pinnedShards.has(shardId));
+  const currentCounts = countReplicasByNode(shards);
+  const pinnedCounts = countReplicasByNode(shards.filter(({ shardId }) => pinnedShards.has(shardId)));
+  const fairLoads = fairShares(sortedNodes, shards.length, replication);
+  const limits = sortedNodes.map(({ id }, index) =>
+    loadLimitsOf(id, currentCounts.get(id) ?? 0, fairLoads[index] as number, shards.length),
+  );
+  const nodesByShard = assignNodes(
+    movableShards,
+    sortedNodes,
     replication,
-    limits.map((load) => ({ ...load, fixed: fixed.get(load.id) ?? 0 })),
+    limits.map((load) => ({ ...load, fixed: pinnedCounts.get(load.id) ?? 0 })),
   );
 
-  const wanted = free.map((shard, at) => ({
+  const desiredShards = movableShards.map((shard, index) => ({
     ...shard,
-    replicas: (nodesOf[at] as readonly number[]).map((node) => (sorted[node] as PlacementNode).id),
+    replicas: (nodesByShard[index] as readonly number[]).map((node) => (sortedNodes[node] as PlacementNode).id),
     current: shard.replicas,
     staying: shard.replicas.filter((id) => zoneOf.has(id)).length,
   }));
-  const budget = new SpaceBudget(sorted, replication, space, countById(wanted));
-  const planned = new Map<ShardId, readonly Move[]>();
+  const budget = new SpaceBudget(sortedNodes, replication, freeSpace, countReplicasByNode(desiredShards));
+  const movesByShard = new Map<ShardId, readonly Move[]>();
   // The shards with the fewest replicas have the first claim to free space.
-  for (const { shardId, current: replicas, replicas: homes } of wanted.sort((a, b) => a.staying - b.staying)) {
-    const then = budget.fit(shardId, replicas, homes);
-    const left = replicas.filter((id) => !then.includes(id));
-    const joined = then.filter((id) => !replicas.includes(id));
-    if (left.length + joined.length > 0) planned.set(shardId, movesOf(shardId, left, joined, zoneOf));
+  for (const { shardId, current: replicas, replicas: desiredNodes } of desiredShards.sort(
+    (a, b) => a.staying - b.staying,
+  )) {
+    const fittedNodes = budget.fitToSpace(shardId, replicas, desiredNodes);
+    const leavingNodes = replicas.filter((id) => !fittedNodes.includes(id));
+    const joiningNodes = fittedNodes.filter((id) => !replicas.includes(id));
+    if (leavingNodes.length + joiningNodes.length > 0)
+      movesByShard.set(shardId, movesOf(shardId, leavingNodes, joiningNodes, zoneOf));
   }
   const target = shards.map((shard) => {
-    const own = planned.get(shard.shardId);
-    return own === undefined ? shard : applyMoves(shard, own);
+    const shardMoves = movesByShard.get(shard.shardId);
+    return shardMoves === undefined ? shard : applyMoves(shard, shardMoves);
   });
-  const moves = shards.flatMap(({ shardId }) => planned.get(shardId) ?? []);
-  const after = countById(target);
-  const gone = [...held].filter(([id]) => !zoneOf.has(id)).map(([id, before]) => ({ id, before }));
-  const total = shards.length * replication;
-  const comes = limits.reduce((sum, load) => sum + (load.before === 0 ? load.fair : 0), 0);
-  const homeless = free.reduce(
+  const moves = shards.flatMap(({ shardId }) => movesByShard.get(shardId) ?? []);
+  const countsAfter = countReplicasByNode(target);
+  const departedNodes = [...currentCounts].filter(([id]) => !zoneOf.has(id)).map(([id, before]) => ({ id, before }));
+  const totalReplicas = shards.length * replication;
+  const joiningShare = limits.reduce((sum, load) => sum + (load.before === 0 ? load.fair : 0), 0);
+  const unplacedReplicas = movableShards.reduce(
     (sum, { replicas }) => sum + Math.max(0, replication - replicas.filter((id) => zoneOf.has(id)).length),
     0,
   );
-  const idealMoves = Math.max(comes, homeless);
+  const idealMoves = Math.max(joiningShare, unplacedReplicas);
   return {
     moves,
     target,
     replicasPerNode: [
-      ...limits.map((load) => ({ ...load, after: after.get(load.id) ?? 0 })),
-      ...gone.sort(byId).map((node) => ({ ...node, after: after.get(node.id) ?? 0, fair: 0, least: 0, most: 0 })),
+      ...limits.map((load) => ({ ...load, after: countsAfter.get(load.id) ?? 0 })),
+      ...departedNodes
+        .sort(byId)
+        .map((node) => ({ ...node, after: countsAfter.get(node.id) ?? 0, fair: 0, minReplicas: 0, maxReplicas: 0 })),
     ],
     idealMoves,
-    movedShare: total === 0 ? 0 : moves.filter(({ to }) => to !== null).length / total,
-    idealShare: total === 0 ? 0 : idealMoves / total,
-    withheld: budget.withheld,
-    unplaced: budget.unplaced,
+    movedShare: totalReplicas === 0 ? 0 : moves.filter(({ to }) => to !== null).length / totalReplicas,
+    idealShare: totalReplicas === 0 ? 0 : idealMoves / totalReplicas,
+    withheld: budget.withheldReplicas,
+    unplaced: budget.unplacedShards,
   };
 }

@@ -7,16 +7,16 @@
  * fractional solution of a flow problem, which then also has an integer solution.
  */
 import { lowest } from '../../base/index.js';
-import { type Domain, domainsOf, type PlacementNode } from './domains.js';
+import { domainTreeOf, type FailureDomain, type PlacementNode } from './domains.js';
 
-const halvings = 100;
+const bisectionSteps = 100;
 
-/** Finds by bisection the level at which the increasing function `partAt` reaches `wanted`. */
-function levelOf(wanted: number, highest: number, partAt: (level: number) => number): number {
-  let [low, high] = [0, highest];
-  for (let at = 0; at < halvings; at++) {
+/** Finds by bisection the level at which the increasing function `shareAt` reaches `targetShare`. */
+function bisectLevel(targetShare: number, maxLevel: number, shareAt: (level: number) => number): number {
+  let [low, high] = [0, maxLevel];
+  for (let step = 0; step < bisectionSteps; step++) {
     const middle = (low + high) / 2;
-    if (partAt(middle) < wanted) low = middle;
+    if (shareAt(middle) < targetShare) low = middle;
     else high = middle;
   }
   return high;
@@ -28,26 +28,26 @@ export function fairShares(
   shardCount: number,
   replication: number,
 ): readonly number[] {
-  const highest = 1 / lowest(nodes.map(({ weight }) => weight));
-  const partOf = (part: Domain | number, level: number): number =>
-    typeof part === 'number'
-      ? Math.min(1, level * (nodes[part] as PlacementNode).weight)
-      : Math.min(part.most, Math.max(part.least, partsOf(part, level)));
-  const partsOf = ({ parts }: Domain, level: number): number =>
-    parts.reduce<number>((sum, part) => sum + partOf(part, level), 0);
+  const maxLevel = 1 / lowest(nodes.map(({ weight }) => weight));
+  const shareOf = (child: FailureDomain | number, level: number): number =>
+    typeof child === 'number'
+      ? Math.min(1, level * (nodes[child] as PlacementNode).weight)
+      : Math.min(child.maxReplicas, Math.max(child.minReplicas, childSharesOf(child, level)));
+  const childSharesOf = ({ children }: FailureDomain, level: number): number =>
+    children.reduce<number>((sum, child) => sum + shareOf(child, level), 0);
   const shares = nodes.map(() => 0);
-  const divide = (domain: Domain, wanted: number): void => {
-    const level = levelOf(wanted, highest, (at) => partsOf(domain, at));
-    for (const part of domain.parts) {
-      if (typeof part === 'number') shares[part] = shardCount * partOf(part, level);
-      else divide(part, partOf(part, level));
+  const divideShare = (domain: FailureDomain, targetShare: number): void => {
+    const level = bisectLevel(targetShare, maxLevel, (trialLevel) => childSharesOf(domain, trialLevel));
+    for (const child of domain.children) {
+      if (typeof child === 'number') shares[child] = shardCount * shareOf(child, level);
+      else divideShare(child, shareOf(child, level));
     }
   };
-  divide(domainsOf(nodes, replication), replication);
+  divideShare(domainTreeOf(nodes, replication), replication);
   return shares;
 }
 
 /** A tolerance for the error of the bisection, so that an integer share rounds to itself. */
 const epsilon = 1e-6;
-export const wholeUp = (share: number): number => Math.ceil(share - epsilon);
-export const wholeDown = (share: number): number => Math.floor(share + epsilon);
+export const ceilShare = (share: number): number => Math.ceil(share - epsilon);
+export const floorShare = (share: number): number => Math.floor(share + epsilon);

@@ -2,53 +2,57 @@
 import { highest } from '../../base/index.js';
 
 export class ZoneLists {
-  /** All nodes, sorted by zone. `starts` has the offset of each zone. */
-  private readonly order: Int32Array;
-  private readonly starts: readonly number[];
+  /** All nodes, sorted by zone. `zoneOffsets` has the offset of each zone. */
+  private readonly nodesByZone: Int32Array;
+  private readonly zoneOffsets: readonly number[];
   private readonly nodes: Int32Array;
   private readonly counts: Int32Array;
   /** Zones whose list is not empty. */
-  private readonly zones: number[] = [];
+  private readonly nonEmptyZones: number[] = [];
 
   constructor(private readonly zoneOf: Int32Array) {
-    this.order = Int32Array.from(zoneOf.keys()).sort((a, b) => (zoneOf[a] as number) - (zoneOf[b] as number) || a - b);
+    this.nodesByZone = Int32Array.from(zoneOf.keys()).sort(
+      (a, b) => (zoneOf[a] as number) - (zoneOf[b] as number) || a - b,
+    );
     const zoneCount = highest(zoneOf) + 1;
-    this.starts = Array.from({ length: zoneCount }, (_, zone) => this.order.findIndex((node) => zoneOf[node] === zone));
+    this.zoneOffsets = Array.from({ length: zoneCount }, (_, zone) =>
+      this.nodesByZone.findIndex((node) => zoneOf[node] === zone),
+    );
     this.nodes = new Int32Array(zoneOf.length);
     this.counts = new Int32Array(zoneCount);
   }
 
   get isEmpty(): boolean {
-    return this.zones.length === 0;
+    return this.nonEmptyZones.length === 0;
   }
 
   fill(isListed: (node: number) => boolean): void {
     this.counts.fill(0);
-    this.zones.length = 0;
-    for (const node of this.order) {
+    this.nonEmptyZones.length = 0;
+    for (const node of this.nodesByZone) {
       if (!isListed(node)) continue;
       const zone = this.zoneOf[node] as number;
       const count = this.counts[zone] as number;
-      if (count === 0) this.zones.push(zone);
-      this.nodes[(this.starts[zone] as number) + count] = node;
+      if (count === 0) this.nonEmptyZones.push(zone);
+      this.nodes[(this.zoneOffsets[zone] as number) + count] = node;
       this.counts[zone] = count + 1;
     }
   }
 
-  /** Gets a predicate for each zone from `takerOf`, and removes the nodes that it accepts. */
-  drain(takerOf: (zone: number) => ((node: number) => boolean) | undefined): void {
-    for (let at = this.zones.length - 1; at >= 0; at--) {
-      const zone = this.zones[at] as number;
-      const take = takerOf(zone);
-      if (take === undefined) continue;
-      const start = this.starts[zone] as number;
-      let left = 0;
+  /** Gets a predicate for each zone from `predicateFor`, and removes the nodes that it accepts. */
+  drain(predicateFor: (zone: number) => ((node: number) => boolean) | undefined): void {
+    for (let zoneIndex = this.nonEmptyZones.length - 1; zoneIndex >= 0; zoneIndex--) {
+      const zone = this.nonEmptyZones[zoneIndex] as number;
+      const shouldRemove = predicateFor(zone);
+      if (shouldRemove === undefined) continue;
+      const start = this.zoneOffsets[zone] as number;
+      let remainingCount = 0;
       for (let index = start; index < start + (this.counts[zone] as number); index++) {
         const node = this.nodes[index] as number;
-        if (!take(node)) this.nodes[start + left++] = node;
+        if (!shouldRemove(node)) this.nodes[start + remainingCount++] = node;
       }
-      this.counts[zone] = left;
-      if (left === 0) this.zones.splice(at, 1);
+      this.counts[zone] = remainingCount;
+      if (remainingCount === 0) this.nonEmptyZones.splice(zoneIndex, 1);
     }
   }
 }

@@ -10,8 +10,8 @@ import type { CreateHeaders } from './library-messages.js';
 import { type BusLane, NatsBus } from './nats-bus.js';
 import { type NatsClient, watchClient } from './nats-client.js';
 import { defaultPayloadBytes, type LaneEvents } from './nats-lane.js';
-import { wrongInboxPrefix } from './nats-options.js';
-import { endWhenSilent } from './pings.js';
+import { validateInboxPrefix } from './nats-options.js';
+import { closeWhenSilent } from './pings.js';
 import { TrafficMeter } from './traffic-meter.js';
 
 const closedError = (cause?: Error): RingraftError =>
@@ -21,10 +21,10 @@ class BorrowedLane implements BusLane {
   /** Undefined while the package reconnects, so that nothing is published into its buffer. */
   connection: LibraryConnection | undefined;
   readonly tlsServers = [];
-  readonly traffic = new TrafficMeter(() => this.borrowed.flush());
+  readonly traffic = new TrafficMeter(() => this.borrowedConnection.flush());
   readonly subscriptions: LaneSubscriptions;
-  private readonly borrowed: LibraryConnection;
-  private readonly closing = new AbortController();
+  private readonly borrowedConnection: LibraryConnection;
+  private readonly closeController = new AbortController();
 
   constructor(
     private readonly client: NatsClient,
@@ -32,11 +32,11 @@ class BorrowedLane implements BusLane {
     private readonly timeoutMs: number,
     private readonly events: LaneEvents,
   ) {
-    const report = (error: RingraftError): void => events.failed('client', error);
-    this.borrowed = new LibraryConnection(client, createHeaders);
+    const reportError = (error: RingraftError): void => events.failed('client', error);
+    this.borrowedConnection = new LibraryConnection(client, createHeaders);
     // The package repeats the subscriptions after a reconnect.
-    this.subscriptions = new LaneSubscriptions(() => this.borrowed, this.closing.signal, report);
-    this.borrowed.events = {
+    this.subscriptions = new LaneSubscriptions(() => this.borrowedConnection, this.closeController.signal, reportError);
+    this.borrowedConnection.events = {
       onInfo: events.limitChanged,
       onViolation: (violation) => this.subscriptions.onViolation(violation),
       // The program gets these errors itself, and may have caused them.
@@ -45,39 +45,39 @@ class BorrowedLane implements BusLane {
     const stopWatching = watchClient(client, ({ type }) => {
       if (type === 'disconnect' || type === 'reconnect') this.setConnected(type === 'reconnect');
     });
-    void this.borrowed.closed.then((cause) => {
+    void this.borrowedConnection.closed.then((cause) => {
       stopWatching();
-      if (this.closing.signal.aborted) return;
-      this.closing.abort();
+      if (this.closeController.signal.aborted) return;
+      this.closeController.abort();
       this.setConnected(false);
-      report(closedError(cause));
+      reportError(closedError(cause));
     });
   }
 
   get maxPayloadBytes(): number {
-    return this.borrowed.info?.max_payload ?? defaultPayloadBytes;
+    return this.borrowedConnection.info?.max_payload ?? defaultPayloadBytes;
   }
 
   private setConnected(isConnected: boolean): void {
     if (isConnected === (this.connection !== undefined)) return;
-    this.connection = isConnected ? this.borrowed : undefined;
+    this.connection = isConnected ? this.borrowedConnection : undefined;
     this.events.connectionChanged('client', isConnected);
   }
 
   /** Only a round trip shows that the package is not reconnecting. Each of its attempts fails the pending ping. */
   async open(): Promise<void> {
-    const { borrowed } = this;
-    const timer = systemClock.after(this.timeoutMs, () => borrowed.destroy());
+    const { borrowedConnection } = this;
+    const timer = systemClock.after(this.timeoutMs, () => borrowedConnection.destroy());
     try {
       do {
         if (this.client.isClosed() || this.client.isDraining()) throw closedError();
-        if (borrowed.isClosed) {
+        if (borrowedConnection.isClosed) {
           throw new RingraftError(
             'UNREACHABLE',
             `no NATS server responded on the given connection within ${this.timeoutMs} ms`,
           );
         }
-      } while (!(await borrowed.flush()));
+      } while (!(await borrowedConnection.flush()));
     } finally {
       timer.cancel();
     }
@@ -85,11 +85,11 @@ class BorrowedLane implements BusLane {
   }
 
   async close(): Promise<void> {
-    this.closing.abort();
-    if (this.connection === undefined) return this.borrowed.destroy();
+    this.closeController.abort();
+    if (this.connection === undefined) return this.borrowedConnection.destroy();
     // The package may take minutes to notice a silent server.
-    void endWhenSilent(this.borrowed);
-    await this.borrowed.close();
+    void closeWhenSilent(this.borrowedConnection);
+    await this.borrowedConnection.close();
   }
 }
 
@@ -97,13 +97,14 @@ class SharedBus extends NatsBus {
   readonly isShared = true;
 }
 
-function inboxPrefixOf(client: NatsClient, given: string | undefined): string | undefined {
-  const wrong = wrongInboxPrefix(given);
-  if (wrong !== undefined) throw wrong;
+function inboxPrefixOf(client: NatsClient, requestedPrefix: string | undefined): string | undefined {
+  const validationError = validateInboxPrefix(requestedPrefix);
+  if (validationError !== undefined) throw validationError;
   // Both versions have this property, but not in their types. If a wrapper hides it, the option stands in.
-  const own = (client as { readonly options?: { readonly inboxPrefix?: string } }).options?.inboxPrefix;
-  if (!own || !given || own === given) return own || given;
-  const message = `the option inboxPrefix is ${given}, but the connection has ${own}. Omit the option`;
+  const connectionPrefix = (client as { readonly options?: { readonly inboxPrefix?: string } }).options?.inboxPrefix;
+  if (!connectionPrefix || !requestedPrefix || connectionPrefix === requestedPrefix)
+    return connectionPrefix || requestedPrefix;
+  const message = `the option inboxPrefix is ${requestedPrefix}, but the connection has ${connectionPrefix}. Omit the option`;
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'inboxPrefix' } });
 }
 

@@ -67,7 +67,7 @@ export type TlsServer = {
 };
 
 /** The progress of a lane's data. The counts are approximate, and never decrease, even at a reconnect. */
-export type Traffic = {
+export type LaneTraffic = {
   /** The bytes published so far. Read directly after `publish`, it is the position of that message. */
   readonly sentBytes: number;
   /** The bytes that have arrived, in both directions. It grows by whole messages. */
@@ -79,10 +79,10 @@ export type Traffic = {
   hasLeft(position: number): boolean;
 };
 
-const withoutBacklog: Traffic = { sentBytes: 0, movedBytes: 0, hasLeft: () => true };
+const noBacklogTraffic: LaneTraffic = { sentBytes: 0, movedBytes: 0, hasLeft: () => true };
 
 /** The result stays current for the life of the bus. */
-export const trafficOf = (bus: Bus, lane: Lane): Traffic => bus.traffic?.(lane) ?? withoutBacklog;
+export const trafficOf = (bus: Bus, lane: Lane): LaneTraffic => bus.traffic?.(lane) ?? noBacklogTraffic;
 
 export type Bus = {
   /**
@@ -116,9 +116,9 @@ export type Bus = {
    * Like `publish`, for a payload in pieces that are not concatenated. If the adapter lacks it, the caller must
    * concatenate them.
    */
-  publishPieces?(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void;
+  publishPieces?(lane: Lane, subject: string, chunks: readonly Buffer[], replyTo: string): void;
   /** @internal Absent if messages never queue. Use `trafficOf`. */
-  traffic?(lane: Lane): Traffic;
+  traffic?(lane: Lane): LaneTraffic;
   isConnected(lane: Lane): boolean;
   /** An opaque name of the lane's nats-server, new at each start of it. Undefined while the lane is disconnected. */
   serverOf?(lane: Lane): string | undefined;
@@ -139,9 +139,9 @@ export type Bus = {
 
 /** Rejects with CLOSED when the program closes the connection that the bus has borrowed. It need not be handled. */
 export function rejectWhenClosed(bus: Bus): Promise<never> {
-  const closed = new Promise<never>((_, reject) =>
+  const whenClosed = new Promise<never>((_, reject) =>
     bus.onError((_lane, error) => error.code === 'CLOSED' && reject(error)),
   );
-  closed.catch(() => {});
-  return closed;
+  whenClosed.catch(() => {});
+  return whenClosed;
 }

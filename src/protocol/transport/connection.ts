@@ -38,7 +38,7 @@ export type ServerInfo = {
   readonly ldm?: boolean;
 };
 
-export type Violation = {
+export type PermissionViolation = {
   readonly operation: 'publish' | 'subscription';
   readonly subject: string;
   readonly queue?: string | undefined;
@@ -47,7 +47,7 @@ export type Violation = {
 export type ConnectionEvents = {
   /** The server has sent a new `info`. */
   onInfo(): void;
-  onViolation(violation: Violation): void;
+  onViolation(violation: PermissionViolation): void;
   /** The subject has entered or left `interest`. */
   onInterest?(subject: string): void;
   /** Any other error that the server reports, unless it refuses the login and so ends the connection. */
@@ -93,7 +93,8 @@ export class NotNatsError extends Error {}
  * Whether a server error is a login refusal, such as "Authorization Violation" or "User Authentication Expired". An
  * authentication timeout is not.
  */
-export const isLoginRefusal = (said: string): boolean => /authorization|authentication (?!timeout)/i.test(said);
+export const isLoginRefusal = (serverError: string): boolean =>
+  /authorization|authentication (?!timeout)/i.test(serverError);
 
 /** The server puts the text of an error in single quotes. */
 export const errorText = (argument: string): string => argument.replace(/^'(.*)'$/s, '$1');
@@ -101,25 +102,32 @@ export const errorText = (argument: string): string => argument.replace(/^'(.*)'
 const escapedControls: Readonly<Record<string, string>> = { a: '\x07', b: '\b', f: '\f', v: '\v' };
 
 /** The server names a denied subject as a Go string literal, in which quotes and unprintable characters are escaped. */
-export const unescapeSubject = (quoted: string): string =>
-  quoted.replace(/\\(x[\da-f]{2}|u[\da-f]{4}|U00(?:0[\da-f]|10)[\da-f]{4}|.)/g, (_, code: string) =>
-    code.length > 1 ? String.fromCodePoint(Number.parseInt(code.slice(1), 16)) : (escapedControls[code] ?? code),
+export const unescapeSubject = (quotedSubject: string): string =>
+  quotedSubject.replace(/\\(x[\da-f]{2}|u[\da-f]{4}|U00(?:0[\da-f]|10)[\da-f]{4}|.)/g, (_, escapeSequence: string) =>
+    escapeSequence.length > 1
+      ? String.fromCodePoint(Number.parseInt(escapeSequence.slice(1), 16))
+      : (escapedControls[escapeSequence] ?? escapeSequence),
   );
 
 const violationPattern = /^Permissions Violation for (Publish|Subscription) to "(\S+)"(?: using queue "(\S+)")?/i;
 
 /** Returns undefined unless the server's error denies a subject. */
-export function violationIn(text: string): Violation | undefined {
-  const [, verb, quoted, queue] = violationPattern.exec(text) ?? [];
-  if (verb === undefined || quoted === undefined) return undefined;
-  return { operation: verb.toLowerCase() as Violation['operation'], subject: unescapeSubject(quoted), queue };
+export function parseViolation(text: string): PermissionViolation | undefined {
+  const [, verb, quotedSubject, queue] = violationPattern.exec(text) ?? [];
+  if (verb === undefined || quotedSubject === undefined) return undefined;
+  return {
+    operation: verb.toLowerCase() as PermissionViolation['operation'],
+    subject: unescapeSubject(quotedSubject),
+    queue,
+  };
 }
 
 /**
  * A reply subject that is not UTF-8 cannot be answered. Its replacement characters would also take more bytes, and the
  * server closes a connection for a control line that is too long.
  */
-export const answerable = (replyTo: string): string | undefined => (replyTo.includes('\ufffd') ? undefined : replyTo);
+export const validReplySubject = (replyTo: string): string | undefined =>
+  replyTo.includes('\ufffd') ? undefined : replyTo;
 
 export function parseInfo(json: string): ServerInfo | undefined {
   try {
@@ -131,8 +139,8 @@ export function parseInfo(json: string): ServerInfo | undefined {
 }
 
 /** A handler's exception is a broken invariant and must stop the process, but it must not unwind through the reader. */
-export function rethrowLater(bug: unknown): void {
+export function rethrowLater(error: unknown): void {
   queueMicrotask(() => {
-    throw bug;
+    throw error;
   });
 }

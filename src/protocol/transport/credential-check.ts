@@ -11,19 +11,19 @@ const handshakeTimeoutMs = 3000;
 /**
  * The polling interval for a server whose certificates are far from expiry. Any other server is polled at each check.
  */
-const askEveryMs = 300_000;
+const pollIntervalMs = 300_000;
 const retryMs = 30_000;
 /**
  * The certificates of an unresponsive server are remembered for this long, so that a restart does not clear an alert.
  */
-const rememberMs = 3_600_000;
+const chainRetentionMs = 3_600_000;
 
-type Seen = { readonly chain: readonly X509Certificate[]; readonly atMs: number };
+type ObservedChain = { readonly chain: readonly X509Certificate[]; readonly timeMs: number };
 
 export type NatsLogin = CredentialFiles & { readonly servers: readonly string[] };
 
 /** Returns no address for malformed text. The attempt to connect to it reports the error. */
-function addressesIn(text: string): readonly NatsAddress[] {
+function tryParseAddress(text: string): readonly NatsAddress[] {
   try {
     return [parseNatsAddress(text)];
   } catch {
@@ -34,15 +34,15 @@ function addressesIn(text: string): readonly NatsAddress[] {
 /** The configured servers that are reached over TLS. */
 export const tlsServersOf = ({ servers, tls }: NatsLogin): readonly TlsServer[] =>
   servers
-    .flatMap(addressesIn)
-    .filter(({ shown }) => tls !== undefined || hasTlsScheme({ shown }))
-    .map(({ host, port, shown }) => ({ host, port, shown, certificateName: host }));
+    .flatMap(tryParseAddress)
+    .filter(({ shown: displayAddress }) => tls !== undefined || hasTlsScheme({ shown: displayAddress }))
+    .map(({ host, port, shown: displayAddress }) => ({ host, port, shown: displayAddress, certificateName: host }));
 
 export class CredentialCheck {
   private readonly reader: CredentialReader;
-  private seen = new Map<string, Seen>();
-  private askedMs = new Map<string, number>();
-  private expiring = new Set<string>();
+  private chainsByServer = new Map<string, ObservedChain>();
+  private lastPolledMs = new Map<string, number>();
+  private expiringServers = new Set<string>();
 
   constructor(
     private readonly files: CredentialFiles,
@@ -54,43 +54,54 @@ export class CredentialCheck {
   /** Never rejects. Calls must not overlap. */
   async run(servers: readonly TlsServer[], signal?: AbortSignal): Promise<Credentials> {
     const { dates, unreadable, trusted } = await this.reader.read();
-    await this.ask(servers, signal);
+    await this.pollServers(servers, signal);
     const nowMs = this.clock.wallMs();
     const withTimeLeft = (date: ExpiryDate) => ({ ...date, leftMs: date.expiresAtMs - nowMs });
-    const chains = [...this.seen].map(([shown, { chain }]) => {
-      return { shown, expiries: chain.length === 0 ? [] : trusted().datesOf('server', shown, chain).map(withTimeLeft) };
+    const chains = [...this.chainsByServer].map(([displayAddress, { chain }]) => {
+      return {
+        displayAddress,
+        expiries: chain.length === 0 ? [] : trusted().expiryDatesOf('server', displayAddress, chain).map(withTimeLeft),
+      };
     });
-    this.expiring = new Set(chains.filter(({ expiries }) => expiries.some(isExpiring)).map(({ shown }) => shown));
+    this.expiringServers = new Set(
+      chains.filter(({ expiries }) => expiries.some(isExpiring)).map(({ displayAddress }) => displayAddress),
+    );
     return mergeCredentials([
       ...chains.map(({ expiries }) => ({ expiries, unreadable: [] })),
       { expiries: dates.map(withTimeLeft), unreadable },
     ]);
   }
 
-  private async ask(servers: readonly TlsServer[], signal: AbortSignal | undefined): Promise<void> {
+  private async pollServers(servers: readonly TlsServer[], signal: AbortSignal | undefined): Promise<void> {
     const nowMs = this.clock.nowMs();
-    const listed = new Set(servers.map(({ shown }) => shown));
-    this.seen = new Map([...this.seen].filter(([shown, { atMs }]) => listed.has(shown) && nowMs - atMs < rememberMs));
-    this.askedMs = new Map([...this.askedMs].filter(([, atMs]) => nowMs - atMs < askEveryMs));
-    const due = servers.filter(({ shown }) => this.expiring.has(shown) || !this.askedMs.has(shown));
-    if (due.length === 0 || signal?.aborted) return;
-    const ended = new AbortController();
+    const listedServers = new Set(servers.map(({ shown: displayAddress }) => displayAddress));
+    this.chainsByServer = new Map(
+      [...this.chainsByServer].filter(
+        ([displayAddress, { timeMs }]) => listedServers.has(displayAddress) && nowMs - timeMs < chainRetentionMs,
+      ),
+    );
+    this.lastPolledMs = new Map([...this.lastPolledMs].filter(([, timeMs]) => nowMs - timeMs < pollIntervalMs));
+    const dueServers = servers.filter(
+      ({ shown: displayAddress }) => this.expiringServers.has(displayAddress) || !this.lastPolledMs.has(displayAddress),
+    );
+    if (dueServers.length === 0 || signal?.aborted) return;
+    const abortController = new AbortController();
     // Each handshake adds a listener to the signal.
-    setMaxListeners(0, ended.signal);
-    const end = (): void => ended.abort();
-    const timer = this.clock.after(handshakeTimeoutMs, end);
-    signal?.addEventListener('abort', end);
+    setMaxListeners(0, abortController.signal);
+    const abort = (): void => abortController.abort();
+    const timer = this.clock.after(handshakeTimeoutMs, abort);
+    signal?.addEventListener('abort', abort);
     await Promise.all(
-      due.map(async (server) => {
-        const chain = await fetchServerChain(server, this.files, ended.signal);
-        if (chain !== undefined) this.seen.set(server.shown, { chain, atMs: nowMs });
+      dueServers.map(async (server) => {
+        const chain = await fetchServerChain(server, this.files, abortController.signal);
+        if (chain !== undefined) this.chainsByServer.set(server.shown, { chain, timeMs: nowMs });
         // Retry sooner if the server's chain has never been read.
-        const isKnown = this.seen.has(server.shown);
-        this.askedMs.set(server.shown, isKnown ? nowMs : nowMs - askEveryMs + retryMs);
+        const hasChain = this.chainsByServer.has(server.shown);
+        this.lastPolledMs.set(server.shown, hasChain ? nowMs : nowMs - pollIntervalMs + retryMs);
       }),
     );
     timer.cancel();
-    signal?.removeEventListener('abort', end);
+    signal?.removeEventListener('abort', abort);
   }
 }
 
@@ -98,12 +109,14 @@ export class CredentialCheck {
  * Merges the results without duplicates, sorted by expiry. If several have the same kind, source and subject, the
  * earliest counts.
  */
-export function mergeCredentials(all: readonly Credentials[]): Credentials {
-  const latestFirst = all.flatMap(({ expiries }) => expiries).sort((one, other) => other.expiresAtMs - one.expiresAtMs);
-  const expiries = new Map(latestFirst.map((one) => [JSON.stringify([one.kind, one.source, one.subject]), one]));
-  const unreadable = new Map(all.flatMap((one) => one.unreadable).map((one) => [one.source, one]));
+export function mergeCredentials(results: readonly Credentials[]): Credentials {
+  const latestFirst = results
+    .flatMap(({ expiries }) => expiries)
+    .sort((item, other) => other.expiresAtMs - item.expiresAtMs);
+  const expiries = new Map(latestFirst.map((item) => [JSON.stringify([item.kind, item.source, item.subject]), item]));
+  const unreadable = new Map(results.flatMap((item) => item.unreadable).map((item) => [item.source, item]));
   return {
-    expiries: [...expiries.values()].sort((one, other) => one.expiresAtMs - other.expiresAtMs),
+    expiries: [...expiries.values()].sort((item, other) => item.expiresAtMs - other.expiresAtMs),
     unreadable: [...unreadable.values()],
   };
 }

@@ -28,20 +28,20 @@ const maxSubjectLength = 200;
 /** The latest time that a `Date` can hold. */
 const maxTimeMs = 8.64e15;
 
-function certificatesIn(text: string): readonly X509Certificate[] {
+function parseCertificates(text: string): readonly X509Certificate[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
   if (blocks === null) throw new Error('it contains no PEM certificate');
   return blocks.map((pem) => new X509Certificate(pem));
 }
 
 /** No handshake accepts a malformed date, so it counts as expired. */
-const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo) || 0;
+const expiryMsOf = ({ validTo }: X509Certificate): number => Date.parse(validTo) || 0;
 
-function dateOf(kind: CredentialKind, source: string, certificate: X509Certificate): ExpiryDate {
+function expiryDateOf(kind: CredentialKind, source: string, certificate: X509Certificate): ExpiryDate {
   // A certificate may have its names only in the subjectAltName extension.
   const name = certificate.subject || certificate.subjectAltName || '';
   const subject = name.replaceAll('\n', ', ').slice(0, maxSubjectLength);
-  return { kind, source, subject, expiresAtMs: endOf(certificate) };
+  return { kind, source, subject, expiresAtMs: expiryMsOf(certificate) };
 }
 
 function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
@@ -54,7 +54,7 @@ function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): bool
 }
 
 /** Empty if the JWT never expires. */
-function loginDates(text: string, source: string): readonly ExpiryDate[] {
+function loginExpiryDates(text: string, source: string): readonly ExpiryDate[] {
   const claims = /^\s*eyJ[\w-]*\.([\w-]+)\./m.exec(text)?.[1];
   if (claims === undefined) throw new Error('it contains no user JWT');
   const { exp, name, sub } = JSON.parse(Buffer.from(claims, 'base64url').toString()) as Record<string, unknown>;
@@ -71,24 +71,24 @@ export class TrustedCertificates {
   ) {}
 
   /** The dates of a chain up to its first trusted issuer, and of the trusted certificates from there to the root. */
-  datesOf(kind: CredentialKind, source: string, chain: readonly X509Certificate[]): readonly ExpiryDate[] {
+  expiryDatesOf(kind: CredentialKind, source: string, chain: readonly X509Certificate[]): readonly ExpiryDate[] {
     const dates: ExpiryDate[] = [];
     for (const certificate of chain.slice(0, maxChainLength)) {
-      dates.push(dateOf(kind, source, certificate));
+      dates.push(expiryDateOf(kind, source, certificate));
       const issuers = this.issuersOf(certificate);
-      if (issuers.length > 0) return [...dates, ...issuers.map((issuer) => dateOf('ca', this.source, issuer))];
+      if (issuers.length > 0) return [...dates, ...issuers.map((issuer) => expiryDateOf('ca', this.source, issuer))];
     }
     return dates;
   }
 
-  private issuersOf(first: X509Certificate): readonly X509Certificate[] {
+  private issuersOf(leaf: X509Certificate): readonly X509Certificate[] {
     const issuers: X509Certificate[] = [];
-    for (let certificate = first; issuers.length < maxChainLength; ) {
-      const issued = certificate;
+    for (let certificate = leaf; issuers.length < maxChainLength; ) {
+      const issuedCertificate = certificate;
       // A CA that was renewed with its key may be in the file twice.
       const [issuer] = this.certificates
-        .filter((candidate) => isIssuedBy(issued, candidate))
-        .sort((one, other) => endOf(other) - endOf(one));
+        .filter((candidate) => isIssuedBy(issuedCertificate, candidate))
+        .sort((certificate, other) => expiryMsOf(other) - expiryMsOf(certificate));
       if (issuer === undefined || issuers.includes(issuer)) break;
       issuers.push(issuer);
       certificate = issuer;
@@ -97,7 +97,7 @@ export class TrustedCertificates {
   }
 }
 
-export type ReadFiles = {
+export type CredentialReadResult = {
   /** The expiry dates of the client certificate and the login. */
   readonly dates: readonly ExpiryDate[];
   readonly unreadable: readonly UnreadableCredential[];
@@ -105,29 +105,32 @@ export type ReadFiles = {
   readonly trusted: () => TrustedCertificates;
 };
 
-let nodeRoots: TrustedCertificates | undefined;
+let cachedRootCertificates: TrustedCertificates | undefined;
 
-function trustedByNode(): TrustedCertificates {
-  nodeRoots ??= new TrustedCertificates("Node.js's root certificates", certificatesIn(rootCertificates.join('\n')));
-  return nodeRoots;
+function defaultTrustedCertificates(): TrustedCertificates {
+  cachedRootCertificates ??= new TrustedCertificates(
+    "Node.js's root certificates",
+    parseCertificates(rootCertificates.join('\n')),
+  );
+  return cachedRootCertificates;
 }
 
 /** Reads the files anew at each call, as each new connection does. */
 export class CredentialReader {
   /** Parsing a bundle of public CAs takes tens of milliseconds. */
-  private parsed: { readonly text: string; readonly trusted: TrustedCertificates } | undefined;
+  private caCache: { readonly text: string; readonly trusted: TrustedCertificates } | undefined;
 
   constructor(private readonly files: CredentialFiles) {}
 
   /** Never rejects. */
-  async read(): Promise<ReadFiles> {
+  async read(): Promise<CredentialReadResult> {
     const { credentials, tls: { ca, cert, ...tls } = {} } = this.files;
     // A secret that is given as a value is named by its option.
     const caFile = ca === undefined ? tls.caFile : 'tls.ca';
     const certFile = cert === undefined ? tls.certFile : 'tls.cert';
     const credentialsFile = credentials === undefined ? this.files.credentialsFile : 'credentials';
     const unreadable: UnreadableCredential[] = [];
-    const parse = async <T>(
+    const readAndParse = async <T>(
       value: Secret | undefined,
       source: string | undefined,
       parser: (text: string, source: string) => T,
@@ -140,18 +143,19 @@ export class CredentialReader {
         return undefined;
       }
     };
-    const own = await parse(ca, caFile, (text, source) => this.trustedIn(text, source));
-    const trusted = () => (caFile === undefined ? trustedByNode() : (own ?? new TrustedCertificates(caFile, [])));
-    const client = await parse(cert, certFile, (text, source) =>
-      trusted().datesOf('client', source, certificatesIn(text)),
+    const configuredCas = await readAndParse(ca, caFile, (text, source) => this.parseTrusted(text, source));
+    const trusted = () =>
+      caFile === undefined ? defaultTrustedCertificates() : (configuredCas ?? new TrustedCertificates(caFile, []));
+    const clientDates = await readAndParse(cert, certFile, (text, source) =>
+      trusted().expiryDatesOf('client', source, parseCertificates(text)),
     );
-    const login = await parse(credentials, credentialsFile, loginDates);
-    return { dates: [...(client ?? []), ...(login ?? [])], unreadable, trusted };
+    const loginExpiries = await readAndParse(credentials, credentialsFile, loginExpiryDates);
+    return { dates: [...(clientDates ?? []), ...(loginExpiries ?? [])], unreadable, trusted };
   }
 
-  private trustedIn(text: string, source: string): TrustedCertificates {
-    if (this.parsed?.text !== text)
-      this.parsed = { text, trusted: new TrustedCertificates(source, certificatesIn(text)) };
-    return this.parsed.trusted;
+  private parseTrusted(text: string, source: string): TrustedCertificates {
+    if (this.caCache?.text !== text)
+      this.caCache = { text, trusted: new TrustedCertificates(source, parseCertificates(text)) };
+    return this.caCache.trusted;
   }
 }

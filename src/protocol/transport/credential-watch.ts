@@ -1,6 +1,6 @@
 /** Keeps the expiry dates of a node's certificates and logins current, for its status and its log. */
 import type { Clock, Logger, Timer } from '../../base/index.js';
-import { type Credentials, expiryWords, isExpiring, type NodeStatus } from '../wire/index.js';
+import { type Credentials, expiryMessage, isExpiring, type NodeStatus } from '../wire/index.js';
 import type { Bus, TlsServer } from './bus.js';
 import { CredentialCheck, mergeCredentials, type NatsLogin, tlsServersOf } from './credential-check.js';
 import { currentLoginOf, type LoginFields } from './reloadable-login.js';
@@ -8,7 +8,7 @@ import { currentLoginOf, type LoginFields } from './reloadable-login.js';
 const checkEveryMs = 5000;
 const logEveryMs = 86_400_000;
 
-export type CredentialWatchParts = {
+export type CredentialWatchDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly bus: Pick<Bus, 'tlsServers'>;
@@ -19,63 +19,66 @@ export type WatchedLogins = { readonly nats: NatsLogin; readonly remotes: Readon
 
 export class CredentialWatch {
   private readonly checks: readonly (() => Promise<Credentials>)[];
-  private readonly stopping = new AbortController();
-  private found: Credentials = { expiries: [], unreadable: [] };
-  private loggedMs = new Map<string, number>();
+  private readonly stopController = new AbortController();
+  private latestResult: Credentials = { expiries: [], unreadable: [] };
+  private lastLoggedMs = new Map<string, number>();
   private timer: Timer | undefined;
 
   /** Starts checking immediately. */
   constructor(
-    private readonly parts: CredentialWatchParts,
+    private readonly deps: CredentialWatchDeps,
     { nats, remotes }: WatchedLogins,
   ) {
-    const others = Object.values(remotes).map((remote) => this.checkOf(remote, tlsServersOf));
-    this.checks = [this.checkOf(nats, () => parts.bus.tlsServers ?? []), ...others];
+    const remoteChecks = Object.values(remotes).map((remote) => this.createCheck(remote, tlsServersOf));
+    this.checks = [this.createCheck(nats, () => deps.bus.tlsServers ?? []), ...remoteChecks];
     void this.check();
   }
 
   /** After a reload the check starts afresh, so it reads the new files and asks every server again. */
-  private checkOf(configured: NatsLogin, serversOf: (login: NatsLogin) => readonly TlsServer[]) {
+  private createCheck(configuredLogin: NatsLogin, serversOf: (login: NatsLogin) => readonly TlsServer[]) {
     let check: CredentialCheck | undefined;
-    let checked: LoginFields | undefined;
+    let checkedLogin: LoginFields | undefined;
     return (): Promise<Credentials> => {
-      const current = currentLoginOf(configured);
-      const login = { ...configured, ...current };
-      if (check === undefined || current !== checked) check = new CredentialCheck(login, this.parts.clock);
-      checked = current;
-      return check.run(serversOf(login), this.stopping.signal);
+      const currentLogin = currentLoginOf(configuredLogin);
+      const login = { ...configuredLogin, ...currentLogin };
+      if (check === undefined || currentLogin !== checkedLogin) check = new CredentialCheck(login, this.deps.clock);
+      checkedLogin = currentLogin;
+      return check.run(serversOf(login), this.stopController.signal);
     };
   }
 
   get status(): Pick<NodeStatus, 'credentials'> {
-    const { expiries, unreadable } = this.found;
+    const { expiries, unreadable } = this.latestResult;
     if (expiries.length + unreadable.length === 0) return {};
-    const nowMs = this.parts.clock.wallMs();
+    const nowMs = this.deps.clock.wallMs();
     return {
-      credentials: { expiries: expiries.map((one) => ({ ...one, leftMs: one.expiresAtMs - nowMs })), unreadable },
+      credentials: {
+        expiries: expiries.map((expiry) => ({ ...expiry, leftMs: expiry.expiresAtMs - nowMs })),
+        unreadable,
+      },
     };
   }
 
   stop(): void {
-    this.stopping.abort();
+    this.stopController.abort();
     this.timer?.cancel();
   }
 
   private async check(): Promise<void> {
-    this.found = mergeCredentials(await Promise.all(this.checks.map((check) => check())));
-    if (this.stopping.signal.aborted) return;
-    this.log();
-    this.timer = this.parts.clock.after(checkEveryMs, () => void this.check());
+    this.latestResult = mergeCredentials(await Promise.all(this.checks.map((check) => check())));
+    if (this.stopController.signal.aborted) return;
+    this.logExpiring();
+    this.timer = this.deps.clock.after(checkEveryMs, () => void this.check());
   }
 
-  private log(): void {
-    const { clock, logger } = this.parts;
+  private logExpiring(): void {
+    const { clock, logger } = this.deps;
     const nowMs = clock.nowMs();
-    this.loggedMs = new Map([...this.loggedMs].filter(([, atMs]) => nowMs - atMs < logEveryMs));
-    for (const words of this.found.expiries.filter(isExpiring).map(expiryWords)) {
-      if (this.loggedMs.has(words)) continue;
-      this.loggedMs.set(words, nowMs);
-      logger.warn({}, words);
+    this.lastLoggedMs = new Map([...this.lastLoggedMs].filter(([, atMs]) => nowMs - atMs < logEveryMs));
+    for (const message of this.latestResult.expiries.filter(isExpiring).map(expiryMessage)) {
+      if (this.lastLoggedMs.has(message)) continue;
+      this.lastLoggedMs.set(message, nowMs);
+      logger.warn({}, message);
     }
   }
 }

@@ -6,18 +6,18 @@ import { isLoginRefusal, NotNatsError } from './connection.js';
  * Why a connection attempt failed. `what` has the placeholder `PLACES` for the address, so that identical failures of
  * several servers merge into one sentence.
  */
-export type Refusal = {
+export type DialRefusal = {
   readonly code: 'DENIED' | 'UNREACHABLE';
   readonly what: string;
   readonly cause: unknown;
   /**
    * The server closed the connection and its error text was lost, because a write to a closed socket ends reading too.
    */
-  readonly isMute?: true;
+  readonly isReasonLost?: true;
   /** The cause is a setting, a limit or a credential. It is reported, and retried less often. */
   readonly isPersistent?: true;
   /** The server may expect the other order of greeting and TLS handshake. */
-  readonly isOutOfOrder?: true;
+  readonly isTlsOrderMismatch?: true;
   /** True if a server has turned the attempt down, and false if the peer was silent. Absent without a TCP connection. */
   readonly isRejection?: boolean;
 };
@@ -26,7 +26,7 @@ export type Refusal = {
 export type DialProgress = {
   /** The peer accepted the TCP connection. */
   readonly hasConnected: boolean;
-  readonly isGreeted: boolean;
+  readonly hasReceivedInfo: boolean;
   /** The TLS handshake has begun. */
   readonly isEncrypted: boolean;
   /** The text of the server's error. */
@@ -39,13 +39,17 @@ export class DialTimeout extends Error {
   }
 }
 
-export const nobodyAnswers = 'no NATS server answers at PLACES';
-export const unreachable = (what: string, cause?: unknown): Refusal => ({ code: 'UNREACHABLE', what, cause });
+export const noServerMessage = 'no NATS server answers at PLACES';
+export const unreachableRefusal = (messageTemplate: string, cause?: unknown): DialRefusal => ({
+  code: 'UNREACHABLE',
+  what: messageTemplate,
+  cause,
+});
 
-export const withoutTls = unreachable(
+export const noTlsRefusal = unreachableRefusal(
   'NATS at PLACES does not offer TLS; enable TLS on the server, or connect without it',
 );
-export const otherServer = unreachable('a different NATS server than expected responds at PLACES');
+export const wrongServerRefusal = unreachableRefusal('a different NATS server than expected responds at PLACES');
 
 /** OpenSSL reports these when no known CA has signed the certificate. */
 const unknownCaCodes: readonly unknown[] = [
@@ -55,14 +59,17 @@ const unknownCaCodes: readonly unknown[] = [
   'DEPTH_ZERO_SELF_SIGNED_CERT',
 ];
 
-export function untrusted(cause: unknown): Refusal {
+export function untrustedRefusal(cause: unknown): DialRefusal {
   const advice = unknownCaCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)
     ? '; set tls.caFile to the certificate of its CA, or use a config file that does, such as one from `kvctl init --secure`'
     : '';
-  return { ...unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}${advice}`, cause), isPersistent: true };
+  return {
+    ...unreachableRefusal(`cannot trust NATS at PLACES: ${messageOf(cause)}${advice}`, cause),
+    isPersistent: true,
+  };
 }
 
-export const malformedLogin = (cause: unknown): Refusal => ({
+export const malformedLoginRefusal = (cause: unknown): DialRefusal => ({
   code: 'DENIED',
   what: `cannot log in to NATS at PLACES: ${messageOf(cause)}`,
   cause,
@@ -70,50 +77,56 @@ export const malformedLogin = (cause: unknown): Refusal => ({
 });
 
 /** A server with `handshake_first` waits for the client's handshake, and hangs up after its TLS timeout. */
-const ungreeted = (does: string, cause: unknown): Refusal => ({
-  ...unreachable(
-    `${nobodyAnswers}: the port accepts connections, but ${does} (a server with handshake_first needs nats.tls.handshakeFirst)`,
+const noGreetingRefusal = (behavior: string, cause: unknown): DialRefusal => ({
+  ...unreachableRefusal(
+    `${noServerMessage}: the port accepts connections, but ${behavior} (a server with handshake_first needs nats.tls.handshakeFirst)`,
     cause,
   ),
-  isOutOfOrder: true,
+  isTlsOrderMismatch: true,
 });
 
 /** OpenSSL reports these when it reads plain text as a TLS record. */
 const plainTextCodes: readonly unknown[] = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'];
 
 /** Explains the end of a connection that was not established. */
-export function explain(progress: DialProgress, cause: Error | undefined): Refusal {
-  const { lastError: said, isGreeted, hasConnected, isEncrypted } = progress;
-  if (said !== undefined) {
-    const isLogin = isLoginRefusal(said);
-    const what = `NATS at PLACES refused the ${isLogin ? 'log-in' : 'connection'}: ${said}`;
-    return { code: isLogin ? 'DENIED' : 'UNREACHABLE', what, cause, isPersistent: true };
+export function explainDialFailure(progress: DialProgress, cause: Error | undefined): DialRefusal {
+  const { lastError: serverError, hasReceivedInfo, hasConnected, isEncrypted } = progress;
+  if (serverError !== undefined) {
+    const isLoginError = isLoginRefusal(serverError);
+    const messageTemplate = `NATS at PLACES refused the ${isLoginError ? 'log-in' : 'connection'}: ${serverError}`;
+    return { code: isLoginError ? 'DENIED' : 'UNREACHABLE', what: messageTemplate, cause, isPersistent: true };
   }
-  if (!hasConnected) return unreachable(nobodyAnswers, cause);
+  if (!hasConnected) return unreachableRefusal(noServerMessage, cause);
   if (cause instanceof NotNatsError)
-    return unreachable(`${nobodyAnswers}: the server there does not speak the NATS protocol`, cause);
-  if (!isGreeted && !isEncrypted)
-    return ungreeted(cause instanceof DialTimeout ? 'sends nothing' : 'closes them', cause);
-  if (!isGreeted && plainTextCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)) {
-    const what =
+    return unreachableRefusal(`${noServerMessage}: the server there does not speak the NATS protocol`, cause);
+  if (!hasReceivedInfo && !isEncrypted)
+    return noGreetingRefusal(cause instanceof DialTimeout ? 'sends nothing' : 'closes them', cause);
+  if (!hasReceivedInfo && plainTextCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)) {
+    const messageTemplate =
       'cannot begin with TLS at PLACES: nats.tls.handshakeFirst is set, but the server has no handshake_first';
-    return { ...unreachable(what, cause), isOutOfOrder: true, isPersistent: true };
+    return { ...unreachableRefusal(messageTemplate, cause), isTlsOrderMismatch: true, isPersistent: true };
   }
   if (cause instanceof DialTimeout) {
-    return unreachable(`${nobodyAnswers}: the port accepts connections, but sends nothing`, cause);
+    return unreachableRefusal(`${noServerMessage}: the port accepts connections, but sends nothing`, cause);
   }
   // An error of Node.js comes from TLS unless it names a system call, as socket errors do.
-  if (isEncrypted && cause !== undefined && !('syscall' in cause)) return untrusted(cause);
-  if (!isGreeted) return unreachable(nobodyAnswers, cause);
+  if (isEncrypted && cause !== undefined && !('syscall' in cause)) return untrustedRefusal(cause);
+  if (!hasReceivedInfo) return unreachableRefusal(noServerMessage, cause);
   return {
-    ...unreachable('NATS at PLACES refused the connection without giving a reason; see the log of nats-server', cause),
-    isMute: true,
+    ...unreachableRefusal(
+      'NATS at PLACES refused the connection without giving a reason; see the log of nats-server',
+      cause,
+    ),
+    isReasonLost: true,
     isPersistent: true,
   };
 }
 
 /** Sets `isRejection` if the peer has accepted the TCP connection. */
-export function withRejection(refusal: Refusal, { hasConnected, isGreeted, isEncrypted }: DialProgress): Refusal {
+export function withRejection(
+  refusal: DialRefusal,
+  { hasConnected, hasReceivedInfo, isEncrypted }: DialProgress,
+): DialRefusal {
   if (!hasConnected) return refusal;
-  return { ...refusal, isRejection: (isGreeted || isEncrypted) && !(refusal.cause instanceof DialTimeout) };
+  return { ...refusal, isRejection: (hasReceivedInfo || isEncrypted) && !(refusal.cause instanceof DialTimeout) };
 }

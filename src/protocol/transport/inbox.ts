@@ -3,13 +3,13 @@
  * responses to single requests on `<inbox>.r<number>`.
  */
 import { assert, type Clock, type Happened, RingraftError, type Timer } from '../../base/index.js';
-import { inParts, isPart, PartJoiner } from '../wire/index.js';
+import { isPart, PartJoiner, splitIntoParts } from '../wire/index.js';
 import type { Bus, BusHeaders, BusMessage, BusSubscription } from './bus.js';
 
-type Waiting = {
+type InboxRequest = {
   readonly subject: string;
   timer: Timer;
-  copyTimer?: Timer;
+  resendTimer?: Timer;
   /** The `happened` to report if the request gets no response. */
   readonly happened: Happened;
   readonly resolve: (message: BusMessage) => void;
@@ -17,22 +17,22 @@ type Waiting = {
   /** The JetStream stream that captured the request and acknowledged it, if any. */
   stream: string | undefined;
   /** The parts of the response that have arrived, if it is larger than a message. */
-  parts: PartJoiner | undefined;
+  partJoiner: PartJoiner | undefined;
 };
 
 /** The stream name, if the payload is a JetStream publish acknowledgement. No response of a node starts like one. */
-export const streamIn = (payload: Buffer): string | undefined =>
+export const ackedStreamName = (payload: Buffer): string | undefined =>
   payload[0] === leftBrace ? /^\{"stream":\s*"([^"]+)"/.exec(payload.subarray(0, 300).toString())?.[1] : undefined;
 
 const leftBrace = 0x7b;
 const letterR = 0x72;
 
 /** The suffix of a timeout message when only a JetStream stream responded. */
-export const streamWords = (stream: string, subject: string): string =>
+export const streamCaptureMessage = (stream: string, subject: string): string =>
   `; only the JetStream stream ${stream} responded: remove ${subject} from its subjects`;
 
 /** The message of a timeout after the response had begun to arrive. */
-export const missingPartsWords = (subject: string, timeoutMs: number): string =>
+export const missingPartsMessage = (subject: string, timeoutMs: number): string =>
   `only some parts of the response on ${subject} arrived within ${Math.round(timeoutMs)} ms. It is larger than max_payload: raise the timeout, and let NATS allow several responses to one request (allow_responses, response_type)`;
 
 /** Whether the error is the NATS "no responders" status. */
@@ -40,15 +40,15 @@ export const isNoResponders = (error: unknown): boolean =>
   error instanceof RingraftError && error.code === 'UNREACHABLE' && error.fields.noResponders === true;
 
 export class Inbox {
-  private readonly root: string;
-  private readonly tokenAt: number;
+  private readonly inboxSubject: string;
+  private readonly tokenOffset: number;
   private readonly subscription: BusSubscription;
-  private readonly waiting = new Map<string, Waiting>();
-  private nextRequest = 0;
+  private readonly pendingRequests = new Map<string, InboxRequest>();
+  private nextRequestNumber = 0;
   /** When a part of any response last arrived. Other responses may be queued behind the rest of that one. */
   private lastPartMs = Number.NEGATIVE_INFINITY;
   private onResults: (token: string, message: BusMessage) => void = () => {};
-  private closed = false;
+  private isClosed = false;
   /** See `ServingCluster.route`. Requests for a node or for the manager pass their subject through it. */
   route: (subject: string) => string = (subject) => subject;
   /** The headers of requests that change state. */
@@ -58,11 +58,11 @@ export class Inbox {
     private readonly bus: Bus,
     private readonly clock: Clock,
   ) {
-    this.root = bus.newInbox();
-    this.tokenAt = this.root.length + 1;
-    const subject = `${this.root}.*`;
+    this.inboxSubject = bus.newInbox();
+    this.tokenOffset = this.inboxSubject.length + 1;
+    const subject = `${this.inboxSubject}.*`;
     bus.onError((lane, error) => {
-      if (lane === 'client' && error.code === 'DENIED') this.refuse(error, subject);
+      if (lane === 'client' && error.code === 'DENIED') this.rejectDenied(error, subject);
     });
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
@@ -73,76 +73,76 @@ export class Inbox {
   }
 
   subjectOf(token: string): string {
-    return `${this.root}.${token}`;
+    return `${this.inboxSubject}.${token}`;
   }
 
   private receive(message: BusMessage): void {
     const { subject } = message;
-    if (subject.charCodeAt(this.tokenAt) !== letterR) {
-      this.onResults(subject.slice(this.tokenAt), message);
+    if (subject.charCodeAt(this.tokenOffset) !== letterR) {
+      this.onResults(subject.slice(this.tokenOffset), message);
       return;
     }
-    const isParted = isPart(message.payload);
-    if (isParted) this.lastPartMs = this.clock.nowMs();
-    const waiting = this.waiting.get(subject);
-    if (waiting === undefined) return;
-    const stream = streamIn(message.payload);
+    const isPartMessage = isPart(message.payload);
+    if (isPartMessage) this.lastPartMs = this.clock.nowMs();
+    const pending = this.pendingRequests.get(subject);
+    if (pending === undefined) return;
+    const stream = ackedStreamName(message.payload);
     if (stream !== undefined) {
       // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
-      waiting.stream = stream;
+      pending.stream = stream;
       return;
     }
-    if (isParted) waiting.parts ??= new PartJoiner();
-    const payload = waiting.parts === undefined ? message.payload : waiting.parts.take(message.payload);
+    if (isPartMessage) pending.partJoiner ??= new PartJoiner();
+    const payload = pending.partJoiner === undefined ? message.payload : pending.partJoiner.accept(message.payload);
     if (payload === undefined) return;
-    this.remove(subject, waiting);
+    this.remove(subject, pending);
     if (message.noResponders) {
-      const fields = { subject: waiting.subject, noResponders: true };
-      waiting.reject(new RingraftError('UNREACHABLE', `no responders on ${waiting.subject}`, { fields }));
+      const fields = { subject: pending.subject, noResponders: true };
+      pending.reject(new RingraftError('UNREACHABLE', `no responders on ${pending.subject}`, { fields }));
     } else {
-      waiting.resolve(payload === message.payload ? message : { ...message, payload });
+      pending.resolve(payload === message.payload ? message : { ...message, payload });
     }
   }
 
   /** Fails requests at once when NATS denies publishing them or subscribing to their responses. */
-  private refuse(error: RingraftError, ownSubject: string): void {
+  private rejectDenied(error: RingraftError, inboxWildcard: string): void {
     const { subject } = error.fields;
-    for (const [replyTo, waiting] of this.waiting) {
-      if (subject !== ownSubject && subject !== waiting.subject) continue;
-      this.remove(replyTo, waiting);
+    for (const [replyTo, pending] of this.pendingRequests) {
+      if (subject !== inboxWildcard && subject !== pending.subject) continue;
+      this.remove(replyTo, pending);
       // If only the reply subscription is denied, the request was still delivered.
-      const happened = subject === ownSubject ? waiting.happened : 'no';
+      const happened = subject === inboxWildcard ? pending.happened : 'no';
       const { code, message, fields } = error;
-      waiting.reject(happened === 'no' ? error : new RingraftError(code, message, { happened, fields, cause: error }));
+      pending.reject(happened === 'no' ? error : new RingraftError(code, message, { happened, fields, cause: error }));
     }
   }
 
   /** Like `request`, for a JSON request to a node's admin subject, which is sent in parts if it is larger than a message. */
-  requestInParts(subject: string, payload: Buffer, timeoutMs: number, isOrder: boolean): Promise<BusMessage> {
-    return this.request(subject, inParts(payload, this.bus.maxPayloadBytes), timeoutMs, isOrder);
+  requestInParts(subject: string, payload: Buffer, timeoutMs: number, isCommand: boolean): Promise<BusMessage> {
+    return this.request(subject, splitIntoParts(payload, this.bus.maxPayloadBytes), timeoutMs, isCommand);
   }
 
   /**
    * Sends one request and resolves with its response, whose payload may be kept. Rejects with UNREACHABLE at once if
    * the subject has no responders, with TIMEOUT after `timeoutMs`, with DENIED if NATS does not permit it, and with
    * CLOSED if the client is closed.
-   * - `isOrder`: the request changes state, so without a response its outcome is unknown.
-   * - `copyIntervalMs`: the request is resent at this interval, and the first response wins.
-   * - `maxMs`: `timeoutMs` starts again whenever a part arrives, up to this time in all. No copies are sent meanwhile.
+   * - `isCommand`: the request changes state, so without a response its outcome is unknown.
+   * - `resendIntervalMs`: the request is resent at this interval, and the first response wins.
+   * - `maxTotalMs`: `timeoutMs` starts again whenever a part arrives, up to this time in all. No copies are sent meanwhile.
    * - `graceMs`: called whenever the time is up. It returns how much longer to wait, or 0.
    */
   request(
     subject: string,
     payload: Buffer | readonly Buffer[],
     timeoutMs: number,
-    isOrder = false,
-    copyIntervalMs?: number,
-    maxMs = timeoutMs,
+    isCommand = false,
+    resendIntervalMs?: number,
+    maxTotalMs = timeoutMs,
     graceMs?: () => number,
   ): Promise<BusMessage> {
-    const happened = isOrder ? 'unknown' : 'no';
+    const happened = isCommand ? 'unknown' : 'no';
     return new Promise((resolve, reject) => {
-      if (this.closed) {
+      if (this.isClosed) {
         reject(new RingraftError('CLOSED', 'the client is closed'));
         return;
       }
@@ -152,41 +152,52 @@ export class Inbox {
         reject(refusal);
         return;
       }
-      const replyTo = this.subjectOf(`r${this.nextRequest++}`);
+      const replyTo = this.subjectOf(`r${this.nextRequestNumber++}`);
       const sentMs = this.clock.nowMs();
       let dueMs = sentMs + timeoutMs;
       const expire = (): void => {
-        const laterMs = Math.max(Math.min(this.lastPartMs + timeoutMs, sentMs + maxMs), dueMs + (graceMs?.() ?? 0));
-        if (laterMs > dueMs) {
-          dueMs = laterMs;
-          waiting.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), expire);
+        const extendedDueMs = Math.max(
+          Math.min(this.lastPartMs + timeoutMs, sentMs + maxTotalMs),
+          dueMs + (graceMs?.() ?? 0),
+        );
+        if (extendedDueMs > dueMs) {
+          dueMs = extendedDueMs;
+          pending.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), expire);
           return;
         }
-        this.remove(replyTo, waiting);
-        const { stream } = waiting;
-        const isIncomplete = waiting.parts !== undefined;
-        const also = stream === undefined ? '' : streamWords(stream, subject);
+        this.remove(replyTo, pending);
+        const { stream } = pending;
+        const isIncomplete = pending.partJoiner !== undefined;
+        const streamHint = stream === undefined ? '' : streamCaptureMessage(stream, subject);
         const message = isIncomplete
-          ? missingPartsWords(subject, timeoutMs)
-          : `no response on ${subject} within ${Math.round(timeoutMs)} ms${also}`;
+          ? missingPartsMessage(subject, timeoutMs)
+          : `no response on ${subject} within ${Math.round(timeoutMs)} ms${streamHint}`;
         const fields = { subject, ...(stream === undefined ? {} : { stream }), ...(isIncomplete && { isIncomplete }) };
         reject(new RingraftError('TIMEOUT', message, { happened, fields }));
       };
       const timer = this.clock.after(Math.max(0, timeoutMs), expire);
-      const waiting: Waiting = { subject, timer, happened, resolve, reject, stream: undefined, parts: undefined };
-      this.waiting.set(replyTo, waiting);
-      const headers = isOrder ? this.commandHeaders() : undefined;
+      const pending: InboxRequest = {
+        subject,
+        timer,
+        happened,
+        resolve,
+        reject,
+        stream: undefined,
+        partJoiner: undefined,
+      };
+      this.pendingRequests.set(replyTo, pending);
+      const headers = isCommand ? this.commandHeaders() : undefined;
       const send = (): void => {
-        if (copyIntervalMs !== undefined) waiting.copyTimer = this.clock.after(copyIntervalMs, sendCopy);
+        if (resendIntervalMs !== undefined) pending.resendTimer = this.clock.after(resendIntervalMs, resend);
         try {
           for (const part of Buffer.isBuffer(payload) ? [payload] : payload)
             this.bus.publish('client', subject, part, { replyTo, ...(headers && { headers }) });
         } catch (error) {
-          this.remove(replyTo, waiting);
+          this.remove(replyTo, pending);
           reject(error);
         }
       };
-      const sendCopy = (): void => {
+      const resend = (): void => {
         if (this.lastPartMs < sentMs - timeoutMs) send();
       };
       send();
@@ -194,18 +205,18 @@ export class Inbox {
   }
 
   close(): void {
-    assert(!this.closed, 'an inbox must be closed only once');
-    this.closed = true;
+    assert(!this.isClosed, 'an inbox must be closed only once');
+    this.isClosed = true;
     this.subscription.unsubscribe();
-    for (const [replyTo, waiting] of this.waiting) {
-      this.remove(replyTo, waiting);
-      waiting.reject(new RingraftError('CLOSED', 'the client was closed', { happened: waiting.happened }));
+    for (const [replyTo, pending] of this.pendingRequests) {
+      this.remove(replyTo, pending);
+      pending.reject(new RingraftError('CLOSED', 'the client was closed', { happened: pending.happened }));
     }
   }
 
-  private remove(replyTo: string, { timer, copyTimer }: Waiting): void {
-    this.waiting.delete(replyTo);
+  private remove(replyTo: string, { timer, resendTimer }: InboxRequest): void {
+    this.pendingRequests.delete(replyTo);
     timer.cancel();
-    copyTimer?.cancel();
+    resendTimer?.cancel();
   }
 }

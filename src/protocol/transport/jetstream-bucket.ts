@@ -10,14 +10,14 @@ import type { Bus, BusMessage } from './bus.js';
 import { isMarkerMessage, lifetimeMsOf, type StreamTtl } from './jetstream-messages.js';
 import {
   type ApiError,
-  deliveryOf,
   JetStreamRequests,
-  messageIn,
   nanosPerMs,
+  parseDelivery,
   type StreamMessage,
   streamNotFound,
+  toStreamMessage,
 } from './jetstream-requests.js';
-import { readNextPage, Stream } from './jetstream-stream.js';
+import { JetStreamReader, readNextPage } from './jetstream-stream.js';
 import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
@@ -44,39 +44,44 @@ type StreamConfig = {
 };
 type ConsumerInfo = { readonly name: string; readonly ts?: string; readonly num_pending: number };
 
-async function call<Answer>(requests: JetStreamRequests, subject: string, request: object): Promise<Answer> {
+async function callApi<ResponseBody>(
+  requests: JetStreamRequests,
+  subject: string,
+  request: object,
+): Promise<ResponseBody> {
   const [response] = await requests.gather(subject, request, timeoutMs, () => true);
   if (response === undefined) throw new Error(`no response to $JS.API.${subject}`);
   if (response.noResponders) throw new Error('JetStream is not enabled for this server or account');
-  const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: ApiError };
-  if (answer.error !== undefined) throw Object.assign(new Error(answer.error.description), answer.error);
-  return answer;
+  const body = JSON.parse(response.payload.toString()) as ResponseBody & { readonly error?: ApiError };
+  if (body.error !== undefined) throw Object.assign(new Error(body.error.description), body.error);
+  return body;
 }
 
 /** Ends once it has caught up with the stream. */
-async function* messagesAfter(stream: Stream, start: number): AsyncGenerator<StreamMessage> {
-  for (let after = start; ; ) {
-    const { last_seq: last } = (await stream.info()).state;
-    if (after >= last) return;
-    const { messages, upTo } = await readNextPage(stream, after);
+async function* messagesAfter(stream: JetStreamReader, startSequence: number): AsyncGenerator<StreamMessage> {
+  for (let afterSequence = startSequence; ; ) {
+    const { last_seq: lastSequence } = (await stream.info()).state;
+    if (afterSequence >= lastSequence) return;
+    const { messages, upTo } = await readNextPage(stream, afterSequence);
     yield* messages;
-    if (upTo >= last) return;
-    after = upTo;
+    if (upTo >= lastSequence) return;
+    afterSequence = upTo;
   }
 }
 
 /** The first pass finds the last message of each key, so that no value is held. */
-async function* lastMessagesAfter(stream: Stream, after: number): AsyncGenerator<StreamMessage> {
-  const lastOf = new Map<string, number>();
-  for await (const { subject, sequence } of messagesAfter(stream, after)) lastOf.set(subject, sequence);
-  if (lastOf.size === 0) return;
-  for await (const message of messagesAfter(stream, after))
-    if (message.sequence >= (lastOf.get(message.subject) ?? 0)) yield message;
+async function* lastMessagesAfter(stream: JetStreamReader, afterSequence: number): AsyncGenerator<StreamMessage> {
+  const lastSequenceBySubject = new Map<string, number>();
+  for await (const { subject, sequence } of messagesAfter(stream, afterSequence))
+    lastSequenceBySubject.set(subject, sequence);
+  if (lastSequenceBySubject.size === 0) return;
+  for await (const message of messagesAfter(stream, afterSequence))
+    if (message.sequence >= (lastSequenceBySubject.get(message.subject) ?? 0)) yield message;
 }
 
 async function* lastMessages(
   requests: JetStreamRequests,
-  stream: Stream,
+  stream: JetStreamReader,
   config: StreamConfig,
 ): AsyncGenerator<StreamMessage> {
   const { isRingraft, state } = await stream.info();
@@ -84,7 +89,7 @@ async function* lastMessages(
     name,
     ts,
     num_pending: pending,
-  } = await call<ConsumerInfo>(requests, `CONSUMER.CREATE.${stream.name}`, {
+  } = await callApi<ConsumerInfo>(requests, `CONSUMER.CREATE.${stream.name}`, {
     stream_name: stream.name,
     config: {
       deliver_policy: 'last_per_subject',
@@ -96,48 +101,49 @@ async function* lastMessages(
       num_replicas: 1,
     },
   });
-  const next = `CONSUMER.MSG.NEXT.${stream.name}.${name}`;
-  const pull = { batch: messagesPerPage, expires: (isRingraft ? timeoutMs / 2 : pullWaitMs) * nanosPerMs };
+  const pullSubject = `CONSUMER.MSG.NEXT.${stream.name}.${name}`;
+  const pullRequest = { batch: messagesPerPage, expires: (isRingraft ? timeoutMs / 2 : pullWaitMs) * nanosPerMs };
   const endsPage = (message: BusMessage, count: number): boolean =>
-    count === messagesPerPage || (deliveryOf(message)?.pending ?? 0) === 0;
+    count === messagesPerPage || (parseDelivery(message)?.pending ?? 0) === 0;
   // In place of a removed message, nats-server 2.9 delivers the next one, which may be an old value of a deleted key. Later
   // servers are known by `ts`.
   const maySubstitute = ts === undefined && !isRingraft && config.max_msgs_per_subject !== 1;
-  const hasChanged = (now: typeof state): boolean => now.last_seq !== state.last_seq || now.messages !== state.messages;
-  let last = { sequence: 0, streamSequence: 0, pending };
-  for (let before = -1; last.pending > 0 && last.sequence > before; ) {
-    before = last.sequence;
-    const page = await requests.gather(next, pull, timeoutMs, endsPage);
+  const hasChanged = (currentState: typeof state): boolean =>
+    currentState.last_seq !== state.last_seq || currentState.messages !== state.messages;
+  let lastDelivery = { sequence: 0, streamSequence: 0, pending };
+  for (let previousSequence = -1; lastDelivery.pending > 0 && lastDelivery.sequence > previousSequence; ) {
+    previousSequence = lastDelivery.sequence;
+    const page = await requests.gather(pullSubject, pullRequest, timeoutMs, endsPage);
     if (maySubstitute && hasChanged((await stream.info()).state)) break;
     for (const message of page) {
-      const delivery = deliveryOf(message);
+      const delivery = parseDelivery(message);
       if (delivery === undefined) continue;
       // The consumer resends nothing that was lost with a connection, or arrived after its page had timed out.
-      if (delivery.sequence !== last.sequence + 1)
+      if (delivery.sequence !== lastDelivery.sequence + 1)
         throw new Error('messages were lost in transit, so keys would be missing; try again');
-      last = delivery;
-      yield messageIn(message, delivery);
+      lastDelivery = delivery;
+      yield toStreamMessage(message, delivery);
     }
   }
   // Ringraft's count is reliable, but the revisions of a sharded bucket have no order to go on in.
   if (isRingraft) {
-    if (last.pending === 0) return;
+    if (lastDelivery.pending === 0) return;
     throw new RingraftError(
       'TIMEOUT',
       `timed out waiting for the remaining messages of ${stream.name} from Ringraft; try again`,
     );
   }
   try {
-    yield* lastMessagesAfter(stream, last.streamSequence);
+    yield* lastMessagesAfter(stream, lastDelivery.streamSequence);
   } catch (error) {
     // A login that may only create a consumer and pull from it has to rely on the count.
-    if (last.pending > 0 || !isRingraftError(error, 'DENIED')) throw error;
+    if (lastDelivery.pending > 0 || !isRingraftError(error, 'DENIED')) throw error;
   }
 }
 
-async function* entriesOf(bus: Bus, stream: Stream): AsyncGenerator<JetStreamEntry> {
+async function* entriesOf(bus: Bus, stream: JetStreamReader): AsyncGenerator<JetStreamEntry> {
   const requests = new JetStreamRequests(bus);
-  const { config } = await call<{ readonly config: StreamConfig }>(requests, `STREAM.INFO.${stream.name}`, {});
+  const { config } = await callApi<{ readonly config: StreamConfig }>(requests, `STREAM.INFO.${stream.name}`, {});
   const ttl: StreamTtl = { ttlMs: config.max_age / nanosPerMs, allowsTtl: config.allow_msg_ttl === true };
   for await (const { subject, payload, headers, storedAtMs } of lastMessages(requests, stream, config)) {
     if (headers === undefined) throw new Error(`the headers of ${subject} are malformed or too long`);
@@ -156,16 +162,16 @@ export async function* readJetStreamBucket(options: NatsOptions, bucket: string)
   if (!/^[-\w]+$/.test(bucket))
     throw new RingraftError('BAD_REQUEST', `invalid JetStream bucket name ${JSON.stringify(bucket)}`);
   const bus = await connectNats(options, ['client']);
-  const stream = new Stream(bus, `KV_${bucket}`, undefined, timeoutMs);
+  const stream = new JetStreamReader(bus, `KV_${bucket}`, undefined, timeoutMs);
   try {
     yield* entriesOf(bus, stream);
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
-    const isMissing = (cause as ApiError).err_code === streamNotFound;
-    const what = isMissing ? 'not found' : messageOf(cause);
+    const isStreamMissing = (cause as ApiError).err_code === streamNotFound;
+    const reason = isStreamMissing ? 'not found' : messageOf(cause);
     throw new RingraftError(
-      isMissing ? 'NOT_FOUND' : 'UNREACHABLE',
-      `cannot read JetStream bucket ${bucket}: ${what}`,
+      isStreamMissing ? 'NOT_FOUND' : 'UNREACHABLE',
+      `cannot read JetStream bucket ${bucket}: ${reason}`,
       { cause },
     );
   } finally {

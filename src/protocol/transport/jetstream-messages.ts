@@ -1,5 +1,5 @@
 /** What the headers of a message in a bucket of real JetStream mean. Pure. */
-import { messageTtlOf } from '../../base/index.js';
+import { parseMessageTtl } from '../../base/index.js';
 import type { BusHeaders } from './bus.js';
 
 /** `ttlMs` is the stream's `max_age`. Without `allowsTtl`, the server has ignored the header `Nats-TTL`. */
@@ -8,7 +8,7 @@ export type StreamTtl = { readonly ttlMs: number; readonly allowsTtl: boolean };
 /** The TTL that the message has of its own: 0 means never, and undefined none. The server drops fractions of a second. */
 export function ownTtlMsOf({ 'Nats-TTL': text }: BusHeaders, { allowsTtl }: StreamTtl): number | undefined {
   if (text === undefined || !allowsTtl) return undefined;
-  return text.toLowerCase() === 'never' ? 0 : Math.floor((messageTtlOf(text) ?? 0) / 1000) * 1000 || undefined;
+  return text.toLowerCase() === 'never' ? 0 : Math.floor((parseMessageTtl(text) ?? 0) / 1000) * 1000 || undefined;
 }
 
 /** How long the server keeps the message; 0: for ever. Only `never` exempts a message from the stream's TTL. */

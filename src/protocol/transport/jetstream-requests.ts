@@ -20,16 +20,16 @@ export type Delivery = {
  * Reads the facts of a delivery from the subject for acknowledgements. Its long form
  * has a domain and an account before the stream. Returns undefined for a status message, which has no such subject.
  */
-export function deliveryOf({ replyTo }: BusMessage): Delivery | undefined {
+export function parseDelivery({ replyTo }: BusMessage): Delivery | undefined {
   const tokens = replyTo?.split('.');
   if (tokens === undefined) return undefined;
-  const at = tokens.length === 9 ? 7 : 9;
+  const timestampIndex = tokens.length === 9 ? 7 : 9;
   return {
-    streamSequence: Number(tokens[at - 2]),
-    sequence: Number(tokens[at - 1]),
+    streamSequence: Number(tokens[timestampIndex - 2]),
+    sequence: Number(tokens[timestampIndex - 1]),
     // A number cannot hold the nanoseconds, and might be rounded up to the next millisecond.
-    storedAtMs: Number(tokens[at]?.slice(0, -3)) / 1000,
-    pending: Number(tokens[at + 1]),
+    storedAtMs: Number(tokens[timestampIndex]?.slice(0, -3)) / 1000,
+    pending: Number(tokens[timestampIndex + 1]),
   };
 }
 
@@ -42,7 +42,7 @@ export type StreamMessage = {
   readonly headers: BusHeaders | undefined;
 };
 
-export const messageIn = (
+export const toStreamMessage = (
   { subject, payload, headers = {}, hasBadHeaders }: BusMessage,
   { streamSequence: sequence, storedAtMs }: Delivery,
 ): StreamMessage => ({ sequence, storedAtMs, subject, payload, headers: hasBadHeaders ? undefined : headers });
@@ -59,12 +59,12 @@ export class JetStreamRequests {
   }
 
   /** Ends the requests in flight as their timeouts would. */
-  abandon(): void {
+  abortAll(): void {
     for (const request of this.inFlight) request.abort();
   }
 
   /**
-   * Collects the responses until `isLast` holds for one, or until the timeout. With `quietMs`, each response replaces the
+   * Collects the responses until `isLast` holds for one, or until the timeout. With `idleTimeoutMs`, each response replaces the
    * timeout by that time. Rejects with DENIED.
    */
   gather(
@@ -72,18 +72,18 @@ export class JetStreamRequests {
     request: object | undefined,
     timeoutMs: number,
     isLast: (message: BusMessage, count: number) => boolean,
-    quietMs?: number,
+    idleTimeoutMs?: number,
   ): Promise<readonly BusMessage[]> {
-    const abandonment = new AbortController();
-    this.inFlight.add(abandonment);
+    const abortController = new AbortController();
+    this.inFlight.add(abortController);
     return gather(this.bus, systemClock, {
       subject: `${this.prefix}.${subject}`,
       mappedSubject: `$JS.API.${subject}`,
       payload: Buffer.from(JSON.stringify(request) ?? ''),
       timeoutMs,
-      signal: abandonment.signal,
+      signal: abortController.signal,
       parse: (message) => message,
-      waitMsAfter: (message, count) => (isLast(message, count) ? 0 : quietMs),
-    }).finally(() => this.inFlight.delete(abandonment));
+      waitMsAfter: (message, count) => (isLast(message, count) ? 0 : idleTimeoutMs),
+    }).finally(() => this.inFlight.delete(abortController));
   }
 }

@@ -2,49 +2,52 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RingraftError } from '../../base/index.js';
 import type { BusMessage, BusSubscription } from './bus.js';
-import type { Connection, Subscription, Violation } from './connection.js';
+import type { Connection, PermissionViolation, Subscription } from './connection.js';
 
 /** The retry interval for denied subscriptions. Permissions can change on an open connection without notice. */
-const listenAgainMs = 2000;
+const resubscribeIntervalMs = 2000;
 
 /** A subscription that outlives individual connections. */
-type Listener = {
+type LaneListener = {
   readonly subject: string;
   readonly queue: string | undefined;
   readonly callback: (message: BusMessage) => void;
-  on: { readonly subscription: Subscription; readonly connection: Connection }[];
+  bindings: { readonly subscription: Subscription; readonly connection: Connection }[];
   refusal: RingraftError | undefined;
 };
 
-function unsubscribe(listener: Listener): void {
-  for (const { subscription, connection } of listener.on.splice(0)) connection.unsubscribe(subscription);
+function unsubscribe(listener: LaneListener): void {
+  for (const { subscription, connection } of listener.bindings.splice(0)) connection.unsubscribe(subscription);
 }
 
 export class LaneSubscriptions {
-  private readonly listeners = new Set<Listener>();
-  private isListeningAgain = false;
+  private readonly listeners = new Set<LaneListener>();
+  private isResubscribing = false;
 
   constructor(
     private readonly currentConnection: () => Connection | undefined,
-    private readonly closing: AbortSignal,
+    private readonly closeSignal: AbortSignal,
     private readonly onDenied: (error: RingraftError) => void,
   ) {}
 
   /** Repeats all subscriptions on a new connection. */
-  addTo(connection: Connection): void {
+  resubscribeOn(connection: Connection): void {
     for (const listener of this.listeners) this.listen(listener, connection);
   }
 
-  private listen(listener: Listener, connection: Connection): void {
+  private listen(listener: LaneListener, connection: Connection): void {
     const subscription = connection.subscribe(listener.subject, listener.queue, listener.callback);
-    listener.on = [...listener.on.filter((other) => !other.connection.isClosed), { subscription, connection }];
+    listener.bindings = [
+      ...listener.bindings.filter((other) => !other.connection.isClosed),
+      { subscription, connection },
+    ];
   }
 
   subscribe(subject: string, queue: string | undefined, callback: (message: BusMessage) => void): BusSubscription {
-    const listener: Listener = { subject, queue, callback, on: [], refusal: undefined };
+    const listener: LaneListener = { subject, queue, callback, bindings: [], refusal: undefined };
     this.listeners.add(listener);
-    const current = this.currentConnection();
-    if (current !== undefined && !this.closing.aborted) this.listen(listener, current);
+    const connection = this.currentConnection();
+    if (connection !== undefined && !this.closeSignal.aborted) this.listen(listener, connection);
     return {
       get refusal() {
         return listener.refusal;
@@ -55,41 +58,44 @@ export class LaneSubscriptions {
       },
       drain: async () => {
         this.listeners.delete(listener);
-        await Promise.all(listener.on.map(({ subscription, connection }) => connection.drain(subscription)));
+        await Promise.all(listener.bindings.map(({ subscription, connection }) => connection.drain(subscription)));
       },
     };
   }
 
-  onViolation({ operation, subject }: Violation): void {
+  onViolation({ operation, subject }: PermissionViolation): void {
     const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
       fields: { subject },
     });
-    const deaf = [...this.listeners].filter((listener) => operation === 'subscription' && listener.subject === subject);
-    const isKnown = deaf.length > 0 && deaf.every(({ refusal }) => refusal !== undefined);
-    for (const listener of deaf) listener.refusal = error;
-    if (deaf.length > 0) void this.listenAgain();
-    if (!isKnown) this.onDenied(error);
+    const deniedListeners = [...this.listeners].filter(
+      (listener) => operation === 'subscription' && listener.subject === subject,
+    );
+    const isAlreadyDenied = deniedListeners.length > 0 && deniedListeners.every(({ refusal }) => refusal !== undefined);
+    for (const listener of deniedListeners) listener.refusal = error;
+    if (deniedListeners.length > 0) void this.retryDenied();
+    if (!isAlreadyDenied) this.onDenied(error);
   }
 
   /** Retries denied subscriptions until the server allows them all. */
-  private async listenAgain(): Promise<void> {
-    if (this.isListeningAgain) return;
-    this.isListeningAgain = true;
+  private async retryDenied(): Promise<void> {
+    if (this.isResubscribing) return;
+    this.isResubscribing = true;
     for (;;) {
-      await sleep(listenAgainMs, undefined, { signal: this.closing }).catch(() => {});
+      await sleep(resubscribeIntervalMs, undefined, { signal: this.closeSignal }).catch(() => {});
       const connection = this.currentConnection();
-      const deaf = [...this.listeners].filter(({ refusal }) => refusal !== undefined);
-      if (deaf.length === 0 || this.closing.aborted) break;
+      const deniedListeners = [...this.listeners].filter(({ refusal }) => refusal !== undefined);
+      if (deniedListeners.length === 0 || this.closeSignal.aborted) break;
       if (connection === undefined) continue;
-      const tried = new Map(deaf.map((listener) => [listener, listener.refusal]));
-      for (const listener of deaf) {
+      const previousRefusals = new Map(deniedListeners.map((listener) => [listener, listener.refusal]));
+      for (const listener of deniedListeners) {
         unsubscribe(listener);
         this.listen(listener, connection);
       }
       // The server sends a denial before the pong.
       if (!(await connection.flush())) continue;
-      for (const [listener, refusal] of tried) if (listener.refusal === refusal) listener.refusal = undefined;
+      for (const [listener, refusal] of previousRefusals)
+        if (listener.refusal === refusal) listener.refusal = undefined;
     }
-    this.isListeningAgain = false;
+    this.isResubscribing = false;
   }
 }

@@ -20,61 +20,64 @@ export const minLargeBytes = 64 * 1024;
 
 export type LargeResponseLimits = {
   /** No further response is sent while this many bytes are in flight, in total or for one client. */
-  readonly underWayBytes: number;
-  readonly underWayBytesOfAsker: number;
+  readonly inFlightBytes: number;
+  readonly inFlightBytesPerClient: number;
   /** The memory limit for waiting responses. A response that would exceed it is refused. */
-  readonly heldBytes: number;
+  readonly bufferedBytes: number;
   /** The longest pause after each response for a client with a backlog. */
-  readonly maxRestMs: number;
+  readonly maxPauseMs: number;
 };
 
 const defaultLimits: LargeResponseLimits = {
-  underWayBytes: 2 * 1024 * 1024,
-  underWayBytesOfAsker: 256 * 1024,
-  heldBytes: 64 * 1024 * 1024,
-  maxRestMs: 200,
+  inFlightBytes: 2 * 1024 * 1024,
+  inFlightBytesPerClient: 256 * 1024,
+  bufferedBytes: 64 * 1024 * 1024,
+  maxPauseMs: 200,
 };
 
 /** The default limits, with a different memory limit for waiting responses. */
-export const holding = (heldBytes = defaultLimits.heldBytes): LargeResponseLimits => ({ ...defaultLimits, heldBytes });
+export const limitsWithBuffer = (bufferedBytes = defaultLimits.bufferedBytes): LargeResponseLimits => ({
+  ...defaultLimits,
+  bufferedBytes,
+});
 
 /** The pause as a multiple of the time that a response took. */
 const pauseFactor = 4;
 /** A client that got a small response within this time is likely to send more requests. */
-const recentMs = 2000;
+const recentWindowMs = 2000;
 
 /**
  * Passed to a response that has reached the front of the queue. If the response is not ready yet, the sender calls
- * `hold`: it then counts as in flight, and the sender calls the returned function once it is sent.
+ * `defer`: it then counts as in flight, and the sender calls the returned function once it is sent.
  */
-export type ResponseTurn = { hold(): () => void };
+export type ResponseTurn = { defer(): () => void };
 
 export type LargeResponse = {
   readonly bytes: number;
   /** The memory that the response occupies while it waits. */
-  readonly heldBytes: number;
+  readonly bufferedBytes: number;
   send(turn: ResponseTurn): void;
   /** Absent if the response must not be refused, because it reports the outcome of writes. */
   refuse?(): void;
 };
 
-type Waiting = { readonly answer: LargeResponse; readonly sinceMs: number };
-type Recipient = { readonly name: ReplyTo; underWayBytes: number; readonly waiting: Waiting[] };
+type QueuedResponse = { readonly response: LargeResponse; readonly enqueuedAtMs: number };
+type Recipient = { readonly clientKey: ReplyTo; inFlightBytes: number; readonly queue: QueuedResponse[] };
 
-const sweepMs = 50;
+const sweepIntervalMs = 50;
 
 /** Identifies the client by its inbox: the reply subject without its last token, which differs for each request. */
-const askerOf = (replyTo: ReplyTo): ReplyTo =>
+const clientKeyOf = (replyTo: ReplyTo): ReplyTo =>
   typeof replyTo === 'string' ? replyTo.slice(0, Math.max(0, replyTo.lastIndexOf('.'))) || replyTo : replyTo;
 
 export class LargeResponses {
   /** The clients with responses in flight or waiting, in round-robin order. */
-  private readonly askers = new Map<ReplyTo, Recipient>();
-  private underWayBytes = 0;
-  private heldBytes = 0;
+  private readonly recipients = new Map<ReplyTo, Recipient>();
+  private inFlightBytes = 0;
+  private bufferedBytes = 0;
   private waitingCount = 0;
   private isSweeping = false;
-  private smallAnswerMs = Number.NEGATIVE_INFINITY;
+  private lastSmallResponseMs = Number.NEGATIVE_INFINITY;
   readonly counters = { waited: 0, refused: 0 };
 
   constructor(
@@ -89,126 +92,130 @@ export class LargeResponses {
   ) {}
 
   /** Sends the response now or later, or refuses it. */
-  add(replyTo: ReplyTo, answer: LargeResponse): void {
-    const name = askerOf(replyTo);
-    let asker = this.askers.get(name);
-    if (asker === undefined) {
-      asker = { name, underWayBytes: 0, waiting: [] };
-      this.askers.set(name, asker);
+  add(replyTo: ReplyTo, response: LargeResponse): void {
+    const clientKey = clientKeyOf(replyTo);
+    let recipient = this.recipients.get(clientKey);
+    if (recipient === undefined) {
+      recipient = { clientKey, inFlightBytes: 0, queue: [] };
+      this.recipients.set(clientKey, recipient);
     }
-    if (asker.waiting.length === 0 && this.hasCapacityFor(asker)) {
-      this.send(asker, answer);
-    } else if (answer.refuse !== undefined && this.heldBytes + answer.heldBytes > this.limits.heldBytes) {
-      this.refuse(answer);
-      this.forget(asker);
+    if (recipient.queue.length === 0 && this.hasCapacityFor(recipient)) {
+      this.send(recipient, response);
+    } else if (
+      response.refuse !== undefined &&
+      this.bufferedBytes + response.bufferedBytes > this.limits.bufferedBytes
+    ) {
+      this.refuse(response);
+      this.removeIfIdle(recipient);
     } else {
       this.counters.waited++;
-      this.keep(asker, { answer, sinceMs: this.clock.nowMs() });
-      if (this.maxWaitMs !== undefined) this.sweepSoon(this.maxWaitMs);
+      this.enqueue(recipient, { response, enqueuedAtMs: this.clock.nowMs() });
+      if (this.maxWaitMs !== undefined) this.scheduleSweep(this.maxWaitMs);
     }
   }
 
   /** Records a small response, which shows that there are clients whom large responses would delay. */
-  noteSmallAnswer(): void {
-    this.smallAnswerMs = this.clock.nowMs();
+  recordSmallResponse(): void {
+    this.lastSmallResponseMs = this.clock.nowMs();
   }
 
   /** Sends all waiting responses immediately. Called at shutdown. */
   sendAll(): void {
-    for (const asker of [...this.askers.values()])
-      for (const { answer } of this.take(asker, asker.waiting.length)) this.send(asker, answer);
+    for (const recipient of [...this.recipients.values()])
+      for (const { response } of this.dequeue(recipient, recipient.queue.length)) this.send(recipient, response);
   }
 
-  private hasCapacityFor(asker: Recipient): boolean {
-    const { underWayBytes, underWayBytesOfAsker } = this.limits;
-    return this.underWayBytes < underWayBytes && asker.underWayBytes < underWayBytesOfAsker;
+  private hasCapacityFor(recipient: Recipient): boolean {
+    const { inFlightBytes, inFlightBytesPerClient } = this.limits;
+    return this.inFlightBytes < inFlightBytes && recipient.inFlightBytes < inFlightBytesPerClient;
   }
 
-  private keep(asker: Recipient, waiting: Waiting): void {
+  private enqueue(recipient: Recipient, queued: QueuedResponse): void {
     this.waitingCount++;
-    this.heldBytes += waiting.answer.heldBytes;
-    asker.waiting.push(waiting);
+    this.bufferedBytes += queued.response.bufferedBytes;
+    recipient.queue.push(queued);
   }
 
-  private take(asker: Recipient, count: number): readonly Waiting[] {
-    const taken = asker.waiting.splice(0, count);
-    this.waitingCount -= taken.length;
-    for (const { answer } of taken) this.heldBytes -= answer.heldBytes;
-    return taken;
+  private dequeue(recipient: Recipient, count: number): readonly QueuedResponse[] {
+    const dequeued = recipient.queue.splice(0, count);
+    this.waitingCount -= dequeued.length;
+    for (const { response } of dequeued) this.bufferedBytes -= response.bufferedBytes;
+    return dequeued;
   }
 
-  private send(asker: Recipient, answer: LargeResponse): void {
-    const { bytes } = answer;
-    this.underWayBytes += bytes;
-    asker.underWayBytes += bytes;
-    let isHeld = false;
-    const onSent = (): void => this.awaitArrival(asker, bytes);
-    const hold = (): (() => void) => {
-      isHeld = true;
+  private send(recipient: Recipient, response: LargeResponse): void {
+    const { bytes } = response;
+    this.inFlightBytes += bytes;
+    recipient.inFlightBytes += bytes;
+    let isDeferred = false;
+    const onSent = (): void => this.awaitArrival(recipient, bytes);
+    const defer = (): (() => void) => {
+      isDeferred = true;
       return onSent;
     };
-    answer.send({ hold });
-    if (!isHeld) onSent();
+    response.send({ defer });
+    if (!isDeferred) onSent();
   }
 
-  private awaitArrival(asker: Recipient, bytes: number): void {
+  private awaitArrival(recipient: Recipient, bytes: number): void {
     const sentMs = this.clock.nowMs();
     const release = (): void => {
-      asker.underWayBytes -= bytes;
-      this.forget(asker);
+      recipient.inFlightBytes -= bytes;
+      this.removeIfIdle(recipient);
       this.sendWaiting();
     };
-    const arrived = (): void => {
-      this.underWayBytes -= bytes;
+    const onArrived = (): void => {
+      this.inFlightBytes -= bytes;
       const nowMs = this.clock.nowMs();
-      const restMs = Math.min(this.limits.maxRestMs, pauseFactor * Math.max(1, nowMs - sentMs));
-      const mayDisturb = asker.waiting.length > 0 && nowMs - this.smallAnswerMs <= recentMs;
-      if (mayDisturb && restMs > 0) {
-        this.clock.after(restMs, release);
+      const pauseMs = Math.min(this.limits.maxPauseMs, pauseFactor * Math.max(1, nowMs - sentMs));
+      const couldDelayOthers = recipient.queue.length > 0 && nowMs - this.lastSmallResponseMs <= recentWindowMs;
+      if (couldDelayOthers && pauseMs > 0) {
+        this.clock.after(pauseMs, release);
         this.sendWaiting();
       } else release();
     };
     // A response that was lost with the connection is no longer in flight either.
-    if (this.bus.isConnected('client')) this.bus.flush('client').then(arrived, arrived);
-    else this.clock.defer(arrived);
+    if (this.bus.isConnected('client')) this.bus.flush('client').then(onArrived, onArrived);
+    else this.clock.defer(onArrived);
   }
 
   private sendWaiting(): void {
     for (let isSending = true; isSending; ) {
       isSending = false;
-      for (const asker of [...this.askers.values()]) {
-        if (asker.waiting.length === 0 || !this.hasCapacityFor(asker)) continue;
-        this.askers.delete(asker.name);
-        this.askers.set(asker.name, asker);
-        for (const { answer } of this.take(asker, 1)) this.send(asker, answer);
+      for (const recipient of [...this.recipients.values()]) {
+        if (recipient.queue.length === 0 || !this.hasCapacityFor(recipient)) continue;
+        this.recipients.delete(recipient.clientKey);
+        this.recipients.set(recipient.clientKey, recipient);
+        for (const { response } of this.dequeue(recipient, 1)) this.send(recipient, response);
         isSending = true;
       }
     }
   }
 
-  private refuse(answer: LargeResponse): void {
+  private refuse(response: LargeResponse): void {
     this.counters.refused++;
-    answer.refuse?.();
+    response.refuse?.();
   }
 
-  private forget(asker: Recipient): void {
-    if (asker.waiting.length === 0 && asker.underWayBytes === 0) this.askers.delete(asker.name);
+  private removeIfIdle(recipient: Recipient): void {
+    if (recipient.queue.length === 0 && recipient.inFlightBytes === 0) this.recipients.delete(recipient.clientKey);
   }
 
-  private sweepSoon(waitMs: number): void {
+  private scheduleSweep(waitMs: number): void {
     if (this.isSweeping) return;
     this.isSweeping = true;
-    this.clock.after(sweepMs, () => {
+    this.clock.after(sweepIntervalMs, () => {
       this.isSweeping = false;
-      const dueMs = this.clock.nowMs() - waitMs;
-      for (const asker of [...this.askers.values()]) {
-        const isLate = ({ answer, sinceMs }: Waiting): boolean => answer.refuse !== undefined && sinceMs <= dueMs;
-        const all = this.take(asker, asker.waiting.length);
-        for (const waiting of all) if (!isLate(waiting)) this.keep(asker, waiting);
-        for (const waiting of all) if (isLate(waiting)) this.refuse(waiting.answer);
-        this.forget(asker);
+      const cutoffMs = this.clock.nowMs() - waitMs;
+      for (const recipient of [...this.recipients.values()]) {
+        const isExpired = ({ response, enqueuedAtMs }: QueuedResponse): boolean =>
+          response.refuse !== undefined && enqueuedAtMs <= cutoffMs;
+        const queuedResponses = this.dequeue(recipient, recipient.queue.length);
+        for (const queued of queuedResponses) if (!isExpired(queued)) this.enqueue(recipient, queued);
+        for (const queued of queuedResponses) if (isExpired(queued)) this.refuse(queued.response);
+        this.removeIfIdle(recipient);
       }
-      if (this.waitingCount > 0) this.sweepSoon(waitMs);
+      if (this.waitingCount > 0) this.scheduleSweep(waitMs);
     });
   }
 }

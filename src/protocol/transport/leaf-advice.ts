@@ -2,8 +2,8 @@
 import { isLoginRefusal } from './connection.js';
 import type { WireConnection } from './wire-connection.js';
 
-/** `connection` has failed before its login was accepted. `wantsTls`: the node's configuration requires TLS. */
-export function leafAdvice({ lastError = '', info, isEncrypted }: WireConnection, wantsTls: boolean): string {
+/** `connection` has failed before its login was accepted. `requiresTls`: the node's configuration requires TLS. */
+export function leafAdvice({ lastError = '', info, isEncrypted }: WireConnection, requiresTls: boolean): string {
   if (info !== undefined && !info.info_on_connect) return portAdvice;
   if (/minimum version/i.test(lastError)) return "leafnodes.min_version must not exceed the server's own version";
   if (/authentication timeout/i.test(lastError)) return 'raise leafnodes.authorization.timeout';
@@ -13,7 +13,7 @@ export function leafAdvice({ lastError = '', info, isEncrypted }: WireConnection
     return `${settings} and the user's allowed_connection_types must admit the node, without proxy_required`;
   }
   if (info?.tls_verify) return 'leafnodes.tls must match nats.tls, and its verify and pinned_certs accept the certFile';
-  if (isEncrypted || wantsTls) return 'leafnodes.tls must match nats.tls';
+  if (isEncrypted || requiresTls) return 'leafnodes.tls must match nats.tls';
   return info === undefined ? `${portAdvice}, with tls:// for leafnodes.tls.handshake_first` : portAdvice;
 }
 

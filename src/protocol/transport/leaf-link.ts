@@ -25,9 +25,9 @@ export type LeafPort = {
   /** Called with a subject whose subscribers have changed, or with undefined if those of any subject may have. */
   onChange: (subject: string | undefined) => void;
   /** Whether the link is usable, and a client subscribes to exactly this subject. */
-  reaches(subject: string): boolean;
+  hasSubscriber(subject: string): boolean;
   /**
-   * Requires that it `reaches` the subject, or a wildcard that matches it, or that the link is usable and a message on the
+   * Requires that it `hasSubscriber` the subject, or a wildcard that matches it, or that the link is usable and a message on the
    * client connection has arrived there. Returns false, and sends nothing, if the message exceeds the server's limit.
    */
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean;
@@ -37,9 +37,9 @@ export type LeafPort = {
    */
   subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription;
   /** Moves the standby subscriptions to the best configured server behind `server`, a result of `Bus.serverOf`. */
-  follow(server: string): void;
+  followServer(server: string): void;
   /** Whether standby subscriptions work now, and get no client's message while the group has a member at `server`. */
-  standsBehind(server: string): boolean;
+  isStandbyFor(server: string): boolean;
   /** The listener is called when the connection of the standby subscriptions fails. */
   onStandbyLost(listener: () => void): void;
   /** Why the link does not stand behind the followed server. */
@@ -50,9 +50,9 @@ export type LeafPort = {
 };
 
 const testSubject = 'ringraft.self-test';
-const testEveryMs = 20;
+const testIntervalMs = 20;
 /** After this many attempts the test counts as failed, and is repeated more slowly. */
-const quickTests = 100;
+const maxQuickTests = 100;
 const retestMs = 2000;
 
 export class LeafLink implements LeafPort {
@@ -60,7 +60,7 @@ export class LeafLink implements LeafPort {
   onChange: LeafPort['onChange'] = () => {};
   private readonly lane: NatsLane<WireConnection>;
   private readonly standby: StandbyLink;
-  private readonly closing = new AbortController();
+  private readonly closeController = new AbortController();
 
   /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
   constructor(
@@ -68,63 +68,71 @@ export class LeafLink implements LeafPort {
     private readonly bus: Bus,
     private readonly onProblem: (problem: string | undefined) => void,
   ) {
-    this.problem = this.notConnected;
+    this.problem = this.notConnectedMessage;
     this.standby = new StandbyLink(options, bus);
     const events: LaneEvents = {
       connectionChanged: (_, isConnected) => {
-        if (isConnected) void this.test(this.lane.connection as WireConnection);
-        else this.note(this.notConnected);
+        if (isConnected) void this.runSelfTest(this.lane.connection as WireConnection);
+        else this.setProblem(this.notConnectedMessage);
       },
       failed: (_, { message }) => {
-        if (this.problem !== undefined) this.note(message);
+        if (this.problem !== undefined) this.setProblem(message);
       },
       limitChanged: () => {},
       interestChanged: (subject) => this.onChange(subject),
     };
     this.lane = new NatsLane('client', options, events, dialWire);
-    void this.lane.dialOn();
+    void this.lane.keepDialling();
   }
 
-  private get notConnected(): string {
+  private get notConnectedMessage(): string {
     const servers = this.options.servers.map((server) => parseNatsAddress(server).shown);
     return `no leaf connection to NATS at ${servers.join(', ')} (${portAdvice})`;
   }
 
-  private note(problem: string | undefined): void {
+  private setProblem(problem: string | undefined): void {
     if (problem === this.problem) return;
     this.problem = problem;
     this.onProblem(problem);
     this.onChange(undefined);
   }
 
-  private async test(connection: WireConnection): Promise<void> {
-    const { closing } = this;
+  private async runSelfTest(connection: WireConnection): Promise<void> {
+    const { closeController } = this;
     const inbox = this.bus.newInbox();
-    let arrivedAs: string | undefined;
+    let receivedSubject: string | undefined;
     const subscription = this.bus.subscribe('client', inbox, ({ subject }) => {
-      arrivedAs = subject;
+      receivedSubject = subject;
     });
-    for (let tests = 1; arrivedAs !== testSubject && !connection.isClosed && !closing.signal.aborted; tests++) {
+    for (
+      let attempt = 1;
+      receivedSubject !== testSubject && !connection.isClosed && !closeController.signal.aborted;
+      attempt++
+    ) {
       const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${testSubject}`;
-      if (connection.interest.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
-      if (tests === quickTests) {
+      if (connection.subscribedSubjects.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
+      if (attempt === maxQuickTests) {
         const hint =
           `it is in the account ${connection.info?.remote_account}, but must be in the account of the nodes ` +
           '(leafnodes.authorization.account), with permissions to publish to inboxes';
-        this.note(
-          arrivedAs === undefined
+        this.setProblem(
+          receivedSubject === undefined
             ? `a test message on the leaf connection did not arrive: ${hint}`
             : 'this nats-server cannot deliver messages from a leaf connection under another subject, which JetStream consumers require; use another version of nats-server',
         );
       }
-      await pauseUnlessAborted(systemClock, tests < quickTests ? testEveryMs : retestMs, closing.signal);
+      await pauseUnlessAborted(
+        systemClock,
+        attempt < maxQuickTests ? testIntervalMs : retestMs,
+        closeController.signal,
+      );
     }
     subscription.unsubscribe();
-    if (arrivedAs === testSubject && !connection.isClosed) this.note(undefined);
+    if (receivedSubject === testSubject && !connection.isClosed) this.setProblem(undefined);
   }
 
-  reaches(subject: string): boolean {
-    return this.problem === undefined && this.lane.connection?.interest.has(subject) === true;
+  hasSubscriber(subject: string): boolean {
+    return this.problem === undefined && this.lane.connection?.subscribedSubjects.has(subject) === true;
   }
 
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
@@ -135,12 +143,12 @@ export class LeafLink implements LeafPort {
     return this.standby.subscribe({ subject, queue, handler });
   }
 
-  follow(server: string): void {
-    this.standby.follow(server);
+  followServer(server: string): void {
+    this.standby.followServer(server);
   }
 
-  standsBehind(server: string): boolean {
-    return this.standby.standsBehind(server);
+  isStandbyFor(server: string): boolean {
+    return this.standby.isStandbyFor(server);
   }
 
   onStandbyLost(listener: () => void): void {
@@ -158,7 +166,7 @@ export class LeafLink implements LeafPort {
   }
 
   async close(): Promise<void> {
-    this.closing.abort();
+    this.closeController.abort();
     await Promise.all([this.lane.close(), this.standby.close()]);
   }
 }

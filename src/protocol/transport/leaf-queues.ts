@@ -18,7 +18,7 @@ export type QueueMember = {
 export class LeafQueues {
   private readonly members = new Set<QueueMember>();
   /** The members that are not draining, by their entry at the server. */
-  private readonly entries = new Map<string, Set<QueueMember>>();
+  private readonly membersByEntry = new Map<string, Set<QueueMember>>();
 
   constructor(readonly connection: WireConnection) {
     connection.queueHandler = (queues, message) => {
@@ -35,19 +35,19 @@ export class LeafQueues {
 
   /** Idempotent. */
   add(member: QueueMember): void {
-    const entry = `${member.subject} ${member.queue}`;
-    const others = this.entries.get(entry);
-    if (others === undefined) this.connection.send(`LS+ ${entry} 1`);
-    this.entries.set(entry, (others ?? new Set<QueueMember>()).add(member));
+    const entryKey = `${member.subject} ${member.queue}`;
+    const existingMembers = this.membersByEntry.get(entryKey);
+    if (existingMembers === undefined) this.connection.send(`LS+ ${entryKey} 1`);
+    this.membersByEntry.set(entryKey, (existingMembers ?? new Set<QueueMember>()).add(member));
     this.members.add(member);
   }
 
   private withdraw(member: QueueMember): void {
-    const entry = `${member.subject} ${member.queue}`;
-    const members = this.entries.get(entry);
+    const entryKey = `${member.subject} ${member.queue}`;
+    const members = this.membersByEntry.get(entryKey);
     if (members?.delete(member) !== true || members.size > 0) return;
-    this.entries.delete(entry);
-    this.connection.send(`LS- ${entry}`);
+    this.membersByEntry.delete(entryKey);
+    this.connection.send(`LS- ${entryKey}`);
   }
 
   remove(member: QueueMember): void {

@@ -8,16 +8,16 @@ import {
   type Connection,
   type ConnectionEvents,
   errorText,
+  type PermissionViolation,
   rethrowLater,
   type ServerInfo,
   type Subscription,
-  type Violation,
 } from './connection.js';
 import { busMessageOf, type CreateHeaders, libraryHeadersOf } from './library-messages.js';
 import { type ClientEvent, type NatsClient, watchClient } from './nats-client.js';
 import { formatHeaders } from './nats-headers.js';
 import type { Msg } from './nats-package.js';
-import { Pings } from './pings.js';
+import { PingTracker } from './pings.js';
 
 /** Unparsed pongs must not count as progress: after a protocol error the package goes on reading, but stops parsing. */
 const progressBytes = 1024;
@@ -31,8 +31,8 @@ export class LibraryConnection implements Connection {
   private readonly stopWatching: () => void;
   private readonly subscriptions = new Map<Subscription, ReturnType<NatsClient['subscribe']>>();
   private lastSubscriptionId = 0;
-  private readonly pings = new Pings();
-  private arrivals = 0;
+  private readonly pings = new PingTracker();
+  private arrivalCount = 0;
   /** The subjects that the server may still deny: those since the newest ping, and those before each unanswered one. */
   private newSubjects: string[] = [];
   private readonly pingedSubjects: string[][] = [];
@@ -53,7 +53,7 @@ export class LibraryConnection implements Connection {
   }
 
   get reads(): number {
-    return this.arrivals + Math.floor((this.socket?.bytesRead ?? 0) / progressBytes);
+    return this.arrivalCount + Math.floor((this.socket?.bytesRead ?? 0) / progressBytes);
   }
 
   get bytesBeforePing(): number {
@@ -85,12 +85,12 @@ export class LibraryConnection implements Connection {
   subscribe(subject: string, queue: string | undefined, handler: Subscription['handler']): Subscription {
     const subscription = { id: ++this.lastSubscriptionId, subject, queue: queue || undefined, handler };
     const callback = (denial: Error | null, message: Msg): void => {
-      this.arrivals++;
+      this.arrivalCount++;
       try {
         if (denial) this.deny(subscription);
         else handler(busMessageOf(message));
-      } catch (bug) {
-        rethrowLater(bug);
+      } catch (error) {
+        rethrowLater(error);
       }
     };
     if (this.isOpen)
@@ -104,10 +104,10 @@ export class LibraryConnection implements Connection {
   }
 
   async drain(subscription: Subscription): Promise<void> {
-    const inner = this.subscriptions.get(subscription);
-    if (inner === undefined) return;
+    const librarySubscription = this.subscriptions.get(subscription);
+    if (librarySubscription === undefined) return;
     // The package leaves its own promises pending if the connection closes.
-    inner.drain().catch(() => {});
+    librarySubscription.drain().catch(() => {});
     await this.flush();
     this.subscriptions.delete(subscription);
   }
@@ -124,15 +124,15 @@ export class LibraryConnection implements Connection {
 
   private onPingSettled(isAnswered: boolean): void {
     if (this.isClosed) return;
-    if (isAnswered) this.arrivals++;
+    if (isAnswered) this.arrivalCount++;
     this.pingedSubjects.shift();
     this.pings.settleOldest(isAnswered);
     // Not every new `INFO` has an event.
-    this.takeInfo();
+    this.refreshInfo();
   }
 
   async close(): Promise<void> {
-    for (const inner of this.subscriptions.values()) inner.drain().catch(() => {});
+    for (const librarySubscription of this.subscriptions.values()) librarySubscription.drain().catch(() => {});
     await this.flush();
     this.destroy();
   }
@@ -149,8 +149,8 @@ export class LibraryConnection implements Connection {
   private onEvent(event: ClientEvent): void {
     if (event.type === 'denial') this.onDenial(event.denial);
     else if (event.type === 'error') this.onError(event.code);
-    else if (event.type === 'closed') this.destroy(event.cause && unquoted(event.cause));
-    else this.takeInfo();
+    else if (event.type === 'closed') this.destroy(event.cause && unquoteError(event.cause));
+    else this.refreshInfo();
   }
 
   /** An error that ends the connection is reported with its text, as the cause of that. */
@@ -158,16 +158,16 @@ export class LibraryConnection implements Connection {
     void this.flush().then((hasSurvived) => hasSurvived && this.events?.onError(code));
   }
 
-  private takeInfo(): void {
+  private refreshInfo(): void {
     const { info } = this.client;
     if (info === undefined || info === this.info) return;
     this.info = info;
     this.events?.onInfo();
   }
 
-  private onDenial({ operation, subject, queue }: Violation): void {
+  private onDenial({ operation, subject, queue }: PermissionViolation): void {
     if (operation === 'publish') {
-      const subjects = [...this.pingedSubjects, this.newSubjects].find((each) => each.includes(subject));
+      const subjects = [...this.pingedSubjects, this.newSubjects].find((batch) => batch.includes(subject));
       // If nothing else publishes on the connection, an unknown subject is the server's mapping of one of ours.
       if (subjects === undefined && this.isShared) return;
       subjects?.splice(subjects.indexOf(subject), 1);
@@ -175,8 +175,9 @@ export class LibraryConnection implements Connection {
       return;
     }
     // The package finds no subscription if the subject was escaped, or if a reload revokes one without naming its queue.
-    for (const own of [...this.subscriptions.keys()]) {
-      if (own.subject === subject && (queue === undefined || queue === own.queue)) this.deny(own);
+    for (const subscription of [...this.subscriptions.keys()]) {
+      if (subscription.subject === subject && (queue === undefined || queue === subscription.queue))
+        this.deny(subscription);
     }
   }
 
@@ -186,7 +187,7 @@ export class LibraryConnection implements Connection {
   }
 }
 
-function unquoted(cause: Error): Error {
+function unquoteError(cause: Error): Error {
   const text = errorText(cause.message);
   return text === cause.message ? cause : new Error(text, { cause });
 }

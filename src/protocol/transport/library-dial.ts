@@ -11,21 +11,21 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Connection, errorText, NotNatsError, parseInfo, type ServerInfo } from './connection.js';
 import {
   type DialProgress,
+  type DialRefusal,
   DialTimeout,
-  explain,
-  malformedLogin,
-  nobodyAnswers,
-  otherServer,
-  type Refusal,
-  unreachable,
-  untrusted,
-  withoutTls,
+  explainDialFailure,
+  malformedLoginRefusal,
+  noServerMessage,
+  noTlsRefusal,
+  unreachableRefusal,
+  untrustedRefusal,
   withRejection,
+  wrongServerRefusal,
 } from './dial-refusal.js';
 import { LibraryConnection } from './library-connection.js';
 import {
-  type Attempt,
   type Dial,
+  type DialAttempt,
   type DialTarget,
   dialAddresses,
   isConnection,
@@ -41,20 +41,20 @@ const maxGreetingBytes = 1024 * 1024;
 
 class LibraryAttempt implements DialProgress {
   hasConnected = false;
-  isGreeted = false;
+  hasReceivedInfo = false;
   isEncrypted = false;
   lastError: string | undefined;
   /** The package cannot connect safely, or not at all, as when a proxy ends TLS and the greeting does not mention it. */
-  needsWireCode = false;
+  needsWireFallback = false;
   private socket: Socket | undefined;
   private greeting = '';
   /**
    * TLS protects all that follows the greeting. The package does not ensure that: it stays in plain text if
    * `tls_available` is merely truthy, and parses whatever arrived with the greeting as if TLS had protected it.
    */
-  private isProtected = false;
+  private isTlsGuaranteed = false;
   /** Set if this side has ended the attempt. */
-  private refusal: Refusal | undefined;
+  private refusal: DialRefusal | undefined;
 
   constructor(
     private readonly nats: NatsPackage,
@@ -62,41 +62,44 @@ class LibraryAttempt implements DialProgress {
   ) {}
 
   /** The server offers TLS to an attempt without TLS options, so the package would verify it as "localhost". */
-  get lacksTlsOptions(): boolean {
-    return this.isEncrypted && !this.target.wantsTls;
+  get isMissingTlsOptions(): boolean {
+    return this.isEncrypted && !this.target.requiresTls;
   }
 
-  async run(): Promise<Attempt<LibraryConnection>> {
-    const { end, options, settings } = this.target;
-    end.addEventListener('abort', () => this.socket?.destroy());
+  async run(): Promise<DialAttempt<LibraryConnection>> {
+    const { abortSignal, options, settings } = this.target;
+    abortSignal.addEventListener('abort', () => this.socket?.destroy());
     try {
       const client = await (options.tls?.handshakeFirst === true ? this.connectTlsFirst() : this.connect());
       const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted, false);
       void connection.closed.then(() => client.close());
-      if (settings.accepts?.(connection.info as ServerInfo) !== false) return connection;
+      if (settings.acceptsServer?.(connection.info as ServerInfo) !== false) return connection;
       connection.destroy();
-      return withRejection(otherServer, this);
+      return withRejection(wrongServerRefusal, this);
     } catch (error) {
       this.socket?.destroy();
-      return withRejection(this.refusal ?? this.refusalOf(end.aborted ? new DialTimeout() : (error as Error)), this);
+      return withRejection(
+        this.refusal ?? this.toRefusal(abortSignal.aborted ? new DialTimeout() : (error as Error)),
+        this,
+      );
     }
   }
 
   private async connect(): Promise<NatsConnection> {
     // The package creates its socket before this turn ends, and no other code runs in it.
     await nextTurn();
-    this.target.end.throwIfAborted();
+    this.target.abortSignal.throwIfAborted();
     const onSocket = (message: unknown): void => {
-      if (this.socket === undefined) this.observe((message as { readonly socket: Socket }).socket);
+      if (this.socket === undefined) this.observeSocket((message as { readonly socket: Socket }).socket);
     };
     subscribe(socketChannel, onSocket);
-    const stop = (): boolean => unsubscribe(socketChannel, onSocket);
-    process.nextTick(stop);
+    const stopObserving = (): boolean => unsubscribe(socketChannel, onSocket);
+    process.nextTick(stopObserving);
     try {
       return await this.nats.connect(this.connectOptions());
     } finally {
       // A failure without a socket reaches the program within this turn, and the next socket would be the program's.
-      stop();
+      stopObserving();
     }
   }
 
@@ -107,11 +110,11 @@ class LibraryAttempt implements DialProgress {
     await new Promise((resolve, reject) => socket.on('connect', resolve).on('error', reject).on('close', reject));
     this.hasConnected = true;
     this.isEncrypted = true;
-    this.isProtected = true;
+    this.isTlsGuaranteed = true;
     return this.nats.connect(this.connectOptions({ handshakeFirst: true, socket }));
   }
 
-  private observe(socket: Socket): void {
+  private observeSocket(socket: Socket): void {
     this.socket = socket;
     socket.once('connect', () => {
       this.hasConnected = true;
@@ -121,32 +124,32 @@ class LibraryAttempt implements DialProgress {
   }
 
   private onGreeting(bytes: Buffer): void {
-    if (this.isGreeted) return;
+    if (this.hasReceivedInfo) return;
     this.greeting += bytes.toString('latin1');
     if (this.greeting.length > maxGreetingBytes)
       this.socket?.destroy(new NotNatsError('the INFO message of the server is too long'));
     const [, json = '', error] = /^INFO (.*)\r\n(?:-ERR (.*)\r\n)?/i.exec(this.greeting) ?? [];
     const info = parseInfo(json);
     if (info === undefined) return;
-    this.isGreeted = true;
+    this.hasReceivedInfo = true;
     this.isEncrypted = info.tls_required === true || info.tls_available === true;
-    this.isProtected = this.isEncrypted && this.greeting.indexOf('\r\n') === this.greeting.length - 2;
+    this.isTlsGuaranteed = this.isEncrypted && this.greeting.indexOf('\r\n') === this.greeting.length - 2;
     // A server at its connection limit hangs up at once, and the package reports only its failed write.
     this.lastError = error && errorText(error);
   }
 
-  private connectOptions(moreTls?: object): ConnectionOptions {
+  private connectOptions(extraTlsOptions?: object): ConnectionOptions {
     const { address, server, options, settings } = this.target;
     return {
       servers: `${address.includes(':') ? `[${address}]` : address}:${server.port}`,
       name: `${options.name} (${settings.lane})`,
       authenticator: (nonce) => this.credentials(nonce),
-      ...(this.target.wantsTls && { tls: { ...this.tlsOptions(), ...moreTls } }),
+      ...(this.target.requiresTls && { tls: { ...this.tlsOptions(), ...extraTlsOptions } }),
       // The package would query DNS directly, and miss the hosts file.
       resolve: false,
       reconnect: false,
       ignoreClusterUpdates: true,
-      // `target.end` and `endWhenSilent` decide when a server is too slow.
+      // `target.abortSignal` and `closeWhenSilent` decide when a server is too slow.
       timeout: 2 * settings.timeoutMs,
       maxPingOut: Number.MAX_SAFE_INTEGER,
     };
@@ -156,68 +159,69 @@ class LibraryAttempt implements DialProgress {
     try {
       return tlsOptionsOf(this.target.options, this.target.server);
     } catch (cause) {
-      this.refusal = untrusted(cause);
+      this.refusal = untrustedRefusal(cause);
       throw cause;
     }
   }
 
   private credentials(nonce: string | undefined): Auth {
-    this.isGreeted = true;
-    if (this.lacksTlsOptions) throw new Error("the server's name is not verified");
-    if (this.target.wantsTls && !this.isProtected) {
-      this.needsWireCode = true;
+    this.hasReceivedInfo = true;
+    if (this.isMissingTlsOptions) throw new Error("the server's name is not verified");
+    if (this.target.requiresTls && !this.isTlsGuaranteed) {
+      this.needsWireFallback = true;
       throw new Error('cannot verify that the connection is encrypted');
     }
     try {
       return this.target.login(nonce) as Auth;
     } catch (cause) {
-      this.refusal = malformedLogin(cause);
+      this.refusal = malformedLoginRefusal(cause);
       throw cause;
     }
   }
 
-  private refusalOf(error: Error): Refusal {
+  private toRefusal(error: Error): DialRefusal {
     const { ErrorCode, NatsError } = this.nats;
-    if (error instanceof DialTimeout) return explain(this, error);
+    if (error instanceof DialTimeout) return explainDialFailure(this, error);
     // Errors of sockets and of TLS have a code. The package's error for a malformed greeting has none.
-    if (!(error instanceof NatsError)) return explain(this, 'code' in error ? error : new NotNatsError(error.message));
+    if (!(error instanceof NatsError))
+      return explainDialFailure(this, 'code' in error ? error : new NotNatsError(error.message));
     switch (error.code) {
       case ErrorCode.ServerOptionNotAvailable:
-        this.needsWireCode = this.isEncrypted;
-        return withoutTls;
+        this.needsWireFallback = this.isEncrypted;
+        return noTlsRefusal;
       case ErrorCode.Tls:
-        return untrusted(error.chainedError ?? error);
+        return untrustedRefusal(error.chainedError ?? error);
       case ErrorCode.Timeout:
-        return explain(this, new DialTimeout());
+        return explainDialFailure(this, new DialTimeout());
       case ErrorCode.ConnectionRefused:
         // It also has this code if the peer hangs up.
-        return explain(this, this.hasConnected ? undefined : error.chainedError);
+        return explainDialFailure(this, this.hasConnected ? undefined : error.chainedError);
       default:
         this.lastError = errorText(error.message);
-        return explain(this, error);
+        return explainDialFailure(this, error);
     }
   }
 }
 
-async function openWithoutPackage(target: DialTarget): Promise<Attempt<Connection>> {
+async function openWithoutPackage(target: DialTarget): Promise<DialAttempt<Connection>> {
   const { openWire } = await import('./wire-dial.js');
-  return target.end.aborted
-    ? unreachable(nobodyAnswers)
+  return target.abortSignal.aborted
+    ? unreachableRefusal(noServerMessage)
     : openWire(target, target.options.tls?.handshakeFirst === true);
 }
 
-async function open(nats: NatsPackage, target: DialTarget): Promise<Attempt<Connection>> {
+async function openConnection(nats: NatsPackage, target: DialTarget): Promise<DialAttempt<Connection>> {
   // The package parses the address as a URL, which cannot have an IPv6 zone.
   if (target.address.includes('%')) return openWithoutPackage(target);
   const attempt = new LibraryAttempt(nats, target);
   const outcome = await attempt.run();
   if (isConnection(outcome)) return outcome;
   // The package takes TLS options only together with the requirement of TLS.
-  if (attempt.lacksTlsOptions) return open(nats, { ...target, wantsTls: true });
-  return attempt.needsWireCode ? openWithoutPackage(target) : outcome;
+  if (attempt.isMissingTlsOptions) return openConnection(nats, { ...target, requiresTls: true });
+  return attempt.needsWireFallback ? openWithoutPackage(target) : outcome;
 }
 
 export const dialLibrary: Dial<Connection> = async (server, options, settings) => {
   const nats = await import('./nats-package.js');
-  return dialAddresses(server, withCurrentLogin(options), settings, (target) => open(nats, target));
+  return dialAddresses(server, withCurrentLogin(options), settings, (target) => openConnection(nats, target));
 };

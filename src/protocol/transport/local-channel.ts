@@ -24,7 +24,7 @@ export type LocalChannel = {
    * Whether the node accepts operations. Those taken before it closed have been answered, and later ones go over NATS.
    */
   readonly isOpen: boolean;
-  take(batch: OperationBatch, tell: ResultListener): void;
+  take(batch: OperationBatch, onResults: ResultListener): void;
   /**
    * Schedules a turn of the node, and calls `action` just before it, even if the channel has closed by then. The turn
    * handles what `action` passes to `take`. Requires `isOpen`.

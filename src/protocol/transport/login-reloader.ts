@@ -15,15 +15,15 @@ import { dialWire } from './wire-dial.js';
 
 const timeoutMs = 10_000;
 
-type Settings = LoginFields & { readonly servers: readonly string[] };
+type LoginSettings = LoginFields & { readonly servers: readonly string[] };
 
 type LoginConfig = {
-  readonly nats: Settings;
-  readonly remotes: Readonly<Record<string, Settings>>;
+  readonly nats: LoginSettings;
+  readonly remotes: Readonly<Record<string, LoginSettings>>;
   readonly jetstreamLeafServers?: readonly string[] | undefined;
 };
 
-export type LoginReloaderParts = {
+export type LoginReloaderDeps = {
   readonly logger: Logger;
   /** The name of the test connections. A server may drop an open leaf connection that has the same name. */
   readonly name: string;
@@ -31,12 +31,14 @@ export type LoginReloaderParts = {
   readonly readConfig: () => LoginConfig;
 };
 
-type Outcome = { readonly type: 'accepted' } | { readonly type: 'refused' | 'unreachable'; readonly problem: string };
+type LoginTestOutcome =
+  | { readonly type: 'accepted' }
+  | { readonly type: 'refused' | 'unreachable'; readonly problem: string };
 
 /** Logs in to each server, and disconnects again. Never rejects. */
-async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonly Outcome[]> {
+async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonly LoginTestOutcome[]> {
   try {
-    const tests = new ServerPool(options.servers).all.map(async (server): Promise<Outcome> => {
+    const tests = new ServerPool(options.servers).all.map(async (server): Promise<LoginTestOutcome> => {
       const { signal } = new AbortController();
       const attempt = await dialWire(server, options, { lane: 'client', timeoutMs, signal, isLeaf });
       if (isConnection(attempt)) {
@@ -54,52 +56,55 @@ async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonl
 }
 
 /** The logins of a configuration, by their path in it. */
-const settingsIn = ({ nats, remotes }: LoginConfig): ReadonlyMap<string, Settings> =>
-  new Map([['nats', nats], ...Object.entries(remotes).map(([name, one]) => [`remotes.${name}`, one] as const)]);
+const loginsByPath = ({ nats, remotes }: LoginConfig): ReadonlyMap<string, LoginSettings> =>
+  new Map([['nats', nats], ...Object.entries(remotes).map(([name, login]) => [`remotes.${name}`, login] as const)]);
 
-const addressesIn = (config: LoginConfig): string =>
-  JSON.stringify([config.jetstreamLeafServers, [...settingsIn(config)].map(([path, one]) => [path, one.servers])]);
+const addressFingerprint = (config: LoginConfig): string =>
+  JSON.stringify([
+    config.jetstreamLeafServers,
+    [...loginsByPath(config)].map(([path, login]) => [path, login.servers]),
+  ]);
 
 export class LoginReloader<Config extends LoginConfig> {
   /** The configuration to connect with. Its logins follow the reloads. */
   readonly config: Config;
-  private readonly logins = new Map<string, ReloadableLogin & Pick<Settings, 'servers'>>();
-  private last: Promise<void> = Promise.resolve();
-  private isQueued = false;
+  private readonly logins = new Map<string, ReloadableLogin & Pick<LoginSettings, 'servers'>>();
+  private lastReload: Promise<void> = Promise.resolve();
+  private isReloadQueued = false;
 
   constructor(
-    private readonly parts: LoginReloaderParts,
+    private readonly deps: LoginReloaderDeps,
     config: Config,
   ) {
-    const track = (path: string, settings: Settings): Settings => {
+    const trackLogin = (path: string, settings: LoginSettings): LoginSettings => {
       const login = { current: loginFieldsOf(settings), servers: settings.servers };
       this.logins.set(path, login);
       return withReloadableLogin(settings, login);
     };
-    const remotes = Object.entries(config.remotes).map(([name, one]) => [name, track(`remotes.${name}`, one)]);
-    this.config = { ...config, nats: track('nats', config.nats), remotes: Object.fromEntries(remotes) };
+    const remotes = Object.entries(config.remotes).map(([name, login]) => [name, trackLogin(`remotes.${name}`, login)]);
+    this.config = { ...config, nats: trackLogin('nats', config.nats), remotes: Object.fromEntries(remotes) };
   }
 
   /** Logs the outcome, and never rejects. */
   reload(): Promise<void> {
-    if (this.isQueued) return this.last;
-    this.isQueued = true;
-    this.last = this.last.then(async () => {
-      this.isQueued = false;
+    if (this.isReloadQueued) return this.lastReload;
+    this.isReloadQueued = true;
+    this.lastReload = this.lastReload.then(async () => {
+      this.isReloadQueued = false;
       const settings = this.readSettings();
       await Promise.all([...this.logins].map(([path, login]) => this.reloadLogin(path, login, settings.get(path))));
     });
-    return this.last;
+    return this.lastReload;
   }
 
-  private readSettings(): ReadonlyMap<string, Settings> {
-    const { logger, readConfig } = this.parts;
+  private readSettings(): ReadonlyMap<string, LoginSettings> {
+    const { logger, readConfig } = this.deps;
     try {
       const config = readConfig();
-      if (addressesIn(config) !== addressesIn(this.config)) {
+      if (addressFingerprint(config) !== addressFingerprint(this.config)) {
         logger.warn({}, 'the server addresses or remotes have changed: restart the node to apply them');
       }
-      return settingsIn(config);
+      return loginsByPath(config);
     } catch (error) {
       logger.error({ problem: messageOf(error) }, 'cannot reload the configuration: correct it, and reload again');
       return new Map();
@@ -108,20 +113,22 @@ export class LoginReloader<Config extends LoginConfig> {
 
   private async reloadLogin(
     path: string,
-    login: ReloadableLogin & Pick<Settings, 'servers'>,
+    login: ReloadableLogin & Pick<LoginSettings, 'servers'>,
     settings: LoginFields = login.current,
   ): Promise<void> {
-    const { logger, name } = this.parts;
-    const next = loginFieldsOf(settings);
+    const { logger, name } = this.deps;
+    const nextLogin = loginFieldsOf(settings);
     const leafServers = (path === 'nats' && this.config.jetstreamLeafServers) || [];
     const [outcomes, leafOutcomes] = await Promise.all([
-      testLogin({ ...next, name, servers: login.servers }, false),
-      testLogin({ ...next, name, servers: leafServers }, true),
+      testLogin({ ...nextLogin, name, servers: login.servers }, false),
+      testLogin({ ...nextLogin, name, servers: leafServers }, true),
     ]);
-    const types = outcomes.map(({ type }) => type);
-    const isRefused = types.includes('refused') && !types.includes('accepted');
-    login.current = isRefused ? { ...login.current } : next;
-    const problems = [...outcomes, ...leafOutcomes].flatMap((one) => (one.type === 'accepted' ? [] : [one.problem]));
+    const outcomeTypes = outcomes.map(({ type }) => type);
+    const isRefused = outcomeTypes.includes('refused') && !outcomeTypes.includes('accepted');
+    login.current = isRefused ? { ...login.current } : nextLogin;
+    const problems = [...outcomes, ...leafOutcomes].flatMap((outcome) =>
+      outcome.type === 'accepted' ? [] : [outcome.problem],
+    );
     if (isRefused) {
       logger.error({ login: path, problems }, 'cannot use the new credentials: correct them, and reload again');
     } else if (problems.length > 0) {

@@ -15,14 +15,14 @@ export type MovableLane = {
   readonly connection: WatchedConnection | undefined;
   readonly server: string | undefined;
   /** An idle, logged-in connection to another server. It takes over at once when `connection` ends. */
-  readonly spare: WatchedConnection | undefined;
+  readonly spareConnection: WatchedConnection | undefined;
   /** Tries each configured address once. Calls must not overlap. */
   openSpare(): Promise<void>;
   closeSpare(): void;
   /** Tries each configured address once. The lane stays connected. Resolves with whether it is at that server. */
   moveTo(server: string): Promise<boolean>;
   /** Draws a configured address, as a new lane does. */
-  moveAtRandom(): Promise<void>;
+  moveToRandomServer(): Promise<void>;
 };
 
 export type MovableLanes = Readonly<Record<Lane, MovableLane>>;

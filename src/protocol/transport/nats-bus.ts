@@ -8,33 +8,33 @@
  *    an application could otherwise make one node send data of its choice to another, with the node's permissions.
  */
 import { randomBytes } from 'node:crypto';
-import { lowest, RingraftError, warnOnce, whyNotNatsAddress } from '../../base/index.js';
+import { lowest, RingraftError, validateNatsAddress, warnOnce } from '../../base/index.js';
 import type {
   Bus,
   BusMessage,
   BusSubscription,
   Lane,
+  LaneTraffic,
   PublishOptions,
   SubscribeOptions,
   TlsServer,
-  Traffic,
 } from './bus.js';
 import type { Connection } from './connection.js';
 import { dialLibrary } from './library-dial.js';
 import type { Dial } from './nats-dial.js';
 import { type LaneEvents, NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
-import { wrongNatsOption } from './nats-options.js';
+import { validateNatsOptions } from './nats-options.js';
 import { serverKey } from './standby-rules.js';
-import { weighted, withoutInternalReply } from './subscriptions.js';
+import { subscribeWeighted, withoutInternalReply } from './subscriptions.js';
 
 /**
  * For this long after switching to a server with a lower size limit, a message sized for the former limit is dropped
  * rather than treated as an error.
  */
-const formerLimitMs = 10_000;
+const previousLimitGraceMs = 10_000;
 /** The random bytes in the last token of an inbox. */
-const inboxBytes = 11;
+const inboxRandomBytes = 11;
 
 /** The server would take the next field of the control line for the subject. */
 function checkSubject(subject: string): void {
@@ -48,14 +48,14 @@ export type BusLane = Pick<
 
 export class NatsBus implements Bus {
   maxPayloadBytes: number;
-  private formerLimit = { bytes: 0, untilMs: 0 };
+  private previousLimit = { bytes: 0, untilMs: 0 };
   private readonly lanes: ReadonlyMap<Lane, BusLane>;
   private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
   private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
-  private closing: Promise<void> | undefined;
+  private closePromise: Promise<void> | undefined;
 
   constructor(
-    wanted: readonly Lane[],
+    laneNames: readonly Lane[],
     createLane: (name: Lane, events: LaneEvents) => BusLane,
     private readonly inboxPrefix: string | undefined,
     private readonly onPayload?: (bytes: number) => void,
@@ -67,20 +67,20 @@ export class NatsBus implements Bus {
       failed: (lane: Lane, error: RingraftError): void => {
         for (const listener of this.errorListeners) listener(lane, error);
       },
-      limitChanged: (): void => this.takeLimit(),
+      limitChanged: (): void => this.refreshLimit(),
     };
-    this.lanes = new Map(wanted.map((name) => [name, createLane(name, events)]));
+    this.lanes = new Map(laneNames.map((name) => [name, createLane(name, events)]));
     this.maxPayloadBytes = this.minLimit();
   }
 
   /** Connects all lanes. If any fails, closes them all and rejects. */
   async open(): Promise<void> {
-    const opened = await Promise.allSettled([...this.lanes.values()].map((lane) => lane.open()));
-    const failed = opened.find((result) => result.status === 'rejected');
-    this.formerLimit.bytes = 0;
-    if (failed === undefined) return;
+    const openResults = await Promise.allSettled([...this.lanes.values()].map((lane) => lane.open()));
+    const failure = openResults.find((result) => result.status === 'rejected');
+    this.previousLimit.bytes = 0;
+    if (failure === undefined) return;
     await this.close();
-    throw failed.reason;
+    throw failure.reason;
   }
 
   get keepsStreams(): boolean {
@@ -121,10 +121,10 @@ export class NatsBus implements Bus {
     return lowest([...this.lanes.values()].map(({ maxPayloadBytes }) => maxPayloadBytes));
   }
 
-  private takeLimit(): void {
+  private refreshLimit(): void {
     const bytes = this.minLimit();
     if (bytes < this.maxPayloadBytes) {
-      this.formerLimit = { bytes: this.maxPayloadBytes, untilMs: performance.now() + formerLimitMs };
+      this.previousLimit = { bytes: this.maxPayloadBytes, untilMs: performance.now() + previousLimitGraceMs };
     }
     this.maxPayloadBytes = bytes;
   }
@@ -142,7 +142,7 @@ export class NatsBus implements Bus {
       traffic.onReceived(message.payload.length);
       handler(withoutInternalReply(message));
     };
-    return weighted(options, () => subscriptions.subscribe(subject, options.queue, receive));
+    return subscribeWeighted(options, () => subscriptions.subscribe(subject, options.queue, receive));
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
@@ -151,9 +151,9 @@ export class NatsBus implements Bus {
     this.send(lane, subject, bytes, bytes.length, options);
   }
 
-  publishPieces(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void {
-    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
-    this.send(lane, subject, pieces, bytes, { replyTo });
+  publishPieces(lane: Lane, subject: string, chunks: readonly Buffer[], replyTo: string): void {
+    const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
+    this.send(lane, subject, chunks, bytes, { replyTo });
   }
 
   private send(
@@ -166,26 +166,26 @@ export class NatsBus implements Bus {
     checkSubject(subject);
     const { connection, traffic } = this.lane(lane);
     if (bytes > this.maxPayloadBytes) this.refuseTooLarge(bytes, '');
-    else if (connection !== undefined && !connection.isClosed && this.closing === undefined) {
+    else if (connection !== undefined && !connection.isClosed && this.closePromise === undefined) {
       this.onPayload?.(bytes);
       if (connection.publish(subject, payload, bytes, options)) traffic.onSent(bytes);
       else this.refuseTooLarge(bytes, ' with headers');
     }
   }
 
-  private refuseTooLarge(bytes: number, kind: string): void {
-    if (bytes <= this.formerLimit.bytes && performance.now() < this.formerLimit.untilMs) return;
-    const what = `a message of ${bytes} bytes${kind} exceeds the NATS max_payload of ${this.maxPayloadBytes}`;
-    throw new RingraftError('TOO_LARGE', what);
+  private refuseTooLarge(bytes: number, qualifier: string): void {
+    if (bytes <= this.previousLimit.bytes && performance.now() < this.previousLimit.untilMs) return;
+    const message = `a message of ${bytes} bytes${qualifier} exceeds the NATS max_payload of ${this.maxPayloadBytes}`;
+    throw new RingraftError('TOO_LARGE', message);
   }
 
-  traffic(lane: Lane): Traffic {
+  traffic(lane: Lane): LaneTraffic {
     return this.lane(lane).traffic;
   }
 
   isConnected(name: Lane): boolean {
     const { connection } = this.lane(name);
-    return connection !== undefined && !connection.isClosed && this.closing === undefined;
+    return connection !== undefined && !connection.isClosed && this.closePromise === undefined;
   }
 
   serverOf(lane: Lane): string | undefined {
@@ -202,7 +202,7 @@ export class NatsBus implements Bus {
   }
 
   newInbox(): string {
-    return `${this.inboxPrefix || '_INBOX'}.${randomBytes(inboxBytes).toString('hex')}`;
+    return `${this.inboxPrefix || '_INBOX'}.${randomBytes(inboxRandomBytes).toString('hex')}`;
   }
 
   async flush(lane: Lane): Promise<void> {
@@ -211,8 +211,8 @@ export class NatsBus implements Bus {
   }
 
   close(): Promise<void> {
-    this.closing ??= Promise.all([...this.lanes.values()].map((lane) => lane.close())).then(() => {});
-    return this.closing;
+    this.closePromise ??= Promise.all([...this.lanes.values()].map((lane) => lane.close())).then(() => {});
+    return this.closePromise;
   }
 }
 
@@ -220,18 +220,18 @@ export class NatsBus implements Bus {
 export async function connectWith(
   dial: Dial<Connection>,
   options: NatsOptions,
-  wanted: readonly Lane[],
+  laneNames: readonly Lane[],
   onPayload?: (bytes: number) => void,
 ): Promise<Bus> {
-  const wrong = wrongNatsOption(options);
-  if (wrong !== undefined) throw wrong;
+  const validationError = validateNatsOptions(options);
+  if (validationError !== undefined) throw validationError;
   if (options.servers.length === 0)
     throw new RingraftError('CONFIG', 'no NATS server specified; the list of servers is empty');
-  for (const reason of options.servers.map(whyNotNatsAddress)) {
+  for (const reason of options.servers.map(validateNatsAddress)) {
     if (reason !== undefined) warnOnce(`${reason}. Trying this address over TCP instead`);
   }
   const bus = new NatsBus(
-    wanted,
+    laneNames,
     (name, events) => new NatsLane(name, options, events, dial),
     options.inboxPrefix,
     onPayload,
@@ -249,8 +249,8 @@ export async function connectWith(
  */
 export function connectNats(
   options: NatsOptions,
-  wanted: readonly Lane[],
+  laneNames: readonly Lane[],
   onPayload?: (bytes: number) => void,
 ): Promise<Bus> {
-  return connectWith(dialLibrary, options, wanted, onPayload);
+  return connectWith(dialLibrary, options, laneNames, onPayload);
 }

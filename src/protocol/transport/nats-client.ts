@@ -1,6 +1,6 @@
 /** The part of a `NatsConnection` that `nats` 2 and `@nats-io/nats-core` 3 share, and their events in one form. */
 import { optionKind } from '../../base/index.js';
-import { unescapeSubject, type Violation } from './connection.js';
+import { type PermissionViolation, unescapeSubject } from './connection.js';
 
 /** A `NatsConnection` of `nats` 2 or of the `@nats-io` packages 3, over any transport. */
 export type NatsClient = {
@@ -14,32 +14,32 @@ export type NatsClient = {
   isDraining(): boolean;
 };
 
-const methods = ['publish', 'subscribe', 'flush', 'status', 'closed', 'isClosed', 'isDraining'] as const;
+const requiredMethods = ['publish', 'subscribe', 'flush', 'status', 'closed', 'isClosed', 'isDraining'] as const;
 
 export const connectionOption = {
   ...optionKind<NatsClient>('a NatsConnection of nats 2 or @nats-io 3', (value) =>
-    methods.every((name) => typeof (value as Partial<NatsClient> | null)?.[name] === 'function'),
+    requiredMethods.every((name) => typeof (value as Partial<NatsClient> | null)?.[name] === 'function'),
   ),
   isSecret: true,
 };
 
 export type ClientEvent =
   | { readonly type: 'disconnect' | 'reconnect' | 'info' }
-  | { readonly type: 'denial'; readonly denial: Violation }
+  | { readonly type: 'denial'; readonly denial: PermissionViolation }
   | { readonly type: 'error'; readonly code: string }
   | { readonly type: 'closed'; readonly cause: Error | undefined };
 
 /** Version 2 has `data` and `permissionContext`, and version 3 has `error`. */
-type Status = {
+type LibraryStatus = {
   readonly type: string;
   readonly data?: unknown;
-  readonly permissionContext?: Violation;
-  readonly error?: Error & Partial<Violation>;
+  readonly permissionContext?: PermissionViolation;
+  readonly error?: Error & Partial<PermissionViolation>;
 };
 
-type Listener = (event: ClientEvent) => void;
+type ClientEventListener = (event: ClientEvent) => void;
 
-function eventOf({ type, data, permissionContext, error }: Status): ClientEvent | undefined {
+function eventOf({ type, data, permissionContext, error }: LibraryStatus): ClientEvent | undefined {
   if (type === 'disconnect' || type === 'reconnect') return { type };
   if (type === 'ldm' || type === 'update') return { type: 'info' };
   if (type !== 'error') return undefined;
@@ -49,9 +49,9 @@ function eventOf({ type, data, permissionContext, error }: Status): ClientEvent 
 }
 
 /** A waiting `status()` iterator cannot be cancelled, so all the stores that ever use a connection share one. */
-const listenersByClient = new WeakMap<NatsClient, Set<Listener>>();
+const listenersByClient = new WeakMap<NatsClient, Set<ClientEventListener>>();
 
-async function dispatch(client: NatsClient, listeners: ReadonlySet<Listener>): Promise<void> {
+async function dispatch(client: NatsClient, listeners: ReadonlySet<ClientEventListener>): Promise<void> {
   const emit = (event: ClientEvent): void => {
     for (const listener of listeners) listener(event);
   };
@@ -63,7 +63,7 @@ async function dispatch(client: NatsClient, listeners: ReadonlySet<Listener>): P
 }
 
 /** Returns a function that removes the listener. */
-export function watchClient(client: NatsClient, listener: Listener): () => void {
+export function watchClient(client: NatsClient, listener: ClientEventListener): () => void {
   const listeners = listenersByClient.get(client) ?? new Set();
   if (!listenersByClient.has(client)) void dispatch(client, listeners);
   listenersByClient.set(client, listeners.add(listener));

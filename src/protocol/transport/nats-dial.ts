@@ -4,26 +4,26 @@ import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import { messageOf, RingraftError, resultUnlessAborted, systemClock } from '../../base/index.js';
-import { expiryWords } from '../wire/index.js';
+import { expiryMessage } from '../wire/index.js';
 import type { Lane } from './bus.js';
 import type { Connection, ServerInfo } from './connection.js';
 import { CredentialCheck } from './credential-check.js';
-import { nobodyAnswers, type Refusal, unreachable } from './dial-refusal.js';
+import { type DialRefusal, noServerMessage, unreachableRefusal } from './dial-refusal.js';
 import type { NatsOptions } from './nats-options.js';
 import { currentLoginOf } from './reloadable-login.js';
-import { type Secret, seedLine, textOfSecret } from './secret-values.js';
+import { type Secret, seedLinePattern, textOfSecret } from './secret-values.js';
 import { type PooledServer, shuffled } from './server-pool.js';
 
-export type Attempt<C extends Connection> = C | Refusal;
+export type DialAttempt<C extends Connection> = C | DialRefusal;
 
-export const isConnection = <C extends Connection>(attempt: Attempt<C>): attempt is C => !('what' in attempt);
+export const isConnection = <C extends Connection>(attempt: DialAttempt<C>): attempt is C => !('what' in attempt);
 
-/** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `Refusal`. */
+/** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `DialRefusal`. */
 export type Dial<C extends Connection> = (
   server: PooledServer,
   options: NatsOptions,
   settings: DialSettings,
-) => Promise<Attempt<C>>;
+) => Promise<DialAttempt<C>>;
 
 export type ServerFilter = (info: ServerInfo) => boolean;
 
@@ -36,11 +36,11 @@ export type DialSettings = {
   /** The leaf connection names a cluster of its own, so that other servers recognize its subscriptions as a standby. */
   readonly namesCluster?: boolean;
   /** A server that this rejects is left before the login. */
-  readonly accepts?: ServerFilter | undefined;
+  readonly acceptsServer?: ServerFilter | undefined;
 };
 
 /** Returns the credentials for `CONNECT`. */
-type Login = (nonce: string | undefined) => object;
+type LoginFactory = (nonce: string | undefined) => object;
 
 /** An attempt at one IP address of a server. */
 export type DialTarget = {
@@ -48,11 +48,11 @@ export type DialTarget = {
   readonly server: PooledServer;
   readonly options: NatsOptions;
   readonly settings: DialSettings;
-  readonly login: Login;
+  readonly login: LoginFactory;
   /** A server without TLS must be refused. */
-  readonly wantsTls: boolean;
+  readonly requiresTls: boolean;
   /** Aborted at the timeout, or when the lane closes. */
-  readonly end: AbortSignal;
+  readonly abortSignal: AbortSignal;
 };
 
 function readSecret(path: string): Buffer {
@@ -66,42 +66,45 @@ function readSecret(path: string): Buffer {
 /**
  * Returns the first line that is a seed. The file may also have comments from the `nk` tool, and a trailing newline.
  */
-function seedIn(text: Secret, path: string | undefined): Buffer {
-  const seed = seedLine.exec(textOfSecret(text))?.[0];
+function parseSeed(text: Secret, path: string | undefined): Buffer {
+  const seed = seedLinePattern.exec(textOfSecret(text))?.[0];
   if (seed === undefined) throw new RingraftError('CONFIG', `${path} contains no nkey user seed`);
   return Buffer.from(seed);
 }
 
 /** A secret that is given as a value or as a path. */
-const secretOf = (value: Secret | undefined, path: string | undefined): Buffer | undefined =>
+const loadSecret = (value: Secret | undefined, path: string | undefined): Buffer | undefined =>
   value === undefined ? (path === undefined ? undefined : readSecret(path)) : Buffer.from(value);
 
 const credentialNames = ['user', 'token', 'credentials', 'credentialsFile', 'nkeySeed', 'nkeySeedFile'] as const;
 
 /** Whether these options, or this server address, have a login. */
-export const hasCredentials = (given: { readonly [Name in (typeof credentialNames)[number]]?: unknown }): boolean =>
-  credentialNames.some((name) => given[name] !== undefined && given[name] !== null);
+export const hasCredentials = (login: { readonly [Name in (typeof credentialNames)[number]]?: unknown }): boolean =>
+  credentialNames.some((name) => login[name] !== undefined && login[name] !== null);
 
 /** Credentials in the options take precedence over those in the server address. */
-async function loginOf(options: NatsOptions, server: PooledServer): Promise<Login> {
+async function loginOf(options: NatsOptions, server: PooledServer): Promise<LoginFactory> {
   const { credentials, credentialsFile, nkeySeed, nkeySeedFile } = options;
   const { user, password, token } = hasCredentials(options) ? options : server;
-  const plain = { ...(token && { auth_token: token }), ...(user && { user, pass: password ?? undefined }) };
-  const file = secretOf(credentials, credentialsFile);
-  const seedText = secretOf(nkeySeed, nkeySeedFile);
-  const seed = seedText && seedIn(seedText, nkeySeedFile);
-  if (file === undefined && seed === undefined) return () => plain;
+  const plainCredentials = { ...(token && { auth_token: token }), ...(user && { user, pass: password ?? undefined }) };
+  const credentialsText = loadSecret(credentials, credentialsFile);
+  const seedText = loadSecret(nkeySeed, nkeySeedFile);
+  const seed = seedText && parseSeed(seedText, nkeySeedFile);
+  if (credentialsText === undefined && seed === undefined) return () => plainCredentials;
   const { signWithCredentials, signWithSeed } = await import('./nats-signing.js');
-  return (nonce) => ({ ...(seed ? signWithSeed(seed, nonce) : signWithCredentials(file as Buffer, nonce)), ...plain });
+  return (nonce) => ({
+    ...(seed ? signWithSeed(seed, nonce) : signWithCredentials(credentialsText as Buffer, nonce)),
+    ...plainCredentials,
+  });
 }
 
 /** The files are read for each attempt, because they may have been renewed. */
 export function tlsOptionsOf({ tls }: NatsOptions, { certificateName: name }: PooledServer): ConnectionOptions {
   const { ca, caFile, cert, certFile, key, keyFile } = tls ?? {};
   return {
-    ...((ca || caFile) && { ca: secretOf(ca, caFile) }),
-    ...((cert || certFile) && { cert: secretOf(cert, certFile) }),
-    ...((key || keyFile) && { key: secretOf(key, keyFile) }),
+    ...((ca || caFile) && { ca: loadSecret(ca, caFile) }),
+    ...((cert || certFile) && { cert: loadSecret(cert, certFile) }),
+    ...((key || keyFile) && { key: loadSecret(key, keyFile) }),
     // Without an explicit name, Node.js would verify the certificate against "localhost".
     ...(isIP(name) === 0 ? { servername: name } : { host: name }),
   };
@@ -111,30 +114,30 @@ export function tlsOptionsOf({ tls }: NatsOptions, { certificateName: name }: Po
  * Adds any expired credentials to the refusal. Node.js does not report which certificate of a chain has expired, and a
  * server does not report why it refuses a certificate or a JWT.
  */
-async function withExpired(
-  refusal: Refusal,
+async function withExpiryDetails(
+  refusal: DialRefusal,
   server: PooledServer,
   options: NatsOptions,
   signal: AbortSignal,
-): Promise<Refusal> {
+): Promise<DialRefusal> {
   const isChainExpired = (refusal.cause as { readonly code?: unknown } | undefined)?.code === 'CERT_HAS_EXPIRED';
   const { expiries } = await new CredentialCheck(options, systemClock).run(isChainExpired ? [server] : [], signal);
-  const expired = expiries.filter(({ leftMs }) => leftMs < 0).map(expiryWords);
-  if (expired.length === 0) return refusal;
-  return { ...refusal, isPersistent: true, what: `${refusal.what.trimEnd()} (${expired.join('; ')})` };
+  const expiredMessages = expiries.filter(({ leftMs }) => leftMs < 0).map(expiryMessage);
+  if (expiredMessages.length === 0) return refusal;
+  return { ...refusal, isPersistent: true, what: `${refusal.what.trimEnd()} (${expiredMessages.join('; ')})` };
 }
 
 /** Runs `work` with a signal that is aborted at the timeout, or with the caller's signal. */
 async function withinTimeout<T>(
   { timeoutMs, signal }: DialSettings,
-  work: (end: AbortSignal) => Promise<T>,
+  work: (abortController: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const end = new AbortController();
-  const abort = (): void => end.abort();
+  const abortController = new AbortController();
+  const abort = (): void => abortController.abort();
   const timer = systemClock.after(timeoutMs, abort);
   signal.addEventListener('abort', abort);
   try {
-    return await work(end.signal);
+    return await work(abortController.signal);
   } finally {
     timer.cancel();
     signal.removeEventListener('abort', abort);
@@ -142,10 +145,12 @@ async function withinTimeout<T>(
 }
 
 /** The addresses are shuffled, so that the clients of one name spread over its servers. */
-async function addressesOf(host: string, settings: DialSettings): Promise<readonly string[]> {
+async function resolveAddresses(host: string, settings: DialSettings): Promise<readonly string[]> {
   if (isIP(host) !== 0) return [host];
-  const found = await withinTimeout(settings, (end) => resultUnlessAborted(lookup(host, { all: true }), end));
-  return shuffled(found ?? [], Math.random).map(({ address }) => address);
+  const lookupResults = await withinTimeout(settings, (abortSignal) =>
+    resultUnlessAborted(lookup(host, { all: true }), abortSignal),
+  );
+  return shuffled(lookupResults ?? [], Math.random).map(({ address }) => address);
 }
 
 /** A node can reload its login while it runs. */
@@ -156,32 +161,32 @@ export async function dialAddresses<C extends Connection>(
   server: PooledServer,
   options: NatsOptions,
   settings: DialSettings,
-  open: (target: DialTarget) => Promise<Attempt<C>>,
-): Promise<Attempt<C>> {
+  open: (target: DialTarget) => Promise<DialAttempt<C>>,
+): Promise<DialAttempt<C>> {
   const { signal } = settings;
   const login = await loginOf(options, server);
-  const wantsTls = options.tls !== undefined || server.wantsTls;
+  const requiresTls = options.tls !== undefined || server.requiresTls;
   // A refusal by a server says more than the silence at the name's other addresses.
-  let answered: Refusal | undefined;
-  let unanswered = unreachable(nobodyAnswers);
+  let serverRefusal: DialRefusal | undefined;
+  let connectFailure = unreachableRefusal(noServerMessage);
   try {
-    for (const address of signal.aborted ? [] : await addressesOf(server.host, settings)) {
+    for (const address of signal.aborted ? [] : await resolveAddresses(server.host, settings)) {
       if (signal.aborted) break;
-      const attempt = await withinTimeout(settings, (end) =>
-        open({ address, server, options, settings, login, wantsTls, end }),
+      const attempt = await withinTimeout(settings, (abortSignal) =>
+        open({ address, server, options, settings, login, requiresTls, abortSignal }),
       );
       if (isConnection(attempt)) return attempt;
-      if (attempt.isRejection === undefined) unanswered = attempt;
-      else answered = attempt;
+      if (attempt.isRejection === undefined) connectFailure = attempt;
+      else serverRefusal = attempt;
     }
   } catch (cause) {
     // The name is unknown, or the port is out of range.
     if (!(cause instanceof Error && 'code' in cause)) throw cause;
-    const isLookup = 'syscall' in cause && cause.syscall === 'getaddrinfo';
-    unanswered = unreachable(
-      isLookup ? `${nobodyAnswers}: the name does not resolve (${cause.code})` : nobodyAnswers,
+    const isLookupError = 'syscall' in cause && cause.syscall === 'getaddrinfo';
+    connectFailure = unreachableRefusal(
+      isLookupError ? `${noServerMessage}: the name does not resolve (${cause.code})` : noServerMessage,
       cause,
     );
   }
-  return answered === undefined ? unanswered : withExpired(answered, server, options, signal);
+  return serverRefusal === undefined ? connectFailure : withExpiryDetails(serverRefusal, server, options, signal);
 }

@@ -5,22 +5,25 @@
 import { assert } from '../../base/index.js';
 import type { BusHeaders, MessageStatus } from './bus.js';
 
-const version = 'NATS/1.0';
+const headerVersion = 'NATS/1.0';
 /** A name consists of printable ASCII characters other than the colon. */
-const notInName = /[^!-9;-~]/;
-const lineBreak = /[\r\n]/;
+const invalidNameCharPattern = /[^!-9;-~]/;
+const lineBreakPattern = /[\r\n]/;
 
 /** Returns an empty string if there is neither a status nor a header. Values are trimmed, as every reader trims them. */
 export function formatHeaders(headers: BusHeaders | undefined, status: MessageStatus | undefined): string {
   let lines = '';
   for (const name in headers) {
     const value = headers[name] as string;
-    assert(!notInName.test(name) && !lineBreak.test(value), 'a header must have a valid name and a single-line value');
+    assert(
+      !invalidNameCharPattern.test(name) && !lineBreakPattern.test(value),
+      'a header must have a valid name and a single-line value',
+    );
     lines += `${name}: ${value.trim()}\r\n`;
   }
-  if (status === undefined) return lines === '' ? '' : `${version}\r\n${lines}\r\n`;
-  assert(!lineBreak.test(status.description), 'a status must be a single line');
-  return `${version} ${status.code} ${status.description}\r\n${lines}\r\n`;
+  if (status === undefined) return lines === '' ? '' : `${headerVersion}\r\n${lines}\r\n`;
+  assert(!lineBreakPattern.test(status.description), 'a status must be a single line');
+  return `${headerVersion} ${status.code} ${status.description}\r\n${lines}\r\n`;
 }
 
 /**
@@ -34,11 +37,11 @@ export function parseHeaders(block: string): BusHeaders | undefined {
     const start = end + 2;
     end = block.indexOf('\r\n', start);
     const line = end < 0 ? block.slice(start) : block.slice(start, end);
-    const colon = line.indexOf(':');
-    if (colon < 0) continue;
-    const name = line.slice(0, colon);
-    const value = line.slice(colon + 1).trim();
-    if (notInName.test(name) || lineBreak.test(value)) return undefined;
+    const colonIndex = line.indexOf(':');
+    if (colonIndex < 0) continue;
+    const name = line.slice(0, colonIndex);
+    const value = line.slice(colonIndex + 1).trim();
+    if (invalidNameCharPattern.test(name) || lineBreakPattern.test(value)) return undefined;
     if (!Object.hasOwn(headers, name)) headers[name] = value;
   }
   return headers;

@@ -15,12 +15,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Lane, TlsServer } from './bus.js';
 import { type Connection, isLoginRefusal } from './connection.js';
-import type { Refusal } from './dial-refusal.js';
+import type { DialRefusal } from './dial-refusal.js';
 import { LaneSubscriptions } from './lane-subscriptions.js';
 import type { MovableLane } from './movable-lane.js';
-import { type Attempt, type Dial, isConnection, type ServerFilter } from './nats-dial.js';
+import { type Dial, type DialAttempt, isConnection, type ServerFilter } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
-import { endWhenSilent } from './pings.js';
+import { closeWhenSilent } from './pings.js';
 import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
 import { TrafficMeter } from './traffic-meter.js';
 
@@ -37,7 +37,7 @@ const maxAttemptMs = 10_000;
 const raftOverlapMs = 50;
 export const defaultPayloadBytes = 1024 * 1024;
 
-type Dialled<C> = { readonly connection: C; readonly server: PooledServer };
+type DialledConnection<C> = { readonly connection: C; readonly server: PooledServer };
 
 export type LaneEvents = {
   readonly connectionChanged: (lane: Lane, connected: boolean) => void;
@@ -49,21 +49,26 @@ export type LaneEvents = {
 };
 
 /** A dial throws if a certificate or key file is missing, as it may be briefly while it is renewed. */
-function ownError(error: unknown): RingraftError {
+function asRingraftError(error: unknown): RingraftError {
   if (isRingraftError(error)) return error;
   throw error;
 }
 
-const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => {
-  const places = new Map<string, string[]>();
-  for (const [{ shown }, { what }] of refusals) places.set(what, [...(places.get(what) ?? []), shown]);
-  const sentences = [...places].map(([what, shown]) => what.replace('PLACES', () => shown.sort().join(', ')));
-  const all = [...refusals.values()];
-  const first = all.find(({ code }) => code === 'DENIED') ?? all[0];
-  return new RingraftError(first?.code ?? 'UNREACHABLE', sentences.join('; '), { cause: first?.cause });
+const mergeRefusals = (refusals: ReadonlyMap<PooledServer, DialRefusal>): RingraftError => {
+  const addressesByMessage = new Map<string, string[]>();
+  for (const [{ shown: displayAddress }, { what: messageTemplate }] of refusals)
+    addressesByMessage.set(messageTemplate, [...(addressesByMessage.get(messageTemplate) ?? []), displayAddress]);
+  const sentences = [...addressesByMessage].map(([messageTemplate, displayAddress]) =>
+    messageTemplate.replace('PLACES', () => displayAddress.sort().join(', ')),
+  );
+  const allRefusals = [...refusals.values()];
+  const primaryRefusal = allRefusals.find(({ code }) => code === 'DENIED') ?? allRefusals[0];
+  return new RingraftError(primaryRefusal?.code ?? 'UNREACHABLE', sentences.join('; '), {
+    cause: primaryRefusal?.cause,
+  });
 };
 
-export const attemptMsOf = ({ connectTimeoutMs }: NatsOptions): number =>
+export const attemptTimeoutMsOf = ({ connectTimeoutMs }: NatsOptions): number =>
   Math.min(connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
 
 export class NatsLane<C extends Connection = Connection> implements MovableLane {
@@ -72,16 +77,16 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   maxPayloadBytes = defaultPayloadBytes;
   readonly pool: ServerPool;
   readonly traffic = new TrafficMeter(async () => this.connection?.flush());
-  private readonly closing = new AbortController();
+  private readonly closeController = new AbortController();
   readonly subscriptions = new LaneSubscriptions(
     () => this.connection,
-    this.closing.signal,
+    this.closeController.signal,
     (error) => this.events.failed(this.name, error),
   );
   /** The last informative failure of each server since the lane was last connected. */
-  private readonly lastRefusals = new Map<PooledServer, Refusal>();
+  private readonly lastRefusals = new Map<PooledServer, DialRefusal>();
   /** The spare connection, which may have become unusable. */
-  private reserved: Dialled<C> | undefined;
+  private spareDial: DialledConnection<C> | undefined;
   private usesTls = false;
   private isDialling = false;
   private isReportingLimit = false;
@@ -94,7 +99,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   ) {
     this.pool = new ServerPool(options.servers);
     // `find` adds a listener for each address.
-    setMaxListeners(0, this.closing.signal);
+    setMaxListeners(0, this.closeController.signal);
   }
 
   /** Makes the first connection. Retries until the timeout, since servers and clients may start together. */
@@ -104,7 +109,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       const refusals = await this.dialAll();
       if (refusals === undefined) return;
       if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
-      const error = joined(refusals);
+      const error = mergeRefusals(refusals);
       if (error.code === 'DENIED' || performance.now() >= deadlineMs) throw error;
       await this.pause(retryMs);
     }
@@ -116,45 +121,51 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   async moveTo(server: string): Promise<boolean> {
-    if (this.server !== server) await this.move(this.pool.configured, (info) => info.server_id === server);
+    if (this.server !== server) await this.moveToMatching(this.pool.configured, (info) => info.server_id === server);
     return this.server === server;
   }
 
-  moveAtRandom(): Promise<void> {
-    return this.move(shuffled(this.pool.configured, Math.random).slice(0, 1), (info) => info.server_id !== this.server);
+  moveToRandomServer(): Promise<void> {
+    return this.moveToMatching(
+      shuffled(this.pool.configured, Math.random).slice(0, 1),
+      (info) => info.server_id !== this.server,
+    );
   }
 
-  private async move(servers: readonly PooledServer[], accepts: ServerFilter): Promise<void> {
-    const former = this.connection;
-    if (former === undefined) return;
-    const found = await this.find(servers, accepts);
-    if (this.connection !== former || this.isDialling || this.isClosed) found?.connection.destroy();
-    else if (found !== undefined) this.take(found.connection, found.server);
+  private async moveToMatching(servers: readonly PooledServer[], acceptsServer: ServerFilter): Promise<void> {
+    const previousConnection = this.connection;
+    if (previousConnection === undefined) return;
+    const dialled = await this.dialFirstMatching(servers, acceptsServer);
+    if (this.connection !== previousConnection || this.isDialling || this.isClosed) dialled?.connection.destroy();
+    else if (dialled !== undefined) this.useConnection(dialled.connection, dialled.server);
   }
 
-  get spare(): C | undefined {
-    const connection = this.reserved?.connection;
+  get spareConnection(): C | undefined {
+    const connection = this.spareDial?.connection;
     const { ldm, server_id: server } = connection?.info ?? {};
     return connection?.isClosed || ldm === true || server === this.server ? undefined : connection;
   }
 
   async openSpare(): Promise<void> {
     this.closeSpare();
-    this.reserved = await this.find(this.pool.configured, (info) => info.server_id !== this.server);
+    this.spareDial = await this.dialFirstMatching(this.pool.configured, (info) => info.server_id !== this.server);
     if (this.isClosed) this.closeSpare();
   }
 
   closeSpare(): void {
-    this.reserved?.connection.destroy();
-    this.reserved = undefined;
+    this.spareDial?.connection.destroy();
+    this.spareDial = undefined;
   }
 
   /** Dials all the servers at once, so that a frozen one delays nothing. */
-  private find(servers: readonly PooledServer[], accepts: ServerFilter): Promise<Dialled<C> | undefined> {
+  private dialFirstMatching(
+    servers: readonly PooledServer[],
+    acceptsServer: ServerFilter,
+  ): Promise<DialledConnection<C> | undefined> {
     return new Promise((resolve, reject) => {
       let isFound = false;
       const attempts = servers.map(async (server) => {
-        const connection = await this.dial(server, accepts).catch(ownError);
+        const connection = await this.dial(server, acceptsServer).catch(asRingraftError);
         if (isRingraftError(connection) || !isConnection(connection)) return;
         if (isFound) connection.destroy();
         else resolve({ connection, server });
@@ -173,44 +184,50 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   /** Tries each server once. Returns undefined as soon as one accepts, otherwise the reason for each failure. */
-  private async dialAll(): Promise<ReadonlyMap<PooledServer, Refusal> | undefined> {
-    const refusals = new Map<PooledServer, Refusal>();
-    for (let left = this.pool.size; left > 0 && !this.isClosed; left--) {
+  private async dialAll(): Promise<ReadonlyMap<PooledServer, DialRefusal> | undefined> {
+    const refusals = new Map<PooledServer, DialRefusal>();
+    for (let remainingServers = this.pool.size; remainingServers > 0 && !this.isClosed; remainingServers--) {
       const server = this.pool.next();
       const attempt = await this.dial(server);
       if (isConnection(attempt)) {
-        this.take(attempt, server);
+        this.useConnection(attempt, server);
         return undefined;
       }
-      if (attempt.isMute !== true) this.lastRefusals.set(server, attempt);
+      if (attempt.isReasonLost !== true) this.lastRefusals.set(server, attempt);
       refusals.set(server, this.lastRefusals.get(server) ?? attempt);
     }
     return refusals;
   }
 
   /** Opens a connection that the lane does not use yet. */
-  async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt<C>> {
-    const { signal } = this.closing;
-    const settings = { lane: this.name, timeoutMs: attemptMsOf(this.options), signal, isLeaf: this.isLeaf, accepts };
+  async dial(server: PooledServer, acceptsServer?: ServerFilter): Promise<DialAttempt<C>> {
+    const { signal } = this.closeController;
+    const settings = {
+      lane: this.name,
+      timeoutMs: attemptTimeoutMsOf(this.options),
+      signal,
+      isLeaf: this.isLeaf,
+      acceptsServer,
+    };
     const attempt = await this.dialServer(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
-    const isLeaving = attempt.info?.ldm === true;
-    if (!isLeaving && !this.isClosed) {
-      void endWhenSilent(attempt);
+    const isLameDuck = attempt.info?.ldm === true;
+    if (!isLameDuck && !this.isClosed) {
+      void closeWhenSilent(attempt);
       return attempt;
     }
     attempt.destroy();
     return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
   }
 
-  private take(connection: C, server: PooledServer): void {
-    const former = this.connection;
+  private useConnection(connection: C, server: PooledServer): void {
+    const previousConnection = this.connection;
     this.connection = connection;
     this.usesTls = connection.isEncrypted;
     this.lastRefusals.clear();
-    this.pool.tryLast(server);
-    this.heed(connection, server);
-    this.subscriptions.addTo(connection);
+    this.pool.moveToEnd(server);
+    this.applyServerInfo(connection, server);
+    this.subscriptions.resubscribeOn(connection);
     connection.events = {
       onInfo: () => this.onInfo(connection, server),
       onViolation: (violation) => this.subscriptions.onViolation(violation),
@@ -218,22 +235,22 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       onError: (text) => void this.onServerError(connection, text),
     };
     void connection.closed.then((error) => this.onEnd(connection, error));
-    if (former === undefined) this.events.connectionChanged(this.name, true);
-    else void this.leave(former, connection);
+    if (previousConnection === undefined) this.events.connectionChanged(this.name, true);
+    else void this.retireConnection(previousConnection, connection);
   }
 
   /** Closes the former connection without losing messages in either direction. */
-  private async leave(former: C, next: C): Promise<void> {
+  private async retireConnection(previousConnection: C, nextConnection: C): Promise<void> {
     // The new server must have the subscriptions before the former one drops them.
-    await next.flush();
+    await nextConnection.flush();
     if (this.name === 'raft') await this.pause(raftOverlapMs);
-    await former.close();
+    await previousConnection.close();
   }
 
-  private heed({ info }: C, server: PooledServer): void {
+  private applyServerInfo({ info }: C, server: PooledServer): void {
     if (info === undefined) return;
     // These are the addresses for clients.
-    if (!this.isLeaf) this.pool.learn(server, info.connect_urls ?? []);
+    if (!this.isLeaf) this.pool.updateDiscovered(server, info.connect_urls ?? []);
     if (info.max_payload === this.maxPayloadBytes) return;
     this.maxPayloadBytes = info.max_payload;
     this.events.limitChanged();
@@ -241,14 +258,14 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
 
   private onInfo(connection: C, server: PooledServer): void {
     if (connection !== this.connection) return;
-    this.heed(connection, server);
-    if (connection.info?.ldm === true) void this.dialOn();
+    this.applyServerInfo(connection, server);
+    if (connection.info?.ldm === true) void this.keepDialling();
   }
 
   /** The server reports every subscription above its limit. Those that were sent together become one error. */
   private async onServerError(connection: C, text: string): Promise<void> {
     const message = `NATS reports: ${text}`;
-    if (!/^maximum subscriptions exceeded/i.test(text)) return this.report('UNREACHABLE', message);
+    if (!/^maximum subscriptions exceeded/i.test(text)) return this.reportError('UNREACHABLE', message);
     if (this.isReportingLimit) return;
     this.isReportingLimit = true;
     await connection.flush();
@@ -261,60 +278,65 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
 
   private onEnd(connection: C, error: unknown): void {
     if (connection !== this.connection || this.isClosed) return;
-    const next = this.spare && this.reserved;
+    const spareDial = this.spareConnection && this.spareDial;
     this.connection = undefined;
     this.events.connectionChanged(this.name, false);
     if (error instanceof Error && !('syscall' in error)) {
       const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
-      this.report(code, `NATS closed the connection: ${error.message}`);
+      this.reportError(code, `NATS closed the connection: ${error.message}`);
     }
-    if (next === undefined) void this.dialOn();
+    if (spareDial === undefined) void this.keepDialling();
     else {
-      this.reserved = undefined;
-      this.take(next.connection, next.server);
+      this.spareDial = undefined;
+      this.useConnection(spareDial.connection, spareDial.server);
     }
   }
 
   /** Connects, retrying until it succeeds or the lane is closed. */
-  async dialOn(): Promise<void> {
+  async keepDialling(): Promise<void> {
     if (this.isDialling) return;
     this.isDialling = true;
-    let told = '';
+    let lastReported = '';
     while (!this.isClosed) {
-      const refusals = await this.dialAll().catch(ownError);
+      const refusals = await this.dialAll().catch(asRingraftError);
       if (refusals === undefined || this.isClosed) break;
-      const error = isRingraftError(refusals) ? refusals : joined(refusals);
-      const all = isRingraftError(refusals) ? [] : [...refusals.values()];
+      const error = isRingraftError(refusals) ? refusals : mergeRefusals(refusals);
+      const allRefusals = isRingraftError(refusals) ? [] : [...refusals.values()];
       // A leaf lane has no `open` that would report a port with the wrong settings.
-      const isWrongPort = this.isLeaf && all.some((one) => one.isRejection !== undefined);
+      const isWrongPort = this.isLeaf && allRefusals.some((refusal) => refusal.isRejection !== undefined);
       const isRefused =
-        isRingraftError(refusals) || all.some((one) => one.isPersistent || (this.isLeaf && one.isRejection));
+        isRingraftError(refusals) ||
+        allRefusals.some((refusal) => refusal.isPersistent || (this.isLeaf && refusal.isRejection));
       // The server may have been restarted with `handshake_first`.
-      const isOutOfOrder = this.usesTls && all.some((one) => one.isOutOfOrder);
-      if ((isRefused || isOutOfOrder || isWrongPort) && error.message !== told && this.connection === undefined) {
-        told = error.message;
-        this.report(error.code, error.message);
+      const isOutOfOrder = this.usesTls && allRefusals.some((refusal) => refusal.isTlsOrderMismatch);
+      if (
+        (isRefused || isOutOfOrder || isWrongPort) &&
+        error.message !== lastReported &&
+        this.connection === undefined
+      ) {
+        lastReported = error.message;
+        this.reportError(error.code, error.message);
       }
       await this.pause(isRefused ? refusedRetryMs : retryMs + Math.random() * retryMs);
     }
     this.isDialling = false;
   }
 
-  private report(code: RingraftError['code'], message: string): void {
+  private reportError(code: RingraftError['code'], message: string): void {
     this.events.failed(this.name, new RingraftError(code, message));
   }
 
   private async pause(delayMs: number): Promise<void> {
-    await sleep(delayMs, undefined, { signal: this.closing.signal }).catch(() => {});
+    await sleep(delayMs, undefined, { signal: this.closeController.signal }).catch(() => {});
   }
 
   private get isClosed(): boolean {
-    return this.closing.signal.aborted;
+    return this.closeController.signal.aborted;
   }
 
   /** Sends what is pending, then closes the connection. */
   async close(): Promise<void> {
-    this.closing.abort();
+    this.closeController.abort();
     this.closeSpare();
     await this.connection?.close();
   }

@@ -11,14 +11,14 @@ import {
   optionKinds,
   orNull,
   RingraftError,
-  wrongOption,
+  validateOptions,
 } from '../../base/index.js';
-import { secretValue, wrongSecret } from './secret-values.js';
+import { secretOption, validateSecrets } from './secret-values.js';
 
 const { text, secret, milliseconds, object, unused, path } = optionKinds;
 
 const isListOfText = (value: unknown): boolean =>
-  Array.isArray(value) && value.every((each) => typeof each === 'string');
+  Array.isArray(value) && value.every((item) => typeof item === 'string');
 
 const tlsFiles = {
   caFile: text,
@@ -31,14 +31,14 @@ const tlsFiles = {
 const tlsSettings = {
   ...tlsFiles,
   /** The trusted certificates as PEM, instead of `caFile`. */
-  ca: secretValue,
+  ca: secretOption,
   /** The client's certificate as PEM, instead of `certFile`. */
-  cert: secretValue,
+  cert: secretOption,
   /** The client's private key as PEM, instead of `keyFile`. */
-  key: secretValue,
+  key: secretOption,
 };
 
-export const natsLogin = {
+export const natsLoginOptions = {
   user: orNull(secret),
   password: orNull(secret),
   token: orNull(secret),
@@ -47,9 +47,9 @@ export const natsLogin = {
   /** Path of a file with the seed of an nkey user. */
   nkeySeedFile: path,
   /** The contents of a NATS credentials file, instead of `credentialsFile`. */
-  credentials: secretValue,
+  credentials: secretOption,
   /** The seed of an nkey user, instead of `nkeySeedFile`. */
-  nkeySeed: secretValue,
+  nkeySeed: secretOption,
   /**
    * The first tokens of every inbox subject, so that permissions can hide one user's responses from another. Default:
    * `_INBOX`.
@@ -62,7 +62,7 @@ export const natsLogin = {
   },
 };
 
-const firstConnection = {
+const connectTimeoutOption = {
   /** The first connection fails with UNREACHABLE after this long. Reconnects are retried indefinitely. */
   connectTimeoutMs: orNull(milliseconds),
 };
@@ -72,19 +72,19 @@ export type NatsOptions = {
   readonly servers: readonly string[];
   /** The name shown in the server's connection list. */
   readonly name: string;
-} & OptionsOf<typeof natsLogin> &
-  ExactOptionsOf<typeof firstConnection>;
+} & OptionsOf<typeof natsLoginOptions> &
+  ExactOptionsOf<typeof connectTimeoutOption>;
 
-const kinds = {
+const natsOptionKinds = {
   servers: { is: 'a list of addresses', accepts: isListOfText, isSecret: true },
   name: text,
-  ...natsLogin,
-  ...firstConnection,
+  ...natsLoginOptions,
+  ...connectTimeoutOption,
 } satisfies Record<keyof NatsOptions, OptionKind>;
 
-export const natsOptionNames: readonly string[] = Object.keys(kinds);
+export const natsOptionNames: readonly string[] = Object.keys(natsOptionKinds);
 
-const natsOptions = knownOptions(kinds);
+const natsOptions = knownOptions(natsOptionKinds);
 const tlsOptions = knownOptions(tlsSettings);
 
 /** The same object may also hold the options of the Ringraft client. */
@@ -95,21 +95,23 @@ const sharedOptions = knownOptions({
   clock: unused,
   random: unused,
   ownsBus: unused,
-  ...kinds,
+  ...natsOptionKinds,
 });
 
-export function wrongInboxPrefix(prefix: string | undefined): RingraftError | undefined {
+export function validateInboxPrefix(prefix: string | undefined): RingraftError | undefined {
   if (!prefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) return undefined;
   return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must not contain wildcards or whitespace');
 }
 
-export function wrongNatsOption(options: NatsOptions): RingraftError | undefined {
-  const isShared = object.accepts(options) && 'cluster' in options;
-  const wrong = wrongOption(options, isShared ? sharedOptions : natsOptions);
-  if (wrong !== undefined) return wrong;
+export function validateNatsOptions(options: NatsOptions): RingraftError | undefined {
+  const hasClientOptions = object.accepts(options) && 'cluster' in options;
+  const validationError = validateOptions(options, hasClientOptions ? sharedOptions : natsOptions);
+  if (validationError !== undefined) return validationError;
   if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is required');
-  const wrongPrefix = wrongInboxPrefix(options.inboxPrefix);
-  if (wrongPrefix !== undefined) return wrongPrefix;
-  if (!object.accepts(options.tls)) return wrongSecret(options);
-  return wrongOption(options.tls, tlsOptions) ?? wrongSecret(options) ?? wrongSecret(options.tls ?? {}, 'tls.');
+  const prefixError = validateInboxPrefix(options.inboxPrefix);
+  if (prefixError !== undefined) return prefixError;
+  if (!object.accepts(options.tls)) return validateSecrets(options);
+  return (
+    validateOptions(options.tls, tlsOptions) ?? validateSecrets(options) ?? validateSecrets(options.tls ?? {}, 'tls.')
+  );
 }

@@ -1,6 +1,6 @@
 /**
  * Parses the byte stream from a NATS server (the client protocol in the NATS documentation). Hot path: the socket reads
- * directly into `memory`, and a control line is parsed without an intermediate string.
+ * directly into `readBuffer`, and a control line is parsed without an intermediate string.
  *
  * Invariants:
  * 1. The events do not depend on how the stream is split into reads.
@@ -9,7 +9,7 @@
  */
 import { emptyBytes } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from './bus.js';
-import { answerable } from './connection.js';
+import { validReplySubject } from './connection.js';
 import { parseHeaders, reportsNoResponders } from './nats-headers.js';
 
 /** The handlers must not throw: Node.js would go on reading into the buffer of the previous read. */
@@ -24,7 +24,7 @@ export type ServerEvents = {
 };
 
 /** The control line of a message. `totalBytes` includes `headerBytes`. */
-type Head = {
+type MessageHead = {
   subject: string;
   subscriptionId: number;
   replyTo: string | undefined;
@@ -44,63 +44,73 @@ const tab = 0x09;
 const lineFeed = 0x0a;
 const carriageReturn = 0x0d;
 const space = 0x20;
-const zero = 0x30;
+const digitZero = 0x30;
 const lowerCaseBit = 0x20;
 const letterH = 0x68;
 const letterL = 0x6c;
 const letterM = 0x6d;
 
 /** The read buffer of all sockets. Everything that outlives a read is copied out of it. */
-const shared = Buffer.allocUnsafeSlow(64 * 1024);
+const sharedReadBuffer = Buffer.allocUnsafeSlow(64 * 1024);
 /** The start and end offsets of the fields of the line being parsed. */
-const bounds = new Int32Array(2 * maxFields);
+const fieldOffsets = new Int32Array(2 * maxFields);
 
-/** Fills `bounds`, and returns the number of fields, or 0 if there are too many. */
-function split(bytes: Buffer, start: number, end: number): number {
+/** Fills `fieldOffsets`, and returns the number of fields, or 0 if there are too many. */
+function splitFields(bytes: Buffer, start: number, end: number): number {
   let count = 0;
   let isInField = false;
-  for (let at = start; at <= end; at++) {
-    const byte = bytes[at] as number;
-    const isSeparator = byte <= space && (byte === space || byte === tab || byte === carriageReturn || at === end);
+  for (let offset = start; offset <= end; offset++) {
+    const byte = bytes[offset] as number;
+    const isSeparator = byte <= space && (byte === space || byte === tab || byte === carriageReturn || offset === end);
     if (isSeparator !== isInField) continue;
-    if (count === bounds.length) return 0;
-    bounds[count++] = at;
+    if (count === fieldOffsets.length) return 0;
+    fieldOffsets[count++] = offset;
     isInField = !isInField;
   }
   return count / 2;
 }
 
-const textField = (bytes: Buffer, field: number): string =>
-  bytes.toString('utf8', bounds[2 * field], bounds[2 * field + 1]);
+const textField = (bytes: Buffer, fieldIndex: number): string =>
+  bytes.toString('utf8', fieldOffsets[2 * fieldIndex], fieldOffsets[2 * fieldIndex + 1]);
 
 /** Returns NaN if the field is not a decimal number. */
-function numberField(bytes: Buffer, field: number): number {
+function numberField(bytes: Buffer, fieldIndex: number): number {
   let number = 0;
-  for (let at = bounds[2 * field] as number; at < (bounds[2 * field + 1] as number); at++) {
-    const digit = (bytes[at] as number) - zero;
+  for (
+    let offset = fieldOffsets[2 * fieldIndex] as number;
+    offset < (fieldOffsets[2 * fieldIndex + 1] as number);
+    offset++
+  ) {
+    const digit = (bytes[offset] as number) - digitZero;
     if (digit < 0 || digit > 9) return Number.NaN;
     number = number * 10 + digit;
   }
   return number;
 }
 
-const sizeOf = (field = ''): number => (/^\d+$/.test(field) ? Number(field) : Number.NaN);
+const parseByteCount = (text = ''): number => (/^\d+$/.test(text) ? Number(text) : Number.NaN);
 
 /** Copies outside Node's buffer pool, since a retained small buffer would keep its whole pool slab alive. */
-function ownCopy(bytes: Buffer, start: number, end: number, length = end - start): Buffer {
+function unpooledCopy(bytes: Buffer, start: number, end: number, length = end - start): Buffer {
   const copy = Buffer.allocUnsafeSlow(length);
   bytes.copy(copy, 0, start, end);
   return copy;
 }
 
 export class NatsReader {
-  private readonly head: Head = { subject: '', subscriptionId: 0, replyTo: undefined, headerBytes: 0, totalBytes: 0 };
+  private readonly head: MessageHead = {
+    subject: '',
+    subscriptionId: 0,
+    replyTo: undefined,
+    headerBytes: 0,
+    totalBytes: 0,
+  };
   /** The body of the message in `head`, if an earlier read ended in it. The socket reads the rest directly into it. */
   private body: Buffer | undefined;
   private filledBytes = 0;
   /** The start of the control line in which an earlier read ended. */
-  private lineStart: Buffer | undefined;
-  private isBroken = false;
+  private partialLine: Buffer | undefined;
+  private isMalformed = false;
   /** On a leaf connection: the queue groups of the message in `head`. */
   private queues: readonly string[] = [];
 
@@ -110,93 +120,95 @@ export class NatsReader {
   ) {}
 
   /** The buffer for the next read. */
-  get memory(): Buffer {
-    return this.body === undefined ? shared : this.body.subarray(this.filledBytes);
+  get readBuffer(): Buffer {
+    return this.body === undefined ? sharedReadBuffer : this.body.subarray(this.filledBytes);
   }
 
-  /** Processes `count` bytes that were read into `memory`. */
-  take(count: number): void {
+  /** Processes `count` bytes that were read into `readBuffer`. */
+  consume(byteCount: number): void {
     const { body } = this;
-    const lineStart = this.lineStart;
-    if (this.isBroken) return;
+    const partialLine = this.partialLine;
+    if (this.isMalformed) return;
     if (body !== undefined) {
-      this.filledBytes += count;
+      this.filledBytes += byteCount;
       if (this.filledBytes < body.length) return;
       this.body = undefined;
       this.deliver(body, 0, body.subarray(this.head.headerBytes, this.head.totalBytes));
-    } else if (lineStart === undefined) this.parse(shared, count);
+    } else if (partialLine === undefined) this.parse(sharedReadBuffer, byteCount);
     else {
-      this.lineStart = undefined;
-      this.parse(Buffer.concat([lineStart, shared.subarray(0, count)]), lineStart.length + count);
+      this.partialLine = undefined;
+      this.parse(Buffer.concat([partialLine, sharedReadBuffer.subarray(0, byteCount)]), partialLine.length + byteCount);
     }
   }
 
   /** Processes bytes that were read elsewhere, as they are with TLS. */
   push(bytes: Buffer): void {
-    for (let at = 0; at < bytes.length; ) {
-      const count = bytes.copy(this.memory, 0, at);
-      at += count;
-      this.take(count);
+    for (let offset = 0; offset < bytes.length; ) {
+      const byteCount = bytes.copy(this.readBuffer, 0, offset);
+      offset += byteCount;
+      this.consume(byteCount);
     }
   }
 
   private parse(bytes: Buffer, length: number): void {
     const { head } = this;
     // All payloads of one read share one copy, which begins with the first of them.
-    let copy: Buffer | undefined;
+    let payloadCopy: Buffer | undefined;
     let copyStart = 0;
-    for (let at = 0; at < length && !this.isBroken; ) {
-      let feed = at;
-      while (feed < length && bytes[feed] !== lineFeed) feed++;
-      if (feed === length) {
-        if (length - at > maxLineBytes) this.fail();
-        else this.lineStart = ownCopy(bytes, at, length);
+    for (let offset = 0; offset < length && !this.isMalformed; ) {
+      let lineFeedOffset = offset;
+      while (lineFeedOffset < length && bytes[lineFeedOffset] !== lineFeed) lineFeedOffset++;
+      if (lineFeedOffset === length) {
+        if (length - offset > maxLineBytes) this.fail();
+        else this.partialLine = unpooledCopy(bytes, offset, length);
         return;
       }
-      const start = feed + 1;
-      if (!this.parseLine(bytes, at, feed)) {
-        at = start;
+      const start = lineFeedOffset + 1;
+      if (!this.parseLine(bytes, offset, lineFeedOffset)) {
+        offset = start;
         continue;
       }
       const payloadStart = start + head.headerBytes;
       const payloadEnd = start + head.totalBytes;
-      at = payloadEnd + lineEndBytes;
-      if (at > length) {
-        this.body = ownCopy(bytes, start, length, at - start);
+      offset = payloadEnd + lineEndBytes;
+      if (offset > length) {
+        this.body = unpooledCopy(bytes, start, length, offset - start);
         this.filledBytes = length - start;
       } else if (payloadStart === payloadEnd) this.deliver(bytes, start, emptyBytes);
       else {
-        if (copy === undefined) {
-          copy = ownCopy(bytes, payloadStart, length);
+        if (payloadCopy === undefined) {
+          payloadCopy = unpooledCopy(bytes, payloadStart, length);
           copyStart = payloadStart;
         }
-        this.deliver(bytes, start, copy.subarray(payloadStart - copyStart, payloadEnd - copyStart));
+        this.deliver(bytes, start, payloadCopy.subarray(payloadStart - copyStart, payloadEnd - copyStart));
       }
     }
   }
 
   /** Returns true if the line begins a message, which `head` then describes. */
-  private parseLine(bytes: Buffer, start: number, feed: number): boolean {
+  private parseLine(bytes: Buffer, start: number, lineFeedOffset: number): boolean {
     // No other operation of a server begins with the first letter of MSG or HMSG.
-    const letter = (bytes[start] as number) | lowerCaseBit;
+    const firstLetter = (bytes[start] as number) | lowerCaseBit;
     if (this.isLeaf) {
-      const isPlain = letter === letterL && ((bytes[start + 1] as number) | lowerCaseBit) === letterM;
-      if (isPlain || letter === letterH) return this.parseLeafLine(bytes.toString('utf8', start, feed), !isPlain);
+      const isWithoutHeaders = firstLetter === letterL && ((bytes[start + 1] as number) | lowerCaseBit) === letterM;
+      if (isWithoutHeaders || firstLetter === letterH)
+        return this.parseLeafLine(bytes.toString('utf8', start, lineFeedOffset), !isWithoutHeaders);
     }
-    if (letter !== letterM && letter !== letterH) {
-      const [, name = '', argument = ''] = /^(\S*)\s*(.*)$/s.exec(bytes.toString('utf8', start, feed).trim()) ?? [];
+    if (firstLetter !== letterM && firstLetter !== letterH) {
+      const [, name = '', argument = ''] =
+        /^(\S*)\s*(.*)$/s.exec(bytes.toString('utf8', start, lineFeedOffset).trim()) ?? [];
       this.events.onOperation(name.toUpperCase(), argument);
       return false;
     }
     const { head } = this;
-    const count = split(bytes, start, feed);
-    const replyFields = count - (letter === letterH ? 5 : 4);
+    const fieldCount = splitFields(bytes, start, lineFeedOffset);
+    const replyFields = fieldCount - (firstLetter === letterH ? 5 : 4);
     if (replyFields !== 0 && replyFields !== 1) return this.fail();
     head.subject = textField(bytes, 1);
     head.subscriptionId = numberField(bytes, 2);
-    head.replyTo = replyFields === 1 ? answerable(textField(bytes, 3)) : undefined;
-    head.headerBytes = letter === letterH ? numberField(bytes, count - 2) : 0;
-    head.totalBytes = numberField(bytes, count - 1);
+    head.replyTo = replyFields === 1 ? validReplySubject(textField(bytes, 3)) : undefined;
+    head.headerBytes = firstLetter === letterH ? numberField(bytes, fieldCount - 2) : 0;
+    head.totalBytes = numberField(bytes, fieldCount - 1);
     return (head.headerBytes <= head.totalBytes && head.totalBytes <= maxMessageBytes) || this.fail();
   }
 
@@ -205,12 +217,12 @@ export class NatsReader {
     const { head } = this;
     const [, subject = '', ...fields] = line.trimEnd().split(/[ \t]+/);
     head.subject = subject;
-    head.totalBytes = sizeOf(fields.pop());
-    head.headerBytes = hasHeaders ? sizeOf(fields.pop()) : 0;
+    head.totalBytes = parseByteCount(fields.pop());
+    head.headerBytes = hasHeaders ? parseByteCount(fields.pop()) : 0;
     const marker = fields.length > 1 ? fields.shift() : '+';
     if (marker !== '+' && marker !== '|') return this.fail();
     const replyTo = marker === '+' ? fields.shift() : undefined;
-    head.replyTo = replyTo && answerable(replyTo);
+    head.replyTo = replyTo && validReplySubject(replyTo);
     this.queues = fields;
     return (head.headerBytes <= head.totalBytes && head.totalBytes <= maxMessageBytes) || this.fail();
   }
@@ -227,15 +239,15 @@ export class NatsReader {
       return;
     }
     const isTooLong = headerBytes > maxHeaderBytes;
-    const block = isTooLong ? '' : bytes.toString('utf8', headerStart, headerStart + headerBytes);
-    const headers = isTooLong ? undefined : parseHeaders(block);
-    const noResponders = headers !== undefined && payload.length === 0 && reportsNoResponders(block);
+    const headerBlock = isTooLong ? '' : bytes.toString('utf8', headerStart, headerStart + headerBytes);
+    const headers = isTooLong ? undefined : parseHeaders(headerBlock);
+    const noResponders = headers !== undefined && payload.length === 0 && reportsNoResponders(headerBlock);
     const message = { subject, payload, replyTo, headers, noResponders };
     this.emit(headers === undefined ? { ...message, hasBadHeaders: true } : message);
   }
 
   private fail(): false {
-    this.isBroken = true;
+    this.isMalformed = true;
     this.events.onMalformed();
     return false;
   }

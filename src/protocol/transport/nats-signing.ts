@@ -8,7 +8,7 @@
  */
 import { createPrivateKey, createPublicKey, sign } from 'node:crypto';
 
-const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
+const base32Alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
 const keyBytes = 32;
 /** A seed begins with `S`, and the letter of its role. */
 const seedPattern = /^S[ACNOU][A-Z2-7]{56}$/;
@@ -16,13 +16,13 @@ const seedPattern = /^S[ACNOU][A-Z2-7]{56}$/;
 const pkcs8Prefix = Buffer.from('302e020100300506032b657004220420', 'hex');
 
 /** Regroups a sequence of bits. Bits that do not fill a last group are dropped. */
-function regrouped(values: Iterable<number>, fromBits: number, toBits: number): number[] {
+function regroupBits(values: Iterable<number>, fromBits: number, toBits: number): number[] {
   const groups: number[] = [];
-  let [held, heldBits] = [0, 0];
+  let [accumulator, accumulatedBits] = [0, 0];
   for (const value of values) {
-    held = ((held << fromBits) | value) & 0xffff;
-    for (heldBits += fromBits; heldBits >= toBits; heldBits -= toBits) {
-      groups.push((held >> (heldBits - toBits)) & ((1 << toBits) - 1));
+    accumulator = ((accumulator << fromBits) | value) & 0xffff;
+    for (accumulatedBits += fromBits; accumulatedBits >= toBits; accumulatedBits -= toBits) {
+      groups.push((accumulator >> (accumulatedBits - toBits)) & ((1 << toBits) - 1));
     }
   }
   return groups;
@@ -40,8 +40,8 @@ function checksumOf(bytes: Buffer): number {
 
 function decodeSeed(text: string): { readonly role: number; readonly key: Buffer } {
   if (!seedPattern.test(text)) throw new Error('invalid nkey seed');
-  const digits = Array.from(text, (letter) => alphabet.indexOf(letter));
-  const bytes = Buffer.from(regrouped(digits, 5, 8));
+  const digits = Array.from(text, (letter) => base32Alphabet.indexOf(letter));
+  const bytes = Buffer.from(regroupBits(digits, 5, 8));
   const content = bytes.subarray(0, -2);
   if (checksumOf(content) !== bytes.readUInt16LE(content.length)) throw new Error('the seed has an invalid checksum');
   return { role: (bytes.readUInt16BE(0) >> 3) & 0xff, key: content.subarray(2) };
@@ -50,8 +50,8 @@ function decodeSeed(text: string): { readonly role: number; readonly key: Buffer
 function encodePublicKey(role: number, key: Buffer): string {
   const bytes = Buffer.concat([Buffer.from([role]), key, Buffer.alloc(2)]);
   bytes.writeUInt16LE(checksumOf(bytes.subarray(0, -2)), bytes.length - 2);
-  return regrouped(bytes, 8, 5)
-    .map((digit) => alphabet[digit])
+  return regroupBits(bytes, 8, 5)
+    .map((digit) => base32Alphabet[digit])
     .join('');
 }
 

@@ -6,54 +6,54 @@
  */
 import type { Writable } from 'node:stream';
 
-export type Output = Pick<Writable, 'write' | 'cork' | 'uncork' | 'writableLength'>;
+export type SocketOutput = Pick<Writable, 'write' | 'cork' | 'uncork' | 'writableLength'>;
 
-type Verbs = { readonly plain: string; readonly withHeaders: string };
-const clientVerbs: Verbs = { plain: 'PUB', withHeaders: 'HPUB' };
-export const leafVerbs: Verbs = { plain: 'LMSG', withHeaders: 'HMSG' };
+type PublishVerbs = { readonly plain: string; readonly withHeaders: string };
+const clientVerbs: PublishVerbs = { plain: 'PUB', withHeaders: 'HPUB' };
+export const leafVerbs: PublishVerbs = { plain: 'LMSG', withHeaders: 'HMSG' };
 
 const bufferBytes = 64 * 1024;
 /** A smaller payload is cheaper to copy than to write separately. */
-const largeBytes = 4 * 1024;
+const minZeroCopyBytes = 4 * 1024;
 /** UTF-8 takes at most this many bytes for one UTF-16 code unit. */
 const maxBytesPerUnit = 3;
 const carriageReturn = 0x0d;
 const lineFeed = 0x0a;
-const settled = Promise.resolve();
+const resolvedPromise = Promise.resolve();
 
 /** The writers with output, which is also sent if the process exits first. */
-let due: NatsWriter[] = [];
-let isExitWatched = false;
+let pendingWriters: NatsWriter[] = [];
+let hasExitHook = false;
 
-function flushDue(): void {
-  const writers = due;
-  due = [];
-  for (const writer of writers) writer.flushIfDue();
+function flushPendingWriters(): void {
+  const writers = pendingWriters;
+  pendingWriters = [];
+  for (const writer of writers) writer.flushIfPending();
 }
 
 /** A tick that is requested from a promise callback runs once no promise callback is left. */
-const afterPromises = (): void => process.nextTick(flushDue);
+const flushAfterPromises = (): void => process.nextTick(flushPendingWriters);
 
 export class NatsWriter {
   private buffer = Buffer.allocUnsafeSlow(bufferBytes);
-  /** The bytes of `buffer` from `start` to `end` follow `pieces`. */
+  /** The bytes of `buffer` from `start` to `end` follow `chunks`. */
   private start = 0;
   private end = 0;
-  private pieces: Buffer[] = [];
-  private isFlushDue = false;
+  private chunks: Buffer[] = [];
+  private isFlushPending = false;
 
   /** `verbs` are the operations that send a message without and with headers. */
   constructor(
-    private readonly output: Output,
-    private readonly verbs: Verbs = clientVerbs,
+    private readonly output: SocketOutput,
+    private readonly verbs: PublishVerbs = clientVerbs,
   ) {
-    if (!isExitWatched) process.on('exit', flushDue);
-    isExitWatched = true;
+    if (!hasExitHook) process.on('exit', flushPendingWriters);
+    hasExitHook = true;
   }
 
   /** Writes an operation without a payload. `line` includes its line end. */
   send(line: string): void {
-    this.text(line);
+    this.writeText(line);
   }
 
   /** `headers` is a formatted block of `headerBytes` bytes, or empty. The payload's pieces have `bytes` bytes in all. */
@@ -66,31 +66,31 @@ export class NatsWriter {
     bytes: number,
   ): void {
     const subjects = replyTo === undefined ? subject : `${subject} ${replyTo}`;
-    if (headerBytes === 0) this.text(`${this.verbs.plain} ${subjects} ${bytes}\r\n`);
-    else this.text(`${this.verbs.withHeaders} ${subjects} ${headerBytes} ${headerBytes + bytes}\r\n${headers}`);
-    if (payload instanceof Uint8Array) this.bytes(payload);
-    else for (const piece of payload) this.bytes(piece);
+    if (headerBytes === 0) this.writeText(`${this.verbs.plain} ${subjects} ${bytes}\r\n`);
+    else this.writeText(`${this.verbs.withHeaders} ${subjects} ${headerBytes} ${headerBytes + bytes}\r\n${headers}`);
+    if (payload instanceof Uint8Array) this.writeBytes(payload);
+    else for (const chunk of payload) this.writeBytes(chunk);
     this.reserve(2);
     this.buffer[this.end++] = carriageReturn;
     this.buffer[this.end++] = lineFeed;
   }
 
-  private text(text: string): void {
+  private writeText(text: string): void {
     const maxBytes = text.length * maxBytesPerUnit;
-    if (maxBytes > bufferBytes) this.bytes(Buffer.from(text));
+    if (maxBytes > bufferBytes) this.writeBytes(Buffer.from(text));
     else {
       this.reserve(maxBytes);
       this.end += this.buffer.write(text, this.end);
     }
-    if (this.isFlushDue) return;
-    this.isFlushDue = true;
-    if (due.push(this) === 1) void settled.then(afterPromises);
+    if (this.isFlushPending) return;
+    this.isFlushPending = true;
+    if (pendingWriters.push(this) === 1) void resolvedPromise.then(flushAfterPromises);
   }
 
-  private bytes(bytes: Buffer): void {
-    if (bytes.length >= largeBytes) {
-      this.cut();
-      this.pieces.push(bytes);
+  private writeBytes(bytes: Buffer): void {
+    if (bytes.length >= minZeroCopyBytes) {
+      this.sealChunk();
+      this.chunks.push(bytes);
     } else if (bytes.length > 0) {
       this.reserve(bytes.length);
       this.buffer.set(bytes, this.end);
@@ -107,27 +107,27 @@ export class NatsWriter {
     this.end = 0;
   }
 
-  private cut(): void {
-    if (this.end > this.start) this.pieces.push(this.buffer.subarray(this.start, this.end));
+  private sealChunk(): void {
+    if (this.end > this.start) this.chunks.push(this.buffer.subarray(this.start, this.end));
     this.start = this.end;
   }
 
-  flushIfDue(): void {
-    if (!this.isFlushDue) return;
-    this.isFlushDue = false;
+  flushIfPending(): void {
+    if (!this.isFlushPending) return;
+    this.isFlushPending = false;
     this.flush();
   }
 
   private flush(): void {
-    this.cut();
-    const { pieces } = this;
+    this.sealChunk();
+    const { chunks } = this;
     const output = this.output;
-    if (pieces.length === 0) return;
-    this.pieces = [];
-    if (pieces.length === 1) output.write(pieces[0]);
+    if (chunks.length === 0) return;
+    this.chunks = [];
+    if (chunks.length === 1) output.write(chunks[0]);
     else {
       output.cork();
-      for (const piece of pieces) output.write(piece);
+      for (const chunk of chunks) output.write(chunk);
       output.uncork();
     }
     if (output.writableLength > 0) return;

@@ -2,18 +2,19 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Connection } from './connection.js';
 
-const pingMs = 1000;
+const pingIntervalMs = 1000;
 /** The server counts as gone after this many consecutive pings without any data from it. */
 const maxSilentPings = 2;
 /** What an uplink of 2 Mbit/s carries between two pings, less a fifth for overhead. */
 const minBytesPerPing = 200_000;
 
-export class Pings {
-  private readonly unanswered: { readonly bytesBefore: number; readonly settle: (isAnswered: boolean) => void }[] = [];
+export class PingTracker {
+  private readonly pendingPings: { readonly bytesBefore: number; readonly settle: (isAnswered: boolean) => void }[] =
+    [];
   private bytesSinceNewest = 0;
 
   get bytesBeforeOldest(): number {
-    return this.unanswered[0]?.bytesBefore ?? 0;
+    return this.pendingPings[0]?.bytesBefore ?? 0;
   }
 
   onPublish(bytes: number): void {
@@ -24,15 +25,15 @@ export class Pings {
   add(): Promise<boolean> {
     const bytesBefore = this.bytesSinceNewest;
     this.bytesSinceNewest = 0;
-    return new Promise((settle) => this.unanswered.push({ bytesBefore, settle }));
+    return new Promise((settle) => this.pendingPings.push({ bytesBefore, settle }));
   }
 
   settleOldest(isAnswered: boolean): void {
-    this.unanswered.shift()?.settle(isAnswered);
+    this.pendingPings.shift()?.settle(isAnswered);
   }
 
   failAll(): void {
-    for (const { settle } of this.unanswered.splice(0)) settle(false);
+    for (const { settle } of this.pendingPings.splice(0)) settle(false);
   }
 }
 
@@ -40,17 +41,17 @@ export class Pings {
  * A server that sends anything counts as alive, however late its pongs are. It answers the pings that `TrafficMeter`
  * puts into a backlog one by one, so only a single large message needs extra time.
  */
-export async function endWhenSilent(connection: Connection): Promise<void> {
-  let silent = 0;
-  const ended = new AbortController();
-  void connection.closed.then(() => ended.abort());
+export async function closeWhenSilent(connection: Connection): Promise<void> {
+  let silentPings = 0;
+  const abortController = new AbortController();
+  void connection.closed.then(() => abortController.abort());
   while (!connection.isClosed) {
     const { reads } = connection;
     void connection.flush();
-    await sleep(pingMs, undefined, { signal: ended.signal }).catch(() => {});
-    silent = connection.reads === reads ? silent + 1 : 0;
+    await sleep(pingIntervalMs, undefined, { signal: abortController.signal }).catch(() => {});
+    silentPings = connection.reads === reads ? silentPings + 1 : 0;
     // Without a meter, any number of messages may precede the ping.
     const bytes = Math.min(connection.bytesBeforePing, connection.info?.max_payload ?? 0);
-    if (silent >= maxSilentPings + Math.floor(bytes / minBytesPerPing)) connection.destroy();
+    if (silentPings >= maxSilentPings + Math.floor(bytes / minBytesPerPing)) connection.destroy();
   }
 }

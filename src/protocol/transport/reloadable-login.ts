@@ -9,7 +9,7 @@ export type LoginFields = Pick<NatsOptions, 'user' | 'password' | 'token' | 'cre
 /** `current` is replaced at every reload, even if its fields stay the same. */
 export type ReloadableLogin = { current: LoginFields };
 
-const key = Symbol('reloadable login');
+const reloadableLoginKey = Symbol('reloadable login');
 
 /** Fields that are not set are present as undefined, so that they override those of an earlier login. */
 export function loginFieldsOf({ user, password, token, credentialsFile, nkeySeedFile, tls }: LoginFields): LoginFields {
@@ -18,9 +18,9 @@ export function loginFieldsOf({ user, password, token, credentialsFile, nkeySeed
 
 export const withReloadableLogin = <Options extends object>(options: Options, login: ReloadableLogin): Options => ({
   ...options,
-  [key]: login,
+  [reloadableLoginKey]: login,
 });
 
 /** Returns undefined if the login of these options cannot be reloaded. */
 export const currentLoginOf = (options: object): LoginFields | undefined =>
-  (options as { readonly [key]?: ReloadableLogin })[key]?.current;
+  (options as { readonly [reloadableLoginKey]?: ReloadableLogin })[reloadableLoginKey]?.current;

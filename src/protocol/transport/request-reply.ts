@@ -5,7 +5,7 @@
  * Invariant: a request that has ended leaves no subscription, timer or listener of its own.
  */
 import { type Clock, emptyBytes, type RingraftError, type Timer } from '../../base/index.js';
-import { joiningParts } from '../wire/index.js';
+import { withPartJoining } from '../wire/index.js';
 import type { Bus, BusMessage } from './bus.js';
 
 export type BusRequest = {
@@ -37,8 +37,8 @@ type DenialListener = (error: RingraftError) => void;
 const denialListeners = new WeakMap<Bus, Set<DenialListener>>();
 
 function denialListenersOf(bus: Bus): Set<DenialListener> {
-  const known = denialListeners.get(bus);
-  if (known !== undefined) return known;
+  const existingListeners = denialListeners.get(bus);
+  if (existingListeners !== undefined) return existingListeners;
   const listeners = new Set<DenialListener>();
   denialListeners.set(bus, listeners);
   bus.onError((_lane, error) => {
@@ -59,21 +59,21 @@ export function gather<Response>(bus: Bus, clock: Clock, options: GatherRequest<
     const replyTo = bus.newInbox();
     const listeners = denialListenersOf(bus);
     let resendTimer: Timer | undefined;
-    const end = (): void => {
-      deadline.cancel();
+    const finish = (): void => {
+      deadlineTimer.cancel();
       resendTimer?.cancel();
       subscription.unsubscribe();
       listeners.delete(onDenial);
-      signal?.removeEventListener('abort', end);
+      signal?.removeEventListener('abort', finish);
       resolve(responses);
     };
     const fail = (error: unknown): void => {
       reject(error);
-      end();
+      finish();
     };
     const onDenial: DenialListener = (error) => {
       if (![subject, options.mappedSubject, replyTo].includes(String(error.fields.subject))) return;
-      if (options.ignoresDenial) end();
+      if (options.ignoresDenial) finish();
       else fail(error);
     };
     const receive = (message: BusMessage): void => {
@@ -83,9 +83,9 @@ export function gather<Response>(bus: Bus, clock: Clock, options: GatherRequest<
         responses.push(response);
         const waitMs = waitMsAfter?.(response, responses.length);
         if (waitMs === undefined) return;
-        deadline.cancel();
-        if (waitMs === 0) end();
-        else deadline = clock.after(waitMs, end);
+        deadlineTimer.cancel();
+        if (waitMs === 0) finish();
+        else deadlineTimer = clock.after(waitMs, finish);
       } catch (error) {
         fail(error);
       }
@@ -98,10 +98,10 @@ export function gather<Response>(bus: Bus, clock: Clock, options: GatherRequest<
         fail(error);
       }
     };
-    const subscription = bus.subscribe('client', replyTo, options.joinsParts ? joiningParts(receive) : receive);
-    let deadline = clock.after(Math.max(0, timeoutMs), end);
+    const subscription = bus.subscribe('client', replyTo, options.joinsParts ? withPartJoining(receive) : receive);
+    let deadlineTimer = clock.after(Math.max(0, timeoutMs), finish);
     listeners.add(onDenial);
-    signal?.addEventListener('abort', end);
+    signal?.addEventListener('abort', finish);
     send();
   });
 }

@@ -17,45 +17,45 @@ import { serverKey } from './standby-rules.js';
 export type RouteWatch = {
   /** Call it for each message that the lane gets. A second subscription there would take its "no responders". */
   onMessage(): void;
-  hasCutRoute(): boolean;
+  hasBrokenRoute(): boolean;
   close(): void;
 };
 
-/** `source` is a result of `Bus.serverOf`. The watch ends with the current connection of the client lane. */
-export type WatchRoutes = (subject: string, source: string) => RouteWatch;
+/** `sourceServer` is a result of `Bus.serverOf`. The watch ends with the current connection of the client lane. */
+export type WatchRoutes = (subject: string, sourceServer: string) => RouteWatch;
 
-const maxMissed = 4;
+const maxMissedMessages = 4;
 /** An address that has failed is dialled again after this many messages. */
-const redialMessages = 20;
+const redialAfterMessages = 20;
 
-type Address = {
+type AddressState = {
   /** The server that last answered there. Several addresses may lead to one. */
   server?: string | undefined;
-  dialsAtMessage: number;
+  nextDialAtMessage: number;
 };
 
-type Observer = { readonly connection: Connection; hasReceived: boolean; isPinging: boolean; missed: number };
+type RouteObserver = { readonly connection: Connection; hasReceived: boolean; isPinging: boolean; missed: number };
 
 export class NatsRouteWatch implements RouteWatch {
-  private readonly addresses = new WeakMap<PooledServer, Address>();
+  private readonly addresses = new WeakMap<PooledServer, AddressState>();
   /** By server. */
-  private readonly observers = new Map<string | undefined, Observer>();
+  private readonly observers = new Map<string | undefined, RouteObserver>();
   private readonly ownServer: string | undefined;
-  private messages = 0;
+  private messageCount = 0;
   private isClosed = false;
 
   constructor(
     private readonly lane: NatsLane,
     private readonly subject: string,
-    private readonly source: string,
+    private readonly sourceServer: string,
   ) {
     const { connection } = lane;
     this.ownServer = connection?.info && serverKey(connection.info);
     void connection?.closed.then(() => this.close());
   }
 
-  hasCutRoute(): boolean {
-    return [...this.observers.values()].some(({ missed }) => missed >= maxMissed);
+  hasBrokenRoute(): boolean {
+    return [...this.observers.values()].some(({ missed }) => missed >= maxMissedMessages);
   }
 
   close(): void {
@@ -64,35 +64,36 @@ export class NatsRouteWatch implements RouteWatch {
   }
 
   onMessage(): void {
-    this.messages++;
-    for (const observer of this.observers.values()) void check(observer);
+    this.messageCount++;
+    for (const observer of this.observers.values()) void checkObserver(observer);
     for (const server of this.lane.pool.all) {
-      const address = this.addresses.get(server) ?? { dialsAtMessage: 0 };
+      const address = this.addresses.get(server) ?? { nextDialAtMessage: 0 };
       this.addresses.set(server, address);
-      if (this.messages >= address.dialsAtMessage && this.needs(address.server)) void this.dial(server, address);
+      if (this.messageCount >= address.nextDialAtMessage && this.needsObserver(address.server))
+        void this.dial(server, address);
     }
   }
 
-  private needs(server: string | undefined): boolean {
-    return !this.isClosed && server !== this.source && server !== this.ownServer && !this.observers.has(server);
+  private needsObserver(server: string | undefined): boolean {
+    return !this.isClosed && server !== this.sourceServer && server !== this.ownServer && !this.observers.has(server);
   }
 
-  private async dial(server: PooledServer, address: Address): Promise<void> {
-    const accepts = (info: ServerInfo): boolean => {
+  private async dial(server: PooledServer, address: AddressState): Promise<void> {
+    const acceptsServer = (info: ServerInfo): boolean => {
       address.server = serverKey(info);
-      return this.needs(address.server);
+      return this.needsObserver(address.server);
     };
-    address.dialsAtMessage = Number.POSITIVE_INFINITY;
+    address.nextDialAtMessage = Number.POSITIVE_INFINITY;
     try {
-      const attempt = await this.lane.dial(server, accepts);
+      const attempt = await this.lane.dial(server, acceptsServer);
       if (!isConnection(attempt)) return;
-      if (this.needs(address.server)) this.observe(address.server, attempt);
+      if (this.needsObserver(address.server)) this.observe(address.server, attempt);
       else attempt.destroy();
     } catch (error) {
       // Certificate and key files may be missing briefly while they are renewed.
       if (!isRingraftError(error)) throw error;
     } finally {
-      address.dialsAtMessage = this.messages + redialMessages;
+      address.nextDialAtMessage = this.messageCount + redialAfterMessages;
     }
   }
 
@@ -104,7 +105,7 @@ export class NatsRouteWatch implements RouteWatch {
   }
 }
 
-async function check(observer: Observer): Promise<void> {
+async function checkObserver(observer: RouteObserver): Promise<void> {
   if (observer.isPinging) return;
   if (!observer.hasReceived) {
     observer.isPinging = true;

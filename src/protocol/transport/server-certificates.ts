@@ -14,17 +14,17 @@ import { type CredentialFiles, maxChainLength } from './credential-files.js';
 const maxGreetingLength = 1024 * 1024;
 
 /** Without `handshake_first`, a NATS server sends its INFO line in plain text, before the handshake. */
-function greetingOf(socket: Socket): Promise<string> {
+function readGreeting(socket: Socket): Promise<string> {
   return new Promise((resolve, reject) => {
     let greeting = '';
-    const hear = (bytes: Buffer): void => {
+    const onData = (bytes: Buffer): void => {
       greeting += bytes.toString('latin1');
       if (!greeting.includes('\n') && greeting.length < maxGreetingLength) return;
-      socket.off('data', hear);
+      socket.off('data', onData);
       resolve(greeting);
     };
     socket
-      .on('data', hear)
+      .on('data', onData)
       .once('close', () => reject(new Error('the server closed the connection without sending INFO')));
   });
 }
@@ -32,8 +32,9 @@ function greetingOf(socket: Socket): Promise<string> {
 /** A self-signed certificate is its own `issuerCertificate`. */
 function chainOf(leaf: DetailedPeerCertificate): readonly X509Certificate[] {
   const chain: DetailedPeerCertificate[] = [];
-  let next: DetailedPeerCertificate | undefined = leaf;
-  for (; next?.raw !== undefined && !chain.includes(next); next = next.issuerCertificate) chain.push(next);
+  let certificate: DetailedPeerCertificate | undefined = leaf;
+  for (; certificate?.raw !== undefined && !chain.includes(certificate); certificate = certificate.issuerCertificate)
+    chain.push(certificate);
   return chain.slice(0, maxChainLength).map(({ raw }) => new X509Certificate(raw));
 }
 
@@ -48,27 +49,30 @@ export async function fetchServerChain(
 ): Promise<readonly X509Certificate[] | undefined> {
   if (signal.aborted) return undefined;
   const socket = new Socket().on('error', () => {});
-  const abandon = (): void => void socket.destroy();
-  signal.addEventListener('abort', abandon);
+  const abort = (): void => void socket.destroy();
+  signal.addEventListener('abort', abort);
   try {
     // A server that verifies clients logs an error for each handshake without a certificate.
-    const identity = certFile && keyFile ? { cert: await readFile(certFile), key: await readFile(keyFile) } : {};
+    const clientIdentity = certFile && keyFile ? { cert: await readFile(certFile), key: await readFile(keyFile) } : {};
     signal.throwIfAborted();
     // Throws for a port that is out of range.
     socket.connect({ host, port });
     if (handshakeFirst) await once(socket, 'connect', { signal });
-    else if (!/"tls_(?:required|available)":\s*true/.test(await greetingOf(socket))) return [];
-    const name = isIP(certificateName) === 0 ? { servername: certificateName } : {};
-    const secure = connect({ socket, ...identity, ...name, rejectUnauthorized: false }).on('error', () => {});
-    await once(secure, 'secureConnect', { signal });
-    const chain = chainOf(secure.getPeerCertificate(true));
+    else if (!/"tls_(?:required|available)":\s*true/.test(await readGreeting(socket))) return [];
+    const serverNameOption = isIP(certificateName) === 0 ? { servername: certificateName } : {};
+    const tlsSocket = connect({ socket, ...clientIdentity, ...serverNameOption, rejectUnauthorized: false }).on(
+      'error',
+      () => {},
+    );
+    await once(tlsSocket, 'secureConnect', { signal });
+    const chain = chainOf(tlsSocket.getPeerCertificate(true));
     // Let the server receive the end of the handshake and close first.
-    await once(secure.resume().end(), 'close', { signal }).catch(() => {});
+    await once(tlsSocket.resume().end(), 'close', { signal }).catch(() => {});
     return chain;
   } catch {
     return undefined;
   } finally {
-    signal.removeEventListener('abort', abandon);
+    signal.removeEventListener('abort', abort);
     socket.destroy();
   }
 }

@@ -10,16 +10,16 @@ export type PooledServer = NatsAddress & {
   /** The name that the server's certificate must have. */
   readonly certificateName: string;
   /** The address has the scheme `tls://` or `wss://`. Falling back to plain text would expose the password. */
-  readonly wantsTls: boolean;
-  readonly wasNamed: boolean;
+  readonly requiresTls: boolean;
+  readonly isConfigured: boolean;
 };
 
-const placeOf = ({ host, port }: NatsAddress): string => `${host}:${port}`;
+const hostPortOf = ({ host, port }: NatsAddress): string => `${host}:${port}`;
 
 export function shuffled<T>(items: readonly T[], random: () => number): T[] {
   return items
-    .map((item) => ({ item, at: random() }))
-    .sort((one, other) => one.at - other.at)
+    .map((item) => ({ item, sortKey: random() }))
+    .sort((item, other) => item.sortKey - other.sortKey)
     .map(({ item }) => item);
 }
 
@@ -27,12 +27,12 @@ export class ServerPool {
   private servers: PooledServer[];
 
   /** Shuffles the servers, so that not all clients connect to the first. */
-  constructor(named: readonly string[], random: () => number = Math.random) {
-    const servers = named.map(parseNatsAddress).map((server) => ({
+  constructor(configuredAddresses: readonly string[], random: () => number = Math.random) {
+    const servers = configuredAddresses.map(parseNatsAddress).map((server) => ({
       ...server,
       certificateName: server.host,
-      wantsTls: hasTlsScheme(server),
-      wasNamed: true,
+      requiresTls: hasTlsScheme(server),
+      isConfigured: true,
     }));
     this.servers = shuffled(servers, random);
   }
@@ -42,7 +42,7 @@ export class ServerPool {
   }
 
   get configured(): readonly PooledServer[] {
-    return this.servers.filter(({ wasNamed }) => wasNamed);
+    return this.servers.filter(({ isConfigured }) => isConfigured);
   }
 
   get size(): number {
@@ -57,29 +57,37 @@ export class ServerPool {
   }
 
   /** Moves the server to the end of the list, so that a lane that loses it tries the others first. */
-  tryLast(server: PooledServer): void {
+  moveToEnd(server: PooledServer): void {
     this.servers = [...this.servers.filter((other) => other !== server), server];
   }
 
   /**
-   * Updates the discovered servers from the addresses that `teller` advertises for its cluster. They get the same
-   * credentials as `teller`.
+   * Updates the discovered servers from the addresses that `advertiser` advertises for its cluster. They get the same
+   * credentials as `advertiser`.
    */
-  learn(teller: PooledServer, told: readonly string[]): void {
-    const { user, password, token, wantsTls } = teller;
-    const access = { ...(user === undefined ? {} : { user, password }), ...(token === undefined ? {} : { token }) };
-    const news = new Map(
-      told.map(parseNatsAddress).map((server): [string, PooledServer] => {
+  updateDiscovered(advertiser: PooledServer, advertisedAddresses: readonly string[]): void {
+    const { user, password, token, requiresTls } = advertiser;
+    const credentials = {
+      ...(user === undefined ? {} : { user, password }),
+      ...(token === undefined ? {} : { token }),
+    };
+    const discoveredServers = new Map(
+      advertisedAddresses.map(parseNatsAddress).map((server): [string, PooledServer] => {
         // A certificate rarely contains an IP address, but does contain the name by which the cluster was reached.
-        const certificateName = isIP(server.host) === 0 ? server.host : namedFor(teller, server.host);
-        return [placeOf(server), { ...server, ...access, certificateName, wantsTls, wasNamed: false } as PooledServer];
+        const certificateName = isIP(server.host) === 0 ? server.host : certificateNameFor(advertiser, server.host);
+        return [
+          hostPortOf(server),
+          { ...server, ...credentials, certificateName, requiresTls, isConfigured: false } as PooledServer,
+        ];
       }),
     );
-    const kept = this.servers.filter((server) => server.wasNamed || server === teller || news.has(placeOf(server)));
-    for (const server of kept) news.delete(placeOf(server));
-    this.servers = [...kept, ...news.values()];
+    const keptServers = this.servers.filter(
+      (server) => server.isConfigured || server === advertiser || discoveredServers.has(hostPortOf(server)),
+    );
+    for (const server of keptServers) discoveredServers.delete(hostPortOf(server));
+    this.servers = [...keptServers, ...discoveredServers.values()];
   }
 }
 
-const namedFor = ({ certificateName }: PooledServer, host: string): string =>
+const certificateNameFor = ({ certificateName }: PooledServer, host: string): string =>
   isIP(certificateName) === 0 ? certificateName : host;

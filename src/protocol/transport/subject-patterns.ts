@@ -1,25 +1,35 @@
 /** Compares NATS subjects with wildcards. `*` matches one token, and `>` one or more. */
 
-function compare(pattern: string, other: string, accepts: (own: string, token: string) => boolean | 'rest'): boolean {
-  const owns = pattern.split('.');
-  const tokens = other.split('.');
-  for (const [at, own] of owns.entries()) {
-    const token = tokens[at];
+function compareTokens(
+  pattern: string,
+  otherPattern: string,
+  accepts: (patternToken: string, token: string) => boolean | 'rest',
+): boolean {
+  const patternTokens = pattern.split('.');
+  const tokens = otherPattern.split('.');
+  for (const [index, patternToken] of patternTokens.entries()) {
+    const token = tokens[index];
     if (token === undefined) return false;
-    const verdict = own === '>' ? 'rest' : accepts(own, token);
+    const verdict = patternToken === '>' ? 'rest' : accepts(patternToken, token);
     if (verdict !== true) return verdict === 'rest';
   }
-  return owns.length === tokens.length;
+  return patternTokens.length === tokens.length;
 }
 
 /** In the subject of a message, wildcards are ordinary tokens. */
 export const matchesSubject = (pattern: string, subject: string): boolean =>
-  compare(pattern, subject, (own, token) => own === token || own === '*');
+  compareTokens(pattern, subject, (patternToken, token) => patternToken === token || patternToken === '*');
 
-/** Whether `pattern` matches every subject that `other` matches. */
-export const covers = (pattern: string, other: string): boolean =>
-  compare(pattern, other, (own, token) => own === token || (own === '*' && token !== '>'));
+/** Whether `pattern` matches every subject that `otherPattern` matches. */
+export const coversSubject = (pattern: string, otherPattern: string): boolean =>
+  compareTokens(
+    pattern,
+    otherPattern,
+    (patternToken, token) => patternToken === token || (patternToken === '*' && token !== '>'),
+  );
 
 /** Whether some subject matches both. */
-export const overlaps = (pattern: string, other: string): boolean =>
-  compare(pattern, other, (own, token) => (token === '>' ? 'rest' : own === token || own === '*' || token === '*'));
+export const overlapsSubject = (pattern: string, otherPattern: string): boolean =>
+  compareTokens(pattern, otherPattern, (patternToken, token) =>
+    token === '>' ? 'rest' : patternToken === token || patternToken === '*' || token === '*',
+  );

@@ -10,7 +10,10 @@ export const withoutInternalReply = (message: BusMessage): BusMessage =>
   isInternalSubject(message.replyTo) ? { ...message, replyTo: undefined } : message;
 
 /** The client protocol has no weights, so this subscribes repeatedly. */
-export function weighted({ queue, weight = 1 }: SubscribeOptions, subscribe: () => BusSubscription): BusSubscription {
+export function subscribeWeighted(
+  { queue, weight = 1 }: SubscribeOptions,
+  subscribe: () => BusSubscription,
+): BusSubscription {
   if (weight === 1) return subscribe();
   if (!queue) throw new RingraftError('BAD_REQUEST', 'the option weight requires the option queue');
   if (!Number.isInteger(weight) || weight < 1 || weight > maxWeight) {

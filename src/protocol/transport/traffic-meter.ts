@@ -4,14 +4,14 @@
  *
  * Invariant: once every ping has been answered or lost, less than `windowBytes` is unconfirmed.
  */
-import type { Traffic } from './bus.js';
+import type { LaneTraffic } from './bus.js';
 
 /** A quarter of a second at 2 Mbit/s. */
 const windowBytes = 64 * 1024;
 /** An estimate of a message's control line and headers. */
 const overheadBytes = 128;
 
-export class TrafficMeter implements Traffic {
+export class TrafficMeter implements LaneTraffic {
   sentBytes = 0;
   private pingedBytes = 0;
   private confirmedBytes = 0;

@@ -7,8 +7,8 @@ import { NatsRouteWatch, type WatchRoutes } from './route-watch.js';
 import { dialWire } from './wire-dial.js';
 
 /** Behaves like `connectNats`. */
-export const connectWire: typeof connectNats = (options, wanted, onPayload) =>
-  connectWith(dialWire, options, wanted, onPayload);
+export const connectWire: typeof connectNats = (options, laneNames, onPayload) =>
+  connectWith(dialWire, options, laneNames, onPayload);
 
 function natsLaneOf(bus: Bus, name: Lane): NatsLane | undefined {
   const lane = bus instanceof NatsBus ? bus.lane(name) : undefined;

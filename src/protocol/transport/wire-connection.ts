@@ -12,15 +12,15 @@ import {
   isLoginRefusal,
   NotNatsError,
   parseInfo,
+  parseViolation,
   rethrowLater,
   type ServerInfo,
   type Subscription,
-  violationIn,
 } from './connection.js';
 import { formatHeaders } from './nats-headers.js';
 import { NatsReader, type ServerEvents } from './nats-reader.js';
 import { leafVerbs, NatsWriter } from './nats-writer.js';
-import { Pings } from './pings.js';
+import { PingTracker } from './pings.js';
 
 const maxMessagesPerTurn = 2048;
 
@@ -44,10 +44,10 @@ export class WireConnection implements Connection, ServerEvents {
   private writer: NatsWriter;
   private readonly subscriptions = new Map<number, Subscription>();
   private lastSubscriptionId = 0;
-  private readonly pings = new Pings();
+  private readonly pings = new PingTracker();
 
   /** On a leaf connection: the subjects that have a subscriber outside a queue group. */
-  readonly interest = new Set<string>();
+  readonly subscribedSubjects = new Set<string>();
   /** On a leaf connection: receives every message. */
   queueHandler: ServerEvents['onLeafMessage'];
   private messagesSinceYield = 0;
@@ -63,32 +63,32 @@ export class WireConnection implements Connection, ServerEvents {
     });
     const reader = new NatsReader(this, isLeaf);
     this.reader = reader;
-    const callback = (count: number): boolean => {
+    const callback = (byteCount: number): boolean => {
       this.reads++;
-      reader.take(count);
-      this.yieldAfterMany();
+      reader.consume(byteCount);
+      this.yieldIfBusy();
       return true;
     };
-    const onread = { buffer: () => reader.memory, callback };
+    const onread = { buffer: () => reader.readBuffer, callback };
     this.socket = createConnection({ host: address, port, noDelay: true, onread }, () => {
       this.hasConnected = true;
       this.onConnected();
     });
-    this.writer = this.attach(this.socket);
+    this.writer = this.attachSocket(this.socket);
   }
 
   /**
    * Node.js reads up to 2 MiB from a socket before it turns to timers and other sockets. With small messages on a slow
    * machine, that delays Raft's heartbeats beyond the election timeout.
    */
-  private yieldAfterMany(): void {
+  private yieldIfBusy(): void {
     if (this.messagesSinceYield < maxMessagesPerTurn) return;
     this.messagesSinceYield = 0;
     const socket = this.socket.pause();
     setImmediate(() => socket.resume());
   }
 
-  private attach(socket: Socket): NatsWriter {
+  private attachSocket(socket: Socket): NatsWriter {
     socket.on('error', (error) => this.destroy(error));
     socket.on('close', () => {
       // Under TLS, the secure socket may still have data or an error to deliver.
@@ -98,7 +98,7 @@ export class WireConnection implements Connection, ServerEvents {
   }
 
   /** Resolves with whether the peer accepted the TCP connection, before anything is read from it. */
-  async connected(): Promise<boolean> {
+  async waitForConnect(): Promise<boolean> {
     if (this.hasConnected) return true;
     await new Promise<void>((resolve) => {
       this.onConnected = resolve;
@@ -107,12 +107,12 @@ export class WireConnection implements Connection, ServerEvents {
     return this.hasConnected;
   }
 
-  get isGreeted(): boolean {
+  get hasReceivedInfo(): boolean {
     return this.info !== undefined;
   }
 
   /** Resolves with undefined if the connection ends before the server's greeting. */
-  async greeting(): Promise<ServerInfo | undefined> {
+  async waitForGreeting(): Promise<ServerInfo | undefined> {
     if (this.info !== undefined) return this.info;
     await new Promise<void>((resolve) => {
       this.onGreeting = resolve;
@@ -129,11 +129,11 @@ export class WireConnection implements Connection, ServerEvents {
       this.socket = connectTls({ ...options, socket: this.socket, rejectUnauthorized: true }, () => resolve(true));
       this.isEncrypted = true;
       this.reader = new NatsReader(this, this.isLeaf);
-      this.writer = this.attach(this.socket);
+      this.writer = this.attachSocket(this.socket);
       this.socket.on('data', (bytes: Buffer) => {
         this.reads++;
         this.reader.push(bytes);
-        this.yieldAfterMany();
+        this.yieldIfBusy();
       });
     });
   }
@@ -206,8 +206,8 @@ export class WireConnection implements Connection, ServerEvents {
     this.messagesSinceYield++;
     try {
       this.subscriptions.get(subscriptionId)?.handler(message);
-    } catch (bug) {
-      rethrowLater(bug);
+    } catch (error) {
+      rethrowLater(error);
     }
   }
 
@@ -215,8 +215,8 @@ export class WireConnection implements Connection, ServerEvents {
     this.messagesSinceYield++;
     try {
       if (!this.isClosed) this.queueHandler?.(queues, message);
-    } catch (bug) {
-      rethrowLater(bug);
+    } catch (error) {
+      rethrowLater(error);
     }
   }
 
@@ -229,8 +229,8 @@ export class WireConnection implements Connection, ServerEvents {
       else if (name === 'PONG') this.onPong();
       else if (this.isLeaf && (name === 'LS+' || name === 'LS-')) this.onInterest(argument, name === 'LS+');
       else if (name !== '+OK') this.onMalformed();
-    } catch (bug) {
-      rethrowLater(bug);
+    } catch (error) {
+      rethrowLater(error);
     }
   }
 
@@ -239,10 +239,10 @@ export class WireConnection implements Connection, ServerEvents {
   }
 
   /** A queue subscription has further fields after its subject. */
-  private onInterest(subject: string, exists: boolean): void {
+  private onInterest(subject: string, hasSubscriber: boolean): void {
     if (subject.includes(' ')) return;
-    if (exists) this.interest.add(subject);
-    else this.interest.delete(subject);
+    if (hasSubscriber) this.subscribedSubjects.add(subject);
+    else this.subscribedSubjects.delete(subject);
     this.events?.onInterest?.(subject);
   }
 
@@ -263,7 +263,7 @@ export class WireConnection implements Connection, ServerEvents {
   }
 
   private onServerError(text: string): void {
-    const violation = violationIn(text);
+    const violation = parseViolation(text);
     if (violation === undefined) {
       this.lastError = text;
       // The text of a violation may quote a subject, which must not pass for a refusal of the login.
@@ -274,8 +274,8 @@ export class WireConnection implements Connection, ServerEvents {
       return;
     }
     const { operation, subject, queue } = violation;
-    for (const denied of operation === 'subscription' ? this.subscriptions.values() : []) {
-      if (denied.subject === subject && denied.queue === queue) this.unsubscribe(denied);
+    for (const subscription of operation === 'subscription' ? this.subscriptions.values() : []) {
+      if (subscription.subject === subject && subscription.queue === queue) this.unsubscribe(subscription);
     }
     this.events?.onViolation(violation);
   }

@@ -1,19 +1,19 @@
 /** Takes a `WireConnection` through the greeting, TLS and the login, as a client or as a leaf node. */
 import type { ServerInfo } from './connection.js';
 import {
+  type DialRefusal,
   DialTimeout,
-  explain,
-  malformedLogin,
-  otherServer,
-  type Refusal,
-  unreachable,
-  untrusted,
-  withoutTls,
+  explainDialFailure,
+  malformedLoginRefusal,
+  noTlsRefusal,
+  unreachableRefusal,
+  untrustedRefusal,
   withRejection,
+  wrongServerRefusal,
 } from './dial-refusal.js';
 import { leafAdvice } from './leaf-advice.js';
 import {
-  type Attempt,
+  type DialAttempt,
   type DialSettings,
   type DialTarget,
   dialAddresses,
@@ -24,10 +24,11 @@ import {
 } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
 import type { PooledServer } from './server-pool.js';
-import { knowsRemoteStandbys } from './standby-rules.js';
+import { supportsRemoteStandbys } from './standby-rules.js';
 import { WireConnection } from './wire-connection.js';
 
-const refusalOf = async (connection: WireConnection): Promise<Refusal> => explain(connection, await connection.closed);
+const refusalAfterClose = async (connection: WireConnection): Promise<DialRefusal> =>
+  explainDialFailure(connection, await connection.closed);
 
 /** The fields of `CONNECT` other than the credentials. `protocol: 1` asks the server for changes of its `INFO`. */
 const connectFields = (name: string, { headers = false }: ServerInfo, isEncrypted: boolean) => ({
@@ -54,15 +55,15 @@ const leafFields = (name: string, { version }: ServerInfo, isEncrypted: boolean)
 });
 
 /** Returns undefined once the connection is encrypted and the server is verified. */
-async function encrypt(
+async function upgradeToTls(
   connection: WireConnection,
   server: PooledServer,
   options: NatsOptions,
-): Promise<Refusal | undefined> {
+): Promise<DialRefusal | undefined> {
   try {
-    return (await connection.startTls(tlsOptionsOf(options, server))) ? undefined : refusalOf(connection);
+    return (await connection.startTls(tlsOptionsOf(options, server))) ? undefined : refusalAfterClose(connection);
   } catch (cause) {
-    return untrusted(cause);
+    return untrustedRefusal(cause);
   }
 }
 
@@ -71,56 +72,60 @@ async function handshake(
   connection: WireConnection,
   target: DialTarget,
   isTlsFirst: boolean,
-): Promise<Refusal | undefined> {
-  const { server, options, login, wantsTls } = target;
-  const { lane, accepts, namesCluster } = target.settings;
+): Promise<DialRefusal | undefined> {
+  const { server, options, login, requiresTls } = target;
+  const { lane, acceptsServer, namesCluster } = target.settings;
   if (isTlsFirst) {
-    const refusal = await ((await connection.connected())
-      ? encrypt(connection, server, options)
-      : refusalOf(connection));
+    const refusal = await ((await connection.waitForConnect())
+      ? upgradeToTls(connection, server, options)
+      : refusalAfterClose(connection));
     if (refusal !== undefined) return refusal;
   }
-  const info = await connection.greeting();
-  if (info === undefined) return refusalOf(connection);
-  if (connection.isLeaf && !info.info_on_connect) return unreachable('PLACES is not a leafnode port');
+  const info = await connection.waitForGreeting();
+  if (info === undefined) return refusalAfterClose(connection);
+  if (connection.isLeaf && !info.info_on_connect) return unreachableRefusal('PLACES is not a leafnode port');
   if (!isTlsFirst) {
     if (info.tls_required === true || info.tls_available === true) {
-      const refusal = await encrypt(connection, server, options);
+      const refusal = await upgradeToTls(connection, server, options);
       if (refusal !== undefined) return refusal;
-    } else if (wantsTls) return withoutTls;
+    } else if (requiresTls) return noTlsRefusal;
   }
-  if (accepts?.(info) === false) return otherServer;
+  if (acceptsServer?.(info) === false) return wrongServerRefusal;
   let credentials: object;
   try {
     credentials = login(info.nonce);
   } catch (cause) {
-    return malformedLogin(cause);
+    return malformedLoginRefusal(cause);
   }
   const fields = connection.isLeaf
     ? leafFields(options.name, info, connection.isEncrypted)
     : connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
   // Older servers would mark their clients' subscriptions to the same subject with this origin too.
-  const origin = namesCluster && knowsRemoteStandbys(info) && { cluster: fields.name };
-  return (await connection.logIn({ ...fields, ...origin, ...credentials })) ? undefined : refusalOf(connection);
+  const originCluster = namesCluster && supportsRemoteStandbys(info) && { cluster: fields.name };
+  return (await connection.logIn({ ...fields, ...originCluster, ...credentials }))
+    ? undefined
+    : refusalAfterClose(connection);
 }
 
-export async function openWire(target: DialTarget, isTlsFirst: boolean): Promise<Attempt<WireConnection>> {
+export async function openWire(target: DialTarget, isTlsFirst: boolean): Promise<DialAttempt<WireConnection>> {
   const connection = new WireConnection(target.address, target.server.port, target.settings.isLeaf);
-  target.end.addEventListener('abort', () => connection.destroy(new DialTimeout()));
+  target.abortSignal.addEventListener('abort', () => connection.destroy(new DialTimeout()));
   const refusal = await handshake(connection, target, isTlsFirst);
   if (refusal === undefined) return connection;
   connection.destroy();
   const hasAdvice = connection.isLeaf && connection.hasConnected;
-  const what = hasAdvice ? `${refusal.what.trimEnd()} (${leafAdvice(connection, target.wantsTls)})` : refusal.what;
-  return withRejection({ ...refusal, what }, connection);
+  const messageTemplate = hasAdvice
+    ? `${refusal.what.trimEnd()} (${leafAdvice(connection, target.requiresTls)})`
+    : refusal.what;
+  return withRejection({ ...refusal, what: messageTemplate }, connection);
 }
 
 export async function dialWire(
   server: PooledServer,
-  given: NatsOptions,
+  baseOptions: NatsOptions,
   settings: DialSettings,
-): Promise<Attempt<WireConnection>> {
-  const options = withCurrentLogin(given);
+): Promise<DialAttempt<WireConnection>> {
+  const options = withCurrentLogin(baseOptions);
   const attempt = await dialInEitherOrder(server, options, settings);
   if (isConnection(attempt) || !settings.isLeaf || attempt.code !== 'DENIED') return attempt;
   if (!hasCredentials(options) || !hasCredentials(server)) return attempt;
@@ -132,12 +137,12 @@ async function dialInEitherOrder(
   server: PooledServer,
   options: NatsOptions,
   settings: DialSettings,
-): Promise<Attempt<WireConnection>> {
+): Promise<DialAttempt<WireConnection>> {
   const isTlsFirst = options.tls?.handshakeFirst === true;
   const attempt = await dialAddresses(server, options, settings, (target) => openWire(target, isTlsFirst));
-  if (isConnection(attempt) || !attempt.isOutOfOrder || !settings.isLeaf) return attempt;
-  if (options.tls === undefined && !server.wantsTls) return attempt;
+  if (isConnection(attempt) || !attempt.isTlsOrderMismatch || !settings.isLeaf) return attempt;
+  if (options.tls === undefined && !server.requiresTls) return attempt;
   // A leafnode port has its own `handshake_first`, which may differ from that of the client port.
-  const other = await dialAddresses(server, options, settings, (target) => openWire(target, !isTlsFirst));
-  return !isConnection(other) && other.isOutOfOrder ? attempt : other;
+  const secondAttempt = await dialAddresses(server, options, settings, (target) => openWire(target, !isTlsFirst));
+  return !isConnection(secondAttempt) && secondAttempt.isTlsOrderMismatch ? attempt : secondAttempt;
 }

@@ -4,7 +4,7 @@ import type { ErrorCode, Happened, LatencySnapshot, NodeId, ReplicaId, ShardId }
 import type { BackupAnswer, BackupRequest } from './backups.js';
 import type { bucketLevels } from './bucket-settings.js';
 import type { ClusterMap } from './cluster-map.js';
-import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
+import type { DigestResponse, NodeComparisons, ReplicaDifference } from './comparisons.js';
 import type { ComparedDiskSpeed } from './disk-speed.js';
 import type { Credentials } from './expiries.js';
 import type { LastBackup } from './last-backup.js';
@@ -251,7 +251,7 @@ export type AdminRequest =
   | { readonly op: 'leases'; readonly bucket: number; readonly after?: LeasePosition }
   /**
    * Reads an ordered bucket's retained versions above a revision, from the shard's leader. Unless it is an error, the
-   * response is a `ChangesAnswer` in protobuf.
+   * response is a `ChangeFeedResponse` in protobuf.
    */
   | {
       readonly op: 'versions';
@@ -296,7 +296,7 @@ export type LeasePosition = { readonly shard: number; readonly revision: number 
  */
 export type FoundingState = 'new' | 'founding' | 'established';
 
-export type FoundingAnswer = {
+export type FoundingResponse = {
   readonly founding: FoundingState;
   /** Null: the node can bootstrap with an id, and knows none yet. Absent: it goes on without one. */
   readonly clusterId?: string | null | undefined;
@@ -317,7 +317,7 @@ export type ErrorBody = {
   readonly missing?: string;
 };
 
-export type AdminAnswer =
+export type AdminResponse =
   | ScanSnapshotAnswer
   | { readonly status: NodeStatus }
   | { readonly done: true }
@@ -330,8 +330,8 @@ export type AdminAnswer =
   | { readonly traffic: NodeTraffic }
   | InspectedSource
   | { readonly map: ClusterMap }
-  | FoundingAnswer
-  | { readonly digest: DigestAnswer }
+  | FoundingResponse
+  | { readonly digest: DigestResponse }
   | ListedLeases
   | NodeComparisons
   | NodeLevel

@@ -26,8 +26,8 @@ export const decodeBarrier = (bytes: Buffer): Barrier => JSON.parse(bytes.toStri
  * - `leases`: leases and their attached keys.
  * - `gone`: keys that may no longer be in the other parts.
  */
-export const copyParts = ['transactions', 'keys', 'settled', 'leases', 'gone'] as const;
-export type CheckpointPart = (typeof copyParts)[number];
+export const checkpointParts = ['transactions', 'keys', 'settled', 'leases', 'gone'] as const;
+export type CheckpointPart = (typeof checkpointParts)[number];
 
 /** A committed transaction: its attempt id in base64, and the branch that is executed. */
 export type DecidedAttempt = readonly [attempt: string, branch: number];
@@ -109,20 +109,20 @@ export type BackupAnswer =
   | { readonly piece: CheckpointPieceHead; readonly lines: Buffer }
   | { readonly done: true };
 
-const lineEnd = 0x0a;
+const lineFeed = 0x0a;
 
 /** Encodes a response with lines: the header as one line of JSON, then the lines. */
-export const encodeCopyPiece = (piece: CheckpointPieceHead, lines: Buffer): Buffer =>
-  Buffer.concat([Buffer.from(`${JSON.stringify({ piece })}\n`), lines]);
+export const encodeCheckpointChunk = (header: CheckpointPieceHead, lines: Buffer): Buffer =>
+  Buffer.concat([Buffer.from(`${JSON.stringify({ piece: header })}\n`), lines]);
 
 /** Returns undefined if the payload is another kind of response. */
-export function decodeCopyPiece(
+export function decodeCheckpointChunk(
   payload: Buffer,
 ): { readonly piece: CheckpointPieceHead; readonly lines: Buffer } | undefined {
-  const end = payload.indexOf(lineEnd);
-  if (end < 0) return undefined;
-  const { piece } = JSON.parse(payload.toString('utf8', 0, end)) as { readonly piece: CheckpointPieceHead };
-  return { piece, lines: payload.subarray(end + 1) };
+  const headerEnd = payload.indexOf(lineFeed);
+  if (headerEnd < 0) return undefined;
+  const { piece } = JSON.parse(payload.toString('utf8', 0, headerEnd)) as { readonly piece: CheckpointPieceHead };
+  return { piece, lines: payload.subarray(headerEnd + 1) };
 }
 
 /** A key as it is stored in a backup. */
@@ -144,7 +144,7 @@ const expiryBytes = 6;
  * Encodes the value of a `Restore` operation and of its log command. Both carry `RestoredKey.floor` in
  * `expectedRevision`.
  */
-export function encodeRestored({ versions, expiresAtMs }: Pick<RestoredKey, 'versions' | 'expiresAtMs'>): Buffer {
+export function encodeRestoredKey({ versions, expiresAtMs }: Pick<RestoredKey, 'versions' | 'expiresAtMs'>): Buffer {
   if (versions.length === 0) return emptyBytes;
   const expiry = Buffer.alloc(expiryBytes);
   expiry.writeUIntBE(expiresAtMs, 0, expiryBytes);
@@ -152,7 +152,7 @@ export function encodeRestored({ versions, expiresAtMs }: Pick<RestoredKey, 'ver
 }
 
 /** Decodes a value that has at least one version. Values are views of the input. Throws BAD_REQUEST. */
-export const decodeRestored = (value: Buffer): Pick<RestoredKey, 'versions' | 'expiresAtMs'> => ({
+export const decodeRestoredKey = (value: Buffer): Pick<RestoredKey, 'versions' | 'expiresAtMs'> => ({
   expiresAtMs: value.readUIntBE(0, expiryBytes),
   versions: decodeVersions(value.subarray(expiryBytes)).versions,
 });

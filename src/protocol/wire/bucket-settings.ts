@@ -4,8 +4,8 @@
  */
 import type { Feature } from '../../base/index.js';
 import type { Mirroring } from './mirrors.js';
-import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyWords } from './quotas.js';
-import { type Fields, isCount, isFlag, isNumber, isObject, isPositive } from './request-checks.js';
+import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyNames } from './quotas.js';
+import { isCount, isFlag, isNumber, isObject, isPositive, type JsonRequestFields } from './request-checks.js';
 import { maxLargeValueBytes } from './value-sizes.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
@@ -71,7 +71,7 @@ export type MapBucketSettings = {
   /** Whether all keys are in one shard and share one sequence of revisions. Absent instead of false. It never changes. */
   readonly ordered?: boolean;
   /**
-   * In an ordered bucket, how long the marker of an expired key is kept. Absent: for `usualMarkerTtlMs`, and JetStream
+   * In an ordered bucket, how long the marker of an expired key is kept. Absent: for `defaultMarkerTtlMs`, and JetStream
    * clients do not see it if the bucket has a TTL.
    */
   readonly markerTtlMs?: number;
@@ -160,7 +160,7 @@ export const maxVersions = 64;
 const maxLabelBytes = 1024;
 
 /** The order is that of the JSON fields, the help and the output. */
-const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'> } = {
+const settingsTable: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'> } = {
   mode: {
     kind: 'choice',
     words: bucketModes,
@@ -221,7 +221,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   cacheEvict: {
     kind: 'policy',
-    words: policyWords,
+    words: policyNames,
     needs: 'cacheShare',
     feature: 'caches',
     about: 'Eviction policy of the cache share that cacheShare reserves',
@@ -241,12 +241,12 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   evict: {
     kind: 'policy',
-    words: policyWords,
+    words: policyNames,
     needs: 'maxBytes',
     needsLeaders: true,
     about: 'Eviction policy above maxBytes; if unset, writes that add data are refused',
     flag: 'evict',
-    help: `Eviction policy at the quota: ${policyWords.join(', ')}. No value means auto, which is ${defaultEvictionPolicy}; none rejects writes`,
+    help: `Eviction policy at the quota: ${policyNames.join(', ')}. No value means auto, which is ${defaultEvictionPolicy}; none rejects writes`,
     column: 'EVICT',
     unsetText: 'none',
   },
@@ -350,27 +350,29 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
 };
 
-export const bucketSettingList = Object.entries(table).map(([name, entry]) => ({ name, ...entry }) as BucketSetting);
+export const bucketSettingList = Object.entries(settingsTable).map(
+  ([name, entry]) => ({ name, ...entry }) as BucketSetting,
+);
 
 /** The size of a description or of metadata in the cluster map. */
 export const labelBytes = (value: unknown): number =>
   value === undefined ? 0 : Buffer.byteLength(JSON.stringify(value));
 
-const isTexts = (value: unknown): boolean =>
+const isStringRecord = (value: unknown): boolean =>
   isObject(value) && Object.values(value).every((text) => typeof text === 'string');
 
 /** Whether a value has the type of the setting. The maximum of a number is not checked. */
-export function hasSettingType({ kind, words }: BucketSetting, value: unknown): boolean {
-  if (words !== undefined) return words.includes(value as string);
+export function hasSettingType({ kind, words: allowedValues }: BucketSetting, value: unknown): boolean {
+  if (allowedValues !== undefined) return allowedValues.includes(value as string);
   if (kind === 'switch' || kind === 'boolean') return isFlag(value);
   if (kind === 'text') return typeof value === 'string' && labelBytes(value) <= maxLabelBytes;
-  if (kind === 'labels') return isTexts(value) && labelBytes(value) <= maxLabelBytes;
+  if (kind === 'labels') return isStringRecord(value) && labelBytes(value) <= maxLabelBytes;
   if (kind === 'fraction') return isNumber(value) && (value as number) >= 0;
   return kind === 'count' ? isPositive(value) : isCount(value);
 }
 
 /** Whether the bucket uses the setting: its value is neither the default nor off. */
-export function usesSetting(bucket: Fields, setting: BucketSetting): boolean {
+export function usesSetting(bucket: JsonRequestFields, setting: BucketSetting): boolean {
   const value = bucket[setting.name];
   if (setting.kind === 'text') return Boolean(value);
   if (setting.kind === 'labels') return Object.keys(value ?? {}).length > 0;
@@ -378,19 +380,24 @@ export function usesSetting(bucket: Fields, setting: BucketSetting): boolean {
 }
 
 /** The settings as the cluster map stores them, without `merging` and `mirror`. */
-export function storedSettings(bucket: Fields): MapBucketSettings {
-  const stored: Record<string, unknown> = {};
+export function storedSettings(bucket: JsonRequestFields): MapBucketSettings {
+  const settings: Record<string, unknown> = {};
   for (const setting of bucketSettingList) {
     const { name, isBasic, isLeaderless, needs } = setting;
-    if (isBasic) stored[name] = bucket[name] ?? setting.default;
-    else if (!isLeaderless && usesSetting(bucket, setting) && (!needs || bucket[needs])) stored[name] = bucket[name];
+    if (isBasic) settings[name] = bucket[name] ?? setting.default;
+    else if (!isLeaderless && usesSetting(bucket, setting) && (!needs || bucket[needs])) settings[name] = bucket[name];
   }
-  if (bucket.mode === 'leaderless') stored.defaultLevel = bucket.defaultLevel ?? 'quorum';
-  return stored as MapBucketSettings;
+  if (bucket.mode === 'leaderless') settings.defaultLevel = bucket.defaultLevel ?? 'quorum';
+  return settings as MapBucketSettings;
 }
 
 /** Why these settings contradict each other with regard to `ordered`; undefined if they do not. */
-export function whyNotOrdered({ ordered, markerTtlMs, mode, evict = 'none' }: Fields): string | undefined {
+export function validateOrderedSettings({
+  ordered,
+  markerTtlMs,
+  mode,
+  evict = 'none',
+}: JsonRequestFields): string | undefined {
   if (ordered !== true) return markerTtlMs ? 'a marker TTL (markerTtlMs) requires an ordered bucket' : undefined;
   if (mode === 'leaderless') return 'a leaderless bucket cannot be ordered: no node sees all of its writes';
   return evict === 'none'

@@ -17,11 +17,11 @@ import { labelBytes, type MapBucketSettings, storedSettings } from './bucket-set
 
 export const maxIndexes = 16;
 /** The limit exists because the cluster map must fit into one message. */
-export const maxIndexesOfCluster = 500;
+export const maxClusterIndexes = 500;
 
 export type BucketIndex = {
   readonly name: string;
-  /** What is indexed, in the syntax of `parseSource`. */
+  /** What is indexed, in the syntax of `parseIndexSource`. */
   readonly on: string;
   /** The epoch of the first map that has the index, so no two indexes have the same id. */
   readonly id: number;
@@ -53,9 +53,9 @@ export type MapBucket = MapBucketSettings & {
 /** The maximum number of buckets in the map, including those marked as removed. The map must fit into one message. */
 export const maxBuckets = 1000;
 /** The maximum number of buckets over a cluster's lifetime, because ids are never reused. */
-export const maxBucketsEver = 0xfffe;
+export const maxLifetimeBuckets = 0xfffe;
 
-const maxLabelBytesOfCluster = 128 * 1024;
+const maxClusterLabelBytes = 128 * 1024;
 
 /** Throws BAD_REQUEST if the descriptions and metadata would make the map too large for one message. */
 export function checkLabels(buckets: readonly MapBucketSettings[]): void {
@@ -63,10 +63,10 @@ export function checkLabels(buckets: readonly MapBucketSettings[]): void {
     (sum, { description, metadata }) => sum + labelBytes(description) + labelBytes(metadata),
     0,
   );
-  if (bytes <= maxLabelBytesOfCluster) return;
+  if (bytes <= maxClusterLabelBytes) return;
   throw new RingraftError(
     'BAD_REQUEST',
-    `the descriptions and metadata of all buckets would exceed ${maxLabelBytesOfCluster} bytes in total; shorten or remove some`,
+    `the descriptions and metadata of all buckets would exceed ${maxClusterLabelBytes} bytes in total; shorten or remove some`,
   );
 }
 
@@ -76,7 +76,7 @@ export type PartialBucket = { readonly [Name in keyof MapBucket]?: MapBucket[Nam
  * Makes the map's entry for a bucket from a command, a configuration or an earlier version. It fills in the defaults,
  * and drops unknown fields and settings that are off.
  */
-export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & PartialBucket): MapBucket => ({
+export const normalizeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & PartialBucket): MapBucket => ({
   id: bucket.id,
   name: bucket.name,
   ...storedSettings(bucket),
@@ -90,9 +90,9 @@ export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & PartialBuck
 });
 
 /** Fills in the bucket defaults of a map from disk or from another node, which an earlier version may have written. */
-export const withWholeBuckets = <Map extends { readonly buckets: readonly MapBucket[] }>(map: Map): Map => ({
+export const withNormalizedBuckets = <Map extends { readonly buckets: readonly MapBucket[] }>(map: Map): Map => ({
   ...map,
-  buckets: map.buckets.map(wholeBucket),
+  buckets: map.buckets.map(normalizeBucket),
 });
 
 type WithBuckets = {
@@ -103,13 +103,13 @@ type WithBuckets = {
 
 /** The ids of all buckets that were ever removed. */
 export function removedBucketsOf({ buckets, removedBuckets = [] }: WithBuckets): IdRanges<BucketId> {
-  const removed = new IdRanges<BucketId>(removedBuckets);
-  const marked = buckets.filter(({ isRemoved }) => isRemoved).map(({ id }) => id);
-  return marked.length === 0 ? removed : removed.and(IdRanges.of(marked));
+  const removedIds = new IdRanges<BucketId>(removedBuckets);
+  const markedIds = buckets.filter(({ isRemoved }) => isRemoved).map(({ id }) => id);
+  return markedIds.length === 0 ? removedIds : removedIds.union(IdRanges.of(markedIds));
 }
 
 /** Replaces the entries of removed buckets with id ranges, if the map's feature level supports that. */
-export function withoutMarks<Map extends WithBuckets>(map: Map): Map {
+export function compactRemovedBuckets<Map extends WithBuckets>(map: Map): Map {
   const { level = firstFeatureLevel, buckets } = map;
   if (!supports(level, 'bucketIdRanges') || !buckets.some(({ isRemoved }) => isRemoved)) return map;
   const removedBuckets = removedBucketsOf(map).ranges;
@@ -117,28 +117,28 @@ export function withoutMarks<Map extends WithBuckets>(map: Map): Map {
 }
 
 /** The bucket that currently has this name. */
-export const liveBucket = (buckets: readonly MapBucket[], name: string): MapBucket | undefined =>
+export const findLiveBucket = (buckets: readonly MapBucket[], name: string): MapBucket | undefined =>
   buckets.find((bucket) => bucket.name === name && !bucket.isRemoved);
 
 /** The names that JetStream allows, up to a length. `__proto__` is left out, because programs index objects by name. */
 export const bucketNamePattern = /^(?!__proto__$)[A-Za-z0-9_-]{1,63}$/;
-export const bucketNameWords = '1 to 63 letters, digits, - and _';
+export const bucketNameRule = '1 to 63 letters, digits, - and _';
 /** Release 0.2 accepts no other names in its configuration, its backups and its clients. */
-export const isNarrowBucketName = (name: string): boolean => /^[a-z0-9][a-z0-9_-]*$/.test(name);
+export const isLegacyBucketName = (name: string): boolean => /^[a-z0-9][a-z0-9_-]*$/.test(name);
 
 /** Throws BAD_REQUEST. Without the cluster's feature `level`, only the name itself is checked. */
 export function checkNewBucketName(name: string, level = newestFeatureLevel): void {
   if (!bucketNamePattern.test(name))
-    throw new RingraftError('BAD_REQUEST', `invalid bucket name: it must consist of ${bucketNameWords}`);
-  if (isNarrowBucketName(name) || supports(level, 'wideBucketNames')) return;
-  const what = `a bucket name with capitals, or with - or _ first, requires feature level ${levelFor('wideBucketNames')}`;
+    throw new RingraftError('BAD_REQUEST', `invalid bucket name: it must consist of ${bucketNameRule}`);
+  if (isLegacyBucketName(name) || supports(level, 'wideBucketNames')) return;
+  const requirement = `a bucket name with capitals, or with - or _ first, requires feature level ${levelFor('wideBucketNames')}`;
   throw new RingraftError(
     'BAD_REQUEST',
-    `${what}, but the cluster has ${level}; upgrade all nodes, or choose another name`,
+    `${requirement}, but the cluster has ${level}; upgrade all nodes, or choose another name`,
   );
 }
 
 /** For a request to create an ordered or leaderless bucket that exists as a sharded one. */
-export const kindAdvice =
+export const bucketKindAdvice =
   'The kind of a bucket cannot be changed: if it is unused, remove it with `kvctl bucket rm` and create it again. ' +
   '`kvctl init --secure` creates sharded buckets unless you pass --bucket-kind or --no-buckets';

@@ -28,17 +28,17 @@ export const maxSessionValueBytes = 8 * 1024 * 1024;
 const maxTinyReadBytes = 32;
 
 /** The largest value of a logged read in a session, given the size of the values that the shard's sessions hold. */
-export const sessionReadLimit = (heldBytes: number): number =>
-  heldBytes < maxSessionValueBytes ? maxSessionReadBytes : maxTinyReadBytes;
+export const sessionReadLimit = (storedBytes: number): number =>
+  storedBytes < maxSessionValueBytes ? maxSessionReadBytes : maxTinyReadBytes;
 
 /** The `expectedValue` of a logged get whose client has the value already, so that the shard need not remember it. */
 export const digestOfValue = (value: Buffer): Buffer => createHash('sha256').update(value).digest();
 
-const writerBytes = 6;
+const writerIdBytes = 6;
 
 /** The writer of a session's calls that name none. `clientId` is a latin1 string. */
-export function writerOfClient(clientId: string): number {
-  let writer = 0;
-  for (let at = 0; at < writerBytes; at++) writer = 256 * writer + clientId.charCodeAt(at);
-  return writer;
+export function writerIdOfClient(clientId: string): number {
+  let writerId = 0;
+  for (let index = 0; index < writerIdBytes; index++) writerId = 256 * writerId + clientId.charCodeAt(index);
+  return writerId;
 }

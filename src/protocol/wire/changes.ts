@@ -5,13 +5,13 @@
 
 import { messages } from '../proto/index.js';
 import type { KeyChange } from './key-change.js';
-import { codec, decode, encode } from './message-codec.js';
+import { decode, encode, typedCodec } from './message-codec.js';
 import type { VersionPage, VersionQuery } from './ordered.js';
 
 /** `true` on a watch request without a token: the existing keys are not sent. Release 0.2 ignores it, and sends them. */
 export const updatesOnlyHeader = 'Ringraft-Updates-Only';
 
-export type ChangesRequest = {
+export type ChangeFeedRequest = {
   shards: number[];
   /** For each of `shards`, the last known revision plus one. 0 requests only the newest revision, without changes. */
   since: number[];
@@ -79,7 +79,7 @@ export type ShardChanges = {
   failoverLog?: Buffer;
 };
 
-export type ChangesAnswer = {
+export type ChangeFeedResponse = {
   shards: ShardChanges[];
   notLed: number[];
   /** The leader of each shard in `notLed`; an empty string if it is unknown. */
@@ -87,15 +87,15 @@ export type ChangesAnswer = {
   versions?: VersionPage | null;
 };
 
-const changesRequest = codec<ChangesRequest>(messages.ChangesRequest);
-const changesAnswer = codec<ChangesAnswer>(messages.ChangesAnswer);
+const changesRequestCodec = typedCodec<ChangeFeedRequest>(messages.ChangesRequest);
+const changesResponseCodec = typedCodec<ChangeFeedResponse>(messages.ChangesAnswer);
 
-export const encodeChangesRequest = (request: ChangesRequest): Buffer => encode(changesRequest, request);
+export const encodeChangesRequest = (request: ChangeFeedRequest): Buffer => encode(changesRequestCodec, request);
 
-export const decodeChangesRequest = (payload: Buffer): ChangesRequest =>
-  decode(changesRequest, payload, 'malformed request for changes');
+export const decodeChangesRequest = (payload: Buffer): ChangeFeedRequest =>
+  decode(changesRequestCodec, payload, 'malformed request for changes');
 
-export const encodeChangesAnswer = (answer: ChangesAnswer): Buffer => encode(changesAnswer, answer);
+export const encodeChangesResponse = (response: ChangeFeedResponse): Buffer => encode(changesResponseCodec, response);
 
-export const decodeChangesAnswer = (payload: Buffer): ChangesAnswer =>
-  decode(changesAnswer, payload, 'malformed response with changes');
+export const decodeChangesResponse = (payload: Buffer): ChangeFeedResponse =>
+  decode(changesResponseCodec, payload, 'malformed response with changes');

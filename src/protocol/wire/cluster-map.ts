@@ -64,10 +64,10 @@ export type MapShard = {
 };
 
 /** The number of the shard's replicas that are being added, moved or dropped. */
-export const movesOfShard = ({ leaving, adding = 0 }: MapShard): number => leaving.length + adding;
+export const pendingMoveCount = ({ leaving, adding = 0 }: MapShard): number => leaving.length + adding;
 
 /** Whether the shard's leader has yet to report its replicas in place. */
-export const isMoving = (shard: MapShard): boolean => movesOfShard(shard) > 0;
+export const isMoving = (shard: MapShard): boolean => pendingMoveCount(shard) > 0;
 
 export const leadersSettings = ['auto', 'packed', 'spread'] as const;
 export type LeadersSetting = (typeof leadersSettings)[number];
@@ -180,7 +180,7 @@ export type ClusterMap = {
 export const allShards = (map: ClusterMap): readonly MapShard[] => [map.system, ...map.shards];
 
 /** The active feature level. */
-export const levelOf = ({ level = firstFeatureLevel }: Pick<ClusterMap, 'level'>): number => level;
+export const featureLevelOf = ({ level = firstFeatureLevel }: Pick<ClusterMap, 'level'>): number => level;
 
 /** The latest forced recovery of a cluster. */
 export type MapRecovery = {
@@ -223,7 +223,7 @@ export const areLocksHeld = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs:
   recovery !== undefined && wallMs < recovery.locksHeldUntilMs;
 
 /** This text must stay: released clients compare it, to report the error at once instead of retrying. */
-export const locksHeldWords =
+export const locksHeldMessage =
   'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
 
 /**
@@ -232,11 +232,11 @@ export const locksHeldWords =
  */
 export type RecoveryRank = readonly [generation: number, lostNodes: number, atMs: number];
 
-export const rankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank =>
+export const recoveryRankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank =>
   recovery === undefined ? [0, 0, 0] : [recovery.generation, recovery.lost.length, recovery.atMs];
 
-export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
-  (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]) < 0;
+export const isLowerRank = (rank: RecoveryRank, otherRank: RecoveryRank): boolean =>
+  (rank[0] - otherRank[0] || rank[1] - otherRank[1] || rank[2] - otherRank[2]) < 0;
 
 /** A map with the current leaders as the responding node knows them: `leaders[i]` leads `shards[i]`; null: unknown. */
 export type ClusterMapAnswer = {

@@ -4,7 +4,7 @@ import type { ErrorCode } from '../../base/index.js';
  * The wire numbers of the error codes; 0 means success. Add new numbers, and never change or reuse one. `StampRefusal` and
  * `OrderRefusal` have those from 100.
  */
-const numbers: Readonly<Record<ErrorCode, number>> = {
+const numberByCode: Readonly<Record<ErrorCode, number>> = {
   NOT_FOUND: 1,
   CONFLICT: 2,
   NO_LEADER: 3,
@@ -30,22 +30,22 @@ const numbers: Readonly<Record<ErrorCode, number>> = {
   SNAPSHOT_LOST: 23,
 };
 
-const byNumber = new Map<number, ErrorCode>(
-  (Object.entries(numbers) as [ErrorCode, number][]).map(([code, number]) => [number, code]),
+const codeByNumber = new Map<number, ErrorCode>(
+  (Object.entries(numberByCode) as [ErrorCode, number][]).map(([code, number]) => [number, code]),
 );
 
-const bucketFullWords =
+const bucketFullMessage =
   "the bucket is full in the key's shard (delete or purge keys, revoke leases, or see --max-bytes and --evict of kvctl bucket config)";
 
 /** The message for a write that the state machine refused; undefined if the code needs no explanation. */
-export function refusalWords(code: number): string | undefined {
-  if (code === numbers.BUCKET_FULL) return bucketFullWords;
-  if (code === numbers.BAD_REQUEST)
+export function refusalMessage(code: number): string | undefined {
+  if (code === numberByCode.BUCKET_FULL) return bucketFullMessage;
+  if (code === numberByCode.BAD_REQUEST)
     return 'the stored value is not an integer, or the result would not be between -2^53 and 2^53';
-  return code === numbers.TOO_LARGE ? 'the value would exceed the maximum value size' : undefined;
+  return code === numberByCode.TOO_LARGE ? 'the value would exceed the maximum value size' : undefined;
 }
 
 export const okCode = 0;
-export const codeNumber = (code: ErrorCode): number => numbers[code];
+export const codeNumber = (code: ErrorCode): number => numberByCode[code];
 /** Returns undefined for 0 and for numbers that a newer version added. */
-export const codeOf = (number: number): ErrorCode | undefined => byNumber.get(number);
+export const errorCodeOf = (number: number): ErrorCode | undefined => codeByNumber.get(number);

@@ -1,12 +1,12 @@
 /** Commands that a node proposes itself, without a client request. */
 import { type BucketId, emptyBytes } from '../../base/index.js';
-import { type Command, type CommandKind, ConditionKind } from './operations.js';
+import { type CommandKind, ConditionKind, type LogCommand } from './operations.js';
 
 /**
  * A command with no condition and no session. It is not deduplicated, so the proposer must tolerate it being applied
  * twice.
  */
-export const ownCommand = (
+export const internalCommand = (
   kind: CommandKind,
   bucketId: BucketId,
   key: Buffer,
@@ -16,8 +16,8 @@ export const ownCommand = (
     maxVersions = 0,
     versionsTtlMs = 0,
     expectedRevision = 0,
-  }: Partial<Pick<Command, 'value' | 'expiresAtMs' | 'maxVersions' | 'versionsTtlMs' | 'expectedRevision'>> = {},
-): Command => ({
+  }: Partial<Pick<LogCommand, 'value' | 'expiresAtMs' | 'maxVersions' | 'versionsTtlMs' | 'expectedRevision'>> = {},
+): LogCommand => ({
   kind,
   bucketId,
   key,

@@ -11,7 +11,7 @@ export type HashText = string;
  * A replica's digest as of one log entry. `pending`: it is not computed yet. `missed`: the replica has no digest for
  * that entry and will not get one. `damaged`: the replica's state is unreadable.
  */
-export type DigestAnswer = {
+export type DigestResponse = {
   readonly replicaId: ReplicaId;
   readonly state: 'ready' | 'pending' | 'missed' | 'damaged';
   /** The Merkle root of the replica's whole state. Present if `state` is `ready`. */

@@ -21,7 +21,7 @@ export type CopiedRange = {
 export const revisionBytes = 6;
 export const copiedRangeBytes = 2 * revisionBytes + 1;
 
-export const isCopying = ({ kind }: Pick<TransactionOperation, 'kind'>): boolean =>
+export const isCopyOperation = ({ kind }: Pick<TransactionOperation, 'kind'>): boolean =>
   kind === OperationKind.Replay || kind === OperationKind.Trim || kind === OperationKind.Restore;
 
 export function encodeRevision(revision: number): Buffer {
@@ -30,7 +30,7 @@ export function encodeRevision(revision: number): Buffer {
   return bytes;
 }
 
-export const decodeRevision = (bytes: Buffer, at = 0): number => bytes.readUIntBE(at, revisionBytes);
+export const decodeRevision = (bytes: Buffer, offset = 0): number => bytes.readUIntBE(offset, revisionBytes);
 
 export const encodeCopiedRange = ({ after, upTo, isLast }: CopiedRange): Buffer =>
   Buffer.concat([encodeRevision(after), encodeRevision(upTo), Buffer.of(Number(isLast))]);

@@ -16,9 +16,9 @@ export type ComparedDiskSpeed = DiskSpeed & { readonly othersWriteMs: number | n
 const minSlowMs = 100;
 
 /** Describes a slow disk for the operator. */
-export function slowDiskWords(node: string, { writeMs, othersWriteMs }: ComparedDiskSpeed): string {
-  const others = othersWriteMs === null ? '' : `, against ${othersWriteMs} ms on the other nodes`;
-  const times = `its disk takes ${writeMs ?? 'unknown'} ms per write${others}`;
-  if (writeMs === null || writeMs >= minSlowMs) return `${node}: ${times}`;
-  return `${node}: its disk was slow, and must stay fast for a while before the node leads again; now ${times.replace('its disk', 'it')}`;
+export function slowDiskMessage(node: string, { writeMs, othersWriteMs }: ComparedDiskSpeed): string {
+  const comparisonText = othersWriteMs === null ? '' : `, against ${othersWriteMs} ms on the other nodes`;
+  const latencyText = `its disk takes ${writeMs ?? 'unknown'} ms per write${comparisonText}`;
+  if (writeMs === null || writeMs >= minSlowMs) return `${node}: ${latencyText}`;
+  return `${node}: its disk was slow, and must stay fast for a while before the node leads again; now ${latencyText.replace('its disk', 'it')}`;
 }

@@ -45,12 +45,12 @@ const maxRepeatedBytes = 4096;
  * Whether a client may retry the encoded edit on another node when it gets no response. An increment would count twice.
  * A member that two nodes added takes its space twice, so a large edit could overfill its key.
  */
-export const isEditRepeatable = (encoded: Buffer): boolean =>
-  encoded[0] !== incrementsFlag && encoded.length <= maxRepeatedBytes;
+export const isEditRepeatable = (encodedEdit: Buffer): boolean =>
+  encodedEdit[0] !== incrementsFlag && encodedEdit.length <= maxRepeatedBytes;
 
 /** Throws TOO_LARGE. */
-export function checkEditItems(items: number): void {
-  if (items <= maxEditItems) return;
+export function checkEditItems(itemCount: number): void {
+  if (itemCount <= maxEditItems) return;
   throw new RingraftError('TOO_LARGE', `an edit can have at most ${maxEditItems} members and other changes; split it`);
 }
 
@@ -61,68 +61,69 @@ function checkedTtl(ttlMs: number): number {
 
 /** Throws BAD_REQUEST or TOO_LARGE. */
 export function encodeEdit(parts: readonly EditPart[]): Buffer {
-  let [size, items] = [1 + lengthBytes, 0];
+  let [size, itemCount] = [1 + lengthBytes, 0];
   for (const { field, values, ttlMs } of parts) {
     size += 1 + (ttlMs ? ttlBytes : 0) + 2 * lengthBytes + field.length;
     for (const value of values) size += lengthBytes + value.length;
-    items += Math.max(1, values.length);
+    itemCount += Math.max(1, values.length);
   }
-  checkEditItems(items);
+  checkEditItems(itemCount);
   const bytes = Buffer.allocUnsafe(size);
-  let at = bytes.writeUInt8(parts.some(({ kind }) => kind === Increment) ? incrementsFlag : 0);
-  const writePiece = (piece: Buffer): void => {
-    at = bytes.writeUInt32BE(piece.length, at);
-    at += piece.copy(bytes, at);
+  let offset = bytes.writeUInt8(parts.some(({ kind }) => kind === Increment) ? incrementsFlag : 0);
+  const writeLengthPrefixed = (data: Buffer): void => {
+    offset = bytes.writeUInt32BE(data.length, offset);
+    offset += data.copy(bytes, offset);
   };
-  at = bytes.writeUInt32BE(parts.length, at);
+  offset = bytes.writeUInt32BE(parts.length, offset);
   for (const { kind, field, values, ttlMs } of parts) {
-    at = bytes.writeUInt8(ttlMs ? kind | ttlFlag : kind, at);
-    if (ttlMs) at = bytes.writeUIntBE(checkedTtl(ttlMs), at, ttlBytes);
-    writePiece(field);
-    at = bytes.writeUInt32BE(values.length, at);
-    for (const value of values) writePiece(value);
+    offset = bytes.writeUInt8(ttlMs ? kind | ttlFlag : kind, offset);
+    if (ttlMs) offset = bytes.writeUIntBE(checkedTtl(ttlMs), offset, ttlBytes);
+    writeLengthPrefixed(field);
+    offset = bytes.writeUInt32BE(values.length, offset);
+    for (const value of values) writeLengthPrefixed(value);
   }
   return bytes;
 }
 
-const malformed = (): RingraftError => new RingraftError('BAD_REQUEST', 'the changes of the edit are malformed');
+const malformedEditError = (): RingraftError =>
+  new RingraftError('BAD_REQUEST', 'the changes of the edit are malformed');
 
 /** Fields and values are views of the input. Throws BAD_REQUEST or TOO_LARGE. */
 export function decodeEdit(bytes: Buffer): readonly EditPart[] {
-  let at = 1;
-  const skip = (length: number): number => {
-    if (at + length > bytes.length) throw malformed();
-    at += length;
-    return at - length;
+  let offset = 1;
+  const advance = (length: number): number => {
+    if (offset + length > bytes.length) throw malformedEditError();
+    offset += length;
+    return offset - length;
   };
-  const readLength = (): number => bytes.readUInt32BE(skip(lengthBytes));
-  const readPiece = (): Buffer => bytes.subarray(skip(readLength()), at);
+  const readLength = (): number => bytes.readUInt32BE(advance(lengthBytes));
+  const readLengthPrefixed = (): Buffer => bytes.subarray(advance(readLength()), offset);
   const parts: EditPart[] = [];
-  let items = 0;
-  for (let left = readLength(); left > 0; left--) {
-    const head = bytes.readUInt8(skip(1));
-    const kind = (head & ~ttlFlag) as OperationKind;
-    const ttlMs = head === kind ? 0 : checkedTtl(bytes.readUIntBE(skip(ttlBytes), ttlBytes));
-    const field = readPiece();
+  let itemCount = 0;
+  for (let remainingParts = readLength(); remainingParts > 0; remainingParts--) {
+    const kindByte = bytes.readUInt8(advance(1));
+    const kind = (kindByte & ~ttlFlag) as OperationKind;
+    const ttlMs = kindByte === kind ? 0 : checkedTtl(bytes.readUIntBE(advance(ttlBytes), ttlBytes));
+    const field = readLengthPrefixed();
     const count = readLength();
-    if (!valueCounts.has(kind) || (valueCounts.get(kind) ?? count) !== count) throw malformed();
-    items += Math.max(1, count);
-    checkEditItems(items);
-    parts.push({ kind, field, values: Array.from({ length: count }, readPiece), ttlMs });
+    if (!valueCounts.has(kind) || (valueCounts.get(kind) ?? count) !== count) throw malformedEditError();
+    itemCount += Math.max(1, count);
+    checkEditItems(itemCount);
+    parts.push({ kind, field, values: Array.from({ length: count }, readLengthPrefixed), ttlMs });
   }
-  if (at < bytes.length) throw malformed();
+  if (offset < bytes.length) throw malformedEditError();
   return parts;
 }
 
 /** The longest member or value of an encoded edit. Empty for one that `decodeEdit` refuses. */
-export function longestInEdit(bytes: Buffer): Buffer {
-  let longest = emptyBytes;
+export function longestValueInEdit(bytes: Buffer): Buffer {
+  let longestValue = emptyBytes;
   try {
     for (const { values } of decodeEdit(bytes)) {
-      for (const value of values) if (value.length > longest.length) longest = value;
+      for (const value of values) if (value.length > longestValue.length) longestValue = value;
     }
   } catch (error) {
     if (!isRingraftError(error)) throw error;
   }
-  return longest;
+  return longestValue;
 }

@@ -7,11 +7,11 @@
  */
 import { crc32 } from 'node:zlib';
 import { type NodeId, RingraftError, type ShardId } from '../../base/index.js';
-import type { Message } from '../../raft/index.js';
+import type { RaftMessage } from '../../raft/index.js';
 import { type RaftMessageFields, readEnvelope, WireWriter, writeEnvelope } from '../proto/index.js';
 import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
 
-export type EnvelopeItem = { readonly shardId: ShardId; readonly message: Message };
+export type EnvelopeItem = { readonly shardId: ShardId; readonly message: RaftMessage };
 
 /** The sender's disk speed. Only some envelopes carry it, and those of older nodes never do. */
 export type DiskReport = {
@@ -21,7 +21,7 @@ export type DiskReport = {
 };
 
 export const DiskState = { Untold: 0, Well: 1, Slow: 2 } as const;
-const noDiskNews: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untold };
+const emptyDiskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untold };
 
 /** Counters that reveal a disk that was rolled back (see raft.proto). 0: not sent. */
 export type LogCounters = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
@@ -49,12 +49,12 @@ export function envelopeItemBytes({ message }: EnvelopeItem): number {
 }
 
 /** Entry data of at least this size are not copied into the envelope's buffer. */
-const minApartBytes = 4096;
+const minZeroCopyBytes = 4096;
 
-function addApartBytes(sum: number, { message }: EnvelopeItem): number {
+function addZeroCopyBytes(sum: number, { message }: EnvelopeItem): number {
   let bytes = sum;
   if (message.type !== 'AppendRequest') return bytes;
-  for (const { data } of message.entries) if (data.length >= minApartBytes) bytes += data.length;
+  for (const { data } of message.entries) if (data.length >= minZeroCopyBytes) bytes += data.length;
   return bytes;
 }
 
@@ -68,15 +68,15 @@ function itemOfFields(fields: RaftMessageFields): EnvelopeItem | undefined {
 /**
  * Encodes an envelope as consecutive buffers. The data of each large entry is a buffer of its own, which avoids a copy.
  */
-export function envelopePieces(
+export function encodeEnvelopeChunks(
   fromNode: NodeId,
   fromIncarnation: number,
   toIncarnation: number,
   items: readonly EnvelopeItem[],
-  { diskWriteMs, diskState }: DiskReport = noDiskNews,
+  { diskWriteMs, diskState }: DiskReport = emptyDiskReport,
   { logMark, heardLogMark, earlierLogMark }: LogCounters = noLogMarks,
 ): readonly Buffer[] {
-  const apartBytes = items.reduce(addApartBytes, 0);
+  const zeroCopyBytes = items.reduce(addZeroCopyBytes, 0);
   const writer = writeEnvelope(
     {
       fromNode,
@@ -89,16 +89,16 @@ export function envelopePieces(
       heardLogMark,
       earlierLogMark,
     },
-    (size) => new WireWriter(Buffer.allocUnsafe(size - apartBytes + 1 + checksumBytes), minApartBytes),
+    (size) => new WireWriter(Buffer.allocUnsafe(size - zeroCopyBytes + 1 + checksumBytes), minZeroCopyBytes),
     fieldsOfItem,
   );
   writer.varint(checksumTag);
   writer.fixed32(writer.writtenPieces.reduce(addToChecksum, 0));
-  const own = writer.finish();
-  return apartBytes === 0 ? [own] : writer.writtenPieces;
+  const envelopeBuffer = writer.finish();
+  return zeroCopyBytes === 0 ? [envelopeBuffer] : writer.writtenPieces;
 }
 
-const addToChecksum = (crc: number, piece: Buffer): number => crc32(piece, crc);
+const addToChecksum = (crc: number, chunk: Buffer): number => crc32(chunk, crc);
 
 /** The checksum is protobuf field 15, a `fixed32`. */
 const checksumTag = (15 << 3) | 5;
@@ -106,23 +106,24 @@ const checksumBytes = 4;
 /** The CRC-32 of any bytes that end with their own CRC-32, least significant byte first. */
 const crcResidue = 0x2144df1c;
 
-function isWhole(payload: Buffer): boolean {
-  const end = payload.length - checksumBytes;
-  if (end < 1 || payload[end - 1] !== checksumTag) return false;
+function hasValidChecksum(payload: Buffer): boolean {
+  const checksumOffset = payload.length - checksumBytes;
+  if (checksumOffset < 1 || payload[checksumOffset - 1] !== checksumTag) return false;
   return crc32(payload) === crcResidue;
 }
 
 /** Throws BAD_REQUEST for a malformed or corrupted envelope. Skips messages of unknown types. */
 export function decodeEnvelope(payload: Buffer): Envelope {
-  if (!isWhole(payload)) throw new RingraftError('BAD_REQUEST', 'malformed Raft message: the checksum does not match');
-  const read = readEnvelope(payload, itemOfFields);
-  const { fromIncarnation, toIncarnation, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark } = read;
-  const fromNode = read.fromNode as NodeId;
+  if (!hasValidChecksum(payload))
+    throw new RingraftError('BAD_REQUEST', 'malformed Raft message: the checksum does not match');
+  const fields = readEnvelope(payload, itemOfFields);
+  const { fromIncarnation, toIncarnation, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark } = fields;
+  const fromNode = fields.fromNode as NodeId;
   return {
     fromNode,
     fromIncarnation,
     toIncarnation,
-    items: read.messages,
+    items: fields.messages,
     diskWriteMs,
     diskState,
     logMark,

@@ -29,7 +29,7 @@ export type Credentials = {
 
 export const isExpiring = ({ leftMs }: Pick<Expiry, 'leftMs'>): boolean => leftMs <= expiryWarningMs;
 
-const nouns: Readonly<Record<CredentialKind, string>> = {
+const credentialNouns: Readonly<Record<CredentialKind, string>> = {
   server: 'certificate',
   ca: 'CA certificate',
   client: 'client certificate',
@@ -37,8 +37,8 @@ const nouns: Readonly<Record<CredentialKind, string>> = {
 };
 
 /** The text contains no relative time, so repeated log lines are identical. */
-export function expiryWords({ kind, source, subject, expiresAtMs, leftMs }: Expiry): string {
-  const place = kind === 'server' ? `of the NATS server ${source}` : `in ${source}`;
+export function expiryMessage({ kind, source, subject, expiresAtMs, leftMs }: Expiry): string {
+  const location = kind === 'server' ? `of the NATS server ${source}` : `in ${source}`;
   const time = new Date(expiresAtMs).toISOString().replace('.000', '');
-  return `the ${nouns[kind]} ${JSON.stringify(subject)} ${place} ${leftMs < 0 ? 'expired' : 'expires'} at ${time}`;
+  return `the ${credentialNouns[kind]} ${JSON.stringify(subject)} ${location} ${leftMs < 0 ? 'expired' : 'expires'} at ${time}`;
 }

@@ -31,17 +31,18 @@ export class FailoverLog {
         `the leadership history of a shard is corrupt: invalid length of ${bytes.length} bytes`,
       );
     }
-    const own = Buffer.alloc(bytes.length);
-    own.set(bytes);
-    return new FailoverLog(own);
+    const copy = Buffer.alloc(bytes.length);
+    copy.set(bytes);
+    return new FailoverLog(copy);
   }
 
   /** The number of the span that contains the revision, or will contain it. undefined: that span is no longer kept. */
   numberAt(revision: number): number | undefined {
     // Every history begins with revision 0.
     if (revision === 0) return 0;
-    for (let at = this.bytes.length - spanBytes; at >= 0; at -= spanBytes) {
-      if (this.bytes.readUIntBE(at, revisionBytes) <= revision) return this.bytes.readUInt32BE(at + revisionBytes);
+    for (let offset = this.bytes.length - spanBytes; offset >= 0; offset -= spanBytes) {
+      if (this.bytes.readUIntBE(offset, revisionBytes) <= revision)
+        return this.bytes.readUInt32BE(offset + revisionBytes);
     }
     return undefined;
   }
@@ -50,14 +51,14 @@ export class FailoverLog {
    * Returns the log with a new span, for a leader that begins to write. `revision` is the newest revision before that
    * span.
    */
-  opened(number: number, revision: number): FailoverLog {
+  withNewSpan(failoverNumber: number, revision: number): FailoverLog {
     const { bytes } = this;
     const isNewestEmpty = bytes.readUIntBE(bytes.length - spanBytes, revisionBytes) > revision;
     const end = isNewestEmpty ? bytes.length - spanBytes : bytes.length;
     const start = Math.max(0, end - (maxSpans - 1) * spanBytes);
-    const next = Buffer.alloc(end - start + spanBytes);
-    const at = bytes.copy(next, 0, start, end);
-    next.writeUInt32BE(number, next.writeUIntBE(revision + 1, at, revisionBytes));
-    return new FailoverLog(next);
+    const newBytes = Buffer.alloc(end - start + spanBytes);
+    const offset = bytes.copy(newBytes, 0, start, end);
+    newBytes.writeUInt32BE(failoverNumber, newBytes.writeUIntBE(revision + 1, offset, revisionBytes));
+    return new FailoverLog(newBytes);
   }
 }

@@ -26,7 +26,7 @@ import {
   writeTransactionStep,
 } from '../proto/index.js';
 import type { CommandBatch, OperationBatch, OperationResult, ResultBatch } from './operations.js';
-import type { TransactionAnswer, TransactionStep } from './transactions.js';
+import type { TransactionStep, TransactionStepResponse } from './transactions.js';
 
 export const encodeOperationBatch = (batch: OperationBatch): Buffer =>
   writeOperationBatch(batch, pooledWriter).finish();
@@ -47,25 +47,26 @@ const unpooledWriter = (size: number): WireWriter => new WireWriter(Buffer.alloc
 export const encodeCommandBatch = (batch: CommandBatch): Buffer => writeCommandBatch(batch, unpooledWriter).finish();
 
 /** Adds the number that opens a span of the failover log to an encoded batch. Protobuf allows appending a field. */
-export function withFailoverNumber(batch: Buffer, number: number): Buffer {
-  const writer = unpooledWriter(batch.length + numberFieldBytes(number));
+export function withFailoverNumber(batch: Buffer, failoverNumber: number): Buffer {
+  const writer = unpooledWriter(batch.length + numberFieldBytes(failoverNumber));
   writer.append(batch);
-  writer.numberField(5 << 3, number);
+  writer.numberField(5 << 3, failoverNumber);
   return writer.finish();
 }
 
 export const decodeCommandBatch = readCommandBatch as (payload: Buffer) => CommandBatch;
 
 /** Omitted fields have their default values. */
-export const encodeStep = (step: Partial<TransactionStep>): Buffer => writeTransactionStep(step, pooledWriter).finish();
+export const encodeTransactionStep = (step: Partial<TransactionStep>): Buffer =>
+  writeTransactionStep(step, pooledWriter).finish();
 
-export const decodeStep = readTransactionStep as (payload: Buffer) => TransactionStep;
+export const decodeTransactionStep = readTransactionStep as (payload: Buffer) => TransactionStep;
 
 /** Omitted fields have their default values. */
-export const encodeTransactionAnswer = (answer: Partial<TransactionAnswer>): Buffer =>
-  writeTransactionAnswer(answer, pooledWriter).finish();
+export const encodeTransactionResponse = (response: Partial<TransactionStepResponse>): Buffer =>
+  writeTransactionAnswer(response, pooledWriter).finish();
 
-export const decodeTransactionAnswer = readTransactionAnswer as (payload: Buffer) => TransactionAnswer;
+export const decodeTransactionResponse = readTransactionAnswer as (payload: Buffer) => TransactionStepResponse;
 
 /** The replica `from` is in `term`, and either it or the replica `to` leads the shard. */
 export type TermCheck = Readonly<TermCheckFields>;
@@ -75,7 +76,7 @@ export const encodeTermCheckRequest = (request: TermCheckRequestFields): Buffer 
 
 export const decodeTermCheckRequest = readTermCheckRequest;
 
-export const encodeTermCheckAnswer = (answer: TermCheckAnswerFields): Buffer =>
-  writeTermCheckAnswer(answer, pooledWriter).finish();
+export const encodeTermCheckResponse = (response: TermCheckAnswerFields): Buffer =>
+  writeTermCheckAnswer(response, pooledWriter).finish();
 
-export const decodeTermCheckAnswer = readTermCheckAnswer;
+export const decodeTermCheckResponse = readTermCheckAnswer;

@@ -46,7 +46,7 @@ export * from './ordered.js';
 export * from './public-api.js';
 export * from './quotas.js';
 export * from './raw-batch.js';
-export { maxBucketsOfEveryNode, type ReceptionStatus, type StandbyObstacle } from './reception.js';
+export { maxAnyNodeBuckets, type ReceptionStatus, type StandbyObstacle } from './reception.js';
 export * from './recovery.js';
 export * from './request-checks.js';
 export * from './request-weights.js';

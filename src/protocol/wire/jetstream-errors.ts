@@ -18,8 +18,8 @@ export type JetStreamError = {
 };
 
 /** The status for transient errors: JetStream's number for "system temporarily unavailable". */
-const passing = [500, 10008] as const;
-const numbers: Partial<Readonly<Record<ErrorCode, readonly [code: number, errCode: number]>>> = {
+const transientStatus = [500, 10008] as const;
+const statusByCode: Partial<Readonly<Record<ErrorCode, readonly [code: number, errCode: number]>>> = {
   BAD_REQUEST: [400, 10003],
   TOO_LARGE: [400, 10054],
   DENIED: [400, 10003],
@@ -31,7 +31,7 @@ export function jetStreamErrorOf({ code, message, happened, fields }: RingraftEr
     return { code: 400, err_code: 10071, description: `wrong last sequence: ${fields.revision ?? 0}`, happened };
   }
   if (code === 'NOT_FOUND') return { code: 404, err_code: 10059, description: 'stream not found', happened };
-  const [status, errCode] = numbers[code] ?? passing;
-  const doubt = happened === 'unknown' ? ' (it may have happened)' : '';
-  return { code: status, err_code: errCode, description: `${code}: ${message}${doubt}`, happened };
+  const [status, errCode] = statusByCode[code] ?? transientStatus;
+  const uncertaintyNote = happened === 'unknown' ? ' (it may have happened)' : '';
+  return { code: status, err_code: errCode, description: `${code}: ${message}${uncertaintyNote}`, happened };
 }

@@ -3,13 +3,13 @@ export const KeyChange = { Put: 1, Delete: 2, Expire: 3 } as const;
 export type KeyChange = (typeof KeyChange)[keyof typeof KeyChange];
 
 /** The names of the changes in the public API. */
-export const changeWords = {
+export const changeNames = {
   [KeyChange.Put]: 'put',
   [KeyChange.Delete]: 'del',
   [KeyChange.Expire]: 'expire',
 } as const satisfies Readonly<Record<KeyChange, string>>;
-export type ChangeName = (typeof changeWords)[KeyChange];
+export type ChangeName = (typeof changeNames)[KeyChange];
 
-/** Returns undefined if `word` is not the name of a change. */
-export const changeOfWord = (word: unknown): KeyChange | undefined =>
-  Object.values(KeyChange).find((change) => changeWords[change] === word);
+/** Returns undefined if `name` is not the name of a change. */
+export const changeOfName = (name: unknown): KeyChange | undefined =>
+  Object.values(KeyChange).find((change) => changeNames[change] === name);

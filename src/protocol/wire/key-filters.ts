@@ -14,10 +14,10 @@ export type KeyFilter = {
 type Pattern = readonly string[];
 
 /** Token by token, and a pattern before those that it begins. */
-function comparePatterns(one: Pattern, other: Pattern): number {
-  const at = one.findIndex((token, at) => token !== other[at]);
-  if (at < 0 || at === other.length) return one.length - other.length;
-  return (one[at] as string) < (other[at] as string) ? -1 : 1;
+function comparePatterns(pattern: Pattern, otherPattern: Pattern): number {
+  const tokenIndex = pattern.findIndex((token, tokenIndex) => token !== otherPattern[tokenIndex]);
+  if (tokenIndex < 0 || tokenIndex === otherPattern.length) return pattern.length - otherPattern.length;
+  return (pattern[tokenIndex] as string) < (otherPattern[tokenIndex] as string) ? -1 : 1;
 }
 
 /**
@@ -25,14 +25,14 @@ function comparePatterns(one: Pattern, other: Pattern): number {
  * thousand patterns than for one. A `>` before the end of a pattern is no wildcard.
  */
 function matcherOf(patterns: readonly Pattern[]): KeyFilter['matches'] {
-  const sorted = [...patterns].sort(comparePatterns);
+  const sortedPatterns = [...patterns].sort(comparePatterns);
   /** The first pattern of the range whose token at `at` is after `token` or, with `orEqual`, equal to it. */
-  const boundOf = (from: number, to: number, at: number, token: string, orEqual: boolean): number => {
+  const searchBound = (from: number, to: number, tokenIndex: number, token: string, orEqual: boolean): number => {
     let [low, high] = [from, to];
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const own = sorted[middle]?.[at];
-      if (own !== undefined && (orEqual ? own >= token : own > token)) high = middle;
+      const patternToken = sortedPatterns[middle]?.[tokenIndex];
+      if (patternToken !== undefined && (orEqual ? patternToken >= token : patternToken > token)) high = middle;
       else low = middle + 1;
     }
     return low;
@@ -40,20 +40,24 @@ function matcherOf(patterns: readonly Pattern[]): KeyFilter['matches'] {
   return (key) => {
     const tokens = key.split('.');
     // The patterns of each range match the tokens before `at`.
-    const ranges = [{ at: 0, from: 0, to: sorted.length }];
+    const ranges = [{ at: 0, from: 0, to: sortedPatterns.length }];
     for (let range = ranges.pop(); range !== undefined; range = ranges.pop()) {
-      const { at, from, to } = range;
-      const token = tokens[at];
+      const { at: tokenIndex, from, to } = range;
+      const token = tokens[tokenIndex];
       if (token === undefined) {
-        if (sorted[from]?.length === at) return true;
+        if (sortedPatterns[from]?.length === tokenIndex) return true;
         continue;
       }
-      for (const wanted of token === '*' || token === '>' ? ['>', '*'] : ['>', '*', token]) {
-        const first = boundOf(from, to, at, wanted, true);
-        if (first === to || sorted[first]?.[at] !== wanted) continue;
-        if (wanted === '>' && sorted[first]?.length === at + 1) return true;
-        if (wanted === '*' || wanted === token)
-          ranges.push({ at: at + 1, from: first, to: boundOf(first, to, at, wanted, false) });
+      for (const candidateToken of token === '*' || token === '>' ? ['>', '*'] : ['>', '*', token]) {
+        const firstMatch = searchBound(from, to, tokenIndex, candidateToken, true);
+        if (firstMatch === to || sortedPatterns[firstMatch]?.[tokenIndex] !== candidateToken) continue;
+        if (candidateToken === '>' && sortedPatterns[firstMatch]?.length === tokenIndex + 1) return true;
+        if (candidateToken === '*' || candidateToken === token)
+          ranges.push({
+            at: tokenIndex + 1,
+            from: firstMatch,
+            to: searchBound(firstMatch, to, tokenIndex, candidateToken, false),
+          });
       }
     }
     return false;
@@ -62,26 +66,26 @@ function matcherOf(patterns: readonly Pattern[]): KeyFilter['matches'] {
 
 /** Tokens that all patterns begin with, up to the first wildcard. */
 function sharedTokens(patterns: readonly (readonly string[])[]): readonly string[] {
-  const [first = []] = patterns;
-  const end = first.findIndex(
-    (token, at) => token === '*' || token === '>' || patterns.some((pattern) => pattern[at] !== token),
+  const [firstPattern = []] = patterns;
+  const end = firstPattern.findIndex(
+    (token, tokenIndex) => token === '*' || token === '>' || patterns.some((pattern) => pattern[tokenIndex] !== token),
   );
-  return end < 0 ? first : first.slice(0, end);
+  return end < 0 ? firstPattern : firstPattern.slice(0, end);
 }
 
 /** A key matches if it matches one of the filters. They must be valid, and there must be at least one. */
-export function filterOfAll(all: readonly string[]): KeyFilter {
-  const patterns = all.map((filter) => filter.split('.'));
-  const isOneKey = new Set(all).size === 1 && !hasWildcards(all[0] as string);
+export function combineFilters(filters: readonly string[]): KeyFilter {
+  const patterns = filters.map((filter) => filter.split('.'));
+  const isOneKey = new Set(filters).size === 1 && !hasWildcards(filters[0] as string);
   const tokens = sharedTokens(patterns);
   // A pattern may consist of only the shared tokens, such as `a` next to `a.b`. The prefix must then be one token
   // shorter.
-  const isWhole = patterns.some(({ length }) => length === tokens.length);
-  const behind = isOneKey ? tokens : isWhole ? tokens.slice(0, -1) : tokens;
-  const isEverything = all.includes('>');
+  const isPatternAllShared = patterns.some(({ length }) => length === tokens.length);
+  const prefixTokens = isOneKey ? tokens : isPatternAllShared ? tokens.slice(0, -1) : tokens;
+  const isEverything = filters.includes('>');
   return {
-    prefix: isOneKey ? tokens.join('.') : behind.map((token) => `${token}.`).join(''),
-    patterns: all,
+    prefix: isOneKey ? tokens.join('.') : prefixTokens.map((token) => `${token}.`).join(''),
+    patterns: filters,
     isOneKey,
     isEverything,
     matches: isEverything ? () => true : matcherOf(patterns),

@@ -13,9 +13,9 @@ import type { MapBucket } from './buckets.js';
 export const maxPageRecords = 1024;
 export const maxKeyPageBytes = 128 * 1024;
 
-const putHeadBytes = 6;
-const restoreHeadBytes = 18;
-const headBytesOf = (isRestore: boolean): number => (isRestore ? restoreHeadBytes : putHeadBytes);
+const putHeaderBytes = 6;
+const restoreHeaderBytes = 18;
+const headerBytesOf = (isRestore: boolean): number => (isRestore ? restoreHeaderBytes : putHeaderBytes);
 
 export type PageRecord = {
   readonly key: Buffer;
@@ -26,13 +26,13 @@ export type PageRecord = {
 };
 
 export const pageRecordBytes = ({ key, value }: PageRecord, isRestore: boolean): number =>
-  headBytesOf(isRestore) + key.length + value.length;
+  headerBytesOf(isRestore) + key.length + value.length;
 
 /**
  * Whether the bucket takes pages. Puts that need the old value, for a history, an index or a quota, are weighed and
  * admitted one by one.
  */
-export function takesPages(bucket: MapBucket, isRestore: boolean): boolean {
+export function acceptsKeyPages(bucket: MapBucket, isRestore: boolean): boolean {
   if (bucket.merging !== undefined || bucket.ringTag !== undefined || bucket.mirror !== undefined) return false;
   const { history = 1, indexes = [], maxBytes } = bucket;
   return isRestore || (history <= 1 && indexes.length === 0 && maxBytes === undefined);
@@ -40,13 +40,13 @@ export function takesPages(bucket: MapBucket, isRestore: boolean): boolean {
 
 export function encodeKeyPage(records: readonly PageRecord[], isRestore: boolean): Buffer {
   const page = Buffer.allocUnsafe(records.reduce((sum, record) => sum + pageRecordBytes(record, isRestore), 0));
-  let at = 0;
+  let offset = 0;
   for (const { key, value, revision = 0, expiresAtMs = 0 } of records) {
-    at = page.writeUInt32BE(value.length, page.writeUInt16BE(key.length, at));
-    if (isRestore) at = page.writeUIntBE(expiresAtMs, page.writeUIntBE(revision, at, 6), 6);
-    page.set(key, at);
-    page.set(value, at + key.length);
-    at += key.length + value.length;
+    offset = page.writeUInt32BE(value.length, page.writeUInt16BE(key.length, offset));
+    if (isRestore) offset = page.writeUIntBE(expiresAtMs, page.writeUIntBE(revision, offset, 6), 6);
+    page.set(key, offset);
+    page.set(value, offset + key.length);
+    offset += key.length + value.length;
   }
   return page;
 }
@@ -55,8 +55,8 @@ export function encodeKeyPage(records: readonly PageRecord[], isRestore: boolean
 export class KeyPageCursor {
   keyBytes = 0;
   valueBytes = 0;
-  private headAt = 0;
-  private keyAt = 0;
+  private headerOffset = 0;
+  private keyOffset = 0;
   private end = 0;
 
   constructor(
@@ -67,14 +67,14 @@ export class KeyPageCursor {
   /** Moves to the next record. Returns false if no whole record follows. */
   next(): boolean {
     const { page, end } = this;
-    const keyAt = end + headBytesOf(this.isRestore);
-    if (keyAt > page.length) return false;
+    const keyOffset = end + headerBytesOf(this.isRestore);
+    if (keyOffset > page.length) return false;
     this.keyBytes = page.readUInt16BE(end);
     this.valueBytes = page.readUInt32BE(end + 2);
-    if (keyAt + this.keyBytes + this.valueBytes > page.length) return false;
-    this.headAt = end;
-    this.keyAt = keyAt;
-    this.end = keyAt + this.keyBytes + this.valueBytes;
+    if (keyOffset + this.keyBytes + this.valueBytes > page.length) return false;
+    this.headerOffset = end;
+    this.keyOffset = keyOffset;
+    this.end = keyOffset + this.keyBytes + this.valueBytes;
     return true;
   }
 
@@ -84,19 +84,19 @@ export class KeyPageCursor {
   }
 
   get key(): Buffer {
-    return this.page.subarray(this.keyAt, this.keyAt + this.keyBytes);
+    return this.page.subarray(this.keyOffset, this.keyOffset + this.keyBytes);
   }
 
   get value(): Buffer {
-    return this.page.subarray(this.keyAt + this.keyBytes, this.end);
+    return this.page.subarray(this.keyOffset + this.keyBytes, this.end);
   }
 
   get revision(): number {
-    return this.page.readUIntBE(this.headAt + putHeadBytes, 6);
+    return this.page.readUIntBE(this.headerOffset + putHeaderBytes, 6);
   }
 
   get expiresAtMs(): number {
-    return this.page.readUIntBE(this.headAt + putHeadBytes + 6, 6);
+    return this.page.readUIntBE(this.headerOffset + putHeaderBytes + 6, 6);
   }
 }
 
@@ -107,7 +107,7 @@ export function keysOfPage(page: Buffer, isRestore: boolean): Buffer[] {
   return keys;
 }
 
-export function countOfPage(page: Buffer, isRestore: boolean): number {
+export function countPageRecords(page: Buffer, isRestore: boolean): number {
   let count = 0;
   for (const cursor = new KeyPageCursor(page, isRestore); cursor.next(); ) count++;
   return count;

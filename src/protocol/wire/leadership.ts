@@ -1,29 +1,29 @@
 /** What the cluster map says about where shards are led, and which nodes receive requests. */
 import { levelFor, type NodeId, supports } from '../../base/index.js';
-import { type ClusterMap, type Leadership, type LeadersSetting, levelOf } from './cluster-map.js';
+import { type ClusterMap, featureLevelOf, type Leadership, type LeadersSetting } from './cluster-map.js';
 
 /** A forced recovery or a removal may drop a node before the manager has named another. */
-const ifListed = ({ nodes }: ClusterMap, node: NodeId | undefined): NodeId | undefined =>
+const nodeIfInMap = ({ nodes }: ClusterMap, node: NodeId | undefined): NodeId | undefined =>
   nodes.some(({ id }) => id === node) ? node : undefined;
 
 /** The node that should lead every data shard. Undefined while leaders are spread. */
 export const leadingNodeOf = (map: ClusterMap): NodeId | undefined =>
-  map.leadership?.mode === 'packed' ? ifListed(map, map.leadership.node) : undefined;
+  map.leadership?.mode === 'packed' ? nodeIfInMap(map, map.leadership.node) : undefined;
 
 /** The node that takes the shards when the leading node stops or dies, if there is one. */
 export const successorOf = (map: ClusterMap): NodeId | undefined =>
-  map.leadership?.mode === 'packed' ? ifListed(map, map.leadership.successor) : undefined;
+  map.leadership?.mode === 'packed' ? nodeIfInMap(map, map.leadership.successor) : undefined;
 
 /** Whether nodes may leave requests to a single receiver. */
 export const allowsOneReceiver = (map: ClusterMap): boolean =>
-  supports(levelOf(map), 'receivers') && map.settings.receivers !== 'all';
+  supports(featureLevelOf(map), 'receivers') && map.settings.receivers !== 'all';
 
 /** Nodes agree on a founding id only if all of them support packed leaders, so a new cluster need not wait for its level. */
 const supportsPacking = (map: ClusterMap): boolean =>
-  map.foundingId !== undefined || supports(levelOf(map), 'packedLeaders');
+  map.foundingId !== undefined || supports(featureLevelOf(map), 'packedLeaders');
 
 /** Whether the setting `leaders` and the feature level allow packed leaders. */
-export const mayPackLeaders = (map: ClusterMap): boolean =>
+export const canPackLeaders = (map: ClusterMap): boolean =>
   (map.settings.leaders ?? 'spread') !== 'spread' && supportsPacking(map);
 
 /** The mode of the leaders and its reason, for operators. */
@@ -46,7 +46,7 @@ const reasonTexts = {
   pending: 'the manager packs the leaders once no replica is moving',
 } as const;
 
-function reasonOf(map: ClusterMap): LeadersView['reason'] {
+function leadershipReasonOf(map: ClusterMap): LeadersView['reason'] {
   const { leadership, settings } = map;
   if (leadingNodeOf(map) !== undefined) return settings.leaders === 'auto' ? 'fits' : 'setting';
   if ((settings.leaders ?? 'spread') === 'spread') return 'setting';
@@ -57,10 +57,11 @@ function reasonOf(map: ClusterMap): LeadersView['reason'] {
 export function leadersViewOf(map: ClusterMap): LeadersView {
   const { leadership, settings } = map;
   const { leaders: setting = 'spread' } = settings;
-  const [node, successor, reason] = [leadingNodeOf(map) ?? null, successorOf(map) ?? null, reasonOf(map)];
-  const where = node === null ? 'spread' : `packed on ${node}${successor === null ? '' : `, successor ${successor}`}`;
-  const rate =
+  const [node, successor, reason] = [leadingNodeOf(map) ?? null, successorOf(map) ?? null, leadershipReasonOf(map)];
+  const placementText =
+    node === null ? 'spread' : `packed on ${node}${successor === null ? '' : `, successor ${successor}`}`;
+  const rateText =
     leadership && 'operationsPerSecond' in leadership ? ` at ${leadership.operationsPerSecond} operations/s` : '';
-  const message = `${where} (leaders=${setting}${reason === 'setting' ? '' : `: ${reasonTexts[reason]}${rate}`})`;
+  const message = `${placementText} (leaders=${setting}${reason === 'setting' ? '' : `: ${reasonTexts[reason]}${rateText}`})`;
   return { setting, mode: node === null ? 'spread' : 'packed', node, successor, reason, message };
 }

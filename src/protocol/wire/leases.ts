@@ -1,6 +1,6 @@
 /** The encodings of leases that clients, nodes and the log share (src/protocol/proto/kv.proto). */
 import { emptyBytes, messageOf, RingraftError } from '../../base/index.js';
-import { encoded, messages } from '../proto/index.js';
+import { encodeWith, messages } from '../proto/index.js';
 
 export const minLeaseTtlMs = 1000;
 /** The maximum lease TTL. It bounds how long a crashed client can block other clients before its lease expires. */
@@ -10,7 +10,7 @@ export const maxLeaseTtlMs = 86_400_000;
  * The start of the message of a BUSY error that lasts until a lease of a replaced bucket ends. A client reports it at
  * once, and does not retry. This text must stay: released clients compare it.
  */
-export const heldLeaseWords = 'nothing was written: the bucket was replaced while lease';
+export const heldLeaseMessage = 'nothing was written: the bucket was replaced while lease';
 
 export type LeaseReference = {
   readonly name: Buffer;
@@ -36,7 +36,7 @@ export const decodeLease = (bytes: Buffer): LeaseReference => ({
   revision: bytes.readUIntBE(0, revisionBytes),
 });
 
-export type LeaseFacts = {
+export type LeaseDetails = {
   readonly ttlMs: number;
   /** The time until the lease expires unless it is renewed. */
   readonly leftMs: number;
@@ -45,11 +45,11 @@ export type LeaseFacts = {
   readonly keyCount: number;
 };
 
-export const encodeLeaseFacts = (facts: LeaseFacts): Buffer =>
-  encoded((writer) => messages.LeaseFacts.encode({ ...facts, keys: [...facts.keys] }, writer));
+export const encodeLeaseDetails = (details: LeaseDetails): Buffer =>
+  encodeWith((writer) => messages.LeaseFacts.encode({ ...details, keys: [...details.keys] }, writer));
 
 /** Keys are views of the input. Throws BAD_REQUEST. */
-export function decodeLeaseFacts(bytes: Buffer): LeaseFacts {
+export function decodeLeaseDetails(bytes: Buffer): LeaseDetails {
   try {
     const { ttlMs, leftMs, keys, keyCount } = messages.LeaseFacts.decode(bytes);
     return {

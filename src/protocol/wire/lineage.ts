@@ -14,9 +14,9 @@ export type ResetReason = (typeof resetReasons)[number];
  * Returns undefined if the node gave no reason. An unknown reason from a later version proves nothing, so it counts as
  * `diverged`.
  */
-export function resetReasonOf(word: unknown): ResetReason | undefined {
-  if (typeof word !== 'string' || word === '') return undefined;
-  return resetReasons.find((reason) => reason === word) ?? 'diverged';
+export function resetReasonOf(reasonName: unknown): ResetReason | undefined {
+  if (typeof reasonName !== 'string' || reasonName === '') return undefined;
+  return resetReasons.find((reason) => reason === reasonName) ?? 'diverged';
 }
 
 /**
@@ -35,7 +35,7 @@ export const strictLineage = 'strict';
  * The maximum length of a resume token in a header. All headers together are limited to 8192 bytes, and the other
  * headers need some of them.
  */
-export const maxTokenInHeader = 7592;
+export const maxHeaderTokenLength = 7592;
 
 /** The identities in the cluster map. Each is 64 random bits, as 16 hexadecimal digits. */
 export type MapLineage = {

@@ -240,7 +240,7 @@ export type ManagerRequest =
     }
   | { readonly op: 'dropIndex'; readonly name: string; readonly index: string };
 
-const bucketOrders = [
+const bucketCommandOps = [
   'createBucket',
   'configureBucket',
   'renameBucket',
@@ -251,13 +251,13 @@ const bucketOrders = [
   'dropIndex',
 ] as const;
 
-export type BucketCommand = Extract<ManagerRequest, { readonly op: (typeof bucketOrders)[number] }>;
+export type BucketAdminCommand = Extract<ManagerRequest, { readonly op: (typeof bucketCommandOps)[number] }>;
 
 /**
  * Whether the command accepts an `orderId`, an idempotency key. If the map's history has that id, the manager repeats
  * its first response.
  */
-export const takesOrderId = (op: string): boolean => bucketOrders.some((order) => order === op);
+export const acceptsOrderId = (op: string): boolean => bucketCommandOps.some((commandOp) => commandOp === op);
 
 export type ManagerAnswer =
   | { readonly view: ClusterView }

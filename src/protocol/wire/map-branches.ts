@@ -15,7 +15,7 @@ export const maxKeptBranches = 64;
 const maxSentBranches = 3;
 const branchBytes = 8;
 /** The implicit branch of the maps before the first marked one. */
-const unmarked: MapBranch = [0, 0];
+const initialBranch: MapBranch = [0, 0];
 
 /** The part of a map that identifies its history: its epoch and its most recent branches, oldest first. */
 export type MapHistory = { readonly epoch: number; readonly branches: readonly MapBranch[] };
@@ -25,27 +25,27 @@ export const withBranch = (branches: readonly MapBranch[] | undefined, branch: M
 
 export const historyOf = ({ epoch, branches = [] }: ClusterMap): MapHistory => ({
   epoch,
-  branches: branches.length < maxKeptBranches ? [unmarked, ...branches] : branches,
+  branches: branches.length < maxKeptBranches ? [initialBranch, ...branches] : branches,
 });
 
 const markAt = ({ branches }: MapHistory, epoch: number): number | undefined =>
   branches.findLast(([firstEpoch]) => firstEpoch <= epoch)?.[1];
 
 /** `related`: one map follows from the other, or they are the same. `unknown`: the branches do not reach back far enough. */
-export function compareHistories(one: MapHistory, other: MapHistory): 'related' | 'forked' | 'unknown' {
-  const epoch = Math.min(one.epoch, other.epoch);
-  const [mark, otherMark] = [markAt(one, epoch), markAt(other, epoch)];
+export function compareHistories(history: MapHistory, otherHistory: MapHistory): 'related' | 'forked' | 'unknown' {
+  const epoch = Math.min(history.epoch, otherHistory.epoch);
+  const [mark, otherMark] = [markAt(history, epoch), markAt(otherHistory, epoch)];
   if (mark === undefined || otherMark === undefined) return 'unknown';
   return mark === otherMark ? 'related' : 'forked';
 }
 
 /** Encodes the branches that a request carries, to identify the map that its bucket and shard ids refer to. */
 export function encodeBranches(map: ClusterMap): Buffer {
-  const sent = historyOf(map).branches.slice(-maxSentBranches);
-  const bytes = Buffer.alloc(sent.length * branchBytes);
-  for (const [at, [firstEpoch, mark]] of sent.entries()) {
-    bytes.writeUInt32BE(firstEpoch, at * branchBytes);
-    bytes.writeUInt32BE(mark, at * branchBytes + 4);
+  const sentBranches = historyOf(map).branches.slice(-maxSentBranches);
+  const bytes = Buffer.alloc(sentBranches.length * branchBytes);
+  for (const [index, [firstEpoch, mark]] of sentBranches.entries()) {
+    bytes.writeUInt32BE(firstEpoch, index * branchBytes);
+    bytes.writeUInt32BE(mark, index * branchBytes + 4);
   }
   return bytes;
 }
@@ -53,8 +53,8 @@ export function encodeBranches(map: ClusterMap): Buffer {
 /** Ignores an incomplete branch at the end. */
 export function decodeBranches(bytes: Buffer): readonly MapBranch[] {
   const length = Math.min(Math.floor(bytes.length / branchBytes), maxKeptBranches);
-  return Array.from({ length }, (_, at) => [
-    bytes.readUInt32BE(at * branchBytes),
-    bytes.readUInt32BE(at * branchBytes + 4),
+  return Array.from({ length }, (_, index) => [
+    bytes.readUInt32BE(index * branchBytes),
+    bytes.readUInt32BE(index * branchBytes + 4),
   ]);
 }

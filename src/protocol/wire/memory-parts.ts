@@ -20,7 +20,7 @@ export type MemoryParts = {
   readonly otherBytes: number;
 };
 
-const names: Readonly<Record<keyof MemoryParts, string>> = {
+const displayNames: Readonly<Record<keyof MemoryParts, string>> = {
   programBytes: 'program',
   heapBytes: 'heap',
   valueCacheBytes: 'value cache',
@@ -33,8 +33,8 @@ const names: Readonly<Record<keyof MemoryParts, string>> = {
 };
 
 /** The parts that a node reports, with their names for people, in the order in which they are shown. */
-export const namedMemoryParts = (parts: MemoryParts | undefined): readonly (readonly [name: string, bytes: number])[] =>
-  Object.entries(names).flatMap(([field, name]) => {
-    const bytes = parts?.[field as keyof MemoryParts];
+export const namedMemoryParts = (deps: MemoryParts | undefined): readonly (readonly [name: string, bytes: number])[] =>
+  Object.entries(displayNames).flatMap(([field, name]) => {
+    const bytes = deps?.[field as keyof MemoryParts];
     return bytes === undefined ? [] : [[name, bytes] as const];
   });

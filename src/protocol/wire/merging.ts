@@ -3,7 +3,7 @@
  * with leaders rarely use them.
  */
 import { emptyBytes } from '../../base/index.js';
-import { encoded, messages, pooledWriter, writeMergeFacts } from '../proto/index.js';
+import { encodeWith, messages, pooledWriter, writeMergeFacts } from '../proto/index.js';
 import { decode } from './message-codec.js';
 
 /** The extra fields of an operation on a leaderless bucket. */
@@ -25,7 +25,7 @@ export type MergeRequest = {
 };
 
 /** The extra fields of a result from a leaderless bucket. */
-export type MergeFacts = {
+export type MergeMetadata = {
   /** The causal context of the result. A client passes it with a write that depends on the result. */
   readonly context: Buffer;
   /** The siblings if there are several, of which the first is the result's `value`; or all members of a set. */
@@ -38,14 +38,14 @@ export type MergeFacts = {
   readonly isOverlapping: boolean;
 };
 
-export const plainMergeRequest: MergeRequest = {
+export const defaultMergeRequest: MergeRequest = {
   field: emptyBytes,
   context: undefined,
   quorum: 0,
   isStrict: undefined,
 };
 
-const unreadable = 'malformed leaderless fields in a request or response';
+const malformedMessage = 'malformed leaderless fields in a request or response';
 
 /** A request with only default values is encoded as no bytes. */
 export function encodeMergeRequest({ field, context, quorum, isStrict }: MergeRequest): Buffer {
@@ -56,13 +56,13 @@ export function encodeMergeRequest({ field, context, quorum, isStrict }: MergeRe
     ...(context === undefined ? {} : { context }),
     ...(isStrict === undefined ? {} : { isStrict }),
   };
-  return encoded((writer) => messages.MergeRequest.encode(fields, writer));
+  return encodeWith((writer) => messages.MergeRequest.encode(fields, writer));
 }
 
 /** Throws BAD_REQUEST. */
 export function decodeMergeRequest(bytes: Buffer): MergeRequest {
-  if (bytes.length === 0) return plainMergeRequest;
-  const { field, context, quorum, isStrict } = decode(messages.MergeRequest, bytes, unreadable);
+  if (bytes.length === 0) return defaultMergeRequest;
+  const { field, context, quorum, isStrict } = decode(messages.MergeRequest, bytes, malformedMessage);
   return {
     field: asBytes(field),
     context: context === undefined || context === null ? undefined : asBytes(context),
@@ -71,12 +71,17 @@ export function decodeMergeRequest(bytes: Buffer): MergeRequest {
   };
 }
 
-export const encodeMergeFacts = (facts: MergeFacts): Buffer => writeMergeFacts(facts, pooledWriter).finish();
+export const encodeMergeMetadata = (metadata: MergeMetadata): Buffer =>
+  writeMergeFacts(metadata, pooledWriter).finish();
 
 /** Returns undefined if the result is not from a leaderless bucket. Throws BAD_REQUEST. */
-export function decodeMergeFacts(bytes: Buffer): MergeFacts | undefined {
+export function decodeMergeMetadata(bytes: Buffer): MergeMetadata | undefined {
   if (bytes.length === 0) return undefined;
-  const { context, values, copies, isQuorumMissed, isOverlapping } = decode(messages.MergeFacts, bytes, unreadable);
+  const { context, values, copies, isQuorumMissed, isOverlapping } = decode(
+    messages.MergeFacts,
+    bytes,
+    malformedMessage,
+  );
   return {
     context: asBytes(context),
     values: (values ?? []).map(asBytes),

@@ -7,38 +7,38 @@
  */
 
 /** The header of a part: the message's number, the part's index and the number of parts, each a big-endian u32. */
-const headBytes = 12;
+const headerBytes = 12;
 
-export function partsOf(whole: Buffer, maxBytes: number, wholeNumber: number): readonly Buffer[] {
-  const bodyBytes = maxBytes - headBytes;
-  const count = Math.ceil(whole.length / bodyBytes);
-  return Array.from({ length: count }, (_, at) => {
-    const head = Buffer.alloc(headBytes);
-    head.writeUInt32BE(wholeNumber >>> 0, 0);
-    head.writeUInt32BE(at, 4);
-    head.writeUInt32BE(count, 8);
-    return Buffer.concat([head, whole.subarray(at * bodyBytes, (at + 1) * bodyBytes)]);
+export function fragmentMessage(message: Buffer, maxBytes: number, messageNumber: number): readonly Buffer[] {
+  const bodyBytes = maxBytes - headerBytes;
+  const count = Math.ceil(message.length / bodyBytes);
+  return Array.from({ length: count }, (_, partIndex) => {
+    const header = Buffer.alloc(headerBytes);
+    header.writeUInt32BE(messageNumber >>> 0, 0);
+    header.writeUInt32BE(partIndex, 4);
+    header.writeUInt32BE(count, 8);
+    return Buffer.concat([header, message.subarray(partIndex * bodyBytes, (partIndex + 1) * bodyBytes)]);
   });
 }
 
 export class PartCollector {
-  private wholeNumber = 0;
+  private messageNumber = 0;
   private bodies: Buffer[] = [];
 
   /** Returns the whole message when its last part arrives. */
   add(part: Buffer): Buffer | undefined {
-    if (part.length < headBytes) return undefined;
-    const [wholeNumber, at, count] = [part.readUInt32BE(0), part.readUInt32BE(4), part.readUInt32BE(8)];
-    if (at === 0) {
-      this.wholeNumber = wholeNumber;
+    if (part.length < headerBytes) return undefined;
+    const [messageNumber, partIndex, count] = [part.readUInt32BE(0), part.readUInt32BE(4), part.readUInt32BE(8)];
+    if (partIndex === 0) {
+      this.messageNumber = messageNumber;
       this.bodies = [];
     }
-    if (wholeNumber !== this.wholeNumber || at !== this.bodies.length) return undefined;
+    if (messageNumber !== this.messageNumber || partIndex !== this.bodies.length) return undefined;
     // The part is copied because its buffer may be reused.
-    this.bodies.push(Buffer.from(part.subarray(headBytes)));
+    this.bodies.push(Buffer.from(part.subarray(headerBytes)));
     if (this.bodies.length < count) return undefined;
-    const whole = Buffer.concat(this.bodies);
+    const message = Buffer.concat(this.bodies);
     this.bodies = [];
-    return whole;
+    return message;
   }
 }

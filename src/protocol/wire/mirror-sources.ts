@@ -5,10 +5,10 @@
  */
 
 import { bucketSettingList, hasSettingType, type MapBucketSettings, usesSetting } from './bucket-settings.js';
-import { type MapBucket, wholeBucket } from './buckets.js';
+import { type MapBucket, normalizeBucket } from './buckets.js';
 import { type PolicyName, policyOf } from './quotas.js';
-import { type Fields, isObject } from './request-checks.js';
-import { isKeptUnique } from './unique.js';
+import { isObject, type JsonRequestFields } from './request-checks.js';
+import { enforcesUniqueness } from './unique.js';
 
 export type IndexRule = { readonly name: string; readonly on: string; readonly isUnique: boolean };
 
@@ -73,24 +73,24 @@ export type InspectedSource = { readonly source: SourceDescription | null; reado
  * The maximum recorded length of a chain of mirrors. A longer chain is truncated, and a cycle through it goes
  * undetected.
  */
-export const maxUpstream = 16;
+export const maxUpstreamChain = 16;
 
 type BucketName = Pick<MapBucket, 'id' | 'name'>;
 
 /**
  * The prefix of a mirror's keys in `mirrorsBucket`. The id distinguishes it from an earlier bucket of the same name.
  */
-export const notesPrefixOf = ({ id, name }: BucketName): string => `${name}.${id}`;
+export const mirrorKeyPrefixOf = ({ id, name }: BucketName): string => `${name}.${id}`;
 
 /** The key of a mirror's `SourceLink`. It names the source, because a leaderless bucket can be given another source. */
 export const linkKeyOf = (bucket: BucketName & Pick<MapBucket, 'mirror'>): string =>
-  `${notesPrefixOf(bucket)}/link/${bucket.mirror?.bucket}/${bucket.mirror?.from}`;
+  `${mirrorKeyPrefixOf(bucket)}/link/${bucket.mirror?.bucket}/${bucket.mirror?.from}`;
 
-export const rulesKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/rules`;
+export const rulesKeyOf = (bucket: BucketName): string => `${mirrorKeyPrefixOf(bucket)}/rules`;
 
-const objectsIn = (value: unknown) => (Array.isArray(value) ? value.filter(isObject) : []);
+const objectElementsOf = (value: unknown) => (Array.isArray(value) ? value.filter(isObject) : []);
 
-function rulesIn(found: Fields, indexes: readonly IndexRule[]): BucketRules {
+function extractRules(settings: JsonRequestFields, indexes: readonly IndexRule[]): BucketRules {
   const rules: Record<string, unknown> = {};
   for (const setting of bucketSettingList) {
     const { name, kind, needs } = setting;
@@ -98,51 +98,51 @@ function rulesIn(found: Fields, indexes: readonly IndexRule[]): BucketRules {
     if (name === 'cacheShare' || setting.isLeaderless || (needs && !rules[needs])) continue;
     // A description and metadata are not rules, and the mirror's cluster may not support them.
     if (setting.feature === 'bucketLabels') continue;
-    if (!hasSettingType(setting, found[name]) || !usesSetting(found, setting)) continue;
-    rules[name] = kind === 'policy' ? policyOf(found[name] as PolicyName) : found[name];
+    if (!hasSettingType(setting, settings[name]) || !usesSetting(settings, setting)) continue;
+    rules[name] = kind === 'policy' ? policyOf(settings[name] as PolicyName) : settings[name];
   }
   return { ...rules, indexes };
 }
 
 export const rulesOfBucket = (bucket: MapBucket): BucketRules =>
-  rulesIn(
+  extractRules(
     bucket,
-    (bucket.indexes ?? []).map((index) => ({ name: index.name, on: index.on, isUnique: isKeptUnique(index) })),
+    (bucket.indexes ?? []).map((index) => ({ name: index.name, on: index.on, isUnique: enforcesUniqueness(index) })),
   );
 
-export function decodeRules(found: unknown): BucketRules | undefined {
-  if (!isObject(found)) return undefined;
-  const indexes = objectsIn(found.indexes).flatMap(({ name, on, isUnique }) =>
+export function decodeRules(json: unknown): BucketRules | undefined {
+  if (!isObject(json)) return undefined;
+  const indexes = objectElementsOf(json.indexes).flatMap(({ name, on, isUnique }) =>
     typeof name === 'string' && typeof on === 'string' ? [{ name, on, isUnique: isUnique === true }] : [],
   );
-  return rulesIn(found, indexes);
+  return extractRules(json, indexes);
 }
 
-export function decodeLink(found: unknown): SourceLink | undefined {
-  if (!isObject(found) || typeof found.seenMs !== 'number') return undefined;
-  const upstream = objectsIn(found.upstream).flatMap(({ cluster, bucket }) =>
+export function decodeSourceLink(json: unknown): SourceLink | undefined {
+  if (!isObject(json) || typeof json.seenMs !== 'number') return undefined;
+  const upstream = objectElementsOf(json.upstream).flatMap(({ cluster, bucket }) =>
     typeof cluster === 'string' && typeof bucket === 'string' ? [{ cluster, bucket }] : [],
   );
-  return { upstream: upstream.slice(0, maxUpstream), exists: found.exists === true, seenMs: found.seenMs };
+  return { upstream: upstream.slice(0, maxUpstreamChain), exists: json.exists === true, seenMs: json.seenMs };
 }
 
-export function decodeDescription(found: unknown): SourceDescription | undefined {
-  if (!isObject(found) || typeof found.nowMs !== 'number') return undefined;
-  const { cluster, nowMs, follows } = found;
-  const rules = decodeRules(found.rules);
-  const link = isObject(follows) ? decodeLink(follows.link) : undefined;
+export function decodeSourceDescription(json: unknown): SourceDescription | undefined {
+  if (!isObject(json) || typeof json.nowMs !== 'number') return undefined;
+  const { cluster, nowMs, follows } = json;
+  const rules = decodeRules(json.rules);
+  const link = isObject(follows) ? decodeSourceLink(follows.link) : undefined;
   return {
     ...(typeof cluster === 'string' && { cluster }),
     nowMs,
-    ...(found.areLocksHeld === true && { areLocksHeld: true }),
+    ...(json.areLocksHeld === true && { areLocksHeld: true }),
     ...(rules && { rules }),
-    ...(isObject(found.bucket) && { bucket: wholeBucket(found.bucket as MapBucket) }),
+    ...(isObject(json.bucket) && { bucket: normalizeBucket(json.bucket as MapBucket) }),
     ...(isObject(follows) && { follows: { from: String(follows.from), ...(link && { link }) } }),
   };
 }
 
 /** The record that is stored under `rulesKeyOf`. */
-export type NotedRules = {
+export type StoredMirrorRules = {
   /** The source's rules, as of the last time that it had the history that the mirror follows. */
   readonly source: BucketRules | undefined;
   /**
@@ -152,15 +152,15 @@ export type NotedRules = {
   readonly adopted: BucketRules | undefined;
 };
 
-export function decodeNotedRules(found: unknown): NotedRules {
-  const { source, adopted } = isObject(found) ? found : {};
+export function decodeStoredRules(json: unknown): StoredMirrorRules {
+  const { source, adopted } = isObject(json) ? json : {};
   return { source: decodeRules(source), adopted: decodeRules(adopted) };
 }
 
 /** Returns undefined if the record is missing or is not JSON. */
-export function jsonOfNote(note: { readonly value: Buffer } | undefined): unknown {
+export function parseJsonRecord(record: { readonly value: Buffer } | undefined): unknown {
   try {
-    return note && JSON.parse(note.value.toString());
+    return record && JSON.parse(record.value.toString());
   } catch {
     return undefined;
   }

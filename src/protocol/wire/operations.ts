@@ -121,7 +121,7 @@ export type ConsistencyLevel = (typeof ConsistencyLevel)[keyof typeof Consistenc
 export const maxReturnedValueBytes = (maxPayloadBytes: number): number => maxPayloadBytes - 1024;
 
 /** One mutation in the Raft log. */
-export type Command = {
+export type LogCommand = {
   kind: CommandKind;
   bucketId: BucketId;
   key: Buffer;
@@ -159,7 +159,7 @@ export type Command = {
   keepsTtl?: boolean;
   /** As in `Operation`. */
   callSequence?: number;
-  /** As in `Operation`. Absent: `writerOfClient` of the command's session. */
+  /** As in `Operation`. Absent: `writerIdOfClient` of the command's session. */
   writer?: number;
   /** As in `Operation`. */
   predecessor?: number;
@@ -173,7 +173,7 @@ export type CommandBatch = {
   /** The feature level whose rules apply to the batch; 0: the rules of the first release. */
   featureLevel: number;
   sessions: SessionReference[];
-  commands: Command[];
+  commands: LogCommand[];
   /** Set in a decoded batch that opens a span of the failover log; see `withFailoverNumber`. */
   failoverNumber?: number;
 };
@@ -199,21 +199,21 @@ export type Operation = {
   atLeastIndex: number;
   /** For level `one`, the maximum staleness of the data; 0: no limit. */
   maxStalenessMs: number;
-  /** As in `Command`. Only for a write with its own `clientId`. */
+  /** As in `LogCommand`. Only for a write with its own `clientId`. */
   maxOldValueBytes: number;
   /** On a leaderless bucket, an encoded `MergeRequest`. Empty: the defaults. */
   merging: Buffer;
-  /** As in `Command`. */
+  /** As in `LogCommand`. */
   lease?: Buffer;
   /** The caller's trace context (`encodeTrace`). Absent: the call is not traced. */
   trace?: Buffer;
-  /** As in `Command`. */
+  /** As in `LogCommand`. */
   stamp?: Buffer;
-  /** As in `Command`. */
+  /** As in `LogCommand`. */
   keepsTtl?: boolean;
   /** The call's number among those of its writer, below 2^48. Absent or 0: the operation has no order. */
   callSequence?: number;
-  /** The id of the client that made the call, below 2^48. Absent or 0: `writerOfClient` of the batch's `clientId`. */
+  /** The id of the client that made the call, below 2^48. Absent or 0: `writerIdOfClient` of the batch's `clientId`. */
   writer?: number;
   /** The `callSequence` of the operation directly before this one in its key's batch. Absent or 0: it is the first. */
   predecessor?: number;
@@ -266,7 +266,7 @@ export type OperationResult = {
   replica: ReplicaFacts | null;
   /** The value may also reflect entries after `appliedIndex`, up to this index; 0: it does not. */
   shownIndex: number;
-  /** From a leaderless bucket, encoded `MergeFacts`. Otherwise empty. */
+  /** From a leaderless bucket, encoded `MergeMetadata`. Otherwise empty. */
   merged: Buffer;
   /** A `RefusalReason`. Absent or 0: none is given. */
   reason?: number;
@@ -346,7 +346,7 @@ export type ScanRequest = {
 export type ReadIndexRequest = { shards: number[] };
 
 /** The requested shards that the node leads, and the read index of each. */
-export type ReadIndexAnswer = { shards: number[]; indexes: number[] };
+export type ReadIndexResponse = { shards: number[]; indexes: number[] };
 
 export type ScanPair = {
   key: Buffer;
@@ -366,7 +366,7 @@ export type ScanPair = {
   valueBytes?: number | null;
 };
 
-export type ScanPage = {
+export type ShardScanPage = {
   code: number;
   message: string;
   pairs: ScanPair[];

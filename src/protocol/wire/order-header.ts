@@ -16,12 +16,12 @@ export const resentHeader = 'Ringraft-Resent';
 export type OrderedCall = { readonly writer: number; readonly sequence: number; readonly needsFence: boolean };
 
 /** The writer, and the sequence of each call as the difference to the one before. `!` asks for a fence. */
-export function orderText(calls: readonly OrderedCall[]): string {
+export function formatCallOrder(calls: readonly OrderedCall[]): string {
   let text = String(calls[0]?.writer);
-  let previous = 0;
+  let previousSequence = 0;
   for (const { sequence, needsFence } of calls) {
-    text += needsFence ? ` ${sequence - previous}!` : ` ${sequence - previous}`;
-    previous = sequence;
+    text += needsFence ? ` ${sequence - previousSequence}!` : ` ${sequence - previousSequence}`;
+    previousSequence = sequence;
   }
   return text;
 }
@@ -30,24 +30,24 @@ const orderPattern = /^\d{1,15}(?: -?\d{1,15}!?)+$/;
 const isInRange = (value: number): boolean => value > 0 && value < 2 ** 48;
 
 /** Throws BAD_REQUEST unless the text describes `count` calls. */
-export function parseOrder(text: string, count: number): OrderedCall[] {
-  const words = orderPattern.test(text) ? text.split(' ') : [];
-  const writer = Number(words.shift());
+export function parseCallOrder(text: string, count: number): OrderedCall[] {
+  const tokens = orderPattern.test(text) ? text.split(' ') : [];
+  const writer = Number(tokens.shift());
   let sequence = 0;
-  const calls = words.map((word) => {
-    const needsFence = word.endsWith('!');
-    sequence += Number(needsFence ? word.slice(0, -1) : word);
+  const calls = tokens.map((token) => {
+    const needsFence = token.endsWith('!');
+    sequence += Number(needsFence ? token.slice(0, -1) : token);
     return { writer, sequence, needsFence };
   });
   if (isInRange(writer) && calls.length === count && calls.every((call) => isInRange(call.sequence))) return calls;
-  const expected = 'a writer and one sequence for each operation, all from 1 to 2^48 - 1';
-  throw new RingraftError('BAD_REQUEST', `header ${orderHeader} must be ${expected}`);
+  const expectedFormat = 'a writer and one sequence for each operation, all from 1 to 2^48 - 1';
+  throw new RingraftError('BAD_REQUEST', `header ${orderHeader} must be ${expectedFormat}`);
 }
 
 const transactionOperations: ReadonlySet<string> = new Set(['get', 'exists', 'put', 'del', 'incr', 'append', 'touch']);
 
 /** Whether a transaction could do the same, so that a key's batch on a `txn` subject may contain the operation. */
-export const isWithinTransactionRights = (
+export const isAllowedInTransaction = (
   name: string,
   { lease, purge, revision }: { readonly lease?: unknown; readonly purge?: unknown; readonly revision?: unknown },
 ): boolean => transactionOperations.has(name) && lease === undefined && purge !== true && revision === undefined;

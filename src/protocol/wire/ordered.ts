@@ -1,6 +1,6 @@
 /** Reads of an ordered bucket in the order of its revisions. They travel in the change feed between nodes (`changes.ts`). */
 import type { NodeId } from '../../base/index.js';
-import { decodeRestored } from './backups.js';
+import { decodeRestoredKey } from './backups.js';
 import { KeyChange } from './key-change.js';
 import type { Mark, Version } from './versions.js';
 
@@ -11,7 +11,7 @@ const maxMarkerTtlMs = 3_600_000;
  * How long transient and hidden markers stay in a bucket without `markerTtlMs`. A watcher may be away for that long
  * without a reset. It follows the bucket's TTL, so that markers do not far outnumber the values.
  */
-export const usualMarkerTtlMs = (ttlMs: number): number =>
+export const defaultMarkerTtlMs = (ttlMs: number): number =>
   Math.min(Math.max(ttlMs || maxMarkerTtlMs, minMarkerTtlMs), maxMarkerTtlMs);
 
 /** The totals of an ordered bucket. Hidden markers are not counted. */
@@ -37,7 +37,7 @@ export type BucketHead = {
   readonly trimmedAt: number;
 };
 
-export const emptyHead: BucketHead = {
+export const emptyBucketHead: BucketHead = {
   revision: 0,
   writtenAtMs: 0,
   versions: 0,
@@ -54,7 +54,7 @@ export const emptyHead: BucketHead = {
 /** A point in the history of the bucket's shard (`failover-log.ts`). With the number 0, only the revision is checked. */
 export type HistoryClaim = { readonly shardRevision: number; readonly failoverNumber: number };
 
-export const noClaim: HistoryClaim = { shardRevision: 0, failoverNumber: 0 };
+export const noHistoryClaim: HistoryClaim = { shardRevision: 0, failoverNumber: 0 };
 
 /** The claim is that of the page from which the reader has `after`. */
 export type VersionQuery = HistoryClaim & {
@@ -80,7 +80,7 @@ export type VersionQuery = HistoryClaim & {
   readonly pinnedAt?: NodeId | undefined;
 };
 
-export type KeyVersion = Version & {
+export type OrderedKeyVersion = Version & {
   /** Without the bucket's prefix. */
   readonly key: Buffer;
   readonly mark: Mark;
@@ -94,12 +94,12 @@ export type KeyVersion = Version & {
 };
 
 /** Whether the value was left out: on request, or because it exceeds the `max_payload` of the leader's nats-server. */
-export const lacksValue = ({ value, valueBytes }: KeyVersion): boolean => value.length < valueBytes;
+export const isValueOmitted = ({ value, valueBytes }: OrderedKeyVersion): boolean => value.length < valueBytes;
 
 /** The claim is as of the start of the read. */
 export type VersionPage = HistoryClaim & {
   /** In ascending order. */
-  readonly versions: readonly KeyVersion[];
+  readonly versions: readonly OrderedKeyVersion[];
   /** The page covers the revisions up to this one. The reader has caught up if that is the head's revision. */
   readonly upTo: number;
   /** The bucket's newest revision at the start of the read. */
@@ -135,15 +135,15 @@ export function encodeSkip(revision: number): Buffer {
 }
 
 /** Undefined if the value of the `Replay` is a version. */
-export const skipIn = (value: Buffer): number | undefined =>
+export const decodeSkip = (value: Buffer): number | undefined =>
   value.length === skipBytes ? value.readUIntBE(0, skipBytes) : undefined;
 
 /** The key's new value, from a well-formed `Replay`. Undefined for a marker or a skip. */
-export function replayedValueIn(value: Buffer): Buffer | undefined {
-  const version = skipIn(value) === undefined ? decodeRestored(value).versions[0] : undefined;
+export function replayedValueOf(value: Buffer): Buffer | undefined {
+  const version = decodeSkip(value) === undefined ? decodeRestoredKey(value).versions[0] : undefined;
   return version?.kind === KeyChange.Put ? version.value : undefined;
 }
 
 /** Whether a reader at this position lacks a version, or has yet to learn that a value has vanished. */
-export const hasNews = (head: BucketHead, reader: Pick<VersionQuery, 'after' | 'shardRevision'>): boolean =>
+export const hasUpdates = (head: BucketHead, reader: Pick<VersionQuery, 'after' | 'shardRevision'>): boolean =>
   head.revision > reader.after || head.vanishedAt > reader.shardRevision;

@@ -52,7 +52,7 @@ export const requestHeaders = {
 /** Names the node that is to respond to a request that all nodes receive. It works in every request format. */
 export const nodeHeader = 'Kv-Node';
 
-export const answerHeaders = {
+export const responseHeaders = {
   revision: 'Kv-Revision',
   consistency: 'Kv-Consistency',
   stale: 'Kv-Stale',
@@ -67,7 +67,7 @@ export const answerHeaders = {
 } as const;
 
 /** The additional response headers of a leaderless bucket. */
-export const mergedHeaders = {
+export const leaderlessHeaders = {
   context: 'Kv-Context',
   copies: 'Kv-Copies',
   quorum: 'Kv-Quorum',
@@ -96,16 +96,16 @@ export const maxPublicBatch = 1000;
 export const streamedHeader = 'Ringraft-Streamed';
 
 /** Invalid UTF-8 is replaced by this character in transit, which would make different keys equal. */
-const lostBytes = '\ufffd';
-const unfit = /[\t\n\r \ufffd]|(?:^|\.)(?:\.|$)/;
+const replacementCharacter = '\ufffd';
+const invalidSubjectPattern = /[\t\n\r \ufffd]|(?:^|\.)(?:\.|$)/;
 
 /**
  * Why a key or prefix cannot be the suffix of a subject; undefined if it can. NATS drops whitespace and treats an empty
  * token as an error.
  */
-export function unfitForSubject(text: string): string | undefined {
-  if (!unfit.test(text)) return undefined;
-  if (text.includes(lostBytes)) return 'bytes that are not UTF-8';
+export function validateSubjectSuffix(text: string): string | undefined {
+  if (!invalidSubjectPattern.test(text)) return undefined;
+  if (text.includes(replacementCharacter)) return 'bytes that are not UTF-8';
   return /\s/.test(text) ? 'whitespace' : 'an empty token';
 }
 

@@ -1,6 +1,6 @@
 /** Bucket quotas in bytes, and the eviction policies that enforce them (docs/buckets.md). */
 import type { BucketId } from '../../base/index.js';
-import type { Command } from './operations.js';
+import type { LogCommand } from './operations.js';
 
 export const evictionPolicies = ['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu'] as const;
 export type EvictionPolicy = (typeof evictionPolicies)[number];
@@ -12,12 +12,12 @@ export const defaultEvictionPolicy: EvictionPolicy = 's3fifo';
  * The policy names that admin commands accept. The map stores the policy that `auto` resolved to, so that all nodes use
  * the same one.
  */
-export const policyWords = [...evictionPolicies, 'auto', 'none'] as const;
-export type PolicyName = (typeof policyWords)[number];
+export const policyNames = [...evictionPolicies, 'auto', 'none'] as const;
+export type PolicyName = (typeof policyNames)[number];
 
-export function policyOf(word: PolicyName | undefined): EvictionPolicy | undefined {
-  if (word === 'none') return undefined;
-  return word === 'auto' ? defaultEvictionPolicy : word;
+export function policyOf(policyName: PolicyName | undefined): EvictionPolicy | undefined {
+  if (policyName === 'none') return undefined;
+  return policyName === 'auto' ? defaultEvictionPolicy : policyName;
 }
 
 /** The usage of a bucket with a quota, over the shards that one node leads and has counted so far. */
@@ -33,18 +33,18 @@ export type BucketUse = {
 
 const idBytes = 2;
 
-/** Encodes bucket ids for `Command.fullBuckets`. */
+/** Encodes bucket ids for `LogCommand.fullBuckets`. */
 export function encodeFullBuckets(ids: readonly BucketId[]): Buffer {
   const bytes = Buffer.allocUnsafe(idBytes * ids.length);
-  for (const [at, id] of ids.entries()) bytes.writeUInt16BE(id, idBytes * at);
+  for (const [index, id] of ids.entries()) bytes.writeUInt16BE(id, idBytes * index);
   return bytes;
 }
 
 /** Whether the leader found the bucket too full for the bytes that the command may add. */
-export function isFullFor({ fullBuckets }: Pick<Command, 'fullBuckets'>, bucketId: BucketId): boolean {
+export function isFullFor({ fullBuckets }: Pick<LogCommand, 'fullBuckets'>, bucketId: BucketId): boolean {
   if (fullBuckets === undefined) return false;
-  for (let at = 0; at + idBytes <= fullBuckets.length; at += idBytes) {
-    if (fullBuckets.readUInt16BE(at) === bucketId) return true;
+  for (let offset = 0; offset + idBytes <= fullBuckets.length; offset += idBytes) {
+    if (fullBuckets.readUInt16BE(offset) === bucketId) return true;
   }
   return false;
 }

@@ -1,6 +1,6 @@
 /** Maps each type of Raft message to and from the fields of protobuf's `RaftMessage` (src/protocol/proto/raft.proto). */
 import type { ReplicaId, ShardId } from '../../base/index.js';
-import type { Entry, HeartbeatRequest, Message, SnapshotMetadata } from '../../raft/index.js';
+import type { HeartbeatRequest, RaftEntry, RaftMessage, SnapshotMetadata } from '../../raft/index.js';
 import { blankRaftMessage, blankRaftSnapshot, type RaftMessageFields } from '../proto/index.js';
 
 /** The numbers are on the wire: never change them. */
@@ -13,15 +13,15 @@ const typeNumbers = {
   VoteResponse: 6,
   SnapshotRequest: 7,
   TimeoutNow: 8,
-} as const satisfies Record<Message['type'], number>;
+} as const satisfies Record<RaftMessage['type'], number>;
 
-type Addressed = RaftMessageFields & { readonly from: ReplicaId; readonly to: ReplicaId };
+type AddressedFields = RaftMessageFields & { readonly from: ReplicaId; readonly to: ReplicaId };
 
 const reusedFields = blankRaftMessage();
 const noEntries = reusedFields.entries;
 
 /** Returns the same object each time, because a node encodes many messages and each is written at once. */
-export function fieldsOfMessage(shardId: ShardId, message: Message): RaftMessageFields {
+export function fieldsOfMessage(shardId: ShardId, message: RaftMessage): RaftMessageFields {
   const fields = reusedFields;
   fields.index = fields.logTerm = fields.commitIndex = fields.round = fields.hintIndex = fields.hintTerm = 0;
   fields.verdict = fields.preVote = fields.leadershipTransfer = false;
@@ -77,15 +77,15 @@ export function fieldsOfMessage(shardId: ShardId, message: Message): RaftMessage
 }
 
 /** Returns undefined for a message type that a newer version added. */
-export function messageOfFields(fields: RaftMessageFields): Message | undefined {
-  const { from, to } = fields as Addressed;
+export function messageOfFields(fields: RaftMessageFields): RaftMessage | undefined {
+  const { from, to } = fields as AddressedFields;
   const { term, index, logTerm, commitIndex, round, verdict, preVote, hintIndex, hintTerm } = fields;
   switch (fields.type) {
     case typeNumbers.AppendRequest: {
       let entryIndex = index;
       // Indexes are not sent: the entries follow `prevIndex` without gaps.
       for (const entry of fields.entries) entry.index = ++entryIndex;
-      const entries = fields.entries as readonly Entry[];
+      const entries = fields.entries as readonly RaftEntry[];
       return { type: 'AppendRequest', from, to, term, prevIndex: index, prevTerm: logTerm, entries, commitIndex };
     }
     case typeNumbers.AppendResponse:
@@ -125,7 +125,7 @@ export function messageOfFields(fields: RaftMessageFields): Message | undefined 
 }
 
 function heartbeatOf(fields: RaftMessageFields): HeartbeatRequest {
-  const { from, to } = fields as Addressed;
+  const { from, to } = fields as AddressedFields;
   const { term, commitIndex, round, index: answeredRound, logTerm: confirmedRound } = fields;
   const message = {
     type: 'HeartbeatRequest',

@@ -26,21 +26,23 @@ export type RawWrite = {
 export type RawWriteResult = { readonly revision: number; readonly writtenAtMs?: number } | { readonly error: object };
 
 export function encodeRawBatch(writes: readonly RawWrite[]): Buffer {
-  const list = writes.map(({ op, headers, payload }) => ({ op, headers, bytes: payload.length }));
-  return Buffer.concat([Buffer.from(`${JSON.stringify(list)}\n`), ...writes.map(({ payload }) => payload)]);
+  const descriptors = writes.map(({ op, headers, payload }) => ({ op, headers, bytes: payload.length }));
+  return Buffer.concat([Buffer.from(`${JSON.stringify(descriptors)}\n`), ...writes.map(({ payload }) => payload)]);
 }
 
-const invalid = (problem: string): RingraftError => new RingraftError('BAD_REQUEST', `invalid raw batch: ${problem}`);
+const invalidBatchError = (problem: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `invalid raw batch: ${problem}`);
 
-function listIn(line: string): readonly (Readonly<Record<string, unknown>> | null)[] {
-  let list: unknown;
+function parseDescriptors(line: string): readonly (Readonly<Record<string, unknown>> | null)[] {
+  let descriptors: unknown;
   try {
-    list = JSON.parse(line);
+    descriptors = JSON.parse(line);
   } catch {
-    throw invalid('its first line must be JSON');
+    throw invalidBatchError('its first line must be JSON');
   }
-  if (Array.isArray(list) && list.length > 0 && list.length <= maxRawBatchWrites) return list;
-  throw invalid(`its first line must list 1 to ${maxRawBatchWrites} writes`);
+  if (Array.isArray(descriptors) && descriptors.length > 0 && descriptors.length <= maxRawBatchWrites)
+    return descriptors;
+  throw invalidBatchError(`its first line must list 1 to ${maxRawBatchWrites} writes`);
 }
 
 const isHeaders = (value: unknown): value is RawWrite['headers'] =>
@@ -52,14 +54,20 @@ const isHeaders = (value: unknown): value is RawWrite['headers'] =>
 /** Throws BAD_REQUEST. */
 export function decodeRawBatch(body: Buffer): RawWrite[] {
   let offset = body.indexOf('\n') + 1;
-  const writes = listIn(body.toString('utf8', 0, offset)).map((item): RawWrite => {
-    const { op, headers = {}, bytes = 0, ...unknown } = item ?? {};
-    const isLength = typeof bytes === 'number' && Number.isInteger(bytes) && bytes >= 0;
-    if ((op !== 'put' && op !== 'del') || !isHeaders(headers) || !isLength || Object.keys(unknown).length > 0)
-      throw invalid('a write must have only op (put or del), headers (strings) and bytes (a length)');
+  const writes = parseDescriptors(body.toString('utf8', 0, offset)).map((item): RawWrite => {
+    const { op, headers = {}, bytes = 0, ...unknownFields } = item ?? {};
+    const isValidLength = typeof bytes === 'number' && Number.isInteger(bytes) && bytes >= 0;
+    if (
+      (op !== 'put' && op !== 'del') ||
+      !isHeaders(headers) ||
+      !isValidLength ||
+      Object.keys(unknownFields).length > 0
+    )
+      throw invalidBatchError('a write must have only op (put or del), headers (strings) and bytes (a length)');
     offset += bytes;
     return { op, headers, payload: body.subarray(offset - bytes, offset) };
   });
-  if (offset !== body.length) throw invalid(`it has ${body.length} bytes, but its first line implies ${offset}`);
+  if (offset !== body.length)
+    throw invalidBatchError(`it has ${body.length} bytes, but its first line implies ${offset}`);
   return writes;
 }

@@ -5,7 +5,7 @@ import type { NodeId } from '../../base/index.js';
  * With more leaderless and `available` buckets, every node receives every request. A standby needs two subscriptions per
  * operation for each of them.
  */
-export const maxBucketsOfEveryNode = 32;
+export const maxAnyNodeBuckets = 32;
 
 /** Why a node receives requests although another node leads all shards. */
 export type StandbyObstacle =

@@ -6,30 +6,34 @@
  */
 import { RingraftError } from '../../base/index.js';
 
-export type Check = (value: unknown) => boolean;
-export type Fields = Readonly<Record<string, unknown>>;
-export type FieldCheck = { readonly what: string; readonly check: Check; readonly optional?: true };
+export type ValueCheck = (value: unknown) => boolean;
+export type JsonRequestFields = Readonly<Record<string, unknown>>;
+export type FieldCheck = { readonly what: string; readonly check: ValueCheck; readonly optional?: true };
 /** The fields that each operation accepts. */
 export type OperationChecks = Readonly<Record<string, Readonly<Record<string, FieldCheck>>>>;
 
-export const isText: Check = (value) => typeof value === 'string';
-export const isNumber: Check = (value) => typeof value === 'number' && Number.isFinite(value);
-export const isFlag: Check = (value) => typeof value === 'boolean';
-export const isCount: Check = (value) => Number.isSafeInteger(value) && (value as number) >= 0;
-export const isPositive: Check = (value) => Number.isSafeInteger(value) && (value as number) > 0;
-export const isShardId: Check = (value) => isCount(value) && (value as number) <= 0xffff;
-export const isReplicaId: Check = (value) => isPositive(value) && (value as number) <= 0xffff_ffff;
-export const isObject = (value: unknown): value is Fields =>
+export const isText: ValueCheck = (value) => typeof value === 'string';
+export const isNumber: ValueCheck = (value) => typeof value === 'number' && Number.isFinite(value);
+export const isFlag: ValueCheck = (value) => typeof value === 'boolean';
+export const isCount: ValueCheck = (value) => Number.isSafeInteger(value) && (value as number) >= 0;
+export const isPositive: ValueCheck = (value) => Number.isSafeInteger(value) && (value as number) > 0;
+export const isShardId: ValueCheck = (value) => isCount(value) && (value as number) <= 0xffff;
+export const isReplicaId: ValueCheck = (value) => isPositive(value) && (value as number) <= 0xffff_ffff;
+export const isObject = (value: unknown): value is JsonRequestFields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 export const listOf =
-  (check: Check): Check =>
+  (check: ValueCheck): ValueCheck =>
   (value) =>
     Array.isArray(value) && value.every(check);
 
-export const required = (what: string, check: Check): FieldCheck => ({ what, check });
-export const optional = (what: string, check: Check): FieldCheck => ({ what, check, optional: true });
+export const required = (expected: string, check: ValueCheck): FieldCheck => ({ what: expected, check });
+export const optional = (expected: string, check: ValueCheck): FieldCheck => ({
+  what: expected,
+  check,
+  optional: true,
+});
 
-const bad = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 /**
  * Parses a request whose `op` is one of `operations` and whose fields pass that operation's checks. Unknown fields are
@@ -38,36 +42,38 @@ const bad = (message: string): RingraftError => new RingraftError('BAD_REQUEST',
  */
 export function parseRequest(
   payload: Buffer,
-  what: string,
+  requestName: string,
   operations: OperationChecks,
   isStrict: (op: string) => boolean,
-): Fields & { readonly op: string } {
-  let parsed: unknown;
+): JsonRequestFields & { readonly op: string } {
+  let json: unknown;
   try {
-    parsed = JSON.parse(payload.toString());
+    json = JSON.parse(payload.toString());
   } catch {
-    parsed = undefined;
+    json = undefined;
   }
-  if (!isObject(parsed)) throw bad(`${what} must be a JSON object`);
-  const { op, ...fields } = parsed;
+  if (!isObject(json)) throw badRequest(`${requestName} must be a JSON object`);
+  const { op, ...fields } = json;
   if (typeof op !== 'string' || !Object.hasOwn(operations, op)) {
     // "unknown operation" must stay: released clients search for it.
-    throw bad(`${what}: unknown operation ${brief(op)}; it must be one of ${Object.keys(operations).join(', ')}`);
+    throw badRequest(
+      `${requestName}: unknown operation ${abbreviate(op)}; it must be one of ${Object.keys(operations).join(', ')}`,
+    );
   }
   const checks = operations[op] as Readonly<Record<string, FieldCheck>>;
   for (const name of isStrict(op) ? Object.keys(fields) : []) {
     // This text must stay: released clients compare its end.
-    if (!Object.hasOwn(checks, name)) throw bad(`${op} takes no field ${brief(name)}`);
+    if (!Object.hasOwn(checks, name)) throw badRequest(`${op} takes no field ${abbreviate(name)}`);
   }
   for (const [name, field] of Object.entries(checks)) {
     const value = fields[name];
     if (value === undefined && field.optional === true) continue;
-    if (!field.check(value)) throw bad(`${op}: ${name} must be ${field.what}, not ${brief(value)}`);
+    if (!field.check(value)) throw badRequest(`${op}: ${name} must be ${field.what}, not ${abbreviate(value)}`);
   }
-  return parsed as Fields & { readonly op: string };
+  return json as JsonRequestFields & { readonly op: string };
 }
 
-function brief(value: unknown): string {
+function abbreviate(value: unknown): string {
   const text = value === undefined ? 'missing' : JSON.stringify(value);
   return text.length <= 100 ? text : `${text.slice(0, 100)}...`;
 }

@@ -18,7 +18,7 @@ export const leaderHeader = 'Ringraft-Leader';
 
 export const maxStreamCreditBytes = 256 * 1024;
 /** Each response is charged this much beyond its payload, for its subject and headers and for the cost of a message. */
-const messageBytes = 256;
+const messageOverheadBytes = 256;
 
 export type StreamMark = {
   /** The response's position in its stream, from 1. A gap means that a response was lost. */
@@ -33,12 +33,12 @@ export type StreamMark = {
 type Headers = Readonly<Record<string, string>> | undefined;
 
 /** The credit that a request grants. Undefined if it does not ask for a stream. */
-export function streamCreditIn(headers: Headers): number | undefined {
+export function parseStreamCredit(headers: Headers): number | undefined {
   const text = headers?.[streamHeader];
   return text !== undefined && /^\d+$/.test(text) ? Math.min(Number(text), maxStreamCreditBytes) : undefined;
 }
 
-export function streamMarkIn(headers: Headers): StreamMark | undefined {
+export function parseStreamMark(headers: Headers): StreamMark | undefined {
   const [number, state, node = '', id] = headers?.[streamHeader]?.split(' ') ?? [];
   return id === undefined ? undefined : { number: Number(number), hasMore: state === 'more', node, id };
 }
@@ -46,8 +46,8 @@ export function streamMarkIn(headers: Headers): StreamMark | undefined {
 /** The responder's side of one stream. It returns the values of `streamHeader`. */
 export class StreamSender {
   /** The number of responses so far that were not the last. */
-  sent = 0;
-  private readonly name: string;
+  sentCount = 0;
+  private readonly streamLabel: string;
 
   /** The last token of `inbox`, which is random, becomes the stream's id. */
   constructor(
@@ -55,35 +55,35 @@ export class StreamSender {
     node: string,
     inbox: string,
   ) {
-    this.name = `${node} ${inbox.slice(inbox.lastIndexOf('.') + 1)}`;
+    this.streamLabel = `${node} ${inbox.slice(inbox.lastIndexOf('.') + 1)}`;
   }
 
   /** For a response that is not the last. Undefined if the credit does not cover it, so that it must be the last. */
-  next(payloadBytes: number): string | undefined {
-    this.creditBytes -= payloadBytes + messageBytes;
-    return this.creditBytes < 0 ? undefined : `${++this.sent} more ${this.name}`;
+  nextHeader(payloadBytes: number): string | undefined {
+    this.creditBytes -= payloadBytes + messageOverheadBytes;
+    return this.creditBytes < 0 ? undefined : `${++this.sentCount} more ${this.streamLabel}`;
   }
 
-  last(): string {
-    return `${this.sent + 1} last ${this.name}`;
+  lastHeader(): string {
+    return `${this.sentCount + 1} last ${this.streamLabel}`;
   }
 }
 
 /** The requester's side of one stream. */
 export class StreamReceiver {
   /** The highest number of a response that was not the last. */
-  pushed = 0;
+  highestNumber = 0;
   /** The first such response. */
-  first: StreamMark | undefined;
+  firstMark: StreamMark | undefined;
   private hasGap = false;
 
   /** Whether the response, and every one before it, continues its predecessor. `mark` is undefined if it has none. */
   accept(mark: StreamMark | undefined): boolean {
-    const isOfStream = this.first === undefined || this.first.id === mark?.id;
-    this.hasGap ||= !isOfStream || (mark?.number ?? 1) !== this.pushed + 1;
-    if (isOfStream && mark?.hasMore === true) {
-      this.first ??= mark;
-      this.pushed = Math.max(this.pushed, mark.number);
+    const isSameStream = this.firstMark === undefined || this.firstMark.id === mark?.id;
+    this.hasGap ||= !isSameStream || (mark?.number ?? 1) !== this.highestNumber + 1;
+    if (isSameStream && mark?.hasMore === true) {
+      this.firstMark ??= mark;
+      this.highestNumber = Math.max(this.highestNumber, mark.number);
     }
     return !this.hasGap;
   }

@@ -3,29 +3,31 @@
  * BAD_REQUEST.
  */
 import { messages } from '../proto/index.js';
-import { codec, decode, encode } from './message-codec.js';
-import type { ReadIndexAnswer, ReadIndexRequest, ScanPage, ScanRequest } from './operations.js';
+import { decode, encode, typedCodec } from './message-codec.js';
+import type { ReadIndexRequest, ReadIndexResponse, ScanRequest, ShardScanPage } from './operations.js';
 
-const scanRequest = codec<ScanRequest>(messages.ScanRequest);
-const scanPage = codec<ScanPage>(messages.ScanPage);
-const readIndexRequest = codec<ReadIndexRequest>(messages.ReadIndexRequest);
-const readIndexAnswer = codec<ReadIndexAnswer>(messages.ReadIndexAnswer);
+const scanRequestCodec = typedCodec<ScanRequest>(messages.ScanRequest);
+const scanPageCodec = typedCodec<ShardScanPage>(messages.ScanPage);
+const readIndexRequestCodec = typedCodec<ReadIndexRequest>(messages.ReadIndexRequest);
+const readIndexResponseCodec = typedCodec<ReadIndexResponse>(messages.ReadIndexAnswer);
 
-export const encodeScanRequest = (request: ScanRequest): Buffer => encode(scanRequest, request);
+export const encodeScanRequest = (request: ScanRequest): Buffer => encode(scanRequestCodec, request);
 
 export const decodeScanRequest = (payload: Buffer): ScanRequest =>
-  decode(scanRequest, payload, 'malformed scan request');
+  decode(scanRequestCodec, payload, 'malformed scan request');
 
-export const encodeScanPage = (page: ScanPage): Buffer => encode(scanPage, page);
+export const encodeScanPage = (page: ShardScanPage): Buffer => encode(scanPageCodec, page);
 
-export const decodeScanPage = (payload: Buffer): ScanPage => decode(scanPage, payload, 'malformed scan response');
+export const decodeScanPage = (payload: Buffer): ShardScanPage =>
+  decode(scanPageCodec, payload, 'malformed scan response');
 
-export const encodeReadIndexRequest = (request: ReadIndexRequest): Buffer => encode(readIndexRequest, request);
+export const encodeReadIndexRequest = (request: ReadIndexRequest): Buffer => encode(readIndexRequestCodec, request);
 
 export const decodeReadIndexRequest = (payload: Buffer): ReadIndexRequest =>
-  decode(readIndexRequest, payload, 'malformed read index request');
+  decode(readIndexRequestCodec, payload, 'malformed read index request');
 
-export const encodeReadIndexAnswer = (answer: ReadIndexAnswer): Buffer => encode(readIndexAnswer, answer);
+export const encodeReadIndexResponse = (response: ReadIndexResponse): Buffer =>
+  encode(readIndexResponseCodec, response);
 
-export const decodeReadIndexAnswer = (payload: Buffer): ReadIndexAnswer =>
-  decode(readIndexAnswer, payload, 'malformed read index response');
+export const decodeReadIndexResponse = (payload: Buffer): ReadIndexResponse =>
+  decode(readIndexResponseCodec, payload, 'malformed read index response');

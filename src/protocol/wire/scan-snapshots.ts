@@ -55,13 +55,13 @@ export type ScanSnapshotAnswer =
   | { readonly done: true };
 
 /** An id lists the nodes that have the parts, so that any node can serve the next page of an API scan. */
-export const snapshotIdOf = (random: string, nodes: readonly string[]): string => [random, ...nodes].join('.');
+export const snapshotIdOf = (randomPart: string, nodes: readonly string[]): string => [randomPart, ...nodes].join('.');
 
 export const randomPartOf = (snapshotId: string): string => snapshotId.split('.', 1)[0] as string;
 
 /** Returns undefined if the text is not a snapshot id. */
 export function nodesOfSnapshot(snapshotId: string): readonly NodeId[] | undefined {
-  const [random = '', ...nodes] = snapshotId.split('.');
-  const isValid = /^[0-9a-f]{16}$/.test(random) && nodes.length > 0 && new Set(nodes).size === nodes.length;
+  const [randomPart = '', ...nodes] = snapshotId.split('.');
+  const isValid = /^[0-9a-f]{16}$/.test(randomPart) && nodes.length > 0 && new Set(nodes).size === nodes.length;
   return isValid && nodes.every(isNodeId) ? nodes : undefined;
 }

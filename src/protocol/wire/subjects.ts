@@ -17,9 +17,9 @@ const scopedKinds: Readonly<Record<string, string>> = { map: 'node.', manager: '
  */
 export function scopedSubject(subject: string, clusterId: string): string {
   if (subject.includes('@')) return subject;
-  const [root, cluster, kind = '', target, ...rest] = subject.split('.');
+  const [root, cluster, kind = '', target, ...trailingTokens] = subject.split('.');
   const address = target === undefined ? (scopedKinds[kind] ?? kind) : `${kind}.${target}`;
-  return [root, cluster, `${address}@${clusterId}`, ...rest].join('.');
+  return [root, cluster, `${address}@${clusterId}`, ...trailingTokens].join('.');
 }
 
 export const nodeSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.node.${node}`;
@@ -31,7 +31,7 @@ export const termCheckSubject = (cluster: string, node: NodeId): string => `_kv.
 /** Nodes with watchers request changes here, for the shards that the node leads. */
 export const changesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.changes.${node}`;
 /** Messages between the replicas of leaderless buckets. */
-export const copiesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.copies.${node}`;
+export const leaderlessSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.copies.${node}`;
 /** Public requests that another node received for this one. */
 export const relaySubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.relay.${node}`;
 /** Every node polls here. A node subscribes while it is the receiver of JetStream writes. */
@@ -39,8 +39,8 @@ export const writeReceiverSubject = (cluster: string): string => `_kv.${cluster}
 /** The steps in which the receiver of JetStream writes hands them over. */
 export const handOverSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.handover.${node}`;
 /** The JetStream writes that the former receiver gets during a hand-over. */
-export const forwardedWriteSubject = (cluster: string, node: NodeId, number: string): string =>
-  `_kv.${cluster}.writes.${node}.${number}`;
+export const forwardedWriteSubject = (cluster: string, node: NodeId, handOverNumber: string): string =>
+  `_kv.${cluster}.writes.${node}.${handOverNumber}`;
 /** Probes of a node's queue subscriptions: on whichever client connection it has, or on a certain one. */
 export const receptionSubject = (cluster: string, node: NodeId, connection = 'any'): string =>
   `_kv.${cluster}.reception.${node}.${connection}`;
@@ -54,24 +54,24 @@ export const consumerNamesSubject = (cluster: string, node: NodeId): string => `
  * or two tokens to their inbox prefix, so two are cut, but never a token that names a user of `kvctl init --secure`.
  */
 export function inboxRootOf(replyTo: string): string {
-  const ofLogin = /^_INBOX\.(?:app\.[^.]+|admin|node)\./.exec(replyTo)?.[0];
+  const loginPrefix = /^_INBOX\.(?:app\.[^.]+|admin|node)\./.exec(replyTo)?.[0];
   const tokens = replyTo.split('.');
-  return ofLogin ?? `${tokens.slice(0, Math.max(1, tokens.length - 2)).join('.')}.`;
+  return loginPrefix ?? `${tokens.slice(0, Math.max(1, tokens.length - 2)).join('.')}.`;
 }
 export const mapSubject = (cluster: string): string => `_kv.${cluster}.map`;
 export const raftSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.raft.${node}`;
 /** The parts of a Raft envelope that is too large for one message. */
 export const raftPartSubject = (cluster: string, to: NodeId, from: NodeId | '*'): string =>
   `_kv.${cluster}.raftpart.${to}.${from}`;
-export const snapshotSubject = (cluster: string, node: NodeId, transfer: string): string =>
-  `_kv.${cluster}.snap.${node}.${transfer}`;
+export const snapshotSubject = (cluster: string, node: NodeId, transferId: string): string =>
+  `_kv.${cluster}.snap.${node}.${transferId}`;
 export const adminSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.admin.${node}`;
 /** Failure detection: gossip addressed to one node. */
 export const gossipSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.gossip.${node}`;
 /** Failure detection: broadcasts to all nodes when a node starts or leaves. */
 export const gossipAllSubject = (cluster: string): string => `_kv.${cluster}.gossip`;
 /** One node announces here the nats-server at which the Raft lanes meet. */
-export const meetingSubject = (cluster: string): string => `_kv.${cluster}.meet`;
+export const raftRendezvousSubject = (cluster: string): string => `_kv.${cluster}.meet`;
 /** The queue group for requests that any node may serve. */
 export const queueGroup = 'kv';
 /** The allocation manager's subject. Only the leader of the system shard subscribes. */
@@ -93,8 +93,8 @@ export const generationSubject = (cluster: string): string => `_kv.${cluster}.ge
 /** The nodes of a recovered cluster announce their generation (the number of forced recoveries) here. */
 export const generationAnnouncementSubject = (cluster: string): string => `_kv.${cluster}.generation.now`;
 /** The processes that have or want a node's name send their claims here. */
-export const nameSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.name.${node}`;
-/** Every running node forwards these claims to `nameSubject`. */
+export const nameClaimSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.name.${node}`;
+/** Every running node forwards these claims to `nameClaimSubject`. */
 export const nameRelaySubject = (cluster: string, node: NodeId | '*'): string => `_kv.${cluster}.namerelay.${node}`;
 /** The nodes of all clusters with this name report themselves here. It never contains a cluster id. */
 export const censusSubject = (cluster: string): string => `_kv.${cluster}.census`;

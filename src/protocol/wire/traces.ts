@@ -6,18 +6,18 @@
 /** The caller's trace id and span id, in hexadecimal. */
 export type TraceParent = { readonly traceId: string; readonly spanId: string };
 
-const pattern = /^[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(?:-|$)/;
+const traceParentPattern = /^[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(?:-|$)/;
 const sampledFlag = 1;
-const nothing = /^0+$/;
+const allZerosPattern = /^0+$/;
 const traceIdBytes = 16;
 const traceBytes = 24;
 
 /** Parses a `traceparent` header. Returns undefined if there is no valid trace, or if it is not sampled. */
-export function traceParentIn(text: string | undefined): TraceParent | undefined {
+export function parseTraceParent(text: string | undefined): TraceParent | undefined {
   if (text === undefined) return undefined;
-  const [, traceId = '', spanId = '', flags = '0'] = pattern.exec(text) ?? [];
+  const [, traceId = '', spanId = '', flags = '0'] = traceParentPattern.exec(text) ?? [];
   const isSampled = (Number.parseInt(flags, 16) & sampledFlag) !== 0;
-  return isSampled && !nothing.test(traceId) && !nothing.test(spanId) ? { traceId, spanId } : undefined;
+  return isSampled && !allZerosPattern.test(traceId) && !allZerosPattern.test(spanId) ? { traceId, spanId } : undefined;
 }
 
 export const encodeTrace = ({ traceId, spanId }: TraceParent): Buffer => Buffer.from(traceId + spanId, 'hex');

@@ -14,26 +14,26 @@
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../base/index.js';
 import { bucketNamePattern } from './buckets.js';
-import { unfitForSubject } from './public-api.js';
+import { validateSubjectSuffix } from './public-api.js';
 
 /** The keys of a bucket that begin with these tokens, each followed by a dot. Without tokens, all its keys. */
 export type ScopePart = { readonly bucket: string; readonly tokens: readonly string[] };
 export type TransactionScope = readonly ScopePart[];
 
-export const scopeMark = '+';
+export const scopeSeparator = '+';
 /** With these limits, a subject stays below nats-server's default `max_control_line` of 4096 bytes. */
 export const maxScopeBuckets = 10;
 const maxPrefixTokens = 8;
 const maxPrefixBytes = 200;
 
 const noToken = '*';
-const end = '>';
+const wildcardTail = '>';
 
 export const prefixOfTokens = (tokens: readonly string[]): Buffer =>
   Buffer.from(tokens.map((token) => `${token}.`).join(''));
 
 const isKeyToken = (token: string): boolean =>
-  token !== '' && token !== noToken && token !== end && unfitForSubject(token) === undefined;
+  token !== '' && token !== noToken && token !== wildcardTail && validateSubjectSuffix(token) === undefined;
 
 export const fitsScope = (tokens: readonly string[]): boolean =>
   tokens.length <= maxPrefixTokens && prefixOfTokens(tokens).length <= maxPrefixBytes && tokens.every(isKeyToken);
@@ -41,24 +41,24 @@ export const fitsScope = (tokens: readonly string[]): boolean =>
 /** The leading whole tokens of a key that a scope can name. */
 function leadingTokens(key: Buffer): readonly string[] {
   const tokens: string[] = [];
-  for (let from = 0; tokens.length < maxPrefixTokens; ) {
-    const dot = key.indexOf('.', from);
-    if (dot < 0 || dot >= maxPrefixBytes) break;
-    const token = key.subarray(from, dot);
+  for (let start = 0; tokens.length < maxPrefixTokens; ) {
+    const dotIndex = key.indexOf('.', start);
+    if (dotIndex < 0 || dotIndex >= maxPrefixBytes) break;
+    const token = key.subarray(start, dotIndex);
     if (!isUtf8(token) || !isKeyToken(token.toString())) break;
     tokens.push(token.toString());
-    from = dot + 1;
+    start = dotIndex + 1;
   }
   return tokens;
 }
 
-function commonTokens(some: readonly string[], others: readonly string[]): readonly string[] {
-  const differing = some.findIndex((token, at) => token !== others[at]);
-  return differing < 0 ? some : some.slice(0, differing);
+function commonTokens(tokens: readonly string[], otherTokens: readonly string[]): readonly string[] {
+  const firstDifference = tokens.findIndex((token, index) => token !== otherTokens[index]);
+  return firstDifference < 0 ? tokens : tokens.slice(0, firstDifference);
 }
 
-export const byBucket = (one: ScopePart, other: ScopePart): number =>
-  Number(one.bucket > other.bucket) - Number(one.bucket < other.bucket);
+export const compareByBucket = (part: ScopePart, otherPart: ScopePart): number =>
+  Number(part.bucket > otherPart.bucket) - Number(part.bucket < otherPart.bucket);
 
 /** The narrowest scope that contains the keys. */
 export function scopeOfKeys(keys: readonly { readonly bucket: string; readonly key: Buffer }[]): TransactionScope {
@@ -67,48 +67,50 @@ export function scopeOfKeys(keys: readonly { readonly bucket: string; readonly k
     const tokens = leadingTokens(key);
     buckets.set(bucket, commonTokens(buckets.get(bucket) ?? tokens, tokens));
   }
-  return [...buckets].map(([bucket, tokens]) => ({ bucket, tokens })).sort(byBucket);
+  return [...buckets].map(([bucket, tokens]) => ({ bucket, tokens })).sort(compareByBucket);
 }
 
-export const scopeContains = (outer: TransactionScope, inner: TransactionScope): boolean =>
-  inner.every(({ bucket, tokens }) =>
-    outer.some((part) => part.bucket === bucket && part.tokens.every((token, at) => token === tokens[at])),
+export const scopeContains = (outerScope: TransactionScope, innerScope: TransactionScope): boolean =>
+  innerScope.every(({ bucket, tokens }) =>
+    outerScope.some((part) => part.bucket === bucket && part.tokens.every((token, index) => token === tokens[index])),
   );
 
 /** Requires that the scope is sorted by bucket. The text is both a subject's end and the permission for it. */
-export function scopeText(scope: TransactionScope): string {
-  const buckets = [scopeMark, ...scope.map(({ bucket }) => bucket)];
-  const depth = scope.reduce((deepest, { tokens }) => Math.max(deepest, tokens.length), 0);
+export function formatScope(scope: TransactionScope): string {
+  const buckets = [scopeSeparator, ...scope.map(({ bucket }) => bucket)];
+  const depth = scope.reduce((maxDepth, { tokens }) => Math.max(maxDepth, tokens.length), 0);
   if (depth === 0) return buckets.join('.');
   const rows = Array.from({ length: depth }, (_, row) => scope.map(({ tokens }) => tokens[row] ?? noToken));
-  return [...buckets, scopeMark, ...rows.flat(), end].join('.');
+  return [...buckets, scopeSeparator, ...rows.flat(), wildcardTail].join('.');
 }
 
-const malformed = (rule: string): RingraftError =>
+const malformedScopeError = (rule: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `the subject of a transaction over several buckets ${rule}`);
 
-/** The inverse of `scopeText`. Throws BAD_REQUEST. */
+/** The inverse of `formatScope`. Throws BAD_REQUEST. */
 export function parseScope(text: string): TransactionScope {
-  const [, ...rest] = text.split('.');
-  const separator = rest.indexOf(scopeMark);
-  const buckets = separator < 0 ? rest : rest.slice(0, separator);
+  const [, ...subjectTokens] = text.split('.');
+  const separatorIndex = subjectTokens.indexOf(scopeSeparator);
+  const buckets = separatorIndex < 0 ? subjectTokens : subjectTokens.slice(0, separatorIndex);
   if (buckets.length < 2 || !buckets.every((bucket) => bucketNamePattern.test(bucket))) {
-    throw malformed(`must name two or more buckets after the ${scopeMark}`);
+    throw malformedScopeError(`must name two or more buckets after the ${scopeSeparator}`);
   }
-  if (buckets.some((bucket, at) => at > 0 && bucket <= (buckets[at - 1] as string))) {
-    throw malformed('must name each bucket once, in ascending ASCII order');
+  if (buckets.some((bucket, index) => index > 0 && bucket <= (buckets[index - 1] as string))) {
+    throw malformedScopeError('must name each bucket once, in ascending ASCII order');
   }
-  const cells = separator < 0 ? [] : rest.slice(separator + 1, -1);
-  if (separator >= 0 && (rest.at(-1) !== end || cells.length % buckets.length !== 0)) {
-    throw malformed(
-      `must have one token per bucket for each level of the key prefixes after the second ${scopeMark}, and end with ${end}`,
+  const cells = separatorIndex < 0 ? [] : subjectTokens.slice(separatorIndex + 1, -1);
+  if (separatorIndex >= 0 && (subjectTokens.at(-1) !== wildcardTail || cells.length % buckets.length !== 0)) {
+    throw malformedScopeError(
+      `must have one token per bucket for each level of the key prefixes after the second ${scopeSeparator}, and end with ${wildcardTail}`,
     );
   }
   return buckets.map((bucket, column) => {
-    const own = cells.filter((_, at) => at % buckets.length === column);
-    const tokens = own.slice(0, own.findLastIndex((token) => token !== noToken) + 1);
+    const bucketCells = cells.filter((_, index) => index % buckets.length === column);
+    const tokens = bucketCells.slice(0, bucketCells.findLastIndex((token) => token !== noToken) + 1);
     if (fitsScope(tokens)) return { bucket, tokens };
-    throw malformed(`must have key prefixes of at most ${maxPrefixTokens} whole tokens and ${maxPrefixBytes} bytes`);
+    throw malformedScopeError(
+      `must have key prefixes of at most ${maxPrefixTokens} whole tokens and ${maxPrefixBytes} bytes`,
+    );
   });
 }
 

@@ -5,7 +5,7 @@
  */
 import { type BucketId, mapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';
-import { codec, decode, encode } from './message-codec.js';
+import { decode, encode, typedCodec } from './message-codec.js';
 import type { OperationKind } from './operations.js';
 
 /** The numbers are on the wire and on disk: never change them. */
@@ -35,9 +35,9 @@ export type TransactionStatus = (typeof TransactionStatus)[keyof typeof Transact
 export type KeyName = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /** A key with its bucket, as one string. */
-export const nameOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${mapKey(key)}`;
+export const keyIdOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${mapKey(key)}`;
 
-export type Comparison = KeyName & {
+export type StepComparison = KeyName & {
   readonly part: ComparedPart;
   readonly operator: ComparisonOperator;
   /** 0: the key does not exist. */
@@ -90,7 +90,7 @@ export type TransactionStep = {
   readonly kind: StepKind;
   readonly attempt: Buffer;
   readonly home: KeyName | null;
-  readonly comparisons: readonly Comparison[];
+  readonly comparisons: readonly StepComparison[];
   readonly thenDo: readonly TransactionOperation[];
   readonly elseDo: readonly TransactionOperation[];
   readonly requestClient: Buffer;
@@ -107,7 +107,7 @@ export type TransactionStep = {
   readonly elseDigest?: Buffer;
 };
 
-export type TransactionAnswer = {
+export type TransactionStepResponse = {
   readonly status: TransactionStatus;
   /** The attempt that the decision belongs to. */
   readonly attempt: Buffer;
@@ -149,27 +149,28 @@ export type Decision = {
   readonly home: KeyName;
 };
 
-export const encodeKeyLock = (lock: KeyLock): Buffer => encode(codec<KeyLock>(messages.KeyLock), lock);
+export const encodeKeyLock = (lock: KeyLock): Buffer => encode(typedCodec<KeyLock>(messages.KeyLock), lock);
 export const decodeKeyLock = (payload: Buffer): KeyLock =>
-  decode(codec<KeyLock>(messages.KeyLock), payload, 'malformed transaction lock');
+  decode(typedCodec<KeyLock>(messages.KeyLock), payload, 'malformed transaction lock');
 
-export const encodeDecision = (decision: Decision): Buffer => encode(codec<Decision>(messages.Decision), decision);
+export const encodeDecision = (decision: Decision): Buffer => encode(typedCodec<Decision>(messages.Decision), decision);
 export const decodeDecision = (payload: Buffer): Decision =>
-  decode(codec<Decision>(messages.Decision), payload, 'malformed transaction outcome');
+  decode(typedCodec<Decision>(messages.Decision), payload, 'malformed transaction outcome');
 
 /** The keys that a step touches in its own shard, possibly with duplicates. */
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>
   // In a `Decide` step, `keys` belong to other shards.
   kind === StepKind.Finish ? keys : [...comparisons, ...thenDo, ...elseDo];
 
-/** The distinct keys that are compared, read or written, by `nameOf`. */
+/** The distinct keys that are compared, read or written, by `keyIdOf`. */
 export function keysByName({
   comparisons,
   thenDo,
   elseDo,
 }: Pick<TransactionStep, 'comparisons' | 'thenDo' | 'elseDo'>): ReadonlyMap<string, KeyName> {
   const keys = new Map<string, KeyName>();
-  for (const some of [comparisons, thenDo, elseDo]) for (const name of some) keys.set(nameOf(name), name);
+  for (const keyList of [comparisons, thenDo, elseDo])
+    for (const keyName of keyList) keys.set(keyIdOf(keyName), keyName);
   return keys;
 }
 
@@ -177,7 +178,7 @@ export function keysByName({
  * Whether `holds` is true of any key that the step compares, reads or writes. It is on the hot path, so it builds no
  * list.
  */
-export const isAnyKey = (
+export const someKeyMatches = (
   { comparisons, thenDo, elseDo }: TransactionStep,
-  holds: (name: KeyName) => boolean,
-): boolean => comparisons.some(holds) || thenDo.some(holds) || elseDo.some(holds);
+  predicate: (keyName: KeyName) => boolean,
+): boolean => comparisons.some(predicate) || thenDo.some(predicate) || elseDo.some(predicate);

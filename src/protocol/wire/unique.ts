@@ -5,10 +5,10 @@
  */
 import { createHash } from 'node:crypto';
 import type { BucketId } from '../../base/index.js';
-import { type BucketIndex, type MapBucket, wholeBucket } from './buckets.js';
+import { type BucketIndex, type MapBucket, normalizeBucket } from './buckets.js';
 
 /** Whether the index already refuses new duplicates. */
-export const isKeptUnique = ({ unique }: BucketIndex): boolean => unique === 'checking' || unique === 'kept';
+export const enforcesUniqueness = ({ unique }: BucketIndex): boolean => unique === 'checking' || unique === 'kept';
 
 /** The unique indexes of a bucket, as a shard receives them in its log, in JSON. */
 export type UniqueRule = {
@@ -25,7 +25,7 @@ export const decodeUniqueRule = (bytes: Buffer): UniqueRule => JSON.parse(bytes.
  * indexes.
  */
 export const gatesBucketId = 0xffff as BucketId;
-export const gatesBucket: MapBucket = wholeBucket({ id: gatesBucketId, name: 'gates' });
+export const gatesBucket: MapBucket = normalizeBucket({ id: gatesBucketId, name: 'gates' });
 
 const gateBytes = 2;
 
@@ -44,12 +44,12 @@ const indexIdBytes = 6;
 
 export function encodeIndexIds(indexes: readonly { readonly id: number }[]): Buffer {
   const bytes = Buffer.allocUnsafe(indexIdBytes * indexes.length);
-  for (const [at, { id }] of indexes.entries()) bytes.writeUIntBE(id, indexIdBytes * at, indexIdBytes);
+  for (const [index, { id }] of indexes.entries()) bytes.writeUIntBE(id, indexIdBytes * index, indexIdBytes);
   return bytes;
 }
 
 export function hasIndexId(ids: Buffer, id: number): boolean {
-  for (let at = 0; at + indexIdBytes <= ids.length; at += indexIdBytes)
-    if (ids.readUIntBE(at, indexIdBytes) === id) return true;
+  for (let offset = 0; offset + indexIdBytes <= ids.length; offset += indexIdBytes)
+    if (ids.readUIntBE(offset, indexIdBytes) === id) return true;
   return false;
 }

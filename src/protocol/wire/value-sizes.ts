@@ -1,7 +1,7 @@
 /** The size limits of a value, and the `max_payload` of nats-server that they need. */
 
 /** The limit of a node that has no `limits.maxValueBytes`, unless the cluster can hold large values. */
-export const usualValueBytes = 512 * 1024;
+export const defaultMaxValueBytes = 512 * 1024;
 /** A value above this size is a large value. Nodes of release 0.2 accept none. */
 export const maxOrdinaryValueBytes = 900_000;
 export const maxLargeValueBytes = 1024 * 1024;
@@ -15,7 +15,7 @@ export const peerReserveBytes = 1024;
  * A leaderless key may take this fraction of a message, so that the concurrent versions from this many sides of a partition
  * still fit into a response once merged.
  */
-export const maxSides = 4;
+export const maxPartitionSides = 4;
 /** The approximate encoded size of an entry of a leaderless key, apart from its field, member and value. */
 export const entryOverheadBytes = 32;
 /** Less than `entryOverheadBytes`, because a set member has no timestamp, count or value. */
@@ -23,24 +23,24 @@ const memberOverheadBytes = 16;
 const expiryBytes = 8;
 
 /** What an entry counts towards the size of its leaderless key. `contentBytes` is its field, member and value. */
-export const leaderlessEntryBytes = (contentBytes: number, isMember: boolean, expires: boolean): number =>
-  contentBytes + (isMember ? memberOverheadBytes + (expires ? expiryBytes : 0) : entryOverheadBytes);
+export const leaderlessEntryBytes = (contentBytes: number, isMember: boolean, hasExpiry: boolean): number =>
+  contentBytes + (isMember ? memberOverheadBytes + (hasExpiry ? expiryBytes : 0) : entryOverheadBytes);
 
 /** The maximum length of a field name in a leaderless map. */
 export const maxFieldBytes = 1024;
 /** The maximum number of siblings of a key. Beyond it, a client has to resolve them first. */
 export const maxSiblings = 64;
 
-export const payloadForLeaderlessKey = (keyBytes: number): number => maxSides * keyBytes + peerReserveBytes;
+export const payloadForLeaderlessKey = (keyBytes: number): number => maxPartitionSides * keyBytes + peerReserveBytes;
 
-/** The `max_payload` with which a node accepts a value above `usualValueBytes` by default. 0 for a smaller value. */
+/** The `max_payload` with which a node accepts a value above `defaultMaxValueBytes` by default. 0 for a smaller value. */
 export function payloadForValue(valueBytes: number, isLeaderless = false): number {
-  if (valueBytes <= usualValueBytes) return 0;
+  if (valueBytes <= defaultMaxValueBytes) return 0;
   return Math.max(largePayloadBytes, isLeaderless ? payloadForLeaderlessKey(valueBytes + entryOverheadBytes) : 0);
 }
 
-export const needsPayloadWords = (bytes: number): string => `needs a max_payload of ${bytes} on every nats-server`;
+export const needsPayloadMessage = (bytes: number): string => `needs a max_payload of ${bytes} on every nats-server`;
 
 /** The remedy for a response that does not fit into a message. It names at least the figure that large values need. */
-export const responseNeedsWords = (messageBytes: number): string =>
-  needsPayloadWords(Math.max(messageBytes, payloadForValue(messageBytes)));
+export const responseTooLargeAdvice = (messageBytes: number): string =>
+  needsPayloadMessage(Math.max(messageBytes, payloadForValue(messageBytes)));

@@ -1,6 +1,6 @@
 /** The version history of a key as nodes return it, in protobuf (src/protocol/proto/kv.proto). */
 import { emptyBytes } from '../../base/index.js';
-import { encoded, messages } from '../proto/index.js';
+import { encodeWith, messages } from '../proto/index.js';
 import { KeyChange } from './key-change.js';
 import { decode } from './message-codec.js';
 
@@ -42,23 +42,24 @@ export type StoredVersion = VersionTraits & {
   readonly mark?: Mark;
 };
 
-export const withoutTraits = ({ isCreate: _, ownTtlMs: __, ...plain }: StoredVersion): StoredVersion => plain;
+export const withoutTraits = ({ isCreate: _, ownTtlMs: __, ...baseVersion }: StoredVersion): StoredVersion =>
+  baseVersion;
 
 /** In the declarations of the package, `Version` is the SDK's type, so this one is declared under a longer name. */
 export type { StoredVersion as Version };
 
-export type Versions = {
+export type StoredVersionList = {
   /** Newest first. */
   readonly versions: readonly StoredVersion[];
   /** Older versions exist that did not fit. */
   readonly more: boolean;
 };
 
-export const encodeVersions = ({ versions, more }: Versions): Buffer =>
-  encoded((writer) => messages.Versions.encode({ versions: [...versions], more }, writer));
+export const encodeVersions = ({ versions, more }: StoredVersionList): Buffer =>
+  encodeWith((writer) => messages.Versions.encode({ versions: [...versions], more }, writer));
 
 /** Values are views of the input. Throws BAD_REQUEST. */
-export function decodeVersions(bytes: Buffer): Versions {
+export function decodeVersions(bytes: Buffer): StoredVersionList {
   const { versions, more } = decode(messages.Versions, bytes, 'malformed list of versions');
   return {
     versions: (versions ?? []).map(({ revision, writtenAtMs, kind, value, mark, ...traits }) => ({

@@ -21,20 +21,20 @@ export const markerHeaders = {
 export const orderedHeader = 'Ringraft-Ordered';
 
 /** What the watch begins with: the newest version of each key, all retained versions, or those without their values. */
-export const watchedVersions = ['newest', 'all', 'outline'] as const;
-export type WatchedVersions = (typeof watchedVersions)[number];
+export const watchedVersionModes = ['newest', 'all', 'outline'] as const;
+export type WatchedVersions = (typeof watchedVersionModes)[number];
 
 /** The names of the marks in events. A plain marker has none. */
-export const markerWords = {
+export const markerNames = {
   [Mark.Plain]: undefined,
   [Mark.Purge]: 'purge',
   [Mark.Transient]: 'transient',
   [Mark.Hidden]: 'hidden',
 } as const;
-export type MarkerWord = (typeof markerWords)[Mark];
+export type MarkerName = (typeof markerNames)[Mark];
 
-export const markOfWord = (word: unknown): Mark =>
-  Object.values(Mark).find((mark) => markerWords[mark] === word) ?? Mark.Plain;
+export const markOfName = (name: unknown): Mark =>
+  Object.values(Mark).find((mark) => markerNames[mark] === name) ?? Mark.Plain;
 
 export type WatchedSequence = {
   /** The watcher has been sent everything up to this revision. */

@@ -4,7 +4,7 @@
  * are one text, separated by spaces, which no token of a subject can contain.
  */
 import { emptyBytes, RingraftError } from '../../base/index.js';
-import { filterOfAll } from './key-filters.js';
+import { combineFilters } from './key-filters.js';
 
 export const maxFilterPatterns = 32;
 export const maxFilterBytes = 2048;
@@ -16,10 +16,10 @@ type Token = Buffer | '*' | '>';
 
 const dot = 0x2e;
 
-const wrong = (message: string, code: 'BAD_REQUEST' | 'TOO_LARGE' = 'BAD_REQUEST'): RingraftError =>
+const filterError = (message: string, code: 'BAD_REQUEST' | 'TOO_LARGE' = 'BAD_REQUEST'): RingraftError =>
   new RingraftError(code, message, { fields: { option: 'filter' } });
 
-function faultOf(pattern: string): string | undefined {
+function validatePattern(pattern: string): string | undefined {
   if (/[\s\p{Cc}\p{Surrogate}\ufffd]/u.test(pattern))
     return 'cannot contain whitespace, control characters or invalid Unicode';
   const tokens = pattern.split('.');
@@ -55,38 +55,38 @@ export class WildcardFilter {
   /** The bytes that every matching key begins with. */
   readonly prefix: Buffer;
   readonly patterns: readonly string[];
-  private readonly parsed: readonly (readonly Token[])[];
+  private readonly parsedPatterns: readonly (readonly Token[])[];
 
   /** Throws BAD_REQUEST for an invalid pattern, and TOO_LARGE beyond the limits. */
-  constructor(given: FilterPatterns) {
-    const all = [...new Set([given].flat())].sort();
-    this.text = all.join(' ');
-    if (all.length === 0) throw wrong('a filter must have at least one pattern');
-    if (all.length > maxFilterPatterns || Buffer.byteLength(this.text) > maxFilterBytes) {
-      throw wrong(
+  constructor(input: FilterPatterns) {
+    const uniquePatterns = [...new Set([input].flat())].sort();
+    this.text = uniquePatterns.join(' ');
+    if (uniquePatterns.length === 0) throw filterError('a filter must have at least one pattern');
+    if (uniquePatterns.length > maxFilterPatterns || Buffer.byteLength(this.text) > maxFilterBytes) {
+      throw filterError(
         `a filter can have at most ${maxFilterPatterns} patterns and ${maxFilterBytes} bytes in total`,
         'TOO_LARGE',
       );
     }
-    for (const pattern of all) {
-      const fault = faultOf(pattern);
-      if (fault !== undefined) throw wrong(`the filter ${JSON.stringify(pattern)} ${fault}`);
+    for (const pattern of uniquePatterns) {
+      const problem = validatePattern(pattern);
+      if (problem !== undefined) throw filterError(`the filter ${JSON.stringify(pattern)} ${problem}`);
     }
-    this.prefix = Buffer.from(filterOfAll(all).prefix);
-    this.patterns = all;
-    this.parsed = all.map((pattern) =>
+    this.prefix = Buffer.from(combineFilters(uniquePatterns).prefix);
+    this.patterns = uniquePatterns;
+    this.parsedPatterns = uniquePatterns.map((pattern) =>
       pattern.split('.').map((token) => (token === '*' || token === '>' ? token : Buffer.from(token))),
     );
   }
 
   /** Parses the wire form. Throws like the constructor. */
-  static ofText(text: string): WildcardFilter {
+  static parse(text: string): WildcardFilter {
     return new WildcardFilter(text.split(' '));
   }
 
   /** `key` is a user key, without the prefix of an ordered bucket. */
   matches(key: Buffer): boolean {
-    for (const pattern of this.parsed) if (matches(pattern, key)) return true;
+    for (const pattern of this.parsedPatterns) if (matches(pattern, key)) return true;
     return false;
   }
 
@@ -94,11 +94,11 @@ export class WildcardFilter {
    * The longest known prefix of the keys that match and begin with `prefix`. It always begins with `prefix`, which NATS
    * may have checked in a subject.
    */
-  narrowed(prefix: Buffer = emptyBytes): Buffer {
+  narrowPrefix(prefix: Buffer = emptyBytes): Buffer {
     return this.prefix.subarray(0, prefix.length).equals(prefix) ? this.prefix : prefix;
   }
 }
 
 /** The filter of a message between nodes, in which an empty text means none. */
-export const filterIn = ({ filter }: { readonly filter?: string | undefined }): WildcardFilter | undefined =>
-  filter ? WildcardFilter.ofText(filter) : undefined;
+export const parseFilterField = ({ filter }: { readonly filter?: string | undefined }): WildcardFilter | undefined =>
+  filter ? WildcardFilter.parse(filter) : undefined;

@@ -37,7 +37,7 @@ export const isValidStamp = (bytes: Buffer): boolean =>
 
 /**
  * Result codes that only stamped operations get. Both mean that no attempt with this stamp has taken effect, or ever will.
- * With `OtherTenure`, the result's `number` is the shard's epoch.
+ * With `OtherTenure`, the result's `value` is the shard's epoch.
  */
 export const StampRefusal = { OutOfOrder: 100, OtherTenure: 101 } as const;
 
@@ -57,7 +57,7 @@ export type FenceReport = {
 
 export function encodeFenceReport({ start, end, formerEpoch, idleMs }: FenceReport): Buffer {
   const bytes = Buffer.allocUnsafe(32);
-  for (const [at, number] of [start, end, formerEpoch, idleMs].entries()) bytes.writeDoubleBE(number, 8 * at);
+  for (const [index, value] of [start, end, formerEpoch, idleMs].entries()) bytes.writeDoubleBE(value, 8 * index);
   return bytes;
 }
 

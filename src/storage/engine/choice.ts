@@ -3,36 +3,39 @@
  * one that loads.
  */
 import { readdir } from 'node:fs/promises';
-import { type EngineType, engineOfFiles, RingraftError } from '../../base/index.js';
+import { detectEngineType, type EngineType, RingraftError } from '../../base/index.js';
 import { rocksdbLoadFailure } from './rocks-binding.js';
 
 /**
  * The engine that wrote a directory, or undefined if none has. Each engine would mistake the other's files for damaged
  * files of its own.
  */
-export const writtenBy = async (path: string): Promise<EngineType | undefined> =>
-  engineOfFiles(await readdir(path).catch((): string[] => []));
+export const writtenEngineType = async (path: string): Promise<EngineType | undefined> =>
+  detectEngineType(await readdir(path).catch((): string[] => []));
 
 export type EngineChoice = {
   readonly type: EngineType;
   /** Why RocksDB does not load, when classic-level was chosen as the fallback. */
-  readonly lack?: string | undefined;
+  readonly rocksdbLoadError?: string | undefined;
 };
 
 /**
- * `asked` is the configured engine, if any. `paths` are the directories of one node's state, which all use the same
+ * `configuredType` is the configured engine, if any. `paths` are the directories of one node's state, which all use the same
  * engine. Rejects with CONFIG when RocksDB is required and does not load.
  */
-export async function chooseEngine(asked: EngineType | undefined, paths: readonly string[]): Promise<EngineChoice> {
-  const writers = await Promise.all(paths.map(writtenBy));
-  const type = asked ?? writers.find((writer) => writer !== undefined);
+export async function chooseEngine(
+  configuredType: EngineType | undefined,
+  paths: readonly string[],
+): Promise<EngineChoice> {
+  const detectedTypes = await Promise.all(paths.map(writtenEngineType));
+  const type = configuredType ?? detectedTypes.find((detectedType) => detectedType !== undefined);
   if (type === 'classic-level') return { type };
-  const lack = await rocksdbLoadFailure();
-  if (lack === undefined) return { type: 'rocksdb' };
-  if (type === undefined) return { type: 'classic-level', lack };
-  const why = asked === undefined ? `${paths[0]} was written by RocksDB` : 'engine.type is rocksdb';
+  const rocksdbLoadError = await rocksdbLoadFailure();
+  if (rocksdbLoadError === undefined) return { type: 'rocksdb' };
+  if (type === undefined) return { type: 'classic-level', rocksdbLoadError };
+  const reason = configuredType === undefined ? `${paths[0]} was written by RocksDB` : 'engine.type is rocksdb';
   throw new RingraftError(
     'CONFIG',
-    `${why}, which cannot be loaded on this machine: ${lack}. See "Requirements" in docs/deployment.md`,
+    `${reason}, which cannot be loaded on this machine: ${rocksdbLoadError}. See "Requirements" in docs/deployment.md`,
   );
 }

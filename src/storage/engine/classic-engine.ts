@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { asBuffer, RingraftError } from '../../base/index.js';
 import { loadClassicLevel } from './classic-binding.js';
-import { type DeletionSample, Deletions } from './deletions.js';
+import { type DeletionSample, DeletionSampler } from './deletions.js';
 import type {
   Engine,
   EngineBatch,
@@ -18,9 +18,9 @@ import type {
 } from './engine.js';
 import { openError } from './engine-errors.js';
 
-type Level = ClassicLevel<Buffer, Buffer>;
-type ChainedBatch = ReturnType<Level['batch']>;
-type LevelIterator = ReturnType<Level['iterator']>;
+type LevelDb = ClassicLevel<Buffer, Buffer>;
+type ChainedBatch = ReturnType<LevelDb['batch']>;
+type LevelIterator = ReturnType<LevelDb['iterator']>;
 
 const defaultMemory: EngineMemory = { blockCacheBytes: 32 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
@@ -29,11 +29,11 @@ const oversizeSuffix = Buffer.alloc(66_000);
 
 class ClassicBatch implements EngineBatch {
   size = 0;
-  private readonly deleted: DeletionSample[] = [];
+  private readonly deletionSamples: DeletionSample[] = [];
 
   constructor(
     private readonly batch: ChainedBatch,
-    private readonly deletions: Deletions,
+    private readonly deletions: DeletionSampler,
   ) {}
 
   put(key: Buffer, value: Buffer): void {
@@ -45,7 +45,7 @@ class ClassicBatch implements EngineBatch {
     this.batch.del(key);
     this.size++;
     const sample = this.deletions.sample(key);
-    if (sample !== undefined) this.deleted.push(sample);
+    if (sample !== undefined) this.deletionSamples.push(sample);
   }
 
   /**
@@ -57,7 +57,7 @@ class ClassicBatch implements EngineBatch {
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
     this.batch.write({ sync: true }).then(
       () => {
-        this.deletions.add(this.deleted);
+        this.deletions.add(this.deletionSamples);
         callback(undefined);
       },
       (error: Error) => callback(error),
@@ -95,44 +95,44 @@ class ClassicIterator implements EngineIterator {
 
 class ClassicEngine implements Engine {
   readonly name = 'classic-level';
-  readonly deletions = new Deletions();
-  private opened: Level | undefined;
+  readonly deletions = new DeletionSampler();
+  private openedDb: LevelDb | undefined;
 
   constructor(
     private readonly path: string,
     private readonly memory: EngineMemory,
   ) {}
 
-  private get level(): Level {
-    if (this.opened === undefined) throw new RingraftError('CLOSED', 'the engine is not open');
-    return this.opened;
+  private get db(): LevelDb {
+    if (this.openedDb === undefined) throw new RingraftError('CLOSED', 'the engine is not open');
+    return this.openedDb;
   }
 
   async open(): Promise<void> {
     // Imported lazily, because most nodes use RocksDB.
     const { ClassicLevel } = await loadClassicLevel();
-    const level: Level = new ClassicLevel(this.path, {
+    const db: LevelDb = new ClassicLevel(this.path, {
       keyEncoding: 'buffer',
       valueEncoding: 'buffer',
       cacheSize: this.memory.blockCacheBytes,
       writeBufferSize: this.memory.writeBufferBytes,
     });
     // The database also opens itself on the next turn of the event loop, and would emit a failure as an `error` event.
-    level.on('error', () => {});
+    db.on('error', () => {});
     try {
-      await level.open();
+      await db.open();
     } catch (error) {
       throw openError(this.path, (error as { cause?: unknown }).cause ?? error);
     }
-    this.opened = level;
+    this.openedDb = db;
   }
 
   async close(): Promise<void> {
-    await this.opened?.close();
+    await this.openedDb?.close();
   }
 
   getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
-    this.level.getMany([...keys]).then(
+    this.db.getMany([...keys]).then(
       (values) =>
         callback(
           undefined,
@@ -143,23 +143,23 @@ class ClassicEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    return new ClassicBatch(this.level.batch(), this.deletions);
+    return new ClassicBatch(this.db.batch(), this.deletions);
   }
 
   iterate({ gte, lt, reverse = false, keysOnly = false }: EngineRange): EngineIterator {
-    const iterator = this.level.iterator({ gte, lt, reverse, keys: true, values: true });
+    const iterator = this.db.iterator({ gte, lt, reverse, keys: true, values: true });
     return new ClassicIterator(iterator, keysOnly);
   }
 
   tables(): readonly EngineTable[] {
-    const listing = this.level.getProperty('leveldb.sstables');
-    const compactedFrom = listing.indexOf('\n--- level 1 ');
-    return [...listing.matchAll(tableLine)].map(({ 1: number, 2: bytes, 3: keys, index }) => ({
-      path: join(this.path, `${(number as string).padStart(6, '0')}.ldb`),
+    const listing = this.db.getProperty('leveldb.sstables');
+    const levelOneOffset = listing.indexOf('\n--- level 1 ');
+    return [...listing.matchAll(tableLinePattern)].map(({ 1: fileNumber, 2: bytes, 3: keyRangeText, index }) => ({
+      path: join(this.path, `${(fileNumber as string).padStart(6, '0')}.ldb`),
       bytes: Number(bytes),
-      isCompacted: index > compactedFrom,
+      isCompacted: index > levelOneOffset,
       beginsWith: ({ userKey, sequence, type }) =>
-        (keys as string).startsWith(`'${escaped(userKey)}' @ ${sequence} : ${type} .. '`),
+        (keyRangeText as string).startsWith(`'${escapeKey(userKey)}' @ ${sequence} : ${type} .. '`),
       // The key range is not reported: in LevelDB's list of table files, an escaped byte is indistinguishable from
       // literal text that looks like an escape.
       keys: undefined,
@@ -172,9 +172,9 @@ class ClassicEngine implements Engine {
    * unused keys at the ends of the range, whose tombstones land above that level, and compacts again.
    */
   async compactRange(gte: Buffer, lt: Buffer): Promise<void> {
-    const compact = (): Promise<void> => this.level.compactRange(gte, lt, { keyEncoding: 'buffer' });
+    const compact = (): Promise<void> => this.db.compactRange(gte, lt, { keyEncoding: 'buffer' });
     await compact();
-    await this.level.batch(
+    await this.db.batch(
       [gte, lt].map((key) => ({ type: 'del', key: Buffer.concat([key, oversizeSuffix]) })),
       { sync: true },
     );
@@ -182,15 +182,15 @@ class ClassicEngine implements Engine {
   }
 
   approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined> {
-    return this.level.approximateSize(gte, lt, { keyEncoding: 'buffer' });
+    return this.db.approximateSize(gte, lt, { keyEncoding: 'buffer' });
   }
 }
 
 /** Matches the number, size, first key and last key of a table file: ` 5:8123['k0' @ 1 : 1 .. 'k99' @ 100 : 1]`. */
-const tableLine = /^ (\d+):(\d+)\[('.*)\]$/gm;
+const tableLinePattern = /^ (\d+):(\d+)\[('.*)\]$/gm;
 
 /** Escapes a key the way LevelDB prints it. */
-const escaped = (key: Buffer): string =>
+const escapeKey = (key: Buffer): string =>
   key.toString('latin1').replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 
 /** One LevelDB database in this directory. `open` rejects with LOCKED when another process has it. */

@@ -2,7 +2,7 @@
 
 const polynomial = 0x82f63b78;
 
-const table = Uint32Array.from({ length: 256 }, (_, byte) => {
+const crcTable = Uint32Array.from({ length: 256 }, (_, byte) => {
   let crc = byte;
   for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ polynomial : crc >>> 1;
   return crc >>> 0;
@@ -10,8 +10,8 @@ const table = Uint32Array.from({ length: 256 }, (_, byte) => {
 
 export function crc32c(bytes: Buffer): number {
   let crc = 0xffff_ffff;
-  for (let at = 0; at < bytes.length; at++) {
-    crc = (table[(crc ^ (bytes[at] as number)) & 0xff] as number) ^ (crc >>> 8);
+  for (let offset = 0; offset < bytes.length; offset++) {
+    crc = (crcTable[(crc ^ (bytes[offset] as number)) & 0xff] as number) ^ (crc >>> 8);
   }
   return (crc ^ 0xffff_ffff) >>> 0;
 }

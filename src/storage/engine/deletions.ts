@@ -8,7 +8,7 @@
  * Sampling intervals, in deletions. They are prime, so that kinds of keys that are deleted alternately (data and index)
  * are all sampled.
  */
-const steps = [17, 37, 79, 163, 331, 673, 1361, 2729, 5471, 10_949];
+const samplingIntervals = [17, 37, 79, 163, 331, 673, 1361, 2729, 5471, 10_949];
 const maxSamples = 2048;
 /** A prefix of this length locates a key precisely enough. */
 const maxSampleBytes = 64;
@@ -16,11 +16,11 @@ const maxSampleBytes = 64;
 /** A deleted key, or its prefix, that represents `count` deletions. */
 export type DeletionSample = { readonly key: Buffer; readonly count: number };
 
-export class Deletions {
+export class DeletionSampler {
   private samples: DeletionSample[] = [];
-  private step = 0;
-  private untilNext = steps[0] as number;
-  /** The approximate number of deletions since the last `take`. */
+  private intervalIndex = 0;
+  private deletionsUntilSample = samplingIntervals[0] as number;
+  /** The approximate number of deletions since the last `drain`. */
   count = 0;
 
   /**
@@ -28,9 +28,9 @@ export class Deletions {
    * write.
    */
   sample(key: Buffer): DeletionSample | undefined {
-    if (--this.untilNext > 0) return undefined;
-    const count = steps[this.step] as number;
-    this.untilNext = count;
+    if (--this.deletionsUntilSample > 0) return undefined;
+    const count = samplingIntervals[this.intervalIndex] as number;
+    this.deletionsUntilSample = count;
     return { key: Buffer.from(key.subarray(0, maxSampleBytes)), count };
   }
 
@@ -39,35 +39,35 @@ export class Deletions {
       this.samples.push(sample);
       this.count += sample.count;
     }
-    while (this.samples.length > maxSamples) this.thinOut();
+    while (this.samples.length > maxSamples) this.downsample();
   }
 
   /** Merges neighbouring samples in pairs, and lowers the sampling rate. */
-  private thinOut(): void {
+  private downsample(): void {
     const { samples } = this;
-    samples.sort(inOrder);
-    const halved: DeletionSample[] = [];
-    for (let at = 0; at < samples.length; at += 2) {
-      const { key, count } = samples[at] as DeletionSample;
-      halved.push({ key, count: count + (samples[at + 1]?.count ?? 0) });
+    samples.sort(compareByKey);
+    const mergedSamples: DeletionSample[] = [];
+    for (let i = 0; i < samples.length; i += 2) {
+      const { key, count } = samples[i] as DeletionSample;
+      mergedSamples.push({ key, count: count + (samples[i + 1]?.count ?? 0) });
     }
-    this.samples = halved;
-    this.step = Math.min(this.step + 1, steps.length - 1);
+    this.samples = mergedSamples;
+    this.intervalIndex = Math.min(this.intervalIndex + 1, samplingIntervals.length - 1);
   }
 
   /** The samples in key order. */
-  get noted(): readonly DeletionSample[] {
-    return this.samples.sort(inOrder);
+  get sortedSamples(): readonly DeletionSample[] {
+    return this.samples.sort(compareByKey);
   }
 
   /** Returns the samples in key order, and resets the sampler. */
-  take(): readonly DeletionSample[] {
-    const taken = this.noted;
+  drain(): readonly DeletionSample[] {
+    const drainedSamples = this.sortedSamples;
     this.samples = [];
-    this.step = 0;
+    this.intervalIndex = 0;
     this.count = 0;
-    return taken;
+    return drainedSamples;
   }
 }
 
-const inOrder = (one: DeletionSample, other: DeletionSample): number => Buffer.compare(one.key, other.key);
+const compareByKey = (a: DeletionSample, b: DeletionSample): number => Buffer.compare(a.key, b.key);

@@ -5,7 +5,7 @@
 import { type ErrorCode, isDiskFullError, messageOf, RingraftError } from '../../base/index.js';
 
 /** Patterns of RocksDB's and LevelDB's error messages. The first match wins. */
-const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
+const errorPatterns: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/permission denied|read-only file system|operation not permitted/i, 'DENIED', 'cannot be opened for writing'],
   [/LOCK: (resource temporarily|no locks|already held)/i, 'LOCKED', 'is in use by another process'],
   [/corruption|no such file|input\/output error/i, 'CORRUPT', 'is damaged'],
@@ -14,7 +14,7 @@ const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
 export const accessAdvice =
   'The user that runs kvd must be able to write the whole data directory: correct its owner with chown -R, or its permissions';
 
-const advice: Partial<Record<ErrorCode, string>> = {
+const adviceByCode: Partial<Record<ErrorCode, string>> = {
   DENIED: `. ${accessAdvice}`,
   LOCKED: '. Stop that process, or give this node its own directory with --data',
 };
@@ -22,19 +22,22 @@ const advice: Partial<Record<ErrorCode, string>> = {
 /** Whether the engine itself reports unreadable files. Similar errors from other parts of the node do not count. */
 export function isEngineDamage(error: unknown): boolean {
   if (isDiskFullError(error)) return false;
-  const text = messageOf(error);
-  return /^(Corruption|IO error): /.test(text) && kinds.find(([pattern]) => pattern.test(text))?.[1] === 'CORRUPT';
+  const message = messageOf(error);
+  return (
+    /^(Corruption|IO error): /.test(message) &&
+    errorPatterns.find(([pattern]) => pattern.test(message))?.[1] === 'CORRUPT'
+  );
 }
 
 /** Maps a failure to open to LOCKED, DENIED, DISK_FULL or CORRUPT, and to CLOSED if the cause is unknown. */
 export function openError(path: string, cause: unknown): RingraftError {
-  const text = messageOf(cause);
+  const message = messageOf(cause);
   if (isDiskFullError(cause))
-    return new RingraftError('DISK_FULL', `${path} cannot be opened, because the disk is full: ${text}`, { cause });
-  const [, code, what] = kinds.find(([pattern]) => pattern.test(text)) ?? [
+    return new RingraftError('DISK_FULL', `${path} cannot be opened, because the disk is full: ${message}`, { cause });
+  const [, code, description] = errorPatterns.find(([pattern]) => pattern.test(message)) ?? [
     undefined,
     'CLOSED' as const,
     'cannot be opened',
   ];
-  return new RingraftError(code, `${path} ${what}: ${text}${advice[code] ?? ''}`, { cause });
+  return new RingraftError(code, `${path} ${description}: ${message}${adviceByCode[code] ?? ''}`, { cause });
 }

@@ -5,31 +5,31 @@
  */
 import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange, SeparatedValues } from './engine.js';
 
-export class EnginePart implements Engine {
+export class NamespacedEngine implements Engine {
   readonly name: string;
-  readonly apart?: SeparatedValues;
+  readonly separatedValues?: SeparatedValues;
 
   constructor(
     private readonly engine: Engine,
-    private readonly tag: number,
+    private readonly prefixByte: number,
   ) {
     this.name = engine.name;
-    const { apart } = engine;
-    if (apart === undefined) return;
-    this.apart = {
-      ...apart,
+    const { separatedValues } = engine;
+    if (separatedValues === undefined) return;
+    this.separatedValues = {
+      ...separatedValues,
       probe: (keys, callback) =>
-        apart.probe(
-          keys.map((key) => this.keyOf(key)),
+        separatedValues.probe(
+          keys.map((key) => this.prefixKey(key)),
           callback,
         ),
-      liveBytesIn: (gte, lt) => apart.liveBytesIn(this.keyOf(gte), this.keyOf(lt)),
+      liveBytesIn: (gte, lt) => separatedValues.liveBytesIn(this.prefixKey(gte), this.prefixKey(lt)),
     };
   }
 
-  private keyOf(key: Buffer): Buffer {
+  private prefixKey(key: Buffer): Buffer {
     const bytes = Buffer.allocUnsafe(key.length + 1);
-    bytes[0] = this.tag;
+    bytes[0] = this.prefixByte;
     key.copy(bytes, 1);
     return bytes;
   }
@@ -44,15 +44,15 @@ export class EnginePart implements Engine {
 
   getMany: Engine['getMany'] = (keys, callback) =>
     this.engine.getMany(
-      keys.map((key) => this.keyOf(key)),
+      keys.map((key) => this.prefixKey(key)),
       callback,
     );
 
   batch(): EngineBatch {
     const batch = this.engine.batch();
     return {
-      put: (key, value) => batch.put(this.keyOf(key), value),
-      delete: (key) => batch.delete(this.keyOf(key)),
+      put: (key, value) => batch.put(this.prefixKey(key), value),
+      delete: (key) => batch.delete(this.prefixKey(key)),
       get size() {
         return batch.size;
       },
@@ -61,11 +61,11 @@ export class EnginePart implements Engine {
   }
 
   iterate(range: EngineRange): EngineIterator {
-    const iterator = this.engine.iterate({ ...range, gte: this.keyOf(range.gte), lt: this.keyOf(range.lt) });
+    const iterator = this.engine.iterate({ ...range, gte: this.prefixKey(range.gte), lt: this.prefixKey(range.lt) });
     return {
       next: (count, callback) =>
-        iterator.next(count, (error, pairs) => callback(error, error === undefined ? pairs.map(inPart) : pairs)),
-      seek: (key) => iterator.seek(this.keyOf(key)),
+        iterator.next(count, (error, pairs) => callback(error, error === undefined ? pairs.map(stripPrefix) : pairs)),
+      seek: (key) => iterator.seek(this.prefixKey(key)),
       close: (callback) => iterator.close(callback),
     };
   }
@@ -74,9 +74,9 @@ export class EnginePart implements Engine {
     return [];
   }
 
-  compactRange: Engine['compactRange'] = (gte, lt) => this.engine.compactRange(this.keyOf(gte), this.keyOf(lt));
+  compactRange: Engine['compactRange'] = (gte, lt) => this.engine.compactRange(this.prefixKey(gte), this.prefixKey(lt));
   approximateBytes: Engine['approximateBytes'] = (gte, lt) =>
-    this.engine.approximateBytes(this.keyOf(gte), this.keyOf(lt));
+    this.engine.approximateBytes(this.prefixKey(gte), this.prefixKey(lt));
 }
 
-const inPart = ([key, value]: EnginePair): EnginePair => [key.subarray(1), value];
+const stripPrefix = ([key, value]: EnginePair): EnginePair => [key.subarray(1), value];

@@ -15,7 +15,7 @@
  * 7. An on-disk engine fails a batch or an iterator that outlives `close`: the callback gets an error, and nothing is
  *    written.
  */
-import type { Deletions } from './deletions.js';
+import type { DeletionSampler } from './deletions.js';
 import type { StoredKey } from './table-file.js';
 
 export type EngineCallback<T> = (error: Error | undefined, result: T) => void;
@@ -90,7 +90,7 @@ export type ValueFileMetrics = {
 /** Access to the value files in which an engine keeps large values outside its LSM tree (`src/storage/value-files`). */
 export type SeparatedValues = {
   /** Describes, for the operator, the files that are missing or truncated. Must be called before any write. */
-  check(): Promise<readonly string[]>;
+  findDamagedFiles(): Promise<readonly string[]>;
   /**
    * Like `getMany`, but reads only the tree and no value file, to find out whether the tree is readable. The results
    * may be pointers.
@@ -110,14 +110,17 @@ export type SeparatedValues = {
    * reopened.
    */
   hasRunOutOfSpace(): boolean;
-  figures(): ValueFileMetrics;
+  metrics(): ValueFileMetrics;
 };
 
 /**
  * Lets a lookup skip values larger than `maxBytes`. For such a value it calls `onSkipped` with the approximate size,
  * and returns undefined.
  */
-export type Skipping = { readonly maxBytes: number; readonly onSkipped: (at: number, bytes: number) => void };
+export type SkipLargeValues = {
+  readonly maxBytes: number;
+  readonly onSkipped: (keyIndex: number, bytes: number) => void;
+};
 
 export type EngineMemoryUse = {
   /** All memtables, including those that are being flushed or that an iterator still reads. */
@@ -140,13 +143,13 @@ export type Engine = {
    */
   readonly recover?: (maxMs: number) => Promise<boolean>;
   /**
-   * Returns the values in the order of `keys`, with undefined for a missing key. `skipping` applies only to values in
+   * Returns the values in the order of `keys`, with undefined for a missing key. `skipLarge` applies only to values in
    * value files, because the tree does not report sizes.
    */
   getMany(
     keys: readonly Buffer[],
     callback: EngineCallback<readonly (Buffer | undefined)[]>,
-    skipping?: Skipping,
+    skipLarge?: SkipLargeValues,
   ): void;
   batch(): EngineBatch;
   iterate(range: EngineRange): EngineIterator;
@@ -155,9 +158,9 @@ export type Engine = {
   /** The memory that the engine holds now. Absent, or undefined, if it cannot tell or is not open. */
   readonly memoryUse?: () => EngineMemoryUse | undefined;
   /** Samples of deleted keys. Absent if deletions leave no tombstones in this engine. */
-  readonly deletions?: Deletions;
+  readonly deletions?: DeletionSampler;
   /** The value files. Absent if all values are in the tree. */
-  readonly apart?: SeparatedValues;
+  readonly separatedValues?: SeparatedValues;
   /**
    * Compacts a range, which frees its space and drops its tombstones. RocksDB may drop the tombstones only shortly
    * after another batch was written and an iterator was closed after that.

@@ -3,7 +3,7 @@ export * from './choice.js';
 export * from './deletions.js';
 export * from './engine.js';
 export { accessAdvice, isEngineDamage } from './engine-errors.js';
-export { EnginePart } from './engine-part.js';
+export { NamespacedEngine } from './engine-part.js';
 export { openEngine } from './open.js';
 export { rocksdbDirectory } from './rocks-binding.js';
 export { decompress } from './snappy.js';

@@ -18,7 +18,7 @@ import { basename, dirname, join } from 'node:path';
 import { brotliDecompressSync } from 'node:zlib';
 import { RingraftError } from '../../base/index.js';
 
-const suffix = '.br';
+const compressedSuffix = '.br';
 
 /** The compressed builds for this machine, relative to `directory`. */
 function packedBuildsIn(directory: string): readonly string[] {
@@ -27,7 +27,7 @@ function packedBuildsIn(directory: string): readonly string[] {
     return platform === process.platform && architectures.split('+').includes(process.arch);
   };
   const paths = readdirSync(directory, { recursive: true, encoding: 'utf8' });
-  return paths.filter((path) => path.endsWith(suffix) && isForThisMachine(path)).sort();
+  return paths.filter((path) => path.endsWith(compressedSuffix) && isForThisMachine(path)).sort();
 }
 
 /** Code is loaded from this directory, so no other user may have created it or be able to write to it. */
@@ -41,29 +41,30 @@ function privateDirectoryIn(parent: string): string {
   throw new RingraftError('CONFIG', `${directory} is not private to this user: remove it, or set TMPDIR`);
 }
 
-function unpack(packed: Buffer, path: string): void {
-  const build = brotliDecompressSync(packed);
-  const isThere = (): boolean => existsSync(path) && readFileSync(path).equals(build);
-  if (isThere()) return;
-  const partial = `${path}.${process.pid}.tmp`;
+function unpack(compressed: Buffer, path: string): void {
+  const build = brotliDecompressSync(compressed);
+  const isUnpacked = (): boolean => existsSync(path) && readFileSync(path).equals(build);
+  if (isUnpacked()) return;
+  const tempPath = `${path}.${process.pid}.tmp`;
   mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(partial, build);
+  writeFileSync(tempPath, build);
   try {
-    renameSync(partial, path);
+    renameSync(tempPath, path);
   } catch (error) {
     // Windows does not replace a file that another node has unpacked and loaded meanwhile.
-    rmSync(partial, { force: true });
-    if (!isThere()) throw error;
+    rmSync(tempPath, { force: true });
+    if (!isUnpacked()) throw error;
   }
 }
 
 /** Returns the directory whose `prebuilds` hold this machine's builds: `directory` itself, unless they are compressed there. */
-export function withUnpackedBuilds(directory: string, temporary = tmpdir()): string {
-  const builds = packedBuildsIn(directory).map((path) => ({ path, packed: readFileSync(join(directory, path)) }));
+export function withUnpackedBuilds(directory: string, tempDirectory = tmpdir()): string {
+  const builds = packedBuildsIn(directory).map((path) => ({ path, compressed: readFileSync(join(directory, path)) }));
   if (builds.length === 0) return directory;
   const hash = createHash('sha256');
-  for (const { packed } of builds) hash.update(packed);
-  const target = join(privateDirectoryIn(temporary), hash.digest('hex').slice(0, 16));
-  for (const { path, packed } of builds) unpack(packed, join(target, path.slice(0, -suffix.length)));
-  return target;
+  for (const { compressed } of builds) hash.update(compressed);
+  const targetDirectory = join(privateDirectoryIn(tempDirectory), hash.digest('hex').slice(0, 16));
+  for (const { path, compressed } of builds)
+    unpack(compressed, join(targetDirectory, path.slice(0, -compressedSuffix.length)));
+  return targetDirectory;
 }

@@ -19,7 +19,7 @@ export function loadRocksdb(): Promise<typeof import('level-rocksdb')> {
   return import('level-rocksdb');
 }
 
-const probe = `try {
+const probeScript = `try {
   process.dlopen({ exports: {} }, process.argv[1]);
 } catch ({ message }) {
   process.stdout.write(message);
@@ -40,9 +40,9 @@ export async function rocksdbLoadFailure(): Promise<string | undefined> {
     return firstLine(messageOf(error));
   }
   return new Promise((resolve) => {
-    execFile(process.execPath, ['-e', probe, file], (error, stdout) => {
-      const aborted = `its build is incompatible with Node ${process.versions.node} (${error?.signal ?? error?.code})`;
-      resolve(error === null ? undefined : firstLine(stdout) || aborted);
+    execFile(process.execPath, ['-e', probeScript, file], (error, stdout) => {
+      const abortMessage = `its build is incompatible with Node ${process.versions.node} (${error?.signal ?? error?.code})`;
+      resolve(error === null ? undefined : firstLine(stdout) || abortMessage);
     });
   });
 }

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { RocksBinding, RocksChainedBatch, RocksIterator, RocksLevel } from 'level-rocksdb';
 import { assert, emptyBytes, RingraftError } from '../../base/index.js';
-import { type DeletionSample, Deletions } from './deletions.js';
+import { type DeletionSample, DeletionSampler } from './deletions.js';
 import type {
   Engine,
   EngineBatch,
@@ -26,8 +26,8 @@ import { loadRocksdb } from './rocks-binding.js';
 const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
 /** A larger batch is not reused, so that garbage collection frees its memory. */
-const maxKeptBytes = 2 * 1024 * 1024;
-const maxSpares = 2;
+const maxPooledBatchBytes = 2 * 1024 * 1024;
+const maxPooledBatches = 2;
 
 const recoveryPauseMs = 100;
 const maxRecoveryMs = 20_000;
@@ -39,7 +39,7 @@ const unusedKey = Buffer.of(0);
  * hundreds of megabytes would pile up. Batches are therefore reused, together with their memory.
  */
 class BatchPool {
-  private readonly spares: RocksChainedBatch[] = [];
+  private readonly freeBatches: RocksChainedBatch[] = [];
   /** Whether a write has failed. */
   hasFailed = false;
   /** The binding checks nothing: a write or a seek after the database was closed is a segmentation fault. */
@@ -47,14 +47,14 @@ class BatchPool {
 
   constructor(private readonly db: RocksBinding) {}
 
-  take(): RocksChainedBatch {
-    return this.spares.pop() ?? this.db.batch();
+  acquire(): RocksChainedBatch {
+    return this.freeBatches.pop() ?? this.db.batch();
   }
 
-  giveBack(batch: RocksChainedBatch, bytes: number): void {
-    if (bytes > maxKeptBytes || this.spares.length === maxSpares) return;
+  release(batch: RocksChainedBatch, bytes: number): void {
+    if (bytes > maxPooledBatchBytes || this.freeBatches.length === maxPooledBatches) return;
     batch._clear();
-    this.spares.push(batch);
+    this.freeBatches.push(batch);
   }
 }
 
@@ -62,35 +62,35 @@ class RocksBatch implements EngineBatch {
   size = 0;
   private bytes = 0;
   private batch: RocksChainedBatch | undefined;
-  private readonly deleted: DeletionSample[] = [];
+  private readonly deletionSamples: DeletionSample[] = [];
 
   constructor(
-    private readonly memory: BatchPool,
-    private readonly deletions: Deletions,
+    private readonly pool: BatchPool,
+    private readonly deletions: DeletionSampler,
   ) {
-    this.batch = memory.take();
+    this.batch = pool.acquire();
   }
 
   /** The native batch. After the write it returns to the pool, and another `RocksBatch` may own it. */
-  private get open(): RocksChainedBatch {
+  private get nativeBatch(): RocksChainedBatch {
     assert(this.batch !== undefined, 'a batch must not be used after it was written');
     return this.batch;
   }
 
   put(key: Buffer, value: Buffer): void {
     assert(key.length > 0, 'a key must not be empty');
-    this.open._put(key, value);
+    this.nativeBatch._put(key, value);
     this.size++;
     this.bytes += key.length + value.length;
   }
 
   delete(key: Buffer): void {
     assert(key.length > 0, 'a key must not be empty');
-    this.open._del(key);
+    this.nativeBatch._del(key);
     this.size++;
     this.bytes += key.length;
     const sample = this.deletions.sample(key);
-    if (sample !== undefined) this.deleted.push(sample);
+    if (sample !== undefined) this.deletionSamples.push(sample);
   }
 
   /**
@@ -100,27 +100,27 @@ class RocksBatch implements EngineBatch {
    * would stop. That would break rule 3 of the engine contract.
    */
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
-    const batch = this.open;
+    const batch = this.nativeBatch;
     this.batch = undefined;
-    if (this.memory.isClosed) {
-      setImmediate(callback, notOpen());
+    if (this.pool.isClosed) {
+      setImmediate(callback, notOpenError());
       return;
     }
     batch._write({ sync: true }, (error) => {
-      this.memory.giveBack(batch, this.bytes);
-      this.deletions.add(this.deleted);
-      if (error) this.memory.hasFailed = true;
+      this.pool.release(batch, this.bytes);
+      this.deletions.add(this.deletionSamples);
+      if (error) this.pool.hasFailed = true;
       callback(error ?? undefined);
     });
   }
 }
 
 const asciiBytes = Array.from({ length: 0x80 }, (_, byte) => Buffer.of(byte));
-const otherByte = Buffer.of(0xff);
+const nonAsciiByte = Buffer.of(0xff);
 
 /** The binding decodes a string as UTF-8, which preserves only ASCII. */
 const firstByteOf = (text: string): Buffer =>
-  text === '' ? emptyBytes : (asciiBytes[text.charCodeAt(0)] ?? otherByte);
+  text === '' ? emptyBytes : (asciiBytes[text.charCodeAt(0)] ?? nonAsciiByte);
 
 class RocksRangeIterator implements EngineIterator {
   constructor(
@@ -130,34 +130,34 @@ class RocksRangeIterator implements EngineIterator {
 
   next(count: number, callback: EngineCallback<readonly EnginePair[]>): void {
     if (this.database.isClosed) {
-      setImmediate(callback, notOpen(), []);
+      setImmediate(callback, notOpenError(), []);
       return;
     }
     const pairs: EnginePair[] = [];
-    const step = (): void => {
+    const readNext = (): void => {
       this.iterator.next((error, key, value) => {
         if (error) return callback(error, pairs);
         if (key === undefined) return callback(undefined, pairs);
-        this.add(pairs, key, value);
-        this.takeReadAhead(pairs, count);
+        this.addPair(pairs, key, value);
+        this.drainReadAhead(pairs, count);
         // The binding's first read returns a single pair, without read-ahead.
         if (pairs.length > 1 || count === 1 || this.iterator.finished) callback(undefined, pairs);
-        else step();
+        else readNext();
       });
     };
-    step();
+    readNext();
   }
 
   /** Drains the read-ahead buffer directly. Through `next`, each pair would cost a turn of the event loop. */
-  private takeReadAhead(pairs: EnginePair[], count: number): void {
+  private drainReadAhead(pairs: EnginePair[], count: number): void {
     const { cache } = this.iterator;
     while (cache !== null && cache.length > 0 && pairs.length < count) {
       const key = cache.pop() as Buffer;
-      this.add(pairs, key, cache.pop());
+      this.addPair(pairs, key, cache.pop());
     }
   }
 
-  private add(pairs: EnginePair[], key: Buffer, value: Buffer | string | undefined): void {
+  private addPair(pairs: EnginePair[], key: Buffer, value: Buffer | string | undefined): void {
     pairs.push([key, typeof value === 'string' ? firstByteOf(value) : (value ?? emptyBytes)]);
   }
 
@@ -174,9 +174,9 @@ class RocksRangeIterator implements EngineIterator {
 
 class RocksEngine implements Engine {
   readonly name = 'rocksdb';
-  readonly deletions = new Deletions();
+  readonly deletions = new DeletionSampler();
   private level: RocksLevel | undefined;
-  private batches: BatchPool | undefined;
+  private batchPool: BatchPool | undefined;
 
   constructor(
     private readonly path: string,
@@ -184,7 +184,7 @@ class RocksEngine implements Engine {
   ) {}
 
   private get db(): RocksBinding {
-    if (this.level === undefined) throw notOpen();
+    if (this.level === undefined) throw notOpenError();
     return this.level.db.db;
   }
 
@@ -208,15 +208,15 @@ class RocksEngine implements Engine {
         },
       );
     });
-    this.batches = new BatchPool(this.db);
+    this.batchPool = new BatchPool(this.db);
   }
 
   async close(): Promise<void> {
-    if (this.batches?.hasFailed === true) await this.untilRecovered();
+    if (this.batchPool?.hasFailed === true) await this.waitForRecovery();
     const { level } = this;
     this.level = undefined;
-    if (this.batches !== undefined) this.batches.isClosed = true;
-    this.batches = undefined;
+    if (this.batchPool !== undefined) this.batchPool.isClosed = true;
+    this.batchPool = undefined;
     if (level === undefined) return;
     await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
   }
@@ -225,7 +225,7 @@ class RocksEngine implements Engine {
    * Waits for RocksDB's background recovery, unless the disk has no space for a table file, in which case it cannot
    * succeed.
    */
-  private async untilRecovered(): Promise<void> {
+  private async waitForRecovery(): Promise<void> {
     const { bavail, bsize } = await statfs(this.path);
     if (bavail * bsize >= this.memory.writeBufferBytes) await this.recover(maxRecoveryMs);
   }
@@ -235,7 +235,7 @@ class RocksEngine implements Engine {
    * error_handler.cc). Closing it between two tries never returns: that thread ends without clearing `recovery_in_prog_`.
    */
   readonly recover = async (maxMs: number): Promise<boolean> => {
-    for (let waitedMs = 0; this.batches !== undefined; waitedMs += recoveryPauseMs) {
+    for (let waitedMs = 0; this.batchPool !== undefined; waitedMs += recoveryPauseMs) {
       if (await this.acceptsWrites()) return true;
       if (waitedMs >= maxMs) break;
       await setTimeout(recoveryPauseMs);
@@ -254,8 +254,8 @@ class RocksEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    if (this.batches === undefined) throw notOpen();
-    return new RocksBatch(this.batches, this.deletions);
+    if (this.batchPool === undefined) throw notOpenError();
+    return new RocksBatch(this.batchPool, this.deletions);
   }
 
   iterate({
@@ -266,7 +266,7 @@ class RocksEngine implements Engine {
     firstBytesOnly = false,
     readAheadBytes,
   }: EngineRange): EngineIterator {
-    if (this.batches === undefined) throw notOpen();
+    if (this.batchPool === undefined) throw notOpenError();
     const options = {
       gte,
       lt,
@@ -277,7 +277,7 @@ class RocksEngine implements Engine {
       valueAsBuffer: !keysOnly && !firstBytesOnly,
       ...(readAheadBytes === undefined ? {} : { highWaterMark: readAheadBytes }),
     };
-    return new RocksRangeIterator(this.db.iterator(options), this.batches);
+    return new RocksRangeIterator(this.db.iterator(options), this.batchPool);
   }
 
   readonly memoryUse = (): EngineMemoryUse | undefined => {
@@ -297,15 +297,17 @@ class RocksEngine implements Engine {
 
   tables(): readonly EngineTable[] {
     const listing = this.db.getProperty('rocksdb.sstables');
-    const compactedFrom = listing.indexOf('\n--- level 1 ');
-    return [...listing.matchAll(tableLine)].map(({ 1: number, 2: bytes, 3: first, 4: from, 5: to, index }) => ({
-      path: join(this.path, `${(number as string).padStart(6, '0')}.sst`),
-      bytes: Number(bytes),
-      isCompacted: index > compactedFrom,
-      beginsWith: ({ userKey, sequence, type }) =>
-        first === `'${userKey.toString('hex').toUpperCase()}' seq:${sequence}, type:${type}`,
-      keys: { gte: Buffer.from(from as string, 'hex'), lte: Buffer.from(to as string, 'hex') },
-    }));
+    const levelOneOffset = listing.indexOf('\n--- level 1 ');
+    return [...listing.matchAll(tableLinePattern)].map(
+      ({ 1: fileNumber, 2: bytes, 3: firstKeyText, 4: firstKeyHex, 5: lastKeyHex, index }) => ({
+        path: join(this.path, `${(fileNumber as string).padStart(6, '0')}.sst`),
+        bytes: Number(bytes),
+        isCompacted: index > levelOneOffset,
+        beginsWith: ({ userKey, sequence, type }) =>
+          firstKeyText === `'${userKey.toString('hex').toUpperCase()}' seq:${sequence}, type:${type}`,
+        keys: { gte: Buffer.from(firstKeyHex as string, 'hex'), lte: Buffer.from(lastKeyHex as string, 'hex') },
+      }),
+    );
   }
 
   /**
@@ -330,10 +332,10 @@ class RocksEngine implements Engine {
  * Matches the number, size, sequence numbers, first key and last key of a table file:
  *   8:8914[1 .. 500]['6B30' seq:1, type:1 .. '6B39' seq:100, type:1](0)
  */
-const tableLine =
+const tableLinePattern =
   /^ (\d+):(\d+)\[\d+ \.\. \d+\]\[('([0-9A-F]*)' seq:\d+, type:\d+) \.\. '([0-9A-F]*)' seq:\d+, type:\d+\]/gm;
 
-const notOpen = (): RingraftError => new RingraftError('CLOSED', 'the engine is not open');
+const notOpenError = (): RingraftError => new RingraftError('CLOSED', 'the engine is not open');
 
 /** One RocksDB database in this directory. `open` rejects with LOCKED when another process has it. */
 export const rocksEngine = (path: string, memory = defaultMemory): Engine => new RocksEngine(path, memory);

@@ -7,33 +7,33 @@ const literalTag = 0;
 /** A longer literal stores its length after the tag: the tag values 60 to 63 mean a length field of 1 to 4 bytes. */
 const maxShortLiteral = 60;
 
-type Copy = { readonly length: number; readonly distance: number; readonly next: number };
+type CopyElement = { readonly length: number; readonly distance: number; readonly nextOffset: number };
 
-/** Decodes the copy element at `at`. */
-function copyAt(bytes: Buffer, at: number): Copy {
-  const tag = bytes[at] as number;
-  const byte = (offset: number): number => bytes[at + offset] ?? 0;
+/** Decodes the copy element at `offset`. */
+function copyAt(bytes: Buffer, offset: number): CopyElement {
+  const tag = bytes[offset] as number;
+  const byte = (delta: number): number => bytes[offset + delta] ?? 0;
   switch (tag & 3) {
     case 1:
-      return { length: 4 + ((tag >> 2) & 7), distance: ((tag >> 5) << 8) | byte(1), next: at + 2 };
+      return { length: 4 + ((tag >> 2) & 7), distance: ((tag >> 5) << 8) | byte(1), nextOffset: offset + 2 };
     case 2:
-      return { length: 1 + (tag >> 2), distance: byte(1) | (byte(2) << 8), next: at + 3 };
+      return { length: 1 + (tag >> 2), distance: byte(1) | (byte(2) << 8), nextOffset: offset + 3 };
     default:
       return {
         length: 1 + (tag >> 2),
         distance: (byte(1) | (byte(2) << 8) | (byte(3) << 16) | (byte(4) << 24)) >>> 0,
-        next: at + 5,
+        nextOffset: offset + 5,
       };
   }
 }
 
-/** Locates the bytes of the literal element at `at`. */
-function literalAt(bytes: Buffer, at: number): { readonly from: number; readonly length: number } {
-  const short = (bytes[at] as number) >> 2;
-  if (short < maxShortLiteral) return { from: at + 1, length: short + 1 };
-  const width = short - maxShortLiteral + 1;
-  const from = at + 1 + width;
-  return { from, length: from > bytes.length ? 0 : bytes.readUIntLE(at + 1, width) + 1 };
+/** Locates the bytes of the literal element at `offset`. */
+function literalAt(bytes: Buffer, offset: number): { readonly start: number; readonly length: number } {
+  const shortLength = (bytes[offset] as number) >> 2;
+  if (shortLength < maxShortLiteral) return { start: offset + 1, length: shortLength + 1 };
+  const lengthFieldBytes = shortLength - maxShortLiteral + 1;
+  const start = offset + 1 + lengthFieldBytes;
+  return { start, length: start > bytes.length ? 0 : bytes.readUIntLE(offset + 1, lengthFieldBytes) + 1 };
 }
 
 /**
@@ -41,33 +41,33 @@ function literalAt(bytes: Buffer, at: number): { readonly from: number; readonly
  * what it can. Returns undefined if the input is not valid Snappy.
  */
 export function decompress(bytes: Buffer, maxBytes?: number): Buffer | undefined {
-  let total = 0;
-  let at = 0;
+  let uncompressedBytes = 0;
+  let offset = 0;
   for (let shift = 1; ; shift *= 128) {
-    const byte = bytes[at++];
-    if (byte === undefined || at > 5) return undefined;
-    total += (byte & 0x7f) * shift;
+    const byte = bytes[offset++];
+    if (byte === undefined || offset > 5) return undefined;
+    uncompressedBytes += (byte & 0x7f) * shift;
     if (byte < 0x80) break;
   }
   // No element expands by more than this factor. The check keeps a damaged length from exhausting memory.
-  if (maxBytes === undefined && total > 64 * bytes.length) return undefined;
-  const found = Buffer.allocUnsafe(Math.min(total, maxBytes ?? total));
-  let filled = 0;
-  while (filled < found.length) {
-    if (at >= bytes.length) return maxBytes === undefined ? undefined : found.subarray(0, filled);
-    if (((bytes[at] as number) & 3) === literalTag) {
-      const { from, length } = literalAt(bytes, at);
-      filled += bytes.copy(found, filled, Math.min(from, bytes.length), from + length);
-      at = from + length;
+  if (maxBytes === undefined && uncompressedBytes > 64 * bytes.length) return undefined;
+  const output = Buffer.allocUnsafe(Math.min(uncompressedBytes, maxBytes ?? uncompressedBytes));
+  let outputLength = 0;
+  while (outputLength < output.length) {
+    if (offset >= bytes.length) return maxBytes === undefined ? undefined : output.subarray(0, outputLength);
+    if (((bytes[offset] as number) & 3) === literalTag) {
+      const { start, length } = literalAt(bytes, offset);
+      outputLength += bytes.copy(output, outputLength, Math.min(start, bytes.length), start + length);
+      offset = start + length;
       continue;
     }
-    const { length, distance, next } = copyAt(bytes, at);
-    at = next;
-    if (at > bytes.length) continue;
-    if (distance === 0 || distance > filled) return undefined;
+    const { length, distance, nextOffset } = copyAt(bytes, offset);
+    offset = nextOffset;
+    if (offset > bytes.length) continue;
+    if (distance === 0 || distance > outputLength) return undefined;
     // Copies byte by byte, because source and destination may overlap.
-    const end = Math.min(filled + length, found.length);
-    for (; filled < end; filled++) found[filled] = found[filled - distance] as number;
+    const end = Math.min(outputLength + length, output.length);
+    for (; outputLength < end; outputLength++) output[outputLength] = output[outputLength - distance] as number;
   }
-  return found;
+  return output;
 }

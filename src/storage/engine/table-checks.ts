@@ -7,33 +7,36 @@
 
 import { stat } from 'node:fs/promises';
 import { basename } from 'node:path';
-import { append, isMissing } from '../../base/index.js';
+import { append, isFileNotFound } from '../../base/index.js';
 import type { Engine, EngineTable, KeyRange } from './engine.js';
 import { firstKeyIn, gapsIn } from './table-file.js';
 
 type TableProblem = {
   /** A description for the operator. */
-  readonly what: string;
+  readonly description: string;
   /** Whether the whole file is untrustworthy. If not, blocks that match their checksums can be trusted. */
-  readonly isWhole: boolean;
+  readonly affectsWholeFile: boolean;
 };
 
 /**
  * Checks the size and the first key of a file, and reads the rest only if the first key is wrong. Undefined if nothing
  * is wrong.
  */
-async function problemIn({ path, bytes, beginsWith }: EngineTable): Promise<TableProblem | undefined> {
+async function checkTableFile({ path, bytes, beginsWith }: EngineTable): Promise<TableProblem | undefined> {
   const name = basename(path);
   try {
     const { size } = await stat(path);
-    if (size !== bytes) return { what: `${name} has ${size} bytes instead of ${bytes}`, isWhole: true };
-    const first = await firstKeyIn(path);
-    if (first !== undefined && beginsWith(first)) return undefined;
+    if (size !== bytes) return { description: `${name} has ${size} bytes instead of ${bytes}`, affectsWholeFile: true };
+    const firstKey = await firstKeyIn(path);
+    if (firstKey !== undefined && beginsWith(firstKey)) return undefined;
     const [gap] = await gapsIn(path);
-    if (gap !== undefined && gap.after === undefined) return { what: `${name} is unreadable`, isWhole: false };
-    return first === undefined ? undefined : { what: `${name} has the contents of a different file`, isWhole: true };
+    if (gap !== undefined && gap.after === undefined)
+      return { description: `${name} is unreadable`, affectsWholeFile: false };
+    return firstKey === undefined
+      ? undefined
+      : { description: `${name} has the contents of a different file`, affectsWholeFile: true };
   } catch (error) {
-    if (isMissing(error)) return { what: `${name} is missing`, isWhole: true };
+    if (isFileNotFound(error)) return { description: `${name} is missing`, affectsWholeFile: true };
     throw error;
   }
 }
@@ -43,23 +46,23 @@ const isListed = (engine: Engine, table: EngineTable): boolean =>
   engine.tables().some(({ path }) => path === table.path);
 
 /** Describes, for the operator, each table file that does not match the manifest. */
-export async function wrongTables(engine: Engine): Promise<readonly string[]> {
-  const wrong: string[] = [];
+export async function findTableProblems(engine: Engine): Promise<readonly string[]> {
+  const problems: string[] = [];
   for (const table of engine.tables()) {
-    const found = await problemIn(table);
-    if (found !== undefined && isListed(engine, table)) wrong.push(found.what);
+    const problem = await checkTableFile(table);
+    if (problem !== undefined && isListed(engine, table)) problems.push(problem.description);
   }
-  return wrong;
+  return problems;
 }
 
-const first = Buffer.alloc(0);
-const last = Buffer.alloc(8, 0xff);
+const minKey = Buffer.alloc(0);
+const maxKey = Buffer.alloc(8, 0xff);
 
-async function unreadableIn(engine: Engine, table: EngineTable): Promise<readonly KeyRange[]> {
-  const { gte, lte } = table.keys ?? { gte: first, lte: last };
-  if ((await problemIn(table))?.isWhole) return isListed(engine, table) ? [{ gte, lte }] : [];
+async function unreadableRangesIn(engine: Engine, table: EngineTable): Promise<readonly KeyRange[]> {
+  const { gte, lte } = table.keys ?? { gte: minKey, lte: maxKey };
+  if ((await checkTableFile(table))?.affectsWholeFile) return isListed(engine, table) ? [{ gte, lte }] : [];
   const gaps = await gapsIn(table.path).catch((error: unknown) => {
-    if (isMissing(error) && !isListed(engine, table)) return [];
+    if (isFileNotFound(error) && !isListed(engine, table)) return [];
     throw error;
   });
   return gaps.map(({ after, before }) => ({ gte: after ?? gte, lte: before ?? lte }));
@@ -69,15 +72,15 @@ async function unreadableIn(engine: Engine, table: EngineTable): Promise<readonl
  * Reads all table files and returns the key ranges that are unreadable. Keys outside these ranges are intact. Keys
  * inside them may be missing or stale.
  */
-export async function unreadableRanges(engine: Engine, goesOn: () => void): Promise<readonly KeyRange[]> {
+export async function unreadableRanges(engine: Engine, throwIfAborted: () => void): Promise<readonly KeyRange[]> {
   const ranges: KeyRange[] = [];
-  const seen = new Set<string>();
+  const checkedPaths = new Set<string>();
   // Lists the files again each time, because compactions replace them meanwhile.
   for (;;) {
-    goesOn();
-    const table = engine.tables().find(({ path }) => !seen.has(path));
+    throwIfAborted();
+    const table = engine.tables().find(({ path }) => !checkedPaths.has(path));
     if (table === undefined) return ranges;
-    seen.add(table.path);
-    append(ranges, await unreadableIn(engine, table));
+    checkedPaths.add(table.path);
+    append(ranges, await unreadableRangesIn(engine, table));
   }
 }

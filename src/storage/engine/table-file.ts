@@ -26,7 +26,7 @@ const keySuffixBytes = 8;
 const headBytes = 8192;
 const readAheadBytes = 1024 * 1024;
 
-type Block = { readonly offset: number; readonly bytes: number };
+type BlockHandle = { readonly offset: number; readonly bytes: number };
 
 export type StoredKey = { readonly userKey: Buffer; readonly sequence: bigint; readonly type: number };
 
@@ -34,13 +34,13 @@ export type StoredKey = { readonly userKey: Buffer; readonly sequence: bigint; r
 class VarintReader {
   constructor(
     private readonly bytes: Buffer,
-    public at: number,
+    public offset: number,
   ) {}
 
   next(): number {
     let value = 0;
     for (let scale = 1; scale < 2 ** 53; scale *= 128) {
-      const byte = this.bytes[this.at++];
+      const byte = this.bytes[this.offset++];
       if (byte === undefined) break;
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
@@ -51,14 +51,14 @@ class VarintReader {
 
 /** Returns the key of the first entry of a block. A prefix of the block is enough. */
 function firstKeyOf(block: Buffer): StoredKey | undefined {
-  const numbers = new VarintReader(block, 0);
-  const [shared, length] = [numbers.next(), numbers.next()];
-  numbers.next();
-  const end = numbers.at + length;
-  if (shared !== 0 || !(length > keySuffixBytes) || end > block.length) return undefined;
+  const varints = new VarintReader(block, 0);
+  const [sharedPrefixBytes, keyBytes] = [varints.next(), varints.next()];
+  varints.next();
+  const end = varints.offset + keyBytes;
+  if (sharedPrefixBytes !== 0 || !(keyBytes > keySuffixBytes) || end > block.length) return undefined;
   const suffix = block.readBigUInt64LE(end - keySuffixBytes);
   return {
-    userKey: block.subarray(numbers.at, end - keySuffixBytes),
+    userKey: block.subarray(varints.offset, end - keySuffixBytes),
     sequence: suffix >> 8n,
     type: Number(suffix & 0xffn),
   };
@@ -84,44 +84,44 @@ export async function firstKeyIn(path: string): Promise<StoredKey | undefined> {
 }
 
 /** The key range from `after` to `before`. An undefined bound means the start or the end of the table. */
-export type Gap = { readonly after: Buffer | undefined; readonly before: Buffer | undefined };
+export type UnreadableKeyRange = { readonly after: Buffer | undefined; readonly before: Buffer | undefined };
 
 /** Returns the key ranges of the blocks that fail their checksums. Rejects on file system errors. */
-export async function gapsIn(path: string): Promise<readonly Gap[]> {
+export async function gapsIn(path: string): Promise<readonly UnreadableKeyRange[]> {
   const file = await open(path, 'r');
   try {
     const table = new TableReader(file, (await file.stat()).size);
     const blocks = await table.dataBlocks();
-    return blocks === undefined ? [{ after: undefined, before: undefined }] : await gapsAmong(table, blocks);
+    return blocks === undefined ? [{ after: undefined, before: undefined }] : await findGaps(table, blocks);
   } finally {
     await file.close();
   }
 }
 
-async function gapsAmong(table: TableReader, blocks: readonly Block[]): Promise<readonly Gap[]> {
-  const gaps: Gap[] = [];
-  let last: Buffer | undefined;
-  let isOpen = false;
+async function findGaps(table: TableReader, blocks: readonly BlockHandle[]): Promise<readonly UnreadableKeyRange[]> {
+  const gaps: UnreadableKeyRange[] = [];
+  let lastIntactKey: Buffer | undefined;
+  let isInGap = false;
   for (const block of blocks) {
     const bytes = await table.read(block, headBytes);
-    const first = bytes === undefined ? undefined : firstKeyOf(bytes)?.userKey;
-    if (first === undefined) {
-      isOpen = true;
+    const firstKey = bytes === undefined ? undefined : firstKeyOf(bytes)?.userKey;
+    if (firstKey === undefined) {
+      isInGap = true;
       continue;
     }
-    if (isOpen) gaps.push({ after: last, before: first });
-    isOpen = false;
+    if (isInGap) gaps.push({ after: lastIntactKey, before: firstKey });
+    isInGap = false;
     // A gap starts at the first key of the intact block before it, not at the last, because the engine reads ahead past
     // the end of a range.
-    last = Buffer.from(first);
+    lastIntactKey = Buffer.from(firstKey);
   }
-  if (isOpen) gaps.push({ after: last, before: undefined });
+  if (isInGap) gaps.push({ after: lastIntactKey, before: undefined });
   return gaps;
 }
 
 class TableReader {
-  private ahead = Buffer.alloc(0);
-  private aheadFrom = 0;
+  private readAheadBuffer = Buffer.alloc(0);
+  private readAheadOffset = 0;
 
   constructor(
     private readonly file: FileHandle,
@@ -129,60 +129,60 @@ class TableReader {
   ) {}
 
   /** Returns undefined if the footer or the index is unreadable. */
-  async dataBlocks(): Promise<readonly Block[] | undefined> {
+  async dataBlocks(): Promise<readonly BlockHandle[] | undefined> {
     const footer = await this.bytesAt(Math.max(0, this.sizeBytes - rocksFooterBytes), rocksFooterBytes);
     if (footer.length < rocksFooterBytes) return undefined;
     const magic = footer.readBigUInt64LE(rocksFooterBytes - 8);
     const isRocks = magic === rocksMagic;
     if (!isRocks && magic !== levelMagic) return undefined;
     if (isRocks && footer[0] !== crc32cType) return undefined;
-    const numbers = new VarintReader(footer, isRocks ? 1 : rocksFooterBytes - levelFooterBytes);
-    numbers.next();
-    numbers.next();
-    const index = await this.read({ offset: numbers.next(), bytes: numbers.next() });
-    const isShort = isRocks && footer.readUInt32LE(rocksFooterBytes - 12) >= versionWithShortIndex;
-    return index === undefined ? undefined : blocksIn(index, isShort);
+    const varints = new VarintReader(footer, isRocks ? 1 : rocksFooterBytes - levelFooterBytes);
+    varints.next();
+    varints.next();
+    const index = await this.read({ offset: varints.next(), bytes: varints.next() });
+    const hasShortIndex = isRocks && footer.readUInt32LE(rocksFooterBytes - 12) >= versionWithShortIndex;
+    return index === undefined ? undefined : parseIndexBlock(index, hasShortIndex);
   }
 
   /**
    * Returns the entries of a block, of which at most `maxBytes` bytes are decompressed. Undefined if the block fails its
    * checksum.
    */
-  async read({ offset, bytes }: Block, maxBytes?: number): Promise<Buffer | undefined> {
+  async read({ offset, bytes }: BlockHandle, maxBytes?: number): Promise<Buffer | undefined> {
     if (!(offset + bytes + trailerBytes <= this.sizeBytes)) return undefined;
     const block = await this.bytesAt(offset, bytes + trailerBytes);
     if (block.length < bytes + trailerBytes) return undefined;
-    if (masked(crc32c(block.subarray(0, bytes + 1))) !== block.readUInt32LE(bytes + 1)) return undefined;
+    if (maskCrc(crc32c(block.subarray(0, bytes + 1))) !== block.readUInt32LE(bytes + 1)) return undefined;
     const entries = block.subarray(0, bytes);
     return block[bytes] === 0 ? entries : decompress(entries, maxBytes);
   }
 
   private async bytesAt(offset: number, length: number): Promise<Buffer> {
-    if (offset < this.aheadFrom || offset + length > this.aheadFrom + this.ahead.length) {
-      const wanted = Buffer.alloc(Math.min(Math.max(length, readAheadBytes), this.sizeBytes - offset));
-      const { bytesRead } = await this.file.read(wanted, 0, wanted.length, offset);
-      this.ahead = wanted.subarray(0, bytesRead);
-      this.aheadFrom = offset;
+    if (offset < this.readAheadOffset || offset + length > this.readAheadOffset + this.readAheadBuffer.length) {
+      const buffer = Buffer.alloc(Math.min(Math.max(length, readAheadBytes), this.sizeBytes - offset));
+      const { bytesRead } = await this.file.read(buffer, 0, buffer.length, offset);
+      this.readAheadBuffer = buffer.subarray(0, bytesRead);
+      this.readAheadOffset = offset;
     }
-    return this.ahead.subarray(offset - this.aheadFrom, offset - this.aheadFrom + length);
+    return this.readAheadBuffer.subarray(offset - this.readAheadOffset, offset - this.readAheadOffset + length);
   }
 }
 
 /** The engines mask stored checksums, because the checksummed bytes may themselves contain checksums. */
-const masked = (crc: number): number => (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
+const maskCrc = (crc: number): number => (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
 
 /** Parses an index block. Each entry stores its full key and the location of one data block. */
-function blocksIn(index: Buffer, isShort: boolean): readonly Block[] | undefined {
+function parseIndexBlock(index: Buffer, hasShortIndex: boolean): readonly BlockHandle[] | undefined {
   if (index.length < 4) return undefined;
   const end = index.length - 4 - 4 * index.readUInt32LE(index.length - 4);
-  const blocks: Block[] = [];
-  const numbers = new VarintReader(index, 0);
-  while (numbers.at < end) {
-    const [shared, keyBytes] = [numbers.next(), numbers.next()];
-    if (!isShort) numbers.next();
-    numbers.at += keyBytes;
-    const block = { offset: numbers.next(), bytes: numbers.next() };
-    if (shared !== 0 || !(block.offset + block.bytes >= 0)) return undefined;
+  const blocks: BlockHandle[] = [];
+  const varints = new VarintReader(index, 0);
+  while (varints.offset < end) {
+    const [sharedPrefixBytes, keyBytes] = [varints.next(), varints.next()];
+    if (!hasShortIndex) varints.next();
+    varints.offset += keyBytes;
+    const block = { offset: varints.next(), bytes: varints.next() };
+    if (sharedPrefixBytes !== 0 || !(block.offset + block.bytes >= 0)) return undefined;
     blocks.push(block);
   }
   return blocks;

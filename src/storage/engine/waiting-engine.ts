@@ -12,11 +12,15 @@
  * 2. A waiting batch has not failed: its callback runs only when it is written, or after `stopWaiting`.
  */
 import { type Clock, isDiskFullError, RingraftError } from '../../base/index.js';
-import type { Deletions } from './deletions.js';
+import type { DeletionSampler } from './deletions.js';
 import type { Engine, EngineBatch, SeparatedValues } from './engine.js';
 
-type Callback = (error: Error | undefined) => void;
-type Waiting = { readonly bytes: number; readonly write: (callback: Callback) => void; readonly callback: Callback };
+type WriteCallback = (error: Error | undefined) => void;
+type QueuedBatch = {
+  readonly bytes: number;
+  readonly write: (callback: WriteCallback) => void;
+  readonly callback: WriteCallback;
+};
 
 /** Provides disk space for one write at a time when little or nothing is free. */
 export type SpaceLender = {
@@ -38,7 +42,7 @@ class SizedBatch implements EngineBatch {
 
   constructor(
     private readonly batch: EngineBatch,
-    private readonly submit: (waiting: Waiting) => void,
+    private readonly submit: (queuedBatch: QueuedBatch) => void,
   ) {}
 
   get size(): number {
@@ -56,26 +60,26 @@ class SizedBatch implements EngineBatch {
     this.batch.delete(key);
   }
 
-  write(sync: boolean, callback: Callback): void {
+  write(sync: boolean, callback: WriteCallback): void {
     this.submit({ bytes: this.bytes, write: (done) => this.batch.write(sync, done), callback });
   }
 }
 
 export class WaitingEngine implements Engine {
   readonly name: string;
-  readonly deletions?: Deletions;
-  readonly apart?: SeparatedValues;
+  readonly deletions?: DeletionSampler;
+  readonly separatedValues?: SeparatedValues;
   /** Whether a write hit a full disk. The engine must be reopened once there is free space. */
-  isBroken = false;
+  hasHitFullDisk = false;
   /** Whether waiting has ended: a batch for which there is no space now fails with DISK_FULL. */
   hasStoppedWaiting = false;
-  private readonly waiting: Waiting[] = [];
+  private readonly queue: QueuedBatch[] = [];
   private isWriting = false;
   /**
    * An error of the lender other than lack of space. The engine never saw that batch, so this wrapper fails all later
    * ones.
    */
-  private failure: Error | undefined;
+  private lenderError: Error | undefined;
 
   constructor(
     private readonly engine: Engine,
@@ -86,69 +90,70 @@ export class WaitingEngine implements Engine {
   ) {
     this.name = engine.name;
     if (engine.deletions !== undefined) this.deletions = engine.deletions;
-    if (engine.apart !== undefined) this.apart = engine.apart;
+    if (engine.separatedValues !== undefined) this.separatedValues = engine.separatedValues;
   }
 
   batch(): EngineBatch {
     return new SizedBatch(this.engine.batch(), this.submit);
   }
 
-  private readonly submit = (one: Waiting): void => {
-    this.waiting.push(one);
-    this.goOn();
+  private readonly submit = (queuedBatch: QueuedBatch): void => {
+    this.queue.push(queuedBatch);
+    this.writeNext();
   };
 
   /** Tries to write the next waiting batch. Call it when space may have been freed. */
-  goOn(): void {
-    const next = this.waiting[0];
-    if (next === undefined || this.isWriting) return;
-    if (this.failure !== undefined) this.giveUp();
-    else if (!this.isBroken && this.hasSpace()) {
+  writeNext(): void {
+    const nextBatch = this.queue[0];
+    if (nextBatch === undefined || this.isWriting) return;
+    if (this.lenderError !== undefined) this.failQueuedBatches();
+    else if (!this.hasHitFullDisk && this.hasSpace()) {
       this.isWriting = true;
-      next.write((error) => this.end(next, error));
-    } else if (!this.isBroken && this.lender?.canLend(next.bytes) === true) this.writeOnLoan(next, this.lender);
-    else if (this.hasStoppedWaiting) this.giveUp();
+      nextBatch.write((error) => this.onWritten(nextBatch, error));
+    } else if (!this.hasHitFullDisk && this.lender?.canLend(nextBatch.bytes) === true)
+      this.writeWithBorrowedSpace(nextBatch, this.lender);
+    else if (this.hasStoppedWaiting) this.failQueuedBatches();
   }
 
-  private writeOnLoan(one: Waiting, lender: SpaceLender): void {
+  private writeWithBorrowedSpace(queuedBatch: QueuedBatch, lender: SpaceLender): void {
     this.isWriting = true;
     lender
-      .lend(one.bytes, () => new Promise<Error | undefined>(one.write))
+      .lend(queuedBatch.bytes, () => new Promise<Error | undefined>(queuedBatch.write))
       .then(
-        (error) => this.end(one, error),
-        // Nothing was written. After a lack of space the batch waits for the next `goOn`.
+        (error) => this.onWritten(queuedBatch, error),
+        // Nothing was written. After a lack of space the batch waits for the next `writeNext`.
         (error: Error) => {
           this.isWriting = false;
-          if (!isDiskFullError(error)) this.failure = error;
-          if (this.hasStoppedWaiting || this.failure !== undefined) this.giveUp();
+          if (!isDiskFullError(error)) this.lenderError = error;
+          if (this.hasStoppedWaiting || this.lenderError !== undefined) this.failQueuedBatches();
         },
       );
   }
 
-  private end(one: Waiting, error: Error | undefined): void {
+  private onWritten(queuedBatch: QueuedBatch, error: Error | undefined): void {
     this.isWriting = false;
-    if (error !== undefined && isDiskFullError(error)) this.isBroken = true;
+    if (error !== undefined && isDiskFullError(error)) this.hasHitFullDisk = true;
     else {
-      this.waiting.shift();
-      one.callback(error);
+      this.queue.shift();
+      queuedBatch.callback(error);
     }
-    this.goOn();
+    this.writeNext();
   }
 
   /** Stops waiting for space, because the node is stopping or restarting. */
   stopWaiting(): void {
     this.hasStoppedWaiting = true;
-    this.goOn();
+    this.writeNext();
   }
 
-  private giveUp(): void {
-    const waiting = this.waiting.splice(0);
-    if (waiting.length === 0) return;
+  private failQueuedBatches(): void {
+    const queue = this.queue.splice(0);
+    if (queue.length === 0) return;
     // Deferred, like every engine callback.
     this.clock.defer(() => {
-      for (const { callback } of waiting)
+      for (const { callback } of queue)
         callback(
-          this.failure ??
+          this.lenderError ??
             new RingraftError('DISK_FULL', 'the disk is full, so the storage engine cannot write. Free disk space'),
         );
     });
@@ -162,7 +167,7 @@ export class WaitingEngine implements Engine {
     return this.engine.close();
   }
 
-  getMany: Engine['getMany'] = (keys, callback, skipping) => this.engine.getMany(keys, callback, skipping);
+  getMany: Engine['getMany'] = (keys, callback, skipLarge) => this.engine.getMany(keys, callback, skipLarge);
   iterate: Engine['iterate'] = (range) => this.engine.iterate(range);
   memoryUse = () => this.engine.memoryUse?.();
   tables: Engine['tables'] = () => this.engine.tables();

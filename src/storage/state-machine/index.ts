@@ -1,47 +1,53 @@
-export { type Change, type ChangedKey, type ChangeHead, ChangeRing } from './changes/change-ring.js';
+export { type ChangedKey, type ChangeHead, ChangeRing, type ChangeRingEntry } from './changes/change-ring.js';
 export type { Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';
-export { copyEventsKey, copyKey, type DirectKey, type DirectShard, ReplicaRecords } from './commands/direct-shard.js';
-export { numberIn } from './commands/increment.js';
+export {
+  type DirectKey,
+  type DirectShard,
+  ReplicaRecords,
+  replicaEventsKey,
+  replicaStateKey,
+} from './commands/direct-shard.js';
+export { parseInteger } from './commands/increment.js';
 export { maxEntryOldBytes } from './commands/old-values.js';
-export { prepare as prepareEntry } from './commands/prepared-entry.js';
-export { splitOrderOf } from './commands/split.js';
-export type { Digests, KnownDigests, ShardDigest } from './digests/digests.js';
+export { prepareEntry } from './commands/prepared-entry.js';
+export { splitRecordOf } from './commands/split.js';
+export type { Digests, ShardDigest, ShardDigestState } from './digests/digests.js';
 export { MerkleTree } from './digests/merkle-tree.js';
-export { KeyOrder, type SizedKey } from './eviction/key-order.js';
+export { EvictionOrder, type SizedKey } from './eviction/key-order.js';
 export type { FieldIndex } from './indexes/field-keys.js';
-export { faultOfLists, gatesOfValue } from './indexes/unique-fields.js';
-export { leaderlessPart, rangesOfPart } from './leaderless-part.js';
-export type { AttachedKey, Lease } from './leases/lease-records.js';
+export { gatesOfValue, validateUniqueLists } from './indexes/unique-fields.js';
+export { damagedLeaderlessRanges, leaderlessNamespace } from './leaderless-part.js';
+export type { AttachedKey, ShardLease } from './leases/lease-records.js';
 export type { LeaseTable } from './leases/lease-table.js';
-export { wantedIndexes } from './maintenance/index-keeper.js';
-export { type FirstStart, firstLogMarkOf, logMarksPerIncarnation, NodeMetadata } from './node-metadata.js';
+export { desiredIndexesOf } from './maintenance/index-keeper.js';
+export { type FirstStartStage, firstLogMarkOf, logMarksPerIncarnation, NodeMetadata } from './node-metadata.js';
 export type { VersionRead } from './ordered/version-reader.js';
 export { bytesOfVersion, VersionTail } from './ordered/version-tail.js';
-export { minHeadedBytes } from './records/index-entries.js';
+export { minLargeValueBytes } from './records/index-entries.js';
 export { isUnreadable } from './records/isolated-reads.js';
-export type { Arc, ExpiredKey, ShardPlace } from './records/keys.js';
+export type { Arc, ExpiredKey, ShardIdAndArc } from './records/keys.js';
 export { visibleUntilIn } from './records/visibility.js';
 export { lockedOutcome, type Outcome, reusedIdOutcome } from './sessions/outcome.js';
 export type { BucketTally } from './shards/bucket-tally.js';
 export type { DamagedShards } from './shards/damaged-shards.js';
 export type { ShardQuery } from './shards/shard-find.js';
 export type { ArcOf, ShardPosition } from './shards/shard-state.js';
-export type { KnownDecision, LockedKey, TransactionTable } from './shards/transaction-table.js';
+export type { AttemptDecision, LockedKey, TransactionTable } from './shards/transaction-table.js';
 export * from './snapshots/salvage.js';
 export * from './snapshots/snapshot-files.js';
 export { SnapshotParser } from './snapshots/snapshot-parser.js';
 export type { SnapshotPreload } from './snapshots/snapshot-preload.js';
 export type { SnapshotSource } from './snapshots/snapshot-source.js';
 export { minSnapshotShare, type ReceivedSnapshot } from './snapshots/state-replacer.js';
-export type { SplitFollower } from './splits/splitter.js';
+export type { SplitListener } from './splits/splitter.js';
 export { StateMachine } from './state-machine.js';
 export type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
 export { isWriteInTransaction } from './transactions/plans.js';
 export { valueRules } from './value-rules.js';
 export type { ScanPageResult } from './values/page.js';
 export { pairOverheadBytes } from './values/page.js';
-export { defaultPageLimits, PageBudget, type PageLimits } from './values/page-budget.js';
+export { defaultPageLimits, PageBudget, type PageWorkLimits } from './values/page-budget.js';
 export type { ReadKey, ReadValue } from './values/reader.js';
 export type { ScanQuery } from './values/scan.js';
 export type { ShardRangeQuery, ShardRangeResult } from './values/shard-range.js';

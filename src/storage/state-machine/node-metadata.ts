@@ -5,16 +5,16 @@
  */
 import { type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../engine/index.js';
-import { readAllSoundly } from './records/isolated-reads.js';
+import { readAllOrThrow } from './records/isolated-reads.js';
 import { SystemKind, systemKey } from './records/keys.js';
 import { writeBatch } from './records/ranges.js';
 
-export type FirstStart = 'none' | 'begun' | 'done';
+export type FirstStartStage = 'none' | 'begun' | 'done';
 
 /** 2020-01-01. */
 const incarnationEpochSeconds = 1_577_836_800;
-const bootstrapMark = 2;
-const startedMark = 1;
+const bootstrapMarker = 2;
+const startedMarker = 1;
 const incarnationRecordBytes = 12;
 const directoryIdBytes = 8;
 
@@ -40,25 +40,25 @@ export class NodeMetadata {
   ) {}
 
   /** How far the node's first start has progressed, in this or an earlier incarnation. */
-  async firstStart(): Promise<FirstStart> {
-    const mark = await this.read(SystemKind.Started);
-    if (mark === undefined) return 'none';
-    return mark[0] === startedMark ? 'done' : 'begun';
+  async firstStart(): Promise<FirstStartStage> {
+    const marker = await this.read(SystemKind.Started);
+    if (marker === undefined) return 'none';
+    return marker[0] === startedMarker ? 'done' : 'begun';
   }
 
   /**
    * `begun` means that the node is bootstrapping its cluster, and its log may hold some of its initial replicas. `done`
    * means that all of them are in its log, so a replica that is missing from now on was removed.
    */
-  noteFirstStart(reached: Exclude<FirstStart, 'none'>): Promise<void> {
-    const mark = Buffer.from([reached === 'done' ? startedMark : bootstrapMark]);
-    return this.write(SystemKind.Started, mark);
+  saveFirstStart(stage: Exclude<FirstStartStage, 'none'>): Promise<void> {
+    const marker = Buffer.from([stage === 'done' ? startedMarker : bootstrapMarker]);
+    return this.write(SystemKind.Started, marker);
   }
 
   /** The cluster map that was saved for the next start, if any. */
   async savedMap(): Promise<Buffer | undefined> {
-    const saved = await this.read(SystemKind.ClusterMap);
-    return saved === undefined ? undefined : Buffer.from(saved);
+    const record = await this.read(SystemKind.ClusterMap);
+    return record === undefined ? undefined : Buffer.from(record);
   }
 
   saveMap(map: Buffer): Promise<void> {
@@ -71,15 +71,15 @@ export class NodeMetadata {
    * 1. A directory without an id gets `directoryId`, which is 16 hex digits.
    */
   async nextIncarnation(directoryId?: string): Promise<number> {
-    const last = await this.lastIncarnation();
+    const lastRecord = await this.lastIncarnation();
     const seconds = Math.floor(this.clock.wallMs() / 1000) - incarnationEpochSeconds;
-    const incarnation = Math.max(last.incarnation + 1, Math.min(seconds, 0xf000_0000));
-    await this.writeIncarnation({ directoryId, ...last, incarnation });
+    const incarnation = Math.max(lastRecord.incarnation + 1, Math.min(seconds, 0xf000_0000));
+    await this.writeIncarnation({ directoryId, ...lastRecord, incarnation });
     return incarnation;
   }
 
   /** Records an incarnation that the disk has lost, so that the next one gets a higher number. */
-  async noteIncarnation(incarnation: number): Promise<void> {
+  async saveIncarnation(incarnation: number): Promise<void> {
     await this.writeIncarnation({ ...(await this.lastIncarnation()), incarnation });
   }
 
@@ -88,7 +88,7 @@ export class NodeMetadata {
     return (await this.lastIncarnation()).logMarkBase ?? 0;
   }
 
-  async noteLogMarkBase(logMarkBase: number): Promise<void> {
+  async saveLogMarkBase(logMarkBase: number): Promise<void> {
     await this.writeIncarnation({ ...(await this.lastIncarnation()), logMarkBase });
   }
 
@@ -113,7 +113,7 @@ export class NodeMetadata {
   }
 
   private async read(kind: SystemKind): Promise<Buffer | undefined> {
-    const [record] = await readAllSoundly(this.engine, [systemKey(systemShardId, kind)]);
+    const [record] = await readAllOrThrow(this.engine, [systemKey(systemShardId, kind)]);
     return record;
   }
 

@@ -10,89 +10,90 @@
 import { type BucketId, type IdRanges, messageOf, type Pacer, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { CommandBatch, MapBucket } from '../../protocol/wire/index.js';
-import type { Configuration, Entry, SnapshotMetadata } from '../../raft/index.js';
+import type { Configuration, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 import type { Engine } from '../engine/index.js';
 import { Checkpoints } from './backups/checkpoints.js';
-import { type Change, type ChangedKey, type ChangeFilter, ChangeRing } from './changes/change-ring.js';
+import { type ChangedKey, type ChangeFilter, ChangeRing, type ChangeRingEntry } from './changes/change-ring.js';
 import type { Removal } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
 import { DirectShard, ReplicaRecords } from './commands/direct-shard.js';
 import { EntryQueue } from './commands/entry-queue.js';
 import { KeyWriter } from './commands/key-writer.js';
-import { OldValues } from './commands/old-values.js';
+import { OldValueBudget } from './commands/old-values.js';
 import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
 import { Compactor } from './maintenance/compactor.js';
-import { keysOver } from './maintenance/expired-keys.js';
+import { unreclaimedExpiries } from './maintenance/expired-keys.js';
 import { defaultMinHintsPerPass, ExpiryHints } from './maintenance/expiry-hints.js';
-import { IndexKeeper } from './maintenance/index-keeper.js';
-import { RemovalKeeper } from './maintenance/removal-keeper.js';
+import { IndexReconciler } from './maintenance/index-keeper.js';
+import { RemovalTrimmer } from './maintenance/removal-keeper.js';
 import { ShardCleaner } from './maintenance/shard-cleaner.js';
-import { TallyKeeper } from './maintenance/tally-keeper.js';
+import { QuotaTallies } from './maintenance/tally-keeper.js';
 import { RecentVersions } from './ordered/recent-versions.js';
 import { VersionReader } from './ordered/version-reader.js';
-import { isUnreadable, readAllSoundly } from './records/isolated-reads.js';
+import { isUnreadable, readAllOrThrow } from './records/isolated-reads.js';
 import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
 import { bytesOfRange } from './records/ranges.js';
 import { defaultSessionLimits } from './sessions/sessions.js';
 import { CallRecords } from './shards/call-records.js';
 import { DamagedShards } from './shards/damaged-shards.js';
-import { HeldBuckets } from './shards/held-buckets.js';
+import { LocalBuckets } from './shards/held-buckets.js';
 import { findInShards, type ShardQuery } from './shards/shard-find.js';
 import { loadShard } from './shards/shard-loader.js';
-import { ShardPlaces } from './shards/shard-places.js';
+import { OpenShards } from './shards/shard-places.js';
 import { type ArcOf, type ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
-import { type SnapshotSource, snapshotOf } from './snapshots/snapshot-source.js';
+import { openSnapshot, type SnapshotSource } from './snapshots/snapshot-source.js';
 import { type ReceivedSnapshot, StateReplacer } from './snapshots/state-replacer.js';
-import { Splitter, type SplitterParts } from './splits/splitter.js';
+import { Splitter, type SplitterDeps } from './splits/splitter.js';
 import type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
 import { TransactionParticipant } from './transactions/transactions.js';
-import type { ScanCallback, ScanParts } from './values/page.js';
-import { type FoundNow, Reader } from './values/reader.js';
+import type { ScanCallback, ScanDeps } from './values/page.js';
+import { type CachedRead, ValueReader } from './values/reader.js';
 import { type ScanQuery, scan } from './values/scan.js';
 import { readShardRange, type ShardRangeQuery, type ShardRangeResult } from './values/shard-range.js';
 import { ValueTable } from './values/value-table.js';
 import { BucketViews } from './views/bucket-views.js';
 
-type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
+type SyncCallback = (error: Error | undefined, durablePositions: readonly ShardPosition[]) => void;
 
 export class StateMachine {
-  /** See `useArcs`. */
+  /** See `setArcResolver`. */
   private arcOf: ArcOf = (shardId) => {
     throw new RingraftError('WRONG_SHARD', `the ring range of shard ${shardId} is not known yet`);
   };
   private readonly shards = new Map<ShardId, ShardState>();
-  readonly places = new ShardPlaces(this.shards);
-  private readonly changes: ChangeRing;
-  readonly damage = new DamagedShards();
-  readonly buckets: HeldBuckets;
+  readonly openShards = new OpenShards(this.shards);
+  private readonly changeRing: ChangeRing;
+  readonly damagedShards = new DamagedShards();
+  readonly buckets: LocalBuckets;
   private readonly values: ValueTable;
   private readonly pipeline: WritePipeline;
-  readonly reader: Reader;
-  private readonly entries: EntryQueue;
-  readonly oldValues: OldValues;
-  readonly calls: CallRecords;
+  readonly reader: ValueReader;
+  private readonly entryQueue: EntryQueue;
+  readonly oldValueBudget: OldValueBudget;
+  readonly callRecords: CallRecords;
   readonly splitter: Splitter;
-  private entriesAndPages = 0;
-  readonly demand = (): number => this.entriesAndPages + this.reader.statistics.hits + this.reader.statistics.misses;
+  private activityCount = 0;
+  readonly foregroundActivity = (): number =>
+    this.activityCount + this.reader.statistics.hits + this.reader.statistics.misses;
   private readonly writer: KeyWriter;
   readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
-  readonly removals: RemovalKeeper;
-  readonly hints: ExpiryHints;
+  readonly removals: RemovalTrimmer;
+  readonly expiryHints: ExpiryHints;
   readonly digests: Digests;
-  readonly copyRecords: ReplicaRecords;
+  readonly replicaRecords: ReplicaRecords;
   /** The checkpoints for backups. */
-  readonly copies: Checkpoints;
+  readonly checkpoints: Checkpoints;
   readonly views: BucketViews;
   private readonly knownIndexes = new KnownIndexes();
-  readonly indexes: IndexKeeper;
-  readonly tallies: TallyKeeper;
+  readonly indexes: IndexReconciler;
+  readonly tallies: QuotaTallies;
   /** Reads of ordered buckets. */
-  readonly versions: VersionReader;
+  readonly versionReader: VersionReader;
   private readonly compactor: Compactor | undefined;
 
   private constructor(
@@ -101,22 +102,22 @@ export class StateMachine {
   ) {
     const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
     const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY) } = options;
-    const { damage, shards } = this;
-    this.changes = new ChangeRing(options.changeBytes);
-    const buckets = new HeldBuckets(engine, shards, damage);
+    const { damagedShards, shards } = this;
+    this.changeRing = new ChangeRing(options.changeBytes);
+    const buckets = new LocalBuckets(engine, shards, damagedShards);
     const { orderBytes: orderMemoryBytes = cacheBytes, minHintsPerPass = defaultMinHintsPerPass } = options;
     const values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
     const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
-    const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
-    this.copyRecords = new ReplicaRecords(engine);
+    const reader = new ValueReader(engine, values, (key, error) => this.markKeyDamaged(key, error));
+    this.replicaRecords = new ReplicaRecords(engine);
     this.buckets = buckets;
     this.values = values;
     this.pipeline = pipeline;
     this.reader = reader;
-    const removals = new RemovalKeeper({ engine, clock, pipeline, damage, shards, onFailure });
-    const hints = new ExpiryHints({ engine, clock, reader, pipeline, shards, minHintsPerPass });
-    this.removals = removals;
-    this.hints = hints;
+    const removalKeeper = new RemovalTrimmer({ engine, clock, pipeline, damagedShards, shards, onFailure });
+    const expiryHints = new ExpiryHints({ engine, clock, reader, pipeline, shards, minHintsPerPass });
+    this.removals = removalKeeper;
+    this.expiryHints = expiryHints;
     this.cleaner = new ShardCleaner({
       engine,
       clock,
@@ -124,41 +125,98 @@ export class StateMachine {
       sync: () => this.syncApplied(),
       isOpen: (shard) => shards.get(shard.shardId) === shard,
       onFailure,
-      hints,
-      onRemoved: (bucketId) => buckets.forget(bucketId),
+      expiryHints,
+      onRemoved: (bucketId) => buckets.forgetIfEmpty(bucketId),
     });
     const onDropped = (shard: ShardState, bucketId: BucketId): void => {
-      if (buckets.noteDropped(bucketId) || shard.heads.of(bucketId)) this.cleaner.removeBucket(shard, bucketId);
+      if (buckets.onDropped(bucketId) || shard.heads.headOf(bucketId)) this.cleaner.removeBucket(shard, bucketId);
     };
-    const recent = new RecentVersions();
-    this.versions = new VersionReader({ engine, clock, pipeline, reader, recent, shardOf: (id) => this.shard(id) });
-    const { changes } = this;
-    const writer = new KeyWriter({ pipeline, values, reader, buckets, changes, recent, hints, removals, onDropped });
+    const recentVersions = new RecentVersions();
+    this.versionReader = new VersionReader({
+      engine,
+      clock,
+      pipeline,
+      reader,
+      recentVersions,
+      shardOf: (id) => this.requireShard(id),
+    });
+    const { changeRing } = this;
+    const writer = new KeyWriter({
+      pipeline,
+      values,
+      reader,
+      buckets,
+      changeRing,
+      recentVersions,
+      expiryHints,
+      removalKeeper,
+      onDropped,
+    });
     this.writer = writer;
-    const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure, demand: this.demand });
+    const digests = new Digests({
+      engine,
+      clock,
+      pipeline,
+      buckets,
+      damagedShards,
+      shards,
+      onFailure,
+      foregroundActivity: this.foregroundActivity,
+    });
     this.digests = digests;
-    const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes, demand: this.demand });
-    this.copies = copies;
-    this.views = new BucketViews(this.scanParts, pipeline, (id) => this.shard(id));
-    const onSlotOver = (shard: ShardState): void => {
-      this.cleaner.forgetWrites(shard);
-      removals.trim(shard);
+    const checkpoints = new Checkpoints({
+      engine,
+      clock,
+      pipeline,
+      buckets,
+      damagedShards,
+      changes: changeRing,
+      foregroundActivity: this.foregroundActivity,
+    });
+    this.checkpoints = checkpoints;
+    this.views = new BucketViews(this.scanDeps, pipeline, (id) => this.requireShard(id));
+    const onSlotEnded = (shard: ShardState): void => {
+      this.cleaner.expireDedupRecords(shard);
+      removalKeeper.trim(shard);
     };
     const transactions = new TransactionParticipant(writer, pipeline);
-    const onDigest = (shard: ShardState): void => digests.take(shard);
-    const onBarrier: Checkpoints['take'] = (shard, barrier) => copies.take(shard, barrier);
-    const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
+    const onDigest = (shard: ShardState): void => digests.startDigest(shard);
+    const onBarrier: Checkpoints['takeCheckpoint'] = (shard, barrier) => checkpoints.takeCheckpoint(shard, barrier);
+    const applier = new Applier(pipeline, reader, writer, onSlotEnded, onDigest, onBarrier, transactions);
     const sync = (): Promise<void> => this.syncApplied();
-    const open: SplitterParts['open'] = (id, leases) => this.openShard(id, leases).then(() => this.shard(id));
-    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, removals, sync, open, onFailure });
-    this.calls = new CallRecords(engine, shards, applier.counters);
-    this.oldValues = new OldValues(shards, reader, pipeline);
-    this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter, this.oldValues);
-    const { knownIndexes: known } = this;
-    const replacing = { engine, clock, files, reader, pipeline, buckets, shards, onFailure };
-    this.replacer = new StateReplacer({ ...replacing, indexes: known, demand: this.demand });
-    this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
-    this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes });
+    const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => this.requireShard(id));
+    this.splitter = new Splitter({
+      engine,
+      clock,
+      pipeline,
+      applier,
+      damagedShards,
+      removals: removalKeeper,
+      sync,
+      open,
+      onFailure,
+    });
+    this.callRecords = new CallRecords(engine, shards, applier.counters);
+    this.oldValueBudget = new OldValueBudget(shards, reader, pipeline);
+    this.entryQueue = new EntryQueue(engine, reader, applier, damagedShards, this.splitter, this.oldValueBudget);
+    const { knownIndexes } = this;
+    const replacerDeps = { engine, clock, files, reader, pipeline, buckets, shards, onFailure };
+    this.replacer = new StateReplacer({
+      ...replacerDeps,
+      indexes: knownIndexes,
+      foregroundActivity: this.foregroundActivity,
+    });
+    this.indexes = new IndexReconciler({
+      engine,
+      clock,
+      pipeline,
+      damagedShards,
+      shards,
+      knownIndexes,
+      sync,
+      onFailure,
+    });
+    this.tallies = new QuotaTallies({ engine, clock, pipeline, shards, orderMemoryBytes });
     const { deletions } = engine;
     const isDeleting = (): boolean => this.replacer.isRemoving;
     this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes, isDeleting });
@@ -167,27 +225,27 @@ export class StateMachine {
   /** The engine must be open already, and the caller remains responsible for closing it. */
   static async open(engine: Engine, options: StateMachineOptions): Promise<StateMachine> {
     const store = new StateMachine(engine, options);
-    await store.buckets.find(true);
-    await store.indexes.find();
+    await store.buckets.discover(true);
+    await store.indexes.discoverIndexes();
     await store.compactor?.start();
     return store;
   }
 
   /** Sets how to find the arc of a shard that was never split. No shard can be opened before this call. */
-  useArcs(arcOf: ArcOf): void {
+  setArcResolver(arcOf: ArcOf): void {
     this.arcOf = arcOf;
   }
 
   /** Sets each bucket's share of the cache and its cache eviction policy. */
-  useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
+  configureBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
     const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
-    this.values.useShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
-    this.values.usePolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
+    this.values.setShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
+    this.values.setPolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
   }
 
   /** Resizes the cache to this fraction of its configured size. Another store on the node uses the rest. */
-  usePartOfMemory(part: number): void {
-    this.values.resize(Math.floor(this.options.cacheBytes * part));
+  setCacheFraction(fraction: number): void {
+    this.values.resize(Math.floor(this.options.cacheBytes * fraction));
   }
 
   /** Whether a shard here has dropped the bucket. If so, it was removed, whatever this node's cluster map says. */
@@ -197,7 +255,7 @@ export class StateMachine {
 
   /** The buckets that the shard has dropped. */
   droppedBuckets(shardId: ShardId): IdRanges<BucketId> {
-    return this.shard(shardId).droppedBuckets;
+    return this.requireShard(shardId).droppedBuckets;
   }
 
   /** Whether the shard has ever applied a mutation here, including before a restart. False if the shard is not open. */
@@ -205,8 +263,9 @@ export class StateMachine {
     return (this.shards.get(shardId)?.revision ?? 0) > 0;
   }
 
-  private noteDamage(dataKey: Buffer, error: Error): void {
-    for (const shardId of this.places.holdersOf(dataKey)) this.damage.note(shardId, messageOf(error));
+  private markKeyDamaged(dataKey: Buffer, error: Error): void {
+    for (const shardId of this.openShards.shardsHolding(dataKey))
+      this.damagedShards.markDamaged(shardId, messageOf(error));
   }
 
   /** Bytes applied and not yet in the engine. */
@@ -226,23 +285,23 @@ export class StateMachine {
 
   get statistics(): StoreStatistics {
     return {
-      unwrittenEntries: this.values.unwritten,
+      unwrittenEntries: this.values.unwrittenCount,
       cachedBytes: this.values.bytes,
       cacheHits: this.reader.statistics.hits,
       cacheMisses: this.reader.statistics.misses,
-      valueFiles: this.engine.apart?.figures(),
+      valueFiles: this.engine.separatedValues?.metrics(),
       engineBatches: this.pipeline.statistics.batches,
       engineMutations: this.pipeline.statistics.mutations,
     };
   }
 
-  private shard(shardId: ShardId): ShardState {
+  private requireShard(shardId: ShardId): ShardState {
     const shard = this.shards.get(shardId);
     if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open on this node`);
     return shard;
   }
 
-  private putNewShard(shardId: ShardId): ShardState {
+  private resetShardState(shardId: ShardId): ShardState {
     const { sessions = defaultSessionLimits, removals } = this.options;
     const shard = new ShardState(shardId, (id) => this.arcOf(id), sessions, removals);
     this.shards.set(shardId, shard);
@@ -252,61 +311,61 @@ export class StateMachine {
   /**
    * Loads a shard, and finishes a snapshot installation that a crash interrupted. In the result, an `appliedIndex` of 0
    * means that the node has no state of the shard. `needsSnapshot` means that an interrupted installation has lost its
-   * staged file, or that the shard's system records are unreadable (`damage`). For `leases`, see `loadShard`.
+   * staged file, or that the shard's system records are unreadable (`damagedShards`). For `leases`, see `loadShard`.
    */
   async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
-    const shard = this.putNewShard(shardId);
-    shard.isLeaving = true;
-    const isWhole = !(await this.isInterrupted(shardId)) || (await this.replacer.resume(shard));
-    this.buckets.noteOpened(shardId);
+    const shard = this.resetShardState(shardId);
+    shard.isInTransition = true;
+    const isComplete = !(await this.isInterrupted(shardId)) || (await this.replacer.resume(shard));
+    this.buckets.onShardOpened(shardId);
     try {
       await this.load(shard, leases);
-      shard.needsSnapshot = !isWhole;
-      shard.isLeaving = false;
-      this.indexes.adopt(shard);
+      shard.needsSnapshot = !isComplete;
+      shard.isInTransition = false;
+      this.indexes.onShardOpened(shard);
       return shard.position;
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      this.damage.note(shardId, messageOf(error));
-      const empty = this.putNewShard(shardId);
-      empty.needsSnapshot = true;
-      return empty.position;
+      this.damagedShards.markDamaged(shardId, messageOf(error));
+      const emptyShard = this.resetShardState(shardId);
+      emptyShard.needsSnapshot = true;
+      return emptyShard.position;
     }
   }
 
   private async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
     if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
-    this.pipeline.noteWritten(shard.position);
-    for (const id of this.buckets.noteLoaded(shard)) this.cleaner.removeBucket(shard, id);
+    this.pipeline.setWrittenPosition(shard.position);
+    for (const id of this.buckets.onShardLoaded(shard)) this.cleaner.removeBucket(shard, id);
   }
 
   /** Initializes a shard that has applied nothing. */
   createShard(shardId: ShardId, configuration: Configuration): void {
-    const shard = this.shard(shardId);
+    const shard = this.requireShard(shardId);
     shard.configuration = configuration;
-    this.pipeline.noteWritten(shard.position);
+    this.pipeline.setWrittenPosition(shard.position);
   }
 
   /**
    * Applies committed entries. `done` runs once their effects are visible to reads: synchronously unless something has
    * to be looked up, and in call order for each shard. It never runs again once an entry needs a value that cannot be
-   * read (`damage`).
+   * read (`damagedShards`).
    */
-  apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void {
-    this.entriesAndPages += entries.length;
+  apply(shardId: ShardId, entries: readonly RaftEntry[], done: (applied: readonly AppliedEntry[]) => void): void {
+    this.activityCount += entries.length;
     this.replacer.abortPreload(shardId);
-    this.entries.apply(this.shard(shardId), entries, done);
+    this.entryQueue.apply(this.requireShard(shardId), entries, done);
   }
 
   /** Prefetches the old values of commands that the leader has proposed, while they are being replicated. */
-  foresee(shardId: ShardId, batch: CommandBatch): void {
+  prefetch(shardId: ShardId, batch: CommandBatch): void {
     const shard = this.shards.get(shardId);
-    if (shard !== undefined) this.oldValues.foresee(shard, batch);
+    if (shard !== undefined) this.oldValueBudget.prefetch(shard, batch);
   }
 
   /** The write interface of an open shard that has no Raft log. No entries may be applied to that shard. */
-  direct(shardId: ShardId): DirectShard {
-    return new DirectShard(this.shard(shardId), this.writer, this.pipeline);
+  directShard(shardId: ShardId): DirectShard {
+    return new DirectShard(this.requireShard(shardId), this.writer, this.pipeline);
   }
 
   /** Whether an entry needs a value that cannot be read. If so, the shard applies nothing more. */
@@ -316,54 +375,54 @@ export class StateMachine {
 
   /** The shard's two-phase commit state: its locks and decisions. The table changes as entries are applied. */
   transactionsIn(shardId: ShardId): TransactionTable {
-    return this.shard(shardId).transactions;
+    return this.requireShard(shardId).transactions;
   }
 
-  /** Reads a key from memory (see `Reader.getNow`). Returns undefined if the engine must be read (`getMany`). */
-  getNow(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): FoundNow {
-    return this.reader.getNow({ bucketId, key }, nowMs, maxBytes);
+  /** Reads a key from memory (see `ValueReader.getCached`). Returns undefined if the engine must be read (`getMany`). */
+  getCached(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): CachedRead {
+    return this.reader.getCached({ bucketId, key }, nowMs, maxBytes);
   }
 
-  readonly getMany: Reader['getMany'] = (...asked) => this.reader.getMany(...asked);
+  readonly getMany: ValueReader['getMany'] = (...args) => this.reader.getMany(...args);
 
   /** Reads one page of a bucket's keys, in key order. */
   scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
-    this.entriesAndPages++;
-    scan(this.scanParts, this.pipeline.addedKeys, bucketId, query, callback);
+    this.activityCount++;
+    scan(this.scanDeps, this.pipeline.addedKeys, bucketId, query, callback);
   }
 
   /** Reads one page of a secondary index for these shards, which must have built it. */
   find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
-    const shards = shardIds.map((id) => this.shard(id));
-    this.entriesAndPages++;
-    findInShards(this.scanParts, shards, query, callback);
+    const shards = shardIds.map((id) => this.requireShard(id));
+    this.activityCount++;
+    findInShards(this.scanDeps, shards, query, callback);
   }
 
-  private get scanParts(): ScanParts {
+  private get scanDeps(): ScanDeps {
     const { engine, reader } = this;
-    return { engine, reader, onDamagedIndex: (error) => this.damage.noteIndex(messageOf(error)) };
+    return { engine, reader, onDamagedIndex: (error) => this.damagedShards.markIndexDamaged(messageOf(error)) };
   }
 
   /** See `readShardRange`. A read from the start of the shard includes everything applied so far. */
-  async stretch(shardId: ShardId, bucketId: BucketId, query: ShardRangeQuery): Promise<ShardRangeResult> {
-    const shard = this.shard(shardId);
-    if (query.after.length === 0) await this.written(shard);
+  async readRingRange(shardId: ShardId, bucketId: BucketId, query: ShardRangeQuery): Promise<ShardRangeResult> {
+    const shard = this.requireShard(shardId);
+    if (query.after.length === 0) await this.untilWritten(shard);
     try {
       return await readShardRange(this.engine, this.options.clock, bucketId, shard.arc, query);
     } catch (error) {
-      if (isUnreadable(error)) this.damage.note(shardId, messageOf(error));
+      if (isUnreadable(error)) this.damagedShards.markDamaged(shardId, messageOf(error));
       throw error;
     }
   }
 
   /** Sets whether the change ring keeps values, which is worthwhile only while there are watchers. */
-  rememberValues(isWatched: boolean): void {
-    this.changes.keepsValues = isWatched;
+  setKeepsChangeValues(isWatched: boolean): void {
+    this.changeRing.keepsValues = isWatched;
   }
 
   /** The shard's lease table. It is live, and changes as entries are applied. */
   leasesOf(shardId: ShardId): LeaseTable {
-    return this.shard(shardId).leases;
+    return this.requireShard(shardId).leases;
   }
 
   /** The approximate size on disk of a bucket's data on an arc. Undefined if the engine cannot estimate it. */
@@ -373,12 +432,17 @@ export class StateMachine {
 
   /** The shard's newest revision. */
   revisionOf(shardId: ShardId): number {
-    return this.shard(shardId).revision;
+    return this.requireShard(shardId).revision;
   }
 
   /** The shard's changes after a revision, in order. Undefined if the change ring has lost some of them. */
-  changesSince(shardId: ShardId, since: number, of?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
-    return this.changes.since(this.shard(shardId), since, of, filter);
+  changesSince(
+    shardId: ShardId,
+    sinceRevision: number,
+    bucketId?: BucketId,
+    filter?: ChangeFilter,
+  ): Iterable<ChangeRingEntry> | undefined {
+    return this.changeRing.changesSince(this.requireShard(shardId), sinceRevision, bucketId, filter);
   }
 
   /** Like `changesSince`, but for a set of buckets and without values. */
@@ -387,37 +451,42 @@ export class StateMachine {
     revision: number,
     buckets: { has(bucketId: BucketId): boolean },
   ): readonly ChangedKey[] | undefined {
-    return this.changes.keysSince(this.shard(shardId), revision, buckets);
+    return this.changeRing.keysSince(this.requireShard(shardId), revision, buckets);
   }
 
   /** Up to `count` of all removals so far after a revision, in order. Undefined if some are no longer kept. */
   async removalsSince(shardId: ShardId, revision: number, count: number): Promise<readonly Removal[] | undefined> {
-    return this.removals.since(this.shard(shardId), revision, count);
+    return this.removals.removalsSince(this.requireShard(shardId), revision, count);
   }
 
   /** A bucket's keys that were written after a revision and have expired at `wallMs`, but are not reclaimed yet. */
-  async overSince(shardId: ShardId, bucketId: BucketId, revision: number, wallMs: number): Promise<readonly Removal[]> {
-    const shard = this.shard(shardId);
-    await this.written(shard);
-    return keysOver(this.scanParts, shard, bucketId, revision, wallMs);
+  async expiredSince(
+    shardId: ShardId,
+    bucketId: BucketId,
+    revision: number,
+    wallMs: number,
+  ): Promise<readonly Removal[]> {
+    const shard = this.requireShard(shardId);
+    await this.untilWritten(shard);
+    return unreclaimedExpiries(this.scanDeps, shard, bucketId, revision, wallMs);
   }
 
   /** Makes everything applied durable, and reports each shard's durable position. */
-  syncMarker(done: Synced): void {
+  syncMarker(done: SyncCallback): void {
     this.pipeline.sync('applied', done);
   }
 
   /** Like `syncMarker`, but covers only what was already written to the engine, not the pending changes. */
-  syncWritten(done: Synced): void {
+  syncWritten(done: SyncCallback): void {
     this.pipeline.sync('written', done);
   }
 
   /** Opens a snapshot at the current applied position or later. It pins engine data until the caller closes it. */
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
-    const shard = this.shard(shardId);
-    const { engine, pipeline, buckets, damage } = this;
-    const inheriting = shard.removals.inheriting?.then(() => this.createSnapshot(shardId));
-    return inheriting ?? snapshotOf({ engine, pipeline, buckets, damage }, shard);
+    const shard = this.requireShard(shardId);
+    const { engine, pipeline, buckets, damagedShards } = this;
+    const deferredSnapshot = shard.removals.inheritPromise?.then(() => this.createSnapshot(shardId));
+    return deferredSnapshot ?? openSnapshot({ engine, pipeline, buckets, damagedShards }, shard);
   }
 
   /**
@@ -426,61 +495,61 @@ export class StateMachine {
    * is damaged, it rejects with CORRUPT and leaves the state untouched.
    */
   async installSnapshot(shardId: ShardId, snapshot: ReceivedSnapshot, expected: SnapshotMetadata): Promise<void> {
-    await this.replacer.install(this.shard(shardId), snapshot, expected);
-    this.damage.forget(shardId);
-    const fresh = this.putNewShard(shardId);
-    fresh.isLeaving = true;
-    await this.load(fresh);
-    fresh.isLeaving = false;
-    this.indexes.adopt(fresh);
+    await this.replacer.install(this.requireShard(shardId), snapshot, expected);
+    this.damagedShards.clearDamage(shardId);
+    const freshShard = this.resetShardState(shardId);
+    freshShard.isInTransition = true;
+    await this.load(freshShard);
+    freshShard.isInTransition = false;
+    this.indexes.onShardOpened(freshShard);
   }
 
   /** Resolves once the engine has everything that the shard has applied so far, and no write is in flight. */
-  private written(shard: ShardState): Promise<void> {
+  private untilWritten(shard: ShardState): Promise<void> {
     return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
   }
 
   /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
   async clearShard(shardId: ShardId): Promise<void> {
-    const old = this.shards.get(shardId);
-    if (old !== undefined) await this.replacer.quiesce(old);
+    const oldShard = this.shards.get(shardId);
+    if (oldShard !== undefined) await this.replacer.quiesce(oldShard);
     // Clears only the shard's current hash range. After a split, the other half may already be starting in the rest of
     // the former range.
-    await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
-    const fresh = this.putNewShard(shardId);
-    this.damage.forget(shardId);
-    this.indexes.adopt(fresh);
+    await this.replacer.clear({ shardId, arc: oldShard?.storedArc ?? this.arcOf(shardId) });
+    const freshShard = this.resetShardState(shardId);
+    this.damagedShards.clearDamage(shardId);
+    this.indexes.onShardOpened(freshShard);
   }
 
   /** Whether the engine has a state of the shard, with or without a replica. */
   async hasStateOf(shardId: ShardId): Promise<boolean> {
-    return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
+    return (await readAllOrThrow(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
   }
 
   readonly isInterrupted: StateReplacer['isInterrupted'] = (shardId) => this.replacer.isInterrupted(shardId);
 
   /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
-  async removeShard(shardId: ShardId, work?: Pacer): Promise<void> {
-    await this.replacer.markRemoval(shardId, work);
+  async removeShard(shardId: ShardId, pacer?: Pacer): Promise<void> {
+    await this.replacer.markRemoval(shardId, pacer);
     await this.clearShard(shardId);
     this.shards.delete(shardId);
-    this.pipeline.forget(shardId);
+    this.pipeline.forgetShard(shardId);
   }
 
   /** Stops background work, and makes everything applied durable. The engine stays open. */
   async close(): Promise<void> {
-    this.oldValues.isStopped = true;
+    this.oldValueBudget.isStopped = true;
     await this.replacer.stop();
     await this.splitter.stop();
     await this.removals.stop();
-    await this.hints.stop();
+    await this.expiryHints.stop();
     await this.indexes.stop();
     await this.tallies.stop();
     await this.cleaner.stop();
     await this.digests.stop();
-    await this.copies.stop();
+    await this.checkpoints.stop();
     await this.views.stop();
-    await this.versions.stop();
+    await this.versionReader.stop();
     try {
       await this.syncApplied();
     } finally {

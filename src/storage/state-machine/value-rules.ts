@@ -5,11 +5,11 @@ import { leaderlessTag } from './leaderless-part.js';
 import { hasChecksum } from './records/checksums.js';
 import { dataRange, dataTag, lastBucketId } from './records/keys.js';
 
-const data = { gte: dataRange(0 as BucketId, 0, 1).gte, lt: dataRange(lastBucketId, 0, ringSize).lt };
-const leaderless = (key: Buffer): Buffer => Buffer.concat([Buffer.of(leaderlessTag), key]);
+const userDataRange = { gte: dataRange(0 as BucketId, 0, 1).gte, lt: dataRange(lastBucketId, 0, ringSize).lt };
+const toLeaderlessKey = (key: Buffer): Buffer => Buffer.concat([Buffer.of(leaderlessTag), key]);
 
 export const valueRules = {
-  ranges: [{ gte: leaderless(data.gte), lt: leaderless(data.lt) }, data],
+  ranges: [{ gte: toLeaderlessKey(userDataRange.gte), lt: toLeaderlessKey(userDataRange.lt) }, userDataRange],
   isInRanges: (key: Buffer): boolean => key[0] === dataTag || (key[0] === leaderlessTag && key[1] === dataTag),
   hasChecksum,
 };

@@ -8,29 +8,29 @@
  */
 import type { EngineBatch } from '../engine/index.js';
 import type { DiskFile } from '../wal/index.js';
-import type { Chunk } from './chunk.js';
-import type { FileTable, KnownFile } from './file-table.js';
+import type { ValueChunk } from './chunk.js';
+import type { FileTable, ValueFileInfo } from './file-table.js';
 import {
-  chunkHeadBytes,
-  encodeChunkHead,
+  chunkHeaderBytes,
+  encodeChunkHeader,
   encodeFileRecord,
   encodePointer,
-  entryHeadBytes,
-  recordKey,
-  type Sample,
+  entryHeaderBytes,
+  fileRecordKey,
+  type ValueSample,
 } from './format.js';
 import type { OpenFiles } from './open-files.js';
 import type { ValueLimits } from './options.js';
 
-const filesWanted = 32;
+const targetFileCount = 32;
 /** This many samples estimate the live share of one file to within 6 %, and of 32 files to within 1 %. */
 const samplesPerFile = 64;
 
-type Current = {
-  readonly file: KnownFile;
+type ActiveFile = {
+  readonly file: ValueFileInfo;
   readonly handle: DiskFile;
   readonly maxBytes: number;
-  readonly samples: Sample[];
+  readonly samples: ValueSample[];
   /** The file is divided into `samplesPerFile` equal ranges. This is the number of ranges that have been sampled. */
   sampledRanges: number;
 };
@@ -39,87 +39,87 @@ type Current = {
  * Picks a pseudo-random offset in the next range, so that periodic writes cannot bias the samples. The first value is
  * always sampled.
  */
-function nextSampleOffset({ file, maxBytes, sampledRanges }: Current): number {
-  const within = sampledRanges === 0 ? 0 : (Math.imul(sampledRanges + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
-  return ((sampledRanges + within) * maxBytes) / samplesPerFile;
+function nextSampleOffset({ file, maxBytes, sampledRanges }: ActiveFile): number {
+  const jitter = sampledRanges === 0 ? 0 : (Math.imul(sampledRanges + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
+  return ((sampledRanges + jitter) * maxBytes) / samplesPerFile;
 }
 
-export class Appender {
-  private current: Current | undefined;
-  private creating: KnownFile | undefined;
+export class ValueFileAppender {
+  private activeFile: ActiveFile | undefined;
+  private fileBeingCreated: ValueFileInfo | undefined;
 
   constructor(
-    private readonly table: FileTable,
-    private readonly disk: OpenFiles,
+    private readonly fileTable: FileTable,
+    private readonly openFiles: OpenFiles,
     private readonly limits: ValueLimits,
   ) {}
 
-  isWriting(file: KnownFile): boolean {
-    return this.current?.file === file || this.creating === file;
+  isWriting(file: ValueFileInfo): boolean {
+    return this.activeFile?.file === file || this.fileBeingCreated === file;
   }
 
   /** Writes the values, and puts their pointers and the file's record into the batch. */
-  async append(chunk: Chunk, batch: EngineBatch): Promise<void> {
-    const current = this.current ?? (await this.begin());
-    const { file, samples } = current;
-    const head = encodeChunkHead(chunk.values);
+  async append(chunk: ValueChunk, batch: EngineBatch): Promise<void> {
+    const activeFile = this.activeFile ?? (await this.openNewFile());
+    const { file, samples } = activeFile;
+    const header = encodeChunkHeader(chunk.values);
     try {
-      await this.write(current.handle, [head, ...chunk.pieces], file.bytes);
+      await this.write(activeFile.handle, [header, ...chunk.buffers], file.bytes);
     } catch (error) {
       // A partial write would keep its space for as long as the file exists.
-      await current.handle.truncate(file.bytes).catch(() => {});
-      await this.end();
+      await activeFile.handle.truncate(file.bytes).catch(() => {});
+      await this.closeFile();
       throw error;
     } finally {
       chunk.release();
     }
-    let offset = file.bytes + head.length;
+    let offset = file.bytes + header.length;
     // For sampling, each directory entry counts with its own value. Otherwise the first value would represent the whole directory,
     // which for small values is a tenth of the file.
-    let sampledBytes = file.bytes + chunkHeadBytes;
-    for (const { key, bytes, isCompressed, seal, isReplaced } of chunk.values) {
-      if (!isReplaced) batch.put(key, encodePointer({ isCompressed, file: file.number, offset, bytes, seal }));
-      sampledBytes += entryHeadBytes + key.length + bytes;
+    let sampledBytes = file.bytes + chunkHeaderBytes;
+    for (const { key, bytes, isCompressed, checksum, isReplaced } of chunk.values) {
+      if (!isReplaced) batch.put(key, encodePointer({ isCompressed, file: file.number, offset, bytes, checksum }));
+      sampledBytes += entryHeaderBytes + key.length + bytes;
       let weight = 0;
-      for (; nextSampleOffset(current) < sampledBytes; current.sampledRanges++) weight++;
-      if (weight > 0) samples.push({ key: ownCopy(key), offset, weight });
+      for (; nextSampleOffset(activeFile) < sampledBytes; activeFile.sampledRanges++) weight++;
+      if (weight > 0) samples.push({ key: unpooledCopy(key), offset, weight });
       offset += bytes;
     }
-    this.table.resize(file, offset);
-    batch.put(recordKey(file.number), encodeFileRecord({ bytes: file.bytes, samples }));
-    if (file.bytes >= current.maxBytes) await this.end();
+    this.fileTable.resize(file, offset);
+    batch.put(fileRecordKey(file.number), encodeFileRecord({ bytes: file.bytes, samples }));
+    if (file.bytes >= activeFile.maxBytes) await this.closeFile();
   }
 
-  private write(handle: DiskFile, pieces: readonly Buffer[], offset: number): Promise<void> {
+  private write(handle: DiskFile, buffers: readonly Buffer[], offset: number): Promise<void> {
     return new Promise((resolve, reject) =>
-      handle.writeDurably(pieces, offset, (error) => (error === undefined ? resolve() : reject(error))),
+      handle.writeDurably(buffers, offset, (error) => (error === undefined ? resolve() : reject(error))),
     );
   }
 
-  private async begin(): Promise<Current> {
-    const { table } = this;
+  private async openNewFile(): Promise<ActiveFile> {
+    const { fileTable } = this;
     const { minFileBytes, maxFileBytes } = this.limits;
-    const maxBytes = Math.min(maxFileBytes, Math.max(minFileBytes, table.bytes / filesWanted));
-    const file = table.add();
-    this.creating = file;
-    const handle = await this.disk.create(file.number).finally(() => {
-      this.creating = undefined;
+    const maxBytes = Math.min(maxFileBytes, Math.max(minFileBytes, fileTable.bytes / targetFileCount));
+    const file = fileTable.add();
+    this.fileBeingCreated = file;
+    const handle = await this.openFiles.create(file.number).finally(() => {
+      this.fileBeingCreated = undefined;
     });
-    this.current = { file, handle, maxBytes, samples: [], sampledRanges: 0 };
-    return this.current;
+    this.activeFile = { file, handle, maxBytes, samples: [], sampledRanges: 0 };
+    return this.activeFile;
   }
 
   /** Closes the current file. The next append starts a new one. */
-  async end(): Promise<void> {
-    const { current } = this;
-    this.current = undefined;
+  async closeFile(): Promise<void> {
+    const { activeFile } = this;
+    this.activeFile = undefined;
     // A failure to close is harmless, because all writes are already durable.
-    await current?.handle.close().catch(() => {});
+    await activeFile?.handle.close().catch(() => {});
   }
 }
 
 /** Copies a key out of Node's buffer pool, because a small pooled buffer keeps its whole slab alive. */
-function ownCopy(key: Buffer): Buffer {
+function unpooledCopy(key: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(key.length);
   key.copy(copy);
   return copy;

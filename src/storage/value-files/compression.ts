@@ -12,13 +12,13 @@ export type Compression = {
 export const decompressOnly: Compression = { compress: undefined, decompress: (bytes) => decompress(bytes) };
 
 /** No Snappy element expands by more than this factor. The limit keeps a damaged length from exhausting memory. */
-const maxGrowth = 64;
+const maxExpansionFactor = 64;
 
 /** The uncompressed length that a Snappy block declares. */
-export function claimedBytes(bytes: Buffer): number {
+export function declaredLength(bytes: Buffer): number {
   let total = 0;
-  for (const [at, byte] of bytes.subarray(0, 5).entries()) {
-    total += (byte & 0x7f) * 128 ** at;
+  for (const [i, byte] of bytes.subarray(0, 5).entries()) {
+    total += (byte & 0x7f) * 128 ** i;
     if (byte < 0x80) break;
   }
   return total;
@@ -32,7 +32,7 @@ export async function loadCompression(): Promise<Compression> {
   return {
     compress: (value) => snappy.compressSync(value, options),
     decompress(bytes) {
-      if (claimedBytes(bytes) > maxGrowth * bytes.length) return undefined;
+      if (declaredLength(bytes) > maxExpansionFactor * bytes.length) return undefined;
       try {
         return snappy.uncompressSync(bytes, options) as Buffer;
       } catch {
@@ -45,24 +45,24 @@ export async function loadCompression(): Promise<Compression> {
 const probedRanges = 4;
 const probeBytes = 32;
 /** The 128 probed bytes have about 100 distinct values in random data, and fewer than 60 in text. */
-const minDistinctInNoise = 80;
-const seen = new Uint8Array(256);
+const minDistinctIfRandom = 80;
+const seenBytes = new Uint8Array(256);
 
 /**
  * Guesses from a few bytes whether a value is incompressible, for example because it is encrypted or already
  * compressed.
  */
-export function looksLikeNoise(value: Buffer): boolean {
-  seen.fill(0);
-  let distinct = 0;
+export function looksIncompressible(value: Buffer): boolean {
+  seenBytes.fill(0);
+  let distinctCount = 0;
   for (let range = 0; range < probedRanges; range++) {
     const start = Math.floor(((range + 0.5) * value.length) / probedRanges);
     const end = Math.min(value.length, start + probeBytes);
-    for (let at = start; at < end; at++) {
-      const byte = value[at] as number;
-      distinct += 1 - (seen[byte] as number);
-      seen[byte] = 1;
+    for (let i = start; i < end; i++) {
+      const byte = value[i] as number;
+      distinctCount += 1 - (seenBytes[byte] as number);
+      seenBytes[byte] = 1;
     }
   }
-  return distinct >= minDistinctInNoise;
+  return distinctCount >= minDistinctIfRandom;
 }

@@ -10,7 +10,7 @@
  */
 import { crc32 } from 'node:zlib';
 
-export type Pointer = {
+export type ValuePointer = {
   readonly isCompressed: boolean;
   readonly file: number;
   readonly offset: number;
@@ -19,7 +19,7 @@ export type Pointer = {
   /**
    * The last four bytes of the value, which are its checksum. They keep another value from being mistaken for this one.
    */
-  readonly seal: number;
+  readonly checksum: number;
 };
 
 /** The first byte of a pointer. No value that is stored inline in the tree begins with either. */
@@ -27,75 +27,75 @@ const plainKind = 0x80;
 const compressedKind = 0x81;
 const pointerBytes = 17;
 
-export const sealOf = (value: Buffer): number => value.readUInt32BE(value.length - 4);
+export const checksumOf = (value: Buffer): number => value.readUInt32BE(value.length - 4);
 
-export function encodePointer({ isCompressed, file, offset, bytes, seal }: Pointer): Buffer {
+export function encodePointer({ isCompressed, file, offset, bytes, checksum }: ValuePointer): Buffer {
   const encoded = Buffer.allocUnsafe(pointerBytes);
   encoded[0] = isCompressed ? compressedKind : plainKind;
   encoded.writeUInt32BE(file, 1);
   encoded.writeUInt32BE(offset, 5);
   encoded.writeUInt32BE(bytes, 9);
-  encoded.writeUInt32BE(seal, 13);
+  encoded.writeUInt32BE(checksum, 13);
   return encoded;
 }
 
 /** Returns undefined if the bytes are not a pointer. */
-export function decodePointer(encoded: Buffer | undefined): Pointer | undefined {
+export function decodePointer(encoded: Buffer | undefined): ValuePointer | undefined {
   if (encoded?.length !== pointerBytes || (encoded[0] !== plainKind && encoded[0] !== compressedKind)) return undefined;
   return {
     isCompressed: encoded[0] === compressedKind,
     file: encoded.readUInt32BE(1),
     offset: encoded.readUInt32BE(5),
     bytes: encoded.readUInt32BE(9),
-    seal: encoded.readUInt32BE(13),
+    checksum: encoded.readUInt32BE(13),
   };
 }
 
 /** The key of a value, and its location in a file. */
-export type Placed = { readonly key: Buffer; readonly offset: number; readonly bytes: number };
+export type ValueLocation = { readonly key: Buffer; readonly offset: number; readonly bytes: number };
 
 const chunkMagic = 0x56414c53;
-export const chunkHeadBytes = 16;
-export const entryHeadBytes = 8;
+export const chunkHeaderBytes = 16;
+export const entryHeaderBytes = 8;
 
 /** Encodes the header and the directory, which precede the values of a chunk. */
-export function encodeChunkHead(values: readonly Pick<Placed, 'key' | 'bytes'>[]): Buffer {
-  const directoryBytes = values.reduce((sum, { key }) => sum + entryHeadBytes + key.length, 0);
-  const head = Buffer.allocUnsafe(chunkHeadBytes + directoryBytes);
-  let at = chunkHeadBytes;
+export function encodeChunkHeader(values: readonly Pick<ValueLocation, 'key' | 'bytes'>[]): Buffer {
+  const directoryBytes = values.reduce((sum, { key }) => sum + entryHeaderBytes + key.length, 0);
+  const header = Buffer.allocUnsafe(chunkHeaderBytes + directoryBytes);
+  let cursor = chunkHeaderBytes;
   let valueBytes = 0;
   for (const { key, bytes } of values) {
-    at = head.writeUInt32BE(key.length, head.writeUInt32BE(bytes, at));
-    at += key.copy(head, at);
+    cursor = header.writeUInt32BE(key.length, header.writeUInt32BE(bytes, cursor));
+    cursor += key.copy(header, cursor);
     valueBytes += bytes;
   }
-  head.writeUInt32BE(chunkMagic, 0);
-  head.writeUInt32BE(directoryBytes, 8);
-  head.writeUInt32BE(valueBytes, 12);
-  head.writeUInt32BE(crc32(head.subarray(8)), 4);
-  return head;
+  header.writeUInt32BE(chunkMagic, 0);
+  header.writeUInt32BE(directoryBytes, 8);
+  header.writeUInt32BE(valueBytes, 12);
+  header.writeUInt32BE(crc32(header.subarray(8)), 4);
+  return header;
 }
 
 /**
  * The size of the header and directory of the chunk that begins with these bytes. Undefined if they do not begin a
  * chunk.
  */
-export const headBytesOf = (start: Buffer): number | undefined =>
-  start.length < chunkHeadBytes || start.readUInt32BE(0) !== chunkMagic
+export const headerBytesOf = (leadingBytes: Buffer): number | undefined =>
+  leadingBytes.length < chunkHeaderBytes || leadingBytes.readUInt32BE(0) !== chunkMagic
     ? undefined
-    : chunkHeadBytes + start.readUInt32BE(8);
+    : chunkHeaderBytes + leadingBytes.readUInt32BE(8);
 
 /** Lists the values of the chunk at `chunkOffset`. Undefined if its header or directory is damaged. */
-export function decodeChunkHead(head: Buffer, chunkOffset: number): readonly Placed[] | undefined {
-  if (head.length !== headBytesOf(head) || crc32(head.subarray(8)) !== head.readUInt32BE(4)) return undefined;
-  const values: Placed[] = [];
-  let offset = chunkOffset + head.length;
-  for (let at = chunkHeadBytes; at < head.length; ) {
-    const bytes = head.readUInt32BE(at);
-    const end = at + entryHeadBytes + head.readUInt32BE(at + 4);
-    values.push({ key: head.subarray(at + entryHeadBytes, end), offset, bytes });
+export function decodeChunkHeader(header: Buffer, chunkOffset: number): readonly ValueLocation[] | undefined {
+  if (header.length !== headerBytesOf(header) || crc32(header.subarray(8)) !== header.readUInt32BE(4)) return undefined;
+  const values: ValueLocation[] = [];
+  let offset = chunkOffset + header.length;
+  for (let cursor = chunkHeaderBytes; cursor < header.length; ) {
+    const bytes = header.readUInt32BE(cursor);
+    const end = cursor + entryHeaderBytes + header.readUInt32BE(cursor + 4);
+    values.push({ key: header.subarray(cursor + entryHeaderBytes, end), offset, bytes });
     offset += bytes;
-    at = end;
+    cursor = end;
   }
   return values;
 }
@@ -104,19 +104,19 @@ export function decodeChunkHead(head: Buffer, chunkOffset: number): readonly Pla
  * A sampled value that represents `weight` equal ranges of its file. Those ranges count as live while the value is
  * live.
  */
-export type Sample = { readonly key: Buffer; readonly offset: number; readonly weight: number };
+export type ValueSample = { readonly key: Buffer; readonly offset: number; readonly weight: number };
 
 /** The tree's record of a value file. No pointer refers to an offset beyond `bytes`. */
-export type FileRecord = { readonly bytes: number; readonly samples: readonly Sample[] };
+export type FileRecord = { readonly bytes: number; readonly samples: readonly ValueSample[] };
 
 const recordTag = 0x76;
 const recordVersion = 1;
-const recordHeadBytes = 5;
-const sampleHeadBytes = 12;
+const recordHeaderBytes = 5;
+const sampleHeaderBytes = 12;
 
-export const recordRange = { gte: Buffer.of(recordTag), lt: Buffer.of(recordTag + 1) };
+export const fileRecordRange = { gte: Buffer.of(recordTag), lt: Buffer.of(recordTag + 1) };
 
-export function recordKey(file: number): Buffer {
+export function fileRecordKey(file: number): Buffer {
   const key = Buffer.alloc(5, recordTag);
   key.writeUInt32BE(file, 1);
   return key;
@@ -127,33 +127,33 @@ export const fileOfRecordKey = (key: Buffer): number | undefined =>
 
 export function encodeFileRecord({ bytes, samples }: FileRecord): Buffer {
   const record = Buffer.allocUnsafe(
-    samples.reduce((sum, { key }) => sum + sampleHeadBytes + key.length, recordHeadBytes),
+    samples.reduce((sum, { key }) => sum + sampleHeaderBytes + key.length, recordHeaderBytes),
   );
   record[0] = recordVersion;
-  let at = record.writeUInt32BE(bytes, 1);
+  let cursor = record.writeUInt32BE(bytes, 1);
   for (const { key, offset, weight } of samples) {
-    at = record.writeUInt32BE(key.length, record.writeUInt32BE(weight, record.writeUInt32BE(offset, at)));
-    at += key.copy(record, at);
+    cursor = record.writeUInt32BE(key.length, record.writeUInt32BE(weight, record.writeUInt32BE(offset, cursor)));
+    cursor += key.copy(record, cursor);
   }
   return record;
 }
 
 /** Returns undefined if the bytes are not a valid file record. */
 export function decodeFileRecord(record: Buffer | undefined): FileRecord | undefined {
-  if (record === undefined || record.length < recordHeadBytes || record[0] !== recordVersion) return undefined;
-  const samples: Sample[] = [];
-  for (let at = recordHeadBytes; at < record.length; ) {
-    const keyAt = at + sampleHeadBytes;
-    if (keyAt >= record.length) return undefined;
-    const key = record.subarray(keyAt, keyAt + record.readUInt32BE(at + 8));
+  if (record === undefined || record.length < recordHeaderBytes || record[0] !== recordVersion) return undefined;
+  const samples: ValueSample[] = [];
+  for (let cursor = recordHeaderBytes; cursor < record.length; ) {
+    const keyOffset = cursor + sampleHeaderBytes;
+    if (keyOffset >= record.length) return undefined;
+    const key = record.subarray(keyOffset, keyOffset + record.readUInt32BE(cursor + 8));
     if (key.length === 0) return undefined;
-    samples.push({ key, offset: record.readUInt32BE(at), weight: record.readUInt32BE(at + 4) });
-    at = keyAt + key.length;
+    samples.push({ key, offset: record.readUInt32BE(cursor), weight: record.readUInt32BE(cursor + 4) });
+    cursor = keyOffset + key.length;
   }
   return { bytes: record.readUInt32BE(1), samples };
 }
 
-export const nameOfFile = (file: number): string => `${file.toString(16).padStart(8, '0')}.values`;
+export const valueFileName = (file: number): string => `${file.toString(16).padStart(8, '0')}.values`;
 
-export const fileOfName = (name: string): number | undefined =>
+export const parseValueFileName = (name: string): number | undefined =>
   /^[0-9a-f]{8}\.values$/.test(name) ? Number.parseInt(name, 16) : undefined;

@@ -21,7 +21,7 @@ export type ValueRules = {
 export type ValueLimits = {
   /** Smaller values stay in the tree while it is small. */
   readonly minValueBytes: number;
-  /** Replaces `minValueBytes` while the tree's compacted files have at least `largeTreeBytes` (`Threshold`). */
+  /** Replaces `minValueBytes` while the tree's compacted files have at least `largeTreeBytes` (`SeparationThreshold`). */
   readonly minSmallValueBytes: number;
   readonly largeTreeBytes: number;
   /**
@@ -40,7 +40,7 @@ export type ValueLimits = {
   /** How many bytes of a file are read and moved at a time. */
   readonly sliceBytes: number;
   /** The minimum pause between two surveys of live data while little is written. */
-  readonly minSurveyRestMs: number;
+  readonly minSurveyPauseMs: number;
 };
 
 const mebibyte = 1024 * 1024;
@@ -54,10 +54,10 @@ export const defaultValueLimits: ValueLimits = {
   maxFileBytes: 64 * mebibyte,
   slackBytes: 64 * mebibyte,
   sliceBytes: 2 * mebibyte,
-  minSurveyRestMs: 2000,
+  minSurveyPauseMs: 2000,
 };
 
-export type ValueFileParts = {
+export type ValueFileDeps = {
   readonly tree: Engine;
   readonly disk: Disk;
   /** Created when the first value is written. */

@@ -6,11 +6,11 @@
  * 1. Only one survey or collection runs at a time.
  * 2. No work is done and no timer runs while nothing changes.
  */
-import { BackgroundWork, isDiskFullError, messageOf, type Timer } from '../../base/index.js';
-import { type FileTable, type KnownFile, startOf } from './file-table.js';
-import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.js';
-import type { Mover, MoverParts } from './mover.js';
-import { livePointers, lookUp } from './tree-reads.js';
+import { BackgroundPacer, isDiskFullError, messageOf, type Timer } from '../../base/index.js';
+import { type FileTable, keyPrefixOf, type ValueFileInfo } from './file-table.js';
+import { decodeFileRecord, fileRecordKey, type ValueSample, valueFileName } from './format.js';
+import type { MoverDeps, ValueMover } from './mover.js';
+import { getManyFromTree, livePointers } from './tree-reads.js';
 
 /**
  * The space amplification (file bytes per live byte) at which collection starts. It is below the promised 1.5, because
@@ -45,7 +45,7 @@ const tightSurveyPauseFactor = 1;
  * The files that a survey examines concurrently. Each lookup takes one of the pool's four threads, which reads and the
  * log need too.
  */
-const filesAtOnce = 2;
+const surveyConcurrency = 2;
 /** A paced writer waits for a file to be removed only if the file has at most this many values. */
 const maxValuesWaitedFor = 4096;
 const backoffAfterFailureMs = 60_000;
@@ -55,10 +55,10 @@ const backoffWithoutSpaceMs = 1000;
 type PacedWriter = { readonly maxBytes: number; readonly resume: () => void };
 
 export class Reclaimer {
-  private readonly table: FileTable;
+  private readonly fileTable: FileTable;
   private state: 'new' | 'started' | 'stopped' = 'new';
   private timer: Timer | undefined;
-  private running: Promise<void> | undefined;
+  private runPromise: Promise<void> | undefined;
   /** Whether anything has changed since the last survey began. */
   private hasChanged = true;
   /**
@@ -68,38 +68,38 @@ export class Reclaimer {
   private liveBytes = Number.POSITIVE_INFINITY;
   private surveyDueAtBytes = 0;
   private surveyEndedMs = Number.NEGATIVE_INFINITY;
-  private surveyTookMs = 0;
+  private surveyDurationMs = 0;
   /** `appendedBytes` at the last survey. */
   private surveyedBytes = 0;
   /** Whether values were appended between the last two surveys. */
   private wasAppending = false;
-  private readonly paced: PacedWriter[] = [];
+  private readonly pacedWriters: PacedWriter[] = [];
 
   constructor(
-    private readonly parts: MoverParts,
-    private readonly mover: Mover,
+    private readonly deps: MoverDeps,
+    private readonly mover: ValueMover,
   ) {
-    this.table = parts.table;
+    this.fileTable = deps.fileTable;
   }
 
   start(): void {
     if (this.state === 'new') this.state = 'started';
-    this.noteChange();
+    this.markChanged();
   }
 
   async stop(): Promise<void> {
     this.state = 'stopped';
     this.timer?.cancel();
-    await this.running;
+    await this.runPromise;
   }
 
   /** Whether the files are above the space amplification at which collection starts. */
   get hasTooMuchGarbage(): boolean {
-    return this.isOver(this.allowedRatio);
+    return this.exceedsRatio(this.allowedRatio);
   }
 
   /** Called after a batch was written that may have replaced or deleted values in files. */
-  noteChange(): void {
+  markChanged(): void {
     this.hasChanged = true;
     this.schedule();
   }
@@ -109,9 +109,9 @@ export class Reclaimer {
    * unless the files are above `urgentSpaceRatio`. Then it waits only until twice `bytes` has been freed, so a mass
    * deletion does not stall it until all garbage is gone.
    */
-  pace(bytes: number, resume: () => void): void {
-    if (this.running === undefined || !this.isOver(urgentSpaceRatio)) resume();
-    else this.paced.push({ maxBytes: this.uncollectedBytes - 2 * bytes, resume });
+  throttleWriter(bytes: number, resume: () => void): void {
+    if (this.runPromise === undefined || !this.exceedsRatio(urgentSpaceRatio)) resume();
+    else this.pacedWriters.push({ maxBytes: this.uncollectedBytes - 2 * bytes, resume });
   }
 
   /**
@@ -119,41 +119,41 @@ export class Reclaimer {
    * which is too long for a writer to wait.
    */
   private get uncollectedBytes(): number {
-    const { bytes, values } = this.mover.passed;
-    return this.table.bytes - (values > maxValuesWaitedFor ? bytes : 0);
+    const { bytes, values } = this.mover.progress;
+    return this.fileTable.bytes - (values > maxValuesWaitedFor ? bytes : 0);
   }
 
   private resumeWriters(): void {
-    const isBehind = this.running !== undefined && this.isOver(urgentSpaceRatio);
-    for (const writer of this.paced.splice(0)) {
-      if (isBehind && this.uncollectedBytes > writer.maxBytes) this.paced.push(writer);
+    const isBehind = this.runPromise !== undefined && this.exceedsRatio(urgentSpaceRatio);
+    for (const writer of this.pacedWriters.splice(0)) {
+      if (isBehind && this.uncollectedBytes > writer.maxBytes) this.pacedWriters.push(writer);
       else writer.resume();
     }
   }
 
   /** The bytes appended by user writes, without moved values. */
   private get writtenBytes(): number {
-    return this.table.appendedBytes - this.mover.movedBytes;
+    return this.fileTable.appendedBytes - this.mover.movedBytes;
   }
 
   private get surveyDueMs(): number {
-    const { limits, isLowOnSpace } = this.parts;
+    const { limits, isLowOnSpace } = this.deps;
     const pauseFactor = isLowOnSpace() ? tightSurveyPauseFactor : surveyPauseFactor;
-    return this.surveyEndedMs + Math.max(limits.minSurveyRestMs, pauseFactor * this.surveyTookMs);
+    return this.surveyEndedMs + Math.max(limits.minSurveyPauseMs, pauseFactor * this.surveyDurationMs);
   }
 
   private get isSurveyDue(): boolean {
-    const isTime = this.parts.clock.nowMs() >= this.surveyDueMs;
-    return this.hasChanged && (isTime || this.writtenBytes >= this.surveyDueAtBytes);
+    const isPauseOver = this.deps.clock.nowMs() >= this.surveyDueMs;
+    return this.hasChanged && (isPauseOver || this.writtenBytes >= this.surveyDueAtBytes);
   }
 
   private schedule(): void {
-    const { clock, limits } = this.parts;
-    if (this.state !== 'started' || this.running !== undefined || !this.hasChanged) return;
-    if (this.table.files.size === 0 || this.parts.line.failure !== undefined) return;
-    if (!this.isSurveyDue && !(this.isOver(maxSpaceRatio) && this.worstFile() !== undefined)) {
+    const { clock, limits } = this.deps;
+    if (this.state !== 'started' || this.runPromise !== undefined || !this.hasChanged) return;
+    if (this.fileTable.files.size === 0 || this.deps.writeQueue.failure !== undefined) return;
+    if (!this.isSurveyDue && !(this.exceedsRatio(maxSpaceRatio) && this.bestFileToCollect() !== undefined)) {
       // The delay is capped, because free space may become low meanwhile.
-      this.timer ??= clock.after(Math.min(this.surveyDueMs - clock.nowMs(), limits.minSurveyRestMs), () => {
+      this.timer ??= clock.after(Math.min(this.surveyDueMs - clock.nowMs(), limits.minSurveyPauseMs), () => {
         this.timer = undefined;
         this.schedule();
       });
@@ -161,30 +161,30 @@ export class Reclaimer {
     }
     this.timer?.cancel();
     this.timer = undefined;
-    this.running = this.work().finally(() => {
-      this.running = undefined;
+    this.runPromise = this.collectGarbage().finally(() => {
+      this.runPromise = undefined;
       this.resumeWriters();
       this.schedule();
     });
   }
 
-  private async work(): Promise<void> {
-    const { clock, logger, line } = this.parts;
-    const work = new BackgroundWork(clock);
-    const rest = async (): Promise<void> => {
+  private async collectGarbage(): Promise<void> {
+    const { clock, logger, writeQueue } = this.deps;
+    const pacer = new BackgroundPacer(clock);
+    const pause = async (): Promise<void> => {
       this.resumeWriters();
-      if (!this.isOver(urgentSpaceRatio)) await work.rest();
+      if (!this.exceedsRatio(urgentSpaceRatio)) await pacer.pace();
       if (this.state === 'stopped') throw new Error('stopped');
     };
-    while (this.state === 'started' && line.failure === undefined) {
+    while (this.state === 'started' && writeQueue.failure === undefined) {
       if (this.isSurveyDue) await this.survey();
       this.resumeWriters();
-      const file = this.worstFile();
+      const file = this.bestFileToCollect();
       if (file === undefined || this.state !== 'started') break;
-      await this.mover.empty(file, rest).catch((error: unknown) => {
+      await this.mover.collectFile(file, pause).catch((error: unknown) => {
         if (this.state === 'stopped') return;
-        file.restsUntilMs = clock.nowMs() + (isDiskFullError(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
-        const fields = { file: nameOfFile(file.number), error: messageOf(error) };
+        file.backoffUntilMs = clock.nowMs() + (isDiskFullError(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
+        const fields = { file: valueFileName(file.number), error: messageOf(error) };
         logger.warn(
           fields,
           'could not reclaim the space of a value file; will retry. If this recurs, check the disk and its free space',
@@ -195,17 +195,17 @@ export class Reclaimer {
     }
     // Files that are backing off must be retried even if nothing changes.
     const nowMs = clock.nowMs();
-    if ([...this.table.files.values()].some(({ restsUntilMs }) => restsUntilMs > nowMs)) this.hasChanged = true;
-    if (!this.hasChanged) this.mover.pause();
+    if ([...this.fileTable.files.values()].some(({ backoffUntilMs }) => backoffUntilMs > nowMs)) this.hasChanged = true;
+    if (!this.hasChanged) this.mover.releaseBuffer();
   }
 
-  private isOver(ratio: number): boolean {
-    const { limits, isLowOnSpace } = this.parts;
-    return this.table.bytes > Math.max(ratio * this.liveBytes, isLowOnSpace() ? 0 : limits.slackBytes);
+  private exceedsRatio(ratio: number): boolean {
+    const { limits, isLowOnSpace } = this.deps;
+    return this.fileTable.bytes > Math.max(ratio * this.liveBytes, isLowOnSpace() ? 0 : limits.slackBytes);
   }
 
   private get allowedRatio(): number {
-    const { isFull, isLowOnSpace } = this.parts;
+    const { isFull, isLowOnSpace } = this.deps;
     if (isFull?.() === true) return fullSpaceRatio;
     return isLowOnSpace() ? tightSpaceRatio : maxSpaceRatio;
   }
@@ -215,58 +215,58 @@ export class Reclaimer {
    * is. If it is open for appending, it waits for a survey that finds the appends ended, so that overwrites of one key
    * do not replace the file at every survey.
    */
-  private worstFile(): KnownFile | undefined {
-    const { clock, fresh, lasting, hasSpaceFor } = this.parts;
+  private bestFileToCollect(): ValueFileInfo | undefined {
+    const { clock, userAppender, gcAppender, hasSpaceFor } = this.deps;
     const nowMs = clock.nowMs();
     const ratio = this.allowedRatio;
-    const isOver = this.isOver(ratio);
-    const liveShare = ({ liveBytes, bytes }: KnownFile): number => (bytes === 0 ? 0 : liveBytes / bytes);
-    let worst: KnownFile | undefined;
-    for (const file of this.table.files.values()) {
-      const isWorthIt = isOver ? liveShare(file) * ratio < 1 : file.liveBytes === 0;
-      if (!isWorthIt || file.restsUntilMs > nowMs) continue;
+    const isOverRatio = this.exceedsRatio(ratio);
+    const liveShare = ({ liveBytes, bytes }: ValueFileInfo): number => (bytes === 0 ? 0 : liveBytes / bytes);
+    let bestFile: ValueFileInfo | undefined;
+    for (const file of this.fileTable.files.values()) {
+      const isWorthCollecting = isOverRatio ? liveShare(file) * ratio < 1 : file.liveBytes === 0;
+      if (!isWorthCollecting || file.backoffUntilMs > nowMs) continue;
       // An open file that is empty is receiving its first chunk.
-      const isAppendedTo = file.bytes === 0 || (!isOver && this.wasAppending);
-      const isInUse = isAppendedTo && (fresh.isWriting(file) || lasting.isWriting(file));
+      const isAppendedTo = file.bytes === 0 || (!isOverRatio && this.wasAppending);
+      const isInUse = isAppendedTo && (userAppender.isWriting(file) || gcAppender.isWriting(file));
       // A file that is in use, or whose live values do not fit on the disk, is considered again later.
       if (isInUse || (file.liveBytes > 0 && !hasSpaceFor(file.liveBytes))) this.hasChanged = true;
-      else if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
+      else if (bestFile === undefined || liveShare(file) < liveShare(bestFile)) bestFile = file;
     }
-    return worst;
+    return bestFile;
   }
 
   private async survey(): Promise<void> {
-    const { clock, limits } = this.parts;
-    const { table } = this;
-    const beganMs = clock.nowMs();
+    const { clock, limits } = this.deps;
+    const { fileTable } = this;
+    const startedMs = clock.nowMs();
     this.hasChanged = false;
-    this.wasAppending = table.appendedBytes > this.surveyedBytes;
-    this.surveyedBytes = table.appendedBytes;
+    this.wasAppending = fileTable.appendedBytes > this.surveyedBytes;
+    this.surveyedBytes = fileTable.appendedBytes;
     const { writtenBytes } = this;
-    const files = [...table.files.values()];
-    for (let at = 0; at < files.length && this.state === 'started'; at += filesAtOnce) {
+    const files = [...fileTable.files.values()];
+    for (let i = 0; i < files.length && this.state === 'started'; i += surveyConcurrency) {
       // On a read error the old estimate stays. A user read of the damaged data will report it.
-      await Promise.allSettled(files.slice(at, at + filesAtOnce).map((file) => this.estimate(file)));
+      await Promise.allSettled(files.slice(i, i + surveyConcurrency).map((file) => this.estimateLiveBytes(file)));
     }
     this.surveyEndedMs = clock.nowMs();
-    this.surveyTookMs = this.surveyEndedMs - beganMs;
-    this.liveBytes = table.liveBytes;
-    this.surveyDueAtBytes = writtenBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * table.bytes);
+    this.surveyDurationMs = this.surveyEndedMs - startedMs;
+    this.liveBytes = fileTable.liveBytes;
+    this.surveyDueAtBytes = writtenBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * fileTable.bytes);
   }
 
-  private async estimate(file: KnownFile): Promise<void> {
-    const { tree } = this.parts;
-    const [record] = await lookUp(tree, [recordKey(file.number)]);
+  private async estimateLiveBytes(file: ValueFileInfo): Promise<void> {
+    const { tree } = this.deps;
+    const [record] = await getManyFromTree(tree, [fileRecordKey(file.number)]);
     const { bytes = 0, samples = [] } = decodeFileRecord(record) ?? {};
     const pointers = await livePointers(tree, file.number, samples);
-    const live = samples.filter((_, at) => pointers[at] !== undefined);
-    file.liveKeyStarts = live
-      .sort((one, other) => Buffer.compare(one.key, other.key))
-      .flatMap(({ key, weight }) => new Array<bigint>(weight).fill(startOf(key)));
+    const liveSamples = samples.filter((_, i) => pointers[i] !== undefined);
+    file.liveKeyPrefixes = liveSamples
+      .sort((a, b) => Buffer.compare(a.key, b.key))
+      .flatMap(({ key, weight }) => new Array<bigint>(weight).fill(keyPrefixOf(key)));
     // Bytes that were just appended are live, but not in the file's record yet.
     const newBytes = file.isOfThisIncarnation ? Math.max(0, file.bytes - bytes) : 0;
-    file.liveBytes = Math.round((bytes * weightOf(live)) / Math.max(1, weightOf(samples))) + newBytes;
+    file.liveBytes = Math.round((bytes * weightOf(liveSamples)) / Math.max(1, weightOf(samples))) + newBytes;
   }
 }
 
-const weightOf = (samples: readonly Sample[]): number => samples.reduce((sum, { weight }) => sum + weight, 0);
+const weightOf = (samples: readonly ValueSample[]): number => samples.reduce((sum, { weight }) => sum + weight, 0);

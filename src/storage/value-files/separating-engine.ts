@@ -4,59 +4,62 @@
  * Callers see ordinary values, and the whole engine contract holds.
  */
 import { isDiskFullError, messageOf } from '../../base/index.js';
-import type { Deletions, Engine, EngineBatch, SeparatedValues } from '../engine/index.js';
-import { Appender } from './appender.js';
+import type { DeletionSampler, Engine, EngineBatch, SeparatedValues } from '../engine/index.js';
+import { ValueFileAppender } from './appender.js';
 import { BlockPool } from './chunk.js';
 import { FileTable } from './file-table.js';
-import { decodeFileRecord, fileOfRecordKey, nameOfFile, recordKey, recordRange } from './format.js';
-import { Mover, type MoverParts } from './mover.js';
+import { decodeFileRecord, fileOfRecordKey, fileRecordKey, fileRecordRange, valueFileName } from './format.js';
+import { type MoverDeps, ValueMover } from './mover.js';
 import { OpenFiles } from './open-files.js';
-import type { ValueFileParts } from './options.js';
+import type { ValueFileDeps } from './options.js';
 import { Reclaimer } from './reclaimer.js';
-import { Threshold } from './threshold.js';
-import { lookUp, pagesIn } from './tree-reads.js';
+import { SeparationThreshold } from './threshold.js';
+import { getManyFromTree, readTreePages } from './tree-reads.js';
 import { TreeWriteQueue } from './tree-write-queue.js';
-import { type Gathered, ValueBatch } from './value-batch.js';
+import { ValueBatch, type ValueBatchContents } from './value-batch.js';
 import { ValueReads } from './value-reads.js';
 
 /** An instance can be opened only once. */
 export class SeparatingEngine implements Engine {
   readonly name: string;
-  readonly deletions?: Deletions;
+  readonly deletions?: DeletionSampler;
   readonly recover?: (maxMs: number) => Promise<boolean>;
-  readonly apart: SeparatedValues;
-  private readonly parts: MoverParts;
+  readonly separatedValues: SeparatedValues;
+  private readonly deps: MoverDeps;
   private readonly reads: ValueReads;
   private readonly reclaimer: Reclaimer;
-  private readonly threshold: Threshold;
+  private readonly threshold: SeparationThreshold;
 
-  constructor(given: ValueFileParts) {
-    const { tree, disk, directory, clock, logger, limits } = given;
+  constructor(options: ValueFileDeps) {
+    const { tree, disk, directory, clock, logger, limits } = options;
     this.name = tree.name;
     if (tree.deletions !== undefined) this.deletions = tree.deletions;
     if (tree.recover !== undefined) this.recover = tree.recover;
-    const files = new OpenFiles(disk, directory, given.maxDescriptors);
-    const table = new FileTable(files, logger);
-    const [fresh, lasting] = [new Appender(table, files, limits), new Appender(table, files, limits)];
+    const files = new OpenFiles(disk, directory, options.maxDescriptors);
+    const fileTable = new FileTable(files, logger);
+    const [userAppender, gcAppender] = [
+      new ValueFileAppender(fileTable, files, limits),
+      new ValueFileAppender(fileTable, files, limits),
+    ];
     const pool = new BlockPool(limits.sliceBytes);
-    this.parts = { ...given, files, table, fresh, lasting, pool, line: new TreeWriteQueue(clock) };
-    this.reads = new ValueReads(given, table, files);
-    const mover = new Mover(this.parts);
-    this.reclaimer = new Reclaimer(this.parts, mover);
-    this.threshold = new Threshold(tree, limits, () => this.reclaimer.hasTooMuchGarbage);
-    this.apart = {
-      check: () => this.check(),
+    this.deps = { ...options, files, fileTable, userAppender, gcAppender, pool, writeQueue: new TreeWriteQueue(clock) };
+    this.reads = new ValueReads(options, fileTable, files);
+    const mover = new ValueMover(this.deps);
+    this.reclaimer = new Reclaimer(this.deps, mover);
+    this.threshold = new SeparationThreshold(tree, limits, () => this.reclaimer.hasTooMuchGarbage);
+    this.separatedValues = {
+      findDamagedFiles: () => this.findDamagedFiles(),
       probe: (keys, callback) => tree.getMany(keys, callback),
       startReclaiming: () => this.reclaimer.start(),
-      liveBytesIn: (gte, lt) => table.liveBytesIn(gte, lt),
-      hasFiles: () => table.files.size > 0,
-      largestFileBytes: () => table.largestBytes,
-      hasRunOutOfSpace: () => isDiskFullError(this.parts.line.failure),
-      figures: () => ({
-        files: table.files.size,
-        bytes: table.bytesOnDisk,
-        liveBytes: table.liveBytes,
-        writtenBytes: table.appendedBytes,
+      liveBytesIn: (gte, lt) => fileTable.liveBytesIn(gte, lt),
+      hasFiles: () => fileTable.files.size > 0,
+      largestFileBytes: () => fileTable.largestBytes,
+      hasRunOutOfSpace: () => isDiskFullError(this.deps.writeQueue.failure),
+      metrics: () => ({
+        files: fileTable.files.size,
+        bytes: fileTable.bytesOnDisk,
+        liveBytes: fileTable.liveBytes,
+        writtenBytes: fileTable.appendedBytes,
         movedBytes: mover.movedBytes,
       }),
     };
@@ -64,10 +67,11 @@ export class SeparatingEngine implements Engine {
 
   /** Does not read from the tree, which may be damaged. */
   async open(): Promise<void> {
-    const { tree, files, table } = this.parts;
+    const { tree, files, fileTable } = this.deps;
     await tree.open();
     try {
-      for (const number of await files.list()) table.add({ number, bytes: await files.sizeBytes(number) });
+      for (const fileNumber of await files.list())
+        fileTable.add({ number: fileNumber, bytes: await files.sizeBytes(fileNumber) });
     } catch (error) {
       await this.close().catch(() => {});
       throw error;
@@ -78,80 +82,85 @@ export class SeparatingEngine implements Engine {
    * A file without a record is not a problem. The tree has dropped it or never referred to it, and the reclaimer will
    * find that out.
    */
-  private async check(): Promise<readonly string[]> {
-    const { tree, table } = this.parts;
+  private async findDamagedFiles(): Promise<readonly string[]> {
+    const { tree, fileTable } = this.deps;
     const problems: string[] = [];
     // Each record is looked up, because an iterator may silently skip a damaged block.
-    for (const number of new Set([...table.files.keys(), ...(await this.recordedFiles())])) {
-      const name = nameOfFile(number);
-      const [record] = await lookUp(tree, [recordKey(number)]).catch((error: unknown) => {
+    for (const fileNumber of new Set([...fileTable.files.keys(), ...(await this.recordedFiles())])) {
+      const name = valueFileName(fileNumber);
+      const [record] = await getManyFromTree(tree, [fileRecordKey(fileNumber)]).catch((error: unknown) => {
         problems.push(`the record of ${name} is invalid: ${messageOf(error)}`);
         return [];
       });
       const { bytes } = decodeFileRecord(record) ?? {};
       if (bytes === undefined) continue;
-      const file = table.files.get(number);
+      const file = fileTable.files.get(fileNumber);
       if (file === undefined) problems.push(`${name} is missing`);
       else if (file.bytes < bytes) problems.push(`${name} has ${file.bytes} bytes instead of ${bytes}`);
       // No pointer refers to anything beyond the recorded size, where a write may be torn.
-      table.resize(file ?? table.add({ number, bytes }), bytes);
+      fileTable.resize(file ?? fileTable.add({ number: fileNumber, bytes }), bytes);
     }
     return problems;
   }
 
   /** The numbers of the files that have a record, as far as the tree is readable. */
   private async recordedFiles(): Promise<readonly number[]> {
-    const numbers: number[] = [];
+    const fileNumbers: number[] = [];
     try {
-      for await (const pairs of pagesIn(this.parts.tree, { ...recordRange, keysOnly: true })) {
-        for (const [key] of pairs) numbers.push(fileOfRecordKey(key) ?? 0);
+      for await (const pairs of readTreePages(this.deps.tree, { ...fileRecordRange, keysOnly: true })) {
+        for (const [key] of pairs) fileNumbers.push(fileOfRecordKey(key) ?? 0);
       }
     } catch {
       // A missing file is still detected when one of its values is read.
     }
-    return numbers;
+    return fileNumbers;
   }
 
   async close(): Promise<void> {
-    const { tree, files, table, line, fresh, lasting } = this.parts;
+    const { tree, files, fileTable, writeQueue, userAppender, gcAppender } = this.deps;
     await this.reclaimer.stop();
     // Waits for queued writes. A failure was already reported to its writer.
-    await line.take(() => Promise.resolve()).catch(() => {});
-    await Promise.all([fresh.end(), lasting.end()]);
+    await writeQueue.enqueueAsync(() => Promise.resolve()).catch(() => {});
+    await Promise.all([userAppender.closeFile(), gcAppender.closeFile()]);
     try {
       await tree.close();
     } finally {
-      await this.reads.untilEnded();
-      await table.close();
+      await this.reads.untilIdle();
+      await fileTable.close();
       await files.closeAll();
     }
   }
 
   batch(): EngineBatch {
-    return new ValueBatch(this.parts, this.parts.pool, this.threshold, this.submit);
+    return new ValueBatch(this.deps, this.deps.pool, this.threshold, this.submit);
   }
 
-  private readonly submit = (gathered: Gathered, sync: boolean, callback: (error: Error | undefined) => void): void => {
-    const { line, fresh } = this.parts;
-    const { inTree, chunk, mayMakeGarbage } = gathered;
-    const bytesApart = chunk?.values.reduce((sum, { bytes }) => sum + bytes, 0) ?? 0;
-    line.join(
+  private readonly submit = (
+    contents: ValueBatchContents,
+    sync: boolean,
+    callback: (error: Error | undefined) => void,
+  ): void => {
+    const { writeQueue, userAppender } = this.deps;
+    const { treeBatch, chunk, mayMakeGarbage } = contents;
+    const separatedBytes = chunk?.values.reduce((sum, { bytes }) => sum + bytes, 0) ?? 0;
+    writeQueue.enqueue(
       (done) => {
-        if (chunk === undefined) inTree.write(sync, done);
-        else fresh.append(chunk, inTree).then(() => inTree.write(sync, done), done);
+        if (chunk === undefined) treeBatch.write(sync, done);
+        else userAppender.append(chunk, treeBatch).then(() => treeBatch.write(sync, done), done);
       },
       (error) => {
-        if (error === undefined && mayMakeGarbage) this.reclaimer.noteChange();
-        if (error === undefined && bytesApart > 0) this.reclaimer.pace(bytesApart, () => callback(undefined));
+        if (error === undefined && mayMakeGarbage) this.reclaimer.markChanged();
+        if (error === undefined && separatedBytes > 0)
+          this.reclaimer.throttleWriter(separatedBytes, () => callback(undefined));
         else callback(error);
       },
     );
   };
 
-  getMany: Engine['getMany'] = (keys, callback, skipping) => this.reads.getMany(keys, callback, skipping);
+  getMany: Engine['getMany'] = (keys, callback, skipLarge) => this.reads.getMany(keys, callback, skipLarge);
   iterate: Engine['iterate'] = (range) => this.reads.iterate(range);
-  memoryUse = () => this.parts.tree.memoryUse?.();
-  tables: Engine['tables'] = () => this.parts.tree.tables();
-  compactRange: Engine['compactRange'] = (gte, lt) => this.parts.tree.compactRange(gte, lt);
-  approximateBytes: Engine['approximateBytes'] = (gte, lt) => this.parts.tree.approximateBytes(gte, lt);
+  memoryUse = () => this.deps.tree.memoryUse?.();
+  tables: Engine['tables'] = () => this.deps.tree.tables();
+  compactRange: Engine['compactRange'] = (gte, lt) => this.deps.tree.compactRange(gte, lt);
+  approximateBytes: Engine['approximateBytes'] = (gte, lt) => this.deps.tree.approximateBytes(gte, lt);
 }

@@ -11,7 +11,7 @@ const remeasuredShare = 1 / 8;
 /** The tree keeps the key in any case, so a value must be this many times as long to be worth a second copy of the key. */
 const minValueToKeyRatio = 2;
 
-export class Threshold {
+export class SeparationThreshold {
   private isTreeLarge = false;
   private bytesUntilMeasured = 0;
 
@@ -26,22 +26,22 @@ export class Threshold {
    * Whether a value that is being written is large enough for a value file. While garbage is being collected, small values stay in
    * the tree: their writers would otherwise have to wait for a collector that is slowest with just such values.
    */
-  admits(keyBytes: number, valueBytes: number): boolean {
+  shouldSeparate(keyBytes: number, valueBytes: number): boolean {
     const { minValueBytes, minSmallValueBytes } = this.limits;
     if (valueBytes >= minValueBytes) return true;
     if (valueBytes < minSmallValueBytes || valueBytes < minValueToKeyRatio * keyBytes) return false;
     this.bytesUntilMeasured -= valueBytes;
-    if (this.bytesUntilMeasured < 0) this.measure();
+    if (this.bytesUntilMeasured < 0) this.measureTree();
     return this.isTreeLarge && !this.hasTooMuchGarbage();
   }
 
-  private measure(): void {
+  private measureTree(): void {
     const { largeTreeBytes } = this.limits;
     this.bytesUntilMeasured = largeTreeBytes * remeasuredShare;
     try {
       // Level 0 is left out, because overwrites fill it however little data there is.
-      const compacted = this.tree.tables().filter(({ isCompacted }) => isCompacted);
-      this.isTreeLarge = compacted.reduce((sum, { bytes }) => sum + bytes, 0) >= largeTreeBytes;
+      const compactedTables = this.tree.tables().filter(({ isCompacted }) => isCompacted);
+      this.isTreeLarge = compactedTables.reduce((sum, { bytes }) => sum + bytes, 0) >= largeTreeBytes;
     } catch {
       // The tree has been closed. The batch reports that when it is written.
     }

@@ -7,42 +7,42 @@
  */
 import type { Clock } from '../../base/index.js';
 
-type Done = (error: Error | undefined) => void;
-type Waiting = { readonly write: (done: Done) => void; readonly done: Done };
+type WriteCallback = (error: Error | undefined) => void;
+type QueuedWrite = { readonly write: (done: WriteCallback) => void; readonly done: WriteCallback };
 
 export class TreeWriteQueue {
-  private readonly waiting: Waiting[] = [];
+  private readonly queue: QueuedWrite[] = [];
   private isBusy = false;
   failure: Error | undefined;
 
   constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 
-  join(write: (done: Done) => void, done: Done): void {
-    this.waiting.push({ write, done });
-    this.goOn();
+  enqueue(write: (done: WriteCallback) => void, done: WriteCallback): void {
+    this.queue.push({ write, done });
+    this.runNext();
   }
 
-  /** The promise-based form of `join`. */
-  take(write: () => Promise<void>): Promise<void> {
+  /** The promise-based form of `enqueue`. */
+  enqueueAsync(write: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) =>
-      this.join(
+      this.enqueue(
         (done) => void write().then(() => done(undefined), done),
         (error) => (error === undefined ? resolve() : reject(error)),
       ),
     );
   }
 
-  private goOn(): void {
-    const next = this.isBusy ? undefined : this.waiting.shift();
-    if (next === undefined) return;
+  private runNext(): void {
+    const nextWrite = this.isBusy ? undefined : this.queue.shift();
+    if (nextWrite === undefined) return;
     this.isBusy = true;
-    const end: Done = (error) => {
+    const onWritten: WriteCallback = (error) => {
       this.isBusy = false;
       this.failure ??= error;
-      next.done(error);
-      this.goOn();
+      nextWrite.done(error);
+      this.runNext();
     };
-    if (this.failure === undefined) next.write(end);
-    else this.clock.defer(() => end(this.failure));
+    if (this.failure === undefined) nextWrite.write(onWritten);
+    else this.clock.defer(() => onWritten(this.failure));
   }
 }

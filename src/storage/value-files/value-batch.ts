@@ -1,89 +1,89 @@
 /** A batch that collects large values for a value file, and passes everything else to a batch of the tree. */
 import { mapKey } from '../../base/index.js';
 import type { EngineBatch } from '../engine/index.js';
-import { type BlockPool, Chunk, type ChunkValue } from './chunk.js';
-import { looksLikeNoise } from './compression.js';
-import { sealOf } from './format.js';
-import type { ValueFileParts } from './options.js';
-import type { Threshold } from './threshold.js';
+import { type BlockPool, type ChunkValue, ValueChunk } from './chunk.js';
+import { looksIncompressible } from './compression.js';
+import { checksumOf } from './format.js';
+import type { ValueFileDeps } from './options.js';
+import type { SeparationThreshold } from './threshold.js';
 
 /** Compression that saves less is not worth the time to decompress. */
 const maxCompressedShare = 7 / 8;
 
-export type Gathered = {
-  readonly inTree: EngineBatch;
+export type ValueBatchContents = {
+  readonly treeBatch: EngineBatch;
   /** The values for a value file. Undefined if there are none. */
-  readonly chunk: Chunk | undefined;
+  readonly chunk: ValueChunk | undefined;
   /** Whether the batch may replace or delete a value in a file. */
   readonly mayMakeGarbage: boolean;
 };
 
-type Callback = (error: Error | undefined) => void;
+type WriteCallback = (error: Error | undefined) => void;
 
 export class ValueBatch implements EngineBatch {
-  private readonly inTree: EngineBatch;
+  private readonly treeBatch: EngineBatch;
   /**
    * The values for a value file. Their pointers are added to the batch last, and must not undo later changes of the same
    * keys.
    */
-  private chunk: Chunk | undefined;
+  private chunk: ValueChunk | undefined;
   /** The values of `chunk` by key. It is not needed while the keys ascend, as those of a snapshot do. */
   private byKey: Map<string, ChunkValue> | undefined;
   private mayMakeGarbage = false;
 
   constructor(
-    private readonly parts: ValueFileParts,
+    private readonly deps: ValueFileDeps,
     private readonly pool: BlockPool,
-    private readonly threshold: Threshold,
-    private readonly submit: (gathered: Gathered, sync: boolean, callback: Callback) => void,
+    private readonly threshold: SeparationThreshold,
+    private readonly submit: (contents: ValueBatchContents, sync: boolean, callback: WriteCallback) => void,
   ) {
-    this.inTree = parts.tree.batch();
+    this.treeBatch = deps.tree.batch();
   }
 
   get size(): number {
-    return this.inTree.size + (this.chunk?.values.length ?? 0);
+    return this.treeBatch.size + (this.chunk?.values.length ?? 0);
   }
 
   put(key: Buffer, value: Buffer): void {
-    const mayBeApart = this.noteChange(key) && this.threshold.admits(key.length, value.length);
-    if (!mayBeApart || !this.putApart(key, value)) this.inTree.put(key, value);
+    const shouldSeparate = this.trackChange(key) && this.threshold.shouldSeparate(key.length, value.length);
+    if (!shouldSeparate || !this.putSeparated(key, value)) this.treeBatch.put(key, value);
   }
 
   delete(key: Buffer): void {
-    this.noteChange(key);
-    this.inTree.delete(key);
+    this.trackChange(key);
+    this.treeBatch.delete(key);
   }
 
   /** Notes a change of the key, and returns whether its values may be stored in value files. */
-  private noteChange(key: Buffer): boolean {
-    if (!this.parts.rules.isInRanges(key)) return false;
+  private trackChange(key: Buffer): boolean {
+    if (!this.deps.rules.isInRanges(key)) return false;
     this.mayMakeGarbage = true;
     const values = this.chunk?.values;
     if (values === undefined) return true;
     if (this.byKey === undefined && Buffer.compare(key, (values.at(-1) as ChunkValue).key) > 0) return true;
     this.byKey ??= new Map(values.map((value) => [mapKey(value.key), value]));
-    const earlier = this.byKey.get(mapKey(key));
-    if (earlier !== undefined) earlier.isReplaced = true;
+    const earlierValue = this.byKey.get(mapKey(key));
+    if (earlierValue !== undefined) earlierValue.isReplaced = true;
     return true;
   }
 
   /** Returns false if the value should stay in the tree. */
-  private putApart(key: Buffer, value: Buffer): boolean {
-    const { rules, limits, compression, maySeparate } = this.parts;
+  private putSeparated(key: Buffer, value: Buffer): boolean {
+    const { rules, limits, compression, maySeparate } = this.deps;
     if (!rules.hasChecksum(value) || !maySeparate()) return false;
-    let stored = value;
-    if (!looksLikeNoise(value)) {
+    let storedBytes = value;
+    if (!looksIncompressible(value)) {
       if (value.length < limits.minCompressibleBytes || compression.compress === undefined) return false;
       const compressed = compression.compress(value);
-      if (compressed.length <= maxCompressedShare * value.length) stored = compressed;
+      if (compressed.length <= maxCompressedShare * value.length) storedBytes = compressed;
     }
-    this.chunk ??= new Chunk(this.pool);
-    const added = this.chunk.add(key, stored, stored !== value, sealOf(value));
-    this.byKey?.set(mapKey(key), added);
+    this.chunk ??= new ValueChunk(this.pool);
+    const chunkValue = this.chunk.add(key, storedBytes, storedBytes !== value, checksumOf(value));
+    this.byKey?.set(mapKey(key), chunkValue);
     return true;
   }
 
-  write(sync: boolean, callback: Callback): void {
-    this.submit({ inTree: this.inTree, chunk: this.chunk, mayMakeGarbage: this.mayMakeGarbage }, sync, callback);
+  write(sync: boolean, callback: WriteCallback): void {
+    this.submit({ treeBatch: this.treeBatch, chunk: this.chunk, mayMakeGarbage: this.mayMakeGarbage }, sync, callback);
   }
 }

@@ -4,13 +4,13 @@
  * Damage appears as it does in the tree. A lookup fails. An iterator returns an invalid value (the pointer itself) and
  * continues, because it reads ahead into ranges that its caller may never use.
  */
-import { isMissing, messageOf } from '../../base/index.js';
-import type { EngineCallback, EngineIterator, EnginePair, EngineRange, Skipping } from '../engine/index.js';
-import { claimedBytes } from './compression.js';
+import { isFileNotFound, messageOf } from '../../base/index.js';
+import type { EngineCallback, EngineIterator, EnginePair, EngineRange, SkipLargeValues } from '../engine/index.js';
+import { declaredLength } from './compression.js';
 import type { FileTable } from './file-table.js';
-import { decodePointer, nameOfFile, type Pointer, sealOf } from './format.js';
+import { checksumOf, decodePointer, type ValuePointer, valueFileName } from './format.js';
 import type { OpenFiles } from './open-files.js';
-import type { ValueFileParts } from './options.js';
+import type { ValueFileDeps } from './options.js';
 
 /** The approximate bytes that an iterator reads from value files per call. */
 const pageBytes = 256 * 1024;
@@ -19,155 +19,172 @@ const assumedCompressionRatio = 4;
 /** No value is larger, so a pointer with a larger size is damaged. */
 const maxValueBytes = 256 * 1024 * 1024;
 
-const isDamage = (error: unknown): boolean => isMissing(error) || (error as NodeJS.ErrnoException).code === 'EIO';
+const isDamage = (error: unknown): boolean => isFileNotFound(error) || (error as NodeJS.ErrnoException).code === 'EIO';
 
 /** A value, or its approximate size if it is larger than the requested maximum, or undefined if it is missing or damaged. */
-type Read = Buffer | number | undefined;
+type ValueReadResult = Buffer | number | undefined;
 
 export class ValueReads {
   private readonly inFlight = new Set<Promise<unknown>>();
 
   constructor(
-    private readonly parts: ValueFileParts,
-    private readonly table: FileTable,
-    private readonly disk: OpenFiles,
+    private readonly deps: ValueFileDeps,
+    private readonly fileTable: FileTable,
+    private readonly openFiles: OpenFiles,
   ) {}
 
-  private pointerIn(key: Buffer, value: Buffer | undefined): Pointer | undefined {
+  private pointerIn(key: Buffer, value: Buffer | undefined): ValuePointer | undefined {
     const pointer = decodePointer(value);
-    return pointer !== undefined && this.parts.rules.isInRanges(key) ? pointer : undefined;
+    return pointer !== undefined && this.deps.rules.isInRanges(key) ? pointer : undefined;
   }
 
   /** Returns a promise only if the value cannot be read at once. For a small value, that costs more than the read itself. */
-  private read(pointer: Pointer, maxBytes: number): Read | Promise<Read> {
+  private read(pointer: ValuePointer, maxBytes: number): ValueReadResult | Promise<ValueReadResult> {
     const { file, offset, bytes, isCompressed } = pointer;
     if (bytes > maxValueBytes) return undefined;
     if (bytes > maxBytes) return bytes * (isCompressed ? assumedCompressionRatio : 1);
-    const stored = this.disk.readNow(file, offset, bytes);
-    return stored === undefined ? this.readLater(pointer, maxBytes) : this.decode(pointer, stored, maxBytes);
+    const storedBytes = this.openFiles.readNow(file, offset, bytes);
+    return storedBytes === undefined ? this.readAsync(pointer, maxBytes) : this.decode(pointer, storedBytes, maxBytes);
   }
 
-  private async readLater(pointer: Pointer, maxBytes: number): Promise<Read> {
+  private async readAsync(pointer: ValuePointer, maxBytes: number): Promise<ValueReadResult> {
     const { file, offset, bytes } = pointer;
     try {
-      return this.decode(pointer, await this.disk.read(file, offset, bytes), maxBytes);
+      return this.decode(pointer, await this.openFiles.read(file, offset, bytes), maxBytes);
     } catch (cause) {
       if (isDamage(cause)) return undefined;
-      throw new Error(`IO error: ${nameOfFile(file)}: ${messageOf(cause)}`, { cause });
+      throw new Error(`IO error: ${valueFileName(file)}: ${messageOf(cause)}`, { cause });
     }
   }
 
-  private decode({ bytes, isCompressed, seal }: Pointer, stored: Buffer, maxBytes: number): Read {
-    if (stored.length < bytes) return undefined;
-    const wholeBytes = isCompressed ? Math.min(claimedBytes(stored), maxValueBytes) : bytes;
-    if (wholeBytes > maxBytes) return wholeBytes;
-    const value = isCompressed ? this.parts.compression.decompress(stored) : stored;
-    return value !== undefined && value.length >= 4 && sealOf(value) === seal ? value : undefined;
+  private decode(
+    { bytes, isCompressed, checksum }: ValuePointer,
+    storedBytes: Buffer,
+    maxBytes: number,
+  ): ValueReadResult {
+    if (storedBytes.length < bytes) return undefined;
+    const uncompressedBytes = isCompressed ? Math.min(declaredLength(storedBytes), maxValueBytes) : bytes;
+    if (uncompressedBytes > maxBytes) return uncompressedBytes;
+    const value = isCompressed ? this.deps.compression.decompress(storedBytes) : storedBytes;
+    return value !== undefined && value.length >= 4 && checksumOf(value) === checksum ? value : undefined;
   }
 
   /** Calls back once all reads have ended, even if one has failed. That may be before it returns. */
   private readAll(
-    pointers: readonly (Pointer | undefined)[],
+    pointers: readonly (ValuePointer | undefined)[],
     maxBytes: number,
-    callback: EngineCallback<Read[]>,
+    callback: EngineCallback<ValueReadResult[]>,
   ): void {
     let failure: Error | undefined;
-    const waiting: Promise<void>[] = [];
-    const values = pointers.map((pointer, at): Read => {
-      const read = pointer && this.read(pointer, maxBytes);
-      if (!(read instanceof Promise)) return read;
-      const keep = (value: Read): void => {
-        values[at] = value;
+    const pendingReads: Promise<void>[] = [];
+    const values = pointers.map((pointer, index): ValueReadResult => {
+      const result = pointer && this.read(pointer, maxBytes);
+      if (!(result instanceof Promise)) return result;
+      const storeResult = (value: ValueReadResult): void => {
+        values[index] = value;
       };
-      waiting.push(
-        read.then(keep, (error: Error) => {
+      pendingReads.push(
+        result.then(storeResult, (error: Error) => {
           failure ??= error;
         }),
       );
       return undefined;
     });
-    if (waiting.length === 0) {
+    if (pendingReads.length === 0) {
       callback(undefined, values);
       return;
     }
-    const reading = Promise.all(waiting).then(() => {
-      this.inFlight.delete(reading);
+    const allReads = Promise.all(pendingReads).then(() => {
+      this.inFlight.delete(allReads);
       callback(failure, values);
     });
-    this.inFlight.add(reading);
+    this.inFlight.add(allReads);
   }
 
-  async untilEnded(): Promise<void> {
+  async untilIdle(): Promise<void> {
     while (this.inFlight.size > 0) await Promise.allSettled(this.inFlight);
   }
 
   getMany(
     keys: readonly Buffer[],
     callback: EngineCallback<readonly (Buffer | undefined)[]>,
-    skipping?: Skipping,
+    skipLarge?: SkipLargeValues,
   ): void {
-    const reader = this.table.beginReading(false);
-    const end: typeof callback = (error, values) => {
-      this.table.endReading(reader);
+    const reader = this.fileTable.beginReading(false);
+    const finish: typeof callback = (error, values) => {
+      this.fileTable.endReading(reader);
       callback(error, values);
     };
-    this.parts.tree.getMany(keys, (error, found) => {
-      const pointerAt = (value: Buffer | undefined, at: number) => this.pointerIn(keys[at] as Buffer, value);
-      if (error !== undefined || !found.some(pointerAt)) return end(error, found);
-      const pointers = found.map(pointerAt);
-      const givenAt = (value: Read, at: number): Buffer | undefined => {
-        if (typeof value !== 'number') return value ?? found[at];
-        skipping?.onSkipped(at, value);
+    this.deps.tree.getMany(keys, (error, treeValues) => {
+      const pointerAt = (value: Buffer | undefined, index: number) => this.pointerIn(keys[index] as Buffer, value);
+      if (error !== undefined || !treeValues.some(pointerAt)) return finish(error, treeValues);
+      const pointers = treeValues.map(pointerAt);
+      const resultAt = (value: ValueReadResult, index: number): Buffer | undefined => {
+        if (typeof value !== 'number') return value ?? treeValues[index];
+        skipLarge?.onSkipped(index, value);
         return undefined;
       };
-      this.readAll(pointers, skipping?.maxBytes ?? Number.POSITIVE_INFINITY, (failure, values) => {
-        const damaged = pointers.find((pointer, at) => pointer !== undefined && values[at] === undefined);
-        if (failure !== undefined) end(failure, []);
-        else if (damaged === undefined) end(undefined, values.map(givenAt));
-        else end(new Error(`Corruption: ${nameOfFile(damaged.file)} lacks the value at byte ${damaged.offset}`), []);
+      this.readAll(pointers, skipLarge?.maxBytes ?? Number.POSITIVE_INFINITY, (failure, values) => {
+        const damagedPointer = pointers.find((pointer, index) => pointer !== undefined && values[index] === undefined);
+        if (failure !== undefined) finish(failure, []);
+        else if (damagedPointer === undefined) finish(undefined, values.map(resultAt));
+        else
+          finish(
+            new Error(
+              `Corruption: ${valueFileName(damagedPointer.file)} lacks the value at byte ${damagedPointer.offset}`,
+            ),
+            [],
+          );
       });
     });
   }
 
   iterate(range: EngineRange): EngineIterator {
-    const iterator = this.parts.tree.iterate(range);
+    const iterator = this.deps.tree.iterate(range);
     if (range.keysOnly === true) return iterator;
-    const reader = this.table.beginReading(true);
+    const reader = this.fileTable.beginReading(true);
     /** Pairs that the tree returned but that did not fit into the last page. */
-    let held: readonly EnginePair[] = [];
-    const give = (pairs: readonly EnginePair[], count: number, callback: EngineCallback<readonly EnginePair[]>) => {
+    let leftoverPairs: readonly EnginePair[] = [];
+    const deliverPage = (
+      pairs: readonly EnginePair[],
+      count: number,
+      callback: EngineCallback<readonly EnginePair[]>,
+    ) => {
       const pointers = this.pointersOfPage(pairs, count);
       const page = pointers.length === pairs.length ? pairs : pairs.slice(0, pointers.length);
-      held = pairs.slice(page.length);
+      leftoverPairs = pairs.slice(page.length);
       if (pointers.every((pointer) => pointer === undefined)) return callback(undefined, page);
       this.readAll(pointers, Number.POSITIVE_INFINITY, (error, values) => {
-        const resolved = (pair: EnginePair, at: number): EnginePair => {
-          const value = values[at] as Buffer | undefined;
+        const resolvePair = (pair: EnginePair, index: number): EnginePair => {
+          const value = values[index] as Buffer | undefined;
           if (value === undefined) return pair;
           return range.withBytesInTree === true ? [pair[0], value, pair[1].length] : [pair[0], value];
         };
-        callback(error, error === undefined ? page.map(resolved) : []);
+        callback(error, error === undefined ? page.map(resolvePair) : []);
       });
     };
     return {
       next: (count, callback) => {
-        if (held.length > 0) this.parts.clock.defer(() => give(held, count, callback));
-        else iterator.next(count, (error, pairs) => (error ? callback(error, pairs) : give(pairs, count, callback)));
+        if (leftoverPairs.length > 0) this.deps.clock.defer(() => deliverPage(leftoverPairs, count, callback));
+        else
+          iterator.next(count, (error, pairs) =>
+            error ? callback(error, pairs) : deliverPage(pairs, count, callback),
+          );
       },
       seek: (key) => {
-        held = [];
+        leftoverPairs = [];
         iterator.seek(key);
       },
       close: (callback) => {
-        this.table.endReading(reader);
+        this.fileTable.endReading(reader);
         iterator.close(callback);
       },
     };
   }
 
   /** Returns the pointer, if any, of each leading pair that fits into one page. */
-  private pointersOfPage(pairs: readonly EnginePair[], count: number): readonly (Pointer | undefined)[] {
-    const pointers: (Pointer | undefined)[] = [];
+  private pointersOfPage(pairs: readonly EnginePair[], count: number): readonly (ValuePointer | undefined)[] {
+    const pointers: (ValuePointer | undefined)[] = [];
     let bytes = 0;
     for (const [key, value] of pairs) {
       if (pointers.length === count || bytes >= pageBytes) break;

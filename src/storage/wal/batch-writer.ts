@@ -17,47 +17,47 @@ import {
 } from './record.js';
 
 /** Payloads of at least this size are not copied. */
-const largeBytes = 16 * 1024;
+const minZeroCopyBytes = 16 * 1024;
 const initialBytes = 64 * 1024;
 /** A larger buffer is not reused, so that its memory is freed. */
-const maxKeptBytes = 1024 * 1024;
+const maxPooledBytes = 1024 * 1024;
 /**
  * Scratch space for checksumming a record's length. A view into the batch would allocate one more object per record.
  */
-const lengthBytes = Buffer.alloc(4);
+const lengthScratch = Buffer.alloc(4);
 
-export type TakenBatch = {
+export type SealedBatch = {
   /** Header and records, in order. */
-  readonly pieces: readonly Buffer[];
+  readonly chunks: readonly Buffer[];
   /** The total size of the pieces. */
   readonly bytes: number;
-  readonly records: number;
-  readonly memory: Buffer;
+  readonly recordCount: number;
+  readonly buffer: Buffer;
 };
 
 export class BatchWriter {
-  private memory: Buffer = Buffer.allocUnsafeSlow(initialBytes);
-  private spare: Buffer | undefined;
+  private buffer: Buffer = Buffer.allocUnsafeSlow(initialBytes);
+  private spareBuffer: Buffer | undefined;
   /** The offsets of the next byte and of the start of the current piece. */
-  private at = batchHeaderBytes;
-  private pieceStart = 0;
-  private pieces: Buffer[] = [];
+  private offset = batchHeaderBytes;
+  private chunkStart = 0;
+  private chunks: Buffer[] = [];
   private batchBytes = 0;
   private batchRecords = 0;
   /** The buffer that begins with the batch header. */
-  private first = this.memory;
+  private batchHeaderBuffer = this.buffer;
   /**
    * The record being written: the location of its header, and the offset from which its checksum is not computed yet.
    */
-  private header = this.memory;
-  private headerAt = 0;
-  private crcFrom = 0;
+  private recordHeaderBuffer = this.buffer;
+  private recordHeaderOffset = 0;
+  private crcStart = 0;
   private crc = 0;
-  private seed: number;
+  private crcSeed: number;
 
   /** `number` is the number of the batch being built. */
-  constructor(public number: number) {
-    this.seed = recordSeed(number);
+  constructor(public batchNumber: number) {
+    this.crcSeed = recordSeed(batchNumber);
   }
 
   /** The size of the records so far, without the batch header. */
@@ -65,115 +65,119 @@ export class BatchWriter {
     return this.batchBytes;
   }
 
-  get records(): number {
+  get recordCount(): number {
     return this.batchRecords;
   }
 
   /** Begins a record; exactly `length` bytes of payload follow, then `end`. */
   begin(shardId: ShardId, type: RecordType, length: number): void {
     this.reserve(recordHeaderBytes);
-    const { memory, at } = this;
-    memory.writeUInt32BE(length, at);
-    memory.writeUInt32BE(shardId, at + 8);
-    memory[at + 12] = type;
-    this.header = memory;
-    this.headerAt = at;
-    lengthBytes.writeUInt32BE(length, 0);
-    this.crc = crc32(lengthBytes, this.seed);
-    this.crcFrom = at + 8;
-    this.at = at + recordHeaderBytes;
+    const { buffer, offset } = this;
+    buffer.writeUInt32BE(length, offset);
+    buffer.writeUInt32BE(shardId, offset + 8);
+    buffer[offset + 12] = type;
+    this.recordHeaderBuffer = buffer;
+    this.recordHeaderOffset = offset;
+    lengthScratch.writeUInt32BE(length, 0);
+    this.crc = crc32(lengthScratch, this.crcSeed);
+    this.crcStart = offset + 8;
+    this.offset = offset + recordHeaderBytes;
     this.batchBytes += recordHeaderBytes + length;
     this.batchRecords++;
   }
 
   u8(value: number): void {
     this.reserve(1);
-    this.memory[this.at++] = value;
+    this.buffer[this.offset++] = value;
   }
 
   u32(value: number): void {
     this.reserve(4);
-    this.at = this.memory.writeUInt32BE(value, this.at);
+    this.offset = this.buffer.writeUInt32BE(value, this.offset);
   }
 
   /** Writes eight bytes. */
   u53(value: number): void {
     this.reserve(8);
-    this.at = writeU53(this.memory, value, this.at);
+    this.offset = writeU53(this.buffer, value, this.offset);
   }
 
   data(bytes: Buffer): void {
-    if (bytes.length >= largeBytes) {
-      this.closePiece();
-      this.pieces.push(bytes);
+    if (bytes.length >= minZeroCopyBytes) {
+      this.closeChunk();
+      this.chunks.push(bytes);
       this.crc = crc32(bytes, this.crc);
       return;
     }
     this.reserve(bytes.length);
-    bytes.copy(this.memory, this.at);
-    this.at += bytes.length;
+    bytes.copy(this.buffer, this.offset);
+    this.offset += bytes.length;
   }
 
   end(): void {
-    this.count();
-    this.header.writeUInt32BE(this.crc, this.headerAt + 4);
+    this.updateCrc();
+    this.recordHeaderBuffer.writeUInt32BE(this.crc, this.recordHeaderOffset + 4);
   }
 
   /** Returns the finished batch, and starts the next one. */
-  take(): TakenBatch {
-    writeBatchHeader(this.first, { number: this.number, bytes: this.batchBytes, records: this.batchRecords });
-    const { memory, batchRecords: records } = this;
-    const pieces = withItem(this.pieces, memory.subarray(this.pieceStart, this.at));
+  seal(): SealedBatch {
+    writeBatchHeader(this.batchHeaderBuffer, {
+      number: this.batchNumber,
+      bytes: this.batchBytes,
+      recordCount: this.batchRecords,
+    });
+    const { buffer, batchRecords: recordCount } = this;
+    const chunks = withItem(this.chunks, buffer.subarray(this.chunkStart, this.offset));
     const bytes = batchHeaderBytes + this.batchBytes;
-    this.memory = this.spare ?? Buffer.allocUnsafeSlow(initialBytes);
-    this.spare = undefined;
-    this.first = this.memory;
+    this.buffer = this.spareBuffer ?? Buffer.allocUnsafeSlow(initialBytes);
+    this.spareBuffer = undefined;
+    this.batchHeaderBuffer = this.buffer;
     // Drops the reference to the old buffer, which may be many megabytes, because the next record may not come for a
     // long time.
-    this.header = this.memory;
-    this.pieces = [];
-    this.pieceStart = 0;
-    this.at = batchHeaderBytes;
+    this.recordHeaderBuffer = this.buffer;
+    this.chunks = [];
+    this.chunkStart = 0;
+    this.offset = batchHeaderBytes;
     this.batchBytes = 0;
     this.batchRecords = 0;
-    this.seed = recordSeed(++this.number);
-    return { pieces, bytes, records, memory };
+    this.crcSeed = recordSeed(++this.batchNumber);
+    return { chunks, bytes, recordCount, buffer };
   }
 
   /** Recycles the buffer of a batch whose pieces are no longer needed. */
-  release({ memory }: TakenBatch): void {
-    if (memory.length <= maxKeptBytes) this.spare = memory;
+  release({ buffer }: SealedBatch): void {
+    if (buffer.length <= maxPooledBytes) this.spareBuffer = buffer;
   }
 
   /** Adds the bytes written since the last call to the record's checksum. */
-  private count(): void {
+  private updateCrc(): void {
     // Node's crc32 returns 0 for empty input, whatever the initial value is.
-    if (this.at > this.crcFrom) this.crc = crc32(this.memory.subarray(this.crcFrom, this.at), this.crc);
-    this.crcFrom = this.at;
+    if (this.offset > this.crcStart) this.crc = crc32(this.buffer.subarray(this.crcStart, this.offset), this.crc);
+    this.crcStart = this.offset;
   }
 
-  private closePiece(): void {
-    this.count();
-    if (this.at > this.pieceStart) this.pieces.push(this.memory.subarray(this.pieceStart, this.at));
-    this.pieceStart = this.at;
+  private closeChunk(): void {
+    this.updateCrc();
+    if (this.offset > this.chunkStart) this.chunks.push(this.buffer.subarray(this.chunkStart, this.offset));
+    this.chunkStart = this.offset;
   }
 
   /** Makes sure that `bytes` more bytes fit into the buffer. Finished pieces do not move. */
   private reserve(bytes: number): void {
-    if (this.at + bytes <= this.memory.length) return;
-    const { memory: old, pieceStart } = this;
-    const begun = this.at - pieceStart;
-    const memory = Buffer.allocUnsafeSlow(Math.max(2 * old.length, begun + bytes));
-    old.copy(memory, 0, pieceStart, this.at);
-    this.memory = memory;
+    if (this.offset + bytes <= this.buffer.length) return;
+    const { buffer: oldBuffer, chunkStart } = this;
+    const partialBytes = this.offset - chunkStart;
+    const buffer = Buffer.allocUnsafeSlow(Math.max(2 * oldBuffer.length, partialBytes + bytes));
+    oldBuffer.copy(buffer, 0, chunkStart, this.offset);
+    this.buffer = buffer;
     // Headers inside the moved piece have moved with it.
-    if (this.first === old && pieceStart === 0) this.first = memory;
-    if (this.header === old && this.headerAt >= pieceStart) {
-      this.header = memory;
-      this.headerAt -= pieceStart;
+    if (this.batchHeaderBuffer === oldBuffer && chunkStart === 0) this.batchHeaderBuffer = buffer;
+    if (this.recordHeaderBuffer === oldBuffer && this.recordHeaderOffset >= chunkStart) {
+      this.recordHeaderBuffer = buffer;
+      this.recordHeaderOffset -= chunkStart;
     }
-    this.crcFrom -= pieceStart;
-    this.pieceStart = 0;
-    this.at = begun;
+    this.crcStart -= chunkStart;
+    this.chunkStart = 0;
+    this.offset = partialBytes;
   }
 }

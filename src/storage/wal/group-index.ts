@@ -6,11 +6,11 @@
  * current segment.
  */
 import { assert, noReplica, type ReplicaId, type ShardId } from '../../base/index.js';
-import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
+import type { HardState, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 import type { RecoveredGroup } from './types.js';
 
 /** Entries [first, last] are in this segment. */
-type Extent = { segment: number; readonly first: number; last: number };
+type Extent = { segment: number; readonly firstIndex: number; lastIndex: number };
 
 type GroupState = {
   replicaId: ReplicaId;
@@ -23,136 +23,140 @@ type GroupState = {
 };
 
 /** The segment number of a record that is not written yet. */
-const unwritten = Number.POSITIVE_INFINITY;
+const unwrittenSegment = Number.POSITIVE_INFINITY;
 const noHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
 export class GroupIndex {
   private readonly groups = new Map<ShardId, GroupState>();
-  private touched = new Set<GroupState>();
+  private dirtyGroups = new Set<GroupState>();
 
-  constructor(recovered: ReadonlyMap<ShardId, RecoveredGroup>, oldestNeeded: ReadonlyMap<ShardId, number>) {
-    for (const [shardId, group] of recovered) {
+  constructor(recoveredGroups: ReadonlyMap<ShardId, RecoveredGroup>, oldestNeeded: ReadonlyMap<ShardId, number>) {
+    for (const [shardId, group] of recoveredGroups) {
       // Recovery does not keep the segment of each record, so the group's oldest segment stands for all of them until
       // it is released.
       const segment = oldestNeeded.get(shardId) ?? 0;
-      const last = group.entries[group.entries.length - 1]?.index;
+      const lastIndex = group.entries[group.entries.length - 1]?.index;
       this.groups.set(shardId, {
         replicaId: group.replicaId,
         hardState: { ...group.hardState },
         baseIndex: group.snapshot.index,
         baseSegment: segment,
         hardStateSegment: segment,
-        extents: last === undefined ? [] : [{ segment, first: group.snapshot.index + 1, last }],
+        extents: lastIndex === undefined ? [] : [{ segment, firstIndex: group.snapshot.index + 1, lastIndex }],
       });
     }
   }
 
-  of(shardId: ShardId): GroupState {
+  groupOf(shardId: ShardId): GroupState {
     const group = this.groups.get(shardId);
     assert(group !== undefined, () => `shard ${shardId} has no log here`);
     return group;
   }
 
-  begin(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void {
+  addGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void {
     const group: GroupState = {
       replicaId,
       hardState: { ...noHardState },
       baseIndex: snapshot.index,
-      baseSegment: unwritten,
-      hardStateSegment: unwritten,
+      baseSegment: unwrittenSegment,
+      hardStateSegment: unwrittenSegment,
       extents: [],
     };
     this.groups.set(shardId, group);
-    this.touched.add(group);
+    this.dirtyGroups.add(group);
   }
 
   /** Returns the highest commit index known, including `commitIndex`. */
-  noteEntries(shardId: ShardId, entries: readonly Entry[], commitIndex: number): number {
-    const group = this.of(shardId);
-    const first = (entries[0] as Entry).index;
-    const last = (entries[entries.length - 1] as Entry).index;
+  trackEntries(shardId: ShardId, entries: readonly RaftEntry[], commitIndex: number): number {
+    const group = this.groupOf(shardId);
+    const firstIndex = (entries[0] as RaftEntry).index;
+    const lastIndex = (entries[entries.length - 1] as RaftEntry).index;
     const { extents } = group;
-    for (let newest = extents[extents.length - 1]; newest !== undefined && newest.last >= first; ) {
-      if (newest.first >= first) extents.pop();
-      else newest.last = first - 1;
-      newest = extents[extents.length - 1];
+    for (
+      let newestExtent = extents[extents.length - 1];
+      newestExtent !== undefined && newestExtent.lastIndex >= firstIndex;
+    ) {
+      if (newestExtent.firstIndex >= firstIndex) extents.pop();
+      else newestExtent.lastIndex = firstIndex - 1;
+      newestExtent = extents[extents.length - 1];
     }
-    const newest = extents[extents.length - 1];
-    if (newest?.segment === unwritten && newest.last + 1 === first) newest.last = last;
-    else extents.push({ segment: unwritten, first, last });
-    this.touched.add(group);
-    assert(commitIndex <= last, 'committed entries must be in the log');
+    const newestExtent = extents[extents.length - 1];
+    if (newestExtent?.segment === unwrittenSegment && newestExtent.lastIndex + 1 === firstIndex)
+      newestExtent.lastIndex = lastIndex;
+    else extents.push({ segment: unwrittenSegment, firstIndex, lastIndex });
+    this.dirtyGroups.add(group);
+    assert(commitIndex <= lastIndex, 'committed entries must be in the log');
     group.hardState.commitIndex = Math.max(group.hardState.commitIndex, commitIndex);
     return group.hardState.commitIndex;
   }
 
-  noteHardState(shardId: ShardId, hardState: HardState): void {
-    const group = this.of(shardId);
+  trackHardState(shardId: ShardId, hardState: HardState): void {
+    const group = this.groupOf(shardId);
     assert(hardState.currentTerm >= group.hardState.currentTerm, 'the term on disk must not decrease');
     const commitIndex = Math.max(group.hardState.commitIndex, hardState.commitIndex);
     group.hardState = { ...hardState, commitIndex };
-    group.hardStateSegment = unwritten;
-    this.touched.add(group);
+    group.hardStateSegment = unwrittenSegment;
+    this.dirtyGroups.add(group);
   }
 
-  noteSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void {
-    const group = this.of(shardId);
+  trackSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void {
+    const group = this.groupOf(shardId);
     assert(snapshot.index >= group.baseIndex, 'the first index of a log must not decrease');
-    this.noteBase(group, snapshot);
+    this.setBase(group, snapshot);
     group.extents = [];
   }
 
-  noteRelease(shardId: ShardId, snapshot: SnapshotMetadata): void {
-    const group = this.of(shardId);
-    this.noteBase(group, snapshot);
-    group.extents = group.extents.filter((extent) => extent.last > snapshot.index);
+  trackRelease(shardId: ShardId, snapshot: SnapshotMetadata): void {
+    const group = this.groupOf(shardId);
+    this.setBase(group, snapshot);
+    group.extents = group.extents.filter((extent) => extent.lastIndex > snapshot.index);
   }
 
-  private noteBase(group: GroupState, snapshot: SnapshotMetadata): void {
+  private setBase(group: GroupState, snapshot: SnapshotMetadata): void {
     group.baseIndex = snapshot.index;
-    group.baseSegment = unwritten;
-    group.hardStateSegment = unwritten;
-    this.touched.add(group);
+    group.baseSegment = unwrittenSegment;
+    group.hardStateSegment = unwrittenSegment;
+    this.dirtyGroups.add(group);
   }
 
   remove(shardId: ShardId): void {
     const group = this.groups.get(shardId);
     this.groups.delete(shardId);
-    if (group !== undefined) this.touched.delete(group);
+    if (group !== undefined) this.dirtyGroups.delete(group);
   }
 
   /** Assigns this segment to all records noted since the last call, which are being written to it. */
-  flushed(segment: number): void {
-    for (const group of this.touched) {
-      if (group.baseSegment === unwritten) group.baseSegment = segment;
-      if (group.hardStateSegment === unwritten) group.hardStateSegment = segment;
+  assignSegment(segment: number): void {
+    for (const group of this.dirtyGroups) {
+      if (group.baseSegment === unwrittenSegment) group.baseSegment = segment;
+      if (group.hardStateSegment === unwrittenSegment) group.hardStateSegment = segment;
       const { extents } = group;
-      for (let at = extents.length - 1; at >= 0; at--) {
-        const extent = extents[at] as Extent;
-        if (extent.segment !== unwritten) break;
+      for (let i = extents.length - 1; i >= 0; i--) {
+        const extent = extents[i] as Extent;
+        if (extent.segment !== unwrittenSegment) break;
         extent.segment = segment;
-        const before = extents[at - 1];
-        if (before?.segment === segment && before.last + 1 === extent.first) {
-          before.last = extent.last;
-          extents.splice(at, 1);
+        const previousExtent = extents[i - 1];
+        if (previousExtent?.segment === segment && previousExtent.lastIndex + 1 === extent.firstIndex) {
+          previousExtent.lastIndex = extent.lastIndex;
+          extents.splice(i, 1);
         }
       }
     }
-    this.touched.clear();
+    this.dirtyGroups.clear();
   }
 
-  /** The oldest segment the group needs; `current` when it needs no older one. */
-  oldestSegment(shardId: ShardId, current: number): number {
+  /** The oldest segment the group needs; `currentSegment` when it needs no older one. */
+  oldestSegment(shardId: ShardId, currentSegment: number): number {
     const group = this.groups.get(shardId);
-    return group === undefined ? current : oldest(group, current);
+    return group === undefined ? currentSegment : oldestSegmentOf(group, currentSegment);
   }
 
-  oldestOfAll(current: number): number {
-    let least = current;
-    for (const group of this.groups.values()) least = Math.min(least, oldest(group, current));
-    return least;
+  oldestNeededSegment(currentSegment: number): number {
+    let minSegment = currentSegment;
+    for (const group of this.groups.values()) minSegment = Math.min(minSegment, oldestSegmentOf(group, currentSegment));
+    return minSegment;
   }
 }
 
-const oldest = (group: GroupState, current: number): number =>
-  Math.min(current, group.baseSegment, group.hardStateSegment, group.extents[0]?.segment ?? current);
+const oldestSegmentOf = (group: GroupState, currentSegment: number): number =>
+  Math.min(currentSegment, group.baseSegment, group.hardStateSegment, group.extents[0]?.segment ?? currentSegment);

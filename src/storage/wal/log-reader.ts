@@ -8,7 +8,7 @@
  *    record of this group shows as a gap in the indexes.
  */
 import { RingraftError, type ShardId } from '../../base/index.js';
-import type { Entry } from '../../raft/index.js';
+import type { RaftEntry } from '../../raft/index.js';
 import {
   batchHeaderBytes,
   decodeBatchHeader,
@@ -18,7 +18,7 @@ import {
   recordSeed,
   segmentHeaderBytes,
 } from './record.js';
-import type { Segments } from './segments.js';
+import type { WalSegments } from './segments.js';
 import type { LogReader } from './types.js';
 
 export type LogPosition = { readonly sequence: number; readonly offset: number };
@@ -32,12 +32,12 @@ export class SegmentReader implements LogReader {
   /** The batch that is being read. At or after its end, a batch header comes next. */
   private batch = { end: 0, seed: 0 };
   /** The size of the next record, if it did not fit in the last read. */
-  private recordBytes = 0;
+  private pendingRecordBytes = 0;
   /** At most one for each segment after the current one, in ascending order. */
   private readonly bookmarks: Bookmark[] = [];
 
   constructor(
-    private readonly segments: Segments,
+    private readonly segments: WalSegments,
     private readonly durableEnd: () => LogPosition,
     private readonly shardId: ShardId,
     private readonly term: number,
@@ -52,8 +52,8 @@ export class SegmentReader implements LogReader {
 
   skipTo(index: number, lastIndex: number): void {
     const bookmarks = this.bookmarks;
-    const end = this.durableEnd();
-    if (end.sequence > (bookmarks.at(-1) ?? this).sequence) bookmarks.push({ ...end, lastIndex });
+    const endPosition = this.durableEnd();
+    if (endPosition.sequence > (bookmarks.at(-1) ?? this).sequence) bookmarks.push({ ...endPosition, lastIndex });
     while (bookmarks[0] !== undefined && bookmarks[0].lastIndex <= index) {
       const bookmark = bookmarks.shift() as Bookmark;
       if (bookmark.sequence > this.sequence) this.moveTo(bookmark);
@@ -64,73 +64,75 @@ export class SegmentReader implements LogReader {
     this.sequence = sequence;
     this.offset = offset;
     this.batch = { end: 0, seed: 0 };
-    this.recordBytes = 0;
+    this.pendingRecordBytes = 0;
     void this.segments.removeRetained();
   }
 
-  async read(from: number, maxBytes: number): Promise<readonly Entry[]> {
+  async read(fromIndex: number, maxBytes: number): Promise<readonly RaftEntry[]> {
     const { segments, sequence, offset } = this;
-    const end = this.durableEnd();
-    const leftBytes = (sequence === end.sequence ? end.offset : segments.sizeOf(sequence)) - offset;
-    if (leftBytes === 0 && sequence < end.sequence) {
+    const endPosition = this.durableEnd();
+    const remainingBytes =
+      (sequence === endPosition.sequence ? endPosition.offset : segments.sizeOf(sequence)) - offset;
+    if (remainingBytes === 0 && sequence < endPosition.sequence) {
       this.moveTo({ sequence: sequence + 1, offset: segmentHeaderBytes });
       return [];
     }
-    const length = Math.min(leftBytes, Math.max(maxBytes, this.recordBytes, batchHeaderBytes));
-    const neededBytes = this.recordBytes;
-    const entries = length > 0 ? this.parse(await segments.read(sequence, offset, length), from) : [];
-    if (this.offset === offset && this.recordBytes <= neededBytes) throw this.damage(`entry ${from} is missing`);
+    const length = Math.min(remainingBytes, Math.max(maxBytes, this.pendingRecordBytes, batchHeaderBytes));
+    const neededBytes = this.pendingRecordBytes;
+    const entries = length > 0 ? this.parse(await segments.read(sequence, offset, length), fromIndex) : [];
+    if (this.offset === offset && this.pendingRecordBytes <= neededBytes)
+      throw this.corruptionError(`entry ${fromIndex} is missing`);
     return entries;
   }
 
   /** Consumes the complete headers and records of a page that begins at `offset`. */
-  private parse(page: Buffer, from: number): readonly Entry[] {
+  private parse(page: Buffer, fromIndex: number): readonly RaftEntry[] {
     const start = this.offset;
-    const entries: Entry[] = [];
-    this.recordBytes = 0;
+    const entries: RaftEntry[] = [];
+    this.pendingRecordBytes = 0;
     for (;;) {
-      const at = this.offset - start;
+      const offset = this.offset - start;
       const isBetweenBatches = this.offset >= this.batch.end;
-      if (at + (isBetweenBatches ? batchHeaderBytes : recordHeaderBytes) > page.length) return entries;
+      if (offset + (isBetweenBatches ? batchHeaderBytes : recordHeaderBytes) > page.length) return entries;
       if (isBetweenBatches) {
-        this.enterBatch(page, at);
+        this.enterBatch(page, offset);
         continue;
       }
-      const { shardId, bytes } = peekRecord(page, at);
-      if (this.offset + bytes > this.batch.end) throw this.damage('a record exceeds its batch');
+      const { shardId, bytes } = peekRecord(page, offset);
+      if (this.offset + bytes > this.batch.end) throw this.corruptionError('a record exceeds its batch');
       if (shardId === this.shardId) {
-        if (at + bytes > page.length) {
-          this.recordBytes = bytes;
+        if (offset + bytes > page.length) {
+          this.pendingRecordBytes = bytes;
           return entries;
         }
-        this.takeRecord(page.subarray(at, at + bytes), from, entries);
+        this.collectEntries(page.subarray(offset, offset + bytes), fromIndex, entries);
       }
       this.offset += bytes;
     }
   }
 
-  private enterBatch(page: Buffer, at: number): void {
-    const header = decodeBatchHeader(page, at);
-    if (header === undefined) throw this.damage('a batch header is invalid');
+  private enterBatch(page: Buffer, offset: number): void {
+    const header = decodeBatchHeader(page, offset);
+    if (header === undefined) throw this.corruptionError('a batch header is invalid');
     this.offset += batchHeaderBytes;
     this.batch = { end: this.offset + header.bytes, seed: recordSeed(header.number) };
   }
 
   /** Adds the record's entries to `entries`, which begin at index `from`. */
-  private takeRecord(bytes: Buffer, from: number, entries: Entry[]): void {
+  private collectEntries(bytes: Buffer, fromIndex: number, entries: RaftEntry[]): void {
     // The record is copied, or its entries would keep the whole page in memory.
     const record = decodeRecord(Buffer.from(bytes), 0, bytes.length, this.batch.seed)?.record;
-    if (record === undefined) throw this.damage('a record has a wrong checksum');
+    if (record === undefined) throw this.corruptionError('a record has a wrong checksum');
     if (record.type !== 'Entries') return;
     for (const entry of record.entries) {
-      const next = from + entries.length;
-      if (entry.term !== this.term || entry.index < next) continue;
-      if (entry.index > next) throw this.damage(`entry ${next} is missing`);
+      const nextIndex = fromIndex + entries.length;
+      if (entry.term !== this.term || entry.index < nextIndex) continue;
+      if (entry.index > nextIndex) throw this.corruptionError(`entry ${nextIndex} is missing`);
       entries.push(entry);
     }
   }
 
-  private damage(what: string): RingraftError {
-    return new RingraftError('CORRUPT', `log segment ${this.sequence} is damaged at byte ${this.offset}: ${what}`);
+  private corruptionError(problem: string): RingraftError {
+    return new RingraftError('CORRUPT', `log segment ${this.sequence} is damaged at byte ${this.offset}: ${problem}`);
   }
 }

@@ -12,18 +12,18 @@
  */
 import {
   assert,
+  compactTimestampOf,
+  FixedLatencyHistogram,
   isDiskFullError,
-  LatencyCounts,
   type LatencySnapshot,
   messageOf,
-  momentOf,
   type ReplicaId,
   RingraftError,
   type ShardId,
   type Timer,
   withItem,
 } from '../../base/index.js';
-import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
+import type { HardState, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 import { BatchWriter } from './batch-writer.js';
 import type { Disk } from './disk.js';
 import { GroupIndex } from './group-index.js';
@@ -37,11 +37,11 @@ import {
   writeHardState,
   writeTombstone,
 } from './record.js';
-import { type Recovered, recover } from './recover.js';
-import { newSegment, type Segment, Segments } from './segments.js';
+import { recoverWal, type WalRecovery } from './recover.js';
+import { newSegment, type WalSegment, WalSegments } from './segments.js';
 import type { LogReader, RecoveredGroup, Wal, WalOptions, WalStatistics } from './types.js';
 
-type Callback = (error: Error | undefined) => void;
+type CommitCallback = (error: Error | undefined) => void;
 
 const fullRetryMs = 1000;
 /** The next segment is preallocated once this share of the current one is used. */
@@ -50,25 +50,25 @@ const prepareAtShare = 0.5;
 class SegmentedWal implements Wal {
   recovered: ReadonlyMap<ShardId, RecoveredGroup>;
   readonly damage: string | undefined;
-  private readonly index: GroupIndex;
-  private readonly segments: Segments;
-  private readonly gathering: BatchWriter;
-  private callbacks: Callback[] = [];
-  private writing = false;
+  private readonly groupIndex: GroupIndex;
+  private readonly segments: WalSegments;
+  private readonly pendingBatch: BatchWriter;
+  private callbacks: CommitCallback[] = [];
+  private isWriting = false;
   private position = segmentHeaderBytes;
-  private next: Segment | undefined;
-  private preparing = false;
+  private nextSegment: WalSegment | undefined;
+  private isPreparing = false;
   /** Set while the disk is known to be full. */
-  private retry: Timer | undefined;
+  private retryTimer: Timer | undefined;
   /** Whether to look for segments that are no longer needed once the next batch is durable. */
-  private collectDue = false;
+  private isCollectionDue = false;
   private nextSequence: number;
-  private poison: Error | undefined;
-  private full = false;
-  private closed = false;
-  private idle: (() => void) | undefined;
+  private fatalError: Error | undefined;
+  private isDiskFull = false;
+  private isClosed = false;
+  private onIdle: (() => void) | undefined;
   private totals = { bytesWritten: 0, records: 0, syncs: 0, writingMs: 0 };
-  private readonly syncTimes = new LatencyCounts();
+  private readonly syncTimes = new FixedLatencyHistogram();
   durableBatch: number;
   writingSinceMs: number | undefined;
   fullSinceMs: number | undefined;
@@ -76,17 +76,17 @@ class SegmentedWal implements Wal {
   constructor(
     private readonly disk: Disk,
     private readonly options: WalOptions,
-    found: Recovered,
-    private current: Segment,
+    recovery: WalRecovery,
+    private currentSegment: WalSegment,
   ) {
-    this.recovered = found.groups;
-    this.damage = found.damage;
-    this.nextSequence = current.sequence + 1;
-    this.durableBatch = found.nextBatch - 1;
-    this.gathering = new BatchWriter(found.nextBatch);
-    this.segments = new Segments(disk, options, found.segments);
-    this.segments.add(current);
-    this.index = new GroupIndex(found.groups, found.oldestNeeded);
+    this.recovered = recovery.groups;
+    this.damage = recovery.damage;
+    this.nextSequence = currentSegment.sequence + 1;
+    this.durableBatch = recovery.nextBatch - 1;
+    this.pendingBatch = new BatchWriter(recovery.nextBatch);
+    this.segments = new WalSegments(disk, options, recovery.segments);
+    this.segments.add(currentSegment);
+    this.groupIndex = new GroupIndex(recovery.groups, recovery.oldestNeeded);
   }
 
   forgetRecovered(): void {
@@ -94,11 +94,11 @@ class SegmentedWal implements Wal {
   }
 
   get isFull(): boolean {
-    return this.full;
+    return this.isDiskFull;
   }
 
   get isOverrun(): boolean {
-    return this.fullSinceMs !== undefined && this.gathering.bytes >= this.options.segmentBytes / 2;
+    return this.fullSinceMs !== undefined && this.pendingBatch.bytes >= this.options.segmentBytes / 2;
   }
 
   get statistics(): WalStatistics {
@@ -107,61 +107,61 @@ class SegmentedWal implements Wal {
   }
 
   get syncLatencies(): LatencySnapshot {
-    return this.syncTimes.figures;
+    return this.syncTimes.stats;
   }
 
   /** The batch being built. */
   private get batch(): BatchWriter {
-    assert(!this.closed, 'the log must be open');
-    return this.gathering;
+    assert(!this.isClosed, 'the log must be open');
+    return this.pendingBatch;
   }
 
   appendGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void {
-    this.index.begin(shardId, replicaId, snapshot);
+    this.groupIndex.addGroup(shardId, replicaId, snapshot);
     writeBase(this.batch, shardId, RecordType.Group, replicaId, snapshot);
   }
 
-  appendEntries(shardId: ShardId, entries: readonly Entry[], commitIndex = 0): void {
+  appendEntries(shardId: ShardId, entries: readonly RaftEntry[], commitIndex = 0): void {
     if (entries.length === 0) return;
-    const known = this.index.noteEntries(shardId, entries, commitIndex);
-    writeEntries(this.batch, shardId, entries, known);
+    const knownCommitIndex = this.groupIndex.trackEntries(shardId, entries, commitIndex);
+    writeEntries(this.batch, shardId, entries, knownCommitIndex);
   }
 
   appendHardState(shardId: ShardId, hardState: HardState): void {
-    this.index.noteHardState(shardId, hardState);
+    this.groupIndex.trackHardState(shardId, hardState);
     writeHardState(this.batch, shardId, hardState);
   }
 
   appendSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void {
-    this.index.noteSnapshot(shardId, snapshot);
-    writeBase(this.batch, shardId, RecordType.Snapshot, this.index.of(shardId).replicaId, snapshot);
-    writeHardState(this.batch, shardId, this.index.of(shardId).hardState);
+    this.groupIndex.trackSnapshot(shardId, snapshot);
+    writeBase(this.batch, shardId, RecordType.Snapshot, this.groupIndex.groupOf(shardId).replicaId, snapshot);
+    writeHardState(this.batch, shardId, this.groupIndex.groupOf(shardId).hardState);
   }
 
   release(shardId: ShardId, snapshot: SnapshotMetadata): void {
     // The position at which a group's log begins (its base) never moves back, because the entries before it are gone.
-    if (snapshot.index < this.index.of(shardId).baseIndex) return;
-    this.index.noteRelease(shardId, snapshot);
-    writeBase(this.batch, shardId, RecordType.Release, this.index.of(shardId).replicaId, snapshot);
+    if (snapshot.index < this.groupIndex.groupOf(shardId).baseIndex) return;
+    this.groupIndex.trackRelease(shardId, snapshot);
+    writeBase(this.batch, shardId, RecordType.Release, this.groupIndex.groupOf(shardId).replicaId, snapshot);
     // With its base and hard state in the newest segment, the group needs older segments only for their entries.
-    writeHardState(this.batch, shardId, this.index.of(shardId).hardState);
+    writeHardState(this.batch, shardId, this.groupIndex.groupOf(shardId).hardState);
   }
 
-  appendNothing(shardId: ShardId): void {
-    writeHardState(this.batch, shardId, this.index.of(shardId).hardState);
+  appendProbe(shardId: ShardId): void {
+    writeHardState(this.batch, shardId, this.groupIndex.groupOf(shardId).hardState);
   }
 
   appendTombstone(shardId: ShardId): void {
-    this.index.remove(shardId);
+    this.groupIndex.remove(shardId);
     writeTombstone(this.batch, shardId);
   }
 
   segmentsBehind(shardId: ShardId): number {
-    return this.current.sequence - this.index.oldestSegment(shardId, this.current.sequence);
+    return this.currentSegment.sequence - this.groupIndex.oldestSegment(shardId, this.currentSegment.sequence);
   }
 
   openReader(shardId: ShardId, term: number): LogReader {
-    const durableEnd = (): LogPosition => ({ sequence: this.current.sequence, offset: this.position });
+    const durableEnd = (): LogPosition => ({ sequence: this.currentSegment.sequence, offset: this.position });
     return new SegmentReader(this.segments, durableEnd, shardId, term);
   }
 
@@ -169,9 +169,9 @@ class SegmentedWal implements Wal {
     return this.segments.retainedBytes;
   }
 
-  commit(callback: Callback): void {
-    if (this.poison !== undefined) {
-      const error = this.poison;
+  commit(callback: CommitCallback): void {
+    if (this.fatalError !== undefined) {
+      const error = this.fatalError;
       this.options.clock.defer(() => callback(error));
       return;
     }
@@ -181,35 +181,37 @@ class SegmentedWal implements Wal {
 
   /** Writes the pending batch, unless a write is in flight or the disk is full. */
   private write(): void {
-    if (this.writing || this.poison !== undefined || this.full) return;
+    if (this.isWriting || this.fatalError !== undefined || this.isDiskFull) return;
     if (this.callbacks.length === 0) {
-      this.idle?.();
+      this.onIdle?.();
       return;
     }
-    const bytes = batchHeaderBytes + this.gathering.bytes;
-    const { records } = this.gathering;
-    if (this.position + bytes > this.current.sizeBytes && records > 0) {
-      this.roll(bytes);
+    const bytes = batchHeaderBytes + this.pendingBatch.bytes;
+    const { recordCount } = this.pendingBatch;
+    if (this.position + bytes > this.currentSegment.sizeBytes && recordCount > 0) {
+      this.rollSegment(bytes);
       return;
     }
     const { callbacks } = this;
     this.callbacks = [];
-    if (records === 0) {
-      this.finish(callbacks, 0, 0);
+    if (recordCount === 0) {
+      this.completeBatch(callbacks, 0, 0);
       return;
     }
-    const batch = this.gathering.take();
-    this.index.flushed(this.current.sequence);
+    const batch = this.pendingBatch.seal();
+    this.groupIndex.assignSegment(this.currentSegment.sequence);
     // The oldest segment needed once this batch is durable. Computed now, because later appends are not durable and
     // must not free a segment.
-    const oldest = this.collectDue ? this.index.oldestOfAll(this.current.sequence) : undefined;
-    this.collectDue = false;
-    this.writing = true;
-    const beganMs = this.options.clock.nowMs();
-    this.writingSinceMs = beganMs;
-    this.current.file.writeDurably(batch.pieces, this.position, (error) => {
-      this.gathering.release(batch);
-      this.writing = false;
+    const oldestNeeded = this.isCollectionDue
+      ? this.groupIndex.oldestNeededSegment(this.currentSegment.sequence)
+      : undefined;
+    this.isCollectionDue = false;
+    this.isWriting = true;
+    const startedMs = this.options.clock.nowMs();
+    this.writingSinceMs = startedMs;
+    this.currentSegment.file.writeDurably(batch.chunks, this.position, (error) => {
+      this.pendingBatch.release(batch);
+      this.isWriting = false;
       this.writingSinceMs = undefined;
       if (error !== undefined) {
         this.fail(error, callbacks);
@@ -219,137 +221,137 @@ class SegmentedWal implements Wal {
       this.durableBatch++;
       this.totals.syncs++;
       const nowMs = this.options.clock.nowMs();
-      this.totals.writingMs += nowMs - beganMs;
-      this.syncTimes.note(momentOf(beganMs), momentOf(nowMs));
-      if (oldest !== undefined) this.collect(oldest);
-      this.finish(callbacks, bytes, records);
+      this.totals.writingMs += nowMs - startedMs;
+      this.syncTimes.record(compactTimestampOf(startedMs), compactTimestampOf(nowMs));
+      if (oldestNeeded !== undefined) this.removeOldSegments(oldestNeeded);
+      this.completeBatch(callbacks, bytes, recordCount);
     });
-    if (this.position > this.current.sizeBytes * prepareAtShare) this.prepare(0);
+    if (this.position > this.currentSegment.sizeBytes * prepareAtShare) this.prepareNextSegment(0);
   }
 
-  private finish(callbacks: readonly Callback[], bytes: number, records: number): void {
+  private completeBatch(callbacks: readonly CommitCallback[], bytes: number, recordCount: number): void {
     this.totals.bytesWritten += bytes;
-    this.totals.records += records;
+    this.totals.records += recordCount;
     for (const callback of callbacks) callback(undefined);
     this.write();
   }
 
-  private fail(cause: Error, callbacks: readonly Callback[]): void {
+  private fail(cause: Error, callbacks: readonly CommitCallback[]): void {
     const error = new RingraftError('CORRUPT', `the write-ahead log failed: ${messageOf(cause)}`, {
       cause,
       happened: 'unknown',
       fields: { isWriteFailure: true },
     });
-    this.poison = error;
-    const waiting = [...callbacks, ...this.callbacks];
+    this.fatalError = error;
+    const pendingCallbacks = [...callbacks, ...this.callbacks];
     this.callbacks = [];
-    for (const callback of waiting) callback(error);
-    this.idle?.();
+    for (const callback of pendingCallbacks) callback(error);
+    this.onIdle?.();
   }
 
   /** Switches to the next segment, which must be able to hold `bytes`. */
-  private roll(bytes: number): void {
-    const { next } = this;
-    if (next === undefined || next.sizeBytes < segmentHeaderBytes + bytes) {
-      if (next !== undefined && !this.preparing) {
+  private rollSegment(bytes: number): void {
+    const { nextSegment } = this;
+    if (nextSegment === undefined || nextSegment.sizeBytes < segmentHeaderBytes + bytes) {
+      if (nextSegment !== undefined && !this.isPreparing) {
         // The next segment is too small for this batch. It is recreated with spare capacity for records that arrive
         // meanwhile, or a busy log would never write again.
-        this.next = undefined;
-        this.nextSequence = next.sequence;
-        this.preparing = true;
-        void next.file
+        this.nextSegment = undefined;
+        this.nextSequence = nextSegment.sequence;
+        this.isPreparing = true;
+        void nextSegment.file
           .close()
-          .then(() => this.disk.remove(next.path))
+          .then(() => this.disk.remove(nextSegment.path))
           .then(
             () => {
-              this.preparing = false;
-              this.prepare(2 * bytes);
+              this.isPreparing = false;
+              this.prepareNextSegment(2 * bytes);
             },
             (error: Error) => this.fail(error, []),
           );
         return;
       }
-      this.prepare(bytes);
-      this.noteFull(this.retry !== undefined);
+      this.prepareNextSegment(bytes);
+      this.setDiskFull(this.retryTimer !== undefined);
       return;
     }
-    this.segments.end(this.current, this.position);
-    this.current = next;
-    this.next = undefined;
+    this.segments.finishSegment(this.currentSegment, this.position);
+    this.currentSegment = nextSegment;
+    this.nextSegment = undefined;
     this.position = segmentHeaderBytes;
-    this.collectDue = true;
+    this.isCollectionDue = true;
     this.write();
   }
 
-  private noteFull(isFull: boolean): void {
-    this.full = isFull;
-    // `fullSinceMs` stays set across retries, whereas `full` is reset for each one.
+  private setDiskFull(isFull: boolean): void {
+    this.isDiskFull = isFull;
+    // `fullSinceMs` stays set across retries, whereas `isDiskFull` is reset for each one.
     if (isFull) this.fullSinceMs ??= this.options.clock.nowMs();
   }
 
   /** Creates the next segment, ahead of its use where possible. On a full disk it retries until there is space. */
-  private prepare(bytes: number): void {
-    if (this.preparing || this.next !== undefined || this.retry !== undefined) return;
-    if (this.closed || this.poison !== undefined) return;
-    this.preparing = true;
+  private prepareNextSegment(bytes: number): void {
+    if (this.isPreparing || this.nextSegment !== undefined || this.retryTimer !== undefined) return;
+    if (this.isClosed || this.fatalError !== undefined) return;
+    this.isPreparing = true;
     const sequence = this.nextSequence;
-    this.segments.make(sequence, segmentHeaderBytes + bytes, this.gathering.number).then(
+    this.segments.createOrRecycle(sequence, segmentHeaderBytes + bytes, this.pendingBatch.batchNumber).then(
       (segment) => {
-        this.preparing = false;
-        if (this.closed) {
+        this.isPreparing = false;
+        if (this.isClosed) {
           void segment.file.close().catch(() => {});
           return;
         }
-        this.full = false;
+        this.isDiskFull = false;
         this.fullSinceMs = undefined;
         this.nextSequence = sequence + 1;
-        this.next = segment;
+        this.nextSegment = segment;
         this.segments.add(segment);
         this.write();
       },
       (error: NodeJS.ErrnoException) => {
-        this.preparing = false;
+        this.isPreparing = false;
         if (!isDiskFullError(error)) {
           this.fail(error, []);
           return;
         }
         // Everything acknowledged is on disk, so it is safe to wait for free space.
-        this.noteFull(this.callbacks.length > 0 && !this.writing);
-        this.retry = this.options.clock.after(fullRetryMs, () => {
-          this.retry = undefined;
-          this.full = false;
-          this.prepare(bytes);
+        this.setDiskFull(this.callbacks.length > 0 && !this.isWriting);
+        this.retryTimer = this.options.clock.after(fullRetryMs, () => {
+          this.retryTimer = undefined;
+          this.isDiskFull = false;
+          this.prepareNextSegment(bytes);
           this.write();
         });
       },
     );
   }
 
-  /** Removes the segments before `oldest`. */
-  private collect(oldest: number): void {
-    if (this.segments.isCollecting) this.collectDue = true;
-    else void this.segments.collect(oldest);
+  /** Removes the segments before `oldestNeeded`. */
+  private removeOldSegments(oldestNeeded: number): void {
+    if (this.segments.isCollecting) this.isCollectionDue = true;
+    else void this.segments.removeBefore(oldestNeeded);
   }
 
   async close(): Promise<void> {
-    if (this.closed) return;
+    if (this.isClosed) return;
     await new Promise<void>((resolve) => {
-      this.idle = resolve;
-      if (this.gathering.records > 0) this.callbacks.push(() => {});
+      this.onIdle = resolve;
+      if (this.pendingBatch.recordCount > 0) this.callbacks.push(() => {});
       this.write();
-      if (this.poison !== undefined || this.full) resolve();
+      if (this.fatalError !== undefined || this.isDiskFull) resolve();
     });
-    this.closed = true;
-    this.retry?.cancel();
-    await this.current.file.close();
-    await this.next?.file.close();
+    this.isClosed = true;
+    this.retryTimer?.cancel();
+    await this.currentSegment.file.close();
+    await this.nextSegment?.file.close();
   }
 }
 
 /** Opens the log in a directory, or creates one. Appends go to a new segment. */
 export async function openWal(disk: Disk, options: WalOptions): Promise<Wal & { readonly notes: readonly string[] }> {
-  const found = await recover(disk, options.directory);
-  const current = await newSegment(disk, options, found.nextSequence, segmentHeaderBytes);
-  const wal = new SegmentedWal(disk, options, found, current);
-  return Object.assign(wal, { notes: found.notes });
+  const recovery = await recoverWal(disk, options.directory);
+  const currentSegment = await newSegment(disk, options, recovery.nextSequence, segmentHeaderBytes);
+  const wal = new SegmentedWal(disk, options, recovery, currentSegment);
+  return Object.assign(wal, { notes: recovery.notes });
 }

@@ -4,109 +4,113 @@ import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promi
 import { dirname } from 'node:path';
 import { syncDirectory, syncHandle } from '../../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
-import { ReadPlacement } from './read-placement.js';
-import { WritePlacement } from './write-placement.js';
+import { InlineReadPolicy } from './read-placement.js';
+import { InlineWritePolicy } from './write-placement.js';
 
 const zeroChunkBytes = 1024 * 1024;
 /** With more pieces than this, copying them into one buffer is cheaper than `writev`. */
-const maxPieces = 64;
+const maxWritevBuffers = 64;
 
 /**
  * The policies that decide which writes and reads run on the event loop's thread. If one is absent, that kind of I/O
  * always runs in the thread pool.
  */
-type Placements = { readonly writes?: WritePlacement; readonly reads?: ReadPlacement };
+type IoPolicies = { readonly writes?: InlineWritePolicy; readonly reads?: InlineReadPolicy };
 
 class NodeDiskFile implements DiskFile {
   constructor(
     readonly path: string,
     private readonly handle: FileHandle,
-    private readonly placements: Placements,
+    private readonly ioPolicies: IoPolicies,
   ) {}
 
   // The file is open with O_DSYNC: a write is durable when it returns, in one system call.
   writeDurably(chunks: readonly Buffer[], position: number, callback: (error: Error | undefined) => void): void {
-    const total = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
-    const pieces = chunks.length > maxPieces ? [Buffer.concat(chunks)] : (chunks as Buffer[]);
-    const done = (error: NodeJS.ErrnoException | null, written: number): void => {
+    const totalBytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+    const buffers = chunks.length > maxWritevBuffers ? [Buffer.concat(chunks)] : (chunks as Buffer[]);
+    const done = (error: NodeJS.ErrnoException | null, writtenBytes: number): void => {
       if (error !== null) callback(error);
-      else if (written !== total) this.writeRest(Buffer.concat(chunks).subarray(written), position + written, callback);
+      else if (writtenBytes !== totalBytes)
+        this.writeRemainder(Buffer.concat(chunks).subarray(writtenBytes), position + writtenBytes, callback);
       else callback(undefined);
     };
-    if (this.placements.writes?.isHere(total, performance.now()) === true) {
+    if (this.ioPolicies.writes?.shouldRunInline(totalBytes, performance.now()) === true) {
       // Writes after this turn's messages are sent, so that the other replicas write to their disks in parallel.
-      setImmediate(() => this.writeHere(pieces, position, done));
-    } else if (pieces.length === 1) {
-      write(this.handle.fd, pieces[0] as Buffer, 0, total, position, done);
+      setImmediate(() => this.writeInline(buffers, position, done));
+    } else if (buffers.length === 1) {
+      write(this.handle.fd, buffers[0] as Buffer, 0, totalBytes, position, done);
     } else {
-      writev(this.handle.fd, pieces, position, done);
+      writev(this.handle.fd, buffers, position, done);
     }
   }
 
-  private writeHere(
-    pieces: Buffer[],
+  private writeInline(
+    buffers: Buffer[],
     position: number,
-    done: (error: NodeJS.ErrnoException | null, written: number) => void,
+    done: (error: NodeJS.ErrnoException | null, writtenBytes: number) => void,
   ): void {
     const { fd } = this.handle;
-    const [first] = pieces;
-    const beganMs = performance.now();
-    let written: number;
+    const [firstBuffer] = buffers;
+    const startedMs = performance.now();
+    let writtenBytes: number;
     try {
-      written =
-        pieces.length === 1 && first !== undefined
-          ? writeSync(fd, first, 0, first.length, position)
-          : writevSync(fd, pieces, position);
+      writtenBytes =
+        buffers.length === 1 && firstBuffer !== undefined
+          ? writeSync(fd, firstBuffer, 0, firstBuffer.length, position)
+          : writevSync(fd, buffers, position);
     } catch (error) {
       done(error as NodeJS.ErrnoException, 0);
       return;
     }
-    this.placements.writes?.note(beganMs, performance.now());
-    done(null, written);
+    this.ioPolicies.writes?.recordDuration(startedMs, performance.now());
+    done(null, writtenBytes);
   }
 
-  private writeRest(rest: Buffer, position: number, callback: (error: Error | undefined) => void): void {
-    write(this.handle.fd, rest, 0, rest.length, position, (error, written) => {
+  private writeRemainder(remainder: Buffer, position: number, callback: (error: Error | undefined) => void): void {
+    write(this.handle.fd, remainder, 0, remainder.length, position, (error, writtenBytes) => {
       if (error !== null) callback(error);
-      else if (written === 0) callback(new Error(`nothing more could be written to ${this.path}`));
-      else if (written < rest.length) this.writeRest(rest.subarray(written), position + written, callback);
+      else if (writtenBytes === 0) callback(new Error(`nothing more could be written to ${this.path}`));
+      else if (writtenBytes < remainder.length)
+        this.writeRemainder(remainder.subarray(writtenBytes), position + writtenBytes, callback);
       else callback(undefined);
     });
   }
 
-  async read(position: number, length: number, into?: Buffer): Promise<Buffer> {
-    const bytes = into ?? Buffer.allocUnsafe(length);
-    let filled = this.mayReadHere(length) ? this.readHere(bytes, length, position) : 0;
-    while (filled < length) {
-      const bytesRead = await this.readInPool(bytes, filled, length - filled, position + filled);
+  async read(position: number, length: number, buffer?: Buffer): Promise<Buffer> {
+    const bytes = buffer ?? Buffer.allocUnsafe(length);
+    let filledBytes = this.mayReadInline(length) ? this.readInline(bytes, length, position) : 0;
+    while (filledBytes < length) {
+      const bytesRead = await this.readInPool(bytes, filledBytes, length - filledBytes, position + filledBytes);
       if (bytesRead === 0) break;
-      filled += bytesRead;
+      filledBytes += bytesRead;
     }
-    return bytes.subarray(0, filled);
+    return bytes.subarray(0, filledBytes);
   }
 
   /** `FileHandle.read` takes several promises more, which is much for a small read. */
-  private readInPool(into: Buffer, at: number, length: number, position: number): Promise<number> {
+  private readInPool(buffer: Buffer, offset: number, length: number, position: number): Promise<number> {
     return new Promise((resolve, reject) =>
-      read(this.handle.fd, into, at, length, position, (error, bytes) => (error ? reject(error) : resolve(bytes))),
+      read(this.handle.fd, buffer, offset, length, position, (error, bytes) =>
+        error ? reject(error) : resolve(bytes),
+      ),
     );
   }
 
   readNow(position: number, length: number): Buffer | undefined {
-    if (!this.mayReadHere(length)) return undefined;
+    if (!this.mayReadInline(length)) return undefined;
     const bytes = Buffer.allocUnsafe(length);
-    return this.readHere(bytes, length, position) === length ? bytes : undefined;
+    return this.readInline(bytes, length, position) === length ? bytes : undefined;
   }
 
-  private mayReadHere(length: number): boolean {
-    return this.placements.reads?.isHere(length, performance.now()) === true;
+  private mayReadInline(length: number): boolean {
+    return this.ioPolicies.reads?.shouldRunInline(length, performance.now()) === true;
   }
 
   /** Reads on the event loop's thread, and returns the number of bytes read. */
-  private readHere(into: Buffer, length: number, position: number): number {
-    const beganMs = performance.now();
-    const bytes = readSync(this.handle.fd, into, 0, length, position);
-    this.placements.reads?.note(beganMs, performance.now());
+  private readInline(buffer: Buffer, length: number, position: number): number {
+    const startedMs = performance.now();
+    const bytes = readSync(this.handle.fd, buffer, 0, length, position);
+    this.ioPolicies.reads?.recordDuration(startedMs, performance.now());
     return bytes;
   }
 
@@ -130,9 +134,9 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
   const file = await open(path, 'wx');
   try {
     const zeros = Buffer.alloc(Math.min(zeroChunkBytes, sizeBytes));
-    for (let at = 0; at < sizeBytes; ) {
+    for (let offset = 0; offset < sizeBytes; ) {
       // The write that fills the disk may be short without failing. The next one fails.
-      at += (await file.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at)).bytesWritten;
+      offset += (await file.write(zeros, 0, Math.min(zeros.length, sizeBytes - offset), offset)).bytesWritten;
     }
     await syncHandle(file);
   } finally {
@@ -144,12 +148,12 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
  * Value files grow, so each write also syncs the file system's journal and must never run on the event loop's thread.
  * Their reads are frequent and small, and may run there.
  */
-export function nodeDisk(use: 'log' | 'values' = 'log'): Disk {
-  const placements = use === 'log' ? { writes: new WritePlacement() } : { reads: new ReadPlacement() };
+export function nodeDisk(purpose: 'log' | 'values' = 'log'): Disk {
+  const ioPolicies = purpose === 'log' ? { writes: new InlineWritePolicy() } : { reads: new InlineReadPolicy() };
   return {
     async makeDirectory(path) {
-      const first = await mkdir(path, { recursive: true });
-      if (first !== undefined) await syncDirectory(dirname(first));
+      const firstCreated = await mkdir(path, { recursive: true });
+      if (firstCreated !== undefined) await syncDirectory(dirname(firstCreated));
     },
     async list(path) {
       return (await readdir(path)).sort();
@@ -163,10 +167,10 @@ export function nodeDisk(use: 'log' | 'values' = 'log'): Disk {
         throw error;
       }
       await syncDirectory(dirname(path));
-      return new NodeDiskFile(path, await open(path, openFlags), placements);
+      return new NodeDiskFile(path, await open(path, openFlags), ioPolicies);
     },
     async open(path) {
-      return new NodeDiskFile(path, await open(path, openFlags), placements);
+      return new NodeDiskFile(path, await open(path, openFlags), ioPolicies);
     },
     async rename(from, to) {
       await rename(from, to);

@@ -10,34 +10,34 @@
  */
 import { Backoff } from '../../base/index.js';
 
-const maxBytesHere = 128 * 1024;
+const maxInlineBytes = 128 * 1024;
 /** A slower read has waited for the disk or for a core. */
-const maxQuickMs = 0.15;
+const maxFastReadMs = 0.15;
 /** A single read this slow moves reads to the pool. */
 const stallMs = 50;
-const readsWatched = 64;
+const readsPerWindow = 64;
 const maxSlowReads = 4;
 const backoff = new Backoff(250, 60_000);
 
-export class ReadPlacement {
+export class InlineReadPolicy {
   private pausedUntilMs = Number.NEGATIVE_INFINITY;
-  private pauses = 0;
-  private reads = 0;
-  private slowReads = 0;
+  private pauseCount = 0;
+  private readCount = 0;
+  private slowReadCount = 0;
 
-  isHere(bytes: number, nowMs: number): boolean {
-    return bytes <= maxBytesHere && nowMs >= this.pausedUntilMs;
+  shouldRunInline(bytes: number, nowMs: number): boolean {
+    return bytes <= maxInlineBytes && nowMs >= this.pausedUntilMs;
   }
 
   /** Records the duration of a read on the event loop's thread. */
-  note(beganMs: number, endedMs: number): void {
-    const tookMs = endedMs - beganMs;
-    if (tookMs > maxQuickMs) this.slowReads++;
-    if (tookMs >= stallMs || this.slowReads > maxSlowReads) {
-      this.pausedUntilMs = endedMs + backoff.delayMs(this.pauses++);
-    } else if (++this.reads === readsWatched) this.pauses = 0;
+  recordDuration(startedMs: number, endedMs: number): void {
+    const durationMs = endedMs - startedMs;
+    if (durationMs > maxFastReadMs) this.slowReadCount++;
+    if (durationMs >= stallMs || this.slowReadCount > maxSlowReads) {
+      this.pausedUntilMs = endedMs + backoff.delayMs(this.pauseCount++);
+    } else if (++this.readCount === readsPerWindow) this.pauseCount = 0;
     else return;
-    this.reads = 0;
-    this.slowReads = 0;
+    this.readCount = 0;
+    this.slowReadCount = 0;
   }
 }

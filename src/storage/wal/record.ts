@@ -16,22 +16,22 @@ import { crc32 } from 'node:zlib';
 import type { ReplicaId, ShardId } from '../../base/index.js';
 import {
   decodeConfiguration,
-  type Entry,
   type EntryType,
   encodeConfiguration,
   type HardState,
+  type RaftEntry,
   type SnapshotMetadata,
 } from '../../raft/index.js';
 
 export const segmentHeaderBytes = 32;
-const oldHeaderBytes = 24;
+const v1HeaderBytes = 24;
 export const batchHeaderBytes = 24;
 export const recordHeaderBytes = 13;
 const segmentMagic = Buffer.from('RRWAL\0\0\x02', 'latin1');
-const oldMagic = Buffer.from('RRWAL\0\0\x01', 'latin1');
+const v1Magic = Buffer.from('RRWAL\0\0\x01', 'latin1');
 const batchMagic = 0x42544348;
 const entryHeaderBytes = 13;
-const entriesHeadBytes = 20;
+const entriesHeaderBytes = 20;
 const hardStateBytes = 20;
 /** The payload of a Group, Snapshot or Release record, without its configuration. */
 const baseBytes = 20;
@@ -40,29 +40,29 @@ export const RecordType = { Group: 1, Entries: 2, HardState: 3, Snapshot: 4, Rel
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
 
 /** Writes a number up to 2^53 as eight bytes. Returns the offset after them. */
-export function writeU53(bytes: Buffer, value: number, at: number): number {
-  bytes.writeUInt32BE(Math.floor(value / 0x1_0000_0000), at);
-  return bytes.writeUInt32BE(value % 0x1_0000_0000, at + 4);
+export function writeU53(bytes: Buffer, value: number, offset: number): number {
+  bytes.writeUInt32BE(Math.floor(value / 0x1_0000_0000), offset);
+  return bytes.writeUInt32BE(value % 0x1_0000_0000, offset + 4);
 }
 
-const readU53 = (bytes: Buffer, at: number): number =>
-  bytes.readUInt32BE(at) * 0x1_0000_0000 + bytes.readUInt32BE(at + 4);
+const readU53 = (bytes: Buffer, offset: number): number =>
+  bytes.readUInt32BE(offset) * 0x1_0000_0000 + bytes.readUInt32BE(offset + 4);
 
 export type SegmentHeader = {
   readonly sequence: number;
   /** Batches with lower numbers are left over from an earlier use of the file. 0 if the file was never recycled. */
-  readonly from: number;
+  readonly minBatchNumber: number;
   /** The size of the header, and so the offset of the first batch. */
   readonly bytes: number;
   /** Whether record checksums are seeded with the batch number. */
-  readonly isNumbered: boolean;
+  readonly hasSeededChecksums: boolean;
 };
 
-export function encodeSegmentHeader(sequence: number, from = 0): Buffer {
+export function encodeSegmentHeader(sequence: number, minBatchNumber = 0): Buffer {
   const bytes = Buffer.alloc(segmentHeaderBytes);
   segmentMagic.copy(bytes, 0);
   writeU53(bytes, sequence, 8);
-  writeU53(bytes, from, 16);
+  writeU53(bytes, minBatchNumber, 16);
   bytes.writeUInt32BE(crc32(bytes.subarray(0, 24)), 24);
   return bytes;
 }
@@ -71,38 +71,47 @@ export function encodeSegmentHeader(sequence: number, from = 0): Buffer {
 export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
   if (bytes.length < segmentHeaderBytes) return undefined;
   const magic = bytes.subarray(0, 8);
-  if (magic.equals(oldMagic)) {
+  if (magic.equals(v1Magic)) {
     if (crc32(bytes.subarray(0, 16)) !== bytes.readUInt32BE(16)) return undefined;
-    return { sequence: readU53(bytes, 8), from: 0, bytes: oldHeaderBytes, isNumbered: false };
+    return { sequence: readU53(bytes, 8), minBatchNumber: 0, bytes: v1HeaderBytes, hasSeededChecksums: false };
   }
   if (!magic.equals(segmentMagic) || crc32(bytes.subarray(0, 24)) !== bytes.readUInt32BE(24)) return undefined;
-  return { sequence: readU53(bytes, 8), from: readU53(bytes, 16), bytes: segmentHeaderBytes, isNumbered: true };
+  return {
+    sequence: readU53(bytes, 8),
+    minBatchNumber: readU53(bytes, 16),
+    bytes: segmentHeaderBytes,
+    hasSeededChecksums: true,
+  };
 }
 
-const numberBytes = Buffer.alloc(8);
+const numberScratch = Buffer.alloc(8);
 
 /** The initial value of the record checksums of a batch. */
 export function recordSeed(batchNumber: number): number {
-  writeU53(numberBytes, batchNumber, 0);
-  return crc32(numberBytes);
+  writeU53(numberScratch, batchNumber, 0);
+  return crc32(numberScratch);
 }
 
-export type BatchHeader = { readonly number: number; readonly bytes: number; readonly records: number };
+export type BatchHeader = { readonly number: number; readonly bytes: number; readonly recordCount: number };
 
 /** Writes the batch header at offset 0 of `header`. */
-export function writeBatchHeader(header: Buffer, { number, bytes, records }: BatchHeader): void {
+export function writeBatchHeader(header: Buffer, { number, bytes, recordCount }: BatchHeader): void {
   header.writeUInt32BE(batchMagic, 0);
   writeU53(header, number, 8);
   header.writeUInt32BE(bytes, 16);
-  header.writeUInt32BE(records, 20);
+  header.writeUInt32BE(recordCount, 20);
   header.writeUInt32BE(crc32(header.subarray(8, batchHeaderBytes)), 4);
 }
 
-/** Returns undefined if no valid batch header is at `at`. */
-export function decodeBatchHeader(bytes: Buffer, at: number): BatchHeader | undefined {
-  if (at + batchHeaderBytes > bytes.length || bytes.readUInt32BE(at) !== batchMagic) return undefined;
-  if (crc32(bytes.subarray(at + 8, at + batchHeaderBytes)) !== bytes.readUInt32BE(at + 4)) return undefined;
-  return { number: readU53(bytes, at + 8), bytes: bytes.readUInt32BE(at + 16), records: bytes.readUInt32BE(at + 20) };
+/** Returns undefined if no valid batch header is at `offset`. */
+export function decodeBatchHeader(bytes: Buffer, offset: number): BatchHeader | undefined {
+  if (offset + batchHeaderBytes > bytes.length || bytes.readUInt32BE(offset) !== batchMagic) return undefined;
+  if (crc32(bytes.subarray(offset + 8, offset + batchHeaderBytes)) !== bytes.readUInt32BE(offset + 4)) return undefined;
+  return {
+    number: readU53(bytes, offset + 8),
+    bytes: bytes.readUInt32BE(offset + 16),
+    recordCount: bytes.readUInt32BE(offset + 20),
+  };
 }
 
 /** The methods of `BatchWriter` that encode one record. */
@@ -139,13 +148,13 @@ export function writeBase(
 export function writeEntries(
   batch: RecordWriter,
   shardId: ShardId,
-  entries: readonly Entry[],
+  entries: readonly RaftEntry[],
   commitIndex: number,
 ): void {
-  let length = entriesHeadBytes;
+  let length = entriesHeaderBytes;
   for (const { data } of entries) length += entryHeaderBytes + data.length;
   batch.begin(shardId, RecordType.Entries, length);
-  batch.u53((entries[0] as Entry).index);
+  batch.u53((entries[0] as RaftEntry).index);
   batch.u32(entries.length);
   batch.u53(commitIndex);
   for (const { term, type, data } of entries) {
@@ -180,36 +189,40 @@ export type DecodedRecord =
   | {
       readonly type: 'Entries';
       readonly shardId: ShardId;
-      readonly entries: readonly Entry[];
+      readonly entries: readonly RaftEntry[];
       readonly commitIndex: number;
     }
   | { readonly type: 'HardState'; readonly shardId: ShardId; readonly hardState: HardState }
   | { readonly type: 'Tombstone'; readonly shardId: ShardId };
 
-/** The shard and the total size of the record at `at`, from its header. Neither is verified. */
-export const peekRecord = (bytes: Buffer, at: number): { readonly shardId: ShardId; readonly bytes: number } => ({
-  shardId: bytes.readUInt32BE(at + 8) as ShardId,
-  bytes: recordHeaderBytes + bytes.readUInt32BE(at),
+/** The shard and the total size of the record at `offset`, from its header. Neither is verified. */
+export const peekRecord = (bytes: Buffer, offset: number): { readonly shardId: ShardId; readonly bytes: number } => ({
+  shardId: bytes.readUInt32BE(offset + 8) as ShardId,
+  bytes: recordHeaderBytes + bytes.readUInt32BE(offset),
 });
 
 /**
- * Decodes the record at `at`, and returns it with the offset of the next one. Undefined if it is incomplete or invalid.
+ * Decodes the record at `offset`, and returns it with the offset of the next one. Undefined if it is incomplete or invalid.
  * `seed` comes from `recordSeed`.
  */
 export function decodeRecord(
   bytes: Buffer,
-  at: number,
+  offset: number,
   end: number,
   seed: number,
-): { readonly record: DecodedRecord; readonly next: number } | undefined {
-  if (at + recordHeaderBytes > end) return undefined;
-  const next = at + recordHeaderBytes + bytes.readUInt32BE(at);
-  if (next > end) return undefined;
-  const crc = crc32(bytes.subarray(at + 8, next), crc32(bytes.subarray(at, at + 4), seed));
-  if (crc !== bytes.readUInt32BE(at + 4)) return undefined;
-  const shardId = bytes.readUInt32BE(at + 8) as ShardId;
-  const record = decodePayload(shardId, bytes.readUInt8(at + 12), bytes.subarray(at + recordHeaderBytes, next));
-  return record === undefined ? undefined : { record, next };
+): { readonly record: DecodedRecord; readonly nextOffset: number } | undefined {
+  if (offset + recordHeaderBytes > end) return undefined;
+  const nextOffset = offset + recordHeaderBytes + bytes.readUInt32BE(offset);
+  if (nextOffset > end) return undefined;
+  const crc = crc32(bytes.subarray(offset + 8, nextOffset), crc32(bytes.subarray(offset, offset + 4), seed));
+  if (crc !== bytes.readUInt32BE(offset + 4)) return undefined;
+  const shardId = bytes.readUInt32BE(offset + 8) as ShardId;
+  const record = decodePayload(
+    shardId,
+    bytes.readUInt8(offset + 12),
+    bytes.subarray(offset + recordHeaderBytes, nextOffset),
+  );
+  return record === undefined ? undefined : { record, nextOffset };
 }
 
 function decodePayload(shardId: ShardId, type: number, payload: Buffer): DecodedRecord | undefined {
@@ -243,21 +256,21 @@ const decodeBase = (payload: Buffer): { replicaId: ReplicaId; snapshot: Snapshot
   },
 });
 
-function decodeEntries(payload: Buffer): readonly Entry[] {
-  const first = readU53(payload, 0);
+function decodeEntries(payload: Buffer): readonly RaftEntry[] {
+  const firstIndex = readU53(payload, 0);
   const count = payload.readUInt32BE(8);
-  const entries: Entry[] = [];
-  let at = entriesHeadBytes;
+  const entries: RaftEntry[] = [];
+  let offset = entriesHeaderBytes;
   for (let i = 0; i < count; i++) {
-    const length = payload.readUInt32BE(at + 9);
-    const start = at + entryHeaderBytes;
+    const length = payload.readUInt32BE(offset + 9);
+    const start = offset + entryHeaderBytes;
     entries.push({
-      term: readU53(payload, at),
-      index: first + i,
-      type: payload.readUInt8(at + 8) as EntryType,
+      term: readU53(payload, offset),
+      index: firstIndex + i,
+      type: payload.readUInt8(offset + 8) as EntryType,
       data: payload.subarray(start, start + length),
     });
-    at = start + length;
+    offset = start + length;
   }
   return entries;
 }

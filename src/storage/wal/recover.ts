@@ -5,21 +5,21 @@
 import { join } from 'node:path';
 import { RingraftError, type ShardId } from '../../base/index.js';
 import type { Disk } from './disk.js';
-import { Replay } from './replay.js';
+import { WalReplay } from './replay.js';
 import { type SegmentScan, scanSegment } from './scan.js';
 import type { RecoveredGroup } from './types.js';
 
-const segmentName = /^wal-([0-9a-f]{16})\.log$/;
-const spareName = /^spare-[0-9a-f]{16}\.log$/;
+const segmentNamePattern = /^wal-([0-9a-f]{16})\.log$/;
+const spareNamePattern = /^spare-[0-9a-f]{16}\.log$/;
 const damageAdvice = 'the affected replicas are rebuilt if other nodes have their data. Check the disk';
-const hexadecimal = (sequence: number): string => sequence.toString(16).padStart(16, '0');
+const toHex = (sequence: number): string => sequence.toString(16).padStart(16, '0');
 
 export const segmentPath = (directory: string, sequence: number): string =>
-  join(directory, `wal-${hexadecimal(sequence)}.log`);
+  join(directory, `wal-${toHex(sequence)}.log`);
 
 /** The path of a segment file that recovery does not need. It waits to be recycled, or for a reader. */
 export const sparePath = (directory: string, sequence: number): string =>
-  join(directory, `spare-${hexadecimal(sequence)}.log`);
+  join(directory, `spare-${toHex(sequence)}.log`);
 
 export type RecoveredSegment = {
   readonly sequence: number;
@@ -29,7 +29,7 @@ export type RecoveredSegment = {
   readonly isDamaged: boolean;
 };
 
-export type Recovered = {
+export type WalRecovery = {
   readonly groups: ReadonlyMap<ShardId, RecoveredGroup>;
   /** Describes the unreadable part of the log, if any. */
   readonly damage: string | undefined;
@@ -43,44 +43,47 @@ export type Recovered = {
   readonly oldestNeeded: ReadonlyMap<ShardId, number>;
 };
 
-type Scanned = { readonly sequence: number; readonly path: string; readonly scan: SegmentScan };
+type ScannedSegment = { readonly sequence: number; readonly path: string; readonly scan: SegmentScan };
 
-export async function recover(disk: Disk, directory: string): Promise<Recovered> {
+export async function recoverWal(disk: Disk, directory: string): Promise<WalRecovery> {
   await disk.makeDirectory(directory);
   const files = await disk.list(directory);
-  for (const name of files.filter((each) => spareName.test(each))) await disk.remove(join(directory, name));
-  const names = files.filter((name) => segmentName.test(name));
-  const sequences = names.map((name) => Number.parseInt(segmentName.exec(name)?.[1] ?? '', 16)).sort((a, b) => a - b);
-  const replay = new Replay();
+  for (const name of files.filter((fileName) => spareNamePattern.test(fileName)))
+    await disk.remove(join(directory, name));
+  const names = files.filter((name) => segmentNamePattern.test(name));
+  const sequences = names
+    .map((name) => Number.parseInt(segmentNamePattern.exec(name)?.[1] ?? '', 16))
+    .sort((a, b) => a - b);
+  const replay = new WalReplay();
   const notes: string[] = [];
-  const kept: RecoveredSegment[] = [];
+  const keptSegments: RecoveredSegment[] = [];
   const oldestNeeded = new Map<ShardId, number>();
-  let batch: number | undefined;
-  const scanned: Scanned[] = [];
+  let lastBatchNumber: number | undefined;
+  const scannedSegments: ScannedSegment[] = [];
   for (const sequence of sequences) {
     const path = segmentPath(directory, sequence);
     const file = await disk.open(path);
     const bytes = await file.read(0, await file.sizeBytes());
     await file.close();
-    const scan = scanSegment(bytes, sequence, batch);
-    batch = scan.batches[scan.batches.length - 1]?.number ?? batch;
-    scanned.push({ sequence, path, scan });
+    const scan = scanSegment(bytes, sequence, lastBatchNumber);
+    lastBatchNumber = scan.batches[scan.batches.length - 1]?.number ?? lastBatchNumber;
+    scannedSegments.push({ sequence, path, scan });
   }
   // A preallocated segment at the end holds nothing yet. An empty segment before used ones was skipped, because the
   // first write after a start was too large for it. It is kept, since segment numbers must have no gaps.
-  const isUnused = ({ scan }: Scanned): boolean =>
-    scan.batches.length === 0 && (scan.headerReadable ? scan.tail === 'clean' : scan.tail === 'torn');
-  const usedCount = scanned.findLastIndex((segment) => !isUnused(segment)) + 1;
-  const used = scanned.slice(0, usedCount);
-  for (const [at, { sequence, path, scan }] of used.entries()) {
-    const previous = used[at - 1];
-    if (previous !== undefined && previous.sequence + 1 !== sequence) {
-      notes.push(`log segments between ${previous.sequence} and ${sequence} are missing; ${damageAdvice}`);
-      replay.damaged(`segments of the log between ${previous.sequence} and ${sequence} are missing`);
+  const isUnused = ({ scan }: ScannedSegment): boolean =>
+    scan.batches.length === 0 && (scan.isHeaderValid ? scan.tail === 'clean' : scan.tail === 'torn');
+  const usedCount = scannedSegments.findLastIndex((segment) => !isUnused(segment)) + 1;
+  const usedSegments = scannedSegments.slice(0, usedCount);
+  for (const [i, { sequence, path, scan }] of usedSegments.entries()) {
+    const previousSegment = usedSegments[i - 1];
+    if (previousSegment !== undefined && previousSegment.sequence + 1 !== sequence) {
+      notes.push(`log segments between ${previousSegment.sequence} and ${sequence} are missing; ${damageAdvice}`);
+      replay.markDamaged(`segments of the log between ${previousSegment.sequence} and ${sequence} are missing`);
     }
     if (scan.followsGap) {
       notes.push(`log batches before ${path} are missing; ${damageAdvice}`);
-      replay.damaged(`batches of the log before segment ${sequence} are missing`);
+      replay.markDamaged(`batches of the log before segment ${sequence} are missing`);
     }
     for (const { records } of scan.batches) {
       for (const record of records) {
@@ -88,38 +91,38 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
         if (!oldestNeeded.has(record.shardId)) oldestNeeded.set(record.shardId, sequence);
       }
     }
-    const isLast = at === used.length - 1;
+    const isLast = i === usedSegments.length - 1;
     if (scan.tail === 'torn' && isLast && scan.batches.length === 0) {
       // If only truncated, the segment would be empty, and the next start would delete it and leave a gap in the
       // numbers.
       notes.push(`deleted ${path}, which contained only a torn write from a crash; no action is required`);
       await disk.remove(path);
-      used.pop();
+      usedSegments.pop();
       break;
     }
-    if (scan.tail === 'torn' && isLast && scan.headerReadable) {
+    if (scan.tail === 'torn' && isLast && scan.isHeaderValid) {
       notes.push(`truncated a torn write in ${path} at byte ${scan.validEnd}, left by a crash; no action is required`);
       const file = await disk.open(path);
       await file.truncate(scan.validEnd);
       await file.close();
     } else if (scan.tail !== 'clean') {
       notes.push(`${path} is unreadable from byte ${scan.validEnd}; the file is left unchanged, and ${damageAdvice}`);
-      replay.damaged(`log segment ${sequence} is unreadable from byte ${scan.validEnd}`);
+      replay.markDamaged(`log segment ${sequence} is unreadable from byte ${scan.validEnd}`);
     }
     const isDamaged = scan.tail !== 'clean' && !(scan.tail === 'torn' && isLast);
-    kept.push({ sequence, path, bytes: scan.validEnd, isDamaged });
+    keptSegments.push({ sequence, path, bytes: scan.validEnd, isDamaged });
   }
-  for (const { path } of scanned.slice(usedCount)) await disk.remove(path);
+  for (const { path } of scannedSegments.slice(usedCount)) await disk.remove(path);
   const nextSequence = (sequences[sequences.length - 1] ?? 0) + 1;
   if (nextSequence > Number.MAX_SAFE_INTEGER)
     throw new RingraftError('CORRUPT', 'the write-ahead log has an invalid segment number');
   return {
     groups: replay.result(),
     damage: replay.damage,
-    segments: kept,
+    segments: keptSegments,
     // The number of an unused segment is used again, so that the numbers have no gaps.
-    nextSequence: (used[used.length - 1]?.sequence ?? 0) + 1,
-    nextBatch: (batch ?? 0) + 1,
+    nextSequence: (usedSegments[usedSegments.length - 1]?.sequence ?? 0) + 1,
+    nextBatch: (lastBatchNumber ?? 0) + 1,
     notes,
     oldestNeeded,
   };

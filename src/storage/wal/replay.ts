@@ -9,7 +9,7 @@
  * 3. After damage, a group counts as intact again only if a later Group or Snapshot record discards its history.
  */
 import { assertNever, noReplica, type ReplicaId, type ShardId } from '../../base/index.js';
-import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
+import type { HardState, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 import type { DecodedRecord } from './record.js';
 import type { RecoveredGroup } from './types.js';
 
@@ -18,7 +18,7 @@ type GroupReplay = {
   snapshot: SnapshotMetadata | undefined;
   /** Its commit index is the highest one in any record. */
   hardState: HardState;
-  entries: Entry[];
+  entries: RaftEntry[];
   damage: string | undefined;
 };
 
@@ -29,27 +29,27 @@ const knownCommitOf = ({ hardState, snapshot }: GroupReplay): number =>
   Math.max(hardState.commitIndex, snapshot?.index ?? 0);
 
 /** More than the replicas of a node keep of their applied entries: together, and each at least. */
-const keptBytes = 16 * 1024 * 1024;
-const minKeptBytesOfGroup = 256 * 1024;
+const detachedBytes = 16 * 1024 * 1024;
+const minDetachedBytesPerGroup = 256 * 1024;
 
 /**
  * Copies the last `bytes` of the entries, which an idle replica keeps indefinitely, out of their segments, so that those can be
  * freed. Copying all entries would leave as much memory with the C library, which does not return small allocations to the system.
  */
-function detachLast(entries: Entry[], bytes: number): void {
-  for (let at = entries.length - 1, left = bytes; at >= 0 && left >= 0; at--) {
-    const entry = entries[at] as Entry;
-    entries[at] = { ...entry, data: Buffer.from(entry.data) };
-    left -= entry.data.length;
+function detachLast(entries: RaftEntry[], bytes: number): void {
+  for (let i = entries.length - 1, remainingBytes = bytes; i >= 0 && remainingBytes >= 0; i--) {
+    const entry = entries[i] as RaftEntry;
+    entries[i] = { ...entry, data: Buffer.from(entry.data) };
+    remainingBytes -= entry.data.length;
   }
 }
 
-export class Replay {
+export class WalReplay {
   private readonly groups = new Map<ShardId, GroupReplay>();
   /** The first damage found. It also applies to groups that first appear after it. */
   damage: string | undefined;
 
-  private group(shardId: ShardId): GroupReplay {
+  private getOrCreateGroup(shardId: ShardId): GroupReplay {
     let group = this.groups.get(shardId);
     if (group === undefined) {
       const { damage } = this;
@@ -66,27 +66,27 @@ export class Replay {
   }
 
   apply(record: DecodedRecord): void {
-    const group = this.group(record.shardId);
+    const group = this.getOrCreateGroup(record.shardId);
     switch (record.type) {
       case 'Group':
         Object.assign(group, { hardState: noHardState, entries: [], damage: undefined });
-        this.base(group, record);
+        this.applyBase(group, record);
         break;
       case 'Snapshot':
         // Discards all earlier state, so that the result does not depend on how much of it was readable. A hard state
         // follows in the same batch.
         Object.assign(group, { hardState: noHardState, entries: [], damage: undefined });
-        this.base(group, record);
+        this.applyBase(group, record);
         break;
       case 'Release':
-        this.base(group, record);
+        this.applyBase(group, record);
         break;
       case 'Entries':
-        this.entries(group, record.entries);
-        this.hardState(group, group.hardState, record.commitIndex);
+        this.applyEntries(group, record.entries);
+        this.applyHardState(group, group.hardState, record.commitIndex);
         break;
       case 'HardState':
-        this.hardState(group, record.hardState, group.hardState.commitIndex);
+        this.applyHardState(group, record.hardState, group.hardState.commitIndex);
         break;
       case 'Tombstone':
         this.groups.delete(record.shardId);
@@ -96,58 +96,58 @@ export class Replay {
     }
   }
 
-  private base(
+  private applyBase(
     group: GroupReplay,
     { replicaId, snapshot }: { replicaId: ReplicaId; snapshot: SnapshotMetadata },
   ): void {
     group.replicaId = replicaId;
     group.snapshot = snapshot;
-    const kept = group.entries.findIndex((entry) => entry.index > snapshot.index);
-    group.entries = kept < 0 ? [] : group.entries.slice(kept);
+    const firstKeptPosition = group.entries.findIndex((entry) => entry.index > snapshot.index);
+    group.entries = firstKeptPosition < 0 ? [] : group.entries.slice(firstKeptPosition);
   }
 
   /** Both Entries and HardState records carry a commit index. It never decreases. */
-  private hardState(group: GroupReplay, hardState: HardState, commitIndex: number): void {
+  private applyHardState(group: GroupReplay, hardState: HardState, commitIndex: number): void {
     group.hardState = commitIndex > hardState.commitIndex ? { ...hardState, commitIndex } : hardState;
   }
 
-  private entries(group: GroupReplay, entries: readonly Entry[]): void {
-    const first = entries[0]?.index ?? 0;
-    const known = group.entries;
-    const start = known[0]?.index ?? first;
+  private applyEntries(group: GroupReplay, entries: readonly RaftEntry[]): void {
+    const firstIndex = entries[0]?.index ?? 0;
+    const logEntries = group.entries;
+    const startIndex = logEntries[0]?.index ?? firstIndex;
     // After a gap, the entries in between were in a deleted segment or are lost. `result` decides which.
-    if (first > start + known.length || first < start) known.length = 0;
-    else known.length = first - start;
-    for (const entry of entries) known.push(entry);
-    const base = group.snapshot?.index ?? 0;
-    if (first <= base) group.entries = known.filter((entry) => entry.index > base);
+    if (firstIndex > startIndex + logEntries.length || firstIndex < startIndex) logEntries.length = 0;
+    else logEntries.length = firstIndex - startIndex;
+    for (const entry of entries) logEntries.push(entry);
+    const baseIndex = group.snapshot?.index ?? 0;
+    if (firstIndex <= baseIndex) group.entries = logEntries.filter((entry) => entry.index > baseIndex);
   }
 
   /** Notes that records are missing or unreadable at this point of the log. */
-  damaged(what: string): void {
-    this.damage ??= what;
-    for (const group of this.groups.values()) group.damage ??= what;
+  markDamaged(description: string): void {
+    this.damage ??= description;
+    for (const group of this.groups.values()) group.damage ??= description;
   }
 
   result(): ReadonlyMap<ShardId, RecoveredGroup> {
-    const recovered = new Map<ShardId, RecoveredGroup>();
+    const recoveredGroups = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of this.groups) {
       const { replicaId, snapshot, hardState, entries } = group;
-      detachLast(entries, Math.max(minKeptBytesOfGroup, keptBytes / this.groups.size));
+      detachLast(entries, Math.max(minDetachedBytesPerGroup, detachedBytes / this.groups.size));
       const base = snapshot ?? {
         index: 0,
         term: 0,
         configuration: { voters: [], outgoing: [], learners: [], learnersNext: [] },
       };
-      const last = entries[entries.length - 1]?.index ?? base.index;
+      const lastIndex = entries[entries.length - 1]?.index ?? base.index;
       let { damage } = group;
       if (snapshot === undefined) damage ??= 'the first record of its log is missing';
       else if (entries.length > 0 && entries[0]?.index !== base.index + 1)
         damage ??= 'entries are missing at the start of its log';
-      else if (last < knownCommitOf(group))
-        damage ??= `the log ends at entry ${last}, but entry ${knownCommitOf(group)} was committed`;
-      recovered.set(shardId, { shardId, replicaId, hardState, snapshot: base, entries, damage });
+      else if (lastIndex < knownCommitOf(group))
+        damage ??= `the log ends at entry ${lastIndex}, but entry ${knownCommitOf(group)} was committed`;
+      recoveredGroups.set(shardId, { shardId, replicaId, hardState, snapshot: base, entries, damage });
     }
-    return recovered;
+    return recoveredGroups;
   }
 }

@@ -25,56 +25,64 @@ export type SegmentScan = {
   /** Whether batches between the previous segment and this one are missing, because they were in unreadable bytes. */
   readonly followsGap: boolean;
   /** Whether the segment header is valid. If it is not, nothing in the file can be trusted to belong here. */
-  readonly headerReadable: boolean;
+  readonly isHeaderValid: boolean;
 };
 
-type Batch = { readonly number: number; readonly records: DecodedRecord[]; readonly next: number };
+type ScannedBatch = { readonly number: number; readonly records: DecodedRecord[]; readonly nextOffset: number };
 
-function readBatch(bytes: Buffer, at: number, { from: minNumber, isNumbered }: SegmentHeader): Batch | undefined {
-  const header = decodeBatchHeader(bytes, at);
+function readBatch(
+  bytes: Buffer,
+  offset: number,
+  { minBatchNumber: minNumber, hasSeededChecksums }: SegmentHeader,
+): ScannedBatch | undefined {
+  const header = decodeBatchHeader(bytes, offset);
   if (header === undefined || header.number < minNumber) return undefined;
-  const seed = isNumbered ? recordSeed(header.number) : 0;
-  const next = at + batchHeaderBytes + header.bytes;
-  if (next > bytes.length) return undefined;
+  const seed = hasSeededChecksums ? recordSeed(header.number) : 0;
+  const nextOffset = offset + batchHeaderBytes + header.bytes;
+  if (nextOffset > bytes.length) return undefined;
   const records: DecodedRecord[] = [];
-  let from = at + batchHeaderBytes;
-  while (from < next) {
-    const decoded = decodeRecord(bytes, from, next, seed);
+  let recordOffset = offset + batchHeaderBytes;
+  while (recordOffset < nextOffset) {
+    const decoded = decodeRecord(bytes, recordOffset, nextOffset, seed);
     if (decoded === undefined) return undefined;
     records.push(decoded.record);
-    from = decoded.next;
+    recordOffset = decoded.nextOffset;
   }
-  return records.length === header.records ? { number: header.number, records, next } : undefined;
+  return records.length === header.recordCount ? { number: header.number, records, nextOffset } : undefined;
 }
 
 /** The highest batch number in any valid header from offset `from` on, or 0 if there is none. */
-function newestBatch(bytes: Buffer, from: number): number {
-  let newest = 0;
+function highestBatchNumber(bytes: Buffer, startOffset: number): number {
+  let highestNumber = 0;
   const magic = Buffer.from('BTCH', 'latin1');
-  for (let at = bytes.indexOf(magic, from); at >= 0; at = bytes.indexOf(magic, at + 1)) {
-    const header = decodeBatchHeader(bytes, at);
-    if (header !== undefined) newest = Math.max(newest, header.number);
+  for (let offset = bytes.indexOf(magic, startOffset); offset >= 0; offset = bytes.indexOf(magic, offset + 1)) {
+    const header = decodeBatchHeader(bytes, offset);
+    if (header !== undefined) highestNumber = Math.max(highestNumber, header.number);
   }
-  return newest;
+  return highestNumber;
 }
 
 /**
- * Classifies non-zero bytes after the last readable batch. `newest` is the highest batch number found in them, and
- * `torn` is the number that the next batch would have.
+ * Classifies non-zero bytes after the last readable batch. `highestNumber` is the highest batch number found in them, and
+ * `tornBatchNumber` is the number that the next batch would have.
  */
-function classifyTail(newest: number, torn: number, { from }: SegmentHeader): SegmentScan['tail'] {
-  if (newest > torn) return 'damaged';
+function classifyTail(
+  highestNumber: number,
+  tornBatchNumber: number,
+  { minBatchNumber }: SegmentHeader,
+): SegmentScan['tail'] {
+  if (highestNumber > tornBatchNumber) return 'damaged';
   // A recycled file always has stale bytes after its last batch, so they do not indicate a torn write.
-  return from > 0 && newest < torn ? 'clean' : 'torn';
+  return minBatchNumber > 0 && highestNumber < tornBatchNumber ? 'clean' : 'torn';
 }
 
 const zeros = Buffer.alloc(64 * 1024);
 
 /** Preallocated segments are mostly zeros, so this compares large pieces in native code. */
 function isZero(bytes: Buffer): boolean {
-  for (let at = 0; at < bytes.length; at += zeros.length) {
-    const piece = bytes.subarray(at, at + zeros.length);
-    if (zeros.compare(piece, 0, piece.length, 0, piece.length) !== 0) return false;
+  for (let offset = 0; offset < bytes.length; offset += zeros.length) {
+    const chunk = bytes.subarray(offset, offset + zeros.length);
+    if (zeros.compare(chunk, 0, chunk.length, 0, chunk.length) !== 0) return false;
   }
   return true;
 }
@@ -85,34 +93,38 @@ function isZero(bytes: Buffer): boolean {
  */
 export function scanSegment(bytes: Buffer, sequence: number, previousNumber: number | undefined): SegmentScan {
   const header = decodeSegmentHeader(bytes);
-  const headerReadable = header?.sequence === sequence;
-  if (header === undefined || !headerReadable) {
+  const isHeaderValid = header?.sequence === sequence;
+  if (header === undefined || !isHeaderValid) {
     // If the rest is all zeros, the crash happened while the segment was being created, before any batch.
     const isEmpty = isZero(bytes.subarray(segmentHeaderBytes));
-    return { batches: [], validEnd: 0, tail: isEmpty ? 'torn' : 'damaged', followsGap: false, headerReadable };
+    return { batches: [], validEnd: 0, tail: isEmpty ? 'torn' : 'damaged', followsGap: false, isHeaderValid };
   }
   const batches: { number: number; records: DecodedRecord[] }[] = [];
-  let at = header.bytes;
-  let last = previousNumber;
-  let batch = readBatch(bytes, at, header);
-  const followsGap = batch !== undefined && last !== undefined && batch.number > last + 1;
+  let offset = header.bytes;
+  let lastBatchNumber = previousNumber;
+  let batch = readBatch(bytes, offset, header);
+  const followsGap = batch !== undefined && lastBatchNumber !== undefined && batch.number > lastBatchNumber + 1;
   while (batch !== undefined) {
-    const isNext = last === undefined || batch.number === last + 1 || (batches.length === 0 && followsGap);
+    const isNext =
+      lastBatchNumber === undefined || batch.number === lastBatchNumber + 1 || (batches.length === 0 && followsGap);
     // An intact batch with the wrong number cannot be a torn write.
-    if (!isNext) return { batches, validEnd: at, tail: 'damaged', followsGap, headerReadable };
+    if (!isNext) return { batches, validEnd: offset, tail: 'damaged', followsGap, isHeaderValid };
     batches.push(batch);
-    last = batch.number;
-    at = batch.next;
-    batch = readBatch(bytes, at, header);
+    lastBatchNumber = batch.number;
+    offset = batch.nextOffset;
+    batch = readBatch(bytes, offset, header);
   }
-  if (isZero(bytes.subarray(at))) return { batches, validEnd: at, tail: 'clean', followsGap, headerReadable };
+  if (isZero(bytes.subarray(offset))) return { batches, validEnd: offset, tail: 'clean', followsGap, isHeaderValid };
   // The unreadable batch would have the next number. A batch with a higher number proves that it was once complete.
-  const torn = last === undefined ? Math.max(header.from, decodeBatchHeader(bytes, at)?.number ?? 0) : last + 1;
+  const tornBatchNumber =
+    lastBatchNumber === undefined
+      ? Math.max(header.minBatchNumber, decodeBatchHeader(bytes, offset)?.number ?? 0)
+      : lastBatchNumber + 1;
   return {
     batches,
-    validEnd: at,
-    tail: classifyTail(newestBatch(bytes, at), torn, header),
+    validEnd: offset,
+    tail: classifyTail(highestBatchNumber(bytes, offset), tornBatchNumber, header),
     followsGap,
-    headerReadable,
+    isHeaderValid,
   };
 }

@@ -14,7 +14,7 @@ import { encodeSegmentHeader } from './record.js';
 import { type RecoveredSegment, segmentPath, sparePath } from './recover.js';
 import type { WalOptions } from './types.js';
 
-export type Segment = {
+export type WalSegment = {
   readonly sequence: number;
   readonly path: string;
   readonly file: DiskFile;
@@ -22,48 +22,48 @@ export type Segment = {
 };
 
 /** A reader needs the segments from `sequence` on. */
-type Reader = { readonly sequence: number };
+type SegmentUser = { readonly sequence: number };
 
 /** The maximum number of files kept for recycling. */
 const maxSpares = 4;
 /** The size of a new segment while free space is low. It is enough for thousands of deletes. */
 const smallSegmentBytes = 512 * 1024;
 
-export class Segments {
+export class WalSegments {
   /** Segment sizes by sequence number, in ascending order, including the current and the next segment. */
-  private readonly sizes = new Map<number, number>();
-  private readonly damaged = new Set<number>();
+  private readonly sizeBySequence = new Map<number, number>();
+  private readonly damagedSequences = new Set<number>();
   /**
    * Segments that may be recycled. They have the standard size and were created by this process, so their batch numbers
    * are below all future ones.
    */
-  private readonly reusable = new Set<number>();
-  private readonly spares: string[] = [];
+  private readonly reusableSequences = new Set<number>();
+  private readonly sparePaths: string[] = [];
   private collecting = false;
-  private readonly readers = new Set<Reader>();
+  private readonly readers = new Set<SegmentUser>();
   /** The sizes of the segments that are retained for readers, in ascending order. */
-  private readonly retained = new Map<number, number>();
+  private readonly retainedSizes = new Map<number, number>();
   private isRemovingRetained = false;
 
   constructor(
     private readonly disk: Disk,
     private readonly options: WalOptions,
-    found: readonly RecoveredSegment[],
+    recoveredSegments: readonly RecoveredSegment[],
   ) {
-    for (const { sequence, bytes, isDamaged } of found) {
-      this.sizes.set(sequence, bytes);
-      if (isDamaged) this.damaged.add(sequence);
+    for (const { sequence, bytes, isDamaged } of recoveredSegments) {
+      this.sizeBySequence.set(sequence, bytes);
+      if (isDamaged) this.damagedSequences.add(sequence);
     }
   }
 
   get count(): number {
-    return this.sizes.size;
+    return this.sizeBySequence.size;
   }
 
   get bytesOnDisk(): number {
-    let total = 0;
-    for (const bytes of this.sizes.values()) total += bytes;
-    return total;
+    let totalBytes = 0;
+    for (const bytes of this.sizeBySequence.values()) totalBytes += bytes;
+    return totalBytes;
   }
 
   get isCollecting(): boolean {
@@ -71,16 +71,16 @@ export class Segments {
   }
 
   get retainedBytes(): number {
-    let total = 0;
-    for (const bytes of this.retained.values()) total += bytes;
-    return total;
+    let totalBytes = 0;
+    for (const bytes of this.retainedSizes.values()) totalBytes += bytes;
+    return totalBytes;
   }
 
-  addReader(reader: Reader): void {
+  addReader(reader: SegmentUser): void {
     this.readers.add(reader);
   }
 
-  removeReader(reader: Reader): void {
+  removeReader(reader: SegmentUser): void {
     this.readers.delete(reader);
     void this.removeRetained();
   }
@@ -91,7 +91,7 @@ export class Segments {
 
   /** The bytes that a finished segment holds. */
   sizeOf(sequence: number): number {
-    return this.sizes.get(sequence) ?? this.retained.get(sequence) ?? 0;
+    return this.sizeBySequence.get(sequence) ?? this.retainedSizes.get(sequence) ?? 0;
   }
 
   /** Reads from a segment that a reader needs. */
@@ -99,7 +99,7 @@ export class Segments {
     const { directory } = this.options;
     const openRetained = (): Promise<DiskFile> => this.disk.open(sparePath(directory, sequence));
     // The segment may be renamed while it is being opened.
-    const file = await (this.retained.has(sequence)
+    const file = await (this.retainedSizes.has(sequence)
       ? openRetained()
       : this.disk.open(segmentPath(directory, sequence)).catch(openRetained));
     try {
@@ -114,10 +114,10 @@ export class Segments {
     if (this.isRemovingRetained) return;
     this.isRemovingRetained = true;
     try {
-      for (const sequence of this.retained.keys()) {
+      for (const sequence of this.retainedSizes.keys()) {
         if (this.isNeededByReader(sequence)) break;
         await this.disk.remove(sparePath(this.options.directory, sequence));
-        this.retained.delete(sequence);
+        this.retainedSizes.delete(sequence);
       }
     } catch {
       // The next collection tries again.
@@ -126,48 +126,49 @@ export class Segments {
   }
 
   /** Registers a segment as part of the log. */
-  add({ sequence, sizeBytes }: Segment): void {
-    this.sizes.set(sequence, sizeBytes);
-    if (sizeBytes === this.options.segmentBytes) this.reusable.add(sequence);
+  add({ sequence, sizeBytes }: WalSegment): void {
+    this.sizeBySequence.set(sequence, sizeBytes);
+    if (sizeBytes === this.options.segmentBytes) this.reusableSequences.add(sequence);
   }
 
   /** Closes a finished segment that holds `bytes` bytes. */
-  end({ sequence, file }: Segment, bytes: number): void {
-    this.sizes.set(sequence, bytes);
+  finishSegment({ sequence, file }: WalSegment, bytes: number): void {
+    this.sizeBySequence.set(sequence, bytes);
     void file.close().catch(() => {});
   }
 
-  /** Creates or recycles a segment that will hold batches numbered `from` and higher. */
-  async make(sequence: number, minBytes: number, from: number): Promise<Segment> {
+  /** Creates or recycles a segment that will hold batches numbered `minBatchNumber` and higher. */
+  async createOrRecycle(sequence: number, minBytes: number, minBatchNumber: number): Promise<WalSegment> {
     const { disk } = this;
     const { directory, segmentBytes } = this.options;
     const sizeBytes = Math.max(segmentBytes, minBytes);
-    const spare = sizeBytes === segmentBytes ? this.spares.pop() : undefined;
-    if (spare !== undefined) {
+    const spareFilePath = sizeBytes === segmentBytes ? this.sparePaths.pop() : undefined;
+    if (spareFilePath !== undefined) {
       try {
-        return await reuseSegment(disk, directory, spare, { sequence, sizeBytes, from });
+        return await reuseSegment(disk, directory, spareFilePath, { sequence, sizeBytes, minBatchNumber });
       } catch {
         // A spare file holds no live data.
-        await disk.remove(spare);
+        await disk.remove(spareFilePath);
       }
     }
     return newSegment(disk, this.options, sequence, minBytes);
   }
 
-  /** Removes or recycles the segments before `oldest`. Calls must not overlap. */
-  async collect(oldest: number): Promise<void> {
+  /** Removes or recycles the segments before `oldestNeeded`. Calls must not overlap. */
+  async removeBefore(oldestNeeded: number): Promise<void> {
     this.collecting = true;
     try {
-      for (const sequence of [...this.sizes.keys()]) {
-        if (sequence >= oldest) break;
+      for (const sequence of [...this.sizeBySequence.keys()]) {
+        if (sequence >= oldestNeeded) break;
         const path = segmentPath(this.options.directory, sequence);
         // A damaged segment is kept as evidence, but renamed so that the next start ignores it.
-        if (this.damaged.has(sequence)) await this.disk.rename(path, `${path}.damaged`);
+        if (this.damagedSequences.has(sequence)) await this.disk.rename(path, `${path}.damaged`);
         else if (this.isNeededByReader(sequence)) await this.retain(sequence, path);
-        else if (this.reusable.has(sequence) && this.spares.length < maxSpares) await this.keepSpare(sequence, path);
+        else if (this.reusableSequences.has(sequence) && this.sparePaths.length < maxSpares)
+          await this.keepSpare(sequence, path);
         else await this.disk.remove(path);
-        this.sizes.delete(sequence);
-        this.reusable.delete(sequence);
+        this.sizeBySequence.delete(sequence);
+        this.reusableSequences.delete(sequence);
       }
     } catch {
       // A failed removal is harmless: the segments that are left hold no live data, and the next collection tries
@@ -179,28 +180,28 @@ export class Segments {
 
   private async retain(sequence: number, path: string): Promise<void> {
     await this.disk.rename(path, sparePath(this.options.directory, sequence));
-    this.retained.set(sequence, this.sizeOf(sequence));
+    this.retainedSizes.set(sequence, this.sizeOf(sequence));
   }
 
   private async keepSpare(sequence: number, path: string): Promise<void> {
-    const spare = sparePath(this.options.directory, sequence);
-    await this.disk.rename(path, spare);
-    this.spares.push(spare);
+    const spareFilePath = sparePath(this.options.directory, sequence);
+    await this.disk.rename(path, spareFilePath);
+    this.sparePaths.push(spareFilePath);
   }
 }
 
 /** A new file of at least `minBytes`. It is smaller than usual while free space is low. */
-export function newSegment(disk: Disk, options: WalOptions, sequence: number, minBytes: number): Promise<Segment> {
+export function newSegment(disk: Disk, options: WalOptions, sequence: number, minBytes: number): Promise<WalSegment> {
   const { directory, segmentBytes, space } = options;
-  const usualBytes = Math.max(segmentBytes, minBytes);
-  if (space === undefined) return createSegment(disk, directory, sequence, usualBytes);
-  return space.hasSpare(usualBytes).then((hasSpare) => {
-    const sizeBytes = hasSpare ? usualBytes : Math.max(minBytes, Math.min(segmentBytes, smallSegmentBytes));
+  const standardBytes = Math.max(segmentBytes, minBytes);
+  if (space === undefined) return createSegment(disk, directory, sequence, standardBytes);
+  return space.hasFreeSpaceFor(standardBytes).then((hasSpare) => {
+    const sizeBytes = hasSpare ? standardBytes : Math.max(minBytes, Math.min(segmentBytes, smallSegmentBytes));
     return space.lend(sizeBytes, () => createSegment(disk, directory, sequence, sizeBytes));
   });
 }
 
-async function createSegment(disk: Disk, directory: string, sequence: number, sizeBytes: number): Promise<Segment> {
+async function createSegment(disk: Disk, directory: string, sequence: number, sizeBytes: number): Promise<WalSegment> {
   const path = segmentPath(directory, sequence);
   // A failed attempt may have left a file behind.
   await disk.remove(path);
@@ -210,23 +211,27 @@ async function createSegment(disk: Disk, directory: string, sequence: number, si
 }
 
 /**
- * Recycles a spare file for batches numbered `from` and higher. The header is written before the rename, so a crash
+ * Recycles a spare file for batches numbered `minBatchNumber` and higher. The header is written before the rename, so a crash
  * never looks like damage.
  */
 async function reuseSegment(
   disk: Disk,
   directory: string,
-  spare: string,
-  { sequence, sizeBytes, from }: { readonly sequence: number; readonly sizeBytes: number; readonly from: number },
-): Promise<Segment> {
-  const old = await disk.open(spare);
+  spareFilePath: string,
+  {
+    sequence,
+    sizeBytes,
+    minBatchNumber,
+  }: { readonly sequence: number; readonly sizeBytes: number; readonly minBatchNumber: number },
+): Promise<WalSegment> {
+  const spareFile = await disk.open(spareFilePath);
   try {
-    await writeHeader(old, encodeSegmentHeader(sequence, from));
+    await writeHeader(spareFile, encodeSegmentHeader(sequence, minBatchNumber));
   } finally {
-    await old.close();
+    await spareFile.close();
   }
   const path = segmentPath(directory, sequence);
-  await disk.rename(spare, path);
+  await disk.rename(spareFilePath, path);
   return { sequence, path, file: await disk.open(path), sizeBytes };
 }
 

@@ -1,5 +1,5 @@
 import type { Clock, LatencySnapshot, ReplicaId, ShardId } from '../../base/index.js';
-import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
+import type { HardState, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 
 /** The state of one Raft group, as recovered when the log is opened. */
 export type RecoveredGroup = {
@@ -11,7 +11,7 @@ export type RecoveredGroup = {
    */
   readonly snapshot: SnapshotMetadata;
   /** The entries after `snapshot.index` that were not released yet, without gaps. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftEntry[];
   /**
    * Set when records of this group may be lost in the middle of the log. The replica must not vote, acknowledge or lead
    * until it is rebuilt from its leader. The text describes the damage for the operator.
@@ -31,7 +31,7 @@ export type WalOptions = {
 /** Provides the disk space for new segments. */
 export type SegmentSpace = {
   /** Whether a segment of this size leaves enough free space for the engine. */
-  hasSpare(bytes: number): Promise<boolean>;
+  hasFreeSpaceFor(bytes: number): Promise<boolean>;
   /** Runs `create` with this many bytes free, or rejects with ENOSPC. */
   lend<T>(bytes: number, create: () => Promise<T>): Promise<T>;
 };
@@ -49,10 +49,10 @@ export type WalStatistics = {
 /** Reads entries back from the log, and keeps their segments on disk. While a read runs, only `close` may be called. */
 export type LogReader = {
   /**
-   * Scans about `maxBytes` more of the log, and returns the consecutive entries from index `from` that it finds, possibly none.
-   * Entry `from` must be durable, and follow all that were returned or skipped. Rejects with CORRUPT if the log is damaged.
+   * Scans about `maxBytes` more of the log, and returns the consecutive entries from index `fromIndex` that it finds, possibly none.
+   * Entry `fromIndex` must be durable, and follow all that were returned or skipped. Rejects with CORRUPT if the log is damaged.
    */
-  read(from: number, maxBytes: number): Promise<readonly Entry[]>;
+  read(fromIndex: number, maxBytes: number): Promise<readonly RaftEntry[]>;
   /**
    * Declares that the entries up to `index` will not be read, which frees their segments if it is called regularly. No entry after
    * `lastIndex` may have been appended yet.
@@ -88,7 +88,7 @@ export type Wal = {
    * stored with them and must not exceed the last entry's index. If it is omitted, the stored commit index stays the
    * same.
    */
-  appendEntries(shardId: ShardId, entries: readonly Entry[], commitIndex?: number): void;
+  appendEntries(shardId: ShardId, entries: readonly RaftEntry[], commitIndex?: number): void;
   appendHardState(shardId: ShardId, hardState: HardState): void;
   /**
    * Resets the group's log to `snapshot` and discards all its entries. To keep the entries after a snapshot, use
@@ -96,7 +96,7 @@ export type Wal = {
    */
   appendSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void;
   /** Appends a record that changes nothing, to probe the disk's latency. */
-  appendNothing(shardId: ShardId): void;
+  appendProbe(shardId: ShardId): void;
   /** The replica is gone from this node; its records may be dropped. */
   appendTombstone(shardId: ShardId): void;
   /** `callback` runs once everything appended before this call is durable, in the order of calls. */

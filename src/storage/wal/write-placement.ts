@@ -13,51 +13,51 @@
 import { Backoff } from '../../base/index.js';
 
 /** A disk counts as fast when the shortest of several writes takes at most this long. */
-const fastMs = 0.25;
+const maxFastWriteMs = 0.25;
 /** A single write this slow moves writes to the pool. */
 const stallMs = 50;
 /** Larger writes are slow on any disk. */
-const maxBytesHere = 64 * 1024;
-const writesTried = 4;
-const writesWatched = 32;
+const maxInlineBytes = 64 * 1024;
+const writesPerTrial = 4;
+const writesPerWindow = 32;
 const backoff = new Backoff(1000, 60_000);
 
-export class WritePlacement {
+export class InlineWritePolicy {
   private pausedUntilMs = Number.NEGATIVE_INFINITY;
-  private pauses = 0;
+  private pauseCount = 0;
   private shortestMs = Number.POSITIVE_INFINITY;
-  private writesLeft = writesTried;
+  private remainingWrites = writesPerTrial;
 
   /** Whether a write of this size should run on the event loop's thread now. */
-  isHere(bytes: number, nowMs: number): boolean {
-    return bytes <= maxBytesHere && nowMs >= this.pausedUntilMs;
+  shouldRunInline(bytes: number, nowMs: number): boolean {
+    return bytes <= maxInlineBytes && nowMs >= this.pausedUntilMs;
   }
 
   /** Records the duration of a write on the event loop's thread. */
-  note(beganMs: number, endedMs: number): void {
-    const tookMs = endedMs - beganMs;
-    this.shortestMs = Math.min(this.shortestMs, tookMs);
-    this.writesLeft--;
-    if (tookMs >= stallMs) this.pause(endedMs);
-    else if (this.writesLeft === 0) this.judge(endedMs);
+  recordDuration(startedMs: number, endedMs: number): void {
+    const durationMs = endedMs - startedMs;
+    this.shortestMs = Math.min(this.shortestMs, durationMs);
+    this.remainingWrites--;
+    if (durationMs >= stallMs) this.pause(endedMs);
+    else if (this.remainingWrites === 0) this.evaluateWindow(endedMs);
   }
 
-  private judge(nowMs: number): void {
-    if (this.shortestMs > fastMs) {
+  private evaluateWindow(nowMs: number): void {
+    if (this.shortestMs > maxFastWriteMs) {
       this.pause(nowMs);
       return;
     }
-    this.pauses = 0;
-    this.watch(writesWatched);
+    this.pauseCount = 0;
+    this.startWindow(writesPerWindow);
   }
 
   private pause(nowMs: number): void {
-    this.pausedUntilMs = nowMs + backoff.delayMs(this.pauses++);
-    this.watch(writesTried);
+    this.pausedUntilMs = nowMs + backoff.delayMs(this.pauseCount++);
+    this.startWindow(writesPerTrial);
   }
 
-  private watch(writes: number): void {
+  private startWindow(writeCount: number): void {
     this.shortestMs = Number.POSITIVE_INFINITY;
-    this.writesLeft = writes;
+    this.remainingWrites = writeCount;
   }
 }

@@ -1,14 +1,18 @@
 /** Scaling advice: how many nodes the load needs, and why. All nodes count equally, whatever their weights. Pure. */
 import { highest, levelFor, RingraftError } from '../../base/index.js';
-import { counted, formatCount, shortList } from '../../base/text/index.js';
+import { formatCount, formatShortList, pluralize } from '../../base/text/index.js';
 import type { ClusterView, LoadView, NodeLoad, NodeView } from '../../protocol/wire/index.js';
 
 /** The target load of one node. At least one of the two is given. */
-export type Targets = { readonly processorShare?: number; readonly operationsPerSecond?: number };
+export type LoadTargets = { readonly processorShare?: number; readonly operationsPerSecond?: number };
 
-export type Seen = { readonly view: ClusterView; readonly shards: number; readonly replication: number };
+export type AutoscaleObservation = {
+  readonly view: ClusterView;
+  readonly shards: number;
+  readonly replication: number;
+};
 
-export type Advice = {
+export type ScalingAdvice = {
   /** The number of nodes that are up. */
   readonly nodes: number;
   readonly wantedNodes: number;
@@ -24,91 +28,104 @@ export type Advice = {
  * Hysteresis: scaling in is advised only if the remaining nodes would stay below this fraction of the target. Otherwise
  * the next rise in load would reverse it.
  */
-const shrinkPart = 0.8;
+const scaleInThreshold = 0.8;
 /** With fewer shards per node, leaders cannot be spread evenly. */
 const minShardsPerNode = 4;
 
-type Measure = {
+type LoadMetric = {
   readonly target: number;
-  readonly of: (load: NodeLoad) => number;
-  readonly words: (value: number) => string;
+  readonly valueIn: (load: NodeLoad) => number;
+  readonly format: (value: number) => string;
 };
 
-function measuresOf({ processorShare, operationsPerSecond }: Targets): readonly Measure[] {
-  const ofProcessor: Omit<Measure, 'target'> = {
-    of: (load) => load.processorShare,
-    words: (value) => `${Math.round(100 * value)} % of a core`,
+function metricsOf({ processorShare, operationsPerSecond }: LoadTargets): readonly LoadMetric[] {
+  const processorMetric: Omit<LoadMetric, 'target'> = {
+    valueIn: (load) => load.processorShare,
+    format: (value) => `${Math.round(100 * value)} % of a core`,
   };
-  const ofOperations: Omit<Measure, 'target'> = {
-    of: (load) => load.operationsPerSecond,
-    words: (value) => `${formatCount(value)} operations per second`,
+  const operationsMetric: Omit<LoadMetric, 'target'> = {
+    valueIn: (load) => load.operationsPerSecond,
+    format: (value) => `${formatCount(value)} operations per second`,
   };
   return [
-    ...(processorShare === undefined ? [] : [{ ...ofProcessor, target: processorShare }]),
-    ...(operationsPerSecond === undefined ? [] : [{ ...ofOperations, target: operationsPerSecond }]),
+    ...(processorShare === undefined ? [] : [{ ...processorMetric, target: processorShare }]),
+    ...(operationsPerSecond === undefined ? [] : [{ ...operationsMetric, target: operationsPerSecond }]),
   ];
 }
 
 export const upNodes = ({ nodes }: ClusterView): readonly NodeView[] =>
   nodes.filter(({ condition }) => condition === 'up');
 
-const totalOf = ({ nodes }: LoadView, { of }: Measure): number => nodes.reduce((sum, node) => sum + of(node), 0);
+const totalOf = ({ nodes }: LoadView, { valueIn }: LoadMetric): number =>
+  nodes.reduce((sum, node) => sum + valueIn(node), 0);
 
-const isBeyond = (load: NodeLoad, measures: readonly Measure[]): boolean =>
-  measures.some(({ of, target }) => of(load) > target);
+const exceedsTarget = (load: NodeLoad, metrics: readonly LoadMetric[]): boolean =>
+  metrics.some(({ valueIn, target }) => valueIn(load) > target);
 
 /** Returns why no node should be removed however low the load is, or undefined. */
-export function obstacleToFewer(view: ClusterView): string | undefined {
-  const up = upNodes(view);
-  const away = up.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
-  if (away.length > 0) return `no node should be removed while some do not respond: ${shortList(away)}`;
-  const full = up.filter(({ facts }) => facts?.diskRoom !== undefined).map(({ id }) => id);
-  return full.length > 0 ? `no node should be removed while disks are nearly full: ${shortList(full)}` : undefined;
+export function scaleInBlocker(view: ClusterView): string | undefined {
+  const activeNodes = upNodes(view);
+  const unresponsiveNodes = activeNodes.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
+  if (unresponsiveNodes.length > 0)
+    return `no node should be removed while some do not respond: ${formatShortList(unresponsiveNodes)}`;
+  const diskFullNodes = activeNodes.filter(({ facts }) => facts?.diskRoom !== undefined).map(({ id }) => id);
+  return diskFullNodes.length > 0
+    ? `no node should be removed while disks are nearly full: ${formatShortList(diskFullNodes)}`
+    : undefined;
 }
 
-function nodesFor(seen: Seen, load: LoadView, measures: readonly Measure[]): Pick<Advice, 'wantedNodes' | 'reasons'> {
-  const { view, replication } = seen;
+function desiredNodesForLoad(
+  observation: AutoscaleObservation,
+  load: LoadView,
+  metrics: readonly LoadMetric[],
+): Pick<ScalingAdvice, 'wantedNodes' | 'reasons'> {
+  const { view, replication } = observation;
   const nodes = upNodes(view).length;
-  const neededAt = (part: number): number =>
-    highest(measures.map((measure) => Math.ceil(totalOf(load, measure) / (part * measure.target))));
-  const figures = measures.map((measure) => {
-    const { words, target } = measure;
-    return `the total load is ${words(totalOf(load, measure))}; the target per node is ${words(target)}`;
+  const nodesNeededAt = (utilization: number): number =>
+    highest(metrics.map((metric) => Math.ceil(totalOf(load, metric) / (utilization * metric.target))));
+  const loadSummaries = metrics.map((metric) => {
+    const { format, target } = metric;
+    return `the total load is ${format(totalOf(load, metric))}; the target per node is ${format(target)}`;
   });
-  const wanting = (wantedNodes: number, ...reasons: readonly string[]) => ({
+  const recommend = (wantedNodes: number, ...reasons: readonly string[]) => ({
     wantedNodes,
-    reasons: [...figures, ...reasons],
+    reasons: [...loadSummaries, ...reasons],
   });
-  const ofReplicas = `replication factor ${replication} requires at least ${counted(replication, 'node')}`;
-  if (neededAt(1) >= Math.max(nodes, replication)) return wanting(neededAt(1));
-  if (nodes <= replication) return wanting(replication, ofReplicas);
-  if (neededAt(shrinkPart) >= nodes)
-    return wanting(nodes, `fewer nodes would exceed ${100 * shrinkPart} % of the target`);
-  const busy = load.nodes.filter((node) => isBeyond(node, measures)).map(({ node }) => node);
-  if (busy.length > 0)
-    return wanting(nodes, `no node should be removed while some exceed the target: ${shortList(busy)}`);
-  const obstacle = obstacleToFewer(view);
-  if (obstacle !== undefined) return wanting(nodes, obstacle);
-  return neededAt(shrinkPart) < replication ? wanting(replication, ofReplicas) : wanting(neededAt(shrinkPart));
+  const replicationReason = `replication factor ${replication} requires at least ${pluralize(replication, 'node')}`;
+  if (nodesNeededAt(1) >= Math.max(nodes, replication)) return recommend(nodesNeededAt(1));
+  if (nodes <= replication) return recommend(replication, replicationReason);
+  if (nodesNeededAt(scaleInThreshold) >= nodes)
+    return recommend(nodes, `fewer nodes would exceed ${100 * scaleInThreshold} % of the target`);
+  const overloadedNodes = load.nodes.filter((node) => exceedsTarget(node, metrics)).map(({ node }) => node);
+  if (overloadedNodes.length > 0)
+    return recommend(
+      nodes,
+      `no node should be removed while some exceed the target: ${formatShortList(overloadedNodes)}`,
+    );
+  const blocker = scaleInBlocker(view);
+  if (blocker !== undefined) return recommend(nodes, blocker);
+  return nodesNeededAt(scaleInThreshold) < replication
+    ? recommend(replication, replicationReason)
+    : recommend(nodesNeededAt(scaleInThreshold));
 }
 
 /** Returns hints for hot shards, each of which alone exceeds a node's target. */
-function hotShardHints(load: LoadView, measures: readonly Measure[]): readonly string[] {
+function hotShardHints(load: LoadView, metrics: readonly LoadMetric[]): readonly string[] {
   const operations = load.nodes.reduce((sum, node) => sum + node.operationsPerSecond, 0);
-  const isTooMuch = (rate: number): boolean =>
-    operations > 0 && measures.some((measure) => (rate / operations) * totalOf(load, measure) > measure.target);
+  const exceedsNodeTarget = (rate: number): boolean =>
+    operations > 0 && metrics.some((metric) => (rate / operations) * totalOf(load, metric) > metric.target);
   return load.shards
-    .filter(({ operationsPerSecond }) => isTooMuch(operationsPerSecond))
+    .filter(({ operationsPerSecond }) => exceedsNodeTarget(operationsPerSecond))
     .map(({ shardId, operationsPerSecond, hottestShare }) =>
-      isTooMuch(operationsPerSecond * hottestShare)
+      exceedsNodeTarget(operationsPerSecond * hottestShare)
         ? `one key or hash tag of shard ${shardId} exceeds the target load of a node, so more nodes or splits do not help. Find it with \`kvctl hot\``
         : `shard ${shardId} alone exceeds the target load of a node. Split it with \`kvctl shard split ${shardId}\``,
     );
 }
 
 /** Throws CONFLICT if the manager has no load reports. */
-export function adviceFor(seen: Seen, targets: Targets): Advice {
-  const { view, shards, replication } = seen;
+export function scalingAdviceFor(observation: AutoscaleObservation, targets: LoadTargets): ScalingAdvice {
+  const { view, shards, replication } = observation;
   const { load } = view;
   if (load === undefined) {
     const message = `load reports require feature level ${levelFor('loadReports')}. Finish the upgrade; \`kvctl cluster status\` shows what holds the level back`;
@@ -119,19 +136,19 @@ export function adviceFor(seen: Seen, targets: Targets): Advice {
     const reasons = ['the manager is still collecting load reports; try again in 30 seconds'];
     return { nodes, wantedNodes: Math.max(nodes, replication), wantedShards: shards, reasons, hints: [] };
   }
-  const measures = measuresOf(targets);
-  const byLoad = nodesFor(seen, load, measures);
-  const wantedNodes = Math.min(byLoad.wantedNodes, Math.max(nodes, replication, shards));
-  const ofShards = `the load needs ${byLoad.wantedNodes} nodes, but with only ${counted(shards, 'shard')}, further nodes would have no shard to lead`;
-  const minShards = byLoad.wantedNodes > replication ? minShardsPerNode * byLoad.wantedNodes : 1;
+  const metrics = metricsOf(targets);
+  const loadAdvice = desiredNodesForLoad(observation, load, metrics);
+  const wantedNodes = Math.min(loadAdvice.wantedNodes, Math.max(nodes, replication, shards));
+  const shardLimitReason = `the load needs ${loadAdvice.wantedNodes} nodes, but with only ${pluralize(shards, 'shard')}, further nodes would have no shard to lead`;
+  const minShards = loadAdvice.wantedNodes > replication ? minShardsPerNode * loadAdvice.wantedNodes : 1;
   // The shard count is doubled, so that the ring ranges stay equal.
   const wantedShards = shards * 2 ** Math.max(0, Math.ceil(Math.log2(minShards / shards)));
-  const tooFew = `too few shards for the number of nodes that the load needs. Run \`kvctl cluster grow-shards ${wantedShards}\``;
+  const tooFewShardsHint = `too few shards for the number of nodes that the load needs. Run \`kvctl cluster grow-shards ${wantedShards}\``;
   return {
     nodes,
     wantedNodes,
     wantedShards,
-    reasons: [...byLoad.reasons, ...(wantedNodes < byLoad.wantedNodes ? [ofShards] : [])],
-    hints: [...(wantedShards > shards ? [tooFew] : []), ...hotShardHints(load, measures).slice(0, 3)],
+    reasons: [...loadAdvice.reasons, ...(wantedNodes < loadAdvice.wantedNodes ? [shardLimitReason] : [])],
+    hints: [...(wantedShards > shards ? [tooFewShardsHint] : []), ...hotShardHints(load, metrics).slice(0, 3)],
   };
 }

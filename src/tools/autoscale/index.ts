@@ -1,3 +1,3 @@
-export { type Advice, adviceFor, type Seen, type Targets } from './advice.js';
-export { Autoscaler, type AutoscalerParts } from './autoscaler.js';
-export { nextStep, type Policy, type Step, stepIn, stepWords } from './steps.js';
+export { type AutoscaleObservation, type LoadTargets, type ScalingAdvice, scalingAdviceFor } from './advice.js';
+export { Autoscaler, type AutoscalerDeps } from './autoscaler.js';
+export { type AutoscalePolicy, type AutoscaleStep, describeStep, nextStep, parseStep } from './steps.js';

@@ -4,15 +4,15 @@
  * Invariant: the autoscaler removes only nodes that it has named itself.
  */
 import { isNodeId } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
-import { movesLeft } from '../../client/admin/index.js';
+import { pluralize } from '../../base/text/index.js';
+import { remainingMoveCount } from '../../client/admin/index.js';
 import { type ClusterView, isObject, type NodeView } from '../../protocol/wire/index.js';
-import { type Advice, type Seen, type Targets, upNodes } from './advice.js';
+import { type AutoscaleObservation, type LoadTargets, type ScalingAdvice, upNodes } from './advice.js';
 
-export type Policy = {
+export type AutoscalePolicy = {
   readonly minNodes: number;
   readonly maxNodes: number;
-  readonly targets: Targets;
+  readonly targets: LoadTargets;
   /** New nodes are named `PREFIX-NUMBER`. */
   readonly prefix: string;
   /** The zones for new nodes. If empty, the zones of the existing nodes are used. */
@@ -24,7 +24,7 @@ export type Policy = {
   readonly stepTimeoutMs: number;
 };
 
-export type Step = {
+export type AutoscaleStep = {
   /**
    * `await`: the add command has run, and the node has yet to join. `remove`: the node is drained and decommissioned,
    * and then the remove command runs.
@@ -35,11 +35,11 @@ export type Step = {
 };
 
 /** `why` explains the step, or why there is none. */
-export type Choice = { readonly step?: Step; readonly why: string };
+export type StepDecision = { readonly step?: AutoscaleStep; readonly why: string };
 
-const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies Step['action'][];
+const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies AutoscaleStep['action'][];
 
-const isOwn = (node: string, { prefix }: Policy): boolean =>
+const isManagedNode = (node: string, { prefix }: AutoscalePolicy): boolean =>
   node.startsWith(`${prefix}-`) && /^\d+$/.test(node.slice(prefix.length + 1));
 
 /**
@@ -49,74 +49,94 @@ const isOwn = (node: string, { prefix }: Policy): boolean =>
 export const hasSiblings = (view: ClusterView, node: string): boolean =>
   view.nodes.some(({ id }) => id.startsWith(`${node}-p`));
 
-export const minNodesOf = ({ replication }: Seen, { minNodes }: Policy): number => Math.max(minNodes, replication);
+export const minNodesOf = ({ replication }: AutoscaleObservation, { minNodes }: AutoscalePolicy): number =>
+  Math.max(minNodes, replication);
 
 /** Validates a step stored as JSON. Returns undefined unless this autoscaler could have started it. */
-export function stepIn(kept: unknown, policy: Policy): Step | undefined {
-  if (!isObject(kept)) return undefined;
-  const { action, node, zone } = kept;
+export function parseStep(stored: unknown, policy: AutoscalePolicy): AutoscaleStep | undefined {
+  if (!isObject(stored)) return undefined;
+  const { action, node, zone } = stored;
   // Zone names have the same syntax as node names.
   const isName = (name: unknown): name is string => typeof name === 'string' && isNodeId(name);
-  if (!actions.includes(action) || !isName(node) || !isName(zone) || !isOwn(node, policy)) return undefined;
-  return { action: action as Step['action'], node, zone };
+  if (!actions.includes(action) || !isName(node) || !isName(zone) || !isManagedNode(node, policy)) return undefined;
+  return { action: action as AutoscaleStep['action'], node, zone };
 }
 
-export const stepWords = ({ action, node, zone }: Step): string =>
+export const describeStep = ({ action, node, zone }: AutoscaleStep): string =>
   action === 'remove' ? `remove ${node}` : `add ${node} in zone ${zone}`;
 
-const nodesIn = (view: ClusterView, zone: string): number => upNodes(view).filter((node) => node.zone === zone).length;
+const countNodesInZone = (view: ClusterView, zone: string): number =>
+  upNodes(view).filter((node) => node.zone === zone).length;
 
 /**
  * Adds a node in the zone with the fewest nodes. Its number is the epoch of the cluster map, so no earlier node had the
  * same name.
  */
-function addition(view: ClusterView, { prefix, zones }: Policy): Step {
-  const known = zones.length > 0 ? zones : view.nodes.map(({ zone }) => zone);
-  const [zone] = known.toSorted((a, b) => nodesIn(view, a) - nodesIn(view, b));
+function planAddition(view: ClusterView, { prefix, zones }: AutoscalePolicy): AutoscaleStep {
+  const candidateZones = zones.length > 0 ? zones : view.nodes.map(({ zone }) => zone);
+  const [zone] = candidateZones.toSorted((a, b) => countNodesInZone(view, a) - countNodesInZone(view, b));
   return { action: 'add', node: `${prefix}-${view.epoch}`, zone: zone as string };
 }
 
-const removal = ({ id, zone }: NodeView): Step => ({ action: 'remove', node: id, zone });
+const planRemoval = ({ id, zone }: NodeView): AutoscaleStep => ({ action: 'remove', node: id, zone });
 
 /**
  * Chooses the newest node in the zone with the most nodes. The last node of a zone stays if replicas would otherwise
  * have to share zones.
  */
-function leaver({ view, replication }: Seen, policy: Policy): NodeView | undefined {
-  const up = upNodes(view);
-  const hasSpareZones = new Set(up.map(({ zone }) => zone)).size > replication;
-  const [first] = up
-    .filter(({ id, zone }) => isOwn(id, policy) && !hasSiblings(view, id) && (hasSpareZones || nodesIn(view, zone) > 1))
-    .sort((a, b) => nodesIn(view, b.zone) - nodesIn(view, a.zone) || b.id.localeCompare(a.id, 'en', { numeric: true }));
+function chooseNodeToRemove(
+  { view, replication }: AutoscaleObservation,
+  policy: AutoscalePolicy,
+): NodeView | undefined {
+  const activeNodes = upNodes(view);
+  const hasSpareZones = new Set(activeNodes.map(({ zone }) => zone)).size > replication;
+  const [first] = activeNodes
+    .filter(
+      ({ id, zone }) =>
+        isManagedNode(id, policy) && !hasSiblings(view, id) && (hasSpareZones || countNodesInZone(view, zone) > 1),
+    )
+    .sort(
+      (a, b) =>
+        countNodesInZone(view, b.zone) - countNodesInZone(view, a.zone) ||
+        b.id.localeCompare(a.id, 'en', { numeric: true }),
+    );
   return first;
 }
 
-function fewer(seen: Seen, policy: Policy, why: string): Choice {
-  const [problem] = seen.view.problems;
+function planScaleIn(observation: AutoscaleObservation, policy: AutoscalePolicy, reason: string): StepDecision {
+  const [problem] = observation.view.problems;
   if (problem !== undefined) return { why: `no node is removed while there is a problem: ${problem}` };
-  const node = leaver(seen, policy);
-  if (node !== undefined) return { step: removal(node), why };
-  return { why: `${why}, but no node named ${policy.prefix}-NUMBER can be removed` };
+  const node = chooseNodeToRemove(observation, policy);
+  if (node !== undefined) return { step: planRemoval(node), why: reason };
+  return { why: `${reason}, but no node named ${policy.prefix}-NUMBER can be removed` };
 }
 
-export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Advice): Choice {
-  const { view } = seen;
-  const minNodes = minNodesOf(seen, policy);
-  const there = `${counted(nodes, 'node')} up`;
+export function nextStep(
+  observation: AutoscaleObservation,
+  policy: AutoscalePolicy,
+  { nodes, wantedNodes }: ScalingAdvice,
+): StepDecision {
+  const { view } = observation;
+  const minNodes = minNodesOf(observation, policy);
+  const nodesUpText = `${pluralize(nodes, 'node')} up`;
   // The minimum is checked first, because pending replica moves may be waiting for the missing node.
-  if (nodes < minNodes) return { step: addition(view, policy), why: `${there}, and ${minNodes} is the minimum` };
-  if (movesLeft(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
-    return { why: `${there}; replicas are being moved` };
-  if (view.load?.isComplete !== true) return { why: `${there}; the manager is still collecting load reports` };
-  const why = `${there}, and the load needs ${wantedNodes}`;
-  if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: addition(view, policy), why };
-  const lost = view.nodes.find(
+  if (nodes < minNodes)
+    return { step: planAddition(view, policy), why: `${nodesUpText}, and ${minNodes} is the minimum` };
+  if (remainingMoveCount(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
+    return { why: `${nodesUpText}; replicas are being moved` };
+  if (view.load?.isComplete !== true) return { why: `${nodesUpText}; the manager is still collecting load reports` };
+  const reason = `${nodesUpText}, and the load needs ${wantedNodes}`;
+  if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: planAddition(view, policy), why: reason };
+  const deadNode = view.nodes.find(
     ({ id, condition, replicas }) =>
-      isOwn(id, policy) && !hasSiblings(view, id) && condition === 'down' && replicas === 0,
+      isManagedNode(id, policy) && !hasSiblings(view, id) && condition === 'down' && replicas === 0,
   );
-  if (lost !== undefined)
-    return { step: removal(lost), why: `${lost.id} is down, and its replicas have been rebuilt on other nodes` };
-  if (wantedNodes > nodes) return { why: `${there}; the load needs more, but ${policy.maxNodes} is the maximum` };
-  if (wantedNodes === nodes) return { why: `${there}, which matches the load` };
-  return nodes > minNodes ? fewer(seen, policy, why) : { why: `${there}, which is the minimum` };
+  if (deadNode !== undefined)
+    return {
+      step: planRemoval(deadNode),
+      why: `${deadNode.id} is down, and its replicas have been rebuilt on other nodes`,
+    };
+  if (wantedNodes > nodes) return { why: `${nodesUpText}; the load needs more, but ${policy.maxNodes} is the maximum` };
+  if (wantedNodes === nodes) return { why: `${nodesUpText}, which matches the load` };
+  return nodes > minNodes ? planScaleIn(observation, policy, reason) : { why: `${nodesUpText}, which is the minimum` };
 }

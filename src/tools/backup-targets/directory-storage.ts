@@ -3,26 +3,33 @@ import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { isDiskFullError, isMissing, messageOf, RingraftError, syncDirectory, syncHandle } from '../../base/index.js';
-import { assertName, isName, type Sizes, type Storage } from './storage.js';
+import {
+  isDiskFullError,
+  isFileNotFound,
+  messageOf,
+  RingraftError,
+  syncDirectory,
+  syncHandle,
+} from '../../base/index.js';
+import { assertValidFileName, type FileSizes, isValidFileName, type Storage } from './storage.js';
 
-const unfinished = '.part';
+const tempSuffix = '.part';
 
-const codes: Readonly<Record<string, 'DENIED'>> = { EACCES: 'DENIED', EPERM: 'DENIED' };
+const errorCodeByErrno: Readonly<Record<string, 'DENIED'>> = { EACCES: 'DENIED', EPERM: 'DENIED' };
 
 /** Creates a directory and its missing parents, durably. */
 async function makeDirectory(path: string): Promise<void> {
-  const isMade = await mkdir(path).then(
+  const wasCreated = await mkdir(path).then(
     () => true,
     async (error: unknown) => {
       if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
-      if (!isMissing(error) || dirname(path) === path) throw error;
+      if (!isFileNotFound(error) || dirname(path) === path) throw error;
       await makeDirectory(dirname(path));
       await mkdir(path, { recursive: true });
       return true;
     },
   );
-  if (isMade) await syncDirectory(dirname(path));
+  if (wasCreated) await syncDirectory(dirname(path));
 }
 
 /** Returns no entries if the directory does not exist. */
@@ -30,50 +37,50 @@ async function entriesIn(path: string): Promise<readonly Dirent[]> {
   try {
     return await readdir(path, { withFileTypes: true });
   } catch (error) {
-    if (isMissing(error)) return [];
+    if (isFileNotFound(error)) return [];
     throw error;
   }
 }
 
-const isWhole = (entry: Dirent): boolean => entry.isFile() && !entry.name.endsWith(unfinished);
+const isCompleteFile = (entry: Dirent): boolean => entry.isFile() && !entry.name.endsWith(tempSuffix);
 
 export class DirectoryStorage implements Storage {
-  readonly shown: string;
+  readonly displayPath: string;
 
   constructor(private readonly root: string) {
-    this.shown = root.endsWith('/') ? root : `${root}/`;
+    this.displayPath = root.endsWith('/') ? root : `${root}/`;
   }
 
   private pathOf(name: string): string {
-    assertName(name);
+    assertValidFileName(name);
     return join(this.root, name);
   }
 
-  private failure(what: string, error: unknown): RingraftError {
+  private storageError(description: string, error: unknown): RingraftError {
     const code = isDiskFullError(error)
       ? 'DISK_FULL'
-      : (codes[(error as NodeJS.ErrnoException).code ?? ''] ?? 'UNREACHABLE');
-    return new RingraftError(code, `${what}: ${messageOf(error)}`, { cause: error });
+      : (errorCodeByErrno[(error as NodeJS.ErrnoException).code ?? ''] ?? 'UNREACHABLE');
+    return new RingraftError(code, `${description}: ${messageOf(error)}`, { cause: error });
   }
 
   async put(name: string, bytes: Buffer): Promise<void> {
     const path = this.pathOf(name);
     // The temporary name is unique, so that of two concurrent writers the last one wins with a complete file.
-    const part = `${path}.${randomUUID()}${unfinished}`;
+    const tempPath = `${path}.${randomUUID()}${tempSuffix}`;
     try {
       await makeDirectory(dirname(path));
-      const file = await open(part, 'w', 0o600);
+      const file = await open(tempPath, 'w', 0o600);
       try {
         await file.writeFile(bytes);
         await syncHandle(file);
       } finally {
         await file.close();
       }
-      await rename(part, path);
+      await rename(tempPath, path);
       await syncDirectory(dirname(path));
     } catch (error) {
-      await rm(part, { force: true }).catch(() => {});
-      throw this.failure(`${this.shown}${name} was not written`, error);
+      await rm(tempPath, { force: true }).catch(() => {});
+      throw this.storageError(`${this.displayPath}${name} was not written`, error);
     }
   }
 
@@ -81,8 +88,8 @@ export class DirectoryStorage implements Storage {
     try {
       return await readFile(this.pathOf(name));
     } catch (error) {
-      if (isMissing(error)) return undefined;
-      throw this.failure(`${this.shown}${name} was not read`, error);
+      if (isFileNotFound(error)) return undefined;
+      throw this.storageError(`${this.displayPath}${name} was not read`, error);
     }
   }
 
@@ -91,27 +98,27 @@ export class DirectoryStorage implements Storage {
       const names: string[] = [];
       for (const entry of await entriesIn(this.root)) {
         const { name } = entry;
-        if (isWhole(entry)) names.push(name);
+        if (isCompleteFile(entry)) names.push(name);
         // This skips `lost+found`, which only root may read.
-        if (!entry.isDirectory() || !isName(name)) continue;
+        if (!entry.isDirectory() || !isValidFileName(name)) continue;
         if (!`${name}/`.startsWith(prefix) && !prefix.startsWith(`${name}/`)) continue;
-        for (const below of await entriesIn(join(this.root, name)))
-          if (isWhole(below)) names.push(`${name}/${below.name}`);
+        for (const childEntry of await entriesIn(join(this.root, name)))
+          if (isCompleteFile(childEntry)) names.push(`${name}/${childEntry.name}`);
       }
-      return names.filter((name) => name.startsWith(prefix) && isName(name)).sort();
+      return names.filter((name) => name.startsWith(prefix) && isValidFileName(name)).sort();
     } catch (error) {
-      throw this.failure(`${this.shown} was not listed`, error);
+      throw this.storageError(`${this.displayPath} was not listed`, error);
     }
   }
 
-  async sizes(prefix: string): Promise<Sizes> {
+  async sizes(prefix: string): Promise<FileSizes> {
     const sizes = new Map<string, number>();
     for (const name of await this.list(prefix)) {
       try {
         sizes.set(name, (await stat(this.pathOf(name))).size);
       } catch (error) {
         // Another process may have deleted the file since it was listed.
-        if (!isMissing(error)) throw this.failure(`${this.shown} was not listed`, error);
+        if (!isFileNotFound(error)) throw this.storageError(`${this.displayPath} was not listed`, error);
       }
     }
     return sizes;
@@ -123,13 +130,13 @@ export class DirectoryStorage implements Storage {
       const path = this.pathOf(name);
       await rm(path, { force: true });
       if (!name.includes('/')) return;
-      const left = await entriesIn(dirname(path));
-      if (!left.every((entry) => entry.isFile() && !isWhole(entry))) return;
-      for (const entry of left) await rm(join(dirname(path), entry.name), { force: true });
+      const remainingEntries = await entriesIn(dirname(path));
+      if (!remainingEntries.every((entry) => entry.isFile() && !isCompleteFile(entry))) return;
+      for (const entry of remainingEntries) await rm(join(dirname(path), entry.name), { force: true });
       // Another process may have written into the directory meanwhile.
       await rmdir(dirname(path)).catch(() => {});
     } catch (error) {
-      throw this.failure(`${this.shown}${name} was not deleted`, error);
+      throw this.storageError(`${this.displayPath}${name} was not deleted`, error);
     }
   }
 }

@@ -8,35 +8,35 @@
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { RingraftError } from '../../base/index.js';
-import type { Sizes, Storage } from './storage.js';
+import type { FileSizes, Storage } from './storage.js';
 
 const magic = Buffer.from('KVS1');
 const saltBytes = 32;
 const tagBytes = 16;
-const headBytes = magic.length + saltBytes;
+const headerBytes = magic.length + saltBytes;
 const minKeyBytes = 32;
 const cipher = 'aes-256-gcm';
 /** A constant nonce is safe, because each key encrypts only one file. */
 const nonce = Buffer.alloc(12);
 
 /** Parses a key file: at least 32 unguessable bytes, such as the output of `openssl rand -base64 32`. */
-export function sealKeyIn(content: Buffer, shown: string): Buffer {
+export function parseEncryptionKey(content: Buffer, displayPath: string): Buffer {
   const key = Buffer.from(content.toString('latin1').trim(), 'latin1');
   if (key.length >= minKeyBytes) return key;
   throw new RingraftError(
     'CONFIG',
-    `the key in ${shown} must have at least ${minKeyBytes} bytes, not ${key.length}. To create a key, run: openssl rand -base64 32 > NEW-FILE`,
+    `the key in ${displayPath} must have at least ${minKeyBytes} bytes, not ${key.length}. To create a key, run: openssl rand -base64 32 > NEW-FILE`,
   );
 }
 
-export const isSealed = (file: Buffer): boolean => file.subarray(0, magic.length).equals(magic);
+export const isEncryptedFile = (file: Buffer): boolean => file.subarray(0, magic.length).equals(magic);
 
 /** The file lacks the magic number of an encrypted file. */
-export class NotSealed extends RingraftError {
+export class NotEncryptedError extends RingraftError {
   readonly #file: Buffer;
 
-  constructor(shown: string, file: Buffer) {
-    super('CORRUPT', `${shown} is not encrypted`);
+  constructor(displayPath: string, file: Buffer) {
+    super('CORRUPT', `${displayPath} is not encrypted`);
     this.#file = file;
   }
 
@@ -47,21 +47,21 @@ export class NotSealed extends RingraftError {
 }
 
 /** Decryption failed. It cannot tell a wrong key from a changed byte. */
-export class WrongKey extends RingraftError {
-  constructor(shown: string, cause: unknown) {
-    super('CORRUPT', `${shown} was encrypted with another key, or is damaged`, { cause });
+export class WrongKeyError extends RingraftError {
+  constructor(displayPath: string, cause: unknown) {
+    super('CORRUPT', `${displayPath} was encrypted with another key, or is damaged`, { cause });
   }
 }
 
 export class EncryptedStorage implements Storage {
-  readonly shown: string;
+  readonly displayPath: string;
   readonly isEncrypted = true;
 
   constructor(
-    private readonly files: Storage,
+    private readonly inner: Storage,
     private readonly key: Buffer,
   ) {
-    this.shown = files.shown;
+    this.displayPath = inner.displayPath;
   }
 
   private keyFor(salt: Buffer): Buffer {
@@ -70,36 +70,36 @@ export class EncryptedStorage implements Storage {
 
   async put(name: string, bytes: Buffer): Promise<void> {
     const salt = randomBytes(saltBytes);
-    const sealing = createCipheriv(cipher, this.keyFor(salt), nonce).setAAD(Buffer.from(name));
-    const sealed = [sealing.update(bytes), sealing.final()];
-    await this.files.put(name, Buffer.concat([magic, salt, ...sealed, sealing.getAuthTag()]));
+    const encryptor = createCipheriv(cipher, this.keyFor(salt), nonce).setAAD(Buffer.from(name));
+    const ciphertext = [encryptor.update(bytes), encryptor.final()];
+    await this.inner.put(name, Buffer.concat([magic, salt, ...ciphertext, encryptor.getAuthTag()]));
   }
 
   async get(name: string): Promise<Buffer | undefined> {
-    const file = await this.files.get(name);
+    const file = await this.inner.get(name);
     if (file === undefined) return undefined;
-    const shown = `${this.shown}${name}`;
-    if (file.length >= magic.length && !isSealed(file)) throw new NotSealed(shown, file);
-    if (file.length < headBytes + tagBytes) throw new RingraftError('CORRUPT', `${shown} is truncated`);
-    const opening = createDecipheriv(cipher, this.keyFor(file.subarray(magic.length, headBytes)), nonce);
-    opening.setAAD(Buffer.from(name)).setAuthTag(file.subarray(-tagBytes));
+    const displayPath = `${this.displayPath}${name}`;
+    if (file.length >= magic.length && !isEncryptedFile(file)) throw new NotEncryptedError(displayPath, file);
+    if (file.length < headerBytes + tagBytes) throw new RingraftError('CORRUPT', `${displayPath} is truncated`);
+    const decryptor = createDecipheriv(cipher, this.keyFor(file.subarray(magic.length, headerBytes)), nonce);
+    decryptor.setAAD(Buffer.from(name)).setAuthTag(file.subarray(-tagBytes));
     try {
-      return Buffer.concat([opening.update(file.subarray(headBytes, -tagBytes)), opening.final()]);
+      return Buffer.concat([decryptor.update(file.subarray(headerBytes, -tagBytes)), decryptor.final()]);
     } catch (error) {
-      throw new WrongKey(shown, error);
+      throw new WrongKeyError(displayPath, error);
     }
   }
 
   list(prefix: string): Promise<readonly string[]> {
-    return this.files.list(prefix);
+    return this.inner.list(prefix);
   }
 
-  async sizes(prefix: string): Promise<Sizes> {
-    const opened = (bytes: number | undefined) => bytes && Math.max(0, bytes - headBytes - tagBytes);
-    return new Map([...(await this.files.sizes(prefix))].map(([name, bytes]) => [name, opened(bytes)]));
+  async sizes(prefix: string): Promise<FileSizes> {
+    const plaintextSize = (bytes: number | undefined) => bytes && Math.max(0, bytes - headerBytes - tagBytes);
+    return new Map([...(await this.inner.sizes(prefix))].map(([name, bytes]) => [name, plaintextSize(bytes)]));
   }
 
   delete(name: string): Promise<void> {
-    return this.files.delete(name);
+    return this.inner.delete(name);
   }
 }

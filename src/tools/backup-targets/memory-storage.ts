@@ -1,20 +1,20 @@
 /** In-memory storage, for files that are assembled before they are written elsewhere. */
 import { RingraftError } from '../../base/index.js';
-import type { Sizes, Storage } from './storage.js';
+import type { FileSizes, Storage } from './storage.js';
 
 export class MemoryStorage implements Storage {
-  readonly shown = 'memory';
+  readonly displayPath = 'memory';
   private readonly files = new Map<string, Buffer>();
   private bytes = 0;
 
   constructor(private readonly maxBytes: number) {}
 
   /** Rejects with TOO_LARGE if the files together exceed `maxBytes`. */
-  async put(name: string, bytes: Buffer): Promise<void> {
-    this.bytes += bytes.length - (this.files.get(name)?.length ?? 0);
+  async put(name: string, content: Buffer): Promise<void> {
+    this.bytes += content.length - (this.files.get(name)?.length ?? 0);
     if (this.bytes > this.maxBytes)
       throw new RingraftError('TOO_LARGE', `the files exceed the limit of ${this.maxBytes} bytes`);
-    this.files.set(name, bytes);
+    this.files.set(name, content);
   }
 
   async get(name: string): Promise<Buffer | undefined> {
@@ -25,7 +25,7 @@ export class MemoryStorage implements Storage {
     return [...this.files.keys()].filter((name) => name.startsWith(prefix)).sort();
   }
 
-  async sizes(prefix: string): Promise<Sizes> {
+  async sizes(prefix: string): Promise<FileSizes> {
     return new Map((await this.list(prefix)).map((name) => [name, this.files.get(name)?.length]));
   }
 

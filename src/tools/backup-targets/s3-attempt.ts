@@ -20,18 +20,18 @@ export type S3Command<Input extends ServiceInputTypes, Output extends ServiceOut
   ServiceOutputTypes
 >;
 
-export type Attempt =
+export type S3AttemptResult =
   | { readonly type: 'answered'; readonly response: S3Response; readonly output: unknown; readonly error: unknown }
   | { readonly type: 'silent' | 'broken'; readonly error: unknown };
 
-export type AttemptLimits = {
+export type S3AttemptLimits = {
   /** The idle timeout: how long the server may send nothing. */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   /** Extra time before the response begins. The progress of an upload cannot be observed. */
-  readonly uploadMs: number;
+  readonly uploadAllowanceMs: number;
 };
 
-type Watcher = { onProgress(): void; onResponse(response: S3Response): void };
+type ResponseObserver = { onProgress(): void; onResponse(response: S3Response): void };
 
 /**
  * Removes the dates from a response. The SDK fails on a date that is not in AWS's format, and Ringraft uses no date of
@@ -39,13 +39,15 @@ type Watcher = { onProgress(): void; onResponse(response: S3Response): void };
  */
 function withoutDates(response: HttpResponse, body: Buffer, isListing: boolean): HttpResponse {
   const { 'last-modified': _modified, expires: _expires, ...headers } = response.headers;
-  const kept = isListing ? Buffer.from(body.toString().replace(/<LastModified>[^<]*<\/LastModified>/g, '')) : body;
-  return new HttpResponse({ ...response, headers, body: Readable.from([kept], { objectMode: false }) });
+  const strippedBody = isListing
+    ? Buffer.from(body.toString().replace(/<LastModified>[^<]*<\/LastModified>/g, ''))
+    : body;
+  return new HttpResponse({ ...response, headers, body: Readable.from([strippedBody], { objectMode: false }) });
 }
 
-function watch<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
+function observeResponse<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
   command: S3Command<Input, Output>,
-  { onProgress, onResponse }: Watcher,
+  { onProgress, onResponse }: ResponseObserver,
 ): void {
   command.middlewareStack.add(
     (next) => (args) => {
@@ -76,30 +78,30 @@ function watch<Input extends ServiceInputTypes, Output extends ServiceOutputType
 }
 
 /** Never rejects. If there is a response, `error` is the error that the SDK derived from it, if any. */
-export async function attempt<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
+export async function attemptRequest<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
   client: S3Client,
   command: S3Command<Input, Output>,
   clock: Clock,
-  { silenceMs, uploadMs }: AttemptLimits,
-): Promise<Attempt> {
-  const silence = new AbortController();
-  let timer = clock.after(silenceMs + uploadMs, () => silence.abort());
+  { idleTimeoutMs, uploadAllowanceMs }: S3AttemptLimits,
+): Promise<S3AttemptResult> {
+  const idleAbort = new AbortController();
+  let timer = clock.after(idleTimeoutMs + uploadAllowanceMs, () => idleAbort.abort());
   let response: S3Response | undefined;
-  watch(command, {
+  observeResponse(command, {
     onProgress() {
       timer.cancel();
-      timer = clock.after(silenceMs, () => silence.abort());
+      timer = clock.after(idleTimeoutMs, () => idleAbort.abort());
     },
-    onResponse(whole) {
-      response = whole;
+    onResponse(fullResponse) {
+      response = fullResponse;
     },
   });
-  const { output, error } = await client.send(command, { abortSignal: silence.signal }).then(
-    (sent) => ({ output: sent, error: undefined }),
+  const { output, error } = await client.send(command, { abortSignal: idleAbort.signal }).then(
+    (sdkOutput) => ({ output: sdkOutput, error: undefined }),
     (failure: unknown) => ({ output: undefined, error: failure }),
   );
   timer.cancel();
   // The timeout is checked first, because an abort makes a body without Content-Length look complete.
-  if (silence.signal.aborted) return { type: 'silent', error };
+  if (idleAbort.signal.aborted) return { type: 'silent', error };
   return response === undefined ? { type: 'broken', error } : { type: 'answered', response, output, error };
 }

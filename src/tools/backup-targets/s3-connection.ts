@@ -1,6 +1,6 @@
 /** The SDK's client for one bucket: its endpoint, its region and its credentials. */
 import { messageOf, proxyOptions, RingraftError } from '../../base/index.js';
-import { checkedEndpoint, type S3Keys, type S3Place } from './s3-place.js';
+import { parseEndpoint, type S3AccessKeys, type S3Location } from './s3-place.js';
 import {
   defaultProvider,
   loadConfig,
@@ -39,11 +39,11 @@ const regionOfProfile = (): Promise<string> =>
 
 async function endpointOfProfile(): Promise<string | undefined> {
   const endpoint = await new S3Client({ ...commonOptions, region: defaultRegion }).config.serviceConfiguredEndpoint?.();
-  return endpoint ? checkedEndpoint(endpoint, 'endpoint_url of the profile') : undefined;
+  return endpoint ? parseEndpoint(endpoint, 'endpoint_url of the profile') : undefined;
 }
 
 /** The options for a custom endpoint: path-style addressing, and signatures for the region exactly as given. */
-const serverOptions = (endpoint: string, bucket: string, region: string): S3ClientConfig => ({
+const customEndpointOptions = (endpoint: string, bucket: string, region: string): S3ClientConfig => ({
   endpoint,
   // The SDK validates this region by the rules of AWS, and uses it for STS requests.
   region: isHostLabel(region) && !/fips/.test(region) ? region : defaultRegion,
@@ -62,32 +62,33 @@ const serverOptions = (endpoint: string, bucket: string, region: string): S3Clie
 });
 
 export class S3Connection {
-  private current: S3Client;
-  private credentials: S3Keys | ReturnType<typeof defaultProvider>;
+  private currentClient: S3Client;
+  private credentials: S3AccessKeys | ReturnType<typeof defaultProvider>;
 
   private constructor(
-    private readonly place: S3Place,
+    private readonly location: S3Location,
     /** The custom endpoint, or undefined for AWS. */
     readonly endpoint: string | undefined,
     private currentRegion: string,
   ) {
     this.credentials = this.newCredentials();
-    this.current = this.newClient();
+    this.currentClient = this.newClient();
   }
 
-  static async open(place: S3Place): Promise<S3Connection> {
+  static async open(location: S3Location): Promise<S3Connection> {
     // If the environment gives both endpoint and credentials, the region of the default profile does not apply.
-    const ignoresProfile = place.keys !== undefined && place.endpoint !== undefined && place.profile === undefined;
-    const region = place.region ?? (ignoresProfile ? defaultRegion : await regionOfProfile());
-    const endpoint = place.endpoint ?? (await endpointOfProfile());
+    const ignoresProfile =
+      location.keys !== undefined && location.endpoint !== undefined && location.profile === undefined;
+    const region = location.region ?? (ignoresProfile ? defaultRegion : await regionOfProfile());
+    const endpoint = location.endpoint ?? (await endpointOfProfile());
     if (endpoint === undefined && !isHostLabel(region)) {
       throw new RingraftError('CONFIG', `invalid AWS region ${JSON.stringify(region)}. Check AWS_REGION`);
     }
-    return new S3Connection(place, endpoint, region);
+    return new S3Connection(location, endpoint, region);
   }
 
   get client(): S3Client {
-    return this.current;
+    return this.currentClient;
   }
 
   get region(): string {
@@ -96,29 +97,29 @@ export class S3Connection {
 
   /** Credentials from environment variables cannot change while the process runs. */
   get canRenewCredentials(): boolean {
-    return this.place.keys === undefined;
+    return this.location.keys === undefined;
   }
 
   /** Sends later requests to this region. */
-  moveTo(region: string): void {
+  switchRegion(region: string): void {
     if (region === this.currentRegion) return;
     this.currentRegion = region;
-    this.current = this.newClient();
+    this.currentClient = this.newClient();
   }
 
   /**
-   * Discards the credentials of the client `refused`, unless a concurrent request has done so. The next request loads
+   * Discards the credentials of the client `refusedClient`, unless a concurrent request has done so. The next request loads
    * them again.
    */
-  renewCredentials(refused: S3Client): void {
-    if (refused !== this.current) return;
+  renewCredentials(refusedClient: S3Client): void {
+    if (refusedClient !== this.currentClient) return;
     this.credentials = this.newCredentials();
-    this.current = this.newClient();
+    this.currentClient = this.newClient();
   }
 
   /** Explains an error of the credential chain. */
-  credentialsProblem(error: unknown): string {
-    const { profile } = this.place;
+  describeCredentialsError(error: unknown): string {
+    const { profile } = this.location;
     const reason = messageOf(error).split('\n')[0];
     const source = profile === undefined ? '' : ` for the profile ${profile}`;
     const advice = 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or give the machine a role';
@@ -126,20 +127,20 @@ export class S3Connection {
   }
 
   /** Credentials from environment variables come first, as in the AWS CLI. The SDK would prefer AWS_PROFILE. */
-  private newCredentials(): S3Keys | ReturnType<typeof defaultProvider> {
-    const { keys } = this.place;
+  private newCredentials(): S3AccessKeys | ReturnType<typeof defaultProvider> {
+    const { keys } = this.location;
     return keys === undefined ? defaultProvider({ ignoreCache: true }) : { ...keys };
   }
 
   private newClient(): S3Client {
-    const { endpoint, region, place } = this;
+    const { endpoint, region, location } = this;
     const agent = { keepAlive: true, ...proxyOptions() };
     return new S3Client({
       ...commonOptions,
       // There is no socket timeout: `S3Requests` has the idle timeout for S3, and the SDK has its own for credential
       // providers.
       requestHandler: { connectionTimeout: 10_000, socketTimeout: 0, httpAgent: agent, httpsAgent: agent },
-      ...(endpoint === undefined ? { region } : serverOptions(endpoint, place.bucket, region)),
+      ...(endpoint === undefined ? { region } : customEndpointOptions(endpoint, location.bucket, region)),
       credentials: this.credentials,
     });
   }

@@ -6,9 +6,9 @@ import { createHash } from 'node:crypto';
 import { unescape as percentDecoded } from 'node:querystring';
 import { type Clock, systemRandom } from '../../base/index.js';
 import { S3Connection } from './s3-connection.js';
-import type { S3Place } from './s3-place.js';
+import type { S3Location } from './s3-place.js';
 import { S3Requests, s3Error } from './s3-requests.js';
-import { isListing, isNoSuchKey, notS3 } from './s3-responses.js';
+import { isListing, isNoSuchKey, notS3Message } from './s3-responses.js';
 import {
   DeleteObjectCommand,
   GetObjectCommand,
@@ -30,9 +30,15 @@ function checksumOf(bytes: Buffer): { ContentMD5: string } | { ChecksumSHA256: s
  * Decodes a key in a listing. Servers differ in whether they URL-encode keys on request, whether they declare it, and
  * whether `+` is a space. The right decoding is the one that begins with the prefix; returns undefined if none does.
  */
-function keyIn({ EncodingType }: ListObjectsV2CommandOutput, listed: string, prefix: string): string | undefined {
-  const decoded = [percentDecoded(listed.replaceAll('+', ' ')), percentDecoded(listed)];
-  return (EncodingType === 'url' ? [...decoded, listed] : [listed, ...decoded]).find((key) => key.startsWith(prefix));
+function decodeListedKey(
+  { EncodingType }: ListObjectsV2CommandOutput,
+  listedKey: string,
+  prefix: string,
+): string | undefined {
+  const decoded = [percentDecoded(listedKey.replaceAll('+', ' ')), percentDecoded(listedKey)];
+  return (EncodingType === 'url' ? [...decoded, listedKey] : [listedKey, ...decoded]).find((key) =>
+    key.startsWith(prefix),
+  );
 }
 
 export class S3Objects {
@@ -41,69 +47,69 @@ export class S3Objects {
     private readonly requests: S3Requests,
   ) {}
 
-  static async open(place: S3Place, clock: Clock): Promise<S3Objects> {
-    return new S3Objects(place.bucket, new S3Requests(await S3Connection.open(place), clock, systemRandom));
+  static async open(location: S3Location, clock: Clock): Promise<S3Objects> {
+    return new S3Objects(location.bucket, new S3Requests(await S3Connection.open(location), clock, systemRandom));
   }
 
-  private shown(key: string): string {
+  private urlOf(key: string): string {
     return `s3://${this.bucket}/${key}`;
   }
 
   async put(key: string, bytes: Buffer): Promise<void> {
-    const about = { shown: this.shown(key), verb: 'written' } as const;
+    const requestInfo = { displayPath: this.urlOf(key), verb: 'written' } as const;
     const input = { Bucket: this.bucket, Key: key, Body: bytes, ...checksumOf(bytes) };
     const command = () => new PutObjectCommand(input);
-    const { response } = await this.requests.send({ ...about, uploadBytes: bytes.length }, command);
+    const { response } = await this.requests.send({ ...requestInfo, uploadBytes: bytes.length }, command);
     // S3 acknowledges an upload with an ETag and no body. After any other response, the object is read back to confirm
     // it.
     if (response.headers.etag !== undefined && response.body.length === 0) return;
-    if (!(await this.get(key))?.equals(bytes)) throw s3Error(about, notS3);
+    if (!(await this.get(key))?.equals(bytes)) throw s3Error(requestInfo, notS3Message);
   }
 
   /** Returns undefined if there is no such object. */
   async get(key: string): Promise<Buffer | undefined> {
-    const about = { shown: this.shown(key), verb: 'read' } as const;
+    const requestInfo = { displayPath: this.urlOf(key), verb: 'read' } as const;
     const command = () => new GetObjectCommand({ Bucket: this.bucket, Key: key });
-    const { response } = await this.requests.send(about, command);
+    const { response } = await this.requests.send(requestInfo, command);
     const { status, body } = response;
     if (isNoSuchKey(response) || (status === 404 && !(await this.sizes(key)).has(key))) return undefined;
-    if (status !== 200) throw s3Error(about, `status ${status}: ${notS3}`);
+    if (status !== 200) throw s3Error(requestInfo, `status ${status}: ${notS3Message}`);
     if (body.length > 0) return body;
     // Any server can send an empty body, so a listing has to confirm that the object is empty.
     const sizes = await this.sizes(key);
-    if (!sizes.has(key) || (sizes.get(key) ?? 0) > 0) throw s3Error(about, notS3);
+    if (!sizes.has(key) || (sizes.get(key) ?? 0) > 0) throw s3Error(requestInfo, notS3Message);
     return body;
   }
 
   async delete(key: string): Promise<void> {
-    const about = { shown: this.shown(key), verb: 'deleted' } as const;
+    const requestInfo = { displayPath: this.urlOf(key), verb: 'deleted' } as const;
     const command = () => new DeleteObjectCommand({ Bucket: this.bucket, Key: key });
-    const { response } = await this.requests.send(about, command);
+    const { response } = await this.requests.send(requestInfo, command);
     // S3 acknowledges with 204, and some compatible servers with 200. Plain web servers send 200 too, so a listing has
     // to confirm the delete.
     if (response.status !== 204 && !isNoSuchKey(response) && (await this.sizes(key)).has(key))
-      throw s3Error(about, notS3);
+      throw s3Error(requestInfo, notS3Message);
   }
 
   /** The objects whose keys begin with `prefix`. A size is undefined if the server does not report it. */
   async sizes(prefix: string): Promise<ReadonlyMap<string, number | undefined>> {
-    const about = { shown: this.shown(prefix), verb: 'listed' } as const;
+    const requestInfo = { displayPath: this.urlOf(prefix), verb: 'listed' } as const;
     const sizes = new Map<string, number | undefined>();
-    const tokens = new Set<string>();
+    const seenTokens = new Set<string>();
     for (let token: string | undefined; ; ) {
       const input = { Bucket: this.bucket, Prefix: prefix, EncodingType: 'url', ContinuationToken: token } as const;
-      const { response, output } = await this.requests.send(about, () => new ListObjectsV2Command(input));
-      if (output === undefined || !isListing(response)) throw s3Error(about, notS3);
+      const { response, output } = await this.requests.send(requestInfo, () => new ListObjectsV2Command(input));
+      if (output === undefined || !isListing(response)) throw s3Error(requestInfo, notS3Message);
       const page = output as ListObjectsV2CommandOutput;
       for (const { Key = '', Size } of page.Contents ?? []) {
-        const key = keyIn(page, Key, prefix);
+        const key = decodeListedKey(page, Key, prefix);
         if (key !== undefined) sizes.set(key, Size);
       }
       if (page.IsTruncated !== true) return sizes;
       token = page.NextContinuationToken;
-      if (!token || tokens.has(token))
-        throw s3Error(about, 'the server truncated the listing without a valid continuation token');
-      tokens.add(token);
+      if (!token || seenTokens.has(token))
+        throw s3Error(requestInfo, 'the server truncated the listing without a valid continuation token');
+      seenTokens.add(token);
     }
   }
 }

@@ -17,7 +17,7 @@ export type S3Refusal = {
   readonly region: string | undefined;
 };
 
-export const notS3 = 'the response is not an S3 response; check AWS_ENDPOINT_URL';
+export const notS3Message = 'the response is not an S3 response; check AWS_ENDPOINT_URL';
 
 const transientCodes = new Set([
   'RequestTimeout',
@@ -59,17 +59,17 @@ export const isListing = ({ body }: S3Response): boolean =>
 const isMisdirected = ({ status, code }: Pick<S3Refusal, 'status' | 'code'>): boolean =>
   (status >= 300 && status < 400) || regionCodes.has(code ?? '');
 
-export function refusalIn({ status, headers, body }: S3Response): S3Refusal {
+export function parseRefusal({ status, headers, body }: S3Response): S3Refusal {
   const xml = body.toString();
   const [code, message, region] = ['Code', 'Message', 'Region'].map((name) => elementIn(xml, name));
-  const plain = status >= 500 || status === 429 ? `status ${status}` : `status ${status}: ${notS3}`;
-  const named = region ?? headers['x-amz-bucket-region'];
+  const fallbackText = status >= 500 || status === 429 ? `status ${status}` : `status ${status}: ${notS3Message}`;
+  const reportedRegion = region ?? headers['x-amz-bucket-region'];
   return {
     status,
     code,
-    text: code === undefined ? plain : [code, message].filter(Boolean).join(': '),
+    text: code === undefined ? fallbackText : [code, message].filter(Boolean).join(': '),
     // The region is validated, because it becomes part of a host name.
-    region: isMisdirected({ status, code }) && /^[\w-]+$/.test(named ?? '') ? named : undefined,
+    region: isMisdirected({ status, code }) && /^[\w-]+$/.test(reportedRegion ?? '') ? reportedRegion : undefined,
   };
 }
 
@@ -79,14 +79,14 @@ export const isTransient = ({ status, code = '' }: S3Refusal): boolean =>
 export const isExpired = ({ code = '' }: S3Refusal): boolean => expiredCodes.has(code);
 
 /** Whether fresh credentials from the same provider may be accepted. */
-export const isOfStaleCredentials = (refusal: S3Refusal): boolean =>
+export const hasStaleCredentials = (refusal: S3Refusal): boolean =>
   isExpired(refusal) || invalidKeyCodes.has(refusal.code ?? '');
 
 export const mayBeNoSuchKey = ({ status, code }: S3Refusal): boolean => status === 404 && code !== 'NoSuchBucket';
 
 /** A 404 without an S3 error code may come from any web server, so only a listing can confirm it. */
 export const isNoSuchKey = (response: S3Response): boolean =>
-  response.status === 404 && refusalIn(response).code !== undefined;
+  response.status === 404 && parseRefusal(response).code !== undefined;
 
 /**
  * The error code for a refused request. CONFIG and DENIED stop a continuous archive, which retries after any other
@@ -94,7 +94,7 @@ export const isNoSuchKey = (response: S3Response): boolean =>
  */
 export function errorCodeOf(refusal: S3Refusal): ErrorCode {
   const { status, code } = refusal;
-  if (status === 401 || status === 403 || isOfStaleCredentials(refusal)) return 'DENIED';
+  if (status === 401 || status === 403 || hasStaleCredentials(refusal)) return 'DENIED';
   // A proxy may redirect to a maintenance page for a while.
   const isTemporary = [302, 303, 307].includes(status) && refusal.region === undefined;
   if ((isMisdirected(refusal) && !isTemporary) || configCodes.has(code ?? '')) return 'CONFIG';

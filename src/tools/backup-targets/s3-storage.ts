@@ -1,28 +1,30 @@
 /** Backup storage in an S3-compatible bucket, under a prefix. The first operation loads the SDK. */
 import type { Clock } from '../../base/index.js';
 import type { S3Objects } from './s3-objects.js';
-import { type S3Place, s3UrlOf } from './s3-place.js';
-import { assertName, isName, type Sizes, type Storage } from './storage.js';
+import { type S3Location, s3UrlOf } from './s3-place.js';
+import { assertValidFileName, type FileSizes, isValidFileName, type Storage } from './storage.js';
 
 export class S3Storage implements Storage {
-  readonly shown: string;
-  private opening: Promise<S3Objects> | undefined;
+  readonly displayPath: string;
+  private objectsPromise: Promise<S3Objects> | undefined;
 
   constructor(
-    private readonly place: S3Place,
+    private readonly location: S3Location,
     private readonly clock: Clock,
   ) {
-    this.shown = s3UrlOf(place);
+    this.displayPath = s3UrlOf(location);
   }
 
   private objects(): Promise<S3Objects> {
-    this.opening ??= import('./s3-objects.js').then(({ S3Objects }) => S3Objects.open(this.place, this.clock));
-    return this.opening;
+    this.objectsPromise ??= import('./s3-objects.js').then(({ S3Objects }) =>
+      S3Objects.open(this.location, this.clock),
+    );
+    return this.objectsPromise;
   }
 
   private keyOf(name: string): string {
-    assertName(name);
-    return this.place.prefix + name;
+    assertValidFileName(name);
+    return this.location.prefix + name;
   }
 
   async put(name: string, bytes: Buffer): Promise<void> {
@@ -41,13 +43,13 @@ export class S3Storage implements Storage {
     return [...(await this.sizes(prefix)).keys()];
   }
 
-  async sizes(prefix: string): Promise<Sizes> {
-    const folder = this.place.prefix;
+  async sizes(prefix: string): Promise<FileSizes> {
+    const folder = this.location.prefix;
     const sizes = await (await this.objects()).sizes(folder + prefix);
     const names = [...sizes.keys()].map((key) => key.slice(folder.length));
     return new Map(
       names
-        .filter(isName)
+        .filter(isValidFileName)
         .sort()
         .map((name) => [name, sizes.get(folder + name)]),
     );

@@ -7,11 +7,11 @@
 import { assert } from '../../base/index.js';
 
 /** The length in bytes of each file, sorted by name. A length is undefined if the server did not report it. */
-export type Sizes = ReadonlyMap<string, number | undefined>;
+export type FileSizes = ReadonlyMap<string, number | undefined>;
 
 export type Storage = {
   /** The location, for messages. */
-  readonly shown: string;
+  readonly displayPath: string;
   /** Whether `put` encrypts and `get` decrypts. */
   readonly isEncrypted?: boolean;
   /** Replaces any existing file of that name. */
@@ -19,27 +19,27 @@ export type Storage = {
   /** Returns undefined if there is no such file. */
   get(name: string): Promise<Buffer | undefined>;
   /**
-   * Returns the sorted names that begin with `prefix`. Names that `isName` refuses, such as deeper paths, belong to
+   * Returns the sorted names that begin with `prefix`. Names that `isValidFileName` refuses, such as deeper paths, belong to
    * other programs and are omitted.
    */
   list(prefix: string): Promise<readonly string[]>;
   /** The files of `list`, each with the length that `get` would return. No file is read. */
-  sizes(prefix: string): Promise<Sizes>;
+  sizes(prefix: string): Promise<FileSizes>;
   /** Deleting a missing file is not an error. */
   delete(name: string): Promise<void>;
 };
 
-const part = /^[\w-][\w.-]*$/;
+const segmentPattern = /^[\w-][\w.-]*$/;
 
 /**
  * Whether a name is valid: at most one directory deep, and only characters that need no escaping in a path, a URL or
  * XML.
  */
-export function isName(name: string): boolean {
-  const parts = name.split('/');
-  return parts.length <= 2 && parts.every((one) => part.test(one));
+export function isValidFileName(name: string): boolean {
+  const segments = name.split('/');
+  return segments.length <= 2 && segments.every((segment) => segmentPattern.test(segment));
 }
 
-export function assertName(name: string): void {
-  assert(isName(name), () => `invalid file name ${name}`);
+export function assertValidFileName(name: string): void {
+  assert(isValidFileName(name), () => `invalid file name ${name}`);
 }

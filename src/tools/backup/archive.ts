@@ -12,21 +12,21 @@
  */
 import { append, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import { MemoryStorage, type Storage } from '../backup-targets/index.js';
-import { ArchiveCheck } from './archive-check.js';
+import { ArchiveVerifier } from './archive-check.js';
 import { Catalog } from './catalog.js';
 import { openPoint } from './chain.js';
-import { canBuildOn, findSoundBase } from './choose-base.js';
-import { ClusterReplaced, isAnotherCluster } from './cluster-identity.js';
+import { canBuildOn, findIntactBase } from './choose-base.js';
+import { ClusterReplacedError, isAnotherCluster } from './cluster-identity.js';
 import { copyContents } from './contents.js';
-import { type CreateParts, createBackup } from './create.js';
-import { type Cut, mapWithFeature } from './cut.js';
+import { type CreateDeps, createBackup } from './create.js';
+import { type BackupCut, mapWithFeature } from './cut.js';
 import { foldPoints } from './fold-points.js';
 import type { Manifest } from './manifest.js';
-import { type Base, fetchSource, releaseCut, takeMoment } from './moment.js';
+import { type BaseManifest, fetchSourceCluster, releaseCut, takeCutWithManifest } from './moment.js';
 import { movePoints, type TakenPoint } from './moved-points.js';
 import { refusePlaintext } from './plaintext.js';
-import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } from './points.js';
-import { ignoreDenied, Unfinished } from './unfinished.js';
+import { encodePoint, pointName, pointsIn, type RestorePoint, readPoint, timeInName } from './points.js';
+import { ignoreDenied, ProgressFile } from './unfinished.js';
 
 /** The default interval between backups. It bounds the number of points that a restore has to read. */
 const defaultRenewMs = 3_600_000;
@@ -39,12 +39,12 @@ const retryTimeoutMs = 3000;
  * After a failure, the archive looks up its last recovery point in the storage again if the point is older than this,
  * because `prune` spares only the points of the last hour.
  */
-const staleMs = 1_800_000;
+const stalePointAgeMs = 1_800_000;
 /** The error codes that stop the archive, because a retry cannot help. */
-const permanentErrors = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
+const permanentErrorCodes = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
 
-export type ArchiveParts = Omit<CreateParts, 'onProgress' | 'isFull' | 'over'> & {
-  readonly everyMs: number;
+export type ArchiveDeps = Omit<CreateDeps, 'onProgress' | 'isFull' | 'obsoleteCuts'> & {
+  readonly intervalMs: number;
   /** The age at which the archive's backup is renewed. The default is an hour. */
   readonly renewMs?: number;
   readonly onPoint: (point: ArchivedPoint) => void;
@@ -53,7 +53,7 @@ export type ArchiveParts = Omit<CreateParts, 'onProgress' | 'isFull' | 'over'> &
    * Called for an error that will be retried. `sinceMs` is the wall-clock time of the last point, or undefined if there
    * is none.
    */
-  readonly onTrouble: (error: RingraftError, sinceMs: number | undefined) => void;
+  readonly onRetryableError: (error: RingraftError, sinceMs: number | undefined) => void;
 };
 
 export type ArchivedPoint = {
@@ -65,14 +65,15 @@ export type ArchivedPoint = {
 };
 
 /** The head of the archive: its current backup, and the last point (or that backup), which the next point builds on. */
-type Head = { readonly backup: Manifest; readonly last: Base & Pick<Manifest, 'takenAtMs'> };
+type ArchiveHead = { readonly backup: Manifest; readonly last: BaseManifest & Pick<Manifest, 'takenAtMs'> };
 
 /**
  * Whether the error calls for a new backup: a shard has lost track of its changes, or they are too large for a point.
  */
-const needsNewBackup = (error: unknown): boolean => isRingraftError(error, 'TOO_LARGE') || error instanceof LostTrack;
+const needsNewBackup = (error: unknown): boolean =>
+  isRingraftError(error, 'TOO_LARGE') || error instanceof ChangesLostError;
 
-class LostTrack extends RingraftError {
+class ChangesLostError extends RingraftError {
   constructor() {
     super(
       'CONFLICT',
@@ -81,77 +82,77 @@ class LostTrack extends RingraftError {
   }
 }
 
-export class Archive {
-  private head: Head | undefined;
-  private renewing: Promise<void> | undefined;
+export class ContinuousArchive {
+  private head: ArchiveHead | undefined;
+  private pendingRenewal: Promise<void> | undefined;
   private needsRenewal = false;
   /**
    * The cuts (named points in time) of superseded backups and recovery points, which the shards still remember and will
    * be told to forget.
    */
-  private over: string[] = [];
+  private obsoleteCuts: string[] = [];
   /**
    * The cut (named point in time) of the backup that is being merged from recovery points. The shards must not forget
    * it.
    */
-  private pinned: string | undefined;
+  private pinnedCut: string | undefined;
   /**
    * The points taken since the new backup was started. Undefined if no backup is in progress, or if not all of those
    * points are known.
    */
-  private taken: TakenPoint[] | undefined;
+  private pointsSinceRenewal: TakenPoint[] | undefined;
   /** The cut (named point in time) of the new backup. Undefined if that backup is merged from recovery points. */
-  private newCut: Cut | undefined;
-  private failure: unknown;
-  private readonly check: ArchiveCheck;
+  private newCut: BackupCut | undefined;
+  private fatalError: unknown;
+  private readonly verifier: ArchiveVerifier;
 
-  constructor(private readonly parts: ArchiveParts) {
-    this.check = new ArchiveCheck(parts.store);
+  constructor(private readonly deps: ArchiveDeps) {
+    this.verifier = new ArchiveVerifier(deps.store);
   }
 
   /** Runs until the signal is aborted. Rejects on an error that a retry cannot fix. */
   async run(): Promise<void> {
-    const { clock, signal, everyMs } = this.parts;
-    await mapWithFeature(this.parts, 'incrementalBackups', 'archiving requires');
+    const { clock, signal, intervalMs } = this.deps;
+    await mapWithFeature(this.deps, 'incrementalBackups', 'archiving requires');
     while (!signal.aborted) {
-      const beganMs = clock.nowMs();
-      const isDone = await this.attempt(() => this.step());
-      const restMs = isDone ? beganMs + everyMs - clock.nowMs() : Math.min(retryMs, everyMs);
-      await pauseUnlessAborted(clock, Math.max(0, restMs), signal);
-      if (this.failure !== undefined) throw this.failure;
+      const startedMs = clock.nowMs();
+      const hasSucceeded = await this.tryRun(() => this.step());
+      const waitMs = hasSucceeded ? startedMs + intervalMs - clock.nowMs() : Math.min(retryMs, intervalMs);
+      await pauseUnlessAborted(clock, Math.max(0, waitMs), signal);
+      if (this.fatalError !== undefined) throw this.fatalError;
     }
-    await this.renewing;
+    await this.pendingRenewal;
   }
 
   /** Returns false if the work failed with an error that may be transient. */
-  private async attempt(work: () => Promise<void>): Promise<boolean> {
-    const { clock, signal, onTrouble } = this.parts;
+  private async tryRun(work: () => Promise<void>): Promise<boolean> {
+    const { clock, signal, onRetryableError } = this.deps;
     try {
       await work();
       return true;
     } catch (error) {
       if (signal.aborted) return false;
-      if (!isRingraftError(error) || permanentErrors.some((code) => isRingraftError(error, code))) throw error;
+      if (!isRingraftError(error) || permanentErrorCodes.some((code) => isRingraftError(error, code))) throw error;
       const sinceMs = this.head?.last.takenAtMs;
-      onTrouble(error, sinceMs);
+      onRetryableError(error, sinceMs);
       // `prune` may have removed the last point by now.
-      if (sinceMs !== undefined && clock.wallMs() - sinceMs > staleMs) {
+      if (sinceMs !== undefined && clock.wallMs() - sinceMs > stalePointAgeMs) {
         this.head = undefined;
-        this.taken = undefined;
+        this.pointsSinceRenewal = undefined;
       }
       return false;
     }
   }
 
   private async step(): Promise<void> {
-    const { clock, renewMs = defaultRenewMs } = this.parts;
-    this.head ??= await this.find();
-    if (this.head === undefined) return this.renew();
+    const { clock, renewMs = defaultRenewMs } = this.deps;
+    this.head ??= await this.findHead();
+    if (this.head === undefined) return this.renewBackup();
     if (!this.needsRenewal) await this.checkFiles(this.head);
-    const isOld = clock.wallMs() - this.head.backup.takenAtMs >= renewMs;
-    if (isOld || this.needsRenewal) this.renewInBackground();
+    const isRenewalDue = clock.wallMs() - this.head.backup.takenAtMs >= renewMs;
+    if (isRenewalDue || this.needsRenewal) this.renewInBackground();
     try {
-      if (!this.needsRenewal) await this.take(this.head);
+      if (!this.needsRenewal) await this.takePoint(this.head);
     } catch (error) {
       if (!needsNewBackup(error)) throw error;
       this.needsRenewal = true;
@@ -159,137 +160,137 @@ export class Archive {
     }
   }
 
-  private async checkFiles(head: Head): Promise<void> {
-    const fault = await this.check.faultBelow(head.backup, head.last.takenAtMs);
+  private async checkFiles(head: ArchiveHead): Promise<void> {
+    const problem = await this.verifier.findChainProblem(head.backup, head.last.takenAtMs);
     // If a new backup was finished during the check, the next step checks that one.
-    if (fault === undefined || this.head !== head) return;
+    if (problem === undefined || this.head !== head) return;
     this.needsRenewal = true;
-    this.reportDamage(fault, head.last.takenAtMs);
+    this.reportDamage(problem, head.last.takenAtMs);
   }
 
-  private reportDamage(fault: string, sinceMs: number | undefined): void {
-    const message = `${fault}; the archive continues with a new backup. The restore points that depend on it cannot be restored, but the cluster's data is not affected. Find out what deletes or changes files in the directory`;
-    this.parts.onTrouble(new RingraftError('CORRUPT', message), sinceMs);
+  private reportDamage(problem: string, sinceMs: number | undefined): void {
+    const message = `${problem}; the archive continues with a new backup. The restore points that depend on it cannot be restored, but the cluster's data is not affected. Find out what deletes or changes files in the directory`;
+    this.deps.onRetryableError(new RingraftError('CORRUPT', message), sinceMs);
   }
 
   /**
    * Finds where an earlier run of the archive ended. Returns undefined if the archive has to start with a new backup.
    */
-  private async find(): Promise<Head | undefined> {
-    const { store } = this.parts;
-    await refusePlaintext(this.parts);
+  private async findHead(): Promise<ArchiveHead | undefined> {
+    const { store } = this.deps;
+    await refusePlaintext(this.deps);
     const catalog = await Catalog.open(store);
-    const { base: backup } = await findSoundBase(catalog, await fetchSource(this.parts));
+    const { base: backup } = await findIntactBase(catalog, await fetchSourceCluster(this.deps));
     if (backup === undefined) return undefined;
-    const point = pointsIn(catalog.names).findLast((one) => one.backup === backup.id);
+    const point = pointsIn(catalog.names).findLast((candidate) => candidate.backup === backup.id);
     if (point === undefined) return { backup, last: backup };
-    const fault = await this.check.faultBelow(backup, point.takenAtMs);
-    if (fault === undefined) return { backup, last: await manifestOfPoint(store, point) };
-    this.reportDamage(fault, undefined);
+    const problem = await this.verifier.findChainProblem(backup, point.takenAtMs);
+    if (problem === undefined) return { backup, last: await manifestOfPoint(store, point) };
+    this.reportDamage(problem, undefined);
     return undefined;
   }
 
   private renewInBackground(): void {
-    this.renewing ??= this.attempt(() => this.renew())
+    this.pendingRenewal ??= this.tryRun(() => this.renewBackup())
       .then(() => {})
       .catch((error: unknown) => {
-        this.failure = error;
+        this.fatalError = error;
       })
       .finally(() => {
-        this.renewing = undefined;
+        this.pendingRenewal = undefined;
       });
   }
 
-  private async renew(): Promise<void> {
-    const { store, onBackup } = this.parts;
+  private async renewBackup(): Promise<void> {
+    const { store, onBackup } = this.deps;
     const { head } = this;
-    const mayFold = head !== undefined && !this.needsRenewal && head.last.id !== head.backup.id;
+    const canFold = head !== undefined && !this.needsRenewal && head.last.id !== head.backup.id;
     // The cut is pinned before the first await. Otherwise the next point could tell the shards to forget it.
-    this.pinned = mayFold ? head.last.cut : undefined;
-    this.taken = [];
+    this.pinnedCut = canFold ? head.last.cut : undefined;
+    this.pointsSinceRenewal = [];
     this.newCut = undefined;
     const backup =
-      mayFold && (await canBuildOn(store, head.backup)) ? await this.fold(head) : await this.copyFromNodes();
-    const last = (await movePoints(store, backup, this.newCut, this.taken ?? [])) ?? backup;
-    if (this.head !== undefined) append(this.over, [this.head.last, this.head.backup].flatMap(cutsOf));
+      canFold && (await canBuildOn(store, head.backup)) ? await this.foldIntoBackup(head) : await this.copyFromNodes();
+    const last = (await movePoints(store, backup, this.newCut, this.pointsSinceRenewal ?? [])) ?? backup;
+    if (this.head !== undefined) append(this.obsoleteCuts, [this.head.last, this.head.backup].flatMap(cutsOf));
     this.head = { backup, last };
-    this.taken = undefined;
+    this.pointsSinceRenewal = undefined;
     this.needsRenewal = false;
-    this.pinned = undefined;
+    this.pinnedCut = undefined;
     onBackup(backup);
   }
 
   /** The superseded cuts that the shards may forget: all but those that the next point or backup may build on. */
   private get forgettableCuts(): readonly string[] {
-    const needed = new Set([this.pinned, this.head?.last.cut, this.head?.backup.cut]);
-    return this.over.filter((cut) => !needed.has(cut));
+    const needed = new Set([this.pinnedCut, this.head?.last.cut, this.head?.backup.cut]);
+    return this.obsoleteCuts.filter((cut) => !needed.has(cut));
   }
 
   /** Takes a new backup from the nodes. It is incremental if the shards know their changes since the last one. */
   private async copyFromNodes(): Promise<Manifest> {
-    const over = this.forgettableCuts;
-    const onCut = (cut: Cut): void => {
+    const obsoleteCuts = this.forgettableCuts;
+    const onCut = (cut: BackupCut): void => {
       this.newCut = cut;
     };
-    const backup = await createBackup({ ...this.parts, over, onCut, onProgress: () => {} });
-    this.over = this.over.filter((name) => !over.includes(name));
+    const backup = await createBackup({ ...this.deps, obsoleteCuts, onCut, onProgress: () => {} });
+    this.obsoleteCuts = this.obsoleteCuts.filter((name) => !obsoleteCuts.includes(name));
     return backup;
   }
 
-  private async fold({ backup, last }: Head): Promise<Manifest> {
-    const { store } = this.parts;
+  private async foldIntoBackup({ backup, last }: ArchiveHead): Promise<Manifest> {
+    const { store } = this.deps;
     const points = pointsIn(await store.list(`${backup.id}/`));
-    const newest = points.find(({ takenAtMs }) => takenAtMs === last.takenAtMs);
-    const folded = await unlessCorrupt(async () => {
-      const chain = newest === undefined ? undefined : await openPoint(store, newest, points);
-      return chain === undefined ? undefined : foldPoints(this.parts, chain, backup);
+    const newestPoint = points.find(({ takenAtMs }) => takenAtMs === last.takenAtMs);
+    const foldedBackup = await unlessCorrupt(async () => {
+      const chain = newestPoint === undefined ? undefined : await openPoint(store, newestPoint, points);
+      return chain === undefined ? undefined : foldPoints(this.deps, chain, backup);
     });
-    return folded ?? this.copyFromNodes();
+    return foldedBackup ?? this.copyFromNodes();
   }
 
-  private async take({ backup, last }: Head): Promise<void> {
-    const { client, clock, signal, store, onPoint } = this.parts;
-    const over = this.forgettableCuts;
-    const moment = await takeMoment({ ...this.parts }, { base: last, over, fullBecause: undefined });
-    const { cut } = moment;
+  private async takePoint({ backup, last }: ArchiveHead): Promise<void> {
+    const { client, clock, signal, store, onPoint } = this.deps;
+    const obsoleteCuts = this.forgettableCuts;
+    const backupCut = await takeCutWithManifest({ ...this.deps }, { base: last, obsoleteCuts, fullBecause: undefined });
+    const { cut } = backupCut;
     // A point is identified by its time, so the times must strictly increase.
-    const takenAtMs = Math.max(moment.manifest.takenAtMs, last.takenAtMs + 1);
-    const { bases, whole } = moment.manifest;
-    if (bases === undefined || (whole?.arcs.length ?? 0) > 0) {
+    const takenAtMs = Math.max(backupCut.manifest.takenAtMs, last.takenAtMs + 1);
+    const { bases, whole: fullCopies } = backupCut.manifest;
+    if (bases === undefined || (fullCopies?.arcs.length ?? 0) > 0) {
       releaseCut(client, cut);
-      if (isAnotherCluster(last, moment.manifest)) {
-        this.parts.onTrouble(new ClusterReplaced(last, moment.manifest), last.takenAtMs);
+      if (isAnotherCluster(last, backupCut.manifest)) {
+        this.deps.onRetryableError(new ClusterReplacedError(last, backupCut.manifest), last.takenAtMs);
       }
-      throw new LostTrack();
+      throw new ChangesLostError();
     }
     const id = timeInName(takenAtMs);
-    const memory = new MemoryStorage(maxPointBytes);
-    const about = { ...moment.manifest, id, takenAtMs, bases: [last.id], isLedAlone: true };
-    const unfinished = await Unfinished.begin(memory, about, cut);
-    const contents = {
+    const memoryStorage = new MemoryStorage(maxPointBytes);
+    const baseManifest = { ...backupCut.manifest, id, takenAtMs, bases: [last.id], isLedAlone: true };
+    const progressFile = await ProgressFile.begin(memoryStorage, baseManifest, cut);
+    const copyDeps = {
       client,
       clock,
       signal,
-      store: memory,
+      store: memoryStorage,
       retryTimeoutMs,
       isLedAlone: true,
       onRecords: () => {},
-      onShard: () => {},
+      onShardCopied: () => {},
     };
-    await copyContents(contents, unfinished).finally(() => releaseCut(client, cut));
-    const { manifest } = unfinished;
-    const bytes = await encodePoint(memory, manifest);
+    await copyContents(copyDeps, progressFile).finally(() => releaseCut(client, cut));
+    const { manifest } = progressFile;
+    const bytes = await encodePoint(memoryStorage, manifest);
     const name = pointName({ backup: backup.id, takenAtMs, afterMs: last.takenAtMs });
     await store.put(name, bytes);
-    this.check.noteWritten(name, bytes.length);
-    this.over = this.over.filter((one) => !over.includes(one));
-    if (last.id !== backup.id) append(this.over, cutsOf(last));
+    this.verifier.recordWritten(name, bytes.length);
+    this.obsoleteCuts = this.obsoleteCuts.filter((cutName) => !obsoleteCuts.includes(cutName));
+    if (last.id !== backup.id) append(this.obsoleteCuts, cutsOf(last));
     if (this.head?.backup === backup) {
       this.head = { backup, last: manifest };
-      this.taken?.push({ name, manifest, copies: cut.copies });
+      this.pointsSinceRenewal?.push({ name, manifest, copies: cut.copies });
     } else {
       // A new backup was finished meanwhile. The next point builds on that backup and covers this point's changes.
-      append(this.over, cutsOf(manifest));
+      append(this.obsoleteCuts, cutsOf(manifest));
       await store.delete(name).catch(ignoreDenied);
       return;
     }
@@ -299,7 +300,7 @@ export class Archive {
 }
 
 /** The time in the file name overrides the one in the manifest, because points are looked up by name. */
-const manifestOfPoint = async (store: Storage, point: Point): Promise<Manifest> => ({
+const manifestOfPoint = async (store: Storage, point: RestorePoint): Promise<Manifest> => ({
   ...(await readPoint(store, point)).manifest,
   takenAtMs: point.takenAtMs,
 });
@@ -314,4 +315,4 @@ async function unlessCorrupt<Kind>(read: () => Promise<Kind>): Promise<Kind | un
   }
 }
 
-const cutsOf = ({ cut }: Base): readonly string[] => (cut === undefined ? [] : [cut]);
+const cutsOf = ({ cut }: BaseManifest): readonly string[] => (cut === undefined ? [] : [cut]);

@@ -3,16 +3,25 @@
  *
  * Invariants:
  * 1. A fault in one backup is returned, not thrown, so it does not stop work on the other backups.
- * 2. A storage error is never reported as damage: the backup is `unreadable`.
+ * 2. A storage error is never reported as damage: the backup is `unreadableEntry`.
  * 3. The catalog uses a single listing, so a backup that is finished meanwhile does not appear to lack files.
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
-import type { Sizes, Storage } from '../backup-targets/index.js';
+import type { FileSizes, Storage } from '../backup-targets/index.js';
 import { layerOf } from './chain.js';
-import { inOrder } from './in-order.js';
-import { bytesIn, fileOf, idsIn, isId, type Manifest, manifestOf, readManifest, unfinishedOf } from './manifest.js';
-import { type ForeignSeal, foreignSealOf } from './seals.js';
-import { readMark } from './unfinished.js';
+import { mapConcurrently } from './in-order.js';
+import {
+  backupIdsIn,
+  filePathOf,
+  isBackupId,
+  type Manifest,
+  manifestPathOf,
+  progressPathOf,
+  readManifest,
+  totalBytesOf,
+} from './manifest.js';
+import { type EncryptionMismatch, findEncryptionMismatch } from './seals.js';
+import { readProgressMarker } from './unfinished.js';
 import { verifyLayer } from './verify.js';
 
 /**
@@ -20,17 +29,20 @@ import { verifyLayer } from './verify.js';
  * - `unfinished`: it is being written, or was interrupted.
  * - `half-removed`: its removal was interrupted.
  * - `no-manifest`: only data files exist.
- * - `unreadable`: the storage failed, or the format is newer than this build.
+ * - `unreadableEntry`: the storage failed, or the format is newer than this build.
  */
-export type Fault =
-  | { readonly kind: 'unfinished' | 'half-removed' | 'no-manifest' | 'damaged' | ForeignSeal; readonly reason: string }
+export type BackupProblem =
+  | {
+      readonly kind: 'unfinished' | 'half-removed' | 'no-manifest' | 'damaged' | EncryptionMismatch;
+      readonly reason: string;
+    }
   | { readonly kind: 'unreadable'; readonly reason: string; readonly error: RingraftError };
 
-export type KnownBackup = {
+export type CatalogEntry = {
   readonly id: string;
   readonly manifest: Manifest | undefined;
   /** Absent if no fault was found. */
-  readonly fault?: Fault;
+  readonly problem?: BackupProblem;
   /** The ids of the backups that an unfinished backup builds on. */
   readonly bases?: readonly string[];
 };
@@ -39,34 +51,39 @@ export type KnownBackup = {
  * How thoroughly a backup is checked. `sizes` reads no data file. `contents` also verifies checksums.
  * `contents-if-small` verifies them only for a chain of up to `maxSmallBytes`.
  */
-export type Depth = 'sizes' | 'contents-if-small' | 'contents';
+export type CheckDepth = 'sizes' | 'contents-if-small' | 'contents';
 
 const maxSmallBytes = 64 * 1024 * 1024;
 /** The number of data files that are tried, besides the manifest, to tell a wrong encryption key from damage. */
 const maxTriedFiles = 2;
 
-const sealWords: Readonly<Record<ForeignSeal, string>> = {
+const encryptionMessages: Readonly<Record<EncryptionMismatch, string>> = {
   encrypted: 'is encrypted: give --key-file',
   'other-key': 'is encrypted with another key',
   plaintext: 'is not encrypted',
 };
 
-export const isUnderAnotherKey = ({ fault }: KnownBackup): boolean => fault !== undefined && fault.kind in sealWords;
+export const isUnderAnotherKey = ({ problem }: CatalogEntry): boolean =>
+  problem !== undefined && problem.kind in encryptionMessages;
 
-const without = (id: string, kind: Exclude<Fault['kind'], 'unreadable'>, reason: string): KnownBackup => ({
+const entryWithoutManifest = (
+  id: string,
+  kind: Exclude<BackupProblem['kind'], 'unreadable'>,
+  reason: string,
+): CatalogEntry => ({
   id,
   manifest: undefined,
-  fault: { kind, reason },
+  problem: { kind, reason },
 });
 
-function unreadable(id: string, manifest: Manifest | undefined, error: unknown): KnownBackup {
+function unreadableEntry(id: string, manifest: Manifest | undefined, error: unknown): CatalogEntry {
   if (!isRingraftError(error)) throw error;
-  return { id, manifest, fault: { kind: 'unreadable', reason: error.message, error } };
+  return { id, manifest, problem: { kind: 'unreadable', reason: error.message, error } };
 }
 
-function remembered<Value>(known: Map<string, Value>, id: string, find: () => Value): Value {
-  const value = known.get(id) ?? find();
-  known.set(id, value);
+function memoize<Value>(cache: Map<string, Value>, id: string, compute: () => Value): Value {
+  const value = cache.get(id) ?? compute();
+  cache.set(id, value);
   return value;
 }
 
@@ -74,79 +91,79 @@ export class Catalog {
   readonly names: readonly string[];
   /** The ids of the backups, oldest first. */
   readonly ids: readonly string[];
-  private readonly entries = new Map<string, Promise<KnownBackup>>();
-  private readonly sizeFaults = new Map<string, Promise<string | undefined>>();
-  private readonly contentFaults = new Map<string, Promise<string | undefined>>();
+  private readonly entries = new Map<string, Promise<CatalogEntry>>();
+  private readonly sizeProblems = new Map<string, Promise<string | undefined>>();
+  private readonly contentProblems = new Map<string, Promise<string | undefined>>();
 
   private constructor(
     private readonly store: Storage,
-    readonly sizes: Sizes,
+    readonly sizes: FileSizes,
   ) {
     this.names = [...sizes.keys()];
-    this.ids = idsIn(this.names);
+    this.ids = backupIdsIn(this.names);
   }
 
-  /** With `only`, lists just the backup with that id. */
-  static async open(store: Storage, only?: string): Promise<Catalog> {
-    return new Catalog(store, await store.sizes(only === undefined ? '' : fileOf(only, '')));
+  /** With `backupId`, lists just the backup with that id. */
+  static async open(store: Storage, backupId?: string): Promise<Catalog> {
+    return new Catalog(store, await store.sizes(backupId === undefined ? '' : filePathOf(backupId, '')));
   }
 
   /** Describes a backup from its manifest, without checking its files. */
-  entry(id: string): Promise<KnownBackup> {
-    return remembered(this.entries, id, () => this.read(id).catch((error) => unreadable(id, undefined, error)));
+  entry(id: string): Promise<CatalogEntry> {
+    return memoize(this.entries, id, () => this.readEntry(id).catch((error) => unreadableEntry(id, undefined, error)));
   }
 
   /** Describes a backup after checking its files and those of its bases. */
-  async checked(id: string, depth: Depth = 'sizes'): Promise<KnownBackup> {
-    const known = await this.entry(id);
-    if (known.manifest === undefined) return known;
+  async checkedEntry(id: string, depth: CheckDepth = 'sizes'): Promise<CatalogEntry> {
+    const catalogEntry = await this.entry(id);
+    if (catalogEntry.manifest === undefined) return catalogEntry;
     try {
-      const reason = await this.faultInChain(known.manifest, depth);
-      return reason === undefined ? known : { ...known, fault: { kind: 'damaged', reason } };
+      const reason = await this.validateChain(catalogEntry.manifest, depth);
+      return reason === undefined ? catalogEntry : { ...catalogEntry, problem: { kind: 'damaged', reason } };
     } catch (error) {
-      return unreadable(id, known.manifest, error);
+      return unreadableEntry(id, catalogEntry.manifest, error);
     }
   }
 
   /**
    * Returns the first fault in a backup or its bases. `manifest` need not be stored yet. Rejects if the storage fails.
    */
-  async faultInChain(manifest: Manifest, depth: Depth): Promise<string | undefined> {
+  async validateChain(manifest: Manifest, depth: CheckDepth): Promise<string | undefined> {
     const chain = [manifest];
-    for (const base of await inOrder(manifest.bases ?? [], (id) => this.link(id))) {
+    for (const base of await mapConcurrently(manifest.bases ?? [], (id) => this.manifestOrReason(id))) {
       if (typeof base === 'string') return base;
       chain.push(base);
     }
-    for (const link of chain) {
-      const reason = await this.faultInSizes(link);
+    for (const chainManifest of chain) {
+      const reason = await this.validateSizes(chainManifest);
       if (reason !== undefined) return reason;
     }
-    const isSmall = chain.reduce((sum, link) => sum + bytesIn(link), 0) <= maxSmallBytes;
-    for (const link of depth === 'contents' || (depth === 'contents-if-small' && isSmall) ? chain : []) {
-      const reason = await this.faultInContents(link);
+    const isSmall = chain.reduce((sum, chainManifest) => sum + totalBytesOf(chainManifest), 0) <= maxSmallBytes;
+    for (const chainManifest of depth === 'contents' || (depth === 'contents-if-small' && isSmall) ? chain : []) {
+      const reason = await this.validateContents(chainManifest);
       if (reason !== undefined) return reason;
     }
     return undefined;
   }
 
   /** Checks the file sizes of one backup, without its bases. Rejects if the storage fails. */
-  async faultInLink(id: string): Promise<string | undefined> {
-    const link = await this.link(id);
-    return typeof link === 'string' ? link : this.faultInSizes(link);
+  async validateBackup(id: string): Promise<string | undefined> {
+    const manifest = await this.manifestOrReason(id);
+    return typeof manifest === 'string' ? manifest : this.validateSizes(manifest);
   }
 
   /** Returns the manifest, or the reason why there is none. */
-  private async link(id: string): Promise<Manifest | string> {
+  private async manifestOrReason(id: string): Promise<Manifest | string> {
     if (!this.ids.includes(id)) return `backup ${id} is missing`;
-    const { manifest, fault } = await this.entry(id);
-    if (fault?.kind === 'unreadable') throw fault.error;
-    return manifest ?? (fault as Fault).reason;
+    const { manifest, problem } = await this.entry(id);
+    if (problem?.kind === 'unreadable') throw problem.error;
+    return manifest ?? (problem as BackupProblem).reason;
   }
 
-  private faultInSizes({ id, files }: Manifest): Promise<string | undefined> {
-    return remembered(this.sizeFaults, id, async () => {
+  private validateSizes({ id, files }: Manifest): Promise<string | undefined> {
+    return memoize(this.sizeProblems, id, async () => {
       for (const file of files) {
-        const name = fileOf(id, file.name);
+        const name = filePathOf(id, file.name);
         if (!this.sizes.has(name)) return `${name} is missing`;
         const bytes = this.sizes.get(name) ?? (await this.lengthOf(name));
         if (bytes !== file.bytes) return `${name} has ${bytes} bytes instead of ${file.bytes}`;
@@ -168,57 +185,62 @@ export class Catalog {
     }
   }
 
-  private faultInContents(manifest: Manifest): Promise<string | undefined> {
-    return remembered(this.contentFaults, manifest.id, async () => {
+  private validateContents(manifest: Manifest): Promise<string | undefined> {
+    return memoize(this.contentProblems, manifest.id, async () => {
       const [file] = await verifyLayer(layerOf(this.store, manifest));
       return (
         file &&
-        `${fileOf(manifest.id, file.name)} is ${file.wrong === 'changed' ? 'damaged (checksum mismatch)' : 'missing'}`
+        `${filePathOf(manifest.id, file.name)} is ${file.wrong === 'changed' ? 'damaged (checksum mismatch)' : 'missing'}`
       );
     });
   }
 
-  private async read(id: string): Promise<KnownBackup> {
-    if (!this.sizes.has(manifestOf(id))) return (await this.foreign(id)) ?? this.withoutManifest(id);
+  private async readEntry(id: string): Promise<CatalogEntry> {
+    if (!this.sizes.has(manifestPathOf(id)))
+      return (await this.encryptionMismatchEntry(id)) ?? this.readIncompleteEntry(id);
     try {
       const manifest = await readManifest(this.store, id);
-      return manifest === undefined ? await this.withoutManifest(id) : { id, manifest };
+      return manifest === undefined ? await this.readIncompleteEntry(id) : { id, manifest };
     } catch (error) {
       if (!isRingraftError(error, 'CORRUPT') && !isRingraftError(error, 'CONFIG')) throw error;
-      const foreign = await this.foreign(id);
-      if (foreign === undefined && error.code === 'CONFIG') throw error;
-      return foreign ?? without(id, 'damaged', `the manifest of ${id} cannot be read`);
+      const mismatchEntry = await this.encryptionMismatchEntry(id);
+      if (mismatchEntry === undefined && error.code === 'CONFIG') throw error;
+      return mismatchEntry ?? entryWithoutManifest(id, 'damaged', `the manifest of ${id} cannot be read`);
     }
   }
 
-  private async foreign(id: string): Promise<KnownBackup | undefined> {
-    const heads = [manifestOf(id), unfinishedOf(id)].filter((name) => this.sizes.has(name));
+  private async encryptionMismatchEntry(id: string): Promise<CatalogEntry | undefined> {
+    const metadataFiles = [manifestPathOf(id), progressPathOf(id)].filter((name) => this.sizes.has(name));
     const sizeOf = (name: string): number => this.sizes.get(name) ?? 1;
-    const smallest = this.names
-      .filter((name) => name.startsWith(fileOf(id, '')) && !heads.includes(name) && sizeOf(name) > 0)
-      .sort((one, other) => sizeOf(one) - sizeOf(other));
-    const seal = await foreignSealOf(this.store, [...heads, ...smallest.slice(0, maxTriedFiles)]);
-    return seal && without(id, seal, `backup ${id} ${sealWords[seal]}`);
+    const filesBySize = this.names
+      .filter((name) => name.startsWith(filePathOf(id, '')) && !metadataFiles.includes(name) && sizeOf(name) > 0)
+      .sort((a, b) => sizeOf(a) - sizeOf(b));
+    const mismatch = await findEncryptionMismatch(this.store, [
+      ...metadataFiles,
+      ...filesBySize.slice(0, maxTriedFiles),
+    ]);
+    return mismatch && entryWithoutManifest(id, mismatch, `backup ${id} ${encryptionMessages[mismatch]}`);
   }
 
-  private async withoutManifest(id: string): Promise<KnownBackup> {
-    if (!this.sizes.has(unfinishedOf(id))) return without(id, 'no-manifest', `backup ${id} has no manifest`);
-    const { isRemoval, bases } = await readMark(this.store, id);
-    if (isRemoval) return without(id, 'half-removed', `the removal of backup ${id} was interrupted`);
-    return { ...without(id, 'unfinished', `backup ${id} is being written, or was interrupted`), bases };
+  private async readIncompleteEntry(id: string): Promise<CatalogEntry> {
+    if (!this.sizes.has(progressPathOf(id)))
+      return entryWithoutManifest(id, 'no-manifest', `backup ${id} has no manifest`);
+    const { isRemoval, bases } = await readProgressMarker(this.store, id);
+    if (isRemoval) return entryWithoutManifest(id, 'half-removed', `the removal of backup ${id} was interrupted`);
+    return { ...entryWithoutManifest(id, 'unfinished', `backup ${id} is being written, or was interrupted`), bases };
   }
 
   /** Returns all backups, oldest first, with their file sizes checked. */
-  all(): Promise<readonly KnownBackup[]> {
-    return inOrder(this.ids, (id) => this.checked(id));
+  allEntries(): Promise<readonly CatalogEntry[]> {
+    return mapConcurrently(this.ids, (id) => this.checkedEntry(id));
   }
 
-  /** Returns the newest backup taken at or before `atMs` that passes a quick check and is not in `excluded`. */
-  async newestSound(atMs: number, excluded?: ReadonlySet<string>): Promise<Manifest | undefined> {
-    for (const id of this.ids.filter(isId).reverse()) {
+  /** Returns the newest backup taken at or before `atMs` that passes a quick check and is not in `excludedIds`. */
+  async newestIntact(atMs: number, excludedIds?: ReadonlySet<string>): Promise<Manifest | undefined> {
+    for (const id of this.ids.filter(isBackupId).reverse()) {
       const { manifest } = await this.entry(id);
-      if (manifest === undefined || manifest.takenAtMs > atMs || excluded?.has(id)) continue;
-      if ((await this.checked(id, 'contents-if-small')).fault === undefined) return manifest;
+      if (manifest === undefined || manifest.takenAtMs > atMs || excludedIds?.has(id)) continue;
+      if ((await this.checkedEntry(id, 'contents-if-small')).problem === undefined) return manifest;
     }
     return undefined;
   }

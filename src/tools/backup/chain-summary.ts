@@ -1,10 +1,10 @@
 /** Summarizes the data in a backup chain, so that the backups of different clusters can be compared. */
 import { initHash } from '../../protocol/ring/index.js';
-import type { Chain } from './chain.js';
+import type { BackupChain } from './chain.js';
 import { LatestLines } from './latest-lines.js';
-import { bytesIn, type FileContent, keysIn, type Manifest } from './manifest.js';
-import { passLayer, readLines } from './reading.js';
-import { keyIn, type Line } from './records.js';
+import { type FileContent, keyCountOf, type Manifest, totalBytesOf } from './manifest.js';
+import { finishLayer, readLines } from './reading.js';
+import { type BackupLine, keyIn } from './records.js';
 
 /** Up to this compressed size, the data files are read to count the keys exactly. */
 const maxReadBytes = 8 * 1024 * 1024;
@@ -21,37 +21,39 @@ export type ChainSummary = {
   readonly bucketsInUse: readonly string[];
 };
 
-const isLiveKey = (line: Line): boolean => line.gone !== true && line.op === undefined && keyIn(line) !== undefined;
+const isLiveKey = (line: BackupLine): boolean =>
+  line.gone !== true && line.op === undefined && keyIn(line) !== undefined;
 
 /** Throws CORRUPT if a file that it reads is damaged. */
-export async function summarizeChain(chain: Chain): Promise<ChainSummary> {
+export async function summarizeChain(chain: BackupChain): Promise<ChainSummary> {
   await initHash();
   const { manifest } = chain.newest;
   const buckets = new Set<number>(manifest.buckets.map(({ id }) => id));
-  const inUse = new Set<number>();
-  const latest = new LatestLines(chain.length - 1);
+  const usedBucketIds = new Set<number>();
+  const latestLines = new LatestLines(chain.length - 1);
   let keys = 0;
   let fullBackupKeys = 0;
   let bytes = 0;
   let hasLeaderless = false;
   for await (const layer of chain.layers()) {
-    const counted: FileContent[] = layer === chain.newest ? ['keys', 'leases'] : ['keys'];
-    if (!hasLeaderless) counted.push('merging');
+    const countedContents: FileContent[] = layer === chain.newest ? ['keys', 'leases'] : ['keys'];
+    if (!hasLeaderless) countedContents.push('merging');
     hasLeaderless ||= layer.manifest.isLedAlone !== true;
-    fullBackupKeys = keysIn(layer.manifest);
-    bytes += bytesIn(layer.manifest);
-    for (const file of layer.manifest.files.filter(({ holds }) => counted.includes(holds))) {
-      for (const id of file.buckets) inUse.add(id);
+    fullBackupKeys = keyCountOf(layer.manifest);
+    bytes += totalBytesOf(layer.manifest);
+    for (const file of layer.manifest.files.filter(({ holds }) => countedContents.includes(holds))) {
+      for (const id of file.buckets) usedBucketIds.add(id);
       if (bytes > maxReadBytes) {
         keys += file.records;
         continue;
       }
       for (const line of await readLines(layer, file)) {
-        if (buckets.has(line.bucket) && (file.holds !== 'keys' || latest.take(line)) && isLiveKey(line)) keys++;
+        if (buckets.has(line.bucket) && (file.holds !== 'keys' || latestLines.acceptIfLatest(line)) && isLiveKey(line))
+          keys++;
       }
     }
-    if (bytes <= maxReadBytes) await passLayer(layer, latest, buckets, () => {});
+    if (bytes <= maxReadBytes) await finishLayer(layer, latestLines, buckets, () => {});
   }
-  const bucketsInUse = manifest.buckets.filter(({ id }) => inUse.has(id)).map(({ name }) => name);
+  const bucketsInUse = manifest.buckets.filter(({ id }) => usedBucketIds.has(id)).map(({ name }) => name);
   return { manifest, keys, fullBackupKeys, isExact: bytes <= maxReadBytes, bucketsInUse };
 }

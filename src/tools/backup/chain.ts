@@ -3,75 +3,83 @@
  */
 import { RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import { inOrder } from './in-order.js';
-import { fileOf, type Layer, type Manifest, readManifest } from './manifest.js';
-import { type Point, pointsBefore, readPoint } from './points.js';
+import { mapConcurrently } from './in-order.js';
+import { type ChainLayer, filePathOf, type Manifest, readManifest } from './manifest.js';
+import { pointsBefore, type RestorePoint, readPoint } from './points.js';
 
-export type Chain = {
-  readonly newest: Layer;
+export type BackupChain = {
+  readonly newest: ChainLayer;
   /** The id of the newest backup: `newest` itself or, if that is a point, the backup that it builds on. */
   readonly backup: string;
   readonly length: number;
   /** The total size of the backups' files. Points are small and are not counted. */
   readonly bytes: number;
   /** Yields the layers, newest first; the last one is a full backup. They are fetched lazily, with some read-ahead. */
-  readonly layers: () => AsyncGenerator<Layer>;
+  readonly layers: () => AsyncGenerator<ChainLayer>;
 };
 
-const readAhead = 6;
+const readAheadLayers = 6;
 
-export const layerOf = (store: Storage, manifest: Manifest): Layer => ({
+export const layerOf = (store: Storage, manifest: Manifest): ChainLayer => ({
   manifest,
-  read: (name) => store.get(fileOf(manifest.id, name)),
+  read: (name) => store.get(filePathOf(manifest.id, name)),
 });
 
-async function* inTurn(fetches: readonly (() => Promise<Layer>)[]): AsyncGenerator<Layer> {
-  const fetched: Promise<Layer>[] = [];
-  for (let at = 0; at < fetches.length; at++) {
-    for (const fetch of fetches.slice(at + fetched.length, at + readAhead)) {
+async function* prefetchLayers(fetches: readonly (() => Promise<ChainLayer>)[]): AsyncGenerator<ChainLayer> {
+  const pendingLayers: Promise<ChainLayer>[] = [];
+  for (let index = 0; index < fetches.length; index++) {
+    for (const fetch of fetches.slice(index + pendingLayers.length, index + readAheadLayers)) {
       const layer = fetch();
       // This prevents an unhandled rejection if the consumer stops before this layer.
       layer.catch(() => {});
-      fetched.push(layer);
+      pendingLayers.push(layer);
     }
-    yield await (fetched.shift() as Promise<Layer>);
+    yield await (pendingLayers.shift() as Promise<ChainLayer>);
   }
 }
 
-const chainOf = (newest: Layer, older: readonly (() => Promise<Layer>)[], manifests: readonly Manifest[]): Chain => ({
+const chainOf = (
+  newest: ChainLayer,
+  olderLayers: readonly (() => Promise<ChainLayer>)[],
+  manifests: readonly Manifest[],
+): BackupChain => ({
   newest,
   backup: (manifests[0] as Manifest).id,
-  length: 1 + older.length,
+  length: 1 + olderLayers.length,
   bytes: manifests.reduce((sum, { files }) => files.reduce((bytes, file) => bytes + file.bytes, sum), 0),
-  layers: () => inTurn([async () => newest, ...older]),
+  layers: () => prefetchLayers([async () => newest, ...olderLayers]),
 });
 
 /** Returns the manifests of a backup's bases. Throws CORRUPT if one is missing. */
-async function olderThan(store: Storage, { id, bases = [] }: Manifest): Promise<readonly Manifest[]> {
-  return inOrder(bases, async (base) => {
+async function readBaseManifests(store: Storage, { id, bases = [] }: Manifest): Promise<readonly Manifest[]> {
+  return mapConcurrently(bases, async (base) => {
     const manifest = await readManifest(store, base);
     if (manifest !== undefined) return manifest;
     throw new RingraftError('CORRUPT', `backup ${id} builds on ${base}, which is missing`);
   });
 }
 
-export async function openChain(store: Storage, manifest: Manifest): Promise<Chain> {
-  const older = await olderThan(store, manifest);
-  const layers = older.map((one) => async () => layerOf(store, one));
-  return chainOf(layerOf(store, manifest), layers, [manifest, ...older]);
+export async function openChain(store: Storage, manifest: Manifest): Promise<BackupChain> {
+  const baseManifests = await readBaseManifests(store, manifest);
+  const layers = baseManifests.map((baseManifest) => async () => layerOf(store, baseManifest));
+  return chainOf(layerOf(store, manifest), layers, [manifest, ...baseManifests]);
 }
 
 /**
  * Opens the chain of a point. `points` are all points on the same backup. Returns undefined if that backup has no
  * manifest.
  */
-export async function openPoint(store: Storage, point: Point, points: readonly Point[]): Promise<Chain | undefined> {
+export async function openPoint(
+  store: Storage,
+  point: RestorePoint,
+  points: readonly RestorePoint[],
+): Promise<BackupChain | undefined> {
   const backup = await readManifest(store, point.backup);
   if (backup === undefined) return undefined;
-  const older = pointsBefore(point, points, backup);
-  const manifests = [backup, ...(await olderThan(store, backup))];
+  const olderPoints = pointsBefore(point, points, backup);
+  const manifests = [backup, ...(await readBaseManifests(store, backup))];
   const layers = [
-    ...older.map((one) => () => readPoint(store, one)),
+    ...olderPoints.map((olderPoint) => () => readPoint(store, olderPoint)),
     ...manifests.map((manifest) => async () => layerOf(store, manifest)),
   ];
   return chainOf(await readPoint(store, point), layers, manifests);

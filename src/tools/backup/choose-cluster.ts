@@ -9,10 +9,10 @@ import type { Storage } from '../backup-targets/index.js';
 import { Catalog } from './catalog.js';
 import { type ChainSummary, summarizeChain } from './chain-summary.js';
 import { type BackupCluster, clustersIn, hasBackup, selectCluster } from './clusters.js';
-import { isId, type Manifest, manifestOf } from './manifest.js';
-import { findMoment, timeOfId } from './moments.js';
+import { isBackupId, type Manifest, manifestPathOf } from './manifest.js';
+import { findChainAt, timeOfId } from './moments.js';
 import { pointsIn } from './points.js';
-import { isOfUsers } from './restore.js';
+import { isUserBucket } from './restore.js';
 import { spareRevisions } from './restoring-keys.js';
 
 export type ClusterQuery = {
@@ -26,29 +26,41 @@ export type ClusterQuery = {
 };
 
 /** A cluster's newest backup or restore point up to the requested time. */
-export type Candidate = {
+export type ClusterCandidate = {
   readonly cluster: BackupCluster;
   readonly takenAtMs: number;
   /** Undefined if the chain is damaged. */
   readonly summary: ChainSummary | undefined;
 };
 
-export type ClusterChoice = {
+export type RestoreClusterChoice = {
   /** The ids of the backups of the clusters that were not chosen. */
-  readonly excluded: ReadonlySet<string>;
+  readonly excludedIds: ReadonlySet<string>;
   /** The clusters that were compared, oldest first. Empty if there was nothing to compare. */
-  readonly candidates: readonly Candidate[];
+  readonly candidates: readonly ClusterCandidate[];
   /** The ids of the backups whose cluster is unknown, because their manifests are damaged or have another key. */
   readonly unreadable: readonly string[];
-  readonly isInDoubt: boolean;
+  readonly isAmbiguous: boolean;
 };
 
-async function candidateOf(store: Storage, catalog: Catalog, cluster: BackupCluster, atMs: number): Promise<Candidate> {
-  const own = new Set(cluster.backups.map(({ id }) => id));
-  const moments = [...cluster.backups, ...pointsIn(catalog.names).filter(({ backup }) => own.has(backup))];
-  const takenAtMs = moments.reduce((last, one) => (one.takenAtMs > atMs ? last : Math.max(last, one.takenAtMs)), 0);
+async function candidateOf(
+  store: Storage,
+  catalog: Catalog,
+  cluster: BackupCluster,
+  atMs: number,
+): Promise<ClusterCandidate> {
+  const clusterBackupIds = new Set(cluster.backups.map(({ id }) => id));
+  const recoveryPoints = [
+    ...cluster.backups,
+    ...pointsIn(catalog.names).filter(({ backup }) => clusterBackupIds.has(backup)),
+  ];
+  const takenAtMs = recoveryPoints.reduce(
+    (latestMs, recoveryPoint) =>
+      recoveryPoint.takenAtMs > atMs ? latestMs : Math.max(latestMs, recoveryPoint.takenAtMs),
+    0,
+  );
   try {
-    const chain = await findMoment(store, atMs, new Set(catalog.ids.filter((id) => !own.has(id))));
+    const chain = await findChainAt(store, atMs, new Set(catalog.ids.filter((id) => !clusterBackupIds.has(id))));
     return { cluster, takenAtMs, summary: await summarizeChain(chain) };
   } catch (error) {
     if (!isRingraftError(error, 'CORRUPT')) throw error;
@@ -60,18 +72,21 @@ async function candidateOf(store: Storage, catalog: Catalog, cluster: BackupClus
  * Whether the newer cluster was restored from the older one and has taken its place. A restore makes the revisions
  * jump. So do a forced recovery and the restore of one bucket, which is why the data is compared too.
  */
-function isSuccessor({ cluster, summary: newer }: Candidate, { takenAtMs, summary: older }: Candidate): boolean {
+function isSuccessor(
+  { cluster, summary: newer }: ClusterCandidate,
+  { takenAtMs, summary: older }: ClusterCandidate,
+): boolean {
   if (newer === undefined || older === undefined) return false;
   return (
     (cluster.backups[0] as Manifest).takenAtMs > takenAtMs &&
     newer.manifest.revision >= older.manifest.revision + spareRevisions &&
     (newer.isExact ? newer.keys : newer.fullBackupKeys) >= older.keys &&
-    older.bucketsInUse.filter(isOfUsers).every((name) => newer.bucketsInUse.includes(name))
+    older.bucketsInUse.filter(isUserBucket).every((name) => newer.bucketsInUse.includes(name))
   );
 }
 
 /** Whether the operator may mean `older` instead of `newest`. */
-function isAlternative(older: Candidate, newest: Candidate, { target, bucket }: ClusterQuery): boolean {
+function isAlternative(older: ClusterCandidate, newest: ClusterCandidate, { target, bucket }: ClusterQuery): boolean {
   if (newest.cluster.name === target && older.cluster.name !== target && newest.summary?.keys !== 0) return false;
   const { summary } = older;
   if (summary === undefined) return true;
@@ -79,34 +94,38 @@ function isAlternative(older: Candidate, newest: Candidate, { target, bucket }: 
   return hasData && !(newest.cluster.name === older.cluster.name && isSuccessor(newest, older));
 }
 
-export async function chooseCluster(store: Storage, query: ClusterQuery): Promise<ClusterChoice> {
+export async function chooseCluster(store: Storage, query: ClusterQuery): Promise<RestoreClusterChoice> {
   const { selector, backupId, atMs = Number.POSITIVE_INFINITY } = query;
   const catalog = await Catalog.open(store);
   const clusters = await clustersIn(store, catalog);
-  const backupsOutside = (chosen: BackupCluster | undefined): ReadonlySet<string> =>
-    new Set(clusters.flatMap((cluster) => (cluster === chosen ? [] : cluster.backups.map(({ id }) => id))));
-  const certain = { excluded: new Set<string>(), candidates: [], unreadable: [], isInDoubt: false };
+  const backupsOutside = (chosenCluster: BackupCluster | undefined): ReadonlySet<string> =>
+    new Set(clusters.flatMap((cluster) => (cluster === chosenCluster ? [] : cluster.backups.map(({ id }) => id))));
+  const unambiguousChoice = { excludedIds: new Set<string>(), candidates: [], unreadable: [], isAmbiguous: false };
   if (selector !== undefined) {
-    const excluded = backupsOutside(selectCluster(clusters, selector));
-    if (backupId === undefined || !excluded.has(backupId)) return { ...certain, excluded };
+    const excludedIds = backupsOutside(selectCluster(clusters, selector));
+    if (backupId === undefined || !excludedIds.has(backupId)) return { ...unambiguousChoice, excludedIds };
     throw new RingraftError('BAD_REQUEST', `backup ${backupId} does not belong to cluster ${selector}. Use --id alone`);
   }
   if (backupId !== undefined) {
-    return { ...certain, excluded: backupsOutside(clusters.find((cluster) => hasBackup(cluster, backupId))) };
+    return {
+      ...unambiguousChoice,
+      excludedIds: backupsOutside(clusters.find((cluster) => hasBackup(cluster, backupId))),
+    };
   }
-  const readable = backupsOutside(undefined);
+  const readableIds = backupsOutside(undefined);
   const unreadable = catalog.ids.filter(
-    (id) => isId(id) && timeOfId(id) <= atMs && !readable.has(id) && catalog.sizes.has(manifestOf(id)),
+    (id) => isBackupId(id) && timeOfId(id) <= atMs && !readableIds.has(id) && catalog.sizes.has(manifestPathOf(id)),
   );
-  const present = clusters.filter(({ backups }) => backups.some(({ takenAtMs }) => takenAtMs <= atMs));
-  if (present.length === 0 || (present.length === 1 && unreadable.length === 0)) return certain;
-  const candidates: Candidate[] = [];
-  for (const cluster of present) candidates.push(await candidateOf(store, catalog, cluster, atMs));
-  candidates.sort((one, other) => one.takenAtMs - other.takenAtMs);
-  const newest = candidates.at(-1) as Candidate;
+  const eligibleClusters = clusters.filter(({ backups }) => backups.some(({ takenAtMs }) => takenAtMs <= atMs));
+  if (eligibleClusters.length === 0 || (eligibleClusters.length === 1 && unreadable.length === 0))
+    return unambiguousChoice;
+  const candidates: ClusterCandidate[] = [];
+  for (const cluster of eligibleClusters) candidates.push(await candidateOf(store, catalog, cluster, atMs));
+  candidates.sort((a, b) => a.takenAtMs - b.takenAtMs);
+  const newest = candidates.at(-1) as ClusterCandidate;
   const firstId = (newest.cluster.backups[0] as Manifest).id;
-  const isInDoubt =
+  const isAmbiguous =
     (newest.summary?.keys === 0 && unreadable.some((id) => id < firstId)) ||
     candidates.some((older) => older !== newest && isAlternative(older, newest, query));
-  return { excluded: backupsOutside(newest.cluster), candidates, unreadable, isInDoubt };
+  return { excludedIds: backupsOutside(newest.cluster), candidates, unreadable, isAmbiguous };
 }

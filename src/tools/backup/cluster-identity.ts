@@ -21,7 +21,7 @@ export const isAnotherCluster = (earlier: ClusterIdentity, later: ClusterIdentit
 export const anotherClusterReason = ({ id, clusterId }: Pick<Manifest, 'id' | 'clusterId'>): string =>
   `${id} belongs to another cluster of the same name (id ${clusterId}), whose backups are kept`;
 
-export class ClusterReplaced extends RingraftError {
+export class ClusterReplacedError extends RingraftError {
   constructor(earlier: ClusterIdentity, later: ClusterIdentity) {
     const change = `the cluster id has changed from ${earlier.clusterId} to ${later.clusterId ?? 'none'}`;
     const advice = `To restore the earlier one, run \`kvctl backup restore\` with --from-cluster ${earlier.clusterId}`;
@@ -30,5 +30,5 @@ export class ClusterReplaced extends RingraftError {
 }
 
 export function checkSameCluster(earlier: ClusterIdentity, later: ClusterIdentity): void {
-  if (isAnotherCluster(earlier, later)) throw new ClusterReplaced(earlier, later);
+  if (isAnotherCluster(earlier, later)) throw new ClusterReplacedError(earlier, later);
 }

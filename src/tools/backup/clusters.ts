@@ -9,8 +9,8 @@
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import type { Catalog, KnownBackup } from './catalog.js';
-import { inOrder } from './in-order.js';
+import type { Catalog, CatalogEntry } from './catalog.js';
+import { mapConcurrently } from './in-order.js';
 import type { Manifest } from './manifest.js';
 import { pointsIn, readPoint } from './points.js';
 
@@ -22,39 +22,40 @@ export type BackupCluster = {
   readonly backups: readonly Manifest[];
 };
 
-type Group = { readonly name: string; id: string | undefined; readonly backups: Manifest[] };
+type BackupGroup = { readonly name: string; id: string | undefined; readonly backups: Manifest[] };
 
 /** The id of the full backup of a chain. */
 const rootOf = ({ id, bases }: Manifest): string => bases?.at(-1) ?? id;
 
 /** A level-one backup knows only the revisions of the keys that it has read, so its revision may be too low. */
-const hasRestarted = (earlier: Manifest, later: Manifest): boolean =>
+const wasRebootstrapped = (earlier: Manifest, later: Manifest): boolean =>
   (later.foundedAtMs ?? 0) > earlier.takenAtMs || (later.consistency !== 'one' && later.revision < earlier.revision);
 
-/** `known` is sorted oldest first. `lastPoints` maps a backup's id to the last restore point before the next backup. */
+/** `backups` is sorted oldest first. `lastPoints` maps a backup's id to the last restore point before the next backup. */
 export function groupByCluster(
-  known: readonly KnownBackup[],
+  backups: readonly CatalogEntry[],
   lastPoints: ReadonlyMap<string, Manifest> = new Map(),
 ): readonly BackupCluster[] {
-  const manifests = known.flatMap(({ manifest }) => manifest ?? []);
-  const idOfChain = new Map<string, string>();
+  const manifests = backups.flatMap(({ manifest }) => manifest ?? []);
+  const clusterIdByChain = new Map<string, string>();
   for (const manifest of manifests) {
     const id = manifest.clusterId ?? lastPoints.get(manifest.id)?.clusterId;
-    if (id !== undefined) idOfChain.set(rootOf(manifest), id);
+    if (id !== undefined) clusterIdByChain.set(rootOf(manifest), id);
   }
-  const groups: Group[] = [];
-  const groupOfChain = new Map<string, Group>();
-  const groupFor = (manifest: Manifest, id: string | undefined): Group | undefined => {
-    const namesakes = groups.filter(({ name }) => name === manifest.cluster);
-    const same = namesakes.find((group) => id !== undefined && group.id === id);
-    const latest = namesakes.at(-1);
-    if (same !== undefined || latest === undefined || (id !== undefined && latest.id !== undefined)) return same;
-    const previous = latest.backups.at(-1) as Manifest;
-    return hasRestarted(lastPoints.get(previous.id) ?? previous, manifest) ? undefined : latest;
+  const groups: BackupGroup[] = [];
+  const groupOfChain = new Map<string, BackupGroup>();
+  const groupFor = (manifest: Manifest, id: string | undefined): BackupGroup | undefined => {
+    const sameNameGroups = groups.filter(({ name }) => name === manifest.cluster);
+    const sameIdGroup = sameNameGroups.find((group) => id !== undefined && group.id === id);
+    const latestGroup = sameNameGroups.at(-1);
+    if (sameIdGroup !== undefined || latestGroup === undefined || (id !== undefined && latestGroup.id !== undefined))
+      return sameIdGroup;
+    const previous = latestGroup.backups.at(-1) as Manifest;
+    return wasRebootstrapped(lastPoints.get(previous.id) ?? previous, manifest) ? undefined : latestGroup;
   };
   for (const manifest of manifests) {
     const root = rootOf(manifest);
-    const id = idOfChain.get(root);
+    const id = clusterIdByChain.get(root);
     const group = groupOfChain.get(root) ?? groupFor(manifest, id) ?? { name: manifest.cluster, id, backups: [] };
     if (group.backups.length === 0) groups.push(group);
     group.id ??= id;
@@ -66,14 +67,14 @@ export function groupByCluster(
 
 /** Returns the clusters in the order of their first backups. Backups without a readable manifest belong to none. */
 export async function clustersIn(store: Storage, catalog: Catalog): Promise<readonly BackupCluster[]> {
-  const known = await inOrder(catalog.ids, (id) => catalog.entry(id));
-  const manifests = known.flatMap(({ manifest }) => manifest ?? []);
+  const backups = await mapConcurrently(catalog.ids, (id) => catalog.entry(id));
+  const manifests = backups.flatMap(({ manifest }) => manifest ?? []);
   const points = pointsIn(catalog.names);
   // If an archive began on an empty cluster, only its restore points show how far the revision has risen.
   const lastPoints = new Map<string, Manifest>();
-  await inOrder([...manifests.entries()], async ([at, manifest]) => {
+  await mapConcurrently([...manifests.entries()], async ([index, manifest]) => {
     const { id, clusterId } = manifest;
-    const next = manifests[at + 1];
+    const next = manifests[index + 1];
     if (next === undefined || next.bases !== undefined || (clusterId && next.clusterId)) return;
     const point = points.findLast(({ backup, takenAtMs }) => backup === id && takenAtMs < next.takenAtMs);
     try {
@@ -84,18 +85,19 @@ export async function clustersIn(store: Storage, catalog: Catalog): Promise<read
       if (error.code !== 'CORRUPT') lastPoints.set(id, { ...manifest, revision: Number.POSITIVE_INFINITY });
     }
   });
-  return groupByCluster(known, lastPoints);
+  return groupByCluster(backups, lastPoints);
 }
 
-export const hasBackup = ({ backups }: BackupCluster, id: string): boolean => backups.some((one) => one.id === id);
+export const hasBackup = ({ backups }: BackupCluster, id: string): boolean =>
+  backups.some((backup) => backup.id === id);
 
 /** The text that selects a cluster on the command line: its id or, without one, the id of its newest backup. */
 export const selectorOf = ({ id, backups }: BackupCluster): string => id ?? (backups.at(-1) as Manifest).id;
 
 /** `selector` is the id of a cluster, or of any of its backups. Throws NOT_FOUND. */
 export function selectCluster(clusters: readonly BackupCluster[], selector: string): BackupCluster {
-  const found = clusters.find((cluster) => cluster.id === selector || hasBackup(cluster, selector));
-  if (found !== undefined) return found;
+  const selectedCluster = clusters.find((cluster) => cluster.id === selector || hasBackup(cluster, selector));
+  if (selectedCluster !== undefined) return selectedCluster;
   const advice =
     clusters.length === 0 ? 'Check the directory and --key-file' : `Use one of: ${clusters.map(selectorOf).join(', ')}`;
   throw new RingraftError('NOT_FOUND', `no readable backup has the cluster id ${selector}. ${advice}`);

@@ -2,80 +2,85 @@
 import type { RingraftClient } from '../../client/core/index.js';
 import type { DecidedAttempt } from '../../protocol/wire/index.js';
 import { type ClusterIdentity, checkSameCluster, identityOf } from './cluster-identity.js';
-import { Copying, type CopyingParts, linesOf, streamOf } from './copying.js';
-import type { Cut } from './cut.js';
+import { type CopyingDeps, readAllLines, StreamCopier, streamOf } from './copying.js';
+import type { BackupCut } from './cut.js';
 import { leaderlessStream } from './leaderless-keys.js';
-import type { Unfinished } from './unfinished.js';
+import type { ProgressFile } from './unfinished.js';
 
 type TransactionLine = { readonly attempt: string; readonly isOpen?: boolean; readonly branch?: number };
 
 /** Returns, for each shard, the cross-shard transactions that were prepared there and already decided at the cut. */
-export async function decidedAt(
-  parts: Pick<CopyingParts, 'client' | 'clock' | 'signal'>,
-  { name, copies }: Cut,
+export async function decidedTransactionsAt(
+  deps: Pick<CopyingDeps, 'client' | 'clock' | 'signal'>,
+  { name, copies: checkpoints }: BackupCut,
 ): Promise<ReadonlyMap<number, readonly DecidedAttempt[]>> {
   const branches = new Map<string, number>();
-  const open = new Map<number, Set<string>>();
-  for (const copy of copies) {
+  const openAttemptsByShard = new Map<number, Set<string>>();
+  for (const checkpoint of checkpoints) {
     const attempts = new Set<string>();
-    open.set(copy.shardId, attempts);
-    for (const line of await linesOf<TransactionLine>(streamOf(parts, name, copy, 'transactions'))) {
+    openAttemptsByShard.set(checkpoint.shardId, attempts);
+    for (const line of await readAllLines<TransactionLine>(streamOf(deps, name, checkpoint, 'transactions'))) {
       if (line.branch === undefined) attempts.add(line.attempt);
       else branches.set(line.attempt, line.branch);
     }
   }
   return new Map(
-    [...open].map(([shardId, attempts]) => [shardId, [...branches].filter(([attempt]) => attempts.has(attempt))]),
+    [...openAttemptsByShard].map(([shardId, attempts]) => [
+      shardId,
+      [...branches].filter(([attempt]) => attempts.has(attempt)),
+    ]),
   );
 }
 
-export type ContentsParts = CopyingParts & {
+export type ContentsDeps = CopyingDeps & {
   readonly client: RingraftClient;
   /** Called when all keys of a shard have been copied. */
-  readonly onShard: () => void;
+  readonly onShardCopied: () => void;
   /** If true, leaderless buckets are skipped. A restore takes them from an earlier backup. */
   readonly isLedAlone?: boolean;
 };
 
 /** Returns the nodes that did not respond while leaderless buckets were read. */
-export async function copyContents(parts: ContentsParts, unfinished: Unfinished): Promise<readonly string[]> {
-  const { onShard, isLedAlone = false } = parts;
-  const { cut } = unfinished;
-  const copying = new Copying(parts, unfinished);
-  const decided = await decidedAt(parts, cut);
-  const { whole, buckets } = unfinished.manifest;
-  const wanted = { whole: whole?.buckets, buckets: buckets.map(({ id }) => id) };
-  const of = (part: 'leases' | 'keys' | 'settled' | 'gone', copies = cut.copies) =>
-    copies.map((copy) => streamOf(parts, cut.name, copy, part, { ...wanted, decided: decided.get(copy.shardId) }));
-  await copying.copy('leases', of('leases'));
-  await copying.copy('keys', of('keys'), onShard);
-  await copying.copy('keys', of('settled'));
-  const changed = cut.copies.filter(({ since }) => since !== undefined);
-  await copying.copy('gone', of('gone', changed));
-  return isLedAlone ? [] : copyLeaderless(parts, unfinished, copying);
+export async function copyContents(deps: ContentsDeps, progressFile: ProgressFile): Promise<readonly string[]> {
+  const { onShardCopied, isLedAlone = false } = deps;
+  const { cut } = progressFile;
+  const copier = new StreamCopier(deps, progressFile);
+  const decided = await decidedTransactionsAt(deps, cut);
+  const { whole, buckets } = progressFile.manifest;
+  const streamOptions = { whole: whole?.buckets, buckets: buckets.map(({ id }) => id) };
+  const streamsOf = (part: 'leases' | 'keys' | 'settled' | 'gone', checkpoints = cut.copies) =>
+    checkpoints.map((checkpoint) =>
+      streamOf(deps, cut.name, checkpoint, part, { ...streamOptions, decided: decided.get(checkpoint.shardId) }),
+    );
+  await copier.copy('leases', streamsOf('leases'));
+  await copier.copy('keys', streamsOf('keys'), onShardCopied);
+  await copier.copy('keys', streamsOf('settled'));
+  const incrementalCheckpoints = cut.copies.filter(({ since }) => since !== undefined);
+  await copier.copy('gone', streamsOf('gone', incrementalCheckpoints));
+  return isLedAlone ? [] : copyLeaderless(deps, progressFile, copier);
 }
 
 /** Copies the leaderless buckets. Returns the nodes that did not respond. */
 export async function copyLeaderless(
-  parts: CopyingParts & Pick<ContentsParts, 'client'>,
-  unfinished: Unfinished,
-  copying = new Copying(parts, unfinished),
+  deps: CopyingDeps & Pick<ContentsDeps, 'client'>,
+  progressFile: ProgressFile,
+  copier = new StreamCopier(deps, progressFile),
 ): Promise<readonly string[]> {
-  const silent = new Set<string>();
-  const leaderless = unfinished.manifest.buckets.filter(({ mode }) => mode === 'leaderless');
-  if (leaderless.length === 0) return [];
-  const nodes = await nodesUp(parts.client, unfinished.manifest);
-  await copying.copy(
+  const silentNodes = new Set<string>();
+  const leaderlessBuckets = progressFile.manifest.buckets.filter(({ mode }) => mode === 'leaderless');
+  if (leaderlessBuckets.length === 0) return [];
+  const nodes = await nodesUp(deps.client, progressFile.manifest);
+  await copier.copy(
     'merging',
-    leaderless.map((bucket) =>
-      leaderlessStream(parts, nodes, bucket, (some) => {
-        for (const node of some) silent.add(node);
+    leaderlessBuckets.map((bucket) =>
+      leaderlessStream(deps, nodes, bucket, (unresponsiveNodes) => {
+        for (const node of unresponsiveNodes) silentNodes.add(node);
       }),
     ),
   );
   // These keys are not read from the checkpoints of the cut, so a cluster that took over the name would serve its own.
-  checkSameCluster(unfinished.manifest, identityOf((await parts.client.map()).map));
-  return [...silent].sort();
+  checkSameCluster(progressFile.manifest, identityOf((await deps.client.map()).map));
+  return [...silentNodes].sort();
 }
 
 async function nodesUp(client: Pick<RingraftClient, 'map'>, expected: ClusterIdentity): Promise<readonly string[]> {

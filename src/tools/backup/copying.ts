@@ -19,9 +19,9 @@ import type { Storage } from '../backup-targets/index.js';
 import type { ShardCheckpoint } from './cut.js';
 import { FileWriter } from './file-writer.js';
 import type { FileContent } from './manifest.js';
-import type { StreamName, Unfinished } from './unfinished.js';
+import type { ProgressFile, StreamName } from './unfinished.js';
 
-const workers = 4;
+const maxWorkers = 4;
 const requestTimeoutMs = 10_000;
 /**
  * The default timeout for an unresponsive node. It outlasts a short partition, and the node keeps its checkpoints for
@@ -30,7 +30,7 @@ const requestTimeoutMs = 10_000;
 const defaultTimeoutMs = 60_000;
 const retryMs = 500;
 
-export type CopyingParts = {
+export type CopyingDeps = {
   readonly client: Pick<RingraftClient, 'askForBackup'>;
   readonly clock: Clock;
   readonly store: Storage;
@@ -39,27 +39,27 @@ export type CopyingParts = {
   /** How long a node may be unresponsive. The default is a minute. */
   readonly retryTimeoutMs?: number;
   /** The rate limit, in uncompressed bytes. If absent, there is none. */
-  readonly pace?: TokenBucket | undefined;
+  readonly rateLimiter?: TokenBucket | undefined;
 };
 
-type FetchParts = Pick<CopyingParts, 'client' | 'clock' | 'signal' | 'retryTimeoutMs'>;
+type FetchDeps = Pick<CopyingDeps, 'client' | 'clock' | 'signal' | 'retryTimeoutMs'>;
 
-type Piece = { readonly lines: Buffer; readonly records: number; readonly next: string | undefined };
+type LineChunk = { readonly lines: Buffer; readonly records: number; readonly next: string | undefined };
 
-export const pieceIn = ({ records, next, isPacked = false }: CheckpointPieceHead, lines: Buffer): Piece => ({
+export const decodeChunk = ({ records, next, isPacked = false }: CheckpointPieceHead, lines: Buffer): LineChunk => ({
   lines: isPacked ? gunzipSync(lines) : lines,
   records,
   next,
 });
 
 /** A sequence of lines that is read page by page, and can be resumed at any cursor. */
-export type Stream = {
+export type LineStream = {
   readonly name: StreamName;
-  readonly read: (after: string | undefined) => Promise<Piece>;
+  readonly read: (after: string | undefined) => Promise<LineChunk>;
 };
 
 /** A node has lost its checkpoint or stays unreachable, so the backup has to start again. */
-export class LostCheckpoint extends RingraftError {
+export class LostCheckpointError extends RingraftError {
   constructor(nodeId: string, cause: unknown) {
     super(
       'UNREACHABLE',
@@ -73,76 +73,86 @@ export class LostCheckpoint extends RingraftError {
  * A node cannot read its checkpoint. That replica makes no further checkpoints, so the next cut is copied from another
  * replica.
  */
-export class DamagedCheckpoint extends RingraftError {
+export class DamagedCheckpointError extends RingraftError {
   constructor(cause: RingraftError) {
     super('CORRUPT', cause.message, { fields: cause.fields, cause });
   }
 }
 
-export class Copying {
-  private files: number;
+export class StreamCopier {
+  private lastFileNumber: number;
   private hasFailed = false;
 
   constructor(
-    private readonly parts: CopyingParts,
-    private readonly unfinished: Unfinished,
+    private readonly deps: CopyingDeps,
+    private readonly progressFile: ProgressFile,
   ) {
     // File numbers continue after the highest one in the manifest. Numbers may be missing, where a file was named but
     // never written.
-    this.files = highest([0, ...unfinished.manifest.files.map(({ name }) => Number(/\d+/.exec(name)))]);
+    this.lastFileNumber = highest([0, ...progressFile.manifest.files.map(({ name }) => Number(/\d+/.exec(name)))]);
   }
 
   /** Writes the remaining lines of all streams to files. */
-  async copy(holds: FileContent, streams: readonly Stream[], onStream: () => void = () => {}): Promise<void> {
-    const { store } = this.parts;
-    const left = [...streams];
-    const work = async (): Promise<void> => {
-      const writer = new FileWriter(store, this.unfinished.id, holds, () => this.nextName(holds));
-      const places = new Map<StreamName, string | null>();
-      for (let stream = left.shift(); stream !== undefined; stream = left.shift()) {
-        await this.copyOne(stream, writer, places);
-        onStream();
+  async copy(
+    contentKind: FileContent,
+    streams: readonly LineStream[],
+    onStreamDone: () => void = () => {},
+  ): Promise<void> {
+    const { store } = this.deps;
+    const remainingStreams = [...streams];
+    const runWorker = async (): Promise<void> => {
+      const writer = new FileWriter(store, this.progressFile.id, contentKind, () => this.nextFileName(contentKind));
+      const cursors = new Map<StreamName, string | null>();
+      for (let stream = remainingStreams.shift(); stream !== undefined; stream = remainingStreams.shift()) {
+        await this.copyStream(stream, writer, cursors);
+        onStreamDone();
       }
-      await this.unfinished.note(await writer.finish(), places);
+      await this.progressFile.recordProgress(await writer.finish(), cursors);
     };
-    const working = Array.from({ length: Math.min(workers, streams.length) }, () => this.orStop(work));
+    const workerRuns = Array.from({ length: Math.min(maxWorkers, streams.length) }, () =>
+      this.stopAllOnFailure(runWorker),
+    );
     // All workers are awaited, even after a failure, so that none is still writing when this method returns.
-    const outcomes = await Promise.allSettled(working);
+    const outcomes = await Promise.allSettled(workerRuns);
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   }
 
   /** Runs a worker. If it fails, the other workers stop too. */
-  private async orStop(work: () => Promise<void>): Promise<void> {
+  private async stopAllOnFailure(runWorker: () => Promise<void>): Promise<void> {
     try {
-      await work();
+      await runWorker();
     } catch (error) {
       this.hasFailed = true;
       throw error;
     }
   }
 
-  private nextName(holds: FileContent): string {
-    return `${holds}-${String(++this.files).padStart(5, '0')}.ndjson.gz`;
+  private nextFileName(contentKind: FileContent): string {
+    return `${contentKind}-${String(++this.lastFileNumber).padStart(5, '0')}.ndjson.gz`;
   }
 
-  private async copyOne(stream: Stream, writer: FileWriter, places: Map<StreamName, string | null>): Promise<void> {
-    let after = this.unfinished.placeOf(stream.name);
-    while (after !== null && !this.hasFailed) {
-      if (this.parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-      const { lines, records, next } = await stream.read(after);
-      after = next ?? null;
-      places.set(stream.name, after);
-      this.parts.onRecords(records, lines.length);
-      await this.parts.pace?.take(lines.length);
+  private async copyStream(
+    stream: LineStream,
+    writer: FileWriter,
+    cursors: Map<StreamName, string | null>,
+  ): Promise<void> {
+    let cursor = this.progressFile.cursorOf(stream.name);
+    while (cursor !== null && !this.hasFailed) {
+      if (this.deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+      const { lines, records, next } = await stream.read(cursor);
+      cursor = next ?? null;
+      cursors.set(stream.name, cursor);
+      this.deps.onRecords(records, lines.length);
+      await this.deps.rateLimiter?.acquire(lines.length);
       const file = await writer.add(lines, records);
       if (file === undefined) continue;
-      await this.unfinished.note(file, places);
-      places.clear();
+      await this.progressFile.recordProgress(file, cursors);
+      cursors.clear();
     }
   }
 }
 
-type Wanted = {
+type StreamOptions = {
   readonly decided?: readonly DecidedAttempt[] | undefined;
   /** The buckets to copy in full, although the backup is incremental. */
   readonly whole?: readonly number[] | undefined;
@@ -152,21 +162,24 @@ type Wanted = {
 
 /** The stream of one part of a shard's checkpoint. */
 export const streamOf = (
-  parts: FetchParts,
+  deps: FetchDeps,
   cut: string,
-  copy: ShardCheckpoint,
+  checkpoint: ShardCheckpoint,
   part: CheckpointPart,
-  { decided = [], whole = [], buckets }: Wanted = {},
-): Stream => {
-  const { nodeId, shardId, since } = copy;
-  const about = {
+  { decided = [], whole = [], buckets }: StreamOptions = {},
+): LineStream => {
+  const { nodeId, shardId, since } = checkpoint;
+  const requestFields = {
     cut,
     shardId,
     part,
     ...(since === undefined ? {} : { since, whole }),
     ...(buckets === undefined ? {} : { buckets }),
   };
-  return { name: `${shardId}/${part}`, read: (after) => fetchPiece(parts, nodeId, { ...about, after, decided }) };
+  return {
+    name: `${shardId}/${part}`,
+    read: (after) => fetchChunk(deps, nodeId, { ...requestFields, after, decided }),
+  };
 };
 
 type PartRequest = {
@@ -180,44 +193,44 @@ type PartRequest = {
   readonly buckets?: readonly number[];
 };
 
-async function fetchPiece(
-  { client, clock, signal, retryTimeoutMs = defaultTimeoutMs }: FetchParts,
+async function fetchChunk(
+  { client, clock, signal, retryTimeoutMs = defaultTimeoutMs }: FetchDeps,
   nodeId: string,
-  { after, decided, ...question }: PartRequest,
-): Promise<Piece> {
+  { after, decided, ...requestFields }: PartRequest,
+): Promise<LineChunk> {
   const request = {
     op: 'copyPart',
-    ...question,
+    ...requestFields,
     ...(after === undefined ? {} : { after }),
     ...(decided.length === 0 ? {} : { decided }),
   } as const;
-  const untilMs = clock.nowMs() + retryTimeoutMs;
+  const deadlineMs = clock.nowMs() + retryTimeoutMs;
   for (;;) {
     try {
-      const answer = await client.askForBackup(nodeId, request, requestTimeoutMs);
-      if (!('lines' in answer))
+      const response = await client.askForBackup(nodeId, request, requestTimeoutMs);
+      if (!('lines' in response))
         throw new RingraftError(
           'BAD_REQUEST',
           `node ${nodeId} sent an unexpected response to a backup request; check that kvctl and the node run compatible releases`,
         );
-      return pieceIn(answer.piece, answer.lines);
+      return decodeChunk(response.piece, response.lines);
     } catch (error) {
-      if (isRingraftError(error, 'NOT_FOUND')) throw new LostCheckpoint(nodeId, error);
-      if (isRingraftError(error, 'CORRUPT')) throw new DamagedCheckpoint(error);
+      if (isRingraftError(error, 'NOT_FOUND')) throw new LostCheckpointError(nodeId, error);
+      if (isRingraftError(error, 'CORRUPT')) throw new DamagedCheckpointError(error);
       if (!hasCode(error, noResponseCodes) || signal.aborted) throw error;
-      if (clock.nowMs() >= untilMs) throw new LostCheckpoint(nodeId, error);
+      if (clock.nowMs() >= deadlineMs) throw new LostCheckpointError(nodeId, error);
       await pause(clock, retryMs);
     }
   }
 }
 
 /** Reads a whole stream into memory. Use it only for short streams. */
-export async function linesOf<T>(stream: Stream): Promise<readonly T[]> {
-  const found: T[] = [];
+export async function readAllLines<T>(stream: LineStream): Promise<readonly T[]> {
+  const parsedLines: T[] = [];
   for (let after: string | undefined; ; ) {
     const { lines, next } = await stream.read(after);
-    for (const line of lines.toString().split('\n')) if (line !== '') found.push(JSON.parse(line) as T);
-    if (next === undefined) return found;
+    for (const line of lines.toString().split('\n')) if (line !== '') parsedLines.push(JSON.parse(line) as T);
+    if (next === undefined) return parsedLines;
     after = next;
   }
 }

@@ -14,13 +14,13 @@ import type { RingraftClient } from '../../client/core/index.js';
 import { Catalog } from './catalog.js';
 import { chooseBase, noBase } from './choose-base.js';
 import { isAnotherCluster } from './cluster-identity.js';
-import { type ContentsParts, copyContents } from './contents.js';
-import { DamagedCheckpoint, LostCheckpoint } from './copying.js';
-import type { Cut } from './cut.js';
-import { encodeJson, idsIn, type Manifest, manifestOf, unfinishedIn } from './manifest.js';
-import { fetchSource, type MomentParts, releaseCut, takeMoment } from './moment.js';
-import { type PlaintextParts, refusePlaintext } from './plaintext.js';
-import { ignoreDenied, removeBackup, Unfinished } from './unfinished.js';
+import { type ContentsDeps, copyContents } from './contents.js';
+import { DamagedCheckpointError, LostCheckpointError } from './copying.js';
+import type { BackupCut } from './cut.js';
+import { backupIdsIn, encodeJson, type Manifest, manifestPathOf, unfinishedIdsIn } from './manifest.js';
+import { fetchSourceCluster, type ManifestCutDeps, releaseCut, takeCutWithManifest } from './moment.js';
+import { type PlaintextDeps, refusePlaintext } from './plaintext.js';
+import { ignoreDenied, ProgressFile, removeBackup } from './unfinished.js';
 
 /** The maximum number of attempts, when checkpoints or files are lost or damaged. */
 const maxAttempts = 3;
@@ -31,46 +31,46 @@ export type BackupProgress = {
   readonly shards: number;
   readonly shardsDone: number;
   readonly records: number;
-  readonly isGoneOnWith: boolean;
+  readonly isResumed: boolean;
 };
 
-export type CreateParts = MomentParts &
-  PlaintextParts & {
+export type CreateDeps = ManifestCutDeps &
+  PlaintextDeps & {
     readonly onProgress: (progress: BackupProgress) => void;
     /** If true, a full backup is taken even if there is a base. */
     readonly isFull?: boolean;
     /** The rate limit, in uncompressed bytes. */
     readonly maxBytesPerSecond?: number | undefined;
     /** Called with the backup's cut before copying starts. */
-    readonly onCut?: (cut: Cut) => void;
+    readonly onCut?: (cut: BackupCut) => void;
   };
 
-export async function createBackup(parts: CreateParts): Promise<Manifest> {
-  await refusePlaintext(parts);
-  let isGoneOnWith = true;
-  let unfinished = await findUnfinished(parts);
-  for (let beginnings = 1; ; beginnings++) {
-    if (unfinished === undefined) {
-      isGoneOnWith = false;
-      unfinished = await begin(parts);
+export async function createBackup(deps: CreateDeps): Promise<Manifest> {
+  await refusePlaintext(deps);
+  let isResumed = true;
+  let progressFile = await findUnfinished(deps);
+  for (let attempts = 1; ; attempts++) {
+    if (progressFile === undefined) {
+      isResumed = false;
+      progressFile = await beginBackup(deps);
     }
-    unfinished.keep(parts.clock);
-    parts.onCut?.(unfinished.cut);
+    progressFile.startHeartbeats(deps.clock);
+    deps.onCut?.(progressFile.cut);
     try {
-      return await finish(parts, unfinished, isGoneOnWith);
+      return await completeBackup(deps, progressFile, isResumed);
     } catch (error) {
-      await unfinished.leave();
-      if (beginnings >= maxAttempts || !(await isWorthRestarting(parts, error))) throw error;
-      releaseCut(parts.client, unfinished.cut);
-      await removeBackup(parts.store, unfinished.id).catch(ignoreDenied);
-      unfinished = undefined;
+      await progressFile.release();
+      if (attempts >= maxAttempts || !(await isWorthRestarting(deps, error))) throw error;
+      releaseCut(deps.client, progressFile.cut);
+      await removeBackup(deps.store, progressFile.id).catch(ignoreDenied);
+      progressFile = undefined;
     }
   }
 }
 
-async function isWorthRestarting({ client }: CreateParts, error: unknown): Promise<boolean> {
-  if (error instanceof LostCheckpoint || error instanceof LostFile) return true;
-  if (!(error instanceof DamagedCheckpoint)) return false;
+async function isWorthRestarting({ client }: CreateDeps, error: unknown): Promise<boolean> {
+  if (error instanceof LostCheckpointError || error instanceof LostFileError) return true;
+  if (!(error instanceof DamagedCheckpointError)) return false;
   return client.map().then(
     ({ map }) => map.replication > 1,
     () => false,
@@ -87,54 +87,55 @@ async function findUnfinished({
   cluster,
   clock,
   isFull = false,
-}: CreateParts): Promise<Unfinished | undefined> {
-  for (const id of unfinishedIn(await store.list(''))) {
+}: CreateDeps): Promise<ProgressFile | undefined> {
+  for (const id of unfinishedIdsIn(await store.list(''))) {
     // A backup left by another user may not be readable.
-    const unfinished = await Unfinished.find(store, id).catch((error: unknown) => void ignoreDenied(error));
+    const progressFile = await ProgressFile.find(store, id).catch((error: unknown) => void ignoreDenied(error));
     // A backup of another cluster is left alone: it may be in progress.
-    if (unfinished?.manifest.cluster !== cluster) continue;
-    if (isAnotherCluster(unfinished.manifest, await fetchSource({ client, cluster }))) continue;
-    if (!(await unfinished.isLeft(clock))) continue;
-    const isWanted = !isFull || unfinished.manifest.bases === undefined;
-    if (isWanted && (await hasCopies(client, unfinished.cut))) return (await Unfinished.find(store, id)) ?? unfinished;
+    if (progressFile?.manifest.cluster !== cluster) continue;
+    if (isAnotherCluster(progressFile.manifest, await fetchSourceCluster({ client, cluster }))) continue;
+    if (!(await progressFile.isAbandoned(clock))) continue;
+    const isUsable = !isFull || progressFile.manifest.bases === undefined;
+    if (isUsable && (await hasCheckpoints(client, progressFile.cut)))
+      return (await ProgressFile.find(store, id)) ?? progressFile;
     await removeBackup(store, id).catch(ignoreDenied);
   }
   return undefined;
 }
 
-async function hasCopies(client: RingraftClient, { name: cut, copies }: Cut): Promise<boolean> {
+async function hasCheckpoints(client: RingraftClient, { name: cut, copies }: BackupCut): Promise<boolean> {
   const nodes = [...new Set(copies.map(({ nodeId }) => nodeId))];
-  const answers = await Promise.all(
+  const checkpointsByNode = await Promise.all(
     nodes.map(async (node) => {
       try {
-        const answer = await client.askForBackup(node, { op: 'copies', cut });
-        return 'copies' in answer ? answer.copies.map(({ shardId }) => `${node} ${shardId}`) : [];
+        const response = await client.askForBackup(node, { op: 'copies', cut });
+        return 'copies' in response ? response.copies.map(({ shardId }) => `${node} ${shardId}`) : [];
       } catch (error) {
         if (isRingraftError(error)) return [];
         throw error;
       }
     }),
   );
-  const there = new Set(answers.flat());
-  return copies.every(({ nodeId, shardId }) => there.has(`${nodeId} ${shardId}`));
+  const availableCheckpoints = new Set(checkpointsByNode.flat());
+  return copies.every(({ nodeId, shardId }) => availableCheckpoints.has(`${nodeId} ${shardId}`));
 }
 
 /** Returns an id such as `2026-12-23T04-05-06Z`, with a numeric suffix if that id is taken. */
-export async function newId(
-  { store, clock }: Pick<CreateParts, 'store' | 'clock'>,
+export async function newBackupId(
+  { store, clock }: Pick<CreateDeps, 'store' | 'clock'>,
   takenAtMs: number,
 ): Promise<string> {
   const time = `${new Date(takenAtMs).toISOString().slice(0, 19).replaceAll(':', '-')}Z`;
-  const taken = new Set(idsIn(await store.list('')));
+  const usedIds = new Set(backupIdsIn(await store.list('')));
   for (let number = 1; ; number++) {
     const id = number === 1 ? time : `${time}-${number}`;
-    if (!taken.has(id)) return id;
+    if (!usedIds.has(id)) return id;
     if (number > 1000) return `${time}-${clock.wallMs()}`;
   }
 }
 
 /** A file of the backup or of one of its bases was removed or damaged while the backup was being taken. */
-class LostFile extends RingraftError {
+class LostFileError extends RingraftError {
   constructor(id: string, reason: string) {
     super(
       'CONFLICT',
@@ -143,55 +144,62 @@ class LostFile extends RingraftError {
   }
 }
 
-async function begin(parts: CreateParts): Promise<Unfinished> {
-  const { store, isFull = false, over = [] } = parts;
-  const chosen = isFull ? noBase : await chooseBase(store, await fetchSource(parts));
-  const { manifest, cut } = await takeMoment(parts, { ...chosen, over: [...chosen.over, ...over] });
-  return beginFiles(parts, manifest, cut);
+async function beginBackup(deps: CreateDeps): Promise<ProgressFile> {
+  const { store, isFull = false, obsoleteCuts = [] } = deps;
+  const chosenBase = isFull ? noBase : await chooseBase(store, await fetchSourceCluster(deps));
+  const { manifest, cut } = await takeCutWithManifest(deps, {
+    ...chosenBase,
+    obsoleteCuts: [...chosenBase.obsoleteCuts, ...obsoleteCuts],
+  });
+  return claimBackupId(deps, manifest, cut);
 }
 
 /**
  * Claims an id. A backup started in the same second may have chosen the same one; the last writer keeps it, and the
  * other chooses again.
  */
-async function beginFiles(parts: CreateParts, manifest: Omit<Manifest, 'files' | 'id'>, cut: Cut): Promise<Unfinished> {
-  const { store, clock } = parts;
+async function claimBackupId(
+  deps: CreateDeps,
+  manifest: Omit<Manifest, 'files' | 'id'>,
+  cut: BackupCut,
+): Promise<ProgressFile> {
+  const { store, clock } = deps;
   for (;;) {
-    const id = await newId(parts, cut.takenAtMs);
-    const begun = await Unfinished.begin(store, { ...manifest, id }, cut);
+    const id = await newBackupId(deps, cut.takenAtMs);
+    const progressFile = await ProgressFile.begin(store, { ...manifest, id }, cut);
     await pause(clock, idClaimMs);
-    if ((await Unfinished.find(store, id))?.cut.name === cut.name) return begun;
+    if ((await ProgressFile.find(store, id))?.cut.name === cut.name) return progressFile;
   }
 }
 
-async function finish(parts: CreateParts, unfinished: Unfinished, isGoneOnWith: boolean): Promise<Manifest> {
-  const { client, clock, signal, store, onProgress, maxBytesPerSecond } = parts;
-  const pace = maxBytesPerSecond === undefined ? undefined : new TokenBucket(clock, maxBytesPerSecond);
-  if (pace !== undefined) signal.addEventListener('abort', () => pace.close(), { once: true });
-  const progress = { shards: unfinished.cut.copies.length, shardsDone: 0, records: 0, isGoneOnWith };
-  const contents: ContentsParts = {
+async function completeBackup(deps: CreateDeps, progressFile: ProgressFile, isResumed: boolean): Promise<Manifest> {
+  const { client, clock, signal, store, onProgress, maxBytesPerSecond } = deps;
+  const rateLimiter = maxBytesPerSecond === undefined ? undefined : new TokenBucket(clock, maxBytesPerSecond);
+  if (rateLimiter !== undefined) signal.addEventListener('abort', () => rateLimiter.close(), { once: true });
+  const progress = { shards: progressFile.cut.copies.length, shardsDone: 0, records: 0, isResumed };
+  const copyDeps: ContentsDeps = {
     client,
     clock,
     signal,
     store,
-    pace,
+    rateLimiter,
     onRecords(records) {
       progress.records += records;
       onProgress({ ...progress });
     },
-    onShard() {
+    onShardCopied() {
       progress.shardsDone++;
       onProgress({ ...progress });
     },
   };
-  const silentNodes = await copyContents(contents, unfinished);
-  releaseCut(client, unfinished.cut);
-  const manifest = { ...unfinished.manifest, ...(silentNodes.length === 0 ? {} : { silentNodes }) };
+  const silentNodes = await copyContents(copyDeps, progressFile);
+  releaseCut(client, progressFile.cut);
+  const manifest = { ...progressFile.manifest, ...(silentNodes.length === 0 ? {} : { silentNodes }) };
   // A resumed backup is checked more thoroughly, because the files of the interrupted run may have changed since.
-  const depth = isGoneOnWith ? 'contents-if-small' : 'sizes';
-  const fault = await (await Catalog.open(store)).faultInChain(manifest, depth);
-  if (fault !== undefined) throw new LostFile(manifest.id, fault);
-  await store.put(manifestOf(manifest.id), encodeJson(manifest));
-  await unfinished.forget();
+  const depth = isResumed ? 'contents-if-small' : 'sizes';
+  const problem = await (await Catalog.open(store)).validateChain(manifest, depth);
+  if (problem !== undefined) throw new LostFileError(manifest.id, problem);
+  await store.put(manifestPathOf(manifest.id), encodeJson(manifest));
+  await progressFile.remove();
   return manifest;
 }

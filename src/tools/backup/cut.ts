@@ -29,11 +29,11 @@ import {
   type CheckpointFacts,
   type ClusterMap,
   type CutShard,
-  levelOf,
+  featureLevelOf,
   type MapShard,
 } from '../../protocol/wire/index.js';
 
-export type CutParts = {
+export type CutDeps = {
   readonly client: Pick<RingraftClient, 'map' | 'askForBackup'>;
   readonly clock: Clock;
   readonly random: Random;
@@ -41,14 +41,18 @@ export type CutParts = {
   /** The cut of the base backup. Each checkpoint reports whether it knows its changes since that cut. */
   readonly base?: string | undefined;
   /** Earlier cuts that the shards may forget, because no backup will build on them. */
-  readonly over?: readonly string[] | undefined;
+  readonly obsoleteCuts?: readonly string[] | undefined;
 };
 
 export type ShardCheckpoint = CheckpointFacts & {
   readonly nodeId: string;
   readonly arc: readonly [start: number, end: number];
 };
-export type Cut = { readonly name: string; readonly takenAtMs: number; readonly copies: readonly ShardCheckpoint[] };
+export type BackupCut = {
+  readonly name: string;
+  readonly takenAtMs: number;
+  readonly copies: readonly ShardCheckpoint[];
+};
 
 const minHoldMs = 50;
 const maxHoldMs = 1000;
@@ -57,53 +61,53 @@ const requestTimeoutMs = 1000;
 /**
  * The time to wait for the checkpoints. A follower learns a little later than the leader that the barrier is committed.
  */
-const maxCopyMs = 5000;
-const lookEveryMs = 50;
+const checkpointTimeoutMs = 5000;
+const pollIntervalMs = 50;
 const backoff = new Backoff(50, 1600);
 /** The time to wait for a feature level. A new cluster reaches its level shortly after it accepts writes. */
 const maxLevelWaitMs = 3000;
 
-type Answers = ReadonlyMap<string, BackupAnswer>;
-type Held = { readonly term: number; readonly nodeId: string };
+type ResponsesByNode = ReadonlyMap<string, BackupAnswer>;
+type ShardHold = { readonly term: number; readonly nodeId: string };
 
 const nodesOf = ({ shards }: ClusterMap): readonly string[] => [
   ...new Set(shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
 ];
 
 /**
- * Returns the cluster map once it supports the feature. Rejects with CONFIG after `maxLevelWaitMs`; `needs` is the
+ * Returns the cluster map once it supports the feature. Rejects with CONFIG after `maxLevelWaitMs`; `messagePrefix` is the
  * start of that message.
  */
 export async function mapWithFeature(
-  { client, clock }: Pick<CutParts, 'client' | 'clock'>,
+  { client, clock }: Pick<CutDeps, 'client' | 'clock'>,
   feature: Feature,
-  needs: string,
+  messagePrefix: string,
 ): Promise<ClusterMap> {
-  for (const untilMs = clock.nowMs() + maxLevelWaitMs; ; await pause(clock, lookEveryMs)) {
+  for (const deadlineMs = clock.nowMs() + maxLevelWaitMs; ; await pause(clock, pollIntervalMs)) {
     const { map } = await client.map();
-    if (supports(levelOf(map), feature)) return map;
-    if (clock.nowMs() < untilMs) continue;
-    const message = `${needs} feature level ${levelFor(feature)}, but the cluster is at level ${levelOf(map)}. Finish upgrading the nodes; \`kvctl cluster status\` shows what is left`;
+    if (supports(featureLevelOf(map), feature)) return map;
+    if (clock.nowMs() < deadlineMs) continue;
+    const message = `${messagePrefix} feature level ${levelFor(feature)}, but the cluster is at level ${featureLevelOf(map)}. Finish upgrading the nodes; \`kvctl cluster status\` shows what is left`;
     throw new RingraftError('CONFIG', message);
   }
 }
 
 /** If all attempts fail, rejects with BUSY and the reason of the last failure. */
-export async function takeCut(parts: CutParts): Promise<Cut> {
-  const { clock, signal } = parts;
+export async function takeCut(deps: CutDeps): Promise<BackupCut> {
+  const { clock, signal } = deps;
   let failure: unknown;
   // The cuts of failed attempts are added, so that the shards forget them too.
-  const over = [...(parts.over ?? [])];
+  const obsoleteCuts = [...(deps.obsoleteCuts ?? [])];
   for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
-    const map = await mapWithFeature(parts, 'backups', 'backups require');
-    const attempt = new Attempt({ ...parts, over }, map, tries);
+    const map = await mapWithFeature(deps, 'backups', 'backups require');
+    const attempt = new CutAttempt({ ...deps, obsoleteCuts }, map, tries);
     try {
       return await attempt.run();
     } catch (error) {
       if (!isRingraftError(error) || error.code === 'DENIED') throw error;
       failure = error;
-      attempt.giveUp();
-      over.push(attempt.cut);
+      attempt.abort();
+      obsoleteCuts.push(attempt.cut);
     }
     await pause(clock, backoff.delayMs(tries));
   }
@@ -117,109 +121,117 @@ export async function takeCut(parts: CutParts): Promise<Cut> {
   );
 }
 
-class Attempt {
+class CutAttempt {
   readonly cut: string;
   private readonly nodes: readonly string[];
 
   constructor(
-    private readonly parts: CutParts,
+    private readonly deps: CutDeps,
     private readonly map: ClusterMap,
     private readonly tries: number,
   ) {
-    this.cut = randomId(parts.random).toString('hex');
+    this.cut = randomId(deps.random).toString('hex');
     this.nodes = nodesOf(map);
   }
 
   /** Whether shards remember the cuts of earlier backups. */
-  private get knowsCuts(): boolean {
-    return supports(levelOf(this.map), 'incrementalBackups');
+  private get supportsIncremental(): boolean {
+    return supports(featureLevelOf(this.map), 'incrementalBackups');
   }
 
-  giveUp(): void {
-    void this.askAll(this.nodes, () => ({ op: 'letGo', cut: this.cut }));
+  abort(): void {
+    void this.sendToAll(this.nodes, () => ({ op: 'letGo', cut: this.cut }));
   }
 
-  async run(): Promise<Cut> {
+  async run(): Promise<BackupCut> {
     const { cut, map } = this;
-    const { clock, over = [] } = this.parts;
-    const askedMs = clock.nowMs();
-    await this.askAll(this.nodes, () => ({ op: 'copies', cut }));
-    const tripMs = clock.nowMs() - askedMs;
-    const forMs = Math.ceil(new Backoff(minHoldMs + 3 * Math.min(tripMs, 300), maxHoldMs).delayMs(this.tries));
-    const held = await this.hold(forMs);
+    const { clock, obsoleteCuts = [] } = this.deps;
+    const sentMs = clock.nowMs();
+    await this.sendToAll(this.nodes, () => ({ op: 'copies', cut }));
+    const roundTripMs = clock.nowMs() - sentMs;
+    const forMs = Math.ceil(new Backoff(minHoldMs + 3 * Math.min(roundTripMs, 300), maxHoldMs).delayMs(this.tries));
+    const holds = await this.holdShards(forMs);
     const takenAtMs = clock.wallMs();
-    const byNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
-    for (const [at, { id, replicas }] of map.shards.entries()) {
-      const { term, nodeId } = held.get(id) as Held;
+    const shardsByNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
+    for (const [index, { id, replicas }] of map.shards.entries()) {
+      const { term, nodeId } = holds.get(id) as ShardHold;
       // Followers keep the checkpoints, round-robin, to spare the leaders.
-      const others = replicas.filter((replica) => replica.nodeId !== nodeId);
-      const keeper = others[(at + this.tries) % Math.max(1, others.length)];
-      const shard = { shardId: id, term, ...(keeper === undefined ? {} : { nodeId: keeper.nodeId }) };
-      byNode.set(nodeId, [...(byNode.get(nodeId) ?? []), shard]);
+      const followers = replicas.filter((replica) => replica.nodeId !== nodeId);
+      const checkpointReplica = followers[(index + this.tries) % Math.max(1, followers.length)];
+      const shard = {
+        shardId: id,
+        term,
+        ...(checkpointReplica === undefined ? {} : { nodeId: checkpointReplica.nodeId }),
+      };
+      shardsByNode.set(nodeId, [...(shardsByNode.get(nodeId) ?? []), shard]);
     }
-    const answers = await this.askAll([...byNode.keys()], (node) => ({
+    const responses = await this.sendToAll([...shardsByNode.keys()], (node) => ({
       op: 'cut',
       cut,
-      shards: byNode.get(node) ?? [],
-      ...(this.knowsCuts && over.length > 0 ? { over } : {}),
+      shards: shardsByNode.get(node) ?? [],
+      ...(this.supportsIncremental && obsoleteCuts.length > 0 ? { over: obsoleteCuts } : {}),
     }));
-    const barriers = [...answers.values()].flatMap((answer) => ('cut' in answer ? answer.cut : []));
-    this.expectAll('did not record the backup position in time', (id) =>
+    const barriers = [...responses.values()].flatMap((response) => ('cut' in response ? response.cut : []));
+    this.requireAllShards('did not record the backup position in time', (id) =>
       barriers.some(({ shardId }) => shardId === id),
     );
-    return { name: cut, takenAtMs, copies: await this.copiesAfter(barriers) };
+    return { name: cut, takenAtMs, copies: await this.waitForCheckpoints(barriers) };
   }
 
   /** Resolves as soon as every shard is held, so that a dead node does not delay the cut. */
-  private async hold(forMs: number): Promise<ReadonlyMap<number, Held>> {
+  private async holdShards(forMs: number): Promise<ReadonlyMap<number, ShardHold>> {
     const { cut, map, nodes } = this;
-    const held = new Map<number, Held>();
+    const holds = new Map<number, ShardHold>();
     await new Promise<void>((resolve) => {
-      void this.askAll(
+      void this.sendToAll(
         nodes,
         () => ({ op: 'hold', cut, forMs }),
         forMs,
-        (nodeId, answer) => {
-          for (const { shardId, term } of 'held' in answer ? answer.held : []) {
+        (nodeId, response) => {
+          for (const { shardId, term } of 'held' in response ? response.held : []) {
             // The highest term wins, because a deposed leader may still claim to lead.
-            if (term > (held.get(shardId)?.term ?? 0)) held.set(shardId, { term, nodeId });
+            if (term > (holds.get(shardId)?.term ?? 0)) holds.set(shardId, { term, nodeId });
           }
-          if (map.shards.every(({ id }) => held.has(id))) resolve();
+          if (map.shards.every(({ id }) => holds.has(id))) resolve();
         },
       ).then(() => resolve());
     });
-    this.expectAll('has no leader, or its leader did not respond', (id) => held.has(id));
-    return held;
+    this.requireAllShards('has no leader, or its leader did not respond', (id) => holds.has(id));
+    return holds;
   }
 
-  private expectAll(what: string, isThere: (shardId: number) => boolean): void {
-    const missing = this.map.shards.find(({ id }) => !isThere(id));
-    if (missing !== undefined) throw new RingraftError('BUSY', `shard ${missing.id} ${what}`);
+  private requireAllShards(problem: string, isSatisfied: (shardId: number) => boolean): void {
+    const missingShard = this.map.shards.find(({ id }) => !isSatisfied(id));
+    if (missingShard !== undefined) throw new RingraftError('BUSY', `shard ${missingShard.id} ${problem}`);
   }
 
   /** Waits until every shard has a checkpoint at its barrier, and returns their descriptions. */
-  private async copiesAfter(barriers: readonly CutShard[]): Promise<readonly ShardCheckpoint[]> {
+  private async waitForCheckpoints(barriers: readonly CutShard[]): Promise<readonly ShardCheckpoint[]> {
     const { cut } = this;
-    const { clock, base } = this.parts;
-    const question = { op: 'copies', cut, ...(this.knowsCuts && base !== undefined ? { base } : {}) } as const;
-    const keepers = [...new Set<string>(barriers.map(({ nodeId }) => nodeId))];
-    const untilMs = clock.nowMs() + maxCopyMs;
+    const { clock, base } = this.deps;
+    const request = { op: 'copies', cut, ...(this.supportsIncremental && base !== undefined ? { base } : {}) } as const;
+    const checkpointNodes = [...new Set<string>(barriers.map(({ nodeId }) => nodeId))];
+    const deadlineMs = clock.nowMs() + checkpointTimeoutMs;
     for (;;) {
-      const found: Omit<ShardCheckpoint, 'arc'>[] = [];
-      for (const [nodeId, answer] of await this.askAll(keepers, () => question)) {
-        for (const copy of 'copies' in answer ? answer.copies : []) found.push({ ...copy, nodeId });
+      const reportedCheckpoints: Omit<ShardCheckpoint, 'arc'>[] = [];
+      for (const [nodeId, response] of await this.sendToAll(checkpointNodes, () => request)) {
+        for (const checkpoint of 'copies' in response ? response.copies : [])
+          reportedCheckpoints.push({ ...checkpoint, nodeId });
       }
-      const copies = barriers.flatMap(
+      const checkpoints = barriers.flatMap(
         ({ shardId, index, term }) =>
-          found.find((copy) => copy.shardId === shardId && copy.index === index && copy.term === term) ?? [],
+          reportedCheckpoints.find(
+            (checkpoint) => checkpoint.shardId === shardId && checkpoint.index === index && checkpoint.term === term,
+          ) ?? [],
       );
-      if (copies.length === barriers.length) return copies.map((copy) => ({ ...copy, arc: this.arcOf(copy) }));
-      if (clock.nowMs() >= untilMs) {
-        this.expectAll('did not prepare its data for the backup in time', (id) =>
-          copies.some(({ shardId }) => shardId === id),
+      if (checkpoints.length === barriers.length)
+        return checkpoints.map((checkpoint) => ({ ...checkpoint, arc: this.arcOf(checkpoint) }));
+      if (clock.nowMs() >= deadlineMs) {
+        this.requireAllShards('did not prepare its data for the backup in time', (id) =>
+          checkpoints.some(({ shardId }) => shardId === id),
         );
       }
-      await pause(clock, lookEveryMs);
+      await pause(clock, pollIntervalMs);
     }
   }
 
@@ -234,24 +246,24 @@ class Attempt {
    * Sends a request to each node, and returns the successful responses. Rejects only on an error that is not a
    * `RingraftError`.
    */
-  private async askAll(
+  private async sendToAll(
     nodes: readonly string[],
     request: (node: string) => BackupRequest,
     timeoutMs = requestTimeoutMs,
-    onAnswer: (node: string, answer: BackupAnswer) => void = () => {},
-  ): Promise<Answers> {
-    const answers = new Map<string, BackupAnswer>();
+    onResponse: (node: string, response: BackupAnswer) => void = () => {},
+  ): Promise<ResponsesByNode> {
+    const responses = new Map<string, BackupAnswer>();
     await Promise.all(
       nodes.map(async (node) => {
         try {
-          const answer = await this.parts.client.askForBackup(node, request(node), timeoutMs);
-          answers.set(node, answer);
-          onAnswer(node, answer);
+          const response = await this.deps.client.askForBackup(node, request(node), timeoutMs);
+          responses.set(node, response);
+          onResponse(node, response);
         } catch (error) {
           if (!isRingraftError(error)) throw error;
         }
       }),
     );
-    return answers;
+    return responses;
   }
 }

@@ -2,10 +2,10 @@
 import { createHash } from 'node:crypto';
 import type { Storage } from '../backup-targets/index.js';
 import { gzip } from './gzip.js';
-import { type BackupFile, type FileContent, fileOf } from './manifest.js';
+import { type BackupFile, type FileContent, filePathOf } from './manifest.js';
 
 /** The uncompressed size at which a file is closed. */
-const fileBytes = 8 * 1024 * 1024;
+const maxFileBytes = 8 * 1024 * 1024;
 
 export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
@@ -16,19 +16,19 @@ class PendingFile {
   records = 0;
 
   add(lines: Buffer, records: number): Promise<void> {
-    this.noteBuckets(lines.toString('latin1'));
+    this.recordBuckets(lines.toString('latin1'));
     this.lineBytes += lines.length;
     this.records += records;
     return this.writer.write(lines);
   }
 
   /** Lines of one bucket come in long runs, which a search for the next other bucket skips. */
-  private noteBuckets(text: string): void {
+  private recordBuckets(text: string): void {
     let pattern = /(?:^|\n)\{"bucket":(\d+)/g;
-    for (let found = pattern.exec(text); found !== null; found = pattern.exec(text)) {
+    for (let match = pattern.exec(text); match !== null; match = pattern.exec(text)) {
       const { lastIndex } = pattern;
-      this.buckets.add(Number(found[1]));
-      pattern = new RegExp(`\\n\\{"bucket":(?!${found[1]},)(\\d+)`, 'g');
+      this.buckets.add(Number(match[1]));
+      pattern = new RegExp(`\\n\\{"bucket":(?!${match[1]},)(\\d+)`, 'g');
       pattern.lastIndex = lastIndex;
     }
   }
@@ -39,36 +39,36 @@ class PendingFile {
 }
 
 export class FileWriter {
-  private begun: PendingFile | undefined;
+  private pendingFile: PendingFile | undefined;
 
   constructor(
-    private readonly files: Storage,
+    private readonly storage: Storage,
     private readonly id: string,
-    private readonly holds: FileContent,
+    private readonly contentKind: FileContent,
     /** Returns a file name that no other writer uses. */
-    private readonly nextName: () => string,
+    private readonly nextFileName: () => string,
   ) {}
 
   /** Appends lines. If they fill the current file, stores that file and returns its manifest entry. */
   async add(lines: Buffer, records: number): Promise<BackupFile | undefined> {
     if (records === 0) return undefined;
-    this.begun ??= new PendingFile();
-    await this.begun.add(lines, records);
-    return this.begun.lineBytes >= fileBytes ? this.finish() : undefined;
+    this.pendingFile ??= new PendingFile();
+    await this.pendingFile.add(lines, records);
+    return this.pendingFile.lineBytes >= maxFileBytes ? this.finish() : undefined;
   }
 
   /** Stores the current file and returns its manifest entry, or undefined if no lines are pending. */
   async finish(): Promise<BackupFile | undefined> {
-    const { begun } = this;
-    if (begun === undefined) return undefined;
-    this.begun = undefined;
-    const { records, buckets } = begun;
-    const bytes = await begun.end();
-    const name = this.nextName();
-    await this.files.put(fileOf(this.id, name), bytes);
+    const { pendingFile } = this;
+    if (pendingFile === undefined) return undefined;
+    this.pendingFile = undefined;
+    const { records, buckets } = pendingFile;
+    const bytes = await pendingFile.end();
+    const name = this.nextFileName();
+    await this.storage.put(filePathOf(this.id, name), bytes);
     return {
       name,
-      holds: this.holds,
+      holds: this.contentKind,
       records,
       bytes: bytes.length,
       sha256: sha256Of(bytes),

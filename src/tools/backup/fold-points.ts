@@ -7,117 +7,123 @@
  */
 import type { RingraftClient } from '../../client/core/index.js';
 import { MemoryStorage } from '../backup-targets/index.js';
-import type { Chain } from './chain.js';
+import type { BackupChain } from './chain.js';
 import { copyLeaderless } from './contents.js';
-import type { CopyingParts } from './copying.js';
-import { newId } from './create.js';
+import type { CopyingDeps } from './copying.js';
+import { newBackupId } from './create.js';
 import { FileWriter } from './file-writer.js';
 import { LatestLines } from './latest-lines.js';
 import {
   type BackupFile,
+  type ChainLayer,
   encodeJson,
   type FileContent,
   formatVersion,
-  type Layer,
   type Manifest,
-  manifestOf,
+  manifestPathOf,
 } from './manifest.js';
-import { wholeBuckets } from './moment.js';
+import { bucketsToCopyInFull } from './moment.js';
 import { readLines } from './reading.js';
-import type { Line } from './records.js';
-import { removeBackup, startHeartbeat, Unfinished } from './unfinished.js';
+import type { BackupLine } from './records.js';
+import { ProgressFile, removeBackup, startHeartbeat } from './unfinished.js';
 
 /**
  * The capacity of an in-memory storage. Copying leaderless buckets writes a progress file, which a fold never reads and
  * so keeps there.
  */
-const notesBytes = 64 * 1024 * 1024;
+const progressStorageBytes = 64 * 1024 * 1024;
 
-export type FoldParts = Omit<CopyingParts, 'client' | 'onRecords'> & { readonly client: RingraftClient };
+export type FoldDeps = Omit<CopyingDeps, 'client' | 'onRecords'> & { readonly client: RingraftClient };
 
-class Files {
-  readonly all: BackupFile[] = [];
+class FoldedFiles {
+  readonly writtenFiles: BackupFile[] = [];
   private readonly writers = new Map<FileContent, FileWriter>();
 
   constructor(
-    private readonly parts: Pick<FoldParts, 'store'>,
+    private readonly deps: Pick<FoldDeps, 'store'>,
     private readonly id: string,
   ) {}
 
-  async add(holds: FileContent, lines: readonly Line[]): Promise<void> {
+  async add(contentKind: FileContent, lines: readonly BackupLine[]): Promise<void> {
     const writer =
-      this.writers.get(holds) ??
-      new FileWriter(this.parts.store, this.id, holds, () => `${holds}-${this.all.length + 1}.ndjson.gz`);
-    this.writers.set(holds, writer);
+      this.writers.get(contentKind) ??
+      new FileWriter(
+        this.deps.store,
+        this.id,
+        contentKind,
+        () => `${contentKind}-${this.writtenFiles.length + 1}.ndjson.gz`,
+      );
+    this.writers.set(contentKind, writer);
     const text = lines.map((line) => `${JSON.stringify(line)}\n`).join('');
-    this.note(await writer.add(Buffer.from(text), lines.length));
+    this.recordFile(await writer.add(Buffer.from(text), lines.length));
   }
 
-  private note(file: BackupFile | undefined): void {
-    if (file !== undefined) this.all.push(file);
+  private recordFile(file: BackupFile | undefined): void {
+    if (file !== undefined) this.writtenFiles.push(file);
   }
 
   async finish(): Promise<readonly BackupFile[]> {
-    for (const writer of this.writers.values()) this.note(await writer.finish());
-    return this.all;
+    for (const writer of this.writers.values()) this.recordFile(await writer.finish());
+    return this.writtenFiles;
   }
 }
 
 /** `chain` has the last restore point to fold, and the points and backups that it builds on. */
-export async function foldPoints(parts: FoldParts, chain: Chain, base: Manifest): Promise<Manifest> {
-  const { store } = parts;
-  const { isLedAlone: _, ...last } = chain.newest.manifest;
-  const id = await newId(parts, last.takenAtMs);
+export async function foldPoints(deps: FoldDeps, chain: BackupChain, base: Manifest): Promise<Manifest> {
+  const { store } = deps;
+  const { isLedAlone: _, ...lastManifest } = chain.newest.manifest;
+  const id = await newBackupId(deps, lastManifest.takenAtMs);
   // If the fold is interrupted, the next `prune` removes its files.
-  const mark = await startHeartbeat(store, id, parts.clock);
+  const heartbeat = await startHeartbeat(store, id, deps.clock);
   try {
-    const manifest = await foldInto(parts, chain, base, { ...last, id });
-    await mark.stop();
+    const manifest = await foldInto(deps, chain, base, { ...lastManifest, id });
+    await heartbeat.stop();
     return manifest;
   } catch (error) {
-    await mark.stop().catch(() => {});
+    await heartbeat.stop().catch(() => {});
     await removeBackup(store, id).catch(() => {});
     throw error;
   }
 }
 
-async function foldInto(parts: FoldParts, chain: Chain, base: Manifest, last: Manifest): Promise<Manifest> {
-  const { store } = parts;
-  const { id } = last;
-  const files = new Files(parts, id);
-  const points = chain.length - 1 - (base.bases?.length ?? 0);
-  const latest = new LatestLines(points);
+async function foldInto(deps: FoldDeps, chain: BackupChain, base: Manifest, lastManifest: Manifest): Promise<Manifest> {
+  const { store } = deps;
+  const { id } = lastManifest;
+  const files = new FoldedFiles(deps, id);
+  const pointCount = chain.length - 1 - (base.bases?.length ?? 0);
+  const latestLines = new LatestLines(pointCount);
   for await (const layer of chain.layers()) {
     if (layer.manifest.id === base.id) break;
-    if (layer === chain.newest) await addAll(files, layer, 'leases', () => true);
-    await addAll(files, layer, 'keys', (line) => latest.take(line));
-    await addAll(files, layer, 'gone', (line) => latest.forget(line));
-    latest.next(layer.manifest);
+    if (layer === chain.newest) await addLayerLines(files, layer, 'leases', () => true);
+    await addLayerLines(files, layer, 'keys', (line) => latestLines.acceptIfLatest(line));
+    await addLayerLines(files, layer, 'gone', (line) => latestLines.supersede(line));
+    latestLines.nextLayer(layer.manifest);
   }
-  const about = { ...last, version: formatVersion, bases: [base.id, ...(base.bases ?? [])] };
-  const noted = await Unfinished.begin(new MemoryStorage(notesBytes), about, {
+  const baseManifest = { ...lastManifest, version: formatVersion, bases: [base.id, ...(base.bases ?? [])] };
+  const progressFile = await ProgressFile.begin(new MemoryStorage(progressStorageBytes), baseManifest, {
     name: id,
-    takenAtMs: last.takenAtMs,
+    takenAtMs: lastManifest.takenAtMs,
     copies: [],
   });
-  const silentNodes = await copyLeaderless({ ...parts, onRecords: () => {} }, noted);
+  const silentNodes = await copyLeaderless({ ...deps, onRecords: () => {} }, progressFile);
   const manifest = {
-    ...about,
-    whole: { arcs: [], buckets: wholeBuckets(base, last.buckets) },
+    ...baseManifest,
+    whole: { arcs: [], buckets: bucketsToCopyInFull(base, lastManifest.buckets) },
     ...(silentNodes.length === 0 ? {} : { silentNodes }),
-    files: [...(await files.finish()), ...noted.manifest.files],
+    files: [...(await files.finish()), ...progressFile.manifest.files],
   };
-  await store.put(manifestOf(id), encodeJson(manifest));
+  await store.put(manifestPathOf(id), encodeJson(manifest));
   return manifest;
 }
 
-async function addAll(
-  files: Files,
-  layer: Layer,
-  holds: FileContent,
-  isWanted: (line: Line) => boolean,
+async function addLayerLines(
+  files: FoldedFiles,
+  layer: ChainLayer,
+  contentKind: FileContent,
+  shouldInclude: (line: BackupLine) => boolean,
 ): Promise<void> {
   for (const file of layer.manifest.files) {
-    if (file.holds === holds) await files.add(holds, [...(await readLines(layer, file))].filter(isWanted));
+    if (file.holds === contentKind)
+      await files.add(contentKind, [...(await readLines(layer, file))].filter(shouldInclude));
   }
 }

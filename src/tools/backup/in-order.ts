@@ -1,18 +1,18 @@
 /** A concurrent `map` that keeps the order of the results. Concurrency hides the latency of storage such as S3. */
-const atOnce = 8;
+const maxConcurrency = 8;
 
-export async function inOrder<From, To>(
+export async function mapConcurrently<From, To>(
   items: readonly From[],
   work: (item: From) => Promise<To>,
 ): Promise<readonly To[]> {
-  const done = new Array<To>(items.length);
-  let next = 0;
+  const results = new Array<To>(items.length);
+  let nextIndex = 0;
   const worker = async (): Promise<void> => {
-    while (next < items.length) {
-      const at = next++;
-      done[at] = await work(items[at] as From);
+    while (nextIndex < items.length) {
+      const index = nextIndex++;
+      results[index] = await work(items[index] as From);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(atOnce, items.length) }, worker));
-  return done;
+  await Promise.all(Array.from({ length: Math.min(maxConcurrency, items.length) }, worker));
+  return results;
 }

@@ -5,12 +5,12 @@
 import { createHash } from 'node:crypto';
 
 const wordsPerKey = 4;
-const firstSlots = 1024;
+const initialSlots = 1024;
 /** The load factor at which the table doubles. */
 const maxLoadFactor = 0.6;
 
 export class KeySet {
-  private words = new Uint32Array(firstSlots * wordsPerKey);
+  private words = new Uint32Array(initialSlots * wordsPerKey);
   size = 0;
 
   private get slots(): number {
@@ -18,18 +18,18 @@ export class KeySet {
   }
 
   /** Returns the offset of the slot that holds the hash, or of the free slot where it belongs. */
-  private placeOf(hash: Uint32Array): number {
+  private slotOffsetOf(hash: Uint32Array): number {
     const { words, slots } = this;
     for (let slot = (hash[0] as number) % slots; ; slot = (slot + 1) % slots) {
-      const at = slot * wordsPerKey;
-      const isFree = words[at + 3] === 0;
-      if (isFree) return at;
-      if (hash.every((word, offset) => words[at + offset] === word)) return at;
+      const slotOffset = slot * wordsPerKey;
+      const isFree = words[slotOffset + 3] === 0;
+      if (isFree) return slotOffset;
+      if (hash.every((word, offset) => words[slotOffset + offset] === word)) return slotOffset;
     }
   }
 
   has(bucket: number, key: Buffer): boolean {
-    return this.words[this.placeOf(hashOf(bucket, key)) + 3] !== 0;
+    return this.words[this.slotOffsetOf(hashOf(bucket, key)) + 3] !== 0;
   }
 
   add(bucket: number, key: Buffer): void {
@@ -38,17 +38,17 @@ export class KeySet {
   }
 
   private put(hash: Uint32Array): void {
-    const at = this.placeOf(hash);
-    if (this.words[at + 3] === 0) this.size++;
-    this.words.set(hash, at);
+    const slotOffset = this.slotOffsetOf(hash);
+    if (this.words[slotOffset + 3] === 0) this.size++;
+    this.words.set(hash, slotOffset);
   }
 
   private grow(): void {
-    const old = this.words;
-    this.words = new Uint32Array(old.length * 2);
+    const oldWords = this.words;
+    this.words = new Uint32Array(oldWords.length * 2);
     this.size = 0;
-    for (let at = 0; at < old.length; at += wordsPerKey) {
-      if (old[at + 3] !== 0) this.put(old.subarray(at, at + wordsPerKey));
+    for (let slotOffset = 0; slotOffset < oldWords.length; slotOffset += wordsPerKey) {
+      if (oldWords[slotOffset + 3] !== 0) this.put(oldWords.subarray(slotOffset, slotOffset + wordsPerKey));
     }
   }
 }

@@ -4,33 +4,33 @@
  */
 import { hasCode, noResponseCodes, pause, RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';
-import { type CopyingParts, pieceIn, type Stream } from './copying.js';
+import { type CopyingDeps, decodeChunk, type LineStream } from './copying.js';
 
 const requestTimeoutMs = 10_000;
 const maxTries = 20;
 const retryMs = 300;
 
-/** Any of `nodes` can coordinate the read. `onSilent` gets the nodes that did not respond to the coordinator. */
+/** Any of `nodes` can coordinate the read. `onUnresponsive` gets the nodes that did not respond to the coordinator. */
 export const leaderlessStream = (
-  { client, clock }: Pick<CopyingParts, 'client' | 'clock'>,
+  { client, clock }: Pick<CopyingDeps, 'client' | 'clock'>,
   nodes: readonly string[],
   { id: bucket }: ShownBucket,
-  onSilent: (nodes: readonly string[]) => void,
-): Stream => ({
+  onUnresponsive: (nodes: readonly string[]) => void,
+): LineStream => ({
   name: `bucket/${bucket}`,
   read: async (after) => {
     const request = { op: 'mergedKeys', bucket, ...(after === undefined ? {} : { after }) } as const;
     let failure: unknown;
     for (let tries = 0; tries < maxTries; tries++) {
       try {
-        const answer = await client.askForBackup(nodes[tries % nodes.length] as string, request, requestTimeoutMs);
-        if (!('lines' in answer))
+        const response = await client.askForBackup(nodes[tries % nodes.length] as string, request, requestTimeoutMs);
+        if (!('lines' in response))
           throw new RingraftError(
             'BAD_REQUEST',
             'a node sent an unexpected response to a backup request; check that kvctl and the nodes run compatible releases',
           );
-        onSilent(answer.piece.silent ?? []);
-        return pieceIn(answer.piece, answer.lines);
+        onUnresponsive(response.piece.silent ?? []);
+        return decodeChunk(response.piece, response.lines);
       } catch (error) {
         if (!hasCode(error, noResponseCodes, 'NOT_FOUND')) throw error;
         failure = error;

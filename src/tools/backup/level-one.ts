@@ -7,14 +7,14 @@
  * 3. The manifest names every range that was not read.
  */
 import { RingraftError } from '../../base/index.js';
-import { type ShownBucket, shownBucket } from '../../client/admin/index.js';
+import { type ShownBucket, toBucketDescription } from '../../client/admin/index.js';
 import type { ScanItem } from '../../client/core/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Catalog, isUnderAnotherKey } from './catalog.js';
 import { checkSameCluster, identityOf } from './cluster-identity.js';
-import { type CreateParts, newId } from './create.js';
+import { type CreateDeps, newBackupId } from './create.js';
 import { FileWriter } from './file-writer.js';
-import { inOrder } from './in-order.js';
+import { mapConcurrently } from './in-order.js';
 import { leaderlessStream } from './leaderless-keys.js';
 import {
   type BackupFile,
@@ -22,9 +22,9 @@ import {
   levelOneFormatVersion,
   type Manifest,
   type MissingRange,
-  manifestOf,
+  manifestPathOf,
 } from './manifest.js';
-import { keptSettings } from './settings.js';
+import { settingsForBackup } from './settings.js';
 import { removeBackup, startHeartbeat } from './unfinished.js';
 
 /** The replicas that are still running. */
@@ -41,32 +41,36 @@ export type SurvivingReplicas = {
   scan(bucket: ShownBucket): AsyncIterable<ScanItem>;
 };
 
-export type LevelOneParts = Pick<CreateParts, 'client' | 'clock' | 'signal' | 'store' | 'cluster'> & {
+export type LevelOneDeps = Pick<CreateDeps, 'client' | 'clock' | 'signal' | 'store' | 'cluster'> & {
   readonly survivors: SurvivingReplicas;
   /** The rate limiter. It is called with the size of each chunk of lines, and may delay the next chunk. */
-  readonly pace?: ((bytes: number) => Promise<unknown>) | undefined;
+  readonly throttle?: ((bytes: number) => Promise<unknown>) | undefined;
 };
 
-type Piece = { readonly lines: Buffer; readonly records: number };
-type Findings = { revision: number; leasedLeftOut: number; readonly silentNodes: Set<string> };
+type LineChunk = { readonly lines: Buffer; readonly records: number };
+type ScanFindings = { revision: number; leasedLeftOut: number; readonly silentNodes: Set<string> };
 
-const pieceLength = 256 * 1024;
+const chunkLength = 256 * 1024;
 
-async function* ledPieces({ survivors }: LevelOneParts, bucket: ShownBucket, found: Findings): AsyncGenerator<Piece> {
+async function* raftBucketChunks(
+  { survivors }: LevelOneDeps,
+  bucket: ShownBucket,
+  findings: ScanFindings,
+): AsyncGenerator<LineChunk> {
   let text = '';
   let records = 0;
   for await (const item of survivors.scan(bucket)) {
     const { key, value, revision, expiresAtMs, lease } = item;
-    found.revision = Math.max(found.revision, revision);
+    findings.revision = Math.max(findings.revision, revision);
     // Leased keys are left out: a scan does not return the TTL of a lease, and the key must not become permanent.
     if (lease !== undefined) {
-      found.leasedLeftOut++;
+      findings.leasedLeftOut++;
       continue;
     }
     const [keyB64, valueB64] = [key.toString('base64'), value.toString('base64')];
     text += `${JSON.stringify({ bucket: bucket.id, keyB64, valueB64, revision, expiresAtMs })}\n`;
     records++;
-    if (text.length < pieceLength) continue;
+    if (text.length < chunkLength) continue;
     yield { lines: Buffer.from(text), records };
     text = '';
     records = 0;
@@ -74,33 +78,38 @@ async function* ledPieces({ survivors }: LevelOneParts, bucket: ShownBucket, fou
   yield { lines: Buffer.from(text), records };
 }
 
-async function* leaderlessPieces(parts: LevelOneParts, bucket: ShownBucket, found: Findings): AsyncGenerator<Piece> {
-  const stream = leaderlessStream(parts, parts.survivors.nodes, bucket, (silent) => {
-    for (const node of silent) found.silentNodes.add(node);
+async function* leaderlessChunks(
+  deps: LevelOneDeps,
+  bucket: ShownBucket,
+  findings: ScanFindings,
+): AsyncGenerator<LineChunk> {
+  const stream = leaderlessStream(deps, deps.survivors.nodes, bucket, (unresponsiveNodes) => {
+    for (const node of unresponsiveNodes) findings.silentNodes.add(node);
   });
-  let after: string | undefined;
+  let cursor: string | undefined;
   do {
-    const piece = await stream.read(after);
-    yield piece;
-    after = piece.next;
-  } while (after !== undefined);
+    const chunk = await stream.read(cursor);
+    yield chunk;
+    cursor = chunk.next;
+  } while (cursor !== undefined);
 }
 
 async function copyBuckets(
-  parts: LevelOneParts,
+  deps: LevelOneDeps,
   { id, buckets }: Pick<Manifest, 'id' | 'buckets'>,
-  found: Findings,
+  findings: ScanFindings,
 ): Promise<readonly BackupFile[]> {
   const files: (BackupFile | undefined)[] = [];
-  let count = 0;
+  let fileCount = 0;
   for (const bucket of buckets) {
-    const holds = bucket.mode === 'leaderless' ? 'merging' : 'keys';
-    const writer = new FileWriter(parts.store, id, holds, () => `${holds}-${++count}.ndjson.gz`);
-    const pieces = holds === 'keys' ? ledPieces(parts, bucket, found) : leaderlessPieces(parts, bucket, found);
-    for await (const { lines, records } of pieces) {
-      if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    const contentKind = bucket.mode === 'leaderless' ? 'merging' : 'keys';
+    const writer = new FileWriter(deps.store, id, contentKind, () => `${contentKind}-${++fileCount}.ndjson.gz`);
+    const chunks =
+      contentKind === 'keys' ? raftBucketChunks(deps, bucket, findings) : leaderlessChunks(deps, bucket, findings);
+    for await (const { lines, records } of chunks) {
+      if (deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
       files.push(await writer.add(lines, records));
-      await parts.pace?.(lines.length);
+      await deps.throttle?.(lines.length);
     }
     files.push(await writer.finish());
   }
@@ -120,31 +129,31 @@ function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
  * Whether the storage has consistent backups. A level-one backup must not be put beside them: it would be restored by
  * default, and older releases could not list the directory.
  */
-export async function hasOrdinaryBackups(store: LevelOneParts['store']): Promise<boolean> {
+export async function hasConsistentBackups(store: LevelOneDeps['store']): Promise<boolean> {
   const catalog = await Catalog.open(store);
-  const known = await inOrder(catalog.ids, (id) => catalog.entry(id));
+  const backups = await mapConcurrently(catalog.ids, (id) => catalog.entry(id));
   // A finished backup with another encryption key may be a consistent one.
-  return known.some((one) =>
-    one.manifest === undefined
-      ? isUnderAnotherKey(one) && catalog.sizes.has(manifestOf(one.id))
-      : one.manifest.consistency !== 'one',
+  return backups.some((backup) =>
+    backup.manifest === undefined
+      ? isUnderAnotherKey(backup) && catalog.sizes.has(manifestPathOf(backup.id))
+      : backup.manifest.consistency !== 'one',
   );
 }
 
-export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manifest> {
-  const { store, clock, cluster, survivors } = parts;
+export async function createLevelOneBackup(deps: LevelOneDeps): Promise<Manifest> {
+  const { store, clock, cluster, survivors } = deps;
   const { map } = survivors;
   const buckets = map.buckets
     .filter(({ isRemoved }) => !isRemoved)
-    .map((one) => withUncheckedIndexes(shownBucket(one)));
+    .map((bucket) => withUncheckedIndexes(toBucketDescription(bucket)));
   survivors.check(buckets);
   const takenAtMs = clock.wallMs();
-  const id = await newId(parts, takenAtMs);
-  const found: Findings = { revision: 0, leasedLeftOut: 0, silentNodes: new Set() };
-  const mark = await startHeartbeat(store, id, clock);
+  const id = await newBackupId(deps, takenAtMs);
+  const findings: ScanFindings = { revision: 0, leasedLeftOut: 0, silentNodes: new Set() };
+  const heartbeat = await startHeartbeat(store, id, clock);
   try {
-    const files = await copyBuckets(parts, { id, buckets }, found);
-    checkSameCluster(identityOf(map), identityOf((await parts.client.map()).map));
+    const files = await copyBuckets(deps, { id, buckets }, findings);
+    checkSameCluster(identityOf(map), identityOf((await deps.client.map()).map));
     const manifest: Manifest = {
       format: 'ringraft-backup',
       version: levelOneFormatVersion,
@@ -154,20 +163,20 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
       ...identityOf(map),
       takenAtMs,
       shards: map.shards.length,
-      revision: found.revision + 1,
+      revision: findings.revision + 1,
       buckets,
-      settings: keptSettings(map.settings),
+      settings: settingsForBackup(map.settings),
       files,
       ...(survivors.missing.length > 0 && { missing: survivors.missing }),
-      ...(found.leasedLeftOut > 0 && { leasedLeftOut: found.leasedLeftOut }),
-      ...(found.silentNodes.size > 0 && { silentNodes: [...found.silentNodes].sort() }),
+      ...(findings.leasedLeftOut > 0 && { leasedLeftOut: findings.leasedLeftOut }),
+      ...(findings.silentNodes.size > 0 && { silentNodes: [...findings.silentNodes].sort() }),
     };
-    await store.put(manifestOf(id), encodeJson(manifest));
+    await store.put(manifestPathOf(id), encodeJson(manifest));
     // A progress file left beside a manifest is harmless.
-    await mark.stop().catch(() => {});
+    await heartbeat.stop().catch(() => {});
     return manifest;
   } catch (error) {
-    await mark.stop().catch(() => {});
+    await heartbeat.stop().catch(() => {});
     // The first error is the one to report.
     await removeBackup(store, id).catch(() => {});
     throw error;

@@ -4,8 +4,8 @@
  */
 import { RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';
-import { isName, isSealed, type Storage } from '../backup-targets/index.js';
-import type { KeptSettings } from './settings.js';
+import { isEncryptedFile, isValidFileName, type Storage } from '../backup-targets/index.js';
+import type { BackupSettings } from './settings.js';
 
 /** The format version of incremental backups and points. A full backup has `fullFormatVersion`. */
 export const formatVersion = 2;
@@ -38,7 +38,7 @@ export type BackupFile = {
 /**
  * The ring ranges and bucket ids that an incremental backup holds in full. Their lines in older backups are ignored.
  */
-export type Whole = {
+export type FullCopies = {
   readonly arcs: readonly (readonly [start: number, end: number])[];
   readonly buckets: readonly number[];
 };
@@ -73,14 +73,14 @@ export type Manifest = {
   readonly revision: number;
   readonly buckets: readonly ShownBucket[];
   /** The cluster's settings, if they were recorded. */
-  readonly settings?: KeptSettings;
+  readonly settings?: BackupSettings;
   /** The name under which the shards remember the cut. If absent, no backup can build on this one. */
   readonly cut?: string;
   /** The generation of the cluster map. Absent if the cluster never had a forced recovery. */
   readonly generation?: number;
   /** The ids of the backups that this one builds on, newest first. Absent in a full backup. */
   readonly bases?: readonly string[];
-  readonly whole?: Whole;
+  readonly whole?: FullCopies;
   /** If true, this layer has only Raft buckets. Leaderless buckets come from the newest backup that it builds on. */
   readonly isLedAlone?: boolean;
   /** Why a full backup was taken instead of an incremental one. */
@@ -99,41 +99,42 @@ export type Manifest = {
   readonly files: readonly BackupFile[];
 };
 
-/** The temporary name of a bucket during a restore. `run` is 16 hex digits that identify the restore. */
-export const interimName = (id: number, run: string): string => `restoring-${id}-${run}`;
-export const isInterim = (name: string): boolean => /^restoring-\d+-[0-9a-f]{16}$/.test(name);
+/** The temporary name of a bucket during a restore. `runId` is 16 hex digits that identify the restore. */
+export const temporaryBucketName = (id: number, runId: string): string => `restoring-${id}-${runId}`;
+export const isTemporaryBucket = (name: string): boolean => /^restoring-\d+-[0-9a-f]{16}$/.test(name);
 
 const manifestName = 'manifest.json';
-const unfinishedName = 'unfinished.json';
+const progressFileName = 'unfinished.json';
 
-export const manifestOf = (id: string): string => `${id}/${manifestName}`;
-export const unfinishedOf = (id: string): string => `${id}/${unfinishedName}`;
-export const fileOf = (id: string, name: string): string => `${id}/${name}`;
+export const manifestPathOf = (id: string): string => `${id}/${manifestName}`;
+export const progressPathOf = (id: string): string => `${id}/${progressFileName}`;
+export const filePathOf = (id: string, name: string): string => `${id}/${name}`;
 
-export const keysIn = ({ files }: Pick<Manifest, 'files'>): number =>
+export const keyCountOf = ({ files }: Pick<Manifest, 'files'>): number =>
   files.reduce((sum, { holds, records }) => (holds === 'gone' ? sum : sum + records), 0);
-export const bytesIn = ({ files }: Pick<Manifest, 'files'>): number => files.reduce((sum, { bytes }) => sum + bytes, 0);
+export const totalBytesOf = ({ files }: Pick<Manifest, 'files'>): number =>
+  files.reduce((sum, { bytes }) => sum + bytes, 0);
 
 export const encodeJson = (value: object): Buffer => Buffer.from(`${JSON.stringify(value, undefined, 2)}\n`);
 
 /** Returns undefined if the backup has no manifest. Throws CORRUPT if it is invalid. */
-export async function readManifest(files: Storage, id: string): Promise<Manifest | undefined> {
-  const bytes = await files.get(manifestOf(id));
-  const manifest = bytes && manifestIn(bytes, manifestOf(id));
+export async function readManifest(storage: Storage, id: string): Promise<Manifest | undefined> {
+  const bytes = await storage.get(manifestPathOf(id));
+  const manifest = bytes && parseManifest(bytes, manifestPathOf(id));
   if (manifest === undefined || manifest.id === id) return manifest;
   throw new RingraftError(
     'CORRUPT',
-    `${manifestOf(id)} belongs to backup ${manifest.id}. Rename its directory to ${manifest.id}`,
+    `${manifestPathOf(id)} belongs to backup ${manifest.id}. Rename its directory to ${manifest.id}`,
   );
 }
 
-const holdings: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies FileContent[];
+const fileContentKinds: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies FileContent[];
 
-const isDirectoryName = (id: unknown): boolean => typeof id === 'string' && isName(manifestOf(id));
+const isDirectoryName = (id: unknown): boolean => typeof id === 'string' && isValidFileName(manifestPathOf(id));
 
 const isFileEntry = (file: Partial<BackupFile> | null): boolean =>
   isDirectoryName(file?.name) &&
-  holdings.includes(file?.holds) &&
+  fileContentKinds.includes(file?.holds) &&
   Number.isInteger(file?.bytes) &&
   typeof file?.sha256 === 'string' &&
   Array.isArray(file.buckets);
@@ -142,7 +143,7 @@ const isFileEntry = (file: Partial<BackupFile> | null): boolean =>
  * Checks the fields that readers rely on. For example, an incremental backup without `bases` would be mistaken for a
  * full one.
  */
-const isComplete = ({ id, version, takenAtMs, buckets, files, bases }: Partial<Manifest>): boolean =>
+const hasRequiredFields = ({ id, version, takenAtMs, buckets, files, bases }: Partial<Manifest>): boolean =>
   typeof id === 'string' &&
   Number.isFinite(takenAtMs) &&
   Array.isArray(buckets) &&
@@ -155,63 +156,67 @@ const isComplete = ({ id, version, takenAtMs, buckets, files, bases }: Partial<M
  * Parses the manifest in the file `name`. Throws CORRUPT if it is invalid, and CONFIG if it is encrypted or has a newer
  * version.
  */
-export function manifestIn(bytes: Buffer, name: string): Manifest {
+export function parseManifest(bytes: Buffer, name: string): Manifest {
   let manifest: Partial<Manifest> | null;
   try {
     manifest = JSON.parse(bytes.toString()) as Partial<Manifest> | null;
   } catch (cause) {
-    if (isSealed(bytes)) throw new RingraftError('CONFIG', `backup ${idOf(name)} is encrypted: give --key-file`);
+    if (isEncryptedFile(bytes))
+      throw new RingraftError('CONFIG', `backup ${backupIdOf(name)} is encrypted: give --key-file`);
     throw new RingraftError('CORRUPT', `${name} is damaged (invalid JSON)`, { cause });
   }
   if (manifest?.format !== 'ringraft-backup') {
     throw new RingraftError('CORRUPT', `${name} is not a Ringraft backup manifest`);
   }
   if ((manifest.version ?? 0) > (manifest.consistency === 'one' ? levelOneFormatVersion : formatVersion)) {
-    const message = `backup ${idOf(name)} has format version ${manifest.version}, but this kvctl supports only up to ${formatVersion}. Upgrade kvctl`;
+    const message = `backup ${backupIdOf(name)} has format version ${manifest.version}, but this kvctl supports only up to ${formatVersion}. Upgrade kvctl`;
     throw new RingraftError('CONFIG', message);
   }
-  if (!isComplete(manifest)) throw new RingraftError('CORRUPT', `${name} is damaged (required fields are missing)`);
+  if (!hasRequiredFields(manifest))
+    throw new RingraftError('CORRUPT', `${name} is damaged (required fields are missing)`);
   return manifest as Manifest;
 }
 
-const idOf = (name: string): string => name.slice(0, name.lastIndexOf('/'));
+const backupIdOf = (name: string): string => name.slice(0, name.lastIndexOf('/'));
 
 /** Whether a directory name has the form of a backup id. */
-export const isId = (name: string): boolean => /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(?:-\d+)?$/.test(name);
+export const isBackupId = (name: string): boolean => /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(?:-\d+)?$/.test(name);
 
-const dataFile = /\/(?:(?:keys|leases|merging|gone)-\d+\.ndjson\.gz|point-[^/]+)$/;
+const dataFilePattern = /\/(?:(?:keys|leases|merging|gone)-\d+\.ndjson\.gz|point-[^/]+)$/;
 
-const isOfBackup = (name: string): boolean =>
-  name.endsWith(`/${manifestName}`) || name.endsWith(`/${unfinishedName}`) || (dataFile.test(name) && isId(idOf(name)));
+const isBackupFile = (name: string): boolean =>
+  name.endsWith(`/${manifestName}`) ||
+  name.endsWith(`/${progressFileName}`) ||
+  (dataFilePattern.test(name) && isBackupId(backupIdOf(name)));
 
 /**
  * Returns the backup ids in a listing, oldest first. Backups that are unfinished or have lost their manifest are
  * included.
  */
-export const idsIn = (names: readonly string[]): readonly string[] =>
-  [...new Set(names.filter(isOfBackup).map(idOf))].sort();
+export const backupIdsIn = (names: readonly string[]): readonly string[] =>
+  [...new Set(names.filter(isBackupFile).map(backupIdOf))].sort();
 
 /** Returns the ids of the backups that have no manifest. */
-export function unfinishedIn(names: readonly string[]): readonly string[] {
-  const there = new Set(names);
-  return idsIn(names).filter((id) => !there.has(manifestOf(id)));
+export function unfinishedIdsIn(names: readonly string[]): readonly string[] {
+  const existingNames = new Set(names);
+  return backupIdsIn(names).filter((id) => !existingNames.has(manifestPathOf(id)));
 }
 
 /** Throws NOT_FOUND if the backup is missing or unfinished. */
-export async function findBackup(files: Storage, id: string): Promise<Manifest> {
-  const isThere = idsIn(await files.list('')).includes(id);
-  const found = isThere ? await readManifest(files, id) : undefined;
-  if (found !== undefined) return found;
+export async function findBackup(storage: Storage, id: string): Promise<Manifest> {
+  const isListed = backupIdsIn(await storage.list('')).includes(id);
+  const manifest = isListed ? await readManifest(storage, id) : undefined;
+  if (manifest !== undefined) return manifest;
   throw new RingraftError(
     'NOT_FOUND',
-    isThere
+    isListed
       ? `backup ${id} is not finished: it has no manifest`
       : `backup ${id} not found. List the backups with \`kvctl backup ls\``,
   );
 }
 
 /** A full backup or an incremental point, with access to its files. */
-export type Layer = {
+export type ChainLayer = {
   readonly manifest: Manifest;
   /** Reads a file named in the manifest. Returns undefined if it is missing. */
   readonly read: (name: string) => Promise<Buffer | undefined>;

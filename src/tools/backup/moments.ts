@@ -4,11 +4,11 @@
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import { type Chain, openChain, openPoint } from './chain.js';
-import { findBackup, idsIn, isId, type Manifest, readManifest } from './manifest.js';
+import { type BackupChain, openChain, openPoint } from './chain.js';
+import { backupIdsIn, findBackup, isBackupId, type Manifest, readManifest } from './manifest.js';
 import { pointsIn } from './points.js';
 
-const secondMs = 999;
+const endOfSecondMs = 999;
 
 /** Returns the time in a backup id, to the second, or infinity if the id has no time. */
 export function timeOfId(id: string): number {
@@ -16,9 +16,9 @@ export function timeOfId(id: string): number {
   return day === undefined ? Number.POSITIVE_INFINITY : Date.parse(`${day}${hour}:${minute}:${second}`);
 }
 
-export type FoundChain = Chain & {
+export type FoundChain = BackupChain & {
   /** Newer backups that were skipped because they have no manifest, newest first. The caller must report them. */
-  readonly passedOver: readonly string[];
+  readonly skippedIds: readonly string[];
 };
 
 /**
@@ -27,47 +27,47 @@ export type FoundChain = Chain & {
  */
 const manifestUnlessForeign = (store: Storage, id: string): Promise<Manifest | undefined> =>
   readManifest(store, id).catch((error: unknown) => {
-    if (isId(id) || !isRingraftError(error, 'CORRUPT')) throw error;
+    if (isBackupId(id) || !isRingraftError(error, 'CORRUPT')) throw error;
     return undefined;
   });
 
 /**
  * Returns the chain of the newest backup or point taken at or before `atMs`. Throws NOT_FOUND if there is none. If that
  * one is damaged or has another encryption key, it also throws, and does not fall back to an older one. The
- * backups in `excluded` are ignored, with their points.
+ * backups in `excludedIds` are ignored, with their points.
  */
-export async function findMoment(
+export async function findChainAt(
   store: Storage,
   atMs = Number.POSITIVE_INFINITY,
-  excluded?: ReadonlySet<string>,
+  excludedIds?: ReadonlySet<string>,
 ): Promise<FoundChain> {
   const names = await store.list('');
   const points = pointsIn(names);
-  const found = [
-    ...idsIn(names).map((id) => ({ id, point: undefined, atMs: timeOfId(id) })),
+  const candidates = [
+    ...backupIdsIn(names).map((id) => ({ id, point: undefined, atMs: timeOfId(id) })),
     ...points.map((point) => ({ id: point.backup, point, atMs: point.takenAtMs })),
-  ].filter((one) => !excluded?.has(one.id) && (one.atMs <= atMs || one.atMs === Number.POSITIVE_INFINITY));
+  ].filter((one) => !excludedIds?.has(one.id) && (one.atMs <= atMs || one.atMs === Number.POSITIVE_INFINITY));
   // Of two backups in the same second, the later one has the greater id and must come first, hence `reverse` below. A
   // backup's first point gives its exact time. A backup without points sorts at the end of its second, and its manifest
   // is checked for the exact time.
-  const exact = new Map([...points].reverse().map(({ backup, afterMs }) => [backup, afterMs]));
-  const timeOf = ({ id, atMs: time, point }: (typeof found)[number]): number =>
-    point === undefined ? (exact.get(id) ?? time + secondMs) : time;
-  const passedOver = new Set<string>();
-  for (const { id, point } of found.reverse().sort((one, other) => timeOf(other) - timeOf(one))) {
-    const manifest = passedOver.has(id) ? undefined : await manifestUnlessForeign(store, id);
-    if (manifest === undefined && isId(id)) passedOver.add(id);
+  const exactTimeById = new Map([...points].reverse().map(({ backup, afterMs }) => [backup, afterMs]));
+  const timeOf = ({ id, atMs: time, point }: (typeof candidates)[number]): number =>
+    point === undefined ? (exactTimeById.get(id) ?? time + endOfSecondMs) : time;
+  const skippedIds = new Set<string>();
+  for (const { id, point } of candidates.reverse().sort((one, other) => timeOf(other) - timeOf(one))) {
+    const manifest = skippedIds.has(id) ? undefined : await manifestUnlessForeign(store, id);
+    if (manifest === undefined && isBackupId(id)) skippedIds.add(id);
     if (manifest === undefined || (point === undefined && manifest.takenAtMs > atMs)) continue;
-    const on = points.filter(({ backup }) => backup === id);
-    const chain = await (point === undefined ? openChain(store, manifest) : openPoint(store, point, on));
-    if (chain !== undefined) return { ...chain, passedOver: [...passedOver] };
-    passedOver.add(id);
+    const backupPoints = points.filter(({ backup }) => backup === id);
+    const chain = await (point === undefined ? openChain(store, manifest) : openPoint(store, point, backupPoints));
+    if (chain !== undefined) return { ...chain, skippedIds: [...skippedIds] };
+    skippedIds.add(id);
   }
-  const when = atMs < Number.POSITIVE_INFINITY ? ` at or before ${new Date(atMs).toISOString()}` : '';
-  const unfinished = passedOver.size === 0 ? '' : `; not finished: ${[...passedOver].join(', ')}`;
+  const timeText = atMs < Number.POSITIVE_INFINITY ? ` at or before ${new Date(atMs).toISOString()}` : '';
+  const unfinishedText = skippedIds.size === 0 ? '' : `; not finished: ${[...skippedIds].join(', ')}`;
   throw new RingraftError(
     'NOT_FOUND',
-    `no backup found${when}${unfinished}. Check the directory with \`kvctl backup ls\``,
+    `no backup found${timeText}${unfinishedText}. Check the directory with \`kvctl backup ls\``,
   );
 }
 
@@ -76,8 +76,8 @@ export async function findChain(
   store: Storage,
   id: string | undefined,
   atMs?: number,
-  excluded?: ReadonlySet<string>,
+  excludedIds?: ReadonlySet<string>,
 ): Promise<FoundChain> {
-  if (id === undefined) return findMoment(store, atMs, excluded);
-  return { ...(await openChain(store, await findBackup(store, id))), passedOver: [] };
+  if (id === undefined) return findChainAt(store, atMs, excludedIds);
+  return { ...(await openChain(store, await findBackup(store, id))), skippedIds: [] };
 }

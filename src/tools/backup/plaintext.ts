@@ -1,10 +1,10 @@
 /** Prevents a forgotten `--key-file` from writing an unencrypted backup beside encrypted ones. */
 import { RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import { Catalog, type KnownBackup } from './catalog.js';
-import { inOrder } from './in-order.js';
+import { Catalog, type CatalogEntry } from './catalog.js';
+import { mapConcurrently } from './in-order.js';
 
-export type PlaintextParts = {
+export type PlaintextDeps = {
   readonly store: Storage;
   /** Whether the operator has explicitly asked for an unencrypted backup (`--plaintext`). */
   readonly allowsPlaintext?: boolean;
@@ -23,13 +23,13 @@ const recentBackups = 8;
 const advice = 'give --key-file, or --plaintext to put an unencrypted backup beside it';
 
 /** Throws if a backup cannot be read, since it may be encrypted, unless another backup is known to be unencrypted. */
-function refuseUnread(known: readonly KnownBackup[]): void {
-  if (known.some(({ manifest }) => manifest !== undefined)) return;
-  for (const { id, fault } of known) {
+function refuseUnreadable(backups: readonly CatalogEntry[]): void {
+  if (backups.some(({ manifest }) => manifest !== undefined)) return;
+  for (const { id, problem } of backups) {
     // CONFIG means that the manifest is unencrypted, but has a newer format.
-    if (fault?.kind !== 'unreadable' || fault.error.code === 'CONFIG') continue;
-    const message = `${fault.reason}; backup ${id} may be encrypted: ${advice}`;
-    throw new RingraftError(fault.error.code, message, { cause: fault.error });
+    if (problem?.kind !== 'unreadable' || problem.error.code === 'CONFIG') continue;
+    const message = `${problem.reason}; backup ${id} may be encrypted: ${advice}`;
+    throw new RingraftError(problem.error.code, message, { cause: problem.error });
   }
 }
 
@@ -42,16 +42,16 @@ export async function refusePlaintext({
   allowsPlaintext = false,
   isFull = false,
   warnOfPlaintext,
-}: PlaintextParts): Promise<void> {
+}: PlaintextDeps): Promise<void> {
   if (allowsPlaintext || store.isEncrypted === true) return;
   const catalog = await Catalog.open(store);
-  const known = await inOrder(catalog.ids, (id) => catalog.entry(id));
-  const encrypted = known.findLast(({ fault }) => fault?.kind === 'encrypted');
-  if (encrypted !== undefined) {
-    const isDeliberate = isFull || !known.slice(-recentBackups).includes(encrypted);
+  const backups = await mapConcurrently(catalog.ids, (id) => catalog.entry(id));
+  const encryptedBackup = backups.findLast(({ problem }) => problem?.kind === 'encrypted');
+  if (encryptedBackup !== undefined) {
+    const isDeliberate = isFull || !backups.slice(-recentBackups).includes(encryptedBackup);
     if (!isDeliberate || warnOfPlaintext === undefined)
-      throw new RingraftError('CONFIG', `backup ${encrypted.id} is encrypted: ${advice}`);
-    warnOfPlaintext(`this backup is NOT encrypted, although backup ${encrypted.id} is: ${advice}`);
+      throw new RingraftError('CONFIG', `backup ${encryptedBackup.id} is encrypted: ${advice}`);
+    warnOfPlaintext(`this backup is NOT encrypted, although backup ${encryptedBackup.id} is: ${advice}`);
   }
-  if (!isFull) refuseUnread(known);
+  if (!isFull) refuseUnreadable(backups);
 }

@@ -1,7 +1,7 @@
 /** The line format of a backup's data files, and its conversion to restorable keys. */
 import { type MemberExpiries, RingraftError } from '../../base/index.js';
 import {
-  changeOfWord,
+  changeOfName,
   KeyChange,
   type Mark,
   type RestoredKey,
@@ -21,7 +21,7 @@ type VersionLine = VersionTraits & {
   readonly valueB64?: string;
 };
 
-export type Line = VersionLine & {
+export type BackupLine = VersionLine & {
   readonly bucket: number;
   readonly key?: string;
   readonly keyB64?: string;
@@ -48,15 +48,15 @@ const bytesOf = (text: string | undefined, base64: string | undefined): Buffer |
   return base64 === undefined ? undefined : Buffer.from(base64, 'base64');
 };
 
-export const keyIn = ({ key, keyB64 }: Line): Buffer | undefined => bytesOf(key, keyB64);
-export const leaseIn = ({ lease, leaseB64 }: Line): Buffer | undefined => bytesOf(lease, leaseB64);
+export const keyIn = ({ key, keyB64 }: BackupLine): Buffer | undefined => bytesOf(key, keyB64);
+export const leaseIn = ({ lease, leaseB64 }: BackupLine): Buffer | undefined => bytesOf(lease, leaseB64);
 export const valueIn = ({ value, valueB64 }: Pick<VersionLine, 'value' | 'valueB64'>): Buffer =>
   bytesOf(value, valueB64) ?? Buffer.alloc(0);
 
 const versionIn = (line: VersionLine): Version => ({
   revision: line.revision ?? 0,
   writtenAtMs: line.writtenAtMs ?? 0,
-  kind: line.op === undefined ? KeyChange.Put : (changeOfWord(line.op) ?? KeyChange.Delete),
+  kind: line.op === undefined ? KeyChange.Put : (changeOfName(line.op) ?? KeyChange.Delete),
   value: valueIn(line),
   ...(line.mark ? { mark: line.mark } : {}),
   ...traitsOf(line),
@@ -66,12 +66,12 @@ const versionIn = (line: VersionLine): Version => ({
  * Returns undefined if there is nothing to restore: the line has no key, or the key is gone, or it has expired and has
  * no history.
  */
-export function restoredKey(line: Line, floor: number, nowMs: number): RestoredKey | undefined {
+export function restoredKey(line: BackupLine, floor: number, nowMs: number): RestoredKey | undefined {
   const key = keyIn(line);
   if (key === undefined || line.gone === true) return undefined;
   const { expiresAtMs, history = [] } = line;
-  const isOver = expiresAtMs !== undefined && expiresAtMs <= nowMs;
-  if (isOver && history.length === 0) return undefined;
+  const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
+  if (isExpired && history.length === 0) return undefined;
   const lease = leaseIn(line);
   return {
     key,
@@ -82,15 +82,15 @@ export function restoredKey(line: Line, floor: number, nowMs: number): RestoredK
   };
 }
 
-export function* linesIn(text: string, file: string): Generator<Line> {
-  for (let from = 0; from < text.length; ) {
-    const end = text.indexOf('\n', from);
+export function* parseLines(text: string, file: string): Generator<BackupLine> {
+  for (let lineStart = 0; lineStart < text.length; ) {
+    const end = text.indexOf('\n', lineStart);
     if (end < 0) throw new RingraftError('CORRUPT', `${file} is damaged (its last line is truncated)`);
     try {
-      yield JSON.parse(text.slice(from, end)) as Line;
+      yield JSON.parse(text.slice(lineStart, end)) as BackupLine;
     } catch (cause) {
       throw new RingraftError('CORRUPT', `${file} is damaged (a line is not valid JSON)`, { cause });
     }
-    from = end + 1;
+    lineStart = end + 1;
   }
 }

@@ -6,11 +6,11 @@
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import type { KnownBackup } from './catalog.js';
-import type { Point } from './points.js';
+import type { CatalogEntry } from './catalog.js';
+import type { RestorePoint } from './points.js';
 import { removeBackup } from './unfinished.js';
 
-export type Removed = {
+export type RemovalResult = {
   /** The ids of the removed backups, oldest first. */
   readonly backups: readonly string[];
   /** The number of removed points, not counting those of the removed backups. */
@@ -19,15 +19,15 @@ export type Removed = {
   readonly refusals: readonly RingraftError[];
 };
 
-/** `old` and `oldPoints` must be sorted oldest first. */
-export async function removeOld(
+/** `expiredBackups` and `expiredPoints` must be sorted oldest first. */
+export async function removeExpired(
   store: Storage,
-  old: readonly KnownBackup[],
-  oldPoints: readonly Point[],
-): Promise<Removed> {
+  expiredBackups: readonly CatalogEntry[],
+  expiredPoints: readonly RestorePoint[],
+): Promise<RemovalResult> {
   const refusals: RingraftError[] = [];
-  const staying = new Set<string>();
-  const isDone = (removal: Promise<void>): Promise<boolean> =>
+  const retainedIds = new Set<string>();
+  const tryRemoval = (removal: Promise<void>): Promise<boolean> =>
     removal.then(
       () => true,
       (error: unknown) => {
@@ -37,16 +37,16 @@ export async function removeOld(
       },
     );
   let points = 0;
-  for (const { name, backup } of oldPoints.toReversed()) {
-    if (staying.has(backup)) continue;
-    if (await isDone(store.delete(name))) points++;
-    else staying.add(backup);
+  for (const { name, backup } of expiredPoints.toReversed()) {
+    if (retainedIds.has(backup)) continue;
+    if (await tryRemoval(store.delete(name))) points++;
+    else retainedIds.add(backup);
   }
   const backups: string[] = [];
-  for (const { id, manifest, bases = manifest?.bases ?? [] } of old.toReversed()) {
-    if (staying.has(id)) continue;
-    if (await isDone(removeBackup(store, id))) backups.push(id);
-    else for (const base of bases) staying.add(base);
+  for (const { id, manifest, bases = manifest?.bases ?? [] } of expiredBackups.toReversed()) {
+    if (retainedIds.has(id)) continue;
+    if (await tryRemoval(removeBackup(store, id))) backups.push(id);
+    else for (const base of bases) retainedIds.add(base);
   }
   return { backups: backups.reverse(), points, refusals };
 }

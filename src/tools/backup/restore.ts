@@ -14,19 +14,19 @@ import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket } f
 import type { RingraftClient } from '../../client/core/index.js';
 import {
   checkNewBucketName,
-  liveBucket,
+  findLiveBucket,
   type MapBucket,
   mirrorsBucket,
   type RequestedBucketSettings,
   storedSettings,
 } from '../../protocol/wire/index.js';
-import type { Chain } from './chain.js';
-import { type BackupFile, interimName, isInterim } from './manifest.js';
-import { checkFiles, countLeased, keyLines, mergingLines } from './reading.js';
+import type { BackupChain } from './chain.js';
+import { type BackupFile, isTemporaryBucket, temporaryBucketName } from './manifest.js';
+import { checkFiles, countLeased, keyLines, leaderlessLines } from './reading.js';
 import { putRecords } from './restored-records.js';
-import { continueAbove, RestoringKeys, type RestoringParts } from './restoring-keys.js';
+import { KeyRestorer, type KeyRestorerDeps, raiseFloorAbove } from './restoring-keys.js';
 
-const managerMs = 10_000;
+const managerTimeoutMs = 10_000;
 
 export type RestoreOptions = {
   /** The bucket to restore. The default is all user buckets in the backup. */
@@ -36,10 +36,10 @@ export type RestoreOptions = {
   /** If set, only keys with this prefix are restored, as new writes to an existing bucket. */
   readonly prefix: Buffer | undefined;
   /** Whether an existing bucket of the same name is replaced even if it has keys. */
-  readonly replaces: boolean;
+  readonly shouldReplace: boolean;
 };
 
-export type Restored = {
+export type RestoredBucket = {
   readonly bucket: string;
   readonly keys: number;
   /** The number of leased keys that were not restored, if any. */
@@ -58,205 +58,223 @@ export type Restored = {
   readonly indexesWithLongLists?: readonly string[];
 };
 
-type Wanted = {
+type RestoreTarget = {
   readonly bucket: ShownBucket;
-  /** The bucket's final name. `interim` is its name during the restore. */
+  /** The bucket's final name. `temporaryName` is its name during the restore. */
   readonly name: string;
-  readonly interim: string;
+  readonly temporaryName: string;
 };
 
 /**
  * Whether a bucket holds user data. Temporary buckets do not. Nor does the bucket with the mirrors' positions, because
  * those are valid only for the original buckets.
  */
-export const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
+export const isUserBucket = (name: string): boolean => !isTemporaryBucket(name) && name !== mirrorsBucket;
 
-const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
+const isLeaderless = ({ bucket }: RestoreTarget): boolean => bucket.mode === 'leaderless';
 
-const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
+const leftOutField = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
 
-type IndexFlaws = Pick<Restored, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
+type IndexProblems = Pick<RestoredBucket, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
 
-export type PlanParts = Pick<RestoringParts, 'client' | 'signal'> & {
+export type PlanDeps = Pick<KeyRestorerDeps, 'client' | 'signal'> & {
   /** Called for each file that passes its checksum. */
   readonly onChecked?: (file: BackupFile) => void;
 };
 
-export type RestoreParts = RestoringParts &
-  PlanParts & {
+export type RestoreDeps = KeyRestorerDeps &
+  PlanDeps & {
     readonly random: Random;
     /** Called after the checks, before the first change. */
     readonly onBegin?: () => void;
   };
 
-export type PlannedBucket = {
+export type PlannedRestore = {
   /** The name of the restored bucket. */
   readonly bucket: string;
   /** `write` means that keys are written into an existing bucket. */
   readonly action: 'create' | 'replace' | 'write';
 };
 
-function chosenIn({ newest: { manifest } }: Chain, { bucket }: RestoreOptions): readonly ShownBucket[] {
-  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? isOfUsers(name) : name === bucket));
-  if (chosen.length === 0)
+function selectBuckets({ newest: { manifest } }: BackupChain, { bucket }: RestoreOptions): readonly ShownBucket[] {
+  const selectedBuckets = manifest.buckets.filter(({ name }) =>
+    bucket === undefined ? isUserBucket(name) : name === bucket,
+  );
+  if (selectedBuckets.length === 0)
     throw new RingraftError(
       'NOT_FOUND',
       `backup ${manifest.id} has no bucket ${bucket}. \`kvctl backup ls -o json\` lists the buckets of each backup`,
     );
-  return chosen;
+  return selectedBuckets;
 }
 
 /** Makes the checks that precede a restore, and changes nothing. */
 export async function planRestore(
-  { client, signal, onChecked }: PlanParts,
-  chain: Chain,
+  { client, signal, onChecked }: PlanDeps,
+  chain: BackupChain,
   options: RestoreOptions,
-): Promise<readonly PlannedBucket[]> {
-  const chosen = chosenIn(chain, options);
-  const targets = chosen.map((bucket) => ({ bucket, name: options.as ?? bucket.name }));
+): Promise<readonly PlannedRestore[]> {
+  const selectedBuckets = selectBuckets(chain, options);
+  const targets = selectedBuckets.map((bucket) => ({ bucket, name: options.as ?? bucket.name }));
   const isPartial = options.prefix !== undefined;
   if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
   else if (options.as !== undefined) checkNewBucketName(options.as);
-  const known = isPartial ? [] : await checkNames(client, targets, options.replaces);
-  await checkFiles(chain, new Set(chosen.map(({ id }) => id)), (file) => {
+  const existingBuckets = isPartial ? [] : await checkTargetBuckets(client, targets, options.shouldReplace);
+  await checkFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     onChecked?.(file);
   });
   return targets.map(({ name }) => {
     if (isPartial) return { bucket: name, action: 'write' };
-    return { bucket: name, action: liveBucket(known, name) === undefined ? 'create' : 'replace' };
+    return { bucket: name, action: findLiveBucket(existingBuckets, name) === undefined ? 'create' : 'replace' };
   });
 }
 
 export async function restoreBackup(
-  parts: RestoreParts,
-  chain: Chain,
+  deps: RestoreDeps,
+  chain: BackupChain,
   options: RestoreOptions,
-): Promise<readonly Restored[]> {
+): Promise<readonly RestoredBucket[]> {
   const { as, prefix } = options;
-  await planRestore(parts, chain, options);
-  parts.onBegin?.();
-  const chosen = chosenIn(chain, options);
-  const run = randomId(parts.random).toString('hex');
-  const wanted = chosen.map(
-    (one): Wanted => ({ bucket: one, name: as ?? one.name, interim: interimName(one.id, run) }),
+  await planRestore(deps, chain, options);
+  deps.onBegin?.();
+  const selectedBuckets = selectBuckets(chain, options);
+  const runId = randomId(deps.random).toString('hex');
+  const targets = selectedBuckets.map(
+    (target): RestoreTarget => ({
+      bucket: target,
+      name: as ?? target.name,
+      temporaryName: temporaryBucketName(target.id, runId),
+    }),
   );
-  if (prefix !== undefined) return [await restoreKeys(parts, chain, wanted[0] as Wanted, prefix)];
-  const known = await checkNames(parts.client, wanted, options.replaces);
+  if (prefix !== undefined) return [await restoreKeys(deps, chain, targets[0] as RestoreTarget, prefix)];
+  const existingBuckets = await checkTargetBuckets(deps.client, targets, options.shouldReplace);
   try {
-    for (const one of wanted) await createInterim(parts.client, one, known);
-    const { counts, leftOut } = await fill(parts, chain, wanted).catch(async (error: unknown) => {
-      if (isRingraftError(error, 'NOT_FOUND')) await checkInterims(parts.client, wanted);
+    for (const target of targets) await createTemporaryBucket(deps.client, target, existingBuckets);
+    const { counts, leasedKeysSkipped } = await fillBuckets(deps, chain, targets).catch(async (error: unknown) => {
+      if (isRingraftError(error, 'NOT_FOUND')) await checkTemporaryBuckets(deps.client, targets);
       throw error;
     });
-    const flaws = new Map<number, IndexFlaws>();
-    for (const one of wanted) flaws.set(one.bucket.id, await addIndexes(parts, one));
-    if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    const indexProblems = new Map<number, IndexProblems>();
+    for (const target of targets) indexProblems.set(target.bucket.id, await addIndexes(deps, target));
+    if (deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     // The check is repeated: a client may have written to an empty bucket meanwhile.
-    const current = await checkNames(parts.client, wanted, options.replaces);
-    await checkInterims(parts.client, wanted);
-    for (const { bucket, name, interim } of wanted) {
-      const replaced = liveBucket(current, name);
-      if (bucket.ordered === true && replaced?.ordered === true) await continueAbove(parts.client, replaced, interim);
+    const currentBuckets = await checkTargetBuckets(deps.client, targets, options.shouldReplace);
+    await checkTemporaryBuckets(deps.client, targets);
+    for (const { bucket, name, temporaryName } of targets) {
+      const replacedBucket = findLiveBucket(currentBuckets, name);
+      if (bucket.ordered === true && replacedBucket?.ordered === true)
+        await raiseFloorAbove(deps.client, replacedBucket, temporaryName);
     }
-    await renameInterims(parts.client, wanted);
-    return wanted.map(({ name, bucket: { id, mirror } }) => ({
+    await renameTemporaryBuckets(deps.client, targets);
+    return targets.map(({ name, bucket: { id, mirror } }) => ({
       bucket: name,
       keys: counts.get(id) ?? 0,
-      ...leftOutOf(leftOut.get(id) ?? 0),
+      ...leftOutField(leasedKeysSkipped.get(id) ?? 0),
       ...(mirror && { followed: mirror.from }),
-      ...flaws.get(id),
+      ...indexProblems.get(id),
     }));
   } catch (error) {
-    for (const { interim } of wanted) await removeIfThere(parts.client, interim).catch(() => {});
+    for (const { temporaryName } of targets) await removeBucketIfExists(deps.client, temporaryName).catch(() => {});
     throw error;
   }
 }
 
-async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
-  const { buckets } = await fetchBuckets(client, managerMs);
-  const gone = wanted.find(({ interim }) => liveBucket(buckets, interim) === undefined);
-  if (gone === undefined) return;
+async function checkTemporaryBuckets(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+  const { buckets } = await fetchBuckets(client, managerTimeoutMs);
+  const missingTarget = targets.find(({ temporaryName }) => findLiveBucket(buckets, temporaryName) === undefined);
+  if (missingTarget === undefined) return;
   throw new RingraftError(
     'CONFLICT',
-    `nothing was restored: another restore or an administrator removed the temporary bucket ${gone.interim}. Make sure that no other restore is running, and try again`,
+    `nothing was restored: another restore or an administrator removed the temporary bucket ${missingTarget.temporaryName}. Make sure that no other restore is running, and try again`,
   );
 }
 
 /** Renames the buckets one at a time. An error lists those that were already restored. */
-async function renameInterims(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
-  const named: string[] = [];
-  for (const { name, interim } of wanted) {
+async function renameTemporaryBuckets(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+  const restoredNames: string[] = [];
+  for (const { name, temporaryName } of targets) {
     try {
-      await runBucketCommand(client, { op: 'renameBucket', name: interim, to: name, replace: true }, managerMs);
+      await runBucketCommand(
+        client,
+        { op: 'renameBucket', name: temporaryName, to: name, replace: true },
+        managerTimeoutMs,
+      );
     } catch (cause) {
       if (!isRingraftError(cause)) throw cause;
       // The rename may have succeeded: if its response is lost, the retry no longer finds the temporary bucket.
-      const message = `${messageOf(cause)}; buckets restored so far: ${[...named, `perhaps ${name}`].join(', ')}. Check that bucket, and restore the remaining ones by name`;
+      const message = `${messageOf(cause)}; buckets restored so far: ${[...restoredNames, `perhaps ${name}`].join(', ')}. Check that bucket, and restore the remaining ones by name`;
       throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
     }
-    named.push(name);
+    restoredNames.push(name);
   }
 }
 
-async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, prefix: Buffer): Promise<Restored> {
-  const { bucket, name } = wanted;
-  const { merging } = await parts.client.bucketNamed(name);
-  const lines = isLeaderless(wanted)
-    ? mergingLines(chain, bucket.id, parts.onFile)
-    : keyLines(chain, bucket.id, parts.onFile);
+async function restoreKeys(
+  deps: KeyRestorerDeps,
+  chain: BackupChain,
+  target: RestoreTarget,
+  prefix: Buffer,
+): Promise<RestoredBucket> {
+  const { bucket, name } = target;
+  const { merging } = await deps.client.bucketNamed(name);
+  const lines = isLeaderless(target)
+    ? leaderlessLines(chain, bucket.id, deps.onFile)
+    : keyLines(chain, bucket.id, deps.onFile);
   const leftOut = await countLeased(chain, bucket.id, prefix);
-  const keys = await putRecords(parts, name, { lines, prefix, merge: merging?.kind });
-  return { bucket: name, keys, ...leftOutOf(leftOut) };
+  const keys = await putRecords(deps, name, { lines, prefix, merge: merging?.kind });
+  return { bucket: name, keys, ...leftOutField(leftOut) };
 }
 
 /**
- * Throws CONFLICT if a target bucket has keys and `replaces` is false, or only one of the two buckets is ordered. Locks
+ * Throws CONFLICT if a target bucket has keys and `shouldReplace` is false, or only one of the two buckets is ordered. Locks
  * would then move to other shards, which do not know who still holds them. Returns the cluster's buckets.
  */
-async function checkNames(
+async function checkTargetBuckets(
   client: RingraftClient,
-  wanted: readonly Pick<Wanted, 'name' | 'bucket'>[],
-  replaces: boolean,
+  targets: readonly Pick<RestoreTarget, 'name' | 'bucket'>[],
+  shouldReplace: boolean,
 ): Promise<readonly MapBucket[]> {
-  const { buckets } = await fetchBuckets(client, managerMs);
-  for (const { name, bucket } of wanted) {
-    const known = liveBucket(buckets, name);
-    const isAlike = known?.ordered === bucket.ordered;
-    if (known === undefined || (replaces && isAlike)) continue;
+  const { buckets } = await fetchBuckets(client, managerTimeoutMs);
+  for (const { name, bucket } of targets) {
+    const existingBucket = findLiveBucket(buckets, name);
+    const isSameKind = existingBucket?.ordered === bucket.ordered;
+    if (existingBucket === undefined || (shouldReplace && isSameKind)) continue;
     for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
-      const how = isAlike
+      const advice = isSameKind
         ? 'Use --replace, which deletes its keys'
         : 'It cannot be replaced, because only one of the two buckets is ordered. Remove it first, which deletes its keys';
-      const message = `bucket ${name} already exists and has keys. ${how}, or restore under another name with --as`;
+      const message = `bucket ${name} already exists and has keys. ${advice}, or restore under another name with --as`;
       throw new RingraftError('CONFLICT', message);
     }
   }
   return buckets;
 }
 
-async function removeIfThere(client: RingraftClient, name: string): Promise<void> {
+async function removeBucketIfExists(client: RingraftClient, name: string): Promise<void> {
   try {
-    await runBucketCommand(client, { op: 'removeBucket', name }, managerMs);
+    await runBucketCommand(client, { op: 'removeBucket', name }, managerTimeoutMs);
   } catch (error) {
     if (!isRingraftError(error, 'NOT_FOUND')) throw error;
   }
 }
 
-async function createInterim(
+async function createTemporaryBucket(
   client: RingraftClient,
-  { bucket, name: finalName, interim }: Wanted,
-  known: readonly MapBucket[],
+  { bucket, name: finalName, temporaryName }: RestoreTarget,
+  existingBuckets: readonly MapBucket[],
 ): Promise<void> {
   // These temporary buckets were left by an interrupted restore.
-  const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
-  for (const { name } of left) await removeIfThere(client, name);
+  const leftoverBuckets = existingBuckets.filter(
+    ({ name }) => isTemporaryBucket(name) && name.startsWith(temporaryBucketName(bucket.id, '')),
+  );
+  for (const { name } of leftoverBuckets) await removeBucketIfExists(client, name);
   const { map } = await client.map();
-  const ringTag = bucket.ordered === true ? liveBucket(known, finalName)?.ringTag : undefined;
+  const ringTag = bucket.ordered === true ? findLiveBucket(existingBuckets, finalName)?.ringTag : undefined;
   await runBucketCommand(
     client,
-    { op: 'createBucket', name: interim, ...settingsOf(bucket, map.replication), ...(ringTag && { ringTag }) },
-    managerMs,
+    { op: 'createBucket', name: temporaryName, ...settingsOf(bucket, map.replication), ...(ringTag && { ringTag }) },
+    managerTimeoutMs,
   );
 }
 
@@ -265,13 +283,13 @@ async function createInterim(
  * because this cluster may have fewer replicas.
  */
 function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSettings {
-  const { defaultLevel, history = 1, announce = false, ...common } = storedSettings(bucket);
-  if (common.mode !== 'leaderless') return { ...common, defaultLevel, history, announce };
+  const { defaultLevel, history = 1, announce = false, ...commonSettings } = storedSettings(bucket);
+  if (commonSettings.mode !== 'leaderless') return { ...commonSettings, defaultLevel, history, announce };
   const { merge, strict } = bucket;
   const writeQuorum = Math.min(bucket.writeQuorum ?? replication, replication);
   const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
   return {
-    ...common,
+    ...commonSettings,
     writeQuorum,
     readQuorum,
     ...(merge === undefined ? {} : { merge }),
@@ -280,25 +298,28 @@ function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSe
 }
 
 /** Writes the keys, and returns how many were restored and left out in each bucket. */
-async function fill(
-  parts: RestoringParts,
-  chain: Chain,
-  wanted: readonly Wanted[],
-): Promise<Pick<RestoringKeys, 'counts' | 'leftOut'>> {
-  const led = wanted.filter((one) => !isLeaderless(one));
-  const targets = new Map(led.map(({ bucket, interim }) => [bucket.id, interim]));
-  const restoring = new RestoringKeys(parts, chain, targets);
-  await restoring.raiseFloors();
-  await restoring.restore();
-  const counts = new Map(restoring.counts);
-  for (const { bucket, interim } of wanted.filter(isLeaderless)) {
-    const lines = mergingLines(chain, bucket.id, parts.onFile);
-    counts.set(bucket.id, await putRecords(parts, interim, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }));
+async function fillBuckets(
+  deps: KeyRestorerDeps,
+  chain: BackupChain,
+  targets: readonly RestoreTarget[],
+): Promise<Pick<KeyRestorer, 'counts' | 'leasedKeysSkipped'>> {
+  const raftTargets = targets.filter((target) => !isLeaderless(target));
+  const targetNames = new Map(raftTargets.map(({ bucket, temporaryName }) => [bucket.id, temporaryName]));
+  const restorer = new KeyRestorer(deps, chain, targetNames);
+  await restorer.raiseFloors();
+  await restorer.restore();
+  const counts = new Map(restorer.counts);
+  for (const { bucket, temporaryName } of targets.filter(isLeaderless)) {
+    const lines = leaderlessLines(chain, bucket.id, deps.onFile);
+    counts.set(
+      bucket.id,
+      await putRecords(deps, temporaryName, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }),
+    );
   }
   // Leases come last, because their TTLs start to run when they are restored.
-  await restoring.restoreLeases();
-  for (const [id, count] of restoring.counts) counts.set(id, count);
-  return { counts, leftOut: restoring.leftOut };
+  await restorer.restoreLeases();
+  for (const [id, count] of restorer.counts) counts.set(id, count);
+  return { counts, leasedKeysSkipped: restorer.leasedKeysSkipped };
 }
 
 /**
@@ -306,27 +327,27 @@ async function fill(
  * mirror that was promoted by force, and any bucket of release 0.2 may have an indexed list with too many elements.
  */
 async function addIndexes(
-  { client, clock, signal }: RestoringParts,
-  { bucket, interim: name }: Wanted,
-): Promise<IndexFlaws> {
-  const duplicated: string[] = [];
-  const overfilled: string[] = [];
+  { client, clock, signal }: KeyRestorerDeps,
+  { bucket, temporaryName: name }: RestoreTarget,
+): Promise<IndexProblems> {
+  const duplicateIndexes: string[] = [];
+  const overfilledIndexes: string[] = [];
   for (const { name: index, on, unique } of bucket.indexes ?? []) {
-    const order = { name, index, on };
+    const indexSpec = { name, index, on };
     try {
-      if (unique === undefined) await runBucketCommand(client, { op: 'createIndex', ...order }, managerMs);
-      else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
+      if (unique === undefined) await runBucketCommand(client, { op: 'createIndex', ...indexSpec }, managerTimeoutMs);
+      else await createUniqueIndex(client, indexSpec, { clock, signal, timeoutMs: managerTimeoutMs });
     } catch (error) {
       if (!isRingraftError(error, 'NOT_UNIQUE')) throw error;
       const hasDuplicates = (error.fields.keys as readonly unknown[]).length > 0;
       if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
-      await runBucketCommand(client, { op: 'createIndex', ...order, unique: true }, managerMs);
-      await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, managerMs);
-      (hasDuplicates ? duplicated : overfilled).push(index);
+      await runBucketCommand(client, { op: 'createIndex', ...indexSpec, unique: true }, managerTimeoutMs);
+      await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, managerTimeoutMs);
+      (hasDuplicates ? duplicateIndexes : overfilledIndexes).push(index);
     }
   }
   return {
-    ...(duplicated.length > 0 && { indexesWithDuplicates: duplicated }),
-    ...(overfilled.length > 0 && { indexesWithLongLists: overfilled }),
+    ...(duplicateIndexes.length > 0 && { indexesWithDuplicates: duplicateIndexes }),
+    ...(overfilledIndexes.length > 0 && { indexesWithLongLists: overfilledIndexes }),
   };
 }

@@ -9,18 +9,18 @@ import { type Clock, isRingraftError, RingraftError, supports } from '../../base
 import type { RingraftClient, Settled } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import { levelOf, type MapBucket, type RestoredKey, type Version } from '../../protocol/wire/index.js';
-import type { Chain } from './chain.js';
+import { featureLevelOf, type MapBucket, type RestoredKey, type Version } from '../../protocol/wire/index.js';
+import type { BackupChain } from './chain.js';
 import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Manifest } from './manifest.js';
-import { filesWith, passLayer, readLines } from './reading.js';
-import { type Line, leaseIn, restoredKey } from './records.js';
+import { filesWith, finishLayer, readLines } from './reading.js';
+import { type BackupLine, leaseIn, restoredKey } from './records.js';
 
 const keysPerBatch = 1000;
 const bytesPerBatch = 1024 * 1024;
 const batchesInFlight = 6;
-const filesAtOnce = 2;
-const writeMs = 30_000;
+const maxConcurrentFiles = 2;
+const writeTimeoutMs = 30_000;
 
 /**
  * An upper bound on the revisions that a shard assigns per millisecond. The floor allows for them, because clients may
@@ -30,7 +30,7 @@ const revisionsPerMs = 100;
 export const spareRevisions = 1_000_000;
 const maxFloor = 2 ** 46;
 
-export const floorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
+export const revisionFloorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
   const floor = revision + spareRevisions + revisionsPerMs * Math.max(0, nowMs - takenAtMs);
   return floor < maxFloor ? floor : revision + spareRevisions;
 };
@@ -42,13 +42,13 @@ const floorKey = (floor: number): RestoredKey => ({ key: Buffer.from('floor'), v
  * Makes an ordered bucket continue above the one that it is about to replace. That one's sequence may have leapt past
  * the floor since the backup, as in a forced recovery.
  */
-export async function continueAbove(client: RingraftClient, replaced: MapBucket, target: string): Promise<void> {
+export async function raiseFloorAbove(client: RingraftClient, replaced: MapBucket, target: string): Promise<void> {
   const { head } = await orderedCallsOf(client).versions(replaced, 0, 0);
-  const [outcome] = await client.restoreMany(target, [floorKey(head.revision + spareRevisions)], writeMs);
+  const [outcome] = await client.restoreMany(target, [floorKey(head.revision + spareRevisions)], writeTimeoutMs);
   if (outcome?.ok === false) throw outcome.error;
 }
 
-export type RestoringParts = {
+export type KeyRestorerDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly signal: AbortSignal;
@@ -56,24 +56,24 @@ export type RestoringParts = {
 };
 
 /** Maps a bucket's id in the backup to the name of the bucket that receives its keys. */
-export type Targets = ReadonlyMap<number, string>;
+export type BucketNamesById = ReadonlyMap<number, string>;
 
-export class RestoringKeys {
+export class KeyRestorer {
   private readonly inFlight = new Set<Promise<void>>();
   private failure: unknown;
   readonly counts = new Map<number, number>();
   /** The number of leased keys that were not restored, by bucket id. */
-  readonly leftOut = new Map<number, number>();
+  readonly leasedKeysSkipped = new Map<number, number>();
   private keepsLeasedRevisions = false;
-  private writtenAnew: Promise<unknown> = Promise.resolve();
+  private leasedWriteQueue: Promise<unknown> = Promise.resolve();
   private readonly floor: number;
 
   constructor(
-    private readonly parts: RestoringParts,
-    private readonly chain: Chain,
-    private readonly targets: Targets,
+    private readonly deps: KeyRestorerDeps,
+    private readonly chain: BackupChain,
+    private readonly targets: BucketNamesById,
   ) {
-    this.floor = floorOf(chain.newest.manifest, parts.clock.wallMs());
+    this.floor = revisionFloorOf(chain.newest.manifest, deps.clock.wallMs());
   }
 
   /**
@@ -88,82 +88,85 @@ export class RestoringKeys {
       else await this.send(name, [floorKey(this.floor)]);
     }
     if (target === undefined) return;
-    const { map } = await this.parts.client.map();
-    const missing = new Set(map.shards);
+    const { map } = await this.deps.client.map();
+    const uncoveredShards = new Set(map.shards);
     const keys: RestoredKey[] = [];
-    for (let number = 0; missing.size > 0; number++) {
+    for (let number = 0; uncoveredShards.size > 0; number++) {
       const key = Buffer.from(`floor-${number}`);
-      const ring = ringHash(key);
-      for (const shard of missing) {
-        if (ring < shard.arcStart || ring >= shard.arcEnd) continue;
-        missing.delete(shard);
+      const ringPosition = ringHash(key);
+      for (const shard of uncoveredShards) {
+        if (ringPosition < shard.arcStart || ringPosition >= shard.arcEnd) continue;
+        uncoveredShards.delete(shard);
         keys.push({ key, versions: [], floor: this.floor, expiresAtMs: 0 });
       }
     }
     await this.send(target, keys);
   }
 
-  private get ids(): ReadonlySet<number> {
+  private get bucketIds(): ReadonlySet<number> {
     return new Set(this.targets.keys());
   }
 
   /** Restores the latest state of each key, reading the newest layer first. */
   async restore(): Promise<void> {
-    const latest = new LatestLines(this.chain.length - 1);
+    const latestLines = new LatestLines(this.chain.length - 1);
     for await (const layer of this.chain.layers()) {
-      const left = [...filesWith(layer.manifest, 'keys', this.ids)];
-      const work = async (): Promise<void> => {
-        for (let file = left.shift(); file !== undefined; file = left.shift()) {
-          await this.restoreFile(await readLines(layer, file), (line) => latest.take(line));
-          this.parts.onFile(file);
+      const remainingFiles = [...filesWith(layer.manifest, 'keys', this.bucketIds)];
+      const runWorker = async (): Promise<void> => {
+        for (let file = remainingFiles.shift(); file !== undefined; file = remainingFiles.shift()) {
+          await this.restoreFile(await readLines(layer, file), (line) => latestLines.acceptIfLatest(line));
+          this.deps.onFile(file);
         }
       };
-      await Promise.all(Array.from({ length: filesAtOnce }, work));
-      await passLayer(layer, latest, this.ids, this.parts.onFile);
+      await Promise.all(Array.from({ length: maxConcurrentFiles }, runWorker));
+      await finishLayer(layer, latestLines, this.bucketIds, this.deps.onFile);
     }
-    await this.settled();
+    await this.waitForBatches();
   }
 
-  private async settled(): Promise<void> {
+  private async waitForBatches(): Promise<void> {
     await Promise.all(this.inFlight);
     if (this.failure !== undefined) throw this.failure;
   }
 
-  private async restoreFile(lines: Iterable<Line>, holds: (line: Line) => boolean = () => true): Promise<void> {
-    const gathered = new Map<number, { keys: RestoredKey[]; bytes: number }>();
-    const nowMs = this.parts.clock.wallMs();
+  private async restoreFile(
+    lines: Iterable<BackupLine>,
+    isLatest: (line: BackupLine) => boolean = () => true,
+  ): Promise<void> {
+    const batchByBucket = new Map<number, { keys: RestoredKey[]; bytes: number }>();
+    const nowMs = this.deps.clock.wallMs();
     for (const line of lines) {
       const { bucket } = line;
-      const key = this.targets.has(bucket) && holds(line) ? restoredKey(line, this.floor, nowMs) : undefined;
+      const key = this.targets.has(bucket) && isLatest(line) ? restoredKey(line, this.floor, nowMs) : undefined;
       if (key === undefined) continue;
-      const batch = gathered.get(bucket) ?? { keys: [], bytes: 0 };
-      gathered.set(bucket, batch);
+      const batch = batchByBucket.get(bucket) ?? { keys: [], bytes: 0 };
+      batchByBucket.set(bucket, batch);
       batch.keys.push(key);
       for (const { value } of key.versions) batch.bytes += value.length;
       if (batch.keys.length < keysPerBatch && batch.bytes < bytesPerBatch) continue;
-      gathered.delete(bucket);
-      await this.post(bucket, batch.keys);
+      batchByBucket.delete(bucket);
+      await this.enqueueBatch(bucket, batch.keys);
     }
-    for (const [bucket, { keys }] of gathered) await this.post(bucket, keys);
+    for (const [bucket, { keys }] of batchByBucket) await this.enqueueBatch(bucket, keys);
   }
 
   /** Sends a batch. Waits for a free slot among the batches in flight, but not for the response. */
-  private async post(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
+  private async enqueueBatch(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
     while (this.inFlight.size >= batchesInFlight) await Promise.race(this.inFlight);
-    if (this.parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    if (this.deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     if (this.failure !== undefined) throw this.failure;
-    const sending = this.send(this.targets.get(bucket) as string, keys).then(
-      (leftOut) => {
-        this.inFlight.delete(sending);
-        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leftOut);
-        this.leftOut.set(bucket, (this.leftOut.get(bucket) ?? 0) + leftOut);
+    const pendingSend = this.send(this.targets.get(bucket) as string, keys).then(
+      (leasedKeysSkipped) => {
+        this.inFlight.delete(pendingSend);
+        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leasedKeysSkipped);
+        this.leasedKeysSkipped.set(bucket, (this.leasedKeysSkipped.get(bucket) ?? 0) + leasedKeysSkipped);
       },
       (error: unknown) => {
-        this.inFlight.delete(sending);
+        this.inFlight.delete(pendingSend);
         this.failure ??= error;
       },
     );
-    this.inFlight.add(sending);
+    this.inFlight.add(pendingSend);
   }
 
   /** Returns the number of keys that were left out because their lease ended before they were written. */
@@ -176,22 +179,23 @@ export class RestoringKeys {
   }
 
   private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
-    const { client } = this.parts;
-    if (keys[0]?.lease === undefined || this.keepsLeasedRevisions) return client.restoreMany(target, keys, writeMs);
+    const { client } = this.deps;
+    if (keys[0]?.lease === undefined || this.keepsLeasedRevisions)
+      return client.restoreMany(target, keys, writeTimeoutMs);
     // Without the feature `leaseRecords`, a key's lease record is stored under the key's revision, so a restored one
     // could overwrite that of a live key. The keys therefore get new revisions, in the order of their old ones, which
     // preserves the order of a lock's waiters.
-    const written = this.writtenAnew.then(() => this.putInOrder(target, keys));
-    this.writtenAnew = written.catch(() => {});
-    return written;
+    const pendingWrite = this.leasedWriteQueue.then(() => this.putInOrder(target, keys));
+    this.leasedWriteQueue = pendingWrite.catch(() => {});
+    return pendingWrite;
   }
 
   private async putInOrder(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
-    const { client, clock } = this.parts;
+    const { client, clock } = this.deps;
     const outcomes: Settled<unknown>[] = [];
     for (const { key, versions, lease, expiresAtMs } of keys) {
-      const life = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
-      const options = { lease: lease as Buffer, ...life, timeoutMs: writeMs };
+      const ttlOption = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
+      const options = { lease: lease as Buffer, ...ttlOption, timeoutMs: writeTimeoutMs };
       try {
         outcomes.push({ ok: true, result: await client.put(target, key, (versions[0] as Version).value, options) });
       } catch (error) {
@@ -205,23 +209,23 @@ export class RestoringKeys {
   /** Grants each lease again with its full TTL, and then restores the keys attached to it. */
   async restoreLeases(): Promise<void> {
     const layer = this.chain.newest;
-    this.keepsLeasedRevisions = supports(levelOf((await this.parts.client.map()).map), 'leaseRecords');
-    const withTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
-    const withoutTtlOfBucket = (line: Line): Line => {
-      const { expiresAtMs: _, ...lasting } = line;
-      return withTtl.has(line.bucket) && line.isOwnExpiry !== true ? lasting : line;
+    this.keepsLeasedRevisions = supports(featureLevelOf((await this.deps.client.map()).map), 'leaseRecords');
+    const bucketsWithTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
+    const withoutBucketTtl = (line: BackupLine): BackupLine => {
+      const { expiresAtMs: _, ...lineWithoutExpiry } = line;
+      return bucketsWithTtl.has(line.bucket) && line.isOwnExpiry !== true ? lineWithoutExpiry : line;
     };
-    for (const file of filesWith(layer.manifest, 'leases', this.ids)) {
-      const lines = Array.from(await readLines(layer, file), withoutTtlOfBucket);
+    for (const file of filesWith(layer.manifest, 'leases', this.bucketIds)) {
+      const lines = Array.from(await readLines(layer, file), withoutBucketTtl);
       for (const line of lines) {
         const target = this.targets.get(line.bucket);
         const name = leaseIn(line);
         if (line.ttlMs === undefined || name === undefined || target === undefined) continue;
-        await this.parts.client.grant(target, name, line.ttlMs, { timeoutMs: writeMs });
+        await this.deps.client.grant(target, name, line.ttlMs, { timeoutMs: writeTimeoutMs });
       }
       await this.restoreFile(lines);
-      await this.settled();
-      this.parts.onFile(file);
+      await this.waitForBatches();
+      this.deps.onFile(file);
     }
   }
 }

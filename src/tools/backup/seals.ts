@@ -3,7 +3,7 @@
  * files of the backup are tried.
  */
 import { isRingraftError } from '../../base/index.js';
-import { isSealed, NotSealed, type Storage, WrongKey } from '../backup-targets/index.js';
+import { isEncryptedFile, NotEncryptedError, type Storage, WrongKeyError } from '../backup-targets/index.js';
 
 /**
  * How a backup's encryption differs from the command's:
@@ -11,24 +11,25 @@ import { isSealed, NotSealed, type Storage, WrongKey } from '../backup-targets/i
  * - `other-key`: the command's key opens none of the files.
  * - `plaintext`: the command has a key, and the files are not encrypted.
  */
-export type ForeignSeal = 'encrypted' | 'other-key' | 'plaintext';
+export type EncryptionMismatch = 'encrypted' | 'other-key' | 'plaintext';
 
 const gzipMagic = Buffer.of(0x1f, 0x8b);
 
 /** Recognizes a JSON file, a gzipped data file, or a point, whose gzip data follows a 4-byte length. */
 const isPlaintext = (file: Buffer): boolean =>
-  /^\{\s*"/.test(file.toString('latin1', 0, 8)) || [0, 4].some((at) => file.subarray(at, at + 2).equals(gzipMagic));
+  /^\{\s*"/.test(file.toString('latin1', 0, 8)) ||
+  [0, 4].some((offset) => file.subarray(offset, offset + 2).equals(gzipMagic));
 
 /** Returns undefined if the file is missing, or too damaged to tell. */
-async function sealOf(store: Storage, name: string): Promise<ForeignSeal | 'ours' | undefined> {
+async function encryptionStateOf(store: Storage, name: string): Promise<EncryptionMismatch | 'ours' | undefined> {
   try {
     const file = await store.get(name);
     if (file === undefined) return undefined;
-    if (isSealed(file)) return 'encrypted';
+    if (isEncryptedFile(file)) return 'encrypted';
     return isPlaintext(file) ? 'ours' : undefined;
   } catch (error) {
-    if (error instanceof WrongKey) return 'other-key';
-    if (error instanceof NotSealed) return isPlaintext(error.file) ? 'plaintext' : undefined;
+    if (error instanceof WrongKeyError) return 'other-key';
+    if (error instanceof NotEncryptedError) return isPlaintext(error.file) ? 'plaintext' : undefined;
     if (isRingraftError(error, 'CORRUPT')) return undefined;
     throw error;
   }
@@ -38,14 +39,17 @@ async function sealOf(store: Storage, name: string): Promise<ForeignSeal | 'ours
  * Tries `names`, the files of one backup, in order. Returns undefined if nothing suggests that the backup has another
  * key than `store`.
  */
-export async function foreignSealOf(store: Storage, names: readonly string[]): Promise<ForeignSeal | undefined> {
-  let found: ForeignSeal | undefined;
+export async function findEncryptionMismatch(
+  store: Storage,
+  names: readonly string[],
+): Promise<EncryptionMismatch | undefined> {
+  let mismatch: EncryptionMismatch | undefined;
   for (const name of names) {
-    const seal = await sealOf(store, name);
-    if (seal === 'ours') return undefined;
-    if (seal === 'encrypted' || seal === 'plaintext') return seal;
+    const encryptionState = await encryptionStateOf(store, name);
+    if (encryptionState === 'ours') return undefined;
+    if (encryptionState === 'encrypted' || encryptionState === 'plaintext') return encryptionState;
     // A damaged file fails to decrypt just as one with another key does, so the next file is tried too.
-    found ??= seal;
+    mismatch ??= encryptionState;
   }
-  return found;
+  return mismatch;
 }

@@ -1,11 +1,14 @@
 /** Verifies the files of a backup against the checksums in its manifest. */
 import { isRingraftError } from '../../base/index.js';
 import { sha256Of } from './file-writer.js';
-import type { BackupFile, Layer } from './manifest.js';
+import type { BackupFile, ChainLayer } from './manifest.js';
 
-export type WrongFile = { readonly name: string; readonly wrong: 'missing' | 'changed' };
+export type DamagedFile = { readonly name: string; readonly wrong: 'missing' | 'changed' };
 
-async function wrongWith({ read }: Layer, { name, sha256 }: BackupFile): Promise<WrongFile['wrong'] | undefined> {
+async function validateFile(
+  { read }: ChainLayer,
+  { name, sha256 }: BackupFile,
+): Promise<DamagedFile['wrong'] | undefined> {
   try {
     const bytes = await read(name);
     if (bytes === undefined) return 'missing';
@@ -18,13 +21,13 @@ async function wrongWith({ read }: Layer, { name, sha256 }: BackupFile): Promise
 }
 
 export async function verifyLayer(
-  layer: Layer,
+  layer: ChainLayer,
   onFile: (file: BackupFile) => void = () => {},
-): Promise<readonly WrongFile[]> {
-  const wrong: WrongFile[] = [];
+): Promise<readonly DamagedFile[]> {
+  const wrong: DamagedFile[] = [];
   for (const file of layer.manifest.files) {
-    const found = await wrongWith(layer, file);
-    if (found !== undefined) wrong.push({ name: file.name, wrong: found });
+    const problem = await validateFile(layer, file);
+    if (problem !== undefined) wrong.push({ name: file.name, wrong: problem });
     onFile(file);
   }
   return wrong;

@@ -4,14 +4,14 @@
  * typical one.
  */
 import { type OperationDescription, operationNames, operations } from '../../protocol/operations/index.js';
-import type { Command, Group } from './frame/command.js';
+import type { CliCommand, CommandGroup } from './frame/command.js';
 import type { HelpGroup } from './frame/help.js';
 
-type Load = () => Promise<Command | Group>;
+type CommandLoader = () => Promise<CliCommand | CommandGroup>;
 
-type Entry = readonly [name: string, load: Load];
+type CatalogueEntry = readonly [name: string, load: CommandLoader];
 
-const ofKeys: readonly Entry[] = [
+const keyCommands: readonly CatalogueEntry[] = [
   ['get', async () => (await import('./commands/get.js')).get],
   ['put', async () => (await import('./commands/put.js')).put],
   ['del', async () => (await import('./commands/del.js')).del],
@@ -27,7 +27,7 @@ const ofKeys: readonly Entry[] = [
   ['txn', async () => (await import('./commands/txn.js')).txn],
 ];
 
-const ofLists: readonly Entry[] = [
+const multiKeyCommands: readonly CatalogueEntry[] = [
   ['keys', async () => (await import('./commands/keys.js')).keys],
   ['scan', async () => (await import('./commands/scan.js')).scan],
   ['count', async () => (await import('./commands/count.js')).count],
@@ -38,26 +38,26 @@ const ofLists: readonly Entry[] = [
   ['move-in', async () => (await import('./commands/move-in.js')).moveInCommand],
 ];
 
-const ofLeases: readonly Entry[] = [
+const leaseCommands: readonly CatalogueEntry[] = [
   ['lock', async () => (await import('./commands/lock.js')).lock],
   ['elect', async () => (await import('./commands/elect.js')).elect],
   ['lease', async () => (await import('./commands/lease.js')).lease],
 ];
 
-const ofBuckets: readonly Entry[] = [
+const bucketCommands: readonly CatalogueEntry[] = [
   ['bucket', async () => (await import('./commands/bucket.js')).bucket],
   ['mirror', async () => (await import('./commands/mirror.js')).mirror],
   ['backup', async () => (await import('./commands/backup.js')).backup],
 ];
 
-const ofLocalCluster: readonly Entry[] = [
+const localClusterCommands: readonly CatalogueEntry[] = [
   ['up', async () => (await import('./commands/up.js')).up],
   ['down', async () => (await import('./commands/down.js')).down],
   ['demo', async () => (await import('./commands/demo.js')).demo],
   ['fault', async () => (await import('./commands/fault.js')).fault],
 ];
 
-const ofMonitoring: readonly Entry[] = [
+const monitoringCommands: readonly CatalogueEntry[] = [
   ['status', async () => (await import('./commands/status.js')).status],
   ['ui', async () => (await import('./commands/ui.js')).ui],
   ['hot', async () => (await import('./commands/hot.js')).hot],
@@ -67,7 +67,7 @@ const ofMonitoring: readonly Entry[] = [
   ['bench', async () => (await import('./commands/bench.js')).bench],
 ];
 
-const ofClusters: readonly Entry[] = [
+const adminCommands: readonly CatalogueEntry[] = [
   ['init', async () => (await import('./commands/init.js')).init],
   ['cluster', async () => (await import('./commands/cluster.js')).cluster],
   ['node', async () => (await import('./commands/node.js')).node],
@@ -80,7 +80,7 @@ const ofClusters: readonly Entry[] = [
  * Command aliases. Each command also declares its own for the help; this table resolves an alias before any command is
  * loaded.
  */
-export const otherNames: ReadonlyMap<string, string> = new Map([
+export const commandAliases: ReadonlyMap<string, string> = new Map([
   ['set', 'put'],
   ['rm', 'del'],
   ['delete', 'del'],
@@ -91,25 +91,25 @@ export const otherNames: ReadonlyMap<string, string> = new Map([
  * The single-key operations whose commands are generated from their descriptions. Lease operations are left out, and so
  * are conditional operations, which are options of other commands.
  */
-export const described = operationNames.filter((name) => {
+export const generatedCommandNames = operationNames.filter((name) => {
   const { condition, isOfLease }: OperationDescription = operations[name];
-  return condition === undefined && isOfLease !== true && !ofKeys.some(([word]) => word === name);
+  return condition === undefined && isOfLease !== true && !keyCommands.some(([commandName]) => commandName === name);
 });
 
-const describedEntries = (isLeaderless: boolean): readonly Entry[] =>
-  described
+const generatedEntries = (isLeaderless: boolean): readonly CatalogueEntry[] =>
+  generatedCommandNames
     .filter((name) => ((operations[name] as OperationDescription).isOfLeaderless === true) === isLeaderless)
-    .map((name) => [name, async () => (await import('./parts/described-command.js')).describedCommand(name)]);
+    .map((name) => [name, async () => (await import('./parts/described-command.js')).generateCommand(name)]);
 
-const groups: readonly (readonly [title: string, entries: readonly Entry[]])[] = [
-  ['Keys', [...ofKeys, ...describedEntries(false)]],
-  ['Many keys', ofLists],
-  ['Sets, maps and flags in leaderless buckets', describedEntries(true)],
-  ['Locks and leases', ofLeases],
-  ['Buckets and backups', ofBuckets],
-  ['A cluster on this machine', ofLocalCluster],
-  ['Monitoring', ofMonitoring],
-  ['Administration', ofClusters],
+const groups: readonly (readonly [title: string, entries: readonly CatalogueEntry[]])[] = [
+  ['Keys', [...keyCommands, ...generatedEntries(false)]],
+  ['Many keys', multiKeyCommands],
+  ['Sets, maps and flags in leaderless buckets', generatedEntries(true)],
+  ['Locks and leases', leaseCommands],
+  ['Buckets and backups', bucketCommands],
+  ['A cluster on this machine', localClusterCommands],
+  ['Monitoring', monitoringCommands],
+  ['Administration', adminCommands],
 ];
 
 export const helpGroups: readonly HelpGroup[] = groups.map(([title, entries]) => ({
@@ -117,9 +117,11 @@ export const helpGroups: readonly HelpGroup[] = groups.map(([title, entries]) =>
   names: entries.map(([name]) => name),
 }));
 
-const catalogue: ReadonlyMap<string, Load> = new Map(groups.flatMap(([, entries]) => entries));
+const catalogue: ReadonlyMap<string, CommandLoader> = new Map(groups.flatMap(([, entries]) => entries));
 
-const dataCommands = [...ofKeys, ...ofLists, ...ofLeases].map(([name]) => name).concat(described, 'bucket');
+const dataCommands = [...keyCommands, ...multiKeyCommands, ...leaseCommands]
+  .map(([name]) => name)
+  .concat(generatedCommandNames, 'bucket');
 
 /** Whether the arguments of this command and its subcommands are users' data, which may look like a request for help. */
 export const isDataCommand = (name: string): boolean => dataCommands.includes(name);
@@ -128,14 +130,15 @@ const readCommands = ['get', 'mget', 'exists', 'ttl', 'history', 'members', 'key
 
 export const isReadCommand = (name: string): boolean => readCommands.includes(name);
 
-export const isCommand = (word: string): boolean => catalogue.has(word) || otherNames.has(word);
+export const isCommand = (commandName: string): boolean =>
+  catalogue.has(commandName) || commandAliases.has(commandName);
 
 /**
  * Loads the command that the first argument names. If it names none, loads all commands, because help, completion and
  * suggestions for unknown commands need all of them.
  */
-export async function loadCommands(first: string | undefined): Promise<readonly (Command | Group)[]> {
-  const named = catalogue.get(otherNames.get(first ?? '') ?? first ?? '');
-  const wanted = named === undefined ? [...catalogue.values()] : [named];
-  return Promise.all(wanted.map((load) => load()));
+export async function loadCommands(firstArgument: string | undefined): Promise<readonly (CliCommand | CommandGroup)[]> {
+  const namedLoader = catalogue.get(commandAliases.get(firstArgument ?? '') ?? firstArgument ?? '');
+  const loaders = namedLoader === undefined ? [...catalogue.values()] : [namedLoader];
+  return Promise.all(loaders.map((load) => load()));
 }

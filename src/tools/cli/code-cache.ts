@@ -21,18 +21,19 @@ export type LoadedProgram<Exports> = {
   saveCache(): void;
 };
 
-const isOwn = ({ uid }: { readonly uid: number }): boolean => uid === process.getuid?.();
+const isOwnedByUser = ({ uid }: { readonly uid: number }): boolean => uid === process.getuid?.();
 
 /** Undefined without a home directory of this user's own. Under sudo, HOME may still be that of another user. */
 function cacheDirectory({ XDG_CACHE_HOME, HOME, NODE_DISABLE_COMPILE_CACHE }: NodeJS.ProcessEnv): string | undefined {
-  const base = XDG_CACHE_HOME || HOME;
-  if (!base?.startsWith('/') || NODE_DISABLE_COMPILE_CACHE || !isOwn(fs.statSync(base))) return undefined;
-  return join(base, XDG_CACHE_HOME ? '' : '.cache', 'ringraft');
+  const baseDirectory = XDG_CACHE_HOME || HOME;
+  if (!baseDirectory?.startsWith('/') || NODE_DISABLE_COMPILE_CACHE || !isOwnedByUser(fs.statSync(baseDirectory)))
+    return undefined;
+  return join(baseDirectory, XDG_CACHE_HOME ? '' : '.cache', 'ringraft');
 }
 
 /** V8 compares only the length of the source, so the name must change with every build and installation. */
-function cacheName(program: string, command: string): string {
-  const { ino, size, ctimeMs } = fs.statSync(program);
+function cacheName(programPath: string, command: string): string {
+  const { ino, size, ctimeMs } = fs.statSync(programPath);
   return ['kvctl', command, process.version, process.arch, ino, size, ctimeMs].join('-');
 }
 
@@ -42,15 +43,15 @@ const checksumBytes = 20;
 
 /** The file holds code, so it counts only if no other user can have written it. */
 function readCache(path: string): Buffer | undefined {
-  const file = fs.openSync(path, 'r');
+  const fd = fs.openSync(path, 'r');
   try {
-    const stats = fs.fstatSync(file);
-    if (!isOwn(stats) || (stats.mode & 0o022) !== 0) return undefined;
-    const content = fs.readFileSync(file);
+    const stats = fs.fstatSync(fd);
+    if (!isOwnedByUser(stats) || (stats.mode & 0o022) !== 0) return undefined;
+    const content = fs.readFileSync(fd);
     const data = content.subarray(0, -checksumBytes);
     return checksumOf(data).equals(content.subarray(-checksumBytes)) ? data : undefined;
   } finally {
-    fs.closeSync(file);
+    fs.closeSync(fd);
   }
 }
 
@@ -58,21 +59,21 @@ function writeCache(directory: string, name: string, data: Buffer): void {
   fs.mkdirSync(directory, { recursive: true, mode: 0o700 });
   const newestFirst = fs
     .readdirSync(directory)
-    .filter((other) => other.startsWith('kvctl-'))
-    .map((other) => join(directory, other))
+    .filter((fileName) => fileName.startsWith('kvctl-'))
+    .map((fileName) => join(directory, fileName))
     .map((path) => ({ path, writtenMs: fs.statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0 }))
     .sort((a, b) => b.writtenMs - a.writtenMs);
   for (const { path } of newestFirst.slice(maxCacheFiles - 1)) fs.rmSync(path, { force: true });
-  const unfinished = join(directory, `${name}.${process.pid}`);
+  const tempPath = join(directory, `${name}.${process.pid}`);
   try {
-    fs.writeFileSync(unfinished, Buffer.concat([data, checksumOf(data)]), { flag: 'wx', mode: 0o600 });
-    fs.renameSync(unfinished, join(directory, name));
+    fs.writeFileSync(tempPath, Buffer.concat([data, checksumOf(data)]), { flag: 'wx', mode: 0o600 });
+    fs.renameSync(tempPath, join(directory, name));
   } finally {
-    fs.rmSync(unfinished, { force: true });
+    fs.rmSync(tempPath, { force: true });
   }
 }
 
-function unlessFailed<T>(work: () => T): T | undefined {
+function tryOrUndefined<T>(work: () => T): T | undefined {
   try {
     return work();
   } catch {
@@ -83,9 +84,9 @@ function unlessFailed<T>(work: () => T): T | undefined {
 /** Evaluates a CommonJS bundle in ASCII that expects its own URL in `moduleUrl`. */
 export function loadProgram<Exports>(url: URL, command: string): LoadedProgram<Exports> {
   const path = fs.realpathSync(url);
-  const directory = unlessFailed(() => cacheDirectory(process.env));
+  const directory = tryOrUndefined(() => cacheDirectory(process.env));
   const name = cacheName(path, command);
-  const cachedData = directory === undefined ? undefined : unlessFailed(() => readCache(join(directory, name)));
+  const cachedData = directory === undefined ? undefined : tryOrUndefined(() => readCache(join(directory, name)));
   const source = `(function (module, require, moduleUrl) {${fs.readFileSync(path, 'latin1')}\n})`;
   const script = new Script(source, { filename: path, ...(cachedData && { cachedData }) });
   const module = { exports: {} as Exports };
@@ -94,7 +95,7 @@ export function loadProgram<Exports>(url: URL, command: string): LoadedProgram<E
     exports: module.exports,
     saveCache() {
       if (directory === undefined || script.cachedDataRejected === false) return;
-      unlessFailed(() => writeCache(directory, name, script.createCachedData()));
+      tryOrUndefined(() => writeCache(directory, name, script.createCachedData()));
     },
   };
 }

@@ -17,7 +17,7 @@ import { run } from './run.js';
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
-const echoMs = 500;
+const duplicateSigintMs = 500;
 
 /** At a terminal SIGHUP means that it was closed. Elsewhere it asks for a reload, and each connection reads its files anew. */
 function runAsService(): void {
@@ -26,16 +26,17 @@ function runAsService(): void {
 
 export async function main(): Promise<void> {
   const interrupt = new AbortController();
-  let outlasts = false;
+  let isInterruptTimeoutDisabled = false;
   let interruptedMs = 0;
   process.on('SIGINT', () => {
     // Under npx one Ctrl-C arrives twice: from the terminal, and passed on by npm.
-    if (outlasts && interrupt.signal.aborted && performance.now() - interruptedMs < echoMs) return;
+    if (isInterruptTimeoutDisabled && interrupt.signal.aborted && performance.now() - interruptedMs < duplicateSigintMs)
+      return;
     // The first Ctrl-C asks the command to stop. A second one, or a delay of two seconds, ends the process.
     if (interrupt.signal.aborted) process.exit(exitCodes.interrupted);
     interruptedMs = performance.now();
     interrupt.abort();
-    if (!outlasts) setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
+    if (!isInterruptTimeoutDisabled) setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
   });
   // EPIPE is not a failure: the reader has closed the pipe, as in `kvctl scan | head`.
   let cleanUp: (() => Promise<void>) | undefined;
@@ -57,8 +58,8 @@ export async function main(): Promise<void> {
     env: process.env,
     signal: interrupt.signal,
   };
-  const outlastInterrupt = (): void => {
-    outlasts = true;
+  const disableInterruptTimeout = (): void => {
+    isInterruptTimeoutDisabled = true;
   };
   const adapters = {
     connect,
@@ -71,7 +72,7 @@ export async function main(): Promise<void> {
   };
   process.exitCode = await run(process.argv.slice(2), io, {
     version,
-    outlastInterrupt,
+    disableInterruptTimeout,
     runAsService,
     beforeBrokenPipeExit,
     ...adapters,

@@ -4,40 +4,52 @@
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { helpGroups, isCommand, isDataCommand, isReadCommand, loadCommands } from './catalogue.js';
-import { briefly, type Command, type Group, nameOf, texts } from './frame/command.js';
-import { placeOfCommand } from './frame/command-place.js';
-import { type CommandWord, commandWord, follow } from './frame/command-words.js';
+import { type CliCommand, type CommandGroup, commandNameOf, shortDescription, stringListArg } from './frame/command.js';
+import { commandIndexOf } from './frame/command-place.js';
+import { type CommandNode, commandNodeOf, matchCommand } from './frame/command-words.js';
 import {
+  adaptCompletionScript,
   type CompletedArguments,
+  type CompletionNameRequest,
+  completionCommand,
   completionOption,
-  completionWord,
-  offerAt,
-  scriptFor,
-  type WantedNames,
-  withoutShell,
+  completionsFor,
+  extractShellName,
   writeNames,
 } from './frame/completion.js';
-import { Context, type Dependencies, type GlobalArguments } from './frame/context.js';
+import { type CliDependencies, Context, type GlobalArguments } from './frame/context.js';
 import { reportFailure, UsageError } from './frame/failure.js';
 import { globalOptions } from './frame/global-options.js';
-import { inOwnTerms, misreadings } from './frame/habits.js';
+import { ambiguityWarnings, translateForeignSyntax } from './frame/habits.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
-import { doubtAboutHelp } from './frame/help-requests.js';
-import { hideOperands, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
-import { refuseUnclearVariables, swallowedWords, withSpelledSwitches } from './frame/switches.js';
-import { overriddenSelectors, refuseLostValues, refuseSentenceAsOption, typedOptions } from './frame/typed-options.js';
-import { refuseUnknown } from './frame/unknown-command.js';
-import { usageError } from './frame/usage-errors.js';
-import { type Argv, optionWithText, parserRules, type Shell, takeFromEnvironment, yargsFor } from './frame/yargs.js';
+import { checkHelpRequest } from './frame/help-requests.js';
+import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
+import { checkBooleanVariables, normalizeSwitches, swallowedArgumentWarnings } from './frame/switches.js';
+import {
+  findExplicitOptions,
+  overriddenSelectors,
+  refuseLostValues,
+  refuseSentenceAsOption,
+} from './frame/typed-options.js';
+import { refuseUnknownCommand } from './frame/unknown-command.js';
+import { usageErrorMessage } from './frame/usage-errors.js';
+import {
+  type Argv,
+  applyEnvironmentDefaults,
+  createYargs,
+  freeTextOptionName,
+  parserRules,
+  type Shell,
+} from './frame/yargs.js';
 
-type Line = {
+type ParsedCommandLine = {
   readonly argv: readonly string[];
   /** The index of the command name in `argv`. */
-  readonly place: number;
+  readonly commandIndex: number;
   /** The command that the line names, or all commands if it names none. */
-  readonly commands: readonly (Command | Group)[];
+  readonly commands: readonly (CliCommand | CommandGroup)[];
   /** The command and subcommands that the line names. */
-  readonly path: readonly CommandWord[];
+  readonly path: readonly CommandNode[];
   /** True if that command's arguments are keys, values or other data. */
   readonly takesData: boolean;
   /** True if the shell is requesting completions for the line. */
@@ -45,99 +57,111 @@ type Line = {
   /** The shell named in `kvctl completion SHELL`. */
   readonly shell: Shell | undefined;
   /** `visible` is what yargs parses. `operands` are the words hidden from it behind placeholders. */
-  readonly visible: readonly string[];
+  readonly maskedArgv: readonly string[];
   readonly operands: readonly string[];
 };
 
-/** Finds the commands that the line names from `place` on, and the index after the last. Options may stand between them. */
-function pathAt(
+/** Finds the commands that the line names from `commandIndex` on, and the index after the last. Options may stand between them. */
+function commandPathAt(
   argv: readonly string[],
-  place: number,
-  commands: readonly (Command | Group)[],
-): { readonly path: readonly CommandWord[]; readonly end: number } {
-  const places = [place, place + 1 + placeOfCommand(argv.slice(place + 1))];
-  const { path } = follow(
-    places.flatMap((at) => argv[at] ?? []),
+  commandIndex: number,
+  commands: readonly (CliCommand | CommandGroup)[],
+): { readonly path: readonly CommandNode[]; readonly end: number } {
+  const nameIndexes = [commandIndex, commandIndex + 1 + commandIndexOf(argv.slice(commandIndex + 1))];
+  const { path } = matchCommand(
+    nameIndexes.flatMap((index) => argv[index] ?? []),
     commands,
   );
-  return { path, end: (places[path.length - 1] ?? argv.length) + 1 };
+  return { path, end: (nameIndexes[path.length - 1] ?? argv.length) + 1 };
 }
 
-async function readLine(given: readonly string[]): Promise<Line> {
-  const { argv: typed, shell } = withoutShell(given);
-  const isCompleting = typed[0] === completionOption;
-  const argv = isCompleting ? typed : inOwnTerms(typed, isCommand);
-  const place = placeOfCommand(argv);
+async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedCommandLine> {
+  const { argv: typedArgv, shell } = extractShellName(rawArgv);
+  const isCompleting = typedArgv[0] === completionOption;
+  const argv = isCompleting ? typedArgv : translateForeignSyntax(typedArgv, isCommand);
+  const commandIndex = commandIndexOf(argv);
   // A word that is being completed may still become the name of another command, so load all commands.
-  const commands = await loadCommands(isCompleting && place === argv.length - 1 ? undefined : argv[place]);
-  const { path, end } = pathAt(argv, place, commands);
+  const commands = await loadCommands(
+    isCompleting && commandIndex === argv.length - 1 ? undefined : argv[commandIndex],
+  );
+  const { path, end } = commandPathAt(argv, commandIndex, commands);
   const name = path[0]?.names[0] ?? '';
   const takesData = isDataCommand(name) && path.at(-1)?.usage !== '';
   // `del help` may ask for help, so only a command that changes nothing reads it as a key.
-  const textFrom = isReadCommand(name) ? end : end + 1;
-  const { visible, operands } = isCompleting
+  const firstOperandIndex = isReadCommand(name) ? end : end + 1;
+  const { visible: maskedArgv, operands } = isCompleting
     ? { visible: argv, operands: [] }
-    : hideOperands(argv, takesData ? textFrom : argv.length);
-  return { argv, place, commands, path, takesData, isCompleting, shell, visible, operands };
+    : maskOperands(argv, takesData ? firstOperandIndex : argv.length);
+  return { argv, commandIndex, commands, path, takesData, isCompleting, shell, maskedArgv, operands };
 }
 
-type Execute = (command: Command) => (raw: Record<string, unknown>) => Promise<void>;
+type HandlerFactory = (command: CliCommand) => (rawArgs: Record<string, unknown>) => Promise<void>;
 
 /** Registers the commands and their options with yargs. */
 function withCommands(
   parser: Argv,
-  { argv, place, commands, isCompleting }: Line,
+  { argv, commandIndex, commands, isCompleting }: ParsedCommandLine,
   env: Io['env'],
-  execute: Execute,
+  execute: HandlerFactory,
 ): Argv {
-  const typed = argv.slice(place, place + 2);
-  const described = (loaded: Command | Group): string =>
-    commandWord(loaded).names.some((name) => typed.includes(name)) ? loaded.describe : briefly(loaded.describe);
+  const typedNames = argv.slice(commandIndex, commandIndex + 2);
+  const descriptionOf = (entry: CliCommand | CommandGroup): string =>
+    commandNodeOf(entry).names.some((name) => typedNames.includes(name))
+      ? entry.describe
+      : shortDescription(entry.describe);
   // yargs completes no hidden option.
-  const withHelp = (inner: Argv): Argv => (isCompleting ? inner : withBriefGlobalOptions(inner));
-  const add = (outer: Argv, command: Command): Argv =>
-    outer.command({
+  const withHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withBriefGlobalOptions(subParser));
+  const addCommand = (parentParser: Argv, command: CliCommand): Argv =>
+    parentParser.command({
       command: command.command as string,
-      describe: described(command),
-      builder: (inner: Argv) =>
-        takeFromEnvironment(
-          (command.below ?? []).reduce(add, withHelp(command.builder?.(inner) ?? inner)),
+      describe: descriptionOf(command),
+      builder: (subParser: Argv) =>
+        applyEnvironmentDefaults(
+          (command.subcommands ?? []).reduce(addCommand, withHelp(command.builder?.(subParser) ?? subParser)),
           env,
-          command.typedOnly,
+          command.commandLineOnly,
         ),
       handler: execute(command),
     });
-  const addGroup = (outer: Argv, group: Group): Argv => {
-    const needed = `${group.name} requires a command: ${group.commands.map(nameOf).join(', ')}`;
-    const builder = (inner: Argv): Argv => group.commands.reduce(add, withHelp(inner)).demandCommand(1, needed);
-    return outer.command(group.name, described(group), builder);
+  const addGroup = (parentParser: Argv, group: CommandGroup): Argv => {
+    const missingCommandMessage = `${group.name} requires a command: ${group.commands.map(commandNameOf).join(', ')}`;
+    const builder = (subParser: Argv): Argv =>
+      group.commands.reduce(addCommand, withHelp(subParser)).demandCommand(1, missingCommandMessage);
+    return parentParser.command(group.name, descriptionOf(group), builder);
   };
-  return commands.reduce((all, loaded) => ('commands' in loaded ? addGroup(all, loaded) : add(all, loaded)), parser);
+  return commands.reduce(
+    (configured, entry) => ('commands' in entry ? addGroup(configured, entry) : addCommand(configured, entry)),
+    parser,
+  );
 }
 
 /**
- * Registers shell completion, with yargs' own as the fallback. `ask` is called when names must be fetched from the
+ * Registers shell completion, with yargs' own as the fallback. `requestNames` is called when names must be fetched from the
  * cluster.
  */
-const withCompletion = (parser: Argv, { argv, commands }: Line, ask: (names: WantedNames) => void): Argv =>
+const withCompletion = (
+  parser: Argv,
+  { argv, commands }: ParsedCommandLine,
+  requestNames: (names: CompletionNameRequest) => void,
+): Argv =>
   parser.completion(
-    completionWord,
+    completionCommand,
     'Print a completion script for bash, zsh or fish',
-    (_current: string, args: CompletedArguments, byYargs: () => void, done: (found: string[]) => void) => {
-      const typed = {
+    (_current: string, args: CompletedArguments, completeByYargs: () => void, done: (candidates: string[]) => void) => {
+      const completionLine = {
         words: argv.slice(2),
-        places: args._.slice(1).map(String),
-        optionWithText: (word: string) => optionWithText(parser, word),
+        operands: args._.slice(1).map(String),
+        optionWithText: (word: string) => freeTextOptionName(parser, word),
       };
-      const offer = offerAt(typed, commands);
-      if (offer === undefined) return byYargs();
-      if (typeof offer === 'string') ask({ kind: offer, args });
-      return done(typeof offer === 'string' ? [] : [...offer]);
+      const completions = completionsFor(completionLine, commands);
+      if (completions === undefined) return completeByYargs();
+      if (typeof completions === 'string') requestNames({ kind: completions, args });
+      return done(typeof completions === 'string' ? [] : [...completions]);
     },
   );
 
 /** How the help begins that lists all commands. */
-const title = 'kvctl -';
+const helpTitle = 'kvctl -';
 
 const exitCodesText =
   'Options can also be set as environment variables: KVCTL_<OPTION>.\n' +
@@ -145,58 +169,60 @@ const exitCodesText =
   '6 timeout (outcome unknown), 7 permission denied, 8 partial export or backup.';
 
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
-export async function run(given: readonly string[], streams: Io, dependencies: Dependencies): Promise<number> {
+export async function run(rawArgv: readonly string[], streams: Io, dependencies: CliDependencies): Promise<number> {
   const io = withGuardedTerminals(streams);
-  const line = await readLine(given);
-  const { argv, place, commands, path, takesData, isCompleting, shell, visible, operands } = line;
-  let wantedNames: WantedNames | undefined;
+  const line = await parseCommandLine(rawArgv);
+  const { argv, commandIndex, commands, path, takesData, isCompleting, shell, maskedArgv, operands } = line;
+  let nameRequest: CompletionNameRequest | undefined;
   let exitCode: number = exitCodes.ok;
   let wantsJson = false;
-  const restored = (words: readonly unknown[]): string[] => words.map((word) => String(restoreOperand(word, operands)));
-  const execute: Execute = (command) => async (raw) => {
+  const unmask = (rawWords: readonly unknown[]): string[] =>
+    rawWords.map((word) => String(restoreOperand(word, operands)));
+  const execute: HandlerFactory = (command) => async (rawArgs) => {
     if (isCompleting) return;
-    const args = restoreOperands(raw, operands);
+    const args = restoreOperands(rawArgs, operands);
     wantsJson = args.output === 'json';
-    const spelled = withSpelledSwitches(parser, argv);
-    if (spelled !== undefined) {
-      exitCode = await run(spelled, io, dependencies);
+    const normalizedArgv = normalizeSwitches(parser, argv);
+    if (normalizedArgv !== undefined) {
+      exitCode = await run(normalizedArgv, io, dependencies);
       return;
     }
-    refuseUnclearVariables(parser, args);
-    const typed = typedOptions(parser, visible);
-    refuseLostValues(parser, typed, raw);
+    checkBooleanVariables(parser, args);
+    const explicit = findExplicitOptions(parser, maskedArgv);
+    refuseLostValues(parser, explicit, rawArgs);
     if (takesData)
       refuseSentenceAsOption(
-        visible,
-        path.at(-1)?.takes.includes('value') === true && (args.value ?? args.fromFile) === undefined,
+        maskedArgv,
+        path.at(-1)?.positionals.includes('value') === true && (args.value ?? args.fromFile) === undefined,
       );
-    const typedNames = typed.map(({ name }) => name);
+    const typedNames = explicit.map(({ name }) => name);
     const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
-    for (const name of overriddenSelectors(typed))
+    for (const name of overriddenSelectors(explicit))
       context.warn(`--${name} is given more than once: only the last value is used`);
-    const swallowed = takesData ? swallowedWords(parser, visible) : [];
-    for (const warning of [...misreadings(argv, texts(args, 'words')[0]), ...swallowed]) context.warn(warning);
+    const swallowedWarnings = takesData ? swallowedArgumentWarnings(parser, maskedArgv) : [];
+    for (const warning of [...ambiguityWarnings(argv, stringListArg(args, 'words')[0]), ...swallowedWarnings])
+      context.warn(warning);
     try {
       exitCode = (await command.run(context, args)) ?? exitCodes.ok;
     } finally {
       await context.close();
     }
   };
-  const empty = globalOptions(yargsFor(visible, shell))
+  const baseParser = globalOptions(createYargs(maskedArgv, shell))
     // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
     .scriptName('kvctl')
-    .usage(`${title} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
+    .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
     .parserConfiguration(parserRules);
-  const declared = withCompletion(withCommands(empty, line, io.env, execute), line, (names) => {
-    wantedNames = names;
+  const parserWithCommands = withCompletion(withCommands(baseParser, line, io.env, execute), line, (names) => {
+    nameRequest = names;
   });
-  const parser = declared
+  const parser = parserWithCommands
     .demandCommand(1, 'a command is required. See kvctl --help')
     .strict()
-    .middleware(({ _: words }) => {
-      const typed = restored(words);
-      if (!isCompleting && typed[0] !== completionWord) refuseUnknown(typed, commands);
+    .middleware(({ _: rawWords }) => {
+      const typedWords = unmask(rawWords);
+      if (!isCompleting && typedWords[0] !== completionCommand) refuseUnknownCommand(typedWords, commands);
     }, true)
     .version(dependencies.version)
     .help()
@@ -207,21 +233,23 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     .showHelpOnFail(false)
     .fail((message, error) => {
       if (!message) throw error;
-      throw new UsageError(restoreIn(usageError(message, { parser, visible, path }), operands));
+      throw new UsageError(
+        restoreOperandsInMessage(usageErrorMessage(message, { parser, maskedArgv, path }), operands),
+      );
     });
   try {
     let output = '';
-    const parsed = await parser.parseAsync([...visible], {}, (_error, _args, printed) => {
+    const parsed = await parser.parseAsync([...maskedArgv], {}, (_error, _args, printed) => {
       output = printed;
     });
     if (output) {
-      const isScript = argv[place] === completionWord;
-      const doubt = isCompleting || isScript ? undefined : doubtAboutHelp(line, restored(parsed._));
-      const text = output.startsWith(title) ? withGroupedCommands(output, helpGroups) : output;
-      io.out.write(`${isScript ? scriptFor(text) : text}\n`);
-      if (doubt !== undefined) throw new UsageError(doubt);
+      const isScript = argv[commandIndex] === completionCommand;
+      const ambiguityMessage = isCompleting || isScript ? undefined : checkHelpRequest(line, unmask(parsed._));
+      const text = output.startsWith(helpTitle) ? withGroupedCommands(output, helpGroups) : output;
+      io.out.write(`${isScript ? adaptCompletionScript(text) : text}\n`);
+      if (ambiguityMessage !== undefined) throw new UsageError(ambiguityMessage);
     }
-    if (wantedNames !== undefined) await writeNames(wantedNames, io, dependencies);
+    if (nameRequest !== undefined) await writeNames(nameRequest, io, dependencies);
   } catch (error) {
     return reportFailure(error, io, wantsJson);
   }

@@ -1,36 +1,39 @@
 /** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
-import { order, runBucketCommand } from '../../client/admin/index.js';
-import { checkTyped } from './fields.js';
+import { runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
+import { checkConfirmation } from './fields.js';
 import type { AdminCommands } from './messages/requests.js';
-import type { ConsoleParts } from './parts.js';
+import type { ConsoleDeps } from './parts.js';
 
 /** Transfers leadership. Resolves once the node leads the shard. */
-export async function lead({ client, timeoutMs }: ConsoleParts, { shard, to }: AdminCommands['lead']): Promise<object> {
+export async function transferLeader(
+  { client, timeoutMs }: ConsoleDeps,
+  { shard, to }: AdminCommands['lead'],
+): Promise<object> {
   await client.transferLeader(shard, to, timeoutMs);
   return {};
 }
 
-const confirmed =
+const confirmedNodeCommand =
   (op: 'drain' | 'decommission') =>
-  async ({ client, timeoutMs }: ConsoleParts, { node, typed }: AdminCommands[typeof op]): Promise<object> => {
-    checkTyped(typed, node);
-    return { epoch: await order(client, { op, node }, timeoutMs) };
+  async ({ client, timeoutMs }: ConsoleDeps, { node, typed }: AdminCommands[typeof op]): Promise<object> => {
+    checkConfirmation(typed, node);
+    return { epoch: await runAdminCommand(client, { op, node }, timeoutMs) };
   };
 
-export const drain = confirmed('drain');
+export const drain = confirmedNodeCommand('drain');
 /** Fails with BUSY while the node still holds replicas. The manager drains the node first. */
-export const decommission = confirmed('decommission');
+export const decommission = confirmedNodeCommand('decommission');
 
 export async function recommission(
-  { client, timeoutMs }: ConsoleParts,
+  { client, timeoutMs }: ConsoleDeps,
   { node }: AdminCommands['recommission'],
 ): Promise<object> {
-  return { epoch: await order(client, { op: 'recommission', node }, timeoutMs) };
+  return { epoch: await runAdminCommand(client, { op: 'recommission', node }, timeoutMs) };
 }
 
 /** Creates a bucket with default settings. The manager validates the request. */
 export async function createBucket(
-  { client, timeoutMs }: ConsoleParts,
+  { client, timeoutMs }: ConsoleDeps,
   { bucket, mode, merge, ordered }: AdminCommands['create-bucket'],
 ): Promise<object> {
   const request = {
@@ -45,10 +48,10 @@ export async function createBucket(
 }
 
 export async function removeBucket(
-  { client, timeoutMs }: ConsoleParts,
+  { client, timeoutMs }: ConsoleDeps,
   { bucket, typed }: AdminCommands['remove-bucket'],
 ): Promise<object> {
-  checkTyped(typed, bucket);
+  checkConfirmation(typed, bucket);
   const { epoch } = await runBucketCommand(client, { op: 'removeBucket', name: bucket }, timeoutMs);
   return { epoch };
 }

@@ -9,9 +9,9 @@
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 
-export type Refusal = { readonly status: 403; readonly text: string };
+export type AccessRefusal = { readonly status: 403; readonly text: string };
 
-export type Admitted = {
+export type AdmittedRequest = {
   /** The path after the token, without the leading slash. */
   readonly path: string;
   readonly query: URLSearchParams;
@@ -24,20 +24,23 @@ export type RequestHead = {
 };
 
 /** Any port is allowed, because the user may connect through a tunnel from another machine. */
-const localHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i;
+const loopbackHostPattern = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i;
 
 const digest = (text: string): Buffer => createHash('sha256').update(text).digest();
 
 /** Compares in constant time. */
-const isSame = (given: string, token: string): boolean => timingSafeEqual(digest(given), digest(token));
+const matchesToken = (providedToken: string, token: string): boolean =>
+  timingSafeEqual(digest(providedToken), digest(token));
 
-const refused = (text: string): Refusal => ({ status: 403, text });
+const forbidden = (text: string): AccessRefusal => ({ status: 403, text });
 
-export function admit({ url = '', host = '', origin }: RequestHead, token: string): Admitted | Refusal {
-  if (!localHost.test(host)) return refused('the console accepts requests only for the hosts 127.0.0.1 and localhost');
+export function admit({ url = '', host = '', origin }: RequestHead, token: string): AdmittedRequest | AccessRefusal {
+  if (!loopbackHostPattern.test(host))
+    return forbidden('the console accepts requests only for the hosts 127.0.0.1 and localhost');
   if (origin !== undefined && origin !== `http://${host}`)
-    return refused('the console does not accept cross-origin requests');
-  const [, given = '', path = '/', query] = /^\/([^/?]*)(\/[^?]*)?(?:\?(.*))?$/.exec(url) ?? [];
-  if (!isSame(given, token)) return refused('missing or invalid token: open the full address that `kvctl ui` printed');
+    return forbidden('the console does not accept cross-origin requests');
+  const [, providedToken = '', path = '/', query] = /^\/([^/?]*)(\/[^?]*)?(?:\?(.*))?$/.exec(url) ?? [];
+  if (!matchesToken(providedToken, token))
+    return forbidden('missing or invalid token: open the full address that `kvctl ui` printed');
   return { path: path.slice(1), query: new URLSearchParams(query) };
 }

@@ -1,72 +1,78 @@
 /** The console's requests for one bucket: its size, its settings and its indexes. */
 import { RingraftError } from '../../base/index.js';
 import { createUniqueIndex, fetchBucket, measureBucket, runBucketCommand } from '../../client/admin/index.js';
-import { liveBucket } from '../../protocol/wire/index.js';
+import { findLiveBucket } from '../../protocol/wire/index.js';
 import { indexProgress, survey } from '../health/index.js';
-import { checkTyped, wrongField } from './fields.js';
-import type { BucketDetail, ShownSize } from './messages/buckets.js';
+import { checkConfirmation, invalidFieldError } from './fields.js';
+import type { BucketDetail, BucketSizeView } from './messages/buckets.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
-import { type ConsoleParts, nodeTimeoutMs } from './parts.js';
-import { lossOf, parseSettings, shownSettings } from './shown-settings.js';
+import { type ConsoleDeps, nodeTimeoutMs } from './parts.js';
+import { describeDataLoss, parseSettings, settingViewsOf } from './shown-settings.js';
 
 /** Reads any node's cluster map, so it works without a manager. */
 export async function describeBucket(
-  { client, timeoutMs }: ConsoleParts,
+  { client, timeoutMs }: ConsoleDeps,
   query: Queries['bucket'],
 ): Promise<BucketDetail> {
   const { map } = await client.map(timeoutMs);
-  const bucket = liveBucket(map.buckets, query.bucket);
+  const bucket = findLiveBucket(map.buckets, query.bucket);
   if (bucket === undefined) throw new RingraftError('NOT_FOUND', `bucket ${query.bucket} not found`);
   const ids = bucket.indexes === undefined ? [] : map.nodes.map(({ id }) => id);
   const indexes = indexProgress(bucket, map, await survey(client, ids, nodeTimeoutMs));
-  return { settings: shownSettings(bucket), indexes };
+  return { settings: settingViewsOf(bucket), indexes };
 }
 
 /** Counting scans the keys, so only a user's explicit request gets the higher limit. */
-const usualLimits = { maxKeys: 100_000, timeoutMs: 3000 };
-const limitsOfAll = { timeoutMs: 60_000 };
+const defaultCountLimits = { maxKeys: 100_000, timeoutMs: 3000 };
+const fullCountLimits = { timeoutMs: 60_000 };
 
-export const sizeOfBucket = ({ client, clock }: ConsoleParts, { bucket, all }: Queries['size']): Promise<ShownSize> =>
-  measureBucket(client, bucket, { clock, ...(all === undefined ? usualLimits : limitsOfAll) });
+export const sizeOfBucket = (
+  { client, clock }: ConsoleDeps,
+  { bucket, all }: Queries['size'],
+): Promise<BucketSizeView> =>
+  measureBucket(client, bucket, { clock, ...(all === undefined ? defaultCountLimits : fullCountLimits) });
 
 /** A change that deletes data needs the typed name. Without it, the error names the field `typed` and states the loss. */
 export async function configureBucket(
-  { client, timeoutMs }: ConsoleParts,
-  { bucket: name, typed, ...texts }: AdminCommands['configure-bucket'],
+  { client, timeoutMs }: ConsoleDeps,
+  { bucket: name, typed, ...settingTexts }: AdminCommands['configure-bucket'],
 ): Promise<object> {
-  const settings = parseSettings(texts);
+  const settings = parseSettings(settingTexts);
   if (Object.keys(settings).length === 0) throw new RingraftError('BAD_REQUEST', 'at least one setting is required');
   if (typed === undefined) {
     const { map } = await client.map(timeoutMs);
-    const loss = lossOf((await fetchBucket(client, map.cluster, name, timeoutMs)).bucket, settings);
-    if (loss !== undefined) throw wrongField('typed', loss);
-  } else checkTyped(typed, name);
+    const dataLossWarning = describeDataLoss(
+      (await fetchBucket(client, map.cluster, name, timeoutMs)).bucket,
+      settings,
+    );
+    if (dataLossWarning !== undefined) throw invalidFieldError('typed', dataLossWarning);
+  } else checkConfirmation(typed, name);
   const { bucket } = await runBucketCommand(client, { op: 'configureBucket', name, ...settings }, timeoutMs);
-  return { settings: shownSettings(bucket) };
+  return { settings: settingViewsOf(bucket) };
 }
 
 /** For a unique index, the response waits until the index is built and all values are compared. */
 export async function createIndex(
-  { client, clock, timeoutMs, closing }: ConsoleParts & { readonly closing: AbortSignal },
+  { client, clock, timeoutMs, closeSignal }: ConsoleDeps & { readonly closeSignal: AbortSignal },
   { bucket: name, index, on, unique }: AdminCommands['create-index'],
 ): Promise<object> {
-  const made = unique
-    ? await createUniqueIndex(client, { name, index, on }, { clock, signal: closing, timeoutMs })
+  const result = unique
+    ? await createUniqueIndex(client, { name, index, on }, { clock, signal: closeSignal, timeoutMs })
     : await runBucketCommand(client, { op: 'createIndex', name, index, on }, timeoutMs);
-  if (made === undefined)
+  if (result === undefined)
     throw new RingraftError(
       'CLOSED',
       `the console stopped before index ${index} was verified as unique; create the index again`,
       { happened: 'unknown' },
     );
-  return { epoch: made.epoch };
+  return { epoch: result.epoch };
 }
 
 export async function dropIndex(
-  { client, timeoutMs }: ConsoleParts,
+  { client, timeoutMs }: ConsoleDeps,
   { bucket: name, index, typed }: AdminCommands['drop-index'],
 ): Promise<object> {
-  checkTyped(typed, index);
+  checkConfirmation(typed, index);
   const { epoch } = await runBucketCommand(client, { op: 'dropIndex', name, index }, timeoutMs);
   return { epoch };
 }

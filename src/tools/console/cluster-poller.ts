@@ -3,155 +3,168 @@
  * new page can draw its charts at once.
  */
 import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
-import { fetchMapHistory, viewIfManaged } from '../../client/admin/index.js';
+import { fetchMapHistory, tryFetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { survey } from '../health/index.js';
-import { clusterNews } from './cluster-summary.js';
-import type { ClusterSummary, PollResult, Sample } from './messages/cluster.js';
-import type { BusyKeys, FormatFinding } from './parts.js';
-import { addCounts, type Counted, msWithin, type Rate, ratesBetween } from './rates.js';
+import { summarizeCluster } from './cluster-summary.js';
+import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
+import type { FormatFinding, HotKeysReport } from './parts.js';
+import { addHistograms, type CounterSnapshot, type NodeRate, quantileMs, ratesBetween } from './rates.js';
 
-const everyMs = 2000;
-const idleEveryMs = 10_000;
-const keptMs = 10 * 60_000;
+const pollIntervalMs = 2000;
+const idlePollIntervalMs = 10_000;
+const retentionMs = 10 * 60_000;
 /** The request timeout. It is short so that one unresponsive node or manager does not delay the whole poll. */
 const requestTimeoutMs = 1500;
-const shownChanges = 8;
+const maxRecentChanges = 8;
 /** The poll interval for hot keys. Nodes measure them over half a minute, so they change slowly. */
-const busyEveryMs = 10_000;
+const hotKeysIntervalMs = 10_000;
 
-export type ClusterPollerParts = {
+export type ClusterPollerDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
-  readonly words: FormatFinding;
-  readonly busyKeys: () => Promise<BusyKeys>;
+  readonly formatFinding: FormatFinding;
+  readonly fetchHotKeys: () => Promise<HotKeysReport>;
 };
 
-/** Sums the operations per second of all nodes, minus the console's own `ownRate`. Returns null if no rate is known. */
-function sumOf(rates: ReadonlyMap<string, Rate>, kind: 'reads' | 'writes', ownRate: number): number | null {
+/** Sums the operations per second of all nodes, minus the console's own `probeRate`. Returns null if no rate is known. */
+function totalRate(rates: ReadonlyMap<string, NodeRate>, kind: 'reads' | 'writes', probeRate: number): number | null {
   if (rates.size === 0) return null;
-  const sum = [...rates.values()].reduce((all, rate) => all + rate[kind], 0);
-  return Math.max(0, Math.round(sum - ownRate));
+  const sum = [...rates.values()].reduce((total, rate) => total + rate[kind], 0);
+  return Math.max(0, Math.round(sum - probeRate));
 }
 
 const latencyQuantile = 0.99;
 
-const timeOf = (rates: ReadonlyMap<string, Rate>, kind: 'readTimes' | 'writeTimes'): number | null =>
-  msWithin(addCounts(Array.from(rates.values(), (rate) => rate[kind])), latencyQuantile);
+const tailLatencyMs = (rates: ReadonlyMap<string, NodeRate>, kind: 'readTimes' | 'writeTimes'): number | null =>
+  quantileMs(addHistograms(Array.from(rates.values(), (rate) => rate[kind])), latencyQuantile);
 
-type Seen = {
-  readonly news: ClusterSummary;
-  readonly rates: ReadonlyMap<string, Rate>;
-  readonly counted: Counted;
+type PolledState = {
+  readonly summary: ClusterSummary;
+  readonly rates: ReadonlyMap<string, NodeRate>;
+  readonly counters: CounterSnapshot;
 };
 
 export class ClusterPoller {
-  private readonly kept: Sample[] = [];
-  private readonly listeners = new Set<(look: PollResult) => void>();
-  private last: PollResult | undefined;
-  private counted: Counted | undefined;
-  private probes = 0;
+  private readonly retainedSamples: ChartSample[] = [];
+  private readonly listeners = new Set<(result: PollResult) => void>();
+  private lastResult: PollResult | undefined;
+  private counters: CounterSnapshot | undefined;
+  private probeCount = 0;
   /** Aborted when a listener is added, which ends the longer idle pause. */
-  private wake = new AbortController();
+  private wakeController = new AbortController();
   private changes: readonly MapChange[] = [];
-  private busy: BusyKeys = { keys: [], advice: [] };
-  private busyAskedMs = Number.NEGATIVE_INFINITY;
+  private hotKeys: HotKeysReport = { keys: [], advice: [] };
+  private hotKeysFetchedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly parts: ClusterPollerParts) {}
+  constructor(private readonly deps: ClusterPollerDeps) {}
 
   /** The retained samples, oldest first. */
-  get samples(): readonly Sample[] {
-    return this.kept;
+  get samples(): readonly ChartSample[] {
+    return this.retainedSamples;
   }
 
   /**
    * Calls the listener with the last poll result at once, then with each new one. Returns a function that unsubscribes.
    */
-  listen(listener: (look: PollResult) => void): () => void {
+  listen(listener: (result: PollResult) => void): () => void {
     this.listeners.add(listener);
-    this.wake.abort();
-    if (this.last !== undefined) listener(this.last);
+    this.wakeController.abort();
+    if (this.lastResult !== undefined) listener(this.lastResult);
     return () => this.listeners.delete(listener);
   }
 
   /** Polls until the signal is aborted. */
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      this.tell(await this.look());
-      await pauseUnlessAborted(this.parts.clock, everyMs, signal);
+      this.publish(await this.poll());
+      await pauseUnlessAborted(this.deps.clock, pollIntervalMs, signal);
       if (this.listeners.size > 0) continue;
-      this.wake = new AbortController();
-      await pauseUnlessAborted(this.parts.clock, idleEveryMs - everyMs, AbortSignal.any([signal, this.wake.signal]));
+      this.wakeController = new AbortController();
+      await pauseUnlessAborted(
+        this.deps.clock,
+        idlePollIntervalMs - pollIntervalMs,
+        AbortSignal.any([signal, this.wakeController.signal]),
+      );
     }
   }
 
-  private tell(look: PollResult): void {
-    this.last = look;
-    this.kept.push(look.sample);
-    while ((this.kept[0] as Sample).atMs < look.sample.atMs - keptMs) this.kept.shift();
-    for (const listener of this.listeners) listener(look);
+  private publish(result: PollResult): void {
+    this.lastResult = result;
+    this.retainedSamples.push(result.sample);
+    while ((this.retainedSamples[0] as ChartSample).atMs < result.sample.atMs - retentionMs)
+      this.retainedSamples.shift();
+    for (const listener of this.listeners) listener(result);
   }
 
-  private async look(): Promise<PollResult> {
+  private async poll(): Promise<PollResult> {
     const atMs = Date.now();
     try {
-      const answer = await this.parts.client.map(requestTimeoutMs);
-      const ownReadMs = await this.timeRead(answer.map);
-      const lastMs = this.counted?.atMs ?? 0;
-      const { news, rates, counted } = await this.newsOf(answer);
+      const mapResponse = await this.deps.client.map(requestTimeoutMs);
+      const probeReadMs = await this.measureProbeRead(mapResponse.map);
+      const previousPollMs = this.counters?.atMs ?? 0;
+      const { summary, rates, counters } = await this.summarize(mapResponse);
       // The console issues one probe read per poll.
-      const ownRate = 1000 / (counted.atMs - lastMs);
+      const probeRate = 1000 / (counters.atMs - previousPollMs);
       const sample = {
         atMs,
-        reads: sumOf(rates, 'reads', ownRate),
-        writes: sumOf(rates, 'writes', 0),
-        readMs: timeOf(rates, 'readTimes') ?? ownReadMs,
-        writeMs: timeOf(rates, 'writeTimes'),
+        reads: totalRate(rates, 'reads', probeRate),
+        writes: totalRate(rates, 'writes', 0),
+        readMs: tailLatencyMs(rates, 'readTimes') ?? probeReadMs,
+        writeMs: tailLatencyMs(rates, 'writeTimes'),
       };
-      return { cluster: news, sample };
+      return { cluster: summary, sample };
     } catch (error) {
-      this.counted = undefined;
+      this.counters = undefined;
       return { failure: messageOf(error), sample: { atMs, reads: null, writes: null, readMs: null, writeMs: null } };
     }
   }
 
-  private async newsOf(answer: ClusterMapAnswer): Promise<Seen> {
-    const { client, clock, words } = this.parts;
-    const ids = answer.map.nodes.map(({ id }) => id);
+  private async summarize(mapResponse: ClusterMapAnswer): Promise<PolledState> {
+    const { client, clock, formatFinding } = this.deps;
+    const ids = mapResponse.map.nodes.map(({ id }) => id);
     const [view, nodes] = await Promise.all([
-      viewIfManaged(client, requestTimeoutMs),
+      tryFetchView(client, requestTimeoutMs),
       survey(client, ids, requestTimeoutMs),
     ]);
-    const counted = { atMs: clock.nowMs(), nodes };
-    const rates = this.counted === undefined ? new Map<string, Rate>() : ratesBetween(this.counted, counted);
-    this.counted = counted;
-    await this.askChanges(answer.map.epoch);
-    await this.askBusy();
-    const seen = { ...answer, nodes, view, rates, changes: this.changes, busy: this.busy, wallMs: clock.wallMs() };
-    return {
-      news: clusterNews(seen, words),
+    const counters = { atMs: clock.nowMs(), nodes };
+    const rates = this.counters === undefined ? new Map<string, NodeRate>() : ratesBetween(this.counters, counters);
+    this.counters = counters;
+    await this.refreshChanges(mapResponse.map.epoch);
+    await this.refreshHotKeys();
+    const observation = {
+      ...mapResponse,
+      nodes,
+      view,
       rates,
-      counted,
+      changes: this.changes,
+      hotKeys: this.hotKeys,
+      wallMs: clock.wallMs(),
+    };
+    return {
+      summary: summarizeCluster(observation, formatFinding),
+      rates,
+      counters,
     };
   }
 
-  private async askBusy(): Promise<void> {
-    const nowMs = this.parts.clock.nowMs();
-    if (nowMs - this.busyAskedMs < busyEveryMs) return;
-    this.busyAskedMs = nowMs;
+  private async refreshHotKeys(): Promise<void> {
+    const nowMs = this.deps.clock.nowMs();
+    if (nowMs - this.hotKeysFetchedMs < hotKeysIntervalMs) return;
+    this.hotKeysFetchedMs = nowMs;
     try {
-      this.busy = await this.parts.busyKeys();
+      this.hotKeys = await this.deps.fetchHotKeys();
     } catch {
       // Keep the previous hot keys. A later poll retries.
     }
   }
 
   /** Fetches the recent changes from the map's history, but only if the epoch has changed. */
-  private async askChanges(epoch: number): Promise<void> {
+  private async refreshChanges(epoch: number): Promise<void> {
     if (epoch === this.changes[0]?.epoch) return;
     try {
-      this.changes = await fetchMapHistory(this.parts.client, shownChanges, undefined, requestTimeoutMs);
+      this.changes = await fetchMapHistory(this.deps.client, maxRecentChanges, undefined, requestTimeoutMs);
     } catch {
       // There is no manager at the moment. The next poll retries.
     }
@@ -161,16 +174,16 @@ export class ClusterPoller {
    * Measures the latency of a probe read. Each probe uses a new nonexistent key, so that probes spread over the shards.
    * Returns null if there is no suitable bucket or no response.
    */
-  private async timeRead({ buckets }: ClusterMap): Promise<number | null> {
-    const { client, clock } = this.parts;
+  private async measureProbeRead({ buckets }: ClusterMap): Promise<number | null> {
+    const { client, clock } = this.deps;
     const bucket = buckets.find(({ isRemoved, mode }) => !isRemoved && mode !== 'leaderless');
     if (bucket === undefined) return null;
     const startedMs = clock.nowMs();
     try {
       const options = { consistency: 'linearizable', available: false, timeoutMs: requestTimeoutMs } as const;
-      await client.exists(bucket.name, `console-probe-${this.probes++}`, options);
+      await client.exists(bucket.name, `console-probe-${this.probeCount++}`, options);
       // Discard the first probe, which includes the client's discovery of the route.
-      return this.probes === 1 ? null : clock.nowMs() - startedMs;
+      return this.probeCount === 1 ? null : clock.nowMs() - startedMs;
     } catch {
       return null;
     }

@@ -18,42 +18,42 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
-  copiedPartOf,
+  checkBackupAge,
+  checkCluster,
+  checkMajorities,
+  checkNodeHealth,
+  checkRecovery,
+  checkReplicas,
+  copiedFractionOf,
   headlineOf,
-  judgeBackup,
-  judgeCluster,
-  judgeMajorities,
-  judgeNodes,
-  judgeRecovery,
-  judgeReplicas,
   lastBackupOf,
   receiversOf,
-  replacementOf,
+  replaceabilityOf,
   shardsWithoutLeader,
   snapshotProgressOf,
   verdictOf,
 } from '../health/index.js';
 import type {
   ClusterSummary,
-  Finding,
+  FindingSummary,
   HotKeysSummary,
   MoveSummary,
   NodeSummary,
   ShardSummary,
 } from './messages/cluster.js';
 import type { BucketSummary } from './messages/keys.js';
-import type { BusyKeys, FormatFinding } from './parts.js';
-import type { Rate } from './rates.js';
+import type { FormatFinding, HotKeysReport } from './parts.js';
+import type { NodeRate } from './rates.js';
 import { keyName } from './shown-keys.js';
 
-export type Seen = ClusterMapAnswer & {
+export type ClusterObservation = ClusterMapAnswer & {
   readonly nodes: readonly SurveyedNode[];
   /** Undefined if no manager responds. */
   readonly view: ClusterView | undefined;
-  readonly rates: ReadonlyMap<string, Rate>;
+  readonly rates: ReadonlyMap<string, NodeRate>;
   /** The recent changes of the cluster map, newest first. */
   readonly changes: readonly MapChange[];
-  readonly busy: BusyKeys;
+  readonly hotKeys: HotKeysReport;
   readonly wallMs: number;
 };
 
@@ -73,30 +73,34 @@ function shardsOf({ shards }: ClusterHealth): readonly ShardSummary[] {
   });
 }
 
-function nodeNews({ status, state, id }: SurveyedNode, { map, view, rates }: Seen, health: ClusterHealth): NodeSummary {
-  const entry = map.nodes.find((node) => node.id === id) as MapNode;
-  const managed = view?.nodes.find((node) => node.id === id);
+function nodeSummaryOf(
+  { status, state, id }: SurveyedNode,
+  { map, view, rates }: ClusterObservation,
+  health: ClusterHealth,
+): NodeSummary {
+  const mapNode = map.nodes.find((node) => node.id === id) as MapNode;
+  const managerNode = view?.nodes.find((node) => node.id === id);
   const rate = rates.get(id);
-  const onRing = status?.shards.filter(({ shardId }) => shardId !== systemShardId);
+  const ringReplicas = status?.shards.filter(({ shardId }) => shardId !== systemShardId);
   return {
     id,
-    zone: managed?.zone ?? entry.zone,
+    zone: managerNode?.zone ?? mapNode.zone,
     state,
-    condition: managed?.condition ?? entry.condition,
-    leaving: managed?.leaving ?? 0,
-    canBeReplaced: replacementOf(id, health) === 'possible',
-    replicas: onRing?.length ?? null,
+    condition: managerNode?.condition ?? mapNode.condition,
+    leaving: managerNode?.leaving ?? 0,
+    canBeReplaced: replaceabilityOf(id, health) === 'possible',
+    replicas: ringReplicas?.length ?? null,
     leaders: status === undefined ? null : health.shards.filter(({ leader }) => leader === id).length,
     operationsPerSecond: rate === undefined ? null : Math.floor(rate.reads + rate.writes),
     memoryBytes: status?.memory.residentBytes ?? null,
     memoryParts: namedMemoryParts(status?.memory.parts),
-    diskFreeBytes: status?.disk?.freeBytes ?? managed?.facts?.diskFreeBytes ?? null,
+    diskFreeBytes: status?.disk?.freeBytes ?? managerNode?.facts?.diskFreeBytes ?? null,
     version: status?.version ?? null,
     uptimeMs: status?.uptimeMs ?? null,
   };
 }
 
-const bucketNews = ({
+const bucketSummaryOf = ({
   name,
   mode,
   merging,
@@ -117,7 +121,7 @@ const bucketNews = ({
 });
 
 /** Keys with less than one operation per second are omitted: they are idle, or only the console reads them. */
-const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
+const hotKeysSummaryOf = ({ keys, advice }: HotKeysReport): HotKeysSummary => ({
   keys: keys
     .filter(({ readsPerSecond, writesPerSecond }) => readsPerSecond + writesPerSecond >= 1)
     .map(({ key, bucket, readsPerSecond, writesPerSecond }) => ({
@@ -130,10 +134,10 @@ const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
   advice,
 });
 
-function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly NodeStatus[]): MoveSummary {
+function moveSummaryOf(move: MoveView, { shards }: ClusterHealth, statuses: readonly NodeStatus[]): MoveSummary {
   const { shardId, from, to, phase, progress } = move;
   const snapshot = snapshotProgressOf(move, statuses) ?? null;
-  const partOfLog = progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex));
+  const logFraction = progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex));
   return {
     shard: shardId,
     from,
@@ -142,7 +146,7 @@ function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly 
     snapshot,
     ...(move.stuck === undefined ? {} : { stuck: move.stuck }),
     isBlocked: shards.some(({ shard, state }) => shard.id === shardId && state === 'noMajority'),
-    part: snapshot === null ? partOfLog : copiedPartOf(snapshot),
+    part: snapshot === null ? logFraction : copiedFractionOf(snapshot),
   };
 }
 
@@ -150,37 +154,43 @@ function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly 
  * The manager also reports an absent node as text, with the outlook for its replicas. The verdict and `nodeUnwell` say the
  * same, except for the time until the replicas move.
  */
-function repeatsVerdict(finding: ClusterFinding, silent: readonly NodeId[], { nodes }: ClusterView): boolean {
+function repeatsVerdict(finding: ClusterFinding, silentNodes: readonly NodeId[], { nodes }: ClusterView): boolean {
   if (finding.type !== 'reported') return false;
   const { text } = finding;
   if (nodes.some(({ absence }) => absence !== undefined))
-    return nodes.some(({ id, absence }) => silent.includes(id) && absence?.problem === text && !absence.willMove);
+    return nodes.some(({ id, absence }) => silentNodes.includes(id) && absence?.problem === text && !absence.willMove);
   // A manager up to release 0.3 sends only the text.
-  return silent.some((id) => text.startsWith(`${id} is `)) && !text.includes('are moved elsewhere in');
+  return silentNodes.some((id) => text.startsWith(`${id} is `)) && !text.includes('are moved elsewhere in');
 }
 
-function findingsOf(seen: Seen, health: ClusterHealth, words: FormatFinding): readonly Finding[] {
-  const { map, nodes, view, wallMs } = seen;
-  const unled = shardsWithoutLeader(health);
-  const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
-  const recovery = [...judgeMajorities(health, silent), ...judgeRecovery(map, wallMs)];
-  const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
-  const ofManager =
-    view === undefined ? [] : judgeCluster(view, unled).filter((one) => !repeatsVerdict(one, silent, view));
-  const found = [...ofManager, ...judgeNodes(nodes, view), ...backup];
-  const told = [...recovery, ...judgeReplicas(health), ...found].map(
-    (one): Finding => ({ severity: one.severity, text: words(one) }),
+function findingsOf(
+  observation: ClusterObservation,
+  health: ClusterHealth,
+  formatFinding: FormatFinding,
+): readonly FindingSummary[] {
+  const { map, nodes, view, wallMs } = observation;
+  const shardsWithNoLeader = shardsWithoutLeader(health);
+  const silentNodes = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
+  const recoveryFindings = [...checkMajorities(health, silentNodes), ...checkRecovery(map, wallMs)];
+  const backupFindings = checkBackupAge(lastBackupOf(nodes.map(({ status }) => status)));
+  const managerFindings =
+    view === undefined
+      ? []
+      : checkCluster(view, shardsWithNoLeader).filter((finding) => !repeatsVerdict(finding, silentNodes, view));
+  const otherFindings = [...managerFindings, ...checkNodeHealth(nodes, view), ...backupFindings];
+  const findings = [...recoveryFindings, ...checkReplicas(health), ...otherFindings].map(
+    (finding): FindingSummary => ({ severity: finding.severity, text: formatFinding(finding) }),
   );
-  if (view === undefined) told.unshift({ severity: 'problem', text: 'the cluster has no manager at the moment' });
+  if (view === undefined) findings.unshift({ severity: 'problem', text: 'the cluster has no manager at the moment' });
   // Remove duplicates, because several checks may report the same finding.
-  return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
+  return findings.filter(({ text }, index) => findings.findIndex((other) => other.text === text) === index);
 }
 
-export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
-  const { map, nodes, view, changes, busy } = seen;
+export function summarizeCluster(observation: ClusterObservation, formatFinding: FormatFinding): ClusterSummary {
+  const { map, nodes, view, changes, hotKeys } = observation;
   const health = new ClusterHealth(map, nodes);
   const shards = shardsOf(health);
-  const findings = findingsOf(seen, health, words);
+  const findings = findingsOf(observation, health, formatFinding);
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ text }) => text);
   const statuses = nodes.flatMap(({ status }) => status ?? []);
   const verdict = verdictOf(health, problems);
@@ -192,12 +202,12 @@ export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
     health: verdict.state,
     sentence: headlineOf(verdict),
     findings,
-    nodes: nodes.map((node) => nodeNews(node, seen, health)),
+    nodes: nodes.map((node) => nodeSummaryOf(node, observation, health)),
     shards,
-    buckets: map.buckets.filter(({ isRemoved }) => !isRemoved).map(bucketNews),
-    moves: (view?.moves ?? []).map((move) => moveNews(move, health, statuses)),
+    buckets: map.buckets.filter(({ isRemoved }) => !isRemoved).map(bucketSummaryOf),
+    moves: (view?.moves ?? []).map((move) => moveSummaryOf(move, health, statuses)),
     waitingMoves: view?.waitingMoves ?? 0,
-    busy: busyNews(busy),
+    busy: hotKeysSummaryOf(hotKeys),
     lately: changes.map(({ atMs, summary }) => ({ atMs, text: summary })),
   };
 }

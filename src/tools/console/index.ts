@@ -1,2 +1,2 @@
-export type { BusyKeys, ConsoleParts } from './parts.js';
+export type { ConsoleDeps, HotKeysReport } from './parts.js';
 export { type RunningConsole, startConsole } from './server.js';

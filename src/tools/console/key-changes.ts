@@ -1,16 +1,16 @@
 /** Streams key changes to a page that displays those keys. */
 import { messageOf, pauseUnlessAborted } from '../../base/index.js';
 import type { WatchedChange } from '../../client/connection/index.js';
-import { keyOf } from './keys.js';
-import type { KeyChange, KeyChanges } from './messages/keys.js';
+import { decodeKeyId } from './keys.js';
+import type { KeyRowChange, KeyRowChanges } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleParts } from './parts.js';
+import type { ConsoleDeps } from './parts.js';
 import { keyRow } from './shown-keys.js';
 import type { EventStream } from './streams.js';
 
 /** A watch starts by sending all existing keys. The console gives up if there are more than this. */
 const maxKeysAtFirst = 20_000;
-const probeEveryMs = 2000;
+const probeIntervalMs = 2000;
 
 /**
  * Sends the existing keys and then their changes, until the page disconnects or the keys cannot be read. A watch
@@ -18,20 +18,20 @@ const probeEveryMs = 2000;
  * reconnects by itself.
  */
 export async function streamKeyChanges(
-  parts: ConsoleParts,
+  deps: ConsoleDeps,
   query: Queries['changes'],
   stream: EventStream,
 ): Promise<void> {
-  const ended = new AbortController();
-  const signal = AbortSignal.any([stream.signal, ended.signal]);
+  const endController = new AbortController();
+  const signal = AbortSignal.any([stream.signal, endController.signal]);
   try {
-    await probe(parts, query);
+    await probeShards(deps, query);
     if (!signal.aborted)
-      await Promise.race([sendChanges(parts, query, stream, signal), keepProbing(parts, query, signal)]);
+      await Promise.race([sendChanges(deps, query, stream, signal), keepProbing(deps, query, signal)]);
   } catch (error) {
-    stream.tell('failure', { message: messageOf(error) });
+    stream.send('failure', { message: messageOf(error) });
   }
-  ended.abort();
+  endController.abort();
   stream.end();
 }
 
@@ -39,46 +39,55 @@ export async function streamKeyChanges(
  * Reads from the shards that the watch depends on. Unless the bucket is leaderless, that needs their leaders. It waits
  * for half the usual timeout, because the page claims to be live meanwhile.
  */
-async function probe({ client, timeoutMs }: ConsoleParts, { bucket, prefix = '' }: Queries['changes']): Promise<void> {
+async function probeShards(
+  { client, timeoutMs }: ConsoleDeps,
+  { bucket, prefix = '' }: Queries['changes'],
+): Promise<void> {
   const { mode } = await client.bucketNamed(bucket);
-  const level = mode === 'leaderless' ? {} : ({ consistency: 'linearizable', available: false } as const);
-  await client.count(bucket, { prefix: Buffer.from(prefix), limit: 1, timeoutMs: Math.ceil(timeoutMs / 2), ...level });
+  const consistencyOptions = mode === 'leaderless' ? {} : ({ consistency: 'linearizable', available: false } as const);
+  await client.count(bucket, {
+    prefix: Buffer.from(prefix),
+    limit: 1,
+    timeoutMs: Math.ceil(timeoutMs / 2),
+    ...consistencyOptions,
+  });
 }
 
-async function keepProbing(parts: ConsoleParts, query: Queries['changes'], signal: AbortSignal): Promise<void> {
+async function keepProbing(deps: ConsoleDeps, query: Queries['changes'], signal: AbortSignal): Promise<void> {
   for (;;) {
-    await pauseUnlessAborted(parts.clock, probeEveryMs, signal);
+    await pauseUnlessAborted(deps.clock, probeIntervalMs, signal);
     if (signal.aborted) return;
-    await probe(parts, query);
+    await probeShards(deps, query);
   }
 }
 
 async function sendChanges(
-  parts: ConsoleParts,
+  deps: ConsoleDeps,
   query: Queries['changes'],
   stream: EventStream,
   signal: AbortSignal,
 ): Promise<void> {
   const { bucket, prefix = '', until } = query;
-  const last = until === undefined ? undefined : keyOf(until);
-  const isShown = ({ key }: WatchedChange): boolean => last === undefined || Buffer.compare(key, last) <= 0;
-  let keysAtFirst = 0;
+  const lastShownKey = until === undefined ? undefined : decodeKeyId(until);
+  const isShown = ({ key }: WatchedChange): boolean =>
+    lastShownKey === undefined || Buffer.compare(key, lastShownKey) <= 0;
+  let initialKeyCount = 0;
   let isCaughtUp = false;
-  const watched = { bucket, prefix: Buffer.from(prefix), isExact: false };
-  for await (const page of parts.changes(watched, signal)) {
+  const watchTarget = { bucket, prefix: Buffer.from(prefix), isExact: false };
+  for await (const page of deps.changes(watchTarget, signal)) {
     isCaughtUp = page.isReset ? page.isCaughtUp : isCaughtUp || page.isCaughtUp;
-    if (!isCaughtUp) keysAtFirst += page.changes.length;
-    if (keysAtFirst > maxKeysAtFirst) {
-      stream.tell('tooMany', { maxKeysAtFirst });
+    if (!isCaughtUp) initialKeyCount += page.changes.length;
+    if (initialKeyCount > maxKeysAtFirst) {
+      stream.send('tooMany', { maxKeysAtFirst });
       break;
     }
-    const changes = await Promise.all(page.changes.filter(isShown).map((change) => keyChangeOf(parts, bucket, change)));
-    stream.tell('changes', { changes, isCaughtUp, isReset: page.isReset } satisfies KeyChanges);
-    await stream.drained();
+    const changes = await Promise.all(page.changes.filter(isShown).map((change) => keyChangeOf(deps, bucket, change)));
+    stream.send('changes', { changes, isCaughtUp, isReset: page.isReset } satisfies KeyRowChanges);
+    await stream.waitForDrain();
   }
 }
 
-async function keyChangeOf({ client }: ConsoleParts, bucket: string, change: WatchedChange): Promise<KeyChange> {
+async function keyChangeOf({ client }: ConsoleDeps, bucket: string, change: WatchedChange): Promise<KeyRowChange> {
   const { op, key, revision, expiresAtMs, siblings } = change;
   const id = key.toString('base64url');
   if (op !== 'put') return { id, row: null };

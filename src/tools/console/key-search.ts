@@ -1,91 +1,99 @@
 /** Searches a bucket by substring or by index. A request does a bounded amount of work, and says where to continue. */
 import { keyAfter } from '../../base/index.js';
 import type { ScanItem } from '../../client/core/index.js';
-import { indexedValues, parseCondition, parseSource } from '../../protocol/indexes/index.js';
-import { liveBucket } from '../../protocol/wire/index.js';
-import { keyOf, maxPageBytes, pageKeys } from './keys.js';
-import type { FoundPage, KeyRow } from './messages/keys.js';
+import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
+import { findLiveBucket } from '../../protocol/wire/index.js';
+import { decodeKeyId, keysPerPage, maxPageBytes } from './keys.js';
+import type { KeyRow, SearchResultPage } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleParts } from './parts.js';
+import type { ConsoleDeps } from './parts.js';
 import { keyName, keyRow, previewOf } from './shown-keys.js';
 
 const maxSearchedKeys = 20_000;
 /** The number of values that are read at once. It bounds the overshoot of `maxPageBytes`. */
-const valuesAtOnce = 10;
+const valueBatchSize = 10;
 
 /** Returns a case-insensitive test for the text. */
-export function containing(text: string): (bytes: Buffer) => boolean {
-  const wanted = text.toLowerCase();
-  return (bytes) => bytes.toString().toLowerCase().includes(wanted);
+export function substringMatcher(text: string): (bytes: Buffer) => boolean {
+  const needle = text.toLowerCase();
+  return (bytes) => bytes.toString().toLowerCase().includes(needle);
 }
 
 /** A key, and the number of keys that were examined up to and including it. */
-type Position = { readonly key: Buffer; readonly count: number };
+type SearchPosition = { readonly key: Buffer; readonly count: number };
 
-const pageUntil = (rows: readonly KeyRow[], last: Position | undefined, isEnd: boolean): FoundPage => ({
+const pageEndingAt = (
+  rows: readonly KeyRow[],
+  lastPosition: SearchPosition | undefined,
+  isEnd: boolean,
+): SearchResultPage => ({
   rows,
-  next: isEnd || last === undefined ? null : last.key.toString('base64url'),
-  searched: { keys: last?.count ?? 0, until: last === undefined ? '' : keyName(last.key) },
+  next: isEnd || lastPosition === undefined ? null : lastPosition.key.toString('base64url'),
+  searched: { keys: lastPosition?.count ?? 0, until: lastPosition === undefined ? '' : keyName(lastPosition.key) },
 });
 
-export async function searchKeys(parts: ConsoleParts, query: Queries['search']): Promise<FoundPage> {
-  const { client, timeoutMs } = parts;
+export async function searchKeys(deps: ConsoleDeps, query: Queries['search']): Promise<SearchResultPage> {
+  const { client, timeoutMs } = deps;
   const { bucket, after } = query;
-  const isMatch = containing(query.text);
+  const isMatch = substringMatcher(query.text);
   const keysOnly = query.in !== 'values';
-  const range = { ...(after !== undefined && { gte: keyAfter(keyOf(after)) }), limit: maxSearchedKeys + 1 };
+  const range = { ...(after !== undefined && { gte: keyAfter(decodeKeyId(after)) }), limit: maxSearchedKeys + 1 };
   const rows: KeyRow[] = [];
-  const matches: Position[] = [];
-  let last: Position | undefined;
+  const matches: SearchPosition[] = [];
+  let lastPosition: SearchPosition | undefined;
   let bytes = 0;
   let isEnd = true;
   for await (const item of client.scan(bucket, { ...range, keysOnly, withExpiry: !keysOnly, timeoutMs })) {
-    if (last?.count === maxSearchedKeys || matches.length + rows.length === pageKeys || bytes > maxPageBytes) {
+    if (
+      lastPosition?.count === maxSearchedKeys ||
+      matches.length + rows.length === keysPerPage ||
+      bytes > maxPageBytes
+    ) {
       isEnd = false;
       break;
     }
     const { key, value, siblings = [value] } = item;
-    last = { key, count: (last?.count ?? 0) + 1 };
-    for (const each of siblings) bytes += each.length;
-    if (keysOnly && isMatch(key)) matches.push(last);
+    lastPosition = { key, count: (lastPosition?.count ?? 0) + 1 };
+    for (const sibling of siblings) bytes += sibling.length;
+    if (keysOnly && isMatch(key)) matches.push(lastPosition);
     if (!keysOnly && siblings.some(isMatch)) rows.push(keyRow(item));
   }
-  for (let at = 0; at < matches.length; at += valuesAtOnce) {
-    if (bytes > maxPageBytes) return pageUntil(rows, matches[at - 1], false);
-    const read = matches.slice(at, at + valuesAtOnce).map(async ({ key }) => {
-      const found = await client.get(bucket, key, { timeoutMs });
-      return found === undefined ? [] : [keyRow({ ...found, key })];
+  for (let offset = 0; offset < matches.length; offset += valueBatchSize) {
+    if (bytes > maxPageBytes) return pageEndingAt(rows, matches[offset - 1], false);
+    const pendingRows = matches.slice(offset, offset + valueBatchSize).map(async ({ key }) => {
+      const entry = await client.get(bucket, key, { timeoutMs });
+      return entry === undefined ? [] : [keyRow({ ...entry, key })];
     });
-    for (const row of (await Promise.all(read)).flat()) {
+    for (const row of (await Promise.all(pendingRows)).flat()) {
       rows.push(row);
       bytes += row.bytes;
     }
   }
-  return pageUntil(rows, last, isEnd);
+  return pageEndingAt(rows, lastPosition, isEnd);
 }
 
 /** The values are shown as JSON, because the index tells the number 18 from the string "18". */
 function indexedRow(item: ScanItem, { name, on }: { readonly name: string; readonly on: string }): KeyRow {
-  const values = indexedValues(parseSource(on), item.key, item.value).map((value) => JSON.stringify(value));
+  const values = indexedValues(parseIndexSource(on), item.key, item.value).map((value) => JSON.stringify(value));
   return { ...keyRow(item), indexed: `${name}: ${previewOf(Buffer.from(values.join(', ')))}` };
 }
 
 /** Returns the keys in index order. A condition without an operator is an equality, and an empty one matches all. */
 export async function findByIndex(
-  { client, timeoutMs }: ConsoleParts,
+  { client, timeoutMs }: ConsoleDeps,
   { bucket, index, where = '', after }: Queries['find'],
-): Promise<FoundPage> {
+): Promise<SearchResultPage> {
   const condition = /^\s*[=<>!]/.test(where) ? ` ${where.trimStart()}` : `=${where}`;
   const conditions = where === '' ? {} : parseCondition(index + condition).conditions;
   const { map } = await client.map(timeoutMs);
-  const definition = liveBucket(map.buckets, bucket)?.indexes?.find(({ name }) => name === index);
+  const definition = findLiveBucket(map.buckets, bucket)?.indexes?.find(({ name }) => name === index);
   const rows: KeyRow[] = [];
-  let next: string | null = null;
+  let nextToken: string | null = null;
   const onMore = (token: string): void => {
-    next = token;
+    nextToken = token;
   };
-  const options = { limit: pageKeys, timeoutMs, onMore, ...(after !== undefined && { after }) };
+  const options = { limit: keysPerPage, timeoutMs, onMore, ...(after !== undefined && { after }) };
   for await (const item of client.find(bucket, { [index]: conditions }, options))
     rows.push(definition === undefined ? keyRow(item) : indexedRow(item, definition));
-  return { rows, next };
+  return { rows, next: nextToken };
 }

@@ -3,86 +3,83 @@
  * of a large folder and then continues after its prefix, so the cost of a page does not depend on the number of keys.
  */
 import { emptyBytes, keyAfter, prefixEnd } from '../../base/index.js';
-import { wrongField } from './fields.js';
-import { keyOf } from './keys.js';
+import { invalidFieldError } from './fields.js';
+import { decodeKeyId } from './keys.js';
 import type { TreeEntry, TreePage } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleParts } from './parts.js';
+import type { ConsoleDeps } from './parts.js';
 import { keyName } from './shown-keys.js';
 
-const pageEntries = 100;
+const entriesPerPage = 100;
 const maxCountedKeys = 100;
 /** Above `maxCountedKeys` + 1, so that a scan always completes the entry at which it starts. */
-const scanKeys = 256;
+const keysPerScan = 256;
 const maxScans = 50;
 /** The scans run one after the other. On a slow network a short page is better than a long wait. */
 const maxPageMs = 2000;
 
 /** The adjacent keys of one entry. `prefix` is undefined for a key that is in no folder. */
-type Group = { readonly first: Buffer; readonly prefix: Buffer | undefined; keys: number };
+type KeyGroup = { readonly firstKey: Buffer; readonly prefix: Buffer | undefined; keyCount: number };
 
-function groupsOf(keys: readonly Buffer[], depth: number, separators: Buffer): Group[] {
-  const groups: Group[] = [];
+function groupsOf(keys: readonly Buffer[], depth: number, separators: Buffer): KeyGroup[] {
+  const groups: KeyGroup[] = [];
   for (const key of keys) {
-    const end = key.findIndex((byte, at) => at >= depth && separators.includes(byte));
-    const prefix = end === -1 ? undefined : key.subarray(0, end + 1);
-    const last = groups.at(-1);
-    if (prefix !== undefined && last?.prefix?.equals(prefix)) last.keys++;
-    else groups.push({ first: key, prefix, keys: 1 });
+    const separatorIndex = key.findIndex((byte, index) => index >= depth && separators.includes(byte));
+    const prefix = separatorIndex === -1 ? undefined : key.subarray(0, separatorIndex + 1);
+    const lastGroup = groups.at(-1);
+    if (prefix !== undefined && lastGroup?.prefix?.equals(prefix)) lastGroup.keyCount++;
+    else groups.push({ firstKey: key, prefix, keyCount: 1 });
   }
   return groups;
 }
 
 /** A folder of one key is shown as that key, so that `anna@example.org` is not split at its dot. */
-function entryOf({ first, prefix, keys }: Group, parentBytes: number): TreeEntry {
-  if (prefix === undefined || keys === 1) {
-    const label = keyName(first.length > parentBytes ? first.subarray(parentBytes) : first);
-    return { type: 'key', id: first.toString('base64url'), label };
+function entryOf({ firstKey, prefix, keyCount }: KeyGroup, parentBytes: number): TreeEntry {
+  if (prefix === undefined || keyCount === 1) {
+    const label = keyName(firstKey.length > parentBytes ? firstKey.subarray(parentBytes) : firstKey);
+    return { type: 'key', id: firstKey.toString('base64url'), label };
   }
   return {
     type: 'folder',
     id: prefix.toString('base64url'),
     label: keyName(prefix.subarray(parentBytes)),
-    keys: Math.min(keys, maxCountedKeys),
-    hasMore: keys > maxCountedKeys,
+    keys: Math.min(keyCount, maxCountedKeys),
+    hasMore: keyCount > maxCountedKeys,
   };
 }
 
 /** The position after all keys of the group. A prefix ends with a separator, so it always has an end. */
-const endOf = ({ first, prefix }: Group): Buffer =>
-  prefix === undefined ? keyAfter(first) : (prefixEnd(prefix) as Buffer);
+const endOf = ({ firstKey, prefix }: KeyGroup): Buffer =>
+  prefix === undefined ? keyAfter(firstKey) : (prefixEnd(prefix) as Buffer);
 
-export async function listFolder(
-  { client, clock, timeoutMs }: ConsoleParts,
-  query: Queries['tree'],
-): Promise<TreePage> {
+export async function listFolder({ client, clock, timeoutMs }: ConsoleDeps, query: Queries['tree']): Promise<TreePage> {
   const { bucket, folder, separators = '/.:' } = query;
   if (folder !== undefined && query.prefix !== undefined)
-    throw wrongField('folder', 'prefix cannot be combined with folder');
-  const prefix = folder === undefined ? Buffer.from(query.prefix ?? '') : keyOf(folder);
+    throw invalidFieldError('folder', 'prefix cannot be combined with folder');
+  const prefix = folder === undefined ? Buffer.from(query.prefix ?? '') : decodeKeyId(folder);
   const entries: TreeEntry[] = [];
-  let from = query.from === undefined ? emptyBytes : keyOf(query.from);
+  let startKey = query.from === undefined ? emptyBytes : decodeKeyId(query.from);
   const deadlineMs = clock.nowMs() + maxPageMs;
-  for (let scans = 0; scans < maxScans && entries.length < pageEntries; scans++) {
+  for (let scanCount = 0; scanCount < maxScans && entries.length < entriesPerPage; scanCount++) {
     const keys: Buffer[] = [];
     for await (const { key } of client.scan(bucket, {
       prefix,
-      gte: from,
-      limit: scanKeys,
+      gte: startKey,
+      limit: keysPerScan,
       keysOnly: true,
       timeoutMs,
     })) {
       keys.push(key);
     }
     const groups = groupsOf(keys, prefix.length, Buffer.from(separators));
-    const isLast = keys.length < scanKeys;
+    const isLastScan = keys.length < keysPerScan;
     // The scan may have ended within a small folder. The next scan starts with that folder, and counts it.
-    if (!isLast && (groups.at(-1) as Group).keys <= maxCountedKeys) groups.pop();
-    const taken = groups.slice(0, pageEntries - entries.length);
-    for (const group of taken) entries.push(entryOf(group, folder === undefined ? 0 : prefix.length));
-    if (isLast && taken.length === groups.length) return { entries, next: null };
-    from = endOf(taken.at(-1) as Group);
+    if (!isLastScan && (groups.at(-1) as KeyGroup).keyCount <= maxCountedKeys) groups.pop();
+    const pageGroups = groups.slice(0, entriesPerPage - entries.length);
+    for (const group of pageGroups) entries.push(entryOf(group, folder === undefined ? 0 : prefix.length));
+    if (isLastScan && pageGroups.length === groups.length) return { entries, next: null };
+    startKey = endOf(pageGroups.at(-1) as KeyGroup);
     if (clock.nowMs() > deadlineMs) break;
   }
-  return { entries, next: from.toString('base64url') };
+  return { entries, next: startKey.toString('base64url') };
 }

@@ -8,7 +8,7 @@ import { packageRoot, RingraftError } from '../../base/index.js';
 
 export type PageFile = { readonly type: string; readonly bytes: Buffer };
 
-const files = {
+const contentTypes = {
   'index.html': 'text/html; charset=utf-8',
   'console.js': 'text/javascript; charset=utf-8',
   'console.css': 'text/css; charset=utf-8',
@@ -21,7 +21,7 @@ export function readPageFiles(): ReadonlyMap<string, PageFile> {
   const directory = join(packageRoot(), 'dist', 'console');
   try {
     return new Map(
-      Object.entries(files).map(([name, type]) => [
+      Object.entries(contentTypes).map(([name, type]) => [
         name === 'index.html' ? '' : name,
         { type, bytes: readFileSync(join(directory, name)) },
       ]),

@@ -1,13 +1,13 @@
 /** The dependencies of the console server. */
 import type { Clock } from '../../base/index.js';
-import type { ChangePage, Watched } from '../../client/connection/index.js';
+import type { ChangePage, WatchedKeyRange } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { BackupFinding, ClusterFinding, NodeFinding } from '../health/index.js';
 
 /** Formats a health finding as a message. */
 export type FormatFinding = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
 
-export type BusyKeys = {
+export type HotKeysReport = {
   /** The hot keys, busiest first. */
   readonly keys: readonly {
     readonly key: Buffer;
@@ -18,16 +18,16 @@ export type BusyKeys = {
   readonly advice: readonly string[];
 };
 
-export type ConsoleParts = {
+export type ConsoleDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   /** The timeout of one operation. */
   readonly timeoutMs: number;
-  readonly words: FormatFinding;
+  readonly formatFinding: FormatFinding;
   /** Watches keys: yields the existing ones, then each change, until the signal is aborted. */
-  readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
+  readonly changes: (watchTarget: WatchedKeyRange, signal: AbortSignal) => AsyncIterable<ChangePage>;
   /** Fetches the hot keys and the advice about them. */
-  readonly busyKeys: () => Promise<BusyKeys>;
+  readonly fetchHotKeys: () => Promise<HotKeysReport>;
 };
 
 /** The timeout of a request to all nodes. It is short, because an unresponsive node delays the whole response. */

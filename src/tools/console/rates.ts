@@ -3,76 +3,88 @@ import { latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import type { SurveyedNode } from '../health/index.js';
 
-export type Counted = { readonly atMs: number; readonly nodes: readonly SurveyedNode[] };
+export type CounterSnapshot = { readonly atMs: number; readonly nodes: readonly SurveyedNode[] };
 
 /** A latency histogram with the bounds `latencyBoundsMs`. Empty if the node reports none. */
-type Counts = readonly number[];
+type LatencyBuckets = readonly number[];
 
-type Done = {
+type OperationTotals = {
   readonly reads: number;
   readonly writes: number;
-  readonly readTimes: Counts;
-  readonly writeTimes: Counts;
+  readonly readTimes: LatencyBuckets;
+  readonly writeTimes: LatencyBuckets;
 };
 
 /** `reads` and `writes` are per second. The histograms cover the operations since the previous poll. */
-export type Rate = Done;
+export type NodeRate = OperationTotals;
 
-export const addCounts = (all: readonly Counts[]): Counts =>
-  (all.find(({ length }) => length > 0) ?? []).map((_, at) => all.reduce((sum, counts) => sum + (counts[at] ?? 0), 0));
+export const addHistograms = (histograms: readonly LatencyBuckets[]): LatencyBuckets =>
+  (histograms.find(({ length }) => length > 0) ?? []).map((_, index) =>
+    histograms.reduce((sum, counts) => sum + (counts[index] ?? 0), 0),
+  );
 
-const sumOf = (counts: Counts): number => counts.reduce((sum, count) => sum + count, 0);
+const sumOf = (counts: LatencyBuckets): number => counts.reduce((sum, count) => sum + count, 0);
 
 /**
  * Returns a node's cumulative reads and writes. The histograms of reads are those that have a consistency level. A node
  * of an older release has no histograms and does not count leaderless operations.
  */
-function doneBy({ latencies, counters }: NodeStatus): Done {
+function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals {
   if (latencies === undefined) {
     const writes = (counters.puts ?? 0) + (counters.deletes ?? 0);
     return { reads: counters.gets ?? 0, writes, readTimes: [], writeTimes: [] };
   }
-  const timesOf = (isRead: boolean): Counts =>
-    addCounts(latencies.operations.filter(({ level }) => (level !== undefined) === isRead).map(({ counts }) => counts));
-  const [readTimes, writeTimes] = [timesOf(true), timesOf(false)];
-  return { reads: sumOf(readTimes), writes: sumOf(writeTimes), readTimes, writeTimes };
+  const latenciesOf = (isRead: boolean): LatencyBuckets =>
+    addHistograms(
+      latencies.operations.filter(({ level }) => (level !== undefined) === isRead).map(({ counts }) => counts),
+    );
+  const [readLatencies, writeLatencies] = [latenciesOf(true), latenciesOf(false)];
+  return {
+    reads: sumOf(readLatencies),
+    writes: sumOf(writeLatencies),
+    readTimes: readLatencies,
+    writeTimes: writeLatencies,
+  };
 }
 
-const difference = (after: Counts, before: Counts): Counts => after.map((count, at) => count - (before[at] ?? 0));
+const subtractHistograms = (after: LatencyBuckets, before: LatencyBuckets): LatencyBuckets =>
+  after.map((count, index) => count - (before[index] ?? 0));
 
 /** Returns the rates by node. A node that is new, unresponsive or restarted since `before` is omitted. */
-export function ratesBetween(before: Counted, after: Counted): ReadonlyMap<string, Rate> {
+export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): ReadonlyMap<string, NodeRate> {
   const seconds = (after.atMs - before.atMs) / 1000;
-  const rates = new Map<string, Rate>();
+  const rates = new Map<string, NodeRate>();
   if (seconds <= 0) return rates;
-  const earlier = new Map(before.nodes.map(({ id, status }) => [id, status]));
+  const earlierStatuses = new Map(before.nodes.map(({ id, status }) => [id, status]));
   for (const { id, status } of after.nodes) {
-    const last = earlier.get(id);
-    if (status === undefined || last === undefined || last.incarnation !== status.incarnation) continue;
-    const [now, then] = [doneBy(status), doneBy(last)];
+    const previousStatus = earlierStatuses.get(id);
+    if (status === undefined || previousStatus === undefined || previousStatus.incarnation !== status.incarnation)
+      continue;
+    const [current, previous] = [operationTotalsOf(status), operationTotalsOf(previousStatus)];
     rates.set(id, {
-      reads: (now.reads - then.reads) / seconds,
-      writes: (now.writes - then.writes) / seconds,
-      readTimes: difference(now.readTimes, then.readTimes),
-      writeTimes: difference(now.writeTimes, then.writeTimes),
+      reads: (current.reads - previous.reads) / seconds,
+      writes: (current.writes - previous.writes) / seconds,
+      readTimes: subtractHistograms(current.readTimes, previous.readTimes),
+      writeTimes: subtractHistograms(current.writeTimes, previous.writeTimes),
     });
   }
   return rates;
 }
 
 /**
- * Returns the quantile `part` of a histogram in milliseconds, interpolating linearly between bounds. Returns null for
+ * Returns the quantile `quantile` of a histogram in milliseconds, interpolating linearly between bounds. Returns null for
  * an empty histogram.
  */
-export function msWithin(counts: Counts, part: number): number | null {
-  const wanted = part * sumOf(counts);
-  if (wanted === 0) return null;
-  let passed = 0;
-  for (const [at, count] of counts.entries()) {
-    const [low, high] = [latencyBoundsMs[at - 1] ?? 0, latencyBoundsMs[at]];
-    if (high === undefined) return low;
-    if (passed + count >= wanted) return low + ((high - low) * (wanted - passed)) / count;
-    passed += count;
+export function quantileMs(counts: LatencyBuckets, quantile: number): number | null {
+  const targetRank = quantile * sumOf(counts);
+  if (targetRank === 0) return null;
+  let cumulativeCount = 0;
+  for (const [index, count] of counts.entries()) {
+    const [lowerMs, upperMs] = [latencyBoundsMs[index - 1] ?? 0, latencyBoundsMs[index]];
+    if (upperMs === undefined) return lowerMs;
+    if (cumulativeCount + count >= targetRank)
+      return lowerMs + ((upperMs - lowerMs) * (targetRank - cumulativeCount)) / count;
+    cumulativeCount += count;
   }
   return null;
 }

@@ -1,45 +1,49 @@
 /** Routes the console's requests by the URL path after the token. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { createBucket, decommission, drain, lead, recommission, removeBucket } from './admin-commands.js';
+import { createBucket, decommission, drain, recommission, removeBucket, transferLeader } from './admin-commands.js';
 import { readFields, sendJson } from './bodies.js';
 import { configureBucket, createIndex, describeBucket, dropIndex, sizeOfBucket } from './buckets.js';
 import type { ClusterPoller } from './cluster-poller.js';
-import { checkedOrder, checkedQuery } from './fields.js';
+import { validateCommand, validateQuery } from './fields.js';
 import { streamKeyChanges } from './key-changes.js';
 import { findByIndex, searchKeys } from './key-search.js';
 import { listFolder } from './key-tree.js';
-import { changeMerging, deleteKey, putBack, putKey } from './key-writes.js';
+import { deleteKey, putKey, restoreVersion, updateCrdt } from './key-writes.js';
 import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
 import { describeLease, listLeases, revokeLease } from './leases.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
 import { listMirrors, listSlowOperations } from './monitoring.js';
-import type { ConsoleParts } from './parts.js';
+import type { ConsoleDeps } from './parts.js';
 import { EventStream } from './streams.js';
 
-/** `closing` is aborted when the console ends. */
-type Parts = ConsoleParts & { readonly poller: ClusterPoller; readonly closing: AbortSignal };
-type Reads = {
-  readonly [Path in keyof Queries]: (parts: Parts, query: Queries[Path], response: ServerResponse) => Promise<void>;
+/** `closeSignal` is aborted when the console ends. */
+type RequestDeps = ConsoleDeps & { readonly poller: ClusterPoller; readonly closeSignal: AbortSignal };
+type QueryHandlers = {
+  readonly [Path in keyof Queries]: (
+    deps: RequestDeps,
+    query: Queries[Path],
+    response: ServerResponse,
+  ) => Promise<void>;
 };
-type Writes = {
-  readonly [Path in keyof AdminCommands]: (parts: Parts, fields: AdminCommands[Path]) => Promise<object>;
+type CommandHandlers = {
+  readonly [Path in keyof AdminCommands]: (deps: RequestDeps, fields: AdminCommands[Path]) => Promise<object>;
 };
 
 /** Sends the retained samples, then the result of each poll. A page that falls behind misses some results. */
 async function streamPolls(poller: ClusterPoller, stream: EventStream): Promise<void> {
-  stream.tell('samples', poller.samples);
-  const stop = poller.listen((look) => {
-    if (!stream.isLate) stream.tell('look', look);
+  stream.send('samples', poller.samples);
+  const unsubscribe = poller.listen((result) => {
+    if (!stream.isBackedUp) stream.send('look', result);
   });
-  stream.signal.addEventListener('abort', stop);
+  stream.signal.addEventListener('abort', unsubscribe);
 }
 
 const asJson =
-  <Query>(read: (parts: Parts, query: Query) => Promise<object>) =>
-  async (parts: Parts, query: Query, response: ServerResponse): Promise<void> =>
-    sendJson(response, 200, await read(parts, query));
+  <Query>(read: (deps: RequestDeps, query: Query) => Promise<object>) =>
+  async (deps: RequestDeps, query: Query, response: ServerResponse): Promise<void> =>
+    sendJson(response, 200, await read(deps, query));
 
-const reads: Reads = {
+const queryHandlers: QueryHandlers = {
   keys: sendKeys,
   tree: asJson(listFolder),
   search: asJson(searchKeys),
@@ -54,15 +58,15 @@ const reads: Reads = {
   file: sendFile,
   versions: sendVersions,
   looks: ({ poller }, _query, response) => streamPolls(poller, new EventStream(response)),
-  changes: (parts, query, response) => streamKeyChanges(parts, query, new EventStream(response)),
+  changes: (deps, query, response) => streamKeyChanges(deps, query, new EventStream(response)),
 };
 
-const writes: Writes = {
+const commandHandlers: CommandHandlers = {
   put: putKey,
-  'put-back': putBack,
+  'put-back': restoreVersion,
   delete: deleteKey,
-  merge: changeMerging,
-  lead,
+  merge: updateCrdt,
+  lead: transferLeader,
   drain,
   recommission,
   decommission,
@@ -74,28 +78,28 @@ const writes: Writes = {
   revoke: revokeLease,
 };
 
-export const isQuery = (path: string): path is keyof Queries => Object.hasOwn(reads, path);
-export const isOrder = (path: string): path is keyof AdminCommands => Object.hasOwn(writes, path);
+export const isQuery = (path: string): path is keyof Queries => Object.hasOwn(queryHandlers, path);
+export const isAdminCommand = (path: string): path is keyof AdminCommands => Object.hasOwn(commandHandlers, path);
 
-type Exchange = {
+type HttpExchange = {
   readonly query: URLSearchParams;
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
 };
 
-export async function answerQuery<Path extends keyof Queries>(
-  parts: Parts,
+export async function handleQuery<Path extends keyof Queries>(
+  deps: RequestDeps,
   path: Path,
-  { query, response }: Exchange,
+  { query, response }: HttpExchange,
 ): Promise<void> {
-  await reads[path](parts, checkedQuery(path, query), response);
+  await queryHandlers[path](deps, validateQuery(path, query), response);
 }
 
-export async function answerOrder<Path extends keyof AdminCommands>(
-  parts: Parts,
+export async function handleCommand<Path extends keyof AdminCommands>(
+  deps: RequestDeps,
   path: Path,
-  { query, request, response }: Exchange,
+  { query, request, response }: HttpExchange,
 ): Promise<void> {
-  const fields = checkedOrder(path, query, await readFields(request));
-  sendJson(response, 200, await writes[path](parts, fields));
+  const fields = validateCommand(path, query, await readFields(request));
+  sendJson(response, 200, await commandHandlers[path](deps, fields));
 }

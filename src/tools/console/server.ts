@@ -7,14 +7,14 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { RingraftError } from '../../base/index.js';
-import { type Admitted, admit } from './admission.js';
+import { type AdmittedRequest, admit } from './admission.js';
 import { sendError, sendJson } from './bodies.js';
 import { ClusterPoller } from './cluster-poller.js';
 import { readPageFiles } from './page-files.js';
-import type { ConsoleParts } from './parts.js';
-import { answerOrder, answerQuery, isOrder, isQuery } from './requests.js';
+import type { ConsoleDeps } from './parts.js';
+import { handleCommand, handleQuery, isAdminCommand, isQuery } from './requests.js';
 
-const address = '127.0.0.1';
+const loopbackAddress = '127.0.0.1';
 /** Each open page holds up to two connections for its event streams. */
 const maxConnections = 200;
 
@@ -22,7 +22,7 @@ const maxConnections = 200;
  * The Content Security Policy. It allows only this server's resources and no injected markup, so a value that looks
  * like HTML stays text.
  */
-const policy = [
+const contentSecurityPolicy = [
   "default-src 'none'",
   "script-src 'self'",
   "style-src 'self'",
@@ -35,7 +35,7 @@ const policy = [
 ].join('; ');
 
 const responseHeaders = {
-  'content-security-policy': policy,
+  'content-security-policy': contentSecurityPolicy,
   'cache-control': 'no-store',
   'cross-origin-opener-policy': 'same-origin',
   'cross-origin-resource-policy': 'same-origin',
@@ -52,29 +52,33 @@ export type RunningConsole = {
 };
 
 async function listen(server: ReturnType<typeof createServer>, port: number): Promise<void> {
-  server.listen(port, address);
+  server.listen(port, loopbackAddress);
   try {
     await once(server, 'listening');
   } catch (cause) {
     const { code = '' } = cause as NodeJS.ErrnoException;
-    const why = code === 'EADDRINUSE' ? 'it is already in use; choose another with --port' : code;
-    throw new RingraftError('CONFIG', `cannot listen on port ${port}: ${why}`, { cause });
+    const reason = code === 'EADDRINUSE' ? 'it is already in use; choose another with --port' : code;
+    throw new RingraftError('CONFIG', `cannot listen on port ${port}: ${reason}`, { cause });
   }
 }
 
 /** Port 0 selects any free port. */
-export async function startConsole(parts: ConsoleParts, port: number): Promise<RunningConsole> {
+export async function startConsole(deps: ConsoleDeps, port: number): Promise<RunningConsole> {
   const pages = readPageFiles();
   const token = randomBytes(24).toString('base64url');
-  const poller = new ClusterPoller(parts);
-  const over = new AbortController();
-  const allParts = { ...parts, poller, closing: over.signal };
+  const poller = new ClusterPoller(deps);
+  const closeController = new AbortController();
+  const requestDeps = { ...deps, poller, closeSignal: closeController.signal };
 
-  async function answer({ path, query }: Admitted, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async function handleRequest(
+    { path, query }: AdmittedRequest,
+    request: IncomingMessage,
+    response: ServerResponse,
+  ): Promise<void> {
     const { method } = request;
     const page = pages.get(path);
-    if (method === 'POST' && isOrder(path)) {
-      await answerOrder(allParts, path, { query, request, response });
+    if (method === 'POST' && isAdminCommand(path)) {
+      await handleCommand(requestDeps, path, { query, request, response });
     } else if (method !== 'GET') {
       sendJson(response, 405, {
         error: { code: 'BAD_REQUEST', message: `method ${method} is not allowed for this path`, happened: 'no' },
@@ -83,7 +87,7 @@ export async function startConsole(parts: ConsoleParts, port: number): Promise<R
       response.writeHead(200, { 'content-type': page.type });
       response.end(page.bytes);
     } else if (isQuery(path)) {
-      await answerQuery(allParts, path, { query, request, response });
+      await handleQuery(requestDeps, path, { query, request, response });
     } else {
       throw new RingraftError('NOT_FOUND', `path not found: /${path}`);
     }
@@ -104,15 +108,15 @@ export async function startConsole(parts: ConsoleParts, port: number): Promise<R
       response.end(`${admitted.text}\n`);
       return;
     }
-    answer(admitted, request, response).catch((error: unknown) => sendError(response, error));
+    handleRequest(admitted, request, response).catch((error: unknown) => sendError(response, error));
   });
   server.maxConnections = maxConnections;
   await listen(server, port);
-  const polling = poller.run(over.signal);
+  const polling = poller.run(closeController.signal);
   return {
-    url: `http://${address}:${(server.address() as AddressInfo).port}/${token}/`,
+    url: `http://${loopbackAddress}:${(server.address() as AddressInfo).port}/${token}/`,
     async close() {
-      over.abort();
+      closeController.abort();
       server.close();
       server.closeAllConnections();
       await polling;

@@ -1,20 +1,20 @@
 /** Prepares keys and values for display: detects text, JSON or binary data, and truncates large values. Pure. */
 import { isUtf8 } from 'node:buffer';
 import type { KeptVersion, ScanItem } from '../../client/core/index.js';
-import type { KeyRow, KeyVersion, ShownValue } from './messages/keys.js';
+import type { DisplayValue, KeyRow, KeyVersionRow } from './messages/keys.js';
 
 const maxShownBytes = 64 * 1024;
 const previewLength = 160;
 const previewBytes = 32;
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what tells bytes from text.
-const unprintable = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/;
+const unprintablePattern = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/;
 
 /** Returns undefined if the bytes are not printable UTF-8 text. */
-function textOf(bytes: Buffer): string | undefined {
+function printableTextOf(bytes: Buffer): string | undefined {
   if (!isUtf8(bytes)) return undefined;
   const text = bytes.toString();
-  return unprintable.test(text) ? undefined : text;
+  return unprintablePattern.test(text) ? undefined : text;
 }
 
 /** Only objects and arrays count as JSON. A bare number is shown as text. */
@@ -29,34 +29,34 @@ function isJson(text: string): boolean {
 }
 
 /** Decodes the first `bytes` bytes without splitting a character. */
-const beginningOf = (value: Buffer, bytes: number): string =>
+const decodePrefix = (value: Buffer, bytes: number): string =>
   new TextDecoder().decode(value.subarray(0, bytes), { stream: true });
 
-export function shownValue(value: Buffer): ShownValue {
-  const facts = { bytes: value.length, isCut: value.length > maxShownBytes };
-  const text = textOf(value);
+export function toDisplayValue(value: Buffer): DisplayValue {
+  const metadata = { bytes: value.length, isCut: value.length > maxShownBytes };
+  const text = printableTextOf(value);
   if (text === undefined) {
-    return { type: 'bytes', data: value.subarray(0, maxShownBytes).toString('base64'), ...facts };
+    return { type: 'bytes', data: value.subarray(0, maxShownBytes).toString('base64'), ...metadata };
   }
-  const data = facts.isCut ? beginningOf(value, maxShownBytes) : text;
-  return { type: isJson(text) ? 'json' : 'text', data, ...facts };
+  const data = metadata.isCut ? decodePrefix(value, maxShownBytes) : text;
+  return { type: isJson(text) ? 'json' : 'text', data, ...metadata };
 }
 
 /** Returns the display name of a key, which the user also types to confirm a deletion. */
 export function keyName(key: Buffer): string {
-  const text = textOf(key);
+  const text = printableTextOf(key);
   return text === undefined || /[\n\r]/.test(text) ? `0x${key.toString('hex')}` : text;
 }
 
 export function previewOf(value: Buffer): string {
   // A UTF-8 character has at most four bytes.
-  const start = value.subarray(0, 4 * previewLength);
-  const text = textOf(value.length === start.length ? value : Buffer.from(beginningOf(start, start.length)));
+  const head = value.subarray(0, 4 * previewLength);
+  const text = printableTextOf(value.length === head.length ? value : Buffer.from(decodePrefix(head, head.length)));
   if (text === undefined) return `0x${value.subarray(0, previewBytes).toString('hex')}`;
   return Array.from(text.replace(/\s+/g, ' ')).slice(0, previewLength).join('');
 }
 
-export const keyVersion = ({ revision, op, value, writtenAtMs }: KeptVersion): KeyVersion => ({
+export const keyVersionRow = ({ revision, op, value, writtenAtMs }: KeptVersion): KeyVersionRow => ({
   revision,
   op,
   bytes: value.length,

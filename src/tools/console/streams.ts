@@ -2,41 +2,41 @@
 import type { ServerResponse } from 'node:http';
 
 /** A page with more than this many bytes buffered counts as falling behind. */
-const maxWaitingBytes = 4 * 1024 * 1024;
+const maxBufferedBytes = 4 * 1024 * 1024;
 /** The keep-alive interval. Proxies close idle connections. */
 const keepAliveMs = 15_000;
 
 export class EventStream {
-  private readonly control = new AbortController();
-  private readonly keepAlive: NodeJS.Timeout;
+  private readonly controller = new AbortController();
+  private readonly keepAliveTimer: NodeJS.Timeout;
 
   constructor(private readonly response: ServerResponse) {
     response.writeHead(200, { 'content-type': 'text/event-stream' });
     response.write('retry: 2000\n\n');
-    this.keepAlive = setInterval(() => response.write(':\n\n'), keepAliveMs);
+    this.keepAliveTimer = setInterval(() => response.write(':\n\n'), keepAliveMs);
     response.on('close', () => {
-      clearInterval(this.keepAlive);
-      this.control.abort();
+      clearInterval(this.keepAliveTimer);
+      this.controller.abort();
     });
   }
 
   /** Aborted when the page disconnects. */
   get signal(): AbortSignal {
-    return this.control.signal;
+    return this.controller.signal;
   }
 
-  get isLate(): boolean {
-    return this.response.writableLength > maxWaitingBytes;
+  get isBackedUp(): boolean {
+    return this.response.writableLength > maxBufferedBytes;
   }
 
-  tell(event: string, data: object): void {
+  send(event: string, data: object): void {
     if (this.signal.aborted || this.response.writableEnded) return;
     this.response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
   }
 
   /** Backpressure: if the page has fallen behind, waits until the buffer has drained or the page has disconnected. */
-  async drained(): Promise<void> {
-    if (!this.isLate) return;
+  async waitForDrain(): Promise<void> {
+    if (!this.isBackedUp) return;
     await new Promise<void>((resolve) => {
       this.response.once('drain', resolve);
       this.signal.addEventListener('abort', () => resolve(), { once: true });
@@ -44,7 +44,7 @@ export class EventStream {
   }
 
   end(): void {
-    clearInterval(this.keepAlive);
+    clearInterval(this.keepAliveTimer);
     this.response.end();
   }
 }

@@ -7,11 +7,11 @@
  *   is down. So every server advertises an address where nothing listens.
  * - Clients would fail over to another server when theirs is partitioned, so no other server is advertised to them.
  */
-import { payloadSetting } from '../../base/index.js';
-import type { Endpoint } from './types.js';
+import { maxPayloadConfig } from '../../base/index.js';
+import type { FaultEndpoint } from './types.js';
 
 export type BrokerOptions = {
-  readonly name: Endpoint;
+  readonly name: FaultEndpoint;
   /** The same for all brokers of the cluster. */
   readonly clusterName: string;
   /** The listen address: 127.0.0.1 behind proxies, or the host's address in its network namespace. */
@@ -45,7 +45,7 @@ ping_interval: "${pingIntervalMs}ms"
 ping_max: ${pingsOutMax}
 write_deadline: "${writeDeadlineMs}ms"
 max_pending: ${maxPendingBytes}
-${payloadSetting}cluster {
+${maxPayloadConfig}cluster {
   name: "${clusterName}"
   listen: "${host}:${routePort}"
   advertise: "${deadAddress}"

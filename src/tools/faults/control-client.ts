@@ -1,46 +1,51 @@
 /** The client of the fault server's control socket. */
 import { request } from 'node:http';
 import { messageOf, RingraftError } from '../../base/index.js';
-import { decodeError, type Operation } from './control-protocol.js';
-import type { FaultControl, LinkFault, Reach } from './types.js';
+import { decodeError, type FaultControlOperation } from './control-protocol.js';
+import type { FaultControl, LinkFault, ProbeResult } from './types.js';
 
 /** The response timeout, in addition to the duration of a probe. */
-const answerTimeoutMs = 30_000;
+const responseTimeoutMs = 30_000;
 
-function exchange(socketPath: string, path: string, body: string, timeoutMs: number): Promise<string> {
+function postRequest(socketPath: string, path: string, body: string, timeoutMs: number): Promise<string> {
   return new Promise((resolve, reject) => {
-    const sent = request({ socketPath, path, method: 'POST', agent: false, timeout: timeoutMs }, (response) => {
+    const httpRequest = request({ socketPath, path, method: 'POST', agent: false, timeout: timeoutMs }, (response) => {
       const chunks: Buffer[] = [];
       response.on('data', (chunk: Buffer) => chunks.push(chunk));
       response.on('end', () => resolve(Buffer.concat(chunks).toString()));
       response.on('error', reject);
     });
-    sent.on('timeout', () => sent.destroy(new Error(`timed out after ${timeoutMs} ms`)));
-    sent.on('error', reject);
-    sent.end(body);
+    httpRequest.on('timeout', () => httpRequest.destroy(new Error(`timed out after ${timeoutMs} ms`)));
+    httpRequest.on('error', reject);
+    httpRequest.end(body);
   });
 }
 
-async function ask(socketPath: string, operation: Operation, body: unknown, extraMs = 0): Promise<unknown> {
-  let answer: { readonly result?: unknown; readonly error?: unknown };
+async function callServer(
+  socketPath: string,
+  operation: FaultControlOperation,
+  body: unknown,
+  extraMs = 0,
+): Promise<unknown> {
+  let response: { readonly result?: unknown; readonly error?: unknown };
   try {
-    answer = JSON.parse(
-      await exchange(socketPath, `/${operation}`, JSON.stringify(body), answerTimeoutMs + extraMs),
-    ) as typeof answer;
+    response = JSON.parse(
+      await postRequest(socketPath, `/${operation}`, JSON.stringify(body), responseTimeoutMs + extraMs),
+    ) as typeof response;
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
-    const neverSent = code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES';
+    const wasNeverSent = code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES';
     throw new RingraftError(
       'UNREACHABLE',
       `cannot reach the fault server at ${socketPath}: ${messageOf(cause)}. Restart the local cluster with \`kvctl down\` and \`kvctl up --topology clustered\``,
       {
-        happened: neverSent ? 'no' : 'unknown',
+        happened: wasNeverSent ? 'no' : 'unknown',
         cause,
       },
     );
   }
-  if (answer.error !== undefined) throw decodeError(answer.error);
-  return answer.result;
+  if (response.error !== undefined) throw decodeError(response.error);
+  return response.result;
 }
 
 /**
@@ -49,12 +54,12 @@ async function ask(socketPath: string, operation: Operation, body: unknown, extr
  */
 export const connectFaultControl = (socketPath: string): FaultControl => ({
   async inject(fault) {
-    await ask(socketPath, 'inject', { fault });
+    await callServer(socketPath, 'inject', { fault });
   },
-  remove: async (id) => (await ask(socketPath, 'remove', { id })) as boolean,
-  heal: async () => (await ask(socketPath, 'heal', {})) as number,
-  list: async () => (await ask(socketPath, 'list', {})) as readonly LinkFault[],
-  reset: async (links) => (await ask(socketPath, 'reset', { links })) as number,
+  remove: async (id) => (await callServer(socketPath, 'remove', { id })) as boolean,
+  heal: async () => (await callServer(socketPath, 'heal', {})) as number,
+  list: async () => (await callServer(socketPath, 'list', {})) as readonly LinkFault[],
+  reset: async (links) => (await callServer(socketPath, 'reset', { links })) as number,
   probe: async (timeoutMs, bytes = 0) =>
-    (await ask(socketPath, 'probe', { timeoutMs, bytes }, timeoutMs)) as readonly Reach[],
+    (await callServer(socketPath, 'probe', { timeoutMs, bytes }, timeoutMs)) as readonly ProbeResult[],
 });

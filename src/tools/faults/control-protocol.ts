@@ -3,46 +3,52 @@
  * `{"result": …}` or, with a status of 400 or more, `{"error": {code, message, happened, fields}}`.
  */
 import { errorCodes, RingraftError } from '../../base/index.js';
-import { JsonReader } from './json-reader.js';
+import { JsonFieldReader } from './json-reader.js';
 import type { FaultControl, Link, LinkEffect, LinkFault } from './types.js';
 
-export const operations = ['inject', 'remove', 'heal', 'list', 'reset', 'probe'] as const;
-export type Operation = (typeof operations)[number];
+export const controlOperations = ['inject', 'remove', 'heal', 'list', 'reset', 'probe'] as const;
+export type FaultControlOperation = (typeof controlOperations)[number];
 
-export type Answer = { readonly result: unknown } | { readonly error: unknown };
+export type FaultControlResponse = { readonly result: unknown } | { readonly error: unknown };
 
 const maxProbeMs = 600_000;
 const maxProbeBytes = 512 * 1024;
 
-function readEffect(reader: JsonReader): LinkEffect {
-  const cut = reader.field('cut').optional((each) => each.boolean());
-  const number = (name: Exclude<keyof LinkEffect, 'cut'>): LinkEffect => {
-    const value = reader.field(name).optional((each) => each.number());
+function readEffect(reader: JsonFieldReader): LinkEffect {
+  const cut = reader.field('cut').optional((valueReader) => valueReader.boolean());
+  const readNumberField = (name: Exclude<keyof LinkEffect, 'cut'>): LinkEffect => {
+    const value = reader.field(name).optional((valueReader) => valueReader.number());
     return value === undefined ? {} : { [name]: value };
   };
   return {
     ...(cut === undefined ? {} : { cut }),
-    ...number('delayMs'),
-    ...number('jitterMs'),
-    ...number('lossShare'),
-    ...number('bytesPerSecond'),
+    ...readNumberField('delayMs'),
+    ...readNumberField('jitterMs'),
+    ...readNumberField('lossShare'),
+    ...readNumberField('bytesPerSecond'),
   };
 }
 
-const readLink = (reader: JsonReader): Link => ({
+const readLink = (reader: JsonFieldReader): Link => ({
   from: reader.field('from').text(),
   to: reader.field('to').text(),
 });
 
-const readFault = (reader: JsonReader): LinkFault => ({
+const readFault = (reader: JsonFieldReader): LinkFault => ({
   id: reader.field('id').text(),
   description: reader.field('description').text(),
-  effects: reader.field('effects').items((each) => ({ ...readLink(each), effect: readEffect(each.field('effect')) })),
+  effects: reader
+    .field('effects')
+    .items((valueReader) => ({ ...readLink(valueReader), effect: readEffect(valueReader.field('effect')) })),
 });
 
 /** Parses the request body and performs the operation. Throws BAD_REQUEST if the body is invalid. */
-export async function perform(control: FaultControl, operation: Operation, body: unknown): Promise<unknown> {
-  const reader = new JsonReader(body, operation, 'BAD_REQUEST');
+export async function performOperation(
+  control: FaultControl,
+  operation: FaultControlOperation,
+  body: unknown,
+): Promise<unknown> {
+  const reader = new JsonFieldReader(body, operation, 'BAD_REQUEST');
   switch (operation) {
     case 'inject':
       await control.inject(readFault(reader.field('fault')));
@@ -72,7 +78,7 @@ export const encodeError = ({ code, message, happened, fields }: RingraftError):
 
 /** Rebuilds the error that the server threw. Throws UNREACHABLE if it is malformed. */
 export function decodeError(error: unknown): RingraftError {
-  const reader = new JsonReader(error, 'error', 'UNREACHABLE');
+  const reader = new JsonFieldReader(error, 'error', 'UNREACHABLE');
   const fields = (error as { readonly fields?: Readonly<Record<string, unknown>> }).fields;
   return new RingraftError(reader.field('code').oneOf(errorCodes), reader.field('message').text(), {
     happened: reader.field('happened').oneOf(['no', 'unknown']),

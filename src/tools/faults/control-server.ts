@@ -3,7 +3,7 @@ import { chmodSync, rmSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import { isRingraftError, messageOf, RingraftError } from '../../base/index.js';
-import { type Answer, encodeError, operations, perform } from './control-protocol.js';
+import { controlOperations, encodeError, type FaultControlResponse, performOperation } from './control-protocol.js';
 import type { FaultControl } from './types.js';
 
 const maxBodyBytes = 4 * 1024 * 1024;
@@ -28,12 +28,12 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   }
 }
 
-async function answer(control: FaultControl, request: IncomingMessage): Promise<Answer> {
+async function respond(control: FaultControl, request: IncomingMessage): Promise<FaultControlResponse> {
   try {
-    const operation = operations.find((each) => request.method === 'POST' && request.url === `/${each}`);
+    const operation = controlOperations.find((name) => request.method === 'POST' && request.url === `/${name}`);
     if (operation === undefined)
       throw new RingraftError('BAD_REQUEST', `unknown request ${request.method} ${request.url}`);
-    return { result: await perform(control, operation, await readBody(request)) };
+    return { result: await performOperation(control, operation, await readBody(request)) };
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return { error: encodeError(error) };
@@ -41,12 +41,15 @@ async function answer(control: FaultControl, request: IncomingMessage): Promise<
 }
 
 async function handle(control: FaultControl, request: IncomingMessage, response: ServerResponse): Promise<void> {
-  const given = await answer(control, request);
-  response.writeHead('error' in given ? 400 : 200, { 'Content-Type': 'application/json', Connection: 'close' });
-  response.end(JSON.stringify(given));
+  const controlResponse = await respond(control, request);
+  response.writeHead('error' in controlResponse ? 400 : 200, {
+    'Content-Type': 'application/json',
+    Connection: 'close',
+  });
+  response.end(JSON.stringify(controlResponse));
 }
 
-const isAnswered = (socketPath: string): Promise<boolean> =>
+const isListening = (socketPath: string): Promise<boolean> =>
   new Promise((resolve) => {
     const socket = connect(socketPath);
     socket.on('connect', () => resolve(true)).on('error', () => resolve(false));
@@ -59,17 +62,17 @@ export type ControlServer = { close(): Promise<void> };
  * Rejects with CONFLICT if a server already listens on the socket. A socket file left by a crashed server is replaced.
  */
 export async function serveFaultControl(control: FaultControl, socketPath: string): Promise<ControlServer> {
-  if (await isAnswered(socketPath)) {
+  if (await isListening(socketPath)) {
     throw new RingraftError('CONFLICT', `a fault server is already listening on ${socketPath}`);
   }
   rmSync(socketPath, { force: true });
   // An error that is not a `RingraftError` is a bug, and ends the process.
   const server = createServer((request, response) => void handle(control, request, response));
-  const before = process.umask(0o777 & ~socketMode);
+  const previousUmask = process.umask(0o777 & ~socketMode);
   try {
     await listen(server, socketPath);
   } finally {
-    process.umask(before);
+    process.umask(previousUmask);
   }
   chmodSync(socketPath, socketMode);
   return {

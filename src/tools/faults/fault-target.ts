@@ -3,18 +3,18 @@
 import type { NodeFaults, NodeFaultsSeen } from '../../protocol/node-faults/index.js';
 import type { Ledger } from './ledger.js';
 import type { SmallDisk } from './small-disk.js';
-import type { Endpoint, FaultControl } from './types.js';
+import type { FaultControl, FaultEndpoint } from './types.js';
 
 /** `stopped` means paused by SIGSTOP. */
-export type ProcessCondition = 'running' | 'stopped' | 'ended';
+export type ProcessRunState = 'running' | 'stopped' | 'ended';
 
 /** The processes of a local cluster: nodes (`n1`) and, if each node has its own, brokers (`nats-n1`). */
 export type FaultProcesses = {
   /** Returns false if the process is not running. */
-  signal(endpoint: Endpoint, signal: 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' | 'SIGCONT'): boolean;
-  conditionOf(endpoint: Endpoint): ProcessCondition;
+  signal(endpoint: FaultEndpoint, signal: 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' | 'SIGCONT'): boolean;
+  conditionOf(endpoint: FaultEndpoint): ProcessRunState;
   /** Restarts the process with its original command, unless it is running. */
-  start(endpoint: Endpoint): Promise<void>;
+  start(endpoint: FaultEndpoint): Promise<void>;
 };
 
 export type FaultTarget = {
@@ -28,12 +28,12 @@ export type FaultTarget = {
   /** Sets the combined disk and clock faults that a node simulates. */
   setNodeFaults(nodeId: string, faults: NodeFaults): Promise<void>;
   /** Returns the node's report on its faults, or undefined if it has not written one yet. */
-  nodeFaultsSeen(nodeId: string): Promise<NodeFaultsSeen | undefined>;
+  readNodeFaultReport(nodeId: string): Promise<NodeFaultsSeen | undefined>;
   /**
    * Counts the disconnects between a node and its broker. `slow`: the broker dropped the node as a slow consumer.
    * `stale`: it dropped the node for missed pings. `givenUp`: the node dropped a silent broker.
    */
-  dropsOf(nodeId: string): { readonly slow: number; readonly stale: number; readonly givenUp: number };
+  disconnectCountsOf(nodeId: string): { readonly slow: number; readonly stale: number; readonly givenUp: number };
   readonly ledger: Ledger;
   nowMs(): number;
   pause(ms: number): Promise<void>;

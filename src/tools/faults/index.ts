@@ -1,7 +1,7 @@
 export { type BrokerOptions, brokerConfig } from './broker-config.js';
 export { type CommandResult, type CommandRunner, runCommand } from './command-runner.js';
 export { connectFaultControl } from './control-client.js';
-export type { FaultProcesses, FaultTarget, ProcessCondition } from './fault-target.js';
+export type { FaultProcesses, FaultTarget, ProcessRunState } from './fault-target.js';
 export { healAll, type Injection, type InjectOptions, injectFault, nodesOf, removeFault } from './injection.js';
 export { Ledger, type LedgerEntry } from './ledger.js';
 export { linkEffectsOf } from './link-plans.js';

@@ -1,7 +1,7 @@
 /** A validating reader for JSON from another process. An error names the path of the unexpected value. */
 import { type ErrorCode, RingraftError } from '../../base/index.js';
 
-export class JsonReader {
+export class JsonFieldReader {
   /** `code` is the error code to throw, which depends on the input: a request, or a configuration. */
   constructor(
     private readonly value: unknown,
@@ -13,19 +13,19 @@ export class JsonReader {
     return this.value !== undefined;
   }
 
-  field(name: string): JsonReader {
+  field(name: string): JsonFieldReader {
     const { value } = this;
     if (typeof value !== 'object' || value === null || Array.isArray(value)) throw this.refusal('an object');
     const field = Object.hasOwn(value, name) ? (value as Readonly<Record<string, unknown>>)[name] : undefined;
-    return new JsonReader(field, `${this.path}.${name}`, this.code);
+    return new JsonFieldReader(field, `${this.path}.${name}`, this.code);
   }
 
-  items<T>(read: (item: JsonReader) => T): readonly T[] {
+  items<T>(read: (item: JsonFieldReader) => T): readonly T[] {
     if (!Array.isArray(this.value)) throw this.refusal('an array');
-    return this.value.map((item, at) => read(new JsonReader(item, `${this.path}[${at}]`, this.code)));
+    return this.value.map((item, index) => read(new JsonFieldReader(item, `${this.path}[${index}]`, this.code)));
   }
 
-  optional<T>(read: (reader: JsonReader) => T): T | undefined {
+  optional<T>(read: (reader: JsonFieldReader) => T): T | undefined {
     return this.isPresent ? read(this) : undefined;
   }
 
@@ -51,12 +51,12 @@ export class JsonReader {
   }
 
   oneOf<T extends string>(allowed: readonly T[]): T {
-    const found = allowed.find((each) => each === this.value);
-    if (found === undefined) throw this.refusal(allowed.join(' or '));
-    return found;
+    const match = allowed.find((candidate) => candidate === this.value);
+    if (match === undefined) throw this.refusal(allowed.join(' or '));
+    return match;
   }
 
-  private refusal(wanted: string): RingraftError {
-    return new RingraftError(this.code, `${this.path}: must be ${wanted}`);
+  private refusal(expected: string): RingraftError {
+    return new RingraftError(this.code, `${this.path}: must be ${expected}`);
   }
 }

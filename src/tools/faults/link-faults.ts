@@ -8,11 +8,11 @@
 import { RingraftError } from '../../base/index.js';
 import type { LinkBackEnd } from './link-back-end.js';
 import { checkEffect, isSameLink, shapeOf } from './shaping.js';
-import type { FaultControl, Link, LinkFault, Reach } from './types.js';
+import type { FaultControl, Link, LinkFault, ProbeResult } from './types.js';
 
 export class LinkFaults implements FaultControl {
   private faults: readonly LinkFault[] = [];
-  private last: Promise<unknown> = Promise.resolve();
+  private lastChange: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly backEnd: LinkBackEnd,
@@ -20,30 +20,30 @@ export class LinkFaults implements FaultControl {
   ) {}
 
   inject(fault: LinkFault): Promise<void> {
-    return this.inOrder(async () => {
+    return this.serialize(async () => {
       if (this.faults.some(({ id }) => id === fault.id)) {
         throw new RingraftError('CONFLICT', `fault ${fault.id} already exists`, { fields: { id: fault.id } });
       }
       this.checkLinks(fault.effects);
       for (const { effect } of fault.effects) checkEffect(effect);
       await this.backEnd.check(fault.effects);
-      await this.change([...this.faults, fault]);
+      await this.replaceFaults([...this.faults, fault]);
     });
   }
 
   remove(id: string): Promise<boolean> {
-    return this.inOrder(async () => {
-      const left = this.faults.filter((fault) => fault.id !== id);
-      if (left.length === this.faults.length) return false;
-      await this.change(left);
+    return this.serialize(async () => {
+      const remainingFaults = this.faults.filter((fault) => fault.id !== id);
+      if (remainingFaults.length === this.faults.length) return false;
+      await this.replaceFaults(remainingFaults);
       return true;
     });
   }
 
   heal(): Promise<number> {
-    return this.inOrder(async () => {
+    return this.serialize(async () => {
       const { length } = this.faults;
-      await this.change([]);
+      await this.replaceFaults([]);
       return length;
     });
   }
@@ -53,31 +53,31 @@ export class LinkFaults implements FaultControl {
   }
 
   reset(links: readonly Link[]): Promise<number> {
-    return this.inOrder(async () => {
+    return this.serialize(async () => {
       this.checkLinks(links);
       return this.backEnd.reset(links);
     });
   }
 
-  probe(timeoutMs: number, bytes?: number): Promise<readonly Reach[]> {
+  probe(timeoutMs: number, bytes?: number): Promise<readonly ProbeResult[]> {
     return this.prober.probe(timeoutMs, bytes);
   }
 
-  private inOrder<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.last.then(work);
-    this.last = result.catch(() => {});
+  private serialize<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.lastChange.then(work);
+    this.lastChange = result.catch(() => {});
     return result;
   }
 
-  private async change(next: readonly LinkFault[]): Promise<void> {
+  private async replaceFaults(nextFaults: readonly LinkFault[]): Promise<void> {
     try {
-      await this.apply(next);
+      await this.apply(nextFaults);
     } catch (error) {
       // Rolls back the partial change. A rollback error is ignored, because the original error is more informative.
       await this.apply(this.faults).catch(() => {});
       throw error;
     }
-    this.faults = next;
+    this.faults = nextFaults;
   }
 
   private apply(faults: readonly LinkFault[]): Promise<void> {
@@ -86,7 +86,7 @@ export class LinkFaults implements FaultControl {
 
   private checkLinks(links: readonly Link[]): void {
     for (const link of links) {
-      if (this.backEnd.links.some((each) => isSameLink(each, link))) continue;
+      if (this.backEnd.links.some((knownLink) => isSameLink(knownLink, link))) continue;
       throw new RingraftError('BAD_REQUEST', `link ${link.from} -> ${link.to} not found`);
     }
   }

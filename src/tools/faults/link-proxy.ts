@@ -6,15 +6,15 @@
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { type Clock, messageOf, RingraftError } from '../../base/index.js';
-import { type LinkPair, ProxiedConnection, type Target } from './proxied-connection.js';
+import { type LinkPair, ProxiedConnection, type ProxyTarget } from './proxied-connection.js';
 
 const maxConnections = 256;
 
-export type ProxyOptions = {
+export type LinkProxyOptions = {
   readonly listenHost: string;
   /** 0 chooses a free port. */
   readonly listenPort: number;
-  readonly target: Target;
+  readonly target: ProxyTarget;
 };
 
 export class LinkProxy {
@@ -23,14 +23,18 @@ export class LinkProxy {
   private constructor(
     private readonly server: Server,
     private readonly links: LinkPair,
-    private readonly target: Target,
+    private readonly target: ProxyTarget,
     private readonly clock: Clock,
   ) {
     server.on('connection', (socket: Socket) => this.accept(socket));
   }
 
   /** Rejects with UNREACHABLE if the port is in use. */
-  static listen({ listenHost, listenPort, target }: ProxyOptions, links: LinkPair, clock: Clock): Promise<LinkProxy> {
+  static listen(
+    { listenHost, listenPort, target }: LinkProxyOptions,
+    links: LinkPair,
+    clock: Clock,
+  ): Promise<LinkProxy> {
     return new Promise((resolve, reject) => {
       const server = createServer({ allowHalfOpen: true, noDelay: true });
       const proxy = new LinkProxy(server, links, target, clock);

@@ -25,18 +25,18 @@ function openBackEnd(config: FaultServerConfig): Promise<LinkBackEnd> {
 }
 
 function buildProber({ hosts, login }: FaultServerConfig): ReachProber {
-  const serverOf = new Map(
+  const urlByBroker = new Map(
     hosts.map(({ node, address, clientPort }) => [brokerOf(node), `nats://${address}:${clientPort}`]),
   );
   const connect = (endpoint: string) =>
     connectNats(
-      { ...login, servers: [serverOf.get(endpoint) as string], name: `reach of ${endpoint}`, connectTimeoutMs },
+      { ...login, servers: [urlByBroker.get(endpoint) as string], name: `reach of ${endpoint}`, connectTimeoutMs },
       ['client'],
     );
-  return new ReachProber([...serverOf.keys()], connect, systemClock, systemRandom, login?.inboxPrefix);
+  return new ReachProber([...urlByBroker.keys()], connect, systemClock, systemRandom, login?.inboxPrefix);
 }
 
-const say = (text: string): void => {
+const log = (text: string): void => {
   process.stdout.write(`${new Date().toISOString()} ${text}\n`);
 };
 
@@ -46,9 +46,9 @@ async function start(configPath: string): Promise<void> {
   const prober = buildProber(config);
   const server = await serveFaultControl(new LinkFaults(backEnd, prober), config.controlSocket);
   prober.start();
-  say(`shaping ${backEnd.links.length} links (${config.backEnd}), control socket ${config.controlSocket}`);
+  log(`shaping ${backEnd.links.length} links (${config.backEnd}), control socket ${config.controlSocket}`);
   const stop = async (signal: string): Promise<void> => {
-    say(`stopping on ${signal}`);
+    log(`stopping on ${signal}`);
     await server.close();
     await Promise.all([backEnd.close(), prober.close()]);
     process.exit(exitCodes.stopped);
@@ -62,6 +62,6 @@ if (configPath === undefined) {
   process.exit(exitCodes.usage);
 }
 start(configPath).catch((error: unknown) => {
-  say(isRingraftError(error) ? `${error.code}: ${error.message}` : messageOf(error));
+  log(isRingraftError(error) ? `${error.code}: ${error.message}` : messageOf(error));
   process.exit(isRingraftError(error, 'CONFIG') ? exitCodes.usage : exitCodes.error);
 });

@@ -7,12 +7,12 @@
 import { RingraftError } from '../../base/index.js';
 import { type CommandRunner, mustRun } from './command-runner.js';
 import type { LinkBackEnd, ShapedLinkState } from './link-back-end.js';
-import { findRestore, netnsHost } from './netns.js';
+import { findIptablesRestore, netnsHost } from './netns.js';
 import type { NetnsHost, NetnsPlan } from './netns-plan.js';
 import { hostTable, type LocalLink, queueLines, type RoutedLink, routerTable } from './netns-rules.js';
 import { brokerOf, type Link, type LinkEffect, type LinkFault } from './types.js';
 
-type Port = { readonly node: string; readonly clientPort: number; readonly leafPort?: number };
+type BrokerPorts = { readonly node: string; readonly clientPort: number; readonly leafPort?: number };
 
 const linksOf = (nodes: readonly string[]): readonly Link[] =>
   nodes.flatMap((node) => [
@@ -27,12 +27,12 @@ class NetnsBackEnd implements LinkBackEnd {
   readonly links: readonly Link[];
   private hasNetem: boolean | undefined;
   /** The current rules of each namespace, and the current queues of each interface. */
-  private readonly inForce = new Map<string, string>();
+  private readonly appliedConfig = new Map<string, string>();
 
   constructor(
     private readonly plan: NetnsPlan,
-    private readonly ports: readonly Port[],
-    private readonly restore: string,
+    private readonly ports: readonly BrokerPorts[],
+    private readonly restoreProgram: string,
     private readonly run: CommandRunner,
   ) {
     this.links = linksOf(plan.hosts.map(({ node }) => node));
@@ -55,35 +55,35 @@ class NetnsBackEnd implements LinkBackEnd {
   }
 
   async apply(shapes: readonly ShapedLinkState[]): Promise<void> {
-    const routed = shapes.filter((link) => !this.isLocal(link)).map((link) => this.routed(link));
-    await this.replaceTable(this.plan.router, routerTable(routed));
+    const routedLinks = shapes.filter((link) => !this.isLocal(link)).map((link) => this.toRoutedLink(link));
+    await this.replaceTable(this.plan.router, routerTable(routedLinks));
     for (const { node, namespace } of this.plan.hosts) {
-      const local: readonly LocalLink[] = shapes
+      const localLinks: readonly LocalLink[] = shapes
         .filter(({ from, to }) => from === node || to === node)
         .map(({ to, shape }) => ({ direction: to === node ? 'toNode' : 'toBroker', shape }));
-      await this.replaceTable(namespace, hostTable(local, this.brokerPortsOf(node)));
+      await this.replaceTable(namespace, hostTable(localLinks, this.brokerPortsOf(node)));
     }
-    for (const [device, lines] of queueLines(routed)) await this.replaceQueues(device, lines.join('\n'));
+    for (const [device, lines] of queueLines(routedLinks)) await this.replaceQueues(device, lines.join('\n'));
   }
 
   /** Kills the sockets on both hosts. The kernel notifies the peer with a TCP reset, but a partition may drop that. */
   async reset(links: readonly Link[]): Promise<number> {
-    const ended = new Set<string>();
+    const resetConnections = new Set<string>();
     for (const link of links) {
-      for (const [here, peer] of this.endsOf(link)) {
+      for (const [localHost, peer] of this.hostPairsOf(link)) {
         const filter = this.isLocal(link) ? this.localFilter(link) : ['dst', peer.address];
-        const command = ['ip', 'netns', 'exec', here.namespace, 'ss', '-HntK', 'state', 'established', ...filter];
+        const command = ['ip', 'netns', 'exec', localHost.namespace, 'ss', '-HntK', 'state', 'established', ...filter];
         const { code, stdout, stderr } = await this.run(command);
         if (code !== 0 || /not supported/i.test(stderr)) {
           throw new RingraftError('BAD_REQUEST', `this kernel cannot reset connections (ss -K): ${stderr.trim()}`);
         }
         for (const line of stdout.split('\n')) {
-          const ends = connectionOf(line);
-          if (ends !== undefined) ended.add(ends);
+          const connectionId = connectionIdOf(line);
+          if (connectionId !== undefined) resetConnections.add(connectionId);
         }
       }
     }
-    return ended.size;
+    return resetConnections.size;
   }
 
   /** There is nothing to do: the rules and queues are removed with the namespaces. */
@@ -104,28 +104,28 @@ class NetnsBackEnd implements LinkBackEnd {
   }
 
   private hostOf(endpoint: string): NetnsHost {
-    const node = this.plan.hosts.find((each) => each.node === endpoint || brokerOf(each.node) === endpoint)?.node;
+    const node = this.plan.hosts.find((host) => host.node === endpoint || brokerOf(host.node) === endpoint)?.node;
     return netnsHost(this.plan, node ?? endpoint);
   }
 
   private brokerPortsOf(node: string): readonly number[] {
-    const ports = this.ports.find((each) => each.node === node);
+    const ports = this.ports.find((nodePorts) => nodePorts.node === node);
     if (ports === undefined) throw new RingraftError('BAD_REQUEST', `the client port of ${node} is not known`);
     return ports.leafPort === undefined ? [ports.clientPort] : [ports.clientPort, ports.leafPort];
   }
 
-  private routed({ from, to, shape }: ShapedLinkState): RoutedLink {
+  private toRoutedLink({ from, to, shape }: ShapedLinkState): RoutedLink {
     const { address: toAddress, device } = this.hostOf(to);
     return { fromAddress: this.hostOf(from).address, toAddress, device, shape };
   }
 
-  private endsOf({ from, to }: Link): readonly (readonly [NetnsHost, NetnsHost])[] {
-    const [one, other] = [this.hostOf(from), this.hostOf(to)];
-    return one === other
-      ? [[one, one]]
+  private hostPairsOf({ from, to }: Link): readonly (readonly [NetnsHost, NetnsHost])[] {
+    const [fromHost, toHost] = [this.hostOf(from), this.hostOf(to)];
+    return fromHost === toHost
+      ? [[fromHost, fromHost]]
       : [
-          [one, other],
-          [other, one],
+          [fromHost, toHost],
+          [toHost, fromHost],
         ];
   }
 
@@ -139,29 +139,30 @@ class NetnsBackEnd implements LinkBackEnd {
   /** Whether the kernel has netem. The only way to find out is to try it. */
   private async canDelay(): Promise<boolean> {
     if (this.hasNetem === undefined) {
-      const trial = ['tc', '-n', this.plan.router, 'qdisc'];
-      this.hasNetem = (await this.run([...trial, 'add', 'dev', 'lo', 'root', 'netem', 'delay', '1ms'])).code === 0;
-      if (this.hasNetem) await this.run([...trial, 'delete', 'dev', 'lo', 'root']);
+      const qdiscCommand = ['tc', '-n', this.plan.router, 'qdisc'];
+      this.hasNetem =
+        (await this.run([...qdiscCommand, 'add', 'dev', 'lo', 'root', 'netem', 'delay', '1ms'])).code === 0;
+      if (this.hasNetem) await this.run([...qdiscCommand, 'delete', 'dev', 'lo', 'root']);
     }
     return this.hasNetem;
   }
 
   private async replaceTable(namespace: string, table: string): Promise<void> {
-    if (this.inForce.get(namespace) === table) return;
-    await mustRun(this.run, ['ip', 'netns', 'exec', namespace, this.restore], table);
-    this.inForce.set(namespace, table);
+    if (this.appliedConfig.get(namespace) === table) return;
+    await mustRun(this.run, ['ip', 'netns', 'exec', namespace, this.restoreProgram], table);
+    this.appliedConfig.set(namespace, table);
   }
 
   private async replaceQueues(device: string, lines: string): Promise<void> {
-    const before = this.inForce.get(device) ?? '';
-    if (before === lines) return;
+    const appliedLines = this.appliedConfig.get(device) ?? '';
+    if (appliedLines === lines) return;
     const { router } = this.plan;
     // Mark the interface's queues as unknown during the change, so that the next call repairs a change that fails
     // halfway.
-    this.inForce.set(device, 'unknown');
-    if (before !== '') await this.run(['tc', '-n', router, 'qdisc', 'delete', 'dev', device, 'root']);
+    this.appliedConfig.set(device, 'unknown');
+    if (appliedLines !== '') await this.run(['tc', '-n', router, 'qdisc', 'delete', 'dev', device, 'root']);
     if (lines !== '') await mustRun(this.run, ['tc', '-n', router, '-batch', '-'], `${lines}\n`);
-    this.inForce.set(device, lines);
+    this.appliedConfig.set(device, lines);
   }
 }
 
@@ -169,18 +170,18 @@ class NetnsBackEnd implements LinkBackEnd {
  * Returns an id for the connection in a line of `ss` output, the same from either end. Undefined if the line has no
  * connection.
  */
-function connectionOf(line: string): string | undefined {
-  const ends = line.split(/\s+/).filter((word) => /^\[?[0-9a-f.:]+\]?:\d+$/.test(word));
-  return ends.length < 2 ? undefined : ends.slice(0, 2).sort().join(' ');
+function connectionIdOf(line: string): string | undefined {
+  const addresses = line.split(/\s+/).filter((word) => /^\[?[0-9a-f.:]+\]?:\d+$/.test(word));
+  return addresses.length < 2 ? undefined : addresses.slice(0, 2).sort().join(' ');
 }
 
 /** The namespaces must already exist. Rejects with BAD_REQUEST if iptables is missing. */
 export async function openNetnsBackEnd(
   plan: NetnsPlan,
-  ports: readonly Port[],
+  ports: readonly BrokerPorts[],
   run: CommandRunner,
 ): Promise<LinkBackEnd> {
-  const backEnd = new NetnsBackEnd(plan, ports, await findRestore(run), run);
+  const backEnd = new NetnsBackEnd(plan, ports, await findIptablesRestore(run), run);
   await backEnd.clear();
   return backEnd;
 }

@@ -31,7 +31,7 @@ export type NetnsPlan = {
 
 /** A /24 holds 64 subnets of four addresses, and the first one is for the root namespace. */
 const maxHosts = 63;
-const tries = 1000;
+const maxTries = 1000;
 
 const toNumber = (address: string): number =>
   address.split('.').reduce((number, part) => number * 256 + Number(part), 0);
@@ -44,23 +44,23 @@ function rangeOf(subnet: string): { readonly first: number; readonly last: numbe
   return { first, last: first + size - 1 };
 }
 
-export function overlaps(one: string, other: string): boolean {
-  const [a, b] = [rangeOf(one), rangeOf(other)];
+export function overlaps(firstSubnet: string, otherSubnet: string): boolean {
+  const [a, b] = [rangeOf(firstSubnet), rangeOf(otherSubnet)];
   return a.first <= b.last && b.first <= a.last;
 }
 
 /**
- * `occupied` are the subnets that this machine has routes to. Throws BAD_REQUEST if no free /24 is found in 10.0.0.0/8.
+ * `occupiedSubnets` are the subnets that this machine has routes to. Throws BAD_REQUEST if no free /24 is found in 10.0.0.0/8.
  */
-export function planNetns(nodes: readonly string[], occupied: readonly string[], random: Random): NetnsPlan {
+export function planNetns(nodes: readonly string[], occupiedSubnets: readonly string[], random: Random): NetnsPlan {
   if (nodes.length > maxHosts) {
     throw new RingraftError('BAD_REQUEST', `a cluster in network namespaces can have at most ${maxHosts} nodes`);
   }
   const id = random.nextU32().toString(16).padStart(8, '0');
-  for (let tried = 0; tried < tries; tried++) {
+  for (let attempt = 0; attempt < maxTries; attempt++) {
     const prefix = `10.${randomBetween(random, 0, 255)}.${randomBetween(random, 0, 255)}`;
     const subnet = `${prefix}.0/24`;
-    if (occupied.some((other) => overlaps(subnet, other))) continue;
+    if (occupiedSubnets.some((otherSubnet) => overlaps(subnet, otherSubnet))) continue;
     return {
       id,
       router: `rr-${id}-router`,
@@ -69,12 +69,12 @@ export function planNetns(nodes: readonly string[], occupied: readonly string[],
       rootDevice: `rr${id}`,
       rootAddress: `${prefix}.2`,
       gatewayAddress: `${prefix}.1`,
-      hosts: nodes.map((node, at) => ({
+      hosts: nodes.map((node, index) => ({
         node,
         namespace: `rr-${id}-${node}`,
-        device: `host${at}`,
-        address: `${prefix}.${4 * (at + 1) + 2}`,
-        gatewayAddress: `${prefix}.${4 * (at + 1) + 1}`,
+        device: `host${index}`,
+        address: `${prefix}.${4 * (index + 1) + 2}`,
+        gatewayAddress: `${prefix}.${4 * (index + 1) + 1}`,
       })),
     };
   }

@@ -16,7 +16,7 @@ export type LocalLink = { readonly direction: 'toBroker' | 'toNode'; readonly sh
 const probability = (share: number): string => share.toFixed(6);
 
 /** Returns the end of an iptables rule that drops the shape's lost packets, or undefined if it loses none. */
-function dropOf({ cut, lossShare }: LinkShape): string | undefined {
+function dropRuleOf({ cut, lossShare }: LinkShape): string | undefined {
   if (cut) return '-j DROP';
   if (lossShare > 0) return `-m statistic --mode random --probability ${probability(lossShare)} -j DROP`;
   return undefined;
@@ -31,32 +31,34 @@ const filterTable = (rules: readonly string[]): string =>
 export const routerTable = (links: readonly RoutedLink[]): string =>
   filterTable(
     links.flatMap(({ fromAddress, toAddress, shape }) => {
-      const drop = dropOf(shape);
-      return drop === undefined ? [] : [`-A FORWARD -s ${fromAddress} -d ${toAddress} ${drop}`];
+      const dropRule = dropRuleOf(shape);
+      return dropRule === undefined ? [] : [`-A FORWARD -s ${fromAddress} -d ${toAddress} ${dropRule}`];
     }),
   );
 
 export const hostTable = (links: readonly LocalLink[], brokerPorts: readonly number[]): string =>
   filterTable(
     links.flatMap(({ direction, shape }) => {
-      const drop = dropOf(shape);
-      const side = direction === 'toNode' ? 'sport' : 'dport';
-      return drop === undefined ? [] : brokerPorts.map((port) => `-A INPUT -i lo -p tcp --${side} ${port} ${drop}`);
+      const dropRule = dropRuleOf(shape);
+      const portOption = direction === 'toNode' ? 'sport' : 'dport';
+      return dropRule === undefined
+        ? []
+        : brokerPorts.map((port) => `-A INPUT -i lo -p tcp --${portOption} ${port} ${dropRule}`);
     }),
   );
 
 /** A rate above any real traffic on these links, and so in effect unlimited. */
-const wideOpen = '10gbit';
-const firstClass = 0x10;
+const unlimitedRate = '10gbit';
+const firstClassId = 0x10;
 
 export const needsNetem = ({ delayMs, jitterMs }: LinkShape): boolean => delayMs > 0 || jitterMs > 0;
 
-const isQueued = (shape: LinkShape): boolean => needsNetem(shape) || Number.isFinite(shape.bytesPerSecond);
+const needsQueue = (shape: LinkShape): boolean => needsNetem(shape) || Number.isFinite(shape.bytesPerSecond);
 
-function classLines({ fromAddress, device, shape }: RoutedLink, number: number): readonly string[] {
-  const id = (firstClass + number).toString(16);
+function classLines({ fromAddress, device, shape }: RoutedLink, classIndex: number): readonly string[] {
+  const id = (firstClassId + classIndex).toString(16);
   // In tc, `bps` means bytes per second.
-  const rate = Number.isFinite(shape.bytesPerSecond) ? `${Math.ceil(shape.bytesPerSecond)}bps` : wideOpen;
+  const rate = Number.isFinite(shape.bytesPerSecond) ? `${Math.ceil(shape.bytesPerSecond)}bps` : unlimitedRate;
   const netem = `qdisc add dev ${device} parent 1:${id} handle ${id}: netem limit 100000`;
   return [
     `class add dev ${device} parent 1: classid 1:${id} htb rate ${rate} quantum 1514`,
@@ -73,13 +75,13 @@ export function queueLines(links: readonly RoutedLink[]): ReadonlyMap<string, re
   const devices = [...new Set(links.map(({ device }) => device))];
   return new Map(
     devices.map((device) => {
-      const queued = links.filter((link) => link.device === device && isQueued(link.shape));
-      if (queued.length === 0) return [device, []];
-      const root = [
+      const queuedLinks = links.filter((link) => link.device === device && needsQueue(link.shape));
+      if (queuedLinks.length === 0) return [device, []];
+      const rootCommands = [
         `qdisc add dev ${device} root handle 1: htb default 1`,
-        `class add dev ${device} parent 1: classid 1:1 htb rate ${wideOpen} quantum 60000`,
+        `class add dev ${device} parent 1: classid 1:1 htb rate ${unlimitedRate} quantum 60000`,
       ];
-      return [device, [...root, ...queued.flatMap(classLines)]];
+      return [device, [...rootCommands, ...queuedLinks.flatMap(classLines)]];
     }),
   );
 }

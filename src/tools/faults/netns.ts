@@ -3,7 +3,7 @@ import { isRingraftError, type Random, RingraftError } from '../../base/index.js
 import { type CommandRunner, mustRun, runCommand } from './command-runner.js';
 import { type NetnsHost, type NetnsPlan, planNetns } from './netns-plan.js';
 
-const linkBits = 30;
+const linkPrefixBits = 30;
 
 type Route = { readonly dst?: string };
 
@@ -20,7 +20,7 @@ const restorePrograms = ['iptables-legacy-restore', 'iptables-restore'] as const
  * Prefers the legacy iptables, which also works on kernels without nftables. Rejects with BAD_REQUEST if neither is
  * installed.
  */
-export async function findRestore(run: CommandRunner): Promise<string> {
+export async function findIptablesRestore(run: CommandRunner): Promise<string> {
   for (const program of restorePrograms) if ((await run([program, '--version'])).code === 0) return program;
   throw new RingraftError('BAD_REQUEST', 'iptables is not installed (Debian: apt-get install iptables)');
 }
@@ -34,7 +34,7 @@ export async function prepareNetns(
   random: Random,
   run: CommandRunner = runCommand,
 ): Promise<NetnsPlan> {
-  await findRestore(run);
+  await findIptablesRestore(run);
   return planNetns(nodes, await occupiedSubnets(run), random);
 }
 
@@ -42,10 +42,10 @@ function hostCommands(router: string, { namespace, device, address, gatewayAddre
   return [
     ['ip', 'netns', 'add', namespace],
     ['ip', 'link', 'add', device, 'netns', router, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', namespace],
-    ['ip', '-n', router, 'address', 'add', `${gatewayAddress}/${linkBits}`, 'dev', device],
+    ['ip', '-n', router, 'address', 'add', `${gatewayAddress}/${linkPrefixBits}`, 'dev', device],
     ['ip', '-n', router, 'link', 'set', 'dev', device, 'up'],
     ['ip', '-n', namespace, 'link', 'set', 'dev', 'lo', 'up'],
-    ['ip', '-n', namespace, 'address', 'add', `${address}/${linkBits}`, 'dev', 'eth0'],
+    ['ip', '-n', namespace, 'address', 'add', `${address}/${linkPrefixBits}`, 'dev', 'eth0'],
     ['ip', '-n', namespace, 'link', 'set', 'dev', 'eth0', 'up'],
     ['ip', '-n', namespace, 'route', 'add', 'default', 'via', gatewayAddress],
   ];
@@ -55,10 +55,10 @@ function setUpCommands({ router, subnet, rootDevice, rootAddress, gatewayAddress
   return [
     ['ip', 'netns', 'add', router],
     ['ip', 'link', 'add', rootDevice, 'type', 'veth', 'peer', 'name', 'uplink', 'netns', router],
-    ['ip', 'address', 'add', `${rootAddress}/${linkBits}`, 'dev', rootDevice],
+    ['ip', 'address', 'add', `${rootAddress}/${linkPrefixBits}`, 'dev', rootDevice],
     ['ip', 'link', 'set', 'dev', rootDevice, 'up'],
     ['ip', '-n', router, 'link', 'set', 'dev', 'lo', 'up'],
-    ['ip', '-n', router, 'address', 'add', `${gatewayAddress}/${linkBits}`, 'dev', 'uplink'],
+    ['ip', '-n', router, 'address', 'add', `${gatewayAddress}/${linkPrefixBits}`, 'dev', 'uplink'],
     ['ip', '-n', router, 'link', 'set', 'dev', 'uplink', 'up'],
     ['ip', 'route', 'add', subnet, 'via', gatewayAddress],
     // Forwarding is enabled only in the router's namespace, not on this machine as a whole.
@@ -79,7 +79,7 @@ export async function setUpNetns(plan: NetnsPlan, run: CommandRunner = runComman
   }
 }
 
-const isGone = (stderr: string): boolean => /No such file|Cannot find device/.test(stderr);
+const isAlreadyRemoved = (stderr: string): boolean => /No such file|Cannot find device/.test(stderr);
 
 /**
  * Removes whatever exists of the plan. Call it after the last process in the namespaces has ended, or to clean up after
@@ -93,16 +93,16 @@ export async function tearDownNetns(plan: NetnsPlan, run: CommandRunner = runCom
   const failures: string[] = [];
   for (const command of commands) {
     const { code, stderr } = await run(command);
-    if (code !== 0 && !isGone(stderr)) failures.push(`\`${command.join(' ')}\`: ${stderr.trim()}`);
+    if (code !== 0 && !isAlreadyRemoved(stderr)) failures.push(`\`${command.join(' ')}\`: ${stderr.trim()}`);
   }
   if (failures.length > 0)
     throw new RingraftError('BAD_REQUEST', `cannot remove all network namespaces and links: ${failures.join('; ')}`);
 }
 
 export function netnsHost({ hosts }: NetnsPlan, node: string): NetnsHost {
-  const found = hosts.find((host) => host.node === node);
-  if (found === undefined) throw new RingraftError('BAD_REQUEST', `node ${node} has no network namespace`);
-  return found;
+  const netnsEntry = hosts.find((host) => host.node === node);
+  if (netnsEntry === undefined) throw new RingraftError('BAD_REQUEST', `node ${node} has no network namespace`);
+  return netnsEntry;
 }
 
 /** The prefix that runs a command in a host's namespace. The command keeps the process id. */

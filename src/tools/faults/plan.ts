@@ -10,42 +10,42 @@ export type FaultPlan = Pick<LinkFault, 'description' | 'effects'>;
 
 type Host = string;
 
-const cut: LinkEffect = { cut: true };
+const cutEffect: LinkEffect = { cut: true };
 
-const refuse = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-const listed = (hosts: readonly Host[]): string => hosts.join(', ');
+const formatHosts = (hosts: readonly Host[]): string => hosts.join(', ');
 
-function requireDistinct(hosts: readonly Host[], least: number): void {
-  const twice = hosts.find((host, at) => hosts.indexOf(host) !== at);
-  if (twice !== undefined) throw refuse(`${twice} is named twice`);
-  if (hosts.length < least) throw refuse(`this fault requires at least ${least} nodes, not ${hosts.length}`);
+function requireDistinct(hosts: readonly Host[], minHosts: number): void {
+  const duplicateHost = hosts.find((host, index) => hosts.indexOf(host) !== index);
+  if (duplicateHost !== undefined) throw badRequest(`${duplicateHost} is named twice`);
+  if (hosts.length < minHosts) throw badRequest(`this fault requires at least ${minHosts} nodes, not ${hosts.length}`);
 }
 
 function requireKnown(hosts: readonly Host[], host: Host): void {
-  if (!hosts.includes(host)) throw refuse(`node ${host} not found. The nodes are ${listed(hosts)}`);
+  if (!hosts.includes(host)) throw badRequest(`node ${host} not found. The nodes are ${formatHosts(hosts)}`);
 }
 
-const between = (from: Host, to: Host, effect: LinkEffect): LinkFault['effects'][number] => ({
+const brokerLink = (from: Host, to: Host, effect: LinkEffect): LinkFault['effects'][number] => ({
   from: brokerOf(from),
   to: brokerOf(to),
   effect,
 });
 
 const bothWays = (a: Host, b: Host, effect: LinkEffect): LinkFault['effects'] => [
-  between(a, b, effect),
-  between(b, a, effect),
+  brokerLink(a, b, effect),
+  brokerLink(b, a, effect),
 ];
 
 /**
  * Cuts both directions of each pair for which `isCut` holds. It is called once per pair, with the earlier host first.
  */
 function cutPairs(hosts: readonly Host[], isCut: (a: Host, b: Host) => boolean): LinkFault['effects'] {
-  return hosts.flatMap((a, at) =>
+  return hosts.flatMap((a, index) =>
     hosts
-      .slice(at + 1)
+      .slice(index + 1)
       .filter((b) => isCut(a, b))
-      .flatMap((b) => bothWays(a, b, cut)),
+      .flatMap((b) => bothWays(a, b, cutEffect)),
   );
 }
 
@@ -53,11 +53,11 @@ function cutPairs(hosts: readonly Host[], isCut: (a: Host, b: Host) => boolean):
 export function split(groups: readonly (readonly Host[])[]): FaultPlan {
   const hosts = groups.flat();
   requireDistinct(hosts, 2);
-  const filled = groups.filter((group) => group.length > 0);
-  if (filled.length < 2) throw refuse('a split requires at least two groups');
-  const groupOf = new Map(filled.flatMap((group, at) => group.map((host) => [host, at] as const)));
+  const nonEmptyGroups = groups.filter((group) => group.length > 0);
+  if (nonEmptyGroups.length < 2) throw badRequest('a split requires at least two groups');
+  const groupOf = new Map(nonEmptyGroups.flatMap((group, index) => group.map((host) => [host, index] as const)));
   return {
-    description: filled.map(listed).join(' | '),
+    description: nonEmptyGroups.map(formatHosts).join(' | '),
     effects: cutPairs(hosts, (a, b) => groupOf.get(a) !== groupOf.get(b)),
   };
 }
@@ -73,10 +73,13 @@ export function isolate(hosts: readonly Host[], host: Host): FaultPlan {
 export function bridge(hosts: readonly Host[], host: Host): FaultPlan {
   requireDistinct(hosts, 3);
   requireKnown(hosts, host);
-  const others = hosts.filter((other) => other !== host);
-  const middle = Math.ceil(others.length / 2);
-  const [left, right] = [others.slice(0, middle), others.slice(middle)];
-  return { description: `${listed(left)} | ${listed(right)}, both see ${host}`, effects: split([left, right]).effects };
+  const otherHosts = hosts.filter((other) => other !== host);
+  const middle = Math.ceil(otherHosts.length / 2);
+  const [left, right] = [otherHosts.slice(0, middle), otherHosts.slice(middle)];
+  return {
+    description: `${formatHosts(left)} | ${formatHosts(right)}, both see ${host}`,
+    effects: split([left, right]).effects,
+  };
 }
 
 /**
@@ -86,18 +89,18 @@ export function bridge(hosts: readonly Host[], host: Host): FaultPlan {
 export function majoritiesRing(hosts: readonly Host[]): FaultPlan {
   requireDistinct(hosts, 3);
   const { length } = hosts;
-  const eachSide = Math.ceil(Math.floor(length / 2) / 2);
+  const neighborsPerSide = Math.ceil(Math.floor(length / 2) / 2);
   const isFar = (a: Host, b: Host): boolean => {
-    const apart = Math.abs(hosts.indexOf(a) - hosts.indexOf(b));
-    return length === 3 ? apart === 2 : Math.min(apart, length - apart) > eachSide;
+    const distance = Math.abs(hosts.indexOf(a) - hosts.indexOf(b));
+    return length === 3 ? distance === 2 : Math.min(distance, length - distance) > neighborsPerSide;
   };
-  return { description: `ring of majorities: ${listed(hosts)}`, effects: cutPairs(hosts, isFar) };
+  return { description: `ring of majorities: ${formatHosts(hosts)}`, effects: cutPairs(hosts, isFar) };
 }
 
 /** An asymmetric partition: only the direction from `from` to `to` is cut. */
 export function oneWay(from: Host, to: Host): FaultPlan {
   requireDistinct([from, to], 2);
-  return { description: `${from} -> ${to} cut`, effects: [between(from, to, cut)] };
+  return { description: `${from} -> ${to} cut`, effects: [brokerLink(from, to, cutEffect)] };
 }
 
 export type Flakiness = { readonly lossShare?: number; readonly delayMs?: number; readonly jitterMs?: number };
@@ -110,12 +113,12 @@ export function flaky(a: Host, b: Host, { lossShare, delayMs, jitterMs }: Flakin
     ...(delayMs === undefined ? {} : { delayMs }),
     ...(jitterMs === undefined ? {} : { jitterMs }),
   };
-  const parts = [
+  const descriptions = [
     ...(lossShare === undefined ? [] : [`loses ${Number((lossShare * 100).toPrecision(3))} %`]),
     ...(delayMs === undefined ? [] : [`${delayMs} ms late`]),
     ...(jitterMs === undefined ? [] : [`give or take ${jitterMs} ms`]),
   ];
-  return { description: `${a} - ${b} ${parts.join(', ')}`, effects: bothWays(a, b, effect) };
+  return { description: `${a} - ${b} ${descriptions.join(', ')}`, effects: bothWays(a, b, effect) };
 }
 
 /** Limits the bandwidth in each direction. */
@@ -127,5 +130,5 @@ export function throttle(a: Host, b: Host, bytesPerSecond: number): FaultPlan {
 /** The node receives nothing from its broker, so its subscriptions stall until the broker drops it. */
 export const slowConsumer = (host: Host): FaultPlan => ({
   description: `${host} does not read from its broker`,
-  effects: [{ from: brokerOf(host), to: host, effect: cut }],
+  effects: [{ from: brokerOf(host), to: host, effect: cutEffect }],
 });

@@ -10,32 +10,32 @@ import type { ShapedLink } from './shaped-link.js';
 /** The links of a connection: `forward` from the dialler to the target, and `backward` the other way. */
 export type LinkPair = { readonly forward: ShapedLink; readonly backward: ShapedLink };
 
-export type Target = { readonly host: string; readonly port: number };
+export type ProxyTarget = { readonly host: string; readonly port: number };
 
 export class ProxiedConnection {
   private readonly upstream = new Socket({ allowHalfOpen: true });
   private readonly forward: Pump;
   private readonly backward: Pump;
   private state: 'waiting' | 'dialling' | 'open' = 'waiting';
-  private isOver = false;
+  private isClosed = false;
 
   constructor(
-    private readonly dialler: Socket,
+    private readonly downstream: Socket,
     private readonly links: LinkPair,
-    private readonly target: Target,
+    private readonly target: ProxyTarget,
     clock: Clock,
-    private readonly onOver: () => void,
+    private readonly onClosed: () => void,
   ) {
-    const { dialler: down, upstream: up } = this;
-    this.forward = new Pump(down, up, links.forward, clock);
-    this.backward = new Pump(up, down, links.backward, clock);
-    for (const socket of [down, up]) {
+    const { downstream: downstreamSocket, upstream: upstreamSocket } = this;
+    this.forward = new Pump(downstreamSocket, upstreamSocket, links.forward, clock);
+    this.backward = new Pump(upstreamSocket, downstreamSocket, links.backward, clock);
+    for (const socket of [downstreamSocket, upstreamSocket]) {
       // Errors are handled by the 'close' event that follows.
       socket.on('error', () => {});
-      socket.on('close', () => this.settle());
+      socket.on('close', () => this.onSocketClosed());
     }
     // If the dialler gives up before the target was dialled, the target never sees the connection.
-    down.on('end', () => {
+    downstreamSocket.on('end', () => {
       if (this.state === 'waiting') this.destroy();
     });
     this.dial();
@@ -49,7 +49,7 @@ export class ProxiedConnection {
   }
 
   reset(): void {
-    this.dialler.resetAndDestroy();
+    this.downstream.resetAndDestroy();
     if (this.state === 'waiting') this.upstream.destroy();
     else this.upstream.resetAndDestroy();
     this.forward.discard();
@@ -57,7 +57,7 @@ export class ProxiedConnection {
   }
 
   destroy(): void {
-    this.dialler.destroy();
+    this.downstream.destroy();
     this.upstream.destroy();
     this.forward.discard();
     this.backward.discard();
@@ -66,7 +66,7 @@ export class ProxiedConnection {
   /** A TCP handshake needs both directions. If either is cut, the connection waits, as it would for retransmissions. */
   private dial(): void {
     const { forward, backward } = this.links;
-    if (this.state !== 'waiting' || this.isOver || forward.shape.cut || backward.shape.cut) return;
+    if (this.state !== 'waiting' || this.isClosed || forward.shape.cut || backward.shape.cut) return;
     this.state = 'dialling';
     this.upstream.setNoDelay(true);
     this.upstream.connect(this.target.port, this.target.host, () => {
@@ -76,16 +76,16 @@ export class ProxiedConnection {
     });
   }
 
-  private settle(): void {
+  private onSocketClosed(): void {
     // A connection that never opened has nothing to deliver, so both sockets are closed at once.
     if (this.state !== 'open') {
-      this.dialler.resetAndDestroy();
+      this.downstream.resetAndDestroy();
       this.upstream.destroy();
     }
-    if (this.isOver || !this.dialler.destroyed || !this.upstream.destroyed) return;
-    this.isOver = true;
+    if (this.isClosed || !this.downstream.destroyed || !this.upstream.destroyed) return;
+    this.isClosed = true;
     this.forward.discard();
     this.backward.discard();
-    this.onOver();
+    this.onClosed();
   }
 }

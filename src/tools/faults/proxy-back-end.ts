@@ -7,29 +7,29 @@ import type { LinkBackEnd, ShapedLinkState } from './link-back-end.js';
 import { LinkProxy } from './link-proxy.js';
 import { ShapedLink } from './shaped-link.js';
 import { isSameLink, isSameShape } from './shaping.js';
-import type { Endpoint, Link } from './types.js';
+import type { FaultEndpoint, Link } from './types.js';
 
 /** `from` connects to the proxy at `listenPort`, and the proxy connects to `to` at `targetPort`. */
 export type ProxiedPair = {
-  readonly from: Endpoint;
-  readonly to: Endpoint;
+  readonly from: FaultEndpoint;
+  readonly to: FaultEndpoint;
   readonly listenPort: number;
   readonly targetPort: number;
 };
 
 const loopback = '127.0.0.1';
 
-type Line = Link & { readonly line: ShapedLink };
-type PairState = { readonly proxy: LinkProxy; readonly links: readonly Line[] };
+type ProxiedLink = Link & { readonly shaper: ShapedLink };
+type PairState = { readonly proxy: LinkProxy; readonly links: readonly ProxiedLink[] };
 
 class ProxyBackEnd implements LinkBackEnd {
   readonly links: readonly Link[];
 
   constructor(
     private readonly pairs: readonly PairState[],
-    private readonly lines: readonly Line[],
+    private readonly proxiedLinks: readonly ProxiedLink[],
   ) {
-    this.links = this.lines.map(({ from, to }) => ({ from, to }));
+    this.links = this.proxiedLinks.map(({ from, to }) => ({ from, to }));
   }
 
   /** A proxy supports every effect. */
@@ -37,13 +37,15 @@ class ProxyBackEnd implements LinkBackEnd {
 
   async apply(shapes: readonly ShapedLinkState[]): Promise<void> {
     // All shapes are set first, so that no proxy dials through a half-applied partition.
-    const changed = this.lines.filter((link) => setShape(link, shapes));
-    for (const { proxy, links } of this.pairs) if (links.some((link) => changed.includes(link))) proxy.reshape();
+    const changedLinks = this.proxiedLinks.filter((link) => setShape(link, shapes));
+    for (const { proxy, links } of this.pairs) if (links.some((link) => changedLinks.includes(link))) proxy.reshape();
   }
 
-  async reset(wanted: readonly Link[]): Promise<number> {
-    const hit = this.pairs.filter(({ links }) => links.some((link) => wanted.some((other) => isSameLink(link, other))));
-    return hit.reduce((sum, { proxy }) => sum + proxy.reset(), 0);
+  async reset(linksToReset: readonly Link[]): Promise<number> {
+    const affectedPairs = this.pairs.filter(({ links }) =>
+      links.some((link) => linksToReset.some((other) => isSameLink(link, other))),
+    );
+    return affectedPairs.reduce((sum, { proxy }) => sum + proxy.reset(), 0);
   }
 
   async close(): Promise<void> {
@@ -51,21 +53,21 @@ class ProxyBackEnd implements LinkBackEnd {
   }
 }
 
-function setShape(link: Line, shapes: readonly ShapedLinkState[]): boolean {
-  const shape = shapes.find((each) => isSameLink(each, link))?.shape;
-  if (shape === undefined || isSameShape(shape, link.line.shape)) return false;
-  link.line.setShape(shape);
+function setShape(link: ProxiedLink, shapes: readonly ShapedLinkState[]): boolean {
+  const shape = shapes.find((linkState) => isSameLink(linkState, link))?.shape;
+  if (shape === undefined || isSameShape(shape, link.shaper.shape)) return false;
+  link.shaper.setShape(shape);
   return true;
 }
 
 async function openPair(
   { listenPort, targetPort }: ProxiedPair,
-  forward: Line,
-  backward: Line,
+  forward: ProxiedLink,
+  backward: ProxiedLink,
   clock: Clock,
 ): Promise<PairState> {
   const options = { listenHost: loopback, listenPort, target: { host: loopback, port: targetPort } };
-  const proxy = await LinkProxy.listen(options, { forward: forward.line, backward: backward.line }, clock);
+  const proxy = await LinkProxy.listen(options, { forward: forward.shaper, backward: backward.shaper }, clock);
   return { proxy, links: [forward, backward] };
 }
 
@@ -75,21 +77,21 @@ export async function openProxyBackEnd(
   clock: Clock,
   random: Random,
 ): Promise<LinkBackEnd> {
-  const lines = new Map<string, Line>();
-  const lineOf = (from: Endpoint, to: Endpoint): Line => {
-    const line = lines.get(`${from} ${to}`) ?? { from, to, line: new ShapedLink(random) };
-    lines.set(`${from} ${to}`, line);
-    return line;
+  const proxiedLinks = new Map<string, ProxiedLink>();
+  const linkBetween = (from: FaultEndpoint, to: FaultEndpoint): ProxiedLink => {
+    const link = proxiedLinks.get(`${from} ${to}`) ?? { from, to, shaper: new ShapedLink(random) };
+    proxiedLinks.set(`${from} ${to}`, link);
+    return link;
   };
-  const opened = await Promise.allSettled(
-    pairs.map((pair) => openPair(pair, lineOf(pair.from, pair.to), lineOf(pair.to, pair.from), clock)),
+  const openResults = await Promise.allSettled(
+    pairs.map((pair) => openPair(pair, linkBetween(pair.from, pair.to), linkBetween(pair.to, pair.from), clock)),
   );
   const backEnd = new ProxyBackEnd(
-    opened.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : [])),
-    [...lines.values()],
+    openResults.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : [])),
+    [...proxiedLinks.values()],
   );
-  const failed = opened.find((each) => each.status === 'rejected');
-  if (failed === undefined) return backEnd;
+  const failedResult = openResults.find((result) => result.status === 'rejected');
+  if (failedResult === undefined) return backEnd;
   await backEnd.close();
-  throw failed.reason;
+  throw failedResult.reason;
 }

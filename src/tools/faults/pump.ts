@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. Bytes leave in the order in which they arrived, and the end of the stream comes after all of them.
- * 2. The pump buffers at most `maxHeldBytes` plus one read. It then stops reading, and TCP backpressure slows the
+ * 2. The pump buffers at most `maxBufferedBytes` plus one read. It then stops reading, and TCP backpressure slows the
  *    sender.
  * 3. If the link is unshaped and the buffer is empty, a chunk goes straight from socket to socket.
  */
@@ -11,25 +11,25 @@ import type { Socket } from 'node:net';
 import type { Clock, Timer } from '../../base/index.js';
 import type { ShapedLink } from './shaped-link.js';
 
-export const maxHeldBytes = 4 * 1024 * 1024;
+export const maxBufferedBytes = 4 * 1024 * 1024;
 /** The buffer limit while the link is cut: just enough to notice that the source closes the connection. */
-const maxHeldCutBytes = 64 * 1024;
+const maxBufferedBytesWhileCut = 64 * 1024;
 
 /** `end` is an orderly close, and `reset` a broken connection. */
-type Item = Buffer | 'end' | 'reset';
+type PumpItem = Buffer | 'end' | 'reset';
 
-type Held = { readonly item: Item; readonly arrivedMs: number; dueMs: number };
+type BufferedItem = { readonly item: PumpItem; readonly arrivedMs: number; dueMs: number };
 
-const sizeOf = (item: Item): number => (typeof item === 'string' ? 0 : item.length);
+const sizeOf = (item: PumpItem): number => (typeof item === 'string' ? 0 : item.length);
 
 export class Pump {
-  private held: Held[] = [];
-  private heldBytes = 0;
+  private buffered: BufferedItem[] = [];
+  private bufferedBytes = 0;
   private lastDueMs = 0;
   private timer: Timer | undefined;
   private isOpen = false;
   private hasEnded = false;
-  private isTargetGone = false;
+  private isTargetClosed = false;
 
   constructor(
     private readonly source: Socket,
@@ -37,7 +37,7 @@ export class Pump {
     private readonly link: ShapedLink,
     private readonly clock: Clock,
   ) {
-    source.on('data', (chunk: Buffer) => this.take(chunk));
+    source.on('data', (chunk: Buffer) => this.onData(chunk));
     source.on('end', () => this.finish('end'));
     source.on('close', () => {
       if (!this.hasEnded || !source.writableFinished) this.finish('reset');
@@ -56,49 +56,50 @@ export class Pump {
   reshape(): void {
     this.lastDueMs = 0;
     const nowMs = this.clock.nowMs();
-    for (const held of this.held) held.dueMs = this.dueMs(held.item, held.arrivedMs, nowMs);
+    for (const buffered of this.buffered) buffered.dueMs = this.dueMs(buffered.item, buffered.arrivedMs, nowMs);
     this.flush();
   }
 
   /** Drops the buffer and the timer. Further input is read and dropped, so that the end of the source is noticed. */
   discard(): void {
-    this.isTargetGone = true;
+    this.isTargetClosed = true;
     this.timer?.cancel();
     this.timer = undefined;
-    this.held = [];
-    this.heldBytes = 0;
+    this.buffered = [];
+    this.bufferedBytes = 0;
     this.source.resume();
   }
 
-  private dueMs(item: Item, arrivedMs: number, nowMs: number): number {
+  private dueMs(item: PumpItem, arrivedMs: number, nowMs: number): number {
     if (!this.link.isUnshaped) {
-      this.lastDueMs = Math.max(this.lastDueMs, this.link.throughMs(arrivedMs, nowMs, sizeOf(item)));
+      this.lastDueMs = Math.max(this.lastDueMs, this.link.deliveryTimeMs(arrivedMs, nowMs, sizeOf(item)));
     }
     return this.lastDueMs;
   }
 
-  private take(chunk: Buffer): void {
-    if (this.isTargetGone) return;
-    if (this.held.length === 0 && this.isOpen && this.link.isUnshaped) {
+  private onData(chunk: Buffer): void {
+    if (this.isTargetClosed) return;
+    if (this.buffered.length === 0 && this.isOpen && this.link.isUnshaped) {
       if (!this.target.write(chunk)) this.source.pause();
       return;
     }
-    const { portionBytes } = this.link;
-    for (let from = 0; from < chunk.length; from += portionBytes) this.hold(chunk.subarray(from, from + portionBytes));
+    const { chunkBytes } = this.link;
+    for (let offset = 0; offset < chunk.length; offset += chunkBytes)
+      this.enqueue(chunk.subarray(offset, offset + chunkBytes));
     this.flush();
   }
 
   private finish(item: 'end' | 'reset'): void {
     this.hasEnded = true;
-    if (this.isTargetGone) return;
-    this.hold(item);
+    if (this.isTargetClosed) return;
+    this.enqueue(item);
     this.flush();
   }
 
-  private hold(item: Item): void {
+  private enqueue(item: PumpItem): void {
     const nowMs = this.clock.nowMs();
-    this.held.push({ item, arrivedMs: nowMs, dueMs: this.dueMs(item, nowMs, nowMs) });
-    this.heldBytes += sizeOf(item);
+    this.buffered.push({ item, arrivedMs: nowMs, dueMs: this.dueMs(item, nowMs, nowMs) });
+    this.bufferedBytes += sizeOf(item);
   }
 
   private get isBlocked(): boolean {
@@ -106,23 +107,23 @@ export class Pump {
   }
 
   private flush(): void {
-    if (this.isTargetGone) return;
+    if (this.isTargetClosed) return;
     const nowMs = this.clock.nowMs();
-    let delivered = 0;
-    for (const { item, dueMs } of this.held) {
+    let deliveredCount = 0;
+    for (const { item, dueMs } of this.buffered) {
       if (this.isBlocked || dueMs > nowMs) break;
-      delivered++;
-      this.heldBytes -= sizeOf(item);
+      deliveredCount++;
+      this.bufferedBytes -= sizeOf(item);
       this.deliver(item);
     }
     // Delivering a reset may have discarded the buffer.
-    if (this.isTargetGone) return;
-    this.held.splice(0, delivered);
+    if (this.isTargetClosed) return;
+    this.buffered.splice(0, deliveredCount);
     this.schedule(nowMs);
-    this.keepPace();
+    this.applyBackpressure();
   }
 
-  private deliver(item: Item): void {
+  private deliver(item: PumpItem): void {
     if (item === 'end') this.target.end();
     else if (item === 'reset') this.target.resetAndDestroy();
     else this.target.write(item);
@@ -131,16 +132,16 @@ export class Pump {
   private schedule(nowMs: number): void {
     this.timer?.cancel();
     this.timer = undefined;
-    const [first] = this.held;
-    if (first === undefined || this.isBlocked) return;
+    const [nextItem] = this.buffered;
+    if (nextItem === undefined || this.isBlocked) return;
     // The delay is rounded up: a timer that fires a fraction of a millisecond early would do so again and again.
-    this.timer = this.clock.after(Math.ceil(first.dueMs - nowMs), () => this.flush());
+    this.timer = this.clock.after(Math.ceil(nextItem.dueMs - nowMs), () => this.flush());
   }
 
-  private keepPace(): void {
+  private applyBackpressure(): void {
     const isFull = this.link.isUnshaped
-      ? this.target.writableNeedDrain || this.heldBytes >= maxHeldCutBytes
-      : this.heldBytes >= (this.link.shape.cut || !this.isOpen ? maxHeldCutBytes : maxHeldBytes);
+      ? this.target.writableNeedDrain || this.bufferedBytes >= maxBufferedBytesWhileCut
+      : this.bufferedBytes >= (this.link.shape.cut || !this.isOpen ? maxBufferedBytesWhileCut : maxBufferedBytes);
     if (isFull) this.source.pause();
     else this.source.resume();
   }

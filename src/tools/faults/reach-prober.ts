@@ -9,31 +9,31 @@
  */
 import { type Clock, pause, type Random } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
-import type { Endpoint, Reach } from './types.js';
+import type { FaultEndpoint, ProbeResult } from './types.js';
 
 const lane = 'client';
 const retryMs = 100;
 
-type Broker = { readonly endpoint: Endpoint; bus: Bus | undefined };
+type Broker = { readonly endpoint: FaultEndpoint; bus: Bus | undefined };
 
 type RunningProbe = {
-  readonly missing: Set<string>;
-  readonly heardMs: Map<string, number>;
-  readonly done: () => void;
+  readonly pendingPairs: Set<string>;
+  readonly receivedAtMs: Map<string, number>;
+  readonly finish: () => void;
 };
 
-const pairKey = (from: Endpoint, to: Endpoint): string => `${from} ${to}`;
+const pairKey = (from: FaultEndpoint, to: FaultEndpoint): string => `${from} ${to}`;
 
 export class ReachProber {
   private readonly brokers: readonly Broker[];
-  private readonly running = new Map<string, RunningProbe>();
+  private readonly runningProbes = new Map<string, RunningProbe>();
   private readonly subjectPrefix: string;
   private isClosed = false;
 
   /** `connect` is retried until it succeeds. */
   constructor(
-    endpoints: readonly Endpoint[],
-    private readonly connect: (endpoint: Endpoint) => Promise<Bus>,
+    endpoints: readonly FaultEndpoint[],
+    private readonly connect: (endpoint: FaultEndpoint) => Promise<Bus>,
     private readonly clock: Clock,
     private readonly random: Random,
     subjectRoot = '_probe',
@@ -44,43 +44,43 @@ export class ReachProber {
 
   /** Connects in the background, because the brokers may start later. */
   start(): void {
-    for (const broker of this.brokers) void this.join(broker);
+    for (const broker of this.brokers) void this.connectBroker(broker);
   }
 
   /** The number of brokers at which the prober has subscribed. */
-  get joined(): number {
+  get connectedCount(): number {
     return this.brokers.filter(({ bus }) => bus !== undefined).length;
   }
 
   /** Resolves when every message has arrived, or after `timeoutMs`. */
-  async probe(timeoutMs: number, bytes = 0): Promise<readonly Reach[]> {
+  async probe(timeoutMs: number, bytes = 0): Promise<readonly ProbeResult[]> {
     const pairs = this.brokers.flatMap(({ endpoint: from }) =>
       this.brokers.filter(({ endpoint }) => endpoint !== from).map(({ endpoint: to }) => ({ from, to })),
     );
-    const missing = new Set(pairs.map(({ from, to }) => pairKey(from, to)));
-    const heardMs = new Map<string, number>();
+    const pendingPairs = new Set(pairs.map(({ from, to }) => pairKey(from, to)));
+    const receivedAtMs = new Map<string, number>();
     const token = this.newToken();
     const startedMs = this.clock.nowMs();
     await new Promise<void>((resolve) => {
       const timer = this.clock.after(timeoutMs, resolve);
-      const done = (): void => {
+      const finish = (): void => {
         timer.cancel();
         resolve();
       };
-      this.running.set(token, { missing, heardMs, done });
-      if (missing.size === 0) done();
+      this.runningProbes.set(token, { pendingPairs, receivedAtMs, finish });
+      if (pendingPairs.size === 0) finish();
       this.publish(token, bytes);
     });
-    this.running.delete(token);
+    this.runningProbes.delete(token);
     return pairs.map(({ from, to }) => {
-      const atMs = heardMs.get(pairKey(from, to));
+      const atMs = receivedAtMs.get(pairKey(from, to));
       return { from, to, reached: atMs !== undefined, ...(atMs === undefined ? {} : { afterMs: atMs - startedMs }) };
     });
   }
 
   async close(): Promise<void> {
     this.isClosed = true;
-    for (const { done } of this.running.values()) done();
+    for (const { finish } of this.runningProbes.values()) finish();
     await Promise.all(this.brokers.map(({ bus }) => bus?.close()));
   }
 
@@ -88,20 +88,20 @@ export class ReachProber {
     return `${this.random.nextU32().toString(36)}${this.random.nextU32().toString(36)}`;
   }
 
-  private subjectOf(endpoint: Endpoint): string {
+  private subjectOf(endpoint: FaultEndpoint): string {
     return `${this.subjectPrefix}.${endpoint}`;
   }
 
-  private async join(broker: Broker): Promise<void> {
+  private async connectBroker(broker: Broker): Promise<void> {
     while (!this.isClosed) {
       const bus = await this.connect(broker.endpoint).catch(() => undefined);
-      if (bus !== undefined) return this.listen(broker, bus);
+      if (bus !== undefined) return this.subscribe(broker, bus);
       await pause(this.clock, retryMs);
     }
   }
 
-  private async listen(broker: Broker, bus: Bus): Promise<void> {
-    bus.subscribe(lane, this.subjectOf(broker.endpoint), (message) => this.heard(broker.endpoint, message));
+  private async subscribe(broker: Broker, bus: Bus): Promise<void> {
+    bus.subscribe(lane, this.subjectOf(broker.endpoint), (message) => this.onProbeMessage(broker.endpoint, message));
     // The flush fails if the broker stops just now. The client subscribes again when the broker is back.
     await bus.flush(lane).catch(() => {});
     broker.bus = bus;
@@ -109,19 +109,20 @@ export class ReachProber {
   }
 
   private publish(token: string, bytes: number): void {
-    const filling = ' '.repeat(Math.floor(bytes));
+    const padding = ' '.repeat(Math.floor(bytes));
     for (const { endpoint: from, bus } of this.brokers) {
       if (bus === undefined) continue;
       for (const { endpoint: to } of this.brokers) {
-        if (to !== from) bus.publish(lane, this.subjectOf(to), Buffer.from(`${token} ${from} ${filling}`));
+        if (to !== from) bus.publish(lane, this.subjectOf(to), Buffer.from(`${token} ${from} ${padding}`));
       }
     }
   }
 
-  private heard(to: Endpoint, { payload }: BusMessage): void {
+  private onProbeMessage(to: FaultEndpoint, { payload }: BusMessage): void {
     const [token = '', from = ''] = payload.toString().split(' ');
-    const probe = this.running.get(token);
-    if (probe?.missing.delete(pairKey(from, to)) === true) probe.heardMs.set(pairKey(from, to), this.clock.nowMs());
-    if (probe?.missing.size === 0) probe.done();
+    const probe = this.runningProbes.get(token);
+    if (probe?.pendingPairs.delete(pairKey(from, to)) === true)
+      probe.receivedAtMs.set(pairKey(from, to), this.clock.nowMs());
+    if (probe?.pendingPairs.size === 0) probe.finish();
   }
 }

@@ -1,6 +1,6 @@
 /** The configuration of the fault server: a JSON file that the supervisor writes. */
 import { messageOf, RingraftError, readTextFile } from '../../base/index.js';
-import { JsonReader } from './json-reader.js';
+import { JsonFieldReader } from './json-reader.js';
 import type { NetnsPlan } from './netns-plan.js';
 import type { ProxiedPair } from './proxy-back-end.js';
 
@@ -39,60 +39,63 @@ export type NetnsServerConfig = CommonConfig & { readonly backEnd: 'netns'; read
 
 export type FaultServerConfig = ProxyServerConfig | NetnsServerConfig;
 
-const readHost = (reader: JsonReader): FaultHost => ({
+const readHost = (reader: JsonFieldReader): FaultHost => ({
   node: reader.field('node').text(),
   address: reader.field('address').text(),
   clientPort: reader.field('clientPort').port(),
   ...reader.field('leafPort').optional((port) => ({ leafPort: port.port() })),
 });
 
-const readLogin = (reader: JsonReader): ProberLogin => ({
+const readLogin = (reader: JsonFieldReader): ProberLogin => ({
   tls: { caFile: reader.field('tls').field('caFile').text() },
   nkeySeedFile: reader.field('nkeySeedFile').text(),
   inboxPrefix: reader.field('inboxPrefix').text(),
 });
 
-const readPorts = (reader: JsonReader): { readonly listenPort: number; readonly targetPort: number } => ({
+const readPorts = (reader: JsonFieldReader): { readonly listenPort: number; readonly targetPort: number } => ({
   listenPort: reader.field('listenPort').port(),
   targetPort: reader.field('targetPort').port(),
 });
 
-const readPair = (reader: JsonReader): ProxiedPair => ({
+const readPair = (reader: JsonFieldReader): ProxiedPair => ({
   from: reader.field('from').text(),
   to: reader.field('to').text(),
   ...readPorts(reader),
 });
 
-const readNode = (reader: JsonReader): ProxiedNode => ({ node: reader.field('node').text(), ...readPorts(reader) });
+const readNode = (reader: JsonFieldReader): ProxiedNode => ({
+  node: reader.field('node').text(),
+  ...readPorts(reader),
+});
 
-const readNetns = (reader: JsonReader): NetnsPlan => ({
+const readNetns = (reader: JsonFieldReader): NetnsPlan => ({
   id: reader.field('id').text(),
   router: reader.field('router').text(),
   subnet: reader.field('subnet').text(),
   rootDevice: reader.field('rootDevice').text(),
   rootAddress: reader.field('rootAddress').text(),
   gatewayAddress: reader.field('gatewayAddress').text(),
-  hosts: reader.field('hosts').items((each) => ({
-    node: each.field('node').text(),
-    namespace: each.field('namespace').text(),
-    device: each.field('device').text(),
-    address: each.field('address').text(),
-    gatewayAddress: each.field('gatewayAddress').text(),
+  hosts: reader.field('hosts').items((hostReader) => ({
+    node: hostReader.field('node').text(),
+    namespace: hostReader.field('namespace').text(),
+    device: hostReader.field('device').text(),
+    address: hostReader.field('address').text(),
+    gatewayAddress: hostReader.field('gatewayAddress').text(),
   })),
 });
 
 /** Throws CONFIG if the configuration is invalid. */
 export function parseFaultServerConfig(value: unknown): FaultServerConfig {
-  const reader = new JsonReader(value, 'config', 'CONFIG');
-  const common: CommonConfig = {
+  const reader = new JsonFieldReader(value, 'config', 'CONFIG');
+  const commonConfig: CommonConfig = {
     controlSocket: reader.field('controlSocket').text(),
     hosts: reader.field('hosts').items(readHost),
     ...reader.field('login').optional((login) => ({ login: readLogin(login) })),
   };
   const backEnd = reader.field('backEnd').oneOf(['proxy', 'netns']);
-  if (backEnd === 'netns') return { ...common, backEnd, netns: readNetns(reader.field('netns')) };
+  if (backEnd === 'netns') return { ...commonConfig, backEnd, netns: readNetns(reader.field('netns')) };
   const pairs = reader.field('pairs').items(readPair);
-  return { ...common, backEnd, pairs, nodes: reader.field('nodes').items(readNode) };
+  return { ...commonConfig, backEnd, pairs, nodes: reader.field('nodes').items(readNode) };
 }
 
 export function readFaultServerConfig(path: string): FaultServerConfig {

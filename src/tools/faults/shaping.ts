@@ -39,29 +39,31 @@ export function combineEffects(effects: readonly LinkEffect[]): LinkShape {
   return { ...combined, cut: combined.cut || combined.lossShare >= 1 };
 }
 
-export const isSameLink = (one: Link, other: Link): boolean => one.from === other.from && one.to === other.to;
+export const isSameLink = (a: Link, b: Link): boolean => a.from === b.from && a.to === b.to;
 
 export const shapeOf = (link: Link, faults: readonly LinkFault[]): LinkShape =>
   combineEffects(
-    faults.flatMap(({ effects }) => effects.filter((each) => isSameLink(each, link)).map(({ effect }) => effect)),
+    faults.flatMap(({ effects }) =>
+      effects.filter((linkEffect) => isSameLink(linkEffect, link)).map(({ effect }) => effect),
+    ),
   );
 
 export const isUnshaped = ({ cut, delayMs, jitterMs, lossShare, bytesPerSecond }: LinkShape): boolean =>
   !cut && delayMs === 0 && jitterMs === 0 && lossShare === 0 && bytesPerSecond === Number.POSITIVE_INFINITY;
 
-export const isSameShape = (one: LinkShape, other: LinkShape): boolean =>
-  one.cut === other.cut &&
-  one.delayMs === other.delayMs &&
-  one.jitterMs === other.jitterMs &&
-  one.lossShare === other.lossShare &&
-  one.bytesPerSecond === other.bytesPerSecond;
+export const isSameShape = (a: LinkShape, b: LinkShape): boolean =>
+  a.cut === b.cut &&
+  a.delayMs === b.delayMs &&
+  a.jitterMs === b.jitterMs &&
+  a.lossShare === b.lossShare &&
+  a.bytesPerSecond === b.bytesPerSecond;
 
 /** One day. A longer delay is probably a mistake in the unit. */
 const maxDelayMs = 86_400_000;
 
-function checkNumber(name: string, value: number | undefined, least: number, most: number): void {
-  if (value === undefined || (Number.isFinite(value) && value >= least && value <= most)) return;
-  throw new RingraftError('BAD_REQUEST', `${name} must be from ${least} to ${most}, not ${value}`);
+function checkNumber(name: string, value: number | undefined, min: number, max: number): void {
+  if (value === undefined || (Number.isFinite(value) && value >= min && value <= max)) return;
+  throw new RingraftError('BAD_REQUEST', `${name} must be from ${min} to ${max}, not ${value}`);
 }
 
 /** Throws BAD_REQUEST if a value is out of range. */

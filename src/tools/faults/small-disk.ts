@@ -6,11 +6,11 @@ import { spawnSync } from 'node:child_process';
 import { closeSync, cpSync, mkdirSync, openSync, renameSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 
-const againMs = 200;
-const largestPieceBytes = 1024 * 1024;
+const refillIntervalMs = 200;
+const maxChunkBytes = 1024 * 1024;
 
 export class SmallDisk {
-  private filler: number | undefined;
+  private fillerFd: number | undefined;
   private timer: NodeJS.Timeout | undefined;
 
   private constructor(readonly path: string) {}
@@ -33,46 +33,46 @@ export class SmallDisk {
     return bavail * bsize;
   }
 
-  /** Fills the file system once, leaving `leftBytes` free. */
-  fill(leftBytes = 0): void {
-    this.filler ??= openSync(join(this.path, 'filler'), 'a');
-    for (let size = largestPieceBytes; size >= 1; size >>= 1) {
-      const piece = Buffer.alloc(size);
+  /** Fills the file system once, leaving `reservedBytes` free. */
+  fill(reservedBytes = 0): void {
+    this.fillerFd ??= openSync(join(this.path, 'filler'), 'a');
+    for (let size = maxChunkBytes; size >= 1; size >>= 1) {
+      const chunk = Buffer.alloc(size);
       try {
-        while (this.freeBytes - size >= leftBytes) writeSync(this.filler, piece);
+        while (this.freeBytes - size >= reservedBytes) writeSync(this.fillerFd, chunk);
       } catch {
         // This piece does not fit, so a smaller one is tried.
       }
     }
   }
 
-  /** Fills the file system, and keeps filling any space that is freed, until `makeSpace`. */
+  /** Fills the file system, and keeps filling any space that is freed, until `removeFiller`. */
   keepFull(): void {
     this.fill();
-    this.timer ??= setInterval(() => this.fill(), againMs);
+    this.timer ??= setInterval(() => this.fill(), refillIntervalMs);
   }
 
-  makeSpace(): void {
+  removeFiller(): void {
     clearInterval(this.timer);
     this.timer = undefined;
-    if (this.filler !== undefined) closeSync(this.filler);
-    this.filler = undefined;
+    if (this.fillerFd !== undefined) closeSync(this.fillerFd);
+    this.fillerFd = undefined;
     rmSync(join(this.path, 'filler'), { force: true });
   }
 
   /** Unmounts the file system, and keeps its content in an ordinary directory at the same path. */
   unmountAndKeep(): void {
-    this.makeSpace();
-    const kept = `${this.path}.kept`;
-    cpSync(this.path, kept, { recursive: true });
+    this.removeFiller();
+    const copyPath = `${this.path}.kept`;
+    cpSync(this.path, copyPath, { recursive: true });
     this.unmount();
     rmSync(this.path, { recursive: true });
-    renameSync(kept, this.path);
+    renameSync(copyPath, this.path);
   }
 
   /** Unmounts lazily: a process with open files there keeps them until it ends. */
   unmount(): void {
-    this.makeSpace();
+    this.removeFiller();
     spawnSync('umount', ['-l', this.path]);
   }
 }

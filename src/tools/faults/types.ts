@@ -4,11 +4,11 @@
  * - An *endpoint* is one of a host's processes: `n1` is the node, and `nats-n1` its broker.
  * - A *link* is one direction between two endpoints: two brokers, or a broker and its own node.
  */
-export type Endpoint = string;
+export type FaultEndpoint = string;
 
-export const brokerOf = (nodeId: string): Endpoint => `nats-${nodeId}`;
+export const brokerOf = (nodeId: string): FaultEndpoint => `nats-${nodeId}`;
 
-export type Link = { readonly from: Endpoint; readonly to: Endpoint };
+export type Link = { readonly from: FaultEndpoint; readonly to: FaultEndpoint };
 
 /** The effect of a fault on one link. Omitted properties are not affected. */
 export type LinkEffect = {
@@ -35,9 +35,9 @@ export type LinkFault = {
 };
 
 /** The result of a probe for one pair of brokers: whether a message published at `from` reached `to`. */
-export type Reach = {
-  readonly from: Endpoint;
-  readonly to: Endpoint;
+export type ProbeResult = {
+  readonly from: FaultEndpoint;
+  readonly to: FaultEndpoint;
   readonly reached: boolean;
   /** The latency, if the message arrived. */
   readonly afterMs?: number;
@@ -61,5 +61,5 @@ export type FaultControl = {
    * Publishes a message of about `bytes` from every broker to every other one, and waits until all have arrived or
    * `timeoutMs` has passed.
    */
-  probe(timeoutMs: number, bytes?: number): Promise<readonly Reach[]>;
+  probe(timeoutMs: number, bytes?: number): Promise<readonly ProbeResult[]>;
 };

@@ -7,11 +7,11 @@ import type { SurveyedNode } from './survey.js';
  * `part` is the fraction of the ring that the reports cover. It is below 1 if a leader did not respond or is still
  * counting, and above 1 if a shard was reported twice during a leader change.
  */
-export type UsedOfBucket = Omit<BucketUse, 'id'>;
+export type BucketQuotaUsage = Omit<BucketUse, 'id'>;
 
-export function bucketUsageOf(bucketId: BucketId, nodes: readonly SurveyedNode[]): UsedOfBucket {
-  const uses = nodes.flatMap(({ status }) => status?.buckets ?? []).filter(({ id }) => id === bucketId);
-  const sum = (name: keyof UsedOfBucket): number => uses.reduce((all, use) => all + use[name], 0);
-  const fullest = uses.reduce((most, use) => Math.max(most, use.fullest), 0);
+export function bucketUsageOf(bucketId: BucketId, nodes: readonly SurveyedNode[]): BucketQuotaUsage {
+  const usageReports = nodes.flatMap(({ status }) => status?.buckets ?? []).filter(({ id }) => id === bucketId);
+  const sum = (name: keyof BucketQuotaUsage): number => usageReports.reduce((total, usage) => total + usage[name], 0);
+  const fullest = usageReports.reduce((max, usage) => Math.max(max, usage.fullest), 0);
   return { bytes: sum('bytes'), keys: sum('keys'), part: sum('part'), fullest };
 }

@@ -2,10 +2,10 @@
 
 import type { ShardId } from '../../base/index.js';
 import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
-import { type ClusterView, isFenced, levelOf, type NodeView } from '../../protocol/wire/index.js';
-import { judgeReportedFreeSpace } from './disks.js';
+import { type ClusterView, featureLevelOf, type NodeView, usesScopedSubjects } from '../../protocol/wire/index.js';
+import { checkReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
-import { judgePlacement } from './placement.js';
+import { checkPlacement } from './placement.js';
 
 /** A drained node counts as healthy even if it is stopped. */
 export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
@@ -16,32 +16,32 @@ export const shardsWithoutLeader = ({ shards }: ClusterHealth): readonly ShardId
   shards.filter(({ leader }) => leader === null).map(({ shard }) => shard.id);
 
 /** Finds the responding nodes whose replicas do not count. A shard without a leader has a finding of its own. */
-export function judgeReplicas({ nodes, allShards }: ClusterHealth): readonly ClusterFinding[] {
+export function checkReplicas({ nodes, allShards }: ClusterHealth): readonly ClusterFinding[] {
   const excluded = allShards.filter(isServing).flatMap((shard) => shard.excluded);
   return nodes.flatMap(({ id, state }): readonly ClusterFinding[] => {
-    const own = excluded.filter(({ node }) => node === id);
-    const [first] = own;
+    const nodeExclusions = excluded.filter(({ node }) => node === id);
+    const [first] = nodeExclusions;
     if (state !== 'up' || first === undefined) return [];
-    return [{ type: 'replicasExcluded', severity: 'problem', ...first, count: own.length }];
+    return [{ type: 'replicasExcluded', severity: 'problem', ...first, count: nodeExclusions.length }];
   });
 }
 
 /** Release 0.1 knows no feature levels, so it starts with an empty disk in any cluster. A fenced manager does not hear it. */
-function judgeFirstRelease({ map, nodes }: ClusterHealth): readonly ClusterFinding[] {
-  const outdated = isFenced(map) ? nodes.filter(({ status }) => status?.version.startsWith('0.1.')) : [];
-  return outdated.map(({ id }) => ({
+function checkFirstReleaseNodes({ map, nodes }: ClusterHealth): readonly ClusterFinding[] {
+  const outdatedNodes = usesScopedSubjects(map) ? nodes.filter(({ status }) => status?.version.startsWith('0.1.')) : [];
+  return outdatedNodes.map(({ id }) => ({
     type: 'reported',
     severity: 'problem',
-    text: `${id} supports only feature level 1, but the cluster requires ${levelOf(map)}. It gets no data until you upgrade its kvd`,
+    text: `${id} supports only feature level 1, but the cluster requires ${featureLevelOf(map)}. It gets no data until you upgrade its kvd`,
   }));
 }
 
 /** The manager's findings and those of the health model. An under-replicated shard always yields a problem. */
-export function judgeManagedCluster(view: ClusterView, health: ClusterHealth): readonly ClusterFinding[] {
+export function checkManagedCluster(view: ClusterView, health: ClusterHealth): readonly ClusterFinding[] {
   const findings = [
-    ...judgeCluster(view, shardsWithoutLeader(health)),
-    ...judgeReplicas(health),
-    ...judgeFirstRelease(health),
+    ...checkCluster(view, shardsWithoutLeader(health)),
+    ...checkReplicas(health),
+    ...checkFirstReleaseNodes(health),
   ];
   const text = shortfallText(health);
   if (text === undefined || findings.some(({ severity }) => severity === 'problem')) return findings;
@@ -49,25 +49,37 @@ export function judgeManagedCluster(view: ClusterView, health: ClusterHealth): r
 }
 
 /** The findings that follow from the manager's view. */
-export function judgeCluster(
+export function checkCluster(
   { nodes, moves, problems, placement }: ClusterView,
-  unled: readonly ShardId[],
+  shardsWithNoLeader: readonly ShardId[],
 ): readonly ClusterFinding[] {
-  const moving = moves.filter(({ shardId }) => !unled.includes(shardId));
-  const unwell = nodes
+  const activeMoves = moves.filter(({ shardId }) => !shardsWithNoLeader.includes(shardId));
+  const unhealthyNodeFindings = nodes
     .filter((node) => !isNodeHealthy(node))
     .map(({ id, condition, liveness, lastHeardAgoMs }): ClusterFinding => {
-      const replaced = moving.some(({ from }) => from.includes(id)) ? ({ isBeingReplaced: true } as const) : {};
-      return { type: 'nodeUnwell', severity: 'problem', node: id, condition, liveness, lastHeardAgoMs, ...replaced };
+      const replacementField = activeMoves.some(({ from }) => from.includes(id))
+        ? ({ isBeingReplaced: true } as const)
+        : {};
+      return {
+        type: 'nodeUnwell',
+        severity: 'problem',
+        node: id,
+        condition,
+        liveness,
+        lastHeardAgoMs,
+        ...replacementField,
+      };
     });
   return [
-    ...unwell,
-    ...judgeReportedFreeSpace(nodes),
-    ...(unled.length === 0 ? [] : [{ type: 'noLeader', severity: 'problem', shards: unled } as const]),
+    ...unhealthyNodeFindings,
+    ...checkReportedFreeSpace(nodes),
+    ...(shardsWithNoLeader.length === 0
+      ? []
+      : [{ type: 'noLeader', severity: 'problem', shards: shardsWithNoLeader } as const]),
     ...nodes.flatMap(({ id: node, facts }): readonly ClusterFinding[] => {
       const { differingShards: count = 0 } = facts ?? {};
       return count === 0 ? [] : [{ type: 'shardsDiffer', severity: 'problem', node, count }];
     }),
-    ...judgePlacement({ ...placement, problems }),
+    ...checkPlacement({ ...placement, problems }),
   ];
 }

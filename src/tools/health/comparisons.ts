@@ -12,11 +12,11 @@ import {
 } from '../../protocol/wire/index.js';
 
 /** The maximum wait for a node's response, the same as in `survey`. */
-const maxAnswerMs = 2000;
+const maxResponseMs = 2000;
 
 /** The latest comparison of each shard, and the shards whose comparison is in progress. */
 export type ReportedComparisons = {
-  readonly found: ReadonlyMap<ShardId, ShardComparison>;
+  readonly latestByShard: ReadonlyMap<ShardId, ShardComparison>;
   readonly underWay: ReadonlySet<ShardId>;
 };
 
@@ -25,22 +25,23 @@ export type ComparisonKind = 'led' | 'leaderless';
 
 export type AllComparisons = Readonly<Record<ComparisonKind, ReportedComparisons>> & {
   /** The nodes of an earlier release, which do not compare leaderless replicas. */
-  readonly unaware: readonly NodeId[];
+  readonly unsupportedNodes: readonly NodeId[];
 };
 
 export type ComparisonSelection = Partial<Readonly<Record<ComparisonKind, readonly ShardId[]>>>;
 
-function gathered(told: readonly (ShardComparisons | undefined)[]): ReportedComparisons {
-  const found = new Map<ShardId, ShardComparison>();
+function mergeComparisons(reports: readonly (ShardComparisons | undefined)[]): ReportedComparisons {
+  const latestByShard = new Map<ShardId, ShardComparison>();
   const underWay = new Set<ShardId>();
-  for (const one of told) {
-    for (const id of one?.underWay ?? []) underWay.add(id);
-    for (const comparison of one?.comparisons ?? []) {
+  for (const report of reports) {
+    for (const id of report?.underWay ?? []) underWay.add(id);
+    for (const comparison of report?.comparisons ?? []) {
       // The highest index wins: a node that no longer leads or compares the shard may report a stale result.
-      if ((found.get(comparison.shardId)?.index ?? 0) <= comparison.index) found.set(comparison.shardId, comparison);
+      if ((latestByShard.get(comparison.shardId)?.index ?? 0) <= comparison.index)
+        latestByShard.set(comparison.shardId, comparison);
     }
   }
-  return { found, underWay };
+  return { latestByShard, underWay };
 }
 
 /**
@@ -53,21 +54,23 @@ export async function fetchComparisons(
   timeoutMs: number,
   { led = [], leaderless = [] }: ComparisonSelection = {},
 ): Promise<AllComparisons> {
-  const isOrder = led.length + leaderless.length > 0;
-  const ask = async (node: NodeId): Promise<NodeComparisons | undefined> => {
+  const startsComparison = led.length + leaderless.length > 0;
+  const queryNode = async (node: NodeId): Promise<NodeComparisons | undefined> => {
     try {
-      return await client.comparisons(node, Math.min(maxAnswerMs, timeoutMs), led, leaderless);
+      return await client.comparisons(node, Math.min(maxResponseMs, timeoutMs), led, leaderless);
     } catch (error) {
-      const isAway = hasCode(error, noResponseCodes);
-      if (isAway || (!isOrder && isRingraftError(error, 'BAD_REQUEST'))) return undefined;
+      const isUnreachable = hasCode(error, noResponseCodes);
+      if (isUnreachable || (!startsComparison && isRingraftError(error, 'BAD_REQUEST'))) return undefined;
       throw error;
     }
   };
-  const told = await Promise.all(nodes.map(({ id }) => ask(id)));
+  const reports = await Promise.all(nodes.map(({ id }) => queryNode(id)));
   return {
-    led: gathered(told),
-    leaderless: gathered(told.map((one) => one?.leaderless)),
-    unaware: nodes.flatMap(({ id }, at) => (told[at] === undefined || told[at].leaderless !== undefined ? [] : [id])),
+    led: mergeComparisons(reports),
+    leaderless: mergeComparisons(reports.map((report) => report?.leaderless)),
+    unsupportedNodes: nodes.flatMap(({ id }, index) =>
+      reports[index] === undefined || reports[index].leaderless !== undefined ? [] : [id],
+    ),
   };
 }
 
@@ -86,10 +89,10 @@ export type BucketReplicas = {
 export function replicasOfBucket(
   { id: bucketId, merging }: MapBucket,
   map: ClusterMap,
-  { found }: ReportedComparisons,
+  { latestByShard }: ReportedComparisons,
 ): BucketReplicas {
   const shards = merging === undefined ? map.shards : leaderlessShards(map);
-  const comparisons = shards.flatMap(({ id }) => found.get(id) ?? []);
+  const comparisons = shards.flatMap(({ id }) => latestByShard.get(id) ?? []);
   return {
     shards: shards.length,
     compared: comparisons.length,

@@ -12,22 +12,27 @@ export type CredentialUser = { readonly id: string; readonly credentials?: Crede
  * These findings are only warnings: open connections outlive a certificate, and a cluster that serves requests is
  * healthy.
  */
-export function judgeCredentials(users: readonly CredentialUser[]): readonly CredentialFinding[] {
-  const found = new Map<string, CredentialFinding>();
-  const note = (identity: readonly unknown[], finding: CredentialFinding): void => {
+export function checkCredentialExpiry(users: readonly CredentialUser[]): readonly CredentialFinding[] {
+  const findings = new Map<string, CredentialFinding>();
+  const addFinding = (identity: readonly unknown[], finding: CredentialFinding): void => {
     const key = JSON.stringify(identity);
-    const former = found.get(key);
-    found.set(key, former === undefined ? finding : { ...former, users: [...former.users, ...finding.users] });
+    const existingFinding = findings.get(key);
+    findings.set(
+      key,
+      existingFinding === undefined
+        ? finding
+        : { ...existingFinding, users: [...existingFinding.users, ...finding.users] },
+    );
   };
   for (const { id, credentials } of users) {
-    const common = { severity: 'warning', users: [id] } as const;
+    const commonFields = { severity: 'warning', users: [id] } as const;
     for (const expiry of credentials?.expiries.filter(isExpiring) ?? []) {
       const { kind, source, subject, expiresAtMs } = expiry;
-      note([kind, source, subject, expiresAtMs], { type: 'credentialExpires', ...common, ...expiry });
+      addFinding([kind, source, subject, expiresAtMs], { type: 'credentialExpires', ...commonFields, ...expiry });
     }
     for (const { source, reason } of credentials?.unreadable ?? []) {
-      note([source, reason], { type: 'credentialUnreadable', ...common, source, reason });
+      addFinding([source, reason], { type: 'credentialUnreadable', ...commonFields, source, reason });
     }
   }
-  return [...found.values()];
+  return [...findings.values()];
 }

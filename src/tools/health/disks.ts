@@ -4,22 +4,24 @@ import type { NodeStatus, NodeView } from '../../protocol/wire/index.js';
 import type { DiskFinding } from './finding.js';
 
 /** Checks free space from the node's own status. */
-export function judgeFreeSpace(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
+export function checkFreeSpace(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
   if (disk?.state === 'full') return [{ type: 'diskFull', severity: 'problem', node, freeBytes: disk.freeBytes }];
   if (isLogFull) return [{ type: 'logFull', severity: 'problem', node }];
   if (disk?.state !== 'nearlyFull') return [];
   return [{ type: 'diskNearlyFull', severity: 'warning', node, freeBytes: disk.freeBytes }];
 }
 
-export const judgeSpeed = (node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] =>
+export const checkDiskSpeed = (node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] =>
   speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
 
 /** Checks free space from the nodes' reports to the manager. Full disks are listed first. */
-export function judgeReportedFreeSpace(nodes: readonly NodeView[]): readonly DiskFinding[] {
-  const told = (state: 'full' | 'nearlyFull') => nodes.filter(({ facts }) => facts?.diskRoom === state);
-  const facts = ({ id, facts }: NodeView) => ({ node: id, freeBytes: facts?.diskFreeBytes ?? null });
+export function checkReportedFreeSpace(nodes: readonly NodeView[]): readonly DiskFinding[] {
+  const nodesInState = (state: 'full' | 'nearlyFull') => nodes.filter(({ facts }) => facts?.diskRoom === state);
+  const findingFields = ({ id, facts }: NodeView) => ({ node: id, freeBytes: facts?.diskFreeBytes ?? null });
   return [
-    ...told('full').map((node) => ({ type: 'diskFull', severity: 'problem', ...facts(node) }) as const),
-    ...told('nearlyFull').map((node) => ({ type: 'diskNearlyFull', severity: 'warning', ...facts(node) }) as const),
+    ...nodesInState('full').map((node) => ({ type: 'diskFull', severity: 'problem', ...findingFields(node) }) as const),
+    ...nodesInState('nearlyFull').map(
+      (node) => ({ type: 'diskNearlyFull', severity: 'warning', ...findingFields(node) }) as const,
+    ),
   ];
 }

@@ -1,5 +1,5 @@
-export { bucketUsageOf, type UsedOfBucket } from './bucket-use.js';
-export { isNodeHealthy, judgeCluster, judgeManagedCluster, judgeReplicas, shardsWithoutLeader } from './cluster.js';
+export { type BucketQuotaUsage, bucketUsageOf } from './bucket-use.js';
+export { checkCluster, checkManagedCluster, checkReplicas, isNodeHealthy, shardsWithoutLeader } from './cluster.js';
 export {
   type AllComparisons,
   type BucketReplicas,
@@ -8,8 +8,8 @@ export {
   type ReportedComparisons,
   replicasOfBucket,
 } from './comparisons.js';
-export { type CredentialUser, judgeCredentials } from './credentials.js';
-export { judgeFreeSpace, judgeSpeed } from './disks.js';
+export { type CredentialUser, checkCredentialExpiry } from './credentials.js';
+export { checkDiskSpeed, checkFreeSpace } from './disks.js';
 export type {
   BackupFinding,
   ClusterFinding,
@@ -18,32 +18,32 @@ export type {
   LastContact,
   LeaderlessFinding,
   LinkFinding,
-  Member,
   NodeFinding,
   RecoveryFinding,
+  ReplicaMember,
   Severity,
   ShardFinding,
   StrayFinding,
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
-export { judgeBackup, lastBackupOf } from './last-backup.js';
-export { judgeCopies, type ReplicaBacklog, waitingCopiesOf } from './leaderless-replicas.js';
+export { checkBackupAge, lastBackupOf } from './last-backup.js';
+export { checkLeaderlessReplicas, type ReplicaBacklog, replicaBacklogOf } from './leaderless-replicas.js';
 export { mapWithLeaders } from './leaders.js';
-export { judgeLeafPorts } from './leaf-ports.js';
-export { heardOf } from './links.js';
-export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
-export { judgePlacement } from './placement.js';
+export { checkLeafPorts } from './leaf-ports.js';
+export { lastContactsOf } from './links.js';
+export { checkClock, checkDiskRollback, checkNodeHealth, countRebuilding } from './nodes.js';
+export { checkPlacement } from './placement.js';
 export { type ReceiversView, receiversOf } from './receivers.js';
-export { judgeMajorities, judgeRecovery } from './recovery.js';
-export { replacementOf } from './replacement.js';
+export { checkMajorities, checkRecovery } from './recovery.js';
+export { replaceabilityOf } from './replacement.js';
 export {
   areLeadersBalanced,
-  type NotBackReason,
-  reasonNotBack,
+  type NotRejoinedReason,
+  notRejoinedReason,
 } from './restart.js';
-export { judgeShard, memberOf, type SeenReplica } from './shard.js';
-export { copiedPartOf, minCopiedPart, type SnapshotProgress, snapshotProgressOf } from './snapshots.js';
-export { judgeStrays, straysOf } from './strays.js';
+export { checkShardHealth, memberOf, type ShardReplicaReport } from './shard.js';
+export { copiedFractionOf, type MoveSnapshotProgress, minCopiedFraction, snapshotProgressOf } from './snapshots.js';
+export { checkStrays, straysOf } from './strays.js';
 export {
   fetchConfirmedHealth,
   fetchHealth,
@@ -53,4 +53,4 @@ export {
   type SurveyedNode,
   survey,
 } from './survey.js';
-export { headlineOf, type Verdict, verdictOf } from './verdict.js';
+export { type ClusterVerdict, headlineOf, verdictOf } from './verdict.js';

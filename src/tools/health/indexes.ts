@@ -18,11 +18,11 @@ export function indexProgress(
   { shards }: ClusterMap,
   nodes: readonly SurveyedNode[],
 ): readonly IndexProgress[] {
-  const homes = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
-  const told = nodes.flatMap(({ id, status }) => (status !== undefined && homes.has(id) ? [status] : []));
+  const replicaNodes = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
+  const statuses = nodes.flatMap(({ id, status }) => (status !== undefined && replicaNodes.has(id) ? [status] : []));
   return indexes.map(({ name, on, id, unique }) => {
-    const parts = told.map((status) => status.indexes?.find((index) => index.id === id)?.part ?? 0);
-    const built = parts.length === 0 ? null : lowest(parts, 1);
+    const builtFractions = statuses.map((status) => status.indexes?.find((index) => index.id === id)?.part ?? 0);
+    const built = builtFractions.length === 0 ? null : lowest(builtFractions, 1);
     return { name, on, built, ...(unique === undefined ? {} : { unique: unique === 'kept' }) };
   });
 }

@@ -16,7 +16,7 @@ export type ReplicaBacklog = {
 };
 
 /** Nodes of release 0.1 have no leaderless replicas and do not report these counters. */
-export const waitingCopiesOf = ({ counters }: Pick<NodeStatus, 'counters'>): ReplicaBacklog => ({
+export const replicaBacklogOf = ({ counters }: Pick<NodeStatus, 'counters'>): ReplicaBacklog => ({
   incomplete: counters.leaderlessIncomplete ?? 0,
   incompleteForMs: counters.leaderlessIncompleteWaitMs ?? 0,
   guests: counters.leaderlessGuests ?? 0,
@@ -28,18 +28,21 @@ export const waitingCopiesOf = ({ counters }: Pick<NodeStatus, 'counters'>): Rep
  * The wait after which a backlog causes a warning. Even a large replica is filled in less time, and a node that is down
  * for longer may not come back.
  */
-const usualWaitMs = 10 * 60_000;
+const backlogWarningMs = 10 * 60_000;
 
-export function judgeCopies(node: NodeId, waiting: ReplicaBacklog | undefined): readonly LeaderlessFinding[] {
-  if (waiting === undefined) return [];
-  const { incomplete, incompleteForMs, guests, guestsForMs, differing } = waiting;
-  const found: LeaderlessFinding[] = [];
-  if (differing > 0) found.push({ type: 'copiesDiffer', severity: 'problem', node, shards: differing });
-  if (incomplete > 0 && incompleteForMs > usualWaitMs) {
-    found.push({ type: 'copiesIncomplete', severity: 'warning', node, copies: incomplete, forMs: incompleteForMs });
+export function checkLeaderlessReplicas(
+  node: NodeId,
+  backlog: ReplicaBacklog | undefined,
+): readonly LeaderlessFinding[] {
+  if (backlog === undefined) return [];
+  const { incomplete, incompleteForMs, guests, guestsForMs, differing } = backlog;
+  const findings: LeaderlessFinding[] = [];
+  if (differing > 0) findings.push({ type: 'copiesDiffer', severity: 'problem', node, shards: differing });
+  if (incomplete > 0 && incompleteForMs > backlogWarningMs) {
+    findings.push({ type: 'copiesIncomplete', severity: 'warning', node, copies: incomplete, forMs: incompleteForMs });
   }
-  if (guests > 0 && guestsForMs > usualWaitMs) {
-    found.push({ type: 'guestsWaiting', severity: 'warning', node, copies: guests, forMs: guestsForMs });
+  if (guests > 0 && guestsForMs > backlogWarningMs) {
+    findings.push({ type: 'guestsWaiting', severity: 'warning', node, copies: guests, forMs: guestsForMs });
   }
-  return found;
+  return findings;
 }

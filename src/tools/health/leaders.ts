@@ -7,16 +7,16 @@ import type { ClusterMapAnswer } from '../../protocol/wire/index.js';
 export async function mapWithLeaders(client: RingraftClient, timeoutMs: number): Promise<ClusterMapAnswer> {
   const { map, leaders } = await client.map(timeoutMs);
   if (leaders.every((leader) => leader !== null)) return { map, leaders };
-  const leading = new Map<number, NodeId>();
+  const leaderByShard = new Map<number, NodeId>();
   await Promise.all(
     map.nodes.map(async ({ id }) => {
       try {
         const { shards } = await client.nodeStatus(id, timeoutMs);
-        for (const shard of shards) if (shard.role === 'leader') leading.set(shard.shardId, id);
+        for (const shard of shards) if (shard.role === 'leader') leaderByShard.set(shard.shardId, id);
       } catch (error) {
         if (!hasCode(error, noResponseCodes)) throw error;
       }
     }),
   );
-  return { map, leaders: map.shards.map((shard, at) => leaders[at] ?? leading.get(shard.id) ?? null) };
+  return { map, leaders: map.shards.map((shard, index) => leaders[index] ?? leaderByShard.get(shard.id) ?? null) };
 }

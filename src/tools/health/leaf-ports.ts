@@ -2,13 +2,13 @@
 import type { NodeId } from '../../base/index.js';
 import type { NodeFinding } from './finding.js';
 
-type Reporter = {
+type LeafPortReport = {
   readonly id: NodeId;
   readonly openLeafPorts?: readonly string[] | undefined;
   readonly leafProblem?: string | undefined;
 };
 
-const openPorts = (nodes: readonly Reporter[]): readonly NodeFinding[] =>
+const openPortFindings = (nodes: readonly LeafPortReport[]): readonly NodeFinding[] =>
   [...new Set(nodes.flatMap(({ openLeafPorts = [] }) => openLeafPorts))].map((url) => ({
     type: 'leafPortOpen',
     severity: 'warning',
@@ -16,7 +16,7 @@ const openPorts = (nodes: readonly Reporter[]): readonly NodeFinding[] =>
     users: nodes.filter(({ openLeafPorts }) => openLeafPorts?.includes(url)).map(({ id }) => id),
   }));
 
-const unusableLinks = (nodes: readonly Reporter[]): readonly NodeFinding[] =>
+const unusableLinkFindings = (nodes: readonly LeafPortReport[]): readonly NodeFinding[] =>
   [...new Set(nodes.flatMap(({ leafProblem }) => leafProblem ?? []))].map((problem) => ({
     type: 'leafUnusable',
     severity: 'problem',
@@ -24,7 +24,7 @@ const unusableLinks = (nodes: readonly Reporter[]): readonly NodeFinding[] =>
     users: nodes.filter(({ leafProblem }) => leafProblem === problem).map(({ id }) => id),
   }));
 
-export const judgeLeafPorts = (nodes: readonly Reporter[]): readonly NodeFinding[] => [
-  ...unusableLinks(nodes),
-  ...openPorts(nodes),
+export const checkLeafPorts = (nodes: readonly LeafPortReport[]): readonly NodeFinding[] => [
+  ...unusableLinkFindings(nodes),
+  ...openPortFindings(nodes),
 ];

@@ -2,7 +2,7 @@
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import type { ClusterFinding } from './finding.js';
 
-export const judgePlacement = ({
+export const checkPlacement = ({
   problems = [],
   warnings = [],
 }: Partial<NodeStatus['placement']> = {}): readonly ClusterFinding[] => [

@@ -6,19 +6,19 @@ import { areLocksHeld, type ClusterMap } from '../../protocol/wire/index.js';
 import type { RecoveryFinding } from './finding.js';
 
 /** Finds shards that have lost their majority to `silent`: the nodes that do not respond or have no usable replica. */
-export function judgeMajorities({ allShards }: ClusterHealth, silent: readonly NodeId[]): readonly RecoveryFinding[] {
+export function checkMajorities({ allShards }: ClusterHealth, silent: readonly NodeId[]): readonly RecoveryFinding[] {
   const shards = allShards
     .filter(({ state, excluded }) => state === 'noMajority' && excluded.some(({ node }) => silent.includes(node)))
     .map(({ shard }) => shard.id);
   return shards.length === 0 ? [] : [{ type: 'majorityLost', severity: 'problem', shards, silent }];
 }
 
-export function judgeRecovery(map: ClusterMap, wallMs: number): readonly RecoveryFinding[] {
+export function checkRecovery(map: ClusterMap, wallMs: number): readonly RecoveryFinding[] {
   const { recovery, replication, nodes, shards } = map;
   if (recovery === undefined) return [];
   const findings: RecoveryFinding[] = [];
-  const lost = shards.filter(({ isLost }) => isLost === true).map(({ id }) => id);
-  if (lost.length > 0) findings.push({ type: 'rangesLost', severity: 'problem', shards: lost });
+  const lostShards = shards.filter(({ isLost }) => isLost === true).map(({ id }) => id);
+  if (lostShards.length > 0) findings.push({ type: 'rangesLost', severity: 'problem', shards: lostShards });
   if (nodes.length < replication)
     findings.push({ type: 'tooFewNodes', severity: 'problem', nodes: nodes.length, replication });
   if (areLocksHeld(map, wallMs))

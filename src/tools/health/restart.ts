@@ -3,14 +3,14 @@ import type { ClusterHealth, NotReadyReason } from '../../protocol/health/index.
 import type { ClusterView, Liveness } from '../../protocol/wire/index.js';
 
 /** Why a node does not count as back yet. */
-export type NotBackReason = NotReadyReason | { readonly type: 'notAlive'; readonly liveness: Liveness };
+export type NotRejoinedReason = NotReadyReason | { readonly type: 'notAlive'; readonly liveness: Liveness };
 
 /** A ready node is back once the manager hears from it, and so will not replace it. `view` is undefined without a manager. */
-export function reasonNotBack(
+export function notRejoinedReason(
   id: string,
   health: ClusterHealth,
   view: ClusterView | undefined,
-): NotBackReason | undefined {
+): NotRejoinedReason | undefined {
   const reason = health.reasonNotReady(id);
   if (reason !== undefined || view === undefined) return reason;
   const liveness = view.nodes.find((node) => node.id === id)?.liveness;
@@ -21,6 +21,6 @@ export function reasonNotBack(
 /** Whether every shard is led by its preferred node, as far as that node runs. Until then leaders are being transferred. */
 export const areLeadersBalanced = (health: ClusterHealth): boolean =>
   health.allShards.every(({ shard, leader }) => {
-    const preferred = shard.replicas[0]?.nodeId;
-    return preferred === undefined || preferred === leader || !health.isUp(preferred);
+    const preferredNode = shard.replicas[0]?.nodeId;
+    return preferredNode === undefined || preferredNode === leader || !health.isUp(preferredNode);
   });

@@ -1,39 +1,39 @@
 /** Health checks for one shard, from the reports of all its nodes. Pure. */
 
 import type { NodeId, ReplicaId } from '../../base/index.js';
-import { usualLagEntries } from '../../protocol/health/index.js';
+import { normalLagEntries } from '../../protocol/health/index.js';
 import type { FollowerStatus, ShardDetail, ShardStatus } from '../../protocol/wire/index.js';
-import type { Member, ShardFinding } from './finding.js';
+import type { ReplicaMember, ShardFinding } from './finding.js';
 import { leaderAmong, type NodeState } from './survey.js';
 
-export type SeenReplica = {
+export type ShardReplicaReport = {
   readonly nodeId: NodeId;
   readonly state: NodeState;
   /** Undefined if the node does not respond or has no replica of the shard. */
   readonly replica: ShardStatus | undefined;
 };
 
-export const memberOf = (replicaId: ReplicaId, detail: ShardDetail | undefined): Member => ({
+export const memberOf = (replicaId: ReplicaId, detail: ShardDetail | undefined): ReplicaMember => ({
   replicaId,
   node: detail?.nodes[replicaId],
 });
 
-export function judgeShard(seen: readonly SeenReplica[]): readonly ShardFinding[] {
-  const found = seen.flatMap(({ replica }) => (replica === undefined ? [] : [replica]));
-  const leader = leaderAmong(found);
-  const newest = leader ?? [...found].sort((a, b) => b.term - a.term)[0];
+export function checkShardHealth(reports: readonly ShardReplicaReport[]): readonly ShardFinding[] {
+  const replicas = reports.flatMap(({ replica }) => (replica === undefined ? [] : [replica]));
+  const leader = leaderAmong(replicas);
+  const newestReplica = leader ?? [...replicas].sort((a, b) => b.term - a.term)[0];
   return [
-    ...judgeLeaders(seen),
-    ...(leader === undefined ? judgeQuorum(seen, newest?.detail) : []),
-    ...judgeDifference(leader?.difference),
-    ...judgeMembership(newest?.detail),
-    ...seen.flatMap((each) => judgeReplica(each, leader)),
-    ...(leader === undefined ? [] : judgeFollowers(leader, seen)),
+    ...checkLeaders(reports),
+    ...(leader === undefined ? checkQuorum(reports, newestReplica?.detail) : []),
+    ...checkReplicaDifference(leader?.difference),
+    ...checkMembership(newestReplica?.detail),
+    ...reports.flatMap((report) => checkReplica(report, leader)),
+    ...(leader === undefined ? [] : checkFollowers(leader, reports)),
   ];
 }
 
-function judgeLeaders(seen: readonly SeenReplica[]): readonly ShardFinding[] {
-  const leaders = seen
+function checkLeaders(reports: readonly ShardReplicaReport[]): readonly ShardFinding[] {
+  const leaders = reports
     .flatMap(({ nodeId: node, replica }) => (replica?.role === 'leader' ? [{ node, term: replica.term }] : []))
     .sort((a, b) => a.term - b.term);
   if (leaders.length === 0) return [{ type: 'noLeader', severity: 'problem' }];
@@ -43,39 +43,40 @@ function judgeLeaders(seen: readonly SeenReplica[]): readonly ShardFinding[] {
   return [{ type: 'olderLeaders', severity: 'warning', leaders }];
 }
 
-const judgeDifference = (difference: ShardStatus['difference']): readonly ShardFinding[] =>
+const checkReplicaDifference = (difference: ShardStatus['difference']): readonly ShardFinding[] =>
   difference === undefined ? [] : [{ type: 'replicasDiffer', severity: 'problem', ...difference }];
 
-function judgeQuorum(seen: readonly SeenReplica[], detail: ShardDetail | undefined): readonly ShardFinding[] {
+function checkQuorum(reports: readonly ShardReplicaReport[], detail: ShardDetail | undefined): readonly ShardFinding[] {
   if (detail === undefined) return [];
   const present = new Set(
-    seen.flatMap(({ replica }) => (replica === undefined || replica.role === 'damaged' ? [] : [replica.replicaId])),
+    reports.flatMap(({ replica }) => (replica === undefined || replica.role === 'damaged' ? [] : [replica.replicaId])),
   );
-  const lacking = [detail.voters, detail.outgoing].find(
-    (half) => half.length > 0 && 2 * half.filter((id) => present.has(id)).length <= half.length,
+  const votersWithoutQuorum = [detail.voters, detail.outgoing].find(
+    (voterSet) => voterSet.length > 0 && 2 * voterSet.filter((id) => present.has(id)).length <= voterSet.length,
   );
-  if (lacking === undefined) return [];
-  const there = lacking.filter((id) => present.has(id)).length;
-  return [{ type: 'noMajority', severity: 'problem', present: there, voters: lacking.length }];
+  if (votersWithoutQuorum === undefined) return [];
+  const presentCount = votersWithoutQuorum.filter((id) => present.has(id)).length;
+  return [{ type: 'noMajority', severity: 'problem', present: presentCount, voters: votersWithoutQuorum.length }];
 }
 
-function judgeMembership(detail: ShardDetail | undefined): readonly ShardFinding[] {
+function checkMembership(detail: ShardDetail | undefined): readonly ShardFinding[] {
   if (detail === undefined) return [];
   const { voters, outgoing, learners, transferringTo } = detail;
-  const members = (ids: readonly ReplicaId[]): readonly Member[] => ids.map((id) => memberOf(id, detail));
-  const found: ShardFinding[] = [];
+  const members = (ids: readonly ReplicaId[]): readonly ReplicaMember[] => ids.map((id) => memberOf(id, detail));
+  const findings: ShardFinding[] = [];
   if (outgoing.length > 0) {
     const coming = members(voters.filter((id) => !outgoing.includes(id)));
     const going = members(outgoing.filter((id) => !voters.includes(id)));
-    found.push({ type: 'joint', severity: 'notice', coming, going });
+    findings.push({ type: 'joint', severity: 'notice', coming, going });
   }
-  for (const member of members(learners)) found.push({ type: 'learner', severity: 'notice', member });
-  if (transferringTo !== 0) found.push({ type: 'handOver', severity: 'notice', to: memberOf(transferringTo, detail) });
-  return found;
+  for (const member of members(learners)) findings.push({ type: 'learner', severity: 'notice', member });
+  if (transferringTo !== 0)
+    findings.push({ type: 'handOver', severity: 'notice', to: memberOf(transferringTo, detail) });
+  return findings;
 }
 
-function judgeReplica(
-  { nodeId: node, state, replica }: SeenReplica,
+function checkReplica(
+  { nodeId: node, state, replica }: ShardReplicaReport,
   leader: ShardStatus | undefined,
 ): readonly ShardFinding[] {
   if (state === 'down') return [{ type: 'nodeDown', severity: 'warning', node }];
@@ -83,30 +84,30 @@ function judgeReplica(
   if (replica === undefined) return [{ type: 'noReplica', severity: 'warning', node }];
   const { role, damage, term, leaderNode, commitIndex, appliedIndex } = replica;
   if (role === 'damaged') return [{ type: 'replicaDamaged', severity: 'warning', node, damage }];
-  const found: ShardFinding[] = [];
-  if (damage !== null) found.push({ type: 'stateDamaged', severity: 'problem', node, damage });
+  const findings: ShardFinding[] = [];
+  if (damage !== null) findings.push({ type: 'stateDamaged', severity: 'problem', node, damage });
   const entries = commitIndex - appliedIndex;
-  if (entries > usualLagEntries) found.push({ type: 'applyingLate', severity: 'warning', node, entries });
-  if (leader === undefined || role === 'leader') return found;
-  if (term > leader.term) found.push({ type: 'election', severity: 'notice', node, term, leaderTerm: leader.term });
-  else if (leaderNode === null) found.push({ type: 'leaderUnknown', severity: 'warning', node });
-  return found;
+  if (entries > normalLagEntries) findings.push({ type: 'applyingLate', severity: 'warning', node, entries });
+  if (leader === undefined || role === 'leader') return findings;
+  if (term > leader.term) findings.push({ type: 'election', severity: 'notice', node, term, leaderTerm: leader.term });
+  else if (leaderNode === null) findings.push({ type: 'leaderUnknown', severity: 'warning', node });
+  return findings;
 }
 
-function judgeFollowers(
+function checkFollowers(
   { detail, lastIndex, isQuiet }: ShardStatus,
-  seen: readonly SeenReplica[],
+  reports: readonly ShardReplicaReport[],
 ): readonly ShardFinding[] {
-  const away = seen.filter(({ state }) => state !== 'up').map(({ nodeId }) => nodeId);
-  const judge = ({ replicaId, state, matchIndex, isActive }: FollowerStatus): readonly ShardFinding[] => {
+  const unreachableNodes = reports.filter(({ state }) => state !== 'up').map(({ nodeId }) => nodeId);
+  const checkFollower = ({ replicaId, state, matchIndex, isActive }: FollowerStatus): readonly ShardFinding[] => {
     const member = memberOf(replicaId, detail);
     if (state === 'snapshot') return [{ type: 'sentSnapshot', severity: 'notice', member }];
-    const entries = lastIndex - matchIndex > usualLagEntries ? lastIndex - matchIndex : 0;
-    const isAway = member.node !== undefined && away.includes(member.node);
-    if (!isActive && isQuiet !== true && !isAway) {
+    const entries = lastIndex - matchIndex > normalLagEntries ? lastIndex - matchIndex : 0;
+    const isUnreachable = member.node !== undefined && unreachableNodes.includes(member.node);
+    if (!isActive && isQuiet !== true && !isUnreachable) {
       return [{ type: 'followerDeaf', severity: 'warning', member, entries }];
     }
     return entries === 0 ? [] : [{ type: 'followerBehind', severity: 'warning', member, entries }];
   };
-  return (detail?.followers ?? []).flatMap(judge);
+  return (detail?.followers ?? []).flatMap(checkFollower);
 }

@@ -2,19 +2,22 @@
 import type { NodeStatus, StrayNode } from '../../protocol/wire/index.js';
 import type { StrayFinding } from './finding.js';
 
-type Reporter = { readonly status: Pick<NodeStatus, 'cluster' | 'strays'> | undefined };
+type StrayReport = { readonly status: Pick<NodeStatus, 'cluster' | 'strays'> | undefined };
 
-const dangerOf = ({ state, hasMajority }: StrayNode): number => (hasMajority ? 2 : 0) + (state === 'withdrawn' ? 0 : 1);
+const severityRankOf = ({ state, hasMajority }: StrayNode): number =>
+  (hasMajority ? 2 : 0) + (state === 'withdrawn' ? 0 : 1);
 
 /** Where the reports on a stray differ, the worst counts. */
-export function straysOf(nodes: readonly Reporter[]): readonly StrayNode[] {
-  const all = nodes.flatMap(({ status }) => status?.strays ?? []).sort((one, other) => dangerOf(one) - dangerOf(other));
-  const worst = new Map(all.map((stray) => [`${stray.clusterId} ${stray.node}`, stray]));
-  return [...worst].sort(([one], [other]) => (one < other ? -1 : 1)).map(([, stray]) => stray);
+export function straysOf(nodes: readonly StrayReport[]): readonly StrayNode[] {
+  const reportedStrays = nodes
+    .flatMap(({ status }) => status?.strays ?? [])
+    .sort((a, b) => severityRankOf(a) - severityRankOf(b));
+  const worstByNode = new Map(reportedStrays.map((stray) => [`${stray.clusterId} ${stray.node}`, stray]));
+  return [...worstByNode].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, stray]) => stray);
 }
 
 /** Returns one finding for each cluster and state. */
-export function judgeStrays(nodes: readonly Reporter[]): readonly StrayFinding[] {
+export function checkStrays(nodes: readonly StrayReport[]): readonly StrayFinding[] {
   const cluster = nodes.find(({ status }) => status !== undefined)?.status?.cluster ?? '';
   const findings = new Map<string, StrayFinding>();
   for (const stray of straysOf(nodes)) {

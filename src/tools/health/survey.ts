@@ -14,19 +14,19 @@ import type { ShardStatus } from '../../protocol/wire/index.js';
 export type { NodeState, SurveyedNode };
 
 /** The maximum wait for a response. A healthy node is faster, and a listing should not wait for unhealthy ones. */
-const maxAnswerMs = 2000;
+const maxResponseMs = 2000;
 /** Longer than a leader transfer takes. */
-const transferMs = 300;
+const leaderTransferMs = 300;
 const maxSurveys = 3;
 
-async function surveyedNode(
+async function surveyNode(
   client: RingraftClient,
   id: NodeId,
   timeoutMs: number,
   shardId: number | undefined,
 ): Promise<SurveyedNode> {
   try {
-    return { id, state: 'up', status: await client.nodeStatus(id, Math.min(maxAnswerMs, timeoutMs), shardId) };
+    return { id, state: 'up', status: await client.nodeStatus(id, Math.min(maxResponseMs, timeoutMs), shardId) };
   } catch (error) {
     if (isRingraftError(error, 'UNREACHABLE')) return { id, state: 'down', status: undefined };
     if (isRingraftError(error, 'TIMEOUT')) return { id, state: 'silent', status: undefined };
@@ -40,7 +40,7 @@ export const survey = (
   ids: readonly NodeId[],
   timeoutMs: number,
   shardId?: number,
-): Promise<readonly SurveyedNode[]> => Promise.all(ids.map((id) => surveyedNode(client, id, timeoutMs, shardId)));
+): Promise<readonly SurveyedNode[]> => Promise.all(ids.map((id) => surveyNode(client, id, timeoutMs, shardId)));
 
 /** Surveys all nodes of the current map. It needs no manager. */
 export async function fetchHealth(client: RingraftClient, timeoutMs: number): Promise<ClusterHealth> {
@@ -49,10 +49,10 @@ export async function fetchHealth(client: RingraftClient, timeoutMs: number): Pr
   return new ClusterHealth(map, await survey(client, ids, timeoutMs));
 }
 
-const briefReasons: readonly ReplicaReason['type'][] = ['leaderUnknown', 'missing', 'cutOff'];
+const transientReasons: readonly ReplicaReason['type'][] = ['leaderUnknown', 'missing', 'cutOff'];
 
 const mayBeChanging = ({ state, excluded }: ShardHealth): boolean =>
-  state === 'noLeader' || (state === 'works' && excluded.some(({ reason }) => briefReasons.includes(reason.type)));
+  state === 'noLeader' || (state === 'works' && excluded.some(({ reason }) => transientReasons.includes(reason.type)));
 
 /**
  * Like `fetchHealth`, for a caller that does not poll. The reports disagree for a moment during a leader transfer or a
@@ -65,11 +65,11 @@ export async function fetchConfirmedHealth(
 ): Promise<ClusterHealth> {
   let health = await fetchHealth(client, timeoutMs);
   for (let surveys = 1; surveys < maxSurveys && health.allShards.some(mayBeChanging); surveys++) {
-    await pause(clock, transferMs);
+    await pause(clock, leaderTransferMs);
     const { map } = await client.map(timeoutMs);
-    const silent = health.nodes.filter(({ state }) => state === 'silent');
+    const silentNodes = health.nodes.filter(({ state }) => state === 'silent');
     const nodes = map.nodes.map(
-      ({ id }) => silent.find((node) => node.id === id) ?? surveyedNode(client, id, timeoutMs, undefined),
+      ({ id }) => silentNodes.find((node) => node.id === id) ?? surveyNode(client, id, timeoutMs, undefined),
     );
     health = new ClusterHealth(map, await Promise.all(nodes));
   }
@@ -84,6 +84,6 @@ export const leaderAmong = (replicas: readonly ShardStatus[]): ShardStatus | und
   replicas
     .filter(({ role }) => role === 'leader')
     .reduce<ShardStatus | undefined>(
-      (best, each) => (best === undefined || each.term > best.term ? each : best),
+      (best, replica) => (best === undefined || replica.term > best.term ? replica : best),
       undefined,
     );

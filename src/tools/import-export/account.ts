@@ -4,9 +4,9 @@
  * Invariant: if the import ran to its end, read = stored + replaced + put aside + present + expired + left out.
  */
 import { assert } from '../../base/index.js';
-import { counted, formatCount } from '../../base/text/index.js';
+import { formatCount, pluralize } from '../../base/text/index.js';
 
-export type Outcomes = {
+export type RowOutcomes = {
   /** Rows whose value is the final value of a key: one row per key. */
   readonly stored: number;
   /** Rows superseded by a later row with the same key. */
@@ -18,7 +18,7 @@ export type Outcomes = {
   readonly expired: number;
 };
 
-export type Balance = Outcomes & {
+export type RowBalance = RowOutcomes & {
   readonly read: number;
   /** Rows that were excluded on purpose, by reason. */
   readonly leftOut: Readonly<Record<string, number>>;
@@ -29,7 +29,7 @@ export type Balance = Outcomes & {
 /**
  * Counts rows as they are read, separately from the importer, so that a row lost between the two breaks the invariant.
  */
-export class Account {
+export class RowLedger {
   private read = 0;
   private readonly leftOut = new Map<string, number>();
 
@@ -37,21 +37,24 @@ export class Account {
     return this.read === 0;
   }
 
-  countRead(rows: number): void {
+  recordRead(rows: number): void {
     this.read += rows;
   }
 
   /** Records excluded rows. They must already have been counted as read. */
-  leaveOut(reason: string, rows: number): void {
+  recordSkipped(reason: string, rows: number): void {
     this.leftOut.set(reason, (this.leftOut.get(reason) ?? 0) + rows);
   }
 
-  balance(outcomes: Outcomes, isFinished: boolean): Balance {
+  balance(outcomes: RowOutcomes, isFinished: boolean): RowBalance {
     const { read } = this;
     const { stored, replaced, putAside, present, expired } = outcomes;
-    const known = [stored, replaced, putAside, present, expired, ...this.leftOut.values()];
-    const unfinished = known.reduce((rest, rows) => rest - rows, read);
-    assert(isFinished ? unfinished === 0 : unfinished >= 0, () => `${read} rows were read, with the outcomes ${known}`);
+    const outcomeCounts = [stored, replaced, putAside, present, expired, ...this.leftOut.values()];
+    const unfinished = outcomeCounts.reduce((remaining, rows) => remaining - rows, read);
+    assert(
+      isFinished ? unfinished === 0 : unfinished >= 0,
+      () => `${read} rows were read, with the outcomes ${outcomeCounts}`,
+    );
     return {
       read,
       stored,
@@ -65,14 +68,14 @@ export class Account {
   }
 }
 
-/** Formats the summary line. A dry run passes "to store" as `storedWord`. */
-export function balanceText(balance: Balance, storedWord = 'stored'): string {
-  const always = [
-    [balance.stored, storedWord],
+/** Formats the summary line. A dry run passes "to store" as `storedLabel`. */
+export function balanceText(balance: RowBalance, storedLabel = 'stored'): string {
+  const requiredCounts = [
+    [balance.stored, storedLabel],
     [balance.replaced, 'replaced by a later row'],
     [balance.putAside, 'rejected'],
   ] as const;
-  const others = [
+  const optionalCounts = [
     [balance.present, 'already present'],
     [balance.expired, 'expired'],
     ...Object.entries(balance.leftOut).map(
@@ -80,8 +83,8 @@ export function balanceText(balance: Balance, storedWord = 'stored'): string {
     ),
     [balance.unfinished, 'not confirmed'],
   ] as const;
-  const parts = [...always, ...others.filter(([rows]) => rows > 0)].map(
-    ([rows, what]) => `${formatCount(rows)} ${what}`,
+  const phrases = [...requiredCounts, ...optionalCounts.filter(([rows]) => rows > 0)].map(
+    ([rows, label]) => `${formatCount(rows)} ${label}`,
   );
-  return `read ${counted(balance.read, 'row')}: ${parts.join(', ')}`;
+  return `read ${pluralize(balance.read, 'row')}: ${phrases.join(', ')}`;
 }

@@ -7,10 +7,10 @@ import { realpath, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { createGzip } from 'node:zlib';
 import { messageOf, RingraftError, syncDirectory } from '../../base/index.js';
-import { guardOfPath, write } from '../terminal/index.js';
-import { isPackedName } from './file-name.js';
+import { escaperForPath, write } from '../terminal/index.js';
+import { hasGzipExtension } from './file-name.js';
 
-export type Output = {
+export type FileOutput = {
   write(text: string): Promise<void>;
   /** Completes the file, and resolves once it is durable. */
   finish(): Promise<void>;
@@ -18,63 +18,64 @@ export type Output = {
   abandon(): Promise<void>;
 };
 
-const cannotWrite = (path: string, cause: unknown): RingraftError =>
+const writeError = (path: string, cause: unknown): RingraftError =>
   new RingraftError('BAD_REQUEST', `cannot write ${path}: ${messageOf(cause)}`, { cause });
 
 /** The output is gzipped if `path` ends in `.gz`. */
-export async function openAtomicFile(path: string): Promise<Output> {
-  if (path === '') throw cannotWrite('the file', new Error('its name is empty'));
+export async function openAtomicFile(path: string): Promise<FileOutput> {
+  if (path === '') throw writeError('the file', new Error('its name is empty'));
   // For a symbolic link, the target is replaced, not the link.
   const target = await realpath(path).catch(() => path);
-  const before = await stat(target).catch(() => undefined);
-  if (before?.isDirectory() === true) throw cannotWrite(path, new Error('it is a directory'));
+  const existingStats = await stat(target).catch(() => undefined);
+  if (existingStats?.isDirectory() === true) throw writeError(path, new Error('it is a directory'));
   // A pipe or device has no earlier content to protect, so it is written directly.
-  if (before !== undefined && !before.isFile()) return streamOutput(path, createWriteStream(target), noEnd);
-  const partial = join(dirname(target), `.${basename(target)}.${process.pid}.partial`);
-  const file = createWriteStream(partial, { mode: before?.mode ?? 0o666, flush: true });
+  if (existingStats !== undefined && !existingStats.isFile())
+    return streamOutput(path, createWriteStream(target), noFinalizer);
+  const tempPath = join(dirname(target), `.${basename(target)}.${process.pid}.partial`);
+  const file = createWriteStream(tempPath, { mode: existingStats?.mode ?? 0o666, flush: true });
   return streamOutput(path, file, {
-    async keep() {
-      await rename(partial, target);
+    async commit() {
+      await rename(tempPath, target);
       await syncDirectory(dirname(target));
     },
-    remove: () => rm(partial, { force: true }),
+    remove: () => rm(tempPath, { force: true }),
   });
 }
 
-type End = { keep(): Promise<void>; remove(): Promise<void> };
-const noEnd: End = { keep: async () => {}, remove: async () => {} };
+type Finalizer = { commit(): Promise<void>; remove(): Promise<void> };
+const noFinalizer: Finalizer = { commit: async () => {}, remove: async () => {} };
 
-function streamOutput(path: string, file: WriteStream, end: End): Output {
+function streamOutput(path: string, file: WriteStream, finalizer: Finalizer): FileOutput {
   let failure: { readonly cause: unknown } | undefined;
   const fail = (cause: unknown): void => {
     failure ??= { cause };
   };
   const closed = new Promise<void>((resolve) => file.on('error', fail).once('close', resolve));
-  const packer = isPackedName(path) ? createGzip() : undefined;
-  packer?.on('error', fail).pipe(file);
-  const target = packer ?? file;
-  const guard = guardOfPath(path);
-  const check = (): void => {
-    if (failure !== undefined) throw cannotWrite(path, failure.cause);
+  const gzip = hasGzipExtension(path) ? createGzip() : undefined;
+  gzip?.on('error', fail).pipe(file);
+  const target = gzip ?? file;
+  const escapeText = escaperForPath(path);
+  const throwIfFailed = (): void => {
+    if (failure !== undefined) throw writeError(path, failure.cause);
   };
   return {
     async write(text) {
-      check();
+      throwIfFailed();
       // A failed stream never drains, but it does close.
-      await Promise.race([write(target, guard(text)), closed]);
-      check();
+      await Promise.race([write(target, escapeText(text)), closed]);
+      throwIfFailed();
     },
     async finish() {
       target.end();
       await closed;
-      check();
-      await end.keep().catch(fail);
-      check();
+      throwIfFailed();
+      await finalizer.commit().catch(fail);
+      throwIfFailed();
     },
     async abandon() {
       file.destroy();
       await closed;
-      await end.remove();
+      await finalizer.remove();
     },
   };
 }

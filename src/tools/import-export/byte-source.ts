@@ -7,7 +7,7 @@ export class ByteSource {
   /** The checksum of all bytes consumed so far. */
   readonly checksum = new Crc64();
   private buffer: Buffer = emptyBytes;
-  private at = 0;
+  private offset = 0;
   private readonly chunks: AsyncIterator<Buffer>;
 
   constructor(chunks: Chunks) {
@@ -15,30 +15,30 @@ export class ByteSource {
   }
 
   /** Returns a view into the read buffer. Later reads do not overwrite it. */
-  async take(count: number): Promise<Buffer> {
-    if (this.buffer.length - this.at < count) await this.need(count);
-    const bytes = this.buffer.subarray(this.at, this.at + count);
-    this.at += count;
+  async read(count: number): Promise<Buffer> {
+    if (this.buffer.length - this.offset < count) await this.requireBytes(count);
+    const bytes = this.buffer.subarray(this.offset, this.offset + count);
+    this.offset += count;
     this.checksum.add(bytes);
     return bytes;
   }
 
   /** Returns fewer than `count` bytes only at the end of the stream. */
-  async takeUpTo(count: number): Promise<Buffer> {
-    if (this.buffer.length - this.at < count) await this.more(count);
-    return this.take(Math.min(count, this.buffer.length - this.at));
+  async readUpTo(count: number): Promise<Buffer> {
+    if (this.buffer.length - this.offset < count) await this.fill(count);
+    return this.read(Math.min(count, this.buffer.length - this.offset));
   }
 
-  async byte(): Promise<number> {
-    return (await this.take(1))[0] as number;
+  async readByte(): Promise<number> {
+    return (await this.read(1))[0] as number;
   }
 
   async skip(count: number): Promise<void> {
-    for (let left = count; left > 0; ) {
-      if (this.at === this.buffer.length) await this.need(1);
-      const some = Math.min(left, this.buffer.length - this.at);
-      await this.take(some);
-      left -= some;
+    for (let remainingBytes = count; remainingBytes > 0; ) {
+      if (this.offset === this.buffer.length) await this.requireBytes(1);
+      const stepBytes = Math.min(remainingBytes, this.buffer.length - this.offset);
+      await this.read(stepBytes);
+      remainingBytes -= stepBytes;
     }
   }
 
@@ -46,23 +46,23 @@ export class ByteSource {
     await this.chunks.return?.();
   }
 
-  private async need(count: number): Promise<void> {
-    await this.more(count);
+  private async requireBytes(count: number): Promise<void> {
+    await this.fill(count);
     if (this.buffer.length < count)
       throw new RingraftError('BAD_REQUEST', 'the file is truncated. Copy or create it again');
   }
 
   /** Collects chunks until there are `count` bytes or the stream ends, so that a long value is copied only once. */
-  private async more(count: number): Promise<void> {
-    const pieces = [this.buffer.subarray(this.at)];
-    let bytes = (pieces[0] as Buffer).length;
+  private async fill(count: number): Promise<void> {
+    const buffers = [this.buffer.subarray(this.offset)];
+    let bytes = (buffers[0] as Buffer).length;
     while (bytes < count) {
       const next = await this.chunks.next();
       if (next.done === true) break;
-      pieces.push(next.value);
+      buffers.push(next.value);
       bytes += next.value.length;
     }
-    this.buffer = Buffer.concat(pieces);
-    this.at = 0;
+    this.buffer = Buffer.concat(buffers);
+    this.offset = 0;
   }
 }

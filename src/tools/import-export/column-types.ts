@@ -7,7 +7,7 @@
  * 3. Detection chooses `number` only if no cell of the column may be a code, such as `007`, `+47`, `1e5` or a long id.
  */
 import { RingraftError } from '../../base/index.js';
-import { atLine, detached, quoted } from './record.js';
+import { detachString, errorAtLine, quoted } from './record.js';
 
 const columnTypes = ['number', 'boolean', 'string'] as const;
 export type ColumnType = (typeof columnTypes)[number];
@@ -26,7 +26,7 @@ export function parseTypes(items: readonly string[]): RequestedTypes {
     .filter((item) => !isAuto(item))
     .map((item) => {
       const [, column, name] = /^(.+):\s*(\w+)\s*$/s.exec(item) ?? [];
-      const type = columnTypes.find((each) => each === (name === 'text' ? 'string' : name));
+      const type = columnTypes.find((columnType) => columnType === (name === 'text' ? 'string' : name));
       if (column !== undefined && type !== undefined) return [column, type] as const;
       const rule = 'auto, or COLUMN:TYPE with the type number, boolean or string, as in --types auto,zip:string';
       throw new RingraftError('BAD_REQUEST', `invalid --types ${JSON.stringify(item)}: each item must be ${rule}`);
@@ -34,13 +34,13 @@ export function parseTypes(items: readonly string[]): RequestedTypes {
   return { isAuto: items.some(isAuto), byColumn };
 }
 
-const numberParts = /^([+-]?)(?=[.,]?\d)(\d*)(?:([.,])(\d+))?([eE][+-]?\d+)?$/;
+const numberPattern = /^([+-]?)(?=[.,]?\d)(\d*)(?:([.,])(\d+))?([eE][+-]?\d+)?$/;
 
 /** Returns the cell as a JSON number, or undefined if it is none. */
 function numberIn(cell: string, decimalMark: string): string | undefined {
-  const [, sign, whole, mark = decimalMark, fraction, exponent = ''] = numberParts.exec(cell) ?? [];
-  if (whole === undefined || mark !== decimalMark) return undefined;
-  const digits = `${whole.replace(/^0+/, '') || '0'}${fraction === undefined ? '' : `.${fraction}`}`;
+  const [, sign, integerDigits, mark = decimalMark, fraction, exponent = ''] = numberPattern.exec(cell) ?? [];
+  if (integerDigits === undefined || mark !== decimalMark) return undefined;
+  const digits = `${integerDigits.replace(/^0+/, '') || '0'}${fraction === undefined ? '' : `.${fraction}`}`;
   const number = `${sign === '-' ? '-' : ''}${digits}${exponent}`;
   return Number.isFinite(Number(number)) ? number : undefined;
 }
@@ -51,7 +51,7 @@ function booleanIn(cell: string): string | undefined {
 }
 
 /** What databases and statistics programs write for a missing value. */
-const missingValue = /^(NA|N\/A|#N\/A|NaN|NULL|\\N)$/i;
+const missingValuePattern = /^(NA|N\/A|#N\/A|NaN|NULL|\\N)$/i;
 
 export type TypedCell = { readonly column: string; readonly cell: string | null; readonly line: number };
 
@@ -59,21 +59,21 @@ export type TypedCell = { readonly column: string; readonly cell: string | null;
 export function cellAsJson({ column, cell, line }: TypedCell, type: ColumnType, hasDecimalComma: boolean): string {
   if (type === 'string' || cell === null) return JSON.stringify(cell);
   const text = cell.trim();
-  if (text === '' || missingValue.test(text)) return 'null';
+  if (text === '' || missingValuePattern.test(text)) return 'null';
   const json = type === 'boolean' ? booleanIn(text) : numberIn(text, hasDecimalComma ? ',' : '.');
   if (json !== undefined) return json;
   const needsComma = type === 'number' && numberIn(text, ',') !== undefined;
   const fix = needsComma
     ? 'If the comma is a decimal comma, add --decimal-comma'
     : 'Correct the cell, or give the column the type string';
-  throw atLine(line, `${quoted(cell)} in column ${quoted(column)} is not a ${type}. ${fix}`);
+  throw errorAtLine(line, `${quoted(cell)} in column ${quoted(column)} is not a ${type}. ${fix}`);
 }
 
 /** A 64-bit float holds this many decimal digits exactly. */
 const maxExactDigits = 15;
 
 /** Returns why a cell that can be read as a number may be a code, or would lose digits in an index. */
-function doubtAbout(cell: string, json: string): string | undefined {
+function notNumberReason(cell: string, json: string): string | undefined {
   if (cell.startsWith('+')) return 'begins with +';
   if (/^-?0\d/.test(cell)) return 'has a leading zero';
   if (/e/i.test(cell)) return 'may be a code';
@@ -84,17 +84,17 @@ function doubtAbout(cell: string, json: string): string | undefined {
 
 /** Examines the cells of one column. */
 export class ColumnSurvey {
-  private numbers = 0;
-  private booleans = 0;
-  private others = 0;
+  private numberCount = 0;
+  private booleanCount = 0;
+  private otherCount = 0;
   /** The first cell that the type `number` would refuse. */
   private textCell: string | undefined;
   /** The first cell such as `NA`. */
   private missingCell: string | undefined;
   /** The first number that may be a code, with the reason. */
-  private obstacle: string | undefined;
+  private suspectNumber: string | undefined;
   /** What the type `number` would drop from the cells. */
-  readonly losses = new Set<string>();
+  readonly lostFormatting = new Set<string>();
   /** The first cell such as `1.10`. It is a price if all cells have as many decimals, and may otherwise be a version. */
   private paddedCell: string | undefined;
   private decimals: number | undefined;
@@ -113,29 +113,29 @@ export class ColumnSurvey {
   add(cell: string | null | undefined, line: number): void {
     const text = cell?.trim() ?? '';
     if (text === '') return;
-    const where = (): string => detached(`${quoted(text)} in line ${line}`);
+    const describeCell = (): string => detachString(`${quoted(text)} in line ${line}`);
     const json = numberIn(text, this.decimalMark);
-    if (json === undefined && missingValue.test(text)) {
-      this.missingCell ??= where();
+    if (json === undefined && missingValuePattern.test(text)) {
+      this.missingCell ??= describeCell();
       return;
     }
     if (json === undefined) {
-      if (/^(true|false)$/i.test(text)) this.booleans++;
-      else this.others++;
-      this.textCell ??= where();
+      if (/^(true|false)$/i.test(text)) this.booleanCount++;
+      else this.otherCount++;
+      this.textCell ??= describeCell();
       return;
     }
-    this.numbers++;
-    if (text.startsWith('+')) this.losses.add('plus signs');
-    if (/^[+-]?0\d/.test(text)) this.losses.add('leading zeros');
-    const doubt = this.obstacle === undefined ? doubtAbout(text, json) : undefined;
-    if (doubt !== undefined) this.obstacle = `${where()} ${doubt}`;
+    this.numberCount++;
+    if (text.startsWith('+')) this.lostFormatting.add('plus signs');
+    if (/^[+-]?0\d/.test(text)) this.lostFormatting.add('leading zeros');
+    const suspectReason = this.suspectNumber === undefined ? notNumberReason(text, json) : undefined;
+    if (suspectReason !== undefined) this.suspectNumber = `${describeCell()} ${suspectReason}`;
     const fraction = json.split('.')[1];
     if (fraction === undefined) return;
     this.decimals ??= fraction.length;
     this.hasMixedDecimals ||= this.decimals !== fraction.length;
-    if (fraction.length > 1 && fraction.endsWith('0')) this.paddedCell ??= where();
-    if (/^-?[1-9]\d{0,2}\.\d{3}$/.test(json)) this.groupedCell ??= where();
+    if (fraction.length > 1 && fraction.endsWith('0')) this.paddedCell ??= describeCell();
+    if (/^-?[1-9]\d{0,2}\.\d{3}$/.test(json)) this.groupedCell ??= describeCell();
     else this.hasClearDecimals = true;
   }
 
@@ -150,19 +150,19 @@ export class ColumnSurvey {
 
   /** The type if cells such as `NA` are missing values, as they are in a column that `--types` names. */
   get typeWithNulls(): ColumnType {
-    if (this.numbers > 0) return this.doubt === undefined ? 'number' : 'string';
-    return this.booleans > 0 && this.others === 0 ? 'boolean' : 'string';
+    if (this.numberCount > 0) return this.suspectReason === undefined ? 'number' : 'string';
+    return this.booleanCount > 0 && this.otherCount === 0 ? 'boolean' : 'string';
   }
 
   /** Why the column is no number column, if at least half of its cells are numbers. */
   get reasonForText(): string | undefined {
-    if (this.numbers === 0 || this.numbers < this.booleans + this.others) return undefined;
-    return this.doubt ?? (this.missingCell && `${this.missingCell} is not a number`);
+    if (this.numberCount === 0 || this.numberCount < this.booleanCount + this.otherCount) return undefined;
+    return this.suspectReason ?? (this.missingCell && `${this.missingCell} is not a number`);
   }
 
-  private get doubt(): string | undefined {
+  private get suspectReason(): string | undefined {
     if (this.textCell !== undefined) return `${this.textCell} is not a number`;
-    if (this.obstacle !== undefined) return this.obstacle;
+    if (this.suspectNumber !== undefined) return this.suspectNumber;
     if (this.paddedCell !== undefined && (this.hasMixedDecimals || /version|release|^ver$/i.test(this.name))) {
       return `${this.paddedCell} may be a version`;
     }

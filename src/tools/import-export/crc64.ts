@@ -15,10 +15,10 @@ export class Crc64 {
 
   add(bytes: Uint8Array): void {
     let [upper, lower] = [this.high, this.low];
-    for (let at = 0; at < bytes.length; at++) {
-      const place = (lower ^ (bytes[at] as number)) & 0xff;
-      lower = ((lower >>> 8) | (upper << 24)) ^ (low[place] as number);
-      upper = (upper >>> 8) ^ (high[place] as number);
+    for (let index = 0; index < bytes.length; index++) {
+      const tableIndex = (lower ^ (bytes[index] as number)) & 0xff;
+      lower = ((lower >>> 8) | (upper << 24)) ^ (low[tableIndex] as number);
+      upper = (upper >>> 8) ^ (high[tableIndex] as number);
     }
     this.high = upper;
     this.low = lower;

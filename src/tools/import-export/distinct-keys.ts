@@ -17,7 +17,7 @@ const defaultMaxHashes = 1024 * 1024;
 type Run = { from: number; readonly to: number };
 
 /** Sorts and removes duplicates in place, and returns the part of the array that holds the result. */
-function distinct(hashes: BigUint64Array): BigUint64Array {
+function sortUnique(hashes: BigUint64Array): BigUint64Array {
   hashes.sort();
   let count = 0;
   for (const hash of hashes) {
@@ -35,7 +35,7 @@ export class DistinctKeys {
   private length = 0;
   private file: number | undefined;
   private readonly runs: Run[] = [];
-  private unwritten = 0;
+  private unspilledCount = 0;
 
   private constructor(
     private readonly hashes: BigUint64Array,
@@ -54,10 +54,10 @@ export class DistinctKeys {
 
   /** Returns the number of distinct keys. Call it once, after the last key. */
   count(): number {
-    if (this.file === undefined) return this.unwritten + distinct(this.hashes.subarray(0, this.length)).length;
+    if (this.file === undefined) return this.unspilledCount + sortUnique(this.hashes.subarray(0, this.length)).length;
     this.spill();
-    let count = this.unwritten;
-    while (this.runs.some(({ from, to }) => from < to)) count += this.mergeSome(this.file);
+    let count = this.unspilledCount;
+    while (this.runs.some(({ from, to }) => from < to)) count += this.mergeStep(this.file);
     return count;
   }
 
@@ -67,11 +67,11 @@ export class DistinctKeys {
   }
 
   private spill(): void {
-    const run = distinct(this.hashes.subarray(0, this.length));
+    const run = sortUnique(this.hashes.subarray(0, this.length));
     this.length = 0;
     if (this.failure === undefined) {
       try {
-        this.file ??= this.openNameless();
+        this.file ??= this.openUnlinkedFile();
         writeFileSync(this.file, bytesOf(run));
         const from = this.runs.at(-1)?.to ?? 0;
         this.runs.push({ from, to: from + run.length });
@@ -80,11 +80,11 @@ export class DistinctKeys {
         this.failure = messageOf(error);
       }
     }
-    this.unwritten += run.length;
+    this.unspilledCount += run.length;
   }
 
   /** Opens a temporary file and unlinks it, so that its space is freed even if the process is killed. */
-  private openNameless(): number {
+  private openUnlinkedFile(): number {
     const directory = mkdtempSync(join(this.directory, 'kvctl-import-'));
     try {
       return openSync(join(directory, 'hashes'), 'w+', 0o600);
@@ -97,24 +97,27 @@ export class DistinctKeys {
    * One merge step. Reads the next block of each run, and counts the distinct hashes up to the smallest of the blocks'
    * last hashes. The unread part of every run has only larger hashes.
    */
-  private mergeSome(file: number): number {
+  private mergeStep(file: number): number {
     const runs = this.runs.filter(({ from, to }) => from < to);
-    const share = Math.floor(this.hashes.length / runs.length);
-    assert(share > 0, 'more runs than hashes in memory');
-    const fronts = runs.map((run, at) => {
-      const front = this.hashes.subarray(at * share, at * share + Math.min(share, run.to - run.from));
-      const read = readSync(file, bytesOf(front), 0, front.byteLength, run.from * hashBytes);
-      assert(read === front.byteLength, 'the file of hashes is shorter than what was written');
-      return { run, front };
+    const hashesPerRun = Math.floor(this.hashes.length / runs.length);
+    assert(hashesPerRun > 0, 'more runs than hashes in memory');
+    const blocks = runs.map((run, index) => {
+      const block = this.hashes.subarray(
+        index * hashesPerRun,
+        index * hashesPerRun + Math.min(hashesPerRun, run.to - run.from),
+      );
+      const bytesRead = readSync(file, bytesOf(block), 0, block.byteLength, run.from * hashBytes);
+      assert(bytesRead === block.byteLength, 'the file of hashes is shorter than what was written');
+      return { run, block };
     });
-    const bound = fronts.map(({ front }) => front.at(-1) as bigint).reduce((a, b) => (a < b ? a : b));
+    const upperBound = blocks.map(({ block }) => block.at(-1) as bigint).reduce((a, b) => (a < b ? a : b));
     let length = 0;
-    for (const { run, front } of fronts) {
-      const taken = front.findLastIndex((hash) => hash <= bound) + 1;
-      this.hashes.set(front.subarray(0, taken), length);
-      length += taken;
-      run.from += taken;
+    for (const { run, block } of blocks) {
+      const mergedCount = block.findLastIndex((hash) => hash <= upperBound) + 1;
+      this.hashes.set(block.subarray(0, mergedCount), length);
+      length += mergedCount;
+      run.from += mergedCount;
     }
-    return distinct(this.hashes.subarray(0, length)).length;
+    return sortUnique(this.hashes.subarray(0, length)).length;
   }
 }

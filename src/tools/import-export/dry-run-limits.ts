@@ -1,7 +1,8 @@
 /** The refusals of a write that follow from its size, its TTL and the bucket's settings. They mirror the nodes' checks. */
 import { isOrderedKey, RingraftError } from '../../base/index.js';
-import { counted, formatCount } from '../../base/text/index.js';
+import { formatCount, pluralize } from '../../base/text/index.js';
 import {
+  defaultMaxValueBytes,
   largePayloadBytes,
   leaderlessEntryBytes,
   type MapBucket,
@@ -10,14 +11,13 @@ import {
   maxOrdinaryValueBytes,
   maxSiblings,
   maxTtlMs,
-  needsPayloadWords,
+  needsPayloadMessage,
   payloadForLeaderlessKey,
   payloadForValue,
-  usualValueBytes,
 } from '../../protocol/wire/index.js';
 
 /** A value or, in a leaderless bucket of sets or maps, a member or the value of a field. */
-export type Part = {
+export type WrittenValue = {
   readonly value: Buffer;
   readonly fieldBytes: number;
   readonly isMember: boolean;
@@ -25,14 +25,14 @@ export type Part = {
 };
 
 /** What a record writes to one key. */
-export type Write = {
+export type DryRunWrite = {
   readonly key: Buffer;
-  readonly parts: readonly Part[];
+  readonly parts: readonly WrittenValue[];
   readonly ifAbsent: boolean;
 };
 
 /** An undefined limit is unknown. */
-export type Limits = {
+export type DryRunLimits = {
   readonly bucket?: MapBucket | undefined;
   /** The `max_payload` of the NATS server. */
   readonly maxPayloadBytes?: number | undefined;
@@ -43,36 +43,42 @@ export type Limits = {
 /** No configuration allows a longer key. */
 const maxKeyBytes = 65_535;
 
-const invalid = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-const tooLarge = (what: string, bytes: number, limit: string): RingraftError =>
-  new RingraftError('TOO_LARGE', `the ${what} has ${counted(bytes, 'byte')}, ${limit}`);
+const tooLarge = (subject: string, bytes: number, limit: string): RingraftError =>
+  new RingraftError('TOO_LARGE', `the ${subject} has ${pluralize(bytes, 'byte')}, ${limit}`);
 
-const beyond = (limitBytes: number, source: string): string => `but ${source} is ${counted(limitBytes, 'byte')}`;
+const limitText = (limitBytes: number, source: string): string => `but ${source} is ${pluralize(limitBytes, 'byte')}`;
 
-function refusalOfValue(bytes: number, { bucket, maxPayloadBytes, configured }: Limits): RingraftError | undefined {
+function checkValueSize(
+  bytes: number,
+  { bucket, maxPayloadBytes, configured }: DryRunLimits,
+): RingraftError | undefined {
   const limits = [
     [bucket?.maxValueBytes || undefined, `the maximum of bucket ${bucket?.name} (--max-value)`],
     [configured?.maxValueBytes, "the nodes' maximum (limits.maxValueBytes)"],
     [maxLargeValueBytes, 'the maximum'],
   ] as const;
   for (const [limit, source] of limits) {
-    if (limit !== undefined && bytes > limit) return tooLarge('value', bytes, beyond(limit, source));
+    if (limit !== undefined && bytes > limit) return tooLarge('value', bytes, limitText(limit, source));
   }
   if (maxPayloadBytes === undefined || maxPayloadBytes >= largePayloadBytes) return undefined;
   const hasDefaultLimit = configured !== undefined && configured.maxValueBytes === undefined;
-  if (bytes <= (hasDefaultLimit ? usualValueBytes : maxOrdinaryValueBytes) && bytes < maxPayloadBytes) return undefined;
+  if (bytes <= (hasDefaultLimit ? defaultMaxValueBytes : maxOrdinaryValueBytes) && bytes < maxPayloadBytes)
+    return undefined;
   const neededBytes = Math.max(payloadForValue(bytes, bucket?.merging !== undefined), 2 * bytes);
-  return tooLarge('value', bytes, `which ${needsPayloadWords(neededBytes)}`);
+  return tooLarge('value', bytes, `which ${needsPayloadMessage(neededBytes)}`);
 }
 
-function refusalOfLeaderless({ parts, ifAbsent }: Write, limits: Limits): RingraftError | undefined {
+function checkLeaderlessWrite({ parts, ifAbsent }: DryRunWrite, limits: DryRunLimits): RingraftError | undefined {
   const { bucket, maxPayloadBytes = Number.POSITIVE_INFINITY } = limits;
   if (bucket?.merging === undefined) return undefined;
-  if (ifAbsent) return invalid(`--if-absent cannot be used with bucket ${bucket.name}, because it is leaderless`);
-  const field = parts.find(({ fieldBytes }) => fieldBytes > maxFieldBytes);
-  if (field !== undefined)
-    return invalid(`the name of a field has ${field.fieldBytes} bytes, ${beyond(maxFieldBytes, 'the maximum')}`);
+  if (ifAbsent) return badRequest(`--if-absent cannot be used with bucket ${bucket.name}, because it is leaderless`);
+  const oversizedField = parts.find(({ fieldBytes }) => fieldBytes > maxFieldBytes);
+  if (oversizedField !== undefined)
+    return badRequest(
+      `the name of a field has ${oversizedField.fieldBytes} bytes, ${limitText(maxFieldBytes, 'the maximum')}`,
+    );
   if (bucket.merging.kind === 'siblings' && parts.length > maxSiblings) {
     return new RingraftError(
       'CONFLICT',
@@ -86,21 +92,22 @@ function refusalOfLeaderless({ parts, ifAbsent }: Write, limits: Limits): Ringra
   );
   const neededBytes = payloadForLeaderlessKey(bytes);
   return neededBytes > maxPayloadBytes
-    ? tooLarge('leaderless key', bytes, `which ${needsPayloadWords(neededBytes)}`)
+    ? tooLarge('leaderless key', bytes, `which ${needsPayloadMessage(neededBytes)}`)
     : undefined;
 }
 
-export function refusalByLimits(write: Write, limits: Limits): RingraftError | undefined {
+export function checkLimits(write: DryRunWrite, limits: DryRunLimits): RingraftError | undefined {
   const { key, parts } = write;
   const { bucket } = limits;
   if (bucket?.mirror !== undefined && bucket.merging === undefined) {
-    return invalid(`bucket ${bucket.name} is a mirror, and accepts no writes before \`kvctl mirror promote\``);
+    return badRequest(`bucket ${bucket.name} is a mirror, and accepts no writes before \`kvctl mirror promote\``);
   }
-  if (key.length > maxKeyBytes) return tooLarge('key', key.length, beyond(maxKeyBytes, 'the highest possible limit'));
+  if (key.length > maxKeyBytes)
+    return tooLarge('key', key.length, limitText(maxKeyBytes, 'the highest possible limit'));
   if (bucket?.ringTag === undefined && isOrderedKey(key)) {
-    return invalid('the key begins with the bytes 7b ff fe fd fc, which are reserved');
+    return badRequest('the key begins with the bytes 7b ff fe fd fc, which are reserved');
   }
-  if (parts.some(({ ttlMs = 0 }) => ttlMs > maxTtlMs)) return invalid('the TTL must be at most ten years');
-  const longest = parts.reduce((bytes, { value }) => Math.max(bytes, value.length), 0);
-  return refusalOfValue(longest, limits) ?? refusalOfLeaderless(write, limits);
+  if (parts.some(({ ttlMs = 0 }) => ttlMs > maxTtlMs)) return badRequest('the TTL must be at most ten years');
+  const longestValueBytes = parts.reduce((bytes, { value }) => Math.max(bytes, value.length), 0);
+  return checkValueSize(longestValueBytes, limits) ?? checkLeaderlessWrite(write, limits);
 }

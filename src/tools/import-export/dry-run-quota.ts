@@ -1,14 +1,14 @@
 /** Follows how an import would fill a bucket's quota. Each shard enforces its own share of the quota. */
 import { RingraftError } from '../../base/index.js';
 import { formatBytes } from '../../base/text/index.js';
-import { type KeyClient, type RingRange, withSizes } from '../../client/core/index.js';
+import { type KeyClient, type RingRange, withSizesHook } from '../../client/core/index.js';
 import { ringHash, ringSize } from '../../protocol/ring/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 
-type Share = RingRange & { readonly maxBytes: number; usedBytes: number };
+type QuotaShare = RingRange & { readonly maxBytes: number; usedBytes: number };
 
 export class QuotaForecast {
-  private readonly shares: readonly Share[];
+  private readonly shares: readonly QuotaShare[];
 
   /** Without `shards`, the quota is checked as a whole. */
   constructor(
@@ -26,8 +26,8 @@ export class QuotaForecast {
   async measure(client: Pick<KeyClient, 'scan'>, timeoutMs: number): Promise<void> {
     if (this.bucket.evict !== undefined) return;
     // Only an administrator, who also knows the shards, gets sizes without values.
-    const sizes = this.shards === undefined ? {} : { keysOnly: true, [withSizes]: true };
-    for await (const { key, value, valueBytes } of client.scan(this.bucket.name, { ...sizes, timeoutMs })) {
+    const sizeOptions = this.shards === undefined ? {} : { keysOnly: true, [withSizesHook]: true };
+    for await (const { key, value, valueBytes } of client.scan(this.bucket.name, { ...sizeOptions, timeoutMs })) {
       this.shareOf(key).usedBytes += key.length + (valueBytes ?? value.length);
     }
   }
@@ -41,16 +41,17 @@ export class QuotaForecast {
       if (evict === undefined) share.usedBytes += addedBytes;
       return undefined;
     }
-    const ofShard = this.shares.length === 1 ? '' : `, of which the key's shard has ${formatBytes(share.maxBytes)}`;
-    const fix = `Raise it with \`kvctl bucket config ${name} --max-bytes SIZE\``;
+    const shardShareText =
+      this.shares.length === 1 ? '' : `, of which the key's shard has ${formatBytes(share.maxBytes)}`;
+    const advice = `Raise it with \`kvctl bucket config ${name} --max-bytes SIZE\``;
     return new RingraftError(
       'BUCKET_FULL',
-      `bucket ${name} would be full: its quota is ${formatBytes(maxBytes)}${ofShard}. ${fix}`,
+      `bucket ${name} would be full: its quota is ${formatBytes(maxBytes)}${shardShareText}. ${advice}`,
     );
   }
 
-  private shareOf(key: Buffer): Share {
+  private shareOf(key: Buffer): QuotaShare {
     const position = ringHash(key);
-    return this.shares.find(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd) as Share;
+    return this.shares.find(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd) as QuotaShare;
   }
 }

@@ -40,7 +40,7 @@ export class ExistingFile {
   }
 
   /** Returns undefined if the path has no content that could be lost. */
-  static async at(path: string): Promise<ExistingFile | undefined> {
+  static async find(path: string): Promise<ExistingFile | undefined> {
     const stats = await stat(path).catch(() => undefined);
     if (stats?.isFile() !== true || stats.size === 0 || isDescriptor(path)) return undefined;
     const stem = await access(dirname(path), constants.W_OK).then(
@@ -51,8 +51,8 @@ export class ExistingFile {
   }
 
   async isSameAs(path: string | undefined): Promise<boolean> {
-    const other = await stat(path ?? '').catch(() => undefined);
-    return other?.dev === this.stats.dev && other.ino === this.stats.ino;
+    const otherStats = await stat(path ?? '').catch(() => undefined);
+    return otherStats?.dev === this.stats.dev && otherStats.ino === this.stats.ino;
   }
 
   /**

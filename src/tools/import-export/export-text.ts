@@ -4,7 +4,7 @@
  * detect a truncated export.
  */
 import { isUtf8 } from 'node:buffer';
-import { type MemberExpiries, RingraftError, shownBytes } from '../../base/index.js';
+import { type MemberExpiries, RingraftError, toJsonBytes } from '../../base/index.js';
 import type { Encoding } from '../../base/text/index.js';
 import { exportMark } from './fields.js';
 import { isFormula } from './formulas.js';
@@ -42,18 +42,18 @@ export type ExportOptions = {
 };
 
 /** The position of a record in the export. `total`, the record count, is set only for the last record. */
-export type Place = { readonly isFirst: boolean; readonly total: number | undefined };
+export type RecordPosition = { readonly isFirst: boolean; readonly total: number | undefined };
 
-function markOf({ isFirst, total }: Place): string {
+function exportMarkerOf({ isFirst, total }: RecordPosition): string {
   if (total === undefined) return isFirst ? 'begin' : '';
   return isFirst ? `begin, end ${total}` : `end ${total}`;
 }
 
 /** The header row of a table. NDJSON has none. */
 export const headingOf = (options: ExportOptions): string =>
-  options.format === 'ndjson' ? '' : rowText(['key', 'value', 'encoding', ...moreColumns(options)], options.format);
+  options.format === 'ndjson' ? '' : rowText(['key', 'value', 'encoding', ...extraColumns(options)], options.format);
 
-const moreColumns = ({
+const extraColumns = ({
   withRevisions,
   withSiblings,
 }: Pick<ExportOptions, 'withRevisions' | 'withSiblings'>): readonly string[] => [
@@ -70,32 +70,32 @@ const moreColumns = ({
 export const exportHeadings: ReadonlySet<string> = new Set(
   [false, true].flatMap((withRevisions) =>
     [false, true].map((withSiblings) =>
-      ['key', 'value', 'encoding', ...moreColumns({ withRevisions, withSiblings })].join(),
+      ['key', 'value', 'encoding', ...extraColumns({ withRevisions, withSiblings })].join(),
     ),
   ),
 );
 
-const tabs = { delimiter: '\t', needsQuotes: /["\t\r\n]/ };
-const commas = { delimiter: ',', needsQuotes: /[",\r\n]/ };
+const tsvDialect = { delimiter: '\t', needsQuotes: /["\t\r\n]/ };
+const csvDialect = { delimiter: ',', needsQuotes: /[",\r\n]/ };
 
 /** Quotes as RFC 4180 does, and only where it is needed. */
 function rowText(cells: readonly string[], format: ExportFormat): string {
-  const { delimiter, needsQuotes } = format === 'tsv' ? tabs : commas;
+  const { delimiter, needsQuotes } = format === 'tsv' ? tsvDialect : csvDialect;
   return `${cells.map((cell) => (needsQuotes.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell)).join(delimiter)}\n`;
 }
 
-export const recordText = (record: ExportedRecord, place: Place, options: ExportOptions): string =>
-  options.format === 'ndjson' ? lineOf(record, place, options) : rowOf(record, place, options);
+export const recordText = (record: ExportedRecord, position: RecordPosition, options: ExportOptions): string =>
+  options.format === 'ndjson' ? lineOf(record, position, options) : rowOf(record, position, options);
 
 /** Anything but printable ASCII that JSON has as it is. */
-const needsCare = /[^ !#-[\]-~]/;
+const needsEscaping = /[^ !#-[\]-~]/;
 
 /** With the encoding `utf8`, bytes that are not valid UTF-8 go into `keyB64` or `valueB64`, as in the NATS API. */
 function jsonField(name: 'key' | 'value', bytes: Buffer, encoding: Encoding): string {
   if (encoding === 'hex') return `"${name}":"${bytes.toString('hex')}"`;
   if (encoding === 'utf8') {
     const text = bytes.toString();
-    if (!needsCare.test(text)) return `"${name}":"${text}"`;
+    if (!needsEscaping.test(text)) return `"${name}":"${text}"`;
     if (isUtf8(bytes)) return `"${name}":${JSON.stringify(text)}`;
   }
   return `"${name}B64":"${bytes.toString('base64')}"`;
@@ -106,24 +106,24 @@ export function sourceOf({ key, keyInFile = key, value, siblings, expiresAtMs, s
   // The `begin` marker is removed. Otherwise an import would refuse the rejects file as a truncated export.
   if (source !== undefined)
     return mark === 'begin' ? source.replace(/,"export":"begin"(?=\}$)|(?<=[,\t])begin$/, '') : source;
-  const more = JSON.stringify({ siblings: siblings?.map(shownBytes), expiresAtMs }).slice(1);
-  return `{${jsonField('key', keyInFile, 'utf8')},${jsonField('value', value, 'utf8')}${more === '}' ? '' : ','}${more}`;
+  const extraFields = JSON.stringify({ siblings: siblings?.map(toJsonBytes), expiresAtMs }).slice(1);
+  return `{${jsonField('key', keyInFile, 'utf8')},${jsonField('value', value, 'utf8')}${extraFields === '}' ? '' : ','}${extraFields}`;
 }
 
-function lineOf(record: ExportedRecord, place: Place, options: ExportOptions): string {
+function lineOf(record: ExportedRecord, position: RecordPosition, options: ExportOptions): string {
   const { key, value, siblings, revision } = record;
   const { keyEncoding, valueEncoding } = options;
   const expiresAtMs = record.memberExpiries ?? record.expiresAtMs;
-  const mark = markOf(place);
+  const mark = exportMarkerOf(position);
   let line = `{${jsonField('key', key, keyEncoding)},${jsonField('value', value, valueEncoding)}`;
   if (keyEncoding === 'hex' || valueEncoding === 'hex') line += `,"encoding":"${keyEncoding}/${valueEncoding}"`;
-  if (siblings !== undefined) line += `,"siblings":${JSON.stringify(siblings.map(shownBytes))}`;
+  if (siblings !== undefined) line += `,"siblings":${JSON.stringify(siblings.map(toJsonBytes))}`;
   if (expiresAtMs !== undefined) line += `,"expiresAtMs":${JSON.stringify(expiresAtMs)}`;
   if (options.withRevisions) line += `,"revision":${revision}`;
   return mark === '' ? `${line}}\n` : `${line},"${exportMark}":"${mark}"}\n`;
 }
 
-function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): string {
+function rowOf(record: ExportedRecord, position: RecordPosition, options: ExportOptions): string {
   const { key, value, siblings, revision, expiresAtMs, memberExpiries } = record;
   const { keyEncoding, valueEncoding, withRevisions, withSiblings, format } = options;
   if (siblings !== undefined && !withSiblings) {
@@ -132,20 +132,24 @@ function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): st
       "a key has siblings, but the table has no column for them because the bucket's settings could not be read. Run the export again",
     );
   }
-  const isPlain = keyEncoding === 'utf8' && valueEncoding === 'utf8';
-  const areTexts = isPlain && isUtf8(key) && isUtf8(value);
-  const isBinary = isPlain && !areTexts;
-  const [keyCell, ofKey] = cellOf(key, isBinary ? 'base64' : safe(key, keyEncoding), options);
-  const [valueCell, ofValue] = cellOf(value, isBinary ? 'base64' : safe(value, valueEncoding), options);
+  const isUtf8Requested = keyEncoding === 'utf8' && valueEncoding === 'utf8';
+  const areValidUtf8 = isUtf8Requested && isUtf8(key) && isUtf8(value);
+  const isBinary = isUtf8Requested && !areValidUtf8;
+  const [keyCell, keyCellEncoding] = cellOf(key, isBinary ? 'base64' : losslessEncoding(key, keyEncoding), options);
+  const [valueCell, valueCellEncoding] = cellOf(
+    value,
+    isBinary ? 'base64' : losslessEncoding(value, valueEncoding),
+    options,
+  );
   const mayBeText = (text: string): boolean => options.isBare === true || !isFormula(text);
   const cells = [
     keyCell,
     valueCell,
-    ofKey === ofValue ? ofKey : `${ofKey}/${ofValue}`,
+    keyCellEncoding === valueCellEncoding ? keyCellEncoding : `${keyCellEncoding}/${valueCellEncoding}`,
     ...(withSiblings ? [siblings === undefined ? '' : siblingsText(siblings, mayBeText)] : []),
     memberExpiries === undefined ? String(expiresAtMs ?? '') : expiriesText(memberExpiries),
     ...(withRevisions ? [String(revision)] : []),
-    markOf(place),
+    exportMarkerOf(position),
   ];
   return rowText(cells, format);
 }
@@ -159,21 +163,21 @@ function cellOf(bytes: Buffer, encoding: Encoding, options: ExportOptions): read
   const text = bytes.toString(encoding);
   if (options.isBare === true || !isFormula(text)) return [text, encoding];
   options.onFormula?.();
-  const other = encoding === 'utf8' ? 'base64' : 'hex';
-  return [bytes.toString(other), other];
+  const fallbackEncoding = encoding === 'utf8' ? 'base64' : 'hex';
+  return [bytes.toString(fallbackEncoding), fallbackEncoding];
 }
 
 /** Decodes the formula cells of an exported row, which gives the row as `--bare` writes it. */
 export function withBareFormulas<Cell extends string | null>(cells: readonly Cell[]): readonly (Cell | string)[] {
-  const [ofKey = '', ofValue = ofKey] = (cells[2] ?? '').split('/');
-  const bare = (cell: Cell, encoding: string): readonly [Cell | string, string] => {
+  const [keyCellEncoding = '', valueCellEncoding = keyCellEncoding] = (cells[2] ?? '').split('/');
+  const decodeFormula = (cell: Cell, encoding: string): readonly [Cell | string, string] => {
     if (encoding !== 'base64') return [cell, encoding];
     const bytes = Buffer.from(cell ?? '', encoding);
     const isEncodedFormula = bytes.toString(encoding) === cell && isUtf8(bytes) && isFormula(bytes.toString());
     return isEncodedFormula ? [bytes.toString(), 'utf8'] : [cell, encoding];
   };
-  const [key, keyEncoding] = bare(cells[0] as Cell, ofKey);
-  const [value, valueEncoding] = bare(cells[1] as Cell, ofValue);
+  const [key, keyEncoding] = decodeFormula(cells[0] as Cell, keyCellEncoding);
+  const [value, valueEncoding] = decodeFormula(cells[1] as Cell, valueCellEncoding);
   return [
     key,
     value,
@@ -183,5 +187,5 @@ export function withBareFormulas<Cell extends string | null>(cells: readonly Cel
 }
 
 /** Falls back to base64 for bytes that are not valid UTF-8. */
-const safe = (bytes: Buffer, encoding: Encoding): Encoding =>
+const losslessEncoding = (bytes: Buffer, encoding: Encoding): Encoding =>
   encoding === 'utf8' && !isUtf8(bytes) ? 'base64' : encoding;

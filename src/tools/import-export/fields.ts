@@ -4,29 +4,29 @@
  * Invariant: no data in a row is dropped silently. A field that the record cannot hold causes an error that names the
  * field.
  */
-import { described, isRingraftError, messageOf, RingraftError, unknownName } from '../../base/index.js';
+import { describeValue, isRingraftError, messageOf, RingraftError, unknownNameMessage } from '../../base/index.js';
 import { decodeText, type Encoding, encodings, parseDuration } from '../../base/text/index.js';
-import { expiriesIn, parsedJson } from './member-expiries.js';
-import { atLine, type ImportedRecord, withAdvice } from './record.js';
+import { expiriesIn, tryParseJson } from './member-expiries.js';
+import { errorAtLine, type ImportedRecord, withAdvice } from './record.js';
 import { siblingsIn } from './siblings.js';
 
 /** A row of an input file. Field values are strings or, in JSON, any JSON value. */
-export type Row = {
+export type InputRow = {
   readonly line: number;
   readonly source: string;
   readonly fields: Readonly<Record<string, unknown>>;
   /** Returns the source text of a field whose value is not a string. */
   readonly textOf: (name: string) => string;
   /** Fields that the row has with different values. `fields` holds only their last values. */
-  readonly repeated?: readonly string[] | undefined;
+  readonly repeatedFields?: readonly string[] | undefined;
   /** Returns the object nested in a field as a row, or undefined if the field holds no object. */
-  readonly inner?: (name: string) => Row | undefined;
+  readonly nestedRow?: (name: string) => InputRow | undefined;
   /** The whole row as JSON. */
   readonly asJson: () => string;
 };
 
 export type ColumnOptions = {
-  /** The key column (`--key`). If undefined, the file must use the standard field names, `ownFields`. */
+  /** The key column (`--key`). If undefined, the file must use the standard field names, `standardFields`. */
   readonly key?: string | undefined;
   /** The value column (`--value`). If only `key` is set, the whole row is stored as JSON. */
   readonly value?: string | undefined;
@@ -38,7 +38,7 @@ export type ColumnOptions = {
 };
 
 /** The standard field names: an export writes them, and an import stores them. */
-const ownFields = [
+const standardFields = [
   'key',
   'keyB64',
   'value',
@@ -49,31 +49,32 @@ const ownFields = [
   'expiresAtMs',
   'siblings',
 ] as const;
-type OwnField = (typeof ownFields)[number];
+type StandardField = (typeof standardFields)[number];
 /** The fields whose surrounding whitespace is data and is not trimmed. */
-const texts: ReadonlySet<string> = new Set(['key', 'value']);
+const untrimmedFields: ReadonlySet<string> = new Set(['key', 'value']);
 /** The metadata fields that kvctl and the NATS API return with a read. An import cannot store them and ignores them. */
-const factsOfReads = ['revision', 'consistency', 'maybeStale', 'stale', 'stalenessMs'] as const;
+const readMetadataFields = ['revision', 'consistency', 'maybeStale', 'stale', 'stalenessMs'] as const;
 /** The field that marks the first and last record of an export. */
 export const exportMark = 'export';
 /** The fields that an import ignores. The empty name is the column of row numbers that some programs write. */
-const unused: readonly string[] = [...factsOfReads, exportMark, ''];
+const ignoredFields: readonly string[] = [...readMetadataFields, exportMark, ''];
 
 /** Converts a row to a record. Throws BAD_REQUEST with the line number. */
-export type RowReader = (row: Row) => ImportedRecord;
+export type RowReader = (row: InputRow) => ImportedRecord;
 
 export function rowReader(options: ColumnOptions): RowReader {
-  if (options.key !== undefined) return advisingAtFirstRow(chosenColumns(options), options);
-  if (options.value === undefined) return advisingAtFirstRow(ownRows(options), options);
+  if (options.key !== undefined) return withFirstRowAdvice(columnReader(options), options);
+  if (options.value === undefined) return withFirstRowAdvice(standardRowReader(options), options);
   const advice = options.keyAdvice?.();
   throw new RingraftError('BAD_REQUEST', `--value requires --key${advice === undefined ? '' : `. ${advice}`}`);
 }
 
 /** The error for a field that a row should not have, or lacks. Another `--key` may be the remedy. */
-const wrongFields = (line: number, message: string): RingraftError => withAdvice(atLine(line, message), '', 'key');
+const wrongFieldsError = (line: number, message: string): RingraftError =>
+  withAdvice(errorAtLine(line, message), '', 'key');
 
 /** If already the first row has the wrong fields, the options are at fault rather than the row. */
-function advisingAtFirstRow(read: RowReader, { key, keyAdvice }: ColumnOptions): RowReader {
+function withFirstRowAdvice(read: RowReader, { key, keyAdvice }: ColumnOptions): RowReader {
   let isFirst = true;
   return (row) => {
     if (!isFirst) return read(row);
@@ -83,100 +84,117 @@ function advisingAtFirstRow(read: RowReader, { key, keyAdvice }: ColumnOptions):
     } catch (error) {
       const advice = isRingraftError(error) && error.fields.option === 'key' ? keyAdvice?.() : undefined;
       if (advice === undefined) throw error;
-      const hasOwnField = Object.keys(row.fields).some((name) => /^(key|value)(b64)?$/i.test(name.trim()));
-      const required = wrongFields(row.line, '--key is required, because the row has no field "key"');
-      throw withAdvice(key === undefined && !hasOwnField ? required : (error as RingraftError), `. ${advice}`);
+      const hasStandardField = Object.keys(row.fields).some((name) => /^(key|value)(b64)?$/i.test(name.trim()));
+      const keyRequiredError = wrongFieldsError(row.line, '--key is required, because the row has no field "key"');
+      throw withAdvice(
+        key === undefined && !hasStandardField ? keyRequiredError : (error as RingraftError),
+        `. ${advice}`,
+      );
     }
   };
 }
 
 /** Whether the options are `--key key --value value`, which name the standard fields of an export. */
-export const namesOwnColumns = ({ key, value }: Pick<ColumnOptions, 'key' | 'value'>): boolean =>
+export const namesStandardColumns = ({ key, value }: Pick<ColumnOptions, 'key' | 'value'>): boolean =>
   key?.trim().toLowerCase() === 'key' && value?.trim().toLowerCase() === 'value';
 
 /** Many programs write null for a missing field. */
 const isAbsent = (value: unknown): boolean => value === undefined || value === null;
 
 /** Refuses a lone surrogate. JSON can express one, but UTF-8 cannot, and `Buffer.from` would silently store U+FFFD. */
-export function utf8Of(text: string, what: string, line: number): Buffer {
+export function utf8Of(text: string, fieldName: string, line: number): Buffer {
   // The first test is the faster one, and most text has no surrogate at all.
-  const half = /[\ud800-\udfff]/.test(text) ? /\p{Surrogate}/u.exec(text)?.[0] : undefined;
-  if (half === undefined) return Buffer.from(text);
-  throw atLine(line, `the ${what} is not valid Unicode: it contains the unpaired surrogate ${JSON.stringify(half)}`);
+  const loneSurrogate = /[\ud800-\udfff]/.test(text) ? /\p{Surrogate}/u.exec(text)?.[0] : undefined;
+  if (loneSurrogate === undefined) return Buffer.from(text);
+  throw errorAtLine(
+    line,
+    `the ${fieldName} is not valid Unicode: it contains the unpaired surrogate ${JSON.stringify(loneSurrogate)}`,
+  );
 }
 
-export function decoded(text: string, encoding: Encoding, what: string, line: number): Buffer {
-  if (encoding === 'utf8') return utf8Of(text, what, line);
+export function decodeField(text: string, encoding: Encoding, fieldName: string, line: number): Buffer {
+  if (encoding === 'utf8') return utf8Of(text, fieldName, line);
   try {
-    return decodeText(text, encoding, what);
+    return decodeText(text, encoding, fieldName);
   } catch (cause) {
-    throw atLine(line, messageOf(cause));
+    throw errorAtLine(line, messageOf(cause));
   }
 }
 
-function ownRows(options: ColumnOptions): RowReader {
+function standardRowReader(options: ColumnOptions): RowReader {
   const names = new Map<string, string>();
   /** Maps a field name to its standard spelling, ignoring case and surrounding whitespace. */
-  const nameOf = (written: string, row: Row): string => {
-    const known = names.get(written);
-    if (known !== undefined) return known;
-    const plain = written.trim().toLowerCase();
-    const found = [...ownFields, ...unused].find((name) => name.toLowerCase() === plain);
-    if (found === undefined)
-      throw wrongFields(row.line, withHint(unknownName('field', written, ownFields), row, plain));
+  const nameOf = (writtenName: string, row: InputRow): string => {
+    const cachedName = names.get(writtenName);
+    if (cachedName !== undefined) return cachedName;
+    const normalizedName = writtenName.trim().toLowerCase();
+    const standardName = [...standardFields, ...ignoredFields].find((name) => name.toLowerCase() === normalizedName);
+    if (standardName === undefined)
+      throw wrongFieldsError(
+        row.line,
+        withHint(unknownNameMessage('field', writtenName, standardFields), row, normalizedName),
+      );
     // Names with surrounding whitespace are not cached: a file could fill the cache with endless variants.
-    if (written.length === plain.length) names.set(written, found);
-    return found;
+    if (writtenName.length === normalizedName.length) names.set(writtenName, standardName);
+    return standardName;
   };
   return (row) => {
-    const found: Found = {};
-    for (const written of Object.keys(row.fields)) {
-      const name = nameOf(written, row);
-      if (unused.includes(name)) continue;
-      if (row.repeated?.includes(written)) throw atLine(row.line, `the field ${written} occurs twice`);
-      const value = row.fields[written];
+    const fieldValues: StandardFieldValues = {};
+    for (const writtenName of Object.keys(row.fields)) {
+      const name = nameOf(writtenName, row);
+      if (ignoredFields.includes(name)) continue;
+      if (row.repeatedFields?.includes(writtenName))
+        throw errorAtLine(row.line, `the field ${writtenName} occurs twice`);
+      const value = row.fields[writtenName];
       // A null `value` is kept, because null is a valid JSON value.
       if (value === undefined || (value === null && name !== 'value')) continue;
-      if (found[name as OwnField] !== undefined) throw atLine(row.line, `the field ${name} occurs twice`);
-      if (typeof value === 'string') found[name as OwnField] = texts.has(name) ? value : value.trim();
+      if (fieldValues[name as StandardField] !== undefined)
+        throw errorAtLine(row.line, `the field ${name} occurs twice`);
+      if (typeof value === 'string')
+        fieldValues[name as StandardField] = untrimmedFields.has(name) ? value : value.trim();
       else if (name.endsWith('B64'))
-        throw atLine(row.line, `"${name}" must be a base64 string, not ${described(value)}`);
+        throw errorAtLine(row.line, `"${name}" must be a base64 string, not ${describeValue(value)}`);
       else if (name === 'value' && value === null && !isAbsent(row.fields.valueB64)) continue;
-      else if (name === 'key') found.key = keyOf(row, written);
-      else found[name as OwnField] = row.textOf(written);
+      else if (name === 'key') fieldValues.key = keyOf(row, writtenName);
+      else fieldValues[name as StandardField] = row.textOf(writtenName);
     }
-    return ownRecord(found, row, options);
+    return standardRecord(fieldValues, row, options);
   };
 }
 
-function withHint(message: string, { fields }: Row, name: string): string {
+function withHint(message: string, { fields }: InputRow, name: string): string {
   if (name === 'flags')
     return `${message}. If the file comes from Consul, use --format consul, and otherwise --key key --value value`;
   if ('key' in fields || name === 'key') return message;
   return `${message}${message.endsWith('?') ? '' : '.'} To import other fields, use --key and --value`;
 }
 
-type Found = Partial<Record<OwnField, string>>;
+type StandardFieldValues = Partial<Record<StandardField, string>>;
 
-function bytesOf(found: Found, plain: 'key' | 'value', encoding: Encoding, line: number): Buffer {
-  const text = found[plain];
-  const encoded = plain === 'key' ? found.keyB64 : found.valueB64;
+function bytesOf(
+  fieldValues: StandardFieldValues,
+  fieldName: 'key' | 'value',
+  encoding: Encoding,
+  line: number,
+): Buffer {
+  const text = fieldValues[fieldName];
+  const encoded = fieldName === 'key' ? fieldValues.keyB64 : fieldValues.valueB64;
   if (encoded === undefined) {
-    if (text !== undefined) return decoded(text, encoding, plain, line);
-    throw atLine(line, `the field "${plain}" (text) or "${plain}B64" (base64) is missing`);
+    if (text !== undefined) return decodeField(text, encoding, fieldName, line);
+    throw errorAtLine(line, `the field "${fieldName}" (text) or "${fieldName}B64" (base64) is missing`);
   }
-  const bytes = decoded(encoded, 'base64', `${plain}B64`, line);
-  if (text === undefined || bytes.equals(decoded(text, encoding, plain, line))) return bytes;
-  throw atLine(line, `"${plain}" and "${plain}B64" have different contents. Remove one of them`);
+  const bytes = decodeField(encoded, 'base64', `${fieldName}B64`, line);
+  if (text === undefined || bytes.equals(decodeField(text, encoding, fieldName, line))) return bytes;
+  throw errorAtLine(line, `"${fieldName}" and "${fieldName}B64" have different contents. Remove one of them`);
 }
 
-function ownRecord(found: Found, row: Row, options: ColumnOptions): ImportedRecord {
+function standardRecord(fieldValues: StandardFieldValues, row: InputRow, options: ColumnOptions): ImportedRecord {
   const { line, source } = row;
-  const { keyEncoding, valueEncoding } = encodingsOf(found.encoding, options, line);
-  const key = bytesOf(found, 'key', keyEncoding, line);
-  const value = bytesOf(found, 'value', valueEncoding, line);
+  const { keyEncoding, valueEncoding } = encodingsOf(fieldValues.encoding, options, line);
+  const key = bytesOf(fieldValues, 'key', keyEncoding, line);
+  const value = bytesOf(fieldValues, 'value', valueEncoding, line);
   const { [exportMark]: mark } = row.fields;
-  const expiry = expiryOf(found, options.nowMs, line);
+  const expiry = expiryOf(fieldValues, options.nowMs, line);
   const record = {
     key,
     value,
@@ -185,8 +203,11 @@ function ownRecord(found: Found, row: Row, options: ColumnOptions): ImportedReco
     source,
     mark: typeof mark === 'string' && mark !== '' ? mark : undefined,
   };
-  const timed = typeof expiry === 'string' ? { ...record, ...expiriesIn(parsedJson(expiry), value, line) } : record;
-  return found.siblings ? { ...timed, siblings: siblingsIn(found.siblings, value, line) } : timed;
+  const recordWithExpiries =
+    typeof expiry === 'string' ? { ...record, ...expiriesIn(tryParseJson(expiry), value, line) } : record;
+  return fieldValues.siblings
+    ? { ...recordWithExpiries, siblings: siblingsIn(fieldValues.siblings, value, line) }
+    : recordWithExpiries;
 }
 
 type Encodings = Pick<ColumnOptions, 'keyEncoding' | 'valueEncoding'>;
@@ -198,23 +219,24 @@ function encodingsOf(text: string | undefined, options: ColumnOptions, line: num
   const [key, value = key] = names;
   const isKnown = (name: string | undefined): name is Encoding => encodings.includes(name as Encoding);
   if (names.length <= 2 && isKnown(key) && isKnown(value)) return { keyEncoding: key, valueEncoding: value };
-  throw atLine(line, `unknown encoding ${text}; it must be one of ${encodings.join(', ')}`);
+  throw errorAtLine(line, `unknown encoding ${text}; it must be one of ${encodings.join(', ')}`);
 }
 
-const fieldsOfExpiry = ['expiresAtMs', 'ttlMs', 'ttl'] as const;
+const expiryFields = ['expiresAtMs', 'ttlMs', 'ttl'] as const;
 
 /**
  * Returns the expiry time of a row. `ttl` and `ttlMs` count from the time of the import; `expiresAtMs` is absolute, so
  * only it preserves the expiry of a key exported long ago. A string result is the JSON with the expiry times of set
  * members or map fields.
  */
-function expiryOf(found: Found, nowMs: number, line: number): number | string | undefined {
-  if (!fieldsOfExpiry.some((name) => found[name] !== undefined)) return undefined;
-  const given = fieldsOfExpiry.filter((name) => (found[name] ?? '') !== '');
-  const [name] = given;
+function expiryOf(fieldValues: StandardFieldValues, nowMs: number, line: number): number | string | undefined {
+  if (!expiryFields.some((name) => fieldValues[name] !== undefined)) return undefined;
+  const presentFields = expiryFields.filter((name) => (fieldValues[name] ?? '') !== '');
+  const [name] = presentFields;
   if (name === undefined) return undefined;
-  if (given.length > 1) throw atLine(line, `${given.join(' and ')} cannot be combined. Keep only one of them`);
-  const text = found[name] as string;
+  if (presentFields.length > 1)
+    throw errorAtLine(line, `${presentFields.join(' and ')} cannot be combined. Keep only one of them`);
+  const text = fieldValues[name] as string;
   if (name === 'expiresAtMs' && /^[[{]/.test(text)) return text;
   // Redis and the NATS API both report "no TTL" as -1.
   if (name !== 'expiresAtMs' && text === '-1') return undefined;
@@ -222,48 +244,53 @@ function expiryOf(found: Found, nowMs: number, line: number): number | string | 
     try {
       return nowMs + parseDuration(text);
     } catch (cause) {
-      throw atLine(line, `ttl: ${messageOf(cause)}`);
+      throw errorAtLine(line, `ttl: ${messageOf(cause)}`);
     }
   }
   const ms = Number(text);
   if (text.trim() === '' || !Number.isSafeInteger(ms) || ms < 0) {
-    throw atLine(line, `${name} must be a whole number of milliseconds, not ${text}`);
+    throw errorAtLine(line, `${name} must be a whole number of milliseconds, not ${text}`);
   }
   return name === 'ttlMs' ? nowMs + ms : ms;
 }
 
 /** MongoDB's Extended JSON wraps these types in an object with one field, whose text identifies the value. */
-const extendedIds = ['$oid', '$uuid', '$numberInt', '$numberLong', '$numberDecimal'];
+const extendedJsonIdTypes = ['$oid', '$uuid', '$numberInt', '$numberLong', '$numberDecimal'];
 
-function keyOf(row: Row, column: string): string {
+function keyOf(row: InputRow, column: string): string {
   const value = row.fields[column];
   if (typeof value === 'string') return value;
   if (typeof value === 'number' || value === undefined) return row.textOf(column);
-  const [only, ...others] = Object.entries(row.inner?.(column)?.fields ?? {});
-  if (only !== undefined && others.length === 0 && extendedIds.includes(only[0]) && typeof only[1] === 'string')
-    return only[1];
-  throw atLine(row.line, `the key field ${column} must be a string or a number, not ${described(value)}`);
+  const [firstField, ...otherFields] = Object.entries(row.nestedRow?.(column)?.fields ?? {});
+  if (
+    firstField !== undefined &&
+    otherFields.length === 0 &&
+    extendedJsonIdTypes.includes(firstField[0]) &&
+    typeof firstField[1] === 'string'
+  )
+    return firstField[1];
+  throw errorAtLine(row.line, `the key field ${column} must be a string or a number, not ${describeValue(value)}`);
 }
 
 /**
- * Finds the field `wanted`, and returns the object that holds it and its name there. `user.id` means `id` inside
+ * Finds the field `requestedName`, and returns the object that holds it and its name there. `user.id` means `id` inside
  * `user`, unless a field has that whole name.
  */
-function fieldOf(row: Row, wanted: string, fail = atLine): readonly [Row, string] {
-  const plain = wanted.trim().toLowerCase();
-  const [name, ...others] = Object.hasOwn(row.fields, wanted)
-    ? [wanted]
-    : Object.keys(row.fields).filter((each) => each.trim().toLowerCase() === plain);
-  if (name !== undefined && row.repeated?.includes(name) === true)
-    throw atLine(row.line, `the field ${name} occurs twice`);
-  if (name !== undefined && others.length === 0) return [row, name];
-  const dot = wanted.indexOf('.');
-  const inner = dot < 0 ? undefined : row.inner?.(wanted.slice(0, dot));
-  if (inner !== undefined) return fieldOf(inner, wanted.slice(dot + 1), fail);
-  throw fail(row.line, unknownName('column', wanted, Object.keys(row.fields)));
+function fieldOf(row: InputRow, requestedName: string, makeError = errorAtLine): readonly [InputRow, string] {
+  const normalizedName = requestedName.trim().toLowerCase();
+  const [name, ...otherMatches] = Object.hasOwn(row.fields, requestedName)
+    ? [requestedName]
+    : Object.keys(row.fields).filter((fieldName) => fieldName.trim().toLowerCase() === normalizedName);
+  if (name !== undefined && row.repeatedFields?.includes(name) === true)
+    throw errorAtLine(row.line, `the field ${name} occurs twice`);
+  if (name !== undefined && otherMatches.length === 0) return [row, name];
+  const dotIndex = requestedName.indexOf('.');
+  const nested = dotIndex < 0 ? undefined : row.nestedRow?.(requestedName.slice(0, dotIndex));
+  if (nested !== undefined) return fieldOf(nested, requestedName.slice(dotIndex + 1), makeError);
+  throw makeError(row.line, unknownNameMessage('column', requestedName, Object.keys(row.fields)));
 }
 
-function textIn(row: Row, column: string): string {
+function textIn(row: InputRow, column: string): string {
   const value = row.fields[column];
   return typeof value === 'string' ? value : row.textOf(column);
 }
@@ -272,15 +299,15 @@ function textIn(row: Row, column: string): string {
  * Returns a reader for the columns chosen with `--key` and `--value`. Without `--key`, the key is `name`: the row's
  * member name in a JSON map.
  */
-export function chosenColumns(options: ColumnOptions): (row: Row, name?: string) => ImportedRecord {
+export function columnReader(options: ColumnOptions): (row: InputRow, name?: string) => ImportedRecord {
   return (row, name = '') => {
     const { line, source } = row;
-    const keyText = options.key === undefined ? name : keyOf(...fieldOf(row, options.key, wrongFields));
-    const key = decoded(keyText, options.keyEncoding, 'key', line);
+    const keyText = options.key === undefined ? name : keyOf(...fieldOf(row, options.key, wrongFieldsError));
+    const key = decodeField(keyText, options.keyEncoding, 'key', line);
     const value =
       options.value === undefined
         ? Buffer.from(row.asJson())
-        : decoded(textIn(...fieldOf(row, options.value)), options.valueEncoding, 'value', line);
+        : decodeField(textIn(...fieldOf(row, options.value)), options.valueEncoding, 'value', line);
     return { key, value, line, source };
   };
 }

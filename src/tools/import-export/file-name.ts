@@ -2,11 +2,11 @@
 import { extname } from 'node:path';
 import type { ExportFormat } from './export-text.js';
 
-const gzipEnding = /\.gz$/i;
+const gzipExtension = /\.gz$/i;
 
-export const isPackedName = (path: string): boolean => gzipEnding.test(path);
+export const hasGzipExtension = (path: string): boolean => gzipExtension.test(path);
 
-const byEnding: Readonly<Record<string, ExportFormat>> = {
+const formatByExtension: Readonly<Record<string, ExportFormat>> = {
   '.csv': 'csv',
   '.tsv': 'tsv',
   '.tab': 'tsv',
@@ -15,9 +15,9 @@ const byEnding: Readonly<Record<string, ExportFormat>> = {
 };
 
 /** The format that the extension implies, ignoring `.gz`: `cities.csv.gz` is CSV. */
-export const namedFormat = (path = ''): ExportFormat | undefined =>
-  byEnding[extname(path.replace(gzipEnding, '')).toLowerCase()];
+export const formatOfPath = (path = ''): ExportFormat | undefined =>
+  formatByExtension[extname(path.replace(gzipExtension, '')).toLowerCase()];
 
 /** Whether the extension implies a format that an export cannot write, as in `out.xlsx`. */
-export const hasForeignEnding = (path: string): boolean =>
-  namedFormat(path) === undefined && /^\.[a-z]/i.test(extname(path.replace(gzipEnding, '')));
+export const hasUnsupportedExtension = (path: string): boolean =>
+  formatOfPath(path) === undefined && /^\.[a-z]/i.test(extname(path.replace(gzipExtension, '')));

@@ -4,11 +4,11 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { RingraftError } from '../../base/index.js';
 import { isDescriptor } from './existing-file.js';
-import { namedFormat } from './file-name.js';
-import { encodingOf, isWebPage, textOf, unpacked } from './input.js';
-import { type JsonOptions, noteUnusedColumns, openJson } from './json-formats.js';
+import { formatOfPath } from './file-name.js';
+import { decompress, encodingOf, isWebPage, textOf } from './input.js';
+import { type JsonOptions, openJson, warnOfUnusedColumns } from './json-formats.js';
 import { readTwice } from './read-twice.js';
-import type { Opened } from './record.js';
+import type { ImportSource } from './record.js';
 import { refuseAppendOnlyPath } from './redis-append-only.js';
 import { isRedisFile, readRedis } from './redis-file.js';
 import { refuseToOverwrite } from './redis-left-out.js';
@@ -46,8 +46,9 @@ const tableFlags = {
 const tableFlagIn = (options: TableOptions): string | undefined =>
   Object.entries(tableFlags).find(([name]) => options[name as keyof TableOptions] !== undefined)?.[1];
 
-function refuseFlag(flag: string | undefined, meantFor: string, what: string): void {
-  if (flag !== undefined) throw new RingraftError('BAD_REQUEST', `${flag} applies only to ${meantFor}, not to ${what}`);
+function refuseFlag(flag: string | undefined, applicableFormat: string, formatName: string): void {
+  if (flag !== undefined)
+    throw new RingraftError('BAD_REQUEST', `${flag} applies only to ${applicableFormat}, not to ${formatName}`);
 }
 
 const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === undefined ? undefined : '--rows');
@@ -55,19 +56,19 @@ const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === unde
 /**
  * Refuses the table and JSON options for a source that defines its own keys and values, such as a Redis dump.
  */
-export function refuseTextOptions(what: string, options: ImportOptions): void {
-  refuseFlag(tableFlagIn(options), 'tables', what);
-  refuseFlag(rowsFlagIn(options), 'JSON', what);
-  noteUnusedColumns(what, options);
+export function refuseTextOptions(formatName: string, options: ImportOptions): void {
+  refuseFlag(tableFlagIn(options), 'tables', formatName);
+  refuseFlag(rowsFlagIn(options), 'JSON', formatName);
+  warnOfUnusedColumns(formatName, options);
 }
 
-async function rereader(path: string | undefined, encoding: string): Promise<Rereading['reread']> {
+async function createRereader(path: string | undefined, encoding: string): Promise<Rereading['reread']> {
   if (path === undefined || path === '-' || isDescriptor(path) || !(await stat(path).catch(() => undefined))?.isFile())
     return undefined;
   return async function* () {
     const input = createReadStream(path);
     try {
-      yield* textOf((await unpacked(input)).all, encoding);
+      yield* textOf((await decompress(input)).stream, encoding);
     } finally {
       input.destroy();
     }
@@ -75,13 +76,13 @@ async function rereader(path: string | undefined, encoding: string): Promise<Rer
 }
 
 /** Reads only enough of the input to detect its format. The records are read lazily. */
-export async function openRecords(input: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<Opened> {
+export async function openRecords(input: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<ImportSource> {
   await refuseAppendOnlyPath(options.path);
-  const { head, all } = await unpacked(input);
+  const { head, stream } = await decompress(input);
   if (isRedisFile(head)) {
     refuseTextOptions('a Redis dump', options);
     if (options.redisLeftOut !== undefined) await refuseToOverwrite(options.redisLeftOut);
-    return { what: 'a Redis file', records: readRedis(all, options) };
+    return { description: 'a Redis file', records: readRedis(stream, options) };
   }
   const { format } = options;
   if (format === 'redis' || options.redisLeftOut !== undefined) {
@@ -91,51 +92,61 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
     );
   }
   if (options.redisDatabase !== undefined)
-    options.note('--redis-database is ignored, because the file is not a Redis dump');
+    options.notify('--redis-database is ignored, because the file is not a Redis dump');
   const encoding = encodingOf(head, options.encoding);
-  const start = new TextDecoder(encoding).decode(head, { stream: true });
-  if (options.skipLines === undefined && isWebPage(start)) {
+  const headText = new TextDecoder(encoding).decode(head, { stream: true });
+  if (options.skipLines === undefined && isWebPage(headText)) {
     const hint = 'A download may have returned an error page or a preview: download the raw file';
     throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML, which cannot be imported. ${hint}`);
   }
-  const reread = await rereader(options.path, encoding);
-  const twice = async (): Promise<TextPasses> => {
-    const passes = await readTwice(all, reread === undefined ? undefined : options.path);
+  const reread = await createRereader(options.path, encoding);
+  const readTwoPasses = async (): Promise<TextPasses> => {
+    const passes = await readTwice(stream, reread === undefined ? undefined : options.path);
     return {
       first: textOf(passes.first, encoding),
       second: textOf(passes.second, encoding),
       close: () => passes.close(),
     };
   };
-  const opened = await openText({ once: () => textOf(all, encoding), twice }, start, format, { ...options, reread });
-  if (encoding === 'utf-8') return opened;
+  const openedSource = await openText({ readOnce: () => textOf(stream, encoding), readTwoPasses }, headText, format, {
+    ...options,
+    reread,
+  });
+  if (encoding === 'utf-8') return openedSource;
   // The rejects file is written in UTF-8. It starts with a byte-order mark, which overrides --encoding, so that the
   // file can be imported with the same options.
-  const mark = options.encoding === undefined ? '' : '\ufeff';
-  const frame = { ...opened.frame, opening: `${mark}${opened.frame?.opening ?? ''}` };
-  return { ...opened, what: `${opened.what} in ${encoding}`, frame };
+  const byteOrderMark = options.encoding === undefined ? '' : '\ufeff';
+  const frame = { ...openedSource.frame, opening: `${byteOrderMark}${openedSource.frame?.opening ?? ''}` };
+  return { ...openedSource, description: `${openedSource.description} in ${encoding}`, frame };
 }
 
 /** The text of the input. Only one of the two functions may be called. */
-type Input = { readonly once: () => AsyncIterable<string>; readonly twice: () => Promise<TextPasses> };
+type TextInput = { readonly readOnce: () => AsyncIterable<string>; readonly readTwoPasses: () => Promise<TextPasses> };
 
 async function openText(
-  text: Input,
-  start: string,
-  asked: Exclude<ImportFormat, 'redis'> | undefined,
+  text: TextInput,
+  headText: string,
+  requestedFormat: Exclude<ImportFormat, 'redis'> | undefined,
   options: ImportOptions & Rereading,
-): Promise<Opened> {
-  const format = asked ?? namedFormat(options.path);
+): Promise<ImportSource> {
+  const format = requestedFormat ?? formatOfPath(options.path);
   const tableFlag = tableFlagIn(options);
   // `--types` does not make a table of JSON, which has types of its own.
-  const looksLikeJson = /^\s*([{[]|$)/.test(start) && tableFlagIn({ ...options, types: undefined }) === undefined;
+  const looksLikeJson = /^\s*([{[]|$)/.test(headText) && tableFlagIn({ ...options, types: undefined }) === undefined;
   if (format !== 'csv' && format !== 'tsv' && (format !== undefined || looksLikeJson)) {
     refuseFlag(tableFlag, 'tables', format === undefined ? 'JSON' : `the format ${format}`);
-    if (asked !== undefined && asked !== 'json') refuseFlag(rowsFlagIn(options), 'JSON', `the format ${asked}`);
-    return openJson(text.once(), start, format, options);
+    if (requestedFormat !== undefined && requestedFormat !== 'json')
+      refuseFlag(rowsFlagIn(options), 'JSON', `the format ${requestedFormat}`);
+    return openJson(text.readOnce(), headText, format, options);
   }
   refuseFlag(rowsFlagIn(options), 'JSON', 'a table');
   const delimiter = options.delimiter ?? (format === 'tsv' ? '\t' : undefined);
-  const table = { ...options, delimiter, quoting: options.quoting ?? (asked === 'csv' ? 'csv' : undefined) };
-  return options.types?.isAuto === true ? openTypedTable(await text.twice(), table) : openTable(text.once(), table);
+  const tableOptions = {
+    ...options,
+    delimiter,
+    quoting: options.quoting ?? (requestedFormat === 'csv' ? 'csv' : undefined),
+  };
+  return options.types?.isAuto === true
+    ? openTypedTable(await text.readTwoPasses(), tableOptions)
+    : openTable(text.readOnce(), tableOptions);
 }

@@ -5,7 +5,7 @@
  * 1. Among records with the same key, the last one in the file is stored, in whatever order the batches arrive. With
  *    `ifAbsent` it is the first one.
  * 2. Every record before the line `allBefore` was stored, left out on purpose, or put aside in the rejects file.
- * 3. Unless the import stops early, every record is counted once in `Stored` or passed to `putAside`.
+ * 3. Unless the import stops early, every record is counted once in `StoreRecordsResult` or passed to `putAside`.
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  * 5. A record is not refused for a unique value that an earlier write frees. A record that a later one of its
  *    batch replaces is not written, and frees nothing.
@@ -14,18 +14,18 @@ import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
 import { sourceOf } from './export-text.js';
-import { noMemberExpiries } from './member-expiries.js';
-import { type MergedKind, MergedStoring } from './merged-values.js';
+import { memberExpiriesNotSupported } from './member-expiries.js';
+import { type CrdtKind, CrdtWriter } from './merged-values.js';
 import {
-  atLine,
   type BadRecord,
   badRecord,
-  bytesOf,
-  detached,
-  type Groups,
+  detachString,
+  errorAtLine,
+  estimateRecordBytes,
   type ImportClient,
   type ImportedRecord,
-  isBad,
+  isBadRecord,
+  type RecordGroups,
 } from './record.js';
 import { siblingsNotSupported, storeSiblings } from './siblings.js';
 
@@ -39,11 +39,11 @@ const bytesPerBatch = 4 * 1024 * 1024;
 const batchesInFlight = 4;
 
 /** Whether the input itself is at fault, so that a retry would fail in the same way. */
-export const isFaultOfInput = (error: unknown): error is RingraftError =>
+export const isInputError = (error: unknown): error is RingraftError =>
   isRingraftError(error) && ['TOO_LARGE', 'BAD_REQUEST', 'NOT_UNIQUE'].includes(error.code);
 
 /** Ends when the signal is aborted, even while the input is silent. */
-async function* untilAborted(groups: Groups, signal: AbortSignal): Groups {
+async function* untilAborted(groups: RecordGroups, signal: AbortSignal): RecordGroups {
   const iterator = groups[Symbol.asyncIterator]();
   try {
     for (;;) {
@@ -57,32 +57,32 @@ async function* untilAborted(groups: Groups, signal: AbortSignal): Groups {
   }
 }
 
-export type StoreOptions = {
+export type StoreRecordsOptions = {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly onStored?: (records: readonly ImportedRecord[]) => void;
   /** Receives each record that cannot be stored. If undefined, the first such record stops the import. */
-  readonly putAside?: ((bad: BadRecord) => void) | undefined;
+  readonly putAside?: ((rejectedRecord: BadRecord) => void) | undefined;
   readonly ifAbsent?: boolean;
   /** The CRDT type of the bucket, if it holds counters, sets, flags or maps. */
-  readonly merge?: MergedKind | undefined;
+  readonly merge?: CrdtKind | undefined;
   /** Whether the bucket keeps siblings (concurrent values of one key). */
   readonly holdsSiblings?: boolean;
   /** Returns a record's values in the bucket's unique indexes. */
   readonly uniqueValuesOf?: ((record: ImportedRecord) => readonly string[]) | undefined;
   /** Whether the client applies writes in the order of the calls, so that none can overtake an earlier one. */
   readonly appliesInOrder?: boolean;
-  readonly pace?: Pace | undefined;
+  readonly rateLimit?: ImportRateLimit | undefined;
   readonly wallMs?: () => number;
 };
 
-export type Pace = {
+export type ImportRateLimit = {
   /** The maximum number of records per second. */
   readonly maxRate: number;
   readonly pause: (ms: number) => Promise<void>;
 };
 
-export type Stored = {
+export type StoreRecordsResult = {
   /** The number of successful writes. A key that recurs in a later batch is written and counted again. */
   stored: number;
   /** Records that were not written because a later one in their batch has the same key. */
@@ -119,11 +119,11 @@ type Batch = {
   bytes: number;
 };
 
-type Sent = { readonly batch: Batch; readonly done: Promise<void> };
+type InFlightBatch = { readonly batch: Batch; readonly done: Promise<void> };
 
-const none: readonly string[] = [];
+const noUniqueValues: readonly string[] = [];
 
-const sharesAny = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
+const sharesUniqueValue = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
   uniqueValues.length > 0 && uniqueValues.some((value) => batch?.uniqueValues.has(value));
 
 const isDuplicate = (outcome: Settled<unknown> | undefined): boolean =>
@@ -133,14 +133,14 @@ const isDuplicate = (outcome: Settled<unknown> | undefined): boolean =>
 export async function storeRecords(
   client: ImportClient,
   bucket: string,
-  groups: Groups,
-  options: StoreOptions,
-): Promise<Stored> {
+  groups: RecordGroups,
+  options: StoreRecordsOptions,
+): Promise<StoreRecordsResult> {
   return new Importer(client, bucket, options).run(groups);
 }
 
 class Importer {
-  private readonly done: Stored = {
+  private readonly done: StoreRecordsResult = {
     stored: 0,
     replaced: 0,
     present: 0,
@@ -150,77 +150,77 @@ class Importer {
     failure: undefined,
     hasUnknownWrites: false,
   };
-  private inFlight: readonly Sent[] = [];
+  private inFlight: readonly InFlightBatch[] = [];
   private batch: Batch | undefined;
   private readonly startedMs = performance.now();
-  private readonly merged: MergedStoring | undefined;
-  private sent = 0;
+  private readonly crdtWriter: CrdtWriter | undefined;
+  private sentRecords = 0;
   private firstFailedLine = Number.POSITIVE_INFINITY;
 
   constructor(
     private readonly client: ImportClient,
     private readonly bucket: string,
-    private readonly options: StoreOptions,
+    private readonly options: StoreRecordsOptions,
   ) {
-    this.merged = options.merge && new MergedStoring(client, bucket, options.merge, options.timeoutMs);
+    this.crdtWriter = options.merge && new CrdtWriter(client, bucket, options.merge, options.timeoutMs);
   }
 
-  async run(groups: Groups): Promise<Stored> {
+  async run(groups: RecordGroups): Promise<StoreRecordsResult> {
     // One line of JSON can hold many records, so a line counts as done only when the reader has reached a later line.
     let line = 1;
-    let unread: { readonly error: unknown } | undefined;
+    let readFailure: { readonly error: unknown } | undefined;
     try {
       for await (const records of untilAborted(groups, this.options.signal)) {
         for (const record of records) {
           line = record.line;
-          if (this.isOver) break;
-          if (isBad(record)) this.refuse(record);
+          if (this.isStopped) break;
+          if (isBadRecord(record)) this.rejectRecord(record);
           else {
-            const name = mapKey(record.key);
-            const uniqueValues = this.options.uniqueValuesOf?.(record) ?? none;
-            if (sharesAny(this.batch, uniqueValues)) await this.flush();
-            if (this.isInFlight(name, uniqueValues)) await Promise.all(this.inFlight.map(({ done }) => done));
-            this.add(name, record, uniqueValues);
+            const keyId = mapKey(record.key);
+            const uniqueValues = this.options.uniqueValuesOf?.(record) ?? noUniqueValues;
+            if (sharesUniqueValue(this.batch, uniqueValues)) await this.flush();
+            if (this.isInFlight(keyId, uniqueValues)) await Promise.all(this.inFlight.map(({ done }) => done));
+            this.add(keyId, record, uniqueValues);
             if (this.isBatchFull) await this.flush();
           }
         }
-        if (this.isOver) break;
+        if (this.isStopped) break;
       }
     } catch (error) {
-      unread = { error };
+      readFailure = { error };
       if (error instanceof RingraftError && Number(error.fields.line) > line) line++;
     }
     // The records read before a parse error are still stored, so that the import of the repaired file can resume there.
-    if (!this.isOver) await this.flush();
+    if (!this.isStopped) await this.flush();
     await Promise.all(this.inFlight.map(({ done }) => done));
     this.done.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
-    this.done.failure ??= unread?.error;
+    this.done.failure ??= readFailure?.error;
     return this.done;
   }
 
-  private get isOver(): boolean {
+  private get isStopped(): boolean {
     return this.done.failure !== undefined || this.options.signal.aborted;
   }
 
-  private refuse(bad: BadRecord): void {
-    if (this.options.putAside === undefined) throw bad.error;
-    this.options.putAside(bad);
+  private rejectRecord(rejectedRecord: BadRecord): void {
+    if (this.options.putAside === undefined) throw rejectedRecord.error;
+    this.options.putAside(rejectedRecord);
   }
 
   /**
    * Drops or copies a record's source text, which is a slice that would keep a whole chunk of the file in memory. Only
    * the rejects file needs the text.
    */
-  private held(read: ImportedRecord): ImportedRecord {
-    if (read.source === undefined) return read;
-    return { ...read, source: this.options.putAside === undefined ? '' : detached(read.source) };
+  private detachSource(parsedRecord: ImportedRecord): ImportedRecord {
+    if (parsedRecord.source === undefined) return parsedRecord;
+    return { ...parsedRecord, source: this.options.putAside === undefined ? '' : detachString(parsedRecord.source) };
   }
 
-  private add(name: string, read: ImportedRecord, uniqueValues: readonly string[]): void {
-    const record = this.held(read);
+  private add(keyId: string, parsedRecord: ImportedRecord, uniqueValues: readonly string[]): void {
+    const record = this.detachSource(parsedRecord);
     const { wallMs = Date.now } = this.options;
-    if (name === '' && this.options.putAside === undefined) throw withoutKey(record).error;
-    if (name !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
+    if (keyId === '' && this.options.putAside === undefined) throw emptyKeyRecord(record).error;
+    if (keyId !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
       this.done.expired++;
       return;
     }
@@ -234,19 +234,19 @@ class Importer {
       bytes: 0,
     };
     const { batch } = this;
-    const earlier = batch.records.get(name);
-    if (name === '') batch.keyless.push(record);
-    else if (earlier === undefined) batch.records.set(name, [record]);
-    else earlier.push(record);
+    const sameKeyRecords = batch.records.get(keyId);
+    if (keyId === '') batch.keyless.push(record);
+    else if (sameKeyRecords === undefined) batch.records.set(keyId, [record]);
+    else sameKeyRecords.push(record);
     for (const value of uniqueValues) batch.uniqueValues.add(value);
     batch.rows++;
-    batch.bytes += bytesOf(record);
+    batch.bytes += estimateRecordBytes(record);
   }
 
   /** With a rate limit the batches stay small, because it is enforced between them. */
   private get isPaged(): boolean {
-    const { ifAbsent = false, pace } = this.options;
-    return !ifAbsent && pace === undefined && pagedWritesOf(this.client)?.takesPuts(this.bucket) === true;
+    const { ifAbsent = false, rateLimit } = this.options;
+    return !ifAbsent && rateLimit === undefined && pagedWritesOf(this.client)?.supportsPagedPuts(this.bucket) === true;
   }
 
   private get isBatchFull(): boolean {
@@ -255,8 +255,8 @@ class Importer {
     return batch.records.size >= batch.maxRecords || batch.rows >= maxRowsPerBatch || batch.bytes >= bytesPerBatch;
   }
 
-  private isInFlight(name: string, uniqueValues: readonly string[]): boolean {
-    return this.inFlight.some(({ batch }) => batch.records.has(name) || sharesAny(batch, uniqueValues));
+  private isInFlight(keyId: string, uniqueValues: readonly string[]): boolean {
+    return this.inFlight.some(({ batch }) => batch.records.has(keyId) || sharesUniqueValue(batch, uniqueValues));
   }
 
   private async flush(): Promise<void> {
@@ -264,40 +264,46 @@ class Importer {
     if (batch === undefined) return;
     this.batch = undefined;
     if (this.inFlight.length >= batchesInFlight) await Promise.race(this.inFlight.map(({ done }) => done));
-    await this.keepToRate(batch.records.size);
+    await this.throttle(batch.records.size);
     const done = this.send(batch, this.inFlight)
       .catch((error: unknown) => {
         this.stop(batch.firstLine, withLine(batch.firstLine, error));
       })
       .then(() => {
-        this.inFlight = this.inFlight.filter((sent) => sent.batch !== batch);
+        this.inFlight = this.inFlight.filter((inFlightBatch) => inFlightBatch.batch !== batch);
       });
     this.inFlight = [...this.inFlight, { batch, done }];
   }
 
-  private async keepToRate(records: number): Promise<void> {
-    const { pace } = this.options;
-    if (pace === undefined) return;
-    const waitMs = this.startedMs + (1000 * this.sent) / pace.maxRate - performance.now();
-    this.sent += records;
-    if (waitMs > 0) await pace.pause(waitMs);
+  private async throttle(records: number): Promise<void> {
+    const { rateLimit } = this.options;
+    if (rateLimit === undefined) return;
+    const waitMs = this.startedMs + (1000 * this.sentRecords) / rateLimit.maxRate - performance.now();
+    this.sentRecords += records;
+    if (waitMs > 0) await rateLimit.pause(waitMs);
   }
 
-  private async send({ records, keyless }: Batch, earlier: readonly Sent[]): Promise<void> {
+  private async send({ records, keyless }: Batch, earlierBatches: readonly InFlightBatch[]): Promise<void> {
     const { ifAbsent = false, onStored } = this.options;
-    for (const record of keyless) this.refuse(withoutKey(record));
-    for (let waiting = [...records.values()]; waiting.length > 0; ) {
-      const tried = waiting.map((others) => (ifAbsent ? others.shift() : others.pop()) as ImportedRecord);
-      const settled = await this.putAfter(earlier, tried);
-      const stored = tried.filter((_, at) => settled[at]?.ok);
+    for (const record of keyless) this.rejectRecord(emptyKeyRecord(record));
+    for (let pendingByKey = [...records.values()]; pendingByKey.length > 0; ) {
+      const attemptedRecords = pendingByKey.map(
+        (sameKeyRecords) => (ifAbsent ? sameKeyRecords.shift() : sameKeyRecords.pop()) as ImportedRecord,
+      );
+      const outcomes = await this.putRetryingDuplicates(earlierBatches, attemptedRecords);
+      const stored = attemptedRecords.filter((_, index) => outcomes[index]?.ok);
       this.done.stored += stored.length;
       for (const { line } of stored) this.done.lastStoredLine = Math.max(this.done.lastStoredLine, line);
       onStored?.(stored);
-      waiting = waiting.filter((others, at) => {
-        const outcome = settled[at] as Settled<unknown>;
-        if (outcome.ok) this.done[ifAbsent ? 'present' : 'replaced'] += others.length;
-        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT')) this.done.present += 1 + others.length;
-        else return this.putAsideOrStop(tried[at] as ImportedRecord, outcome.error, others) && others.length > 0;
+      pendingByKey = pendingByKey.filter((sameKeyRecords, index) => {
+        const outcome = outcomes[index] as Settled<unknown>;
+        if (outcome.ok) this.done[ifAbsent ? 'present' : 'replaced'] += sameKeyRecords.length;
+        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT')) this.done.present += 1 + sameKeyRecords.length;
+        else
+          return (
+            this.rejectOrStop(attemptedRecords[index] as ImportedRecord, outcome.error, sameKeyRecords) &&
+            sameKeyRecords.length > 0
+          );
         return false;
       });
     }
@@ -307,49 +313,50 @@ class Importer {
    * A duplicate may have overtaken the write that frees its value, so the duplicates are sent again once the earlier
    * writes have ended. Only if one of them is then stored, which may free another value, do the rest follow one by one.
    */
-  private async putAfter(
-    earlier: readonly Sent[],
+  private async putRetryingDuplicates(
+    earlierBatches: readonly InFlightBatch[],
     records: readonly ImportedRecord[],
   ): Promise<readonly Settled<unknown>[]> {
-    const settled = [...(await this.put(records))];
-    const duplicates = [...settled.keys()].filter((at) => isDuplicate(settled[at]));
-    if (duplicates.length === 0 || this.options.appliesInOrder) return settled;
-    const retry = async (places: readonly number[]): Promise<void> => {
-      const outcomes = await this.put(places.map((at) => records[at] as ImportedRecord));
-      for (const [nth, at] of places.entries()) settled[at] = outcomes[nth] as Settled<unknown>;
+    const outcomes = [...(await this.put(records))];
+    const duplicateIndexes = [...outcomes.keys()].filter((index) => isDuplicate(outcomes[index]));
+    if (duplicateIndexes.length === 0 || this.options.appliesInOrder) return outcomes;
+    const retry = async (indexes: readonly number[]): Promise<void> => {
+      const retryOutcomes = await this.put(indexes.map((index) => records[index] as ImportedRecord));
+      for (const [retryIndex, index] of indexes.entries())
+        outcomes[index] = retryOutcomes[retryIndex] as Settled<unknown>;
     };
-    await Promise.all(earlier.map(({ done }) => done));
-    await retry(duplicates);
-    if (!duplicates.some((at) => settled[at]?.ok)) return settled;
-    for (const at of duplicates) {
-      if (this.isOver || settled.some((one) => !one.ok && !isFaultOfInput(one.error))) break;
-      if (isDuplicate(settled[at])) await retry([at]);
+    await Promise.all(earlierBatches.map(({ done }) => done));
+    await retry(duplicateIndexes);
+    if (!duplicateIndexes.some((index) => outcomes[index]?.ok)) return outcomes;
+    for (const index of duplicateIndexes) {
+      if (this.isStopped || outcomes.some((outcome) => !outcome.ok && !isInputError(outcome.error))) break;
+      if (isDuplicate(outcomes[index])) await retry([index]);
     }
-    return settled;
+    return outcomes;
   }
 
   private async put(records: readonly ImportedRecord[]): Promise<readonly Settled<unknown>[]> {
     if (records.every((record) => this.isPlain(record))) return this.putValues(records);
-    const plain = records.filter((record) => this.isPlain(record));
-    const [settled, several] = await Promise.all([
-      plain.length === 0 ? [] : this.putValues(plain),
-      Promise.all(records.map((record) => (this.isPlain(record) ? undefined : this.putSeveral(record)))),
+    const plainRecords = records.filter((record) => this.isPlain(record));
+    const [outcomes, siblingOutcomes] = await Promise.all([
+      plainRecords.length === 0 ? [] : this.putValues(plainRecords),
+      Promise.all(records.map((record) => (this.isPlain(record) ? undefined : this.putSiblings(record)))),
     ]);
-    let next = 0;
-    return several.map((outcome) => outcome ?? (settled[next++] as Settled<unknown>));
+    let nextPlainIndex = 0;
+    return siblingOutcomes.map((outcome) => outcome ?? (outcomes[nextPlainIndex++] as Settled<unknown>));
   }
 
   /** Whether the record has no siblings, and no member expiry times that the bucket cannot hold. */
   private isPlain({ siblings, memberExpiries }: ImportedRecord): boolean {
-    return siblings === undefined && (memberExpiries === undefined || this.merged !== undefined);
+    return siblings === undefined && (memberExpiries === undefined || this.crdtWriter !== undefined);
   }
 
-  private async putSeveral(record: ImportedRecord): Promise<Settled<unknown>> {
+  private async putSiblings(record: ImportedRecord): Promise<Settled<unknown>> {
     const { client, bucket } = this;
     const { timeoutMs, holdsSiblings = false } = this.options;
     const { key, siblings } = record;
     if (siblings === undefined || record.memberExpiries !== undefined)
-      return { ok: false, error: noMemberExpiries(bucket) };
+      return { ok: false, error: memberExpiriesNotSupported(bucket) };
     if (!holdsSiblings) return { ok: false, error: siblingsNotSupported(bucket, siblings) };
     return storeSiblings(client, bucket, { key, siblings, options: this.writeOptions(record) }, timeoutMs);
   }
@@ -368,24 +375,26 @@ class Importer {
       const { key, value } = record;
       return { key, value, options: this.writeOptions(record, nowMs) };
     };
-    const merged = this.merged;
-    if (merged !== undefined) {
-      const timed = ({ memberExpiries: times }: ImportedRecord) =>
+    const crdtWriter = this.crdtWriter;
+    if (crdtWriter !== undefined) {
+      const expiryFields = ({ memberExpiries: times }: ImportedRecord) =>
         times === undefined ? {} : { expiries: { times, nowMs } };
-      return Promise.all(records.map((record) => merged.store({ ...withOptions(record), ...timed(record) })));
+      return Promise.all(
+        records.map((record) => crdtWriter.store({ ...withOptions(record), ...expiryFields(record) })),
+      );
     }
     if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
-      const putMany = (some: readonly ImportedRecord[]) =>
+      const putMany = (recordBatch: readonly ImportedRecord[]) =>
         this.client.putMany(
           this.bucket,
-          some.map(({ key, value }) => [key, value] as const),
+          recordBatch.map(({ key, value }) => [key, value] as const),
           options,
         );
-      const paged = ifAbsent ? undefined : pagedWritesOf(this.client);
-      if (paged === undefined) return putMany(records);
-      const singly = (places: readonly number[]) =>
-        putMany(places.map((at) => records[at] as ImportedRecord)) as Promise<Settled<PutResult>[]>;
-      return paged.write(this.bucket, { records, options, singly });
+      const pagedWriter = ifAbsent ? undefined : pagedWritesOf(this.client);
+      if (pagedWriter === undefined) return putMany(records);
+      const writeSingly = (indexes: readonly number[]) =>
+        putMany(indexes.map((index) => records[index] as ImportedRecord)) as Promise<Settled<PutResult>[]>;
+      return pagedWriter.write(this.bucket, { records, options, writeSingly });
     }
     const operations = records.map((record): BatchOperation => ({ op: 'put', ...withOptions(record) }));
     return this.client.batch(this.bucket, operations);
@@ -395,14 +404,14 @@ class Importer {
    * Puts the record aside if the error is the record's own fault, and returns true. Any other error, such as an
    * unavailable cluster, stops the import.
    */
-  private putAsideOrStop(record: ImportedRecord, error: Error, sameKey: readonly ImportedRecord[]): boolean {
+  private rejectOrStop(record: ImportedRecord, error: Error, sameKeyRecords: readonly ImportedRecord[]): boolean {
     const { putAside } = this.options;
-    const named = withLine(record.line, error);
-    if (putAside === undefined || !isFaultOfInput(error)) {
-      this.stop(Math.min(record.line, sameKey[0]?.line ?? record.line), named);
+    const errorWithLine = withLine(record.line, error);
+    if (putAside === undefined || !isInputError(error)) {
+      this.stop(Math.min(record.line, sameKeyRecords[0]?.line ?? record.line), errorWithLine);
       return false;
     }
-    putAside(badRecord(record.line, sourceOf(record), named));
+    putAside(badRecord(record.line, sourceOf(record), errorWithLine));
     return true;
   }
 
@@ -413,8 +422,8 @@ class Importer {
   }
 }
 
-const withoutKey = (record: ImportedRecord): BadRecord =>
-  badRecord(record.line, sourceOf(record), atLine(record.line, 'the key is empty'));
+const emptyKeyRecord = (record: ImportedRecord): BadRecord =>
+  badRecord(record.line, sourceOf(record), errorAtLine(record.line, 'the key is empty'));
 
 function withLine(line: number, error: unknown): unknown {
   if (!(error instanceof RingraftError)) return error;

@@ -1,25 +1,25 @@
-export { Account, type Balance, balanceText, type Outcomes } from './account.js';
-export { type Output, openAtomicFile } from './atomic-file.js';
+export { balanceText, type RowBalance, RowLedger, type RowOutcomes } from './account.js';
+export { type FileOutput, openAtomicFile } from './atomic-file.js';
 export { parseTypes } from './column-types.js';
 export { DistinctKeys } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run-client.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
-export { hasForeignEnding, namedFormat } from './file-name.js';
-export { withFirstKey } from './first-key.js';
+export { formatOfPath, hasUnsupportedExtension } from './file-name.js';
+export { peekFirstKey } from './first-key.js';
 export { type ImportFormat, type ImportOptions, importFormats, openRecords, refuseTextOptions } from './formats.js';
-export { isFaultOfInput, type Stored, type StoreOptions, storeRecords } from './importer.js';
+export { isInputError, type StoreRecordsOptions, type StoreRecordsResult, storeRecords } from './importer.js';
 export type { AddedOptions } from './key-advice.js';
 export { expiriesIn } from './member-expiries.js';
-export { type MergedKind, mergedKinds } from './merged-values.js';
+export { type CrdtKind, crdtKinds } from './merged-values.js';
 export {
   type BadRecord,
-  type Groups,
   type ImportedRecord,
+  type ImportSource,
   inGroups,
-  isBad,
-  type Opened,
-  type Parsed,
+  isBadRecord,
+  type ParsedRecord,
+  type RecordGroups,
 } from './record.js';
 export { RejectsFile } from './rejects-file.js';
-export { chosen, leftOutReasons, whole } from './selection.js';
+export { checkExportMarkers, filterRecords, leftOutReasons } from './selection.js';
 export { type Quoting, quotings } from './table-rows.js';

@@ -2,30 +2,30 @@
 import { isUtf8 } from 'node:buffer';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { emptyBytes, markedEncoding, messageOf, RingraftError } from '../../base/index.js';
-import { atLine } from './record.js';
+import { emptyBytes, encodingFromBom, messageOf, RingraftError } from '../../base/index.js';
+import { errorAtLine } from './record.js';
 
 export type Chunks = AsyncIterable<Buffer>;
 
 const headBytes = 64 * 1024;
 
 /** Returns the start of a stream (at least 64 KiB, unless it is shorter), and the whole stream including that start. */
-export async function peeked(
+export async function peekStream(
   chunks: AsyncIterable<Uint8Array>,
-): Promise<{ readonly head: Buffer; readonly all: Chunks }> {
+): Promise<{ readonly head: Buffer; readonly stream: Chunks }> {
   const iterator = chunks[Symbol.asyncIterator]();
-  const first: Buffer[] = [];
+  const headChunks: Buffer[] = [];
   let bytes = 0;
   let isDone = false;
   while (bytes < headBytes && !isDone) {
     const next = await iterator.next();
     isDone = next.done === true;
     if (next.done === true) break;
-    first.push(Buffer.from(next.value.buffer, next.value.byteOffset, next.value.length));
+    headChunks.push(Buffer.from(next.value.buffer, next.value.byteOffset, next.value.length));
     bytes += next.value.length;
   }
-  const head = Buffer.concat(first);
-  async function* all(): AsyncGenerator<Buffer> {
+  const head = Buffer.concat(headChunks);
+  async function* stream(): AsyncGenerator<Buffer> {
     try {
       if (head.length > 0) yield head;
       while (!isDone) {
@@ -37,14 +37,14 @@ export async function peeked(
       await iterator.return?.();
     }
   }
-  return { head, all: all() };
+  return { head, stream: stream() };
 }
 
 const startsWith = (head: Buffer, ...bytes: number[]): boolean =>
   head.subarray(0, bytes.length).equals(Buffer.from(bytes));
 
 /** The magic numbers of file types that an import cannot read, with advice for each. */
-const packed: readonly (readonly [bytes: readonly number[], what: string])[] = [
+const unsupportedFileTypes: readonly (readonly [bytes: readonly number[], what: string])[] = [
   [[0x50, 0x4b, 3, 4], 'a spreadsheet or a zip archive. Save it as CSV, or extract it'],
   [[0xd0, 0xcf, 0x11, 0xe0], 'an Excel 97-2003 or other Office file. Save it as CSV'],
   [[0x28, 0xb5, 0x2f, 0xfd], 'compressed with zstd. Decompress it with `zstd -d`'],
@@ -56,22 +56,22 @@ const packed: readonly (readonly [bytes: readonly number[], what: string])[] = [
 /** The limit on nested gzip. Each layer has its own buffers, and a gzip file can contain itself. */
 const maxGzipLayers = 32;
 
-/** Decompresses gzip, and refuses the file types in `packed`. */
-export async function unpacked(
+/** Decompresses gzip, and refuses the file types in `unsupportedFileTypes`. */
+export async function decompress(
   chunks: AsyncIterable<Uint8Array>,
   layers = 0,
-): Promise<{ readonly head: Buffer; readonly all: Chunks }> {
-  const found = await peeked(chunks);
-  if (startsWith(found.head, 0x1f, 0x8b)) {
-    if (layers < maxGzipLayers) return unpacked(gunzipped(found.all), layers + 1);
+): Promise<{ readonly head: Buffer; readonly stream: Chunks }> {
+  const input = await peekStream(chunks);
+  if (startsWith(input.head, 0x1f, 0x8b)) {
+    if (layers < maxGzipLayers) return decompress(gunzipped(input.stream), layers + 1);
     throw new RingraftError(
       'BAD_REQUEST',
       `the file is compressed with gzip more than ${maxGzipLayers} times. Decompress it first`,
     );
   }
-  const known = packed.find(([bytes]) => startsWith(found.head, ...bytes));
-  if (known !== undefined) throw new RingraftError('BAD_REQUEST', `the file is ${known[1]}`);
-  return found;
+  const fileType = unsupportedFileTypes.find(([bytes]) => startsWith(input.head, ...bytes));
+  if (fileType !== undefined) throw new RingraftError('BAD_REQUEST', `the file is ${fileType[1]}`);
+  return input;
 }
 
 async function* gunzipped(chunks: Chunks): AsyncGenerator<Buffer> {
@@ -94,10 +94,10 @@ async function* gunzipped(chunks: Chunks): AsyncGenerator<Buffer> {
  * Chooses the encoding by, in order: the byte-order mark, the user's option, the zero bytes typical of UTF-16. The
  * default is UTF-8.
  */
-export function encodingOf(head: Buffer, asked: string | undefined): string {
-  const marked = markedEncoding(head);
-  if (marked !== undefined) return marked;
-  if (asked !== undefined) return knownEncoding(asked);
+export function encodingOf(head: Buffer, requestedEncoding: string | undefined): string {
+  const bomEncoding = encodingFromBom(head);
+  if (bomEncoding !== undefined) return bomEncoding;
+  if (requestedEncoding !== undefined) return knownEncoding(requestedEncoding);
   const [first = 1, second = 1, third = 1, fourth = 1] = head;
   if (first !== 0 && second === 0 && third !== 0 && fourth === 0) return 'utf-16le';
   if (first === 0 && second !== 0 && third === 0 && fourth !== 0) return 'utf-16be';
@@ -108,8 +108,11 @@ function knownEncoding(name: string): string {
   try {
     return new TextDecoder(name.trim()).encoding;
   } catch {
-    const some = 'utf-8, utf-16le, windows-1252 (latin1), windows-1251, shift_jis, gb18030';
-    throw new RingraftError('BAD_REQUEST', `unknown encoding ${JSON.stringify(name)}. Common encodings are ${some}`);
+    const examples = 'utf-8, utf-16le, windows-1252 (latin1), windows-1251, shift_jis, gb18030';
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `unknown encoding ${JSON.stringify(name)}. Common encodings are ${examples}`,
+    );
   }
 }
 
@@ -118,75 +121,78 @@ function knownEncoding(name: string): string {
  * encoding.
  */
 export const textOf = (chunks: Chunks, encoding: string): AsyncGenerator<string> =>
-  encoding === 'utf-8' ? fromUtf8(chunks) : fromOther(chunks, encoding);
+  encoding === 'utf-8' ? decodeUtf8(chunks) : decodeOtherEncoding(chunks, encoding);
 
 const newline = 0x0a;
 
-function linesIn(bytes: Uint8Array): number {
+function countNewlines(bytes: Uint8Array): number {
   let lines = 0;
-  for (let at = bytes.indexOf(newline); at >= 0; at = bytes.indexOf(newline, at + 1)) lines++;
+  for (let offset = bytes.indexOf(newline); offset >= 0; offset = bytes.indexOf(newline, offset + 1)) lines++;
   return lines;
 }
 
 /** Returns the length of `bytes` without an incomplete UTF-8 sequence at the end. */
-function wholeCharacters(bytes: Buffer): number {
-  for (let back = 1; back <= Math.min(3, bytes.length); back++) {
-    const byte = bytes[bytes.length - back] as number;
+function completeUtf8Length(bytes: Buffer): number {
+  for (let bytesFromEnd = 1; bytesFromEnd <= Math.min(3, bytes.length); bytesFromEnd++) {
+    const byte = bytes[bytes.length - bytesFromEnd] as number;
     if (byte < 0x80) return bytes.length;
     if (byte < 0xc0) continue;
     const length = byte >= 0xf0 ? 4 : byte >= 0xe0 ? 3 : 2;
-    return length > back ? bytes.length - back : bytes.length;
+    return length > bytesFromEnd ? bytes.length - bytesFromEnd : bytes.length;
   }
   return bytes.length;
 }
 
 /** Returns the offset of the first byte that is not valid UTF-8. */
-function firstWrong(bytes: Buffer): number {
-  let [good, bad] = [0, bytes.length];
-  while (bad - good > 1) {
-    const middle = (good + bad) >> 1;
-    const end = wholeCharacters(bytes.subarray(0, middle));
-    if (isUtf8(bytes.subarray(0, end))) good = middle;
-    else bad = middle;
+function firstInvalidOffset(bytes: Buffer): number {
+  let [validLength, invalidLength] = [0, bytes.length];
+  while (invalidLength - validLength > 1) {
+    const middle = (validLength + invalidLength) >> 1;
+    const end = completeUtf8Length(bytes.subarray(0, middle));
+    if (isUtf8(bytes.subarray(0, end))) validLength = middle;
+    else invalidLength = middle;
   }
   // If the faulty byte looks like the start of a multi-byte sequence, the search stops after it, so step back to that
   // byte.
-  return wholeCharacters(bytes.subarray(0, good));
+  return completeUtf8Length(bytes.subarray(0, validLength));
 }
 
-async function* fromUtf8(chunks: Chunks): AsyncGenerator<string> {
-  let rest: Buffer = emptyBytes;
+async function* decodeUtf8(chunks: Chunks): AsyncGenerator<string> {
+  let remainder: Buffer = emptyBytes;
   let line = 1;
   let isFirst = true;
-  const wrong = (bytes: Buffer): RingraftError => {
-    const at = firstWrong(bytes);
-    const byte = (bytes[at] ?? 0).toString(16).padStart(2, '0');
+  const invalidUtf8Error = (bytes: Buffer): RingraftError => {
+    const offset = firstInvalidOffset(bytes);
+    const byte = (bytes[offset] ?? 0).toString(16).padStart(2, '0');
     const hint = 'Specify the encoding, such as --encoding windows-1252';
-    return atLine(line + linesIn(bytes.subarray(0, at)), `the text is not valid UTF-8 (byte ${byte}). ${hint}`);
+    return errorAtLine(
+      line + countNewlines(bytes.subarray(0, offset)),
+      `the text is not valid UTF-8 (byte ${byte}). ${hint}`,
+    );
   };
   for await (const chunk of chunks) {
-    const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
-    const end = wholeCharacters(bytes);
-    const whole = bytes.subarray(0, end);
-    rest = bytes.subarray(end);
-    const isValid = isUtf8(whole);
-    const text = whole.toString('utf8', 0, isValid ? end : firstWrong(bytes));
+    const bytes = remainder.length === 0 ? chunk : Buffer.concat([remainder, chunk]);
+    const end = completeUtf8Length(bytes);
+    const completeBytes = bytes.subarray(0, end);
+    remainder = bytes.subarray(end);
+    const isValid = isUtf8(completeBytes);
+    const text = completeBytes.toString('utf8', 0, isValid ? end : firstInvalidOffset(bytes));
     yield isFirst && text.startsWith('\ufeff') ? text.slice(1) : text;
-    if (!isValid) throw wrong(bytes);
-    isFirst = isFirst && whole.length === 0;
-    line += linesIn(whole);
+    if (!isValid) throw invalidUtf8Error(bytes);
+    isFirst = isFirst && completeBytes.length === 0;
+    line += countNewlines(completeBytes);
   }
-  if (rest.length > 0) throw wrong(rest);
+  if (remainder.length > 0) throw invalidUtf8Error(remainder);
 }
 
-async function* fromOther(chunks: Chunks, encoding: string): AsyncGenerator<string> {
+async function* decodeOtherEncoding(chunks: Chunks, encoding: string): AsyncGenerator<string> {
   const decoder = new TextDecoder(encoding, { fatal: true });
   let line = 1;
   const decode = (chunk?: Buffer): string => {
     try {
       return chunk === undefined ? decoder.decode() : decoder.decode(chunk, { stream: true });
     } catch {
-      throw atLine(
+      throw errorAtLine(
         line,
         `the text in or after this line is not valid ${encoding}. Specify another encoding with --encoding`,
       );
@@ -195,7 +201,7 @@ async function* fromOther(chunks: Chunks, encoding: string): AsyncGenerator<stri
   for await (const chunk of chunks) {
     const text = decode(chunk);
     yield text;
-    line += linesIn(Buffer.from(text));
+    line += countNewlines(Buffer.from(text));
   }
   yield decode();
 }
@@ -213,10 +219,10 @@ export const isWebPage = (text: string): boolean =>
  * A stricter test than `isWebPage`, for a line that also parses as a row. A table about HTML can have single tags as
  * keys.
  */
-export const isWholeWebPage = (line: string): boolean =>
+export const isFullWebPage = (line: string): boolean =>
   /^\s*(<!doctype html[^>]*>\s*(<|$)|<html[^>]*>\s*<(head|body))/i.test(line);
 
-const isLineEnd = /\r\n|\n|\r/;
+const lineEndPattern = /\r\n|\n|\r/;
 
 /**
  * Splits text at LF, CRLF or CR, also mixed, and yields the lines of each chunk. Throws at a line longer than
@@ -225,27 +231,27 @@ const isLineEnd = /\r\n|\n|\r/;
 export async function* linesOf(
   text: AsyncIterable<string>,
   maxLength: number,
-  tooLong: (line: number) => Error,
+  tooLongError: (line: number) => Error,
   fromLine: number,
 ): AsyncGenerator<readonly string[]> {
-  let rest = '';
+  let remainder = '';
   let line = 0;
-  let hasReturn = false;
+  let endsWithCr = false;
   for await (const chunk of text) {
     if (chunk === '') continue;
     // A carriage return at the end of a chunk may be the first half of a CRLF.
-    const whole: string = hasReturn ? `\r${chunk}` : chunk;
-    hasReturn = whole.endsWith('\r');
-    const lines = (hasReturn ? whole.slice(0, -1) : whole).split(isLineEnd);
-    lines[0] = rest + lines[0];
-    rest = lines.pop() as string;
-    const long = lines.findIndex(({ length }, at) => length > maxLength && line + at + 1 >= fromLine);
-    yield long < 0 ? lines : lines.slice(0, long);
-    if (long >= 0) throw tooLong(line + long + 1);
+    const chunkText: string = endsWithCr ? `\r${chunk}` : chunk;
+    endsWithCr = chunkText.endsWith('\r');
+    const lines = (endsWithCr ? chunkText.slice(0, -1) : chunkText).split(lineEndPattern);
+    lines[0] = remainder + lines[0];
+    remainder = lines.pop() as string;
+    const longLineIndex = lines.findIndex(({ length }, offset) => length > maxLength && line + offset + 1 >= fromLine);
+    yield longLineIndex < 0 ? lines : lines.slice(0, longLineIndex);
+    if (longLineIndex >= 0) throw tooLongError(line + longLineIndex + 1);
     line += lines.length;
-    if (rest.length <= maxLength) continue;
-    if (line + 1 >= fromLine) throw tooLong(line + 1);
-    rest = '...';
+    if (remainder.length <= maxLength) continue;
+    if (line + 1 >= fromLine) throw tooLongError(line + 1);
+    remainder = '...';
   }
-  if (rest !== '' || hasReturn) yield [rest];
+  if (remainder !== '' || endsWithCr) yield [remainder];
 }

@@ -1,27 +1,27 @@
 /** Finds the `--rows` and `--key` that a JSON file needs, from the start of the file. That text can be cut off anywhere. */
-import type { Path } from './json-kind.js';
+import type { JsonPath } from './json-kind.js';
 import { elementsIn, endOfObject, membersIn } from './json-text.js';
-import { type Advising, keyAdvice, type SampledColumn } from './key-advice.js';
+import { type AdviceOptions, keyAdvice, type SampledColumn } from './key-advice.js';
 
 const maxSampledRows = 1000;
 const maxSampledFields = 200;
 const maxDepth = 3;
 
-export type List = { readonly path: Path; readonly text: string };
+export type JsonList = { readonly path: JsonPath; readonly text: string };
 
 /** `--key` and `--rows` cannot address a nested name with a dot. */
-const addressable = (text: string) => membersIn(text).filter(([name]) => !name.includes('.'));
+const addressableMembers = (text: string) => membersIn(text).filter(([name]) => !name.includes('.'));
 
-function listsIn(text: string, above: Path): readonly List[] {
-  return addressable(text).flatMap(([name, value]) => {
-    const path = [...above, name];
+function listsIn(text: string, parentPath: JsonPath): readonly JsonList[] {
+  return addressableMembers(text).flatMap(([name, value]) => {
+    const path = [...parentPath, name];
     if (/^\[\s*\{/.test(value)) return [{ path, text: value }];
     return path.length < maxDepth ? listsIn(value, path) : [];
   });
 }
 
 /** The longest list of objects inside the first object. */
-export const longestList = (head: string): List | undefined =>
+export const longestList = (head: string): JsonList | undefined =>
   listsIn(head, []).toSorted((a, b) => b.text.length - a.text.length)[0];
 
 export const isGeoJson = (head: string): boolean =>
@@ -30,32 +30,35 @@ export const isGeoJson = (head: string): boolean =>
 
 function objectsIn(head: string): readonly string[] {
   const objects: string[] = [];
-  for (let rest = head.trimStart(); rest.startsWith('{') && objects.length < maxSampledRows; ) {
-    const end = endOfObject(rest) + 1;
-    objects.push(rest.slice(0, end));
-    rest = rest.slice(end).trimStart();
+  for (let remainingText = head.trimStart(); remainingText.startsWith('{') && objects.length < maxSampledRows; ) {
+    const end = endOfObject(remainingText) + 1;
+    objects.push(remainingText.slice(0, end));
+    remainingText = remainingText.slice(end).trimStart();
   }
   return objects;
 }
 
 /** The first rows of the list at `path`, or of the file itself. A row that is cut off counts only if it is the first. */
-function firstRows(head: string, path: Path): readonly string[] {
-  const text = path.reduce((outer, wanted) => membersIn(outer).find(([name]) => name === wanted)?.[1] ?? '', head);
+function firstRows(head: string, path: JsonPath): readonly string[] {
+  const text = path.reduce(
+    (parentText, requestedName) => membersIn(parentText).find(([name]) => name === requestedName)?.[1] ?? '',
+    head,
+  );
   const rows = (text.trimStart().startsWith('[') ? elementsIn(text) : objectsIn(text)).slice(0, maxSampledRows);
-  return rows.filter((row, at) => at === 0 || endOfObject(row) < row.length);
+  return rows.filter((row, index) => index === 0 || endOfObject(row) < row.length);
 }
 
 /** The strings and numbers of a row, and of the objects directly in it, by the name that `--key` takes. */
 function keyFieldsOf(row: string): ReadonlyMap<string, string> {
   const members = membersIn(row);
-  const nested = addressable(row).flatMap(([outer, value]) =>
-    membersIn(value).map(([name, text]) => [`${outer}.${name}`, text] as const),
+  const nestedMembers = addressableMembers(row).flatMap(([parentName, value]) =>
+    membersIn(value).map(([name, text]) => [`${parentName}.${name}`, text] as const),
   );
-  const scalars = [...members, ...nested].filter(([, text]) => /^["\d-]/.test(text));
+  const scalars = [...members, ...nestedMembers].filter(([, text]) => /^["\d-]/.test(text));
   return new Map(scalars.map(([name, text]) => [name, text.replace(/^"|"$/g, '')]));
 }
 
-function sampledFields(head: string, path: Path): readonly SampledColumn[] {
+function sampledFields(head: string, path: JsonPath): readonly SampledColumn[] {
   const rows = firstRows(head, path).map(keyFieldsOf);
   const names = [...(rows[0]?.keys() ?? [])].slice(0, maxSampledFields);
   return names.map((name) => ({ name, cells: rows.map((row) => row.get(name)) }));
@@ -67,12 +70,12 @@ function sampledFields(head: string, path: Path): readonly SampledColumn[] {
  */
 export function jsonKeyAdvice(
   head: string,
-  path: Path,
-  options: Advising & { readonly key?: string | undefined },
+  path: JsonPath,
+  options: AdviceOptions & { readonly key?: string | undefined },
 ): string {
   const fields = sampledFields(head, path);
-  const meant = fields.filter(({ name }) => name === options.key || name.endsWith(`.${options.key}`));
+  const matchingFields = fields.filter(({ name }) => name === options.key || name.endsWith(`.${options.key}`));
   // The user's choice stands even if it is not unique.
-  const candidates = meant.length > 0 ? meant.map(({ name }) => ({ name, cells: [] })) : fields;
+  const candidates = matchingFields.length > 0 ? matchingFields.map(({ name }) => ({ name, cells: [] })) : fields;
   return keyAdvice(candidates, 'field', options, path.length === 0 ? {} : { rows: path.join('.') });
 }

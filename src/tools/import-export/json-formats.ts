@@ -1,43 +1,50 @@
 /** Chooses the reader for a JSON file. */
 import { RingraftError } from '../../base/index.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
-import { type ColumnOptions, namesOwnColumns, rowReader } from './fields.js';
+import { type ColumnOptions, namesStandardColumns, rowReader } from './fields.js';
 import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
 import {
   hasKeysOnly,
+  isKvctlExport,
   isMongoExport,
-  isOwnExport,
   type JsonKind,
+  type JsonPath,
   jsonKindOf,
-  type Path,
   pathsOfRows,
 } from './json-kind.js';
-import { readLines, readList, readMap, readSequence, readWrapped, twoLists } from './json-records.js';
-import { endOfObject, hasSecondValue, JsonReader, membersIn } from './json-text.js';
-import type { Advising } from './key-advice.js';
-import { refusingWithoutKey } from './missing-key.js';
-import { type Frame, type Groups, inGroups, type Opened, type Parsed, type Reports } from './record.js';
+import { ambiguousListsError, readLines, readList, readMap, readSequence, readWrapped } from './json-records.js';
+import { endOfObject, hasSecondValue, JsonStreamReader, membersIn } from './json-text.js';
+import type { AdviceOptions } from './key-advice.js';
+import { requireKeyOption } from './missing-key.js';
+import {
+  type ImportReporter,
+  type ImportSource,
+  inGroups,
+  type ParsedRecord,
+  type RecordFraming,
+  type RecordGroups,
+} from './record.js';
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
 /** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
 export type JsonOptions = ColumnOptions &
-  Reports &
-  Advising & { readonly rows?: string | undefined; readonly fromLine?: number };
+  ImportReporter &
+  AdviceOptions & { readonly rows?: string | undefined; readonly fromLine?: number };
 
-const listFrame: Frame = { opening: '[\n', separator: ',', closing: ']\n' };
-const mapFrame: Frame = { opening: '{\n', separator: ',', closing: '}\n' };
+const listFrame: RecordFraming = { opening: '[\n', separator: ',', closing: ']\n' };
+const mapFrame: RecordFraming = { opening: '{\n', separator: ',', closing: '}\n' };
 
-const wrappedFrame = (path: Path): Frame => ({
+const wrappedFrame = (path: JsonPath): RecordFraming => ({
   opening: `${path.map((name) => `{${JSON.stringify(name)}:`).join('')}[\n`,
   separator: ',',
   closing: `]${'}'.repeat(path.length)}\n`,
 });
 
 /** Reports `--key` and `--value` for a format that has fixed key and value fields. */
-export function noteUnusedColumns(what: string, { key = 'key', value = 'value', note }: JsonOptions): void {
-  if (!namesOwnColumns({ key, value }))
-    note(`--key and --value are ignored, because the input has no columns: it is ${what}`);
+export function warnOfUnusedColumns(formatName: string, { key = 'key', value = 'value', notify }: JsonOptions): void {
+  if (!namesStandardColumns({ key, value }))
+    notify(`--key and --value are ignored, because the input has no columns: it is ${formatName}`);
 }
 
 /**
@@ -54,18 +61,18 @@ function kindOf(head: string, format: JsonFormat | undefined, { rows, key }: Jso
   if (format === 'map') return { type: 'map', listName: undefined };
   // The export of an empty bucket is an empty file.
   if (format === undefined && head === '') return { type: 'lines' };
-  const found = format === 'etcd' || format === 'consul' ? { type: format } : jsonKindOf(head, key);
-  if (found.type === 'consul' && key !== undefined) return { type: 'list' };
+  const detectedKind = format === 'etcd' || format === 'consul' ? { type: format } : jsonKindOf(head, key);
+  if (detectedKind.type === 'consul' && key !== undefined) return { type: 'list' };
   // The first line of NDJSON can look like a map. A file that starts with an array is never NDJSON, whatever its name.
-  if (format === 'ndjson' && found.type === 'map') return { type: 'lines' };
-  if (format === 'ndjson' && found.type === 'wrapped' && mayHaveKeyLater(head, key)) return { type: 'lines' };
-  if (format !== 'json' || (found.type !== 'lines' && found.type !== 'sequence')) return found;
-  return hasSecondValue(head) || isMongoExport(head) ? found : { type: 'map', listName: undefined };
+  if (format === 'ndjson' && detectedKind.type === 'map') return { type: 'lines' };
+  if (format === 'ndjson' && detectedKind.type === 'wrapped' && mayHaveKeyLater(head, key)) return { type: 'lines' };
+  if (format !== 'json' || (detectedKind.type !== 'lines' && detectedKind.type !== 'sequence')) return detectedKind;
+  return hasSecondValue(head) || isMongoExport(head) ? detectedKind : { type: 'map', listName: undefined };
 }
 
 function withMongoKey(head: string, format: JsonFormat | undefined, options: JsonOptions): JsonOptions {
   if ((options.key ?? options.rows) !== undefined || format === 'map' || !isMongoExport(head)) return options;
-  options.note('the keys come from field _id. Use --key to choose another field');
+  options.notify('the keys come from field _id. Use --key to choose another field');
   return { ...options, key: '_id' };
 }
 
@@ -73,12 +80,12 @@ function withMongoKey(head: string, format: JsonFormat | undefined, options: Jso
  * Suggests `--rows` if the file's only object was taken for a row but contains an array of rows. That happens if a
  * wrapper object has a field named like the key column, such as a request id.
  */
-function noteInnerRows(head: string, options: JsonOptions): void {
+function warnOfInnerRows(head: string, options: JsonOptions): void {
   if (hasSecondValue(head)) return;
   const [path] = isGeoJson(head) ? [['features']] : pathsOfRows(membersIn(head), options.key);
   if (path === undefined) return;
   const advice = jsonKeyAdvice(head, path, options);
-  options.note(`the outer object was read as one row, but its list ${path.join('.')} may hold the rows. ${advice}`);
+  options.notify(`the outer object was read as one row, but its list ${path.join('.')} may hold the rows. ${advice}`);
 }
 
 /**
@@ -100,7 +107,7 @@ function warnOfList(
   if (listName === undefined && list.path[0] !== 'data' && 2 * list.text.length < head.length) return false;
   const name = JSON.stringify(list.path.join('.'));
   const effect = `each outer field becomes a key, and the list ${name} is stored inside one value instead of as rows`;
-  options.note(`warning: without --key, ${effect}. ${advice}`);
+  options.notify(`warning: without --key, ${effect}. ${advice}`);
   return true;
 }
 
@@ -109,57 +116,63 @@ export function openJson(
   text: AsyncIterable<string>,
   head: string,
   format: JsonFormat | undefined,
-  given: JsonOptions,
-): Opened {
-  const isWholeExport = namesOwnColumns(given) && isOwnExport(head);
-  const chosen = isWholeExport ? { ...given, key: undefined, value: undefined } : withMongoKey(head, format, given);
-  const kind = kindOf(head, format, chosen);
+  userOptions: JsonOptions,
+): ImportSource {
+  const isFullExport = namesStandardColumns(userOptions) && isKvctlExport(head);
+  const effectiveOptions = isFullExport
+    ? { ...userOptions, key: undefined, value: undefined }
+    : withMongoKey(head, format, userOptions);
+  const kind = kindOf(head, format, effectiveOptions);
   const rowsPath = (kind.type === 'wrapped' && kind.paths[0]) || [];
-  const options = { ...chosen, keyAdvice: () => jsonKeyAdvice(head, rowsPath, chosen) };
-  if (kind.type === 'lines' || kind.type === 'sequence') noteInnerRows(head, options);
+  const options = { ...effectiveOptions, keyAdvice: () => jsonKeyAdvice(head, rowsPath, effectiveOptions) };
+  if (kind.type === 'lines' || kind.type === 'sequence') warnOfInnerRows(head, options);
   // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
-  const checked = (groups: Groups): Groups =>
-    options.key === undefined && (options.fromLine ?? 1) === 1 ? refusingWithoutKey(groups) : groups;
+  const withKeyCheck = (groups: RecordGroups): RecordGroups =>
+    options.key === undefined && (options.fromLine ?? 1) === 1 ? requireKeyOption(groups) : groups;
   if (kind.type === 'lines')
     return {
-      what: 'NDJSON',
-      records: checked(readLines(text, rowReader(options), options.fromLine)),
+      description: 'NDJSON',
+      records: withKeyCheck(readLines(text, rowReader(options), options.fromLine)),
       frame: rowsFrame,
     };
-  const json = new JsonReader(text);
-  const opened = (what: string, records: AsyncIterable<Parsed>, frame: Frame | undefined): Opened => ({
-    what,
-    records: checked(inGroups(records)),
+  const json = new JsonStreamReader(text);
+  const openedSource = (
+    formatName: string,
+    records: AsyncIterable<ParsedRecord>,
+    frame: RecordFraming | undefined,
+  ): ImportSource => ({
+    description: formatName,
+    records: withKeyCheck(inGroups(records)),
     frame,
   });
   switch (kind.type) {
     case 'sequence':
-      return opened('objects in JSON', readSequence(json, rowReader(options)), rowsFrame);
+      return openedSource('objects in JSON', readSequence(json, rowReader(options)), rowsFrame);
     case 'list':
-      return opened('a list in JSON', readList(json, rowReader(options)), rowsFrame);
+      return openedSource('a list in JSON', readList(json, rowReader(options)), rowsFrame);
     case 'consul':
-      noteUnusedColumns('a Consul export', options);
-      return opened('an export of Consul', readConsul(json, options), listFrame);
+      warnOfUnusedColumns('a Consul export', options);
+      return openedSource('an export of Consul', readConsul(json, options), listFrame);
     case 'etcd':
-      noteUnusedColumns('an etcd export', options);
+      warnOfUnusedColumns('an etcd export', options);
       if (hasKeysOnly(head))
-        options.note(
+        options.notify(
           'the first keys have no values, and are stored with empty ones. If etcdctl ran with --keys-only, export again without it',
         );
-      return opened('an answer of etcd', readEtcd(json, options), etcdFrame);
+      return openedSource('an answer of etcd', readEtcd(json, options), etcdFrame);
     case 'wrapped': {
-      const [path = [], rival] = kind.paths;
-      if (rival !== undefined) throw twoLists(1, path, rival, options);
-      const isGuessed = options.rows === undefined;
-      const records = readWrapped(json, rowReader(options), { ...options, path, isGuessed });
-      return opened(`a list in ${path.join('.')} of JSON`, records, isGuessed ? rowsFrame : wrappedFrame(path));
+      const [path = [], secondPath] = kind.paths;
+      if (secondPath !== undefined) throw ambiguousListsError(1, path, secondPath, options);
+      const isDetected = options.rows === undefined;
+      const records = readWrapped(json, rowReader(options), { ...options, path, isDetected });
+      return openedSource(`a list in ${path.join('.')} of JSON`, records, isDetected ? rowsFrame : wrappedFrame(path));
     }
     case 'map': {
       const mayBeMisread = warnOfList(head, format, kind.listName, options);
       const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
       const records = readMap(json, options, asMembers);
-      return { ...opened('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
+      return { ...openedSource('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
     }
   }
 }

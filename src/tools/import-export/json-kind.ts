@@ -2,7 +2,7 @@
  * Detects the layout of a JSON file from its start. That text can be cut off anywhere, so nothing here needs a complete
  * value.
  */
-import { elementsIn, endOfObject, type Member, membersIn } from './json-text.js';
+import { elementsIn, endOfObject, type JsonMember, membersIn } from './json-text.js';
 
 export type JsonKind =
   | { readonly type: 'lines' }
@@ -10,17 +10,17 @@ export type JsonKind =
   /** `listName` is a member that holds an array of objects, which the user may have meant to import as rows. */
   | { readonly type: 'map'; readonly listName: string | undefined }
   /** Rows in a wrapper object, as in `{"data":[...]}`. `paths` has the path to each array of rows. */
-  | { readonly type: 'wrapped'; readonly paths: readonly Path[] };
+  | { readonly type: 'wrapped'; readonly paths: readonly JsonPath[] };
 
-export type Path = readonly string[];
+export type JsonPath = readonly string[];
 
-const plain = (name: string): string => name.trim().toLowerCase();
+const normalizeName = (name: string): string => name.trim().toLowerCase();
 /** Ids may be hexadecimal. */
 const isCount = (text: string): boolean => /^"?(0x)?[\da-f]*"?$/.test(text);
-const hasOnly = (members: readonly Member[], known: readonly string[]): boolean =>
-  members.every(([name]) => known.includes(name));
-const memberOf = (members: readonly Member[], wanted: string): string | undefined =>
-  members.find(([name]) => name === wanted)?.[1];
+const hasOnly = (members: readonly JsonMember[], knownNames: readonly string[]): boolean =>
+  members.every(([name]) => knownNames.includes(name));
+const memberOf = (members: readonly JsonMember[], requestedName: string): string | undefined =>
+  members.find(([name]) => name === requestedName)?.[1];
 
 /** The fields of `consul kv export` (`impexp.Entry`), then those of the HTTP API (`api.KVPair`). */
 export const consulFields: readonly string[] = [
@@ -48,35 +48,35 @@ export const etcdFields = {
 };
 
 /** Whether a JSON string, possibly cut off, is padded base64. Some programs escape `/`, `+` and `=`. */
-function isBase64(written: string): boolean {
-  const found = /^"([A-Za-z0-9+/]*={0,2})("?)$/.exec(written.replace(/\\\/|\\u00(2b|3d)/gi, '/'));
-  return found !== null && (found[2] === '' || (found[1] as string).length % 4 === 0);
+function isBase64(jsonString: string): boolean {
+  const match = /^"([A-Za-z0-9+/]*={0,2})("?)$/.exec(jsonString.replace(/\\\/|\\u00(2b|3d)/gi, '/'));
+  return match !== null && (match[2] === '' || (match[1] as string).length % 4 === 0);
 }
 
 /**
  * Whether a string is an ordinary word rather than a base64 key from etcd. `dark`, `1024`, `darkMode` and `/usr/bin`
  * are valid base64, but do not decode to text.
  */
-const isPlainWord = (written: string): boolean =>
-  /^"(?:[A-Z]+|(?:[A-Z/](?=[a-z]{2})|[a-z\d])+)"$/.test(written) &&
-  /[\p{Cc}\ufffd]/u.test(Buffer.from(written, 'base64').toString());
+const isPlainWord = (jsonString: string): boolean =>
+  /^"(?:[A-Z]+|(?:[A-Z/](?=[a-z]{2})|[a-z\d])+)"$/.test(jsonString) &&
+  /[\p{Cc}\ufffd]/u.test(Buffer.from(jsonString, 'base64').toString());
 
 function isConsul(text: string): boolean {
   const entries = elementsIn(text).map(membersIn);
-  const fits = ([name, value]: Member): boolean => {
-    if (plain(name) === 'flags') return /^"?\d*"?$/.test(value);
-    return plain(name) !== 'value' || 'null'.startsWith(value) || isBase64(value);
+  const isConsulField = ([name, value]: JsonMember): boolean => {
+    if (normalizeName(name) === 'flags') return /^"?\d*"?$/.test(value);
+    return normalizeName(name) !== 'value' || 'null'.startsWith(value) || isBase64(value);
   };
-  const names = (entries[0] ?? []).map(([name]) => plain(name));
+  const names = (entries[0] ?? []).map(([name]) => normalizeName(name));
   if (!['key', 'flags', 'value'].every((name) => names.includes(name))) return false;
   const values = entries
     .filter((entry) => memberOf(entry, 'ModifyIndex') === undefined)
     .map((entry) => memberOf(entry, 'value') ?? memberOf(entry, 'Value') ?? '""')
     .filter((value) => value !== '""' && value !== 'null');
-  return entries.every((entry) => entry.every(fits)) && !(values.length > 0 && values.every(isPlainWord));
+  return entries.every((entry) => entry.every(isConsulField)) && !(values.length > 0 && values.every(isPlainWord));
 }
 
-function isEtcd(members: readonly Member[]): boolean {
+function isEtcd(members: readonly JsonMember[]): boolean {
   const header = membersIn(memberOf(members, 'header') ?? '');
   const kvs = memberOf(members, 'kvs');
   const pairs = elementsIn(kvs ?? '').map(membersIn);
@@ -104,14 +104,16 @@ export function hasKeysOnly(head: string): boolean {
  * Whether an object has the fields of a row: `keyColumn` or, if that is undefined, the standard key and value fields.
  */
 function isRow(text: string, keyColumn: string | undefined): boolean {
-  const names = membersIn(text).map(([name]) => plain(name));
+  const names = membersIn(text).map(([name]) => normalizeName(name));
   if (keyColumn === undefined)
-    return ['key', 'value'].every((own) => names.includes(own) || names.includes(`${own}b64`));
-  return names.includes(plain(keyColumn)) || names.includes(plain(keyColumn.split('.')[0] as string));
+    return ['key', 'value'].every(
+      (standardName) => names.includes(standardName) || names.includes(`${standardName}b64`),
+    );
+  return names.includes(normalizeName(keyColumn)) || names.includes(normalizeName(keyColumn.split('.')[0] as string));
 }
 
 /** Without `--key`, an object is imported as a map unless its array has one of these names. */
-const usualListNames = ['data', 'items', 'rows', 'records', 'results', 'entries'];
+const commonListNames = ['data', 'items', 'rows', 'records', 'results', 'entries'];
 /** The names of the metadata fields that web APIs put beside their rows. */
 const envelopeName =
   /^_?(total|count|num|size|limit|offset|(per|has|is)?_?(page|more|next|prev|last)|pagin|cursor|meta|links|status|success|ok$|error|object$|kind$)/i;
@@ -121,27 +123,31 @@ const maxWrapperDepth = 3;
  * Without `--key`, an object that has other fields beside an array of rows is a map, unless the array is called `data`
  * or those fields are API metadata.
  */
-const isMapWithList = (members: readonly Member[], paths: readonly Path[]): boolean =>
-  paths.every(([name = '']) => plain(name) !== 'data') &&
+const isMapWithList = (members: readonly JsonMember[], paths: readonly JsonPath[]): boolean =>
+  paths.every(([name = '']) => normalizeName(name) !== 'data') &&
   members.some(([name]) => !envelopeName.test(name) && !paths.some(([list]) => list === name));
 
 /**
  * A truncated object may have its key field in the missing part. It counts as a row if several sibling members are
  * rows, or if one is a row with the same first field.
  */
-function isCutRow(text: string, siblings: readonly Member[], keyColumn: string): boolean {
+function isTruncatedRow(text: string, siblings: readonly JsonMember[], keyColumn: string): boolean {
   if (!text.startsWith('{') || endOfObject(text) < text.length) return false;
   const firstName = (object: string): string | undefined => membersIn(object)[0]?.[0];
   const rows = siblings.filter(([, value]) => isRow(value, keyColumn));
   return rows.length > 1 || rows.some(([, value]) => firstName(value) === firstName(text));
 }
 
-export function pathsOfRows(members: readonly Member[], keyColumn: string | undefined, depth = 1): readonly Path[] {
+export function pathsOfRows(
+  members: readonly JsonMember[],
+  keyColumn: string | undefined,
+  depth = 1,
+): readonly JsonPath[] {
   return members.flatMap(([name, value]) => {
-    if (keyColumn === undefined && !usualListNames.includes(plain(name))) return [];
+    if (keyColumn === undefined && !commonListNames.includes(normalizeName(name))) return [];
     if (elementsIn(value).some((element) => isRow(element, keyColumn))) return [[name]];
     if (keyColumn === undefined || depth === maxWrapperDepth || isRow(value, keyColumn)) return [];
-    if (isCutRow(value, members, keyColumn)) return [];
+    if (isTruncatedRow(value, members, keyColumn)) return [];
     return pathsOfRows(membersIn(value), keyColumn, depth + 1).map((path) => [name, ...path]);
   });
 }
@@ -151,12 +157,13 @@ export function isMongoExport(head: string): boolean {
   const text = head.trimStart();
   const members = membersIn(elementsIn(text)[0] ?? text);
   return (
-    /^\{\s*"\$oid"/.test(memberOf(members, '_id') ?? '') && !members.some(([name]) => /^key(b64)?$/.test(plain(name)))
+    /^\{\s*"\$oid"/.test(memberOf(members, '_id') ?? '') &&
+    !members.some(([name]) => /^key(b64)?$/.test(normalizeName(name)))
   );
 }
 
 /** Whether the first line was written by `kvctl export`. */
-export const isOwnExport = (head: string): boolean =>
+export const isKvctlExport = (head: string): boolean =>
   /^\{"key(B64)?":.*,"export":"begin(, end 1)?"\}\r?(\n|$)/.test(head);
 
 export function jsonKindOf(head: string, keyColumn: string | undefined): JsonKind {
@@ -164,23 +171,24 @@ export function jsonKindOf(head: string, keyColumn: string | undefined): JsonKin
   if (text[0] === '[') return { type: isConsul(text) ? 'consul' : 'list' };
   const members = membersIn(text);
   if (isEtcd(members)) return { type: 'etcd' };
-  const [firstLine = '', ...others] = text.split(/\r\n|\n|\r/);
-  const goesOn = /[{[,]\s*$/.test(firstLine);
-  const hasOwnField = members.some(([name]) => /^(key|value)(b64)?$/.test(plain(name)));
-  const rows = { type: goesOn ? 'sequence' : 'lines' } as const;
-  if (keyColumn === undefined ? hasOwnField : isRow(text, keyColumn)) return rows;
+  const [firstLine = '', ...otherLines] = text.split(/\r\n|\n|\r/);
+  const spansLines = /[{[,]\s*$/.test(firstLine);
+  const hasStandardField = members.some(([name]) => /^(key|value)(b64)?$/.test(normalizeName(name)));
+  const rowsKind = { type: spansLines ? 'sequence' : 'lines' } as const;
+  if (keyColumn === undefined ? hasStandardField : isRow(text, keyColumn)) return rowsKind;
   const paths = pathsOfRows(members, keyColumn);
   // This is NDJSON in which only the first line lacks its key.
-  if (paths.length > 0 && !goesOn && others.some((line) => line.startsWith('{') && isRow(line, keyColumn))) return rows;
+  if (paths.length > 0 && !spansLines && otherLines.some((line) => line.startsWith('{') && isRow(line, keyColumn)))
+    return rowsKind;
   if (paths.length > 0 && (keyColumn !== undefined || (paths.length === 1 && !isMapWithList(members, paths))))
     return { type: 'wrapped', paths };
-  if (hasOwnField || (!goesOn && others.some((line) => line.trim() !== ''))) return rows;
+  if (hasStandardField || (!spansLines && otherLines.some((line) => line.trim() !== ''))) return rowsKind;
   const lists = members.filter(([, value]) => /^\[\s*[{\]]/.test(value));
-  const list = lists.find(([name]) => usualListNames.includes(plain(name)));
-  const meant = list ?? lists[0];
+  const list = lists.find(([name]) => commonListNames.includes(normalizeName(name)));
+  const likelyList = list ?? lists[0];
   // Either `--key` is misspelt or there are no rows. The array reader reports which.
-  if (keyColumn !== undefined && meant !== undefined && !members.some(([, value]) => isRow(value, keyColumn))) {
-    return { type: 'wrapped', paths: [[meant[0]]] };
+  if (keyColumn !== undefined && likelyList !== undefined && !members.some(([, value]) => isRow(value, keyColumn))) {
+    return { type: 'wrapped', paths: [[likelyList[0]]] };
   }
   return { type: 'map', listName: list?.[0] };
 }

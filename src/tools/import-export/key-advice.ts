@@ -1,11 +1,11 @@
 /** Chooses a key column from the first rows of a file, and gives the command that imports the file with it. */
-import { counted } from '../../base/text/index.js';
+import { pluralize } from '../../base/text/index.js';
 import { quoted } from './record.js';
 
 /** Options by their names without dashes. `true` stands for a switch. */
 export type AddedOptions = Readonly<Record<string, string | true>>;
 
-export type Advising = {
+export type AdviceOptions = {
   /** Returns the user's command line, quoted for a shell, with these options added or replaced. */
   readonly commandWith?: ((options: AddedOptions) => string) | undefined;
 };
@@ -14,11 +14,15 @@ export type Advising = {
 export type SampledColumn = { readonly name: string; readonly cells: readonly (string | undefined)[] };
 
 /** The names that suggest a key, best first. */
-const keyNames = [/^(key|_?id|uuid|guid)$/i, /([\W_](id|ID|Id)|[a-z](ID|Id))$|^(sku|slug|isbn)$/, /code|name$|mail/i];
+const keyNamePatterns = [
+  /^(key|_?id|uuid|guid)$/i,
+  /([\W_](id|ID|Id)|[a-z](ID|Id))$|^(sku|slug|isbn)$/,
+  /code|name$|mail/i,
+];
 
 function rankOf({ name }: SampledColumn): number {
-  const rank = keyNames.findIndex((pattern) => pattern.test(name.slice(name.lastIndexOf('.') + 1)));
-  return rank < 0 ? keyNames.length : rank;
+  const rank = keyNamePatterns.findIndex((pattern) => pattern.test(name.slice(name.lastIndexOf('.') + 1)));
+  return rank < 0 ? keyNamePatterns.length : rank;
 }
 
 const isUnique = ({ name, cells }: SampledColumn): boolean =>
@@ -28,30 +32,33 @@ export const bestKey = (columns: readonly SampledColumn[]): SampledColumn | unde
   columns.filter(isUnique).sort((a, b) => rankOf(a) - rankOf(b))[0];
 
 /** A terminal would act on such a name when the command is shown or pasted. */
-export const hasControls = (name: string): boolean => /\p{Cc}/u.test(name);
+export const hasControlCharacters = (name: string): boolean => /\p{Cc}/u.test(name);
 
 const withPlaceholder = ([name, value]: readonly [string, string | true]) =>
-  [name, value === true || !hasControls(value) ? value : name === 'delimiter' ? 'DELIMITER' : 'FIELD'] as const;
+  [
+    name,
+    value === true || !hasControlCharacters(value) ? value : name === 'delimiter' ? 'DELIMITER' : 'FIELD',
+  ] as const;
 
 /** Ends a message with a command on a line of its own. */
-export const toRun = ({ commandWith }: Advising, options: AddedOptions): string =>
+export const commandSuggestion = ({ commandWith }: AdviceOptions, options: AddedOptions): string =>
   commandWith === undefined
     ? ''
     : `, run:\n  ${commandWith(Object.fromEntries(Object.entries(options).map(withPlaceholder)))}`;
 
-/** `noun` is what the format calls a column. `others` are the options that the file needs besides `--key`. */
+/** `noun` is what the format calls a column. `otherOptions` are the options that the file needs besides `--key`. */
 export function keyAdvice(
   columns: readonly SampledColumn[],
   noun: 'column' | 'field',
-  advising: Advising,
-  others: AddedOptions = {},
+  adviceOptions: AdviceOptions,
+  otherOptions: AddedOptions = {},
 ): string {
-  const best = bestKey(columns);
-  if (best === undefined) {
-    const command = toRun(advising, { ...others, key: noun.toUpperCase() });
+  const bestColumn = bestKey(columns);
+  if (bestColumn === undefined) {
+    const command = commandSuggestion(adviceOptions, { ...otherOptions, key: noun.toUpperCase() });
     return `No ${noun} is filled and different in every row, and rows with the same key replace each other. After choosing one${command}`;
   }
-  const rows = best.cells.length;
-  const evidence = rows > 1 ? `, which is unique in the first ${counted(rows, 'row')}` : '';
-  return `To take the keys from ${noun} ${quoted(best.name)}${evidence}${toRun(advising, { ...others, key: best.name })}`;
+  const rows = bestColumn.cells.length;
+  const evidence = rows > 1 ? `, which is unique in the first ${pluralize(rows, 'row')}` : '';
+  return `To take the keys from ${noun} ${quoted(bestColumn.name)}${evidence}${commandSuggestion(adviceOptions, { ...otherOptions, key: bestColumn.name })}`;
 }

@@ -1,8 +1,8 @@
 /** Writes and parses the expiry times of set members and map fields in export files. */
 import { isRecord, type MemberExpiries, RingraftError } from '../../base/index.js';
-import { atLine, type ImportedRecord } from './record.js';
+import { errorAtLine, type ImportedRecord } from './record.js';
 
-export function parsedJson(text: Buffer | string | undefined): unknown {
+export function tryParseJson(text: Buffer | string | undefined): unknown {
   try {
     return text === undefined ? undefined : JSON.parse(text.toString());
   } catch {
@@ -20,20 +20,23 @@ export const expiriesText = (expiries: MemberExpiries): string =>
     (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 
-const never = Number.POSITIVE_INFINITY;
+const neverExpires = Number.POSITIVE_INFINITY;
 
-/** Returns the latest expiry time, or NaN if `given` does not match the shape of the value. */
-function lastOf(given: unknown, value: unknown): number {
-  if (given === null || given === undefined) return never;
-  if (typeof given === 'number') return Number.isSafeInteger(given) && given >= 0 ? given : Number.NaN;
-  if (!Array.isArray(given) || !Array.isArray(value) || given.length !== value.length) return Number.NaN;
-  return given.reduce<number>((last, each) => Math.max(last, lastOf(each, undefined)), 0);
+/** Returns the latest expiry time, or NaN if `expiries` does not match the shape of the value. */
+function latestExpiryOf(expiries: unknown, value: unknown): number {
+  if (expiries === null || expiries === undefined) return neverExpires;
+  if (typeof expiries === 'number') return Number.isSafeInteger(expiries) && expiries >= 0 ? expiries : Number.NaN;
+  if (!Array.isArray(expiries) || !Array.isArray(value) || expiries.length !== value.length) return Number.NaN;
+  return expiries.reduce<number>((latestMs, item) => Math.max(latestMs, latestExpiryOf(item, undefined)), 0);
 }
 
-function lastOfMap(given: Readonly<Record<string, unknown>>, value: unknown): number {
-  if (!isRecord(value) || Object.keys(given).some((field) => !Object.hasOwn(value, field))) return Number.NaN;
-  const times = new Map(Object.entries(given));
-  return Object.entries(value).reduce((last, [field, each]) => Math.max(last, lastOf(times.get(field), each)), 0);
+function latestExpiryOfMap(expiries: Readonly<Record<string, unknown>>, value: unknown): number {
+  if (!isRecord(value) || Object.keys(expiries).some((field) => !Object.hasOwn(value, field))) return Number.NaN;
+  const times = new Map(Object.entries(expiries));
+  return Object.entries(value).reduce(
+    (latestMs, [field, item]) => Math.max(latestMs, latestExpiryOf(times.get(field), item)),
+    0,
+  );
 }
 
 /**
@@ -41,20 +44,22 @@ function lastOfMap(given: Readonly<Record<string, unknown>>, value: unknown): nu
  * line number.
  */
 export function expiriesIn(
-  given: unknown,
+  expiries: unknown,
   value: Buffer,
   line: number,
 ): Pick<ImportedRecord, 'expiresAtMs' | 'memberExpiries'> {
-  const last = isRecord(given) ? lastOfMap(given, parsedJson(value)) : lastOf(given ?? Number.NaN, parsedJson(value));
-  if (Number.isNaN(last)) {
-    const wanted =
+  const latestMs = isRecord(expiries)
+    ? latestExpiryOfMap(expiries, tryParseJson(value))
+    : latestExpiryOf(expiries ?? Number.NaN, tryParseJson(value));
+  if (Number.isNaN(latestMs)) {
+    const expectedShape =
       'a list with a time or null for each member of a set, or an object with the times of the fields of a map';
-    throw atLine(line, `expiresAtMs must be a time in milliseconds since 1970, ${wanted}`);
+    throw errorAtLine(line, `expiresAtMs must be a time in milliseconds since 1970, ${expectedShape}`);
   }
-  return { expiresAtMs: last === never ? undefined : last, memberExpiries: given as MemberExpiries };
+  return { expiresAtMs: latestMs === neverExpires ? undefined : latestMs, memberExpiries: expiries as MemberExpiries };
 }
 
-export const noMemberExpiries = (bucket: string): RingraftError =>
+export const memberExpiriesNotSupported = (bucket: string): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
     `the members or fields of the key expire at different times, which bucket ${bucket} cannot store. Import into a leaderless bucket of sets or maps`,

@@ -4,7 +4,7 @@
  * a counter is incremented by the difference from its current value.
  */
 import {
-  bytesOfShown,
+  fromJsonBytes,
   isRingraftError,
   type MemberExpiries,
   RingraftError,
@@ -17,14 +17,14 @@ import {
   type Settled,
   type WriteOptions,
 } from '../../client/core/index.js';
-import { parsedJson } from './member-expiries.js';
+import { tryParseJson } from './member-expiries.js';
 import type { ImportClient } from './record.js';
 
 /** The CRDT types. Buckets of the other merge kinds store plain bytes. */
-export const mergedKinds = ['counter', 'set', 'flag', 'map'] as const;
-export type MergedKind = (typeof mergedKinds)[number];
+export const crdtKinds = ['counter', 'set', 'flag', 'map'] as const;
+export type CrdtKind = (typeof crdtKinds)[number];
 
-export type MergedRecord = {
+export type CrdtRecord = {
   readonly key: Buffer;
   readonly value: Buffer;
   readonly options: WriteOptions;
@@ -35,23 +35,23 @@ export type MergedRecord = {
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-const isNumber = (value: unknown): value is number => Number.isSafeInteger(value);
+const isInteger = (value: unknown): value is number => Number.isSafeInteger(value);
 
-type Shape = {
-  readonly what: string;
-  readonly is: (value: unknown) => boolean;
+type ValueShape = {
+  readonly description: string;
+  readonly matches: (value: unknown) => boolean;
   readonly hasNumbers?: true;
 };
 
-const shapes: Readonly<Record<MergedKind, Shape>> = {
-  counter: { what: 'an integer', is: isNumber, hasNumbers: true },
-  set: { what: 'a JSON list of strings', is: Array.isArray },
-  flag: { what: 'true or false', is: (value) => typeof value === 'boolean' },
-  map: { what: 'a JSON object', is: isObject, hasNumbers: true },
+const shapes: Readonly<Record<CrdtKind, ValueShape>> = {
+  counter: { description: 'an integer', matches: isInteger, hasNumbers: true },
+  set: { description: 'a JSON list of strings', matches: Array.isArray },
+  flag: { description: 'true or false', matches: (value) => typeof value === 'boolean' },
+  map: { description: 'a JSON object', matches: isObject, hasNumbers: true },
 };
 
-function unfit(what: string, wanted: string): never {
-  throw new RingraftError('BAD_REQUEST', `${what} must be ${wanted}`);
+function throwInvalidValue(description: string, expected: string): never {
+  throw new RingraftError('BAD_REQUEST', `${description} must be ${expected}`);
 }
 
 /**
@@ -64,65 +64,65 @@ function ttlOf(time: number | null | undefined, nowMs: number): { readonly ttlMs
 }
 
 /** Members with the same expiry time become one change, or several if they exceed `maxEditItems`. */
-function additions(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
-  const groups = new Map<number | null | undefined, Set<unknown>>();
-  for (const [at, member] of value.entries()) {
-    const time = typeof times === 'object' ? times?.[at] : times;
-    groups.set(time, (groups.get(time) ?? new Set()).add(member));
+function addChangesOf(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
+  const membersByExpiry = new Map<number | null | undefined, Set<unknown>>();
+  for (const [index, member] of value.entries()) {
+    const time = typeof times === 'object' ? times?.[index] : times;
+    membersByExpiry.set(time, (membersByExpiry.get(time) ?? new Set()).add(member));
   }
-  return [...groups].flatMap(([time, group]) => {
-    const members = [...group].map((each) => bytesOfShown(each) ?? unfit('a member of a set', 'a string'));
-    const life = ttlOf(time, nowMs);
+  return [...membersByExpiry].flatMap(([time, group]) => {
+    const members = [...group].map((item) => fromJsonBytes(item) ?? throwInvalidValue('a member of a set', 'a string'));
+    const ttlOption = ttlOf(time, nowMs);
     return Array.from(
-      { length: life === undefined ? 0 : Math.ceil(members.length / maxEditItems) },
-      (_, at): Change => ({
+      { length: ttlOption === undefined ? 0 : Math.ceil(members.length / maxEditItems) },
+      (_, index): Change => ({
         op: 'add',
-        members: members.slice(at * maxEditItems, (at + 1) * maxEditItems),
-        ...life,
+        members: members.slice(index * maxEditItems, (index + 1) * maxEditItems),
+        ...ttlOption,
       }),
     );
   });
 }
 
-/** `now` is the current value in the bucket. */
-function changesFor(value: unknown, now: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
-  if (Array.isArray(value)) return additions(value, times, nowMs);
-  const life = ttlOf(times as number | undefined, nowMs);
-  if (life === undefined) return [];
-  if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0), ...life }];
-  if (typeof value === 'boolean') return [value ? { op: 'enable', ...life } : { op: 'disable' }];
+/** `current` is the current value in the bucket. */
+function changesFor(value: unknown, current: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
+  if (Array.isArray(value)) return addChangesOf(value, times, nowMs);
+  const ttlOption = ttlOf(times as number | undefined, nowMs);
+  if (ttlOption === undefined) return [];
+  if (isInteger(value)) return [{ op: 'incr', by: value - (isInteger(current) ? current : 0), ...ttlOption }];
+  if (typeof value === 'boolean') return [value ? { op: 'enable', ...ttlOption } : { op: 'disable' }];
   return [
     {
       op: 'put',
-      value: bytesOfShown(value) ?? unfit('a field of a map', 'a string, an integer, a list or a boolean'),
-      ...life,
+      value: fromJsonBytes(value) ?? throwInvalidValue('a field of a map', 'a string, an integer, a list or a boolean'),
+      ...ttlOption,
     },
   ];
 }
 
-function changesOf(value: unknown, now: unknown, { expiries }: MergedRecord): readonly Change[] {
+function changesOf(value: unknown, current: unknown, { expiries }: CrdtRecord): readonly Change[] {
   const { times, nowMs = 0 } = expiries ?? {};
-  if (!isObject(value)) return changesFor(value, now, times as SetExpiries | undefined, nowMs);
-  const timesOfFields = new Map<string, SetExpiries>(Object.entries(times ?? {}));
-  return Object.entries(value).flatMap(([field, each]) => {
-    const changes = changesFor(each, isObject(now) ? now[field] : undefined, timesOfFields.get(field), nowMs);
+  if (!isObject(value)) return changesFor(value, current, times as SetExpiries | undefined, nowMs);
+  const timesByField = new Map<string, SetExpiries>(Object.entries(times ?? {}));
+  return Object.entries(value).flatMap(([field, item]) => {
+    const changes = changesFor(item, isObject(current) ? current[field] : undefined, timesByField.get(field), nowMs);
     return changes.map((change) => ({ ...change, field }));
   });
 }
 
-const itemsOf = (change: Change): number => ('members' in change ? change.members.length : 1);
+const itemCountOf = (change: Change): number => ('members' in change ? change.members.length : 1);
 
 /** Packs the changes, in order, into as few edits as possible. */
-function asEdits(all: readonly Change[], { key, options }: MergedRecord): readonly BatchOperation[] {
+function asEdits(allChanges: readonly Change[], { key, options }: CrdtRecord): readonly BatchOperation[] {
   const edits: Change[][] = [];
   let items = Number.POSITIVE_INFINITY;
-  for (const change of all) {
-    if (items + itemsOf(change) > maxEditItems) {
+  for (const change of allChanges) {
+    if (items + itemCountOf(change) > maxEditItems) {
       edits.push([]);
       items = 0;
     }
     edits.at(-1)?.push(change);
-    items += itemsOf(change);
+    items += itemCountOf(change);
   }
   return edits.map((changes) => ({ op: 'edit', key, changes, options }));
 }
@@ -131,50 +131,56 @@ function asEdits(all: readonly Change[], { key, options }: MergedRecord): readon
  * The fallback for a cluster that does not support `edit`: one operation per member or field. Each costs a node as much
  * work as writing the whole key.
  */
-const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRecord): readonly BatchOperation[] =>
-  changes.flatMap((whole): readonly BatchOperation[] => {
-    const { field, ttlMs, ...change } = { ttlMs: undefined, ...whole };
-    const options = { ...shared, ...(field !== undefined && { field }), ...(ttlMs !== undefined && { ttlMs }) };
+const asSingleOperations = (
+  changes: readonly Change[],
+  { key, options: sharedOptions }: CrdtRecord,
+): readonly BatchOperation[] =>
+  changes.flatMap((fullChange): readonly BatchOperation[] => {
+    const { field, ttlMs, ...change } = { ttlMs: undefined, ...fullChange };
+    const options = { ...sharedOptions, ...(field !== undefined && { field }), ...(ttlMs !== undefined && { ttlMs }) };
     if ('members' in change) return change.members.map((member) => ({ op: 'add', key, member, options }));
     return [{ ...change, key, options } as BatchOperation];
   });
 
-export class MergedStoring {
+export class CrdtWriter {
   /** False once the cluster has refused an edit because its feature level is too low. */
-  private takesEdits = true;
+  private supportsEdits = true;
 
   constructor(
     private readonly client: Pick<ImportClient, 'get' | 'batch'>,
     private readonly bucket: string,
-    private readonly kind: MergedKind,
+    private readonly kind: CrdtKind,
     private readonly timeoutMs: number,
   ) {}
 
   /** Returns the outcome of the first operation that failed, or success. */
-  async store(record: MergedRecord): Promise<Settled<unknown>> {
+  async store(record: CrdtRecord): Promise<Settled<unknown>> {
     try {
-      const value = parsedJson(record.value);
-      const { what, is, hasNumbers = false } = shapes[this.kind];
-      if (!is(value))
-        unfit(`a value in a bucket of ${this.kind}s`, `${what}, not ${record.value.toString().slice(0, 40)}`);
-      const now = hasNumbers
+      const value = tryParseJson(record.value);
+      const { description, matches, hasNumbers = false } = shapes[this.kind];
+      if (!matches(value))
+        throwInvalidValue(
+          `a value in a bucket of ${this.kind}s`,
+          `${description}, not ${record.value.toString().slice(0, 40)}`,
+        );
+      const current = hasNumbers
         ? await this.client.get(this.bucket, record.key, { timeoutMs: this.timeoutMs })
         : undefined;
-      return await this.write(changesOf(value, parsedJson(now?.value), record), record);
+      return await this.write(changesOf(value, tryParseJson(current?.value), record), record);
     } catch (error) {
       if (error instanceof RingraftError) return { ok: false, error };
       throw error;
     }
   }
 
-  private async write(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
-    const isSeveral = changes.length > 1 || changes.some((change) => itemsOf(change) > 1);
-    if (isSeveral && this.takesEdits) {
+  private async write(changes: readonly Change[], record: CrdtRecord): Promise<Settled<unknown>> {
+    const hasSeveralItems = changes.length > 1 || changes.some((change) => itemCountOf(change) > 1);
+    if (hasSeveralItems && this.supportsEdits) {
       const outcome = await this.edit(changes, record);
       if (outcome.ok || !isRingraftError(outcome.error, 'CONFIG')) return outcome;
-      this.takesEdits = false;
+      this.supportsEdits = false;
     }
-    return this.run(oneByOne(changes, record));
+    return this.run(asSingleOperations(changes, record));
   }
 
   /**
@@ -182,13 +188,14 @@ export class MergedStoring {
    * otherwise stop the import. An edit without increments is idempotent. If the retry fails too, the first outcome is
    * returned, since that attempt may have been applied.
    */
-  private async edit(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
+  private async edit(changes: readonly Change[], record: CrdtRecord): Promise<Settled<unknown>> {
     const edits = asEdits(changes, record);
-    const first = await this.run(edits);
-    const isUnknown = !first.ok && isRingraftError(first.error) && first.error.happened === 'unknown';
-    if (!isUnknown || changes.some(({ op }) => op === 'incr')) return first;
-    const second = await this.run(edits);
-    return second.ok ? second : first;
+    const firstOutcome = await this.run(edits);
+    const isOutcomeUnknown =
+      !firstOutcome.ok && isRingraftError(firstOutcome.error) && firstOutcome.error.happened === 'unknown';
+    if (!isOutcomeUnknown || changes.some(({ op }) => op === 'incr')) return firstOutcome;
+    const retryOutcome = await this.run(edits);
+    return retryOutcome.ok ? retryOutcome : firstOutcome;
   }
 
   private async run(operations: readonly BatchOperation[]): Promise<Settled<unknown>> {

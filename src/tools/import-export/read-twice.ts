@@ -5,9 +5,9 @@ import { type FileHandle, open, stat, unlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { messageOf, RingraftError } from '../../base/index.js';
-import { type Chunks, unpacked } from './input.js';
+import { type Chunks, decompress } from './input.js';
 
-export type Passes = {
+export type InputPasses = {
   readonly first: Chunks;
   /** Must be read after `first` has ended. */
   readonly second: Chunks;
@@ -15,20 +15,20 @@ export type Passes = {
 };
 
 /** `chunks` is the decompressed content of `path`. A regular file is opened again; a pipe is spooled. */
-export async function readTwice(chunks: Chunks, path: string | undefined): Promise<Passes> {
-  const found = path === undefined ? undefined : await stat(path).catch(() => undefined);
-  if (path === undefined || found?.isFile() !== true) return new Spool(chunks);
+export async function readTwice(chunks: Chunks, path: string | undefined): Promise<InputPasses> {
+  const stats = path === undefined ? undefined : await stat(path).catch(() => undefined);
+  if (path === undefined || stats?.isFile() !== true) return new Spool(chunks);
   const file = createReadStream(path, { start: 0 });
-  return { first: (await unpacked(file)).all, second: chunks, close: async () => void file.destroy() };
+  return { first: (await decompress(file)).stream, second: chunks, close: async () => void file.destroy() };
 }
 
 const maxMemoryBytes = 32 * 1024 * 1024;
 
 /** Keeps the beginning of a stream in memory, and the rest in a temporary file. */
-export class Spool implements Passes {
+export class Spool implements InputPasses {
   readonly first: Chunks;
-  readonly second: Chunks = this.replayed();
-  private readonly inMemory: Buffer[] = [];
+  readonly second: Chunks = this.replay();
+  private readonly memoryChunks: Buffer[] = [];
   private bytes = 0;
   private file: FileHandle | undefined;
 
@@ -37,24 +37,24 @@ export class Spool implements Passes {
     private readonly memoryBytes = maxMemoryBytes,
     private readonly directory = tmpdir(),
   ) {
-    this.first = this.recorded(chunks);
+    this.first = this.record(chunks);
   }
 
   async close(): Promise<void> {
     await this.file?.close();
   }
 
-  private async *recorded(chunks: Chunks): AsyncGenerator<Buffer> {
+  private async *record(chunks: Chunks): AsyncGenerator<Buffer> {
     for await (const chunk of chunks) {
       this.bytes += chunk.length;
-      if (this.bytes <= this.memoryBytes) this.inMemory.push(chunk);
+      if (this.bytes <= this.memoryBytes) this.memoryChunks.push(chunk);
       else await this.append(chunk);
       yield chunk;
     }
   }
 
-  private async *replayed(): AsyncGenerator<Buffer> {
-    yield* this.inMemory;
+  private async *replay(): AsyncGenerator<Buffer> {
+    yield* this.memoryChunks;
     if (this.file !== undefined) yield* this.file.createReadStream({ start: 0 });
   }
 

@@ -29,32 +29,32 @@ export type BadRecord = {
   readonly key?: Buffer;
 };
 
-export type Parsed = ImportedRecord | BadRecord;
+export type ParsedRecord = ImportedRecord | BadRecord;
 
 /** Records are passed on in groups, because one step of an async iterator costs more than processing a record. */
-export type Groups = AsyncIterable<readonly Parsed[]>;
+export type RecordGroups = AsyncIterable<readonly ParsedRecord[]>;
 
 /**
  * The text that a file format needs before, between and after its records. Each record is also followed by a newline.
  */
-export type Frame = { readonly opening?: string; readonly separator?: string; readonly closing?: string };
+export type RecordFraming = { readonly opening?: string; readonly separator?: string; readonly closing?: string };
 
-export type Opened = {
-  readonly what: string;
-  readonly records: Groups;
+export type ImportSource = {
+  readonly description: string;
+  readonly records: RecordGroups;
   /** The frame that gives the rejects file the same format as the input. */
-  readonly frame?: Frame | undefined;
+  readonly frame?: RecordFraming | undefined;
   /** Returns the additional options that an import of the rejects file needs. */
   readonly optionsToRepeat?: () => string | undefined;
   /** Whether the user probably meant other keys, and was warned of that. */
   readonly mayBeMisread?: boolean;
 };
 
-export type Reports = {
+export type ImportReporter = {
   /** Reports a notice to the user. It is not an error. */
-  readonly note: (text: string) => void;
+  readonly notify: (text: string) => void;
   /** Reports rows that a reader skips. */
-  readonly onLeftOut?: (reason: string, rows: number) => void;
+  readonly onSkipped?: (reason: string, rows: number) => void;
 };
 
 /** What an import needs of a client. */
@@ -65,31 +65,31 @@ export type ImportClient = {
   batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<unknown>[]>;
 };
 
-export const isBad = (parsed: Parsed): parsed is BadRecord => 'error' in parsed;
+export const isBadRecord = (parsed: ParsedRecord): parsed is BadRecord => 'error' in parsed;
 
 /** The maximum length of a record's text. It exceeds the longest key and value with every byte escaped as `\u0000`. */
 export const maxSourceLength = 8 * 1024 * 1024;
 /** The maximum nesting depth of JSON. Real data is not deeper, and most programs could not read it. */
 export const maxDepth = 1000;
 
-export const maxSourceWords = `${maxSourceLength / 1024 / 1024} MiB`;
+export const maxSourceSizeText = `${maxSourceLength / 1024 / 1024} MiB`;
 /** Error messages are limited, because they may quote the file and many can be in memory at once. */
 const maxMessageLength = 2000;
 
 /** A copy that shares no memory with a longer string. V8 keeps the whole of a string alive for each slice of it. */
-export const detached = (text: string): string => Buffer.from(text, 'utf16le').toString('utf16le');
+export const detachString = (text: string): string => Buffer.from(text, 'utf16le').toString('utf16le');
 
 /** The start of a text from the file, in quotation marks. */
 export const quoted = (text: string): string => JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
 
 /** Cuts out the middle of a long message, because the end often says what to do. */
-const shortened = (what: string): string =>
-  what.length <= maxMessageLength
-    ? what
-    : detached(`${what.slice(0, maxMessageLength / 2)} ... ${what.slice(-maxMessageLength / 2)}`);
+const shortenMessage = (message: string): string =>
+  message.length <= maxMessageLength
+    ? message
+    : detachString(`${message.slice(0, maxMessageLength / 2)} ... ${message.slice(-maxMessageLength / 2)}`);
 
-export const atLine = (line: number, what: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `line ${line}: ${shortened(what)}`, { fields: { line } });
+export const errorAtLine = (line: number, message: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `line ${line}: ${shortenMessage(message)}`, { fields: { line } });
 
 /** Appends advice to the message of an error. It is not shortened, because it may end in a command. `option` names an option that the advice asks for. */
 export const withAdvice = ({ code, message, fields }: RingraftError, advice: string, option?: string): RingraftError =>
@@ -97,14 +97,14 @@ export const withAdvice = ({ code, message, fields }: RingraftError, advice: str
     fields: { ...fields, ...(option && { option }) },
   });
 
-export const tooLong = (line: number, advice = ''): RingraftError =>
-  atLine(
+export const recordTooLongError = (line: number, advice = ''): RingraftError =>
+  errorAtLine(
     line,
-    `the record is longer than the maximum of ${maxSourceWords}. Check that the file has line breaks${advice}`,
+    `the record is longer than the maximum of ${maxSourceSizeText}. Check that the file has line breaks${advice}`,
   );
 
-export const tooDeep = (line: number): RingraftError =>
-  atLine(line, `the JSON is nested more than ${maxDepth} levels deep`);
+export const jsonTooDeepError = (line: number): RingraftError =>
+  errorAtLine(line, `the JSON is nested more than ${maxDepth} levels deep`);
 
 /** Wraps a `RingraftError` as a bad record. Rethrows any other error. */
 export function badRecord(line: number, source: string, error: unknown): BadRecord {
@@ -116,20 +116,20 @@ const maxGroupRecords = 256;
 const maxGroupBytes = 256 * 1024;
 
 /** Estimates a record's size in memory. Its source text can be far longer than its key and value. */
-export function bytesOf(parsed: Parsed): number {
-  if (isBad(parsed)) return parsed.source.length;
+export function estimateRecordBytes(parsed: ParsedRecord): number {
+  if (isBadRecord(parsed)) return parsed.source.length;
   const { key, value, siblings = [value], source = '' } = parsed;
   return siblings.reduce((sum, { length }) => sum + length, key.length + source.length);
 }
 
 /** Batches records into groups. On an error, it first yields the records read so far, and then rethrows. */
-export async function* inGroups(records: AsyncIterable<Parsed>): AsyncGenerator<readonly Parsed[]> {
-  let group: Parsed[] = [];
+export async function* inGroups(records: AsyncIterable<ParsedRecord>): AsyncGenerator<readonly ParsedRecord[]> {
+  let group: ParsedRecord[] = [];
   let bytes = 0;
   try {
     for await (const record of records) {
       group.push(record);
-      bytes += bytesOf(record);
+      bytes += estimateRecordBytes(record);
       if (group.length < maxGroupRecords && bytes < maxGroupBytes) continue;
       yield group;
       group = [];

@@ -3,8 +3,8 @@ import { RingraftError } from '../../base/index.js';
 import { ByteSource } from './byte-source.js';
 import type { Chunks } from './input.js';
 import { appendOnlyRefusal, beginsWithCommand } from './redis-append-only.js';
-import { damaged, RedisBytes } from './redis-bytes.js';
-import { type Dialect, otherTypes, skipModuleParts } from './redis-values.js';
+import { damagedDumpError, RdbReader } from './redis-bytes.js';
+import { nonStringTypes, type RdbDialect, skipModuleParts } from './redis-values.js';
 
 export type DumpKey = {
   readonly database: number;
@@ -50,10 +50,10 @@ const maxTemplates = 1_000_000;
  * What may follow a dump: padding, and the 40 hex digits that end a diskless replication transfer, which `redis-cli
  * --rdb -` leaves in.
  */
-const harmlessEnd = /^([0-9a-f]{40})?[\0\s]*$/;
-const endPieceBytes = 64 * 1024;
+const trailerPattern = /^([0-9a-f]{40})?[\0\s]*$/;
+const trailerChunkBytes = 64 * 1024;
 
-export class Dump {
+export class RedisDump {
   /**
    * Whether the dump is the base of a multi-part append-only file. Like `functionLibraries`, it is valid once all keys
    * are read.
@@ -61,23 +61,23 @@ export class Dump {
   isAppendOnlyBase = false;
   functionLibraries = 0;
   private readonly bytes: ByteSource;
-  private readonly rdb: RedisBytes;
+  private readonly rdb: RdbReader;
   private readonly templates = new Map<number, number>();
-  private dialect: Dialect = 'Redis';
+  private dialect: RdbDialect = 'Redis';
   private version = 0;
   private database = 0;
   private expiresAtMs: number | undefined;
 
   constructor(chunks: Chunks) {
     this.bytes = new ByteSource(chunks);
-    this.rdb = new RedisBytes(this.bytes);
+    this.rdb = new RdbReader(this.bytes);
   }
 
   /** Throws after the last key if the checksum is wrong or more data follows the dump. */
   async *keys(): AsyncGenerator<DumpKey> {
     const { rdb } = this;
     try {
-      const header = (await rdb.take(headerBytes)).toString('latin1');
+      const header = (await rdb.read(headerBytes)).toString('latin1');
       this.dialect = header.startsWith('VALKEY') ? 'Valkey' : 'Redis';
       this.version = Number(header.slice(this.dialect.length));
       for (let type = await rdb.byte(); type !== Opcode.End; type = await rdb.byte()) {
@@ -91,8 +91,10 @@ export class Dump {
     }
   }
 
-  private unknown(what: string): RingraftError {
-    return damaged(`unknown ${what} (file version ${this.version}${this.dialect === 'Valkey' ? ' of Valkey' : ''})`);
+  private unknownError(subject: string): RingraftError {
+    return damagedDumpError(
+      `unknown ${subject} (file version ${this.version}${this.dialect === 'Valkey' ? ' of Valkey' : ''})`,
+    );
   }
 
   private async readKey(type: number): Promise<DumpKey> {
@@ -105,9 +107,9 @@ export class Dump {
       const { bytes, fullLength } = await rdb.string();
       return { database, key, keyBytes, type: 'string', value: fullLength ?? bytes, expiresAtMs };
     }
-    const other = otherTypes[this.dialect][type];
-    if (other === undefined) throw this.unknown(`value type ${type}`);
-    const [name, skip] = other;
+    const typeSkipper = nonStringTypes[this.dialect][type];
+    if (typeSkipper === undefined) throw this.unknownError(`value type ${type}`);
+    const [name, skip] = typeSkipper;
     const { bytes: key, fullLength: keyBytes } = await rdb.string(keyHeadBytes);
     await skip(rdb, this.templates);
     return { database, key, keyBytes, type: name, value: undefined, expiresAtMs };
@@ -117,10 +119,10 @@ export class Dump {
     const { rdb } = this;
     switch (opcode) {
       case Opcode.ExpiresMs:
-        this.expiresAtMs = Number((await rdb.take(8)).readBigInt64LE());
+        this.expiresAtMs = Number((await rdb.read(8)).readBigInt64LE());
         return;
       case Opcode.ExpiresSeconds:
-        this.expiresAtMs = (await rdb.take(4)).readInt32LE() * 1000;
+        this.expiresAtMs = (await rdb.read(4)).readInt32LE() * 1000;
         return;
       case Opcode.Database:
         this.database = await rdb.length();
@@ -145,7 +147,7 @@ export class Dump {
         return this.dialect === 'Redis' ? this.skipKeyMetadata() : this.skipSlotImport();
       default:
         if (opcode === Opcode.HashTemplate && this.dialect === 'Redis') return this.readHashTemplate();
-        throw this.unknown(`opcode ${opcode}`);
+        throw this.unknownError(`opcode ${opcode}`);
     }
   }
 
@@ -171,23 +173,23 @@ export class Dump {
     const fields = await this.rdb.length();
     await this.rdb.skipStrings(fields);
     this.templates.set(id, fields);
-    if (this.templates.size > maxTemplates) throw damaged(`it has more than ${maxTemplates} hash templates`);
+    if (this.templates.size > maxTemplates) throw damagedDumpError(`it has more than ${maxTemplates} hash templates`);
   }
 
   /** From version 5 on a dump ends with the CRC-64 of all bytes before it, or with zeros under `rdbchecksum no`. */
   private async verifyChecksum(): Promise<void> {
     if (this.version < 5) return;
     const { value } = this.bytes.checksum;
-    const written = (await this.bytes.take(8)).readBigUInt64LE();
-    if (written !== 0n && written !== value) throw damaged('its checksum is wrong');
+    const storedChecksum = (await this.bytes.read(8)).readBigUInt64LE();
+    if (storedChecksum !== 0n && storedChecksum !== value) throw damagedDumpError('its checksum is wrong');
   }
 
   private async verifyEnd(): Promise<void> {
     for (;;) {
-      const piece = await this.bytes.takeUpTo(endPieceBytes);
-      if (piece.length === 0) return;
-      if (harmlessEnd.test(piece.toString('latin1'))) continue;
-      if (beginsWithCommand(piece)) throw appendOnlyRefusal('an append-only file with commands after its snapshot');
+      const chunk = await this.bytes.readUpTo(trailerChunkBytes);
+      if (chunk.length === 0) return;
+      if (trailerPattern.test(chunk.toString('latin1'))) continue;
+      if (beginsWithCommand(chunk)) throw appendOnlyRefusal('an append-only file with commands after its snapshot');
       throw new RingraftError('BAD_REQUEST', 'more data follows the end of the Redis dump. Import one dump at a time');
     }
   }

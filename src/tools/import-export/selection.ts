@@ -1,10 +1,10 @@
 /** Filters the records of an import (`--from-line`, `--prefix`, `--add-prefix`), and detects a truncated export. */
 import { RingraftError } from '../../base/index.js';
-import { counted, formatCount } from '../../base/text/index.js';
-import type { Account } from './account.js';
-import { type Groups, type ImportedRecord, isBad, type Parsed } from './record.js';
+import { formatCount, pluralize } from '../../base/text/index.js';
+import type { RowLedger } from './account.js';
+import { type ImportedRecord, isBadRecord, type ParsedRecord, type RecordGroups } from './record.js';
 
-export type Choice = {
+export type RecordFilter = {
   readonly fromLine: number;
   /** Only keys with this prefix are imported. */
   readonly prefix: Buffer | undefined;
@@ -16,33 +16,33 @@ export type Choice = {
 
 export const leftOutReasons = { fromLine: 'before --from-line', prefix: 'outside --prefix' } as const;
 
-const hasKey = (record: Parsed): record is ImportedRecord => !isBad(record) && record.key.length > 0;
+const hasKey = (record: ParsedRecord): record is ImportedRecord => !isBadRecord(record) && record.key.length > 0;
 
 /**
  * Counts every record as read, and drops those that the options exclude. An empty key is not given the added
  * prefix, so that the importer refuses it.
  */
-export async function* chosen(
-  groups: Groups,
-  { fromLine, prefix, addPrefix, skipsErrors }: Choice,
-  account: Account,
-): AsyncGenerator<readonly Parsed[]> {
-  const isAsked = (record: Parsed): boolean => {
+export async function* filterRecords(
+  groups: RecordGroups,
+  { fromLine, prefix, addPrefix, skipsErrors }: RecordFilter,
+  ledger: RowLedger,
+): AsyncGenerator<readonly ParsedRecord[]> {
+  const isSelected = (record: ParsedRecord): boolean => {
     const { key } = record;
     const isFiltered = key !== undefined && (key.length > 0 || !skipsErrors);
-    const isOutside = isFiltered && prefix !== undefined && !key.subarray(0, prefix.length).equals(prefix);
-    if (record.line < fromLine) account.leaveOut(leftOutReasons.fromLine, 1);
-    else if (isOutside) account.leaveOut(leftOutReasons.prefix, 1);
+    const isOutsidePrefix = isFiltered && prefix !== undefined && !key.subarray(0, prefix.length).equals(prefix);
+    if (record.line < fromLine) ledger.recordSkipped(leftOutReasons.fromLine, 1);
+    else if (isOutsidePrefix) ledger.recordSkipped(leftOutReasons.prefix, 1);
     else return true;
     return false;
   };
-  const named = (record: Parsed): Parsed =>
+  const withAddedPrefix = (record: ParsedRecord): ParsedRecord =>
     !hasKey(record) || addPrefix === undefined
       ? record
       : { ...record, key: Buffer.concat([addPrefix, record.key]), keyInFile: record.key };
   for await (const group of groups) {
-    account.countRead(group.length);
-    yield group.filter(isAsked).map(named);
+    ledger.recordRead(group.length);
+    yield group.filter(isSelected).map(withAddedPrefix);
   }
 }
 
@@ -50,35 +50,38 @@ export async function* chosen(
  * Checks the `begin` and `end` markers. Throws at the end of the input if an export was truncated, even if another
  * export follows it.
  */
-export async function* whole(groups: Groups, note: (text: string) => void): AsyncGenerator<readonly Parsed[]> {
+export async function* checkExportMarkers(
+  groups: RecordGroups,
+  notify: (text: string) => void,
+): AsyncGenerator<readonly ParsedRecord[]> {
   /** The number of records since the last `begin` or `end` marker. */
   let count = 0;
   let isOpen = false;
-  let cutAfter: number | undefined;
-  const see = (mark: string): void => {
+  let truncatedAfter: number | undefined;
+  const onMarker = (mark: string): void => {
     if (mark.startsWith('begin')) {
-      if (isOpen) cutAfter ??= count;
+      if (isOpen) truncatedAfter ??= count;
       [isOpen, count] = [true, 0];
     }
     count++;
     const total = /end (\d+)/.exec(mark)?.[1];
     if (total === undefined) return;
     if (Number(total) !== count) {
-      note(
-        `the export wrote ${counted(Number(total), 'record')}, but the file has ${formatCount(count)}: it was changed afterwards`,
+      notify(
+        `the export wrote ${pluralize(Number(total), 'record')}, but the file has ${formatCount(count)}: it was changed afterwards`,
       );
     }
     [isOpen, count] = [false, 0];
   };
   for await (const group of groups) {
     for (const record of group) {
-      if (isBad(record) || record.mark === undefined) count++;
-      else see(record.mark);
+      if (isBadRecord(record) || record.mark === undefined) count++;
+      else onMarker(record.mark);
     }
     yield group;
   }
-  if (isOpen) cutAfter ??= count;
-  if (cutAfter === undefined) return;
-  const message = `the export is truncated after ${counted(cutAfter, 'record')}. Copy or export the file again`;
+  if (isOpen) truncatedAfter ??= count;
+  if (truncatedAfter === undefined) return;
+  const message = `the export is truncated after ${pluralize(truncatedAfter, 'record')}. Copy or export the file again`;
   throw new RingraftError('BAD_REQUEST', message);
 }

@@ -3,24 +3,24 @@
  * with the same causal context, read before the first write. They therefore replace the existing values but not each
  * other, and a repeated import leaves the same values.
  */
-import { bytesOfShown, RingraftError, shownBytes } from '../../base/index.js';
+import { fromJsonBytes, RingraftError, toJsonBytes } from '../../base/index.js';
 import type { BatchOperation, Settled, WriteOptions } from '../../client/core/index.js';
-import { atLine, type ImportClient } from './record.js';
+import { errorAtLine, type ImportClient } from './record.js';
 
 export function siblingsText(siblings: readonly Buffer[], mayBeText: (text: string) => boolean): string {
-  const shown = (bytes: Buffer) =>
-    mayBeText(bytes.toString()) ? shownBytes(bytes) : { base64: bytes.toString('base64') };
-  return JSON.stringify(siblings.map(shown));
+  const encodeSibling = (bytes: Buffer) =>
+    mayBeText(bytes.toString()) ? toJsonBytes(bytes) : { base64: bytes.toString('base64') };
+  return JSON.stringify(siblings.map(encodeSibling));
 }
 
 /**
  * Decodes one sibling. Returns undefined if it is malformed or decoding would lose data: a lone surrogate, or
  * characters outside base64.
  */
-function exactBytes(shown: unknown): Buffer | undefined {
-  const bytes = bytesOfShown(shown);
-  if (typeof shown === 'string') return bytes?.toString() === shown ? bytes : undefined;
-  return bytes !== undefined && /^[\w+/-]*={0,2}$/.test((shown as { base64: string }).base64) ? bytes : undefined;
+function exactBytes(encoded: unknown): Buffer | undefined {
+  const bytes = fromJsonBytes(encoded);
+  if (typeof encoded === 'string') return bytes?.toString() === encoded ? bytes : undefined;
+  return bytes !== undefined && /^[\w+/-]*={0,2}$/.test((encoded as { base64: string }).base64) ? bytes : undefined;
 }
 
 /**
@@ -34,10 +34,11 @@ export function siblingsIn(text: string, value: Buffer, line: number): readonly 
     list = undefined;
   }
   const values = Array.isArray(list) ? list.map(exactBytes) : [undefined];
-  if (!values.every((each) => each !== undefined)) {
-    throw atLine(line, '"siblings" must be a JSON list of strings or of {"base64":"..."}');
+  if (!values.every((sibling) => sibling !== undefined)) {
+    throw errorAtLine(line, '"siblings" must be a JSON list of strings or of {"base64":"..."}');
   }
-  if (!values.some((each) => each.equals(value))) throw atLine(line, '"siblings" must include the record\'s "value"');
+  if (!values.some((sibling) => sibling.equals(value)))
+    throw errorAtLine(line, '"siblings" must include the record\'s "value"');
   return values.length > 1 ? values : undefined;
 }
 

@@ -1,15 +1,15 @@
 /** Finds the options that a table without a key column needs. */
-import { type AddedOptions, type Advising, bestKey, hasControls, keyAdvice } from './key-advice.js';
+import { type AddedOptions, type AdviceOptions, bestKey, hasControlCharacters, keyAdvice } from './key-advice.js';
 import {
   findsHeader,
   isComment,
-  type Layout,
+  isFollowedByBlank,
   mayBeTitle,
+  mostCommonWidth,
   namedWidth,
-  standsApart,
+  type TableLayout,
   type TableOptions,
   type TopRow,
-  usualWidth,
 } from './table-layout.js';
 import { rowAt } from './table-rows.js';
 import { TableSurvey } from './table-survey.js';
@@ -24,11 +24,11 @@ export type TableAdvice = { readonly header: TopRow | undefined; readonly text: 
 
 /** The first row below the titles. A row that may be data is never passed over, even if it is short. */
 function firstRowOf(rows: readonly TopRow[], width: number): TopRow | undefined {
-  const isAsWide = (row: TopRow, at: number): boolean =>
-    row.cells.length >= width && 2 * namedWidth(row) > namedWidth(rows[at + 1] ?? row);
-  const wide = rows.find(isAsWide);
-  if (wide === undefined) return rows[0];
-  return rows.find((row) => row === wide || !(mayBeTitle(row, wide) || standsApart(row, rows)));
+  const isAsWide = (row: TopRow, index: number): boolean =>
+    row.cells.length >= width && 2 * namedWidth(row) > namedWidth(rows[index + 1] ?? row);
+  const firstWideRow = rows.find(isAsWide);
+  if (firstWideRow === undefined) return rows[0];
+  return rows.find((row) => row === firstWideRow || !(mayBeTitle(row, firstWideRow) || isFollowedByBlank(row, rows)));
 }
 
 /**
@@ -36,41 +36,48 @@ function firstRowOf(rows: readonly TopRow[], width: number): TopRow | undefined 
  * Returns undefined if there is no table of several columns, or if two columns have the same name.
  */
 export function tableKeyAdvice(
-  layout: Layout,
-  options: TableOptions & Advising & { readonly value?: string | undefined },
+  layout: TableLayout,
+  options: TableOptions & AdviceOptions & { readonly value?: string | undefined },
 ): TableAdvice | undefined {
   const { topRows, heading } = layout;
   const rows = topRows.filter((row) => !isComment(row));
-  const width = usualWidth(rows);
-  const isChosen = heading === undefined || options.hasHeading === true || options.skipLines !== undefined;
-  const first = isChosen ? (heading ?? rows[0]) : (firstRowOf(rows, width) ?? heading);
-  if (first === undefined || layout.names.length === 1) return undefined;
-  const above = topRows[topRows.indexOf(first) - 1];
+  const width = mostCommonWidth(rows);
+  const isHeaderSpecified = heading === undefined || options.hasHeading === true || options.skipLines !== undefined;
+  const firstRow = isHeaderSpecified ? (heading ?? rows[0]) : (firstRowOf(rows, width) ?? heading);
+  if (firstRow === undefined || layout.names.length === 1) return undefined;
+  const rowAbove = topRows[topRows.indexOf(firstRow) - 1];
   const isCommentedHeader =
-    !isChosen &&
-    above !== undefined &&
-    /^#\w/.test(above.source) &&
-    above.cells.length >= Math.max(2, first.cells.length);
-  const isData = heading === undefined || (options.hasHeading === undefined && !isCommentedHeader && hasNumber(first));
-  const header = isData ? undefined : isCommentedHeader ? above : first;
-  const { delimiter } = header ?? first;
+    !isHeaderSpecified &&
+    rowAbove !== undefined &&
+    /^#\w/.test(rowAbove.source) &&
+    rowAbove.cells.length >= Math.max(2, firstRow.cells.length);
+  const isData =
+    heading === undefined || (options.hasHeading === undefined && !isCommentedHeader && hasNumber(firstRow));
+  const header = isData ? undefined : isCommentedHeader ? rowAbove : firstRow;
+  const { delimiter } = header ?? firstRow;
   const cellsOf = ({ source }: TopRow) =>
     rowAt({ text: source, isLast: true }, 0, { delimiter, quoting: options.quoting ?? 'csv' })?.cells ?? [];
-  const data = rows.filter(({ line }) => line > (header?.line ?? first.line - 1)).map(cellsOf);
-  const numbers = Array.from({ length: width }, (_, at) => String(at + 1));
+  const dataRows = rows.filter(({ line }) => line > (header?.line ?? firstRow.line - 1)).map(cellsOf);
+  const columnNumbers = Array.from({ length: width }, (_, index) => String(index + 1));
   const names =
-    options.columns ?? header?.names.map((name, at) => (hasControls(name) ? String(at + 1) : name)) ?? numbers;
-  const filled = names.filter((name) => name !== '');
-  if (new Set(filled).size < filled.length) return undefined;
+    options.columns ??
+    header?.names.map((name, index) => (hasControlCharacters(name) ? String(index + 1) : name)) ??
+    columnNumbers;
+  const nonEmptyNames = names.filter((name) => name !== '');
+  if (new Set(nonEmptyNames).size < nonEmptyNames.length) return undefined;
   const columns = names
     .slice(0, maxSampledColumns)
-    .map((name, at) => ({ name, cells: data.filter(({ length }) => length > 1).map((row) => row[at] ?? undefined) }));
-  const best = bestKey(columns);
-  const keys = best === undefined ? filled : [best.name];
-  const isFound = header === undefined ? first === rows[0] : findsHeader(header, topRows, { ...options, key: keys[0] });
-  const top = header ?? first;
-  const others: AddedOptions = {
-    ...(!isChosen && !isFound && top.line > 1 && { 'skip-lines': String(top.line - 1) }),
+    .map((name, index) => ({
+      name,
+      cells: dataRows.filter(({ length }) => length > 1).map((row) => row[index] ?? undefined),
+    }));
+  const bestColumn = bestKey(columns);
+  const keys = bestColumn === undefined ? nonEmptyNames : [bestColumn.name];
+  const isHeaderDetected =
+    header === undefined ? firstRow === rows[0] : findsHeader(header, topRows, { ...options, key: keys[0] });
+  const topRow = header ?? firstRow;
+  const otherOptions: AddedOptions = {
+    ...(!isHeaderSpecified && !isHeaderDetected && topRow.line > 1 && { 'skip-lines': String(topRow.line - 1) }),
     ...(isData && heading !== undefined && { 'no-header': true }),
     ...(isData && heading !== undefined && delimiter !== ',' && { delimiter: delimiter === '\t' ? 'tab' : delimiter }),
     // A key such as 2024 could also be the number of a column.
@@ -81,12 +88,15 @@ export function tableKeyAdvice(
       }),
   };
   const survey = new TableSurvey(
-    columns.map(({ name }, at) => ({ name, at })),
+    columns.map(({ name }, index) => ({ name, at: index })),
     delimiter,
     false,
   );
-  for (const row of data) if (row.length > 1) survey.add(row, 0);
-  const typed = (options.types ?? options.value) === undefined && survey.typedColumns(names.indexOf(keys[0] ?? ''));
-  const offer = typed ? `\nTo query ${typed.names} as ${typed.what}, add ${typed.options}` : '';
-  return { header, text: `${keyAdvice(columns, 'column', options, others)}${offer}` };
+  for (const row of dataRows) if (row.length > 1) survey.add(row, 0);
+  const typedColumns =
+    (options.types ?? options.value) === undefined && survey.typedColumns(names.indexOf(keys[0] ?? ''));
+  const typesHint = typedColumns
+    ? `\nTo query ${typedColumns.names} as ${typedColumns.what}, add ${typedColumns.options}`
+    : '';
+  return { header, text: `${keyAdvice(columns, 'column', options, otherOptions)}${typesHint}` };
 }

@@ -11,7 +11,7 @@
 export const quotings = ['csv', 'none', 'backslash'] as const;
 export type Quoting = (typeof quotings)[number];
 
-export type Dialect = {
+export type TableDialect = {
   readonly delimiter: string;
   readonly quoting: Quoting;
   /**
@@ -22,12 +22,12 @@ export type Dialect = {
 };
 
 /** `isLast` is true if the text reaches the end of the file. */
-export type Text = { readonly text: string; readonly isLast: boolean };
+export type TextSlice = { readonly text: string; readonly isLast: boolean };
 
 /** `end` is the offset before the line ending, and `next` the offset after it. */
-export type Extent = { readonly end: number; readonly next: number; readonly lines: number };
+export type RowExtent = { readonly end: number; readonly next: number; readonly lines: number };
 
-export type SplitRow = Extent & {
+export type SplitRow = RowExtent & {
   /** A null cell is SQL's NULL. */
   readonly cells: readonly (string | null)[];
   /** Why the row is malformed. With `csv` the extent is then that of its first line. */
@@ -42,22 +42,22 @@ const anyLineEnd = /\r\n|\n|\r/g;
 const lineFeed = /\r?\n/g;
 
 /** Returns undefined if more text is needed to find the end of the line. */
-export function lineAt({ text, isLast }: Text, from: number, lineEnds = anyLineEnd): Extent | undefined {
+export function lineAt({ text, isLast }: TextSlice, from: number, lineEnds = anyLineEnd): RowExtent | undefined {
   lineEnds.lastIndex = from;
-  const found = lineEnds.exec(text);
-  if (found === null) return isLast ? { end: text.length, next: text.length, lines: 1 } : undefined;
-  const next = found.index + found[0].length;
-  return found[0] === '\r' && next === text.length && !isLast ? undefined : { end: found.index, next, lines: 1 };
+  const match = lineEnds.exec(text);
+  if (match === null) return isLast ? { end: text.length, next: text.length, lines: 1 } : undefined;
+  const next = match.index + match[0].length;
+  return match[0] === '\r' && next === text.length && !isLast ? undefined : { end: match.index, next, lines: 1 };
 }
 
 /** Counts the matches of a global pattern without collecting them: a row can have millions. */
-function matchesIn(text: string, pattern: RegExp): number {
+function countMatches(text: string, pattern: RegExp): number {
   let count = 0;
   for (pattern.lastIndex = 0; pattern.test(text); ) count++;
   return count;
 }
 
-const linesIn = (text: string, lineEnds = anyLineEnd): number => 1 + matchesIn(text, lineEnds);
+const countLines = (text: string, lineEnds = anyLineEnd): number => 1 + countMatches(text, lineEnds);
 
 /** The maximum number of cells kept for a row. It exceeds the number of columns in the longest header. */
 export const maxCells = 1_250_000;
@@ -71,16 +71,16 @@ function addCell(cells: string[], cell: string): void {
 function cellsIn(line: string, delimiter: string): readonly string[] {
   if (line.length < maxCells) return line.split(delimiter);
   const cells: string[] = [];
-  for (let at = 0; at <= line.length; ) {
-    const end = endOfCell(line, at, delimiter);
-    addCell(cells, line.slice(at, end));
-    at = end + delimiter.length;
+  for (let offset = 0; offset <= line.length; ) {
+    const end = endOfCell(line, offset, delimiter);
+    addCell(cells, line.slice(offset, end));
+    offset = end + delimiter.length;
   }
   return cells;
 }
 
 /** Returns undefined if more text is needed to find the end of the row. */
-export function rowAt(source: Text, from: number, dialect: Dialect): SplitRow | undefined {
+export function rowAt(source: TextSlice, from: number, dialect: TableDialect): SplitRow | undefined {
   const { delimiter, quoting, hasLineFeeds = false } = dialect;
   const lineEnds = hasLineFeeds && quoting !== 'csv' ? lineFeed : anyLineEnd;
   const line = lineAt(source, from, lineEnds);
@@ -92,69 +92,73 @@ export function rowAt(source: Text, from: number, dialect: Dialect): SplitRow | 
 }
 
 /** Returns -1 if the text has no closing quotation mark. */
-function closingQuote(text: string, opening: number): number {
-  let at = text.indexOf('"', opening + 1);
-  while (at >= 0 && text[at + 1] === '"') at = text.indexOf('"', at + 2);
-  return at;
+function closingQuote(text: string, openingOffset: number): number {
+  let offset = text.indexOf('"', openingOffset + 1);
+  while (offset >= 0 && text[offset + 1] === '"') offset = text.indexOf('"', offset + 2);
+  return offset;
 }
 
 /** `text` must end where the line ends, so that the search does not scan the rest of the file. */
 function endOfCell(text: string, from: number, delimiter: string): number {
-  const at = text.indexOf(delimiter, from);
-  return at < 0 ? text.length : at;
+  const offset = text.indexOf(delimiter, from);
+  return offset < 0 ? text.length : offset;
 }
 
-function quotedRow(source: Text, from: number, delimiter: string, firstLine: Extent): SplitRow | undefined {
+function quotedRow(source: TextSlice, from: number, delimiter: string, firstLine: RowExtent): SplitRow | undefined {
   const { text, isLast } = source;
   const cells: string[] = [];
-  const malformed = (what: string): SplitRow => ({ ...firstLine, cells, fault: `cell ${cells.length + 1} ${what}` });
-  let line: Extent | undefined = firstLine;
+  const malformedRow = (reason: string): SplitRow => ({
+    ...firstLine,
+    cells,
+    fault: `cell ${cells.length + 1} ${reason}`,
+  });
+  let line: RowExtent | undefined = firstLine;
   let upToLineEnd = text.slice(0, line.end);
   let [quotedCells, hasBareQuote] = [0, false];
-  for (let at = from; at <= line.end; at += delimiter.length) {
-    if (text[at] !== '"') {
-      const cell = text.slice(at, endOfCell(upToLineEnd, at, delimiter));
+  for (let offset = from; offset <= line.end; offset += delimiter.length) {
+    if (text[offset] !== '"') {
+      const cell = text.slice(offset, endOfCell(upToLineEnd, offset, delimiter));
       // With `a, "b"` the quotation marks may be meant as text or as quoting.
-      if (/^ +"/.test(cell)) return malformed('has a space before its opening quotation mark');
+      if (/^ +"/.test(cell)) return malformedRow('has a space before its opening quotation mark');
       hasBareQuote ||= cell.includes('"');
       addCell(cells, cell);
-      at += cell.length;
+      offset += cell.length;
       continue;
     }
-    const closing = closingQuote(text, at);
-    if (closing < 0) return isLast ? malformed('has no closing quotation mark') : undefined;
-    if (closing > line.end) line = lineAt(source, closing);
+    const closingOffset = closingQuote(text, offset);
+    if (closingOffset < 0) return isLast ? malformedRow('has no closing quotation mark') : undefined;
+    if (closingOffset > line.end) line = lineAt(source, closingOffset);
     if (line === undefined) return undefined;
     if (upToLineEnd.length < line.end) upToLineEnd = text.slice(0, line.end);
-    if (endOfCell(upToLineEnd, closing + 1, delimiter) > closing + 1) {
-      return malformed('has text after its closing quotation mark');
+    if (endOfCell(upToLineEnd, closingOffset + 1, delimiter) > closingOffset + 1) {
+      return malformedRow('has text after its closing quotation mark');
     }
     // With a string pattern instead of a regular expression, V8 would allocate a string for each match.
-    addCell(cells, text.slice(at + 1, closing).replace(/""/g, '"'));
+    addCell(cells, text.slice(offset + 1, closingOffset).replace(/""/g, '"'));
     quotedCells++;
-    at = closing + 1;
+    offset = closingOffset + 1;
   }
-  const lines = line === firstLine ? 1 : linesIn(text.slice(from, line.end));
+  const lines = line === firstLine ? 1 : countLines(text.slice(from, line.end));
   return { end: line.end, next: line.next, lines, cells, quotedCells, hasBareQuote };
 }
 
 const quotationMark = /"/g;
 
-export const quotesIn = (text: string): number => matchesIn(text, quotationMark);
+export const countQuotes = (text: string): number => countMatches(text, quotationMark);
 
 /**
  * Returns the lines from `from` until their quotation marks pair up or the file ends. Returns undefined if more text is
  * needed.
  */
-export function balancedLines(source: Text, from: number): Extent | undefined {
+export function balancedLines(source: TextSlice, from: number): RowExtent | undefined {
   const { text } = source;
-  let [at, quotes] = [from, 0];
+  let [offset, quotes] = [from, 0];
   for (let lines = 1; ; lines++) {
-    const line = lineAt(source, at);
+    const line = lineAt(source, offset);
     if (line === undefined) return undefined;
-    quotes += quotesIn(text.slice(at, line.end));
+    quotes += countQuotes(text.slice(offset, line.end));
     if (quotes % 2 === 0 || (source.isLast && line.next === text.length)) return { ...line, lines };
-    at = line.next;
+    offset = line.next;
   }
 }
 
@@ -177,31 +181,37 @@ const escapes: Readonly<Record<string, string>> = {
 
 export const nullMark = '\\N';
 
-function escapedRow(source: Text, from: number, delimiter: string, lineEnds: RegExp): SplitRow | undefined {
+function escapedRow(source: TextSlice, from: number, delimiter: string, lineEnds: RegExp): SplitRow | undefined {
   const { text } = source;
-  const written: string[] = [];
+  const rawCells: string[] = [];
   let line = lineAt(source, from, lineEnds);
   if (line === undefined) return undefined;
-  let cellFrom = from;
-  for (let at = from; at < line.end; at++) {
-    if (text[at] === '\\') {
-      at++;
-      if (at === line.end && text[at] === '\n') line = lineAt(source, line.next, lineEnds);
+  let cellStart = from;
+  for (let offset = from; offset < line.end; offset++) {
+    if (text[offset] === '\\') {
+      offset++;
+      if (offset === line.end && text[offset] === '\n') line = lineAt(source, line.next, lineEnds);
       if (line === undefined) return undefined;
-    } else if (text.startsWith(delimiter, at)) {
-      addCell(written, text.slice(cellFrom, at));
-      cellFrom = at + delimiter.length;
-      at = cellFrom - 1;
+    } else if (text.startsWith(delimiter, offset)) {
+      addCell(rawCells, text.slice(cellStart, offset));
+      cellStart = offset + delimiter.length;
+      offset = cellStart - 1;
     }
   }
-  addCell(written, text.slice(cellFrom, line.end));
-  let fault: string | undefined;
-  const unescaped = (sequence: string, character: string): string => {
-    const meant = character === delimiter ? character : escapes[character];
-    if (meant === undefined)
-      fault ??= `invalid escape sequence ${sequence}. If backslashes in this file are plain text, use --quoting none`;
-    return meant ?? sequence;
+  addCell(rawCells, text.slice(cellStart, line.end));
+  let problem: string | undefined;
+  const unescapeSequence = (sequence: string, character: string): string => {
+    const replacement = character === delimiter ? character : escapes[character];
+    if (replacement === undefined)
+      problem ??= `invalid escape sequence ${sequence}. If backslashes in this file are plain text, use --quoting none`;
+    return replacement ?? sequence;
   };
-  const cells = written.map((cell) => (cell === nullMark ? null : cell.replace(/\\(.?)/gs, unescaped)));
-  return { end: line.end, next: line.next, lines: linesIn(text.slice(from, line.end), lineEnds), cells, fault };
+  const cells = rawCells.map((cell) => (cell === nullMark ? null : cell.replace(/\\(.?)/gs, unescapeSequence)));
+  return {
+    end: line.end,
+    next: line.next,
+    lines: countLines(text.slice(from, line.end), lineEnds),
+    cells,
+    fault: problem,
+  };
 }

@@ -4,14 +4,14 @@ import { maxSourceLength } from './record.js';
  * From this length on the window doubles when it grows, so that a long record is not searched and copied again for each
  * chunk.
  */
-export const longLength = 256 * 1024;
+export const longRecordLength = 256 * 1024;
 
 /** The part of a text that has been read and not yet consumed, for a reader that has to look ahead. */
 export class TextWindow {
   text = '';
   /** The offset of the first unconsumed character in `text`. */
-  at = 0;
-  /** The line number at offset `at`. */
+  offset = 0;
+  /** The line number at offset `offset`. */
   line = 1;
   /** Whether `text` reaches the end of the file. */
   isLast = false;
@@ -23,11 +23,11 @@ export class TextWindow {
   }
 
   get length(): number {
-    return this.text.length - this.at;
+    return this.text.length - this.offset;
   }
 
   consume({ next, lines }: { readonly next: number; readonly lines: number }): void {
-    this.at = next;
+    this.offset = next;
     this.line += lines;
   }
 
@@ -36,7 +36,7 @@ export class TextWindow {
     this.throwIfUnreadable();
     const { length } = this;
     await this.read();
-    if (length >= longLength) await this.fill(2 * length);
+    if (length >= longRecordLength) await this.fill(2 * length);
   }
 
   /**
@@ -50,8 +50,8 @@ export class TextWindow {
 
   /** Reads until the window has `length` characters, or can hold the longest record with its line ending. */
   private async fill(length: number): Promise<void> {
-    const wanted = Math.min(length, maxSourceLength + 2);
-    while (this.length < wanted && !this.isLast && this.failure === undefined) await this.read();
+    const targetLength = Math.min(length, maxSourceLength + 2);
+    while (this.length < targetLength && !this.isLast && this.failure === undefined) await this.read();
   }
 
   throwIfUnreadable(): void {
@@ -67,8 +67,9 @@ export class TextWindow {
       const next = await this.chunks.next();
       this.isLast = next.done === true;
       // If the text is not sliced, V8 concatenates the chunks only once, when the text is next read.
-      this.text = (this.at === 0 ? this.text : this.text.slice(this.at)) + (next.done === true ? '' : next.value);
-      this.at = 0;
+      this.text =
+        (this.offset === 0 ? this.text : this.text.slice(this.offset)) + (next.done === true ? '' : next.value);
+      this.offset = 0;
     } catch (error) {
       this.failure = { error };
     }

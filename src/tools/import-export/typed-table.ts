@@ -1,6 +1,6 @@
 /** Opens a table for `--types auto`, which reads it twice: a column's type depends on all of its cells. */
-import { shellWord } from '../../base/text/index.js';
-import type { Groups, Opened } from './record.js';
+import { shellQuote } from '../../base/text/index.js';
+import type { ImportSource, RecordGroups } from './record.js';
 import { type OpenedTable, openTable, type TableReaderOptions } from './table-records.js';
 
 export type TextPasses = {
@@ -11,34 +11,34 @@ export type TextPasses = {
 };
 
 /** No record is passed on before the first pass has reached the end of the file. */
-export async function openTypedTable(passes: TextPasses, options: TableReaderOptions): Promise<Opened> {
-  const quiet = { ...options, note: () => {}, onLeftOut: () => {} };
-  const first = await openTable(passes.first, quiet).catch(async (error: unknown) => {
+export async function openTypedTable(passes: TextPasses, options: TableReaderOptions): Promise<ImportSource> {
+  const silentOptions = { ...options, notify: () => {}, onSkipped: () => {} };
+  const firstPass = await openTable(passes.first, silentOptions).catch(async (error: unknown) => {
     await passes.close();
     throw error;
   });
-  let second: OpenedTable | undefined;
-  async function* records(): Groups {
+  let secondPass: OpenedTable | undefined;
+  async function* records(): RecordGroups {
     try {
       // The empty groups let the caller notice Ctrl-C.
-      for await (const _ of first.records) yield [];
-      const survey = first.columns?.survey;
-      for (const text of survey?.notesOfDetection() ?? []) options.note(text);
-      second = await openTable(passes.second, { ...options, detectedTypes: survey?.types ?? new Map() });
-      yield* second.records;
+      for await (const _ of firstPass.records) yield [];
+      const survey = firstPass.columns?.survey;
+      for (const text of survey?.detectionNotices() ?? []) options.notify(text);
+      secondPass = await openTable(passes.second, { ...options, detectedTypes: survey?.types ?? new Map() });
+      yield* secondPass.records;
     } finally {
       await passes.close();
     }
   }
   // The few rows of a rejects file may suggest other types.
   const optionsToRepeat = (): string | undefined => {
-    const types = second?.columns?.typeItems ?? [];
-    const quoting = second?.optionsToRepeat?.();
-    const words = [
+    const types = secondPass?.columns?.typeItems ?? [];
+    const quoting = secondPass?.optionsToRepeat?.();
+    const flags = [
       ...(quoting === undefined ? [] : [quoting]),
-      ...(types.length === 0 ? [] : [`--types ${shellWord(types.join())}`]),
+      ...(types.length === 0 ? [] : [`--types ${shellQuote(types.join())}`]),
     ];
-    return words.length === 0 ? undefined : words.join(' ');
+    return flags.length === 0 ? undefined : flags.join(' ');
   };
-  return { what: first.what, frame: first.frame, records: records(), optionsToRepeat };
+  return { description: firstPass.description, frame: firstPass.frame, records: records(), optionsToRepeat };
 }

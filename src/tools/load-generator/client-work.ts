@@ -4,30 +4,30 @@
  */
 import { performance } from 'node:perf_hooks';
 
-export type ClientWork = {
+export type GeneratorCpuUsage = {
   readonly cpuSeconds: number;
   /** The event loop utilization, from 0 to 1. */
-  readonly busy: number;
+  readonly utilization: number;
 };
 
-export class ClientMeter {
-  private cpu = process.cpuUsage();
-  private loop = performance.eventLoopUtilization();
-  private found: ClientWork | undefined;
+export class GeneratorCpuMeter {
+  private startCpuUsage = process.cpuUsage();
+  private startLoopUsage = performance.eventLoopUtilization();
+  private result: GeneratorCpuUsage | undefined;
 
   /** Starts the measurement again from now. */
   begin(): void {
-    this.cpu = process.cpuUsage();
-    this.loop = performance.eventLoopUtilization();
+    this.startCpuUsage = process.cpuUsage();
+    this.startLoopUsage = performance.eventLoopUtilization();
   }
 
   /** Ends the measurement. Later calls return the same result. */
-  end(): ClientWork {
-    if (this.found === undefined) {
-      const { user, system } = process.cpuUsage(this.cpu);
-      const { utilization } = performance.eventLoopUtilization(this.loop);
-      this.found = { cpuSeconds: (user + system) / 1e6, busy: utilization };
+  end(): GeneratorCpuUsage {
+    if (this.result === undefined) {
+      const { user, system } = process.cpuUsage(this.startCpuUsage);
+      const { utilization } = performance.eventLoopUtilization(this.startLoopUsage);
+      this.result = { cpuSeconds: (user + system) / 1e6, utilization };
     }
-    return this.found;
+    return this.result;
   }
 }

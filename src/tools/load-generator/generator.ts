@@ -3,43 +3,43 @@
  *
  * Invariants:
  * 1. One timer drives all scheduled operations; none has its own.
- * 2. After the end, overdue operations are still sent and responses are still awaited, for at most `answerLimitMs`.
+ * 2. After the end, overdue operations are still sent and responses are still awaited, for at most `responseTimeoutMs`.
  * 3. After `stop`, nothing more is sent, and responses are awaited for the same time.
  * 4. After an interrupt, nothing more is sent, and responses are awaited for half a second, because kvctl is terminated
  *    two seconds after Ctrl-C.
  */
 import { type Clock, isRingraftError, type Timer } from '../../base/index.js';
-import type { Failure, Measurements } from './measurements.js';
-import type { Pace } from './pace.js';
+import type { Measurements, OperationFailure } from './measurements.js';
+import type { LoadPacer } from './pace.js';
 
-const answerLimitInterruptedMs = 500;
+const interruptTimeoutMs = 500;
 
 /** Runs one operation, and resolves with the number of operations to count. A batch counts once per key. */
-export type Operate = () => Promise<number>;
+export type LoadOperation = () => Promise<number>;
 
 /** Classifies an operation's error. If it returns undefined, the error is fatal and ends the load. */
-export type FailureOf = (error: unknown) => Failure | undefined;
+export type ErrorClassifier = (error: unknown) => OperationFailure | undefined;
 
 /**
  * CLOSED is fatal because a closed client serves no more requests. An error that is not a `RingraftError` is a bug, and
  * is fatal too.
  */
-export const operatingFailure: FailureOf = (error) =>
+export const classifyOperatingError: ErrorClassifier = (error) =>
   isRingraftError(error) && error.code !== 'CLOSED' ? error : undefined;
 
-export type LoadParts = {
+export type LoadDeps = {
   readonly clock: Clock;
-  readonly pace: Pace;
-  readonly operate: Operate;
-  /** The default is `operatingFailure`. */
-  readonly failureOf?: FailureOf;
+  readonly pacer: LoadPacer;
+  readonly operate: LoadOperation;
+  /** The default is `classifyOperatingError`. */
+  readonly failureOf?: ErrorClassifier;
   readonly measurements: Measurements;
   readonly endMs: number;
-  readonly answerLimitMs: number;
+  readonly responseTimeoutMs: number;
   readonly signal?: AbortSignal;
 };
 
-export class Load {
+export class LoadGenerator {
   inFlight = 0;
   mostInFlight = 0;
   /** Operations that are due but held back by the in-flight limit. */
@@ -47,141 +47,141 @@ export class Load {
   mostWaiting = 0;
   /** Operations that were due but had not been sent when the load ended. */
   neverSent = 0;
-  private resting = 0;
-  private maySend = true;
+  private slotsInBackoff = 0;
+  private canSend = true;
   private hasEnded = false;
-  private isOver = false;
+  private isFinished = false;
   private finish: (failure?: unknown) => void = () => {};
   /** The timers are cancelled at the end, because a pending timer keeps the process alive. */
-  private wake: Timer | undefined;
-  private limit: Timer | undefined;
-  private readonly failureOf: FailureOf;
+  private wakeTimer: Timer | undefined;
+  private deadlineTimer: Timer | undefined;
+  private readonly failureOf: ErrorClassifier;
 
-  constructor(private readonly parts: LoadParts) {
-    this.failureOf = parts.failureOf ?? operatingFailure;
+  constructor(private readonly deps: LoadDeps) {
+    this.failureOf = deps.failureOf ?? classifyOperatingError;
   }
 
   /** Resolves after the last response or its timeout. Rejects at once on a fatal error. */
   run(): Promise<void> {
-    const { signal } = this.parts;
-    const interrupt = (): void => this.stop(answerLimitInterruptedMs);
+    const { signal } = this.deps;
+    const interrupt = (): void => this.stop(interruptTimeoutMs);
     return new Promise<void>((resolve, reject) => {
       this.finish = (failure) => {
-        if (this.isOver) return;
-        this.isOver = true;
+        if (this.isFinished) return;
+        this.isFinished = true;
         if (failure === undefined) resolve();
         else reject(failure);
       };
       signal?.addEventListener('abort', interrupt);
       if (signal?.aborted) interrupt();
       else {
-        this.endInTime();
+        this.scheduleEnd();
         this.tick();
       }
     }).finally(() => {
-      for (const timer of [this.wake, this.limit]) timer?.cancel();
+      for (const timer of [this.wakeTimer, this.deadlineTimer]) timer?.cancel();
       signal?.removeEventListener('abort', interrupt);
-      this.maySend = false;
+      this.canSend = false;
     });
   }
 
   /** Stops sending. `run` resolves once the operations in flight have finished or timed out. */
-  stop(answerLimitMs = this.parts.answerLimitMs): void {
-    if (this.isOver) return;
-    if (this.maySend) this.neverSent = this.unsent();
-    this.maySend = false;
-    this.end(answerLimitMs);
+  stop(responseTimeoutMs = this.deps.responseTimeoutMs): void {
+    if (this.isFinished) return;
+    if (this.canSend) this.neverSent = this.countUnsent();
+    this.canSend = false;
+    this.end(responseTimeoutMs);
   }
 
   /**
    * Rechecks the time when the timer fires. It may fire a fraction of a millisecond early, which would leave the last
    * second incomplete.
    */
-  private endInTime(): void {
-    const { clock, endMs, answerLimitMs } = this.parts;
-    const leftMs = endMs - clock.nowMs();
-    if (leftMs <= 0) this.end(answerLimitMs);
-    else this.limit = clock.after(leftMs, () => this.endInTime());
+  private scheduleEnd(): void {
+    const { clock, endMs, responseTimeoutMs } = this.deps;
+    const remainingMs = endMs - clock.nowMs();
+    if (remainingMs <= 0) this.end(responseTimeoutMs);
+    else this.deadlineTimer = clock.after(remainingMs, () => this.scheduleEnd());
   }
 
   private tick(): void {
-    this.send();
-    if (this.isOver || !this.maySend) return;
-    const sleepMs = this.parts.pace.sleepMs(this.parts.clock.nowMs());
-    if (sleepMs !== undefined) this.wake = this.parts.clock.after(sleepMs, () => this.tick());
+    this.sendDueOperations();
+    if (this.isFinished || !this.canSend) return;
+    const sleepMs = this.deps.pacer.sleepMs(this.deps.clock.nowMs());
+    if (sleepMs !== undefined) this.wakeTimer = this.deps.clock.after(sleepMs, () => this.tick());
   }
 
   /** Starts every operation that the pace allows. */
-  private send(): void {
-    const { clock, pace } = this.parts;
-    while (this.maySend && !this.isOver) {
+  private sendDueOperations(): void {
+    const { clock, pacer } = this.deps;
+    while (this.canSend && !this.isFinished) {
       const nowMs = clock.nowMs();
-      const dueMs = pace.next(nowMs, this.inFlight + this.resting);
+      const dueMs = pacer.next(nowMs, this.inFlight + this.slotsInBackoff);
       if (dueMs === undefined) {
-        this.waiting = pace.waiting(nowMs);
+        this.waiting = pacer.overdueCount(nowMs);
         this.mostWaiting = Math.max(this.mostWaiting, this.waiting);
         break;
       }
-      this.begin(dueMs, nowMs);
+      this.startOperation(dueMs, nowMs);
     }
-    if (this.hasEnded && this.inFlight === 0 && (!this.maySend || this.waiting === 0)) this.conclude();
+    if (this.hasEnded && this.inFlight === 0 && (!this.canSend || this.waiting === 0)) this.conclude();
   }
 
-  private begin(dueMs: number, sentMs: number): void {
-    const { clock, operate, measurements } = this.parts;
+  private startOperation(dueMs: number, sentMs: number): void {
+    const { clock, operate, measurements } = this.deps;
     this.inFlight++;
     this.mostInFlight = Math.max(this.mostInFlight, this.inFlight);
     operate().then(
       (operations) => {
-        if (!this.isOver) measurements.succeeded({ dueMs, sentMs, finishedMs: clock.nowMs() }, operations);
-        this.answered();
+        if (!this.isFinished) measurements.recordSuccess({ dueMs, sentMs, finishedMs: clock.nowMs() }, operations);
+        this.onResponse();
       },
-      (error: unknown) => this.failed(error),
+      (error: unknown) => this.onFailure(error),
     );
   }
 
-  private failed(error: unknown): void {
-    const { clock, measurements, pace } = this.parts;
-    if (this.isOver) return;
+  private onFailure(error: unknown): void {
+    const { clock, measurements, pacer } = this.deps;
+    if (this.isFinished) return;
     const failure = this.failureOf(error);
     if (failure === undefined) {
       this.finish(error);
       return;
     }
-    measurements.didNotSucceed(failure, clock.nowMs());
-    if (pace.restAfterFailureMs > 0) {
-      this.resting++;
-      clock.after(pace.restAfterFailureMs, () => {
-        this.resting--;
-        this.send();
+    measurements.recordFailure(failure, clock.nowMs());
+    if (pacer.failureBackoffMs > 0) {
+      this.slotsInBackoff++;
+      clock.after(pacer.failureBackoffMs, () => {
+        this.slotsInBackoff--;
+        this.sendDueOperations();
       });
     }
-    this.answered();
+    this.onResponse();
   }
 
-  private answered(): void {
+  private onResponse(): void {
     this.inFlight--;
-    if (!this.isOver) this.send();
+    if (!this.isFinished) this.sendDueOperations();
   }
 
   /** Stops counting throughput, and starts the timeout for the remaining responses. */
-  private end(answerLimitMs: number): void {
-    const { clock, measurements } = this.parts;
+  private end(responseTimeoutMs: number): void {
+    const { clock, measurements } = this.deps;
     measurements.close(clock.nowMs());
     this.hasEnded = true;
-    this.limit?.cancel();
-    this.limit = clock.after(answerLimitMs, () => this.conclude());
-    this.send();
+    this.deadlineTimer?.cancel();
+    this.deadlineTimer = clock.after(responseTimeoutMs, () => this.conclude());
+    this.sendDueOperations();
   }
 
-  private unsent(): number {
-    return this.parts.pace.waiting(this.parts.clock.nowMs());
+  private countUnsent(): number {
+    return this.deps.pacer.overdueCount(this.deps.clock.nowMs());
   }
 
   private conclude(): void {
-    if (this.isOver) return;
-    if (this.maySend) this.neverSent = this.unsent();
-    this.parts.measurements.unanswered(this.inFlight, this.parts.clock.nowMs());
+    if (this.isFinished) return;
+    if (this.canSend) this.neverSent = this.countUnsent();
+    this.deps.measurements.recordUnanswered(this.inFlight, this.deps.clock.nowMs());
     this.finish();
   }
 }

@@ -5,7 +5,7 @@
 import { type Random, randomBetween } from '../../base/index.js';
 
 /** `zipfian` favours a few hot keys, and `latest` favours the newest keys. */
-export type KeyChoice = 'uniform' | 'zipfian' | 'latest';
+export type KeyDistribution = 'uniform' | 'zipfian' | 'latest';
 
 const skew = 0.99;
 
@@ -18,7 +18,7 @@ export class Zipfian {
   private readonly eta: number;
   private readonly alpha = 1 / (1 - skew);
   /** The combined probability of ranks 0 and 1, multiplied by zeta. */
-  private readonly second = 1 + 0.5 ** skew;
+  private readonly zetaOfTwo = 1 + 0.5 ** skew;
 
   constructor(
     private readonly count: number,
@@ -27,14 +27,14 @@ export class Zipfian {
     let zeta = 0;
     for (let rank = 1; rank <= count; rank++) zeta += rank ** -skew;
     this.zeta = zeta;
-    this.eta = (1 - (2 / count) ** (1 - skew)) / (1 - this.second / zeta);
+    this.eta = (1 - (2 / count) ** (1 - skew)) / (1 - this.zetaOfTwo / zeta);
   }
 
   next(): number {
     const unit = unitInterval(this.random);
     const scaled = unit * this.zeta;
     if (scaled < 1 || this.count === 1) return 0;
-    if (scaled < this.second || this.count === 2) return 1;
+    if (scaled < this.zetaOfTwo || this.count === 2) return 1;
     return Math.min(this.count - 1, Math.floor(this.count * (this.eta * unit - this.eta + 1) ** this.alpha));
   }
 }
@@ -42,7 +42,7 @@ export class Zipfian {
 const greatestCommonDivisor = (a: number, b: number): number => (b === 0 ? a : greatestCommonDivisor(b, a % b));
 
 /** Returns a permutation of [0, count) that scatters the ranks, so that popular keys are not neighbours. */
-export function scattered(count: number): (rank: number) => number {
+export function scatterPermutation(count: number): (rank: number) => number {
   let step = Math.max(1, Math.floor(count * 0.6180339887));
   while (greatestCommonDivisor(step, count) !== 1) step++;
   return (rank) => (rank * step) % count;
@@ -51,34 +51,36 @@ export function scattered(count: number): (rank: number) => number {
 /** Chooses among the keys of a run: the preloaded ones, and those that this process has inserted since. */
 export class KeyChooser {
   /** The record numbers of acknowledged inserts, newest last. */
-  private readonly inserted: number[] = [];
+  private readonly insertedRecords: number[] = [];
   private readonly zipfian: Zipfian | undefined;
   private readonly scatter: (rank: number) => number;
 
   constructor(
     private readonly records: number,
-    private readonly choice: KeyChoice,
+    private readonly distribution: KeyDistribution,
     private readonly random: Random,
   ) {
-    this.zipfian = choice === 'uniform' ? undefined : new Zipfian(records, random);
-    this.scatter = scattered(records);
+    this.zipfian = distribution === 'uniform' ? undefined : new Zipfian(records, random);
+    this.scatter = scatterPermutation(records);
   }
 
   next(): number {
     if (this.zipfian === undefined) return randomBetween(this.random, 0, this.records - 1);
     const rank = this.zipfian.next();
-    if (this.choice === 'zipfian') return this.scatter(rank);
-    const fromNewest = this.inserted.length - 1 - rank;
-    return this.inserted[fromNewest] ?? this.records + fromNewest;
+    if (this.distribution === 'zipfian') return this.scatter(rank);
+    const fromNewest = this.insertedRecords.length - 1 - rank;
+    return this.insertedRecords[fromNewest] ?? this.records + fromNewest;
   }
 
   /** Returns up to `count` distinct record numbers. */
-  many(count: number): readonly number[] {
+  nextMany(count: number): readonly number[] {
     const first = randomBetween(this.random, 0, this.records - 1);
-    return Array.from({ length: Math.min(count, this.records) }, (_, at) => this.scatter((first + at) % this.records));
+    return Array.from({ length: Math.min(count, this.records) }, (_, index) =>
+      this.scatter((first + index) % this.records),
+    );
   }
 
-  wasInserted(number: number): void {
-    this.inserted.push(number);
+  recordInsert(recordNumber: number): void {
+    this.insertedRecords.push(recordNumber);
   }
 }

@@ -3,33 +3,34 @@
  * has 1,024 buckets. It grows as needed, so there is no maximum latency. Unlike Node's own histogram, its counts can be
  * sent to another process and merged there.
  */
-const bitsKept = 10;
-const perDoubling = 2 ** bitsKept;
-const exactBelow = 2 * perDoubling;
+const precisionBits = 10;
+const bucketsPerDoubling = 2 ** precisionBits;
+const exactLimitMicros = 2 * bucketsPerDoubling;
 /** The largest exact integer, about 285 years in microseconds. */
-const longest = Number.MAX_SAFE_INTEGER;
+const maxValueMicros = Number.MAX_SAFE_INTEGER;
 /**
- * `clz32` takes only 32 bits. A larger value is scaled down by `doublingsCut` doublings, and its bucket is moved up to
+ * `clz32` takes only 32 bits. A larger value is scaled down by `scaleDownBits` doublings, and its bucket is moved up to
  * match.
  */
-const shortBelow = 2 ** 31;
-const doublingsCut = 20;
+const clzLimitMicros = 2 ** 31;
+const scaleDownBits = 20;
 /** The initial size covers about a second, which is enough for nearly every run. */
-const bucketsAtFirst = bucketOf(2 ** 20);
+const initialBucketCount = bucketOf(2 ** 20);
 
 export function bucketOf(micros: number): number {
-  const value = Math.min(longest, Math.max(0, Math.round(micros)));
-  if (value < exactBelow) return value;
-  if (value >= shortBelow) return doublingsCut * perDoubling + bucketOf(Math.floor(value / 2 ** doublingsCut));
-  const shift = 31 - Math.clz32(value) - bitsKept;
-  return shift * perDoubling + (value >>> shift);
+  const value = Math.min(maxValueMicros, Math.max(0, Math.round(micros)));
+  if (value < exactLimitMicros) return value;
+  if (value >= clzLimitMicros)
+    return scaleDownBits * bucketsPerDoubling + bucketOf(Math.floor(value / 2 ** scaleDownBits));
+  const shift = 31 - Math.clz32(value) - precisionBits;
+  return shift * bucketsPerDoubling + (value >>> shift);
 }
 
 /** Returns the largest latency that falls into a bucket. */
-export function longestIn(bucket: number): number {
-  if (bucket < exactBelow) return bucket;
-  const shift = Math.floor(bucket / perDoubling) - 1;
-  return (bucket - shift * perDoubling + 1) * 2 ** shift - 1;
+export function upperBoundOf(bucket: number): number {
+  if (bucket < exactLimitMicros) return bucket;
+  const shift = Math.floor(bucket / bucketsPerDoubling) - 1;
+  return (bucket - shift * bucketsPerDoubling + 1) * 2 ** shift - 1;
 }
 
 /** A histogram in serializable form. */
@@ -51,7 +52,7 @@ export type LatencyMs = {
 };
 
 export class LatencyHistogram {
-  private counts = new Float64Array(bucketsAtFirst);
+  private counts = new Float64Array(initialBucketCount);
   private total = 0;
   private sumMicros = 0;
   private maxMicros = 0;
@@ -62,13 +63,13 @@ export class LatencyHistogram {
 
   record(micros: number): void {
     if (Number.isNaN(micros)) throw new RangeError('the latency must be a number, not NaN');
-    const whole = Math.round(micros);
-    const bucket = bucketOf(whole);
+    const roundedMicros = Math.round(micros);
+    const bucket = bucketOf(roundedMicros);
     if (bucket >= this.counts.length) this.growTo(bucket);
     this.counts[bucket] = (this.counts[bucket] as number) + 1;
     this.total++;
-    this.sumMicros += whole;
-    if (whole > this.maxMicros) this.maxMicros = whole;
+    this.sumMicros += roundedMicros;
+    if (roundedMicros > this.maxMicros) this.maxMicros = roundedMicros;
   }
 
   add({ buckets, sumMicros, maxMicros }: HistogramCounts): void {
@@ -82,9 +83,9 @@ export class LatencyHistogram {
   }
 
   private growTo(bucket: number): void {
-    const grown = new Float64Array(Math.max(bucket + 1, Math.ceil(this.counts.length * 1.5)));
-    grown.set(this.counts);
-    this.counts = grown;
+    const grownCounts = new Float64Array(Math.max(bucket + 1, Math.ceil(this.counts.length * 1.5)));
+    grownCounts.set(this.counts);
+    this.counts = grownCounts;
   }
 
   reset(): void {
@@ -106,11 +107,11 @@ export class LatencyHistogram {
   private percentiles(percents: readonly number[]): readonly number[] {
     if (this.total === 0) return percents.map(() => 0);
     let bucket = -1;
-    let seen = 0;
+    let cumulativeCount = 0;
     return percents.map((percent) => {
       const rank = Math.max(1, Math.ceil((percent * this.total) / 100));
-      while (seen < rank) seen += this.counts[++bucket] as number;
-      return Math.min(longestIn(bucket), this.maxMicros);
+      while (cumulativeCount < rank) cumulativeCount += this.counts[++bucket] as number;
+      return Math.min(upperBoundOf(bucket), this.maxMicros);
     });
   }
 
@@ -127,8 +128,8 @@ export class LatencyHistogram {
 
   toCounts(): HistogramCounts {
     const buckets: [number, number][] = [];
-    const last = Math.min(this.counts.length - 1, bucketOf(this.maxMicros));
-    for (let bucket = 0; bucket <= last; bucket++) {
+    const lastBucket = Math.min(this.counts.length - 1, bucketOf(this.maxMicros));
+    for (let bucket = 0; bucket <= lastBucket; bucket++) {
       const count = this.counts[bucket] as number;
       if (count > 0) buckets.push([bucket, count]);
     }

@@ -11,7 +11,7 @@ import type { Happened } from '../../base/index.js';
 import { type HistogramCounts, LatencyHistogram, type LatencyMs } from './latency-histogram.js';
 
 const secondMs = 1000;
-const minuteSeconds = 60;
+const secondsPerMinute = 60;
 
 /** The metrics of one second of the run. Seconds are numbered from 1. */
 export type Interval = {
@@ -26,10 +26,10 @@ export type Interval = {
 /** The latencies of the first and last minute, which show whether a long run degrades. */
 export type Minutes = { readonly first: LatencyMs; readonly last: LatencyMs };
 
-export type Finished = { readonly dueMs: number; readonly sentMs: number; readonly finishedMs: number };
+export type OperationTimes = { readonly dueMs: number; readonly sentMs: number; readonly finishedMs: number };
 
 /** The outcome of a failed operation. Every `RingraftError` has these fields. */
-export type Failure = { readonly code: string; readonly happened: Happened };
+export type OperationFailure = { readonly code: string; readonly happened: Happened };
 
 export class Measurements {
   readonly intervals: Interval[] = [];
@@ -40,13 +40,13 @@ export class Measurements {
   /** Operations with an unknown outcome. */
   unknown = 0;
   /** Operations that succeeded before the end. Throughput is computed from these. */
-  okInTime = 0;
-  private readonly whole = new LatencyHistogram();
-  private readonly fromSending = new LatencyHistogram();
+  okBeforeEnd = 0;
+  private readonly dueLatencies = new LatencyHistogram();
+  private readonly sentLatencies = new LatencyHistogram();
   private readonly firstMinute = new LatencyHistogram();
   /** One histogram per second, for up to the last minute. */
-  private readonly recent: LatencyHistogram[] = [];
-  private current = new LatencyHistogram();
+  private readonly recentSeconds: LatencyHistogram[] = [];
+  private currentSecond = new LatencyHistogram();
   private currentOk = 0;
   private currentFailed = 0;
   private isClosed = false;
@@ -57,41 +57,41 @@ export class Measurements {
   ) {}
 
   /** Counts a success as `operations` operations, with one latency sample. */
-  succeeded({ dueMs, sentMs, finishedMs }: Finished, operations = 1): void {
-    if (!this.counts(finishedMs)) return;
+  recordSuccess({ dueMs, sentMs, finishedMs }: OperationTimes, operations = 1): void {
+    if (!this.isMeasured(finishedMs)) return;
     this.advance(finishedMs);
     const micros = (finishedMs - dueMs) * 1000;
     this.ok += operations;
-    this.whole.record(micros);
-    this.fromSending.record((finishedMs - sentMs) * 1000);
+    this.dueLatencies.record(micros);
+    this.sentLatencies.record((finishedMs - sentMs) * 1000);
     if (this.isClosed) return;
-    this.okInTime += operations;
+    this.okBeforeEnd += operations;
     this.currentOk += operations;
-    this.current.record(micros);
-    if (this.intervals.length < minuteSeconds) this.firstMinute.record(micros);
+    this.currentSecond.record(micros);
+    if (this.intervals.length < secondsPerMinute) this.firstMinute.record(micros);
   }
 
-  didNotSucceed({ code, happened }: Failure, finishedMs: number): void {
-    if (!this.counts(finishedMs)) return;
+  recordFailure({ code, happened }: OperationFailure, finishedMs: number): void {
+    if (!this.isMeasured(finishedMs)) return;
     this.advance(finishedMs);
-    this.add(code, 1, happened);
+    this.recordErrors(code, 1, happened);
     this.currentFailed++;
   }
 
   /** Counts operations that were sent and are no longer awaited. */
-  unanswered(operations: number, nowMs: number): void {
-    if (operations > 0 && this.counts(nowMs)) this.add('UNANSWERED', operations, 'unknown');
+  recordUnanswered(operations: number, nowMs: number): void {
+    if (operations > 0 && this.isMeasured(nowMs)) this.recordErrors('UNANSWERED', operations, 'unknown');
   }
 
   /** A run that was interrupted in its warm-up counts nothing. */
-  private counts(finishedMs: number): boolean {
+  private isMeasured(finishedMs: number): boolean {
     return finishedMs >= this.countFromMs && this.endMs >= this.countFromMs;
   }
 
-  private add(code: string, times: number, happened: Happened): void {
-    this.errors[code] = (this.errors[code] ?? 0) + times;
-    if (happened === 'unknown') this.unknown += times;
-    else this.failed += times;
+  private recordErrors(code: string, count: number, happened: Happened): void {
+    this.errors[code] = (this.errors[code] ?? 0) + count;
+    if (happened === 'unknown') this.unknown += count;
+    else this.failed += count;
   }
 
   /** Closes the seconds that have ended by `nowMs`. */
@@ -111,7 +111,7 @@ export class Measurements {
 
   /** Closes the current second, and reuses the histogram that is now more than a minute old. */
   private endSecond(): void {
-    const { p50, p99, p999 } = this.current.latencyMs();
+    const { p50, p99, p999 } = this.currentSecond.latencyMs();
     this.intervals.push({
       second: this.intervals.length + 1,
       perSecond: this.currentOk,
@@ -120,9 +120,10 @@ export class Measurements {
       p99Ms: p99,
       p999Ms: p999,
     });
-    this.recent.push(this.current);
-    this.current = (this.recent.length > minuteSeconds ? this.recent.shift() : undefined) ?? new LatencyHistogram();
-    this.current.reset();
+    this.recentSeconds.push(this.currentSecond);
+    this.currentSecond =
+      (this.recentSeconds.length > secondsPerMinute ? this.recentSeconds.shift() : undefined) ?? new LatencyHistogram();
+    this.currentSecond.reset();
     this.currentOk = 0;
     this.currentFailed = 0;
   }
@@ -134,29 +135,29 @@ export class Measurements {
 
   perSecond(nowMs: number): number {
     const seconds = this.seconds(nowMs);
-    return seconds === 0 ? 0 : this.okInTime / seconds;
+    return seconds === 0 ? 0 : this.okBeforeEnd / seconds;
   }
 
   /** Latencies measured from the time each operation was due. */
   latencyMs(): LatencyMs {
-    return this.whole.latencyMs();
+    return this.dueLatencies.latencyMs();
   }
 
   /** The histogram behind `latencyMs`, for merging with those of other processes. */
   latencyCounts(): HistogramCounts {
-    return this.whole.toCounts();
+    return this.dueLatencies.toCounts();
   }
 
   /** Latencies measured from the time each operation was sent. */
   sentLatencyMs(): LatencyMs {
-    return this.fromSending.latencyMs();
+    return this.sentLatencies.latencyMs();
   }
 
   /** Returns undefined if the run was shorter than two minutes. */
   minutes(): Minutes | undefined {
-    if (this.intervals.length < 2 * minuteSeconds) return undefined;
-    const last = new LatencyHistogram();
-    for (const latencies of this.recent) last.add(latencies.toCounts());
-    return { first: this.firstMinute.latencyMs(), last: last.latencyMs() };
+    if (this.intervals.length < 2 * secondsPerMinute) return undefined;
+    const lastMinute = new LatencyHistogram();
+    for (const latencies of this.recentSeconds) lastMinute.add(latencies.toCounts());
+    return { first: this.firstMinute.latencyMs(), last: lastMinute.latencyMs() };
   }
 }

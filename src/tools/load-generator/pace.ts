@@ -8,42 +8,42 @@
 import { Schedule } from './schedule.js';
 
 /** The intensity of a load: a fixed concurrency, or a fixed rate per second. */
-export type Pressure =
+export type LoadIntensity =
   | { readonly type: 'closed'; readonly concurrency: number }
   | { readonly type: 'open'; readonly rate: number; readonly maxInFlight: number };
 
 /** The minimum timer interval. Operations that fall due within it are sent together. */
 const tickMs = 1;
 /** The backoff after a failure, so that immediate errors do not cause a busy loop. */
-const restAfterFailureMs = 5;
+const failureBackoffMs = 5;
 
-export type Pace = {
+export type LoadPacer = {
   /**
-   * Returns the due time of the operation that may start now, with `busy` others in flight, or undefined if none may.
+   * Returns the due time of the operation that may start now, with `inFlight` others in flight, or undefined if none may.
    */
-  next(nowMs: number, busy: number): number | undefined;
+  next(nowMs: number, inFlight: number): number | undefined;
   /** Returns the number of operations that are due but have not started. */
-  waiting(nowMs: number): number;
+  overdueCount(nowMs: number): number;
   /** Returns the time until `next` must be called again even without a response, or undefined if it need not be. */
   sleepMs(nowMs: number): number | undefined;
   /** How long the slot of a failed operation stays empty. */
-  readonly restAfterFailureMs: number;
+  readonly failureBackoffMs: number;
 };
 
 /** A closed loop: keeps `concurrency` operations in flight until the end. */
-export class ClosedPace implements Pace {
-  readonly restAfterFailureMs = restAfterFailureMs;
+export class ClosedLoopPacer implements LoadPacer {
+  readonly failureBackoffMs = failureBackoffMs;
 
   constructor(
     private readonly concurrency: number,
     private readonly endMs: number,
   ) {}
 
-  next(nowMs: number, busy: number): number | undefined {
-    return busy < this.concurrency && nowMs < this.endMs ? nowMs : undefined;
+  next(nowMs: number, inFlight: number): number | undefined {
+    return inFlight < this.concurrency && nowMs < this.endMs ? nowMs : undefined;
   }
 
-  waiting(): number {
+  overdueCount(): number {
     return 0;
   }
 
@@ -53,31 +53,31 @@ export class ClosedPace implements Pace {
 }
 
 /** An open loop: starts operations in the order of the schedule, with at most `maxInFlight` in flight. */
-export class OpenPace implements Pace {
-  readonly restAfterFailureMs = 0;
-  private begun = 0;
+export class OpenLoopPacer implements LoadPacer {
+  readonly failureBackoffMs = 0;
+  private startedCount = 0;
 
   constructor(
     private readonly schedule: Schedule,
     private readonly maxInFlight: number,
   ) {}
 
-  next(nowMs: number, busy: number): number | undefined {
-    if (busy >= this.maxInFlight || this.waiting(nowMs) === 0) return undefined;
-    return this.schedule.dueMs(this.begun++);
+  next(nowMs: number, inFlight: number): number | undefined {
+    if (inFlight >= this.maxInFlight || this.overdueCount(nowMs) === 0) return undefined;
+    return this.schedule.dueMs(this.startedCount++);
   }
 
-  waiting(nowMs: number): number {
-    return this.schedule.dueBy(nowMs) - this.begun;
+  overdueCount(nowMs: number): number {
+    return this.schedule.countDueBy(nowMs) - this.startedCount;
   }
 
   sleepMs(nowMs: number): number | undefined {
-    const nextDue = this.schedule.dueBy(nowMs);
+    const nextDue = this.schedule.countDueBy(nowMs);
     return nextDue < this.schedule.total ? Math.max(tickMs, this.schedule.dueMs(nextDue) - nowMs) : undefined;
   }
 }
 
-export const paceOf = (pressure: Pressure, startMs: number, endMs: number): Pace =>
-  pressure.type === 'open'
-    ? new OpenPace(new Schedule(startMs, endMs, pressure.rate), pressure.maxInFlight)
-    : new ClosedPace(pressure.concurrency, endMs);
+export const createPacer = (intensity: LoadIntensity, startMs: number, endMs: number): LoadPacer =>
+  intensity.type === 'open'
+    ? new OpenLoopPacer(new Schedule(startMs, endMs, intensity.rate), intensity.maxInFlight)
+    : new ClosedLoopPacer(intensity.concurrency, endMs);

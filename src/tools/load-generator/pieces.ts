@@ -1,30 +1,30 @@
 /** Processes a range of numbers in batches with limited concurrency, for example to load or read all keys of a run. */
-export type Pieces = {
+export type ChunkedRange = {
   readonly count: number;
-  readonly perPiece: number;
-  readonly atOnce: number;
+  readonly chunkSize: number;
+  readonly concurrency: number;
 };
 
 /**
  * Calls `work` with consecutive ranges of [0, count). Rejects with the first failure, after which no further range is
  * started.
  */
-export async function inPieces(
-  { count, perPiece, atOnce }: Pieces,
+export async function forEachChunk(
+  { count, chunkSize, concurrency }: ChunkedRange,
   work: (from: number, to: number) => Promise<void>,
 ): Promise<void> {
-  let next = 0;
+  let nextStart = 0;
   const worker = async (): Promise<void> => {
-    while (next < count) {
-      const from = next;
-      next = Math.min(count, from + perPiece);
+    while (nextStart < count) {
+      const from = nextStart;
+      nextStart = Math.min(count, from + chunkSize);
       try {
-        await work(from, next);
+        await work(from, nextStart);
       } catch (error) {
-        next = count;
+        nextStart = count;
         throw error;
       }
     }
   };
-  await Promise.all(Array.from({ length: Math.min(atOnce, Math.ceil(count / perPiece)) }, worker));
+  await Promise.all(Array.from({ length: Math.min(concurrency, Math.ceil(count / chunkSize)) }, worker));
 }

@@ -1,13 +1,13 @@
 /** The records of a load: keys numbered from `prefix/000000000`, and random, incompressible values. */
 import type { Random } from '../../base/index.js';
 
-const digits = 9;
+const keyDigits = 9;
 
 export const numberedKey = (prefix: string, number: number): string =>
-  `${prefix}/${String(number).padStart(digits, '0')}`;
+  `${prefix}/${String(number).padStart(keyDigits, '0')}`;
 
 export function randomValue(length: number, random: Random): Buffer {
   const bytes = Buffer.alloc(length);
-  for (let at = 0; at < length; at++) bytes[at] = random.nextU32() & 0xff;
+  for (let index = 0; index < length; index++) bytes[index] = random.nextU32() & 0xff;
   return bytes;
 }

@@ -3,27 +3,27 @@
  * A run of infinite duration continues until it is stopped.
  */
 import type { Clock } from '../../base/index.js';
-import { ClientMeter, type ClientWork } from './client-work.js';
-import { type FailureOf, Load, type Operate } from './generator.js';
+import { GeneratorCpuMeter, type GeneratorCpuUsage } from './client-work.js';
+import { type ErrorClassifier, LoadGenerator, type LoadOperation } from './generator.js';
 import { Measurements } from './measurements.js';
-import { type Pressure, paceOf } from './pace.js';
+import { createPacer, type LoadIntensity } from './pace.js';
 
 /** The start or end of the measurement period. */
-export type Edge = 'begins' | 'ends';
+export type MeasurementEdge = 'begins' | 'ends';
 
-export type LoadRunParts = {
+export type LoadRunDeps = {
   readonly clock: Clock;
-  readonly pressure: Pressure;
-  readonly operate: Operate;
-  /** The default is `operatingFailure`. */
-  readonly failureOf?: FailureOf;
+  readonly intensity: LoadIntensity;
+  readonly operate: LoadOperation;
+  /** The default is `classifyOperatingError`. */
+  readonly failureOf?: ErrorClassifier;
   readonly warmupSeconds: number;
   readonly seconds: number;
   /** How long to wait for responses after the end. */
-  readonly answerLimitMs: number;
+  readonly responseTimeoutMs: number;
   /** Interrupts the run: nothing more is sent, and responses are awaited only briefly. */
   readonly signal?: AbortSignal;
-  readonly onEdge?: (edge: Edge) => void;
+  readonly onEdge?: (edge: MeasurementEdge) => void;
 };
 
 export class LoadRun {
@@ -32,43 +32,43 @@ export class LoadRun {
   readonly endMs: number;
   readonly measurements: Measurements;
   /** The generator, with its counts of operations in flight and waiting. */
-  readonly load: Load;
-  private readonly meter = new ClientMeter();
-  private hasCounted = false;
+  readonly load: LoadGenerator;
+  private readonly meter = new GeneratorCpuMeter();
+  private hasMeasurementEnded = false;
 
   /** The run's clock starts at construction. */
-  constructor(private readonly parts: LoadRunParts) {
-    const { clock, pressure, warmupSeconds, seconds } = parts;
+  constructor(private readonly deps: LoadRunDeps) {
+    const { clock, intensity, warmupSeconds, seconds } = deps;
     this.startMs = clock.nowMs();
     this.countFromMs = this.startMs + warmupSeconds * 1000;
     this.endMs = this.countFromMs + seconds * 1000;
     this.measurements = new Measurements(this.countFromMs, this.endMs);
     const { endMs, measurements } = this;
-    this.load = new Load({ ...parts, pace: paceOf(pressure, this.startMs, endMs), measurements, endMs });
+    this.load = new LoadGenerator({ ...deps, pacer: createPacer(intensity, this.startMs, endMs), measurements, endMs });
   }
 
   /** Resolves after the last response or its timeout. Rejects on a fatal error. */
   async run(): Promise<void> {
-    const { clock, onEdge } = this.parts;
-    const beginning = clock.after(this.countFromMs - this.startMs, () => {
+    const { clock, onEdge } = this.deps;
+    const startTimer = clock.after(this.countFromMs - this.startMs, () => {
       this.meter.begin();
       onEdge?.('begins');
     });
-    const ending = clock.after(this.endMs - this.startMs, () => this.endCounting());
+    const endTimer = clock.after(this.endMs - this.startMs, () => this.endMeasurement());
     try {
       await this.load.run();
     } finally {
-      for (const timer of [beginning, ending]) timer.cancel();
-      this.endCounting();
+      for (const timer of [startTimer, endTimer]) timer.cancel();
+      this.endMeasurement();
     }
   }
 
   /** Ends the measurement period. Either its timer or the last response triggers this, whichever comes first. */
-  private endCounting(): void {
-    if (this.hasCounted) return;
-    this.hasCounted = true;
+  private endMeasurement(): void {
+    if (this.hasMeasurementEnded) return;
+    this.hasMeasurementEnded = true;
     this.meter.end();
-    this.parts.onEdge?.('ends');
+    this.deps.onEdge?.('ends');
   }
 
   /** Stops sending. `run` then waits only for the operations in flight. */
@@ -77,7 +77,7 @@ export class LoadRun {
   }
 
   /** The generator's own CPU use during the measurement period or, after an interrupt, until the run ended. */
-  get clientWork(): ClientWork {
+  get cpuUsage(): GeneratorCpuUsage {
     return this.meter.end();
   }
 }

@@ -16,7 +16,7 @@ export class Schedule {
   }
 
   /** Returns the number of operations due by `nowMs`. Operations are numbered from 0. */
-  dueBy(nowMs: number): number {
+  countDueBy(nowMs: number): number {
     return Math.min(
       this.total,
       this.countWhile(nowMs, (dueMs) => dueMs <= nowMs),
@@ -24,11 +24,11 @@ export class Schedule {
   }
 
   /**
-   * Counts the operations that satisfy `isDue`, starting from an estimate for `aboutMs`. Rounding can make the estimate
+   * Counts the operations that satisfy `isDue`, starting from an estimate for `approximateMs`. Rounding can make the estimate
    * off by one.
    */
-  private countWhile(aboutMs: number, isDue: (dueMs: number) => boolean): number {
-    let count = Math.max(0, Math.floor(((aboutMs - this.startMs) * this.perSecond) / 1000));
+  private countWhile(approximateMs: number, isDue: (dueMs: number) => boolean): number {
+    let count = Math.max(0, Math.floor(((approximateMs - this.startMs) * this.perSecond) / 1000));
     while (isDue(this.dueMs(count))) count++;
     while (count > 0 && !isDue(this.dueMs(count - 1))) count--;
     return count;

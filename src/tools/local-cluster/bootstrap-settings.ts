@@ -8,15 +8,15 @@
  */
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { engineOfFiles, RingraftError } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
+import { detectEngineType, RingraftError } from '../../base/index.js';
+import { pluralize } from '../../base/text/index.js';
 import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import { commandLineFor } from './advice.js';
 import { memberIds } from './nodes.js';
 import { dataPathOf, effectiveConfigOf } from './paths.js';
 
 /** The raw content of a configuration file. */
-type Settings = Readonly<Record<string, unknown>>;
+type RawConfig = Readonly<Record<string, unknown>>;
 
 type Origin = { readonly source: string; readonly said: Readonly<Record<string, string>> };
 
@@ -33,7 +33,7 @@ export type BootstrappedCluster = {
   readonly engine: string;
 };
 
-const originOf = (directory: string): string => join(directory, 'founded.json');
+const originPathOf = (directory: string): string => join(directory, 'founded.json');
 
 function hasData(directory: string): boolean {
   const data = join(directory, 'data');
@@ -42,7 +42,7 @@ function hasData(directory: string): boolean {
 
 function readOrigin(directory: string): Origin | undefined {
   try {
-    return JSON.parse(readFileSync(originOf(directory), 'utf8')) as Origin;
+    return JSON.parse(readFileSync(originPathOf(directory), 'utf8')) as Origin;
   } catch {
     // The cluster was bootstrapped by a version that did not write this file.
     return undefined;
@@ -51,18 +51,18 @@ function readOrigin(directory: string): Origin | undefined {
 
 /** Detects the storage engine from the data files, for a configuration that does not name one. */
 function engineOf(directory: string, members: readonly string[]): string {
-  const found = members.map((id) => {
+  const detectedEngines = members.map((id) => {
     const path = join(dataPathOf(directory, id), 'state');
-    return existsSync(path) ? engineOfFiles(readdirSync(path)) : undefined;
+    return existsSync(path) ? detectEngineType(readdirSync(path)) : undefined;
   });
-  return found.find((engine) => engine !== undefined) ?? 'rocksdb';
+  return detectedEngines.find((engine) => engine !== undefined) ?? 'rocksdb';
 }
 
 /**
- * Returns undefined if the directory has no cluster data. `usual` is the configuration file to assume if none was
+ * Returns undefined if the directory has no cluster data. `defaultConfigPath` is the configuration file to assume if none was
  * recorded.
  */
-export function readBootstrappedCluster(directory: string, usual: string): BootstrappedCluster | undefined {
+export function readBootstrappedCluster(directory: string, defaultConfigPath: string): BootstrappedCluster | undefined {
   const path = effectiveConfigOf(directory);
   if (!hasData(directory) || !existsSync(path)) return undefined;
   const config = loadConfig(path);
@@ -72,7 +72,7 @@ export function readBootstrappedCluster(directory: string, usual: string): Boots
   return {
     stateDirectory: directory,
     config,
-    source: [origin?.source ?? usual].find(existsSync) ?? path,
+    source: [origin?.source ?? defaultConfigPath].find(existsSync) ?? path,
     secureDirectory: nkeySeedFile === undefined ? undefined : dirname(nkeySeedFile),
     said: origin?.said,
     members,
@@ -84,18 +84,24 @@ export function readBootstrappedCluster(directory: string, usual: string): Boots
  * Records the source of the configuration at bootstrap, for the next `kvctl up`. `said` is that configuration before
  * options changed it.
  */
-export function recordOrigin(directory: string, source: string, said: ClusterConfig): void {
-  const origin: Origin = { source, said: textsOf(said) };
-  writeFileSync(originOf(directory), `${JSON.stringify(origin, null, 2)}\n`);
+export function recordOrigin(directory: string, source: string, originalConfig: ClusterConfig): void {
+  const origin: Origin = { source, said: bootstrapTextsOf(originalConfig) };
+  writeFileSync(originPathOf(directory), `${JSON.stringify(origin, null, 2)}\n`);
 }
 
-export const forgetOrigin = (directory: string): void => rmSync(originOf(directory), { force: true });
+export const removeOrigin = (directory: string): void => rmSync(originPathOf(directory), { force: true });
 
 const nodeText = ({ id, zone, weight }: ClusterConfig['nodes'][number]): string =>
   `${id} (zone ${zone}${weight === 1 ? '' : `, weight ${weight}`})`;
 
 /** The settings that are fixed at bootstrap, as text for messages. */
-const textsOf = ({ cluster, shards, replication, engine, nodes }: ClusterConfig): Readonly<Record<string, string>> => ({
+const bootstrapTextsOf = ({
+  cluster,
+  shards,
+  replication,
+  engine,
+  nodes,
+}: ClusterConfig): Readonly<Record<string, string>> => ({
   cluster,
   shards: String(shards),
   replication: String(replication),
@@ -113,56 +119,63 @@ const idsOf = (nodes: ClusterConfig['nodes']): string =>
 const hasMembers = ({ config, members }: BootstrappedCluster, { nodes }: ClusterConfig): boolean =>
   idsOf(nodes) === [...members].sort().join() && idsOf(nodes) !== idsOf(config.nodes);
 
-const anew = ({ stateDirectory }: BootstrappedCluster): string =>
+const freshStartAdvice = ({ stateDirectory }: BootstrappedCluster): string =>
   `To delete all data and start a new cluster, use \`${commandLineFor(stateDirectory, 'up --fresh')}\``;
 
 /**
- * Throws CONFLICT if a configuration file contradicts the bootstrap settings. `isItsOwn` means that the cluster was
+ * Throws CONFLICT if a configuration file contradicts the bootstrap settings. `isOriginFile` means that the cluster was
  * created from this file, which options may have overridden.
  */
-export function checkFile(founded: BootstrappedCluster, path: string, isItsOwn: boolean): void {
-  const given = loadConfig(path);
-  const texts = textsOf(given);
-  const before: typeof texts = { ...textsOf(founded.config), 'engine.type': founded.engine };
-  const known = isItsOwn ? (founded.said ?? texts) : before;
-  const wrong = Object.keys(texts).filter((name) => {
-    if (texts[name] === before[name] || texts[name] === known[name]) return false;
-    return name !== 'nodes' || !hasMembers(founded, given);
+export function checkConfigFile(existingCluster: BootstrappedCluster, path: string, isOriginFile: boolean): void {
+  const fileConfig = loadConfig(path);
+  const fileTexts = bootstrapTextsOf(fileConfig);
+  const clusterTexts: typeof fileTexts = {
+    ...bootstrapTextsOf(existingCluster.config),
+    'engine.type': existingCluster.engine,
+  };
+  const originalTexts = isOriginFile ? (existingCluster.said ?? fileTexts) : clusterTexts;
+  const conflictingSettings = Object.keys(fileTexts).filter((name) => {
+    if (fileTexts[name] === clusterTexts[name] || fileTexts[name] === originalTexts[name]) return false;
+    return name !== 'nodes' || !hasMembers(existingCluster, fileConfig);
   });
-  if (wrong.length === 0) return;
-  const told = wrong.map((name) => `${name} is ${before[name]} in the cluster, but ${texts[name]} in the file`);
-  const nodes = wrong.includes('nodes') ? ', and change nodes with `kvctl node add` or `kvctl node decommission`' : '';
+  if (conflictingSettings.length === 0) return;
+  const conflictMessages = conflictingSettings.map(
+    (name) => `${name} is ${clusterTexts[name]} in the cluster, but ${fileTexts[name]} in the file`,
+  );
+  const nodes = conflictingSettings.includes('nodes')
+    ? ', and change nodes with `kvctl node add` or `kvctl node decommission`'
+    : '';
   throw new RingraftError(
     'CONFLICT',
-    `${path} conflicts with the existing local cluster: ${told.join('; ')}. Correct the file${nodes}. ${anew(founded)}`,
+    `${path} conflicts with the existing local cluster: ${conflictMessages.join('; ')}. Correct the file${nodes}. ${freshStartAdvice(existingCluster)}`,
   );
 }
 
-export type Counts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
+export type RequestedCounts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
 
 /** Throws CONFLICT if `--shards` or `--nodes` contradicts the existing cluster. */
-export function checkCounts(founded: BootstrappedCluster, { shards, nodes }: Counts): void {
-  const { config, members } = founded;
+export function checkCounts(existingCluster: BootstrappedCluster, { shards, nodes }: RequestedCounts): void {
+  const { config, members } = existingCluster;
   if (shards !== undefined && shards !== config.shards) {
-    const what = `the local cluster was created with ${counted(config.shards, 'shard')}. To add shards, use \`kvctl cluster grow-shards\``;
-    throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}. ${anew(founded)}`);
+    const explanation = `the local cluster was created with ${pluralize(config.shards, 'shard')}. To add shards, use \`kvctl cluster grow-shards\``;
+    throw new RingraftError('CONFLICT', `--shards ${shards}: ${explanation}. ${freshStartAdvice(existingCluster)}`);
   }
   if (nodes === undefined || nodes === config.nodes.length || nodes === members.length) return;
-  const what = `the local cluster has ${counted(members.length, 'node')}: ${members.join(', ')}`;
+  const explanation = `the local cluster has ${pluralize(members.length, 'node')}: ${members.join(', ')}`;
   throw new RingraftError(
     'CONFLICT',
-    `--nodes ${nodes}: ${what}. To add a node, use \`kvctl node add\`. ${anew(founded)}`,
+    `--nodes ${nodes}: ${explanation}. To add a node, use \`kvctl node add\`. ${freshStartAdvice(existingCluster)}`,
   );
 }
 
-/** Returns the settings that were fixed when the cluster was bootstrapped. They override those in `given`. */
-export function foundedSettings(directory: string, given: Settings): Settings {
+/** Returns the settings that were fixed when the cluster was bootstrapped. They override those in `fileConfig`. */
+export function bootstrapSettings(directory: string, fileConfig: RawConfig): RawConfig {
   const { cluster, shards, replication, nodes, engine } = loadConfig(effectiveConfigOf(directory));
   return {
     cluster,
     shards,
     replication,
     nodes,
-    engine: { ...(given.engine as object | undefined), type: engine.type },
+    engine: { ...(fileConfig.engine as object | undefined), type: engine.type },
   };
 }

@@ -5,7 +5,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { payloadSetting, pingSettings } from '../../base/index.js';
+import { maxPayloadConfig, pingConfig } from '../../base/index.js';
 import { defaultDomainSetting } from '../../protocol/wire/index.js';
 import { freePorts } from './ports.js';
 import type { LocalBroker } from './state.js';
@@ -24,18 +24,18 @@ export async function planBrokerCluster(
   const ports = await freePorts(3 * count);
   const [clientPorts, routePorts] = [ports.slice(0, count), ports.slice(count, 2 * count)];
   const routes = routePorts.map((port) => `"nats://${host}:${port}"`).join(', ');
-  return clientPorts.map((port, at) => {
-    const name = `nats-server-${at + 1}`;
+  return clientPorts.map((port, index) => {
+    const name = `nats-server-${index + 1}`;
     const path = join(directory, `${name}.conf`);
     const text = `server_name: "${name}"
 listen: "${host}:${port}"
-${payloadSetting}${pingSettings}cluster {
+${maxPayloadConfig}${pingConfig}cluster {
   name: "ringraft"
-  listen: "${host}:${routePorts[at]}"
+  listen: "${host}:${routePorts[index]}"
   routes: [${routes}]
 }
 `;
-    const leaf = leafPortAt(ports[2 * count + at] as number);
+    const leaf = leafPortAt(ports[2 * count + index] as number);
     writeFileSync(path, text + leaf.text);
     return { name, url: `nats://${host}:${port}`, command: [natsServer, '-c', path], leafUrl: leaf.url };
   });

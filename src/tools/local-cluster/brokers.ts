@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { pause, RingraftError } from '../../base/index.js';
 import type { BrokerPlan } from './broker-cluster.js';
 import { logPathOf, logTail } from './paths.js';
-import { accepts } from './ports.js';
-import { type LocalPorts, type LocalProcesses, startCommand } from './processes.js';
+import { acceptsConnections } from './ports.js';
+import { type LocalProcesses, type LocalSystem, startCommand } from './processes.js';
 import { changeState, type LocalBroker, type LocalState } from './state.js';
 
 const acceptTimeoutMs = 10_000;
@@ -20,10 +20,13 @@ export function startBroker(
 ): LocalState {
   return changeState(stateDirectory, (state) => {
     if (state.brokers.some((other) => other.name === broker.name && processes.isRunning(other))) return state;
-    const started = startCommand(processes, broker.command, logPathOf(stateDirectory, broker.name));
-    const at = state.brokers.findIndex(({ name }) => name === broker.name);
-    const next = { ...broker, ...started };
-    return { ...state, brokers: at < 0 ? [...state.brokers, next] : state.brokers.with(at, next) };
+    const brokerProcess = startCommand(processes, broker.command, logPathOf(stateDirectory, broker.name));
+    const index = state.brokers.findIndex(({ name }) => name === broker.name);
+    const startedBroker = { ...broker, ...brokerProcess };
+    return {
+      ...state,
+      brokers: index < 0 ? [...state.brokers, startedBroker] : state.brokers.with(index, startedBroker),
+    };
   });
 }
 
@@ -42,10 +45,10 @@ export function withPortsFile(stateDirectory: string, broker: BrokerPlan): Broke
  * Waits for the file of `withPortsFile`. Returns false if the broker has exited. A test connection would not prove that
  * it listens, because another server may have taken the port since it was found free.
  */
-export async function untilOwnsPort(
+export async function waitUntilOwnsPort(
   stateDirectory: string,
   broker: LocalBroker,
-  { processes, clock }: LocalPorts,
+  { processes, clock }: LocalSystem,
 ): Promise<boolean> {
   const directory = portsDirectoryOf(stateDirectory, broker.name);
   const deadlineMs = clock.nowMs() + acceptTimeoutMs;
@@ -58,14 +61,14 @@ export async function untilOwnsPort(
 }
 
 /** Rejects with UNREACHABLE and the end of the broker's log if it does not listen in time. */
-export async function untilAccepts(
+export async function waitUntilAccepting(
   stateDirectory: string,
   broker: LocalBroker,
-  { processes, clock }: LocalPorts,
+  { processes, clock }: LocalSystem,
 ): Promise<void> {
   const { hostname, port } = new URL(broker.url);
   const deadlineMs = clock.nowMs() + acceptTimeoutMs;
-  while (!(await accepts(hostname, Number(port)))) {
+  while (!(await acceptsConnections(hostname, Number(port)))) {
     if (!processes.isRunning(broker) || clock.nowMs() > deadlineMs) {
       const tail = logTail(logPathOf(stateDirectory, broker.name));
       throw new RingraftError('UNREACHABLE', `${broker.name} did not start. The end of its log:\n${tail}`);

@@ -6,16 +6,16 @@ import { readNodeFaultsSeen, writeNodeFaults } from '../../protocol/node-faults/
 import {
   brokerOf,
   connectFaultControl,
-  type Endpoint,
+  type FaultEndpoint,
   type FaultProcesses,
   type FaultTarget,
   Ledger,
 } from '../faults/index.js';
-import { startBroker, untilAccepts } from './brokers.js';
+import { startBroker, waitUntilAccepting } from './brokers.js';
 import { memberIds, startNode } from './nodes.js';
 import { faultFileOf, logPathOf } from './paths.js';
 import { isPaused } from './process-facts.js';
-import type { LocalPorts } from './processes.js';
+import type { LocalSystem } from './processes.js';
 import { type LocalBroker, type LocalNode, type LocalState, readState } from './state.js';
 
 export const ledgerOf = (stateDirectory: string): Ledger => new Ledger(join(stateDirectory, 'faults', 'in-force'));
@@ -27,47 +27,47 @@ const brokerNamed = (state: LocalState, name: string): LocalBroker | undefined =
 class LocalFaultProcesses implements FaultProcesses {
   constructor(
     private readonly stateDirectory: string,
-    private readonly ports: LocalPorts,
+    private readonly system: LocalSystem,
   ) {}
 
-  private now(): LocalState {
+  private currentState(): LocalState {
     const state = readState(this.stateDirectory);
     if (state === undefined)
       throw new RingraftError('UNREACHABLE', 'another command has stopped the local cluster. Start it with `kvctl up`');
     return state;
   }
 
-  private find(endpoint: Endpoint): LocalNode | LocalBroker | undefined {
-    const state = this.now();
+  private find(endpoint: FaultEndpoint): LocalNode | LocalBroker | undefined {
+    const state = this.currentState();
     return brokerNamed(state, endpoint) ?? state.nodes.find(({ id }) => id === endpoint);
   }
 
-  signal(endpoint: Endpoint, signal: NodeJS.Signals): boolean {
-    const found = this.find(endpoint);
-    return found !== undefined && this.ports.processes.signal(found, signal);
+  signal(endpoint: FaultEndpoint, signal: NodeJS.Signals): boolean {
+    const localProcess = this.find(endpoint);
+    return localProcess !== undefined && this.system.processes.signal(localProcess, signal);
   }
 
-  conditionOf(endpoint: Endpoint): 'running' | 'stopped' | 'ended' {
-    const found = this.find(endpoint);
-    if (found === undefined || !this.ports.processes.isRunning(found)) return 'ended';
-    return isPaused(found) ? 'stopped' : 'running';
+  conditionOf(endpoint: FaultEndpoint): 'running' | 'stopped' | 'ended' {
+    const localProcess = this.find(endpoint);
+    if (localProcess === undefined || !this.system.processes.isRunning(localProcess)) return 'ended';
+    return isPaused(localProcess) ? 'stopped' : 'running';
   }
 
-  async start(endpoint: Endpoint): Promise<void> {
+  async start(endpoint: FaultEndpoint): Promise<void> {
     if (this.conditionOf(endpoint) !== 'ended') return;
-    const { stateDirectory, ports } = this;
-    const broker = brokerNamed(this.now(), endpoint);
+    const { stateDirectory, system } = this;
+    const broker = brokerNamed(this.currentState(), endpoint);
     if (broker === undefined) {
-      startNode(stateDirectory, endpoint, ports.processes);
+      startNode(stateDirectory, endpoint, system.processes);
       return;
     }
-    const { brokers } = startBroker(stateDirectory, broker, ports.processes);
-    await untilAccepts(stateDirectory, brokers.find(({ name }) => name === endpoint) as LocalBroker, ports);
+    const { brokers } = startBroker(stateDirectory, broker, system.processes);
+    await waitUntilAccepting(stateDirectory, brokers.find(({ name }) => name === endpoint) as LocalBroker, system);
   }
 }
 
 /** Counts the matches of a pattern in a log file. */
-function countIn(logPath: string, pattern: RegExp): number {
+function countLogMatches(logPath: string, pattern: RegExp): number {
   try {
     return readFileSync(logPath, 'utf8').match(pattern)?.length ?? 0;
   } catch {
@@ -76,26 +76,26 @@ function countIn(logPath: string, pattern: RegExp): number {
   }
 }
 
-function dropsOf(stateDirectory: string, id: string): ReturnType<FaultTarget['dropsOf']> {
+function disconnectCountsOf(stateDirectory: string, id: string): ReturnType<FaultTarget['disconnectCountsOf']> {
   const broker = logPathOf(stateDirectory, brokerOf(id));
   return {
-    slow: countIn(broker, /cid:\d+ - .*Slow Consumer Detected/g),
-    stale: countIn(broker, /cid:\d+ - .*Stale Connection/g),
-    givenUp: countIn(logPathOf(stateDirectory, id), /"lane":"raft","msg":"lost NATS"/g),
+    slow: countLogMatches(broker, /cid:\d+ - .*Slow Consumer Detected/g),
+    stale: countLogMatches(broker, /cid:\d+ - .*Stale Connection/g),
+    givenUp: countLogMatches(logPathOf(stateDirectory, id), /"lane":"raft","msg":"lost NATS"/g),
   };
 }
 
-export function localFaultTarget(stateDirectory: string, state: LocalState, ports: LocalPorts): FaultTarget {
+export function localFaultTarget(stateDirectory: string, state: LocalState, system: LocalSystem): FaultTarget {
   const { topology } = state;
   return {
     nodes: memberIds(stateDirectory, state.configPath),
     control: topology === undefined ? undefined : connectFaultControl(topology.socketPath),
-    processes: new LocalFaultProcesses(stateDirectory, ports),
+    processes: new LocalFaultProcesses(stateDirectory, system),
     setNodeFaults: (id, faults) => writeNodeFaults(faultFileOf(stateDirectory, id), faults),
-    nodeFaultsSeen: (id) => readNodeFaultsSeen(faultFileOf(stateDirectory, id)),
-    dropsOf: (id) => dropsOf(stateDirectory, id),
+    readNodeFaultReport: (id) => readNodeFaultsSeen(faultFileOf(stateDirectory, id)),
+    disconnectCountsOf: (id) => disconnectCountsOf(stateDirectory, id),
     ledger: ledgerOf(stateDirectory),
-    nowMs: () => ports.clock.nowMs(),
-    pause: (ms) => pause(ports.clock, ms),
+    nowMs: () => system.clock.nowMs(),
+    pause: (ms) => pause(system.clock, ms),
   };
 }

@@ -1,11 +1,16 @@
 export { localConfig } from './access.js';
 export { type PreferredPorts, portOfUrl, portsOf, readAddress, type SavedAddress, saveAddress } from './address.js';
 export { commandLineFor } from './advice.js';
-export { type BootstrappedCluster, checkCounts, checkFile, readBootstrappedCluster } from './bootstrap-settings.js';
+export {
+  type BootstrappedCluster,
+  checkConfigFile,
+  checkCounts,
+  readBootstrappedCluster,
+} from './bootstrap-settings.js';
 export { localFaultTarget } from './fault-target.js';
 export { readMembership, recordAdded, recordRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
-export { forgetNode, isClusterRunning, memberIds, startMissingNodes, startNode } from './nodes.js';
+export { isClusterRunning, memberIds, removeNodeFromState, startMissingNodes, startNode } from './nodes.js';
 export { localClusterAt } from './other-clusters.js';
 export { effectiveConfigOf, logTail, prepareStateDirectory } from './paths.js';
 export { freePorts } from './ports.js';
@@ -14,24 +19,24 @@ export {
   allocatorSettings,
   brokerSettings,
   type LocalProcesses,
+  realSystem,
   smallNodeSettings,
   startDetached,
-  systemPorts,
   systemProcesses,
-  untilStopped,
+  waitUntilStopped,
 } from './processes.js';
 export { kvdPath, programPath } from './programs.js';
-export { type Connect, untilReady } from './readiness.js';
+export { type Connect, waitUntilReady } from './readiness.js';
 export {
   type LocalControl,
-  type Obstacle,
+  nodeCrashedError,
+  type RestartBlocker,
   type RestartStep,
   requireLocalNode,
   restartLocalNode,
   startLocalNode,
-  stoppedByItself,
-  untilEnded,
-  untilLeadersBalanced,
+  waitForNodeExit,
+  waitUntilLeadersBalanced,
 } from './restart.js';
 export { type Backend, backends, type LocalNode, type LocalState, readState, serversOf, serverText } from './state.js';
 export { withStartLock } from './state-lock.js';

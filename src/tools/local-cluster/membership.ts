@@ -44,6 +44,6 @@ export function recordRemoved(directory: string, removedId: string): void {
 }
 
 /** Call this when the cluster's data is deleted. */
-export function forgetMembership(directory: string): void {
+export function removeMembership(directory: string): void {
   rmSync(join(directory, fileName), { force: true });
 }

@@ -17,8 +17,8 @@ function topologyFlags(stateDirectory: string, { topology }: LocalState, id: str
 
 /** A node with its own broker gets only that one's leafnode port, because a link to another would bypass partitions. */
 function leafFlags({ topology, brokers }: LocalState, id: string): readonly string[] {
-  const own = (topology?.nodeLeafUrls ?? topology?.leafUrls)?.[id];
-  const urls = own === undefined ? brokers.flatMap(({ leafUrl }) => leafUrl ?? []) : [own];
+  const ownBrokerUrl = (topology?.nodeLeafUrls ?? topology?.leafUrls)?.[id];
+  const urls = ownBrokerUrl === undefined ? brokers.flatMap(({ leafUrl }) => leafUrl ?? []) : [ownBrokerUrl];
   return urls.length === 0 ? [] : ['--set', `jetstreamLeafServers=${JSON.stringify(urls)}`];
 }
 
@@ -30,23 +30,31 @@ function subjectFlags({ configPath }: LocalState): readonly string[] {
   const config = loadConfig(configPath);
   const prefix = config.subjectPrefix === 'kv' ? [] : [`subjectPrefix=${config.subjectPrefix}`];
   const domain = config.jetstreamDomain === undefined ? [] : [`jetstreamDomain=${config.jetstreamDomain}`];
-  const others = (['jetstreamDefault', 'jetstreamManagesBuckets', 'jetstreamLeafServers'] as const)
+  const otherSettings = (['jetstreamDefault', 'jetstreamManagesBuckets', 'jetstreamLeafServers'] as const)
     .filter((name) => config[name] !== undefined)
     .map((name) => `${name}=${JSON.stringify(config[name])}`);
-  return [...prefix, ...domain, ...others].flatMap((setting) => ['--set', setting]);
+  return [...prefix, ...domain, ...otherSettings].flatMap((setting) => ['--set', setting]);
 }
 
 /** A node in the configuration file starts with that file. A node that was added later starts with `--join`. */
 function flagsOf(stateDirectory: string, state: LocalState, id: string): readonly string[] {
-  const links = [...topologyFlags(stateDirectory, state, id), ...leafFlags(state, id)];
-  const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', '--processes', '1', ...links];
-  const added = readMembership(stateDirectory).added.find((node) => node.id === id);
-  if (added === undefined) return ['--config', state.configPath, '--node', id, ...ending];
+  const linkFlags = [...topologyFlags(stateDirectory, state, id), ...leafFlags(state, id)];
+  const commonFlags = [
+    '--data',
+    dataPathOf(stateDirectory, id),
+    '--log-format',
+    'json',
+    '--processes',
+    '1',
+    ...linkFlags,
+  ];
+  const addedNode = readMembership(stateDirectory).added.find((node) => node.id === id);
+  if (addedNode === undefined) return ['--config', state.configPath, '--node', id, ...commonFlags];
   // In a secured cluster, the file provides the node's NATS credentials. A joining node ignores the file's cluster
   // settings.
-  const access = state.secureDirectory === undefined ? subjectFlags(state) : ['--config', state.configPath];
-  const cluster = ['--join', '--cluster', state.cluster, '--nats', serverText(state), ...access];
-  return [...cluster, '--node', id, '--zone', added.zone, '--weight', String(added.weight), ...ending];
+  const accessFlags = state.secureDirectory === undefined ? subjectFlags(state) : ['--config', state.configPath];
+  const cluster = ['--join', '--cluster', state.cluster, '--nats', serverText(state), ...accessFlags];
+  return [...cluster, '--node', id, '--zone', addedNode.zone, '--weight', String(addedNode.weight), ...commonFlags];
 }
 
 /** Keeps V8's young generation at the size that Node 20 uses. Newer versions use 25 MB more, with no gain in speed. */
@@ -60,15 +68,15 @@ export function startNode(stateDirectory: string, id: string, processes: LocalPr
     mkdirSync(dirname(faultFileOf(stateDirectory, id)), { recursive: true });
     const args = [memoryFlag, kvdPath(), ...flagsOf(stateDirectory, state, id)];
     const prefix = state.topology?.prefixes[id] ?? [];
-    const started = startCommand(processes, [...prefix, process.execPath, ...args], logPathOf(stateDirectory, id));
-    const node: LocalNode = { id, ...started };
+    const nodeProcess = startCommand(processes, [...prefix, process.execPath, ...args], logPathOf(stateDirectory, id));
+    const node: LocalNode = { id, ...nodeProcess };
     return { ...state, nodes: [...state.nodes.filter((other) => other.id !== id), node].sort(byName) };
   });
 }
 
 const byName = (a: LocalNode, b: LocalNode): number => a.id.localeCompare(b.id, 'en', { numeric: true });
 
-export function forgetNode(stateDirectory: string, id: string): void {
+export function removeNodeFromState(stateDirectory: string, id: string): void {
   if (readState(stateDirectory) === undefined) return;
   changeState(stateDirectory, (state) => ({ ...state, nodes: state.nodes.filter((node) => node.id !== id) }));
 }
@@ -79,10 +87,10 @@ export function forgetNode(stateDirectory: string, id: string): void {
  */
 export function memberIds(stateDirectory: string, configPath: string): readonly string[] {
   const { added, removed } = readMembership(stateDirectory);
-  const gone = new Set([...removed, ...added.map(({ id }) => id)]);
-  const founding = loadConfig(configPath).nodes.filter(({ id }) => !gone.has(id));
-  const joined = added.filter(({ id }) => existsSync(dataPathOf(stateDirectory, id)));
-  return [...founding, ...joined].map(({ id }) => id);
+  const excludedIds = new Set([...removed, ...added.map(({ id }) => id)]);
+  const initialNodes = loadConfig(configPath).nodes.filter(({ id }) => !excludedIds.has(id));
+  const joinedNodes = added.filter(({ id }) => existsSync(dataPathOf(stateDirectory, id)));
+  return [...initialNodes, ...joinedNodes].map(({ id }) => id);
 }
 
 export function isClusterRunning(state: LocalState, processes: LocalProcesses = systemProcesses): boolean {
@@ -99,12 +107,12 @@ export function startMissingNodes(
   let state = readState(stateDirectory);
   if (state === undefined || !isClusterRunning(state, processes)) return undefined;
   // Stopped nodes are dropped from the state, so that those that were removed do not stay listed.
-  state = changeState(stateDirectory, (now) => ({
-    ...now,
-    nodes: now.nodes.filter((node) => processes.isRunning(node)),
+  state = changeState(stateDirectory, (currentState) => ({
+    ...currentState,
+    nodes: currentState.nodes.filter((node) => processes.isRunning(node)),
   }));
-  const running = new Set(state.nodes.map(({ id }) => id));
-  const started = memberIds(stateDirectory, state.configPath).filter((id) => !running.has(id));
+  const runningIds = new Set(state.nodes.map(({ id }) => id));
+  const started = memberIds(stateDirectory, state.configPath).filter((id) => !runningIds.has(id));
   for (const id of started) state = startNode(stateDirectory, id, processes);
   return { state, started };
 }

@@ -18,7 +18,7 @@ function commandLines(): readonly string[] {
   });
 }
 
-const brokerLine = /^\s*(\d+) .* -c (\/.+)\/(?:broker|brokers\/[^/]+)\.conf(?: |$)/;
+const brokerCommandPattern = /^\s*(\d+) .* -c (\/.+)\/(?:broker|brokers\/[^/]+)\.conf(?: |$)/;
 
 const hostAndPort = (url: string): string =>
   url
@@ -32,10 +32,11 @@ export function localClusterAt(
   servers: readonly string[],
 ): { readonly stateDirectory: string; readonly url: string } | undefined {
   for (const line of commandLines()) {
-    const [, pid, stateDirectory] = brokerLine.exec(line) ?? [];
+    const [, pid, stateDirectory] = brokerCommandPattern.exec(line) ?? [];
     if (stateDirectory === undefined) continue;
     const state = readState(stateDirectory);
-    const url = state?.cluster === cluster ? state.brokers.find((each) => each.pid === Number(pid))?.url : undefined;
+    const url =
+      state?.cluster === cluster ? state.brokers.find((broker) => broker.pid === Number(pid))?.url : undefined;
     if (url !== undefined && servers.map(hostAndPort).includes(hostAndPort(url))) return { stateDirectory, url };
   }
   return undefined;

@@ -95,15 +95,15 @@ export function startCommand(processes: LocalProcesses, command: readonly string
 }
 
 /** The system interfaces that a local cluster uses, which tests replace. */
-export type LocalPorts = { readonly processes: LocalProcesses; readonly clock: Clock };
+export type LocalSystem = { readonly processes: LocalProcesses; readonly clock: Clock };
 
-export const systemPorts: LocalPorts = { processes: systemProcesses, clock: systemClock };
+export const realSystem: LocalSystem = { processes: systemProcesses, clock: systemClock };
 
 const pollMs = 20;
 
 /** Returns false if a process is still running after the timeout. */
-export async function untilStopped(
-  { processes, clock }: LocalPorts,
+export async function waitUntilStopped(
+  { processes, clock }: LocalSystem,
   targets: readonly LocalProcess[],
   timeoutMs: number,
 ): Promise<boolean> {

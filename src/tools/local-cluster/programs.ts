@@ -7,8 +7,8 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Searches PATH, and then the directories where packages install servers, which PATH may lack. */
 export function programPath(name: string, env: Environment): string | undefined {
-  const places = [...(env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/local/bin', '/opt/homebrew/bin'];
-  return places.map((place) => join(place, name)).find((path) => existsSync(path));
+  const directories = [...(env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/local/bin', '/opt/homebrew/bin'];
+  return directories.map((directory) => join(directory, name)).find((path) => existsSync(path));
 }
 
 /** RINGRAFT_KVD overrides the path of kvd, as NATS_SERVER does for nats-server. */

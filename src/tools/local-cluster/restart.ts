@@ -4,30 +4,30 @@
  */
 
 import { pause, RingraftError } from '../../base/index.js';
-import { fetchView, type Waiter, waitUntil } from '../../client/admin/index.js';
+import { fetchView, type PollContext, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import type { Needed } from '../../protocol/health/index.js';
-import { areLeadersBalanced, fetchHealth, type NotBackReason, reasonNotBack } from '../health/index.js';
+import type { StopBlocker } from '../../protocol/health/index.js';
+import { areLeadersBalanced, fetchHealth, type NotRejoinedReason, notRejoinedReason } from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberIds, startNode } from './nodes.js';
 import { logPathOf, logTail } from './paths.js';
-import type { LocalPorts } from './processes.js';
+import type { LocalSystem } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
 
 const stopPollMs = 50;
 /** How long kvctl waits after Ctrl-C for a stopping node to end, so that it can start the node again. */
-const lastChanceMs = 1500;
+const interruptGraceMs = 1500;
 /** A preferred node may never take over, for instance if its disk is slow. */
 const maxBalancingMs = 10_000;
 
 /** The context for stopping and starting single nodes of a local cluster. */
-export type LocalControl = LocalPorts &
-  Waiter & {
+export type LocalControl = LocalSystem &
+  PollContext & {
     readonly stateDirectory: string;
     /** The timeout of each request to the cluster. */
     readonly timeoutMs: number;
     /** Returns the current state. Throws if the cluster is no longer running. */
-    readonly current: () => LocalState;
+    readonly currentState: () => LocalState;
   };
 
 /** Returns the node's process, if it was ever started. Throws BAD_REQUEST if the local cluster has no such node. */
@@ -49,19 +49,23 @@ export function requireLocalNode(stateDirectory: string, state: LocalState, id: 
  * Waits for a node's process to end. Returns false after Ctrl-C, when the process may still be stopping. Rejects with
  * TIMEOUT if it does not end in time.
  */
-export function untilEnded(control: LocalPorts & Waiter, node: LocalNode, timeoutMs: number): Promise<boolean> {
+export function waitForNodeExit(
+  control: LocalSystem & PollContext,
+  node: LocalNode,
+  timeoutMs: number,
+): Promise<boolean> {
   return waitUntil(control, {
-    unmet: () =>
+    describeUnmet: () =>
       `${node.id} (process ${node.pid}) has not stopped yet. To kill it, run \`kvctl node stop ${node.id} --kill\``,
     timeoutMs,
-    look: async () => !control.processes.isRunning(node),
-    onSilence: () => {},
-    everyMs: stopPollMs,
+    poll: async () => !control.processes.isRunning(node),
+    onTransientError: () => {},
+    pollIntervalMs: stopPollMs,
   });
 }
 
 /** The error for a node that stopped unexpectedly, with the end of its log. */
-export const stoppedByItself = (stateDirectory: string, id: string): RingraftError => {
+export const nodeCrashedError = (stateDirectory: string, id: string): RingraftError => {
   const tail = logTail(logPathOf(stateDirectory, id));
   return new RingraftError('UNREACHABLE', `node ${id} stopped. The end of its log:\n${tail}`);
 };
@@ -69,103 +73,116 @@ export const stoppedByItself = (stateDirectory: string, id: string): RingraftErr
 /** Starts the node, without waiting until it responds. */
 export function startLocalNode(control: LocalControl, id: string): LocalNode {
   // Throws when the cluster no longer runs.
-  control.current();
+  control.currentState();
   const { nodes } = startNode(control.stateDirectory, id, control.processes);
   return nodes.find((node) => node.id === id) as LocalNode;
 }
 
 /** What a restart is currently waiting for. */
-export type Obstacle =
-  | { readonly type: 'needed'; readonly reason: Needed }
-  | { readonly type: 'notBack'; readonly reason: NotBackReason }
+export type RestartBlocker =
+  | { readonly type: 'needed'; readonly reason: StopBlocker }
+  | { readonly type: 'notBack'; readonly reason: NotRejoinedReason }
   /** The cluster does not respond. */
-  | { readonly type: 'unanswered'; readonly why: string };
+  | { readonly type: 'unanswered'; readonly message: string };
 
 export type RestartStep =
-  | Obstacle
+  | RestartBlocker
   | { readonly type: 'stopping' | 'starting' }
   /** After Ctrl-C, kvctl has given up waiting for the node to end, and will not start it again. */
   | { readonly type: 'leftStopping'; readonly node: string };
 
-export type Restart = {
+export type NodeRestartOptions = {
   readonly id: string;
   /** The timeout of each phase of the restart. */
   readonly timeoutMs: number;
-  readonly note: (step: RestartStep) => void;
+  readonly onStep: (step: RestartStep) => void;
   /** Formats an obstacle for the timeout error. */
-  readonly inWords: (obstacle: Obstacle) => string;
+  readonly formatBlocker: (blocker: RestartBlocker) => string;
 };
 
 /**
  * Waits until no shard needs the node, stops it, starts it again, and waits until it is back. Returns false after
- * Ctrl-C. In that case the node was not stopped, or was started again, or `note` has received `leftStopping`.
+ * Ctrl-C. In that case the node was not stopped, or was started again, or `onStep` has received `leftStopping`.
  */
 export async function restartLocalNode(
   control: LocalControl,
   client: RingraftClient,
-  restart: Restart,
+  options: NodeRestartOptions,
 ): Promise<boolean> {
-  const { id, timeoutMs, note } = restart;
-  const state = control.current();
-  const running = requireLocalNode(control.stateDirectory, state, id);
-  if (running !== undefined && control.processes.isRunning(running)) {
-    if (!(await untilDispensable(control, client, restart))) return false;
-    note({ type: 'stopping' });
-    control.processes.signal(running, 'SIGTERM');
-    if (!(await untilEnded(control, running, timeoutMs))) await lastChance(control, running, note);
-    if (control.processes.isRunning(running)) return false;
+  const { id, timeoutMs, onStep } = options;
+  const state = control.currentState();
+  const runningNode = requireLocalNode(control.stateDirectory, state, id);
+  if (runningNode !== undefined && control.processes.isRunning(runningNode)) {
+    if (!(await waitUntilSafeToStop(control, client, options))) return false;
+    onStep({ type: 'stopping' });
+    control.processes.signal(runningNode, 'SIGTERM');
+    if (!(await waitForNodeExit(control, runningNode, timeoutMs)))
+      await waitAfterInterrupt(control, runningNode, onStep);
+    if (control.processes.isRunning(runningNode)) return false;
   }
-  note({ type: 'starting' });
-  return untilBack(control, client, restart);
+  onStep({ type: 'starting' });
+  return startAndWaitForRejoin(control, client, options);
 }
 
-async function lastChance({ processes, clock }: LocalControl, node: LocalNode, note: Restart['note']): Promise<void> {
-  const deadlineMs = clock.nowMs() + lastChanceMs;
+async function waitAfterInterrupt(
+  { processes, clock }: LocalControl,
+  node: LocalNode,
+  onStep: NodeRestartOptions['onStep'],
+): Promise<void> {
+  const deadlineMs = clock.nowMs() + interruptGraceMs;
   while (processes.isRunning(node) && clock.nowMs() < deadlineMs) await pause(clock, stopPollMs);
-  if (processes.isRunning(node)) note({ type: 'leftStopping', node: node.id });
+  if (processes.isRunning(node)) onStep({ type: 'leftStopping', node: node.id });
 }
 
-function untilDispensable(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
-  const { id, timeoutMs, note, inWords } = restart;
-  let obstacle: Obstacle = { type: 'unanswered', why: 'the cluster has not responded' };
-  const meet = (met: Obstacle): void => {
-    obstacle = met;
-    note(met);
+function waitUntilSafeToStop(
+  control: LocalControl,
+  client: RingraftClient,
+  options: NodeRestartOptions,
+): Promise<boolean> {
+  const { id, timeoutMs, onStep, formatBlocker } = options;
+  let blocker: RestartBlocker = { type: 'unanswered', message: 'the cluster has not responded' };
+  const reportBlocker = (newBlocker: RestartBlocker): void => {
+    blocker = newBlocker;
+    onStep(newBlocker);
   };
-  const look = async (): Promise<boolean> => {
-    const reason = (await fetchHealth(client, control.timeoutMs)).reasonToKeep(id);
-    if (reason !== undefined) meet({ type: 'needed', reason });
+  const poll = async (): Promise<boolean> => {
+    const reason = (await fetchHealth(client, control.timeoutMs)).stopBlockerOf(id);
+    if (reason !== undefined) reportBlocker({ type: 'needed', reason });
     return reason === undefined;
   };
-  const onSilence = (why: string): void => meet({ type: 'unanswered', why });
-  const unmet = () => `${id} was not stopped: ${inWords(obstacle)}`;
-  return waitUntil(control, { unmet, timeoutMs, look, onSilence, happened: 'no' });
+  const onTransientError = (message: string): void => reportBlocker({ type: 'unanswered', message });
+  const describeUnmet = () => `${id} was not stopped: ${formatBlocker(blocker)}`;
+  return waitUntil(control, { describeUnmet, timeoutMs, poll, onTransientError, happened: 'no' });
 }
 
 /** Starts the node, and waits until it is back. */
-async function untilBack(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
-  const { id, timeoutMs, note, inWords } = restart;
-  const started = startLocalNode(control, id);
-  let obstacle: Obstacle = { type: 'notBack', reason: { type: 'silent' } };
+async function startAndWaitForRejoin(
+  control: LocalControl,
+  client: RingraftClient,
+  options: NodeRestartOptions,
+): Promise<boolean> {
+  const { id, timeoutMs, onStep, formatBlocker } = options;
+  const startedNode = startLocalNode(control, id);
+  let blocker: RestartBlocker = { type: 'notBack', reason: { type: 'silent' } };
   let hasDied = false;
-  const meet = (met: Obstacle): void => {
-    obstacle = met;
-    note(met);
+  const reportBlocker = (newBlocker: RestartBlocker): void => {
+    blocker = newBlocker;
+    onStep(newBlocker);
   };
-  const look = async (): Promise<boolean> => {
-    hasDied = !control.processes.isRunning(started);
+  const poll = async (): Promise<boolean> => {
+    hasDied = !control.processes.isRunning(startedNode);
     if (hasDied) return true;
     const view = await fetchView(client, control.timeoutMs);
     const health = await fetchHealth(client, control.timeoutMs);
-    const isItself = health.nodes.find((node) => node.id === id)?.status?.pid === started.pid;
-    const reason = isItself ? reasonNotBack(id, health, view) : ({ type: 'silent' } as const);
-    if (reason !== undefined) meet({ type: 'notBack', reason });
+    const isSameProcess = health.nodes.find((node) => node.id === id)?.status?.pid === startedNode.pid;
+    const reason = isSameProcess ? notRejoinedReason(id, health, view) : ({ type: 'silent' } as const);
+    if (reason !== undefined) reportBlocker({ type: 'notBack', reason });
     return reason === undefined;
   };
-  const onSilence = (why: string): void => meet({ type: 'unanswered', why });
-  const unmet = () => `${id} was started, but is not ready: ${inWords(obstacle)}`;
-  const isDone = await waitUntil(control, { unmet, timeoutMs, look, onSilence });
-  if (hasDied) throw stoppedByItself(control.stateDirectory, id);
+  const onTransientError = (message: string): void => reportBlocker({ type: 'unanswered', message });
+  const describeUnmet = () => `${id} was started, but is not ready: ${formatBlocker(blocker)}`;
+  const isDone = await waitUntil(control, { describeUnmet, timeoutMs, poll, onTransientError });
+  if (hasDied) throw nodeCrashedError(control.stateDirectory, id);
   return isDone;
 }
 
@@ -173,9 +190,9 @@ async function untilBack(control: LocalControl, client: RingraftClient, restart:
  * Waits, for a limited time, until the restarted nodes lead their shards again. A shard has no leader for a moment during each
  * transfer, which the next command would otherwise meet.
  */
-export async function untilLeadersBalanced(control: LocalControl, client: RingraftClient): Promise<void> {
+export async function waitUntilLeadersBalanced(control: LocalControl, client: RingraftClient): Promise<void> {
   const deadlineMs = control.clock.nowMs() + maxBalancingMs;
-  const look = async (): Promise<boolean> =>
+  const poll = async (): Promise<boolean> =>
     control.clock.nowMs() >= deadlineMs || areLeadersBalanced(await fetchHealth(client, control.timeoutMs));
-  await waitUntil(control, { unmet: () => '', timeoutMs: undefined, look, onSilence: () => {} });
+  await waitUntil(control, { describeUnmet: () => '', timeoutMs: undefined, poll, onTransientError: () => {} });
 }

@@ -1,18 +1,18 @@
 /** Plans the one nats-server that the nodes of a local cluster share by default. All its ports are on the loopback interface. */
 import { writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { payloadSetting, RingraftError, readTextFile } from '../../base/index.js';
-import { shellWord } from '../../base/text/index.js';
+import { maxPayloadConfig, RingraftError, readTextFile } from '../../base/index.js';
+import { shellQuote } from '../../base/text/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
 import { commandLineFor } from './advice.js';
 import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
-import { choosePorts, isFree } from './ports.js';
+import { choosePorts, isPortFree } from './ports.js';
 
 const host = '127.0.0.1';
 
-type Options = {
+type SingleBrokerOptions = {
   readonly stateDirectory: string;
   /** 0 chooses the preferred port, or else a free one or, in a secured cluster, the configured one. */
   readonly port: number;
@@ -20,28 +20,32 @@ type Options = {
   readonly secureDirectory?: string | undefined;
 };
 
-type Layout = { readonly port: number; readonly configText: string; readonly leafUrl: string | undefined };
+type BrokerLayout = { readonly port: number; readonly configText: string; readonly leafUrl: string | undefined };
 
 const portOf = ([server = '']: readonly string[]): number => Number(new URL(server).port);
 
-async function openLayout({ port, preferred }: Options): Promise<Layout> {
+async function unsecuredLayout({ port, preferred }: SingleBrokerOptions): Promise<BrokerLayout> {
   const [freePort = 0, leafPort = 0] = await choosePorts([port || preferred?.client[0], preferred?.leaf[0]]);
   const leaf = leafPortAt(leafPort);
-  return { port: port || freePort, configText: payloadSetting + leaf.text, leafUrl: leaf.url };
+  return { port: port || freePort, configText: maxPayloadConfig + leaf.text, leafUrl: leaf.url };
 }
 
 /**
  * Includes the directory's configuration, and overrides the address of its leafnode port, for which nats-server has no
  * flag. A directory without that port gets none: its applications could use it to evade their permissions.
  */
-async function securedLayout(options: Options, secureDirectory: string, given: ClusterConfig): Promise<Layout> {
+async function securedLayout(
+  options: SingleBrokerOptions,
+  secureDirectory: string,
+  config: ClusterConfig,
+): Promise<BrokerLayout> {
   const path = join(secureDirectory, fileNames.server);
-  const configuredPort = portOf(given.nats.servers);
+  const configuredPort = portOf(config.nats.servers);
   const [lastPort] = options.preferred?.client ?? [];
-  const port = options.port || (lastPort !== undefined && (await isFree(lastPort)) ? lastPort : configuredPort);
-  const configuredLeafPort = given.jetstreamLeafServers && portOf(given.jetstreamLeafServers);
-  const wantedLeafPort = port === configuredPort ? configuredLeafPort : options.preferred?.leaf[0];
-  const [, leafPort] = await choosePorts([port, wantedLeafPort]);
+  const port = options.port || (lastPort !== undefined && (await isPortFree(lastPort)) ? lastPort : configuredPort);
+  const configuredLeafPort = config.jetstreamLeafServers && portOf(config.jetstreamLeafServers);
+  const preferredLeafPort = port === configuredPort ? configuredLeafPort : options.preferred?.leaf[0];
+  const [, leafPort] = await choosePorts([port, preferredLeafPort]);
   const block = leafBlockAt(readTextFile(path), `${host}:${leafPort}`);
   const usedPort = block === undefined ? configuredLeafPort : leafPort;
   return {
@@ -54,18 +58,20 @@ async function securedLayout(options: Options, secureDirectory: string, given: C
 
 /** Throws CONFLICT if the client port was requested or configured, and is in use. */
 export async function planSingleBroker(
-  options: Options,
+  options: SingleBrokerOptions,
   natsServer: string,
-  given: ClusterConfig,
+  config: ClusterConfig,
 ): Promise<BrokerPlan> {
   const { secureDirectory, stateDirectory } = options;
   const { port, configText, leafUrl } =
-    secureDirectory === undefined ? await openLayout(options) : await securedLayout(options, secureDirectory, given);
+    secureDirectory === undefined
+      ? await unsecuredLayout(options)
+      : await securedLayout(options, secureDirectory, config);
   const isRequired = options.port !== 0 || secureDirectory !== undefined;
-  if (isRequired && !(await isFree(port))) {
-    const secure = secureDirectory === undefined ? '' : ` --secure ${shellWord(secureDirectory)}`;
-    const up = commandLineFor(stateDirectory, `up${secure} --port PORT`);
-    const advice = `Stop the program that uses it, or choose another port with \`${up}\``;
+  if (isRequired && !(await isPortFree(port))) {
+    const secureFlag = secureDirectory === undefined ? '' : ` --secure ${shellQuote(secureDirectory)}`;
+    const upCommand = commandLineFor(stateDirectory, `up${secureFlag} --port PORT`);
+    const advice = `Stop the program that uses it, or choose another port with \`${upCommand}\``;
     throw new RingraftError('CONFLICT', `cannot listen on port ${port}, which is in use or reserved. ${advice}`);
   }
   const configPath = join(stateDirectory, 'broker.conf');

@@ -13,20 +13,20 @@ import { isRunning, type LocalProcess, processOf } from './process-facts.js';
 /** `lock` guards a change of the files, and `starting` a whole `kvctl up`. */
 type LockName = 'lock' | 'starting';
 
-const lockFile = /^(\w+)-(\d+)-(\d*)$/;
+const lockFilePattern = /^(\w+)-(\d+)-(\d*)$/;
 const timeoutMs = 30_000;
 const maxBackoffMs = 20;
 const maxStartBackoffMs = 200;
 
-const nameOf = (lock: LockName, { pid, startTime = '' }: LocalProcess): string => `${lock}-${pid}-${startTime}`;
+const lockFileNameOf = (lock: LockName, { pid, startTime = '' }: LocalProcess): string => `${lock}-${pid}-${startTime}`;
 
 /** Returns another running process that has a lock file. Removes the stale lock files that it finds. */
-function findRival(directory: string, lock: LockName): LocalProcess | undefined {
+function findLockHolder(directory: string, lock: LockName): LocalProcess | undefined {
   for (const name of readdirSync(directory)) {
-    const [, kind, pid, startTime] = lockFile.exec(name) ?? [];
+    const [, kind, pid, startTime] = lockFilePattern.exec(name) ?? [];
     if (kind !== lock || Number(pid) === process.pid) continue;
-    const rival = { pid: Number(pid), startTime: startTime || undefined };
-    if (isRunning(rival)) return rival;
+    const holder = { pid: Number(pid), startTime: startTime || undefined };
+    if (isRunning(holder)) return holder;
     rmSync(join(directory, name), { force: true });
   }
   return undefined;
@@ -35,21 +35,21 @@ function findRival(directory: string, lock: LockName): LocalProcess | undefined 
 /** Blocks the thread until it has the lock. `work` must be synchronous, and must not take the lock again. */
 export function withStateLock<T>(directory: string, work: () => T): T {
   mkdirSync(directory, { recursive: true });
-  const path = join(directory, nameOf('lock', processOf(process.pid)));
+  const path = join(directory, lockFileNameOf('lock', processOf(process.pid)));
   const deadlineMs = performance.now() + timeoutMs;
   for (;;) {
     writeFileSync(path, '');
-    let rival: LocalProcess | undefined;
+    let holder: LocalProcess | undefined;
     try {
-      rival = findRival(directory, 'lock');
-      if (rival === undefined) return work();
+      holder = findLockHolder(directory, 'lock');
+      if (holder === undefined) return work();
     } finally {
       rmSync(path, { force: true });
     }
     if (performance.now() > deadlineMs) {
       throw new RingraftError(
         'BUSY',
-        `process ${rival.pid} holds the lock on ${directory}. Try again when it has finished`,
+        `process ${holder.pid} holds the lock on ${directory}. Try again when it has finished`,
       );
     }
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, randomBetween(systemRandom, 1, maxBackoffMs));
@@ -62,21 +62,21 @@ export function withStateLock<T>(directory: string, work: () => T): T {
  */
 export async function withStartLock<T>(
   directory: string,
-  onWait: (rival: LocalProcess) => void,
+  onWait: (holder: LocalProcess) => void,
   start: () => Promise<T>,
 ): Promise<T> {
-  const path = join(directory, nameOf('starting', processOf(process.pid)));
+  const path = join(directory, lockFileNameOf('starting', processOf(process.pid)));
   mkdirSync(directory, { recursive: true });
   for (;;) {
     writeFileSync(path, '');
-    let rival: LocalProcess | undefined;
+    let holder: LocalProcess | undefined;
     try {
-      rival = findRival(directory, 'starting');
-      if (rival === undefined) return await start();
+      holder = findLockHolder(directory, 'starting');
+      if (holder === undefined) return await start();
     } finally {
       rmSync(path, { force: true });
     }
-    onWait(rival);
+    onWait(holder);
     await pause(systemClock, randomBetween(systemRandom, 1, maxStartBackoffMs));
   }
 }

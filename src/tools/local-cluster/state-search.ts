@@ -11,7 +11,7 @@ export type StateSearch = {
   /** The last directory that was searched. */
   readonly lastSearched: string;
   /** A parent's state directory that was ignored because another user owns it. */
-  readonly untrusted?: string;
+  readonly untrustedDirectory?: string;
 };
 
 /** Whether `kvctl init --secure` wrote this directory. */
@@ -28,21 +28,23 @@ const isOwnedBy = (path: string, userId: number | undefined): boolean =>
 
 /** `start` must be absolute. Its own state directory is used whichever user owns it. */
 export function searchStateDirectory(start: string, userId = process.geteuid?.()): StateSearch {
-  const own = join(start, stateDirectoryName);
+  const defaultDirectory = join(start, stateDirectoryName);
   for (let current = start; ; current = dirname(current)) {
     const candidate = join(current, stateDirectoryName);
     if (existsSync(candidate)) {
       return current === start || isOwnedBy(candidate, userId)
         ? { directory: candidate, lastSearched: current }
-        : { directory: own, lastSearched: current, untrusted: candidate };
+        : { directory: defaultDirectory, lastSearched: current, untrustedDirectory: candidate };
     }
-    if (dirname(current) === current || isProjectRoot(current)) return { directory: own, lastSearched: current };
+    if (dirname(current) === current || isProjectRoot(current))
+      return { directory: defaultDirectory, lastSearched: current };
   }
 }
 
 /** Says where kvctl looked, for a message that reports no running cluster. */
-export function searchedText({ directory, lastSearched, untrusted }: StateSearch): string {
-  if (untrusted !== undefined) return `ignored ${untrusted}, which another user owns; --state-dir selects it anyway`;
+export function searchedText({ directory, lastSearched, untrustedDirectory }: StateSearch): string {
+  if (untrustedDirectory !== undefined)
+    return `ignored ${untrustedDirectory}, which another user owns; --state-dir selects it anyway`;
   if (lastSearched === dirname(directory)) return `looked in ${directory}`;
   return `looked for ${stateDirectoryName} in ${dirname(directory)} and its parents up to ${lastSearched}`;
 }

@@ -109,9 +109,9 @@ export function changeState(directory: string, change: (state: LocalState) => Lo
     const state = readState(directory);
     if (state === undefined)
       throw new RingraftError('UNREACHABLE', 'another command has stopped the local cluster. Start it with `kvctl up`');
-    const changed = change(state);
-    writeState(directory, changed);
-    return changed;
+    const newState = change(state);
+    writeState(directory, newState);
+    return newState;
   });
 }
 

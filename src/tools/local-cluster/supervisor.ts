@@ -11,15 +11,15 @@ import { join } from 'node:path';
 import { RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
 import type { PreferredPorts } from './address.js';
-import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
+import { bootstrapSettings, recordOrigin, removeOrigin } from './bootstrap-settings.js';
 import { type BrokerPlan, planBrokerCluster } from './broker-cluster.js';
-import { startBroker, untilAccepts, untilOwnsPort, withPortsFile } from './brokers.js';
-import { forgetMembership } from './membership.js';
+import { startBroker, waitUntilAccepting, waitUntilOwnsPort, withPortsFile } from './brokers.js';
+import { removeMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberIds, startNode } from './nodes.js';
 import { effectiveConfigOf } from './paths.js';
 import { isPaused } from './process-facts.js';
-import { type LocalPorts, systemPorts, untilStopped } from './processes.js';
+import { type LocalSystem, realSystem, waitUntilStopped } from './processes.js';
 import { planSingleBroker } from './single-broker.js';
 import {
   type Backend,
@@ -30,7 +30,7 @@ import {
   removeState,
   serverText,
 } from './state.js';
-import { endTopology, planTopology, startFaultServer, untilShaped } from './topology.js';
+import { planTopology, startFaultServer, tearDownTopology, waitForFaultServer } from './topology.js';
 
 const stopTimeoutMs = 15_000;
 
@@ -49,7 +49,7 @@ export type StartOptions = {
    * Whether an earlier cluster's data exists. That cluster keeps its bootstrap settings, whatever the configuration
    * says.
    */
-  readonly isFounded?: boolean;
+  readonly isBootstrapped?: boolean;
   /** The configuration file as the user knows it. The default is `configPath`. */
   readonly source?: string;
   /** The directory written by `kvctl init --secure`. It contains the configuration file. */
@@ -65,9 +65,10 @@ export type StartOptions = {
 };
 
 /** Returns the node ids of the configuration, unless `nodes` gives a count for a new cluster. */
-function nodesOf({ configPath, stateDirectory, nodes, isFounded }: StartOptions): readonly string[] {
-  if (nodes !== undefined && isFounded !== true) return Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
-  const path = isFounded === true ? effectiveConfigOf(stateDirectory) : configPath;
+function nodesOf({ configPath, stateDirectory, nodes, isBootstrapped }: StartOptions): readonly string[] {
+  if (nodes !== undefined && isBootstrapped !== true)
+    return Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
+  const path = isBootstrapped === true ? effectiveConfigOf(stateDirectory) : configPath;
   return loadConfig(path).nodes.map(({ id }) => id);
 }
 
@@ -75,12 +76,12 @@ function nodesOf({ configPath, stateDirectory, nodes, isFounded }: StartOptions)
 async function sharedBrokers(
   options: StartOptions,
   natsServer: string,
-  given: ClusterConfig,
+  providedConfig: ClusterConfig,
 ): Promise<readonly BrokerPlan[]> {
   const { stateDirectory, brokers = 1, hasLeafLinks = true } = options;
   const plans =
     brokers === 1
-      ? [await planSingleBroker(options, natsServer, given)]
+      ? [await planSingleBroker(options, natsServer, providedConfig)]
       : await planBrokerCluster(stateDirectory, brokers, natsServer);
   return hasLeafLinks ? plans : plans.map((plan) => ({ ...plan, leafUrl: undefined }));
 }
@@ -102,10 +103,10 @@ function writeEffectiveConfig(
   input.jetstreamLeafServers = leafUrls.length > 0 && servesJetStream(input) ? leafUrls : undefined;
   input.dataDirectory = join(stateDirectory, 'data');
   delete input.$schema;
-  if (options.isFounded === true) Object.assign(input, foundedSettings(stateDirectory, input));
+  if (options.isBootstrapped === true) Object.assign(input, bootstrapSettings(stateDirectory, input));
   else if (options.shards !== undefined) input.shards = options.shards;
-  if (options.nodes !== undefined && options.isFounded !== true) {
-    input.nodes = nodesOf(options).map((id, at) => ({ id, zone: `z${at + 1}` }));
+  if (options.nodes !== undefined && options.isBootstrapped !== true) {
+    input.nodes = nodesOf(options).map((id, index) => ({ id, zone: `z${index + 1}` }));
     input.replication = options.nodes < 3 ? 1 : 3;
   }
   const path = effectiveConfigOf(stateDirectory);
@@ -119,33 +120,33 @@ function writeEffectiveConfig(
 export async function startLocalCluster(
   options: StartOptions,
   env: NodeJS.ProcessEnv,
-  ports: LocalPorts = systemPorts,
+  system: LocalSystem = realSystem,
 ): Promise<LocalState> {
   const { stateDirectory } = options;
-  const { processes } = ports;
-  const before = readState(stateDirectory);
-  if (before !== undefined && isClusterRunning(before, processes)) {
-    throw new RingraftError('CONFLICT', `a local cluster is already running at ${serverText(before)}`, {
-      fields: { natsUrl: serverText(before) },
+  const { processes } = system;
+  const previousState = readState(stateDirectory);
+  if (previousState !== undefined && isClusterRunning(previousState, processes)) {
+    throw new RingraftError('CONFLICT', `a local cluster is already running at ${serverText(previousState)}`, {
+      fields: { natsUrl: serverText(previousState) },
     });
   }
-  if (before !== undefined) await stopLocalCluster(stateDirectory, ports);
-  const given = loadConfig(options.configPath);
+  if (previousState !== undefined) await stopLocalCluster(stateDirectory, system);
+  const providedConfig = loadConfig(options.configPath);
   if (options.fresh) {
     rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
-    forgetMembership(stateDirectory);
-    forgetOrigin(stateDirectory);
+    removeMembership(stateDirectory);
+    removeOrigin(stateDirectory);
   }
   mkdirSync(join(stateDirectory, 'logs'), { recursive: true });
   const { secureDirectory, preferred } = options;
   const natsServer = findNatsServer(env);
   const plan =
     options.backend === undefined
-      ? { brokers: await sharedBrokers(options, natsServer, given), topology: undefined }
+      ? { brokers: await sharedBrokers(options, natsServer, providedConfig), topology: undefined }
       : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, secureDirectory, preferred);
   const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
-  if (options.isFounded !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));
+  if (options.isBootstrapped !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));
   let state: LocalState = {
     cluster: config.cluster,
     configPath: path,
@@ -160,62 +161,62 @@ export async function startLocalCluster(
   // The topology is recorded before it is created, so that its leftovers can be found after a crash.
   createState(stateDirectory, state);
   if (plan.topology !== undefined) {
-    const topology = await startFaultServer(stateDirectory, plan.topology, ports);
-    changeState(stateDirectory, (now) => ({ ...now, topology }));
-    await untilShaped(stateDirectory, topology, ports);
+    const topology = await startFaultServer(stateDirectory, plan.topology, system);
+    changeState(stateDirectory, (currentState) => ({ ...currentState, topology }));
+    await waitForFaultServer(stateDirectory, topology, system);
   }
   for (const broker of plan.brokers)
     state = startBroker(stateDirectory, withPortsFile(stateDirectory, broker), processes);
   for (const broker of preferred === undefined ? [] : state.brokers) {
-    if (await untilOwnsPort(stateDirectory, broker, ports)) continue;
+    if (await waitUntilOwnsPort(stateDirectory, broker, system)) continue;
     // Another program has probably taken a preferred port. No node has been started, so none has connected to it.
-    return startLocalCluster({ ...options, preferred: undefined }, env, ports);
+    return startLocalCluster({ ...options, preferred: undefined }, env, system);
   }
-  for (const broker of state.brokers) await untilAccepts(stateDirectory, broker, ports);
+  for (const broker of state.brokers) await waitUntilAccepting(stateDirectory, broker, system);
   for (const id of memberIds(stateDirectory, path)) state = startNode(stateDirectory, id, processes);
   return state;
 }
 
-async function killAll({ nodes, brokers }: LocalState, ports: LocalPorts): Promise<void> {
+async function killAll({ nodes, brokers }: LocalState, system: LocalSystem): Promise<void> {
   const targets = [...nodes, ...brokers];
-  for (const target of targets) ports.processes.signal(target, 'SIGKILL');
-  await untilStopped(ports, targets, stopTimeoutMs);
+  for (const target of targets) system.processes.signal(target, 'SIGKILL');
+  await waitUntilStopped(system, targets, stopTimeoutMs);
 }
 
 /** Removes the state file, and kills what another command started while the cluster was stopping. */
-async function forgetCluster(stateDirectory: string, ports: LocalPorts): Promise<void> {
-  const last = removeState(stateDirectory);
-  if (last !== undefined) await killAll(last, ports);
+async function removeClusterState(stateDirectory: string, system: LocalSystem): Promise<void> {
+  const lastState = removeState(stateDirectory);
+  if (lastState !== undefined) await killAll(lastState, system);
 }
 
 /**
  * Stops the nodes and then nats-server, and kills any that do not stop in time. Returns the number of stopped
  * processes.
  */
-export async function stopLocalCluster(stateDirectory: string, ports: LocalPorts = systemPorts): Promise<number> {
+export async function stopLocalCluster(stateDirectory: string, system: LocalSystem = realSystem): Promise<number> {
   const state = readState(stateDirectory);
   if (state === undefined) return 0;
-  const { processes } = ports;
-  let stopped = 0;
+  const { processes } = system;
+  let stoppedCount = 0;
   for (const group of [state.nodes, state.brokers]) {
-    stopped += group.filter((target) => processes.signal(target, 'SIGTERM')).length;
+    stoppedCount += group.filter((target) => processes.signal(target, 'SIGTERM')).length;
     // A paused process handles SIGTERM only after it is continued.
     for (const target of group) if (isPaused(target)) processes.signal(target, 'SIGCONT');
-    if (await untilStopped(ports, group, stopTimeoutMs)) continue;
+    if (await waitUntilStopped(system, group, stopTimeoutMs)) continue;
     for (const target of group) processes.signal(target, 'SIGKILL');
-    await untilStopped(ports, group, stopTimeoutMs);
+    await waitUntilStopped(system, group, stopTimeoutMs);
   }
-  await endTopology(state, ports);
+  await tearDownTopology(state, system);
   rmSync(join(stateDirectory, 'faults'), { recursive: true, force: true });
-  await forgetCluster(stateDirectory, ports);
-  return stopped;
+  await removeClusterState(stateDirectory, system);
+  return stoppedCount;
 }
 
 /** Kills all processes at once. Use it only for a cluster whose data is no longer needed. */
-export async function killLocalCluster(stateDirectory: string, ports: LocalPorts = systemPorts): Promise<void> {
+export async function killLocalCluster(stateDirectory: string, system: LocalSystem = realSystem): Promise<void> {
   const state = readState(stateDirectory);
   if (state === undefined) return;
-  await killAll(state, ports);
-  await endTopology(state, ports);
-  await forgetCluster(stateDirectory, ports);
+  await killAll(state, system);
+  await tearDownTopology(state, system);
+  await removeClusterState(stateDirectory, system);
 }

@@ -34,7 +34,7 @@ import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
 import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail } from './paths.js';
 import { choosePorts } from './ports.js';
-import { type LocalPorts, startCommand, untilStopped } from './processes.js';
+import { type LocalSystem, startCommand, waitUntilStopped } from './processes.js';
 import type { Backend, LocalState, LocalTopology } from './state.js';
 
 const listenTimeoutMs = 10_000;
@@ -44,7 +44,7 @@ const pollMs = 20;
  * The ping settings for a nats-server version that pings only idle routes. The interval must be shorter than the pauses
  * between the messages that a node sends to unreachable peers, or the route would never be pinged.
  */
-const densePings = { pingIntervalMs: 20, pingsOutMax: 125 };
+const frequentPings = { pingIntervalMs: 20, pingsOutMax: 125 };
 const loopback = '127.0.0.1';
 const faultServerName = 'faults';
 
@@ -89,11 +89,13 @@ export async function planTopology(
   // The name is short, because a socket path is limited to about 100 characters and the user chooses the directory.
   const controlSocket = join(directory, 'faults.sock');
   const { hosts, config } =
-    backend === 'proxy' ? await proxyGround(nodes, controlSocket, preferred) : await netnsGround(nodes, controlSocket);
+    backend === 'proxy'
+      ? await planProxyNetwork(nodes, controlSocket, preferred)
+      : await planNetnsNetwork(nodes, controlSocket);
   const configPath = join(directory, 'faults.json');
   const login = secureDirectory && nodeLoginIn(secureDirectory);
   writeFileSync(configPath, `${JSON.stringify({ ...config, login }, null, 2)}\n`);
-  const pings = postponesRoutePings(natsServerVersion(natsServer)) ? densePings : {};
+  const pings = postponesRoutePings(natsServerVersion(natsServer)) ? frequentPings : {};
   const brokers = hosts.map((host) => {
     const name = brokerOf(host.node);
     const path = join(directory, `${name}.conf`);
@@ -112,7 +114,7 @@ export async function planTopology(
     const leaf = leafPortAt(host.leafPort, address);
     writeFileSync(
       path,
-      secureDirectory === undefined ? text + leaf.text : secured(text, host, directory, secureDirectory),
+      secureDirectory === undefined ? text + leaf.text : securedBrokerConfig(text, host, directory, secureDirectory),
     );
     const command = [...host.prefix, natsServer, '-c', path];
     const scheme = secureDirectory === undefined ? 'nats' : 'tls';
@@ -138,82 +140,96 @@ function nodeLoginIn(secureDirectory: string): object {
 }
 
 /** Adds TLS and the users to the configuration of a broker in `directory`. The routes between brokers stay open. */
-function secured(text: string, { address, leafPort }: Host, directory: string, secureDirectory: string): string {
+function securedBrokerConfig(
+  text: string,
+  { address, leafPort }: Host,
+  directory: string,
+  secureDirectory: string,
+): string {
   const path = join(secureDirectory, fileNames.server);
   const leafBlock = leafBlockAt(readTextFile(path), `${address}:${leafPort}`) ?? '';
   return `include "${relative(directory, path)}"\n${text}${leafBlock}`;
 }
 
 /** Plans a proxy for every pair of brokers, and between every node and each port of its broker. */
-async function proxyGround(
+async function planProxyNetwork(
   nodes: readonly string[],
   controlSocket: string,
   preferred: PreferredPorts | undefined,
 ): Promise<NetworkLayout> {
   const pairCount = (nodes.length * (nodes.length - 1)) / 2;
-  const wanted = nodes.flatMap((_, at) => [preferred?.client[at], preferred?.leaf[at]]);
+  const preferredPorts = nodes.flatMap((_, index) => [preferred?.client[index], preferred?.leaf[index]]);
   // The ports that users see come first. The internal ones are taken from the end.
-  const ports = [...(await choosePorts([...wanted, ...Array<undefined>(3 * nodes.length + pairCount)]))];
-  const next = (): number => ports.pop() as number;
-  const places = nodes.map((node, at) => ({
+  const ports = [...(await choosePorts([...preferredPorts, ...Array<undefined>(3 * nodes.length + pairCount)]))];
+  const nextPort = (): number => ports.pop() as number;
+  const hostAddresses = nodes.map((node, index) => ({
     node,
     address: loopback,
-    clientPort: ports[2 * at] as number,
-    routePort: next(),
-    leafPort: ports[2 * at + 1] as number,
+    clientPort: ports[2 * index] as number,
+    routePort: nextPort(),
+    leafPort: ports[2 * index + 1] as number,
   }));
-  const links = places.map(({ node, clientPort }) => ({ node, listenPort: next(), targetPort: clientPort }));
-  const leafLinks = places.map(({ node, leafPort }) => ({ node, listenPort: next(), targetPort: leafPort }));
-  const pairs = places.flatMap((from, at) =>
-    places.slice(at + 1).map((to) => ({
+  const links = hostAddresses.map(({ node, clientPort }) => ({ node, listenPort: nextPort(), targetPort: clientPort }));
+  const leafLinks = hostAddresses.map(({ node, leafPort }) => ({ node, listenPort: nextPort(), targetPort: leafPort }));
+  const pairs = hostAddresses.flatMap((from, index) =>
+    hostAddresses.slice(index + 1).map((to) => ({
       from: brokerOf(from.node),
       to: brokerOf(to.node),
-      listenPort: next(),
+      listenPort: nextPort(),
       targetPort: to.routePort,
     })),
   );
-  const hosts = places.map((place, at) => ({
-    ...place,
-    routes: pairs.filter(({ from }) => from === brokerOf(place.node)).map((pair) => `${loopback}:${pair.listenPort}`),
-    nodeUrl: `nats://${loopback}:${links[at]?.listenPort}`,
-    nodeLeafUrl: `nats://${loopback}:${leafLinks[at]?.listenPort}`,
+  const hosts = hostAddresses.map((hostAddress, index) => ({
+    ...hostAddress,
+    routes: pairs
+      .filter(({ from }) => from === brokerOf(hostAddress.node))
+      .map((pair) => `${loopback}:${pair.listenPort}`),
+    nodeUrl: `nats://${loopback}:${links[index]?.listenPort}`,
+    nodeLeafUrl: `nats://${loopback}:${leafLinks[index]?.listenPort}`,
     prefix: [],
   }));
-  return { hosts, config: { backEnd: 'proxy', controlSocket, hosts: places, pairs, nodes: [...links, ...leafLinks] } };
+  return {
+    hosts,
+    config: { backEnd: 'proxy', controlSocket, hosts: hostAddresses, pairs, nodes: [...links, ...leafLinks] },
+  };
 }
 
 /** Plans a network namespace for every host. */
-async function netnsGround(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
+async function planNetnsNetwork(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
   const netns = await prepareNetns(nodes, systemRandom);
-  const places = nodes.map((node) => ({ node, address: addressOf(netns, node), ...netnsPorts }));
-  const hosts = places.map((place, at) => ({
-    ...place,
-    routes: places.slice(at + 1).map(({ address, routePort }) => `${address}:${routePort}`),
-    nodeUrl: `nats://${place.address}:${place.clientPort}`,
-    nodeLeafUrl: `nats://${place.address}:${place.leafPort}`,
-    prefix: commandPrefix(netns, place.node),
+  const hostAddresses = nodes.map((node) => ({ node, address: addressOf(netns, node), ...netnsPorts }));
+  const hosts = hostAddresses.map((hostAddress, index) => ({
+    ...hostAddress,
+    routes: hostAddresses.slice(index + 1).map(({ address, routePort }) => `${address}:${routePort}`),
+    nodeUrl: `nats://${hostAddress.address}:${hostAddress.clientPort}`,
+    nodeLeafUrl: `nats://${hostAddress.address}:${hostAddress.leafPort}`,
+    prefix: commandPrefix(netns, hostAddress.node),
   }));
-  return { hosts, config: { backEnd: 'netns', controlSocket, hosts: places, netns } };
+  return { hosts, config: { backEnd: 'netns', controlSocket, hosts: hostAddresses, netns } };
 }
 
 /**
- * Call this before starting the brokers, whose routes depend on it. It does not wait for the server; `untilShaped`
+ * Call this before starting the brokers, whose routes depend on it. It does not wait for the server; `waitForFaultServer`
  * does.
  */
 export async function startFaultServer(
   stateDirectory: string,
   topology: LocalTopology,
-  { processes }: LocalPorts,
+  { processes }: LocalSystem,
 ): Promise<LocalTopology> {
   if (topology.netns !== undefined) await setUpNetns(topology.netns);
-  const started = startCommand(processes, topology.command, logPathOf(stateDirectory, faultServerName));
-  return { ...topology, faultServer: started };
+  const serverProcess = startCommand(processes, topology.command, logPathOf(stateDirectory, faultServerName));
+  return { ...topology, faultServer: serverProcess };
 }
 
 /** Waits until the fault server accepts requests, which means that the links exist. */
-export async function untilShaped(stateDirectory: string, topology: LocalTopology, ports: LocalPorts): Promise<void> {
+export async function waitForFaultServer(
+  stateDirectory: string,
+  topology: LocalTopology,
+  system: LocalSystem,
+): Promise<void> {
   const { faultServer, socketPath } = topology;
-  const { processes, clock } = ports;
+  const { processes, clock } = system;
   const control = connectFaultControl(socketPath);
   for (const deadlineMs = clock.nowMs() + listenTimeoutMs; ; await pause(clock, pollMs)) {
     try {
@@ -230,11 +246,12 @@ export async function untilShaped(stateDirectory: string, topology: LocalTopolog
 }
 
 /** Stops the fault server and removes the namespaces. Call it after all other processes have ended. */
-export async function endTopology({ topology }: LocalState, ports: LocalPorts): Promise<void> {
+export async function tearDownTopology({ topology }: LocalState, system: LocalSystem): Promise<void> {
   if (topology === undefined) return;
   const { faultServer, netns } = topology;
-  if (faultServer !== undefined && ports.processes.signal(faultServer, 'SIGTERM')) {
-    if (!(await untilStopped(ports, [faultServer], stopTimeoutMs))) ports.processes.signal(faultServer, 'SIGKILL');
+  if (faultServer !== undefined && system.processes.signal(faultServer, 'SIGTERM')) {
+    if (!(await waitUntilStopped(system, [faultServer], stopTimeoutMs)))
+      system.processes.signal(faultServer, 'SIGKILL');
   }
   if (netns !== undefined) await tearDownNetns(netns);
 }

@@ -6,18 +6,18 @@
  * has is never dropped with it.
  */
 import { mapKey } from '../../base/index.js';
-import { KeyChange, type KeyVersion, Mark } from '../../protocol/wire/index.js';
-import type { Sides } from './sides.js';
+import { KeyChange, Mark, type OrderedKeyVersion } from '../../protocol/wire/index.js';
+import type { MoveBuckets } from './sides.js';
 import type { SourceVersion } from './source-versions.js';
 
-/** `missing`: only the source has the version. `extra`: only the copy has it. The others name the part that differs. */
-export type Difference = {
+/** `missing`: only the source has the version. `extraVersions`: only the copy has it. The others name the part that differs. */
+export type VersionDifference = {
   readonly revision: number;
   readonly key: string;
   readonly what: 'missing' | 'extra' | 'key' | 'operation' | 'value' | 'time' | 'expiry';
 };
 
-export type Compared = {
+export type VersionComparisonResult = {
   equal: number;
   /** The versions that the source has delivered. */
   delivered: number;
@@ -25,11 +25,11 @@ export type Compared = {
   withExtras: number;
   differenceCount: number;
   /** The first few. */
-  readonly differences: Difference[];
+  readonly differences: VersionDifference[];
 };
 
-export type ComparisonParts = {
-  readonly sides: Sides;
+export type VersionComparisonDeps = {
+  readonly buckets: MoveBuckets;
   /** Asked before versions are dropped. If it returns false, the comparison ends early. */
   readonly mayDrop: () => Promise<boolean>;
   readonly onDropped: (count: number) => void;
@@ -39,13 +39,13 @@ export type ComparisonParts = {
   readonly onCopied: (count: number) => void;
 };
 
-type Located = Pick<KeyVersion, 'revision' | 'key'>;
+type VersionRef = Pick<OrderedKeyVersion, 'revision' | 'key'>;
 
 const maxListed = 20;
 /** Any further ones are differences, which the next run repairs. */
 const maxRepairable = 500_000;
 
-function differenceOf(source: SourceVersion, copy: KeyVersion): Difference['what'] | undefined {
+function differenceOf(source: SourceVersion, copy: OrderedKeyVersion): VersionDifference['what'] | undefined {
   if (!source.key.equals(copy.key)) return 'key';
   if (source.kind !== copy.kind || (source.mark === Mark.Plain) !== (copy.mark === Mark.Plain)) return 'operation';
   if (!source.value.equals(copy.value)) return 'value';
@@ -54,119 +54,128 @@ function differenceOf(source: SourceVersion, copy: KeyVersion): Difference['what
   return copy.kind === KeyChange.Put && !copy.isSuperseded && source.endMs !== copy.expiresAtMs ? 'expiry' : undefined;
 }
 
-export class Comparison {
-  private readonly found: Compared = { equal: 0, delivered: 0, withExtras: 0, differenceCount: 0, differences: [] };
+export class VersionComparison {
+  private readonly result: VersionComparisonResult = {
+    equal: 0,
+    delivered: 0,
+    withExtras: 0,
+    differenceCount: 0,
+    differences: [],
+  };
   private source: readonly SourceVersion[] = [];
-  private sourceAt = 0;
+  private sourceIndex = 0;
   private sourceUpTo = 0;
-  private readonly repairable: (Located & { readonly what: 'missing' | 'extra' })[] = [];
+  private readonly repairableVersions: (VersionRef & { readonly what: 'missing' | 'extra' })[] = [];
   /** A revision means something else in each bucket, so a repair could give it to two keys. */
   private isForked = false;
 
   /** Both sides must have reached the revision `last`. */
   constructor(
-    private readonly parts: ComparisonParts,
+    private readonly deps: VersionComparisonDeps,
     private readonly last: number,
   ) {}
 
   /** Undefined if the comparison ended early. */
-  async run(): Promise<Compared | undefined> {
+  async run(): Promise<VersionComparisonResult | undefined> {
     for (let after = 0; after < this.last; ) {
-      const page = await this.parts.sides.readTarget(after);
+      const page = await this.deps.buckets.readTarget(after);
       const { versions, upTo } = page;
       // If the source's clock is ahead, a copied marker removes a value that has not expired by the cluster's clock.
       const wallMs = Math.max(page.wallMs, page.head.writtenAtMs);
       after = Math.min(upTo, this.last);
-      const extra: KeyVersion[] = [];
+      const extraVersions: OrderedKeyVersion[] = [];
       for (const copy of versions) {
         if (copy.revision > after) break;
-        const source = await this.passTo(copy.revision, wallMs);
-        if (source === undefined) extra.push(copy);
+        const source = await this.advanceSourceTo(copy.revision, wallMs);
+        if (source === undefined) extraVersions.push(copy);
         else this.compare(source, copy);
       }
-      const last = await this.passTo(after, wallMs);
-      if (last !== undefined) this.noteMissing(last, wallMs);
-      if (extra.length > 0 && !(await this.drop(extra))) return undefined;
-      this.parts.onProgress(after);
+      const lastVersion = await this.advanceSourceTo(after, wallMs);
+      if (lastVersion !== undefined) this.recordMissing(lastVersion, wallMs);
+      if (extraVersions.length > 0 && !(await this.drop(extraVersions))) return undefined;
+      this.deps.onProgress(after);
     }
-    if (this.repairable.length > 0 && !(await this.repair())) return undefined;
-    this.found.differences.sort((one, other) => one.revision - other.revision);
-    return this.found;
+    if (this.repairableVersions.length > 0 && !(await this.repair())) return undefined;
+    this.result.differences.sort((a, b) => a.revision - b.revision);
+    return this.result;
   }
 
   /** Takes the source's versions up to a revision. Those below it are missing, and the one that has it is returned. */
-  private async passTo(revision: number, wallMs: number): Promise<SourceVersion | undefined> {
+  private async advanceSourceTo(revision: number, wallMs: number): Promise<SourceVersion | undefined> {
     for (;;) {
-      const next = this.source[this.sourceAt];
-      if (next === undefined ? this.sourceUpTo >= revision : next.revision > revision) return undefined;
-      if (next === undefined) {
-        ({ versions: this.source, upTo: this.sourceUpTo } = await this.parts.sides.readSource(this.sourceUpTo));
-        this.sourceAt = 0;
+      const nextVersion = this.source[this.sourceIndex];
+      if (nextVersion === undefined ? this.sourceUpTo >= revision : nextVersion.revision > revision) return undefined;
+      if (nextVersion === undefined) {
+        ({ versions: this.source, upTo: this.sourceUpTo } = await this.deps.buckets.readSource(this.sourceUpTo));
+        this.sourceIndex = 0;
         continue;
       }
-      this.sourceAt++;
-      this.found.delivered++;
-      if (next.hasExtras) this.found.withExtras++;
-      if (next.revision === revision) return next;
-      this.noteMissing(next, wallMs);
+      this.sourceIndex++;
+      this.result.delivered++;
+      if (nextVersion.hasExtras) this.result.withExtras++;
+      if (nextVersion.revision === revision) return nextVersion;
+      this.recordMissing(nextVersion, wallMs);
     }
   }
 
   /** The two sides remove an expired version at slightly different times. */
-  private noteMissing(source: SourceVersion, wallMs: number): void {
-    if (source.endMs === 0 || source.endMs > wallMs) this.noteOneSided(source, 'missing');
+  private recordMissing(source: SourceVersion, wallMs: number): void {
+    if (source.endMs === 0 || source.endMs > wallMs) this.recordOneSided(source, 'missing');
   }
 
-  private compare(source: SourceVersion, copy: KeyVersion): void {
-    const what = differenceOf(source, copy);
-    this.isForked ||= what !== undefined && what !== 'expiry';
-    if (what !== undefined) this.note(source, what);
-    else this.found.equal++;
+  private compare(source: SourceVersion, copy: OrderedKeyVersion): void {
+    const difference = differenceOf(source, copy);
+    this.isForked ||= difference !== undefined && difference !== 'expiry';
+    if (difference !== undefined) this.recordDifference(source, difference);
+    else this.result.equal++;
   }
 
-  private noteOneSided({ revision, key }: Located, what: 'missing' | 'extra'): void {
-    if (this.parts.repair === undefined || this.repairable.length >= maxRepairable) this.note({ revision, key }, what);
-    else this.repairable.push({ revision, key: Buffer.from(key), what });
+  private recordOneSided({ revision, key }: VersionRef, what: 'missing' | 'extra'): void {
+    if (this.deps.repair === undefined || this.repairableVersions.length >= maxRepairable)
+      this.recordDifference({ revision, key }, what);
+    else this.repairableVersions.push({ revision, key: Buffer.from(key), what });
   }
 
   private async repair(): Promise<boolean> {
-    const { mayDrop, repair, onCopied, onDropped } = this.parts;
+    const { mayDrop, repair, onCopied, onDropped } = this.deps;
     if (!(await mayDrop())) return false;
-    const repaired = this.isForked ? undefined : await repair?.(this.repairable.map(({ key }) => key));
-    for (const version of this.repairable) {
-      if (!repaired?.has(mapKey(version.key))) this.note(version, version.what);
+    const repairedKeys = this.isForked ? undefined : await repair?.(this.repairableVersions.map(({ key }) => key));
+    for (const version of this.repairableVersions) {
+      if (!repairedKeys?.has(mapKey(version.key))) this.recordDifference(version, version.what);
       else if (version.what === 'extra') onDropped(1);
       else {
         onCopied(1);
-        this.found.equal++;
+        this.result.equal++;
       }
     }
     return true;
   }
 
-  private note({ revision, key }: Located, what: Difference['what']): void {
-    if (this.found.differenceCount++ < maxListed) this.found.differences.push({ revision, key: key.toString(), what });
+  private recordDifference({ revision, key }: VersionRef, what: VersionDifference['what']): void {
+    if (this.result.differenceCount++ < maxListed)
+      this.result.differences.push({ revision, key: key.toString(), what });
   }
 
   /** Only the oldest versions of a key can be dropped. Others are left to the repair, or remain as differences. */
-  private async drop(extra: readonly KeyVersion[]): Promise<boolean> {
-    const { sides, mayDrop, onDropped } = this.parts;
+  private async drop(extraVersions: readonly OrderedKeyVersion[]): Promise<boolean> {
+    const { buckets, mayDrop, onDropped } = this.deps;
     if (!(await mayDrop())) return false;
-    const byKey = new Map<string, KeyVersion[]>();
-    for (const version of extra) byKey.set(mapKey(version.key), [...(byKey.get(mapKey(version.key)) ?? []), version]);
+    const byKey = new Map<string, OrderedKeyVersion[]>();
+    for (const version of extraVersions)
+      byKey.set(mapKey(version.key), [...(byKey.get(mapKey(version.key)) ?? []), version]);
     // A key has one trim at a time, since a retry may change their order. The first round tries all its versions at once.
     let groups = [...byKey.values()];
     while (groups.length > 0) {
-      const outcomes = await sides.trim(
+      const outcomes = await buckets.trim(
         groups.map((group) => {
-          const { key, revision } = group.at(-1) as KeyVersion;
+          const { key, revision } = group.at(-1) as OrderedKeyVersion;
           return { key, below: revision + 1, maxCount: group.length };
         }),
       );
-      groups = groups.filter((group, at) => {
-        const outcome = outcomes[at];
+      groups = groups.filter((group, index) => {
+        const outcome = outcomes[index];
         if (outcome?.ok) onDropped(outcome.result);
-        else this.noteOneSided(group.pop() as KeyVersion, 'extra');
+        else this.recordOneSided(group.pop() as OrderedKeyVersion, 'extra');
         return !outcome?.ok && group.length > 0;
       });
     }

@@ -1,2 +1,2 @@
-export type { Difference } from './comparison.js';
-export { type MoveInResult, type MoveProgress, moveIn } from './move-in.js';
+export type { VersionDifference } from './comparison.js';
+export { type MoveInProgress, type MoveInResult, moveIn } from './move-in.js';

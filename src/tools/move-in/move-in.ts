@@ -7,17 +7,17 @@
  * 3. The copy and the comparison read the source in the same way, so both would miss the same message. If nothing expires, the
  *    source's own count must therefore confirm what was read.
  */
-import { afterEffect, firstFeatureLevel, isRingraftError, RingraftError } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
+import { firstFeatureLevel, isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { pluralize } from '../../base/text/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
-import { type Compared, Comparison, type ComparisonParts } from './comparison.js';
+import { VersionComparison, type VersionComparisonDeps, type VersionComparisonResult } from './comparison.js';
 import { recopy } from './recopy.js';
-import { Sides, type SidesParts, type SourcePage } from './sides.js';
+import { type JetStreamVersionPage, MoveBuckets, type MoveBucketsDeps } from './sides.js';
 import type { SourceVersion } from './source-versions.js';
-import { otherSettings, prepareTarget, type TargetParts, ttlOf } from './target-bucket.js';
+import { mismatchedSettings, prepareTarget, type TargetDeps, ttlOf } from './target-bucket.js';
 
-export type MoveProgress = {
+export type MoveInProgress = {
   readonly phase: 'copying' | 'following' | 'draining' | 'comparing';
   /** The revision that the phase has reached, and the source's newest. */
   readonly revision: number;
@@ -26,15 +26,15 @@ export type MoveProgress = {
   readonly lagMs?: number;
 };
 
-export type MoveInParts = TargetParts &
-  Omit<SidesParts, 'stallMs'> & {
+export type MoveInDeps = TargetDeps &
+  Omit<MoveBucketsDeps, 'stallMs'> & {
     readonly stallMs: number;
     /** If given, the source is followed until this is aborted. Until then, failures that may pass are retried indefinitely. */
     readonly switchOver: AbortSignal | undefined;
-    readonly onProgress: (progress: MoveProgress) => void;
+    readonly onProgress: (progress: MoveInProgress) => void;
   };
 
-export type MoveInResult = Omit<Compared, 'withExtras' | 'delivered'> & {
+export type MoveInResult = Omit<VersionComparisonResult, 'withExtras' | 'delivered'> & {
   /** `changing`: the source was written during every comparison. */
   readonly outcome: 'equal' | 'different' | 'changing';
   readonly isCreated: boolean;
@@ -51,10 +51,16 @@ const followWaitMs = 500;
 /** A sweep for purged versions reads both buckets, so it is followed by a pause of a multiple of its duration. */
 const sweepPauseFactor = 10;
 const minSweepPauseMs = 1000;
-const nothingCompared: Compared = { equal: 0, delivered: 0, withExtras: 0, differenceCount: 0, differences: [] };
+const emptyComparison: VersionComparisonResult = {
+  equal: 0,
+  delivered: 0,
+  withExtras: 0,
+  differenceCount: 0,
+  differences: [],
+};
 
-class Move {
-  private readonly sides: Sides;
+class BucketMove {
+  private readonly buckets: MoveBuckets;
   /** The target's newest revision. */
   private revision = 0;
   private copied = 0;
@@ -64,65 +70,75 @@ class Move {
   hasEffect = false;
 
   constructor(
-    private readonly parts: MoveInParts,
+    private readonly deps: MoveInDeps,
     bucket: MapBucket,
     info: JetStreamInfo,
     level: number,
   ) {
-    const stallMs = (): number => (this.isFollowing ? Number.POSITIVE_INFINITY : parts.stallMs);
-    this.sides = new Sides({ ...parts, stallMs }, bucket, info, level);
+    const stallMs = (): number => (this.isFollowing ? Number.POSITIVE_INFINITY : deps.stallMs);
+    this.buckets = new MoveBuckets({ ...deps, stallMs }, bucket, info, level);
   }
 
   private get isFollowing(): boolean {
-    return this.parts.switchOver?.aborted === false;
+    return this.deps.switchOver?.aborted === false;
   }
 
   async run(): Promise<Omit<MoveInResult, 'isCreated'>> {
-    const { switchOver, onProgress, note } = this.parts;
-    const { revision: resumedAfter } = await this.sides.targetHead();
+    const { switchOver, onProgress, warn } = this.deps;
+    const { revision: resumedAfter } = await this.buckets.targetHead();
     await this.catchUp('copying');
     while (this.isFollowing) {
       const { state } = await this.catchUp('following');
       onProgress({ phase: 'following', revision: this.revision, last: this.revision });
       await this.followPurges(state);
-      await this.copy(await this.sides.awaitSource(this.revision, followWaitMs));
+      await this.copy(await this.buckets.awaitSource(this.revision, followWaitMs));
     }
-    let compared: Compared | undefined;
-    for (let round = 0; round < maxComparisons && compared === undefined; round++)
-      compared = await this.compare(await this.catchUp(switchOver === undefined ? 'copying' : 'draining'));
-    const { withExtras, delivered: _, ...found } = compared ?? nothingCompared;
+    let comparisonResult: VersionComparisonResult | undefined;
+    for (let round = 0; round < maxComparisons && comparisonResult === undefined; round++)
+      comparisonResult = await this.compare(await this.catchUp(switchOver === undefined ? 'copying' : 'draining'));
+    const { withExtras, delivered: _, ...comparisonFields } = comparisonResult ?? emptyComparison;
     if (withExtras > 0)
-      note(`custom headers, or the payload or TTL of a marker, were not copied for ${counted(withExtras, 'version')}`);
-    const outcome = compared === undefined ? 'changing' : found.differenceCount > 0 ? 'different' : 'equal';
-    return { outcome, resumedAfter, revision: this.revision, copied: this.copied, dropped: this.dropped, ...found };
+      warn(
+        `custom headers, or the payload or TTL of a marker, were not copied for ${pluralize(withExtras, 'version')}`,
+      );
+    const outcome =
+      comparisonResult === undefined ? 'changing' : comparisonFields.differenceCount > 0 ? 'different' : 'equal';
+    return {
+      outcome,
+      resumedAfter,
+      revision: this.revision,
+      copied: this.copied,
+      dropped: this.dropped,
+      ...comparisonFields,
+    };
   }
 
   /** The source's state, checked against the target's. */
-  private async look(): Promise<JetStreamInfo> {
-    const { bucket } = this.sides;
+  private async checkSourceState(): Promise<JetStreamInfo> {
+    const { bucket } = this.buckets;
     // The target is read first, because another process may be copying too.
-    this.revision = (await this.sides.targetHead()).revision;
-    const info = await this.sides.sourceInfo();
-    const refused = (why: string) => new RingraftError('CONFLICT', `bucket "${bucket.name}" ${why}`);
-    const other = otherSettings(info.config, bucket).find(({ remedy }) => remedy !== undefined);
-    if (other !== undefined)
-      throw refused(
-        `no longer has the retention settings of its source: ${other.text}. Run \`${other.remedy}\`, and then this command again`,
+    this.revision = (await this.buckets.targetHead()).revision;
+    const info = await this.buckets.sourceInfo();
+    const refusal = (reason: string) => new RingraftError('CONFLICT', `bucket "${bucket.name}" ${reason}`);
+    const mismatchedSetting = mismatchedSettings(info.config, bucket).find(({ remedy }) => remedy !== undefined);
+    if (mismatchedSetting !== undefined)
+      throw refusal(
+        `no longer has the retention settings of its source: ${mismatchedSetting.text}. Run \`${mismatchedSetting.remedy}\`, and then this command again`,
       );
     if (this.revision <= info.state.last_seq) return info;
     const revisions = `is at revision ${this.revision}, but the source is only at ${info.state.last_seq}`;
-    throw refused(
+    throw refusal(
       `${revisions}: the source has lost writes or was restored. The bucket may hold the only copy of those writes. If you do not need them, remove it, and run this again`,
     );
   }
 
   /** Copies at least what the source has now, and returns that state. */
-  private async catchUp(phase: MoveProgress['phase']): Promise<JetStreamInfo> {
-    const { onProgress, clock } = this.parts;
-    const info = await this.look();
+  private async catchUp(phase: MoveInProgress['phase']): Promise<JetStreamInfo> {
+    const { onProgress, clock } = this.deps;
+    const info = await this.checkSourceState();
     const { last_seq: last } = info.state;
     while (this.revision < last) {
-      const page = await this.sides.readSource(this.revision);
+      const page = await this.buckets.readSource(this.revision);
       await this.copy(page);
       const { revision } = this;
       const newest = page.versions.at(-1);
@@ -132,28 +148,28 @@ class Move {
     return info;
   }
 
-  private async copy({ versions, upTo }: SourcePage): Promise<void> {
-    const { sides } = this;
+  private async copy({ versions, upTo }: JetStreamVersionPage): Promise<void> {
+    const { buckets } = this;
     // Near the quota, versions in flight reserve more space than they need, so they go one at a time.
     let isNearQuota = false;
     while (this.revision < upTo) {
       this.hasEffect = true;
-      const left = versions.filter(({ revision }) => revision > this.revision);
-      const sent = isNearQuota ? left.slice(0, 1) : left;
-      if (sent.length === 0) await sides.skip(this.revision, upTo);
-      const { count, error } = await sides.replay(this.revision, sent);
-      const before = this.revision;
-      const isDone = count > 0 && count === sent.length;
-      this.revision = isDone ? (sent.at(-1) as SourceVersion).revision : (await sides.targetHead()).revision;
-      if (this.revision < before)
+      const remainingVersions = versions.filter(({ revision }) => revision > this.revision);
+      const batch = isNearQuota ? remainingVersions.slice(0, 1) : remainingVersions;
+      if (batch.length === 0) await buckets.skip(this.revision, upTo);
+      const { count, error } = await buckets.replay(this.revision, batch);
+      const previousRevision = this.revision;
+      const isDone = count > 0 && count === batch.length;
+      this.revision = isDone ? (batch.at(-1) as SourceVersion).revision : (await buckets.targetHead()).revision;
+      if (this.revision < previousRevision)
         throw new RingraftError(
           'CONFLICT',
-          `bucket ${sides.bucket.name} was rolled back during the copy. Run this again`,
+          `bucket ${buckets.bucket.name} was rolled back during the copy. Run this again`,
         );
-      this.copied += sent.filter(({ revision }) => revision <= this.revision).length;
-      if (error === undefined || isRingraftError(error, 'CONFLICT') || this.revision > before) continue;
+      this.copied += batch.filter(({ revision }) => revision <= this.revision).length;
+      if (error === undefined || isRingraftError(error, 'CONFLICT') || this.revision > previousRevision) continue;
       const isFull = isRingraftError(error, 'BUCKET_FULL');
-      if (!isFull || (isNearQuota && !(await this.freeSpace()))) throw refusalOf(error, sent[0] as SourceVersion);
+      if (!isFull || (isNearQuota && !(await this.freeSpace()))) throw copyError(error, batch[0] as SourceVersion);
       isNearQuota = true;
     }
   }
@@ -163,30 +179,33 @@ class Move {
    * each later revision explains one more version at most.
    */
   private async followPurges(state: JetStreamInfo['state']): Promise<void> {
-    const { clock } = this.parts;
+    const { clock } = this.deps;
     const startMs = clock.nowMs();
     if (startMs < this.nextSweepMs) return;
-    const { versions, revision } = await this.sides.targetHead();
+    const { versions, revision } = await this.buckets.targetHead();
     if (versions <= state.messages + revision - state.last_seq) return;
     // A version may be gone because it was superseded, so its successor is copied before it is dropped.
     const mayDrop = async (): Promise<boolean> => {
       await this.catchUp('following');
       return this.isFollowing;
     };
-    await this.comparison(revision, { mayDrop, onProgress() {} }).run();
+    await this.createComparison(revision, { mayDrop, onProgress() {} }).run();
     const endMs = clock.nowMs();
     this.nextSweepMs = endMs + Math.max(minSweepPauseMs, sweepPauseFactor * (endMs - startMs));
   }
 
   /** The source may have made space by a purge or an expiry. Returns whether versions were dropped. */
   private async freeSpace(): Promise<boolean> {
-    const before = this.dropped;
-    await this.comparison(this.revision, { mayDrop: async () => true }).run();
-    return this.dropped > before;
+    const droppedBefore = this.dropped;
+    await this.createComparison(this.revision, { mayDrop: async () => true }).run();
+    return this.dropped > droppedBefore;
   }
 
-  private comparison(last: number, parts: Pick<ComparisonParts, 'mayDrop'> & Partial<ComparisonParts>): Comparison {
-    const onProgress = (revision: number): void => this.parts.onProgress({ phase: 'comparing', revision, last });
+  private createComparison(
+    last: number,
+    deps: Pick<VersionComparisonDeps, 'mayDrop'> & Partial<VersionComparisonDeps>,
+  ): VersionComparison {
+    const onProgress = (revision: number): void => this.deps.onProgress({ phase: 'comparing', revision, last });
     const onCopied = (count: number): void => {
       this.copied += count;
     };
@@ -194,68 +213,68 @@ class Move {
       this.dropped += count;
       this.hasEffect = true;
     };
-    return new Comparison({ sides: this.sides, onCopied, onDropped, onProgress, ...parts }, last);
+    return new VersionComparison({ buckets: this.buckets, onCopied, onDropped, onProgress, ...deps }, last);
   }
 
   /** Copies the markers that the server has written for expired keys. Returns how far, or undefined at any other write. */
   private async copyExpiries(after: number, last: number): Promise<number | undefined> {
-    let reached = after;
-    while (reached < last) {
-      const page = await this.sides.readSource(reached);
+    let reachedRevision = after;
+    while (reachedRevision < last) {
+      const page = await this.buckets.readSource(reachedRevision);
       if (page.versions.some(({ kind }) => kind !== KeyChange.Expire)) return undefined;
       await this.copy(page);
-      reached = page.upTo;
+      reachedRevision = page.upTo;
     }
-    return reached;
+    return reachedRevision;
   }
 
   /** Undefined if the source has changed since it had the state `before`. */
-  private async compare({ config, state: before }: JetStreamInfo): Promise<Compared | undefined> {
-    const expires = ttlOf(config) > 0 || config.allow_msg_ttl === true;
-    let checkedUpTo = before.last_seq;
+  private async compare({ config, state: stateBefore }: JetStreamInfo): Promise<VersionComparisonResult | undefined> {
+    const canExpire = ttlOf(config) > 0 || config.allow_msg_ttl === true;
+    let checkedUpTo = stateBefore.last_seq;
     // A write may have superseded a version. Dropping that before its successor is copied would make the key disappear.
     const isUnchanged = async (): Promise<boolean> => {
-      const { state } = await this.look();
+      const { state } = await this.checkSourceState();
       if (!config.subject_delete_marker_ttl)
-        return state.last_seq === before.last_seq && (expires || state.messages === before.messages);
-      const reached = await this.copyExpiries(checkedUpTo, state.last_seq);
-      checkedUpTo = reached ?? checkedUpTo;
-      return reached !== undefined;
+        return state.last_seq === stateBefore.last_seq && (canExpire || state.messages === stateBefore.messages);
+      const reachedRevision = await this.copyExpiries(checkedUpTo, state.last_seq);
+      checkedUpTo = reachedRevision ?? checkedUpTo;
+      return reachedRevision !== undefined;
     };
-    const hasHistoryWithTtls = config.allow_msg_ttl === true && (this.sides.bucket.history ?? 1) > 1;
+    const hasHistoryWithTtls = config.allow_msg_ttl === true && (this.buckets.bucket.history ?? 1) > 1;
     const repair = (keys: readonly Buffer[]) => {
       this.hasEffect = true;
-      return recopy(this.sides, keys, this.revision);
+      return recopy(this.buckets, keys, this.revision);
     };
     if (!(await isUnchanged())) return undefined;
-    const parts = { mayDrop: isUnchanged, ...(hasHistoryWithTtls && { repair }) };
-    const compared = await this.comparison(before.last_seq, parts).run();
-    if (compared === undefined || !(await isUnchanged())) return undefined;
-    if (expires || compared.delivered === before.messages) return compared;
-    const counts = `stream ${config.name} counts ${before.messages} messages, but delivers ${compared.delivered}`;
-    throw new RingraftError('CONFLICT', `${counts}: its replicas may differ. Check them, and run this again`);
+    const deps = { mayDrop: isUnchanged, ...(hasHistoryWithTtls && { repair }) };
+    const comparisonResult = await this.createComparison(stateBefore.last_seq, deps).run();
+    if (comparisonResult === undefined || !(await isUnchanged())) return undefined;
+    if (canExpire || comparisonResult.delivered === stateBefore.messages) return comparisonResult;
+    const countsText = `stream ${config.name} counts ${stateBefore.messages} messages, but delivers ${comparisonResult.delivered}`;
+    throw new RingraftError('CONFLICT', `${countsText}: its replicas may differ. Check them, and run this again`);
   }
 }
 
-function refusalOf(error: Error, { revision, key }: SourceVersion): Error {
+function copyError(error: Error, { revision, key }: SourceVersion): Error {
   if (!isRingraftError(error)) return error;
   const message = `revision ${revision} of key ${key} cannot be copied: ${error.message}. Once that is resolved, run this again to resume`;
   return new RingraftError(error.code, message, { happened: error.happened, fields: error.fields, cause: error });
 }
 
-export async function moveIn(parts: MoveInParts): Promise<MoveInResult> {
-  const { client, stream, name, timeoutMs } = parts;
+export async function moveIn(deps: MoveInDeps): Promise<MoveInResult> {
+  const { client, stream, name, timeoutMs } = deps;
   const info = await stream.info();
-  const { isCreated, isChanged, id } = await prepareTarget(parts, info);
-  let move: Move | undefined;
+  const { isCreated, isChanged, id } = await prepareTarget(deps, info);
+  let move: BucketMove | undefined;
   try {
     const { map } = await client.map(timeoutMs);
     const bucket = await client.bucketNamed(name);
     if (bucket.id !== id)
       throw new RingraftError('CONFLICT', `bucket ${name} was replaced by another bucket of that name. Run this again`);
-    move = new Move(parts, bucket, info, map.level ?? firstFeatureLevel);
+    move = new BucketMove(deps, bucket, info, map.level ?? firstFeatureLevel);
     return { isCreated, ...(await move.run()) };
   } catch (error) {
-    throw isChanged || move?.hasEffect ? afterEffect(error, undefined, { isPartlyStored: true }) : error;
+    throw isChanged || move?.hasEffect ? withUnknownOutcome(error, undefined, { isPartlyStored: true }) : error;
   }
 }

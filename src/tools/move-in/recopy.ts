@@ -6,64 +6,74 @@
  * history with it. Neither a replay nor a trim can make up for that.
  */
 import { mapKey } from '../../base/index.js';
-import type { Sides } from './sides.js';
+import type { MoveBuckets } from './sides.js';
 import type { SourceVersion } from './source-versions.js';
 
 /** Keys that exceed this are left to another pass over the source. */
-const maxHeldBytes = 64 * 1024 * 1024;
+const maxBufferedBytes = 64 * 1024 * 1024;
 const keysPerWrite = 256;
 /** The limit on a key's versions, and what each older one adds to its value. A restore does not check it. */
 const maxVersionsBytes = 900_000;
-const olderBytes = 17;
+const olderVersionOverheadBytes = 17;
 
 const bytesOf = (versions: readonly SourceVersion[]): number =>
   versions.reduce((sum, { value }) => sum + value.length, 0);
 
 const fits = (versions: readonly SourceVersion[]): boolean =>
-  versions.length === 1 || bytesOf(versions) + olderBytes * (versions.length - 1) <= maxVersionsBytes;
+  versions.length === 1 || bytesOf(versions) + olderVersionOverheadBytes * (versions.length - 1) <= maxVersionsBytes;
 
-/** Reads the versions up to `last` of as many of the keys as fit, and of one at least. */
-async function collect(sides: Sides, keys: Iterable<string>, last: number): Promise<Map<string, SourceVersion[]>> {
-  const held = new Map(Array.from(keys, (key): [string, SourceVersion[]] => [key, []]));
-  const names = [...held.keys()];
+/** Reads the versions up to `lastRevision` of as many of the keys as fit, and of one at least. */
+async function collectVersions(
+  buckets: MoveBuckets,
+  keys: Iterable<string>,
+  lastRevision: number,
+): Promise<Map<string, SourceVersion[]>> {
+  const versionsByKey = new Map(Array.from(keys, (key): [string, SourceVersion[]] => [key, []]));
+  const names = [...versionsByKey.keys()];
   let bytes = 0;
-  for (let after = 0; after < last; ) {
-    const { versions, upTo } = await sides.readSource(after);
+  for (let after = 0; after < lastRevision; ) {
+    const { versions, upTo } = await buckets.readSource(after);
     after = upTo;
     for (const version of versions) {
-      const list = version.revision > last ? undefined : held.get(mapKey(version.key));
+      const list = version.revision > lastRevision ? undefined : versionsByKey.get(mapKey(version.key));
       // The value is copied, so that it does not retain the whole page.
       list?.push({ ...version, value: Buffer.from(version.value) });
       if (list !== undefined) bytes += version.value.length;
     }
-    while (bytes > maxHeldBytes && names.length > 1) {
+    while (bytes > maxBufferedBytes && names.length > 1) {
       const name = names.pop() as string;
-      bytes -= bytesOf(held.get(name) ?? []);
-      held.delete(name);
+      bytes -= bytesOf(versionsByKey.get(name) ?? []);
+      versionsByKey.delete(name);
     }
   }
-  return held;
+  return versionsByKey;
 }
 
-/** `last` is the copy's newest revision. Returns the `mapKey` of each key that is now as in the source. */
-export async function recopy(sides: Sides, keys: readonly Buffer[], last: number): Promise<ReadonlySet<string>> {
-  const left = new Map(keys.map((key) => [mapKey(key), key]));
-  const done = new Set<string>();
-  while (left.size > 0) {
-    const held = [...(await collect(sides, left.keys(), last))];
-    const gone = held.filter(([, versions]) => versions.length === 0).map(([name]) => name);
-    await sides.trim(gone.map((name) => ({ key: left.get(name) as Buffer, below: last + 1 })));
-    for (const name of gone) done.add(name);
-    const kept = held.filter(([, versions]) => versions.length > 0 && fits(versions));
-    for (let at = 0; at < kept.length; at += keysPerWrite) {
-      const some = kept.slice(at, at + keysPerWrite);
-      const isReplaced = await sides.replace(
-        last,
-        some.map(([, versions]) => versions),
+/** `lastRevision` is the copy's newest revision. Returns the `mapKey` of each key that is now as in the source. */
+export async function recopy(
+  buckets: MoveBuckets,
+  keys: readonly Buffer[],
+  lastRevision: number,
+): Promise<ReadonlySet<string>> {
+  const remainingKeys = new Map(keys.map((key) => [mapKey(key), key]));
+  const repairedKeys = new Set<string>();
+  while (remainingKeys.size > 0) {
+    const versionsByKey = [...(await collectVersions(buckets, remainingKeys.keys(), lastRevision))];
+    const removedKeys = versionsByKey.filter(([, versions]) => versions.length === 0).map(([name]) => name);
+    await buckets.trim(
+      removedKeys.map((name) => ({ key: remainingKeys.get(name) as Buffer, below: lastRevision + 1 })),
+    );
+    for (const name of removedKeys) repairedKeys.add(name);
+    const keysToReplace = versionsByKey.filter(([, versions]) => versions.length > 0 && fits(versions));
+    for (let offset = 0; offset < keysToReplace.length; offset += keysPerWrite) {
+      const batch = keysToReplace.slice(offset, offset + keysPerWrite);
+      const isReplaced = await buckets.replace(
+        lastRevision,
+        batch.map(([, versions]) => versions),
       );
-      if (isReplaced) for (const [name] of some) done.add(name);
+      if (isReplaced) for (const [name] of batch) repairedKeys.add(name);
     }
-    for (const [name] of held) left.delete(name);
+    for (const [name] of versionsByKey) remainingKeys.delete(name);
   }
-  return done;
+  return repairedKeys;
 }

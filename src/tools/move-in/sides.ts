@@ -9,7 +9,7 @@ import {
   unavailableCodes,
 } from '../../base/index.js';
 import type { RingraftClient, Settled } from '../../client/core/index.js';
-import { orderedCallsOf, type Trim } from '../../client/routing/index.js';
+import { orderedCallsOf, type VersionTrim } from '../../client/routing/index.js';
 import {
   type JetStreamInfo,
   type JetStreamStream,
@@ -18,27 +18,27 @@ import {
 } from '../../protocol/transport/index.js';
 import {
   type BucketHead,
+  defaultMarkerTtlMs,
   KeyChange,
   type MapBucket,
-  usualMarkerTtlMs,
   type VersionPage,
 } from '../../protocol/wire/index.js';
-import { type SourceVersion, type Translation, versionOf } from './source-versions.js';
+import { type SourceVersion, type TranslationSettings, versionOf } from './source-versions.js';
 import { checkCopy } from './target-bucket.js';
 
-export type SidesParts = {
+export type MoveBucketsDeps = {
   readonly client: RingraftClient;
   readonly stream: JetStreamStream;
   readonly clock: Clock;
   /** How long a call is retried, and a read may make no progress. */
   readonly stallMs: () => number;
   /** Ends the move at the next call, with CLOSED. */
-  readonly stop: AbortSignal;
+  readonly stopSignal: AbortSignal;
   /** Called for the first failure of a call. */
   readonly onRetry: (error: RingraftError) => void;
 };
 
-export type SourcePage = { readonly versions: readonly SourceVersion[]; readonly upTo: number };
+export type JetStreamVersionPage = { readonly versions: readonly SourceVersion[]; readonly upTo: number };
 
 const retryMs = 250;
 const maxPageVersions = 4096;
@@ -46,57 +46,57 @@ const maxPageVersions = 4096;
 /** A replay and a trim may be repeated even if their outcome is unknown. */
 const isRetryable = (error: unknown): error is RingraftError => hasCode(error, unavailableCodes, 'SESSION_EXPIRED');
 
-export class Sides {
-  private readonly translation: Translation;
+export class MoveBuckets {
+  private readonly translation: TranslationSettings;
 
   constructor(
-    private readonly parts: SidesParts,
+    private readonly deps: MoveBucketsDeps,
     readonly bucket: MapBucket,
     { config }: JetStreamInfo,
     level: number,
   ) {
-    const root = `$KV.${parts.stream.name.slice('KV_'.length)}.`;
-    const { ttlMs, markerTtlMs = usualMarkerTtlMs(ttlMs) } = bucket;
+    const root = `$KV.${deps.stream.name.slice('KV_'.length)}.`;
+    const { ttlMs, markerTtlMs = defaultMarkerTtlMs(ttlMs) } = bucket;
     const keepsTraits = supports(level, 'versionTraits');
     this.translation = { root, allowsTtl: config.allow_msg_ttl === true, ttlMs, markerTtlMs, keepsTraits };
   }
 
-  private async retrying<T>(call: () => Promise<T>): Promise<T> {
-    const { clock, stallMs, stop, onRetry } = this.parts;
-    for (let failedMs: number | undefined; ; await pause(clock, retryMs)) {
-      if (stop.aborted) throw new RingraftError('CLOSED', 'interrupted');
+  private async withRetries<T>(call: () => Promise<T>): Promise<T> {
+    const { clock, stallMs, stopSignal, onRetry } = this.deps;
+    for (let firstFailureMs: number | undefined; ; await pause(clock, retryMs)) {
+      if (stopSignal.aborted) throw new RingraftError('CLOSED', 'interrupted');
       try {
         return await call();
       } catch (error) {
-        if (!isRetryable(error) || clock.nowMs() - (failedMs ?? clock.nowMs()) > stallMs()) throw error;
-        if (failedMs === undefined) onRetry(error);
-        failedMs ??= clock.nowMs();
+        if (!isRetryable(error) || clock.nowMs() - (firstFailureMs ?? clock.nowMs()) > stallMs()) throw error;
+        if (firstFailureMs === undefined) onRetry(error);
+        firstFailureMs ??= clock.nowMs();
       }
     }
   }
 
   sourceInfo(): Promise<JetStreamInfo> {
-    return this.retrying(() => this.parts.stream.info());
+    return this.withRetries(() => this.deps.stream.info());
   }
 
   /** The page is empty if the source gets no message within `waitMs`. */
-  awaitSource(after: number, waitMs: number): Promise<SourcePage> {
-    return this.sourcePage(() => this.parts.stream.read(after, waitMs));
+  awaitSource(after: number, waitMs: number): Promise<JetStreamVersionPage> {
+    return this.sourcePage(() => this.deps.stream.read(after, waitMs));
   }
 
   /** For a source whose last revision is known to be above `after`. The page's `upTo` is above it too. */
-  readSource(after: number): Promise<SourcePage> {
-    return this.sourcePage(() => readNextPage(this.parts.stream, after));
+  readSource(after: number): Promise<JetStreamVersionPage> {
+    return this.sourcePage(() => readNextPage(this.deps.stream, after));
   }
 
-  private async sourcePage(read: () => Promise<StreamPage>): Promise<SourcePage> {
-    const { messages, upTo } = await this.retrying(read);
+  private async sourcePage(read: () => Promise<StreamPage>): Promise<JetStreamVersionPage> {
+    const { messages, upTo } = await this.withRetries(read);
     return { versions: messages.map((message) => versionOf(message, this.translation)), upTo };
   }
 
   /** Rejects with CONFLICT once the bucket has a write of its own. */
   async readTarget(after: number, maxCount = maxPageVersions): Promise<VersionPage> {
-    const page = await this.retrying(() => orderedCallsOf(this.parts.client).versions(this.bucket, after, maxCount));
+    const page = await this.withRetries(() => orderedCallsOf(this.deps.client).versions(this.bucket, after, maxCount));
     checkCopy(this.bucket, page.head);
     if (!page.isDiverged) return page;
     throw new RingraftError('CONFLICT', `bucket ${this.bucket.name} was rolled back during the copy. Run this again`);
@@ -108,24 +108,24 @@ export class Sides {
 
   /** Returns the number of leading versions that are known to be written, and the error of the next one. */
   replay(after: number, versions: readonly SourceVersion[]): Promise<{ count: number; error?: Error }> {
-    const replayed = versions.map(({ endMs, hasExtras: _, ...version }) => ({
+    const replayedVersions = versions.map(({ endMs, hasExtras: _, ...version }) => ({
       ...version,
       expiresAtMs: version.kind === KeyChange.Put ? endMs : 0,
     }));
-    return this.retrying(async () => {
-      const outcomes = await orderedCallsOf(this.parts.client).replay(this.bucket, after, replayed);
+    return this.withRetries(async () => {
+      const outcomes = await orderedCallsOf(this.deps.client).replay(this.bucket, after, replayedVersions);
       const count = outcomes.findIndex(({ ok }) => !ok);
-      const failed = outcomes[count];
-      if (failed?.ok !== false) return { count: versions.length };
-      if (!isRetryable(failed.error)) return { count, error: failed.error };
-      if (count === 0) throw failed.error;
+      const failedOutcome = outcomes[count];
+      if (failedOutcome?.ok !== false) return { count: versions.length };
+      if (!isRetryable(failedOutcome.error)) return { count, error: failedOutcome.error };
+      if (count === 0) throw failedOutcome.error;
       return { count };
     });
   }
 
   /** Does nothing if the bucket's revision is not `after`. */
   async skip(after: number, revision: number): Promise<void> {
-    await this.retrying(() => orderedCallsOf(this.parts.client).skip(this.bucket, after, revision)).catch(
+    await this.withRetries(() => orderedCallsOf(this.deps.client).skip(this.bucket, after, revision)).catch(
       (error: unknown) => {
         if (!isRingraftError(error, 'CONFLICT')) throw error;
       },
@@ -137,24 +137,25 @@ export class Sides {
    * bucket's newest revision is `revision`.
    */
   replace(revision: number, keys: readonly (readonly SourceVersion[])[]): Promise<boolean> {
-    const restored = keys.map((versions) => {
+    const restoredKeys = keys.map((versions) => {
       const { key, kind, endMs } = versions.at(-1) as SourceVersion;
       return { key, versions: versions.toReversed(), floor: 0, expiresAtMs: kind === KeyChange.Put ? endMs : 0 };
     });
-    return this.retrying(async () => {
+    return this.withRetries(async () => {
       // A restore has no condition of its own.
       if ((await this.targetHead()).revision !== revision) return false;
-      const outcomes = await this.parts.client.restoreMany(this.bucket.name, restored);
-      for (const one of outcomes) if (!one.ok) throw one.error;
+      const outcomes = await this.deps.client.restoreMany(this.bucket.name, restoredKeys);
+      for (const outcome of outcomes) if (!outcome.ok) throw outcome.error;
       return true;
     });
   }
 
   /** The only failures among the outcomes are conflicts. */
-  trim(trims: readonly Trim[]): Promise<readonly Settled<number>[]> {
-    return this.retrying(async () => {
-      const outcomes = await orderedCallsOf(this.parts.client).trim(this.bucket, trims);
-      for (const one of outcomes) if (!one.ok && !isRingraftError(one.error, 'CONFLICT')) throw one.error;
+  trim(trims: readonly VersionTrim[]): Promise<readonly Settled<number>[]> {
+    return this.withRetries(async () => {
+      const outcomes = await orderedCallsOf(this.deps.client).trim(this.bucket, trims);
+      for (const outcome of outcomes)
+        if (!outcome.ok && !isRingraftError(outcome.error, 'CONFLICT')) throw outcome.error;
       return outcomes;
     });
   }

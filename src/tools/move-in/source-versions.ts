@@ -19,7 +19,7 @@ export type SourceVersion = Version & {
   readonly hasExtras: boolean;
 };
 
-export type Translation = StreamTtl & {
+export type TranslationSettings = StreamTtl & {
   /** The subject of a key without the key. */
   readonly root: string;
   /** How long the copy keeps a transient marker. */
@@ -28,7 +28,10 @@ export type Translation = StreamTtl & {
   readonly keepsTraits: boolean;
 };
 
-function changeOf(headers: BusHeaders, translation: Translation): Pick<SourceVersion, 'kind' | 'mark'> & VersionTraits {
+function changeOf(
+  headers: BusHeaders,
+  translation: TranslationSettings,
+): Pick<SourceVersion, 'kind' | 'mark'> & VersionTraits {
   const isCreate = headers['Nats-Expected-Last-Subject-Sequence'] === '0';
   if (!isMarkerMessage(headers)) return { kind: KeyChange.Put, mark: Mark.Plain, ...(isCreate && { isCreate }) };
   const { 'KV-Operation': operation, 'Nats-Marker-Reason': reason } = headers;
@@ -42,30 +45,30 @@ function changeOf(headers: BusHeaders, translation: Translation): Pick<SourceVer
 }
 
 /** Throws BAD_REQUEST for a message that is not of a key. */
-export function versionOf(message: StreamMessage, translation: Translation): SourceVersion {
+export function versionOf(message: StreamMessage, translation: TranslationSettings): SourceVersion {
   const { root, ttlMs: bucketTtlMs, markerTtlMs } = translation;
   const { sequence: revision, subject, headers, payload } = message;
-  const refused = (why: string) => new RingraftError('BAD_REQUEST', `revision ${revision} of the source ${why}`);
+  const refusal = (reason: string) => new RingraftError('BAD_REQUEST', `revision ${revision} of the source ${reason}`);
   if (!subject.startsWith(root)) {
-    throw refused(
+    throw refusal(
       `has the subject ${subject}, which does not begin with ${root}, so it is not a key and cannot be copied. If you do not need it, purge that subject from the stream, and run this again`,
     );
   }
   const key = Buffer.from(subject.slice(root.length));
   if (headers === undefined) {
-    throw refused(
+    throw refusal(
       `has headers that are malformed or too long, so key ${key} cannot be copied. If you do not need its history, save its value, purge the key in JetStream, put the value back, and run this again`,
     );
   }
   const writtenAtMs = Math.floor(message.storedAtMs);
   const { kind, mark, ...traits } = changeOf(headers, translation);
-  const thereMs = lifetimeMsOf(headers, translation);
-  const hereMs =
-    kind === KeyChange.Put || traits.ownTtlMs ? thereMs : mark === Mark.Transient ? markerTtlMs : bucketTtlMs;
-  const ttlMs = Math.min(thereMs || hereMs, hereMs || thereMs);
+  const sourceTtlMs = lifetimeMsOf(headers, translation);
+  const targetTtlMs =
+    kind === KeyChange.Put || traits.ownTtlMs ? sourceTtlMs : mark === Mark.Transient ? markerTtlMs : bucketTtlMs;
+  const ttlMs = Math.min(sourceTtlMs || targetTtlMs, targetTtlMs || sourceTtlMs);
   const value = kind === KeyChange.Put ? payload : emptyBytes;
   const hasExtras =
-    ttlMs !== thereMs ||
+    ttlMs !== sourceTtlMs ||
     value.length < payload.length ||
     Object.keys(headers).some((name) => !/^(nats-|kv-operation$)/i.test(name));
   return { key, revision, writtenAtMs, kind, mark, ...traits, value, endMs: ttlMs && writtenAtMs + ttlMs, hasExtras };

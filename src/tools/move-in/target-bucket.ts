@@ -8,25 +8,25 @@ import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import {
   type BucketHead,
   bucketSettingList,
-  echoEntry,
-  encodeEchoed,
+  echoMetadataKey,
+  encodeEchoedSettings,
+  findLiveBucket,
   hasSettingType,
-  liveBucket,
   type MapBucket,
-  originEntry,
+  originMetadataKey,
   originOfStream,
-  withoutEcho,
+  visibleMetadata,
 } from '../../protocol/wire/index.js';
 
 type Config = JetStreamInfo['config'];
 
-export type TargetParts = {
+export type TargetDeps = {
   readonly client: RingraftClient;
   /** The name of the bucket in Ringraft. */
   readonly name: string;
   readonly timeoutMs: number;
   /** Reports something that is not copied as it is. */
-  readonly note: (text: string) => void;
+  readonly warn: (text: string) => void;
 };
 
 const maxOf = (name: string): number => bucketSettingList.find((setting) => setting.name === name)?.max as number;
@@ -55,120 +55,136 @@ function settingsOf(config: Config) {
     maxValueBytes: Math.min(limitOf(config.max_msg_size), maxOf('maxValueBytes')),
     markerTtlMs: millisecondsOf(config.subject_delete_marker_ttl),
     description: String(config.description ?? ''),
-    metadata: withoutEcho(Object.fromEntries(labels)) ?? {},
+    metadata: visibleMetadata(Object.fromEntries(labels)) ?? {},
   };
 }
 
-type OtherSetting = {
+type SettingMismatch = {
   readonly text: string;
   /** The command that gives the bucket the source's value. Defined only if the setting determines what is retained. */
   readonly remedy: string | undefined;
 };
 
 /** The settings of the source that the bucket does not have. */
-export function otherSettings(config: Config, bucket: MapBucket): readonly OtherSetting[] {
+export function mismatchedSettings(config: Config, bucket: MapBucket): readonly SettingMismatch[] {
   const { history = 1, ttlMs, maxBytes = 0, maxValueBytes, markerTtlMs = 0, description = '' } = bucket;
-  const metadata = withoutEcho(bucket.metadata) ?? {};
-  const here = { history, ttlMs, maxBytes, maxValueBytes, markerTtlMs, description, metadata };
-  return Object.entries(settingsOf(config)).flatMap(([name, there]) => {
-    const own = here[name as keyof typeof here];
+  const metadata = visibleMetadata(bucket.metadata) ?? {};
+  const targetSettings = { history, ttlMs, maxBytes, maxValueBytes, markerTtlMs, description, metadata };
+  return Object.entries(settingsOf(config)).flatMap(([name, sourceValue]) => {
+    const targetValue = targetSettings[name as keyof typeof targetSettings];
     const values =
-      typeof own === 'number' ? `is ${own} in Ringraft and ${there} in JetStream` : "differs from JetStream's";
-    const option = { history: `--history ${there}`, ttlMs: `--ttl ${there === 0 ? 0 : `${there}ms`}` }[name];
+      typeof targetValue === 'number'
+        ? `is ${targetValue} in Ringraft and ${sourceValue} in JetStream`
+        : "differs from JetStream's";
+    const option = {
+      history: `--history ${sourceValue}`,
+      ttlMs: `--ttl ${sourceValue === 0 ? 0 : `${sourceValue}ms`}`,
+    }[name];
     const remedy = option && `kvctl bucket config ${bucket.name} ${option}`;
-    return isDeepStrictEqual(own, there) ? [] : [{ text: `${name} ${values}`, remedy }];
+    return isDeepStrictEqual(targetValue, sourceValue) ? [] : [{ text: `${name} ${values}`, remedy }];
   });
 }
 
-function checkSource({ config, state, isRingraft }: JetStreamInfo, note: TargetParts['note']): void {
-  const refused = (why: string) => new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${why}`);
+function checkSource({ config, state, isRingraft }: JetStreamInfo, warn: TargetDeps['warn']): void {
+  const refusal = (reason: string) =>
+    new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${reason}`);
   const { history } = settingsOf(config);
-  if (isRingraft) throw refused('it is served by Ringraft, not JetStream. Name the source with --from or --domain');
-  if (isSet(config.mirror)) throw refused('it is a mirror. Move in the bucket that it mirrors instead');
+  if (isRingraft) throw refusal('it is served by Ringraft, not JetStream. Name the source with --from or --domain');
+  if (isSet(config.mirror)) throw refusal('it is a mirror. Move in the bucket that it mirrors instead');
   // A consumer would remove messages from any other kind of stream.
   if (config.retention !== 'limits')
-    throw refused(
+    throw refusal(
       `its retention policy must be limits, not ${config.retention}. Only a key-value bucket can be moved in`,
     );
   if (history === 0 || history > maxOf('history'))
-    throw refused(
+    throw refusal(
       `its history is ${history || 'unlimited'}, but a bucket keeps at most ${maxOf('history')} versions per key. If you do not need the older versions, lower it in JetStream, and run this again`,
     );
   if (state.last_seq >= 2 ** 47)
-    throw refused(
+    throw refusal(
       `its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47. To copy only the current values, use kvctl import --from-nats-kv`,
     );
   if (limitOf(config.max_msg_size) > maxOf('maxValueBytes'))
-    note(
+    warn(
       `max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket; larger values are refused`,
     );
-  for (const field of uncopiedFields) if (isSet(config[field])) note(`the setting ${field} is not copied`);
+  for (const field of uncopiedFields) if (isSet(config[field])) warn(`the setting ${field} is not copied`);
 }
 
-const instead =
+const conflictAdvice =
   'Remove it if you do not need its data, or choose another name and give the JetStream bucket with --source';
 
 /** Throws CONFLICT unless every revision of the bucket was copied. */
 export function checkCopy({ name }: MapBucket, { revision, replayedUpTo }: BucketHead): void {
   if (revision === replayedUpTo) return;
-  const since = replayedUpTo === 0 ? '' : `, after revision ${replayedUpTo}`;
-  const message = `bucket ${name} has writes that were not copied from JetStream${since}. ${instead}`;
+  const sinceText = replayedUpTo === 0 ? '' : `, after revision ${replayedUpTo}`;
+  const message = `bucket ${name} has writes that were not copied from JetStream${sinceText}. ${conflictAdvice}`;
   throw new RingraftError('CONFLICT', message);
 }
 
 const originOf = ({ config, created }: JetStreamInfo): string =>
   originOfStream(String(config.name), Date.parse(created));
 
-async function create({ client, name, timeoutMs }: TargetParts, info: JetStreamInfo): Promise<MapBucket> {
-  const own = settingsOf(info.config);
-  const metadata = { ...own.metadata, [echoEntry]: encodeEchoed(info.config), [originEntry]: originOf(info) };
-  const settings: Readonly<Record<string, unknown>> = { ...own, metadata };
-  const unfit = bucketSettingList.find((each) => each.name in settings && !hasSettingType(each, settings[each.name]));
-  if (unfit !== undefined) {
+async function createTarget({ client, name, timeoutMs }: TargetDeps, info: JetStreamInfo): Promise<MapBucket> {
+  const sourceSettings = settingsOf(info.config);
+  const metadata = {
+    ...sourceSettings.metadata,
+    [echoMetadataKey]: encodeEchoedSettings(info.config),
+    [originMetadataKey]: originOf(info),
+  };
+  const settings: Readonly<Record<string, unknown>> = { ...sourceSettings, metadata };
+  const invalidSetting = bucketSettingList.find(
+    (setting) => setting.name in settings && !hasSettingType(setting, settings[setting.name]),
+  );
+  if (invalidSetting !== undefined) {
     const advice = `create ${name} with kvctl bucket create --ordered and the source's history and TTL, and run this again`;
     throw new RingraftError(
       'BAD_REQUEST',
-      `cannot copy the source's ${unfit.name}, which must be ${unfit.expected}. Instead, ${advice}`,
+      `cannot copy the source's ${invalidSetting.name}, which must be ${invalidSetting.expected}. Instead, ${advice}`,
     );
   }
-  const command = { op: 'createBucket', name, ...own, metadata, ordered: true } as const;
+  const command = { op: 'createBucket', name, ...sourceSettings, metadata, ordered: true } as const;
   return (await runBucketCommand(client, command, timeoutMs)).bucket;
 }
 
 /** Returns whether the bucket had to be changed. */
-async function adopt(parts: TargetParts, bucket: MapBucket, info: JetStreamInfo): Promise<boolean> {
-  const { client, name, timeoutMs, note } = parts;
-  const refused = (why: string) => new RingraftError('CONFLICT', `bucket ${name} ${why}`);
-  if (bucket.ordered !== true) throw refused(`already exists and is not ordered. ${instead}`);
-  if (bucket.mirror !== undefined) throw refused(`already exists and is a mirror. ${instead}`);
+async function adoptExistingBucket(deps: TargetDeps, bucket: MapBucket, info: JetStreamInfo): Promise<boolean> {
+  const { client, name, timeoutMs, warn } = deps;
+  const refusal = (reason: string) => new RingraftError('CONFLICT', `bucket ${name} ${reason}`);
+  if (bucket.ordered !== true) throw refusal(`already exists and is not ordered. ${conflictAdvice}`);
+  if (bucket.mirror !== undefined) throw refusal(`already exists and is a mirror. ${conflictAdvice}`);
   const { head } = await orderedCallsOf(client).versions(bucket, 0, 0);
   checkCopy(bucket, head);
-  const origin = bucket.metadata?.[originEntry];
+  const origin = bucket.metadata?.[originMetadataKey];
   if (origin === undefined ? head.revision > 0 : origin !== originOf(info)) {
     const from = origin ?? 'a source that its metadata no longer names';
-    throw refused(`was copied from ${from}, not from ${originOf(info)}. ${instead}`);
+    throw refusal(`was copied from ${from}, not from ${originOf(info)}. ${conflictAdvice}`);
   }
-  for (const { text, remedy } of otherSettings(info.config, bucket)) {
+  for (const { text, remedy } of mismatchedSettings(info.config, bucket)) {
     if (remedy !== undefined) {
       throw new RingraftError(
         'CONFLICT',
         `bucket "${name}" must have the retention settings of its source: ${text}. Run \`${remedy}\`, and then this command again`,
       );
     }
-    note(`${text}; the bucket keeps its own setting`);
+    warn(`${text}; the bucket keeps its own setting`);
   }
   if (origin !== undefined) return false;
-  const metadata = { [echoEntry]: encodeEchoed(info.config), ...bucket.metadata, [originEntry]: originOf(info) };
+  const metadata = {
+    [echoMetadataKey]: encodeEchoedSettings(info.config),
+    ...bucket.metadata,
+    [originMetadataKey]: originOf(info),
+  };
   await runBucketCommand(client, { op: 'configureBucket', name, metadata }, timeoutMs);
   return true;
 }
 
 /** An existing bucket keeps its settings. */
-export async function prepareTarget(parts: TargetParts, info: JetStreamInfo) {
-  const { client, name, timeoutMs, note } = parts;
-  checkSource(info, note);
-  const known = liveBucket((await fetchBuckets(client, timeoutMs)).buckets, name);
-  const { id } = known ?? (await create(parts, info));
-  const isChanged = known === undefined || (await adopt(parts, known, info));
-  return { id, isCreated: known === undefined, isChanged };
+export async function prepareTarget(deps: TargetDeps, info: JetStreamInfo) {
+  const { client, name, timeoutMs, warn } = deps;
+  checkSource(info, warn);
+  const existingBucket = findLiveBucket((await fetchBuckets(client, timeoutMs)).buckets, name);
+  const { id } = existingBucket ?? (await createTarget(deps, info));
+  const isChanged = existingBucket === undefined || (await adoptExistingBucket(deps, existingBucket, info));
+  return { id, isCreated: existingBucket === undefined, isChanged };
 }

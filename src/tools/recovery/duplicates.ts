@@ -3,32 +3,35 @@
  * write in another shard took it, two keys now have that value.
  */
 import { isRingraftError } from '../../base/index.js';
-import { type EqualValues, findEqual } from '../../client/admin/index.js';
+import { type DuplicateIndexValues, findDuplicateValues } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 
 /** `problem` is the reason why the index could not be searched. */
-export type Duplicates = { readonly bucket: string; readonly index: string } & (
-  | EqualValues
+export type UniqueIndexViolation = { readonly bucket: string; readonly index: string } & (
+  | DuplicateIndexValues
   | { readonly problem: string }
 );
 
 /** Returns only the unique indexes that have duplicates or could not be searched. */
-export async function findDuplicates(client: RingraftClient, map: ClusterMap): Promise<readonly Duplicates[]> {
-  const found: Duplicates[] = [];
-  const isWhole = map.shards.every(({ isLost }) => isLost !== true);
+export async function findDuplicates(
+  client: RingraftClient,
+  map: ClusterMap,
+): Promise<readonly UniqueIndexViolation[]> {
+  const duplicates: UniqueIndexViolation[] = [];
+  const hasAllShards = map.shards.every(({ isLost }) => isLost !== true);
   for (const { name: bucket, indexes = [] } of map.buckets) {
     for (const { name: index } of indexes.filter(({ unique }) => unique === 'kept')) {
       try {
-        const equal = isWhole
-          ? await findEqual(client, { name: bucket, index }, { maxNamed: 100 })
+        const equalValues = hasAllShards
+          ? await findDuplicateValues(client, { name: bucket, index }, { maxListed: 100 })
           : { problem: 'some ranges are unavailable' };
-        if ('problem' in equal || equal.count > 0) found.push({ bucket, index, ...equal });
+        if ('problem' in equalValues || equalValues.count > 0) duplicates.push({ bucket, index, ...equalValues });
       } catch (error) {
         if (!isRingraftError(error)) throw error;
-        found.push({ bucket, index, problem: error.message });
+        duplicates.push({ bucket, index, problem: error.message });
       }
     }
   }
-  return found;
+  return duplicates;
 }

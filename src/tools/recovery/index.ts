@@ -1,3 +1,3 @@
-export { type Duplicates, findDuplicates } from './duplicates.js';
+export { findDuplicates, type UniqueIndexViolation } from './duplicates.js';
 export { hasLog, type RecoveryPlan, type ShardPlan } from './plan.js';
-export { Recovery, type RecoveryOptions } from './recovery.js';
+export { ForcedRecovery, type RecoveryOptions } from './recovery.js';

@@ -7,11 +7,11 @@
  */
 import {
   type BucketId,
-  drawReplicaId,
   IdRanges,
   type NodeId,
   type Random,
   RingraftError,
+  randomReplicaId,
   type ShardId,
   systemShardId,
 } from '../../base/index.js';
@@ -20,11 +20,11 @@ import {
   type ForcedReplica,
   generationOf,
   type MapShard,
-  maxBucketsEver,
+  maxLifetimeBuckets,
   removedBucketsOf,
   withBranch,
 } from '../../protocol/wire/index.js';
-import { hasLog, type RecoveryPlan, type ShardPlan, type Source } from './plan.js';
+import { hasLog, type RecoveryPlan, type ShardPlan, type SourceReplica } from './plan.js';
 
 const epochLeap = 100_000;
 const termLeap = 2 ** 20;
@@ -32,8 +32,8 @@ const revisionLeap = 2 ** 36;
 const bucketIdLeap = 256;
 const lockHoldMs = 24 * 3_600_000;
 
-export class NextMap {
-  private readonly old: ClusterMap;
+export class RecoveryMapBuilder {
+  private readonly oldMap: ClusterMap;
   private readonly epoch: number;
   private readonly firstTerm: number;
   private readonly shards = new Map<ShardId, MapShard>();
@@ -42,10 +42,10 @@ export class NextMap {
     private readonly plan: RecoveryPlan,
     private readonly random: Random,
   ) {
-    this.old = plan.survey.map;
-    this.epoch = this.old.epoch + epochLeap;
-    const forcedBefore = plan.shards.reduce((max, { shard }) => Math.max(max, shard.forced?.term ?? 0), 0);
-    this.firstTerm = this.replicas.reduce((max, { term }) => Math.max(max, term), forcedBefore) + termLeap;
+    this.oldMap = plan.survey.map;
+    this.epoch = this.oldMap.epoch + epochLeap;
+    const previousForcedTerm = plan.shards.reduce((max, { shard }) => Math.max(max, shard.forced?.term ?? 0), 0);
+    this.firstTerm = this.replicas.reduce((max, { term }) => Math.max(max, term), previousForcedTerm) + termLeap;
   }
 
   private get replicas() {
@@ -53,28 +53,28 @@ export class NextMap {
   }
 
   build(wallMs: number): ClusterMap {
-    const { old, plan, random, epoch } = this;
-    for (const one of plan.shards) this.shards.set(one.shard.id, this.shardOf(one));
+    const { oldMap, plan, random, epoch } = this;
+    for (const shardPlan of plan.shards) this.shards.set(shardPlan.shard.id, this.shardOf(shardPlan));
     const survivors = plan.survey.survivors.map(({ nodeId }) => nodeId);
-    const next = (shard: MapShard): MapShard => this.shards.get(shard.id) as MapShard;
+    const rebuiltShard = (shard: MapShard): MapShard => this.shards.get(shard.id) as MapShard;
     return {
-      ...old,
+      ...oldMap,
       ...this.buckets(),
       epoch,
-      nodes: old.nodes.filter(({ id }) => survivors.includes(id)).map((node) => ({ ...node, condition: 'up' })),
-      system: next(old.system),
-      shards: old.shards.map(next),
-      // Start a new branch of the map's history: any maps that the lost nodes made after `old` belong to another
+      nodes: oldMap.nodes.filter(({ id }) => survivors.includes(id)).map((node) => ({ ...node, condition: 'up' })),
+      system: rebuiltShard(oldMap.system),
+      shards: oldMap.shards.map(rebuiltShard),
+      // Start a new branch of the map's history: any maps that the lost nodes made after `oldMap` belong to another
       // branch.
-      branches: withBranch(old.branches, [old.epoch + 1, random.nextU32() || 1]),
+      branches: withBranch(oldMap.branches, [oldMap.epoch + 1, random.nextU32() || 1]),
       recovery: {
-        generation: generationOf(old) + 1,
+        generation: generationOf(oldMap) + 1,
         atMs: wallMs,
-        fromEpoch: old.epoch,
+        fromEpoch: oldMap.epoch,
         survivors,
-        lost: [...new Set([...(old.recovery?.lost ?? []), ...plan.lost])],
+        lost: [...new Set([...(oldMap.recovery?.lost ?? []), ...plan.lost])],
         revision: this.firstRevision(),
-        shardCount: old.shards.length,
+        shardCount: oldMap.shards.length,
         // No lock is granted for `lockHoldMs` from now or from the last write, whichever is later, because the
         // operator's clock may be behind.
         locksHeldUntilMs:
@@ -88,50 +88,60 @@ export class NextMap {
    * chosen replica may not have applied.
    */
   firstRevision(): number {
-    const before = this.old.recovery?.revision ?? 0;
-    return this.replicas.reduce((max, { revision }) => Math.max(max, revision), before) + revisionLeap;
+    const previousRevision = this.oldMap.recovery?.revision ?? 0;
+    return this.replicas.reduce((max, { revision }) => Math.max(max, revision), previousRevision) + revisionLeap;
   }
 
   /** A bucket that any shard has dropped counts as removed, even if the map that removed it is lost. */
   private buckets(): Pick<ClusterMap, 'buckets' | 'removedBuckets' | 'lineage'> {
-    const { buckets, lineage } = this.old;
-    const dropped = this.replicas.reduce(
-      (all, { droppedBuckets }) => all.and(new IdRanges<BucketId>(droppedBuckets)),
-      removedBucketsOf(this.old),
+    const { buckets, lineage } = this.oldMap;
+    const droppedIds = this.replicas.reduce(
+      (merged, { droppedBuckets }) => merged.union(new IdRanges<BucketId>(droppedBuckets)),
+      removedBucketsOf(this.oldMap),
     );
-    const kept = buckets.filter(({ id }) => !dropped.has(id));
-    const last = dropped.and(IdRanges.of(buckets.map(({ id }) => id))).ranges.at(-1)?.[1] ?? 0;
-    const skipped =
-      last < maxBucketsEver
-        ? [[last + 1, Math.min(maxBucketsEver, Math.max(last, this.plan.unknownBucketId) + bucketIdLeap)] as const]
+    const keptBuckets = buckets.filter(({ id }) => !droppedIds.has(id));
+    const lastBucketId = droppedIds.union(IdRanges.of(buckets.map(({ id }) => id))).ranges.at(-1)?.[1] ?? 0;
+    const skippedIds =
+      lastBucketId < maxLifetimeBuckets
+        ? [
+            [
+              lastBucketId + 1,
+              Math.min(maxLifetimeBuckets, Math.max(lastBucketId, this.plan.unknownBucketId) + bucketIdLeap),
+            ] as const,
+          ]
         : [];
-    const identities = Object.entries(lineage?.buckets ?? {}).filter(([id]) => !dropped.has(Number(id) as BucketId));
+    const identities = Object.entries(lineage?.buckets ?? {}).filter(([id]) => !droppedIds.has(Number(id) as BucketId));
     return {
-      buckets: kept,
-      removedBuckets: dropped.and(new IdRanges<BucketId>(skipped)).ranges,
+      buckets: keptBuckets,
+      removedBuckets: droppedIds.union(new IdRanges<BucketId>(skippedIds)).ranges,
       ...(lineage && { lineage: { ...lineage, buckets: Object.fromEntries(identities) } }),
     };
   }
 
   private shardOf(plan: ShardPlan): MapShard {
-    const { adding: _adding, evenLeader: _evenLeader, isLost: _isLost, isSplitting, ...rest } = plan.shard;
-    const shard = { ...rest, epoch: this.epoch, leaving: [] };
+    const { adding: _adding, evenLeader: _evenLeader, isLost: _isLost, isSplitting, ...shardFields } = plan.shard;
+    const shard = { ...shardFields, epoch: this.epoch, leaving: [] };
     if (!('source' in plan)) return this.withoutSurvivor(shard, plan.outcome);
     const { source, voters, outcome } = plan;
     if (source.shardId !== shard.id) {
       const { replicas, forced } = this.shards.get(source.shardId) as MapShard;
       return { ...shard, replicas, isSplitting: true, ...(outcome === 'forced' && forced && { forced }) };
     }
-    if (outcome === 'forced') return this.forcedOn(shard, source);
+    if (outcome === 'forced') return this.forceOnto(shard, source);
     // A replica move that was in progress is planned again. The replicas that it created are listed as leaving until
     // the leader has dropped them.
-    const order = plan.shard.replicas.map(({ nodeId }) => nodeId);
-    const homes = [...new Set([...order.filter((node) => voters.includes(node)), ...voters])];
-    const leaving = this.holdersOf(shard).filter((nodeId) => !homes.includes(nodeId));
-    return { ...shard, replicas: homes.map((nodeId) => ({ nodeId })), leaving, ...(isSplitting && { isSplitting }) };
+    const nodeOrder = plan.shard.replicas.map(({ nodeId }) => nodeId);
+    const replicaNodes = [...new Set([...nodeOrder.filter((node) => voters.includes(node)), ...voters])];
+    const leaving = this.nodesWithReplicaOf(shard).filter((nodeId) => !replicaNodes.includes(nodeId));
+    return {
+      ...shard,
+      replicas: replicaNodes.map((nodeId) => ({ nodeId })),
+      leaving,
+      ...(isSplitting && { isSplitting }),
+    };
   }
 
-  private holdersOf({ id }: MapShard): readonly NodeId[] {
+  private nodesWithReplicaOf({ id }: MapShard): readonly NodeId[] {
     return this.plan.survey.survivors
       .filter(({ replicas }) => replicas.some(({ shardId }) => shardId === id))
       .map(({ nodeId }) => nodeId);
@@ -143,15 +153,17 @@ export class NextMap {
    * repeat a split, because both halves inherit its voters. Nor is one assigned to the system shard, because every node
    * has the map.
    */
-  private forcedOn(shard: MapShard, source: Source): MapShard {
+  private forceOnto(shard: MapShard, source: SourceReplica): MapShard {
     const { nodeId, replicaId, arcEnd } = source;
     const term = this.termOf(shard);
     const forced: ForcedReplica = hasLog(source)
       ? { nodeId, replicaId, term }
-      : { nodeId, replicaId: drawReplicaId(this.random), term, isFromState: true };
+      : { nodeId, replicaId: randomReplicaId(this.random), term, isFromState: true };
     const isAlone = shard.id === systemShardId || arcEnd > shard.arcEnd;
-    const others = isAlone ? [] : this.holdersOf(shard).filter((other) => other !== nodeId);
-    const replicas = [nodeId, ...others].slice(0, this.old.replication).map((home) => ({ nodeId: home }));
+    const otherNodes = isAlone ? [] : this.nodesWithReplicaOf(shard).filter((other) => other !== nodeId);
+    const replicas = [nodeId, ...otherNodes]
+      .slice(0, this.oldMap.replication)
+      .map((replicaNode) => ({ nodeId: replicaNode }));
     return { ...shard, replicas, forced, ...(replicas.length > 1 && { adding: replicas.length - 1 }) };
   }
 
@@ -165,7 +177,7 @@ export class NextMap {
 
   private withoutSurvivor(shard: MapShard, outcome: 'lost' | 'emptied'): MapShard {
     const nodeId = this.nodeFor(shard);
-    const forced: ForcedReplica = { nodeId, replicaId: drawReplicaId(this.random), term: this.termOf(shard) };
+    const forced: ForcedReplica = { nodeId, replicaId: randomReplicaId(this.random), term: this.termOf(shard) };
     if (outcome === 'lost') return { ...shard, replicas: [{ nodeId }], forced, isLost: true };
     // `adding` makes this a replica move, which ends when the leader has reported. Only then does the manager clear
     // `isEmpty` and add replicas.
@@ -178,16 +190,16 @@ export class NextMap {
    */
   private nodeFor({ id, arcStart }: MapShard): NodeId {
     const startOf = (shardId: ShardId): number =>
-      this.old.shards.find((one) => one.id === shardId)?.arcStart ?? arcStart;
-    const free = this.plan.survey.survivors.filter(({ replicas }) =>
-      replicas.every((one) => one.lastIndex === 0 || one.arcEnd <= arcStart || startOf(one.shardId) >= arcStart),
+      this.oldMap.shards.find((item) => item.id === shardId)?.arcStart ?? arcStart;
+    const eligibleNodes = this.plan.survey.survivors.filter(({ replicas }) =>
+      replicas.every((item) => item.lastIndex === 0 || item.arcEnd <= arcStart || startOf(item.shardId) >= arcStart),
     );
-    const home = free[id % free.length];
-    if (home === undefined)
+    const chosenNode = eligibleNodes[id % eligibleNodes.length];
+    if (chosenNode === undefined)
       throw new RingraftError(
         'BUSY',
         `cannot place shard ${id}: every surviving node is still splitting it from another shard. Run the command again shortly`,
       );
-    return home.nodeId;
+    return chosenNode.nodeId;
   }
 }

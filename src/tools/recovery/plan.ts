@@ -18,9 +18,9 @@ import {
   removedBucketsOf,
   type SurveyedReplica,
 } from '../../protocol/wire/index.js';
-import type { Survey } from './survey.js';
+import type { SurvivorSurvey } from './survey.js';
 
-export type Source = SurveyedReplica & { readonly nodeId: NodeId };
+export type SourceReplica = SurveyedReplica & { readonly nodeId: NodeId };
 
 export const hasLog = ({ replicaId }: SurveyedReplica): boolean => replicaId !== noReplica;
 
@@ -38,7 +38,7 @@ export type ShardPlan = { readonly shard: MapShard } & (
        * The replica that the shard continues from. It belongs to the parent shard if the split that creates this one
        * has yet to be applied.
        */
-      readonly source: Source;
+      readonly source: SourceReplica;
       /** The surviving nodes whose replicas are voters. */
       readonly voters: readonly NodeId[];
     }
@@ -46,7 +46,7 @@ export type ShardPlan = { readonly shard: MapShard } & (
 );
 
 export type RecoveryPlan = {
-  readonly survey: Survey;
+  readonly survey: SurvivorSurvey;
   /** The nodes named as lost that are still in the map. */
   readonly lost: readonly NodeId[];
   /** The plans in the order of shard ids, the system shard first. */
@@ -62,12 +62,12 @@ export type RecoveryPlan = {
   readonly isNeeded: boolean;
 };
 
-export class Planner {
-  private readonly replicas = new Map<ShardId, Source[]>();
+export class RecoveryPlanner {
+  private readonly replicas = new Map<ShardId, SourceReplica[]>();
   private readonly plans = new Map<ShardId, ShardPlan>();
 
   constructor(
-    private readonly survey: Survey,
+    private readonly survey: SurvivorSurvey,
     private readonly mayEmpty: boolean,
   ) {
     for (const { nodeId, replicas } of survey.survivors) {
@@ -76,14 +76,14 @@ export class Planner {
     }
   }
 
-  plan(named: readonly NodeId[]): RecoveryPlan {
+  plan(namedLostNodes: readonly NodeId[]): RecoveryPlan {
     const { survey } = this;
     const { map } = survey;
     // Parents are planned first: a split-off half has a greater id than its parent shard.
     for (const shard of allShards(map).toSorted((a, b) => a.id - b.id)) this.plans.set(shard.id, this.planOf(shard));
     const shards = [...this.plans.values()];
     const sources = new Set(shards.flatMap((plan) => ('source' in plan ? [plan.source] : [])));
-    const lost = named.filter((node) => map.nodes.some(({ id }) => id === node));
+    const lost = namedLostNodes.filter((node) => map.nodes.some(({ id }) => id === node));
     const isChanged = ({ outcome, shard }: ShardPlan): boolean =>
       outcome === 'lost' ? shard.isLost !== true || lost.length > 0 : outcome !== 'majority';
     return {
@@ -99,13 +99,16 @@ export class Planner {
 
   private unknownBucketId(): number {
     const { map } = this.survey;
-    const last = [...this.replicas.values()].flat().reduce((max, { lastBucketId }) => Math.max(max, lastBucketId), 0);
-    const isKnown = map.buckets.some(({ id }) => id === last) || removedBucketsOf(map).has(last as BucketId);
-    return isKnown ? 0 : last;
+    const lastSeenBucketId = [...this.replicas.values()]
+      .flat()
+      .reduce((max, { lastBucketId }) => Math.max(max, lastBucketId), 0);
+    const isKnown =
+      map.buckets.some(({ id }) => id === lastSeenBucketId) || removedBucketsOf(map).has(lastSeenBucketId as BucketId);
+    return isKnown ? 0 : lastSeenBucketId;
   }
 
   /** Sorts replicas by their logs, newest first. */
-  inOrderOfLogs(replicas: readonly Source[]): readonly Source[] {
+  sortByLogRecency(replicas: readonly SourceReplica[]): readonly SourceReplica[] {
     return replicas.toSorted(
       (a, b) =>
         b.lastTerm - a.lastTerm ||
@@ -115,49 +118,58 @@ export class Planner {
     );
   }
 
-  private candidatesOf(shardId: ShardId): readonly Source[] {
-    return this.inOrderOfLogs((this.replicas.get(shardId) ?? []).filter(({ lastIndex }) => lastIndex > 0));
+  private candidatesOf(shardId: ShardId): readonly SourceReplica[] {
+    return this.sortByLogRecency((this.replicas.get(shardId) ?? []).filter(({ lastIndex }) => lastIndex > 0));
   }
 
   /**
    * Chooses the newest replica that still has the keys of every split-off half without a survivor. A learner discards
    * the half when it applies a split, so an older replica may have the last copy of those keys.
    */
-  private sourceOf({ id }: MapShard, newestFirst: readonly Source[]): Source | undefined {
-    const starts = this.survey.map.shards
-      .filter((half) => half.split?.from === id && this.candidatesOf(half.id).length === 0)
+  private sourceOf({ id }: MapShard, newestFirst: readonly SourceReplica[]): SourceReplica | undefined {
+    const childArcStarts = this.survey.map.shards
+      .filter((childShard) => childShard.split?.from === id && this.candidatesOf(childShard.id).length === 0)
       .map(({ arcStart }) => arcStart)
       .filter((start) => newestFirst.some(({ arcEnd }) => arcEnd > start));
-    return newestFirst.find(({ arcEnd }) => starts.every((start) => arcEnd > start));
+    return newestFirst.find(({ arcEnd }) => childArcStarts.every((start) => arcEnd > start));
   }
 
   private planOf(shard: MapShard): ShardPlan {
-    const all = this.replicas.get(shard.id) ?? [];
+    const survivingReplicas = this.replicas.get(shard.id) ?? [];
     const candidates = this.candidatesOf(shard.id);
     const source = this.sourceOf(shard, candidates);
-    const whole = shard.split && this.plans.get(shard.split.from);
-    const cover = whole !== undefined && 'source' in whole && whole.source.arcEnd > shard.arcStart ? whole : undefined;
+    const parentPlan = shard.split && this.plans.get(shard.split.from);
+    const coveringPlan =
+      parentPlan !== undefined && 'source' in parentPlan && parentPlan.source.arcEnd > shard.arcStart
+        ? parentPlan
+        : undefined;
     if (source === undefined) {
-      if (cover !== undefined) return { ...cover, shard };
+      if (coveringPlan !== undefined) return { ...coveringPlan, shard };
       // The system shard is rebuilt from the map, so it can always start empty.
       return { shard, outcome: this.mayEmpty || shard.id === systemShardId ? 'emptied' : 'lost' };
     }
     const { voters, nodes = {} } = source.configuration;
-    const voting = all.filter(({ replicaId, nodeId }) => voters.includes(replicaId) && nodes[replicaId] === nodeId);
+    const votingReplicas = survivingReplicas.filter(
+      ({ replicaId, nodeId }) => voters.includes(replicaId) && nodes[replicaId] === nodeId,
+    );
     // If the source has no log, its state is newer than every surviving log. It then has committed entries that an
     // elected leader would lack, so the shard must be forced.
-    const isElectable = hasLog(source) && canElect(candidates, all);
-    const isSound = isElectable && cover?.outcome !== 'forced' && !hasLostSplit(all, this.survey.map);
-    return isSound
-      ? { shard, outcome: 'majority', source, voters: voting.map(({ nodeId }) => nodeId) }
+    const isElectable = hasLog(source) && canElect(candidates, survivingReplicas);
+    const canKeepMajority =
+      isElectable && coveringPlan?.outcome !== 'forced' && !hasLostSplit(survivingReplicas, this.survey.map);
+    return canKeepMajority
+      ? { shard, outcome: 'majority', source, voters: votingReplicas.map(({ nodeId }) => nodeId) }
       : { shard, outcome: 'forced', source, voters: [source.nodeId] };
   }
 }
 
-/** Whether a majority of voters is among `all`. A joint configuration needs a majority on both sides. */
-function hasMajority({ configuration: { voters, outgoing } }: Source, all: readonly Source[]): boolean {
-  const isMajority = (side: readonly number[]): boolean =>
-    2 * side.filter((id) => all.some(({ replicaId }) => replicaId === id)).length > side.length;
+/** Whether a majority of voters is among `survivingReplicas`. A joint configuration needs a majority on both sides. */
+function hasMajority(
+  { configuration: { voters, outgoing } }: SourceReplica,
+  survivingReplicas: readonly SourceReplica[],
+): boolean {
+  const isMajority = (voterSet: readonly number[]): boolean =>
+    2 * voterSet.filter((id) => survivingReplicas.some(({ replicaId }) => replicaId === id)).length > voterSet.length;
   return isMajority(voters) && (outgoing.length === 0 || isMajority(outgoing));
 }
 
@@ -165,21 +177,21 @@ function hasMajority({ configuration: { voters, outgoing } }: Source, all: reado
  * Whether the survivors can elect a leader. The newest log may be a learner's, and a candidate counts votes by its own
  * configuration.
  */
-function canElect(newestFirst: readonly Source[], all: readonly Source[]): boolean {
+function canElect(newestFirst: readonly SourceReplica[], survivingReplicas: readonly SourceReplica[]): boolean {
   const candidate = newestFirst.find(({ replicaId, configuration: { voters, outgoing } }) =>
     [...voters, ...outgoing].includes(replicaId),
   );
   if (candidate === undefined) return false;
   // A replica with a newer log refuses its vote.
-  const willing = all.filter(
+  const grantingVoters = survivingReplicas.filter(
     ({ lastTerm, lastIndex }) => (lastTerm - candidate.lastTerm || lastIndex - candidate.lastIndex) <= 0,
   );
-  return hasMajority(candidate, willing) && hasMajority(newestFirst[0] as Source, all);
+  return hasMajority(candidate, grantingVoters) && hasMajority(newestFirst[0] as SourceReplica, survivingReplicas);
 }
 
 /**
  * Whether a log has a split that is in no surviving map. Its replica would wait forever for a map with the new half.
  * Forcing the shard removes that entry from the log.
  */
-const hasLostSplit = (all: readonly Source[], { shards }: ClusterMap): boolean =>
-  all.some(({ splitsInto }) => splitsInto > shards.length);
+const hasLostSplit = (survivingReplicas: readonly SourceReplica[], { shards }: ClusterMap): boolean =>
+  survivingReplicas.some(({ splitsInto }) => splitsInto > shards.length);

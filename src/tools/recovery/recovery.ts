@@ -3,24 +3,24 @@
  * docs/internals/architecture.md, "Forced recovery". A run that was interrupted at any point can be repeated.
  */
 import {
-  afterEffect,
   isRingraftError,
   type NodeId,
   pause,
   type Random,
   RingraftError,
   randomId,
+  withUnknownOutcome,
 } from '../../base/index.js';
 import { fetchMap, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
-import { NextMap } from './next-map.js';
-import { Planner, type RecoveryPlan } from './plan.js';
-import { askSurvivor, checkSilent, findSurvivors, type SurveyParts, surveyNode } from './survey.js';
+import { RecoveryMapBuilder } from './next-map.js';
+import { type RecoveryPlan, RecoveryPlanner } from './plan.js';
+import { checkLostNodesDown, findSurvivors, requestFromSurvivor, type SurveyDeps, surveyNode } from './survey.js';
 
 const retryMs = 200;
 
-export type RecoveryOptions = SurveyParts & {
+export type RecoveryOptions = SurveyDeps & {
   readonly client: RingraftClient;
   readonly random: Random;
   readonly lost: readonly NodeId[];
@@ -28,30 +28,33 @@ export type RecoveryOptions = SurveyParts & {
   readonly mayEmpty: boolean;
 };
 
-export class Recovery {
+export class ForcedRecovery {
   constructor(private readonly options: RecoveryOptions) {}
 
   /** Surveys the survivors and returns a plan, without changing anything. */
   async plan(): Promise<RecoveryPlan> {
     const { options } = this;
     const { lost, mayEmpty } = options;
-    await checkSilent(options, lost);
-    const { map, nodeIds } = await this.settledSurvivors();
-    const known = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
-    const unknown = lost.filter((node) => !known.includes(node));
-    if (unknown.length > 0) {
+    await checkLostNodesDown(options, lost);
+    const { map, nodeIds } = await this.findSurvivorsWithRetry();
+    const knownNodes = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
+    const unknownNodes = lost.filter((node) => !knownNodes.includes(node));
+    if (unknownNodes.length > 0) {
       const nodes = map.nodes.map(({ id }) => id).join(', ');
-      throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no node ${unknown.join(', ')}; it has ${nodes}`);
+      throw new RingraftError(
+        'NOT_FOUND',
+        `cluster ${map.cluster} has no node ${unknownNodes.join(', ')}; it has ${nodes}`,
+      );
     }
     const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node)));
-    return new Planner({ map, survivors }, mayEmpty).plan(lost);
+    return new RecoveryPlanner({ map, survivors }, mayEmpty).plan(lost);
   }
 
   /**
    * Finds the survivors. Retries while an interrupted recovery has reached only some of them; it reaches the others by
    * itself.
    */
-  private async settledSurvivors(): ReturnType<typeof findSurvivors> {
+  private async findSurvivorsWithRetry(): ReturnType<typeof findSurvivors> {
     const { clock, timeoutMs, lost } = this.options;
     for (const deadlineMs = clock.nowMs() + timeoutMs; ; await pause(clock, retryMs)) {
       try {
@@ -63,62 +66,67 @@ export class Recovery {
   }
 
   /**
-   * Freezes the survivors of `shown`, plans again from their frozen state, and commits that plan. `onFinal` is called
+   * Freezes the survivors of `previewedPlan`, plans again from their frozen state, and commits that plan. `onFinalPlan` is called
    * before anything is committed. An error's `happened` says whether the recovery may have taken place.
    */
-  async carryOut(shown: RecoveryPlan, onFinal: (plan: RecoveryPlan) => void): Promise<RecoveryPlan> {
+  async execute(previewedPlan: RecoveryPlan, onFinalPlan: (plan: RecoveryPlan) => void): Promise<RecoveryPlan> {
     const { options } = this;
     const { clock, random } = options;
     const attempt = randomId(random).toString('hex');
-    const plan = await this.frozenPlan(shown, attempt).catch((cause: unknown) => {
+    const plan = await this.freezeAndPlan(previewedPlan, attempt).catch((cause: unknown) => {
       if (!isRingraftError(cause)) throw cause;
       const message = `${cause.message}. Nothing was recovered; nodes that were paused for the recovery restart within ${maxFrozenMs / 1000} s`;
       throw new RingraftError(cause.code, message, { cause });
     });
-    const next = new NextMap(plan, random).build(clock.wallMs());
-    onFinal(plan);
+    const nextMap = new RecoveryMapBuilder(plan, random).build(clock.wallMs());
+    onFinalPlan(plan);
     const commits = plan.survey.survivors.map(({ nodeId, incarnation }) =>
-      askSurvivor(options, nodeId, { op: 'recovery', step: 'commit', attempt, incarnation, map: next }),
+      requestFromSurvivor(options, nodeId, { op: 'recovery', step: 'commit', attempt, incarnation, map: nextMap }),
     );
     // One acknowledgement is enough. A node that has already restarted after the first request refuses a retry.
     await Promise.any(commits).catch((error: AggregateError) => {
-      throw afterEffect(error.errors[0], 'the recovery may have started; run the command again');
+      throw withUnknownOutcome(error.errors[0], 'the recovery may have started; run the command again');
     });
     await Promise.allSettled(commits);
     return plan;
   }
 
-  private async frozenPlan({ survey }: RecoveryPlan, attempt: string): Promise<RecoveryPlan> {
+  private async freezeAndPlan({ survey }: RecoveryPlan, attempt: string): Promise<RecoveryPlan> {
     const { options } = this;
     const { lost, mayEmpty } = options;
-    const freeze = { op: 'recovery', step: 'freeze', attempt, generation: generationOf(survey.map) } as const;
-    await Promise.all(survey.survivors.map(({ nodeId }) => askSurvivor(options, nodeId, freeze)));
-    const [{ map, nodeIds }] = await Promise.all([findSurvivors(options, lost), checkSilent(options, lost)]);
+    const freezeRequest = { op: 'recovery', step: 'freeze', attempt, generation: generationOf(survey.map) } as const;
+    await Promise.all(survey.survivors.map(({ nodeId }) => requestFromSurvivor(options, nodeId, freezeRequest)));
+    const [{ map, nodeIds }] = await Promise.all([findSurvivors(options, lost), checkLostNodesDown(options, lost)]);
     const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node, attempt)));
-    return new Planner({ map, survivors }, mayEmpty).plan(lost);
+    return new RecoveryPlanner({ map, survivors }, mayEmpty).plan(lost);
   }
 
   /**
    * Resolves with the map once the generation has a manager and each of its shards has a leader. Resolves with
    * undefined if the signal is aborted.
    */
-  async untilServing(generation: number, timeoutMs: number | undefined): Promise<ClusterMap | undefined> {
+  async waitUntilServing(generation: number, timeoutMs: number | undefined): Promise<ClusterMap | undefined> {
     const { client } = this.options;
     let map: ClusterMap | undefined;
     let unmet = 'the cluster has no manager';
-    const look = async (): Promise<boolean> => {
+    const poll = async (): Promise<boolean> => {
       map = await fetchMap(client, this.options.timeoutMs);
       if (generationOf(map) < generation) return false;
       const { survivors = [] } = map.recovery ?? {};
       const nodes = map.nodes.filter(({ id, condition }) => survivors.includes(id) || condition === 'up');
       const statuses = await Promise.allSettled(nodes.map(({ id }) => client.nodeStatus(id, this.options.timeoutMs)));
       const replicas = statuses.flatMap((status) => (status.status === 'fulfilled' ? status.value.shards : []));
-      const led = new Set(replicas.filter(({ role }) => role === 'leader').map(({ shardId }) => shardId));
-      const waiting = map.shards.filter(({ id, isLost }) => isLost !== true && !led.has(id));
+      const ledShards = new Set(replicas.filter(({ role }) => role === 'leader').map(({ shardId }) => shardId));
+      const waiting = map.shards.filter(({ id, isLost }) => isLost !== true && !ledShards.has(id));
       unmet = `shards without a leader: ${waiting.map(({ id }) => id).join(', ')}`;
       return waiting.length === 0;
     };
-    const waiting = { unmet: () => `${unmet}; run the command again`, timeoutMs, look, onSilence: () => {} };
+    const waiting = {
+      describeUnmet: () => `${unmet}; run the command again`,
+      timeoutMs,
+      poll,
+      onTransientError: () => {},
+    };
     return (await waitUntil(this.options, waiting)) ? map : undefined;
   }
 }

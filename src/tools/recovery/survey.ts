@@ -14,17 +14,17 @@ import {
 import type { RingraftClient } from '../../client/core/index.js';
 import {
   type ClusterMap,
+  featureLevelOf,
   generationOf,
-  levelOf,
   type RecoveryAnswer,
   type RecoveryRequest,
   type SurveyedReplica,
 } from '../../protocol/wire/index.js';
 
-const attemptMs = 1000;
-const pauseMs = 100;
+const attemptTimeoutMs = 1000;
+const retryPauseMs = 100;
 
-export type SurveyParts = {
+export type SurveyDeps = {
   readonly client: Pick<RingraftClient, 'map' | 'askForRecovery'>;
   readonly clock: Clock;
   readonly signal: AbortSignal;
@@ -38,15 +38,15 @@ export type Survivor = {
   readonly replicas: readonly SurveyedReplica[];
 };
 
-export type Survey = {
+export type SurvivorSurvey = {
   /** The newest map that any survivor has. */
   readonly map: ClusterMap;
   readonly survivors: readonly Survivor[];
 };
 
 /** Retries the request while the node is unreachable or busy. Every step of a recovery is idempotent. */
-export async function askSurvivor(
-  { client, clock, signal, timeoutMs }: SurveyParts,
+export async function requestFromSurvivor(
+  { client, clock, signal, timeoutMs }: SurveyDeps,
   nodeId: NodeId,
   request: RecoveryRequest,
 ): Promise<RecoveryAnswer> {
@@ -54,10 +54,10 @@ export async function askSurvivor(
   for (let retries = 0; ; retries++) {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     try {
-      return await client.askForRecovery(nodeId, request, new Backoff(attemptMs, timeoutMs).delayMs(retries));
+      return await client.askForRecovery(nodeId, request, new Backoff(attemptTimeoutMs, timeoutMs).delayMs(retries));
     } catch (error) {
       if (!hasCode(error, noResponseCodes, 'BUSY', 'NO_LEADER')) throw error;
-      if (clock.nowMs() < deadlineMs) await pause(clock, pauseMs);
+      if (clock.nowMs() < deadlineMs) await pause(clock, retryPauseMs);
       else if (!hasCode(error, noResponseCodes)) throw error;
       else
         throw new RingraftError('UNREACHABLE', `${nodeId} does not respond. Start it, or add it to --lost`, {
@@ -68,11 +68,11 @@ export async function askSurvivor(
 }
 
 /** Throws CONFLICT if a node named as lost responds, even with an error. */
-export async function checkSilent({ client }: SurveyParts, lost: readonly NodeId[]): Promise<void> {
-  const answers = async (nodeId: NodeId): Promise<boolean> => {
+export async function checkLostNodesDown({ client }: SurveyDeps, lost: readonly NodeId[]): Promise<void> {
+  const isResponding = async (nodeId: NodeId): Promise<boolean> => {
     for (let tries = 0; tries < 2; tries++) {
       try {
-        await client.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, attemptMs);
+        await client.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, attemptTimeoutMs);
         return true;
       } catch (error) {
         if (isRingraftError(error, 'CLOSED')) throw error;
@@ -81,30 +81,30 @@ export async function checkSilent({ client }: SurveyParts, lost: readonly NodeId
     }
     return false;
   };
-  const answered = await Promise.all(lost.map(answers));
-  const running = lost.filter((_, at) => answered[at]);
-  if (running.length > 0)
+  const hasResponded = await Promise.all(lost.map(isResponding));
+  const runningNodes = lost.filter((_, index) => hasResponded[index]);
+  if (runningNodes.length > 0)
     throw new RingraftError(
       'CONFLICT',
-      `--lost names nodes that are still running: ${running.join(', ')}. Stop them, or remove them from --lost`,
+      `--lost names nodes that are still running: ${runningNodes.join(', ')}. Stop them, or remove them from --lost`,
     );
 }
 
 function checkLevel(map: ClusterMap): void {
-  if (supports(levelOf(map), 'forcedRecovery')) return;
+  if (supports(featureLevelOf(map), 'forcedRecovery')) return;
   const message =
-    `a forced recovery needs feature level ${levelFor('forcedRecovery')}, and the cluster has ${levelOf(map)}: ` +
+    `a forced recovery needs feature level ${levelFor('forcedRecovery')}, and the cluster has ${featureLevelOf(map)}: ` +
     'save what is left with `kvctl backup create DIR --consistency one`, and restore it into a new cluster';
   throw new RingraftError('CONFIG', message);
 }
 
-async function mapOf(parts: SurveyParts, nodeId: NodeId, known: ClusterMap): Promise<ClusterMap> {
-  const answer = await askSurvivor(parts, nodeId, { op: 'recovery', step: 'map' }).catch((error: unknown) => {
+async function fetchNodeMap(deps: SurveyDeps, nodeId: NodeId, knownMap: ClusterMap): Promise<ClusterMap> {
+  const response = await requestFromSurvivor(deps, nodeId, { op: 'recovery', step: 'map' }).catch((error: unknown) => {
     // A node of an older release does not know this request.
-    if (isRingraftError(error, 'BAD_REQUEST')) checkLevel(known);
+    if (isRingraftError(error, 'BAD_REQUEST')) checkLevel(knownMap);
     throw error;
   });
-  if ('newestMap' in answer) return answer.newestMap;
+  if ('newestMap' in response) return response.newestMap;
   throw new RingraftError(
     'BAD_REQUEST',
     `invalid response from ${nodeId}: the cluster map is missing. Check that kvctl and the node run the same release`,
@@ -116,54 +116,54 @@ async function mapOf(parts: SurveyParts, nodeId: NodeId, known: ClusterMap): Pro
  * still newer map. Throws BUSY while a recovery has reached only some survivors.
  */
 export async function findSurvivors(
-  parts: SurveyParts,
+  deps: SurveyDeps,
   lost: readonly NodeId[],
 ): Promise<{ readonly map: ClusterMap; readonly nodeIds: readonly NodeId[] }> {
   const maps = new Map<NodeId, ClusterMap>();
-  const silent = new Map<NodeId, unknown>();
-  let { map: newest } = await parts.client.map(parts.timeoutMs);
+  const errorByNode = new Map<NodeId, unknown>();
+  let { map: newestMap } = await deps.client.map(deps.timeoutMs);
   for (;;) {
-    const nodeIds = newest.nodes.map(({ id }) => id).filter((id) => !lost.includes(id));
-    const unasked = nodeIds.filter((id) => !maps.has(id) && !silent.has(id));
-    const ask = (id: NodeId): Promise<unknown> =>
-      mapOf(parts, id, newest).then(
+    const nodeIds = newestMap.nodes.map(({ id }) => id).filter((id) => !lost.includes(id));
+    const unqueriedNodes = nodeIds.filter((id) => !maps.has(id) && !errorByNode.has(id));
+    const queryNode = (id: NodeId): Promise<unknown> =>
+      fetchNodeMap(deps, id, newestMap).then(
         (map) => maps.set(id, map),
-        (error: unknown) => silent.set(id, error),
+        (error: unknown) => errorByNode.set(id, error),
       );
-    await Promise.all(unasked.map(ask));
-    newest = [...maps.values()].sort((a, b) => b.epoch - a.epoch)[0] ?? newest;
-    if (unasked.length > 0) continue;
+    await Promise.all(unqueriedNodes.map(queryNode));
+    newestMap = [...maps.values()].sort((a, b) => b.epoch - a.epoch)[0] ?? newestMap;
+    if (unqueriedNodes.length > 0) continue;
     // Only the nodes in the newest map have to respond.
-    for (const id of nodeIds) if (silent.has(id)) throw silent.get(id);
+    for (const id of nodeIds) if (errorByNode.has(id)) throw errorByNode.get(id);
     if (nodeIds.length === 0)
       throw new RingraftError(
         'BAD_REQUEST',
         '--lost names every node, so there is nothing to recover from. Restore a backup into a new cluster',
       );
-    checkLevel(newest);
-    const behind = nodeIds.filter((id) => generationOf(maps.get(id) as ClusterMap) !== generationOf(newest));
-    if (behind.length > 0)
+    checkLevel(newestMap);
+    const laggingNodes = nodeIds.filter((id) => generationOf(maps.get(id) as ClusterMap) !== generationOf(newestMap));
+    if (laggingNodes.length > 0)
       throw new RingraftError(
         'BUSY',
-        `the previous recovery has not reached ${behind.join(', ')} yet. Run the command again shortly`,
+        `the previous recovery has not reached ${laggingNodes.join(', ')} yet. Run the command again shortly`,
       );
-    return { map: newest, nodeIds };
+    return { map: newestMap, nodeIds };
   }
 }
 
 /** Lists a node's replicas. With `attempt`, the node must have stayed frozen for that attempt. */
-export async function surveyNode(parts: SurveyParts, nodeId: NodeId, attempt?: string): Promise<Survivor> {
+export async function surveyNode(deps: SurveyDeps, nodeId: NodeId, attempt?: string): Promise<Survivor> {
   const replicas: SurveyedReplica[] = [];
   for (;;) {
     const from = (replicas.at(-1)?.shardId ?? -1) + 1;
     const request = { op: 'recovery', step: 'replicas', from, ...(attempt === undefined ? {} : { attempt }) } as const;
-    const answer = await askSurvivor(parts, nodeId, request);
-    if (!('replicas' in answer))
+    const response = await requestFromSurvivor(deps, nodeId, request);
+    if (!('replicas' in response))
       throw new RingraftError(
         'BAD_REQUEST',
         `invalid response from ${nodeId}: the list of replicas is missing. Check that kvctl and the node run the same release`,
       );
-    for (const replica of answer.replicas) replicas.push(replica);
-    if (!answer.more) return { nodeId, incarnation: answer.incarnation, replicas };
+    for (const replica of response.replicas) replicas.push(replica);
+    if (!response.more) return { nodeId, incarnation: response.incarnation, replicas };
   }
 }

@@ -1,4 +1,4 @@
 export { drawRing } from './draw.js';
-export { type Layout, layoutOfConfig, layoutOfMap } from './layout.js';
+export { layoutOfConfig, layoutOfMap, type RingLayout } from './layout.js';
 export { sharesOf } from './shares.js';
 export { spreadWarnings } from './spread-warnings.js';

@@ -1,10 +1,10 @@
 /** Which node holds which range of the ring, in a running cluster or according to a configuration. */
 import { highest, type NodeId } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
-import { equalArcs, type PlacedShard, type PlacementNode, place } from '../../protocol/ring/index.js';
+import { equalArcs, type PlacedShard, type PlacementNode, placeShards } from '../../protocol/ring/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 
-export type Layout = {
+export type RingLayout = {
   readonly cluster: string;
   readonly source: 'cluster' | 'configuration';
   readonly replication: number;
@@ -16,7 +16,7 @@ export type Layout = {
   readonly system: readonly NodeId[] | undefined;
 };
 
-export function layoutOfMap({ cluster, nodes, shards, system }: ClusterMap): Layout {
+export function layoutOfMap({ cluster, nodes, shards, system }: ClusterMap): RingLayout {
   return {
     leaving: new Map(shards.filter(({ leaving }) => leaving.length > 0).map(({ id, leaving }) => [id, leaving])),
     system: system.replicas.map(({ nodeId }) => nodeId),
@@ -37,9 +37,9 @@ export function layoutOfMap({ cluster, nodes, shards, system }: ClusterMap): Lay
 }
 
 /** The layout that a new cluster starts with. Call `initHash` first. */
-export function layoutOfConfig({ cluster, nodes, shards, replication }: ClusterConfig): Layout {
+export function layoutOfConfig({ cluster, nodes, shards, replication }: ClusterConfig): RingLayout {
   const arcs = equalArcs(shards);
-  const { replicas } = place(arcs, nodes, replication);
+  const { replicas } = placeShards(arcs, nodes, replication);
   return {
     leaving: new Map(),
     system: undefined,
@@ -47,6 +47,6 @@ export function layoutOfConfig({ cluster, nodes, shards, replication }: ClusterC
     source: 'configuration',
     replication,
     nodes,
-    shards: arcs.map((arc, at) => ({ ...arc, replicas: replicas[at] as readonly NodeId[] })),
+    shards: arcs.map((arc, index) => ({ ...arc, replicas: replicas[index] as readonly NodeId[] })),
   };
 }

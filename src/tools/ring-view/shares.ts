@@ -1,7 +1,7 @@
 /** Each node's share of the ring and of the replicas: its fair share by weight, and its actual share. */
 import type { NodeId } from '../../base/index.js';
 import { fairShares, pointCount, ringSize } from '../../protocol/ring/index.js';
-import type { Layout } from './layout.js';
+import type { RingLayout } from './layout.js';
 
 export type NodeShare = {
   readonly id: NodeId;
@@ -15,20 +15,20 @@ export type NodeShare = {
   readonly preferredLeaders: number;
 };
 
-export function sharesOf({ nodes, shards, replication }: Layout): readonly NodeShare[] {
-  const fair = fairShares(nodes, shards.length, replication);
+export function sharesOf({ nodes, shards, replication }: RingLayout): readonly NodeShare[] {
+  const fairReplicaCounts = fairShares(nodes, shards.length, replication);
   const replicas = shards.reduce((sum, shard) => sum + shard.replicas.length, 0);
-  const copies = ringSize * (replicas / Math.max(1, shards.length));
-  return nodes.map(({ id, zone, weight }, at) => {
-    const held = shards.filter((shard) => shard.replicas.includes(id));
+  const totalPositions = ringSize * (replicas / Math.max(1, shards.length));
+  return nodes.map(({ id, zone, weight }, index) => {
+    const nodeShards = shards.filter((shard) => shard.replicas.includes(id));
     return {
       id,
       zone,
       weight,
       virtualNodes: pointCount(weight),
-      wantedShare: shards.length === 0 ? 0 : (fair[at] as number) / (shards.length * replication),
-      heldShare: replicas === 0 ? 0 : held.reduce((sum, { start, end }) => sum + end - start, 0) / copies,
-      replicas: held.length,
+      wantedShare: shards.length === 0 ? 0 : (fairReplicaCounts[index] as number) / (shards.length * replication),
+      heldShare: replicas === 0 ? 0 : nodeShards.reduce((sum, { start, end }) => sum + end - start, 0) / totalPositions,
+      replicas: nodeShards.length,
       preferredLeaders: shards.filter((shard) => shard.replicas[0] === id).length,
     };
   });

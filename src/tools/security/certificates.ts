@@ -20,7 +20,7 @@ import {
   X509CertificateGenerator,
 } from '@peculiar/x509';
 
-export type Certified = { readonly certificatePem: string; readonly keyPem: string };
+export type CertificateWithKey = { readonly certificatePem: string; readonly keyPem: string };
 
 export const authorityYears = 10;
 export const serverYears = 2;
@@ -52,7 +52,7 @@ const keyPem = async (key: webcrypto.CryptoKey): Promise<string> =>
 
 const certificatePem = (certificate: X509Certificate): string => `${certificate.toString('pem')}\n`;
 
-export async function createAuthority(name: string, nowMs: number): Promise<Certified> {
+export async function createAuthority(name: string, nowMs: number): Promise<CertificateWithKey> {
   const keys = await newKeys();
   const certificate = await X509CertificateGenerator.createSelfSigned({
     serialNumber: newSerialNumber(),
@@ -70,7 +70,11 @@ export async function createAuthority(name: string, nowMs: number): Promise<Cert
 }
 
 /** Issues a certificate that is valid for all `hosts`, which are DNS names or IP addresses. */
-export async function certifyServer(authority: Certified, hosts: readonly string[], nowMs: number): Promise<Certified> {
+export async function issueServerCertificate(
+  authority: CertificateWithKey,
+  hosts: readonly string[],
+  nowMs: number,
+): Promise<CertificateWithKey> {
   const issuer = new X509Certificate(authority.certificatePem);
   const issuerKey = PemConverter.decodeFirst(authority.keyPem);
   const keys = await newKeys();

@@ -58,7 +58,7 @@ export type SecureUser = {
   readonly subscribe: readonly string[];
 };
 
-export type Secured = {
+export type SecuredDirectory = {
   readonly directory: string;
   readonly state: SecurityState;
   readonly files: readonly string[];
@@ -68,14 +68,15 @@ export type Secured = {
 };
 
 /** Every certificate includes these hosts, so that clients on the server's machine can connect. */
-const ownHosts = ['127.0.0.1', 'localhost'];
+const loopbackHosts = ['127.0.0.1', 'localhost'];
 
-const isOwn = (host: string): boolean => host === 'localhost' || host === '::1' || /^127\./.test(host);
+const isLoopbackHost = (host: string): boolean => host === 'localhost' || host === '::1' || /^127\./.test(host);
 
-const listenOn = ({ hosts, port }: SecurityState): string => `${hosts.every(isOwn) ? '127.0.0.1' : '0.0.0.0'}:${port}`;
+const listenAddressOf = ({ hosts, port }: SecurityState): string =>
+  `${hosts.every(isLoopbackHost) ? '127.0.0.1' : '0.0.0.0'}:${port}`;
 
 export const serverUrls = ({ hosts, port }: SecurityState): readonly string[] =>
-  (hosts.length === 0 ? ownHosts.slice(0, 1) : hosts).map(
+  (hosts.length === 0 ? loopbackHosts.slice(0, 1) : hosts).map(
     (host) => `tls://${isIP(host) === 6 ? `[${host}]` : host}:${port}`,
   );
 
@@ -91,47 +92,47 @@ export async function createSecureDirectory(
   state: SecurityState,
   clusterConfig: object,
   { nowMs, force }: { readonly nowMs: number; readonly force: boolean },
-): Promise<Secured> {
+): Promise<SecuredDirectory> {
   const files = new SecureFiles(directory);
   const isSecured = files.has(stateFile);
   if (!force && !files.isEmpty()) {
-    const keep = 'Change it with --add-app, --remove-app, --rotate-key or --renew-certificate';
+    const changeAdvice = 'Change it with --add-app, --remove-app, --rotate-key or --renew-certificate';
     const hint = isSecured
-      ? `${keep}, or replace all keys with --force`
+      ? `${changeAdvice}, or replace all keys with --force`
       : 'Choose another directory, or use --force to write into it';
     throw new RingraftError('CONFLICT', `${directory} ${isSecured ? 'is already secured' : 'is not empty'}. ${hint}`);
   }
   files.makeDirectory();
-  if (force) forgetApplications(files);
+  if (force) removeApplicationFiles(files);
   const { createAuthority } = await import('./certificates.js');
   const authority = await createAuthority(`Ringraft ${state.cluster}`, nowMs);
   files.write(fileNames.authority, authority.certificatePem);
   files.writeSecret(fileNames.authorityKey, authority.keyPem);
   await writeCertificate(files, state, nowMs);
   for (const user of usersOf(state)) writeSeed(files, user);
-  return { ...finish(files, state, clusterConfig, ''), needsRestart: isSecured };
+  return { ...writeConfigFiles(files, state, clusterConfig, ''), needsRestart: isSecured };
 }
 
 /** Removes the application files of a directory that is being replaced, since their keys will no longer work. */
-function forgetApplications(files: SecureFiles): void {
-  let before: SecurityState;
+function removeApplicationFiles(files: SecureFiles): void {
+  let previousState: SecurityState;
   try {
-    before = readSecurityState(files.directory);
+    previousState = readSecurityState(files.directory);
   } catch {
     return;
   }
-  for (const { name } of before.applications) forgetUser(files, applicationUser(name));
+  for (const { name } of previousState.applications) removeUserFiles(files, applicationUser(name));
 }
 
-function forgetUser(files: SecureFiles, user: UserName): void {
+function removeUserFiles(files: SecureFiles, user: UserName): void {
   files.remove(seedFileOf(user));
   files.remove(configFileOf(user));
 }
 
 async function writeCertificate(files: SecureFiles, { hosts }: SecurityState, nowMs: number): Promise<void> {
   const authority = { certificatePem: files.read(fileNames.authority), keyPem: files.read(fileNames.authorityKey) };
-  const { certifyServer } = await import('./certificates.js');
-  const certificate = await certifyServer(authority, [...new Set([...hosts, ...ownHosts])], nowMs);
+  const { issueServerCertificate } = await import('./certificates.js');
+  const certificate = await issueServerCertificate(authority, [...new Set([...hosts, ...loopbackHosts])], nowMs);
   files.write(fileNames.certificate, certificate.certificatePem);
   files.writeSecret(fileNames.certificateKey, certificate.keyPem);
 }
@@ -139,34 +140,39 @@ async function writeCertificate(files: SecureFiles, { hosts }: SecurityState, no
 const writeSeed = (files: SecureFiles, user: UserName): void => files.writeSecret(seedFileOf(user), `${newSeed()}\n`);
 
 /** Throws CONFIG if the directory is not a secured one, and NOT_FOUND for an unknown user. */
-export async function changeSecureDirectory(directory: string, change: SecureChange, nowMs: number): Promise<Secured> {
+export async function changeSecureDirectory(
+  directory: string,
+  change: SecureChange,
+  nowMs: number,
+): Promise<SecuredDirectory> {
   const files = new SecureFiles(directory);
-  const before = readSecurityState(directory);
-  const wanted = { ...changed(before, change), hosts: change.hosts ?? before.hosts };
+  const previousState = readSecurityState(directory);
+  const desiredState = { ...applyChange(previousState, change), hosts: change.hosts ?? previousState.hosts };
   const serverText = files.has(fileNames.server) ? files.read(fileNames.server) : '';
-  const opensLeafPort = before.leafPort !== undefined && leafPortIn(serverText) === undefined;
-  const hasMoved = listenOn(before) !== listenOn(wanted) || opensLeafPort;
-  const state = hasMoved ? { ...wanted, addressChangedMs: nowMs } : wanted;
+  const opensLeafPort = previousState.leafPort !== undefined && leafPortIn(serverText) === undefined;
+  const hasAddressChanged = listenAddressOf(previousState) !== listenAddressOf(desiredState) || opensLeafPort;
+  const state = hasAddressChanged ? { ...desiredState, addressChangedMs: nowMs } : desiredState;
   const clusterConfig = JSON.parse(files.read(fileNames.nodes)) as object;
-  const known = usersOf(before);
-  const missing = change.rotate.find((user) => !usersOf(state).includes(user));
-  if (missing !== undefined) throw noSuchUser(directory, missing);
+  const previousUsers = usersOf(previousState);
+  const unknownName = change.rotate.find((user) => !usersOf(state).includes(user));
+  if (unknownName !== undefined) throw noSuchUser(directory, unknownName);
   files.makeDirectory();
   if (change.renewCertificate || change.hosts !== undefined) await writeCertificate(files, state, nowMs);
-  for (const user of usersOf(state)) if (!known.includes(user) || change.rotate.includes(user)) writeSeed(files, user);
-  const secured = finish(files, state, clusterConfig, serverText);
-  for (const user of known) if (!usersOf(state).includes(user)) forgetUser(files, user);
-  return { ...secured, needsRestart: hasMoved };
+  for (const user of usersOf(state))
+    if (!previousUsers.includes(user) || change.rotate.includes(user)) writeSeed(files, user);
+  const result = writeConfigFiles(files, state, clusterConfig, serverText);
+  for (const user of previousUsers) if (!usersOf(state).includes(user)) removeUserFiles(files, user);
+  return { ...result, needsRestart: hasAddressChanged };
 }
 
 const noSuchUser = (directory: string, user: string): RingraftError =>
   new RingraftError('NOT_FOUND', `${directory} has no login ${user}`);
 
-function changed(state: SecurityState, { add, remove }: SecureChange): SecurityState {
-  const missing = remove.find((name) => !state.applications.some((application) => application.name === name));
-  if (missing !== undefined) throw noSuchUser('the directory', applicationUser(missing));
-  const gone = new Set([...remove, ...add.map(({ name }) => name)]);
-  return { ...state, applications: [...state.applications.filter(({ name }) => !gone.has(name)), ...add] };
+function applyChange(state: SecurityState, { add, remove }: SecureChange): SecurityState {
+  const unknownName = remove.find((name) => !state.applications.some((application) => application.name === name));
+  if (unknownName !== undefined) throw noSuchUser('the directory', applicationUser(unknownName));
+  const droppedNames = new Set([...remove, ...add.map(({ name }) => name)]);
+  return { ...state, applications: [...state.applications.filter(({ name }) => !droppedNames.has(name)), ...add] };
 }
 
 type NodeSettings = JetStreamSubjects & { readonly jetstreamLeafServers?: unknown };
@@ -175,27 +181,32 @@ type NodeSettings = JetStreamSubjects & { readonly jetstreamLeafServers?: unknow
  * Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. `serverText` is
  * the server's configuration so far.
  */
-function finish(
+function writeConfigFiles(
   files: SecureFiles,
   state: SecurityState,
-  given: NodeSettings,
+  nodeSettings: NodeSettings,
   serverText: string,
-): Omit<Secured, 'needsRestart'> {
+): Omit<SecuredDirectory, 'needsRestart'> {
   const { leafPort } = state;
   const existingPort = leafPortIn(serverText);
   // An existing port keeps its settings, because nats-server refuses a reload that changes them.
-  const leafSettings = existingPort ?? { refusesAnonymous: true, hasDefaultDomain: given.jetstreamDefault === true };
+  const leafSettings = existingPort ?? {
+    refusesAnonymous: true,
+    hasDefaultDomain: nodeSettings.jetstreamDefault === true,
+  };
   // A setting that the operator has removed stays out, because release 0.3 refuses it without JetStream.
-  const wantsLeaf = existingPort === undefined || given.jetstreamLeafServers !== undefined || servesJetStream(given);
+  const wantsLeaf =
+    existingPort === undefined || nodeSettings.jetstreamLeafServers !== undefined || servesJetStream(nodeSettings);
   const jetstreamLeafServers =
-    leafPort !== undefined && wantsLeaf ? serverUrls({ ...state, port: leafPort }) : given.jetstreamLeafServers;
-  const clusterConfig = { ...given, jetstreamLeafServers };
+    leafPort !== undefined && wantsLeaf ? serverUrls({ ...state, port: leafPort }) : nodeSettings.jetstreamLeafServers;
+  const clusterConfig = { ...nodeSettings, jetstreamLeafServers };
   const users = serverUsers(files, state, clusterConfig);
   files.write(
     fileNames.server,
     serverConfigText({
-      listen: listenOn(state),
-      leaf: leafPort === undefined ? undefined : { ...leafSettings, listen: listenOn({ ...state, port: leafPort }) },
+      listen: listenAddressOf(state),
+      leaf:
+        leafPort === undefined ? undefined : { ...leafSettings, listen: listenAddressOf({ ...state, port: leafPort }) },
       hasLeafPort: leafPort !== undefined || jetstreamLeafServers !== undefined,
       certFile: files.pathOf(fileNames.certificate),
       keyFile: files.pathOf(fileNames.certificateKey),
@@ -205,7 +216,7 @@ function finish(
   );
   for (const { name } of users) writeClientConfig(files, state, clusterConfig, name);
   files.write(stateFile, stateText(state));
-  const told = users.map(({ name, publicKey, permissions }) => ({
+  const userSummaries = users.map(({ name, publicKey, permissions }) => ({
     name,
     publicKey,
     seedFile: seedFileOf(name),
@@ -213,10 +224,10 @@ function finish(
     inboxPrefix: inboxPrefixOf(name),
     ...permissions,
   }));
-  return { directory: files.directory, state, files: files.written, users: told };
+  return { directory: files.directory, state, files: files.writtenFiles, users: userSummaries };
 }
 
-type UserRights = { readonly name: UserName; readonly permissions: Permissions };
+type UserPermissions = { readonly name: UserName; readonly permissions: Permissions };
 
 /** Reads the JetStream settings from the nodes' configuration, which the operator may have edited. */
 export function jetStreamSubjectsIn(files: SecureFiles): JetStreamSubjects {
@@ -234,7 +245,7 @@ export function jetStreamSubjectsIn(files: SecureFiles): JetStreamSubjects {
 export function permissionsOf(
   state: SecurityState,
   { jetstreamDomain, jetstreamDefault }: JetStreamSubjects,
-): readonly UserRights[] {
+): readonly UserPermissions[] {
   const roots = { ...state, jetstreamDomain, jetstreamDefault };
   return [
     { name: 'node', permissions: nodePermissions(roots) },
@@ -255,20 +266,22 @@ const serverUsers = (files: SecureFiles, state: SecurityState, subjects: JetStre
 
 /** Writes only the settings that the user needs. An application gets just those for finding the cluster. */
 function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConfig: object, user: UserName): void {
-  const { dataDirectory, jetstreamLeafServers, ...shared } = clusterConfig as Readonly<Record<string, unknown>>;
-  const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = shared;
+  const { dataDirectory, jetstreamLeafServers, ...sharedSettings } = clusterConfig as Readonly<Record<string, unknown>>;
+  const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = sharedSettings;
   const nats = {
     servers: serverUrls(state),
     nkeySeedFile: seedFileOf(user),
     inboxPrefix: inboxPrefixOf(user),
     tls: { caFile: fileNames.authority },
   };
-  const told = { node: { ...shared, dataDirectory, jetstreamLeafServers }, admin: shared }[user as string] ?? {
+  const userSettings = { node: { ...sharedSettings, dataDirectory, jetstreamLeafServers }, admin: sharedSettings }[
+    user as string
+  ] ?? {
     cluster,
     subjectPrefix,
     jetstreamDomain,
     nodes,
     replication,
   };
-  files.write(configFileOf(user), `${JSON.stringify({ ...told, nats }, null, 2)}\n`);
+  files.write(configFileOf(user), `${JSON.stringify({ ...userSettings, nats }, null, 2)}\n`);
 }

@@ -15,20 +15,20 @@ import {
 import { join } from 'node:path';
 import { gitIgnoreFile, keepOutOfGit, messageOf, RingraftError } from '../../base/index.js';
 
-const openMode = 0o644;
+const publicMode = 0o644;
 const secretMode = 0o600;
 const directoryMode = 0o700;
 /** The private keys, and the data of nodes that are started with the directory's configuration. */
 const privateEntries = ['/*.nk', '/*-key.pem', '/.ringraft/'];
 
 export class SecureFiles {
-  private readonly names: string[] = [];
+  private readonly writtenNames: string[] = [];
 
   constructor(readonly directory: string) {}
 
   /** The names of the files written so far, in order. */
-  get written(): readonly string[] {
-    return this.names;
+  get writtenFiles(): readonly string[] {
+    return this.writtenNames;
   }
 
   pathOf(name: string): string {
@@ -63,7 +63,7 @@ export class SecureFiles {
   }
 
   write(name: string, text: string): void {
-    this.replace(name, text, openMode);
+    this.replace(name, text, publicMode);
   }
 
   writeSecret(name: string, text: string): void {
@@ -80,28 +80,28 @@ export class SecureFiles {
    */
   rewrite(name: string, text: string): void {
     const path = realpathSync(this.pathOf(name));
-    const temporary = `${path}.new`;
+    const tempPath = `${path}.new`;
     const { mode, uid, gid } = statSync(path);
-    rmSync(temporary, { force: true });
+    rmSync(tempPath, { force: true });
     try {
-      writeFileSync(temporary, text, { mode: secretMode, flag: 'wx' });
-      const own = statSync(temporary);
-      if (own.uid !== uid || own.gid !== gid) chownSync(temporary, uid, gid);
-      chmodSync(temporary, mode & 0o7777);
-      renameSync(temporary, path);
+      writeFileSync(tempPath, text, { mode: secretMode, flag: 'wx' });
+      const tempStats = statSync(tempPath);
+      if (tempStats.uid !== uid || tempStats.gid !== gid) chownSync(tempPath, uid, gid);
+      chmodSync(tempPath, mode & 0o7777);
+      renameSync(tempPath, path);
     } catch (error) {
-      rmSync(temporary, { force: true });
+      rmSync(tempPath, { force: true });
       throw error;
     }
-    this.names.push(name);
+    this.writtenNames.push(name);
   }
 
   private replace(name: string, text: string, mode: number): void {
     const path = this.pathOf(name);
-    const temporary = `${path}.new`;
-    rmSync(temporary, { force: true });
-    writeFileSync(temporary, text, { mode, flag: 'wx' });
-    renameSync(temporary, path);
-    this.names.push(name);
+    const tempPath = `${path}.new`;
+    rmSync(tempPath, { force: true });
+    writeFileSync(tempPath, text, { mode, flag: 'wx' });
+    renameSync(tempPath, path);
+    this.writtenNames.push(name);
   }
 }

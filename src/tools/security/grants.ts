@@ -1,6 +1,6 @@
 /** The grants of an application: access to whole buckets, or to the keys of a bucket that begin with certain tokens. */
 import { RingraftError } from '../../base/index.js';
-import { bucketNamePattern, bucketNameWords } from '../../protocol/wire/index.js';
+import { bucketNamePattern, bucketNameRule } from '../../protocol/wire/index.js';
 
 export type Grant = {
   readonly bucket: string;
@@ -10,28 +10,29 @@ export type Grant = {
 
 export type Application = { readonly name: string; readonly grants: readonly Grant[] };
 
-const nameRule = /^[a-z0-9][a-z0-9_-]{0,62}$/;
+const namePattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 /** Printable ASCII, except NATS wildcards and characters with a meaning on the command line. */
-const keyTokenRule = /^[!#-)+\--9;-=?-[\]-~]+$/;
-const inWords = 'at most 63 lower-case letters, digits, - and _, beginning with a letter or digit';
+const keyTokenPattern = /^[!#-)+\--9;-=?-[\]-~]+$/;
+const nameRuleText = 'at most 63 lower-case letters, digits, - and _, beginning with a letter or digit';
 
-const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-export function parseName(text: string, what: string): string {
-  if (nameRule.test(text)) return text;
-  throw wrong(`invalid name ${JSON.stringify(text)} for ${what}: use ${inWords}`);
+export function parseName(text: string, purpose: string): string {
+  if (namePattern.test(text)) return text;
+  throw badRequest(`invalid name ${JSON.stringify(text)} for ${purpose}: use ${nameRuleText}`);
 }
 
 /** Parses a grant such as `orders` or `orders.web.>`. */
 export function parseGrant(text: string): Grant {
-  const [bucket = '', ...rest] = text.split('.');
+  const [bucket = '', ...tokens] = text.split('.');
   if (!bucketNamePattern.test(bucket))
-    throw wrong(`invalid bucket name ${JSON.stringify(bucket)} (${bucketNameWords})`);
-  if (rest.length === 0) return { bucket, keyTokens: undefined };
-  const keyTokens = rest.slice(0, -1);
-  const isPrefix = rest.at(-1) === '>' && keyTokens.length > 0 && keyTokens.every((token) => keyTokenRule.test(token));
+    throw badRequest(`invalid bucket name ${JSON.stringify(bucket)} (${bucketNameRule})`);
+  if (tokens.length === 0) return { bucket, keyTokens: undefined };
+  const keyTokens = tokens.slice(0, -1);
+  const isPrefix =
+    tokens.at(-1) === '>' && keyTokens.length > 0 && keyTokens.every((token) => keyTokenPattern.test(token));
   if (isPrefix) return { bucket, keyTokens };
-  throw wrong(
+  throw badRequest(
     `invalid grant ${JSON.stringify(text)}: use BUCKET, or BUCKET.PREFIX.> for the keys that begin with "PREFIX."`,
   );
 }
@@ -45,14 +46,16 @@ export function parseApplications(items: readonly string[]): readonly Applicatio
   for (const item of items) {
     const colon = item.indexOf(':');
     if (colon >= 0) applications.push({ name: parseName(item.slice(0, colon), 'an application'), grants: [] });
-    const last = applications.at(-1);
-    if (last === undefined)
-      throw wrong(`the application's name is missing in ${JSON.stringify(item)}: use NAME:BUCKET`);
-    last.grants.push(parseGrant(item.slice(colon + 1)));
+    const currentApplication = applications.at(-1);
+    if (currentApplication === undefined)
+      throw badRequest(`the application's name is missing in ${JSON.stringify(item)}: use NAME:BUCKET`);
+    currentApplication.grants.push(parseGrant(item.slice(colon + 1)));
   }
   const names = applications.map(({ name }) => name);
-  const twice = names.find((name, at) => names.indexOf(name) < at);
-  if (twice !== undefined)
-    throw wrong(`the application ${twice} is named twice. List all its buckets at once, as ${twice}:BUCKET,BUCKET`);
+  const duplicateName = names.find((name, index) => names.indexOf(name) < index);
+  if (duplicateName !== undefined)
+    throw badRequest(
+      `the application ${duplicateName} is named twice. List all its buckets at once, as ${duplicateName}:BUCKET,BUCKET`,
+    );
   return applications;
 }

@@ -4,11 +4,11 @@ export {
   createSecureDirectory,
   fileNames,
   type SecureChange,
-  type Secured,
+  type SecuredDirectory,
 } from './directory.js';
 export { type Application, grantText, parseApplications, parseGrant, parseName } from './grants.js';
 export { leafBlockAt } from './nats-config.js';
 export { applicationUser, bucketOperations, isScopeSubject, type UserName } from './permissions.js';
-export { type Refreshed, type RefreshedUser, refreshSecureDirectory } from './refresh.js';
+export { type RefreshedUser, type RefreshResult, refreshSecureDirectory } from './refresh.js';
 export type { SecurityState } from './state.js';
 export { maxBucketsPerTransaction } from './transaction-grants.js';

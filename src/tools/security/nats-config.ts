@@ -1,5 +1,5 @@
 /** Generates a nats-server configuration with TLS and one account, whose users authenticate with nkeys. Pure. */
-import { payloadSetting, pingSettings } from '../../base/index.js';
+import { maxPayloadConfig, pingConfig } from '../../base/index.js';
 import { defaultDomainSetting } from '../../protocol/wire/index.js';
 import type { Permissions, UserName } from './permissions.js';
 
@@ -34,7 +34,7 @@ const tlsTimeoutSeconds = 5;
 
 const quoted = (text: string): string => `"${text.replaceAll(/["\\]/g, '\\$&')}"`;
 
-const list = (subjects: readonly string[]): string =>
+const subjectListText = (subjects: readonly string[]): string =>
   ['[', ...subjects.map((subject) => `          ${quoted(subject)}`), '        ]'].join('\n');
 
 /** Only nodes may connect as leaf nodes, because some nats-servers do not check what a leaf node publishes. */
@@ -44,8 +44,8 @@ const userText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boo
     {
       nkey: ${publicKey}${hasLeafPort && name !== 'node' ? clientsOnly : ''}
       permissions: {
-        publish: ${list(permissions.publish)}
-        subscribe: ${list(permissions.subscribe)}
+        publish: ${subjectListText(permissions.publish)}
+        subscribe: ${subjectListText(permissions.subscribe)}
       }
     }`;
 
@@ -78,8 +78,8 @@ export const serverConfigText = (config: ServerConfig): string =>
 # that includes this one, after its include line.
 listen: ${quoted(config.listen)}
 
-${payloadSetting}
-${pingSettings}
+${maxPayloadConfig}
+${pingConfig}
 ${tlsText(config)}
 ${leafText(config)}
 # All users share one account: an import from another would lose the "no responders" answer.
@@ -92,12 +92,12 @@ ${config.users.map((user) => userText(user, config.hasLeafPort === true)).join('
 }
 `;
 
-const leafBlock = /^leafnodes \{\n {2}listen: "[^"]*"(.*?^\}\n)/ms;
+const leafBlockPattern = /^leafnodes \{\n {2}listen: "[^"]*"(.*?^\}\n)/ms;
 
 /** Returns the generated `leafnodes` block of a configuration with another address, or undefined if it has none. */
 export function leafBlockAt(configText: string, listen: string): string | undefined {
-  const rest = leafBlock.exec(configText)?.[1];
-  return rest && `leafnodes {\n  listen: ${quoted(listen)}${rest}`;
+  const blockBody = leafBlockPattern.exec(configText)?.[1];
+  return blockBody && `leafnodes {\n  listen: ${quoted(listen)}${blockBody}`;
 }
 
 /** What an existing configuration says of its leafnode port. */

@@ -11,7 +11,7 @@
  */
 import { type JetStreamSubjects, jetStreamSubjects } from '../../protocol/config/index.js';
 import { operationNames } from '../../protocol/operations/index.js';
-import { scopeMark, scopeText, type TransactionScope } from '../../protocol/wire/index.js';
+import { formatScope, scopeSeparator, type TransactionScope } from '../../protocol/wire/index.js';
 import type { Application, Grant } from './grants.js';
 import { transactionScopes } from './transaction-grants.js';
 
@@ -24,7 +24,7 @@ export type SubjectRoots = JetStreamSubjects & {
   readonly subjectPrefix: string;
 };
 
-const inboxes = '_INBOX';
+const inboxRoot = '_INBOX';
 
 /**
  * Operations with the key in the subject. `scan`, `count`, `find`, `watch`, `watch-at` and `txn` reach only keys that
@@ -47,24 +47,24 @@ export const applicationUser = (name: string): UserName => `app-${name}`;
 
 /** All inboxes share their first token, so that one permission lets nodes reply to all of them. */
 export const inboxPrefixOf = (user: UserName): string =>
-  user.startsWith('app-') ? `${inboxes}.app.${user.slice('app-'.length)}` : `${inboxes}.${user}`;
+  user.startsWith('app-') ? `${inboxRoot}.app.${user.slice('app-'.length)}` : `${inboxRoot}.${user}`;
 
 /**
  * The subject root for change announcements. Only nodes publish there; a user may subscribe for the buckets that it can
  * access.
  */
-const announcements = (subjectPrefix: string): string => `${subjectPrefix}-changed`;
+const announcementRoot = (subjectPrefix: string): string => `${subjectPrefix}-changed`;
 
 const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
 
-const domainSubjects = (roots: SubjectRoots, rests: readonly string[]): readonly string[] =>
-  rests.flatMap((rest) => jetStreamSubjects(roots, rest));
+const domainSubjects = (roots: SubjectRoots, suffixes: readonly string[]): readonly string[] =>
+  suffixes.flatMap((suffix) => jetStreamSubjects(roots, suffix));
 
 export const nodePermissions = (roots: SubjectRoots): Permissions => ({
   publish: [
     `_kv.${roots.cluster}.>`,
-    `${inboxes}.>`,
-    `${announcements(roots.subjectPrefix)}.>`,
+    `${inboxRoot}.>`,
+    `${announcementRoot(roots.subjectPrefix)}.>`,
     // A node asks whether something else answers the default subjects.
     ...jetStreamSubjects({ jetstreamDefault: roots.jetstreamDefault }, 'INFO'),
   ],
@@ -80,12 +80,12 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
 /** The subjects that `kvctl` and the direct client need. Traffic between nodes is excluded. */
 export const adminPermissions = (roots: SubjectRoots): Permissions => ({
   publish: [
-    ...['map', 'manager', 'node.*', 'scan.*', 'admin.*'].map((rest) => `_kv.${roots.cluster}.${rest}`),
+    ...['map', 'manager', 'node.*', 'scan.*', 'admin.*'].map((suffix) => `_kv.${roots.cluster}.${suffix}`),
     `${roots.subjectPrefix}.>`,
     '$SRV.>',
     ...domainSubjects(roots, ['>']),
   ],
-  subscribe: [ownInbox('admin'), `${announcements(roots.subjectPrefix)}.>`],
+  subscribe: [ownInbox('admin'), `${announcementRoot(roots.subjectPrefix)}.>`],
 });
 
 const withAllBelow = (subject: string): readonly string[] => [subject, `${subject}.>`];
@@ -106,11 +106,11 @@ function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): rea
 }
 
 const scopeSubject = (scope: TransactionScope, subjectPrefix: string): string =>
-  `${subjectPrefix}.txn.${scopeText(scope)}`;
+  `${subjectPrefix}.txn.${formatScope(scope)}`;
 
 /** Whether a permission is for transactions over several buckets. */
 export const isScopeSubject = (subject: string, subjectPrefix: string): boolean =>
-  subject.startsWith(`${subjectPrefix}.txn.${scopeMark}.`);
+  subject.startsWith(`${subjectPrefix}.txn.${scopeSeparator}.`);
 
 /**
  * The JetStream API subjects for a grant, relative to the domain's prefix. A bucket is a stream. A grant that is
@@ -119,7 +119,7 @@ export const isScopeSubject = (subject: string, subjectPrefix: string): boolean 
 function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
   const stream = `KV_${bucket}`;
   // These name no key. A pull consumer delivers only to the inboxes of the user that created it.
-  const ofConsumers = ['INFO', 'DELETE', 'FLOW', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
+  const consumerSubjects = ['INFO', 'DELETE', 'FLOW', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
   if (keyTokens === undefined) {
     return [
       'INFO',
@@ -130,7 +130,7 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
       // that names the alternative. If NATS denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`CONSUMER.CREATE.${stream}`),
-      ...ofConsumers,
+      ...consumerSubjects,
     ];
   }
   const keys = ['$KV', bucket, ...keyTokens, '>'].join('.');
@@ -140,30 +140,32 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
     `DIRECT.GET.${stream}.${keys}`,
     keys,
     `CONSUMER.CREATE.${stream}.*.${keys}`,
-    ...ofConsumers,
+    ...consumerSubjects,
   ];
 }
 
-function announcedTo({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {
-  const place = `${announcements(subjectPrefix)}.${bucket}`;
+function announcementSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {
+  const bucketSubject = `${announcementRoot(subjectPrefix)}.${bucket}`;
   // A key that cannot be a subject is announced on the bucket's own subject. That may be any key, so it needs a grant
   // of the whole bucket.
-  return keyTokens === undefined ? withAllBelow(place) : keyPatterns(keyTokens).map((keys) => `${place}.${keys}`);
+  return keyTokens === undefined
+    ? withAllBelow(bucketSubject)
+    : keyPatterns(keyTokens).map((keys) => `${bucketSubject}.${keys}`);
 }
 
 /** Service discovery excludes STATS: an endpoint's last error may mention another application's bucket. */
-const discovery = ['PING', 'INFO'].flatMap((verb) => withAllBelow(`$SRV.${verb}`));
+const discoverySubjects = ['PING', 'INFO'].flatMap((verb) => withAllBelow(`$SRV.${verb}`));
 
 export const applicationPermissions = ({ name, grants }: Application, roots: SubjectRoots): Permissions => ({
   publish: [
     ...new Set(grants.flatMap((grant) => grantSubjects(grant, roots.subjectPrefix))),
     ...transactionScopes(grants).map((scope) => scopeSubject(scope, roots.subjectPrefix)),
-    ...discovery,
+    ...discoverySubjects,
     ...new Set(grants.flatMap((grant) => domainSubjects(roots, grantInDomain(grant)))),
   ],
   subscribe: [
     ownInbox(applicationUser(name)),
-    ...new Set(grants.flatMap((grant) => announcedTo(grant, roots.subjectPrefix))),
+    ...new Set(grants.flatMap((grant) => announcementSubjects(grant, roots.subjectPrefix))),
   ],
 });
 
@@ -178,7 +180,11 @@ export const bucketOfDomainWildcard = (subject: string): string | undefined =>
  * Whether the subject is an obsolete publish permission of this application from release 0.1 or 0.2, with a wildcard in
  * place of the verb.
  */
-export const isRetired = (subject: string, { grants }: Application, { subjectPrefix }: SubjectRoots): boolean =>
+export const isObsoletePermission = (
+  subject: string,
+  { grants }: Application,
+  { subjectPrefix }: SubjectRoots,
+): boolean =>
   grants.some(
     ({ bucket, keyTokens }) =>
       keyTokens === undefined &&

@@ -17,7 +17,7 @@ import {
   applicationUser,
   bucketOfDomainWildcard,
   inboxPrefixOf,
-  isRetired,
+  isObsoletePermission,
   isScopeSubject,
   type Permissions,
   type UserName,
@@ -34,7 +34,7 @@ export type RefreshedUser = {
   readonly problem: string | undefined;
 };
 
-export type Refreshed = {
+export type RefreshResult = {
   readonly directory: string;
   readonly state: SecurityState;
   /** The files that were written: none, or nats-server.conf. */
@@ -44,12 +44,12 @@ export type Refreshed = {
   readonly unsafeSubjects: readonly string[];
 };
 
-/** `text` replaces the characters from `at` to before `to`; without `to` it is inserted. */
-type Edit = { readonly at: number; readonly to?: number; readonly text: string };
+/** `text` replaces the characters from `offset` to before `to`; without `to` it is inserted. */
+type Edit = { readonly offset: number; readonly to?: number; readonly text: string };
 type Direction = keyof Permissions;
 
 /** The aliases that nats-server accepts for these fields (see its server/opts.go). */
-const names = {
+const fieldAliases = {
   permissions: ['permissions', 'permission', 'authorization'],
   publish: ['publish', 'pub', 'import'],
   subscribe: ['subscribe', 'sub', 'export'],
@@ -58,11 +58,11 @@ const names = {
 const quoted = (subject: string): string => JSON.stringify(subject);
 
 /** Returns a user's allow list for one direction, or undefined if it has none and is unrestricted. */
-function allowedTo(user: ConfigMap, direction: Direction): ConfigValue | undefined {
-  const permissions = entryOf(user, ...names.permissions);
+function allowListOf(user: ConfigMap, direction: Direction): ConfigValue | undefined {
+  const permissions = entryOf(user, ...fieldAliases.permissions);
   if (permissions?.type !== 'map') return permissions;
-  const given = entryOf(permissions, ...names[direction]);
-  return given?.type === 'map' ? entryOf(given, 'allow') : given;
+  const rule = entryOf(permissions, ...fieldAliases[direction]);
+  return rule?.type === 'map' ? entryOf(rule, 'allow') : rule;
 }
 
 const textsIn = (value: ConfigValue | undefined): readonly string[] => {
@@ -82,62 +82,72 @@ function userIn(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMa
     return maps.find((map) => textsIn(entryOf(map, 'nkey')).includes(publicKey));
   }
   const inbox = `${inboxPrefixOf(name)}.>`;
-  const listeners = maps.filter((map) => textsIn(allowedTo(map, 'subscribe')).includes(inbox));
-  return listeners.length === 1 ? listeners[0] : undefined;
+  const inboxSubscribers = maps.filter((map) => textsIn(allowListOf(map, 'subscribe')).includes(inbox));
+  return inboxSubscribers.length === 1 ? inboxSubscribers[0] : undefined;
 }
 
 /** Appends subjects in the style of the list: one per line if its closing bracket is on a line of its own. */
 function insertionInto(source: string, list: ConfigValue, subjects: readonly string[]): readonly Edit[] {
   if (list.type === 'text') {
-    const more = subjects.map((subject) => `, ${quoted(subject)}`).join('');
+    const appendedText = subjects.map((subject) => `, ${quoted(subject)}`).join('');
     return [
-      { at: list.from, text: '[' },
-      { at: list.to, text: `${more}]` },
+      { offset: list.from, text: '[' },
+      { offset: list.to, text: `${appendedText}]` },
     ];
   }
   const end = list.to - 1;
   const lineStart = source.lastIndexOf('\n', end - 1) + 1;
-  const before = source.slice(lineStart, end);
-  if (lineStart > list.from && before.trim() === '') {
-    const indent = `${before}  `;
-    return [{ at: lineStart, text: subjects.map((subject) => `${indent}${quoted(subject)}\n`).join('') }];
+  const linePrefix = source.slice(lineStart, end);
+  if (lineStart > list.from && linePrefix.trim() === '') {
+    const indent = `${linePrefix}  `;
+    return [{ offset: lineStart, text: subjects.map((subject) => `${indent}${quoted(subject)}\n`).join('') }];
   }
-  const isFollowing = !/[[,]\s*$/.test(before);
-  return [{ at: end, text: `${isFollowing ? ', ' : ''}${subjects.map(quoted).join(', ')}` }];
+  const needsSeparator = !/[[,]\s*$/.test(linePrefix);
+  return [{ offset: end, text: `${needsSeparator ? ', ' : ''}${subjects.map(quoted).join(', ')}` }];
 }
 
 /** Removes an item of a list with its separator, or its whole line if nothing else is on it. */
 function removalOf(source: string, { from, to }: ConfigValue): Edit {
   const lineStart = source.lastIndexOf('\n', from) + 1;
-  const [after = '', lineEnd] = /^[ \t]*,?[ \t]*(\r?\n)?/.exec(source.slice(to)) ?? [];
-  const isAlone = lineEnd !== undefined && source.slice(lineStart, from).trim() === '';
-  if (isAlone) return { at: lineStart, to: to + after.length, text: '' };
-  return { at: from, to: to + after.length, text: lineEnd ?? '' };
+  const [trailingText = '', lineEnd] = /^[ \t]*,?[ \t]*(\r?\n)?/.exec(source.slice(to)) ?? [];
+  const isAloneOnLine = lineEnd !== undefined && source.slice(lineStart, from).trim() === '';
+  if (isAloneOnLine) return { offset: lineStart, to: to + trailingText.length, text: '' };
+  return { offset: from, to: to + trailingText.length, text: lineEnd ?? '' };
 }
 
-function edited(source: string, edits: readonly Edit[]): string {
+function applyEdits(source: string, edits: readonly Edit[]): string {
   let text = source;
-  for (const { at, to = at, text: replacement } of edits.toSorted((a, b) => b.at - a.at)) {
-    text = text.slice(0, at) + replacement + text.slice(to);
+  for (const { offset, to = offset, text: replacement } of edits.toSorted((a, b) => b.offset - a.offset)) {
+    text = text.slice(0, offset) + replacement + text.slice(to);
   }
   return text;
 }
 
-type Retirement = { readonly name: UserName; readonly subjects: readonly string[]; readonly edits: readonly Edit[] };
+type ObsoletePermissions = {
+  readonly name: UserName;
+  readonly subjects: readonly string[];
+  readonly edits: readonly Edit[];
+};
 
-function retirementsIn(source: string, state: SecurityState, files: SecureFiles): readonly Retirement[] {
+function obsoletePermissionsIn(
+  source: string,
+  state: SecurityState,
+  files: SecureFiles,
+): readonly ObsoletePermissions[] {
   const config = readServerConfig(source, files.pathOf(fileNames.server));
   return state.applications.flatMap((application) => {
     const name = applicationUser(application.name);
     const user = userIn(config, name, files);
-    const list = user === undefined ? undefined : allowedTo(user, 'publish');
+    const list = user === undefined ? undefined : allowListOf(user, 'publish');
     if (list === undefined) return [];
     const items = list.type === 'list' ? list.items : [list];
-    const retired = items.filter((item) => textsIn(item).some((subject) => isRetired(subject, application, state)));
-    const edits = retired.map((item) =>
-      item === list ? { at: item.from, to: item.to, text: '[]' } : removalOf(source, item),
+    const obsoleteItems = items.filter((item) =>
+      textsIn(item).some((subject) => isObsoletePermission(subject, application, state)),
     );
-    return [{ name, subjects: retired.flatMap(textsIn), edits }];
+    const edits = obsoleteItems.map((item) =>
+      item === list ? { offset: item.from, to: item.to, text: '[]' } : removalOf(source, item),
+    );
+    return [{ name, subjects: obsoleteItems.flatMap(textsIn), edits }];
   });
 }
 
@@ -148,33 +158,42 @@ function unsafeSubjectsIn(config: ConfigMap): readonly string[] {
   return [...new Set(subjects.filter((subject) => bucketOfDomainWildcard(subject) !== undefined))];
 }
 
-const missingIn = (list: ConfigValue, wanted: readonly string[]): readonly string[] => {
-  const there = textsIn(list);
-  const exact = new Set(there);
-  return wanted.filter((subject) => !exact.has(subject) && !there.some((pattern) => isCovered(subject, pattern)));
+const missingIn = (list: ConfigValue, required: readonly string[]): readonly string[] => {
+  const existingSubjects = textsIn(list);
+  const existingSet = new Set(existingSubjects);
+  return required.filter(
+    (subject) => !existingSet.has(subject) && !existingSubjects.some((pattern) => isCovered(subject, pattern)),
+  );
 };
 
 const hasVariable = (value: ConfigValue): boolean =>
   value.type === 'list' ? value.items.some(hasVariable) : value.type === 'map' || value.isVariable;
 
 /** The subjects of transactions over several buckets with which the user could get around its deny list. */
-function evasiveSubjects(user: ConfigMap | undefined, subjects: readonly string[], prefix: string): readonly string[] {
-  const permissions = user && entryOf(user, ...names.permissions);
-  const publish = permissions?.type === 'map' ? entryOf(permissions, ...names.publish) : undefined;
+function subjectsBypassingDenyList(
+  user: ConfigMap | undefined,
+  subjects: readonly string[],
+  prefix: string,
+): readonly string[] {
+  const permissions = user && entryOf(user, ...fieldAliases.permissions);
+  const publish = permissions?.type === 'map' ? entryOf(permissions, ...fieldAliases.publish) : undefined;
   const deny = publish?.type === 'map' ? entryOf(publish, 'deny') : undefined;
   if (deny === undefined) return [];
   const root = `${prefix}.txn.`;
-  const denied = textsIn(deny);
+  const deniedSubjects = textsIn(deny);
   const isDenied = (bucket: string): boolean =>
     hasVariable(deny) ||
-    denied.some((one) => isOverlapping(one, root + bucket) || isOverlapping(one, `${root}${bucket}.>`));
+    deniedSubjects.some(
+      (deniedSubject) =>
+        isOverlapping(deniedSubject, root + bucket) || isOverlapping(deniedSubject, `${root}${bucket}.>`),
+    );
   return subjects.filter(
     (subject) =>
       isScopeSubject(subject, prefix) && parseScope(subject.slice(root.length)).some(({ bucket }) => isDenied(bucket)),
   );
 }
 
-type Found = { readonly user: Omit<RefreshedUser, 'removed'>; readonly insertions: readonly Edit[] };
+type UserRefresh = { readonly user: Omit<RefreshedUser, 'removed'>; readonly insertions: readonly Edit[] };
 
 function refreshUser(
   source: string,
@@ -182,25 +201,25 @@ function refreshUser(
   name: UserName,
   granted: Permissions,
   prefix: string,
-): Found {
-  const evasive = new Set(evasiveSubjects(entry, granted.publish, prefix));
-  const wanted = { ...granted, publish: granted.publish.filter((subject) => !evasive.has(subject)) };
+): UserRefresh {
+  const bypassingSubjects = new Set(subjectsBypassingDenyList(entry, granted.publish, prefix));
+  const required = { ...granted, publish: granted.publish.filter((subject) => !bypassingSubjects.has(subject)) };
   const added: Record<Direction, readonly string[]> = { publish: [], subscribe: [] };
   const insertions: Edit[] = [];
   let problem = entry === undefined ? `${fileNames.server} has no user with the key of ${seedFileOf(name)}` : undefined;
   for (const direction of ['publish', 'subscribe'] as const) {
-    const list = entry === undefined ? undefined : allowedTo(entry, direction);
+    const list = entry === undefined ? undefined : allowListOf(entry, direction);
     if (list === undefined) continue;
-    const missing = missingIn(list, wanted[direction]);
-    if (missing.length === 0) continue;
+    const missingSubjects = missingIn(list, required[direction]);
+    if (missingSubjects.length === 0) continue;
     if (list.type === 'map' || (list.type === 'text' && list.isVariable)) {
-      problem = `its ${direction} permissions in ${fileNames.server} are not a plain list. Add these subjects yourself: ${missing.join(' ')}`;
+      problem = `its ${direction} permissions in ${fileNames.server} are not a plain list. Add these subjects yourself: ${missingSubjects.join(' ')}`;
       continue;
     }
-    added[direction] = missing;
-    append(insertions, insertionInto(source, list, missing));
+    added[direction] = missingSubjects;
+    append(insertions, insertionInto(source, list, missingSubjects));
   }
-  if (evasive.size > 0)
+  if (bypassingSubjects.size > 0)
     problem ??= 'some transactions over several buckets were not granted, because they could bypass its deny list';
   return { user: { name, added, problem }, insertions };
 }
@@ -209,46 +228,46 @@ const hasChanged = ({ added, removed }: RefreshedUser): boolean =>
   added.publish.length + added.subscribe.length + removed.publish.length > 0;
 
 /** Throws CONFIG, and changes nothing, if the directory is not a secured one or its files cannot be read or written. */
-export function refreshSecureDirectory(directory: string): Refreshed {
+export function refreshSecureDirectory(directory: string): RefreshResult {
   const files = new SecureFiles(directory);
   const state = readSecurityState(directory);
   const subjects = jetStreamSubjectsIn(files);
   const path = files.pathOf(fileNames.server);
   const source = files.read(fileNames.server);
-  const refresh = (text: string): readonly Found[] => {
+  const refresh = (text: string): readonly UserRefresh[] => {
     const config = readServerConfig(text, path);
     return permissionsOf(state, subjects).map(({ name, permissions }) =>
       refreshUser(text, userIn(config, name, files), name, permissions, state.subjectPrefix),
     );
   };
   // The wildcards are removed first. Otherwise they would cover their replacements, which would then not be added.
-  const retirements = retirementsIn(source, state, files);
-  const narrowed = edited(
+  const obsoletePermissions = obsoletePermissionsIn(source, state, files);
+  const narrowedText = applyEdits(
     source,
-    retirements.flatMap(({ edits }) => edits),
+    obsoletePermissions.flatMap(({ edits }) => edits),
   );
-  const found = refresh(narrowed);
-  const text = edited(
-    narrowed,
-    found.flatMap(({ insertions }) => insertions),
+  const userRefreshes = refresh(narrowedText);
+  const text = applyEdits(
+    narrowedText,
+    userRefreshes.flatMap(({ insertions }) => insertions),
   );
-  const users = found.map(({ user }) => {
-    const publish = retirements.find(({ name }) => name === user.name)?.subjects ?? [];
+  const users = userRefreshes.map(({ user }) => {
+    const publish = obsoletePermissions.find(({ name }) => name === user.name)?.subjects ?? [];
     return { ...user, removed: { publish, subscribe: [] } };
   });
   if (text !== source) {
     assert(
-      refresh(text).every((each) => each.insertions.length === 0),
+      refresh(text).every((userRefresh) => userRefresh.insertions.length === 0),
       'a second refresh finds no missing permissions',
     );
     try {
       files.rewrite(fileNames.server, text);
     } catch (cause) {
-      const outdated = users.filter(hasChanged).map(({ name }) => name);
-      const what = `cannot write ${path}, nothing was changed, and permissions are outdated or missing for ${outdated.join(', ')}`;
-      throw new RingraftError('CONFIG', `${what}: ${messageOf(cause)}`, { cause });
+      const outdatedUsers = users.filter(hasChanged).map(({ name }) => name);
+      const message = `cannot write ${path}, nothing was changed, and permissions are outdated or missing for ${outdatedUsers.join(', ')}`;
+      throw new RingraftError('CONFIG', `${message}: ${messageOf(cause)}`, { cause });
     }
   }
   const unsafeSubjects = unsafeSubjectsIn(readServerConfig(text, path));
-  return { directory, state, files: files.written, users, unsafeSubjects };
+  return { directory, state, files: files.writtenFiles, users, unsafeSubjects };
 }

@@ -5,11 +5,14 @@
 import { RingraftError } from '../../base/index.js';
 
 /** `from` is the offset of a value's first character, and `to` the offset after its last. */
-type Place = { readonly from: number; readonly to: number };
+type SourceRange = { readonly from: number; readonly to: number };
 /** `isVariable` marks a reference, `$NAME`, whose value is defined elsewhere. */
-export type ConfigText = Place & { readonly type: 'text'; readonly text: string; readonly isVariable: boolean };
-export type ConfigList = Place & { readonly type: 'list'; readonly items: readonly ConfigValue[] };
-export type ConfigMap = Place & { readonly type: 'map'; readonly entries: readonly (readonly [string, ConfigValue])[] };
+export type ConfigText = SourceRange & { readonly type: 'text'; readonly text: string; readonly isVariable: boolean };
+export type ConfigList = SourceRange & { readonly type: 'list'; readonly items: readonly ConfigValue[] };
+export type ConfigMap = SourceRange & {
+  readonly type: 'map';
+  readonly entries: readonly (readonly [string, ConfigValue])[];
+};
 export type ConfigValue = ConfigText | ConfigList | ConfigMap;
 
 /** Looks up an entry as nats-server does: names are case-insensitive, and the last duplicate wins. */
@@ -23,8 +26,8 @@ const unescaped = (text: string): string =>
     hex === undefined ? (escapes[single] ?? single) : String.fromCharCode(Number.parseInt(hex, 16)),
   );
 
-class Reader {
-  private at = 0;
+class ServerConfigParser {
+  private offset = 0;
 
   constructor(
     private readonly source: string,
@@ -32,88 +35,89 @@ class Reader {
   ) {}
 
   /** The whole file is a map without braces. */
-  whole(): ConfigMap {
+  parseFile(): ConfigMap {
     return { type: 'map', from: 0, to: this.source.length, entries: this.entries(undefined) };
   }
 
-  private unfinished(from: number): RingraftError {
+  private unclosedError(from: number): RingraftError {
     const line = this.source.slice(0, from).split('\n').length;
-    const what = 'not a valid nats-server configuration';
+    const problem = 'not a valid nats-server configuration';
     return new RingraftError(
       'CONFIG',
-      `${this.path} is ${what}: the block, list or string that begins in line ${line} is not closed`,
+      `${this.path} is ${problem}: the block, list or string that begins in line ${line} is not closed`,
     );
   }
 
   /** Matches a sticky expression at the current position, and advances past the match. */
-  private take(expression: RegExp): RegExpExecArray | undefined {
-    expression.lastIndex = this.at;
-    const found = expression.exec(this.source);
-    if (found !== null) this.at = expression.lastIndex;
-    return found ?? undefined;
+  private consume(expression: RegExp): RegExpExecArray | undefined {
+    expression.lastIndex = this.offset;
+    const match = expression.exec(this.source);
+    if (match !== null) this.offset = expression.lastIndex;
+    return match ?? undefined;
   }
 
-  private skip(): void {
-    this.take(/(?:[\s,;]+|#.*|\/\/.*)*/y);
+  private skipSeparators(): void {
+    this.consume(/(?:[\s,;]+|#.*|\/\/.*)*/y);
   }
 
   private entries(from: number | undefined): ConfigMap['entries'] {
-    const found: (readonly [string, ConfigValue])[] = [];
+    const parsedEntries: (readonly [string, ConfigValue])[] = [];
     for (;;) {
-      this.skip();
-      if (this.at >= this.source.length) {
-        if (from !== undefined) throw this.unfinished(from);
-        return found;
+      this.skipSeparators();
+      if (this.offset >= this.source.length) {
+        if (from !== undefined) throw this.unclosedError(from);
+        return parsedEntries;
       }
       // The whole file may be enclosed in braces.
-      const brace = this.take(/[{}]/y)?.[0];
-      if (brace === '}' && from !== undefined) return found;
+      const brace = this.consume(/[{}]/y)?.[0];
+      if (brace === '}' && from !== undefined) return parsedEntries;
       if (brace !== undefined) continue;
-      const [, double, single, bare] = this.take(/"([^"]*)"|'([^']*)'|([^\s:=]+)/y) ?? [];
+      const [, double, single, bare] = this.consume(/"([^"]*)"|'([^']*)'|([^\s:=]+)/y) ?? [];
       const name = double ?? single ?? bare;
-      if (name === undefined) throw this.unfinished(this.at);
-      this.take(/\s*[:=]?\s*/y);
-      found.push([name, this.value()]);
+      if (name === undefined) throw this.unclosedError(this.offset);
+      this.consume(/\s*[:=]?\s*/y);
+      parsedEntries.push([name, this.value()]);
     }
   }
 
   private items(from: number): readonly ConfigValue[] {
-    const found: ConfigValue[] = [];
+    const parsedItems: ConfigValue[] = [];
     for (;;) {
-      this.skip();
-      if (this.at >= this.source.length) throw this.unfinished(from);
-      if (this.take(/\]/y) !== undefined) return found;
-      found.push(this.value());
+      this.skipSeparators();
+      if (this.offset >= this.source.length) throw this.unclosedError(from);
+      if (this.consume(/\]/y) !== undefined) return parsedItems;
+      parsedItems.push(this.value());
     }
   }
 
   private value(): ConfigValue {
-    const from = this.at;
-    const start = this.take(/[[{]/y)?.[0];
-    if (start === '[') return { type: 'list', items: this.items(from), from, to: this.at };
-    if (start === '{') return { type: 'map', entries: this.entries(from), from, to: this.at };
-    return { type: 'text', ...this.text(from), from, to: this.at };
+    const from = this.offset;
+    const start = this.consume(/[[{]/y)?.[0];
+    if (start === '[') return { type: 'list', items: this.items(from), from, to: this.offset };
+    if (start === '{') return { type: 'map', entries: this.entries(from), from, to: this.offset };
+    return { type: 'text', ...this.text(from), from, to: this.offset };
   }
 
   private text(from: number): Pick<ConfigText, 'text' | 'isVariable'> {
-    const quoted = this.take(/"((?:[^"\\]|\\.)*)"|'([^']*)'|\((.*?)\n\)(?=\n|$)/sy);
+    const quoted = this.consume(/"((?:[^"\\]|\\.)*)"|'([^']*)'|\((.*?)\n\)(?=\n|$)/sy);
     if (quoted !== undefined) {
       const [, double, single, block] = quoted;
       return { text: double === undefined ? ((single ?? block) as string) : unescaped(double), isVariable: false };
     }
-    if (/["'(]/.test(this.source.charAt(from))) throw this.unfinished(from);
-    const bare = this.take(/[^\s,;\]}]+/y)?.[0] ?? '';
-    if (bare === '') throw this.unfinished(from);
+    if (/["'(]/.test(this.source.charAt(from))) throw this.unclosedError(from);
+    const bare = this.consume(/[^\s,;\]}]+/y)?.[0] ?? '';
+    if (bare === '') throw this.unclosedError(from);
     return { text: unescaped(bare), isVariable: bare.startsWith('$') };
   }
 }
 
 /** Throws CONFIG with the line number if the file is truncated. */
-export const readServerConfig = (source: string, path: string): ConfigMap => new Reader(source, path).whole();
+export const readServerConfig = (source: string, path: string): ConfigMap =>
+  new ServerConfigParser(source, path).parseFile();
 
 /** Returns all maps nested in a value, including the value itself. */
 export function mapsIn(value: ConfigValue): readonly ConfigMap[] {
   if (value.type === 'text') return [];
   if (value.type === 'list') return value.items.flatMap(mapsIn);
-  return [value, ...value.entries.flatMap(([, each]) => mapsIn(each))];
+  return [value, ...value.entries.flatMap(([, child]) => mapsIn(child))];
 }

@@ -22,15 +22,15 @@ export type SecurityState = SubjectRoots & {
 const formatVersion = 1;
 export const stateFile = 'security.json';
 
-type Stored = Omit<SecurityState, 'applications'> & {
+type StoredSecurityState = Omit<SecurityState, 'applications'> & {
   readonly formatVersion: number;
   readonly applications: readonly { readonly name: string; readonly grants: readonly string[] }[];
 };
 
-export function stateText({ applications, ...rest }: SecurityState): string {
-  const stored: Stored = {
+export function stateText({ applications, ...otherFields }: SecurityState): string {
+  const stored: StoredSecurityState = {
     formatVersion,
-    ...rest,
+    ...otherFields,
     applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(grantText) })),
   };
   return `${JSON.stringify(stored, null, 2)}\n`;
@@ -39,21 +39,24 @@ export function stateText({ applications, ...rest }: SecurityState): string {
 /** Throws CONFIG when the directory was not written by `kvctl init --secure`. */
 export function readSecurityState(directory: string): SecurityState {
   const path = join(directory, stateFile);
-  let stored: Stored;
+  let stored: StoredSecurityState;
   try {
-    stored = JSON.parse(readFileSync(path, 'utf8')) as Stored;
+    stored = JSON.parse(readFileSync(path, 'utf8')) as StoredSecurityState;
   } catch (cause) {
     const hint = `create one with \`kvctl init --secure ${directory}\``;
     throw new RingraftError('CONFIG', `${directory} is not a secured directory (${hint}): ${messageOf(cause)}`, {
       cause,
     });
   }
-  const { formatVersion: version, applications, ...rest } = stored;
+  const { formatVersion: version, applications, ...otherFields } = stored;
   if (version !== formatVersion) {
     throw new RingraftError(
       'CONFIG',
       `${path} has format ${version}, but this kvctl supports only format ${formatVersion}. Upgrade kvctl`,
     );
   }
-  return { ...rest, applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(parseGrant) })) };
+  return {
+    ...otherFields,
+    applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(parseGrant) })),
+  };
 }

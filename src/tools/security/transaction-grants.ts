@@ -5,11 +5,11 @@
  * Invariant: an application gets at most 2016 such permissions. The more buckets it has, the fewer it may combine.
  */
 import {
-  byBucket,
+  compareByBucket,
   fitsScope,
+  formatScope,
   maxScopeBuckets,
   type ScopePart,
-  scopeText,
   type TransactionScope,
 } from '../../protocol/wire/index.js';
 import type { Grant } from './grants.js';
@@ -23,18 +23,20 @@ const transactionTiers = [
 ] as const;
 
 /** A grant of a key prefix has two parts, because it includes the keys that have a brace before the prefix. */
-function partsOf(grants: readonly Grant[]): readonly ScopePart[] {
-  const whole = new Set(grants.filter(({ keyTokens }) => keyTokens === undefined).map(({ bucket }) => bucket));
+function scopePartsOf(grants: readonly Grant[]): readonly ScopePart[] {
+  const fullyGrantedBuckets = new Set(
+    grants.filter(({ keyTokens }) => keyTokens === undefined).map(({ bucket }) => bucket),
+  );
   const parts = grants.flatMap(({ bucket, keyTokens = [] }): ScopePart[] => {
-    if (whole.has(bucket)) return [{ bucket, tokens: [] }];
+    if (fullyGrantedBuckets.has(bucket)) return [{ bucket, tokens: [] }];
     return [keyTokens, keyTokens.with(0, `{${keyTokens[0]}`)].filter(fitsScope).map((tokens) => ({ bucket, tokens }));
   });
-  return [...new Map(parts.map((part) => [scopeText([part]), part])).values()].sort(byBucket);
+  return [...new Map(parts.map((part) => [formatScope([part]), part])).values()].sort(compareByBucket);
 }
 
 /** How many buckets one transaction of an application may use, if it has that many. */
 export function maxBucketsPerTransaction(grants: readonly Grant[]): number {
-  const { length } = partsOf(grants);
+  const { length } = scopePartsOf(grants);
   return transactionTiers.find(({ parts }) => length <= parts)?.buckets ?? 1;
 }
 
@@ -42,9 +44,11 @@ export function maxBucketsPerTransaction(grants: readonly Grant[]): number {
 export function transactionScopes(grants: readonly Grant[]): readonly TransactionScope[] {
   const maxBuckets = maxBucketsPerTransaction(grants);
   let scopes: readonly TransactionScope[] = [[]];
-  for (const part of partsOf(grants)) {
-    const open = scopes.filter((scope) => scope.length < maxBuckets && scope.at(-1)?.bucket !== part.bucket);
-    scopes = [...scopes, ...open.map((scope) => [...scope, part])];
+  for (const part of scopePartsOf(grants)) {
+    const extendableScopes = scopes.filter(
+      (scope) => scope.length < maxBuckets && scope.at(-1)?.bucket !== part.bucket,
+    );
+    scopes = [...scopes, ...extendableScopes.map((scope) => [...scope, part])];
   }
   return scopes.filter(({ length }) => length > 1);
 }

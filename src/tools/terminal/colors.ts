@@ -1,6 +1,6 @@
 /** Terminal colours. This is the only file that imports picocolors. */
 import picocolors from 'picocolors';
-import { isGuarded, trusted } from './guard.js';
+import { isGuarded, markTrusted } from './guard.js';
 import type { Io } from './io.js';
 
 export type Colors = ReturnType<typeof picocolors.createColors>;
@@ -12,7 +12,7 @@ type Style = Colors['bold'];
 function trustedStyle(stream: object, style: Style): Style {
   const [open = '', close = ''] = style(' ')
     .split(' ')
-    .map((sequence) => trusted(stream, sequence));
+    .map((sequence) => markTrusted(stream, sequence));
   return (text) => open + String(text).replaceAll(close, close + open) + close;
 }
 

@@ -15,7 +15,7 @@ export const exitCodes = {
   interrupted: 130,
 } as const;
 
-const byCode: Partial<Record<ErrorCode, number>> = {
+const exitCodeByError: Partial<Record<ErrorCode, number>> = {
   NOT_FOUND: exitCodes.notFound,
   CONFLICT: exitCodes.conflict,
   LEASE_OVER: exitCodes.conflict,
@@ -31,4 +31,4 @@ const byCode: Partial<Record<ErrorCode, number>> = {
 };
 
 export const exitCodeOf = (error: unknown): number =>
-  isRingraftError(error) ? (byCode[error.code] ?? exitCodes.error) : exitCodes.error;
+  isRingraftError(error) ? (exitCodeByError[error.code] ?? exitCodes.error) : exitCodes.error;

@@ -2,20 +2,20 @@
  * Protects the terminal from escape sequence injection. A guarded stream displays control characters and bidirectional
  * overrides as escaped text. Pipes and files are not guarded and get the exact bytes.
  *
- * Invariant: only escape sequences marked by `trusted` pass the guard. The marker is random for each process and is
+ * Invariant: only escape sequences marked by `markTrusted` pass the guard. The marker is random for each process and is
  * never printed, so no key or value can contain it.
  */
 import { closeSync, constants, openSync, statSync } from 'node:fs';
 import { StringDecoder } from 'node:string_decoder';
 import { isatty } from 'node:tty';
 import type { Io } from './io.js';
-import { onTerminal } from './visible-text.js';
+import { escapeForTerminal } from './visible-text.js';
 
 type Stream = Io['out'];
 
-const mark = `\x00${crypto.randomUUID()}`;
+const trustMarker = `\x00${crypto.randomUUID()}`;
 /** Captures the sequence, so that `split` returns text at even indexes and sequences at odd ones. */
-const markedSequence = new RegExp(`${mark}(\\x1b\\[[\\d;]*[A-Za-z])`);
+const markedSequence = new RegExp(`${trustMarker}(\\x1b\\[[\\d;]*[A-Za-z])`);
 
 const terminals = new WeakMap<object, Stream>();
 
@@ -25,28 +25,29 @@ export const isGuarded = (stream: object): boolean => terminals.has(stream);
  * Returns the underlying terminal, for writers that print no keys or values: progress bars, and commands that the user
  * asked to run.
  */
-export const unguarded = (stream: Stream): Stream => terminals.get(stream) ?? stream;
+export const unguardedStream = (stream: Stream): Stream => terminals.get(stream) ?? stream;
 
 /** Marks one of kvctl's own control sequences, so that it passes the stream's guard. */
-export const trusted = (stream: object, sequence: string): string => (isGuarded(stream) ? mark + sequence : sequence);
+export const markTrusted = (stream: object, sequence: string): string =>
+  isGuarded(stream) ? trustMarker + sequence : sequence;
 
-/** Applies `change` to the text between trusted sequences, which keep their marks. */
-export const betweenTrusted = (text: string, change: (part: string) => string): string =>
-  text.includes(mark)
+/** Applies `transform` to the text between trusted sequences, which keep their marks. */
+export const mapUntrustedText = (text: string, transform: (part: string) => string): string =>
+  text.includes(trustMarker)
     ? text
         .split(markedSequence)
-        .map((part, at) => (at % 2 === 0 ? change(part) : mark + part))
+        .map((part, index) => (index % 2 === 0 ? transform(part) : trustMarker + part))
         .join('')
-    : change(text);
+    : transform(text);
 
-export const withoutMarks = (text: string): string => text.replaceAll(mark, '');
+export const withoutTrustMarkers = (text: string): string => text.replaceAll(trustMarker, '');
 
-function guarded(terminal: Stream): Stream {
+function guardStream(terminal: Stream): Stream {
   if (terminal.isTTY !== true || isGuarded(terminal)) return terminal;
   const decoder = new StringDecoder();
   const write = (data: string | Uint8Array, ...rest: []): boolean => {
     const text = typeof data === 'string' ? data : decoder.write(data);
-    return terminal.write(withoutMarks(betweenTrusted(text, onTerminal)), ...rest);
+    return terminal.write(withoutTrustMarkers(mapUntrustedText(text, escapeForTerminal)), ...rest);
   };
   // A `Proxy`, unlike a second stream, has no buffer of its own, so standard output and standard error stay in order.
   const stream = new Proxy(terminal, {
@@ -59,7 +60,7 @@ function guarded(terminal: Stream): Stream {
   return stream;
 }
 
-export const withGuardedTerminals = (io: Io): Io => ({ ...io, out: guarded(io.out), err: guarded(io.err) });
+export const withGuardedTerminals = (io: Io): Io => ({ ...io, out: guardStream(io.out), err: guardStream(io.err) });
 
 function isTerminalPath(path: string): boolean {
   try {
@@ -79,5 +80,5 @@ function isTerminalPath(path: string): boolean {
  * Returns the escaping function for an output file that the user named. `/dev/tty` and `/dev/stdout` may be the
  * terminal too.
  */
-export const guardOfPath = (path: string): ((text: string) => string) =>
-  isTerminalPath(path) ? onTerminal : (text) => text;
+export const escaperForPath = (path: string): ((text: string) => string) =>
+  isTerminalPath(path) ? escapeForTerminal : (text) => text;

@@ -1,9 +1,9 @@
 export { type Colors, colorsFor } from './colors.js';
 export { exitCodeOf, exitCodes } from './exit-codes.js';
-export { guardOfPath, unguarded, withGuardedTerminals } from './guard.js';
-export { type Io, JoinedWrites, readAll, write } from './io.js';
-export { GrowingList, json, jsonLine } from './json.js';
-export { type Gauge, type Progress, startGauge, startProgress } from './progress.js';
-export { type Column, GrowingTable, type Row, table } from './table.js';
-export { inLines, inOneLine, onTerminal, valueInLines } from './visible-text.js';
-export { refreshMs, repeat } from './watch.js';
+export { escaperForPath, unguardedStream, withGuardedTerminals } from './guard.js';
+export { CoalescingWriter, type Io, readAll, write } from './io.js';
+export { json, jsonLine, StreamingJsonArray } from './json.js';
+export { type Gauge, type ProgressReporter, startGauge, startProgress } from './progress.js';
+export { StreamingTable, type TerminalColumn, type TerminalRow, table } from './table.js';
+export { escapeForTerminal, escapeKeepingLines, escapeToOneLine, escapeValue } from './visible-text.js';
+export { refreshMs, refreshUntilInterrupted } from './watch.js';

@@ -21,23 +21,23 @@ export function write(stream: NodeJS.WritableStream, data: string | Uint8Array):
   return new Promise((resolve) => stream.once('drain', resolve));
 }
 
-const joinedLength = 16_384;
+const flushThreshold = 16_384;
 
 /**
  * Coalesces many short writes into few long ones. Buffered text is flushed no later than the end of the current event
  * loop iteration.
  */
-export class JoinedWrites {
+export class CoalescingWriter {
   private text = '';
   private timer: NodeJS.Immediate | undefined;
-  private written = Promise.resolve();
+  private lastWrite = Promise.resolve();
 
   constructor(private readonly stream: NodeJS.WritableStream) {}
 
   /** Buffers the text. If that causes a flush, returns a promise that the caller awaits for backpressure. */
   add(text: string): Promise<void> | undefined {
     this.text += text;
-    if (this.text.length >= joinedLength) return this.flush();
+    if (this.text.length >= flushThreshold) return this.flush();
     this.timer ??= setImmediate(() => void this.flush());
     return undefined;
   }
@@ -45,8 +45,8 @@ export class JoinedWrites {
   flush(): Promise<void> {
     clearImmediate(this.timer);
     this.timer = undefined;
-    if (this.text !== '') this.written = write(this.stream, this.text);
+    if (this.text !== '') this.lastWrite = write(this.stream, this.text);
     this.text = '';
-    return this.written;
+    return this.lastWrite;
   }
 }

@@ -2,7 +2,7 @@
 
 /** JSON.stringify leaves DEL and the C1 control characters unescaped, and a terminal would interpret them. */
 const withoutControls = (text: string): string =>
-  text.replace(/[\u007f-\u009f]/g, (found) => `\\u00${found.charCodeAt(0).toString(16)}`);
+  text.replace(/[\u007f-\u009f]/g, (character) => `\\u00${character.charCodeAt(0).toString(16)}`);
 
 export const json = (value: unknown): string => `${withoutControls(JSON.stringify(value, null, 2))}\n`;
 
@@ -10,14 +10,14 @@ export const json = (value: unknown): string => `${withoutControls(JSON.stringif
 export const jsonLine = (value: unknown): string => `${withoutControls(JSON.stringify(value))}\n`;
 
 /** Streams a JSON array item by item. The complete output equals what `json` returns for the whole array. */
-export class GrowingList {
+export class StreamingJsonArray {
   private isEmpty = true;
 
   /** Adds an item and returns the text that can be printed now. */
   add(item: unknown): string {
-    const before = this.isEmpty ? '[\n' : ',\n';
+    const separator = this.isEmpty ? '[\n' : ',\n';
     this.isEmpty = false;
-    return `${before}  ${json(item).trimEnd().replaceAll('\n', '\n  ')}`;
+    return `${separator}  ${json(item).trimEnd().replaceAll('\n', '\n  ')}`;
   }
 
   /** Returns the text that closes the array. */

@@ -1,43 +1,48 @@
 /** Progress reporting on stderr: a bar on a terminal, otherwise one line for every 10 % or phase. */
 import cliProgress from 'cli-progress';
 import { formatBytes, formatCount } from '../../base/text/index.js';
-import { unguarded } from './guard.js';
+import { unguardedStream } from './guard.js';
 import type { Io } from './io.js';
-import { inCell } from './visible-text.js';
+import { escapeForCell } from './visible-text.js';
 
-export type Progress = { advance(by: number): void; stop(): void };
+export type ProgressReporter = { advance(by: number): void; stop(): void };
 
 const secondsText = (seconds: number): string =>
   seconds < 60 ? `${Math.ceil(seconds)} s` : `${Math.floor(seconds / 60)} m ${Math.ceil(seconds % 60)} s`;
 
 /** If `total` is undefined, no progress is shown. The unit `bytes` is shown as a size, such as `2.5 MB`. */
-export function startProgress(io: Pick<Io, 'err'>, what: string, total: number | undefined, unit: string): Progress {
-  const amount = unit === 'bytes' ? (bytes: number): string => formatBytes(Math.round(bytes)) : formatCount;
+export function startProgress(
+  io: Pick<Io, 'err'>,
+  label: string,
+  total: number | undefined,
+  unit: string,
+): ProgressReporter {
+  const formatAmount = unit === 'bytes' ? (bytes: number): string => formatBytes(Math.round(bytes)) : formatCount;
   const suffix = unit === 'bytes' ? '' : ` ${unit}`;
-  const started = performance.now();
+  const startedMs = performance.now();
   let done = 0;
-  const rate = (): number => done / Math.max(0.001, (performance.now() - started) / 1000);
-  const left = (): string => (total === undefined || done === 0 ? '?' : secondsText((total - done) / rate()));
+  const rate = (): number => done / Math.max(0.001, (performance.now() - startedMs) / 1000);
+  const timeLeftText = (): string => (total === undefined || done === 0 ? '?' : secondsText((total - done) / rate()));
   if (io.err.isTTY !== true || total === undefined) {
-    let shown = 0;
+    let printedTenths = 0;
     return {
       advance(by) {
         done += by;
         if (total === undefined) return;
         const tenths = Math.floor((10 * done) / total);
-        if (tenths <= shown) return;
-        shown = tenths;
-        const time = done < total ? `, ${left()} left` : '';
+        if (tenths <= printedTenths) return;
+        printedTenths = tenths;
+        const time = done < total ? `, ${timeLeftText()} left` : '';
         io.err.write(
-          `${what} ${String(tenths * 10).padStart(3)} %  ${amount(done)}${suffix}  ${amount(rate())}/s${time}\n`,
+          `${label} ${String(tenths * 10).padStart(3)} %  ${formatAmount(done)}${suffix}  ${formatAmount(rate())}/s${time}\n`,
         );
       },
       stop: () => {},
     };
   }
   const bar = new cliProgress.SingleBar({
-    stream: unguarded(io.err) as NodeJS.WriteStream,
-    format: `${inCell(what)} {bar} {percentage} %  {done} of {all}${suffix}  {rate}/s  {left} left`,
+    stream: unguardedStream(io.err) as NodeJS.WriteStream,
+    format: `${escapeForCell(label)} {bar} {percentage} %  {done} of {all}${suffix}  {rate}/s  {left} left`,
     barCompleteChar: '█',
     barIncompleteChar: '░',
     barsize: 24,
@@ -45,10 +50,10 @@ export function startProgress(io: Pick<Io, 'err'>, what: string, total: number |
     clearOnComplete: false,
   });
   const payload = (): object => ({
-    done: amount(done),
-    all: amount(total),
-    rate: amount(rate()),
-    left: left(),
+    done: formatAmount(done),
+    all: formatAmount(total),
+    rate: formatAmount(rate()),
+    left: timeLeftText(),
   });
   bar.start(total, 0, payload());
   return {
@@ -67,35 +72,36 @@ export type Gauge = {
   stop(): void;
 };
 
-export function startGauge(io: Pick<Io, 'err'>, what: string, unit: string): Gauge {
+export function startGauge(io: Pick<Io, 'err'>, label: string, unit: string): Gauge {
   return io.err.isTTY === true
-    ? barGauge(unguarded(io.err) as NodeJS.WriteStream, what, unit)
-    : lineGauge(io, what, unit);
+    ? barGauge(unguardedStream(io.err) as NodeJS.WriteStream, label, unit)
+    : lineGauge(io, label, unit);
 }
 
-const partOf = (done: number, total: number): number => (total === 0 ? 1 : Math.min(1, done / total));
+const fractionOf = (done: number, total: number): number => (total === 0 ? 1 : Math.min(1, done / total));
 
 const countText = (done: number, total: number | undefined, unit: string): string =>
   total === undefined ? '' : `${formatCount(done)} of ${formatCount(total)} ${unit}`;
 
-function lineGauge(io: Pick<Io, 'err'>, what: string, unit: string): Gauge {
-  let shown = '';
+function lineGauge(io: Pick<Io, 'err'>, label: string, unit: string): Gauge {
+  let printedState = '';
   return {
     show(done, total, note, count = countText(done, total, unit)) {
-      const tenths = total === undefined ? '' : `  ${String(Math.floor(10 * partOf(done, total)) * 10).padStart(3)} %`;
+      const tenths =
+        total === undefined ? '' : `  ${String(Math.floor(10 * fractionOf(done, total)) * 10).padStart(3)} %`;
       const state = `${tenths}|${note}`;
-      if (state === shown) return;
-      shown = state;
-      io.err.write(`${what}${tenths}${count === '' ? '' : `  ${count}`}${note === '' ? '' : `  ${note}`}\n`);
+      if (state === printedState) return;
+      printedState = state;
+      io.err.write(`${label}${tenths}${count === '' ? '' : `  ${count}`}${note === '' ? '' : `  ${note}`}\n`);
     },
     stop: () => {},
   };
 }
 
-function barGauge(stream: NodeJS.WriteStream, what: string, unit: string): Gauge {
+function barGauge(stream: NodeJS.WriteStream, label: string, unit: string): Gauge {
   const bar = new cliProgress.SingleBar({
     stream,
-    format: `${inCell(what)} {bar} {percentage} %  {count}  {duration_formatted}  {note}`,
+    format: `${escapeForCell(label)} {bar} {percentage} %  {count}  {duration_formatted}  {note}`,
     barCompleteChar: '█',
     barIncompleteChar: '░',
     barsize: 24,
@@ -107,7 +113,7 @@ function barGauge(stream: NodeJS.WriteStream, what: string, unit: string): Gauge
   return {
     show(done, total, note, count = countText(done, total, unit)) {
       if (isStopped) return;
-      bar.update(total === undefined ? 0 : partOf(done, total), { count, note: inCell(note) });
+      bar.update(total === undefined ? 0 : fractionOf(done, total), { count, note: escapeForCell(note) });
     },
     stop() {
       if (isStopped) return;

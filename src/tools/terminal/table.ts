@@ -1,30 +1,31 @@
 /** Borderless tables with right-aligned numbers. This is the only file that imports string-width. */
 import stringWidth from 'string-width';
 import type { Colors } from './colors.js';
-import { betweenTrusted, withoutMarks } from './guard.js';
-import { inCell } from './visible-text.js';
+import { mapUntrustedText, withoutTrustMarkers } from './guard.js';
+import { escapeForCell } from './visible-text.js';
 
-export type Column = { readonly name: string; readonly right?: boolean };
-export type Row = readonly (string | number)[];
+export type TerminalColumn = { readonly name: string; readonly right?: boolean };
+export type TerminalRow = readonly (string | number)[];
 
-const gap = 2;
+const columnGap = 2;
 /** The number of initial rows that determine the column widths of a streamed table. */
 const defaultMeasuredRows = 50;
 
 /** Returns the width in terminal columns, ignoring colours. string-width is slow, so simple Latin text bypasses it. */
-const widthOf = (text: string): number => (/^[ -~À-ɏ…]*$/.test(text) ? text.length : stringWidth(withoutMarks(text)));
+const widthOf = (text: string): number =>
+  /^[ -~À-ɏ…]*$/.test(text) ? text.length : stringWidth(withoutTrustMarkers(text));
 
 /**
  * A table that is printed row by row. The first rows determine the column widths. A longer cell in a later row shifts
  * the rest of that row only, and only as far as necessary.
  */
-export class GrowingTable {
+export class StreamingTable {
   private readonly widths: number[];
-  private waiting: (readonly string[])[] = [];
+  private bufferedRows: (readonly string[])[] = [];
   private isMeasured = false;
 
   constructor(
-    private readonly columns: readonly Column[],
+    private readonly columns: readonly TerminalColumn[],
     private readonly colors: Colors,
     private readonly measuredRows = defaultMeasuredRows,
   ) {
@@ -32,48 +33,48 @@ export class GrowingTable {
   }
 
   /** Adds a row and returns the text that can be printed now. */
-  add(row: Row): string {
-    const cells = row.map((cell) => betweenTrusted(String(cell), inCell));
-    if (this.isMeasured) return this.line(cells);
-    for (const [at, cell] of cells.entries()) this.widths[at] = Math.max(this.widths[at] ?? 0, widthOf(cell));
-    this.waiting.push(cells);
-    return this.waiting.length < this.measuredRows ? '' : this.begin();
+  add(row: TerminalRow): string {
+    const cells = row.map((cell) => mapUntrustedText(String(cell), escapeForCell));
+    if (this.isMeasured) return this.formatLine(cells);
+    for (const [index, cell] of cells.entries()) this.widths[index] = Math.max(this.widths[index] ?? 0, widthOf(cell));
+    this.bufferedRows.push(cells);
+    return this.bufferedRows.length < this.measuredRows ? '' : this.flushMeasuredRows();
   }
 
   /** Returns the text that is still buffered. */
   end(): string {
-    return this.isMeasured ? '' : this.begin();
+    return this.isMeasured ? '' : this.flushMeasuredRows();
   }
 
   /** Fixes the column widths, and returns the heading and the buffered rows. */
-  private begin(): string {
+  private flushMeasuredRows(): string {
     this.isMeasured = true;
-    const heading = this.line(this.columns.map(({ name }) => this.colors.bold(name)));
-    const first = this.waiting.map((cells) => this.line(cells)).join('');
-    this.waiting = [];
-    return heading + first;
+    const heading = this.formatLine(this.columns.map(({ name }) => this.colors.bold(name)));
+    const firstRows = this.bufferedRows.map((cells) => this.formatLine(cells)).join('');
+    this.bufferedRows = [];
+    return heading + firstRows;
   }
 
-  private line(cells: readonly string[]): string {
+  private formatLine(cells: readonly string[]): string {
     let text = '';
-    let used = 0;
+    let usedWidth = 0;
     let start = 0;
-    for (const [at, cell] of cells.entries()) {
-      const width = this.widths[at] ?? 0;
-      const own = widthOf(cell);
-      const wanted = this.columns[at]?.right === true ? start + Math.max(0, width - own) : start;
-      const from = Math.max(wanted, at === 0 ? 0 : used + gap);
-      text += ' '.repeat(from - used) + cell;
-      used = from + own;
-      start += width + gap;
+    for (const [index, cell] of cells.entries()) {
+      const width = this.widths[index] ?? 0;
+      const cellWidth = widthOf(cell);
+      const alignedStart = this.columns[index]?.right === true ? start + Math.max(0, width - cellWidth) : start;
+      const from = Math.max(alignedStart, index === 0 ? 0 : usedWidth + columnGap);
+      text += ' '.repeat(from - usedWidth) + cell;
+      usedWidth = from + cellWidth;
+      start += width + columnGap;
     }
     return `${text.trimEnd()}\n`;
   }
 }
 
 /** Formats a complete table. */
-export function table(columns: readonly Column[], rows: readonly Row[], colors: Colors): string {
-  const whole = new GrowingTable(columns, colors, Number.POSITIVE_INFINITY);
-  for (const row of rows) whole.add(row);
-  return whole.end();
+export function table(columns: readonly TerminalColumn[], rows: readonly TerminalRow[], colors: Colors): string {
+  const streamingTable = new StreamingTable(columns, colors, Number.POSITIVE_INFINITY);
+  for (const row of rows) streamingTable.add(row);
+  return streamingTable.end();
 }

@@ -1,27 +1,27 @@
 /** Refreshes a command's output every second until Ctrl-C: in place on a terminal, otherwise by appending. */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
-import { trusted } from './guard.js';
+import { markTrusted } from './guard.js';
 import { type Io, write } from './io.js';
 
 export const refreshMs = 1000;
 
-/** `next` produces the text to print. With `isDated`, the text is prefixed with the time and redrawn in place. */
-export async function repeat(
+/** `render` produces the text to print. With `isDated`, the text is prefixed with the time and redrawn in place. */
+export async function refreshUntilInterrupted(
   { io, clock }: { readonly io: Io; readonly clock: Clock },
-  next: () => Promise<string>,
+  render: () => Promise<string>,
   { isDated }: { readonly isDated: boolean },
 ): Promise<void> {
   for (let isFirst = true; !io.signal.aborted; isFirst = false) {
-    const text = await next();
-    await write(io.out, isDated ? inPlace(text, isFirst, io.out, clock) : text);
+    const text = await render();
+    await write(io.out, isDated ? redrawInPlace(text, isFirst, io.out, clock) : text);
     await pauseUnlessAborted(clock, refreshMs, io.signal);
   }
 }
 
 /** Overwrites the previous output line by line instead of clearing the screen, which avoids flicker. */
-function inPlace(text: string, isFirst: boolean, out: Io['out'], clock: Clock): string {
-  const dated = `${new Date(clock.wallMs()).toTimeString().slice(0, 8)}  ${text}`;
-  if (out.isTTY !== true) return isFirst ? dated : `\n${dated}`;
-  const control = (code: string): string => trusted(out, `\x1b[${code}`);
-  return `${isFirst ? control('2J') : ''}${control('H')}${dated.replaceAll('\n', `${control('K')}\n`)}${control('J')}`;
+function redrawInPlace(text: string, isFirst: boolean, out: Io['out'], clock: Clock): string {
+  const datedText = `${new Date(clock.wallMs()).toTimeString().slice(0, 8)}  ${text}`;
+  if (out.isTTY !== true) return isFirst ? datedText : `\n${datedText}`;
+  const control = (code: string): string => markTrusted(out, `\x1b[${code}`);
+  return `${isFirst ? control('2J') : ''}${control('H')}${datedText.replaceAll('\n', `${control('K')}\n`)}${control('J')}`;
 }

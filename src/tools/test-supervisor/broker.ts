@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { payloadSetting, pingSettings, RingraftError } from '../../base/index.js';
+import { maxPayloadConfig, pingConfig, RingraftError } from '../../base/index.js';
 import { findNatsServer } from '../local-cluster/index.js';
 import {
   type Application,
@@ -16,9 +16,9 @@ import {
   parseName,
   type UserName,
 } from '../security/index.js';
-import type { Children } from './children.js';
+import type { ClusterProcesses } from './children.js';
 import type { ClusterPlan, StartedCluster } from './messages.js';
-import { until } from './until.js';
+import { pollUntil } from './until.js';
 
 export const brokerName = 'nats-server';
 export const clusterName = 'main';
@@ -44,7 +44,7 @@ function applicationsOf(grantsByName: NonNullable<ClusterPlan['applications']>):
 
 const clusterConfigOf = ({ directory, nodes, shards }: ClusterPlan): object => ({
   cluster: clusterName,
-  nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
+  nodes: nodes.map((id, index) => ({ id, zone: `z${index + 1}` })),
   replication: nodes.length < 3 ? 1 : 3,
   shards,
   dataDirectory: join(directory, 'data'),
@@ -54,7 +54,7 @@ const clusterConfigOf = ({ directory, nodes, shards }: ClusterPlan): object => (
   disk: { reserveBytes: 0 },
 });
 
-export async function startBroker(plan: ClusterPlan, children: Children): Promise<Broker> {
+export async function startBroker(plan: ClusterPlan, children: ClusterProcesses): Promise<Broker> {
   const directory = join(plan.directory, 'config');
   const pathOf = (user: UserName): string => join(directory, configFileOf(user));
   const serverConfig = join(directory, fileNames.server);
@@ -64,7 +64,7 @@ export async function startBroker(plan: ClusterPlan, children: Children): Promis
   const names = (applications ?? []).map(({ name }) => name);
   if (applications === undefined) {
     mkdirSync(directory);
-    writeFileSync(serverConfig, `${payloadSetting}${pingSettings}leafnodes { listen: "${loopback}:${anyPort}" }\n`);
+    writeFileSync(serverConfig, `${maxPayloadConfig}${pingConfig}leafnodes { listen: "${loopback}:${anyPort}" }\n`);
     for (const user of ['node', 'admin'] as const) writeFileSync(pathOf(user), JSON.stringify(config));
   } else {
     const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port: 0, leafPort: anyPort, applications };
@@ -73,16 +73,20 @@ export async function startBroker(plan: ClusterPlan, children: Children): Promis
 
   children.start(brokerName, natsServer, ['-a', loopback, '-p', String(anyPort), '-c', serverConfig]);
   const portFor = async (kind: 'client' | 'leafnode'): Promise<number> => {
-    const line = new RegExp(`Listening for ${kind} connections on \\S+:(\\d+)\\s`);
-    const listening = async () => line.exec(readFileSync(children.logOf(brokerName), 'utf8'))?.[1];
-    return Number(await until(`${brokerName} to listen`, listening, () => children.checkRunning(brokerName)));
+    const listeningPattern = new RegExp(`Listening for ${kind} connections on \\S+:(\\d+)\\s`);
+    const findPortInLog = async () => listeningPattern.exec(readFileSync(children.logPathOf(brokerName), 'utf8'))?.[1];
+    return Number(await pollUntil(`${brokerName} to listen`, findPortInLog, () => children.checkRunning(brokerName)));
   };
   const [port, leafPort] = [await portFor('client'), await portFor('leafnode')];
 
-  const urlAt = (at: number): string => `${applications === undefined ? 'nats' : 'tls'}://${loopback}:${at}`;
+  const urlAt = (listenPort: number): string =>
+    `${applications === undefined ? 'nats' : 'tls'}://${loopback}:${listenPort}`;
   for (const user of ['node', 'admin', ...names.map(applicationUser)] as const) {
-    const written = JSON.parse(readFileSync(pathOf(user), 'utf8')) as { readonly nats?: object };
-    writeFileSync(pathOf(user), JSON.stringify({ ...written, nats: { ...written.nats, servers: [urlAt(port)] } }));
+    const userConfig = JSON.parse(readFileSync(pathOf(user), 'utf8')) as { readonly nats?: object };
+    writeFileSync(
+      pathOf(user),
+      JSON.stringify({ ...userConfig, nats: { ...userConfig.nats, servers: [urlAt(port)] } }),
+    );
   }
   return {
     port,

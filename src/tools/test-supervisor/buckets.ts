@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import { fetchBuckets, order, runBucketCommand } from '../../client/admin/index.js';
+import { fetchBuckets, runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { StoreAdministration } from '../../client/sdk/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
@@ -12,12 +12,12 @@ import type { PlannedBucket } from './messages.js';
 import { timeoutMs } from './until.js';
 
 /** Waits for all, so that no command is still in flight after a failure. */
-async function all(commands: readonly Promise<unknown>[]): Promise<void> {
+async function awaitAll(commands: readonly Promise<unknown>[]): Promise<void> {
   for (const settled of await Promise.allSettled(commands)) if (settled.status === 'rejected') throw settled.reason;
 }
 
 /** Adds the bucket's name to the error of one of its commands. */
-const naming = (name: string, command: Promise<unknown>): Promise<unknown> =>
+const withBucketName = (name: string, command: Promise<unknown>): Promise<unknown> =>
   command.catch((error: unknown) => {
     if (!isRingraftError(error)) throw error;
     throw new RingraftError(error.code, `bucket ${name}: ${error.message}`, { happened: error.happened, cause: error });
@@ -36,29 +36,33 @@ export class PlannedBuckets {
   constructor(
     private readonly client: RingraftClient,
     private readonly admin: StoreAdministration,
-    private readonly planned: readonly PlannedBucket[],
+    private readonly plannedBuckets: readonly PlannedBucket[],
   ) {}
 
-  async existing(): Promise<readonly MapBucket[]> {
+  async fetchExisting(): Promise<readonly MapBucket[]> {
     return (await fetchBuckets(this.client, timeoutMs)).buckets;
   }
 
   /** Resolves once the cluster map has the new buckets and indexes. The nodes build and enforce the indexes a moment later. */
   async replace(buckets: readonly MapBucket[]): Promise<void> {
-    const { client, planned } = this;
+    const { client, plannedBuckets } = this;
     const isUnchanged = isDeepStrictEqual(buckets.map(settingsOf), this.settings);
     // Every change of the map is a durable write on every node, so one change for all buckets is much faster than two for each.
-    if (isUnchanged) await order(client, { op: 'renewBuckets', ids: buckets.map(({ id }) => id) }, timeoutMs);
+    if (isUnchanged) await runAdminCommand(client, { op: 'renewBuckets', ids: buckets.map(({ id }) => id) }, timeoutMs);
     else await this.removeAndCreate(buckets);
-    await all(
-      planned.flatMap(({ name, indexes }) => indexes.map((each) => naming(name, this.createIndex(name, each)))),
+    await awaitAll(
+      plannedBuckets.flatMap(({ name, indexes }) =>
+        indexes.map((plannedIndex) => withBucketName(name, this.createIndex(name, plannedIndex))),
+      ),
     );
   }
 
-  private async removeAndCreate(existing: readonly MapBucket[]): Promise<void> {
-    await all(existing.map(({ name }) => this.admin.removeBucket(name)));
-    await all(this.planned.map(({ name, settings }) => naming(name, this.admin.createBucket(name, settings))));
-    this.settings ??= (await this.existing()).map(settingsOf);
+  private async removeAndCreate(existingBuckets: readonly MapBucket[]): Promise<void> {
+    await awaitAll(existingBuckets.map(({ name }) => this.admin.removeBucket(name)));
+    await awaitAll(
+      this.plannedBuckets.map(({ name, settings }) => withBucketName(name, this.admin.createBucket(name, settings))),
+    );
+    this.settings ??= (await this.fetchExisting()).map(settingsOf);
   }
 
   /** An empty bucket has no duplicates, so a unique index needs no wait and no search between its states. */

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
 import { allocatorSettings, logTail, smallNodeSettings } from '../local-cluster/index.js';
 
-type Child = { readonly process: ChildProcess; readonly ended: Promise<void> };
+type Child = { readonly process: ChildProcess; readonly exited: Promise<void> };
 
 /** The variables that configure a node belong to the application's own cluster, not to this one. */
 const environment = (): NodeJS.ProcessEnv => ({
@@ -17,30 +17,30 @@ const environment = (): NodeJS.ProcessEnv => ({
   ...smallNodeSettings,
 });
 
-export class Children {
+export class ClusterProcesses {
   private readonly running = new Map<string, Child>();
   private readonly spawnErrors = new Map<string, string>();
   private isClosed = false;
 
   constructor(private readonly directory: string) {}
 
-  logOf(name: string): string {
+  logPathOf(name: string): string {
     return join(this.directory, `${name}.log`);
   }
 
   start(name: string, command: string, args: readonly string[]): void {
     if (this.isClosed) throw new RingraftError('CLOSED', 'the test cluster is stopped');
-    const log = openSync(this.logOf(name), 'a');
+    const log = openSync(this.logPathOf(name), 'a');
     const child = spawn(command, args, { stdio: ['ignore', log, log], env: environment(), windowsHide: true });
     closeSync(log);
     child.on('error', ({ message }) => this.spawnErrors.set(name, message));
-    const ended = new Promise<void>((resolve) => {
+    const exited = new Promise<void>((resolve) => {
       child.once('close', () => {
         this.running.delete(name);
         resolve();
       });
     });
-    this.running.set(name, { process: child, ended });
+    this.running.set(name, { process: child, exited });
   }
 
   isRunning(name: string): boolean {
@@ -51,18 +51,18 @@ export class Children {
   checkRunning(name: string): void {
     if (this.isRunning(name)) return;
     const spawnError = this.spawnErrors.get(name);
-    const what =
+    const problem =
       spawnError === undefined
-        ? `stopped. The end of its log:\n${logTail(this.logOf(name))}`
+        ? `stopped. The end of its log:\n${logTail(this.logPathOf(name))}`
         : `could not be started: ${spawnError}`;
-    throw new RingraftError('UNREACHABLE', `${name} of the test cluster ${what}`);
+    throw new RingraftError('UNREACHABLE', `${name} of the test cluster ${problem}`);
   }
 
   /** Resolves once the process has ended. */
   async kill(name: string): Promise<void> {
     const child = this.running.get(name);
     child?.process.kill('SIGKILL');
-    await child?.ended;
+    await child?.exited;
   }
 
   /** Kills all processes, and starts no more. */

@@ -1,6 +1,6 @@
 /** Asks the nodes of a test cluster who leads, and whether they are ready for the next test. */
 
-import { type NodeId, newestFeatureLevel, RingraftError, storedKeyIn, systemClock } from '../../base/index.js';
+import { type NodeId, newestFeatureLevel, RingraftError, systemClock, toStoredKey } from '../../base/index.js';
 import { fetchMap } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
@@ -11,9 +11,9 @@ import {
   adminSubject,
   allShards,
   type ClusterMap,
-  isKeptUnique,
-  levelOf,
-  liveBucket,
+  enforcesUniqueness,
+  featureLevelOf,
+  findLiveBucket,
   type NodeStatus,
 } from '../../protocol/wire/index.js';
 import { clusterName } from './broker.js';
@@ -29,14 +29,14 @@ export function shardIn(map: ClusterMap, choice: ShardChoice | undefined): Clust
     const ids = map.shards.map(({ id }) => id).join(', ');
     throw new RingraftError('BAD_REQUEST', `the test cluster has no shard ${choice.shard}; it has ${ids}`);
   }
-  const bucket = liveBucket(map.buckets, choice.bucket);
+  const bucket = findLiveBucket(map.buckets, choice.bucket);
   if (bucket === undefined) {
     throw new RingraftError('NOT_FOUND', `the test cluster has no bucket ${JSON.stringify(choice.bucket)}`);
   }
   if (bucket.mode === 'leaderless') {
     throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} is leaderless: its keys have no leader`);
   }
-  const position = ringHash(storedKeyIn(bucket, Buffer.from(choice.key)));
+  const position = ringHash(toStoredKey(bucket, Buffer.from(choice.key)));
   return map.shards.find(({ arcEnd }) => position < arcEnd) as ClusterMap['shards'][number];
 }
 
@@ -59,19 +59,19 @@ export class Inspector {
     return Promise.all(nodes.map((id) => this.client.nodeStatus(id, requestTimeoutMs)));
   }
 
-  /** Undefined during an election. Throws BAD_REQUEST if the `reachable` nodes are too few to elect a leader. */
-  async leaderOf(choice: ShardChoice | undefined, reachable: readonly string[]): Promise<NodeId | undefined> {
-    const maps = await Promise.all(reachable.map((id) => this.mapAt(id)));
+  /** Undefined during an election. Throws BAD_REQUEST if the `reachableNodes` nodes are too few to elect a leader. */
+  async leaderOf(choice: ShardChoice | undefined, reachableNodes: readonly string[]): Promise<NodeId | undefined> {
+    const maps = await Promise.all(reachableNodes.map((id) => this.fetchNodeMap(id)));
     const [map] = maps.sort((a, b) => b.epoch - a.epoch);
     const shard = map && shardIn(map, choice);
-    const voters = shard?.replicas.filter(({ nodeId }) => reachable.includes(nodeId)).length ?? 0;
+    const voters = shard?.replicas.filter(({ nodeId }) => reachableNodes.includes(nodeId)).length ?? 0;
     if (shard === undefined || 2 * voters <= shard.replicas.length) {
       throw new RingraftError(
         'BAD_REQUEST',
         'the shard cannot elect a leader, because a majority of its nodes are killed or isolated',
       );
     }
-    return agreedLeader(await this.statuses(reachable), shard.id);
+    return agreedLeader(await this.statuses(reachableNodes), shard.id);
   }
 
   /** Whether every node has the manager's map, is ready, has built all indexes and enforces the unique ones. */
@@ -79,22 +79,22 @@ export class Inspector {
     const [map, statuses, maps] = await Promise.all([
       fetchMap(this.client, requestTimeoutMs),
       this.statuses(nodes),
-      Promise.all(nodes.map((id) => this.mapAt(id))),
+      Promise.all(nodes.map((id) => this.fetchNodeMap(id))),
     ]);
-    if (levelOf(map) < newestFeatureLevel) return false;
+    if (featureLevelOf(map) < newestFeatureLevel) return false;
     const indexes = map.buckets.flatMap((bucket) => bucket.indexes ?? []);
-    const hasIndexes = ({ nodeId, indexes: built = [] }: NodeStatus): boolean => {
+    const hasIndexes = ({ nodeId, indexes: indexStatuses = [] }: NodeStatus): boolean => {
       const hasShards = map.shards.some(({ replicas }) => replicas.some((replica) => replica.nodeId === nodeId));
       return indexes.every((index) => {
-        const state = built.find(({ id }) => id === index.id);
-        return state?.part === 1 && (state.isUnique === true || !isKeptUnique(index) || !hasShards);
+        const state = indexStatuses.find(({ id }) => id === index.id);
+        return state?.part === 1 && (state.isUnique === true || !enforcesUniqueness(index) || !hasShards);
       });
     };
-    const surveyed = statuses.map((status) => ({ id: status.nodeId, state: 'up', status }) as const);
+    const surveyedNodes = statuses.map((status) => ({ id: status.nodeId, state: 'up', status }) as const);
     return (
       maps.every(({ epoch }) => epoch >= map.epoch) &&
       statuses.every(hasIndexes) &&
-      new ClusterHealth(map, surveyed).isReady
+      new ClusterHealth(map, surveyedNodes).isReady
     );
   }
 
@@ -104,7 +104,7 @@ export class Inspector {
   }
 
   /** The node's own copy of the cluster map. */
-  private async mapAt(node: string): Promise<ClusterMap> {
+  private async fetchNodeMap(node: string): Promise<ClusterMap> {
     const response = await request(this.bus, systemClock, {
       subject: adminSubject(clusterName, node as NodeId),
       payload: Buffer.from(JSON.stringify({ op: 'map' } satisfies AdminRequest)),

@@ -7,18 +7,18 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { isRingraftError, messageOf } from '../../base/index.js';
 import { connectNats } from '../../protocol/transport/index.js';
-import { Children } from './children.js';
+import { ClusterProcesses } from './children.js';
 import type { ClusterPlan, StartedCluster, SupervisorRequest, SupervisorResponse } from './messages.js';
 import { SupervisedCluster } from './supervised-cluster.js';
 
-let owned: { readonly directory: string; readonly children: Children } | undefined;
+let ownedResources: { readonly directory: string; readonly children: ClusterProcesses } | undefined;
 let cluster: SupervisedCluster | undefined;
 
 async function start(plan: ClusterPlan): Promise<StartedCluster> {
   const { directory } = plan;
   mkdirSync(directory, { mode: 0o700 });
-  owned = { directory, children: new Children(directory) };
-  cluster = await SupervisedCluster.start(plan, owned.children, (options) => connectNats(options, ['client']));
+  ownedResources = { directory, children: new ClusterProcesses(directory) };
+  cluster = await SupervisedCluster.start(plan, ownedResources.children, (options) => connectNats(options, ['client']));
   const { url, adminConfig, applicationConfigs } = cluster.broker;
   return { url, adminConfig, applicationConfigs };
 }
@@ -33,18 +33,18 @@ async function respond({ name, args }: SupervisorRequest): Promise<SupervisorRes
   }
 }
 
-async function end(): Promise<void> {
-  await owned?.children.close();
+async function shutDown(): Promise<void> {
+  await ownedResources?.children.close();
   // Nothing else runs between these two calls, so a start that is still under way cannot write another file.
-  if (owned !== undefined) rmSync(owned.directory, { recursive: true, force: true, maxRetries: 5 });
+  if (ownedResources !== undefined) rmSync(ownedResources.directory, { recursive: true, force: true, maxRetries: 5 });
   process.exit(0);
 }
 
-let previous = Promise.resolve();
+let previousRequest = Promise.resolve();
 process.on('message', (request: SupervisorRequest) => {
-  previous = previous.then(async () => {
+  previousRequest = previousRequest.then(async () => {
     // A response to a test process that has ended is dropped.
     if (process.connected) process.send?.(await respond(request), () => {});
   });
 });
-for (const event of ['disconnect', 'SIGTERM', 'SIGINT', 'SIGHUP']) process.on(event, () => void end());
+for (const event of ['disconnect', 'SIGTERM', 'SIGINT', 'SIGHUP']) process.on(event, () => void shutDown());

@@ -8,22 +8,22 @@ import type { Bus, NatsOptions } from '../../protocol/transport/index.js';
 import { kvdPath } from '../local-cluster/index.js';
 import { type Broker, brokerName, clusterName, startBroker } from './broker.js';
 import { PlannedBuckets } from './buckets.js';
-import type { Children } from './children.js';
+import type { ClusterProcesses } from './children.js';
 import { Inspector } from './inspector.js';
 import type { ClusterPlan, ShardChoice, SupervisorCalls } from './messages.js';
-import { NodeLink } from './node-link.js';
-import { timeoutMs, until } from './until.js';
+import { PartitionableLink } from './node-link.js';
+import { pollUntil, timeoutMs } from './until.js';
 
 type Processes = {
   readonly plan: ClusterPlan;
-  readonly children: Children;
+  readonly children: ClusterProcesses;
   readonly broker: Broker;
-  readonly links: ReadonlyMap<string, NodeLink>;
+  readonly links: ReadonlyMap<string, PartitionableLink>;
 };
 
 type Clients = { readonly buckets: PlannedBuckets; readonly inspector: Inspector };
 
-function linkOf({ links, plan }: Processes, node: string): NodeLink {
+function linkOf({ links, plan }: Processes, node: string): PartitionableLink {
   const link = links.get(node);
   if (link !== undefined) return link;
   const message = `the test cluster has no node ${JSON.stringify(node)}; it has ${plan.nodes.join(', ')}`;
@@ -51,23 +51,23 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
   /** Resolves once the cluster serves its buckets. */
   static async start(
     plan: ClusterPlan,
-    children: Children,
+    children: ClusterProcesses,
     connectBus: (options: NatsOptions) => Promise<Bus>,
   ): Promise<SupervisedCluster> {
     const broker = await startBroker(plan, children);
-    const links = new Map<string, NodeLink>();
-    for (const node of plan.nodes) links.set(node, await NodeLink.open(broker));
+    const links = new Map<string, PartitionableLink>();
+    for (const node of plan.nodes) links.set(node, await PartitionableLink.open(broker));
     const processes = { plan, children, broker, links };
     for (const node of plan.nodes) startNode(processes, node);
 
     const { nats } = loadConfig(broker.adminConfig);
     const bus = await connectBus({ ...nats, name: 'test supervisor', connectTimeoutMs: timeoutMs });
     const check = (): void => checkRunning(processes, plan.nodes);
-    const client = await until('a node', () => connectClient(bus, { cluster: clusterName }), check);
+    const client = await pollUntil('a node', () => connectClient(bus, { cluster: clusterName }), check);
     const { admin } = await connect({ config: broker.adminConfig, timeout: timeoutMs });
     const buckets = new PlannedBuckets(client, admin, plan.buckets);
     const cluster = new SupervisedCluster(processes, { buckets, inspector: new Inspector(bus, client) });
-    await cluster.untilReady();
+    await cluster.waitUntilReady();
     await cluster.reset();
     return cluster;
   }
@@ -77,7 +77,7 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
   }
 
   leaderOf(choice: ShardChoice | undefined): Promise<string> {
-    return until('a leader', () => this.clients.inspector.leaderOf(choice, this.reachable));
+    return pollUntil('a leader', () => this.clients.inspector.leaderOf(choice, this.reachableNodes));
   }
 
   async killLeader(choice: ShardChoice | undefined): Promise<string> {
@@ -95,42 +95,44 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
     const { processes } = this;
     await this.kill(node);
     startNode(processes, node);
-    if (this.isWhole) await this.untilReady();
-    else if (!linkOf(processes, node).isCut) {
+    if (this.areAllNodesReachable) await this.waitUntilReady();
+    else if (!linkOf(processes, node).isPartitioned) {
       const check = (): void => checkRunning(processes, [node]);
-      await until(`node ${node}`, () => this.clients.inspector.statuses([node]), check);
+      await pollUntil(`node ${node}`, () => this.clients.inspector.statuses([node]), check);
     }
   }
 
   async partition(nodes: readonly string[]): Promise<void> {
-    for (const link of nodes.map((node) => linkOf(this.processes, node))) link.cut();
+    for (const link of nodes.map((node) => linkOf(this.processes, node))) link.partition();
   }
 
   async heal(): Promise<void> {
     const { processes } = this;
-    if (this.isWhole) return;
+    if (this.areAllNodesReachable) return;
     for (const [node, link] of processes.links) {
-      link.mend();
+      link.heal();
       if (!processes.children.isRunning(node)) startNode(processes, node);
     }
-    await this.untilReady();
+    await this.waitUntilReady();
   }
 
   async reset(): Promise<void> {
     await this.heal();
     const { buckets } = this.clients;
-    const [existing] = await Promise.all([buckets.existing(), this.drain()]);
-    await buckets.replace(existing);
-    await this.untilReady();
+    const [existingBuckets] = await Promise.all([buckets.fetchExisting(), this.drain()]);
+    await buckets.replace(existingBuckets);
+    await this.waitUntilReady();
   }
 
-  private get reachable(): readonly string[] {
+  private get reachableNodes(): readonly string[] {
     const { links, children } = this.processes;
-    return [...links].filter(([node, { isCut }]) => !isCut && children.isRunning(node)).map(([node]) => node);
+    return [...links]
+      .filter(([node, { isPartitioned }]) => !isPartitioned && children.isRunning(node))
+      .map(([node]) => node);
   }
 
-  private get isWhole(): boolean {
-    return this.reachable.length === this.processes.links.size;
+  private get areAllNodesReachable(): boolean {
+    return this.reachableNodes.length === this.processes.links.size;
   }
 
   /**
@@ -142,12 +144,13 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
     const deadlineMs = systemClock.nowMs() + defaultTimeoutMs;
     const isDrained = async (node: string): Promise<true | undefined> =>
       (await this.clients.inspector.isIdle(node)) || systemClock.nowMs() > deadlineMs || undefined;
-    await Promise.all(this.processes.plan.nodes.map((node) => until(`node ${node}`, () => isDrained(node))));
+    await Promise.all(this.processes.plan.nodes.map((node) => pollUntil(`node ${node}`, () => isDrained(node))));
   }
 
-  private async untilReady(): Promise<void> {
+  private async waitUntilReady(): Promise<void> {
     const { nodes } = this.processes.plan;
-    const look = async (): Promise<true | undefined> => (await this.clients.inspector.isReady(nodes)) || undefined;
-    await until('all nodes to be ready', look, () => checkRunning(this.processes, nodes));
+    const checkReady = async (): Promise<true | undefined> =>
+      (await this.clients.inspector.isReady(nodes)) || undefined;
+    await pollUntil('all nodes to be ready', checkReady, () => checkRunning(this.processes, nodes));
   }
 }

@@ -6,23 +6,27 @@ export const timeoutMs = 60_000;
 const maxPauseMs = 25;
 
 /**
- * Polls until `look` returns something other than undefined. The pauses grow with the time waited, so that a short wait ends promptly.
+ * Polls until `poll` returns something other than undefined. The pauses grow with the time waited, so that a short wait ends promptly.
  * `check` runs before each poll, and ends the wait if it throws.
  */
-export async function until<T>(what: string, look: () => Promise<T | undefined>, check = () => {}): Promise<T> {
+export async function pollUntil<T>(
+  description: string,
+  poll: () => Promise<T | undefined>,
+  check = () => {},
+): Promise<T> {
   const startedMs = systemClock.nowMs();
   for (let reason = ''; ; ) {
     check();
     try {
-      const found = await look();
-      if (found !== undefined) return found;
+      const result = await poll();
+      if (result !== undefined) return result;
     } catch (error) {
       if (!hasCode(error, failoverCodes)) throw error;
       reason = `: ${error.message}`;
     }
     const waitedMs = systemClock.nowMs() - startedMs;
     if (waitedMs > timeoutMs) {
-      const message = `the test cluster timed out after ${timeoutMs / 1000} s waiting for ${what}${reason}`;
+      const message = `the test cluster timed out after ${timeoutMs / 1000} s waiting for ${description}${reason}`;
       throw new RingraftError('TIMEOUT', message, { happened: 'unknown' });
     }
     await pause(systemClock, Math.min(maxPauseMs, 1 + waitedMs / 10));

@@ -26,10 +26,10 @@ const countUpTo = (max: number): OptionKind<number> =>
     (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= max,
   );
 
-const byName = (what: string): OptionKind<Readonly<Record<string, unknown>>> =>
-  optionKind(`an object that maps names to ${what}`, isRecord);
+const byName = (valueKind: string): OptionKind<Readonly<Record<string, unknown>>> =>
+  optionKind(`an object that maps names to ${valueKind}`, isRecord);
 
-const texts = optionKind<readonly string[]>(
+const stringArray = optionKind<readonly string[]>(
   'an array of strings',
   (value) => Array.isArray(value) && value.every(text.accepts),
 );
@@ -44,8 +44,10 @@ const secureOptions = { applications: byName('lists of grants') };
 const indexOptions = { on: text, unique: flag };
 const choiceOptions = { bucket: text, key: textOrBytes, shard: number };
 
-const checked = <Description extends Readonly<Record<string, OptionKind>>>(given: unknown, description: Description) =>
-  checkedOptions(given as OptionsOf<Description>, knownOptions(description));
+const checkOptionsAgainst = <Description extends Readonly<Record<string, OptionKind>>>(
+  provided: unknown,
+  description: Description,
+) => checkedOptions(provided as OptionsOf<Description>, knownOptions(description));
 
 /** A list is the form of `ensureBucket`, so that a program and its tests can share one declaration. */
 function namedIndexes(bucket: string, indexes: object): readonly (readonly [string, unknown])[] {
@@ -53,46 +55,54 @@ function namedIndexes(bucket: string, indexes: object): readonly (readonly [stri
     checkArgument(`indexes of bucket ${bucket}`, indexes, byName('indexes'));
     return Object.entries(indexes);
   }
-  return indexes.map((each) => {
-    checkArgument(`an index of bucket ${bucket}`, each, optionKind('an object with name and on', isRecord));
-    const { name, ...definition } = each;
+  return indexes.map((declaration) => {
+    checkArgument(`an index of bucket ${bucket}`, declaration, optionKind('an object with name and on', isRecord));
+    const { name, ...definition } = declaration;
     checkArgument(`name of an index of bucket ${bucket}`, name, text);
     return [name, definition];
   });
 }
 
-function bucketOf([name, given]: readonly [string, unknown]): PlannedBucket {
-  checkArgument(`bucket ${name}`, given, optionKind('an object with its settings', isRecord));
-  const { indexes = {}, ...settings } = given as { readonly indexes?: object };
-  const planned = namedIndexes(name, indexes).map(([index, each]) => {
-    const { on, unique = false } = checked(typeof each === 'string' ? { on: each } : each, indexOptions);
+function bucketOf([name, provided]: readonly [string, unknown]): PlannedBucket {
+  checkArgument(`bucket ${name}`, provided, optionKind('an object with its settings', isRecord));
+  const { indexes = {}, ...settings } = provided as { readonly indexes?: object };
+  const plannedIndexes = namedIndexes(name, indexes).map(([index, declaration]) => {
+    const { on, unique = false } = checkOptionsAgainst(
+      typeof declaration === 'string' ? { on: declaration } : declaration,
+      indexOptions,
+    );
     checkArgument(`"on" of index ${index}`, on, text);
     return { name: index, on: on as string, unique };
   });
-  return { name, settings, indexes: planned };
+  return { name, settings, indexes: plannedIndexes };
 }
 
 function applicationsOf(secure: boolean | object): ClusterPlan['applications'] {
   if (secure === false) return undefined;
-  const { applications = {} } = checked(secure === true ? {} : secure, secureOptions);
-  for (const [name, grants] of Object.entries(applications)) checkArgument(`application ${name}`, grants, texts);
+  const { applications = {} } = checkOptionsAgainst(secure === true ? {} : secure, secureOptions);
+  for (const [name, grants] of Object.entries(applications)) checkArgument(`application ${name}`, grants, stringArray);
   return applications as ClusterPlan['applications'];
 }
 
 export function planOf(options: object): ClusterPlan {
-  const { nodes = defaultNodes, shards = defaultShards, buckets, secure = false } = checked(options, clusterOptions);
+  const {
+    nodes = defaultNodes,
+    shards = defaultShards,
+    buckets,
+    secure = false,
+  } = checkOptionsAgainst(options, clusterOptions);
   return {
     directory: resolve(tmpdir(), `ringraft-test-${randomBytes(8).toString('hex')}`),
-    nodes: Array.from({ length: nodes }, (_, at) => `n${at + 1}`),
+    nodes: Array.from({ length: nodes }, (_, index) => `n${index + 1}`),
     shards,
     buckets: Object.entries({ default: {}, ...buckets }).map(bucketOf),
     applications: applicationsOf(secure),
   };
 }
 
-export function choiceOf(given: object | undefined): ShardChoice | undefined {
-  if (given === undefined) return undefined;
-  const { bucket, key, shard } = checked(given, choiceOptions);
+export function choiceOf(provided: object | undefined): ShardChoice | undefined {
+  if (provided === undefined) return undefined;
+  const { bucket, key, shard } = checkOptionsAgainst(provided, choiceOptions);
   if (shard === undefined && key !== undefined) return { bucket: bucket ?? 'default', key };
   if (shard !== undefined && key === undefined && bucket === undefined) return { shard };
   throw new RingraftError('BAD_REQUEST', 'a leader must be selected with either { bucket, key } or { shard }');

@@ -10,14 +10,14 @@ type PendingCall = { resolve(result: unknown): void; reject(error: Error): void 
 
 const maxOutputLength = 2000;
 
-export class Supervisor {
+export class SupervisorClient {
   private readonly child: ChildProcess;
-  private readonly ended: Promise<void>;
-  private readonly pending: PendingCall[] = [];
+  private readonly exited: Promise<void>;
+  private readonly pendingCalls: PendingCall[] = [];
   /** The end of what the supervisor has printed, which it does only when it crashes. */
   private output = '';
   /** Why no more calls are served. */
-  private refusal: string | undefined;
+  private closedReason: string | undefined;
 
   constructor(private readonly directory: string) {
     const program = createRequire(import.meta.url).resolve('ringraft/dist/bin/test-supervisor.js');
@@ -32,10 +32,10 @@ export class Supervisor {
       this.output = `${this.output}${text}`.slice(-maxOutputLength);
     });
     this.child.on('message', (response: SupervisorResponse) => this.settle(response));
-    this.ended = new Promise((resolve) => {
+    this.exited = new Promise((resolve) => {
       const onEnd = (cause: unknown): void => {
         if (cause !== 0) this.cleanUp();
-        this.refuse(`the supervisor of the test cluster has ended (${cause}) ${this.output}`.trim());
+        this.rejectCalls(`the supervisor of the test cluster has ended (${cause}) ${this.output}`.trim());
         resolve();
       };
       this.child.on('error', onEnd).once('exit', (code, signal) => onEnd(code ?? signal));
@@ -50,27 +50,27 @@ export class Supervisor {
       this.checkOpen();
       // If the channel is broken, the end of the process rejects the call.
       this.child.send({ name, args } satisfies SupervisorRequest, () => {});
-      this.pending.push({ resolve, reject });
+      this.pendingCalls.push({ resolve, reject });
       this.child.ref();
     }) as ReturnType<SupervisorCalls[Name]>;
   }
 
   checkOpen(): void {
-    if (this.refusal !== undefined) throw new RingraftError('CLOSED', this.refusal);
+    if (this.closedReason !== undefined) throw new RingraftError('CLOSED', this.closedReason);
   }
 
   /** Resolves once the cluster's processes and its directory are gone. */
   stop(): Promise<void> {
-    this.refuse('the test cluster is stopped');
+    this.rejectCalls('the test cluster is stopped');
     this.child.ref();
     if (this.child.connected) this.child.disconnect();
-    return this.ended;
+    return this.exited;
   }
 
   private settle(response: SupervisorResponse): void {
-    const call = this.pending.shift();
+    const call = this.pendingCalls.shift();
     if (call === undefined) return;
-    if (this.pending.length === 0) {
+    if (this.pendingCalls.length === 0) {
       // A cluster that a test forgot to stop must not keep the test process alive.
       this.child.unref();
       this.child.channel?.unref();
@@ -82,9 +82,9 @@ export class Supervisor {
     }
   }
 
-  private refuse(reason: string): void {
-    this.refusal ??= reason;
-    for (const call of this.pending.splice(0))
+  private rejectCalls(reason: string): void {
+    this.closedReason ??= reason;
+    for (const call of this.pendingCalls.splice(0))
       call.reject(new RingraftError('CLOSED', reason, { happened: 'unknown' }));
   }
 

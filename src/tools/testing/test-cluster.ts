@@ -1,5 +1,5 @@
 /** `startTestCluster`: a real, throw-away cluster for the tests of an application. */
-import { checkArgument, optionKinds, ownOptions, RingraftError } from '../../base/index.js';
+import { checkArgument, optionKinds, RingraftError, withOwnProperties } from '../../base/index.js';
 import {
   type BucketSettings,
   connect,
@@ -8,7 +8,7 @@ import {
   type StoreOptions,
 } from '../../client/sdk/index.js';
 import { choiceOf, planOf } from './plan.js';
-import { Supervisor } from './supervisor.js';
+import { SupervisorClient } from './supervisor.js';
 
 /** What an index is over, such as `$.email` or `key:2`. */
 export type TestIndex = string | { readonly on: string; readonly unique?: boolean };
@@ -98,7 +98,7 @@ function checkedNode(node: string | undefined): string {
  */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   const plan = planOf(options);
-  const supervisor = new Supervisor(plan.directory);
+  const supervisor = new SupervisorClient(plan.directory);
   const { url, adminConfig, applicationConfigs } = await supervisor.call('start', plan).catch(async (error) => {
     await supervisor.stop();
     throw error;
@@ -132,13 +132,16 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     url,
     nodes: plan.nodes,
     directory: plan.directory,
-    async connect(given = {}) {
-      checkArgument('the options of connect', given, optionKinds.object);
-      const { application, ...others } = ownOptions(given);
-      const fixed = ['servers', 'config'].find((name) => name in others);
-      if (fixed !== undefined)
-        throw new RingraftError('BAD_REQUEST', `the option ${fixed} cannot be given, because the test cluster sets it`);
-      const client = connect({ ...others, ...login(application) });
+    async connect(connectOptions = {}) {
+      checkArgument('the options of connect', connectOptions, optionKinds.object);
+      const { application, ...otherOptions } = withOwnProperties(connectOptions);
+      const reservedOption = ['servers', 'config'].find((name) => name in otherOptions);
+      if (reservedOption !== undefined)
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `the option ${reservedOption} cannot be given, because the test cluster sets it`,
+        );
+      const client = connect({ ...otherOptions, ...login(application) });
       clients.push(client);
       return client;
     },

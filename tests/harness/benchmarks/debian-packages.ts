@@ -19,32 +19,32 @@ import { sourcesOfRelease } from './debian-sources.js';
 
 /** Debian 13. */
 const release = 'trixie';
-const cache = join(packageRoot(), '.build', 'compare', release);
+const cacheDirectory = join(packageRoot(), '.build', 'compare', release);
 const aptDirectory = '/etc/apt';
 
-function ownRelease(): string | undefined {
+function machineRelease(): string | undefined {
   if (!existsSync('/etc/os-release')) return undefined;
   const text = readFileSync('/etc/os-release', 'utf8');
   return /^ID=debian$/m.test(text) ? /^VERSION_CODENAME=(\w+)$/m.exec(text)?.[1] : undefined;
 }
 
-function sources(): string {
-  const own = ownRelease();
-  if (own === undefined) return '';
+function releaseSources(): string {
+  const currentRelease = machineRelease();
+  if (currentRelease === undefined) return '';
   const directory = join(aptDirectory, 'sources.list.d');
   const paths = [
     join(aptDirectory, 'sources.list'),
     ...(existsSync(directory) ? readdirSync(directory).map((name) => join(directory, name)) : []),
   ].filter((path) => /\.(list|sources)$/.test(path) && existsSync(path));
   const files = paths.map((name) => ({ name, text: readFileSync(name, 'utf8') }));
-  return sourcesOfRelease(files, own, release);
+  return sourcesOfRelease(files, currentRelease, release);
 }
 
 /**
  * apt reads these after the machine's own settings, such as its proxy. The machine's update hooks are cleared because
  * they act on the machine's lists.
  */
-const settingsFor = (directory: string): string => `#clear APT::Update::Pre-Invoke;
+const aptConfigFor = (directory: string): string => `#clear APT::Update::Pre-Invoke;
 #clear APT::Update::Post-Invoke;
 #clear APT::Update::Post-Invoke-Success;
 APT::Update::Error-Mode "any";
@@ -73,22 +73,22 @@ function run(command: string, args: readonly string[], directory: string): void 
   throw new RingraftError('UNREACHABLE', `${command} failed: ${cause.trim()}`);
 }
 
-function download(names: readonly string[], listed: string): void {
-  mkdirSync(cache, { recursive: true });
-  const directory = mkdtempSync(join(cache, 'download-'));
+function download(names: readonly string[], sourcesText: string): void {
+  mkdirSync(cacheDirectory, { recursive: true });
+  const directory = mkdtempSync(join(cacheDirectory, 'download-'));
   try {
     for (const name of ['cache/archives/partial', 'lists/partial'])
       mkdirSync(join(directory, name), { recursive: true });
-    writeFileSync(join(directory, 'debian.sources'), listed);
-    const settings = join(directory, 'apt.conf');
-    writeFileSync(settings, settingsFor(directory));
-    run('apt-get', ['-c', settings, '-q', 'update'], directory);
-    run('apt-get', ['-c', settings, '-q', 'download', ...names], directory);
+    writeFileSync(join(directory, 'debian.sources'), sourcesText);
+    const configPath = join(directory, 'apt.conf');
+    writeFileSync(configPath, aptConfigFor(directory));
+    run('apt-get', ['-c', configPath, '-q', 'update'], directory);
+    run('apt-get', ['-c', configPath, '-q', 'download', ...names], directory);
     for (const name of names) {
-      const file = readdirSync(directory).find((found) => found.startsWith(`${name}_`)) ?? name;
+      const file = readdirSync(directory).find((fileName) => fileName.startsWith(`${name}_`)) ?? name;
       run('dpkg', ['-x', file, name], directory);
-      rmSync(join(cache, name), { recursive: true, force: true });
-      renameSync(join(directory, name), join(cache, name));
+      rmSync(join(cacheDirectory, name), { recursive: true, force: true });
+      renameSync(join(directory, name), join(cacheDirectory, name));
     }
   } finally {
     rmSync(directory, { recursive: true, force: true });
@@ -96,13 +96,13 @@ function download(names: readonly string[], listed: string): void {
 }
 
 /** Returns the directory in which each package is unpacked. Cached packages are not downloaded again. */
-export function unpackedPackages(names: readonly string[], say: (text: string) => void): readonly string[] {
-  const missing = names.filter((name) => !existsSync(join(cache, name)));
-  if (missing.length > 0) {
-    const listed = sources();
-    if (listed === '') throw new RingraftError('UNREACHABLE', `this machine takes no packages from Debian`);
-    say(`fetching ${missing.join(' and ')} of Debian ${release} (${cache})`);
-    download(missing, listed);
+export function fetchPackages(names: readonly string[], log: (text: string) => void): readonly string[] {
+  const missingNames = names.filter((name) => !existsSync(join(cacheDirectory, name)));
+  if (missingNames.length > 0) {
+    const sourcesText = releaseSources();
+    if (sourcesText === '') throw new RingraftError('UNREACHABLE', `this machine takes no packages from Debian`);
+    log(`fetching ${missingNames.join(' and ')} of Debian ${release} (${cacheDirectory})`);
+    download(missingNames, sourcesText);
   }
-  return names.map((name) => join(cache, name));
+  return names.map((name) => join(cacheDirectory, name));
 }

@@ -1,9 +1,9 @@
 /** Statistics over repeats, and ratios between systems. */
 
-export type Spread = { readonly median: number; readonly min: number; readonly max: number };
+export type MedianRange = { readonly median: number; readonly min: number; readonly max: number };
 
 /** For an even number of values, the median is the mean of the middle two. */
-export function spreadOf(values: readonly number[]): Spread {
+export function medianRangeOf(values: readonly number[]): MedianRange {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length >> 1;
   const [low, high] = [sorted[(sorted.length - 1) >> 1] ?? Number.NaN, sorted[middle] ?? Number.NaN];
@@ -11,8 +11,8 @@ export function spreadOf(values: readonly number[]): Spread {
 }
 
 /** Returns undefined if the divisor is not positive or the ratio is not finite. */
-export const ratioOf = (value: number, other: number): number | undefined =>
-  other > 0 && Number.isFinite(value / other) ? value / other : undefined;
+export const ratioOf = (value: number, divisor: number): number | undefined =>
+  divisor > 0 && Number.isFinite(value / divisor) ? value / divisor : undefined;
 
 /** Rounds to four significant digits, which is enough for a comparison. */
-export const rounded = (value: number): number => (value === 0 ? 0 : Number(value.toPrecision(4)));
+export const roundSignificant = (value: number): number => (value === 0 ? 0 : Number(value.toPrecision(4)));

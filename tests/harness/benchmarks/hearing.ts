@@ -2,12 +2,12 @@
 import type { PeerClient } from './peer.js';
 import type { Dataset } from './workload.js';
 
-type Open = { left: number; readonly resolve: () => void };
+type PendingChange = { remainingWatchers: number; readonly resolve: () => void };
 
-export class Hearing {
+export class WatchTracker {
   /** The changes in flight, by key. A key never has two at once. */
-  private readonly open = new Map<string, Open>();
-  private stop: () => Promise<void> = async () => {};
+  private readonly pendingChanges = new Map<string, PendingChange>();
+  private closeWatches: () => Promise<void> = async () => {};
 
   private constructor(
     private readonly client: PeerClient,
@@ -15,28 +15,28 @@ export class Hearing {
   ) {}
 
   /** Resolves once all watches are established. */
-  static async begin(client: PeerClient, dataset: Dataset, watchers: number): Promise<Hearing> {
-    const hearing = new Hearing(client, watchers);
-    hearing.stop = await client.watch(dataset, watchers, (key) => hearing.hear(key));
-    return hearing;
+  static async start(client: PeerClient, dataset: Dataset, watchers: number): Promise<WatchTracker> {
+    const watchTracker = new WatchTracker(client, watchers);
+    watchTracker.closeWatches = await client.watch(dataset, watchers, (key) => watchTracker.onEvent(key));
+    return watchTracker;
   }
 
-  private hear(key: string): void {
-    const open = this.open.get(key);
-    if (open === undefined || --open.left > 0) return;
-    this.open.delete(key);
-    open.resolve();
+  private onEvent(key: string): void {
+    const pendingChange = this.pendingChanges.get(key);
+    if (pendingChange === undefined || --pendingChange.remainingWatchers > 0) return;
+    this.pendingChanges.delete(key);
+    pendingChange.resolve();
   }
 
-  async change(key: string, value: Buffer): Promise<void> {
-    const isHeard = new Promise<void>((resolve) => {
-      this.open.set(key, { left: this.watchers, resolve });
+  async putAndAwaitDelivery(key: string, value: Buffer): Promise<void> {
+    const delivered = new Promise<void>((resolve) => {
+      this.pendingChanges.set(key, { remainingWatchers: this.watchers, resolve });
     });
     await this.client.put(key, value);
-    await isHeard;
+    await delivered;
   }
 
-  end(): Promise<void> {
-    return this.stop();
+  close(): Promise<void> {
+    return this.closeWatches();
   }
 }

@@ -1,15 +1,20 @@
-export { catalogue, chosenWorkloads } from './catalogue.js';
+export { catalogue, selectWorkloads } from './catalogue.js';
 export { drawChart } from './charts.js';
 export { sourcesOfRelease } from './debian-sources.js';
-export { figuresOf, headlinesOf, summaryOf, withFigures } from './docs-page.js';
+export {
+  formatBenchmarksPage,
+  formatPerformanceSummary,
+  formatReadmeTable,
+  replaceGeneratedText,
+} from './docs-page.js';
 export { GrpcConnection } from './etcd/grpc-connection.js';
 export * as etcdMessages from './etcd/messages.js';
 export { RequestHeaders } from './etcd/request-headers.js';
-export { ratioOf, spreadOf } from './figures.js';
+export { medianRangeOf, ratioOf } from './figures.js';
 export { type CompareFlags, parseCompareFlags } from './options.js';
-export { tablesOf } from './report.js';
-export { type Comparison, comparisonIn, ResultBook } from './results.js';
+export { formatTables } from './report.js';
+export { type BenchmarkComparison, parseComparison, ResultCollector } from './results.js';
 export { ServerProcesses } from './server-processes.js';
-export { isSince } from './server-programs.js';
-export { rotated, stagesOf } from './session.js';
-export { bestSetting } from './setting.js';
+export { isAtLeastVersion } from './server-programs.js';
+export { groupByShardCount, rotate } from './session.js';
+export { findBestSetting } from './setting.js';

@@ -1,29 +1,29 @@
 /** The jobs of a load process: running a workload and loading a dataset. They are the same for every system. */
 import { Backoff, isRingraftError, pause, seededRandom, systemClock } from '../../../src/base/index.js';
 import {
-  ClientMeter,
-  type FailureOf,
-  inPieces,
+  classifyOperatingError,
+  type ErrorClassifier,
+  forEachChunk,
+  GeneratorCpuMeter,
   KeyChooser,
   LoadRun,
   Measurements,
-  operatingFailure,
   randomValue,
 } from '../../../src/tools/load-generator/index.js';
-import { Hearing } from './hearing.js';
+import { WatchTracker } from './hearing.js';
 import type { LoadCounts, RunJob } from './load-protocol.js';
-import { Operations } from './operations.js';
+import { OperationRunner } from './operations.js';
 import { type PeerClient, PeerError } from './peer.js';
 import { type Dataset, keyOf } from './workload.js';
 
-const answerLimitMs = 30_000;
+const responseTimeoutMs = 30_000;
 const loadBatchesInFlight = 16;
 const loadBatchBytes = 512 * 1024;
-const largestLoadBatch = 100;
-const loadAttempts = 10;
+const maxLoadBatchKeys = 100;
+const maxLoadAttempts = 10;
 const loadBackoff = new Backoff(10, 2560);
 
-const failureOf: FailureOf = (error) => (error instanceof PeerError ? error : operatingFailure(error));
+const failureOf: ErrorClassifier = (error) => (error instanceof PeerError ? error : classifyOperatingError(error));
 
 /**
  * Runs a closed loop with `inFlight` concurrent operations. `onEdge` is called when the measurement window begins and
@@ -35,31 +35,32 @@ export async function runWorkload(
   onEdge: (edge: 'begins' | 'ends') => void,
 ): Promise<LoadCounts> {
   const { workload, inFlight, warmupSeconds, seconds } = job;
-  await client.takeRoute(job.route);
+  await client.useRoute(job.route);
   const random = seededRandom(job.seed);
   const chooser = new KeyChooser(workload.dataset.records, workload.keys, random);
   const value = randomValue(workload.dataset.valueBytes, random);
   const { watchers } = workload;
-  const hearing = watchers === undefined ? undefined : await Hearing.begin(client, workload.dataset, watchers);
-  const operations = new Operations({ client, job, chooser, random, value, hearing });
+  const watchTracker =
+    watchers === undefined ? undefined : await WatchTracker.start(client, workload.dataset, watchers);
+  const operations = new OperationRunner({ client, job, chooser, random, value, watchTracker });
   const run = new LoadRun({
     clock: systemClock,
-    pressure: { type: 'closed', concurrency: inFlight },
+    intensity: { type: 'closed', concurrency: inFlight },
     operate: () => operations.next(),
     failureOf,
     warmupSeconds,
     seconds,
-    answerLimitMs,
+    responseTimeoutMs,
     onEdge,
   });
   await run.run();
-  await hearing?.end();
+  await watchTracker?.close();
   const { missed, inserted } = operations;
-  return { ...countsOf(run.measurements), ...run.clientWork, missed, inserted };
+  return { ...countsOf(run.measurements), ...run.cpuUsage, missed, inserted };
 }
 
 function countsOf(measurements: Measurements): Pick<LoadCounts, 'operations' | 'seconds' | 'latencies' | 'errors'> {
-  const { okInTime: operations, errors } = measurements;
+  const { okBeforeEnd: operations, errors } = measurements;
   const seconds = measurements.seconds(systemClock.nowMs());
   return { operations, seconds, latencies: measurements.latencyCounts(), errors };
 }
@@ -74,14 +75,14 @@ export async function loadDataset(
 ): Promise<LoadCounts> {
   const { records: count, valueBytes } = dataset;
   const value = randomValue(valueBytes, seededRandom(1));
-  const perPiece = Math.max(1, Math.min(largestLoadBatch, Math.floor(loadBatchBytes / valueBytes)));
+  const chunkSize = Math.max(1, Math.min(maxLoadBatchKeys, Math.floor(loadBatchBytes / valueBytes)));
   const measurements = new Measurements(systemClock.nowMs(), Number.POSITIVE_INFINITY);
-  const meter = new ClientMeter();
-  await inPieces({ count, perPiece, atOnce: loadBatchesInFlight }, async (from, to) => {
-    const keys = Array.from({ length: to - from }, (_, at) => keyOf(dataset, from + at));
+  const meter = new GeneratorCpuMeter();
+  await forEachChunk({ count, chunkSize, concurrency: loadBatchesInFlight }, async (from, to) => {
+    const keys = Array.from({ length: to - from }, (_, index) => keyOf(dataset, from + index));
     const sentMs = systemClock.nowMs();
-    await putStubbornly(client, keys, value);
-    measurements.succeeded({ dueMs: sentMs, sentMs, finishedMs: systemClock.nowMs() }, keys.length);
+    await putWithRetries(client, keys, value);
+    measurements.recordSuccess({ dueMs: sentMs, sentMs, finishedMs: systemClock.nowMs() }, keys.length);
     onLoaded(keys.length);
   });
   measurements.close(systemClock.nowMs());
@@ -89,13 +90,13 @@ export async function loadDataset(
 }
 
 /** Retries with backoff, which is safe because these puts are idempotent. */
-async function putStubbornly(client: PeerClient, keys: readonly string[], value: Buffer): Promise<void> {
+async function putWithRetries(client: PeerClient, keys: readonly string[], value: Buffer): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await client.putMany(keys, value);
     } catch (error) {
-      const isOperating = isRingraftError(error) || error instanceof PeerError;
-      if (!isOperating || attempt === loadAttempts) throw error;
+      const isOperatingError = isRingraftError(error) || error instanceof PeerError;
+      if (!isOperatingError || attempt === maxLoadAttempts) throw error;
       await pause(systemClock, loadBackoff.delayMs(attempt - 1));
     }
   }

@@ -7,23 +7,23 @@ import { connect, connectForChanges } from '../../../src/client/connection/index
 import { connectWire } from '../../../src/protocol/transport/index.js';
 import { connectBare } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
-import { type BucketCalls, JetStreamClient, messagesOn } from './jetstream/client.js';
+import { type BucketCalls, JetStreamPeerClient, rawBucketCalls } from './jetstream/client.js';
 import { loadDataset, runWorkload } from './jobs.js';
-import type { Order, Report } from './load-protocol.js';
-import { basePeerOf, type PeerClient, type Target } from './peer.js';
+import type { LoadCommand, LoadProcessReport } from './load-protocol.js';
+import { basePeerOf, type PeerClient, type PeerTarget } from './peer.js';
 import { connectApplication } from './ringraft/application-client.js';
 import { connectRingraft } from './ringraft/client.js';
 import { connectPlain } from './ringraft/plain-client.js';
 
-const progressEveryKeys = 10_000;
+const progressIntervalKeys = 10_000;
 
 const connectBus = (url: string) => connectWire({ servers: [url], name: 'compare' }, ['client']);
 
 /** nats.js is loaded only where it is measured. */
 const connectBucket = async (url: string, usesNatsJs: boolean): Promise<BucketCalls> =>
-  usesNatsJs ? (await import('./jetstream/nats-js.js')).connectNatsJs(url) : messagesOn(await connectBus(url));
+  usesNatsJs ? (await import('./jetstream/nats-js.js')).connectNatsJs(url) : rawBucketCalls(await connectBus(url));
 
-async function connectTo({ peer: name, servers, configFile, usesNatsJs = false }: Target): Promise<PeerClient> {
+async function connectTo({ peer: name, servers, configFile, usesNatsJs = false }: PeerTarget): Promise<PeerClient> {
   const peer = basePeerOf(name);
   switch (peer) {
     case 'plain':
@@ -39,48 +39,51 @@ async function connectTo({ peer: name, servers, configFile, usesNatsJs = false }
     case 'ordered':
     case 'jetstream':
     case 'jetstream-sync':
-      return new JetStreamClient(await Promise.all(servers.map((url) => connectBucket(url, usesNatsJs))), {
+      return new JetStreamPeerClient(await Promise.all(servers.map((url) => connectBucket(url, usesNatsJs))), {
         readsFromLeader: peer === 'jetstream-sync',
         hasLeadingServer: peer !== 'ordered',
       });
   }
 }
 
-const tell = (report: Report): void => {
+const sendReport = (report: LoadProcessReport): void => {
   process.send?.(report);
 };
 
 let client: PeerClient | undefined;
 
-async function obey(order: Order): Promise<void> {
-  if (order.type === 'connect') {
-    client = await connectTo(order.target);
-    tell({ type: 'connected', routes: client.routes });
+async function execute(command: LoadCommand): Promise<void> {
+  if (command.type === 'connect') {
+    client = await connectTo(command.target);
+    sendReport({ type: 'connected', routes: client.routes });
     return;
   }
   if (client === undefined) throw new RingraftError('CLOSED', 'not connected');
-  if (order.type === 'run') {
-    const counts = await runWorkload(client, order.job, (edge) => tell({ type: 'window', edge }));
-    tell({ type: 'counted', counts });
+  if (command.type === 'run') {
+    const counts = await runWorkload(client, command.job, (edge) => sendReport({ type: 'window', edge }));
+    sendReport({ type: 'counted', counts });
     return;
   }
-  await client.takeRoute(order.route);
-  let loaded = 0;
-  const counts = await loadDataset(client, order.dataset, (keys) => {
-    loaded += keys;
-    if (loaded < progressEveryKeys) return;
-    tell({ type: 'progress', keys: loaded });
-    loaded = 0;
+  await client.useRoute(command.route);
+  let loadedKeys = 0;
+  const counts = await loadDataset(client, command.dataset, (keys) => {
+    loadedKeys += keys;
+    if (loadedKeys < progressIntervalKeys) return;
+    sendReport({ type: 'progress', keys: loadedKeys });
+    loadedKeys = 0;
   });
-  tell({ type: 'counted', counts });
+  sendReport({ type: 'counted', counts });
 }
 
 // The parent handles Ctrl-C, and ends this process when it is ready.
 for (const name of ['SIGINT', 'SIGHUP'] as const) process.on(name, () => {});
 process.on('disconnect', () => process.exit(0));
-process.on('message', (order: Order) => {
-  obey(order).catch((error: unknown) => {
-    const isKnown = error instanceof RingraftError;
-    tell({ type: 'failed', message: isKnown ? messageOf(error) : String((error as Error).stack ?? error) });
+process.on('message', (command: LoadCommand) => {
+  execute(command).catch((error: unknown) => {
+    const isOperatingError = error instanceof RingraftError;
+    sendReport({
+      type: 'failed',
+      message: isOperatingError ? messageOf(error) : String((error as Error).stack ?? error),
+    });
   });
 });

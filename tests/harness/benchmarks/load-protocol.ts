@@ -1,10 +1,10 @@
 /** The messages between the benchmark and its load processes, sent over Node's IPC channel. */
 import type { HistogramCounts } from '../../../src/tools/load-generator/index.js';
-import type { Target } from './peer.js';
-import type { Dataset, Workload } from './workload.js';
+import type { PeerTarget } from './peer.js';
+import type { BenchmarkWorkload, Dataset } from './workload.js';
 
 export type RunJob = {
-  readonly workload: Workload;
+  readonly workload: BenchmarkWorkload;
   readonly route: string;
   /** The operations in flight in this process alone. */
   readonly inFlight: number;
@@ -16,8 +16,8 @@ export type RunJob = {
   readonly insertStep: number;
 };
 
-export type Order =
-  | { readonly type: 'connect'; readonly target: Target }
+export type LoadCommand =
+  | { readonly type: 'connect'; readonly target: PeerTarget }
   | { readonly type: 'load'; readonly dataset: Dataset; readonly route: string }
   | { readonly type: 'run'; readonly job: RunJob };
 
@@ -34,10 +34,10 @@ export type LoadCounts = {
   readonly inserted: number;
   readonly cpuSeconds: number;
   /** Event loop utilization, from 0 to 1. */
-  readonly busy: number;
+  readonly utilization: number;
 };
 
-export type Report =
+export type LoadProcessReport =
   | { readonly type: 'connected'; readonly routes: readonly string[] }
   | { readonly type: 'window'; readonly edge: 'begins' | 'ends' }
   | { readonly type: 'progress'; readonly keys: number }

@@ -3,17 +3,17 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { highest, RingraftError } from '../../../src/base/index.js';
 import { LatencyHistogram } from '../../../src/tools/load-generator/index.js';
-import type { LoadCounts, Order, Report, RunJob } from './load-protocol.js';
-import type { Target } from './peer.js';
-import { processorSecondsOf, type ServerProcess } from './server-processes.js';
-import type { Dataset, Workload } from './workload.js';
+import type { LoadCommand, LoadCounts, LoadProcessReport, RunJob } from './load-protocol.js';
+import type { PeerTarget } from './peer.js';
+import { type ServerProcess, totalCpuSeconds } from './server-processes.js';
+import type { BenchmarkWorkload, Dataset } from './workload.js';
 
 const programPath = fileURLToPath(new URL('./load-process.js', import.meta.url));
 
-/** How a workload is driven. Both fields affect the result, so `bestSetting` searches for the best values. */
-export type Setting = { readonly route: string; readonly processes: number };
+/** How a workload is driven. Both fields affect the result, so `findBestSetting` searches for the best values. */
+export type DriverSetting = { readonly route: string; readonly processes: number };
 
-export type Measured = {
+export type RunMeasurement = {
   /** Operations per second. A batch counts once per key. */
   readonly perSecond: number;
   readonly p50Ms: number;
@@ -26,161 +26,168 @@ export type Measured = {
   readonly clientBusy: number;
   /** The cores that all servers used together. */
   readonly serverCores: number;
-  readonly setting: Setting;
+  readonly setting: DriverSetting;
 };
 
 /** One load process. It executes one command at a time. */
 class LoadProcess {
   private readonly child: ChildProcess;
-  private settle: { resolve(report: Report): void; reject(error: Error): void } | undefined;
-  onReport: (report: Report) => void = () => {};
+  private pendingCommand: { resolve(report: LoadProcessReport): void; reject(error: Error): void } | undefined;
+  onReport: (report: LoadProcessReport) => void = () => {};
 
   constructor() {
     this.child = fork(programPath, [], {
       execArgv: ['--enable-source-maps'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
-    this.child.on('message', (report: Report) => this.hear(report));
+    this.child.on('message', (report: LoadProcessReport) => this.onMessage(report));
     this.child.on('exit', (code, signal) => this.fail(`a load process has ended (${signal ?? code})`));
     this.child.on('error', (error) => this.fail(`a load process failed: ${error.message}`));
   }
 
   /** Sends a command and resolves with its final report. */
-  obey(order: Order): Promise<Report> {
+  execute(command: LoadCommand): Promise<LoadProcessReport> {
     return new Promise((resolve, reject) => {
-      this.settle = { resolve, reject };
+      this.pendingCommand = { resolve, reject };
       if (!this.child.connected) this.fail('a load process has ended');
-      else this.child.send(order);
+      else this.child.send(command);
     });
   }
 
-  end(): void {
+  kill(): void {
     this.onReport = () => {};
     this.child.kill('SIGKILL');
   }
 
-  private hear(report: Report): void {
+  private onMessage(report: LoadProcessReport): void {
     if (report.type === 'failed') this.fail(report.message);
     else if (report.type === 'window' || report.type === 'progress') this.onReport(report);
     else {
-      this.settle?.resolve(report);
-      this.settle = undefined;
+      this.pendingCommand?.resolve(report);
+      this.pendingCommand = undefined;
     }
   }
 
   private fail(message: string): void {
-    this.settle?.reject(new RingraftError('UNREACHABLE', message));
-    this.settle = undefined;
+    this.pendingCommand?.reject(new RingraftError('UNREACHABLE', message));
+    this.pendingCommand = undefined;
   }
 }
 
-export class Loaders {
+export class LoadProcessPool {
   private readonly processes: LoadProcess[] = [];
   private inserted = 0;
   routes: readonly string[] = [];
 
   private constructor(
-    private readonly target: Target,
+    private readonly target: PeerTarget,
     private readonly servers: () => readonly ServerProcess[],
   ) {}
 
-  static async connect(target: Target, servers: () => readonly ServerProcess[]): Promise<Loaders> {
-    const loaders = new Loaders(target, servers);
+  static async connect(target: PeerTarget, servers: () => readonly ServerProcess[]): Promise<LoadProcessPool> {
+    const pool = new LoadProcessPool(target, servers);
     try {
-      await loaders.grow(1);
-      return loaders;
+      await pool.ensureProcesses(1);
+      return pool;
     } catch (error) {
-      loaders.end();
+      pool.kill();
       throw error;
     }
   }
 
-  private async grow(count: number): Promise<readonly LoadProcess[]> {
+  private async ensureProcesses(count: number): Promise<readonly LoadProcess[]> {
     while (this.processes.length < count) {
-      const added = new LoadProcess();
-      this.processes.push(added);
-      const report = await added.obey({ type: 'connect', target: this.target });
+      const loadProcess = new LoadProcess();
+      this.processes.push(loadProcess);
+      const report = await loadProcess.execute({ type: 'connect', target: this.target });
       if (report.type === 'connected') this.routes = report.routes;
     }
     return this.processes.slice(0, count);
   }
 
-  async load(dataset: Dataset, setting: Setting, onKeys: (keys: number) => void): Promise<Measured> {
-    const [first] = (await this.grow(1)) as [LoadProcess];
-    first.onReport = (report) => {
+  async load(dataset: Dataset, setting: DriverSetting, onKeys: (keys: number) => void): Promise<RunMeasurement> {
+    const [firstProcess] = (await this.ensureProcesses(1)) as [LoadProcess];
+    firstProcess.onReport = (report) => {
       if (report.type === 'progress') onKeys(report.keys);
     };
-    const cpuBefore = processorSecondsOf(this.servers());
-    const counts = countsOf(await first.obey({ type: 'load', dataset, route: setting.route }));
-    const serverSeconds = processorSecondsOf(this.servers()) - cpuBefore;
-    return measuredFrom([counts], serverSeconds, { ...setting, processes: 1 });
+    const cpuBefore = totalCpuSeconds(this.servers());
+    const counts = countsOf(await firstProcess.execute({ type: 'load', dataset, route: setting.route }));
+    const serverSeconds = totalCpuSeconds(this.servers()) - cpuBefore;
+    return combineCounts([counts], serverSeconds, { ...setting, processes: 1 });
   }
 
   async run(
-    workload: Workload,
-    setting: Setting,
+    workload: BenchmarkWorkload,
+    setting: DriverSetting,
     warmupSeconds: number,
     seconds: number,
     seed: number,
-  ): Promise<Measured> {
-    const processes = await this.grow(setting.processes);
-    const edges = new Map<string, number>();
-    const orders = processes.map((process, at) => {
+  ): Promise<RunMeasurement> {
+    const processes = await this.ensureProcesses(setting.processes);
+    const cpuAtEdge = new Map<string, number>();
+    const reports = processes.map((loadProcess, index) => {
       // The first process's window is used for all, because they start within milliseconds of each other.
-      process.onReport = (report) => {
-        if (at === 0 && report.type === 'window') edges.set(report.edge, processorSecondsOf(this.servers()));
+      loadProcess.onReport = (report) => {
+        if (index === 0 && report.type === 'window') cpuAtEdge.set(report.edge, totalCpuSeconds(this.servers()));
       };
-      return process.obey({ type: 'run', job: this.jobOf(workload, setting, at, warmupSeconds, seconds, seed) });
+      return loadProcess.execute({
+        type: 'run',
+        job: this.jobOf(workload, setting, index, warmupSeconds, seconds, seed),
+      });
     });
-    const all = (await Promise.all(orders)).map(countsOf);
-    this.inserted += highest(all.map(({ inserted }) => inserted)) * all.length;
-    return measuredFrom(all, (edges.get('ends') ?? 0) - (edges.get('begins') ?? 0), setting);
+    const allCounts = (await Promise.all(reports)).map(countsOf);
+    this.inserted += highest(allCounts.map(({ inserted }) => inserted)) * allCounts.length;
+    return combineCounts(allCounts, (cpuAtEdge.get('ends') ?? 0) - (cpuAtEdge.get('begins') ?? 0), setting);
   }
 
   private jobOf(
-    workload: Workload,
-    { route, processes }: Setting,
-    at: number,
+    workload: BenchmarkWorkload,
+    { route, processes }: DriverSetting,
+    processIndex: number,
     warmupSeconds: number,
     seconds: number,
     seed: number,
   ): RunJob {
-    const inFlight = Math.floor((workload.inFlight + at) / processes);
-    const insertFrom = workload.dataset.records + this.inserted + at;
+    const inFlight = Math.floor((workload.inFlight + processIndex) / processes);
+    const insertFrom = workload.dataset.records + this.inserted + processIndex;
     return {
       workload,
       route,
       inFlight,
       warmupSeconds,
       seconds,
-      seed: seed * 16 + at,
+      seed: seed * 16 + processIndex,
       insertFrom,
       insertStep: processes,
     };
   }
 
   /** Kills the load processes. Commands in flight are rejected. */
-  end(): void {
-    for (const process of this.processes) process.end();
+  kill(): void {
+    for (const loadProcess of this.processes) loadProcess.kill();
   }
 }
 
-function countsOf(report: Report): LoadCounts {
+function countsOf(report: LoadProcessReport): LoadCounts {
   if (report.type !== 'counted') throw new RangeError(`not the answer to a run: ${report.type}`);
   return report.counts;
 }
 
-function measuredFrom(all: readonly LoadCounts[], serverSeconds: number, setting: Setting): Measured {
+function combineCounts(
+  allCounts: readonly LoadCounts[],
+  serverSeconds: number,
+  setting: DriverSetting,
+): RunMeasurement {
   const histogram = new LatencyHistogram();
   const errors: Record<string, number> = {};
-  for (const counts of all) {
+  for (const counts of allCounts) {
     histogram.add(counts.latencies);
-    for (const [code, times] of Object.entries(counts.errors)) errors[code] = (errors[code] ?? 0) + times;
+    for (const [code, count] of Object.entries(counts.errors)) errors[code] = (errors[code] ?? 0) + count;
   }
   const sum = (value: (counts: LoadCounts) => number): number =>
-    all.reduce((total, counts) => total + value(counts), 0);
+    allCounts.reduce((total, counts) => total + value(counts), 0);
   const seconds = highest(
-    all.map((counts) => counts.seconds),
+    allCounts.map((counts) => counts.seconds),
     0.001,
   );
   return {
@@ -191,7 +198,7 @@ function measuredFrom(all: readonly LoadCounts[], serverSeconds: number, setting
     errors,
     missed: sum(({ missed }) => missed),
     clientCores: sum(({ cpuSeconds }) => cpuSeconds) / seconds,
-    clientBusy: highest(all.map(({ busy }) => busy)),
+    clientBusy: highest(allCounts.map(({ utilization }) => utilization)),
     serverCores: serverSeconds / seconds,
     setting,
   };

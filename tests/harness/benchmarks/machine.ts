@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem, type } from 'node:os';
 
-export type Machine = {
+export type MachineInfo = {
   readonly processor: string;
   readonly cores: number;
   readonly memoryGb: number;
@@ -16,14 +16,14 @@ export type Machine = {
 function diskOf(directory: string): string {
   try {
     const text = execFileSync('df', ['--output=source,fstype', directory], { encoding: 'utf8', stdio: 'pipe' });
-    const [source = '', kind = ''] = (text.trim().split('\n')[1] ?? '').split(/\s+/);
-    return source === '' ? 'unknown' : `${kind} on ${source}`;
+    const [source = '', fileSystem = ''] = (text.trim().split('\n')[1] ?? '').split(/\s+/);
+    return source === '' ? 'unknown' : `${fileSystem} on ${source}`;
   } catch {
     return 'unknown';
   }
 }
 
-export const machineOf = (directory: string): Machine => ({
+export const machineInfoOf = (directory: string): MachineInfo => ({
   processor: cpus()[0]?.model.trim() ?? 'unknown',
   cores: cpus().length,
   memoryGb: Math.round(totalmem() / 1e9),
@@ -33,19 +33,19 @@ export const machineOf = (directory: string): Machine => ({
 });
 
 /** The one-minute load average. Read before the benchmark starts anything, it measures unrelated work. */
-export const loadNow = (): number => Number((loadavg()[0] ?? 0).toFixed(1));
+export const currentLoadAverage = (): number => Number((loadavg()[0] ?? 0).toFixed(1));
 
 /** The load per core above which unrelated work distorts the results. */
-const quietPart = 0.5;
+const maxQuietLoadPerCore = 0.5;
 
 /** A warning that the machine was busy. Undefined if it was quiet or the load is unknown. */
-export const busyWords = ({ cores }: Machine, load: number | undefined): string | undefined =>
-  load === undefined || load <= cores * quietPart
+export const busyMachineWarning = ({ cores }: MachineInfo, load: number | undefined): string | undefined =>
+  load === undefined || load <= cores * maxQuietLoadPerCore
     ? undefined
     : `the machine had other work (a load of ${load} before the start): these figures say little`;
 
 /** Flushes dirty pages, so that earlier writes do not disturb the next measurement. */
-export function writeBack(): void {
+export function flushDirtyPages(): void {
   try {
     execFileSync('sync', { stdio: 'ignore' });
   } catch {

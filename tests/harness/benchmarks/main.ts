@@ -8,48 +8,58 @@ import { isRingraftError, messageOf, packageRoot, RingraftError, systemClock } f
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { colorsFor, exitCodes, json } from '../../../src/tools/terminal/index.js';
 import { BarePeer } from './bare/peer.js';
-import { drawChart, type Figure } from './charts.js';
-import { figuresOf, headlinesOf, summaryOf, withFigures } from './docs-page.js';
+import { type ChartMetric, drawChart } from './charts.js';
+import {
+  formatBenchmarksPage,
+  formatPerformanceSummary,
+  formatReadmeTable,
+  replaceGeneratedText,
+} from './docs-page.js';
 import { EtcdPeer } from './etcd/peer.js';
 import { installPackage } from './install.js';
 import type { ConnectBus } from './jetstream/client.js';
 import { JetStreamPeer } from './jetstream/peer.js';
-import { busyWords, loadNow, machineOf } from './machine.js';
+import { busyMachineWarning, currentLoadAverage, machineInfoOf } from './machine.js';
 import { type CompareFlags, compareUsage, parseCompareFlags } from './options.js';
-import { otherBuildPeers, type Peer, type PeerName } from './peer.js';
-import { tablesOf } from './report.js';
-import { type Comparison, comparisonIn, type Meta, ResultBook } from './results.js';
+import { type BenchmarkPeer, otherBuildPeers, type PeerName } from './peer.js';
+import { formatTables } from './report.js';
+import { type BenchmarkComparison, type ComparisonMeta, parseComparison, ResultCollector } from './results.js';
 import { OrderedPeer } from './ringraft/ordered-peer.js';
-import { checkWorkloads, type OtherBuild, otherBuildAt } from './ringraft/other-build.js';
+import { checkWorkloads, inspectOtherBuild, type OtherBuild } from './ringraft/other-build.js';
 import { RingraftPeer } from './ringraft/peer.js';
-import { hasProcessorTime } from './server-processes.js';
-import { debianPackageOf, type ServerPrograms, serverPrograms } from './server-programs.js';
-import { Session } from './session.js';
+import { hasCpuTime } from './server-processes.js';
+import { debianPackageOf, findServerPrograms, type ServerPrograms } from './server-programs.js';
+import { BenchmarkSession } from './session.js';
 
 const docsDirectory = join(packageRoot(), 'docs');
 const readmePath = join(packageRoot(), 'README.md');
-const figures: readonly Figure[] = ['throughput', 'latency'];
+const chartMetrics: readonly ChartMetric[] = ['throughput', 'latency'];
 
 /** A signal interrupted the run. */
-class Stopped extends Error {}
+class InterruptedError extends Error {}
 
 const startedMs = systemClock.nowMs();
-const say = (text: string): void => {
+const log = (text: string): void => {
   process.stderr.write(`${((systemClock.nowMs() - startedMs) / 1000).toFixed(1).padStart(7)} s  ${text}\n`);
 };
 
 /** Throws BAD_REQUEST if `--before` names no kvd, or one that cannot run what `--only` asks for. */
-function otherBuildOf({ before, isSelection, workloads }: CompareFlags): OtherBuild | undefined {
+function resolveOtherBuild({ before, hasExplicitSelection, workloads }: CompareFlags): OtherBuild | undefined {
   if (before === undefined) return undefined;
-  const build = otherBuildAt(before);
-  if (isSelection) checkWorkloads(build, workloads);
+  const build = inspectOtherBuild(before);
+  if (hasExplicitSelection) checkWorkloads(build, workloads);
   return build;
 }
 
-function newPeer(name: PeerName, flags: CompareFlags, programs: ServerPrograms, before?: OtherBuild): Peer {
+function newPeer(
+  name: PeerName,
+  flags: CompareFlags,
+  programs: ServerPrograms,
+  otherBuild?: OtherBuild,
+): BenchmarkPeer {
   const { brokers, tunesBrokers, usesNatsJs } = flags;
-  const other = name in otherBuildPeers ? before : undefined;
-  const setup = { brokers, tunesBrokers, natsServer: programs['nats-server'], other };
+  const other = name in otherBuildPeers ? otherBuild : undefined;
+  const setup = { brokers, tunesBrokers, natsServer: programs['nats-server'], otherBuild: other };
   const connectBus: ConnectBus = (url) => connectNats({ servers: [url], name: 'compare' }, ['client']);
   switch (name) {
     case 'plain':
@@ -80,41 +90,43 @@ function newPeer(name: PeerName, flags: CompareFlags, programs: ServerPrograms, 
  */
 function programsFor({ peers, install, installed }: CompareFlags): ServerPrograms {
   const names = peers.includes('etcd') ? (['nats-server', 'etcd'] as const) : (['nats-server'] as const);
-  const found = serverPrograms(names, !installed, say);
-  const missing = names.filter((name) => found[name] === undefined);
-  if (!install || missing.length === 0) return found;
-  for (const name of missing) installPackage(debianPackageOf(name), say);
-  return { ...found, ...serverPrograms(missing, false, say) };
+  const programs = findServerPrograms(names, !installed, log);
+  const missingNames = names.filter((name) => programs[name] === undefined);
+  if (!install || missingNames.length === 0) return programs;
+  for (const name of missingNames) installPackage(debianPackageOf(name), log);
+  return { ...programs, ...findServerPrograms(missingNames, false, log) };
 }
 
 /** The systems that can run here, and the reason for each that cannot. */
-function available(flags: CompareFlags): { readonly peers: readonly Peer[]; readonly skipped: readonly string[] } {
-  const before = otherBuildOf(flags);
+function availablePeers(flags: CompareFlags): {
+  readonly peers: readonly BenchmarkPeer[];
+  readonly skipped: readonly string[];
+} {
+  const otherBuild = resolveOtherBuild(flags);
   const programs = programsFor(flags);
   const skipped: string[] = [];
   const peers = flags.peers
-    .map((name) => newPeer(name, flags, programs, before))
+    .map((name) => newPeer(name, flags, programs, otherBuild))
     .filter((peer) => {
-      const why = peer.missing();
-      if (why !== undefined) skipped.push(`${peer.title}: ${why}`);
-      return why === undefined;
+      const reason = peer.unavailableReason();
+      if (reason !== undefined) skipped.push(`${peer.title}: ${reason}`);
+      return reason === undefined;
     });
-  for (const text of skipped) say(`left out: ${text}`);
+  for (const text of skipped) log(`left out: ${text}`);
   return { peers, skipped };
 }
 
-async function measure(flags: CompareFlags, stop: AbortSignal): Promise<Comparison> {
-  if (!hasProcessorTime())
-    throw new RingraftError('BAD_REQUEST', 'CPU time is read from /proc, which this system lacks');
-  const otherLoad = loadNow();
-  const { peers, skipped } = available(flags);
-  const { directory: given, keep, workloads, repeats, seconds, shards } = flags;
-  if (given !== undefined) mkdirSync(given, { recursive: true });
-  const directory = mkdtempSync(join(given ?? tmpdir(), 'ringraft-compare-'));
-  const meta: Meta = {
+async function measure(flags: CompareFlags, stopSignal: AbortSignal): Promise<BenchmarkComparison> {
+  if (!hasCpuTime()) throw new RingraftError('BAD_REQUEST', 'CPU time is read from /proc, which this system lacks');
+  const otherLoad = currentLoadAverage();
+  const { peers, skipped } = availablePeers(flags);
+  const { directory: requestedDirectory, keep, workloads, repeats, seconds, shards } = flags;
+  if (requestedDirectory !== undefined) mkdirSync(requestedDirectory, { recursive: true });
+  const directory = mkdtempSync(join(requestedDirectory ?? tmpdir(), 'ringraft-compare-'));
+  const meta: ComparisonMeta = {
     command: ['npm run bench:compare --', ...process.argv.slice(2)].join(' '),
     date: new Date().toISOString().slice(0, 10),
-    machine: machineOf(directory),
+    machine: machineInfoOf(directory),
     systems: peers.map((peer) => {
       const { name, title, deployment, client } = peer;
       return { name, title, version: peer.version(), deployment, client };
@@ -125,42 +137,42 @@ async function measure(flags: CompareFlags, stop: AbortSignal): Promise<Comparis
     skipped,
     otherLoad,
   };
-  const busy = busyWords(meta.machine, otherLoad);
-  if (busy !== undefined) say(busy);
-  const book = new ResultBook();
-  const session = new Session({ ...flags, peers, directory, say }, book);
-  const stopped = new Promise<never>((_, reject) => {
-    stop.addEventListener('abort', () => reject(new Stopped()));
+  const busyWarning = busyMachineWarning(meta.machine, otherLoad);
+  if (busyWarning !== undefined) log(busyWarning);
+  const collector = new ResultCollector();
+  const session = new BenchmarkSession({ ...flags, peers, directory, log }, collector);
+  const interrupted = new Promise<never>((_, reject) => {
+    stopSignal.addEventListener('abort', () => reject(new InterruptedError()));
   });
   try {
-    await Promise.race([session.run(), stopped]);
+    await Promise.race([session.run(), interrupted]);
   } catch (error) {
-    if (!(error instanceof Stopped)) throw error;
-    say('stopping');
+    if (!(error instanceof InterruptedError)) throw error;
+    log('stopping');
   } finally {
     await session.stop();
-    if (keep) say(`data and logs are in ${directory}`);
+    if (keep) log(`data and logs are in ${directory}`);
     else rmSync(directory, { recursive: true, force: true });
   }
-  return book.comparison(meta, workloads);
+  return collector.comparison(meta, workloads);
 }
 
-async function writeDocs(comparison: Comparison): Promise<void> {
-  const drawn: Figure[] = [];
-  for (const figure of figures) {
-    const svg = await drawChart(comparison, figure);
+async function writeDocs(comparison: BenchmarkComparison): Promise<void> {
+  const drawnMetrics: ChartMetric[] = [];
+  for (const metric of chartMetrics) {
+    const svg = await drawChart(comparison, metric);
     if (svg === undefined) continue;
-    writeFileSync(join(docsDirectory, 'internals', `benchmarks-${figure}.svg`), svg);
-    drawn.push(figure);
+    writeFileSync(join(docsDirectory, 'internals', `benchmarks-${metric}.svg`), svg);
+    drawnMetrics.push(metric);
   }
-  const texts = new Map([
-    [join(docsDirectory, 'internals', 'benchmarks.md'), figuresOf(comparison, drawn)],
-    [join(docsDirectory, 'performance.md'), summaryOf(comparison)],
-    [readmePath, headlinesOf(comparison)],
+  const textByPath = new Map([
+    [join(docsDirectory, 'internals', 'benchmarks.md'), formatBenchmarksPage(comparison, drawnMetrics)],
+    [join(docsDirectory, 'performance.md'), formatPerformanceSummary(comparison)],
+    [readmePath, formatReadmeTable(comparison)],
   ]);
-  for (const [path, text] of texts) {
-    writeFileSync(path, withFigures(readFileSync(path, 'utf8'), text));
-    say(`written: ${path}`);
+  for (const [path, text] of textByPath) {
+    writeFileSync(path, replaceGeneratedText(readFileSync(path, 'utf8'), text));
+    log(`written: ${path}`);
   }
 }
 
@@ -171,36 +183,40 @@ async function main(): Promise<number> {
     return exitCodes.ok;
   }
   if (flags.list) {
-    for (const { name, describe } of flags.workloads) process.stdout.write(`${name.padEnd(22)}${describe}\n`);
+    for (const { name, description } of flags.workloads) process.stdout.write(`${name.padEnd(22)}${description}\n`);
     return exitCodes.ok;
   }
-  const stopping = new AbortController();
-  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(name, () => stopping.abort());
+  const abortController = new AbortController();
+  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(name, () => abortController.abort());
   const comparison =
-    flags.from === undefined ? await measure(flags, stopping.signal) : comparisonIn(readFileSync(flags.from, 'utf8'));
-  process.stdout.write(flags.json ? json(comparison) : tablesOf(comparison, colorsFor(process.stdout, process.env)));
-  if (stopping.signal.aborted) return exitCodes.interrupted;
+    flags.from === undefined
+      ? await measure(flags, abortController.signal)
+      : parseComparison(readFileSync(flags.from, 'utf8'));
+  process.stdout.write(
+    flags.json ? json(comparison) : formatTables(comparison, colorsFor(process.stdout, process.env)),
+  );
+  if (abortController.signal.aborted) return exitCodes.interrupted;
   if (flags.docs) await writeDocs(comparison);
   return isComplete(comparison) ? exitCodes.ok : exitCodes.error;
 }
 
 /** Whether Ringraft has a result for every workload, and the other build, if it took part, has at least one. */
-const isComplete = ({ meta, workloads }: Comparison): boolean =>
+const isComplete = ({ meta, workloads }: BenchmarkComparison): boolean =>
   workloads.length > 0 &&
   workloads.every(({ results }) => results.ringraft !== undefined) &&
   (meta.systems.every(({ name }) => name !== 'before') ||
     workloads.some(({ results }) => results.before !== undefined));
 
 /** Exits after standard output is flushed, because it may be a pipe that is still being read. */
-function end(code: number): void {
+function exitAfterFlush(code: number): void {
   process.exitCode = code;
   process.stdout.write('', () => process.exit(code));
 }
 
-main().then(end, (error: unknown) => {
-  const isKnown = isRingraftError(error);
-  say(isKnown ? `${error.code}: ${messageOf(error)}` : String((error as Error).stack));
-  const isUsage = isRingraftError(error, 'BAD_REQUEST');
-  if (isUsage) say('npm run bench:compare -- --help shows how it is used');
-  end(isUsage ? exitCodes.usage : exitCodes.error);
+main().then(exitAfterFlush, (error: unknown) => {
+  const isOperatingError = isRingraftError(error);
+  log(isOperatingError ? `${error.code}: ${messageOf(error)}` : String((error as Error).stack));
+  const isUsageError = isRingraftError(error, 'BAD_REQUEST');
+  if (isUsageError) log('npm run bench:compare -- --help shows how it is used');
+  exitAfterFlush(isUsageError ? exitCodes.usage : exitCodes.error);
 });

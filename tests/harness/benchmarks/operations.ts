@@ -1,46 +1,46 @@
 /** Draws operations from a workload's mix, runs them and checks their results. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type KeyChooser, unitInterval } from '../../../src/tools/load-generator/index.js';
-import type { Hearing } from './hearing.js';
+import type { WatchTracker } from './hearing.js';
 import type { RunJob } from './load-protocol.js';
 import { type PeerClient, PeerError } from './peer.js';
-import { batchKeys, besideOf, keyOf, longestScan, type OperationKind } from './workload.js';
+import { type BenchmarkOperationKind, keyOf, keysPerBatch, maxScanKeys, sameShardKey } from './workload.js';
 
-export type OperationParts = {
+export type OperationDeps = {
   readonly client: PeerClient;
   readonly job: RunJob;
   readonly chooser: KeyChooser;
   readonly random: Random;
   readonly value: Buffer;
   /** Undefined if the workload has no watchers. */
-  readonly hearing: Hearing | undefined;
+  readonly watchTracker: WatchTracker | undefined;
 };
 
-export class Operations {
+export class OperationRunner {
   /** The number of reads that did not find an existing key. */
   missed = 0;
   inserted = 0;
-  private changed = 0;
+  private changeCount = 0;
 
-  constructor(private readonly parts: OperationParts) {}
+  constructor(private readonly deps: OperationDeps) {}
 
   /** Runs one operation and returns how many it counts as. */
   next(): Promise<number> {
-    const { job, random } = this.parts;
+    const { job, random } = this.deps;
     const { mix } = job.workload;
-    const [first] = mix;
-    if (mix.length === 1 && first !== undefined) return this.run(first[0]);
-    let left = unitInterval(random);
+    const [firstShare] = mix;
+    if (mix.length === 1 && firstShare !== undefined) return this.run(firstShare[0]);
+    let roll = unitInterval(random);
     for (const [kind, share] of mix) {
-      left -= share;
-      if (left < 0) return this.run(kind);
+      roll -= share;
+      if (roll < 0) return this.run(kind);
     }
     return this.run((mix.at(-1) as (typeof mix)[number])[0]);
   }
 
-  private async run(kind: OperationKind): Promise<number> {
-    const { client, chooser, value } = this.parts;
-    const { dataset } = this.parts.job.workload;
+  private async run(kind: BenchmarkOperationKind): Promise<number> {
+    const { client, chooser, value } = this.deps;
+    const { dataset } = this.deps.job.workload;
     switch (kind) {
       case 'read':
         await this.read(keyOf(dataset, chooser.next()));
@@ -59,31 +59,32 @@ export class Operations {
       case 'scan':
         return this.scan();
       case 'batch-put': {
-        const keys = this.batch();
+        const keys = this.randomBatchKeys();
         await client.putMany(keys, value);
         return keys.length;
       }
       case 'batch-get': {
-        const keys = this.batch();
-        const found = await client.getMany(keys);
-        if (found !== keys.length) throw new PeerError('LOST', `${keys.length - found} keys of a batch are not there`);
+        const keys = this.randomBatchKeys();
+        const foundCount = await client.getMany(keys);
+        if (foundCount !== keys.length)
+          throw new PeerError('LOST', `${keys.length - foundCount} keys of a batch are not there`);
         return keys.length;
       }
       case 'transact': {
         const key = keyOf(dataset, chooser.next());
-        await client.transact([key], [key, besideOf(key)], value);
+        await client.transact([key], [key, sameShardKey(key)], value);
         return 1;
       }
       case 'transact-apart': {
-        const keys = chooser.many(2).map((number) => keyOf(dataset, number));
+        const keys = chooser.nextMany(2).map((recordNumber) => keyOf(dataset, recordNumber));
         await client.transact(keys, keys, value);
         return 1;
       }
       case 'puts-apart':
-        return this.putsApart();
+        return this.simulateTwoPhaseCommit();
       case 'change':
         // Keys are used in rotation, so that no key has two changes in flight.
-        await this.parts.hearing?.change(keyOf(dataset, this.changed++ % dataset.records), value);
+        await this.deps.watchTracker?.putAndAwaitDelivery(keyOf(dataset, this.changeCount++ % dataset.records), value);
         return 1;
     }
   }
@@ -92,48 +93,50 @@ export class Operations {
    * The minimum cost of a two-phase commit over two shards: prepare on one, decide on the other, then finish on the
    * first in the background.
    */
-  private async putsApart(): Promise<number> {
-    const { client, chooser, job, value } = this.parts;
-    const [there, here] = chooser.many(2).map((number) => keyOf(job.workload.dataset, number)) as [string, string];
-    await client.put(there, value);
-    await client.put(here, value);
-    client.put(there, value).catch(() => {
+  private async simulateTwoPhaseCommit(): Promise<number> {
+    const { client, chooser, job, value } = this.deps;
+    const [participantKey, primaryKey] = chooser
+      .nextMany(2)
+      .map((recordNumber) => keyOf(job.workload.dataset, recordNumber)) as [string, string];
+    await client.put(participantKey, value);
+    await client.put(primaryKey, value);
+    client.put(participantKey, value).catch(() => {
       this.missed++;
     });
     return 1;
   }
 
   private async read(key: string): Promise<void> {
-    const { level, dataset } = this.parts.job.workload;
-    const found = await this.parts.client.get(key, level);
-    if (found?.length === dataset.valueBytes) return;
-    if (found !== undefined) throw new PeerError('WRONG', `${key} has ${found.length} bytes`);
+    const { level, dataset } = this.deps.job.workload;
+    const value = await this.deps.client.get(key, level);
+    if (value?.length === dataset.valueBytes) return;
+    if (value !== undefined) throw new PeerError('WRONG', `${key} has ${value.length} bytes`);
     this.missed++;
   }
 
   private async insert(): Promise<number> {
-    const { client, job, chooser, value } = this.parts;
-    const number = job.insertFrom + this.inserted++ * job.insertStep;
-    await client.put(keyOf(job.workload.dataset, number), value);
-    chooser.wasInserted(number);
+    const { client, job, chooser, value } = this.deps;
+    const recordNumber = job.insertFrom + this.inserted++ * job.insertStep;
+    await client.put(keyOf(job.workload.dataset, recordNumber), value);
+    chooser.recordInsert(recordNumber);
     return 1;
   }
 
   private async scan(): Promise<number> {
-    const { client, chooser, random, job } = this.parts;
+    const { client, chooser, random, job } = this.deps;
     const { dataset } = job.workload;
-    const limit = randomBetween(random, 1, longestScan);
-    const first = chooser.next();
-    const items = await client.scan(dataset, keyOf(dataset, first), limit);
+    const limit = randomBetween(random, 1, maxScanKeys);
+    const startRecord = chooser.next();
+    const itemCount = await client.scan(dataset, keyOf(dataset, startRecord), limit);
     // Inserted records sort after the loaded ones.
-    if (items < Math.min(limit, dataset.records - first)) {
-      throw new PeerError('WRONG', `a scan of ${limit} items found ${items}`);
+    if (itemCount < Math.min(limit, dataset.records - startRecord)) {
+      throw new PeerError('WRONG', `a scan of ${limit} items found ${itemCount}`);
     }
     return 1;
   }
 
-  private batch(): readonly string[] {
-    const { chooser, job } = this.parts;
-    return chooser.many(batchKeys).map((number) => keyOf(job.workload.dataset, number));
+  private randomBatchKeys(): readonly string[] {
+    const { chooser, job } = this.deps;
+    return chooser.nextMany(keysPerBatch).map((recordNumber) => keyOf(job.workload.dataset, recordNumber));
   }
 }

@@ -3,12 +3,12 @@ import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../../src/base/index.js';
 import { parseCount, parseDuration } from '../../../src/base/text/index.js';
-import { chosenWorkloads, usualOptions } from './catalogue.js';
+import { defaultCatalogueOptions, selectWorkloads } from './catalogue.js';
 import { basePeerOf, noLeafPeers, otherBuildPeers, type PeerName, peerNames, usesJetStreamClient } from './peer.js';
-import type { SessionOptions } from './session.js';
+import type { BenchmarkSessionOptions } from './session.js';
 
 /** The options that are passed to the session unchanged. */
-type SessionFlags = Omit<SessionOptions, 'peers' | 'directory' | 'say'>;
+type SessionFlags = Omit<BenchmarkSessionOptions, 'peers' | 'directory' | 'log'>;
 
 export type CompareFlags = SessionFlags & {
   /** Ringraft's direct client is always among them. */
@@ -16,7 +16,7 @@ export type CompareFlags = SessionFlags & {
   /** The path of another build's kvd. */
   readonly before: string | undefined;
   /** `--only` has picked the workloads, so the other build must be able to run each of them. */
-  readonly isSelection: boolean;
+  readonly hasExplicitSelection: boolean;
   readonly quick: boolean;
   /** JetStream and the ordered bucket are measured through nats.js itself. */
   readonly usesNatsJs: boolean;
@@ -78,53 +78,53 @@ Exit codes: 0 measured; 1 something failed; 2 usage; 130 interrupted.
 
 /** Returns undefined for `--help`. Throws BAD_REQUEST with a one-line explanation for invalid arguments. */
 export function parseCompareFlags(args: readonly string[]): CompareFlags | undefined {
-  const values = parse(args);
+  const values = parseRawFlags(args);
   if (values.help === true) return undefined;
   const { output } = values;
   if (output !== undefined && output !== 'json' && output !== 'table')
-    throw wrong(`-o is json or table, not ${output}`);
+    throw usageError(`-o is json or table, not ${output}`);
   const quick = values.quick === true;
-  const count = (
+  const countOption = (
     name: 'repeats' | 'shards' | 'brokers' | 'records' | 'many-keys' | 'client-processes',
-    usual: number,
-  ): number => parseCount(values[name] ?? String(usual), `--${name}`, 1);
+    defaultValue: number,
+  ): number => parseCount(values[name] ?? String(defaultValue), `--${name}`, 1);
   const seconds = parseDuration(values.seconds ?? (quick ? '2' : '5')) / 1000;
   const warmupSeconds = parseDuration(values.warmup ?? (quick ? '0.5' : '1'), 0) / 1000;
   const settleSeconds = parseDuration(values.settle ?? (quick ? '2' : '10'), 0) / 1000;
   const sizes = {
-    records: count('records', usualOptions.records),
-    manyKeys: count('many-keys', usualOptions.manyKeys),
+    records: countOption('records', defaultCatalogueOptions.records),
+    manyKeys: countOption('many-keys', defaultCatalogueOptions.manyKeys),
   };
-  const only = listOf(values.only, '--only');
-  const workloads = chosenWorkloads(only, quick, sizes);
-  const listed = listOf(values.peers, '--peers');
-  const peers = peersOf(listed?.map((text) => text.replace(/:.*/, '')));
-  const withoutLeaf = values['without-leaf'] === true ? counterpartsOf(peers, noLeafPeers) : undefined;
-  if (withoutLeaf?.length === 0) throw wrong('--without-leaf needs one of the peers plain and ordered');
+  const only = parseList(values.only, '--only');
+  const workloads = selectWorkloads(only, quick, sizes);
+  const peerSpecs = parseList(values.peers, '--peers');
+  const peers = parsePeers(peerSpecs?.map((text) => text.replace(/:.*/, '')));
+  const noLeafCounterparts = values['without-leaf'] === true ? counterpartsOf(peers, noLeafPeers) : undefined;
+  if (noLeafCounterparts?.length === 0) throw usageError('--without-leaf needs one of the peers plain and ordered');
   const usesNatsJs = values['nats-js'] === true;
   if (usesNatsJs && !peers.some(usesJetStreamClient))
-    throw wrong('--nats-js needs one of the peers ordered, jetstream and jetstream-sync');
+    throw usageError('--nats-js needs one of the peers ordered, jetstream and jetstream-sync');
   return {
     workloads,
-    workloadsByPeer: workloadsByPeerOf(listed ?? [], workloads),
-    isSelection: only !== undefined && !only.includes('all'),
+    workloadsByPeer: workloadsByPeerOf(peerSpecs ?? [], workloads),
+    hasExplicitSelection: only !== undefined && !only.includes('all'),
     peers: [
       ...peers,
-      ...(withoutLeaf ?? []),
+      ...(noLeafCounterparts ?? []),
       ...(values.before === undefined ? [] : counterpartsOf(peers, otherBuildPeers)),
       ...(values.bare === true ? (['bare'] as const) : []),
     ],
     before: values.before === undefined ? undefined : resolve(values.before),
     quick,
     usesNatsJs,
-    repeats: count('repeats', quick ? 1 : 3),
+    repeats: countOption('repeats', quick ? 1 : 3),
     seconds,
     warmupSeconds,
     settleSeconds,
     trialSeconds: Math.min(seconds, quick ? 1 : 2),
-    maxProcesses: count('client-processes', 2),
-    shards: count('shards', 16),
-    brokers: count('brokers', 3),
+    maxProcesses: countOption('client-processes', 2),
+    shards: countOption('shards', 16),
+    brokers: countOption('brokers', 3),
     tunesBrokers: values['tune-brokers'] === true,
     directory: values.directory,
     keep: values.keep === true,
@@ -137,19 +137,19 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
   };
 }
 
-const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const usageError = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-function listOf(text: string | undefined, option: string): readonly string[] | undefined {
-  const words = text?.split(',').map((word) => word.trim());
-  if (words?.some((word) => word === ''))
-    throw wrong(`${option}: names with commas between them, not ${JSON.stringify(text)}`);
-  return words;
+function parseList(text: string | undefined, option: string): readonly string[] | undefined {
+  const names = text?.split(',').map((name) => name.trim());
+  if (names?.some((name) => name === ''))
+    throw usageError(`${option}: names with commas between them, not ${JSON.stringify(text)}`);
+  return names;
 }
 
-function peersOf(names: readonly string[] | undefined): readonly PeerName[] {
+function parsePeers(names: readonly string[] | undefined): readonly PeerName[] {
   for (const name of names ?? []) {
     if (!(peerNames as readonly string[]).includes(name)) {
-      throw wrong(`--peers: there is no ${name}; there are ${peerNames.join(', ')}`);
+      throw usageError(`--peers: there is no ${name}; there are ${peerNames.join(', ')}`);
     }
   }
   return peerNames.filter((name) => name === 'ringraft' || (names?.includes(name) ?? name !== 'ordered'));
@@ -160,22 +160,22 @@ const counterpartsOf = (peers: readonly PeerName[], table: Partial<Record<PeerNa
 
 /** Parses the entries of `--peers` that have the form `PEER:WORKLOAD+WORKLOAD`. */
 function workloadsByPeerOf(
-  listed: readonly string[],
+  peerSpecs: readonly string[],
   workloads: SessionFlags['workloads'],
 ): SessionFlags['workloadsByPeer'] {
   const byPeer = new Map<string, readonly string[]>();
-  for (const text of listed.filter((each) => each.includes(':'))) {
+  for (const text of peerSpecs.filter((spec) => spec.includes(':'))) {
     const [peer = '', ...names] = text.split(/[:+]/);
-    if (peer === 'ringraft') throw wrong(`--peers ${text}: the direct client runs every workload. Use --only`);
-    const unknown = names.find((name) => !workloads.some((workload) => workload.name === name));
-    if (unknown !== undefined)
-      throw wrong(`--peers ${text}: "${unknown}" is not a selected workload. Add it to --only`);
+    if (peer === 'ringraft') throw usageError(`--peers ${text}: the direct client runs every workload. Use --only`);
+    const unknownName = names.find((name) => !workloads.some((workload) => workload.name === name));
+    if (unknownName !== undefined)
+      throw usageError(`--peers ${text}: "${unknownName}" is not a selected workload. Add it to --only`);
     byPeer.set(peer, [...(byPeer.get(peer) ?? []), ...names]);
   }
   return byPeer;
 }
 
-function parse(args: readonly string[]) {
+function parseRawFlags(args: readonly string[]) {
   const text = { type: 'string' } as const;
   const flag = { type: 'boolean' } as const;
   try {

@@ -1,10 +1,10 @@
 /**
- * The interface to a system under comparison. A `Peer` starts a three-member cluster on this machine and tracks its
+ * The interface to a system under comparison. A `BenchmarkPeer` starts a three-member cluster on this machine and tracks its
  * processes. A `PeerClient` runs in a load process and sends it requests. Each adapter is a folder with a peer.ts and a
  * client.ts.
  */
 import type { ServerProcess } from './server-processes.js';
-import type { Dataset, ReadLevel, Workload } from './workload.js';
+import type { BenchmarkWorkload, Dataset, ReadLevel } from './workload.js';
 
 /**
  * The systems with equal guarantees come first. `plain` is Ringraft by plain NATS requests, `application` by the
@@ -20,7 +20,7 @@ export const peerNames = [
   'jetstream-sync',
   'jetstream',
 ] as const;
-type ListedName = (typeof peerNames)[number];
+type BasePeerName = (typeof peerNames)[number];
 
 /** The counterparts of Ringraft's peers in another build, and in a cluster without leaf links. They have the same client. */
 export const otherBuildPeers = { 'before-plain': 'plain', before: 'ringraft', 'before-ordered': 'ordered' } as const;
@@ -29,12 +29,12 @@ const counterparts = { ...otherBuildPeers, ...noLeafPeers };
 type CounterpartName = keyof typeof counterparts;
 
 /** The counterparts and the bare baseline are measured only on request. */
-export type PeerName = ListedName | CounterpartName | 'bare';
+export type PeerName = BasePeerName | CounterpartName | 'bare';
 
 const isCounterpart = (name: PeerName): name is CounterpartName => name in counterparts;
 
 /** The peer of which this one is a counterpart, or else the peer itself. */
-export const basePeerOf = (name: PeerName): ListedName | 'bare' => (isCounterpart(name) ? counterparts[name] : name);
+export const basePeerOf = (name: PeerName): BasePeerName | 'bare' => (isCounterpart(name) ? counterparts[name] : name);
 
 export const usesJetStreamClient = (name: PeerName): boolean =>
   ['ordered', 'jetstream', 'jetstream-sync'].includes(basePeerOf(name));
@@ -42,7 +42,7 @@ export const usesJetStreamClient = (name: PeerName): boolean =>
 export const isRingraft = (name: PeerName): boolean => ['plain', 'application', 'ringraft'].includes(basePeerOf(name));
 
 /** What a load process needs to reach a cluster. */
-export type Target = {
+export type PeerTarget = {
   readonly peer: PeerName;
   /** The `host:port` or URL of each server. */
   readonly servers: readonly string[];
@@ -52,14 +52,14 @@ export type Target = {
   readonly usesNatsJs?: boolean;
 };
 
-export type StartRequest = {
+export type PeerStartOptions = {
   /** An empty directory for this cluster's data and logs. */
   readonly directory: string;
   /** Ignored by systems without shards. */
   readonly shards: number;
 };
 
-export type Peer = {
+export type BenchmarkPeer = {
   readonly name: PeerName;
   readonly title: string;
   /** Describes how the system is deployed, and the durability of an acknowledged write. */
@@ -67,14 +67,14 @@ export type Peer = {
   /** Describes the client that the load processes use. */
   readonly client: string;
   /** Why the system cannot run on this machine, or undefined if it can. */
-  missing(): string | undefined;
+  unavailableReason(): string | undefined;
   version(): string;
   /** Why the system cannot run this workload, or undefined if it can. */
-  lacks(workload: Workload): string | undefined;
+  unsupportedReason(workload: BenchmarkWorkload): string | undefined;
   /** A note on how the system's behaviour differs for this workload, if it does. */
-  remark(workload: Workload): string | undefined;
+  caveatFor(workload: BenchmarkWorkload): string | undefined;
   /** Resolves once the cluster serves requests. */
-  start(request: StartRequest): Promise<Target>;
+  start(request: PeerStartOptions): Promise<PeerTarget>;
   /** The processes of the running cluster. */
   servers(): readonly ServerProcess[];
   /** Stops everything that was started, even if `start` is still running or has failed. */
@@ -85,7 +85,7 @@ export type PeerClient = {
   /** The routing strategies that a user could choose from. The fastest is measured. Never empty. */
   readonly routes: readonly string[];
   /** Uses this route for all later requests. */
-  takeRoute(route: string): Promise<void>;
+  useRoute(route: string): Promise<void>;
   put(key: string, value: Buffer): Promise<void>;
   /** Returns undefined if the key does not exist. */
   get(key: string, level: ReadLevel): Promise<Uint8Array | undefined>;
@@ -93,8 +93,8 @@ export type PeerClient = {
   putMany(keys: readonly string[], value: Buffer): Promise<void>;
   /** Returns how many of the keys exist. */
   getMany(keys: readonly string[]): Promise<number>;
-  /** Atomically puts all of `keys` if all of `present` exist, and rejects otherwise. */
-  transact(present: readonly string[], keys: readonly string[], value: Buffer): Promise<void>;
+  /** Atomically puts all of `keys` if all of `requiredKeys` exist, and rejects otherwise. */
+  transact(requiredKeys: readonly string[], keys: readonly string[], value: Buffer): Promise<void>;
   /** Scans up to `limit` items of the dataset in key order, starting at `from`. Returns how many it found. */
   scan(dataset: Dataset, from: string, limit: number): Promise<number>;
   /**

@@ -2,49 +2,58 @@
 import type { PeerName } from './peer.js';
 import type { WorkloadResult } from './results.js';
 
-export type Part = {
+export type GuaranteeGroup = {
   readonly title: string;
-  readonly words: string;
+  readonly description: string;
   readonly workloads: readonly WorkloadResult[];
 };
 
 /** Whether the system acknowledges a write before it is synced, or has no consistent reads at all. */
-export const isWeaker = (name: string): boolean => name === 'jetstream' || name === 'bare';
-export const readsAnywhere = ({ family }: WorkloadResult): boolean => family === 'stale-get';
+export const hasWeakerGuarantees = (name: string): boolean => name === 'jetstream' || name === 'bare';
+export const isStaleRead = ({ family }: WorkloadResult): boolean => family === 'stale-get';
 
-export const withOnly = (workload: WorkloadResult, isKept: (name: string) => boolean): WorkloadResult => ({
+export const filterSystems = (workload: WorkloadResult, isKept: (name: string) => boolean): WorkloadResult => ({
   ...workload,
   results: Object.fromEntries(Object.entries(workload.results).filter(([name]) => isKept(name))),
 });
 
 /**
  * Splits the results into a part with equal guarantees and one with weaker guarantees, and omits an empty part. The
- * systems in `again` also appear in the weaker part, so that a chart can show them side by side.
+ * systems in `repeatedPeers` also appear in the weaker part, so that a chart can show them side by side.
  */
-export function partsOf(workloads: readonly WorkloadResult[], again: readonly PeerName[] = []): readonly Part[] {
-  const equal = workloads.filter((one) => !readsAnywhere(one)).map((one) => withOnly(one, (name) => !isWeaker(name)));
-  const isShownAgain = (name: string): boolean => (again as readonly string[]).includes(name);
-  const weaker = workloads
-    .filter((one) => readsAnywhere(one) || Object.keys(one.results).some(isWeaker))
-    .map((one) => (readsAnywhere(one) ? one : withOnly(one, (name) => isWeaker(name) || isShownAgain(name))));
-  const parts = [
+export function groupByGuarantee(
+  workloads: readonly WorkloadResult[],
+  repeatedPeers: readonly PeerName[] = [],
+): readonly GuaranteeGroup[] {
+  const equalWorkloads = workloads
+    .filter((workload) => !isStaleRead(workload))
+    .map((workload) => filterSystems(workload, (name) => !hasWeakerGuarantees(name)));
+  const isRepeated = (name: string): boolean => (repeatedPeers as readonly string[]).includes(name);
+  const weakerWorkloads = workloads
+    .filter((workload) => isStaleRead(workload) || Object.keys(workload.results).some(hasWeakerGuarantees))
+    .map((workload) =>
+      isStaleRead(workload)
+        ? workload
+        : filterSystems(workload, (name) => hasWeakerGuarantees(name) || isRepeated(name)),
+    );
+  const groups = [
     {
       title: 'Equal promises',
-      words:
+      description:
         'Three replicas, every write synced to disk on a majority before it is acknowledged, and the strongest reads that each system has.',
-      workloads: equal,
+      workloads: equalWorkloads,
     },
     {
       title: 'Weaker promises',
-      words:
+      description:
         'JetStream as shipped acknowledges a write before it is on disk, and reads from any replica, which may be stale. In all systems, `stale-get` may be stale too.' +
-        (weaker.some(({ results }) => results.bare !== undefined)
+        (weakerWorkloads.some(({ results }) => results.bare !== undefined)
           ? ' The bare programs are no store: their gets look nothing up.'
           : ''),
-      workloads: weaker,
+      workloads: weakerWorkloads,
     },
   ];
-  return parts
-    .map((part) => ({ ...part, workloads: part.workloads.filter(({ results }) => Object.keys(results).length > 0) }))
-    .filter((part) => part.workloads.length > 0);
+  return groups
+    .map((group) => ({ ...group, workloads: group.workloads.filter(({ results }) => Object.keys(results).length > 0) }))
+    .filter((group) => group.workloads.length > 0);
 }

@@ -2,11 +2,11 @@
 
 import { formatCount } from '../../../src/base/text/index.js';
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
-import { busyWords } from './machine.js';
-import { partsOf } from './promises.js';
+import { busyMachineWarning } from './machine.js';
+import { groupByGuarantee } from './promises.js';
 import { ratioTableOf } from './ratio-table.js';
-import type { Comparison, SystemResult, WorkloadResult } from './results.js';
-import { busyLimit } from './setting.js';
+import type { BenchmarkComparison, SystemResult, WorkloadResult } from './results.js';
+import { maxClientUtilization } from './setting.js';
 
 const columns = [
   'WORKLOAD',
@@ -23,38 +23,40 @@ const columns = [
   'ERRORS',
 ];
 
-export const shownMs = (value: number): string =>
+export const formatMs = (value: number): string =>
   value >= 100 ? value.toFixed(0) : value.toFixed(value >= 10 ? 1 : 2);
-export const shownTimes = (value: number | undefined): string =>
+export const formatRatio = (value: number | undefined): string =>
   value === undefined ? '-' : `${value >= 10 ? value.toFixed(0) : value.toFixed(value >= 1 ? 1 : 2)}x`;
 
-export function tablesOf({ meta, workloads }: Comparison, colors: Colors): string {
+export function formatTables({ meta, workloads }: BenchmarkComparison, colors: Colors): string {
   const titles = new Map(meta.systems.map(({ name, title }) => [name, title]));
-  const rowsOf = (shown: readonly WorkloadResult[]): readonly (readonly string[])[] =>
-    shown.flatMap((one) =>
+  const rowsOf = (shownWorkloads: readonly WorkloadResult[]): readonly (readonly string[])[] =>
+    shownWorkloads.flatMap((workloadResult) =>
       meta.systems.flatMap(({ name }) => {
-        const result = one.results[name];
-        return result === undefined ? [] : [rowOf(one, titles.get(name) ?? name, result, one.ratios[name]?.throughput)];
+        const result = workloadResult.results[name];
+        return result === undefined
+          ? []
+          : [rowOf(workloadResult, titles.get(name) ?? name, result, workloadResult.ratios[name]?.throughput)];
       }),
     );
-  const heads = columns.map((name, at) => ({ name, right: at > 1 }));
+  const headers = columns.map((name, index) => ({ name, right: index > 1 }));
   const systems = meta.systems.map(
     ({ title, version, deployment, client }) => `${title} ${version}: ${deployment}; client: ${client}`,
   );
   const { processor, cores, memoryGb, system, disk, node } = meta.machine;
-  const parts = partsOf(workloads).flatMap(({ title, words, workloads: shown }) => [
-    `${title.toUpperCase()}: ${words}`,
-    table(heads, withoutRepeatedNames(rowsOf(shown)), colors),
+  const sections = groupByGuarantee(workloads).flatMap(({ title, description, workloads: shownWorkloads }) => [
+    `${title.toUpperCase()}: ${description}`,
+    table(headers, withoutRepeatedNames(rowsOf(shownWorkloads)), colors),
   ]);
-  const busy = busyWords(meta.machine, meta.otherLoad);
+  const busyWarning = busyMachineWarning(meta.machine, meta.otherLoad);
   return [
-    ...parts,
+    ...sections,
     ...ratioTableOf({ meta, workloads }, colors),
     `${meta.command}, ${meta.date}; ${meta.repeats} interleaved, ${meta.seconds} s each; Ringraft with ${meta.shards} shards`,
     `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`,
     ...systems,
     ...meta.skipped.map((text) => `left out: ${text}`),
-    ...(busy === undefined ? [] : [`note: ${busy}`]),
+    ...(busyWarning === undefined ? [] : [`note: ${busyWarning}`]),
     'CLIENT and SERVERS are cores in use; us/OP is CPU time of all servers for one operation',
     ...notesOf(workloads).map((text) => `note: ${text}`),
     '',
@@ -70,16 +72,16 @@ function rowOf(
   const { perSecond, p50Ms, p99Ms, p999Ms, range, clientCores, serverCores, serverMicrosPerOperation, errors, missed } =
     result;
   const [min, max] = range.perSecond;
-  const isOne = result.repeats.length === 1;
+  const isSingleRepeat = result.repeats.length === 1;
   return [
     workload,
     title,
     formatCount(perSecond),
-    isOne ? '-' : `${formatCount(min)}-${formatCount(max)}`,
-    shownMs(p50Ms),
-    shownMs(p99Ms),
-    p999Ms === undefined ? '-' : shownMs(p999Ms),
-    shownTimes(ratio),
+    isSingleRepeat ? '-' : `${formatCount(min)}-${formatCount(max)}`,
+    formatMs(p50Ms),
+    formatMs(p99Ms),
+    p999Ms === undefined ? '-' : formatMs(p999Ms),
+    formatRatio(ratio),
     clientCores.toFixed(2),
     serverCores.toFixed(2),
     serverMicrosPerOperation.toFixed(0),
@@ -88,9 +90,9 @@ function rowOf(
 }
 
 const withoutRepeatedNames = (rows: readonly (readonly string[])[]): readonly (readonly string[])[] =>
-  rows.map((row, at) => (rows[at - 1]?.[0] === row[0] ? ['', ...row.slice(1)] : row));
+  rows.map((row, index) => (rows[index - 1]?.[0] === row[0] ? ['', ...row.slice(1)] : row));
 
-const clientBoundWords =
+const clientBoundMessage =
   'its load processes were saturated and used much of the CPU, so they may have limited the result';
 
 /**
@@ -98,24 +100,24 @@ const clientBoundWords =
  * for it.
  */
 const isClientBound = ({ clientBusy, clientCores, serverCores }: SystemResult): boolean =>
-  clientBusy > busyLimit && clientCores > serverCores / 2;
+  clientBusy > maxClientUtilization && clientCores > serverCores / 2;
 
 /** A note that applies to several workloads is listed once. */
 export function notesOf(workloads: readonly WorkloadResult[]): readonly string[] {
-  const byText = new Map<string, string[]>();
-  const add = (text: string, workload: string): void => {
-    byText.set(text, [...(byText.get(text) ?? []), workload]);
+  const workloadsByNote = new Map<string, string[]>();
+  const addNote = (text: string, workload: string): void => {
+    workloadsByNote.set(text, [...(workloadsByNote.get(text) ?? []), workload]);
   };
   for (const { workload, notes, results } of workloads) {
-    for (const text of notes) add(text, workload);
+    for (const text of notes) addNote(text, workload);
     for (const [name, result] of Object.entries(results)) {
       const { remark, errors, missed, repeats } = result;
-      if (remark !== undefined) add(`${name}: ${remark}`, workload);
-      if (isClientBound(result)) add(`${name}: ${clientBoundWords}`, workload);
+      if (remark !== undefined) addNote(`${name}: ${remark}`, workload);
+      if (isClientBound(result)) addNote(`${name}: ${clientBoundMessage}`, workload);
       const codes = [...new Set(repeats.flatMap((repeat) => Object.keys(repeat.errors)))];
-      if (errors > 0) add(`${name}: errors were ${codes.join(', ')}`, workload);
-      if (missed > 0) add(`${name}: reads did not find what had been written`, workload);
+      if (errors > 0) addNote(`${name}: errors were ${codes.join(', ')}`, workload);
+      if (missed > 0) addNote(`${name}: reads did not find what had been written`, workload);
     }
   }
-  return [...byText].map(([text, names]) => `${text} (${names.join(', ')})`);
+  return [...workloadsByNote].map(([text, names]) => `${text} (${names.join(', ')})`);
 }

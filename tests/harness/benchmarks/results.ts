@@ -1,13 +1,13 @@
 /**
  * The results of a comparison: the individual repeats and their summaries. These types define the output of `-o json`.
  */
-import { ratioOf, rounded, type Spread, spreadOf } from './figures.js';
-import type { Measured } from './loaders.js';
-import type { Machine } from './machine.js';
+import { type MedianRange, medianRangeOf, ratioOf, roundSignificant } from './figures.js';
+import type { RunMeasurement } from './loaders.js';
+import type { MachineInfo } from './machine.js';
 import type { PeerName } from './peer.js';
-import type { Workload } from './workload.js';
+import type { BenchmarkWorkload } from './workload.js';
 
-export type SystemFacts = {
+export type SystemInfo = {
   readonly name: PeerName;
   readonly title: string;
   readonly version: string;
@@ -15,11 +15,11 @@ export type SystemFacts = {
   readonly client: string;
 };
 
-export type Meta = {
+export type ComparisonMeta = {
   readonly command: string;
   readonly date: string;
-  readonly machine: Machine;
-  readonly systems: readonly SystemFacts[];
+  readonly machine: MachineInfo;
+  readonly systems: readonly SystemInfo[];
   readonly repeats: number;
   readonly seconds: number;
   /** Ringraft's shard count, unless a workload sets its own. */
@@ -30,7 +30,7 @@ export type Meta = {
   readonly otherLoad?: number;
 };
 
-export type Repeat = Measured & {
+export type RepeatResult = RunMeasurement & {
   /** The resident memory of each server process at the end of the repeat, in megabytes. */
   readonly residentMb: Readonly<Record<string, number>>;
 };
@@ -54,90 +54,99 @@ export type SystemResult = {
   readonly errors: number;
   readonly missed: number;
   readonly remark?: string;
-  readonly repeats: readonly Repeat[];
+  readonly repeats: readonly RepeatResult[];
 };
 
 /** The result of Ringraft's direct client, divided by the other system's. */
-export type Ratio = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
+export type PeerRatios = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
 
 export type WorkloadResult = {
   readonly workload: string;
   readonly family: string;
   readonly describe: string;
   readonly results: Readonly<Partial<Record<PeerName, SystemResult>>>;
-  readonly ratios: Readonly<Partial<Record<PeerName, Ratio>>>;
+  readonly ratios: Readonly<Partial<Record<PeerName, PeerRatios>>>;
   /** Notes on systems that have no result, or whose result needs a caveat. */
   readonly notes: readonly string[];
 };
 
-export type Comparison = { readonly meta: Meta; readonly workloads: readonly WorkloadResult[] };
+export type BenchmarkComparison = { readonly meta: ComparisonMeta; readonly workloads: readonly WorkloadResult[] };
 
 /** Parses the output of `-o json`, skipping any lines that `npm run` printed before it. */
-export const comparisonIn = (text: string): Comparison => JSON.parse(text.slice(Math.max(0, text.indexOf('{'))));
+export const parseComparison = (text: string): BenchmarkComparison =>
+  JSON.parse(text.slice(Math.max(0, text.indexOf('{'))));
 
 /** Collects the measurements. It can be summarized at any time, so an interrupted run still has results. */
-export class ResultBook {
-  private readonly repeats = new Map<string, Repeat[]>();
+export class ResultCollector {
+  private readonly repeats = new Map<string, RepeatResult[]>();
   private readonly remarks = new Map<string, string>();
   private readonly notes = new Map<string, Set<string>>();
 
-  add(workload: string, peer: PeerName, repeat: Repeat, remark: string | undefined): void {
+  add(workload: string, peer: PeerName, repeat: RepeatResult, remark: string | undefined): void {
     const key = `${workload} ${peer}`;
-    const known = this.repeats.get(key) ?? [];
-    known.push(repeat);
-    this.repeats.set(key, known);
+    const existingRepeats = this.repeats.get(key) ?? [];
+    existingRepeats.push(repeat);
+    this.repeats.set(key, existingRepeats);
     if (remark !== undefined) this.remarks.set(key, remark);
   }
 
-  note(workload: string, text: string): void {
+  addNote(workload: string, text: string): void {
     this.notes.set(workload, (this.notes.get(workload) ?? new Set()).add(text));
   }
 
-  comparison(meta: Meta, workloads: readonly Workload[]): Comparison {
+  comparison(meta: ComparisonMeta, workloads: readonly BenchmarkWorkload[]): BenchmarkComparison {
     const names = meta.systems.map(({ name }) => name);
-    const all = workloads.map(({ name, family, describe }): WorkloadResult => {
+    const workloadResults = workloads.map(({ name, family, description }): WorkloadResult => {
       const results = Object.fromEntries(names.flatMap((peer) => this.resultOf(name, peer)));
       return {
         workload: name,
         family,
-        describe,
+        describe: description,
         results,
         ratios: ratiosOf(results),
         notes: [...(this.notes.get(name) ?? [])],
       };
     });
-    return { meta, workloads: all.filter(({ results, notes }) => Object.keys(results).length > 0 || notes.length > 0) };
+    return {
+      meta,
+      workloads: workloadResults.filter(({ results, notes }) => Object.keys(results).length > 0 || notes.length > 0),
+    };
   }
 
   private resultOf(workload: string, peer: PeerName): readonly [PeerName, SystemResult][] {
     const key = `${workload} ${peer}`;
     const repeats = this.repeats.get(key);
     if (repeats === undefined) return [];
-    return [[peer, systemResult(repeats, this.remarks.get(key))]];
+    return [[peer, summarizeRepeats(repeats, this.remarks.get(key))]];
   }
 }
 
-export function systemResult(repeats: readonly Repeat[], remark: string | undefined): SystemResult {
-  const spread = (value: (repeat: Repeat) => number): Spread => spreadOf(repeats.map(value));
-  const median = (value: (repeat: Repeat) => number): number => rounded(spread(value).median);
-  const range = ({ min, max }: Spread): readonly [number, number] => [rounded(min), rounded(max)];
+export function summarizeRepeats(repeats: readonly RepeatResult[], remark: string | undefined): SystemResult {
+  const medianRange = (value: (repeat: RepeatResult) => number): MedianRange => medianRangeOf(repeats.map(value));
+  const median = (value: (repeat: RepeatResult) => number): number => roundSignificant(medianRange(value).median);
+  const range = ({ min, max }: MedianRange): readonly [number, number] => [
+    roundSignificant(min),
+    roundSignificant(max),
+  ];
   const [perSecond, p50, p99] = [
-    spread((one) => one.perSecond),
-    spread((one) => one.p50Ms),
-    spread((one) => one.p99Ms),
+    medianRange((repeat) => repeat.perSecond),
+    medianRange((repeat) => repeat.p50Ms),
+    medianRange((repeat) => repeat.p99Ms),
   ];
   const total = (counts: Readonly<Record<string, number>>): number => Object.values(counts).reduce((a, b) => a + b, 0);
   return {
-    perSecond: rounded(perSecond.median),
-    p50Ms: rounded(p50.median),
-    p99Ms: rounded(p99.median),
-    p999Ms: median((one) => one.p999Ms),
+    perSecond: roundSignificant(perSecond.median),
+    p50Ms: roundSignificant(p50.median),
+    p99Ms: roundSignificant(p99.median),
+    p999Ms: median((repeat) => repeat.p999Ms),
     range: { perSecond: range(perSecond), p50Ms: range(p50), p99Ms: range(p99) },
-    clientCores: median((one) => one.clientCores),
-    serverCores: median((one) => one.serverCores),
-    serverMicrosPerOperation: median((one) => (one.perSecond === 0 ? 0 : (one.serverCores * 1e6) / one.perSecond)),
-    clientBusy: median((one) => one.clientBusy),
-    residentMb: median((one) => total(one.residentMb)),
+    clientCores: median((repeat) => repeat.clientCores),
+    serverCores: median((repeat) => repeat.serverCores),
+    serverMicrosPerOperation: median((repeat) =>
+      repeat.perSecond === 0 ? 0 : (repeat.serverCores * 1e6) / repeat.perSecond,
+    ),
+    clientBusy: median((repeat) => repeat.clientBusy),
+    residentMb: median((repeat) => total(repeat.residentMb)),
     errors: repeats.reduce((sum, { errors }) => sum + total(errors), 0),
     missed: repeats.reduce((sum, { missed }) => sum + missed, 0),
     ...(remark === undefined ? {} : { remark }),
@@ -146,19 +155,21 @@ export function systemResult(repeats: readonly Repeat[], remark: string | undefi
 }
 
 export function ratiosOf(results: WorkloadResult['results']): WorkloadResult['ratios'] {
-  const own = results.ringraft;
-  if (own === undefined) return {};
-  const others = Object.entries(results).filter(([name]) => name !== 'ringraft') as [PeerName, SystemResult][];
-  return Object.fromEntries(others.map(([name, other]) => [name, ratio(own, other)]));
+  const ringraftResult = results.ringraft;
+  if (ringraftResult === undefined) return {};
+  const otherResults = Object.entries(results).filter(([name]) => name !== 'ringraft') as [PeerName, SystemResult][];
+  return Object.fromEntries(
+    otherResults.map(([name, otherResult]) => [name, ratiosBetween(ringraftResult, otherResult)]),
+  );
 }
 
-function ratio(own: SystemResult, other: SystemResult): Ratio {
-  const [throughput, p50, p99] = (['perSecond', 'p50Ms', 'p99Ms'] as const).map((figure) =>
-    ratioOf(own[figure], other[figure]),
+function ratiosBetween(ringraftResult: SystemResult, otherResult: SystemResult): PeerRatios {
+  const [throughput, p50, p99] = (['perSecond', 'p50Ms', 'p99Ms'] as const).map((metric) =>
+    ratioOf(ringraftResult[metric], otherResult[metric]),
   );
   return {
-    ...(throughput === undefined ? {} : { throughput: rounded(throughput) }),
-    ...(p50 === undefined ? {} : { p50: rounded(p50) }),
-    ...(p99 === undefined ? {} : { p99: rounded(p99) }),
+    ...(throughput === undefined ? {} : { throughput: roundSignificant(throughput) }),
+    ...(p50 === undefined ? {} : { p50: roundSignificant(p50) }),
+    ...(p99 === undefined ? {} : { p99: roundSignificant(p99) }),
   };
 }

@@ -6,10 +6,10 @@ import { RingraftError } from '../../../src/base/index.js';
 import {
   type LocalProcess,
   logTail,
+  realSystem,
   startDetached,
   statOf,
-  systemPorts,
-  untilStopped,
+  waitUntilStopped,
 } from '../../../src/tools/local-cluster/index.js';
 
 /** The data is discarded, so there is no need to wait for a slow shutdown. */
@@ -17,28 +17,28 @@ const stopTimeoutMs = 2000;
 
 export type ServerProcess = LocalProcess & { readonly name: string };
 
-export const hasProcessorTime = (): boolean => existsSync('/proc/self/stat');
+export const hasCpuTime = (): boolean => existsSync('/proc/self/stat');
 
 let ticksPerSecond: number | undefined;
 
 /** The user and system time of all threads since the process started, or 0 once it has exited. */
-export function processorSeconds({ pid }: ServerProcess): number {
+export function cpuSeconds({ pid }: ServerProcess): number {
   ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
   // utime and stime are fields 14 and 15, and `statOf` starts at field 3.
   const fields = statOf(pid);
   return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / ticksPerSecond;
 }
 
-export const processorSecondsOf = (servers: readonly ServerProcess[]): number =>
-  servers.reduce((sum, server) => sum + processorSeconds(server), 0);
+export const totalCpuSeconds = (servers: readonly ServerProcess[]): number =>
+  servers.reduce((sum, server) => sum + cpuSeconds(server), 0);
 
 /** Resident memory in megabytes (10^6). */
 export function residentMegabytes({ pid }: ServerProcess): number {
-  const kilobytes = /^VmRSS:\s*(\d+) kB$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
+  const kilobytes = /^VmRSS:\s*(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`))?.[1];
   return (Number(kilobytes ?? 0) * 1024) / 1e6;
 }
 
-function textOf(path: string): string {
+function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch {
@@ -46,7 +46,7 @@ function textOf(path: string): string {
   }
 }
 
-export const isRunning = (server: ServerProcess): boolean => systemPorts.processes.isRunning(server);
+export const isRunning = (server: ServerProcess): boolean => realSystem.processes.isRunning(server);
 
 /**
  * Matches the environment variables of the Go runtime and etcd. A stray `GOMAXPROCS=1` would limit a server to one
@@ -62,7 +62,7 @@ export const environmentAsShipped = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv 
  * Servers that are just a program and its arguments. They run as shipped, without the settings that `kvctl up` applies.
  */
 export class ServerProcesses {
-  private readonly started: ServerProcess[] = [];
+  private readonly servers: ServerProcess[] = [];
   private isClosed = false;
 
   constructor(private readonly directory: string) {
@@ -70,37 +70,40 @@ export class ServerProcesses {
   }
 
   get all(): readonly ServerProcess[] {
-    return this.started;
+    return this.servers;
   }
 
   start(name: string, program: string, args: readonly string[]): void {
-    this.checkOpen();
-    const started = startDetached(program, args, this.logPathOf(name), environmentAsShipped(process.env));
-    this.started.push({ name, ...started });
+    this.assertOpen();
+    const child = startDetached(program, args, this.logPathOf(name), environmentAsShipped(process.env));
+    this.servers.push({ name, ...child });
   }
 
   /**
    * Throws if the servers were stopped, or if one exited by itself. In that case the error includes the tail of its
    * log.
    */
-  check(): void {
-    this.checkOpen();
-    const dead = this.started.find((server) => !isRunning(server));
-    if (dead === undefined) return;
-    throw new RingraftError('UNREACHABLE', `${dead.name} has ended by itself:\n${logTail(this.logPathOf(dead.name))}`);
+  assertRunning(): void {
+    this.assertOpen();
+    const deadServer = this.servers.find((server) => !isRunning(server));
+    if (deadServer === undefined) return;
+    throw new RingraftError(
+      'UNREACHABLE',
+      `${deadServer.name} has ended by itself:\n${logTail(this.logPathOf(deadServer.name))}`,
+    );
   }
 
   /** Stops all servers. None can be started afterwards. */
   async stop(): Promise<void> {
     this.isClosed = true;
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-      for (const server of this.started) systemPorts.processes.signal(server, signal);
-      if (await untilStopped(systemPorts, this.started, stopTimeoutMs)) break;
+      for (const server of this.servers) realSystem.processes.signal(server, signal);
+      if (await waitUntilStopped(realSystem, this.servers, stopTimeoutMs)) break;
     }
-    this.started.length = 0;
+    this.servers.length = 0;
   }
 
-  private checkOpen(): void {
+  private assertOpen(): void {
     if (this.isClosed) throw new RingraftError('CLOSED', 'the servers have been stopped');
   }
 

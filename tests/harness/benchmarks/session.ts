@@ -5,17 +5,17 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, pause, RingraftError, systemClock } from '../../../src/base/index.js';
-import { Loaders, type Measured, type Setting } from './loaders.js';
-import { writeBack } from './machine.js';
-import { basePeerOf, isRingraft, type Peer, type Target } from './peer.js';
-import type { ResultBook } from './results.js';
+import { type DriverSetting, LoadProcessPool, type RunMeasurement } from './loaders.js';
+import { flushDirtyPages } from './machine.js';
+import { type BenchmarkPeer, basePeerOf, isRingraft, type PeerTarget } from './peer.js';
+import type { ResultCollector } from './results.js';
 import { isRunning, residentMegabytes } from './server-processes.js';
-import { bestSetting } from './setting.js';
-import { isLoading, type Workload } from './workload.js';
+import { findBestSetting } from './setting.js';
+import { type BenchmarkWorkload, isLoadWorkload } from './workload.js';
 
-export type SessionOptions = {
-  readonly peers: readonly Peer[];
-  readonly workloads: readonly Workload[];
+export type BenchmarkSessionOptions = {
+  readonly peers: readonly BenchmarkPeer[];
+  readonly workloads: readonly BenchmarkWorkload[];
   /** The names of the workloads of those peers that do not run all. They apply to a peer's counterparts too. */
   readonly workloadsByPeer: ReadonlyMap<string, readonly string[]>;
   readonly repeats: number;
@@ -29,42 +29,45 @@ export type SessionOptions = {
   readonly shards: number;
   readonly directory: string;
   readonly keep: boolean;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 };
 
-type Stage = { readonly shards: number; readonly workloads: readonly Workload[] };
+type WorkloadGroup = { readonly shards: number; readonly workloads: readonly BenchmarkWorkload[] };
 
 /** Groups the workloads that can share a cluster, and keeps their order. */
-export function stagesOf(workloads: readonly Workload[], usualShards: number): readonly Stage[] {
-  const all = workloads.map((workload) => workload.shards ?? usualShards);
-  return [...new Set(all)].map((shards) => ({
+export function groupByShardCount(
+  workloads: readonly BenchmarkWorkload[],
+  defaultShards: number,
+): readonly WorkloadGroup[] {
+  const shardCounts = workloads.map((workload) => workload.shards ?? defaultShards);
+  return [...new Set(shardCounts)].map((shards) => ({
     shards,
-    workloads: workloads.filter((_, at) => all[at] === shards),
+    workloads: workloads.filter((_, index) => shardCounts[index] === shards),
   }));
 }
 
 /** Rotates the list, so that each value comes first once before any comes first twice. */
-export const rotated = <T>(values: readonly T[], by: number): readonly T[] => {
-  const from = values.length === 0 ? 0 : by % values.length;
+export const rotate = <T>(values: readonly T[], offset: number): readonly T[] => {
+  const from = values.length === 0 ? 0 : offset % values.length;
   return [...values.slice(from), ...values.slice(0, from)];
 };
 
-export class Session {
-  private current: { readonly peer: Peer; loaders: Loaders | undefined } | undefined;
+export class BenchmarkSession {
+  private current: { readonly peer: BenchmarkPeer; pool: LoadProcessPool | undefined } | undefined;
   /** The best setting for each system and workload, found in the first repeat and reused in the others. */
-  private readonly settings = new Map<string, Setting>();
+  private readonly settings = new Map<string, DriverSetting>();
   private isStopped = false;
 
   constructor(
-    private readonly options: SessionOptions,
-    private readonly book: ResultBook,
+    private readonly options: BenchmarkSessionOptions,
+    private readonly collector: ResultCollector,
   ) {}
 
   async run(): Promise<void> {
     const { repeats, peers, workloads, shards } = this.options;
     for (let repeat = 0; repeat < repeats; repeat++) {
-      for (const stage of stagesOf(workloads, shards)) {
-        for (const peer of rotated(peers, repeat)) await this.runPeer(peer, stage, repeat);
+      for (const group of groupByShardCount(workloads, shards)) {
+        for (const peer of rotate(peers, repeat)) await this.runPeer(peer, group, repeat);
       }
     }
   }
@@ -72,183 +75,187 @@ export class Session {
   /** Stops the current system and prevents the next from starting. `run` may resolve later. */
   async stop(): Promise<void> {
     this.isStopped = true;
-    await this.endCurrent();
+    await this.stopCurrent();
   }
 
-  private async endCurrent(): Promise<void> {
+  private async stopCurrent(): Promise<void> {
     const { current } = this;
     this.current = undefined;
-    current?.loaders?.end();
+    current?.pool?.kill();
     await current?.peer.stop();
   }
 
   /** The workloads that this system supports. */
-  private possible(peer: Peer, { workloads }: Stage): readonly Workload[] {
-    const selected = this.options.workloadsByPeer.get(basePeerOf(peer.name));
+  private supportedWorkloads(peer: BenchmarkPeer, { workloads }: WorkloadGroup): readonly BenchmarkWorkload[] {
+    const selectedNames = this.options.workloadsByPeer.get(basePeerOf(peer.name));
     return workloads.filter((workload) => {
-      if (selected?.includes(workload.name) === false) return false;
-      const isOnlyOurs = workload.shards !== undefined && !isRingraft(peer.name);
-      const why = isOnlyOurs ? 'has no shards' : peer.lacks(workload);
-      if (why !== undefined && !isOnlyOurs) this.book.note(workload.name, `${peer.title} ${why}`);
-      return why === undefined;
+      if (selectedNames?.includes(workload.name) === false) return false;
+      const isRingraftOnly = workload.shards !== undefined && !isRingraft(peer.name);
+      const reason = isRingraftOnly ? 'has no shards' : peer.unsupportedReason(workload);
+      if (reason !== undefined && !isRingraftOnly) this.collector.addNote(workload.name, `${peer.title} ${reason}`);
+      return reason === undefined;
     });
   }
 
-  private async runPeer(peer: Peer, stage: Stage, repeat: number): Promise<void> {
-    const { say, repeats, directory: parent, keep } = this.options;
-    const workloads = this.possible(peer, stage);
+  private async runPeer(peer: BenchmarkPeer, group: WorkloadGroup, repeat: number): Promise<void> {
+    const { log, repeats, directory: parent, keep } = this.options;
+    const workloads = this.supportedWorkloads(peer, group);
     if (workloads.length === 0 || this.isStopped) return;
-    writeBack();
-    const directory = join(parent, `${peer.name}-${stage.shards}-${repeat + 1}`);
+    flushDirtyPages();
+    const directory = join(parent, `${peer.name}-${group.shards}-${repeat + 1}`);
     mkdirSync(directory, { recursive: true });
-    this.current = { peer, loaders: undefined };
-    say(`${peer.title}: starting (${repeat + 1} of ${repeats})`);
+    this.current = { peer, pool: undefined };
+    log(`${peer.title}: starting (${repeat + 1} of ${repeats})`);
     try {
-      const target = await this.begin(peer, directory, stage.shards);
+      const target = await this.startPeer(peer, directory, group.shards);
       await this.runWorkloads(peer, target, workloads, repeat);
     } catch (error) {
       if (this.isStopped) return;
       const text = `${peer.title}: ${messageOf(error)}`;
-      say(text);
-      for (const { name } of workloads) this.book.note(name, text.split('\n')[0] as string);
+      log(text);
+      for (const { name } of workloads) this.collector.addNote(name, text.split('\n')[0] as string);
     } finally {
-      await this.endCurrent();
+      await this.stopCurrent();
       if (!keep) rmSync(directory, { recursive: true, force: true });
     }
   }
 
   /** Retries a failed start once, because nats-server occasionally never finds a placement for a stream. */
-  private async begin(peer: Peer, directory: string, shards: number): Promise<Target> {
+  private async startPeer(peer: BenchmarkPeer, directory: string, shards: number): Promise<PeerTarget> {
     try {
       return await peer.start({ directory, shards });
     } catch (error) {
       if (this.isStopped) throw error;
-      this.options.say(`${peer.title}: ${messageOf(error)}; starting once more`);
+      this.options.log(`${peer.title}: ${messageOf(error)}; starting once more`);
       await peer.stop();
-      const next = join(directory, 'again');
-      mkdirSync(next);
-      return peer.start({ directory: next, shards });
+      const retryDirectory = join(directory, 'again');
+      mkdirSync(retryDirectory);
+      return peer.start({ directory: retryDirectory, shards });
     }
   }
 
   private async runWorkloads(
-    peer: Peer,
-    target: Target,
-    workloads: readonly Workload[],
+    peer: BenchmarkPeer,
+    target: PeerTarget,
+    workloads: readonly BenchmarkWorkload[],
     repeat: number,
   ): Promise<void> {
-    const { say } = this.options;
-    const loaded = new Set<string>();
-    const measuring = new Measuring(this.options, peer, target, (loaders) => {
-      if (this.current !== undefined) this.current.loaders = loaders;
+    const { log } = this.options;
+    const loadedDatasets = new Set<string>();
+    const measurer = new WorkloadMeasurer(this.options, peer, target, (pool) => {
+      if (this.current !== undefined) this.current.pool = pool;
     });
     for (const workload of workloads) {
       try {
-        const measured = await measuring.measure(workload, repeat, loaded, this.settings);
-        if (measured.perSecond === 0) throw new RingraftError('TIMEOUT', `answered nothing${failuresIn(measured)}`);
+        const measurement = await measurer.measure(workload, repeat, loadedDatasets, this.settings);
+        if (measurement.perSecond === 0)
+          throw new RingraftError('TIMEOUT', `answered nothing${formatErrors(measurement)}`);
         const servers = peer.servers().map((server) => [server.name, Math.round(residentMegabytes(server))] as const);
         const residentMb = Object.fromEntries(servers);
-        this.book.add(workload.name, peer.name, { ...measured, residentMb }, peer.remark(workload));
-        say(`${peer.title}: ${workload.name} ${shown(measured)}`);
+        this.collector.add(workload.name, peer.name, { ...measurement, residentMb }, peer.caveatFor(workload));
+        log(`${peer.title}: ${workload.name} ${formatMeasurement(measurement)}`);
       } catch (error) {
         if (this.isStopped) return;
-        say(`${peer.title}: ${workload.name}: ${messageOf(error)}`);
-        this.book.note(workload.name, `${peer.title}: ${messageOf(error).split('\n')[0]}`);
-        await measuring.reset();
+        log(`${peer.title}: ${workload.name}: ${messageOf(error)}`);
+        this.collector.addNote(workload.name, `${peer.title}: ${messageOf(error).split('\n')[0]}`);
+        await measurer.reset();
       }
-      const dead = peer.servers().find((server) => !isRunning(server));
+      const deadServer = peer.servers().find((server) => !isRunning(server));
       if (this.isStopped) return;
-      if (dead !== undefined) throw new Error(`${dead.name} has ended by itself`);
+      if (deadServer !== undefined) throw new Error(`${deadServer.name} has ended by itself`);
     }
   }
 }
 
-const failuresIn = ({ errors }: Measured): string =>
+const formatErrors = ({ errors }: RunMeasurement): string =>
   Object.entries(errors)
     .map(([code, count]) => `, ${count} times ${code}`)
     .join('');
 
-function shown(measured: Measured): string {
-  const { perSecond, p50Ms, p99Ms, p999Ms, clientBusy, setting, missed } = measured;
-  const unseen = missed > 0 ? `, ${missed} reads found nothing` : '';
-  const how = `${setting.route}, ${setting.processes} client ${setting.processes === 1 ? 'process' : 'processes'}`;
-  const busy = `${Math.round(100 * clientBusy)} % busy`;
+function formatMeasurement(measurement: RunMeasurement): string {
+  const { perSecond, p50Ms, p99Ms, p999Ms, clientBusy, setting, missed } = measurement;
+  const missedText = missed > 0 ? `, ${missed} reads found nothing` : '';
+  const settingText = `${setting.route}, ${setting.processes} client ${setting.processes === 1 ? 'process' : 'processes'}`;
+  const busyText = `${Math.round(100 * clientBusy)} % busy`;
   const rate = Math.round(perSecond).toLocaleString('en-US');
-  return `${rate}/s, p50 ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(2)} ms, p99.9 ${p999Ms.toFixed(2)} ms (${how} ${busy}${failuresIn(measured)}${unseen})`;
+  return `${rate}/s, p50 ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(2)} ms, p99.9 ${p999Ms.toFixed(2)} ms (${settingText} ${busyText}${formatErrors(measurement)}${missedText})`;
 }
 
 /** The minimum number of operations in flight during a cluster's warm-up. */
-const settlingInFlight = 64;
+const minWarmupInFlight = 64;
 /** Each later operation mix warms up for this fraction of the first mix's time. */
-const laterPart = 1 / 3;
+const laterWarmupFraction = 1 / 3;
 
 /** Measures workloads against one running cluster. */
-class Measuring {
-  private loaders: Loaders | undefined;
+class WorkloadMeasurer {
+  private pool: LoadProcessPool | undefined;
   /** The operation mixes that have been warmed up. Node optimizes code only after it has run often. */
-  private readonly settled = new Set<string>();
+  private readonly warmedMixes = new Set<string>();
 
   constructor(
-    private readonly options: SessionOptions,
-    private readonly peer: Peer,
-    private readonly target: Target,
-    private readonly onLoaders: (loaders: Loaders) => void,
+    private readonly options: BenchmarkSessionOptions,
+    private readonly peer: BenchmarkPeer,
+    private readonly target: PeerTarget,
+    private readonly onPool: (pool: LoadProcessPool) => void,
   ) {}
 
   /** Discards the load processes after a failure, so that the next workload gets new ones. */
   async reset(): Promise<void> {
-    this.loaders?.end();
-    this.loaders = undefined;
+    this.pool?.kill();
+    this.pool = undefined;
     await pause(systemClock, 1000);
   }
 
-  private async connected(): Promise<Loaders> {
-    if (this.loaders !== undefined) return this.loaders;
-    this.loaders = await Loaders.connect(this.target, () => this.peer.servers());
-    this.onLoaders(this.loaders);
-    return this.loaders;
+  private async connectPool(): Promise<LoadProcessPool> {
+    if (this.pool !== undefined) return this.pool;
+    this.pool = await LoadProcessPool.connect(this.target, () => this.peer.servers());
+    this.onPool(this.pool);
+    return this.pool;
   }
 
   async measure(
-    workload: Workload,
+    workload: BenchmarkWorkload,
     repeat: number,
-    loaded: Set<string>,
-    settings: Map<string, Setting>,
-  ): Promise<Measured> {
-    const { warmupSeconds, seconds, trialSeconds, maxProcesses, say } = this.options;
-    const loaders = await this.connected();
+    loadedDatasets: Set<string>,
+    settings: Map<string, DriverSetting>,
+  ): Promise<RunMeasurement> {
+    const { warmupSeconds, seconds, trialSeconds, maxProcesses, log } = this.options;
+    const pool = await this.connectPool();
     const { dataset, inFlight } = workload;
-    const route = loaders.routes[0] as string;
-    if (isLoading(workload) || !loaded.has(dataset.prefix)) {
-      let keys = 0;
-      const measured = await loaders.load(dataset, { route, processes: 1 }, (more) => {
-        keys += more;
-        if (keys % 100_000 === 0) say(`${this.peer.title}: ${keys.toLocaleString('en-US')} keys loaded`);
+    const route = pool.routes[0] as string;
+    if (isLoadWorkload(workload) || !loadedDatasets.has(dataset.prefix)) {
+      let loadedKeys = 0;
+      const measurement = await pool.load(dataset, { route, processes: 1 }, (keyCount) => {
+        loadedKeys += keyCount;
+        if (loadedKeys % 100_000 === 0) log(`${this.peer.title}: ${loadedKeys.toLocaleString('en-US')} keys loaded`);
       });
-      loaded.add(dataset.prefix);
-      writeBack();
-      if (isLoading(workload)) return measured;
+      loadedDatasets.add(dataset.prefix);
+      flushDirtyPages();
+      if (isLoadWorkload(workload)) return measurement;
     }
     const key = `${this.peer.name} ${workload.name}`;
     const setting =
       settings.get(key) ??
-      (await bestSetting(loaders.routes, inFlight, workload.watchers === undefined ? maxProcesses : 1, (tried) =>
-        loaders.run(workload, tried, trialSeconds / 4, trialSeconds, repeat * 1000 + 1),
+      (await findBestSetting(
+        pool.routes,
+        inFlight,
+        workload.watchers === undefined ? maxProcesses : 1,
+        (trialSetting) => pool.run(workload, trialSetting, trialSeconds / 4, trialSeconds, repeat * 1000 + 1),
       ));
     settings.set(key, setting);
-    await this.settle(loaders, workload, setting);
-    const measured = await loaders.run(workload, setting, warmupSeconds, seconds, repeat * 1000 + 2);
-    writeBack();
-    return measured;
+    await this.warmUp(pool, workload, setting);
+    const measurement = await pool.run(workload, setting, warmupSeconds, seconds, repeat * 1000 + 2);
+    flushDirtyPages();
+    return measurement;
   }
 
-  private async settle(loaders: Loaders, workload: Workload, setting: Setting): Promise<void> {
+  private async warmUp(pool: LoadProcessPool, workload: BenchmarkWorkload, setting: DriverSetting): Promise<void> {
     const mix = JSON.stringify(workload.mix);
-    if (this.settled.has(mix)) return;
+    if (this.warmedMixes.has(mix)) return;
     const { settleSeconds } = this.options;
-    const seconds = this.settled.size === 0 ? settleSeconds : settleSeconds * laterPart;
-    this.settled.add(mix);
-    const busy = { ...workload, inFlight: Math.max(workload.inFlight, settlingInFlight) };
-    await loaders.run(busy, setting, 0, seconds, 3);
+    const seconds = this.warmedMixes.size === 0 ? settleSeconds : settleSeconds * laterWarmupFraction;
+    this.warmedMixes.add(mix);
+    const warmupWorkload = { ...workload, inFlight: Math.max(workload.inFlight, minWarmupInFlight) };
+    await pool.run(warmupWorkload, setting, 0, seconds, 3);
   }
 }

@@ -5,7 +5,7 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 const valueBytes = 128 * 1024;
 const pauseMs = 10;
 const timeoutMs = 2000;
-const atOnce = 8;
+const concurrency = 8;
 
 /** Writes to these keys until `signal` is aborted. Failed writes are ignored. */
 export async function writeBallast(
@@ -16,15 +16,15 @@ export async function writeBallast(
   signal: AbortSignal,
 ): Promise<void> {
   const value = Buffer.alloc(valueBytes, 0x2e);
-  const writer = async (first: number): Promise<void> => {
-    for (let at = first; !signal.aborted; at += atOnce) {
+  const runWriter = async (firstIndex: number): Promise<void> => {
+    for (let index = firstIndex; !signal.aborted; index += concurrency) {
       try {
-        await client.put(bucket, keys[at % keys.length] as string, value, { timeoutMs });
+        await client.put(bucket, keys[index % keys.length] as string, value, { timeoutMs });
       } catch (error) {
         if (!isRingraftError(error)) throw error;
       }
       await pause(clock, pauseMs);
     }
   };
-  await Promise.all(Array.from({ length: atOnce }, (_, at) => writer(at)));
+  await Promise.all(Array.from({ length: concurrency }, (_, index) => runWriter(index)));
 }

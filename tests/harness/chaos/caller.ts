@@ -1,23 +1,31 @@
 /** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
 import { type Clock, isRingraftError, messageOf } from '../../../src/base/index.js';
 import type { KeyClient, LookUpResult, WriteOptions } from '../../../src/client/core/index.js';
-import { judgeAnswer } from './judges/index.js';
-import type { Answer, Call, Joint, Operation, Outcome, Violation, WorkloadName } from './operation.js';
-import { callInWords, keyName } from './operation-text.js';
+import { checkResponse } from './judges/index.js';
+import type {
+  ChaosOperation,
+  ChaosOutcome,
+  ChaosViolation,
+  MultiKeyCall,
+  OkOutcome,
+  SingleKeyCall,
+  WorkloadName,
+} from './operation.js';
+import { describeCall, keyName } from './operation-text.js';
 
-export type CallerParts = {
+export type CallerDeps = {
   readonly clock: Clock;
   readonly bucket: string;
   readonly usesApi: boolean;
   /** The reading of `clock` at the start of the run. */
   readonly startedMs: number;
   readonly shardOf: (key: string) => number;
-  readonly record: (operation: Operation) => void;
-  readonly report: (violation: Violation) => void;
+  readonly record: (operation: ChaosOperation) => void;
+  readonly report: (violation: ChaosViolation) => void;
 };
 
 /** Milliseconds since the start of the run, rounded to microseconds so that the history file stores them exactly. */
-export const stampOf = (clock: Clock, startedMs: number): number =>
+export const runTimestampMs = (clock: Clock, startedMs: number): number =>
   Math.round((clock.nowMs() - startedMs) * 1000) / 1000;
 
 export class Caller {
@@ -25,32 +33,37 @@ export class Caller {
     readonly name: string,
     readonly host: string,
     readonly client: KeyClient,
-    private readonly parts: CallerParts,
+    private readonly deps: CallerDeps,
   ) {}
 
   /** Returns a caller that uses the same client for another bucket. */
-  on(bucket: string): Caller {
-    return new Caller(this.name, this.host, this.client, { ...this.parts, bucket });
+  forBucket(bucket: string): Caller {
+    return new Caller(this.name, this.host, this.client, { ...this.deps, bucket });
   }
 
-  call(workload: WorkloadName, key: string, call: Call, timeoutMs: number): Promise<Operation> {
-    return this.record(workload, key, call, () => this.perform(key, call, timeoutMs));
+  call(workload: WorkloadName, key: string, call: SingleKeyCall, timeoutMs: number): Promise<ChaosOperation> {
+    return this.runAndRecord(workload, key, call, () => this.perform(key, call, timeoutMs));
   }
 
   /** Runs and records a multi-key call. `key` is one of its keys. */
-  do(workload: WorkloadName, key: string, call: Joint, act: () => Promise<Answer>): Promise<Operation> {
-    return this.record(workload, key, call, act);
-  }
-
-  private async record(
+  callMultiKey(
     workload: WorkloadName,
     key: string,
-    call: Call | Joint,
-    act: () => Promise<Answer>,
-  ): Promise<Operation> {
-    const { shardOf, record, report, usesApi } = this.parts;
+    call: MultiKeyCall,
+    perform: () => Promise<OkOutcome>,
+  ): Promise<ChaosOperation> {
+    return this.runAndRecord(workload, key, call, perform);
+  }
+
+  private async runAndRecord(
+    workload: WorkloadName,
+    key: string,
+    call: SingleKeyCall | MultiKeyCall,
+    perform: () => Promise<OkOutcome>,
+  ): Promise<ChaosOperation> {
+    const { shardOf, record, report, usesApi } = this.deps;
     const startMs = this.nowMs();
-    const outcome = await this.outcomeOf(workload, key, call, act);
+    const outcome = await this.outcomeOf(workload, key, call, perform);
     const endMs = this.nowMs();
     const { name: client, host } = this;
     const operation = {
@@ -66,36 +79,36 @@ export class Caller {
       ...(usesApi && { usesApi }),
     };
     record(operation);
-    for (const violation of judgeAnswer(operation)) report(violation);
+    for (const violation of checkResponse(operation)) report(violation);
     return operation;
   }
 
   private nowMs(): number {
-    return stampOf(this.parts.clock, this.parts.startedMs);
+    return runTimestampMs(this.deps.clock, this.deps.startedMs);
   }
 
   private async outcomeOf(
     workload: WorkloadName,
     key: string,
-    call: Call | Joint,
-    act: () => Promise<Answer>,
-  ): Promise<Outcome> {
+    call: SingleKeyCall | MultiKeyCall,
+    perform: () => Promise<OkOutcome>,
+  ): Promise<ChaosOutcome> {
     try {
-      return await act();
+      return await perform();
     } catch (error) {
       const isConditional = call.op !== 'transact' && call.op !== 'together';
       if (isConditional && isRingraftError(error, 'CONFLICT'))
         return { kind: 'refused', revision: Number(error.fields.revision ?? 0) };
       if (isRingraftError(error)) return { kind: error.happened === 'no' ? 'failed' : 'unknown', code: error.code };
-      const what = `The ${callInWords(call)} on ${keyName(key)} threw what is no operating error: ${messageOf(error)}`;
-      this.parts.report({ workload, key, what, operations: [] });
+      const description = `The ${describeCall(call)} on ${keyName(key)} threw what is no operating error: ${messageOf(error)}`;
+      this.deps.report({ workload, key, description, operations: [] });
       return { kind: 'unknown', code: 'THROWN' };
     }
   }
 
-  private async perform(key: string, call: Call, timeoutMs: number): Promise<Answer> {
+  private async perform(key: string, call: SingleKeyCall, timeoutMs: number): Promise<OkOutcome> {
     const { client } = this;
-    const { bucket } = this.parts;
+    const { bucket } = this.deps;
     switch (call.op) {
       case 'get': {
         const { level: consistency, available, maxStalenessMs } = call;
@@ -105,7 +118,7 @@ export class Caller {
           ...(available === undefined ? {} : { available }),
           ...(maxStalenessMs === undefined ? {} : { maxStalenessMs }),
         };
-        return answerOf(await client.lookUp(bucket, key, options));
+        return readOutcomeOf(await client.lookUp(bucket, key, options));
       }
       case 'put': {
         const { revision } = await client.put(bucket, key, call.value, putOptions(call, timeoutMs));
@@ -116,18 +129,18 @@ export class Caller {
         return { kind: 'ok', found, revision };
       }
       case 'incr': {
-        const { value, revision } = await client.incr(bucket, key, call.by, identified(call, timeoutMs));
+        const { value, revision } = await client.incr(bucket, key, call.by, writeOptions(call, timeoutMs));
         return { kind: 'ok', number: value, revision };
       }
       default: {
-        const { bytes, revision } = await client.append(bucket, key, call.value, identified(call, timeoutMs));
+        const { bytes, revision } = await client.append(bucket, key, call.value, writeOptions(call, timeoutMs));
         return { kind: 'ok', number: bytes, revision };
       }
     }
   }
 }
 
-function answerOf({ item, consistency, maybeStale, stalenessMs }: LookUpResult): Answer {
+function readOutcomeOf({ item, consistency, maybeStale, stalenessMs }: LookUpResult): OkOutcome {
   return {
     kind: 'ok',
     value: item === undefined ? null : item.value.toString(),
@@ -138,13 +151,13 @@ function answerOf({ item, consistency, maybeStale, stalenessMs }: LookUpResult):
   };
 }
 
-const identified = ({ requestId }: { readonly requestId?: string }, timeoutMs: number): WriteOptions =>
+const writeOptions = ({ requestId }: { readonly requestId?: string }, timeoutMs: number): WriteOptions =>
   requestId === undefined ? { timeoutMs } : { timeoutMs, requestId };
 
-function putOptions(call: Extract<Call, { op: 'put' }>, timeoutMs: number): WriteOptions {
+function putOptions(call: Extract<SingleKeyCall, { op: 'put' }>, timeoutMs: number): WriteOptions {
   const { ifAbsent, ifValue, ifRevision, ttlMs } = call;
   return {
-    ...identified(call, timeoutMs),
+    ...writeOptions(call, timeoutMs),
     ...(ifAbsent === undefined ? {} : { ifAbsent }),
     ...(ifValue === undefined ? {} : { ifValue: Buffer.from(ifValue) }),
     ...(ifRevision === undefined ? {} : { ifRevision }),

@@ -18,10 +18,10 @@ import {
   freePorts,
   type LocalState,
   localFaultTarget,
+  realSystem,
   startLocalCluster,
   stopLocalCluster,
-  systemPorts,
-  untilReady,
+  waitUntilReady,
 } from '../../../src/tools/local-cluster/index.js';
 import {
   applicationUser,
@@ -31,10 +31,10 @@ import {
   type UserName,
 } from '../../../src/tools/security/index.js';
 import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
-import { orderedHistory } from './judges/index.js';
+import { orderedHistoryDepth } from './judges/index.js';
 import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
-import { type MergingName, mergeKindOf } from './merging/index.js';
-import type { Contend } from './workloads/index.js';
+import { type LeaderlessBucketName, mergeKindByBucket } from './merging/index.js';
+import type { StartContender } from './workloads/index.js';
 
 export type ChaosClusterOptions = {
   readonly directory: string;
@@ -44,7 +44,7 @@ export type ChaosClusterOptions = {
   readonly leaders: LeadersSetting;
   readonly backend: Backend;
   /** The leaderless buckets to create in addition. */
-  readonly merging: readonly MergingName[];
+  readonly leaderlessBuckets: readonly LeaderlessBucketName[];
   /** Gives each node a small file system of its own, where one can be mounted, so that its disk can really fill up. */
   readonly hasRealDisks: boolean;
   /** Gives the lock and watch buckets a TTL, history and a quota. */
@@ -94,7 +94,7 @@ const bucketLimitsOf = (shards: number) => ({
 });
 
 const applicationName = 'chaos';
-const application = applicationUser(applicationName);
+const applicationLogin = applicationUser(applicationName);
 
 /** Writes the keys and the configuration of each user. The topology overrides the ports. */
 async function writeLogins(
@@ -108,24 +108,34 @@ async function writeLogins(
 }
 
 export class ChaosCluster {
-  readonly ground: FaultTarget;
+  readonly faultTarget: FaultTarget;
   /** Their clients do not own these connections. */
-  private readonly applications: ChangesConnection[] = [];
+  private readonly applicationConnections: ChangesConnection[] = [];
 
   private constructor(
     private readonly state: LocalState,
     private readonly stateDirectory: string,
     private readonly disks: ReadonlyMap<string, SmallDisk>,
   ) {
-    this.ground = { ...localFaultTarget(stateDirectory, state, systemPorts), disks };
+    this.faultTarget = { ...localFaultTarget(stateDirectory, state, realSystem), disks };
   }
 
   /** Resolves once every shard has a leader. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
-    const { directory, nodes, replication, shards, backend, merging, hasJetStream } = options;
-    const leaderless = merging.map((name, at) => ({ name, id: at + 2, mode: 'leaderless', merge: mergeKindOf[name] }));
+    const { directory, nodes, replication, shards, backend, leaderlessBuckets, hasJetStream } = options;
+    const leaderlessConfigs = leaderlessBuckets.map((name, index) => ({
+      name,
+      id: index + 2,
+      mode: 'leaderless',
+      merge: mergeKindByBucket[name],
+    }));
     const limits = options.hasBucketLimits ? bucketLimitsOf(shards) : undefined;
-    const ordered = { name: orderedBucket, id: merging.length + 4, ordered: true, history: orderedHistory };
+    const orderedConfig = {
+      name: orderedBucket,
+      id: leaderlessBuckets.length + 4,
+      ordered: true,
+      history: orderedHistoryDepth,
+    };
     mkdirSync(directory, { recursive: true });
     const secureDirectory = options.isSecured ? resolve(directory, 'keys') : undefined;
     const configPath = join(secureDirectory ?? directory, configFileOf('node'));
@@ -133,13 +143,13 @@ export class ChaosCluster {
       cluster: 'chaos',
       shards,
       replication,
-      nodes: Array.from({ length: nodes }, (_, at) => ({ id: `n${at + 1}`, zone: `z${at + 1}` })),
+      nodes: Array.from({ length: nodes }, (_, index) => ({ id: `n${index + 1}`, zone: `z${index + 1}` })),
       buckets: [
         { name: chaosBucket, id: 1 },
-        ...leaderless,
-        { name: watchedBucket, id: merging.length + 2, ...limits?.watched },
-        { name: lockBucket, id: merging.length + 3, ...limits?.locks },
-        ...(hasJetStream ? [ordered] : []),
+        ...leaderlessConfigs,
+        { name: watchedBucket, id: leaderlessBuckets.length + 2, ...limits?.watched },
+        { name: lockBucket, id: leaderlessBuckets.length + 3, ...limits?.locks },
+        ...(hasJetStream ? [orderedConfig] : []),
       ],
       ...(hasJetStream && { jetstreamDefault: true }),
       wal: { segmentBytes },
@@ -151,52 +161,52 @@ export class ChaosCluster {
     rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
     const disks = options.hasRealDisks ? mountDisks(stateDirectory, config.nodes) : new Map<string, SmallDisk>();
     try {
-      const wanted = { configPath, stateDirectory, secureDirectory, port: 0, fresh: false, backend };
-      const state = await startLocalCluster(wanted, process.env, systemPorts);
+      const startOptions = { configPath, stateDirectory, secureDirectory, port: 0, fresh: false, backend };
+      const state = await startLocalCluster(startOptions, process.env, realSystem);
       const cluster = new ChaosCluster(state, stateDirectory, disks);
-      await untilReady(stateDirectory, state, (_, timeoutMs) => cluster.connect(undefined, timeoutMs), systemPorts);
+      await waitUntilReady(stateDirectory, state, (_, timeoutMs) => cluster.connect(undefined, timeoutMs), realSystem);
       return cluster;
     } catch (error) {
-      await stopLocalCluster(stateDirectory, systemPorts);
+      await stopLocalCluster(stateDirectory, realSystem);
       for (const disk of disks.values()) disk.unmount();
       throw error;
     }
   }
 
   /**
-   * Connects a client to the broker of `node` only, or to any broker if `node` is undefined. With `only`, the client
+   * Connects a client to the broker of `node` only, or to any broker if `node` is undefined. With `targetNode`, the client
    * sends leaderless requests to that node alone.
    */
-  connect(node: string | undefined, timeoutMs: number, only?: string): Promise<RingraftClient> {
-    const asked = only === undefined ? {} : { node: nodeId(only) };
-    return connect({ ...this.requestOf(node, timeoutMs, 'admin'), ...asked });
+  connect(node: string | undefined, timeoutMs: number, targetNode?: string): Promise<RingraftClient> {
+    const targetOptions = targetNode === undefined ? {} : { node: nodeId(targetNode) };
+    return connect({ ...this.connectRequestFor(node, timeoutMs, 'admin'), ...targetOptions });
   }
 
   /** Returns a function that connects the application to the broker of a node, or undefined if the cluster is not secured. */
   applicationConnector(timeoutMs: number): ((node: string) => Promise<KeyClient>) | undefined {
     if (this.state.secureDirectory === undefined) return undefined;
     return async (node) => {
-      const connection = await connectForChanges(this.requestOf(node, timeoutMs));
-      this.applications.push(connection);
-      return connection.keys;
+      const connection = await connectForChanges(this.connectRequestFor(node, timeoutMs));
+      this.applicationConnections.push(connection);
+      return connection.keyClient;
     };
   }
 
   /** Connects a watcher to the broker of `node`. */
   connectForChanges(node: string, timeoutMs: number): Promise<ChangesConnection> {
-    return connectForChanges(this.requestOf(node, timeoutMs));
+    return connectForChanges(this.connectRequestFor(node, timeoutMs));
   }
 
   /** Connects a JetStream client to the broker of `node`. */
   connectForJetStream(node: string, timeoutMs: number): Promise<JetStreamConnection> {
-    return connectJetStream(this.requestOf(node, timeoutMs));
+    return connectJetStream(this.connectRequestFor(node, timeoutMs));
   }
 
   /** Returns a function that starts a lock contender on the broker of a given host. */
-  contend(timeoutMs: number): Contend {
+  contenderStarter(timeoutMs: number): StartContender {
     return (host, work, ports) => {
-      const { servers, cluster } = this.requestOf(host, timeoutMs);
-      const config = this.configPathOf(application);
+      const { servers, cluster } = this.connectRequestFor(host, timeoutMs);
+      const config = this.configPathOf(applicationLogin);
       return ContenderThread.start({ servers, config, cluster, bucket: lockBucket, timeoutMs }, work, ports);
     };
   }
@@ -206,24 +216,24 @@ export class ChaosCluster {
     return secureDirectory && join(secureDirectory, configFileOf(user));
   }
 
-  private requestOf(node: string | undefined, timeoutMs: number, user = application): ConnectRequest {
-    const wanted = this.state.brokers.filter(({ name }) => node === undefined || name === brokerOf(node));
-    if (wanted.length === 0) throw new RingraftError('BAD_REQUEST', `there is no node ${node}`);
+  private connectRequestFor(node: string | undefined, timeoutMs: number, user = applicationLogin): ConnectRequest {
+    const brokers = this.state.brokers.filter(({ name }) => node === undefined || name === brokerOf(node));
+    if (brokers.length === 0) throw new RingraftError('BAD_REQUEST', `there is no node ${node}`);
     const path = this.configPathOf(user);
     const config = path === undefined ? undefined : loadConfig(path);
-    return { config, servers: wanted.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
+    return { config, servers: brokers.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
   }
 
   /** The nodes and brokers that exited although the harness did not stop them. */
-  ended(): readonly string[] {
-    const { processes } = this.ground;
-    const endpoints = this.ground.nodes.flatMap((node) => [node, brokerOf(node)]);
+  exitedProcesses(): readonly string[] {
+    const { processes } = this.faultTarget;
+    const endpoints = this.faultTarget.nodes.flatMap((node) => [node, brokerOf(node)]);
     return endpoints.filter((endpoint) => processes.conditionOf(endpoint) === 'ended');
   }
 
   async stop(): Promise<void> {
-    await Promise.allSettled(this.applications.splice(0).map((connection) => connection.close()));
-    await stopLocalCluster(this.stateDirectory, systemPorts);
+    await Promise.allSettled(this.applicationConnections.splice(0).map((connection) => connection.close()));
+    await stopLocalCluster(this.stateDirectory, realSystem);
     // The nodes' data is kept as evidence in case of a violation.
     for (const disk of this.disks.values()) disk.unmountAndKeep();
   }

@@ -3,15 +3,16 @@ import { append, assertNever, type Random, randomBetween } from '../../../src/ba
 import type { FaultKind, FaultSpec } from '../../../src/tools/faults/index.js';
 
 export function shuffled<T>(random: Random, items: readonly T[]): T[] {
-  const rest = [...items];
-  const order: T[] = [];
-  while (rest.length > 0) append(order, rest.splice(randomBetween(random, 0, rest.length - 1), 1));
-  return order;
+  const remaining = [...items];
+  const shuffledItems: T[] = [];
+  while (remaining.length > 0)
+    append(shuffledItems, remaining.splice(randomBetween(random, 0, remaining.length - 1), 1));
+  return shuffledItems;
 }
 
 /** Deals fault kinds in random order. No kind repeats before all kinds have been dealt. */
-export class Deck {
-  private left: FaultKind[] = [];
+export class FaultDeck {
+  private remainingKinds: FaultKind[] = [];
 
   constructor(
     private readonly random: Random,
@@ -19,33 +20,33 @@ export class Deck {
   ) {}
 
   next(): FaultKind {
-    if (this.left.length === 0) this.left = shuffled(this.random, this.kinds);
-    return this.left.pop() as FaultKind;
+    if (this.remainingKinds.length === 0) this.remainingKinds = shuffled(this.random, this.kinds);
+    return this.remainingKinds.pop() as FaultKind;
   }
 }
 
 /** Draws a fault of the given kind on random nodes. */
 export function drawFault(random: Random, kind: FaultKind, nodes: readonly string[]): FaultSpec {
-  const order = shuffled(random, nodes);
-  const [node = '', other = ''] = order;
+  const shuffledNodes = shuffled(random, nodes);
+  const [node = '', otherNode = ''] = shuffledNodes;
   switch (kind) {
     case 'split': {
       const size = randomBetween(random, 1, Math.floor(nodes.length / 2));
-      return { kind, groups: [order.slice(0, size), order.slice(size)] };
+      return { kind, groups: [shuffledNodes.slice(0, size), shuffledNodes.slice(size)] };
     }
     case 'majorities-ring':
       return { kind };
     case 'one-way':
-      return { kind, from: node, to: other };
+      return { kind, from: node, to: otherNode };
     case 'flaky': {
       const delayMs = randomBetween(random, 20, 100);
       const lossShare = randomBetween(random, 5, 30) / 100;
-      return { kind, nodes: [node, other], lossShare, delayMs, jitterMs: randomBetween(random, 0, delayMs) };
+      return { kind, nodes: [node, otherNode], lossShare, delayMs, jitterMs: randomBetween(random, 0, delayMs) };
     }
     case 'throttle':
-      return { kind, nodes: [node, other], bytesPerSecond: 1024 * randomBetween(random, 16, 128) };
+      return { kind, nodes: [node, otherNode], bytesPerSecond: 1024 * randomBetween(random, 16, 128) };
     case 'reset':
-      return { kind, nodes: [node, other] };
+      return { kind, nodes: [node, otherNode] };
     case 'disk-slow':
       return { kind, node, delayMs: randomBetween(random, 50, 1500) };
     case 'clock-jump':

@@ -3,27 +3,27 @@
  * that completed strictly before that time. Equal timestamps count as concurrent, so a coarse clock never makes a
  * correct history look wrong.
  */
-import type { Operation } from './operation.js';
+import type { ChaosOperation } from './operation.js';
 
-export type Ranked = { readonly rank: number; readonly operation: Operation };
+export type RankedOperation = { readonly rank: number; readonly operation: ChaosOperation };
 
-export class Ended {
-  private readonly ends: number[] = [];
-  private readonly greatest: Ranked[] = [];
+export class CompletedMaximum {
+  private readonly endTimesMs: number[] = [];
+  private readonly runningMaxima: RankedOperation[] = [];
 
-  constructor(sources: readonly Ranked[]) {
+  constructor(sources: readonly RankedOperation[]) {
     const byEnd = [...sources].sort((a, b) => a.operation.endMs - b.operation.endMs);
-    let best: Ranked | undefined;
+    let currentMax: RankedOperation | undefined;
     for (const source of byEnd) {
-      if (best !== undefined && source.rank <= best.rank) continue;
-      best = source;
-      this.ends.push(source.operation.endMs);
-      this.greatest.push(source);
+      if (currentMax !== undefined && source.rank <= currentMax.rank) continue;
+      currentMax = source;
+      this.endTimesMs.push(source.operation.endMs);
+      this.runningMaxima.push(source);
     }
   }
 
-  before(stampMs: number): Ranked | undefined {
-    return this.greatest[countBelow(this.ends, stampMs) - 1];
+  maxBefore(timeMs: number): RankedOperation | undefined {
+    return this.runningMaxima[countBelow(this.endTimesMs, timeMs) - 1];
   }
 }
 
@@ -35,11 +35,11 @@ export const countBelow = (ascending: readonly number[], limit: number): number 
 export const countUpTo = (ascending: readonly number[], limit: number): number =>
   countWhile(ascending, (value) => value <= limit);
 
-function countWhile(ascending: readonly number[], holds: (value: number) => boolean): number {
+function countWhile(ascending: readonly number[], predicate: (value: number) => boolean): number {
   let [low, high] = [0, ascending.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (holds(ascending[middle] as number)) low = middle + 1;
+    if (predicate(ascending[middle] as number)) low = middle + 1;
     else high = middle;
   }
   return low;

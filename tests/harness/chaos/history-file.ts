@@ -2,13 +2,13 @@
 import { createReadStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { messageOf, RingraftError } from '../../../src/base/index.js';
-import type { Fault, FaultFacts } from './availability.js';
+import type { FaultInfo, TimedFault } from './availability.js';
 import {
-  isCallOfLock,
-  isHearing,
-  isLocking,
+  type ChaosOperation,
+  isLockOperation,
+  isLockRequest,
+  isWatchEvent,
   type LockOperation,
-  type Operation,
   type ReceivedWatchEvent,
 } from './operation.js';
 
@@ -16,15 +16,15 @@ export type RecordedHistory = {
   readonly seed: number;
   readonly hosts: readonly string[];
   readonly shards: readonly number[];
-  readonly operations: readonly Operation[];
+  readonly operations: readonly ChaosOperation[];
   /** The events that watchers received. */
-  readonly heard: readonly ReceivedWatchEvent[];
+  readonly watchEvents: readonly ReceivedWatchEvent[];
   /** The lock holds and the accesses to the guarded resources. */
-  readonly held: readonly LockOperation[];
-  readonly faults: readonly Fault[];
+  readonly lockOperations: readonly LockOperation[];
+  readonly faults: readonly TimedFault[];
 };
 
-type FaultLine = Omit<FaultFacts, 'kind'> & {
+type FaultLine = Omit<FaultInfo, 'kind'> & {
   readonly fault: string;
   readonly from: number;
   readonly to: number | null;
@@ -32,40 +32,40 @@ type FaultLine = Omit<FaultFacts, 'kind'> & {
 
 /** Rejects with BAD_REQUEST if a line is not a JSON object (naming the line), or if the header line is missing. */
 export async function readHistoryFile(path: string): Promise<RecordedHistory> {
-  const operations: Operation[] = [];
-  const heard: ReceivedWatchEvent[] = [];
-  const held: LockOperation[] = [];
-  const faults: Fault[] = [];
-  let head: Pick<RecordedHistory, 'seed' | 'hosts' | 'shards'> | undefined;
-  let number = 0;
+  const operations: ChaosOperation[] = [];
+  const watchEvents: ReceivedWatchEvent[] = [];
+  const lockOperations: LockOperation[] = [];
+  const faults: TimedFault[] = [];
+  let header: Pick<RecordedHistory, 'seed' | 'hosts' | 'shards'> | undefined;
+  let lineNumber = 0;
   for await (const text of createInterface({ input: createReadStream(path), crlfDelay: Number.POSITIVE_INFINITY })) {
-    number++;
-    const line = parsed(text, number);
-    if ('run' in line) head = line as unknown as RecordedHistory;
+    lineNumber++;
+    const line = parseLine(text, lineNumber);
+    if ('run' in line) header = line as unknown as RecordedHistory;
     else if ('fault' in line) faults.push(faultOf(line as FaultLine));
     else if ('workload' in line && 'call' in line) {
-      const operation = line as unknown as Operation;
-      if (isHearing(operation)) heard.push(operation);
-      else if (isLocking(operation) && !isCallOfLock(operation)) held.push(operation);
+      const operation = line as unknown as ChaosOperation;
+      if (isWatchEvent(operation)) watchEvents.push(operation);
+      else if (isLockOperation(operation) && !isLockRequest(operation)) lockOperations.push(operation);
       else operations.push(operation);
     }
   }
-  if (head === undefined) throw new RingraftError('BAD_REQUEST', `${path} does not begin with the line of a run`);
-  const { seed, hosts, shards } = head;
-  return { seed, hosts, shards, operations, heard, held, faults };
+  if (header === undefined) throw new RingraftError('BAD_REQUEST', `${path} does not begin with the line of a run`);
+  const { seed, hosts, shards } = header;
+  return { seed, hosts, shards, operations, watchEvents, lockOperations, faults };
 }
 
-function parsed(text: string, number: number): object {
+function parseLine(text: string, lineNumber: number): object {
   try {
     const line: unknown = JSON.parse(text);
     if (typeof line === 'object' && line !== null) return line;
   } catch (cause) {
-    throw new RingraftError('BAD_REQUEST', `line ${number} is not JSON: ${messageOf(cause)}`, { cause });
+    throw new RingraftError('BAD_REQUEST', `line ${lineNumber} is not JSON: ${messageOf(cause)}`, { cause });
   }
-  throw new RingraftError('BAD_REQUEST', `line ${number} is not an object`);
+  throw new RingraftError('BAD_REQUEST', `line ${lineNumber} is not an object`);
 }
 
-const faultOf = ({ fault: kind, description, sides, from, to }: FaultLine): Fault => ({
+const faultOf = ({ fault: kind, description, sides, from, to }: FaultLine): TimedFault => ({
   kind,
   description,
   sides,

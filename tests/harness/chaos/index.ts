@@ -1,6 +1,6 @@
 export * from './availability.js';
 
-export { Deck, drawFault } from './draw.js';
+export { drawFault, FaultDeck } from './draw.js';
 
 export * from './history-file.js';
 
@@ -8,7 +8,7 @@ export * from './jetstream/index.js';
 export * from './judges/index.js';
 export * from './limits.js';
 export * from './locking/index.js';
-export { type FaultWatch, Nemesis, type NemesisOptions, type NemesisPorts } from './nemesis.js';
+export { type FaultListener, Nemesis, type NemesisOptions, type NemesisPorts } from './nemesis.js';
 export * from './operation.js';
 export * from './report.js';
 export type { ChaosResult } from './result.js';
@@ -16,6 +16,6 @@ export * from './run.js';
 export { sidesOf } from './sides.js';
 export * from './timeline/index.js';
 export * from './unavailability.js';
-export { failureLine, lastLineOf } from './verdict.js';
+export { failureLine, failureLineOf } from './verdict.js';
 export type { WorkloadReport } from './workload.js';
-export type { Contend, LockStatistics } from './workloads/index.js';
+export type { LockStatistics, StartContender } from './workloads/index.js';

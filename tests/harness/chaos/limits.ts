@@ -8,7 +8,7 @@ export const speedModes = ['enforce', 'report'] as const;
 export type SpeedMode = (typeof speedModes)[number];
 
 /** The conditions, as the summary names them. */
-export const waitNames = {
+export const waitDescriptions = {
   seenMs: 'a fault shows',
   recoveryMs: 'the cluster is whole after a fault',
   watchersMs: 'watchers equal a scan',
@@ -16,9 +16,9 @@ export const waitNames = {
   locksMs: 'a client gets a lock after the last fault',
   copiesMs: 'leaderless copies are equal',
 } as const;
-export type Wait = keyof typeof waitNames;
+export type WaitName = keyof typeof waitDescriptions;
 
-export type Limits = Readonly<Record<Wait, number>> & {
+export type ChaosLimits = Readonly<Record<WaitName, number>> & {
   /** After the last fault: how long unanswered calls and read-backs are repeated. */
   readonly readBackMs: number;
   /** The timeout of one attempt of a request that is retried until a condition holds. */
@@ -29,7 +29,7 @@ export type Limits = Readonly<Record<Wait, number>> & {
   readonly lockClientMs: number;
 };
 
-export const speedTargets: Limits = {
+export const speedTargets: ChaosLimits = {
   // Some faults become visible only after buffers have filled.
   seenMs: 30_000,
   recoveryMs: 30_000,
@@ -47,7 +47,7 @@ export const speedTargets: Limits = {
 
 export const hangGuardMs = 300_000;
 
-export const hangGuards: Limits = {
+export const hangGuardLimits: ChaosLimits = {
   seenMs: hangGuardMs,
   recoveryMs: hangGuardMs,
   watchersMs: hangGuardMs,
@@ -60,7 +60,7 @@ export const hangGuards: Limits = {
   lockClientMs: 60_000,
 };
 
-export const limitsOf = (mode: SpeedMode): Limits => (mode === 'enforce' ? speedTargets : hangGuards);
+export const limitsOf = (mode: SpeedMode): ChaosLimits => (mode === 'enforce' ? speedTargets : hangGuardLimits);
 
 /** The longest time that a run waited for each condition. */
-export type Waited = Readonly<Partial<Record<Wait, number>>>;
+export type WaitDurations = Readonly<Partial<Record<WaitName, number>>>;

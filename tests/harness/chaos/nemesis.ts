@@ -12,19 +12,19 @@ import {
   injectFault,
   removeFault,
 } from '../../../src/tools/faults/index.js';
-import { Deck, drawFault } from './draw.js';
+import { drawFault, FaultDeck } from './draw.js';
 
 /** Callbacks that report the progress of one fault to the run. */
-export type FaultWatch = {
+export type FaultListener = {
   /** The fault was observed to be active. */
-  seen(injection: Injection): void;
+  onObserved(injection: Injection): void;
   /** The fault stays active until this resolves, and at least for its drawn hold time. */
-  untilExercised(): Promise<void>;
-  healed(): void;
+  waitUntilExercised(): Promise<void>;
+  onHealed(): void;
   /** This cluster or machine does not support the fault. Nothing was changed. */
-  skipped(reason: string): void;
+  onSkipped(reason: string): void;
   /** The fault could not be observed or removed, or the cluster did not recover. */
-  failed(reason: string): void;
+  onFailed(reason: string): void;
 };
 
 export type NemesisOptions = {
@@ -32,74 +32,78 @@ export type NemesisOptions = {
   /** The range of times for which a fault stays active after it was observed. */
   readonly holdMs: readonly [least: number, most: number];
   /** The timeout for observing a fault. */
-  readonly seenMs: number;
+  readonly observeTimeoutMs: number;
   /** How long to wait for a fault's precondition, such as links that carry messages before they are partitioned. */
-  readonly readyMs: number;
+  readonly readyTimeoutMs: number;
   /** The range of pauses between faults. */
-  readonly restMs: readonly [least: number, most: number];
+  readonly pauseMs: readonly [least: number, most: number];
 };
 
 export type NemesisPorts = {
-  readonly ground: FaultTarget;
+  readonly faultTarget: FaultTarget;
   readonly random: Random;
   readonly signal: AbortSignal;
-  begins(spec: FaultSpec, description: string): FaultWatch;
+  onFaultStart(spec: FaultSpec, description: string): FaultListener;
   /** Runs `work` under the load that the fault needs to become observable. */
-  underLoad<T>(spec: FaultSpec, work: () => Promise<T>): Promise<T>;
+  withLoad<T>(spec: FaultSpec, work: () => Promise<T>): Promise<T>;
   /** Resolves when the cluster serves all shards again, or with a reason after a timeout. */
-  untilRecovered(): Promise<string | undefined>;
+  waitUntilRecovered(): Promise<string | undefined>;
 };
 
 const readyPauseMs = 100;
 
 export class Nemesis {
-  private readonly deck: Deck;
+  private readonly deck: FaultDeck;
 
   constructor(
     private readonly ports: NemesisPorts,
     private readonly options: NemesisOptions,
   ) {
-    this.deck = new Deck(ports.random, options.kinds);
+    this.deck = new FaultDeck(ports.random, options.kinds);
   }
 
   /** Runs one fault, from drawing it to the cluster's recovery. */
   async step(): Promise<void> {
-    const { ground, random, begins } = this.ports;
-    const spec = drawFault(random, this.deck.next(), ground.nodes);
+    const { faultTarget, random, onFaultStart } = this.ports;
+    const spec = drawFault(random, this.deck.next(), faultTarget.nodes);
     // These are drawn before anything can fail, so that a seed always gives the same sequence.
-    const [holdMs, restMs] = [this.options.holdMs, this.options.restMs].map(([least, most]) =>
-      randomBetween(random, least, most),
+    const [holdMs, pauseMs] = [this.options.holdMs, this.options.pauseMs].map(([min, max]) =>
+      randomBetween(random, min, max),
     ) as [number, number];
-    const watch = begins(spec, describeFault(spec));
-    await this.ports.underLoad(spec, () => this.hold(spec, holdMs, watch));
-    const reason = await this.ports.untilRecovered();
-    if (reason !== undefined) watch.failed(`no recovery: ${reason}`);
-    await this.pause(restMs);
+    const listener = onFaultStart(spec, describeFault(spec));
+    await this.ports.withLoad(spec, () => this.holdFault(spec, holdMs, listener));
+    const reason = await this.ports.waitUntilRecovered();
+    if (reason !== undefined) listener.onFailed(`no recovery: ${reason}`);
+    await this.pause(pauseMs);
   }
 
-  private async hold(spec: FaultSpec, holdMs: number, watch: FaultWatch): Promise<void> {
-    const injection = await this.inject(spec, watch);
+  private async holdFault(spec: FaultSpec, holdMs: number, listener: FaultListener): Promise<void> {
+    const injection = await this.inject(spec, listener);
     if (injection === undefined) return;
-    watch.seen(injection);
-    await Promise.all([this.pause(holdMs), watch.untilExercised()]);
+    listener.onObserved(injection);
+    await Promise.all([this.pause(holdMs), listener.waitUntilExercised()]);
     try {
-      await removeFault(this.ports.ground, injection);
-      watch.healed();
+      await removeFault(this.ports.faultTarget, injection);
+      listener.onHealed();
     } catch (error) {
-      watch.failed(`not undone: ${messageOf(error)}`);
+      listener.onFailed(`not undone: ${messageOf(error)}`);
     }
   }
 
-  private async inject(spec: FaultSpec, watch: FaultWatch): Promise<Injection | undefined> {
-    const { ground, signal } = this.ports;
-    const readyByMs = ground.nowMs() + this.options.readyMs;
+  private async inject(spec: FaultSpec, listener: FaultListener): Promise<Injection | undefined> {
+    const { faultTarget, signal } = this.ports;
+    const readyDeadlineMs = faultTarget.nowMs() + this.options.readyTimeoutMs;
     for (; !signal.aborted; await this.pause(readyPauseMs)) {
       try {
-        return await injectFault(ground, spec, { seenTimeoutMs: this.options.seenMs, mustShow: true, signal });
+        return await injectFault(faultTarget, spec, {
+          evidenceTimeoutMs: this.options.observeTimeoutMs,
+          requiresEvidence: true,
+          signal,
+        });
       } catch (error) {
-        if (isRingraftError(error, 'CONFLICT') && ground.nowMs() < readyByMs) continue;
-        if (isRingraftError(error, 'BAD_REQUEST')) watch.skipped(messageOf(error));
-        else if (!signal.aborted) watch.failed(messageOf(error));
+        if (isRingraftError(error, 'CONFLICT') && faultTarget.nowMs() < readyDeadlineMs) continue;
+        if (isRingraftError(error, 'BAD_REQUEST')) listener.onSkipped(messageOf(error));
+        else if (!signal.aborted) listener.onFailed(messageOf(error));
         break;
       }
     }
@@ -108,10 +112,10 @@ export class Nemesis {
 
   /** Returns early if the run is aborted. */
   private async pause(ms: number): Promise<void> {
-    const { ground, signal } = this.ports;
-    const deadlineMs = ground.nowMs() + ms;
-    while (!signal.aborted && ground.nowMs() < deadlineMs) {
-      await ground.pause(Math.min(50, Math.max(1, deadlineMs - ground.nowMs())));
+    const { faultTarget, signal } = this.ports;
+    const deadlineMs = faultTarget.nowMs() + ms;
+    while (!signal.aborted && faultTarget.nowMs() < deadlineMs) {
+      await faultTarget.pause(Math.min(50, Math.max(1, deadlineMs - faultTarget.nowMs())));
     }
   }
 }

@@ -5,7 +5,7 @@
 import { type Clock, type Random, randomBetween } from '../../../src/base/index.js';
 
 /** The first call comes at a random offset within the interval, so that callers do not all fire at once. */
-export function beat(
+export function startOpenLoop(
   clock: Clock,
   random: Random,
   perSecond: number,
@@ -14,11 +14,11 @@ export function beat(
 ): void {
   const intervalMs = 1000 / perSecond;
   let dueMs = clock.nowMs() + (randomBetween(random, 0, 1000) / 1000) * intervalMs;
-  const next = (): void => {
+  const tick = (): void => {
     if (!isRunning()) return;
     action();
     dueMs = Math.max(dueMs + intervalMs, clock.nowMs());
-    clock.after(dueMs - clock.nowMs(), next);
+    clock.after(dueMs - clock.nowMs(), tick);
   };
-  clock.after(dueMs - clock.nowMs(), next);
+  clock.after(dueMs - clock.nowMs(), tick);
 }

@@ -1,33 +1,33 @@
 /** Describes operations in words, for violation messages and timelines. */
 import { assertNever } from '../../../src/base/index.js';
-import type { Call, Locking, Operation, Outcome, RecordedWatchEvent } from './operation.js';
+import type { ChaosOperation, ChaosOutcome, LockCall, RecordedWatchEvent, SingleKeyCall } from './operation.js';
 
 const maxValueLength = 28;
 
 /** Shortens a long value by cutting out its middle. */
-export function short(text: string, most = maxValueLength): string {
-  if (text.length <= most) return text;
-  const kept = Math.max(2, most - 1);
-  return `${text.slice(0, Math.ceil(kept / 2))}…${text.slice(text.length - Math.floor(kept / 2))}`;
+export function abbreviate(text: string, maxLength = maxValueLength): string {
+  if (text.length <= maxLength) return text;
+  const keptLength = Math.max(2, maxLength - 1);
+  return `${text.slice(0, Math.ceil(keptLength / 2))}…${text.slice(text.length - Math.floor(keptLength / 2))}`;
 }
 
 /** The key without its hash tag. */
 export const keyName = (key: string): string => key.replace(/\{[^}]*\}/, '');
 
-export function callInWords(call: Operation['call']): string {
+export function describeCall(call: ChaosOperation['call']): string {
   switch (call.op) {
     case 'get':
       return call.available === true ? `read (${call.level}, available)` : `read (${call.level})`;
     case 'put':
-      return putInWords(call);
+      return describePut(call);
     case 'delete':
       return 'delete';
     case 'incr':
       return `incr ${call.by}`;
     case 'append':
-      return `append ${short(call.value)}`;
+      return `append ${abbreviate(call.value)}`;
     case 'hear':
-      return heardInWords(call);
+      return describeWatchEvent(call);
     case 'transact':
       return call.what;
     case 'together':
@@ -35,20 +35,20 @@ export function callInWords(call: Operation['call']): string {
     case 'lock':
     case 'hold':
     case 'guard':
-      return lockingInWords(call);
+      return describeLockCall(call);
     default:
       return assertNever(call, 'call');
   }
 }
 
-function lockingInWords(call: Locking): string {
+function describeLockCall(call: LockCall): string {
   if (call.op === 'lock') return `lock for ${call.ttlMs} ms`;
   if (call.op === 'hold') return `holds #${call.fencing}`;
   return `${call.what} ${call.number} as #${call.fencing}`;
 }
 
-function heardInWords({ what, value = '', isFresh }: RecordedWatchEvent): string {
-  if (what === 'put') return `hears put ${short(value)}`;
+function describeWatchEvent({ what, value = '', isFresh }: RecordedWatchEvent): string {
+  if (what === 'put') return `hears put ${abbreviate(value)}`;
   if (what === 'caughtUp') return isFresh === true ? 'has all from before' : 'caught up';
   return {
     begin: 'begins',
@@ -60,18 +60,18 @@ function heardInWords({ what, value = '', isFresh }: RecordedWatchEvent): string
   }[what];
 }
 
-function putInWords(call: Extract<Call, { op: 'put' }>): string {
-  const value = short(call.value);
+function describePut(call: Extract<SingleKeyCall, { op: 'put' }>): string {
+  const value = abbreviate(call.value);
   if (call.ifAbsent === true) return `cas absent → ${value}`;
-  if (call.ifValue !== undefined) return `cas ${short(call.ifValue)} → ${value}`;
+  if (call.ifValue !== undefined) return `cas ${abbreviate(call.ifValue)} → ${value}`;
   if (call.ifRevision !== undefined) return `cas #${call.ifRevision} → ${value}`;
   return call.ttlMs === undefined ? `put ${value}` : `put ${value} for ${call.ttlMs} ms`;
 }
 
-export function outcomeInWords({ op }: Operation['call'], outcome: Outcome): string {
+export function describeOutcome({ op }: ChaosOperation['call'], outcome: ChaosOutcome): string {
   switch (outcome.kind) {
     case 'ok':
-      if (op === 'get') return answerInWords(outcome);
+      if (op === 'get') return describeReadResult(outcome);
       if (op === 'hear') return outcome.revision === 0 ? '' : `#${outcome.revision}`;
       if (op === 'lock') return `#${outcome.revision}`;
       if (op === 'delete') return outcome.found === false ? 'not there' : 'ok';
@@ -87,16 +87,17 @@ export function outcomeInWords({ op }: Operation['call'], outcome: Outcome): str
   }
 }
 
-function answerInWords({ value, level, maybeStale }: Extract<Outcome, { kind: 'ok' }>): string {
-  const seen = value === null || value === undefined ? 'absent' : short(value);
-  return maybeStale === true ? `${seen} (${level}, maybe stale)` : seen;
+function describeReadResult({ value, level, maybeStale }: Extract<ChaosOutcome, { kind: 'ok' }>): string {
+  const valueText = value === null || value === undefined ? 'absent' : abbreviate(value);
+  return maybeStale === true ? `${valueText} (${level}, maybe stale)` : valueText;
 }
 
-export function inWords({ call, outcome }: Operation): string {
-  const came = outcomeInWords(call, outcome);
-  return call.op === 'hear' && came === '' ? callInWords(call) : `${callInWords(call)}: ${came}`;
+export function describeOperation({ call, outcome }: ChaosOperation): string {
+  const outcomeText = describeOutcome(call, outcome);
+  return call.op === 'hear' && outcomeText === '' ? describeCall(call) : `${describeCall(call)}: ${outcomeText}`;
 }
 
-export const seconds = (ms: number): string => `${(ms / 1000).toFixed(3)} s`;
+export const formatSeconds = (ms: number): string => `${(ms / 1000).toFixed(3)} s`;
 
-export const count = (n: number, one: string, many = `${one}s`): string => `${n} ${n === 1 ? one : many}`;
+export const pluralize = (count: number, singular: string, plural = `${singular}s`): string =>
+  `${count} ${count === 1 ? singular : plural}`;

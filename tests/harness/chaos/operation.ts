@@ -6,7 +6,7 @@
  *    waiting, even if the outcome is unknown.
  * 2. Only `ok` and `refused` are definite responses from the store. A `failed` call did not and will not take effect.
  *    An `unknown` one may have taken effect, or may do so later.
- * 3. Several calls with the same request id are one write. `merged` combines them.
+ * 3. Several calls with the same request id are one write. `mergeRetries` combines them.
  */
 import { highest, lowest } from '../../../src/base/index.js';
 import type { Consistency } from '../../../src/client/core/index.js';
@@ -29,7 +29,7 @@ export const workloadNames = [
 export type WorkloadName = (typeof workloadNames)[number];
 
 /** `callNumber` counts from 1 in the order of the calls, where that order is checked. */
-export type Call =
+export type SingleKeyCall =
   | {
       readonly op: 'get';
       readonly level: Consistency;
@@ -66,14 +66,14 @@ export type RecordedWatchEvent = {
 };
 
 /** A multi-key call: a transaction or a snapshot read. */
-export type Joint = { readonly op: 'transact'; readonly what: string } | { readonly op: 'together' };
+export type MultiKeyCall = { readonly op: 'transact'; readonly what: string } | { readonly op: 'together' };
 
 /**
  * The actions of a lock contender. `lock` lasts from request to response, and the response's revision is the fencing
  * token. `hold` lasts while the holder was sure of the lock, from its first to its last successful check. `guard` is an
  * access to the guarded resource, which alone decides whether to accept it.
  */
-export type Locking =
+export type LockCall =
   | {
       readonly op: 'lock';
       readonly ttlMs: number;
@@ -91,7 +91,7 @@ export type Locking =
     }
   | { readonly op: 'guard'; readonly fencing: number; readonly what: 'read' | 'write'; readonly number: number };
 
-export type Answer = {
+export type OkOutcome = {
   readonly kind: 'ok';
   /** The value that a get returned, or null if the key does not exist. */
   readonly value?: string | null;
@@ -106,86 +106,89 @@ export type Answer = {
   readonly stalenessMs?: number;
 };
 
-export type Outcome =
-  | Answer
+export type ChaosOutcome =
+  | OkOutcome
   /** The condition did not hold. */
   | { readonly kind: 'refused'; readonly revision: number }
   | { readonly kind: 'failed'; readonly code: string }
   | { readonly kind: 'unknown'; readonly code: string };
 
-export type Operation = {
+export type ChaosOperation = {
   readonly workload: WorkloadName;
   readonly client: string;
   readonly host: string;
   readonly shard: number;
   readonly key: string;
-  readonly call: Call | RecordedWatchEvent | Joint | Locking;
+  readonly call: SingleKeyCall | RecordedWatchEvent | MultiKeyCall | LockCall;
   readonly startMs: number;
   readonly endMs: number;
-  readonly outcome: Outcome;
+  readonly outcome: ChaosOutcome;
   /** The client has an application's login, and so uses the NATS API. */
   readonly usesApi?: true;
 };
 
 /** An operation of the `lock` workload. The key is the lock's name. */
-export type LockOperation = Operation & { readonly call: Locking };
+export type LockOperation = ChaosOperation & { readonly call: LockCall };
 
 /** A watcher's event. `client` is the watcher's name. The key is empty for events that concern no key. */
-export type ReceivedWatchEvent = Operation & { readonly call: RecordedWatchEvent };
+export type ReceivedWatchEvent = ChaosOperation & { readonly call: RecordedWatchEvent };
 
-export type Violation = {
+export type ChaosViolation = {
   readonly workload: WorkloadName;
   readonly key: string;
   /** A one-sentence, human-readable description. */
-  readonly what: string;
+  readonly description: string;
   /** The smallest part of the history that shows the violation, in call order. */
-  readonly operations: readonly Operation[];
+  readonly operations: readonly ChaosOperation[];
   /** The operation whose result is wrong. */
-  readonly culprit?: Operation;
+  readonly culprit?: ChaosOperation;
 };
 
-export const isAnswered = ({ outcome }: Operation): boolean => outcome.kind === 'ok' || outcome.kind === 'refused';
-const writes: readonly Operation['call']['op'][] = ['put', 'delete', 'incr', 'append', 'transact'];
-export const isWrite = ({ call }: Operation): boolean => writes.includes(call.op);
-export const isHearing = (operation: Operation): operation is ReceivedWatchEvent => operation.call.op === 'hear';
-export const isLocking = (operation: Operation): operation is LockOperation => operation.workload === 'lock';
+export const isAnswered = ({ outcome }: ChaosOperation): boolean => outcome.kind === 'ok' || outcome.kind === 'refused';
+const writeOps: readonly ChaosOperation['call']['op'][] = ['put', 'delete', 'incr', 'append', 'transact'];
+export const isWrite = ({ call }: ChaosOperation): boolean => writeOps.includes(call.op);
+export const isWatchEvent = (operation: ChaosOperation): operation is ReceivedWatchEvent =>
+  operation.call.op === 'hear';
+export const isLockOperation = (operation: ChaosOperation): operation is LockOperation => operation.workload === 'lock';
 /** `lock` is the only locking operation that is a request to the store. */
-export const isCallOfLock = ({ call }: LockOperation): boolean => call.op === 'lock';
+export const isLockRequest = ({ call }: LockOperation): boolean => call.op === 'lock';
 /** Whether the operation is an acknowledged write. */
-export const isAcknowledged = (operation: Operation): boolean => isWrite(operation) && operation.outcome.kind === 'ok';
+export const isAcknowledged = (operation: ChaosOperation): boolean =>
+  isWrite(operation) && operation.outcome.kind === 'ok';
 /** The latest time at which the operation can have taken effect. An unknown outcome has no such bound. */
-export const settledMs = ({ outcome, endMs }: Operation): number =>
+export const latestEffectMs = ({ outcome, endMs }: ChaosOperation): number =>
   outcome.kind === 'unknown' ? Number.POSITIVE_INFINITY : endMs;
 
-export const requestIdOf = ({ call }: Operation): string | undefined =>
+export const requestIdOf = ({ call }: ChaosOperation): string | undefined =>
   'requestId' in call ? call.requestId : undefined;
 
 /** Whether the operation is a read that the store reports as linearizable. */
-export const isFreshRead = ({ call, outcome }: Operation): boolean =>
+export const isLinearizableRead = ({ call, outcome }: ChaosOperation): boolean =>
   call.op === 'get' && outcome.kind === 'ok' && outcome.maybeStale === false;
 
 /** Returns 0 if the outcome has no revision. */
-export const revisionOf = ({ outcome }: Operation): number =>
+export const revisionOf = ({ outcome }: ChaosOperation): number =>
   outcome.kind === 'ok' || outcome.kind === 'refused' ? outcome.revision : 0;
 /** The value that a successful get returned. */
-export const seenOf = ({ outcome }: Operation): string | null =>
+export const valueReadBy = ({ outcome }: ChaosOperation): string | null =>
   outcome.kind === 'ok' ? (outcome.value ?? null) : null;
-export const numberOf = ({ outcome }: Operation): number =>
+export const numberOf = ({ outcome }: ChaosOperation): number =>
   outcome.kind === 'ok' ? (outcome.number ?? Number.NaN) : Number.NaN;
 
-const byStart = (a: Operation, b: Operation): number => a.startMs - b.startMs || a.endMs - b.endMs;
+const byStart = (a: ChaosOperation, b: ChaosOperation): number => a.startMs - b.startMs || a.endMs - b.endMs;
 
 /** Sorts operations in call order and removes duplicates. */
-export const inOrder = (operations: Iterable<Operation>): Operation[] => [...new Set(operations)].sort(byStart);
+export const inCallOrder = (operations: Iterable<ChaosOperation>): ChaosOperation[] =>
+  [...new Set(operations)].sort(byStart);
 
-export function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
-  const keys = new Map<string, Operation[]>();
+export function groupByKey(operations: readonly ChaosOperation[]): Map<string, ChaosOperation[]> {
+  const groups = new Map<string, ChaosOperation[]>();
   for (const operation of operations) {
-    const same = keys.get(operation.key);
-    if (same === undefined) keys.set(operation.key, [operation]);
-    else same.push(operation);
+    const keyOperations = groups.get(operation.key);
+    if (keyOperations === undefined) groups.set(operation.key, [operation]);
+    else keyOperations.push(operation);
   }
-  return keys;
+  return groups;
 }
 
 /**
@@ -193,29 +196,30 @@ export function byKey(operations: readonly Operation[]): Map<string, Operation[]
  * response. Without such a response its outcome is unknown if any call's was, and otherwise failed. The result is in
  * call order.
  */
-export function merged(operations: readonly Operation[]): Operation[] {
-  const requests = new Map<string, Operation[]>();
-  const whole: Operation[] = [];
+export function mergeRetries(operations: readonly ChaosOperation[]): ChaosOperation[] {
+  const attemptsById = new Map<string, ChaosOperation[]>();
+  const mergedOperations: ChaosOperation[] = [];
   for (const operation of operations) {
     const id = requestIdOf(operation);
     if (id === undefined) {
-      whole.push(operation);
+      mergedOperations.push(operation);
       continue;
     }
-    const attempts = requests.get(id) ?? [];
-    requests.set(id, attempts);
+    const attempts = attemptsById.get(id) ?? [];
+    attemptsById.set(id, attempts);
     attempts.push(operation);
   }
-  for (const attempts of requests.values()) whole.push(mergedAttempts(attempts));
-  return whole.sort(byStart);
+  for (const attempts of attemptsById.values()) mergedOperations.push(mergeAttempts(attempts));
+  return mergedOperations.sort(byStart);
 }
 
-function mergedAttempts(attempts: readonly Operation[]): Operation {
-  const [first, ...others] = attempts as [Operation, ...Operation[]];
-  if (others.length === 0) return first;
-  const startMs = lowest(attempts.map((each) => each.startMs));
-  const answers = attempts.filter(isAnswered).sort((a, b) => a.endMs - b.endMs);
-  const speaker = answers[0] ?? attempts.find(({ outcome }) => outcome.kind === 'unknown') ?? first;
-  const endMs = answers[0]?.endMs ?? highest(attempts.map((each) => each.endMs));
-  return { ...speaker, startMs, endMs };
+function mergeAttempts(attempts: readonly ChaosOperation[]): ChaosOperation {
+  const [firstAttempt, ...laterAttempts] = attempts as [ChaosOperation, ...ChaosOperation[]];
+  if (laterAttempts.length === 0) return firstAttempt;
+  const startMs = lowest(attempts.map((attempt) => attempt.startMs));
+  const answeredAttempts = attempts.filter(isAnswered).sort((a, b) => a.endMs - b.endMs);
+  const decidingAttempt =
+    answeredAttempts[0] ?? attempts.find(({ outcome }) => outcome.kind === 'unknown') ?? firstAttempt;
+  const endMs = answeredAttempts[0]?.endMs ?? highest(attempts.map((attempt) => attempt.endMs));
+  return { ...decidingAttempt, startMs, endMs };
 }

@@ -7,16 +7,16 @@ import { type LeadersSetting, leadersSettings } from '../../../src/protocol/wire
 import { type FaultKind, faultKinds } from '../../../src/tools/faults/index.js';
 import { type Backend, backends } from '../../../src/tools/local-cluster/index.js';
 import { type SpeedMode, speedModes } from './limits.js';
-import { type MergingName, mergingNames } from './merging/index.js';
+import { type LeaderlessBucketName, leaderlessBucketNames } from './merging/index.js';
 import { type WorkloadName, workloadNames } from './operation.js';
 
 export type ChaosFlags = {
   readonly seconds: number;
   readonly seed: number;
-  readonly kinds: readonly FaultKind[];
+  readonly faultKinds: readonly FaultKind[];
   readonly workloads: readonly WorkloadName[];
   /** Workloads on leaderless buckets. */
-  readonly merging: readonly MergingName[];
+  readonly leaderlessBuckets: readonly LeaderlessBucketName[];
   readonly nodes: number;
   readonly replication: number;
   readonly shards: number;
@@ -36,14 +36,14 @@ export type ChaosFlags = {
   readonly broken: string | undefined;
 };
 
-const allWorkloads = [...workloadNames, ...mergingNames] as const;
+const allWorkloads = [...workloadNames, ...leaderlessBucketNames] as const;
 
 export const chaosUsage = `npm run chaos -- [options]: injects faults into a real cluster under load, and checks the client history
 
   --seconds S       duration, excluding startup and final reads  [default: 120]
   --seed N          seed of faults and workloads                 [default: a random one, printed]
-  --faults a,b      only these: ${wrapped(faultKinds)}
-  --workloads a,b   only these: ${wrapped(allWorkloads)}
+  --faults a,b      only these: ${wrapNames(faultKinds)}
+  --workloads a,b   only these: ${wrapNames(allWorkloads)}
   --nodes N         nodes, each with its own nats-server         [default: 5; if packed, the replicas per shard]
   --replication N   replicas per shard: 1, 3 or 5                [default: 3]
   --shards N        number of shards                             [default: 16]
@@ -65,11 +65,11 @@ Exit codes: 0 all checks passed; 1 a violation, a missed speed target, a fault w
 an inconclusive fault (the last line on standard error says which); 2 usage; 130 interrupted.
 `;
 
-function wrapped(words: readonly string[]): string {
+function wrapNames(names: readonly string[]): string {
   const lines: string[] = [''];
-  for (const word of words) {
-    if ((lines.at(-1) as string).length + word.length > 70) lines.push('');
-    lines[lines.length - 1] += `${word}, `;
+  for (const name of names) {
+    if ((lines.at(-1) as string).length + name.length > 70) lines.push('');
+    lines[lines.length - 1] += `${name}, `;
   }
   return lines
     .join(`\n${' '.repeat(20)}`)
@@ -79,33 +79,33 @@ function wrapped(words: readonly string[]): string {
 
 /** Returns undefined for `--help`. Throws BAD_REQUEST with a one-line explanation for invalid arguments. */
 export function parseChaosFlags(args: readonly string[], randomSeed: () => number): ChaosFlags | undefined {
-  const values = parse(args);
+  const values = parseRawFlags(args);
   if (values.help) return undefined;
   const output = values.output;
   if (output !== undefined && output !== 'json' && output !== 'table')
-    throw wrong(`-o is json or table, not ${output}`);
+    throw usageError(`-o is json or table, not ${output}`);
   const backend = values.backend ?? 'proxy';
-  if (!isOneOf(backends, backend)) throw wrong(`--backend is ${backends.join(' or ')}, not ${backend}`);
+  if (!isOneOf(backends, backend)) throw usageError(`--backend is ${backends.join(' or ')}, not ${backend}`);
   // The server's certificate names only the loopback address.
-  if (values.secure && backend !== 'proxy') throw wrong('--secure requires --backend proxy');
+  if (values.secure && backend !== 'proxy') throw usageError('--secure requires --backend proxy');
   const speed = values.speed ?? 'enforce';
-  if (!isOneOf(speedModes, speed)) throw wrong(`--speed is ${speedModes.join(' or ')}, not ${speed}`);
+  if (!isOneOf(speedModes, speed)) throw usageError(`--speed is ${speedModes.join(' or ')}, not ${speed}`);
   const leaders = values.leaders ?? 'auto';
-  if (!isOneOf(leadersSettings, leaders)) throw wrong(`--leaders must be auto, packed or spread, not ${leaders}`);
+  if (!isOneOf(leadersSettings, leaders)) throw usageError(`--leaders must be auto, packed or spread, not ${leaders}`);
   const replication = parseCount(values.replication ?? '3', '--replication', 1);
   const nodes = parseCount(values.nodes ?? String(leaders === 'packed' ? Math.max(3, replication) : 5), '--nodes', 3);
   if (![1, 3, 5].includes(replication) || replication > nodes) {
-    throw wrong(`--replication is 1, 3 or 5 and at most the number of nodes, not ${replication}`);
+    throw usageError(`--replication is 1, 3 or 5 and at most the number of nodes, not ${replication}`);
   }
   if (leaders === 'packed' && nodes !== replication)
-    throw wrong(`--leaders packed requires as many replicas as nodes, not ${replication} on ${nodes}`);
-  const wanted = listOf(allWorkloads, values.workloads, '--workloads');
+    throw usageError(`--leaders packed requires as many replicas as nodes, not ${replication} on ${nodes}`);
+  const requestedWorkloads = parseList(allWorkloads, values.workloads, '--workloads');
   return {
     seconds: parseDuration(values.seconds ?? '120') / 1000,
     seed: values.seed === undefined ? randomSeed() : parseCount(values.seed, '--seed', 0),
-    kinds: listOf(faultKinds, values.faults, '--faults'),
-    workloads: workloadNames.filter((name) => wanted.includes(name)),
-    merging: mergingNames.filter((name) => wanted.includes(name)),
+    faultKinds: parseList(faultKinds, values.faults, '--faults'),
+    workloads: workloadNames.filter((name) => requestedWorkloads.includes(name)),
+    leaderlessBuckets: leaderlessBucketNames.filter((name) => requestedWorkloads.includes(name)),
     nodes,
     replication,
     shards: parseCount(values.shards ?? '16', '--shards', 1),
@@ -122,21 +122,22 @@ export function parseChaosFlags(args: readonly string[], randomSeed: () => numbe
   };
 }
 
-const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const usageError = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 const isOneOf = <T extends string>(names: readonly T[], name: string): name is T =>
   (names as readonly string[]).includes(name);
 
-function listOf<T extends string>(known: readonly T[], given: string | undefined, option: string): readonly T[] {
-  if (given === undefined) return known;
-  const names = given.split(',').map((name) => name.trim());
+function parseList<T extends string>(knownNames: readonly T[], text: string | undefined, option: string): readonly T[] {
+  if (text === undefined) return knownNames;
+  const names = text.split(',').map((name) => name.trim());
   return names.map((name) => {
-    if (!isOneOf(known, name)) throw wrong(`${option}: there is no ${name}; there are ${known.join(', ')}`);
+    if (!isOneOf(knownNames, name))
+      throw usageError(`${option}: there is no ${name}; there are ${knownNames.join(', ')}`);
     return name;
   });
 }
 
-function parse(args: readonly string[]) {
+function parseRawFlags(args: readonly string[]) {
   try {
     return parseArgs({
       args: [...args],

@@ -3,16 +3,16 @@
  * violations as they are found. A slow disk applies backpressure to the workers, so memory stays bounded.
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
-import type { Fault } from './availability.js';
-import type { Operation, Violation } from './operation.js';
+import type { TimedFault } from './availability.js';
+import type { ChaosOperation, ChaosViolation } from './operation.js';
 
 const bufferBytes = 1 << 20;
 
-export class Recorder {
+export class HistoryRecorder {
   readonly totals = { ok: 0, failed: 0, unknown: 0 };
-  lines = 0;
+  lineCount = 0;
   private readonly stream: WriteStream;
-  private readonly waiting: (() => void)[] = [];
+  private readonly drainWaiters: (() => void)[] = [];
   private isFull = false;
   private failure: Error | undefined;
 
@@ -26,29 +26,29 @@ export class Recorder {
   }
 
   /** A refused compare-and-swap is a definite response, so it counts as ok. */
-  operation(operation: Operation): void {
+  recordOperation(operation: ChaosOperation): void {
     const { kind } = operation.outcome;
     this.totals[kind === 'refused' ? 'ok' : kind]++;
-    this.line(operation);
+    this.writeLine(operation);
   }
 
-  fault({ kind, description, sides, fromMs, toMs }: Fault): void {
-    this.line({ fault: kind, description, sides, from: fromMs, to: Number.isFinite(toMs) ? toMs : null });
+  recordFault({ kind, description, sides, fromMs, toMs }: TimedFault): void {
+    this.writeLine({ fault: kind, description, sides, from: fromMs, to: Number.isFinite(toMs) ? toMs : null });
   }
 
-  violation({ workload, key, what }: Violation): void {
-    this.line({ violation: what, workload, key });
+  recordViolation({ workload, key, description }: ChaosViolation): void {
+    this.writeLine({ violation: description, workload, key });
   }
 
-  line(value: object): void {
-    this.lines++;
+  writeLine(value: object): void {
+    this.lineCount++;
     if (!this.stream.write(`${JSON.stringify(value)}\n`)) this.isFull = this.failure === undefined;
   }
 
   /** Resolves once the file can take more lines, or once writing has failed. */
-  async ready(): Promise<void> {
+  async waitUntilWritable(): Promise<void> {
     if (!this.isFull) return;
-    await new Promise<void>((resolve) => this.waiting.push(resolve));
+    await new Promise<void>((resolve) => this.drainWaiters.push(resolve));
   }
 
   /** Rejects when the file could not be written. */
@@ -59,6 +59,6 @@ export class Recorder {
 
   private onDrain(): void {
     this.isFull = false;
-    for (const resolve of this.waiting.splice(0)) resolve();
+    for (const resolve of this.drainWaiters.splice(0)) resolve();
   }
 }

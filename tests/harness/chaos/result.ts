@@ -1,9 +1,9 @@
 /** The result of a chaos run, which `verdict.ts` judges and `report.ts` prints. */
 import type { JetStreamStatistics } from './jetstream/index.js';
-import type { SpeedMode, Waited } from './limits.js';
-import type { MergingResult } from './merging/index.js';
+import type { SpeedMode, WaitDurations } from './limits.js';
+import type { LeaderlessRunResult } from './merging/index.js';
 import type { WorkloadName } from './operation.js';
-import type { KindStatistics, Vacuous } from './unavailability.js';
+import type { KindStatistics, VacuousWindow } from './unavailability.js';
 import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';
 import type { LockStatistics } from './workloads/index.js';
@@ -16,7 +16,7 @@ export type ChaosResult = {
   readonly unavailability: Readonly<Record<string, KindStatistics>>;
   readonly seed: number;
   readonly durationMs: number;
-  readonly vacuous: readonly Vacuous[];
+  readonly vacuous: readonly VacuousWindow[];
   /** Requests that got no response in time even with all faults healed. Their keys were not verified. */
   readonly unanswered: readonly string[];
   readonly workloads: readonly WorkloadReport[];
@@ -25,7 +25,7 @@ export type ChaosResult = {
   /** The first violations, each with the path of its timeline page. */
   readonly found: readonly { readonly workload: string; readonly what: string; readonly page?: string }[];
   /** Present if the run had leaderless buckets. */
-  readonly leaderless?: MergingResult;
+  readonly leaderless?: LeaderlessRunResult;
   /** The metrics of the `watch` workload. */
   readonly watches?: WatchStatistics;
   /** The metrics of the `jetstream` workload. */
@@ -34,7 +34,7 @@ export type ChaosResult = {
   readonly locks?: LockStatistics;
   /** Whether a missed speed target fails the run. */
   readonly speed: SpeedMode;
-  readonly waitedMs: Waited;
+  readonly waitedMs: WaitDurations;
   /**
    * True if there was no violation and nothing was vacuous, unanswered, idle or undecided, so that all work was
    * verified.

@@ -11,44 +11,44 @@ import type { ChangesConnection } from '../../../src/client/connection/index.js'
 import type { KeyClient, RingraftClient } from '../../../src/client/core/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
-import { Availability, type FaultFacts } from './availability.js';
-import { Caller, stampOf } from './caller.js';
+import { AvailabilityTracker, type FaultInfo } from './availability.js';
+import { Caller, runTimestampMs } from './caller.js';
 import { type JetStreamBucket, JetStreamWorkload } from './jetstream/index.js';
-import { type Limits, limitsOf, type SpeedMode, type Wait } from './limits.js';
-import type { MergingResult } from './merging/index.js';
-import type { Operation, Violation, WorkloadName } from './operation.js';
+import { type ChaosLimits, limitsOf, type SpeedMode, type WaitName } from './limits.js';
+import type { LeaderlessRunResult } from './merging/index.js';
+import type { ChaosOperation, ChaosViolation, WorkloadName } from './operation.js';
 import { isAnswered, workloadNames } from './operation.js';
-import { Recorder } from './recorder.js';
-import { resultOf, summaryOf } from './report.js';
+import { HistoryRecorder } from './recorder.js';
+import { formatSummary, resultOf } from './report.js';
 import type { ChaosResult } from './result.js';
 import { RotatingWorkload } from './rotation.js';
-import { Shards } from './shards.js';
-import { Violations } from './violation-files.js';
-import { type WatchedBucket, Watches } from './watching/index.js';
-import type { Workload, WorkloadContext } from './workload.js';
+import { ShardKeys } from './shards.js';
+import { ViolationCollector } from './violation-files.js';
+import { type WatchedBucket, WatchWorkload } from './watching/index.js';
+import type { ChaosWorkload, WorkloadContext } from './workload.js';
 import {
-  Banks,
-  CallOrder,
-  type Contend,
-  Counters,
-  Lists,
-  Locks,
+  BankPlan,
+  CallOrderPlan,
+  CounterPlan,
+  ListPlan,
+  LockWorkload,
   type ProbeRates,
-  Probes,
-  Registers,
-  Retries,
-  Sessions,
-  Sets,
-  Transfers,
+  ProbeWorkload,
+  RegisterPlan,
+  RetryPlan,
+  SessionPlan,
+  SetPlan,
+  type StartContender,
+  TransferWorkload,
 } from './workloads/index.js';
 
 /**
  * Rounds per second, per worker (one worker per client). A `bank` round has two operations, a `retry` round three to
  * six, and an `order` round two to eight.
  */
-export type Rates = Readonly<Record<Exclude<WorkloadName, 'probe'>, number>> & { readonly probe: ProbeRates };
+export type WorkloadRates = Readonly<Record<Exclude<WorkloadName, 'probe'>, number>> & { readonly probe: ProbeRates };
 
-export const defaultRates: Rates = {
+export const defaultRates: WorkloadRates = {
   register: 30,
   counter: 8,
   retry: 3,
@@ -83,12 +83,12 @@ export type ChaosOptions = {
   /** Required only by the `watch` workload. */
   readonly watched?: WatchedBucket;
   /** Required only by the `lock` workload. */
-  readonly contend?: Contend;
+  readonly startContender?: StartContender;
   /** Required only by the `jetstream` workload. */
   readonly jetStream?: JetStreamBucket;
   /** The default is all of them, but `jetstream` only if `jetStream` is given. */
   readonly workloads?: readonly WorkloadName[];
-  readonly rates?: Partial<Rates>;
+  readonly rates?: Partial<WorkloadRates>;
   /** The timeout of one operation. */
   readonly timeoutMs?: number;
   readonly probeTimeoutMs?: number;
@@ -98,20 +98,20 @@ export type ChaosOptions = {
    * nothing.
    */
   readonly minOk?: (kind: string) => number;
-  readonly onViolation?: (violation: Violation) => void;
+  readonly onViolation?: (violation: ChaosViolation) => void;
 };
 
 /** An active fault. */
 export type FaultWindow = {
-  seen(): void;
+  markObserved(): void;
   /** The number of operations called during the fault that have had a definite response so far. */
   okOperations(): number;
-  ends(): void;
+  end(): void;
   /** Discards the window, because the fault was never injected. */
-  drop(): void;
+  discard(): void;
 };
 
-export type Progress = {
+export type ChaosProgress = {
   readonly elapsedMs: number;
   readonly ok: number;
   readonly failed: number;
@@ -124,28 +124,28 @@ const servedPauseMs = 20;
 const defaults = { bucket: 'default', clientsPerHost: 1, timeoutMs: 1000, probeTimeoutMs: 500 };
 
 /** The state that `start` creates. */
-type Running = {
+type RunState = {
   readonly startedMs: number;
   readonly admin: RingraftClient;
   readonly callers: readonly Caller[];
-  readonly workloads: readonly Workload[];
-  readonly watches: Watches | undefined;
-  readonly locks: Locks | undefined;
+  readonly workloads: readonly ChaosWorkload[];
+  readonly watches: WatchWorkload | undefined;
+  readonly locks: LockWorkload | undefined;
   readonly jetStream: JetStreamWorkload | undefined;
-  readonly availability: Availability;
-  readonly shards: Shards;
+  readonly availability: AvailabilityTracker;
+  readonly shards: ShardKeys;
 };
 
 export class ChaosRun {
-  private readonly recorder: Recorder;
-  private readonly violations: Violations;
+  private readonly recorder: HistoryRecorder;
+  private readonly violations: ViolationCollector;
   private readonly options: ChaosOptions & typeof defaults;
   private readonly openFaults = new Set<FaultWindow>();
   private readonly speed: SpeedMode;
-  private readonly limits: Limits;
-  private readonly waitedMs: Partial<Record<Wait, number>> = {};
-  private readonly answers = new Map<WorkloadName, number>();
-  private running: Running | undefined;
+  private readonly limits: ChaosLimits;
+  private readonly waitedMs: Partial<Record<WaitName, number>> = {};
+  private readonly responseCounts = new Map<WorkloadName, number>();
+  private runState: RunState | undefined;
   private stoppedMs: number | undefined;
 
   constructor(options: ChaosOptions) {
@@ -153,59 +153,62 @@ export class ChaosRun {
     this.speed = options.speed ?? 'enforce';
     this.limits = limitsOf(this.speed);
     mkdirSync(options.directory, { recursive: true });
-    this.recorder = new Recorder(join(options.directory, 'history.ndjson'));
-    this.violations = new Violations((violation) => {
-      this.recorder.violation(violation);
+    this.recorder = new HistoryRecorder(join(options.directory, 'history.ndjson'));
+    this.violations = new ViolationCollector((violation) => {
+      this.recorder.recordViolation(violation);
       options.onViolation?.(violation);
     });
   }
 
   /** Connects to every host and starts the workloads. */
   async start(): Promise<void> {
-    assert(this.running === undefined, 'a run starts once');
+    assert(this.runState === undefined, 'a run starts once');
     await initHash();
     const { clock, hosts, connect, connectApplication, clientsPerHost, bucket, seed } = this.options;
-    const places = hosts.flatMap((host) => Array.from({ length: clientsPerHost }, (_, at) => ({ host, at })));
-    const clients = await Promise.all(places.map(({ host }) => (connectApplication ?? connect)(host)));
+    const clientSlots = hosts.flatMap((host) =>
+      Array.from({ length: clientsPerHost }, (_, index) => ({ host, index })),
+    );
+    const clients = await Promise.all(clientSlots.map(({ host }) => (connectApplication ?? connect)(host)));
     const admin = await connect(hosts[0] as string);
     const runName = `${clock.wallMs().toString(36)}${(seed >>> 0).toString(36)}`;
     const { map } = await admin.map();
-    const shards = new Shards(map, runName);
+    const shards = new ShardKeys(map, runName);
     const startedMs = clock.nowMs();
-    const availability = new Availability(shards.ids, hosts);
-    const record = (operation: Operation): void => {
-      this.recorder.operation(operation);
+    const availability = new AvailabilityTracker(shards.ids, hosts);
+    const record = (operation: ChaosOperation): void => {
+      this.recorder.recordOperation(operation);
       availability.add(operation);
-      if (isAnswered(operation)) this.answers.set(operation.workload, this.answersOf(operation.workload) + 1);
+      if (isAnswered(operation))
+        this.responseCounts.set(operation.workload, this.responseCountOf(operation.workload) + 1);
     };
-    const report = (violation: Violation): void => this.violations.add(violation);
+    const report = (violation: ChaosViolation): void => this.violations.add(violation);
     const usesApi = connectApplication !== undefined;
-    const parts = { clock, bucket, usesApi, startedMs, shardOf: (key: string) => shards.of(key), record, report };
-    const callers = clients.map((client, at) => {
-      const place = places[at] as (typeof places)[number];
-      const name = clientsPerHost === 1 ? place.host : `${place.host}-${String.fromCharCode(97 + place.at)}`;
-      return new Caller(name, place.host, client, parts);
+    const deps = { clock, bucket, usesApi, startedMs, shardOf: (key: string) => shards.shardOf(key), record, report };
+    const callers = clients.map((client, index) => {
+      const slot = clientSlots[index] as (typeof clientSlots)[number];
+      const name = clientsPerHost === 1 ? slot.host : `${slot.host}-${String.fromCharCode(97 + slot.index)}`;
+      return new Caller(name, slot.host, client, deps);
     });
-    const ground = this.groundOf(callers, shards, runName, report);
-    const watches = await this.watchesOn(ground, startedMs);
-    const locks = this.locksOn(ground, startedMs, record);
-    const jetStream = await this.jetStreamOn(ground, map, startedMs, record);
-    const workloads = this.workloadsOn(ground, { watches, locks, jetStream });
-    this.running = { startedMs, admin, callers, workloads, watches, locks, jetStream, availability, shards };
-    this.recorder.line({ run: runName, seed, hosts, wallMs: clock.wallMs(), shards: shards.ids });
+    const context = this.createContext(callers, shards, runName, report);
+    const watches = await this.createWatchWorkload(context, startedMs);
+    const locks = this.createLockWorkload(context, startedMs, record);
+    const jetStream = await this.createJetStreamWorkload(context, map, startedMs, record);
+    const workloads = this.createWorkloads(context, { watches, locks, jetStream });
+    this.runState = { startedMs, admin, callers, workloads, watches, locks, jetStream, availability, shards };
+    this.recorder.writeLine({ run: runName, seed, hosts, wallMs: clock.wallMs(), shards: shards.ids });
     for (const workload of workloads) workload.start();
   }
 
-  private groundOf(
+  private createContext(
     callers: readonly Caller[],
-    shards: Shards,
+    shards: ShardKeys,
     runName: string,
-    report: (violation: Violation) => void,
+    report: (violation: ChaosViolation) => void,
   ): WorkloadContext {
     const { clock, random, timeoutMs } = this.options;
     const newRandom = (): Random => seededRandom(random.nextU32());
-    const ready = (): Promise<void> => this.recorder.ready();
-    return { clock, callers, shards, runName, timeoutMs, limits: this.limits, newRandom, ready, report };
+    const waitUntilWritable = (): Promise<void> => this.recorder.waitUntilWritable();
+    return { clock, callers, shards, runName, timeoutMs, limits: this.limits, newRandom, waitUntilWritable, report };
   }
 
   private get workloadNames(): readonly WorkloadName[] {
@@ -213,101 +216,101 @@ export class ChaosRun {
     return workloads ?? workloadNames.filter((name) => name !== 'jetstream' || jetStream !== undefined);
   }
 
-  private async watchesOn(ground: WorkloadContext, startedMs: number): Promise<Watches | undefined> {
+  private async createWatchWorkload(context: WorkloadContext, startedMs: number): Promise<WatchWorkload | undefined> {
     if (!this.workloadNames.includes('watch')) return undefined;
     const { watched, hosts, clock, rates } = this.options;
     assert(watched !== undefined, 'the workload watch has a bucket of its own');
     const connections = new Map<string, ChangesConnection>();
     for (const host of hosts) connections.set(host, await watched.connect(host));
-    return new Watches({
-      ground,
+    return new WatchWorkload({
+      context,
       connections,
       bucket: watched.name,
       bucketTtlMs: watched.ttlMs,
       rate: rates?.watch ?? defaultRates.watch,
-      nowMs: () => stampOf(clock, startedMs),
-      record: (hearing) => this.recorder.line(hearing),
-      faults: () => this.started().availability.faults,
+      nowMs: () => runTimestampMs(clock, startedMs),
+      record: (watchEvent) => this.recorder.writeLine(watchEvent),
+      faults: () => this.requireState().availability.faults,
     });
   }
 
-  private locksOn(
-    ground: WorkloadContext,
+  private createLockWorkload(
+    context: WorkloadContext,
     startedMs: number,
-    record: (operation: Operation) => void,
-  ): Locks | undefined {
+    record: (operation: ChaosOperation) => void,
+  ): LockWorkload | undefined {
     if (!this.workloadNames.includes('lock')) return undefined;
-    const { contend, clock, rates } = this.options;
-    assert(contend !== undefined, 'the workload lock has clients of its own');
-    return new Locks({
-      ground,
-      contend,
+    const { startContender, clock, rates } = this.options;
+    assert(startContender !== undefined, 'the workload lock has clients of its own');
+    return new LockWorkload({
+      context,
+      startContender,
       record,
       rate: rates?.lock ?? defaultRates.lock,
-      nowMs: () => stampOf(clock, startedMs),
-      note: (operation) => this.recorder.line(operation),
+      nowMs: () => runTimestampMs(clock, startedMs),
+      recordEvent: (operation) => this.recorder.writeLine(operation),
     });
   }
 
-  private async jetStreamOn(
-    ground: WorkloadContext,
+  private async createJetStreamWorkload(
+    context: WorkloadContext,
     map: ClusterMap,
     startedMs: number,
-    record: (operation: Operation) => void,
+    record: (operation: ChaosOperation) => void,
   ): Promise<JetStreamWorkload | undefined> {
     if (!this.workloadNames.includes('jetstream')) return undefined;
     const { jetStream: bucket, hosts, clock, rates } = this.options;
     const ringTag = map.buckets.find(({ name }) => name === bucket?.name)?.ringTag;
     assert(bucket !== undefined && ringTag !== undefined, 'the workload jetstream has an ordered bucket of its own');
     return JetStreamWorkload.open({
-      ground,
+      context,
       bucket,
       hosts,
       record,
       rate: rates?.jetstream ?? defaultRates.jetstream,
-      shard: ground.shards.ofOrdered(ringTag),
-      nowMs: () => stampOf(clock, startedMs),
-      note: (hearing) => this.recorder.line(hearing),
+      shard: context.shards.shardOfOrdered(ringTag),
+      nowMs: () => runTimestampMs(clock, startedMs),
+      recordEvent: (watchEvent) => this.recorder.writeLine(watchEvent),
     });
   }
 
-  private workloadsOn(
-    ground: WorkloadContext,
-    { watches, locks, jetStream }: Pick<Running, 'watches' | 'locks' | 'jetStream'>,
-  ): readonly Workload[] {
+  private createWorkloads(
+    context: WorkloadContext,
+    { watches, locks, jetStream }: Pick<RunState, 'watches' | 'locks' | 'jetStream'>,
+  ): readonly ChaosWorkload[] {
     const { probeTimeoutMs } = this.options;
     const rates = { ...defaultRates, ...this.options.rates };
-    const { shards, runName, callers } = ground;
-    const makers: Readonly<Record<WorkloadName, () => Workload>> = {
-      register: () => new RotatingWorkload(new Registers(shards, rates.register), ground),
-      counter: () => new RotatingWorkload(new Counters(shards, runName, rates.counter), ground),
-      retry: () => new RotatingWorkload(new Retries(shards, runName, rates.retry), ground),
-      set: () => new RotatingWorkload(new Sets(shards, rates.set), ground),
-      bank: () => new RotatingWorkload(new Banks(shards, rates.bank), ground),
-      list: () => new RotatingWorkload(new Lists(shards, runName, rates.list), ground),
-      order: () => new RotatingWorkload(new CallOrder(ground.clock, shards, rates.order), ground),
-      session: () => new RotatingWorkload(new Sessions(shards, callers.length, rates.session), ground),
-      transfer: () => new Transfers(ground, this.options.bucket, rates.transfer),
-      lock: () => locks as Locks,
-      watch: () => watches as Watches,
-      probe: () => new Probes(ground, rates.probe, probeTimeoutMs),
+    const { shards, runName, callers } = context;
+    const factories: Readonly<Record<WorkloadName, () => ChaosWorkload>> = {
+      register: () => new RotatingWorkload(new RegisterPlan(shards, rates.register), context),
+      counter: () => new RotatingWorkload(new CounterPlan(shards, runName, rates.counter), context),
+      retry: () => new RotatingWorkload(new RetryPlan(shards, runName, rates.retry), context),
+      set: () => new RotatingWorkload(new SetPlan(shards, rates.set), context),
+      bank: () => new RotatingWorkload(new BankPlan(shards, rates.bank), context),
+      list: () => new RotatingWorkload(new ListPlan(shards, runName, rates.list), context),
+      order: () => new RotatingWorkload(new CallOrderPlan(context.clock, shards, rates.order), context),
+      session: () => new RotatingWorkload(new SessionPlan(shards, callers.length, rates.session), context),
+      transfer: () => new TransferWorkload(context, this.options.bucket, rates.transfer),
+      lock: () => locks as LockWorkload,
+      watch: () => watches as WatchWorkload,
+      probe: () => new ProbeWorkload(context, rates.probe, probeTimeoutMs),
       jetstream: () => jetStream as JetStreamWorkload,
     };
-    return this.workloadNames.map((name) => makers[name]());
+    return this.workloadNames.map((name) => factories[name]());
   }
 
-  /** Call this when injection starts, and call `ends` once the fault is completely removed. */
-  faultBegins(facts: FaultFacts): FaultWindow {
-    const { availability } = this.started();
-    const open = availability.begin(facts, this.nowMs());
+  /** Call this when injection starts, and call `end` once the fault is completely removed. */
+  onFaultStart(info: FaultInfo): FaultWindow {
+    const { availability } = this.requireState();
+    const openWindow = availability.begin(info, this.nowMs());
     const window = {
-      seen: () => open.seen(this.nowMs()),
-      okOperations: () => open.okOperations(),
-      drop: () => {
-        if (this.openFaults.delete(window)) open.drop();
+      markObserved: () => openWindow.markObserved(this.nowMs()),
+      okOperations: () => openWindow.okOperations(),
+      discard: () => {
+        if (this.openFaults.delete(window)) openWindow.discard();
       },
-      ends: () => {
-        if (this.openFaults.delete(window)) this.recorder.fault(open.end(this.nowMs()));
+      end: () => {
+        if (this.openFaults.delete(window)) this.recorder.recordFault(openWindow.end(this.nowMs()));
       },
     };
     this.openFaults.add(window);
@@ -315,20 +318,20 @@ export class ChaosRun {
   }
 
   /** The number of the workload's operations that have had a definite response so far. */
-  answersOf(workload: WorkloadName): number {
-    return this.answers.get(workload) ?? 0;
+  responseCountOf(workload: WorkloadName): number {
+    return this.responseCounts.get(workload) ?? 0;
   }
 
   /** Records how long a condition took to become true. The result reports the longest time for each. */
-  waited(wait: Wait, tookMs: number): void {
-    this.waitedMs[wait] = Math.max(this.waitedMs[wait] ?? 0, Math.round(tookMs));
+  recordWait(wait: WaitName, elapsedMs: number): void {
+    this.waitedMs[wait] = Math.max(this.waitedMs[wait] ?? 0, Math.round(elapsedMs));
   }
 
-  progress(): Progress {
+  progress(): ChaosProgress {
     const { totals } = this.recorder;
-    const faults = this.running?.availability.faults.length ?? 0;
+    const faults = this.runState?.availability.faults.length ?? 0;
     return {
-      elapsedMs: this.running === undefined ? 0 : this.nowMs(),
+      elapsedMs: this.runState === undefined ? 0 : this.nowMs(),
       ...totals,
       violations: this.violations.count,
       faults,
@@ -340,35 +343,41 @@ export class ChaosRun {
    * For a node that leads all its shards, it returns their keys: the fault will make it a follower.
    */
   async keysFollowedBy(node: string): Promise<readonly string[]> {
-    const { admin, shards } = this.started();
+    const { admin, shards } = this.requireState();
     const { map, leaders } = await admin.map();
-    const held = map.shards.flatMap(({ replicas }, at) => (replicas.some(({ nodeId }) => nodeId === node) ? [at] : []));
-    const followed = held.filter((at) => leaders[at] !== node);
-    return (followed.length > 0 ? followed : held).map((at) => shards.key('ballast/', at));
+    const heldShardIndexes = map.shards.flatMap(({ replicas }, index) =>
+      replicas.some(({ nodeId }) => nodeId === node) ? [index] : [],
+    );
+    const followedShardIndexes = heldShardIndexes.filter((index) => leaders[index] !== node);
+    return (followedShardIndexes.length > 0 ? followedShardIndexes : heldShardIndexes).map((index) =>
+      shards.keyOnShard('ballast/', index),
+    );
   }
 
   /**
    * Waits until every client has had a write acknowledged by every shard. On a timeout it resolves with what is
    * missing. These writes are not recorded in the history.
    */
-  async untilServed(signal?: AbortSignal): Promise<string | undefined> {
-    const { callers, shards } = this.started();
+  async waitUntilServed(signal?: AbortSignal): Promise<string | undefined> {
+    const { callers, shards } = this.requireState();
     const { clock, bucket } = this.options;
     const deadlineMs = clock.nowMs() + this.limits.recoveryMs;
-    const missing = await Promise.all(
+    const unservedTexts = await Promise.all(
       callers.map(async ({ client, name }) => {
-        let left = shards.ids.map((_, at) => shards.key(`served/${name}/`, at));
-        while (left.length > 0 && clock.nowMs() < deadlineMs && signal?.aborted !== true) {
+        let pendingKeys = shards.ids.map((_, index) => shards.keyOnShard(`served/${name}/`, index));
+        while (pendingKeys.length > 0 && clock.nowMs() < deadlineMs && signal?.aborted !== true) {
           const settled = await Promise.allSettled(
-            left.map((key) => client.put(bucket, key, Buffer.from(name), { timeoutMs: this.limits.attemptMs })),
+            pendingKeys.map((key) => client.put(bucket, key, Buffer.from(name), { timeoutMs: this.limits.attemptMs })),
           );
-          left = left.filter((_, at) => settled[at]?.status === 'rejected');
-          if (left.length > 0) await pause(clock, servedPauseMs);
+          pendingKeys = pendingKeys.filter((_, index) => settled[index]?.status === 'rejected');
+          if (pendingKeys.length > 0) await pause(clock, servedPauseMs);
         }
-        return left.map((key) => `${name} is not served by shard ${shards.of(key)}`);
+        return pendingKeys.map((key) => `${name} is not served by shard ${shards.shardOf(key)}`);
       }),
     );
-    return missing.flat().length === 0 || signal?.aborted === true ? undefined : missing.flat().slice(0, 3).join(', ');
+    return unservedTexts.flat().length === 0 || signal?.aborted === true
+      ? undefined
+      : unservedTexts.flat().slice(0, 3).join(', ');
   }
 
   /**
@@ -376,7 +385,7 @@ export class ChaosRun {
    * time out.
    */
   async stop(): Promise<void> {
-    await Promise.all(this.started().workloads.map((workload) => workload.stop()));
+    await Promise.all(this.requireState().workloads.map((workload) => workload.stop()));
     this.stoppedMs = this.nowMs();
   }
 
@@ -384,48 +393,48 @@ export class ChaosRun {
    * Reads everything back, runs the checkers, writes the files and closes the clients. `leaderless` is the result of
    * the leaderless buckets.
    */
-  async finish(leaderless?: MergingResult): Promise<ChaosResult> {
-    const { admin, callers, workloads, watches, locks, jetStream, availability } = this.started();
+  async finish(leaderless?: LeaderlessRunResult): Promise<ChaosResult> {
+    const { admin, callers, workloads, watches, locks, jetStream, availability } = this.requireState();
     assert(this.stoppedMs !== undefined, 'a run is stopped before it is finished');
     const reports = [];
     // Workloads finish one at a time, so that each read-back is the only load.
     for (const workload of workloads) reports.push(await workload.finish(callers));
-    for (const window of [...this.openFaults]) window.ends();
-    if (watches !== undefined) this.waited('watchersMs', watches.comparedMs);
-    if (jetStream !== undefined) this.waited('jetStreamMs', jetStream.caughtUpMs);
-    if (locks !== undefined) this.waited('locksMs', locks.lastWaitMs);
-    if (leaderless !== undefined) this.waited('copiesMs', leaderless.equalAfterMs);
+    for (const window of [...this.openFaults]) window.end();
+    if (watches !== undefined) this.recordWait('watchersMs', watches.convergedAfterMs);
+    if (jetStream !== undefined) this.recordWait('jetStreamMs', jetStream.caughtUpMs);
+    if (locks !== undefined) this.recordWait('locksMs', locks.finalWaitMs);
+    if (leaderless !== undefined) this.recordWait('copiesMs', leaderless.equalAfterMs);
     await Promise.all([admin, ...callers.map(({ client }) => client)].map((client) => client.close().catch(() => {})));
     const { directory, seed, minOk = () => 1 } = this.options;
-    const pages = this.violations.write(directory, availability.faults);
+    const pages = this.violations.writePages(directory, availability.faults);
     const result = resultOf({
       seed,
       durationMs: this.stoppedMs,
       operations: this.recorder.totals,
       violationCount: this.violations.count,
-      found: this.violations.kept.map((violation, at) => ({ violation, page: pages[at] as string })),
-      windows: availability.figures(),
+      found: this.violations.kept.map((violation, index) => ({ violation, page: pages[index] as string })),
+      windows: availability.stats(),
       workloads: reports,
       minOk,
       leaderless,
-      watches: watches?.figures(availability.faults),
-      jetStream: jetStream?.figures(),
-      locks: locks?.figures(),
+      watches: watches?.stats(availability.faults),
+      jetStream: jetStream?.stats(),
+      locks: locks?.stats(),
       speed: this.speed,
       waitedMs: this.waitedMs,
     });
     await this.recorder.close();
     writeFileSync(join(directory, 'result.json'), `${JSON.stringify(result, null, 2)}\n`);
-    writeFileSync(join(directory, 'summary.txt'), summaryOf(result));
+    writeFileSync(join(directory, 'summary.txt'), formatSummary(result));
     return result;
   }
 
   private nowMs(): number {
-    return stampOf(this.options.clock, this.started().startedMs);
+    return runTimestampMs(this.options.clock, this.requireState().startedMs);
   }
 
-  private started(): Running {
-    assert(this.running !== undefined, 'the run was started');
-    return this.running;
+  private requireState(): RunState {
+    assert(this.runState !== undefined, 'the run was started');
+    return this.runState;
   }
 }

@@ -1,23 +1,23 @@
 /** The interface of a workload, and the environment and helpers that all workloads share. */
 import { type Clock, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import type { Caller } from './caller.js';
-import type { Limits } from './limits.js';
-import type { Call, Operation, Violation, WorkloadName } from './operation.js';
-import type { Shards } from './shards.js';
+import type { ChaosLimits } from './limits.js';
+import type { ChaosOperation, ChaosViolation, SingleKeyCall, WorkloadName } from './operation.js';
+import type { ShardKeys } from './shards.js';
 
 export type WorkloadContext = {
   readonly clock: Clock;
   readonly callers: readonly Caller[];
-  readonly shards: Shards;
+  readonly shards: ShardKeys;
   /** A name that makes this run's keys and request ids unique. */
   readonly runName: string;
   /** The timeout of one operation. */
   readonly timeoutMs: number;
-  readonly limits: Limits;
+  readonly limits: ChaosLimits;
   readonly newRandom: () => Random;
   /** Resolves when the history file can take more lines. */
-  readonly ready: () => Promise<void>;
-  readonly report: (violation: Violation) => void;
+  readonly waitUntilWritable: () => Promise<void>;
+  readonly report: (violation: ChaosViolation) => void;
 };
 
 export type WorkloadReport = {
@@ -36,17 +36,17 @@ export type WorkloadReport = {
   readonly unanswered: readonly string[];
 };
 
-export interface Workload {
+export interface ChaosWorkload {
   readonly name: WorkloadName;
   start(): void;
   /** Stops the workload. Resolves once nothing is in flight. */
   stop(): Promise<void>;
   /** Reads everything back through these clients and runs the remaining checks. All faults must be healed. */
-  finish(verify: readonly Caller[]): Promise<WorkloadReport>;
+  finish(verifiers: readonly Caller[]): Promise<WorkloadReport>;
 }
 
 /** Paces a loop at `perSecond` iterations on average. A late iteration does not make the next one come sooner. */
-export class Pacer {
+export class RoundPacer {
   private dueMs: number;
 
   constructor(
@@ -54,46 +54,46 @@ export class Pacer {
     private readonly random: Random,
     private readonly perSecond: number,
   ) {
-    this.dueMs = clock.nowMs() + this.interval();
+    this.dueMs = clock.nowMs() + this.nextIntervalMs();
   }
 
-  private interval(): number {
+  private nextIntervalMs(): number {
     return (randomBetween(this.random, 500, 1500) / 1000) * (1000 / this.perSecond);
   }
 
-  async turn(): Promise<void> {
+  async waitForTurn(): Promise<void> {
     const nowMs = this.clock.nowMs();
     await pause(this.clock, Math.max(0, this.dueMs - nowMs));
-    this.dueMs = Math.max(nowMs, this.dueMs) + this.interval();
+    this.dueMs = Math.max(nowMs, this.dueMs) + this.nextIntervalMs();
   }
 }
 
-export const pick = <T>(random: Random, from: readonly T[]): T => from[random.nextU32() % from.length] as T;
+export const pick = <T>(random: Random, items: readonly T[]): T => items[random.nextU32() % items.length] as T;
 /** Returns true with the given probability in percent. */
 export const chance = (random: Random, percent: number): boolean => randomBetween(random, 1, 100) <= percent;
 
 /** The error codes that a retry cannot fix. */
-const finalCodes = ['SESSION_EXPIRED', 'BAD_REQUEST', 'TOO_LARGE', 'DENIED', 'CLOSED', 'THROWN'];
-export const isWorthRepeating = ({ outcome }: Operation): boolean =>
-  (outcome.kind === 'failed' || outcome.kind === 'unknown') && !finalCodes.includes(outcome.code);
+const nonRetryableCodes = ['SESSION_EXPIRED', 'BAD_REQUEST', 'TOO_LARGE', 'DENIED', 'CLOSED', 'THROWN'];
+export const isRetryable = ({ outcome }: ChaosOperation): boolean =>
+  (outcome.kind === 'failed' || outcome.kind === 'unknown') && !nonRetryableCodes.includes(outcome.code);
 
 const retryPauseMs = 100;
 
 /**
- * Retries a call through each client in turn, until it gets a definite response or a final error, or `isOver` returns
+ * Retries a call through each client in turn, until it gets a definite response or a final error, or `shouldStop` returns
  * true.
  */
-export async function insist(
+export async function retryUntilAnswered(
   clock: Clock,
   callers: readonly Caller[],
-  attempt: (caller: Caller) => Promise<Operation>,
-  isOver: () => boolean,
-): Promise<Operation> {
-  for (let at = 0; ; at++) {
-    const operation = await attempt(callers[at % callers.length] as Caller);
-    if (!isWorthRepeating(operation) || isOver()) return operation;
+  attempt: (caller: Caller) => Promise<ChaosOperation>,
+  shouldStop: () => boolean,
+): Promise<ChaosOperation> {
+  for (let index = 0; ; index++) {
+    const operation = await attempt(callers[index % callers.length] as Caller);
+    if (!isRetryable(operation) || shouldStop()) return operation;
     await pause(clock, retryPauseMs);
   }
 }
 
-export type { Call };
+export type { SingleKeyCall };

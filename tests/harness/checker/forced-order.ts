@@ -4,10 +4,10 @@
  * precede the reader must therefore precede that write, and a write known to follow that write must follow the reader.
  * The same holds for the initial value.
  */
-import type { Fact, Footprint, Recorded, Value } from './model.js';
-import { Writers } from './writers.js';
+import type { Footprint, KeyFact, RegisterValue, TimedOperation } from './model.js';
+import { WriterIndex } from './writers.js';
 
-export type Edge = readonly [earlier: number, later: number];
+export type OrderEdge = readonly [earlier: number, later: number];
 
 /** Later rounds find few new constraints. */
 const maxRounds = 4;
@@ -15,67 +15,74 @@ const maxRounds = 4;
 const maxOperations = 1500;
 
 /** Returns undefined if the constraints contradict each other. */
-export function forcedOrder<State, Operation extends Recorded>(
+export function forcedOrder<State, Operation extends TimedOperation>(
   operations: readonly Operation[],
   footprint: Footprint<State, Operation>,
-  first: readonly Value[],
-): readonly Edge[] | undefined {
+  initialValues: readonly RegisterValue[],
+): readonly OrderEdge[] | undefined {
   if (operations.length > maxOperations) return [];
-  const known = new Precedence(operations);
-  const edges: Edge[] = [];
-  let isNew = false;
-  const add = (earlier: number, later: number): void => {
-    if (known.has(earlier, later)) return;
-    known.add(earlier, later);
+  const precedence = new Precedence(operations);
+  const edges: OrderEdge[] = [];
+  let hasNewEdge = false;
+  const addEdge = (earlier: number, later: number): void => {
+    if (precedence.has(earlier, later)) return;
+    precedence.add(earlier, later);
     edges.push([earlier, later]);
-    isNew = true;
+    hasNewEdge = true;
   };
-  const visits = visitsIn(operations, footprint, first);
+  const readsFrom = findReadsFrom(operations, footprint, initialValues);
   for (let round = 0; round < maxRounds; round++) {
-    isNew = false;
-    for (const { write, reader, others } of visits) {
-      if (write !== undefined) add(write, reader);
-      for (const other of others) {
-        if (write !== undefined && known.has(other, reader)) add(other, write);
-        if (write === undefined || known.has(write, other)) add(reader, other);
+    hasNewEdge = false;
+    for (const { write, reader, otherWrites } of readsFrom) {
+      if (write !== undefined) addEdge(write, reader);
+      for (const otherWrite of otherWrites) {
+        if (write !== undefined && precedence.has(otherWrite, reader)) addEdge(otherWrite, write);
+        if (write === undefined || precedence.has(write, otherWrite)) addEdge(reader, otherWrite);
       }
     }
-    if (!isNew) break;
-    if (!known.close()) return undefined;
+    if (!hasNewEdge) break;
+    if (!precedence.computeClosure()) return undefined;
   }
   return edges;
 }
 
 /**
  * A reads-from pair: `reader` observed a value that only `write` can have stored, or the initial value if `write` is
- * undefined. `others` lists the operations that definitely stored another value in that key.
+ * undefined. `otherWrites` lists the operations that definitely stored another value in that key.
  */
-type Visit = { readonly write: number | undefined; readonly reader: number; readonly others: readonly number[] };
+type ReadsFrom = {
+  readonly write: number | undefined;
+  readonly reader: number;
+  readonly otherWrites: readonly number[];
+};
 
-function visitsIn<State, Operation extends Recorded>(
+function findReadsFrom<State, Operation extends TimedOperation>(
   operations: readonly Operation[],
   footprint: Footprint<State, Operation>,
-  first: readonly Value[],
-): readonly Visit[] {
-  const numbers = new Map(operations.map((operation, number) => [operation, number]));
-  const writers = new Writers(operations, footprint);
-  const certain = first.map((): (Fact & { readonly number: number })[] => []);
-  for (const [number, { input, output }] of operations.entries()) {
+  initialValues: readonly RegisterValue[],
+): readonly ReadsFrom[] {
+  const indexByOperation = new Map(operations.map((operation, operationIndex) => [operation, operationIndex]));
+  const writers = new WriterIndex(operations, footprint);
+  const certainWrites = initialValues.map((): (KeyFact & { readonly operationIndex: number })[] => []);
+  for (const [operationIndex, { input, output }] of operations.entries()) {
     if (output.kind === 'unknown') continue;
-    for (const left of footprint.leaves(input, output)) {
-      if (left.value !== undefined) certain[left.at]?.push({ ...left, number });
+    for (const writtenFact of footprint.writeSet(input, output)) {
+      if (writtenFact.value !== undefined)
+        certainWrites[writtenFact.keyIndex]?.push({ ...writtenFact, operationIndex });
     }
   }
   return operations.flatMap(({ input, output }, reader) =>
-    footprint.needs(input, output).flatMap((need): Visit[] => {
-      if (need.value === undefined) return [];
-      const sources = writers.of(need);
-      const isFirst = first[need.at] === need.value;
-      if (sources.length !== (isFirst ? 0 : 1)) return [];
-      const write = isFirst ? undefined : numbers.get(sources[0] as Operation);
+    footprint.readSet(input, output).flatMap((readFact): ReadsFrom[] => {
+      if (readFact.value === undefined) return [];
+      const sources = writers.writersOf(readFact);
+      const isInitialValue = initialValues[readFact.keyIndex] === readFact.value;
+      if (sources.length !== (isInitialValue ? 0 : 1)) return [];
+      const write = isInitialValue ? undefined : indexByOperation.get(sources[0] as Operation);
       if (write === reader) return [];
-      const others = (certain[need.at] ?? []).filter(({ number }) => number !== write && number !== reader);
-      return [{ write, reader, others: others.map(({ number }) => number) }];
+      const otherWrites = (certainWrites[readFact.keyIndex] ?? []).filter(
+        ({ operationIndex }) => operationIndex !== write && operationIndex !== reader,
+      );
+      return [{ write, reader, otherWrites: otherWrites.map(({ operationIndex }) => operationIndex) }];
     }),
   );
 }
@@ -84,9 +91,9 @@ function visitsIn<State, Operation extends Recorded>(
 class Precedence {
   private readonly rows: readonly Uint32Array[];
 
-  constructor(operations: readonly Recorded[]) {
-    const words = Math.ceil(operations.length / 32);
-    this.rows = operations.map(() => new Uint32Array(words));
+  constructor(operations: readonly TimedOperation[]) {
+    const wordCount = Math.ceil(operations.length / 32);
+    this.rows = operations.map(() => new Uint32Array(wordCount));
     for (const [earlier, { completed }] of operations.entries()) {
       for (const [later, { invoked }] of operations.entries()) if (completed < invoked) this.add(earlier, later);
     }
@@ -102,11 +109,11 @@ class Precedence {
   }
 
   /** Computes the transitive closure. Returns false if there is a cycle. */
-  close(): boolean {
-    for (const [between, after] of this.rows.entries()) {
+  computeClosure(): boolean {
+    for (const [middle, middleRow] of this.rows.entries()) {
       for (const [earlier, row] of this.rows.entries()) {
-        if (!this.has(earlier, between)) continue;
-        for (let word = 0; word < row.length; word++) row[word] = (row[word] as number) | (after[word] as number);
+        if (!this.has(earlier, middle)) continue;
+        for (let word = 0; word < row.length; word++) row[word] = (row[word] as number) | (middleRow[word] as number);
       }
     }
     return this.rows.every((_, operation) => !this.has(operation, operation));

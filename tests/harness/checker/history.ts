@@ -11,7 +11,7 @@
  */
 import { assert, messageOf, RingraftError } from '../../../src/base/index.js';
 import type { TransactionRecord } from './transaction.js';
-import { faultOfTransaction } from './transaction-faults.js';
+import { validateTransaction } from './transaction-faults.js';
 
 /** A request on one key. `null` stands for an absent value. */
 export type OperationInput =
@@ -44,7 +44,7 @@ export type OperationRecord = {
 /** A single-key operation or a transaction. */
 export type HistoryRecord = OperationRecord | TransactionRecord;
 
-export type History<Recorded extends HistoryRecord = OperationRecord> = readonly Recorded[];
+export type OperationHistory<Recorded extends HistoryRecord = OperationRecord> = readonly Recorded[];
 
 export const isTransaction = (record: HistoryRecord): record is TransactionRecord => !('key' in record);
 
@@ -53,38 +53,41 @@ export const isTransaction = (record: HistoryRecord): record is TransactionRecor
  * meaningless.
  */
 export function assertRecord(record: HistoryRecord): void {
-  const wrong = faultOf(record);
-  assert(wrong === undefined, () => `${wrong}: ${JSON.stringify(record)}`);
+  const problem = validateRecord(record);
+  assert(problem === undefined, () => `${problem}: ${JSON.stringify(record)}`);
 }
 
 /** Encodes one JSON object per line. JSON has no `Infinity`, so it is written as null. */
-export const encodeHistory = (history: History<HistoryRecord>): string =>
+export const encodeHistory = (history: OperationHistory<HistoryRecord>): string =>
   history
     .map((record) => {
       const { client, invoked, completed, input, output } = record;
-      const finite = completed === Number.POSITIVE_INFINITY ? null : completed;
+      const completedOrNull = completed === Number.POSITIVE_INFINITY ? null : completed;
       const key = isTransaction(record) ? undefined : record.key;
-      return `${JSON.stringify({ client, invoked, completed: finite, key, input, output })}\n`;
+      return `${JSON.stringify({ client, invoked, completed: completedOrNull, key, input, output })}\n`;
     })
     .join('');
 
 /** Decodes a history, skipping empty lines. Throws BAD_REQUEST with the line number for an invalid line. */
 export function decodeHistory(text: string): HistoryRecord[] {
   const records: HistoryRecord[] = [];
-  for (const [at, line] of text.split('\n').entries()) {
+  for (const [index, line] of text.split('\n').entries()) {
     if (line.trim() === '') continue;
-    const wrong = (what: string, cause?: unknown) =>
-      new RingraftError('BAD_REQUEST', `history line ${at + 1}: ${what}`, { cause, fields: { line: at + 1 } });
+    const lineError = (description: string, cause?: unknown) =>
+      new RingraftError('BAD_REQUEST', `history line ${index + 1}: ${description}`, {
+        cause,
+        fields: { line: index + 1 },
+      });
     let parsed: unknown;
     try {
       parsed = JSON.parse(line);
     } catch (error) {
-      throw wrong(`not JSON: ${messageOf(error)}`, error);
+      throw lineError(`not JSON: ${messageOf(error)}`, error);
     }
-    if (!isObject(parsed)) throw wrong('not an object');
+    if (!isObject(parsed)) throw lineError('not an object');
     const record = parsed.completed === null ? { ...parsed, completed: Number.POSITIVE_INFINITY } : parsed;
-    const fault = faultOf(record);
-    if (fault !== undefined) throw wrong(fault);
+    const problem = validateRecord(record);
+    if (problem !== undefined) throw lineError(problem);
     records.push(record as HistoryRecord);
   }
   return records;
@@ -95,23 +98,23 @@ type Fields = Readonly<Record<string, unknown>>;
 const isObject = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 const isValue = (value: unknown): boolean => value === null || typeof value === 'string';
-const isKnown = (value: unknown): boolean => value !== undefined;
+const isDefined = (value: unknown): boolean => value !== undefined;
 
 /** Validates an untrusted record. Returns what is wrong with it, or undefined if it is valid. */
-function faultOf({ client, invoked, completed, key, input, output }: Fields): string | undefined {
+function validateRecord({ client, invoked, completed, key, input, output }: Fields): string | undefined {
   if (!Number.isInteger(client)) return 'client is not a whole number';
   if (!Number.isFinite(invoked)) return 'invoked is not a number';
   if (typeof completed !== 'number' || !(completed >= (invoked as number))) return 'completed is not after invoked';
-  const isOfOneKey = key !== undefined || !isObject(input) || input.comparisons === undefined;
-  if (isOfOneKey && typeof key !== 'string') return 'key is not a string';
+  const isSingleKey = key !== undefined || !isObject(input) || input.comparisons === undefined;
+  if (isSingleKey && typeof key !== 'string') return 'key is not a string';
   if (!isObject(input)) return 'input is not an object';
   if (!isObject(output)) return 'output is not an object';
-  const isEndless = completed === Number.POSITIVE_INFINITY;
-  if (isEndless !== (output.kind === 'unknown')) return 'completed is endless exactly when the outcome is unknown';
-  return isOfOneKey ? (faultOfInput(input) ?? faultOfOutput(input, output)) : faultOfTransaction(input, output);
+  const isInfinite = completed === Number.POSITIVE_INFINITY;
+  if (isInfinite !== (output.kind === 'unknown')) return 'completed is endless exactly when the outcome is unknown';
+  return isSingleKey ? (validateInput(input) ?? validateOutput(input, output)) : validateTransaction(input, output);
 }
 
-function faultOfInput({ op, value, expected }: Fields): string | undefined {
+function validateInput({ op, value, expected }: Fields): string | undefined {
   if (op === 'get' || op === 'delete') return undefined;
   if (op !== 'put' && op !== 'cas') return `input.op is ${JSON.stringify(op)}`;
   if (typeof value !== 'string') return 'input.value is not a string';
@@ -119,14 +122,14 @@ function faultOfInput({ op, value, expected }: Fields): string | undefined {
   return undefined;
 }
 
-function faultOfOutput({ op }: Fields, { kind, value, found }: Fields): string | undefined {
+function validateOutput({ op }: Fields, { kind, value, found }: Fields): string | undefined {
   if (kind !== 'ok' && kind !== 'refused' && kind !== 'unknown') return `output.kind is ${JSON.stringify(kind)}`;
   if (kind === 'refused' && op !== 'cas') return `a ${op} is never refused`;
-  if (isKnown(value) && !isValue(value)) return 'output.value is neither a string nor null';
-  if (isKnown(found) && typeof found !== 'boolean') return 'output.found is not a boolean';
+  if (isDefined(value) && !isValue(value)) return 'output.value is neither a string nor null';
+  if (isDefined(found) && typeof found !== 'boolean') return 'output.found is not a boolean';
   const mayHaveValue = (kind === 'ok' && op === 'get') || kind === 'refused';
-  if (isKnown(value) && !mayHaveValue) return `output.value of a ${op} that is ${kind} says nothing`;
-  if (isKnown(found) && (kind !== 'ok' || (op !== 'get' && op !== 'delete'))) {
+  if (isDefined(value) && !mayHaveValue) return `output.value of a ${op} that is ${kind} says nothing`;
+  if (isDefined(found) && (kind !== 'ok' || (op !== 'get' && op !== 'delete'))) {
     return `output.found of a ${op} that is ${kind} says nothing`;
   }
   return undefined;

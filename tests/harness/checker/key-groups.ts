@@ -2,7 +2,7 @@
  * Partitions a history into groups of keys that must be checked together, because transactions connect them directly or
  * transitively.
  */
-import { type History, type HistoryRecord, isTransaction } from './history.js';
+import { type HistoryRecord, isTransaction, type OperationHistory } from './history.js';
 import { keysOf } from './transaction.js';
 
 export type KeyGroup<Operation> = {
@@ -12,37 +12,37 @@ export type KeyGroup<Operation> = {
 };
 
 export function keyGroups<Operation extends HistoryRecord>(
-  history: History<Operation>,
+  history: OperationHistory<Operation>,
 ): readonly KeyGroup<Operation>[] {
-  const ties = new UnionFind();
-  const tied = new Set<string>();
+  const unionFind = new UnionFind();
+  const transactionKeys = new Set<string>();
   for (const record of history) {
     if (!isTransaction(record)) continue;
-    const [first, ...others] = keysOf(record.input);
-    if (first === undefined) continue;
-    for (const other of others) ties.tie(first, other);
-    tied.add(first);
+    const [firstKey, ...otherKeys] = keysOf(record.input);
+    if (firstKey === undefined) continue;
+    for (const otherKey of otherKeys) unionFind.union(firstKey, otherKey);
+    transactionKeys.add(firstKey);
   }
-  const roots = new Set([...tied].map((key) => ties.rootOf(key)));
+  const transactionRoots = new Set([...transactionKeys].map((key) => unionFind.rootOf(key)));
   const groups = new Map<string, KeyGroup<Operation>>();
   const groupOf = (root: string): KeyGroup<Operation> => {
-    const known = groups.get(root);
-    if (known !== undefined) return known;
-    const group = { keys: ties.keysOf(root), operations: [], hasTransactions: roots.has(root) };
+    const existingGroup = groups.get(root);
+    if (existingGroup !== undefined) return existingGroup;
+    const group = { keys: unionFind.keysOf(root), operations: [], hasTransactions: transactionRoots.has(root) };
     groups.set(root, group);
     return group;
   };
   for (const record of history) {
     const key = isTransaction(record) ? keysOf(record.input)[0] : record.key;
     if (key === undefined) continue;
-    const { operations } = groupOf(ties.rootOf(key));
-    if (saysSomething(record)) operations.push(record);
+    const { operations } = groupOf(unionFind.rootOf(key));
+    if (constrainsOrder(record)) operations.push(record);
   }
   return [...groups.values()];
 }
 
 /** False for a read without a response, which constrains nothing. */
-function saysSomething({ input, output }: HistoryRecord): boolean {
+function constrainsOrder({ input, output }: HistoryRecord): boolean {
   if (output.kind !== 'unknown') return true;
   return 'op' in input ? input.op !== 'get' : [...input.thenDo, ...input.elseDo].some(({ op }) => op !== 'get');
 }
@@ -64,8 +64,8 @@ class UnionFind {
   }
 
   /** Union by size, which keeps the paths to a root short. */
-  tie(one: string, other: string): void {
-    const roots = [this.rootOf(one), this.rootOf(other)] as const;
+  union(key: string, otherKey: string): void {
+    const roots = [this.rootOf(key), this.rootOf(otherKey)] as const;
     if (roots[0] === roots[1]) return;
     const [into, from] = this.keysOf(roots[0]).length < this.keysOf(roots[1]).length ? [roots[1], roots[0]] : roots;
     this.members.set(into, [...this.keysOf(into), ...this.keysOf(from)]);

@@ -8,7 +8,7 @@
  * 3. Only definite violations are reported. A result that some possible execution explains is accepted.
  */
 
-export type MergeWrite = {
+export type LeaderlessWriteRecord = {
   readonly invoked: number;
   readonly completed: number;
   /** The write may have been sent more than once, so it may be applied again at any time. */
@@ -16,86 +16,86 @@ export type MergeWrite = {
   /** The value that the write stores, or null if it only removes values. */
   readonly value: string | null;
   /** The values in the write's causal context. The write replaces them. */
-  readonly seen: readonly string[];
+  readonly seenValues: readonly string[];
   /** Further values that the write replaces if its coordinator knew of them. */
   readonly mayReplace: 'everything' | readonly string[];
 };
 
-export type MergeFault<Write> = {
+export type LeaderlessViolation<Write> = {
   readonly kind: 'lost' | 'back' | 'never written' | 'older' | 'miscounted';
   readonly value: string | null;
   /** The writes that demonstrate the violation. */
   readonly writes: readonly Write[];
 };
 
-const isAnswered = ({ completed }: MergeWrite): boolean => completed !== Number.POSITIVE_INFINITY;
+const isAnswered = ({ completed }: LeaderlessWriteRecord): boolean => completed !== Number.POSITIVE_INFINITY;
 
-const hadSeen = ({ seen }: MergeWrite, value: string): boolean => seen.includes(value);
+const hadSeen = ({ seenValues }: LeaderlessWriteRecord, value: string): boolean => seenValues.includes(value);
 
-const mayHaveReplaced = (write: MergeWrite, value: string): boolean =>
+const mayHaveReplaced = (write: LeaderlessWriteRecord, value: string): boolean =>
   hadSeen(write, value) || write.mayReplace === 'everything' || write.mayReplace.includes(value);
 
 /** Checks siblings, or the members of a set. */
-export function faultsInValues<Write extends MergeWrite>(
+export function checkSiblings<Write extends LeaderlessWriteRecord>(
   writes: readonly Write[],
-  found: readonly string[],
-): readonly MergeFault<Write>[] {
-  const faults: MergeFault<Write>[] = [];
-  for (const value of found) {
+  finalValues: readonly string[],
+): readonly LeaderlessViolation<Write>[] {
+  const violations: LeaderlessViolation<Write>[] = [];
+  for (const value of finalValues) {
     const writers = writes.filter((write) => write.value === value);
-    const [only] = writers;
-    if (only === undefined) faults.push({ kind: 'never written', value, writes: [] });
+    const [writer] = writers;
+    if (writer === undefined) violations.push({ kind: 'never written', value, writes: [] });
     // If several writes stored the value, it is not known which one was seen.
-    if (only === undefined || writers.length > 1 || only.mayRepeat) continue;
+    if (writer === undefined || writers.length > 1 || writer.mayRepeat) continue;
     const replacer = writes.find((write) => isAnswered(write) && hadSeen(write, value));
-    if (replacer !== undefined) faults.push({ kind: 'back', value, writes: [only, replacer] });
+    if (replacer !== undefined) violations.push({ kind: 'back', value, writes: [writer, replacer] });
   }
   for (const write of writes) {
     const { value, invoked } = write;
-    if (value === null || !isAnswered(write) || found.includes(value)) continue;
+    if (value === null || !isAnswered(write) || finalValues.includes(value)) continue;
     const isReplaced = writes.some(
       (other) => other !== write && mayHaveReplaced(other, value) && (other.completed >= invoked || other.mayRepeat),
     );
-    if (!isReplaced) faults.push({ kind: 'lost', value, writes: [write] });
+    if (!isReplaced) violations.push({ kind: 'lost', value, writes: [write] });
   }
-  return faults;
+  return violations;
 }
 
 /**
- * Checks a last-write-wins key. `found` is null if the key is absent. `skew` is the maximum clock skew between nodes. A
+ * Checks a last-write-wins key. `found` is null if the key is absent. `maxSkew` is the maximum clock skew between nodes. A
  * write that has seen another write is newer regardless of the clocks.
  */
-export function faultsInNewest<Write extends MergeWrite>(
+export function checkLastWriteWins<Write extends LeaderlessWriteRecord>(
   writes: readonly Write[],
-  found: string | null,
-  skew: number,
-): readonly MergeFault<Write>[] {
-  const candidates = writes.filter(({ value }) => value === found);
+  finalValue: string | null,
+  maxSkew: number,
+): readonly LeaderlessViolation<Write>[] {
+  const candidates = writes.filter(({ value }) => value === finalValue);
   const acknowledged = writes.filter(isAnswered);
   if (candidates.length === 0) {
-    if (found !== null) return [{ kind: 'never written', value: found, writes: [] }];
+    if (finalValue !== null) return [{ kind: 'never written', value: finalValue, writes: [] }];
     return acknowledged.length === 0 ? [] : [{ kind: 'lost', value: null, writes: acknowledged.slice(-1) }];
   }
-  const isNewer = (one: Write, other: Write): boolean =>
-    one.invoked > other.completed + skew || (other.value !== null && hadSeen(one, other.value));
+  const isNewer = (write: Write, other: Write): boolean =>
+    write.invoked > other.completed + maxSkew || (other.value !== null && hadSeen(write, other.value));
   const newerThan = (candidate: Write): Write | undefined =>
     candidate.mayRepeat ? undefined : acknowledged.find((write) => write !== candidate && isNewer(write, candidate));
-  const newer = candidates.map(newerThan);
-  if (newer.some((write) => write === undefined)) return [];
-  return [{ kind: 'older', value: found, writes: [candidates.at(-1) as Write, newer.at(-1) as Write] }];
+  const newerWrites = candidates.map(newerThan);
+  if (newerWrites.some((write) => write === undefined)) return [];
+  return [{ kind: 'older', value: finalValue, writes: [candidates.at(-1) as Write, newerWrites.at(-1) as Write] }];
 }
 
-export type Increment = { readonly by: number; readonly isAcknowledged: boolean };
+export type CounterIncrement = { readonly by: number; readonly isAcknowledged: boolean };
 
 /**
  * The minimum and maximum value of a counter: the sum of all acknowledged increments plus any subset of the unknown
  * ones.
  */
-export function boundsOfCount(increments: readonly Increment[]): { readonly least: number; readonly most: number } {
-  let [least, most] = [0, 0];
+export function counterBounds(increments: readonly CounterIncrement[]): { readonly min: number; readonly max: number } {
+  let [min, max] = [0, 0];
   for (const { by, isAcknowledged } of increments) {
-    if (isAcknowledged || by < 0) least += by;
-    if (isAcknowledged || by > 0) most += by;
+    if (isAcknowledged || by < 0) min += by;
+    if (isAcknowledged || by > 0) max += by;
   }
-  return { least, most };
+  return { min, max };
 }

@@ -6,7 +6,7 @@ import { assertNever } from '../../../src/base/index.js';
 import type { OperationInput, OperationOutput, OperationRecord } from './history.js';
 
 /** The fields of a record that the search needs. */
-export type Recorded = {
+export type TimedOperation = {
   readonly invoked: number;
   readonly completed: number;
   readonly input: unknown;
@@ -14,7 +14,7 @@ export type Recorded = {
 };
 
 /** A sequential specification, of one key unless stated otherwise. States are immutable. */
-export type Model<State, Operation extends Recorded = OperationRecord> = {
+export type Model<State, Operation extends TimedOperation = OperationRecord> = {
   /** The state before the first operation. */
   init(): State;
   /**
@@ -28,50 +28,50 @@ export type Model<State, Operation extends Recorded = OperationRecord> = {
   readonly footprint?: Footprint<State, Operation>;
 };
 
-export type Value = string | null;
+export type RegisterValue = string | null;
 
-/** States that the key with index `at` holds `value`. Undefined stands for any value. */
-export type Fact = { readonly at: number; readonly value: Value | undefined };
+/** States that the key with index `keyIndex` holds `value`. Undefined stands for any value. */
+export type KeyFact = { readonly keyIndex: number; readonly value: RegisterValue | undefined };
 
 /** Encodes a fact as a string. The wildcard's string differs from that of every value. */
-export const factText = ({ at, value }: Fact): string =>
-  value === undefined ? `${at}` : value === null ? `${at}:` : `${at}=${value}`;
+export const encodeFact = ({ keyIndex, value }: KeyFact): string =>
+  value === undefined ? `${keyIndex}` : value === null ? `${keyIndex}:` : `${keyIndex}=${value}`;
 
 /** The read set and write set of an operation, for models whose state is the value of each key. */
-export type Footprint<State, Operation extends Recorded = OperationRecord> = {
+export type Footprint<State, Operation extends TimedOperation = OperationRecord> = {
   /** The value of each key, by index. */
-  values(state: State): readonly Value[];
+  values(state: State): readonly RegisterValue[];
   /**
    * The read set. Whether the operation is possible, what it writes and what it returns depend only on these keys. If
    * only one value makes the operation possible, the fact names it.
    */
-  needs(input: Operation['input'], output: Operation['output']): readonly Fact[];
+  readSet(input: Operation['input'], output: Operation['output']): readonly KeyFact[];
   /** The write set: the values that the operation may store. It stores all of them if it is known to have happened. */
-  leaves(input: Operation['input'], output: Operation['output']): readonly Fact[];
+  writeSet(input: Operation['input'], output: Operation['output']): readonly KeyFact[];
   /**
    * Whether the operation can have observed this value at a key in its read set. False for an unknown operation that
    * would have had no effect with that value.
    */
-  mayMeet(value: Value, at: number, input: Operation['input'], output: Operation['output']): boolean;
+  mayObserve(value: RegisterValue, keyIndex: number, input: Operation['input'], output: Operation['output']): boolean;
 };
 
 /** A register that holds a string, or null if the key is absent. */
-export const registerModel: Model<Value> = {
+export const registerModel: Model<RegisterValue> = {
   init: () => null,
 
   step(state, input, output) {
     switch (input.op) {
       case 'get':
-        return isSeen(state, output) ? state : undefined;
+        return matchesOutput(state, output) ? state : undefined;
       case 'put':
         return input.value;
       case 'delete':
-        return isSeen(state, output) ? null : undefined;
+        return matchesOutput(state, output) ? null : undefined;
       case 'cas': {
-        const isMet = state === input.expected;
-        if (output.kind === 'unknown') return isMet ? input.value : state;
-        if (output.kind === 'ok') return isMet ? input.value : undefined;
-        return !isMet && isSeen(state, output) ? state : undefined;
+        const isConditionMet = state === input.expected;
+        if (output.kind === 'unknown') return isConditionMet ? input.value : state;
+        if (output.kind === 'ok') return isConditionMet ? input.value : undefined;
+        return !isConditionMet && matchesOutput(state, output) ? state : undefined;
       }
       default:
         return assertNever(input, 'operation');
@@ -82,24 +82,24 @@ export const registerModel: Model<Value> = {
 
   footprint: {
     values: (state) => [state],
-    needs(input, output) {
+    readSet(input, output) {
       const isBlind =
         input.op === 'put' || (input.op === 'delete' && (output.kind !== 'ok' || output.found === undefined));
-      return isBlind ? [] : [{ at: 0, value: neededBy(input, output) }];
+      return isBlind ? [] : [{ keyIndex: 0, value: requiredValueOf(input, output) }];
     },
-    leaves(input, output) {
+    writeSet(input, output) {
       if (input.op === 'get' || output.kind === 'refused') return [];
-      return [{ at: 0, value: input.op === 'delete' ? null : input.value }];
+      return [{ keyIndex: 0, value: input.op === 'delete' ? null : input.value }];
     },
-    mayMeet(value, _, input, output) {
-      const after = registerModel.step(value, input, output);
-      return after !== undefined && (output.kind !== 'unknown' || after !== value);
+    mayObserve(value, _, input, output) {
+      const valueAfter = registerModel.step(value, input, output);
+      return valueAfter !== undefined && (output.kind !== 'unknown' || valueAfter !== value);
     },
   },
 };
 
 /** The only value with which the operation is possible, or undefined if there are several. */
-function neededBy(input: OperationInput, output: OperationOutput): Value | undefined {
+function requiredValueOf(input: OperationInput, output: OperationOutput): RegisterValue | undefined {
   if (input.op === 'cas' && output.kind === 'ok') return input.expected;
   if (output.kind === 'unknown') return undefined;
   if (output.value !== undefined) return output.value;
@@ -107,7 +107,7 @@ function neededBy(input: OperationInput, output: OperationOutput): Value | undef
 }
 
 /** Whether an operation that observed `state` can have returned this output. */
-function isSeen(state: string | null, output: OperationOutput): boolean {
+function matchesOutput(state: string | null, output: OperationOutput): boolean {
   if (output.kind === 'unknown') return true;
   if (output.value !== undefined && output.value !== state) return false;
   return output.kind !== 'ok' || output.found === undefined || output.found === (state !== null);

@@ -9,11 +9,11 @@
  * as before. An unknown compare-and-swap that found an unexpected value changed nothing. It might as well never happen,
  * so it may stay.
  */
-import { type Fact, type Footprint, factText, type Model, type Recorded } from './model.js';
+import { encodeFact, type Footprint, type KeyFact, type Model, type TimedOperation } from './model.js';
 
 /** An index of operations by their read sets. Blind writes read nothing, so they are not in it. */
-export class Observers<State, Operation extends Recorded> {
-  private readonly byNeed = new Map<string, number[]>();
+export class ObserverIndex<State, Operation extends TimedOperation> {
+  private readonly byReadFact = new Map<string, number[]>();
   /** For each key, all operations that read it. */
   private readonly byKey: number[][] = [];
 
@@ -21,48 +21,48 @@ export class Observers<State, Operation extends Recorded> {
     private readonly operations: readonly Operation[],
     private readonly footprint: Footprint<State, Operation>,
   ) {
-    for (const [at, { input, output }] of operations.entries()) {
-      for (const need of footprint.needs(input, output)) {
-        const text = factText(need);
-        const same = this.byNeed.get(text);
-        if (same === undefined) this.byNeed.set(text, [at]);
-        else same.push(at);
-        this.byKey[need.at] ??= [];
-        this.byKey[need.at]?.push(at);
+    for (const [index, { input, output }] of operations.entries()) {
+      for (const readFact of footprint.readSet(input, output)) {
+        const encodedFact = encodeFact(readFact);
+        const existing = this.byReadFact.get(encodedFact);
+        if (existing === undefined) this.byReadFact.set(encodedFact, [index]);
+        else existing.push(index);
+        this.byKey[readFact.keyIndex] ??= [];
+        this.byKey[readFact.keyIndex]?.push(index);
       }
     }
   }
 
   /** The given operations and all that must be removed with them. */
   closure(seeds: Iterable<number>): Set<number> {
-    const gone = new Set(seeds);
+    const removed = new Set(seeds);
     // A Set iterates in insertion order, including elements that are added during the iteration.
-    for (const at of gone) for (const observer of this.of(at)) gone.add(observer);
-    return gone;
+    for (const index of removed) for (const observer of this.observersOf(index)) removed.add(observer);
+    return removed;
   }
 
   /** The operations that may have observed this write. */
-  *of(write: number): Iterable<number> {
+  *observersOf(write: number): Iterable<number> {
     const { input, output, invoked } = this.operations[write] as Operation;
-    for (const left of this.footprint.leaves(input, output)) {
-      for (const at of this.candidates(left)) {
-        const operation = this.operations[at] as Operation;
-        if (at !== write && operation.completed >= invoked && this.meets(left, operation)) yield at;
+    for (const writtenFact of this.footprint.writeSet(input, output)) {
+      for (const index of this.candidates(writtenFact)) {
+        const operation = this.operations[index] as Operation;
+        if (index !== write && operation.completed >= invoked && this.mayObserve(writtenFact, operation)) yield index;
       }
     }
   }
 
-  private *candidates(left: Fact): Iterable<number> {
-    if (left.value === undefined) {
-      yield* this.byKey[left.at] ?? [];
+  private *candidates(writtenFact: KeyFact): Iterable<number> {
+    if (writtenFact.value === undefined) {
+      yield* this.byKey[writtenFact.keyIndex] ?? [];
       return;
     }
-    yield* this.byNeed.get(factText(left)) ?? [];
-    yield* this.byNeed.get(factText({ at: left.at, value: undefined })) ?? [];
+    yield* this.byReadFact.get(encodeFact(writtenFact)) ?? [];
+    yield* this.byReadFact.get(encodeFact({ keyIndex: writtenFact.keyIndex, value: undefined })) ?? [];
   }
 
-  private meets({ at, value }: Fact, { input, output }: Operation): boolean {
-    return value === undefined || this.footprint.mayMeet(value, at, input, output);
+  private mayObserve({ keyIndex, value }: KeyFact, { input, output }: Operation): boolean {
+    return value === undefined || this.footprint.mayObserve(value, keyIndex, input, output);
   }
 }
 
@@ -71,20 +71,21 @@ export class Observers<State, Operation extends Recorded> {
  * is linearizable if the whole is (see above), and a linearization of the rest is a linearization of the whole in which
  * those writes never happened.
  */
-export function withoutUnseen<State, Operation extends Recorded>(
+export function withoutUnobserved<State, Operation extends TimedOperation>(
   operations: readonly Operation[],
   { footprint }: Model<State, Operation>,
 ): readonly Operation[] {
   if (footprint === undefined) return operations;
-  let left = operations;
+  let remaining = operations;
   for (;;) {
-    const observers = new Observers(left, footprint);
-    const isUnseen = (operation: Operation, at: number): boolean =>
-      operation.completed === Number.POSITIVE_INFINITY && observers.of(at)[Symbol.iterator]().next().done === true;
-    const seen = left.filter((operation, at) => !isUnseen(operation, at));
+    const observers = new ObserverIndex(remaining, footprint);
+    const isUnobserved = (operation: Operation, index: number): boolean =>
+      operation.completed === Number.POSITIVE_INFINITY &&
+      observers.observersOf(index)[Symbol.iterator]().next().done === true;
+    const observed = remaining.filter((operation, index) => !isUnobserved(operation, index));
     // Repeats until nothing changes, because a removed compare-and-swap may have been the only observer of another
     // unknown write.
-    if (seen.length === left.length) return left;
-    left = seen;
+    if (observed.length === remaining.length) return remaining;
+    remaining = observed;
   }
 }

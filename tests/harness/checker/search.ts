@@ -23,8 +23,8 @@
  */
 import { assert } from '../../../src/base/index.js';
 import { forcedOrder } from './forced-order.js';
-import { type Fact, factText, type Model, type Recorded } from './model.js';
-import { Tried } from './tried.js';
+import { encodeFact, type KeyFact, type Model, type TimedOperation } from './model.js';
+import { TriedConfigurations } from './tried.js';
 
 export type SearchResult<Operation> = {
   readonly verdict: 'linearizable' | 'impossible' | 'gave up';
@@ -32,30 +32,30 @@ export type SearchResult<Operation> = {
    * The longest order found. For a linearizable history it is complete, except for unknown operations that did not
    * happen.
    */
-  readonly longest: readonly Operation[];
+  readonly longestOrder: readonly Operation[];
   readonly steps: number;
 };
 
 /** Looks for a linearization, trying at most `maxSteps` configurations. */
-export function search<State, Operation extends Recorded>(
+export function search<State, Operation extends TimedOperation>(
   operations: readonly Operation[],
   model: Model<State, Operation>,
   maxSteps: number,
 ): SearchResult<Operation> {
-  return new Search(operations, model).run(maxSteps);
+  return new LinearizationSearch(operations, model).run(maxSteps);
 }
 
 /**
  * Set if the last operation linearized has an unknown outcome: the state before it. Nothing has observed its effect yet
  * (rule 3).
  */
-type Unmet<State> = { readonly before: State } | undefined;
+type UnobservedWrite<State> = { readonly stateBefore: State } | undefined;
 
 type Frame<State> = {
   readonly operation: number;
   readonly state: State;
   readonly stateId: number;
-  readonly unmet: Unmet<State>;
+  readonly unobserved: UnobservedWrite<State>;
   readonly isForced: boolean;
 };
 
@@ -63,7 +63,7 @@ const head = 0;
 const none = -1;
 
 /** The search state is mutable and indexed by small integers, because this is the hot path. */
-class Search<State, Operation extends Recorded> {
+class LinearizationSearch<State, Operation extends TimedOperation> {
   /** The completed operations, then the unknown ones, each part in call order. */
   private readonly operations: readonly Operation[];
   private readonly completedCount: number;
@@ -76,21 +76,21 @@ class Search<State, Operation extends Recorded> {
   /** The operation whose call is at each position, or `none` for a return. */
   private readonly callOf: Int32Array;
   /** For each unknown operation, the previous one with the same input (rule 4). */
-  private readonly twin: Int32Array;
+  private readonly previousTwin: Int32Array;
   private readonly isUsed: Uint8Array;
   /** One bit for each unknown operation, set while it is linearized. */
   private readonly usedBits: Uint16Array;
 
   private readonly isRead: Uint8Array;
-  /** Each operation's write set and read set, as ids of facts. A `Fact` states that one key holds one value. */
-  private readonly leaves: (readonly number[])[] = [];
-  private readonly needs: (readonly number[])[] = [];
+  /** Each operation's write set and read set, as ids of facts. A `KeyFact` states that one key holds one value. */
+  private readonly writtenFacts: (readonly number[])[] = [];
+  private readonly neededFacts: (readonly number[])[] = [];
   /** For each fact id, the number of remaining operations that store it, and that need it. */
-  private readonly leaving: number[] = [];
-  private readonly needing: number[] = [];
+  private readonly writerCounts: number[] = [];
+  private readonly readerCounts: number[] = [];
   private readonly factIds = new Map<string, number>();
   /** For each key, the id of its wildcard fact. */
-  private readonly anything: number[] = [];
+  private readonly wildcardFactIds: number[] = [];
   /** For each state id, the fact that holds for each key. Filled lazily. */
   private readonly factsByState: (readonly number[])[] = [];
 
@@ -98,30 +98,37 @@ class Search<State, Operation extends Recorded> {
    * For each operation, its forced successors and the number of its remaining forced predecessors. Both are empty for a
    * single key.
    */
-  private readonly later: number[][] = [];
-  private readonly waitsFor: number[] = [];
+  private readonly successors: number[][] = [];
+  private readonly predecessorCounts: number[] = [];
   private isContradictory = false;
 
   private readonly stateIds = new Map<string, number>();
-  private readonly tried = new Tried();
+  private readonly triedConfigurations = new TriedConfigurations();
   private readonly stack: Frame<State>[] = [];
-  private longest: readonly Operation[] = [];
+  private longestOrder: readonly Operation[] = [];
 
   private state: State;
   private stateId: number;
-  private unmet: Unmet<State>;
-  private found: State | undefined;
+  private unobserved: UnobservedWrite<State>;
+  private nextState: State | undefined;
 
   constructor(
     operations: readonly Operation[],
     private readonly model: Model<State, Operation>,
   ) {
-    const byCall = [...operations].sort((a, b) => a.invoked - b.invoked);
-    const completed = byCall.filter((each) => each.completed !== Number.POSITIVE_INFINITY);
-    this.operations = [...completed, ...byCall.filter((each) => each.completed === Number.POSITIVE_INFINITY)];
+    const sortedByCall = [...operations].sort((a, b) => a.invoked - b.invoked);
+    const completed = sortedByCall.filter((operation) => operation.completed !== Number.POSITIVE_INFINITY);
+    this.operations = [
+      ...completed,
+      ...sortedByCall.filter((operation) => operation.completed === Number.POSITIVE_INFINITY),
+    ];
     this.completedCount = completed.length;
     const count = this.operations.length;
-    [this.callAt, this.returnAt, this.twin] = [new Int32Array(count), new Int32Array(count), new Int32Array(count)];
+    [this.callAt, this.returnAt, this.previousTwin] = [
+      new Int32Array(count),
+      new Int32Array(count),
+      new Int32Array(count),
+    ];
     [this.isRead, this.isUsed] = [new Uint8Array(count), new Uint8Array(count)];
     this.usedBits = new Uint16Array(Math.ceil((count - this.completedCount) / 16));
     this.end = count + this.completedCount + 1;
@@ -129,17 +136,21 @@ class Search<State, Operation extends Recorded> {
     this.previous = new Int32Array(this.end + 1);
     this.callOf = new Int32Array(this.end + 1).fill(none);
     this.state = model.init();
-    this.stateId = this.idOf(this.state);
-    this.placeEvents();
+    this.stateId = this.stateIdOf(this.state);
+    this.linkEvents();
     this.findTwins();
     this.readFootprints();
-    this.findOrder();
+    this.applyForcedOrder();
   }
 
   run(maxSteps: number): SearchResult<Operation> {
     let steps = 0;
-    const result = (verdict: SearchResult<Operation>['verdict']) => ({ verdict, longest: this.longest, steps });
-    if (this.isContradictory || this.isBeyondReach()) return result('impossible');
+    const result = (verdict: SearchResult<Operation>['verdict']) => ({
+      verdict,
+      longestOrder: this.longestOrder,
+      steps,
+    });
+    if (this.isContradictory || this.needsUnwrittenValue()) return result('impossible');
     let after = none;
     while (this.next[head] !== this.end) {
       const barrier = this.firstReturn();
@@ -151,24 +162,26 @@ class Search<State, Operation extends Recorded> {
         continue;
       }
       if (steps >= maxSteps) {
-        this.keepLongest();
+        this.updateLongestOrder();
         return result('gave up');
       }
       steps++;
       after = this.linearize(operation, forced !== none) ? none : this.backtrack();
       if (after === none && this.stack.length === 0) return result('impossible');
     }
-    this.longest = this.order();
+    this.longestOrder = this.currentOrder();
     return result('linearizable');
   }
 
   /** At equal timestamps, calls sort before returns, so that such operations are concurrent. */
-  private placeEvents(): void {
-    const events = this.operations.flatMap((each, operation) => [
-      { stamp: each.invoked, operation, isReturn: false },
-      { stamp: each.completed, operation, isReturn: true },
+  private linkEvents(): void {
+    const events = this.operations.flatMap((record, operation) => [
+      { timestamp: record.invoked, operation, isReturn: false },
+      { timestamp: record.completed, operation, isReturn: true },
     ]);
-    events.sort((a, b) => (a.stamp === b.stamp ? Number(a.isReturn) - Number(b.isReturn) : a.stamp - b.stamp));
+    events.sort((a, b) =>
+      a.timestamp === b.timestamp ? Number(a.isReturn) - Number(b.isReturn) : a.timestamp - b.timestamp,
+    );
     let last = head;
     let position = head;
     for (const { operation, isReturn } of events) {
@@ -188,100 +201,105 @@ class Search<State, Operation extends Recorded> {
   }
 
   private findTwins(): void {
-    const latest = new Map<string, number>();
-    for (let at = this.completedCount; at < this.operations.length; at++) {
-      const input = JSON.stringify(this.operations[at]?.input);
-      this.twin[at] = latest.get(input) ?? none;
-      latest.set(input, at);
+    const latestByInput = new Map<string, number>();
+    for (let index = this.completedCount; index < this.operations.length; index++) {
+      const input = JSON.stringify(this.operations[index]?.input);
+      this.previousTwin[index] = latestByInput.get(input) ?? none;
+      latestByInput.set(input, index);
     }
   }
 
   private readFootprints(): void {
     const { footprint } = this.model;
     if (footprint === undefined) return;
-    for (const at of footprint.values(this.state).keys()) this.anything.push(this.factId({ at, value: undefined }));
-    for (const [at, { input, output }] of this.operations.entries()) {
-      const left = footprint.leaves(input, output);
-      const needed = footprint.needs(input, output).filter(({ value }) => value !== undefined);
-      this.isRead[at] = Number(left.length === 0);
-      this.leaves.push(left.map((fact) => this.factId(fact)));
-      this.needs.push(needed.map((fact) => this.factId(fact)));
-      this.count(at, 1);
+    for (const index of footprint.values(this.state).keys())
+      this.wildcardFactIds.push(this.factId({ keyIndex: index, value: undefined }));
+    for (const [index, { input, output }] of this.operations.entries()) {
+      const written = footprint.writeSet(input, output);
+      const needed = footprint.readSet(input, output).filter(({ value }) => value !== undefined);
+      this.isRead[index] = Number(written.length === 0);
+      this.writtenFacts.push(written.map((fact) => this.factId(fact)));
+      this.neededFacts.push(needed.map((fact) => this.factId(fact)));
+      this.adjustCounts(index, 1);
     }
   }
 
-  private findOrder(): void {
+  private applyForcedOrder(): void {
     const { footprint } = this.model;
-    const first = footprint?.values(this.state) ?? [];
-    if (footprint === undefined || first.length < 2) return;
-    const edges = forcedOrder(this.operations, footprint, first);
+    const initialValues = footprint?.values(this.state) ?? [];
+    if (footprint === undefined || initialValues.length < 2) return;
+    const edges = forcedOrder(this.operations, footprint, initialValues);
     this.isContradictory = edges === undefined;
     for (const _ of this.operations) {
-      this.later.push([]);
-      this.waitsFor.push(0);
+      this.successors.push([]);
+      this.predecessorCounts.push(0);
     }
     for (const [earlier, later] of edges ?? []) {
-      this.later[earlier]?.push(later);
-      this.waitsFor[later] = (this.waitsFor[later] as number) + 1;
+      this.successors[earlier]?.push(later);
+      this.predecessorCounts[later] = (this.predecessorCounts[later] as number) + 1;
     }
   }
 
-  private factId(fact: Fact): number {
-    const text = factText(fact);
-    let id = this.factIds.get(text);
+  private factId(fact: KeyFact): number {
+    const encodedFact = encodeFact(fact);
+    let id = this.factIds.get(encodedFact);
     if (id === undefined) {
       id = this.factIds.size;
-      this.factIds.set(text, id);
-      this.leaving.push(0);
-      this.needing.push(0);
+      this.factIds.set(encodedFact, id);
+      this.writerCounts.push(0);
+      this.readerCounts.push(0);
     }
     return id;
   }
 
   private factsOf(state: State, stateId: number): readonly number[] {
-    const known = this.factsByState[stateId];
-    if (known !== undefined) return known;
+    const cachedFacts = this.factsByState[stateId];
+    if (cachedFacts !== undefined) return cachedFacts;
     const values = this.model.footprint?.values(state) ?? [];
-    const facts = values.map((value, at) => this.factId({ at, value }));
+    const facts = values.map((value, keyIndex) => this.factId({ keyIndex, value }));
     this.factsByState[stateId] = facts;
     return facts;
   }
 
   /** Whether some operation needs a value that is neither initial nor stored by any operation. */
-  private isBeyondReach(): boolean {
+  private needsUnwrittenValue(): boolean {
     const { footprint } = this.model;
     if (footprint === undefined) return false;
-    const first = this.factsOf(this.state, this.stateId);
+    const initialFacts = this.factsOf(this.state, this.stateId);
     return this.operations.some(({ input, output }) =>
-      footprint.needs(input, output).some((fact) => {
+      footprint.readSet(input, output).some((fact) => {
         const id = this.factId(fact);
-        return fact.value !== undefined && first[fact.at] !== id && !this.comesBack(id, fact.at);
+        return fact.value !== undefined && initialFacts[fact.keyIndex] !== id && !this.canBeRestored(id, fact.keyIndex);
       }),
     );
   }
 
   /** Whether a remaining operation may store this fact at this key. */
-  private comesBack(fact: number, at: number): boolean {
-    return this.leaving[fact] !== 0 || this.leaving[this.anything[at] as number] !== 0;
+  private canBeRestored(fact: number, keyIndex: number): boolean {
+    return this.writerCounts[fact] !== 0 || this.writerCounts[this.wildcardFactIds[keyIndex] as number] !== 0;
   }
 
   /** Whether the last step overwrote a value that a remaining operation needs and none can restore (rule 5). */
-  private isLost(before: State, beforeId: number): boolean {
-    if (this.stateId === beforeId || this.model.footprint === undefined) return false;
-    const now = this.factsOf(this.state, this.stateId);
-    return this.factsOf(before, beforeId).some(
-      (fact, at) => fact !== now[at] && this.needing[fact] !== 0 && !this.comesBack(fact, at),
+  private losesNeededValue(stateBefore: State, stateIdBefore: number): boolean {
+    if (this.stateId === stateIdBefore || this.model.footprint === undefined) return false;
+    const currentFacts = this.factsOf(this.state, this.stateId);
+    return this.factsOf(stateBefore, stateIdBefore).some(
+      (fact, keyIndex) =>
+        fact !== currentFacts[keyIndex] && this.readerCounts[fact] !== 0 && !this.canBeRestored(fact, keyIndex),
     );
   }
 
-  private count(operation: number, by: number): void {
+  private adjustCounts(operation: number, delta: number): void {
     if (this.model.footprint === undefined) return;
-    for (const later of this.later[operation] ?? []) this.waitsFor[later] = (this.waitsFor[later] as number) + by;
-    for (const fact of this.leaves[operation] as readonly number[]) this.leaving[fact] = (this.leaving[fact] ?? 0) + by;
-    for (const fact of this.needs[operation] as readonly number[]) this.needing[fact] = (this.needing[fact] ?? 0) + by;
+    for (const successor of this.successors[operation] ?? [])
+      this.predecessorCounts[successor] = (this.predecessorCounts[successor] as number) + delta;
+    for (const fact of this.writtenFacts[operation] as readonly number[])
+      this.writerCounts[fact] = (this.writerCounts[fact] ?? 0) + delta;
+    for (const fact of this.neededFacts[operation] as readonly number[])
+      this.readerCounts[fact] = (this.readerCounts[fact] ?? 0) + delta;
   }
 
-  private idOf(state: State): number {
+  private stateIdOf(state: State): number {
     const key = this.model.key(state);
     let id = this.stateIds.get(key);
     if (id === undefined) {
@@ -297,23 +315,23 @@ class Search<State, Operation extends Recorded> {
     return position;
   }
 
-  /** Whether the operation is possible now. If so, `found` is set to the resulting state. */
+  /** Whether the operation is possible now. If so, `nextState` is set to the resulting state. */
   private fits(operation: number): boolean {
-    if ((this.waitsFor[operation] ?? 0) > 0) return false;
+    if ((this.predecessorCounts[operation] ?? 0) > 0) return false;
     const { input, output } = this.operations[operation] as Operation;
-    this.found = this.model.step(this.state, input, output);
-    if (this.found === undefined || this.unmet === undefined) return this.found !== undefined;
-    const without = this.model.step(this.unmet.before, input, output);
-    return without === undefined || this.idOf(without) !== this.idOf(this.found);
+    this.nextState = this.model.step(this.state, input, output);
+    if (this.nextState === undefined || this.unobserved === undefined) return this.nextState !== undefined;
+    const stateWithout = this.model.step(this.unobserved.stateBefore, input, output);
+    return stateWithout === undefined || this.stateIdOf(stateWithout) !== this.stateIdOf(this.nextState);
   }
 
-  private changes(): boolean {
-    return this.found !== this.state && this.idOf(this.found as State) !== this.stateId;
+  private changesState(): boolean {
+    return this.nextState !== this.state && this.stateIdOf(this.nextState as State) !== this.stateId;
   }
 
   private findRead(barrier: number): number {
-    for (let at = this.next[head] as number; at < barrier; at = this.next[at] as number) {
-      const operation = this.callOf[at] as number;
+    for (let position = this.next[head] as number; position < barrier; position = this.next[position] as number) {
+      const operation = this.callOf[position] as number;
       if (this.isRead[operation] && this.fits(operation)) return operation;
     }
     return none;
@@ -323,33 +341,33 @@ class Search<State, Operation extends Recorded> {
   private findNext(after: number, barrier: number): number {
     const isInList = after < this.completedCount;
     if (isInList) {
-      let at = this.next[after === none ? head : (this.callAt[after] as number)] as number;
-      for (; at < barrier; at = this.next[at] as number) {
-        const operation = this.callOf[at] as number;
+      let index = this.next[after === none ? head : (this.callAt[after] as number)] as number;
+      for (; index < barrier; index = this.next[index] as number) {
+        const operation = this.callOf[index] as number;
         if (this.fits(operation)) return operation;
       }
     }
-    for (let at = isInList ? this.completedCount : after + 1; at < this.operations.length; at++) {
-      if ((this.callAt[at] as number) > barrier) break;
-      const twin = this.twin[at] as number;
-      if (this.isUsed[at] || (twin !== none && !this.isUsed[twin])) continue;
-      if (this.fits(at) && this.changes()) return at;
+    for (let index = isInList ? this.completedCount : after + 1; index < this.operations.length; index++) {
+      if ((this.callAt[index] as number) > barrier) break;
+      const twinIndex = this.previousTwin[index] as number;
+      if (this.isUsed[index] || (twinIndex !== none && !this.isUsed[twinIndex])) continue;
+      if (this.fits(index) && this.changesState()) return index;
     }
     return none;
   }
 
   /** Linearizes the operation that `fits` just accepted. Returns false if this is a dead end. */
   private linearize(operation: number, isForced: boolean): boolean {
-    const { state, stateId, unmet } = this;
-    this.stack.push({ operation, state, stateId, unmet, isForced });
-    this.state = this.found as State;
-    this.stateId = this.idOf(this.state);
-    this.unmet = operation < this.completedCount ? undefined : { before: state };
-    this.count(operation, -1);
-    if (operation < this.completedCount) this.lift(operation);
+    const { state, stateId, unobserved } = this;
+    this.stack.push({ operation, state, stateId, unobserved, isForced });
+    this.state = this.nextState as State;
+    this.stateId = this.stateIdOf(this.state);
+    this.unobserved = operation < this.completedCount ? undefined : { stateBefore: state };
+    this.adjustCounts(operation, -1);
+    if (operation < this.completedCount) this.unlink(operation);
     else this.setUsed(operation, 1);
-    if (this.isLost(state, stateId)) return false;
-    return this.tried.add(this.place(), this.usedBits);
+    if (this.losesNeededValue(state, stateId)) return false;
+    return this.triedConfigurations.add(this.configurationKey(), this.usedBits);
   }
 
   /**
@@ -357,37 +375,37 @@ class Search<State, Operation extends Recorded> {
    * is left.
    */
   private backtrack(): number {
-    this.keepLongest();
+    this.updateLongestOrder();
     for (let frame = this.stack.pop(); frame !== undefined; frame = this.stack.pop()) {
       const { operation } = frame;
-      ({ state: this.state, stateId: this.stateId, unmet: this.unmet } = frame);
-      this.count(operation, 1);
-      if (operation < this.completedCount) this.putBack(operation);
+      ({ state: this.state, stateId: this.stateId, unobserved: this.unobserved } = frame);
+      this.adjustCounts(operation, 1);
+      if (operation < this.completedCount) this.relink(operation);
       else this.setUsed(operation, 0);
       if (!frame.isForced) return operation;
     }
     return none;
   }
 
-  private keepLongest(): void {
-    if (this.stack.length > this.longest.length) this.longest = this.order();
+  private updateLongestOrder(): void {
+    if (this.stack.length > this.longestOrder.length) this.longestOrder = this.currentOrder();
   }
 
-  private order(): Operation[] {
+  private currentOrder(): Operation[] {
     return this.stack.map(({ operation }) => this.operations[operation] as Operation);
   }
 
-  private lift(operation: number): void {
-    for (const at of [this.callAt[operation] as number, this.returnAt[operation] as number]) {
-      this.next[this.previous[at] as number] = this.next[at] as number;
-      this.previous[this.next[at] as number] = this.previous[at] as number;
+  private unlink(operation: number): void {
+    for (const position of [this.callAt[operation] as number, this.returnAt[operation] as number]) {
+      this.next[this.previous[position] as number] = this.next[position] as number;
+      this.previous[this.next[position] as number] = this.previous[position] as number;
     }
   }
 
-  private putBack(operation: number): void {
-    for (const at of [this.returnAt[operation] as number, this.callAt[operation] as number]) {
-      this.next[this.previous[at] as number] = at;
-      this.previous[this.next[at] as number] = at;
+  private relink(operation: number): void {
+    for (const position of [this.returnAt[operation] as number, this.callAt[operation] as number]) {
+      this.next[this.previous[position] as number] = position;
+      this.previous[this.next[position] as number] = position;
     }
   }
 
@@ -402,10 +420,10 @@ class Search<State, Operation extends Recorded> {
    * completed operation called after the first remaining return is still remaining, so the remaining calls before that
    * return identify the set.
    */
-  private place(): string {
+  private configurationKey(): string {
     let text = `${this.stateId}:`;
-    for (let at = this.next[head] as number; at !== this.end; at = this.next[at] as number) {
-      const operation = this.callOf[at] as number;
+    for (let position = this.next[head] as number; position !== this.end; position = this.next[position] as number) {
+      const operation = this.callOf[position] as number;
       if (operation === none) break;
       text += String.fromCharCode(operation >>> 16, operation & 0xffff);
     }

@@ -23,15 +23,15 @@ const isOutcome = (fields: unknown): boolean =>
   (fields.value === undefined || isValue(fields.value)) &&
   (fields.found === undefined || typeof fields.found === 'boolean');
 
-const isListOf = (isOne: (fields: unknown) => boolean, list: unknown): list is readonly Fields[] =>
-  Array.isArray(list) && list.every(isOne);
+const isListOf = (isElement: (fields: unknown) => boolean, list: unknown): list is readonly Fields[] =>
+  Array.isArray(list) && list.every(isElement);
 
 function writesTwice(operations: readonly Fields[]): boolean {
   const written = operations.filter(({ op }) => op !== 'get').map(({ key }) => key);
   return new Set(written).size < written.length;
 }
 
-export function faultOfTransaction(input: Fields, { kind, branch, outcomes }: Fields): string | undefined {
+export function validateTransaction(input: Fields, { kind, branch, outcomes }: Fields): string | undefined {
   const { comparisons, thenDo, elseDo } = input;
   if (!isListOf(isComparison, comparisons)) return 'input.comparisons is not a list of comparisons';
   for (const [name, operations] of Object.entries({ thenDo, elseDo })) {
@@ -42,6 +42,6 @@ export function faultOfTransaction(input: Fields, { kind, branch, outcomes }: Fi
   if (kind !== 'ok') return `output.kind is ${JSON.stringify(kind)}`;
   if (branch !== 'then' && branch !== 'else') return `output.branch is ${JSON.stringify(branch)}`;
   const { length } = (branch === 'then' ? thenDo : elseDo) as readonly Fields[];
-  const isWhole = isListOf(isOutcome, outcomes) && outcomes.length === length;
-  return isWhole ? undefined : `output.outcomes is not one outcome for each operation of the branch`;
+  const isComplete = isListOf(isOutcome, outcomes) && outcomes.length === length;
+  return isComplete ? undefined : `output.outcomes is not one outcome for each operation of the branch`;
 }

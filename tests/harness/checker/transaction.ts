@@ -58,7 +58,7 @@ export const keysOf = ({ comparisons, thenDo, elseDo }: TransactionInput): reado
   [...comparisons, ...thenDo, ...elseDo].map(({ key }) => key);
 
 /** Parses a value as an integer. Returns NaN if it is not one. */
-export function numberIn(value: string | null): number {
+export function parseInteger(value: string | null): number {
   const number = value !== null && /^-?\d{1,16}$/.test(value) ? Number(value) : Number.NaN;
   return Number.isSafeInteger(number) ? number : Number.NaN;
 }

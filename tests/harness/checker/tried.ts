@@ -3,26 +3,27 @@
  * set of the unknown operations used so far. Every continuation is also possible from a configuration that used only a
  * subset of those unknown operations. Only the minimal sets are therefore kept, and their supersets are not tried.
  */
-export class Tried {
-  private readonly used = new Map<string, Uint16Array[]>();
+export class TriedConfigurations {
+  private readonly usedSetsByKey = new Map<string, Uint16Array[]>();
 
   /** Records a configuration. Returns false if it need not be tried. */
-  add(place: string, used: Uint16Array): boolean {
-    const known = this.used.get(place);
-    if (known === undefined) {
-      this.used.set(place, [used.slice()]);
+  add(configurationKey: string, usedBits: Uint16Array): boolean {
+    const usedSets = this.usedSetsByKey.get(configurationKey);
+    if (usedSets === undefined) {
+      this.usedSetsByKey.set(configurationKey, [usedBits.slice()]);
       return true;
     }
-    if (known.some((fewer) => isWithin(fewer, used))) return false;
-    let kept = 0;
-    for (const other of known) if (!isWithin(used, other)) known[kept++] = other;
-    known.length = kept;
-    known.push(used.slice());
+    if (usedSets.some((subset) => isSubset(subset, usedBits))) return false;
+    let keptCount = 0;
+    for (const usedSet of usedSets) if (!isSubset(usedBits, usedSet)) usedSets[keptCount++] = usedSet;
+    usedSets.length = keptCount;
+    usedSets.push(usedBits.slice());
     return true;
   }
 }
 
-function isWithin(fewer: Uint16Array, more: Uint16Array): boolean {
-  for (let at = 0; at < fewer.length; at++) if (((fewer[at] as number) & ~(more[at] as number)) !== 0) return false;
+function isSubset(subset: Uint16Array, superset: Uint16Array): boolean {
+  for (let index = 0; index < subset.length; index++)
+    if (((subset[index] as number) & ~(superset[index] as number)) !== 0) return false;
   return true;
 }

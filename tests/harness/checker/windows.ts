@@ -3,31 +3,31 @@
  * each other regardless of the rest. Searching short windows finds them quickly, where a full search would have to try
  * every outcome of dozens of unknown operations.
  */
-import type { Footprint, Model, Recorded } from './model.js';
+import type { Footprint, Model, TimedOperation } from './model.js';
 import { search } from './search.js';
-import { Writers } from './writers.js';
+import { WriterIndex } from './writers.js';
 
-const sizes = [16, 64, 256];
+const windowSizes = [16, 64, 256];
 const maxSteps = 10_000;
 
 /** Returns a window of the operations that fails only because the whole history does, or undefined if none is found. */
-export function failingWindow<State, Operation extends Recorded>(
+export function findFailingWindow<State, Operation extends TimedOperation>(
   operations: readonly Operation[],
   model: Model<State, Operation>,
 ): readonly Operation[] | undefined {
   const { footprint } = model;
   if (footprint === undefined) return undefined;
-  const byCall = [...operations].sort((a, b) => a.invoked - b.invoked);
-  const writers = new Writers(byCall, footprint);
-  for (const window of staleReads(byCall, writers, footprint)) {
-    const part = closed(window, writers, footprint);
-    if (search(part, model, maxSteps).verdict === 'impossible') return part;
+  const sortedByCall = [...operations].sort((a, b) => a.invoked - b.invoked);
+  const writers = new WriterIndex(sortedByCall, footprint);
+  for (const window of findStaleReads(sortedByCall, writers, footprint)) {
+    const closedWindow = closeWindow(window, writers, footprint);
+    if (search(closedWindow, model, maxSteps).verdict === 'impossible') return closedWindow;
   }
-  for (const size of sizes) {
-    for (let start = 0; start < byCall.length; start += size / 2) {
-      const window = byCall.slice(start, start + size);
-      const part = closed(window, writers, footprint);
-      if (search(part, model, maxSteps).verdict === 'impossible') return part;
+  for (const size of windowSizes) {
+    for (let start = 0; start < sortedByCall.length; start += size / 2) {
+      const window = sortedByCall.slice(start, start + size);
+      const closedWindow = closeWindow(window, writers, footprint);
+      if (search(closedWindow, model, maxSteps).verdict === 'impossible') return closedWindow;
     }
   }
   return undefined;
@@ -38,22 +38,26 @@ export function failingWindow<State, Operation extends Recorded>(
  * before a blind write was called, and that write returned before the read was called. Yields each such read with those
  * writers and that write.
  */
-function* staleReads<State, Operation extends Recorded>(
-  byCall: readonly Operation[],
-  writers: Writers<State, Operation>,
+function* findStaleReads<State, Operation extends TimedOperation>(
+  sortedByCall: readonly Operation[],
+  writers: WriterIndex<State, Operation>,
   footprint: Footprint<State, Operation>,
 ): Iterable<readonly Operation[]> {
-  const blind = new Map<number, BlindWrites<Operation>>();
-  for (const reader of byCall) {
-    for (const need of footprint.needs(reader.input, reader.output)) {
-      const sources = need.value === undefined ? [] : writers.of(need);
+  const blindWritesByKey = new Map<number, BlindWrites<Operation>>();
+  for (const reader of sortedByCall) {
+    for (const readFact of footprint.readSet(reader.input, reader.output)) {
+      const sources = readFact.value === undefined ? [] : writers.writersOf(readFact);
       if (sources.length === 0) continue;
-      const returned = sources.reduce((latest, { completed }) => Math.max(latest, completed), Number.NEGATIVE_INFINITY);
-      const there = blind.get(need.at) ?? blindWrites(byCall, need.at, footprint);
-      blind.set(need.at, there);
-      const between = there.firstToReturn[firstCalledAfter(there.writes, returned)];
-      if (between !== undefined && between.completed < reader.invoked) {
-        yield [...new Set([...sources, between, reader])];
+      const lastReturnTime = sources.reduce(
+        (latest, { completed }) => Math.max(latest, completed),
+        Number.NEGATIVE_INFINITY,
+      );
+      const keyBlindWrites =
+        blindWritesByKey.get(readFact.keyIndex) ?? blindWrites(sortedByCall, readFact.keyIndex, footprint);
+      blindWritesByKey.set(readFact.keyIndex, keyBlindWrites);
+      const overwrite = keyBlindWrites.firstToReturn[firstCalledAfter(keyBlindWrites.writes, lastReturnTime)];
+      if (overwrite !== undefined && overwrite.completed < reader.invoked) {
+        yield [...new Set([...sources, overwrite, reader])];
       }
     }
   }
@@ -66,28 +70,30 @@ type BlindWrites<Operation> = {
 };
 
 /** The blind writes of one key. */
-function blindWrites<State, Operation extends Recorded>(
-  byCall: readonly Operation[],
-  at: number,
-  { needs, leaves }: Footprint<State, Operation>,
+function blindWrites<State, Operation extends TimedOperation>(
+  sortedByCall: readonly Operation[],
+  keyIndex: number,
+  { readSet, writeSet }: Footprint<State, Operation>,
 ): BlindWrites<Operation> {
-  const writes = byCall.filter(
-    ({ input, output }) => needs(input, output).length === 0 && leaves(input, output).some((left) => left.at === at),
+  const writes = sortedByCall.filter(
+    ({ input, output }) =>
+      readSet(input, output).length === 0 &&
+      writeSet(input, output).some((writtenFact) => writtenFact.keyIndex === keyIndex),
   );
   const firstToReturn = [...writes];
-  for (let place = writes.length - 2; place >= 0; place--) {
-    const [here, later] = [firstToReturn[place] as Operation, firstToReturn[place + 1] as Operation];
-    if (later.completed < here.completed) firstToReturn[place] = later;
+  for (let position = writes.length - 2; position >= 0; position--) {
+    const [current, later] = [firstToReturn[position] as Operation, firstToReturn[position + 1] as Operation];
+    if (later.completed < current.completed) firstToReturn[position] = later;
   }
   return { writes, firstToReturn };
 }
 
-/** The index of the first operation called after `stamp`, or the length if there is none. */
-function firstCalledAfter(byCall: readonly Recorded[], stamp: number): number {
-  let [low, high] = [0, byCall.length];
+/** The index of the first operation called after `timestamp`, or the length if there is none. */
+function firstCalledAfter(sortedByCall: readonly TimedOperation[], timestamp: number): number {
+  let [low, high] = [0, sortedByCall.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if ((byCall[middle] as Recorded).invoked > stamp) high = middle;
+    if ((sortedByCall[middle] as TimedOperation).invoked > timestamp) high = middle;
     else low = middle + 1;
   }
   return low;
@@ -97,22 +103,22 @@ function firstCalledAfter(byCall: readonly Recorded[], stamp: number): number {
  * Removes from the window every operation that may have observed a write outside it, and repeats until nothing changes.
  * Each remaining operation then observes what it did in the whole history (see removal.ts).
  */
-function closed<State, Operation extends Recorded>(
+function closeWindow<State, Operation extends TimedOperation>(
   window: readonly Operation[],
-  writers: Writers<State, Operation>,
+  writers: WriterIndex<State, Operation>,
   footprint: Footprint<State, Operation>,
 ): readonly Operation[] {
-  const left = new Set(window);
+  const remaining = new Set(window);
   const mayStay = (operation: Operation): boolean =>
-    footprint.needs(operation.input, operation.output).every((need) => {
-      if (need.value === undefined) return false;
+    footprint.readSet(operation.input, operation.output).every((readFact) => {
+      if (readFact.value === undefined) return false;
       const isWithin = (write: Operation): boolean =>
-        left.has(write) || write === operation || write.invoked > operation.completed;
-      return writers.of(need).every(isWithin);
+        remaining.has(write) || write === operation || write.invoked > operation.completed;
+      return writers.writersOf(readFact).every(isWithin);
     });
-  for (let before = -1; before !== left.size; ) {
-    before = left.size;
-    for (const operation of left) if (!mayStay(operation)) left.delete(operation);
+  for (let previousSize = -1; previousSize !== remaining.size; ) {
+    previousSize = remaining.size;
+    for (const operation of remaining) if (!mayStay(operation)) remaining.delete(operation);
   }
-  return [...left];
+  return [...remaining];
 }

@@ -6,14 +6,14 @@
 import test from '#ava';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
-import { Life } from '../../simulation/life.js';
+import { SimProcess } from '../../simulation/life.js';
 import { scenarioBucket } from '../../simulation/scenario-client.js';
 
 /** Key and revision of each change that is announced from now on. */
 function listen({ world, cluster }: ClusterScenario): string[] {
   const heard: string[] = [];
-  const life = new Life('ear', world, { rate: 1, wallOffsetMs: 0 });
-  cluster.network.connect('ear', life).subscribe('client', 'kv-changed.>', ({ payload }) => {
+  const process = new SimProcess('ear', world, { rate: 1, wallOffsetMs: 0 });
+  cluster.network.connect('ear', process).subscribe('client', 'kv-changed.>', ({ payload }) => {
     const { key, revision } = JSON.parse(payload.toString());
     heard.push(`${key} ${revision}`);
   });
@@ -27,22 +27,22 @@ const isLedAsPlanned = ({ map, cluster }: ClusterScenario): boolean =>
 test(
   'each change is announced at most once while leaders crash or are partitioned, and exactly once without faults',
   clusterScenario({ shards: 3 }, async (t, s) => {
-    await s.begin();
-    await s.ask({ op: 'configureBucket', name: scenarioBucket, announce: true });
+    await s.start();
+    await s.manage({ op: 'configureBucket', name: scenarioBucket, announce: true });
     const heard = listen(s);
     await s.fill(20);
-    await s.run(100);
+    await s.runFor(100);
     t.is(new Set(heard).size, 20, 'all is well');
     t.is(heard.length, 20);
     s.startWorkload({ thinkMs: 5 });
     for (const id of ['n1', 'n2', 'n3']) {
       s.node(id).crash(true);
-      await s.run(2500);
+      await s.runFor(2500);
       s.node(id).start();
       await s.until(() => isLedAsPlanned(s), 60_000, `${id} is back`);
       s.isolate([id], 300);
-      await s.run(2500);
-      s.mend();
+      await s.runFor(2500);
+      s.healPartitions();
       await s.until(() => isLedAsPlanned(s), 60_000, `${id} is reached again`);
     }
     t.true(heard.length > 200, `${heard.length} changes`);

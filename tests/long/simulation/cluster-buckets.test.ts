@@ -17,16 +17,16 @@ const held = (node: SimNode, id: number): number =>
     return (key[0] === dataTag || key[0] === indexTag) && key.readUInt16BE(1) === id;
   }).length;
 
-const bucketIn = (answer: ManagerAnswer): MapBucket => {
-  if ('bucket' in answer) return answer.bucket;
-  throw new Error(`no bucket: ${JSON.stringify(answer)}`);
+const bucketIn = (response: ManagerAnswer): MapBucket => {
+  if ('bucket' in response) return response.bucket;
+  throw new Error(`no bucket: ${JSON.stringify(response)}`);
 };
 
 const create = async (s: ClusterScenario, name: string, set: Partial<MapBucketSettings> = {}): Promise<MapBucket> =>
-  bucketIn(await s.ask({ op: 'createBucket', name, ...set }));
+  bucketIn(await s.manage({ op: 'createBucket', name, ...set }));
 
 const remove = async (s: ClusterScenario, name: string): Promise<MapBucket> =>
-  bucketIn(await s.ask({ op: 'removeBucket', name }));
+  bucketIn(await s.manage({ op: 'removeBucket', name }));
 
 async function putMany(s: ClusterScenario, bucket: string, count: number, from = 0): Promise<void> {
   const pairs = Array.from({ length: count }, (_, at) => [`${bucket}-${from + at}`, `${from + at}`] as const);
@@ -60,14 +60,14 @@ test(
   clusterScenario(
     { spares: 1, shards: 4, limits: { retainedLogBytes: 1000, trimEveryBytes: 20_000 } },
     async (t, s) => {
-      await s.begin();
+      await s.start();
       await s.fill();
       const work = s.startWorkload();
       const first = await create(s, 'cities');
       await putMany(s, 'cities', 200);
       t.is(await scan(s, 'cities'), 200);
       s.node('n4').start();
-      await s.rest('n4 has its share', 60_000, () => s.changesOf('moveBegan').length > 0);
+      await s.untilSettled('n4 has its share', 60_000, () => s.changesOf('moveBegan').length > 0);
       t.true(held(s.node('n4'), first.id) > 0, 'the new node has its part of the new bucket');
       t.is(await read(s, 'cities', 'cities-7'), '7');
 
@@ -75,7 +75,7 @@ test(
       // The response comes when the removal is committed. A node that has not learned of it yet still serves the
       // bucket.
       const { epoch } = s.map;
-      const hasHeard = (node: SimNode): boolean => (node.host?.maps.current.epoch ?? 0) >= epoch;
+      const hasHeard = (node: SimNode): boolean => (node.host?.localMap.current.epoch ?? 0) >= epoch;
       await s.until(() => s.cluster.nodes.every(hasHeard), 100, 'all have heard that it is removed');
       t.is(await s.wait(codeOf(s.client.raw.get('cities', 'cities-7'))), 'NOT_FOUND');
       await untilGone(s, first.id);
@@ -102,7 +102,7 @@ test(
 test(
   'a bucket is removed during writes: every write is applied or refused, and no data remains',
   clusterScenario({ shards: 4 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { id } = await create(s, 'busy');
     const outcomes = new Map<string, number>();
     let isOver = false;
@@ -115,9 +115,9 @@ test(
       }
     };
     const writers = [write(), write(), write()];
-    await s.run(500);
+    await s.runFor(500);
     await remove(s, 'busy');
-    await s.run(2000);
+    await s.runFor(2000);
     isOver = true;
     await s.wait(Promise.all(writers));
     for (const code of outcomes.keys()) t.true(['done', 'CONFLICT', 'NOT_FOUND'].includes(code), code);
@@ -129,26 +129,26 @@ test(
 test(
   'nodes that are down or partitioned when a bucket is removed remove it on their return, and never serve it again',
   clusterScenario({ shards: 4 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { id } = await create(s, 'gone');
     await putMany(s, 'gone', 100);
-    await s.rest('all have it');
+    await s.untilSettled('all have it');
     // Long enough for the engine to have it too.
-    await s.run(1000);
+    await s.runFor(1000);
     const [down, cut] = s.cluster.nodes.filter((node) => node !== s.cluster.manager) as [SimNode, SimNode];
     down.crash(false);
     await remove(s, 'gone');
-    await s.run(1000);
+    await s.runFor(1000);
     t.true(held(down, id) > 0);
     down.start();
     await untilGone(s, id);
     const again = await create(s, 'gone');
     await putMany(s, 'gone', 50);
     s.isolate([cut.id]);
-    await s.run(3000);
+    await s.runFor(3000);
     await remove(s, 'gone');
-    await s.run(1000);
-    s.mend();
+    await s.runFor(1000);
+    s.healPartitions();
     await untilGone(s, again.id);
     t.is(await s.wait(codeOf(s.client.raw.get('gone', 'gone-1'))), 'NOT_FOUND');
   }),
@@ -158,19 +158,19 @@ for (const power of [false, true]) {
   test(
     `every node ${power ? 'loses power' : 'is killed'} again and again while a bucket is removed: it is gone in the end, and the replicas agree`,
     clusterScenario({ shards: 4 }, async (t, s) => {
-      await s.begin();
+      await s.start();
       await s.fill(20);
       const { id } = await create(s, 'large');
       for (let from = 0; from < 1500; from += 300) await putMany(s, 'large', 300, from);
-      s.order({ op: 'removeBucket', name: 'large' });
+      s.sendCommand({ op: 'removeBucket', name: 'large' });
       for (let round = 0; round < 6; round++) {
-        await s.run(s.world.between(1, 300));
+        await s.runFor(s.world.between(1, 300));
         const node = s.cluster.nodes[round % 3] as SimNode;
         node.crash(power);
-        await s.run(s.world.between(1, 500));
+        await s.runFor(s.world.between(1, 500));
         node.start();
       }
-      await s.rest('they are back', 60_000, () => s.changesOf('bucketRemoved').length === 1);
+      await s.untilSettled('they are back', 60_000, () => s.changesOf('bucketRemoved').length === 1);
       await untilGone(s, id);
       await s.expectFilled(t, 20);
     }),
@@ -180,24 +180,24 @@ for (const power of [false, true]) {
 test(
   "a bucket's TTL and limit, and changes to them, apply as soon as the command returns",
   clusterScenario({ shards: 2 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await create(s, 'sessions', { ttlMs: 2000, maxValueBytes: 10 });
     const put = (key: string, value: string, options = {}) => s.client.raw.put('sessions', key, value, options);
     await s.wait(put('a', 'short'));
     await s.wait(put('b', 'own', { ttlMs: 60_000 }));
     t.is(await s.wait(codeOf(put('c', 'x'.repeat(11)))), 'TOO_LARGE');
     t.is(await read(s, 'sessions', 'a'), 'short');
-    await s.run(3000);
+    await s.runFor(3000);
     t.is(await read(s, 'sessions', 'a'), undefined);
     t.is(await read(s, 'sessions', 'b'), 'own');
-    const changed = bucketIn(await s.ask({ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 20 }));
+    const changed = bucketIn(await s.manage({ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 20 }));
     t.deepEqual([changed.ttlMs, changed.maxValueBytes], [0, 20]);
     const { epoch } = s.map;
-    await s.ask({ op: 'configureBucket', name: 'sessions', ttlMs: 0 });
+    await s.manage({ op: 'configureBucket', name: 'sessions', ttlMs: 0 });
     t.is(s.map.epoch, epoch, 'nothing new is no change');
-    await s.rest('all have heard of it');
+    await s.untilSettled('all have heard of it');
     await s.wait(put('c', 'x'.repeat(11)));
-    await s.run(5000);
+    await s.runFor(5000);
     t.is(await read(s, 'sessions', 'c'), 'x'.repeat(11));
   }),
 );
@@ -205,9 +205,9 @@ test(
 test(
   'a node that has not learned of a bucket returns BUSY, not that the bucket is missing',
   clusterScenario({ shards: 2 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const deaf = s.cluster.nodes.find((node) => node !== s.cluster.manager) as SimNode;
-    s.cluster.network.watch = ({ message, to }) => to !== deaf.id || !message.payload.includes('"buckets"');
+    s.cluster.network.intercept = ({ message, to }) => to !== deaf.id || !message.payload.includes('"buckets"');
     await create(s, 'fresh');
     // Wait until the client has learned of the bucket from some node.
     for (let isKnown = false; !isKnown; ) {
@@ -217,9 +217,9 @@ test(
     const writing = Promise.all(
       Array.from({ length: 20 }, (_, at) => s.client.raw.put('fresh', `k${at}`, 'v', { timeoutMs: 10_000 })),
     );
-    await s.run(1500);
-    t.true(deaf.host !== undefined && deaf.host.maps.current.epoch < s.map.epoch);
-    s.cluster.network.watch = () => true;
+    await s.runFor(1500);
+    t.true(deaf.host !== undefined && deaf.host.localMap.current.epoch < s.map.epoch);
+    s.cluster.network.intercept = () => true;
     await s.wait(writing);
     t.is(await scan(s, 'fresh'), 20);
   }),
@@ -232,7 +232,7 @@ test(
     async (t, s) => {
       const late = s.node('n3');
       late.highestLevel = 2;
-      await s.begin();
+      await s.start();
       const removed: number[] = [];
       const createAndRemove = async (round: string): Promise<void> => {
         for (let at = 0; at < 3; at++) {
@@ -252,12 +252,12 @@ test(
       await putMany(s, 'kept', 100);
       late.crash(false);
       await createAndRemove('away');
-      late.install(false);
+      late.installVersion(false);
       late.start();
       s.cluster.manager?.crash(true);
-      await s.run(2000);
+      await s.runFor(2000);
       for (const node of s.cluster.founders) if (!node.isUp) node.start();
-      await s.rest('every node speaks level 3', 60_000, () => supports(s.map.level ?? 0, 'bucketIdRanges'));
+      await s.untilSettled('every node speaks level 3', 60_000, () => supports(s.map.level ?? 0, 'bucketIdRanges'));
       await createAndRemove('new');
       t.deepEqual(
         s.map.buckets.filter(({ isRemoved }) => isRemoved),
@@ -269,9 +269,9 @@ test(
       ];
       t.deepEqual(s.map.removedBuckets, ranges as never);
       s.node('n4').start();
-      await s.rest('n4 has its share', 60_000, () => s.changesOf('moveBegan').length > 0);
+      await s.untilSettled('n4 has its share', 60_000, () => s.changesOf('moveBegan').length > 0);
       for (const id of removed) await untilGone(s, id);
-      for (const node of s.cluster.nodes) t.deepEqual(node.host?.maps.current.removedBuckets, ranges as never);
+      for (const node of s.cluster.nodes) t.deepEqual(node.host?.localMap.current.removedBuckets, ranges as never);
       t.is(await scan(s, 'kept'), 100);
       t.is(await s.wait(codeOf(s.client.raw.get('run-new-1', 'x'))), 'NOT_FOUND');
     },

@@ -14,9 +14,9 @@ const everyMoment = Array.from({ length: 14 }, (_, at) => at);
 const momentOf = ({ seed }: ClusterScenario): number => 8 * seed ** 2;
 
 async function expectFounded(t: ExecutionContext, s: ClusterScenario): Promise<void> {
-  await s.rest('the cluster is founded', 30_000);
+  await s.untilSettled('the cluster is founded', 30_000);
   t.is(s.changesOf('founded').length, 1);
-  for (const node of s.cluster.founders) t.is(node.host?.maps.current.epoch, s.map.epoch);
+  for (const node of s.cluster.founders) t.is(node.host?.localMap.current.epoch, s.map.epoch);
   await s.wait(s.client.connect());
   await s.fill(5);
   await s.expectFilled(t, 5);
@@ -28,10 +28,10 @@ for (const power of [false, true]) {
     `a founding node ${how} at any of ${everyMoment.length} moments of the bootstrap: it completes, once`,
     clusterScenario({ seeds: everyMoment }, async (t, s) => {
       for (const node of s.cluster.founders) node.start();
-      await s.run(momentOf(s));
+      await s.runFor(momentOf(s));
       const victim = s.cluster.founders[s.seed % 3] as SimNode;
       victim.crash(power);
-      await s.run(300);
+      await s.runFor(300);
       victim.start();
       await expectFounded(t, s);
     }),
@@ -41,10 +41,10 @@ for (const power of [false, true]) {
     `all founding nodes ${power ? 'lose power' : 'are killed'} at any of ${everyMoment.length} moments of the bootstrap: it completes, once`,
     clusterScenario({ founders: 5, seeds: everyMoment }, async (t, s) => {
       for (const node of s.cluster.founders) node.start();
-      await s.run(momentOf(s));
+      await s.runFor(momentOf(s));
       for (const node of s.cluster.founders) node.crash(power);
       for (const node of s.cluster.founders) {
-        await s.run(s.world.between(0, 200));
+        await s.runFor(s.world.between(0, 200));
         node.start();
       }
       await expectFounded(t, s);
@@ -57,11 +57,11 @@ test(
   clusterScenario({ founders: 5, shards: 8 }, async (t, s) => {
     const [late, later, ...others] = s.cluster.founders as [SimNode, SimNode, ...SimNode[]];
     for (const node of others) node.start();
-    await s.run(10_000);
+    await s.runFor(10_000);
     t.is(s.changesOf('founded').length, 0);
-    t.true(s.logged('waiting for the other founding nodes') >= 3);
+    t.true(s.logCount('waiting for the other founding nodes') >= 3);
     late.start();
-    await s.run(5000);
+    await s.runFor(5000);
     t.is(s.changesOf('founded').length, 0);
     later.start();
     await expectFounded(t, s);
@@ -76,7 +76,7 @@ test(
     // A node that has started serves. These two never get that far.
     await s.until(() => s.cluster.founders.some(({ host }) => host !== undefined), 2000, 'somebody has begun');
     for (const node of [one, two]) node.crash(true);
-    await s.run(6000);
+    await s.runFor(6000);
     t.is(s.changesOf('founded').length, 0);
     for (const node of [one, two]) node.start();
     await expectFounded(t, s);
@@ -86,14 +86,14 @@ test(
 test(
   'a founding node that returns with an empty disk does not vote again: it gets new replicas from its peers',
   clusterScenario({ founders: 3, shards: 4 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(20);
     const [victim] = s.cluster.founders as [SimNode];
     victim.crash(true);
     victim.wipe();
-    await s.run(500);
+    await s.runFor(500);
     victim.start();
-    await s.rest('it has all its replicas');
+    await s.untilSettled('it has all its replicas');
     const ids = [...(victim.host?.replicas() ?? [])].map(({ replicaId }) => replicaId);
     t.is(ids.length, s.map.shards.filter((shard) => replicaNodesOf(shard).includes(victim.id)).length + 1);
     t.true(
@@ -107,20 +107,20 @@ test(
 test(
   'a founding node with an empty disk starts no replica while no peer responds',
   clusterScenario({ founders: 3, shards: 2 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(10);
     const [victim, second, third] = s.cluster.founders as [SimNode, SimNode, SimNode];
     for (const node of s.cluster.founders) node.crash(true);
     victim.wipe();
-    await s.run(500);
+    await s.runFor(500);
     victim.start();
-    await s.run(10_000);
+    await s.runFor(10_000);
     t.false(victim.isServing);
     second.start();
-    await s.run(10_000);
+    await s.runFor(10_000);
     t.is(s.changesOf('founded').length, 1);
     third.start();
-    await s.rest('it is whole again');
+    await s.untilSettled('it is whole again');
     await s.expectFilled(t, 10);
   }),
 );

@@ -1,14 +1,14 @@
 /** Goal: a leader that the manager chooses by load is elected, and keeps leading under the next manager. */
 import test from '#ava';
 import { leaderOf } from '../../../src/node/cluster/leader-choice.js';
-import { reportEveryMs } from '../../../src/node/cluster/load-reporter.js';
+import { reportIntervalMs } from '../../../src/node/cluster/load-reporter.js';
 import { managerSubject } from '../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../../simulation/cluster-scenario.js';
 
 test(
   'a node with all the load hands a shard over, and a new manager does not take it back',
   clusterScenario({ shards: 6, seeds: [1], management: { downAfterMs: 60_000 } }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(10);
     s.cluster.wasShardMoved = true;
     // Simulating this many operations would be slow, so the test reports them on the node's behalf.
@@ -25,24 +25,24 @@ test(
       const report = JSON.stringify({
         op: 'load',
         node: 'n1',
-        periodMs: reportEveryMs,
+        periodMs: reportIntervalMs,
         operations: 16_000,
         processorMs: 0,
         shards,
         sizes: [],
       });
       s.node('n1').cluster?.bus.publish('client', managerSubject('sim'), Buffer.from(report));
-      await s.run(reportEveryMs);
+      await s.runFor(reportIntervalMs);
     }
     const shard = chosen();
     if (shard === undefined) return t.fail('no leader was chosen by load');
-    await s.rest('the chosen node leads');
+    await s.untilSettled('the chosen node leads');
     t.not(s.cluster.leaderOf(shard.id)?.id, s.node('n1').id);
     const { manager } = s.cluster;
     manager.crash(false);
-    await s.run(5000);
+    await s.runFor(5000);
     manager.start();
-    await s.rest('another manager has begun');
+    await s.untilSettled('another manager has begun');
     t.deepEqual(chosen(), shard);
     t.is(s.cluster.leaderOf(shard.id)?.id, leaderOf(shard));
   }),

@@ -38,14 +38,14 @@ function phaseOf(s: ClusterScenario, { shardId, to }: Move): MovePhase | undefin
 }
 
 async function begin(s: ClusterScenario): Promise<Move> {
-  await s.begin();
+  await s.start();
   await s.fill(20, 400);
   s.cluster.wasShardMoved = true;
   return moveOf(s);
 }
 
 async function reach(s: ClusterScenario, move: Move, phase: MovePhase): Promise<void> {
-  s.order({ op: 'move', shard: move.shardId, from: move.from, to: move.to });
+  s.sendCommand({ op: 'move', shard: move.shardId, from: move.from, to: move.to });
   await s.until(() => phaseOf(s, move) === phase, 10_000, `the move is ${phase}`);
   s.trace('test', `the move is ${phase}`);
 }
@@ -68,9 +68,9 @@ for (const phase of phases) {
           await reach(s, move, phase);
           const victim = victimOf(s, move);
           victim?.crash(power);
-          await s.run(700);
+          await s.runFor(700);
           victim?.start();
-          await s.rest('the move is over');
+          await s.untilSettled('the move is over');
           t.deepEqual(replicaNodesOf(s.cluster.shardOf(move.shardId)).includes(move.to), true);
           await s.expectFilled(t, 20, 400);
         }),
@@ -83,14 +83,14 @@ for (const phase of phases) {
     clusterScenario({ founders: 4, shards: 2, seeds: [1, 2, 3] }, async (t, s) => {
       const move = await begin(s);
       await reach(s, move, phase);
-      const stopped = await s.ask({ op: 'cancelMove', shard: move.shardId }).then(
+      const stopped = await s.manage({ op: 'cancelMove', shard: move.shardId }).then(
         () => true,
         (error: unknown) => {
           if (!isRingraftError(error, 'CONFLICT')) throw error;
           return false;
         },
       );
-      await s.rest('nothing moves');
+      await s.untilSettled('nothing moves');
       const wasStopped = s.changesOf('moveCancelled').length > 0;
       t.false(wasStopped && !stopped);
       t.is(replicaNodesOf(s.cluster.shardOf(move.shardId)).includes(move.to), !wasStopped);
@@ -104,8 +104,8 @@ test(
   clusterScenario({ founders: 5, shards: 4, management: { maxMoves: 1, downAfterMs: 2000 } }, async (t, s) => {
     const move = await begin(s);
     s.cluster.kill(s.node(move.to), false);
-    await s.ask({ op: 'move', shard: move.shardId, from: move.from, to: move.to });
-    await s.rest('the move ends elsewhere', 60_000, () => s.changesOf('moveDone').length > 0);
+    await s.manage({ op: 'move', shard: move.shardId, from: move.from, to: move.to });
+    await s.untilSettled('the move ends elsewhere', 60_000, () => s.changesOf('moveDone').length > 0);
     t.false(replicaNodesOf(s.cluster.shardOf(move.shardId)).includes(move.to));
     await s.expectFilled(t, 20, 400);
   }),
@@ -114,10 +114,10 @@ test(
 test(
   'at most maxMoves moves are in flight at a time',
   clusterScenario({ spares: 2, shards: 12, management: { maxMoves: 2 }, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     for (const node of s.cluster.spares) node.start();
-    await s.rest('2 more nodes have their share', 60_000, () => s.map.nodes.length === 5);
-    t.is(s.cluster.truth.mostMoves, 2);
+    await s.untilSettled('2 more nodes have their share', 60_000, () => s.map.nodes.length === 5);
+    t.is(s.cluster.clusterChecks.maxConcurrentMoves, 2);
     t.true(s.changesOf('moveDone').length >= 5);
   }),
 );

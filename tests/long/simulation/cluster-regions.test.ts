@@ -13,7 +13,7 @@ import { scenarioBucket } from '../../simulation/scenario-client.js';
 
 const roundTripMs = 40;
 const regions: Readonly<Record<string, string>> = { n1: 'eu', n2: 'eu', n3: 'us', n4: 'us', n5: 'asia', n6: 'asia' };
-const ofRegions = { founders: 6, shards: 6, whereaboutsOf: (id: string) => ({ region: regions[id] as string }) };
+const ofRegions = { founders: 6, shards: 6, locationOf: (id: string) => ({ region: regions[id] as string }) };
 
 /** Adds latency between regions. Clients are in `home`. */
 function setApart(s: ClusterScenario, home: string): void {
@@ -37,7 +37,7 @@ test(
   'with three regions, every shard serves and admin commands work while any one region is partitioned',
   clusterScenario({ ...ofRegions, seeds: [1], management: { downAfterMs: 600_000 } }, async (t, s) => {
     setApart(s, 'eu');
-    await s.begin();
+    await s.start();
     await s.fill(20);
     t.deepEqual(spreadWarnings(s.map), []);
     for (const [at, side] of [
@@ -47,9 +47,9 @@ test(
     ].entries()) {
       s.isolate(side, 1000);
       await s.fill(20);
-      t.like(await s.ask({ op: 'settings', set: { maxMoves: 5 + at } }), { done: true });
-      s.mend();
-      await s.rest('the region is back');
+      t.like(await s.manage({ op: 'settings', set: { maxMoves: 5 + at } }), { done: true });
+      s.healPartitions();
+      await s.untilSettled('the region is back');
     }
   }),
 );
@@ -58,11 +58,11 @@ test(
   'leaders move to the preferred region, and lease reads stay in it',
   clusterScenario(ofRegions, async (t, s) => {
     setApart(s, 'us');
-    await s.begin();
+    await s.start();
     await s.fill(20);
     t.true((await farReads(s, { consistency: 'lease' })) > 0);
-    await s.ask({ op: 'settings', set: { leaderRegions: ['us'] } });
-    await s.rest('leaders are at home');
+    await s.manage({ op: 'settings', set: { leaderRegions: ['us'] } });
+    await s.untilSettled('leaders are at home');
     t.deepEqual([...new Set(s.map.shards.map(({ id }) => regions[s.cluster.leaderOf(id)?.id ?? '']))], ['us']);
     await farReads(s, { consistency: 'lease' });
     t.true((await farReads(s, { consistency: 'lease' })) < 10);
@@ -73,8 +73,8 @@ test(
   'reads without a leader go to the nearest replica, to others while it is down, and back to it afterwards',
   clusterScenario({ ...ofRegions, management: { downAfterMs: 600_000, leaderRegions: ['eu'] } }, async (t, s) => {
     setApart(s, 'asia');
-    await s.begin();
-    await s.ask({
+    await s.start();
+    await s.manage({
       op: 'createBucket',
       name: 'loose',
       mode: 'leaderless',
@@ -82,7 +82,7 @@ test(
       writeQuorum: 3,
       readQuorum: 1,
     });
-    await s.rest('all nodes know the bucket');
+    await s.untilSettled('all nodes know the bucket');
     await s.fill(20);
     for (let n = 0; n < 20; n++) await s.wait(s.client.raw.put('loose', `data-${n}`, Buffer.from('v')));
     const both = async (): Promise<readonly number[]> => [
@@ -93,9 +93,9 @@ test(
     t.deepEqual(await both(), [0, 0]);
     s.isolate(['n5', 'n6'], 1000);
     t.deepEqual(await both(), [60, 60]);
-    s.mend();
-    await s.rest('the region is back');
-    await s.run(3000);
+    s.healPartitions();
+    await s.untilSettled('the region is back');
+    await s.runFor(3000);
     await both();
     t.deepEqual(await both(), [0, 0]);
   }),
@@ -104,13 +104,13 @@ test(
 test(
   'replicas that share a host are separated under load once hosts are set, and then a host may be lost',
   clusterScenario({ founders: 6, shards: 8, management: { downAfterMs: 600_000 } }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(20);
     const load = s.startWorkload();
     const hostsOf = (ids: readonly string[]): number => new Set(ids.map((id) => regions[id])).size;
     t.true(allShards(s.map).some((shard) => hostsOf(replicaNodesOf(shard)) < 3));
-    for (const [node, host] of Object.entries(regions)) await s.ask({ op: 'setNode', node, host });
-    await s.rest('replicas are on distinct hosts');
+    for (const [node, host] of Object.entries(regions)) await s.manage({ op: 'setNode', node, host });
+    await s.untilSettled('replicas are on distinct hosts');
     t.true(allShards(s.map).every((shard) => hostsOf(replicaNodesOf(shard)) === 3));
     t.like(load.counts, { failed: 0, unknown: 0 });
     for (const id of ['n1', 'n2']) s.node(id).crash(true);

@@ -1,7 +1,7 @@
 /** Goal: self-managed clusters pass larger samples of seeds. Method: `samples.ts`. */
 import test from '#ava';
-import { clusterKinds } from '../../simulation/faults.js';
-import { boundSample, missing, simulationSample, sum } from '../../simulation/samples.js';
+import { clusterFaultKinds } from '../../simulation/faults.js';
+import { missingKindCount, quotaSample, simulationSample, sum } from '../../simulation/samples.js';
 
 test.serial(
   'nodes join, leave and die, and shards move, under all faults',
@@ -11,7 +11,7 @@ test.serial(
       'successful operations': (all) => sum(all, ({ operations }) => operations.ok) > 3000,
       'changes of the map': (all) => sum(all, ({ mapChanges }) => mapChanges) > 50,
       'membership entries': (all) => sum(all, ({ configurations }) => configurations) > 80,
-      'most kinds of orders': (all) => missing(all, clusterKinds) <= 3,
+      'most kinds of orders': (all) => missingKindCount(all, clusterFaultKinds) <= 3,
     },
   }),
 );
@@ -20,7 +20,7 @@ test.serial(
   'the replication factor changes amid faults',
   simulationSample(['--cluster', '--with', 'set-replication'], {
     seeds: 8,
-    coverage: { orders: (all) => missing(all, ['set-replication']) === 0 },
+    coverage: { orders: (all) => missingKindCount(all, ['set-replication']) === 0 },
   }),
 );
 
@@ -45,4 +45,4 @@ test.serial(
   }),
 );
 
-test.serial('bucket quotas hold while leaders crash, pause and are partitioned, and a node joins', boundSample(5));
+test.serial('bucket quotas hold while leaders crash, pause and are partitioned, and a node joins', quotaSample(5));

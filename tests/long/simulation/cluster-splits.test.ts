@@ -6,9 +6,9 @@ import test from '#ava';
 import { isRingraftError, type ShardId } from '../../../src/base/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { ringHash } from '../../../src/protocol/ring/index.js';
-import { type MapShard, middleOf } from '../../../src/protocol/wire/index.js';
+import { defaultSplitPosition, type MapShard } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
-import { retention, trimming } from '../../simulation/retention.js';
+import { retentionLimits, trimLimits } from '../../simulation/retention.js';
 import { scenarioBucket as bucket } from '../../simulation/scenario-client.js';
 
 const first = 1 as ShardId;
@@ -26,12 +26,12 @@ const counted = (s: ClusterScenario, name: string): number =>
   s.cluster.members.reduce((sum, { host }) => sum + (host?.status.counters[name] ?? 0), 0);
 
 async function splitFirst(s: ClusterScenario): Promise<void> {
-  await s.ask({ op: 'split', shard: first, at: middle });
+  await s.manage({ op: 'split', shard: first, at: middle });
   await s.until(() => s.changesOf('splitDone').length === 1, 10_000, 'the split is done');
 }
 
 const refusalOf = (s: ClusterScenario, shard: number, at: number): Promise<string> =>
-  s.ask({ op: 'split', shard, at }).then(
+  s.manage({ op: 'split', shard, at }).then(
     () => 'done',
     (error: unknown) => (isRingraftError(error) ? `${error.code} ${error.message}` : String(error)),
   );
@@ -45,16 +45,16 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
 test(
   'two shards become eight under load: no operation fails, and no data move',
   clusterScenario({ shards: 2 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill();
     const workload = s.startWorkload({ thinkMs: 5 });
-    await s.run(300);
-    await s.ask({ op: 'settings', set: { minShards: 8 } });
+    await s.runFor(300);
+    await s.manage({ op: 'settings', set: { minShards: 8 } });
     const isSplit = (): boolean => s.map.shards.filter(({ isSplitting }) => !isSplitting).length === 8;
     await s.until(isSplit, 60_000, 'there are eight shards');
-    await s.run(2000);
+    await s.runFor(2000);
     workload.stop();
-    await s.rest('the replicas are equal');
+    await s.untilSettled('the replicas are equal');
     t.deepEqual(
       s.map.shards.map(({ arcStart, arcEnd }) => arcEnd - arcStart),
       Array(8).fill(2 ** 29),
@@ -69,9 +69,9 @@ test(
 test(
   'request ids, revisions, leases, TTLs and indexes follow their keys, also across a restart',
   clusterScenario({ shards: 1 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const { raw } = s.client;
-    await s.ask({ op: 'createIndex', name: bucket, index: 'colour', on: '$.colour' });
+    await s.manage({ op: 'createIndex', name: bucket, index: 'colour', on: '$.colour' });
     const things = numbered((at) => `thing-${at}`, 20);
     for (const key of things) await s.wait(raw.put(bucket, key, '{"colour":"red"}'));
     const counters = ofBothHalves((at) => `counter-${at}`);
@@ -100,10 +100,10 @@ test(
       await s.until(() => counted(s, 'expiredReclaimed') >= 2, 5000, 'both halves remove what has expired');
       for (const node of s.cluster.members) node.crash(true);
       for (const node of s.cluster.members) node.start();
-      await s.rest('all are back');
+      await s.untilSettled('all are back');
     }
     for (const tag of tags) t.truthy(await s.wait(raw.get(bucket, `${tag}held`)));
-    await s.run(22_000);
+    await s.runFor(22_000);
     for (const tag of tags) t.is(await s.wait(raw.get(bucket, `${tag}held`)), undefined);
   }),
 );
@@ -111,7 +111,7 @@ test(
 test(
   'a scan that began before a split has every key once',
   clusterScenario({ shards: 1 }, async (t, s) => {
-    await s.begin();
+    await s.start();
     const keys = numbered((at) => `key-${String(at).padStart(4, '0')}`, 2500);
     await s.wait(
       s.client.raw.putMany(
@@ -134,14 +134,14 @@ test(
 test(
   'a half gets a leader although one node skips the split by a snapshot and another node is down',
   clusterScenario(
-    { shards: 1, limits: { ...retention(0), ...trimming(2000) }, management: { downAfterMs: 600_000 } },
+    { shards: 1, limits: { ...retentionLimits(0), ...trimLimits(2000) }, management: { downAfterMs: 600_000 } },
     async (t, s) => {
-      await s.begin();
+      await s.start();
       const [leader, gone, late] = replicaNodesOf(s.cluster.shardOf(first)).map((id) => s.node(id));
       late?.crash(false);
       await splitFirst(s);
       await s.fill(60, 2000);
-      await s.run(2000);
+      await s.runFor(2000);
       gone?.crash(false);
       late?.start();
       await s.expectFilled(t, 60, 2000);
@@ -157,20 +157,20 @@ test(
 test(
   'a half counts on the vote of a replica that is discarded before it has applied the split',
   clusterScenario({ shards: 1, management: { downAfterMs: 600_000 } }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill();
     const [, gone, stuck] = replicaNodesOf(s.cluster.shardOf(first)).map((id) => s.node(id));
-    const { store, host, life } = stuck as ReturnType<ClusterScenario['node']>;
+    const { store, host, process } = stuck as ReturnType<ClusterScenario['node']>;
     const { apply } = store as NonNullable<typeof store>;
     let isStuck = true;
     Object.assign(store as object, {
       apply: (...asked: Parameters<typeof apply>) => (isStuck && asked[0] === first ? undefined : apply(...asked)),
     });
     await splitFirst(s);
-    await s.run(300);
-    life?.run(() => store?.damage.note(first, 'it applies nothing'));
+    await s.runFor(300);
+    process?.run(() => store?.damagedShards.markDamaged(first, 'it applies nothing'));
     await s.until(
-      () => s.logged('requesting to join a shard as a new replica') + s.logged('will be rebuilt') > 0,
+      () => s.logCount('requesting to join a shard as a new replica') + s.logCount('will be rebuilt') > 0,
       10_000,
       'it gives way',
     );
@@ -180,7 +180,7 @@ test(
       Number([...(host?.replicas() ?? [])].find(({ shardId }) => shardId === 2)?.replicaId),
       s.map.nodes.findIndex(({ id }) => id === stuck?.id) + 1,
     );
-    await s.rest('all agree');
+    await s.untilSettled('all agree');
     gone?.crash(false);
     await s.expectFilled(t);
   }),
@@ -189,7 +189,7 @@ test(
 test(
   'an impossible split is refused with its reason, and a repeated command splits once',
   clusterScenario({ founders: 4, shards: 2, seeds: [1] }, async (t, s) => {
-    await s.begin();
+    await s.start();
     t.regex(await refusalOf(s, 0, 5), /^BAD_REQUEST the system shard \(shard 0\) cannot be split/);
     t.regex(await refusalOf(s, 3, 5), /^WRONG_SHARD .*no shard 3/);
     t.is(
@@ -202,14 +202,14 @@ test(
     };
     const whole = s.cluster.shardOf(first);
     s.cluster.wasShardMoved = true;
-    await s.ask(moveOf(whole));
-    t.regex(await refusalOf(s, 1, middleOf(whole)), /^BUSY shard 1 is being moved/);
-    await s.rest('the move is done');
-    t.is(await refusalOf(s, 1, middleOf(whole)), 'done');
-    await t.throwsAsync(s.ask(moveOf(s.cluster.shardOf(first))), {
+    await s.manage(moveOf(whole));
+    t.regex(await refusalOf(s, 1, defaultSplitPosition(whole)), /^BUSY shard 1 is being moved/);
+    await s.untilSettled('the move is done');
+    t.is(await refusalOf(s, 1, defaultSplitPosition(whole)), 'done');
+    await t.throwsAsync(s.manage(moveOf(s.cluster.shardOf(first))), {
       message: 'shard 1 is being split. Retry when the split has finished',
     });
-    t.is(await refusalOf(s, 1, middleOf(whole)), 'done');
+    t.is(await refusalOf(s, 1, defaultSplitPosition(whole)), 'done');
     t.is(s.map.shards.length, 3);
   }),
 );

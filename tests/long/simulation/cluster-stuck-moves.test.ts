@@ -3,7 +3,7 @@
  * scenarios with one slot for moves, in which every new replica needs a snapshot.
  */
 import test from '#ava';
-import { holdsNothing } from '../../../src/node/cluster/planning.js';
+import { holdsNoReplicas } from '../../../src/node/cluster/planning.js';
 import type { ClusterView } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 
@@ -15,22 +15,22 @@ const options = {
   limits: { retainedLogBytes: 0, trimEveryBytes: 1000 },
 };
 
-const viewOf = async (s: ClusterScenario) => ((await s.ask({ op: 'view' })) as { view: ClusterView }).view;
-const isEmpty = (s: ClusterScenario, id: string): boolean => holdsNothing(s.map, s.node(id).id);
+const viewOf = async (s: ClusterScenario) => ((await s.manage({ op: 'view' })) as { view: ClusterView }).view;
+const isEmpty = (s: ClusterScenario, id: string): boolean => holdsNoReplicas(s.map, s.node(id).id);
 
 test(
   'a requested move to a full node is warned of, shown as stuck, and withdrawn by the next manager',
   clusterScenario({ ...options, management: { rebalance: false, downAfterMs: 60_000 } }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill();
     s.cluster.wasShardMoved = true;
-    s.node('n4').machine.isDownToReserve = true;
+    s.node('n4').machine.hasOnlyReserve = true;
     s.node('n4').start();
-    await s.run(4000);
-    t.like(await s.ask({ op: 'move', shard: 1, from: 'n2', to: 'n4' }), {
+    await s.runFor(4000);
+    t.like(await s.manage({ op: 'move', shard: 1, from: 'n2', to: 'n4' }), {
       warning: 'the disk of n4 is full. The move is cancelled if it gets stuck',
     });
-    await s.run(12_000);
+    await s.runFor(12_000);
     t.deepEqual((await viewOf(s)).problems, ['the move of shard 1 is stuck: the disk of n4 is full']);
     const { manager } = s.cluster;
     manager.crash(false);
@@ -43,13 +43,13 @@ test(
 test(
   'a snapshot that takes long is not stuck',
   clusterScenario({ ...options, shards: 1, management: { snapshotBytesPerSecond: 8192 } }, async (t, s) => {
-    await s.begin();
+    await s.start();
     await s.fill(20, 20_000);
     s.cluster.wasShardMoved = true;
     s.node('n4').start();
-    await s.run(4000);
-    await s.ask({ op: 'move', shard: 1, from: 'n2', to: 'n4' });
-    await s.run(36_000);
+    await s.runFor(4000);
+    await s.manage({ op: 'move', shard: 1, from: 'n2', to: 'n4' });
+    await s.runFor(36_000);
     t.like((await viewOf(s)).moves[0], { phase: 'copying', progress: { matchIndex: 0 }, stuck: undefined });
   }),
 );

@@ -1,7 +1,7 @@
 /** Goal: bare hosts pass larger samples of seeds, with each kind of load on Raft buckets. Method: `samples.ts`. */
 import test from '#ava';
 import { faultKinds } from '../../simulation/faults.js';
-import { lockSample, missing, simulationSample, sum } from '../../simulation/samples.js';
+import { lockSample, missingKindCount, simulationSample, sum } from '../../simulation/samples.js';
 
 test.serial(
   'reads and writes are linearizable under all faults',
@@ -13,7 +13,7 @@ test.serial(
       'entries read back from disk': (all) => sum(all, ({ entriesReadBack }) => entriesReadBack) > 0,
       snapshots: (all) => sum(all, ({ snapshots }) => snapshots) > 17,
       'rebuilt replicas': (all) => sum(all, ({ repairs }) => repairs) > 6,
-      'nearly every kind of fault': (all) => missing(all, faultKinds) <= 3,
+      'nearly every kind of fault': (all) => missingKindCount(all, faultKinds) <= 3,
     },
   }),
 );
@@ -24,7 +24,7 @@ test.serial(
     seeds: 10,
     coverage: {
       'faults that concern them': (all) =>
-        missing(all, ['kill', 'power-loss', 'transfer', 'clock-jump', 'partition', 'disconnect']) === 0,
+        missingKindCount(all, ['kill', 'power-loss', 'transfer', 'clock-jump', 'partition', 'disconnect']) === 0,
     },
   }),
 );

@@ -20,7 +20,7 @@ async function putAll(bench: LeaderlessBench, node: SimNode, from: number, to: n
     for (let key = at; key < Math.min(to, at + together); key++) {
       operations.push({ key: keyOf(key), value: Buffer.alloc(valueBytes, fill) });
     }
-    for (const { code, message } of await bench.ask(node, operations)) if (code !== 0) throw new Error(message);
+    for (const { code, message } of await bench.execute(node, operations)) if (code !== 0) throw new Error(message);
   }
 }
 
@@ -28,20 +28,20 @@ const sum = (bench: LeaderlessBench, name: string): number =>
   bench.nodes.reduce((all, node) => all + bench.counter(node, name), 0);
 
 async function untilEqual(bench: LeaderlessBench): Promise<void> {
-  await bench.until(() => bench.areEqual, 600_000);
+  await bench.until(() => bench.hasConverged, 600_000);
 }
 
 test(`${common} keys in common, ten differ: anti-entropy takes less than 100 KB`, async (t) => {
-  const bench = await LeaderlessBench.begin({ cacheBytes: 1_000_000_000 });
+  const bench = await LeaderlessBench.start({ cacheBytes: 1_000_000_000 });
   const [one, , away] = bench.nodes as [SimNode, SimNode, SimNode];
   await putAll(bench, one, 0, common, 1);
   await untilEqual(bench);
-  await bench.run(5000);
-  bench.cutOff(away);
+  await bench.runFor(5000);
+  bench.isolate(away);
   await putAll(bench, one, 5, 15, 2);
-  await bench.run(10_000);
+  await bench.runFor(10_000);
   const before = sum(bench, 'copyBytesSent');
-  bench.network.mendAll();
+  bench.network.healAllLinks();
   await untilEqual(bench);
   const bytes = sum(bench, 'copyBytesSent') - before;
   t.log(`${bytes} bytes`);
@@ -49,7 +49,7 @@ test(`${common} keys in common, ten differ: anti-entropy takes less than 100 KB`
 });
 
 test('a node that was away for an hour of writes gets little more than what differs', async (t) => {
-  const bench = await LeaderlessBench.begin({ cacheBytes: 100_000_000 });
+  const bench = await LeaderlessBench.start({ cacheBytes: 100_000_000 });
   const [one, two, away] = bench.nodes as [SimNode, SimNode, SimNode];
   await putAll(bench, one, 0, 2000, 1);
   await untilEqual(bench);
@@ -61,7 +61,7 @@ test('a node that was away for an hour of writes gets little more than what diff
     // Half of them are written again and again.
     await putAll(bench, writer, minute * keysAMinute, (minute + 1) * keysAMinute, 2);
     await putAll(bench, writer, 0, keysAMinute, 3 + minute);
-    await bench.run(60_000);
+    await bench.runFor(60_000);
   }
   away.start();
   await bench.until(() => away.isServing, 60_000);

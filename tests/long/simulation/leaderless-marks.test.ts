@@ -10,18 +10,18 @@ import type { SimNode } from '../../simulation/sim-node.js';
 const key = Buffer.from('gone');
 
 async function deleted(): Promise<LeaderlessBench> {
-  const bench = await LeaderlessBench.begin({ merge: 'newest' });
+  const bench = await LeaderlessBench.start({ merge: 'newest' });
   await bench.put(bench.nodes[0] as SimNode, 'gone', 'value');
-  await bench.ask(bench.nodes[1] as SimNode, [{ kind: OperationKind.Delete, key, value: Buffer.alloc(0) }]);
-  await bench.run(2000);
+  await bench.execute(bench.nodes[1] as SimNode, [{ kind: OperationKind.Delete, key, value: Buffer.alloc(0) }]);
+  await bench.runFor(2000);
   return bench;
 }
 
 test('a tombstone is collected automatically', async (t) => {
   const bench = await deleted();
-  t.is(bench.holders('gone'), 3, 'it keeps older writes away');
-  await bench.run(300_000);
-  t.is(bench.holders('gone'), 0);
+  t.is(bench.holderCount('gone'), 3, 'it keeps older writes away');
+  await bench.runFor(300_000);
+  t.is(bench.holderCount('gone'), 0);
   t.is(await bench.get(bench.nodes[2] as SimNode, 'gone'), undefined);
 });
 
@@ -29,9 +29,9 @@ test('a tombstone stays while a node is away', async (t) => {
   const bench = await deleted();
   const away = bench.nodes[2] as SimNode;
   away.crash(false);
-  await bench.run(300_000);
-  t.is(bench.holders('gone'), 2);
+  await bench.runFor(300_000);
+  t.is(bench.holderCount('gone'), 2);
   away.start();
-  await bench.run(400_000);
-  t.is(bench.holders('gone'), 0);
+  await bench.runFor(400_000);
+  t.is(bench.holderCount('gone'), 0);
 });

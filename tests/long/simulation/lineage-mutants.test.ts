@@ -4,11 +4,11 @@
  */
 import test from '#ava';
 import { type lineageMutants, withLineageMutant } from '../../simulation/lineage-mutants.js';
-import { type lineageStories, tellLineageStory } from '../../simulation/lineage-stories.js';
+import { type lineageScenarios, runLineageScenario } from '../../simulation/lineage-stories.js';
 
 const wrongData = /caught up with wrong data/;
 
-const cases: readonly (readonly [keyof typeof lineageMutants, keyof typeof lineageStories, RegExp])[] = [
+const cases: readonly (readonly [keyof typeof lineageMutants, keyof typeof lineageScenarios, RegExp])[] = [
   ['token-of-another-history', 'foundedAnew', wrongData],
   ['token-of-another-history', 'restoredIntoNewCluster', wrongData],
   ['token-of-another-history', 'rolledBack', /never catches up/],
@@ -22,7 +22,7 @@ const cases: readonly (readonly [keyof typeof lineageMutants, keyof typeof linea
 for (const [mutant, story, message] of cases) {
   test.serial(`${mutant} fails the scenario ${story}`, async (t) => {
     await t.throwsAsync(
-      withLineageMutant(mutant, () => tellLineageStory(story, 1)),
+      withLineageMutant(mutant, () => runLineageScenario(story, 1)),
       { message },
     );
   });

@@ -5,12 +5,12 @@
 import test, { type ExecutionContext } from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
-import { BoundLoad, boundRounds, boundScenario, policyOf } from '../../simulation/bound-load.js';
-import { boundMutants } from '../../simulation/bound-mutants.js';
+import { policyOf, QuotaLoad, quotaRounds, quotaScenario } from '../../simulation/bound-load.js';
+import { quotaMutants } from '../../simulation/bound-mutants.js';
 import { Violation } from '../../simulation/checks.js';
 import { ClusterScenario } from '../../simulation/cluster-scenario.js';
 import { leaseMutants } from '../../simulation/lease-mutants.js';
-import { LockLoad, lockRounds, underFaults } from '../../simulation/lock-load.js';
+import { LockLoad, lockRounds, runLockFaults } from '../../simulation/lock-load.js';
 import { seedTimeoutMs } from '../../simulation/samples.js';
 import { Scenario } from '../../simulation/scenario.js';
 import { assertNotStale } from '../../simulation/stale-mutant.js';
@@ -46,19 +46,19 @@ for (const [mutant, apply] of Object.entries(leaseMutants)) {
     t.teardown(apply());
     await search(t, mutant, allSeeds, async (seed) => {
       const s = new Scenario(seed, { level: newestFeatureLevel, timeoutMs: 1000 });
-      await s.begin();
-      return underFaults(s, new LockLoad(s), lockRounds).catch((error: unknown) => error);
+      await s.start();
+      return runLockFaults(s, new LockLoad(s), lockRounds).catch((error: unknown) => error);
     });
   });
 }
 
-for (const [mutant, apply] of Object.entries(boundMutants)) {
+for (const [mutant, apply] of Object.entries(quotaMutants)) {
   test.serial(`the bug "${mutant}" is found`, async (t) => {
     t.teardown(apply());
     await search(t, mutant, boundSeeds, async (seed) => {
-      const s = new ClusterScenario(seed, boundScenario);
-      await s.begin();
-      return new BoundLoad(s).run(boundRounds).catch((error: unknown) => error);
+      const s = new ClusterScenario(seed, quotaScenario);
+      await s.start();
+      return new QuotaLoad(s).run(quotaRounds).catch((error: unknown) => error);
     });
   });
 }

@@ -23,12 +23,12 @@ test(
     node.crash(true);
     const lastHeld = raft.lastIndex;
     await s.fill(20, 1000);
-    await s.run(2000);
+    await s.runFor(2000);
     t.true(raft.lastIndex >= lastHeld + 20);
     t.true(raft.firstIndex <= lastHeld + 1, 'what it lacks is there');
     node.start();
     await untilCaughtUp(s, node);
-    t.is(s.logged('installed a snapshot'), 0);
+    t.is(s.logCount('installed a snapshot'), 0);
     await s.fill(20, 1000);
     await s.until(() => raft.firstIndex > lastHeld + 20, 5000, 'it goes once nobody needs it');
   }),
@@ -46,7 +46,7 @@ test(
     t.true(raft.lastIndex - raft.firstIndex >= 3, 'not all of it goes');
     node.start();
     await untilCaughtUp(s, node);
-    t.is(s.logged('installed a snapshot'), 1);
+    t.is(s.logCount('installed a snapshot'), 1);
   }),
 );
 
@@ -58,12 +58,12 @@ test(
       const before = trims();
       const filled = Promise.all(s.shardIds.map((id) => s.fill(3, 600, `round-${round}`, id)));
       await s.until(() => trims() > before, 5000, 'a log is trimmed');
-      await s.run(3);
+      await s.runFor(3);
       for (const node of s.nodes) node.crash(true);
       for (const node of s.nodes) node.start();
       await s.wait(filled);
     }
-    t.is(s.logged('a replica is unusable and will be rebuilt from its leader'), 0);
+    t.is(s.logCount('a replica is unusable and will be rebuilt from its leader'), 0);
   }),
 );
 
@@ -75,17 +75,17 @@ test(
       const old = s.leader();
       const [lagging, other] = s.followers() as [SimNode, SimNode];
       await s.fill(5, 300);
-      s.cut([old.id], [lagging.id]);
+      s.partition([old.id], [lagging.id]);
       const { replica: core } = s.group(other, s.shard).raft as unknown as { replica: { log: RaftLog } };
       for (let round = 0; round < 4; round++) {
         await s.fill(5, 1000, `missed-${round}`);
-        await s.run(15);
+        await s.runFor(15);
         t.true(core.log.packed.count >= 5 * (round + 1), 'soon, where much is written');
       }
       old.crash(true);
       await untilCaughtUp(s, lagging);
       t.is(s.leader(), other);
-      t.is(s.logged('installed a snapshot'), 0);
+      t.is(s.logCount('installed a snapshot'), 0);
       t.is(await s.get(s.keyOf(s.shard, 14)), 'missed-3-4-'.padEnd(1000, 'x'));
     },
   ),

@@ -24,7 +24,7 @@ for (const name of seededMutantNames) {
       t.timeout(seedTimeoutMs);
       return worker.run(request);
     };
-    const result = await confirmMutant(name, { run, recorded: recorded[name], from: 1, maxRuns: maxSeeds });
+    const result = await confirmMutant(name, { run, recorded: recorded[name], firstSeed: 1, maxRuns: maxSeeds });
     t.log(describeConfirmation(result));
     t.not(result.found, undefined, `escaped ${maxSeeds} runs`);
     t.deepEqual(result.failures, []);

@@ -24,16 +24,16 @@ async function rebuild(s: Scenario): Promise<SimNode> {
   await s.wait(Promise.resolve(node.directory?.raise(newestFeatureLevel)));
   await s.fill(50, 30_000);
   await s.until(() => s.group(s.leader(), s.shard).raft.firstIndex > 10, 5000, 'the log is trimmed');
-  node.life?.run(() => node.host?.rebuildReplica(s.shard, 'a test'));
+  node.process?.run(() => node.host?.rebuildReplica(s.shard, 'a test'));
   return node;
 }
 
 /** Runs the action once, when a chunk passes after which the receiver has written a batch. */
 function lateInTransfer(s: Scenario, action: () => void): void {
-  const stop = s.traffic.lose(({ lane, message }) => {
+  const stop = s.traffic.dropMatching(({ lane, message }) => {
     if (lane !== 'snapshot' || message.payload.toString() !== '{"ack":21}') return false;
     stop();
-    s.world.at(0.1, action);
+    s.world.schedule(0.1, action);
     return false;
   });
 }
@@ -44,7 +44,7 @@ async function untilRebuilt(s: Scenario, node: SimNode): Promise<void> {
   await s.until(() => node.isServing && hasCaughtUp(s, node), 20_000, 'it catches up');
 }
 
-const preloads = (s: Scenario): number => s.lines.filter((line) => /wasPreloaded\W+true/.test(line)).length;
+const preloads = (s: Scenario): number => s.traceLines.filter((line) => /wasPreloaded\W+true/.test(line)).length;
 
 test.serial(
   'a new replica preloads its snapshot, and is not readable meanwhile',
@@ -90,7 +90,7 @@ test.serial(
     const leader = s.leader();
     lateInTransfer(s, () => leader.crash(true));
     await s.until(() => !leader.isUp, 20_000, 'the leader dies');
-    t.is(s.logged('installed a snapshot'), 0);
+    t.is(s.logCount('installed a snapshot'), 0);
     leader.start();
     await untilRebuilt(s, node);
     t.is(s.group(node, s.shard).preload?.isActive, false);
@@ -104,13 +104,13 @@ test.serial(
     const { add } = SnapshotPreload.prototype;
     let chunks = 0;
     SnapshotPreload.prototype.add = async function (this: SnapshotPreload, ...given) {
-      if (++chunks === 3) await new Promise<void>((resolve) => node.life?.clock.after(30_000, resolve));
+      if (++chunks === 3) await new Promise<void>((resolve) => node.process?.clock.after(30_000, resolve));
       return add.apply(this, given);
     };
     await untilRebuilt(s, node).finally(() => {
       SnapshotPreload.prototype.add = add;
     });
-    t.is(s.logged('a snapshot transfer failed'), 0);
+    t.is(s.logCount('a snapshot transfer failed'), 0);
     t.is(preloads(s), 1);
   }),
 );
@@ -123,14 +123,14 @@ test.serial(
     const node = await rebuild(s);
     let heal = (): void => {};
     lateInTransfer(s, () => {
-      heal = s.traffic.lose(({ lane }) => lane === 'snapshot');
+      heal = s.traffic.dropMatching(({ lane }) => lane === 'snapshot');
     });
-    await s.until(() => s.logged('a snapshot transfer failed') > 0, 30_000, 'the sender gives up');
+    await s.until(() => s.logCount('a snapshot transfer failed') > 0, 30_000, 'the sender gives up');
     t.true(s.group(node, s.shard).preload?.isActive);
     for (const key of doomed) await s.wait(s.client.raw.delete(scenarioBucket, key));
     heal();
     await untilRebuilt(s, node);
-    t.is(s.logged('installed a snapshot'), 1);
+    t.is(s.logCount('installed a snapshot'), 1);
     t.true(s.group(node, s.shard).isReadable);
   }),
 );

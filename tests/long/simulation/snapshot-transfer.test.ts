@@ -6,15 +6,15 @@
 import test from '#ava';
 import { stepHeaders, stepOf } from '../../../src/node/multiraft/snapshots/snapshot-transfer.js';
 import { hasCaughtUp, untilCaughtUp } from '../../simulation/catching-up.js';
-import type { Passage } from '../../simulation/network.js';
+import type { SimDelivery } from '../../simulation/network.js';
 import { type Scenario, scenario } from '../../simulation/scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
 /** The log is trimmed at once, so that a node that missed a few writes needs a snapshot. */
 const options = { limits: { retainedLogBytes: 0, trimEveryBytes: 2000 }, segmentBytes: 64 * 1024 };
 
-const kindOf = ({ message }: Passage): string | undefined => message.headers?.['Snap-Kind'];
-const sequenceOf = ({ message }: Passage): number => Number(message.headers?.['Snap-Seq']);
+const kindOf = ({ message }: SimDelivery): string | undefined => message.headers?.['Snap-Kind'];
+const sequenceOf = ({ message }: SimDelivery): number => Number(message.headers?.['Snap-Seq']);
 const chunks = 10;
 
 /** Keeps followers away while about ten chunks of state are written and the log is trimmed. */
@@ -26,7 +26,7 @@ async function leaveBehind(s: Scenario, nodes: readonly SimNode[]): Promise<void
   await s.until(() => raft.firstIndex > lastHeld + 1, 5000, 'the log is trimmed');
 }
 
-const installed = (s: Scenario): number => s.logged('installed a snapshot');
+const installed = (s: Scenario): number => s.logCount('installed a snapshot');
 
 test(
   'a follower is away until the log is trimmed: it gets the state as a snapshot',
@@ -36,14 +36,14 @@ test(
     node.start();
     await untilCaughtUp(s, node);
     t.is(installed(s), 1);
-    t.is(s.logged('sent a snapshot'), 1);
+    t.is(s.logCount('sent a snapshot'), 1);
   }),
 );
 
 /** Gives every node a map that differs in this setting. */
 function setBandwidth(s: Scenario, epoch: number, snapshotBytesPerSecond: number): void {
   const map = { ...s.map, epoch, settings: { ...s.map.settings, snapshotBytesPerSecond } };
-  for (const node of s.nodes) node.life?.run(() => node.host?.adoptMap(map));
+  for (const node of s.nodes) node.process?.run(() => node.host?.adoptMap(map));
 }
 
 /** A low bandwidth for a state of about ten chunks of 30 KB. */
@@ -69,14 +69,14 @@ test(
     await leaveBehind(s, [node]);
     setBandwidth(s, 2, slowBytesPerSecond);
     node.start();
-    await s.run(1500);
+    await s.runFor(1500);
     t.is(installed(s), 0);
     setBandwidth(s, 3, 1000 * slowBytesPerSecond);
     const tookMs = await untilCaughtUp(s, node);
     t.true(tookMs < 500, `${tookMs} ms`);
     // The last response is still in flight.
-    await s.run(100);
-    t.is(s.logged('sent a snapshot'), 1);
+    await s.runFor(100);
+    t.is(s.logCount('sent a snapshot'), 1);
   }),
 );
 
@@ -86,17 +86,17 @@ async function writeOn(s: Scenario, forMs: number, isOver: () => boolean): Promi
   let written = 0;
   while (s.world.nowMs < endMs && !isOver()) {
     await s.put(s.keyOf(s.shard, written % 10), `${written++}-`.padEnd(3000, 'x'));
-    await s.run(20);
+    await s.runFor(20);
   }
   return written;
 }
 
 /** Slows the installation down, as for a large shard or a busy machine. */
-function installSlowly({ store, life }: SimNode, forMs: number): void {
+function installSlowly({ store, process }: SimNode, forMs: number): void {
   if (store === undefined) throw new Error('the node does not run');
   const install = store.installSnapshot.bind(store);
   store.installSnapshot = async (...given) => {
-    await new Promise<void>((resolve) => life?.clock.after(forMs, resolve));
+    await new Promise<void>((resolve) => process?.clock.after(forMs, resolve));
     return install(...given);
   };
 }
@@ -113,7 +113,7 @@ test(
     const written = await writeOn(s, 20_000, () => hasCaughtUp(s, node));
     t.true(written > 50, `${written} written`);
     await untilCaughtUp(s, node);
-    t.is(s.logged('sent a snapshot'), 1);
+    t.is(s.logCount('sent a snapshot'), 1);
     t.is(installed(s), 1);
     const { raft } = s.group(s.leader(), s.shard);
     await s.fill(10, 3000);
@@ -132,18 +132,18 @@ test(
     const written = await writeOn(s, 20_000, () => hasCaughtUp(s, node));
     t.true(written > 50, `${written} written`);
     await untilCaughtUp(s, node);
-    t.is(s.logged('sent a snapshot'), 1);
-    t.is(s.logged('a snapshot transfer failed'), 0);
+    t.is(s.logCount('sent a snapshot'), 1);
+    t.is(s.logCount('a snapshot transfer failed'), 0);
     t.is(installed(s), 1);
   }),
 );
 
 /** The messages of a transfer that are dropped, once each. */
-const losses: Readonly<Record<string, (passage: Passage) => boolean>> = {
-  'the offer': (passage) => kindOf(passage) === 'begin',
-  'the first chunk': (passage) => kindOf(passage) === 'chunk' && sequenceOf(passage) === 1,
-  'a chunk in the middle': (passage) => kindOf(passage) === 'chunk' && sequenceOf(passage) === 5,
-  'the end': (passage) => kindOf(passage) === 'end',
+const losses: Readonly<Record<string, (delivery: SimDelivery) => boolean>> = {
+  'the offer': (delivery) => kindOf(delivery) === 'begin',
+  'the first chunk': (delivery) => kindOf(delivery) === 'chunk' && sequenceOf(delivery) === 1,
+  'a chunk in the middle': (delivery) => kindOf(delivery) === 'chunk' && sequenceOf(delivery) === 5,
+  'the end': (delivery) => kindOf(delivery) === 'end',
   'the first answer': ({ lane, message }) => lane === 'snapshot' && message.payload.toString() === '{"ack":0}',
   'an answer in the middle': ({ lane, message }) => lane === 'snapshot' && message.payload.toString() === '{"ack":5}',
 };
@@ -155,12 +155,12 @@ for (const [what, isIt] of Object.entries(losses)) {
       const node = s.follower();
       await leaveBehind(s, [node]);
       let lost = 0;
-      s.traffic.lose((passage) => isIt(passage) && lost++ === 0);
+      s.traffic.dropMatching((delivery) => isIt(delivery) && lost++ === 0);
       node.start();
       await untilCaughtUp(s, node);
       t.true(lost > 0);
       t.is(installed(s), 1);
-      t.is(s.logged('a snapshot transfer failed'), 0);
+      t.is(s.logCount('a snapshot transfer failed'), 0);
     }),
   );
 }
@@ -171,9 +171,9 @@ test(
     const node = s.follower();
     await leaveBehind(s, [node]);
     let last = Number.POSITIVE_INFINITY;
-    s.traffic.lose((passage) => {
-      if (kindOf(passage) === 'end') last = sequenceOf(passage);
-      return passage.lane === 'snapshot' && passage.message.payload.toString() === `{"ack":${last}}`;
+    s.traffic.dropMatching((delivery) => {
+      if (kindOf(delivery) === 'end') last = sequenceOf(delivery);
+      return delivery.lane === 'snapshot' && delivery.message.payload.toString() === `{"ack":${last}}`;
     });
     node.start();
     await untilCaughtUp(s, node);
@@ -192,7 +192,7 @@ for (const every of [3, 4, 7]) {
       await leaveBehind(s, [node]);
       let count = 0;
       let lost = 0;
-      s.traffic.lose(({ lane }) => {
+      s.traffic.dropMatching(({ lane }) => {
         const isLost = lane === 'snapshot' && ++count % every === 0;
         if (isLost) lost++;
         return isLost;
@@ -210,7 +210,7 @@ test(
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
-    s.traffic.lose(({ lane }) => lane === 'snapshot' && s.world.chance(0.5));
+    s.traffic.dropMatching(({ lane }) => lane === 'snapshot' && s.world.chance(0.5));
     node.start();
     await untilCaughtUp(s, node, 300_000);
     t.true(installed(s) >= 1);
@@ -222,7 +222,7 @@ test(
   scenario({ ...options, seeds: [1, 2, 3, 4, 5, 6] }, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
-    Object.assign(s.network.weather, { loss: 0.1, duplication: 0.3, reorder: 0.3, jitterMs: 20 });
+    Object.assign(s.network.faults, { loss: 0.1, duplication: 0.3, reorder: 0.3, jitterMs: 20 });
     node.start();
     await untilCaughtUp(s, node, 60_000);
     t.true(installed(s) >= 1);
@@ -234,14 +234,14 @@ test(
   scenario({ ...options, seeds: [1, 2, 3, 4, 5, 6] }, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
-    s.network.weather.damage = 0.33;
+    s.network.faults.damage = 0.33;
     node.start();
     await untilCaughtUp(s, node, 60_000);
     await s.put('a', 'after');
-    s.network.weather.damage = 0;
+    s.network.faults.damage = 0;
     t.true(s.network.counts.damaged > 10, `${s.network.counts.damaged} damaged`);
-    t.true(s.logged('dropped a malformed Raft message') > 0);
-    t.true(s.logged('dropped a damaged snapshot message') > 0);
+    t.true(s.logCount('dropped a malformed Raft message') > 0);
+    t.true(s.logCount('dropped a damaged snapshot message') > 0);
     t.true(installed(s) >= 1);
     t.true(node.isUp);
   }),
@@ -253,7 +253,7 @@ test(
     const node = s.follower();
     await leaveBehind(s, [node]);
     let changed = 0;
-    s.traffic.lose(({ message }) => {
+    s.traffic.dropMatching(({ message }) => {
       const step = stepOf(message);
       if (changed > 0 || step?.kind !== 'chunk' || step.sequence !== 5) return false;
       changed++;
@@ -264,8 +264,8 @@ test(
     node.start();
     await untilCaughtUp(s, node, 60_000);
     t.is(changed, 1);
-    t.is(s.logged('could not store an incoming Raft snapshot'), 1);
-    t.is(s.logged('a snapshot transfer failed'), 1);
+    t.is(s.logCount('could not store an incoming Raft snapshot'), 1);
+    t.is(s.logCount('a snapshot transfer failed'), 1);
     t.is(installed(s), 1);
     t.true(node.isUp);
   }),
@@ -278,10 +278,10 @@ test(
     const leader = s.leader();
     const held = s.group(node, s.shard).raft.lastIndex;
     await leaveBehind(s, [node]);
-    const stop = s.traffic.lose((passage) => {
-      if (kindOf(passage) === 'chunk' && sequenceOf(passage) === 5) {
+    const stop = s.traffic.dropMatching((delivery) => {
+      if (kindOf(delivery) === 'chunk' && sequenceOf(delivery) === 5) {
         stop();
-        s.world.at(0.5, () => leader.crash(true));
+        s.world.schedule(0.5, () => leader.crash(true));
       }
       return false;
     });
@@ -303,8 +303,8 @@ test(
     const work = s.startWorkload({ keys: 8, concurrency: 4 });
     let atOnce = 0;
     const sending = s.group(s.leader(), s.shard).sendingSnapshots;
-    s.traffic.lose((passage) => {
-      if (kindOf(passage) === 'chunk') atOnce = Math.max(atOnce, sending.size);
+    s.traffic.dropMatching((delivery) => {
+      if (kindOf(delivery) === 'chunk') atOnce = Math.max(atOnce, sending.size);
       return false;
     });
     for (const node of nodes) node.start();
@@ -318,31 +318,31 @@ test(
 /** Moments of an installation at which the receiver dies. */
 const moments: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => void) => void>> = {
   'half of it is staged': (s, _node, dies) => {
-    const stop = s.traffic.lose((passage) => {
-      if (kindOf(passage) === 'chunk' && sequenceOf(passage) === 5) {
+    const stop = s.traffic.dropMatching((delivery) => {
+      if (kindOf(delivery) === 'chunk' && sequenceOf(delivery) === 5) {
         stop();
-        s.world.at(0.5, dies);
+        s.world.schedule(0.5, dies);
       }
       return false;
     });
   },
   'all of it is staged': (s, _node, dies) => {
-    const stop = s.traffic.lose((passage) => {
-      if (kindOf(passage) === 'end') {
+    const stop = s.traffic.dropMatching((delivery) => {
+      if (kindOf(delivery) === 'end') {
         stop();
-        s.world.at(0.6, dies);
+        s.world.schedule(0.6, dies);
       }
       return false;
     });
   },
   'it is being installed': (s, node, dies) => {
-    const isThere = (): void => {
-      if (s.groupOf(node, s.shard)?.installing === true) s.world.at(0.05, dies);
-      else s.world.at(0.01, isThere);
+    const exists = (): void => {
+      if (s.groupOf(node, s.shard)?.isInstalling === true) s.world.schedule(0.05, dies);
+      else s.world.schedule(0.01, exists);
     };
-    isThere();
+    exists();
   },
-  'it is installed and the log does not say so yet': (s, _node, dies) => s.when('installed a snapshot', dies),
+  'it is installed and the log does not say so yet': (s, _node, dies) => s.whenLogged('installed a snapshot', dies),
 };
 
 for (const [moment, arm] of Object.entries(moments)) {
@@ -358,7 +358,7 @@ for (const [moment, arm] of Object.entries(moments)) {
         arm(s, node, () => {
           died++;
           node.crash(power);
-          s.world.at(500, () => node.start());
+          s.world.schedule(500, () => node.start());
         });
         await s.until(() => died === 1, 10_000, moment);
         await s.put('a', 'meanwhile');
@@ -378,15 +378,15 @@ test(
       await leaveBehind(s, [node]);
       const before = installed(s);
       node.start();
-      await s.until(() => s.groupOf(node, s.shard)?.installing === true, 20_000, 'an installation begins');
-      await s.run(ms);
+      await s.until(() => s.groupOf(node, s.shard)?.isInstalling === true, 20_000, 'an installation begins');
+      await s.runFor(ms);
       if (installed(s) > before) survived++;
       node.crash(s.world.chance(0.5));
       node.start();
       await s.until(() => node.isServing && hasCaughtUp(s, node), 20_000, 'it catches up');
       // The node may catch up from its own disk. Until the leader hears of that, it keeps the log for the transfer.
       const { raft } = s.group(s.leader(), s.shard);
-      await s.until(() => raft.heldByAll === raft.lastIndex, 20_000, 'the leader hears of it');
+      await s.until(() => raft.minMatchIndex === raft.lastIndex, 20_000, 'the leader hears of it');
     }
     t.true(survived > 0 && survived < 25, `installed in time: ${survived}`);
   }),
@@ -397,8 +397,8 @@ test(
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
-    const elections = s.checks.elections;
-    const unblock = s.traffic.lose(({ lane }) => lane === 'snapshot');
+    const elections = s.checks.electionCount;
+    const unblock = s.traffic.dropMatching(({ lane }) => lane === 'snapshot');
     let lastMs = s.world.nowMs;
     let longestMs = 0;
     s.traffic.onRaft = ({ to, message }) => {
@@ -409,10 +409,10 @@ test(
     node.start();
     for (let n = 0; n < 30; n++) {
       t.true((await s.put('a', `${n}`)) < 50);
-      await s.run(1000);
+      await s.runFor(1000);
     }
     s.traffic.onRaft = () => {};
-    t.is(s.checks.elections, elections);
+    t.is(s.checks.electionCount, elections);
     t.true(longestMs < 100, `${longestMs} ms between heartbeats`);
     t.is(installed(s), 0);
     unblock();

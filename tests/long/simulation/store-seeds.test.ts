@@ -1,13 +1,13 @@
 /** Goal: the whole store passes a sample of seeds in which every pair of features interacts. Method: `samples.ts`. */
 import test from '#ava';
 import type { SeedResult } from '../../simulation/mode.js';
-import { missing, simulationSample } from '../../simulation/samples.js';
+import { missingKindCount, simulationSample } from '../../simulation/samples.js';
 import { PairTable } from '../../simulation/store/features.js';
 
 function holesIn(results: readonly SeedResult[]): readonly string[] {
   const table = new PairTable();
   for (const { pairs = [] } of results) table.add(pairs);
-  return table.holes;
+  return table.uncoveredPairs;
 }
 
 test.serial(
@@ -40,7 +40,9 @@ test.serial(
     ['--store', '--on', 'new-cluster,old-machines,upgrade,recovery,leaderless,move', '--off', 'others'],
     {
       seeds: 30,
-      coverage: Object.fromEntries(strayVariants.map((variant) => [variant, (all) => missing(all, [variant]) === 0])),
+      coverage: Object.fromEntries(
+        strayVariants.map((variant) => [variant, (all) => missingKindCount(all, [variant]) === 0]),
+      ),
     },
   ),
 );

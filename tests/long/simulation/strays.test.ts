@@ -6,90 +6,102 @@ import test from '#ava';
 import { clusterIdOf } from '../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../../simulation/cluster-scenario.js';
 import {
-  afterLoss,
-  asOldRelease,
-  crash,
-  idOf,
-  oldCluster,
+  crashAll,
+  emulateOldRelease,
+  idOfCluster,
+  replaceLostCluster,
   returnRunning,
-  serving,
-  small,
-  start,
+  servingNodeIds,
+  smallClusterOptions,
+  startAll,
+  startOldCluster,
   straysOf,
 } from '../../simulation/old-machines.js';
 
 test(
   'an old machine that boots during an election waits for its result',
-  clusterScenario(small, async (t, s) => {
-    const old = await afterLoss(s, 14);
-    s.cluster.manager.life?.pause();
-    start(old.nodes);
-    await s.until(() => s.logged('withdrawn:') === 3 || serving(old).length > 0, 5000, 'the old nodes have decided');
-    t.deepEqual(serving(old), []);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await replaceLostCluster(s, 14);
+    s.cluster.manager.process?.pause();
+    startAll(old.nodes);
+    await s.until(
+      () => s.logCount('withdrawn:') === 3 || servingNodeIds(old).length > 0,
+      5000,
+      'the old nodes have decided',
+    );
+    t.deepEqual(servingNodeIds(old), []);
   }),
 );
 
 test(
   'two majorities report each other, and the younger cluster comes back from a restart of all nodes',
-  clusterScenario(small, async (t, s) => {
-    const old = await afterLoss(s);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await replaceLostCluster(s);
     await returnRunning(s, old.nodes);
-    await s.run(6000);
+    await s.runFor(6000);
     const all = ['n1', 'n2', 'n3'].map((id) => `${id} serving majority`);
     t.deepEqual([straysOf(s.node('n1')), straysOf(old.node('n3'))], [all, all]);
-    for (let round = 0; round < 10; round++) t.is(clusterIdOf((await s.wait(s.client.raw.map())).map), idOf(s.cluster));
-    await s.ask({ op: 'createBucket', name: 'ours' });
-    s.cluster.manager.crash(true);
-    await s.run(7000);
-    t.deepEqual([s.logged('withdraw'), old.map.buckets.length], [0, 1]);
-    crash(s.cluster.nodes.filter(({ isUp }) => isUp).slice(1));
-    await s.run(2500);
     for (let round = 0; round < 10; round++)
-      t.is(clusterIdOf((await s.wait(s.client.raw.map())).map), idOf(s.cluster), 'a client outlasts a short outage');
-    crash(s.cluster.nodes);
+      t.is(clusterIdOf((await s.wait(s.client.raw.map())).map), idOfCluster(s.cluster));
+    await s.manage({ op: 'createBucket', name: 'ours' });
+    s.cluster.manager.crash(true);
+    await s.runFor(7000);
+    t.deepEqual([s.logCount('withdraw'), old.map.buckets.length], [0, 1]);
+    crashAll(s.cluster.nodes.filter(({ isUp }) => isUp).slice(1));
+    await s.runFor(2500);
+    for (let round = 0; round < 10; round++)
+      t.is(
+        clusterIdOf((await s.wait(s.client.raw.map())).map),
+        idOfCluster(s.cluster),
+        'a client outlasts a short outage',
+      );
+    crashAll(s.cluster.nodes);
     s.node('n1').start();
-    await s.run(5000);
-    t.deepEqual(serving(s.cluster), []);
-    start(s.cluster.nodes);
-    await s.rest('the younger cluster is back');
+    await s.runFor(5000);
+    t.deepEqual(servingNodeIds(s.cluster), []);
+    startAll(s.cluster.nodes);
+    await s.untilSettled('the younger cluster is back');
   }),
 );
 
 test(
   'empty and joining nodes do not guess between two majorities',
-  clusterScenario({ ...small, spares: 1 }, async (t, s) => {
-    const old = await afterLoss(s);
+  clusterScenario({ ...smallClusterOptions, spares: 1 }, async (t, s) => {
+    const old = await replaceLostCluster(s);
     await returnRunning(s, old.nodes);
-    crash([s.node('n3')]);
+    crashAll([s.node('n3')]);
     s.node('n3').wipe();
-    await s.run(2000);
-    start(s.cluster.nodes);
-    await s.run(3000);
-    t.deepEqual([serving(s.cluster), s.logged('cannot choose between'), old.map.nodes.length], [['n1', 'n2'], 2, 3]);
-    crash(old.nodes.slice(1));
-    await s.rest('both have entered the cluster with the majority', 30_000, () => s.map.nodes.length === 4);
+    await s.runFor(2000);
+    startAll(s.cluster.nodes);
+    await s.runFor(3000);
+    t.deepEqual(
+      [servingNodeIds(s.cluster), s.logCount('cannot choose between'), old.map.nodes.length],
+      [['n1', 'n2'], 2, 3],
+    );
+    crashAll(old.nodes.slice(1));
+    await s.untilSettled('both have entered the cluster with the majority', 30_000, () => s.map.nodes.length === 4);
   }),
 );
 
 for (const release of ['this build', 'release 0.3']) {
   test(
     `--replace-cluster bootstraps beside a node of ${release}, and never a second time`,
-    clusterScenario(small, async (t, s) => {
-      if (release !== 'this build') asOldRelease(s);
-      const old = await oldCluster(s, release === 'this build' ? undefined : 15);
-      crash(old.nodes.slice(1));
-      await s.run(2000);
-      for (const node of s.cluster.nodes) node.replaces = [idOf(old)];
-      await s.begin();
+    clusterScenario(smallClusterOptions, async (t, s) => {
+      if (release !== 'this build') emulateOldRelease(s);
+      const old = await startOldCluster(s, release === 'this build' ? undefined : 15);
+      crashAll(old.nodes.slice(1));
+      await s.runFor(2000);
+      for (const node of s.cluster.nodes) node.replacedClusters = [idOfCluster(old)];
+      await s.start();
       await s.put('key', 'new');
-      t.not(idOf(s.cluster), idOf(old));
-      crash(s.cluster.nodes);
+      t.not(idOfCluster(s.cluster), idOfCluster(old));
+      crashAll(s.cluster.nodes);
       s.node('n1').wipe();
       s.node('n1').start();
-      await s.run(5000);
-      t.deepEqual(serving(s.cluster), []);
-      start(s.cluster.nodes);
-      await s.rest('the empty node has rejoined');
+      await s.runFor(5000);
+      t.deepEqual(servingNodeIds(s.cluster), []);
+      startAll(s.cluster.nodes);
+      await s.untilSettled('the empty node has rejoined');
       t.is(await s.get('key'), 'new');
     }),
   );
@@ -97,97 +109,97 @@ for (const release of ['this build', 'release 0.3']) {
 
 test(
   'a node refuses to replace its own cluster',
-  clusterScenario(small, async (t, s) => {
-    const old = await afterLoss(s);
-    const node = Object.assign(old.node('n1'), { replaces: [idOf(old)], mayExitWith: () => true });
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await replaceLostCluster(s);
+    const node = Object.assign(old.node('n1'), { replacedClusters: [idOfCluster(old)], mayExitWith: () => true });
     node.start();
-    await s.run(1000);
-    t.regex(node.refusal ?? '', /names the cluster that this data directory belongs to/);
+    await s.runFor(1000);
+    t.regex(node.exitReason ?? '', /names the cluster that this data directory belongs to/);
   }),
 );
 
 test(
   'lost messages do not move a client to another majority',
-  clusterScenario(small, async (t, s) => {
-    const old = await afterLoss(s);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await replaceLostCluster(s);
     await returnRunning(s, old.nodes);
-    await s.run(4000);
-    s.cluster.network.watch = ({ from, to }) => from !== 'c1' || to.startsWith('old-');
+    await s.runFor(4000);
+    s.cluster.network.intercept = ({ from, to }) => from !== 'c1' || to.startsWith('old-');
     await t.throwsAsync(s.wait(s.client.raw.map(4000)));
-    crash(old.nodes);
+    crashAll(old.nodes);
   }),
 );
 
 test(
   'an admin command for a cluster of release 0.3 is not executed by its successor',
-  clusterScenario(small, async (t, s) => {
-    asOldRelease(s);
-    const old = await oldCluster(s, 15);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    emulateOldRelease(s);
+    const old = await startOldCluster(s, 15);
     const client = s.newClient(3);
     await s.wait(client.connect());
-    for (const node of s.cluster.nodes) node.replaces = [idOf(old)];
-    await s.begin();
+    for (const node of s.cluster.nodes) node.replacedClusters = [idOfCluster(old)];
+    await s.start();
     await s.wait(client.raw.manage({ op: 'createBucket', name: 'theirs' }));
-    await s.run(500);
+    await s.runFor(500);
     t.deepEqual([old.map.buckets.length, s.map.buckets.length], [2, 1]);
-    crash(old.nodes);
+    crashAll(old.nodes);
   }),
 );
 
 test(
   'an emptied node does not enter another majority during an election',
-  clusterScenario(small, async (t, s) => {
-    const old = await afterLoss(s);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await replaceLostCluster(s);
     await returnRunning(s, old.nodes);
     const { manager } = s.cluster;
     const { network } = s.cluster;
-    network.watch = ({ to, message }) => to.startsWith('old-') || !message.subject.includes('.raft.');
+    network.intercept = ({ to, message }) => to.startsWith('old-') || !message.subject.includes('.raft.');
     manager.crash(true);
     manager.wipe();
     manager.start();
-    await s.run(1000);
+    await s.runFor(1000);
     t.is(manager.lastMap, undefined);
-    crash(old.nodes);
+    crashAll(old.nodes);
   }),
 );
 
 test(
   'a withdrawn cluster stays out if it was declared replaced, whatever the clocks say',
-  clusterScenario(small, async (t, s) => {
-    const old = await oldCluster(s);
-    crash(old.nodes);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await startOldCluster(s);
+    crashAll(old.nodes);
     for (const node of s.cluster.nodes) {
-      node.replaces = [idOf(old)];
+      node.replacedClusters = [idOfCluster(old)];
       node.clockFault.wallOffsetMs = -60_000;
     }
-    await s.begin();
-    start(old.nodes);
-    await s.run(5000);
-    t.deepEqual(serving(old), []);
-    crash(s.cluster.nodes);
-    await s.run(310_000);
-    t.deepEqual(serving(old), []);
-    crash(old.nodes);
+    await s.start();
+    startAll(old.nodes);
+    await s.runFor(5000);
+    t.deepEqual(servingNodeIds(old), []);
+    crashAll(s.cluster.nodes);
+    await s.runFor(310_000);
+    t.deepEqual(servingNodeIds(old), []);
+    crashAll(old.nodes);
   }),
 );
 
 test(
   'a withdrawn cluster stays out during a long partition, and serves after a restart without the other one',
-  clusterScenario(small, async (t, s) => {
-    const old = await afterLoss(s);
-    start(old.nodes);
-    await s.run(8000);
+  clusterScenario(smallClusterOptions, async (t, s) => {
+    const old = await replaceLostCluster(s);
+    startAll(old.nodes);
+    await s.runFor(8000);
     s.isolate(
       old.nodes.map(({ name }) => name),
       0,
     );
-    await s.run(320_000);
-    s.mend();
-    await s.run(10_000);
-    t.deepEqual(serving(old), []);
-    crash([...s.cluster.nodes, ...old.nodes]);
-    start(old.nodes);
-    await s.until(() => serving(old).length === 3, 10_000, 'the old cluster serves');
-    crash(old.nodes);
+    await s.runFor(320_000);
+    s.healPartitions();
+    await s.runFor(10_000);
+    t.deepEqual(servingNodeIds(old), []);
+    crashAll([...s.cluster.nodes, ...old.nodes]);
+    startAll(old.nodes);
+    await s.until(() => servingNodeIds(old).length === 3, 10_000, 'the old cluster serves');
+    crashAll(old.nodes);
   }),
 );

@@ -4,11 +4,11 @@ import { loadCompression } from '../../../src/storage/value-files/index.js';
 import { seedTimeoutMs, valueSample } from '../../simulation/samples.js';
 import { assertNotStale } from '../../simulation/stale-mutant.js';
 import { valueMutants } from '../../simulation/value-mutants.js';
-import { noValueCounts, runValueSeed } from '../../simulation/value-simulation.js';
+import { runValueSeed, zeroValueCounts } from '../../simulation/value-simulation.js';
 import { maxSeeds } from './seed-limit.js';
 
 const compression = await loadCompression();
-const counted = Object.keys(noValueCounts) as (keyof typeof noValueCounts)[];
+const counted = Object.keys(zeroValueCounts) as (keyof typeof zeroValueCounts)[];
 
 test.serial(
   'one engine with value files agrees with a map under every kind of fault',

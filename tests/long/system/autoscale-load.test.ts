@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import { shellWord } from '../../../src/base/text/index.js';
+import { shellQuote } from '../../../src/base/text/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { readState, serversOf, systemProcesses } from '../../../src/tools/local-cluster/index.js';
 import { kvctlPath, runProgram } from '../../support/cluster.js';
@@ -21,7 +21,7 @@ const endMs = performance.now() + 600_000;
 const env = { NATS_URL: '' };
 
 function startAutoscaler(cwd: string) {
-  const kvctl = `${shellWord(process.execPath)} ${shellWord(kvctlPath)} --timeout 60s`;
+  const kvctl = `${shellQuote(process.execPath)} ${shellQuote(kvctlPath)} --timeout 60s`;
   const args = [
     'autoscale',
     '--min',

@@ -9,8 +9,8 @@ import { systemClock, systemRandom } from '../../../src/base/index.js';
 import {
   type BackupProgress,
   createBackup,
-  findMoment,
-  keysIn,
+  findChainAt,
+  keyCountOf,
   openChain,
   restoreBackup,
   verifyLayer,
@@ -33,7 +33,7 @@ await cluster.output('backup', 'create', directory);
 const exported = (bucket: string): Promise<string> => cluster.output('export', '-b', bucket, '--revisions');
 
 /** Restores `default` under that name, and runs `meanwhile` once the first keys are restored. */
-async function restoreAround(as: string, replaces: boolean, meanwhile: () => Promise<unknown>) {
+async function restoreAround(as: string, shouldReplace: boolean, meanwhile: () => Promise<unknown>) {
   const client = await cluster.client();
   const restoreMany = client.restoreMany.bind(client);
   let between: Promise<unknown> | undefined;
@@ -44,9 +44,9 @@ async function restoreAround(as: string, replaces: boolean, meanwhile: () => Pro
     await between;
     return outcomes;
   };
-  const parts = { client, clock: systemClock, random: systemRandom, signal: new AbortController().signal, onFile() {} };
-  const chain = await findMoment(openStorage(directory, { env: {} }));
-  return restoreBackup(parts, chain, { bucket: 'default', as, prefix: undefined, replaces });
+  const deps = { client, clock: systemClock, random: systemRandom, signal: new AbortController().signal, onFile() {} };
+  const chain = await findChainAt(openStorage(directory, { env: {} }));
+  return restoreBackup(deps, chain, { bucket: 'default', as, prefix: undefined, shouldReplace });
 }
 
 t.test('what is written during a restore is not replaced unless the operator asked for it', async (t) => {
@@ -78,7 +78,7 @@ t.test('an interrupted backup is resumed, and does not count as a backup until t
   const client = await cluster.client();
   const files = new Map<string, Buffer>();
   const storage: Storage = {
-    shown: 'memory',
+    displayPath: 'memory',
     put: async (name, bytes) => void files.set(name, bytes),
     get: async (name) => files.get(name),
     list: async (prefix) => [...files.keys()].filter((name) => name.startsWith(prefix)).sort(),
@@ -104,13 +104,13 @@ t.test('an interrupted backup is resumed, and does not count as a backup until t
   t.match(unfinished, { manifest: undefined });
   let isGoneOnWith = false;
   const manifest = await take(new AbortController(), (progress) => {
-    isGoneOnWith = progress.isGoneOnWith;
+    isGoneOnWith = progress.isResumed;
   });
   t.ok(isGoneOnWith);
   t.equal(manifest.id, unfinished?.id);
   t.same(await verifyLayer((await openChain(storage, manifest)).newest), []);
   t.equal(
-    keysIn(manifest),
+    keyCountOf(manifest),
     JSON.parse(await cluster.output('backup', 'create', directory, '--full', '-o', 'json')).records,
   );
 });

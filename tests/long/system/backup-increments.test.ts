@@ -12,7 +12,7 @@ import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { listBackups } from '../../support/list-backups.js';
-import { openAccounts, whileMoneyMoves } from '../../support/moving-money.js';
+import { openAccounts, withTransfers } from '../../support/moving-money.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
 const cluster = await readyCluster(t, { shards: 5 });
@@ -32,7 +32,7 @@ async function take(...args: string[]): Promise<Manifest> {
 }
 
 const prune = () =>
-  pruneBackups(storage, { newest: 1, daily: 0, weekly: 0, monthly: 0 }, { isReal: true, clock: systemClock });
+  pruneBackups(storage, { newest: 1, daily: 0, weekly: 0, monthly: 0 }, { shouldDelete: true, clock: systemClock });
 
 async function total(on: TestCluster): Promise<number> {
   const lines = (await kvctl(on, 'export', '-b', 'bank')).split('\n').filter((line) => line !== '');
@@ -82,7 +82,7 @@ t.test('a second backup is incremental, and both can be restored', async (t) => 
 });
 
 t.test('a chain of backups taken during transfers preserves the total balance', async (t) => {
-  const moved = await whileMoneyMoves(client, async () => {
+  const moved = await withTransfers(client, async () => {
     for (let times = 0; times < 3; times++) t.ok((await take()).bases?.length, 'it builds on the one before');
   });
   t.ok(moved > 0, `${moved} transfers`);
@@ -105,10 +105,10 @@ t.test('a bucket that was restored meanwhile is copied as a whole, whatever its 
 
 t.test('a shard that has forgotten its removals is copied in full, and its older backups are not used', async (t) => {
   const asked: RingraftClient['askForBackup'] = async (node, request, timeoutMs) => {
-    const answer = await client.askForBackup(node, request, timeoutMs);
-    if (!('copies' in answer)) return answer;
+    const response = await client.askForBackup(node, request, timeoutMs);
+    if (!('copies' in response)) return response;
     const forget = ({ since: _, ...copy }: CheckpointFacts): CheckpointFacts => copy;
-    return { copies: answer.copies.map((copy) => (copy.shardId % 2 === 0 ? forget(copy) : copy)) };
+    return { copies: response.copies.map((copy) => (copy.shardId % 2 === 0 ? forget(copy) : copy)) };
   };
   const forgetful = Object.create(client, { askForBackup: { value: asked } }) as RingraftClient;
   await client.deleteMany(

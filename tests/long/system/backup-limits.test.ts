@@ -49,9 +49,9 @@ t.test('a rate limit is respected, and one that is too low is refused', async (t
   const slowly = join(cluster.directory, 'slowly');
   const refused = await cluster.kvctl(['backup', 'create', slowly, '--rate', '5']);
   t.match(refused, { code: 2, stderr: /--rate must be at least 64KiB per second, not 5/ });
-  const beganMs = performance.now();
+  const startedMs = performance.now();
   const { id } = JSON.parse(await cluster.output('backup', 'create', slowly, '--rate', '64KiB/s', '-o', 'json'));
-  const seconds = (performance.now() - beganMs) / 1000;
+  const seconds = (performance.now() - startedMs) / 1000;
   const files = readdirSync(join(slowly, id)).filter((name) => name.startsWith('keys-'));
   const bytes = files.reduce((sum, name) => sum + gunzipSync(readFileSync(join(slowly, id, name))).length, 0);
   t.ok(bytes > 300_000 && bytes / seconds <= 65_536, `${bytes} bytes in ${seconds} s`);

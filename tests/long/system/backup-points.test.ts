@@ -9,12 +9,12 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t from '#tap';
 import { type RingraftError, systemClock, systemRandom } from '../../../src/base/index.js';
-import { Archive, type ArchivedPoint, pointsIn } from '../../../src/tools/backup/index.js';
-import { fileOf, type Manifest } from '../../../src/tools/backup/manifest.js';
+import { type ArchivedPoint, ContinuousArchive, pointsIn } from '../../../src/tools/backup/index.js';
+import { filePathOf, type Manifest } from '../../../src/tools/backup/manifest.js';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import { kvctlPath, type TestCluster } from '../../support/cluster.js';
 import { listBackups } from '../../support/list-backups.js';
-import { openAccounts, whileMoneyMoves } from '../../support/moving-money.js';
+import { openAccounts, withTransfers } from '../../support/moving-money.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -36,18 +36,18 @@ let backups = 0;
 
 function startArchive(): { stop(): Promise<void> } {
   const ending = new AbortController();
-  const archive = new Archive({
+  const archive = new ContinuousArchive({
     client,
     cluster: 'test',
     clock: systemClock,
     random: systemRandom,
     signal: ending.signal,
-    everyMs: 300,
+    intervalMs: 300,
     renewMs: 3000,
     store: openStorage(directory, { env: {} }),
     onPoint: (point) => void points.push(point),
     onBackup: () => void backups++,
-    onTrouble: (error) => void troubles.push(error),
+    onRetryableError: (error) => void troubles.push(error),
   });
   const running = archive.run();
   return {
@@ -95,7 +95,7 @@ t.test('every stage is restored by its time', async (t) => {
     }
     await archive.stop();
   };
-  await whileMoneyMoves(client, takeStages, 1);
+  await withTransfers(client, takeStages, 1);
   t.comment(`${points.length} points, ${backups} backups, ${troubles.map(({ message }) => message).join('; ')}`);
   t.ok(backups > 1, 'points have become backups');
   t.match(await kvctl(cluster, 'backup', 'verify', directory), /all as/);
@@ -125,7 +125,7 @@ t.test('recovery points continue during a new full backup, and then build on it'
   await nextPoint();
   // Damage that keeps the file size is found when the archive renews its backup, while points continue.
   const [{ id, files }] = known.map(({ manifest }) => manifest) as [Manifest];
-  for (const { name, bytes } of files) await storage.put(fileOf(id, name), Buffer.alloc(bytes));
+  for (const { name, bytes } of files) await storage.put(filePathOf(id, name), Buffer.alloc(bytes));
   const stages: { readonly atMs: number; readonly held: string }[] = [];
   const newest = async () =>
     (await listBackups(storage)).slice(known.length).findLast(({ manifest }) => manifest?.bases === undefined);

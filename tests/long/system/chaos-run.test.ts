@@ -12,11 +12,11 @@ import {
   workloadNames as allWorkloadNames,
   type ChaosResult,
   ChaosRun,
-  type Contend,
   ContenderThread,
-  closingLine,
-  hangGuards,
-  summaryOf,
+  formatSummary,
+  hangGuardLimits,
+  type StartContender,
+  summaryJsonLine,
 } from '../../harness/chaos/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { testSeed as seed } from '../../support/seed.js';
@@ -39,19 +39,20 @@ t.test('a chaos run with a killed node finds no violation, and checks every work
   const servers = [cluster.nats.url];
   const watched = {
     name: 'other',
-    connect: () => connectForChanges({ config: undefined, servers, cluster: 'test', timeoutMs: hangGuards.clientMs }),
+    connect: () =>
+      connectForChanges({ config: undefined, servers, cluster: 'test', timeoutMs: hangGuardLimits.clientMs }),
   };
-  const address = { servers, cluster: 'test', bucket: 'default', timeoutMs: hangGuards.lockClientMs };
-  const contend: Contend = (_host, work, ports) => ContenderThread.start(address, work, ports);
+  const address = { servers, cluster: 'test', bucket: 'default', timeoutMs: hangGuardLimits.lockClientMs };
+  const startContender: StartContender = (_host, work, ports) => ContenderThread.start(address, work, ports);
   const minOk = () => 200;
-  const options = { clock: systemClock, random, seed, directory, hosts, connect, watched, contend, minOk };
-  const run = new ChaosRun({ ...options, speed: 'report', timeoutMs: hangGuards.attemptMs });
+  const options = { clock: systemClock, random, seed, directory, hosts, connect, watched, startContender, minOk };
+  const run = new ChaosRun({ ...options, speed: 'report', timeoutMs: hangGuardLimits.attemptMs });
   const untilAllAreAnswered = async (): Promise<void> => {
-    const wanted = workloadNames.map((name) => [name, run.answersOf(name) + minAnswersOf(name) / 2] as const);
+    const wanted = workloadNames.map((name) => [name, run.responseCountOf(name) + minAnswersOf(name) / 2] as const);
     for (const [name, count] of wanted) {
       // Each wait is for one more response, because a slow machine may take any time for all of them.
-      for (let seen = run.answersOf(name); seen <= count; seen = run.answersOf(name)) {
-        await until(`${name} is answered`, () => run.answersOf(name) > seen);
+      for (let seen = run.responseCountOf(name); seen <= count; seen = run.responseCountOf(name)) {
+        await until(`${name} is answered`, () => run.responseCountOf(name) > seen);
       }
     }
   };
@@ -60,36 +61,36 @@ t.test('a chaos run with a killed node finds no violation, and checks every work
   let result: ChaosResult;
   try {
     await untilAllAreAnswered();
-    const fault = run.faultBegins({
+    const fault = run.onFaultStart({
       kind: 'kill',
       description: 'SIGKILL of n2',
       sides: { n1: 'majority', n3: 'majority' },
     });
     await cluster.signal('n2', 'SIGKILL');
-    t.equal(await run.untilServed(), undefined, 'the other two nodes serve every shard');
+    t.equal(await run.waitUntilServed(), undefined, 'the other two nodes serve every shard');
     await until('enough is answered during the fault', () => fault.okOperations() >= minOk());
     cluster.startNode('n2');
-    fault.ends();
+    fault.end();
     await untilAllAreAnswered();
     await until('watchers have heard enough', () => {
-      const heard = history();
-      return heard.includes('"isFresh":true') && heard.split(/"what":"(?:put|del|expire)"/).length > 51;
+      const received = history();
+      return received.includes('"isFresh":true') && received.split(/"what":"(?:put|del|expire)"/).length > 51;
     });
   } finally {
     // The workloads would keep the process alive.
     await run.stop();
     result = await run.finish();
   }
-  for (const line of summaryOf(result).split('\n')) t.comment(line);
-  t.comment(closingLine(result));
+  for (const line of formatSummary(result).split('\n')) t.comment(line);
+  t.comment(summaryJsonLine(result));
   t.equal(result.violations, 0);
   t.same(result.vacuous, []);
   t.same(result.unanswered, []);
   t.ok(result.passed);
   t.same(result.faults, { kill: 1 });
   for (const { workload, ok, keysJudged, undecided } of result.workloads) {
-    const least = minAnswersOf(workload);
-    t.ok(ok > least && keysJudged > 0 && undecided === 0, `${workload}: ${ok} answered, ${keysJudged} keys judged`);
+    const min = minAnswersOf(workload);
+    t.ok(ok > min && keysJudged > 0 && undecided === 0, `${workload}: ${ok} answered, ${keysJudged} keys judged`);
   }
   t.equal(result.workloads.length, workloadNames.length);
   t.ok((result.watches?.events ?? 0) > 50 && (result.watches?.fresh ?? 0) > 0, 'watchers heard, and were told all');

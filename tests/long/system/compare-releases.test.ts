@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import type { Comparison } from '../../harness/benchmarks/index.js';
+import type { BenchmarkComparison } from '../../harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 import { releasedBuild, releases } from '../../upgrade/releases.js';
 
@@ -30,7 +30,7 @@ for (const release of releases) {
     const asked = release.version === '0.1' ? common : [...common, ...newer];
     const { code, stdout, stderr } = await compare((await releasedBuild(release)).kvd, asked);
     t.equal(code, 0, stderr);
-    const { meta, workloads }: Comparison = JSON.parse(stdout.toString());
+    const { meta, workloads }: BenchmarkComparison = JSON.parse(stdout.toString());
     t.equal(meta.systems.find(({ name }) => name === 'before')?.version.replace('-dev', ''), `${release.version}.0`);
     t.same(workloads.map(({ workload }) => workload).sort(), [...asked].sort());
     for (const { workload, results, notes } of workloads) {

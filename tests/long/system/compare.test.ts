@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
-import type { Comparison } from '../../harness/benchmarks/index.js';
+import type { BenchmarkComparison } from '../../harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 
 const programPath = join(import.meta.dirname, '..', '..', 'harness', 'benchmarks', 'main.js');
@@ -41,7 +41,7 @@ t.test('every installed system responds, and nothing is left behind', async (t) 
   const { code, stdout, stderr } = await runProgram(programPath, args);
   for (const line of stderr.trim().split('\n')) t.comment(line);
   t.equal(code, 0);
-  const { meta, workloads } = JSON.parse(stdout.toString()) as Comparison;
+  const { meta, workloads } = JSON.parse(stdout.toString()) as BenchmarkComparison;
   t.same(
     workloads.map(({ workload }) => workload),
     ['put@1', 'get@16'],
@@ -70,7 +70,7 @@ for (const client of [[], ['--nats-js']]) {
     const { code, stdout, stderr } = await runProgram(programPath, [...chosen, ...client, '-o', 'json', ...options]);
     for (const line of stderr.trim().split('\n')) t.comment(line);
     t.equal(code, 0);
-    const { meta, workloads } = JSON.parse(stdout.toString()) as Comparison;
+    const { meta, workloads } = JSON.parse(stdout.toString()) as BenchmarkComparison;
     const [, ordered, jetStream] = meta.systems;
     t.equal(ordered?.client, jetStream?.client);
     t.equal(ordered?.client.includes('unchanged'), client.length > 0);

@@ -37,7 +37,7 @@ async function test(): Promise<void> {
     'large',
     Array.from({ length: 250 }, (_, at) => [`row/${1000 + at}`, 'x'] as const),
   );
-  const ui = await startKvctlServer([...cluster.target, '-t', '10s', 'ui']);
+  const ui = await startKvctlServer([...cluster.targetArgs, '-t', '10s', 'ui']);
   t.teardown(ui.stop);
   const browser = await launchBrowser();
   t.teardown(() => browser.close());

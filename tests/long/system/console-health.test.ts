@@ -14,7 +14,7 @@ const hangTimeoutMs = 60_000;
 async function test(t: Test): Promise<void> {
   const cluster = await readyCluster(t, { shards: 2 });
   await cluster.output('bucket', 'create', 'jobs', '--ordered');
-  const ui = await startKvctlServer([...cluster.target, 'ui']);
+  const ui = await startKvctlServer([...cluster.targetArgs, 'ui']);
   t.teardown(ui.stop);
   const browser = await launchBrowser();
   t.teardown(() => browser.close());

@@ -11,5 +11,5 @@ t.teardown(() => opened.close());
 
 t.test('every API returns what the model returns', async (t) => {
   const steps = await runDoors(opened, { percent: 100, kvctlPercent: 100 });
-  for (const [door, count] of steps) t.ok(count > 0, `${door}: ${count} steps`);
+  for (const [api, count] of steps) t.ok(count > 0, `${api}: ${count} steps`);
 });

@@ -12,8 +12,8 @@ import t from '#tap';
 import { isRingraftError } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
-import { allNew, TestCluster } from '../../support/cluster.js';
-import { withoutSmallDisk as skip } from '../../support/small-disk.js';
+import { isAtNewestLevel, TestCluster } from '../../support/cluster.js';
+import { smallDiskSkipReason as skip } from '../../support/small-disk.js';
 import { until } from '../../support/until.js';
 
 const mebibyte = 1024 * 1024;
@@ -33,13 +33,13 @@ async function start(t: Teardown, engine: string, disk = {}): Promise<Started> {
   if (small === undefined) throw new Error('it could be mounted a moment ago');
   t.teardown(async () => {
     if (!t.passing()) t.comment(cluster.logOf('n1'));
-    small.makeSpace();
+    small.removeFiller();
     await cluster.signal('n1', 'SIGKILL').catch(() => {});
     small.unmount();
     await cluster.stop();
   });
   cluster.startNode('n1');
-  await cluster.untilLed(allNew);
+  await cluster.untilLed(isAtNewestLevel);
   return { cluster, client: await cluster.client(), disk: small };
 }
 
@@ -79,7 +79,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
         return stdout.toString().includes('problem: the disk of n1 is full');
       });
 
-      disk.makeSpace();
+      disk.removeFiller();
       await until('accepting writes again', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
       t.equal(await textOf(client, 'kept'), 'value');
       t.equal(cluster.pidOf('n1'), pid, 'it is the same process');
@@ -108,7 +108,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     const engineIsFull = (): boolean => cluster.logOf('n1').includes('the storage engine found the disk full');
     // Sometimes the log alone takes all remaining space.
     for (let tries = 0; !engineIsFull() && tries < 5; tries++) {
-      disk.makeSpace();
+      disk.removeFiller();
       disk.fill(15 * mebibyte);
       for (let before = -1; values.size > before; ) {
         before = values.size;
@@ -118,7 +118,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     }
     t.ok(engineIsFull(), 'the engine has met the end');
     t.ok((await client.get(bucket, 'key-0'))?.value.equals(values.get('key-0') as Buffer), 'it is read meanwhile');
-    disk.makeSpace();
+    disk.removeFiller();
     await until('the node has begun anew', async () => cluster.logOf('n1').split('"serving"').length === 3);
     await until('accepting writes', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
     const wrong: string[] = [];
@@ -149,7 +149,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     }
     cluster.startNode('n1');
     await until('it says so', saysSo);
-    disk.makeSpace();
+    disk.removeFiller();
     await cluster.untilLed();
     t.equal(await textOf(client, 'kept'), 'value');
     t.notMatch(cluster.logOf('n1'), /CORRUPT|damaged/);

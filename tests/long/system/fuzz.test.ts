@@ -31,8 +31,8 @@ class Generator {
     return choices[this.below(choices.length)] as T;
   }
 
-  bytes(most: number): Buffer {
-    const bytes = Buffer.alloc(this.below(most + 1));
+  bytes(max: number): Buffer {
+    const bytes = Buffer.alloc(this.below(max + 1));
     for (let at = 0; at < bytes.length; at++) bytes[at] = this.random.nextU32() & 0xff;
     return bytes;
   }
@@ -190,14 +190,14 @@ t.test(`no published message stops a node, seed ${seed}`, async (t) => {
   await t.test('each request to a public subject gets one typed response', async (t) => {
     const inbox = bus.newInbox();
     const sent: string[] = [];
-    const answers = new Map<number, string | undefined>();
+    const responses = new Map<number, string | undefined>();
     const twice: number[] = [];
     let errors = 0;
     bus.subscribe('client', `${inbox}.*`, ({ subject, payload, headers, noResponders }) => {
       const at = Number(subject.slice(inbox.length + 1));
-      if (answers.has(at)) twice.push(at);
+      if (responses.has(at)) twice.push(at);
       const wrong = noResponders ? 'nobody listens' : complaint({ payload, headers: headers ?? {} });
-      answers.set(at, wrong);
+      responses.set(at, wrong);
       if (headers?.['Nats-Service-Error-Code'] !== undefined) errors++;
     });
     await bus.flush('client');
@@ -207,18 +207,18 @@ t.test(`no published message stops a node, seed ${seed}`, async (t) => {
       raw.publish(subject, body, { replyTo: `${inbox}.${at}`, ...(headers === undefined ? {} : { headers }) });
       await raw.drained();
       if (at % 100 === 99) {
-        const isAnswered = await until('all are answered', () => answers.size > at).catch(() => false);
+        const isAnswered = await until('all are answered', () => responses.size > at).catch(() => false);
         stillRun(`before message ${at}`);
         if (!isAnswered) break;
       }
     }
-    const unanswered = sent.filter((_, at) => !answers.has(at));
-    const wrong = [...answers].filter(([, what]) => what !== undefined).map(([at, what]) => `${what}: ${sent[at]}`);
+    const unanswered = sent.filter((_, at) => !responses.has(at));
+    const wrong = [...responses].filter(([, what]) => what !== undefined).map(([at, what]) => `${what}: ${sent[at]}`);
     t.same(unanswered.slice(0, 3), [], 'none is unanswered');
     t.same(wrong.slice(0, 3), [], 'every error is typed');
     t.same(twice, [], 'none is answered twice');
-    t.ok(errors > publicMessages / 2, `${errors} errors in ${answers.size} answers`);
-    t.comment(`${errors} errors in ${answers.size} answers`);
+    t.ok(errors > publicMessages / 2, `${errors} errors in ${responses.size} answers`);
+    t.comment(`${errors} errors in ${responses.size} answers`);
   });
 
   await t.test('garbage on internal subjects is dropped or refused', async (t) => {

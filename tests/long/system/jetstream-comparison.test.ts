@@ -13,8 +13,8 @@ import { findNatsBinary } from '../../support/nats-server.js';
 import { testSeed } from '../../support/seed.js';
 
 for (const [name, server] of Object.entries({ usual: { path: findNatsBinary() }, recent: recentNatsServer() })) {
-  t.test(`the ${name} nats-server`, { skip: 'lacking' in server && server.lacking }, async (t) => {
-    if ('lacking' in server) return;
+  t.test(`the ${name} nats-server`, { skip: 'unavailableReason' in server && server.unavailableReason }, async (t) => {
+    if ('unavailableReason' in server) return;
     const { NATS_SERVER: before } = process.env;
     process.env.NATS_SERVER = server.path;
     const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]).finally(() => {

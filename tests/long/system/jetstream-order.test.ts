@@ -151,7 +151,7 @@ check('the node that is neither receiver nor standby begins to lead', 'planned',
 
 check('the receiver is drained', 'planned', async (receiver) => {
   const at = cluster.nodeIds.indexOf(receiver);
-  cluster.joins('spare', `z${at + 1}`);
+  cluster.markAsJoining('spare', `z${at + 1}`);
   start('spare', urls[at]);
   await cluster.untilLogged('spare', '"serving"');
   await cluster.output('node', 'drain', receiver, '--wait');

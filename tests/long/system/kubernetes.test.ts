@@ -97,7 +97,7 @@ t.test('the manifests on a control plane', { skip }, async (t) => {
   await t.test('a rollout takes no second pod while a machine is down', async (t) => {
     const [lost, ...others] = (await kubelet.pods()) as [Pod, Pod, Pod];
     const remaining = async () => uidsOf((await kubelet.pods()).filter(isReady));
-    kubelet.silent.add(lost.spec.nodeName);
+    kubelet.silentMachines.add(lost.spec.nodeName);
     await stopProcess(kubelet.processes.get(lost.metadata.uid), 'SIGKILL');
     await kubectl('set', 'image', 'statefulset/kvd', 'kvd=ringraft:next');
     await until('the script hears of the failure from the cluster', async () =>
@@ -105,7 +105,7 @@ t.test('the manifests on a control plane', { skip }, async (t) => {
     );
     t.same(await remaining(), uidsOf([lost, ...others]), 'although Kubernetes has not noticed it');
 
-    await kubelet.report(lost, false);
+    await kubelet.reportReadiness(lost, false);
     await until('the script has evicted the lost pod', async () =>
       (await rollOut(0)).output.includes('stopped: not ready: kvd-0'),
     );
@@ -113,7 +113,7 @@ t.test('the manifests on a control plane', { skip }, async (t) => {
     await t.rejects(plane.api('POST', `${podsPath}/kvd-2/eviction`, eviction), /disruption budget/, 'nor does a drain');
     t.same(await remaining(), uidsOf(others));
 
-    kubelet.silent.clear();
+    kubelet.silentMachines.clear();
     t.match(await rollOut(300), { code: 0, output: /replacing kvd-2.*replacing kvd-1.*up to date/s });
     for (const { spec } of await untilReady(3)) t.equal(spec.containers[0].image, 'ringraft:next');
     t.equal(minReady, 2);

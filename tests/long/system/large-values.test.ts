@@ -9,7 +9,7 @@ import { until } from '../../support/until.js';
 import { mebibyte, settings, valueFileFixture } from '../../support/value-file-fixture.js';
 
 const cluster = await readyCluster(t, { shards: 4, settings });
-const { client, writeAll, wrongKeys, bytesOf, isWhole } = await valueFileFixture(cluster, 400);
+const { client, writeAll, wrongKeys, bytesOf, isIntact } = await valueFileFixture(cluster, 400);
 
 await t.test('repeatedly overwritten values take bounded space, and survive a kill of all nodes', async (t) => {
   for (let left = 6; left > 0; left--) await writeAll();
@@ -24,7 +24,7 @@ await t.test('repeatedly overwritten values take bounded space, and survive a ki
 
 await t.test('a joining node stores the values in its own value files', async (t) => {
   cluster.joinNode('n4', ['--zone', 'z4']);
-  await until('n4 has its values', async () => bytesOf('n4') > 5 * mebibyte && (await isWhole('n4')));
+  await until('n4 has its values', async () => bytesOf('n4') > 5 * mebibyte && (await isIntact('n4')));
   t.same(await wrongKeys(), []);
 });
 

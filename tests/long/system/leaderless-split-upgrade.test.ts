@@ -8,19 +8,19 @@ import { ringHash } from '../../../src/protocol/ring/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { operationTimeoutMs } from '../../upgrade/doors.js';
 import { untilLevel } from '../../upgrade/feature-level.js';
-import { connectPrograms, createBucket, listOf, type Programs } from '../../upgrade/features/feature.js';
+import { type BuildPrograms, connectPrograms, createBucket, listOf } from '../../upgrade/features/feature.js';
 import { presentBuild, releasedBuild, releases } from '../../upgrade/releases.js';
-import { until, untilWell } from '../../upgrade/replacement.js';
+import { until, untilHealthy } from '../../upgrade/replacement.js';
 
 const keys = Array.from({ length: 60 }, (_, at) => `key-${10 + at}`);
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= 2 ** 31;
 
-async function scanned({ client }: Programs, options = {}): Promise<readonly string[]> {
+async function scanned({ client }: BuildPrograms, options = {}): Promise<readonly string[]> {
   return (await listOf(client.scan('carts', options))).map(({ key, value }) => `${key} ${String(value).trimEnd()}`);
 }
 
 /** The changes since the token, or a listing without one. Reads until the watch has caught up and has `count` events. */
-async function watched({ store }: Programs, count: number, since?: string) {
+async function watched({ store }: BuildPrograms, count: number, since?: string) {
   const watch = store.bucket('carts').watch({ since, signal: AbortSignal.timeout(operationTimeoutMs) });
   const changes = new Set<string>();
   let isCaughtUp = false;
@@ -54,7 +54,7 @@ t.test('a half that release 0.2 moved gets its leaderless keys, and that release
   await Promise.all(cluster.nodeIds.map((id) => cluster.signal(id, 'SIGKILL')));
   cluster.kvd = presentCode.kvd;
   for (const id of cluster.nodeIds) cluster.startNode(id);
-  await untilWell(cluster, presentCode);
+  await untilHealthy(cluster, presentCode);
   const present = await connectPrograms(t, cluster, presentCode);
   await untilLevel(cluster, present.client, presentCode.level);
   for (const programs of [present, released])

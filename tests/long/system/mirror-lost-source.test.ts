@@ -1,7 +1,7 @@
 /** Goal: a mirror whose source is gone reports that, and is promoted only by force. Method: two real clusters, one of which is stopped. */
 import { join } from 'node:path';
 import t from '#tap';
-import { follows, untilMirror } from '../../support/mirror-status.js';
+import { isFollowing, untilMirror } from '../../support/mirror-status.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
 t.test('a mirror whose source is gone reports what it has', async (t) => {
@@ -11,7 +11,7 @@ t.test('a mirror whose source is gone reports what it has', async (t) => {
   const from = paris.nats.url;
   t.match(await oslo.kvctl(['mirror', 'create', 'copy', '--from', 'nats://me:secret@paris:4222']), { code: 2 });
   await oslo.output('mirror', 'create', 'copy', '--from', from, '--source', 'default');
-  await untilMirror(oslo, 'copy', follows);
+  await untilMirror(oslo, 'copy', isFollowing);
   const backups = join(oslo.directory, 'backups');
   await oslo.output('backup', 'create', backups);
   await paris.stop();

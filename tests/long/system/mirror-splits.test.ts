@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
-import { follows, untilMirror } from '../../support/mirror-status.js';
+import { isFollowing, untilMirror } from '../../support/mirror-status.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -59,7 +59,7 @@ t.test('mirrors follow a busy source across splits and a crash, and are promoted
   await writing;
 
   for (const bucket of buckets) {
-    await untilMirror(oslo, bucket, follows);
+    await untilMirror(oslo, bucket, isFollowing);
     t.match(await oslo.output('mirror', 'promote', bucket), /it has all that its source had\n/);
     t.strictSame(await contentOf(target, bucket), await contentOf(source, bucket), bucket);
   }

@@ -17,7 +17,13 @@ import {
   tearDownNetns,
   throttle,
 } from '../../../src/tools/faults/index.js';
-import { BrokerCluster, nodes, planned, timed, unheard } from '../../support/broker-cluster.js';
+import {
+  BrokerCluster,
+  durationMsOf,
+  nodes,
+  partitionedLinks,
+  unreachableLinks,
+} from '../../support/broker-cluster.js';
 import { until } from '../../support/until.js';
 
 /** Creates the namespaces, or returns the reason why this machine cannot. */
@@ -33,7 +39,7 @@ async function make(): Promise<NetnsPlan | string> {
 }
 
 async function run(plan: NetnsPlan): Promise<void> {
-  const cluster = await BrokerCluster.inNamespaces(plan);
+  const cluster = await BrokerCluster.startInNamespaces(plan);
   const { control } = cluster;
   t.teardown(async () => {
     await cluster.stop();
@@ -41,32 +47,32 @@ async function run(plan: NetnsPlan): Promise<void> {
   });
 
   await t.test('brokers in namespaces are reachable from this machine and from each other', async (t) => {
-    t.comment(`whole after ${await cluster.untilWhole()} ms`);
+    t.comment(`whole after ${await cluster.untilFullyConnected()} ms`);
     t.equal((await cluster.probe()).length, 6);
   });
 
   await t.test('a one-way partition drops exactly that direction until it heals', async (t) => {
     await control.inject({ id: 'one', ...oneWay('n1', 'n2') });
-    t.same(unheard(await cluster.probe()), ['nats-n1>nats-n2']);
+    t.same(unreachableLinks(await cluster.probe()), ['nats-n1>nats-n2']);
     t.equal(await control.heal(), 1);
-    t.comment(`whole again after ${await cluster.untilWhole()} ms`);
+    t.comment(`whole again after ${await cluster.untilFullyConnected()} ms`);
   });
 
   await t.test('a partition longer than the ping timeout disconnects exactly the pairs across it', async (t) => {
     const plan = split([['n1'], ['n2', 'n3']]);
     await control.inject({ id: 'split', ...plan });
-    t.same(unheard(await cluster.probe()), planned(plan));
+    t.same(unreachableLinks(await cluster.probe()), partitionedLinks(plan));
     const givenUp = () => until('the cut routes are closed', async () => (await cluster.dialledPorts()).length === 1);
-    t.comment(`the brokers gave the cut routes up after ${await timed(givenUp)} ms`);
-    t.same(unheard(await cluster.probe()), planned(plan));
+    t.comment(`the brokers gave the cut routes up after ${await durationMsOf(givenUp)} ms`);
+    t.same(unreachableLinks(await cluster.probe()), partitionedLinks(plan));
     await control.heal();
-    t.comment(`whole again ${await cluster.untilWhole()} ms after healing`);
+    t.comment(`whole again ${await cluster.untilFullyConnected()} ms after healing`);
   });
 
   await t.test('a reset closes each connection of the links once, and the brokers reconnect', async (t) => {
     const link = { from: 'nats-n1', to: 'nats-n2' };
     t.equal(await control.reset([link, { from: link.to, to: link.from }]), 1);
-    t.comment(`whole again after ${await cluster.untilWhole()} ms`);
+    t.comment(`whole again after ${await cluster.untilFullyConnected()} ms`);
   });
 
   await t.test('all brokers still reach each other under packet loss and low bandwidth', async (t) => {
@@ -76,7 +82,7 @@ async function run(plan: NetnsPlan): Promise<void> {
     if (rules.code === 0) t.match(rules.stdout, /-m statistic --mode random --probability 0\.2/);
     const classes = await runCommand(['tc', '-n', plan.router, 'class', 'show', 'dev', 'host2']);
     t.match(classes.stdout, /class htb 1:10 root prio 0 rate 160Kbit/);
-    await cluster.untilWhole();
+    await cluster.untilFullyConnected();
     t.equal(await control.heal(), 2);
     t.equal((await runCommand(['tc', '-n', plan.router, 'class', 'show', 'dev', 'host2'])).stdout, '');
   });
@@ -88,7 +94,7 @@ async function run(plan: NetnsPlan): Promise<void> {
     const injected = control.inject({ id: 'late', ...flaky('n1', 'n2', { delayMs: 20, jitterMs: 5 }) });
     if (hasNetem) {
       await injected;
-      await cluster.untilWhole();
+      await cluster.untilFullyConnected();
       t.equal(await control.heal(), 1);
     } else {
       await t.rejects(injected, { code: 'BAD_REQUEST', message: /lacks netem/ });
@@ -100,7 +106,7 @@ async function run(plan: NetnsPlan): Promise<void> {
     await control.inject({ id: 'slow', ...slowConsumer('n2') });
     const lo = await runCommand(['ip', 'netns', 'exec', `rr-${plan.id}-n2`, 'iptables-legacy-save']);
     if (lo.code === 0) t.match(lo.stdout, /-A INPUT -i lo -p tcp -m tcp --sport 4222 -j DROP/);
-    t.same(unheard(await cluster.probe()), [], 'brokers, and this machine, are not concerned');
+    t.same(unreachableLinks(await cluster.probe()), [], 'brokers, and this machine, are not concerned');
     const effects = [{ from: 'n2', to: 'nats-n2', effect: { bytesPerSecond: 1000 } }];
     await t.rejects(control.inject({ id: 'narrow', description: 'x', effects }), { code: 'BAD_REQUEST' });
     t.equal(await control.heal(), 1);

@@ -13,10 +13,10 @@ import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
 import { type KvctlOptions, kvctl as runKvctl } from '../../support/kvctl.js';
 import { startKvctlServer } from '../../support/kvctl-server.js';
-import { Link } from '../../support/link.js';
+import { SiteLink } from '../../support/link.js';
 import { findProgram, Prometheus } from '../../support/prometheus.js';
 import { readyCluster } from '../../support/ready-cluster.js';
-import { changeSilently } from '../../support/silent-change.js';
+import { corruptSilently } from '../../support/silent-change.js';
 import { until } from '../../support/until.js';
 
 const diskBytes = 1024 * 1024 * 1024;
@@ -71,8 +71,8 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   ]);
   t.teardown(exporter.stop);
   const url = new URL(exporter.url);
-  const figures = await (await fetch(url)).text();
-  const checked = await runTool(['check', 'metrics'], figures);
+  const stats = await (await fetch(url)).text();
+  const checked = await runTool(['check', 'metrics'], stats);
   t.equal(checked, '', 'promtool finds nothing wrong with the figures');
 
   const ruleFile = join(directory, 'alerts.yml');
@@ -109,7 +109,7 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
     // Without their waiting times, alerts also fire for a moment while a cluster starts on a busy machine.
     let firedMs = performance.now();
     await until('no alert has fired for 5 s, so none flaps', async () => {
-      const firing = [...(await prometheus.firing())];
+      const firing = [...(await prometheus.firingAlerts())];
       if (firing.length === 0) return performance.now() - firedMs > 5000;
       firedMs = performance.now();
       throw new Error(`${firing.join(', ')} fire`);
@@ -121,7 +121,7 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   const fired = new Set<string>();
   const untilFired = async (...names: readonly string[]): Promise<void> => {
     await until(`${names.join(', ')} fired`, async () => {
-      for (const name of await prometheus.firing()) fired.add(name);
+      for (const name of await prometheus.firingAlerts()) fired.add(name);
       return names.every((name) => fired.has(name));
     });
     t.pass(names.join(', '));
@@ -131,7 +131,7 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   else {
     disk.fill(leftBytes);
     await untilFired('RingraftDiskFull', 'RingraftDiskNearlyFull');
-    disk.makeSpace();
+    disk.removeFiller();
   }
   await works('fault', 'disk-slow', 'n1', '--delay', '1s', '--detach');
   const writes = new AbortController();
@@ -144,23 +144,23 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   // All replicas differ, so no majority can repair them, and the divergence stays until Prometheus has seen it.
   for (const node of ['n1', 'n2']) {
     await works('node', 'stop', node);
-    await changeSilently(join(directory, '.ringraft', 'data', node, 'state'), [`{odd}${node}`, 'a']);
+    await corruptSilently(join(directory, '.ringraft', 'data', node, 'state'), [`{odd}${node}`, 'a']);
   }
   await Promise.all(['n1', 'n2'].map((node) => works('node', 'start', node)));
   await until('a check has found the difference', async () => {
     await inProcess(['shard', 'check', '-t', '5s']);
-    return (await prometheus.firing()).has('RingraftReplicasDiffer');
+    return (await prometheus.firingAlerts()).has('RingraftReplicasDiffer');
   });
   await untilFired('RingraftReplicasDiffer');
   const [first, second] = await Promise.all([1, 2].map(() => readyCluster(t, { nodes: 1, shards: 1 })));
-  const link = await Link.open();
+  const link = await SiteLink.open();
   t.teardown(() => link.close());
-  link.leadTo(first?.nats.url ?? '');
+  link.forwardTo(first?.nats.url ?? '');
   await works('mirror', 'create', 'copy', '--source', 'default', '--from', link.url);
   await until('the mirror follows', async () => /follows/.test(await works('mirror', 'status')));
-  link.cut();
+  link.partition();
   await untilFired('RingraftMirrorFailing');
-  link.leadTo(second?.nats.url ?? '');
+  link.forwardTo(second?.nats.url ?? '');
   link.heal();
   await untilFired('RingraftMirrorDiverged');
   await works('fault', 'kill', 'n3', '--detach');

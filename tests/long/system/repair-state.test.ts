@@ -8,29 +8,29 @@ import { join } from 'node:path';
 import t from '#tap';
 import { initHash, ringHash } from '../../../src/protocol/ring/index.js';
 import type { NodeStatus, ReplicaDifference } from '../../../src/protocol/wire/index.js';
-import { leaderlessPart } from '../../../src/storage/state-machine/index.js';
-import { engineIn } from '../../support/engine-calls.js';
+import { leaderlessNamespace } from '../../../src/storage/state-machine/index.js';
+import { withEngine } from '../../support/engine-calls.js';
 import { missingKeys } from '../../support/missing-keys.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import {
   areRebuilt,
   isVoting,
   keepWriting,
-  load,
-  logOf,
+  loadKeys,
+  logDirectoryOf,
   replicaIds,
   settings,
   shards,
   untilStatus,
-  type Written,
+  type WrittenValues,
 } from '../../support/repair-fixture.js';
-import { changeSilently } from '../../support/silent-change.js';
-import { bend, removeTable, tablesIn } from '../../support/table-damage.js';
+import { corruptSilently } from '../../support/silent-change.js';
+import { corruptFile, removeTable, tablesIn } from '../../support/table-damage.js';
 import { until } from '../../support/until.js';
 
 /** The first table file of a stopped node. Its writes are in a table file once the engine has been reopened. */
 async function firstTable(state: string): Promise<string> {
-  await engineIn('rocksdb', state, async () => {});
+  await withEngine('rocksdb', state, async () => {});
   return tablesIn(state)[0] as string;
 }
 
@@ -41,14 +41,14 @@ t.test(
   async (t) => {
     const cluster = await readyCluster(t, { shards, settings });
     const client = await cluster.client();
-    const written: Written = new Map();
-    await load(client, written, 'before/', 2000);
+    const written: WrittenValues = new Map();
+    await loadKeys(client, written, 'before/', 2000);
     const old = replicaIds(await client.nodeStatus('n3'));
     // With one healthy replica per shard nothing can be repaired, so the damage stays visible. Stop the node
     // gracefully: otherwise the entries of the last seconds are only in memory and in the log.
     await cluster.signal('n3', 'SIGTERM');
     await cluster.signal('n2', 'SIGKILL');
-    rmSync(logOf(cluster, 'n3'), { recursive: true });
+    rmSync(logDirectoryOf(cluster, 'n3'), { recursive: true });
     cluster.startNode('n3');
     const damaged = await untilStatus(cluster, client, 'n3', ({ shards: all }) => all.length === shards + 1);
     for (const shard of damaged.shards) {
@@ -85,7 +85,7 @@ t.test(
     t.equal((await cluster.kvctl(['shard', 'rebuild', '99', '--node', 'n3'])).code, 1, 'there is no shard 99');
     await untilStatus(cluster, client, 'n2', areRebuilt(new Set()));
     await cluster.signal('n1', 'SIGKILL');
-    await load(client, written, 'without n1/', 300);
+    await loadKeys(client, written, 'without n1/', 300);
     t.same(await missingKeys(client, written), [], 'n2 and the rebuilt n3 are a majority');
     cluster.startNode('n1');
     await untilStatus(cluster, client, 'n1', areRebuilt(new Set()));
@@ -103,8 +103,8 @@ t.test(
 t.test('a node with damaged state keeps its readable shards, and the others are rebuilt', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });
   const client = await cluster.client();
-  const written: Written = new Map();
-  await load(client, written, 'before/', 1000);
+  const written: WrittenValues = new Map();
+  await loadKeys(client, written, 'before/', 1000);
   const state = join(cluster.dataDirectoryOf('n3'), 'state');
   const restart = async (harm: (table: string) => void): Promise<string> => {
     t.equal(await cluster.signal('n3', 'SIGTERM'), 0);
@@ -115,7 +115,7 @@ t.test('a node with damaged state keeps its readable shards, and the others are 
   };
 
   const partly = await restart((table) => {
-    bend(table, Math.floor(statSync(table).size / 10), 5000);
+    corruptFile(table, Math.floor(statSync(table).size / 10), 5000);
     writeFileSync(`${state}.reason`, 'a value does not match its checksum');
   });
   const [, replaced = ''] = /"replaced":\[([\d,]+)\]/.exec(partly) ?? [];
@@ -123,7 +123,7 @@ t.test('a node with damaged state keeps its readable shards, and the others are 
   t.ok(replaced !== '' && count <= shards, `only what does not read is replaced: ${replaced}`);
   t.same(await missingKeys(client, written), [], 'nothing acknowledged is lost');
 
-  await load(client, written, 'between/', 500);
+  await loadKeys(client, written, 'between/', 500);
   const wholly = await restart(removeTable);
   t.match(wholly, /"damage":"\d+\.sst is missing"/, 'the log names the file');
   t.ok(existsSync(`${state}.damaged`), 'the old files are kept for people');
@@ -138,13 +138,13 @@ t.test('a node with damaged state keeps its readable shards, and the others are 
 t.test('a node that finds damage while serving lets other replicas respond, and rebuilds its state', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });
   const client = await cluster.client();
-  const written: Written = new Map();
-  await load(client, written, 'before/', 1000);
+  const written: WrittenValues = new Map();
+  await loadKeys(client, written, 'before/', 1000);
   const state = join(cluster.dataDirectoryOf('n3'), 'state');
   t.equal(await cluster.signal('n3', 'SIGTERM'), 0);
   const table = await firstTable(state);
   // Damage the middle, which startup does not read.
-  bend(table, Math.floor(statSync(table).size / 2));
+  corruptFile(table, Math.floor(statSync(table).size / 2));
   cluster.startNode('n3');
   await untilStatus(cluster, client, 'n3', areRebuilt(new Set()));
   t.notOk(existsSync(`${state}.damaged`), 'nobody has noticed it yet');
@@ -165,14 +165,14 @@ t.test('a node that finds damage while serving lets other replicas respond, and 
 t.test('a silently diverged replica is found, and replaced while writes continue', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });
   const client = await cluster.client();
-  const written: Written = new Map();
-  await load(client, written, 'before/', 2000);
+  const written: WrittenValues = new Map();
+  await loadKeys(client, written, 'before/', 2000);
   const check = () => cluster.kvctl(['shard', 'check', '-o', 'json']);
   const well = await check();
   t.equal(well.code, 0, well.stdout.toString());
   const old = replicaIds(await client.nodeStatus('n3'));
   t.equal(await cluster.signal('n3', 'SIGTERM'), 0);
-  await changeSilently(join(cluster.dataDirectoryOf('n3'), 'state'), ['before/7', 'before/8']);
+  await corruptSilently(join(cluster.dataDirectoryOf('n3'), 'state'), ['before/7', 'before/8']);
   cluster.startNode('n3');
   await untilStatus(cluster, client, 'n3', areRebuilt(new Set()));
 
@@ -215,8 +215,8 @@ t.test('a silently diverged leaderless replica is found and repaired', async (t)
   const made = await cluster.kvctl(['bucket', 'create', 'carts', '--mode', 'leaderless', '-W', '3', '-o', 'json']);
   t.equal(made.code, 0, made.stderr);
   const bucket: number = JSON.parse((await info()).stdout.toString()).bucket.id;
-  const written: Written = new Map();
-  await load(client, written, 'cart/', 1000, 'carts');
+  const written: WrittenValues = new Map();
+  await loadKeys(client, written, 'cart/', 1000, 'carts');
   const well = await check();
   t.equal(well.code, 0, well.stdout.toString());
   t.match(JSON.parse((await info()).stdout.toString()).replicas, {
@@ -228,7 +228,7 @@ t.test('a silently diverged leaderless replica is found and repaired', async (t)
 
   t.equal(await cluster.signal('n3', 'SIGTERM'), 0);
   const odd = ['cart/7', 'cart/8'] as const;
-  await changeSilently(join(cluster.dataDirectoryOf('n3'), 'state'), odd, { bucket, partOf: leaderlessPart });
+  await corruptSilently(join(cluster.dataDirectoryOf('n3'), 'state'), odd, { bucket, partOf: leaderlessNamespace });
   cluster.startNode('n3');
   await untilStatus(cluster, client, 'n3', areRebuilt(new Set()));
   const found = await check();

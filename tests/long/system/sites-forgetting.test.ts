@@ -7,8 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { TestCluster } from '../../support/cluster.js';
-import { hastyBuild } from '../../support/hasty-build.js';
-import { Link } from '../../support/link.js';
+import { shortTimeoutBuild } from '../../support/hasty-build.js';
+import { SiteLink } from '../../support/link.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -22,19 +22,19 @@ async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promis
 }
 
 async function deleteWhileAway(t: Test, splits: boolean): Promise<void> {
-  const { kvd, remove } = hastyBuild({
+  const { kvd, remove } = shortTimeoutBuild({
     'node/leaderless/nodes/hybrid-clock.ts': { maxUpdateAgeMs: 4000, maxSkewMs: 1000 },
     'node/leaderless/anti-entropy/sites.ts': { everyMs: 1000 },
     'client/mirror/site-tombstone-collector.ts': { everyMs: 1000 },
     'client/mirror/site-follower.ts': { sitePageTimeoutMs: 3000 },
   });
   t.teardown(remove);
-  const link = await Link.open();
+  const link = await SiteLink.open();
   t.teardown(() => link.close());
   const paris = await readyCluster(t, { shards: 2, nodes, kvd });
   const oslo = await readyCluster(t, { shards: 2, nodes: 1, kvd });
   await Promise.all([paris.untilSettled(), oslo.untilSettled()]);
-  link.leadTo(paris.nats.url);
+  link.forwardTo(paris.nats.url);
   const [here, there] = [await paris.client(), await oslo.client()];
   await oslo.output('mirror', 'create', 's', '--from', link.url, '--merge', 'siblings');
   await paris.output('mirror', 'create', 's', '--from', oslo.nats.url, '--merge', 'siblings');
@@ -42,7 +42,7 @@ async function deleteWhileAway(t: Test, splits: boolean): Promise<void> {
   const left = async () => (await Promise.all(keys.map((key) => there.get('s', key)))).filter(Boolean).length;
   await until('the other site has all keys', async () => (await left()) === keys.length);
 
-  link.cut();
+  link.partition();
   for (const key of keys) await here.delete('s', key);
   // Each site comes back with a token from before the other's split.
   if (splits)

@@ -6,8 +6,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { join, relative } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { packageRoot } from '../../../src/base/index.js';
-import { dismissWorkers, jobsFor, suiteJob, testFilesOf } from '../../runner/jobs.js';
-import { AvaOutput, type Outcome } from '../../runner/outcome.js';
+import { jobsFor, stopIdleWorkers, suiteJob, testFilesOf } from '../../runner/jobs.js';
+import { AvaOutput, type JobOutcome } from '../../runner/outcome.js';
 import { defaultTargets } from '../../runner/tiers.js';
 
 const root = packageRoot();
@@ -23,7 +23,7 @@ function written(t: ExecutionContext, texts: readonly string[]): readonly string
   });
 }
 
-const countsOf = ({ files }: Outcome) => files.map(({ passed, failed, skipped }) => [passed, failed, skipped]);
+const countsOf = ({ files }: JobOutcome) => files.map(({ passed, failed, skipped }) => [passed, failed, skipped]);
 const withAva = (text: string): string => `import test from '#ava';\n${text}`;
 const withTap = (text: string): string => `import t from '#tap';\nt.test('good', async (t) => t.ok(true));\n${text}`;
 const passing = "test('same title', (t) => t.is(1, 1));";
@@ -56,16 +56,16 @@ test('a tap file fails by a test or by its exit code', async (t) => {
     withTap("t.test('bad', async (t) => t.equal('seen', 'wanted'));"),
     withTap('process.exitCode = 3;'),
   ]);
-  const outcomes = await Promise.all(jobsFor(paths).systems.map((job) => job()));
+  const outcomes = await Promise.all(jobsFor(paths).tapJobs.map((job) => job()));
   t.deepEqual(outcomes.map(countsOf), [[[1, 1, 0]], [[1, 1, 0]]]);
   t.regex(outcomes[0]?.report ?? '', /wanted.*seen/s);
   t.regex(outcomes[1]?.report ?? '', /exit code 3/);
 });
 
-async function runInTurn(t: ExecutionContext, texts: readonly string[]): Promise<readonly Outcome[]> {
-  t.teardown(dismissWorkers);
+async function runInTurn(t: ExecutionContext, texts: readonly string[]): Promise<readonly JobOutcome[]> {
+  t.teardown(stopIdleWorkers);
   const outcomes = [];
-  for (const job of jobsFor(written(t, texts.map(withTap))).systems) outcomes.push(await job());
+  for (const job of jobsFor(written(t, texts.map(withTap))).tapJobs) outcomes.push(await job());
   return outcomes;
 }
 
@@ -104,9 +104,9 @@ test('tap files share a process until one fails, and each is charged the CPU tim
 test('a file of a suite is reported with its times when it ends, and a file that ran no test has failed', (t) => {
   const output = new AvaOutput(['a.js', 'b.js']);
   for (const title of ['one (1m 2.5s)', 'two (250ms)', 'three', '(end of file)'])
-    t.is(output.read(`  ✔ a.js › ${title}`), undefined);
+    t.is(output.readLine(`  ✔ a.js › ${title}`), undefined);
   const ended = { passed: 3, failed: 0, durationMs: 62_750, cpuMs: 900 };
-  t.like(output.read('    ℹ (end of file) {"path":"a.js","durationMs":62750,"cpuMs":900}'), ended);
+  t.like(output.readLine('    ℹ (end of file) {"path":"a.js","durationMs":62750,"cpuMs":900}'), ended);
   t.like(output.outcome('suite', 0).files, [ended, { passed: 0, failed: 1 }]);
 });
 

@@ -1,6 +1,6 @@
 /** Goal: the runner fills the machine without overloading it. Method: jobs that the test ends, on a virtual machine. */
 import test from '#ava';
-import { periodMs, runAll } from '../../runner/scheduler.js';
+import { idleCheckIntervalMs, runAll } from '../../runner/scheduler.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 function start(idleCores: number) {
@@ -15,7 +15,7 @@ function start(idleCores: number) {
   const results = runAll(jobs, { clock, cores: 2, idleMs: () => idleCores * clock.nowMs() });
   const runningAfter = async (ended = ''): Promise<string> => {
     running.get(ended)?.();
-    await clock.advance(10 * periodMs);
+    await clock.advance(10 * idleCheckIntervalMs);
     return [...running.keys()].join(' ');
   };
   return { clock, results, runningAfter };
@@ -27,7 +27,7 @@ test('a busy machine runs one job for each core, of both kinds while there are b
   const steps = { w1: 'c1 w2', c1: 'w2 c2', w2: 'c2 w3', w3: 'c2 w4', w4: 'c2 c3', c2: 'c3', c3: '' };
   for (const [ended, running] of Object.entries(steps)) t.is(await runningAfter(ended), running);
   t.deepEqual(await results, Object.keys(steps));
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('an idle machine runs two jobs for each core', async (t) => {

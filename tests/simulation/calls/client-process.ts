@@ -6,24 +6,24 @@ import {
   type PublishOptions,
   TrafficMeter,
 } from '../../../src/protocol/transport/index.js';
-import type { Life } from '../life.js';
-import { Endpoint, type Network } from '../network.js';
+import type { SimProcess } from '../life.js';
+import { type Network, SimEndpoint } from '../network.js';
 import type { Undo } from '../patching.js';
-import type { World } from '../world.js';
+import type { SimWorld } from '../world.js';
 
-export const maxHeldMs = 2500;
+export const maxStragglerDelayMs = 2500;
 const controlLineBytes = 100;
 /** A pong follows the denials of earlier messages, which take as long. */
 const roundTripMs = 1;
 
 /** Decides when, and how often, a message is forwarded. */
-export type Gate = (payload: Buffer, forward: () => void) => void;
-export const openGate: Gate = (_, forward) => forward();
+export type MessageGate = (payload: Buffer, forward: () => void) => void;
+export const openGate: MessageGate = (_, forward) => forward();
 
-export class ClientBus extends Endpoint {
+export class ClientBus extends SimEndpoint {
   bytesPerMs = Number.POSITIVE_INFINITY;
   /** The share of messages in each direction that are held up behind the server, as on a stalled route, while later ones pass. */
-  stragglers = 0;
+  stragglerShare = 0;
   /** These lie behind the server, so a flush does not wait for them. */
   requestGate = openGate;
   responseGate = openGate;
@@ -32,13 +32,13 @@ export class ClientBus extends Endpoint {
   /** The subject of each open subscription. */
   readonly subscriptions = new Map<BusSubscription, string>();
   private readonly meter = new TrafficMeter(() => this.flush());
-  private readonly world: World;
+  private readonly world: SimWorld;
   private backlogEndMs = 0;
-  private connections = 0;
+  private connectionEpoch = 0;
   private isClosed = false;
 
-  constructor(network: Network, life: Life) {
-    super(network, life.name, life);
+  constructor(network: Network, process: SimProcess) {
+    super(network, process.name, process);
     this.world = network.world;
   }
 
@@ -46,47 +46,48 @@ export class ClientBus extends Endpoint {
     return this.meter;
   }
 
-  override subscribe(...[lane, subject, handler, options]: Parameters<Endpoint['subscribe']>): BusSubscription {
+  override subscribe(...[lane, subject, handler, options]: Parameters<SimEndpoint['subscribe']>): BusSubscription {
     const receive: typeof handler = (message) => {
       this.meter.onReceived(message.payload.length);
-      this.pass(this.responseGate, message.payload, () => {
+      this.passThrough(this.responseGate, message.payload, () => {
         if (this.subscriptions.has(subscription)) handler(message);
       });
     };
     const subscription = super.subscribe(lane, subject, receive, options);
     this.subscriptions.set(subscription, subject);
-    const ended = (): BusSubscription => {
+    const untrack = (): BusSubscription => {
       this.subscriptions.delete(subscription);
       return subscription;
     };
-    return { unsubscribe: () => ended().unsubscribe(), drain: () => ended().drain() };
+    return { unsubscribe: () => untrack().unsubscribe(), drain: () => untrack().drain() };
   }
 
   override publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
-    const { world, connections } = this;
+    const { world, connectionEpoch } = this;
     if (payload.length > this.maxPayloadBytes) super.publish(lane, subject, payload, options);
     if (!this.connected || this.isClosed) return;
     this.onPublish(subject, payload);
     this.publishedBytes += payload.length;
     const startMs = Math.max(this.backlogEndMs, world.nowMs);
     this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;
-    world.at(this.backlogEndMs - world.nowMs, () => {
-      if (connections === this.connections)
-        this.pass(this.requestGate, payload, () => super.publish(lane, subject, payload, options));
+    world.schedule(this.backlogEndMs - world.nowMs, () => {
+      if (connectionEpoch === this.connectionEpoch)
+        this.passThrough(this.requestGate, payload, () => super.publish(lane, subject, payload, options));
     });
     this.meter.onSent(payload.length);
   }
 
-  private pass(gate: Gate, payload: Buffer, forward: () => void): void {
+  private passThrough(gate: MessageGate, payload: Buffer, forward: () => void): void {
     const { world } = this;
-    if (world.chance(this.stragglers)) world.at(world.fraction() * world.pick([50, maxHeldMs, maxHeldMs]), forward);
+    if (world.chance(this.stragglerShare))
+      world.schedule(world.fraction() * world.pick([50, maxStragglerDelayMs, maxStragglerDelayMs]), forward);
     else gate(payload, forward);
   }
 
   /** The backlog is lost with the connection. */
   override setConnected(connected: boolean): void {
     if (!connected) {
-      this.connections++;
+      this.connectionEpoch++;
       this.backlogEndMs = 0;
     }
     super.setConnected(connected);
@@ -94,7 +95,7 @@ export class ClientBus extends Endpoint {
 
   override flush(): Promise<void> {
     const backlogMs = Math.max(0, this.backlogEndMs - this.world.nowMs);
-    return new Promise((resolve) => this.life.schedule(backlogMs + roundTripMs, resolve));
+    return new Promise((resolve) => this.process.schedule(backlogMs + roundTripMs, resolve));
   }
 
   override async close(): Promise<void> {
@@ -106,20 +107,20 @@ export class ClientBus extends Endpoint {
 
 /** The SDK uses the system's clock and random numbers, so a run replaces them. Nodes have their own. */
 export class ClientTimers {
-  private readonly armed = new Set<{ readonly delayMs: number; readonly action: () => void }>();
+  private readonly pendingTimers = new Set<{ readonly delayMs: number; readonly action: () => void }>();
 
-  install(world: World, { clock }: Life): Undo {
-    const real = { clock: { ...systemClock }, random: { ...systemRandom } };
+  install(world: SimWorld, { clock }: SimProcess): Undo {
+    const originals = { clock: { ...systemClock }, random: { ...systemRandom } };
     const after: Clock['after'] = (delayMs, action) => {
-      const entry = { delayMs, action };
-      this.armed.add(entry);
+      const pendingTimer = { delayMs, action };
+      this.pendingTimers.add(pendingTimer);
       const timer = clock.after(delayMs, () => {
-        this.armed.delete(entry);
+        this.pendingTimers.delete(pendingTimer);
         action();
       });
       return {
         cancel: () => {
-          this.armed.delete(entry);
+          this.pendingTimers.delete(pendingTimer);
           timer.cancel();
         },
       };
@@ -128,14 +129,14 @@ export class ClientTimers {
     Object.assign(systemClock, clock, { after });
     Object.assign(systemRandom, { nextU32: () => random.nextU32() });
     return () => {
-      Object.assign(systemClock, real.clock);
-      Object.assign(systemRandom, real.random);
+      Object.assign(systemClock, originals.clock);
+      Object.assign(systemRandom, originals.random);
     };
   }
 
   /** Describes a timer that would keep the process alive. */
-  get leftover(): string | undefined {
-    const [timer] = this.armed;
+  get leakedTimer(): string | undefined {
+    const [timer] = this.pendingTimers;
     return timer && `the client has a timer of ${timer.delayMs} ms: ${String(timer.action).slice(0, 200)}`;
   }
 }

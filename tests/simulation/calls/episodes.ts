@@ -2,95 +2,103 @@
 import { messageOf } from '../../../src/base/index.js';
 import type { MapShard } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
-import { orderTimeoutMs } from '../store/site.js';
+import { commandTimeoutMs } from '../store/site.js';
 import { openGate } from './client-process.js';
-import { type Context, type Limits, storeTimeoutMs } from './context.js';
+import { type CallsContext, type SimCallLimits, storeTimeoutMs } from './context.js';
 import { putIntent, type ScriptedCall } from './intents.js';
-import type { Target } from './ledger.js';
-import { leftByReaders } from './leftovers.js';
-import { record } from './recording.js';
-import { isIn, recoveryMs, releaseMs, type Stage, silence, untilNoLeader } from './stage.js';
-import { numbered, type StoreProgram } from './store-program.js';
+import type { CallTarget } from './ledger.js';
+import { findReaderLeak } from './leftovers.js';
+import { recordCall } from './recording.js';
+import { type CallsStage, isKeyInShard, maxRecoveryMs, maxReleaseMs, silenceShard, untilNoLeader } from './stage.js';
+import { numberedKeys, type StoreProgram } from './store-program.js';
 
-const patient: Limits = { timeout: storeTimeoutMs };
-const veryPatient: Limits = { timeout: 20_000 };
+const normalLimits: SimCallLimits = { timeout: storeTimeoutMs };
+const longLimits: SimCallLimits = { timeout: 20_000 };
 /** A shard does not keep the result of a logged read of this size. */
 const largeBytes = 5000;
 /** By this time, a restart reads a fence from the engine and not from the log. */
 const flushMs = 1500;
 
-const newTarget = ({ ledger }: Context, bucket = 'sharded'): Target => ({
+const newTarget = ({ ledger }: CallsContext, bucket = 'sharded'): CallTarget => ({
   bucket,
-  key: `web.episode.${ledger.nextNumber()}`,
+  key: `web.episode.${ledger.nextSerial()}`,
 });
 
-const putOf = (context: Context, target: Target, limits: Limits, padding = 0) => ({
+const putOf = (context: CallsContext, target: CallTarget, limits: SimCallLimits, padding = 0) => ({
   target,
   limits,
   put: putIntent(context, target, padding),
 });
 
-const untilRecovered = (context: Context): Promise<void> =>
-  context.until('liveness', recoveryMs, () => context.site.cluster.whatIsLeft());
+const untilRecovered = (context: CallsContext): Promise<void> =>
+  context.until('liveness', maxRecoveryMs, () => context.site.cluster.unsettledReason());
 
-function givingUpAfter({ world, client }: Context, ms: number): Limits {
-  if (client === 'kv' || world.chance(0.7)) return { timeout: Math.ceil(ms) };
+function limitsEndingAfter({ world, clientKind }: CallsContext, ms: number): SimCallLimits {
+  if (clientKind === 'kv' || world.chance(0.7)) return { timeout: Math.ceil(ms) };
   const controller = new AbortController();
-  world.at(ms, () => controller.abort());
+  world.schedule(ms, () => controller.abort());
   return { signal: controller.signal };
 }
 
-/** Calls on one key, of which one write is given up after `patienceMs`. The first call goes alone, so the others form a batch. */
-function drawBurst(context: Context, patienceMs: number) {
+/** Calls on one key, of which one write is given up after `giveUpAfterMs`. The first call goes alone, so the others form a batch. */
+function drawBurst(context: CallsContext, giveUpAfterMs: number) {
   const { world } = context;
   const target = newTarget(context, world.pick(context.buckets));
   const isTransactional = world.chance(0.4);
   const idShare = world.pick([0, 0.5, 1, 1]);
-  const write = (limits: Limits, others: number) => ({
+  const write = (limits: SimCallLimits, otherKeyCount: number) => ({
     ...putOf(context, target, limits, world.chance(0.2) ? largeBytes : 0),
     hasRequestId: world.chance(idShare),
-    otherKeys: isTransactional ? numbered(`${target.key}.`, target.bucket === 'unique' ? 0 : others) : undefined,
+    otherKeys: isTransactional
+      ? numberedKeys(`${target.key}.`, target.bucket === 'unique' ? 0 : otherKeyCount)
+      : undefined,
   });
   const neighbours = (length: number): ScriptedCall[] =>
     Array.from({ length }, () =>
-      !isTransactional && world.chance(0.35) ? { target, limits: patient } : write(patient, 0),
+      !isTransactional && world.chance(0.35) ? { target, limits: normalLimits } : write(normalLimits, 0),
     );
-  const before = neighbours(world.pick([0, 1, 1, 1, 2]));
-  const hasty = write(givingUpAfter(context, patienceMs), world.pick([0, 2, 3]));
-  return { marker: hasty.put.marker as string, calls: [...before, hasty, ...neighbours(world.between(0, 3))] };
+  const precedingCalls = neighbours(world.pick([0, 1, 1, 1, 2]));
+  const impatientCall = write(limitsEndingAfter(context, giveUpAfterMs), world.pick([0, 2, 3]));
+  return {
+    marker: impatientCall.put.marker as string,
+    calls: [...precedingCalls, impatientCall, ...neighbours(world.between(0, 3))],
+  };
 }
 
 /** On a healthy cluster, a call that is given up takes no other with it, on its key or in its message. */
-async function hastyNeighbours({ context, run }: Stage): Promise<void> {
+async function hastyNeighbours({ context, run }: CallsStage): Promise<void> {
   const { world } = context;
-  for (let rounds = 0; rounds < 10; rounds++) {
+  for (let round = 0; round < 10; round++) {
     const bursts = [5, 10, 30].map((maxMs) => drawBurst(context, 0.1 + maxMs * world.fraction()));
     await Promise.all(bursts.flatMap(({ calls }) => calls.map(run)));
   }
 }
 
 /** Holds back the first, the later or all copies of a write in each of several bursts. Returns the function that delivers them. */
-async function holdWrites({ context, bus, run }: Stage, patiencesMs: readonly number[]): Promise<() => Promise<void>> {
+async function holdWrites(
+  { context, bus, run }: CallsStage,
+  giveUpChoicesMs: readonly number[],
+): Promise<() => Promise<void>> {
   const { world } = context;
-  const held: (() => void)[] = [];
-  const rules: { readonly marker: string; readonly passes: string; copies: number }[] = [];
+  const heldMessages: (() => void)[] = [];
+  const rules: { readonly marker: string; readonly passingCopy: string; sendCount: number }[] = [];
   bus.requestGate = (payload, forward) => {
     const rule = rules.find(({ marker }) => payload.includes(marker));
-    if (rule === undefined || rule.passes === (rule.copies++ === 0 ? 'first' : 'later')) forward();
-    else held.push(forward);
+    if (rule === undefined || rule.passingCopy === (rule.sendCount++ === 0 ? 'first' : 'later')) forward();
+    else heldMessages.push(forward);
   };
-  for (let bursts = 0; bursts < 24; bursts++) {
-    const { marker, calls } = drawBurst(context, world.pick(patiencesMs));
-    rules.push({ marker, passes: world.pick(['first', 'later', 'none']), copies: 0 });
+  for (let burstIndex = 0; burstIndex < 24; burstIndex++) {
+    const { marker, calls } = drawBurst(context, world.pick(giveUpChoicesMs));
+    rules.push({ marker, passingCopy: world.pick(['first', 'later', 'none']), sendCount: 0 });
     context.spawn('a burst', Promise.all(calls.map(run)));
     await world.sleep(30);
   }
-  await context.untilIdle(recoveryMs);
+  await context.untilIdle(maxRecoveryMs);
   bus.requestGate = openGate;
   return async () => {
     await untilRecovered(context);
-    context.site.trace('fault', `${held.length} held messages arrive`);
-    for (const forward of held) {
+    context.site.trace('fault', `${heldMessages.length} held messages arrive`);
+    for (const forward of heldMessages) {
       forward();
       await world.sleep(10);
     }
@@ -99,7 +107,7 @@ async function holdWrites({ context, bus, run }: Stage, patiencesMs: readonly nu
 }
 
 /** Writes arrive after later ones of their keys were acknowledged, also after a split or a restart. */
-async function lateWrites(stage: Stage): Promise<void> {
+async function lateWrites(stage: CallsStage): Promise<void> {
   const { world, site } = stage.context;
   const deliver = await holdWrites(stage, [100, 300, 1300]);
   const event = world.pick(['split', 'restart', 'nothing']);
@@ -107,8 +115,10 @@ async function lateWrites(stage: Stage): Promise<void> {
   if (event === 'split') {
     const { id, arcStart, arcEnd } = world.pick(site.cluster.map.shards);
     // Most keys go to the new shard.
-    const at = arcStart + Math.floor((arcEnd - arcStart) / 8);
-    await site.asAdministrator((client) => client.manage({ op: 'split', shard: id, at }, orderTimeoutMs));
+    const splitPosition = arcStart + Math.floor((arcEnd - arcStart) / 8);
+    await site.asAdministrator((client) =>
+      client.manage({ op: 'split', shard: id, at: splitPosition }, commandTimeoutMs),
+    );
   }
   if (event === 'restart') {
     await world.sleep(flushMs);
@@ -120,22 +130,22 @@ async function lateWrites(stage: Stage): Promise<void> {
 }
 
 /** One copy of a write is refused because a shard is down, and another arrives when it is back. */
-async function refusedCopies(stage: Stage): Promise<void> {
+async function refusedThenDelivered(stage: CallsStage): Promise<void> {
   const { context } = stage;
   const shard = context.world.pick(context.site.cluster.map.shards);
-  const undo = silence(context, shard);
+  const restoreShard = silenceShard(context, shard);
   await untilNoLeader(context, shard);
   const deliver = await holdWrites(stage, [1300, 1800]);
-  undo();
+  restoreShard();
   await deliver();
 }
 
 /** A write's response is lost, and a duplicate reaches the former leader. The call is aborted as the refusal arrives. */
-async function refusedDuplicate({ context, bus, run }: Stage): Promise<void> {
+async function refusedDuplicate({ context, bus, run }: CallsStage): Promise<void> {
   const { world, site } = context;
   const target = newTarget(context);
-  const shard = site.cluster.map.shards.find((one) => isIn(one, target.key)) as MapShard;
-  await run(putOf(context, target, patient));
+  const shard = site.cluster.map.shards.find((candidate) => isKeyInShard(candidate, target.key)) as MapShard;
+  await run(putOf(context, target, normalLimits));
   const controller = new AbortController();
   const duplicates: (() => void)[] = [];
   bus.requestGate = (_, forward) => {
@@ -154,18 +164,18 @@ async function refusedDuplicate({ context, bus, run }: Stage): Promise<void> {
     controller.abort();
   };
   for (const forward of duplicates) forward();
-  await context.untilIdle(recoveryMs);
+  await context.untilIdle(maxRecoveryMs);
   bus.responseGate = openGate;
   await untilRecovered(context);
 }
 
 /** A write that is lost with the connection must not block its key until its timeout. */
-async function lostWrite({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
+async function lostWrite({ context, bus, run }: CallsStage, sdk: StoreProgram): Promise<void> {
   const { world } = context;
   const target = newTarget(context);
-  await run(putOf(context, target, patient));
+  await run(putOf(context, target, normalLimits));
   bus[world.pick(['requestGate', 'responseGate'] as const)] = () => {};
-  context.spawn('a lost put', run(putOf(context, target, veryPatient)));
+  context.spawn('a lost put', run(putOf(context, target, longLimits)));
   await world.sleep(world.between(1, 50));
   bus.setConnected(false);
   await world.sleep(world.between(1, 200));
@@ -181,44 +191,47 @@ async function lostWrite({ context, bus, run }: Stage, sdk: StoreProgram): Promi
 }
 
 /** A lost write must not block its key in `ringraft/kv` either, which learns of no lost connection or node. */
-async function lostKvWrite({ context, bus, run }: Stage): Promise<void> {
+async function lostKvWrite({ context, bus, run }: CallsStage): Promise<void> {
   const { world } = context;
   const target = newTarget(context);
-  await run(putOf(context, target, patient));
+  await run(putOf(context, target, normalLimits));
   bus[world.pick(['requestGate', 'responseGate'] as const)] = () => {};
-  context.spawn('a lost put', run(putOf(context, target, veryPatient)));
+  context.spawn('a lost put', run(putOf(context, target, longLimits)));
   await world.sleep(world.between(20, 50));
   bus.requestGate = openGate;
   bus.responseGate = openGate;
   const calledMs = world.nowMs;
-  await run({ target, limits: patient });
+  await run({ target, limits: normalLimits });
   if (world.nowMs - calledMs >= storeTimeoutMs)
     throw new Violation('starvation', 'a get behind a lost write times out');
 }
 
 /** An abandoned put enlarges a value after a node has measured it, so the reads of a batch overflow its response. */
-async function growingValue({ context, run }: Stage): Promise<void> {
+async function growingValue({ context, run }: CallsStage): Promise<void> {
   const { world } = context;
-  for (let rounds = 0; rounds < 4; rounds++) {
+  for (let round = 0; round < 4; round++) {
     const target = newTarget(context);
     const controller = new AbortController();
-    world.at(world.fraction(), () => controller.abort());
-    const gets = Array<ScriptedCall>(world.between(3, 5)).fill({ target, limits: patient });
+    world.schedule(world.fraction(), () => controller.abort());
+    const gets = Array<ScriptedCall>(world.between(3, 5)).fill({ target, limits: normalLimits });
     // Six pairs keep the batch in one message. With 72, no get has space for the value, so none can pass it to the others.
-    const pairs = rounds === 0 ? 72 : 6;
+    const pairCount = round === 0 ? 72 : 6;
     const calls = [
       putOf(context, target, { signal: controller.signal }, 30_000),
       ...gets,
-      ...Array.from({ length: pairs }, () => [putOf(context, target, patient), { target, limits: patient }]).flat(),
+      ...Array.from({ length: pairCount }, () => [
+        putOf(context, target, normalLimits),
+        { target, limits: normalLimits },
+      ]).flat(),
     ];
     await Promise.all(calls.map(run));
   }
 }
 
 /** A scan is aborted, and the response that names its snapshot is lost. */
-async function unseenSnapshot({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
+async function unseenSnapshot({ context, bus }: CallsStage, sdk: StoreProgram): Promise<void> {
   const prefix = 'web.unseen.';
-  await sdk.calls.putMany('sharded', numbered(prefix, 12), {}, 12_000);
+  await sdk.calls.putMany('sharded', numberedKeys(prefix, 12), {}, 12_000);
   const controller = new AbortController();
   const limits = { signal: controller.signal };
   bus.responseGate = (payload, forward) => {
@@ -228,81 +241,81 @@ async function unseenSnapshot({ context, bus }: Stage, sdk: StoreProgram): Promi
   try {
     for await (const _ of sdk.bucket('sharded').scan({ prefix, snapshot: true, ...limits })) break;
   } catch (error) {
-    context.excuse('a snapshot scan', error, limits);
+    context.assertExplained('a snapshot scan', error, limits);
   }
   bus.responseGate = openGate;
-  await context.until('leftover', releaseMs, () => leftByReaders(context));
+  await context.until('leftover', maxReleaseMs, () => findReaderLeak(context));
 }
 
 /** A write that waits in the uplink for longer than the timeout of an attempt is not sent again. */
-async function longBacklog({ context, bus, run }: Stage): Promise<void> {
+async function longBacklog({ context, bus, run }: CallsStage): Promise<void> {
   const bytes = 30_000;
-  const before = bus.publishedBytes;
+  const bytesBefore = bus.publishedBytes;
   bus.bytesPerMs = context.world.between(15, 25);
-  await run({ ...putOf(context, newTarget(context), veryPatient, bytes), hasRequestId: true });
+  await run({ ...putOf(context, newTarget(context), longLimits, bytes), hasRequestId: true });
   bus.bytesPerMs = Number.POSITIVE_INFINITY;
-  const sent = bus.publishedBytes - before;
-  if (sent > 1.5 * bytes) throw new Violation('resending', `a put of ${bytes} bytes sent ${sent}`);
+  const sentBytes = bus.publishedBytes - bytesBefore;
+  if (sentBytes > 1.5 * bytes) throw new Violation('resending', `a put of ${bytes} bytes sent ${sentBytes}`);
 }
 
 /** A lock is kept while single calls queue in the client for longer than its TTL. */
-async function longQueue({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
-  const held = await sdk.bucket('sharded').lock('web.renewed', { ttl: 2000 });
+async function longQueue({ context, bus, run }: CallsStage, sdk: StoreProgram): Promise<void> {
+  const lock = await sdk.bucket('sharded').lock('web.renewed', { ttl: 2000 });
   bus.bytesPerMs = 250;
-  await Promise.all(Array.from({ length: 60 }, () => run(putOf(context, newTarget(context), veryPatient, 14_000))));
+  await Promise.all(Array.from({ length: 60 }, () => run(putOf(context, newTarget(context), longLimits, 14_000))));
   bus.bytesPerMs = Number.POSITIVE_INFINITY;
-  if (!held.isHeld) throw new Violation('starvation', `a lock is lost: ${messageOf(held.signal.reason)}`);
-  await held.release();
+  if (!lock.isHeld) throw new Violation('starvation', `a lock is lost: ${messageOf(lock.signal.reason)}`);
+  await lock.release();
 }
 
 /** A write that is aborted while there is no connection is not sent on the next one. */
-async function abortWhileOffline({ context, bus, run }: Stage): Promise<void> {
+async function abortWhileOffline({ context, bus, run }: CallsStage): Promise<void> {
   bus.setConnected(false);
-  await run(putOf(context, newTarget(context), { signal: context.abortedSoon() }));
+  await run(putOf(context, newTarget(context), { signal: context.signalAbortedSoon() }));
   bus.setConnected(true);
   await context.world.sleep(200);
 }
 
 /** A write is given up, its repeat finds no connection, and then the first copy arrives. */
-async function refusedRepeat({ context, bus, run }: Stage): Promise<void> {
+async function refusedRepeat({ context, bus, run }: CallsStage): Promise<void> {
   const otherKeys = context.world.chance(0.5) ? [] : undefined;
   const call = { ...putOf(context, newTarget(context), { timeout: 300 }), requestId: 'repeated', otherKeys };
-  const held: (() => void)[] = [];
-  bus.requestGate = (payload, forward) => (payload.includes(call.put.value) ? held.push(forward) : forward());
+  const heldMessages: (() => void)[] = [];
+  bus.requestGate = (payload, forward) => (payload.includes(call.put.value) ? heldMessages.push(forward) : forward());
   await run(call);
   bus.setConnected(false);
   await run(call);
   bus.setConnected(true);
   bus.requestGate = openGate;
-  for (const forward of held) forward();
+  for (const forward of heldMessages) forward();
   await context.world.sleep(300);
 }
 
 /** A node serves two programs' copies of a transaction while the shard is down. Only the first outlasts the outage. */
-async function copiesAtOneNode({ context }: Stage): Promise<void> {
+async function duplicatesAtOneNode({ context }: CallsStage): Promise<void> {
   const { world, site, ledger } = context;
   const target = newTarget(context);
-  const shard = site.cluster.map.shards.find((one) => isIn(one, target.key)) as MapShard;
+  const shard = site.cluster.map.shards.find((candidate) => isKeyInShard(candidate, target.key)) as MapShard;
   const client = world.pick(site.cluster.members.flatMap(({ services }) => services?.running?.client ?? []));
   const put = putIntent(context, target);
-  const copy = (timeout: number): Promise<void> => {
+  const sendDuplicate = (timeout: number): Promise<void> => {
     const request = { do: [{ op: 'put', key: target.key, value: put.value }] } as const;
     const call = client.transact(target.bucket, request, { requestId: 'copied', timeoutMs: timeout });
-    return record(context, ledger.begin(target, put), call, { fits: () => true, limits: { timeout } });
+    return recordCall(context, ledger.begin(target, put), call, { matches: () => true, limits: { timeout } });
   };
-  const undo = silence(context, shard);
+  const restoreShard = silenceShard(context, shard);
   await untilNoLeader(context, shard);
-  await Promise.all([copy(recoveryMs), copy(world.between(50, 500)).then(undo)]);
+  await Promise.all([sendDuplicate(maxRecoveryMs), sendDuplicate(world.between(50, 500)).then(restoreShard)]);
   await untilRecovered(context);
 }
 
 /** The response to a lease's grant is lost. The lease must not keep its name for its TTL. */
-async function unseenGrant({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
+async function unseenGrant({ context, bus }: CallsStage, sdk: StoreProgram): Promise<void> {
   const bucket = sdk.bucket('sharded');
   const name = '{web.unseen}';
-  await bucket.get(name, veryPatient);
+  await bucket.get(name, longLimits);
   bus.responseGate = () => {};
-  await bucket.lease(name, { ttl: '1h' }).catch((error: unknown) => context.excuse('a lease', error));
+  await bucket.lease(name, { ttl: '1h' }).catch((error: unknown) => context.assertExplained('a lease', error));
   bus.responseGate = openGate;
   await context.world.sleep(2 * storeTimeoutMs);
   const lease = await bucket.lease(name, { ttl: '1h' }).catch((error: unknown) => {
@@ -312,37 +325,37 @@ async function unseenGrant({ context, bus }: Stage, sdk: StoreProgram): Promise<
 }
 
 /** The latest page that a node has pushed is lost, so that no later one shows the gap. */
-async function lostPage({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
+async function lostPage({ context, bus, run }: CallsStage, sdk: StoreProgram): Promise<void> {
   const target = newTarget(context);
-  const earlier = Array.from({ length: context.world.between(3, 6) }, () => putOf(context, target, patient));
-  const last = putOf(context, target, patient);
-  let copies = 0;
-  let hasLast = false;
+  const earlierPuts = Array.from({ length: context.world.between(3, 6) }, () => putOf(context, target, normalLimits));
+  const lastPut = putOf(context, target, normalLimits);
+  let sendCount = 0;
+  let hasSeenLastPut = false;
   bus.responseGate = (payload, forward) => {
-    if (!payload.includes(last.put.value) || copies++ > 0) forward();
+    if (!payload.includes(lastPut.put.value) || sendCount++ > 0) forward();
   };
   const untilLast = async (): Promise<void> => {
     for await (const event of sdk.bucket('sharded').watch({ key: target.key })) {
-      hasLast = event.type === 'put' && Buffer.from(event.value).includes(last.put.value);
-      if (hasLast) break;
+      hasSeenLastPut = event.type === 'put' && Buffer.from(event.value).includes(lastPut.put.value);
+      if (hasSeenLastPut) break;
     }
   };
   context.spawn('a watch', untilLast());
-  for (const call of [...earlier, last]) {
+  for (const call of [...earlierPuts, lastPut]) {
     await context.world.sleep(20);
     await run(call);
   }
-  await context.until('watch', 12_000, () => (hasLast ? undefined : 'a watch has not noticed its lost page'));
+  await context.until('watch', 12_000, () => (hasSeenLastPut ? undefined : 'a watch has not noticed its lost page'));
   bus.responseGate = openGate;
 }
 
 /** No heartbeats reach the client, as between NATS accounts. A watch loses one response, and then a replica all. */
-async function lostPoll({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
+async function lostPoll({ context, bus, run }: CallsStage, sdk: StoreProgram): Promise<void> {
   const { world } = context;
-  const call = putOf(context, newTarget(context), patient);
-  let copies = 0;
+  const call = putOf(context, newTarget(context), normalLimits);
+  let sendCount = 0;
   bus.responseGate = (payload, forward) => {
-    const isLost = payload.includes('"waiting":') || (payload.includes(call.put.value) && copies++ === 0);
+    const isLost = payload.includes('"waiting":') || (payload.includes(call.put.value) && sendCount++ === 0);
     if (!isLost) forward();
   };
   const untilPut = async (): Promise<void> => {
@@ -351,7 +364,7 @@ async function lostPoll({ context, bus, run }: Stage, sdk: StoreProgram): Promis
   context.spawn('a watch', untilPut());
   await world.sleep(3500);
   await run(call);
-  await context.until('watch', 12_000, () => (copies < 2 ? 'a watch has not noticed its lost poll' : undefined));
+  await context.until('watch', 12_000, () => (sendCount < 2 ? 'a watch has not noticed its lost poll' : undefined));
   const replica = sdk.replicaOf('sharded');
   await world.sleep(world.between(500, 2500));
   bus.responseGate = () => {};
@@ -361,25 +374,28 @@ async function lostPoll({ context, bus, run }: Stage, sdk: StoreProgram): Promis
 }
 
 /** The first of two reads is held back until the second has been served and an abandoned put has landed. */
-async function overtakenRead({ context, bus, run }: Stage, read: (target: Target) => Promise<void>): Promise<void> {
+async function overtakenRead(
+  { context, bus, run }: CallsStage,
+  read: (target: CallTarget) => Promise<void>,
+): Promise<void> {
   const { world } = context;
   const target = newTarget(context);
-  await run(putOf(context, target, patient));
-  const held: (() => void)[] = [];
-  bus.requestGate = (_, forward) => held.push(forward);
+  await run(putOf(context, target, normalLimits));
+  const heldMessages: (() => void)[] = [];
+  bus.requestGate = (_, forward) => heldMessages.push(forward);
   await run(putOf(context, target, { timeout: 100 }));
-  const first = read(target);
+  const firstRead = read(target);
   await world.sleep(5);
   bus.requestGate = openGate;
-  const second = run({ target, limits: patient });
-  for (const forward of held) {
+  const secondRead = run({ target, limits: normalLimits });
+  for (const forward of heldMessages) {
     await world.sleep(40);
     forward();
   }
-  await Promise.all([first, second]);
+  await Promise.all([firstRead, secondRead]);
 }
 
-export async function episodes(stage: Stage): Promise<void> {
+export async function runEpisodes(stage: CallsStage): Promise<void> {
   const { context, sdk } = stage;
   // This comes first, so that the client has not measured a fast link.
   if (sdk !== undefined && context.world.chance(0.5)) await longQueue(stage, sdk);
@@ -394,15 +410,15 @@ export async function episodes(stage: Stage): Promise<void> {
   await growingValue(stage);
   if (sdk !== undefined) await lostWrite(stage, sdk);
   // The NATS API relies on delivery at most once.
-  if (context.client === 'direct') await refusedDuplicate(stage);
+  if (context.clientKind === 'direct') await refusedDuplicate(stage);
   await lateWrites(stage);
-  await refusedCopies(stage);
-  await overtakenRead(stage, (target) => stage.run({ target, limits: patient }));
+  await refusedThenDelivered(stage);
+  await overtakenRead(stage, (target) => stage.run({ target, limits: normalLimits }));
   if (sdk === undefined) return;
   await overtakenRead(stage, ({ bucket, key }) => sdk.calls.readMany('getTogether', bucket, [key]));
   await abortWhileOffline(stage);
   await refusedRepeat(stage);
-  await copiesAtOneNode(stage);
+  await duplicatesAtOneNode(stage);
   await unseenGrant(stage, sdk);
   await lostPoll(stage, sdk);
   // This comes last, because the episode before it needs a client that has never had a heartbeat.

@@ -5,34 +5,35 @@ import { bytes, text } from '../../../src/client/sdk/codecs.js';
 import { PartlyFailedError } from '../../../src/client/sdk/multi-key-writes.js';
 import type { Store } from '../../../src/client/sdk/store.js';
 import { Violation } from '../checks.js';
-import type { Context, Limits } from './context.js';
+import type { CallsContext, SimCallLimits } from './context.js';
 import {
   appendIntent,
-  type Condition,
-  conditional,
+  type DrawnCondition,
   deleteIntent,
   drawCondition,
   exists,
   incrIntent,
   isAppendable,
   isCounter,
+  matchesState,
   putIntent,
   type ScriptedCall,
-  shows,
   touchIntent,
+  withCondition,
 } from './intents.js';
-import type { Access, Intent, Target } from './ledger.js';
-import { type Fits, record, recordFailure } from './recording.js';
+import type { CallIntent, CallTarget, LedgerAccess } from './ledger.js';
+import { type ResultMatcher, recordCall, recordFailure } from './recording.js';
 
-type Options = Limits & Condition['options'] & { readonly requestId?: string };
-type Send<Result> = (bucket: Bucket<string>, options: Options) => Promise<Result>;
+type WriteCallOptions = SimCallLimits & DrawnCondition['options'] & { readonly requestId?: string };
+type SendWrite<Result> = (bucket: Bucket<string>, options: WriteCallOptions) => Promise<Result>;
 
-const hasRevision: Fits<{ readonly revision: number }> = ({ revision }, _, after) => revision === after.revision;
-const saysFound: Fits<{ readonly found: boolean }> = ({ found }, before) => found === exists(before);
+const hasRevision: ResultMatcher<{ readonly revision: number }> = ({ revision }, _, after) =>
+  revision === after.revision;
+const hasCorrectFound: ResultMatcher<{ readonly found: boolean }> = ({ found }, before) => found === exists(before);
 
 export class KeyCalls {
   constructor(
-    private readonly context: Context,
+    private readonly context: CallsContext,
     private readonly store: Store,
   ) {}
 
@@ -40,55 +41,69 @@ export class KeyCalls {
     return this.store.bucket(name, { codec: text });
   }
 
-  get(target: Target, limits = this.context.limits()): Promise<void> {
+  get(target: CallTarget, limits = this.context.drawLimits()): Promise<void> {
     const access = this.context.ledger.begin(target, { text: 'get' });
-    return record(this.context, access, this.bucket(target.bucket).get(target.key, limits), { fits: shows, limits });
+    return recordCall(this.context, access, this.bucket(target.bucket).get(target.key, limits), {
+      matches: matchesState,
+      limits,
+    });
   }
 
   run({ target, limits, put, hasRequestId, requestId, otherKeys }: ScriptedCall): Promise<void> {
     if (put === undefined) return this.get(target, limits);
     const { context } = this;
     const bucket = this.bucket(target.bucket);
-    const options = { ...limits, requestId: hasRequestId ? `id-${context.ledger.nextNumber()}` : requestId };
-    const form = `${otherKeys ? ' in a transaction' : ''}${options.requestId ? ` as ${options.requestId}` : ''}`;
-    const access = context.ledger.begin(target, { ...put, text: put.text + form });
+    const options = { ...limits, requestId: hasRequestId ? `id-${context.ledger.nextSerial()}` : requestId };
+    const textSuffix = `${otherKeys ? ' in a transaction' : ''}${options.requestId ? ` as ${options.requestId}` : ''}`;
+    const access = context.ledger.begin(target, { ...put, text: put.text + textSuffix });
     if (otherKeys === undefined)
-      return record(context, access, bucket.put(target.key, put.value, options), { fits: hasRevision, limits });
+      return recordCall(context, access, bucket.put(target.key, put.value, options), { matches: hasRevision, limits });
     const transaction = bucket.transaction();
     for (const key of [target.key, ...otherKeys]) transaction.put(key, put.value);
-    return record(context, access, transaction.run(options), { fits: () => true, limits });
+    return recordCall(context, access, transaction.run(options), { matches: () => true, limits });
   }
 
-  private write<Result>(target: Target, intent: Intent, send: Send<Result>, fits: Fits<Result>): Promise<void> {
+  private write<Result>(
+    target: CallTarget,
+    intent: CallIntent,
+    send: SendWrite<Result>,
+    matches: ResultMatcher<Result>,
+  ): Promise<void> {
     const { context } = this;
     const { world, ledger } = context;
     const condition = world.chance(0.15) ? drawCondition(context, target) : undefined;
-    const id = world.chance(0.25) ? { requestId: `id-${ledger.nextNumber()}` } : undefined;
-    const whole = condition === undefined ? intent : conditional(intent, condition);
+    const requestIdOption = world.chance(0.25) ? { requestId: `id-${ledger.nextSerial()}` } : undefined;
+    const effectiveIntent = condition === undefined ? intent : withCondition(intent, condition);
     const attempt = (): Promise<void> => {
-      const limits = context.limits();
-      const access = ledger.begin(target, { ...whole, text: id ? `${whole.text} as ${id.requestId}` : whole.text });
-      const options = { ...limits, ...condition?.options, ...id };
+      const limits = context.drawLimits();
+      const access = ledger.begin(target, {
+        ...effectiveIntent,
+        text: requestIdOption ? `${effectiveIntent.text} as ${requestIdOption.requestId}` : effectiveIntent.text,
+      });
+      const options = { ...limits, ...condition?.options, ...requestIdOption };
       const call = send(this.bucket(target.bucket), options);
       // The program reuses its options object.
       Object.assign(options, { ifRevision: 1 });
-      return record(context, access, call, { fits, limits, condition });
+      return recordCall(context, access, call, { matches, limits, condition });
     };
-    const first = attempt();
-    if (id !== undefined && intent.marker !== undefined && condition === undefined && world.chance(0.5))
-      context.spawn('a repeat', (world.chance(0.5) ? first : world.sleep(context.delayMs())).then(attempt));
-    return first;
+    const firstAttempt = attempt();
+    if (requestIdOption !== undefined && intent.marker !== undefined && condition === undefined && world.chance(0.5))
+      context.spawn(
+        'a repeat',
+        (world.chance(0.5) ? firstAttempt : world.sleep(context.randomDelayMs())).then(attempt),
+      );
+    return firstAttempt;
   }
 
-  put(target: Target): Promise<void> {
+  put(target: CallTarget): Promise<void> {
     const intent = putIntent(this.context, target, this.context.world.chance(0.03) ? 17_000 : 0);
     return this.write(target, intent, (bucket, options) => bucket.put(target.key, intent.value, options), hasRevision);
   }
 
   /** Overwrites the buffers of the key and the value as soon as the method has returned. */
-  putFromBuffer(target: Target): Promise<void> {
+  putFromBuffer(target: CallTarget): Promise<void> {
     const intent = putIntent(this.context, target);
-    const send: Send<{ readonly revision: number }> = (_, options) => {
+    const send: SendWrite<{ readonly revision: number }> = (_, options) => {
       const [key, value] = [Buffer.from(target.key), Buffer.from(intent.value)];
       const call = this.store
         .bucket<Buffer, Buffer | string, Buffer>(target.bucket, { codec: bytes, keys: bytes })
@@ -101,47 +116,52 @@ export class KeyCalls {
   }
 
   /** A write whose result depends on all writes before it. */
-  modify(target: Target): Promise<void> {
+  modify(target: CallTarget): Promise<void> {
     const { key } = target;
     if (isCounter(target)) {
       const intent = incrIntent(this.context);
-      const fits: Fits<{ value: number }> = ({ value }, _, after) => String(value) === after.value;
-      return this.write(target, intent, (bucket, options) => bucket.incr(key, intent.by, options), fits);
+      const matches: ResultMatcher<{ value: number }> = ({ value }, _, after) => String(value) === after.value;
+      return this.write(target, intent, (bucket, options) => bucket.incr(key, intent.by, options), matches);
     }
     if (!isAppendable(target)) return this.put(target);
     const intent = appendIntent(this.context);
     return this.write(target, intent, (bucket, options) => bucket.append(key, intent.marker, options), hasRevision);
   }
 
-  touch(target: Target): Promise<void> {
-    return this.write(target, touchIntent, (bucket, options) => bucket.touch(target.key, '1h', options), saysFound);
+  touch(target: CallTarget): Promise<void> {
+    return this.write(
+      target,
+      touchIntent,
+      (bucket, options) => bucket.touch(target.key, '1h', options),
+      hasCorrectFound,
+    );
   }
 
-  delete(target: Target): Promise<void> {
-    return this.write(target, deleteIntent, (bucket, options) => bucket.delete(target.key, options), saysFound);
+  delete(target: CallTarget): Promise<void> {
+    return this.write(target, deleteIntent, (bucket, options) => bucket.delete(target.key, options), hasCorrectFound);
   }
 
-  getdel(target: Target): Promise<void> {
-    const fits: Fits<{ value: string } | undefined> = (result, before) => result?.value === before.value;
+  getdel(target: CallTarget): Promise<void> {
+    const matches: ResultMatcher<{ value: string } | undefined> = (result, before) => result?.value === before.value;
     const intent = { ...deleteIntent, text: 'getdel' };
-    return this.write(target, intent, (bucket, options) => bucket.getdel(target.key, options), fits);
+    return this.write(target, intent, (bucket, options) => bucket.getdel(target.key, options), matches);
   }
 
   private async recordMany<Result>(
-    accesses: readonly Access[],
+    accesses: readonly LedgerAccess[],
     call: Promise<Result[]>,
-    fits: Fits<Result>,
-    limits: Limits,
+    matches: ResultMatcher<Result>,
+    limits: SimCallLimits,
   ): Promise<void> {
     const { context } = this;
-    const succeed = (access: Access, result: Result): void =>
-      context.ledger.succeed(access, result, (before, after) => fits(result, before, after));
+    const succeed = (access: LedgerAccess, result: Result): void =>
+      context.ledger.recordSuccess(access, result, (before, after) => matches(result, before, after));
     try {
       const results = await call;
-      for (const [at, access] of accesses.entries()) succeed(access, results[at] as Result);
+      for (const [index, access] of accesses.entries()) succeed(access, results[index] as Result);
     } catch (error) {
-      for (const [at, access] of accesses.entries()) {
-        const outcome = error instanceof PartlyFailedError ? error.outcomes[at] : undefined;
+      for (const [index, access] of accesses.entries()) {
+        const outcome = error instanceof PartlyFailedError ? error.outcomes[index] : undefined;
         if (outcome?.ok === true) succeed(access, outcome.result);
         else recordFailure(context, [access], outcome?.error ?? error, limits);
       }
@@ -149,22 +169,26 @@ export class KeyCalls {
   }
 
   readMany(method: 'getMany' | 'getTogether', bucket: string, keys: readonly string[]): Promise<void> {
-    const limits = this.context.limits();
+    const limits = this.context.drawLimits();
     const accesses = keys.map((key) => this.context.ledger.begin({ bucket, key }, { text: method }));
-    const reused = [...keys];
+    const reusedKeys = [...keys];
     const call = this.bucket(bucket)
-      [method](reused, limits)
+      [method](reusedKeys, limits)
       .then((entries) => {
-        const at = entries.findIndex((entry, index) => entry !== undefined && entry.key !== keys[index]);
-        if (at < 0) return entries;
-        throw this.context.ledger.violation('result', accesses[at] as Access, `has the key ${entries[at]?.key}`);
+        const index = entries.findIndex((entry, index) => entry !== undefined && entry.key !== keys[index]);
+        if (index < 0) return entries;
+        throw this.context.ledger.violation(
+          'result',
+          accesses[index] as LedgerAccess,
+          `has the key ${entries[index]?.key}`,
+        );
       });
-    reused.reverse();
-    return this.recordMany(accesses, call, shows, limits);
+    reusedKeys.reverse();
+    return this.recordMany(accesses, call, matchesState, limits);
   }
 
-  putMany(bucket: string, keys: readonly string[], limits = this.context.limits(), padding = 0): Promise<void> {
-    const accesses: Access[] = [];
+  putMany(bucket: string, keys: readonly string[], limits = this.context.drawLimits(), padding = 0): Promise<void> {
+    const accesses: LedgerAccess[] = [];
     const pairs = keys.map((key) => {
       const intent = putIntent(this.context, { bucket, key }, padding);
       accesses.push(this.context.ledger.begin({ bucket, key }, { ...intent, text: `${intent.text} in bulk` }));
@@ -174,28 +198,28 @@ export class KeyCalls {
   }
 
   deleteMany(bucket: string, keys: readonly string[]): Promise<void> {
-    const limits = this.context.limits();
+    const limits = this.context.drawLimits();
     const intent = { ...deleteIntent, text: 'delete in bulk' };
     const accesses = keys.map((key) => this.context.ledger.begin({ bucket, key }, intent));
-    return this.recordMany(accesses, this.bucket(bucket).deleteMany(keys, limits), saysFound, limits);
+    return this.recordMany(accesses, this.bucket(bucket).deleteMany(keys, limits), hasCorrectFound, limits);
   }
 
   /** A call that must be refused, and must not take another call with it. */
-  async mistake({ bucket, key }: Target): Promise<void> {
-    const { client, world } = this.context;
-    const mistakes = [{ bucket, key: `${key}\ud83d`, code: 'BAD_REQUEST' }];
-    if (client !== 'direct') mistakes.push({ bucket: 'default', key, code: 'DENIED' });
-    for (const denied of client === 'limited' ? ['other.key', `"${key}"`, `\\${key}`] : [])
-      mistakes.push({ bucket, key: denied, code: 'DENIED' });
-    const mistake = world.pick(mistakes);
-    const what = `a put of ${JSON.stringify(mistake.key)} in ${mistake.bucket}`;
-    const outcome = await this.bucket(mistake.bucket)
-      .put(mistake.key, '1')
+  async sendInvalidPut({ bucket, key }: CallTarget): Promise<void> {
+    const { clientKind, world } = this.context;
+    const invalidPuts = [{ bucket, key: `${key}\ud83d`, code: 'BAD_REQUEST' }];
+    if (clientKind !== 'direct') invalidPuts.push({ bucket: 'default', key, code: 'DENIED' });
+    for (const deniedKey of clientKind === 'limited' ? ['other.key', `"${key}"`, `\\${key}`] : [])
+      invalidPuts.push({ bucket, key: deniedKey, code: 'DENIED' });
+    const invalidPut = world.pick(invalidPuts);
+    const description = `a put of ${JSON.stringify(invalidPut.key)} in ${invalidPut.bucket}`;
+    const outcome = await this.bucket(invalidPut.bucket)
+      .put(invalidPut.key, '1')
       .then(
         () => 'success',
         (error: unknown) => error,
       );
-    if (!isRingraftError(outcome)) throw new Violation('result', `${what} ends with ${messageOf(outcome)}`);
-    if (outcome.code !== mistake.code) this.context.excuse(what, outcome);
+    if (!isRingraftError(outcome)) throw new Violation('result', `${description} ends with ${messageOf(outcome)}`);
+    if (outcome.code !== invalidPut.code) this.context.assertExplained(description, outcome);
   }
 }

@@ -1,15 +1,18 @@
 /** Goal: the model of a key accepts exactly the histories that the order of calls allows. Method: short examples. */
 import test from '#ava';
-import { firstMisfit, type Step } from './key-model.js';
+import { firstMismatch, type ModelStep } from './key-model.js';
 
-const put = (value: string, outcome: Step['outcome'] = 'done'): Step => ({ outcome, effect: () => ({ value }) });
-const get = (value?: string): Step => ({ outcome: 'done', fits: (state) => state.value === value });
-const fits = (steps: readonly Step[], values: string): boolean =>
-  firstMisfit(
+const put = (value: string, outcome: ModelStep['outcome'] = 'done'): ModelStep => ({
+  outcome,
+  effect: () => ({ value }),
+});
+const get = (value?: string): ModelStep => ({ outcome: 'done', matches: (state) => state.value === value });
+const fits = (steps: readonly ModelStep[], values: string): boolean =>
+  firstMismatch(
     steps,
     [...values].map((value, at) => ({ value, revision: at + 1 })),
   ) === undefined;
-const allowed = (...steps: Step[]): string[] =>
+const allowed = (...steps: ModelStep[]): string[] =>
   ['', 'a', 'b', 'ab', 'ba', 'aab'].filter((values) => fits(steps, values));
 
 test('acknowledged writes take effect once and in order, and refused ones never', (t) => {
@@ -20,7 +23,7 @@ test('acknowledged writes take effect once and in order, and refused ones never'
 test('a write with an unknown outcome may follow a read, but no later write', (t) => {
   t.deepEqual(allowed(put('a', 'unknown'), get(), put('b')), ['b', 'ab']);
   t.deepEqual(allowed(put('a', 'unknown'), put('b', 'unknown')), ['', 'a', 'b', 'ab']);
-  const deleteOfNothing: Step = { outcome: 'done', effect: () => undefined, fits: get().fits };
+  const deleteOfNothing: ModelStep = { outcome: 'done', effect: () => undefined, matches: get().matches };
   t.deepEqual(allowed(put('a', 'unknown'), deleteOfNothing), ['']);
 });
 

@@ -8,48 +8,54 @@
 export type KeyState = { readonly value: string | undefined; readonly revision: number };
 
 /** The value that a write leaves, or undefined if it creates no version. */
-export type Effect = (before: KeyState) => Pick<KeyState, 'value'> | undefined;
+export type WriteEffect = (before: KeyState) => Pick<KeyState, 'value'> | undefined;
 
-export type Step = {
+export type ModelStep = {
   /** `refused` is `happened: no`. */
   outcome: 'done' | 'refused' | 'unknown';
-  readonly effect?: Effect | undefined;
+  readonly effect?: WriteEffect | undefined;
   /** Whether the call's result or error is right for these states. */
-  fits?: ((before: KeyState, after: KeyState) => boolean) | undefined;
+  matches?: ((before: KeyState, after: KeyState) => boolean) | undefined;
 };
 
 /** For each possible number of applied versions, the first step whose unknown write may still take effect. */
 type Candidates = Map<number, number>;
 
-function add(candidates: Candidates, applied: number, firstOpen: number): void {
-  candidates.set(applied, Math.min(firstOpen, candidates.get(applied) ?? firstOpen));
+function addCandidate(candidates: Candidates, appliedCount: number, firstUnknownIndex: number): void {
+  candidates.set(appliedCount, Math.min(firstUnknownIndex, candidates.get(appliedCount) ?? firstUnknownIndex));
 }
 
 /** The index of the first step that does not fit, `steps.length` if a version is left over, or undefined if all is well. */
-export function firstMisfit(steps: readonly Step[], versions: readonly KeyState[]): number | undefined {
-  const stateAt = (applied: number): KeyState => versions[applied - 1] ?? { value: undefined, revision: 0 };
-  const createsNext = ({ effect }: Step, applied: number): boolean => {
-    const written = effect?.(stateAt(applied));
-    return written !== undefined && applied < versions.length && written.value === versions[applied]?.value;
+export function firstMismatch(steps: readonly ModelStep[], versions: readonly KeyState[]): number | undefined {
+  const stateAt = (appliedCount: number): KeyState => versions[appliedCount - 1] ?? { value: undefined, revision: 0 };
+  const createsNextVersion = ({ effect }: ModelStep, appliedCount: number): boolean => {
+    const written = effect?.(stateAt(appliedCount));
+    return written !== undefined && appliedCount < versions.length && written.value === versions[appliedCount]?.value;
   };
   let candidates: Candidates = new Map([[0, 0]]);
-  for (const [at, step] of steps.entries()) {
-    const next: Candidates = new Map();
-    for (const [applied, firstOpen] of candidates) {
+  for (const [stepIndex, step] of steps.entries()) {
+    const nextCandidates: Candidates = new Map();
+    for (const [appliedCount, firstUnknownIndex] of candidates) {
       const isWrite = step.outcome === 'done' && step.effect !== undefined;
-      const creates = isWrite && step.effect?.(stateAt(applied)) !== undefined;
-      if (creates && !createsNext(step, applied)) continue;
-      const after = creates ? applied + 1 : applied;
-      if (step.fits?.(stateAt(applied), stateAt(after)) !== false) add(next, after, isWrite ? at + 1 : firstOpen);
+      const createsVersion = isWrite && step.effect?.(stateAt(appliedCount)) !== undefined;
+      if (createsVersion && !createsNextVersion(step, appliedCount)) continue;
+      const appliedAfter = createsVersion ? appliedCount + 1 : appliedCount;
+      if (step.matches?.(stateAt(appliedCount), stateAt(appliedAfter)) !== false)
+        addCandidate(nextCandidates, appliedAfter, isWrite ? stepIndex + 1 : firstUnknownIndex);
     }
-    if (next.size === 0) return at;
-    for (let applied = Math.min(...next.keys()); applied < versions.length; applied++) {
-      for (let open = next.get(applied) ?? at + 1; open <= at; open++) {
-        const late = steps[open] as Step;
-        if (late.outcome === 'unknown' && createsNext(late, applied)) add(next, applied + 1, open + 1);
+    if (nextCandidates.size === 0) return stepIndex;
+    for (let appliedCount = Math.min(...nextCandidates.keys()); appliedCount < versions.length; appliedCount++) {
+      for (
+        let unknownIndex = nextCandidates.get(appliedCount) ?? stepIndex + 1;
+        unknownIndex <= stepIndex;
+        unknownIndex++
+      ) {
+        const lateStep = steps[unknownIndex] as ModelStep;
+        if (lateStep.outcome === 'unknown' && createsNextVersion(lateStep, appliedCount))
+          addCandidate(nextCandidates, appliedCount + 1, unknownIndex + 1);
       }
     }
-    candidates = next;
+    candidates = nextCandidates;
   }
   return candidates.has(versions.length) ? undefined : steps.length;
 }

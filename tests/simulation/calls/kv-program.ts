@@ -2,11 +2,11 @@
 import { isRingraftError, RingraftError } from '../../../src/base/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import type { KV, NatsConnection, NatsHeaders } from '../../../src/client/nats-kv/types.js';
-import type { Endpoint } from '../network.js';
-import { type Context, storeTimeoutMs } from './context.js';
-import { conditional, deleteIntent, drawCondition, putIntent, type ScriptedCall, shows } from './intents.js';
-import type { Intent, Target } from './ledger.js';
-import { record } from './recording.js';
+import type { SimEndpoint } from '../network.js';
+import { type CallsContext, storeTimeoutMs } from './context.js';
+import { deleteIntent, drawCondition, matchesState, putIntent, type ScriptedCall, withCondition } from './intents.js';
+import type { CallIntent, CallTarget } from './ledger.js';
+import { recordCall } from './recording.js';
 
 class NatsError extends Error {
   constructor(readonly code: 'TIMEOUT' | '503') {
@@ -14,8 +14,8 @@ class NatsError extends Error {
   }
 }
 
-function headersOf(given: Readonly<Record<string, string>>): NatsHeaders {
-  const values = new Map(Object.entries(given));
+function headersOf(initialValues: Readonly<Record<string, string>>): NatsHeaders {
+  const values = new Map(Object.entries(initialValues));
   return {
     get: (name) => values.get(name) ?? '',
     set: (name, value) => void values.set(name, value),
@@ -24,11 +24,11 @@ function headersOf(given: Readonly<Record<string, string>>): NatsHeaders {
   };
 }
 
-const connectionOn = (bus: Endpoint): NatsConnection => ({
+const connectionOn = (bus: SimEndpoint): NatsConnection => ({
   request: (subject, payload = '', { timeout, headers } = { timeout: 1000 }) =>
     new Promise((resolve, reject) => {
       const replyTo = bus.newInbox();
-      const timer = bus.life.clock.after(timeout, () => {
+      const timer = bus.process.clock.after(timeout, () => {
         subscription.unsubscribe();
         reject(new NatsError('TIMEOUT'));
       });
@@ -38,8 +38,10 @@ const connectionOn = (bus: Endpoint): NatsConnection => ({
         if (message.noResponders) reject(new NatsError('503'));
         else resolve({ data: message.payload, ...(message.headers && { headers: headersOf(message.headers) }) });
       });
-      const sent = headers && { headers: Object.fromEntries(headers.keys().map((name) => [name, headers.get(name)])) };
-      bus.publish('client', subject, Buffer.from(payload), { replyTo, ...sent });
+      const headerOptions = headers && {
+        headers: Object.fromEntries(headers.keys().map((name) => [name, headers.get(name)])),
+      };
+      bus.publish('client', subject, Buffer.from(payload), { replyTo, ...headerOptions });
     }),
 });
 
@@ -50,22 +52,22 @@ function rethrowCause(error: unknown): never {
 }
 
 /** In an ordered bucket even the delete of a missing key writes a marker. */
-const markerIntent: Intent = { text: 'delete', effect: () => ({ value: undefined }) };
+const markerIntent: CallIntent = { text: 'delete', effect: () => ({ value: undefined }) };
 
 export class KvProgram {
   private constructor(
-    private readonly context: Context,
+    private readonly context: CallsContext,
     private readonly buckets: ReadonlyMap<string, KV>,
   ) {}
 
-  static async open(context: Context, bus: Endpoint): Promise<KvProgram> {
+  static async open(context: CallsContext, bus: SimEndpoint): Promise<KvProgram> {
     const kvm = new Kvm(connectionOn(bus));
     const buckets = new Map<string, KV>();
     for (const name of context.buckets) buckets.set(name, await kvm.open(name, { timeout: storeTimeoutMs }));
     return new KvProgram(context, buckets);
   }
 
-  call(targets: readonly Target[]): void {
+  startCalls(targets: readonly CallTarget[]): void {
     for (const target of targets) {
       const kind = this.context.world.pick(['get', 'get', 'put', 'put', 'put', 'delete'] as const);
       this.context.spawn(kind, this[kind](this.buckets.get(target.bucket) as KV, target));
@@ -78,10 +80,13 @@ export class KvProgram {
     const limits = timeout === undefined ? {} : { timeout };
     const access = this.context.ledger.begin(target, put);
     const call = kv.put(target.key, put.value, limits).catch(rethrowCause);
-    return record(this.context, access, call, { fits: (revision, _, after) => revision === after.revision, limits });
+    return recordCall(this.context, access, call, {
+      matches: (revision, _, after) => revision === after.revision,
+      limits,
+    });
   }
 
-  private get(kv: KV, target: Target): Promise<void> {
+  private get(kv: KV, target: CallTarget): Promise<void> {
     const access = this.context.ledger.begin(target, { text: 'get' });
     const call = kv
       .get(target.key)
@@ -89,28 +94,31 @@ export class KvProgram {
         (entry) => (entry?.operation === 'PUT' ? { value: entry.string(), revision: entry.revision } : undefined),
         rethrowCause,
       );
-    return record(this.context, access, call, { fits: shows, limits: {} });
+    return recordCall(this.context, access, call, { matches: matchesState, limits: {} });
   }
 
-  private delete(kv: KV, target: Target): Promise<void> {
+  private delete(kv: KV, target: CallTarget): Promise<void> {
     const access = this.context.ledger.begin(target, target.bucket === 'ordered' ? markerIntent : deleteIntent);
-    return record(this.context, access, kv.delete(target.key).catch(rethrowCause), { fits: () => true, limits: {} });
+    return recordCall(this.context, access, kv.delete(target.key).catch(rethrowCause), {
+      matches: () => true,
+      limits: {},
+    });
   }
 
-  private put(kv: KV, target: Target): Promise<void> {
+  private put(kv: KV, target: CallTarget): Promise<void> {
     const { context } = this;
     const intent = putIntent(context, target);
     const condition = context.world.chance(0.3) ? drawCondition(context, target) : undefined;
     const { ifAbsent, ifRevision } = condition?.options ?? {};
-    const { timeout } = context.limits();
+    const { timeout } = context.drawLimits();
     const limits = timeout === undefined || ifAbsent ? {} : { timeout };
-    const access = context.ledger.begin(target, condition === undefined ? intent : conditional(intent, condition));
-    const reused = Buffer.from(intent.value);
+    const access = context.ledger.begin(target, condition === undefined ? intent : withCondition(intent, condition));
+    const reusedBuffer = Buffer.from(intent.value);
     const options = { ...limits, ...(ifRevision !== undefined && { previousSeq: ifRevision }) };
-    const call = ifAbsent ? kv.create(target.key, reused) : kv.put(target.key, reused, options);
-    reused.fill('9');
-    return record(context, access, call.catch(rethrowCause), {
-      fits: (revision, _, after) => revision === after.revision,
+    const call = ifAbsent ? kv.create(target.key, reusedBuffer) : kv.put(target.key, reusedBuffer, options);
+    reusedBuffer.fill('9');
+    return recordCall(context, access, call.catch(rethrowCause), {
+      matches: (revision, _, after) => revision === after.revision,
       limits,
       condition,
     });

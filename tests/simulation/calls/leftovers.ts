@@ -2,27 +2,27 @@
 import { getEventListeners } from 'node:events';
 import type { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import type { Store } from '../../../src/client/sdk/store.js';
-import type { Context } from './context.js';
+import type { CallsContext } from './context.js';
 import { releasedPrefix } from './store-program.js';
 
-export function leftInClient({ lastingSignal }: Context, store: Store): string | undefined {
-  const { counts } = Reflect.get(Reflect.get(store, 'parts').keys, 'calls') as CallScheduler;
+export function findClientLeak({ neverAbortedSignal }: CallsContext, store: Store): string | undefined {
+  const { counts } = Reflect.get(Reflect.get(store, 'deps').keyClient, 'calls') as CallScheduler;
   if (Object.values(counts).some((count) => count !== 0)) return `the scheduler has ${JSON.stringify(counts)}`;
-  return getEventListeners(lastingSignal, 'abort').length > 0 ? 'a signal still has a listener' : undefined;
+  return getEventListeners(neverAbortedSignal, 'abort').length > 0 ? 'a signal still has a listener' : undefined;
 }
 
 /** If the message that ends a watch or a snapshot is lost, the node keeps it for up to a minute. */
-export function leftByReaders({ site }: Context): string | undefined {
+export function findReaderLeak({ site }: CallsContext): string | undefined {
   for (const { id, store, services } of site.cluster.members) {
-    const waiting = services?.running?.watches.waiting ?? 0;
-    if (waiting > 0) return `${id} holds ${waiting} watch requests`;
+    const waitingCount = services?.running?.watches.waitingCount ?? 0;
+    if (waitingCount > 0) return `${id} holds ${waitingCount} watch requests`;
     // biome-ignore lint/complexity/useLiteralKeys: the member is private
     if (store !== undefined && store.views['views'].size > 0) return `${id} holds a snapshot`;
   }
   return undefined;
 }
 
-export function leftByTransactions({ site }: Context): string | undefined {
+export function findTransactionLeak({ site }: CallsContext): string | undefined {
   for (const { id, host, store } of site.cluster.members) {
     for (const { shardId } of host?.replicas() ?? [])
       if (store?.transactionsIn(shardId).isEmpty === false) return `${id} has locks or decisions in shard ${shardId}`;
@@ -30,7 +30,7 @@ export function leftByTransactions({ site }: Context): string | undefined {
   return undefined;
 }
 
-export function leftByLocks({ ledger }: Context): string | undefined {
-  const key = ledger.truthOf('sharded').liveKeys.find((one) => one.startsWith(releasedPrefix));
+export function findLockLeak({ ledger }: CallsContext): string | undefined {
+  const key = ledger.oracleOf('sharded').liveKeys.find((liveKey) => liveKey.startsWith(releasedPrefix));
   return key && `the key ${key} of a lock or lease exists`;
 }

@@ -1,21 +1,21 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
-import { Attempts } from '../../../src/client/api/attempts.js';
+import { AttemptTracker } from '../../../src/client/api/attempts.js';
 import { Exchange } from '../../../src/client/api/exchange.js';
 import { LongPolls } from '../../../src/client/api/long-polls.js';
 import { PendingRequest } from '../../../src/client/api/pending-request.js';
 import { WatchPosition } from '../../../src/client/api/watch-position.js';
-import { Admission } from '../../../src/client/core/calls/admission.js';
+import { CallAdmission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
-import { Lifetime } from '../../../src/client/core/lifetime.js';
+import { StoreLifetime } from '../../../src/client/core/lifetime.js';
 import { OpenSnapshots } from '../../../src/client/core/snapshot-reading.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
-import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
+import { KeyCallRunner } from '../../../src/client/nats-kv/key-turn.js';
 import { LinkBacklog } from '../../../src/client/routing/link-backlog.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
-import { Admission as NodeAdmission } from '../../../src/node/api/admission.js';
+import { AdmissionController as NodeAdmission } from '../../../src/node/api/admission.js';
 import { Cancellations } from '../../../src/node/api/cancellations.js';
 import { LeaderlessRequest } from '../../../src/node/watch/leaderless-request.js';
 import { setGetter } from '../patching.js';
@@ -39,8 +39,8 @@ export const lifetimeMutants = {
 
   'aborted-scan-awaits-page'() {
     const { read } = OpenSnapshots.prototype;
-    OpenSnapshots.prototype.read = function (items, tell) {
-      return Reflect.apply(read, this, [items, tell]);
+    OpenSnapshots.prototype.read = function (items, send) {
+      return Reflect.apply(read, this, [items, send]);
     };
   },
 
@@ -49,13 +49,13 @@ export const lifetimeMutants = {
   },
 
   'lost-kv-write-blocks-key'() {
-    KeyTurn.prototype['isBlocking'] = () => false;
+    KeyCallRunner.prototype['isBlocking'] = () => false;
   },
 
   /** A request of `ringraft/kv` ends at the earliest deadline of its calls. */
   'batch-shares-timeout'() {
-    const nodeTimeMs = KeyTurn.prototype['nodeTimeMs'];
-    KeyTurn.prototype['nodeTimeMs'] = function (calls) {
+    const nodeTimeMs = KeyCallRunner.prototype['nodeTimeoutMs'];
+    KeyCallRunner.prototype['nodeTimeoutMs'] = function (calls) {
       return Math.min(...calls.map((call) => nodeTimeMs.call(this, [call])));
     };
   },
@@ -77,10 +77,10 @@ export const lifetimeMutants = {
 
   'timed-out-grant-kept'() {
     const { grant } = KeptLease;
-    KeptLease.grant = (parts, ...rest) => {
-      const keys: typeof parts.keys = Object.create(parts.keys);
-      return grant({ ...parts, keys }, ...rest).catch((error: unknown) => {
-        keys.revoke = () => Promise.reject(error);
+    KeptLease.grant = (deps, ...otherArgs) => {
+      const keyClient: typeof deps.keyClient = Object.create(deps.keyClient);
+      return grant({ ...deps, keyClient }, ...otherArgs).catch((error: unknown) => {
+        keyClient.revoke = () => Promise.reject(error);
         throw error;
       });
     };
@@ -98,17 +98,17 @@ export const lifetimeMutants = {
   },
 
   'request-resent-into-backlog'() {
-    Attempts.prototype.isSilent = () => true;
+    AttemptTracker.prototype.isSilent = () => true;
   },
 
   'close-skips-clean-up'() {
-    Lifetime.prototype.keepOpenFor = (work) => void work.catch(() => {});
+    StoreLifetime.prototype.keepOpenFor = (work) => void work.catch(() => {});
   },
 
   /** Only the store's own listener, which is the first, learns of `close`. */
   'lease-outlives-close'() {
-    const { addListener } = Lifetime.prototype;
-    Lifetime.prototype.addListener = function (listener) {
+    const { addListener } = StoreLifetime.prototype;
+    StoreLifetime.prototype.addListener = function (listener) {
       if (this['listeners'].size === 0) addListener.call(this, listener);
     };
   },
@@ -118,7 +118,7 @@ export const lifetimeMutants = {
   },
 
   'stalled-calls-keep-slots'() {
-    Admission.prototype.sweep = () => {};
+    CallAdmission.prototype.sweep = () => {};
   },
 
   'link-not-paced': () => setGetter(LinkWindow.prototype, 'isOpen', () => true),
@@ -127,7 +127,7 @@ export const lifetimeMutants = {
   'link-rate-overestimated'() {
     const confirm = LinkWindow.prototype['confirm'];
     LinkWindow.prototype['confirm'] = function (startMs) {
-      this['previous'] = { bytes: 0, ms: 0 };
+      this['previousSample'] = { bytes: 0, elapsedMs: 0 };
       confirm.call(this, startMs);
     };
   },
@@ -145,16 +145,16 @@ export const lifetimeMutants = {
 
   /** A client that no longer expects heartbeats keeps the long timeout, and so notices a lost request late. */
   'lost-poll-unnoticed'() {
-    LongPolls.prototype['endOf'] = ({ endsMs }) => endsMs;
+    LongPolls.prototype['deadlineOf'] = ({ deadlineMs }) => deadlineMs;
   },
 
   /** A leaderless watch waits for a silent shard as if that had no changes. */
   'silent-shard-unnoticed'() {
     const find = LeaderlessRequest.prototype['find'];
-    LeaderlessRequest.prototype['find'] = async function (...given) {
-      const found = await find.apply(this, given);
+    LeaderlessRequest.prototype['find'] = async function (...args) {
+      const changes = await find.apply(this, args);
       this['failingSinceMs'] = undefined;
-      return found;
+      return changes;
     };
   },
 } as const;

@@ -1,18 +1,18 @@
 /** Mutants that break the order of calls or their results; see `../mutants.ts`. */
-import { Denials } from '../../../src/client/api/denials.js';
+import { DenialTracker } from '../../../src/client/api/denials.js';
 import { Exchange } from '../../../src/client/api/exchange.js';
-import { KeyBatch as ApiKeyBatch } from '../../../src/client/api/key-batch.js';
-import { TransactionCarrier } from '../../../src/client/api/transaction-carrier.js';
+import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/key-batch.js';
+import { TransactionBatcher } from '../../../src/client/api/transaction-carrier.js';
 import { AbandonedWrites } from '../../../src/client/core/calls/abandoned-writes.js';
 import { RepeatedWrites } from '../../../src/client/core/calls/repeated-writes.js';
 import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
-import { TogetherCall } from '../../../src/client/core/transactions/together-call.js';
+import { GetTogetherCall } from '../../../src/client/core/transactions/together-call.js';
 import { TransactionCall } from '../../../src/client/core/transactions/transaction-call.js';
-import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
+import { KeyCallRunner } from '../../../src/client/nats-kv/key-turn.js';
 import { KvCall } from '../../../src/client/nats-kv/kv-call.js';
-import { KeyBatch } from '../../../src/client/routing/key-batch.js';
+import { DirectKeyBatch } from '../../../src/client/routing/key-batch.js';
 import { OperationChain } from '../../../src/client/routing/operation-chain.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
@@ -47,8 +47,8 @@ export const orderMutants = {
   },
 
   'get-together-overtaken'() {
-    const { start } = TogetherCall.prototype;
-    TogetherCall.prototype.start = function (clock) {
+    const { start } = GetTogetherCall.prototype;
+    GetTogetherCall.prototype.start = function (clock) {
       this.release();
       start.call(this, clock);
     };
@@ -59,10 +59,10 @@ export const orderMutants = {
   },
 
   'api-transactions-not-fenced'() {
-    const due = TransactionCarrier.prototype['due'];
-    TransactionCarrier.prototype['due'] = function (...given) {
+    const due = TransactionBatcher.prototype['dueRequests'];
+    TransactionBatcher.prototype['dueRequests'] = function (...args) {
       this['needsFence'] = false;
-      return due.apply(this, given);
+      return due.apply(this, args);
     };
   },
 
@@ -71,7 +71,7 @@ export const orderMutants = {
   },
 
   'abandoned-write-forgotten'() {
-    AbandonedWrites.prototype.precedes = () => false;
+    AbandonedWrites.prototype.hasWriteBefore = () => false;
   },
 
   'fence-ignored'() {
@@ -88,7 +88,7 @@ export const orderMutants = {
 
   /** The rest of a chain goes ahead of a call that has to leave it. */
   'followers-not-withdrawn'() {
-    KeyBatch.prototype['withdrawFollowers'] = () => {};
+    DirectKeyBatch.prototype['withdrawLaterMembers'] = () => {};
   },
 
   /** The next three send the rest of a batch without a fence after one of its writes was given up. */
@@ -97,19 +97,19 @@ export const orderMutants = {
   },
 
   'api-batch-not-fenced'() {
-    ApiKeyBatch.prototype.onSettled = ApiKeyBatch.prototype.take;
+    ApiKeyBatch.prototype.onSettled = ApiKeyBatch.prototype.enqueue;
   },
 
   'kv-batch-not-fenced'() {
-    KeyTurn.prototype['fail'] = (call, error) => call.failWith(error);
+    KeyCallRunner.prototype['fail'] = (call, error) => call.failWith(error);
   },
 
   /** A shard applies an operation of a batch although the one before it was not decided. */
   'predecessor-ignored'() {
     const { add } = CommandBuilder.prototype;
-    CommandBuilder.prototype.add = function (pending, ...rest) {
+    CommandBuilder.prototype.add = function (pending, ...otherArgs) {
       pending.operation.predecessor = 0;
-      return add.call(this, pending, ...rest);
+      return add.call(this, pending, ...otherArgs);
     };
   },
 
@@ -123,7 +123,7 @@ export const orderMutants = {
 
   /** A strict removal in a leaderless bucket is sent together with the writes after it. */
   'strict-removal-overtaken'() {
-    KeyBatch.prototype['leaderlessRound'] = (writes) => writes;
+    DirectKeyBatch.prototype['leaderlessRound'] = (writes) => writes;
   },
 
   'overtaken-call-resent'() {
@@ -133,13 +133,13 @@ export const orderMutants = {
   /** A node starts the operations of a key's batch independently. */
   'key-batch-unordered'() {
     const { run } = KeyChain.prototype;
-    KeyChain.prototype.run = function (serving, bucket, positions) {
-      return (positions ?? this.positions).flatMap((at) => run.call(this, serving, bucket, [at]));
+    KeyChain.prototype.run = function (context, bucket, positions) {
+      return (positions ?? this.positions).flatMap((position) => run.call(this, context, bucket, [position]));
     };
   },
 
   'duplicate-refused-as-not-done'() {
-    WriteRefusals.prototype['decide'] = function (_group, refusal) {
+    WriteRefusals.prototype['resolveRefusal'] = function (_group, refusal) {
       this['send'](refusal, false);
     };
   },
@@ -149,7 +149,7 @@ export const orderMutants = {
   },
 
   'transaction-copy-not-awaited'() {
-    TransactionCalls.prototype['waitForCopy'] = async () => {};
+    TransactionCalls.prototype['waitForEarlierExecution'] = async () => {};
   },
 
   'aborted-write-not-done'() {
@@ -164,7 +164,7 @@ export const orderMutants = {
   'stale-refusal-trusted'() {
     const { onRefusal } = Exchange.prototype;
     Exchange.prototype.onRefusal = function (pending, attempt, error) {
-      pending.awaited = attempt.number;
+      pending.awaitedAttemptId = attempt.id;
       pending.isUncertain = false;
       onRefusal.call(this, pending, attempt, error);
     };
@@ -172,18 +172,18 @@ export const orderMutants = {
 
   /** The denial of a subject that the server had to escape is blamed on the latest request. */
   'denial-blamed-by-guess'() {
-    const { add } = Denials.prototype;
-    Denials.prototype.add = function (subject, error) {
-      const latest = this['deps'].attempts().at(-1);
-      if (latest !== undefined && /["\\]/.test(subject)) this['deps'].onDenied(latest, error);
+    const { add } = DenialTracker.prototype;
+    DenialTracker.prototype.add = function (subject, error) {
+      const latestAttempt = this['deps'].attempts().at(-1);
+      if (latestAttempt !== undefined && /["\\]/.test(subject)) this['deps'].onDenied(latestAttempt, error);
       else add.call(this, subject, error);
     };
   },
 
   'buffers-not-copied'() {
-    const callOf = CoreClient.prototype['callOf'];
-    CoreClient.prototype['callOf'] = function (method, bucket, key, value, ...rest) {
-      const call = Reflect.apply(callOf, this, [method, bucket, key, value, ...rest]) as KeyCall;
+    const callOf = CoreClient.prototype['createCall'];
+    CoreClient.prototype['createCall'] = function (method, bucket, key, value, ...otherArgs) {
+      const call = Reflect.apply(callOf, this, [method, bucket, key, value, ...otherArgs]) as KeyCall;
       if (Buffer.isBuffer(value)) setReadonly(call, 'value', value);
       return call;
     };
@@ -196,8 +196,8 @@ export const orderMutants = {
   /** The stored results of a transaction are given to any other that has its request id. */
   'results-by-position'() {
     const { run } = Coordinator.prototype;
-    Coordinator.prototype.run = function ({ digests: _digests, ...transaction }, ...rest) {
-      return run.call(this, transaction, ...rest);
+    Coordinator.prototype.run = function ({ digests: _digests, ...transaction }, ...otherArgs) {
+      return run.call(this, transaction, ...otherArgs);
     };
   },
 } as const;

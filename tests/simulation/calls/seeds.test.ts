@@ -4,15 +4,15 @@
  */
 import test from '#ava';
 import { simulationSample, sum } from '../samples.js';
-import { clientOf, scenarioOf } from './plan.js';
+import { clientKindOf, scenarioKindOf } from './plan.js';
 
 test.serial(
   'sim --calls passes a sample of seeds',
   simulationSample(['--calls'], {
     seeds: 8,
     coverage: {
-      'every client': (all) => new Set(all.map(({ seed }) => clientOf(seed))).size === 4,
-      'every scenario': (all) => new Set(all.map(({ seed }) => scenarioOf(seed))).size === 6,
+      'every client': (all) => new Set(all.map(({ seed }) => clientKindOf(seed))).size === 4,
+      'every scenario': (all) => new Set(all.map(({ seed }) => scenarioKindOf(seed))).size === 6,
       'acknowledged, refused and abandoned calls': (all) =>
         (['ok', 'refused', 'unknown'] as const).every(
           (outcome) => sum(all, ({ operations }) => operations[outcome]) > 0,

@@ -7,23 +7,23 @@ import { isRingraftError, messageOf, newestFeatureLevel } from '../../../src/bas
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { Violation } from '../checks.js';
-import { drawFaults, type Fault, type FaultKind } from '../faults.js';
-import { Life } from '../life.js';
+import { drawFaults, type FaultKind, type SimFault } from '../faults.js';
+import { SimProcess } from '../life.js';
 import { logIn } from '../login.js';
-import type { RunOptions, RunResult } from '../run.js';
-import { usualLimits, usualRaft } from '../scenario.js';
-import { Effects } from '../store/features.js';
-import { orderTimeoutMs, Site } from '../store/site.js';
-import { noTransactions } from '../transaction-load.js';
-import { countUuids } from '../uuids.js';
-import { World } from '../world.js';
+import type { SimRunOptions, SimRunResult } from '../run.js';
+import { defaultHostLimits, defaultRaftSettings } from '../scenario.js';
+import { FeatureEffects } from '../store/features.js';
+import { commandTimeoutMs, SimSite } from '../store/site.js';
+import { zeroTransactionCounts } from '../transaction-load.js';
+import { useSequentialUuids } from '../uuids.js';
+import { SimWorld } from '../world.js';
 import { ClientBus, ClientTimers } from './client-process.js';
-import { Context } from './context.js';
+import { CallsContext } from './context.js';
 import { KvProgram } from './kv-program.js';
-import { leftByLocks, leftByReaders, leftByTransactions, leftInClient } from './leftovers.js';
-import { bucketSettings, grantsOf, hasSmallWindows, scenarioOf, smallWindow } from './plan.js';
-import { burst, faultsMs, scenarios, slowBytesPerMs } from './scenarios.js';
-import { recoveryMs, releaseMs, type Stage } from './stage.js';
+import { findClientLeak, findLockLeak, findReaderLeak, findTransactionLeak } from './leftovers.js';
+import { bucketSettings, grantsOf, hasSmallWindows, scenarioKindOf, smallWindowRequests } from './plan.js';
+import { faultPhaseMs, scenarios, sendBurst, slowBytesPerMs } from './scenarios.js';
+import { type CallsStage, maxRecoveryMs, maxReleaseMs } from './stage.js';
 import { StoreProgram } from './store-program.js';
 
 export const callFaultKinds: readonly FaultKind[] = [
@@ -46,136 +46,145 @@ export const callFaultKinds: readonly FaultKind[] = [
 
 const maxRunMs = 300_000;
 
-export async function runCallsSeed(seed: number, options: RunOptions): Promise<RunResult> {
+export async function runCallsSeed(seed: number, options: SimRunOptions): Promise<SimRunResult> {
   await initHash();
-  return new CallsSimulation(new World(seed), options).result();
+  return new CallsSimulation(new SimWorld(seed), options).runToResult();
 }
 
 class CallsSimulation {
-  private readonly site: Site;
-  private readonly context: Context;
+  private readonly site: SimSite;
+  private readonly context: CallsContext;
   private readonly bus: ClientBus;
   private readonly timers = new ClientTimers();
-  private readonly faults: readonly Fault[];
+  private readonly faults: readonly SimFault[];
 
   constructor(
-    private readonly world: World,
-    private readonly options: RunOptions,
+    private readonly world: SimWorld,
+    private readonly options: SimRunOptions,
   ) {
-    const raft = { ...usualRaft, heartbeatIntervalMs: 90, quiesceAfterMs: 500 };
-    this.site = new Site({
+    const raft = { ...defaultRaftSettings, heartbeatIntervalMs: 90, quiesceAfterMs: 500 };
+    this.site = new SimSite({
       world,
       trace: this.trace,
-      effects: new Effects(),
+      effects: new FeatureEffects(),
       name: 'site',
-      settings: { raft, limits: usualLimits, segmentBytes: 256 * 1024, cacheBytes: 100_000 },
+      settings: { raft, limits: defaultHostLimits, segmentBytes: 256 * 1024, cacheBytes: 100_000 },
       firstLevel: newestFeatureLevel,
       maxLosses: 0,
       hasSmallMessages: false,
       shardCounts: [2, 3],
       // A fourth node outlives the replicas of a shard.
-      founderCounts: scenarioOf(world.seed) === 'outage' ? [4] : [3, 3, 3, 4],
+      founderCounts: scenarioKindOf(world.seed) === 'outage' ? [4] : [3, 3, 3, 4],
       services: hasSmallWindows(world.seed)
-        ? { admission: { limits: { maxRequests: smallWindow, maxBytes: 2 ** 26 } } }
+        ? { admission: { limits: { maxRequests: smallWindowRequests, maxBytes: 2 ** 26 } } }
         : {},
     });
-    this.context = new Context(this.site);
-    this.bus = new ClientBus(this.site.network, new Life('program', world, { rate: 1, wallOffsetMs: 0 }));
-    const kinds = scenarioOf(world.seed) === 'faults' ? (options.kinds ?? callFaultKinds) : [];
-    const plan = { untilMs: faultsMs - 500, most: 8, nodes: this.site.cluster.founders.length, kinds };
-    const drawn = drawFaults(world, { ...plan, isDense: options.isDense === true });
-    this.faults = options.faults ?? drawn;
-    world.vary(options.variant);
+    this.context = new CallsContext(this.site);
+    this.bus = new ClientBus(this.site.network, new SimProcess('program', world, { rate: 1, wallOffsetMs: 0 }));
+    const kinds = scenarioKindOf(world.seed) === 'faults' ? (options.kinds ?? callFaultKinds) : [];
+    const plan = { untilMs: faultPhaseMs - 500, maxFaults: 8, nodes: this.site.cluster.founders.length, kinds };
+    const drawnFaults = drawFaults(world, { ...plan, isDense: options.isDense === true });
+    this.faults = options.faults ?? drawnFaults;
+    world.applyVariant(options.variant);
   }
 
-  private readonly trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void => {
-    this.world.note(crc32(node + what));
+  private readonly trace = (node: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void => {
+    this.world.addToDigest(crc32(node + event));
     this.options.onTrace?.(
-      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`,
+      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${event} ${JSON.stringify(fields)}`,
     );
   };
 
   private async createBuckets(): Promise<void> {
     const { site, context } = this;
-    await context.until('liveness', recoveryMs, () => site.cluster.whatIsLeft());
+    await context.until('liveness', maxRecoveryMs, () => site.cluster.unsettledReason());
     await site.asAdministrator(async (client, { clock }) => {
       for (const name of new Set([...context.buckets, 'leaderless'] as const)) {
-        await runBucketCommand(client, { op: 'createBucket', name, ...bucketSettings[name] }, orderTimeoutMs);
+        await runBucketCommand(client, { op: 'createBucket', name, ...bucketSettings[name] }, commandTimeoutMs);
         if (name === 'unique')
           await createUniqueIndex(
             client,
             { name, index: 'email', on: '$.email' },
-            { clock, signal: new AbortController().signal, timeoutMs: orderTimeoutMs },
+            { clock, signal: new AbortController().signal, timeoutMs: commandTimeoutMs },
           );
       }
     });
-    await context.until('liveness', recoveryMs, () => site.cluster.whatIsLeft());
+    await context.until('liveness', maxRecoveryMs, () => site.cluster.unsettledReason());
   }
 
-  private async connect(): Promise<Stage> {
+  private async connect(): Promise<CallsStage> {
     const { context, bus, site, faults } = this;
     site.clients.push(bus.name);
-    if (scenarioOf(this.world.seed) === 'slow-link') bus.bytesPerMs = slowBytesPerMs;
+    if (scenarioKindOf(this.world.seed) === 'slow-link') bus.bytesPerMs = slowBytesPerMs;
     bus.onPublish = (subject, payload) => {
       this.trace('send', subject, { bytes: payload.length });
       context.ledger.onPublish(payload);
     };
-    const grants = grantsOf(context.client);
-    if (grants !== undefined) logIn(bus, bus.life.clock, grants);
-    const sdk = context.client === 'kv' ? undefined : await StoreProgram.open(context, bus);
+    const grants = grantsOf(context.clientKind);
+    if (grants !== undefined) logIn(bus, bus.process.clock, grants);
+    const sdk = context.clientKind === 'kv' ? undefined : await StoreProgram.open(context, bus);
     const program = sdk ?? (await KvProgram.open(context, bus));
-    return { context, bus, sdk, faults, call: (targets) => program.call(targets), run: (call) => program.run(call) };
+    return {
+      context,
+      bus,
+      sdk,
+      faults,
+      startCalls: (targets) => program.startCalls(targets),
+      run: (call) => program.run(call),
+    };
   }
 
   /** Checks that the ended calls hold nothing, and then closes the store in the middle of new ones. */
-  private async close(stage: Stage, sdk: StoreProgram): Promise<void> {
+  private async close(stage: CallsStage, sdk: StoreProgram): Promise<void> {
     const { context, world, bus } = this;
     const { isHealthy } = context;
     await sdk.finishWatches();
-    await context.untilIdle(releaseMs);
+    await context.untilIdle(maxReleaseMs);
     await context.until(
       'leftover',
-      isHealthy ? releaseMs : recoveryMs,
-      () => leftInClient(context, sdk.store) ?? leftByLocks(context),
+      isHealthy ? maxReleaseMs : maxRecoveryMs,
+      () => findClientLeak(context, sdk.store) ?? findLockLeak(context),
     );
-    if (isHealthy) await context.until('leftover', releaseMs, () => leftByReaders(context));
+    if (isHealthy) await context.until('leftover', maxReleaseMs, () => findReaderLeak(context));
     sdk.replicaOf('sharded');
     const lock = () =>
       sdk
         .bucket('sharded')
         .lock('web.kept', { ttl: '1h' })
-        .catch((error: unknown) => context.excuse('a lock', error));
-    const held = await lock();
+        .catch((error: unknown) => context.assertExplained('a lock', error));
+    const heldLock = await lock();
     const lockKeys = (): readonly string[] =>
-      context.ledger.truthOf('sharded').liveKeys.filter((key) => key.startsWith('{web.kept}'));
+      context.ledger.oracleOf('sharded').liveKeys.filter((key) => key.startsWith('{web.kept}'));
     const heldKeys = lockKeys();
     context.spawn('a waiter', lock());
     await world.sleep(world.pick([0, 5, 30]));
-    for (let bursts = 0; bursts < 3; bursts++) {
-      burst(stage);
+    for (let burstIndex = 0; burstIndex < 3; burstIndex++) {
+      sendBurst(stage);
       if (world.chance(0.7)) await world.sleep(4 * world.fraction());
     }
     context.isClosed = true;
     this.trace('call', 'close');
-    const closed = sdk.store.close();
-    const late = await sdk
+    const closing = sdk.store.close();
+    const latePutOutcome = await sdk
       .bucket('sharded')
       .put('web.late', 'v')
       .catch((error: unknown) => error);
-    if (!isRingraftError(late, 'CLOSED') || late.happened !== 'no')
+    if (!isRingraftError(latePutOutcome, 'CLOSED') || latePutOutcome.happened !== 'no')
       throw new Violation('sent late', 'a put that was called after close was sent');
-    await closed;
-    if (held?.signal.aborted === false) throw new Violation('leftover', 'a lock counts as held after close');
+    await closing;
+    if (heldLock?.signal.aborted === false) throw new Violation('leftover', 'a lock counts as held after close');
     await context.until('leftover', 20, () => {
       const [subject] = bus.subscriptions.values();
       return (
-        this.timers.leftover ?? leftInClient(context, sdk.store) ?? (subject && `the client subscribes to ${subject}`)
+        this.timers.leakedTimer ??
+        findClientLeak(context, sdk.store) ??
+        (subject && `the client subscribes to ${subject}`)
       );
     });
-    await context.untilIdle(releaseMs);
-    await context.until('leftover', releaseMs, () => {
-      const key = lockKeys().find((one) => !heldKeys.includes(one));
-      return isHealthy ? (leftByReaders(context) ?? (key && `a waiter has left the key ${key}`)) : undefined;
+    await context.untilIdle(maxReleaseMs);
+    await context.until('leftover', maxReleaseMs, () => {
+      const key = lockKeys().find((lockKey) => !heldKeys.includes(lockKey));
+      return isHealthy ? (findReaderLeak(context) ?? (key && `a waiter has left the key ${key}`)) : undefined;
     });
   }
 
@@ -183,39 +192,42 @@ class CallsSimulation {
     const { context, site, world } = this;
     await this.createBuckets();
     const stage = await this.connect();
-    await scenarios[scenarioOf(world.seed)](stage);
-    await context.until('liveness', recoveryMs, () => {
+    await scenarios[scenarioKindOf(world.seed)](stage);
+    await context.until('liveness', maxRecoveryMs, () => {
       // Some nodes were stopping when the faults ended.
       for (const node of site.cluster.nodes) node.start();
-      return site.cluster.whatIsLeft();
+      return site.cluster.unsettledReason();
     });
-    await context.untilIdle(recoveryMs);
+    await context.untilIdle(maxRecoveryMs);
     if (stage.sdk !== undefined) await this.close(stage, stage.sdk);
     // Abandoned writes get time to take effect.
     await world.sleep(1000);
-    await context.until('leftover', recoveryMs, () => leftByTransactions(context));
-    await context.until('leftover', 0, () => this.timers.leftover);
-    context.ledger.judge();
+    await context.until('leftover', maxRecoveryMs, () => findTransactionLeak(context));
+    await context.until('leftover', 0, () => this.timers.leakedTimer);
+    context.ledger.check();
   }
 
-  private async failure(): Promise<RunResult['failure']> {
+  private async findFailure(): Promise<SimRunResult['failure']> {
     const { world } = this;
-    const undos = [countUuids(), this.timers.install(world, this.bus.life)];
-    let isOver = false;
+    const undos = [useSequentialUuids(), this.timers.install(world, this.bus.process)];
+    let isDone = false;
     try {
       this.run().then(
         () => {
-          isOver = true;
+          isDone = true;
         },
         (error: unknown) => world.fail(error),
       );
-      await world.runUntil(maxRunMs, () => isOver);
-      if (!isOver) throw new Violation('hang', 'the program does not end');
+      await world.runUntil(maxRunMs, () => isDone);
+      if (!isDone) throw new Violation('hang', 'the program does not end');
       return undefined;
     } catch (error) {
       this.options.onTrace?.(`FAILED ${error instanceof Error ? error.stack : String(error)}`);
       const check = error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error';
-      return { check, message: `${this.context.client} client, ${scenarioOf(world.seed)}: ${messageOf(error)}` };
+      return {
+        check,
+        message: `${this.context.clientKind} client, ${scenarioKindOf(world.seed)}: ${messageOf(error)}`,
+      };
     } finally {
       // The program's pending promises must not reach the real clock.
       await new Promise(setImmediate);
@@ -223,23 +235,23 @@ class CallsSimulation {
     }
   }
 
-  async result(): Promise<RunResult> {
+  async runToResult(): Promise<SimRunResult> {
     const { world, site, context, faults } = this;
-    const failure = await this.failure();
-    const { checks, truth } = site.cluster;
-    const scenario = scenarioOf(world.seed);
-    const injected = Object.fromEntries(site.injections.flatMap((one) => [...one.injected]));
+    const failure = await this.findFailure();
+    const { checks, clusterChecks } = site.cluster;
+    const scenario = scenarioKindOf(world.seed);
+    const injected = Object.fromEntries(site.injectors.flatMap((injector) => [...injector.injectedCounts]));
     return {
       seed: world.seed,
       failure,
       faults,
       injected: scenario === 'faults' || scenario === 'healthy' ? injected : { [scenario]: 1 },
       operations: { ...context.ledger.counts, proven: 0, aged: 0 },
-      checked: site.judged,
-      elections: checks.elections,
-      configurations: checks.configurations,
-      splits: checks.splits,
-      mapChanges: truth.changes.length,
+      checked: site.checkedCount,
+      elections: checks.electionCount,
+      configurations: checks.configurationCount,
+      splits: checks.splitCount,
+      mapChanges: clusterChecks.changes.length,
       snapshots: 0,
       entriesReadBack: 0,
       repairs: 0,
@@ -247,9 +259,9 @@ class CallsSimulation {
       indexChecks: 0,
       leaderless: { writes: 0, reads: 0 },
       watches: { answers: 0, events: 0, caughtUp: 0, resets: 0 },
-      transactions: noTransactions,
+      transactions: zeroTransactionCounts,
       history: [],
-      events: world.events,
+      events: world.eventCount,
       virtualMs: Math.round(world.nowMs),
       digest: world.digest,
     };

@@ -1,11 +1,11 @@
 /** Charts of the results: movement against the ideal, spread against size, and planning time against size. */
 import * as echarts from 'echarts';
 import { replication, type StepName } from './sequence.js';
-import { type CaseResult, type Row, ratioOf } from './summary.js';
+import { type CaseResult, type PlacementRow, ratioOf } from './summary.js';
 
 const width = 960;
 const height = 1320;
-const panels = [90, 520, 950] as const;
+const panelTops = [90, 520, 950] as const;
 const panelHeight = 270;
 const colors = ['#2f6fb2', '#d9822b', '#3a9a6a', '#b5477a', '#7a62b8', '#6b7280', '#111827'] as const;
 
@@ -28,39 +28,47 @@ const timedSteps: readonly StepName[] = [
   'weights change',
 ];
 
-const percent = (value: number): string => `${value >= 9.95 ? value.toFixed(0) : Number(value.toPrecision(2))} %`;
+const formatPercent = (value: number): string => `${value >= 9.95 ? value.toFixed(0) : Number(value.toPrecision(2))} %`;
 
 /**
  * The maximum share of replicas that each step moved, by zone count, for the largest clusters without hosts and
  * regions.
  */
 function movementSeries(results: readonly CaseResult[], nodes: number): readonly Series[] {
-  const largest = results.filter(
+  const largestCases = results.filter(
     ({ given }) => given.nodes === nodes && (given.perHost ?? given.regions) === undefined,
   );
-  const zones = [...new Set(largest.map(({ given }) => given.zones))];
-  return zones.map((zoneCount, at) => {
-    const own = largest.filter(({ given }) => given.zones === zoneCount);
+  const zones = [...new Set(largestCases.map(({ given }) => given.zones))];
+  return zones.map((zoneCount, index) => {
+    const zoneResults = largestCases.filter(({ given }) => given.zones === zoneCount);
     const data = movingSteps.map((step) => {
-      const found = own.flatMap(({ given, steps }) =>
+      const matches = zoneResults.flatMap(({ given, steps }) =>
         steps
           .filter(({ name }) => name === step)
-          .map((each) => ({ part: (100 * each.moved) / (given.shards * replication), ratio: ratioOf(each) ?? 0 })),
+          .map((step) => ({ part: (100 * step.moved) / (given.shards * replication), ratio: ratioOf(step) ?? 0 })),
       );
-      const part = Math.max(...found.map((each) => each.part));
+      const part = Math.max(...matches.map((step) => step.part));
       if (!(part > 0)) return '-';
-      const ratio = Math.max(...found.map((each) => each.ratio));
-      return { value: part, label: { formatter: `${percent(part)}\n×${ratio.toFixed(2)}` } };
+      const ratio = Math.max(...matches.map((step) => step.ratio));
+      return { value: part, label: { formatter: `${formatPercent(part)}\n×${ratio.toFixed(2)}` } };
     });
     const label = { show: true, position: 'top', fontSize: 9, lineHeight: 11 };
     const name = `${zoneCount} ${zoneCount === 1 ? 'zone' : 'zones'}`;
-    return { name, type: 'bar', data, label, itemStyle: { color: colors[at] }, barGap: '15%', barCategoryGap: '12%' };
+    return {
+      name,
+      type: 'bar',
+      data,
+      label,
+      itemStyle: { color: colors[index] },
+      barGap: '15%',
+      barCategoryGap: '12%',
+    };
   });
 }
 
 const lineOf = (
   name: string,
-  at: number,
+  index: number,
   panel: number,
   points: readonly (number | '-')[],
   dashed = false,
@@ -71,53 +79,53 @@ const lineOf = (
   xAxisIndex: panel,
   yAxisIndex: panel,
   symbolSize: 7,
-  itemStyle: { color: colors[at % colors.length] },
+  itemStyle: { color: colors[index % colors.length] },
   lineStyle: { width: 2, type: dashed ? 'dashed' : 'solid' },
 });
 
 /** The loads of the fullest and the emptiest node: at bootstrap, and the worst of all later plans. */
-function spreadSeries(rows: readonly Row[]): readonly Series[] {
+function spreadSeries(rows: readonly PlacementRow[]): readonly Series[] {
   const sizes = [...new Set(rows.map(({ nodes }) => nodes))];
-  const over = (isFounding: boolean, value: (own: readonly Row[]) => number): readonly number[] =>
+  const seriesOver = (isFounding: boolean, value: (matching: readonly PlacementRow[]) => number): readonly number[] =>
     sizes.map((nodes) => value(rows.filter((row) => row.nodes === nodes && (row.step === 'founding') === isFounding)));
-  const highest = (own: readonly Row[]): number => Math.max(...own.map((row) => row.highest));
-  const lowest = (own: readonly Row[]): number => Math.min(...own.map((row) => row.lowest));
+  const highest = (matching: readonly PlacementRow[]): number => Math.max(...matching.map((row) => row.highest));
+  const lowest = (matching: readonly PlacementRow[]): number => Math.min(...matching.map((row) => row.lowest));
   return [
-    lineOf('fullest, as founded', 1, 1, over(true, highest), true),
-    lineOf('emptiest, as founded', 0, 1, over(true, lowest), true),
-    lineOf('fullest, planned', 1, 1, over(false, highest)),
-    lineOf('emptiest, planned', 0, 1, over(false, lowest)),
+    lineOf('fullest, as founded', 1, 1, seriesOver(true, highest), true),
+    lineOf('emptiest, as founded', 0, 1, seriesOver(true, lowest), true),
+    lineOf('fullest, planned', 1, 1, seriesOver(false, highest)),
+    lineOf('emptiest, planned', 0, 1, seriesOver(false, lowest)),
   ];
 }
 
-function timeSeries(rows: readonly Row[]): readonly Series[] {
+function timeSeries(rows: readonly PlacementRow[]): readonly Series[] {
   const sizes = [...new Set(rows.map(({ nodes }) => nodes))];
-  const over = (step: StepName, value: (row: Row) => number): readonly (number | '-')[] =>
+  const seriesOver = (step: StepName, value: (row: PlacementRow) => number): readonly (number | '-')[] =>
     sizes.map((nodes) => {
-      const found = rows.find((row) => row.nodes === nodes && row.step === step);
-      return found === undefined ? '-' : Math.max(1, value(found));
+      const matchingRow = rows.find((row) => row.nodes === nodes && row.step === step);
+      return matchingRow === undefined ? '-' : Math.max(1, value(matchingRow));
     });
   return [
-    ...timedSteps.map((step, at) =>
+    ...timedSteps.map((step, index) =>
       lineOf(
         step,
-        at,
+        index,
         2,
-        over(step, ({ planMs }) => planMs),
+        seriesOver(step, ({ planMs }) => planMs),
       ),
     ),
     lineOf(
       'leaders, from nothing',
       timedSteps.length,
       2,
-      over('from nothing', ({ leadersMs }) => leadersMs),
+      seriesOver('from nothing', ({ leadersMs }) => leadersMs),
       true,
     ),
   ];
 }
 
 const legendAt = (panel: number, series: readonly Series[]): object => ({
-  top: (panels[panel] as number) - 40,
+  top: (panelTops[panel] as number) - 40,
   left: 60,
   data: series.map(({ name }) => name),
   textStyle: { fontSize: 12 },
@@ -127,7 +135,7 @@ const legendAt = (panel: number, series: readonly Series[]): object => ({
 
 const titleAt = (panel: number, text: string): object => ({
   text,
-  top: (panels[panel] as number) - 76,
+  top: (panelTops[panel] as number) - 76,
   left: 56,
   textStyle: { fontSize: 16, fontWeight: 'bold' },
 });
@@ -140,10 +148,10 @@ const markAt = (values: readonly number[]): object => ({
   data: values.map((yAxis) => ({ yAxis })),
 });
 
-const count = (value: number): string => value.toLocaleString('en');
+const formatCount = (value: number): string => value.toLocaleString('en');
 
 /** Returns an SVG document. */
-export function drawChart(results: readonly CaseResult[], rows: readonly Row[]): string {
+export function drawChart(results: readonly CaseResult[], rows: readonly PlacementRow[]): string {
   const nodes = Math.max(...rows.map((row) => row.nodes));
   const shards = Math.max(...rows.map((row) => row.shards));
   const movement = movementSeries(results, nodes);
@@ -151,7 +159,7 @@ export function drawChart(results: readonly CaseResult[], rows: readonly Row[]):
   const time = timeSeries(rows);
   const sizeAxis = {
     type: 'category',
-    data: [...new Set(rows.map((row) => `${count(row.nodes)} nodes\n${count(row.shards)} shards`))],
+    data: [...new Set(rows.map((row) => `${formatCount(row.nodes)} nodes\n${formatCount(row.shards)} shards`))],
     axisLabel: { fontSize: 12, lineHeight: 15, interval: 0 },
   };
   const chart = echarts.init(null, null, { renderer: 'svg', ssr: true, width, height });
@@ -161,13 +169,13 @@ export function drawChart(results: readonly CaseResult[], rows: readonly Row[]):
     title: [
       titleAt(
         0,
-        `Part of all replicas that moved, and times the ideal: ${count(nodes)} nodes, ${count(shards)} shards`,
+        `Part of all replicas that moved, and times the ideal: ${formatCount(nodes)} nodes, ${formatCount(shards)} shards`,
       ),
       titleAt(1, 'Load against the fair one: the worst node of all clusters and steps'),
       titleAt(2, 'Processor time to plan, in ms: the slowest of all clusters'),
     ],
     legend: [legendAt(0, movement), legendAt(1, spread), legendAt(2, time)],
-    grid: panels.map((top) => ({ top, left: 64, right: 40, height: panelHeight })),
+    grid: panelTops.map((top) => ({ top, left: 64, right: 40, height: panelHeight })),
     xAxis: [
       { type: 'category', data: movingSteps, axisLabel: { fontSize: 12, interval: 0 } },
       { ...sizeAxis, gridIndex: 1 },
@@ -180,7 +188,7 @@ export function drawChart(results: readonly CaseResult[], rows: readonly Row[]):
     ],
     series: [
       ...movement,
-      ...spread.map((series, at) => (at === 0 ? { ...series, markLine: markAt([0.9, 1, 1.1]) } : series)),
+      ...spread.map((series, index) => (index === 0 ? { ...series, markLine: markAt([0.9, 1, 1.1]) } : series)),
       ...time,
     ],
   } as echarts.EChartsCoreOption);

@@ -2,7 +2,7 @@
 import type { NodeId, ShardId } from '../../../src/base/index.js';
 import type { PlacedShard, PlacementNode, PlacementPlan } from '../../../src/protocol/ring/index.js';
 
-export type Figures = {
+export type PlacementStats = {
   readonly moved: number;
   /**
    * The replicas that every plan must move: those without a node, above an upper bound, or missing below a lower bound.
@@ -15,8 +15,8 @@ export type Figures = {
   readonly zoneViolations: number;
 };
 
-const slack = 1e-6;
-const kept = 5;
+const tolerance = 1e-6;
+const maxReported = 5;
 
 const sumOf = (values: Iterable<number>): number => {
   let sum = 0;
@@ -40,39 +40,41 @@ export function zoneViolationsOf(
   nodes: readonly PlacementNode[],
   replication: number,
 ): number {
-  const count = (some: readonly PlacementNode[], kind: 'host' | 'region' | 'zone'): number =>
-    new Set(some.map((node) => node[kind] ?? (kind === 'host' ? node.id : ''))).size;
-  const within = (some: readonly PlacementNode[], region: string | undefined) =>
-    some.filter((node) => node.region === region);
+  const distinctCount = (subset: readonly PlacementNode[], kind: 'host' | 'region' | 'zone'): number =>
+    new Set(subset.map((node) => node[kind] ?? (kind === 'host' ? node.id : ''))).size;
+  const nodesInRegion = (subset: readonly PlacementNode[], region: string | undefined) =>
+    subset.filter((node) => node.region === region);
   const byId = new Map(nodes.map((node) => [node.id, node]));
-  const [hosts, regions] = [count(nodes, 'host'), count(nodes, 'region')];
+  const [hosts, regions] = [distinctCount(nodes, 'host'), distinctCount(nodes, 'region')];
   const zones = [...new Set(nodes.map(({ region }) => region))].map((region) => ({
     region,
-    all: count(within(nodes, region), 'zone'),
+    zoneCount: distinctCount(nodesInRegion(nodes, region), 'zone'),
   }));
   return shards.filter(({ replicas }) => {
-    const homes = replicas.flatMap((id) => byId.get(id) ?? []);
+    const replicaNodes = replicas.flatMap((id) => byId.get(id) ?? []);
     return (
-      count(homes, 'host') < Math.min(replication, hosts) ||
-      count(homes, 'region') < Math.min(replication, regions) ||
+      distinctCount(replicaNodes, 'host') < Math.min(replication, hosts) ||
+      distinctCount(replicaNodes, 'region') < Math.min(replication, regions) ||
       zones.some(
-        ({ region, all }) => count(within(homes, region), 'zone') < Math.min(within(homes, region).length, all),
+        ({ region, zoneCount }) =>
+          distinctCount(nodesInRegion(replicaNodes, region), 'zone') <
+          Math.min(nodesInRegion(replicaNodes, region).length, zoneCount),
       )
     );
   }).length;
 }
 
 /** The nodes that stay or join. Leaving nodes have no share. */
-const staying = ({ replicasPerNode }: PlacementPlan) => replicasPerNode.filter(({ fair }) => fair > 0);
+const stayingLoads = ({ replicasPerNode }: PlacementPlan) => replicasPerNode.filter(({ fair }) => fair > 0);
 
-export function figuresOf(plan: PlacementPlan, nodes: readonly PlacementNode[], replication: number): Figures {
-  const loads = staying(plan);
-  const above = sumOf(loads.map(({ before, most }) => Math.max(0, before - most)));
-  const homeless = sumOf(plan.replicasPerNode.map(({ before, fair }) => (fair > 0 ? 0 : before)));
-  const below = sumOf(loads.map(({ before, least }) => Math.max(0, least - before)));
+export function statsOf(plan: PlacementPlan, nodes: readonly PlacementNode[], replication: number): PlacementStats {
+  const loads = stayingLoads(plan);
+  const excessReplicas = sumOf(loads.map(({ before, maxReplicas }) => Math.max(0, before - maxReplicas)));
+  const orphanedReplicas = sumOf(plan.replicasPerNode.map(({ before, fair }) => (fair > 0 ? 0 : before)));
+  const missingReplicas = sumOf(loads.map(({ before, minReplicas }) => Math.max(0, minReplicas - before)));
   return {
     moved: plan.moves.filter(({ to }) => to !== null).length,
-    ideal: Math.max(plan.idealMoves, homeless + above, below),
+    ideal: Math.max(plan.idealMoves, orphanedReplicas + excessReplicas, missingReplicas),
     ...spreadOf(plan.target, new Map(loads.map(({ id, fair }) => [id, fair]))),
     zoneViolations: zoneViolationsOf(plan.target, nodes, replication),
   };
@@ -85,48 +87,54 @@ export function breachesOf(
   nodes: readonly PlacementNode[],
   replication: number,
 ): readonly string[] {
-  const known = new Set(nodes.map(({ id }) => id));
-  const wrong = plan.target.filter(
-    ({ replicas }) => new Set(replicas).size !== replication || !replicas.every((id) => known.has(id)),
+  const knownNodes = new Set(nodes.map(({ id }) => id));
+  const invalidShards = plan.target.filter(
+    ({ replicas }) => new Set(replicas).size !== replication || !replicas.every((id) => knownNodes.has(id)),
   );
-  const found = wrong.slice(0, kept).map(({ shardId, replicas }) => `shard ${shardId} is on ${replicas.join(' ')}`);
+  const breaches = invalidShards
+    .slice(0, maxReported)
+    .map(({ shardId, replicas }) => `shard ${shardId} is on ${replicas.join(' ')}`);
   const zoneViolations = zoneViolationsOf(plan.target, nodes, replication);
-  if (zoneViolations > 0) found.push(`${zoneViolations} shards are in too few hosts, regions or zones`);
-  for (const { id, after, least, most } of plan.replicasPerNode) {
-    if (after < least || after > most) found.push(`${id} holds ${after}, bounds are ${least} and ${most}`);
+  if (zoneViolations > 0) breaches.push(`${zoneViolations} shards are in too few hosts, regions or zones`);
+  for (const { id, after, minReplicas, maxReplicas } of plan.replicasPerNode) {
+    if (after < minReplicas || after > maxReplicas)
+      breaches.push(`${id} holds ${after}, bounds are ${minReplicas} and ${maxReplicas}`);
   }
-  return [...found, ...moveBreaches(plan, current)];
+  return [...breaches, ...moveBreaches(plan, current)];
 }
 
 /** Checks that the moves turn the current placement into the planned one. */
 function moveBreaches(plan: PlacementPlan, current: readonly PlacedShard[]): readonly string[] {
-  const reached = new Map(current.map(({ shardId, replicas }) => [shardId, new Set(replicas)]));
-  const found: string[] = [];
+  const simulatedPlacement = new Map(current.map(({ shardId, replicas }) => [shardId, new Set(replicas)]));
+  const breaches: string[] = [];
   for (const { shardId, from } of plan.moves) {
-    if (from !== null && reached.get(shardId)?.delete(from) !== true) found.push(`shard ${shardId} was not on ${from}`);
+    if (from !== null && simulatedPlacement.get(shardId)?.delete(from) !== true)
+      breaches.push(`shard ${shardId} was not on ${from}`);
   }
-  for (const { shardId, to } of plan.moves) if (to !== null) reached.get(shardId)?.add(to);
+  for (const { shardId, to } of plan.moves) if (to !== null) simulatedPlacement.get(shardId)?.add(to);
   for (const { shardId, replicas } of plan.target) {
-    const nodes = reached.get(shardId);
+    const nodes = simulatedPlacement.get(shardId);
     const isSame = nodes?.size === replicas.length && replicas.every((id) => nodes.has(id));
-    if (!isSame) found.push(`the moves do not lead shard ${shardId} to where it should be`);
+    if (!isSame) breaches.push(`the moves do not lead shard ${shardId} to where it should be`);
   }
-  return found.slice(0, kept);
+  return breaches.slice(0, maxReported);
 }
 
-export type LeaderFigures = {
+export type LeaderStats = {
   /** The maximum minus the minimum number of leaders on a node. */
   readonly range: number;
   /** The largest deviation of a node from its weighted share. */
   readonly furthest: number;
 };
 
-export function leaderFigures(leaders: ReadonlyMap<ShardId, NodeId>, nodes: readonly PlacementNode[]): LeaderFigures {
+export function leaderStatsOf(leaders: ReadonlyMap<ShardId, NodeId>, nodes: readonly PlacementNode[]): LeaderStats {
   const total = sumOf(nodes.map(({ weight }) => weight));
-  const led = new Map<NodeId, number>();
-  for (const leader of leaders.values()) led.set(leader, (led.get(leader) ?? 0) + 1);
-  const counts = nodes.map(({ id }) => led.get(id) ?? 0);
-  const distances = nodes.map(({ weight }, at) => Math.abs((counts[at] as number) - (leaders.size * weight) / total));
+  const leaderCounts = new Map<NodeId, number>();
+  for (const leader of leaders.values()) leaderCounts.set(leader, (leaderCounts.get(leader) ?? 0) + 1);
+  const counts = nodes.map(({ id }) => leaderCounts.get(id) ?? 0);
+  const distances = nodes.map(({ weight }, index) =>
+    Math.abs((counts[index] as number) - (leaders.size * weight) / total),
+  );
   return { range: Math.max(...counts) - Math.min(...counts), furthest: Math.max(...distances) };
 }
 
@@ -136,9 +144,11 @@ export function leaderBreaches(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
 ): readonly string[] {
-  const wrong = shards.filter(({ shardId, replicas }) => !replicas.includes(leaders.get(shardId) as NodeId));
-  const found = wrong.slice(0, kept).map(({ shardId }) => `shard ${shardId} is led by no replica of it`);
-  const { furthest } = leaderFigures(leaders, nodes);
-  if (furthest > 1 + slack) found.push(`a node leads ${furthest.toFixed(2)} more or fewer shards than its part`);
-  return found;
+  const invalidShards = shards.filter(({ shardId, replicas }) => !replicas.includes(leaders.get(shardId) as NodeId));
+  const breaches = invalidShards
+    .slice(0, maxReported)
+    .map(({ shardId }) => `shard ${shardId} is led by no replica of it`);
+  const { furthest } = leaderStatsOf(leaders, nodes);
+  if (furthest > 1 + tolerance) breaches.push(`a node leads ${furthest.toFixed(2)} more or fewer shards than its part`);
+  return breaches;
 }

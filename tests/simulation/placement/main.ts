@@ -13,8 +13,8 @@ import { startProgress } from '../../../src/tools/terminal/index.js';
 import { json } from '../../../src/tools/terminal/json.js';
 import { table } from '../../../src/tools/terminal/table.js';
 import { drawChart } from './chart.js';
-import { type Case, replication, runCase, type Step, stepCount } from './sequence.js';
-import { type CaseResult, type Row, summarize } from './summary.js';
+import { type PlacementCase, type PlacementStep, replication, runCase, stepCount } from './sequence.js';
+import { type CaseResult, type PlacementRow, summarize } from './summary.js';
 
 const usage = `npm run sim:placement -- [options]
 
@@ -34,7 +34,7 @@ Exit codes: 0 all checks passed; 1 a check failed; 2 usage; 130 interrupted.
 `;
 
 const zoneCounts = [1, 3, 5, 20];
-const topologies: readonly Pick<Case, 'zones' | 'perHost' | 'regions' | 'weights'>[] = [
+const topologies: readonly Pick<PlacementCase, 'zones' | 'perHost' | 'regions' | 'weights'>[] = [
   { zones: 1, perHost: 4, weights: 'equal' },
   { zones: 3, perHost: 8, weights: 'mixed' },
   { zones: 4, perHost: 4, regions: 2, weights: 'equal' },
@@ -42,13 +42,13 @@ const topologies: readonly Pick<Case, 'zones' | 'perHost' | 'regions' | 'weights
   { zones: 9, perHost: 4, regions: 3, weights: 'equal' },
   { zones: 15, perHost: 4, regions: 5, weights: 'mixed' },
 ];
-const ladder = [0.01, 0.03, 0.1, 0.3, 1];
-const shownBreaches = 20;
+const sizeFractions = [0.01, 0.03, 0.1, 0.3, 1];
+const maxReportedBreaches = 20;
 
 class UsageError extends Error {}
-class Stopped extends Error {}
+class StoppedError extends Error {}
 
-type Options = {
+type PlacementSimOptions = {
   readonly nodes: number;
   readonly shards: number;
   readonly seed: number;
@@ -56,7 +56,7 @@ type Options = {
   readonly json: boolean;
 };
 
-function parsed() {
+function parseCommandLine() {
   try {
     return parseArgs({
       options: {
@@ -74,51 +74,51 @@ function parsed() {
 }
 
 /** Returns undefined if the usage text was requested. */
-function optionsOf(values: ReturnType<typeof parsed>): Options | undefined {
+function optionsOf(values: ReturnType<typeof parseCommandLine>): PlacementSimOptions | undefined {
   if (values.help) return undefined;
-  const number = (name: 'nodes' | 'shards' | 'seed', least: number): number => {
+  const integerOption = (name: 'nodes' | 'shards' | 'seed', min: number): number => {
     const value = Number(values[name]);
-    if (values[name].trim() !== '' && Number.isSafeInteger(value) && value >= least) return value;
-    throw new UsageError(`--${name} ${values[name]}: a whole number from ${least} on`);
+    if (values[name].trim() !== '' && Number.isSafeInteger(value) && value >= min) return value;
+    throw new UsageError(`--${name} ${values[name]}: a whole number from ${min} on`);
   };
   if (!['table', 'json'].includes(values.output)) throw new UsageError(`-o ${values.output}: table or json`);
   return {
-    nodes: number('nodes', replication + 2),
-    shards: number('shards', 1),
-    seed: number('seed', 0),
+    nodes: integerOption('nodes', replication + 2),
+    shards: integerOption('shards', 1),
+    seed: integerOption('seed', 0),
     chart: values.chart,
     json: values.output === 'json',
   };
 }
 
 /** The cases for all sizes up to the largest. A cluster has at least two hosts in each zone. */
-function casesOf({ nodes, shards, seed }: Options): readonly Case[] {
+function casesOf({ nodes, shards, seed }: PlacementSimOptions): readonly PlacementCase[] {
   const sizes = new Map<number, number>();
-  for (const part of ladder) {
-    sizes.set(Math.max(replication + 2, Math.round(part * nodes)), Math.max(1, Math.round(part * shards)));
+  for (const fraction of sizeFractions) {
+    sizes.set(Math.max(replication + 2, Math.round(fraction * nodes)), Math.max(1, Math.round(fraction * shards)));
   }
-  const ofZones = zoneCounts.flatMap((zones) => (['equal', 'mixed'] as const).map((weights) => ({ zones, weights })));
+  const zoneCases = zoneCounts.flatMap((zones) => (['equal', 'mixed'] as const).map((weights) => ({ zones, weights })));
   return [...sizes].flatMap(([nodeCount, shardCount]) =>
-    [...ofZones, ...topologies]
-      .map((kind): Case => ({ nodes: nodeCount, shards: shardCount, ...kind, seed }))
+    [...zoneCases, ...topologies]
+      .map((kind): PlacementCase => ({ nodes: nodeCount, shards: shardCount, ...kind, seed }))
       .filter(({ zones, perHost = 1 }) => zones * perHost * 2 <= nodeCount),
   );
 }
 
 /** Runs the cases. The run can be interrupted between any two steps. */
-async function runAll(cases: readonly Case[], isStopped: () => boolean): Promise<readonly CaseResult[]> {
-  const weightOf = ({ shards }: Case): number => shards * stepCount;
-  const total = cases.reduce((sum, each) => sum + weightOf(each), 0);
+async function runAll(cases: readonly PlacementCase[], isStopped: () => boolean): Promise<readonly CaseResult[]> {
+  const weightOf = ({ shards }: PlacementCase): number => shards * stepCount;
+  const total = cases.reduce((sum, testCase) => sum + weightOf(testCase), 0);
   const progress = startProgress({ err: process.stderr }, 'placing', total, 'shards');
   const results: CaseResult[] = [];
   try {
     for (const given of cases) {
-      const steps: Step[] = [];
+      const steps: PlacementStep[] = [];
       for (const step of runCase(given)) {
         steps.push(step);
         progress.advance(given.shards);
         await turn();
-        if (isStopped()) throw new Stopped();
+        if (isStopped()) throw new StoppedError();
       }
       progress.advance(weightOf(given) - given.shards * steps.length);
       results.push({ given, steps });
@@ -129,7 +129,7 @@ async function runAll(cases: readonly Case[], isStopped: () => boolean): Promise
   return results;
 }
 
-function shown(rows: readonly Row[]): string {
+function formatRows(rows: readonly PlacementRow[]): string {
   const names = [
     'NODES',
     'SHARDS',
@@ -147,7 +147,7 @@ function shown(rows: readonly Row[]): string {
     'PLAN cpu ms',
     'LEADERS cpu ms',
   ];
-  const list = rows.map((row) => [
+  const lines = rows.map((row) => [
     row.nodes,
     row.shards,
     row.step,
@@ -165,11 +165,11 @@ function shown(rows: readonly Row[]): string {
     row.leadersMs.toFixed(0),
   ]);
   const columns = names.map((name) => ({ name, right: name !== 'STEP' }));
-  return table(columns, list, colorsFor(process.stdout, process.env));
+  return table(columns, lines, colorsFor(process.stdout, process.env));
 }
 
 /** Returns whether all checks passed. */
-async function run(options: Options): Promise<boolean> {
+async function run(options: PlacementSimOptions): Promise<boolean> {
   let isStopping = false;
   // A second signal ends the process at once.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
@@ -182,7 +182,9 @@ async function run(options: Options): Promise<boolean> {
   const results = await runAll(casesOf(options), () => isStopping);
   const rows = summarize(results);
   const breaches = results.flatMap(({ given, steps }) =>
-    steps.flatMap(({ name, breaches: found }) => found.map((breach) => ({ ...given, step: name, breach }))),
+    steps.flatMap(({ name, breaches: stepBreaches }) =>
+      stepBreaches.map((breach) => ({ ...given, step: name, breach })),
+    ),
   );
   if (options.chart !== undefined) writeFileSync(options.chart, drawChart(results, rows));
   const machine = { cpus: cpus().length, model: cpus()[0]?.model ?? '', system: `${platform()} ${arch()}` };
@@ -193,17 +195,17 @@ async function run(options: Options): Promise<boolean> {
     return breaches.length === 0;
   }
   const plans = results.reduce((sum, { steps }) => sum + steps.length, 0);
-  const list = breaches.slice(0, shownBreaches).map((each) => `- ${JSON.stringify(each)}\n`);
+  const lines = breaches.slice(0, maxReportedBreaches).map((breach) => `- ${JSON.stringify(breach)}\n`);
   const verdict = breaches.length === 0 ? 'all checks held' : `${breaches.length} CHECKS FAILED`;
   process.stdout.write(
-    `${shown(rows)}\nEach row is the worst of its plans, MOVED and IDEAL are their sums; at most ${peakMb} MB of memory.\n` +
-      `${plans} steps of ${results.length} clusters in ${seconds} s; ${verdict}\n${list.join('')}`,
+    `${formatRows(rows)}\nEach row is the worst of its plans, MOVED and IDEAL are their sums; at most ${peakMb} MB of memory.\n` +
+      `${plans} steps of ${results.length} clusters in ${seconds} s; ${verdict}\n${lines.join('')}`,
   );
   return breaches.length === 0;
 }
 
 async function main(): Promise<number> {
-  const options = optionsOf(parsed());
+  const options = optionsOf(parseCommandLine());
   if (options !== undefined) return (await run(options)) ? 0 : 1;
   process.stdout.write(usage);
   return 0;
@@ -215,8 +217,8 @@ main().then(
   },
   (error: unknown) => {
     const isUsage = error instanceof UsageError;
-    if (error instanceof Stopped) process.stderr.write('stopped\n');
+    if (error instanceof StoppedError) process.stderr.write('stopped\n');
     else process.stderr.write(`${isUsage ? messageOf(error) : String((error as Error).stack ?? error)}\n`);
-    process.exitCode = error instanceof Stopped ? 130 : isUsage ? 2 : 1;
+    process.exitCode = error instanceof StoppedError ? 130 : isUsage ? 2 : 1;
   },
 );

@@ -1,9 +1,9 @@
 /** Summarizes the cases: for each size and step, the worst result over all zones and weights. */
-import { type Case, type Step, type StepName, stepNames } from './sequence.js';
+import { type PlacementCase, type PlacementStep, type StepName, stepNames } from './sequence.js';
 
-export type CaseResult = { readonly given: Case; readonly steps: readonly Step[] };
+export type CaseResult = { readonly given: PlacementCase; readonly steps: readonly PlacementStep[] };
 
-export type Row = {
+export type PlacementRow = {
   readonly nodes: number;
   readonly shards: number;
   readonly step: StepName;
@@ -23,45 +23,45 @@ export type Row = {
   readonly leadersMs: number;
 };
 
-const worst = (values: readonly number[]): number => values.reduce((most, value) => Math.max(most, value), 0);
-const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
+const worst = (values: readonly number[]): number => values.reduce((max, value) => Math.max(max, value), 0);
+const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 /** A fractional ideal is rounded up, since only whole replicas move. */
-export const ratioOf = ({ moved, ideal }: Pick<Step, 'moved' | 'ideal'>): number | null =>
+export const ratioOf = ({ moved, ideal }: Pick<PlacementStep, 'moved' | 'ideal'>): number | null =>
   ideal === 0 ? null : moved / Math.ceil(ideal);
 
-export function summarize(results: readonly CaseResult[]): readonly Row[] {
+export function summarize(results: readonly CaseResult[]): readonly PlacementRow[] {
   const sizes = new Map(results.map(({ given }) => [`${given.nodes} ${given.shards}`, given]));
   return [...sizes.values()].flatMap(({ nodes, shards }) => {
-    const own = results.filter(({ given }) => given.nodes === nodes && given.shards === shards);
-    return stepNames.flatMap((step): readonly Row[] => {
-      const found = own.flatMap(({ given, steps }) =>
-        steps.filter(({ name }) => name === step).map((each) => ({ ...each, weights: given.weights })),
+    const sizeResults = results.filter(({ given }) => given.nodes === nodes && given.shards === shards);
+    return stepNames.flatMap((step): readonly PlacementRow[] => {
+      const matchingSteps = sizeResults.flatMap(({ given, steps }) =>
+        steps.filter(({ name }) => name === step).map((stepResult) => ({ ...stepResult, weights: given.weights })),
       );
-      if (found.length === 0) return [];
-      const of = (value: (each: Step) => number): readonly number[] => found.map(value);
-      const ratios = found.map(ratioOf).filter((ratio) => ratio !== null);
+      if (matchingSteps.length === 0) return [];
+      const valuesOf = (value: (stepResult: PlacementStep) => number): readonly number[] => matchingSteps.map(value);
+      const ratios = matchingSteps.map(ratioOf).filter((ratio) => ratio !== null);
       return [
         {
           nodes,
           shards,
           step,
-          plans: found.length,
-          highest: worst(of(({ highest }) => highest)),
-          lowest: Math.min(...of(({ lowest }) => lowest)),
-          deviation: worst(of(({ deviation }) => deviation)),
-          moved: sum(of(({ moved }) => moved)),
-          ideal: sum(of(({ ideal }) => ideal)),
+          plans: matchingSteps.length,
+          highest: worst(valuesOf(({ highest }) => highest)),
+          lowest: Math.min(...valuesOf(({ lowest }) => lowest)),
+          deviation: worst(valuesOf(({ deviation }) => deviation)),
+          moved: sum(valuesOf(({ moved }) => moved)),
+          ideal: sum(valuesOf(({ ideal }) => ideal)),
           ratio: ratios.length === 0 ? null : worst(ratios),
-          zoneViolations: sum(of(({ zoneViolations }) => zoneViolations)),
+          zoneViolations: sum(valuesOf(({ zoneViolations }) => zoneViolations)),
           leaderRange: worst(
-            found
+            matchingSteps
               .filter(({ name, weights }) => weights === 'equal' && !isReweighted(name))
-              .map((each) => each.leaderRange),
+              .map((stepResult) => stepResult.leaderRange),
           ),
-          leaderFurthest: worst(of(({ leaderFurthest }) => leaderFurthest)),
-          planMs: worst(of(({ planMs }) => planMs)),
-          leadersMs: worst(of(({ leadersMs }) => leadersMs)),
+          leaderFurthest: worst(valuesOf(({ leaderFurthest }) => leaderFurthest)),
+          planMs: worst(valuesOf(({ planMs }) => planMs)),
+          leadersMs: worst(valuesOf(({ leadersMs }) => leadersMs)),
         },
       ];
     });

@@ -8,9 +8,9 @@ import { fetchHealth } from '../../../src/tools/health/index.js';
 import { Violation } from '../checks.js';
 import { clusterBucket, type SimCluster } from '../sim-cluster.js';
 import type { SimNode } from '../sim-node.js';
-import { expected } from './program.js';
-import type { Run } from './run.js';
-import type { Site } from './site.js';
+import { ignoreClientError } from './program.js';
+import type { StoreRun } from './run.js';
+import type { SimSite } from './site.js';
 
 const timeoutMs = 300;
 const checkEveryMs = 20;
@@ -25,11 +25,13 @@ const replicaOn = (node: SimNode | undefined, id: number) => replicasOn(node).fi
 function canCommit(cluster: SimCluster, { id }: MapShard): boolean {
   const leader = replicaOn(cluster.leaderOf(id), id)?.raft;
   if (leader === undefined || leader.term(leader.commitIndex) !== leader.currentTerm) return false;
-  const current = cluster.nodes
+  const upToDateReplicas = cluster.nodes
     .flatMap((node) => replicaOn(node, id) ?? [])
     .filter(({ raft }) => raft.currentTerm === leader.currentTerm && raft.lastIndex >= leader.commitIndex);
   return [leader.configuration.voters, leader.configuration.outgoing].every(
-    (side) => side.length === 0 || 2 * current.filter(({ replicaId }) => side.includes(replicaId)).length > side.length,
+    (voterSet) =>
+      voterSet.length === 0 ||
+      2 * upToDateReplicas.filter(({ replicaId }) => voterSet.includes(replicaId)).length > voterSet.length,
   );
 }
 
@@ -40,44 +42,48 @@ export class AllowedStops {
   /** A follower waits for up to two election timeouts, and a split vote takes a second round. */
   private readonly maxHaltMs: number;
   /** Whether the operator asks about the whole cluster, as `kvctl node ready` does, or about the node to stop. */
-  private readonly asksForCluster: boolean;
+  private readonly checksWholeCluster: boolean;
 
   constructor(
-    private readonly run: Run,
-    private readonly site: Site,
+    private readonly run: StoreRun,
+    private readonly site: SimSite,
   ) {
     this.maxHaltMs = 4 * site.settings.raft.electionTimeoutMs;
-    this.asksForCluster = run.world.chance(0.5);
+    this.checksWholeCluster = run.world.chance(0.5);
   }
 
   /** Stops and restarts a node if that is allowed now. Returns true when the operator has finished. */
   async step(): Promise<boolean> {
     const { site } = this;
     const { cluster, world } = site;
-    const askedMs = world.nowMs;
+    const requestedAtMs = world.nowMs;
     const node = world.pick(cluster.members);
-    const isAllowed = await this.mayStop(node).catch(expected);
-    if (isAllowed === false && site.isUndisturbed(askedMs) && cluster.members.some((one) => this.lacksLog(one)())) {
-      if (!this.wasRefused) this.run.count('stop-refused-during-snapshot');
+    const isAllowed = await this.mayStop(node).catch(ignoreClientError);
+    if (
+      isAllowed === false &&
+      site.isUndisturbed(requestedAtMs) &&
+      cluster.members.some((member) => this.logGapCheckOf(member)())
+    ) {
+      if (!this.wasRefused) this.run.countMistake('stop-refused-during-snapshot');
       this.wasRefused = true;
     }
     if (isAllowed !== true || !node.isServing) return false;
     site.trace('admin', 'the health model allows a stop', { node: node.id });
-    this.run.count('allowed-stop');
+    this.run.countMistake('allowed-stop');
     const isLast = this.wasRefused || this.checkedStops + 1 >= maxCheckedStops;
-    const needsSnapshot = this.lacksLog(node);
-    await this.stop(node, askedMs);
-    const isChecked = await this.untilShardsCommit(node, askedMs);
+    const needsSnapshot = this.logGapCheckOf(node);
+    await this.stop(node, requestedAtMs);
+    const isChecked = await this.untilShardsCommit(node, requestedAtMs);
     if (isChecked) {
       this.checkedStops++;
-      this.run.count('allowed-stop-checked');
-      this.run.effects.noteForAll('allowed-stop');
+      this.run.countMistake('allowed-stop-checked');
+      this.run.effects.recordClusterWide('allowed-stop');
     }
     if (!isLast) {
-      await this.writeUntil(needsSnapshot).catch(expected);
-      node.machine.weather.snapshotsHangUntilMs = world.nowMs + this.maxHaltMs + 1500;
+      await this.writeUntil(needsSnapshot).catch(ignoreClientError);
+      node.machine.faults.snapshotsHangUntilMs = world.nowMs + this.maxHaltMs + 1500;
     }
-    if (!cluster.dead.has(node)) cluster.revive(node);
+    if (!cluster.deadNodes.has(node)) cluster.revive(node);
     return isLast && isChecked;
   }
 
@@ -85,46 +91,52 @@ export class AllowedStops {
     return this.site.asAdministrator(async (client) => {
       const health = await fetchHealth(client, timeoutMs);
       // A cluster with a dead member may never be ready again.
-      const asksForCluster = this.asksForCluster && this.site.cluster.dead.size === 0;
-      return asksForCluster ? health.isReady : health.reasonToKeep(id) === undefined;
+      const checksWholeCluster = this.checksWholeCluster && this.site.cluster.deadNodes.size === 0;
+      return checksWholeCluster ? health.isReady : health.stopBlockerOf(id) === undefined;
     });
   }
 
   /** Returns a test of whether some leader has dropped entries that the node lacks now. */
-  private lacksLog(node: SimNode): () => boolean {
+  private logGapCheckOf(node: SimNode): () => boolean {
     const { cluster } = this.site;
-    const ends = replicasOn(node).map(({ shardId, raft }) => [shardId, raft.lastIndex] as const);
-    return () => ends.some(([id, end]) => (replicaOn(cluster.leaderOf(id), id)?.raft.firstIndex ?? 0) > end + 1);
+    const lastIndexes = replicasOn(node).map(({ shardId, raft }) => [shardId, raft.lastIndex] as const);
+    return () =>
+      lastIndexes.some(
+        ([id, lastIndex]) => (replicaOn(cluster.leaderOf(id), id)?.raft.firstIndex ?? 0) > lastIndex + 1,
+      );
   }
 
-  private async stop(node: SimNode, askedMs: number): Promise<void> {
+  private async stop(node: SimNode, requestedAtMs: number): Promise<void> {
     const { site } = this;
     const { world } = site;
     node.isRetired = true;
-    if (site.isUndisturbed(askedMs) && world.chance(0.5)) node.stop().catch((error: unknown) => world.fail(error));
+    if (site.isUndisturbed(requestedAtMs) && world.chance(0.5))
+      node.stop().catch((error: unknown) => world.fail(error));
     else node.crash(world.chance(0.5));
     while (node.isUp) await world.sleep(checkEveryMs);
   }
 
   /** Returns false if a fault interferes, which the model could not foresee. */
-  private async untilShardsCommit(stopped: SimNode, askedMs: number): Promise<boolean> {
+  private async untilShardsCommit(stoppedNode: SimNode, requestedAtMs: number): Promise<boolean> {
     const { site, maxHaltMs } = this;
     const { cluster, world } = site;
     const stoppedMs = world.nowMs;
-    for (; site.isUndisturbed(askedMs); await world.sleep(checkEveryMs)) {
+    for (; site.isUndisturbed(requestedAtMs); await world.sleep(checkEveryMs)) {
       // A shard that is configured with one replica has no margin, and the model says so.
-      const halted = allShards(cluster.map).find((shard) => shard.replicas.length > 1 && !canCommit(cluster, shard));
-      if (halted === undefined) return true;
+      const haltedShard = allShards(cluster.map).find(
+        (shard) => shard.replicas.length > 1 && !canCommit(cluster, shard),
+      );
+      if (haltedShard === undefined) return true;
       if (world.nowMs - stoppedMs <= maxHaltMs) continue;
-      const problem = `shard ${halted.id} cannot commit ${maxHaltMs} ms after the stop of ${stopped.id}`;
+      const problem = `shard ${haltedShard.id} cannot commit ${maxHaltMs} ms after the stop of ${stoppedNode.id}`;
       throw new Violation('allowed stop', `${problem}${cluster.describe()}`);
     }
     return false;
   }
 
-  private writeUntil(isEnough: () => boolean): Promise<void> {
+  private writeUntil(isDone: () => boolean): Promise<void> {
     return this.site.asAdministrator(async (client) => {
-      for (let count = 0; count < maxFillerWrites && !isEnough(); count++)
+      for (let count = 0; count < maxFillerWrites && !isDone(); count++)
         await client.put(clusterBucket.name, `filler-${count % 3}`, filler, { timeoutMs });
     });
   }

@@ -3,10 +3,10 @@
  * checked as it would be alone. `overlap-load.ts` checks the order of calls.
  */
 import { decodePublicRequest, streamedHeader } from '../../../src/protocol/wire/index.js';
-import { expected, type Program } from './program.js';
+import { type ClientProgram, ignoreClientError } from './program.js';
 import { ReadLoad } from './read-load.js';
-import { Call } from './reads.js';
-import type { Run } from './run.js';
+import { CheckedCall } from './reads.js';
+import type { StoreRun } from './run.js';
 import type { WriteLoad } from './write-load.js';
 
 /** The client sends the first few calls alone, and tries batching on a bucket after 16 more. */
@@ -16,11 +16,11 @@ const maxTurns = 10;
 
 export class BatchLoad {
   private readonly reads: ReadLoad;
-  private turns = 0;
+  private turnCount = 0;
 
   constructor(
-    run: Run,
-    private readonly program: Program,
+    run: StoreRun,
+    private readonly program: ClientProgram,
     private readonly writes: WriteLoad,
   ) {
     this.reads = new ReadLoad(run, program);
@@ -31,18 +31,18 @@ export class BatchLoad {
       const ops =
         options?.headers?.[streamedHeader] &&
         (decodePublicRequest('KvBatchRequest', payload) as { ops?: unknown[] }).ops;
-      if (ops && ops.length > 1) run.effects.note('batching', subject.split('.').at(-1) as string);
+      if (ops && ops.length > 1) run.effects.record('batching', subject.split('.').at(-1) as string);
       publish(lane, subject, payload, options);
     };
   }
 
   async step(bucket: string): Promise<void> {
-    if (++this.turns > maxTurns) return;
+    if (++this.turnCount > maxTurns) return;
     const { site, name } = this.program;
-    const call = (): Promise<void> =>
+    const startCall = (): Promise<void> =>
       this.program.pick([true, false])
-        ? this.reads.get(new Call(site, bucket, name))
+        ? this.reads.get(new CheckedCall(site, bucket, name))
         : this.writes.step(this.program, bucket);
-    await Promise.all(Array.from({ length: callsPerTurn }, () => call().catch(expected)));
+    await Promise.all(Array.from({ length: callsPerTurn }, () => startCall().catch(ignoreClientError)));
   }
 }

@@ -8,103 +8,106 @@
  * 4. Lost nodes that return with their disks never serve.
  */
 import { type NodeId, pause, RingraftError } from '../../../src/base/index.js';
-import { order } from '../../../src/client/admin/index.js';
+import { runAdminCommand } from '../../../src/client/admin/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import type { Host } from '../../../src/node/multiraft/index.js';
-import { type ClusterMap, generationOf, middleOf } from '../../../src/protocol/wire/index.js';
-import { Recovery } from '../../../src/tools/recovery/index.js';
+import { type ClusterMap, defaultSplitPosition, generationOf } from '../../../src/protocol/wire/index.js';
+import { ForcedRecovery } from '../../../src/tools/recovery/index.js';
 import { Violation } from '../checks.js';
 import { enterGeneration } from '../recovery-truth.js';
 import type { SimNode } from '../sim-node.js';
 import { leaseTtlMs } from './lease-load.js';
-import { expected } from './program.js';
-import type { Run } from './run.js';
-import { orderTimeoutMs, type Site } from './site.js';
+import { ignoreClientError } from './program.js';
+import type { StoreRun } from './run.js';
+import { commandTimeoutMs, type SimSite } from './site.js';
 
 const maxAttempts = 40;
 
 export class Disaster {
   constructor(
-    private readonly run: Run,
-    private readonly site: Site,
+    private readonly run: StoreRun,
+    private readonly site: SimSite,
   ) {}
 
-  private async until(isSo: () => boolean): Promise<void> {
-    while (!isSo()) await this.run.world.sleep(50);
+  private async until(condition: () => boolean): Promise<void> {
+    while (!condition()) await this.run.world.sleep(50);
   }
 
   /** Returns false if the cluster's state does not allow a disaster now. */
-  async strike(): Promise<boolean> {
+  async injectDisaster(): Promise<boolean> {
     const { site, run } = this;
     const { cluster, world } = site;
     if (!site.beginDisaster()) return false;
     const members = cluster.members
-      .map((node) => ({ node, place: world.fraction() }))
-      .sort((a, b) => a.place - b.place);
-    const count = Math.min(members.length - 1, world.between(2, 3));
-    this.beginChanges();
+      .map((node) => ({ node, sortKey: world.fraction() }))
+      .sort((a, b) => a.sortKey - b.sortKey);
+    const lostCount = Math.min(members.length - 1, world.between(2, 3));
+    this.startSplitOrMove();
     await world.sleep(world.between(0, 60));
     // Some survivors lag first, so that they differ and lack acknowledged writes.
-    for (const { node } of members.slice(count)) {
+    for (const { node } of members.slice(lostCount)) {
       if (world.chance(0.5)) continue;
-      for (const { node: other } of members.slice(0, count))
-        site.network.cut(other.id, node.id, Number.POSITIVE_INFINITY);
-      this.beginChanges();
+      for (const { node: lostNode } of members.slice(0, lostCount))
+        site.network.cutLink(lostNode.id, node.id, Number.POSITIVE_INFINITY);
+      this.startSplitOrMove();
       await world.sleep(world.between(20, 600));
     }
-    if (world.chance(0.4)) this.giveUpReplicas(world.pick(members.slice(count)).node);
+    if (world.chance(0.4)) this.discardReplicas(world.pick(members.slice(lostCount)).node);
     await world.sleep(world.between(0, 3));
-    for (const { node } of members.slice(0, count)) cluster.kill(node, true);
+    for (const { node } of members.slice(0, lostCount)) cluster.kill(node, true);
     // A node that is joining may be in a map that is lost.
-    for (const node of cluster.nodes.filter((one) => members.every(({ node }) => node !== one)))
+    for (const node of cluster.nodes.filter((candidate) => members.every(({ node }) => node !== candidate)))
       cluster.kill(node, true);
     // A node that was decommissioned meanwhile is not a survivor.
     for (const { node } of members) if (!cluster.members.includes(node)) cluster.kill(node, true);
-    site.network.mendAll();
-    const lost = cluster.nodes.filter((node) => cluster.dead.has(node));
+    site.network.healAllLinks();
+    const lost = cluster.nodes.filter((node) => cluster.deadNodes.has(node));
     site.trace('admin', 'machines are lost', { lost: lost.map(({ id }) => id) });
-    for (const node of lost) cluster.burned.add(node);
+    for (const node of lost) cluster.destroyedNodes.add(node);
     const wasForced = await this.recover(lost.map(({ id }) => id));
     if (!wasForced) {
       for (const node of lost) this.revive(node);
       return false;
     }
-    run.effects.noteForAll('recovery');
-    if (world.chance(0.5)) await this.returnWithDisks(lost.filter(({ starts }) => starts > 0));
+    run.effects.recordClusterWide('recovery');
+    if (world.chance(0.5)) await this.returnWithDisks(lost.filter(({ startCount }) => startCount > 0));
     for (const node of lost) {
       node.wipe();
-      node.install(false);
+      node.installVersion(false);
       this.revive(node);
     }
     await world.sleep(leaseTtlMs);
-    site.locksHeldSinceMs = Number.POSITIVE_INFINITY;
-    await this.repeat(() => site.asAdministrator((client) => order(client, { op: 'releaseLocks' }, orderTimeoutMs)));
+    site.locksSuspendedSinceMs = Number.POSITIVE_INFINITY;
+    await this.retry(() =>
+      site.asAdministrator((client) => runAdminCommand(client, { op: 'releaseLocks' }, commandTimeoutMs)),
+    );
     return true;
   }
 
   /** Starts splits and moves, so that they are in flight at the loss. */
-  private beginChanges(): void {
+  private startSplitOrMove(): void {
     const { run, site } = this;
     const { cluster, world } = site;
     const shard = world.pick(cluster.map.shards);
     const to = cluster.members.find(({ id }) => !replicaNodesOf(shard).includes(id))?.id;
-    if (run.has('split') && world.chance(0.5)) site.order({ op: 'split', shard: shard.id, at: middleOf(shard) });
+    if (run.has('split') && world.chance(0.5))
+      site.sendCommand({ op: 'split', shard: shard.id, at: defaultSplitPosition(shard) });
     else if (run.has('move') && to !== undefined) {
       cluster.wasShardMoved = true;
-      site.order({ op: 'move', shard: shard.id, from: world.pick(replicaNodesOf(shard)), to });
+      site.sendCommand({ op: 'move', shard: shard.id, from: world.pick(replicaNodesOf(shard)), to });
     }
   }
 
   /** Discards replicas as `kvctl shard rebuild` does, so that some have a state and no log at the loss. */
-  private giveUpReplicas(node: SimNode): void {
+  private discardReplicas(node: SimNode): void {
     const { cluster, world } = this.site;
-    cluster.truth.olderDisks.add(node.id);
+    cluster.clusterChecks.rolledBackNodes.add(node.id);
     for (const { shardId } of [...(node.host?.replicas() ?? [])].filter(() => world.chance(0.7))) {
-      node.life?.run(() => {
+      node.process?.run(() => {
         try {
           node.host?.rebuildReplica(shardId, 'asked for');
         } catch (error) {
-          expected(error);
+          ignoreClientError(error);
         }
       });
     }
@@ -112,79 +115,88 @@ export class Disaster {
 
   private revive(node: SimNode): void {
     const { cluster } = this.site;
-    cluster.burned.delete(node);
+    cluster.destroyedNodes.delete(node);
     cluster.revive(node);
   }
 
-  private async repeat<T>(work: (attempt: number) => Promise<T>): Promise<T> {
+  private async retry<T>(work: (attempt: number) => Promise<T>): Promise<T> {
     for (let attempt = 0; ; attempt++) {
       try {
         return await work(attempt);
       } catch (error) {
         this.site.trace('admin', 'a step of the recovery failed', { error: String(error) });
         if (attempt === maxAttempts) throw new Violation('recovery', `${error}${this.site.cluster.describe()}`);
-        expected(error);
+        ignoreClientError(error);
         await this.run.world.sleep(300);
       }
     }
   }
 
   /** Returns false if every shard has kept a majority. */
-  private async recover(dead: readonly NodeId[]): Promise<boolean> {
+  private async recover(deadIds: readonly NodeId[]): Promise<boolean> {
     const { site } = this;
     const { cluster, world } = site;
-    const first = generationOf(cluster.map);
-    const frozen = new Map<NodeId, Host>();
+    const initialGeneration = generationOf(cluster.map);
+    const frozenHosts = new Map<NodeId, Host>();
     const onSaved = (map: ClusterMap): void => {
-      if (generationOf(map) > generationOf(cluster.map)) site.onRecovery(() => enterGeneration(cluster, frozen, map));
+      if (generationOf(map) > generationOf(cluster.map))
+        site.onRecovery(() => enterGeneration(cluster, frozenHosts, map));
     };
     cluster.onMapSaved = onSaved;
     /** A joining node may be only in a map that a survivor has in its log. The command then names it. */
-    const silent = new Set<string | undefined>();
+    const silentNodes = new Set<string | undefined>();
     let mayEmpty = world.chance(0.5);
-    await this.repeat((attempt) =>
+    await this.retry((attempt) =>
       site.asAdministrator(async (client, { clock }) => {
-        const control = new AbortController();
-        if (attempt < 2 && world.chance(0.4)) clock.after(world.between(0, 30), () => control.abort());
+        const abortController = new AbortController();
+        if (attempt < 2 && world.chance(0.4)) clock.after(world.between(0, 30), () => abortController.abort());
         const { map } = await client.map();
-        const known = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
-        const survivors = cluster.nodes.filter(({ id }) => !dead.includes(id));
-        const inSomeMap = (id: NodeId): boolean => survivors.some(({ host }) => host?.maps.hasNode(id));
-        const lost = dead.filter(
+        const knownNodes = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
+        const survivors = cluster.nodes.filter(({ id }) => !deadIds.includes(id));
+        const isInSomeMap = (id: NodeId): boolean => survivors.some(({ host }) => host?.localMap.hasNode(id));
+        const lost = deadIds.filter(
           (id) =>
-            known.includes(id) ||
-            inSomeMap(id) ||
-            (attempt % 2 === 1 && (silent.has(id) || cluster.map.nodes.some((one) => one.id === id))),
+            knownNodes.includes(id) ||
+            isInSomeMap(id) ||
+            (attempt % 2 === 1 && (silentNodes.has(id) || cluster.map.nodes.some((candidate) => candidate.id === id))),
         );
-        const options = { client, clock, signal: control.signal, timeoutMs: orderTimeoutMs, random: world.fork() };
-        const recovery = new Recovery({ ...options, lost, mayEmpty });
+        const options = {
+          client,
+          clock,
+          signal: abortController.signal,
+          timeoutMs: commandTimeoutMs,
+          random: world.fork(),
+        };
+        const recovery = new ForcedRecovery({ ...options, lost, mayEmpty });
         const plan = await recovery.plan().catch((error: Error) => {
-          silent.add(/^(\w+) does not respond/.exec(error.message)?.[1]);
+          silentNodes.add(/^(\w+) does not respond/.exec(error.message)?.[1]);
           throw error;
         });
-        if (!plan.isNeeded && generationOf(cluster.map) === first) return;
+        if (!plan.isNeeded && generationOf(cluster.map) === initialGeneration) return;
         if (plan.isNeeded) {
-          await recovery.carryOut(plan, (final) => {
-            site.trace('admin', 'plan', { shards: final.shards.map(({ shard, outcome }) => `${shard.id} ${outcome}`) });
-            for (const { id, host } of survivors) if (host !== undefined) frozen.set(id, host);
+          await recovery.execute(plan, (finalPlan) => {
+            site.trace('admin', 'plan', {
+              shards: finalPlan.shards.map(({ shard, outcome }) => `${shard.id} ${outcome}`),
+            });
+            for (const { id, host } of survivors) if (host !== undefined) frozenHosts.set(id, host);
             if (world.chance(0.3)) this.crashSoon(world.pick(survivors));
           });
         }
-        const serving = await recovery.untilServing(generationOf(cluster.map), 10_000);
-        if (serving?.shards.every(({ isLost }) => isLost !== true) === true) return;
+        const servingMap = await recovery.waitUntilServing(generationOf(cluster.map), 10_000);
+        if (servingMap?.shards.every(({ isLost }) => isLost !== true) === true) return;
         mayEmpty = true;
         await pause(clock, world.between(0, 1000));
         throw new RingraftError('NO_LEADER', 'some ranges are still unavailable');
       }),
     );
-    return generationOf(cluster.map) > first;
+    return generationOf(cluster.map) > initialGeneration;
   }
 
   private crashSoon(node: SimNode): void {
     const { world } = this.site;
-    world.at(world.between(0, 8), () => {
+    world.schedule(world.between(0, 8), () => {
       node.crash(true);
-      world.at(world.between(0, 500), () => node.start());
+      world.schedule(world.between(0, 500), () => node.start());
     });
   }
 
@@ -196,13 +208,13 @@ export class Disaster {
     await site.world.sleep(1000);
     // A survivor that was still stopping a moment ago is restarting now.
     await this.until(() => cluster.members.every(({ isServing }) => isServing));
-    const returning = lost.filter(({ lastMap }) => lastMap?.lineage !== undefined);
-    for (const node of returning) this.revive(node);
+    const returningNodes = lost.filter(({ lastMap }) => lastMap?.lineage !== undefined);
+    for (const node of returningNodes) this.revive(node);
     const isExcluded = (node: SimNode): boolean => {
       if (node.isServing) throw new Violation('generation', `${node.id} serves after the recovery went on without it`);
       return node.isRetired;
     };
-    await this.until(() => returning.filter(isExcluded).length === returning.length);
-    for (const node of returning) cluster.kill(node, true);
+    await this.until(() => returningNodes.filter(isExcluded).length === returningNodes.length);
+    for (const node of returningNodes) cluster.kill(node, true);
   }
 }

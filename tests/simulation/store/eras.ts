@@ -5,11 +5,11 @@
  */
 import { type ClusterMap, type MapBucket, removedBucketsOf } from '../../../src/protocol/wire/index.js';
 import type { SimCluster } from '../sim-cluster.js';
-import type { BucketTruth, Timeline } from './truth.js';
+import type { BucketOracle, Timeline } from './truth.js';
 
-export type Era = {
+export type BucketEra = {
   readonly timeline: Timeline;
-  readonly truth: BucketTruth;
+  readonly oracle: BucketOracle;
   /** The epoch of the first map in which the bucket has the name. */
   readonly epoch: number;
   bucket: MapBucket;
@@ -17,51 +17,55 @@ export type Era = {
   settledMs: number;
 };
 
-const isSettled = ({ settledMs }: Era): boolean => Number.isFinite(settledMs);
+const isSettled = ({ settledMs }: BucketEra): boolean => Number.isFinite(settledMs);
 
-export class Eras {
-  private readonly current = new Map<string, Era>();
+export class BucketEras {
+  private readonly current = new Map<string, BucketEra>();
   /** Buckets that were removed, and that some shard may still serve. */
-  private fading: Era[] = [];
+  private removedButServed: BucketEra[] = [];
 
-  get all(): readonly Era[] {
+  get all(): readonly BucketEra[] {
     return [...this.current.values()];
   }
 
-  of(name: string): Era | undefined {
+  currentOf(name: string): BucketEra | undefined {
     return this.current.get(name);
   }
 
-  settled(name: string): Era | undefined {
+  settledOf(name: string): BucketEra | undefined {
     const era = this.current.get(name);
     return era !== undefined && isSettled(era) ? era : undefined;
   }
 
-  isCurrent(era: Era | undefined): era is Era {
+  isCurrent(era: BucketEra | undefined): era is BucketEra {
     return era !== undefined && this.current.get(era.bucket.name) === era;
   }
 
   /** All buckets that a client may reach under the name. */
-  reachable(name: string): readonly Era[] {
-    return [...this.fading, ...this.current.values()].filter(({ bucket }) => bucket.name === name);
+  reachableOf(name: string): readonly BucketEra[] {
+    return [...this.removedButServed, ...this.current.values()].filter(({ bucket }) => bucket.name === name);
   }
 
   onMap({ buckets, epoch }: ClusterMap, timeline: Timeline): void {
-    const live = buckets.filter(({ isRemoved }) => !isRemoved);
+    const liveBuckets = buckets.filter(({ isRemoved }) => !isRemoved);
     for (const [name, era] of this.current) {
-      if (era.timeline === timeline && live.some((one) => one.name === name && one.id === era.bucket.id)) continue;
+      if (
+        era.timeline === timeline &&
+        liveBuckets.some((candidate) => candidate.name === name && candidate.id === era.bucket.id)
+      )
+        continue;
       this.current.delete(name);
-      this.fading.push(era);
-      if (era.timeline === timeline) era.truth.isRemoved = !live.some(({ id }) => id === era.bucket.id);
+      this.removedButServed.push(era);
+      if (era.timeline === timeline) era.oracle.isRemoved = !liveBuckets.some(({ id }) => id === era.bucket.id);
     }
-    this.fading = this.fading.filter((era) => era.timeline === timeline);
-    for (const bucket of live) {
-      const truth = timeline.bucket(bucket.id);
-      if (JSON.stringify(truth.settings.at(-1)) !== JSON.stringify(bucket))
-        truth.settings = [...truth.settings, bucket];
+    this.removedButServed = this.removedButServed.filter((era) => era.timeline === timeline);
+    for (const bucket of liveBuckets) {
+      const oracle = timeline.bucket(bucket.id);
+      if (JSON.stringify(oracle.settingsHistory.at(-1)) !== JSON.stringify(bucket))
+        oracle.settingsHistory = [...oracle.settingsHistory, bucket];
       const era = this.current.get(bucket.name) ?? {
         timeline,
-        truth,
+        oracle,
         epoch,
         bucket,
         settledMs: Number.POSITIVE_INFINITY,
@@ -73,18 +77,18 @@ export class Eras {
 
   /** Call often. */
   settle(cluster: SimCluster): void {
-    const unsettled = this.all.filter((era) => !isSettled(era));
-    if (unsettled.length === 0 && this.fading.length === 0) return;
-    const removed = [...removedBucketsOf(cluster.map)];
+    const unsettledEras = this.all.filter((era) => !isSettled(era));
+    if (unsettledEras.length === 0 && this.removedButServed.length === 0) return;
+    const removedIds = [...removedBucketsOf(cluster.map)];
     const areDropped = cluster.map.shards.every((shard) => {
       const store = cluster.leaderOf(shard.id)?.store;
-      return store !== undefined && removed.every((id) => store.droppedBuckets(shard.id).has(id));
+      return store !== undefined && removedIds.every((id) => store.droppedBuckets(shard.id).has(id));
     });
     if (!areDropped) return;
-    this.fading = [];
+    this.removedButServed = [];
     // Any node serves a leaderless bucket by its own map.
-    const knownEpoch = Math.min(...cluster.members.map(({ host }) => host?.maps.current.epoch ?? 0));
-    for (const era of unsettled)
-      if (era.bucket.merging === undefined || knownEpoch >= era.epoch) era.settledMs = cluster.world.nowMs;
+    const minKnownEpoch = Math.min(...cluster.members.map(({ host }) => host?.localMap.current.epoch ?? 0));
+    for (const era of unsettledEras)
+      if (era.bucket.merging === undefined || minKnownEpoch >= era.epoch) era.settledMs = cluster.world.nowMs;
   }
 }

@@ -1,6 +1,6 @@
 /** The features that a seed of the whole-store simulation enables, and the table of how often each pair interacted. */
 import { mistakeKinds } from '../faults.js';
-import { World } from '../world.js';
+import { SimWorld } from '../world.js';
 
 /** These features interact only if they took effect in the same bucket, or in its copies and mirrors. */
 const bucketFeatures = [
@@ -46,63 +46,68 @@ const clusterFeatures = [
 ] as const;
 
 /** The operator's mistakes, which count as cluster features. */
-export const mistakes = [...mistakeKinds, 'old-machines'] as const;
+export const mistakeFeatures = [...mistakeKinds, 'old-machines'] as const;
 
-export const features = [...bucketFeatures, ...clusterFeatures, ...mistakes] as const;
-export type Feature = (typeof features)[number];
-type ClusterFeature = (typeof clusterFeatures | typeof mistakes)[number];
+export const features = [...bucketFeatures, ...clusterFeatures, ...mistakeFeatures] as const;
+export type StoreFeature = (typeof features)[number];
+type ClusterFeature = (typeof clusterFeatures | typeof mistakeFeatures)[number];
 
 /** The features that require another. */
-export const prerequisites: ReadonlyMap<Feature, Feature> = new Map([
+export const prerequisites: ReadonlyMap<StoreFeature, StoreFeature> = new Map([
   ['promotion', 'mirror'],
   ['old-machines', 'new-cluster'],
 ]);
 
-export type Preset = { readonly on?: readonly Feature[]; readonly off?: readonly Feature[] };
+export type FeaturePreset = { readonly on?: readonly StoreFeature[]; readonly off?: readonly StoreFeature[] };
 
 /** Swarm testing: a feature that is off in some runs cannot hide the faults of others. */
-export function drawFeatures(world: World, { on = [], off = [] }: Preset): ReadonlySet<Feature> {
+export function drawFeatures(world: SimWorld, { on = [], off = [] }: FeaturePreset): ReadonlySet<StoreFeature> {
   const share = world.pick([0.3, 0.5, 0.8]);
   // Thousands of keys make a run several times slower.
-  const drawn = [...bucketFeatures, ...clusterFeatures].filter((feature) =>
+  const drawnFeatures = [...bucketFeatures, ...clusterFeatures].filter((feature) =>
     world.chance(feature === 'bulk' ? share / 6 : share),
   );
   // Mistakes prolong a run. They have their own random numbers, so that adding one leaves the other draws of a seed alone.
-  const aside = new World(~world.seed);
-  const made = mistakes.filter(() => aside.chance(0.6 * share));
-  const chosen = new Set([...drawn, ...made, ...on].filter((feature) => !off.includes(feature)));
+  const mistakeWorld = new SimWorld(~world.seed);
+  const drawnMistakes = mistakeFeatures.filter(() => mistakeWorld.chance(0.6 * share));
+  const chosenFeatures = new Set(
+    [...drawnFeatures, ...drawnMistakes, ...on].filter((feature) => !off.includes(feature)),
+  );
   for (const [feature, required] of prerequisites) {
-    if (off.includes(required)) chosen.delete(feature);
-    if (chosen.has(feature)) chosen.add(required);
+    if (off.includes(required)) chosenFeatures.delete(feature);
+    if (chosenFeatures.has(feature)) chosenFeatures.add(required);
   }
-  return chosen;
+  return chosenFeatures;
 }
 
-const pairOf = (one: Feature, other: Feature): string => [one, other].sort().join(' + ');
+const pairOf = (feature: StoreFeature, otherFeature: StoreFeature): string =>
+  [feature, otherFeature].sort().join(' + ');
 
 /** No bucket has both. */
-const refusedPair = pairOf('ordered', 'eviction');
+const impossiblePair = pairOf('ordered', 'eviction');
 
 /** Notes features when they take effect: a key expires, a quota refuses a write, a mirror is promoted. */
-export class Effects {
-  private readonly everywhere = new Set<Feature>();
-  private readonly byBucket = new Map<string, Set<Feature>>();
+export class FeatureEffects {
+  private readonly clusterWide = new Set<StoreFeature>();
+  private readonly byBucket = new Map<string, Set<StoreFeature>>();
 
-  noteForAll(feature: ClusterFeature): void {
-    this.everywhere.add(feature);
+  recordClusterWide(feature: ClusterFeature): void {
+    this.clusterWide.add(feature);
   }
 
   /** A restored copy, `a-copy`, counts as its original. */
-  note(feature: Exclude<Feature, ClusterFeature>, bucket: string): void {
+  record(feature: Exclude<StoreFeature, ClusterFeature>, bucket: string): void {
     const [original = bucket] = bucket.split('-');
-    this.byBucket.set(original, (this.byBucket.get(original) ?? new Set<Feature>()).add(feature));
+    this.byBucket.set(original, (this.byBucket.get(original) ?? new Set<StoreFeature>()).add(feature));
   }
 
   get pairs(): readonly string[] {
     const pairs = new Set<string>();
     for (const inBucket of [[], ...this.byBucket.values()]) {
-      const all = [...inBucket, ...this.everywhere];
-      for (const one of all) for (const other of all) if (one !== other) pairs.add(pairOf(one, other));
+      const activeFeatures = [...inBucket, ...this.clusterWide];
+      for (const feature of activeFeatures)
+        for (const otherFeature of activeFeatures)
+          if (feature !== otherFeature) pairs.add(pairOf(feature, otherFeature));
     }
     return [...pairs].sort();
   }
@@ -117,28 +122,32 @@ export class PairTable {
   }
 
   get counts(): Readonly<Record<string, number>> {
-    const pairs = features.flatMap((one, at) => features.slice(0, at).map((other) => pairOf(one, other)));
+    const pairs = features.flatMap((feature, index) =>
+      features.slice(0, index).map((otherFeature) => pairOf(feature, otherFeature)),
+    );
     return Object.fromEntries(pairs.map((pair) => [pair, this.runs.get(pair) ?? 0]));
   }
 
-  get holes(): readonly string[] {
-    return Object.entries(this.counts).flatMap(([pair, runs]) => (runs === 0 && pair !== refusedPair ? [pair] : []));
+  get uncoveredPairs(): readonly string[] {
+    return Object.entries(this.counts).flatMap(([pair, runs]) => (runs === 0 && pair !== impossiblePair ? [pair] : []));
   }
 
   /** A triangular table whose columns are numbered like its rows. */
   get text(): string {
     const width = 1 + Math.max(2, ...[...this.runs.values()].map((runs) => String(runs).length));
     const cell = (value: number): string => String(value).padStart(width);
-    const rows = features.map((one, at) => {
-      const cells = features.slice(0, at).map((other) => cell(this.runs.get(pairOf(one, other)) ?? 0));
-      return `${String(at + 1).padStart(2)} ${one.padEnd(15)}${cells.join('')}`.trimEnd();
+    const rows = features.map((feature, index) => {
+      const cells = features
+        .slice(0, index)
+        .map((otherFeature) => cell(this.runs.get(pairOf(feature, otherFeature)) ?? 0));
+      return `${String(index + 1).padStart(2)} ${feature.padEnd(15)}${cells.join('')}`.trimEnd();
     });
     const heading =
       ''.padEnd(18) +
       features
         .slice(1)
-        .map((_, at) => cell(at + 1))
+        .map((_, index) => cell(index + 1))
         .join('');
-    return `${[...rows, heading].join('\n')}\npairs that never met: ${this.holes.join(', ') || 'none'}\n`;
+    return `${[...rows, heading].join('\n')}\npairs that never met: ${this.uncoveredPairs.join(', ') || 'none'}\n`;
   }
 }

@@ -4,10 +4,10 @@ import type { WriteOptions } from '../../../src/client/core/index.js';
 import type { BusHeaders } from '../../../src/protocol/transport/index.js';
 import type { SimMessage } from '../network.js';
 import { jetstreamDomain } from './node-services.js';
-import type { Program } from './program.js';
+import type { ClientProgram } from './program.js';
 
 /** A message of a bucket's stream. */
-export type KvEntry = {
+export type StreamEntry = {
   readonly key: string;
   readonly revision: number;
   /** `PUT`, `DEL` or `PURGE`. */
@@ -27,7 +27,7 @@ function errorOf({ err_code = 0, description }: ApiError): RingraftError {
   return new RingraftError(code ?? 'BAD_REQUEST', description, { happened });
 }
 
-export function entryOf(subject: string, revision: number, { headers, payload }: SimMessage): KvEntry {
+export function entryOf(subject: string, revision: number, { headers, payload }: SimMessage): StreamEntry {
   const operation = headers?.['KV-Operation'] ?? 'PUT';
   const key = subject.split('.').slice(2).join('.');
   return { key, revision, operation, value: operation === 'PUT' ? payload.toString() : undefined };
@@ -37,31 +37,33 @@ export class JetStreamClient {
   readonly apiRoot: string;
   private readonly writeRoot: string;
   private readonly inbox: string;
-  private readonly waiting = new Map<string, (message: SimMessage) => void>();
-  private requests = 0;
+  private readonly responseHandlers = new Map<string, (message: SimMessage) => void>();
+  private requestCount = 0;
 
-  constructor(readonly program: Program) {
+  constructor(readonly program: ClientProgram) {
     const hasDomain = program.pick([true, false]);
     this.apiRoot = hasDomain ? `$JS.${jetstreamDomain}.API.` : '$JS.API.';
     this.writeRoot = hasDomain ? this.apiRoot : '';
     this.inbox = program.bus.newInbox();
-    program.bus.subscribe('client', `${this.inbox}.*`, (message) => this.waiting.get(message.subject)?.(message));
+    program.bus.subscribe('client', `${this.inbox}.*`, (message) =>
+      this.responseHandlers.get(message.subject)?.(message),
+    );
   }
 
   private request(subject: string, body: string, headers: BusHeaders = {}): Promise<SimMessage> {
     const { bus, clock } = this.program;
-    const replyTo = `${this.inbox}.${this.requests++}`;
+    const replyTo = `${this.inbox}.${this.requestCount++}`;
     return new Promise<SimMessage>((resolve, reject) => {
       const timer = clock.after(timeoutMs, () =>
         reject(new RingraftError('TIMEOUT', subject, { happened: 'unknown' })),
       );
-      this.waiting.set(replyTo, (message) => {
+      this.responseHandlers.set(replyTo, (message) => {
         timer.cancel();
         if (message.noResponders) reject(new RingraftError('UNREACHABLE', subject, { happened: 'no' }));
         else resolve(message);
       });
       bus.publish('client', subject, Buffer.from(body), { replyTo, headers });
-    }).finally(() => this.waiting.delete(replyTo));
+    }).finally(() => this.responseHandlers.delete(replyTo));
   }
 
   private async json<T>(subject: string, body: string, headers?: BusHeaders): Promise<T> {
@@ -80,10 +82,10 @@ export class JetStreamClient {
     key: string,
     value: string,
     { ifRevision, ttlMs, requestId }: WriteOptions,
-    more: BusHeaders = {},
+    extraHeaders: BusHeaders = {},
   ) {
     const headers = {
-      ...more,
+      ...extraHeaders,
       ...(ifRevision !== undefined && { 'Nats-Expected-Last-Subject-Sequence': String(ifRevision) }),
       ...(requestId !== undefined && { 'Nats-Msg-Id': requestId }),
       ...(ttlMs !== undefined && { 'Nats-TTL': `${ttlMs}ms` }),
@@ -100,7 +102,7 @@ export class JetStreamClient {
   }
 
   /** A direct get of the key's last message, in either of its two forms. */
-  async get(bucket: string, key: string): Promise<KvEntry | undefined> {
+  async get(bucket: string, key: string): Promise<StreamEntry | undefined> {
     const [root, subject] = [`${this.apiRoot}DIRECT.GET.KV_${bucket}`, `$KV.${bucket}.${key}`];
     const message = await (this.program.pick([true, false])
       ? this.request(`${root}.${subject}`, '')

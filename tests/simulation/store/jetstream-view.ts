@@ -9,74 +9,83 @@
  *    those of one moment, so `keys` names no key twice.
  */
 import { KeyChange, Mark } from '../../../src/protocol/wire/index.js';
-import type { KvEntry } from './jetstream-client.js';
-import type { Filter } from './keys.js';
-import { type Call, type Moment, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
-import type { Entry } from './sequence.js';
-import { type BucketTruth, describe } from './truth.js';
+import type { StreamEntry } from './jetstream-client.js';
+import type { KeyFilterCase } from './keys.js';
+import { type CallWindow, type CheckedCall, mayHaveExpired, validateListing, validateValue } from './reads.js';
+import type { SequenceEntry } from './sequence.js';
+import { type BucketOracle, describeVersion } from './truth.js';
 
-function operationOf({ kind, mark }: Entry): string {
+function operationOf({ kind, mark }: SequenceEntry): string {
   if (kind === KeyChange.Put) return 'PUT';
   return kind === KeyChange.Delete && mark === Mark.Plain ? 'DEL' : 'PURGE';
 }
 
-const isOrdered = ({ settings }: BucketTruth): boolean => settings[0]?.ordered === true;
+const isOrdered = ({ settingsHistory }: BucketOracle): boolean => settingsHistory[0]?.ordered === true;
 
 /** Explains why the entry is no version of its key. */
-export function wrongEntry({ truth }: Moment, entry: KvEntry): string | undefined {
+export function validateEntry({ oracle }: CallWindow, entry: StreamEntry): string | undefined {
   const { key, revision, operation, value } = entry;
-  if (isOrdered(truth)) {
-    const known = truth.sequence.at(revision);
-    if (known?.key === key && known.value === value && operationOf(known) === operation && known.mark !== Mark.Hidden)
+  if (isOrdered(oracle)) {
+    const oracleEntry = oracle.sequence.entryAt(revision);
+    if (
+      oracleEntry?.key === key &&
+      oracleEntry.value === value &&
+      operationOf(oracleEntry) === operation &&
+      oracleEntry.mark !== Mark.Hidden
+    )
       return undefined;
-    return `it got ${JSON.stringify(entry)}, but that is ${JSON.stringify(known)}`;
+    return `it got ${JSON.stringify(entry)}, but that is ${JSON.stringify(oracleEntry)}`;
   }
-  const versions = truth.versionsOf(key);
+  const versions = oracle.versionsOf(key);
   // The oracle knows only the newest of the versions that a backup brought.
-  const isRestored = versions.some((one) => one.isRestored && one.revision > revision);
+  const isRestored = versions.some((version) => version.isRestored && version.revision > revision);
   // A removal in a sharded bucket need not have its own revision. Listings check that the key was gone.
-  if (value === undefined || isRestored || versions.some((one) => one.revision === revision && one.value === value))
+  if (
+    value === undefined ||
+    isRestored ||
+    versions.some((version) => version.revision === revision && version.value === value)
+  )
     return undefined;
-  return `it got ${JSON.stringify(entry)}, but the key had ${versions.map(describe)}`;
+  return `it got ${JSON.stringify(entry)}, but the key had ${versions.map(describeVersion)}`;
 }
 
 export class JetStreamView {
-  private readonly copy = new Map<string, string>();
+  private readonly localCopy = new Map<string, string>();
   private readonly putRevisions = new Map<string, number>();
   private readonly revisions = new Set<number>();
   private readonly keys = new Set<string>();
-  private last = 0;
+  private lastRevision = 0;
   /** Up to this revision, only the newest version of a key is due. Undefined before the first consumer exists. */
   private listedUpTo: number | undefined;
-  private readonly selects = (key: string): boolean => this.filter.selected.test(key);
+  private readonly selects = (key: string): boolean => this.filter.selectedKeys.test(key);
 
   constructor(
-    readonly call: Call,
+    readonly call: CheckedCall,
     private readonly kind: 'keys' | 'history' | 'watch',
-    private readonly filter: Filter,
+    private readonly filter: KeyFilterCase,
   ) {}
 
   /** The configuration of the next consumer. It resumes if an earlier one has delivered something. */
   get config(): object {
-    const { call, kind, filter, last } = this;
+    const { call, kind, filter, lastRevision } = this;
     return {
       filter_subjects: filter.patterns.map((pattern) => `$KV.${call.bucket}.${pattern}`),
       headers_only: kind === 'keys',
       deliver_policy: kind === 'history' ? 'all' : 'last_per_subject',
-      ...(last > 0 && { deliver_policy: 'by_start_sequence', opt_start_seq: last + 1 }),
+      ...(lastRevision > 0 && { deliver_policy: 'by_start_sequence', opt_start_seq: lastRevision + 1 }),
     };
   }
 
   onCreated(): void {
     const { era } = this.call;
-    if (this.last === 0) this.listedUpTo = this.kind === 'history' ? 0 : era?.truth.sequence.revision;
+    if (this.lastRevision === 0) this.listedUpTo = this.kind === 'history' ? 0 : era?.oracle.sequence.revision;
     if (era?.bucket.ordered === true) return;
     // A resumed consumer of a sharded bucket lists every key again, but only the removals that the shards retain.
-    this.copy.clear();
+    this.localCopy.clear();
     this.putRevisions.clear();
   }
 
-  take(received: KvEntry): void {
+  onEntry(received: StreamEntry): void {
     const { key, revision } = received;
     this.call.site.trace('jetstream', 'delivered', {
       bucket: this.call.bucket,
@@ -85,79 +94,87 @@ export class JetStreamView {
       revision,
       operation: received.operation,
     });
-    this.call.judge('consumer', (moment) => {
-      const { truth } = moment;
+    this.call.check('consumer', (callWindow) => {
+      const { oracle } = callWindow;
       if (!this.selects(key)) return `${key} does not match ${this.filter.patterns}`;
       // `keys` gets no values, so the revision stands for one.
       const isOmitted = this.kind === 'keys' && received.value === '';
       const value = isOmitted
-        ? (truth.versionsOf(key).find((one) => one.revision === revision)?.value ?? '')
+        ? (oracle.versionsOf(key).find((version) => version.revision === revision)?.value ?? '')
         : received.value;
-      const lowest = isOrdered(truth) ? this.last + 1 : value === undefined ? 0 : (this.putRevisions.get(key) ?? 0);
-      if (revision < lowest) return `${key} ${revision} came when ${lowest} or more was due`;
-      this.last = revision;
+      const minRevision = isOrdered(oracle)
+        ? this.lastRevision + 1
+        : value === undefined
+          ? 0
+          : (this.putRevisions.get(key) ?? 0);
+      if (revision < minRevision) return `${key} ${revision} came when ${minRevision} or more was due`;
+      this.lastRevision = revision;
       this.revisions.add(revision);
       this.keys.add(key);
-      if (value === undefined) this.copy.delete(key);
+      if (value === undefined) this.localCopy.delete(key);
       else {
-        this.copy.set(key, value);
+        this.localCopy.set(key, value);
         this.putRevisions.set(key, revision);
       }
-      return wrongEntry(moment, { ...received, value });
+      return validateEntry(callWindow, { ...received, value });
     });
   }
 
   /** Call when the first consumer has nothing pending. */
-  judgeListing(): void {
-    this.call.judge('consumer', (moment) => {
-      const { site, truth, fromMs } = moment;
+  checkListing(): void {
+    this.call.check('consumer', (callWindow) => {
+      const { site, oracle, fromMs } = callWindow;
       // Until its marker is written, an expired value is left out of a history, and the older versions are not.
       const endsEarly = (key: string): boolean =>
         this.kind === 'history' &&
-        isOrdered(truth) &&
-        truth.since(key, fromMs).some((one) => mayHaveExpired(site, one));
-      const listed = new Map([...this.copy].filter(([key]) => !endsEarly(key)));
-      return wrongListing(moment, listed, this.selects) ?? this.missed(truth, this.call.revision);
+        isOrdered(oracle) &&
+        oracle.versionsSince(key, fromMs).some((version) => mayHaveExpired(site, version));
+      const listedValues = new Map([...this.localCopy].filter(([key]) => !endsEarly(key)));
+      return (
+        validateListing(callWindow, listedValues, this.selects) ?? this.findMissed(oracle, this.call.startRevision)
+      );
     });
   }
 
   /** Call when the first consumer has delivered the number of entries that it announced. */
-  judgeKeys(): void {
-    this.call.judge('consumer', (moment) => {
-      if (this.kind === 'keys' && isOrdered(moment.truth) && this.keys.size < this.revisions.size)
+  checkKeys(): void {
+    this.call.check('consumer', (callWindow) => {
+      if (this.kind === 'keys' && isOrdered(callWindow.oracle) && this.keys.size < this.revisions.size)
         return 'within the announced count, a key came twice';
-      for (const key of moment.truth.keys.keys()) {
-        const wrong = this.putRevisions.has(key) ? undefined : wrongValue(moment, key, undefined, this.selects);
-        if (wrong !== undefined) return `within the announced count, ${wrong}`;
+      for (const key of callWindow.oracle.keys.keys()) {
+        const problem = this.putRevisions.has(key)
+          ? undefined
+          : validateValue(callWindow, key, undefined, this.selects);
+        if (problem !== undefined) return `within the announced count, ${problem}`;
       }
       return undefined;
     });
   }
 
-  judgeGaps(): void {
-    this.call.judge('consumer', ({ truth }) => this.missed(truth, this.last));
+  checkGaps(): void {
+    this.call.check('consumer', ({ oracle }) => this.findMissed(oracle, this.lastRevision));
   }
 
   /** What a watch still lacks of the bucket's present state. */
   get lag(): string | undefined {
     const { site, era } = this.call;
     if (era === undefined) return 'its bucket was replaced';
-    const { truth } = era;
-    const moment = { site, truth, fromMs: site.world.nowMs };
-    if (!isOrdered(truth)) return wrongListing(moment, this.copy, this.selects);
+    const { oracle } = era;
+    const callWindow = { site, oracle, fromMs: site.world.nowMs };
+    if (!isOrdered(oracle)) return validateListing(callWindow, this.localCopy, this.selects);
     // As in JetStream, a watcher never learns of a trim, or of a marker that was dropped while it was away.
-    const live = new Map([...this.copy].filter(([key]) => truth.newest(key).value !== undefined));
-    return wrongListing(moment, live, this.selects) ?? this.missed(truth, truth.sequence.revision);
+    const liveCopy = new Map([...this.localCopy].filter(([key]) => oracle.newestVersion(key).value !== undefined));
+    return validateListing(callWindow, liveCopy, this.selects) ?? this.findMissed(oracle, oracle.sequence.revision);
   }
 
-  private missed(truth: BucketTruth, upTo: number): string | undefined {
+  private findMissed(oracle: BucketOracle, upTo: number): string | undefined {
     const { site } = this.call;
-    const missed = truth.sequence.retained.find(({ key, revision, mark, expiresAtMs, writtenAtMs }) => {
+    const missedEntry = oracle.sequence.retained.find(({ key, revision, mark, expiresAtMs, writtenAtMs }) => {
       if (revision > upTo || this.revisions.has(revision) || !this.selects(key) || mark >= Mark.Transient) return false;
-      const endsMs = [expiresAtMs, ...truth.settings.map(({ ttlMs }) => ttlMs && writtenAtMs + ttlMs)];
-      if (endsMs.some((endMs) => endMs > 0 && endMs <= site.expiredUpToMs)) return false;
-      return revision > (this.listedUpTo ?? 0) || truth.newest(key).revision === revision;
+      const expiryTimesMs = [expiresAtMs, ...oracle.settingsHistory.map(({ ttlMs }) => ttlMs && writtenAtMs + ttlMs)];
+      if (expiryTimesMs.some((expiryMs) => expiryMs > 0 && expiryMs <= site.expiredUpToMs)) return false;
+      return revision > (this.listedUpTo ?? 0) || oracle.newestVersion(key).revision === revision;
     });
-    return missed && `its ${this.kind} is at ${this.last}, and missed ${JSON.stringify(missed)}`;
+    return missedEntry && `its ${this.kind} is at ${this.lastRevision}, and missed ${JSON.stringify(missedEntry)}`;
   }
 }

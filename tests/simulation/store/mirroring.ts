@@ -14,7 +14,7 @@ import {
   createMirror,
   decodeStatus,
   isMirror,
-  type MirrorCommandParts,
+  type MirrorCommandDeps,
   type MirroredBucket,
   type MirrorStatus,
   promoteMirror,
@@ -23,126 +23,136 @@ import {
 import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
-import type { AtRest } from './at-rest.js';
-import type { Era } from './eras.js';
+import type { FinalChecks } from './at-rest.js';
+import type { BucketEra } from './eras.js';
 import { isLeased } from './keys.js';
 import { clusterName } from './node-services.js';
-import { command } from './operator.js';
-import { Call, type Moment, mayHaveExpired, wrongListing } from './reads.js';
-import type { Run } from './run.js';
-import { orderTimeoutMs, type Site } from './site.js';
-import { type BucketTruth, describe, shown, type Timeline, type Version } from './truth.js';
+import { runAsOperator } from './operator.js';
+import { type CallWindow, CheckedCall, mayHaveExpired, validateListing } from './reads.js';
+import type { StoreRun } from './run.js';
+import { commandTimeoutMs, type SimSite } from './site.js';
+import { type BucketOracle, describeVersion, formatValue, type OracleVersion, type Timeline } from './truth.js';
 
-const name = 'a';
+const bucketName = 'a';
 /** A mirror polls its source every two seconds. */
 const settleMs = 4000;
 
 export class Mirroring {
   status: MirrorStatus | undefined;
   /** The world time up to which the mirror was last found complete. */
-  wholeMs = 0;
+  completeUpToMs = 0;
   /** When the operator allowed a resync after which the mirror has not been complete yet. */
-  private resyncedMs = Number.NEGATIVE_INFINITY;
+  private resyncAllowedAtMs = Number.NEGATIVE_INFINITY;
   private hasPromotionBegun = false;
   private reportedMs = 0;
   /** World time of its last change as a mirror. */
-  private followedMs = 0;
+  private lastMirroredMs = 0;
   /** Whether the source may have diverged while the mirror was unprotected. */
-  private mayBeWrong = false;
+  private mayHaveDiverged = false;
   /** The mirror's era at its last change. An ordered mirror is replaced when it must copy its source again. */
-  private changed: Era | undefined;
+  private lastChangedEra: BucketEra | undefined;
 
   constructor(
-    private readonly run: Run,
-    private readonly source: Site,
-    private readonly site: Site,
+    private readonly run: StoreRun,
+    private readonly source: SimSite,
+    private readonly site: SimSite,
   ) {
     site.onChange = (bucket, key, version) => this.onChange(bucket, key, version);
   }
 
   /** The mirror's era, or undefined if there is no mirror or it was promoted. */
-  get following(): Era | undefined {
-    const era = this.site.eras.of(name);
+  get mirrorEra(): BucketEra | undefined {
+    const era = this.site.eras.currentOf(bucketName);
     return era?.bucket.mirror === undefined ? undefined : era;
   }
 
-  private order<T>(work: (parts: MirrorCommandParts, bucket: MirroredBucket) => Promise<T>): Promise<T> {
-    return command(this.site, async (parts) => {
-      const { bucket } = await fetchBucket(parts.client, clusterName, name, orderTimeoutMs);
+  private runMirrorCommand<T>(work: (deps: MirrorCommandDeps, bucket: MirroredBucket) => Promise<T>): Promise<T> {
+    return runAsOperator(this.site, async (deps) => {
+      const { bucket } = await fetchBucket(deps.client, clusterName, bucketName, commandTimeoutMs);
       if (!isMirror(bucket)) throw new RingraftError('BAD_REQUEST', 'it is promoted already');
-      return work({ ...parts, timeoutMs: orderTimeoutMs }, bucket);
+      return work({ ...deps, timeoutMs: commandTimeoutMs }, bucket);
     });
   }
 
   async mirror(): Promise<boolean> {
-    const wish = { name, mirror: { from: 'first', bucket: name }, ...(this.run.isMirrorOrdered && { ordered: true }) };
-    await command(this.site, (parts) => createMirror({ ...parts, timeoutMs: orderTimeoutMs }, wish));
+    const request = {
+      name: bucketName,
+      mirror: { from: 'first', bucket: bucketName },
+      ...(this.run.isMirrorOrdered && { ordered: true }),
+    };
+    await runAsOperator(this.site, (deps) => createMirror({ ...deps, timeoutMs: commandTimeoutMs }, request));
     return true;
   }
 
   async promote(isForced = this.run.world.chance(0.7)): Promise<boolean> {
     const { source, site, run } = this;
-    if (this.following === undefined) return false;
+    if (this.mirrorEra === undefined) return false;
     this.hasPromotionBegun = true;
-    const call = new Call(source, name, 'a promotion');
-    const settingsBefore = call.era?.truth.settings.length ?? 0;
+    const call = new CheckedCall(source, bucketName, 'a promotion');
+    const settingsBefore = call.era?.oracle.settingsHistory.length ?? 0;
     // A mirror of the last release cannot recognize leased keys, except those of locks.
-    site.keepsLeasedKeys ||= !this.isProtected;
-    const { isWhole, rules, warnings } = await this.order((parts, bucket) =>
-      promoteMirror(parts, bucket, { isForced }),
+    site.keepsLeasedKeys ||= !this.hasLineageProtection;
+    const { isWhole, rules, warnings } = await this.runMirrorCommand((deps, bucket) =>
+      promoteMirror(deps, bucket, { isForced }),
     );
-    if (run.isLoaded) run.effects.note('promotion', name);
-    site.keepsLeasedKeys ||= warnings.some((words) => words.includes('without its TTL or lease'));
-    if (!isWhole || !this.isProtected || this.mayBeWrong) return true;
-    const following = site.eras.of(name) as Era;
-    const { revision } = following.truth.sequence;
-    if (revision < call.revision) call.judge('promotion', () => `it goes on after ${revision}, not ${call.revision}`);
-    call.judge('promotion', (moment) => this.wrongCopy(following, moment));
-    call.judge('promotion', ({ truth }) => {
-      const promoted = rulesOf(following.bucket);
-      const had = truth.settings.slice(settingsBefore - 1).map(rulesOf);
-      return had.includes(promoted) ? undefined : `it has ${promoted} from ${JSON.stringify(rules)}, the source ${had}`;
+    if (run.isLoadRunning) run.effects.record('promotion', bucketName);
+    site.keepsLeasedKeys ||= warnings.some((warning) => warning.includes('without its TTL or lease'));
+    if (!isWhole || !this.hasLineageProtection || this.mayHaveDiverged) return true;
+    const mirrorEra = site.eras.currentOf(bucketName) as BucketEra;
+    const { revision } = mirrorEra.oracle.sequence;
+    if (revision < call.startRevision)
+      call.check('promotion', () => `it goes on after ${revision}, not ${call.startRevision}`);
+    call.check('promotion', (callWindow) => this.validateCopy(mirrorEra, callWindow));
+    call.check('promotion', ({ oracle }) => {
+      const promotedRules = rulesOf(mirrorEra.bucket);
+      const sourceRules = oracle.settingsHistory.slice(settingsBefore - 1).map(rulesOf);
+      return sourceRules.includes(promotedRules)
+        ? undefined
+        : `it has ${promotedRules} from ${JSON.stringify(rules)}, the source ${sourceRules}`;
     });
     return true;
   }
 
   async resync(): Promise<boolean> {
-    if (this.following === undefined || this.status?.isDiverged !== true) return false;
-    this.resyncedMs = Number.POSITIVE_INFINITY;
+    if (this.mirrorEra === undefined || this.status?.isDiverged !== true) return false;
+    this.resyncAllowedAtMs = Number.POSITIVE_INFINITY;
     try {
-      await this.order(resyncMirror);
+      await this.runMirrorCommand(resyncMirror);
     } finally {
-      this.resyncedMs = this.run.world.nowMs + orderTimeoutMs;
+      this.resyncAllowedAtMs = this.run.world.nowMs + commandTimeoutMs;
     }
     return true;
   }
 
   /** Checks that the mirror catches up, or reports a diverged source and catches up after `resync`. */
-  async judgeAtRest(atRest: AtRest): Promise<void> {
-    if (this.following === undefined) return;
+  async checkFinalState(finalChecks: FinalChecks): Promise<void> {
+    if (this.mirrorEra === undefined) return;
     const { nowMs } = this.run.world;
-    const unless = (isDone: boolean): string | undefined =>
+    const problemUnless = (isDone: boolean): string | undefined =>
       isDone ? undefined : `the mirror says ${JSON.stringify(this.status)}`;
     // An interrupted promotion has stopped the mirror.
     if (this.hasPromotionBegun) return;
-    await atRest.until(() => unless(this.wholeMs > nowMs || this.status?.isDiverged === true), 30_000);
-    await atRest.served('the mirror is resynchronised', () => this.resync());
-    await atRest.until(() => unless(this.wholeMs > nowMs), 30_000);
+    await finalChecks.until(
+      () => problemUnless(this.completeUpToMs > nowMs || this.status?.isDiverged === true),
+      30_000,
+    );
+    await finalChecks.untilServed('the mirror is resynchronised', () => this.resync());
+    await finalChecks.until(() => problemUnless(this.completeUpToMs > nowMs), 30_000);
   }
 
   /** A mirror reports its state forever, which keeps the cluster from settling. */
-  async end(atRest: AtRest): Promise<void> {
-    await atRest.served('the mirror is promoted', () => this.promote(true));
+  async end(finalChecks: FinalChecks): Promise<void> {
+    await finalChecks.untilServed('the mirror is promoted', () => this.promote(true));
   }
 
   /**
    * Whether the mirror has been complete since both clusters were upgraded. Tokens of release 0.2 identify no
    * history.
    */
-  private get isProtected(): boolean {
+  private get hasLineageProtection(): boolean {
     return (
       !this.source.beganWithoutLineage ||
-      this.wholeMs > Math.max(this.source.lineageSinceMs, this.site.lineageSinceMs) + settleMs
+      this.completeUpToMs > Math.max(this.source.lineageSinceMs, this.site.lineageSinceMs) + settleMs
     );
   }
 
@@ -151,94 +161,124 @@ export class Mirroring {
     return source.timelines.length > 1 || run.has('recreate') || run.has('restore-replace');
   }
 
-  private onChange(bucket: BucketTruth, key: string, version: Version): void {
-    const era = this.following;
+  private onChange(bucket: BucketOracle, key: string, version: OracleVersion): void {
+    const era = this.mirrorEra;
     if (era === undefined) return;
-    this.followedMs = version.appliedMs;
-    const changed = this.changed ?? era;
-    this.changed = era;
-    if (changed !== era && !this.maySourceBeReplaced)
+    this.lastMirroredMs = version.appliedMs;
+    const lastChangedEra = this.lastChangedEra ?? era;
+    this.lastChangedEra = era;
+    if (lastChangedEra !== era && !this.maySourceBeReplaced)
       throw new Violation('mirror', 'it was emptied, although its source has had only one sequence');
-    for (const held of changed === era ? [] : changed.truth.liveKeys)
-      this.judgeLoss(held, changed.truth.newest(held), undefined);
-    if (bucket === era.truth) this.judgeChange(era, key, version);
-    else if (key === `${name}.${era.bucket.id}/status` && version.value !== undefined) {
+    for (const key of lastChangedEra === era ? [] : lastChangedEra.oracle.liveKeys)
+      this.checkLoss(key, lastChangedEra.oracle.newestVersion(key), undefined);
+    if (bucket === era.oracle) this.checkChange(era, key, version);
+    else if (key === `${bucketName}.${era.bucket.id}/status` && version.value !== undefined) {
       this.status = decodeStatus(Buffer.from(version.value));
-      if (this.status !== undefined) this.judgeWhole(era, this.status);
+      if (this.status !== undefined) this.checkCompleteness(era, this.status);
     }
   }
 
-  private judgeChange({ truth }: Era, key: string, version: Version): void {
+  private checkChange({ oracle }: BucketEra, key: string, version: OracleVersion): void {
     const { source } = this;
     const { value } = version;
     if (value !== undefined && !source.timelines.some(({ values }) => values.has(value)))
-      throw new Violation('mirror', `the source never had ${describe(version)} of ${key}`);
-    this.run.effects.note('mirror', name);
-    this.judgeLoss(key, truth.before(key, version.revision), value);
+      throw new Violation('mirror', `the source never had ${describeVersion(version)} of ${key}`);
+    this.run.effects.record('mirror', bucketName);
+    this.checkLoss(key, oracle.versionBefore(key, version.revision), value);
   }
 
-  private judgeLoss(key: string, before: Version, value: string | undefined): void {
+  private checkLoss(key: string, before: OracleVersion, value: string | undefined): void {
     const { source, site } = this;
-    const { value: old } = before;
-    if (old === undefined || !old.startsWith('{"id"') || isLeased(key) || mayHaveExpired(site, before)) return;
-    const last = source.timelines.findLastIndex(({ values }) => values.has(old));
-    if (last === source.timelines.length - 1 || this.wholeMs <= this.resyncedMs || !this.isProtected || this.mayBeWrong)
+    const { value: oldValue } = before;
+    if (oldValue === undefined || !oldValue.startsWith('{"id"') || isLeased(key) || mayHaveExpired(site, before))
       return;
-    if (wasFollowedBy(source.timelines, key, old, value)) return;
-    throw new Violation('mirror', `the last copy of ${key}, ${describe(before)}, became ${shown(value)}`);
+    const lastTimelineIndex = source.timelines.findLastIndex(({ values }) => values.has(oldValue));
+    if (
+      lastTimelineIndex === source.timelines.length - 1 ||
+      this.completeUpToMs <= this.resyncAllowedAtMs ||
+      !this.hasLineageProtection ||
+      this.mayHaveDiverged
+    )
+      return;
+    if (wasFollowedBy(source.timelines, key, oldValue, value)) return;
+    throw new Violation('mirror', `the last copy of ${key}, ${describeVersion(before)}, became ${formatValue(value)}`);
   }
 
-  private judgeWhole(mirror: Era, { wholeMs, isCopying, isDiverged }: MirrorStatus): void {
+  private checkCompleteness(mirror: BucketEra, { wholeMs: completeUpToMs, isCopying, isDiverged }: MirrorStatus): void {
     const { source, site } = this;
     if (isDiverged && source.timelines.length === 1)
       throw new Violation('mirror', 'an intact source is called diverged');
-    if (isCopying || wholeMs === 0 || wholeMs === this.reportedMs) return;
-    this.reportedMs = wholeMs;
-    const fromMs = site.hasClockJumped ? site.world.nowMs - settleMs : wholeMs - wallStartMs;
-    if (!this.isProtected && source.timelines.length > 1) this.mayBeWrong = true;
-    this.wholeMs = Math.max(this.wholeMs, fromMs);
-    const era = source.eras.of(name);
-    if (era === undefined || era.settledMs > fromMs || site.hasClockJumped || this.mayBeWrong) return;
-    const wrong = this.wrongCopy(mirror, { site: source, truth: era.truth, fromMs });
-    site.judged++;
-    if (wrong !== undefined) throw new Violation('mirror', `it says that it has everything: ${wrong}`);
+    if (isCopying || completeUpToMs === 0 || completeUpToMs === this.reportedMs) return;
+    this.reportedMs = completeUpToMs;
+    const fromMs = site.hasClockJumped ? site.world.nowMs - settleMs : completeUpToMs - wallStartMs;
+    if (!this.hasLineageProtection && source.timelines.length > 1) this.mayHaveDiverged = true;
+    this.completeUpToMs = Math.max(this.completeUpToMs, fromMs);
+    const era = source.eras.currentOf(bucketName);
+    if (era === undefined || era.settledMs > fromMs || site.hasClockJumped || this.mayHaveDiverged) return;
+    const problem = this.validateCopy(mirror, { site: source, oracle: era.oracle, fromMs });
+    site.checkedCount++;
+    if (problem !== undefined) throw new Violation('mirror', `it says that it has everything: ${problem}`);
   }
 
   /** Clients' writes to a promoted mirror do not count. */
-  private wrongCopy({ truth }: Era, moment: Moment): string | undefined {
-    const lacking = moment.truth.sequence.retained.find(({ key, revision }) => {
-      const written = moment.truth.versionsOf(key).find((version) => version.revision >= revision);
-      return written !== undefined && written.appliedMs < moment.fromMs && truth.sequence.at(revision) === undefined;
+  private validateCopy({ oracle }: BucketEra, callWindow: CallWindow): string | undefined {
+    const missingEntry = callWindow.oracle.sequence.retained.find(({ key, revision }) => {
+      const writtenVersion = callWindow.oracle.versionsOf(key).find((version) => version.revision >= revision);
+      return (
+        writtenVersion !== undefined &&
+        writtenVersion.appliedMs < callWindow.fromMs &&
+        oracle.sequence.entryAt(revision) === undefined
+      );
     });
-    if (lacking !== undefined) return `it never got ${JSON.stringify(lacking)}`;
-    const found = new Map<string, string>();
-    for (const key of truth.keys.keys()) {
-      const version = truth.versionsOf(key).findLast(({ appliedMs }) => appliedMs <= this.followedMs);
+    if (missingEntry !== undefined) return `it never got ${JSON.stringify(missingEntry)}`;
+    const mirroredValues = new Map<string, string>();
+    for (const key of oracle.keys.keys()) {
+      const version = oracle.versionsOf(key).findLast(({ appliedMs }) => appliedMs <= this.lastMirroredMs);
       if (version?.value !== undefined && !isLeased(key) && !mayHaveExpired(this.site, version))
-        found.set(key, version.value);
+        mirroredValues.set(key, version.value);
     }
     // The mirror's site counts the clock jumps of both sites, and either may have expired a key.
-    return wrongListing({ ...moment, site: this.site }, found, (key) => !isLeased(key));
+    return validateListing({ ...callWindow, site: this.site }, mirroredValues, (key) => !isLeased(key));
   }
 }
 
 function rulesOf({ ttlMs, history, maxBytes, evict, indexes = [] }: MapBucket): string {
-  return JSON.stringify({ ttlMs, history, maxBytes, evict, indexes: indexes.map(({ name }) => name) });
+  return JSON.stringify({
+    ttlMs,
+    history,
+    maxBytes,
+    evict,
+    indexes: indexes.map(({ name: bucketName }) => bucketName),
+  });
 }
 
 /**
  * Whether the key changed from one value to the other in some timeline, or the operator removed its bucket, even after
  * a rollback.
  */
-function wasFollowedBy(timelines: readonly Timeline[], key: string, old: string, next: string | undefined): boolean {
-  const all = timelines.flatMap(({ buckets }) => [...buckets.values()]);
-  const named = all.filter(({ settings }) => settings.at(-1)?.name === name);
-  return named.some((bucket) => {
+function wasFollowedBy(
+  timelines: readonly Timeline[],
+  key: string,
+  oldValue: string,
+  nextValue: string | undefined,
+): boolean {
+  const allBuckets = timelines.flatMap(({ buckets }) => [...buckets.values()]);
+  const sameNameBuckets = allBuckets.filter(({ settingsHistory }) => settingsHistory.at(-1)?.name === bucketName);
+  return sameNameBuckets.some((bucket) => {
     const versions = bucket.versionsOf(key);
-    const at = versions.findIndex(({ value }) => value === old);
-    if (at < 0) return false;
+    const index = versions.findIndex(({ value }) => value === oldValue);
+    if (index < 0) return false;
     // Timelines share the settings of their common past.
-    if (named.some(({ isRemoved, settings }) => isRemoved && settings[0] === bucket.settings[0])) return true;
-    return versions.slice(at).some((later) => later.value === next || (next === undefined && later.expiresAtMs > 0));
+    if (
+      sameNameBuckets.some(
+        ({ isRemoved, settingsHistory }) => isRemoved && settingsHistory[0] === bucket.settingsHistory[0],
+      )
+    )
+      return true;
+    return versions
+      .slice(index)
+      .some(
+        (laterVersion) => laterVersion.value === nextValue || (nextValue === undefined && laterVersion.expiresAtMs > 0),
+      );
   });
 }

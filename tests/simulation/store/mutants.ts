@@ -9,7 +9,7 @@ import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
 import { ClaimedDirectory } from '../../../src/node/daemon/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LocalMap } from '../../../src/node/multiraft/index.js';
-import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
+import { ShardQuotaEnforcer } from '../../../src/node/multiraft/quotas/led-bucket.js';
 import { ClusterHealth } from '../../../src/protocol/health/index.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
 import { catchUpMutants } from '../catch-up-mutants.js';
@@ -25,21 +25,21 @@ import { apiMutants } from './api-mutants.js';
 
 /** A lock holder renews its lease but never checks its key. */
 function holderIgnoresItsKey(): void {
-  KeptLease.prototype['confirmKeys'] = async () => {};
+  KeptLease.prototype['checkRequiredKeys'] = async () => {};
   KeptLease.prototype.checkOnChange = () => {};
 }
 
 /** A full bucket never drops the versions of removed keys. */
 function historyFillsQuota(): void {
-  LedBucket.prototype.dropsVersionsFor = () => false;
+  ShardQuotaEnforcer.prototype.dropsVersionsFor = () => false;
 }
 
 /** The leader leaves `keepTtl` out of the log entry. */
 function keptTtlRestarts(): void {
   const { add } = CommandBuilder.prototype;
-  CommandBuilder.prototype.add = function (pending, ...rest) {
+  CommandBuilder.prototype.add = function (pending, ...otherArgs) {
     pending.operation.keepsTtl = false;
-    return add.call(this, pending, ...rest);
+    return add.call(this, pending, ...otherArgs);
   };
 }
 
@@ -54,9 +54,9 @@ function scopeNotStored(): void {
   Coordinator.prototype.run = function (
     this: Coordinator,
     { scope: _scope, digests: _digests, ...transaction },
-    ...rest
+    ...otherArgs
   ) {
-    return run.call(this, transaction, ...rest);
+    return run.call(this, transaction, ...otherArgs);
   };
 }
 

@@ -8,54 +8,58 @@ import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../
 import { MemoryStorage } from '../../../src/tools/backup-targets/index.js';
 import { type ActionKind, isMistake, type MistakeKind } from '../faults.js';
 import { paddingBuckets } from '../large-map.js';
-import type { Life } from '../life.js';
+import type { SimProcess } from '../life.js';
 import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
-import { type Step, stepOf } from './mistakes.js';
+import { type MistakeStep, mistakeStepOf } from './mistakes.js';
 import { clusterName } from './node-services.js';
 import { OldMachines } from './old-machines.js';
 import { replayInto } from './ordered-load.js';
-import { expected } from './program.js';
-import { Call } from './reads.js';
-import { type Backup, judgeRestored } from './restored.js';
-import { mainBuckets, type Run, setBucket } from './run.js';
-import { orderTimeoutMs, type Site } from './site.js';
+import { ignoreClientError } from './program.js';
+import { CheckedCall } from './reads.js';
+import { type BackupWindow, checkRestored } from './restored.js';
+import { mainBuckets, type StoreRun, setBucket } from './run.js';
+import { commandTimeoutMs, type SimSite } from './site.js';
 
 /** The operator interrupts a command that takes longer. */
 const hangTimeoutMs = 12_000;
 const stepEveryMs = 250;
-const bulkKeys = 1500;
+const bulkKeyCount = 1500;
 
-type Command = { readonly client: RingraftClient; readonly clock: Life['clock']; readonly signal: AbortSignal };
+type OperatorContext = {
+  readonly client: RingraftClient;
+  readonly clock: SimProcess['clock'];
+  readonly signal: AbortSignal;
+};
 
 /** Runs one command of the operator. */
-export function command<T>(site: Site, work: (command: Command) => Promise<T>): Promise<T> {
+export function runAsOperator<T>(site: SimSite, work: (context: OperatorContext) => Promise<T>): Promise<T> {
   return site.asAdministrator((client, { clock }) => {
-    const control = new AbortController();
-    clock.after(hangTimeoutMs, () => control.abort());
-    return work({ client, clock, signal: control.signal });
+    const abortController = new AbortController();
+    clock.after(hangTimeoutMs, () => abortController.abort());
+    return work({ client, clock, signal: abortController.signal });
   });
 }
 
 export class Operator {
-  readonly done = new Map<ActionKind, number>();
+  readonly completedActions = new Map<ActionKind, number>();
   oldMachines: OldMachines | undefined;
-  private line = Promise.resolve();
-  private waiting = 0;
+  private commandQueue = Promise.resolve();
+  private pendingCommands = 0;
   private openMistakes = 0;
   private readonly storage = new MemoryStorage(Number.POSITIVE_INFINITY);
   /** The newest backup of each bucket, or undefined if its time is unknown. */
-  private backedUp: ReadonlyMap<string, Backup> | undefined;
+  private lastBackups: ReadonlyMap<string, BackupWindow> | undefined;
   private rollBack: (() => boolean) | undefined;
 
   constructor(
-    private readonly run: Run,
-    private readonly site: Site,
+    private readonly run: StoreRun,
+    private readonly site: SimSite,
     private readonly mirroring: Mirroring | undefined,
   ) {}
 
   get isIdle(): boolean {
-    return this.waiting === 0;
+    return this.pendingCommands === 0;
   }
 
   get isMakingMistakes(): boolean {
@@ -63,50 +67,52 @@ export class Operator {
   }
 
   private append(work: () => Promise<void>): void {
-    this.line = this.line.then(work).catch((error: unknown) => this.run.world.fail(error));
+    this.commandQueue = this.commandQueue.then(work).catch((error: unknown) => this.run.world.fail(error));
   }
 
   private enqueue(work: () => Promise<unknown>): void {
-    this.waiting++;
-    this.append(() => work().then(() => void this.waiting--));
+    this.pendingCommands++;
+    this.append(() => work().then(() => void this.pendingCommands--));
   }
 
   /** Other commands run between the steps. */
-  private repeat(step: Step): void {
+  private repeat(step: MistakeStep): void {
     const attempt = async (): Promise<void> => {
       if (await step()) this.openMistakes--;
-      else this.run.world.at(stepEveryMs, () => this.append(attempt));
+      else this.run.world.schedule(stepEveryMs, () => this.append(attempt));
     };
     this.openMistakes++;
     this.append(attempt);
   }
 
   /** `strength` chooses the bucket. */
-  act(kind: ActionKind, strength: number): void {
+  perform(kind: ActionKind, strength: number): void {
     const { site, run } = this;
     if (isMistake(kind)) {
-      this.repeat(stepOf(kind, run, site));
+      this.repeat(mistakeStepOf(kind, run, site));
       return;
     }
     const bucket = mainBuckets[strength < 0.75 ? 0 : 1];
     this.enqueue(async () => {
-      if (!run.isLoaded) return;
+      if (!run.isLoadRunning) return;
       site.trace('admin', kind, { bucket });
       try {
-        if (await this.carryOut(kind, bucket)) this.done.set(kind, (this.done.get(kind) ?? 0) + 1);
+        if (await this.execute(kind, bucket))
+          this.completedActions.set(kind, (this.completedActions.get(kind) ?? 0) + 1);
         site.trace('admin', `end of ${kind}`);
       } catch (error) {
         site.trace('admin', `${kind} failed`, { error: messageOf(error) });
         // A backup fails if the only replica is damaged, or after three attempts.
-        const mayBeDamaged = kind === 'backup' && site.injections.some(({ injected }) => injected.has('damaged-value'));
+        const mayBeDamaged =
+          kind === 'backup' && site.injectors.some(({ injectedCounts }) => injectedCounts.has('damaged-value'));
         if (isRingraftError(error, 'CORRUPT') && !mayBeDamaged) throw error;
-        expected(error);
+        ignoreClientError(error);
       }
     });
   }
 
   /** Returns false if there was nothing to do. */
-  private async carryOut(kind: Exclude<ActionKind, MistakeKind>, bucket: string): Promise<boolean> {
+  private async execute(kind: Exclude<ActionKind, MistakeKind>, bucket: string): Promise<boolean> {
     const { site } = this;
     switch (kind) {
       case 'configure':
@@ -132,12 +138,12 @@ export class Operator {
         return this.rollBack !== undefined;
       case 'roll-back':
         if (this.rollBack?.() !== true) return false;
-        this.run.effects.noteForAll('rollback');
+        this.run.effects.recordClusterWide('rollback');
         return true;
       case 'recover':
         // Clients never go back to an earlier generation.
         this.rollBack = undefined;
-        return new Disaster(this.run, site).strike();
+        return new Disaster(this.run, site).injectDisaster();
       case 'break-lock':
         return this.breakLock(bucket);
       default:
@@ -177,8 +183,8 @@ export class Operator {
   private async createMissing(): Promise<void> {
     const { site, run } = this;
     for (const name of [...mainBuckets, ...(run.has('leaderless') ? [setBucket] : [])]) {
-      while (site.eras.of(name) === undefined) {
-        await command(site, (parts) => this.create(parts, name)).catch(expected);
+      while (site.eras.currentOf(name) === undefined) {
+        await runAsOperator(site, (deps) => this.create(deps, name)).catch(ignoreClientError);
         await run.world.sleep(50);
       }
     }
@@ -188,97 +194,108 @@ export class Operator {
   private async padMap(): Promise<void> {
     const { site, run } = this;
     for (;;) {
-      const missing = paddingBuckets(site.network.maxPayloadBytes).filter(
-        ({ name }) => site.eras.of(name) === undefined,
+      const missingBuckets = paddingBuckets(site.network.maxPayloadBytes).filter(
+        ({ name }) => site.eras.currentOf(name) === undefined,
       );
-      if (missing.length === 0) return;
-      await command(site, ({ client }) =>
-        Promise.all(missing.map((order) => runBucketCommand(client, order, orderTimeoutMs).catch(expected))),
-      ).catch(expected);
+      if (missingBuckets.length === 0) return;
+      await runAsOperator(site, ({ client }) =>
+        Promise.all(
+          missingBuckets.map((request) => runBucketCommand(client, request, commandTimeoutMs).catch(ignoreClientError)),
+        ),
+      ).catch(ignoreClientError);
       await run.world.sleep(50);
     }
   }
 
-  private async create(parts: Command, name: string): Promise<void> {
+  private async create(deps: OperatorContext, name: string): Promise<void> {
     const { run } = this;
-    const wish: RequestedBucketSettings =
+    const settings: RequestedBucketSettings =
       name === setBucket ? { mode: 'leaderless', merge: 'set' } : this.drawNewSettings(name);
-    await runBucketCommand(parts.client, { op: 'createBucket', name, ...wish }, orderTimeoutMs);
+    await runBucketCommand(deps.client, { op: 'createBucket', name, ...settings }, commandTimeoutMs);
     if (name === setBucket) return;
-    if (wish.ordered === true && run.hasReplays) await replayInto(run, this.site, parts.client, name);
-    if (run.has('index')) await this.createIndex(parts, name, 'group');
-    if (run.has('unique')) await this.createIndex(parts, name, 'email');
+    if (settings.ordered === true && run.hasReplays) await replayInto(run, this.site, deps.client, name);
+    if (run.has('index')) await this.createIndex(deps, name, 'group');
+    if (run.has('unique')) await this.createIndex(deps, name, 'email');
     if (!run.has('bulk') || name !== 'a') return;
-    const pairs = Array.from({ length: bulkKeys }, (_, at) => [`bulk-${at}`, `bulk ${at} ${run.world.nowMs}`] as const);
-    const outcomes = await parts.client.putMany(name, pairs);
-    if (outcomes.some(({ ok }) => ok)) run.effects.note('bulk', name);
+    const pairs = Array.from(
+      { length: bulkKeyCount },
+      (_, index) => [`bulk-${index}`, `bulk ${index} ${run.world.nowMs}`] as const,
+    );
+    const outcomes = await deps.client.putMany(name, pairs);
+    if (outcomes.some(({ ok }) => ok)) run.effects.record('bulk', name);
   }
 
-  private createIndex({ client, ...waiter }: Command, name: string, index: string): Promise<unknown> {
-    const order = { name, index, on: `$.${index}` };
-    if (index === 'email') return createUniqueIndex(client, order, { ...waiter, timeoutMs: orderTimeoutMs });
-    return runBucketCommand(client, { op: 'createIndex', ...order }, orderTimeoutMs);
+  private createIndex({ client, ...waitOptions }: OperatorContext, name: string, index: string): Promise<unknown> {
+    const request = { name, index, on: `$.${index}` };
+    if (index === 'email') return createUniqueIndex(client, request, { ...waitOptions, timeoutMs: commandTimeoutMs });
+    return runBucketCommand(client, { op: 'createIndex', ...request }, commandTimeoutMs);
   }
 
   private async configure(name: string): Promise<boolean> {
-    const wish = this.drawSettings(this.site.eras.of(name)?.bucket.ordered === true);
-    const before = JSON.stringify(this.site.eras.of(name)?.bucket);
-    await command(this.site, ({ client }) =>
-      runBucketCommand(client, { op: 'configureBucket', name, ...wish }, orderTimeoutMs),
+    const settings = this.drawSettings(this.site.eras.currentOf(name)?.bucket.ordered === true);
+    const before = JSON.stringify(this.site.eras.currentOf(name)?.bucket);
+    await runAsOperator(this.site, ({ client }) =>
+      runBucketCommand(client, { op: 'configureBucket', name, ...settings }, commandTimeoutMs),
     );
-    if (JSON.stringify(this.site.eras.of(name)?.bucket) !== before) this.run.effects.note('configure', name);
+    if (JSON.stringify(this.site.eras.currentOf(name)?.bucket) !== before) this.run.effects.record('configure', name);
     return true;
   }
 
   private async changeIndex(name: string): Promise<boolean> {
     const { run, site } = this;
     const index = run.has('unique') && (!run.has('index') || run.world.chance(0.5)) ? 'email' : 'group';
-    await command(site, async (parts) => {
-      const isThere = site.eras.of(name)?.bucket.indexes?.some((one) => one.name === index) === true;
-      if (isThere) await runBucketCommand(parts.client, { op: 'dropIndex', name, index }, orderTimeoutMs);
-      await pause(parts.clock, run.world.pick([0, 300]));
-      await this.createIndex(parts, name, index);
+    await runAsOperator(site, async (deps) => {
+      const indexExists =
+        site.eras.currentOf(name)?.bucket.indexes?.some((candidate) => candidate.name === index) === true;
+      if (indexExists) await runBucketCommand(deps.client, { op: 'dropIndex', name, index }, commandTimeoutMs);
+      await pause(deps.clock, run.world.pick([0, 300]));
+      await this.createIndex(deps, name, index);
     });
     return true;
   }
 
   private async recreate(name: string): Promise<boolean> {
     try {
-      await command(this.site, ({ client }) => runBucketCommand(client, { op: 'removeBucket', name }, orderTimeoutMs));
+      await runAsOperator(this.site, ({ client }) =>
+        runBucketCommand(client, { op: 'removeBucket', name }, commandTimeoutMs),
+      );
     } finally {
       await this.createMissing();
     }
-    this.run.effects.note('recreate', name);
+    this.run.effects.record('recreate', name);
     return true;
   }
 
   private async backUp(): Promise<boolean> {
     const { site, storage: store } = this;
-    const calls = new Map(mainBuckets.map((name) => [name, new Call(site, name, 'a backup')]));
+    const calls = new Map(mainBuckets.map((name) => [name, new CheckedCall(site, name, 'a backup')]));
     // The next backup may finish a failed one, at that one's older point in time.
-    const isUnfinished = (await store.list('')).length > 0 && this.backedUp === undefined;
-    this.backedUp = undefined;
+    const isUnfinished = (await store.list('')).length > 0 && this.lastBackups === undefined;
+    this.lastBackups = undefined;
     const options = { store, cluster: clusterName, random: site.world.fork(), onProgress: () => {} };
-    await command(site, (parts) => createBackup({ ...parts, ...options }));
-    const backups = new Map<string, Backup>();
-    for (const [name, { era, fromMs, revision }] of isUnfinished ? [] : calls)
-      if (era !== undefined) backups.set(name, { site, truth: era.truth, fromMs, revision, untilMs: site.world.nowMs });
-    this.backedUp = backups;
+    await runAsOperator(site, (deps) => createBackup({ ...deps, ...options }));
+    const backups = new Map<string, BackupWindow>();
+    for (const [name, { era, fromMs, startRevision }] of isUnfinished ? [] : calls)
+      if (era !== undefined)
+        backups.set(name, { site, oracle: era.oracle, fromMs, revision: startRevision, untilMs: site.world.nowMs });
+    this.lastBackups = backups;
     return true;
   }
 
   private async restoreWith(options: Partial<RestoreOptions>): Promise<readonly string[]> {
     const { site } = this;
     const chain = await findChain(this.storage, undefined);
-    const all = { bucket: undefined, as: undefined, prefix: undefined, replaces: true, ...options };
+    const fullOptions = { bucket: undefined, as: undefined, prefix: undefined, shouldReplace: true, ...options };
     const random = site.world.fork();
-    const restored = await command(site, (parts) => restoreBackup({ ...parts, random, onFile: () => {} }, chain, all));
-    for (const { bucket: name } of all.prefix === undefined ? restored : []) {
-      const backup = this.backedUp?.get(all.bucket ?? name);
-      const era = site.eras.of(name);
-      if (backup !== undefined && era !== undefined) judgeRestored(this.run, backup, era);
+    const restoredBuckets = await runAsOperator(site, (deps) =>
+      restoreBackup({ ...deps, random, onFile: () => {} }, chain, fullOptions),
+    );
+    for (const { bucket: name } of fullOptions.prefix === undefined ? restoredBuckets : []) {
+      const backup = this.lastBackups?.get(fullOptions.bucket ?? name);
+      const era = site.eras.currentOf(name);
+      if (backup !== undefined && era !== undefined) checkRestored(this.run, backup, era);
     }
-    return restored.map(({ bucket }) => bucket);
+    return restoredBuckets.map(({ bucket }) => bucket);
   }
 
   private async restore(
@@ -286,7 +303,7 @@ export class Operator {
     bucket: string,
     options: Partial<RestoreOptions>,
   ): Promise<boolean> {
-    for (const name of await this.restoreWith({ bucket, ...options })) this.run.effects.note(kind, name);
+    for (const name of await this.restoreWith({ bucket, ...options })) this.run.effects.record(kind, name);
     return true;
   }
 
@@ -297,12 +314,12 @@ export class Operator {
   private async restoreKeys(bucket: string): Promise<boolean> {
     const { site, run } = this;
     const as = `${bucket}-keys`;
-    if (site.eras.of(as) === undefined) {
-      const order = { op: 'createBucket', name: as, ...this.drawNewSettings(as) } as const;
-      await command(site, ({ client }) => runBucketCommand(client, order, orderTimeoutMs));
+    if (site.eras.currentOf(as) === undefined) {
+      const request = { op: 'createBucket', name: as, ...this.drawNewSettings(as) } as const;
+      await runAsOperator(site, ({ client }) => runBucketCommand(client, request, commandTimeoutMs));
     }
     await this.restoreWith({ bucket, as, prefix: Buffer.from(run.world.pick(['{', 'k'])) });
-    run.effects.note('restore-keys', bucket);
+    run.effects.record('restore-keys', bucket);
     return true;
   }
 
@@ -315,10 +332,10 @@ export class Operator {
       await oldMachines.replaceCluster();
       this.repeat(() => oldMachines.step());
     } else site.replaceCluster();
-    run.effects.noteForAll('new-cluster');
-    const hasBackup = this.done.has('backup') && run.world.chance(0.7);
-    for (let tries = 0; hasBackup && tries < 30; tries++) {
-      if ((await this.restoreWith({}).catch(expected)) !== undefined) break;
+    run.effects.recordClusterWide('new-cluster');
+    const hasBackup = this.completedActions.has('backup') && run.world.chance(0.7);
+    for (let attempt = 0; hasBackup && attempt < 30; attempt++) {
+      if ((await this.restoreWith({}).catch(ignoreClientError)) !== undefined) break;
       await run.world.sleep(100);
     }
     await this.createMissing();
@@ -328,7 +345,7 @@ export class Operator {
   /** Deletes the keys of a lock whose holder seems to hang. */
   private breakLock(bucket: string): Promise<boolean> {
     const { site } = this;
-    return command(site, async ({ client }) => {
+    return runAsOperator(site, async ({ client }) => {
       for await (const { key } of client.scan(bucket, { prefix: Buffer.from('{job}/'), keysOnly: true })) {
         site.deletedKeys.add(key.toString());
         await client.delete(bucket, key);

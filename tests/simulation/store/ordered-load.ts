@@ -13,91 +13,109 @@ import { KeyChange, type MapBucket, Mark } from '../../../src/protocol/wire/inde
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import { coldKey, hotKey } from './keys.js';
-import { expected, type Program } from './program.js';
-import { Call, mayHaveExpired } from './reads.js';
-import type { Run } from './run.js';
-import type { Entry } from './sequence.js';
-import type { Site } from './site.js';
+import { type ClientProgram, ignoreClientError } from './program.js';
+import { CheckedCall, mayHaveExpired } from './reads.js';
+import type { StoreRun } from './run.js';
+import type { SequenceEntry } from './sequence.js';
+import type { SimSite } from './site.js';
 
-type Step = {
-  readonly call: Call;
-  readonly calls: ReturnType<typeof orderedCallsOf>;
+type OrderedCallContext = {
+  readonly call: CheckedCall;
+  readonly orderedCalls: ReturnType<typeof orderedCallsOf>;
   readonly bucket: MapBucket;
 };
 
-export class OrderedLoad {
+export class OrderedBucketLoad {
   constructor(
-    private readonly run: Run,
-    private readonly program: Program,
+    private readonly run: StoreRun,
+    private readonly program: ClientProgram,
   ) {}
 
   /** Only for a direct client. */
   async step(name: string): Promise<void> {
     const { program } = this;
-    const call = new Call(program.site, name, program.name);
-    const bucket = await (program.keys as RingraftClient).bucketNamed(name);
+    const call = new CheckedCall(program.site, name, program.name);
+    const bucket = await (program.keyClient as RingraftClient).bucketNamed(name);
     if (bucket.ordered !== true) return;
-    const kinds: ((step: Step) => Promise<unknown>)[] = [this.last, this.mark, this.mark];
+    const actions: ((step: OrderedCallContext) => Promise<unknown>)[] = [
+      this.readLast,
+      this.writeMarker,
+      this.writeMarker,
+    ];
     // A mirror refuses a trim, and the request would excuse a wrong one by its follower.
-    if (this.run.hasTrims && program.site.eras.of(name)?.bucket.mirror === undefined) kinds.push(this.trim);
-    await program.pick(kinds).call(this, { call, bucket, calls: orderedCallsOf(program.keys) });
+    if (this.run.hasTrims && program.site.eras.currentOf(name)?.bucket.mirror === undefined) actions.push(this.trim);
+    await program.pick(actions).call(this, { call, bucket, orderedCalls: orderedCallsOf(program.keyClient) });
   }
 
-  private async last({ call, calls, bucket }: Step, key = hotKey(this.program)): Promise<number> {
-    const found = await calls.last(bucket, key);
-    call.judge('marker', ({ site, truth, fromMs }) => {
-      const { sequence } = truth;
-      const versions = truth.since(key, fromMs);
-      if (found === undefined) {
-        const isNone = versions.some(
-          (one) => mayHaveExpired(site, one) || (one.value === undefined && !sequence.retains(one.revision)),
+  private async readLast(
+    { call, orderedCalls, bucket }: OrderedCallContext,
+    key = hotKey(this.program),
+  ): Promise<number> {
+    const lastVersion = await orderedCalls.lastVersion(bucket, key);
+    call.check('marker', ({ site, oracle, fromMs }) => {
+      const { sequence } = oracle;
+      const versions = oracle.versionsSince(key, fromMs);
+      if (lastVersion === undefined) {
+        const mayHaveNoVersion = versions.some(
+          (version) =>
+            mayHaveExpired(site, version) || (version.value === undefined && !sequence.retains(version.revision)),
         );
-        return isNone ? undefined : `${key} has no last version, but had ${versions.map((one) => one.revision)}`;
+        return mayHaveNoVersion
+          ? undefined
+          : `${key} has no last version, but had ${versions.map((version) => version.revision)}`;
       }
-      const { revision, kind, mark = Mark.Plain, writtenAtMs } = found;
-      const entry = versions.some((one) => one.revision === revision) ? sequence.at(revision) : undefined;
+      const { revision, kind, mark = Mark.Plain, writtenAtMs } = lastVersion;
+      const entry = versions.some((version) => version.revision === revision) ? sequence.entryAt(revision) : undefined;
       if (entry?.kind === kind && entry.mark === mark && entry.writtenAtMs === writtenAtMs) return undefined;
-      return `the last version of ${key} is ${JSON.stringify(found)}, and was ${JSON.stringify(entry)}`;
+      return `the last version of ${key} is ${JSON.stringify(lastVersion)}, and was ${JSON.stringify(entry)}`;
     });
-    return found === undefined || found.mark === Mark.Hidden ? 0 : found.revision;
+    return lastVersion === undefined || lastVersion.mark === Mark.Hidden ? 0 : lastVersion.revision;
   }
 
-  private async mark(step: Step): Promise<void> {
+  private async writeMarker(step: OrderedCallContext): Promise<void> {
     const { program } = this;
-    const { call, calls, bucket } = step;
+    const { call, orderedCalls, bucket } = step;
     const key = `hot-${program.between(1, 3)}`;
     const mark = program.pick([Mark.Plain, Mark.Purge]);
-    const ifRevision = program.between(0, 1) === 0 ? await this.last(step, key) : undefined;
+    const ifRevision = program.between(0, 1) === 0 ? await this.readLast(step, key) : undefined;
     call.site.deletedKeys.add(key);
-    const revision = await calls.write(bucket, key, mark, ifRevision === undefined ? {} : { ifRevision });
-    call.judge('marker', ({ truth }) => {
-      const entry = truth.sequence.at(revision);
-      if (entry?.key !== key || entry.kind !== KeyChange.Delete || entry.mark !== mark || revision <= call.revision)
-        return `${key} got mark ${mark} at ${revision}, after ${call.revision}, but that is ${JSON.stringify(entry)}`;
-      const before = truth.before(key, revision).revision;
-      return !ifRevision || before === ifRevision ? undefined : `${key} was to have ${ifRevision}, and had ${before}`;
+    const revision = await orderedCalls.write(bucket, key, mark, ifRevision === undefined ? {} : { ifRevision });
+    call.check('marker', ({ oracle }) => {
+      const entry = oracle.sequence.entryAt(revision);
+      if (
+        entry?.key !== key ||
+        entry.kind !== KeyChange.Delete ||
+        entry.mark !== mark ||
+        revision <= call.startRevision
+      )
+        return `${key} got mark ${mark} at ${revision}, after ${call.startRevision}, but that is ${JSON.stringify(entry)}`;
+      const previousRevision = oracle.versionBefore(key, revision).revision;
+      return !ifRevision || previousRevision === ifRevision
+        ? undefined
+        : `${key} was to have ${ifRevision}, and had ${previousRevision}`;
     });
   }
 
-  private async trim({ call, calls, bucket }: Step): Promise<void> {
+  private async trim({ call, orderedCalls, bucket }: OrderedCallContext): Promise<void> {
     const { program } = this;
     const key = program.pick([hotKey, hotKey, coldKey])(program);
-    const revisions = (await program.keys.history(bucket.name, key))?.versions.map(({ revision }) => revision) ?? [];
+    const revisions =
+      (await program.keyClient.history(bucket.name, key))?.versions.map(({ revision }) => revision) ?? [];
     if (revisions.length === 0) return;
     const below = program.pick(revisions) + program.between(0, 1);
     call.site.trims.push({ key, below });
-    const [outcome] = await calls.trim(bucket, [{ key, below }]);
+    const [outcome] = await orderedCalls.trim(bucket, [{ key, below }]);
     if (outcome?.ok !== true) return;
-    call.judge('marker', ({ truth }) => {
-      const isLeft = ({ revision, mark }: Entry): boolean => revision < below && mark !== Mark.Hidden;
-      const left = truth.sequence.retainedOf(key).find(isLeft);
-      return left && `${key} was trimmed below ${below}, and retains ${left.revision}`;
+    call.check('marker', ({ oracle }) => {
+      const isRetained = ({ revision, mark }: SequenceEntry): boolean => revision < below && mark !== Mark.Hidden;
+      const retainedEntry = oracle.sequence.retainedOf(key).find(isRetained);
+      return retainedEntry && `${key} was trimmed below ${below}, and retains ${retainedEntry.revision}`;
     });
   }
 }
 
 /** Copies versions with gaps into a new bucket, as an import does. A write of another client stops it. */
-export async function replayInto(run: Run, site: Site, client: RingraftClient, name: string): Promise<void> {
+export async function replayInto(run: StoreRun, site: SimSite, client: RingraftClient, name: string): Promise<void> {
   const { world } = run;
   const bucket = await client.bucketNamed(name);
   const { timeline } = site;
@@ -111,21 +129,21 @@ export async function replayInto(run: Run, site: Site, client: RingraftClient, n
   });
   const outcomes = await orderedCallsOf(client).replay(bucket, 0, versions);
   const { sequence } = timeline.bucket(bucket.id);
-  for (const [at, { revision, value }] of versions.entries()) {
-    const outcome = outcomes[at];
-    const isApplied = sequence.at(revision)?.value === value.toString();
+  for (const [index, { revision, value }] of versions.entries()) {
+    const outcome = outcomes[index];
+    const isApplied = sequence.entryAt(revision)?.value === value.toString();
     if (
       outcome?.ok === true
         ? !isApplied
         : isApplied && isRingraftError(outcome?.error) && outcome.error.happened === 'no'
     )
       throw new Violation('sequence', `the replay of ${revision} in ${name} ends with ${JSON.stringify(outcome)}`);
-    const written = sequence.all.find((entry) => entry.origin === 'write' && entry.revision < revision);
-    if (isApplied && written !== undefined)
-      throw new Violation('sequence', `${revision} was replayed in ${name} after a write at ${written.revision}`);
+    const earlierWrite = sequence.all.find((entry) => entry.origin === 'write' && entry.revision < revision);
+    if (isApplied && earlierWrite !== undefined)
+      throw new Violation('sequence', `${revision} was replayed in ${name} after a write at ${earlierWrite.revision}`);
   }
   if (world.chance(0.5))
     await orderedCallsOf(client)
       .skip(bucket, revision, revision + 7)
-      .catch(expected);
+      .catch(ignoreClientError);
 }

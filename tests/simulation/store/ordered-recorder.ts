@@ -8,120 +8,130 @@
  * 5. A mirror writes only versions of its source, and trims only those that the source has dropped.
  */
 import { orderedPrefixBytes, userKeyOf } from '../../../src/base/index.js';
-import { KeyChange, type KeyName, Mark, usualMarkerTtlMs, type Version } from '../../../src/protocol/wire/index.js';
+import { defaultMarkerTtlMs, KeyChange, type KeyName, Mark, type Version } from '../../../src/protocol/wire/index.js';
 import type { OrderedWriter } from '../../../src/storage/state-machine/commands/ordered-writer.js';
 import type { StoredValue } from '../../../src/storage/state-machine/records/stored-values.js';
 import { versionsOf } from '../../../src/storage/state-machine/records/versions.js';
 import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../checks.js';
-import type { Entry } from './sequence.js';
-import type { Site } from './site.js';
-import type { BucketTruth, Change } from './truth.js';
+import type { SequenceEntry } from './sequence.js';
+import type { SimSite } from './site.js';
+import type { BucketOracle, OracleChange } from './truth.js';
 
-export type OrderedRecorderParts = {
-  readonly site: Site;
+export type OrderedRecorderDeps = {
+  readonly site: SimSite;
   /** Runs a check, unless the node's changes no longer count. The state machine does not see its exceptions. */
-  readonly guarded: (work: () => void) => void;
+  readonly runGuarded: (work: () => void) => void;
   /** Records the key's new value or its removal, and checks a removal of this kind. */
-  readonly record: (shard: ShardState, of: KeyName, change: Change, kind?: KeyChange) => void;
+  readonly record: (shard: ShardState, keyName: KeyName, change: OracleChange, kind?: KeyChange) => void;
 };
 
 /** A record changes from `before` to `after`, which is empty if the record is deleted. */
 export type RecordChange = {
   readonly shard: ShardState;
-  readonly of: KeyName;
+  readonly keyName: KeyName;
   readonly before: StoredValue | undefined;
   readonly after: readonly Version[];
-  readonly endMs: number;
+  readonly expiresAtMs: number;
 };
 
 const revisionsOf = (versions: readonly { readonly revision: number }[]): string =>
   `[${versions.map(({ revision }) => revision)}]`;
 
 /** How long a marker stays under each of the settings that its bucket has had. 0 means for ever. */
-export const markerTtlsOf = ({ settings }: BucketTruth, { mark }: Entry): readonly number[] =>
-  settings.map(({ ttlMs, markerTtlMs }) => (mark >= Mark.Transient ? (markerTtlMs ?? usualMarkerTtlMs(ttlMs)) : ttlMs));
+export const markerTtlsOf = ({ settingsHistory }: BucketOracle, { mark }: SequenceEntry): readonly number[] =>
+  settingsHistory.map(({ ttlMs, markerTtlMs }) =>
+    mark >= Mark.Transient ? (markerTtlMs ?? defaultMarkerTtlMs(ttlMs)) : ttlMs,
+  );
 
-const hasExpired = ({ expiresAtMs }: Entry, timeMs: number): boolean => expiresAtMs > 0 && expiresAtMs <= timeMs;
+const hasExpired = ({ expiresAtMs }: SequenceEntry, timeMs: number): boolean =>
+  expiresAtMs > 0 && expiresAtMs <= timeMs;
 
 export class OrderedRecorder {
-  private origin: Entry['origin'] = 'write';
+  private origin: SequenceEntry['origin'] = 'write';
 
   /** Replaces methods of the writer. */
   constructor(
-    private readonly parts: OrderedRecorderParts,
+    private readonly deps: OrderedRecorderDeps,
     writer: OrderedWriter,
   ) {
-    const { restore, replay, skip, advance, raise } = writer;
-    const during = (origin: Entry['origin'], work: () => void): void => {
+    const { restore, replay, skipToRevision, advanceToCopied, raiseRevision } = writer;
+    const withOrigin = (origin: SequenceEntry['origin'], work: () => void): void => {
       this.origin = origin;
       work();
       this.origin = 'write';
     };
-    writer.restore = (...asked) => during('restore', () => restore.apply(writer, asked));
-    writer.replay = (...asked) => during('replay', () => replay.apply(writer, asked));
-    const noteSkip = (shard: ShardState, of: KeyName, revision: number): void =>
-      parts.guarded(() => this.bucketOf(of).sequence.skip(revision, shard.appliedIndex + 1));
-    writer.skip = (shard, of, revision) => {
-      noteSkip(shard, of, revision);
-      during('replay', () => skip.call(writer, shard, of, revision));
+    writer.restore = (...args) => withOrigin('restore', () => restore.apply(writer, args));
+    writer.replay = (...args) => withOrigin('replay', () => replay.apply(writer, args));
+    const recordSkip = (shard: ShardState, keyName: KeyName, revision: number): void =>
+      deps.runGuarded(() => this.bucketOf(keyName).sequence.skip(revision, shard.appliedIndex + 1));
+    writer.skipToRevision = (shard, keyName, revision) => {
+      recordSkip(shard, keyName, revision);
+      withOrigin('replay', () => skipToRevision.call(writer, shard, keyName, revision));
     };
-    writer.advance = (shard, of, range) => {
-      noteSkip(shard, of, range.upTo);
-      advance.call(writer, shard, of, range);
+    writer.advanceToCopied = (shard, keyName, range) => {
+      recordSkip(shard, keyName, range.upTo);
+      advanceToCopied.call(writer, shard, keyName, range);
     };
-    writer.raise = (shard, of, floor) => {
-      if (this.origin === 'write') parts.guarded(() => this.bucketOf(of).sequence.leap(floor, shard.appliedIndex + 1));
-      raise.call(writer, shard, of, floor);
+    writer.raiseRevision = (shard, keyName, floor) => {
+      if (this.origin === 'write')
+        deps.runGuarded(() => this.bucketOf(keyName).sequence.leap(floor, shard.appliedIndex + 1));
+      raiseRevision.call(writer, shard, keyName, floor);
     };
   }
 
-  private bucketOf({ bucketId, key }: KeyName): BucketTruth {
-    const bucket = this.parts.site.timeline.bucket(bucketId);
+  private bucketOf({ bucketId, key }: KeyName): BucketOracle {
+    const bucket = this.deps.site.timeline.bucket(bucketId);
     if (bucket.sequence.prefix.length === 0) bucket.sequence.prefix = Buffer.from(key.subarray(0, orderedPrefixBytes));
     return bucket;
   }
 
   /** The buckets of the source site, in any timeline, that the entry may have been copied from. */
-  private sourcesOf(entry: Entry): readonly BucketTruth[] {
-    const { timelines = [] } = this.parts.site.source ?? {};
+  private sourcesOf(entry: SequenceEntry): readonly BucketOracle[] {
+    const { timelines = [] } = this.deps.site.source ?? {};
     return timelines
       .flatMap(({ buckets }) => [...buckets.values()])
       .filter(({ sequence }) => sequence.isSourceOf(entry));
   }
 
-  private fail(check: string, { of }: RecordChange, what: string): never {
-    const name = this.bucketOf(of).settings.at(-1)?.name;
-    throw new Violation(check, `${userKeyOf(of.key)} in ${this.parts.site.name}/${name} ${what}`);
+  private fail(check: string, { keyName }: RecordChange, description: string): never {
+    const name = this.bucketOf(keyName).settingsHistory.at(-1)?.name;
+    throw new Violation(check, `${userKeyOf(keyName.key)} in ${this.deps.site.name}/${name} ${description}`);
   }
 
   /** Call before the change is made, while the key still has its lease. */
   onChange(change: RecordChange): void {
-    this.parts.guarded(() => {
-      const { shard, of, before, after } = change;
-      const { sequence } = this.bucketOf(of);
-      const old = before === undefined ? [] : [...versionsOf(before)];
-      const added = after.filter(({ revision }) => !old.some((one) => one.revision === revision));
-      const entries = added.map((version) => this.entryOf(change, version));
-      const fresh = entries.filter((entry) => this.isFirstApplication(change, entry));
-      const dropped = old.filter(
-        ({ revision }) => sequence.retains(revision) && !after.some((one) => one.revision === revision),
+    this.deps.runGuarded(() => {
+      const { shard, keyName, before, after } = change;
+      const { sequence } = this.bucketOf(keyName);
+      const oldVersions = before === undefined ? [] : [...versionsOf(before)];
+      const addedVersions = after.filter(
+        ({ revision }) => !oldVersions.some((version) => version.revision === revision),
       );
-      if (fresh.length + dropped.length === 0) return;
-      const held = sequence.retainedOf(userKeyOf(of.key).toString('latin1'));
-      if (revisionsOf(held) !== revisionsOf(old))
-        this.fail('versions', change, `has versions ${revisionsOf(old)}, but retained ${revisionsOf(held)}`);
-      const [written] = fresh;
-      if (written === undefined) this.judgeDrop(change, held);
-      else if (this.origin !== 'restore') this.judgeWrite(change, written, held);
-      for (const entry of fresh) sequence.add(entry);
-      for (const { revision } of dropped) sequence.drop(revision, shard.appliedIndex + 1);
+      const entries = addedVersions.map((version) => this.entryOf(change, version));
+      const newEntries = entries.filter((entry) => this.isFirstApplication(change, entry));
+      const droppedVersions = oldVersions.filter(
+        ({ revision }) => sequence.retains(revision) && !after.some((version) => version.revision === revision),
+      );
+      if (newEntries.length + droppedVersions.length === 0) return;
+      const retained = sequence.retainedOf(userKeyOf(keyName.key).toString('latin1'));
+      if (revisionsOf(retained) !== revisionsOf(oldVersions))
+        this.fail(
+          'versions',
+          change,
+          `has versions ${revisionsOf(oldVersions)}, but retained ${revisionsOf(retained)}`,
+        );
+      const [writtenEntry] = newEntries;
+      if (writtenEntry === undefined) this.checkDrop(change, retained);
+      else if (this.origin !== 'restore') this.checkWrite(change, writtenEntry, retained);
+      for (const entry of newEntries) sequence.add(entry);
+      for (const { revision } of droppedVersions) sequence.drop(revision, shard.appliedIndex + 1);
       sequence.hasDeletedRecord ||= after.length === 0;
-      if (written !== undefined) this.record(change, written);
+      if (writtenEntry !== undefined) this.record(change, writtenEntry);
     });
   }
 
-  private entryOf({ shard, of, after, endMs }: RecordChange, version: Version): Entry {
+  private entryOf({ shard, keyName, after, expiresAtMs }: RecordChange, version: Version): SequenceEntry {
     const { revision, writtenAtMs, kind, mark = Mark.Plain } = version;
     const value = kind === KeyChange.Put ? version.value.toString() : undefined;
     return {
@@ -132,74 +142,83 @@ export class OrderedRecorder {
       value,
       origin: this.origin,
       index: shard.appliedIndex + 1,
-      key: userKeyOf(of.key).toString('latin1'),
-      expiresAtMs: value !== undefined && version === after[0] ? endMs : 0,
+      key: userKeyOf(keyName.key).toString('latin1'),
+      expiresAtMs: value !== undefined && version === after[0] ? expiresAtMs : 0,
     };
   }
 
-  private isFirstApplication(change: RecordChange, entry: Entry): boolean {
-    const known = this.bucketOf(change.of).sequence.at(entry.revision);
-    if (known === undefined) return true;
+  private isFirstApplication(change: RecordChange, entry: SequenceEntry): boolean {
+    const existing = this.bucketOf(change.keyName).sequence.entryAt(entry.revision);
+    if (existing === undefined) return true;
     const fields = ['key', 'value', 'kind', 'mark', 'writtenAtMs'] as const;
-    if (fields.every((name) => known[name] === entry[name])) return false;
-    return this.fail('sequence', change, `gets ${JSON.stringify(entry)} after ${JSON.stringify(known)}`);
+    if (fields.every((name) => existing[name] === entry[name])) return false;
+    return this.fail('sequence', change, `gets ${JSON.stringify(entry)} after ${JSON.stringify(existing)}`);
   }
 
-  private record({ shard, of }: RecordChange, { revision, value, expiresAtMs, kind, origin }: Entry): void {
+  private record(
+    { shard, keyName }: RecordChange,
+    { revision, value, expiresAtMs, kind, origin }: SequenceEntry,
+  ): void {
     const isRestored = origin === 'restore';
     const removal = origin === 'write' && value === undefined ? kind : undefined;
-    this.parts.record(shard, of, { revision, value, expiresAtMs, isRestored }, removal);
-    this.parts.site.effects.note('ordered', this.bucketOf(of).settings.at(-1)?.name ?? '');
+    this.deps.record(shard, keyName, { revision, value, expiresAtMs, isRestored }, removal);
+    this.deps.site.effects.record('ordered', this.bucketOf(keyName).settingsHistory.at(-1)?.name ?? '');
   }
 
-  private judgeWrite(change: RecordChange, written: Entry, held: readonly Entry[]): void {
-    const { revision, kind, mark, origin, writtenAtMs } = written;
-    const { of, after } = change;
-    const { sequence } = this.bucketOf(of);
-    const isMirrored = origin === 'replay' && this.parts.site.source !== undefined;
-    const settings = (isMirrored ? this.sourcesOf(written) : [this.bucketOf(of)]).flatMap((one) => one.settings);
+  private checkWrite(change: RecordChange, writtenEntry: SequenceEntry, retained: readonly SequenceEntry[]): void {
+    const { revision, kind, mark, origin, writtenAtMs } = writtenEntry;
+    const { keyName, after } = change;
+    const { sequence } = this.bucketOf(keyName);
+    const isMirrored = origin === 'replay' && this.deps.site.source !== undefined;
+    const settings = (isMirrored ? this.sourcesOf(writtenEntry) : [this.bucketOf(keyName)]).flatMap(
+      (bucket) => bucket.settingsHistory,
+    );
     if (isMirrored && settings.length === 0)
-      this.fail('mirror', change, `gets ${JSON.stringify(written)}, which the source never had`);
+      this.fail('mirror', change, `gets ${JSON.stringify(writtenEntry)}, which the source never had`);
     if (origin === 'replay' ? revision <= sequence.revision : revision !== sequence.revision + 1)
       this.fail('sequence', change, `gets revision ${revision} after ${sequence.revision}`);
-    const [last] = held;
+    const [newestRetained] = retained;
     const startsOver =
-      last === undefined ||
-      last.mark === Mark.Hidden ||
-      hasExpired(last, writtenAtMs) ||
+      newestRetained === undefined ||
+      newestRetained.mark === Mark.Hidden ||
+      hasExpired(newestRetained, writtenAtMs) ||
       (kind !== KeyChange.Put && mark !== Mark.Plain);
     const histories = settings.map(({ history = 1 }) => history);
     // A mirror keeps its own number of versions if that is higher. It may have adopted it from a source that is gone.
-    const own = isMirrored ? this.bucketOf(of).settings.map(({ history = 1 }) => history) : [];
-    const higher = own.filter((history) => history > Math.min(...histories));
+    const ownHistories = isMirrored ? this.bucketOf(keyName).settingsHistory.map(({ history = 1 }) => history) : [];
+    const higherHistories = ownHistories.filter((history) => history > Math.min(...histories));
     const explains = (history: number): boolean =>
-      revisionsOf(after.slice(1)) === revisionsOf(startsOver ? [] : held.slice(0, history - 1));
-    if (![...histories, ...higher].some(explains))
-      this.fail('versions', change, `has versions ${revisionsOf(after)} after ${revisionsOf(held)}`);
+      revisionsOf(after.slice(1)) === revisionsOf(startsOver ? [] : retained.slice(0, history - 1));
+    if (![...histories, ...higherHistories].some(explains))
+      this.fail('versions', change, `has versions ${revisionsOf(after)} after ${revisionsOf(retained)}`);
   }
 
-  private judgeDrop(change: RecordChange, held: readonly Entry[]): void {
-    const { site } = this.parts;
-    const { shard, of, after } = change;
-    const bucket = this.bucketOf(of);
-    const { sequence, settings } = bucket;
-    const last = held[after.length] as Entry;
-    const what = `goes from versions ${revisionsOf(held)} to ${revisionsOf(after)}`;
-    site.trace(site.name, 'dropped', { bucketId: of.bucketId, key: last.key, what });
-    if (revisionsOf(after) !== revisionsOf(held.slice(0, after.length))) this.fail('versions', change, what);
+  private checkDrop(change: RecordChange, retained: readonly SequenceEntry[]): void {
+    const { site } = this.deps;
+    const { shard, keyName, after } = change;
+    const bucket = this.bucketOf(keyName);
+    const { sequence, settingsHistory } = bucket;
+    const droppedEntry = retained[after.length] as SequenceEntry;
+    const what = `goes from versions ${revisionsOf(retained)} to ${revisionsOf(after)}`;
+    site.trace(site.name, 'dropped', { bucketId: keyName.bucketId, key: droppedEntry.key, what });
+    if (revisionsOf(after) !== revisionsOf(retained.slice(0, after.length))) this.fail('versions', change, what);
     const isTrimmed =
-      site.trims.some(({ key, below }) => key === last.key && last.revision < below) ||
-      (last.origin === 'replay' && this.sourcesOf(last).some((source) => !source.sequence.retains(last.revision)));
-    const isOver = (): boolean => {
+      site.trims.some(({ key, below }) => key === droppedEntry.key && droppedEntry.revision < below) ||
+      (droppedEntry.origin === 'replay' &&
+        this.sourcesOf(droppedEntry).some((source) => !source.sequence.retains(droppedEntry.revision)));
+    const isExpired = (): boolean => {
       const timeMs = Math.min(shard.timeMs, site.expiredUpToMs);
-      if (last.value !== undefined) return hasExpired(last, timeMs) && sequence.newest?.origin === 'replay';
-      if (settings.some(({ maxBytes }) => maxBytes !== undefined)) return true;
-      return markerTtlsOf(bucket, last).some((ttlMs) => ttlMs > 0 && last.writtenAtMs + ttlMs <= timeMs);
+      if (droppedEntry.value !== undefined)
+        return hasExpired(droppedEntry, timeMs) && sequence.newest?.origin === 'replay';
+      if (settingsHistory.some(({ maxBytes }) => maxBytes !== undefined)) return true;
+      return markerTtlsOf(bucket, droppedEntry).some(
+        (ttlMs) => ttlMs > 0 && droppedEntry.writtenAtMs + ttlMs <= timeMs,
+      );
     };
-    if (!isTrimmed && (after.length > 0 || !isOver())) this.fail('marker', change, `${what} without a cause`);
-    if (after.length > 0 || last.value === undefined) return;
+    if (!isTrimmed && (after.length > 0 || !isExpired())) this.fail('marker', change, `${what} without a cause`);
+    if (after.length > 0 || droppedEntry.value === undefined) return;
     // The removal takes no revision, so the oracle places it between two.
     const revision = sequence.revision + 0.5;
-    this.parts.record(shard, of, { revision, value: undefined, expiresAtMs: 0, isRestored: false });
+    this.deps.record(shard, keyName, { revision, value: undefined, expiresAtMs: 0, isRestored: false });
   }
 }

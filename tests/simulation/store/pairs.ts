@@ -8,7 +8,7 @@ import { fieldOf } from './run.js';
 import type { ForcedRecovery } from './truth.js';
 
 /** `issuedMs` has the time at which each value was sent. A missing value may have expired or been evicted. */
-export function wrongPair(
+export function validatePair(
   [left, right]: readonly (string | undefined)[],
   recoveries: readonly ForcedRecovery[],
   issuedMs: ReadonlyMap<string, number>,
@@ -17,10 +17,11 @@ export function wrongPair(
   if (left === undefined || right === undefined || pairOf(left) === pairOf(right)) return undefined;
   const hasLostOtherHalf = (value: string): boolean =>
     recoveries.some(
-      ({ atMs, kept }) =>
+      ({ atMs, keptTimeline }) =>
         (issuedMs.get(value) ?? Number.POSITIVE_INFINITY) <= atMs &&
         ![...issuedMs.keys()].some(
-          (other) => other !== value && kept.values.has(other) && pairOf(other) === pairOf(value),
+          (otherValue) =>
+            otherValue !== value && keptTimeline.values.has(otherValue) && pairOf(otherValue) === pairOf(value),
         ),
     );
   if (hasLostOtherHalf(left) || hasLostOtherHalf(right)) return undefined;

@@ -3,56 +3,61 @@
  * does.
  */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
-import { connectRequests, Watcher } from '../../../src/client/api/index.js';
+import { connectRequests, WatchClient } from '../../../src/client/api/index.js';
 import type { KeyClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import { Life } from '../life.js';
+import { SimProcess } from '../life.js';
 import { logIn } from '../login.js';
 import { clusterName, subjectPrefix } from './node-services.js';
-import type { Site } from './site.js';
+import type { SimSite } from './site.js';
 
 /** Throws unless it is an error that the product reports to clients. */
-export function expected(error: unknown): undefined {
+export function ignoreClientError(error: unknown): undefined {
   if (!isRingraftError(error)) throw error;
   return undefined;
 }
 
-export class Program {
+export class ClientProgram {
   readonly clock: Clock;
-  readonly watcher: Watcher;
+  readonly watcher: WatchClient;
 
   private constructor(
-    readonly site: Site,
-    readonly life: Life,
+    readonly site: SimSite,
+    readonly process: SimProcess,
     readonly random: Random,
-    readonly keys: KeyClient,
+    readonly keyClient: KeyClient,
     readonly isDirect: boolean,
-    readonly bus: ReturnType<Site['network']['connect']>,
+    readonly bus: ReturnType<SimSite['network']['connect']>,
   ) {
-    const { clock } = life;
+    const { clock } = process;
     this.clock = clock;
-    this.watcher = new Watcher({ bus, clock, random, keys, prefix: async () => subjectPrefix });
+    this.watcher = new WatchClient({ bus, clock, random, keyClient, prefix: async () => subjectPrefix });
   }
 
   /** With `grants`, an application has a login that allows only those. */
-  static async start(site: Site, name: string, isDirect: boolean, grants?: readonly string[]): Promise<Program> {
+  static async start(
+    site: SimSite,
+    name: string,
+    isDirect: boolean,
+    grants?: readonly string[],
+  ): Promise<ClientProgram> {
     const { world, network } = site;
-    const life = new Life(name, world, { rate: 1, wallOffsetMs: 0 });
-    const bus = network.connect(name, life);
-    if (grants !== undefined) logIn(bus, life.clock, grants);
+    const process = new SimProcess(name, world, { rate: 1, wallOffsetMs: 0 });
+    const bus = network.connect(name, process);
+    if (grants !== undefined) logIn(bus, process.clock, grants);
     if (!site.clients.includes(name)) site.clients.push(name);
-    const options = { clock: life.clock, random: world.fork(), timeoutMs: world.pick([1000, 3000]) };
+    const options = { clock: process.clock, random: world.fork(), timeoutMs: world.pick([1000, 3000]) };
     for (;;) {
-      const keys = isDirect
-        ? await connectClient(bus, { cluster: clusterName, ...options }).catch(expected)
+      const keyClient = isDirect
+        ? await connectClient(bus, { cluster: clusterName, ...options }).catch(ignoreClientError)
         : connectRequests(bus, { prefix: subjectPrefix, ...options });
-      if (keys !== undefined) return new Program(site, life, world.fork(), keys, isDirect, bus);
-      await pause(life.clock, 100);
+      if (keyClient !== undefined) return new ClientProgram(site, process, world.fork(), keyClient, isDirect, bus);
+      await pause(process.clock, 100);
     }
   }
 
   get name(): string {
-    return this.life.name;
+    return this.process.name;
   }
 
   between(min: number, max: number): number {
@@ -63,13 +68,13 @@ export class Program {
     return choices[this.between(0, choices.length - 1)] as T;
   }
 
-  /** Repeats a step, with a pause of up to `thinkMs` before each. Resolves when `goesOn` is false. */
-  async repeat(goesOn: () => boolean, thinkMs: number, step: () => Promise<void>): Promise<void> {
+  /** Repeats a step, with a pause of up to `thinkMs` before each. Resolves when `shouldContinue` is false. */
+  async repeat(shouldContinue: () => boolean, thinkMs: number, step: () => Promise<void>): Promise<void> {
     try {
-      while (goesOn()) {
+      while (shouldContinue()) {
         await pause(this.clock, this.between(1, thinkMs));
         const isSkipped = this.site.world.chance(1 - this.site.loadShare);
-        if (goesOn() && !isSkipped) await step().catch(expected);
+        if (shouldContinue() && !isSkipped) await step().catch(ignoreClientError);
       }
     } catch (error) {
       this.site.world.fail(error);

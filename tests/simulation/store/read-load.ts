@@ -2,131 +2,146 @@
 import type { BucketId } from '../../../src/base/index.js';
 import { wallStartMs } from '../life.js';
 import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
-import { wrongPair } from './pairs.js';
-import type { Program } from './program.js';
-import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
-import { fieldOf, type Run } from './run.js';
-import { measure } from './sizes.js';
-import { type BucketTruth, describe, shown } from './truth.js';
+import { validatePair } from './pairs.js';
+import type { ClientProgram } from './program.js';
+import { CheckedCall, collectListing, mayHaveExpired, validateListing, validateValue } from './reads.js';
+import { fieldOf, type StoreRun } from './run.js';
+import { checkBucketSize } from './sizes.js';
+import { type BucketOracle, describeVersion, formatValue } from './truth.js';
 
 /**
  * The unique values that writes of the lost history released. A surviving write may have given such a value to another
  * key.
  */
-function emailsGivenUp(lost: BucketTruth, kept: BucketTruth): readonly unknown[] {
+function releasedEmails(lostOracle: BucketOracle, keptOracle: BucketOracle): readonly unknown[] {
   return memberKeys.flatMap((key) =>
-    lost
+    lostOracle
       .versionsOf(key)
-      .filter((version) => !kept.versionsOf(key).includes(version))
-      .map(({ revision, value }) => [fieldOf(lost.before(key, revision).value, 'email'), fieldOf(value, 'email')])
+      .filter((version) => !keptOracle.versionsOf(key).includes(version))
+      .map(({ revision, value }) => [
+        fieldOf(lostOracle.versionBefore(key, revision).value, 'email'),
+        fieldOf(value, 'email'),
+      ])
       .flatMap(([before, after]) => (before === after ? [] : [before])),
   );
 }
 
 export class ReadLoad {
   constructor(
-    private readonly run: Run,
-    private readonly program: Program,
+    private readonly run: StoreRun,
+    private readonly program: ClientProgram,
   ) {}
 
   step(bucket: string): Promise<void> {
     const { run, program } = this;
-    const kinds = [this.get, this.get, this.get, this.scan];
-    if (run.has('filter')) kinds.push(this.filter);
-    if (run.has('size') && program.isDirect) kinds.push((call) => measure(run, program, call));
-    if (run.has('history')) kinds.push(this.history);
-    if (run.has('index')) kinds.push(this.find);
-    if (run.has('unique')) kinds.push(this.members);
-    if (run.has('transaction')) kinds.push(this.pair);
-    return program.pick(kinds).call(this, new Call(program.site, bucket, program.name));
+    const actions = [this.get, this.get, this.get, this.scan];
+    if (run.has('filter')) actions.push(this.scanFiltered);
+    if (run.has('size') && program.isDirect) actions.push((call) => checkBucketSize(run, program, call));
+    if (run.has('history')) actions.push(this.readHistory);
+    if (run.has('index')) actions.push(this.find);
+    if (run.has('unique')) actions.push(this.readMembers);
+    if (run.has('transaction')) actions.push(this.readPair);
+    return program.pick(actions).call(this, new CheckedCall(program.site, bucket, program.name));
   }
 
-  async get(call: Call): Promise<void> {
+  async get(call: CheckedCall): Promise<void> {
     const { program } = this;
     const key = hotKey(program);
     const consistency = program.pick(['linearizable', 'lease', 'quorum'] as const);
-    const { item, maybeStale } = await program.keys.lookUp(call.bucket, key, { consistency });
+    const { item, maybeStale } = await program.keyClient.lookUp(call.bucket, key, { consistency });
     if (maybeStale) return;
-    call.judge('read', (moment) => wrongValue(moment, key, item?.value.toString()));
+    call.check('read', (callWindow) => validateValue(callWindow, key, item?.value.toString()));
     const overdueMs = wallStartMs + call.fromMs - (item?.expiresAtMs ?? Number.POSITIVE_INFINITY);
     if (overdueMs > 1 && !call.site.hasClockJumped)
-      call.judge('expiry', () => `${key} is shown ${overdueMs} ms after its TTL`);
+      call.check('expiry', () => `${key} is shown ${overdueMs} ms after its TTL`);
   }
 
-  async scan(call: Call, prefix = this.program.pick(['k', 'hot', 'member', '{'])): Promise<void> {
-    const found = await listed(this.program.keys.scan(call.bucket, { prefix: Buffer.from(prefix) }));
-    call.judge('scan', (moment) => wrongListing(moment, found, (key) => key.startsWith(prefix)));
+  async scan(call: CheckedCall, prefix = this.program.pick(['k', 'hot', 'member', '{'])): Promise<void> {
+    const listing = await collectListing(this.program.keyClient.scan(call.bucket, { prefix: Buffer.from(prefix) }));
+    call.check('scan', (callWindow) => validateListing(callWindow, listing, (key) => key.startsWith(prefix)));
   }
 
-  private async filter(call: Call): Promise<void> {
-    const { patterns, selected } = this.program.pick(filters);
-    const found = await listed(this.program.keys.scan(call.bucket, { filter: patterns }));
-    call.judge('scan', (moment) => wrongListing(moment, found, (key) => selected.test(key)));
-    if (found.size > 0) this.run.effects.note('filter', call.bucket);
+  private async scanFiltered(call: CheckedCall): Promise<void> {
+    const { patterns, selectedKeys } = this.program.pick(filters);
+    const listing = await collectListing(this.program.keyClient.scan(call.bucket, { filter: patterns }));
+    call.check('scan', (callWindow) => validateListing(callWindow, listing, (key) => selectedKeys.test(key)));
+    if (listing.size > 0) this.run.effects.record('filter', call.bucket);
   }
 
-  async find(call: Call): Promise<void> {
+  async find(call: CheckedCall): Promise<void> {
     const group = this.program.between(1, 2);
-    const found = await listed(this.program.keys.find(call.bucket, { group }));
-    call.judge('index', (moment) => wrongListing(moment, found, (_, value) => fieldOf(value, 'group') === group));
-    if (found.size > 0) this.run.effects.note('index', call.bucket);
+    const listing = await collectListing(this.program.keyClient.find(call.bucket, { group }));
+    call.check('index', (callWindow) =>
+      validateListing(callWindow, listing, (_, value) => fieldOf(value, 'group') === group),
+    );
+    if (listing.size > 0) this.run.effects.record('index', call.bucket);
   }
 
-  private async history(call: Call): Promise<void> {
+  private async readHistory(call: CheckedCall): Promise<void> {
     const key = hotKey(this.program);
-    const { versions = [] } = (await this.program.keys.history(call.bucket, key)) ?? {};
-    if (versions.length > 1) this.run.effects.note('history', call.bucket);
+    const { versions = [] } = (await this.program.keyClient.history(call.bucket, key)) ?? {};
+    if (versions.length > 1) this.run.effects.record('history', call.bucket);
     const newest = versions.at(-1);
-    call.judge('history', (moment) =>
-      wrongValue(moment, key, newest?.op === 'put' ? newest.value.toString() : undefined),
+    call.check('history', (callWindow) =>
+      validateValue(callWindow, key, newest?.op === 'put' ? newest.value.toString() : undefined),
     );
-    call.judge('history', ({ truth }) => {
+    call.check('history', ({ oracle }) => {
       const revisions = versions.map(({ revision }) => revision);
-      if (revisions.some((revision, at) => revision < (revisions[at - 1] ?? 0)))
+      if (revisions.some((revision, index) => revision < (revisions[index - 1] ?? 0)))
         return `${key} has versions ${revisions}`;
-      const known = truth.versionsOf(key);
+      const oracleVersions = oracle.versionsOf(key);
       // Older versions came from a backup.
-      const puts = versions.filter(({ op, revision }) => op === 'put' && revision >= (known[0]?.revision ?? 0));
-      const wrong = puts.find(
-        ({ revision, value }) => !known.some((one) => one.revision === revision && one.value === value.toString()),
+      const puts = versions.filter(
+        ({ op, revision }) => op === 'put' && revision >= (oracleVersions[0]?.revision ?? 0),
+      );
+      const unknownPut = puts.find(
+        ({ revision, value }) =>
+          !oracleVersions.some((version) => version.revision === revision && version.value === value.toString()),
       );
       return (
-        wrong &&
-        `${key} has ${shown(wrong.value.toString())} at ${wrong.revision} among its versions, but had ${known.map(describe)}`
+        unknownPut &&
+        `${key} has ${formatValue(unknownPut.value.toString())} at ${unknownPut.revision} among its versions, but had ${oracleVersions.map(describeVersion)}`
       );
     });
   }
 
   /** Both keys of a pair are always written by one transaction. */
-  private async pair(call: Call): Promise<void> {
+  private async readPair(call: CheckedCall): Promise<void> {
     const { site } = this.program;
     const keys = pairKeys(this.program);
-    const values = (await this.program.keys.getTogether(call.bucket, keys)).map((entry) => entry?.value.toString());
+    const values = (await this.program.keyClient.getTogether(call.bucket, keys)).map((entry) =>
+      entry?.value.toString(),
+    );
     // A mirror applies the changes of a transaction one by one.
     if (site.source !== undefined) return;
-    call.judge('transaction', () => wrongPair(values, site.recoveries, this.run.issuedMs));
-    for (const [at, key] of keys.entries()) call.judge('read', (moment) => wrongValue(moment, key, values[at]));
+    call.check('transaction', () => validatePair(values, site.recoveries, this.run.issuedAtMs));
+    for (const [index, key] of keys.entries())
+      call.check('read', (callWindow) => validateValue(callWindow, key, values[index]));
   }
 
-  async members(call: Call): Promise<void> {
+  async readMembers(call: CheckedCall): Promise<void> {
     const { site } = this.program;
     const uniqueIndex = (): number | undefined => {
-      const { indexes = [], mirror } = site.eras.of(call.bucket)?.bucket ?? {};
+      const { indexes = [], mirror } = site.eras.currentOf(call.bucket)?.bucket ?? {};
       return mirror === undefined ? indexes.find(({ unique }) => unique === 'kept')?.id : undefined;
     };
     const index = uniqueIndex();
-    const found = await this.program.keys.getTogether(call.bucket, memberKeys);
+    const entries = await this.program.keyClient.getTogether(call.bucket, memberKeys);
     if (index === undefined || index !== uniqueIndex()) return;
-    const bucketId = site.eras.of(call.bucket)?.bucket.id as BucketId;
-    call.judge('unique', ({ truth }) => {
-      const excused = site.lostTimelines.flatMap((lost) => emailsGivenUp(lost.bucket(bucketId), truth));
-      const emails = memberKeys.flatMap((key, at) => {
-        const version = truth.versionsOf(key).find(({ revision }) => revision === found[at]?.revision);
+    const bucketId = site.eras.currentOf(call.bucket)?.bucket.id as BucketId;
+    call.check('unique', ({ oracle }) => {
+      const excusedEmails = site.lostTimelines.flatMap((lostTimeline) =>
+        releasedEmails(lostTimeline.bucket(bucketId), oracle),
+      );
+      const emails = memberKeys.flatMap((key, index) => {
+        const version = oracle.versionsOf(key).find(({ revision }) => revision === entries[index]?.revision);
         // A clock that went back shows an expired key again.
         return version === undefined || mayHaveExpired(site, version) ? [] : [fieldOf(version.value, 'email')];
       });
-      const judged = emails.filter((email) => !excused.includes(email));
-      return new Set(judged).size < judged.length ? `two keys have the same unique value: ${emails}` : undefined;
+      const checkedEmails = emails.filter((email) => !excusedEmails.includes(email));
+      return new Set(checkedEmails).size < checkedEmails.length
+        ? `two keys have the same unique value: ${emails}`
+        : undefined;
     });
   }
 }

@@ -13,103 +13,104 @@ import type { ShardState } from '../../../src/storage/state-machine/shards/shard
 import { Violation } from '../checks.js';
 import type { SimNode } from '../sim-node.js';
 import { OrderedRecorder } from './ordered-recorder.js';
-import type { Site } from './site.js';
-import { type Change, describe, type Version } from './truth.js';
+import type { SimSite } from './site.js';
+import { describeVersion, type OracleChange, type OracleVersion } from './truth.js';
 
-type Named = { readonly bucketId: BucketId; readonly key: Buffer };
+type KeyInBucket = { readonly bucketId: BucketId; readonly key: Buffer };
 
-function judgeRemoval(site: Site, shard: ShardState, of: Named, kind: KeyChange, revision: number): void {
-  const bucket = site.timeline.bucket(of.bucketId);
-  const key = userKeyOf(of.key).toString();
-  const before = bucket.before(key, revision);
-  const { name = '', mirror } = bucket.settings.at(-1) ?? {};
-  const fail = (check: string, why: string): never => {
-    throw new Violation(check, `${key} in ${site.name}/${name}, ${describe(before)}, was removed ${why}`);
+function checkRemoval(site: SimSite, shard: ShardState, keyName: KeyInBucket, kind: KeyChange, revision: number): void {
+  const bucket = site.timeline.bucket(keyName.bucketId);
+  const key = userKeyOf(keyName.key).toString();
+  const before = bucket.versionBefore(key, revision);
+  const { name = '', mirror } = bucket.settingsHistory.at(-1) ?? {};
+  const fail = (check: string, reason: string): never => {
+    throw new Violation(check, `${key} in ${site.name}/${name}, ${describeVersion(before)}, was removed ${reason}`);
   };
-  const lease = shard.leases.holding(of.bucketId, of.key)?.lease;
+  const lease = shard.leases.attachmentOf(keyName.bucketId, keyName.key)?.lease;
   // A waiter for a lock deletes its provisional ticket.
-  const wasAsked = kind === KeyChange.Delete && (site.deletedKeys.has(key) || key.includes('/tickets/'));
-  if (lease?.isOver === true || wasAsked) return;
+  const wasRequested = kind === KeyChange.Delete && (site.deletedKeys.has(key) || key.includes('/tickets/'));
+  if (lease?.isEnded === true || wasRequested) return;
   if (lease !== undefined) fail('lease', 'while its lease was alive');
   // Eviction also removes the versions of a key that is gone.
   if (before.value === undefined) return;
   if (kind === KeyChange.Expire) {
     if (before.expiresAtMs === 0 || before.expiresAtMs > Math.min(shard.timeMs, site.expiredUpToMs))
       fail('expiry', 'before its TTL was over');
-    if (bucket.settings.some(({ ttlMs }) => ttlMs > 0)) site.effects.note('ttl', name);
+    if (bucket.settingsHistory.some(({ ttlMs }) => ttlMs > 0)) site.effects.record('ttl', name);
   } else if (mirror === undefined) {
-    if (!bucket.settings.some(({ evict }) => evict !== undefined)) fail('removal', 'though no client asked for it');
-    site.effects.note('eviction', name);
+    if (!bucket.settingsHistory.some(({ evict }) => evict !== undefined))
+      fail('removal', 'though no client asked for it');
+    site.effects.record('eviction', name);
   }
 }
 
-function judgeRevision(site: Site, shard: ShardState, { bucketId, key }: Named, version: Version): void {
+function checkRevision(site: SimSite, shard: ShardState, { bucketId, key }: KeyInBucket, version: OracleVersion): void {
   const { forced } = site.cluster.shardOf(shard.shardId);
   // The chosen replica first applies what it had, under the revisions that follow from its log.
   if (forced === undefined || shard.appliedTerm < forced.term || version.isRestored) return;
   for (const { buckets } of site.lostTimelines) {
     const bucket = buckets.get(bucketId);
-    const lost = bucket?.newest(bucket.sequence.newest?.key ?? key.toString('latin1'));
-    if (lost !== undefined && lost.revision >= version.revision && !lost.isRestored)
+    const lostVersion = bucket?.newestVersion(bucket.sequence.newest?.key ?? key.toString('latin1'));
+    if (lostVersion !== undefined && lostVersion.revision >= version.revision && !lostVersion.isRestored)
       throw new Violation(
         'revision',
-        `${key} gets ${describe(version)}, and had ${describe(lost)} before the recovery`,
+        `${key} gets ${describeVersion(version)}, and had ${describeVersion(lostVersion)} before the recovery`,
       );
   }
 }
 
-export function recordChanges(site: Site, store: StateMachine, node: SimNode): void {
+export function recordChanges(site: SimSite, store: StateMachine, node: SimNode): void {
   /** A survivor keeps applying entries of the old generation until it restarts. */
   const isOfEndedGeneration = (): boolean =>
-    node.host !== undefined && generationOf(node.host.maps.current) < generationOf(site.cluster.map);
+    node.host !== undefined && generationOf(node.host.localMap.current) < generationOf(site.cluster.map);
   const writer = Reflect.get(store, 'writer') as KeyWriter;
-  const { put, store: restore, noteGone, erase } = writer;
+  const { put, storeRecord: restore, publishRemoval, eraseRecord } = writer;
   const { world } = site;
   /** The state machine must not see the checkers' exceptions. */
-  const guarded = (work: () => void): void => {
+  const runGuarded = (work: () => void): void => {
     try {
       if (!isOfEndedGeneration()) work();
     } catch (error) {
       world.fail(error);
     }
   };
-  const record = (shard: ShardState, of: Named, change: Change, removal?: KeyChange): void => {
-    const { bucketId } = of;
+  const record = (shard: ShardState, keyName: KeyInBucket, change: OracleChange, removal?: KeyChange): void => {
+    const { bucketId } = keyName;
     if (bucketId === systemBucketId) return;
     const { timeline } = site;
-    const key = userKeyOf(of.key);
+    const key = userKeyOf(keyName.key);
     const version = { ...change, appliedMs: world.nowMs, index: shard.appliedIndex + 1 };
-    guarded(() => {
+    runGuarded(() => {
       const bucket = timeline.bucket(bucketId);
       if (!bucket.record(key.toString('latin1'), version)) return;
       if (version.value !== undefined) timeline.values.add(version.value);
-      site.trace(site.name, 'applied', { bucketId, key: key.toString(), version: describe(version) });
-      if (removal !== undefined) judgeRemoval(site, shard, of, removal, version.revision);
-      judgeRevision(site, shard, { bucketId, key }, version);
+      site.trace(site.name, 'applied', { bucketId, key: key.toString(), version: describeVersion(version) });
+      if (removal !== undefined) checkRemoval(site, shard, keyName, removal, version.revision);
+      checkRevision(site, shard, { bucketId, key }, version);
       site.onChange(bucket, key.toString(), version);
     });
   };
-  const ordered = new OrderedRecorder({ site, guarded, record }, writer.ordered);
-  writer.put = (shard, of, expiresAtMs, value, ...rest) => {
+  const orderedRecorder = new OrderedRecorder({ site, runGuarded, record }, writer.orderedWriter);
+  writer.put = (shard, keyName, expiresAtMs, value, ...otherArgs) => {
     const text = value.toString();
-    const revision = put.call(writer, shard, of, expiresAtMs, value, ...rest);
-    if (!isOrderedKey(of.key)) record(shard, of, { revision, value: text, expiresAtMs, isRestored: false });
+    const revision = put.call(writer, shard, keyName, expiresAtMs, value, ...otherArgs);
+    if (!isOrderedKey(keyName.key)) record(shard, keyName, { revision, value: text, expiresAtMs, isRestored: false });
     return revision;
   };
-  writer.store = (shard, of, before, after, endMs) => {
+  writer.storeRecord = (shard, keyName, before, after, expiresAtMs) => {
     const [newest] = after;
     const value = newest.kind === KeyChange.Put ? newest.value.toString() : undefined;
-    if (isOrderedKey(of.key)) ordered.onChange({ shard, of, before, after, endMs });
-    else record(shard, of, { revision: newest.revision, value, expiresAtMs: endMs, isRestored: true });
-    return restore.call(writer, shard, of, before, after, endMs);
+    if (isOrderedKey(keyName.key)) orderedRecorder.onChange({ shard, keyName, before, after, expiresAtMs });
+    else record(shard, keyName, { revision: newest.revision, value, expiresAtMs, isRestored: true });
+    return restore.call(writer, shard, keyName, before, after, expiresAtMs);
   };
-  writer.erase = (shard, of, before) => {
-    ordered.onChange({ shard, of, before, after: [], endMs: 0 });
-    erase.call(writer, shard, of, before);
+  writer.eraseRecord = (shard, keyName, before) => {
+    orderedRecorder.onChange({ shard, keyName, before, after: [], expiresAtMs: 0 });
+    eraseRecord.call(writer, shard, keyName, before);
   };
-  writer.noteGone = (shard, of, kind, ...rest) => {
-    const revision = noteGone.call(writer, shard, of, kind, ...rest);
-    record(shard, of, { revision, value: undefined, expiresAtMs: 0, isRestored: false }, kind);
+  writer.publishRemoval = (shard, keyName, kind, ...otherArgs) => {
+    const revision = publishRemoval.call(writer, shard, keyName, kind, ...otherArgs);
+    record(shard, keyName, { revision, value: undefined, expiresAtMs: 0, isRestored: false }, kind);
     return revision;
   };
 }

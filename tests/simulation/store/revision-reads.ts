@@ -7,73 +7,79 @@
  */
 import { isOrdered, type OrderedReads, retainedVersions } from '../../../src/node/watch/index.js';
 import { KeyChange, type VersionPage } from '../../../src/protocol/wire/index.js';
-import type { Life } from '../life.js';
-import { expected } from './program.js';
-import { Call } from './reads.js';
-import type { Run } from './run.js';
-import type { Entry, Sequence } from './sequence.js';
-import type { Site } from './site.js';
+import type { SimProcess } from '../life.js';
+import { ignoreClientError } from './program.js';
+import { CheckedCall } from './reads.js';
+import type { StoreRun } from './run.js';
+import type { OracleSequence, SequenceEntry } from './sequence.js';
+import type { SimSite } from './site.js';
 
 const timeoutMs = 1000;
 const maxThinkMs = 800;
 
-type Asked = {
+type PageExpectation = {
   readonly after: number;
   /** The bucket's newest revision at the request, and the selected versions after `after` that it retained then. */
-  readonly newest: number;
-  readonly retained: readonly Entry[];
+  readonly newestRevision: number;
+  readonly retained: readonly SequenceEntry[];
   readonly selects: (key: string) => boolean;
 };
 
-function wrongPage(sequence: Sequence, asked: Asked, { versions, upTo, head }: VersionPage): string | undefined {
-  if (head.revision < asked.newest) return `the bucket ends at ${head.revision}, after a write at ${asked.newest}`;
-  if (upTo <= asked.after) return `the page ends at ${upTo}`;
-  let { after } = asked;
+function validatePage(
+  sequence: OracleSequence,
+  expectation: PageExpectation,
+  { versions, upTo, head }: VersionPage,
+): string | undefined {
+  if (head.revision < expectation.newestRevision)
+    return `the bucket ends at ${head.revision}, after a write at ${expectation.newestRevision}`;
+  if (upTo <= expectation.after) return `the page ends at ${upTo}`;
+  let { after } = expectation;
   for (const { key, revision, kind, mark, writtenAtMs, value } of versions) {
     if (revision <= after || revision > upTo) return `${revision} follows ${after} in a page up to ${upTo}`;
     after = revision;
-    const entry = sequence.at(revision);
+    const entry = sequence.entryAt(revision);
     const text = kind === KeyChange.Put ? value.toString() : undefined;
-    const isAlike = entry?.kind === kind && entry.mark === mark && entry.writtenAtMs === writtenAtMs;
-    if (!isAlike || entry.key !== key.toString() || entry.value !== text || !asked.selects(entry.key))
+    const hasSameMetadata = entry?.kind === kind && entry.mark === mark && entry.writtenAtMs === writtenAtMs;
+    if (!hasSameMetadata || entry.key !== key.toString() || entry.value !== text || !expectation.selects(entry.key))
       return `it has ${key} at ${revision}, but that is ${JSON.stringify(entry)}`;
-    if (revision <= asked.newest && !asked.retained.includes(entry)) return `${revision} was dropped before the read`;
+    if (revision <= expectation.newestRevision && !expectation.retained.includes(entry))
+      return `${revision} was dropped before the read`;
   }
-  const missed = asked.retained.find(
+  const missedEntry = expectation.retained.find(
     ({ revision }) =>
-      revision <= upTo && sequence.retains(revision) && !versions.some((one) => one.revision === revision),
+      revision <= upTo && sequence.retains(revision) && !versions.some((version) => version.revision === revision),
   );
-  return missed && `the page up to ${upTo} lacks ${JSON.stringify(missed)}`;
+  return missedEntry && `the page up to ${upTo} lacks ${JSON.stringify(missedEntry)}`;
 }
 
-async function readOnce(run: Run, site: Site, life: Life, reads: OrderedReads): Promise<void> {
+async function readOnce(run: StoreRun, site: SimSite, process: SimProcess, reads: OrderedReads): Promise<void> {
   const { world } = run;
-  const call = new Call(site, world.pick(run.bucketsAt(site)), `a read by revision at ${life.name}`);
-  const { era, revision: newest } = call;
-  if (era === undefined || !isOrdered(era.bucket) || newest === 0) return;
-  const { retained, all } = era.truth.sequence;
-  const from = world.pick([retained, retained, all, []]);
-  const after = from.length === 0 ? 0 : world.pick(from).revision - 1;
+  const call = new CheckedCall(site, world.pick(run.bucketsAt(site)), `a read by revision at ${process.name}`);
+  const { era, startRevision: newestRevision } = call;
+  if (era === undefined || !isOrdered(era.bucket) || newestRevision === 0) return;
+  const { retained, all } = era.oracle.sequence;
+  const candidates = world.pick([retained, retained, all, []]);
+  const after = candidates.length === 0 ? 0 : world.pick(candidates).revision - 1;
   const prefix = world.pick(['', '', 'k', 'hot-1']);
   const isExact = prefix === 'hot-1';
   const selects = (key: string): boolean => (isExact ? key === prefix : key.startsWith(prefix));
-  const owed = retained.filter(({ key, revision }) => revision > after && selects(key));
+  const requiredEntries = retained.filter(({ key, revision }) => revision > after && selects(key));
   const query = { ...retainedVersions, after, maxCount: world.pick([1, 1, 5, retainedVersions.maxCount]) };
   const page = await reads.read(era.bucket, { prefix: Buffer.from(prefix), isExact }, query, timeoutMs);
-  call.judge('revision read', ({ truth }) => {
-    const wrong = wrongPage(truth.sequence, { after, newest, retained: owed, selects }, page);
-    return wrong && `"${prefix}" after ${after}: ${wrong}`;
+  call.check('revision read', ({ oracle }) => {
+    const problem = validatePage(oracle.sequence, { after, newestRevision, retained: requiredEntries, selects }, page);
+    return problem && `"${prefix}" after ${after}: ${problem}`;
   });
 }
 
 /** Goes on until the load or the node's process ends. */
-export function readByRevision(run: Run, site: Site, life: Life, reads: OrderedReads): void {
-  if (!run.isLoaded) return;
-  life.clock.after(run.world.between(1, maxThinkMs), () => {
-    readOnce(run, site, life, reads)
-      .catch(expected)
+export function readByRevision(run: StoreRun, site: SimSite, process: SimProcess, reads: OrderedReads): void {
+  if (!run.isLoadRunning) return;
+  process.clock.after(run.world.between(1, maxThinkMs), () => {
+    readOnce(run, site, process, reads)
+      .catch(ignoreClientError)
       .then(
-        () => readByRevision(run, site, life, reads),
+        () => readByRevision(run, site, process, reads),
         (error: unknown) => run.world.fail(error),
       );
   });

@@ -1,32 +1,32 @@
 /** The state that the parts of one whole-store run share. */
 import { newestFeatureLevel, supports } from '../../../src/base/index.js';
-import type { World } from '../world.js';
-import type { Era } from './eras.js';
-import type { Effects, Feature } from './features.js';
-import type { Site } from './site.js';
+import type { SimWorld } from '../world.js';
+import type { BucketEra } from './eras.js';
+import type { FeatureEffects, StoreFeature } from './features.js';
+import type { SimSite } from './site.js';
 
 /** Buckets with leaders, which all workloads use. A restore beside one of them makes `a-copy`. */
 export const mainBuckets = ['a', 'b'] as const;
 /** A leaderless bucket in which each key is a set. */
 export const setBucket = 'tags';
 
-export const isUsedByWorkloads = ({ bucket }: Era): boolean => /^[ab](-copy)?$/.test(bucket.name);
+export const isUsedByWorkloads = ({ bucket }: BucketEra): boolean => /^[ab](-copy)?$/.test(bucket.name);
 
 /** The feature levels of releases 0.2 and 0.3. */
 const releasedLevels = [14, 15];
 
-export class Run {
+export class StoreRun {
   /** The feature level at which the clusters are founded. */
   readonly firstLevel: number;
   /** Whether the first cluster has a small `max_payload`, and a map that exceeds it. */
   readonly hasLargeMap: boolean;
   /** False once the workloads must start no new operation. */
-  isLoaded = true;
+  isLoadRunning = true;
   readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
   /** How often each mistake of the operator, and each of its variants, has happened. */
-  readonly mistakes = new Map<string, number>();
+  readonly mistakeCounts = new Map<string, number>();
   /** World time at which each value was made, right before a client sent it. */
-  readonly issuedMs = new Map<string, number>();
+  readonly issuedAtMs = new Map<string, number>();
   /** Trims, and expiries after a replay, reset the watchers of an ordered bucket, which would hide what they miss. */
   readonly hasTrims: boolean;
   readonly hasReplays: boolean;
@@ -34,11 +34,11 @@ export class Run {
   readonly isMirrorOrdered: boolean;
 
   constructor(
-    readonly world: World,
-    readonly features: ReadonlySet<Feature>,
-    readonly effects: Effects,
+    readonly world: SimWorld,
+    readonly features: ReadonlySet<StoreFeature>,
+    readonly effects: FeatureEffects,
     /** How long nodes remember request ids and removals. */
-    readonly rememberedMs: number,
+    readonly retentionMs: number,
   ) {
     this.firstLevel = this.has('upgrade') ? world.pick(releasedLevels) : newestFeatureLevel;
     this.hasLargeMap = world.seed % 8 === 7 && supports(this.firstLevel, 'largeMaps');
@@ -48,26 +48,26 @@ export class Run {
       this.has('ordered') && this.has('mirror') && supports(this.firstLevel, 'orderedBuckets') && world.chance(0.8);
   }
 
-  count(mistake: string): void {
-    this.mistakes.set(mistake, (this.mistakes.get(mistake) ?? 0) + 1);
+  countMistake(mistake: string): void {
+    this.mistakeCounts.set(mistake, (this.mistakeCounts.get(mistake) ?? 0) + 1);
   }
 
-  has(feature: Feature): boolean {
+  has(feature: StoreFeature): boolean {
     return this.features.has(feature);
   }
 
   /** The bucket names that a site's clients use, including buckets that are briefly gone. */
-  bucketsAt(site: Site): readonly string[] {
-    const known = site.eras.all.filter(isUsedByWorkloads).map(({ bucket }) => bucket.name);
-    return [...new Set([...(site.source === undefined ? mainBuckets : ['a']), ...known])];
+  bucketsAt(site: SimSite): readonly string[] {
+    const existingNames = site.eras.all.filter(isUsedByWorkloads).map(({ bucket }) => bucket.name);
+    return [...new Set([...(site.source === undefined ? mainBuckets : ['a']), ...existingNames])];
   }
 
   /** A unique JSON value. Its `group` field is for the non-unique index. */
   newValue(fields: Readonly<Record<string, unknown>> = {}): string {
     const { world } = this;
     const pad = 'x'.repeat(world.chance(0.05) ? 1200 : world.between(0, 60));
-    const value = JSON.stringify({ id: this.issuedMs.size + 1, group: world.between(1, 2), ...fields, pad });
-    this.issuedMs.set(value, world.nowMs);
+    const value = JSON.stringify({ id: this.issuedAtMs.size + 1, group: world.between(1, 2), ...fields, pad });
+    this.issuedAtMs.set(value, world.nowMs);
     return value;
   }
 }

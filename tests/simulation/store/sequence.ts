@@ -2,7 +2,7 @@
 import { Mark, type Version as StoredVersion } from '../../../src/protocol/wire/index.js';
 import { isLeased } from './keys.js';
 
-export type Entry = Required<Omit<StoredVersion, 'value' | 'isCreate' | 'ownTtlMs'>> & {
+export type SequenceEntry = Required<Omit<StoredVersion, 'value' | 'isCreate' | 'ownTtlMs'>> & {
   readonly key: string;
   /** Undefined for a marker. */
   readonly value: string | undefined;
@@ -12,24 +12,24 @@ export type Entry = Required<Omit<StoredVersion, 'value' | 'isCreate' | 'ownTtlM
   readonly index: number;
 };
 
-export class Sequence {
+export class OracleSequence {
   /** What the bucket's stored keys begin with. Empty if the bucket is not ordered, or was never written. */
   prefix: Buffer = Buffer.alloc(0);
   /** The entry with the highest revision. */
-  newest: Entry | undefined;
+  newest: SequenceEntry | undefined;
   /** Whether a key has ever lost all its versions. */
   hasDeletedRecord = false;
-  private entries = new Map<number, Entry>();
+  private entries = new Map<number, SequenceEntry>();
   /** For each revision that is no longer retained, the index of the log entry that dropped it. */
-  private dropped = new Map<number, number>();
+  private dropIndexes = new Map<number, number>();
   /** For each revision that a restore or a recovery made the bucket leap to, the index of that log entry. */
-  private leaps = new Map<number, number>();
+  private leapIndexes = new Map<number, number>();
   /** Likewise for the revisions that a copy has skipped to. */
-  private skips = new Map<number, number>();
+  private skipIndexes = new Map<number, number>();
   private skippedTo = 0;
 
   get floor(): number {
-    return Math.max(0, ...this.leaps.keys());
+    return Math.max(0, ...this.leapIndexes.keys());
   }
 
   /** The bucket's next write must take the revision after this one. */
@@ -37,65 +37,65 @@ export class Sequence {
     return Math.max(this.newest?.revision ?? 0, this.floor, this.skippedTo);
   }
 
-  get all(): readonly Entry[] {
+  get all(): readonly SequenceEntry[] {
     return [...this.entries.values()];
   }
 
-  get retained(): readonly Entry[] {
+  get retained(): readonly SequenceEntry[] {
     return this.all.filter(({ revision }) => this.retains(revision));
   }
 
-  at(revision: number): Entry | undefined {
+  entryAt(revision: number): SequenceEntry | undefined {
     return this.entries.get(revision);
   }
 
   retains(revision: number): boolean {
-    return this.entries.has(revision) && !this.dropped.has(revision);
+    return this.entries.has(revision) && !this.dropIndexes.has(revision);
   }
 
   /** Whether the entry is one of this sequence, or the marker that stands for a leased value in a mirror. */
-  isSourceOf({ revision, key, writtenAtMs, kind, mark, value }: Entry): boolean {
-    const own = this.at(revision);
-    if (own?.key !== key || own.writtenAtMs !== writtenAtMs) return false;
-    if (isLeased(key) && own.value !== undefined && value === undefined) return mark === Mark.Transient;
-    return own.kind === kind && own.mark === mark && own.value === value;
+  isSourceOf({ revision, key, writtenAtMs, kind, mark, value }: SequenceEntry): boolean {
+    const ownEntry = this.entryAt(revision);
+    if (ownEntry?.key !== key || ownEntry.writtenAtMs !== writtenAtMs) return false;
+    if (isLeased(key) && ownEntry.value !== undefined && value === undefined) return mark === Mark.Transient;
+    return ownEntry.kind === kind && ownEntry.mark === mark && ownEntry.value === value;
   }
 
   /** Newest first. */
-  retainedOf(key: string): readonly Entry[] {
+  retainedOf(key: string): readonly SequenceEntry[] {
     return this.all
       .filter((entry) => entry.key === key && this.retains(entry.revision))
       .sort((a, b) => b.revision - a.revision);
   }
 
-  add(entry: Entry): void {
+  add(entry: SequenceEntry): void {
     this.entries.set(entry.revision, entry);
     if (entry.revision > (this.newest?.revision ?? 0)) this.newest = entry;
   }
 
   drop(revision: number, index: number): void {
-    this.dropped.set(revision, index);
+    this.dropIndexes.set(revision, index);
   }
 
   leap(floor: number, index: number): void {
-    if (floor > this.floor) this.leaps.set(floor, index);
+    if (floor > this.floor) this.leapIndexes.set(floor, index);
   }
 
   skip(revision: number, index: number): void {
     if (revision <= this.revision) return;
-    this.skips.set(revision, index);
+    this.skipIndexes.set(revision, index);
     this.skippedTo = revision;
   }
 
   /** A copy with the changes of the log entries up to this index. */
-  upTo(last = Number.POSITIVE_INFINITY): Sequence {
-    const copy = new Sequence();
+  copyUpTo(lastIndex = Number.POSITIVE_INFINITY): OracleSequence {
+    const copy = new OracleSequence();
     copy.prefix = this.prefix;
     copy.hasDeletedRecord = this.hasDeletedRecord;
-    for (const entry of this.entries.values()) if (entry.index <= last) copy.add(entry);
-    copy.dropped = new Map([...this.dropped].filter(([, index]) => index <= last));
-    copy.leaps = new Map([...this.leaps].filter(([, index]) => index <= last));
-    for (const [revision, index] of this.skips) if (index <= last) copy.skip(revision, index);
+    for (const entry of this.entries.values()) if (entry.index <= lastIndex) copy.add(entry);
+    copy.dropIndexes = new Map([...this.dropIndexes].filter(([, index]) => index <= lastIndex));
+    copy.leapIndexes = new Map([...this.leapIndexes].filter(([, index]) => index <= lastIndex));
+    for (const [revision, index] of this.skipIndexes) if (index <= lastIndex) copy.skip(revision, index);
     return copy;
   }
 }

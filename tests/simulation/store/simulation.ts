@@ -7,36 +7,36 @@ import { messageOf } from '../../../src/base/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { defaultSessionLimits } from '../../../src/storage/state-machine/sessions/sessions.js';
 import { gzip } from '../../../src/tools/backup/gzip.js';
-import { gzipAtOnce } from '../../support/gzip-at-once.js';
+import { syncGzip } from '../../support/gzip-at-once.js';
 import { Violation } from '../checks.js';
 import { drawNodeSettings, smallValueLimits } from '../cluster-settings.js';
-import { usualClusterKinds } from '../cluster-simulation.js';
-import { type Fault, isAction } from '../faults.js';
-import type { RunOptions, RunResult } from '../run.js';
-import { noTransactions } from '../transaction-load.js';
-import { countUuids } from '../uuids.js';
-import { World } from '../world.js';
-import { AtRest } from './at-rest.js';
-import { drawFeatures, Effects } from './features.js';
-import { lookEveryMs } from './lease-load.js';
+import { defaultClusterKinds } from '../cluster-simulation.js';
+import { isAction, type SimFault } from '../faults.js';
+import type { SimRunOptions, SimRunResult } from '../run.js';
+import { zeroTransactionCounts } from '../transaction-load.js';
+import { useSequentialUuids } from '../uuids.js';
+import { SimWorld } from '../world.js';
+import { FinalChecks } from './at-rest.js';
+import { drawFeatures, FeatureEffects } from './features.js';
+import { checkIntervalMs } from './lease-load.js';
 import { Mirroring } from './mirroring.js';
 import { Operator } from './operator.js';
 import { drawPlan } from './plan.js';
-import { judgeReception } from './reception.js';
-import { Run } from './run.js';
-import { machines, Site } from './site.js';
-import { judgeTables } from './tables.js';
-import { Workloads } from './workloads.js';
+import { checkReception } from './reception.js';
+import { StoreRun } from './run.js';
+import { machinesPerSite, SimSite } from './site.js';
+import { checkTables } from './tables.js';
+import { StoreWorkloads } from './workloads.js';
 
-export async function runStoreSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
+export async function runStoreSeed(seed: number, options: SimRunOptions = {}): Promise<SimRunResult> {
   await initHash();
-  const real = { ...gzip };
-  Object.assign(gzip, gzipAtOnce);
-  const restoreUuids = countUuids();
+  const originalGzip = { ...gzip };
+  Object.assign(gzip, syncGzip);
+  const restoreUuids = useSequentialUuids();
   try {
-    return await new StoreSimulation(seed, options).result();
+    return await new StoreSimulation(seed, options).runToResult();
   } finally {
-    Object.assign(gzip, real);
+    Object.assign(gzip, originalGzip);
     restoreUuids();
   }
 }
@@ -44,24 +44,24 @@ export async function runStoreSeed(seed: number, options: RunOptions = {}): Prom
 const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
 
 class StoreSimulation {
-  private readonly world: World;
-  private readonly run: Run;
-  private readonly sites: readonly Site[];
+  private readonly world: SimWorld;
+  private readonly run: StoreRun;
+  private readonly sites: readonly SimSite[];
   private readonly mirroring: Mirroring | undefined;
   private readonly operator: Operator;
-  private readonly workloads: Workloads;
-  private readonly faults: readonly Fault[];
-  private readonly faultsMs: number;
+  private readonly workloads: StoreWorkloads;
+  private readonly faults: readonly SimFault[];
+  private readonly faultPhaseMs: number;
 
   constructor(
     private readonly seed: number,
-    private readonly options: RunOptions,
+    private readonly options: SimRunOptions,
   ) {
-    const world = new World(seed);
+    const world = new SimWorld(seed);
     this.world = world;
     const features = drawFeatures(world, options.preset ?? {});
     const rememberedMs = world.pick([8000, defaultSessionLimits.idleMs]);
-    const run = new Run(world, features, new Effects(), rememberedMs);
+    const run = new StoreRun(world, features, new FeatureEffects(), rememberedMs);
     this.run = run;
     this.trace('run', 'features', {
       on: [...features],
@@ -69,40 +69,40 @@ class StoreSimulation {
       level: run.firstLevel,
       hasLargeMap: run.hasLargeMap,
     });
-    const first = this.foundSite('first', undefined);
-    const second = run.has('mirror') ? this.foundSite('second', first) : undefined;
-    this.sites = second === undefined ? [first] : [first, second];
-    if (second !== undefined) first.clients.push(...second.cluster.nodes.map(({ id }) => id));
-    this.mirroring = second && new Mirroring(run, first, second);
-    this.operator = new Operator(this.run, first, this.mirroring);
-    this.workloads = new Workloads(run, this.sites);
-    this.faultsMs = world.pick([5000, 8000, 12_000]);
-    const drawn = drawPlan(run, this.faultsMs, options.kinds ?? usualClusterKinds);
-    this.faults = options.faults ?? drawn;
-    world.vary(options.variant);
-    this.watchNodes();
+    const firstSite = this.createSite('first', undefined);
+    const mirrorSite = run.has('mirror') ? this.createSite('second', firstSite) : undefined;
+    this.sites = mirrorSite === undefined ? [firstSite] : [firstSite, mirrorSite];
+    if (mirrorSite !== undefined) firstSite.clients.push(...mirrorSite.cluster.nodes.map(({ id }) => id));
+    this.mirroring = mirrorSite && new Mirroring(run, firstSite, mirrorSite);
+    this.operator = new Operator(this.run, firstSite, this.mirroring);
+    this.workloads = new StoreWorkloads(run, this.sites);
+    this.faultPhaseMs = world.pick([5000, 8000, 12_000]);
+    const drawnFaults = drawPlan(run, this.faultPhaseMs, options.kinds ?? defaultClusterKinds);
+    this.faults = options.faults ?? drawnFaults;
+    world.applyVariant(options.variant);
+    this.startContinuousChecks();
   }
 
-  private readonly trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void => {
-    this.world.note(crc32(node + what));
+  private readonly trace = (node: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void => {
+    this.world.addToDigest(crc32(node + event));
     this.options.onTrace?.(
-      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`,
+      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${event} ${JSON.stringify(fields)}`,
     );
   };
 
-  private foundSite(name: string, source: Site | undefined): Site {
+  private createSite(name: string, source: SimSite | undefined): SimSite {
     const { world, run, trace } = this;
     const settings = {
       ...drawNodeSettings(world, run.has('value-files')),
       ...(run.has('value-files') && run.has('bulk') ? { valueLimits: smallValueLimits } : {}),
       cpu: { isContended: run.has('burst') },
-      sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.rememberedMs },
+      sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.retentionMs },
       changeBytes: world.pick([4000, 1_000_000]),
-      upkeep: run.rememberedMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,
+      upkeep: run.retentionMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,
     };
     // Leaderless replicas have no log that shows when a lost one is complete again.
-    const maxLosses = run.has('leaderless') ? 1 : machines;
-    return new Site({
+    const maxLosses = run.has('leaderless') ? 1 : machinesPerSite;
+    return new SimSite({
       world,
       trace,
       effects: run.effects,
@@ -116,99 +116,101 @@ class StoreSimulation {
   }
 
   /** Starts the checks that run continuously. */
-  private watchNodes(): void {
+  private startContinuousChecks(): void {
     const { world, sites } = this;
-    const look = (): void => {
+    const check = (): void => {
       for (const { eras, cluster } of sites) eras.settle(cluster);
-      this.workloads.leases.look();
-      world.at(lookEveryMs, look);
+      this.workloads.leases.checkHolders();
+      world.schedule(checkIntervalMs, check);
     };
-    look();
-    for (const site of sites) judgeReception(site);
+    check();
+    for (const site of sites) checkReception(site);
     let turn = 0;
-    const reload = (): void => {
+    const checkNextNode = (): void => {
       const nodes = sites.flatMap(({ cluster }) => cluster.nodes);
       const node = nodes[turn++ % nodes.length];
-      if (node !== undefined) judgeTables(node).catch((error: unknown) => world.fail(error));
-      world.at(200, reload);
+      if (node !== undefined) checkTables(node).catch((error: unknown) => world.fail(error));
+      world.schedule(200, checkNextNode);
     };
-    reload();
+    checkNextNode();
   }
 
-  private async underFaults(): Promise<void> {
+  private async runFaultPhase(): Promise<void> {
     const { world, sites, operator, run } = this;
-    const atRest = new AtRest(run, sites);
-    await atRest.until(() =>
+    const finalChecks = new FinalChecks(run, sites);
+    await finalChecks.until(() =>
       sites.every(({ cluster }) => cluster.map.level === run.firstLevel) ? undefined : 'the clusters are founded',
     );
     operator.setUp();
-    await atRest.until(() => (operator.isIdle ? undefined : 'the buckets are created'));
+    await finalChecks.until(() => (operator.isIdle ? undefined : 'the buckets are created'));
     this.workloads.start();
     for (const site of sites) {
-      const isHere = ({ kind, isAtMirror = false }: Fault): boolean =>
+      const isAtSite = ({ kind, isAtMirror = false }: SimFault): boolean =>
         !isAction(kind) && isAtMirror === (site.source !== undefined);
-      site.beginFaults(this.faults.filter(isHere));
+      site.beginFaults(this.faults.filter(isAtSite));
     }
     for (const { kind, atMs, strength } of this.faults)
-      if (isAction(kind)) world.at(atMs, () => operator.act(kind, strength));
-    await world.runUntil(world.nowMs + this.faultsMs);
+      if (isAction(kind)) world.schedule(atMs, () => operator.perform(kind, strength));
+    await world.runUntil(world.nowMs + this.faultPhaseMs);
   }
 
   private async recover(): Promise<void> {
     const { world, sites, operator, workloads, run } = this;
-    const atRest = new AtRest(run, sites);
+    const finalChecks = new FinalChecks(run, sites);
     this.trace('fault', 'all faults end');
     for (const site of sites) site.endFaults();
-    const untilOperator = (isDone: () => boolean, what: string): Promise<void> =>
-      atRest.until(() => {
+    const untilOperator = (isDone: () => boolean, event: string): Promise<void> =>
+      finalChecks.until(() => {
         // Some nodes were stopping when the faults ended.
         for (const node of sites.flatMap(({ cluster }) => cluster.nodes)) node.start();
-        return isDone() ? undefined : `the operator ${what}`;
+        return isDone() ? undefined : `the operator ${event}`;
       });
     await untilOperator(() => operator.isIdle, 'finishes');
     await world.runUntil(world.nowMs + 1000);
     // The remaining mistakes mostly wait, and the full load would make that the costliest part of the run.
     for (const site of sites) site.loadShare = 0.1;
     await untilOperator(() => !operator.isMakingMistakes, 'has an opportunity for each mistake');
-    await operator.oldMachines?.untilWithdrawn(atRest);
-    run.isLoaded = false;
+    await operator.oldMachines?.untilWithdrawn(finalChecks);
+    run.isLoadRunning = false;
     // A rollback may have returned to the time between a bucket's removal and its recreation.
     operator.setUp();
-    for (const site of sites) site.makeSpace();
-    await atRest.until(() => (operator.isIdle && workloads.isIdle ? undefined : 'clients get their responses'));
-    await atRest.untilClustersRest();
-    await atRest.untilTransactionsEnd();
+    for (const site of sites) site.unblockSettling();
+    await finalChecks.until(() => (operator.isIdle && workloads.isIdle ? undefined : 'clients get their responses'));
+    await finalChecks.untilClustersSettle();
+    await finalChecks.untilTransactionsEnd();
     this.trace('run', 'at rest');
-    await workloads.judgeAtRest(atRest);
-    await this.mirroring?.judgeAtRest(atRest);
-    workloads.end();
-    await atRest.untilLeasedKeysGo();
-    await this.mirroring?.end(atRest);
-    await atRest.untilLeasedKeysGo();
-    await atRest.judgeStates();
-    await atRest.judgeEmptied(workloads.survivors);
+    await workloads.checkFinalState(finalChecks);
+    await this.mirroring?.checkFinalState(finalChecks);
+    workloads.stop();
+    await finalChecks.untilLeasedKeysRemoved();
+    await this.mirroring?.end(finalChecks);
+    await finalChecks.untilLeasedKeysRemoved();
+    await finalChecks.checkStates();
+    await finalChecks.checkEmptiedBuckets(workloads.survivors);
     const nodes = sites.flatMap(({ cluster }) => cluster.nodes);
-    if (nodes.some(({ machine }) => machine.values.counts.writes > 0)) run.effects.noteForAll('value-files');
-    await atRest.judgeRemoved();
-    await operator.oldMachines?.judgeData(atRest);
+    if (nodes.some(({ machine }) => machine.valueDisk.counts.writes > 0)) run.effects.recordClusterWide('value-files');
+    await finalChecks.checkRemovedBuckets();
+    await operator.oldMachines?.checkData(finalChecks);
   }
 
-  async result(): Promise<RunResult> {
+  async runToResult(): Promise<SimRunResult> {
     const { world, sites, run, workloads } = this;
-    let failure: RunResult['failure'];
+    let failure: SimRunResult['failure'];
     try {
-      await this.underFaults();
+      await this.runFaultPhase();
       await this.recover();
     } catch (error) {
       const check = error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error';
       failure = { check, message: messageOf(error) };
       this.options.onTrace?.(`FAILED ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`);
     }
-    const injected = new Map<string, number>([...this.operator.done, ...run.mistakes]);
-    for (const [kind, count] of sites.flatMap(({ injections }) => injections.flatMap((one) => [...one.injected])))
+    const injected = new Map<string, number>([...this.operator.completedActions, ...run.mistakeCounts]);
+    for (const [kind, count] of sites.flatMap(({ injectors }) =>
+      injectors.flatMap((injector) => [...injector.injectedCounts]),
+    ))
       injected.set(kind, (injected.get(kind) ?? 0) + count);
-    const sum = (of: (site: Site) => number): number => sites.reduce((total, site) => total + of(site), 0);
-    const counted = (name: string): number =>
+    const sum = (valueOf: (site: SimSite) => number): number => sites.reduce((total, site) => total + valueOf(site), 0);
+    const counterTotal = (name: string): number =>
       sum(({ cluster }) => cluster.nodes.reduce((total, { host }) => total + (host?.status.counters[name] ?? 0), 0));
     return {
       seed: this.seed,
@@ -216,24 +218,24 @@ class StoreSimulation {
       faults: this.faults,
       injected: Object.fromEntries(injected),
       operations: { ...run.counts, proven: 0, aged: 0 },
-      checked: sum(({ judged }) => judged),
-      elections: sum(({ cluster }) => cluster.checks.elections),
-      entriesReadBack: counted('catchUpEntriesRead'),
-      snapshots: counted('snapshotsInstalled'),
-      configurations: sum(({ cluster }) => cluster.checks.configurations),
-      repairs: counted('replicasRebuilt'),
-      mapChanges: sum(({ cluster }) => cluster.truth.changes.length),
-      splits: sum(({ cluster }) => cluster.checks.splits),
+      checked: sum(({ checkedCount }) => checkedCount),
+      elections: sum(({ cluster }) => cluster.checks.electionCount),
+      entriesReadBack: counterTotal('catchUpEntriesRead'),
+      snapshots: counterTotal('snapshotsInstalled'),
+      configurations: sum(({ cluster }) => cluster.checks.configurationCount),
+      repairs: counterTotal('replicasRebuilt'),
+      mapChanges: sum(({ cluster }) => cluster.clusterChecks.changes.length),
+      splits: sum(({ cluster }) => cluster.checks.splitCount),
       valueFiles: sum(({ cluster }) =>
-        cluster.nodes.reduce((total, { machine }) => total + machine.values.counts.removed, 0),
+        cluster.nodes.reduce((total, { machine }) => total + machine.valueDisk.counts.removed, 0),
       ),
       leaderless: workloads.sets.counts,
       watches: workloads.watchCounts,
-      transactions: noTransactions,
+      transactions: zeroTransactionCounts,
       indexChecks: 0,
       history: [],
       pairs: run.effects.pairs,
-      events: world.events,
+      events: world.eventCount,
       virtualMs: Math.round(world.nowMs),
       digest: world.digest,
     };

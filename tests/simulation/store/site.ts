@@ -7,41 +7,41 @@ import { newestFeatureLevel, supports } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
-import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
+import { featureLevelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../agreement.js';
-import { ClusterOrders } from '../cluster-orders.js';
-import { leadersOf } from '../cluster-settings.js';
-import type { Fault } from '../faults.js';
-import { Injection } from '../injection.js';
-import { Life, wallStartMs } from '../life.js';
+import { ClusterFaultInjector } from '../cluster-orders.js';
+import { leadersSettingOf } from '../cluster-settings.js';
+import type { SimFault } from '../faults.js';
+import { FaultInjector } from '../injection.js';
+import { SimProcess, wallStartMs } from '../life.js';
 import { Network } from '../network.js';
 import type { ServiceSettings } from '../node-services.js';
 import type { KeptIndex } from '../recovery-truth.js';
 import { SimCluster } from '../sim-cluster.js';
-import type { NodeParts, NodeSettings } from '../sim-node.js';
-import type { World } from '../world.js';
+import type { SimNodeDeps, SimNodeSettings } from '../sim-node.js';
+import type { SimWorld } from '../world.js';
 import { Disturbances } from './disturbances.js';
-import { Eras } from './eras.js';
-import type { Effects } from './features.js';
-import { clusterName, serve, subjectPrefix } from './node-services.js';
+import { BucketEras } from './eras.js';
+import type { FeatureEffects } from './features.js';
+import { clusterName, startSiteServices, subjectPrefix } from './node-services.js';
 import { recordChanges } from './recorder.js';
-import { type BucketTruth, type ForcedRecovery, Timeline, type Version } from './truth.js';
-import { boundWork } from './work.js';
+import { type BucketOracle, type ForcedRecovery, type OracleVersion, Timeline } from './truth.js';
+import { limitRecordsPerTurn } from './work.js';
 
 /** Machines per cluster. Those that do not bootstrap it may join. */
-export const machines = 5;
-export const orderTimeoutMs = 3000;
+export const machinesPerSite = 5;
+export const commandTimeoutMs = 3000;
 /** A node with a wrong clock estimates the time from its peers' clocks and its own monotonic one, which may drift. */
 const outvotedSlackMs = 5000;
 
-export type SiteParts = {
-  readonly world: World;
-  readonly trace: NodeParts['trace'];
-  readonly effects: Effects;
+export type SimSiteDeps = {
+  readonly world: SimWorld;
+  readonly trace: SimNodeDeps['trace'];
+  readonly effects: FeatureEffects;
   readonly name: string;
-  readonly settings: NodeSettings;
+  readonly settings: SimNodeSettings;
   /** The site whose buckets this one mirrors. */
-  readonly source?: Site;
+  readonly source?: SimSite;
   /** The nodes begin with this feature level. If it is not the newest, they are upgraded during the run. */
   readonly firstLevel: number;
   /** How many machines may lose their data in the whole run. */
@@ -54,23 +54,23 @@ export type SiteParts = {
   readonly services?: ServiceSettings;
 };
 
-type Founding = {
+type BootstrapOptions = {
   /** The first letter of the node ids. */
-  readonly letter?: string;
+  readonly nodePrefix?: string;
   /** The values of `kvd --replace-cluster`. */
   readonly replaces?: readonly string[];
   /** The delay before the founding nodes start. */
   readonly afterMs?: number;
 };
 
-export class Site {
-  readonly world: World;
+export class SimSite {
+  readonly world: SimWorld;
   readonly name: string;
-  readonly trace: SiteParts['trace'];
-  readonly effects: Effects;
-  readonly source: Site | undefined;
+  readonly trace: SimSiteDeps['trace'];
+  readonly effects: FeatureEffects;
+  readonly source: SimSite | undefined;
   readonly network: Network;
-  readonly eras = new Eras();
+  readonly eras = new BucketEras();
   /** The timelines, oldest first. */
   readonly timelines = [new Timeline()];
   /** The timelines that forced recoveries of the current cluster have ended. */
@@ -78,14 +78,14 @@ export class Site {
   /** The forced recoveries of this cluster and of earlier ones, whose backups it may restore. */
   readonly recoveries: ForcedRecovery[] = [];
   /** The world time since which locks are suspended, or Infinity if they may be granted. */
-  locksHeldSinceMs = Number.POSITIVE_INFINITY;
+  locksSuspendedSinceMs = Number.POSITIVE_INFINITY;
   /** Keys that some client has tried to delete. */
   readonly deletedKeys = new Set<string>();
   /** The trims that some client has requested, in any bucket. */
   readonly trims: { readonly key: string; readonly below: number }[] = [];
   /** Names of the clients, for partitions. */
   readonly clients: string[] = [];
-  readonly injections: Injection[] = [];
+  readonly injectors: FaultInjector[] = [];
   readonly recentBytes: number;
   cluster!: SimCluster;
   /** Whether a promoted mirror may have copied leased keys without their leases. */
@@ -93,61 +93,64 @@ export class Site {
   /** The share of their steps that the clients take. */
   loadShare = 1;
   /** The number of operations checked against the oracle. */
-  judged = 0;
+  checkedCount = 0;
   /** World time since which the feature level is at least that of release 0.3, which identifies histories. */
   lineageSinceMs = Number.POSITIVE_INFINITY;
-  onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
+  onChange: (bucket: BucketOracle, key: string, version: OracleVersion) => void = () => {};
   onMapChange: () => void = () => {};
   /** Called whenever a node has started its services. */
   /** Whether a page of an ordered bucket's listing has only a few versions. */
   hasSmallPages = false;
   /** When a listing last had to go on without its pin. */
-  pinLostMs = Number.NEGATIVE_INFINITY;
-  onOrderedReads: (life: Life, reads: OrderedReads) => void = () => {};
+  pinLostAtMs = Number.NEGATIVE_INFINITY;
+  onOrderedReads: (process: SimProcess, reads: OrderedReads) => void = () => {};
   private readonly disturbances = new Disturbances();
-  private orders!: ClusterOrders;
-  private faults: readonly Fault[] = [];
+  private clusterFaults!: ClusterFaultInjector;
+  private faults: readonly SimFault[] = [];
   private faultsBeginMs = 0;
-  private losses = 0;
+  private lossCount = 0;
 
-  constructor(private readonly parts: SiteParts) {
-    ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = parts);
-    this.network = new Network(parts.world);
+  constructor(private readonly deps: SimSiteDeps) {
+    ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = deps);
+    this.network = new Network(deps.world);
     this.network.hasSingleServer = false;
-    if (parts.hasSmallMessages) this.network.maxPayloadBytes = 32 * 1024;
+    if (deps.hasSmallMessages) this.network.maxPayloadBytes = 32 * 1024;
     // NATS delivers at most once, and a plain request without a request id relies on that.
-    this.network.mayDouble = (subject) =>
+    this.network.mayDuplicate = (subject) =>
       ![`${subjectPrefix}.`, '$JS.', '$KV.'].some((root) => subject.startsWith(root));
-    this.recentBytes = parts.world.pick([1000, 100_000]);
+    this.recentBytes = deps.world.pick([1000, 100_000]);
     this.clients.push(this.adminName);
-    this.found(parts.firstLevel);
+    this.bootstrap(deps.firstLevel);
   }
 
   get adminName(): string {
     return `${this.name}-admin`;
   }
 
-  get settings(): NodeSettings {
-    return this.parts.settings;
+  get settings(): SimNodeSettings {
+    return this.deps.settings;
   }
 
   /** Whether no fault affects the nodes in this period, which may reach into the future. */
   isUndisturbed(fromMs: number, untilMs = this.world.nowMs): boolean {
     const isDamaged = (): boolean => this.cluster.members.some(({ machine }) => machine.engine.isDamaged);
-    return !this.disturbances.overlap(fromMs, untilMs) && !isDamaged();
+    return !this.disturbances.overlaps(fromMs, untilMs) && !isDamaged();
   }
 
   get timeline(): Timeline {
     return this.timelines.at(-1) as Timeline;
   }
 
-  private get injection(): Injection {
-    return this.injections.at(-1) as Injection;
+  private get injector(): FaultInjector {
+    return this.injectors.at(-1) as FaultInjector;
   }
 
   private get clockJumps(): number {
-    const here = this.injections.reduce((sum, { injected }) => sum + (injected.get('clock-jump') ?? 0), 0);
-    return here + (this.source?.clockJumps ?? 0);
+    const ownJumps = this.injectors.reduce(
+      (sum, { injectedCounts }) => sum + (injectedCounts.get('clock-jump') ?? 0),
+      0,
+    );
+    return ownJumps + (this.source?.clockJumps ?? 0);
   }
 
   get hasClockJumped(): boolean {
@@ -161,78 +164,86 @@ export class Site {
   }
 
   get hasClockDrifted(): boolean {
-    return this.injections.some(({ injected }) => injected.has('clock-drift'));
+    return this.injectors.some(({ injectedCounts }) => injectedCounts.has('clock-drift'));
   }
 
   get beganWithoutLineage(): boolean {
-    return !supports(this.parts.firstLevel, 'lineage');
+    return !supports(this.deps.firstLevel, 'lineage');
   }
 
   /** A dead node holds the feature level until it is removed from the map, and the cluster refuses newer features meanwhile. */
-  withholds(feature: Parameters<typeof supports>[1]): boolean {
-    const { map, dead } = this.cluster;
-    return !supports(levelOf(map), feature) && map.nodes.some(({ id }) => [...dead].some((node) => node.id === id));
+  isFeatureBlocked(feature: Parameters<typeof supports>[1]): boolean {
+    const { map, deadNodes } = this.cluster;
+    return (
+      !supports(featureLevelOf(map), feature) &&
+      map.nodes.some(({ id }) => [...deadNodes].some((node) => node.id === id))
+    );
   }
 
   get mayClocksJump(): boolean {
     return this.hasClockJumped || this.faults.some(({ kind }) => kind === 'clock-jump');
   }
 
-  private found(level: number, { letter = 'n', replaces = [], afterMs = 0 }: Founding = {}): void {
-    const { world, trace, settings, shardCounts = [1, 2, 3] } = this.parts;
-    const founders = world.pick(this.parts.founderCounts ?? [3, 3, 4]);
+  private bootstrap(level: number, { nodePrefix = 'n', replaces = [], afterMs = 0 }: BootstrapOptions = {}): void {
+    const { world, trace, settings, shardCounts = [1, 2, 3] } = this.deps;
+    const founders = world.pick(this.deps.founderCounts ?? [3, 3, 4]);
     const cluster = new SimCluster(
       world,
       {
         founders,
-        spares: machines - founders,
+        spares: machinesPerSite - founders,
         shards: world.pick(shardCounts),
         replication: 3,
         settings,
         network: this.network,
-        letter: this.source === undefined ? letter : 'm',
-        management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]), ...leadersOf(world.seed) },
+        nodePrefix: this.source === undefined ? nodePrefix : 'm',
+        management: {
+          downAfterMs: world.pick([3000, 6000]),
+          maxMoves: world.pick([1, 4]),
+          ...leadersSettingOf(world.seed),
+        },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
         onStore: (store, node) => {
           if (this.cluster.nodes.includes(node)) recordChanges(this, store, node);
         },
-        onServing: (node) => void serve(this, node, this.parts.services).catch((error: unknown) => world.fail(error)),
+        onServing: (node) =>
+          void startSiteServices(this, node, this.deps.services).catch((error: unknown) => world.fail(error)),
       },
       trace,
     );
     this.cluster = cluster;
     cluster.onChange = (change) => this.onMap(change);
-    this.orders = new ClusterOrders({
+    this.clusterFaults = new ClusterFaultInjector({
       cluster,
-      order: (request) => this.order(request),
+      sendCommand: (request) => this.sendCommand(request),
       faults: () => this.faults,
-      maySpare: () => this.losses < this.parts.maxLosses,
+      canLoseNode: () => this.lossCount < this.deps.maxLosses,
     });
-    const { forInjection } = this.orders;
-    const injection = new Injection({
+    const { injectorHooks } = this.clusterFaults;
+    const injector = new FaultInjector({
       world,
       network: this.network,
       nodes: cluster.nodes,
       clients: this.clients,
       trace,
-      ...forInjection,
-      onCluster: (fault) => {
-        const end = forInjection.onCluster?.(fault);
-        if (end !== undefined && (fault.kind === 'die' || fault.kind === 'lose-disk')) this.losses++;
-        return end;
+      ...injectorHooks,
+      injectClusterFault: (fault) => {
+        const endFault = injectorHooks.injectClusterFault?.(fault);
+        if (endFault !== undefined && (fault.kind === 'die' || fault.kind === 'lose-disk')) this.lossCount++;
+        return endFault;
       },
     });
-    this.injections.push(injection);
+    this.injectors.push(injector);
     cluster.onElection = (node, shardId, term) => {
       checkLeases(cluster.nodes, node, shardId, term);
-      injection.onElection(node);
+      injector.onElection(node);
     };
     for (const node of cluster.nodes) {
-      boundWork(world, node.id, node.machine.engine);
+      limitRecordsPerTurn(world, node.id, node.machine.engine);
       node.highestLevel = level;
       node.isRetired = cluster.spares.includes(node);
-      node.replaces = replaces;
-      world.at(afterMs, () => node.start());
+      node.replacedClusters = replaces;
+      world.schedule(afterMs, () => node.start());
     }
   }
 
@@ -241,72 +252,72 @@ export class Site {
     const { map } = cluster;
     this.eras.onMap(map, this.timeline);
     this.onMapChange();
-    if (supports(levelOf(map), 'lineage')) this.lineageSinceMs = Math.min(this.lineageSinceMs, world.nowMs);
+    if (supports(featureLevelOf(map), 'lineage')) this.lineageSinceMs = Math.min(this.lineageSinceMs, world.nowMs);
     // The workloads of the second cluster run only in the mirror.
     if (this.source !== undefined) return;
-    if (kind === 'moveBegan') effects.noteForAll('move');
-    if (map.replication !== cluster.founding.replication) effects.noteForAll('replication');
-    if (map.shards.length > cluster.founding.shards.length) effects.noteForAll('split');
-    const isFirstCluster = this.injections.length === 1;
-    if (isFirstCluster && levelOf(map) > this.parts.firstLevel) effects.noteForAll('upgrade');
+    if (kind === 'moveBegan') effects.recordClusterWide('move');
+    if (map.replication !== cluster.initialMap.replication) effects.recordClusterWide('replication');
+    if (map.shards.length > cluster.initialMap.shards.length) effects.recordClusterWide('split');
+    const isFirstCluster = this.injectors.length === 1;
+    if (isFirstCluster && featureLevelOf(map) > this.deps.firstLevel) effects.recordClusterWide('upgrade');
   }
 
   /** Runs one command on a separate connection, as kvctl does. */
-  async asAdministrator<T>(work: (client: RingraftClient, life: Life) => Promise<T>): Promise<T> {
-    const life = new Life(this.adminName, this.world, { rate: 1, wallOffsetMs: 0 });
-    const bus = this.network.connect(life.name, life);
-    const { clock } = life;
+  async asAdministrator<T>(work: (client: RingraftClient, process: SimProcess) => Promise<T>): Promise<T> {
+    const process = new SimProcess(this.adminName, this.world, { rate: 1, wallOffsetMs: 0 });
+    const bus = this.network.connect(process.name, process);
+    const { clock } = process;
     try {
-      const options = { cluster: clusterName, clock, random: this.world.fork(), timeoutMs: orderTimeoutMs };
-      return await work(await connectClient(bus, options), life);
+      const options = { cluster: clusterName, clock, random: this.world.fork(), timeoutMs: commandTimeoutMs };
+      return await work(await connectClient(bus, options), process);
     } finally {
-      life.end();
+      process.end();
       void bus.close();
     }
   }
 
-  order(request: ManagerRequest): void {
-    this.asAdministrator((client) => client.manage(request, orderTimeoutMs)).catch(() => {});
+  sendCommand(request: ManagerRequest): void {
+    this.asAdministrator((client) => client.manage(request, commandTimeoutMs)).catch(() => {});
   }
 
   /** Schedules the faults, with their times counted from now. */
-  beginFaults(faults: readonly Fault[]): void {
+  beginFaults(faults: readonly SimFault[]): void {
     this.faults = faults;
     this.faultsBeginMs = this.world.nowMs;
     this.disturbances.addFaults(faults, this.faultsBeginMs);
-    this.injection.plan(faults);
+    this.injector.schedule(faults);
   }
 
   /** Ends the faults and upgrades every node. */
   endFaults(): void {
     for (const node of this.cluster.nodes.filter(({ isOld }) => isOld)) {
-      node.install(false);
+      node.installVersion(false);
       node.crash(false);
       this.disturbances.add(this.world.nowMs, 0);
     }
     this.faults = [];
-    this.injection.heal();
+    this.injector.heal();
   }
 
-  makeSpace(): void {
-    this.orders.makeSpace();
+  unblockSettling(): void {
+    this.clusterFaults.unblockSettling();
   }
 
   /** Destroys every machine, and starts an empty cluster of another shape under the same name. */
-  replaceCluster(founding: Founding = {}): void {
+  replaceCluster(bootstrapOptions: BootstrapOptions = {}): void {
     this.trace(this.name, 'the cluster is founded anew');
     this.cluster.destroy();
     this.cluster.onChange = () => {};
     this.cluster.onMapSaved = () => {};
-    this.injection.heal();
+    this.injector.heal();
     this.timelines.push(new Timeline());
-    this.losses = 0;
+    this.lossCount = 0;
     this.lostTimelines = [];
-    this.found(newestFeatureLevel, founding);
+    this.bootstrap(newestFeatureLevel, bootstrapOptions);
     this.eras.onMap({ ...this.cluster.map, buckets: [] }, this.timeline);
-    const passedMs = this.world.nowMs - this.faultsBeginMs;
-    const later = this.faults.filter(({ atMs }) => atMs > passedMs);
-    this.injection.plan(later.map((fault) => ({ ...fault, atMs: fault.atMs - passedMs })));
+    const elapsedMs = this.world.nowMs - this.faultsBeginMs;
+    const remainingFaults = this.faults.filter(({ atMs }) => atMs > elapsedMs);
+    this.injector.schedule(remainingFaults.map((fault) => ({ ...fault, atMs: fault.atMs - elapsedMs })));
   }
 
   get hasFaults(): boolean {
@@ -320,21 +331,22 @@ export class Site {
   beginDisaster(): boolean {
     const { cluster } = this;
     const knowsLevel = cluster.members.every(({ lastMap }) => lastMap?.lineage !== undefined);
-    const isSound = this.orders.isSpare && cluster.nodes.every(({ machine }) => !machine.engine.isDamaged);
-    if (!knowsLevel || !isSound || cluster.members.length < 3) return false;
-    this.losses = Number.POSITIVE_INFINITY;
+    const isIntact =
+      this.clusterFaults.canLoseAnotherNode && cluster.nodes.every(({ machine }) => !machine.engine.isDamaged);
+    if (!knowsLevel || !isIntact || cluster.members.length < 3) return false;
+    this.lossCount = Number.POSITIVE_INFINITY;
     return true;
   }
 
   /** Called when the first survivor enters the next generation. `enter` updates the cluster's own checkers. */
   onRecovery(enter: () => KeptIndex): void {
-    const lost = this.timeline;
-    const kept = lost.fork();
-    this.timelines.push(kept);
-    kept.cut(enter());
-    this.lostTimelines.push(lost);
-    this.recoveries.push({ atMs: this.world.nowMs, kept });
-    this.locksHeldSinceMs = Math.min(this.locksHeldSinceMs, this.world.nowMs);
+    const lostTimeline = this.timeline;
+    const keptTimeline = lostTimeline.fork();
+    this.timelines.push(keptTimeline);
+    keptTimeline.truncate(enter());
+    this.lostTimelines.push(lostTimeline);
+    this.recoveries.push({ atMs: this.world.nowMs, keptTimeline });
+    this.locksSuspendedSinceMs = Math.min(this.locksSuspendedSinceMs, this.world.nowMs);
   }
 
   /**
@@ -343,15 +355,16 @@ export class Site {
    */
   takeImages(): (() => boolean) | undefined {
     const { cluster } = this;
-    if (!this.orders.isSpare || cluster.nodes.some(({ machine }) => machine.engine.isDamaged)) return undefined;
+    if (!this.clusterFaults.canLoseAnotherNode || cluster.nodes.some(({ machine }) => machine.engine.isDamaged))
+      return undefined;
     this.trace(this.name, 'images of all disks are taken');
-    const putBack = cluster.takeImages();
-    const past = this.timeline.fork();
+    const restoreImages = cluster.takeImages();
+    const savedTimeline = this.timeline.fork();
     return () => {
       if (cluster !== this.cluster) return false;
       this.trace(this.name, 'all disks are rolled back');
-      this.timelines.push(past.fork());
-      putBack();
+      this.timelines.push(savedTimeline.fork());
+      restoreImages();
       this.eras.onMap(cluster.map, this.timeline);
       return true;
     };

@@ -10,22 +10,22 @@ import { ShardState } from '../../../src/storage/state-machine/shards/shard-stat
 import { memoryEngine } from '../../support/memory-engine.js';
 import { Violation } from '../checks.js';
 import type { SimNode } from '../sim-node.js';
-import { judgeRevisionIndexes, liveHeadsOf } from './revision-indexes.js';
+import { checkRevisionIndexes, liveHeadsOf } from './revision-indexes.js';
 
 const shardsOf = ({ store }: SimNode): readonly ShardState[] =>
   store === undefined ? [] : [...(Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).values()];
 
-const isWritten = (shard: ShardState): boolean =>
+const isFlushed = (shard: ShardState): boolean =>
   shard.pending === undefined &&
-  shard.writing.length === 0 &&
+  shard.inFlightWrites.length === 0 &&
   !shard.isApplying &&
-  !shard.isLeaving &&
+  !shard.isInTransition &&
   !shard.needsSnapshot;
 
 function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
-  const leases = [...shard.leases].map(({ bucketId, name, revision, ttlMs, isOver, keys }) => {
-    const leased = [...keys].map((key) => `${key.bucketId} ${key.key} ${key.revision}`).sort();
-    return `${bucketId} ${name} ${revision} ${ttlMs} ${isOver} [${leased}]`;
+  const leases = [...shard.leases].map(({ bucketId, name, revision, ttlMs, isEnded, keys }) => {
+    const leasedKeys = [...keys].map((key) => `${key.bucketId} ${key.key} ${key.revision}`).sort();
+    return `${bucketId} ${name} ${revision} ${ttlMs} ${isEnded} [${leasedKeys}]`;
   });
   return {
     revision: shard.revision,
@@ -39,19 +39,19 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
 }
 
 /** Checks the shards that have no pending engine writes. Resolves within the same event, with their number. */
-export async function judgeTables(node: SimNode): Promise<number> {
-  const shards = shardsOf(node).filter((shard) => isWritten(shard) && shard.appliedIndex > 0);
+export async function checkTables(node: SimNode): Promise<number> {
+  const shards = shardsOf(node).filter((shard) => isFlushed(shard) && shard.appliedIndex > 0);
   if (shards.length === 0 || node.machine.engine.isDamaged) return 0;
-  judgeRevisionIndexes(node, shards);
-  const copy = memoryEngine(queueMicrotask);
-  const batch = copy.batch();
+  checkRevisionIndexes(node, shards);
+  const engineCopy = memoryEngine(queueMicrotask);
+  const batch = engineCopy.batch();
   for (const [key, value] of node.machine.engine.dump())
     if (!'dixfo'.includes(String.fromCharCode(key[0] as number))) batch.put(key, value);
   batch.write(false, () => {});
-  const known = Reflect.get(node.store as object, 'knownIndexes') as KnownIndexes;
-  for (const [shard, inMemory] of shards.map((one) => [one, tablesOf(one)] as const)) {
+  const knownIndexes = Reflect.get(node.store as object, 'knownIndexes') as KnownIndexes;
+  for (const [shard, inMemory] of shards.map((shardState) => [shardState, tablesOf(shardState)] as const)) {
     const loaded = new ShardState(shard.shardId, () => shard.arc, Reflect.get(shard, 'limits') as SessionLimits);
-    await loadShard(copy, loaded, known);
+    await loadShard(engineCopy, loaded, knownIndexes);
     const inEngine = tablesOf(loaded);
     const table = Object.keys(inMemory).find((name) => !isDeepStrictEqual(inMemory[name], inEngine[name]));
     if (table === undefined) continue;
@@ -65,28 +65,28 @@ export async function judgeTables(node: SimNode): Promise<number> {
 }
 
 /** Checks that, at rest, all replicas of a shard have the same heads of ordered buckets. */
-export function judgeHeads(nodes: readonly SimNode[]): void {
-  const seen = new Map<ShardId, ReturnType<typeof liveHeadsOf>>();
-  for (const shard of nodes.flatMap(shardsOf).filter(isWritten)) {
+export function checkHeads(nodes: readonly SimNode[]): void {
+  const headsByShard = new Map<ShardId, ReturnType<typeof liveHeadsOf>>();
+  for (const shard of nodes.flatMap(shardsOf).filter(isFlushed)) {
     const heads = liveHeadsOf(shard);
-    const other = seen.get(shard.shardId) ?? heads;
-    if (!isDeepStrictEqual(heads, other))
-      throw new Violation('replicas', `shard ${shard.shardId} has the heads ${JSON.stringify([heads, other])}`);
-    seen.set(shard.shardId, heads);
+    const otherHeads = headsByShard.get(shard.shardId) ?? heads;
+    if (!isDeepStrictEqual(heads, otherHeads))
+      throw new Violation('replicas', `shard ${shard.shardId} has the heads ${JSON.stringify([heads, otherHeads])}`);
+    headsByShard.set(shard.shardId, heads);
   }
 }
 
 /** Checks that, at rest, a node's quota usage matches its engine. */
-export function judgeTallies(node: SimNode): void {
-  const { engine, values } = node.machine;
-  for (const shard of shardsOf(node).filter(isWritten)) {
+export function checkTallies(node: SimNode): void {
+  const { engine, valueDisk } = node.machine;
+  for (const shard of shardsOf(node).filter(isFlushed)) {
     for (const [bucketId, tally] of shard.tallies ?? []) {
       if (tally.state !== 'counted') continue;
       const { gte, lt } = dataRange(bucketId, shard.arc.start, shard.arc.end);
       let bytes = 0;
       for (const [key, record] of engine.dump()) {
         if (key.compare(gte) < 0 || key.compare(lt) >= 0) continue;
-        const stored = decodeValue(values.resolve(record));
+        const stored = decodeValue(valueDisk.resolve(record));
         bytes += userKeyOfDataKey(key).length + valueIn(stored).length + versionsIn(stored).length;
       }
       if (bytes !== tally.bytes)

@@ -5,9 +5,9 @@
 import type { BucketId } from '../../../src/base/index.js';
 import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
-import { Sequence } from './sequence.js';
+import { OracleSequence } from './sequence.js';
 
-export type Version = {
+export type OracleVersion = {
   readonly revision: number;
   /** Undefined if the key was removed. */
   readonly value: string | undefined;
@@ -19,9 +19,9 @@ export type Version = {
   readonly index: number;
 };
 
-export type Change = Omit<Version, 'appliedMs' | 'index'>;
+export type OracleChange = Omit<OracleVersion, 'appliedMs' | 'index'>;
 
-const neverWritten: Version = {
+const neverWritten: OracleVersion = {
   revision: 0,
   value: undefined,
   expiresAtMs: 0,
@@ -30,74 +30,77 @@ const neverWritten: Version = {
   index: 0,
 };
 
-export class BucketTruth {
-  readonly keys = new Map<string, readonly Version[]>();
+export class BucketOracle {
+  readonly keys = new Map<string, readonly OracleVersion[]>();
   /** All settings that the bucket has had, oldest first. */
-  settings: readonly MapBucket[] = [];
+  settingsHistory: readonly MapBucket[] = [];
   isRemoved = false;
   /** Empty unless the bucket is ordered. */
-  sequence = new Sequence();
+  sequence = new OracleSequence();
 
   /** Returns false if another replica has applied the change before. */
-  record(key: string, version: Version): boolean {
+  record(key: string, version: OracleVersion): boolean {
     const versions = this.keys.get(key) ?? [];
-    const last = versions.at(-1);
-    if (last === undefined || version.revision > last.revision) {
+    const lastVersion = versions.at(-1);
+    if (lastVersion === undefined || version.revision > lastVersion.revision) {
       this.keys.set(key, [...versions, version]);
       return true;
     }
-    const known = versions.find(({ revision }) => revision === version.revision);
-    if (known !== undefined && known.value === version.value) return false;
-    throw new Violation('replicas', `${key} gets ${describe(version)} after ${versions.map(describe).join(', ')}`);
+    const existing = versions.find(({ revision }) => revision === version.revision);
+    if (existing !== undefined && existing.value === version.value) return false;
+    throw new Violation(
+      'replicas',
+      `${key} gets ${describeVersion(version)} after ${versions.map(describeVersion).join(', ')}`,
+    );
   }
 
-  versionsOf(key: string): readonly Version[] {
+  versionsOf(key: string): readonly OracleVersion[] {
     return this.keys.get(key) ?? [];
   }
 
-  newest(key: string): Version {
+  newestVersion(key: string): OracleVersion {
     return this.versionsOf(key).at(-1) ?? neverWritten;
   }
 
   /** The version before the one with this revision. */
-  before(key: string, revision: number): Version {
+  versionBefore(key: string, revision: number): OracleVersion {
     return this.versionsOf(key).findLast((version) => version.revision < revision) ?? neverWritten;
   }
 
   /** What the key held at that time, and all later versions. */
-  since(key: string, fromMs: number): readonly Version[] {
+  versionsSince(key: string, fromMs: number): readonly OracleVersion[] {
     const versions = this.versionsOf(key);
-    const at = versions.findLastIndex(({ appliedMs }) => appliedMs < fromMs);
-    return at < 0 ? [neverWritten, ...versions] : versions.slice(at);
+    const index = versions.findLastIndex(({ appliedMs }) => appliedMs < fromMs);
+    return index < 0 ? [neverWritten, ...versions] : versions.slice(index);
   }
 
   get liveKeys(): readonly string[] {
-    return [...this.keys.keys()].filter((key) => this.newest(key).value !== undefined);
+    return [...this.keys.keys()].filter((key) => this.newestVersion(key).value !== undefined);
   }
 }
 
 export class Timeline {
-  readonly buckets = new Map<BucketId, BucketTruth>();
+  readonly buckets = new Map<BucketId, BucketOracle>();
   /** Workloads never write a value twice. */
   readonly values = new Set<string>();
 
-  bucket(id: BucketId): BucketTruth {
-    const bucket = this.buckets.get(id) ?? new BucketTruth();
+  bucket(id: BucketId): BucketOracle {
+    const bucket = this.buckets.get(id) ?? new BucketOracle();
     this.buckets.set(id, bucket);
     return bucket;
   }
 
   /** Truncates to the entries that a forced recovery kept in each shard. */
-  cut(keptIndex: (key: Buffer) => number): void {
+  truncate(keptIndex: (key: Buffer) => number): void {
     this.values.clear();
     for (const bucket of this.buckets.values()) {
       const { keys, sequence } = bucket;
-      bucket.sequence = sequence.upTo(keptIndex(sequence.prefix));
+      bucket.sequence = sequence.copyUpTo(keptIndex(sequence.prefix));
       for (const [key, versions] of keys) {
-        const last = keptIndex(Buffer.concat([sequence.prefix, Buffer.from(key, 'latin1')]));
-        const kept = versions.filter(({ index }) => index <= last);
-        keys.set(key, kept);
-        for (const { value } of kept) if (value !== undefined) this.values.add(value);
+        const lastKeptIndex = keptIndex(Buffer.concat([sequence.prefix, Buffer.from(key, 'latin1')]));
+        const keptVersions = versions.filter(({ index }) => index <= lastKeptIndex);
+        keys.set(key, keptVersions);
+        for (const { value } of keptVersions) if (value !== undefined) this.values.add(value);
       }
     }
   }
@@ -106,9 +109,9 @@ export class Timeline {
   fork(): Timeline {
     const fork = new Timeline();
     for (const value of this.values) fork.values.add(value);
-    for (const [id, { keys, settings, isRemoved, sequence }] of this.buckets) {
+    for (const [id, { keys, settingsHistory, isRemoved, sequence }] of this.buckets) {
       const bucket = fork.bucket(id);
-      Object.assign(bucket, { settings, isRemoved, sequence: sequence.upTo() });
+      Object.assign(bucket, { settingsHistory, isRemoved, sequence: sequence.copyUpTo() });
       for (const [key, versions] of keys) bucket.keys.set(key, versions);
     }
     return fork;
@@ -116,9 +119,9 @@ export class Timeline {
 }
 
 /** `kept` is the timeline that the recovery began. */
-export type ForcedRecovery = { readonly atMs: number; readonly kept: Timeline };
+export type ForcedRecovery = { readonly atMs: number; readonly keptTimeline: Timeline };
 
-export const shown = (value: string | undefined): string => value?.replace(/,"pad":"x*"/, '') ?? 'nothing';
+export const formatValue = (value: string | undefined): string => value?.replace(/,"pad":"x*"/, '') ?? 'nothing';
 
-export const describe = ({ value, revision, appliedMs }: Version): string =>
-  `${shown(value)} (revision ${revision}, ${appliedMs.toFixed(1)} ms)`;
+export const describeVersion = ({ value, revision, appliedMs }: OracleVersion): string =>
+  `${formatValue(value)} (revision ${revision}, ${appliedMs.toFixed(1)} ms)`;

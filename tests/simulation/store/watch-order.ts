@@ -6,15 +6,15 @@
  * 3. It is reset only if the bucket has dropped the last version of a key, or has leapt.
  */
 import type { ChangeReader } from '../../../src/client/api/index.js';
-import { changeWords } from '../../../src/protocol/wire/index.js';
-import { type Call, type Moment, mayHaveExpired } from './reads.js';
-import type { Entry } from './sequence.js';
+import { changeNames } from '../../../src/protocol/wire/index.js';
+import { type CallWindow, type CheckedCall, mayHaveExpired } from './reads.js';
+import type { SequenceEntry } from './sequence.js';
 
-export type Page = Awaited<ReturnType<ChangeReader['next']>>;
+export type WatchPage = Awaited<ReturnType<ChangeReader['next']>>;
 
-export class WatchOrder {
+export class WatchOrderCheck {
   /** Everything that the watcher knows is from the era of this call. */
-  private call: Call | undefined;
+  private call: CheckedCall | undefined;
   /** The revision of the last event. */
   private after = 0;
   /** Versions up to this revision may have been subject to the listing. Undefined before its first page. */
@@ -23,7 +23,7 @@ export class WatchOrder {
   constructor(private readonly selects: (key: string) => boolean) {}
 
   /** The watcher knows no key, and requests the listing no earlier than this call. */
-  begin(call: Call): void {
+  begin(call: CheckedCall): void {
     this.call = call;
     this.after = 0;
     this.listedUpTo = undefined;
@@ -36,55 +36,55 @@ export class WatchOrder {
     return this.after;
   }
 
-  private judge(findWrong: (moment: Moment) => string | undefined): void {
-    if (this.call?.era?.bucket.ordered === true) this.call.judge('order', findWrong);
+  private check(findProblem: (callWindow: CallWindow) => string | undefined): void {
+    if (this.call?.era?.bucket.ordered === true) this.call.check('order', findProblem);
   }
 
   onReset(): void {
-    this.judge(({ truth: { sequence } }) =>
+    this.check(({ oracle: { sequence } }) =>
       sequence.hasDeletedRecord || sequence.floor > 0 ? undefined : 'it is reset, though no removal is forgotten',
     );
   }
 
-  hear({ changes }: Page): void {
+  onPage({ changes }: WatchPage): void {
     let { after } = this;
     this.after = changes.at(-1)?.revision ?? after;
-    this.judge((moment) => {
-      const { sequence } = moment.truth;
+    this.check((callWindow) => {
+      const { sequence } = callWindow.oracle;
       this.listedUpTo ??= sequence.revision;
-      const owed = changes.length === 0 ? [] : this.owed(moment, after, this.after);
-      const heard = new Set(changes.map(({ revision }) => revision));
+      const requiredEntries = changes.length === 0 ? [] : this.requiredBetween(callWindow, after, this.after);
+      const receivedRevisions = new Set(changes.map(({ revision }) => revision));
       for (const { op, key, value, revision } of changes) {
         if (revision <= after) return `${op} ${key} ${revision} came after ${after}`;
         after = revision;
-        const entry = sequence.at(revision);
+        const entry = sequence.entryAt(revision);
         const text = op === 'put' ? value?.toString() : undefined;
-        if (entry?.key !== key.toString() || changeWords[entry.kind] !== op || entry.value !== text)
+        if (entry?.key !== key.toString() || changeNames[entry.kind] !== op || entry.value !== text)
           return `it got ${op} ${key} ${revision}, but that is ${JSON.stringify(entry)}`;
       }
-      const missed = owed.find(({ revision }) => !heard.has(revision));
-      return missed && `it got ${[...heard]}, and missed ${JSON.stringify(missed)}`;
+      const missedEntry = requiredEntries.find(({ revision }) => !receivedRevisions.has(revision));
+      return missedEntry && `it got ${[...receivedRevisions]}, and missed ${JSON.stringify(missedEntry)}`;
     });
   }
 
   /** The watcher was told that it has everything that was committed before this call, which is in a settled era. */
-  onCaughtUp(call: Call): void {
+  onCaughtUp(call: CheckedCall): void {
     if (this.call?.era === undefined) {
       this.call = call;
-      this.listedUpTo = call.era?.truth.sequence.revision;
+      this.listedUpTo = call.era?.oracle.sequence.revision;
     }
-    this.judge((moment) => {
-      const [missed] = this.owed(moment, this.after, call.revision);
-      return missed && `it has caught up at ${this.after}, and missed ${JSON.stringify(missed)}`;
+    this.check((callWindow) => {
+      const [missedEntry] = this.requiredBetween(callWindow, this.after, call.startRevision);
+      return missedEntry && `it has caught up at ${this.after}, and missed ${JSON.stringify(missedEntry)}`;
     });
   }
 
   /** The versions in (`after`, `upTo`] that the watcher must get. */
-  private owed({ site, truth }: Moment, after: number, upTo: number): readonly Entry[] {
+  private requiredBetween({ site, oracle }: CallWindow, after: number, upTo: number): readonly SequenceEntry[] {
     const listedUpTo = this.listedUpTo ?? 0;
-    return truth.sequence.retained.filter(({ key, revision }) => {
+    return oracle.sequence.retained.filter(({ key, revision }) => {
       if (revision <= after || revision > upTo || !this.selects(key)) return false;
-      const newest = truth.newest(key);
+      const newest = oracle.newestVersion(key);
       const isListed = newest.revision === revision && newest.value !== undefined && !mayHaveExpired(site, newest);
       return revision > listedUpTo || isListed;
     });

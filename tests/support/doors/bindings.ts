@@ -3,7 +3,7 @@
  * so it uses symbolic names for them. A name is bound when its value is first seen, and later calls are sent with the
  * value.
  */
-import { type Call, type Fields, futureRevision } from './vocabulary.js';
+import { futureRevision, type ModelCall, type ModelFields } from './vocabulary.js';
 
 const revisionOptions = ['ifRevision', 'revision', 'hasRevision', 'leaseRevision'];
 const tokenFields = ['context', 'next'];
@@ -13,20 +13,23 @@ export class Bindings {
     [0, 0],
     [futureRevision, futureRevision],
   ]);
-  private readonly opaque = new Map<string, string>();
+  private readonly opaqueTokens = new Map<string, string>();
 
   tokens(prefix: string): readonly string[] {
-    return [...this.opaque.keys()].filter((name) => name.startsWith(prefix));
+    return [...this.opaqueTokens.keys()].filter((name) => name.startsWith(prefix));
   }
 
   /** The call with the cluster's revisions and tokens. */
-  concrete(call: Call): Call {
+  withBoundValues(call: ModelCall): ModelCall {
     const options = Object.entries(call.options).map(([name, value]) => {
       if (revisionOptions.includes(name)) return [name, this.revisions.get(value as number)];
-      return [name, name === 'context' || name === 'afterToken' ? (this.opaque.get(value as string) ?? value) : value];
+      return [
+        name,
+        name === 'context' || name === 'afterToken' ? (this.opaqueTokens.get(value as string) ?? value) : value,
+      ];
     });
-    const parts = call.parts === undefined ? {} : { parts: call.parts.map((part) => this.concrete(part)) };
-    return { ...call, options: Object.fromEntries(options), ...parts };
+    const deps = call.parts === undefined ? {} : { parts: call.parts.map((part) => this.withBoundValues(part)) };
+    return { ...call, options: Object.fromEntries(options), ...deps };
   }
 
   private isSameRevision(expected: number, actual: unknown): boolean {
@@ -38,9 +41,9 @@ export class Bindings {
     if (name === 'revision' && typeof expected === 'number') return this.isSameRevision(expected, actual);
     if (tokenFields.includes(name) && typeof expected === 'string' && typeof actual === 'string') {
       // Only the newest few are used again.
-      this.opaque.delete(expected);
-      this.opaque.set(expected, actual);
-      if (this.opaque.size > 400) this.opaque.delete(this.opaque.keys().next().value as string);
+      this.opaqueTokens.delete(expected);
+      this.opaqueTokens.set(expected, actual);
+      if (this.opaqueTokens.size > 400) this.opaqueTokens.delete(this.opaqueTokens.keys().next().value as string);
       return true;
     }
     // Some APIs omit the value of a deletion, or of a listing of keys, and the rest return an empty one.
@@ -48,20 +51,26 @@ export class Bindings {
   }
 
   /** The path of the first difference, if any. Fields that the model does not have are not compared. */
-  difference(expected: unknown, actual: unknown, omitted: readonly string[], path = ''): string | undefined {
+  firstDifference(expected: unknown, actual: unknown, omittedFields: readonly string[], path = ''): string | undefined {
     const name = path.slice(path.lastIndexOf('.') + 1);
-    if (actual === undefined && omitted.some((each) => path.endsWith(`.${each}`))) return undefined;
+    if (actual === undefined && omittedFields.some((field) => path.endsWith(`.${field}`))) return undefined;
     if (typeof expected !== 'object' || expected === null)
       return this.isSameLeaf(name, expected, actual) ? undefined : path;
-    if ('maybe' in expected) return actual ? this.difference(expected.maybe, actual, omitted, path) : undefined;
+    if ('maybe' in expected)
+      return actual ? this.firstDifference(expected.maybe, actual, omittedFields, path) : undefined;
     if (typeof actual !== 'object' || actual === null) return path;
     if (Array.isArray(expected) && expected.length !== (actual as unknown[]).length) return `${path}.length`;
     // A result must not be an error or a missing key unless the model predicts that.
-    const isMissing = (actual as Fields).found === false && !('found' in expected);
+    const isMissing = (actual as ModelFields).found === false && !('found' in expected);
     if ('error' in actual !== 'error' in expected || isMissing) return `${path}.${isMissing ? 'found' : 'error'}`;
     for (const [field, value] of Object.entries(expected)) {
-      const found = this.difference(value, (actual as Fields)[field], omitted, `${path}.${field}`);
-      if (found !== undefined) return found;
+      const differingPath = this.firstDifference(
+        value,
+        (actual as ModelFields)[field],
+        omittedFields,
+        `${path}.${field}`,
+      );
+      if (differingPath !== undefined) return differingPath;
     }
     return undefined;
   }

@@ -4,71 +4,71 @@
  */
 import { isRingraftError } from '../../../src/index.js';
 import {
-  type Call,
-  type Fields,
+  type CallOutcome,
   hourMs,
-  type Op,
-  type Option,
+  type ModelCall,
+  type ModelFields,
+  type ModelOp,
+  type OptionName,
   type OptionType,
-  type Outcome,
   optionsOf,
   optionTypes,
 } from './vocabulary.js';
 
-export type Names = Partial<Record<Option, string>>;
+export type OptionNames = Partial<Record<OptionName, string>>;
 
 export type Door = {
   readonly name: string;
-  readonly ops: readonly Op[];
+  readonly ops: readonly ModelOp[];
   /**
    * The API's spelling of each of its options. A name in parentheses is a positional argument, which cannot be
    * misspelt.
    */
-  readonly names: (op: Op) => Names;
+  readonly names: (op: ModelOp) => OptionNames;
   /** Options that the API has, but not with this operation. It must refuse them there. */
-  readonly lacks?: Partial<Record<Op, readonly Option[]>>;
+  readonly unsupportedOptions?: Partial<Record<ModelOp, readonly OptionName[]>>;
   /** Options of other operations that the API accepts, because the result is the same without them. */
-  readonly ignores?: (op: Op) => readonly Option[];
+  readonly ignoredOptions?: (op: ModelOp) => readonly OptionName[];
   /** Names that the adapter itself sends with an operation, such as `key`. */
-  readonly ownNames?: (op: Op) => readonly string[];
+  readonly adapterNames?: (op: ModelOp) => readonly string[];
   /** Fields of the model's outcome that the API does not report. */
-  readonly omits?: (op: Op) => readonly string[];
+  readonly omittedFields?: (op: ModelOp) => readonly string[];
   /** Whether the API can express this call. */
-  readonly canSay?: (call: Call) => boolean;
+  readonly canExpress?: (call: ModelCall) => boolean;
   /** Whether the value would arrive as a mistyped one. In a header, for instance, 7 is good text. */
-  readonly canMistype: (op: Op, option: Option, value: unknown) => boolean;
+  readonly canMistype: (op: ModelOp, option: OptionName, value: unknown) => boolean;
   /**
    * The names that the product accepts with an operation, for an API whose refusal of an unknown name does not list
    * them.
    */
-  readonly accepted?: (op: Op) => Promise<readonly string[]>;
+  readonly acceptedNames?: (op: ModelOp) => Promise<readonly string[]>;
   /** The wire format has numbers in place of names, so a refusal cannot name an unknown field. */
-  readonly isNameless?: boolean;
-  readonly send: (call: Call) => Promise<Outcome>;
+  readonly hasNumericFields?: boolean;
+  readonly send: (call: ModelCall) => Promise<CallOutcome>;
 };
 
 /** A timeout so long that no verdict depends on the machine's speed. */
 export const hangTimeoutMs = 600_000;
 
-const takenByDoor = new WeakMap<Door, Partial<Record<Op, readonly Option[]>>>();
+const supportedOptionsByDoor = new WeakMap<Door, Partial<Record<ModelOp, readonly OptionName[]>>>();
 
 /** Cached, because the generator asks for every call that it draws. */
-export function optionsTaken(door: Door, op: Op): readonly Option[] {
-  const taken = takenByDoor.get(door) ?? {};
-  takenByDoor.set(door, taken);
-  const isTaken = (option: Option): boolean =>
-    door.names(op)[option] !== undefined && !door.lacks?.[op]?.includes(option);
-  taken[op] ??= optionsOf(op).filter(isTaken);
-  return taken[op];
+export function supportedOptionsOf(door: Door, op: ModelOp): readonly OptionName[] {
+  const optionsByOp = supportedOptionsByDoor.get(door) ?? {};
+  supportedOptionsByDoor.set(door, optionsByOp);
+  const isSupported = (option: OptionName): boolean =>
+    door.names(op)[option] !== undefined && !door.unsupportedOptions?.[op]?.includes(option);
+  optionsByOp[op] ??= optionsOf(op).filter(isSupported);
+  return optionsByOp[op];
 }
 
 export const unknownOption = 'zzzzzzzz';
 export const isPositional = (name: string): boolean => name.startsWith('(');
-export const misspelt = (name: string): string => `${name}${name.at(-1)}`;
-export const sameNames = (...options: readonly Option[]): Names =>
+export const misspell = (name: string): string => `${name}${name.at(-1)}`;
+export const sameNames = (...options: readonly OptionName[]): OptionNames =>
   Object.fromEntries(options.map((option) => [option, option]));
 
-export const whereNames: Names = {
+export const whereNames: OptionNames = {
   equals: '(value)',
   eq: 'eq',
   above: 'gt',
@@ -77,76 +77,86 @@ export const whereNames: Names = {
   atMost: 'lte',
   startsWith: 'prefix',
 };
-export const comparisonNames: Names = { is: 'is', hasRevision: 'revision', hasValue: 'value', hasNumber: 'number' };
+export const comparisonNames: OptionNames = {
+  is: 'is',
+  hasRevision: 'revision',
+  hasValue: 'value',
+  hasNumber: 'number',
+};
 
-export type Encode = (value: unknown, type: OptionType, option: Option) => unknown;
+export type OptionEncoder = (value: unknown, type: OptionType, option: OptionName) => unknown;
 
 /** The options of a call under the API's names, with the call's injected mistake. */
-export function spelt(call: Call, names: Names, encode: Encode = (value) => value): Record<string, unknown> {
+export function spellOptions(
+  call: ModelCall,
+  names: OptionNames,
+  encode: OptionEncoder = (value) => value,
+): Record<string, unknown> {
   const { mistake } = call;
   const fields: Record<string, unknown> = mistake?.type === 'unknown' ? { [unknownOption]: 'x' } : {};
-  for (const [option, value] of Object.entries(call.options) as [Option, unknown][]) {
+  for (const [option, value] of Object.entries(call.options) as [OptionName, unknown][]) {
     const name = names[option] ?? option;
     if (mistake?.option === option && mistake.type === 'mistyped') fields[name] = mistake.value;
     else if (mistake?.option === option && mistake.type === 'misspelt') {
-      fields[misspelt(name)] = encode(value, optionTypes[option], option);
+      fields[misspell(name)] = encode(value, optionTypes[option], option);
     } else fields[name] = encode(value, optionTypes[option], option);
   }
   return fields;
 }
 
-/** Builds `{ age: { gte: 18 } }`. The fields of `more` are added next to the conditions. */
-export function whereOf({ parts: [where] = [] }: Call, more: object = {}): Fields {
+/** Builds `{ age: { gte: 18 } }`. The fields of `extraFields` are added next to the conditions. */
+export function whereOf({ parts: [where] = [] }: ModelCall, extraFields: object = {}): ModelFields {
   if (where === undefined) return {};
-  const conditions = spelt(where, whereNames);
-  return { [where.key]: '(value)' in conditions ? conditions['(value)'] : { ...more, ...conditions } };
+  const conditions = spellOptions(where, whereNames);
+  return { [where.key]: '(value)' in conditions ? conditions['(value)'] : { ...extraFields, ...conditions } };
 }
 
 export const bytesOf = (text: unknown): Buffer => Buffer.from(String(text), 'latin1');
 export const isPlainText = (text: string): boolean => /^[ -~]*$/.test(text);
 
 /** TTLs are whole hours, and a run is shorter than one. */
-const wholeHours = (ms: number): number => Math.ceil(ms / hourMs - 0.01) * hourMs;
+const roundUpToHours = (ms: number): number => Math.ceil(ms / hourMs - 0.01) * hourMs;
 
-function plainField(name: string, value: unknown): readonly [string, unknown] {
-  if (name.endsWith('B64')) return [name.slice(0, -'B64'.length), plain(Buffer.from(String(value), 'base64'))];
-  if (name === 'expiresAtMs') return ['ttlMs', wholeHours(Number(value) - Date.now())];
-  if (name === 'ttlMs') return [name, value === -1 ? undefined : wholeHours(Number(value)) + 0];
+function normalizeField(name: string, value: unknown): readonly [string, unknown] {
+  if (name.endsWith('B64'))
+    return [name.slice(0, -'B64'.length), normalizeResult(Buffer.from(String(value), 'base64'))];
+  if (name === 'expiresAtMs') return ['ttlMs', roundUpToHours(Number(value) - Date.now())];
+  if (name === 'ttlMs') return [name, value === -1 ? undefined : roundUpToHours(Number(value)) + 0];
   if (name === 'value' && typeof value === 'number') return ['number', value];
-  if (name === 'keys' || name === 'siblings') return [name, (plain(value) as string[]).sort()];
-  return [name, plain(value)];
+  if (name === 'keys' || name === 'siblings') return [name, (normalizeResult(value) as string[]).sort()];
+  return [name, normalizeResult(value)];
 }
 
 /** A result in the model's terms: bytes as Latin-1 text, expiry as a TTL. */
-export function plain(value: unknown): unknown {
+export function normalizeResult(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('latin1');
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(normalizeResult);
   if (typeof value !== 'object' || value === null) return value;
-  if ('base64' in value) return plain(Buffer.from(String(value.base64), 'base64'));
-  const fields = Object.entries(value).filter(([, each]) => each !== undefined && each !== null);
-  return Object.fromEntries(fields.map(([name, each]) => plainField(name, each)));
+  if ('base64' in value) return normalizeResult(Buffer.from(String(value.base64), 'base64'));
+  const fields = Object.entries(value).filter(([, fieldValue]) => fieldValue !== undefined && fieldValue !== null);
+  return Object.fromEntries(fields.map(([name, fieldValue]) => normalizeField(name, fieldValue)));
 }
 
 /** The TypeScript clients give undefined for a missing key. */
-export const outcomeOf = (result: unknown): Outcome =>
-  result === undefined ? { found: false } : (plain(result) as Outcome);
+export const outcomeOf = (result: unknown): CallOutcome =>
+  result === undefined ? { found: false } : (normalizeResult(result) as CallOutcome);
 
-export function failureOf(error: unknown): Outcome {
+export function failureOf(error: unknown): CallOutcome {
   if (!isRingraftError(error)) return { error: { code: 'not a RingraftError', message: String(error) } };
   const { code, happened, message, fields } = error;
   return { error: { ...fields, code, happened, message } };
 }
 
-export const byName = (buckets: unknown): unknown =>
+export const sortByName = (buckets: unknown): unknown =>
   (buckets as { readonly name: string }[]).sort((one, other) => (one.name < other.name ? -1 : 1));
 
 export async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const all: T[] = [];
-  for await (const item of items) all.push(item);
-  return all;
+  const list: T[] = [];
+  for await (const item of items) list.push(item);
+  return list;
 }
 
-export const knownIn = ({ error }: Outcome): readonly string[] | undefined =>
+export const namesListedIn = ({ error }: CallOutcome): readonly string[] | undefined =>
   /(?:expected one of:|valid (?:fields|headers):|index condition must be one of) (.*?)(?:, not ".*)?$/
     .exec(String(error?.message))?.[1]
     ?.split(', ')

@@ -3,30 +3,30 @@
  * hit what earlier ones wrote.
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import { type Door, hangTimeoutMs, optionsTaken } from './door.js';
+import { type Door, hangTimeoutMs, supportedOptionsOf } from './door.js';
 import { contextPrefix, fieldFor, malformedContext } from './model-merging.js';
-import { type Bucket, current, isLeaderless, type State } from './state.js';
+import { currentVersionOf, isLeaderless, type ModelBucket, type ModelState } from './state.js';
 import {
   adminOps,
-  type Call,
   callOf,
   findOps,
   futureRevision,
   hourMs,
-  instantMs,
+  instantTtlMs,
   leaseOps,
-  type Op,
-  type Option,
-  type Options,
+  type ModelCall,
+  type ModelOp,
+  type ModelOptions,
+  type OptionName,
   optionTypes,
   partsOf,
   queryOps,
 } from './vocabulary.js';
 
-const leaderless = (merge: string): Options => ({ mode: 'leaderless', merge });
+const leaderlessOptions = (merge: string): ModelOptions => ({ mode: 'leaderless', merge });
 
 /** The buckets with data. Their settings stay as they are: clients keep a copy of the cluster map for a while. */
-export const dataBuckets: Readonly<Record<string, Options>> = {
+export const dataBuckets: Readonly<Record<string, ModelOptions>> = {
   plain: {},
   versions: { history: 4 },
   ordered: { ordered: true },
@@ -35,12 +35,12 @@ export const dataBuckets: Readonly<Record<string, Options>> = {
   users: {},
   large: {},
   ...Object.fromEntries(
-    ['siblings', 'newest', 'counter', 'set', 'flag', 'map'].map((kind) => [kind, leaderless(kind)]),
+    ['siblings', 'newest', 'counter', 'set', 'flag', 'map'].map((kind) => [kind, leaderlessOptions(kind)]),
   ),
 };
 
 /** The buckets in which an option has the most effect. */
-const bucketsFor: Partial<Record<Option, readonly string[]>> = {
+const bucketsFor: Partial<Record<OptionName, readonly string[]>> = {
   field: ['map'],
   context: ['siblings'],
   lease: ['plain', 'ordered'],
@@ -51,8 +51,8 @@ const bucketsFor: Partial<Record<Option, readonly string[]>> = {
 };
 
 export const missingBucket = 'nowhere';
-const leaderlessSpare = 'spare-3';
-export const lastingIndexes = ['age', 'tags'];
+const spareLeaderlessBucket = 'spare-3';
+export const permanentIndexes = ['age', 'tags'];
 export const keys = ['{t}.a', '{t}.b', 'a.1', 'a.2', 'b.1', 'c'];
 const leases = ['{t}.lease', '{t}.other'];
 const bounds = ['a', 'a.2', 'b', 'c', '{'];
@@ -63,7 +63,7 @@ const ages = [17, 18, 30, 41, '18', 'old', 'older', true, null];
 const policies = ['lru', 'lfu', 'fifo'];
 
 /** The values of options that do not depend on the state. */
-const choices: Partial<Record<Option, readonly unknown[]>> = {
+const choices: Partial<Record<OptionName, readonly unknown[]>> = {
   initial: ['first'],
   maxOldValueBytes: [1, 100],
   by: [-3, 0, 2, 10],
@@ -98,7 +98,7 @@ const choices: Partial<Record<Option, readonly unknown[]>> = {
 };
 
 /** Options that are refused, as a rule, without another one. */
-const companions: Partial<Record<Option, Options>> = {
+const companionOptions: Partial<Record<OptionName, ModelOptions>> = {
   readQuorum: { consistency: 'quorum' },
   maxStalenessMs: { consistency: 'one' },
   leaseRevision: { lease: '{t}.lease' },
@@ -109,17 +109,17 @@ const companions: Partial<Record<Option, Options>> = {
 };
 
 /** Options with a fixed set of values, each of which is a case of its own. */
-export function wordsOf(op: Op, option: Option): readonly unknown[] | undefined {
+export function enumValuesOf(op: ModelOp, option: OptionName): readonly unknown[] | undefined {
   if (option === 'signal') return op === 'transact' ? ['aborted', 'abortedMeanwhile'] : ['aborted'];
   return option === 'is' ? ['!=', '<', '<=', '>', '>='] : undefined;
 }
 
-export class Generator {
-  private requests = 0;
+export class CallGenerator {
+  private requestCount = 0;
 
   constructor(
     private readonly random: Random,
-    private readonly world: { readonly state: State; tokens(prefix: string): readonly string[] },
+    private readonly session: { readonly state: ModelState; tokens(prefix: string): readonly string[] },
   ) {}
 
   pick<T>(list: readonly T[]): T {
@@ -131,15 +131,15 @@ export class Generator {
   }
 
   shuffled<T>(list: readonly T[]): T[] {
-    const places = list.map((item) => ({ item, place: this.random.nextU32() }));
-    return places.sort((one, other) => one.place - other.place).map(({ item }) => item);
+    const weightedItems = list.map((item) => ({ item, sortKey: this.random.nextU32() }));
+    return weightedItems.sort((one, other) => one.sortKey - other.sortKey).map(({ item }) => item);
   }
 
-  private bucketFor(op: Op, wanted: Option | undefined): string {
+  private bucketFor(op: ModelOp, requiredOption: OptionName | undefined): string {
     if (op === 'createIndex' || op === 'dropIndex') return this.pick(['users', 'users', 'users', 'set']);
-    if (adminOps.includes(op)) return this.pick(['spare-1', 'spare-2', leaderlessSpare]);
-    const suitable = wanted === undefined ? undefined : bucketsFor[wanted];
-    if (suitable !== undefined && this.chance(60)) return this.pick(suitable);
+    if (adminOps.includes(op)) return this.pick(['spare-1', 'spare-2', spareLeaderlessBucket]);
+    const suitableBuckets = requiredOption === undefined ? undefined : bucketsFor[requiredOption];
+    if (suitableBuckets !== undefined && this.chance(60)) return this.pick(suitableBuckets);
     if (this.chance(10) && op !== 'grant')
       return this.pick(Object.keys(dataBuckets).filter((name) => name !== 'large'));
     if (findOps.includes(op)) return 'users';
@@ -157,24 +157,24 @@ export class Generator {
     return JSON.stringify({ email: this.pick(['a', 'b', 'c', 'd', 'e', 'f', null]), age: this.pick(ages), tags });
   }
 
-  private bucketOf({ bucket, options }: Call): Bucket | undefined {
-    return this.world.state.buckets.get(options.inBucket ?? bucket);
+  private bucketOf({ bucket, options }: ModelCall): ModelBucket | undefined {
+    return this.session.state.buckets.get(options.inBucket ?? bucket);
   }
 
-  private revisionOf(call: Call): number {
+  private revisionOf(call: ModelCall): number {
     const bucket = this.bucketOf(call);
     const versions = bucket?.entries.get(call.key)?.versions.filter((version) => version.op === 'put') ?? [];
-    const own = leaseOps.includes(call.op) ? [bucket?.leases.get(call.key)] : [...versions, versions.at(-1)];
-    return this.pick([0, futureRevision, ...own.flatMap((each) => each?.revision ?? [])]);
+    const candidates = leaseOps.includes(call.op) ? [bucket?.leases.get(call.key)] : [...versions, versions.at(-1)];
+    return this.pick([0, futureRevision, ...candidates.flatMap((candidate) => candidate?.revision ?? [])]);
   }
 
-  private storedValueOf(call: Call): string {
+  private storedValueOf(call: ModelCall): string {
     const bucket = this.bucketOf(call);
-    return (bucket && this.chance(50) ? current(bucket, call.key)?.value : undefined) ?? this.pick(values);
+    return (bucket && this.chance(50) ? currentVersionOf(bucket, call.key)?.value : undefined) ?? this.pick(values);
   }
 
   /** A value of the right type. A few are out of range for the bucket. */
-  valueOf(call: Call, option: Option): unknown {
+  valueOf(call: ModelCall, option: OptionName): unknown {
     const { op, bucket, key, options } = call;
     switch (option) {
       case 'ifRevision':
@@ -186,9 +186,9 @@ export class Generator {
       case 'hasValue':
         return this.storedValueOf(call);
       case 'ttlMs':
-        return ['add', 'edit', 'enable'].includes(op) ? instantMs : this.pick([1, 2, 3, 4]) * hourMs;
+        return ['add', 'edit', 'enable'].includes(op) ? instantTtlMs : this.pick([1, 2, 3, 4]) * hourMs;
       case 'requestId':
-        return `request-${++this.requests}`;
+        return `request-${++this.requestCount}`;
       case 'lease':
         return options.lease ?? this.pick(leases);
       case 'leaseRevision':
@@ -198,11 +198,11 @@ export class Generator {
       case 'field':
         return fieldFor(op === 'putMany' || op === 'update' ? 'put' : op) ?? this.pick(['newest', 'counter']);
       case 'context':
-        return this.pick([malformedContext, ...this.world.tokens(contextPrefix(bucket, key)).slice(-3)]);
+        return this.pick([malformedContext, ...this.session.tokens(contextPrefix(bucket, key)).slice(-3)]);
       case 'merge':
         return this.pick(['newest', 'set', this.bucketOf(call)?.settings.merge ?? 'siblings']);
       case 'mode':
-        return bucket === leaderlessSpare ? 'leaderless' : this.pick(['consistent', 'available', 'leaderless']);
+        return bucket === spareLeaderlessBucket ? 'leaderless' : this.pick(['consistent', 'available', 'leaderless']);
       default:
         if (option in choices) return this.pick(choices[option] ?? []);
         if (optionTypes[option] !== 'operand') return this.chance(85);
@@ -210,80 +210,95 @@ export class Generator {
     }
   }
 
-  private withOptions(door: Door, bare: Call, wanted: Option | undefined): Call {
-    const taken = optionsTaken(door, bare.op);
-    const bucket = this.world.state.buckets.get(bare.bucket);
-    const isMerging = bucket !== undefined && isLeaderless(bucket);
-    const needed: Option[] = [
-      ...(bare.bucket === 'map' && this.chance(90) ? (['field'] as const) : []),
-      ...(bare.op === 'createBucket' && bare.bucket === leaderlessSpare ? (['mode'] as const) : []),
-      ...(wanted === 'lease' && taken.includes('leaseRevision') && this.chance(50) ? (['leaseRevision'] as const) : []),
-      ...(bare.op === 'grant' ? (['ttlMs'] as const) : []),
-      ...(bare.op === 'cas' ? [this.pick(taken.filter((option) => option.startsWith('if')))] : []),
-      ...(bare.op === 'txn.when' ? [this.pick(['hasRevision', 'hasValue', 'hasNumber'] as const)] : []),
+  private withOptions(door: Door, baseCall: ModelCall, requiredOption: OptionName | undefined): ModelCall {
+    const supportedOptions = supportedOptionsOf(door, baseCall.op);
+    const bucket = this.session.state.buckets.get(baseCall.bucket);
+    const isLeaderlessBucket = bucket !== undefined && isLeaderless(bucket);
+    const neededOptions: OptionName[] = [
+      ...(baseCall.bucket === 'map' && this.chance(90) ? (['field'] as const) : []),
+      ...(baseCall.op === 'createBucket' && baseCall.bucket === spareLeaderlessBucket ? (['mode'] as const) : []),
+      ...(requiredOption === 'lease' && supportedOptions.includes('leaseRevision') && this.chance(50)
+        ? (['leaseRevision'] as const)
+        : []),
+      ...(baseCall.op === 'grant' ? (['ttlMs'] as const) : []),
+      ...(baseCall.op === 'cas' ? [this.pick(supportedOptions.filter((option) => option.startsWith('if')))] : []),
+      ...(baseCall.op === 'txn.when' ? [this.pick(['hasRevision', 'hasValue', 'hasNumber'] as const)] : []),
     ];
     // A page token comes from an earlier call, and a unique index is slow to build, so these are chosen only on
     // request.
-    const chosen = taken.filter(
-      (option) => !['afterToken', 'unique'].includes(option) && this.chance(isMerging ? 6 : 14),
+    const randomOptions = supportedOptions.filter(
+      (option) => !['afterToken', 'unique'].includes(option) && this.chance(isLeaderlessBucket ? 6 : 14),
     );
-    const isReplaced = (option: Option): boolean =>
-      /^(if|has)/.test(option) && option.slice(0, 2) === wanted?.slice(0, 2);
-    let call = bare;
-    for (const option of [...needed.filter((each) => !isReplaced(each)), ...chosen, ...(wanted ? [wanted] : [])]) {
-      if (!taken.includes(option)) continue;
-      if (option in companions && this.chance(70))
-        call = { ...call, options: { ...call.options, ...companions[option] } };
+    const isReplaced = (option: OptionName): boolean =>
+      /^(if|has)/.test(option) && option.slice(0, 2) === requiredOption?.slice(0, 2);
+    let call = baseCall;
+    for (const option of [
+      ...neededOptions.filter((neededOption) => !isReplaced(neededOption)),
+      ...randomOptions,
+      ...(requiredOption ? [requiredOption] : []),
+    ]) {
+      if (!supportedOptions.includes(option)) continue;
+      if (option in companionOptions && this.chance(70))
+        call = { ...call, options: { ...call.options, ...companionOptions[option] } };
       call = { ...call, options: { ...call.options, [option]: this.valueOf(call, option) } };
     }
     const { equals, inBucket } = call.options;
     if (equals !== undefined)
-      return { ...call, options: wanted === undefined || wanted === 'equals' ? { equals } : {} };
+      return { ...call, options: requiredOption === undefined || requiredOption === 'equals' ? { equals } : {} };
     // Revisions belong to a key of one bucket.
-    const isOfOther = inBucket !== undefined && (call.options.ifRevision ?? call.options.hasRevision) !== undefined;
-    if (!isOfOther) return call;
+    const hasForeignRevision =
+      inBucket !== undefined && (call.options.ifRevision ?? call.options.hasRevision) !== undefined;
+    if (!hasForeignRevision) return call;
     const name = call.op === 'txn.when' ? 'hasRevision' : 'ifRevision';
     return { ...call, options: { ...call.options, [name]: this.revisionOf(call) } };
   }
 
-  private part(door: Door, op: Op, bucket: string, wanted?: Option): Call {
-    const part = this.withOptions(door, this.bare(op, bucket), wanted);
+  private drawPart(door: Door, op: ModelOp, bucket: string, requiredOption?: OptionName): ModelCall {
+    const part = this.withOptions(door, this.bareCall(op, bucket), requiredOption);
     return op.startsWith('txn.') && op !== 'txn.when' && this.chance(25) ? { ...part, isElse: true } : part;
   }
 
-  private partsFor(door: Door, whole: Op, bucket: string, focus: Op, wanted?: Option): Call[] {
-    if (findOps.includes(whole)) return [this.part(door, 'find.where', bucket, focus === whole ? undefined : wanted)];
-    const others = Array.from({ length: this.pick([1, 1, 2, 3]) }, () => this.pick(partsOf(whole)));
-    const parts = others.filter((op) => op !== focus).map((op) => this.part(door, op, bucket));
-    if (focus !== whole) parts.splice(this.pick([0, 1, 2]), 0, this.part(door, focus, bucket, wanted));
-    const section = ({ op, isElse }: Call): number => (op === 'txn.when' ? 0 : isElse === true ? 2 : 1);
-    return parts.sort((one, other) => section(one) - section(other));
+  private partsFor(
+    door: Door,
+    parentOp: ModelOp,
+    bucket: string,
+    focusOp: ModelOp,
+    requiredOption?: OptionName,
+  ): ModelCall[] {
+    if (findOps.includes(parentOp))
+      return [this.drawPart(door, 'find.where', bucket, focusOp === parentOp ? undefined : requiredOption)];
+    const otherOps = Array.from({ length: this.pick([1, 1, 2, 3]) }, () => this.pick(partsOf(parentOp)));
+    const parts = otherOps.filter((op) => op !== focusOp).map((op) => this.drawPart(door, op, bucket));
+    if (focusOp !== parentOp)
+      parts.splice(this.pick([0, 1, 2]), 0, this.drawPart(door, focusOp, bucket, requiredOption));
+    const sectionOf = ({ op, isElse }: ModelCall): number => (op === 'txn.when' ? 0 : isElse === true ? 2 : 1);
+    return parts.sort((one, other) => sectionOf(one) - sectionOf(other));
   }
 
-  /** A call of the operation `focus`, or with `focus` as a part, that has the option `wanted`. */
-  call(door: Door, focus: Op, wanted?: Option, inBucket?: string): Call {
-    const op = focus === 'find.where' ? this.pick(findOps) : (focus.split('.')[0] as Op);
-    const bucket = inBucket ?? this.bucketFor(op, wanted);
-    const call = this.withOptions(door, this.bare(op, bucket), op === focus ? wanted : undefined);
+  /** A call of the operation `focusOp`, or with `focusOp` as a part, that has the option `requiredOption`. */
+  call(door: Door, focusOp: ModelOp, requiredOption?: OptionName, inBucket?: string): ModelCall {
+    const op = focusOp === 'find.where' ? this.pick(findOps) : (focusOp.split('.')[0] as ModelOp);
+    const bucket = inBucket ?? this.bucketFor(op, requiredOption);
+    const call = this.withOptions(door, this.bareCall(op, bucket), op === focusOp ? requiredOption : undefined);
     const { key } = call;
     if (op.endsWith('Many') || op === 'getTogether') {
       // A revision or a context is that of the first key.
-      const others = this.shuffled(
-        keys.filter((each) => each !== key && each.startsWith('{t}') === key.startsWith('{t}')),
+      const otherKeys = this.shuffled(
+        keys.filter((otherKey) => otherKey !== key && otherKey.startsWith('{t}') === key.startsWith('{t}')),
       );
       const { context, ...options } = call.options;
       const isPortable = context === undefined || context === malformedContext;
-      const many = { ...call, keys: [key, ...others.slice(0, this.pick([1, 2]))] };
+      const multiKeyCall = { ...call, keys: [key, ...otherKeys.slice(0, this.pick([1, 2]))] };
       const revision = options.ifRevision === undefined ? {} : { ifRevision: this.pick([0, futureRevision]) };
-      return { ...many, options: { ...(isPortable ? call.options : options), ...revision } };
+      return { ...multiKeyCall, options: { ...(isPortable ? call.options : options), ...revision } };
     }
     const hasParts = findOps.includes(op) || partsOf(op).length > 0;
-    return hasParts ? { ...call, parts: this.partsFor(door, op, bucket, focus, wanted) } : call;
+    return hasParts ? { ...call, parts: this.partsFor(door, op, bucket, focusOp, requiredOption) } : call;
   }
 
-  private keyFor(op: Op): string {
+  private keyFor(op: ModelOp): string {
     if (op.endsWith('Index')) return 'email';
-    if (op === 'find.where') return this.pick([...lastingIndexes, 'age', 'email']);
+    if (op === 'find.where') return this.pick([...permanentIndexes, 'age', 'email']);
     if (op === 'deletePrefix') return this.pick(prefixes);
     if (leaseOps.includes(op)) return this.pick(leases);
     const isKeyless = [...adminOps, ...queryOps, 'txn', 'transact'].includes(op) && op !== 'findRank';
@@ -291,7 +306,7 @@ export class Generator {
   }
 
   /** A call without options. */
-  private bare(op: Op, bucket: string): Call {
+  private bareCall(op: ModelOp, bucket: string): ModelCall {
     const key = this.keyFor(op);
     if (op === 'createIndex') return callOf(op, bucket, key, `$.${key}`);
     if (/append|update/.test(op)) return callOf(op, bucket, key, this.pick(['', '0', 'z', '\xfe']));

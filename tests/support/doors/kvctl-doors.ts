@@ -2,37 +2,37 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { kvctl, type RunResult } from '../kvctl.js';
-import { sharedWithLists } from './client-doors.js';
+import { ignoredListOptions } from './client-doors.js';
 import {
-  byName,
   bytesOf,
   type Door,
   hangTimeoutMs,
   isPlainText,
   isPositional,
-  type Names,
-  plain,
+  normalizeResult,
+  type OptionNames,
   sameNames,
-  spelt,
+  sortByName,
+  spellOptions,
 } from './door.js';
-import { ofManyKeys } from './model.js';
+import { multiKeyOutcomeOf } from './model.js';
 import { bodyNames, changesText, isBadAsText, isJsonValue, jsonOf } from './nats-doors.js';
 import {
   adminOps,
-  type Call,
+  type CallOutcome,
   conditions,
-  type Fields,
   findOps,
   keyOps,
-  type Op,
-  type Option,
-  type Outcome,
+  type ModelCall,
+  type ModelFields,
+  type ModelOp,
+  type OptionName,
   partsOf,
   queryOps,
   withParts,
 } from './vocabulary.js';
 
-const commands: Partial<Record<Op, string>> = {
+const commands: Partial<Record<ModelOp, string>> = {
   putIfAbsent: 'cas',
   getMany: 'mget',
   putMany: 'put',
@@ -51,9 +51,9 @@ const commands: Partial<Record<Op, string>> = {
   createIndex: 'bucket index',
   dropIndex: 'bucket index',
 };
-export const commandOf = (op: Op): string[] => (commands[op] ?? op).split(' ');
+export const commandOf = (op: ModelOp): string[] => (commands[op] ?? op).split(' ');
 
-const flags: Names = {
+const flags: OptionNames = {
   ...sameNames('purge', 'lease', 'revision', 'consistency', 'available', 'field', 'strict', 'context', 'prefix'),
   ...sameNames('reverse', 'limit', 'mode', 'evict', 'history', 'ordered', 'announce', 'merge', 'unique'),
   inBucket: 'bucket',
@@ -83,7 +83,7 @@ const flags: Names = {
   maxBytes: 'max-bytes',
 };
 
-const operators: Names = {
+const operators: OptionNames = {
   equals: '(=)',
   above: '(>)',
   atLeast: '(>=)',
@@ -92,7 +92,7 @@ const operators: Names = {
   startsWith: '(*)',
 };
 
-function names(op: Op): Names {
+function names(op: ModelOp): OptionNames {
   if (op === 'find.where') return operators;
   if (op === 'txn.when')
     return { inBucket: 'bucket', is: '(is)', hasRevision: '(revision)', hasValue: '(value)', hasNumber: '(number)' };
@@ -101,7 +101,7 @@ function names(op: Op): Names {
 }
 
 /** The model's options for which a command has no flag. */
-const lacks: Partial<Record<Op, readonly Option[]>> = {
+const unsupportedOptions: Partial<Record<ModelOp, readonly OptionName[]>> = {
   put: conditions,
   putIfAbsent: ['lease'],
   cas: ['lease'],
@@ -120,7 +120,7 @@ const lacks: Partial<Record<Op, readonly Option[]>> = {
 };
 
 /** Flags with which the adapter picks what a command does. */
-const ownFlags: Readonly<Record<string, readonly string[]>> = {
+const adapterFlags: Readonly<Record<string, readonly string[]>> = {
   put: ['from-file'],
   append: ['from-file'],
   cas: ['absent', 'revision'],
@@ -151,17 +151,17 @@ const globalFlags = [
   'consistency',
 ];
 
-const helps = new Map<string, readonly string[]>();
+const flagsByCommand = new Map<string, readonly string[]>();
 
 /** The flags in the help of a command, without the global ones. */
 export async function flagsOf(command: readonly string[]): Promise<readonly string[]> {
-  const known = helps.get(command.join(' '));
-  if (known !== undefined) return known;
+  const cachedFlags = flagsByCommand.get(command.join(' '));
+  if (cachedFlags !== undefined) return cachedFlags;
   const help = (await kvctl([...command, '--help'])).stdout.toString();
-  const listed = [...help.matchAll(/^ {2}(?:-\w, | {4})?--([\w-]+)/gm)].map(([, name]) => name as string);
-  helps.set(
+  const listedFlags = [...help.matchAll(/^ {2}(?:-\w, | {4})?--([\w-]+)/gm)].map(([, name]) => name as string);
+  flagsByCommand.set(
     command.join(' '),
-    listed.filter((name) => !globalFlags.includes(name)),
+    listedFlags.filter((name) => !globalFlags.includes(name)),
   );
   return flagsOf(command);
 }
@@ -176,66 +176,67 @@ const exitCodes: Readonly<Record<string, number>> = {
 };
 
 const hexOf = (text: unknown): string => bytesOf(text).toString('hex');
-const needsHex = (call: Call): boolean =>
+const needsHex = (call: ModelCall): boolean =>
   withParts(call).some(
     ({ value, options }) => !isPlainText(value + (options.ifValue ?? '') + (options.hasValue ?? '')),
   );
 
 /** The flags and the positional arguments of a call. */
-function wordsOf(call: Call, isHex: boolean): [string[], Fields] {
-  const fields = spelt(call, names(call.op), (value, type, option) => {
+function argumentsOf(call: ModelCall, isHex: boolean): [string[], ModelFields] {
+  const fields = spellOptions(call, names(call.op), (value, type, option) => {
     if (type === 'duration' || option === 'markerTtlMs') return `${value}ms`;
     return isHex && (option === 'ifValue' || option === 'hasValue') ? hexOf(value) : value;
   });
-  const words = Object.entries(fields)
+  const flagArgs = Object.entries(fields)
     .filter(([name]) => !isPositional(name))
     .map(([name, value]) => (value === true && name !== 'announce' ? `--${name}` : `--${name}=${value}`));
-  return [words, fields];
+  return [flagArgs, fields];
 }
 
-function conditionsOf({ parts: [where] = [] }: Call): string[] {
-  const all = Object.entries(where === undefined ? {} : spelt(where, operators)).map(([operator, operand]) =>
-    operator === '(*)' ? `=${operand}*` : `${operator.slice(1, -1)}${JSON.stringify(operand)}`,
+function conditionsOf({ parts: [where] = [] }: ModelCall): string[] {
+  const conditionTexts = Object.entries(where === undefined ? {} : spellOptions(where, operators)).map(
+    ([operator, operand]) =>
+      operator === '(*)' ? `=${operand}*` : `${operator.slice(1, -1)}${JSON.stringify(operand)}`,
   );
-  return (all.length === 0 ? [''] : all).map((condition) => `${where?.key}${condition}`);
+  return (conditionTexts.length === 0 ? [''] : conditionTexts).map((condition) => `${where?.key}${condition}`);
 }
 
-function lineOf(part: Call, isHex: boolean): string {
-  const [words, fields] = wordsOf(part, isHex);
+function lineOf(part: ModelCall, isHex: boolean): string {
+  const [flagArgs, fields] = argumentsOf(part, isHex);
   const verb = part.op.slice('txn.'.length);
   if (verb === 'when') {
-    const { '(is)': is = '=', bucket: _, ...compared } = fields;
-    const [name = '', operand] = Object.entries(compared)[0] ?? [];
-    return `${name.slice(1, -1)}(${part.key}) ${is} ${name === '(value)' ? JSON.stringify(operand) : operand} ${words.join(' ')}`;
+    const { '(is)': is = '=', bucket: _, ...comparedFields } = fields;
+    const [name = '', operand] = Object.entries(comparedFields)[0] ?? [];
+    return `${name.slice(1, -1)}(${part.key}) ${is} ${name === '(value)' ? JSON.stringify(operand) : operand} ${flagArgs.join(' ')}`;
   }
   const value = verb === 'put' || verb === 'append' ? [JSON.stringify(isHex ? hexOf(part.value) : part.value)] : [];
-  return [verb, part.key, ...value, ...('(by)' in fields ? [String(fields['(by)'])] : []), ...words].join(' ');
+  return [verb, part.key, ...value, ...('(by)' in fields ? [String(fields['(by)'])] : []), ...flagArgs].join(' ');
 }
 
-function textOf({ parts = [] }: Call, isHex: boolean): string {
-  const section = (belongs: (part: Call) => boolean): string =>
+function textOf({ parts = [] }: ModelCall, isHex: boolean): string {
+  const linesWhere = (isInSection: (part: ModelCall) => boolean): string =>
     parts
-      .filter(belongs)
+      .filter(isInSection)
       .map((part) => `${lineOf(part, isHex)}\n`)
       .join('');
-  const comparisons = section(({ op }) => op === 'txn.when');
-  const first = section(({ op, isElse }) => op !== 'txn.when' && isElse !== true);
-  const second = section(({ isElse }) => isElse === true);
-  return `${comparisons}\n${first}${second === '' ? '' : first === '' ? 'else\n' : '\n'}${second}`;
+  const comparisons = linesWhere(({ op }) => op === 'txn.when');
+  const thenLines = linesWhere(({ op, isElse }) => op !== 'txn.when' && isElse !== true);
+  const elseLines = linesWhere(({ isElse }) => isElse === true);
+  return `${comparisons}\n${thenLines}${elseLines === '' ? '' : thenLines === '' ? 'else\n' : '\n'}${elseLines}`;
 }
 
 /** Further flags, and the operands. */
-function operandsOf(call: Call, fields: Fields, value: string): [string[], readonly unknown[]] {
+function operandsOf(call: ModelCall, fields: ModelFields, value: string): [string[], readonly unknown[]] {
   const { op, bucket, key, keys = [] } = call;
-  const given = (name: string): unknown[] => (name in fields ? [fields[name]] : []);
-  const byOp: Partial<Record<Op, [string[], unknown[]]>> = {
+  const fieldAsList = (name: string): unknown[] => (name in fields ? [fields[name]] : []);
+  const argumentsByOp: Partial<Record<ModelOp, [string[], unknown[]]>> = {
     putIfAbsent: [['--absent'], [key, value]],
-    cas: [[], [key, ...given('(value)'), value]],
+    cas: [[], [key, ...fieldAsList('(value)'), value]],
     edit: [[], [key, changesText(call.value)]],
-    incr: [[], [key, ...given('(by)')]],
+    incr: [[], [key, ...fieldAsList('(by)')]],
     touch: [call.options.ttlMs === undefined ? ['--forever'] : [], [key]],
-    grant: [[], [key, ...given('(ttl)')]],
-    putMany: [[], keys.flatMap((each) => [each, value])],
+    grant: [[], [key, ...fieldAsList('(ttl)')]],
+    putMany: [[], keys.flatMap((itemKey) => [itemKey, value])],
     deletePrefix: [[`--prefix=${key}`, '--yes'], []],
     find: [[], conditionsOf(call)],
     findCount: [['--count'], conditionsOf(call)],
@@ -247,10 +248,10 @@ function operandsOf(call: Call, fields: Fields, value: string): [string[], reado
   if (op === 'createBucket' || op === 'changeBucket') return [[], [bucket]];
   if (['scan', 'keys', 'count', 'txn', 'buckets'].includes(op)) return [[], []];
   const takesValue = ['put', 'append', 'add', 'remove', 'contains'].includes(op);
-  return byOp[op] ?? [[], call.keys ?? (takesValue ? [key, value] : [key])];
+  return argumentsByOp[op] ?? [[], call.keys ?? (takesValue ? [key, value] : [key])];
 }
 
-function failureIn({ code: exitCode, stderr }: RunResult): Outcome {
+function failureIn({ code: exitCode, stderr }: RunResult): CallOutcome {
   const json = /^\{\s*"error".*/ms.exec(stderr)?.[0];
   if (json === undefined && /^kvctl: NOT_FOUND: no such (key|lease)/m.test(stderr) && exitCode === 3) {
     return { found: false };
@@ -263,26 +264,30 @@ function failureIn({ code: exitCode, stderr }: RunResult): Outcome {
     : { error: { ...error, code: `exit code ${exitCode}` } };
 }
 
-function outcomeIn(call: Call, run: RunResult): Outcome {
+function outcomeIn(call: ModelCall, run: RunResult): CallOutcome {
   if (run.stdout.length === 0) return failureIn(run);
   const { op, parts = [] } = call;
   const printed = JSON.parse(run.stdout.toString());
-  if (op === 'buckets') return { buckets: byName(printed.buckets) };
+  if (op === 'buckets') return { buckets: sortByName(printed.buckets) };
   if (adminOps.includes(op)) return run.code === 0 ? (printed.bucket ?? {}) : failureIn(run);
-  const result = plain(printed) as Outcome & Outcome[];
+  const result = normalizeResult(printed) as CallOutcome & CallOutcome[];
   if (call.keys !== undefined) {
-    const isMissing = ({ error }: Outcome): boolean => op === 'getMany' && /^no such key/.test(String(error?.message));
-    return ofManyKeys(result.map((item) => (isMissing(item) ? { found: false } : item)));
+    const isMissing = ({ error }: CallOutcome): boolean =>
+      op === 'getMany' && /^no such key/.test(String(error?.message));
+    return multiKeyOutcomeOf(result.map((item) => (isMissing(item) ? { found: false } : item)));
   }
-  const hasNothingElse = result.succeeded === false && !parts.some(({ isElse }) => isElse === true);
-  if (run.code !== (result.found === false ? 3 : hasNothingElse ? 4 : 0))
+  const hasNoElseBranch = result.succeeded === false && !parts.some(({ isElse }) => isElse === true);
+  if (run.code !== (result.found === false ? 3 : hasNoElseBranch ? 4 : 0))
     return { error: { code: `exit code ${run.code}` } };
   if (!Array.isArray(result)) return result;
   const next = /^there are more: --after[ =]'?([\w-]+)/m.exec(run.stderr)?.[1];
   return { items: result, more: run.stderr.includes('there are more keys'), next };
 }
 
-const omits = (op: Op): readonly string[] => ['error.revision', ...(queryOps.includes(op) ? ['consistency'] : [])];
+const omittedFields = (op: ModelOp): readonly string[] => [
+  'error.revision',
+  ...(queryOps.includes(op) ? ['consistency'] : []),
+];
 
 /** With an application's login kvctl has the same commands on keys, and no admin commands. */
 export function applicationKvctlDoor(config: string, directory: string): Door {
@@ -291,37 +296,43 @@ export function applicationKvctlDoor(config: string, directory: string): Door {
 }
 
 export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 'kvctlJson', Door> {
-  const run = (call: Call, words: readonly string[], operands: readonly unknown[], input = ''): Promise<RunResult> => {
-    const always = ['-c', config, '-o', 'json', ...(adminOps.includes(call.op) ? [] : ['-b', call.bucket])];
-    const timeout = words.some((word) => word.startsWith('--timeout=')) ? [] : [`--timeout=${hangTimeoutMs}ms`];
-    const last = operands.length === 0 ? [] : ['--', ...operands.map(String)];
-    return kvctl([...commandOf(call.op), ...always, ...timeout, ...words, ...last], { input });
+  const run = (
+    call: ModelCall,
+    flagArgs: readonly string[],
+    operands: readonly unknown[],
+    input = '',
+  ): Promise<RunResult> => {
+    const commonArgs = ['-c', config, '-o', 'json', ...(adminOps.includes(call.op) ? [] : ['-b', call.bucket])];
+    const timeout = flagArgs.some((word) => word.startsWith('--timeout=')) ? [] : [`--timeout=${hangTimeoutMs}ms`];
+    const operandArgs = operands.length === 0 ? [] : ['--', ...operands.map(String)];
+    return kvctl([...commandOf(call.op), ...commonArgs, ...timeout, ...flagArgs, ...operandArgs], { input });
   };
-  async function send(call: Call): Promise<Outcome> {
+  async function send(call: ModelCall): Promise<CallOutcome> {
     const isHex = needsHex(call);
-    const [words, fields] = wordsOf(call, isHex);
+    const [flagArgs, fields] = argumentsOf(call, isHex);
     if (isHex && (call.op === 'put' || call.op === 'append')) {
       writeFileSync(join(directory, 'value'), bytesOf(call.value));
-      return outcomeIn(call, await run(call, [...words, `--from-file=${join(directory, 'value')}`], [call.key]));
+      return outcomeIn(call, await run(call, [...flagArgs, `--from-file=${join(directory, 'value')}`], [call.key]));
     }
-    const [more, operands] = operandsOf(call, fields, isHex ? hexOf(call.value) : call.value);
-    const all = [...words, ...more, ...(isHex ? ['--value-encoding=hex'] : [])];
-    return outcomeIn(call, await run(call, all, operands, call.op === 'txn' ? textOf(call, isHex) : ''));
+    const [extraFlags, operands] = operandsOf(call, fields, isHex ? hexOf(call.value) : call.value);
+    const allFlags = [...flagArgs, ...extraFlags, ...(isHex ? ['--value-encoding=hex'] : [])];
+    return outcomeIn(call, await run(call, allFlags, operands, call.op === 'txn' ? textOf(call, isHex) : ''));
   }
-  const accepted = async (op: Op): Promise<readonly string[]> => (op.includes('.') ? [] : flagsOf(commandOf(op)));
-  const several = ['getMany', 'putMany', 'deleteMany', 'deletePrefix', 'scan', 'keys', 'count'] as const;
+  const acceptedNames = async (op: ModelOp): Promise<readonly string[]> =>
+    op.includes('.') ? [] : flagsOf(commandOf(op));
+  const multiKeyOps = ['getMany', 'putMany', 'deleteMany', 'deletePrefix', 'scan', 'keys', 'count'] as const;
   return {
     kvctl: {
       name: 'kvctl',
-      ops: [...keyOps, ...several, ...findOps, 'find.where', 'txn', ...partsOf('txn'), ...adminOps],
+      ops: [...keyOps, ...multiKeyOps, ...findOps, 'find.where', 'txn', ...partsOf('txn'), ...adminOps],
       names,
-      lacks,
-      omits,
-      accepted,
+      unsupportedOptions,
+      omittedFields,
+      acceptedNames,
       send,
-      ignores: (op) => ignored[op] ?? [],
-      ownNames: (op) => ownFlags[commandOf(op).join(' ')] ?? [],
-      canSay: (call) => withParts(call).every(canBeTyped) && !hasElseAlone(call),
+      ignoredOptions: (op) => ignoredOptionsByOp[op] ?? [],
+      adapterNames: (op) => adapterFlags[commandOf(op).join(' ')] ?? [],
+      canExpress: (call) => withParts(call).every(hasCommandLineForm) && !hasElseWithoutCondition(call),
       // A size may have a fraction, as in 1.5GiB, and so may a duration in seconds.
       canMistype: (_op, option, value) =>
         isBadAsText(option, value) && !((option.endsWith('Bytes') || option === 'markerTtlMs') && value === 1.5),
@@ -330,11 +341,11 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       name: 'kvctl txn with JSON',
       ops: ['txn', ...partsOf('txn')],
       names: bodyNames,
-      omits,
-      lacks: { txn: ['timeoutMs'] },
-      ownNames: () => ['op', 'key', 'value', 'if', 'then', 'else'],
+      omittedFields,
+      unsupportedOptions: { txn: ['timeoutMs'] },
+      adapterNames: () => ['op', 'key', 'value', 'if', 'then', 'else'],
       // As in release 0.2, a program may give all parts the same fields. It gets a warning.
-      ignores: (op) => (/^txn\.(when|get|del)$/.test(op) ? ['ttlMs'] : []),
+      ignoredOptions: (op) => (/^txn\.(when|get|del)$/.test(op) ? ['ttlMs'] : []),
       // As in every release, null stands for an absent field.
       canMistype: (_op, _option, value) => value !== null && isJsonValue(value),
       send: async (call) => outcomeIn(call, await run(call, [], [], jsonOf(call))),
@@ -342,8 +353,8 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
   };
 }
 
-const ignored: typeof sharedWithLists = {
-  ...sharedWithLists,
+const ignoredOptionsByOp: typeof ignoredListOptions = {
+  ...ignoredListOptions,
   // These two options apply to the deletions, and a dry run or an unused prefix has none.
   deletePrefix: ['strict', 'writeQuorum'],
   // `cas` has this flag, and an absent key has no TTL to keep.
@@ -351,12 +362,14 @@ const ignored: typeof sharedWithLists = {
 };
 
 /** A text without comparisons has no else part. */
-const hasElseAlone = ({ parts = [] }: Call): boolean =>
+const hasElseWithoutCondition = ({ parts = [] }: ModelCall): boolean =>
   parts.some(({ isElse }) => isElse === true) && !parts.some(({ op }) => op === 'txn.when');
 
 /** The text of a comparison has one operand, and a condition of `find` is not a list of names. */
-function canBeTyped({ op, options, mistake }: Call): boolean {
-  const operands = [options.hasRevision, options.hasValue, options.hasNumber].filter((each) => each !== undefined);
+function hasCommandLineForm({ op, options, mistake }: ModelCall): boolean {
+  const operands = [options.hasRevision, options.hasValue, options.hasNumber].filter(
+    (operand) => operand !== undefined,
+  );
   if (op === 'txn.when' || op === 'find.where') {
     return mistake?.type !== 'unknown' && (op === 'find.where' || operands.length === 1);
   }

@@ -3,13 +3,13 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/index.js';
 
-const member =
+const memberPattern =
   /^ {2}(?:(?:static|abstract|override|async|readonly|get|set) )*\*?(?:\[Symbol\.(\w+)\]|(\w+))\??(?:[<(:]| =)/gm;
-const parameterProperty = /^ {4}(?:public )?readonly (\w+)\??:/gm;
+const parameterPropertyPattern = /^ {4}(?:public )?readonly (\w+)\??:/gm;
 
 /** With those of its base classes in the same folder of `src`, or in the client's routing layer or core. */
 export function membersOf(folder: string, name: string): readonly string[] {
-  const directories = [folder, 'client/routing', 'client/core'].map((each) => join(packageRoot(), 'src', each));
+  const directories = [folder, 'client/routing', 'client/core'].map((entry) => join(packageRoot(), 'src', entry));
   const declaration = new RegExp(`^(?:export )?(?:abstract )?class ${name}\\b(.*)\\n([\\s\\S]*?)^}`, 'm');
   const [, heading = '', body] =
     directories
@@ -19,10 +19,10 @@ export function membersOf(folder: string, name: string): readonly string[] {
       .find((match) => match !== null) ?? [];
   if (body === undefined) throw new Error(`src/${folder} has no class ${name}`);
   const parameters = /^ {2}(?:private )?constructor\(\n[\s\S]*?^ {2}\)/m.exec(body)?.[0] ?? '';
-  const own = [...body.matchAll(member), ...parameters.matchAll(parameterProperty)].map(
+  const ownMembers = [...body.matchAll(memberPattern), ...parameters.matchAll(parameterPropertyPattern)].map(
     (match) => match[1] ?? match[2] ?? '',
   );
-  const base = / extends (\w+)(?:<.*?>)?(?: implements .*)? \{$/.exec(heading)?.[1];
-  const all = [...own, ...(base === undefined ? [] : membersOf(folder, base))];
-  return [...new Set(all)].filter((each) => each !== 'constructor').sort();
+  const baseClass = / extends (\w+)(?:<.*?>)?(?: implements .*)? \{$/.exec(heading)?.[1];
+  const allMembers = [...ownMembers, ...(baseClass === undefined ? [] : membersOf(folder, baseClass))];
+  return [...new Set(allMembers)].filter((entry) => entry !== 'constructor').sort();
 }

@@ -1,12 +1,21 @@
 /** The model of bucket and index administration. */
 import { hasDuplicates } from './model-queries.js';
-import { type Bucket, compare, isLeaderless, isOrdered, Refusal, refuseIf, type State, skipIf } from './state.js';
-import type { Call, Options, Outcome } from './vocabulary.js';
+import {
+  compare,
+  isLeaderless,
+  isOrdered,
+  type ModelBucket,
+  ModelRefusal,
+  type ModelState,
+  refuseIf,
+  skipIf,
+} from './state.js';
+import type { CallOutcome, ModelCall, ModelOptions } from './vocabulary.js';
 
-function shown(bucket: Bucket): Outcome {
-  const common = { mode: 'consistent', ttlMs: 0, maxValueBytes: 0, cacheShare: 0, announce: false };
-  const absent = { cacheEvict: undefined, maxBytes: undefined, evict: undefined, markerTtlMs: undefined };
-  const own = isLeaderless(bucket)
+function bucketViewOf(bucket: ModelBucket): CallOutcome {
+  const commonDefaults = { mode: 'consistent', ttlMs: 0, maxValueBytes: 0, cacheShare: 0, announce: false };
+  const absentFields = { cacheEvict: undefined, maxBytes: undefined, evict: undefined, markerTtlMs: undefined };
+  const modeDefaults = isLeaderless(bucket)
     ? { merge: 'siblings', writeQuorum: 1, readQuorum: 1, strict: false }
     : { defaultLevel: 'linearizable', history: 1 };
   const indexes = [...bucket.indexes]
@@ -14,50 +23,54 @@ function shown(bucket: Bucket): Outcome {
     .map(([name, { on, unique }]) => ({ name, on, unique: unique || undefined }));
   const { name, settings } = bucket;
   const normalized = { ordered: settings.ordered || undefined, indexes: indexes.length > 0 ? indexes : undefined };
-  return { name, ...common, ...absent, ...own, ...settings, ...normalized };
+  return { name, ...commonDefaults, ...absentFields, ...modeDefaults, ...settings, ...normalized };
 }
 
-function configure(bucket: Bucket, asked: Options): Outcome {
-  const settings = { ...bucket.settings, ...asked };
+function configure(bucket: ModelBucket, requestedSettings: ModelOptions): CallOutcome {
+  const settings = { ...bucket.settings, ...requestedSettings };
   const { merge, writeQuorum, readQuorum, strict, defaultLevel, history, announce, maxBytes } = settings;
   if (settings.mode === 'leaderless') {
-    refuseIf([defaultLevel, history, maxBytes].some((each) => each !== undefined) || announce === true);
+    refuseIf([defaultLevel, history, maxBytes].some((setting) => setting !== undefined) || announce === true);
     refuseIf((writeQuorum ?? 1) > 1 || (readQuorum ?? 1) > 1);
   } else {
-    refuseIf([merge, writeQuorum, readQuorum, strict].some((each) => each !== undefined));
+    refuseIf([merge, writeQuorum, readQuorum, strict].some((setting) => setting !== undefined));
   }
   if (settings.ordered === true) refuseIf(settings.mode === 'leaderless' || settings.evict !== undefined);
   else refuseIf(settings.markerTtlMs !== undefined);
   refuseIf(settings.evict !== undefined && maxBytes === undefined);
   refuseIf(settings.cacheEvict !== undefined && settings.cacheShare === undefined);
   bucket.settings = settings;
-  return shown(bucket);
+  return bucketViewOf(bucket);
 }
 
-function createIndex(bucket: Bucket, { key: name, value: on, options }: Call): Outcome {
-  const known = bucket.indexes.get(name);
+function createIndex(bucket: ModelBucket, { key: name, value: on, options }: ModelCall): CallOutcome {
+  const existingIndex = bucket.indexes.get(name);
   refuseIf(isLeaderless(bucket));
-  refuseIf(known !== undefined && known.on !== on, 'CONFLICT');
-  const unique = options.unique === true || known?.unique === true;
-  const isBroken = unique && hasDuplicates(bucket, on);
-  bucket.indexes.set(name, { on, unique: unique && !isBroken });
-  return isBroken ? { error: { code: 'NOT_UNIQUE' } } : {};
+  refuseIf(existingIndex !== undefined && existingIndex.on !== on, 'CONFLICT');
+  const unique = options.unique === true || existingIndex?.unique === true;
+  const violatesUniqueness = unique && hasDuplicates(bucket, on);
+  bucket.indexes.set(name, { on, unique: unique && !violatesUniqueness });
+  return violatesUniqueness ? { error: { code: 'NOT_UNIQUE' } } : {};
 }
 
-export function administer(state: State, call: Call): Outcome {
+export function administer(state: ModelState, call: ModelCall): CallOutcome {
   const { op, bucket: name, key, options } = call;
   if (op === 'buckets') {
-    return { buckets: [...state.buckets.values()].sort((one, other) => compare(one.name, other.name)).map(shown) };
+    return {
+      buckets: [...state.buckets.values()].sort((one, other) => compare(one.name, other.name)).map(bucketViewOf),
+    };
   }
   if (op === 'createBucket') {
     const { ifMissing, ...settings } = options;
     if (state.buckets.has(name)) {
-      const actual = shown(state.bucket(name));
+      const existingBucket = bucketViewOf(state.bucket(name));
       // A leaderless bucket takes no read level, but reports this one.
-      const known: Outcome = { defaultLevel: 'quorum', ...actual };
-      const isSame = Object.entries(settings).every(([setting, value]) => (known[setting] ?? false) === value);
+      const effectiveSettings: CallOutcome = { defaultLevel: 'quorum', ...existingBucket };
+      const isSame = Object.entries(settings).every(
+        ([setting, value]) => (effectiveSettings[setting] ?? false) === value,
+      );
       refuseIf(ifMissing !== true || !isSame, 'CONFLICT');
-      return actual;
+      return existingBucket;
     }
     const maps = { entries: new Map(), cells: new Map(), leases: new Map(), indexes: new Map() };
     state.buckets.set(name, { name, settings: {}, ...maps });
@@ -74,6 +87,6 @@ export function administer(state: State, call: Call): Outcome {
   }
   if (op === 'createIndex') return createIndex(bucket, call);
   if (op === 'removeBucket') state.buckets.delete(name);
-  else if (!bucket.indexes.delete(key)) throw new Refusal('NOT_FOUND');
+  else if (!bucket.indexes.delete(key)) throw new ModelRefusal('NOT_FOUND');
   return {};
 }

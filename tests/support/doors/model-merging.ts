@@ -2,14 +2,21 @@
  * The model of leaderless buckets with one replica. A causal context is the model's clock at the time of a read: it
  * covers the writes until then.
  */
-import { type Bucket, type Cell, refuseIf, type State, skipIf } from './state.js';
-import { type Call, changesOf, instantMs, type Op, type Option, type Outcome } from './vocabulary.js';
+import { type LeaderlessCell, type ModelBucket, type ModelState, refuseIf, skipIf } from './state.js';
+import {
+  type CallOutcome,
+  changesOf,
+  instantTtlMs,
+  type ModelCall,
+  type ModelOp,
+  type OptionName,
+} from './vocabulary.js';
 
-const values = ['siblings', 'newest'];
+const valueKinds = ['siblings', 'newest'];
 /** The merge types (CRDTs) that support each operation. All support `get`, `exists`, `ttl` and `del`. */
-const kindsOf: Partial<Record<Op, readonly string[]>> = {
-  put: values,
-  touch: values,
+const kindsByOp: Partial<Record<ModelOp, readonly string[]>> = {
+  put: valueKinds,
+  touch: valueKinds,
   incr: ['counter'],
   enable: ['flag'],
   disable: ['flag'],
@@ -30,9 +37,9 @@ const kindsOf: Partial<Record<Op, readonly string[]>> = {
 };
 
 /** A field of a map has the kind that wrote it first, so the generator names each field after its kind. */
-export const fieldFor = (op: Op): string | undefined => kindsOf[op]?.find((kind) => kind !== 'siblings');
+export const fieldFor = (op: ModelOp): string | undefined => kindsByOp[op]?.find((kind) => kind !== 'siblings');
 
-const needLeaders: readonly Option[] = [
+const raftOnlyOptions: readonly OptionName[] = [
   'ifAbsent',
   'ifRevision',
   'ifValue',
@@ -48,15 +55,15 @@ export const malformedContext = '!';
 export const contextPrefix = (bucket: string, key: string): string => `context ${bucket} ${key} `;
 
 /** The kind of the key or field. */
-function checkedKind(bucket: Bucket, { op, options }: Call): string {
+function checkedKind(bucket: ModelBucket, { op, options }: ModelCall): string {
   const { merge = 'siblings' } = bucket.settings;
   const { field, consistency, readQuorum = 1, writeQuorum = 1, context } = options;
   skipIf(options.ifAbsent === false || options.purge === false);
-  refuseIf(needLeaders.some((option) => options[option] !== undefined));
+  refuseIf(raftOnlyOptions.some((option) => options[option] !== undefined));
   refuseIf(consistency === 'linearizable' || consistency === 'lease');
   refuseIf(readQuorum > 1 || writeQuorum > 1 || context === malformedContext);
   refuseIf(merge !== 'map' && field !== undefined);
-  const kinds = kindsOf[op];
+  const kinds = kindsByOp[op];
   if (merge !== 'map') {
     refuseIf(kinds !== undefined && !kinds.includes(merge));
     return merge;
@@ -67,84 +74,107 @@ function checkedKind(bucket: Bucket, { op, options }: Call): string {
   return field ?? 'map';
 }
 
-const sumOf = ({ items }: Cell): number => items.reduce((sum, { value }) => sum + Number(value), 0);
-const sortedValues = ({ items }: Cell): string[] => [...new Set(items.map(({ value }) => value))].sort();
+const sumOf = ({ items }: LeaderlessCell): number => items.reduce((sum, { value }) => sum + Number(value), 0);
+const sortedValues = ({ items }: LeaderlessCell): string[] => [...new Set(items.map(({ value }) => value))].sort();
 
-function read(state: State, bucket: Bucket, kind: string, cell: Cell, { op, key, value, options }: Call): Outcome {
-  const all = sortedValues(cell);
-  if (op === 'contains') return { found: all.includes(value) };
-  skipIf(all.length < cell.items.length && kind === 'siblings');
+function read(
+  state: ModelState,
+  bucket: ModelBucket,
+  kind: string,
+  cell: LeaderlessCell,
+  { op, key, value, options }: ModelCall,
+): CallOutcome {
+  const distinctValues = sortedValues(cell);
+  if (op === 'contains') return { found: distinctValues.includes(value) };
+  skipIf(distinctValues.length < cell.items.length && kind === 'siblings');
   const context = `${contextPrefix(bucket.name, key)}${state.clock}`;
-  if (op === 'members') return { members: all, context };
+  if (op === 'members') return { members: distinctValues, context };
   // A flag that is off reads `false`, but as a field of a map it is absent.
-  if (kind === 'flag' && (all.length > 0 || options.field === undefined)) {
+  if (kind === 'flag' && (distinctValues.length > 0 || options.field === undefined)) {
     skipIf(op !== 'get');
-    return { value: String(all.length > 0), context };
+    return { value: String(distinctValues.length > 0), context };
   }
-  if (all.length === 0) return { found: false };
-  const facts = all.length > 1 ? { context } : { ttlMs: cell.ttlMs, context };
-  if (op !== 'get' || kind === 'set') return facts;
-  if (kind === 'counter') return { value: String(sumOf(cell)), ...facts };
-  return all.length > 1 ? { siblings: all, ...facts } : { value: all[0], siblings: undefined, ...facts };
+  if (distinctValues.length === 0) return { found: false };
+  const metadata = distinctValues.length > 1 ? { context } : { ttlMs: cell.ttlMs, context };
+  if (op !== 'get' || kind === 'set') return metadata;
+  if (kind === 'counter') return { value: String(sumOf(cell)), ...metadata };
+  return distinctValues.length > 1
+    ? { siblings: distinctValues, ...metadata }
+    : { value: distinctValues[0], siblings: undefined, ...metadata };
 }
 
-function write(state: State, kind: string, cell: Cell, { op, value, options }: Call): [Cell, Outcome] {
+function write(
+  state: ModelState,
+  kind: string,
+  cell: LeaderlessCell,
+  { op, value, options }: ModelCall,
+): [LeaderlessCell, CallOutcome] {
   const { context, ttlMs, by = 1 } = options;
-  const seen = context === undefined ? state.clock : Number(context.split(' ').at(-1));
+  const seenClock = context === undefined ? state.clock : Number(context.split(' ').at(-1));
   const event = ++state.clock;
-  const unseen = cell.items.filter((item) => item.event > seen);
-  const others = cell.items.filter((item) => item.value !== value || item.event > seen);
-  const found = unseen.length < cell.items.length;
-  const added = ttlMs === instantMs ? [] : [{ value, event }];
+  const unseenItems = cell.items.filter((item) => item.event > seenClock);
+  const otherItems = cell.items.filter((item) => item.value !== value || item.event > seenClock);
+  const found = unseenItems.length < cell.items.length;
+  const addedItems = ttlMs === instantTtlMs ? [] : [{ value, event }];
   // `newest` is last write wins, whatever the writer had seen.
-  const survivors = kind === 'newest' ? [] : unseen;
+  const survivors = kind === 'newest' ? [] : unseenItems;
   // The model has one TTL per key, not one per sibling.
-  skipIf(kind === 'siblings' && unseen.length > 0 && (ttlMs ?? cell.ttlMs) !== undefined);
+  skipIf(kind === 'siblings' && unseenItems.length > 0 && (ttlMs ?? cell.ttlMs) !== undefined);
   switch (op) {
     case 'put':
-      return [{ items: [...survivors, ...added], ttlMs }, {}];
+      return [{ items: [...survivors, ...addedItems], ttlMs }, {}];
     case 'touch':
-      skipIf(cell.items.length > 1 || unseen.length > 0);
+      skipIf(cell.items.length > 1 || unseenItems.length > 0);
       return [{ items: cell.items.map((item) => ({ ...item, event })), ttlMs }, { found }];
     case 'incr':
-      if (ttlMs === instantMs) return [{ items: [] }, { number: sumOf(cell) + by }];
+      if (ttlMs === instantTtlMs) return [{ items: [] }, { number: sumOf(cell) + by }];
       return [
         { items: [...cell.items, { value: String(by), event }], ttlMs: ttlMs ?? cell.ttlMs },
         { number: sumOf(cell) + by },
       ];
     case 'add':
-      return [{ items: [...others, ...added] }, {}];
+      return [{ items: [...otherItems, ...addedItems] }, {}];
     case 'remove':
-      return [{ items: others }, {}];
+      return [{ items: otherItems }, {}];
     case 'edit': {
-      const [adding = [], removing = []] = changesOf(value, String).map(({ members }) => members);
-      const left = cell.items.filter((item) => item.event > seen || ![...adding, ...removing].includes(item.value));
-      return [{ items: [...left, ...(ttlMs === instantMs ? [] : adding.map((each) => ({ value: each, event })))] }, {}];
+      const [addedMembers = [], removedMembers = []] = changesOf(value, String).map(({ members }) => members);
+      const remainingItems = cell.items.filter(
+        (item) => item.event > seenClock || ![...addedMembers, ...removedMembers].includes(item.value),
+      );
+      return [
+        {
+          items: [
+            ...remainingItems,
+            ...(ttlMs === instantTtlMs ? [] : addedMembers.map((member) => ({ value: member, event }))),
+          ],
+        },
+        {},
+      ];
     }
     case 'enable':
-      return [{ items: [...unseen, ...added] }, {}];
+      return [{ items: [...unseenItems, ...addedItems] }, {}];
     default:
       skipIf(kind === 'counter' && context !== undefined);
       return [{ items: survivors }, op === 'del' ? { found } : {}];
   }
 }
 
-function onWholeMap(bucket: Bucket, { op, key }: Call): Outcome {
+function applyToWholeMap(bucket: ModelBucket, { op, key }: ModelCall): CallOutcome {
   const names = [...bucket.cells.keys()].filter((name) => name.startsWith(`${key}\0`));
   if (op !== 'del') return names.length > 0 ? {} : { found: false };
   for (const name of names) bucket.cells.delete(name);
   return { found: names.length > 0 };
 }
 
-export function merged(state: State, bucket: Bucket, call: Call, isRead: boolean): Outcome {
+export function applyLeaderless(state: ModelState, bucket: ModelBucket, call: ModelCall, isRead: boolean): CallOutcome {
   const kind = checkedKind(bucket, call);
-  if (kind === 'map') return onWholeMap(bucket, call);
+  if (kind === 'map') return applyToWholeMap(bucket, call);
   const { field } = call.options;
   const name = field === undefined ? call.key : `${call.key}\0${field}`;
   const cell = bucket.cells.get(name) ?? { items: [] };
   if (isRead) return read(state, bucket, kind, cell, call);
-  const [after, outcome] = write(state, kind, cell, call);
-  if (after.items.length === 0) bucket.cells.delete(name);
-  else bucket.cells.set(name, after);
+  const [newCell, outcome] = write(state, kind, cell, call);
+  if (newCell.items.length === 0) bucket.cells.delete(name);
+  else bucket.cells.set(name, newCell);
   return outcome;
 }

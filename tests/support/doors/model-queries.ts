@@ -1,12 +1,21 @@
 /** The model of scans, counts and indexes. */
-import { type Bucket, compare, current, isLeaderless, liveKeys, Refusal, refuseIf, skipIf } from './state.js';
-import type { Call, Options, Outcome, Scalar } from './vocabulary.js';
+import {
+  compare,
+  currentVersionOf,
+  isLeaderless,
+  liveKeys,
+  type ModelBucket,
+  ModelRefusal,
+  refuseIf,
+  skipIf,
+} from './state.js';
+import type { CallOutcome, ModelCall, ModelOptions, ModelScalar } from './vocabulary.js';
 
 /** A query whose range is empty may be answered without a read. With `available` a slow machine may serve a weaker level. */
-const served = (consistency: string, count: number, { available }: Options): object =>
+const levelFieldsOf = (consistency: string, count: number, { available }: ModelOptions): object =>
   count === 0 || available === true ? {} : { consistency };
 
-function levelOf(bucket: Bucket, { consistency }: Options): string {
+function levelOf(bucket: ModelBucket, { consistency }: ModelOptions): string {
   if (isLeaderless(bucket)) {
     refuseIf(consistency === 'linearizable');
     return 'one';
@@ -14,9 +23,9 @@ function levelOf(bucket: Bucket, { consistency }: Options): string {
   return (consistency ?? bucket.settings.defaultLevel) === 'one' ? 'one' : 'linearizable';
 }
 
-function itemOf(bucket: Bucket, key: string, { keysOnly, withExpiry }: Options): object {
+function itemOf(bucket: ModelBucket, key: string, { keysOnly, withExpiry }: ModelOptions): object {
   const cell = bucket.cells.get(key);
-  const { value, revision } = current(bucket, key) ?? { value: cell?.items[0]?.value };
+  const { value, revision } = currentVersionOf(bucket, key) ?? { value: cell?.items[0]?.value };
   const ttl = withExpiry === true ? { ttlMs: (cell ?? bucket.entries.get(key))?.ttlMs } : {};
   return { key, value: keysOnly === true ? '' : value, ...(cell === undefined ? { revision } : {}), ...ttl };
 }
@@ -24,18 +33,18 @@ function itemOf(bucket: Bucket, key: string, { keysOnly, withExpiry }: Options):
 const matches = (filter: string, key: string): boolean =>
   new RegExp(`^${filter.replace(/[.{}]/g, '\\$&').replaceAll('*', '[^.]*').replace('>', '.*')}$`).test(key);
 
-function isEmptyRange({ prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse }: Options): boolean {
+function isEmptyRange({ prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse }: ModelOptions): boolean {
   const prefixes = [prefix, filter.replace(/[*>].*/, '')];
-  const [lows, highs] = [
+  const [lowerBounds, upperBounds] = [
     [gte, ...prefixes],
-    [lt, ...prefixes.map((one) => `${one}\xff`)],
+    [lt, ...prefixes.map((keyPrefix) => `${keyPrefix}\xff`)],
   ];
-  if (afterKey !== undefined && reverse === true) highs.push(afterKey);
-  else if (afterKey !== undefined) lows.push(`${afterKey}\0`);
-  return lows.some((low) => highs.some((high) => low >= high));
+  if (afterKey !== undefined && reverse === true) upperBounds.push(afterKey);
+  else if (afterKey !== undefined) lowerBounds.push(`${afterKey}\0`);
+  return lowerBounds.some((low) => upperBounds.some((high) => low >= high));
 }
 
-export function scan(bucket: Bucket, { op, options }: Call): Outcome {
+export function scan(bucket: ModelBucket, { op, options }: ModelCall): CallOutcome {
   const { prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
   const { snapshot = false, consistency, available } = options;
   refuseIf(snapshot && (isLeaderless(bucket) || consistency === 'one' || available === true));
@@ -44,65 +53,75 @@ export function scan(bucket: Bucket, { op, options }: Call): Outcome {
   const level = snapshot ? 'linearizable' : levelOf(bucket, options);
   const isAfter = (key: string): boolean => afterKey === undefined || (reverse ? key < afterKey : key > afterKey);
   skipIf(isLeaderless(bucket) && bucket.settings.merge !== 'newest');
-  const all = isLeaderless(bucket) ? [...bucket.cells.keys()].sort() : liveKeys(bucket);
-  const matching = all.filter(
+  const allKeys = isLeaderless(bucket) ? [...bucket.cells.keys()].sort() : liveKeys(bucket);
+  const matchingKeys = allKeys.filter(
     (key) => key.startsWith(prefix) && matches(filter, key) && key >= gte && key < lt && isAfter(key),
   );
-  const keys = (reverse ? matching.reverse() : matching).slice(0, limit);
-  const facts = served(level, keys.length, options);
-  if (op === 'count') return { count: keys.length, ...facts };
+  const keys = (reverse ? matchingKeys.reverse() : matchingKeys).slice(0, limit);
+  const levelFields = levelFieldsOf(level, keys.length, options);
+  if (op === 'count') return { count: keys.length, ...levelFields };
   const items = keys.map((key) => (op === 'keys' ? { key } : itemOf(bucket, key, options)));
-  return { items, ...facts, more: keys.length < matching.length };
+  return { items, ...levelFields, more: keys.length < matchingKeys.length };
 }
 
 /** The values that an index over `$.field` holds for a key. */
-function indexed(bucket: Bucket, on: string, key: string): readonly Scalar[] {
+function indexedValuesOf(bucket: ModelBucket, on: string, key: string): readonly ModelScalar[] {
   try {
-    const field = JSON.parse(current(bucket, key)?.value ?? '')[on.slice('$.'.length)];
+    const field = JSON.parse(currentVersionOf(bucket, key)?.value ?? '')[on.slice('$.'.length)];
     return field === undefined ? [] : [field].flat();
   } catch {
     return [];
   }
 }
 
-export function hasDuplicates(bucket: Bucket, on: string): boolean {
-  const values = liveKeys(bucket).flatMap((key) => indexed(bucket, on, key).filter((value) => value !== null));
+export function hasDuplicates(bucket: ModelBucket, on: string): boolean {
+  const values = liveKeys(bucket).flatMap((key) => indexedValuesOf(bucket, on, key).filter((value) => value !== null));
   return new Set(values).size < values.length;
 }
 
-export function checkUnique(bucket: Bucket): void {
+export function checkUnique(bucket: ModelBucket): void {
   for (const { on, unique } of bucket.indexes.values()) refuseIf(unique && hasDuplicates(bucket, on), 'NOT_UNIQUE');
 }
 
-const rankOfType = (value: Scalar): number => ['object', 'boolean', 'number', 'string'].indexOf(typeof value);
-const order = (one: Scalar, other: Scalar): number => rankOfType(one) - rankOfType(other) || compare(one, other);
+const rankOfType = (value: ModelScalar): number => ['object', 'boolean', 'number', 'string'].indexOf(typeof value);
+const compareScalars = (one: ModelScalar, other: ModelScalar): number =>
+  rankOfType(one) - rankOfType(other) || compare(one, other);
 
-function meets(value: Scalar, { equals, eq, above, atLeast, below, atMost, startsWith }: Options): boolean {
-  const is = (operand: Scalar | undefined, signs: readonly number[]): boolean =>
+function meetsConditions(
+  value: ModelScalar,
+  { equals, eq, above, atLeast, below, atMost, startsWith }: ModelOptions,
+): boolean {
+  const comparesAs = (operand: ModelScalar | undefined, signs: readonly number[]): boolean =>
     operand === undefined || (typeof operand === typeof value && signs.includes(compare(value, operand)));
-  const begins = startsWith === undefined || (typeof value === 'string' && value.startsWith(String(startsWith)));
-  const isInRange = is(above, [1]) && is(atLeast, [0, 1]) && is(below, [-1]) && is(atMost, [-1, 0]);
-  return is(equals, [0]) && is(eq, [0]) && isInRange && begins;
+  const hasPrefix = startsWith === undefined || (typeof value === 'string' && value.startsWith(String(startsWith)));
+  const isInRange =
+    comparesAs(above, [1]) && comparesAs(atLeast, [0, 1]) && comparesAs(below, [-1]) && comparesAs(atMost, [-1, 0]);
+  return comparesAs(equals, [0]) && comparesAs(eq, [0]) && isInRange && hasPrefix;
 }
 
-export function find(bucket: Bucket, { op, key: ranked, options, parts: [where] = [] }: Call): Outcome {
+export function find(
+  bucket: ModelBucket,
+  { op, key: rankedKey, options, parts: [where] = [] }: ModelCall,
+): CallOutcome {
   refuseIf(isLeaderless(bucket));
   const index = bucket.indexes.get(where?.key ?? '');
-  if (where === undefined || index === undefined) throw new Refusal('NOT_FOUND');
+  if (where === undefined || index === undefined) throw new ModelRefusal('NOT_FOUND');
   const { prefix = '', reverse = false, everyPlace = false, afterToken, limit } = options;
-  const all = liveKeys(bucket)
+  const matchingEntries = liveKeys(bucket)
     .filter((key) => key.startsWith(prefix))
-    .flatMap((key) => indexed(bucket, index.on, key).map((value) => ({ key, value })))
-    .filter(({ value }) => meets(value, where.options))
-    .sort((one, other) => (reverse ? -1 : 1) * (order(one.value, other.value) || compare(one.key, other.key)))
-    .filter(({ key }, at, places) => everyPlace || places.findIndex((place) => place.key === key) === at);
-  const facts = served(levelOf(bucket, options), all.length, options);
-  if (op === 'findCount') return { count: all.length, ...facts };
-  const rank = all.findIndex(({ key }) => key === ranked);
+    .flatMap((key) => indexedValuesOf(bucket, index.on, key).map((value) => ({ key, value })))
+    .filter(({ value }) => meetsConditions(value, where.options))
+    .sort((one, other) => (reverse ? -1 : 1) * (compareScalars(one.value, other.value) || compare(one.key, other.key)))
+    .filter(({ key }, at, entries) => everyPlace || entries.findIndex((entry) => entry.key === key) === at);
+  const levelFields = levelFieldsOf(levelOf(bucket, options), matchingEntries.length, options);
+  if (op === 'findCount') return { count: matchingEntries.length, ...levelFields };
+  const rank = matchingEntries.findIndex(({ key }) => key === rankedKey);
   if (op === 'findRank') return rank < 0 ? { found: false } : { rank };
-  const tokenOf = (place: unknown): string => `after ${where.key} ${JSON.stringify(place)}`;
-  const rest = all.slice(all.findIndex((place) => tokenOf(place) === afterToken) + 1);
-  const page = rest.slice(0, limit);
-  const next = page.length < rest.length ? tokenOf(page.at(-1)) : undefined;
-  return { items: page.map(({ key }) => itemOf(bucket, key, options)), ...facts, next };
+  const tokenOf = (entry: unknown): string => `after ${where.key} ${JSON.stringify(entry)}`;
+  const remainingEntries = matchingEntries.slice(
+    matchingEntries.findIndex((entry) => tokenOf(entry) === afterToken) + 1,
+  );
+  const page = remainingEntries.slice(0, limit);
+  const next = page.length < remainingEntries.length ? tokenOf(page.at(-1)) : undefined;
+  return { items: page.map(({ key }) => itemOf(bucket, key, options)), ...levelFields, next };
 }

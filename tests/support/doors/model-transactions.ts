@@ -1,15 +1,25 @@
 /** The model of transactions: comparisons and branches, and functions. */
-import { checkCondition, conditionCount, effect, isTooLong, numberIn } from './model-keys.js';
+import { applyWrite, checkCondition, conditionCount, isTooLong, numberIn } from './model-keys.js';
 import { checkUnique } from './model-queries.js';
-import { type Bucket, compare, current, isLeaderless, maybe, refuseIf, type State, skipIf } from './state.js';
-import type { Call, Outcome } from './vocabulary.js';
+import {
+  compare,
+  currentVersionOf,
+  isLeaderless,
+  type ModelBucket,
+  type ModelState,
+  maybe,
+  refuseIf,
+  skipIf,
+} from './state.js';
+import type { CallOutcome, ModelCall } from './vocabulary.js';
 
-const bucketOf = (state: State, { bucket, options }: Call): Bucket => state.bucket(options.inBucket ?? bucket);
-const nameOf = ({ bucket, key, options }: Call): string => `${options.inBucket ?? bucket} ${key}`;
-const verbOf = ({ op }: Call): string => op.slice(op.indexOf('.') + 1);
-export const isWrite = (part: Call): boolean => !['get', 'when', 'where'].includes(verbOf(part));
+const bucketOf = (state: ModelState, { bucket, options }: ModelCall): ModelBucket =>
+  state.bucket(options.inBucket ?? bucket);
+const nameOf = ({ bucket, key, options }: ModelCall): string => `${options.inBucket ?? bucket} ${key}`;
+const verbOf = ({ op }: ModelCall): string => op.slice(op.indexOf('.') + 1);
+export const isWrite = (part: ModelCall): boolean => !['get', 'when', 'where'].includes(verbOf(part));
 
-const signs: Readonly<Record<string, readonly number[]>> = {
+const signsByOperator: Readonly<Record<string, readonly number[]>> = {
   '=': [0],
   '!=': [-1, 1],
   '<': [-1],
@@ -18,43 +28,43 @@ const signs: Readonly<Record<string, readonly number[]>> = {
   '>=': [0, 1],
 };
 
-function holds(state: State, part: Call): boolean {
+function comparisonHolds(state: ModelState, part: ModelCall): boolean {
   const { is = '=', hasRevision, hasValue, hasNumber } = part.options;
-  const found = current(bucketOf(state, part), part.key);
-  const fits = <T>(one: T, other: T): boolean => signs[is]?.includes(compare(one, other)) === true;
-  if (hasRevision !== undefined) return fits(found?.revision ?? 0, hasRevision);
+  const found = currentVersionOf(bucketOf(state, part), part.key);
+  const satisfies = <T>(one: T, other: T): boolean => signsByOperator[is]?.includes(compare(one, other)) === true;
+  if (hasRevision !== undefined) return satisfies(found?.revision ?? 0, hasRevision);
   if (found === undefined) return false;
-  if (hasValue !== undefined) return fits(found.value, hasValue);
-  return !Number.isNaN(numberIn(found.value)) && fits(numberIn(found.value), hasNumber);
+  if (hasValue !== undefined) return satisfies(found.value, hasValue);
+  return !Number.isNaN(numberIn(found.value)) && satisfies(numberIn(found.value), hasNumber);
 }
 
 /** Refusals that come before the log, and so are not remembered under a request id. */
-export function checkTransaction(state: State, { op, parts = [] }: Call): void {
+export function checkTransaction(state: ModelState, { op, parts = [] }: ModelCall): void {
   for (const part of parts) {
     const { hasRevision, hasValue, hasNumber } = part.options;
-    const compared = [hasRevision, hasValue, hasNumber].filter((each) => each !== undefined);
+    const operands = [hasRevision, hasValue, hasNumber].filter((operand) => operand !== undefined);
     skipIf(op === 'transact' && isLeaderless(bucketOf(state, part)));
     refuseIf(isLeaderless(bucketOf(state, part)) || conditionCount(part.options) > 1);
-    refuseIf(part.op === 'txn.when' && compared.length !== 1);
+    refuseIf(part.op === 'txn.when' && operands.length !== 1);
     skipIf(isTooLong(bucketOf(state, part), part.value));
   }
-  const written = parts.filter(isWrite).map((part) => `${part.isElse === true} ${nameOf(part)}`);
-  skipIf(op === 'transact' && new Set(written).size < written.length);
-  refuseIf(new Set(written).size < written.length);
+  const writtenKeys = parts.filter(isWrite).map((part) => `${part.isElse === true} ${nameOf(part)}`);
+  skipIf(op === 'transact' && new Set(writtenKeys).size < writtenKeys.length);
+  refuseIf(new Set(writtenKeys).size < writtenKeys.length);
 }
 
-export function compareThenDo(state: State, before: State, { parts = [] }: Call): Outcome {
-  const succeeded = parts.filter(({ op }) => op === 'txn.when').every((part) => holds(before, part));
+export function runTransaction(state: ModelState, stateBefore: ModelState, { parts = [] }: ModelCall): CallOutcome {
+  const succeeded = parts.filter(({ op }) => op === 'txn.when').every((part) => comparisonHolds(stateBefore, part));
   const branch = parts.filter(({ op, isElse = false }) => op !== 'txn.when' && isElse !== succeeded);
-  for (const part of branch) checkCondition(bucketOf(before, part), part);
+  for (const part of branch) checkCondition(bucketOf(stateBefore, part), part);
   const results = branch.map((part) => {
     const { key } = part;
     if (isWrite(part)) {
-      const { revision, ...rest } = effect(state, bucketOf(state, part), verbOf(part), part);
-      return { key, ...rest, revision: maybe(revision) };
+      const { revision, ...resultFields } = applyWrite(state, bucketOf(state, part), verbOf(part), part);
+      return { key, ...resultFields, revision: maybe(revision) };
     }
-    const bucket = bucketOf(before, part);
-    const { value, revision } = current(bucket, key) ?? {};
+    const bucket = bucketOf(stateBefore, part);
+    const { value, revision } = currentVersionOf(bucket, key) ?? {};
     return value === undefined
       ? { key, found: false }
       : { key, value, revision, ttlMs: bucket.entries.get(key)?.ttlMs };
@@ -64,13 +74,13 @@ export function compareThenDo(state: State, before: State, { parts = [] }: Call)
 }
 
 /** A function sees its own writes. It returns the values that it has read. */
-export function runFunction(state: State, { parts = [] }: Call): Outcome {
+export function runFunction(state: ModelState, { parts = [] }: ModelCall): CallOutcome {
   const read: (string | null)[] = [];
   for (const part of parts) checkCondition(bucketOf(state, part), part);
   for (const part of parts) {
     const bucket = bucketOf(state, part);
-    if (isWrite(part)) effect(state, bucket, verbOf(part), part);
-    else read.push(current(bucket, part.key)?.value ?? null);
+    if (isWrite(part)) applyWrite(state, bucket, verbOf(part), part);
+    else read.push(currentVersionOf(bucket, part.key)?.value ?? null);
   }
   for (const part of parts) checkUnique(bucketOf(state, part));
   return { read };

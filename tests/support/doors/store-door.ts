@@ -4,33 +4,33 @@
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type Codec, PartlyFailedError, type Store } from '../../../src/index.js';
-import { clientKeyOps, isPastDeadline, methodOf, settledOutcome, type Untyped } from './client-doors.js';
+import { clientKeyOps, isPastDeadline, methodOf, settledOutcome, type UntypedApi } from './client-doors.js';
 import {
-  byName,
   bytesOf,
   comparisonNames,
   type Door,
   failureOf,
   listOf,
-  type Names,
-  optionsTaken,
+  type OptionNames,
   outcomeOf,
   sameNames,
-  spelt,
+  sortByName,
+  spellOptions,
+  supportedOptionsOf,
   whereNames,
   whereOf,
 } from './door.js';
-import { ofManyKeys } from './model.js';
+import { multiKeyOutcomeOf } from './model.js';
 import {
   adminOps,
-  type Call,
+  type CallOutcome,
   changesOf,
   conditions,
   findOps,
   leaseOps,
-  type Op,
-  type Option,
-  type Outcome,
+  type ModelCall,
+  type ModelOp,
+  type OptionName,
   optionsOf,
   partsOf,
   queryOps,
@@ -43,7 +43,7 @@ const latin1: Codec<string> = {
   decode: (bytes) => bytes.toString('latin1'),
 };
 
-const common: Names = {
+const commonNames: OptionNames = {
   ...sameNames(...conditions, 'requestId', 'purge', 'lease', 'revision', 'consistency', 'readQuorum', 'available'),
   ...sameNames('signal', 'initial', 'field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse'),
   ...sameNames('limit', 'withExpiry', 'onMore', 'mode', 'defaultLevel', 'maxValueBytes', 'cacheShare', 'cacheEvict'),
@@ -59,11 +59,11 @@ const common: Names = {
   leaseRevision: '(revision of the lease)',
 };
 
-function names(op: Op): Names {
+function names(op: ModelOp): OptionNames {
   if (op === 'find.where') return whereNames;
-  if (op === 'txn.when') return { ...common, ...comparisonNames };
-  if (op.startsWith('transact.')) return { ...common, inBucket: '(bucket)' };
-  return op === 'touch' || op === 'txn.touch' ? { ...common, ttlMs: '(ttl)' } : common;
+  if (op === 'txn.when') return { ...commonNames, ...comparisonNames };
+  if (op.startsWith('transact.')) return { ...commonNames, inBucket: '(bucket)' };
+  return op === 'touch' || op === 'txn.touch' ? { ...commonNames, ttlMs: '(ttl)' } : commonNames;
 }
 
 class StoreAdapter {
@@ -73,28 +73,30 @@ class StoreAdapter {
     private readonly door: () => Door,
   ) {}
 
-  private toss(): boolean {
+  private flipCoin(): boolean {
     return randomBetween(this.random, 0, 1) === 0;
   }
 
   /** On every other call, absent options are passed as undefined, which must mean the same. */
-  private absent(op: Op): object {
-    const taken = this.toss() ? optionsTaken(this.door(), op).map((option) => names(op)[option] ?? '') : [];
-    return Object.fromEntries(taken.filter((name) => !name.startsWith('(')).map((name) => [name, undefined]));
+  private undefinedOptions(op: ModelOp): object {
+    const supportedNames = this.flipCoin()
+      ? supportedOptionsOf(this.door(), op).map((option) => names(op)[option] ?? '')
+      : [];
+    return Object.fromEntries(supportedNames.filter((name) => !name.startsWith('(')).map((name) => [name, undefined]));
   }
 
   /** The arguments between the key and the options, and the options. */
-  private argumentsOf(call: Call, control = new AbortController()): [unknown[], Record<string, unknown>] {
+  private argumentsOf(call: ModelCall, abortController = new AbortController()): [unknown[], Record<string, unknown>] {
     const { op, value } = call;
-    const fields = spelt(call, names(op), (given, type, option) => {
-      if (type === 'duration') return this.toss() ? given : `${given}ms`;
+    const fields = spellOptions(call, names(op), (provided, type, option) => {
+      if (type === 'duration') return this.flipCoin() ? provided : `${provided}ms`;
       if (type === 'callback') return () => {};
-      if (given === 'abortedLater') setTimeout(() => control.abort(), 50);
-      if (type === 'signal') return given === 'aborted' ? AbortSignal.abort() : control.signal;
-      return option === 'lease' ? { name: given, revision: call.options.leaseRevision } : given;
+      if (provided === 'abortedLater') setTimeout(() => abortController.abort(), 50);
+      if (type === 'signal') return provided === 'aborted' ? AbortSignal.abort() : abortController.signal;
+      return option === 'lease' ? { name: provided, revision: call.options.leaseRevision } : provided;
     });
-    const { '(by)': by, '(ttl)': ttl = 'forever', '(bucket)': _, '(revision of the lease)': _r, ...given } = fields;
-    const options = { ...this.absent(op), ...given };
+    const { '(by)': by, '(ttl)': ttl = 'forever', '(bucket)': _, '(revision of the lease)': _r, ...provided } = fields;
+    const options = { ...this.undefinedOptions(op), ...provided };
     const verb = op.slice(op.indexOf('.') + 1);
     if (verb === 'incr') return [[by], options];
     if (verb === 'touch') return [[ttl], options];
@@ -104,19 +106,24 @@ class StoreAdapter {
     return [['put', 'putIfAbsent', 'add', 'remove', 'contains'].includes(verb) ? [value] : [], options];
   }
 
-  private bucket(name: unknown): Untyped {
-    return this.store.bucket(name as string, { codec: latin1 }) as unknown as Untyped;
+  private bucket(name: unknown): UntypedApi {
+    return this.store.bucket(name as string, { codec: latin1 }) as unknown as UntypedApi;
   }
 
   /** Calls the method of a part. One without options gets no object for them. */
-  private callPart(target: Untyped, part: Call, ...first: unknown[]): unknown {
-    const [between, options] = this.argumentsOf(part);
-    const last = Object.keys(options).length === 0 ? [] : [options];
-    return target[methodOf(part.op.slice(part.op.indexOf('.') + 1))]?.(...first, part.key, ...between, ...last);
+  private callPart(target: UntypedApi, part: ModelCall, ...leadingArgs: unknown[]): unknown {
+    const [middleArgs, options] = this.argumentsOf(part);
+    const trailingArgs = Object.keys(options).length === 0 ? [] : [options];
+    return target[methodOf(part.op.slice(part.op.indexOf('.') + 1))]?.(
+      ...leadingArgs,
+      part.key,
+      ...middleArgs,
+      ...trailingArgs,
+    );
   }
 
-  private async build(call: Call): Promise<Outcome> {
-    const transaction = this.bucket(call.bucket).transaction?.() as unknown as Untyped;
+  private async runTransactionBuilder(call: ModelCall): Promise<CallOutcome> {
+    const transaction = this.bucket(call.bucket).transaction?.() as unknown as UntypedApi;
     const { parts = [] } = call;
     for (const part of parts) {
       if (part === parts.find(({ isElse }) => isElse === true)) transaction.otherwise?.();
@@ -125,35 +132,35 @@ class StoreAdapter {
     return outcomeOf(await transaction.run?.(this.argumentsOf(call)[1]));
   }
 
-  private async transact(call: Call): Promise<Outcome> {
-    const control = new AbortController();
-    const work = async (transaction: unknown): Promise<Outcome> => {
+  private async transact(call: ModelCall): Promise<CallOutcome> {
+    const abortController = new AbortController();
+    const work = async (transaction: unknown): Promise<CallOutcome> => {
       const read: unknown[] = [];
       for (const part of call.parts ?? []) {
         const result = await this.callPart(
-          transaction as Untyped,
+          transaction as UntypedApi,
           part,
           this.bucket(part.options.inBucket ?? call.bucket),
         );
         if (part.op === 'transact.get') read.push(result ?? null);
       }
-      if (call.options.signal === 'abortedMeanwhile') control.abort();
+      if (call.options.signal === 'abortedMeanwhile') abortController.abort();
       return { read };
     };
-    return this.store.transact(work, this.argumentsOf(call, control)[1]);
+    return this.store.transact(work, this.argumentsOf(call, abortController)[1]);
   }
 
-  private async administer(call: Call): Promise<Outcome> {
+  private async administer(call: ModelCall): Promise<CallOutcome> {
     const { op, bucket, key, value } = call;
-    const admin = this.store.admin as unknown as Untyped;
+    const admin = this.store.admin as unknown as UntypedApi;
     const [, options] = this.argumentsOf(call);
     const operands = { buckets: [], dropIndex: [bucket, key], createIndex: [bucket, key, value] }[op as string] ?? [
       bucket,
     ];
-    const last = optionsOf(op).length === 0 && call.mistake === undefined ? [] : [options];
+    const trailingArgs = optionsOf(op).length === 0 && call.mistake === undefined ? [] : [options];
     try {
-      const result: unknown = await admin[op]?.(...operands, ...last);
-      return op === 'buckets' ? { buckets: byName(result) } : ((result as Outcome | undefined) ?? {});
+      const result: unknown = await admin[op]?.(...operands, ...trailingArgs);
+      return op === 'buckets' ? { buckets: sortByName(result) } : ((result as CallOutcome | undefined) ?? {});
     } catch (error) {
       // Since its release `createIndex` rejects with the reason of its signal.
       if ((error as Error).name === 'AbortError') return { error: { code: 'CLOSED', happened: 'no' } };
@@ -161,16 +168,23 @@ class StoreAdapter {
     }
   }
 
-  private async query(call: Call): Promise<Outcome> {
+  private async query(call: ModelCall): Promise<CallOutcome> {
     const { op, key } = call;
     const [, options] = this.argumentsOf(call);
     let next: string | undefined;
     if (op === 'find' && call.mistake?.option !== 'onMore') options.onMore = (after: string) => (next = after);
     const [where] = call.parts ?? [];
-    const isOpen = where?.mistake === undefined && Object.keys(where?.options ?? {}).length > 0;
-    const first = findOps.includes(op) ? [whereOf(call, isOpen ? this.absent('find.where') : {})] : [];
-    const result: unknown = this.bucket(call.bucket)[op]?.(...first, ...(op === 'findRank' ? [key] : []), options);
-    if (op === 'keys') return { items: (await listOf(result as AsyncIterable<string>)).map((each) => ({ key: each })) };
+    const mayAddUndefined = where?.mistake === undefined && Object.keys(where?.options ?? {}).length > 0;
+    const leadingArgs = findOps.includes(op)
+      ? [whereOf(call, mayAddUndefined ? this.undefinedOptions('find.where') : {})]
+      : [];
+    const result: unknown = this.bucket(call.bucket)[op]?.(
+      ...leadingArgs,
+      ...(op === 'findRank' ? [key] : []),
+      options,
+    );
+    if (op === 'keys')
+      return { items: (await listOf(result as AsyncIterable<string>)).map((itemKey) => ({ key: itemKey })) };
     if (op === 'scan' || op === 'find')
       return outcomeOf({ items: await listOf(result as AsyncIterable<unknown>), next });
     const number = await result;
@@ -178,34 +192,34 @@ class StoreAdapter {
     return number === undefined ? { found: false } : { rank: number };
   }
 
-  private async onManyKeys(call: Call): Promise<Outcome> {
+  private async sendMultiKey(call: ModelCall): Promise<CallOutcome> {
     const { op, keys = [], value } = call;
     const list = op === 'putMany' ? keys.map((key) => [key, value]) : keys;
     try {
       const results = await this.bucket(call.bucket)[op]?.(list, this.argumentsOf(call)[1]);
       return { items: (results as unknown as unknown[]).map(outcomeOf) };
     } catch (error) {
-      if (error instanceof PartlyFailedError) return ofManyKeys(error.outcomes.map(settledOutcome));
+      if (error instanceof PartlyFailedError) return multiKeyOutcomeOf(error.outcomes.map(settledOutcome));
       throw error;
     }
   }
 
-  async send(call: Call): Promise<Outcome> {
+  async send(call: ModelCall): Promise<CallOutcome> {
     const { op, key } = call;
     if (adminOps.includes(op)) return this.administer(call);
-    if (op === 'txn') return this.build(call);
+    if (op === 'txn') return this.runTransactionBuilder(call);
     if (op === 'transact') return this.transact(call);
-    if (call.keys !== undefined) return this.onManyKeys(call);
+    if (call.keys !== undefined) return this.sendMultiKey(call);
     if (queryOps.includes(op)) return this.query(call);
-    const [between, options] = this.argumentsOf(call);
+    const [middleArgs, options] = this.argumentsOf(call);
     const method = op === 'putIfAbsent' ? 'create' : methodOf(op);
-    const result: unknown = await this.bucket(call.bucket)[method]?.(key, ...between, options);
+    const result: unknown = await this.bucket(call.bucket)[method]?.(key, ...middleArgs, options);
     return op === 'contains' ? { found: result } : outcomeOf(result);
   }
 }
 
 /** Leases are objects that renew themselves here: see `surface.ts`. */
-const dataOps: readonly Op[] = [
+const dataOps: readonly ModelOp[] = [
   ...clientKeyOps.filter((op) => !leaseOps.includes(op)),
   'putIfAbsent',
   'update',
@@ -224,7 +238,7 @@ const dataOps: readonly Op[] = [
   ...partsOf('transact'),
 ];
 
-function canMistype(op: Op, option: Option, value: unknown): boolean {
+function canMistype(op: ModelOp, option: OptionName, value: unknown): boolean {
   // As in every release, a transaction takes null for the default amount.
   if (op === 'txn.incr' && option === 'by') return value !== null;
   if (option === 'unique') return value !== null;
@@ -239,14 +253,14 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     ops: isAdministrator ? [...dataOps, ...adminOps] : dataOps,
     // NATS lets only administrators name several buckets in one transaction.
     names,
-    lacks: { count: ['limit'] },
+    unsupportedOptions: { count: ['limit'] },
     // The model has no labels. tests/system/jetstream-default.test.ts checks them.
-    ownNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
-    ignores: (op) =>
+    adapterNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
+    ignoredOptions: (op) =>
       op === 'findCount' ? ['reverse'] : /^(transact|(txn|transact)\.(get|del))$/.test(op) ? ['ttlMs'] : [],
-    omits: (op) => (queryOps.includes(op) ? ['more', 'consistency'] : []),
+    omittedFields: (op) => (queryOps.includes(op) ? ['more', 'consistency'] : []),
     // A lease is an object with a name and a revision.
-    canSay: (call) =>
+    canExpress: (call) =>
       withParts(call).every(({ options }) => (options.lease === undefined) === (options.leaseRevision === undefined)),
     canMistype,
     send: (call) => adapter.send(call).catch(failureOf),

@@ -16,49 +16,49 @@ import { commandOf, flagsOf } from './kvctl-doors.js';
 import { membersOf } from './members.js';
 import { snapshotFields, snapshotHeaders } from './nats-doors.js';
 import { messageFields } from './protobuf.js';
-import type { Opened } from './run.js';
+import type { DoorCluster } from './run.js';
 import { optionsOutsideModel, watchFields, watchHeaders } from './unmodelled.js';
-import { adminOps, keyOps, type Op, optionsOf, partsOf } from './vocabulary.js';
+import { adminOps, keyOps, type ModelOp, optionsOf, partsOf } from './vocabulary.js';
 
 /** `known` and `actual` must have the same names. With `isOneWay` the test may know more. */
-export type Comparison = {
+export type SurfaceComparison = {
   readonly what: string;
   readonly known: readonly string[];
   readonly actual: readonly string[];
   readonly isOneWay?: true;
 };
 
-const words = (text: string): string[] => text.split(' ');
-const verbs = (ops: readonly Op[]): string[] => ops.map((op) => methodOf(op.slice(op.indexOf('.') + 1)));
-const wholeOps = ({ ops }: Door): Op[] => ops.filter((op) => !op.includes('.') && !adminOps.includes(op));
-const renamed = (names: readonly string[], to: Readonly<Record<string, string>>): string[] =>
-  names.map((name) => to[name] ?? name);
+const splitWords = (text: string): string[] => text.split(' ');
+const verbs = (ops: readonly ModelOp[]): string[] => ops.map((op) => methodOf(op.slice(op.indexOf('.') + 1)));
+const topLevelOps = ({ ops }: Door): ModelOp[] => ops.filter((op) => !op.includes('.') && !adminOps.includes(op));
+const renamed = (names: readonly string[], replacements: Readonly<Record<string, string>>): string[] =>
+  names.map((name) => replacements[name] ?? name);
 
-const ofNodes = 'map nodeStatus transferLeader rebuildReplica metrics manage';
-const held = 'signal isHeld release asyncDispose';
+const nodeAdminMembers = 'map nodeStatus transferLeader rebuildReplica metrics manage';
+const heldLockMembers = 'signal isHeld release asyncDispose';
 
-function classes({ direct, admin }: Opened['doors']): Comparison[] {
-  const bucket = renamed(verbs(wholeOps(admin).filter((op) => op !== 'transact')), {
+function compareClasses({ direct, admin }: DoorCluster['doors']): SurfaceComparison[] {
+  const bucket = renamed(verbs(topLevelOps(admin).filter((op) => op !== 'transact')), {
     putIfAbsent: 'create',
     txn: 'transaction',
   });
-  const client = [...renamed(verbs(wholeOps(direct)), { txn: 'transact' }), ...words('lookUp run batch')];
+  const client = [...renamed(verbs(topLevelOps(direct)), { txn: 'transact' }), ...splitWords('lookUp run batch')];
   /** Folder, class, the members that the model covers, and the remaining members. */
   const rows: readonly (readonly [string, string, readonly string[], string])[] = [
-    ['client/sdk', 'Store', words('bucket transact admin'), 'cluster ensureBucket close asyncDispose'],
+    ['client/sdk', 'Store', splitWords('bucket transact admin'), 'cluster ensureBucket close asyncDispose'],
     ['client/sdk', 'Bucket', bucket, 'name coding findOne watch replica lease lock semaphore elect leaderOf'],
-    ['client/sdk', 'StoreAdministration', adminOps, ofNodes],
+    ['client/sdk', 'StoreAdministration', adminOps, nodeAdminMembers],
     ['client/sdk', 'Transaction', [...verbs(partsOf('txn')), 'otherwise', 'run'], ''],
     ['client/sdk', 'Transacting', verbs(partsOf('transact')), 'bucket isEmpty request'],
     ['client/sdk', 'Watch', [], 'since next return asyncIterator'],
     ['client/sdk', 'Replica', [], 'ready get has size isCurrent fresh close iterator asyncDispose'],
-    ['client/locks', 'Elected', [], `${held} name fencing proclaim`],
-    ['client/locks', 'KeptLease', [], `${held} grant grantOwn require checkOnChange name revision ttlMs`],
+    ['client/locks', 'Elected', [], `${heldLockMembers} name fencing proclaim`],
+    ['client/locks', 'KeptLease', [], `${heldLockMembers} grant grantOwn require checkOnChange name revision ttlMs`],
     [
       'client/direct',
       'Client',
       client,
-      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed hasSingleServer maxPayloadBytes homeDoor errorOfRepeat beginClose close`,
+      `${nodeAdminMembers} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed hasSingleServer maxPayloadBytes homeDoor errorOfRepeat beginClose close`,
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [
@@ -69,9 +69,9 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
     ],
     ['client/nats-kv', 'Iteration', [], 'stop getProcessed getPending getReceived asyncIterator'],
   ];
-  return rows.map(([folder, name, modelled, others]) => ({
+  return rows.map(([folder, name, modelledNames, otherMembers]) => ({
     what: `members of ${name} in src/${folder}`,
-    known: [...modelled, ...words(others).filter(Boolean)],
+    known: [...modelledNames, ...splitWords(otherMembers).filter(Boolean)],
     actual: membersOf(folder, name),
   }));
 }
@@ -80,25 +80,25 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
 function describedIn(value: unknown, depth = 0): string[] {
   if (typeof value !== 'object' || value === null || depth > 3) return [];
   if ('kinds' in value && value.kinds instanceof Map) return [...value.kinds.keys()];
-  return Object.values(value).flatMap((each) => describedIn(each, depth + 1));
+  return Object.values(value).flatMap((nested) => describedIn(nested, depth + 1));
 }
 
 /** Names that the store only ignores with a warning, or refuses with a message of their own. */
-const unusedBySdk = words(
+const unusedBySdk = splitWords(
   'bucket encode maxStalenessMs found bytes place type expiresAtMs maybeStale stalenessMs overlap op leaseRevision',
 );
 
 /** A refusal does not list options that are let through unused, so the descriptions are read as well. */
-async function descriptions({ direct, admin }: Opened['doors']): Promise<Comparison[]> {
+async function compareOptionDescriptions({ direct, admin }: DoorCluster['doors']): Promise<SurfaceComparison[]> {
   const namesIn = (door: Door): string[] => door.ops.flatMap((op) => Object.values(door.names(op)));
-  const outside = Object.values(optionsOutsideModel).flatMap(words);
+  const namesOutsideModel = Object.values(optionsOutsideModel).flatMap(splitWords);
   const rows = [
     // `createBucket` accepts what `buckets` returned.
     ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata', ...unusedBySdk]],
     ['client/core', namesIn(direct)],
-    ['client/nats-kv', words('filter olderMillis seq keep')],
+    ['client/nats-kv', splitWords('filter olderMillis seq keep')],
   ] as const;
-  const comparisons: Comparison[] = [];
+  const comparisons: SurfaceComparison[] = [];
   for (const [folder, known] of rows) {
     const files = readdirSync(join(packageRoot(), 'src', folder)).filter((file) => file.endsWith('.ts'));
     const modules = await Promise.all(
@@ -107,7 +107,7 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
     const actual = modules.flatMap((module) => describedIn(module));
     comparisons.push({
       what: `options described in src/${folder}`,
-      known: [...known, ...outside],
+      known: [...known, ...namesOutsideModel],
       actual,
       isOneWay: true,
     });
@@ -115,14 +115,14 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
   return comparisons;
 }
 
-async function service({ doors: { raw, json }, logins }: Opened): Promise<Comparison[]> {
+async function compareService({ doors: { raw, json }, logins }: DoorCluster): Promise<SurfaceComparison[]> {
   const info = await logins.application.request('$SRV.INFO.ringraft', '', { timeout: 600_000 });
   const { endpoints } = info.json<{ endpoints: readonly { name: string }[] }>();
-  const snakeless = (door: Door, ops: readonly Op[]): string[] =>
+  const optionNamesOf = (door: Door, ops: readonly ModelOp[]): string[] =>
     ops.flatMap((op) => optionsOf(op).flatMap((option) => door.names(op)[option] ?? []));
-  const message = (name: string, ops: readonly Op[], more: string): Comparison => ({
+  const compareMessage = (name: string, ops: readonly ModelOp[], extraFields: string): SurfaceComparison => ({
     what: `fields of ${name}`,
-    known: [...snakeless(json, ops), ...words(more)],
+    known: [...optionNamesOf(json, ops), ...splitWords(extraFields)],
     actual: messageFields(name),
     isOneWay: true,
   });
@@ -130,24 +130,31 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
     { what: 'operations of the catalogue', known: keyOps, actual: operationNames },
     {
       what: 'endpoints',
-      known: [...keyOps, ...words('batch txn scan count find watch watch-at')],
+      known: [...keyOps, ...splitWords('batch txn scan count find watch watch-at')],
       actual: endpoints.map(({ name }) => name),
     },
     {
       what: 'request headers',
-      known: [...snakeless(raw, raw.ops), ...watchHeaders, ...snapshotHeaders, 'Kv-Count', 'Kv-Rank', 'Kv-Lifetimes'],
+      known: [
+        ...optionNamesOf(raw, raw.ops),
+        ...watchHeaders,
+        ...snapshotHeaders,
+        'Kv-Count',
+        'Kv-Rank',
+        'Kv-Lifetimes',
+      ],
       actual: Object.values(requestHeaders),
       isOneWay: true,
     },
-    message('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),
-    message('KvChange', [], 'op field members value by ttlMs'),
-    message('KvBatchRequest', [], 'ops timeoutMs'),
-    message('KvScanRequest', ['scan'], ['lifetimes', ...snapshotFields].join(' ')),
-    message('KvFindRequest', ['find'], 'where count rank'),
-    message('KvComparison', ['txn.when'], 'key'),
+    compareMessage('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),
+    compareMessage('KvChange', [], 'op field members value by ttlMs'),
+    compareMessage('KvBatchRequest', [], 'ops timeoutMs'),
+    compareMessage('KvScanRequest', ['scan'], ['lifetimes', ...snapshotFields].join(' ')),
+    compareMessage('KvFindRequest', ['find'], 'where count rank'),
+    compareMessage('KvComparison', ['txn.when'], 'key'),
     // An application's `transact` sends the receipt, and its client batches transactions.
-    message('KvTransactionRequest', ['txn'], 'if then else receipt batch'),
-    message('KvWatchRequest', [], watchFields.join(' ')),
+    compareMessage('KvTransactionRequest', ['txn'], 'if then else receipt batch'),
+    compareMessage('KvWatchRequest', [], watchFields.join(' ')),
   ];
 }
 
@@ -164,44 +171,44 @@ const otherDataCommands = {
 const otherCommands =
   'import export move-in init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion';
 
-async function commandLine({ doors }: Opened): Promise<Comparison[]> {
-  const below = async (...group: string[]): Promise<string[]> => {
+async function compareCommandLine({ doors }: DoorCluster): Promise<SurfaceComparison[]> {
+  const subcommandsOf = async (...group: string[]): Promise<string[]> => {
     const help = (await kvctl([...group, '--help'])).stdout.toString();
     return [...help.matchAll(new RegExp(`^ {2}kvctl (${[...group, '[\\w-]+'].join(' ')})`, 'gm'))].map(
       (match) => match[1] ?? '',
     );
   };
-  const modelled = doors.kvctl.ops.filter((op) => !op.includes('.')).map((op) => commandOf(op).join(' '));
-  const comparisons: Comparison[] = [
+  const modelledNames = doors.kvctl.ops.filter((op) => !op.includes('.')).map((op) => commandOf(op).join(' '));
+  const comparisons: SurfaceComparison[] = [
     {
       what: 'commands of kvctl',
-      known: [...modelled, ...Object.keys(otherDataCommands), 'lease', 'bucket', ...words(otherCommands)],
-      actual: [...(await below()), ...(await below('lease')), ...(await below('bucket'))],
+      known: [...modelledNames, ...Object.keys(otherDataCommands), 'lease', 'bucket', ...splitWords(otherCommands)],
+      actual: [...(await subcommandsOf()), ...(await subcommandsOf('lease')), ...(await subcommandsOf('bucket'))],
     },
   ];
   for (const [command, flags] of Object.entries(otherDataCommands)) {
     comparisons.push({
       what: `flags of kvctl ${command}`,
-      known: words(flags).filter(Boolean),
-      actual: await flagsOf(words(command)),
+      known: splitWords(flags).filter(Boolean),
+      actual: await flagsOf(splitWords(command)),
     });
   }
   return comparisons;
 }
 
-export async function surfaceOf(opened: Opened): Promise<readonly Comparison[]> {
-  const exported =
+export async function surfaceOf(doorCluster: DoorCluster): Promise<readonly SurfaceComparison[]> {
+  const exportedNames =
     'ConflictError PartlyFailedError RingraftError isRingraftError bytes json text connect connectClient connectNats consistencies';
   return [
-    { what: 'exports of ringraft', known: words(exported), actual: Object.keys(library) },
+    { what: 'exports of ringraft', known: splitWords(exportedNames), actual: Object.keys(library) },
     {
       what: 'exports of ringraft/kv',
-      known: words('Base64KeyCodec Bucket JetStreamApiError Kvm KvWatchInclude NoopKvCodecs defaultBucketOpts'),
+      known: splitWords('Base64KeyCodec Bucket JetStreamApiError Kvm KvWatchInclude NoopKvCodecs defaultBucketOpts'),
       actual: Object.keys(kvLibrary),
     },
-    ...classes(opened.doors),
-    ...(await descriptions(opened.doors)),
-    ...(await service(opened)),
-    ...(await commandLine(opened)),
+    ...compareClasses(doorCluster.doors),
+    ...(await compareOptionDescriptions(doorCluster.doors)),
+    ...(await compareService(doorCluster)),
+    ...(await compareCommandLine(doorCluster)),
   ];
 }

@@ -3,8 +3,8 @@ import { headers } from 'nats';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connect, connectClient, connectNats, isRingraftError } from '../../../src/index.js';
 import { warningWith } from '../warnings.js';
-import { hangTimeoutMs, knownIn, misspelt, unknownOption } from './door.js';
-import type { Opened } from './run.js';
+import { hangTimeoutMs, misspell, namesListedIn, unknownOption } from './door.js';
+import type { DoorCluster } from './run.js';
 
 export const watchFields = [
   'prefix',
@@ -21,16 +21,16 @@ export const watchFields = [
 ];
 export const watchHeaders = ['Kv-Filter', 'Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat', 'Kv-Describe'];
 
-const login = 'user password token credentialsFile nkeySeedFile credentials nkeySeed inboxPrefix tls';
-const holding = 'ttl wait signal';
-const kvBucket =
+const loginOptions = 'user password token credentialsFile nkeySeedFile credentials nkeySeed inboxPrefix tls';
+const lockOptions = 'ttl wait signal';
+const kvBucketOptions =
   'timeout codec bindOnly streamName history ttl maxValueSize replicas description metadata storage compression allow_direct markerTTL ' +
   'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore ordered';
 
 /** The options of each call. An empty string means that it has none, and refuses an object in their place. */
 export const optionsOutsideModel = {
-  connect: `servers config connection cluster maxInFlight name traceparent timeout ${login}`,
-  connectNats: `servers name connectTimeoutMs ${login}`,
+  connect: `servers config connection cluster maxInFlight name traceparent timeout ${loginOptions}`,
+  connectNats: `servers name connectTimeoutMs ${loginOptions}`,
   connectClient: 'cluster timeoutMs maxInFlight traceparent clock random ownsBus door node',
   'store.bucket': 'codec keys',
   'store.ensureBucket':
@@ -42,9 +42,9 @@ export const optionsOutsideModel = {
   'bucket.replica': 'prefix filter onChange onDecodeError',
   'replica.fresh': 'timeout signal',
   'bucket.lease': 'ttl',
-  'bucket.lock': holding,
-  'bucket.semaphore': holding,
-  'bucket.elect': holding,
+  'bucket.lock': lockOptions,
+  'bucket.semaphore': lockOptions,
+  'bucket.elect': lockOptions,
   'bucket.leaderOf': 'timeout signal field strict consistency readQuorum maxStaleness available',
   'admin.map': '',
   'admin.nodeStatus': '',
@@ -63,8 +63,8 @@ export const optionsOutsideModel = {
   'client.scanReplicas':
     'prefix filter gte lt reverse keysOnly limit onLevel timeoutMs stallTimeoutMs withExpiry withOver',
   'new Kvm': 'prefix cluster',
-  'kvm.open': kvBucket,
-  'kvm.create': kvBucket,
+  'kvm.open': kvBucketOptions,
+  'kvm.create': kvBucketOptions,
   'kv.put': 'previousSeq timeout',
   'kv.get': 'revision',
   'kv.delete': 'previousSeq',
@@ -76,7 +76,7 @@ export const optionsOutsideModel = {
   'kv.batch in JSON': 'ops timeoutMs',
 };
 
-type Calls = Readonly<Record<keyof typeof optionsOutsideModel, (options: never) => unknown>>;
+type UnmodelledCalls = Readonly<Record<keyof typeof optionsOutsideModel, (options: never) => unknown>>;
 
 async function callsOf({
   cluster,
@@ -84,7 +84,7 @@ async function callsOf({
   administrator,
   application,
   logins,
-}: Opened): Promise<[Calls, () => unknown]> {
+}: DoorCluster): Promise<[UnmodelledCalls, () => unknown]> {
   const bucket = application.bucket('default');
   const replica = bucket.replica();
   await replica.ready;
@@ -93,15 +93,16 @@ async function callsOf({
   const kvm = new Kvm(nats as never);
   const kv = await kvm.open('default');
   const servers = [`tls://127.0.0.1:${cluster.port}`];
-  const ask = async (subject: string, body: string, given: object = {}): Promise<void> => {
-    const sent = headers();
-    for (const [name, value] of Object.entries(given)) sent.set(name.replace(/^(?!Kv-)/, 'Kv-'), String(value));
-    const { error } = (await nats.request(subject, body, { headers: sent, timeout: hangTimeoutMs })).json<{
+  const request = async (subject: string, body: string, headerFields: object = {}): Promise<void> => {
+    const requestHeaders = headers();
+    for (const [name, value] of Object.entries(headerFields))
+      requestHeaders.set(name.replace(/^(?!Kv-)/, 'Kv-'), String(value));
+    const { error } = (await nats.request(subject, body, { headers: requestHeaders, timeout: hangTimeoutMs })).json<{
       error?: object;
     }>();
     if (error !== undefined) throw error;
   };
-  const calls: Calls = {
+  const calls: UnmodelledCalls = {
     connect: (options: object) => connect({ config: cluster.configOf('app-test'), ...options }),
     connectNats: (options: object) => connectNats({ servers, name: 'doors', ...options }, ['client']),
     // Options are checked before the bus is used.
@@ -144,16 +145,16 @@ async function callsOf({
     'kv.purge': (options) => kv.purge('key', options),
     'kv.history': (options) => kv.history(options),
     'kv.watch': (options) => kv.watch(options),
-    'kv.watch in JSON': (options) => ask('kv.watch.default', JSON.stringify(options)),
-    'kv.watch with headers': (options) => ask('kv.watch.default.>', '', options),
+    'kv.watch in JSON': (options) => request('kv.watch.default', JSON.stringify(options)),
+    'kv.watch with headers': (options) => request('kv.watch.default.>', '', options),
     'kv.batch in JSON': (options: object) =>
-      ask('kv.batch.default', JSON.stringify({ ops: [{ op: 'get', key: 'k' }], ...options })),
+      request('kv.batch.default', JSON.stringify({ ops: [{ op: 'get', key: 'k' }], ...options })),
   };
   return [calls, () => replica.close()];
 }
 
 /** The message with which a call is refused as a bad request, or undefined if it is not. */
-async function refusalOf(call: () => unknown): Promise<string | undefined> {
+async function badRequestMessageOf(call: () => unknown): Promise<string | undefined> {
   try {
     await call();
     return undefined;
@@ -172,32 +173,33 @@ async function refusalOf(call: () => unknown): Promise<string | undefined> {
 const lenientCalls = ['store.bucket', 'new Kvm', 'kvm.open', 'kvm.create', 'kv.get', 'kv.history', 'kv.watch'];
 
 /** No option accepts NaN, except that in a header it is text. */
-const takesAnyText = ['Kv-Filter', 'Kv-Since', 'Kv-Beat'];
+const freeTextHeaders = ['Kv-Filter', 'Kv-Since', 'Kv-Beat'];
 
 /** The problems found with each call. An empty list means none. */
-export async function faultsOutsideModel(opened: Opened): Promise<ReadonlyMap<string, readonly string[]>> {
-  const [calls, close] = await callsOf(opened);
-  const faults = new Map<string, string[]>();
+export async function problemsOutsideModel(doorCluster: DoorCluster): Promise<ReadonlyMap<string, readonly string[]>> {
+  const [calls, close] = await callsOf(doorCluster);
+  const problemsByCall = new Map<string, string[]>();
   for (const [title, call] of Object.entries(calls)) {
-    const known = optionsOutsideModel[title as keyof Calls].split(' ').filter(Boolean);
-    const refusal = (options: object): Promise<string | undefined> => refusalOf(() => call(options as never));
-    const found: string[] = [];
+    const knownOptions = optionsOutsideModel[title as keyof UnmodelledCalls].split(' ').filter(Boolean);
+    const refusal = (options: object): Promise<string | undefined> => badRequestMessageOf(() => call(options as never));
+    const problems: string[] = [];
     const isLenient = lenientCalls.includes(title);
-    const unknown = isLenient ? `${unknownOption}${faults.size}` : unknownOption;
-    const refused = await refusal({ [unknown]: 1 });
-    const message = isLenient ? await warningWith(`${unknown};`) : refused;
-    if (message === undefined) found.push('an unknown option is not reported');
-    const listed = (knownIn({ error: { message } }) ?? []).filter((name) => !name.endsWith('B64'));
-    for (const name of listed) if (!known.includes(name)) found.push(`the test does not know the option ${name}`);
-    for (const name of known) {
-      if (!listed.includes(name)) found.push(`${name} is not among its options`);
-      if (!(await refusal({ [misspelt(name)]: 1 }))?.includes(misspelt(name)))
-        found.push(`${misspelt(name)} is not refused by name`);
-      if (takesAnyText.includes(name)) continue;
-      if ((await refusal({ [name]: Number.NaN })) === undefined) found.push(`${name}: NaN is not refused`);
+    const unknownName = isLenient ? `${unknownOption}${problemsByCall.size}` : unknownOption;
+    const refusalMessage = await refusal({ [unknownName]: 1 });
+    const message = isLenient ? await warningWith(`${unknownName};`) : refusalMessage;
+    if (message === undefined) problems.push('an unknown option is not reported');
+    const listedOptions = (namesListedIn({ error: { message } }) ?? []).filter((name) => !name.endsWith('B64'));
+    for (const name of listedOptions)
+      if (!knownOptions.includes(name)) problems.push(`the test does not know the option ${name}`);
+    for (const name of knownOptions) {
+      if (!listedOptions.includes(name)) problems.push(`${name} is not among its options`);
+      if (!(await refusal({ [misspell(name)]: 1 }))?.includes(misspell(name)))
+        problems.push(`${misspell(name)} is not refused by name`);
+      if (freeTextHeaders.includes(name)) continue;
+      if ((await refusal({ [name]: Number.NaN })) === undefined) problems.push(`${name}: NaN is not refused`);
     }
-    faults.set(title, found);
+    problemsByCall.set(title, problems);
   }
   await close();
-  return faults;
+  return problemsByCall;
 }

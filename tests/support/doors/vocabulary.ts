@@ -3,7 +3,7 @@
  * Keys and values are Latin-1 strings, one character for each byte.
  */
 
-export type Scalar = string | number | boolean | null;
+export type ModelScalar = string | number | boolean | null;
 
 /** The type of each option's value, which determines how an adapter encodes it and what a mistyped value is. */
 export const optionTypes = {
@@ -79,8 +79,8 @@ export const optionTypes = {
   ifMissing: 'flag',
 } as const;
 
-export type Option = keyof typeof optionTypes;
-export type OptionType = (typeof optionTypes)[Option];
+export type OptionName = keyof typeof optionTypes;
+export type OptionType = (typeof optionTypes)[OptionName];
 
 type ValueOfType = {
   flag: boolean;
@@ -92,27 +92,34 @@ type ValueOfType = {
   text: string;
   word: string;
   any: string;
-  operand: Scalar;
+  operand: ModelScalar;
   callback: true;
   /** `abortedMeanwhile`: by the function of a transaction. `abortedLater`: once the call is in flight. */
   signal: 'live' | 'aborted' | 'abortedMeanwhile' | 'abortedLater';
 };
 
-export type Options = { readonly [Name in Option]?: ValueOfType[(typeof optionTypes)[Name]] };
+export type ModelOptions = { readonly [Name in OptionName]?: ValueOfType[(typeof optionTypes)[Name]] };
 
-const calling = ['timeoutMs', 'signal'] as const;
-const merging = ['field', 'strict'] as const;
-const reading = [...calling, ...merging, 'consistency', 'readQuorum', 'maxStalenessMs', 'available'] as const;
-const mergingWrite = [...calling, ...merging, 'context', 'writeQuorum'] as const;
+const callOptions = ['timeoutMs', 'signal'] as const;
+const leaderlessOptions = ['field', 'strict'] as const;
+const readOptions = [
+  ...callOptions,
+  ...leaderlessOptions,
+  'consistency',
+  'readQuorum',
+  'maxStalenessMs',
+  'available',
+] as const;
+const leaderlessWriteOptions = [...callOptions, ...leaderlessOptions, 'context', 'writeQuorum'] as const;
 export const conditions = ['ifAbsent', 'ifRevision', 'ifValue'] as const;
-const writing = [...mergingWrite, ...conditions, 'requestId'] as const;
-const orderedWrite = [...calling, ...conditions, 'requestId'] as const;
-const leased = ['ttlMs', 'lease', 'leaseRevision'] as const;
-const ranging = [...calling, 'prefix', 'consistency', 'available', 'stallTimeoutMs', 'onLevel'] as const;
-const counting = [...ranging, 'filter', 'gte', 'lt', 'withOver', 'snapshot'] as const;
-const listing = [...counting, 'afterKey', 'reverse', 'limit'] as const;
-const inTransaction = ['inBucket', ...conditions] as const;
-const settings = [
+const writeOptions = [...leaderlessWriteOptions, ...conditions, 'requestId'] as const;
+const raftWriteOptions = [...callOptions, ...conditions, 'requestId'] as const;
+const leaseOptions = ['ttlMs', 'lease', 'leaseRevision'] as const;
+const rangeOptions = [...callOptions, 'prefix', 'consistency', 'available', 'stallTimeoutMs', 'onLevel'] as const;
+const countOptions = [...rangeOptions, 'filter', 'gte', 'lt', 'withOver', 'snapshot'] as const;
+const listOptions = [...countOptions, 'afterKey', 'reverse', 'limit'] as const;
+const transactionPartOptions = ['inBucket', ...conditions] as const;
+const bucketSettings = [
   'mode',
   'defaultLevel',
   'ttlMs',
@@ -133,77 +140,77 @@ const settings = [
 
 /** The options of each operation, in any API. A name with a dot is a part of the operation before the dot. */
 export const operationOptions = {
-  get: [...reading, 'revision'],
-  history: [...calling, 'consistency', 'readQuorum', 'maxStalenessMs', 'available', 'revision'],
-  exists: reading,
-  ttl: reading,
-  put: [...writing, ...leased, 'keepTtl'],
-  putIfAbsent: [...calling, 'requestId', ...leased],
-  cas: [...orderedWrite, ...leased, 'keepTtl'],
-  del: [...writing, 'purge'],
-  getdel: [...orderedWrite, 'maxOldValueBytes'],
-  incr: [...writing, 'ttlMs', 'keepTtl', 'by'],
-  append: [...orderedWrite, 'ttlMs', 'keepTtl'],
-  touch: [...writing, 'ttlMs'],
+  get: [...readOptions, 'revision'],
+  history: [...callOptions, 'consistency', 'readQuorum', 'maxStalenessMs', 'available', 'revision'],
+  exists: readOptions,
+  ttl: readOptions,
+  put: [...writeOptions, ...leaseOptions, 'keepTtl'],
+  putIfAbsent: [...callOptions, 'requestId', ...leaseOptions],
+  cas: [...raftWriteOptions, ...leaseOptions, 'keepTtl'],
+  del: [...writeOptions, 'purge'],
+  getdel: [...raftWriteOptions, 'maxOldValueBytes'],
+  incr: [...writeOptions, 'ttlMs', 'keepTtl', 'by'],
+  append: [...raftWriteOptions, 'ttlMs', 'keepTtl'],
+  touch: [...writeOptions, 'ttlMs'],
   grant: ['timeoutMs', 'ttlMs', 'requestId'],
   renew: ['timeoutMs', 'ifRevision'],
   revoke: ['timeoutMs', 'ifRevision'],
   lease: ['timeoutMs', 'ifRevision'],
-  add: [...mergingWrite, 'ttlMs'],
-  remove: mergingWrite,
-  contains: [...calling, ...merging, 'consistency', 'readQuorum', 'available'],
-  members: [...calling, ...merging, 'consistency', 'readQuorum', 'available'],
-  edit: [...mergingWrite, 'ttlMs'],
-  enable: [...mergingWrite, 'ttlMs'],
-  disable: mergingWrite,
-  update: [...calling, ...merging, 'ttlMs', 'keepTtl', 'requestId', 'initial'],
-  getMany: reading,
-  putMany: [...writing, ...leased, 'keepTtl'],
-  deleteMany: [...writing, 'purge'],
+  add: [...leaderlessWriteOptions, 'ttlMs'],
+  remove: leaderlessWriteOptions,
+  contains: [...callOptions, ...leaderlessOptions, 'consistency', 'readQuorum', 'available'],
+  members: [...callOptions, ...leaderlessOptions, 'consistency', 'readQuorum', 'available'],
+  edit: [...leaderlessWriteOptions, 'ttlMs'],
+  enable: [...leaderlessWriteOptions, 'ttlMs'],
+  disable: leaderlessWriteOptions,
+  update: [...callOptions, ...leaderlessOptions, 'ttlMs', 'keepTtl', 'requestId', 'initial'],
+  getMany: readOptions,
+  putMany: [...writeOptions, ...leaseOptions, 'keepTtl'],
+  deleteMany: [...writeOptions, 'purge'],
   deletePrefix: ['timeoutMs', 'dryRun'],
-  getTogether: calling,
-  scan: [...listing, 'keysOnly', 'withExpiry'],
-  keys: listing,
-  count: [...counting, 'limit'],
-  find: [...ranging, 'reverse', 'limit', 'keysOnly', 'afterToken', 'onMore', 'everyPlace'],
-  findCount: [...ranging, 'everyPlace'],
-  findRank: [...ranging, 'reverse'],
+  getTogether: callOptions,
+  scan: [...listOptions, 'keysOnly', 'withExpiry'],
+  keys: listOptions,
+  count: [...countOptions, 'limit'],
+  find: [...rangeOptions, 'reverse', 'limit', 'keysOnly', 'afterToken', 'onMore', 'everyPlace'],
+  findCount: [...rangeOptions, 'everyPlace'],
+  findRank: [...rangeOptions, 'reverse'],
   'find.where': ['equals', 'eq', 'above', 'atLeast', 'below', 'atMost', 'startsWith'],
-  txn: [...calling, 'requestId'],
+  txn: [...callOptions, 'requestId'],
   'txn.when': ['inBucket', 'is', 'hasRevision', 'hasValue', 'hasNumber'],
   'txn.get': ['inBucket'],
-  'txn.put': [...inTransaction, 'ttlMs', 'keepTtl'],
-  'txn.del': inTransaction,
-  'txn.incr': [...inTransaction, 'ttlMs', 'keepTtl', 'by'],
-  'txn.append': [...inTransaction, 'ttlMs', 'keepTtl'],
-  'txn.touch': [...inTransaction, 'ttlMs'],
-  transact: [...calling, 'requestId'],
+  'txn.put': [...transactionPartOptions, 'ttlMs', 'keepTtl'],
+  'txn.del': transactionPartOptions,
+  'txn.incr': [...transactionPartOptions, 'ttlMs', 'keepTtl', 'by'],
+  'txn.append': [...transactionPartOptions, 'ttlMs', 'keepTtl'],
+  'txn.touch': [...transactionPartOptions, 'ttlMs'],
+  transact: [...callOptions, 'requestId'],
   'transact.get': ['inBucket'],
-  'transact.put': [...inTransaction, 'ttlMs', 'keepTtl'],
-  'transact.del': inTransaction,
+  'transact.put': [...transactionPartOptions, 'ttlMs', 'keepTtl'],
+  'transact.del': transactionPartOptions,
   buckets: [],
-  createBucket: [...settings, 'ifMissing'],
-  changeBucket: settings,
+  createBucket: [...bucketSettings, 'ifMissing'],
+  changeBucket: bucketSettings,
   removeBucket: [],
   createIndex: ['unique', 'signal'],
   dropIndex: [],
-} as const satisfies Record<string, readonly Option[]>;
+} as const satisfies Record<string, readonly OptionName[]>;
 
-export type Op = keyof typeof operationOptions;
-export const ops = Object.keys(operationOptions) as readonly Op[];
-export const optionsOf = (op: Op): readonly Option[] => operationOptions[op];
+export type ModelOp = keyof typeof operationOptions;
+export const ops = Object.keys(operationOptions) as readonly ModelOp[];
+export const optionsOf = (op: ModelOp): readonly OptionName[] => operationOptions[op];
 
 /** The operations of src/protocol/operations/catalogue.ts. */
-export const keyOps: readonly Op[] = ops.slice(0, ops.indexOf('disable') + 1);
-export const adminOps: readonly Op[] = ops.slice(ops.indexOf('buckets'));
-export const findOps: readonly Op[] = ['find', 'findCount', 'findRank'];
-export const queryOps: readonly Op[] = ['scan', 'keys', 'count', ...findOps];
-export const leaseOps: readonly Op[] = ['grant', 'renew', 'revoke', 'lease'];
+export const keyOps: readonly ModelOp[] = ops.slice(0, ops.indexOf('disable') + 1);
+export const adminOps: readonly ModelOp[] = ops.slice(ops.indexOf('buckets'));
+export const findOps: readonly ModelOp[] = ['find', 'findCount', 'findRank'];
+export const queryOps: readonly ModelOp[] = ['scan', 'keys', 'count', ...findOps];
+export const leaseOps: readonly ModelOp[] = ['grant', 'renew', 'revoke', 'lease'];
 
-const partsByOp = new Map(ops.map((whole) => [whole, ops.filter((op) => op.startsWith(`${whole}.`))]));
-export const partsOf = (whole: Op): readonly Op[] => partsByOp.get(whole) ?? [];
+const partsByOp = new Map(ops.map((parentOp) => [parentOp, ops.filter((op) => op.startsWith(`${parentOp}.`))]));
+export const partsOf = (parentOp: ModelOp): readonly ModelOp[] => partsByOp.get(parentOp) ?? [];
 
-export const readOps: readonly Op[] = [
+export const readOps: readonly ModelOp[] = [
   'get',
   'history',
   'exists',
@@ -217,32 +224,32 @@ export const readOps: readonly Op[] = [
   'buckets',
 ];
 
-export type Mistake =
+export type CallMistake =
   /** An extra option whose name resembles none, which makes an API list the ones that it knows. */
   | { readonly type: 'unknown'; readonly option?: never }
   /** The option has a good value. `foreign`: it belongs to other operations. */
-  | { readonly type: 'misspelt' | 'foreign'; readonly option: Option }
-  | { readonly type: 'mistyped'; readonly option: Option; readonly value: unknown };
+  | { readonly type: 'misspelt' | 'foreign'; readonly option: OptionName }
+  | { readonly type: 'mistyped'; readonly option: OptionName; readonly value: unknown };
 
 /** An operation, or a part of one. */
-export type Call = {
-  readonly op: Op;
+export type ModelCall = {
+  readonly op: ModelOp;
   readonly bucket: string;
   /** Also the name of a lease or of an index, and the prefix of `deletePrefix`. */
   readonly key: string;
   /** Also a member, and the path of an index. */
   readonly value: string;
-  readonly options: Options;
+  readonly options: ModelOptions;
   /** The keys of a multi-key call. */
   readonly keys?: readonly string[];
   /** The conditions of a find; the comparisons and operations of a transaction, in this order. */
-  readonly parts?: readonly Call[];
+  readonly parts?: readonly ModelCall[];
   /** The part belongs to the branch that runs when a comparison fails. */
   readonly isElse?: boolean;
-  readonly mistake?: Mistake;
+  readonly mistake?: CallMistake;
 };
 
-export const callOf = (op: Op, bucket: string, key = '', value = '', options: Options = {}): Call => ({
+export const callOf = (op: ModelOp, bucket: string, key = '', value = '', options: ModelOptions = {}): ModelCall => ({
   op,
   bucket,
   key,
@@ -258,27 +265,27 @@ export const changesOf = <Member>(value: string, encode: (member: string) => Mem
   { op: 'remove', members: [value === 'x' ? 'yz' : 'x', 'never'].map((member) => encode(member)) },
 ];
 
-export const withParts = (call: Call): readonly Call[] => [call, ...(call.parts ?? [])];
+export const withParts = (call: ModelCall): readonly ModelCall[] => [call, ...(call.parts ?? [])];
 
 /** Changes the call itself or its first part that is an `op`. */
-export function changed(call: Call, op: Op, change: (focus: Call) => Call): Call {
+export function withChangedPart(call: ModelCall, op: ModelOp, change: (focus: ModelCall) => ModelCall): ModelCall {
   if (call.op === op) return change(call);
   const at = (call.parts ?? []).findIndex((part) => part.op === op);
-  return { ...call, parts: (call.parts ?? []).map((part, place) => (place === at ? change(part) : part)) };
+  return { ...call, parts: (call.parts ?? []).map((part, index) => (index === at ? change(part) : part)) };
 }
 
-export function without(call: Call, option: Option): Call {
+export function withoutOption(call: ModelCall, option: OptionName): ModelCall {
   const { [option]: _dropped, ...options } = call.options;
   return { ...call, options };
 }
 
-export type Fields = Readonly<Record<string, unknown>>;
+export type ModelFields = Readonly<Record<string, unknown>>;
 
 /** The result of a call, or `{ error: { code, happened, ... } }`. */
-export type Outcome = Fields & { readonly error?: Fields };
+export type CallOutcome = ModelFields & { readonly error?: ModelFields };
 
 export const hourMs = 3_600_000;
 /** No read shows the TTL of a member or a flag. So they get this one, which expires before the next call. */
-export const instantMs = 1;
+export const instantTtlMs = 1;
 /** No key reaches this revision. */
 export const futureRevision = 999_999_999;

@@ -3,17 +3,17 @@ import { createHash } from 'node:crypto';
 import { JetStreamApiError, type JetStreamManager, type PushConsumer } from '@nats-io/jetstream';
 import type { KV, KvEntry, KvWatchEntry } from '@nats-io/kv';
 import { collect } from '../kv-checks.js';
-import { type Call, matches, type WatchOptions } from './calls.js';
+import { type DrawnKvCall, type DrawnWatchOptions, matches } from './calls.js';
 
 const wrongLastSequence = 10071;
 /** Servers and test share a clock, but a server may round it or read it once for several writes. */
 const clockSlackMs = 2000;
 
-export type Watch = {
-  readonly options: WatchOptions;
+export type ComparedWatch = {
+  readonly options: DrawnWatchOptions;
   readonly events: unknown[];
   /** The number of messages that the server owes so far, including those that `ignoreDeletes` hides. */
-  due: number;
+  expectedMessages: number;
   hasEnded: boolean;
   readonly consumer: PushConsumer;
   stop(): void;
@@ -27,12 +27,14 @@ function describeError(error: unknown): object {
 }
 
 function describeValue(value: Uint8Array): string {
-  const start = Buffer.from(value.subarray(0, 12)).toString();
-  return value.length <= 12 ? start : `${start}#${createHash('sha256').update(value).digest('hex').slice(0, 8)}`;
+  const valueStart = Buffer.from(value.subarray(0, 12)).toString();
+  return value.length <= 12
+    ? valueStart
+    : `${valueStart}#${createHash('sha256').update(value).digest('hex').slice(0, 8)}`;
 }
 
 export class ComparedBucket {
-  readonly watches = new Map<number, Watch>();
+  readonly watches = new Map<number, ComparedWatch>();
   /** The most recent error, for the report. */
   lastError = '';
   private readonly timesMs = new Map<number, number>();
@@ -43,7 +45,7 @@ export class ComparedBucket {
     private readonly stream: { readonly manager: JetStreamManager; readonly name: string },
   ) {}
 
-  async answer(call: Call): Promise<unknown> {
+  async resultOf(call: DrawnKvCall): Promise<unknown> {
     this.lastError = '';
     try {
       return (await this.perform(call)) ?? null;
@@ -53,15 +55,15 @@ export class ComparedBucket {
     }
   }
 
-  noteWrite(key: string): void {
-    for (const watch of this.watches.values()) if (matches(watch.options.key, key)) watch.due++;
+  recordWrite(key: string): void {
+    for (const watch of this.watches.values()) if (matches(watch.options.key, key)) watch.expectedMessages++;
   }
 
   stopWatches(): void {
     for (const watch of this.watches.values()) watch.stop();
   }
 
-  private async perform(call: Call): Promise<unknown> {
+  private async perform(call: DrawnKvCall): Promise<unknown> {
     const { kv } = this;
     const value = 'value' in call ? Buffer.alloc(call.value.bytes, `${call.value.text} `) : Buffer.alloc(0);
     const condition = 'revision' in call && call.revision !== undefined ? { previousSeq: call.revision } : {};
@@ -90,9 +92,9 @@ export class ComparedBucket {
         return this.status();
       // The client has these two methods, but leaves them out of its interface.
       case 'purgeDeletes':
-        return (await (kv as Purging).purgeDeletes(call.olderThanMs)).purged;
+        return (await (kv as KvWithPurge).purgeDeletes(call.olderThanMs)).purged;
       case 'purgeBucket':
-        return (await (kv as Purging).purgeBucket()).purged;
+        return (await (kv as KvWithPurge).purgeBucket()).purged;
       case 'setHistory': {
         const { manager, name } = this.stream;
         return (await manager.streams.update(name, { max_msgs_per_subject: call.history })).config.max_msgs_per_subject;
@@ -112,18 +114,25 @@ export class ComparedBucket {
     return { values, bytes, first_seq, last_seq, num_subjects, history, ttl, maxValueSize, max_bytes };
   }
 
-  private async watch(id: number, options: WatchOptions): Promise<object> {
+  private async watch(id: number, options: DrawnWatchOptions): Promise<object> {
     const entries = await this.kv.watch(options);
     // Only the consumer tells how many initial entries there are, and the client keeps it in a private field.
     const consumer = (entries as unknown as { _data: PushConsumer })._data;
-    const due = (await consumer.info(true)).num_pending;
-    const watch: Watch = { options, events: [], due, hasEnded: false, consumer, stop: () => entries.stop() };
+    const expectedMessages = (await consumer.info(true)).num_pending;
+    const watch: ComparedWatch = {
+      options,
+      events: [],
+      expectedMessages,
+      hasEnded: false,
+      consumer,
+      stop: () => entries.stop(),
+    };
     this.watches.set(id, watch);
     void this.record(watch, entries);
-    return { initialEntries: due };
+    return { initialEntries: expectedMessages };
   }
 
-  private async record(watch: Watch, entries: AsyncIterable<KvWatchEntry>): Promise<void> {
+  private async record(watch: ComparedWatch, entries: AsyncIterable<KvWatchEntry>): Promise<void> {
     try {
       for await (const entry of entries)
         watch.events.push(`${this.describe(entry)} ${entry.isUpdate ? 'update' : 'initial'}`);
@@ -135,24 +144,24 @@ export class ComparedBucket {
 
   private describe(entry: KvEntry): string {
     const { operation, key, revision, value, length, delta } = entry;
-    return `${operation} ${key}@${revision} "${describeValue(value)}" length ${length} delta ${delta}${this.timeFault(entry)}`;
+    return `${operation} ${key}@${revision} "${describeValue(value)}" length ${length} delta ${delta}${this.timestampProblem(entry)}`;
   }
 
   /** Empty if the time lies within the run and fits the times seen before. Gets and watches round differently, by 1 ms. */
-  private timeFault({ revision, created }: KvEntry): string {
+  private timestampProblem({ revision, created }: KvEntry): string {
     const timeMs = created.getTime();
     if (!(timeMs >= this.startMs - clockSlackMs && timeMs <= Date.now() + clockSlackMs))
       return `, but its time ${created.toJSON()} is outside the run`;
-    for (const [other, otherMs] of this.timesMs) {
-      if ((other <= revision && otherMs > timeMs + 1) || (other >= revision && otherMs < timeMs - 1))
-        return `, but its time is ${timeMs} and that of revision ${other} was ${otherMs}`;
+    for (const [otherRevision, otherMs] of this.timesMs) {
+      if ((otherRevision <= revision && otherMs > timeMs + 1) || (otherRevision >= revision && otherMs < timeMs - 1))
+        return `, but its time is ${timeMs} and that of revision ${otherRevision} was ${otherMs}`;
     }
     this.timesMs.set(revision, timeMs);
     return '';
   }
 }
 
-type Purging = KV & {
+type KvWithPurge = KV & {
   purgeDeletes(olderThanMs: number): Promise<{ purged: number }>;
   purgeBucket(): Promise<{ purged: number }>;
 };

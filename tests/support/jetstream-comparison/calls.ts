@@ -6,17 +6,17 @@
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 
-export type Settings = {
+export type DrawnBucketSettings = {
   readonly history: number;
   readonly maxValueSize: number;
   readonly max_bytes: number;
   readonly allow_direct: boolean;
 };
 
-export type Filter = string | string[];
+export type KvKeyFilter = string | string[];
 
-export type WatchOptions = {
-  readonly key: Filter;
+export type DrawnWatchOptions = {
+  readonly key: KvKeyFilter;
   readonly include: '' | 'history' | 'updates';
   readonly ignoreDeletes: boolean;
   readonly headers_only: boolean;
@@ -25,25 +25,25 @@ export type WatchOptions = {
 
 type Value = { readonly text: string; readonly bytes: number };
 
-export type Write =
+export type KvWriteCall =
   | { readonly type: 'put'; readonly key: string; readonly value: Value; readonly revision?: number }
   | { readonly type: 'create'; readonly key: string; readonly value: Value }
   | { readonly type: 'update'; readonly key: string; readonly value: Value; readonly revision: number }
   | { readonly type: 'delete' | 'purge'; readonly key: string; readonly revision?: number };
 
-export type Call =
-  | Write
+export type DrawnKvCall =
+  | KvWriteCall
   | { readonly type: 'get'; readonly key: string; readonly revision?: number }
-  | { readonly type: 'keys'; readonly filter: Filter }
-  | { readonly type: 'history'; readonly filter: Filter; readonly headersOnly: boolean }
+  | { readonly type: 'keys'; readonly filter: KvKeyFilter }
+  | { readonly type: 'history'; readonly filter: KvKeyFilter; readonly headersOnly: boolean }
   | { readonly type: 'status' }
   | { readonly type: 'purgeDeletes'; readonly olderThanMs: number }
   | { readonly type: 'purgeBucket' }
   | { readonly type: 'setHistory'; readonly history: number }
-  | { readonly type: 'watch'; readonly id: number; readonly options: WatchOptions }
+  | { readonly type: 'watch'; readonly id: number; readonly options: DrawnWatchOptions }
   | { readonly type: 'stop'; readonly id: number };
 
-export const isWrite = (call: Call): call is Write =>
+export const isWrite = (call: DrawnKvCall): call is KvWriteCall =>
   ['put', 'create', 'update', 'delete', 'purge'].includes(call.type);
 
 const keys = ['a', 'b', 'a.x', 'a.y', 'a.x.1', 'b.x', 'Ab-c_/=', 'c.y.1'];
@@ -56,23 +56,23 @@ const disjointFilters = ['a.>', 'b', 'c.*.1', 'Ab-c_/=', 'none'];
 const maxWatches = 4;
 const hourMs = 3_600_000;
 
-export function matches(filter: Filter, key: string): boolean {
-  const patternOf = (one: string) => one.replaceAll('.', '\\.').replaceAll('*', '[^.]+').replace('>', '.+');
-  return [filter].flat().some((one) => new RegExp(`^${patternOf(one)}$`).test(key));
+export function matches(filter: KvKeyFilter, key: string): boolean {
+  const patternOf = (pattern: string) => pattern.replaceAll('.', '\\.').replaceAll('*', '[^.]+').replace('>', '.+');
+  return [filter].flat().some((pattern) => new RegExp(`^${patternOf(pattern)}$`).test(key));
 }
 
-export type SourceOptions = { readonly isBefore210: boolean };
+export type CallSourceOptions = { readonly isBefore210: boolean };
 
 export class CallSource {
-  readonly settings: Settings;
+  readonly settings: DrawnBucketSettings;
   /** The successful writes in order; the revision of each is its index plus 1. */
   private readonly writtenKeys: string[] = [];
   private readonly watchIds: number[] = [];
-  private drawn = 0;
+  private drawCount = 0;
 
   constructor(
     private readonly random: Random,
-    private readonly options: SourceOptions,
+    private readonly options: CallSourceOptions,
   ) {
     this.settings = {
       history: this.history(),
@@ -83,15 +83,15 @@ export class CallSource {
   }
 
   /** Records a successful write, so that later calls can name right and wrong revisions. */
-  noteWrite(key: string): number {
+  recordWrite(key: string): number {
     return this.writtenKeys.push(key);
   }
 
-  next(): Call {
-    this.drawn++;
+  next(): DrawnKvCall {
+    this.drawCount++;
     const key = this.pick(keys);
     const condition = () => (this.oneIn(2) ? { revision: this.revisionOf(key) } : {});
-    const weighted: readonly (readonly [number, () => Call])[] = [
+    const weightedDraws: readonly (readonly [number, () => DrawnKvCall])[] = [
       [20, () => ({ type: 'put', key, value: this.value() })],
       [3, () => ({ type: 'put', key, value: { ...this.value(), bytes: this.pick([401, 250_000]) } })],
       [4, () => ({ type: 'put', key, value: this.value(), revision: this.oneIn(2) ? 0 : this.revisionOf(key) })],
@@ -110,20 +110,20 @@ export class CallSource {
       [2, () => ({ type: 'setHistory', history: this.history() })],
       [10, () => this.watchOrStop()],
     ];
-    return this.pick(weighted.flatMap(([weight, draw]) => new Array<() => Call>(weight).fill(draw)))();
+    return this.pick(weightedDraws.flatMap(([weight, draw]) => new Array<() => DrawnKvCall>(weight).fill(draw)))();
   }
 
   /** The calls that end a run: they stop the watches, and show all that the bucket holds. */
-  last(): Call[] {
-    const stops = this.watchIds.splice(0).map((id): Call => ({ type: 'stop', id }));
+  finalCalls(): DrawnKvCall[] {
+    const stops = this.watchIds.splice(0).map((id): DrawnKvCall => ({ type: 'stop', id }));
     return [{ type: 'history', filter: '>', headersOnly: false }, { type: 'status' }, ...stops];
   }
 
-  private watchOrStop(): Call {
+  private watchOrStop(): DrawnKvCall {
     if (this.between(1, maxWatches) <= this.watchIds.length)
       return { type: 'stop', id: this.watchIds.shift() as number };
-    this.watchIds.push(this.drawn);
-    const options: WatchOptions = {
+    this.watchIds.push(this.drawCount);
+    const options: DrawnWatchOptions = {
       key: this.filter(),
       include: this.pick(['', '', 'history', 'updates']),
       ignoreDeletes: this.oneIn(4),
@@ -131,28 +131,28 @@ export class CallSource {
       // Releases of nats-server disagree about a start beyond the next revision.
       resumeFromRevision: this.oneIn(4) ? this.between(1, this.writtenKeys.length + 1) : 0,
     };
-    return { type: 'watch', id: this.drawn, options };
+    return { type: 'watch', id: this.drawCount, options };
   }
 
   /** The key's last revision, one of its older ones, one of any key, or one that does not exist yet. Never 0. */
   private revisionOf(key: string): number {
-    const own = this.writtenKeys.flatMap((written, index) => (written === key ? [index + 1] : []));
-    if (own.length === 0 || this.oneIn(4)) return this.between(1, this.writtenKeys.length + 2);
-    return this.pick(own.slice(this.oneIn(3) ? -6 : -1));
+    const keyRevisions = this.writtenKeys.flatMap((writtenKey, index) => (writtenKey === key ? [index + 1] : []));
+    if (keyRevisions.length === 0 || this.oneIn(4)) return this.between(1, this.writtenKeys.length + 2);
+    return this.pick(keyRevisions.slice(this.oneIn(3) ? -6 : -1));
   }
 
   private value(): Value {
-    const text = `v${this.drawn}`;
+    const text = `v${this.drawCount}`;
     if (this.oneIn(12)) return { text, bytes: 0 };
     return { text, bytes: this.between(5, 40) };
   }
 
-  private filter(): Filter {
+  private filter(): KvKeyFilter {
     if (!this.oneIn(5)) return this.pick(filters);
     const first = this.pick(disjointFilters);
-    const more = disjointFilters.filter((other) => other !== first && this.oneIn(2));
+    const otherFilters = disjointFilters.filter((other) => other !== first && this.oneIn(2));
     // The client refuses to send several filters to a nats-server before 2.10.
-    return this.options.isBefore210 ? first : [first, ...more];
+    return this.options.isBefore210 ? first : [first, ...otherFilters];
   }
 
   private history(): number {

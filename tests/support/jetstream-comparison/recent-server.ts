@@ -16,7 +16,7 @@ import {
 import { join, resolve } from 'node:path';
 
 const minMinor = 15;
-const unpacked = resolve('.build', 'recent-nats-server');
+const unpackedPath = resolve('.build', 'recent-nats-server');
 const aptRoot = '/etc/apt';
 
 const run = (program: string, args: readonly string[], cwd?: string): string =>
@@ -24,8 +24,11 @@ const run = (program: string, args: readonly string[], cwd?: string): string =>
 
 /** The address of the machine's Debian archive, from a source in either of apt's formats. */
 function debianArchive(): string {
-  const parts = join(aptRoot, 'sources.list.d');
-  const files = [join(aptRoot, 'sources.list'), ...readdirSync(parts).map((name) => join(parts, name))];
+  const sourcesDirectory = join(aptRoot, 'sources.list.d');
+  const files = [
+    join(aptRoot, 'sources.list'),
+    ...readdirSync(sourcesDirectory).map((name) => join(sourcesDirectory, name)),
+  ];
   const text = files
     .filter((file) => /\.(list|sources)$/.test(file) && existsSync(file))
     .map((file) => readFileSync(file));
@@ -36,30 +39,30 @@ function debianArchive(): string {
 
 function unpack(): void {
   mkdirSync(resolve('.build'), { recursive: true });
-  const work = mkdtempSync(`${unpacked}-`);
+  const workDirectory = mkdtempSync(`${unpackedPath}-`);
   try {
     const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg';
-    writeFileSync(join(work, 'unstable.list'), `deb [signed-by=${keyring}] ${debianArchive()} sid main\n`);
-    mkdirSync(join(work, 'lists', 'partial'), { recursive: true });
-    const own = {
-      'Dir::Etc::SourceParts': work,
+    writeFileSync(join(workDirectory, 'unstable.list'), `deb [signed-by=${keyring}] ${debianArchive()} sid main\n`);
+    mkdirSync(join(workDirectory, 'lists', 'partial'), { recursive: true });
+    const aptSettings = {
+      'Dir::Etc::SourceParts': workDirectory,
       'Dir::Etc::SourceList': '-',
-      'Dir::State::Lists': join(work, 'lists'),
-      'Dir::Cache': work,
+      'Dir::State::Lists': join(workDirectory, 'lists'),
+      'Dir::Cache': workDirectory,
       'Acquire::Languages': 'none',
     };
-    const options = Object.entries(own).map(([name, value]) => `--option=${name}=${value}`);
-    run('apt-get', [...options, '--error-on=any', 'update'], work);
-    run('apt-get', [...options, 'download', 'nats-server'], work);
-    const archive = readdirSync(work).find((name) => name.endsWith('.deb')) as string;
-    run('dpkg-deb', ['--extract', archive, 'files'], work);
-    renameSync(join(work, 'files', 'usr', 'sbin', 'nats-server'), unpacked);
+    const options = Object.entries(aptSettings).map(([name, value]) => `--option=${name}=${value}`);
+    run('apt-get', [...options, '--error-on=any', 'update'], workDirectory);
+    run('apt-get', [...options, 'download', 'nats-server'], workDirectory);
+    const archive = readdirSync(workDirectory).find((name) => name.endsWith('.deb')) as string;
+    run('dpkg-deb', ['--extract', archive, 'files'], workDirectory);
+    renameSync(join(workDirectory, 'files', 'usr', 'sbin', 'nats-server'), unpackedPath);
   } finally {
-    rmSync(work, { recursive: true, force: true });
+    rmSync(workDirectory, { recursive: true, force: true });
   }
 }
 
-function checked(path: string): string {
+function checkVersion(path: string): string {
   const version = run(path, ['--version']).trim();
   const [, major, minor] = /v(\d+)\.(\d+)/.exec(version) ?? [];
   if (Number(major) > 2 || Number(minor) >= minMinor) return path;
@@ -67,14 +70,16 @@ function checked(path: string): string {
 }
 
 /** The program's path, or why the machine cannot get it. Throws if `RECENT_NATS_SERVER` names an unsuitable one. */
-export function recentNatsServer(): { readonly path: string } | { readonly lacking: string } {
-  const given = process.env.RECENT_NATS_SERVER;
-  if (given) return { path: checked(given) };
+export function recentNatsServer(): { readonly path: string } | { readonly unavailableReason: string } {
+  const configuredPath = process.env.RECENT_NATS_SERVER;
+  if (configuredPath) return { path: checkVersion(configuredPath) };
   try {
-    if (!existsSync(unpacked)) unpack();
-    return { path: checked(unpacked) };
+    if (!existsSync(unpackedPath)) unpack();
+    return { path: checkVersion(unpackedPath) };
   } catch (error) {
-    const why = (error as Error).message.trim().split('\n').at(-1);
-    return { lacking: `nats-server 2.${minMinor} is not available (${why}): set RECENT_NATS_SERVER to its path` };
+    const reason = (error as Error).message.trim().split('\n').at(-1);
+    return {
+      unavailableReason: `nats-server 2.${minMinor} is not available (${reason}): set RECENT_NATS_SERVER to its path`,
+    };
   }
 }

@@ -11,21 +11,21 @@ import { until } from '../until.js';
 
 type Test = { teardown(end: () => Promise<void>): unknown };
 
-export type Server = {
+export type ComparedServer = {
   readonly url: string;
   readonly manager: JetStreamManager;
   /** Whether the release of nats-server is older than 2.10. */
   readonly isBefore210: boolean;
 };
 
-async function connectTo(t: Test, url: string): Promise<Server> {
+async function connectTo(t: Test, url: string): Promise<ComparedServer> {
   const connection = await connect({ servers: url });
   t.teardown(() => connection.close());
   const manager = await until('JetStream answers', () => jetstreamManager(connection, { timeout: 60_000 }));
   return { url, manager, isBefore210: /^2\.\d\./.test(connection.info?.version ?? '') };
 }
 
-export async function startJetStream(t: Test): Promise<Server> {
+export async function startJetStream(t: Test): Promise<ComparedServer> {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-jetstream-'));
   const nats = await startNatsServer(`jetstream { store_dir: ${JSON.stringify(directory)} }`);
   t.teardown(async () => {
@@ -35,7 +35,7 @@ export async function startJetStream(t: Test): Promise<Server> {
   return connectTo(t, nats.url);
 }
 
-export async function startRingraft(t: Test): Promise<Server & { readonly cluster: TestCluster }> {
+export async function startRingraft(t: Test): Promise<ComparedServer & { readonly cluster: TestCluster }> {
   const cluster = await readyCluster(t, {
     inProcess: true,
     shards: 2,

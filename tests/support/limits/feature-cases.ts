@@ -1,18 +1,18 @@
 /** The limits of watches, leases, indexes, leaderless buckets, the cluster and imports. */
 import { until } from '../until.js';
-import { hangTimeoutMs, type Request } from './node.js';
-import { type LimitCases, type Probe, times } from './probe.js';
+import { hangTimeoutMs, type PlainRequestArgs } from './node.js';
+import { type LimitCases, type LimitProbe, times } from './probe.js';
 
 const dayMs = 86_400_000;
 
-const createIndex = ({ node, bucket }: Probe, index: string, on: string): Promise<unknown> =>
+const createIndex = ({ node, bucket }: LimitProbe, index: string, on: string): Promise<unknown> =>
   node.client.manage({ op: 'createIndex', name: bucket, index, on });
 
-const countFound = (p: Probe, where: object): Promise<{ count: number }> =>
+const countFound = (p: LimitProbe, where: object): Promise<{ count: number }> =>
   until('the index is built', () => p.json<{ count: number }>(p.subject('find'), { where, count: true }));
 
 /** The import of these JSON lines fails at the second, with this message. */
-async function importRefused(p: Probe, line: string, message: RegExp): Promise<void> {
+async function checkImportRefused(p: LimitProbe, line: string, message: RegExp): Promise<void> {
   const input = `{"key":"a","value":"v"}\n${line}\n`;
   const { code, stderr } = await p.node.cluster.kvctl(['import', '-b', p.bucket, '--format', 'ndjson'], { input });
   p.t.not(code, 0);
@@ -68,11 +68,11 @@ export const featureCases: LimitCases = {
   },
   'watch requests that read': {
     async run(p) {
-      for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
+      for (let at = 0; at < 20; at++) await p.expectSuccess(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
       // No machine produces this many full pages in the 3 s that a request waits.
       // A request with a heartbeat subject bypasses the admission queue.
       const body = { timeoutMs: hangTimeoutMs, beat: '_INBOX.beats' };
-      const requests = times(3000, (): Request => [p.subject('watch'), body]);
+      const requests = times(3000, (): PlainRequestArgs => [p.subject('watch'), body]);
       p.checkBusy(await Promise.all(await p.node.sendTogether(requests)), /too many watchers are catching up/);
       const updates = await p.json<object>(p.subject('watch'), {}, { 'Ringraft-Updates-Only': 'true' });
       p.t.match(updates, { events: { length: 0 }, caughtUp: true }, 'a watch of updates needs no backfill');
@@ -101,20 +101,24 @@ export const featureCases: LimitCases = {
   "memory of a node's leases": {
     async run(p) {
       const nameOf = (at: number): string => `{${at}}`.padEnd(4000, '.');
-      const grant = (at: number): Request => [
+      const grant = (at: number): PlainRequestArgs => [
         p.subject('grant'),
         { key: nameOf(at), ttlMs: dayMs, timeoutMs: hangTimeoutMs },
       ];
-      let [asked, granted] = [0, 0];
-      for (; granted === asked && asked < 20_000; asked += 100) {
-        const responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));
-        granted += responses.filter(({ error }) => error === undefined).length;
+      let [requestedCount, grantedCount] = [0, 0];
+      for (; grantedCount === requestedCount && requestedCount < 20_000; requestedCount += 100) {
+        const responses = await Promise.all(times(100, (at) => p.node.request(...grant(requestedCount + at))));
+        grantedCount += responses.filter(({ error }) => error === undefined).length;
       }
-      await p.refused('TOO_LARGE', /leases and their keys have used up/, grant(asked));
-      await p.done(p.subject('renew'), { key: nameOf(0) });
+      await p.expectRefusal('TOO_LARGE', /leases and their keys have used up/, grant(requestedCount));
+      await p.expectSuccess(p.subject('renew'), { key: nameOf(0) });
       await p.node.client.put(p.bucket, 'plain', 'v');
       const { id } = await p.node.client.bucketNamed(p.bucket);
-      p.t.equal((await p.node.client.leases('n1', id)).leases.length, granted, `all ${granted} leases are listed`);
+      p.t.equal(
+        (await p.node.client.leases('n1', id)).leases.length,
+        grantedCount,
+        `all ${grantedCount} leases are listed`,
+      );
     },
   },
   'changes of ordered buckets that a leader keeps in memory': {
@@ -127,9 +131,9 @@ export const featureCases: LimitCases = {
   },
   'TTL of a lease': {
     async run(p) {
-      await p.done(p.subject('grant'), { key: '{a}', ttlMs: dayMs });
+      await p.expectSuccess(p.subject('grant'), { key: '{a}', ttlMs: dayMs });
       for (const ttlMs of [999, dayMs + 1])
-        await p.refused('BAD_REQUEST', /from 1 s to 24 h/, [p.subject('grant'), { key: '{b}', ttlMs }]);
+        await p.expectRefusal('BAD_REQUEST', /from 1 s to 24 h/, [p.subject('grant'), { key: '{b}', ttlMs }]);
     },
   },
   'leases of a shard': {
@@ -152,23 +156,24 @@ export const featureCases: LimitCases = {
   'key in the subject of an announcement': {
     bucket: { announce: true },
     async run(p) {
-      const key = 'k'.repeat(p.stated(900));
+      const key = 'k'.repeat(p.documented(900));
       const root = `kv-changed.${p.bucket}`;
-      for (const [written, subject] of [
+      for (const [writtenKey, subject] of [
         [key, `${root}.${key}`],
         [`${key}k`, root],
       ] as const) {
-        const heard = p.node.nats.subscribe(subject, { max: 1 });
-        await p.done(p.subject('put', written), 'v');
-        for await (const message of heard) p.t.match(message.json(), { op: 'put', key: new RegExp(`^${written}$`) });
+        const announcements = p.node.nats.subscribe(subject, { max: 1 });
+        await p.expectSuccess(p.subject('put', writtenKey), 'v');
+        for await (const message of announcements)
+          p.t.match(message.json(), { op: 'put', key: new RegExp(`^${writtenKey}$`) });
       }
     },
   },
   'indexes of a bucket': {
     async run(p) {
-      const count = p.stated(16);
+      const count = p.documented(16);
       for (let at = 0; at < count; at++) await createIndex(p, `i${at}`, `$.f${at}`);
-      await p.refused('BAD_REQUEST', /maximum of 16 indexes/, () => createIndex(p, 'last', '$.last'));
+      await p.expectRefusal('BAD_REQUEST', /maximum of 16 indexes/, () => createIndex(p, 'last', '$.last'));
     },
   },
   'indexes of a cluster': {
@@ -177,27 +182,30 @@ export const featureCases: LimitCases = {
   },
   'path of an index': {
     async run(p) {
-      const path = '$.'.padEnd(p.stated(200), 'f');
+      const path = '$.'.padEnd(p.documented(200), 'f');
       await createIndex(p, 'longest', path);
-      await p.refused('BAD_REQUEST', /at most 200 bytes/, () => createIndex(p, 'longer', `${path}f`));
+      await p.expectRefusal('BAD_REQUEST', /at most 200 bytes/, () => createIndex(p, 'longer', `${path}f`));
     },
   },
   'indexed elements of a list': {
     async run(p) {
-      const count = p.stated(256);
+      const count = p.documented(256);
       await createIndex(p, 'i', '$.list');
-      await p.done(p.subject('put', 'k'), { list: times(50_000, (at) => at) });
+      await p.expectSuccess(p.subject('put', 'k'), { list: times(50_000, (at) => at) });
       p.t.match(await countFound(p, { i: count - 1 }), { count: 1 });
       p.t.match(await countFound(p, { i: count }), { count: 0 });
     },
   },
   'elements of a list in a unique index': {
     async run(p) {
-      const count = p.stated(256);
+      const count = p.documented(256);
       await p.node.cluster.output('bucket', 'index', p.bucket, 'i', '$.list', '--unique');
-      await p.done(p.subject('put', 'k'), { list: times(count, (at) => at) });
-      const longer = { list: times(count + 1, (at) => at) };
-      await p.refused('TOO_LARGE', /more than 256 different elements .* index i/, [p.subject('put', 'k'), longer]);
+      await p.expectSuccess(p.subject('put', 'k'), { list: times(count, (at) => at) });
+      const longerValue = { list: times(count + 1, (at) => at) };
+      await p.expectRefusal('TOO_LARGE', /more than 256 different elements .* index i/, [
+        p.subject('put', 'k'),
+        longerValue,
+      ]);
     },
   },
   'values in one look-up of unique writes': {
@@ -206,73 +214,78 @@ export const featureCases: LimitCases = {
   },
   'text in a range or prefix query': {
     async run(p) {
-      const text = 't'.repeat(p.stated(512) + 1);
+      const text = 't'.repeat(p.documented(512) + 1);
       await createIndex(p, 'i', '$.text');
-      await p.done(p.subject('put', 'k'), { text });
+      await p.expectSuccess(p.subject('put', 'k'), { text });
       p.t.match(await countFound(p, { i: text }), { count: 1 });
       p.t.match(await countFound(p, { i: { prefix: text.slice(1) } }), { count: 1 });
       for (const condition of [{ prefix: text }, { gte: text }])
-        await p.refused('BAD_REQUEST', /at most 512 bytes/, [p.subject('find'), { where: { i: condition } }]);
+        await p.expectRefusal('BAD_REQUEST', /at most 512 bytes/, [p.subject('find'), { where: { i: condition } }]);
     },
   },
   'bytes of a leaderless key': {
     bucket: { mode: 'leaderless', merge: 'set' },
     async run(p) {
-      await p.done(p.subject('add', 'k'), Buffer.alloc(250_000, 'a'));
-      await p.refused('TOO_LARGE', /would exceed \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
-      const needs = new RegExp(`needs a max_payload of ${p.stated(4_195_456)} `);
-      await p.refused('TOO_LARGE', needs, () => p.node.client.add(p.bucket, 'k', Buffer.alloc(2 ** 20)));
+      await p.expectSuccess(p.subject('add', 'k'), Buffer.alloc(250_000, 'a'));
+      await p.expectRefusal('TOO_LARGE', /would exceed \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
+      const payloadMessage = new RegExp(`needs a max_payload of ${p.documented(4_195_456)} `);
+      await p.expectRefusal('TOO_LARGE', payloadMessage, () => p.node.client.add(p.bucket, 'k', Buffer.alloc(2 ** 20)));
     },
   },
   'siblings of a key': {
     bucket: { mode: 'leaderless', merge: 'siblings' },
     async run(p) {
       const { context } = await p.json<{ context: string }>(p.subject('put'), { key: 'k', value: 'first' });
-      const count = p.stated(64);
-      for (let at = 0; at < count; at++) await p.done(p.subject('put'), { key: 'k', value: `${at}`, context });
-      await p.refused('CONFLICT', /64 siblings/, [p.subject('put'), { key: 'k', value: 'last', context }]);
+      const count = p.documented(64);
+      for (let at = 0; at < count; at++) await p.expectSuccess(p.subject('put'), { key: 'k', value: `${at}`, context });
+      await p.expectRefusal('CONFLICT', /64 siblings/, [p.subject('put'), { key: 'k', value: 'last', context }]);
     },
   },
   "name of a map's field": {
     bucket: { mode: 'leaderless', merge: 'map' },
     async run(p) {
-      const field = 'f'.repeat(p.stated(1024));
-      await p.done(p.subject('put'), { key: 'k', field, value: 'v' });
-      await p.refused('BAD_REQUEST', /1024 bytes/, [p.subject('put'), { key: 'k', field: `${field}f`, value: 'v' }]);
+      const field = 'f'.repeat(p.documented(1024));
+      await p.expectSuccess(p.subject('put'), { key: 'k', field, value: 'v' });
+      await p.expectRefusal('BAD_REQUEST', /1024 bytes/, [
+        p.subject('put'),
+        { key: 'k', field: `${field}f`, value: 'v' },
+      ]);
     },
   },
   'members and other changes of an edit': {
     bucket: { mode: 'leaderless', merge: 'set' },
     async run(p) {
-      const members = times(p.stated(65_536), () => 'm');
-      await p.done(p.subject('edit', 'k'), [{ op: 'add', members }]);
+      const members = times(p.documented(65_536), () => 'm');
+      await p.expectSuccess(p.subject('edit', 'k'), [{ op: 'add', members }]);
       const changes = [
         { op: 'add', members: ['n'] },
         { op: 'add', members },
       ];
-      await p.refused('TOO_LARGE', /at most 65536/, [p.subject('edit', 'k'), changes]);
+      await p.expectRefusal('TOO_LARGE', /at most 65536/, [p.subject('edit', 'k'), changes]);
     },
   },
   'requests for large leaderless keys': {
     bucket: { mode: 'leaderless', merge: 'set' },
     async run(p) {
-      await p.done(p.subject('edit', 'k'), [{ op: 'add', members: times(10_000, (at) => `m${at}`) }]);
-      const count = 2 * p.stated(2048);
-      const wrong: unknown[] = [];
+      await p.expectSuccess(p.subject('edit', 'k'), [{ op: 'add', members: times(10_000, (at) => `m${at}`) }]);
+      const count = 2 * p.documented(2048);
+      const unexpectedOutcomes: unknown[] = [];
       let round = 0;
       // Which timeout expires while a request waits depends on the machine's speed.
       await until('requests are refused, and others dropped', async () => {
         const timeoutMs = 2000 >> (round++ % 8);
-        const asking = times(count, () => p.node.client.contains(p.bucket, 'k', 'm1', { timeoutMs }));
-        for (const one of await Promise.allSettled(asking))
-          if (one.status === 'fulfilled' ? !one.value.found : !['BUSY', 'TIMEOUT'].includes(one.reason.code))
-            wrong.push(one);
+        const pendingCalls = times(count, () => p.node.client.contains(p.bucket, 'k', 'm1', { timeoutMs }));
+        for (const outcome of await Promise.allSettled(pendingCalls))
+          if (
+            outcome.status === 'fulfilled' ? !outcome.value.found : !['BUSY', 'TIMEOUT'].includes(outcome.reason.code)
+          )
+            unexpectedOutcomes.push(outcome);
         const metrics = await p.node.metrics();
         return metrics.get('leaderless_refused_total') && metrics.get('leaderless_dropped_total');
       });
-      p.t.same(wrong.slice(0, 3), [], 'every request is done, BUSY or timed out');
+      p.t.same(unexpectedOutcomes.slice(0, 3), [], 'every request is done, BUSY or timed out');
       p.t.equal(
-        await p.done(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${hangTimeoutMs}` }),
+        await p.expectSuccess(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${hangTimeoutMs}` }),
         'true',
       );
     },
@@ -319,8 +332,8 @@ export const featureCases: LimitCases = {
   'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {
     async run(p) {
-      const set = { minShards: p.stated(4096) + 1 };
-      await p.refused('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
+      const set = { minShards: p.documented(4096) + 1 };
+      await p.expectRefusal('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
     },
   },
   nodes: {
@@ -330,11 +343,11 @@ export const featureCases: LimitCases = {
   'name of a bucket, index or node': {
     async run(p) {
       const { client } = p.node;
-      const name = 'n'.repeat(p.stated(63) + 1);
+      const name = 'n'.repeat(p.documented(63) + 1);
       await createIndex(p, name.slice(1), '$');
-      await p.refused('BAD_REQUEST', /invalid index name .* up to 63/, () => createIndex(p, name, '$'));
-      await p.refused('BAD_REQUEST', /1 to 63 letters/, () => client.manage({ op: 'createBucket', name }));
-      await p.refused('BAD_REQUEST', /invalid node id .* up to 63/, () =>
+      await p.expectRefusal('BAD_REQUEST', /invalid index name .* up to 63/, () => createIndex(p, name, '$'));
+      await p.expectRefusal('BAD_REQUEST', /1 to 63 letters/, () => client.manage({ op: 'createBucket', name }));
+      await p.expectRefusal('BAD_REQUEST', /invalid node id .* up to 63/, () =>
         client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1 } }),
       );
     },
@@ -390,7 +403,8 @@ export const featureCases: LimitCases = {
     title: 'begins with too many keys',
   },
   'record of an import': {
-    run: (p) => importRefused(p, JSON.stringify({ key: 'b', value: 'v'.repeat(p.stated(8) * 2 ** 20) }), /8 MiB/),
+    run: (p) =>
+      checkImportRefused(p, JSON.stringify({ key: 'b', value: 'v'.repeat(p.documented(8) * 2 ** 20) }), /8 MiB/),
   },
   'layers of gzip': {
     file: 'tests/unit/tools/import-export/record-limit.test.ts',
@@ -398,8 +412,8 @@ export const featureCases: LimitCases = {
   },
   'nesting of an imported record': {
     run(p) {
-      const depth = p.stated(1000);
-      return importRefused(
+      const depth = p.documented(1000);
+      return checkImportRefused(
         p,
         `{"key":"b","value":${'['.repeat(depth)}${']'.repeat(depth)}}`,
         /more than 1000 levels deep/,

@@ -1,18 +1,20 @@
 /** The limits on a node's load. */
 import { until } from '../until.js';
-import { type Failure, hangTimeoutMs, maxInflightOperations, type Request } from './node.js';
-import { type LimitCases, type Probe, times } from './probe.js';
+import { hangTimeoutMs, maxInflightOperations, type PlainRequestArgs, type RequestFailure } from './node.js';
+import { type LimitCases, type LimitProbe, times } from './probe.js';
 
 const largeValue = Buffer.alloc(500_000, 'v');
 
 /** Appends through the direct client, which retries on BUSY. Every write must be applied once. */
-async function appendAll(p: Probe, count: number, value: Buffer): Promise<void> {
+async function appendAll(p: LimitProbe, count: number, value: Buffer): Promise<void> {
   const { t, node, bucket } = p;
   // The client learns the bucket and its leaders before the node is paused.
   await node.client.get(bucket, 'k');
-  let keys = 0;
-  await p.untilCounted(async () => {
-    const appends = await node.whilePaused(() => times(count, () => node.client.append(bucket, `${keys++}`, value)));
+  let keyCount = 0;
+  await p.floodUntilCounted(async () => {
+    const appends = await node.whilePaused(() =>
+      times(count, () => node.client.append(bucket, `${keyCount++}`, value)),
+    );
     const results = await Promise.all(appends);
     t.same(new Set(results.map(({ bytes }) => bytes)), new Set([value.length]), 'every write is applied once');
   });
@@ -22,8 +24,8 @@ export const loadCases: LimitCases = {
   'API requests in progress': {
     async run(p) {
       const puts = times(
-        2 * p.stated(3072),
-        (at): Request => [p.subject('put', `${at}`), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` }],
+        2 * p.documented(3072),
+        (at): PlainRequestArgs => [p.subject('put', `${at}`), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` }],
       );
       const responses = await Promise.all(await p.node.sendTogether(puts));
       p.t.same(responses.flatMap(({ error }) => error ?? []).slice(0, 3), [], 'none is refused');
@@ -49,12 +51,12 @@ export const loadCases: LimitCases = {
   'waiting watches': {
     async run(p) {
       const { since } = await p.json<{ since: string }>(p.subject('watch'));
-      const count = p.stated(20_000);
-      const refusals: Failure[] = [];
+      const count = p.documented(20_000);
+      const refusals: RequestFailure[] = [];
       // A node that stalls may end a watch early, or refuse its reads. A watcher then retries.
-      const hearsOfWrite = async (): Promise<boolean> => {
+      const watchUntilWrite = async (): Promise<boolean> => {
         for (;;) {
-          const { body, error } = await p.node.ask(p.subject('watch'), { since, timeoutMs: hangTimeoutMs / 2 });
+          const { body, error } = await p.node.request(p.subject('watch'), { since, timeoutMs: hangTimeoutMs / 2 });
           if (error === undefined && body.includes('"key":"k"')) return true;
           if (error === undefined || error.message.includes('catching up')) continue;
           refusals.push(error);
@@ -63,12 +65,12 @@ export const loadCases: LimitCases = {
       };
       const watchers: Promise<boolean>[] = [];
       while (watchers.length <= count) {
-        watchers.push(hearsOfWrite());
-        if (watchers.length % 500 === 0) await p.node.ask(p.subject('get', 'k'));
+        watchers.push(watchUntilWrite());
+        if (watchers.length % 500 === 0) await p.node.request(p.subject('get', 'k'));
       }
       await until('a watch is refused', () => refusals.length > 0);
       p.checkRefusal(refusals[0], 'BUSY', /^too many watches are waiting/);
-      await p.done(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` });
+      await p.expectSuccess(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` });
       p.t.equal((await Promise.all(watchers)).filter(Boolean).length, count, 'all others hear of the next write');
     },
   },
@@ -85,17 +87,17 @@ export const loadCases: LimitCases = {
   },
   'large responses waiting to be sent': {
     async run(p) {
-      await p.done(p.subject('put', 'k'), largeValue);
+      await p.expectSuccess(p.subject('put', 'k'), largeValue);
       // The node retries a read whose turn has not come, until its timeout. A slow machine needs a longer one to get
       // that far.
       let timeoutMs = 200;
       const responses = await until('a read is BUSY', async () => {
         timeoutMs *= 2;
-        const get: Request = [p.subject('get', 'k'), '', { 'Kv-Timeout': `${timeoutMs}` }];
-        const all = await Promise.all(await p.node.sendTogether(times(1000, () => get)));
-        const inTime = all.filter(({ error }) => error?.code !== 'TIMEOUT');
-        const isRefused = inTime.some(({ error }) => error?.message.includes('too many responses waiting'));
-        return isRefused && inTime.some(({ error }) => error === undefined) && inTime;
+        const get: PlainRequestArgs = [p.subject('get', 'k'), '', { 'Kv-Timeout': `${timeoutMs}` }];
+        const allResponses = await Promise.all(await p.node.sendTogether(times(1000, () => get)));
+        const timelyResponses = allResponses.filter(({ error }) => error?.code !== 'TIMEOUT');
+        const isRefused = timelyResponses.some(({ error }) => error?.message.includes('too many responses waiting'));
+        return isRefused && timelyResponses.some(({ error }) => error === undefined) && timelyResponses;
       });
       p.checkBusy(responses, /too many responses waiting to be sent/);
       p.t.ok(responses.every(({ error, body }) => error !== undefined || body.equals(largeValue)));
@@ -107,14 +109,14 @@ export const loadCases: LimitCases = {
   'value cache': {
     async run(p) {
       const { client } = p.node;
-      const cacheBytes = p.stated(32) * 2 ** 20;
+      const cacheBytes = p.documented(32) * 2 ** 20;
       const count = Math.ceil((1.25 * cacheBytes) / largeValue.length);
       const valueOfKey = (at: number): Buffer => Buffer.alloc(largeValue.length, at);
       for (let at = 0; at < count; at++) await client.put(p.bucket, `${at}`, valueOfKey(at));
-      let intact = 0;
+      let intactCount = 0;
       for (let at = 0; at < count; at++)
-        if ((await client.get(p.bucket, `${at}`))?.value.equals(valueOfKey(at))) intact++;
-      p.t.equal(intact, count);
+        if ((await client.get(p.bucket, `${at}`))?.value.equals(valueOfKey(at))) intactCount++;
+      p.t.equal(intactCount, count);
       p.t.ok(Number((await p.node.metrics()).get('cached_bytes')) <= cacheBytes, 'the cache keeps its size');
     },
   },

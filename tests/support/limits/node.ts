@@ -3,17 +3,21 @@ import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { allocatorSettings } from '../../../src/tools/local-cluster/processes.js';
-import { allNew, TestCluster } from '../cluster.js';
+import { isAtNewestLevel, TestCluster } from '../cluster.js';
 
-export const boundBytes = 256 * 2 ** 20;
+export const memoryLimitBytes = 256 * 2 ** 20;
 /** Lower than the default, which the limit on the bytes of writes in flight would hide. */
 export const maxInflightOperations = 4096;
 /** A timeout that only guards against a hang. */
 export const hangTimeoutMs = 120_000;
 
-export type Failure = { readonly code: string; readonly message: string; readonly happened: string };
-export type Response = { readonly body: Buffer; readonly error: Failure | undefined };
-export type Request = readonly [subject: string, body?: string | Buffer | object, headers?: Record<string, string>];
+export type RequestFailure = { readonly code: string; readonly message: string; readonly happened: string };
+export type PlainResponse = { readonly body: Buffer; readonly error: RequestFailure | undefined };
+export type PlainRequestArgs = readonly [
+  subject: string,
+  body?: string | Buffer | object,
+  headers?: Record<string, string>,
+];
 
 export class LimitedNode {
   private constructor(
@@ -32,8 +36,8 @@ export class LimitedNode {
       timeoutMs: hangTimeoutMs,
     });
     try {
-      const { pid = 0 } = cluster.startNode('n1', ['--memory', `${boundBytes / 2 ** 20}MiB`]).child;
-      await cluster.untilLed(allNew);
+      const { pid = 0 } = cluster.startNode('n1', ['--memory', `${memoryLimitBytes / 2 ** 20}MiB`]).child;
+      await cluster.untilLed(isAtNewestLevel);
       return new LimitedNode(cluster, await cluster.client(), await connect({ servers: cluster.nats.url }), pid);
     } catch (error) {
       await cluster.stop();
@@ -42,21 +46,27 @@ export class LimitedNode {
   }
 
   /** A request over plain NATS. An object is sent as JSON. */
-  async ask(...[subject, body = '', given]: Request): Promise<Response> {
+  async request(...[subject, body = '', headerFields]: PlainRequestArgs): Promise<PlainResponse> {
     const headers = natsHeaders();
-    for (const [name, value] of Object.entries(given ?? {})) headers.set(name, value);
+    for (const [name, value] of Object.entries(headerFields ?? {})) headers.set(name, value);
     const payload = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body);
-    const response = await this.nats.request(subject, payload, { timeout: hangTimeoutMs, ...(given && { headers }) });
+    const response = await this.nats.request(subject, payload, {
+      timeout: hangTimeoutMs,
+      ...(headerFields && { headers }),
+    });
     const bytes = Buffer.from(response.data.buffer, response.data.byteOffset, response.data.length);
     const isProtobuf = response.headers?.get('Content-Type') === 'application/protobuf';
     // The caller decodes a protobuf response, with its error.
     const isError = !isProtobuf && response.headers?.has('Nats-Service-Error') === true;
-    return { body: bytes, error: isError ? (JSON.parse(bytes.toString()) as { error: Failure }).error : undefined };
+    return {
+      body: bytes,
+      error: isError ? (JSON.parse(bytes.toString()) as { error: RequestFailure }).error : undefined,
+    };
   }
 
   /** Sends the requests while the node is paused, so that they arrive together however fast it is. */
-  sendTogether(requests: readonly Request[]): Promise<Promise<Response>[]> {
-    return this.whilePaused(() => requests.map((request) => this.ask(...request)));
+  sendTogether(requests: readonly PlainRequestArgs[]): Promise<Promise<PlainResponse>[]> {
+    return this.whilePaused(() => requests.map((request) => this.request(...request)));
   }
 
   /** Pauses the node while any client sends. The direct client sends at the end of a turn of the event loop. */

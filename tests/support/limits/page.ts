@@ -6,7 +6,7 @@ export type LimitRow = {
   readonly name: string;
   readonly value: string;
   /** What happens beyond the limit. */
-  readonly beyond: string;
+  readonly whenExceeded: string;
   /** Without the prefix `ringraft_`. */
   readonly metrics: readonly string[];
 };
@@ -18,10 +18,10 @@ export function limitRows(): readonly LimitRow[] {
     .flatMap((table) => table.split('\n'))
     .filter((line) => line.startsWith('| ') && !line.startsWith('| limit |'))
     .map((line) => {
-      const [name = '', value = '', beyond = '', metrics = ''] = line
+      const [name = '', value = '', whenExceeded = '', metrics = ''] = line
         .slice(1, -1)
         .split('|')
         .map((cell) => cell.trim());
-      return { name, value, beyond, metrics: [...metrics.matchAll(/`(\w+)`/g)].map(([, metric = '']) => metric) };
+      return { name, value, whenExceeded, metrics: [...metrics.matchAll(/`(\w+)`/g)].map(([, metric = '']) => metric) };
     });
 }

@@ -4,21 +4,30 @@ import type { Test } from 'tap';
 import { isRingraftError } from '../../../src/base/index.js';
 import type { RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
 import { refusalWithoutResend } from '../resent-writes.js';
-import { type Failure, hangTimeoutMs, type LimitedNode, type Request, type Response } from './node.js';
+import {
+  hangTimeoutMs,
+  type LimitedNode,
+  type PlainRequestArgs,
+  type PlainResponse,
+  type RequestFailure,
+} from './node.js';
 import type { LimitRow } from './page.js';
 
-export type RealCase = { readonly bucket?: RequestedBucketSettings; readonly run: (probe: Probe) => Promise<void> };
+export type RealNodeCase = {
+  readonly bucket?: RequestedBucketSettings;
+  readonly run: (probe: LimitProbe) => Promise<void>;
+};
 /** Names the test that exceeds the limit, for limits that would take too long to reach on a real node. */
-export type OtherTest = { readonly file: string; readonly title: string };
+export type TestReference = { readonly file: string; readonly title: string };
 /** By the first cell of the limit's row. */
-export type LimitCases = Readonly<Record<string, RealCase | OtherTest>>;
+export type LimitCases = Readonly<Record<string, RealNodeCase | TestReference>>;
 
 export const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));
 
 /** Only guards against a hang. */
 const maxFloods = 20;
 
-export class Probe {
+export class LimitProbe {
   constructor(
     readonly t: Test,
     readonly node: LimitedNode,
@@ -28,10 +37,12 @@ export class Probe {
   ) {}
 
   /** Checks that the row states this figure, and returns it. So the page and the node cannot differ. */
-  stated(figure: number): number {
-    const figures = (this.row.value.match(/\d+(?:,\d{3})*/g) ?? []).map((text) => Number(text.replaceAll(',', '')));
-    this.t.ok(figures.includes(figure), `the page states ${figure}`);
-    return figure;
+  documented(value: number): number {
+    const documentedValues = (this.row.value.match(/\d+(?:,\d{3})*/g) ?? []).map((text) =>
+      Number(text.replaceAll(',', '')),
+    );
+    this.t.ok(documentedValues.includes(value), `the page states ${value}`);
+    return value;
   }
 
   /** The subject of an operation on the case's bucket. */
@@ -40,62 +51,69 @@ export class Probe {
   }
 
   /** The body of the response. Throws if the request fails. */
-  async done(...request: Request): Promise<string> {
-    const { body, error } = await this.node.ask(...request);
+  async expectSuccess(...request: PlainRequestArgs): Promise<string> {
+    const { body, error } = await this.node.request(...request);
     if (error !== undefined) throw new Error(`${request[0].slice(0, 80)}: ${error.code}: ${error.message}`);
     return body.toString();
   }
 
-  async json<T>(...request: Request): Promise<T> {
-    return JSON.parse(await this.done(...request)) as T;
+  async json<T>(...request: PlainRequestArgs): Promise<T> {
+    return JSON.parse(await this.expectSuccess(...request)) as T;
   }
 
   /** Checks that the request, or the client call, is refused with this code and message, and changes nothing. */
-  async refused(code: string, message: RegExp, attempt: Request | (() => Promise<unknown>)): Promise<void> {
-    const before = await this.state();
+  async expectRefusal(
+    code: string,
+    message: RegExp,
+    attempt: PlainRequestArgs | (() => Promise<unknown>),
+  ): Promise<void> {
+    const digestBefore = await this.stateDigest();
     const failure = await refusalWithoutResend(async () =>
-      typeof attempt === 'function' ? failureOf(attempt) : (await this.node.ask(...attempt)).error,
+      typeof attempt === 'function' ? failureOf(attempt) : (await this.node.request(...attempt)).error,
     );
     this.checkRefusal(failure, code, message);
-    this.t.equal(await this.state(), before, 'the refusal changed nothing');
+    this.t.equal(await this.stateDigest(), digestBefore, 'the refusal changed nothing');
   }
 
-  checkRefusal(failure: Failure | undefined, code: string, message: RegExp): void {
+  checkRefusal(failure: RequestFailure | undefined, code: string, message: RegExp): void {
     this.t.match(failure, { code, message, happened: /^no$/ }, `${code}: ${failure?.message}`);
-    this.t.ok(this.row.beyond.includes(`\`${code}\``), `the page names ${code}`);
+    this.t.ok(this.row.whenExceeded.includes(`\`${code}\``), `the page names ${code}`);
   }
 
   /** Checks that every request of a flood succeeded or was refused with BUSY, at least one with this message. */
-  checkBusy(responses: readonly Response[], message: RegExp): void {
+  checkBusy(responses: readonly PlainResponse[], message: RegExp): void {
     const failures = responses.flatMap(({ error }) => error ?? []);
-    const others = failures.filter(({ code, happened }) => code !== 'BUSY' || happened !== 'no');
-    this.t.same(others.slice(0, 3), [], 'every request is done or BUSY');
+    const unexpectedFailures = failures.filter(({ code, happened }) => code !== 'BUSY' || happened !== 'no');
+    this.t.same(unexpectedFailures.slice(0, 3), [], 'every request is done or BUSY');
     this.t.ok(failures.length < responses.length, `${responses.length - failures.length} of ${responses.length} done`);
     this.checkRefusal(failures.find((failure) => message.test(failure.message)) ?? failures[0], 'BUSY', message);
   }
 
   /** A node may keep up with a flood that NATS delivers slowly. So it is repeated until each counter of the row has risen. */
-  async untilCounted(flood: () => Promise<void>): Promise<void> {
-    const before = await this.node.metrics();
+  async floodUntilCounted(flood: () => Promise<void>): Promise<void> {
+    const metricsBefore = await this.node.metrics();
     const counters = this.row.metrics.filter((name) => name.endsWith('_total'));
     for (let floods = 0; floods < maxFloods; floods++) {
       await flood();
-      const after = await this.node.metrics();
-      if (counters.every((name) => (after.get(name) ?? 0) > (before.get(name) ?? 0))) return;
+      const metricsAfter = await this.node.metrics();
+      if (counters.every((name) => (metricsAfter.get(name) ?? 0) > (metricsBefore.get(name) ?? 0))) return;
     }
   }
 
   /** Puts `count` new keys at once. Exactly those that were not refused must exist afterwards. */
-  async floodWithPuts(count: number, given: Record<string, string>, message: RegExp): Promise<void> {
-    const headers = { ...given, 'Kv-Timeout': `${hangTimeoutMs}` };
-    const responses: Response[] = [];
-    await this.untilCounted(async () => {
-      const puts = times(count, (at): Request => [this.subject('put', `${responses.length + at}`), 'v', headers]);
+  async floodWithPuts(count: number, extraHeaders: Record<string, string>, message: RegExp): Promise<void> {
+    const headers = { ...extraHeaders, 'Kv-Timeout': `${hangTimeoutMs}` };
+    const responses: PlainResponse[] = [];
+    await this.floodUntilCounted(async () => {
+      const puts = times(
+        count,
+        (at): PlainRequestArgs => [this.subject('put', `${responses.length + at}`), 'v', headers],
+      );
       responses.push(...(await Promise.all(await this.node.sendTogether(puts))));
     });
     this.checkBusy(responses, message);
-    const written = responses.flatMap(({ error }, at) => (error === undefined ? [`${at}`] : []));
-    this.t.equal((await this.keys()).join(), written.sort().join(), 'only the acknowledged puts were applied');
+    const writtenKeys = responses.flatMap(({ error }, at) => (error === undefined ? [`${at}`] : []));
+    this.t.equal((await this.keys()).join(), writtenKeys.sort().join(), 'only the acknowledged puts were applied');
   }
 
   async keys(): Promise<string[]> {
@@ -105,7 +123,7 @@ export class Probe {
   }
 
   /** A digest of the bucket's keys and of all buckets' settings. */
-  private async state(): Promise<string> {
+  private async stateDigest(): Promise<string> {
     const { client } = this.node;
     const hash = createHash('sha256').update(JSON.stringify((await client.map()).map.buckets));
     for await (const { key, revision, value, siblings = [] } of client.scan(this.bucket))
@@ -114,7 +132,7 @@ export class Probe {
   }
 }
 
-async function failureOf(call: () => Promise<unknown>): Promise<Failure | undefined> {
+async function failureOf(call: () => Promise<unknown>): Promise<RequestFailure | undefined> {
   try {
     await call();
     return undefined;

@@ -3,19 +3,23 @@ import { createHash } from 'node:crypto';
 import { emptyBytes, nodeId } from '../../../src/base/index.js';
 import {
   ConsistencyLevel,
-  codeOf,
   decodeScanPage,
   encodeScanRequest,
-  type ScanPage,
+  errorCodeOf,
   type ScanRequest,
+  type ShardScanPage,
   scanSubject,
 } from '../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../hang-guard.js';
-import { type Failure, hangTimeoutMs, type Request } from './node.js';
-import { type LimitCases, type Probe, times } from './probe.js';
+import { hangTimeoutMs, type PlainRequestArgs, type RequestFailure } from './node.js';
+import { type LimitCases, type LimitProbe, times } from './probe.js';
 
 /** Sends `count` page requests to the node's own subject, as direct clients do. */
-async function askNode({ node, bucket }: Probe, count: number, fields: Partial<ScanRequest>): Promise<ScanPage[]> {
+async function requestPages(
+  { node, bucket }: LimitProbe,
+  count: number,
+  fields: Partial<ScanRequest>,
+): Promise<ShardScanPage[]> {
   const { map } = await node.client.map();
   const payload = encodeScanRequest({
     gte: emptyBytes,
@@ -31,32 +35,34 @@ async function askNode({ node, bucket }: Probe, count: number, fields: Partial<S
     mapEpoch: map.epoch,
     ...fields,
   });
-  const responses = await node.sendTogether(times(count, (): Request => [scanSubject('test', nodeId('n1')), payload]));
+  const responses = await node.sendTogether(
+    times(count, (): PlainRequestArgs => [scanSubject('test', nodeId('n1')), payload]),
+  );
   return (await Promise.all(responses)).map(({ body }) => decodeScanPage(body));
 }
 
-async function putNumbered({ node, bucket }: Probe, count: number): Promise<void> {
+async function putNumbered({ node, bucket }: LimitProbe, count: number): Promise<void> {
   const pairs = times(count, (n) => [`k${n}`, `{"n":${n}}`] as const);
   for (let at = 0; at < count; at += 1000) await node.client.putMany(bucket, pairs.slice(at, at + 1000));
 }
 
-async function flood(p: Probe, count: number, request: Request): Promise<void> {
+async function flood(p: LimitProbe, count: number, request: PlainRequestArgs): Promise<void> {
   await putNumbered(p, 20);
-  const get: Request = [p.subject('get', 'k1'), '', { 'Kv-Timeout': `${hangTimeoutMs}` }];
+  const get: PlainRequestArgs = [p.subject('get', 'k1'), '', { 'Kv-Timeout': `${hangTimeoutMs}` }];
   const responses = await p.node.sendTogether([...times(count, () => request), get]);
-  const answered = await Promise.all(responses);
-  p.t.equal(answered.pop()?.body.toString(), '{"n":1}', 'a point read behind them is served');
-  p.t.same(answered.flatMap(({ error }) => error ?? []).slice(0, 3), [], 'none is refused');
+  const settledResponses = await Promise.all(responses);
+  p.t.equal(settledResponses.pop()?.body.toString(), '{"n":1}', 'a point read behind them is served');
+  p.t.same(settledResponses.flatMap(({ error }) => error ?? []).slice(0, 3), [], 'none is refused');
 }
 
 const snapshotTests = 'tests/simulation/snapshot-scans.test.ts';
 
 export const scanCases: LimitCases = {
   'API scans and finds': {
-    run: (p) => flood(p, 10 * p.stated(64), [p.subject('scan'), { limit: 10, timeoutMs: hangTimeoutMs }]),
+    run: (p) => flood(p, 10 * p.documented(64), [p.subject('scan'), { limit: 10, timeoutMs: hangTimeoutMs }]),
   },
   'API counts and ranks': {
-    run: (p) => flood(p, 150 * p.stated(4), [p.subject('count')]),
+    run: (p) => flood(p, 150 * p.documented(4), [p.subject('count')]),
   },
   'time of an API scan or find': {
     file: 'tests/unit/node/api/range-reads.test.ts',
@@ -69,11 +75,11 @@ export const scanCases: LimitCases = {
   'pages being read': {
     async run(p) {
       await putNumbered(p, 1000);
-      const pages = await askNode(p, 4 * p.stated(512), {});
-      p.t.same([...new Set(pages.map(({ code }) => codeOf(code) ?? 'done'))].sort(), ['BUSY', 'done']);
-      const late = await askNode(p, 400, { timeoutMs: 1 });
+      const pages = await requestPages(p, 4 * p.documented(512), {});
+      p.t.same([...new Set(pages.map(({ code }) => errorCodeOf(code) ?? 'done'))].sort(), ['BUSY', 'done']);
+      const latePages = await requestPages(p, 400, { timeoutMs: 1 });
       p.t.ok(
-        late.some(({ code }) => codeOf(code) === 'TIMEOUT'),
+        latePages.some(({ code }) => errorCodeOf(code) === 'TIMEOUT'),
         'requests whose time-out has passed are dropped',
       );
     },
@@ -82,28 +88,29 @@ export const scanCases: LimitCases = {
     async run(p) {
       const { client, cluster } = p.node;
       await cluster.output('bucket', 'index', p.bucket, 'n', '$.n');
-      const count = p.stated(20_000) + 1000;
+      const count = p.documented(20_000) + 1000;
       await putNumbered(p, count);
-      const last = `k${count - 1}`;
-      const found: string[] = [];
-      for await (const { key } of client.find(p.bucket, { n: {} }, { prefix: Buffer.from(last) })) found.push(`${key}`);
-      p.t.same(found, [last]);
+      const lastKey = `k${count - 1}`;
+      const result: string[] = [];
+      for await (const { key } of client.find(p.bucket, { n: {} }, { prefix: Buffer.from(lastKey) }))
+        result.push(`${key}`);
+      p.t.same(result, [lastKey]);
       p.t.equal(await client.findCount(p.bucket, { n: {} }), count);
     },
   },
   'open snapshots of a bucket': {
     async run(p) {
       await putNumbered(p, 2);
-      const request: Request = [p.subject('scan'), { snapshot: true, limit: 1, timeoutMs: hangTimeoutMs }];
+      const request: PlainRequestArgs = [p.subject('scan'), { snapshot: true, limit: 1, timeoutMs: hangTimeoutMs }];
       const ids: string[] = [];
-      for (const max = p.stated(4); ids.length < max; ) {
+      for (const max = p.documented(4); ids.length < max; ) {
         // On a slow machine the limit on pauses may come first.
-        const { body, error } = await p.node.ask(...request);
+        const { body, error } = await p.node.request(...request);
         if (error?.message.startsWith('cannot take a snapshot') !== true)
           ids.push(JSON.parse(body.toString()).snapshotId);
       }
-      await p.refused('BUSY', /the bucket has reached the limit of 4 open read snapshots/, request);
-      for (const snapshotId of ids) await p.done(p.subject('scan'), { snapshotId, release: true });
+      await p.expectRefusal('BUSY', /the bucket has reached the limit of 4 open read snapshots/, request);
+      for (const snapshotId of ids) await p.expectSuccess(p.subject('scan'), { snapshotId, release: true });
       p.t.equal(await p.node.client.count(p.bucket, { snapshot: true }), 2, 'a release makes way');
     },
   },
@@ -118,18 +125,19 @@ export const scanCases: LimitCases = {
       const value = createHash('shake128', { outputLength: 400_000 }).digest();
       const keys = times(200, String);
       for (const key of keys) await node.client.put(bucket, key, value);
-      const isRight = (found: { readonly value: Buffer } | undefined): boolean => found?.value.equals(value) === true;
+      const hasValue = (result: { readonly value: Buffer } | undefined): boolean =>
+        result?.value.equals(value) === true;
       // The last read waits for all the others, so an ordinary timeout would be a threshold on throughput.
-      const patient = { timeoutMs: hangGuardMs };
+      const longTimeout = { timeoutMs: hangGuardMs };
       const reads = keys.flatMap((key) => [
-        node.client.get(bucket, key, patient).then(isRight),
-        node.client.get(bucket, key, { ...patient, consistency: 'one' }).then(isRight),
-        node.client.history(bucket, key, patient).then((found) => isRight(found?.versions[0])),
+        node.client.get(bucket, key, longTimeout).then(hasValue),
+        node.client.get(bucket, key, { ...longTimeout, consistency: 'one' }).then(hasValue),
+        node.client.history(bucket, key, longTimeout).then((result) => hasValue(result?.versions[0])),
       ]);
       t.notOk((await Promise.all(reads)).includes(false), 'the client repeats what is BUSY');
       for (const op of ['get', 'history']) {
         const batch = { ops: keys.map((key) => ({ op, key })), timeoutMs: hangTimeoutMs };
-        const { results } = await p.json<{ results: { error?: Failure }[] }>(p.subject('batch'), batch);
+        const { results } = await p.json<{ results: { error?: RequestFailure }[] }>(p.subject('batch'), batch);
         t.same([...new Set(results.map(({ error }) => error?.code))], [undefined, 'TOO_LARGE'], `a batch of ${op}`);
       }
     },

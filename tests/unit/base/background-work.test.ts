@@ -1,16 +1,16 @@
 /** Goal: background work takes a quarter of the time, and a tenth while there is foreground demand. */
 import test from '#ava';
-import { BackgroundWork } from '../../../src/base/index.js';
+import { BackgroundPacer } from '../../../src/base/index.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 test('background work pauses longer while demand rises, and returns to the short pause afterwards', async (t) => {
   const clock = new VirtualClock();
   let demand = 0;
-  const work = new BackgroundWork(clock, () => demand);
+  const work = new BackgroundPacer(clock, () => demand);
   const restMsAfter = async (workedMs: number): Promise<number> => {
     clock.skip(workedMs);
     const fromMs = clock.nowMs();
-    await clock.until(work.rest());
+    await clock.until(work.pace());
     return clock.nowMs() - fromMs;
   };
   t.is(await restMsAfter(2), 6);

@@ -11,7 +11,7 @@ async function shareAt(operationsPerSecond: number): Promise<number> {
   const slices = 500;
   for (let slice = 0; slice < slices; slice++) {
     clock.skip(1);
-    await clock.until(pacer.rest());
+    await clock.until(pacer.pace());
   }
   return Number((slices / (clock.nowMs() - startMs)).toFixed(1));
 }
@@ -26,7 +26,7 @@ test('bulk work lets the event loop turn after a slice, also on an idle node', a
   const order: string[] = [];
   clock.skip(1);
   clock.defer(() => order.push('foreground'));
-  await clock.until(pacer.rest().then(() => order.push('bulk')));
+  await clock.until(pacer.pace().then(() => order.push('bulk')));
   t.deepEqual(order, ['foreground', 'bulk']);
 });
 
@@ -37,7 +37,7 @@ test('a slice that waited for the disk is not followed by a long pause', async (
   clock.skip(500);
   demand += 1000;
   const fromMs = clock.nowMs();
-  await clock.until(pacer.rest());
+  await clock.until(pacer.pace());
   t.is(clock.nowMs() - fromMs, 60);
 });
 
@@ -47,10 +47,10 @@ test('a wait for the other end of a transfer counts as a pause, not as work', as
   const pacer = new ForegroundPacer(clock, () => demand, 0.2);
   const restMsAfter = async (waitedMs: number): Promise<number> => {
     clock.skip(2 + waitedMs);
-    pacer.noteWait(waitedMs);
+    pacer.recordWait(waitedMs);
     demand += 1000;
     const fromMs = clock.nowMs();
-    await clock.until(pacer.rest());
+    await clock.until(pacer.pace());
     return clock.nowMs() - fromMs;
   };
   t.deepEqual([await restMsAfter(0), await restMsAfter(5), await restMsAfter(50)], [8, 3, 0]);

@@ -17,7 +17,7 @@ test('id ranges contain the same ids as a set, in the minimum number of ranges',
       t.is(ranges.ranges.length, ids.filter((id) => !set.has(id + 1)).length);
       for (let id = 0; id <= 31; id++) t.is(ranges.has(id), set.has(id));
       t.deepEqual(ranges.without(IdRanges.of(others)), inOrder(ids.filter((id) => !known.has(id))));
-      t.deepEqual([...ranges.and(IdRanges.of(others))], inOrder(new Set([...ids, ...others])));
+      t.deepEqual([...ranges.union(IdRanges.of(others))], inOrder(new Set([...ids, ...others])));
     }),
   );
 });

@@ -1,13 +1,13 @@
 import test from '#ava';
-import { LatencyCounts, latencyBoundsMs, momentOf } from '../../../src/base/index.js';
+import { compactTimestampOf, FixedLatencyHistogram, latencyBoundsMs } from '../../../src/base/index.js';
 import { fc } from '../../support/fast-check.js';
 
 test('a latency is counted under the first bound that it does not exceed', (t) => {
   fc.assert(
     fc.property(fc.double({ min: 0, max: 40_000, noNaN: true }), fc.nat(2 ** 40), (tookMs, sinceMs) => {
-      const latencies = new LatencyCounts();
-      latencies.note(momentOf(sinceMs), momentOf(sinceMs + tookMs));
-      const { counts, sumMs } = latencies.figures;
+      const latencies = new FixedLatencyHistogram();
+      latencies.record(compactTimestampOf(sinceMs), compactTimestampOf(sinceMs + tookMs));
+      const { counts, sumMs } = latencies.stats;
       const at = counts.indexOf(1);
       t.is(counts.filter((count) => count > 0).length, 1);
       // The sum is reported in sixteenths of a millisecond.
@@ -19,7 +19,7 @@ test('a latency is counted under the first bound that it does not exceed', (t) =
 });
 
 test('a negative duration counts as zero', (t) => {
-  const latencies = new LatencyCounts();
-  latencies.note(momentOf(5000), momentOf(4000));
-  t.deepEqual([latencies.figures.counts[0], latencies.figures.sumMs], [1, 0]);
+  const latencies = new FixedLatencyHistogram();
+  latencies.record(compactTimestampOf(5000), compactTimestampOf(4000));
+  t.deepEqual([latencies.stats.counts[0], latencies.stats.sumMs], [1, 0]);
 });

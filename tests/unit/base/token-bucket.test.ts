@@ -6,7 +6,7 @@ import test from '#ava';
 import { TokenBucket } from '../../../src/base/token-bucket.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
-const portion = 256 * 1024;
+const chunk = 256 * 1024;
 const rate = 4 * 1024 * 1024;
 /** The burst that an idle bucket allows: 50 ms of its rate. */
 const burst = 0.05 * rate;
@@ -28,7 +28,7 @@ class Takers {
 
   private async run(taker: number, bytes: number): Promise<void> {
     while (this.running) {
-      await this.bucket.take(bytes);
+      await this.bucket.acquire(bytes);
       if (this.running) this.taken.push({ atMs: this.clock.nowMs(), bytes, taker });
     }
   }
@@ -50,15 +50,15 @@ function takersAt(bytesPerSecond: number): { clock: VirtualClock; takers: Takers
 
 test('four consumers share the rate, over any interval', async (t) => {
   const { clock, takers } = takersAt(rate);
-  takers.start(4, portion);
+  takers.start(4, chunk);
   await clock.advance(10_000);
   takers.stop();
   for (const lengthMs of [100, 1000, 5000]) {
     for (let fromMs = 0; fromMs + lengthMs <= 10_000; fromMs += 50) {
       const bytes = takers.bytesBetween(fromMs, fromMs + lengthMs);
       const due = (lengthMs / 1000) * rate;
-      t.true(bytes <= due + burst + portion, `${bytes} bytes in ${lengthMs} ms from ${fromMs} ms on`);
-      t.true(bytes >= 0.95 * due - portion, `${bytes} bytes in ${lengthMs} ms from ${fromMs} ms on`);
+      t.true(bytes <= due + burst + chunk, `${bytes} bytes in ${lengthMs} ms from ${fromMs} ms on`);
+      t.true(bytes >= 0.95 * due - chunk, `${bytes} bytes in ${lengthMs} ms from ${fromMs} ms on`);
     }
   }
   const shares = [0, 1, 2, 3].map((taker) => takers.taken.filter((one) => one.taker === taker).length);
@@ -66,35 +66,35 @@ test('four consumers share the rate, over any interval', async (t) => {
 });
 
 test('a request for more than one second of tokens is granted, and paid for afterwards', async (t) => {
-  const { clock, takers } = takersAt(portion / 4);
-  takers.start(2, portion);
+  const { clock, takers } = takersAt(chunk / 4);
+  takers.start(2, chunk);
   await clock.advance(40_000);
   takers.stop();
   t.is(takers.taken[0]?.atMs, 0);
   const bytes = takers.bytesBetween(1, 40_000);
-  t.true(Math.abs(bytes - 10 * portion) <= portion, `${bytes / portion} portions in 40 s, 10 are due`);
+  t.true(Math.abs(bytes - 10 * chunk) <= chunk, `${bytes / chunk} portions in 40 s, 10 are due`);
 });
 
 test('a new rate applies at once, also to waiting consumers', async (t) => {
-  const { clock, takers } = takersAt(portion / 60);
-  takers.start(1, portion);
+  const { clock, takers } = takersAt(chunk / 60);
+  takers.start(1, chunk);
   await clock.advance(1000);
   t.is(takers.taken.length, 1, 'the next one would have to wait for a minute');
   takers.bucket.setRate(rate);
   await clock.advance(1000);
   const fast = takers.bytesBetween(1000, 2000);
-  t.true(Math.abs(fast - rate) <= burst + portion, `${fast} bytes in the second after`);
-  takers.bucket.setRate(portion);
+  t.true(Math.abs(fast - rate) <= burst + chunk, `${fast} bytes in the second after`);
+  takers.bucket.setRate(chunk);
   await clock.advance(10_000);
   takers.stop();
   const slow = takers.bytesBetween(2000, 12_000);
-  t.true(Math.abs(slow - 10 * portion) <= 2 * portion, `${slow / portion} portions in the ten seconds after`);
+  t.true(Math.abs(slow - 10 * chunk) <= 2 * chunk, `${slow / chunk} portions in the ten seconds after`);
 });
 
 test('tokens taken without waiting delay the next consumers', async (t) => {
   const { clock, takers } = takersAt(rate);
   takers.bucket.charge(rate);
-  takers.start(1, portion);
+  takers.start(1, chunk);
   await clock.advance(2000);
   takers.stop();
   t.is(takers.bytesBetween(0, 900), 0);
@@ -103,13 +103,13 @@ test('tokens taken without waiting delay the next consumers', async (t) => {
 
 test('no timer runs without waiters, and closing the bucket releases all waiters', async (t) => {
   const { clock, takers } = takersAt(rate);
-  await takers.bucket.take(10);
-  t.is(clock.armed, 0);
-  await takers.bucket.take(10 * rate);
-  const waiting = takers.bucket.take(1);
-  t.is(clock.armed, 1);
+  await takers.bucket.acquire(10);
+  t.is(clock.pendingTimers, 0);
+  await takers.bucket.acquire(10 * rate);
+  const waiting = takers.bucket.acquire(1);
+  t.is(clock.pendingTimers, 1);
   takers.bucket.close();
   await waiting;
-  await takers.bucket.take(portion);
-  t.is(clock.armed, 0);
+  await takers.bucket.acquire(chunk);
+  t.is(clock.pendingTimers, 0);
 });

@@ -30,14 +30,14 @@ test('jobs run a few at a time in arrival order, and those beyond the queue get 
   const { clock, queue, log, turns, add } = setUp();
   for (const name of 'abcdef') add(name);
   t.deepEqual(log, ['a', 'b', 'f BUSY']);
-  t.deepEqual(queue.figures, { running: 2, waiting: 3, refused: 1, dropped: 0 });
+  t.deepEqual(queue.stats, { running: 2, waiting: 3, refused: 1, dropped: 0 });
   turns.get('a')?.end();
   turns.get('a')?.end();
   t.deepEqual(log.slice(3), ['c']);
   for (const name of 'bcde') turns.get(name)?.end();
   t.deepEqual(log.slice(3), ['c', 'd', 'e']);
-  t.deepEqual(queue.figures, { running: 0, waiting: 0, refused: 1, dropped: 0 });
-  t.is(clock.armed, 0);
+  t.deepEqual(queue.stats, { running: 0, waiting: 0, refused: 1, dropped: 0 });
+  t.is(clock.pendingTimers, 0);
 });
 
 test('a job is dropped once its deadline has passed, and refused once it has waited too long', async (t) => {
@@ -51,12 +51,12 @@ test('a job is dropped once its deadline has passed, and refused once it has wai
   add('f');
   await clock.advance(1100);
   t.deepEqual(log, ['a', 'b', 'c TIMEOUT', 'd', 'e TIMEOUT', 'f BUSY']);
-  t.deepEqual(queue.figures, { running: 2, waiting: 0, refused: 1, dropped: 2 });
+  t.deepEqual(queue.stats, { running: 2, waiting: 0, refused: 1, dropped: 2 });
 });
 
 test('a turn ends at its deadline or after its time slice, and sooner while other jobs wait', async (t) => {
   const { clock, turns, add } = setUp();
-  const spent = (...names: string[]) => names.map((name) => turns.get(name)?.isSpent);
+  const spent = (...names: string[]) => names.map((name) => turns.get(name)?.shouldYield);
   add('a', 50);
   add('b');
   await clock.advance(50);
@@ -90,7 +90,7 @@ test('an asynchronous job frees its slot when it fails', async (t) => {
   const { queue } = setUp();
   const failing = queue.run(Number.POSITIVE_INFINITY, () => Promise.reject(new Error('broken')));
   await t.throwsAsync(failing, { message: 'broken' });
-  t.is(queue.figures.running, 0);
+  t.is(queue.stats.running, 0);
   await t.throwsAsync(
     queue.run(0, async () => {}),
     { code: 'TIMEOUT' },
@@ -102,8 +102,8 @@ test('more short jobs run at once, until there is a backlog', (t) => {
   const turns: WorkTurn[] = [];
   const job = { deadlineMs: 1000, isShort: true, run: (turn: WorkTurn) => turns.push(turn), refuse: () => t.fail() };
   for (let at = 0; at < 5; at++) queue.add(job);
-  t.like(queue.figures, { running: 4, waiting: 1 });
+  t.like(queue.stats, { running: 4, waiting: 1 });
   for (const turn of turns.slice(0, 2)) turn.end();
   queue.add(job);
-  t.like(queue.figures, { running: 2, waiting: 2 });
+  t.like(queue.stats, { running: 2, waiting: 2 });
 });

@@ -15,8 +15,8 @@ test('a session has commands, with what they print', (t) => {
     {
       kind: 'session',
       commands: [
-        { line: 4, text: 'kvctl get a', prints: ['one', '', 'two'] },
-        { line: 8, text: 'cat <<END\nx\nEND', prints: ['x'] },
+        { line: 4, text: 'kvctl get a', expectedOutput: ['one', '', 'two'] },
+        { line: 8, text: 'cat <<END\nx\nEND', expectedOutput: ['x'] },
       ],
     },
   ]);
@@ -40,7 +40,7 @@ test('a program goes on until the next import, and keeps the lines of the page',
   const [session, first, second, file] = examplesOf(page);
   t.is(session?.kind, 'session', 'a program runs where its last block stands');
   if (first?.kind !== 'program' || second?.kind !== 'program' || file?.kind !== 'file') return t.fail();
-  t.deepEqual(first.remarks, [{ line: 9, prints: 'demo' }]);
+  t.deepEqual(first.expectedLogs, [{ line: 9, expectedOutput: 'demo' }]);
   t.is(first.text.split('\n')[8], 'console.log(store.name); // demo');
   t.is(second.line, 12);
   t.is(file.name, 'session.ts');

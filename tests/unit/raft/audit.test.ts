@@ -1,11 +1,16 @@
 /** Goal: messages that only a rolled-back disk explains are reported, change nothing and fail no assertion. Method: one core, given messages. */
 import test from '#ava';
 import { noReplica, type ReplicaId, seededRandom } from '../../../src/base/index.js';
-import { type Entry, EntryType, type Message, Raft } from '../../../src/raft/index.js';
-import { usualTimings } from '../../support/maps.js';
+import { EntryType, Raft, type RaftEntry, type RaftMessage } from '../../../src/raft/index.js';
+import { defaultRaftTimings } from '../../support/maps.js';
 
 const [own, second, third] = [1, 2, 3] as [ReplicaId, ReplicaId, ReplicaId];
-const entry = (index: number, term: number): Entry => ({ index, term, type: EntryType.NoOp, data: Buffer.alloc(0) });
+const entry = (index: number, term: number): RaftEntry => ({
+  index,
+  term,
+  type: EntryType.NoOp,
+  data: Buffer.alloc(0),
+});
 
 /** A follower in term 3 whose log has entries of these terms. */
 function follower(terms: readonly number[], commitIndex: number): Raft {
@@ -17,10 +22,10 @@ function follower(terms: readonly number[], commitIndex: number): Raft {
     entries: terms.map((term, at) => entry(at + 1, term)),
     appliedIndex: commitIndex,
   };
-  return new Raft({ ...usualTimings, ...limits, replicaId: own }, seededRandom(1), initial, 0);
+  return new Raft({ ...defaultRaftTimings, ...limits, replicaId: own }, seededRandom(1), initial, 0);
 }
 
-const heartbeat = (commitIndex: number, term = 3, from = second): Message => ({
+const heartbeat = (commitIndex: number, term = 3, from = second): RaftMessage => ({
   type: 'HeartbeatRequest',
   from,
   to: own,
@@ -29,7 +34,7 @@ const heartbeat = (commitIndex: number, term = 3, from = second): Message => ({
   round: 1,
 });
 
-const append = (prevIndex: number, prevTerm: number, entries: readonly Entry[] = []): Message => ({
+const append = (prevIndex: number, prevTerm: number, entries: readonly RaftEntry[] = []): RaftMessage => ({
   type: 'AppendRequest',
   from: second,
   to: own,
@@ -40,7 +45,7 @@ const append = (prevIndex: number, prevTerm: number, entries: readonly Entry[] =
   commitIndex: 0,
 });
 
-const cases: readonly (readonly [string, readonly Message[], string | undefined])[] = [
+const cases: readonly (readonly [string, readonly RaftMessage[], string | undefined])[] = [
   ['a commit index beyond the log', [heartbeat(5)], 'forgotten'],
   ['an acknowledgement in a term that it does not know', [heartbeat(1, 4)], 'forgotten'],
   ['another entry where it acknowledged one', [heartbeat(3), append(3, 3)], 'forgotten'],
@@ -66,7 +71,7 @@ test('a replica that found a contradiction does not respond until it has left th
   raft.step(heartbeat(5, 7), 1);
   raft.step(heartbeat(0, 7), 2);
   t.false(raft.hasReady());
-  raft.leaveTerm();
+  raft.resumeInLaterTerm();
   raft.step(heartbeat(5, 7), 3);
   t.like(raft.ready().messagesAfterPersist, [{ type: 'AppendResponse', term: 8, rejected: true }]);
 });

@@ -1,10 +1,10 @@
 /** Goal: a follower reports that it is behind from its start until it keeps up, and never for a short, steady lag. */
 import test from '#ava';
-import { CatchUp } from '../../../src/raft/catch-up.js';
+import { CatchUpTracker } from '../../../src/raft/catch-up.js';
 
 /** The leader commits an entry every millisecond. Returns the first and last time at which the follower is behind. */
 function behindBetween(appliedAt: (nowMs: number) => number): readonly (number | undefined)[] {
-  const catchUp = new CatchUp();
+  const catchUp = new CatchUpTracker();
   const times: number[] = [];
   for (let nowMs = 10_000; nowMs <= 60_000; nowMs += 100) {
     catchUp.onHeartbeat(nowMs, nowMs);

@@ -1,5 +1,5 @@
 import test from '#ava';
-import { Freshness } from '../../../src/raft/freshness.js';
+import { StalenessTracker } from '../../../src/raft/freshness.js';
 import { fc } from '../../support/fast-check.js';
 
 const facts = (round: number, answeredRound: number, confirmedRound: number, leaderCommitIndex = 10) => ({
@@ -10,7 +10,7 @@ const facts = (round: number, answeredRound: number, confirmedRound: number, lea
 });
 
 test('the age of data counts from the response that preceded the confirmed round', (t) => {
-  const freshness = new Freshness();
+  const freshness = new StalenessTracker();
   freshness.onHeartbeat(1, facts(1, 0, 0), 100, 0);
   freshness.onHeartbeat(1, facts(2, 1, 0), 150, 0);
   t.is(freshness.ageMs(10, 160), undefined, 'no round is confirmed yet');
@@ -23,7 +23,7 @@ test('the age of data counts from the response that preceded the confirmed round
 
 test('a duplicate or late heartbeat does not make data appear fresher', (t) => {
   for (const copy of [5, 3]) {
-    const freshness = new Freshness();
+    const freshness = new StalenessTracker();
     freshness.onHeartbeat(1, facts(3, 0, 0), 90, 0);
     freshness.onHeartbeat(1, facts(5, 3, 0), 100, 0);
     // The leader has the first response; this one is sent long after round 6 began.
@@ -35,7 +35,7 @@ test('a duplicate or late heartbeat does not make data appear fresher', (t) => {
 });
 
 test('rounds of another term are ignored, and the state is bounded', (t) => {
-  const freshness = new Freshness();
+  const freshness = new StalenessTracker();
   freshness.onHeartbeat(1, facts(1, 0, 0), 0, 0);
   freshness.onHeartbeat(1, facts(2, 1, 0), 50, 0);
   freshness.onHeartbeat(2, facts(3, 2, 2), 100, 0);
@@ -57,7 +57,7 @@ test('pruning rounds as the applied index advances does not change the result', 
   });
   const run = fc.array(step, { minLength: 1, maxLength: 40 });
   const property = fc.property(run, (steps) => {
-    const freshness = new Freshness();
+    const freshness = new StalenessTracker();
     // The unpruned model: when each round arrived, since when its leader was certain to lead, and what was confirmed.
     const cameMs = [0];
     const rounds: { round: number; sinceMs: number; commitIndex: number }[] = [];

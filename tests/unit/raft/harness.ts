@@ -7,10 +7,10 @@
 import { assert, noReplica, type Random, type ReplicaId, replicaId, seededRandom } from '../../../src/base/index.js';
 import {
   type Configuration,
-  type Entry,
   type HardState,
-  type Message,
   Raft,
+  type RaftEntry,
+  type RaftMessage,
   type RaftOptions,
   type SnapshotMetadata,
 } from '../../../src/raft/index.js';
@@ -25,19 +25,19 @@ export const testOptions: Omit<RaftOptions, 'replicaId'> = {
   maxUncommittedBytes: 100_000,
 };
 
-type Disk = { hardState: HardState; snapshot: SnapshotMetadata; entries: Entry[] };
+type Disk = { hardState: HardState; snapshot: SnapshotMetadata; entries: RaftEntry[] };
 
 type Pending = {
   readonly hardState: HardState | undefined;
-  readonly entries: readonly Entry[];
-  readonly messages: readonly Message[];
+  readonly entries: readonly RaftEntry[];
+  readonly messages: readonly RaftMessage[];
 };
 
 export class Replica {
   raft: Raft;
   disk: Disk;
   pending: Pending[] = [];
-  applied: Entry[] = [];
+  applied: RaftEntry[] = [];
   isUp = true;
   readonly reads: { context: unknown; index: number }[] = [];
   readonly dropped: unknown[] = [];
@@ -87,7 +87,7 @@ export class Replica {
   }
 
   /** Takes the core's output. Output that needs a disk write waits for `persistOne`. */
-  drain(send: (message: Message) => void): void {
+  drain(send: (message: RaftMessage) => void): void {
     while (this.raft.hasReady()) {
       const ready = this.raft.ready();
       ready.messages.forEach(send);
@@ -106,7 +106,7 @@ export class Replica {
     }
   }
 
-  persistOne(send: (message: Message) => void): void {
+  persistOne(send: (message: RaftMessage) => void): void {
     const batch = this.pending.shift();
     if (batch === undefined) return;
     const { disk } = this;
@@ -126,11 +126,11 @@ export class Cluster {
   readonly random: Random;
   readonly replicas = new Map<ReplicaId, Replica>();
   nowMs = 0;
-  network: Message[] = [];
+  network: RaftMessage[] = [];
   readonly cut = new Set<string>();
   faults: NetworkFaults = { drop: 0, double: 0, reorder: 0 };
   private readonly leaderOfTerm = new Map<number, ReplicaId>();
-  private readonly committed = new Map<number, Entry>();
+  private readonly committed = new Map<number, RaftEntry>();
   private readonly commitOf = new Map<Replica, { raft: Raft; commit: number; term: number; vote: ReplicaId }>();
 
   constructor(
@@ -160,7 +160,7 @@ export class Cluster {
     return this.random.nextU32() / 0x1_0000_0000 < share;
   }
 
-  readonly send = (message: Message): void => {
+  readonly send = (message: RaftMessage): void => {
     this.network.push(message);
   };
 

@@ -3,11 +3,11 @@
  * Method: the test drives one leader message by message.
  */
 import test from '#ava';
-import type { Message, Raft } from '../../../src/raft/index.js';
+import type { Raft, RaftMessage } from '../../../src/raft/index.js';
 import { accept, beatAnswer, core, flush, lead, one, roundOf, three, two } from './one-core.js';
 
 const beatMs = 50;
-const isBeat = ({ type }: Message): boolean => type === 'HeartbeatRequest';
+const isBeat = ({ type }: RaftMessage): boolean => type === 'HeartbeatRequest';
 
 /** A leader since 5000 ms, with its first entry committed and its last heartbeat round acknowledged. */
 function leader(): Raft {
@@ -26,7 +26,7 @@ function leader(): Raft {
   return raft;
 }
 
-function tickTo(raft: Raft, nowMs: number): Message[] {
+function tickTo(raft: Raft, nowMs: number): RaftMessage[] {
   raft.tick(nowMs);
   return flush(raft);
 }
@@ -47,9 +47,9 @@ function beatsAfterWrite(raft: Raft, atMs: number, takers = [two, three]): boole
 
 test('a heartbeat is skipped if every member accepted entries since the last one, at most seven times in a row', (t) => {
   const raft = leader();
-  const heard = Array.from({ length: 17 }, (_, at) => beatsAfterWrite(raft, 5100 + (at + 1) * beatMs));
+  const received = Array.from({ length: 17 }, (_, at) => beatsAfterWrite(raft, 5100 + (at + 1) * beatMs));
   const sevenLeftOut = Array(7).fill(false);
-  t.deepEqual(heard, [...sevenLeftOut, true, ...sevenLeftOut, true, false]);
+  t.deepEqual(received, [...sevenLeftOut, true, ...sevenLeftOut, true, false]);
 });
 
 test('a heartbeat is sent if nothing was written since the last one', (t) => {
@@ -78,25 +78,25 @@ test('under frequent writes, every second heartbeat is skipped even without a wr
 
 test('under frequent writes in every second interval, no heartbeat is sent between them', (t) => {
   const raft = leaderWrittenToUntil(5250);
-  const heard = [5300, 5350, 5400, 5450].map((ms, at) =>
+  const received = [5300, 5350, 5400, 5450].map((ms, at) =>
     at % 2 === 1 ? beatsAfterWrite(raft, ms) : tickTo(raft, ms).some(isBeat),
   );
-  t.deepEqual(heard, [false, false, false, false]);
+  t.deepEqual(received, [false, false, false, false]);
 });
 
 test('under frequent writes, an unacknowledged write does not delay the second heartbeat', (t) => {
   const raft = leaderWrittenToUntil(5300);
-  const heard = [5350, 5400].map((ms) => beatsAfterWrite(raft, ms, []));
-  t.deepEqual(heard, [false, true]);
+  const received = [5350, 5400].map((ms) => beatsAfterWrite(raft, ms, []));
+  t.deepEqual(received, [false, true]);
 });
 
 test('once writes are no longer frequent, every heartbeat is sent again', (t) => {
   const raft = leaderWrittenToUntil(5300);
   // The share of intervals with writes is a moving average that weighs each new interval 1/8. The threshold is a
   // quarter.
-  const heard = silentBeats(raft, 5300, 20);
-  t.deepEqual(heard.slice(0, 2), [false, true]);
-  t.deepEqual(heard.slice(-10), Array(10).fill(true));
+  const received = silentBeats(raft, 5300, 20);
+  t.deepEqual(received.slice(0, 2), [false, true]);
+  t.deepEqual(received.slice(-10), Array(10).fill(true));
 });
 
 test('under rare writes, a heartbeat is sent in every interval without a write', (t) => {
@@ -107,7 +107,7 @@ test('under rare writes, a heartbeat is sent in every interval without a write',
 
 test('under frequent writes and lease reads, no heartbeat is skipped without a write', (t) => {
   const raft = leaderWrittenToUntil(5300);
-  t.true(raft.askLease(5310));
+  t.true(raft.checkLeaseForRead(5310));
   t.deepEqual(silentBeats(raft, 5300, 4), [true, true, true, true]);
 });
 
@@ -119,7 +119,7 @@ test('under frequent writes, no heartbeat is skipped while the leader reports it
 
 test('a requested lease is kept alive for a second', (t) => {
   const raft = leaderWrittenToUntil(5300);
-  raft.askLease(5310);
+  raft.checkLeaseForRead(5310);
   for (let ms = 5350; ms <= 6300; ms += beatMs) t.true(beatsAfterWrite(raft, ms, [two]), `at ${ms}`);
   t.false(beatsAfterWrite(raft, 6350, [two]));
 });
@@ -193,8 +193,8 @@ test('a lease starts at the creation time of an entry that a majority holds', (t
   const raft = leader();
   tickTo(raft, 5140);
   write(raft, 5145, [two]);
-  t.true(raft.leaseValid(5140 + 149), 'made at 5140');
-  t.false(raft.leaseValid(5140 + 150));
+  t.true(raft.isLeaseValid(5140 + 149), 'made at 5140');
+  t.false(raft.isLeaseValid(5140 + 150));
 });
 
 test('a lease does not start at the later time at which an entry was resent', (t) => {
@@ -206,7 +206,7 @@ test('a lease does not start at the later time at which an entry was resent', (t
   // The response of replica 2 is late. It accepted the entry at once, so its promise not to vote counts from then.
   for (const nowMs of [5150, 5200, 5250]) tickTo(raft, nowMs);
   accept(raft, two, lastIndex, 5255);
-  t.false(raft.leaseValid(5110 + 150));
+  t.false(raft.isLeaseValid(5110 + 150));
 });
 
 test('a lease starts at the first entry in flight, however many follow it', (t) => {
@@ -219,8 +219,8 @@ test('a lease starts at the first entry in flight, however many follow it', (t) 
   }
   accept(raft, two, first, 5135);
   flush(raft);
-  t.true(raft.leaseValid(5110 + 149));
-  t.false(raft.leaseValid(5110 + 150));
+  t.true(raft.isLeaseValid(5110 + 149));
+  t.false(raft.isLeaseValid(5110 + 150));
 });
 
 test('a lease does not start at an entry that no majority holds yet, although an older one is committed', (t) => {
@@ -236,7 +236,7 @@ test('a lease does not start at an entry that no majority holds yet, although an
   flush(raft);
   accept(raft, two, first + 1, 5145);
   flush(raft);
-  t.false(raft.leaseValid(5101 + 150), 'two heard of the second entry at 5105, and not of the third');
+  t.false(raft.isLeaseValid(5101 + 150), 'two heard of the second entry at 5105, and not of the third');
 });
 
 test('an entry created before a lease was voided does not revive it', (t) => {
@@ -244,13 +244,13 @@ test('an entry created before a lease was voided does not revive it', (t) => {
   tickTo(raft, 5120);
   raft.propose(Buffer.from('x=1'));
   flush(raft);
-  raft.voidLease();
+  raft.revokeLease();
   for (const from of [two, three]) accept(raft, from, raft.lastIndex, 5130);
   flush(raft);
-  t.false(raft.leaseValid(5131));
+  t.false(raft.isLeaseValid(5131));
   tickTo(raft, 5135);
   write(raft, 5140);
-  t.true(raft.leaseValid(5141), 'with one made after it, it does');
+  t.true(raft.isLeaseValid(5141), 'with one made after it, it does');
 });
 
 test('an entry of an earlier leadership gives no lease', (t) => {
@@ -261,8 +261,8 @@ test('an entry of an earlier leadership gives no lease', (t) => {
   flush(raft);
   lead(raft, 3000);
   flush(raft);
-  t.false(raft.leaseValid(8000));
+  t.false(raft.isLeaseValid(8000));
   accept(raft, two, raft.lastIndex, 8010);
-  t.true(raft.leaseValid(8011), 'its own first entry was made at 8000');
-  t.false(raft.leaseValid(8000 + 150));
+  t.true(raft.isLeaseValid(8011), 'its own first entry was made at 8000');
+  t.false(raft.isLeaseValid(8000 + 150));
 });

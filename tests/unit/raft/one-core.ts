@@ -5,12 +5,12 @@
 import { noReplica, type ReplicaId, replicaId, seededRandom } from '../../../src/base/index.js';
 import {
   type Configuration,
-  type Entry,
   EntryType,
   encodeConfiguration,
-  type Message,
   Raft,
+  type RaftEntry,
   type RaftInitialState,
+  type RaftMessage,
   type RaftOptions,
 } from '../../../src/raft/index.js';
 import { testOptions } from './harness.js';
@@ -21,14 +21,14 @@ export const three = replicaId(3);
 export const voters = [one, two, three];
 export const configuration = { voters, outgoing: [], learners: [], learnersNext: [] };
 
-export const entry = (index: number, term: number, text = ''): Entry => ({
+export const entry = (index: number, term: number, text = ''): RaftEntry => ({
   index,
   term,
   type: EntryType.Normal,
   data: Buffer.from(text),
 });
 
-export const changeEntry = (index: number, term: number, to: Configuration): Entry => ({
+export const changeEntry = (index: number, term: number, to: Configuration): RaftEntry => ({
   index,
   term,
   type: EntryType.Configuration,
@@ -57,8 +57,8 @@ export function core(
 }
 
 /** Everything the core wants to send, now and after its writes, which are taken as durable. */
-export function flush(raft: Raft, durable = true): Message[] {
-  const sent: Message[] = [];
+export function flush(raft: Raft, durable = true): RaftMessage[] {
+  const sent: RaftMessage[] = [];
   while (raft.hasReady()) {
     const ready = raft.ready();
     sent.push(...ready.messages);
@@ -72,7 +72,7 @@ export function flush(raft: Raft, durable = true): Message[] {
   return sent;
 }
 
-export const ask = (from: ReplicaId, to: ReplicaId, term: number, extra: object = {}): Message => ({
+export const sendRequest = (from: ReplicaId, to: ReplicaId, term: number, extra: object = {}): RaftMessage => ({
   type: 'VoteRequest',
   from,
   to,
@@ -84,7 +84,7 @@ export const ask = (from: ReplicaId, to: ReplicaId, term: number, extra: object 
   ...extra,
 });
 
-export const granted = (messages: readonly Message[]): boolean =>
+export const granted = (messages: readonly RaftMessage[]): boolean =>
   messages.some((message) => message.type === 'VoteResponse' && message.granted);
 
 /** Elects `id` with the votes of the others, at `nowMs`. */
@@ -110,7 +110,7 @@ export const accept = (
   raft.step({ type: 'AppendResponse', from, to, term, index, rejected: false, hintIndex: 0, hintTerm: 0 }, nowMs);
 };
 
-export const beat = (from: ReplicaId, to: ReplicaId, term: number): Message => ({
+export const beat = (from: ReplicaId, to: ReplicaId, term: number): RaftMessage => ({
   type: 'HeartbeatRequest',
   from,
   to,
@@ -122,7 +122,7 @@ export const beat = (from: ReplicaId, to: ReplicaId, term: number): Message => (
 export const beatAnswer = (raft: Raft, from: ReplicaId, round: number, nowMs: number, asksAge = false): void =>
   raft.step({ type: 'HeartbeatResponse', from, to: one, term: raft.currentTerm, round, asksAge }, nowMs);
 
-export const roundOf = (messages: readonly Message[]): number =>
+export const roundOf = (messages: readonly RaftMessage[]): number =>
   Math.max(0, ...messages.map((message) => (message.type === 'HeartbeatRequest' ? message.round : 0)));
 
 export const append = (
@@ -130,6 +130,6 @@ export const append = (
   to: ReplicaId,
   term: number,
   [prevIndex, prevTerm]: readonly [number, number],
-  entries: readonly Entry[],
+  entries: readonly RaftEntry[],
   commitIndex = 0,
-): Message => ({ type: 'AppendRequest', from, to, term, prevIndex, prevTerm, entries, commitIndex });
+): RaftMessage => ({ type: 'AppendRequest', from, to, term, prevIndex, prevTerm, entries, commitIndex });

@@ -7,7 +7,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
 import { noReplica } from '../../../src/base/index.js';
-import { type Entry, EntryType, encodeConfiguration } from '../../../src/raft/index.js';
+import { EntryType, encodeConfiguration, type RaftEntry } from '../../../src/raft/index.js';
 import { RaftLog } from '../../../src/raft/log.js';
 import { PackedEntries } from '../../../src/raft/packed-entries.js';
 import { fc } from '../../support/fast-check.js';
@@ -67,7 +67,7 @@ const newLog = (): RaftLog =>
 const between = (from: number, to: number, along: number): number => from + Math.round(Math.max(0, to - from) * along);
 
 /** Slices towards the end of the log, and checks the result: as many entries as fit, at least one, in order. */
-function checkedSlice(log: RaftLog, from: number, maxBytes: number): readonly Entry[] {
+function checkedSlice(log: RaftLog, from: number, maxBytes: number): readonly RaftEntry[] {
   const slice = log.slice(from, log.lastIndex, maxBytes);
   let fitting = 0;
   for (let bytes = 0, index = from; index <= log.lastIndex; index++, fitting++) {
@@ -97,9 +97,9 @@ class TwoLogs {
   private term = 1;
   /** The number of entries that were packed. */
   packed = 0;
-  private readonly read: { readonly entry: Entry; readonly text: string }[] = [];
+  private readonly read: { readonly entry: RaftEntry; readonly text: string }[] = [];
 
-  private entry(index: number, bytes: number, isChange = false): Entry {
+  private entry(index: number, bytes: number, isChange = false): RaftEntry {
     const { term } = this;
     if (isChange) return { index, term, type: EntryType.Configuration, data: encodeConfiguration(configuration) };
     return { index, term, type: EntryType.Normal, data: dataOf(bytes, index + term) };
@@ -125,13 +125,13 @@ class TwoLogs {
         this.term++;
         const first = Math.max(plain.committed + 1, plain.lastIndex + 1 - taken.back);
         const entries = taken.sizes.map((bytes, at) => this.entry(first + at, bytes));
-        this.both((log) => log.merge(entries));
+        this.both((log) => log.mergeEntries(entries));
         return;
       }
       case 'write': {
         const { lastIndex, lastTerm } = plain;
         this.both((log) => {
-          if (log.takeUnwritten().length > 0) log.writtenTo(lastIndex, lastTerm);
+          if (log.takeUnwritten().length > 0) log.markPersisted(lastIndex, lastTerm);
         });
         return;
       }
@@ -148,7 +148,7 @@ class TwoLogs {
         const snapshot = { index: plain.committed + taken.ahead, term: this.term, configuration };
         this.both((log) => {
           log.restore(snapshot);
-          log.installed(snapshot.index);
+          log.onSnapshotInstalled(snapshot.index);
         });
         return;
       }
@@ -231,7 +231,7 @@ test('a large entry is packed like any other', (t) => {
     log.append({ index: at + 1, term: 1, type: EntryType.Normal, data: dataOf(bytes, 1) });
   });
   log.takeUnwritten();
-  log.writtenTo(3, 1);
+  log.markPersisted(3, 1);
   log.commitTo(3);
   log.takeApplicable();
   log.appliedTo(3);
@@ -266,9 +266,9 @@ test('the ring holds the records that were not dropped, in order, and reuses its
   fc.assert(
     fc.property(calls, (all) => {
       const ring = new PackedEntries();
-      const expected: Entry[] = [];
+      const expected: RaftEntry[] = [];
       let index = 0;
-      let most = 0;
+      let max = 0;
       for (const made of all) {
         if (made.type === 'push') {
           const type = index % 3 === 0 ? EntryType.NoOp : EntryType.Normal;
@@ -281,7 +281,7 @@ test('the ring holds the records that were not dropped, in order, and reuses its
           expected.splice(0, count);
         }
         const bytes = expected.reduce((sum, { data }) => sum + data.length, 0);
-        most = Math.max(most, bytes + 13 * expected.length);
+        max = Math.max(max, bytes + 13 * expected.length);
         if (ring.count !== expected.length || ring.dataBytes !== bytes) throw new Error('a sum is wrong');
         expected.forEach((entry, at) => {
           const same = ring.term(at) === entry.term && ring.dataBytesOf(at) === entry.data.length;
@@ -291,7 +291,7 @@ test('the ring holds the records that were not dropped, in order, and reuses its
         // A record that does not fit at the end wraps around and leaves a gap, which at most doubles the need. Growth
         // adds half again.
         // @e0
-        if (ring.capacity > 3 * most) throw new Error(`${ring.capacity} bytes of memory for ${most}`);
+        if (ring.capacity > 3 * max) throw new Error(`${ring.capacity} bytes of memory for ${max}`);
       }
     }),
     { numRuns: 300 },

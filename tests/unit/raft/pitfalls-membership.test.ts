@@ -6,7 +6,6 @@ import { Cluster, testOptions } from './harness.js';
 import {
   accept,
   append,
-  ask,
   changeEntry,
   configuration,
   core,
@@ -15,6 +14,7 @@ import {
   granted,
   lead,
   one,
+  sendRequest,
   three,
   two,
   voters,
@@ -67,7 +67,7 @@ test('pitfall 24: a learner that is unaware of its promotion still votes', (t) =
   const learner = core(three, {
     snapshot: { index: 0, term: 0, configuration: of([one, two], { learners: [three] }) },
   });
-  learner.step(ask(two, three, 1), 5000);
+  learner.step(sendRequest(two, three, 1), 5000);
   t.true(granted(flush(learner)));
   learner.tick(60_000);
   t.is(learner.role, 'follower', 'and does not campaign by itself');
@@ -144,7 +144,7 @@ test('pitfall 22: a replica that restarts alone does not shrink to the group it 
 test('pitfall 23: a message for another replica id is ignored as stale', (t) => {
   const raft = core(one);
   raft.step(append(two, four, 7, [0, 0], [entry(1, 7)], 1), 0);
-  raft.step(ask(two, four, 7), 0);
+  raft.step(sendRequest(two, four, 7), 0);
   t.false(raft.hasReady());
   t.is(raft.currentTerm, 0);
 });

@@ -1,11 +1,10 @@
 /** Goal: the bugs in terms, pre-votes and log positions that other systems shipped do not happen here (docs/internals/pitfalls.md). */
 import test from '#ava';
 import { noReplica } from '../../../src/base/index.js';
-import type { Configuration, Message } from '../../../src/raft/index.js';
+import type { Configuration, RaftMessage } from '../../../src/raft/index.js';
 import {
   accept,
   append,
-  ask,
   beat,
   beatAnswer,
   changeEntry,
@@ -17,24 +16,25 @@ import {
   lead,
   one,
   roundOf,
+  sendRequest,
   three,
   two,
   voters,
 } from './one-core.js';
 
-const appendsIn = (messages: readonly Message[]): readonly Message[] =>
+const appendsIn = (messages: readonly RaftMessage[]): readonly RaftMessage[] =>
   messages.filter(({ type }) => type === 'AppendRequest');
 
 test('pitfall 4: no stale message lowers the term, not even a mismatch or a snapshot', (t) => {
   const raft = core(one, { term: 5, entries: [entry(1, 2), entry(2, 5)] });
   const old = { from: two, to: one, term: 3 };
   const snapshot = { index: 9, term: 3, configuration };
-  const late: readonly Message[] = [
+  const late: readonly RaftMessage[] = [
     append(two, one, 3, [1, 2], [entry(2, 3)], 1),
     beat(two, one, 3),
     { type: 'SnapshotRequest', ...old, snapshot },
     { type: 'TimeoutNow', ...old },
-    ask(two, one, 3, { lastIndex: 9, lastTerm: 3 }),
+    sendRequest(two, one, 3, { lastIndex: 9, lastTerm: 3 }),
     append(two, one, 5, [2, 4], [], 0),
     { type: 'SnapshotRequest', from: two, to: one, term: 5, snapshot },
   ];
@@ -65,15 +65,15 @@ test('pitfall 5: the last remaining voter leads in a new term, after its own cop
 test('pitfall 6: a pre-vote is neither leader contact nor a vote, and a stale sender learns the term', (t) => {
   const raft = core(one, { term: 5 });
   const { nextDeadlineMs } = raft;
-  raft.step(ask(two, one, 6, { preVote: true }), 220);
+  raft.step(sendRequest(two, one, 6, { preVote: true }), 220);
   t.true(granted(flush(raft)));
-  raft.step(ask(three, one, 6, { preVote: true }), 230);
+  raft.step(sendRequest(three, one, 6, { preVote: true }), 230);
   t.true(granted(flush(raft)), 'promised nothing to the first one');
   t.is(raft.currentTerm, 5);
   t.is(raft.nextDeadlineMs, nextDeadlineMs, 'and its own patience is what it was');
-  raft.step(ask(two, one, 3, { preVote: true, lastIndex: 9, lastTerm: 3 }), 230);
-  const [answer] = flush(raft);
-  t.like(answer, { type: 'VoteResponse', term: 5, granted: false, preVote: true });
+  raft.step(sendRequest(two, one, 3, { preVote: true, lastIndex: 9, lastTerm: 3 }), 230);
+  const [response] = flush(raft);
+  t.like(response, { type: 'VoteResponse', term: 5, granted: false, preVote: true });
 });
 
 test('pitfall 6: voters in contact with a leader grant a vote only for a leadership transfer', (t) => {
@@ -81,7 +81,7 @@ test('pitfall 6: voters in contact with a leader grant a vote only for a leaders
     const raft = core(two);
     raft.step(beat(one, two, 1), 1000);
     flush(raft);
-    raft.step(ask(three, two, 2, { leadershipTransfer }), 1010);
+    raft.step(sendRequest(three, two, 2, { leadershipTransfer }), 1010);
     return granted(flush(raft));
   };
   t.true(hears(true));
@@ -137,12 +137,12 @@ test('pitfall 14: requests accepted in an earlier leadership are neither sent no
 
 test('pitfall 2: a replica keeps its promises across a restart', (t) => {
   const raft = core(one);
-  raft.step(ask(two, one, 1), 1000);
+  raft.step(sendRequest(two, one, 1), 1000);
   const ready = raft.ready();
   t.true(ready.mustSync);
   const again = core(one, { hardState: ready.hardState ?? { currentTerm: 0, votedFor: noReplica, commitIndex: 0 } });
-  again.step(ask(three, one, 1), 5000);
+  again.step(sendRequest(three, one, 1), 5000);
   t.false(granted(flush(again)));
-  again.step(ask(two, one, 1), 5000);
+  again.step(sendRequest(two, one, 1), 5000);
   t.true(granted(flush(again)), 'the same answer to the same candidate');
 });

@@ -8,7 +8,6 @@ import { Cluster, testOptions } from './harness.js';
 import {
   accept,
   append,
-  ask,
   beat,
   beatAnswer,
   core,
@@ -18,6 +17,7 @@ import {
   lead,
   one,
   roundOf,
+  sendRequest,
   three,
   two,
   voters,
@@ -25,15 +25,15 @@ import {
 
 test('pitfall 1: a vote survives stepping down in the same term', (t) => {
   const raft = core(one);
-  raft.step(ask(two, one, 1), 1000);
+  raft.step(sendRequest(two, one, 1), 1000);
   t.true(granted(flush(raft)));
-  raft.step(ask(three, one, 1), 1000);
+  raft.step(sendRequest(three, one, 1), 1000);
   t.false(granted(flush(raft)));
 });
 
 test('pitfall 2: neither a vote nor a vote request is sent before it is durable', (t) => {
   const voter = core(one);
-  voter.step(ask(two, one, 1), 1000);
+  voter.step(sendRequest(two, one, 1), 1000);
   t.true(voter.hasReady());
   t.false(granted(flush(voter, false)));
   const candidate = core(two);
@@ -62,7 +62,7 @@ test('pitfall 8: an acknowledgement of an earlier leadership does not count', (t
   lead(raft, 0);
   flush(raft);
   const { currentTerm } = raft;
-  raft.step(ask(two, one, currentTerm + 1, { leadershipTransfer: true, lastIndex: 9, lastTerm: 9 }), 6000);
+  raft.step(sendRequest(two, one, currentTerm + 1, { leadershipTransfer: true, lastIndex: 9, lastTerm: 9 }), 6000);
   flush(raft);
   accept(raft, two, 1, 6000, currentTerm);
   flush(raft);
@@ -154,13 +154,13 @@ test('pitfall 28: an announced transfer ends the lease for the rest of the term'
   accept(raft, two, 1);
   raft.tick(5060);
   beatAnswer(raft, two, roundOf(flush(raft)), 5061);
-  t.true(raft.leaseValid(5062));
+  t.true(raft.isLeaseValid(5062));
   t.is(raft.transferLeadership(two, 5063), 'started');
   t.true(flush(raft).some((message) => message.type === 'TimeoutNow'));
-  t.false(raft.leaseValid(5064));
+  t.false(raft.isLeaseValid(5064));
   raft.tick(6100);
   beatAnswer(raft, two, roundOf(flush(raft)), 6101);
-  t.false(raft.leaseValid(6102), 'not even when the transfer came to nothing: TimeoutNow may still be on its way');
+  t.false(raft.isLeaseValid(6102), 'not even when the transfer came to nothing: TimeoutNow may still be on its way');
 });
 
 test('pitfall 29: a lease counts from when its round was sent, and a clock that jumps back does not lengthen it', (t) => {
@@ -171,19 +171,19 @@ test('pitfall 29: a lease counts from when its round was sent, and a clock that 
   raft.tick(5060);
   const round = roundOf(flush(raft));
   beatAnswer(raft, two, round, 5200);
-  t.true(raft.leaseValid(5205), 'sent at 5060, lasts 150 ms');
-  t.false(raft.leaseValid(5211));
-  t.false(raft.leaseValid(5100), 'behind what was seen already');
+  t.true(raft.isLeaseValid(5205), 'sent at 5060, lasts 150 ms');
+  t.false(raft.isLeaseValid(5211));
+  t.false(raft.isLeaseValid(5100), 'behind what was seen already');
 });
 
 test("an early election waits until the old leader's lease has expired, whatever NATS reports", (t) => {
   const raft = core(two, { term: 1 });
   raft.step(beat(one, two, 1), 1000);
   flush(raft);
-  raft.leaderUnreachable(1001);
+  raft.reportLeaderUnreachable(1001);
   t.true(raft.nextDeadlineMs >= 1000 + testOptions.voteHoldMs);
-  raft.step(ask(three, two, 2, { preVote: true }), 1100);
-  raft.step(ask(three, two, 2), 1150);
+  raft.step(sendRequest(three, two, 2, { preVote: true }), 1100);
+  raft.step(sendRequest(three, two, 2), 1150);
   t.deepEqual(flush(raft), [], 'no vote and no pre-vote meanwhile');
   t.is(raft.currentTerm, 1);
   raft.tick(1000 + 2 * testOptions.voteHoldMs);

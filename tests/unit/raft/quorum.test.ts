@@ -64,9 +64,10 @@ test('the index a quorum has reached is the one the oracle finds among all subse
 test('votes are won, lost or pending as the oracle computes', (t) => {
   const ballots = fc.array(fc.constantFrom(true, false, undefined), { minLength: 7, maxLength: 7 });
   fc.assert(
-    fc.property(configurations, ballots, (configuration, answers) => {
+    fc.property(configurations, ballots, (configuration, responses) => {
       const votes = new Map<ReplicaId, boolean>();
-      for (const [at, answer] of answers.entries()) if (answer !== undefined) votes.set(replicaId(at + 1), answer);
+      for (const [at, response] of responses.entries())
+        if (response !== undefined) votes.set(replicaId(at + 1), response);
       t.is(quorumVotes(configuration, votes), oracleVotes(configuration, votes));
     }),
     parameters,

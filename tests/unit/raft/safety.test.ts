@@ -62,7 +62,7 @@ function perform(cluster: Cluster, one: Event): void {
       cluster.isolate(one.on);
       break;
     case 'unreachable':
-      cluster.get(one.on).raft.leaderUnreachable(nowMs);
+      cluster.get(one.on).raft.reportLeaderUnreachable(nowMs);
       break;
     case 'read':
       cluster.get(one.on).raft.readIndex({ at: nowMs });

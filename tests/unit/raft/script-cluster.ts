@@ -4,7 +4,7 @@
  * commands are described in tests/unit/testdata/raft/README.md.
  */
 import { assert, type ReplicaId, replicaId } from '../../../src/base/index.js';
-import { type Configuration, type Entry, EntryType, type Message } from '../../../src/raft/index.js';
+import { type Configuration, EntryType, type RaftEntry, type RaftMessage } from '../../../src/raft/index.js';
 import { type Outlet, ScriptReplica } from './script-replica.js';
 import { entryText, isHeartbeat, messageText, progressText, statusText } from './script-text.js';
 
@@ -31,7 +31,7 @@ const linkOf = (text: string): [ReplicaId, ReplicaId] => {
 
 export class ScriptCluster {
   private readonly replicas = new Map<ReplicaId, ScriptReplica>();
-  private network: Message[] = [];
+  private network: RaftMessage[] = [];
   private readonly cut = new Set<string>();
   private nowMs = 0;
   private lines: string[] = [];
@@ -110,22 +110,22 @@ export class ScriptCluster {
     change: (id = '', ...words) => this.change(this.get(id), settings(words)),
     read: (id = '', ...contexts) => {
       const replica = this.get(id);
-      const answers = contexts.map((context) => replica.raft.readIndex(context));
-      if (answers.includes('notLeader')) this.outlet.say(`${id} refuses: notLeader`);
+      const responses = contexts.map((context) => replica.raft.readIndex(context));
+      if (responses.includes('notLeader')) this.outlet.say(`${id} refuses: notLeader`);
       replica.drain();
     },
     lease: (id = '') => {
       const { raft, clockSkewMs } = this.get(id);
-      this.outlet.say(raft.leaseValid(this.nowMs + clockSkewMs) ? `${id} lease holds` : `${id} has no lease`);
+      this.outlet.say(raft.isLeaseValid(this.nowMs + clockSkewMs) ? `${id} lease holds` : `${id} has no lease`);
     },
     transfer: (id = '', to = '') => {
       const replica = this.get(id);
-      const answer = replica.raft.transferLeadership(replicaId(Number(to)), this.nowMs + replica.clockSkewMs);
-      this.outlet.say(`${id} ${answer === 'started' ? `hands over to ${to}` : `refuses: ${answer}`}`);
+      const response = replica.raft.transferLeadership(replicaId(Number(to)), this.nowMs + replica.clockSkewMs);
+      this.outlet.say(`${id} ${response === 'started' ? `hands over to ${to}` : `refuses: ${response}`}`);
       replica.drain();
     },
     disconnect: (id = '') => {
-      this.get(id).raft.voidLease();
+      this.get(id).raft.revokeLease();
     },
     unreachable: (id = '', other = '') => this.unreachable(this.get(id), other),
     compact: (id = '', index = '') => this.get(id).compact(Number(index)),
@@ -195,7 +195,7 @@ export class ScriptCluster {
     const number = (name: string): number => Number(options.get(name) ?? 0);
     const terms = (options.get('log') ?? '').split(',').filter((term) => term !== '');
     const entries = terms.map(
-      (term, at): Entry => ({ index: at + 1, term: Number(term), type: EntryType.Normal, data: Buffer.alloc(0) }),
+      (term, at): RaftEntry => ({ index: at + 1, term: Number(term), type: EntryType.Normal, data: Buffer.alloc(0) }),
     );
     const votedFor = number('vote') as ReplicaId;
     replica.disk = {
@@ -212,9 +212,9 @@ export class ScriptCluster {
     this.showHeartbeats = isShown;
   }
 
-  private sayMessage(message: Message, fate: string): void {
+  private sayMessage(message: RaftMessage, outcome: string): void {
     if (this.showMessages && (this.showHeartbeats || !isHeartbeat(message))) {
-      this.outlet.say(`${messageText(message)}${fate}`);
+      this.outlet.say(`${messageText(message)}${outcome}`);
     }
   }
 
@@ -243,30 +243,30 @@ export class ScriptCluster {
     between();
   }
 
-  private isCut({ from, to }: Message): boolean {
+  private isCut({ from, to }: RaftMessage): boolean {
     return this.cut.has(`${from}->${to}`) || this.replicas.get(to)?.isUp !== true;
   }
 
   /** Returns the messages in flight on one link or on all links, and removes them from the network unless `isCopy`. */
-  private take(link: string, isCopy = false): readonly Message[] {
-    const isWanted = ({ from, to }: Message): boolean => link === 'all' || link === `${from}->${to}`;
-    const taken = this.network.filter(isWanted);
-    if (!isCopy) this.network = this.network.filter((message) => !isWanted(message));
+  private take(link: string, isCopy = false): readonly RaftMessage[] {
+    const matches = ({ from, to }: RaftMessage): boolean => link === 'all' || link === `${from}->${to}`;
+    const taken = this.network.filter(matches);
+    if (!isCopy) this.network = this.network.filter((message) => !matches(message));
     if (taken.length === 0) this.outlet.say('nothing in flight');
     return taken;
   }
 
-  private lose(message: Message): void {
+  private lose(message: RaftMessage): void {
     this.sayMessage(message, ' (lost)');
     this.onLost(message);
   }
 
   /** If the lost message is a snapshot, reports the failed transfer to its sender, as a host would. */
-  private onLost(message: Message): void {
+  private onLost(message: RaftMessage): void {
     if (message.type === 'SnapshotRequest') this.reportSnapshot(message, false);
   }
 
-  private reportSnapshot({ from, to }: Message, ok: boolean): void {
+  private reportSnapshot({ from, to }: RaftMessage, ok: boolean): void {
     const sender = this.replicas.get(from);
     if (sender?.isUp !== true) return;
     sender.raft.reportSnapshot(to, ok);
@@ -286,7 +286,7 @@ export class ScriptCluster {
     }
   }
 
-  private arrive(message: Message): void {
+  private arrive(message: RaftMessage): void {
     const to = this.replicas.get(message.to);
     if (to === undefined || this.isCut(message)) {
       this.lose(message);
@@ -299,7 +299,7 @@ export class ScriptCluster {
 
   /** Delivers vote requests and responses until none are left. Other messages stay in flight. */
   private deliverVotes(): void {
-    const isVote = ({ type }: Message): boolean => type === 'VoteRequest' || type === 'VoteResponse';
+    const isVote = ({ type }: RaftMessage): boolean => type === 'VoteRequest' || type === 'VoteResponse';
     for (let at = this.network.findIndex(isVote); at >= 0; at = this.network.findIndex(isVote)) {
       for (const message of this.network.splice(at, 1)) this.arrive(message);
     }
@@ -308,7 +308,7 @@ export class ScriptCluster {
   private stabilize(): void {
     for (let count = 0; this.network.length > 0; count++) {
       assert(count < maxDeliveries, 'the group comes to rest');
-      this.arrive(this.network.shift() as Message);
+      this.arrive(this.network.shift() as RaftMessage);
     }
   }
 
@@ -331,16 +331,16 @@ export class ScriptCluster {
   /** Proposes the text. `x*250` stands for a letter repeated 250 times. */
   private propose(replica: ScriptReplica, text: string): void {
     const [letter = '', count] = text.split('*');
-    const answer = replica.raft.propose(Buffer.from(count === undefined ? text : letter.repeat(Number(count))));
-    if (typeof answer === 'string') this.outlet.say(`${replica.id} refuses: ${answer}`);
+    const response = replica.raft.propose(Buffer.from(count === undefined ? text : letter.repeat(Number(count))));
+    if (typeof response === 'string') this.outlet.say(`${replica.id} refuses: ${response}`);
     replica.drain();
   }
 
   private change(replica: ScriptReplica, options: ReadonlyMap<string, string>): void {
     const voters = idsOf(options.get('voters') ?? '');
     const learners = idsOf(options.get('learners') ?? '');
-    const answer = replica.raft.proposeConfiguration({ voters, learners });
-    if (typeof answer === 'string') this.outlet.say(`${replica.id} refuses: ${answer}`);
+    const response = replica.raft.proposeConfiguration({ voters, learners });
+    if (typeof response === 'string') this.outlet.say(`${replica.id} refuses: ${response}`);
     replica.drain();
   }
 
@@ -350,7 +350,7 @@ export class ScriptCluster {
    */
   private unreachable(replica: ScriptReplica, other: string): void {
     const nowMs = this.nowMs + replica.clockSkewMs;
-    if (other === '') replica.raft.leaderUnreachable(nowMs);
+    if (other === '') replica.raft.reportLeaderUnreachable(nowMs);
     else replica.raft.reportUnreachable(replicaId(Number(other)), nowMs);
     replica.drain();
   }

@@ -6,10 +6,10 @@
 import { assert, noReplica, type Random, type ReplicaId } from '../../../src/base/index.js';
 import {
   type Configuration,
-  type Entry,
   type HardState,
-  type Message,
   Raft,
+  type RaftEntry,
+  type RaftMessage,
   type Ready,
   type SnapshotMetadata,
 } from '../../../src/raft/index.js';
@@ -19,16 +19,16 @@ import { configurationText, entriesText, leaderText } from './script-text.js';
 export type Disk = {
   hardState: HardState;
   snapshot: SnapshotMetadata;
-  entries: readonly Entry[];
+  entries: readonly RaftEntry[];
   appliedIndex: number;
 };
 
 /** The callbacks through which a replica reports to its cluster. */
 export type Outlet = {
   readonly say: (line: string) => void;
-  readonly send: (message: Message) => void;
+  readonly send: (message: RaftMessage) => void;
   readonly onLeader: (term: number, leader: ReplicaId) => void;
-  readonly onApplied: (entries: readonly Entry[]) => void;
+  readonly onApplied: (entries: readonly RaftEntry[]) => void;
 };
 
 /** Always draws the same number: replica n waits the minimum timeout plus (n - 1) / 8 of the random spread. */
@@ -45,7 +45,7 @@ export class ScriptReplica {
   private isInstalling = false;
   private seen = { role: '', configuration: '', commitIndex: 0 };
   /** The log as the core handed it out for writing. */
-  private handedOut: readonly Entry[];
+  private handedOut: readonly RaftEntry[];
 
   constructor(
     readonly id: ReplicaId,
@@ -132,7 +132,7 @@ export class ScriptReplica {
     this.handedOut = [...this.handedOut.filter(({ index }) => index < first.index), ...entries];
   }
 
-  private apply(entries: readonly Entry[]): void {
+  private apply(entries: readonly RaftEntry[]): void {
     const last = entries.at(-1);
     const isAll = last?.index === this.raft.commitIndex && this.raft.commitIndex > this.seen.commitIndex;
     if (!isAll) this.observeCommit();
@@ -214,7 +214,7 @@ export class ScriptReplica {
   }
 
   /** The log as the core has it, durable or not. */
-  get log(): readonly Entry[] {
+  get log(): readonly RaftEntry[] {
     return this.handedOut.filter(({ index }) => index >= this.raft.firstIndex && index <= this.raft.lastIndex);
   }
 }

@@ -3,9 +3,9 @@ import type { ReplicaId } from '../../../src/base/index.js';
 import {
   type Configuration,
   decodeConfiguration,
-  type Entry,
   EntryType,
-  type Message,
+  type RaftEntry,
+  type RaftMessage,
   type RaftStatus,
 } from '../../../src/raft/index.js';
 
@@ -16,7 +16,7 @@ export function configurationText(configuration: Configuration): string {
 }
 
 /** `index:term` and what the entry holds. */
-export function entryText({ index, term, type, data }: Entry): string {
+export function entryText({ index, term, type, data }: RaftEntry): string {
   const at = `${index}:${term}`;
   switch (type) {
     case EntryType.NoOp:
@@ -29,19 +29,20 @@ export function entryText({ index, term, type, data }: Entry): string {
   }
 }
 
-export const entriesText = (entries: readonly Entry[]): string => entries.map(entryText).join(', ');
+export const entriesText = (entries: readonly RaftEntry[]): string => entries.map(entryText).join(', ');
 
-export const isHeartbeat = ({ type }: Message): boolean => type === 'HeartbeatRequest' || type === 'HeartbeatResponse';
+export const isHeartbeat = ({ type }: RaftMessage): boolean =>
+  type === 'HeartbeatRequest' || type === 'HeartbeatResponse';
 
-export const messageText = (message: Message): string =>
+export const messageText = (message: RaftMessage): string =>
   `${message.from}->${message.to} ${nameOf(message)} term=${message.term}${detailsOf(message)}`;
 
-const nameOf = (message: Message): string =>
+const nameOf = (message: RaftMessage): string =>
   (message.type === 'VoteRequest' || message.type === 'VoteResponse') && message.preVote
     ? `Pre${message.type}`
     : message.type;
 
-function detailsOf(message: Message): string {
+function detailsOf(message: RaftMessage): string {
   switch (message.type) {
     case 'VoteRequest':
       return ` last=(${message.lastIndex},${message.lastTerm})${message.leadershipTransfer ? ' transfer' : ''}`;

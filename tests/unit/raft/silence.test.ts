@@ -25,7 +25,7 @@ type Step = { readonly proposes: boolean; readonly answers: readonly boolean[] }
 function silenceOf(timing: Timing, steps: readonly Step[]): { readonly longestMs: number; readonly beats: number } {
   const raft = core(one, {}, voters, timing);
   lead(raft, 0);
-  const heardMs = new Map<ReplicaId, number>([two, three].map((id) => [id, startMs]));
+  const receivedMs = new Map<ReplicaId, number>([two, three].map((id) => [id, startMs]));
   let longestMs = 0;
   let beats = 0;
   const send = (nowMs: number): void => {
@@ -33,8 +33,8 @@ function silenceOf(timing: Timing, steps: readonly Step[]): { readonly longestMs
     const round = roundOf(sent);
     for (const { type, to } of sent) {
       if (type !== 'HeartbeatRequest' && type !== 'AppendRequest') continue;
-      longestMs = Math.max(longestMs, nowMs - (heardMs.get(to) as number));
-      heardMs.set(to, nowMs);
+      longestMs = Math.max(longestMs, nowMs - (receivedMs.get(to) as number));
+      receivedMs.set(to, nowMs);
       if (type === 'HeartbeatRequest') beats++;
     }
     if (round > 0) for (const from of [two, three]) beatAnswer(raft, from, round, nowMs);
@@ -52,15 +52,15 @@ function silenceOf(timing: Timing, steps: readonly Step[]): { readonly longestMs
     });
     send(nowMs);
   });
-  for (const lastMs of heardMs.values()) longestMs = Math.max(longestMs, startMs + steps.length * tickMs - lastMs);
+  for (const lastMs of receivedMs.values()) longestMs = Math.max(longestMs, startMs + steps.length * tickMs - lastMs);
   return { longestMs, beats: beats / 2 };
 }
 
 const step = (percentProposed: number, percentAnswered: number): fc.Arbitrary<Step> => {
-  const isSo = (percent: number) => fc.integer({ min: 0, max: 99 }).map((drawn) => drawn < percent);
+  const condition = (percent: number) => fc.integer({ min: 0, max: 99 }).map((drawn) => drawn < percent);
   return fc.record({
-    proposes: isSo(percentProposed),
-    answers: fc.tuple(isSo(percentAnswered), isSo(percentAnswered)),
+    proposes: condition(percentProposed),
+    answers: fc.tuple(condition(percentAnswered), condition(percentAnswered)),
   });
 };
 

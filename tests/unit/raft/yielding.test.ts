@@ -3,17 +3,17 @@
  * longer than configured. Method: the test drives replicas that yield for one second.
  */
 import test from '#ava';
-import type { Message, Raft } from '../../../src/raft/index.js';
-import { ask, beat, core, flush, granted, one, three, two } from './one-core.js';
+import type { Raft, RaftMessage } from '../../../src/raft/index.js';
+import { beat, core, flush, granted, one, sendRequest, three, two } from './one-core.js';
 
 const yieldMs = 1000;
 /** The first tick comes long after the replica was created, as if loading the rest of the disk were slow. */
 const firstTickMs = 2500;
 
-const requests = (messages: readonly Message[]): readonly Message[] =>
+const requests = (messages: readonly RaftMessage[]): readonly RaftMessage[] =>
   messages.filter(({ type }) => type === 'VoteRequest');
 
-function tickTo(raft: Raft, nowMs: number): readonly Message[] {
+function tickTo(raft: Raft, nowMs: number): readonly RaftMessage[] {
   raft.tick(nowMs);
   return requests(flush(raft));
 }
@@ -34,9 +34,9 @@ test('the yield period starts at the first tick, not when the replica is created
 test('a yielding replica votes for a candidate, and keeps yielding if that candidate falls silent', (t) => {
   const raft = core(two, { yieldMs });
   tickTo(raft, firstTickMs);
-  raft.step(ask(one, two, 1, { preVote: true }), firstTickMs + 20);
+  raft.step(sendRequest(one, two, 1, { preVote: true }), firstTickMs + 20);
   t.true(granted(flush(raft)));
-  raft.step(ask(one, two, 1), firstTickMs + 40);
+  raft.step(sendRequest(one, two, 1), firstTickMs + 40);
   t.true(granted(flush(raft)));
   t.true(standsAtMs(raft, firstTickMs + 50) >= firstTickMs + yieldMs);
 });
@@ -56,7 +56,7 @@ test('the first election of a group waits longer for its votes if asked to, and 
   t.true(againMs - firstMs >= 1000 && againMs - firstMs <= 1400, `after ${againMs - firstMs} ms`);
   raft.step(beat(one, two, 1), againMs + 10);
   flush(raft);
-  raft.leaderUnreachable(againMs + 500);
+  raft.reportLeaderUnreachable(againMs + 500);
   const laterMs = standsAtMs(raft, againMs + 500);
   t.true(standsAtMs(raft, laterMs + 10) - laterMs <= 400);
 });
@@ -66,7 +66,7 @@ test('a replica stops yielding once it has heard a leader', (t) => {
   tickTo(raft, firstTickMs);
   raft.step(beat(one, two, 1), firstTickMs + 100);
   flush(raft);
-  raft.leaderUnreachable(firstTickMs + yieldMs);
+  raft.reportLeaderUnreachable(firstTickMs + yieldMs);
   const atMs = standsAtMs(raft, firstTickMs + yieldMs);
   t.true(atMs - (firstTickMs + yieldMs) <= 100, `${atMs - firstTickMs - yieldMs} ms after its leader was unreachable`);
 });
@@ -77,7 +77,7 @@ test('a leader that fails during the yield period is replaced without extra dela
     if (isTicked) tickTo(raft, firstTickMs);
     raft.step(beat(three, two, 1), firstTickMs + 100);
     flush(raft);
-    raft.leaderUnreachable(firstTickMs + 120);
+    raft.reportLeaderUnreachable(firstTickMs + 120);
     // The hold ends 300 ms after the first tick.
     const atMs = standsAtMs(raft, firstTickMs + 120);
     t.true(atMs >= firstTickMs + 300 && atMs <= firstTickMs + 400, `${atMs - firstTickMs} ms after its first tick`);

@@ -12,18 +12,25 @@ import { supports } from '../../../src/base/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 import { operationTimeoutMs } from '../doors.js';
-import { connectPrograms, createBucket, type Feature, outcomeOf, type Programs, type Site } from './feature.js';
+import {
+  type BuildPrograms,
+  connectPrograms,
+  createBucket,
+  type FeatureScenario,
+  type FeatureSite,
+  outcomeOf,
+} from './feature.js';
 import { historyBucket } from './history.js';
 import { indexedBucket } from './indexes.js';
-import { largePayloads, mebibyteBuckets } from './large-values.js';
+import { largePayloadConfig, mebibyteBuckets } from './large-values.js';
 import { leaderlessBuckets } from './leaderless.js';
 import { orderedBucket } from './ordered-buckets.js';
 import { largeBucket } from './value-files.js';
 
 /** Changes between the backups and between the points of the archive. */
-const staged = 'staged';
+const stagedBucket = 'staged';
 const comparedBuckets = (level: number) => [
-  staged,
+  stagedBucket,
   historyBucket,
   indexedBucket,
   largeBucket,
@@ -33,32 +40,32 @@ const comparedBuckets = (level: number) => [
 ];
 
 /** Revisions and digests of the values, by key. A restore writes leaderless values anew, so siblings have no order. */
-async function contentsOf({ client }: Programs, bucket: string) {
+async function contentsOf({ client }: BuildPrograms, bucket: string) {
   const contents: Record<string, unknown> = {};
   for await (const { key, value, siblings, revision } of client.scan(bucket)) {
-    const digests = (siblings ?? [value]).map((each) => createHash('sha256').update(each).digest('hex'));
+    const digests = (siblings ?? [value]).map((sibling) => createHash('sha256').update(sibling).digest('hex'));
     contents[String(key)] = { revision, digests: [...new Set(digests)].sort() };
   }
   return contents;
 }
 
-const lastBackupOf = async ({ client }: Programs) => (await client.nodeStatus('n1')).lastBackup;
+const lastBackupOf = async ({ client }: BuildPrograms) => (await client.nodeStatus('n1')).lastBackup;
 
-async function writeStage({ store }: Programs, stage: number): Promise<void> {
-  await store.bucket(staged).put(`added-${stage}`, 'value');
-  await store.bucket(staged).put('changed', `stage ${stage}`);
-  await store.bucket(staged).delete(`added-${stage - 1}`);
+async function writeStage({ store }: BuildPrograms, stage: number): Promise<void> {
+  await store.bucket(stagedBucket).put(`added-${stage}`, 'value');
+  await store.bucket(stagedBucket).put('changed', `stage ${stage}`);
+  await store.bucket(stagedBucket).delete(`added-${stage - 1}`);
 }
 
-async function restoredAs(target: Programs, name: string, ...args: string[]) {
+async function restoreAs(target: BuildPrograms, name: string, ...args: string[]) {
   await target.kvctl('backup', 'restore', ...args, '--as', name);
   return contentsOf(target, name);
 }
 
 /** Runs the released `kvctl backup archive` over two stages; returns a point in time and the contents of each. */
-async function archive(t: Test, { cluster, released }: Site, directory: string) {
+async function runArchive(t: Test, { cluster, released }: FeatureSite, directory: string) {
   const args = ['backup', 'archive', directory, '--every', '1s', '-o', 'json', '-t', `${operationTimeoutMs}ms`];
-  const child = spawn(process.execPath, [released.build.kvctl, ...cluster.target, ...args], {
+  const child = spawn(process.execPath, [released.build.kvctl, ...cluster.targetArgs, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   t.teardown(() => child.kill('SIGKILL'));
@@ -72,75 +79,80 @@ async function archive(t: Test, { cluster, released }: Site, directory: string) 
     await writeStage(released, stage);
     const writtenMs = Date.now();
     const atMs = await until('the archive has a point after the writes', () => pointsMs.find((ms) => ms > writtenMs));
-    points.push({ at: new Date(atMs).toISOString(), contents: await contentsOf(released, staged) });
+    points.push({ at: new Date(atMs).toISOString(), contents: await contentsOf(released, stagedBucket) });
   }
   child.kill('SIGINT');
   await exited;
   return points;
 }
 
-export const backups: Feature = async (t, site) => {
+export const backups: FeatureScenario = async (t, site) => {
   const { cluster, released } = site;
   const { level } = released.build;
-  const allContentsOf = (programs: Programs) =>
+  const allContentsOf = (programs: BuildPrograms) =>
     Promise.all(comparedBuckets(level).map((name) => contentsOf(programs, name)));
   const directory = join(cluster.directory, 'backups');
-  const archived = join(cluster.directory, 'archive');
-  const exported = join(cluster.directory, 'export.ndjson.gz');
-  const takeBackup = async ({ kvctl }: Programs) =>
+  const archiveDirectory = join(cluster.directory, 'archive');
+  const exportPath = join(cluster.directory, 'export.ndjson.gz');
+  const takeBackup = async ({ kvctl }: BuildPrograms) =>
     JSON.parse(await kvctl('backup', 'create', directory, '-o', 'json'));
-  await createBucket(released, staged);
+  await createBucket(released, stagedBucket);
   await writeStage(released, 1);
-  const full = await takeBackup(released);
+  const fullBackup = await takeBackup(released);
   await writeStage(released, 2);
-  const incremental = await takeBackup(released);
-  t.equal(incremental.base, full.id, 'the release takes a full and an incremental backup');
-  async function checkChain(t: Test, present: Programs, target: Programs): Promise<void> {
+  const incrementalBackup = await takeBackup(released);
+  t.equal(incrementalBackup.base, fullBackup.id, 'the release takes a full and an incremental backup');
+  async function checkChain(t: Test, present: BuildPrograms, target: BuildPrograms): Promise<void> {
     await writeStage(present, 5);
-    t.equal((await takeBackup(present)).base, incremental.id, "today's backup builds on that of the release");
+    t.equal((await takeBackup(present)).base, incrementalBackup.id, "today's backup builds on that of the release");
     t.strictSame(
-      await restoredAs(target, 'newest', directory, staged),
-      await contentsOf(present, staged),
+      await restoreAs(target, 'newest', directory, stagedBucket),
+      await contentsOf(present, stagedBucket),
       'and restores',
     );
   }
 
-  const backedUp = await allContentsOf(released);
+  const backedUpContents = await allContentsOf(released);
   const { versions } = (await released.client.history(historyBucket, 'theme')) ?? {};
-  const points = await archive(t, site, archived);
-  await released.kvctl('export', '-b', largeBucket, exported);
+  const points = await runArchive(t, site, archiveDirectory);
+  await released.kvctl('export', '-b', largeBucket, exportPath);
   const exportedLines = await released.kvctl('export', '-b', largeBucket);
 
   return async (t, present) => {
     if (supports(level, 'lastBackup')) {
-      t.match(await lastBackupOf(present), { location: archived }, 'the last good backup is still recorded');
+      t.match(await lastBackupOf(present), { location: archiveDirectory }, 'the last good backup is still recorded');
     }
-    const spare = await TestCluster.start({ nodes: 1, shards: 2, inProcess: true, natsConfig: largePayloads });
-    t.teardown(() => spare.stop());
-    await spare.untilSettled();
-    const target = await connectPrograms(t, spare, present.build);
-    for (const path of [directory, archived]) t.match(await present.kvctl('backup', 'verify', path), /all as/);
+    const spareCluster = await TestCluster.start({
+      nodes: 1,
+      shards: 2,
+      inProcess: true,
+      natsConfig: largePayloadConfig,
+    });
+    t.teardown(() => spareCluster.stop());
+    await spareCluster.untilSettled();
+    const target = await connectPrograms(t, spareCluster, present.build);
+    for (const path of [directory, archiveDirectory]) t.match(await present.kvctl('backup', 'verify', path), /all as/);
 
     await target.kvctl('backup', 'restore', directory);
-    t.strictSame(await allContentsOf(target), backedUp, 'the backup has every key and revision');
+    t.strictSame(await allContentsOf(target), backedUpContents, 'the backup has every key and revision');
     t.strictSame((await target.client.history(historyBucket, 'theme'))?.versions, versions, 'and the older versions');
-    const second = target.client.put(indexedBucket, 'second', '{"email":"p10@example.org"}');
-    t.equal(await outcomeOf(second), 'NOT_UNIQUE', 'and the unique index');
+    const duplicatePut = target.client.put(indexedBucket, 'second', '{"email":"p10@example.org"}');
+    t.equal(await outcomeOf(duplicatePut), 'NOT_UNIQUE', 'and the unique index');
     if (supports(level, 'orderedBuckets')) {
-      const markersOf = async ({ client }: Programs) => (await client.history(orderedBucket, 'b'))?.versions;
+      const markersOf = async ({ client }: BuildPrograms) => (await client.history(orderedBucket, 'b'))?.versions;
       t.strictSame(await markersOf(target), await markersOf(released), 'and the markers of an ordered bucket');
     }
 
     for (const [index, { at, contents }] of points.entries()) {
       t.strictSame(
-        await restoredAs(target, `point-${index}`, archived, staged, '--at', at),
+        await restoreAs(target, `point-${index}`, archiveDirectory, stagedBucket, '--at', at),
         contents,
         `the archive at ${at}`,
       );
     }
 
     await createBucket(target, 'imported');
-    await target.kvctl('import', '-b', 'imported', exported);
+    await target.kvctl('import', '-b', 'imported', exportPath);
     t.ok((await target.kvctl('export', '-b', 'imported')) === exportedLines, 'the export is imported whole');
 
     await checkChain(t, present, target);

@@ -1,21 +1,21 @@
 /** A cache keeps its keys and still evicts; a full bucket without a policy still refuses writes. */
 import { type Store, text } from '../../../src/index.js';
 import { until } from '../../support/until.js';
-import { createBucket, type Feature, listOf, outcomeOf } from './feature.js';
+import { createBucket, type FeatureScenario, listOf, outcomeOf } from './feature.js';
 
 const maxBytes = 64 * 1024;
 const valueBytes = 400;
 /** Twice what fits. */
-const pages = Math.ceil((2 * maxBytes) / valueBytes);
-const pagesAtOnce = 20;
+const pageCount = Math.ceil((2 * maxBytes) / valueBytes);
+const pagesPerBatch = 20;
 
 const cacheOf = (store: Store) => store.bucket('cache', { codec: text });
 const pageOf = (key: string): string => key.padEnd(valueBytes, '.');
 
 /** Returns the keys that are left once the cache is within its quota. */
 async function overfill(store: Store, prefix: string): Promise<readonly string[]> {
-  for (let first = 0; first < pages; first += pagesAtOnce) {
-    const keys = Array.from({ length: pagesAtOnce }, (_, at) => `${prefix}/${first + at}`);
+  for (let first = 0; first < pageCount; first += pagesPerBatch) {
+    const keys = Array.from({ length: pagesPerBatch }, (_, at) => `${prefix}/${first + at}`);
     await cacheOf(store).putMany(keys.map((key) => [key, pageOf(key)]));
   }
   return until('the cache is within its bound', async () => {
@@ -24,31 +24,35 @@ async function overfill(store: Store, prefix: string): Promise<readonly string[]
   });
 }
 
-export const caches: Feature = async (t, { released }) => {
+export const caches: FeatureScenario = async (t, { released }) => {
   await createBucket(released, 'cache', { maxBytes, evict: 'lru', cacheShare: 0.1, cacheEvict: 's3fifo' });
   await createBucket(released, 'bounded', { maxBytes });
-  const kept = await overfill(released.store, 'old');
+  const keptKeys = await overfill(released.store, 'old');
   // Keys with one tag are in one shard, and fill its share.
-  const bounded = released.store.bucket('bounded');
+  const quotaBucket = released.store.bucket('bounded');
   let outcome = 'succeeded';
-  for (let at = 0; at < pages && outcome === 'succeeded'; at++) {
-    outcome = await outcomeOf(bounded.put(`{one}/${at}`, pageOf('')));
+  for (let at = 0; at < pageCount && outcome === 'succeeded'; at++) {
+    outcome = await outcomeOf(quotaBucket.put(`{one}/${at}`, pageOf('')));
   }
   t.equal(outcome, 'BUCKET_FULL', 'the release bounds a bucket');
 
   return async (t, present) => {
     const entries = await listOf(cacheOf(present.store).scan());
     // A split can evict some, since the halves of a shard are not equally full.
-    t.ok(entries.length > kept.length / 2, `the cache has ${entries.length} of its ${kept.length} keys`);
-    const wrong = entries.filter(({ key, value }) => !kept.includes(key) || value !== pageOf(key));
-    t.strictSame(wrong, [], 'no evicted key is back, and no value has changed');
-    const left = await overfill(present.store, 'new');
-    const old = left.filter((key) => key.startsWith('old/'));
-    t.ok(old.length < entries.length / 2, `new keys evict those of the release: ${old.length} are left`);
+    t.ok(entries.length > keptKeys.length / 2, `the cache has ${entries.length} of its ${keptKeys.length} keys`);
+    const wrongEntries = entries.filter(({ key, value }) => !keptKeys.includes(key) || value !== pageOf(key));
+    t.strictSame(wrongEntries, [], 'no evicted key is back, and no value has changed');
+    const remainingKeys = await overfill(present.store, 'new');
+    const oldKeys = remainingKeys.filter((key) => key.startsWith('old/'));
+    t.ok(oldKeys.length < entries.length / 2, `new keys evict those of the release: ${oldKeys.length} are left`);
 
-    const refused = present.store.bucket('bounded').put('{one}/another', pageOf(''));
-    t.equal(await outcomeOf(refused), 'BUCKET_FULL', 'the bytes that the release wrote count');
-    await bounded.deleteMany(await listOf(bounded.keys()));
-    t.equal(await outcomeOf(bounded.put('{one}/another', pageOf(''))), 'succeeded', 'and deleting them frees space');
+    const refusedPut = present.store.bucket('bounded').put('{one}/another', pageOf(''));
+    t.equal(await outcomeOf(refusedPut), 'BUCKET_FULL', 'the bytes that the release wrote count');
+    await quotaBucket.deleteMany(await listOf(quotaBucket.keys()));
+    t.equal(
+      await outcomeOf(quotaBucket.put('{one}/another', pageOf(''))),
+      'succeeded',
+      'and deleting them frees space',
+    );
   };
 };

@@ -7,7 +7,7 @@ import { libraryOf, runKvctl } from '../programs.js';
 import type { Build } from '../releases.js';
 
 /** The library and the kvctl of one build, connected to one cluster. */
-export type Programs = {
+export type BuildPrograms = {
   readonly build: Build;
   readonly store: Store;
   readonly client: Awaited<ReturnType<typeof connectTo>>;
@@ -16,7 +16,7 @@ export type Programs = {
 };
 
 /** The connections are closed when the test ends. */
-export async function connectPrograms(t: Test, cluster: TestCluster, build: Build): Promise<Programs> {
+export async function connectPrograms(t: Test, cluster: TestCluster, build: Build): Promise<BuildPrograms> {
   const { connect } = await libraryOf(build);
   const store = await connect({ servers: cluster.nats.url, cluster: 'test', timeout: operationTimeoutMs });
   t.teardown(() => store.close());
@@ -34,7 +34,7 @@ export async function connectPrograms(t: Test, cluster: TestCluster, build: Buil
  * A released client retries an admin command whose response is late, and then gets the error that its own bucket
  * already exists.
  */
-export const unlessRepeated =
+export const ignoreRetryConflict =
   (build: Build) =>
   (error: unknown): void => {
     if (build.name === 'present' || !/there is a bucket \S+ already|bucket \S+ already exists/.test(String(error)))
@@ -42,24 +42,24 @@ export const unlessRepeated =
   };
 
 export async function createBucket(
-  { build, store }: Programs,
+  { build, store }: BuildPrograms,
   name: string,
   settings: BucketSettings = {},
 ): Promise<void> {
-  await store.admin.createBucket(name, settings).catch(unlessRepeated(build));
+  await store.admin.createBucket(name, settings).catch(ignoreRetryConflict(build));
 }
 
-export type Site = {
+export type FeatureSite = {
   readonly cluster: TestCluster;
   /** Connected before the upgrade, and used across it. */
-  readonly released: Programs;
+  readonly released: BuildPrograms;
 };
 
 /** Runs after the upgrade, with today's programs. */
-export type Check = (t: Test, present: Programs) => Promise<void>;
+export type FeatureCheck = (t: Test, present: BuildPrograms) => Promise<void>;
 
 /** Has the release write the data of one feature, asserts that they are of that kind, and returns their check. */
-export type Feature = (t: Test, site: Site) => Promise<Check>;
+export type FeatureScenario = (t: Test, site: FeatureSite) => Promise<FeatureCheck>;
 
 export async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
   const list: T[] = [];

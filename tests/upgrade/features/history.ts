@@ -1,6 +1,6 @@
 /** Older versions of a value survive, and the bucket still keeps as many as before. */
 import { type Store, text } from '../../../src/index.js';
-import { createBucket, type Feature } from './feature.js';
+import { createBucket, type FeatureScenario } from './feature.js';
 
 export const historyBucket = 'versioned';
 
@@ -9,7 +9,7 @@ const versionsOf = async (store: Store, key: string) => (await bucketOf(store).h
 const valuesOf = async (store: Store, key: string) =>
   (await versionsOf(store, key)).map(({ op, value }) => value ?? op);
 
-export const history: Feature = async (t, { released }) => {
+export const history: FeatureScenario = async (t, { released }) => {
   await createBucket(released, historyBucket, { history: 3 });
   const bucket = bucketOf(released.store);
   const { revision } = await bucket.put('theme', 'light');
@@ -17,12 +17,12 @@ export const history: Feature = async (t, { released }) => {
   await bucket.put('deleted', 'once');
   await bucket.delete('deleted');
   t.strictSame(await valuesOf(released.store, 'deleted'), ['once', 'del'], 'the release keeps versions');
-  const read = (store: Store) => Promise.all([versionsOf(store, 'theme'), versionsOf(store, 'deleted')]);
-  const before = await read(released.store);
+  const readVersions = (store: Store) => Promise.all([versionsOf(store, 'theme'), versionsOf(store, 'deleted')]);
+  const versionsBefore = await readVersions(released.store);
 
   return async (t, present) => {
     for (const { build, store } of [released, present]) {
-      t.strictSame(await read(store), before, `the ${build.name} client reads every version`);
+      t.strictSame(await readVersions(store), versionsBefore, `the ${build.name} client reads every version`);
       t.equal((await bucketOf(store).get('theme', { revision }))?.value, 'light');
     }
     await bucketOf(present.store).put('theme', 'green');

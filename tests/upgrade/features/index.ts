@@ -5,14 +5,14 @@ import { TestCluster } from '../../support/cluster.js';
 import { leafListen } from '../../support/nats-server.js';
 import { untilLevel } from '../feature-level.js';
 import type { Build } from '../releases.js';
-import { foundingBuckets } from '../stored-data.js';
+import { bootstrapBuckets } from '../stored-data.js';
 import { backups } from './backups.js';
 import { caches } from './caches.js';
-import { type Check, connectPrograms, type Feature } from './feature.js';
+import { connectPrograms, type FeatureCheck, type FeatureScenario } from './feature.js';
 import { history } from './history.js';
 import { indexes } from './indexes.js';
 import { jetstream, jetstreamDomain } from './jetstream.js';
-import { largePayloads, largeValues } from './large-values.js';
+import { largePayloadConfig, largeValues } from './large-values.js';
 import { leaderless } from './leaderless.js';
 import { leaderlessSplits } from './leaderless-splits.js';
 import { leaseRecords } from './lease-records.js';
@@ -31,7 +31,7 @@ import { watchToken } from './watch-token.js';
  * Each has its title and the feature that a release needs for it. Written in this order, so that splits cut the data before them
  * and backups contain them. Checked in reverse order.
  */
-const features: readonly (readonly [string, GatedFeature, Feature])[] = [
+const features: readonly (readonly [string, GatedFeature, FeatureScenario])[] = [
   ['a replaced bucket', 'orphanedLeases', replacedBuckets],
   ['leaderless buckets', 'leaderlessBuckets', leaderless],
   ['history', 'history', history],
@@ -54,16 +54,16 @@ const features: readonly (readonly [string, GatedFeature, Feature])[] = [
 ];
 
 /** Starts a cluster of the release that can store every kind of data, and that stops with the test. */
-export async function startReleased(t: Test, { kvd, level }: Build, { engine = 'rocksdb' } = {}) {
+export async function startReleasedCluster(t: Test, { kvd, level }: Build, { engine = 'rocksdb' } = {}) {
   const hasConsumers = supports(level, 'orderedBuckets');
   const cluster = await TestCluster.start({
     kvd,
     shards: 3,
     // This applies to the nodes that start after `cluster.kvd` is unset.
     inProcess: true,
-    natsConfig: hasConsumers ? `${largePayloads}\nleafnodes { ${leafListen} }` : '',
+    natsConfig: hasConsumers ? `${largePayloadConfig}\nleafnodes { ${leafListen} }` : '',
     settings: (nats) => ({
-      buckets: foundingBuckets,
+      buckets: bootstrapBuckets,
       engine: { type: engine },
       // With the minimum size, logs are trimmed and replicas can be made from snapshots alone.
       wal: { segmentBytes: 65_536 },
@@ -87,9 +87,9 @@ export async function storeFeatures(
   if (build.name === '0.1') return async () => {};
   const released = await connectPrograms(t, cluster, build);
   await untilLevel(cluster, released.client, build.level);
-  const checks: [string, Check][] = [];
-  for (const [name, needed, write] of features) {
-    if (supports(build.level, needed)) checks.unshift([name, await write(t, { cluster, released })]);
+  const checks: [string, FeatureCheck][] = [];
+  for (const [name, requiredFeature, write] of features) {
+    if (supports(build.level, requiredFeature)) checks.unshift([name, await write(t, { cluster, released })]);
   }
   return async (presentBuild) => {
     const present = await connectPrograms(t, cluster, presentBuild);

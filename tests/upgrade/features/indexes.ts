@@ -1,6 +1,6 @@
 /** Indexes still find old values and follow new writes, and a unique value is still refused for a second key. */
 import { json, type Store, type Where } from '../../../src/index.js';
-import { createBucket, type Feature, listOf, outcomeOf } from './feature.js';
+import { createBucket, type FeatureScenario, listOf, outcomeOf } from './feature.js';
 
 type Person = { readonly email: string; readonly age: number };
 
@@ -15,7 +15,7 @@ const people = Array.from(
   (_, at) => [`p${10 + at}`, { email: `p${10 + at}@example.org`, age: 40 - at }] as const,
 );
 
-export const indexes: Feature = async (t, { released }) => {
+export const indexes: FeatureScenario = async (t, { released }) => {
   const { admin } = released.store;
   await createBucket(released, indexedBucket);
   // The build of the indexes finds the first half, and writes maintain them for the second.
@@ -23,12 +23,16 @@ export const indexes: Feature = async (t, { released }) => {
   await admin.createIndex(indexedBucket, 'age', '$.age');
   await admin.createIndex(indexedBucket, 'email', '$.email', { unique: true });
   for (const [key, person] of people.slice(10)) await bucketOf(released.store).put(key, person);
-  const byAge = people.map(([key]) => key).reverse();
-  t.strictSame(await find(released.store, { age: {} }), byAge, 'the release has an index');
+  const keysByAge = people.map(([key]) => key).reverse();
+  t.strictSame(await find(released.store, { age: {} }), keysByAge, 'the release has an index');
 
   return async (t, present) => {
     for (const { build, store } of [released, present]) {
-      t.strictSame(await find(store, { age: {} }), byAge, `the ${build.name} client finds every key in index order`);
+      t.strictSame(
+        await find(store, { age: {} }),
+        keysByAge,
+        `the ${build.name} client finds every key in index order`,
+      );
       t.strictSame(await find(store, { email: 'p12@example.org' }), ['p12']);
       for (const email of ['p10@example.org', 'p29@example.org']) {
         t.equal(await outcomeOf(bucketOf(store).put('second', { email, age: 1 })), 'NOT_UNIQUE', `${email} is taken`);

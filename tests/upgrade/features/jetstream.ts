@@ -1,13 +1,13 @@
 /** A bucket that a JetStream client created on the release keeps its settings, entries and markers for that client. */
 import { connect, type KvEntry, StorageType } from 'nats';
 import { operationTimeoutMs } from '../doors.js';
-import { type Feature, listOf } from './feature.js';
+import { type FeatureScenario, listOf } from './feature.js';
 
 export const jetstreamDomain = 'store';
 
 const lineOf = (entry: KvEntry): string => `${entry.revision} ${entry.operation} ${entry.key} ${entry.string()}`.trim();
 
-export const jetstream: Feature = async (t, { cluster }) => {
+export const jetstream: FeatureScenario = async (t, { cluster }) => {
   const connection = await connect({ servers: cluster.nats.url });
   t.teardown(() => connection.close());
   const untilServed = () =>
@@ -20,25 +20,29 @@ export const jetstream: Feature = async (t, { cluster }) => {
   for (const key of ['study', 'attic']) await kv.put(key, 'dark');
   await kv.delete('study');
   await kv.purge('attic');
-  const read = async () => {
+  const readHistory = async () => {
     const entries = await listOf(await kv.history());
     return { lines: entries.map(lineOf), times: entries.map(({ created }) => created) };
   };
-  const before = await read();
+  const historyBefore = await readHistory();
   const lines = ['1 PUT hall dark', '2 PUT hall lit', '3 PUT study dark', '5 DEL study', '6 PURGE attic'];
-  t.strictSame(before.lines, lines, 'the release serves a JetStream client');
+  t.strictSame(historyBefore.lines, lines, 'the release serves a JetStream client');
   const { config, created } = (await kv.status()).streamInfo;
 
   return async (t) => {
     await untilServed();
     t.has((await (await open()).status()).streamInfo, { config, created }, 'the bucket opens with the same settings');
-    t.strictSame(await read(), before, 'its history has every entry and time');
+    t.strictSame(await readHistory(), historyBefore, 'its history has every entry and time');
     t.strictSame(await listOf(await kv.keys()), ['hall']);
     await t.rejects(kv.update('hall', 'dim', 1), { message: 'wrong last sequence: 2' });
     const watch = await kv.watch({ resumeFromRevision: 5 });
     await kv.update('hall', 'dim', 2);
-    const seen: string[] = [];
-    for await (const entry of watch) if (seen.push(lineOf(entry)) === 3) break;
-    t.strictSame(seen, [...lines.slice(3), '7 PUT hall dim'], 'a watcher resumes from a revision of the release');
+    const watchedLines: string[] = [];
+    for await (const entry of watch) if (watchedLines.push(lineOf(entry)) === 3) break;
+    t.strictSame(
+      watchedLines,
+      [...lines.slice(3), '7 PUT hall dim'],
+      'a watcher resumes from a revision of the release',
+    );
   };
 };

@@ -3,24 +3,24 @@
  * apply. The keys hold what came with the same release: fields that one edit wrote, and a counter with a TTL.
  */
 import { text } from '../../../src/index.js';
-import { createBucket, type Feature, listOf, type Programs } from './feature.js';
+import { type BuildPrograms, createBucket, type FeatureScenario, listOf } from './feature.js';
 
 /** Enough for every half to get some. */
 const keys = Array.from({ length: 40 }, (_, at) => `key-${10 + at}`);
 
-const bucketOf = ({ store }: Programs, name: string) => store.bucket(name, { codec: text });
+const bucketOf = ({ store }: BuildPrograms, name: string) => store.bucket(name, { codec: text });
 
-const contentsOf = async (programs: Programs) =>
+const contentsOf = async (programs: BuildPrograms) =>
   (await listOf(bucketOf(programs, 'edited').scan())).map(({ key, value }) => [key, JSON.parse(value)]);
 
-export const leaderlessSplits: Feature = async (t, { cluster, released }) => {
+export const leaderlessSplits: FeatureScenario = async (t, { cluster, released }) => {
   const writeQuorum = cluster.nodeIds.length;
   await createBucket(released, 'edited', { mode: 'leaderless', merge: 'map', writeQuorum });
   await createBucket(released, 'expiring', { mode: 'leaderless', merge: 'counter', writeQuorum });
-  const edited = bucketOf(released, 'edited');
+  const editedBucket = bucketOf(released, 'edited');
   await Promise.all(
     keys.map((key) =>
-      edited.edit(key, [
+      editedBucket.edit(key, [
         { op: 'put', field: 'name', value: key },
         { op: 'add', field: 'tags', members: ['a', 'b'] },
       ]),
@@ -29,7 +29,7 @@ export const leaderlessSplits: Feature = async (t, { cluster, released }) => {
   await bucketOf(released, 'expiring').incr('visits', 7, { ttl: '1h' });
   // This returns once all replicas are equal, so the contexts also cover an edit that was sent twice.
   await released.kvctl('shard', 'check');
-  const contexts = (await edited.getMany(keys)).map((entry) => entry?.context);
+  const contexts = (await editedBucket.getMany(keys)).map((entry) => entry?.context);
   const { expiresAtMs } = (await released.client.get('expiring', 'visits')) ?? {};
   t.ok(expiresAtMs, 'the release gives a counter a TTL');
   const withTags = (...tags: string[]) => keys.map((key) => [key, { name: key, tags }]);

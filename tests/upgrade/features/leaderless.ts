@@ -1,7 +1,7 @@
 /** Leaderless buckets of every merge kind: their values survive, and later writes merge with them. */
 import { type Store, text } from '../../../src/index.js';
 import { mergeKinds } from '../../../src/protocol/wire/index.js';
-import { createBucket, type Feature, listOf } from './feature.js';
+import { createBucket, type FeatureScenario, listOf } from './feature.js';
 
 type MergeKind = (typeof mergeKinds)[number];
 
@@ -40,7 +40,7 @@ async function write(store: Store): Promise<void> {
   await map.enable('anna', { field: 'active' });
 }
 
-export const leaderless: Feature = async (t, { cluster, released }) => {
+export const leaderless: FeatureScenario = async (t, { cluster, released }) => {
   const writeQuorum = cluster.nodeIds.length;
   for (const merge of mergeKinds) {
     await createBucket(released, `merge-${merge}`, { mode: 'leaderless', merge, writeQuorum });
@@ -48,16 +48,20 @@ export const leaderless: Feature = async (t, { cluster, released }) => {
   await write(released.store);
   // This returns once all replicas are equal, so that no write is still in flight.
   await released.kvctl('shard', 'check');
-  const before = await contentsOf(released.store);
+  const contentsBefore = await contentsOf(released.store);
   const { context } = (await bucketOf(released.store, 'siblings').get('anna')) ?? {};
   const { members: colours } = await bucketOf(released.store, 'set').members('colours');
   t.match(colours.join(), /blue.*red/, 'the release keeps a set');
-  t.match(before, { 'counter/likes': ['42'], 'flag/beta': ['true'], 'newest/theme': ['dark'] }, 'the release merges');
-  t.match(before['siblings/anna']?.join(), 'pears,plums', 'the release keeps siblings');
+  t.match(
+    contentsBefore,
+    { 'counter/likes': ['42'], 'flag/beta': ['true'], 'newest/theme': ['dark'] },
+    'the release merges',
+  );
+  t.match(contentsBefore['siblings/anna']?.join(), 'pears,plums', 'the release keeps siblings');
 
   return async (t, present) => {
     for (const { build, store } of [released, present]) {
-      t.strictSame(await contentsOf(store), before, `the ${build.name} client reads every value`);
+      t.strictSame(await contentsOf(store), contentsBefore, `the ${build.name} client reads every value`);
     }
     const { store } = present;
     await bucketOf(store, 'siblings').put('anna', 'figs', { context });
@@ -68,13 +72,22 @@ export const leaderless: Feature = async (t, { cluster, released }) => {
     await bucketOf(store, 'flag').disable('beta');
     await bucketOf(store, 'map').incr('anna', 1, { field: 'visits' });
     await present.kvctl('shard', 'check');
-    const after = await contentsOf(store);
-    t.strictSame(after['siblings/anna'], ['figs'], 'a context of the release replaces the siblings that it has seen');
-    t.strictSame(after['newest/theme'], ['blue']);
-    t.strictSame(after['counter/likes'], ['50']);
+    const contentsAfter = await contentsOf(store);
+    t.strictSame(
+      contentsAfter['siblings/anna'],
+      ['figs'],
+      'a context of the release replaces the siblings that it has seen',
+    );
+    t.strictSame(contentsAfter['newest/theme'], ['blue']);
+    t.strictSame(contentsAfter['counter/likes'], ['50']);
     const { members } = await bucketOf(store, 'set').members('colours');
     t.strictSame(members, [...colours.filter((member) => member !== 'red'), 'yellow']);
     t.equal((await bucketOf(store, 'flag').get('beta'))?.value, 'false');
-    t.match(JSON.parse(after['map/anna']?.[0] ?? '{}'), { name: 'Anna', visits: 8, roles: ['admin'], active: true });
+    t.match(JSON.parse(contentsAfter['map/anna']?.[0] ?? '{}'), {
+      name: 'Anna',
+      visits: 8,
+      roles: ['admin'],
+      active: true,
+    });
   };
 };

@@ -9,45 +9,47 @@ import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 import { untilLevel } from '../feature-level.js';
 import {
+  type BuildPrograms,
   connectPrograms,
   createBucket,
-  type Feature,
+  type FeatureScenario,
+  ignoreRetryConflict,
   listOf,
   outcomeOf,
-  type Programs,
-  unlessRepeated,
 } from './feature.js';
 
-const bucketOf = ({ store }: Programs, name: string) => store.bucket(name, { codec: text });
+const bucketOf = ({ store }: BuildPrograms, name: string) => store.bucket(name, { codec: text });
 
-const contentsOf = async (site: Programs, name: string) =>
+const contentsOf = async (site: BuildPrograms, name: string) =>
   Object.fromEntries((await listOf(bucketOf(site, name).scan())).map(({ key, value }) => [key, value]));
 
-const untilHolds = (site: Programs, name: string, expected: Readonly<Record<string, string>>) =>
+const untilHolds = (site: BuildPrograms, name: string, expected: Readonly<Record<string, string>>) =>
   until(`bucket ${name} holds ${JSON.stringify(expected)}`, async () =>
     isDeepStrictEqual(await contentsOf(site, name), expected),
   );
 
-export const mirrors: Feature = async (t, { cluster, released }) => {
+export const mirrors: FeatureScenario = async (t, { cluster, released }) => {
   const oldSite = await TestCluster.start({ kvd: released.build.kvd, nodes: 1, shards: 2 });
   t.teardown(() => oldSite.stop());
   const remote = await connectPrograms(t, oldSite, released.build);
   await untilLevel(oldSite, remote.client, released.build.level);
   const hasOrdered = supports(released.build.level, 'orderedBuckets');
-  for (const [name, source, mirror, from] of [
+  for (const [name, source, mirror, sourceCluster] of [
     ['inbound', remote, released, oldSite],
     ['outbound', released, remote, cluster],
   ] as const) {
     await createBucket(source, name);
     await bucketOf(source, name).putMany(['kept', 'deleted'].map((key) => [key, 'before']));
-    await mirror.kvctl('mirror', 'create', name, '--from', from.nats.url).catch(unlessRepeated(mirror.build));
     await mirror
-      .kvctl('mirror', 'create', 'shared', '--from', from.nats.url, '--merge', 'set')
-      .catch(unlessRepeated(mirror.build));
+      .kvctl('mirror', 'create', name, '--from', sourceCluster.nats.url)
+      .catch(ignoreRetryConflict(mirror.build));
+    await mirror
+      .kvctl('mirror', 'create', 'shared', '--from', sourceCluster.nats.url, '--merge', 'set')
+      .catch(ignoreRetryConflict(mirror.build));
     if (!hasOrdered) continue;
     await createBucket(source, `ordered-${name}`, { ordered: true, history: 3 });
     await bucketOf(source, `ordered-${name}`).put('key', 'before');
-    await mirror.kvctl('mirror', 'create', `ordered-${name}`, '--from', from.nats.url);
+    await mirror.kvctl('mirror', 'create', `ordered-${name}`, '--from', sourceCluster.nats.url);
     await untilHolds(mirror, `ordered-${name}`, { key: 'before' });
   }
   await until('the released client knows the shared bucket', () => bucketOf(released, 'shared').add('tags', 'a'));
@@ -76,7 +78,8 @@ export const mirrors: Feature = async (t, { cluster, released }) => {
       await bucketOf(source, `ordered-${name}`).delete('key');
       await bucketOf(source, `ordered-${name}`).put('key', 'after');
       await untilHolds(mirror, `ordered-${name}`, { key: 'after' });
-      const versionsAt = async (site: Programs) => (await bucketOf(site, `ordered-${name}`).history('key'))?.versions;
+      const versionsAt = async (site: BuildPrograms) =>
+        (await bucketOf(site, `ordered-${name}`).history('key'))?.versions;
       t.strictSame(await versionsAt(mirror), await versionsAt(source), 'an ordered mirror has every version');
     }
     await bucketOf(present, 'shared').add('tags', 'c');

@@ -1,9 +1,9 @@
 /** What the release stored with a request id still decides a retry: the kind of the write, a refusal, and the result of a transaction. */
 import { connect } from 'nats';
 import { operationTimeoutMs } from '../doors.js';
-import { createBucket, type Feature, outcomeOf } from './feature.js';
+import { createBucket, type FeatureScenario, outcomeOf } from './feature.js';
 
-export const requestOutcomes: Feature = async (t, { cluster, released }) => {
+export const requestOutcomes: FeatureScenario = async (t, { cluster, released }) => {
   const connection = await connect({ servers: cluster.nats.url });
   t.teardown(() => connection.close());
   await createBucket(released, 'credits', { maxValueBytes: 10 });

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Store } from '../../../src/index.js';
 import { until } from '../../support/until.js';
-import { createBucket, type Feature, listOf } from './feature.js';
+import { createBucket, type FeatureScenario, listOf } from './feature.js';
 
 export const largeBucket = 'large';
 
@@ -13,19 +13,19 @@ function isInValueFile(dataDirectory: string, bytes: Buffer): boolean {
   return readdirSync(directory).some((name) => readFileSync(join(directory, name)).includes(bytes));
 }
 
-export const valueFiles: Feature = async (_t, { cluster, released }) => {
-  const noise = randomBytes(20_000);
+export const valueFiles: FeatureScenario = async (_t, { cluster, released }) => {
+  const randomValue = randomBytes(20_000);
   const values = new Map<string, Buffer>();
   for (let at = 0; at < 8; at++) {
     values.set(`compressible/${at}`, Buffer.from(`line of document ${at}\n`.repeat(2000)));
-    values.set(`random/${at}`, at === 0 ? noise : randomBytes(600 * at));
+    values.set(`random/${at}`, at === 0 ? randomValue : randomBytes(600 * at));
   }
   await createBucket(released, largeBucket);
   await released.store.bucket(largeBucket).putMany(values);
   // The directory of a chunk has the key of each value, also of a compressed one.
-  const marks = [noise, Buffer.from('compressible/0')];
+  const markers = [randomValue, Buffer.from('compressible/0')];
   await until('every node of the release has the values in a value file', () =>
-    cluster.nodeIds.every((id) => marks.every((mark) => isInValueFile(cluster.dataDirectoryOf(id), mark))),
+    cluster.nodeIds.every((id) => markers.every((marker) => isInValueFile(cluster.dataDirectoryOf(id), marker))),
   );
 
   async function intactKeys(store: Store): Promise<readonly string[]> {

@@ -1,7 +1,7 @@
 /** A watch resumes from a token of the release: it gets exactly the later changes, and no reset. */
 import { type Store, text } from '../../../src/index.js';
 import { operationTimeoutMs } from '../doors.js';
-import { createBucket, type Feature } from './feature.js';
+import { createBucket, type FeatureScenario } from './feature.js';
 
 const bucketOf = (store: Store) => store.bucket('watched', { codec: text });
 
@@ -9,7 +9,7 @@ const bucketOf = (store: Store) => store.bucket('watched', { codec: text });
  * The distinct events, sorted, and the token after them. Reads until the watch has caught up and `minEvents` have
  * arrived.
  */
-async function follow(store: Store, minEvents: number, since?: string) {
+async function collectEvents(store: Store, minEvents: number, since?: string) {
   const watch = bucketOf(store).watch({ since, signal: AbortSignal.timeout(operationTimeoutMs) });
   const events = new Set<string>();
   let isCaughtUp = false;
@@ -22,12 +22,12 @@ async function follow(store: Store, minEvents: number, since?: string) {
   return { events: [...events].sort(), since: watch.since };
 }
 
-export const watchToken: Feature = async (t, { released }) => {
+export const watchToken: FeatureScenario = async (t, { released }) => {
   await createBucket(released, 'watched');
   const bucket = bucketOf(released.store);
   const keys = ['changed', 'deleted-after', 'deleted-before', 'unchanged'];
   await bucket.putMany(keys.map((key) => [key, 'old']));
-  const { events, since } = await follow(released.store, keys.length);
+  const { events, since } = await collectEvents(released.store, keys.length);
   t.strictSame(
     events,
     keys.map((key) => `put ${key} old`),
@@ -41,7 +41,7 @@ export const watchToken: Feature = async (t, { released }) => {
     await bucketOf(present.store).delete('deleted-after');
     const changes = ['delete deleted-after', 'delete deleted-before', 'put added new', 'put changed new'];
     for (const { build, store } of [released, present]) {
-      const resumed = await follow(store, changes.length, since);
+      const resumed = await collectEvents(store, changes.length, since);
       t.strictSame(resumed.events, changes, `the ${build.name} client resumes from it`);
     }
   };

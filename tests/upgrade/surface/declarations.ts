@@ -20,7 +20,7 @@ export type DeclarationPair = {
   readonly values: readonly string[];
 };
 
-export type Verdict = { readonly comparedExports: number; readonly breaks: readonly string[] };
+export type CompatibilityVerdict = { readonly comparedExports: number; readonly breaks: readonly string[] };
 
 function exportsOf({ program, checker }: Project, path: string): ReadonlyMap<string, TypeSymbol> {
   // A name that does not resolve would be `any`, which is compatible with everything.
@@ -34,7 +34,12 @@ function exportsOf({ program, checker }: Project, path: string): ReadonlyMap<str
   return new Map(checker.getExportsOfModule(module).map((symbol) => [symbol.name, resolve(symbol)]));
 }
 
-function judge(project: Project, releasedPath: string, presentPath: string, values: readonly string[]): Verdict {
+function comparePair(
+  project: Project,
+  releasedPath: string,
+  presentPath: string,
+  values: readonly string[],
+): CompatibilityVerdict {
   const { checker } = project;
   const comparison = new TypeComparison(checker);
   const releasedExports = exportsOf(project, releasedPath);
@@ -46,17 +51,17 @@ function judge(project: Project, releasedPath: string, presentPath: string, valu
     if (present === undefined) return [`${name}: removed`];
     if (isValue && !(present.flags & SymbolFlags.Value)) return [`${name}: no longer a value`];
     if (isType && !(present.flags & SymbolFlags.Type)) return [`${name}: no longer a type`];
-    const declared = (symbol: TypeSymbol) => checker.getDeclaredTypeOfSymbol(symbol);
+    const declaredTypeOf = (symbol: TypeSymbol) => checker.getDeclaredTypeOfSymbol(symbol);
     return [
-      ...(isValue ? comparison.ofSymbols(released, present, 'toProgram') : []),
-      ...(isType ? comparison.ofTypes(declared(released), declared(present), 'unknown') : []),
-    ].map((found) => `${name}${found}`);
+      ...(isValue ? comparison.compareSymbols(released, present, 'toProgram') : []),
+      ...(isType ? comparison.compareTypes(declaredTypeOf(released), declaredTypeOf(present), 'unknown') : []),
+    ].map((breakText) => `${name}${breakText}`);
   });
   return { comparedExports: releasedExports.size, breaks };
 }
 
 /** One verdict for each pair. All pairs share one run of the compiler. */
-export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly Verdict[] {
+export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly CompatibilityVerdict[] {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-declarations-'));
   const api = new API({ cwd: directory });
   const write = (name: string, text: string): string => {
@@ -65,7 +70,7 @@ export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly
   };
   try {
     for (const side of ['released', 'present']) mkdirSync(join(directory, side));
-    const written = pairs.map(({ released, present, values, name }, at) => ({
+    const writtenPairs = pairs.map(({ released, present, values, name }, at) => ({
       released: write(`released/${name ?? at}.d.mts`, released),
       present: write(`present/${name ?? at}.d.mts`, present),
       values,
@@ -74,7 +79,7 @@ export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly
     const compilerOptions = { strict: true, module: 'nodenext', lib: ['esnext'], types: ['node'], typeRoots };
     const config = write('tsconfig.json', JSON.stringify({ compilerOptions }));
     const project = api.updateSnapshot({ openProjects: [config] }).getProject(config) as Project;
-    return written.map(({ released, present, values }) => judge(project, released, present, values));
+    return writtenPairs.map(({ released, present, values }) => comparePair(project, released, present, values));
   } finally {
     api.close();
     rmSync(directory, { recursive: true });

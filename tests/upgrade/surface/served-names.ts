@@ -3,13 +3,13 @@
  * its JSON responses.
  */
 import { supports } from '../../../src/base/index.js';
-import { levelOf } from '../../../src/protocol/wire/index.js';
-import { allLed, TestCluster } from '../../support/cluster.js';
+import { featureLevelOf } from '../../../src/protocol/wire/index.js';
+import { allShardsLed, TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/nats-server.js';
 import { until } from '../../support/until.js';
 import { connectTo } from '../doors.js';
 import type { Build } from '../releases.js';
-import { configurationKeys, type Names } from './described-names.js';
+import { configurationKeys, type SurfaceNames } from './described-names.js';
 
 type Connections = {
   readonly connections: readonly {
@@ -22,7 +22,7 @@ type Connections = {
 const scopeBetweenNodes = /(?<=^_kv\.test\.(?!node\.|scan\.|admin\.)[^@]+)@[0-9a-f]{16}/;
 
 /** Reply inboxes have random names, and are left out. */
-async function subscriptionsAt(monitorPort: number): Promise<Names> {
+async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {
   const response = await fetch(`http://127.0.0.1:${monitorPort}/connz?subs=detail`);
   const { connections } = (await response.json()) as Connections;
   return connections
@@ -33,23 +33,23 @@ async function subscriptionsAt(monitorPort: number): Promise<Names> {
     .map((name) => name.replace(scopeBetweenNodes, ''));
 }
 
-function fieldsOf(value: unknown, path: string): Names {
+function fieldsOf(value: unknown, path: string): SurfaceNames {
   if (Array.isArray(value)) return value.flatMap((item) => fieldsOf(item, `${path}[]`));
   if (typeof value !== 'object' || value === null) return [];
-  return Object.entries(value).flatMap(([key, inner]) => [`${path}.${key}`, ...fieldsOf(inner, `${path}.${key}`)]);
+  return Object.entries(value).flatMap(([key, nested]) => [`${path}.${key}`, ...fieldsOf(nested, `${path}.${key}`)]);
 }
 
-/** By the kind of name. `changes` go into the configuration of the node. */
-export async function servedNames(build: Build, changes = {}): Promise<Readonly<Record<string, Names>>> {
+/** By the kind of name. `configOverrides` go into the configuration of the node. */
+export async function servedNames(build: Build, configOverrides = {}): Promise<Readonly<Record<string, SurfaceNames>>> {
   // A node serves the JetStream API only where it has a domain.
   const hasJetStream = (await configurationKeys(build)).includes('.jetstreamDomain');
-  const settings = { ...(hasJetStream && { jetstreamDomain: 'store' }), ...changes };
+  const settings = { ...(hasJetStream && { jetstreamDomain: 'store' }), ...configOverrides };
   const monitorPort = await freePort();
   const natsConfig = `http: "127.0.0.1:${monitorPort}"`;
   const cluster = await TestCluster.start({ kvd: build.kvd, nodes: 1, shards: 1, natsConfig, settings });
   try {
     await until('the node serves', () => cluster.logOf('n1').includes('"serving"'));
-    await cluster.untilLed((answer) => allLed(answer) && levelOf(answer.map) === build.level);
+    await cluster.untilLed((response) => allShardsLed(response) && featureLevelOf(response.map) === build.level);
     const client = await connectTo(cluster.nats.url, build);
     try {
       await client.put('default', 'key', 'value');
@@ -58,12 +58,12 @@ export async function servedNames(build: Build, changes = {}): Promise<Readonly<
       if (supports(build.level, 'lastBackup')) {
         await until('the node knows its last backup', async () => 'lastBackup' in (await client.nodeStatus('n1')));
       }
-      const answers = { ...(await client.map()), status: await client.nodeStatus('n1') };
+      const responses = { ...(await client.map()), status: await client.nodeStatus('n1') };
       const metrics = await client.metrics('n1');
       return {
         'subjects that are served': await subscriptionsAt(monitorPort),
         metrics: [...metrics.matchAll(/^# TYPE (.+)$/gm)].map(([, nameAndType = '']) => nameAndType),
-        'JSON fields of the map and of a status': fieldsOf(answers, ''),
+        'JSON fields of the map and of a status': fieldsOf(responses, ''),
       };
     } finally {
       await client.close();

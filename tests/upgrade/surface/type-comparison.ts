@@ -21,14 +21,16 @@ import {
  * The direction in which values of a type flow. `unknown` is for an exported type by itself; the functions that use it
  * are compared as well.
  */
-export type Flow = 'toProgram' | 'fromProgram' | 'unknown';
+export type ValueFlow = 'toProgram' | 'fromProgram' | 'unknown';
 
-type Breaks = readonly string[];
+type BreakingChanges = readonly string[];
 
 const opposite = { toProgram: 'fromProgram', fromProgram: 'toProgram', unknown: 'unknown' } as const;
 
-const at = (step: string, breaks: Breaks): Breaks => breaks.map((found) => `${step}${found}`);
-const shortest = (all: readonly Breaks[]): Breaks | undefined => [...all].sort((a, b) => a.length - b.length)[0];
+const prefixBreaks = (step: string, breaks: BreakingChanges): BreakingChanges =>
+  breaks.map((breakText) => `${step}${breakText}`);
+const shortest = (candidates: readonly BreakingChanges[]): BreakingChanges | undefined =>
+  [...candidates].sort((a, b) => a.length - b.length)[0];
 
 const partsOf = memoized((type: UnionOrIntersectionType) => type.getTypes());
 const membersOf = (type: Type): readonly Type[] => (type.isUnionType() ? partsOf(type) : [type]);
@@ -77,15 +79,15 @@ const areTuplesAlike = (one: Type, other: Type): boolean =>
 
 /** Each query is a request to the compiler's process, and the variants of two unions are compared pair by pair. */
 function memoized<Key extends object, Value>(query: (key: Key) => Value): (key: Key) => Value {
-  const known = new WeakMap<Key, Value>();
+  const cache = new WeakMap<Key, Value>();
   return (key) => {
-    if (!known.has(key)) known.set(key, query(key));
-    return known.get(key) as Value;
+    if (!cache.has(key)) cache.set(key, query(key));
+    return cache.get(key) as Value;
   };
 }
 
 export class TypeComparison {
-  private readonly known = new Map<string, Breaks>();
+  private readonly cache = new Map<string, BreakingChanges>();
   private readonly typeOf = memoized((symbol: TypeSymbol) => this.checker.getTypeOfSymbol(symbol) as Type);
   private readonly textOf = memoized((type: Type) => this.checker.typeToString(type));
   private readonly indexesOf = memoized((type: Type) => this.checker.getIndexInfosOfType(type));
@@ -93,150 +95,172 @@ export class TypeComparison {
 
   constructor(private readonly checker: Checker) {}
 
-  ofSymbols(released: TypeSymbol, present: TypeSymbol, flow: Flow): Breaks {
-    return this.ofTypes(this.typeOf(released), this.typeOf(present), flow);
+  compareSymbols(released: TypeSymbol, present: TypeSymbol, flow: ValueFlow): BreakingChanges {
+    return this.compareTypes(this.typeOf(released), this.typeOf(present), flow);
   }
 
-  ofTypes(released: Type, present: Type, flow: Flow): Breaks {
+  compareTypes(released: Type, present: Type, flow: ValueFlow): BreakingChanges {
     if (released === present) return [];
     const key = `${released.id} ${present.id} ${flow}`;
-    if (!this.known.has(key)) {
+    if (!this.cache.has(key)) {
       // A type that contains itself meets this entry, and ends the recursion.
-      this.known.set(key, []);
-      this.known.set(key, this.compare(released, present, flow));
+      this.cache.set(key, []);
+      this.cache.set(key, this.compareUncached(released, present, flow));
     }
-    return this.known.get(key) as Breaks;
+    return this.cache.get(key) as BreakingChanges;
   }
 
-  private compare(released: Type, present: Type, flow: Flow): Breaks {
+  private compareUncached(released: Type, present: Type, flow: ValueFlow): BreakingChanges {
     const isTop = ((released.flags | present.flags) & (TypeFlags.Unknown | TypeFlags.Any)) !== 0;
-    if (isTop) return this.ofLeaves(released, present, flow);
-    if (released.isUnionType() || present.isUnionType()) return this.ofUnions(released, present, flow);
+    if (isTop) return this.compareLeaves(released, present, flow);
+    if (released.isUnionType() || present.isUnionType()) return this.compareUnions(released, present, flow);
     if (released.isTypeParameter() && present.isTypeParameter()) {
-      return released.getSymbol()?.name === present.getSymbol()?.name ? [] : this.changed(released, present);
+      return released.getSymbol()?.name === present.getSymbol()?.name ? [] : this.changedTypeBreak(released, present);
     }
     if (released.isTypeReference() && present.isTypeReference()) {
-      const [before, now] = [released.getTarget(), present.getTarget()];
-      const ofArguments = () =>
-        this.ofLists(this.checker.getTypeArguments(released), this.checker.getTypeArguments(present), flow);
-      if (before === now || areTuplesAlike(before, now)) return ofArguments();
+      const [releasedSide, presentSide] = [released.getTarget(), present.getTarget()];
+      const compareArguments = () =>
+        this.compareLists(this.checker.getTypeArguments(released), this.checker.getTypeArguments(present), flow);
+      if (releasedSide === presentSide || areTuplesAlike(releasedSide, presentSide)) return compareArguments();
       // Only the library makes instances of its classes, also those that a program hands back to it.
-      if (isClass(released) && isClass(present)) return [...ofArguments(), ...this.ofClasses(before, now)];
+      if (isClass(released) && isClass(present))
+        return [...compareArguments(), ...this.compareClasses(releasedSide, presentSide)];
     }
-    if (isStandard(released) || isStandard(present)) return this.ofLeaves(released, present, flow);
-    if (isObject(released) && isObject(present)) return this.ofObjects(released, present, flow);
-    const [before, now] = [operandsOf(released), operandsOf(present)];
-    const isAlike = before !== undefined && now?.length === before.length && released.flags === present.flags;
-    return isAlike ? this.ofLists(before, now, flow) : this.ofLeaves(released, present, flow);
+    if (isStandard(released) || isStandard(present)) return this.compareLeaves(released, present, flow);
+    if (isObject(released) && isObject(present)) return this.compareObjects(released, present, flow);
+    const [releasedSide, presentSide] = [operandsOf(released), operandsOf(present)];
+    const isAlike =
+      releasedSide !== undefined && presentSide?.length === releasedSide.length && released.flags === present.flags;
+    return isAlike ? this.compareLists(releasedSide, presentSide, flow) : this.compareLeaves(released, present, flow);
   }
 
-  private changed(released: Type, present: Type): Breaks {
+  private changedTypeBreak(released: Type, present: Type): BreakingChanges {
     return [`: was ${this.textOf(released)}, is ${this.textOf(present)}`];
   }
 
-  private ofLeaves(released: Type, present: Type, flow: Flow): Breaks {
+  private compareLeaves(released: Type, present: Type, flow: ValueFlow): BreakingChanges {
     const isAccepted = flow !== 'toProgram' && this.checker.isTypeAssignableTo(released, present);
     const isDelivered = flow !== 'fromProgram' && this.checker.isTypeAssignableTo(present, released);
-    return isAccepted || isDelivered ? [] : this.changed(released, present);
+    return isAccepted || isDelivered ? [] : this.changedTypeBreak(released, present);
   }
 
-  private ofLists(released: readonly Type[], present: readonly Type[], flow: Flow): Breaks {
+  private compareLists(released: readonly Type[], present: readonly Type[], flow: ValueFlow): BreakingChanges {
     return released.flatMap((type, index) => {
-      const now = present[index];
-      return now === undefined ? [`: lost type argument ${index + 1}`] : this.ofTypes(type, now, flow);
+      const presentSide = present[index];
+      return presentSide === undefined
+        ? [`: lost type argument ${index + 1}`]
+        : this.compareTypes(type, presentSide, flow);
     });
   }
 
-  private ofUnions(released: Type, present: Type, flow: Flow): Breaks {
-    const [before, now] = [membersOf(released), membersOf(present)];
-    const fits = (one: Type, other: Type): boolean => this.ofTypes(one, other, flow).length === 0;
-    if (before.length === now.length && before.every((type, index) => fits(type, now[index] as Type))) return [];
+  private compareUnions(released: Type, present: Type, flow: ValueFlow): BreakingChanges {
+    const [releasedSide, presentSide] = [membersOf(released), membersOf(present)];
+    const isCompatible = (one: Type, other: Type): boolean => this.compareTypes(one, other, flow).length === 0;
+    if (
+      releasedSide.length === presentSide.length &&
+      releasedSide.every((type, index) => isCompatible(type, presentSide[index] as Type))
+    )
+      return [];
     // A result may stop being undefined, but a program may name each of its variants.
-    const needed = flow === 'fromProgram' ? before : before.filter((type) => variantKind(type) !== undefined);
-    const lost = needed.filter((type) => !now.includes(type) && !now.some((other) => fits(type, other)));
-    if (lost.length > 0) {
-      return lost.flatMap((type) => {
-        const candidates = isObject(type) ? now.filter(isObject) : [];
-        const closest = shortest(candidates.map((other) => this.ofTypes(type, other, flow)));
+    const requiredVariants =
+      flow === 'fromProgram' ? releasedSide : releasedSide.filter((type) => variantKind(type) !== undefined);
+    const lostVariants = requiredVariants.filter(
+      (type) => !presentSide.includes(type) && !presentSide.some((other) => isCompatible(type, other)),
+    );
+    if (lostVariants.length > 0) {
+      return lostVariants.flatMap((type) => {
+        const candidates = isObject(type) ? presentSide.filter(isObject) : [];
+        const closest = shortest(candidates.map((other) => this.compareTypes(type, other, flow)));
         return closest ?? [`: lost ${this.textOf(type)}`];
       });
     }
     if (flow === 'fromProgram') return [];
-    const isKnown = (type: Type): boolean => before.includes(type) || before.some((other) => fits(other, type));
-    if (flow === 'unknown') return now.some(isKnown) ? [] : this.changed(released, present);
+    const isKnown = (type: Type): boolean =>
+      releasedSide.includes(type) || releasedSide.some((other) => isCompatible(other, type));
+    if (flow === 'unknown') return presentSide.some(isKnown) ? [] : this.changedTypeBreak(released, present);
     const isNewVariant = (type: Type): boolean =>
-      variantKind(type) !== undefined && before.filter((other) => variantKind(other) === variantKind(type)).length > 1;
-    return now.every((type) => isKnown(type) || isNewVariant(type)) ? [] : this.changed(released, present);
+      variantKind(type) !== undefined &&
+      releasedSide.filter((other) => variantKind(other) === variantKind(type)).length > 1;
+    return presentSide.every((type) => isKnown(type) || isNewVariant(type))
+      ? []
+      : this.changedTypeBreak(released, present);
   }
 
-  private ofClasses(released: Type, present: Type): Breaks {
+  private compareClasses(released: Type, present: Type): BreakingChanges {
     const key = `class ${released.id} ${present.id}`;
     // The breaks of a class are listed at its first use only.
-    if (this.known.has(key)) return [];
-    this.known.set(key, []);
-    return this.ofObjects(released, present, 'toProgram');
+    if (this.cache.has(key)) return [];
+    this.cache.set(key, []);
+    return this.compareObjects(released, present, 'toProgram');
   }
 
   /** The compiler's name of a property whose key is a symbol ends with a number that differs between files. */
   private publicPropertiesOf(type: Type): ReadonlyMap<string, TypeSymbol> {
-    const visible = this.checker.getPropertiesOfType(type).filter(({ valueDeclaration }) => isPublic(valueDeclaration));
-    return new Map(visible.map((property) => [property.name.replace(/@\d+$/, ''), property]));
+    const publicProperties = this.checker
+      .getPropertiesOfType(type)
+      .filter(({ valueDeclaration }) => isPublic(valueDeclaration));
+    return new Map(publicProperties.map((property) => [property.name.replace(/@\d+$/, ''), property]));
   }
 
-  private ofObjects(released: Type, present: Type, flow: Flow): Breaks {
-    const [before, now] = [this.propertiesOf(released), this.propertiesOf(present)];
-    const ofProperties = [...before].flatMap(([name, property]) => {
-      const other = now.get(name);
+  private compareObjects(released: Type, present: Type, flow: ValueFlow): BreakingChanges {
+    const [releasedSide, presentSide] = [this.propertiesOf(released), this.propertiesOf(present)];
+    const propertyBreaks = [...releasedSide].flatMap(([name, property]) => {
+      const other = presentSide.get(name);
       if (other === undefined) return [`.${name}: removed`];
       if (flow === 'toProgram' && isOptional(other) && !isOptional(property)) return [`.${name}: now optional`];
-      return at(`.${name}`, this.ofSymbols(property, other, flow));
+      return prefixBreaks(`.${name}`, this.compareSymbols(property, other, flow));
     });
     const isNewlyRequired = ([name, property]: readonly [string, TypeSymbol]): boolean =>
       flow === 'fromProgram' &&
       !isOptional(property) &&
-      (!before.has(name) || isOptional(before.get(name) as TypeSymbol));
+      (!releasedSide.has(name) || isOptional(releasedSide.get(name) as TypeSymbol));
     const indexes = this.indexesOf(present);
-    const ofIndexes = this.indexesOf(released).flatMap(({ keyType, valueType }) => {
+    const indexBreaks = this.indexesOf(released).flatMap(({ keyType, valueType }) => {
       const other = indexes.find((index) => index.keyType === keyType);
-      return at('[]', other === undefined ? [': removed'] : this.ofTypes(valueType, other.valueType, flow));
+      return prefixBreaks(
+        '[]',
+        other === undefined ? [': removed'] : this.compareTypes(valueType, other.valueType, flow),
+      );
     });
     return [
-      ...ofProperties,
-      ...[...now].filter(isNewlyRequired).map(([name]) => `.${name}: now required`),
-      ...ofIndexes,
-      ...this.ofOverloads(released, present, SignatureKind.Call, flow),
-      ...this.ofOverloads(released, present, SignatureKind.Construct, flow),
+      ...propertyBreaks,
+      ...[...presentSide].filter(isNewlyRequired).map(([name]) => `.${name}: now required`),
+      ...indexBreaks,
+      ...this.compareOverloads(released, present, SignatureKind.Call, flow),
+      ...this.compareOverloads(released, present, SignatureKind.Construct, flow),
     ];
   }
 
-  private ofOverloads(released: Type, present: Type, kind: SignatureKind, flow: Flow): Breaks {
+  private compareOverloads(released: Type, present: Type, kind: SignatureKind, flow: ValueFlow): BreakingChanges {
     const signaturesOf = (type: Type) =>
       this.checker.getSignaturesOfType(type, kind).filter(({ declaration }) => isPublic(declaration));
     return signaturesOf(released).flatMap(
       (signature) =>
-        shortest(signaturesOf(present).map((other) => this.ofSignatures(signature, other, flow))) ?? ['(): removed'],
+        shortest(signaturesOf(present).map((other) => this.compareSignatures(signature, other, flow))) ?? [
+          '(): removed',
+        ],
     );
   }
 
   /** `flow` is that of the function: the program calls one that goes to it, and implements one that comes from it. */
-  private ofSignatures(released: Signature, present: Signature, flow: Flow): Breaks {
-    const [before, now] = [released.getParameters(), present.getParameters()];
-    const ofParameters = before.flatMap((parameter, index) => {
-      const other = now[index];
-      return at(
+  private compareSignatures(released: Signature, present: Signature, flow: ValueFlow): BreakingChanges {
+    const [releasedSide, presentSide] = [released.getParameters(), present.getParameters()];
+    const parameterBreaks = releasedSide.flatMap((parameter, index) => {
+      const other = presentSide[index];
+      return prefixBreaks(
         `(${parameter.name})`,
-        other === undefined ? [': removed'] : this.ofSymbols(parameter, other, opposite[flow]),
+        other === undefined ? [': removed'] : this.compareSymbols(parameter, other, opposite[flow]),
       );
     });
-    const wasRequired = before.filter(isRequiredParameter).length;
-    const added = flow === 'toProgram' ? now.filter(isRequiredParameter).slice(wasRequired) : [];
+    const requiredCount = releasedSide.filter(isRequiredParameter).length;
+    const addedParameters = flow === 'toProgram' ? presentSide.filter(isRequiredParameter).slice(requiredCount) : [];
     const resultOf = (signature: Signature) => this.checker.getReturnTypeOfSignature(signature) as Type;
     const isIgnored = flow === 'toProgram' && (resultOf(released).flags & TypeFlags.Void) !== 0;
     return [
-      ...this.ofLists(released.getTypeParameters(), present.getTypeParameters(), flow),
-      ...ofParameters,
-      ...added.map(({ name }) => `(${name}): now required`),
-      ...(isIgnored ? [] : at('()', this.ofTypes(resultOf(released), resultOf(present), flow))),
+      ...this.compareLists(released.getTypeParameters(), present.getTypeParameters(), flow),
+      ...parameterBreaks,
+      ...addedParameters.map(({ name }) => `(${name}): now required`),
+      ...(isIgnored ? [] : prefixBreaks('()', this.compareTypes(resultOf(released), resultOf(present), flow))),
     ];
   }
 }

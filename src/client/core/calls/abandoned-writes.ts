@@ -4,12 +4,12 @@ import { accessesOf, type Call, type KeyAccess } from './call.js';
 
 export const maxAbandonedKeys = 100_000;
 
-const nameOf = ({ bucket, key }: KeyAccess): string => `${bucket} ${mapKey(key)}`;
+const accessKeyOf = ({ bucket, key }: KeyAccess): string => `${bucket} ${mapKey(key)}`;
 
 const writtenKeys = (call: Call): string[] =>
   accessesOf(call)
     .filter(({ isWrite }) => isWrite)
-    .map(nameOf);
+    .map(accessKeyOf);
 
 export class AbandonedWrites {
   /** The highest abandoned sequence of each key, oldest first. */
@@ -30,10 +30,10 @@ export class AbandonedWrites {
   }
 
   has(access: KeyAccess): boolean {
-    return this.sequences.size > 0 && this.sequences.has(nameOf(access));
+    return this.sequences.size > 0 && this.sequences.has(accessKeyOf(access));
   }
 
-  precedes(call: Call): boolean {
+  hasWriteBefore(call: Call): boolean {
     return this.sequences.size > 0 && writtenKeys(call).some((key) => this.sequences.has(key));
   }
 

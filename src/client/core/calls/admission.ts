@@ -9,7 +9,7 @@
  */
 import type { Clock } from '../../../base/index.js';
 import { LiveList } from '../live-list.js';
-import { type BulkGroup, type Call, isReady, type Turn } from './call.js';
+import { type BulkGroup, type Call, type CallTurn, isReady } from './call.js';
 import { Fifo } from './fifo.js';
 import { LinkWindow } from './link-window.js';
 
@@ -19,7 +19,7 @@ const maxStallMs = 1000;
 /** A call has stalled after this multiple of the mean response time. */
 const stallFactor = 4;
 /** Stalled single calls are bounded at this multiple of the limit. */
-const stalledPerSlot = 64;
+const maxStalledPerSlot = 64;
 
 export type AdmissionDeps = {
   readonly clock: Clock;
@@ -31,64 +31,67 @@ export type AdmissionDeps = {
   readonly isConnected: () => boolean;
 };
 
-class Pool {
+class SlotPool {
   /** The admitted calls that have not stalled. */
-  readonly admitted = new LiveList<Call>();
+  readonly admittedCalls = new LiveList<Call>();
   /** The lanes with a waiting turn and a free slot of their own, in round-robin order. */
-  readonly lanes = new Fifo<Lane>();
+  readonly readyLanes = new Fifo<AdmissionLane>();
   /** Includes stalled calls. */
   inFlight = 0;
   meanResponseMs = 0;
 
   constructor(
     readonly limit: number,
-    readonly link: LinkWindow,
+    readonly linkWindow: LinkWindow,
   ) {}
 
   get isOpen(): boolean {
-    return this.admitted.size < this.limit && this.link.isOpen;
+    return this.admittedCalls.size < this.limit && this.linkWindow.isOpen;
   }
 }
 
-export class Lane {
-  readonly turns = new Fifo<Turn>();
+export class AdmissionLane {
+  readonly turns = new Fifo<CallTurn>();
   inFlight = 0;
-  isListed = false;
+  isInReadyList = false;
 
   constructor(
-    readonly pool: Pool,
+    readonly pool: SlotPool,
     readonly limit: number,
   ) {}
 
-  listIfReady(): void {
-    if (this.isListed || this.turns.length === 0 || this.inFlight >= this.limit) return;
-    this.isListed = true;
-    this.pool.lanes.push(this);
+  markReadyIfEligible(): void {
+    if (this.isInReadyList || this.turns.length === 0 || this.inFlight >= this.limit) return;
+    this.isInReadyList = true;
+    this.pool.readyLanes.push(this);
   }
 }
 
-export const bytesOf = (turn: Turn): number =>
+export const bytesOf = (turn: CallTurn): number =>
   Array.isArray(turn) ? turn.reduce((sum, call) => sum + call.bytes, 0) : turn.bytes;
 
-export class Admission {
-  private readonly urgent: Lane;
-  private readonly small: Lane;
-  private readonly large: Lane;
-  private readonly pools: readonly Pool[];
-  private readonly groups = new WeakMap<BulkGroup, Lane>();
-  private releases = 0;
+export class CallAdmission {
+  private readonly urgentLane: AdmissionLane;
+  private readonly smallLane: AdmissionLane;
+  private readonly largeLane: AdmissionLane;
+  private readonly pools: readonly SlotPool[];
+  private readonly bulkLanes = new WeakMap<BulkGroup, AdmissionLane>();
+  private releaseCount = 0;
 
   constructor(
     private readonly deps: AdmissionDeps,
     onCapacity: () => void,
   ) {
     const { clock, flush, isConnected, maxInFlight, maxBulkInFlight } = deps;
-    const lane = (limit: number): Lane =>
-      new Lane(new Pool(limit, new LinkWindow(clock, flush, isConnected, onCapacity)), stalledPerSlot * limit);
-    this.urgent = lane(Number.POSITIVE_INFINITY);
-    this.small = lane(maxInFlight);
-    this.large = lane(maxBulkInFlight);
-    this.pools = [this.urgent.pool, this.small.pool, this.large.pool];
+    const createLane = (limit: number): AdmissionLane =>
+      new AdmissionLane(
+        new SlotPool(limit, new LinkWindow(clock, flush, isConnected, onCapacity)),
+        maxStalledPerSlot * limit,
+      );
+    this.urgentLane = createLane(Number.POSITIVE_INFINITY);
+    this.smallLane = createLane(maxInFlight);
+    this.largeLane = createLane(maxBulkInFlight);
+    this.pools = [this.urgentLane.pool, this.smallLane.pool, this.largeLane.pool];
   }
 
   get inFlight(): number {
@@ -96,78 +99,83 @@ export class Admission {
   }
 
   get hasTurns(): boolean {
-    return this.urgent.pool.lanes.length + this.small.pool.lanes.length + this.large.pool.lanes.length > 0;
+    return (
+      this.urgentLane.pool.readyLanes.length +
+        this.smallLane.pool.readyLanes.length +
+        this.largeLane.pool.readyLanes.length >
+      0
+    );
   }
 
   /** `isAwaited`: a single call waits for this turn, so it must not wait for the rest of its bulk group. */
-  laneOf(turn: Turn, isAwaited: boolean): Lane {
-    if (Array.isArray(turn) ? turn.some((call) => call.isUrgent) : turn.isUrgent) return this.urgent;
-    const { bulk } = Array.isArray(turn) ? (turn[0] as Call) : turn;
-    if (bulk === undefined || isAwaited) return bytesOf(turn) < largeCallBytes ? this.small : this.large;
-    let lane = this.groups.get(bulk);
+  laneOf(turn: CallTurn, isAwaited: boolean): AdmissionLane {
+    if (Array.isArray(turn) ? turn.some((call) => call.isUrgent) : turn.isUrgent) return this.urgentLane;
+    const { bulkGroup } = Array.isArray(turn) ? (turn[0] as Call) : turn;
+    if (bulkGroup === undefined || isAwaited) return bytesOf(turn) < largeCallBytes ? this.smallLane : this.largeLane;
+    let lane = this.bulkLanes.get(bulkGroup);
     if (lane === undefined) {
-      lane = new Lane(this.large.pool, this.large.pool.limit);
-      this.groups.set(bulk, lane);
+      lane = new AdmissionLane(this.largeLane.pool, this.largeLane.pool.limit);
+      this.bulkLanes.set(bulkGroup, lane);
     }
     return lane;
   }
 
   /** Whether a turn may be dispatched without queueing. */
-  isFree(lane: Lane): boolean {
-    return lane.pool.lanes.length === 0 && lane.pool.isOpen && lane.inFlight < lane.limit;
+  canDispatchNow(lane: AdmissionLane): boolean {
+    return lane.pool.readyLanes.length === 0 && lane.pool.isOpen && lane.inFlight < lane.limit;
   }
 
-  enqueue(lane: Lane, turn: Turn): void {
+  enqueue(lane: AdmissionLane, turn: CallTurn): void {
     lane.turns.push(turn);
-    lane.listIfReady();
+    lane.markReadyIfEligible();
   }
 
   /** Passes the next turn that may be dispatched to `dispatch`. Returns false if there is none. */
-  admitNext(dispatch: (lane: Lane, turn: Turn) => void): boolean {
+  admitNext(dispatch: (lane: AdmissionLane, turn: CallTurn) => void): boolean {
     for (const pool of this.pools) {
-      if (pool.lanes.length === 0 || !pool.isOpen) continue;
-      const lane = pool.lanes.shift() as Lane;
+      if (pool.readyLanes.length === 0 || !pool.isOpen) continue;
+      const lane = pool.readyLanes.shift() as AdmissionLane;
       const turn = lane.turns.shift();
       if (turn !== undefined) dispatch(lane, turn);
-      lane.isListed = false;
-      lane.listIfReady();
+      lane.isInReadyList = false;
+      lane.markReadyIfEligible();
       return true;
     }
     return false;
   }
 
-  occupy(lane: Lane, call: Call): void {
+  occupySlot(lane: AdmissionLane, call: Call): void {
     call.lane = lane;
     lane.inFlight++;
     lane.pool.inFlight++;
-    lane.pool.admitted.add(call);
+    lane.pool.admittedCalls.add(call);
   }
 
   /** Frees the slot of a dispatched call, if it has one. */
   release(call: Call, hasSucceeded: boolean): void {
-    const lane = call.lane as Lane | undefined;
+    const lane = call.lane as AdmissionLane | undefined;
     if (lane === undefined) return;
     const { pool } = lane;
     call.lane = undefined;
     lane.inFlight--;
-    lane.listIfReady();
-    if (--pool.inFlight === 0) pool.link.reset(!hasSucceeded);
-    if (pool.admitted.has(call)) pool.admitted.remove(call);
+    lane.markReadyIfEligible();
+    if (--pool.inFlight === 0) pool.linkWindow.reset(!hasSucceeded);
+    if (pool.admittedCalls.has(call)) pool.admittedCalls.remove(call);
     // A sample suffices, and saves reading the clock.
-    if (!hasSucceeded || this.releases++ % 16 !== 0) return;
+    if (!hasSucceeded || this.releaseCount++ % 16 !== 0) return;
     pool.meanResponseMs += (this.deps.clock.nowMs() - call.admittedMs - pool.meanResponseMs) / 8;
   }
 
   /** Frees the slots of stalled calls, and drops waiting calls that have ended. Called periodically while calls wait. */
   sweep(nowMs: number): void {
-    for (const { admitted, meanResponseMs } of this.pools) {
+    for (const { admittedCalls, meanResponseMs } of this.pools) {
       const stallMs = Math.min(maxStallMs, Math.max(minStallMs, stallFactor * meanResponseMs));
-      admitted.forEach((call) => {
-        if (nowMs - call.admittedMs >= stallMs) admitted.remove(call);
+      admittedCalls.forEach((call) => {
+        if (nowMs - call.admittedMs >= stallMs) admittedCalls.remove(call);
       });
     }
-    for (const { turns } of [this.small, this.large]) {
-      while (turns.length > 0 && !isReady(turns.peek() as Turn)) turns.shift();
+    for (const { turns } of [this.smallLane, this.largeLane]) {
+      while (turns.length > 0 && !isReady(turns.peek() as CallTurn)) turns.shift();
     }
   }
 }

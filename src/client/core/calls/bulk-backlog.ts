@@ -15,7 +15,7 @@ export const maxSubmittedInBulk = 10_000;
 
 /** The backlogs of one client, oldest first. */
 export class BulkBacklogs {
-  readonly all = new Set<BulkBacklog>();
+  readonly active = new Set<BulkBacklog>();
 
   constructor(
     private readonly send: (call: Call) => void,
@@ -25,7 +25,7 @@ export class BulkBacklogs {
 
   /** `source` is the backlog from which the call comes, if any. */
   submit(call: Call, source?: BulkBacklog): void {
-    for (const backlog of this.all) {
+    for (const backlog of this.active) {
       if (backlog === source) break;
       for (const access of accessesOf(call)) backlog.submitCallsOn(access);
     }
@@ -38,9 +38,9 @@ export class BulkBacklog {
   /** For each position that is still held, a call that differs from its own only in key and value. */
   private readonly templates: (KeyCall | undefined)[];
   private lastTemplate: KeyCall | undefined;
-  private next = 0;
-  private unsettled = 0;
-  private isScheduled = false;
+  private nextIndex = 0;
+  private unsettledCount = 0;
+  private isRefillScheduled = false;
   private abortError: Error | undefined;
 
   constructor(
@@ -54,66 +54,76 @@ export class BulkBacklog {
 
   /** Copies the key and the value. */
   add(call: KeyCall): void {
-    const last = this.lastTemplate;
-    if (last?.method !== call.method || last.options !== call.options) this.lastTemplate = call;
+    const previousTemplate = this.lastTemplate;
+    if (previousTemplate?.method !== call.method || previousTemplate.options !== call.options) this.lastTemplate = call;
     this.templates[call.index] = this.lastTemplate;
     this.pairs.set(call.index, call.key, call.value);
   }
 
   start(): void {
-    this.backlogs.all.add(this);
+    this.backlogs.active.add(this);
     this.refill();
   }
 
   submitCallsOn({ bucket, key }: KeyAccess): void {
-    if (bucket === this.lastTemplate?.bucket) for (const at of this.pairs.takePositionsOf(key)) this.submit(at);
+    if (bucket === this.lastTemplate?.bucket) for (const index of this.pairs.takePositionsOf(key)) this.submit(index);
   }
 
   /** Fails the calls that it still holds. */
   fail(error: Error): void {
-    this.backlogs.all.delete(this);
-    while (this.next < this.templates.length) this.submit(this.next++, error);
+    this.backlogs.active.delete(this);
+    while (this.nextIndex < this.templates.length) this.submit(this.nextIndex++, error);
   }
 
   private readonly refill = (): void => {
-    while (this.next < this.templates.length && this.unsettled < maxSubmittedInBulk) this.submit(this.next++);
-    this.isScheduled = false;
-    if (this.next === this.templates.length) this.backlogs.all.delete(this);
+    while (this.nextIndex < this.templates.length && this.unsettledCount < maxSubmittedInBulk)
+      this.submit(this.nextIndex++);
+    this.isRefillScheduled = false;
+    if (this.nextIndex === this.templates.length) this.backlogs.active.delete(this);
   };
 
-  private submit(at: number, closeError?: Error): void {
-    const template = this.templates[at];
+  private submit(index: number, closeError?: Error): void {
+    const template = this.templates[index];
     if (template === undefined) return;
-    this.templates[at] = undefined;
+    this.templates[index] = undefined;
     const { method, bucket, options, timeoutMs, signal } = template;
     if (signal?.aborted) this.abortError ??= abortedError(signal, 'no');
     const error = signal?.aborted ? this.abortError : closeError;
     const { pairs, onResult, onError } = this;
-    const call = new KeyCall(method, bucket, pairs.keyAt(at), pairs.valueAt(at), options, timeoutMs, onResult, onError);
-    call.index = at;
-    call.bulk = template.bulk;
+    const call = new KeyCall(
+      method,
+      bucket,
+      pairs.keyAt(index),
+      pairs.valueAt(index),
+      options,
+      timeoutMs,
+      onResult,
+      onError,
+    );
+    call.index = index;
+    call.bulkGroup = template.bulkGroup;
     call.signal = signal;
     call.traceparent = template.traceparent;
-    this.unsettled++;
+    this.unsettledCount++;
     if (error === undefined) this.backlogs.submit(call, this);
     else this.backlogs.refuse(call, error);
   }
 
-  private readonly onResult = (result: never, at: number): void => {
-    this.outcomes.onResult(result, at);
+  private readonly onResult = (result: never, index: number): void => {
+    this.outcomes.onResult(result, index);
     this.onSettled();
   };
 
-  private readonly onError = (error: Error, at: number): void => {
-    this.outcomes.onError(error, at);
+  private readonly onError = (error: Error, index: number): void => {
+    this.outcomes.onError(error, index);
     this.onSettled();
   };
 
   /** The refill waits, because the scheduler has yet to learn that the call has ended. */
   private onSettled(): void {
-    this.unsettled--;
-    if (this.isScheduled) return;
-    this.isScheduled = true;
+    this.unsettledCount--;
+    if (this.isRefillScheduled) return;
+    this.isRefillScheduled = true;
     void Promise.resolve().then(this.refill);
   }
 }

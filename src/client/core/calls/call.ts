@@ -49,13 +49,13 @@ export abstract class Call {
    */
   needsFence = false;
   /** Set by the transport if a copy of the write could take effect again after the call has succeeded. */
-  mayRecur = false;
+  mayApplyAgain = false;
   /** Infinity while a call of a bulk group has not been dispatched. */
   deadlineMs = Number.POSITIVE_INFINITY;
   /** The caller's W3C trace context. */
   traceparent: string | undefined = undefined;
   signal: AbortSignal | undefined = undefined;
-  bulk: BulkGroup | undefined = undefined;
+  bulkGroup: BulkGroup | undefined = undefined;
   /** Set by the transport before it sends anything. While it is unset, the transport must check `isSettled` after a wait. */
   attempt: Cancellable | undefined = undefined;
 
@@ -131,14 +131,14 @@ export abstract class Call {
 }
 
 /** One call, or consecutive calls on one key that must take effect in this order. */
-export type Turn = Call | Call[];
+export type CallTurn = Call | Call[];
 
-export const isList = (access: Call['access']): access is readonly KeyAccess[] => Array.isArray(access);
+export const isMultiKey = (access: Call['access']): access is readonly KeyAccess[] => Array.isArray(access);
 
-export const accessesOf = ({ access }: Call): readonly KeyAccess[] => (isList(access) ? access : [access]);
+export const accessesOf = ({ access }: Call): readonly KeyAccess[] => (isMultiKey(access) ? access : [access]);
 
 export const writesAnyKey = ({ access }: Call): boolean =>
-  isList(access) ? access.some(({ isWrite }) => isWrite) : access.isWrite;
+  isMultiKey(access) ? access.some(({ isWrite }) => isWrite) : access.isWrite;
 
-export const isReady = (turn: Turn): boolean =>
+export const isReady = (turn: CallTurn): boolean =>
   Array.isArray(turn) ? turn.some(isReady) : turn.state === CallState.Ready;

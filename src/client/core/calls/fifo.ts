@@ -1,5 +1,5 @@
 /** The number of consumed slots at the front from which the array is compacted. */
-const compactAt = 1024;
+const compactionThreshold = 1024;
 
 /** A queue with amortized O(1) removal, which `Array.shift` lacks on long arrays. */
 export class Fifo<Item> {
@@ -23,7 +23,7 @@ export class Fifo<Item> {
     if (this.length === 0) return undefined;
     const item = this.items[this.head];
     this.items[this.head++] = undefined;
-    if (this.head >= compactAt && this.head * 2 >= this.items.length) {
+    if (this.head >= compactionThreshold && this.head * 2 >= this.items.length) {
       this.items = this.items.slice(this.head);
       this.head = 0;
     }

@@ -7,30 +7,30 @@ import { type Call, writesAnyKey } from './call.js';
 
 const maxCloseWaitMs = 2000;
 
-export class HeldWrites {
-  private unsettled = 0;
+export class UnsentWriteTracker {
+  private unsettledCount = 0;
   /** Whether a write has had to wait since all writes were last settled. */
-  private hasHeld = false;
-  private ended: AbortController | undefined;
+  private hasDelayedWrite = false;
+  private allSettled: AbortController | undefined;
 
   /** Ignores a read. */
   add(call: Call, mustWait: boolean): void {
     if (!writesAnyKey(call)) return;
-    this.unsettled++;
-    this.hasHeld ||= mustWait;
+    this.unsettledCount++;
+    this.hasDelayedWrite ||= mustWait;
   }
 
   onSettled(call: Call): void {
-    if (!writesAnyKey(call) || --this.unsettled > 0) return;
-    this.hasHeld = false;
-    this.ended?.abort();
-    this.ended = undefined;
+    if (!writesAnyKey(call) || --this.unsettledCount > 0) return;
+    this.hasDelayedWrite = false;
+    this.allSettled?.abort();
+    this.allSettled = undefined;
   }
 
   /** Resolves when all writes have ended, or after a short time. Undefined if none was held. */
-  untilEnded(clock: Clock, isTransportHolding: boolean): Promise<void> | undefined {
-    if (this.unsettled === 0 || !(this.hasHeld || isTransportHolding)) return undefined;
-    this.ended ??= new AbortController();
-    return pauseUnlessAborted(clock, maxCloseWaitMs, this.ended.signal);
+  waitUntilSettled(clock: Clock, isTransportBuffering: boolean): Promise<void> | undefined {
+    if (this.unsettledCount === 0 || !(this.hasDelayedWrite || isTransportBuffering)) return undefined;
+    this.allSettled ??= new AbortController();
+    return pauseUnlessAborted(clock, maxCloseWaitMs, this.allSettled.signal);
   }
 }

@@ -8,7 +8,7 @@
  * 3. A key has a queue only while it has a call.
  */
 import type { AbandonedWrites } from './abandoned-writes.js';
-import { type Call, CallState, isList, isReady, type KeyAccess, type Turn } from './call.js';
+import { type Call, CallState, type CallTurn, isMultiKey, isReady, type KeyAccess } from './call.js';
 import { Fifo } from './fifo.js';
 import { KeyTable } from './key-table.js';
 import { type CurrentGet, OverlappingGets } from './overlapping-gets.js';
@@ -19,13 +19,13 @@ const maxBatchBytes = 256 * 1024;
 class KeyQueue {
   next: KeyQueue | undefined = undefined;
   /** The number of calls that have their turn. */
-  active = 0;
-  /** The call or batch that has the key to itself, if `active` is not 0. */
-  exclusive: Turn | undefined = undefined;
+  activeCount = 0;
+  /** The call or batch that has the key to itself, if `activeCount` is not 0. */
+  exclusiveTurn: CallTurn | undefined = undefined;
   /** May include settled calls. */
   waiting: Fifo<Call> | undefined = undefined;
   /** The turns of bulk calls, which may wait long for admission. */
-  bulkTurns: Turn[] | undefined = undefined;
+  bulkTurns: CallTurn[] | undefined = undefined;
   /** A call that is not part of a bulk group has had to wait. */
   isAwaited = false;
   /** The get that the next one to have its turn would overlap with. */
@@ -44,16 +44,16 @@ class KeyQueue {
   }
 
   permits(isWrite: boolean): boolean {
-    return this.active === 0 || (!isWrite && this.exclusive === undefined);
+    return this.activeCount === 0 || (!isWrite && this.exclusiveTurn === undefined);
   }
 
-  activate(call: Call, isWrite: boolean, exclusive: Turn | undefined): void {
-    if (this.active === 0 || isWrite) this.lastGet = undefined;
-    if (this.active++ === 0 || exclusive !== undefined) this.exclusive = exclusive;
-    const get = isWrite ? undefined : call.asCurrentGet;
-    if (get === undefined) return;
-    if (this.lastGet !== undefined) OverlappingGets.link(this.lastGet, get, exclusive !== undefined);
-    this.lastGet = get;
+  activate(call: Call, isWrite: boolean, exclusiveTurn: CallTurn | undefined): void {
+    if (this.activeCount === 0 || isWrite) this.lastGet = undefined;
+    if (this.activeCount++ === 0 || exclusiveTurn !== undefined) this.exclusiveTurn = exclusiveTurn;
+    const currentGet = isWrite ? undefined : call.asCurrentGet;
+    if (currentGet === undefined) return;
+    if (this.lastGet !== undefined) OverlappingGets.link(this.lastGet, currentGet, exclusiveTurn !== undefined);
+    this.lastGet = currentGet;
   }
 }
 
@@ -65,22 +65,22 @@ function queuesOf({ queues }: Call): readonly KeyQueue[] {
 export class KeyQueues {
   private readonly table: KeyTable<KeyQueue>;
   /** The queues in which a waiting call may now have its turn. */
-  private readonly changed: KeyQueue[] = [];
+  private readonly changedQueues: KeyQueue[] = [];
   /** The position of the key that last held a multi-key call back. The next check starts there, to keep the work linear. */
-  private readonly blockedAt = new WeakMap<Call, number>();
+  private readonly blockedKeyIndex = new WeakMap<Call, number>();
   private readonly unexecutedWrites = new WeakSet<Call>();
 
   /** `onTurn` is called a second time, with `isAwaited`, if a single call starts to wait for a bulk call's turn. */
   constructor(
     seed: number,
-    private readonly abandoned: Pick<AbandonedWrites, 'has'>,
-    private readonly onTurn: (turn: Turn, isAwaited: boolean) => void,
+    private readonly abandonedWrites: Pick<AbandonedWrites, 'has'>,
+    private readonly onTurn: (turn: CallTurn, isAwaited: boolean) => void,
   ) {
     this.table = new KeyTable(seed);
   }
 
   get needsAdvance(): boolean {
-    return this.changed.length > 0;
+    return this.changedQueues.length > 0;
   }
 
   /** The number of keys with calls. */
@@ -90,16 +90,16 @@ export class KeyQueues {
 
   add(call: Call): void {
     const { access } = call;
-    if (isList(access)) {
-      const queues = access.map((each) => this.queueOf(each));
+    if (isMultiKey(access)) {
+      const queues = access.map((keyAccess) => this.queueOf(keyAccess));
       call.queues = queues;
       for (const queue of queues) this.enqueue(queue, call);
-      if (this.activateOnAll(call, call)) this.onTurn(call, false);
+      if (this.activateOnAllKeys(call, call)) this.onTurn(call, false);
       return;
     }
     const queue = this.queueOf(access);
     call.queues = queue;
-    const awaitsAdvance = queue.active === 0 && queue.waiting !== undefined;
+    const awaitsAdvance = queue.activeCount === 0 && queue.waiting !== undefined;
     if (awaitsAdvance || queue.head !== undefined || !queue.permits(access.isWrite)) this.enqueue(queue, call);
     else this.startAlone(queue, call, access.isWrite);
   }
@@ -107,29 +107,29 @@ export class KeyQueues {
   /** Takes a call out of its queues. One that has not had its turn must be settled before the next `advance`. */
   remove(call: Call): void {
     const wasActive = call.state !== CallState.Queued;
-    if (call.queues instanceof KeyQueue) this.leave(call.queues, wasActive);
-    else for (const queue of queuesOf(call)) this.leave(queue, wasActive);
+    if (call.queues instanceof KeyQueue) this.leaveQueue(call.queues, wasActive);
+    else for (const queue of queuesOf(call)) this.leaveQueue(queue, wasActive);
     call.queues = undefined;
   }
 
   /** Called before `remove`. A write that drops out of a batch no longer keeps the gets around it from overlapping. */
   onUnexecuted(call: Call): void {
-    const batch = call.queues instanceof KeyQueue ? call.queues.exclusive : undefined;
+    const batch = call.queues instanceof KeyQueue ? call.queues.exclusiveTurn : undefined;
     if (!Array.isArray(batch) || call.state === CallState.Queued || !(call.access as KeyAccess).isWrite) return;
     this.unexecutedWrites.add(call);
-    const at = batch.indexOf(call);
-    const [earlier] = this.pendingGets(batch, at, -1);
-    if (earlier === undefined) return;
-    for (const later of this.pendingGets(batch, at, 1)) OverlappingGets.link(earlier, later, true);
+    const index = batch.indexOf(call);
+    const [earlierGet] = this.pendingGets(batch, index, -1);
+    if (earlierGet === undefined) return;
+    for (const laterGet of this.pendingGets(batch, index, 1)) OverlappingGets.link(earlierGet, laterGet, true);
   }
 
   /** The unsettled gets of a batch in one direction, up to a write that may be executed. */
-  private *pendingGets(batch: readonly Call[], from: number, step: 1 | -1): Generator<CurrentGet<unknown>> {
-    for (let at = from; at >= 0 && at < batch.length; at += step) {
-      const call = batch[at] as Call;
+  private *pendingGets(batch: readonly Call[], startIndex: number, step: 1 | -1): Generator<CurrentGet<unknown>> {
+    for (let index = startIndex; index >= 0 && index < batch.length; index += step) {
+      const call = batch[index] as Call;
       if ((call.access as KeyAccess).isWrite && !this.unexecutedWrites.has(call)) return;
-      const get = call.isSettled ? undefined : call.asCurrentGet;
-      if (get !== undefined) yield get;
+      const currentGet = call.isSettled ? undefined : call.asCurrentGet;
+      if (currentGet !== undefined) yield currentGet;
     }
   }
 
@@ -139,20 +139,20 @@ export class KeyQueues {
 
   /** Whether a read waits for calls that have been in flight since `sinceMs`, or for a call that must wait itself. */
   isStuck(read: Call, sinceMs: number): boolean {
-    return queuesOf(read).some(({ active, exclusive }) => {
-      if (active === 0 || exclusive === undefined) return read.state === CallState.Queued;
-      const first = Array.isArray(exclusive) ? exclusive.find((call) => !call.isSettled) : exclusive;
-      return first?.state === CallState.Dispatched && first.admittedMs <= sinceMs;
+    return queuesOf(read).some(({ activeCount, exclusiveTurn }) => {
+      if (activeCount === 0 || exclusiveTurn === undefined) return read.state === CallState.Queued;
+      const firstCall = Array.isArray(exclusiveTurn) ? exclusiveTurn.find((call) => !call.isSettled) : exclusiveTurn;
+      return firstCall?.state === CallState.Dispatched && firstCall.admittedMs <= sinceMs;
     });
   }
 
   /** Starts the turns that `remove` has made possible. */
   advance(): void {
-    while (this.changed.length > 0) {
-      const queue = this.changed.pop() as KeyQueue;
+    while (this.changedQueues.length > 0) {
+      const queue = this.changedQueues.pop() as KeyQueue;
       let { head } = queue;
       while (head !== undefined && this.start(queue, head)) head = queue.head;
-      if (head === undefined && queue.active === 0) this.table.remove(queue);
+      if (head === undefined && queue.activeCount === 0) this.table.remove(queue);
     }
   }
 
@@ -173,23 +173,23 @@ export class KeyQueues {
   private enqueue(queue: KeyQueue, call: Call): void {
     queue.waiting ??= new Fifo();
     queue.waiting.push(call);
-    if (call.bulk !== undefined) return;
+    if (call.bulkGroup !== undefined) return;
     const { bulkTurns } = queue;
     queue.isAwaited = true;
     queue.bulkTurns = undefined;
     if (bulkTurns !== undefined) for (const turn of bulkTurns) this.onTurn(turn, true);
   }
 
-  private leave(queue: KeyQueue, wasActive: boolean): void {
-    if (wasActive && --queue.active > 0) return;
+  private leaveQueue(queue: KeyQueue, wasActive: boolean): void {
+    if (wasActive && --queue.activeCount > 0) return;
     if (queue.waiting === undefined) this.table.remove(queue);
-    else this.changed.push(queue);
+    else this.changedQueues.push(queue);
   }
 
   /** Returns false if the first waiting call must go on waiting. */
   private start(queue: KeyQueue, head: Call): boolean {
     const { access } = head;
-    if (isList(access)) return this.startTransactions(queue, head);
+    if (isMultiKey(access)) return this.startTransactions(queue, head);
     if (!queue.permits(access.isWrite)) return false;
     const calls = this.takeSingleKeyCalls(queue);
     if (calls.length === 1 || !calls.some((call) => (call.access as KeyAccess).isWrite)) {
@@ -200,7 +200,7 @@ export class KeyQueues {
       call.state = CallState.Ready;
       queue.activate(call, (call.access as KeyAccess).isWrite, calls);
     }
-    this.announce(queue, calls, head);
+    this.announceTurn(queue, calls, head);
     return true;
   }
 
@@ -210,7 +210,7 @@ export class KeyQueues {
     for (let call = queue.head; call !== undefined && calls.length < maxBatchCalls; call = queue.head) {
       const { access } = call;
       bytes += call.bytes;
-      if (isList(access) || !queue.permits(access.isWrite) || (bytes > maxBatchBytes && calls.length > 0)) break;
+      if (isMultiKey(access) || !queue.permits(access.isWrite) || (bytes > maxBatchBytes && calls.length > 0)) break;
       queue.waiting?.shift();
       calls.push(call);
     }
@@ -220,13 +220,13 @@ export class KeyQueues {
   private startAlone(queue: KeyQueue, call: Call, isWrite: boolean): void {
     call.state = CallState.Ready;
     queue.activate(call, isWrite, isWrite ? call : undefined);
-    this.announce(queue, call, call);
+    this.announceTurn(queue, call, call);
   }
 
-  private announce(queue: KeyQueue, turn: Turn, first: Call): void {
-    if (first.bulk !== undefined && !queue.isAwaited) {
+  private announceTurn(queue: KeyQueue, turn: CallTurn, firstCall: Call): void {
+    if (firstCall.bulkGroup !== undefined && !queue.isAwaited) {
       if (queue.bulkTurns === undefined) queue.bulkTurns = [turn];
-      else if (queue.bulkTurns.push(turn) > 2 * queue.active) queue.bulkTurns = queue.bulkTurns.filter(isReady);
+      else if (queue.bulkTurns.push(turn) > 2 * queue.activeCount) queue.bulkTurns = queue.bulkTurns.filter(isReady);
     }
     this.onTurn(turn, queue.isAwaited);
   }
@@ -234,13 +234,13 @@ export class KeyQueues {
   /** Consecutive multi-key calls that write this key form a batch, as far as their other keys permit. */
   private startTransactions(queue: KeyQueue, head: Call): boolean {
     const writesKey = (call: Call | undefined): call is Call =>
-      call !== undefined && isList(call.access) && call.access[queuesOf(call).indexOf(queue)]?.isWrite === true;
+      call !== undefined && isMultiKey(call.access) && call.access[queuesOf(call).indexOf(queue)]?.isWrite === true;
     const batch = [head];
-    if (!this.activateOnAll(head, batch)) return false;
+    if (!this.activateOnAllKeys(head, batch)) return false;
     let { bytes } = head;
     for (let call = writesKey(head) ? queue.head : undefined; writesKey(call); call = queue.head) {
       bytes += call.bytes;
-      if (batch.length === maxBatchCalls || bytes > maxBatchBytes || !this.activateOnAll(call, batch)) break;
+      if (batch.length === maxBatchCalls || bytes > maxBatchBytes || !this.activateOnAllKeys(call, batch)) break;
       batch.push(call);
     }
     this.onTurn(batch.length === 1 ? head : batch, false);
@@ -248,24 +248,25 @@ export class KeyQueues {
   }
 
   /** Gives a multi-key call its turn, if it is next on all its keys. */
-  private activateOnAll(call: Call, turn: Turn): boolean {
+  private activateOnAllKeys(call: Call, turn: CallTurn): boolean {
     const queues = queuesOf(call);
-    const accessAt = (at: number): KeyAccess => (call.access as readonly KeyAccess[])[at] as KeyAccess;
-    const isExclusive = (at: number): boolean => accessAt(at).isWrite || this.abandoned.has(accessAt(at));
-    const isNext = (queue: KeyQueue, at: number): boolean =>
-      queue.head === call && (queue.permits(isExclusive(at)) || queue.exclusive === turn);
-    const from = this.blockedAt.get(call) ?? 0;
-    for (let checked = 0; checked < queues.length; checked++) {
-      const at = (from + checked) % queues.length;
-      if (isNext(queues[at] as KeyQueue, at)) continue;
-      if (at !== from) this.blockedAt.set(call, at);
+    const accessAt = (index: number): KeyAccess => (call.access as readonly KeyAccess[])[index] as KeyAccess;
+    const isExclusive = (index: number): boolean =>
+      accessAt(index).isWrite || this.abandonedWrites.has(accessAt(index));
+    const isNext = (queue: KeyQueue, index: number): boolean =>
+      queue.head === call && (queue.permits(isExclusive(index)) || queue.exclusiveTurn === turn);
+    const startIndex = this.blockedKeyIndex.get(call) ?? 0;
+    for (let checkedCount = 0; checkedCount < queues.length; checkedCount++) {
+      const index = (startIndex + checkedCount) % queues.length;
+      if (isNext(queues[index] as KeyQueue, index)) continue;
+      if (index !== startIndex) this.blockedKeyIndex.set(call, index);
       return false;
     }
     call.state = CallState.Ready;
-    for (const [at, queue] of queues.entries()) {
+    for (const [index, queue] of queues.entries()) {
       queue.waiting?.shift();
-      queue.activate(call, accessAt(at).isWrite, isExclusive(at) ? turn : undefined);
-      if (queue.head !== undefined) this.changed.push(queue);
+      queue.activate(call, accessAt(index).isWrite, isExclusive(index) ? turn : undefined);
+      if (queue.head !== undefined) this.changedQueues.push(queue);
     }
     return true;
   }

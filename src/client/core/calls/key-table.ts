@@ -1,6 +1,6 @@
 /**
  * A hash table of entries by bucket and key, with chaining. Every call adds and removes an entry. A `Map` would need a
- * string for each key, and has the garbage collection cost that `NumberedTable` describes.
+ * string for each key, and has the garbage collection cost that `RequestIdTable` describes.
  */
 export type KeyEntry<Self> = {
   readonly bucket: string;
@@ -14,7 +14,7 @@ const minSlots = 1024;
 /** FNV-1a, folded to a small integer. */
 export function hashOfBytes(seed: number, bytes: Buffer, start: number, end: number): number {
   let hash = seed | 0;
-  for (let at = start; at < end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
+  for (let index = start; index < end; index++) hash = Math.imul(hash ^ (bytes[index] as number), 0x01000193);
   return (hash ^ (hash >>> 15)) & 0x3fffffff;
 }
 
@@ -39,14 +39,14 @@ export class KeyTable<Entry extends KeyEntry<Entry>> {
 
   add(entry: Entry): void {
     if (++this.size > this.slots.length) this.resize(4 * this.slots.length);
-    this.link(entry);
+    this.insertIntoChain(entry);
   }
 
   /** Does nothing if the entry is not in the table. */
   remove(entry: Entry): void {
-    const at = entry.hash & (this.slots.length - 1);
-    let previous = this.slots[at];
-    if (previous === entry) this.slots[at] = entry.next;
+    const index = entry.hash & (this.slots.length - 1);
+    let previous = this.slots[index];
+    if (previous === entry) this.slots[index] = entry.next;
     else {
       while (previous !== undefined && previous.next !== entry) previous = previous.next;
       if (previous === undefined) return;
@@ -56,10 +56,10 @@ export class KeyTable<Entry extends KeyEntry<Entry>> {
     if (--this.size * 64 < this.slots.length && this.slots.length > 16 * minSlots) this.resize(this.slots.length / 4);
   }
 
-  private link(entry: Entry): void {
-    const at = entry.hash & (this.slots.length - 1);
-    entry.next = this.slots[at];
-    this.slots[at] = entry;
+  private insertIntoChain(entry: Entry): void {
+    const index = entry.hash & (this.slots.length - 1);
+    entry.next = this.slots[index];
+    this.slots[index] = entry;
   }
 
   private resize(length: number): void {
@@ -68,7 +68,7 @@ export class KeyTable<Entry extends KeyEntry<Entry>> {
     for (let entry of slots) {
       while (entry !== undefined) {
         const { next } = entry;
-        this.link(entry);
+        this.insertIntoChain(entry);
         entry = next;
       }
     }

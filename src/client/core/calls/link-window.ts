@@ -12,9 +12,9 @@ export class LinkWindow {
   private windowBytes = minWindowBytes;
   private unconfirmedBytes = 0;
   /** When the link began to carry the unconfirmed bytes. */
-  private sinceMs = 0;
+  private sendStartedMs = 0;
   /** A confirmation also waits for bytes that are added later in its turn, so the next one alone would show too high a rate. */
-  private previous = { bytes: 0, ms: 0 };
+  private previousSample = { bytes: 0, elapsedMs: 0 };
   private readonly estimate = new LinkEstimate(2);
   /** Identifies the confirmation that is awaited, if any. */
   private confirmation: Promise<void> | undefined;
@@ -37,7 +37,7 @@ export class LinkWindow {
   }
 
   add(bytes: number, nowMs: number): void {
-    if (this.unconfirmedBytes === 0) this.sinceMs = nowMs;
+    if (this.unconfirmedBytes === 0) this.sendStartedMs = nowMs;
     this.unconfirmedBytes += bytes;
     if (this.confirmation === undefined && 2 * this.unconfirmedBytes >= this.windowBytes) this.confirm(nowMs);
   }
@@ -57,29 +57,29 @@ export class LinkWindow {
     const confirmation = this.flush();
     this.confirmation = confirmation;
     this.silentSinceMs ??= startMs;
-    const end = (isMeasured: boolean): void => {
+    const onFlushed = (isMeasured: boolean): void => {
       this.silentSinceMs = undefined;
       this.isFrozen = false;
       if (this.confirmation !== confirmation) return;
       const nowMs = this.clock.nowMs();
-      const ms = nowMs - this.sinceMs;
-      const bytesPerMs = (this.previous.bytes + bytes) / Math.max(1, this.previous.ms + ms);
+      const elapsedMs = nowMs - this.sendStartedMs;
+      const bytesPerMs = (this.previousSample.bytes + bytes) / Math.max(1, this.previousSample.elapsedMs + elapsedMs);
       if (isMeasured) this.resize(bytesPerMs, nowMs - startMs, bytes);
-      this.previous = { bytes, ms };
+      this.previousSample = { bytes, elapsedMs };
       this.confirmation = undefined;
       this.unconfirmedBytes -= bytes;
-      this.sinceMs = nowMs;
+      this.sendStartedMs = nowMs;
       this.add(0, nowMs);
       this.onConfirmed();
     };
     confirmation.then(
-      () => end(true),
-      () => end(false),
+      () => onFlushed(true),
+      () => onFlushed(false),
     );
   }
 
   private resize(bytesPerMs: number, roundTripMs: number, bytes: number): void {
-    const carried = this.estimate.windowFor(bytesPerMs, roundTripMs, Math.max(bytes, this.windowBytes));
-    this.windowBytes = Math.max(minWindowBytes, carried);
+    const estimatedBytes = this.estimate.windowFor(bytesPerMs, roundTripMs, Math.max(bytes, this.windowBytes));
+    this.windowBytes = Math.max(minWindowBytes, estimatedBytes);
   }
 }

@@ -23,13 +23,13 @@ export type CurrentGet<Result> = {
 export type Overlap<Result> = {
   readonly gets: OverlappingGets<Result>;
   /** The number of results that had been returned when the get was last sent, or before. */
-  returned: number;
+  returnedCount: number;
 };
 
 export class OverlappingGets<Result> {
   /** In the order of the calls. May include settled gets. */
-  private readonly pending = new Fifo<CurrentGet<Result>>();
-  private returned = 0;
+  private readonly pendingGets = new Fifo<CurrentGet<Result>>();
+  private returnedCount = 0;
   private lastRevision = 0;
   private firstResult: Result | undefined = undefined;
 
@@ -51,28 +51,32 @@ export class OverlappingGets<Result> {
       get.deliver(get.copyOf(this.firstResult));
       return true;
     }
-    const { pending } = this;
+    const { pendingGets } = this;
     const overlap = get.overlap as Overlap<Result>;
     const isNotOlder = this.lastRevision === 0 ? revision === 0 : revision >= this.lastRevision;
-    if (!isNotOlder && overlap.returned < this.returned) {
-      overlap.returned = this.returned;
+    if (!isNotOlder && overlap.returnedCount < this.returnedCount) {
+      overlap.returnedCount = this.returnedCount;
       return false;
     }
-    this.returned++;
+    this.returnedCount++;
     this.lastRevision = revision;
-    for (let earlier = pending.shift(); earlier !== undefined && earlier !== get; earlier = pending.shift()) {
-      if (earlier.isSettled) continue;
-      earlier.attempt?.cancel();
-      earlier.deliver(get.copyOf(result));
+    for (
+      let earlierGet = pendingGets.shift();
+      earlierGet !== undefined && earlierGet !== get;
+      earlierGet = pendingGets.shift()
+    ) {
+      if (earlierGet.isSettled) continue;
+      earlierGet.attempt?.cancel();
+      earlierGet.deliver(get.copyOf(result));
     }
     get.deliver(result);
     return true;
   }
 
   private add(get: CurrentGet<Result>): this {
-    while (this.pending.peek()?.isSettled) this.pending.shift();
-    this.pending.push(get);
-    get.overlap = { gets: this, returned: this.returned };
+    while (this.pendingGets.peek()?.isSettled) this.pendingGets.shift();
+    this.pendingGets.push(get);
+    get.overlap = { gets: this, returnedCount: this.returnedCount };
     return this;
   }
 }

@@ -3,10 +3,10 @@ import { emptyBytes, systemRandom } from '../../../base/index.js';
 import { hashOfBytes } from './key-table.js';
 
 const minChunkBytes = 1024 * 1024;
-const none = -1;
+const noPosition = -1;
 
 /** A hash table of positions. Each chain is in ascending order. */
-type Index = { readonly seed: number; readonly heads: Int32Array; readonly nexts: Int32Array };
+type PositionIndex = { readonly seed: number; readonly chainHeads: Int32Array; readonly nextPositions: Int32Array };
 
 export class PackedPairs {
   private readonly chunks: (Buffer | undefined)[];
@@ -15,7 +15,7 @@ export class PackedPairs {
   private readonly valueEnds: Uint32Array;
   private chunk: Buffer = emptyBytes;
   private usedBytes = 0;
-  private index: Index | undefined;
+  private index: PositionIndex | undefined;
 
   constructor(private readonly count: number) {
     this.chunks = new Array(count);
@@ -25,7 +25,7 @@ export class PackedPairs {
   }
 
   /** Must not be called after `takePositionsOf`. */
-  set(at: number, key: Buffer, value: Buffer): void {
+  set(position: number, key: Buffer, value: Buffer): void {
     const bytes = key.length + value.length;
     if (this.usedBytes + bytes > this.chunk.length) {
       this.chunk = Buffer.allocUnsafeSlow(Math.max(minChunkBytes, bytes));
@@ -34,53 +34,58 @@ export class PackedPairs {
     const { chunk, usedBytes } = this;
     chunk.set(key, usedBytes);
     if (value.length > 0) chunk.set(value, usedBytes + key.length);
-    this.chunks[at] = chunk;
-    this.keyStarts[at] = usedBytes;
-    this.keyEnds[at] = usedBytes + key.length;
-    this.valueEnds[at] = usedBytes + bytes;
+    this.chunks[position] = chunk;
+    this.keyStarts[position] = usedBytes;
+    this.keyEnds[position] = usedBytes + key.length;
+    this.valueEnds[position] = usedBytes + bytes;
     this.usedBytes += bytes;
   }
 
-  keyAt(at: number): Buffer {
-    return (this.chunks[at] as Buffer).subarray(this.keyStarts[at], this.keyEnds[at]);
+  keyAt(position: number): Buffer {
+    return (this.chunks[position] as Buffer).subarray(this.keyStarts[position], this.keyEnds[position]);
   }
 
-  valueAt(at: number): Buffer {
-    if (this.keyEnds[at] === this.valueEnds[at]) return emptyBytes;
-    return (this.chunks[at] as Buffer).subarray(this.keyEnds[at], this.valueEnds[at]);
+  valueAt(position: number): Buffer {
+    if (this.keyEnds[position] === this.valueEnds[position]) return emptyBytes;
+    return (this.chunks[position] as Buffer).subarray(this.keyEnds[position], this.valueEnds[position]);
   }
 
   /** The positions of a key in ascending order. Each position is returned only once. */
   takePositionsOf(key: Buffer): number[] {
     this.index ??= this.buildIndex();
-    const { seed, heads, nexts } = this.index;
+    const { seed, chainHeads, nextPositions } = this.index;
     const slot = hashOfBytes(seed, key, 0, key.length) % this.count;
     const positions: number[] = [];
-    let previous = none;
-    for (let at = heads[slot] as number; at !== none; at = nexts[at] as number) {
-      if (!key.equals(this.keyAt(at))) {
-        previous = at;
+    let previous = noPosition;
+    for (
+      let position = chainHeads[slot] as number;
+      position !== noPosition;
+      position = nextPositions[position] as number
+    ) {
+      if (!key.equals(this.keyAt(position))) {
+        previous = position;
         continue;
       }
-      positions.push(at);
-      if (previous === none) heads[slot] = nexts[at] as number;
-      else nexts[previous] = nexts[at] as number;
+      positions.push(position);
+      if (previous === noPosition) chainHeads[slot] = nextPositions[position] as number;
+      else nextPositions[previous] = nextPositions[position] as number;
     }
     return positions;
   }
 
-  private buildIndex(): Index {
+  private buildIndex(): PositionIndex {
     const { count } = this;
     const seed = systemRandom.nextU32();
-    const heads = new Int32Array(count).fill(none);
-    const nexts = new Int32Array(count);
-    for (let at = count - 1; at >= 0; at--) {
-      const chunk = this.chunks[at];
+    const chainHeads = new Int32Array(count).fill(noPosition);
+    const nextPositions = new Int32Array(count);
+    for (let position = count - 1; position >= 0; position--) {
+      const chunk = this.chunks[position];
       if (chunk === undefined) continue;
-      const slot = hashOfBytes(seed, chunk, this.keyStarts[at] as number, this.keyEnds[at] as number) % count;
-      nexts[at] = heads[slot] as number;
-      heads[slot] = at;
+      const slot =
+        hashOfBytes(seed, chunk, this.keyStarts[position] as number, this.keyEnds[position] as number) % count;
+      nextPositions[position] = chainHeads[slot] as number;
+      chainHeads[slot] = position;
     }
-    return { seed, heads, nexts };
+    return { seed, chainHeads, nextPositions };
   }
 }

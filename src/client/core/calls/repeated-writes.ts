@@ -3,11 +3,11 @@
  * must not fail with `happened: 'no'`. No node can ensure that, because the first copy may still be on its way to another.
  */
 import {
-  afterEffect,
   isRingraftError,
   isTransientCode,
   markIdempotent,
   type RingraftError,
+  withUnknownOutcome,
 } from '../../../base/index.js';
 
 const maxUncertainRequests = 100_000;
@@ -16,36 +16,39 @@ const maxUncertainRequests = 100_000;
 export const transactionName = (requestId: string): string => ` ${requestId}`;
 
 /** Any other error is the recorded outcome of the request, or would meet every copy of it. */
-const concernsOneCopy = ({ code }: RingraftError): boolean =>
+const isAttemptSpecific = ({ code }: RingraftError): boolean =>
   isTransientCode(code) || code === 'CLOSED' || code === 'DENIED';
 
 export class RepeatedWrites {
   /** The number of unsettled calls of each request. */
-  private readonly open = new Map<string, number>();
+  private readonly unsettledCounts = new Map<string, number>();
   /** The requests of which a call has ended with an unknown outcome, oldest first. */
-  private readonly uncertain = new Set<string>();
+  private readonly uncertainRequests = new Set<string>();
 
-  add(name: string): void {
-    this.open.set(name, (this.open.get(name) ?? 0) + 1);
+  add(requestName: string): void {
+    this.unsettledCounts.set(requestName, (this.unsettledCounts.get(requestName) ?? 0) + 1);
   }
 
-  onSettled(name: string, error: Error | undefined): void {
-    const { open, uncertain } = this;
-    const left = (open.get(name) as number) - 1;
-    if (left === 0) open.delete(name);
-    else open.set(name, left);
+  onSettled(requestName: string, error: Error | undefined): void {
+    const { unsettledCounts, uncertainRequests } = this;
+    const remaining = (unsettledCounts.get(requestName) as number) - 1;
+    if (remaining === 0) unsettledCounts.delete(requestName);
+    else unsettledCounts.set(requestName, remaining);
     if (!isRingraftError(error) || error.happened === 'no') return;
-    uncertain.delete(name);
-    uncertain.add(name);
-    if (uncertain.size <= maxUncertainRequests) return;
-    for (const oldest of [...uncertain].slice(0, maxUncertainRequests / 10)) uncertain.delete(oldest);
+    uncertainRequests.delete(requestName);
+    uncertainRequests.add(requestName);
+    if (uncertainRequests.size <= maxUncertainRequests) return;
+    for (const oldest of [...uncertainRequests].slice(0, maxUncertainRequests / 10)) uncertainRequests.delete(oldest);
   }
 
-  /** Returns the error to report. `isOpen` says whether the failed call itself still counts as unsettled. */
-  errorOf<Failure>(name: string | undefined, error: Failure, isOpen = false): Failure | RingraftError {
-    if (name === undefined || !isRingraftError(error) || error.happened !== 'no' || !concernsOneCopy(error))
+  /** Returns the error to report. `isUnsettled` says whether the failed call itself still counts as unsettled. */
+  errorOf<Failure>(requestName: string | undefined, error: Failure, isUnsettled = false): Failure | RingraftError {
+    if (requestName === undefined || !isRingraftError(error) || error.happened !== 'no' || !isAttemptSpecific(error))
       return error;
-    if (!this.uncertain.has(name) && (this.open.get(name) ?? 0) <= Number(isOpen)) return error;
-    return markIdempotent(afterEffect(error, 'another call with this request id may take effect') as RingraftError);
+    if (!this.uncertainRequests.has(requestName) && (this.unsettledCounts.get(requestName) ?? 0) <= Number(isUnsettled))
+      return error;
+    return markIdempotent(
+      withUnknownOutcome(error, 'another call with this request id may take effect') as RingraftError,
+    );
   }
 }

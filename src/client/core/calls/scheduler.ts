@@ -1,6 +1,6 @@
 /**
  * Decides when each call of a client is dispatched to its transport: after the earlier calls on its keys (`KeyQueues`),
- * and when there is capacity (`Admission`). It owns a call's deadline until then, and its abort signal throughout.
+ * and when there is capacity (`CallAdmission`). It owns a call's deadline until then, and its abort signal throughout.
  *
  * Invariants:
  * 1. A call that has timed out, was aborted or was closed is never dispatched.
@@ -20,9 +20,9 @@ import { LiveList } from '../live-list.js';
 import { waitingSweepIntervalMs } from '../retry-policy.js';
 import { AbandonedWrites } from './abandoned-writes.js';
 import { abortedError, SignalListeners } from './aborts.js';
-import { Admission, type AdmissionDeps, bytesOf, type Lane } from './admission.js';
-import { type Call, type CallOwner, CallState, type Turn } from './call.js';
-import { HeldWrites } from './held-writes.js';
+import { type AdmissionDeps, type AdmissionLane, bytesOf, CallAdmission } from './admission.js';
+import { type Call, type CallOwner, CallState, type CallTurn } from './call.js';
+import { UnsentWriteTracker } from './held-writes.js';
 import { KeyQueues } from './key-queues.js';
 import { RepeatedWrites } from './repeated-writes.js';
 import { StaleReads } from './stale-reads.js';
@@ -40,29 +40,29 @@ export type SchedulerDeps = AdmissionDeps & {
   /** Whether a call that could start may wait for the end of the event loop's turn. */
   readonly gathersCalls?: boolean;
   /** Must not throw, and must settle each call by its deadline. */
-  readonly dispatch: (turn: Turn) => void;
+  readonly dispatch: (turn: CallTurn) => void;
 };
 
 export class CallScheduler implements CallOwner {
   private readonly writer: number;
   private sequence = 0;
-  private readonly keys: KeyQueues;
-  private readonly admission: Admission;
-  private readonly abandoned = new AbandonedWrites();
-  readonly repeats = new RepeatedWrites();
-  private readonly heldWrites = new HeldWrites();
+  private readonly keyQueues: KeyQueues;
+  private readonly admission: CallAdmission;
+  private readonly abandonedWrites = new AbandonedWrites();
+  readonly repeatedWrites = new RepeatedWrites();
+  private readonly unsentWrites = new UnsentWriteTracker();
   private readonly signals = new SignalListeners((signal, calls) => this.abort(signal, calls));
   private readonly staleReads = new StaleReads(
-    (read, sinceMs) => this.keys.isStuck(read, sinceMs),
+    (read, sinceMs) => this.keyQueues.isStuck(read, sinceMs),
     (copy) => this.submit(copy),
   );
   /** The calls that are not yet dispatched. Those of bulk groups are apart, because they have no deadline to check. */
   private readonly waiting = new LiveList<Call>();
   private readonly waitingInBulk = new LiveList<Call>();
-  private timer: Timer | undefined;
+  private sweepTimer: Timer | undefined;
   /** The call that `submit` is adding, and its lane once it is known that it need not wait. */
-  private submitted: Call | undefined;
-  private freeLane: Lane | undefined;
+  private submittingCall: Call | undefined;
+  private freeLane: AdmissionLane | undefined;
   private isBusy = false;
   private isGathering = false;
   private isClosed = false;
@@ -70,15 +70,17 @@ export class CallScheduler implements CallOwner {
   constructor(private readonly deps: SchedulerDeps) {
     const { random } = deps;
     this.writer = deps.writer ?? 2 ** 32 * randomBetween(random, 1, 2 ** 16 - 1) + random.nextU32();
-    this.keys = new KeyQueues(this.writer % 2 ** 30, this.abandoned, (turn, isAwaited) => this.onTurn(turn, isAwaited));
-    this.admission = new Admission(deps, () => this.run());
+    this.keyQueues = new KeyQueues(this.writer % 2 ** 30, this.abandonedWrites, (turn, isAwaited) =>
+      this.onTurn(turn, isAwaited),
+    );
+    this.admission = new CallAdmission(deps, () => this.run());
   }
 
   /** All counts are 0 when every call has ended. */
   get counts(): Readonly<Record<'keys' | 'waiting' | 'inFlight' | 'signals', number>> {
-    const { keys, waiting, waitingInBulk, admission, signals } = this;
+    const { keyQueues, waiting, waitingInBulk, admission, signals } = this;
     return {
-      keys: keys.size,
+      keys: keyQueues.size,
       waiting: waiting.size + waitingInBulk.size,
       inFlight: admission.inFlight,
       signals: signals.size,
@@ -89,25 +91,25 @@ export class CallScheduler implements CallOwner {
     const { signal, requestName } = call;
     if (this.isClosed || signal?.aborted) {
       const error = signal?.aborted ? abortedError(signal, 'no') : new RingraftError('CLOSED', 'the client is closed');
-      call.fail(this.repeats.errorOf(requestName, error));
+      call.fail(this.repeatedWrites.errorOf(requestName, error));
       return;
     }
-    if (requestName !== undefined) this.repeats.add(requestName);
+    if (requestName !== undefined) this.repeatedWrites.add(requestName);
     call.owner = this;
     call.writer = this.writer;
     call.sequence = ++this.sequence;
     const nowMs = this.deps.clock.nowMs();
-    if (call.bulk === undefined) call.deadlineMs = nowMs + call.timeoutMs;
-    else call.bulk.submittedMs ??= nowMs;
+    if (call.bulkGroup === undefined) call.deadlineMs = nowMs + call.timeoutMs;
+    else call.bulkGroup.submittedMs ??= nowMs;
     if (signal !== undefined) this.signals.add(signal, call);
-    this.submitted = this.isBusy ? undefined : call;
-    this.keys.add(call);
+    this.submittingCall = this.isBusy ? undefined : call;
+    this.keyQueues.add(call);
     const lane = this.freeLane;
-    this.submitted = undefined;
+    this.submittingCall = undefined;
     this.freeLane = undefined;
     if (call.state === CallState.Queued && call.mayBeStale) this.staleReads.add(call, nowMs);
-    this.heldWrites.add(call, lane === undefined);
-    if (lane === undefined) this.listOf(call).add(call);
+    this.unsentWrites.add(call, lane === undefined);
+    if (lane === undefined) this.waitingListOf(call).add(call);
     else {
       this.isBusy = true;
       this.start(call, nowMs);
@@ -118,28 +120,29 @@ export class CallScheduler implements CallOwner {
   }
 
   errorOf(call: Call, error: Error): Error {
-    return this.repeats.errorOf(call.requestName, error, true);
+    return this.repeatedWrites.errorOf(call.requestName, error, true);
   }
 
   onSettled(call: Call, error: Error | undefined): void {
     const { requestName } = call;
-    if (requestName !== undefined) this.repeats.onSettled(requestName, error);
-    if (call.state !== CallState.Dispatched) this.listOf(call).remove(call);
-    else if (call.mayRecur || (isRingraftError(error) && error.happened === 'unknown')) this.abandoned.add(call);
-    else if (error === undefined && call.needsFence) this.abandoned.onFenced(call);
+    if (requestName !== undefined) this.repeatedWrites.onSettled(requestName, error);
+    if (call.state !== CallState.Dispatched) this.waitingListOf(call).remove(call);
+    else if (call.mayApplyAgain || (isRingraftError(error) && error.happened === 'unknown'))
+      this.abandonedWrites.add(call);
+    else if (error === undefined && call.needsFence) this.abandonedWrites.onFenced(call);
     if (call.signal !== undefined) this.signals.remove(call.signal, call);
     this.admission.release(call, error === undefined);
-    if (error !== undefined && isUnexecuted(error)) this.keys.onUnexecuted(call);
-    this.keys.remove(call);
+    if (error !== undefined && isUnexecuted(error)) this.keyQueues.onUnexecuted(call);
+    this.keyQueues.remove(call);
     call.state = CallState.Settled;
     this.staleReads.onSettled(call);
-    this.heldWrites.onSettled(call);
-    if (this.keys.needsAdvance) this.gatherIfBusy();
+    this.unsentWrites.onSettled(call);
+    if (this.keyQueues.needsAdvance) this.gatherIfBusy();
     this.run();
   }
 
   release(call: Call): void {
-    this.keys.remove(call);
+    this.keyQueues.remove(call);
     this.run();
   }
 
@@ -153,19 +156,19 @@ export class CallScheduler implements CallOwner {
   }
 
   hasSuccessor(call: Call): boolean {
-    return this.keys.hasSuccessor(call);
+    return this.keyQueues.hasSuccessor(call);
   }
 
-  /** What to wait for before the connection is closed, if anything (see `HeldWrites`). */
-  finishWrites(isTransportHolding = false): Promise<void> | undefined {
-    return this.heldWrites.untilEnded(this.deps.clock, isTransportHolding);
+  /** What to wait for before the connection is closed, if anything (see `UnsentWriteTracker`). */
+  finishWrites(isTransportBuffering = false): Promise<void> | undefined {
+    return this.unsentWrites.waitUntilSettled(this.deps.clock, isTransportBuffering);
   }
 
   /** Fails the calls that wait. The transport fails those that it has. */
   close(): void {
     this.isClosed = true;
     this.closeWaiting(() => true);
-    this.timer?.cancel();
+    this.sweepTimer?.cancel();
   }
 
   /** Fails the selected calls with CLOSED, unless they are dispatched. */
@@ -174,13 +177,13 @@ export class CallScheduler implements CallOwner {
     this.failAll([...this.waiting.all, ...this.waitingInBulk.all].filter(isSelected), () => error);
   }
 
-  private listOf(call: Call): LiveList<Call> {
-    return call.bulk === undefined ? this.waiting : this.waitingInBulk;
+  private waitingListOf(call: Call): LiveList<Call> {
+    return call.bulkGroup === undefined ? this.waiting : this.waitingInBulk;
   }
 
-  private onTurn(turn: Turn, isAwaited: boolean): void {
+  private onTurn(turn: CallTurn, isAwaited: boolean): void {
     const lane = this.admission.laneOf(turn, isAwaited);
-    if (turn === this.submitted && this.admission.isFree(lane)) this.freeLane = lane;
+    if (turn === this.submittingCall && this.admission.canDispatchNow(lane)) this.freeLane = lane;
     else this.admission.enqueue(lane, turn);
   }
 
@@ -203,24 +206,24 @@ export class CallScheduler implements CallOwner {
 
   /** Dispatches all that may be dispatched. */
   private run(): void {
-    if (this.isBusy || (this.isIdle && !this.keys.needsAdvance && !this.admission.hasTurns)) return;
+    if (this.isBusy || (this.isIdle && !this.keyQueues.needsAdvance && !this.admission.hasTurns)) return;
     this.isBusy = true;
-    do if (!this.isGathering) this.keys.advance();
+    do if (!this.isGathering) this.keyQueues.advance();
     while (this.admission.admitNext(this.admit));
     this.isBusy = false;
-    if (this.timer !== undefined || this.isClosed || this.isIdle) return;
-    this.timer = this.deps.clock.after(waitingSweepIntervalMs, this.sweep);
+    if (this.sweepTimer !== undefined || this.isClosed || this.isIdle) return;
+    this.sweepTimer = this.deps.clock.after(waitingSweepIntervalMs, this.sweep);
   }
 
-  private readonly admit = (lane: Lane, turn: Turn): void => {
+  private readonly admit = (lane: AdmissionLane, turn: CallTurn): void => {
     const nowMs = this.deps.clock.nowMs();
     if (!Array.isArray(turn)) {
       if (this.startIfLive(turn, nowMs)) this.dispatch(lane, turn, turn, nowMs);
       return;
     }
     const calls = turn.filter((call) => this.startIfLive(call, nowMs));
-    const last = calls.at(-1);
-    if (last !== undefined) this.dispatch(lane, calls.length === 1 ? last : calls, last, nowMs);
+    const lastCall = calls.at(-1);
+    if (lastCall !== undefined) this.dispatch(lane, calls.length === 1 ? lastCall : calls, lastCall, nowMs);
   };
 
   private startIfLive(call: Call, nowMs: number): boolean {
@@ -229,7 +232,7 @@ export class CallScheduler implements CallOwner {
     if (call.signal?.aborted) call.fail(abortedError(call.signal, 'no'));
     else if (nowMs >= call.deadlineMs) call.fail(this.timeoutError(call));
     if (call.isSettled) return false;
-    this.listOf(call).remove(call);
+    this.waitingListOf(call).remove(call);
     this.start(call, nowMs);
     return true;
   }
@@ -237,33 +240,33 @@ export class CallScheduler implements CallOwner {
   private start(call: Call, nowMs: number): void {
     call.state = CallState.Dispatched;
     call.admittedMs = nowMs;
-    call.needsFence = this.abandoned.precedes(call);
-    if (call.bulk !== undefined) call.deadlineMs = nowMs + call.timeoutMs;
+    call.needsFence = this.abandonedWrites.hasWriteBefore(call);
+    if (call.bulkGroup !== undefined) call.deadlineMs = nowMs + call.timeoutMs;
   }
 
-  private dispatch(lane: Lane, turn: Turn, last: Call, nowMs: number): void {
+  private dispatch(lane: AdmissionLane, turn: CallTurn, lastCall: Call, nowMs: number): void {
     const bytes = bytesOf(turn);
-    this.admission.occupy(lane, last);
+    this.admission.occupySlot(lane, lastCall);
     this.deps.dispatch(turn);
-    if (!last.isSettled) lane.pool.link.add(bytes, nowMs);
+    if (!lastCall.isSettled) lane.pool.linkWindow.add(bytes, nowMs);
   }
 
   private readonly sweep = (): void => {
     const nowMs = this.deps.clock.nowMs();
-    this.timer = undefined;
+    this.sweepTimer = undefined;
     this.admission.sweep(nowMs);
-    const expired = this.waiting.all.filter((call) => nowMs >= call.deadlineMs);
-    this.failAll(expired, (call) => this.timeoutError(call));
+    const expiredCalls = this.waiting.all.filter((call) => nowMs >= call.deadlineMs);
+    this.failAll(expiredCalls, (call) => this.timeoutError(call));
     this.staleReads.sweep(nowMs);
   };
 
   private timeoutError({ timeoutMs, state }: Call): RingraftError {
-    const time = `${Math.round(timeoutMs)} ms`;
-    if (!this.deps.isConnected()) return new RingraftError('UNREACHABLE', `not connected to NATS for ${time}`);
+    const timeText = `${Math.round(timeoutMs)} ms`;
+    if (!this.deps.isConnected()) return new RingraftError('UNREACHABLE', `not connected to NATS for ${timeText}`);
     const cause = state === CallState.Queued ? 'an earlier call on its key' : 'other calls';
     return new RingraftError(
       'TIMEOUT',
-      `the call timed out before it was sent: it waited ${time} for ${cause}; reduce concurrency or raise the timeout`,
+      `the call timed out before it was sent: it waited ${timeText} for ${cause}; reduce concurrency or raise the timeout`,
     );
   }
 

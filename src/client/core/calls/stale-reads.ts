@@ -7,11 +7,11 @@ import { RingraftError } from '../../../base/index.js';
 import type { Call } from './call.js';
 import { Fifo } from './fifo.js';
 
-const patienceMs = 250;
+const stuckAfterMs = 250;
 
 export class StaleReads {
   private readonly waiting = new Fifo<{ readonly read: Call; readonly dueMs: number }>();
-  private readonly copies = new Map<Call, Call>();
+  private readonly unorderedCopies = new Map<Call, Call>();
 
   constructor(
     private readonly isStuck: (read: Call, sinceMs: number) => boolean,
@@ -23,7 +23,7 @@ export class StaleReads {
   }
 
   add(read: Call, nowMs: number): void {
-    this.waiting.push({ read, dueMs: nowMs + patienceMs });
+    this.waiting.push({ read, dueMs: nowMs + stuckAfterMs });
   }
 
   sweep(nowMs: number): void {
@@ -32,15 +32,15 @@ export class StaleReads {
       if (!read.isSettled && nowMs < dueMs) return;
       this.waiting.shift();
       if (read.isSettled) continue;
-      if (this.isStuck(read, nowMs - patienceMs)) this.sendCopy(read);
+      if (this.isStuck(read, nowMs - stuckAfterMs)) this.sendCopy(read);
       else this.add(read, nowMs);
     }
   }
 
   onSettled(read: Call): void {
-    const copy = this.copies.size === 0 ? undefined : this.copies.get(read);
+    const copy = this.unorderedCopies.size === 0 ? undefined : this.unorderedCopies.get(read);
     if (copy === undefined) return;
-    this.copies.delete(read);
+    this.unorderedCopies.delete(read);
     copy.attempt?.cancel();
     copy.fail(new RingraftError('CLOSED', 'the read has ended'));
   }
@@ -48,7 +48,7 @@ export class StaleReads {
   private sendCopy(read: Call): void {
     const copy = read.unorderedCopy();
     if (copy === undefined) return;
-    this.copies.set(read, copy);
+    this.unorderedCopies.set(read, copy);
     this.submit(copy);
   }
 }

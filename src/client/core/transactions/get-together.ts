@@ -18,37 +18,39 @@ export type TogetherReader = {
   transact(request: TransactionRequest): Promise<TransactionResult>;
 };
 
-type Found = GetResult | undefined;
-type Item = { readonly key: Key; found: Found; isStable: boolean };
+type OptionalEntry = GetResult | undefined;
+type KeyRead = { readonly key: Key; entry: OptionalEntry; isStable: boolean };
 
-const keysOf = (items: readonly Item[]): Key[] => items.map(({ key }) => key);
+const keysOf = (items: readonly KeyRead[]): Key[] => items.map(({ key }) => key);
 
 /** `checkDeadline` throws if there is no time for a further round. */
 export async function getTogether(
   reader: TogetherReader,
   keys: readonly Key[],
   checkDeadline: () => void,
-): Promise<Found[]> {
-  const first = await readEach(reader, keys);
-  const items = keys.map((key, at): Item => ({ key, found: first[at], isStable: first[at] !== undefined }));
+): Promise<OptionalEntry[]> {
+  const firstReads = await readEach(reader, keys);
+  const items = keys.map(
+    (key, index): KeyRead => ({ key, entry: firstReads[index], isStable: firstReads[index] !== undefined }),
+  );
   for (;;) {
-    const stable = items.filter(({ isStable }) => isStable);
-    const unstable = items.filter(({ isStable }) => !isStable);
-    const atOnce = await readAtomically(reader, keysOf(unstable));
-    for (const [at, item] of unstable.entries()) item.found = atOnce[at];
-    const again = await readEach(reader, keysOf(stable));
-    for (const [at, item] of stable.entries()) {
-      item.isStable = again[at]?.revision === item.found?.revision;
-      item.found = again[at];
+    const stableItems = items.filter(({ isStable }) => isStable);
+    const unstableItems = items.filter(({ isStable }) => !isStable);
+    const atomicReads = await readAtomically(reader, keysOf(unstableItems));
+    for (const [index, item] of unstableItems.entries()) item.entry = atomicReads[index];
+    const secondReads = await readEach(reader, keysOf(stableItems));
+    for (const [index, item] of stableItems.entries()) {
+      item.isStable = secondReads[index]?.revision === item.entry?.revision;
+      item.entry = secondReads[index];
     }
-    if (stable.every(({ isStable }) => isStable)) return items.map(({ found }) => found);
-    const bytes = items.reduce((sum, { found }) => sum + (found?.value.length ?? 0), 0);
+    if (stableItems.every(({ isStable }) => isStable)) return items.map(({ entry }) => entry);
+    const bytes = items.reduce((sum, { entry }) => sum + (entry?.value.length ?? 0), 0);
     if (keys.length <= maxTransactionSteps && bytes <= maxSmallBytes) return readAtomically(reader, keys);
     checkDeadline();
   }
 }
 
-async function readEach(reader: TogetherReader, keys: readonly Key[]): Promise<Found[]> {
+async function readEach(reader: TogetherReader, keys: readonly Key[]): Promise<OptionalEntry[]> {
   const outcomes = keys.length === 0 ? [] : await reader.getMany(keys);
   return outcomes.map((outcome) => {
     if (!outcome.ok) throw outcome.error;
@@ -56,18 +58,18 @@ async function readEach(reader: TogetherReader, keys: readonly Key[]): Promise<F
   });
 }
 
-async function readAtomically(reader: TogetherReader, keys: readonly Key[]): Promise<Found[]> {
+async function readAtomically(reader: TogetherReader, keys: readonly Key[]): Promise<OptionalEntry[]> {
   if (keys.length < 2) return readEach(reader, keys);
   if (keys.length > maxTransactionSteps) {
-    const found = `${keys.length} keys are missing or changing, but getTogether allows at most ${maxTransactionSteps} such keys`;
-    throw new RingraftError('TOO_LARGE', `${found}; read fewer keys, or use getMany or a snapshot scan`);
+    const problem = `${keys.length} keys are missing or changing, but getTogether allows at most ${maxTransactionSteps} such keys`;
+    throw new RingraftError('TOO_LARGE', `${problem}; read fewer keys, or use getMany or a snapshot scan`);
   }
   const { results } = await reader.transact({ do: keys.map((key) => ({ op: 'get', key })) });
-  return results.map(foundIn);
+  return results.map(toEntry);
 }
 
-function foundIn({ value, revision = 0, expiresAtMs }: TransactionOutcome): Found {
+function toEntry({ value, revision = 0, expiresAtMs }: TransactionOutcome): OptionalEntry {
   if (value === undefined) return undefined;
-  const found = { value, revision, consistency: 'linearizable', maybeStale: false } as const;
-  return expiresAtMs === undefined ? found : { ...found, expiresAtMs };
+  const entry = { value, revision, consistency: 'linearizable', maybeStale: false } as const;
+  return expiresAtMs === undefined ? entry : { ...entry, expiresAtMs };
 }

@@ -2,17 +2,17 @@
  * Converts a transaction request to its wire form. The request must have passed `checkTransaction`.
  */
 
-import { emptyBytes, RingraftError, storedKeyIn, userKeyOf } from '../../../base/index.js';
+import { emptyBytes, RingraftError, toStoredKey, userKeyOf } from '../../../base/index.js';
 import {
   ComparedPart,
-  type Comparison,
   ComparisonOperator,
   type KeyName,
+  keyIdOf,
   type MapBucket,
-  nameOf,
   OperationKind,
   type OperationOutcome,
   okCode,
+  type StepComparison,
   type TransactionOperation,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
@@ -30,7 +30,7 @@ import type {
  * The position of a `TransactionReceipt` among the outcomes, after those of the operations and of the internal writes
  * for unique indexes.
  */
-export const receiptPlace = 2 ** 20;
+export const receiptPosition = 2 ** 20;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
@@ -53,12 +53,12 @@ const kinds = {
 } as const satisfies Readonly<Record<TransactionWork['op'], OperationKind>>;
 
 /** A transaction whose bucket names are resolved to ids. */
-export type KnownTransaction = {
-  readonly comparisons: readonly Comparison[];
+export type ResolvedTransaction = {
+  readonly comparisons: readonly StepComparison[];
   readonly thenDo: readonly TransactionOperation[];
   readonly elseDo: readonly TransactionOperation[];
   /** The key that selects the primary shard, which decides the transaction and records its outcome. */
-  readonly home: KeyName;
+  readonly primaryKey: KeyName;
   /** The transaction is refused if the values that it reads take more bytes in JSON. Absent or 0: no limit. */
   readonly maxJsonBytes?: number;
   /** Set if the outcome is stored under a request id. */
@@ -68,63 +68,67 @@ export type KnownTransaction = {
 };
 
 /** A write's condition, as an equality test on revision or value. `place` is the write's index in its branch. */
-export type WriteCondition = Comparison & { readonly branch: 'then' | 'else'; readonly place: number };
+export type WriteCondition = StepComparison & { readonly branch: 'then' | 'else'; readonly place: number };
 
 /** Resolves a bucket name. undefined stands for the bucket of the transaction. */
-export type BucketOf = (name: string | undefined) => MapBucket;
+export type BucketResolver = (name: string | undefined) => MapBucket;
 
 /** Every key that the request names, with its bucket. `bucket` is the bucket of the transaction. */
-export const namedKeys = (
-  { if: comparisons = [], do: first = [], else: second = [], receipt }: TransactionRequest,
+export const referencedKeys = (
+  { if: comparisons = [], do: thenBranch = [], else: elseBranch = [], receipt }: TransactionRequest,
   bucket: string,
 ): readonly { readonly bucket: string; readonly key: Buffer }[] =>
-  [...comparisons, ...first, ...second, ...(receipt === undefined ? [] : [receipt])].map((part) => ({
+  [...comparisons, ...thenBranch, ...elseBranch, ...(receipt === undefined ? [] : [receipt])].map((part) => ({
     bucket: part.bucket ?? bucket,
     key: toBytes(part.key, 'key'),
   }));
 
 const keyNameOf = (bucket: MapBucket, key: Key): KeyName => ({
   bucketId: bucket.id,
-  key: storedKeyIn(bucket, keyBytes(key)),
+  key: toStoredKey(bucket, keyBytes(key)),
 });
 
-function comparisonOf(asked: TransactionComparison, bucketOf: BucketOf): Comparison {
-  const { bucket, key, is = '=', revision, value, number } = asked;
-  const compared = (part: ComparedPart, wanted: number, bytes: Buffer): Comparison => ({
-    ...keyNameOf(bucketOf(bucket), key),
+function comparisonOf(comparison: TransactionComparison, resolveBucket: BucketResolver): StepComparison {
+  const { bucket, key, is = '=', revision, value, number } = comparison;
+  const makeComparison = (part: ComparedPart, expectedRevision: number, bytes: Buffer): StepComparison => ({
+    ...keyNameOf(resolveBucket(bucket), key),
     part,
     operator: operators[is],
-    revision: wanted,
+    revision: expectedRevision,
     value: bytes,
   });
-  if (revision !== undefined) return compared(ComparedPart.Revision, revision, emptyBytes);
-  if (value !== undefined) return compared(ComparedPart.Value, 0, toBytes(value, 'value'));
-  return compared(ComparedPart.Number, 0, Buffer.from(String(number)));
+  if (revision !== undefined) return makeComparison(ComparedPart.Revision, revision, emptyBytes);
+  if (value !== undefined) return makeComparison(ComparedPart.Value, 0, toBytes(value, 'value'));
+  return makeComparison(ComparedPart.Number, 0, Buffer.from(String(number)));
 }
 
-function bytesOf(work: TransactionWork): Buffer {
-  if (work.op === 'put' || work.op === 'append') return toBytes(work.value, 'value');
-  return work.op === 'incr' ? Buffer.from(String(work.by ?? 1)) : emptyBytes;
+function valueBytesOf(operation: TransactionWork): Buffer {
+  if (operation.op === 'put' || operation.op === 'append') return toBytes(operation.value, 'value');
+  return operation.op === 'incr' ? Buffer.from(String(operation.by ?? 1)) : emptyBytes;
 }
 
-export const keepsTtl = (work: TransactionWork): boolean => 'keepTtl' in work && work.keepTtl === true;
+export const keepsTtl = (operation: TransactionWork): boolean => 'keepTtl' in operation && operation.keepTtl === true;
 
 /** A `get` or `delete` ignores the field. */
-export const ttlMsIn = (work: TransactionWork): number | undefined =>
-  work.op !== 'get' && work.op !== 'delete' && 'ttlMs' in work ? work.ttlMs : undefined;
+export const ttlMsOf = (operation: TransactionWork): number | undefined =>
+  operation.op !== 'get' && operation.op !== 'delete' && 'ttlMs' in operation ? operation.ttlMs : undefined;
 
-function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): TransactionOperation {
-  const { bucketId, key } = keyNameOf(bucketOf(work.bucket), work.key);
+function operationOf(
+  operation: TransactionWork,
+  position: number,
+  resolveBucket: BucketResolver,
+): TransactionOperation {
+  const { bucketId, key } = keyNameOf(resolveBucket(operation.bucket), operation.key);
   return {
-    kind: kinds[work.op],
+    kind: kinds[operation.op],
     bucketId,
     key,
-    value: bytesOf(work),
-    ttlMs: ttlMsIn(work) ?? 0,
-    place,
+    value: valueBytesOf(operation),
+    ttlMs: ttlMsOf(operation) ?? 0,
+    place: position,
     maxValueBytes: 0,
     maxVersions: 0,
-    ...(keepsTtl(work) && { keepsTtl: true }),
+    ...(keepsTtl(operation) && { keepsTtl: true }),
   };
 }
 
@@ -133,57 +137,58 @@ const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationK
 /** Refuses two writes of one key. All operations see the state before the transaction, so they have no order. */
 function checkBranch(operations: readonly TransactionOperation[]): void {
   if (operations.length < 2) return;
-  const written = new Set<string>();
+  const writtenKeys = new Set<string>();
   for (const operation of operations) {
     if (!isWrite(operation)) continue;
-    const name = nameOf(operation);
-    if (written.has(name))
+    const name = keyIdOf(operation);
+    if (writtenKeys.has(name))
       throw badRequest(`a transaction cannot write the same key twice: ${userKeyOf(operation.key)}`);
-    written.add(name);
+    writtenKeys.add(name);
   }
 }
 
-export function knownTransaction(request: TransactionRequest, bucketOf: BucketOf): KnownTransaction {
-  const { if: asked = [], do: first = [], else: second = [] } = request;
-  const comparisons = asked.map((comparison) => comparisonOf(comparison, bucketOf));
-  const thenDo = first.map((work, place) => operationOf(work, place, bucketOf));
-  const elseDo = second.map((work, place) => operationOf(work, place, bucketOf));
+export function resolveTransaction(request: TransactionRequest, resolveBucket: BucketResolver): ResolvedTransaction {
+  const { if: requestedComparisons = [], do: thenBranch = [], else: elseBranch = [] } = request;
+  const comparisons = requestedComparisons.map((comparison) => comparisonOf(comparison, resolveBucket));
+  const thenDo = thenBranch.map((operation, place) => operationOf(operation, place, resolveBucket));
+  const elseDo = elseBranch.map((operation, place) => operationOf(operation, place, resolveBucket));
   checkBranch(thenDo);
   checkBranch(elseDo);
-  if (request.receipt !== undefined) return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, bucketOf);
-  const all = [...thenDo, ...elseDo];
-  const home = all.find(isWrite) ?? all[0] ?? comparisons[0];
-  if (home === undefined) throw badRequest('a transaction requires at least one comparison or operation');
-  return { comparisons, thenDo, elseDo, home: { bucketId: home.bucketId, key: home.key } };
+  if (request.receipt !== undefined)
+    return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, resolveBucket);
+  const allOperations = [...thenDo, ...elseDo];
+  const primaryKey = allOperations.find(isWrite) ?? allOperations[0] ?? comparisons[0];
+  if (primaryKey === undefined) throw badRequest('a transaction requires at least one comparison or operation');
+  return { comparisons, thenDo, elseDo, primaryKey: { bucketId: primaryKey.bucketId, key: primaryKey.key } };
 }
 
 /** Makes every comparison required, so that the primary shard records nothing for an attempt in which one fails. */
 function withReceipt(
-  { comparisons, thenDo, elseDo }: Omit<KnownTransaction, 'home'>,
+  { comparisons, thenDo, elseDo }: Omit<ResolvedTransaction, 'primaryKey'>,
   { bucket, key, value }: TransactionReceipt,
-  bucketOf: BucketOf,
-): KnownTransaction {
-  const receipt = { place: receiptPlace, code: okCode, found: true, revision: 0, expiresAtMs: 0 };
+  resolveBucket: BucketResolver,
+): ResolvedTransaction {
+  const receipt = { place: receiptPosition, code: okCode, found: true, revision: 0, expiresAtMs: 0 };
   return {
     comparisons: comparisons.map((comparison) => ({ ...comparison, isNeeded: true })),
     thenDo,
     elseDo,
-    home: keyNameOf(bucketOf(bucket), key),
+    primaryKey: keyNameOf(resolveBucket(bucket), key),
     receipt: { ...receipt, value: toBytes(value, 'value') },
   };
 }
 
 /** The conditions of the writes of both branches. */
-export function conditionsOf(request: TransactionRequest, bucketOf: BucketOf): readonly WriteCondition[] {
+export function conditionsOf(request: TransactionRequest, resolveBucket: BucketResolver): readonly WriteCondition[] {
   const conditions: WriteCondition[] = [];
-  const add = (work: TransactionWork, place: number, branch: WriteCondition['branch']): void => {
-    const { bucket, key, ifAbsent, ifRevision, ifValue: value } = work;
+  const add = (operation: TransactionWork, place: number, branch: WriteCondition['branch']): void => {
+    const { bucket, key, ifAbsent, ifRevision, ifValue: value } = operation;
     const revision = ifAbsent === true ? 0 : ifRevision;
     if (revision === undefined && value === undefined) return;
-    conditions.push({ ...comparisonOf({ bucket, key, revision, value }, bucketOf), branch, place });
+    conditions.push({ ...comparisonOf({ bucket, key, revision, value }, resolveBucket), branch, place });
   };
-  for (const [place, work] of (request.do ?? []).entries()) add(work, place, 'then');
-  for (const [place, work] of (request.else ?? []).entries()) add(work, place, 'else');
+  for (const [place, operation] of (request.do ?? []).entries()) add(operation, place, 'then');
+  for (const [place, operation] of (request.else ?? []).entries()) add(operation, place, 'else');
   return conditions;
 }
 
@@ -191,7 +196,7 @@ export function conditionsOf(request: TransactionRequest, bucketOf: BucketOf): r
  * A request for the receipt that an earlier attempt under the same request id has stored at this key. Its comparison always
  * fails, so it commits and records nothing itself.
  */
-export const receiptProbe = (home: Pick<TransactionReceipt, 'bucket' | 'key'>): TransactionRequest => ({
-  if: [{ ...home, is: '<', revision: 0 }],
-  receipt: { ...home, value: emptyBytes },
+export const receiptProbe = (primaryKey: Pick<TransactionReceipt, 'bucket' | 'key'>): TransactionRequest => ({
+  if: [{ ...primaryKey, is: '<', revision: 0 }],
+  receipt: { ...primaryKey, value: emptyBytes },
 });

@@ -6,22 +6,22 @@ import { createHash } from 'node:crypto';
 import { asBuffer, ConflictError, RingraftError } from '../../../base/index.js';
 import {
   Branch,
-  codeOf,
+  errorCodeOf,
   type OperationOutcome,
   okCode,
-  type PublicKeyAnswer,
-  refusalWords,
-  type TransactionAnswer,
+  type PublicKeyResponse,
+  refusalMessage,
   TransactionStatus,
+  type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import { keyBytes } from '../operation-builder.js';
-import { type KnownTransaction, receiptPlace } from './request.js';
+import { type ResolvedTransaction, receiptPosition } from './request.js';
 import type { TransactionOutcome, TransactionRequest, TransactionResult, TransactionWork } from './types.js';
 
 /** A request, and the bucket of its keys that name none. */
-type Requested = { readonly bucket: string; readonly request: TransactionRequest };
+type TransactionInBucket = { readonly bucket: string; readonly request: TransactionRequest };
 
-type Digests = NonNullable<KnownTransaction['digests']>;
+type Digests = NonNullable<ResolvedTransaction['digests']>;
 
 const digestBytesPerOperation = 4;
 
@@ -31,83 +31,88 @@ const digestBytesPerOperation = 4;
  */
 function digestOf(bucket: string, branch: readonly TransactionWork[] = []): Buffer {
   const digest = Buffer.allocUnsafe(digestBytesPerOperation * branch.length);
-  for (const [place, work] of branch.entries()) {
+  for (const [position, operation] of branch.entries()) {
     const hash = createHash('sha256')
-      .update(`${work.op} ${work.bucket ?? bucket} `)
-      .update(keyBytes(work.key));
-    hash.digest().copy(digest, digestBytesPerOperation * place, 0, digestBytesPerOperation);
+      .update(`${operation.op} ${operation.bucket ?? bucket} `)
+      .update(keyBytes(operation.key));
+    hash.digest().copy(digest, digestBytesPerOperation * position, 0, digestBytesPerOperation);
   }
   return digest;
 }
 
-export const digestsOf = ({ bucket, request }: Requested): Digests => ({
+export const digestsOf = ({ bucket, request }: TransactionInBucket): Digests => ({
   thenDigest: digestOf(bucket, request.do),
   elseDigest: digestOf(bucket, request.else),
 });
 
-export function outcomeOf(work: TransactionWork, response: PublicKeyAnswer, bucket: string): TransactionOutcome {
+export function outcomeOf(operation: TransactionWork, response: PublicKeyResponse, bucket: string): TransactionOutcome {
   const { found, value, revision, expiresAtMs } = response;
   const number = response.number ?? response.bytes;
   const outcome: { -readonly [Name in keyof TransactionOutcome]: TransactionOutcome[Name] } = {
-    bucket: work.bucket ?? bucket,
-    key: keyBytes(work.key),
-    op: work.op,
+    bucket: operation.bucket ?? bucket,
+    key: keyBytes(operation.key),
+    op: operation.op,
     found: found ?? false,
   };
-  if (work.op === 'get' && found && value != null) outcome.value = asBuffer(value);
+  if (operation.op === 'get' && found && value != null) outcome.value = asBuffer(value);
   if (revision) outcome.revision = revision;
   if (expiresAtMs) outcome.expiresAtMs = expiresAtMs;
-  if (number != null) outcome[work.op === 'append' ? 'bytes' : 'number'] = number;
+  if (number != null) outcome[operation.op === 'append' ? 'bytes' : 'number'] = number;
   return outcome;
 }
 
 /** The error for the operation that made the transaction impossible. */
-export function errorOfOutcome(work: TransactionWork | undefined, outcome: OperationOutcome): RingraftError {
+export function errorOfOutcome(operation: TransactionWork | undefined, outcome: OperationOutcome): RingraftError {
   const { code, place, revision } = outcome;
-  const which = work === undefined ? 'an operation' : `operation ${place + 1}, ${work.op} of ${keyBytes(work.key)}`;
-  if (codeOf(code) === 'CONFLICT') {
-    const found = revision === 0 ? 'the key does not exist' : `the key has revision ${revision}`;
-    return new ConflictError(`${which}: the condition does not hold: ${found}; nothing was changed`, revision);
+  const operationLabel =
+    operation === undefined ? 'an operation' : `operation ${place + 1}, ${operation.op} of ${keyBytes(operation.key)}`;
+  if (errorCodeOf(code) === 'CONFLICT') {
+    const keyStateText = revision === 0 ? 'the key does not exist' : `the key has revision ${revision}`;
+    return new ConflictError(
+      `${operationLabel}: the condition does not hold: ${keyStateText}; nothing was changed`,
+      revision,
+    );
   }
-  const message = `${which}: ${refusalWords(code) ?? codeOf(code)}; nothing was changed`;
-  return new RingraftError(code === okCode ? 'BAD_REQUEST' : (codeOf(code) ?? 'BAD_REQUEST'), message);
+  const message = `${operationLabel}: ${refusalMessage(code) ?? errorCodeOf(code)}; nothing was changed`;
+  return new RingraftError(code === okCode ? 'BAD_REQUEST' : (errorCodeOf(code) ?? 'BAD_REQUEST'), message);
 }
 
-const ofAnother = (): RingraftError =>
+const requestIdReusedError = (): RingraftError =>
   new RingraftError('BAD_REQUEST', 'the request id was already used for a different transaction; use a new id', {
     happened: 'no',
   });
 
 /** Throws if an operation of the chosen branch was impossible. `digests` are those that the request was sent with. */
 export function transactionResultOf(
-  answer: TransactionAnswer,
-  { bucket, request }: Requested,
+  response: TransactionStepResponse,
+  { bucket, request }: TransactionInBucket,
   digests: Digests | undefined,
 ): TransactionResult {
-  const { status, branch, outcomes, digest } = answer;
+  const { status, branch, outcomes, digest } = response;
   if (status === TransactionStatus.Outdated) return { succeeded: false, results: [] };
   // The shard has recorded the outcome of a single write under this request id.
   if (branch === Branch.None)
     throw new RingraftError('BAD_REQUEST', 'the request id was already used for a single write; use a new id');
   const succeeded = branch === Branch.Then;
-  const own = succeeded ? digests?.thenDigest : digests?.elseDigest;
-  if (digest?.length && own?.equals(digest.subarray(0, own.length)) === false) throw ofAnother();
-  const asked = (succeeded ? request.do : request.else) ?? [];
+  const expectedDigest = succeeded ? digests?.thenDigest : digests?.elseDigest;
+  if (digest?.length && expectedDigest?.equals(digest.subarray(0, expectedDigest.length)) === false)
+    throw requestIdReusedError();
+  const branchOperations = (succeeded ? request.do : request.else) ?? [];
   if (status === TransactionStatus.Impossible) {
-    const [impossible] = outcomes as readonly [OperationOutcome];
-    throw errorOfOutcome(asked[impossible.place], impossible);
+    const [failedOutcome] = outcomes as readonly [OperationOutcome];
+    throw errorOfOutcome(branchOperations[failedOutcome.place], failedOutcome);
   }
-  const byPlace = new Map(outcomes.map((outcome) => [outcome.place, outcome]));
-  const receipt = byPlace.get(receiptPlace)?.value;
-  if ((receipt === undefined) !== (request.receipt === undefined)) throw ofAnother();
+  const outcomesByPosition = new Map(outcomes.map((outcome) => [outcome.place, outcome]));
+  const receipt = outcomesByPosition.get(receiptPosition)?.value;
+  if ((receipt === undefined) !== (request.receipt === undefined)) throw requestIdReusedError();
   if (receipt !== undefined) {
-    const receiptRevision = byPlace.get(0)?.revision ?? 0;
+    const receiptRevision = outcomesByPosition.get(0)?.revision ?? 0;
     return { succeeded, results: [], receipt, ...(receiptRevision > 0 && { receiptRevision }) };
   }
-  const results = asked.map((work, place) => {
-    const outcome = byPlace.get(place);
-    if (outcome === undefined) throw ofAnother();
-    return outcomeOf(work, outcome, bucket);
+  const results = branchOperations.map((operation, place) => {
+    const outcome = outcomesByPosition.get(place);
+    if (outcome === undefined) throw requestIdReusedError();
+    return outcomeOf(operation, outcome, bucket);
   });
   return { succeeded, results };
 }

@@ -5,7 +5,7 @@ import type { GetResult } from '../types.js';
 
 type Entries = readonly (GetResult | undefined)[];
 
-export class TogetherCall extends Call {
+export class GetTogetherCall extends Call {
   readonly access: readonly KeyAccess[];
   readonly bytes = 0;
 
@@ -18,8 +18,8 @@ export class TogetherCall extends Call {
     protected readonly reject: (error: Error) => void,
   ) {
     super(timeoutMs);
-    const distinct = new Map(keys.map((key) => [mapKey(key), key]));
-    this.access = Array.from(distinct.values(), (key) => ({ bucket, key, isWrite: false }));
+    const distinctKeys = new Map(keys.map((key) => [mapKey(key), key]));
+    this.access = Array.from(distinctKeys.values(), (key) => ({ bucket, key, isWrite: false }));
   }
 
   /** It must not occupy a slot that its own reads wait for. */

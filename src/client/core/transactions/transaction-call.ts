@@ -3,7 +3,7 @@ import { mapKey } from '../../../base/index.js';
 import type { TransactionScope } from '../../../protocol/wire/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import { transactionName } from '../calls/repeated-writes.js';
-import { unordered } from '../key-call.js';
+import { unorderedOption } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
 import type { Key } from '../types.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './types.js';
@@ -14,17 +14,17 @@ const partOverheadBytes = 32;
 export const maxPipelinedTransactions = 128;
 
 /** The internal option with which a node marks the transactions of an application's request. */
-export const forwarded = Symbol('forwarded');
-type Forwardable = { readonly [forwarded]?: { readonly isResent: boolean } };
+export const forwardedOption = Symbol('forwarded');
+type Forwardable = { readonly [forwardedOption]?: { readonly isResent: boolean } };
 
-type Part = { readonly bucket?: string | undefined; readonly key: Key; readonly value?: Key | undefined };
+type KeyedPart = { readonly bucket?: string | undefined; readonly key: Key; readonly value?: Key | undefined };
 
 export class TransactionCall extends Call {
   readonly access: readonly KeyAccess[];
   readonly bytes: number;
   /** The limits that a node sets for a request of the NATS API. See `RingraftClient.transact`. */
   maxJsonBytes = 0;
-  allowed: TransactionScope | undefined = undefined;
+  allowedScope: TransactionScope | undefined = undefined;
 
   constructor(
     readonly bucket: string,
@@ -37,15 +37,16 @@ export class TransactionCall extends Call {
     super(timeoutMs);
     const keys = new Map<string, KeyAccess>();
     let bytes = 0;
-    const add = (part: Part, isWrite: boolean): void => {
+    const addAccess = (part: KeyedPart, isWrite: boolean): void => {
       const access = { bucket: part.bucket ?? bucket, key: toBytes(part.key, 'key'), isWrite };
       const name = `${access.bucket} ${mapKey(access.key)}`;
       if (isWrite || !keys.has(name)) keys.set(name, access);
       bytes += access.key.length + (part.value?.length ?? 0) + partOverheadBytes;
     };
-    for (const comparison of request.if ?? []) add(comparison, false);
-    for (const work of [...(request.do ?? []), ...(request.else ?? [])]) add(work, work.op !== 'get');
-    this.access = unordered in options ? [] : [...keys.values()];
+    for (const comparison of request.if ?? []) addAccess(comparison, false);
+    for (const operation of [...(request.do ?? []), ...(request.else ?? [])])
+      addAccess(operation, operation.op !== 'get');
+    this.access = unorderedOption in options ? [] : [...keys.values()];
     this.bytes = bytes;
   }
 

@@ -1,7 +1,7 @@
 /** The public types of transactions. */
-import type { comparisonFields, comparisonSigns, FieldsOfPart, operationFields, receiptFields } from './fields.js';
+import type { comparisonFields, comparisonOperators, FieldsOfPart, operationFields, receiptFields } from './fields.js';
 
-export type ComparisonSign = (typeof comparisonSigns)[number];
+export type ComparisonSign = (typeof comparisonOperators)[number];
 
 /**
  * A comparison on one key, with exactly one of `revision`, `value` and `number`. On a missing key, comparisons of
@@ -22,7 +22,7 @@ export type TransactionWork =
 export type TransactionReceipt = FieldsOfPart<typeof receiptFields, 'key' | 'value'>;
 
 /** Maps the operation names of the NATS API to those of the client. */
-export const transactionWords: ReadonlyMap<string, TransactionWork['op']> = new Map([
+export const transactionOpNames: ReadonlyMap<string, TransactionWork['op']> = new Map([
   ['get', 'get'],
   ['put', 'put'],
   ['del', 'delete'],

@@ -7,42 +7,58 @@ import type { Clock, Random } from '../../../base/index.js';
 import type { BucketScans } from '../bucket-scans.js';
 import type { LevelWait } from '../feature-gates.js';
 import type { MapSource } from '../map-source.js';
-import { errorOfLostHistory } from '../operation-errors.js';
+import { lostHistoryError } from '../operation-errors.js';
 import type { RoutingTable } from '../routing-table.js';
 import { UniqueChecks } from '../unique/checks.js';
 import { ValueLookups } from '../unique/value-lookups.js';
 import { UniqueWrites } from '../unique/writes.js';
 import { Coordinator } from './coordinator.js';
-import type { Submit } from './steps.js';
+import type { SubmitOperation } from './steps.js';
 
-export type BoundSteps = { readonly submit: Submit; readonly coordinator: Coordinator; readonly unique: UniqueWrites };
+export type TransactionComponents = {
+  readonly submit: SubmitOperation;
+  readonly coordinator: Coordinator;
+  readonly uniqueWrites: UniqueWrites;
+};
 
-export type BoundStepsParts = {
+export type TransactionComponentsDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly maps: MapSource;
   readonly routes: RoutingTable;
   readonly levels: LevelWait;
   readonly scans: BucketScans;
-  readonly lead: Submit;
+  readonly submitToLeader: SubmitOperation;
   readonly newIdentity: () => string;
   readonly checkOpen: () => void;
 };
 
 /** Creates the components for the history of the cached map. */
-export function bindSteps(parts: BoundStepsParts): BoundSteps {
-  const { clock, random, maps, routes, levels, scans, lead, newIdentity, checkOpen } = parts;
+export function createTransactionComponents(deps: TransactionComponentsDeps): TransactionComponents {
+  const { clock, random, maps, routes, levels, scans, submitToLeader, newIdentity, checkOpen } = deps;
   const { generation } = routes;
   const checkHistory = (): void => {
-    if (routes.generation !== generation) throw errorOfLostHistory('no');
+    if (routes.generation !== generation) throw lostHistoryError('no');
   };
-  const inHistory: Submit = (operation, timeoutMs, scope) => {
+  const submitInHistory: SubmitOperation = (operation, timeoutMs, scope) => {
     checkHistory();
-    return lead(operation, timeoutMs, scope);
+    return submitToLeader(operation, timeoutMs, scope);
   };
-  const submit = levels.onceKnown('transactions', inHistory);
+  const submit = levels.onceKnown('transactions', submitInHistory);
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
-  const checks = new UniqueChecks({ routes, lookUps: new ValueLookups({ clock, routes, scans, submit }), submit });
-  const unique = new UniqueWrites({ clock, random, maps, checks, coordinator, checkHistory, checkOpen });
-  return { submit, coordinator, unique };
+  const uniqueChecks = new UniqueChecks({
+    routes,
+    lookUps: new ValueLookups({ clock, routes, scans, submit }),
+    submit,
+  });
+  const uniqueWrites = new UniqueWrites({
+    clock,
+    random,
+    maps,
+    checks: uniqueChecks,
+    coordinator,
+    checkHistory,
+    checkOpen,
+  });
+  return { submit, coordinator, uniqueWrites };
 }

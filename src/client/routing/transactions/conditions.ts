@@ -11,12 +11,12 @@
 import { emptyBytes } from '../../../base/index.js';
 import {
   ComparedPart,
-  type Comparison,
   ComparisonOperator,
   codeNumber,
   type KeyName,
   type OperationOutcome,
   type OperationResult,
+  type StepComparison,
 } from '../../../protocol/wire/index.js';
 import type { WriteCondition } from '../../core/index.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
@@ -29,9 +29,9 @@ const conflictCode = codeNumber('CONFLICT');
 /** Reads the keys and returns the conditions that do not hold now. */
 export async function failedConditions(
   conditions: readonly WriteCondition[],
-  read: (name: KeyName) => Promise<OperationResult>,
+  read: (keyName: KeyName) => Promise<OperationResult>,
 ): Promise<readonly FailedCondition[]> {
-  const checked = conditions.map(async (condition) => {
+  const results = conditions.map(async (condition) => {
     const { found, revision, value } = await read(condition);
     const foundRevision = found ? revision : 0;
     const holds =
@@ -40,7 +40,7 @@ export async function failedConditions(
         : foundRevision === condition.revision;
     return holds ? [] : [{ ...condition, foundRevision }];
   });
-  return (await Promise.all(checked)).flat();
+  return (await Promise.all(results)).flat();
 }
 
 /**
@@ -48,10 +48,10 @@ export async function failedConditions(
  * frequent writes of the key do not invalidate it. For a missing key it tests for revision 0, because value comparisons
  * on a missing key are always false.
  */
-const negationOf = (failed: FailedCondition): Comparison =>
-  failed.foundRevision === 0
-    ? { ...failed, part: ComparedPart.Revision, revision: 0, value: emptyBytes }
-    : { ...failed, operator: ComparisonOperator.NotEqual };
+const negationOf = (failedCondition: FailedCondition): StepComparison =>
+  failedCondition.foundRevision === 0
+    ? { ...failedCondition, part: ComparedPart.Revision, revision: 0, value: emptyBytes }
+    : { ...failedCondition, operator: ComparisonOperator.NotEqual };
 
 const conflictOf = ({ place, foundRevision }: FailedCondition): OperationOutcome => ({
   place,
@@ -63,21 +63,24 @@ const conflictOf = ({ place, foundRevision }: FailedCondition): OperationOutcome
 });
 
 /** The transaction for the assumption that the conditions in `failed` do not hold, and that all others do. */
-export function assuming(
+export function withAssumedConditions(
   transaction: RefusableTransaction,
   conditions: readonly WriteCondition[],
-  failed: readonly FailedCondition[],
+  failedList: readonly FailedCondition[],
 ): RefusableTransaction {
-  const inThen = failed.find(({ branch }) => branch === 'then');
-  const inElse = failed.find(({ branch }) => branch === 'else');
-  const needed = [
-    ...(inThen === undefined ? conditions.filter(({ branch }) => branch === 'then') : [negationOf(inThen)]),
-    ...(inElse === undefined ? conditions.filter(({ branch }) => branch === 'else') : [negationOf(inElse)]),
+  const failedInThen = failedList.find(({ branch }) => branch === 'then');
+  const failedInElse = failedList.find(({ branch }) => branch === 'else');
+  const requiredComparisons = [
+    ...(failedInThen === undefined ? conditions.filter(({ branch }) => branch === 'then') : [negationOf(failedInThen)]),
+    ...(failedInElse === undefined ? conditions.filter(({ branch }) => branch === 'else') : [negationOf(failedInElse)]),
   ];
   return {
     ...transaction,
-    comparisons: [...transaction.comparisons, ...needed.map((comparison) => ({ ...comparison, isNeeded: true }))],
-    ...(inThen !== undefined && { thenDo: [], thenRefusals: [conflictOf(inThen)] }),
-    ...(inElse !== undefined && { elseDo: [], elseRefusals: [conflictOf(inElse)] }),
+    comparisons: [
+      ...transaction.comparisons,
+      ...requiredComparisons.map((comparison) => ({ ...comparison, isNeeded: true })),
+    ],
+    ...(failedInThen !== undefined && { thenDo: [], thenRefusals: [conflictOf(failedInThen)] }),
+    ...(failedInElse !== undefined && { elseDo: [], elseRefusals: [conflictOf(failedInElse)] }),
   };
 }

@@ -9,44 +9,50 @@
  */
 import type { Clock } from '../../../base/index.js';
 import { keysByName } from '../../../protocol/wire/index.js';
-import type { Execution } from './execution.js';
+import type { TransactionExecution } from './execution.js';
 import type { ShardPart } from './steps.js';
 
 /** The running transaction then lets the next one start, because it may be waiting for a shard that is down. */
 const maxHoldMs = 500;
 
-type Queue = { readonly names: readonly string[]; readonly waiting: Set<() => void> };
+type ContentionQueue = { readonly keyNames: readonly string[]; readonly waiters: Set<() => void> };
 
 /** The first part is that of the primary shard, which applies it in one step and locks nothing. */
-export const lockedNames = (parts: readonly ShardPart[]): string[] =>
+export const lockedKeyNames = (parts: readonly ShardPart[]): string[] =>
   parts.slice(1).flatMap((part) => [...keysByName(part).keys()]);
 
 export class ContentionQueues {
-  private readonly byKey = new Map<string, Queue>();
+  private readonly queuesByKey = new Map<string, ContentionQueue>();
 
   constructor(private readonly clock: Clock) {}
 
   isContended(parts: readonly ShardPart[]): boolean {
-    return this.byKey.size > 0 && lockedNames(parts).some((name) => this.byKey.has(name));
+    return this.queuesByKey.size > 0 && lockedKeyNames(parts).some((name) => this.queuesByKey.has(name));
   }
 
   /** Resolves with a function that must be called when the transaction has ended, or with undefined on timeout. */
-  async enter(parts: readonly ShardPart[], execution: Execution, timeoutMs: number): Promise<(() => void) | undefined> {
-    const names = lockedNames(parts);
-    const open = names.map((name) => this.byKey.get(name)).find((each) => each !== undefined);
-    const queue: Queue = open ?? { names, waiting: new Set() };
+  async enter(
+    parts: readonly ShardPart[],
+    execution: TransactionExecution,
+    timeoutMs: number,
+  ): Promise<(() => void) | undefined> {
+    const keyNames = lockedKeyNames(parts);
+    const existingQueue = keyNames
+      .map((name) => this.queuesByKey.get(name))
+      .find((candidate) => candidate !== undefined);
+    const queue: ContentionQueue = existingQueue ?? { keyNames, waiters: new Set() };
     const join = (wake: () => void) => {
-      queue.waiting.add(wake);
-      return () => queue.waiting.delete(wake);
+      queue.waiters.add(wake);
+      return () => queue.waiters.delete(wake);
     };
-    if (open === undefined) for (const name of names) this.byKey.set(name, queue);
+    if (existingQueue === undefined) for (const name of keyNames) this.queuesByKey.set(name, queue);
     else if (!(await execution.wait(timeoutMs, join))) return undefined;
     let hasLeft = false;
     const leave = (hasStalled: boolean): void => {
       if (hasLeft) return;
       hasLeft = true;
       timer.cancel();
-      const [wakeNext] = queue.waiting;
+      const [wakeNext] = queue.waiters;
       if (wakeNext === undefined || hasStalled) this.close(queue);
       wakeNext?.();
     };
@@ -54,7 +60,7 @@ export class ContentionQueues {
     return () => leave(false);
   }
 
-  private close(queue: Queue): void {
-    for (const name of queue.names) if (this.byKey.get(name) === queue) this.byKey.delete(name);
+  private close(queue: ContentionQueue): void {
+    for (const name of queue.keyNames) if (this.queuesByKey.get(name) === queue) this.queuesByKey.delete(name);
   }
 }

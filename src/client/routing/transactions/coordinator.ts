@@ -24,55 +24,55 @@ import {
   Branch,
   type KeyName,
   StepKind,
-  type TransactionAnswer,
   TransactionStatus,
   type TransactionStep,
+  type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import { CallDeadline, contentionBackoff } from '../../core/index.js';
 import type { RoutingTable } from '../routing-table.js';
-import { ContentionQueues, lockedNames } from './contention.js';
-import { notStarted } from './execution.js';
+import { ContentionQueues, lockedKeyNames } from './contention.js';
+import { notStartedError } from './execution.js';
 import { GateReleases } from './gate-releases.js';
-import { hasValues, notHappened, onlyImpossible, prepareAll, withOthers } from './prepare-phase.js';
-import { type RefusableTransaction, recordedRefusal, unlessRefused } from './recorded-refusals.js';
+import { asNotHappened, hasValues, onlyFailedOutcomes, prepareAll, withParticipantOutcomes } from './prepare-phase.js';
+import { type RefusableTransaction, recordedRefusal, throwIfRefused } from './recorded-refusals.js';
 import { checkRecordedScope, withScope } from './recorded-scope.js';
 import { StepWindow } from './step-window.js';
 import {
-  answerIn,
+  alwaysFalseComparison,
+  anyKeyOf,
+  decodeStepResponse,
+  distinctKeysOf,
   finishTimeoutMs,
-  type Identity,
-  keyIn,
   keysByShard,
-  keysIn,
-  neverHolds,
   partsByShard,
+  type RequestIdentity,
+  returnsValues,
   type ShardPart,
-  type Submit,
+  type SubmitOperation,
   shardOf,
   stepOperation,
-  tellsValues,
 } from './steps.js';
-import { Turns } from './turns.js';
+import { TransactionTurns } from './turns.js';
 
 /**
  * Forget steps, which let the primary shard discard its decisions, are batched because each takes an entry in that
  * shard's log.
  */
 const forgetAfterMs = 1000;
-const forgottenTogether = 32;
+const forgetBatchSize = 32;
 
-export type CoordinatorParts = {
+export type CoordinatorDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly routes: RoutingTable;
-  readonly submit: Submit;
+  readonly submit: SubmitOperation;
   /** Returns a new unique id: 8 bytes as a latin1 string. */
   readonly newIdentity: () => string;
 };
 
-type Finished = {
+type FinishedAttempts = {
   /** The `home` key of one of the attempts, which routes the Forget step. */
-  readonly home: KeyName;
+  readonly primaryKey: KeyName;
   readonly attempts: Buffer[];
   readonly timer: Timer;
 };
@@ -81,9 +81,9 @@ type Finished = {
  * Without a response nothing was changed, and another round may follow: at once if the transaction was ahead of an
  * earlier one of its batch, and after a pause if it lost to another (undefined).
  */
-type RoundResult = TransactionAnswer | 'outOfOrder' | undefined;
+type RoundResult = TransactionStepResponse | 'outOfOrder' | undefined;
 
-const locked = (): RingraftError =>
+const keysLockedError = (): RingraftError =>
   new RingraftError(
     'BUSY',
     'the keys are locked by other transactions; nothing was changed. Retry, or raise the timeout',
@@ -92,39 +92,39 @@ const locked = (): RingraftError =>
 
 export class Coordinator {
   /** The attempts and turns that may still hold locks. */
-  readonly endings = new Set<Promise<unknown>>();
+  readonly pendingReleases = new Set<Promise<unknown>>();
   /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
-  private readonly finished = new Map<ShardId, Finished>();
-  private readonly releases: GateReleases;
+  private readonly finishedByShard = new Map<ShardId, FinishedAttempts>();
+  private readonly gateReleases: GateReleases;
   private readonly contention: ContentionQueues;
-  private readonly window: StepWindow;
-  private readonly parts: CoordinatorParts;
+  private readonly stepWindow: StepWindow;
+  private readonly deps: CoordinatorDeps;
 
-  constructor(parts: CoordinatorParts) {
-    this.contention = new ContentionQueues(parts.clock);
-    this.window = new StepWindow(parts.clock, parts.routes);
-    this.parts = { ...parts, submit: this.window.counting(parts.submit) };
-    this.releases = new GateReleases(parts.clock);
+  constructor(deps: CoordinatorDeps) {
+    this.contention = new ContentionQueues(deps.clock);
+    this.stepWindow = new StepWindow(deps.clock, deps.routes);
+    this.deps = { ...deps, submit: this.stepWindow.trackSteps(deps.submit) };
+    this.gateReleases = new GateReleases(deps.clock);
   }
 
-  /** `request` is the identity from the caller's request id, under which any client may repeat the transaction. */
+  /** `identity` is the identity from the caller's request id, under which any client may repeat the transaction. */
   async run(
     transaction: RefusableTransaction,
-    request: Identity | undefined,
+    identity: RequestIdentity | undefined,
     timeoutMs: number,
-  ): Promise<TransactionAnswer> {
-    const { clock } = this.parts;
+  ): Promise<TransactionStepResponse> {
+    const { clock } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    let answer: TransactionAnswer;
+    let response: TransactionStepResponse;
     try {
-      answer = await this.untilDecided(transaction, request, timeoutMs);
+      response = await this.runUntilDecided(transaction, identity, timeoutMs);
     } catch (error) {
-      if (request === undefined || !isRingraftError(error, 'TOO_LARGE')) throw error;
-      answer = await this.recordRefusal(transaction, request, error, Math.max(1, deadlineMs - clock.nowMs()));
+      if (identity === undefined || !isRingraftError(error, 'TOO_LARGE')) throw error;
+      response = await this.recordRefusal(transaction, identity, error, Math.max(1, deadlineMs - clock.nowMs()));
     }
-    transaction.execution.noteResponse(answer);
-    checkRecordedScope(answer, transaction);
-    return unlessRefused(answer);
+    transaction.execution.recordResponse(response);
+    checkRecordedScope(response, transaction);
+    return throwIfRefused(response);
   }
 
   /**
@@ -133,53 +133,61 @@ export class Coordinator {
    * records this refusal as the outcome.
    */
   private async recordRefusal(
-    { home, execution }: RefusableTransaction,
-    request: Identity,
+    { primaryKey, execution }: RefusableTransaction,
+    identity: RequestIdentity,
     refusal: RingraftError,
     timeoutMs: number,
-  ): Promise<TransactionAnswer> {
+  ): Promise<TransactionStepResponse> {
     const step = {
-      ...this.decisionOf(request),
+      ...this.decideStepFor(identity),
       notAfterMs: Number.MAX_SAFE_INTEGER,
       othersHold: true,
       othersThen: [recordedRefusal(0, refusal)],
     };
-    return answerIn(
-      await this.parts.submit(stepOperation(home, step, this.newRequest()), timeoutMs, execution.preparation),
+    return decodeStepResponse(
+      await this.deps.submit(
+        stepOperation(primaryKey, step, this.newRequestIdentity()),
+        timeoutMs,
+        execution.preparationScope,
+      ),
     );
   }
 
-  private async untilDecided(
+  private async runUntilDecided(
     transaction: RefusableTransaction,
-    request: Identity | undefined,
+    identity: RequestIdentity | undefined,
     timeoutMs: number,
-  ): Promise<TransactionAnswer> {
-    const { clock, random, routes } = this.parts;
+  ): Promise<TransactionStepResponse> {
+    const { clock, random, routes } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const leftMs = (): number => deadlineMs - clock.nowMs();
-    const { home, execution, member } = transaction;
-    const turns = new Turns(this.parts);
+    const remainingMs = (): number => deadlineMs - clock.nowMs();
+    const { primaryKey, execution, member } = transaction;
+    const turns = new TransactionTurns(this.deps);
     let leaveQueue: (() => void) | undefined;
     try {
       for (let retries = 0; ; retries++) {
         let parts = partsByShard(transaction, routes);
         const isContended = leaveQueue !== undefined || turns.isNeeded || this.contention.isContended(parts);
         if (member !== undefined)
-          await member.beginAttempt({ primary: shardOf(routes, home), locked: lockedNames(parts), isContended });
+          await member.beginAttempt({
+            primary: shardOf(routes, primaryKey),
+            lockedKeys: lockedKeyNames(parts),
+            isContended,
+          });
         if (leaveQueue === undefined && isContended) {
-          leaveQueue = await this.contention.enter(parts, execution, leftMs());
-          if (leaveQueue === undefined) throw locked();
+          leaveQueue = await this.contention.enter(parts, execution, remainingMs());
+          if (leaveQueue === undefined) throw keysLockedError();
           parts = partsByShard(transaction, routes);
         }
-        const roundMs = leftMs();
-        const shards = parts.map((part, at) => shardOf(routes, at === 0 ? home : keyIn(part)));
-        const round = (ms: number) => this.round(transaction, parts, request, turns, ms);
-        const answer = roundMs > 0 ? await this.window.run(shards, execution, roundMs, round) : 'late';
+        const roundMs = remainingMs();
+        const shards = parts.map((part, index) => shardOf(routes, index === 0 ? primaryKey : anyKeyOf(part)));
+        const runRound = (remainingMs: number) => this.round(transaction, parts, identity, turns, remainingMs);
+        const response = roundMs > 0 ? await this.stepWindow.run(shards, execution, roundMs, runRound) : 'late';
         member?.endAttempt();
-        if (answer === 'late') throw retries === 0 && !isContended ? notStarted() : locked();
-        if (answer === 'outOfOrder') retries--;
-        else if (answer !== undefined) return answer;
-        else await execution.wait(Math.min(leftMs(), contentionBackoff.fullJitterMs(random, retries)));
+        if (response === 'late') throw retries === 0 && !isContended ? notStartedError() : keysLockedError();
+        if (response === 'outOfOrder') retries--;
+        else if (response !== undefined) return response;
+        else await execution.wait(Math.min(remainingMs(), contentionBackoff.fullJitterMs(random, retries)));
       }
     } finally {
       leaveQueue?.();
@@ -189,212 +197,233 @@ export class Coordinator {
   private async round(
     transaction: RefusableTransaction,
     parts: readonly ShardPart[],
-    request: Identity | undefined,
-    turns: Turns,
+    identity: RequestIdentity | undefined,
+    turns: TransactionTurns,
     timeoutMs: number,
   ): Promise<RoundResult> {
-    const { home, maxJsonBytes = 0, commit = this.parts.submit, execution, member } = transaction;
-    const [own, ...others] = parts as [ShardPart, ...ShardPart[]];
-    const deadline = new CallDeadline(this.parts.clock, timeoutMs);
-    if (others.length > 0 || needsDecision(transaction, request)) {
-      const attempt = (ms: number) => this.delayingClose(this.attempt(transaction, own, others, request, turns, ms));
-      if (turns.isNeeded) return this.delayingClose(this.inTurn(transaction, request, turns, timeoutMs, attempt));
-      if (request === undefined || !execution.isRepeat || others.length === 0) return attempt(timeoutMs);
-      return (await this.recall(transaction, request, timeoutMs)) ?? attempt(deadline.leftMs());
+    const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, member } = transaction;
+    const [primaryPart, ...otherParts] = parts as [ShardPart, ...ShardPart[]];
+    const deadline = new CallDeadline(this.deps.clock, timeoutMs);
+    if (otherParts.length > 0 || needsDecision(transaction, identity)) {
+      const attempt = (remainingMs: number) =>
+        this.trackForClose(this.attempt(transaction, primaryPart, otherParts, identity, turns, remainingMs));
+      if (turns.isNeeded)
+        return this.trackForClose(this.attemptInTurn(transaction, identity, turns, timeoutMs, attempt));
+      if (identity === undefined || !execution.isRepeat || otherParts.length === 0) return attempt(timeoutMs);
+      return (await this.fetchRecordedOutcome(transaction, identity, timeoutMs)) ?? attempt(deadline.remainingMs());
     }
-    const step = { kind: StepKind.Transact, ...own, ...transaction.digests, maxJsonBytes };
-    const operation = stepOperation(home, step, request ?? this.identityFor(own));
+    const step = { kind: StepKind.Transact, ...primaryPart, ...transaction.digests, maxJsonBytes };
+    const operation = stepOperation(primaryKey, step, identity ?? this.identityFor(primaryPart));
     if (member !== undefined && !(await member.mayCommit())) return 'outOfOrder';
-    const answer = await execution.commit(commit, operation, deadline.leftMs(), member?.predecessor);
-    if (answer === undefined) return 'outOfOrder';
+    const response = await execution.commit(commit, operation, deadline.remainingMs(), member?.predecessor);
+    if (response === undefined) return 'outOfOrder';
     // Aborted means that a split has put the keys into different shards.
-    return answer.status === TransactionStatus.Aborted ? undefined : answer;
+    return response.status === TransactionStatus.Aborted ? undefined : response;
   }
 
   /**
    * Makes the attempt if the transaction gets its turn. A client resends a slow request, so a copy may have committed
    * meanwhile. Its outcome is returned without an attempt, which would only delay the others.
    */
-  private async inTurn(
+  private async attemptInTurn(
     transaction: RefusableTransaction,
-    request: Identity | undefined,
-    turns: Turns,
+    identity: RequestIdentity | undefined,
+    turns: TransactionTurns,
     timeoutMs: number,
     attempt: (timeoutMs: number) => Promise<RoundResult>,
   ): Promise<RoundResult> {
-    const { clock } = this.parts;
+    const { clock } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
     try {
-      const [turn, recalled] = await Promise.allSettled([
-        turns.take(timeoutMs, transaction.execution.preparation),
-        request && this.recall(transaction, request, timeoutMs),
+      const [turn, recordedOutcome] = await Promise.allSettled([
+        turns.acquire(timeoutMs, transaction.execution.preparationScope),
+        identity && this.fetchRecordedOutcome(transaction, identity, timeoutMs),
       ]);
-      if (recalled.status === 'fulfilled' && recalled.value !== undefined) return recalled.value;
-      const leftMs = deadlineMs - clock.nowMs();
-      if (turn.status === 'rejected' && !isRingraftError(turn.reason, 'TIMEOUT')) throw notHappened(turn.reason);
-      return turn.status === 'fulfilled' && turn.value && leftMs > 0 ? await attempt(leftMs) : undefined;
+      if (recordedOutcome.status === 'fulfilled' && recordedOutcome.value !== undefined) return recordedOutcome.value;
+      const remainingMs = deadlineMs - clock.nowMs();
+      if (turn.status === 'rejected' && !isRingraftError(turn.reason, 'TIMEOUT')) throw asNotHappened(turn.reason);
+      return turn.status === 'fulfilled' && turn.value && remainingMs > 0 ? await attempt(remainingMs) : undefined;
     } finally {
-      void this.delayingClose(turns.release());
+      void this.trackForClose(turns.release());
     }
   }
 
   /** Returns the recorded outcome of a request, if it has one. The step itself never decides anything. */
-  private async recall(
+  private async fetchRecordedOutcome(
     transaction: RefusableTransaction,
-    request: Identity,
+    identity: RequestIdentity,
     timeoutMs: number,
-  ): Promise<TransactionAnswer | undefined> {
-    const { home, execution } = transaction;
-    const step = { ...this.decisionOf(request), comparisons: [{ ...neverHolds(home), isNeeded: true }] };
-    const answer = answerIn(
-      await this.parts.submit(
-        stepOperation(home, step, this.identityFor(transaction)),
+  ): Promise<TransactionStepResponse | undefined> {
+    const { primaryKey, execution } = transaction;
+    const step = {
+      ...this.decideStepFor(identity),
+      comparisons: [{ ...alwaysFalseComparison(primaryKey), isNeeded: true }],
+    };
+    const response = decodeStepResponse(
+      await this.deps.submit(
+        stepOperation(primaryKey, step, this.identityFor(transaction)),
         timeoutMs,
-        execution.preparation,
+        execution.preparationScope,
       ),
     );
-    execution.noteResponse(answer);
-    return answer.status === TransactionStatus.Aborted || answer.status === TransactionStatus.Outdated
+    execution.recordResponse(response);
+    return response.status === TransactionStatus.Aborted || response.status === TransactionStatus.Outdated
       ? undefined
-      : answer;
+      : response;
   }
 
-  private decisionOf({ clientId, sequence }: Identity): Partial<TransactionStep> {
-    const attempt = Buffer.from(this.parts.newIdentity(), 'latin1');
+  private decideStepFor({ clientId, sequence }: RequestIdentity): Partial<TransactionStep> {
+    const attempt = Buffer.from(this.deps.newIdentity(), 'latin1');
     return { kind: StepKind.Decide, attempt, requestClient: clientId, requestSequence: sequence };
   }
 
   /** Makes the client's `close` wait for work that holds or releases locks. */
-  private delayingClose<T>(work: Promise<T>): Promise<T> {
-    const remove = (): boolean => this.endings.delete(ending);
-    const ending = work.then(remove, remove);
-    this.endings.add(ending);
+  private trackForClose<T>(work: Promise<T>): Promise<T> {
+    const remove = (): boolean => this.pendingReleases.delete(trackedWork);
+    const trackedWork = work.then(remove, remove);
+    this.pendingReleases.add(trackedWork);
     return work;
   }
 
-  private identityFor(part: ShardPart): Identity | undefined {
-    return tellsValues(part) ? this.newRequest() : undefined;
+  private identityFor(part: ShardPart): RequestIdentity | undefined {
+    return returnsValues(part) ? this.newRequestIdentity() : undefined;
   }
 
-  private newRequest(): Identity {
-    return { clientId: Buffer.from(this.parts.newIdentity(), 'latin1'), sequence: 1 };
+  private newRequestIdentity(): RequestIdentity {
+    return { clientId: Buffer.from(this.deps.newIdentity(), 'latin1'), sequence: 1 };
   }
 
   /** Runs one two-phase commit. */
   private async attempt(
     transaction: RefusableTransaction,
-    own: ShardPart,
-    others: readonly ShardPart[],
-    request: Identity | undefined,
-    turns: Turns,
+    primaryPart: ShardPart,
+    otherParts: readonly ShardPart[],
+    identity: RequestIdentity | undefined,
+    turns: TransactionTurns,
     timeoutMs: number,
   ): Promise<RoundResult> {
-    const { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
-    const { clock, submit } = this.parts;
+    const { primaryKey, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
+    const { clock, submit } = this.deps;
     const { commit = submit, execution, member } = transaction;
-    execution.scope.check();
-    const attempt = Buffer.from(this.parts.newIdentity(), 'latin1');
-    const keys = others.flatMap(keysIn);
+    execution.scope.throwIfCancelled();
+    const attempt = Buffer.from(this.deps.newIdentity(), 'latin1');
+    const keys = otherParts.flatMap(distinctKeysOf);
     const deadline = new CallDeadline(clock, timeoutMs);
     let branch: Branch = Branch.None;
-    this.releases.onPrepare(keys);
+    this.gateReleases.onPrepare(keys);
     try {
-      const prepared = await prepareAll(others, (part) => {
+      const prepared = await prepareAll(otherParts, (part) => {
         const { comparisons, thenDo, elseDo } = part;
-        const step = { kind: StepKind.Prepare, attempt, home, comparisons, thenDo, elseDo };
-        return execution.prepare(submit, stepOperation(keyIn(part), step, this.identityFor(part)), timeoutMs);
+        const step = { kind: StepKind.Prepare, attempt, home: primaryKey, comparisons, thenDo, elseDo };
+        return execution.prepare(submit, stepOperation(anyKeyOf(part), step, this.identityFor(part)), timeoutMs);
       });
       if (prepared === 'outdated') {
         // With a receipt this ends the call, although the key may have been changed by a copy of the same request.
-        return (receipt && request && (await this.recall(transaction, request, deadline.leftMs()))) ?? outdated;
+        return (
+          (receipt && identity && (await this.fetchRecordedOutcome(transaction, identity, deadline.remainingMs()))) ??
+          outdatedResponse
+        );
       }
-      if ('blocked' in prepared) return turns.noteLoss(prepared.blocked);
-      if (clock.nowMs() >= deadline.atMs) return undefined;
-      const told = request === undefined && !hasValues(prepared) ? onlyImpossible(prepared) : prepared;
+      if ('blocked' in prepared) return turns.recordLoss(prepared.blocked);
+      if (clock.nowMs() >= deadline.deadlineMs) return undefined;
+      const forwardedOutcomes =
+        identity === undefined && !hasValues(prepared) ? onlyFailedOutcomes(prepared) : prepared;
       const step = {
         kind: StepKind.Decide,
         attempt,
-        comparisons: own.comparisons,
-        thenDo: own.thenDo,
-        elseDo: own.elseDo,
+        comparisons: primaryPart.comparisons,
+        thenDo: primaryPart.thenDo,
+        elseDo: primaryPart.elseDo,
         thenDigest: transaction.digests?.thenDigest ?? emptyBytes,
         elseDigest: transaction.digests?.elseDigest ?? emptyBytes,
-        requestClient: request?.clientId ?? emptyBytes,
-        requestSequence: request?.sequence ?? 0,
+        requestClient: identity?.clientId ?? emptyBytes,
+        requestSequence: identity?.sequence ?? 0,
         notAfterMs: prepared.notAfterMs,
-        othersHold: prepared.hold,
-        othersThen: withScope([...told.thenOutcomes, ...thenRefusals, ...(receipt ? [receipt] : [])], transaction),
-        othersElse: withScope([...told.elseOutcomes, ...elseRefusals], transaction),
+        othersHold: prepared.comparisonsHold,
+        othersThen: withScope(
+          [...forwardedOutcomes.thenOutcomes, ...thenRefusals, ...(receipt ? [receipt] : [])],
+          transaction,
+        ),
+        othersElse: withScope([...forwardedOutcomes.elseOutcomes, ...elseRefusals], transaction),
         keys,
         maxJsonBytes,
       };
-      const operation = stepOperation(home, step, this.identityFor(own));
+      const operation = stepOperation(primaryKey, step, this.identityFor(primaryPart));
       if (member !== undefined && !(await member.mayCommit())) return 'outOfOrder';
-      branch = unknown;
-      const answer = await execution.commit(commit, operation, deadline.leftMs(), member?.predecessor);
-      if (answer === undefined) {
+      branch = unknownBranch;
+      const response = await execution.commit(commit, operation, deadline.remainingMs(), member?.predecessor);
+      if (response === undefined) {
         // A copy of the step may still commit. The next attempt must wait for the abort, or it would meet these locks.
-        branch = await this.settle(home, attempt, deadline.leftMs());
+        branch = await this.settle(primaryKey, attempt, deadline.remainingMs());
         return 'outOfOrder';
       }
-      branch = answer.status === TransactionStatus.Done && answer.attempt.equals(attempt) ? answer.branch : Branch.None;
-      if (answer.status === TransactionStatus.Aborted) return turns.noteLoss([home]);
-      return told === prepared ? answer : withOthers(answer, prepared);
+      branch =
+        response.status === TransactionStatus.Done && response.attempt.equals(attempt) ? response.branch : Branch.None;
+      if (response.status === TransactionStatus.Aborted) return turns.recordLoss([primaryKey]);
+      return forwardedOutcomes === prepared ? response : withParticipantOutcomes(response, prepared);
     } finally {
-      void this.delayingClose(this.end(home, attempt, keys, branch));
+      void this.trackForClose(this.endAttempt(primaryKey, attempt, keys, branch));
     }
   }
 
-  private async end(home: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
+  private async endAttempt(
+    primaryKey: KeyName,
+    attempt: Buffer,
+    keys: readonly KeyName[],
+    branch: Branch,
+  ): Promise<void> {
     try {
-      const decided = branch === unknown ? await this.settle(home, attempt, finishTimeoutMs) : branch;
-      const turn = branch === Branch.Then ? this.releases.turnOf(keys) : undefined;
-      if (turn !== undefined) await turn;
-      await this.finish(home, attempt, keys, decided);
+      const decidedBranch = branch === unknownBranch ? await this.settle(primaryKey, attempt, finishTimeoutMs) : branch;
+      const releaseDelay = branch === Branch.Then ? this.gateReleases.releaseDelayFor(keys) : undefined;
+      if (releaseDelay !== undefined) await releaseDelay;
+      await this.finish(primaryKey, attempt, keys, decidedBranch);
     } catch {
       // The shards resolve the locks themselves.
     }
   }
 
   /** Returns the primary shard's decision, and aborts the attempt if it is undecided. The result is final. */
-  async settle(home: KeyName, attempt: Buffer, timeoutMs: number): Promise<Branch> {
-    const step = stepOperation(home, { kind: StepKind.Abort, attempt });
-    const { status, branch } = answerIn(await this.parts.submit(step, timeoutMs));
+  async settle(primaryKey: KeyName, attempt: Buffer, timeoutMs: number): Promise<Branch> {
+    const step = stepOperation(primaryKey, { kind: StepKind.Abort, attempt });
+    const { status, branch } = decodeStepResponse(await this.deps.submit(step, timeoutMs));
     return status === TransactionStatus.Done ? branch : Branch.None;
   }
 
   /** Sends the decision to the other shards, and later lets the primary shard forget it. */
-  async finish(home: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
-    const { submit, routes } = this.parts;
+  async finish(primaryKey: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
+    const { submit, routes } = this.deps;
     await Promise.all(
-      keysByShard(keys, routes).map((some) => {
-        const [about] = some as [KeyName];
-        return submit(stepOperation(about, { kind: StepKind.Finish, attempt, keys: some, branch }), finishTimeoutMs);
+      keysByShard(keys, routes).map((shardKeys) => {
+        const [routingKey] = shardKeys as [KeyName];
+        return submit(
+          stepOperation(routingKey, { kind: StepKind.Finish, attempt, keys: shardKeys, branch }),
+          finishTimeoutMs,
+        );
       }),
     );
-    if (branch !== Branch.None) this.forgetLater(home, attempt);
+    if (branch !== Branch.None) this.forgetLater(primaryKey, attempt);
   }
 
   /** Best effort: without a Forget step, the primary shard checks with the other shards itself. */
-  private forgetLater(home: KeyName, attempt: Buffer): void {
-    const { clock, routes } = this.parts;
-    const shard = routes.routeAt(ringHash(home.key)).id;
-    const known = this.finished.get(shard);
-    if (known === undefined) {
-      const finished: Finished = {
-        home,
+  private forgetLater(primaryKey: KeyName, attempt: Buffer): void {
+    const { clock, routes } = this.deps;
+    const shard = routes.routeAt(ringHash(primaryKey.key)).id;
+    const existing = this.finishedByShard.get(shard);
+    if (existing === undefined) {
+      const entry: FinishedAttempts = {
+        primaryKey,
         attempts: [attempt],
         timer: clock.after(forgetAfterMs, () => this.forget(shard)),
       };
-      this.finished.set(shard, finished);
-    } else if (known.attempts.push(attempt) >= forgottenTogether) this.forget(shard);
+      this.finishedByShard.set(shard, entry);
+    } else if (existing.attempts.push(attempt) >= forgetBatchSize) this.forget(shard);
   }
 
   private forget(shard: ShardId): void {
-    const { home, attempts, timer } = this.finished.get(shard) as Finished;
+    const { primaryKey, attempts, timer } = this.finishedByShard.get(shard) as FinishedAttempts;
     timer.cancel();
-    this.finished.delete(shard);
-    this.parts.submit(stepOperation(home, { kind: StepKind.Forget, attempts }), finishTimeoutMs).catch(() => {});
+    this.finishedByShard.delete(shard);
+    this.deps.submit(stepOperation(primaryKey, { kind: StepKind.Forget, attempts }), finishTimeoutMs).catch(() => {});
   }
 }
 
@@ -403,13 +432,13 @@ export class Coordinator {
  * refusals, receipt or scope, and its outcome is always recorded under the request id, even if it is only that a required
  * (`isNeeded`) comparison is outdated.
  */
-function needsDecision(transaction: RefusableTransaction, request: Identity | undefined): boolean {
+function needsDecision(transaction: RefusableTransaction, identity: RequestIdentity | undefined): boolean {
   const { comparisons, thenRefusals = [], elseRefusals = [] } = transaction;
   if (thenRefusals.length + elseRefusals.length > 0 || transaction.receipt !== undefined) return true;
-  return request !== undefined && (transaction.scope !== undefined || comparisons.some(({ isNeeded }) => isNeeded));
+  return identity !== undefined && (transaction.scope !== undefined || comparisons.some(({ isNeeded }) => isNeeded));
 }
 
-const outdated: TransactionAnswer = {
+const outdatedResponse: TransactionStepResponse = {
   status: TransactionStatus.Outdated,
   attempt: emptyBytes,
   branch: Branch.None,
@@ -421,4 +450,4 @@ const outdated: TransactionAnswer = {
 };
 
 /** The Decide step was sent, and its result is not known. */
-const unknown = -1 as Branch;
+const unknownBranch = -1 as Branch;

@@ -6,29 +6,34 @@
  * 2. The scope's `happened` counts only the steps that may have committed it.
  */
 import { type Clock, RingraftError } from '../../../base/index.js';
-import { codeNumber, type Operation, type TransactionAnswer, TransactionStatus } from '../../../protocol/wire/index.js';
+import {
+  codeNumber,
+  type Operation,
+  TransactionStatus,
+  type TransactionStepResponse,
+} from '../../../protocol/wire/index.js';
 import { CallScope, cancelledError } from '../call-scope.js';
 import { isOutOfOrder } from '../operation-errors.js';
-import { answerIn, type Submit } from './steps.js';
+import { decodeStepResponse, type SubmitOperation } from './steps.js';
 
 const notUniqueCode = codeNumber('NOT_UNIQUE');
 
 /** Whether a shard refused an operation of the transaction because it has not had a uniqueness check. */
-export const isUnlookedForIn = ({ status, outcomes: [first] }: TransactionAnswer): boolean =>
-  status === TransactionStatus.Impossible && first?.code === notUniqueCode && first.value.length === 0;
+export const isUniqueCheckMissingIn = ({ status, outcomes: [firstOutcome] }: TransactionStepResponse): boolean =>
+  status === TransactionStatus.Impossible && firstOutcome?.code === notUniqueCode && firstOutcome.value.length === 0;
 
-export const notStarted = (): RingraftError =>
+export const notStartedError = (): RingraftError =>
   new RingraftError(
     'TIMEOUT',
     'the transaction timed out waiting for other transactions on its shards; raise its timeout',
   );
 
 /** Registers `wake`, and returns a function that unregisters it. It must not call `wake` itself. */
-export type Subscribe = (wake: () => void) => () => void;
+export type WakeSubscriber = (wake: () => void) => () => void;
 
-export class Execution {
+export class TransactionExecution {
   /** The scope of the steps that change no key. */
-  readonly preparation = new CallScope();
+  readonly preparationScope = new CallScope();
   /** Whether the primary shard has returned the outcome that it stores, which no copy of the request can change. */
   isDecided = false;
   /** Whether another copy of the request may have been executed. */
@@ -40,25 +45,25 @@ export class Execution {
     readonly scope = new CallScope(),
     private readonly stamp: (step: Operation) => void = () => {},
   ) {
-    if (scope.isCancelled) this.preparation.cancel();
-    else scope.add(() => this.preparation.cancel());
+    if (scope.isCancelled) this.preparationScope.cancel();
+    else scope.add(() => this.preparationScope.cancel());
   }
 
   /** Resolves with false if the timeout passes first. */
-  wait(timeoutMs: number, subscribe?: Subscribe): Promise<boolean> {
-    const { preparation } = this;
+  wait(timeoutMs: number, subscribe?: WakeSubscriber): Promise<boolean> {
+    const { preparationScope } = this;
     return new Promise((resolve, reject) => {
-      preparation.check();
-      const end = (isWoken = false): void => {
+      preparationScope.throwIfCancelled();
+      const finish = (isWoken = false): void => {
         timer.cancel();
         unsubscribe?.();
-        preparation.remove(end);
-        if (preparation.isCancelled) reject(cancelledError('no'));
+        preparationScope.remove(finish);
+        if (preparationScope.isCancelled) reject(cancelledError('no'));
         else resolve(isWoken);
       };
-      const timer = this.clock.after(Math.max(0, timeoutMs), () => end());
-      const unsubscribe = subscribe?.(() => end(true));
-      preparation.add(end);
+      const timer = this.clock.after(Math.max(0, timeoutMs), () => finish());
+      const unsubscribe = subscribe?.(() => finish(true));
+      preparationScope.add(finish);
     });
   }
 
@@ -71,37 +76,37 @@ export class Execution {
     });
   }
 
-  async prepare(submit: Submit, step: Operation, timeoutMs: number): Promise<TransactionAnswer> {
+  async prepare(submit: SubmitOperation, step: Operation, timeoutMs: number): Promise<TransactionStepResponse> {
     this.stamp(step);
-    return answerIn(await submit(step, timeoutMs, this.preparation));
+    return decodeStepResponse(await submit(step, timeoutMs, this.preparationScope));
   }
 
   /** Sends a step that may commit. Returns undefined if it was refused because its predecessor was not decided. */
   async commit(
-    submit: Submit,
+    submit: SubmitOperation,
     step: Operation,
     timeoutMs: number,
     predecessor = 0,
-  ): Promise<TransactionAnswer | undefined> {
+  ): Promise<TransactionStepResponse | undefined> {
     const { scope } = this;
     const { happened } = scope;
-    scope.check();
+    scope.throwIfCancelled();
     this.stamp(step);
     if (predecessor > 0 && step.callSequence) step.predecessor = predecessor;
     try {
-      const answer = answerIn(await submit(step, timeoutMs, scope));
+      const response = decodeStepResponse(await submit(step, timeoutMs, scope));
       scope.happened = happened;
-      this.noteResponse(answer);
-      return answer;
+      this.recordResponse(response);
+      return response;
     } catch (error) {
       if (isOutOfOrder(error)) return undefined;
       throw error;
     }
   }
 
-  noteResponse(answer: TransactionAnswer): void {
-    const isDone = answer.status === TransactionStatus.Done;
-    this.isDecided = isDone || (answer.status === TransactionStatus.Impossible && !isUnlookedForIn(answer));
+  recordResponse(response: TransactionStepResponse): void {
+    const isDone = response.status === TransactionStatus.Done;
+    this.isDecided = isDone || (response.status === TransactionStatus.Impossible && !isUniqueCheckMissingIn(response));
     if (isDone) this.scope.happened = 'unknown';
   }
 }

@@ -8,40 +8,40 @@
  * 2. An outcome does not wait long for the response, so a client does not resend a batch that makes progress.
  */
 import { type Clock, RingraftError, type Timer } from '../../../base/index.js';
-import type { BatchMember } from './transaction-batch.js';
+import type { TransactionBatchMember } from './transaction-batch.js';
 
 /** After this time, only the attempts that have begun are completed. */
-const sliceMs = 200;
+const timeSliceMs = 200;
 /** The maximum time from the first outcome to the response. */
 const maxHoldMs = 500;
 
-const stoppedBefore = 'the node stopped before it ran this transaction of the batch; send it again';
-const stoppedDuring =
+const stoppedBeforeMessage = 'the node stopped before it ran this transaction of the batch; send it again';
+const stoppedDuringMessage =
   'the node stopped waiting for this transaction of the batch, which may still commit; send it again with the same request id';
 
 export class ForwardedBatch {
-  private readonly members: BatchMember[] = [];
-  private readonly beganMs: number;
-  private open = 0;
+  private readonly members: TransactionBatchMember[] = [];
+  private readonly startedMs: number;
+  private openCount = 0;
   private dueMs = Number.POSITIVE_INFINITY;
   private timer: Timer | undefined;
   private isStopping = false;
 
   constructor(private readonly clock: Clock) {
-    this.beganMs = clock.nowMs();
+    this.startedMs = clock.nowMs();
   }
 
   /** Returns the function to call when the member has ended. */
-  add(member: BatchMember): (isStored: boolean) => void {
-    const next = this.members.push(member);
-    this.open++;
+  add(member: TransactionBatchMember): (isStored: boolean) => void {
+    const nextIndex = this.members.push(member);
+    this.openCount++;
     return (isStored) => {
-      if (--this.open === 0) this.timer?.cancel();
-      else if (!this.isStopping) this.onEnded(member, next, isStored);
+      if (--this.openCount === 0) this.timer?.cancel();
+      else if (!this.isStopping) this.onEnded(member, nextIndex, isStored);
     };
   }
 
-  private onEnded({ call }: BatchMember, next: number, isStored: boolean): void {
+  private onEnded({ call }: TransactionBatchMember, nextIndex: number, isStored: boolean): void {
     const nowMs = this.clock.nowMs();
     const dueMs = Math.min(nowMs + maxHoldMs, call.deadlineMs);
     if (dueMs < this.dueMs) {
@@ -49,16 +49,17 @@ export class ForwardedBatch {
       this.timer?.cancel();
       this.timer = this.clock.after(Math.max(0, dueMs - nowMs), () => this.stopAt(0));
     }
-    if (!isStored || (nowMs - this.beganMs >= sliceMs && this.members[next]?.phase === 'planned')) this.stopAt(next);
+    if (!isStored || (nowMs - this.startedMs >= timeSliceMs && this.members[nextIndex]?.phase === 'planned'))
+      this.stopAt(nextIndex);
   }
 
-  private stopAt(first: number): void {
+  private stopAt(firstIndex: number): void {
     const errors = {
-      no: new RingraftError('BUSY', stoppedBefore),
-      unknown: new RingraftError('BUSY', stoppedDuring, { happened: 'unknown' }),
+      no: new RingraftError('BUSY', stoppedBeforeMessage),
+      unknown: new RingraftError('BUSY', stoppedDuringMessage, { happened: 'unknown' }),
     };
     this.isStopping = true;
-    for (const { call, phase } of this.members.slice(first)) {
+    for (const { call, phase } of this.members.slice(firstIndex)) {
       if (phase !== 'ended') call.fail(errors[call.attempt?.cancel() ?? 'no']);
     }
     this.isStopping = false;

@@ -14,11 +14,11 @@ const maxWaitMs = 50;
  * Once this many gate keys wait to be unlocked, their Finish steps are sent with the next Prepare steps, so that they
  * share log entries.
  */
-const enoughGates = 32;
+const gateBatchSize = 32;
 
 const isGate = ({ bucketId }: KeyName): boolean => bucketId === gatesBucketId;
 
-type Waiting = {
+type PendingGateRelease = {
   readonly gates: Set<string>;
   readonly timer: Timer;
   readonly released: Promise<void>;
@@ -26,21 +26,21 @@ type Waiting = {
 };
 
 export class GateReleases {
-  private waiting: Waiting | undefined;
-  private lastMs = Number.NEGATIVE_INFINITY;
+  private pendingRelease: PendingGateRelease | undefined;
+  private lastReleaseMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly clock: Clock) {}
 
   /** Resolves when the keys should be unlocked. Returns undefined if they should be unlocked at once. */
-  turnOf(keys: readonly KeyName[]): Promise<void> | undefined {
-    if (keys.length === 0 || keys.length >= enoughGates || !keys.every(isGate)) return undefined;
+  releaseDelayFor(keys: readonly KeyName[]): Promise<void> | undefined {
+    if (keys.length === 0 || keys.length >= gateBatchSize || !keys.every(isGate)) return undefined;
     const nowMs = this.clock.nowMs();
-    const isAlone = nowMs - this.lastMs > maxWaitMs;
-    this.lastMs = nowMs;
+    const isAlone = nowMs - this.lastReleaseMs > maxWaitMs;
+    this.lastReleaseMs = nowMs;
     if (isAlone) return undefined;
-    this.waiting ??= this.begin();
-    for (const { key } of keys) this.waiting.gates.add(mapKey(key));
-    return this.waiting.released;
+    this.pendingRelease ??= this.startBatch();
+    for (const { key } of keys) this.pendingRelease.gates.add(mapKey(key));
+    return this.pendingRelease.released;
   }
 
   /**
@@ -48,12 +48,13 @@ export class GateReleases {
    * includes one.
    */
   onPrepare(keys: readonly KeyName[]): void {
-    const gates = this.waiting?.gates;
+    const gates = this.pendingRelease?.gates;
     if (gates === undefined) return;
-    if (gates.size >= enoughGates || keys.some((name) => isGate(name) && gates.has(mapKey(name.key)))) this.release();
+    if (gates.size >= gateBatchSize || keys.some((keyName) => isGate(keyName) && gates.has(mapKey(keyName.key))))
+      this.release();
   }
 
-  private begin(): Waiting {
+  private startBatch(): PendingGateRelease {
     let release = (): void => {};
     const released = new Promise<void>((resolve) => {
       release = resolve;
@@ -62,8 +63,8 @@ export class GateReleases {
   }
 
   private release(): void {
-    this.waiting?.timer.cancel();
-    this.waiting?.release();
-    this.waiting = undefined;
+    this.pendingRelease?.timer.cancel();
+    this.pendingRelease?.release();
+    this.pendingRelease = undefined;
   }
 }

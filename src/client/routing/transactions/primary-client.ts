@@ -6,28 +6,33 @@
 import { Branch, type Decision, type KeyLock, OperationKind } from '../../../protocol/wire/index.js';
 import { readOperation } from '../../core/index.js';
 import type { Coordinator } from './coordinator.js';
-import type { Submit } from './steps.js';
+import type { SubmitOperation } from './steps.js';
 
 /** The timeout is short because an operation is waiting for the lock. */
-const askMs = 1000;
+const requestTimeoutMs = 1000;
 
 export class PrimaryClient {
   /** @internal */
   constructor(
-    private readonly submit: Submit,
+    private readonly submit: SubmitOperation,
     private readonly coordinator: Pick<Coordinator, 'finish' | 'settle'>,
   ) {}
 
   /** Reads the primary shard's decision for the attempt; `None` if it has not committed so far. */
   async decisionFor({ home, attempt }: KeyLock): Promise<Branch> {
-    const question = readOperation(home.bucketId, home.key, { consistency: 'linearizable' }, OperationKind.Decision);
-    const { found, number } = await this.submit({ ...question, value: attempt }, askMs);
+    const readDecision = readOperation(
+      home.bucketId,
+      home.key,
+      { consistency: 'linearizable' },
+      OperationKind.Decision,
+    );
+    const { found, number } = await this.submit({ ...readDecision, value: attempt }, requestTimeoutMs);
     return found ? (number as Branch) : Branch.None;
   }
 
   /** Like `decisionFor`, but aborts an undecided attempt, so the result is final. */
   async settle({ home, attempt }: KeyLock): Promise<Branch> {
-    return this.coordinator.settle(home, attempt, askMs);
+    return this.coordinator.settle(home, attempt, requestTimeoutMs);
   }
 
   /** Sends the decision to the other shards, and resolves once they have applied it. */

@@ -6,32 +6,32 @@
 import { RingraftError } from '../../../base/index.js';
 import {
   codeNumber,
-  codeOf,
+  errorCodeOf,
   type OperationOutcome,
-  type TransactionAnswer,
   TransactionStatus,
+  type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import type { KnownTransaction } from '../../core/index.js';
-import type { Execution } from './execution.js';
-import type { Scoped } from './recorded-scope.js';
-import type { Submit } from './steps.js';
-import type { BatchMember } from './transaction-batch.js';
+import type { ResolvedTransaction } from '../../core/index.js';
+import type { TransactionExecution } from './execution.js';
+import type { ScopedTransaction } from './recorded-scope.js';
+import type { SubmitOperation } from './steps.js';
+import type { TransactionBatchMember } from './transaction-batch.js';
 
 /** A branch that has a refusal is impossible: if the comparisons choose it, nothing is changed. */
-export type RefusableTransaction = KnownTransaction &
-  Scoped & {
+export type RefusableTransaction = ResolvedTransaction &
+  ScopedTransaction & {
     readonly thenRefusals?: readonly OperationOutcome[];
     readonly elseRefusals?: readonly OperationOutcome[];
     /** Sends the step that commits the transaction, in place of the coordinator's own `submit`. */
-    readonly commit?: Submit | undefined;
-    readonly execution: Execution;
+    readonly commit?: SubmitOperation | undefined;
+    readonly execution: TransactionExecution;
     /** Its place in a batch, if it is in one. */
-    readonly member?: BatchMember | undefined;
+    readonly member?: TransactionBatchMember | undefined;
   };
 
 /** `place` is the position of the refused operation in its branch. */
-export const recordedRefusal = (place: number, { code, message, fields }: RingraftError): OperationOutcome => ({
-  place,
+export const recordedRefusal = (position: number, { code, message, fields }: RingraftError): OperationOutcome => ({
+  place: position,
   code: codeNumber(code),
   found: false,
   value: Buffer.from(JSON.stringify({ message, fields })),
@@ -43,10 +43,10 @@ export const recordedRefusal = (place: number, { code, message, fields }: Ringra
  * Throws the coordinator's refusal that the response records, if any. A shard's own refusal has an empty `value`, and
  * is returned.
  */
-export function unlessRefused(answer: TransactionAnswer): TransactionAnswer {
-  const [outcome] = answer.outcomes;
-  if (answer.status !== TransactionStatus.Impossible || outcome === undefined || outcome.value.length === 0)
-    return answer;
+export function throwIfRefused(response: TransactionStepResponse): TransactionStepResponse {
+  const [outcome] = response.outcomes;
+  if (response.status !== TransactionStatus.Impossible || outcome === undefined || outcome.value.length === 0)
+    return response;
   const { message, fields } = JSON.parse(outcome.value.toString()) as Pick<RingraftError, 'message' | 'fields'>;
-  throw new RingraftError(codeOf(outcome.code) ?? 'BAD_REQUEST', message, { fields });
+  throw new RingraftError(errorCodeOf(outcome.code) ?? 'BAD_REQUEST', message, { fields });
 }

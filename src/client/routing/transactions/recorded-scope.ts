@@ -9,47 +9,50 @@ import {
   okCode,
   parseScope,
   scopeContains,
-  type TransactionAnswer,
   type TransactionScope,
   TransactionStatus,
+  type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import { receiptPlace } from '../../core/index.js';
+import { receiptPosition } from '../../core/index.js';
 
-export type Scoped = {
-  /** The `scopeText` to store with the outcome. */
+export type ScopedTransaction = {
+  /** The `formatScope` to store with the outcome. */
   readonly scope?: string | undefined;
   /** The scope of the request's subject. Absent if the caller may use every key. */
   readonly allowed?: TransactionScope | undefined;
 };
 
-const scopePlace = receiptPlace + 1;
+const scopePosition = receiptPosition + 1;
 
 /**
  * Adds the scope to the outcomes that the primary shard stores for a branch. Of an impossible branch it stores only the
  * refusal, so a refusal with a message (`recordedRefusal`) carries the scope itself.
  */
-export function withScope(outcomes: readonly OperationOutcome[], { scope }: Scoped): readonly OperationOutcome[] {
+export function withScope(
+  outcomes: readonly OperationOutcome[],
+  { scope }: ScopedTransaction,
+): readonly OperationOutcome[] {
   if (scope === undefined) return outcomes;
-  const marked = outcomes.map((outcome) =>
+  const scopedOutcomes = outcomes.map((outcome) =>
     outcome.code === okCode || outcome.value.length === 0
       ? outcome
       : { ...outcome, value: Buffer.from(JSON.stringify({ ...JSON.parse(outcome.value.toString()), scope })) },
   );
   const value = Buffer.from(scope);
-  return [...marked, { place: scopePlace, code: okCode, found: true, value, revision: 0, expiresAtMs: 0 }];
+  return [...scopedOutcomes, { place: scopePosition, code: okCode, found: true, value, revision: 0, expiresAtMs: 0 }];
 }
 
-function scopeIn({ status, outcomes }: TransactionAnswer): string | undefined {
+function recordedScopeOf({ status, outcomes }: TransactionStepResponse): string | undefined {
   if (status !== TransactionStatus.Impossible)
-    return outcomes.find(({ place }) => place === scopePlace)?.value.toString();
+    return outcomes.find(({ place }) => place === scopePosition)?.value.toString();
   const refusal = outcomes[0]?.value.toString() || '{}';
-  return (JSON.parse(refusal) as Scoped).scope;
+  return (JSON.parse(refusal) as ScopedTransaction).scope;
 }
 
 /** Throws DENIED if the response is that of an earlier transaction with keys that this request may not use. */
-export function checkRecordedScope(answer: TransactionAnswer, { allowed }: Scoped): void {
+export function checkRecordedScope(response: TransactionStepResponse, { allowed }: ScopedTransaction): void {
   if (allowed === undefined) return;
-  const scope = scopeIn(answer);
+  const scope = recordedScopeOf(response);
   if (scope === undefined || scopeContains(allowed, parseScope(scope))) return;
   const message = `the request id belongs to a transaction with keys that the subject does not allow: ${scope}`;
   throw new RingraftError('DENIED', message, { happened: 'unknown', fields: { scope } });

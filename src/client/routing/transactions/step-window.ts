@@ -10,20 +10,20 @@
  */
 import type { Clock, ShardId } from '../../../base/index.js';
 import type { RoutingTable } from '../routing-table.js';
-import type { Execution } from './execution.js';
-import { type Submit, shardOf } from './steps.js';
+import type { TransactionExecution } from './execution.js';
+import { type SubmitOperation, shardOf } from './steps.js';
 
 const maxSteps = 512;
 /** A shard counts as down if another has made progress for this long while it has made none. */
 const stalledAfterMs = 250;
 
-/** `progressMs` is when a step last succeeded, or when the shard ceased to be idle. */
-type Shard = { steps: number; progressMs: number; readonly waiting: Set<Waiting> };
-type Waiting = { readonly shards: readonly Shard[]; readonly start: () => void };
+/** `lastProgressMs` is when a step last succeeded, or when the shard ceased to be idle. */
+type ShardSteps = { stepsInFlight: number; lastProgressMs: number; readonly waiting: Set<WaitingAttempt> };
+type WaitingAttempt = { readonly shards: readonly ShardSteps[]; readonly start: () => void };
 
 export class StepWindow {
-  private readonly shards = new Map<ShardId, Shard>();
-  private steps = 0;
+  private readonly shards = new Map<ShardId, ShardSteps>();
+  private stepsInFlight = 0;
 
   constructor(
     private readonly clock: Clock,
@@ -31,21 +31,21 @@ export class StepWindow {
   ) {}
 
   /** Returns a `submit` whose steps count against the window. */
-  counting(submit: Submit): Submit {
+  trackSteps(submit: SubmitOperation): SubmitOperation {
     return (operation, timeoutMs, scope) => {
       const result = submit(operation, timeoutMs, scope);
-      const shard = this.shardAt(shardOf(this.routes, operation));
-      this.steps++;
-      if (shard.steps++ === 0) shard.progressMs = this.clock.nowMs();
-      const end = (): void => {
-        this.steps--;
-        shard.steps--;
+      const shard = this.stateOf(shardOf(this.routes, operation));
+      this.stepsInFlight++;
+      if (shard.stepsInFlight++ === 0) shard.lastProgressMs = this.clock.nowMs();
+      const onStepEnded = (): void => {
+        this.stepsInFlight--;
+        shard.stepsInFlight--;
         this.wake(shard);
       };
       result.then(() => {
-        shard.progressMs = this.clock.nowMs();
-        end();
-      }, end);
+        shard.lastProgressMs = this.clock.nowMs();
+        onStepEnded();
+      }, onStepEnded);
       return result;
     };
   }
@@ -55,25 +55,25 @@ export class StepWindow {
    * returns. Resolves with `late` if the timeout passes first.
    */
   run<T>(
-    ids: readonly ShardId[],
-    execution: Execution,
+    shardIds: readonly ShardId[],
+    execution: TransactionExecution,
     timeoutMs: number,
-    attempt: (leftMs: number) => Promise<T>,
+    attempt: (remainingMs: number) => Promise<T>,
   ): Promise<T | 'late'> {
     const clock = this.clock;
-    const shards = ids.map((id) => this.shardAt(id));
-    const full = shards.find((shard) => shard.waiting.size > 0 || this.isFull(shard, 1));
-    if (full === undefined) return attempt(timeoutMs);
+    const shards = shardIds.map((id) => this.stateOf(id));
+    const fullShard = shards.find((shard) => shard.waiting.size > 0 || this.isFull(shard, 1));
+    if (fullShard === undefined) return attempt(timeoutMs);
     const deadlineMs = clock.nowMs() + timeoutMs;
     let result: Promise<T> | 'late' = 'late';
     const join = (wake: () => void) => {
       const start = (): void => {
-        const leftMs = deadlineMs - clock.nowMs();
-        if (leftMs > 0) result = attempt(leftMs);
+        const remainingMs = deadlineMs - clock.nowMs();
+        if (remainingMs > 0) result = attempt(remainingMs);
         wake();
       };
       const waiting = { shards, start };
-      full.waiting.add(waiting);
+      fullShard.waiting.add(waiting);
       return () => {
         for (const shard of shards) shard.waiting.delete(waiting);
       };
@@ -81,29 +81,30 @@ export class StepWindow {
     return execution.wait(timeoutMs, join).then<T | 'late'>(() => result);
   }
 
-  private wake(shard: Shard): void {
+  private wake(shard: ShardSteps): void {
     if (this.isFull(shard, 1)) return;
     for (const waiting of shard.waiting) {
       shard.waiting.delete(waiting);
       // The higher limit keeps a transaction from starving whose shards are never below their shares at the same time.
-      const full = waiting.shards.find((other) => this.isFull(other, 2));
-      if (full === undefined) waiting.start();
-      else full.waiting.add(waiting);
+      const fullShard = waiting.shards.find((otherShard) => this.isFull(otherShard, 2));
+      if (fullShard === undefined) waiting.start();
+      else fullShard.waiting.add(waiting);
       if (this.isFull(shard, 1)) return;
     }
   }
 
-  private isFull({ steps, progressMs }: Shard, shares: number): boolean {
-    if (this.steps < maxSteps || steps < (shares * maxSteps) / this.routes.shards.length) return false;
-    let moving = 0;
-    for (const other of this.shards.values()) if (progressMs - other.progressMs < stalledAfterMs) moving += other.steps;
-    return moving >= maxSteps;
+  private isFull({ stepsInFlight, lastProgressMs }: ShardSteps, shares: number): boolean {
+    if (this.stepsInFlight < maxSteps || stepsInFlight < (shares * maxSteps) / this.routes.shards.length) return false;
+    let progressingSteps = 0;
+    for (const otherShard of this.shards.values())
+      if (lastProgressMs - otherShard.lastProgressMs < stalledAfterMs) progressingSteps += otherShard.stepsInFlight;
+    return progressingSteps >= maxSteps;
   }
 
-  private shardAt(id: ShardId): Shard {
+  private stateOf(id: ShardId): ShardSteps {
     let shard = this.shards.get(id);
     if (shard === undefined) {
-      shard = { steps: 0, progressMs: 0, waiting: new Set() };
+      shard = { stepsInFlight: 0, lastProgressMs: 0, waiting: new Set() };
       this.shards.set(id, shard);
     }
     return shard;

@@ -3,32 +3,32 @@ import { emptyBytes, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   ComparedPart,
-  type Comparison,
   ComparisonOperator,
-  decodeTransactionAnswer,
-  encodeStep,
+  decodeTransactionResponse,
+  encodeTransactionStep,
   type KeyName,
   keysByName,
   type Operation,
   OperationKind,
   type OperationResult,
+  type StepComparison,
   StepKind,
-  type TransactionAnswer,
   type TransactionStep,
+  type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import type { KnownTransaction } from '../../core/index.js';
+import type { ResolvedTransaction } from '../../core/index.js';
 import { noOptions, writeOperation } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
 import type { RoutingTable } from '../routing-table.js';
 
 /** The id under which a shard records an outcome. A repeated request with the same identity gets the same outcome. */
-export type Identity = { readonly clientId: Buffer; readonly sequence: number };
+export type RequestIdentity = { readonly clientId: Buffer; readonly sequence: number };
 
 /** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */
 export const finishTimeoutMs = 5000;
 
 /** Sends an operation with retries. It rejects as a caller's operation does. */
-export type Submit = (operation: Operation, timeoutMs: number, scope?: CallScope) => Promise<OperationResult>;
+export type SubmitOperation = (operation: Operation, timeoutMs: number, scope?: CallScope) => Promise<OperationResult>;
 
 /**
  * Builds a step for the shard of the given key. Without an identity, it is deduplicated in the client's session like
@@ -37,21 +37,29 @@ export type Submit = (operation: Operation, timeoutMs: number, scope?: CallScope
 export function stepOperation(
   { bucketId, key }: KeyName,
   step: Partial<TransactionStep>,
-  identity?: Identity,
+  identity?: RequestIdentity,
 ): Operation {
-  const tellsAnswer = step.kind !== StepKind.Finish && step.kind !== StepKind.Forget;
-  const operation = writeOperation(OperationKind.Transaction, bucketId, key, encodeStep(step), noOptions, tellsAnswer);
+  const returnsResponse = step.kind !== StepKind.Finish && step.kind !== StepKind.Forget;
+  const operation = writeOperation(
+    OperationKind.Transaction,
+    bucketId,
+    key,
+    encodeTransactionStep(step),
+    noOptions,
+    returnsResponse,
+  );
   return Object.assign(operation, identity);
 }
 
 /** Whether the response contains values and may be large. Such responses are recorded on disk, not in memory. */
-export const tellsValues = ({ thenDo, elseDo }: ShardPart): boolean =>
+export const returnsValues = ({ thenDo, elseDo }: ShardPart): boolean =>
   [...thenDo, ...elseDo].some(({ kind }) => kind === OperationKind.Get);
 
-export const answerIn = ({ value }: OperationResult): TransactionAnswer => decodeTransactionAnswer(value);
+export const decodeStepResponse = ({ value }: OperationResult): TransactionStepResponse =>
+  decodeTransactionResponse(value);
 
 /** A comparison for a step that must name a key and change nothing: no revision is negative. */
-export const neverHolds = ({ bucketId, key }: KeyName): Comparison => ({
+export const alwaysFalseComparison = ({ bucketId, key }: KeyName): StepComparison => ({
   bucketId,
   key,
   part: ComparedPart.Revision,
@@ -60,31 +68,31 @@ export const neverHolds = ({ bucketId, key }: KeyName): Comparison => ({
   value: emptyBytes,
 });
 
-export type ShardPart = Pick<KnownTransaction, 'comparisons' | 'thenDo' | 'elseDo'>;
+export type ShardPart = Pick<ResolvedTransaction, 'comparisons' | 'thenDo' | 'elseDo'>;
 
 export const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => routes.routeAt(ringHash(key)).id;
 
 /**
  * The distinct keys of a part. They are deduplicated because every replica receives them and keeps them for a while.
  */
-export const keysIn = (part: ShardPart): readonly KeyName[] => [...keysByName(part).values()];
+export const distinctKeysOf = (part: ShardPart): readonly KeyName[] => [...keysByName(part).values()];
 
 /** Any one key of a part. */
-export const keyIn = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
+export const anyKeyOf = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
   (comparisons[0] ?? thenDo[0] ?? elseDo[0]) as KeyName;
 
 /** Splits a transaction by shard. The primary shard's part comes first. */
-export function partsByShard(transaction: KnownTransaction, routes: RoutingTable): readonly ShardPart[] {
+export function partsByShard(transaction: ResolvedTransaction, routes: RoutingTable): readonly ShardPart[] {
   const parts = new Map<ShardId, { [Name in keyof ShardPart]: ShardPart[Name][number][] }>();
-  const partOf = (name: KeyName) => {
-    const shard = shardOf(routes, name);
-    const known = parts.get(shard);
-    if (known !== undefined) return known;
+  const partOf = (keyName: KeyName) => {
+    const shard = shardOf(routes, keyName);
+    const existingPart = parts.get(shard);
+    if (existingPart !== undefined) return existingPart;
     const part = { comparisons: [], thenDo: [], elseDo: [] };
     parts.set(shard, part);
     return part;
   };
-  partOf(transaction.home);
+  partOf(transaction.primaryKey);
   for (const comparison of transaction.comparisons) partOf(comparison).comparisons.push(comparison);
   for (const operation of transaction.thenDo) partOf(operation).thenDo.push(operation);
   for (const operation of transaction.elseDo) partOf(operation).elseDo.push(operation);
@@ -94,11 +102,11 @@ export function partsByShard(transaction: KnownTransaction, routes: RoutingTable
 /** Groups keys by their current shard. */
 export function keysByShard(keys: readonly KeyName[], routes: RoutingTable): readonly (readonly KeyName[])[] {
   const byShard = new Map<ShardId, KeyName[]>();
-  for (const name of keys) {
-    const shard = shardOf(routes, name);
-    const others = byShard.get(shard);
-    if (others === undefined) byShard.set(shard, [name]);
-    else others.push(name);
+  for (const keyName of keys) {
+    const shard = shardOf(routes, keyName);
+    const shardKeys = byShard.get(shard);
+    if (shardKeys === undefined) byShard.set(shard, [keyName]);
+    else shardKeys.push(keyName);
   }
   return [...byShard.values()];
 }

@@ -10,28 +10,28 @@
  * 4. Every member has a request identity, because a step that was refused as out of order is sent as a new operation.
  */
 import { type Clock, isRingraftError, type ShardId } from '../../../base/index.js';
-import { type KeyName, nameOf } from '../../../protocol/wire/index.js';
+import { type KeyName, keyIdOf } from '../../../protocol/wire/index.js';
 import { maxPipelinedTransactions, type TransactionCall } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
-import { type Execution, notStarted } from './execution.js';
+import { notStartedError, type TransactionExecution } from './execution.js';
 
 /** What the next attempt of a member needs. */
 export type AttemptPlan = {
   readonly primary: ShardId;
   /** The names of its keys in other shards. */
-  readonly locked: readonly string[];
+  readonly lockedKeys: readonly string[];
   /** It may wait for its competitors, so no other member runs beside it. */
   readonly isContended: boolean;
 };
 
 /** In `queued`, `planned` and `prepared` the member waits for the batch. */
-type Phase = 'queued' | 'planning' | 'planned' | 'preparing' | 'prepared' | 'committing' | 'ended';
+type BatchMemberPhase = 'queued' | 'planning' | 'planned' | 'preparing' | 'prepared' | 'committing' | 'ended';
 
-export class BatchMember {
-  phase: Phase = 'planning';
+export class TransactionBatchMember {
+  phase: BatchMemberPhase = 'planning';
   plan: AttemptPlan | undefined;
   /** The keys that it may write, once its buckets are known. */
-  written: readonly KeyName[] = [];
+  writtenKeys: readonly KeyName[] = [];
   /** The sequence of the member before it in its chain; 0 for the first. */
   predecessor = 0;
   isAbandoned = false;
@@ -40,24 +40,24 @@ export class BatchMember {
   constructor(
     private readonly batch: TransactionBatch,
     readonly call: TransactionCall,
-    private readonly execution: Execution,
+    private readonly execution: TransactionExecution,
   ) {}
 
   /** Resolves when it is so near the front that what it reads is likely to be current at its commit. */
-  async untilNearFront(): Promise<void> {
-    await this.waitIn('queued');
+  async waitUntilNearFront(): Promise<void> {
+    await this.waitInPhase('queued');
   }
 
   /** Resolves when it may begin an attempt. `endAttempt` must follow. */
   async beginAttempt(plan: AttemptPlan): Promise<void> {
     this.plan = plan;
-    await this.waitIn('planned');
+    await this.waitInPhase('planned');
     await this.batch.fence(this, this.execution);
   }
 
   /** Resolves with true when it must send its commit step, and with false if it must give up the attempt. */
   async mayCommit(): Promise<boolean> {
-    await this.waitIn('prepared');
+    await this.waitInPhase('prepared');
     return this.phase === 'committing';
   }
 
@@ -73,56 +73,63 @@ export class BatchMember {
     this.batch.advanceSoon();
   }
 
-  resume(phase: Phase): void {
+  resume(phase: BatchMemberPhase): void {
     this.phase = phase;
     this.wake?.();
   }
 
-  private async waitIn(phase: Phase): Promise<void> {
-    this.execution.scope.check();
+  private async waitInPhase(phase: BatchMemberPhase): Promise<void> {
+    this.execution.scope.throwIfCancelled();
     this.phase = phase;
     this.batch.advanceSoon();
-    const leftMs = (): number => this.call.deadlineMs - this.batch.clock.nowMs();
-    const isWoken = await this.execution.wait(leftMs(), (wake) => {
+    const remainingMs = (): number => this.call.deadlineMs - this.batch.clock.nowMs();
+    const isWoken = await this.execution.wait(remainingMs(), (wake) => {
       this.wake = wake;
       return () => {
         this.wake = undefined;
       };
     });
-    if (!isWoken || leftMs() <= 0) throw notStarted();
+    if (!isWoken || remainingMs() <= 0) throw notStartedError();
   }
 }
 
 export class TransactionBatch {
-  private readonly members: BatchMember[] = [];
-  private front = 0;
+  private readonly members: TransactionBatchMember[] = [];
+  private frontIndex = 0;
   /** The number of members that may make attempts at once. A failed attempt wastes those behind it, and halves it. */
-  private width = maxPipelinedTransactions;
+  private pipelineWidth = maxPipelinedTransactions;
   /** By key name: true once a member has fenced the key, and false again once a member that writes it is abandoned. */
-  private readonly fenced = new Map<string, boolean>();
+  private readonly fencedKeys = new Map<string, boolean>();
   private isAdvanceDue = false;
 
   constructor(
     readonly clock: Clock,
-    private readonly order: CallOrdering,
+    private readonly callOrdering: CallOrdering,
   ) {}
 
-  add(call: TransactionCall, execution: Execution): BatchMember {
-    const member = new BatchMember(this, call, execution);
+  add(call: TransactionCall, execution: TransactionExecution): TransactionBatchMember {
+    const member = new TransactionBatchMember(this, call, execution);
     this.members.push(member);
     return member;
   }
 
-  async fence(member: BatchMember, execution: Execution): Promise<void> {
+  async fence(member: TransactionBatchMember, execution: TransactionExecution): Promise<void> {
     const keys = this.unfencedKeys(member);
     if (keys.length === 0) return;
     const { call } = member;
-    await this.order.fence(keys, call, Math.max(1, call.deadlineMs - this.clock.nowMs()), execution.preparation);
-    for (const key of keys) this.fenced.set(nameOf(key), true);
+    await this.callOrdering.fence(
+      keys,
+      call,
+      Math.max(1, call.deadlineMs - this.clock.nowMs()),
+      execution.preparationScope,
+    );
+    for (const key of keys) this.fencedKeys.set(keyIdOf(key), true);
   }
 
   onAttemptEnded(isDecided: boolean): void {
-    this.width = isDecided ? Math.min(maxPipelinedTransactions, this.width + 1) : Math.ceil(this.width / 2);
+    this.pipelineWidth = isDecided
+      ? Math.min(maxPipelinedTransactions, this.pipelineWidth + 1)
+      : Math.ceil(this.pipelineWidth / 2);
     this.advanceSoon();
   }
 
@@ -136,25 +143,29 @@ export class TransactionBatch {
     });
   }
 
-  private unfencedKeys({ call, written }: BatchMember): readonly KeyName[] {
-    if (!call.needsFence && this.fenced.size === 0) return [];
-    return written.filter((key) => !(this.fenced.get(nameOf(key)) ?? !call.needsFence));
+  private unfencedKeys({ call, writtenKeys }: TransactionBatchMember): readonly KeyName[] {
+    if (!call.needsFence && this.fencedKeys.size === 0) return [];
+    return writtenKeys.filter((key) => !(this.fencedKeys.get(keyIdOf(key)) ?? !call.needsFence));
   }
 
   private advance(): void {
     const { members } = this;
-    for (let first = members[this.front]; first?.phase === 'ended'; first = members[++this.front]) {
-      if (first.isAbandoned) for (const key of first.written) this.fenced.set(nameOf(key), false);
+    for (
+      let frontMember = members[this.frontIndex];
+      frontMember?.phase === 'ended';
+      frontMember = members[++this.frontIndex]
+    ) {
+      if (frontMember.isAbandoned) for (const key of frontMember.writtenKeys) this.fencedKeys.set(keyIdOf(key), false);
     }
-    const near = members
-      .slice(this.front, this.front + maxPipelinedTransactions)
+    const frontMembers = members
+      .slice(this.frontIndex, this.frontIndex + maxPipelinedTransactions)
       .filter(({ phase, isAbandoned }) => phase !== 'ended' || isAbandoned);
-    const running = this.startAttempts(near);
-    for (const member of near.slice(running.length)) {
+    const runningMembers = this.startAttempts(frontMembers);
+    for (const member of frontMembers.slice(runningMembers.length)) {
       if (member.phase === 'queued' || member.phase === 'prepared') member.resume('planning');
     }
     let predecessor = 0;
-    for (const member of running) {
+    for (const member of runningMembers) {
       if (member.phase !== 'prepared') return;
       member.predecessor = predecessor;
       member.resume('committing');
@@ -163,27 +174,34 @@ export class TransactionBatch {
   }
 
   /** Returns the leading members that are in an attempt and can commit one after the other. */
-  private startAttempts(near: readonly BatchMember[]): readonly BatchMember[] {
-    const running: BatchMember[] = [];
-    const locked = new Set<string>();
-    for (const member of near) {
-      if (member.phase === 'planned' && this.mayJoin(member, running, locked)) member.resume('preparing');
+  private startAttempts(frontMembers: readonly TransactionBatchMember[]): readonly TransactionBatchMember[] {
+    const runningMembers: TransactionBatchMember[] = [];
+    const lockedKeys = new Set<string>();
+    for (const member of frontMembers) {
+      if (member.phase === 'planned' && this.mayJoin(member, runningMembers, lockedKeys)) member.resume('preparing');
       const { phase, plan } = member;
       if (phase === 'prepared' ? this.unfencedKeys(member).length > 0 : phase !== 'preparing' && phase !== 'committing')
         break;
-      running.push(member);
-      for (const name of plan?.locked ?? []) locked.add(name);
+      runningMembers.push(member);
+      for (const name of plan?.lockedKeys ?? []) lockedKeys.add(name);
     }
-    return running;
+    return runningMembers;
   }
 
-  private mayJoin(member: BatchMember, running: readonly BatchMember[], locked: ReadonlySet<string>): boolean {
-    const first = running[0]?.plan;
-    if (first === undefined) return true;
+  private mayJoin(
+    member: TransactionBatchMember,
+    runningMembers: readonly TransactionBatchMember[],
+    lockedKeys: ReadonlySet<string>,
+  ): boolean {
+    const firstPlan = runningMembers[0]?.plan;
+    if (firstPlan === undefined) return true;
     const plan = member.plan as AttemptPlan;
-    if (running.length >= this.width || first.isContended || plan.isContended) return false;
-    if (plan.primary !== first.primary || plan.locked.some((name) => locked.has(name))) return false;
-    const unfenced = new Set(this.unfencedKeys(member).map(nameOf));
-    return unfenced.size === 0 || !running.some(({ written }) => written.some((key) => unfenced.has(nameOf(key))));
+    if (runningMembers.length >= this.pipelineWidth || firstPlan.isContended || plan.isContended) return false;
+    if (plan.primary !== firstPlan.primary || plan.lockedKeys.some((name) => lockedKeys.has(name))) return false;
+    const unfencedNames = new Set(this.unfencedKeys(member).map(keyIdOf));
+    return (
+      unfencedNames.size === 0 ||
+      !runningMembers.some(({ writtenKeys }) => writtenKeys.some((key) => unfencedNames.has(keyIdOf(key))))
+    );
   }
 }

@@ -6,31 +6,35 @@
  * 2. An error has `happened: 'no'` only if neither this call nor such an earlier one may commit.
  */
 import { type Clock, type Happened, isRingraftError, mapKey, RingraftError } from '../../../base/index.js';
-import { forwarded, type TransactionCall, toBytes } from '../../core/index.js';
+import { forwardedOption, type TransactionCall, toBytes } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
 import { CallScope, cancelledError } from '../call-scope.js';
-import { Execution } from './execution.js';
+import { TransactionExecution } from './execution.js';
 import { ForwardedBatch } from './forwarded-batch.js';
-import { type BatchMember, TransactionBatch } from './transaction-batch.js';
-import type { Transactions } from './transactions.js';
+import { TransactionBatch, type TransactionBatchMember } from './transaction-batch.js';
+import type { TransactionRunner } from './transactions.js';
 
 export type TransactionCallsDeps = {
   readonly clock: Clock;
-  readonly transactions: Transactions;
-  readonly order: CallOrdering;
+  readonly transactions: TransactionRunner;
+  readonly callOrdering: CallOrdering;
 };
 
-type Copy = { readonly execution: Execution; readonly ended: Promise<unknown> };
+type RequestExecution = { readonly execution: TransactionExecution; readonly ended: Promise<unknown> };
 
 /** A request id is stored with one key, so the same id with another key is another request. */
 function requestNameOf({ bucket, request, options }: TransactionCall): string | undefined {
   if (options.requestId === undefined) return undefined;
-  const all = [...(request.do ?? []), ...(request.else ?? [])];
-  const home = request.receipt ?? all.find(({ op }) => op !== 'get') ?? all[0] ?? request.if?.[0];
-  return home && JSON.stringify([options.requestId, home.bucket ?? bucket, mapKey(toBytes(home.key, 'key'))]);
+  const allOperations = [...(request.do ?? []), ...(request.else ?? [])];
+  const primaryKey =
+    request.receipt ?? allOperations.find(({ op }) => op !== 'get') ?? allOperations[0] ?? request.if?.[0];
+  return (
+    primaryKey &&
+    JSON.stringify([options.requestId, primaryKey.bucket ?? bucket, mapKey(toBytes(primaryKey.key, 'key'))])
+  );
 }
 
-function withTrueHappened(error: unknown, { scope, isDecided }: Execution): Error {
+function withActualHappened(error: unknown, { scope, isDecided }: TransactionExecution): Error {
   if (isDecided || scope.happened === 'no' || !isRingraftError(error) || error.happened !== 'no') return error as Error;
   return new RingraftError(error.code, error.message, { happened: 'unknown', fields: error.fields, cause: error });
 }
@@ -39,25 +43,25 @@ const closedError = (happened: Happened): RingraftError =>
   new RingraftError('CLOSED', 'the client was closed', { happened });
 
 export class TransactionCalls {
-  private readonly running = new Set<TransactionCall>();
+  private readonly runningCalls = new Set<TransactionCall>();
   /** The latest call of each request. Its `ended` includes the calls before it. */
-  private readonly copies = new Map<string, Copy>();
+  private readonly executionsByRequest = new Map<string, RequestExecution>();
   private isClosed = false;
 
   constructor(private readonly deps: TransactionCallsDeps) {}
 
   run(calls: readonly TransactionCall[]): void {
-    const { clock, order } = this.deps;
-    const batch = calls.length > 1 ? new TransactionBatch(clock, order) : undefined;
-    const request = batch && calls[0]?.options[forwarded] && new ForwardedBatch(clock);
+    const { clock, callOrdering } = this.deps;
+    const batch = calls.length > 1 ? new TransactionBatch(clock, callOrdering) : undefined;
+    const forwardedBatch = batch && calls[0]?.options[forwardedOption] && new ForwardedBatch(clock);
     for (const call of calls) {
       if (this.isClosed) call.fail(closedError('no'));
       if (call.isSettled) continue;
-      const execution = new Execution(clock, new CallScope(), (step) => order.stamp(step, call));
+      const execution = new TransactionExecution(clock, new CallScope(), (step) => callOrdering.stamp(step, call));
       const member = batch?.add(call, execution);
-      const onEnded = member && request?.add(member);
+      const onEnded = member && forwardedBatch?.add(member);
       this.start(call, execution, member, (error) => {
-        if (!this.running.delete(call)) return;
+        if (!this.runningCalls.delete(call)) return;
         member?.end(error);
         onEnded?.(execution.isDecided);
       });
@@ -67,19 +71,19 @@ export class TransactionCalls {
   /** Fails the running calls. Their locks are released in the background. */
   close(): void {
     this.isClosed = true;
-    for (const call of this.running) call.fail(closedError(call.attempt?.cancel() ?? 'no'));
+    for (const call of this.runningCalls) call.fail(closedError(call.attempt?.cancel() ?? 'no'));
   }
 
   private start(
     call: TransactionCall,
-    execution: Execution,
-    member: BatchMember | undefined,
+    execution: TransactionExecution,
+    member: TransactionBatchMember | undefined,
     end: (error?: Error) => void,
   ): void {
-    const name = requestNameOf(call);
-    const earlier = name === undefined ? undefined : this.copies.get(name);
-    this.running.add(call);
-    execution.isRepeat = earlier !== undefined || call.options[forwarded]?.isResent === true;
+    const requestName = requestNameOf(call);
+    const earlierExecution = requestName === undefined ? undefined : this.executionsByRequest.get(requestName);
+    this.runningCalls.add(call);
+    execution.isRepeat = earlierExecution !== undefined || call.options[forwardedOption]?.isResent === true;
     call.attempt = {
       cancel() {
         const happened = execution.scope.cancel();
@@ -89,31 +93,36 @@ export class TransactionCalls {
     };
     const run = async (): Promise<void> => {
       try {
-        if (earlier !== undefined) await this.waitForCopy(earlier, call, execution);
-        if (member !== undefined) await member.untilNearFront();
+        if (earlierExecution !== undefined) await this.waitForEarlierExecution(earlierExecution, call, execution);
+        if (member !== undefined) await member.waitUntilNearFront();
         const result = await this.deps.transactions.run(call, execution, member);
         end();
         call.succeed(result);
       } catch (cause) {
-        const error = withTrueHappened(cause, execution);
+        const error = withActualHappened(cause, execution);
         end(error);
         call.fail(error);
       }
-      if (earlier !== undefined) await earlier.ended;
-      if (name !== undefined && this.copies.get(name)?.execution === execution) this.copies.delete(name);
+      if (earlierExecution !== undefined) await earlierExecution.ended;
+      if (requestName !== undefined && this.executionsByRequest.get(requestName)?.execution === execution)
+        this.executionsByRequest.delete(requestName);
     };
     const ended = run();
-    if (name !== undefined) this.copies.set(name, { execution, ended });
+    if (requestName !== undefined) this.executionsByRequest.set(requestName, { execution, ended });
   }
 
-  private async waitForCopy(earlier: Copy, call: TransactionCall, execution: Execution): Promise<void> {
+  private async waitForEarlierExecution(
+    earlierExecution: RequestExecution,
+    call: TransactionCall,
+    execution: TransactionExecution,
+  ): Promise<void> {
     execution.scope.happened = 'unknown';
-    if (!(await execution.waitFor(earlier.ended, call.deadlineMs - this.deps.clock.nowMs()))) {
+    if (!(await execution.waitFor(earlierExecution.ended, call.deadlineMs - this.deps.clock.nowMs()))) {
       throw new RingraftError(
         'TIMEOUT',
         'an earlier transaction with this request id is still running; send it again later with the same id to learn the outcome',
       );
     }
-    execution.scope.happened = earlier.execution.scope.happened;
+    execution.scope.happened = earlierExecution.execution.scope.happened;
   }
 }

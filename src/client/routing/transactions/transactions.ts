@@ -1,44 +1,44 @@
 /** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
 import { type Clock, type Feature, type Random, RingraftError, supports } from '../../../base/index.js';
 import {
+  featureLevelOf,
+  formatScope,
   type KeyName,
-  levelOf,
   type MapBucket,
   OperationKind,
   scopeOfKeys,
-  scopeText,
-  type TransactionAnswer,
   TransactionStatus,
+  type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import type { TransactionCall, TransactionResult } from '../../core/index.js';
 import {
-  type BucketOf,
+  type BucketResolver,
   CallDeadline,
   conditionsOf,
   contentionBackoff,
   digestsOf,
-  identityOf,
-  isGone,
+  isBucketGone,
   keepsTtl,
-  knownTransaction,
-  namedKeys,
   readOperation,
+  referencedKeys,
+  resolveTransaction,
+  sessionOfRequestId,
   transactionResultOf,
   type WriteCondition,
 } from '../../core/index.js';
 import { type BucketNames, mapFreshMs } from '../bucket-names.js';
 import type { CallOrdering } from '../call-order.js';
 import { newClientId } from '../client-id.js';
-import { type LevelWait, lacksLevel } from '../feature-gates.js';
+import { featureLevelError, type LevelWait } from '../feature-gates.js';
 import type { RoutingTable } from '../routing-table.js';
-import type { BoundSteps } from './bound-steps.js';
-import { assuming, type FailedCondition, failedConditions } from './conditions.js';
-import { type Execution, isUnlookedForIn } from './execution.js';
+import type { TransactionComponents } from './bound-steps.js';
+import { type FailedCondition, failedConditions, withAssumedConditions } from './conditions.js';
+import { isUniqueCheckMissingIn, type TransactionExecution } from './execution.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
-import type { Identity } from './steps.js';
-import type { BatchMember } from './transaction-batch.js';
+import type { RequestIdentity } from './steps.js';
+import type { TransactionBatchMember } from './transaction-batch.js';
 
-export type TransactionsParts = {
+export type TransactionRunnerDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly levels: LevelWait;
@@ -48,128 +48,145 @@ export type TransactionsParts = {
    * Returns the coordinator and the other components that run transactions. They are replaced after a rollback or a new
    * bootstrap of the cluster.
    */
-  readonly steps: () => BoundSteps;
-  readonly order: CallOrdering;
+  readonly components: () => TransactionComponents;
+  readonly callOrdering: CallOrdering;
 };
 
-type FoundBuckets = ReadonlyMap<string, MapBucket>;
-type Context = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'member'>;
+type BucketsByName = ReadonlyMap<string, MapBucket>;
+type TransactionRunContext = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'member'>;
 
 const scopeWaitMs = 500;
 
-export class Transactions {
-  constructor(private readonly parts: TransactionsParts) {}
+export class TransactionRunner {
+  constructor(private readonly deps: TransactionRunnerDeps) {}
 
-  async run(call: TransactionCall, execution: Execution, member: BatchMember | undefined): Promise<TransactionResult> {
-    const { bucket, request, allowed } = call;
+  async run(
+    call: TransactionCall,
+    execution: TransactionExecution,
+    member: TransactionBatchMember | undefined,
+  ): Promise<TransactionResult> {
+    const { bucket, request, allowedScope } = call;
     const { requestId } = call.options;
-    const deadline = new CallDeadline(this.parts.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
-    const timeoutMs = deadline.leftMs();
-    if (!this.supports('transactions')) await this.untilKnown('for transactions', 'transactions', timeoutMs);
+    const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
+    const timeoutMs = deadline.remainingMs();
+    if (!this.supports('transactions')) await this.requireFeature('for transactions', 'transactions', timeoutMs);
     if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
-      await this.untilKnown('for keepTtl', 'keptTtls', timeoutMs);
+      await this.requireFeature('for keepTtl', 'keptTtls', timeoutMs);
     }
-    if (allowed !== undefined && allowed.length > 1 && !this.supports('scopedTransactions')) {
+    if (allowedScope !== undefined && allowedScope.length > 1 && !this.supports('scopedTransactions')) {
       // After a long wait the application would have resent its request, and could not tell that nothing has happened.
-      const what = "for an application's transaction over several buckets";
-      await this.untilKnown(what, 'scopedTransactions', Math.min(timeoutMs, scopeWaitMs));
+      const purpose = "for an application's transaction over several buckets";
+      await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeWaitMs));
     }
-    const found = await this.bucketsInTime(call, execution);
-    const hasScope = found.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
+    const bucketsByName = await this.resolveBucketsInTime(call, execution);
+    const hasScope = bucketsByName.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
     // The attempts that share a receipt may name different keys, and have no results.
     const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
     const context = {
       execution,
       member,
       digests: this.supports('branchDigests') ? digests : undefined,
-      scope: hasScope ? scopeText(scopeOfKeys(namedKeys(request, bucket))) : undefined,
+      scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
     };
     try {
-      return transactionResultOf(await this.runIn(found, call, context), call, digests);
+      return transactionResultOf(await this.runInBuckets(bucketsByName, call, context), call, digests);
     } catch (error) {
-      if (!isGone(error) || !(await this.isAnyMadeAgain(found))) return deadline.rethrow(error);
-      const renewed = await this.bucketsInTime(call, execution);
-      return transactionResultOf(await this.runIn(renewed, call, context).catch(deadline.rethrow), call, digests);
+      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName))) return deadline.rethrow(error);
+      const refreshedBuckets = await this.resolveBucketsInTime(call, execution);
+      return transactionResultOf(
+        await this.runInBuckets(refreshedBuckets, call, context).catch(deadline.rethrow),
+        call,
+        digests,
+      );
     }
   }
 
-  private async isAnyMadeAgain(found: FoundBuckets): Promise<boolean> {
-    const { buckets } = this.parts;
+  private async isAnyBucketRecreated(bucketsByName: BucketsByName): Promise<boolean> {
+    const { buckets } = this.deps;
     await buckets.renew();
-    return [...found.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
+    return [...bucketsByName.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
   }
 
-  private async runIn(found: FoundBuckets, call: TransactionCall, context: Context): Promise<TransactionAnswer> {
-    const { request, allowed } = call;
+  private async runInBuckets(
+    bucketsByName: BucketsByName,
+    call: TransactionCall,
+    context: TransactionRunContext,
+  ): Promise<TransactionStepResponse> {
+    const { request, allowedScope } = call;
     const { execution, member, digests, scope } = context;
-    for (const one of found.values()) this.parts.buckets.checkHistory(one);
-    const bucketOf: BucketOf = (name = call.bucket) => found.get(name) as MapBucket;
-    const leftMs = (): number => call.deadlineMs - this.parts.clock.nowMs();
-    const steps = this.parts.steps();
-    const conditions = conditionsOf(request, bucketOf);
+    for (const mapBucket of bucketsByName.values()) this.deps.buckets.checkHistory(mapBucket);
+    const resolveBucket: BucketResolver = (name = call.bucket) => bucketsByName.get(name) as MapBucket;
+    const remainingMs = (): number => call.deadlineMs - this.deps.clock.nowMs();
+    const components = this.deps.components();
+    const conditions = conditionsOf(request, resolveBucket);
     // Required comparisons have the same feature level as unique indexes.
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
-      await this.untilKnown('for conditions and receipts in transactions', 'uniqueIndexes', leftMs());
+      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', remainingMs());
     }
     const maxJsonBytes = this.supports('jsonLimits') ? call.maxJsonBytes : 0;
-    const { comparisons, thenDo, elseDo, home, receipt } = knownTransaction(request, bucketOf);
+    const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket);
     // Hot path: spreads are measurably slower here.
     const transaction = {
       comparisons,
       thenDo,
       elseDo,
-      home,
+      primaryKey,
       receipt,
       maxJsonBytes,
       digests,
       scope,
-      allowed,
+      allowed: allowedScope,
       execution,
       member,
     };
-    const written = thenDo.concat(elseDo).filter(({ kind }) => kind !== OperationKind.Get);
-    if (member !== undefined) member.written = written;
-    else if (call.needsFence) await this.parts.order.fence(written, call, Math.max(1, leftMs()), execution.preparation);
+    const writes = thenDo.concat(elseDo).filter(({ kind }) => kind !== OperationKind.Get);
+    if (member !== undefined) member.writtenKeys = writes;
+    else if (call.needsFence)
+      await this.deps.callOrdering.fence(writes, call, Math.max(1, remainingMs()), execution.preparationScope);
     const { requestId } = call.options;
-    const identity = requestId === undefined ? member && this.newIdentity() : identityOf(requestId);
+    const identity = requestId === undefined ? member && this.newIdentity() : sessionOfRequestId(requestId);
     return conditions.length === 0
-      ? this.decide(steps, transaction, identity, leftMs())
-      : this.decideWith(steps, conditions, transaction, identity, leftMs());
+      ? this.decide(components, transaction, identity, remainingMs())
+      : this.decideWithConditions(components, conditions, transaction, identity, remainingMs());
   }
 
-  private newIdentity(): Identity {
-    return { clientId: Buffer.from(newClientId(this.parts.random), 'latin1'), sequence: 1 };
+  private newIdentity(): RequestIdentity {
+    return { clientId: Buffer.from(newClientId(this.deps.random), 'latin1'), sequence: 1 };
   }
 
   private async decide(
-    { coordinator, unique }: BoundSteps,
+    { coordinator, uniqueWrites }: TransactionComponents,
     transaction: RefusableTransaction,
-    identity: Identity | undefined,
+    identity: RequestIdentity | undefined,
     timeoutMs: number,
-  ): Promise<TransactionAnswer> {
-    const { clock } = this.parts;
+  ): Promise<TransactionStepResponse> {
+    const { clock } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const ahead = transaction.member && (await unique.runAhead(transaction, identity, deadlineMs));
-    const first = ahead ?? (await coordinator.run(transaction, identity, deadlineMs - clock.nowMs()));
-    return isUnlookedForIn(first) ? unique.run(transaction, identity, deadlineMs - clock.nowMs()) : first;
+    const speculativeResponse =
+      transaction.member && (await uniqueWrites.runSpeculatively(transaction, identity, deadlineMs));
+    const firstResponse =
+      speculativeResponse ?? (await coordinator.run(transaction, identity, deadlineMs - clock.nowMs()));
+    return isUniqueCheckMissingIn(firstResponse)
+      ? uniqueWrites.run(transaction, identity, deadlineMs - clock.nowMs())
+      : firstResponse;
   }
 
   /**
    * The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. In a batch
    * the keys are read first, because a wrong assumption would delay all later members.
    */
-  private async decideWith(
-    steps: BoundSteps,
+  private async decideWithConditions(
+    components: TransactionComponents,
     conditions: readonly WriteCondition[],
     transaction: RefusableTransaction,
-    identity: Identity | undefined,
+    identity: RequestIdentity | undefined,
     timeoutMs: number,
-  ): Promise<TransactionAnswer> {
-    const { clock, random } = this.parts;
+  ): Promise<TransactionStepResponse> {
+    const { clock, random } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const leftMs = (): number => {
-      const left = deadlineMs - clock.nowMs();
-      if (left > 0) return left;
+    const remainingMs = (): number => {
+      const timeLeftMs = deadlineMs - clock.nowMs();
+      if (timeLeftMs > 0) return timeLeftMs;
       throw new RingraftError(
         'BUSY',
         'the keys in the conditions kept changing until the timeout; nothing was changed. Retry, or raise the timeout',
@@ -177,63 +194,74 @@ export class Transactions {
     };
     const { execution, member } = transaction;
     const read = async ({ bucketId, key }: KeyName) =>
-      steps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs(), execution.preparation);
-    let failed = member === undefined ? [] : await failedConditions(conditions, read);
+      components.submit(
+        readOperation(bucketId, key, { consistency: 'linearizable' }),
+        remainingMs(),
+        execution.preparationScope,
+      );
+    let failures = member === undefined ? [] : await failedConditions(conditions, read);
     for (let retries = 0; ; retries++) {
-      const answer = await this.decide(steps, assuming(transaction, conditions, failed), identity, leftMs());
-      if (answer.status !== TransactionStatus.Outdated) return answer;
-      const assumed = failed;
+      const response = await this.decide(
+        components,
+        withAssumedConditions(transaction, conditions, failures),
+        identity,
+        remainingMs(),
+      );
+      if (response.status !== TransactionStatus.Outdated) return response;
+      const assumedFailures = failures;
       if (member === undefined || retries > 0) await execution.wait(contentionBackoff.fullJitterMs(random, retries));
-      failed = await failedConditions(conditions, read);
+      failures = await failedConditions(conditions, read);
       // With a receipt, the caller's own comparisons are required too. If the assumptions about the conditions still
       // hold, one of the caller's comparisons has failed.
-      if (transaction.receipt !== undefined && areSame(assumed, failed)) return answer;
+      if (transaction.receipt !== undefined && areSameConditions(assumedFailures, failures)) return response;
     }
   }
 
   private supports(feature: Feature): boolean {
-    return supports(levelOf(this.parts.routes.map), feature);
+    return supports(featureLevelOf(this.deps.routes.map), feature);
   }
 
   /** Waits briefly for the feature, and throws CONFIG if the cluster still does not support it. */
-  private async untilKnown(what: string, feature: Feature, timeoutMs: number): Promise<void> {
-    await this.parts.levels.until(feature, timeoutMs);
-    if (!this.supports(feature)) throw lacksLevel(what, feature, levelOf(this.parts.routes.map));
+  private async requireFeature(purpose: string, feature: Feature, timeoutMs: number): Promise<void> {
+    await this.deps.levels.until(feature, timeoutMs);
+    if (!this.supports(feature)) throw featureLevelError(purpose, feature, featureLevelOf(this.deps.routes.map));
   }
 
   /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
-  private bucketsInTime(call: TransactionCall, execution: Execution): Promise<FoundBuckets> {
-    const { buckets, clock } = this.parts;
-    const names = bucketNamesIn(call);
-    const found = this.findBuckets(names);
-    if (names.every((name) => buckets.known(name) !== undefined)) return found;
-    return execution.waitFor(found, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs())).then((isInTime) => {
-      if (isInTime) return found;
-      throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
-    });
+  private resolveBucketsInTime(call: TransactionCall, execution: TransactionExecution): Promise<BucketsByName> {
+    const { buckets, clock } = this.deps;
+    const names = bucketNamesOf(call);
+    const bucketsByName = this.findBuckets(names);
+    if (names.every((name) => buckets.known(name) !== undefined)) return bucketsByName;
+    return execution
+      .waitFor(bucketsByName, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs()))
+      .then((isInTime) => {
+        if (isInTime) return bucketsByName;
+        throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
+      });
   }
 
-  private async findBuckets(names: readonly string[]): Promise<FoundBuckets> {
-    const { buckets } = this.parts;
-    const found = new Map<string, MapBucket>();
+  private async findBuckets(names: readonly string[]): Promise<BucketsByName> {
+    const { buckets } = this.deps;
+    const bucketsByName = new Map<string, MapBucket>();
     for (const name of names) {
       // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
       // recreated with another mode.
       if (buckets.known(name)?.merging !== undefined) await buckets.renew();
-      const known = buckets.known(name) ?? (await buckets.find(name));
-      if (known.merging !== undefined) {
+      const mapBucket = buckets.known(name) ?? (await buckets.find(name));
+      if (mapBucket.merging !== undefined) {
         throw new RingraftError(
           'BAD_REQUEST',
           `bucket ${name} is leaderless, and leaderless buckets do not support transactions`,
         );
       }
-      found.set(name, known);
+      bucketsByName.set(name, mapBucket);
     }
-    return found;
+    return bucketsByName;
   }
 }
 
-function bucketNamesIn({ bucket, request }: TransactionCall): string[] {
+function bucketNamesOf({ bucket, request }: TransactionCall): string[] {
   const names = new Set<string>();
   for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
     for (const part of parts ?? []) names.add(part.bucket ?? bucket);
@@ -241,5 +269,9 @@ function bucketNamesIn({ bucket, request }: TransactionCall): string[] {
   return [...names];
 }
 
-const areSame = (some: readonly FailedCondition[], others: readonly FailedCondition[]): boolean =>
-  some.length === others.length && some.every(({ place }, at) => place === others[at]?.place);
+const areSameConditions = (
+  leftConditions: readonly FailedCondition[],
+  rightConditions: readonly FailedCondition[],
+): boolean =>
+  leftConditions.length === rightConditions.length &&
+  leftConditions.every(({ place }, index) => place === rightConditions[index]?.place);

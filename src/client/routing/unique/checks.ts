@@ -9,9 +9,9 @@
 import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../../base/index.js';
 import {
   addsNoElement,
-  type Indexed,
-  parseSource,
-  type Source,
+  type IndexedEntries,
+  type IndexSource,
+  parseIndexSource,
   tooManyElementsMessage,
   uniqueValuesOf,
 } from '../../../protocol/indexes/index.js';
@@ -19,42 +19,42 @@ import {
   type BucketIndex,
   type ClusterMap,
   ComparedPart,
-  type Comparison,
   ComparisonOperator,
   encodeIndexIds,
+  enforcesUniqueness,
   gatesBucketId,
-  isKeptUnique,
   type KeyName,
+  keyIdOf,
   type MapBucket,
-  nameOf,
   OperationKind,
   type OperationOutcome,
+  type StepComparison,
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
 import { maxTransactionSteps, readOperation } from '../../core/index.js';
 import type { RoutingTable } from '../routing-table.js';
 import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
-import type { Submit } from '../transactions/steps.js';
+import type { SubmitOperation } from '../transactions/steps.js';
 import type { ValueHolders, ValueLookups } from './value-lookups.js';
 
 /** The unique indexes of a bucket in one cluster map. */
-type Rules = {
+type UniqueIndexRules = {
   readonly bucket: MapBucket;
   readonly indexes: readonly BucketIndex[];
-  readonly sources: readonly Source[];
+  readonly sources: readonly IndexSource[];
   readonly ids: Buffer;
 };
 
 /** A value of a unique index, with the result of its look-up. */
-type Value = ValueHolders & { readonly index: BucketIndex };
+type UniqueValue = ValueHolders & { readonly index: BucketIndex };
 
 /** An operation with the unique values that its key has afterwards. */
 type OperationWithValues = {
   readonly operation: TransactionOperation;
-  readonly rules?: Rules;
-  readonly values: readonly Value[];
+  readonly rules?: UniqueIndexRules;
+  readonly values: readonly UniqueValue[];
   /** The index that cannot hold all elements of the value. */
-  readonly overfilled?: BucketIndex;
+  readonly overflowingIndex?: BucketIndex;
 };
 
 /** A branch without the operations that its indexes refuse, and a refusal for each of those. */
@@ -67,19 +67,19 @@ type CheckedBranch = {
 export type CheckedTransaction = RefusableTransaction & { readonly hasNewValues: boolean };
 
 /** `mayBeStale`: see `ValueQuery`. */
-export type CheckOptions = { readonly timeoutMs: number; readonly mayBeStale: boolean };
+export type UniqueCheckOptions = { readonly timeoutMs: number; readonly mayBeStale: boolean };
 
-export type UniqueChecksParts = {
+export type UniqueChecksDeps = {
   readonly routes: RoutingTable;
   readonly lookUps: Pick<ValueLookups, 'lookUp'>;
-  readonly submit: Submit;
+  readonly submit: SubmitOperation;
 };
 
 /** Whether the operation sets the key's value. */
-export const isValued = ({ kind }: TransactionOperation): boolean =>
+export const setsValue = ({ kind }: TransactionOperation): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
 
-export const revisionIs = ({ bucketId, key }: KeyName, revision: number): Comparison => ({
+export const revisionEquals = ({ bucketId, key }: KeyName, revision: number): StepComparison => ({
   bucketId,
   key,
   part: ComparedPart.Revision,
@@ -88,96 +88,111 @@ export const revisionIs = ({ bucketId, key }: KeyName, revision: number): Compar
   value: emptyBytes,
 });
 
-const neededRevision = (name: KeyName, revision: number): Comparison => ({
-  ...revisionIs(name, revision),
+const requiredRevision = (name: KeyName, revision: number): StepComparison => ({
+  ...revisionEquals(name, revision),
   isNeeded: true,
 });
 
 export class UniqueChecks {
-  private readonly rules = new WeakMap<ClusterMap, ReadonlyMap<BucketId, Rules>>();
+  private readonly rules = new WeakMap<ClusterMap, ReadonlyMap<BucketId, UniqueIndexRules>>();
 
-  constructor(private readonly parts: UniqueChecksParts) {}
+  constructor(private readonly deps: UniqueChecksDeps) {}
 
-  async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction> {
-    const needed: Comparison[] = [];
-    const { thenDo, elseDo } = asked;
+  async check(transaction: RefusableTransaction, options: UniqueCheckOptions): Promise<CheckedTransaction> {
+    const requiredComparisons: StepComparison[] = [];
+    const { thenDo, elseDo } = transaction;
     // Each operation can remove a value from at most one key. If more keys hold the value than a branch has operations,
     // it is a duplicate, so the look-up can stop there.
     const maxHolders = Math.max(thenDo.length, elseDo.length) + 1;
-    const brought = await Promise.all(
-      [...thenDo, ...elseDo].map((operation) => this.broughtBy(operation, needed, maxHolders, options)),
+    const operationsWithValues = await Promise.all(
+      [...thenDo, ...elseDo].map((operation) =>
+        this.lookUpUniqueValues(operation, requiredComparisons, maxHolders, options),
+      ),
     );
-    const values = brought.flatMap((one) => one.values);
-    const first = checkedBranch(brought.slice(0, thenDo.length));
-    const second = checkedBranch(brought.slice(thenDo.length));
+    const values = operationsWithValues.flatMap((item) => item.values);
+    const thenBranch = checkedBranch(operationsWithValues.slice(0, thenDo.length));
+    const elseBranch = checkedBranch(operationsWithValues.slice(thenDo.length));
     return {
-      ...asked,
-      comparisons: [...asked.comparisons, ...needed, ...gateComparisons(values)],
-      thenDo: first.operations,
-      elseDo: second.operations,
-      thenRefusals: [...(asked.thenRefusals ?? []), ...first.refusals],
-      elseRefusals: [...(asked.elseRefusals ?? []), ...second.refusals],
+      ...transaction,
+      comparisons: [...transaction.comparisons, ...requiredComparisons, ...gateComparisons(values)],
+      thenDo: thenBranch.operations,
+      elseDo: elseBranch.operations,
+      thenRefusals: [...(transaction.thenRefusals ?? []), ...thenBranch.refusals],
+      elseRefusals: [...(transaction.elseRefusals ?? []), ...elseBranch.refusals],
       hasNewValues:
-        first.refusals.length + second.refusals.length === 0 && values.some(({ holders }) => holders.length === 0),
+        thenBranch.refusals.length + elseBranch.refusals.length === 0 &&
+        values.some(({ holders }) => holders.length === 0),
     };
   }
 
   /** Returns undefined if the key's bucket has no unique index in the cached map. */
-  rulesOf({ bucketId }: KeyName): Rules | undefined {
-    const { map } = this.parts.routes;
-    const known = this.rules.get(map) ?? rulesIn(map);
-    this.rules.set(map, known);
-    return known.get(bucketId);
+  rulesOf({ bucketId }: KeyName): UniqueIndexRules | undefined {
+    const { map } = this.deps.routes;
+    const rulesByBucket = this.rules.get(map) ?? uniqueRulesOf(map);
+    this.rules.set(map, rulesByBucket);
+    return rulesByBucket.get(bucketId);
   }
 
-  private async broughtBy(
+  private async lookUpUniqueValues(
     operation: TransactionOperation,
-    needed: Comparison[],
+    requiredComparisons: StepComparison[],
     maxHolders: number,
-    { timeoutMs, mayBeStale }: CheckOptions,
+    { timeoutMs, mayBeStale }: UniqueCheckOptions,
   ): Promise<OperationWithValues> {
-    const rules = isValued(operation) ? this.rulesOf(operation) : undefined;
+    const rules = setsValue(operation) ? this.rulesOf(operation) : undefined;
     if (rules === undefined) return { operation, values: [] };
     const { bucket, indexes, sources } = rules;
     const isPut = operation.kind === OperationKind.Put;
-    let before = isPut ? undefined : await this.heldBy(operation, needed, timeoutMs);
-    const value = before === undefined ? operation.value : valueAfter(operation, before);
-    const indexed = uniqueValuesOf(sources, operation.key, value);
+    let previousValue = isPut ? undefined : await this.readCurrentValue(operation, requiredComparisons, timeoutMs);
+    const value = previousValue === undefined ? operation.value : valueAfter(operation, previousValue);
+    const indexedValues = uniqueValuesOf(sources, operation.key, value);
     for (const [at, index] of indexes.entries()) {
-      if (indexed[at]?.isCut !== true) continue;
+      if (indexedValues[at]?.isTruncated !== true) continue;
       // A key whose list is already too long may keep its elements, but not add any.
-      before ??= await this.heldBy(operation, needed, timeoutMs);
-      if (!addsNoElement(sources[at] as Source, before, value)) return { operation, values: [], overfilled: index };
+      previousValue ??= await this.readCurrentValue(operation, requiredComparisons, timeoutMs);
+      if (!addsNoElement(sources[at] as IndexSource, previousValue, value))
+        return { operation, values: [], overflowingIndex: index };
     }
     const values = indexes.map(async (index, at) => {
-      const { entries } = indexed[at] as Indexed;
-      const found = await this.parts.lookUps.lookUp({ bucket, index, entries, maxHolders, mayBeStale, timeoutMs });
-      return found.map((one): Value => ({ ...one, index }));
+      const { entries } = indexedValues[at] as IndexedEntries;
+      const valueHolders = await this.deps.lookUps.lookUp({
+        bucket,
+        index,
+        entries,
+        maxHolders,
+        mayBeStale,
+        timeoutMs,
+      });
+      return valueHolders.map((item): UniqueValue => ({ ...item, index }));
     });
     return { operation, rules, values: (await Promise.all(values)).flat() };
   }
 
   /** Reads the key's value, and adds a required comparison that the key keeps its revision. */
-  private async heldBy(name: KeyName, needed: Comparison[], timeoutMs: number): Promise<Buffer> {
+  private async readCurrentValue(
+    name: KeyName,
+    requiredComparisons: StepComparison[],
+    timeoutMs: number,
+  ): Promise<Buffer> {
     const read = readOperation(name.bucketId, name.key, { consistency: 'linearizable' });
-    const { value, revision } = await this.parts.submit(read, timeoutMs);
-    needed.push(neededRevision(name, revision));
+    const { value, revision } = await this.deps.submit(read, timeoutMs);
+    requiredComparisons.push(requiredRevision(name, revision));
     return value;
   }
 }
 
 /** The value after an append or an increment. */
-function valueAfter({ kind, value }: TransactionOperation, before: Buffer): Buffer {
-  if (kind === OperationKind.Append) return Buffer.concat([before, value]);
-  return Buffer.from(String(Number(before.toString()) + Number(value.toString())));
+function valueAfter({ kind, value }: TransactionOperation, previousValue: Buffer): Buffer {
+  if (kind === OperationKind.Append) return Buffer.concat([previousValue, value]);
+  return Buffer.from(String(Number(previousValue.toString()) + Number(value.toString())));
 }
 
-function rulesIn({ buckets }: ClusterMap): ReadonlyMap<BucketId, Rules> {
-  const rules = new Map<BucketId, Rules>();
+function uniqueRulesOf({ buckets }: ClusterMap): ReadonlyMap<BucketId, UniqueIndexRules> {
+  const rules = new Map<BucketId, UniqueIndexRules>();
   for (const bucket of buckets) {
-    const indexes = (bucket.indexes ?? []).filter(isKeptUnique);
+    const indexes = (bucket.indexes ?? []).filter(enforcesUniqueness);
     if (indexes.length === 0) continue;
-    const sources = indexes.map(({ on }) => parseSource(on));
+    const sources = indexes.map(({ on }) => parseIndexSource(on));
     rules.set(bucket.id, { bucket, indexes, sources, ids: encodeIndexIds(indexes) });
   }
   return rules;
@@ -187,27 +202,30 @@ function rulesIn({ buckets }: ClusterMap): ReadonlyMap<BucketId, Rules> {
  * The comparisons that no gate key has been written since it was read. If two look-ups read the same gate, the lower
  * revision counts, since that read precedes both look-ups.
  */
-function gateComparisons(values: readonly Value[]): readonly Comparison[] {
-  const earliest = new Map<string, Value>();
+function gateComparisons(values: readonly UniqueValue[]): readonly StepComparison[] {
+  const earliestByGate = new Map<string, UniqueValue>();
   for (const value of values) {
     const name = mapKey(value.gate);
-    if (value.gateRevision < (earliest.get(name)?.gateRevision ?? Number.POSITIVE_INFINITY)) earliest.set(name, value);
+    if (value.gateRevision < (earliestByGate.get(name)?.gateRevision ?? Number.POSITIVE_INFINITY))
+      earliestByGate.set(name, value);
   }
-  return Array.from(earliest.values(), ({ gate, gateRevision }) =>
-    neededRevision({ bucketId: gatesBucketId, key: gate }, gateRevision),
+  return Array.from(earliestByGate.values(), ({ gate, gateRevision }) =>
+    requiredRevision({ bucketId: gatesBucketId, key: gate }, gateRevision),
   );
 }
 
 /** The operations of a branch, flagged as checked, followed by a put of the gate of each of their values. */
 function checkedBranch(branch: readonly OperationWithValues[]): CheckedBranch {
-  const isTaken = takenIn(branch);
+  const isTaken = isTakenPredicate(branch);
   const operations: TransactionOperation[] = [];
   const refusals: OperationOutcome[] = [];
   const gates = new Map<string, Buffer>();
-  for (const { operation, rules, values, overfilled } of branch) {
-    const taken = values.find((value) => isTaken(value, operation));
-    if (overfilled !== undefined) refusals.push(recordedRefusal(operation.place, tooManyElements(overfilled)));
-    else if (taken !== undefined) refusals.push(recordedRefusal(operation.place, notUnique(taken.index)));
+  for (const { operation, rules, values, overflowingIndex } of branch) {
+    const takenValue = values.find((value) => isTaken(value, operation));
+    if (overflowingIndex !== undefined)
+      refusals.push(recordedRefusal(operation.place, tooManyElementsError(overflowingIndex)));
+    else if (takenValue !== undefined)
+      refusals.push(recordedRefusal(operation.place, notUniqueError(takenValue.index)));
     else if (rules === undefined || values.length === 0) operations.push(operation);
     else {
       operations.push({ ...operation, isUnique: true, checkedIndexes: rules.ids });
@@ -217,44 +235,46 @@ function checkedBranch(branch: readonly OperationWithValues[]): CheckedBranch {
   return { operations: [...operations, ...Array.from(gates.values(), gatePut)], refusals };
 }
 
-const nameOfValue = ({ index, entry }: Value): string => `${index.id} ${mapKey(entry)}`;
+const nameOfValue = ({ index, entry }: UniqueValue): string => `${index.id} ${mapKey(entry)}`;
 
 /**
  * Returns a test of whether another key holds a value or gets it in the same branch. A key that the branch overwrites
  * or deletes releases its values.
  */
-function takenIn(branch: readonly OperationWithValues[]): (value: Value, name: KeyName) => boolean {
-  const released = new Set(branch.filter(({ operation }) => releases(operation)).map((one) => nameOf(one.operation)));
-  const seen = new Set<string>();
+function isTakenPredicate(branch: readonly OperationWithValues[]): (value: UniqueValue, name: KeyName) => boolean {
+  const releasedKeys = new Set(
+    branch.filter(({ operation }) => releasesValue(operation)).map((item) => keyIdOf(item.operation)),
+  );
+  const seenValues = new Set<string>();
   // A branch writes each key once, so a value that occurs twice belongs to two keys.
-  const repeated = new Set<string>();
+  const repeatedValues = new Set<string>();
   if (branch.length > 1)
     for (const name of branch.flatMap(({ values }) => values.map(nameOfValue)))
-      (seen.has(name) ? repeated : seen).add(name);
+      (seenValues.has(name) ? repeatedValues : seenValues).add(name);
   return (value, { bucketId }) =>
-    (repeated.size > 0 && repeated.has(nameOfValue(value))) ||
-    value.holders.some((key) => !released.has(nameOf({ bucketId, key })));
+    (repeatedValues.size > 0 && repeatedValues.has(nameOfValue(value))) ||
+    value.holders.some((key) => !releasedKeys.has(keyIdOf({ bucketId, key })));
 }
 
 const gateValue = Buffer.from([1]);
 
-const gatePut = (key: Buffer, at: number): TransactionOperation => ({
+const gatePut = (key: Buffer, index: number): TransactionOperation => ({
   kind: OperationKind.Put,
   bucketId: gatesBucketId,
   key,
   value: gateValue,
   ttlMs: 0,
-  place: maxTransactionSteps + at,
+  place: maxTransactionSteps + index,
   maxValueBytes: 0,
   maxVersions: 0,
 });
 
 /** Whether the operation replaces or deletes the key's value. */
-const releases = (operation: TransactionOperation): boolean =>
-  isValued(operation) || operation.kind === OperationKind.Delete;
+const releasesValue = (operation: TransactionOperation): boolean =>
+  setsValue(operation) || operation.kind === OperationKind.Delete;
 
 /** The error for a duplicate value. It does not name the other key, which the caller may not be permitted to see. */
-const notUnique = ({ name, on }: BucketIndex): RingraftError =>
+const notUniqueError = ({ name, on }: BucketIndex): RingraftError =>
   new RingraftError(
     'NOT_UNIQUE',
     `another key has the same ${name} (${on}), which must be unique; nothing was changed`,
@@ -263,5 +283,5 @@ const notUnique = ({ name, on }: BucketIndex): RingraftError =>
     },
   );
 
-const tooManyElements = (index: BucketIndex): RingraftError =>
+const tooManyElementsError = (index: BucketIndex): RingraftError =>
   new RingraftError('TOO_LARGE', tooManyElementsMessage(index), { fields: { index: index.name } });

@@ -5,10 +5,10 @@
  */
 import type { BucketId } from '../../../base/index.js';
 
-const ofPut = -3;
-const ofNewValue = 4;
+const putScoreDelta = -3;
+const newValueScoreDelta = 4;
 /** The score from which a new value is predicted. Five new values in a row reach it. */
-const enoughScore = 8;
+const predictionThreshold = 8;
 const minScore = -64;
 
 export class NewValueForecast {
@@ -20,20 +20,20 @@ export class NewValueForecast {
   }
 
   /** Records the start of a put. Returns whether it is likely to add a new value. */
-  notePut(bucketId: BucketId): boolean {
+  recordPut(bucketId: BucketId): boolean {
     const score = this.scores.get(bucketId);
     if (score === undefined) return false;
-    if (score >= enoughScore) return true;
-    this.scores.set(bucketId, Math.max(minScore, score + ofPut));
+    if (score >= predictionThreshold) return true;
+    this.scores.set(bucketId, Math.max(minScore, score + putScoreDelta));
     return false;
   }
 
-  noteNewValue(bucketId: BucketId): void {
-    this.scores.set(bucketId, Math.min(enoughScore, (this.scores.get(bucketId) ?? 0) + ofNewValue));
+  recordNewValue(bucketId: BucketId): void {
+    this.scores.set(bucketId, Math.min(predictionThreshold, (this.scores.get(bucketId) ?? 0) + newValueScoreDelta));
   }
 
   /** Records a wrong prediction of a new value. */
-  noteMiss(bucketId: BucketId): void {
+  recordMiss(bucketId: BucketId): void {
     this.scores.set(bucketId, 0);
   }
 }

@@ -7,12 +7,18 @@
  * 2. An index has at most one batch in flight, unless that batch is overdue.
  */
 import { asBuffer, type Clock, emptyBytes, mapKey, RingraftError, supports, type Timer } from '../../../base/index.js';
-import { keyOfPlace, placesOfEntry } from '../../../protocol/indexes/index.js';
-import { type BucketIndex, gateOf, gatesBucketId, levelOf, type MapBucket } from '../../../protocol/wire/index.js';
+import { rangeOfEntry, userKeyOfIndexKey } from '../../../protocol/indexes/index.js';
+import {
+  type BucketIndex,
+  featureLevelOf,
+  gateOf,
+  gatesBucketId,
+  type MapBucket,
+} from '../../../protocol/wire/index.js';
 import { readOperation } from '../../core/index.js';
 import type { BucketScans } from '../bucket-scans.js';
 import type { RoutingTable } from '../routing-table.js';
-import type { Submit } from '../transactions/steps.js';
+import type { SubmitOperation } from '../transactions/steps.js';
 
 export type ValueQuery = {
   readonly bucket: MapBucket;
@@ -36,17 +42,17 @@ export type ValueHolders = {
   readonly holders: readonly Buffer[];
 };
 
-export type ValueLookupsParts = {
+export type ValueLookupsDeps = {
   readonly clock: Clock;
   readonly routes: RoutingTable;
   readonly scans: Pick<BucketScans, 'read'>;
-  readonly submit: Submit;
+  readonly submit: SubmitOperation;
 };
 
-type Waiting = {
+type QueuedValueQuery = {
   readonly query: ValueQuery;
   readonly deadlineMs: number;
-  readonly resolve: (found: readonly ValueHolders[]) => void;
+  readonly resolve: (results: readonly ValueHolders[]) => void;
   readonly reject: (error: unknown) => void;
 };
 
@@ -69,35 +75,35 @@ const overdueMs = 100;
 
 export class ValueLookups {
   /** The waiting queries by index id. An index has an entry while a batch is in flight or about to start. */
-  private readonly queues = new Map<number, Waiting[]>();
+  private readonly queues = new Map<number, QueuedValueQuery[]>();
 
-  constructor(private readonly parts: ValueLookupsParts) {}
+  constructor(private readonly deps: ValueLookupsDeps) {}
 
   /** The results are in the order of `query.entries`. */
   lookUp(query: ValueQuery): Promise<readonly ValueHolders[]> {
     if (query.entries.length === 0) return Promise.resolve([]);
-    const { clock } = this.parts;
+    const { clock } = this.deps;
     const { id } = query.index;
     return new Promise((resolve, reject) => {
-      const waiting = { query, deadlineMs: clock.nowMs() + query.timeoutMs, resolve, reject };
+      const queuedQuery = { query, deadlineMs: clock.nowMs() + query.timeoutMs, resolve, reject };
       const queue = this.queues.get(id);
-      if (queue !== undefined) queue.push(waiting);
+      if (queue !== undefined) queue.push(queuedQuery);
       else {
-        this.queues.set(id, [waiting]);
+        this.queues.set(id, [queuedQuery]);
         clock.defer(() => void this.drain(id));
       }
     });
   }
 
   private async drain(indexId: number): Promise<void> {
-    const queue = this.queues.get(indexId) as Waiting[];
+    const queue = this.queues.get(indexId) as QueuedValueQuery[];
     while (queue.length > 0) {
       const batch = queue.splice(0);
-      await new Promise<void>((next) => {
-        const timer = this.parts.clock.after(overdueMs, next);
-        void this.answer(batch).then(() => {
+      await new Promise<void>((proceed) => {
+        const timer = this.deps.clock.after(overdueMs, proceed);
+        void this.runBatch(batch).then(() => {
           timer.cancel();
-          next();
+          proceed();
         });
       });
     }
@@ -105,83 +111,101 @@ export class ValueLookups {
   }
 
   /** Never rejects. The batch runs until the latest deadline of its queries. */
-  private async answer(batch: readonly Waiting[]): Promise<void> {
-    const { clock } = this.parts;
-    const deadlineMs = batch.reduce((last, one) => Math.max(last, one.deadlineMs), 0);
+  private async runBatch(batch: readonly QueuedValueQuery[]): Promise<void> {
+    const { clock } = this.deps;
+    const deadlineMs = batch.reduce((latestMs, queued) => Math.max(latestMs, queued.deadlineMs), 0);
     const timers: Timer[] = batch
-      .filter((one) => one.deadlineMs < deadlineMs - overdueMs)
-      .map((one) => clock.after(Math.max(0, one.deadlineMs - clock.nowMs()), () => one.reject(timedOut(one.query))));
+      .filter((queued) => queued.deadlineMs < deadlineMs - overdueMs)
+      .map((queued) =>
+        clock.after(Math.max(0, queued.deadlineMs - clock.nowMs()), () =>
+          queued.reject(lookupTimeoutError(queued.query)),
+        ),
+      );
     // A scan's timeout limits each of its waits, and not their sum.
-    const giveUp = (): void => batch.forEach((one) => void one.reject(timedOut(one.query)));
+    const giveUp = (): void => batch.forEach((queued) => void queued.reject(lookupTimeoutError(queued.query)));
     timers.push(clock.after(Math.max(0, deadlineMs - clock.nowMs()) + overdueMs, giveUp));
     try {
       const queries = batch.map(({ query }) => query);
-      const found = await this.seek(queries, () => Math.max(1, deadlineMs - clock.nowMs()));
-      for (const [at, { resolve }] of batch.entries()) resolve(found[at] as readonly ValueHolders[]);
+      const results = await this.lookUpValues(queries, () => Math.max(1, deadlineMs - clock.nowMs()));
+      for (const [index, { resolve }] of batch.entries()) resolve(results[index] as readonly ValueHolders[]);
     } catch (error) {
       for (const { reject } of batch) reject(error);
     }
     for (const timer of timers) timer.cancel();
   }
 
-  private async seek(
+  private async lookUpValues(
     queries: readonly ValueQuery[],
-    leftMs: () => number,
+    remainingMs: () => number,
   ): Promise<readonly (readonly ValueHolders[])[]> {
-    const [first] = queries as readonly [ValueQuery];
-    const all = new Map<string, PendingValue>();
-    const soughtFor = (entry: Buffer): PendingValue => {
+    const [firstQuery] = queries as readonly [ValueQuery];
+    const pendingValues = new Map<string, PendingValue>();
+    const pendingValueFor = (entry: Buffer): PendingValue => {
       const name = mapKey(entry);
-      const sought = all.get(name) ?? { entry, gate: gateOf(first.index.id, entry), gateRevision: 0, holders: [] };
-      all.set(name, sought);
-      return sought;
+      const pendingValue = pendingValues.get(name) ?? {
+        entry,
+        gate: gateOf(firstQuery.index.id, entry),
+        gateRevision: 0,
+        holders: [],
+      };
+      pendingValues.set(name, pendingValue);
+      return pendingValue;
     };
-    const found = queries.map(({ entries }) => entries.map(soughtFor));
-    const isStaleCheaper = all.size <= maxStaleGates && queries.every(({ mayBeStale }) => mayBeStale);
+    const results = queries.map(({ entries }) => entries.map(pendingValueFor));
+    const isStaleCheaper = pendingValues.size <= maxStaleGates && queries.every(({ mayBeStale }) => mayBeStale);
     const consistency = isStaleCheaper ? 'one' : 'linearizable';
-    const readGate = async (sought: PendingValue): Promise<void> => {
-      const read = readOperation(gatesBucketId, sought.gate, { consistency });
-      sought.gateRevision = (await this.parts.submit(read, leftMs())).revision;
+    const readGate = async (pendingValue: PendingValue): Promise<void> => {
+      const read = readOperation(gatesBucketId, pendingValue.gate, { consistency });
+      pendingValue.gateRevision = (await this.deps.submit(read, remainingMs())).revision;
     };
-    await Promise.all(Array.from(all.values(), readGate));
-    const query = { ...first, maxHolders: queries.reduce((max, one) => Math.max(max, one.maxHolders), 0) };
-    const inOrder = [...all.keys()].sort().map((name) => all.get(name) as PendingValue);
-    for (const some of inRequests(inOrder)) await this.findHolders(query, some, leftMs);
-    return found;
+    await Promise.all(Array.from(pendingValues.values(), readGate));
+    const query = {
+      ...firstQuery,
+      maxHolders: queries.reduce((max, valueQuery) => Math.max(max, valueQuery.maxHolders), 0),
+    };
+    const sortedValues = [...pendingValues.keys()].sort().map((name) => pendingValues.get(name) as PendingValue);
+    for (const chunk of splitIntoRequests(sortedValues)) await this.findHolders(query, chunk, remainingMs);
+    return results;
   }
 
-  /** `some` must be in index order. */
-  private async findHolders(query: ValueQuery, some: readonly PendingValue[], leftMs: () => number): Promise<void> {
-    if (supports(levelOf(this.parts.routes.map), 'entryQueries')) {
+  /** `chunk` must be in index order. */
+  private async findHolders(
+    query: ValueQuery,
+    chunk: readonly PendingValue[],
+    remainingMs: () => number,
+  ): Promise<void> {
+    if (supports(featureLevelOf(this.deps.routes.map), 'entryQueries')) {
       // A value has at most one holder, except in an index that has duplicates or is still being checked for them.
-      const places = await this.placesOf(query, some, some.length + 1, leftMs());
-      if (places.length <= some.length) {
-        const byEntry = new Map(some.map((sought) => [mapKey(sought.entry), sought]));
-        for (const place of places) {
-          const key = keyOfPlace(place);
-          (byEntry.get(mapKey(place.subarray(0, place.length - key.length))) as PendingValue).holders.push(key);
+      const positions = await this.scanPositions(query, chunk, chunk.length + 1, remainingMs());
+      if (positions.length <= chunk.length) {
+        const byEntry = new Map(chunk.map((pendingValue) => [mapKey(pendingValue.entry), pendingValue]));
+        for (const position of positions) {
+          const key = userKeyOfIndexKey(position);
+          (byEntry.get(mapKey(position.subarray(0, position.length - key.length))) as PendingValue).holders.push(key);
         }
         return;
       }
     }
-    const findAlone = async (sought: PendingValue): Promise<void> => {
-      sought.holders = (await this.placesOf(query, [sought], query.maxHolders, leftMs())).map(keyOfPlace);
+    const findSingly = async (pendingValue: PendingValue): Promise<void> => {
+      pendingValue.holders = (await this.scanPositions(query, [pendingValue], query.maxHolders, remainingMs())).map(
+        userKeyOfIndexKey,
+      );
     };
-    await Promise.all(some.map(findAlone));
+    await Promise.all(chunk.map(findSingly));
   }
 
   /**
    * Returns the index positions of the keys that hold these values. An older node ignores `entries`, but still answers
    * a query for a single value correctly, by its bounds.
    */
-  private async placesOf(
+  private async scanPositions(
     { bucket, index }: ValueQuery,
-    some: readonly PendingValue[],
+    chunk: readonly PendingValue[],
     limit: number,
     timeoutMs: number,
   ): Promise<readonly Buffer[]> {
-    const entries = some.map(({ entry }) => entry);
-    const bounds = { gte: entries[0] as Buffer, lt: placesOfEntry(entries.at(-1) as Buffer).lt };
+    const entries = chunk.map(({ entry }) => entry);
+    const bounds = { gte: entries[0] as Buffer, lt: rangeOfEntry(entries.at(-1) as Buffer).lt };
     const query = { indexId: index.id, ...bounds, prefix: emptyBytes, counts: false, entries };
     const options = {
       consistency: 'linearizable',
@@ -190,29 +214,37 @@ export class ValueLookups {
       withOver: true,
       timeoutMs,
     } as const;
-    const places: Buffer[] = [];
-    for await (const place of this.parts.scans.read(bucket, bounds, limit, options, ({ key }) => asBuffer(key), query))
-      places.push(place);
-    return places;
+    const positions: Buffer[] = [];
+    for await (const position of this.deps.scans.read(
+      bucket,
+      bounds,
+      limit,
+      options,
+      ({ key }) => asBuffer(key),
+      query,
+    ))
+      positions.push(position);
+    return positions;
   }
 }
 
-function inRequests(all: readonly PendingValue[]): readonly (readonly PendingValue[])[] {
+function splitIntoRequests(pendingValues: readonly PendingValue[]): readonly (readonly PendingValue[])[] {
   const requests: PendingValue[][] = [];
   let bytes = 0;
-  for (const sought of all) {
-    const last = requests.at(-1);
-    bytes += sought.entry.length;
-    if (last !== undefined && last.length < maxRequestEntries && bytes <= maxRequestBytes) last.push(sought);
+  for (const pendingValue of pendingValues) {
+    const lastRequest = requests.at(-1);
+    bytes += pendingValue.entry.length;
+    if (lastRequest !== undefined && lastRequest.length < maxRequestEntries && bytes <= maxRequestBytes)
+      lastRequest.push(pendingValue);
     else {
-      requests.push([sought]);
-      bytes = sought.entry.length;
+      requests.push([pendingValue]);
+      bytes = pendingValue.entry.length;
     }
   }
   return requests;
 }
 
-const timedOut = ({ index, timeoutMs }: ValueQuery): RingraftError =>
+const lookupTimeoutError = ({ index, timeoutMs }: ValueQuery): RingraftError =>
   new RingraftError(
     'TIMEOUT',
     `the check of unique index ${index.name} did not finish within ${Math.ceil(timeoutMs)} ms; nothing was changed. Retry, or raise the timeout`,

@@ -9,17 +9,17 @@
  */
 import { Backoff, type Clock, type Logger, type NodeId, type Timer } from '../../../base/index.js';
 import type { Bus, BusSubscription, MovableLanes } from '../../../protocol/transport/index.js';
-import { type ClusterMap, leadingNodeOf, meetingSubject } from '../../../protocol/wire/index.js';
+import { type ClusterMap, leadingNodeOf, raftRendezvousSubject } from '../../../protocol/wire/index.js';
 import { ServerWatch, ticksPerElectionTimeout } from './server-watch.js';
 
 /** With packed leaders, all Raft traffic passes one server anyway. Gossip and leaderless traffic set this limit. */
 const maxPackedNodes = 5;
 /** Wherever three nodes connect, one server carries at least two thirds of their traffic, and usually all of it. */
 const maxSpreadNodes = 3;
-const announceEveryMs = 500;
+const announceIntervalMs = 500;
 const inactiveTickMs = 1000;
 /** How long a server that was left for its silence is avoided, so that a struggling one does not make the lane flap. */
-const avoidMs = 5000;
+const avoidServerMs = 5000;
 /** A load balancer picks a server for each connection, so this many attempts follow each other quickly. */
 const quickAttempts = 16;
 const backoff = new Backoff(100, 60_000);
@@ -27,13 +27,14 @@ const backoff = new Backoff(100, 60_000);
 /** The node at whose server the lanes meet, or undefined if they do not meet. */
 function anchorOf(map: ClusterMap): NodeId | undefined {
   const { nodes } = map;
-  const leading = leadingNodeOf(map);
-  if (nodes.length < 2 || nodes.length > (leading === undefined ? maxSpreadNodes : maxPackedNodes)) return undefined;
-  return nodes.every(({ region }) => region === nodes[0]?.region) ? (leading ?? nodes[0]?.id) : undefined;
+  const leadingNode = leadingNodeOf(map);
+  if (nodes.length < 2 || nodes.length > (leadingNode === undefined ? maxSpreadNodes : maxPackedNodes))
+    return undefined;
+  return nodes.every(({ region }) => region === nodes[0]?.region) ? (leadingNode ?? nodes[0]?.id) : undefined;
 }
 
 /** Runs one attempt at a time, with growing pauses until `reset`. */
-class Attempts {
+class RetryPacer {
   private count = 0;
   private endedMs = Number.NEGATIVE_INFINITY;
 
@@ -52,7 +53,7 @@ class Attempts {
   }
 }
 
-export type LaneMeetingParts = {
+export type LaneColocatorDeps = {
   readonly bus: Pick<Bus, 'subscribe' | 'publish' | 'hasSingleServer'>;
   readonly lanes: MovableLanes;
   readonly clock: Clock;
@@ -61,30 +62,30 @@ export type LaneMeetingParts = {
   readonly map: () => ClusterMap;
 };
 
-export class LaneMeeting {
+export class LaneColocator {
   private readonly subject: string;
   private readonly subscription: BusSubscription;
-  private readonly watch: ServerWatch;
-  private readonly moves: Attempts;
-  private readonly spares: Readonly<Record<'raft' | 'client', Attempts>>;
+  private readonly serverWatch: ServerWatch;
+  private readonly moveAttempts: RetryPacer;
+  private readonly spareAttempts: Readonly<Record<'raft' | 'client', RetryPacer>>;
   private timer: Timer | undefined;
-  private announceAtMs = Number.NEGATIVE_INFINITY;
+  private nextAnnounceMs = Number.NEGATIVE_INFINITY;
   /** The server that was announced last. */
-  private target: string | undefined;
-  private avoided: { readonly server: string; readonly untilMs: number } | undefined;
+  private announcedServer: string | undefined;
+  private avoidedServer: { readonly server: string; readonly untilMs: number } | undefined;
 
-  constructor(private readonly parts: LaneMeetingParts) {
-    const { bus, lanes, clock, logger } = parts;
-    this.moves = new Attempts(clock);
-    this.spares = { raft: new Attempts(clock), client: new Attempts(clock) };
-    this.watch = new ServerWatch(lanes.raft, (server) => {
+  constructor(private readonly deps: LaneColocatorDeps) {
+    const { bus, lanes, clock, logger } = deps;
+    this.moveAttempts = new RetryPacer(clock);
+    this.spareAttempts = { raft: new RetryPacer(clock), client: new RetryPacer(clock) };
+    this.serverWatch = new ServerWatch(lanes.raft, (server) => {
       logger.warn(
         { server },
         'a nats-server does not respond: switching to another. Check that server and the network to it',
       );
-      this.avoided = { server, untilMs: clock.nowMs() + avoidMs };
+      this.avoidedServer = { server, untilMs: clock.nowMs() + avoidServerMs };
     });
-    this.subject = meetingSubject(parts.map().cluster);
+    this.subject = raftRendezvousSubject(deps.map().cluster);
     this.subscription = bus.subscribe('raft', this.subject, ({ payload }) => this.onAnnouncement(payload.toString()));
     this.tick();
   }
@@ -95,45 +96,46 @@ export class LaneMeeting {
   }
 
   private tick(): void {
-    const { bus, clock, nodeId } = this.parts;
-    const map = this.parts.map();
+    const { bus, clock, nodeId } = this.deps;
+    const map = this.deps.map();
     const anchor = bus.hasSingleServer === true ? undefined : anchorOf(map);
     const tickMs = anchor === undefined ? inactiveTickMs : map.raft.electionTimeoutMs / ticksPerElectionTimeout;
     this.timer = clock.after(tickMs, () => this.tick());
-    this.keepSpare('raft', anchor !== undefined);
+    this.maintainSpare('raft', anchor !== undefined);
     // All requests may depend on the anchor's client lane, and would fail or wait while it logs in again.
-    this.keepSpare('client', anchor === nodeId);
+    this.maintainSpare('client', anchor === nodeId);
     if (anchor === undefined) {
       this.disperse();
       return;
     }
-    this.watch.tick();
+    this.serverWatch.tick();
     if (anchor === nodeId) this.announce();
   }
 
-  private keepSpare(name: 'raft' | 'client', isWanted: boolean): void {
-    const lane = this.parts.lanes[name];
-    if (!isWanted) lane.closeSpare();
-    else if (lane.spare !== undefined || lane.connection === undefined) this.spares[name].reset();
-    else void this.spares[name].runIfDue(() => lane.openSpare());
+  private maintainSpare(name: 'raft' | 'client', isNeeded: boolean): void {
+    const lane = this.deps.lanes[name];
+    if (!isNeeded) lane.closeSpare();
+    else if (lane.spareConnection !== undefined || lane.connection === undefined) this.spareAttempts[name].reset();
+    else void this.spareAttempts[name].runIfDue(() => lane.openSpare());
   }
 
   private announce(): void {
-    const { bus, clock, lanes } = this.parts;
+    const { bus, clock, lanes } = this.deps;
     const { server } = lanes.client;
-    if (server === undefined || clock.nowMs() < this.announceAtMs) return;
-    this.announceAtMs = clock.nowMs() + announceEveryMs;
+    if (server === undefined || clock.nowMs() < this.nextAnnounceMs) return;
+    this.nextAnnounceMs = clock.nowMs() + announceIntervalMs;
     bus.publish('client', this.subject, Buffer.from(server));
   }
 
   private onAnnouncement(server: string): void {
-    const { clock, lanes, logger } = this.parts;
+    const { clock, lanes, logger } = this.deps;
     const { raft } = lanes;
-    if (server !== this.target || server === raft.server) this.moves.reset();
-    if (raft.spare === undefined) return;
-    this.target = server;
-    if (server === raft.server || (server === this.avoided?.server && clock.nowMs() < this.avoided.untilMs)) return;
-    void this.moves.runIfDue(async () => {
+    if (server !== this.announcedServer || server === raft.server) this.moveAttempts.reset();
+    if (raft.spareConnection === undefined) return;
+    this.announcedServer = server;
+    if (server === raft.server || (server === this.avoidedServer?.server && clock.nowMs() < this.avoidedServer.untilMs))
+      return;
+    void this.moveAttempts.runIfDue(async () => {
       if (await raft.moveTo(server))
         logger.info({ server }, 'moved the Raft connection to the nats-server that the other nodes use');
     });
@@ -141,11 +143,11 @@ export class LaneMeeting {
 
   /** Lanes must not stay together once nothing watches their server. */
   private disperse(): void {
-    const { raft } = this.parts.lanes;
-    if (this.target === undefined) return;
-    void this.moves.runIfDue(() => {
-      this.target = undefined;
-      return raft.moveAtRandom();
+    const { raft } = this.deps.lanes;
+    if (this.announcedServer === undefined) return;
+    void this.moveAttempts.runIfDue(() => {
+      this.announcedServer = undefined;
+      return raft.moveToRandomServer();
     });
   }
 }

@@ -16,19 +16,19 @@ const pingAfterTicks = 3;
 const leaveAfterTicks = 5;
 
 /** A connection, and its `reads` at some earlier time. */
-type Sample = { readonly connection: WatchedConnection; readonly reads: number };
+type ReadCountSample = { readonly connection: WatchedConnection; readonly reads: number };
 
-const isSilent = ({ connection, reads }: Sample): boolean => connection.reads === reads;
+const isSilent = ({ connection, reads }: ReadCountSample): boolean => connection.reads === reads;
 
-function ping(connection: WatchedConnection): Sample {
+function ping(connection: WatchedConnection): ReadCountSample {
   void connection.flush();
   return { connection, reads: connection.reads };
 }
 
 export class ServerWatch {
-  private last: Sample | undefined;
+  private lastSample: ReadCountSample | undefined;
   private silentTicks = 0;
-  private spare: Sample | undefined;
+  private spare: ReadCountSample | undefined;
 
   constructor(
     private readonly lane: MovableLane,
@@ -36,18 +36,18 @@ export class ServerWatch {
   ) {}
 
   tick(): void {
-    const { connection, server, spare } = this.lane;
+    const { connection, server, spareConnection } = this.lane;
     if (connection === undefined || server === undefined) return;
-    if (connection !== this.last?.connection || !isSilent(this.last)) {
-      this.last = { connection, reads: connection.reads };
+    if (connection !== this.lastSample?.connection || !isSilent(this.lastSample)) {
+      this.lastSample = { connection, reads: connection.reads };
       this.silentTicks = 0;
       this.spare = undefined;
       return;
     }
-    if (++this.silentTicks < pingAfterTicks || spare === undefined) return;
-    if (spare !== this.spare?.connection) {
+    if (++this.silentTicks < pingAfterTicks || spareConnection === undefined) return;
+    if (spareConnection !== this.spare?.connection) {
       ping(connection);
-      this.spare = ping(spare);
+      this.spare = ping(spareConnection);
       this.silentTicks = pingAfterTicks;
     } else if (isSilent(this.spare)) this.silentTicks = pingAfterTicks;
     else if (this.silentTicks >= leaveAfterTicks) {

@@ -6,19 +6,19 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Clock, NodeId } from '../../../base/index.js';
 import {
   type ClusterMap,
+  canPackLeaders,
   isMoving,
   type Leadership,
   leadersViewOf,
   leadingNodeOf,
-  mayPackLeaders,
   successorOf,
 } from '../../../protocol/wire/index.js';
 import { type ChangeDraft, shardsPerChange } from '../map-keeper.js';
 import type { NodeWatch } from '../node-watch.js';
-import { leadersToSpread, receivers } from '../planning.js';
+import { leadersToSpread, upNodesOf } from '../planning.js';
 import type { ShardLoads } from '../shard-loads.js';
-import { choosePacking, type Fitness, holdersOf, packedOn } from './packing.js';
-import { Saturation } from './saturation.js';
+import { choosePacking, type LeaderFitness, replicaHoldersOf, withPackedLeader } from './packing.js';
+import { SaturationDetector } from './saturation.js';
 
 /** The time that a running node has to take its shards. It allows for one failed transfer and its backoff. */
 const maxDisplacedMs = 10_000;
@@ -26,7 +26,7 @@ const maxDisplacedMs = 10_000;
 const probationMs = 60_000;
 
 /** What the manager's node sees through its own Raft groups, which is earlier than gossip. */
-export type RaftSight = {
+export type RaftLivenessView = {
   /** The time since the last message from the node; 0 for this node. */
   silenceMsOf(node: NodeId): number;
   /** Whether other nodes are known to lead most of the data shards that have a replica here. */
@@ -35,23 +35,23 @@ export type RaftSight = {
   hasUnfitDisk(node: NodeId): boolean;
 };
 
-export type LeaderModeParts = {
+export type LeaderModeDeps = {
   readonly clock: Pick<Clock, 'nowMs'>;
-  readonly watch: NodeWatch;
-  readonly raftSight: RaftSight;
+  readonly nodeWatch: NodeWatch;
+  readonly raftView: RaftLivenessView;
   readonly loads: ShardLoads;
 };
 
 export class LeaderMode {
-  private readonly saturation: Saturation;
-  private displaced: { readonly node: NodeId; readonly sinceMs: number } | undefined;
+  private readonly saturation: SaturationDetector;
+  private displacedLeader: { readonly node: NodeId; readonly sinceMs: number } | undefined;
   private readonly probationEndsMs = new Map<NodeId, number>();
 
-  constructor(private readonly parts: LeaderModeParts) {
-    this.saturation = new Saturation(parts.clock, parts.loads);
+  constructor(private readonly deps: LeaderModeDeps) {
+    this.saturation = new SaturationDetector(deps.clock, deps.loads);
   }
 
-  /** Whether the leading node has failed, so that `next` should not wait for the manager's next step. */
+  /** Whether the leading node has failed, so that `draftChange` should not wait for the manager's next step. */
   isUrgent(map: ClusterMap): boolean {
     const node = leadingNodeOf(map);
     const fitness = node && this.fitnessOf(map, node, 'leader');
@@ -59,10 +59,10 @@ export class LeaderMode {
   }
 
   /** Drafts the next change, if one is needed. `isIdle`: no replica is moving or waits to. */
-  next(map: ClusterMap, isIdle: boolean): ChangeDraft | undefined {
-    if (map.leadership === undefined && !mayPackLeaders(map)) return undefined;
+  draftChange(map: ClusterMap, isIdle: boolean): ChangeDraft | undefined {
+    if (map.leadership === undefined && !canPackLeaders(map)) return undefined;
     this.checkProgress(leadingNodeOf(map));
-    const leadership = this.wanted(map, isIdle);
+    const leadership = this.desiredLeadership(map, isIdle);
     if (leadership === undefined) return undefined;
     const isPacked = leadership.mode === 'packed';
     const shards = changedShards(map, leadership).slice(0, shardsPerChange);
@@ -71,46 +71,49 @@ export class LeaderMode {
     return { kind: isPacked ? 'leadersPacked' : 'leadersSpread', summary, leadership, shards };
   }
 
-  private wanted(map: ClusterMap, isIdle: boolean): Leadership | undefined {
-    const byLoad = this.saturation.check(map);
-    if (!mayPackLeaders(map)) return { mode: 'spread', reason: 'setting' };
-    if (byLoad !== undefined) return byLoad;
-    const chosen = choosePacking(map, (node, role) => this.fitnessOf(map, node, role));
-    if (isIdle || chosen.mode === 'spread') return chosen;
+  private desiredLeadership(map: ClusterMap, isIdle: boolean): Leadership | undefined {
+    const loadDecision = this.saturation.check(map);
+    if (!canPackLeaders(map)) return { mode: 'spread', reason: 'setting' };
+    if (loadDecision !== undefined) return loadDecision;
+    const packing = choosePacking(map, (node, role) => this.fitnessOf(map, node, role));
+    if (isIdle || packing.mode === 'spread') return packing;
     // A rebalancing takes replicas from one node after the other. Following it would move every leader several times.
     if (map.leadership?.mode !== 'packed') return undefined;
     const isLeading = ({ id }: { readonly id: NodeId }): boolean => id === leadingNodeOf(map);
-    const hasLostReplica = receivers(map).some(isLeading) && !holdersOf(map).complete.some(isLeading);
-    return hasLostReplica ? { mode: 'spread', reason: 'replicas' } : chosen;
+    const hasLostReplica = upNodesOf(map).some(isLeading) && !replicaHoldersOf(map).withEveryShard.some(isLeading);
+    return hasLostReplica ? { mode: 'spread', reason: 'replicas' } : packing;
   }
 
   /** Notices a leading node that runs but cannot lead, for example because its disk hangs or was emptied. */
   private checkProgress(node: NodeId | undefined): void {
-    const nowMs = this.parts.clock.nowMs();
+    const nowMs = this.deps.clock.nowMs();
     for (const [id, endsMs] of this.probationEndsMs) if (nowMs >= endsMs) this.probationEndsMs.delete(id);
-    if (node === undefined || !this.parts.raftSight.isDisplaced(node)) this.displaced = undefined;
-    else if (this.displaced?.node !== node) this.displaced = { node, sinceMs: nowMs };
-    else if (nowMs - this.displaced.sinceMs >= maxDisplacedMs) this.probationEndsMs.set(node, nowMs + probationMs);
+    if (node === undefined || !this.deps.raftView.isDisplaced(node)) this.displacedLeader = undefined;
+    else if (this.displacedLeader?.node !== node) this.displacedLeader = { node, sinceMs: nowMs };
+    else if (nowMs - this.displacedLeader.sinceMs >= maxDisplacedMs)
+      this.probationEndsMs.set(node, nowMs + probationMs);
   }
 
-  private fitnessOf(map: ClusterMap, node: NodeId, role: 'leader' | 'successor'): Fitness {
-    const { watch, raftSight } = this.parts;
-    const { state } = watch.sightOf(node);
+  private fitnessOf(map: ClusterMap, node: NodeId, role: 'leader' | 'successor'): LeaderFitness {
+    const { nodeWatch, raftView } = this.deps;
+    const { state } = nodeWatch.livenessOf(node);
     if (state === 'dead' || state === 'left') return 'gone';
-    if (state !== 'alive' || raftSight.silenceMsOf(node) > 2 * map.raft.voteHoldMs) {
+    if (state !== 'alive' || raftView.silenceMsOf(node) > 2 * map.raft.voteHoldMs) {
       // A short pause costs no node its role, unless elections have already taken its shards.
       const keepsRole =
-        role === 'leader' ? node === leadingNodeOf(map) && !raftSight.isDisplaced(node) : node === successorOf(map);
+        role === 'leader' ? node === leadingNodeOf(map) && !raftView.isDisplaced(node) : node === successorOf(map);
       if (!keepsRole) return 'silent';
     }
-    return raftSight.hasUnfitDisk(node) || this.probationEndsMs.has(node) ? 'impaired' : 'fit';
+    return raftView.hasUnfitDisk(node) || this.probationEndsMs.has(node) ? 'impaired' : 'fit';
   }
 }
 
 function changedShards(map: ClusterMap, leadership: Leadership): ClusterMap['shards'] {
   const { shards } = map;
   if (leadership.mode === 'packed')
-    return shards.map((shard) => packedOn(shard, leadership.node)).filter((shard, at) => shard !== shards[at]);
+    return shards
+      .map((shard) => withPackedLeader(shard, leadership.node))
+      .filter((shard, index) => shard !== shards[index]);
   // The usual balancing waits until no replica moves, which may take hours.
   return map.leadership?.mode === 'packed'
     ? leadersToSpread({ ...map, shards: shards.filter((shard) => !isMoving(shard)) })

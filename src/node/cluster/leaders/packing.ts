@@ -3,42 +3,45 @@ import { lowest, type NodeId } from '../../../base/index.js';
 import { leaderRankOf } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
+  canPackLeaders,
   type Leadership,
   leadingNodeOf,
   type MapNode,
   type MapShard,
-  mayPackLeaders,
   successorOf,
 } from '../../../protocol/wire/index.js';
-import { leaderOf, ledBy } from '../leader-choice.js';
-import { receivers, replicaNodesOf } from '../planning.js';
+import { leaderOf, withLeader } from '../leader-choice.js';
+import { replicaNodesOf, upNodesOf } from '../planning.js';
 
 /**
  * How well a node can lead, best first. `impaired`: its disk is slow or full, or it recently failed to take the shards.
  * `silent`: it does not respond at the moment. `gone`: it has stopped, or was declared dead.
  */
-const fitnesses = ['fit', 'impaired', 'silent', 'gone'] as const;
-export type Fitness = (typeof fitnesses)[number];
-export type FitnessOf = (node: NodeId, role: 'leader' | 'successor') => Fitness;
+const fitnessOrder = ['fit', 'impaired', 'silent', 'gone'] as const;
+export type LeaderFitness = (typeof fitnessOrder)[number];
+export type LeaderFitnessOf = (node: NodeId, role: 'leader' | 'successor') => LeaderFitness;
 
 /** The nodes that are up and have a replica of some data shard, and those of them that have one of every shard. */
-export function holdersOf(map: ClusterMap): {
-  readonly all: readonly MapNode[];
-  readonly complete: readonly MapNode[];
+export function replicaHoldersOf(map: ClusterMap): {
+  readonly withAnyShard: readonly MapNode[];
+  readonly withEveryShard: readonly MapNode[];
 } {
   const shards = map.shards.filter(({ isLost }) => isLost !== true);
-  const counts = new Map<NodeId, number>();
+  const replicaCounts = new Map<NodeId, number>();
   for (const { replicas } of shards)
-    for (const { nodeId } of replicas) counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1);
-  const all = receivers(map).filter(({ id }) => counts.has(id));
-  return { all, complete: all.filter(({ id }) => counts.get(id) === shards.length) };
+    for (const { nodeId } of replicas) replicaCounts.set(nodeId, (replicaCounts.get(nodeId) ?? 0) + 1);
+  const withAnyShard = upNodesOf(map).filter(({ id }) => replicaCounts.has(id));
+  return { withAnyShard, withEveryShard: withAnyShard.filter(({ id }) => replicaCounts.get(id) === shards.length) };
 }
 
 /** The node with the lowest costs, compared in order. Weight and then id break ties. */
-function cheapest(nodes: readonly MapNode[], costsOf: (node: MapNode) => readonly number[]): MapNode | undefined {
+function lowestCostNode(nodes: readonly MapNode[], costsOf: (node: MapNode) => readonly number[]): MapNode | undefined {
   const compare = (a: MapNode, b: MapNode): number => {
-    const others = costsOf(b);
-    const difference = costsOf(a).reduce((found, cost, at) => found || cost - (others[at] as number), 0);
+    const otherCosts = costsOf(b);
+    const difference = costsOf(a).reduce(
+      (firstDifference, cost, index) => firstDifference || cost - (otherCosts[index] as number),
+      0,
+    );
     return difference || b.weight - a.weight || (a.id < b.id ? -1 : 1);
   };
   return nodes.toSorted(compare)[0];
@@ -48,42 +51,47 @@ function cheapest(nodes: readonly MapNode[], costsOf: (node: MapNode) => readonl
  * Names the leading node and its successor, or the reason why there is none. Both keep their roles unless another node
  * is fitter or in a more preferred zone, so a node that returns does not take the shards back.
  */
-export function choosePacking(map: ClusterMap, fitnessOf: FitnessOf): Leadership {
-  const { all, complete } = holdersOf(map);
+export function choosePacking(map: ClusterMap, fitnessOf: LeaderFitnessOf): Leadership {
+  const { withAnyShard, withEveryShard } = replicaHoldersOf(map);
   const rankOf = (node: MapNode): number => leaderRankOf(node, map.settings);
-  if (complete.length > 0 && lowest(all.map(rankOf)) < lowest(complete.map(rankOf)))
+  if (withEveryShard.length > 0 && lowest(withAnyShard.map(rankOf)) < lowest(withEveryShard.map(rankOf)))
     return { mode: 'spread', reason: 'zones' };
-  const [leading, successor] = [leadingNodeOf(map), successorOf(map)];
-  const first = cheapest(complete, (node) => [
-    fitnesses.indexOf(fitnessOf(node.id, 'leader')),
+  const [leadingNode, successor] = [leadingNodeOf(map), successorOf(map)];
+  const bestLeader = lowestCostNode(withEveryShard, (node) => [
+    fitnessOrder.indexOf(fitnessOf(node.id, 'leader')),
     rankOf(node),
-    Number(node.id !== leading),
+    Number(node.id !== leadingNode),
     Number(node.id !== successor),
   ]);
   // Where every node has every shard, spreading would find no fitter leader either.
-  if (first === undefined || (complete.length < all.length && fitnessOf(first.id, 'leader') !== 'fit'))
+  if (
+    bestLeader === undefined ||
+    (withEveryShard.length < withAnyShard.length && fitnessOf(bestLeader.id, 'leader') !== 'fit')
+  )
     return { mode: 'spread', reason: 'replicas' };
-  const others = complete.filter(({ id }) => id !== first.id && fitnessOf(id, 'successor') !== 'gone');
-  const second = cheapest(others, (node) => [
-    fitnesses.indexOf(fitnessOf(node.id, 'successor')),
+  const successorCandidates = withEveryShard.filter(
+    ({ id }) => id !== bestLeader.id && fitnessOf(id, 'successor') !== 'gone',
+  );
+  const bestSuccessor = lowestCostNode(successorCandidates, (node) => [
+    fitnessOrder.indexOf(fitnessOf(node.id, 'successor')),
     rankOf(node),
-    Number(node.host !== undefined && node.host === first.host),
+    Number(node.host !== undefined && node.host === bestLeader.host),
     Number(node.id !== successor),
-    Number(node.zone === first.zone),
+    Number(node.zone === bestLeader.zone),
   ]);
-  return { mode: 'packed', node: first.id, ...(second && { successor: second.id }) };
+  return { mode: 'packed', node: bestLeader.id, ...(bestSuccessor && { successor: bestSuccessor.id }) };
 }
 
 /** The shard with `node` as its preferred leader. Returns the same object if nothing changes. */
-export function packedOn(shard: MapShard, node: NodeId): MapShard {
+export function withPackedLeader(shard: MapShard, node: NodeId): MapShard {
   const isPacked = leaderOf(shard) === node && shard.evenLeader === undefined;
-  return isPacked || !replicaNodesOf(shard).includes(node) ? shard : ledBy(shard, node);
+  return isPacked || !replicaNodesOf(shard).includes(node) ? shard : withLeader(shard, node);
 }
 
 /** Packs a founding map if its settings ask for that, so that the leading node wins the first elections. */
-export function withFirstLeaders(map: ClusterMap): ClusterMap {
-  if (!mayPackLeaders(map)) return map;
+export function withInitialLeaders(map: ClusterMap): ClusterMap {
+  if (!canPackLeaders(map)) return map;
   const leadership = choosePacking(map, () => 'fit');
   if (leadership.mode === 'spread') return { ...map, leadership };
-  return { ...map, leadership, shards: map.shards.map((shard) => packedOn(shard, leadership.node)) };
+  return { ...map, leadership, shards: map.shards.map((shard) => withPackedLeader(shard, leadership.node)) };
 }

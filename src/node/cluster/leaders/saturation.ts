@@ -11,18 +11,18 @@ import { type Clock, lowest, type NodeId } from '../../../base/index.js';
 import { leaderRankOf } from '../../../protocol/ring/index.js';
 import { type ClusterMap, type Leadership, leadingNodeOf, type MapNode } from '../../../protocol/wire/index.js';
 import type { ShardLoads } from '../shard-loads.js';
-import { holdersOf } from './packing.js';
+import { replicaHoldersOf } from './packing.js';
 
 const spreadAfterMs = 120_000;
 const packAfterMs = 600_000;
 const saturatedShare = 0.9;
 /** A loop that is never idle but has short turns is not saturated: more load only makes its batches larger. */
 const saturatedLagMs = 3;
-const calmShare = 0.5;
+const repackLoadShare = 0.5;
 /** Below this rate a node is busy with background work, of which spreading would not relieve it. */
-const minPerSecond = 20;
+const minOperationsPerSecond = 20;
 
-export class Saturation {
+export class SaturationDetector {
   /** Since when the load has called for leaving this state. */
   private streak: { readonly state: string; readonly sinceMs: number } | undefined;
 
@@ -37,20 +37,21 @@ export class Saturation {
     const { operationsPerSecond } = this.loads;
     const isAuto = settings.leaders === 'auto';
     if (isAuto && leadership?.mode === 'spread' && leadership.reason === 'load') {
-      const isCalm =
-        operationsPerSecond < calmShare * leadership.operationsPerSecond &&
+      const isLoadLow =
+        operationsPerSecond < repackLoadShare * leadership.operationsPerSecond &&
         !nodes.some(({ id }) => this.isSaturated(id));
-      return this.lastedMs('spread', isCalm) < packAfterMs ? leadership : undefined;
+      return this.streakDurationMs('spread', isLoadLow) < packAfterMs ? leadership : undefined;
     }
     const node = leadingNodeOf(map);
-    const isOverloaded = isAuto && node !== undefined && this.isSaturated(node) && operationsPerSecond >= minPerSecond;
-    if (this.lastedMs(`packed ${node}`, isOverloaded) < spreadAfterMs || node === undefined) return undefined;
+    const isOverloaded =
+      isAuto && node !== undefined && this.isSaturated(node) && operationsPerSecond >= minOperationsPerSecond;
+    if (this.streakDurationMs(`packed ${node}`, isOverloaded) < spreadAfterMs || node === undefined) return undefined;
     return this.canBeRelieved(map, node) ? { mode: 'spread', reason: 'load', operationsPerSecond } : undefined;
   }
 
-  private lastedMs(state: string, holds: boolean): number {
+  private streakDurationMs(state: string, isConditionMet: boolean): number {
     const nowMs = this.clock.nowMs();
-    if (!holds || this.streak?.state !== state) this.streak = { state, sinceMs: nowMs };
+    if (!isConditionMet || this.streak?.state !== state) this.streak = { state, sinceMs: nowMs };
     return nowMs - this.streak.sinceMs;
   }
 
@@ -59,18 +60,18 @@ export class Saturation {
     return busyShare >= saturatedShare && lagMs >= saturatedLagMs;
   }
 
-  private canBeRelieved(map: ClusterMap, leading: NodeId): boolean {
+  private canBeRelieved(map: ClusterMap, leadingNode: NodeId): boolean {
     const hostOf = (node: NodeId): string | undefined =>
       map.nodes.find(({ id }) => id === node)?.host ?? this.loads.machineOf(node)?.hostname;
-    const sharing = map.nodes.filter(({ id }) => hostOf(id) === hostOf(leading)).length;
+    const nodesOnHost = map.nodes.filter(({ id }) => hostOf(id) === hostOf(leadingNode)).length;
     const hasOwnCore = (node: NodeId): boolean => {
       const machine = this.loads.machineOf(node);
       // On a shared machine, NATS and the storage engines need a core too.
-      return machine !== undefined && (hostOf(node) !== hostOf(leading) || machine.cores > sharing);
+      return machine !== undefined && (hostOf(node) !== hostOf(leadingNode) || machine.cores > nodesOnHost);
     };
     const rankOf = (node: MapNode): number => leaderRankOf(node, map.settings);
-    const { all } = holdersOf(map);
-    const bestRank = lowest(all.map(rankOf));
-    return all.some((node) => node.id !== leading && rankOf(node) === bestRank && hasOwnCore(node.id));
+    const { withAnyShard } = replicaHoldersOf(map);
+    const bestRank = lowest(withAnyShard.map(rankOf));
+    return withAnyShard.some((node) => node.id !== leadingNode && rankOf(node) === bestRank && hasOwnCore(node.id));
   }
 }

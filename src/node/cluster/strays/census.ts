@@ -11,20 +11,20 @@ import {
   type ClusterMap,
   censusSubject,
   clusterIdOf,
-  establishedMapIn,
   isClusterId,
-  joiningParts,
   managerSubject,
   noClusterId,
+  parseEstablishedMap,
+  withPartJoining,
 } from '../../../protocol/wire/index.js';
-import { Recent } from './recent.js';
+import { ExpiringTable } from './recent.js';
 
 /** The interval of reports and requests while another cluster is around. */
-export const censusEveryMs = 1000;
-const keepMs = 3.5 * censusEveryMs;
+export const censusIntervalMs = 1000;
+const retentionMs = 3.5 * censusIntervalMs;
 const maxHostLength = 255;
 
-export type NodeReport = {
+export type CensusReport = {
   readonly node: NodeId;
   readonly clusterId: string;
   /** Absent if the cluster was bootstrapped without an id. */
@@ -35,13 +35,13 @@ export type NodeReport = {
   readonly isWithdrawn: boolean;
 };
 
-export const idOrNone = (map: ClusterMap): string => clusterIdOf(map) ?? noClusterId;
+export const clusterIdOrNone = (map: ClusterMap): string => clusterIdOf(map) ?? noClusterId;
 
 export class Census {
-  /** The number of responses to `askNodes`, including "no responders". */
-  responses = 0;
-  private readonly nodes: Recent<NodeReport>;
-  private readonly managers: Recent<ClusterMap>;
+  /** The number of responses to `queryNodes`, including "no responders". */
+  responseCount = 0;
+  private readonly nodeReports: ExpiringTable<CensusReport>;
+  private readonly managerMaps: ExpiringTable<ClusterMap>;
   private readonly inbox: string;
   private readonly subscriptions: BusSubscription[];
 
@@ -50,18 +50,18 @@ export class Census {
     clock: Clock,
     private readonly cluster: string,
   ) {
-    this.nodes = new Recent(clock, keepMs);
-    this.managers = new Recent(clock, keepMs);
+    this.nodeReports = new ExpiringTable(clock, retentionMs);
+    this.managerMaps = new ExpiringTable(clock, retentionMs);
     this.inbox = bus.newInbox();
-    const hearManager = ({ payload }: BusMessage): void => {
-      const map = establishedMapIn(payload);
-      if (map !== undefined) this.managers.set(idOrNone(map), map);
+    const onManagerResponse = ({ payload }: BusMessage): void => {
+      const map = parseEstablishedMap(payload);
+      if (map !== undefined) this.managerMaps.set(clusterIdOrNone(map), map);
     };
     this.subscriptions = [
-      bus.subscribe('client', `${this.inbox}.managers`, joiningParts(hearManager)),
+      bus.subscribe('client', `${this.inbox}.managers`, withPartJoining(onManagerResponse)),
       bus.subscribe('client', `${this.inbox}.nodes`, ({ payload }) => {
-        this.responses++;
-        this.hearNode(payload);
+        this.responseCount++;
+        this.onNodeReport(payload);
       }),
     ];
   }
@@ -70,50 +70,52 @@ export class Census {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  get reports(): readonly NodeReport[] {
-    return this.nodes.values;
+  get reports(): readonly CensusReport[] {
+    return this.nodeReports.values;
   }
 
   /** The maps of the clusters that have a majority. */
-  get majorities(): readonly ClusterMap[] {
-    return this.managers.values;
+  get mapsWithMajority(): readonly ClusterMap[] {
+    return this.managerMaps.values;
   }
 
   hasMajority(clusterId: string): boolean {
-    return this.majorities.some((map) => idOrNone(map) === clusterId);
+    return this.mapsWithMajority.some((map) => clusterIdOrNone(map) === clusterId);
   }
 
   /** Receives the announcements of other nodes, and responds to their requests. */
-  listen(own: () => NodeReport): void {
+  listen(ownReport: () => CensusReport): void {
     const receive = ({ payload, replyTo }: BusMessage): void => {
-      if (replyTo === undefined) this.hearNode(payload);
-      else this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(own())));
+      if (replyTo === undefined) this.onNodeReport(payload);
+      else this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(ownReport())));
     };
     this.subscriptions.push(this.bus.subscribe('client', censusSubject(this.cluster), receive));
   }
 
-  announce(own: NodeReport): void {
-    this.bus.publish('client', censusSubject(this.cluster), Buffer.from(JSON.stringify(own)));
+  announce(ownReport: CensusReport): void {
+    this.bus.publish('client', censusSubject(this.cluster), Buffer.from(JSON.stringify(ownReport)));
   }
 
-  askNodes(): void {
+  queryNodes(): void {
     this.bus.publish('client', censusSubject(this.cluster), emptyBytes, { replyTo: `${this.inbox}.nodes` });
   }
 
-  askManagers(): void {
+  queryManagers(): void {
     const replyTo = `${this.inbox}.managers`;
     this.bus.publish('client', managerSubject(this.cluster), Buffer.from('{"op":"map"}'), { replyTo });
   }
 
-  private hearNode(payload: Buffer): void {
-    const report = reportIn(payload);
-    if (report !== undefined) this.nodes.set(`${report.clusterId} ${report.node}`, report);
+  private onNodeReport(payload: Buffer): void {
+    const report = parseReport(payload);
+    if (report !== undefined) this.nodeReports.set(`${report.clusterId} ${report.node}`, report);
   }
 }
 
-function reportIn(payload: Buffer): NodeReport | undefined {
+function parseReport(payload: Buffer): CensusReport | undefined {
   try {
-    const { node, clusterId, foundedAtMs, host, replaces, isWithdrawn } = JSON.parse(payload.toString()) as NodeReport;
+    const { node, clusterId, foundedAtMs, host, replaces, isWithdrawn } = JSON.parse(
+      payload.toString(),
+    ) as CensusReport;
     if (typeof node !== 'string' || !isNodeId(node)) return undefined;
     if (clusterId !== noClusterId && !isClusterId(clusterId)) return undefined;
     return {

@@ -10,32 +10,32 @@ import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transpo
 import {
   adminSubject,
   type ClusterMap,
-  establishedMapIn,
-  isFenced,
-  joiningParts,
+  parseEstablishedMap,
+  usesScopedSubjects,
+  withPartJoining,
 } from '../../../protocol/wire/index.js';
-import { noManager } from '../joining.js';
-import { Census, idOrNone } from './census.js';
-import { Recent } from './recent.js';
+import { noManagerMessage } from '../joining.js';
+import { Census, clusterIdOrNone } from './census.js';
+import { ExpiringTable } from './recent.js';
 import { electionAllowanceMs } from './withdrawal.js';
 
-const askEveryMs = 100;
+const requestIntervalMs = 100;
 /** The number of rounds in which further clusters may show up, before a node acts on their absence. */
-const patientRounds = 10;
-const keepMs = 3000;
+const discoveryRounds = 10;
+const retentionMs = 3000;
 const logEveryRounds = 100;
 
-export type ClusterChoiceParts = {
+export type ClusterChooserDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly replaces?: readonly string[] | undefined;
-  readonly stopping?: AbortSignal;
+  readonly stopSignal?: AbortSignal;
 };
 
-export class ClusterChoice {
+export class ClusterChooser {
   private readonly census: Census;
-  private readonly maps: Recent<ClusterMap>;
+  private readonly maps: ExpiringTable<ClusterMap>;
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
   private hadCandidates = false;
@@ -43,15 +43,15 @@ export class ClusterChoice {
   private roundsWithCandidates = 0;
 
   constructor(
-    private readonly parts: ClusterChoiceParts,
+    private readonly deps: ClusterChooserDeps,
     private readonly cluster: string,
   ) {
-    const { bus, clock } = parts;
+    const { bus, clock } = deps;
     this.census = new Census(bus, clock, cluster);
-    this.maps = new Recent(clock, keepMs);
+    this.maps = new ExpiringTable(clock, retentionMs);
     this.inbox = bus.newInbox();
-    const hear = ({ payload }: BusMessage): void => this.offer(establishedMapIn(payload));
-    this.subscription = bus.subscribe('client', this.inbox, joiningParts(hear));
+    const onMapResponse = ({ payload }: BusMessage): void => this.recordMap(parseEstablishedMap(payload));
+    this.subscription = bus.subscribe('client', this.inbox, withPartJoining(onMapResponse));
   }
 
   close(): void {
@@ -59,99 +59,106 @@ export class ClusterChoice {
     this.subscription.unsubscribe();
   }
 
-  offer(map: ClusterMap | undefined): void {
-    if (map !== undefined) this.maps.set(idOrNone(map), map);
+  recordMap(map: ClusterMap | undefined): void {
+    if (map !== undefined) this.maps.set(clusterIdOrNone(map), map);
   }
 
   /** Begins a round. Nodes are also asked by name, because NATS may give every request for any node to a stray. */
-  ask(names: readonly NodeId[]): void {
-    const { bus, logger } = this.parts;
-    this.census.askNodes();
-    this.census.askManagers();
-    if (this.rounds++ % (patientRounds / 2) === 1) {
-      for (const node of new Set([...names, ...this.census.reports.map((report) => report.node)]))
+  startRound(nodeIds: readonly NodeId[]): void {
+    const { bus, logger } = this.deps;
+    this.census.queryNodes();
+    this.census.queryManagers();
+    if (this.rounds++ % (discoveryRounds / 2) === 1) {
+      for (const node of new Set([...nodeIds, ...this.census.reports.map((report) => report.node)]))
         bus.publish('client', adminSubject(this.cluster, node), Buffer.from('{"op":"map"}'), { replyTo: this.inbox });
     }
     const { candidates } = this;
     this.hadCandidates ||= candidates.length > 0;
     this.roundsWithCandidates = candidates.length === 0 ? 0 : this.roundsWithCandidates + 1;
-    if (this.roundsWithCandidates % logEveryRounds === patientRounds) logger.warn({}, this.advice(candidates));
+    if (this.roundsWithCandidates % logEveryRounds === discoveryRounds) logger.warn({}, this.adviceMessage(candidates));
     if (this.hadCandidates && candidates.length === 0 && this.rounds % logEveryRounds === 0)
       logger.warn({}, `cluster ${this.cluster} no longer responds: start its nodes, or restart this node to forget it`);
   }
 
   /** The map of the only cluster with a majority, once any other running cluster has had the time for an election. */
-  get serving(): ClusterMap | undefined {
-    const [map, ...others] = this.census.majorities.filter((one) => this.counts(idOrNone(one)));
-    if (map === undefined || others.length > 0) return undefined;
-    const isContested = this.census.reports.some(
-      ({ clusterId, isWithdrawn }) => !isWithdrawn && clusterId !== idOrNone(map) && this.counts(clusterId),
+  get servingMap(): ClusterMap | undefined {
+    const [map, ...otherClusters] = this.census.mapsWithMajority.filter((candidateMap) =>
+      this.isEligible(clusterIdOrNone(candidateMap)),
     );
-    return isContested && this.rounds * askEveryMs < electionAllowanceMs(map) ? undefined : map;
+    if (map === undefined || otherClusters.length > 0) return undefined;
+    const isContested = this.census.reports.some(
+      ({ clusterId, isWithdrawn }) => !isWithdrawn && clusterId !== clusterIdOrNone(map) && this.isEligible(clusterId),
+    );
+    return isContested && this.rounds * requestIntervalMs < electionAllowanceMs(map) ? undefined : map;
   }
 
   /** The map of the only cluster with a majority, or else of the only cluster. */
-  get chosen(): ClusterMap | undefined {
-    const [id, ...others] = this.candidates;
-    const isAlone = others.length === 0 && this.roundsWithCandidates >= patientRounds;
-    return this.serving ?? (isAlone ? this.maps.values.find((map) => idOrNone(map) === id) : undefined);
+  get chosenMap(): ClusterMap | undefined {
+    const [id, ...otherClusters] = this.candidates;
+    const isOnlyCluster = otherClusters.length === 0 && this.roundsWithCandidates >= discoveryRounds;
+    return this.servingMap ?? (isOnlyCluster ? this.maps.values.find((map) => clusterIdOrNone(map) === id) : undefined);
   }
 
   /** Whether the node has never heard of a cluster. A replaced cluster may respond sooner than its successor. */
-  get isVacant(): boolean {
-    const { replaces = [] } = this.parts;
+  get hasSeenNoCluster(): boolean {
+    const { replaces = [] } = this.deps;
     if (this.hadCandidates || this.candidates.length > 0) return false;
-    return replaces.length === 0 || this.rounds >= patientRounds;
+    return replaces.length === 0 || this.rounds >= discoveryRounds;
   }
 
   /** The number of clusters that have a manager, replaced or not. */
-  get managers(): number {
-    return this.census.majorities.length;
+  get managerCount(): number {
+    return this.census.mapsWithMajority.length;
   }
 
   /** The ids of the established clusters. A running node without a map may only be bootstrapping. */
   private get candidates(): readonly string[] {
-    const { majorities, reports } = this.census;
-    const withdrawn = reports.filter(({ isWithdrawn }) => isWithdrawn).map(({ clusterId }) => clusterId);
-    const ids = new Set([...majorities.map(idOrNone), ...this.maps.values.map(idOrNone), ...withdrawn]);
-    return [...ids].filter((id) => this.counts(id)).sort();
+    const { mapsWithMajority, reports } = this.census;
+    const withdrawnIds = reports.filter(({ isWithdrawn }) => isWithdrawn).map(({ clusterId }) => clusterId);
+    const ids = new Set([
+      ...mapsWithMajority.map(clusterIdOrNone),
+      ...this.maps.values.map(clusterIdOrNone),
+      ...withdrawnIds,
+    ]);
+    return [...ids].filter((id) => this.isEligible(id)).sort();
   }
 
-  private counts(clusterId: string): boolean {
-    return this.parts.replaces?.includes(clusterId) !== true;
+  private isEligible(clusterId: string): boolean {
+    return this.deps.replaces?.includes(clusterId) !== true;
   }
 
-  private advice(ids: readonly string[]): string {
+  private adviceMessage(ids: readonly string[]): string {
     const { cluster } = this;
     if (ids.length > 1)
       return `cannot choose between the clusters named ${cluster} (ids ${ids.join(', ')}): stop the nodes of the wrong one, or name it with --replace-cluster`;
-    if (this.serving !== undefined) return `a replaced cluster named ${cluster} still has a majority: stop its nodes`;
+    if (this.servingMap !== undefined)
+      return `a replaced cluster named ${cluster} still has a majority: stop its nodes`;
     return `cluster ${cluster} (id ${ids[0]}) has no majority. Start its other nodes, or see \`kvctl cluster recover\`. To bootstrap a new cluster instead, start every founding node with an empty data directory and --replace-cluster ${ids[0]}`;
   }
 }
 
 /**
  * Waits until a join request can reach exactly one manager. Resolves with the cluster id to address it to, or with
- * undefined if the cluster is not fenced. Rejects with CLOSED if `stopping` is aborted.
+ * undefined if the cluster is not fenced. Rejects with CLOSED if `stopSignal` is aborted.
  */
-export async function chooseClusterToJoin(parts: ClusterChoiceParts, cluster: string): Promise<string | undefined> {
-  const choice = new ClusterChoice(parts, cluster);
+export async function chooseClusterToJoin(deps: ClusterChooserDeps, cluster: string): Promise<string | undefined> {
+  const chooser = new ClusterChooser(deps, cluster);
   try {
     for (let round = 1; ; round++) {
-      choice.ask([]);
-      await pause(parts.clock, askEveryMs);
-      if (parts.stopping?.aborted === true)
+      chooser.startRound([]);
+      await pause(deps.clock, requestIntervalMs);
+      if (deps.stopSignal?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
-      const { serving, managers } = choice;
-      if (serving !== undefined && isFenced(serving)) return idOrNone(serving);
-      if (serving !== undefined && managers === 1) return undefined;
-      if (serving === undefined && managers < 2 && round % logEveryRounds === 2 * patientRounds)
-        parts.logger[waitLogLevel(round * askEveryMs)](
-          { cluster, obstacle: noManager },
+      const { servingMap, managerCount } = chooser;
+      if (servingMap !== undefined && usesScopedSubjects(servingMap)) return clusterIdOrNone(servingMap);
+      if (servingMap !== undefined && managerCount === 1) return undefined;
+      if (servingMap === undefined && managerCount < 2 && round % logEveryRounds === 2 * discoveryRounds)
+        deps.logger[waitLogLevel(round * requestIntervalMs)](
+          { cluster, obstacle: noManagerMessage },
           'not admitted to the cluster yet: retrying',
         );
     }
   } finally {
-    choice.close();
+    chooser.close();
   }
 }

@@ -9,30 +9,30 @@ import {
   adminSubject,
   type ClusterMap,
   clusterIdOf,
-  establishedMapIn,
   gossipAllSubject,
   gossipSubject,
-  isFenced,
-  joiningParts,
   mapSubject,
+  parseEstablishedMap,
   type StrayNode,
+  usesScopedSubjects,
+  withPartJoining,
 } from '../../../protocol/wire/index.js';
 import { decodeMessage } from '../swim/message.js';
-import { idOrNone } from './census.js';
-import { Recent } from './recent.js';
+import { clusterIdOrNone } from './census.js';
+import { ExpiringTable } from './recent.js';
 
-export const probeEveryMs = 5000;
-const keepMs = 2.5 * probeEveryMs;
-const request: AdminRequest = { op: 'map', onlyOldReleases: true };
+export const probeIntervalMs = 5000;
+const retentionMs = 2.5 * probeIntervalMs;
+const mapRequest: AdminRequest = { op: 'map', onlyOldReleases: true };
 
 /** A reply token that is no node id. */
-const anyNode = '@';
+const anyNodeToken = '@';
 
-type Found = Omit<StrayNode, 'hasMajority'>;
+type OldReleaseStray = Omit<StrayNode, 'hasMajority'>;
 
 export class OldReleaseProbe {
-  private readonly found: Recent<Found>;
-  private readonly suspects: Recent<NodeId>;
+  private readonly foundStrays: ExpiringTable<OldReleaseStray>;
+  private readonly suspects: ExpiringTable<NodeId>;
   private readonly inbox: string;
   private readonly subscriptions: BusSubscription[];
   private isListening = false;
@@ -43,67 +43,69 @@ export class OldReleaseProbe {
     private readonly map: () => ClusterMap,
     private readonly self: NodeId,
   ) {
-    this.found = new Recent(clock, keepMs);
-    this.suspects = new Recent(clock, keepMs);
+    this.foundStrays = new ExpiringTable(clock, retentionMs);
+    this.suspects = new ExpiringTable(clock, retentionMs);
     this.inbox = bus.newInbox();
-    const hear = joiningParts((message: BusMessage) => this.hearMap(message));
-    this.subscriptions = [bus.subscribe('client', `${this.inbox}.*`, hear)];
+    const onMessage = withPartJoining((message: BusMessage) => this.onMapResponse(message));
+    this.subscriptions = [bus.subscribe('client', `${this.inbox}.*`, onMessage)];
   }
 
   close(): void {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  get strays(): readonly Found[] {
-    return this.found.values;
+  get strays(): readonly OldReleaseStray[] {
+    return this.foundStrays.values;
   }
 
   probe(): void {
-    if (!this.isListening && isFenced(this.map())) this.listen();
-    for (const node of new Set([this.self, ...this.suspects.values])) this.ask(node);
+    if (!this.isListening && usesScopedSubjects(this.map())) this.listen();
+    for (const node of new Set([this.self, ...this.suspects.values])) this.requestMap(node);
   }
 
   /** Requests the map as a client does. In time this finds a stray that shares no node name with this cluster. */
-  sample(): void {
-    this.bus.publish('client', mapSubject(this.map().cluster), emptyBytes, { replyTo: `${this.inbox}.${anyNode}` });
+  probeAnyNode(): void {
+    this.bus.publish('client', mapSubject(this.map().cluster), emptyBytes, {
+      replyTo: `${this.inbox}.${anyNodeToken}`,
+    });
   }
 
   /** A wildcard would match the scoped gossip of this cluster too, so a node listens only under its own name. */
   private listen(): void {
     this.isListening = true;
     const { cluster } = this.map();
-    const hear = ({ payload }: BusMessage): void => {
+    const onMessage = ({ payload }: BusMessage): void => {
       const sender = decodeMessage(payload)?.sender.nodeId;
-      if (sender !== undefined) this.suspect(sender);
+      if (sender !== undefined) this.addSuspect(sender);
     };
     for (const subject of [gossipAllSubject(cluster), gossipSubject(cluster, this.self)])
-      this.subscriptions.push(this.bus.subscribe('client', subject, hear));
+      this.subscriptions.push(this.bus.subscribe('client', subject, onMessage));
   }
 
-  private suspect(node: NodeId): void {
-    if (!this.suspects.values.includes(node)) this.ask(node);
+  private addSuspect(node: NodeId): void {
+    if (!this.suspects.values.includes(node)) this.requestMap(node);
     this.suspects.set(node, node);
   }
 
-  private ask(node: NodeId): void {
+  private requestMap(node: NodeId): void {
     const subject = adminSubject(this.map().cluster, node);
-    this.bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { replyTo: `${this.inbox}.${node}` });
+    this.bus.publish('client', subject, Buffer.from(JSON.stringify(mapRequest)), { replyTo: `${this.inbox}.${node}` });
   }
 
-  private hearMap({ subject, payload }: BusMessage): void {
-    const map = establishedMapIn(payload);
+  private onMapResponse({ subject, payload }: BusMessage): void {
+    const map = parseEstablishedMap(payload);
     if (map === undefined || !this.isForeign(map)) return;
-    for (const { id } of map.nodes) if (isNodeId(id)) this.suspect(id);
+    for (const { id } of map.nodes) if (isNodeId(id)) this.addSuspect(id);
     const node = subject.slice(this.inbox.length + 1);
     if (!isNodeId(node)) return;
-    const clusterId = idOrNone(map);
+    const clusterId = clusterIdOrNone(map);
     const host = map.nodes.find(({ id }) => id === node)?.host;
-    this.found.set(`${clusterId} ${node}`, { node, clusterId, ...(host && { host }), state: 'oldRelease' });
+    this.foundStrays.set(`${clusterId} ${node}`, { node, clusterId, ...(host && { host }), state: 'oldRelease' });
   }
 
   /** Until the cluster is fenced, a node without an id may be a member that lags. */
   private isForeign(map: ClusterMap): boolean {
-    const [id, ownId] = [clusterIdOf(map), clusterIdOf(this.map())];
-    return id !== ownId && (isFenced(this.map()) || (id !== undefined && ownId !== undefined));
+    const [id, ownClusterId] = [clusterIdOf(map), clusterIdOf(this.map())];
+    return id !== ownClusterId && (usesScopedSubjects(this.map()) || (id !== undefined && ownClusterId !== undefined));
   }
 }

@@ -11,7 +11,7 @@
  */
 import type { Clock, NodeId } from '../../../base/index.js';
 import { type ClusterMap, noClusterId } from '../../../protocol/wire/index.js';
-import { type Census, idOrNone, type NodeReport } from './census.js';
+import { type Census, type CensusReport, clusterIdOrNone } from './census.js';
 
 export type StrayOptions = {
   readonly nodeId: NodeId;
@@ -21,8 +21,8 @@ export type StrayOptions = {
   readonly replaces?: readonly string[] | undefined;
 };
 
-export class Precedence {
-  private readonly successors = new Set<string>();
+export class ClusterPrecedence {
+  private readonly successorIds = new Set<string>();
 
   constructor(
     private readonly census: Census,
@@ -31,66 +31,66 @@ export class Precedence {
     private readonly options: StrayOptions,
   ) {}
 
-  ownReport(isWithdrawn = false): NodeReport {
+  ownReport(isWithdrawn = false): CensusReport {
     const map = this.map();
     // A cluster that is being bootstrapped has no time in its map yet.
     const foundedAtMs = map.foundingId === undefined ? undefined : (map.foundedAtMs ?? Math.floor(this.clock.wallMs()));
     const { nodeId: node, hostname: host, replaces } = this.options;
-    return { node, clusterId: idOrNone(map), foundedAtMs, host, replaces, isWithdrawn };
+    return { node, clusterId: clusterIdOrNone(map), foundedAtMs, host, replaces, isWithdrawn };
   }
 
-  get strays(): readonly NodeReport[] {
-    const own = this.ownReport();
-    return this.census.reports.filter((report) => areOfTwoClusters(own, report));
+  get strays(): readonly CensusReport[] {
+    const ownReport = this.ownReport();
+    return this.census.reports.filter((report) => areFromDifferentClusters(ownReport, report));
   }
 
   /** The nodes of this cluster that the census has heard. */
-  get peers(): readonly NodeReport[] {
-    return this.census.reports.filter(({ clusterId }) => clusterId === idOrNone(this.map()));
+  get peers(): readonly CensusReport[] {
+    return this.census.reports.filter(({ clusterId }) => clusterId === clusterIdOrNone(this.map()));
   }
 
   get hasMajority(): boolean {
-    return this.census.hasMajority(idOrNone(this.map()));
+    return this.census.hasMajority(clusterIdOrNone(this.map()));
   }
 
   /** The strays for whose cluster this node may have to withdraw. */
-  get rivals(): readonly NodeReport[] {
+  get rivals(): readonly CensusReport[] {
     const { replaces = [] } = this.options;
     return this.strays.filter(({ clusterId, isWithdrawn }) => !isWithdrawn && !replaces.includes(clusterId));
   }
 
   /** A node of the cluster for which this node must withdraw now, if there is one. */
-  get winner(): NodeReport | undefined {
+  get winner(): CensusReport | undefined {
     return this.rivals.find((rival) => this.census.hasMajority(rival.clusterId) && !this.mayServeBeside(rival));
   }
 
-  mayServeBeside(rival: NodeReport): boolean {
+  mayServeBeside(rival: CensusReport): boolean {
     if (this.hasMajority) return true;
     return this.isYoungerThan(rival) && (this.couldElect || !this.census.hasMajority(rival.clusterId));
   }
 
-  isYoungerThan(rival: NodeReport): boolean {
+  isYoungerThan(rival: CensusReport): boolean {
     return !this.isReplacedBy(rival) && (this.ownReport().foundedAtMs ?? 0) > (rival.foundedAtMs ?? 0);
   }
 
   /** One node with the flag speaks for its cluster, also after it has stopped. */
-  private isReplacedBy(rival: NodeReport): boolean {
+  private isReplacedBy(rival: CensusReport): boolean {
     for (const { clusterId, replaces } of [rival, ...this.strays])
-      if (replaces?.includes(idOrNone(this.map()))) this.successors.add(clusterId);
-    return this.successors.has(rival.clusterId);
+      if (replaces?.includes(clusterIdOrNone(this.map()))) this.successorIds.add(clusterId);
+    return this.successorIds.has(rival.clusterId);
   }
 
   /** Whether a majority of the system shard's nodes runs, withdrawn or not. */
   private get couldElect(): boolean {
-    const running = new Set([this.options.nodeId, ...this.peers.map(({ node }) => node)]);
+    const runningNodes = new Set([this.options.nodeId, ...this.peers.map(({ node }) => node)]);
     const { replicas } = this.map().system;
-    return 2 * replicas.filter(({ nodeId }) => running.has(nodeId)).length > replicas.length;
+    return 2 * replicas.filter(({ nodeId }) => runningNodes.has(nodeId)).length > replicas.length;
   }
 }
 
 /** A node without an id may be a member that has not heard of the id yet, unless the cluster has always had one. */
-function areOfTwoClusters(one: NodeReport, other: NodeReport): boolean {
-  if (one.clusterId === other.clusterId) return false;
-  const haveIds = one.clusterId !== noClusterId && other.clusterId !== noClusterId;
-  return haveIds || (one.foundedAtMs ?? other.foundedAtMs) !== undefined;
+function areFromDifferentClusters(a: CensusReport, b: CensusReport): boolean {
+  if (a.clusterId === b.clusterId) return false;
+  const haveIds = a.clusterId !== noClusterId && b.clusterId !== noClusterId;
+  return haveIds || (a.foundedAtMs ?? b.foundedAtMs) !== undefined;
 }

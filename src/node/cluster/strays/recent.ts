@@ -3,18 +3,18 @@ import type { Clock } from '../../../base/index.js';
 
 const maxEntries = 1024;
 
-export class Recent<Value> {
+export class ExpiringTable<Value> {
   /** Oldest first. */
-  private readonly entries = new Map<string, { readonly value: Value; readonly untilMs: number }>();
+  private readonly entries = new Map<string, { readonly value: Value; readonly expiresAtMs: number }>();
 
   constructor(
     private readonly clock: Clock,
-    private readonly keepMs: number,
+    private readonly retentionMs: number,
   ) {}
 
   set(key: string, value: Value): void {
     this.entries.delete(key);
-    this.entries.set(key, { value, untilMs: this.clock.nowMs() + this.keepMs });
+    this.entries.set(key, { value, expiresAtMs: this.clock.nowMs() + this.retentionMs });
     this.prune();
   }
 
@@ -24,8 +24,8 @@ export class Recent<Value> {
   }
 
   private prune(): void {
-    for (const [key, { untilMs }] of this.entries) {
-      if (untilMs > this.clock.nowMs() && this.entries.size <= maxEntries) return;
+    for (const [key, { expiresAtMs }] of this.entries) {
+      if (expiresAtMs > this.clock.nowMs() && this.entries.size <= maxEntries) return;
       this.entries.delete(key);
     }
   }

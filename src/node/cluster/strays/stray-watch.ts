@@ -2,15 +2,15 @@
 import type { Clock, Logger, Timer } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, StrayNode } from '../../../protocol/wire/index.js';
-import { Census, censusEveryMs } from './census.js';
-import { OldReleaseProbe, probeEveryMs } from './old-releases.js';
-import { Precedence, type StrayOptions } from './precedence.js';
+import { Census, censusIntervalMs } from './census.js';
+import { OldReleaseProbe, probeIntervalMs } from './old-releases.js';
+import { ClusterPrecedence, type StrayOptions } from './precedence.js';
 import { electionAllowanceMs } from './withdrawal.js';
 
 /** Every node hears every announcement, so without strays a cluster sends at most about one per tick. */
 const minTicksPerAnnouncement = 3;
 
-export type StrayWatchParts = {
+export type StrayWatchDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -22,22 +22,22 @@ export type StrayWatchParts = {
 
 export class StrayWatch {
   private readonly census: Census;
-  private readonly precedence: Precedence;
-  private readonly oldReleases: OldReleaseProbe;
+  private readonly precedence: ClusterPrecedence;
+  private readonly oldReleaseProbe: OldReleaseProbe;
   private timer: Timer | undefined;
   private ticks = 0;
   /** Counted in ticks, so that a pause of the process does not count. */
   private ticksWithWinner = 0;
-  private logged = '[]';
+  private lastLoggedStrays = '[]';
 
   constructor(
-    private readonly parts: StrayWatchParts,
+    private readonly deps: StrayWatchDeps,
     options: StrayOptions,
   ) {
-    const { bus, clock, map } = parts;
+    const { bus, clock, map } = deps;
     this.census = new Census(bus, clock, map().cluster);
-    this.precedence = new Precedence(this.census, clock, map, options);
-    this.oldReleases = new OldReleaseProbe(bus, clock, map, options.nodeId);
+    this.precedence = new ClusterPrecedence(this.census, clock, map, options);
+    this.oldReleaseProbe = new OldReleaseProbe(bus, clock, map, options.nodeId);
   }
 
   start(): void {
@@ -48,7 +48,7 @@ export class StrayWatch {
   stop(): void {
     this.timer?.cancel();
     this.census.close();
-    this.oldReleases.close();
+    this.oldReleaseProbe.close();
   }
 
   get status(): Pick<NodeStatus, 'strays'> {
@@ -62,46 +62,46 @@ export class StrayWatch {
   }
 
   private get strays(): readonly StrayNode[] {
-    const reported = this.precedence.strays.map(({ node, clusterId, host, isWithdrawn }) => {
+    const reportedStrays = this.precedence.strays.map(({ node, clusterId, host, isWithdrawn }) => {
       return { node, clusterId, ...(host && { host }), state: isWithdrawn ? 'withdrawn' : 'serving' } as const;
     });
-    return [...reported, ...this.oldReleases.strays]
+    return [...reportedStrays, ...this.oldReleaseProbe.strays]
       .map((stray) => ({ ...stray, hasMajority: this.census.hasMajority(stray.clusterId) }))
-      .sort((one, other) => (one.clusterId + one.node < other.clusterId + other.node ? -1 : 1));
+      .sort((a, b) => (a.clusterId + a.node < b.clusterId + b.node ? -1 : 1));
   }
 
   private tick(): void {
-    const { clock, logger, map, restart } = this.parts;
+    const { clock, logger, map, restart } = this.deps;
     const { winner } = this.precedence;
     this.ticksWithWinner = winner === undefined ? 0 : this.ticksWithWinner + 1;
-    if (this.ticksWithWinner * censusEveryMs > electionAllowanceMs(map())) {
+    if (this.ticksWithWinner * censusIntervalMs > electionAllowanceMs(map())) {
       const message =
         'another cluster of this name has a majority, and this one has none: this node restarts, and stops serving clients. It keeps its data, and logs the next steps after the restart';
       logger.warn({ clusterId: winner?.clusterId }, message);
       restart();
       return;
     }
-    this.send(this.ticks++);
+    this.sendDueMessages(this.ticks++);
     this.logChange();
-    this.timer = clock.after(censusEveryMs, () => this.tick());
+    this.timer = clock.after(censusIntervalMs, () => this.tick());
   }
 
-  private send(tick: number): void {
-    const { census, precedence, oldReleases, parts } = this;
-    const isDue = tick % Math.max(minTicksPerAnnouncement, parts.map().nodes.length) === 0;
-    const isWatched = precedence.strays.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
-    if (isDue || isWatched) census.announce(precedence.ownReport());
-    if (this.hasServingStrays) census.askManagers();
-    if ((tick * censusEveryMs) % probeEveryMs !== 0) return;
-    oldReleases.probe();
-    if (parts.isManager()) oldReleases.sample();
+  private sendDueMessages(tick: number): void {
+    const { census, precedence, oldReleaseProbe, deps } = this;
+    const isDue = tick % Math.max(minTicksPerAnnouncement, deps.map().nodes.length) === 0;
+    const isContested = precedence.strays.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
+    if (isDue || isContested) census.announce(precedence.ownReport());
+    if (this.hasServingStrays) census.queryManagers();
+    if ((tick * censusIntervalMs) % probeIntervalMs !== 0) return;
+    oldReleaseProbe.probe();
+    if (deps.isManager()) oldReleaseProbe.probeAnyNode();
   }
 
   private logChange(): void {
     const strays = this.strays.map(({ node, clusterId }) => `${node} of ${clusterId}`);
-    if (JSON.stringify(strays) === this.logged) return;
-    this.logged = JSON.stringify(strays);
+    if (JSON.stringify(strays) === this.lastLoggedStrays) return;
+    this.lastLoggedStrays = JSON.stringify(strays);
     if (strays.length > 0)
-      this.parts.logger.warn({ strays }, 'nodes of another cluster of this name are running: see `kvctl status`');
+      this.deps.logger.warn({ strays }, 'nodes of another cluster of this name are running: see `kvctl status`');
   }
 }

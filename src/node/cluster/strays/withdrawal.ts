@@ -7,20 +7,20 @@
 import { type Clock, type Logger, pause, pauseUnlessAborted, RingraftError } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
-import { Census, censusEveryMs, idOrNone, type NodeReport } from './census.js';
-import { Precedence, type StrayOptions } from './precedence.js';
+import { Census, type CensusReport, censusIntervalMs, clusterIdOrNone } from './census.js';
+import { ClusterPrecedence, type StrayOptions } from './precedence.js';
 
 /** The request is sent twice at least, because a NATS server learns of remote subscriptions with a delay. */
-const askNodesEveryMs = 25;
+const nodeQueryIntervalMs = 25;
 const maxSilenceMs = 500;
-const askManagersEveryMs = 250;
-const logEveryMs = 60_000;
+const managerQueryIntervalMs = 250;
+const logIntervalMs = 60_000;
 
-export type WithdrawalParts = {
+export type WithdrawalDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly stopping?: AbortSignal;
+  readonly stopSignal?: AbortSignal;
   /** Receives the reason when the node withdraws, and undefined when it resumes. */
   readonly onWithdrawn?: (reason: string | undefined) => void;
 };
@@ -30,20 +30,20 @@ export const electionAllowanceMs = ({ raft }: ClusterMap): number => Math.max(30
 
 /**
  * Resolves with the result of `loadMap` when the node may start. The first census runs beside that call, so it adds
- * nothing to an ordinary start. Rejects with CLOSED if `stopping` is aborted while it waits.
+ * nothing to an ordinary start. Rejects with CLOSED if `stopSignal` is aborted while it waits.
  */
 export async function waitWhileStray(
-  parts: WithdrawalParts,
+  deps: WithdrawalDeps,
   options: StrayOptions & { readonly cluster: string },
   loadMap: () => Promise<ClusterMap>,
 ): Promise<ClusterMap> {
-  const census = new Census(parts.bus, parts.clock, options.cluster);
+  const census = new Census(deps.bus, deps.clock, options.cluster);
   try {
-    const [map] = await Promise.all([loadMap(), findNodes(census, parts.clock)]);
-    const withdrawal = new Withdrawal(parts, map, census, new Precedence(census, parts.clock, () => map, options));
+    const [map] = await Promise.all([loadMap(), findNodes(census, deps.clock)]);
+    const withdrawal = new Withdrawal(deps, map, census, new ClusterPrecedence(census, deps.clock, () => map, options));
     const winner = await withdrawal.findWinner();
     if (winner === undefined) return map;
-    await withdrawal.waitFor(winner);
+    await withdrawal.waitUntilResumable(winner);
     // The node's cluster may have got its majority from a forced recovery.
     return await loadMap();
   } finally {
@@ -52,10 +52,10 @@ export async function waitWhileStray(
 }
 
 async function findNodes(census: Census, clock: Clock): Promise<void> {
-  for (let round = 0; round * askNodesEveryMs < maxSilenceMs; round++) {
-    census.askNodes();
-    await pause(clock, askNodesEveryMs);
-    if (round > 0 && census.responses > 0) return;
+  for (let round = 0; round * nodeQueryIntervalMs < maxSilenceMs; round++) {
+    census.queryNodes();
+    await pause(clock, nodeQueryIntervalMs);
+    if (round > 0 && census.responseCount > 0) return;
   }
 }
 
@@ -68,21 +68,21 @@ export function checkNotReplaced(clusterId: string | undefined, { replaces }: St
 
 class Withdrawal {
   constructor(
-    private readonly parts: WithdrawalParts,
+    private readonly deps: WithdrawalDeps,
     private readonly map: ClusterMap,
     private readonly census: Census,
-    private readonly precedence: Precedence,
+    private readonly precedence: ClusterPrecedence,
   ) {}
 
   /** Gives the other cluster the time to finish an election, unless that would delay its successor. */
-  async findWinner(): Promise<NodeReport | undefined> {
+  async findWinner(): Promise<CensusReport | undefined> {
     const { census, precedence } = this;
     const isContested = precedence.rivals.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
     if (!isContested) return undefined;
-    for (let waitedMs = 0; waitedMs < electionAllowanceMs(this.map); waitedMs += askManagersEveryMs) {
-      census.askNodes();
-      census.askManagers();
-      await this.rest(askManagersEveryMs);
+    for (let waitedMs = 0; waitedMs < electionAllowanceMs(this.map); waitedMs += managerQueryIntervalMs) {
+      census.queryNodes();
+      census.queryManagers();
+      await this.sleep(managerQueryIntervalMs);
       const { winner, rivals, hasMajority } = precedence;
       const isYoungest = rivals.length > 0 && rivals.every((rival) => precedence.isYoungerThan(rival));
       if (winner !== undefined || hasMajority || isYoungest) return winner;
@@ -90,31 +90,31 @@ class Withdrawal {
     return undefined;
   }
 
-  async waitFor(winner: NodeReport): Promise<void> {
+  async waitUntilResumable(winner: CensusReport): Promise<void> {
     const { census, precedence } = this;
-    const { logger, onWithdrawn } = this.parts;
-    const reason = withdrawalText(this.map, winner);
+    const { logger, onWithdrawn } = this.deps;
+    const reason = withdrawalMessage(this.map, winner);
     onWithdrawn?.(reason);
     this.census.listen(() => this.precedence.ownReport(true));
-    for (let waitedMs = 0; !precedence.mayServeBeside(winner); waitedMs += censusEveryMs) {
-      if (waitedMs % logEveryMs === 0) logger.error({}, reason);
+    for (let waitedMs = 0; !precedence.mayServeBeside(winner); waitedMs += censusIntervalMs) {
+      if (waitedMs % logIntervalMs === 0) logger.error({}, reason);
       census.announce(precedence.ownReport(true));
-      census.askManagers();
-      await this.rest(censusEveryMs);
+      census.queryManagers();
+      await this.sleep(censusIntervalMs);
     }
     onWithdrawn?.(undefined);
     logger.warn({}, 'resuming: the cluster of this node can serve again');
   }
 
-  private async rest(delayMs: number): Promise<void> {
-    const { clock, stopping } = this.parts;
-    await (stopping === undefined ? pause(clock, delayMs) : pauseUnlessAborted(clock, delayMs, stopping));
-    if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped while waiting for another cluster');
+  private async sleep(delayMs: number): Promise<void> {
+    const { clock, stopSignal } = this.deps;
+    await (stopSignal === undefined ? pause(clock, delayMs) : pauseUnlessAborted(clock, delayMs, stopSignal));
+    if (stopSignal?.aborted === true) throw new RingraftError('CLOSED', 'stopped while waiting for another cluster');
   }
 }
 
-const withdrawalText = (map: ClusterMap, { clusterId }: NodeReport): string =>
+const withdrawalMessage = (map: ClusterMap, { clusterId }: CensusReport): string =>
   `withdrawn: another cluster named ${map.cluster} (id ${clusterId}) had a majority when the cluster of this node ` +
-  `(id ${idOrNone(map)}) had none. The node serves no clients and keeps its data. To reuse the machine, stop the ` +
+  `(id ${clusterIdOrNone(map)}) had none. The node serves no clients and keeps its data. To reuse the machine, stop the ` +
   'node, move its data directory away, and start it empty under a free name. To read the data, start it on a separate ' +
   'NATS server (--nats). If this cluster is the right one, stop the other, then restart every withdrawn node.';

@@ -31,7 +31,7 @@ export type GossipCounters = {
   busyMs: number;
 };
 
-export const noCounts = (): GossipCounters => ({
+export const newGossipCounters = (): GossipCounters => ({
   periods: 0,
   messagesSent: 0,
   bytesSent: 0,
@@ -53,7 +53,7 @@ export const noCounts = (): GossipCounters => ({
   busyMs: 0,
 });
 
-export function countBusy(counters: GossipCounters, clock: Clock, action: () => void): void {
+export function measureBusyTime(counters: GossipCounters, clock: Clock, action: () => void): void {
   const startMs = clock.nowMs();
   action();
   counters.busyMs += clock.nowMs() - startMs;

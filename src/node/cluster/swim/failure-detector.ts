@@ -3,25 +3,25 @@
  * node learns the liveness of every other from any node that can reach it, so one bad link does not get a node declared
  * dead.
  *
- * This file wires the parts together and is the interface for the rest of the program. `Periods` handles timers,
- * `GossipReceiver` handles messages, and `Members` holds the resulting state.
+ * This file wires the parts together and is the interface for the rest of the program. `ProtocolPeriods` handles timers,
+ * `GossipReceiver` handles messages, and `GossipMembership` holds the resulting state.
  */
 import type { Clock, Logger, NodeId, Random } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { gossipAllSubject, gossipSubject, type NodeFacts } from '../../../protocol/wire/index.js';
-import { countBusy, type GossipCounters, noCounts } from './counters.js';
+import { type GossipCounters, measureBusyTime, newGossipCounters } from './counters.js';
 import { GossipExchange } from './exchange.js';
 import { GossipReceiver, type MapEpochListener } from './gossip-receiver.js';
 import { GossipSender } from './gossip-sender.js';
-import { type Member, type MemberListener, Members } from './members.js';
-import { type FailureDetectorOptions, type Settings, settingsOf } from './options.js';
+import { type GossipMember, GossipMembership, type MemberListener } from './members.js';
+import { type FailureDetectorOptions, type GossipSettings, resolveSettings } from './options.js';
 import { OwnRecord } from './own-record.js';
-import { Periods } from './periods.js';
+import { ProtocolPeriods } from './periods.js';
 import { Prober } from './prober.js';
 import type { MemberState } from './record.js';
 import { Roster } from './roster.js';
 
-export type FailureDetectorParts = {
+export type FailureDetectorDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
@@ -29,64 +29,66 @@ export type FailureDetectorParts = {
 };
 
 export class FailureDetector {
-  readonly counters: GossipCounters = noCounts();
-  private readonly settings: Settings;
+  readonly counters: GossipCounters = newGossipCounters();
+  private readonly settings: GossipSettings;
   private readonly bus: Bus;
   private readonly clock: Clock;
-  private readonly own: OwnRecord;
-  private readonly courier: GossipSender;
-  private readonly known: Members;
-  private readonly periods: Periods;
-  private readonly conversation: GossipReceiver;
+  private readonly ownRecord: OwnRecord;
+  private readonly gossipSender: GossipSender;
+  private readonly membership: GossipMembership;
+  private readonly periods: ProtocolPeriods;
+  private readonly gossipReceiver: GossipReceiver;
   private readonly inbox: string;
   private readonly subscriptions: BusSubscription[] = [];
 
-  constructor(parts: FailureDetectorParts, options: FailureDetectorOptions) {
+  constructor(deps: FailureDetectorDeps, options: FailureDetectorOptions) {
     const { counters } = this;
-    const { bus, clock, random } = parts;
-    const settings = settingsOf(options);
+    const { bus, clock, random } = deps;
+    const settings = resolveSettings(options);
     const roster = new Roster(counters);
-    const own = new OwnRecord(settings.nodeId, settings.life, settings.factsIntervalMs);
-    const courier = new GossipSender(bus, random, settings, roster, own, counters);
+    const ownRecord = new OwnRecord(settings.nodeId, settings.incarnation, settings.factsIntervalMs);
+    const gossipSender = new GossipSender(bus, random, settings, roster, ownRecord, counters);
     this.inbox = bus.newInbox();
-    const prober = new Prober(random, settings, roster, courier, this.inbox, counters);
-    const exchange = new GossipExchange(random, settings.syncMs, roster, courier, counters);
-    const shared = { ...parts, settings, own, roster, courier, prober, exchange, counters };
-    const members = new Members(shared);
-    const periods = new Periods({ ...shared, members });
+    const prober = new Prober(random, settings, roster, gossipSender, this.inbox, counters);
+    const exchange = new GossipExchange(random, settings.syncMs, roster, gossipSender, counters);
+    const sharedDeps = { ...deps, settings, ownRecord, roster, gossipSender, prober, exchange, counters };
+    const members = new GossipMembership(sharedDeps);
+    const periods = new ProtocolPeriods({ ...sharedDeps, members });
     this.settings = settings;
     this.bus = bus;
     this.clock = clock;
-    this.own = own;
-    this.courier = courier;
-    this.known = members;
+    this.ownRecord = ownRecord;
+    this.gossipSender = gossipSender;
+    this.membership = members;
     this.periods = periods;
-    this.conversation = new GossipReceiver({ ...shared, members, periods });
+    this.gossipReceiver = new GossipReceiver({ ...sharedDeps, members, periods });
     bus.onConnectionChange((lane) => {
-      if (lane === 'raft' && periods.isRunning) this.timed(() => periods.checkConnection(clock.nowMs()));
+      if (lane === 'raft' && periods.isRunning) this.runTimed(() => periods.checkConnection(clock.nowMs()));
     });
   }
 
   /** Starts probing. `seeds` are the nodes that are expected to be members. */
   start(seeds: readonly NodeId[]): void {
-    const { conversation } = this;
+    const { gossipReceiver } = this;
     const { cluster, nodeId } = this.settings;
-    const receive = (message: BusMessage): void => this.timed(() => conversation.receive(message));
+    const receive = (message: BusMessage): void => this.runTimed(() => gossipReceiver.receive(message));
     this.subscriptions.push(
       this.bus.subscribe('raft', gossipSubject(cluster, nodeId), receive),
       this.bus.subscribe('raft', gossipAllSubject(cluster), receive),
-      this.bus.subscribe('raft', `${this.inbox}.*`, (message) => this.timed(() => conversation.receiveStatus(message))),
+      this.bus.subscribe('raft', `${this.inbox}.*`, (message) =>
+        this.runTimed(() => gossipReceiver.receiveStatus(message)),
+      ),
     );
-    this.expect(seeds);
+    this.expectMembers(seeds);
     this.periods.start();
   }
 
   /** Announces a graceful shutdown. The node stops probing, but still responds until `stop`. */
   leave(): void {
-    if (this.own.record.state === 'left') return;
-    this.own.leave();
+    if (this.ownRecord.record.state === 'left') return;
+    this.ownRecord.leave();
     this.periods.dropProbe();
-    this.courier.tellAll('goodbye');
+    this.gossipSender.broadcast('goodbye');
   }
 
   stop(): void {
@@ -98,24 +100,24 @@ export class FailureDetector {
    * Sets the facts that this node gossips about itself. The map epoch is sent immediately, and the rest at most once
    * per `factsIntervalMs`.
    */
-  setFacts(facts: NodeFacts): void {
-    this.own.setFacts(facts);
-    this.courier.publishFacts(this.clock.nowMs());
+  setMetadata(metadata: NodeFacts): void {
+    this.ownRecord.setMetadata(metadata);
+    this.gossipSender.publishMetadata(this.clock.nowMs());
   }
 
   /** All members including this node, sorted by id. */
-  members(): readonly Member[] {
-    return this.known.all();
+  members(): readonly GossipMember[] {
+    return this.membership.all();
   }
 
   /** Undefined if the node is not known. */
-  member(nodeId: NodeId): Member | undefined {
-    return this.known.get(nodeId);
+  member(nodeId: NodeId): GossipMember | undefined {
+    return this.membership.get(nodeId);
   }
 
   /** Undefined if the node is not known. */
   stateOf(nodeId: NodeId): MemberState | undefined {
-    return this.known.stateOf(nodeId);
+    return this.membership.stateOf(nodeId);
   }
 
   /**
@@ -123,28 +125,28 @@ export class FailureDetector {
    * member.
    */
   onChange(listener: MemberListener): void {
-    this.known.onChange(listener);
+    this.membership.onChange(listener);
   }
 
-  /** The listener is called for every message from a node with a newer map epoch than the one given to `setFacts`. */
+  /** The listener is called for every message from a node with a newer map epoch than the one given to `setMetadata`. */
   onMapEpoch(listener: MapEpochListener): void {
-    this.conversation.onMapEpoch(listener);
+    this.gossipReceiver.onMapEpoch(listener);
   }
 
   /** Removes a member. Gossip from or about its current and earlier incarnations is then ignored. */
-  forget(nodeId: NodeId): void {
-    this.known.forget(nodeId);
+  removeMember(nodeId: NodeId): void {
+    this.membership.remove(nodeId);
   }
 
   /**
    * Adds the nodes that the cluster map lists. Nodes never heard from are probed, suspected and declared dead like any
    * other.
    */
-  expect(nodeIds: readonly NodeId[]): void {
-    this.known.expect(nodeIds);
+  expectMembers(nodeIds: readonly NodeId[]): void {
+    this.membership.expect(nodeIds);
   }
 
-  private timed(action: () => void): void {
-    countBusy(this.counters, this.clock, action);
+  private runTimed(action: () => void): void {
+    measureBusyTime(this.counters, this.clock, action);
   }
 }

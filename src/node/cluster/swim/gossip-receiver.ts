@@ -8,25 +8,25 @@ import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipExchange } from './exchange.js';
 import type { GossipSender } from './gossip-sender.js';
-import type { Members } from './members.js';
+import type { GossipMembership } from './members.js';
 import { decodeMessage, type GossipMessage } from './message.js';
 import type { OwnRecord } from './own-record.js';
-import type { Periods } from './periods.js';
+import type { ProtocolPeriods } from './periods.js';
 import type { Prober } from './prober.js';
 import type { Roster } from './roster.js';
 
 export type MapEpochListener = (epoch: number, from: NodeId) => void;
 
-export type ConversationParts = {
+export type GossipReceiverDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly own: OwnRecord;
+  readonly ownRecord: OwnRecord;
   readonly roster: Roster;
-  readonly courier: GossipSender;
+  readonly gossipSender: GossipSender;
   readonly prober: Prober;
-  readonly members: Members;
+  readonly members: GossipMembership;
   readonly exchange: GossipExchange;
-  readonly periods: Periods;
+  readonly periods: ProtocolPeriods;
   readonly counters: GossipCounters;
 };
 
@@ -34,7 +34,7 @@ export class GossipReceiver {
   private readonly mapEpochListeners: MapEpochListener[] = [];
   private lastWarnedPeriod = -1;
 
-  constructor(private readonly parts: ConversationParts) {}
+  constructor(private readonly deps: GossipReceiverDeps) {}
 
   onMapEpoch(listener: MapEpochListener): void {
     this.mapEpochListeners.push(listener);
@@ -42,18 +42,18 @@ export class GossipReceiver {
 
   /** Handles the "no responders" status that NATS returns for a ping. */
   receiveStatus({ subject, noResponders }: BusMessage): void {
-    const { clock, prober, periods } = this.parts;
+    const { clock, prober, periods } = this.deps;
     if (!periods.isRunning || !noResponders) return;
-    periods.heard(clock.nowMs());
-    prober.refused(subject);
-    periods.arm();
+    periods.onInput(clock.nowMs());
+    prober.onNoResponders(subject);
+    periods.armTimer();
   }
 
   receive({ subject, payload }: BusMessage): void {
-    const { clock, own, roster, members, exchange, periods, counters } = this.parts;
+    const { clock, ownRecord, roster, members, exchange, periods, counters } = this.deps;
     if (!periods.isRunning) return;
     const nowMs = clock.nowMs();
-    periods.heard(nowMs);
+    periods.onInput(nowMs);
     counters.messagesReceived++;
     const message = decodeMessage(payload);
     if (message === undefined) {
@@ -66,46 +66,46 @@ export class GossipReceiver {
     }
     const { type, sender, news, heartbeats, mapEpoch } = message;
     if (members.isSelf(sender.nodeId)) {
-      members.learn(sender, nowMs, type);
+      members.merge(sender, nowMs, type);
       return;
     }
-    if (roster.isPast(sender)) {
+    if (roster.isStaleIncarnation(sender)) {
       counters.messagesFromPastLives++;
       return;
     }
-    const before = members.stateOf(sender.nodeId);
-    for (const record of [sender, ...news]) members.learn(record, nowMs, type);
-    for (const heartbeat of heartbeats) members.learnHeartbeat(heartbeat, nowMs, type);
-    this.answer(message);
+    const previousState = members.stateOf(sender.nodeId);
+    for (const record of [sender, ...news]) members.merge(record, nowMs, type);
+    for (const heartbeat of heartbeats) members.mergeHeartbeat(heartbeat, nowMs, type);
+    this.respond(message);
     // A dead member that is alive again indicates a healed partition. A full state exchange between the first two nodes
     // that meet updates both sides.
-    if (before === 'dead' && members.stateOf(sender.nodeId) === 'alive') exchange.begin(sender.nodeId);
-    if (mapEpoch <= own.mapEpoch) return;
+    if (previousState === 'dead' && members.stateOf(sender.nodeId) === 'alive') exchange.startWith(sender.nodeId);
+    if (mapEpoch <= ownRecord.mapEpoch) return;
     for (const listener of this.mapEpochListeners) listener(mapEpoch, sender.nodeId);
   }
 
-  private answer({ type, sequence, target, sender }: GossipMessage): void {
-    const { own, courier, prober, exchange, periods } = this.parts;
+  private respond({ type, sequence, target, sender }: GossipMessage): void {
+    const { ownRecord, gossipSender, prober, exchange, periods } = this.deps;
     const { nodeId } = sender;
     switch (type) {
       case 'ping':
-        courier.send(nodeId, { type: 'ack', sequence, target: own.record.nodeId });
+        gossipSender.send(nodeId, { type: 'ack', sequence, target: ownRecord.record.nodeId });
         return;
       case 'pingRequest':
-        if (target !== undefined) prober.askFor(nodeId, sequence, target);
+        if (target !== undefined) prober.relayProbe(nodeId, sequence, target);
         return;
       case 'ack':
-        if (target !== undefined) prober.acknowledged(nodeId, sequence, target);
-        periods.arm();
+        if (target !== undefined) prober.onAck(nodeId, sequence, target);
+        periods.armTimer();
         return;
       case 'hello':
-        exchange.answerHello(nodeId);
+        exchange.onHello(nodeId);
         return;
       case 'sync':
-        exchange.answerSync(nodeId);
+        exchange.onSync(nodeId);
         return;
       case 'state':
-        exchange.noteState();
+        exchange.onState();
         return;
       case 'goodbye':
       case 'echo':
@@ -115,7 +115,7 @@ export class GossipReceiver {
 
   /** Logs at most once per period, so that a faulty sender cannot fill the disk. */
   private warnOnce(fields: Readonly<Record<string, unknown>>, text: string): void {
-    const { logger, counters } = this.parts;
+    const { logger, counters } = this.deps;
     if (this.lastWarnedPeriod === counters.periods) return;
     this.lastWarnedPeriod = counters.periods;
     logger.warn(fields, text);

@@ -1,6 +1,6 @@
 export type { GossipCounters } from './counters.js';
-export { FailureDetector, type FailureDetectorParts } from './failure-detector.js';
-export type { Member } from './members.js';
+export { FailureDetector, type FailureDetectorDeps } from './failure-detector.js';
+export type { GossipMember } from './members.js';
 export { defaultSuspicionMs, type FailureDetectorOptions } from './options.js';
 export { type MemberState, memberStates } from './record.js';
 export { maxMembers } from './roster.js';

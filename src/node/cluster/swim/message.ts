@@ -21,7 +21,7 @@ import { type MemberRecord, type MemberState, maxAccusers, memberStates } from '
 export const gossipTypes = ['ping', 'ack', 'pingRequest', 'hello', 'goodbye', 'sync', 'state', 'echo'] as const;
 export type GossipType = (typeof gossipTypes)[number];
 
-export type Heartbeat = { readonly nodeId: NodeId; readonly life: number; readonly heartbeat: number };
+export type GossipHeartbeat = { readonly nodeId: NodeId; readonly life: number; readonly heartbeat: number };
 
 export type GossipHead = {
   readonly type: GossipType;
@@ -36,17 +36,17 @@ export type GossipMessage = GossipHead & {
   readonly sender: MemberRecord;
   readonly mapEpoch: number;
   readonly news: readonly MemberRecord[];
-  readonly heartbeats: readonly Heartbeat[];
+  readonly heartbeats: readonly GossipHeartbeat[];
 };
 
 const formatVersion = 1;
 /** The highest accepted refutation number. It is far below 2^53, so that incrementing it stays exact. */
-export const largestRefutation = 2 ** 40;
+export const maxRefutation = 2 ** 40;
 const maxItems = 4096;
-const longestText = 128;
-const largestPayloadBytes = 1024 * 1024;
+const maxTextLength = 128;
+const maxPayloadBytes = 1024 * 1024;
 
-export function encodeRecord(record: MemberRecord, withFacts: boolean): string {
+export function encodeRecord(record: MemberRecord, withMetadata: boolean): string {
   const { nodeId, life, refutation, state, heartbeat, accusers, factsVersion, facts } = record;
   return JSON.stringify({
     nodeId,
@@ -55,7 +55,7 @@ export function encodeRecord(record: MemberRecord, withFacts: boolean): string {
     state,
     heartbeat,
     ...(accusers.length === 0 ? {} : { accusers }),
-    ...(withFacts && facts !== undefined ? { factsVersion, facts } : {}),
+    ...(withMetadata && facts !== undefined ? { factsVersion, facts } : {}),
   });
 }
 
@@ -71,37 +71,37 @@ export function encodeMessage(
   heartbeats: readonly string[] = [],
 ): Buffer {
   const { type, sequence, target } = head;
-  const start = JSON.stringify({
+  const headJson = JSON.stringify({
     v: formatVersion,
     type,
     mapEpoch,
     sequence,
     ...(target === undefined ? {} : { target }),
   });
-  const parts = `"sender":${encodeRecord(sender, false)},"news":[${news.join()}],"heartbeats":[${heartbeats.join()}]`;
-  return Buffer.from(`${start.slice(0, -1)},${parts}}`);
+  const bodyJson = `"sender":${encodeRecord(sender, false)},"news":[${news.join()}],"heartbeats":[${heartbeats.join()}]`;
+  return Buffer.from(`${headJson.slice(0, -1)},${bodyJson}}`);
 }
 
-type Fields = Readonly<Record<string, unknown>>;
+type GossipJsonObject = Readonly<Record<string, unknown>>;
 
-const isFields = (value: unknown): value is Fields =>
+const isJsonObject = (value: unknown): value is GossipJsonObject =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
-const isCount = (value: unknown, most = Number.MAX_SAFE_INTEGER): value is number =>
-  Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) <= most;
-const isText = (value: unknown): value is string => typeof value === 'string' && value.length <= longestText;
-const isAmount = (value: unknown): value is number => Number.isFinite(value) && (value as number) >= 0;
-const isName = (value: unknown): value is NodeId => typeof value === 'string' && isNodeId(value);
+const isCount = (value: unknown, max = Number.MAX_SAFE_INTEGER): value is number =>
+  Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) <= max;
+const isText = (value: unknown): value is string => typeof value === 'string' && value.length <= maxTextLength;
+const isNonNegative = (value: unknown): value is number => Number.isFinite(value) && (value as number) >= 0;
+const isValidNodeId = (value: unknown): value is NodeId => typeof value === 'string' && isNodeId(value);
 const isOneOf = <T extends string>(choices: readonly T[], value: unknown): value is T =>
   (choices as readonly unknown[]).includes(value);
 
 /** Returns a copy with only the known fields, in a fixed order, or undefined if a required one is invalid. */
-export function readFacts(value: unknown): NodeFacts | undefined {
-  if (!isFields(value)) return undefined;
+export function readMetadata(value: unknown): NodeFacts | undefined {
+  if (!isJsonObject(value)) return undefined;
   const { version, zone, weight, groups, leaders, diskFreeBytes, diskUsedBytes, mapEpoch, startedAtMs } = value;
-  if (!isText(version) || !isText(zone) || !isAmount(weight) || !isAmount(startedAtMs)) return undefined;
+  if (!isText(version) || !isText(zone) || !isNonNegative(weight) || !isNonNegative(startedAtMs)) return undefined;
   if (!isCount(groups) || !isCount(leaders) || !isCount(mapEpoch)) return undefined;
-  if (!(diskFreeBytes === null || isAmount(diskFreeBytes))) return undefined;
-  if (!(diskUsedBytes === null || isAmount(diskUsedBytes))) return undefined;
+  if (!(diskFreeBytes === null || isNonNegative(diskFreeBytes))) return undefined;
+  if (!(diskUsedBytes === null || isNonNegative(diskUsedBytes))) return undefined;
   const facts = { version, zone, weight, groups, leaders, diskFreeBytes, diskUsedBytes, mapEpoch, startedAtMs };
   const { diskRoom, leaderlessCopies, differingShards, diskSpareBytes } = value;
   return {
@@ -109,13 +109,13 @@ export function readFacts(value: unknown): NodeFacts | undefined {
     ...(isOneOf(['nearlyFull', 'full'], diskRoom) ? { diskRoom } : {}),
     ...(isCount(leaderlessCopies) ? { leaderlessCopies } : {}),
     ...(isCount(differingShards) ? { differingShards } : {}),
-    ...(isAmount(diskSpareBytes) ? { diskSpareBytes } : {}),
+    ...(isNonNegative(diskSpareBytes) ? { diskSpareBytes } : {}),
   };
 }
 
 function readAccusers(value: unknown, state: MemberState): readonly NodeId[] | undefined {
   if (value === undefined) return [];
-  if (!Array.isArray(value) || value.length > maxAccusers || !value.every(isName)) return undefined;
+  if (!Array.isArray(value) || value.length > maxAccusers || !value.every(isValidNodeId)) return undefined;
   return state === 'suspect' ? [...new Set(value)].sort() : [];
 }
 
@@ -124,32 +124,34 @@ const mayBeGossiped = (state: MemberState, life: number): boolean =>
   state !== 'unknown' && (life > 0 || state === 'suspect' || state === 'dead');
 
 function readRecord(value: unknown): MemberRecord | undefined {
-  if (!isFields(value)) return undefined;
+  if (!isJsonObject(value)) return undefined;
   const { nodeId, life, refutation, state, heartbeat, factsVersion = 0 } = value;
-  if (!isName(nodeId) || !isCount(life) || !isCount(refutation, largestRefutation) || !isCount(heartbeat)) {
+  if (!isValidNodeId(nodeId) || !isCount(life) || !isCount(refutation, maxRefutation) || !isCount(heartbeat)) {
     return undefined;
   }
   if (!isOneOf(memberStates, state) || !mayBeGossiped(state, life) || !isCount(factsVersion)) return undefined;
   const accusers = readAccusers(value.accusers, state);
-  const facts = readFacts(value.facts);
+  const facts = readMetadata(value.facts);
   // Facts and their version come together or not at all.
   if (accusers === undefined || (facts === undefined) !== (factsVersion === 0)) return undefined;
   if (facts === undefined && value.facts !== undefined) return undefined;
   return { nodeId, life, refutation, state, accusers, heartbeat, factsVersion, facts };
 }
 
-function readHeartbeat(value: unknown): Heartbeat | undefined {
+function readHeartbeat(value: unknown): GossipHeartbeat | undefined {
   if (!Array.isArray(value) || value.length !== 3) return undefined;
   const [nodeId, life, heartbeat] = value as readonly unknown[];
-  return isName(nodeId) && isCount(life) && life > 0 && isCount(heartbeat) ? { nodeId, life, heartbeat } : undefined;
+  return isValidNodeId(nodeId) && isCount(life) && life > 0 && isCount(heartbeat)
+    ? { nodeId, life, heartbeat }
+    : undefined;
 }
 
 /** Returns all items, or undefined if any is invalid. */
 function readAll<T>(value: unknown, read: (item: unknown) => T | undefined): readonly T[] | undefined {
   if (!Array.isArray(value) || value.length > maxItems) return undefined;
   const items: T[] = [];
-  for (const each of value) {
-    const item = read(each);
+  for (const rawItem of value) {
+    const item = read(rawItem);
     if (item === undefined) return undefined;
     items.push(item);
   }
@@ -157,7 +159,7 @@ function readAll<T>(value: unknown, read: (item: unknown) => T | undefined): rea
 }
 
 function readJson(payload: Buffer): unknown {
-  if (payload.length > largestPayloadBytes) return undefined;
+  if (payload.length > maxPayloadBytes) return undefined;
   try {
     return JSON.parse(payload.toString());
   } catch {
@@ -168,10 +170,10 @@ function readJson(payload: Buffer): unknown {
 /** Returns undefined if the payload is not a valid gossip message. */
 export function decodeMessage(payload: Buffer): GossipMessage | undefined {
   const value = readJson(payload);
-  if (!isFields(value) || value.v !== formatVersion) return undefined;
+  if (!isJsonObject(value) || value.v !== formatVersion) return undefined;
   const { type, sequence, target, mapEpoch } = value;
   if (!isOneOf(gossipTypes, type) || !isCount(sequence) || !isCount(mapEpoch)) return undefined;
-  if (!(target === undefined || isName(target))) return undefined;
+  if (!(target === undefined || isValidNodeId(target))) return undefined;
   if (target === undefined && (type === 'ack' || type === 'pingRequest')) return undefined;
   const sender = readRecord(value.sender);
   if (sender === undefined || sender.life === 0 || !(sender.state === 'alive' || sender.state === 'left')) {

@@ -6,7 +6,7 @@ export type FailureDetectorOptions = {
   readonly cluster: string;
   readonly nodeId: NodeId;
   /** The node's incarnation number, which is higher at every start. */
-  readonly life: number;
+  readonly incarnation: number;
   /** The protocol period. Each node probes one other node per period. */
   readonly periodMs?: number;
   /** How long to wait for a direct ack before probing indirectly. */
@@ -26,14 +26,14 @@ export type FailureDetectorOptions = {
   readonly maxMessageBytes?: number;
 };
 
-export type Settings = Required<Omit<FailureDetectorOptions, 'suspicionMs'>> & {
+export type GossipSettings = Required<Omit<FailureDetectorOptions, 'suspicionMs'>> & {
   readonly suspicionMs: number | undefined;
 };
 
 /** The smallest size that fits a message head and a few updates. */
 const minMessageBytes = 1024;
 
-export function settingsOf(options: FailureDetectorOptions): Settings {
+export function resolveSettings(options: FailureDetectorOptions): GossipSettings {
   const settings = {
     periodMs: 500,
     pingTimeoutMs: 150,
@@ -48,7 +48,10 @@ export function settingsOf(options: FailureDetectorOptions): Settings {
     settings.pingTimeoutMs > 0 && settings.pingTimeoutMs < settings.periodMs,
     'the ping timeout must be shorter than the probe period',
   );
-  assert(Number.isSafeInteger(settings.life) && settings.life > 0, 'the incarnation number must be a positive integer');
+  assert(
+    Number.isSafeInteger(settings.incarnation) && settings.incarnation > 0,
+    'the incarnation number must be a positive integer',
+  );
   assert(settings.maxMessageBytes >= minMessageBytes, 'maxMessageBytes is too small for membership updates');
   return settings;
 }
@@ -56,22 +59,22 @@ export function settingsOf(options: FailureDetectorOptions): Settings {
 const periodsToRefute = 4;
 
 /** Time for a suspicion to reach its member and for the refutation to reach all nodes. Both take O(log n) periods. */
-export const defaultSuspicionMs = (periodMs: number, nodes: number): number =>
-  periodsToRefute * periodMs * Math.max(1, Math.log10(nodes + 1));
+export const defaultSuspicionMs = (periodMs: number, nodeCount: number): number =>
+  periodsToRefute * periodMs * Math.max(1, Math.log10(nodeCount + 1));
 
 /**
- * How long a suspicion lasts: `fullMs` with one accuser, falling to half with `maxAccusers`, or with all other nodes in
+ * How long a suspicion lasts: `maxTimeoutMs` with one accuser, falling to half with `maxAccusers`, or with all other nodes in
  * a smaller cluster. The more independent probes failed, the less likely the fault is the accuser's own (Lifeguard
  * §IV).
  */
-export function suspicionTimeoutMs(fullMs: number, accusers: number, nodes: number): number {
-  const maxConfirmations = Math.min(maxAccusers - 1, nodes - 2);
-  if (maxConfirmations < 1) return fullMs;
-  const confirmations = Math.max(0, Math.min(maxConfirmations, accusers - 1));
-  return fullMs - (fullMs / 2) * (Math.log(confirmations + 1) / Math.log(maxConfirmations + 1));
+export function suspicionTimeoutMs(maxTimeoutMs: number, accuserCount: number, nodeCount: number): number {
+  const maxConfirmations = Math.min(maxAccusers - 1, nodeCount - 2);
+  if (maxConfirmations < 1) return maxTimeoutMs;
+  const confirmations = Math.max(0, Math.min(maxConfirmations, accuserCount - 1));
+  return maxTimeoutMs - (maxTimeoutMs / 2) * (Math.log(confirmations + 1) / Math.log(maxConfirmations + 1));
 }
 
-const spreadFactor = 3;
+const retransmitFactor = 3;
 
 /** How many times one node retransmits one update. */
-export const timesToSend = (nodes: number): number => spreadFactor * Math.ceil(Math.log2(nodes + 1));
+export const retransmitLimit = (nodeCount: number): number => retransmitFactor * Math.ceil(Math.log2(nodeCount + 1));

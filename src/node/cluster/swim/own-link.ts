@@ -4,40 +4,40 @@
  * It is not while the bus is disconnected or delivers nothing (the client takes seconds to notice a dead connection),
  * or while this node's timers fire late. After that, it needs a settling period to catch up on what it missed.
  */
-export class OwnLink {
+export class LocalLinkHealth {
   /** The time of the last incoming message, including the `echo` messages that this node sends to itself. */
   lastInputMs = Number.NEGATIVE_INFINITY;
-  private awaySinceMs: number | undefined;
+  private downSinceMs: number | undefined;
   private trustedFromMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly settleMs: number) {}
 
-  get isAway(): boolean {
-    return this.awaySinceMs !== undefined;
+  get isDown(): boolean {
+    return this.downSinceMs !== undefined;
   }
 
-  mayJudge(nowMs: number): boolean {
-    return this.awaySinceMs === undefined && nowMs >= this.trustedFromMs;
+  canSuspectOthers(nowMs: number): boolean {
+    return this.downSinceMs === undefined && nowMs >= this.trustedFromMs;
   }
 
   /** Marks the link as lost. Returns false if it already was. */
-  lost(nowMs: number): boolean {
-    if (this.awaySinceMs !== undefined) return false;
-    this.awaySinceMs = nowMs;
+  markDown(nowMs: number): boolean {
+    if (this.downSinceMs !== undefined) return false;
+    this.downSinceMs = nowMs;
     return true;
   }
 
   /** Records an incoming message. Returns how long the link had been lost, or 0. */
-  heard(nowMs: number): number {
+  recordInput(nowMs: number): number {
     this.lastInputMs = nowMs;
-    if (this.awaySinceMs === undefined) return 0;
-    const awayMs = nowMs - this.awaySinceMs;
-    this.awaySinceMs = undefined;
-    this.settle(nowMs);
-    return awayMs;
+    if (this.downSinceMs === undefined) return 0;
+    const downMs = nowMs - this.downSinceMs;
+    this.downSinceMs = undefined;
+    this.startSettling(nowMs);
+    return downMs;
   }
 
-  settle(nowMs: number): void {
+  startSettling(nowMs: number): void {
     this.trustedFromMs = nowMs + this.settleMs;
   }
 }

@@ -8,15 +8,15 @@
  */
 import { assert } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
-import { largestRefutation, readFacts } from './message.js';
-import { compareStanding, type MemberRecord } from './record.js';
+import { maxRefutation, readMetadata } from './message.js';
+import { comparePrecedence, type MemberRecord } from './record.js';
 
 export class OwnRecord {
   record: MemberRecord;
   /** Sent in every message, without the delay that applies to facts. */
   mapEpoch = 0;
-  private waiting: NodeFacts | undefined;
-  private factsSinceMs = Number.NEGATIVE_INFINITY;
+  private pendingMetadata: NodeFacts | undefined;
+  private lastPublishedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     nodeId: MemberRecord['nodeId'],
@@ -35,7 +35,7 @@ export class OwnRecord {
     };
   }
 
-  beat(): void {
+  incrementHeartbeat(): void {
     this.record = { ...this.record, heartbeat: this.record.heartbeat + 1 };
   }
 
@@ -43,33 +43,33 @@ export class OwnRecord {
     this.record = { ...this.record, state: 'left' };
   }
 
-  /** The new facts take effect in `publishFacts`. */
-  setFacts(facts: NodeFacts): void {
-    const read = readFacts(facts);
+  /** The new facts take effect in `publishMetadata`. */
+  setMetadata(metadata: NodeFacts): void {
+    const validated = readMetadata(metadata);
     // Other nodes would drop every message that carries invalid facts.
-    assert(read !== undefined, () => `invalid node metadata: ${JSON.stringify(facts)}`);
-    this.mapEpoch = read.mapEpoch;
-    this.waiting = JSON.stringify(read) === JSON.stringify(this.record.facts) ? undefined : read;
+    assert(validated !== undefined, () => `invalid node metadata: ${JSON.stringify(metadata)}`);
+    this.mapEpoch = validated.mapEpoch;
+    this.pendingMetadata = JSON.stringify(validated) === JSON.stringify(this.record.facts) ? undefined : validated;
   }
 
   /**
    * Gives the pending facts a new version, unless the last version is too recent. Returns whether there is something to
    * gossip.
    */
-  publishFacts(nowMs: number): boolean {
-    if (this.waiting === undefined || nowMs - this.factsSinceMs < this.factsIntervalMs) return false;
-    this.record = { ...this.record, factsVersion: this.record.factsVersion + 1, facts: this.waiting };
-    this.waiting = undefined;
-    this.factsSinceMs = nowMs;
+  publishMetadata(nowMs: number): boolean {
+    if (this.pendingMetadata === undefined || nowMs - this.lastPublishedMs < this.factsIntervalMs) return false;
+    this.record = { ...this.record, factsVersion: this.record.factsVersion + 1, facts: this.pendingMetadata };
+    this.pendingMetadata = undefined;
+    this.lastPublishedMs = nowMs;
     return true;
   }
 
   /** Handles gossip about this incarnation. Returns whether it had to be refuted. */
-  answer(news: MemberRecord): boolean {
+  refute(update: MemberRecord): boolean {
     const { record } = this;
-    if (news.life !== record.life || compareStanding(news, record) <= 0) return false;
-    const refutation = news.state === record.state ? news.refutation : news.refutation + 1;
-    this.record = { ...record, refutation: Math.min(refutation, largestRefutation) };
+    if (update.life !== record.life || comparePrecedence(update, record) <= 0) return false;
+    const refutation = update.state === record.state ? update.refutation : update.refutation + 1;
+    this.record = { ...record, refutation: Math.min(refutation, maxRefutation) };
     return true;
   }
 }

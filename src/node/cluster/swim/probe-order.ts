@@ -7,14 +7,14 @@ import { shuffled } from './choice.js';
 
 export class ProbeOrder {
   private round: NodeId[] = [];
-  private at = 0;
+  private position = 0;
 
   constructor(private readonly random: Random) {}
 
   /** Inserts a new member at a random position in the rest of this round. */
   add(nodeId: NodeId): void {
-    if (this.round.includes(nodeId, this.at)) return;
-    this.round.splice(randomBetween(this.random, this.at, this.round.length), 0, nodeId);
+    if (this.round.includes(nodeId, this.position)) return;
+    this.round.splice(randomBetween(this.random, this.position, this.round.length), 0, nodeId);
   }
 
   /**
@@ -22,16 +22,16 @@ export class ProbeOrder {
    * since.
    */
   next(candidates: () => readonly NodeId[], isCandidate: (nodeId: NodeId) => boolean): NodeId | undefined {
-    const left = this.fromRound(isCandidate);
-    if (left !== undefined) return left;
+    const nextInRound = this.takeFromRound(isCandidate);
+    if (nextInRound !== undefined) return nextInRound;
     this.round = [...shuffled(this.random, candidates())];
-    this.at = 0;
-    return this.fromRound(isCandidate);
+    this.position = 0;
+    return this.takeFromRound(isCandidate);
   }
 
-  private fromRound(isCandidate: (nodeId: NodeId) => boolean): NodeId | undefined {
-    while (this.at < this.round.length) {
-      const nodeId = this.round[this.at++] as NodeId;
+  private takeFromRound(isCandidate: (nodeId: NodeId) => boolean): NodeId | undefined {
+    while (this.position < this.round.length) {
+      const nodeId = this.round[this.position++] as NodeId;
       if (isCandidate(nodeId)) return nodeId;
     }
     return undefined;

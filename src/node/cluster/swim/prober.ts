@@ -10,10 +10,10 @@ import type { NodeId, Random } from '../../../base/index.js';
 import { pickOne, pickSome } from './choice.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
-import type { Settings } from './options.js';
+import type { GossipSettings } from './options.js';
 import { ProbeOrder } from './probe-order.js';
-import { isGone, type MemberState } from './record.js';
-import type { Roster, Row } from './roster.js';
+import { isDeadOrLeft, type MemberState } from './record.js';
+import type { Roster, RosterEntry } from './roster.js';
 
 export type Probe = {
   readonly target: NodeId;
@@ -24,35 +24,35 @@ export type Probe = {
 
 /** A probe made for another node. */
 type RelayedProbe = {
-  readonly for: NodeId;
+  readonly requester: NodeId;
   readonly sequence: number;
   readonly target: NodeId;
   readonly period: number;
 };
 
 /** Dead members are pinged occasionally, because a partition heals without any node restarting and sending a hello. */
-const askDeadEveryPeriods = 4;
+const pingDeadEveryPeriods = 4;
 const maxExtraPings = 3;
 const maxRelayedProbes = 64;
 const sequenceRange = 2 ** 32;
 
-const isProbed = (state: MemberState): boolean => !isGone(state);
+const shouldProbe = (state: MemberState): boolean => !isDeadOrLeft(state);
 
 export class Prober {
   private probe: Probe | undefined;
-  private readonly order: ProbeOrder;
+  private readonly probeOrder: ProbeOrder;
   private readonly relayedProbes = new Map<number, RelayedProbe>();
   private sequence: number;
 
   constructor(
     private readonly random: Random,
-    private readonly settings: Settings,
+    private readonly settings: GossipSettings,
     private readonly roster: Roster,
-    private readonly courier: GossipSender,
+    private readonly gossipSender: GossipSender,
     private readonly inbox: string,
     private readonly counters: GossipCounters,
   ) {
-    this.order = new ProbeOrder(random);
+    this.probeOrder = new ProbeOrder(random);
     // Start at random, so that late acks for an earlier incarnation's probes do not match.
     this.sequence = random.nextU32();
   }
@@ -65,39 +65,39 @@ export class Prober {
   }
 
   add(nodeId: NodeId): void {
-    this.order.add(nodeId);
+    this.probeOrder.add(nodeId);
   }
 
   /** Ends and returns the unacknowledged probe, if there is one. */
-  take(): Probe | undefined {
+  takeProbe(): Probe | undefined {
     const { probe } = this;
     this.probe = undefined;
     return probe;
   }
 
   /** Probes the next member. Also pings members that this node suspects, and occasionally a dead one. */
-  begin(nowMs: number): void {
-    for (const [sequence, relayed] of this.relayedProbes) {
-      if (relayed.period < this.counters.periods - 1) this.relayedProbes.delete(sequence);
+  probeNext(nowMs: number): void {
+    for (const [sequence, relayedProbe] of this.relayedProbes) {
+      if (relayedProbe.period < this.counters.periods - 1) this.relayedProbes.delete(sequence);
     }
-    const target = this.order.next(
-      () => this.roster.inState(isProbed),
-      (nodeId) => isProbed(this.roster.get(nodeId)?.record.state ?? 'left'),
+    const target = this.probeOrder.next(
+      () => this.roster.inState(shouldProbe),
+      (nodeId) => shouldProbe(this.roster.get(nodeId)?.record.state ?? 'left'),
     );
-    if (target !== undefined) this.start(target, nowMs);
-    const isAsked = ({ record, isAccusedHere }: Row): boolean =>
-      isAccusedHere && record.state === 'suspect' && record.nodeId !== target;
-    const suspects = this.roster.all().filter(isAsked);
+    if (target !== undefined) this.startProbe(target, nowMs);
+    const needsExtraPing = ({ record, isSuspectedLocally }: RosterEntry): boolean =>
+      isSuspectedLocally && record.state === 'suspect' && record.nodeId !== target;
+    const suspects = this.roster.all().filter(needsExtraPing);
     for (const { record } of pickSome(this.random, suspects, maxExtraPings)) {
       this.ping(record.nodeId, this.nextSequence());
     }
-    if (this.counters.periods % askDeadEveryPeriods !== 0) return;
+    if (this.counters.periods % pingDeadEveryPeriods !== 0) return;
     const deadNodes = this.roster.inState((state) => state === 'dead');
-    const dead = pickOne(this.random, deadNodes);
-    if (dead !== undefined) this.ping(dead, this.nextSequence());
+    const deadNode = pickOne(this.random, deadNodes);
+    if (deadNode !== undefined) this.ping(deadNode, this.nextSequence());
   }
 
-  private start(target: NodeId, nowMs: number): void {
+  private startProbe(target: NodeId, nowMs: number): void {
     const sequence = this.nextSequence();
     this.counters.probes++;
     this.probe = { target, sequence, sentMs: nowMs, isIndirect: false };
@@ -108,7 +108,7 @@ export class Prober {
    * Probes indirectly after the direct probe failed, since other nodes may have a better link. Also sends this node an
    * `echo`, to test its own link.
    */
-  askOthers(): void {
+  probeIndirectly(): void {
     const { probe } = this;
     if (probe === undefined || probe.isIndirect) return;
     probe.isIndirect = true;
@@ -116,39 +116,43 @@ export class Prober {
     const { target, sequence } = probe;
     const relays = this.roster.inState((state) => state === 'alive').filter((nodeId) => nodeId !== target);
     for (const relay of pickSome(this.random, relays, this.settings.relays)) {
-      this.courier.send(relay, { type: 'pingRequest', sequence, target }, { about: target });
+      this.gossipSender.send(relay, { type: 'pingRequest', sequence, target }, { aboutNode: target });
     }
-    this.courier.echo();
+    this.gossipSender.echo();
   }
 
   /** Called when NATS reports no responders for a ping. */
-  refused(inboxSubject: string): void {
+  onNoResponders(inboxSubject: string): void {
     const { probe } = this;
     if (probe === undefined || probe.isIndirect || inboxSubject !== `${this.inbox}.${probe.sequence}`) return;
     this.counters.probesRefused++;
-    this.askOthers();
+    this.probeIndirectly();
   }
 
-  askFor(nodeId: NodeId, sequence: number, target: NodeId): void {
+  relayProbe(nodeId: NodeId, sequence: number, target: NodeId): void {
     if (this.relayedProbes.size >= maxRelayedProbes || target === this.settings.nodeId) return;
     this.counters.probesForOthers++;
-    const own = this.nextSequence();
-    this.relayedProbes.set(own, { for: nodeId, sequence, target, period: this.counters.periods });
-    this.ping(target, own);
+    const ownSequence = this.nextSequence();
+    this.relayedProbes.set(ownSequence, { requester: nodeId, sequence, target, period: this.counters.periods });
+    this.ping(target, ownSequence);
   }
 
-  acknowledged(from: NodeId, sequence: number, target: NodeId): void {
-    const relayed = this.relayedProbes.get(sequence);
-    if (relayed !== undefined && relayed.target === from) {
+  onAck(from: NodeId, sequence: number, target: NodeId): void {
+    const relayedProbe = this.relayedProbes.get(sequence);
+    if (relayedProbe !== undefined && relayedProbe.target === from) {
       this.relayedProbes.delete(sequence);
-      this.courier.send(relayed.for, { type: 'ack', sequence: relayed.sequence, target: from }, { about: from });
+      this.gossipSender.send(
+        relayedProbe.requester,
+        { type: 'ack', sequence: relayedProbe.sequence, target: from },
+        { aboutNode: from },
+      );
     }
     if (this.probe?.sequence === sequence && this.probe.target === target) this.probe = undefined;
   }
 
   private ping(to: NodeId, sequence: number, replyTo?: string): void {
     const head = { type: 'ping', sequence, target: undefined } as const;
-    this.courier.send(to, head, replyTo === undefined ? {} : { replyTo });
+    this.gossipSender.send(to, head, replyTo === undefined ? {} : { replyTo });
   }
 
   private nextSequence(): number {

@@ -46,25 +46,25 @@ export const maxAccusers = 4;
 const rankOf = (state: MemberState): number => memberStates.indexOf(state);
 
 /** Positive when `a` overrides `b`: by life, then refutation, then rank of state. */
-export const compareStanding = (a: MemberRecord, b: MemberRecord): number =>
+export const comparePrecedence = (a: MemberRecord, b: MemberRecord): number =>
   a.life - b.life || a.refutation - b.refutation || rankOf(a.state) - rankOf(b.state);
 
 /** Whether the member is no longer expected to respond. */
-export const isGone = (state: MemberState): boolean => state === 'dead' || state === 'left';
+export const isDeadOrLeft = (state: MemberState): boolean => state === 'dead' || state === 'left';
 
 /** Returns the first `maxAccusers` ids of the sorted union. Keeping the smallest ids makes the merge associative. */
-function uniteAccusers(a: readonly NodeId[], b: readonly NodeId[]): readonly NodeId[] {
+function mergeAccusers(a: readonly NodeId[], b: readonly NodeId[]): readonly NodeId[] {
   const missing = b.filter((nodeId) => !a.includes(nodeId));
   if (missing.length === 0) return a;
-  const united = [...a, ...missing].sort().slice(0, maxAccusers);
-  return united.every((nodeId, at) => nodeId === a[at]) ? a : united;
+  const merged = [...a, ...missing].sort().slice(0, maxAccusers);
+  return merged.every((nodeId, index) => nodeId === a[index]) ? a : merged;
 }
 
 /**
  * Whether `a`'s facts override `b`'s. Different facts under one version are a bug in their owner, but all nodes still
  * pick the same.
  */
-function areNewer(a: MemberRecord, b: MemberRecord): boolean {
+function hasNewerMetadata(a: MemberRecord, b: MemberRecord): boolean {
   if (a.factsVersion !== b.factsVersion) return a.factsVersion > b.factsVersion;
   return JSON.stringify(a.facts ?? null) > JSON.stringify(b.facts ?? null);
 }
@@ -72,11 +72,11 @@ function areNewer(a: MemberRecord, b: MemberRecord): boolean {
 /** Merges two records of one member. Returns `a` itself if `b` adds nothing. */
 export function mergeRecords(a: MemberRecord, b: MemberRecord): MemberRecord {
   if (a.life !== b.life) return a.life > b.life ? a : b;
-  const order = compareStanding(a, b);
-  const { refutation, state } = order >= 0 ? a : b;
-  const accusers = order === 0 ? uniteAccusers(a.accusers, b.accusers) : (order > 0 ? a : b).accusers;
+  const precedence = comparePrecedence(a, b);
+  const { refutation, state } = precedence >= 0 ? a : b;
+  const accusers = precedence === 0 ? mergeAccusers(a.accusers, b.accusers) : (precedence > 0 ? a : b).accusers;
   const heartbeat = Math.max(a.heartbeat, b.heartbeat);
-  const { factsVersion, facts } = areNewer(b, a) ? b : a;
-  if (order >= 0 && accusers === a.accusers && heartbeat === a.heartbeat && facts === a.facts) return a;
+  const { factsVersion, facts } = hasNewerMetadata(b, a) ? b : a;
+  if (precedence >= 0 && accusers === a.accusers && heartbeat === a.heartbeat && facts === a.facts) return a;
   return { nodeId: a.nodeId, life: a.life, refutation, state, accusers, heartbeat, factsVersion, facts };
 }

@@ -13,110 +13,111 @@
  */
 import type { NodeId } from '../../../base/index.js';
 import type { GossipCounters } from './counters.js';
-import type { Heartbeat } from './message.js';
-import { compareStanding, isGone, type MemberRecord, type MemberState, mergeRecords } from './record.js';
+import type { GossipHeartbeat } from './message.js';
+import { comparePrecedence, isDeadOrLeft, type MemberRecord, type MemberState, mergeRecords } from './record.js';
 
-export type Row = {
+export type RosterEntry = {
   record: MemberRecord;
   /**
    * The monotonic time of the last direct or indirect evidence that the member's heartbeat advanced, or -Infinity if
    * there is none.
    */
-  lastHeardMs: number;
+  lastSeenMs: number;
   /** When the member entered its state. */
   sinceMs: number;
   /** The start of the suspicion timeout. */
   suspectedMs: number;
   /** This node's own probe of the member failed, and the member has not refuted that yet. */
-  isAccusedHere: boolean;
+  isSuspectedLocally: boolean;
   /** A death report about the member that this node did not believe. */
-  doubted: MemberRecord | undefined;
+  rejectedDeathReport: MemberRecord | undefined;
 };
 
-export type Learned = {
-  readonly row: Row;
-  readonly before: MemberState | undefined;
+export type RosterMergeResult = {
+  readonly entry: RosterEntry;
+  readonly previousState: MemberState | undefined;
   readonly isNewIncarnation: boolean;
   /** Something other than the heartbeat and the facts changed. */
-  readonly isNews: boolean;
-  readonly hasNewFacts: boolean;
+  readonly hasStateChange: boolean;
+  readonly hasNewMetadata: boolean;
 };
 
 /** The roster refuses members beyond this number. */
 export const maxMembers = 1024;
 
 export class Roster {
-  private readonly rows = new Map<NodeId, Row>();
+  private readonly entries = new Map<NodeId, RosterEntry>();
   /** The last incarnation of each removed member. */
-  private readonly forgotten = new Map<NodeId, number>();
+  private readonly removedIncarnations = new Map<NodeId, number>();
 
   constructor(private readonly counters: GossipCounters) {}
 
-  get(nodeId: NodeId): Row | undefined {
-    return this.rows.get(nodeId);
+  get(nodeId: NodeId): RosterEntry | undefined {
+    return this.entries.get(nodeId);
   }
 
-  all(): readonly Row[] {
-    return [...this.rows.values()];
+  all(): readonly RosterEntry[] {
+    return [...this.entries.values()];
   }
 
   /** The number of members that have not left, including this node. */
-  get nodes(): number {
+  get nodeCount(): number {
     let count = 1;
-    for (const { record } of this.rows.values()) if (record.state !== 'left') count++;
+    for (const { record } of this.entries.values()) if (record.state !== 'left') count++;
     return count;
   }
 
-  inState(isWanted: (state: MemberState) => boolean): readonly NodeId[] {
+  inState(predicate: (state: MemberState) => boolean): readonly NodeId[] {
     return this.all()
-      .filter(({ record }) => isWanted(record.state))
+      .filter(({ record }) => predicate(record.state))
       .map(({ record }) => record.nodeId);
   }
 
   /** Adds an expected member in state `unknown`. Returns false if it was already known or the roster is full. */
   expect(nodeId: NodeId, nowMs: number): boolean {
-    if (this.rows.has(nodeId)) return false;
-    const nothing = { life: 0, refutation: 0, accusers: [], heartbeat: 0, factsVersion: 0, facts: undefined };
-    return this.insert({ nodeId, state: 'unknown', ...nothing }, nowMs) !== undefined;
+    if (this.entries.has(nodeId)) return false;
+    const emptyFields = { life: 0, refutation: 0, accusers: [], heartbeat: 0, factsVersion: 0, facts: undefined };
+    return this.insert({ nodeId, state: 'unknown', ...emptyFields }, nowMs) !== undefined;
   }
 
-  forget(nodeId: NodeId): void {
-    const life = Math.max(this.rows.get(nodeId)?.record.life ?? 0, this.forgotten.get(nodeId) ?? 0);
-    this.rows.delete(nodeId);
-    this.forgotten.delete(nodeId);
-    this.forgotten.set(nodeId, life);
-    const [oldest] = this.forgotten.keys();
-    if (oldest !== undefined && this.forgotten.size > maxMembers) this.forgotten.delete(oldest);
+  remove(nodeId: NodeId): void {
+    const life = Math.max(this.entries.get(nodeId)?.record.life ?? 0, this.removedIncarnations.get(nodeId) ?? 0);
+    this.entries.delete(nodeId);
+    this.removedIncarnations.delete(nodeId);
+    this.removedIncarnations.set(nodeId, life);
+    const [oldestNodeId] = this.removedIncarnations.keys();
+    if (oldestNodeId !== undefined && this.removedIncarnations.size > maxMembers)
+      this.removedIncarnations.delete(oldestNodeId);
   }
 
   /** Whether the record is of a superseded or removed incarnation. */
-  isPast({ nodeId, life }: MemberRecord): boolean {
-    return life < (this.rows.get(nodeId)?.record.life ?? 0) || life <= (this.forgotten.get(nodeId) ?? -1);
+  isStaleIncarnation({ nodeId, life }: MemberRecord): boolean {
+    return life < (this.entries.get(nodeId)?.record.life ?? 0) || life <= (this.removedIncarnations.get(nodeId) ?? -1);
   }
 
   /** Merges a record. Returns undefined if it adds nothing. */
-  learn(news: MemberRecord, nowMs: number): Learned | undefined {
-    if (this.isPast(news)) return undefined;
-    const row = this.rows.get(news.nodeId);
-    if (row === undefined) return this.learnOfNewMember(news, nowMs);
-    const old = row.record;
-    const merged = mergeRecords(old, this.believable(row, news));
-    if (merged === old) return undefined;
-    const isNewIncarnation = merged.life > old.life;
-    const isNewStanding = compareStanding(merged, old) > 0;
-    row.record = merged;
-    if (isNewIncarnation ? merged.state === 'alive' : merged.heartbeat > old.heartbeat) row.lastHeardMs = nowMs;
-    if (isNewStanding) {
-      if (merged.state !== old.state || isNewIncarnation) row.sinceMs = nowMs;
-      row.suspectedMs = nowMs;
-      row.isAccusedHere = false;
+  merge(update: MemberRecord, nowMs: number): RosterMergeResult | undefined {
+    if (this.isStaleIncarnation(update)) return undefined;
+    const entry = this.entries.get(update.nodeId);
+    if (entry === undefined) return this.addNewMember(update, nowMs);
+    const oldRecord = entry.record;
+    const merged = mergeRecords(oldRecord, this.credibleUpdate(entry, update));
+    if (merged === oldRecord) return undefined;
+    const isNewIncarnation = merged.life > oldRecord.life;
+    const hasHigherPrecedence = comparePrecedence(merged, oldRecord) > 0;
+    entry.record = merged;
+    if (isNewIncarnation ? merged.state === 'alive' : merged.heartbeat > oldRecord.heartbeat) entry.lastSeenMs = nowMs;
+    if (hasHigherPrecedence) {
+      if (merged.state !== oldRecord.state || isNewIncarnation) entry.sinceMs = nowMs;
+      entry.suspectedMs = nowMs;
+      entry.isSuspectedLocally = false;
     }
     return {
-      row,
-      before: old.state,
+      entry,
+      previousState: oldRecord.state,
       isNewIncarnation,
-      isNews: isNewStanding || merged.accusers !== old.accusers,
-      hasNewFacts: merged.facts !== undefined && merged.facts !== old.facts,
+      hasStateChange: hasHigherPrecedence || merged.accusers !== oldRecord.accusers,
+      hasNewMetadata: merged.facts !== undefined && merged.facts !== oldRecord.facts,
     };
   }
 
@@ -124,52 +125,60 @@ export class Roster {
    * Merges a bare heartbeat. One of an unknown incarnation implies the weakest possible record: alive, with no
    * refutation.
    */
-  learnHeartbeat({ nodeId, life, heartbeat }: Heartbeat, nowMs: number): Learned | undefined {
-    const row = this.rows.get(nodeId);
-    if (row === undefined || row.record.life < life) {
-      const nothing = { refutation: 0, accusers: [], factsVersion: 0, facts: undefined };
-      return this.learn({ nodeId, life, state: 'alive', heartbeat, ...nothing }, nowMs);
+  mergeHeartbeat({ nodeId, life, heartbeat }: GossipHeartbeat, nowMs: number): RosterMergeResult | undefined {
+    const entry = this.entries.get(nodeId);
+    if (entry === undefined || entry.record.life < life) {
+      const emptyFields = { refutation: 0, accusers: [], factsVersion: 0, facts: undefined };
+      return this.merge({ nodeId, life, state: 'alive', heartbeat, ...emptyFields }, nowMs);
     }
-    if (row.record.life > life || isGone(row.record.state) || heartbeat <= row.record.heartbeat) return undefined;
-    row.record = { ...row.record, heartbeat };
-    row.lastHeardMs = nowMs;
+    if (entry.record.life > life || isDeadOrLeft(entry.record.state) || heartbeat <= entry.record.heartbeat)
+      return undefined;
+    entry.record = { ...entry.record, heartbeat };
+    entry.lastSeenMs = nowMs;
     return undefined;
   }
 
-  private learnOfNewMember(news: MemberRecord, nowMs: number): Learned | undefined {
-    const row = this.insert(news, nowMs);
-    if (row === undefined) return undefined;
-    return { row, before: undefined, isNewIncarnation: true, isNews: true, hasNewFacts: news.facts !== undefined };
+  private addNewMember(update: MemberRecord, nowMs: number): RosterMergeResult | undefined {
+    const entry = this.insert(update, nowMs);
+    if (entry === undefined) return undefined;
+    return {
+      entry,
+      previousState: undefined,
+      isNewIncarnation: true,
+      hasStateChange: true,
+      hasNewMetadata: update.facts !== undefined,
+    };
   }
 
-  private insert(record: MemberRecord, nowMs: number): Row | undefined {
-    if (this.rows.size >= maxMembers) {
+  private insert(record: MemberRecord, nowMs: number): RosterEntry | undefined {
+    if (this.entries.size >= maxMembers) {
       this.counters.membersRefused++;
       return undefined;
     }
-    const lastHeardMs = record.state === 'alive' ? nowMs : Number.NEGATIVE_INFINITY;
-    const row: Row = {
+    const lastSeenMs = record.state === 'alive' ? nowMs : Number.NEGATIVE_INFINITY;
+    const entry: RosterEntry = {
       record,
-      lastHeardMs,
+      lastSeenMs,
       sinceMs: nowMs,
       suspectedMs: nowMs,
-      isAccusedHere: false,
-      doubted: undefined,
+      isSuspectedLocally: false,
+      rejectedDeathReport: undefined,
     };
-    this.rows.set(record.nodeId, row);
-    return row;
+    this.entries.set(record.nodeId, entry);
+    return entry;
   }
 
   /** Returns as much of the update as this node can believe (invariants 2 and 3). */
-  private believable(row: Row, news: MemberRecord): MemberRecord {
-    const own = row.record;
-    if (news.life !== own.life) return news;
-    const order = compareStanding(news, own);
-    if (isGone(own.state)) return order >= 0 ? news : { ...news, heartbeat: Math.min(news.heartbeat, own.heartbeat) };
-    if (news.state !== 'dead' || order <= 0 || news.heartbeat >= own.heartbeat) return news;
+  private credibleUpdate(entry: RosterEntry, update: MemberRecord): MemberRecord {
+    const localRecord = entry.record;
+    if (update.life !== localRecord.life) return update;
+    const precedence = comparePrecedence(update, localRecord);
+    if (isDeadOrLeft(localRecord.state))
+      return precedence >= 0 ? update : { ...update, heartbeat: Math.min(update.heartbeat, localRecord.heartbeat) };
+    if (update.state !== 'dead' || precedence <= 0 || update.heartbeat >= localRecord.heartbeat) return update;
     this.counters.deathsDoubted++;
-    row.doubted = news;
+    entry.rejectedDeathReport = update;
     // It is at least certain that the member was alive at its last refutation.
-    return { ...news, state: 'alive', accusers: [] };
+    return { ...update, state: 'alive', accusers: [] };
   }
 }

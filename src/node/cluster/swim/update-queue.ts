@@ -5,11 +5,11 @@
  */
 import type { NodeId } from '../../../base/index.js';
 
-type Entry = { readonly nodeId: NodeId; readonly order: number; timesSent: number };
+type QueuedUpdate = { readonly nodeId: NodeId; readonly sequence: number; timesSent: number };
 
 export class UpdateQueue {
-  private readonly entries = new Map<NodeId, Entry>();
-  private order = 0;
+  private readonly entries = new Map<NodeId, QueuedUpdate>();
+  private sequence = 0;
 
   get size(): number {
     return this.entries.size;
@@ -17,7 +17,7 @@ export class UpdateQueue {
 
   /** Queues a member whose record changed, and resets its send count. */
   add(nodeId: NodeId): void {
-    this.entries.set(nodeId, { nodeId, order: this.order++, timesSent: 0 });
+    this.entries.set(nodeId, { nodeId, sequence: this.sequence++, timesSent: 0 });
   }
 
   remove(nodeId: NodeId): void {
@@ -25,15 +25,15 @@ export class UpdateQueue {
   }
 
   /** The queued members in sending order. */
-  inTurn(): readonly NodeId[] {
+  inSendOrder(): readonly NodeId[] {
     return [...this.entries.values()]
-      .sort((a, b) => a.timesSent - b.timesSent || b.order - a.order)
+      .sort((a, b) => a.timesSent - b.timesSent || b.sequence - a.sequence)
       .map(({ nodeId }) => nodeId);
   }
 
-  /** Counts one transmission, and drops the entry after `maxTimes`. */
-  sent(nodeId: NodeId, maxTimes: number): void {
+  /** Counts one transmission, and drops the entry after `maxTransmissions`. */
+  recordSent(nodeId: NodeId, maxTransmissions: number): void {
     const entry = this.entries.get(nodeId);
-    if (entry !== undefined && ++entry.timesSent >= maxTimes) this.entries.delete(nodeId);
+    if (entry !== undefined && ++entry.timesSent >= maxTransmissions) this.entries.delete(nodeId);
   }
 }

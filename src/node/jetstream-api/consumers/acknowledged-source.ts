@@ -7,22 +7,22 @@
  * 2. At most `maxPending` entries are unacknowledged. They are charged to the budget, and exceed their share of it by at
  *    most one entry.
  */
-import { type Clock, emptyBytes, messageTtlOf, RingraftError } from '../../../base/index.js';
+import { type Clock, emptyBytes, parseMessageTtl, RingraftError } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
-import type { Source } from './base-source.js';
-import type { Budget } from './budget.js';
-import { bytesOf, type Entry } from './entries.js';
-import { type AckSettings, msOf } from './settings.js';
+import type { ConsumerSource } from './base-source.js';
+import type { ConsumerMemoryBudget } from './budget.js';
+import { bytesOf, type ConsumerEntry } from './entries.js';
+import { type AckSettings, nanosToMs } from './settings.js';
 
-export type AcknowledgedParts = {
+export type AcknowledgedSourceDeps = {
   readonly bus: Pick<Bus, 'subscribe' | 'publish' | 'flush'>;
   readonly clock: Clock;
-  readonly mayAnswer: (subject: string) => boolean;
-  readonly budget: Budget;
+  readonly canReplyTo: (subject: string) => boolean;
+  readonly budget: ConsumerMemoryBudget;
 };
 
 /** Mutable, because every delivery changes it. */
-type Unacknowledged = {
+type PendingAck = {
   deliveries: number;
   /** The consumer sequences of the first delivery and of the latest ones. */
   readonly sequences: number[];
@@ -31,7 +31,7 @@ type Unacknowledged = {
 };
 
 /** An acknowledgement of an older delivery than these has no effect. */
-const maxKnownDeliveries = 16;
+const maxTrackedDeliveries = 16;
 /** One client that acknowledges nothing must not stop the deliveries to all others. */
 const maxShareOfBudget = 1 / 4;
 /** A timer cannot wait arbitrarily long. */
@@ -40,54 +40,56 @@ const maxTimerMs = 3_600_000;
 /** The argument of `-NAK` is a duration, or JSON with nanoseconds. As in nats-server, an invalid one means no delay. */
 const delayOf = (argument: string): number =>
   argument.startsWith('{')
-    ? msOf(Number(/"delay"\s*:\s*(\d+)/.exec(argument)?.[1] ?? 0))
-    : (messageTtlOf(argument) ?? 0);
+    ? nanosToMs(Number(/"delay"\s*:\s*(\d+)/.exec(argument)?.[1] ?? 0))
+    : (parseMessageTtl(argument) ?? 0);
 
-export class AcknowledgedSource implements Source {
+export class AcknowledgedSource implements ConsumerSource {
   /** In the order of their first deliveries. */
-  private readonly unacknowledged = new Map<Entry, Unacknowledged>();
-  private readonly bySequence = new Map<number, Entry>();
+  private readonly unacknowledged = new Map<ConsumerEntry, PendingAck>();
+  private readonly bySequence = new Map<number, ConsumerEntry>();
   /** The rest of the source's last page. */
-  private queue: readonly Entry[] = [];
+  private queue: readonly ConsumerEntry[] = [];
   /** The source's next page, which may take a long poll. */
-  private fetching: { readonly page: Promise<readonly Entry[] | undefined>; isDone: boolean } | undefined;
+  private pendingFetch: { readonly page: Promise<readonly ConsumerEntry[] | undefined>; isDone: boolean } | undefined;
   private subscription: BusSubscription | undefined;
   private unacknowledgedBytes = 0;
   /** Since when no new entry can be delivered without an acknowledgement. Undefined while one can. */
-  blockedMs: number | undefined;
+  blockedSinceMs: number | undefined;
   private wake = (): void => {};
   private isClosed = false;
 
-  /** `root` is the prefix of the reply subjects, with its trailing dot. */
+  /** `ackSubjectPrefix` is the prefix of the reply subjects, with its trailing dot. */
   constructor(
-    private readonly parts: AcknowledgedParts,
-    private readonly source: Source,
+    private readonly deps: AcknowledgedSourceDeps,
+    private readonly source: ConsumerSource,
     private readonly settings: AckSettings,
-    private readonly root: string,
+    private readonly ackSubjectPrefix: string,
   ) {}
 
   get pending(): number {
     return this.queue.length + this.source.pending;
   }
 
-  get heldBytes(): number {
-    return this.source.heldBytes;
+  get chargedBytes(): number {
+    return this.source.chargedBytes;
   }
 
   /** The fields of JetStream's `ConsumerInfo` about acknowledgements. */
   get info(): object {
     const delivered = [...this.unacknowledged].filter(([, { deliveries }]) => deliveries > 0);
-    const [entry, oldest] = delivered[0] ?? [];
+    const [entry, oldestAck] = delivered[0] ?? [];
     return {
       num_ack_pending: delivered.length,
       num_redelivered: delivered.filter(([, { deliveries }]) => deliveries > 1).length,
-      ...(entry && { ack_floor: { consumer_seq: (oldest?.sequences[0] ?? 1) - 1, stream_seq: entry.revision - 1 } }),
+      ...(entry && { ack_floor: { consumer_seq: (oldestAck?.sequences[0] ?? 1) - 1, stream_seq: entry.revision - 1 } }),
     };
   }
 
   async open(): Promise<void> {
-    const { bus } = this.parts;
-    this.subscription = bus.subscribe('client', `${this.root}>`, (message) => this.onAcknowledgement(message));
+    const { bus } = this.deps;
+    this.subscription = bus.subscribe('client', `${this.ackSubjectPrefix}>`, (message) =>
+      this.onAcknowledgement(message),
+    );
     await bus.flush('client');
     if (this.subscription.refusal !== undefined)
       throw new RingraftError(
@@ -101,23 +103,23 @@ export class AcknowledgedSource implements Source {
     return this.queue.length > 0 ? Promise.resolve(true) : this.source.hasMore();
   }
 
-  async next(): Promise<readonly Entry[] | undefined> {
+  async next(): Promise<readonly ConsumerEntry[] | undefined> {
     while (!this.isClosed) {
-      const due = this.takeDue();
-      if (due.length > 0) return due;
+      const dueEntries = this.takeDue();
+      if (dueEntries.length > 0) return dueEntries;
       const hasSpace = this.hasSpaceAfter(0, 0);
-      this.blockedMs = hasSpace ? undefined : (this.blockedMs ?? this.parts.clock.nowMs());
+      this.blockedSinceMs = hasSpace ? undefined : (this.blockedSinceMs ?? this.deps.clock.nowMs());
       if (hasSpace && this.queue.length > 0) return this.takeNew();
-      if (this.fetching?.isDone) {
-        const { page } = this.fetching;
-        this.fetching = undefined;
+      if (this.pendingFetch?.isDone) {
+        const { page } = this.pendingFetch;
+        this.pendingFetch = undefined;
         const entries = await page;
         if (!entries?.length) return entries;
         this.queue = entries;
         continue;
       }
-      if (hasSpace) this.fetching ??= this.fetch();
-      await this.untilChanged();
+      if (hasSpace) this.pendingFetch ??= this.fetch();
+      await this.waitForChange();
     }
     return [];
   }
@@ -126,24 +128,24 @@ export class AcknowledgedSource implements Source {
   private hasSpaceAfter(count: number, bytes: number): boolean {
     return (
       this.unacknowledged.size + count < this.settings.maxPending &&
-      this.unacknowledgedBytes + bytes < this.parts.budget.maxBytes * maxShareOfBudget
+      this.unacknowledgedBytes + bytes < this.deps.budget.maxBytes * maxShareOfBudget
     );
   }
 
-  private fetch(): NonNullable<AcknowledgedSource['fetching']> {
-    const fetching = { page: this.source.next(), isDone: false };
+  private fetch(): NonNullable<AcknowledgedSource['pendingFetch']> {
+    const pendingFetch = { page: this.source.next(), isDone: false };
     const onDone = (): void => {
-      fetching.isDone = true;
+      pendingFetch.isDone = true;
       this.wake();
     };
-    fetching.page.then(onDone, onDone);
-    return fetching;
+    pendingFetch.page.then(onDone, onDone);
+    return pendingFetch;
   }
 
-  private async untilChanged(): Promise<void> {
-    const { clock } = this.parts;
+  private async waitForChange(): Promise<void> {
+    const { clock } = this.deps;
     let dueMs = clock.nowMs() + maxTimerMs;
-    for (const state of this.unacknowledged.values()) dueMs = Math.min(dueMs, state.dueMs);
+    for (const pendingAck of this.unacknowledged.values()) dueMs = Math.min(dueMs, pendingAck.dueMs);
     const timer = clock.after(Math.max(1, dueMs - clock.nowMs()), () => this.wake());
     await new Promise<void>((resolve) => {
       this.wake = resolve;
@@ -151,22 +153,22 @@ export class AcknowledgedSource implements Source {
     timer.cancel();
   }
 
-  private takeDue(): readonly Entry[] {
-    const nowMs = this.parts.clock.nowMs();
-    const due: Entry[] = [];
-    for (const [entry, state] of this.unacknowledged) {
-      if (state.dueMs > nowMs) continue;
-      state.dueMs = Infinity;
-      if (state.deliveries < this.settings.maxDeliveries) due.push(entry);
-      else this.forget(entry);
+  private takeDue(): readonly ConsumerEntry[] {
+    const nowMs = this.deps.clock.nowMs();
+    const dueEntries: ConsumerEntry[] = [];
+    for (const [entry, pendingAck] of this.unacknowledged) {
+      if (pendingAck.dueMs > nowMs) continue;
+      pendingAck.dueMs = Infinity;
+      if (pendingAck.deliveries < this.settings.maxDeliveries) dueEntries.push(entry);
+      else this.removeEntry(entry);
     }
-    return due;
+    return dueEntries;
   }
 
   /** Throws BUSY, and then takes nothing. */
-  private takeNew(): readonly Entry[] {
-    const { budget } = this.parts;
-    const entries: Entry[] = [];
+  private takeNew(): readonly ConsumerEntry[] {
+    const { budget } = this.deps;
+    const entries: ConsumerEntry[] = [];
     let bytes = 0;
     for (const entry of this.queue) {
       if (!this.hasSpaceAfter(entries.length, bytes)) break;
@@ -187,58 +189,58 @@ export class AcknowledgedSource implements Source {
   }
 
   /** How often the entry has been delivered so far. */
-  deliveriesOf(entry: Entry): number {
+  deliveriesOf(entry: ConsumerEntry): number {
     return this.unacknowledged.get(entry)?.deliveries ?? 0;
   }
 
-  onDelivered(entry: Entry, sequence: number): void {
-    const state = this.unacknowledged.get(entry);
-    if (state === undefined) return;
-    state.deliveries++;
-    state.dueMs = this.dueMsOf(state);
+  onDelivered(entry: ConsumerEntry, sequence: number): void {
+    const pendingAck = this.unacknowledged.get(entry);
+    if (pendingAck === undefined) return;
+    pendingAck.deliveries++;
+    pendingAck.dueMs = this.dueMsOf(pendingAck);
     this.bySequence.set(sequence, entry);
-    if (state.sequences.push(sequence) > maxKnownDeliveries)
-      this.bySequence.delete(state.sequences.splice(1, 1)[0] as number);
+    if (pendingAck.sequences.push(sequence) > maxTrackedDeliveries)
+      this.bySequence.delete(pendingAck.sequences.splice(1, 1)[0] as number);
   }
 
-  private dueMsOf({ deliveries }: Unacknowledged): number {
+  private dueMsOf({ deliveries }: PendingAck): number {
     const { waitsMs } = this.settings;
-    return this.parts.clock.nowMs() + (waitsMs[Math.min(deliveries, waitsMs.length) - 1] as number);
+    return this.deps.clock.nowMs() + (waitsMs[Math.min(deliveries, waitsMs.length) - 1] as number);
   }
 
   private onAcknowledgement({ subject, payload, replyTo }: BusMessage): void {
-    const { bus, clock, mayAnswer } = this.parts;
-    const [, , sequence] = subject.slice(this.root.length).split('.');
+    const { bus, clock, canReplyTo } = this.deps;
+    const [, , sequence] = subject.slice(this.ackSubjectPrefix.length).split('.');
     const entry = this.bySequence.get(Number(sequence));
-    const state = entry && this.unacknowledged.get(entry);
+    const pendingAck = entry && this.unacknowledged.get(entry);
     const text = payload.toString('latin1', 0, 256);
-    if (entry !== undefined && state !== undefined) {
-      if (text.startsWith('-NAK')) state.dueMs = clock.nowMs() + delayOf(text.slice('-NAK'.length).trim());
-      else if (text === '+WPI') state.dueMs = this.dueMsOf(state);
+    if (entry !== undefined && pendingAck !== undefined) {
+      if (text.startsWith('-NAK')) pendingAck.dueMs = clock.nowMs() + delayOf(text.slice('-NAK'.length).trim());
+      else if (text === '+WPI') pendingAck.dueMs = this.dueMsOf(pendingAck);
       else if (/^(?:\+ACK|\+OK|)$|^\+(?:TERM|NXT)/.test(text)) this.acknowledge(entry);
       this.wake();
     }
-    if (replyTo !== undefined && mayAnswer(replyTo)) bus.publish('client', replyTo, emptyBytes);
+    if (replyTo !== undefined && canReplyTo(replyTo)) bus.publish('client', replyTo, emptyBytes);
   }
 
-  private acknowledge(last: Entry): void {
-    for (const entry of this.settings.isCumulative ? this.unacknowledged.keys() : [last]) {
-      this.forget(entry);
-      if (entry === last) return;
+  private acknowledge(ackedEntry: ConsumerEntry): void {
+    for (const entry of this.settings.isCumulative ? this.unacknowledged.keys() : [ackedEntry]) {
+      this.removeEntry(entry);
+      if (entry === ackedEntry) return;
     }
   }
 
-  private forget(entry: Entry): void {
+  private removeEntry(entry: ConsumerEntry): void {
     for (const sequence of this.unacknowledged.get(entry)?.sequences ?? []) this.bySequence.delete(sequence);
     this.unacknowledged.delete(entry);
     this.unacknowledgedBytes -= bytesOf(entry);
-    this.parts.budget.release(bytesOf(entry));
+    this.deps.budget.release(bytesOf(entry));
   }
 
   close(): void {
     this.isClosed = true;
     this.subscription?.unsubscribe();
-    for (const entry of this.unacknowledged.keys()) this.forget(entry);
+    for (const entry of this.unacknowledged.keys()) this.removeEntry(entry);
     this.source.close();
     this.wake();
   }

@@ -4,51 +4,51 @@ import type { RingraftClient } from '../../../client/core/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Watches } from '../../watch/index.js';
-import type { Budget } from './budget.js';
-import { type Entry, isDeliverable, sizeOf } from './entries.js';
+import type { ConsumerMemoryBudget } from './budget.js';
+import { type ConsumerEntry, isDeliverable, totalBytesOf } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
 
-export type SourceParts = {
+export type ConsumerSourceDeps = {
   readonly bus: Pick<Bus, 'newInbox'>;
   readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
-  readonly watches: Pick<Watches, 'answer' | 'removals' | 'ordered'>;
+  readonly watches: Pick<Watches, 'watchOnce' | 'removals' | 'ordered'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The cluster's feature level. */
-  readonly level?: () => number;
-  readonly listingBudget: Budget;
+  readonly featureLevel?: () => number;
+  readonly listingBudget: ConsumerMemoryBudget;
   /** For the page that each consumer is delivering. */
-  readonly pageBudget: Budget;
+  readonly pageBudget: ConsumerMemoryBudget;
 };
 
 /** What a consumer delivers. */
-export type Source = {
+export type ConsumerSource = {
   /** The number of listed entries that `next` has not returned. */
   readonly pending: number;
   /** What it has charged to the page budget. */
-  readonly heldBytes: number;
+  readonly chargedBytes: number;
   /** Begins the listing. The caller must call `close` even if this rejects. */
   open(): Promise<void>;
   /**
    * The next entries, possibly none. Returns undefined if the reader must start over, because the watch was reset or the
    * bucket replaced. After a rejection, the next call continues at the same place.
    */
-  next(): Promise<readonly Entry[] | undefined>;
+  next(): Promise<readonly ConsumerEntry[] | undefined>;
   /** Whether `next` has something to return for the writes that were acknowledged before this call. It takes nothing. */
   hasMore(): Promise<boolean>;
   close(): void;
 };
 
 /** A long poll cannot be cancelled, so it outlives its consumer by up to this time. */
-export const pollMs = 10_000;
+export const longPollMs = 10_000;
 
 export abstract class BaseSource<Bucket extends MapBucket> {
-  heldBytes = 0;
+  chargedBytes = 0;
   protected isClosed = false;
   private hasWarned = false;
 
   constructor(
-    protected readonly parts: SourceParts,
+    protected readonly deps: ConsumerSourceDeps,
     protected readonly bucket: Bucket,
     protected readonly settings: ConsumerSettings,
   ) {}
@@ -59,7 +59,7 @@ export abstract class BaseSource<Bucket extends MapBucket> {
     if (isDeliverable(key)) return true;
     const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
     if (!this.hasWarned)
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         fields,
         'a JetStream consumer skips a key that is not a valid subject, contains @ or is too long: rename the key, or read it through the NATS API',
       );
@@ -68,20 +68,20 @@ export abstract class BaseSource<Bucket extends MapBucket> {
   }
 
   /** Charges the page that the consumer delivers, instead of the last one. Throws BUSY. */
-  protected hold(entries: readonly Entry[]): void {
-    const { pageBudget } = this.parts;
-    pageBudget.release(this.heldBytes);
-    this.heldBytes = 0;
+  protected chargePage(entries: readonly ConsumerEntry[]): void {
+    const { pageBudget } = this.deps;
+    pageBudget.release(this.chargedBytes);
+    this.chargedBytes = 0;
     if (this.isClosed) return;
-    const bytes = sizeOf(entries);
+    const bytes = totalBytesOf(entries);
     pageBudget.charge(bytes);
     // The budget may have ended this very consumer to make space.
     if (this.isClosed) pageBudget.release(bytes);
-    else this.heldBytes = bytes;
+    else this.chargedBytes = bytes;
   }
 
   close(): void {
     this.isClosed = true;
-    this.hold([]);
+    this.chargePage([]);
   }
 }

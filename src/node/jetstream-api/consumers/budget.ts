@@ -1,7 +1,7 @@
 /** A limit on the memory that all consumers of a node hold for one purpose. */
 import { RingraftError } from '../../../base/index.js';
 
-export class Budget {
+export class ConsumerMemoryBudget {
   private usedBytes = 0;
 
   /** `makeSpace` ends one consumer that is not making progress, and returns false if there is none. */

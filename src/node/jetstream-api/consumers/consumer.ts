@@ -17,27 +17,27 @@ import {
 } from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
 import { statusLineOf } from '../answers.js';
-import { exactHeaders, unsendableWords } from '../messages.js';
-import { nanosecondsAt, streamOf, subjectOf, timeOf, unknownTime } from '../streams.js';
+import { exactHeaders, valueTooLargeMessage } from '../messages.js';
+import { formatTime, nanosecondsAt, placeholderTime, streamOf, subjectOf } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
-import type { Source } from './base-source.js';
-import type { Entry } from './entries.js';
-import type { Interest } from './interest.js';
+import type { ConsumerSource } from './base-source.js';
+import type { ConsumerEntry } from './entries.js';
+import type { InterestTracker } from './interest.js';
 import type { ConsumerSettings } from './settings.js';
 
-export type ConsumerParts = {
+export type ConsumerDeps = {
   readonly bus: Pick<Bus, 'publish'>;
   readonly leaf: LeafPort;
-  readonly interest: Interest;
+  readonly interest: InterestTracker;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly onEnd: () => void;
 };
 
 /** `lost`: the client is to continue with a new consumer. `bucketRemoved`: it cannot. */
-export type Ending = 'deleted' | 'lost' | 'bucketRemoved';
+export type ConsumerEndReason = 'deleted' | 'lost' | 'bucketRemoved';
 
-export type Message = { readonly payload: Buffer; readonly options: PublishOptions };
+export type ConsumerMessage = { readonly payload: Buffer; readonly options: PublishOptions };
 
 const windowBytes = 256 * 1024;
 /** The size of a message's subjects and headers, roughly. */
@@ -46,18 +46,18 @@ const retryMs = 250;
 /** The time that a client has to subscribe, to pull, or to answer flow control, before others come first. */
 export const graceMs = 2000;
 
-const markers: Readonly<Record<Entry['op'], BusHeaders>> = {
+const markerHeaders: Readonly<Record<ConsumerEntry['op'], BusHeaders>> = {
   put: {},
   del: { 'KV-Operation': 'DEL' },
   expire: { 'KV-Operation': 'PURGE', 'Nats-Marker-Reason': 'MaxAge' },
 };
 
-export const statusMessage = (code: number, description: string, headers: BusHeaders = {}): Message => ({
+export const statusMessage = (code: number, description: string, headers: BusHeaders = {}): ConsumerMessage => ({
   payload: emptyBytes,
   options: { status: { code, description }, headers },
 });
 
-export const flowControlRequest = (replyTo: string): Message => ({
+export const flowControlRequest = (replyTo: string): ConsumerMessage => ({
   payload: emptyBytes,
   options: { replyTo, status: { code: 100, description: 'FlowControl Request' } },
 });
@@ -72,22 +72,22 @@ export abstract class Consumer {
   private readonly createdMs: number;
   private revision = 0;
   /** The entries that were taken from the source and are not delivered yet, the next one last. */
-  private page: Entry[] = [];
+  private page: ConsumerEntry[] = [];
   /** The source's `pending` when it returned the page. */
-  private unfetched: number;
-  private isListed: boolean;
+  private unfetchedCount: number;
+  private isListingDone: boolean;
   private windowUsedBytes = 0;
 
   constructor(
-    protected readonly parts: ConsumerParts,
+    protected readonly deps: ConsumerDeps,
     private readonly bucket: string,
     private readonly settings: ConsumerSettings,
-    protected readonly source: Source,
+    protected readonly source: ConsumerSource,
   ) {
     this.stream = streamOf(bucket);
-    this.unfetched = source.pending;
-    this.isListed = source.pending === 0;
-    this.createdMs = parts.clock.wallMs();
+    this.unfetchedCount = source.pending;
+    this.isListingDone = source.pending === 0;
+    this.createdMs = deps.clock.wallMs();
   }
 
   /** Whether no client reads from it, or is about to. */
@@ -95,21 +95,21 @@ export abstract class Consumer {
   /** Whether its client is there, but has stopped taking messages. */
   protected abstract get isStalled(): boolean;
   /** The fields of `info` that depend on the kind of consumer. */
-  protected abstract get ownInfo(): object;
+  protected abstract get kindSpecificInfo(): object;
   abstract start(): void;
   /** Sends status 409 with this description to every reader. The consumer ends next. */
   protected abstract sendRefusal(description: string): void;
   /** Tells the client, and releases timers and subscriptions. Called once. */
-  protected abstract finish(ending: Ending): void;
+  protected abstract finish(endReason: ConsumerEndReason): void;
 
   /** Whether it holds a page that its client does not take. */
   get isStuck(): boolean {
-    return this.source.heldBytes > 0 && (this.isStalled || this.isIdle);
+    return this.source.chargedBytes > 0 && (this.isStalled || this.isIdle);
   }
 
   /** Whether a client is waiting for the rest of its listing. */
   get isListing(): boolean {
-    return !this.isListed && !this.isIdle && !this.isStuck;
+    return !this.isListingDone && !this.isIdle && !this.isStuck;
   }
 
   /** JetStream's `ConsumerInfo`. */
@@ -126,9 +126,9 @@ export abstract class Consumer {
       num_ack_pending: 0,
       num_redelivered: 0,
       num_pending: this.pending,
-      ...this.ownInfo,
+      ...this.kindSpecificInfo,
       ...this.acks?.info,
-      ts: timeOf(this.parts.clock.wallMs()),
+      ts: formatTime(this.deps.clock.wallMs()),
     };
   }
 
@@ -137,7 +137,7 @@ export abstract class Consumer {
   }
 
   protected get pending(): number {
-    return this.page.length + this.unfetched;
+    return this.page.length + this.unfetchedCount;
   }
 
   protected get needsPage(): boolean {
@@ -150,11 +150,11 @@ export abstract class Consumer {
 
   protected async flushWindow(): Promise<void> {
     this.windowUsedBytes = 0;
-    await this.parts.leaf.flush();
+    await this.deps.leaf.flush();
   }
 
-  protected async until(isSo: () => boolean): Promise<void> {
-    while (!this.hasEnded && !isSo()) {
+  protected async waitUntil(condition: () => boolean): Promise<void> {
+    while (!this.hasEnded && !condition()) {
       await new Promise<void>((resolve) => {
         this.wake = resolve;
       });
@@ -165,22 +165,22 @@ export abstract class Consumer {
   protected async fetchPage(): Promise<void> {
     const entries = await this.fetch();
     this.page = entries.toReversed();
-    if (entries.length > 0 || this.source.pending === 0) this.unfetched = this.source.pending;
+    if (entries.length > 0 || this.source.pending === 0) this.unfetchedCount = this.source.pending;
   }
 
   /** Only operating errors end the consumer. Any other error is a bug, and stops the node. */
-  private async fetch(): Promise<readonly Entry[]> {
+  private async fetch(): Promise<readonly ConsumerEntry[]> {
     try {
       const entries = await this.source.next();
       if (entries === undefined) this.end('lost');
       return entries ?? [];
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      if (hasCode(error, unavailableCodes) && !this.hasEnded) await pause(this.parts.clock, retryMs);
+      if (hasCode(error, unavailableCodes) && !this.hasEnded) await pause(this.deps.clock, retryMs);
       else if (error.code === 'NOT_FOUND') this.end('bucketRemoved');
       else if (error.code === 'TOO_LARGE') this.endAsTooLarge(error.message);
       else if (!this.hasEnded) {
-        this.parts.logger.warn(
+        this.deps.logger.warn(
           { bucket: this.bucket, error: error.message },
           'a JetStream consumer has failed: its client must create a new one',
         );
@@ -191,27 +191,36 @@ export abstract class Consumer {
   }
 
   /** The message of the page's next entry. It stays the next one until `deliver` is called. */
-  protected nextMessage(): Message {
-    const entry = this.page.at(-1) as Entry;
-    const { op, key, revision, value, writtenAtMs = Date.parse(unknownTime), headers: usual = markers[op] } = entry;
-    const own = this.acks === undefined ? usual : exactHeaders(usual);
+  protected nextMessage(): ConsumerMessage {
+    const entry = this.page.at(-1) as ConsumerEntry;
+    const {
+      op,
+      key,
+      revision,
+      value,
+      writtenAtMs = Date.parse(placeholderTime),
+      headers: entryHeaders = markerHeaders[op],
+    } = entry;
+    const effectiveHeaders = this.acks === undefined ? entryHeaders : exactHeaders(entryHeaders);
     const { name, isHeadersOnly } = this.settings;
     const deliveries = (this.acks?.deliveriesOf(entry) ?? 0) + 1;
-    const numbers = `${deliveries}.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;
-    const replyTo = `$JS.ACK.${this.stream}.${name}.${numbers}@${subjectOf(this.bucket, key)}`;
-    const headers = isHeadersOnly ? { ...own, 'Nats-Msg-Size': String(entry.valueBytes) } : own;
+    const ackTokens = `${deliveries}.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;
+    const replyTo = `$JS.ACK.${this.stream}.${name}.${ackTokens}@${subjectOf(this.bucket, key)}`;
+    const headers = isHeadersOnly
+      ? { ...effectiveHeaders, 'Nats-Msg-Size': String(entry.valueBytes) }
+      : effectiveHeaders;
     const payload = isHeadersOnly || op !== 'put' ? emptyBytes : (value ?? emptyBytes);
     return { payload, options: { replyTo, headers } };
   }
 
   /** Sends the result of `nextMessage` to a subject with a subscriber. Returns false if it is too large, which ends the consumer. */
-  protected deliver(subject: string, { payload, options }: Message): boolean {
-    const entry = this.page.pop() as Entry;
+  protected deliver(subject: string, { payload, options }: ConsumerMessage): boolean {
+    const entry = this.page.pop() as ConsumerEntry;
     const { op, key, revision, valueBytes } = entry;
-    this.isListed ||= this.pending === 0;
-    const isWhole = this.settings.isHeadersOnly || op !== 'put' || payload.length === valueBytes;
-    if (!isWhole || !this.parts.leaf.publish(subject, payload, options)) {
-      this.endAsTooLarge(unsendableWords(valueBytes));
+    this.isListingDone ||= this.pending === 0;
+    const hasFullValue = this.settings.isHeadersOnly || op !== 'put' || payload.length === valueBytes;
+    if (!hasFullValue || !this.deps.leaf.publish(subject, payload, options)) {
+      this.endAsTooLarge(valueTooLargeMessage(valueBytes));
       return false;
     }
     this.sequence++;
@@ -221,29 +230,29 @@ export abstract class Consumer {
     return true;
   }
 
-  protected heartbeat(sequence = this.sequence): Message {
+  protected heartbeatMessage(sequence = this.sequence): ConsumerMessage {
     const headers = { 'Nats-Last-Consumer': String(sequence), 'Nats-Last-Stream': String(this.revision) };
     return statusMessage(100, 'Idle Heartbeat', headers);
   }
 
   /** Tells the client why, because it would otherwise miss the value or wait for it. The status is JetStream's for that case. */
-  private endAsTooLarge(why: string): void {
+  private endAsTooLarge(reason: string): void {
     if (this.hasEnded) return;
-    this.parts.logger.warn(
-      { bucket: this.bucket, error: why },
+    this.deps.logger.warn(
+      { bucket: this.bucket, error: reason },
       'a JetStream consumer has failed: a message is too large to deliver. Raise max_payload of NATS, or store a smaller value; then its client must create a new consumer',
     );
-    this.sendRefusal(statusLineOf(`Message Size Exceeds MaxBytes: ${why}`));
+    this.sendRefusal(statusLineOf(`Message Size Exceeds MaxBytes: ${reason}`));
     this.end('deleted');
   }
 
   /** Idempotent. */
-  end(ending: Ending): void {
+  end(endReason: ConsumerEndReason): void {
     if (this.hasEnded) return;
     this.hasEnded = true;
-    this.finish(ending);
+    this.finish(endReason);
     this.source.close();
     this.wake();
-    this.parts.onEnd();
+    this.deps.onEnd();
   }
 }

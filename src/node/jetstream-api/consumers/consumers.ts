@@ -12,32 +12,32 @@ import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../pro
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
-import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
+import { badRequest, consumerNotFound, type JetStreamRefusal, streamNotFound, unsupported } from '../errors.js';
 import { MessageSearch } from '../message-search.js';
-import { bucketOf, leaderlessRefusal, onBucket, streamOf } from '../streams.js';
+import { bucketOf, leaderlessRefusal, streamOf, withBucket } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
-import type { Source, SourceParts } from './base-source.js';
-import { Budget } from './budget.js';
-import type { Consumer, ConsumerParts } from './consumer.js';
-import { type ContinuingParts, ContinuingSource } from './continuing-source.js';
-import { Interest, reachesInbox } from './interest.js';
-import { namesAt, serveNames } from './names.js';
+import type { ConsumerSource, ConsumerSourceDeps } from './base-source.js';
+import { ConsumerMemoryBudget } from './budget.js';
+import type { Consumer, ConsumerDeps } from './consumer.js';
+import { ContinuingSource, type ContinuingSourceDeps } from './continuing-source.js';
+import { InterestTracker, reachesInbox } from './interest.js';
+import { fetchNamesFrom, serveConsumerNames } from './names.js';
 import { PullConsumer } from './pull.js';
-import { badPull, maxPullRequestBytes } from './pull-request.js';
+import { badPullStatus, maxPullRequestBytes } from './pull-request.js';
 import { PushConsumer } from './push.js';
 import {
   type ConsumerSettings,
   consumerNamePattern,
   type PullSettings,
   type PushSettings,
-  settingsOf,
+  parseConsumerSettings,
 } from './settings.js';
 import { mayProbe } from './subscriber-probe.js';
 
-export type ConsumersParts = {
+export type ConsumerRegistryDeps = {
   readonly bus: Bus;
   readonly client: RingraftClient;
-  readonly watches: SourceParts['watches'];
+  readonly watches: ConsumerSourceDeps['watches'];
   /** Without it, the node only relays requests to the consumers of other nodes. */
   readonly leaf: LeafPort | undefined;
   readonly clock: Clock;
@@ -45,8 +45,8 @@ export type ConsumersParts = {
   readonly cluster: string;
   /** Without it, the node does not tell the names of its consumers. */
   readonly nodeId?: NodeId | undefined;
-  readonly level?: () => number;
-  readonly mayAnswer: (subject: string) => boolean;
+  readonly featureLevel?: () => number;
+  readonly canReplyTo: (subject: string) => boolean;
   /**
    * The memory for all listings. The pages being delivered, large configurations and unacknowledged entries each have as
    * much again, and the known keys a quarter.
@@ -54,7 +54,7 @@ export type ConsumersParts = {
   readonly maxBytes: number;
 };
 
-type Held = {
+type RegisteredConsumer = {
   readonly consumer: Consumer;
   readonly subscription: BusSubscription;
   /** What its configuration has charged to the budget. */
@@ -67,73 +67,79 @@ const maxFreeConfigBytes = 16 * 1024;
 /** A configuration is kept both as it was sent and as a filter, in strings with their own overhead. */
 const memoryPerConfigByte = 8;
 /** The fields of a consumer's info besides its configuration. */
-const besideConfigBytes = 1024;
+const infoOverheadBytes = 1024;
 const maxWaitingPulls = 16_384;
 /** How long a creation waits for the leaf connection, which follows the node's start or a server's restart. */
 const leafWaitMs = 2500;
 /** How long a stopping node lets listings finish. */
-const finishMs = 3000;
+const stopGraceMs = 3000;
 const relayTimeoutMs = 1000;
 /** The subscription of a new consumer may not have reached this node's server yet. */
 const relayPausesMs = [20, 100];
 const pollMs = 20;
-const warnEveryMs = 60_000;
+const warnIntervalMs = 60_000;
 const noResponders = { code: 503, description: 'No Responders' };
 
-export class Consumers {
+export class ConsumerRegistry {
   /** By their relay subjects, oldest first. */
-  private readonly held = new Map<string, Held>();
+  private readonly registered = new Map<string, RegisteredConsumer>();
   /** The relay subjects of missing consumers whose pull request this node has refused, oldest first. */
-  private readonly missing = new Set<string>();
+  private readonly missingSubjects = new Set<string>();
   private readonly waitingSlots = { free: maxWaitingPulls };
-  private readonly link: Pick<ConsumerParts, 'leaf' | 'interest'> | undefined;
-  private readonly budgets: Pick<ContinuingParts, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
-  private readonly configBudget: Budget;
-  private readonly ackBudget: Budget;
+  private readonly link: Pick<ConsumerDeps, 'leaf' | 'interest'> | undefined;
+  private readonly budgets: Pick<ContinuingSourceDeps, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
+  private readonly configBudget: ConsumerMemoryBudget;
+  private readonly ackBudget: ConsumerMemoryBudget;
   private readonly inbox: Inbox;
   private readonly namesSubscription: BusSubscription | undefined;
-  private opening = 0;
-  private warnedMs = -Infinity;
+  private openingCount = 0;
+  private lastWarnedMs = -Infinity;
 
-  constructor(private readonly parts: ConsumersParts) {
+  constructor(private readonly deps: ConsumerRegistryDeps) {
     this.budgets = {
-      listingBudget: new Budget(parts.maxBytes, () => this.endOldest('isIdle')),
-      pageBudget: new Budget(parts.maxBytes, () => this.endOldest('isStuck')),
-      knownKeys: { members: new Set(), freeBytes: parts.maxBytes / 4 },
+      listingBudget: new ConsumerMemoryBudget(deps.maxBytes, () => this.endOldest('isIdle')),
+      pageBudget: new ConsumerMemoryBudget(deps.maxBytes, () => this.endOldest('isStuck')),
+      knownKeys: { members: new Set(), freeBytes: deps.maxBytes / 4 },
     };
-    this.configBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle', (held) => held.chargedBytes > 0));
-    this.ackBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle', (held) => !!held.consumer.acks));
-    this.inbox = new Inbox(parts.bus, parts.clock);
+    this.configBudget = new ConsumerMemoryBudget(deps.maxBytes, () =>
+      this.endOldest('isIdle', (registration) => registration.chargedBytes > 0),
+    );
+    this.ackBudget = new ConsumerMemoryBudget(deps.maxBytes, () =>
+      this.endOldest('isIdle', (registration) => !!registration.consumer.acks),
+    );
+    this.inbox = new Inbox(deps.bus, deps.clock);
     this.namesSubscription =
-      parts.nodeId && serveNames(parts.bus, parts.cluster, parts.nodeId, (bucket) => this.namesIn(bucket));
-    this.link = parts.leaf && { leaf: parts.leaf, interest: new Interest(parts.leaf) };
+      deps.nodeId && serveConsumerNames(deps.bus, deps.cluster, deps.nodeId, (bucket) => this.namesIn(bucket));
+    this.link = deps.leaf && { leaf: deps.leaf, interest: new InterestTracker(deps.leaf) };
   }
 
-  private get all(): readonly Consumer[] {
-    return [...this.held.values()].map(({ consumer }) => consumer);
+  private get allConsumers(): readonly Consumer[] {
+    return [...this.registered.values()].map(({ consumer }) => consumer);
   }
 
   private namesIn(bucket: string): readonly string[] {
-    const root = consumerSubject(this.parts.cluster, bucket, '');
-    return [...this.held.keys()].flatMap((subject) => (subject.startsWith(root) ? subject.slice(root.length) : []));
+    const subjectPrefix = consumerSubject(this.deps.cluster, bucket, '');
+    return [...this.registered.keys()].flatMap((subject) =>
+      subject.startsWith(subjectPrefix) ? subject.slice(subjectPrefix.length) : [],
+    );
   }
 
   /** The sorted names of a stream's consumers on all nodes. */
-  async names(stream: string): Promise<readonly string[] | Refusal> {
-    const { client, cluster } = this.parts;
+  async names(stream: string): Promise<readonly string[] | JetStreamRefusal> {
+    const { client, cluster } = this.deps;
     const name = bucketOf(stream);
-    if (name === undefined) return noStream;
+    if (name === undefined) return streamNotFound;
     const [{ map }] = await Promise.all([client.map(), client.bucketNamed(name)]);
     const nodes = map.nodes.filter(({ condition }) => condition !== 'down');
-    const lists = await Promise.all(nodes.map(({ id }) => namesAt(this.inbox, cluster, id, name)));
+    const lists = await Promise.all(nodes.map(({ id }) => fetchNamesFrom(this.inbox, cluster, id, name)));
     return [...new Set(lists.flat())].sort();
   }
 
   /** Returns false if there is no such consumer. */
-  private endOldest(kind: 'isIdle' | 'isStuck', makesSpace = (_: Held): boolean => true): boolean {
-    for (const held of this.held.values()) {
-      const { consumer } = held;
-      if (!consumer[kind] || !makesSpace(held)) continue;
+  private endOldest(kind: 'isIdle' | 'isStuck', freesSpace = (_: RegisteredConsumer): boolean => true): boolean {
+    for (const registration of this.registered.values()) {
+      const { consumer } = registration;
+      if (!consumer[kind] || !freesSpace(registration)) continue;
       // A client that acknowledges may have no heartbeats to miss.
       consumer.end(consumer.acks === undefined ? 'deleted' : 'lost');
       return true;
@@ -142,34 +148,39 @@ export class Consumers {
   }
 
   /**
-   * `rest` is `<stream>[.<name>[.<filter>]]`, and `flowRoot` the prefix of the client's answers to flow control.
+   * `subjectSuffix` is `<stream>[.<name>[.<filter>]]`, and `flowControlPrefix` the prefix of the client's answers to flow control.
    * Rejects with a RingraftError if the store refuses the listing.
    */
-  async create(rest: string, config: unknown, flowRoot: string, replyTo: string): Promise<object | Refusal> {
-    const { bus, client, mayAnswer } = this.parts;
-    const [stream = '', name, ...filter] = rest.split('.');
+  async create(
+    subjectSuffix: string,
+    config: unknown,
+    flowControlPrefix: string,
+    replyTo: string,
+  ): Promise<object | JetStreamRefusal> {
+    const { bus, client, canReplyTo } = this.deps;
+    const [stream = '', name, ...filter] = subjectSuffix.split('.');
     const bucketName = bucketOf(stream);
-    if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return noStream;
+    if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return streamNotFound;
     const link = this.link;
-    if (link === undefined) return withoutLeaf(bucketName);
+    if (link === undefined) return noLeafLinkRefusal(bucketName);
     const { leaf } = link;
-    const named = { name, replyTo, filter: filter.length === 0 ? undefined : filter.join('.') };
-    const settings = settingsOf(bucketName, named, config, randomBytes(8).toString('hex'));
+    const subjectFields = { name, replyTo, filter: filter.length === 0 ? undefined : filter.join('.') };
+    const settings = parseConsumerSettings(bucketName, subjectFields, config, randomBytes(8).toString('hex'));
     if ('error' in settings) return settings;
-    if (settings.type === 'push' && !mayAnswer(settings.deliverSubject))
+    if (settings.type === 'push' && !canReplyTo(settings.deliverSubject))
       return badRequest('deliver_subject is reserved for the cluster; use an inbox subject');
     const configBytes = Buffer.byteLength(JSON.stringify(settings.config));
-    if (configBytes + besideConfigBytes > bus.maxPayloadBytes)
+    if (configBytes + infoOverheadBytes > bus.maxPayloadBytes)
       return badRequest(`the consumer config is too large for a response of ${bus.maxPayloadBytes} bytes`);
     const bucket = await client.bucketNamed(bucketName);
     if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
     if (settings.seek !== undefined && !isOrdered(bucket) && !(settings.seek === 'last' && settings.filter.isOneKey))
-      return unserved(
+      return unsupported(
         'CONSUMER.CREATE',
         'deliver_policy by_start_time, or deliver_policy last for several keys, requires an ordered bucket',
       );
-    await this.untilDeliverable(leaf, () => isHidden(leaf, settings, replyTo));
-    if (this.held.size + this.opening >= maxConsumers && !this.endOldest('isIdle')) {
+    await this.waitUntilDeliverable(leaf, () => isInboxHidden(leaf, settings, replyTo));
+    if (this.registered.size + this.openingCount >= maxConsumers && !this.endOldest('isIdle')) {
       throw new RingraftError(
         'BUSY',
         `this node has reached its limit of ${maxConsumers} consumers; stop unused watchers, or retry later`,
@@ -177,52 +188,55 @@ export class Consumers {
     }
     const chargedBytes = configBytes > maxFreeConfigBytes ? configBytes * memoryPerConfigByte : 0;
     this.configBudget.charge(chargedBytes);
-    const source = await onBucket(client, bucketName, (current) => this.open(current, settings)).catch((error) => {
-      this.configBudget.release(chargedBytes);
-      throw error;
-    });
-    return this.add(link, flowRoot, bucketName, settings, source, chargedBytes);
+    const source = await withBucket(client, bucketName, (currentBucket) => this.open(currentBucket, settings)).catch(
+      (error) => {
+        this.configBudget.release(chargedBytes);
+        throw error;
+      },
+    );
+    return this.add(link, flowControlPrefix, bucketName, settings, source, chargedBytes);
   }
 
   /** Throws UNREACHABLE after a short wait. Clients retry this error, and no refusal of the request itself. */
-  private async untilDeliverable(leaf: LeafPort, isClientHidden: () => boolean): Promise<void> {
-    const { clock, logger } = this.parts;
+  private async waitUntilDeliverable(leaf: LeafPort, isClientHidden: () => boolean): Promise<void> {
+    const { clock, logger } = this.deps;
     for (let waitedMs = 0; ; waitedMs += pollMs) {
       if (leaf.problem === undefined && !isClientHidden()) return;
       if (waitedMs >= leafWaitMs) break;
       await pause(clock, pollMs);
     }
     // Some clients retry for minutes before they show the error. The link logs its own problems.
-    if (leaf.problem === undefined && clock.nowMs() - this.warnedMs >= warnEveryMs) {
-      this.warnedMs = clock.nowMs();
-      logger.warn({ problem: hiddenClient }, 'a JetStream consumer was refused');
+    if (leaf.problem === undefined && clock.nowMs() - this.lastWarnedMs >= warnIntervalMs) {
+      this.lastWarnedMs = clock.nowMs();
+      logger.warn({ problem: hiddenClientMessage }, 'a JetStream consumer was refused');
     }
     throw new RingraftError(
       'UNREACHABLE',
-      `this node cannot deliver messages to the consumer: ${leaf.problem ?? hiddenClient}`,
+      `this node cannot deliver messages to the consumer: ${leaf.problem ?? hiddenClientMessage}`,
     );
   }
 
   /** Turns a start at the last match or at a time into one that a source knows. */
-  private async withStart(bucket: MapBucket, settings: ConsumerSettings): Promise<ConsumerSettings> {
+  private async resolveStart(bucket: MapBucket, settings: ConsumerSettings): Promise<ConsumerSettings> {
     const { seek, filter } = settings;
     if (!isOrdered(bucket)) return { ...settings, start: 'newest' };
-    const search = new MessageSearch({ clock: this.parts.clock, ordered: this.parts.watches.ordered }, bucket);
+    const search = new MessageSearch({ clock: this.deps.clock, orderedReads: this.deps.watches.ordered }, bucket);
     if (typeof seek === 'object') return { ...settings, startRevision: await search.revisionAt(seek.timeMs) };
-    const { version, upTo } = await search.last(filter, true);
+    const { version, upTo } = await search.lastMatch(filter, true);
     return { ...settings, startRevision: version?.revision ?? upTo + 1 };
   }
 
-  private async open(bucket: MapBucket, asked: ConsumerSettings): Promise<Source> {
-    const parts = { ...this.parts, ...this.budgets };
-    let source: Source | undefined;
-    this.opening++;
+  private async open(bucket: MapBucket, requestedSettings: ConsumerSettings): Promise<ConsumerSource> {
+    const deps = { ...this.deps, ...this.budgets };
+    let source: ConsumerSource | undefined;
+    this.openingCount++;
     try {
-      const settings = asked.seek === undefined ? asked : await this.withStart(bucket, asked);
-      source = new ContinuingSource(parts, bucket, settings);
+      const settings =
+        requestedSettings.seek === undefined ? requestedSettings : await this.resolveStart(bucket, requestedSettings);
+      source = new ContinuingSource(deps, bucket, settings);
       if (settings.acks !== undefined) {
-        const root = `$JS.ACK.${streamOf(bucket.name)}.${settings.name}.`;
-        source = new AcknowledgedSource({ ...parts, budget: this.ackBudget }, source, settings.acks, root);
+        const subjectPrefix = `$JS.ACK.${streamOf(bucket.name)}.${settings.name}.`;
+        source = new AcknowledgedSource({ ...deps, budget: this.ackBudget }, source, settings.acks, subjectPrefix);
       }
       await source.open();
       return source;
@@ -230,73 +244,74 @@ export class Consumers {
       source?.close();
       throw error;
     } finally {
-      this.opening--;
+      this.openingCount--;
     }
   }
 
   /** Returns the consumer's info from before its first delivery. */
   private add(
-    link: Pick<ConsumerParts, 'leaf' | 'interest'>,
-    flowRoot: string,
+    link: Pick<ConsumerDeps, 'leaf' | 'interest'>,
+    flowControlPrefix: string,
     bucket: string,
     settings: PushSettings | PullSettings,
-    source: Source,
+    source: ConsumerSource,
     chargedBytes: number,
   ): object {
-    const { bus, cluster } = this.parts;
+    const { bus, cluster } = this.deps;
     const subject = consumerSubject(cluster, bucket, settings.name);
     // A client that repeats its request replaces the first consumer.
-    this.held.get(subject)?.consumer.end('deleted');
+    this.registered.get(subject)?.consumer.end('deleted');
     // That one may be on another node, and would get the pull requests too. This node subscribes only afterwards.
     if (settings.type === 'pull') bus.publish('client', subject, Buffer.from('DELETE'));
-    const parts = { ...this.parts, ...link, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
+    const deps = { ...this.deps, ...link, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
     const consumer =
       settings.type === 'pull'
-        ? new PullConsumer(parts, bucket, settings, source)
-        : new PushConsumer(parts, bucket, settings, source, flowRoot);
+        ? new PullConsumer(deps, bucket, settings, source)
+        : new PushConsumer(deps, bucket, settings, source, flowControlPrefix);
     const subscription = bus.subscribe('client', subject, ({ payload, replyTo }) => {
-      void this.execute(consumer, payload.toString()).then((answer) => {
-        if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+      void this.execute(consumer, payload.toString()).then((response) => {
+        if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
       });
     });
-    this.held.set(subject, { consumer, subscription, chargedBytes });
+    this.registered.set(subject, { consumer, subscription, chargedBytes });
     const { info } = consumer;
     consumer.start();
     return info;
   }
 
   private remove(subject: string): void {
-    const held = this.held.get(subject);
-    held?.subscription.unsubscribe();
-    this.configBudget.release(held?.chargedBytes ?? 0);
-    this.held.delete(subject);
+    const registration = this.registered.get(subject);
+    registration?.subscription.unsubscribe();
+    this.configBudget.release(registration?.chargedBytes ?? 0);
+    this.registered.delete(subject);
   }
 
-  /** `rest` is `<stream>.<name>`, and for `FLOW` the rest of the flow control subject. */
-  async order(verb: 'INFO' | 'DELETE' | 'FLOW', rest: string): Promise<object | Refusal> {
-    const subject = this.subjectOf(rest);
+  /** `subjectSuffix` is `<stream>.<name>`, and for `FLOW` the rest of the flow control subject. */
+  async executeCommand(verb: 'INFO' | 'DELETE' | 'FLOW', subjectSuffix: string): Promise<object | JetStreamRefusal> {
+    const subject = this.subjectOf(subjectSuffix);
     if (typeof subject !== 'string') return subject;
     try {
-      return (await this.send(subject, verb === 'FLOW' ? `FLOW ${rest}` : verb)) ?? noConsumer;
+      return (await this.send(subject, verb === 'FLOW' ? `FLOW ${subjectSuffix}` : verb)) ?? consumerNotFound;
     } catch (error) {
       if (verb !== 'INFO' || !isRingraftError(error, 'TIMEOUT')) throw error;
       // A request that crosses the end of its consumer gets no response. Only INFO has the same result when repeated.
-      return (await this.send(subject, verb)) ?? noConsumer;
+      return (await this.send(subject, verb)) ?? consumerNotFound;
     }
   }
 
   /**
-   * Hands a pull request to its consumer, which then answers it. `rest` is `<stream>.<name>`. Returns the status of
+   * Hands a pull request to its consumer, which then answers it. `subjectSuffix` is `<stream>.<name>`. Returns the status of
    * a refusal.
    */
-  async pull(rest: string, replyTo: string, body: Buffer): Promise<MessageStatus | undefined> {
-    const subject = this.subjectOf(rest);
-    if (typeof subject !== 'string' || rest.split('.').length !== 2) return noResponders;
-    if (body.length > maxPullRequestBytes) return badPull(`the request has more than ${maxPullRequestBytes} bytes`);
+  async pull(subjectSuffix: string, replyTo: string, body: Buffer): Promise<MessageStatus | undefined> {
+    const subject = this.subjectOf(subjectSuffix);
+    if (typeof subject !== 'string' || subjectSuffix.split('.').length !== 2) return noResponders;
+    if (body.length > maxPullRequestBytes)
+      return badPullStatus(`the request has more than ${maxPullRequestBytes} bytes`);
     try {
-      const answer = await this.send(subject, `NEXT ${replyTo} ${body}`);
-      if (answer === undefined) return this.refusalOfMissing(subject);
-      return 'code' in answer ? (answer as MessageStatus) : undefined;
+      const response = await this.send(subject, `NEXT ${replyTo} ${body}`);
+      if (response === undefined) return this.missingConsumerStatus(subject);
+      return 'code' in response ? (response as MessageStatus) : undefined;
     } catch (error) {
       // The consumer may have the request. If not, the client misses its heartbeats or its expiry.
       if (isRingraftError(error, 'TIMEOUT')) return undefined;
@@ -308,26 +323,27 @@ export class Consumers {
    * Some clients replace their consumer after "no responders". Others, such as `nats` 2, do so only after missed heartbeats,
    * and any status would keep them from missing those. So a node refuses once, and is silent from then on.
    */
-  private refusalOfMissing(subject: string): MessageStatus | undefined {
-    if (this.missing.has(subject)) return undefined;
-    this.missing.add(subject);
-    if (this.missing.size > maxConsumers) this.missing.delete(this.missing.values().next().value as string);
+  private missingConsumerStatus(subject: string): MessageStatus | undefined {
+    if (this.missingSubjects.has(subject)) return undefined;
+    this.missingSubjects.add(subject);
+    if (this.missingSubjects.size > maxConsumers)
+      this.missingSubjects.delete(this.missingSubjects.values().next().value as string);
     return noResponders;
   }
 
-  /** The relay subject of the consumer that `rest` begins with. */
-  private subjectOf(rest: string): string | Refusal {
-    const [stream = '', name = ''] = rest.split('.');
+  /** The relay subject of the consumer that `subjectSuffix` begins with. */
+  private subjectOf(subjectSuffix: string): string | JetStreamRefusal {
+    const [stream = '', name = ''] = subjectSuffix.split('.');
     const bucket = bucketOf(stream) ?? '';
-    if (!bucketNamePattern.test(bucket)) return noStream;
-    return consumerNamePattern.test(name) ? consumerSubject(this.parts.cluster, bucket, name) : noConsumer;
+    if (!bucketNamePattern.test(bucket)) return streamNotFound;
+    return consumerNamePattern.test(name) ? consumerSubject(this.deps.cluster, bucket, name) : consumerNotFound;
   }
 
   /** Executes the command on the node that has the consumer. Returns undefined if none has. */
   private async send(subject: string, command: string): Promise<object | undefined> {
-    const { clock } = this.parts;
-    const own = this.held.get(subject);
-    if (own !== undefined) return this.execute(own.consumer, command);
+    const { clock } = this.deps;
+    const localConsumer = this.registered.get(subject);
+    if (localConsumer !== undefined) return this.execute(localConsumer.consumer, command);
     for (const pauseMs of [0, ...relayPausesMs]) {
       if (pauseMs > 0) await pause(clock, pauseMs);
       try {
@@ -346,31 +362,31 @@ export class Consumers {
     if (command === 'INFO') {
       const { info } = consumer;
       // Python's client takes a bucket for empty if nothing is pending and no message has arrived before this response.
-      await this.parts.leaf?.flush();
+      await this.deps.leaf?.flush();
       return info;
     }
     const [, replyTo, body = ''] = /^NEXT ([^ ]+) (.*)$/s.exec(command) ?? [];
-    if (replyTo !== undefined && this.parts.mayAnswer(replyTo)) {
+    if (replyTo !== undefined && this.deps.canReplyTo(replyTo)) {
       if (consumer instanceof PullConsumer) return consumer.accept(replyTo, body) ?? { success: true };
       return { code: 409, description: 'Consumer is push based' };
     }
     if (command === 'DELETE') consumer.end('deleted');
-    else if (consumer instanceof PushConsumer) consumer.onConfirmed(command.slice('FLOW '.length));
+    else if (consumer instanceof PushConsumer) consumer.onFlowControlReply(command.slice('FLOW '.length));
     return { success: true };
   }
 
   /** Ends all consumers, so that their clients continue on other nodes. Call it once no request is in flight. */
   async stop(): Promise<void> {
-    const { clock } = this.parts;
-    const isListing = (): boolean => this.all.some((consumer) => consumer.isListing);
-    for (let waitedMs = 0; isListing() && waitedMs < finishMs; waitedMs += pollMs) await pause(clock, pollMs);
-    for (const consumer of this.all) consumer.end('lost');
+    const { clock } = this.deps;
+    const isListing = (): boolean => this.allConsumers.some((consumer) => consumer.isListing);
+    for (let waitedMs = 0; isListing() && waitedMs < stopGraceMs; waitedMs += pollMs) await pause(clock, pollMs);
+    for (const consumer of this.allConsumers) consumer.end('lost');
     this.namesSubscription?.unsubscribe();
     this.inbox.close();
   }
 }
 
-const hiddenClient =
+const hiddenClientMessage =
   "NATS does not announce the client's inbox on the leaf link. Turn off leafnodes.isolate_leafnode_interest, " +
   "or check that the nodes' user may publish to the inbox";
 
@@ -378,19 +394,22 @@ const hiddenClient =
  * Whether the consumer would wait in vain for a subscriber, judged by the inbox of its creator. A push consumer with flow
  * control finds its subscriber itself. One that delivers outside the creator's inbox prefix may be meant for another client.
  */
-function isHidden(leaf: LeafPort, settings: PushSettings | PullSettings, replyTo: string): boolean {
+function isInboxHidden(leaf: LeafPort, settings: PushSettings | PullSettings, replyTo: string): boolean {
   if (settings.type === 'push') {
     const { deliverSubject } = settings;
     const isForCreator = deliverSubject.split('.', 1)[0] === replyTo.split('.', 1)[0];
-    if (mayProbe(settings) || !isForCreator || leaf.reaches(deliverSubject)) return false;
+    if (mayProbe(settings) || !isForCreator || leaf.hasSubscriber(deliverSubject)) return false;
   }
   return !reachesInbox(leaf, replyTo);
 }
 
-function withoutLeaf(bucket: string): Refusal {
-  const how =
+function noLeafLinkRefusal(bucket: string): JetStreamRefusal {
+  const setupAdvice =
     `add \`leafnodes { port: 7422, ${leafAuthorization} }\` to the configuration of nats-server, ` +
     'and nats://USER:PASSWORD@HOST:7422 to jetstreamLeafServers (docs/deployment.md#the-leaf-link)';
-  const instead = `kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`;
-  return unserved('CONSUMER.CREATE', `keys, history and watch require a leaf link: ${how}. Or use ${instead}`);
+  const alternatives = `kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`;
+  return unsupported(
+    'CONSUMER.CREATE',
+    `keys, history and watch require a leaf link: ${setupAdvice}. Or use ${alternatives}`,
+  );
 }

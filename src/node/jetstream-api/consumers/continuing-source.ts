@@ -9,47 +9,47 @@
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
-import type { Source, SourceParts } from './base-source.js';
-import type { Entry } from './entries.js';
-import { KnownKeys, type KnownKeysPool } from './known-keys.js';
-import { OrderedSource } from './ordered-source.js';
+import type { ConsumerSource, ConsumerSourceDeps } from './base-source.js';
+import type { ConsumerEntry } from './entries.js';
+import { ConsumerKnownKeys, type KnownKeysPool } from './known-keys.js';
+import { OrderedBucketSource } from './ordered-source.js';
 import type { ConsumerSettings } from './settings.js';
-import { EntrySource } from './source.js';
+import { ShardedBucketSource } from './source.js';
 
-export type ContinuingParts = SourceParts & { readonly knownKeys: KnownKeysPool };
+export type ContinuingSourceDeps = ConsumerSourceDeps & { readonly knownKeys: KnownKeysPool };
 
 const deletionsPerPage = 1024;
 
-const sourceOf = (parts: SourceParts, bucket: MapBucket, settings: ConsumerSettings): Source =>
-  isOrdered(bucket) ? new OrderedSource(parts, bucket, settings) : new EntrySource(parts, bucket, settings);
+const createSource = (deps: ConsumerSourceDeps, bucket: MapBucket, settings: ConsumerSettings): ConsumerSource =>
+  isOrdered(bucket) ? new OrderedBucketSource(deps, bucket, settings) : new ShardedBucketSource(deps, bucket, settings);
 
-export class ContinuingSource implements Source {
-  private source: Source;
-  private readonly known: KnownKeys;
+export class ContinuingSource implements ConsumerSource {
+  private source: ConsumerSource;
+  private readonly knownKeys: ConsumerKnownKeys;
   /** Whether the source is listing the keys again. */
   private isRelisting = false;
   /** The keys whose deletion is yet to be returned. */
-  private gone: string[] = [];
+  private pendingDeletions: string[] = [];
   private highestRevision = 0;
   private isClosed = false;
 
   constructor(
-    private readonly parts: ContinuingParts,
+    private readonly deps: ContinuingSourceDeps,
     private bucket: MapBucket,
     private readonly settings: ConsumerSettings,
   ) {
     const { start, startRevision } = settings;
-    this.source = sourceOf(parts, bucket, settings);
-    this.known = new KnownKeys(parts.knownKeys);
-    if (start === 'nothing' || (start === 'resumed' && startRevision > 1 && isOrdered(bucket))) this.known.forget();
+    this.source = createSource(deps, bucket, settings);
+    this.knownKeys = new ConsumerKnownKeys(deps.knownKeys);
+    if (start === 'nothing' || (start === 'resumed' && startRevision > 1 && isOrdered(bucket))) this.knownKeys.forget();
   }
 
   get pending(): number {
-    return Math.max(this.source.pending + this.gone.length, Number(this.isRelisting));
+    return Math.max(this.source.pending + this.pendingDeletions.length, Number(this.isRelisting));
   }
 
-  get heldBytes(): number {
-    return this.source.heldBytes;
+  get chargedBytes(): number {
+    return this.source.chargedBytes;
   }
 
   open(): Promise<void> {
@@ -60,66 +60,66 @@ export class ContinuingSource implements Source {
     return this.pending > 0 || this.source.hasMore();
   }
 
-  async next(): Promise<readonly Entry[] | undefined> {
-    if (this.gone.length > 0) return this.nextDeletions();
+  async next(): Promise<readonly ConsumerEntry[] | undefined> {
+    if (this.pendingDeletions.length > 0) return this.nextDeletions();
     const entries = await this.source.next();
     if (entries === undefined && !(await this.startOver())) return undefined;
-    this.known.note(entries ?? []);
+    this.knownKeys.record(entries ?? []);
     this.highestRevision = (entries ?? []).reduce((max, { revision }) => Math.max(max, revision), this.highestRevision);
     if (this.isRelisting && this.source.pending === 0) {
-      if (this.known.isForgotten) throw this.replaced();
-      this.gone = this.known.unlisted;
+      if (this.knownKeys.isForgotten) throw this.bucketReplacedError();
+      this.pendingDeletions = this.knownKeys.unlistedKeys;
       this.isRelisting = false;
     }
     return entries ?? [];
   }
 
-  private nextDeletions(): readonly Entry[] {
+  private nextDeletions(): readonly ConsumerEntry[] {
     const { source } = this;
     // A client resumes after the last revision that it has got, so this must be a position in the new history.
-    const revision = source instanceof OrderedSource ? source.position : this.highestRevision;
+    const revision = source instanceof OrderedBucketSource ? source.position : this.highestRevision;
     const deletion = { op: 'del', revision, value: undefined, valueBytes: 0 } as const;
-    const writtenAtMs = Math.floor(this.parts.clock.wallMs());
-    const entries = this.gone.splice(0, deletionsPerPage).map((key) => ({ ...deletion, key, writtenAtMs }));
-    this.known.note(entries);
+    const writtenAtMs = Math.floor(this.deps.clock.wallMs());
+    const entries = this.pendingDeletions.splice(0, deletionsPerPage).map((key) => ({ ...deletion, key, writtenAtMs }));
+    this.knownKeys.record(entries);
     return entries;
   }
 
   /** Returns false if the client must resume with a new consumer. Rejects with NOT_FOUND if that might not be enough. */
   private async startOver(): Promise<boolean> {
-    const { parts, known } = this;
+    const { deps, knownKeys } = this;
     let isReplaced = false;
     try {
-      const bucket = await parts.client.bucketNamed(this.bucket.name);
+      const bucket = await deps.client.bucketNamed(this.bucket.name);
       isReplaced = bucket.id !== this.bucket.id;
-      if (!known.isForgotten && bucket.merging === undefined) {
-        await this.listAgain(bucket);
+      if (!knownKeys.isForgotten && bucket.merging === undefined) {
+        await this.relist(bucket);
         return true;
       }
     } catch (error) {
       if (!isRingraftError(error) || error.code === 'NOT_FOUND') throw error;
     }
-    if (isReplaced) throw this.replaced();
+    if (isReplaced) throw this.bucketReplacedError();
     return false;
   }
 
-  private async listAgain(bucket: MapBucket): Promise<void> {
+  private async relist(bucket: MapBucket): Promise<void> {
     this.isRelisting = true;
-    this.known.beginListing();
+    this.knownKeys.beginListing();
     this.source.close();
     this.bucket = bucket;
-    this.source = sourceOf(this.parts, bucket, { ...this.settings, start: 'newest' });
+    this.source = createSource(this.deps, bucket, { ...this.settings, start: 'newest' });
     // The source goes on opening if the consumer ends meanwhile.
     await this.source.open().finally(() => this.isClosed && this.source.close());
   }
 
-  private replaced(): RingraftError {
+  private bucketReplacedError(): RingraftError {
     return new RingraftError('NOT_FOUND', `bucket ${this.bucket.name} was replaced`);
   }
 
   close(): void {
     this.isClosed = true;
     this.source.close();
-    this.known.forget();
+    this.knownKeys.forget();
   }
 }

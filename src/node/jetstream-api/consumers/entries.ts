@@ -1,9 +1,9 @@
 /** The versions of keys that a consumer delivers, and the format in which it takes them from the node's watches. */
 import type { BusHeaders } from '../../../protocol/transport/index.js';
-import { type ChangeName, hasWildcards, unfitForSubject } from '../../../protocol/wire/index.js';
-import type { Pages, WatchAnswer, WatchEvent } from '../../watch/index.js';
+import { type ChangeName, hasWildcards, validateSubjectSuffix } from '../../../protocol/wire/index.js';
+import type { PageFormat, WatchResponseEvent, WatchResult } from '../../watch/index.js';
 
-export type Entry = {
+export type ConsumerEntry = {
   readonly op: ChangeName;
   readonly key: string;
   readonly revision: number;
@@ -16,7 +16,7 @@ export type Entry = {
   readonly headers?: BusHeaders;
 };
 
-export type Page = WatchAnswer & { readonly entries: readonly Entry[] };
+export type ConsumerPage = WatchResult & { readonly entries: readonly ConsumerEntry[] };
 
 /** A page, and so what a consumer holds for a slow client, ends once it has this size. */
 export const pageBytes = 256 * 1024;
@@ -25,18 +25,20 @@ const entryOverheadBytes = 160;
 /** With the other subjects, this stays below nats-server's default `max_control_line`. */
 const maxKeyBytes = 2048;
 
-export const bytesOf = ({ key, value }: Entry): number => entryOverheadBytes + key.length + (value?.length ?? 0);
+export const bytesOf = ({ key, value }: ConsumerEntry): number =>
+  entryOverheadBytes + key.length + (value?.length ?? 0);
 
-export const sizeOf = (entries: readonly Entry[]): number => entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
+export const totalBytesOf = (entries: readonly ConsumerEntry[]): number =>
+  entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
 
 /** Whether a message can be delivered under the key. Released nats-servers cut the subject at its last `@`. */
 export const isDeliverable = (key: string): boolean =>
-  unfitForSubject(key) === undefined &&
+  validateSubjectSuffix(key) === undefined &&
   !hasWildcards(key) &&
   !key.includes('@') &&
   Buffer.byteLength(key) <= maxKeyBytes;
 
-export const entryOf = ({ op, key, revision, value }: WatchEvent): Entry => ({
+export const entryOf = ({ op, key, revision, value }: WatchResponseEvent): ConsumerEntry => ({
   op,
   key: key.toString(),
   revision,
@@ -45,10 +47,10 @@ export const entryOf = ({ op, key, revision, value }: WatchEvent): Entry => ({
 });
 
 /** One object for all consumers, so that those with the same selection share their pages. */
-export const pages: Pages<Page> = {
+export const consumerPageFormat: PageFormat<ConsumerPage> = {
   hasLineage: true,
-  begin() {
-    let entries: Entry[] = [];
+  newSink() {
+    let entries: ConsumerEntry[] = [];
     let bytes = 0;
     return {
       get count() {
@@ -65,7 +67,7 @@ export const pages: Pages<Page> = {
         entries = [];
         bytes = 0;
       },
-      finish: (answer) => ({ ...answer, entries }),
+      finish: (response) => ({ ...response, entries }),
     };
   },
 };

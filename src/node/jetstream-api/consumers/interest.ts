@@ -6,25 +6,26 @@ const maxPrefixTokens = 32;
 
 /** Whether the server announces a subscription for this reply subject: the subject itself, or one that ends in wildcards. */
 export function reachesInbox(leaf: LeafPort, replyTo: string): boolean {
-  if (leaf.reaches(replyTo)) return true;
+  if (leaf.hasSubscriber(replyTo)) return true;
   const tokens = replyTo.split('.');
   let prefix = '';
   return tokens
     .slice(0, -1)
     .slice(0, maxPrefixTokens)
-    .some((token, at) => {
-      prefix += at === 0 ? token : `.${token}`;
-      return leaf.reaches(`${prefix}.>`) || leaf.reaches(prefix + '.*'.repeat(tokens.length - at - 1));
+    .some((token, index) => {
+      prefix += index === 0 ? token : `.${token}`;
+      return leaf.hasSubscriber(`${prefix}.>`) || leaf.hasSubscriber(prefix + '.*'.repeat(tokens.length - index - 1));
     });
 }
 
-export class Interest {
-  private readonly all = new Set<() => void>();
-  private readonly bySubject = new Map<string, Set<() => void>>();
+export class InterestTracker {
+  private readonly allListeners = new Set<() => void>();
+  private readonly listenersBySubject = new Map<string, Set<() => void>>();
 
   constructor(leaf: LeafPort) {
     leaf.onChange = (subject) => {
-      for (const listener of (subject === undefined ? this.all : this.bySubject.get(subject)) ?? []) listener();
+      for (const listener of (subject === undefined ? this.allListeners : this.listenersBySubject.get(subject)) ?? [])
+        listener();
     };
   }
 
@@ -33,14 +34,18 @@ export class Interest {
    * stops listening.
    */
   listen(subjects: readonly string[], listener: () => void): () => void {
-    this.all.add(listener);
+    this.allListeners.add(listener);
     for (const subject of subjects)
-      this.bySubject.set(subject, (this.bySubject.get(subject) ?? new Set<() => void>()).add(listener));
+      this.listenersBySubject.set(
+        subject,
+        (this.listenersBySubject.get(subject) ?? new Set<() => void>()).add(listener),
+      );
     return () => {
-      this.all.delete(listener);
+      this.allListeners.delete(listener);
       for (const subject of subjects) {
-        const sharing = this.bySubject.get(subject);
-        if (sharing?.delete(listener) === true && sharing.size === 0) this.bySubject.delete(subject);
+        const subjectListeners = this.listenersBySubject.get(subject);
+        if (subjectListeners?.delete(listener) === true && subjectListeners.size === 0)
+          this.listenersBySubject.delete(subject);
       }
     };
   }

@@ -3,17 +3,17 @@
  *
  * Invariant: the keys of all consumers of a node fit into one limit. Beyond it, the consumer with the most forgets its keys.
  */
-import type { Entry } from './entries.js';
+import type { ConsumerEntry } from './entries.js';
 
 /** The approximate memory of a key in a map, without its characters. */
 const keyOverheadBytes = 64;
 
-export type KnownKeysPool = { readonly members: Set<KnownKeys>; freeBytes: number };
+export type KnownKeysPool = { readonly members: Set<ConsumerKnownKeys>; freeBytes: number };
 
-export class KnownKeys {
+export class ConsumerKnownKeys {
   /** For each key, the number of the listing during or after which it was last delivered. */
-  private readonly listings = new Map<string, number>();
-  private listing = 0;
+  private readonly listingByKey = new Map<string, number>();
+  private listingNumber = 0;
   private bytes = 0;
 
   constructor(private readonly pool: KnownKeysPool) {
@@ -25,27 +25,27 @@ export class KnownKeys {
   }
 
   /** The keys that have not been delivered since `beginListing`. */
-  get unlisted(): string[] {
+  get unlistedKeys(): string[] {
     const keys: string[] = [];
-    for (const [key, listing] of this.listings) if (listing < this.listing) keys.push(key);
+    for (const [key, listingNumber] of this.listingByKey) if (listingNumber < this.listingNumber) keys.push(key);
     return keys;
   }
 
   beginListing(): void {
-    this.listing++;
+    this.listingNumber++;
   }
 
-  note(entries: readonly Entry[]): void {
-    const { listings, pool } = this;
+  record(entries: readonly ConsumerEntry[]): void {
+    const { listingByKey, pool } = this;
     if (this.isForgotten) return;
     for (const { op, key } of entries) {
-      const { size } = listings;
-      if (op === 'put') listings.set(key, this.listing);
-      else listings.delete(key);
-      this.charge((listings.size - size) * (keyOverheadBytes + key.length));
+      const { size } = listingByKey;
+      if (op === 'put') listingByKey.set(key, this.listingNumber);
+      else listingByKey.delete(key);
+      this.charge((listingByKey.size - size) * (keyOverheadBytes + key.length));
     }
     while (pool.freeBytes < 0)
-      [...pool.members].reduce((one, other) => (other.bytes > one.bytes ? other : one)).forget();
+      [...pool.members].reduce((largest, member) => (member.bytes > largest.bytes ? member : largest)).forget();
   }
 
   private charge(bytes: number): void {
@@ -56,7 +56,7 @@ export class KnownKeys {
   /** Idempotent. */
   forget(): void {
     this.pool.members.delete(this);
-    this.listings.clear();
+    this.listingByKey.clear();
     this.charge(-this.bytes);
   }
 }

@@ -5,19 +5,19 @@
  * Invariant: every entry is charged to the node's budget until it is taken or the listing is cleared.
  */
 import { RingraftError } from '../../../base/index.js';
-import type { Budget } from './budget.js';
-import { bytesOf, type Entry, pageBytes, sizeOf } from './entries.js';
+import type { ConsumerMemoryBudget } from './budget.js';
+import { bytesOf, type ConsumerEntry, pageBytes, totalBytesOf } from './entries.js';
 
 export class Listing {
   /** The versions of each key, oldest first, until `seal`. */
-  private readonly versions = new Map<string, readonly Entry[]>();
+  private readonly versions = new Map<string, readonly ConsumerEntry[]>();
   /** The entries after `seal`, the next one last. */
-  private queue: Entry[] = [];
+  private queue: ConsumerEntry[] = [];
   private bytes = 0;
   private valueBytesLeft: number;
 
   constructor(
-    private readonly budget: Budget,
+    private readonly budget: ConsumerMemoryBudget,
     private readonly needsValues: boolean,
   ) {
     this.valueBytesLeft = needsValues ? pageBytes : 0;
@@ -32,36 +32,36 @@ export class Listing {
     return [...this.versions.keys()];
   }
 
-  newestOf(key: string): Entry | undefined {
+  newestOf(key: string): ConsumerEntry | undefined {
     return this.versions.get(key)?.at(-1);
   }
 
   /** Makes the entry the key's only version. Its value is dropped if enough are kept already. */
-  setNewest(entry: Entry): void {
+  setNewest(entry: ConsumerEntry): void {
     this.valueBytesLeft -= entry.valueBytes;
     this.set(entry.key, [entry], this.valueBytesLeft >= 0);
   }
 
   /** The values of older versions are all kept, because they may be gone when their turn comes. */
-  setVersions(key: string, versions: readonly Entry[]): void {
+  setVersions(key: string, versions: readonly ConsumerEntry[]): void {
     this.set(key, versions, this.needsValues);
   }
 
   /** Throws TOO_LARGE if the listing alone exceeds the budget, and BUSY if it does together with others. */
-  private set(key: string, versions: readonly Entry[], keepsValues: boolean): void {
+  private set(key: string, versions: readonly ConsumerEntry[], keepsValues: boolean): void {
     const { budget } = this;
     // A value is copied, because it may be a view of a much larger message.
-    const kept = versions.map((entry) => ({
+    const copies = versions.map((entry) => ({
       ...entry,
       value: keepsValues && entry.value ? Buffer.from(entry.value) : undefined,
     }));
-    const moreBytes = sizeOf(kept) - sizeOf(this.versions.get(key) ?? []);
-    if (this.bytes + moreBytes > budget.maxBytes) {
+    const addedBytes = totalBytesOf(copies) - totalBytesOf(this.versions.get(key) ?? []);
+    if (this.bytes + addedBytes > budget.maxBytes) {
       throw new RingraftError('TOO_LARGE', `the list of keys exceeds ${budget.maxBytes} bytes: use a narrower filter`);
     }
-    budget.charge(moreBytes);
-    this.bytes += moreBytes;
-    this.versions.set(key, kept);
+    budget.charge(addedBytes);
+    this.bytes += addedBytes;
+    this.versions.set(key, copies);
   }
 
   /**
@@ -70,23 +70,23 @@ export class Listing {
    * that it lacks first, even those that share its last revision in other shards.
    */
   seal(startRevision: number): void {
-    const all = [...this.versions.values()].flat();
-    all.sort((one, other) => one.revision - other.revision || (one.key < other.key ? -1 : 1));
-    const lower = all.filter(({ revision }) => revision < startRevision);
-    this.queue = lower.concat(all.slice(lower.length).reverse());
+    const allEntries = [...this.versions.values()].flat();
+    allEntries.sort((a, b) => a.revision - b.revision || (a.key < b.key ? -1 : 1));
+    const entriesBeforeStart = allEntries.filter(({ revision }) => revision < startRevision);
+    this.queue = entriesBeforeStart.concat(allEntries.slice(entriesBeforeStart.length).reverse());
     this.versions.clear();
   }
 
   /** Removes and returns the next entries, about one page with their values. */
-  take(): readonly Entry[] {
-    const taken: Entry[] = [];
+  take(): readonly ConsumerEntry[] {
+    const entries: ConsumerEntry[] = [];
     for (let bytes = 0; bytes < pageBytes && this.queue.length > 0; ) {
-      const entry = this.queue.pop() as Entry;
-      taken.push(entry);
+      const entry = this.queue.pop() as ConsumerEntry;
+      entries.push(entry);
       bytes += bytesOf(entry) + (this.needsValues && entry.value === undefined ? entry.valueBytes : 0);
     }
-    this.release(sizeOf(taken));
-    return taken;
+    this.release(totalBytesOf(entries));
+    return entries;
   }
 
   clear(): void {

@@ -4,11 +4,11 @@ import type { Bus, BusSubscription, Inbox } from '../../../protocol/transport/in
 import { consumerNamesSubject } from '../../../protocol/wire/index.js';
 
 /** A response of this many names fits into the smallest message. */
-const namesAtOnce = 128;
+const namesPerPage = 128;
 const timeoutMs = 1000;
 
 /** A request is `<bucket> <name>`, and its response the sorted names after that one. */
-export const serveNames = (
+export const serveConsumerNames = (
   bus: Bus,
   cluster: string,
   nodeId: NodeId,
@@ -18,14 +18,14 @@ export const serveNames = (
     const [bucket = '', after = ''] = payload.toString().split(' ');
     const names = namesIn(bucket).filter((name) => name > after);
     if (replyTo !== undefined)
-      bus.publish('client', replyTo, Buffer.from(JSON.stringify(names.sort().slice(0, namesAtOnce))));
+      bus.publish('client', replyTo, Buffer.from(JSON.stringify(names.sort().slice(0, namesPerPage))));
   });
 
 /** A node that is gone has no consumers. One of release 0.3 does not subscribe, so its consumers are missing. */
-export async function namesAt(inbox: Inbox, cluster: string, nodeId: NodeId, bucket: string): Promise<string[]> {
+export async function fetchNamesFrom(inbox: Inbox, cluster: string, nodeId: NodeId, bucket: string): Promise<string[]> {
   const names: string[] = [];
   try {
-    for (let page: string[] | undefined; page === undefined || page.length === namesAtOnce; ) {
+    for (let page: string[] | undefined; page === undefined || page.length === namesPerPage; ) {
       const request = Buffer.from(`${bucket} ${names.at(-1) ?? ''}`);
       const { payload } = await inbox.request(consumerNamesSubject(cluster, nodeId), request, timeoutMs);
       page = JSON.parse(payload.toString()) as string[];

@@ -12,17 +12,17 @@
  */
 import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
 import {
-  changeWords,
-  type KeyVersion,
+  changeNames,
   Mark,
+  type OrderedKeyVersion,
   positionAfter,
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
 import { isLostRevision, type OrderedBucket, retainedVersions } from '../../watch/index.js';
-import { headersOf, isMessage, outlinePages, readMs, selectionIn } from '../messages.js';
-import { BaseSource, pollMs, type Source } from './base-source.js';
-import type { Entry } from './entries.js';
+import { headersOf, isMessage, pagesWithoutValues, readTimeoutMs, selectionOf } from '../messages.js';
+import { BaseSource, type ConsumerSource, longPollMs } from './base-source.js';
+import type { ConsumerEntry } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
 
 const maxCountingMs = 1500;
@@ -35,14 +35,14 @@ const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): Ver
   ...(start === 'nothing' && { maxCount: 0 }),
 });
 
-export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
-  private readonly selection = selectionIn(this.settings.filter);
+export class OrderedBucketSource extends BaseSource<OrderedBucket> implements ConsumerSource {
+  private readonly selection = selectionOf(this.settings.filter);
   private query = queryOf(this.settings);
   /** Entries that were read but not yet returned. */
-  private buffer: readonly Entry[] = [];
+  private buffer: readonly ConsumerEntry[] = [];
   private isCaughtUp = false;
   /** The expected number of listed entries that `next` has not returned. */
-  private expected = 0;
+  private expectedCount = 0;
   /** The listing's moment. A value whose TTL ends later is listed, because its key may be written again in time. */
   private listedAtMs = 0;
 
@@ -52,42 +52,43 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
   }
 
   get pending(): number {
-    return this.isCaughtUp ? this.buffer.length : Math.max(this.buffer.length, this.expected, 1);
+    return this.isCaughtUp ? this.buffer.length : Math.max(this.buffer.length, this.expectedCount, 1);
   }
 
   async open(): Promise<void> {
-    const { clock } = this.parts;
-    const endsMs = clock.nowMs() + readMs;
+    const { clock } = this.deps;
+    const deadlineMs = clock.nowMs() + readTimeoutMs;
     const isFromNow = this.settings.start === 'nothing';
-    const first = await this.firstPage(endsMs);
-    this.query = { ...this.query, retainedUpTo: first.firstHead, maxCount: retainedVersions.maxCount };
-    this.listedAtMs = first.wallMs;
+    const firstPage = await this.readFirstPage(deadlineMs);
+    this.query = { ...this.query, retainedUpTo: firstPage.firstHead, maxCount: retainedVersions.maxCount };
+    this.listedAtMs = firstPage.wallMs;
     // As in JetStream, a start beyond the newest revision means the next one.
-    this.take(isFromNow || first.isDiverged ? { ...first, upTo: first.head.revision } : first);
+    this.bufferPage(isFromNow || firstPage.isDiverged ? { ...firstPage, upTo: firstPage.head.revision } : firstPage);
     while (!this.isCaughtUp && this.buffer.length === 0) {
-      if (clock.nowMs() >= endsMs)
+      if (clock.nowMs() >= deadlineMs)
         throw new RingraftError(
           'TIMEOUT',
           'timed out searching for a matching key; use a filter that does not begin with a wildcard',
         );
       if (!(await this.fetch(0))) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
     }
-    if (!this.isCaughtUp) this.expected = await this.count(first, Math.min(endsMs, clock.nowMs() + maxCountingMs));
+    if (!this.isCaughtUp)
+      this.expectedCount = await this.countEntries(firstPage, Math.min(deadlineMs, clock.nowMs() + maxCountingMs));
   }
 
-  private async firstPage(endsMs: number): Promise<VersionPage> {
-    const { bus, clock, level, watches } = this.parts;
+  private async readFirstPage(deadlineMs: number): Promise<VersionPage> {
+    const { bus, clock, featureLevel, watches } = this.deps;
     const read = (): Promise<VersionPage> =>
-      watches.ordered.read(this.bucket, this.selection, this.query, endsMs - clock.nowMs());
+      watches.ordered.read(this.bucket, this.selection, this.query, deadlineMs - clock.nowMs());
     let page = await read();
     if (page.isDiverged || this.settings.start === 'nothing') return page;
-    const last = { revision: this.query.after, head: page.head };
-    if (await isLostRevision(watches.ordered, this.bucket, last, endsMs - clock.nowMs())) {
+    const lastSeen = { revision: this.query.after, head: page.head };
+    if (await isLostRevision(watches.ordered, this.bucket, lastSeen, deadlineMs - clock.nowMs())) {
       // The client may have values that the bucket has lost, so it gets every key again.
       this.query = { ...this.query, after: 0, isNewestOnly: true };
       page = await read();
     }
-    if (page.upTo >= page.head.revision || !supports(level?.() ?? 0, 'pinnedListings')) return page;
+    if (page.upTo >= page.head.revision || !supports(featureLevel?.() ?? 0, 'pinnedListings')) return page;
     this.query = { ...this.query, pin: bus.newInbox() };
     page = await read();
     this.query = { ...this.query, pinnedAt: page.node };
@@ -99,31 +100,31 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
     const { pin, pinnedAt, ...query } = this.query;
     if (pin === undefined) return;
     this.query = query;
-    this.parts.watches.ordered
+    this.deps.watches.ordered
       .read(this.bucket, this.selection, { ...query, pin, pinnedAt, maxCount: 0 }, 0)
       .catch((error: unknown) => {
         if (!isRingraftError(error)) throw error;
       });
   }
 
-  private async count({ head }: VersionPage, endsMs: number): Promise<number> {
-    const { clock, watches } = this.parts;
+  private async countEntries({ head }: VersionPage, deadlineMs: number): Promise<number> {
+    const { clock, watches } = this.deps;
     const { start, filter } = this.settings;
-    const atMost = Math.max(this.query.isNewestOnly ? head.keys : head.versions, this.buffer.length + 1);
-    if (start !== 'resumed' && filter.isEverything) return atMost;
+    const upperBound = Math.max(this.query.isNewestOnly ? head.keys : head.versions, this.buffer.length + 1);
+    if (start !== 'resumed' && filter.isEverything) return upperBound;
     let count = this.buffer.length;
-    for await (const page of outlinePages(watches.ordered, this.bucket, this.selection, {
+    for await (const page of pagesWithoutValues(watches.ordered, this.bucket, this.selection, {
       ...this.query,
       withoutValues: true,
     })) {
-      count += this.selected(page).length;
-      if (clock.nowMs() >= endsMs) return Math.min(atMost, count + page.head.revision - page.upTo);
+      count += this.selectedVersions(page).length;
+      if (clock.nowMs() >= deadlineMs) return Math.min(upperBound, count + page.head.revision - page.upTo);
     }
     return count;
   }
 
   /** A live change is delivered even if it has expired since, as it would have been a moment earlier. */
-  private selected({ versions }: VersionPage): readonly KeyVersion[] {
+  private selectedVersions({ versions }: VersionPage): readonly OrderedKeyVersion[] {
     return versions.filter((version) => {
       const isLive = version.revision > this.query.retainedUpTo;
       if (isLive ? version.mark === Mark.Hidden : !isMessage(version, this.bucket, this.listedAtMs)) return false;
@@ -132,15 +133,15 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
   }
 
   /** Throws BUSY, and then changes nothing. */
-  private take(page: VersionPage): void {
+  private bufferPage(page: VersionPage): void {
     const { isHeadersOnly } = this.settings;
-    const entries = this.selected(page).map((version): Entry => {
+    const entries = this.selectedVersions(page).map((version): ConsumerEntry => {
       const { kind, key, revision, value, valueBytes, writtenAtMs } = version;
-      const shown = { op: changeWords[kind], key: key.toString(), headers: headersOf(version, this.bucket) };
-      return { ...shown, revision, valueBytes, writtenAtMs, value: isHeadersOnly ? undefined : value };
+      const entryFields = { op: changeNames[kind], key: key.toString(), headers: headersOf(version, this.bucket) };
+      return { ...entryFields, revision, valueBytes, writtenAtMs, value: isHeadersOnly ? undefined : value };
     });
     const buffer = [...this.buffer, ...entries];
-    this.hold(buffer);
+    this.chargePage(buffer);
     this.buffer = buffer;
     this.query = { ...this.query, ...positionAfter(page) };
     this.isCaughtUp ||= page.upTo >= page.head.revision;
@@ -149,11 +150,11 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
 
   /** Returns false if the bucket has another history now, or a restore has replaced it. */
   private async fetch(waitMs: number): Promise<boolean> {
-    const { watches, client, logger } = this.parts;
+    const { watches, client, logger } = this.deps;
     const { bucket, selection, query } = this;
     // A listing skips a key that was written again, and the feed may not have that write yet.
-    const how = { isFresh: !this.isCaughtUp, waitMs, timeoutMs: readMs };
-    const page = await watches.ordered.follow(bucket, selection, query, how).catch(async (error: unknown) => {
+    const followOptions = { isFresh: !this.isCaughtUp, waitMs, timeoutMs: readTimeoutMs };
+    const page = await watches.ordered.follow(bucket, selection, query, followOptions).catch(async (error: unknown) => {
       if (!isRingraftError(error, 'BUSY') || (await client.bucketNamed(bucket.name)).id === bucket.id) throw error;
     });
     if (!page || page.isDiverged) return false;
@@ -164,25 +165,25 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
       );
       this.unpin();
     }
-    this.take(page);
+    this.bufferPage(page);
     return true;
   }
 
-  async next(): Promise<readonly Entry[] | undefined> {
-    this.hold(this.buffer);
-    if (this.isCaughtUp && this.buffer.length === 0 && !(await this.fetch(pollMs))) return undefined;
+  async next(): Promise<readonly ConsumerEntry[] | undefined> {
+    this.chargePage(this.buffer);
+    if (this.isCaughtUp && this.buffer.length === 0 && !(await this.fetch(longPollMs))) return undefined;
     while (!this.isCaughtUp && this.buffer.length < 2 && !this.isClosed) if (!(await this.fetch(0))) return undefined;
     const entries = this.isCaughtUp ? this.buffer : this.buffer.slice(0, -1);
     this.buffer = this.buffer.slice(entries.length);
-    this.expected -= entries.length;
+    this.expectedCount -= entries.length;
     return entries;
   }
 
   async hasMore(): Promise<boolean> {
     if (this.pending > 0) return true;
     const query = { ...this.query, withoutValues: true };
-    for await (const page of outlinePages(this.parts.watches.ordered, this.bucket, this.selection, query)) {
-      if (this.selected(page).length > 0) return true;
+    for await (const page of pagesWithoutValues(this.deps.watches.ordered, this.bucket, this.selection, query)) {
+      if (this.selectedVersions(page).length > 0) return true;
     }
     return false;
   }

@@ -8,21 +8,28 @@
  */
 import { isRingraftError, type Timer } from '../../../base/index.js';
 import { formatHeaders, type MessageStatus } from '../../../protocol/transport/index.js';
-import type { Source } from './base-source.js';
-import { Consumer, type ConsumerParts, consumerDeleted, graceMs, type Message, statusMessage } from './consumer.js';
-import { type PullRequest, pullRequestOf } from './pull-request.js';
+import type { ConsumerSource } from './base-source.js';
+import {
+  Consumer,
+  type ConsumerDeps,
+  type ConsumerMessage,
+  consumerDeleted,
+  graceMs,
+  statusMessage,
+} from './consumer.js';
+import { type PullRequest, parsePullRequest } from './pull-request.js';
 import type { PullSettings } from './settings.js';
 
-export type PullParts = ConsumerParts & {
+export type PullConsumerDeps = ConsumerDeps & {
   /** How many more requests may wait at all consumers of the node. */
   readonly waitingSlots: { free: number };
 };
 
 /** Mutable, because every delivered message changes it. */
-type Waiting = Pick<PullRequest, 'heartbeatMs' | 'isNoWait'> & {
+type WaitingPull = Pick<PullRequest, 'heartbeatMs' | 'isNoWait'> & {
   readonly replyTo: string;
   readonly arrivedMs: number;
-  readonly endsMs: number;
+  readonly expiresAtMs: number;
   readonly stopListening: () => void;
   messagesLeft: number;
   /** 0: no limit. */
@@ -42,28 +49,32 @@ const maxTimerMs = 3_600_000;
  * subscription for all responses to other accounts.
  */
 function subscriptionsOf(replyTo: string): readonly string[] {
-  const ofImports = /^_R_\.[^.]+\./.exec(replyTo)?.[0];
-  return [replyTo, ofImports === undefined ? replyTo.replace(/[^.]+$/, '*') : `${ofImports}>`];
+  const importPrefix = /^_R_\.[^.]+\./.exec(replyTo)?.[0];
+  return [replyTo, importPrefix === undefined ? replyTo.replace(/[^.]+$/, '*') : `${importPrefix}>`];
 }
 
 /** The size by which clients count `max_bytes`. The reply subject includes the key's subject after an `@`. */
-const sizeOf = ({ payload, options: { replyTo = '', headers } }: Message): number =>
+const sizeOf = ({ payload, options: { replyTo = '', headers } }: ConsumerMessage): number =>
   Buffer.byteLength(replyTo + formatHeaders(headers, undefined)) - 1 + payload.length;
 
-const statusWithRest = (code: number, description: string, { messagesLeft, bytesLeft }: Waiting): Message =>
+const statusWithPending = (
+  code: number,
+  description: string,
+  { messagesLeft, bytesLeft }: WaitingPull,
+): ConsumerMessage =>
   statusMessage(code, description, {
     'Nats-Pending-Messages': String(messagesLeft),
     'Nats-Pending-Bytes': String(bytesLeft),
   });
 
-const timeoutOf = (request: Waiting): Message => statusWithRest(408, 'Request Timeout', request);
+const timeoutStatusOf = (request: WaitingPull): ConsumerMessage => statusWithPending(408, 'Request Timeout', request);
 
 export class PullConsumer extends Consumer {
   /** The request whose turn it is comes first. */
-  private readonly waiting = new Set<Waiting>();
+  private readonly waitingRequests = new Set<WaitingPull>();
   /** When the last request ended, or the consumer was created. */
-  private activeMs: number;
-  private inactivity: Timer | undefined;
+  private lastActiveMs: number;
+  private inactivityTimer: Timer | undefined;
   /** The reply subject that got the last message. */
   private lastReader: { readonly replyTo: string; readonly stopListening: () => void } | undefined;
   private stopListening = (): void => {};
@@ -71,17 +82,17 @@ export class PullConsumer extends Consumer {
   private isCheckDue = false;
 
   constructor(
-    protected override readonly parts: PullParts,
+    protected override readonly deps: PullConsumerDeps,
     bucket: string,
-    private readonly pull: PullSettings,
-    source: Source,
+    private readonly pullSettings: PullSettings,
+    source: ConsumerSource,
   ) {
-    super(parts, bucket, pull, source);
-    this.activeMs = parts.clock.nowMs();
+    super(deps, bucket, pullSettings, source);
+    this.lastActiveMs = deps.clock.nowMs();
   }
 
   get isIdle(): boolean {
-    return this.waiting.size === 0 && this.parts.clock.nowMs() - this.activeMs >= graceMs;
+    return this.waitingRequests.size === 0 && this.deps.clock.nowMs() - this.lastActiveMs >= graceMs;
   }
 
   /** A client that takes nothing has no waiting request, and so leaves the consumer idle. */
@@ -89,46 +100,47 @@ export class PullConsumer extends Consumer {
     return false;
   }
 
-  protected get ownInfo(): object {
-    return { num_waiting: this.waiting.size };
+  protected get kindSpecificInfo(): object {
+    return { num_waiting: this.waitingRequests.size };
   }
 
   start(): void {
-    const { leaf, interest } = this.parts;
+    const { leaf, interest } = this.deps;
     // Messages may be lost with the connection, and another node may still have its own.
     const endIfDisconnected = (): void => {
       if (leaf.problem !== undefined) this.end('lost');
     };
     this.stopListening = interest.listen([], endIfDisconnected);
-    this.expireLater(this.pull.inactiveMs);
+    this.scheduleExpiry(this.pullSettings.inactiveMs);
     endIfDisconnected();
     void this.run();
   }
 
-  private expireLater(afterMs: number): void {
-    const { clock } = this.parts;
-    this.inactivity = clock.after(Math.min(afterMs, maxTimerMs), () => {
-      const leftMs = this.pull.inactiveMs - (this.waiting.size > 0 ? 0 : clock.nowMs() - this.activeMs);
-      if (leftMs > 0) this.expireLater(Math.max(leftMs, this.waiting.size > 0 ? graceMs : 1));
+  private scheduleExpiry(afterMs: number): void {
+    const { clock } = this.deps;
+    this.inactivityTimer = clock.after(Math.min(afterMs, maxTimerMs), () => {
+      const remainingMs =
+        this.pullSettings.inactiveMs - (this.waitingRequests.size > 0 ? 0 : clock.nowMs() - this.lastActiveMs);
+      if (remainingMs > 0) this.scheduleExpiry(Math.max(remainingMs, this.waitingRequests.size > 0 ? graceMs : 1));
       else this.end('deleted');
     });
   }
 
   /** `replyTo` is a subject that a response may go to. Returns the status of a refusal. */
   accept(replyTo: string, body: string): MessageStatus | undefined {
-    const { clock, interest, waitingSlots } = this.parts;
-    const asked = pullRequestOf(replyTo, body, this.pull);
-    if ('code' in asked) return asked;
-    if (this.waiting.size >= this.pull.maxWaiting || waitingSlots.free === 0)
+    const { clock, interest, waitingSlots } = this.deps;
+    const pullRequest = parsePullRequest(replyTo, body, this.pullSettings);
+    if ('code' in pullRequest) return pullRequest;
+    if (this.waitingRequests.size >= this.pullSettings.maxWaiting || waitingSlots.free === 0)
       return { code: 409, description: 'Exceeded MaxWaiting' };
-    const { batch, maxBytes, expiresMs, heartbeatMs, isNoWait } = asked;
+    const { batch, maxBytes, expiresMs, heartbeatMs, isNoWait } = pullRequest;
     const arrivedMs = clock.nowMs();
-    const request: Waiting = {
+    const request: WaitingPull = {
       replyTo,
       heartbeatMs,
       isNoWait,
       arrivedMs,
-      endsMs: arrivedMs + expiresMs,
+      expiresAtMs: arrivedMs + expiresMs,
       lastSentMs: arrivedMs,
       messagesLeft: batch,
       bytesLeft: maxBytes,
@@ -138,68 +150,68 @@ export class PullConsumer extends Consumer {
       stopListening: interest.listen(subscriptionsOf(replyTo), () => this.onInterest(request)),
     };
     waitingSlots.free--;
-    this.waiting.add(request);
+    this.waitingRequests.add(request);
     this.onInterest(request);
-    this.tickLater(request);
+    this.scheduleTick(request);
     if (isNoWait) void this.endIfCaughtUp();
     return undefined;
   }
 
-  private reaches(replyTo: string): boolean {
-    return subscriptionsOf(replyTo).some((subject) => this.parts.leaf.reaches(subject));
+  private hasSubscriberAt(replyTo: string): boolean {
+    return subscriptionsOf(replyTo).some((subject) => this.deps.leaf.hasSubscriber(subject));
   }
 
-  private onInterest(request: Waiting): void {
-    const hasSubscriber = this.reaches(request.replyTo);
+  private onInterest(request: WaitingPull): void {
+    const hasSubscriber = this.hasSubscriberAt(request.replyTo);
     if (hasSubscriber === request.hasSubscriber) return;
     request.hasSubscriber = hasSubscriber;
     if (hasSubscriber) this.wake();
-    else this.close(request, undefined);
+    else this.closeRequest(request, undefined);
   }
 
   /** Expires the request, or sends its heartbeats. */
-  private tickLater(request: Waiting): void {
-    const { clock } = this.parts;
-    const endsMs = (): number =>
-      Math.min(request.endsMs, request.hasSubscriber ? Infinity : request.arrivedMs + graceMs);
-    const beatMs = (): number => request.lastSentMs + request.heartbeatMs;
-    const afterMs = Math.max(1, Math.min(endsMs(), beatMs()) - clock.nowMs());
+  private scheduleTick(request: WaitingPull): void {
+    const { clock } = this.deps;
+    const expiresAtMs = (): number =>
+      Math.min(request.expiresAtMs, request.hasSubscriber ? Infinity : request.arrivedMs + graceMs);
+    const nextHeartbeatMs = (): number => request.lastSentMs + request.heartbeatMs;
+    const afterMs = Math.max(1, Math.min(expiresAtMs(), nextHeartbeatMs()) - clock.nowMs());
     request.timer = clock.after(Math.min(afterMs, maxTimerMs), () => {
-      if (clock.nowMs() >= endsMs()) {
-        this.close(request, timeoutOf(request));
+      if (clock.nowMs() >= expiresAtMs()) {
+        this.closeRequest(request, timeoutStatusOf(request));
         return;
       }
-      if (clock.nowMs() >= beatMs()) this.sendStatus(request, this.heartbeat());
-      this.tickLater(request);
+      if (clock.nowMs() >= nextHeartbeatMs()) this.sendStatus(request, this.heartbeatMessage());
+      this.scheduleTick(request);
     });
   }
 
   /** The leaf connection keeps a status behind the messages. Without it, there are none that it could overtake. */
-  private sendStatus(request: Waiting, { payload, options }: Message): void {
-    const { leaf, bus, clock } = this.parts;
+  private sendStatus(request: WaitingPull, { payload, options }: ConsumerMessage): void {
+    const { leaf, bus, clock } = this.deps;
     request.lastSentMs = clock.nowMs();
-    if (this.reaches(request.replyTo)) leaf.publish(request.replyTo, payload, options);
+    if (this.hasSubscriberAt(request.replyTo)) leaf.publish(request.replyTo, payload, options);
     else bus.publish('client', request.replyTo, payload, options);
   }
 
-  private close(request: Waiting, status: Message | undefined): void {
-    if (!this.waiting.delete(request)) return;
-    this.parts.waitingSlots.free++;
-    this.activeMs = this.parts.clock.nowMs();
+  private closeRequest(request: WaitingPull, status: ConsumerMessage | undefined): void {
+    if (!this.waitingRequests.delete(request)) return;
+    this.deps.waitingSlots.free++;
+    this.lastActiveMs = this.deps.clock.nowMs();
     request.timer?.cancel();
     request.stopListening();
     if (status !== undefined) this.sendStatus(request, status);
   }
 
-  private get nextRequest(): Waiting | undefined {
-    for (const request of this.waiting) if (request.hasSubscriber) return request;
+  private get nextRequest(): WaitingPull | undefined {
+    for (const request of this.waitingRequests) if (request.hasSubscriber) return request;
     return undefined;
   }
 
   private async run(): Promise<void> {
     while (!this.hasEnded) {
       const request = this.nextRequest;
-      if (request === undefined) await this.until(() => this.nextRequest !== undefined);
+      if (request === undefined) await this.waitUntil(() => this.nextRequest !== undefined);
       else if (this.needsPage) {
         void this.endIfCaughtUp();
         await this.fetchPage();
@@ -208,11 +220,11 @@ export class PullConsumer extends Consumer {
     }
   }
 
-  private serve(request: Waiting): void {
+  private serve(request: WaitingPull): void {
     const message = this.nextMessage();
     const bytes = request.bytesLeft === 0 ? 0 : sizeOf(message);
     if (bytes > request.bytesLeft) {
-      this.close(request, statusWithRest(409, 'Message Size Exceeds MaxBytes', request));
+      this.closeRequest(request, statusWithPending(409, 'Message Size Exceeds MaxBytes', request));
       return;
     }
     if (!this.deliver(request.replyTo, message)) return;
@@ -220,11 +232,14 @@ export class PullConsumer extends Consumer {
     request.messagesLeft--;
     request.bytesLeft -= bytes;
     request.hasMessages = true;
-    request.lastSentMs = this.parts.clock.nowMs();
-    if (bytes > 0 && request.bytesLeft === 0) this.close(request, undefined);
+    request.lastSentMs = this.deps.clock.nowMs();
+    if (bytes > 0 && request.bytesLeft === 0) this.closeRequest(request, undefined);
     else if (request.messagesLeft <= 0)
-      this.close(request, request.bytesLeft > 0 ? statusWithRest(409, 'Batch Completed', request) : undefined);
-    else if (this.waiting.size > 1 && this.waiting.delete(request)) this.waiting.add(request);
+      this.closeRequest(
+        request,
+        request.bytesLeft > 0 ? statusWithPending(409, 'Batch Completed', request) : undefined,
+      );
+    else if (this.waitingRequests.size > 1 && this.waitingRequests.delete(request)) this.waitingRequests.add(request);
   }
 
   /**
@@ -233,12 +248,12 @@ export class PullConsumer extends Consumer {
    */
   private watchReader(replyTo: string): void {
     if (this.lastReader?.replyTo === replyTo) return;
-    let wasAway = false;
+    let wasUnsubscribed = false;
     this.lastReader?.stopListening();
-    const stopListening = this.parts.interest.listen(subscriptionsOf(replyTo), () => {
-      const isThere = this.reaches(replyTo);
-      if (wasAway && isThere) this.end('lost');
-      wasAway = !isThere;
+    const stopListening = this.deps.interest.listen(subscriptionsOf(replyTo), () => {
+      const isSubscribed = this.hasSubscriberAt(replyTo);
+      if (wasUnsubscribed && isSubscribed) this.end('lost');
+      wasUnsubscribed = !isSubscribed;
     });
     this.lastReader = { replyTo, stopListening };
   }
@@ -250,28 +265,31 @@ export class PullConsumer extends Consumer {
     this.isChecking = true;
     while (this.isCheckDue && this.pending === 0) {
       this.isCheckDue = false;
-      const due = [...this.waiting].filter((each) => each.isNoWait && (each.hasMessages || each.endsMs === Infinity));
-      if (due.length === 0) break;
+      const dueRequests = [...this.waitingRequests].filter(
+        (request) => request.isNoWait && (request.hasMessages || request.expiresAtMs === Infinity),
+      );
+      if (dueRequests.length === 0) break;
       const hasMore = await this.source.hasMore().catch((error: unknown) => {
         if (!isRingraftError(error)) throw error;
       });
       if (hasMore === true || this.pending > 0) continue;
-      for (const request of due) {
+      for (const request of dueRequests) {
         const isEmpty = hasMore === false && !request.hasMessages;
-        this.close(request, isEmpty ? statusMessage(404, 'No Messages') : timeoutOf(request));
+        this.closeRequest(request, isEmpty ? statusMessage(404, 'No Messages') : timeoutStatusOf(request));
       }
     }
     this.isChecking = false;
   }
 
   protected sendRefusal(description: string): void {
-    for (const request of [...this.waiting]) this.close(request, statusWithRest(409, description, request));
+    for (const request of [...this.waitingRequests])
+      this.closeRequest(request, statusWithPending(409, description, request));
   }
 
   /** Clients answer this status with a new consumer if theirs is ordered, whatever the reason. */
   protected finish(): void {
-    for (const request of [...this.waiting]) this.close(request, consumerDeleted);
-    this.inactivity?.cancel();
+    for (const request of [...this.waitingRequests]) this.closeRequest(request, consumerDeleted);
+    this.inactivityTimer?.cancel();
     this.stopListening();
     this.lastReader?.stopListening();
   }

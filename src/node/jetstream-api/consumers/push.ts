@@ -4,147 +4,148 @@
  * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
  */
 import type { Timer } from '../../../base/index.js';
-import type { Source } from './base-source.js';
+import type { ConsumerSource } from './base-source.js';
 import {
   Consumer,
-  type ConsumerParts,
+  type ConsumerDeps,
+  type ConsumerEndReason,
+  type ConsumerMessage,
   consumerDeleted,
-  type Ending,
   flowControlRequest,
   graceMs,
-  type Message,
   statusMessage,
 } from './consumer.js';
 import type { PushSettings } from './settings.js';
 import { mayProbe, SubscriberProbe } from './subscriber-probe.js';
 
-/** A larger message is not kept for `askForRestart`. */
-const maxKeptBytes = 4096;
+/** A larger message is not kept for `triggerClientRestart`. */
+const maxLastMessageBytes = 4096;
 /** A flow control request or its answer may be lost. */
-const askAgainMs = 1000;
+const flowControlRetryMs = 1000;
 
 export class PushConsumer extends Consumer {
   private readonly hasListing: boolean;
-  private lastMessage: Message | undefined;
+  private lastMessage: ConsumerMessage | undefined;
   private lastSentMs: number;
   /** The reply subject of the flow control request that the client has not answered. */
-  private unconfirmed: string | undefined;
+  private pendingFlowSubject: string | undefined;
   /** When the consumer began to wait for that answer. Undefined while it does not wait. */
-  private stalledMs: number | undefined;
+  private stalledSinceMs: number | undefined;
   private hasSubscriber = false;
   /** Runs until the server announces a subscriber. */
   private probe: SubscriberProbe | undefined;
   private timer: Timer | undefined;
   private stopListening = (): void => {};
 
-  /** `flowRoot` is the prefix of the client's answers to flow control, with its trailing dot. */
+  /** `flowControlPrefix` is the prefix of the client's answers to flow control, with its trailing dot. */
   constructor(
-    parts: ConsumerParts,
+    deps: ConsumerDeps,
     bucket: string,
-    private readonly push: PushSettings,
-    source: Source,
-    private readonly flowRoot: string,
+    private readonly pushSettings: PushSettings,
+    source: ConsumerSource,
+    private readonly flowControlPrefix: string,
   ) {
-    super(parts, bucket, push, source);
+    super(deps, bucket, pushSettings, source);
     this.hasListing = source.pending > 0;
-    this.lastSentMs = parts.clock.nowMs();
+    this.lastSentMs = deps.clock.nowMs();
   }
 
   get isIdle(): boolean {
     if (this.probe?.isOverdue) return true;
-    return !this.hasSubscriber && (this.sequence > 0 || this.parts.clock.nowMs() - this.lastSentMs >= graceMs);
+    return !this.hasSubscriber && (this.sequence > 0 || this.deps.clock.nowMs() - this.lastSentMs >= graceMs);
   }
 
   protected get isStalled(): boolean {
-    const sinceMs = this.stalledMs ?? this.acks?.blockedMs;
-    return sinceMs !== undefined && this.parts.clock.nowMs() - sinceMs >= graceMs;
+    const sinceMs = this.stalledSinceMs ?? this.acks?.blockedSinceMs;
+    return sinceMs !== undefined && this.deps.clock.nowMs() - sinceMs >= graceMs;
   }
 
-  protected get ownInfo(): object {
+  protected get kindSpecificInfo(): object {
     return { num_waiting: 0, ...(this.hasSubscriber && { push_bound: true }) };
   }
 
   start(): void {
-    this.stopListening = this.parts.interest.listen([this.push.deliverSubject], () => this.onInterest());
-    if (mayProbe(this.push)) {
-      this.probe = new SubscriberProbe(this.parts, this.push.deliverSubject, this.replyRoot, {
+    this.stopListening = this.deps.interest.listen([this.pushSettings.deliverSubject], () => this.onInterest());
+    if (mayProbe(this.pushSettings)) {
+      this.probe = new SubscriberProbe(this.deps, this.pushSettings.deliverSubject, this.replyPrefix, {
         onFound: () => this.onInterest(),
         onGone: () => this.end('lost'),
       });
     }
-    this.expireLater();
+    this.scheduleExpiry();
     this.onInterest();
     void this.run();
   }
 
-  private get replyRoot(): string {
-    return `${this.flowRoot}${this.stream}.${this.push.name}.`;
+  private get replyPrefix(): string {
+    return `${this.flowControlPrefix}${this.stream}.${this.pushSettings.name}.`;
   }
 
   private get isReachable(): boolean {
-    return this.parts.leaf.reaches(this.push.deliverSubject) || this.probe?.reaches === true;
+    return this.deps.leaf.hasSubscriber(this.pushSettings.deliverSubject) || this.probe?.isReachable === true;
   }
 
   private onInterest(): void {
-    if (this.parts.leaf.reaches(this.push.deliverSubject)) this.probe?.stop();
+    if (this.deps.leaf.hasSubscriber(this.pushSettings.deliverSubject)) this.probe?.stop();
     const hasSubscriber = this.isReachable;
     if (this.hasEnded || hasSubscriber === this.hasSubscriber) return;
     this.hasSubscriber = hasSubscriber;
-    if (!hasSubscriber) this.expireLater();
+    if (!hasSubscriber) this.scheduleExpiry();
     // One of the two connections was interrupted, and the last messages may be lost.
     else if (this.sequence > 0 && this.acks === undefined) this.end('lost');
     else {
-      this.lastSentMs = this.parts.clock.nowMs();
-      this.beatLater();
+      this.lastSentMs = this.deps.clock.nowMs();
+      this.scheduleHeartbeat();
       this.wake();
     }
   }
 
   /** The client has answered the flow control request with this subject, which is given without its root. */
-  onConfirmed(subject: string): void {
-    this.probe?.onAnswer(this.flowRoot + subject);
-    if (this.flowRoot + subject !== this.unconfirmed) return;
-    this.unconfirmed = undefined;
+  onFlowControlReply(subject: string): void {
+    this.probe?.onReply(this.flowControlPrefix + subject);
+    if (this.flowControlPrefix + subject !== this.pendingFlowSubject) return;
+    this.pendingFlowSubject = undefined;
     this.wake();
   }
 
-  private expireLater(): void {
+  private scheduleExpiry(): void {
     this.timer?.cancel();
-    this.timer = this.parts.clock.after(this.push.inactiveMs, () => this.end('deleted'));
+    this.timer = this.deps.clock.after(this.pushSettings.inactiveMs, () => this.end('deleted'));
   }
 
   /** Keeps the client from taking silence for a failure: with a heartbeat, or with flow control while stalled. */
-  private beatLater(): void {
-    const { clock } = this.parts;
-    const { heartbeatMs } = this.push;
-    const intervalMs = this.stalledMs === undefined ? heartbeatMs : Math.min(heartbeatMs || askAgainMs, askAgainMs);
+  private scheduleHeartbeat(): void {
+    const { clock } = this.deps;
+    const { heartbeatMs } = this.pushSettings;
+    const intervalMs =
+      this.stalledSinceMs === undefined ? heartbeatMs : Math.min(heartbeatMs || flowControlRetryMs, flowControlRetryMs);
     this.timer?.cancel();
     if (intervalMs === 0 || this.hasEnded) return;
     this.timer = clock.after(Math.max(1, this.lastSentMs + intervalMs - clock.nowMs()), () => {
       if (clock.nowMs() - this.lastSentMs >= intervalMs) {
         this.lastSentMs = clock.nowMs();
-        if (this.stalledMs !== undefined) this.askForConfirmation();
+        if (this.stalledSinceMs !== undefined) this.sendFlowControl();
         // Some clients take a heartbeat for the end of a listing. Theirs never waits for acknowledgements.
-        else if (this.pending === 0 || this.acks !== undefined) this.send(this.heartbeat());
+        else if (this.pending === 0 || this.acks !== undefined) this.send(this.heartbeatMessage());
       }
-      this.beatLater();
+      this.scheduleHeartbeat();
     });
   }
 
-  private askForConfirmation(): void {
-    if (this.unconfirmed !== undefined) this.send(flowControlRequest(this.unconfirmed));
+  private sendFlowControl(): void {
+    if (this.pendingFlowSubject !== undefined) this.send(flowControlRequest(this.pendingFlowSubject));
   }
 
-  private send({ payload, options }: Message): void {
-    const { leaf, clock } = this.parts;
-    const { deliverSubject } = this.push;
+  private send({ payload, options }: ConsumerMessage): void {
+    const { leaf, clock } = this.deps;
+    const { deliverSubject } = this.pushSettings;
     this.lastSentMs = clock.nowMs();
     if (this.isReachable) leaf.publish(deliverSubject, payload, options);
   }
 
   private async run(): Promise<void> {
     while (!this.hasEnded) {
-      if (!this.hasSubscriber) await this.until(() => this.hasSubscriber);
+      if (!this.hasSubscriber) await this.waitUntil(() => this.hasSubscriber);
       else if (this.needsPage) await this.fetchPage();
       else if (this.isWindowFull) await this.nextWindow();
       else this.deliverNext();
@@ -152,16 +153,16 @@ export class PushConsumer extends Consumer {
   }
 
   private async nextWindow(): Promise<void> {
-    if (this.unconfirmed !== undefined) {
-      this.stalledMs = this.parts.clock.nowMs();
-      this.beatLater();
-      await this.until(() => this.unconfirmed === undefined);
-      this.stalledMs = undefined;
+    if (this.pendingFlowSubject !== undefined) {
+      this.stalledSinceMs = this.deps.clock.nowMs();
+      this.scheduleHeartbeat();
+      await this.waitUntil(() => this.pendingFlowSubject === undefined);
+      this.stalledSinceMs = undefined;
     }
     if (this.hasEnded) return;
-    if (this.push.hasFlowControl) {
-      this.unconfirmed = this.replyRoot + this.sequence;
-      this.askForConfirmation();
+    if (this.pushSettings.hasFlowControl) {
+      this.pendingFlowSubject = this.replyPrefix + this.sequence;
+      this.sendFlowControl();
     }
     await this.flushWindow();
   }
@@ -169,31 +170,31 @@ export class PushConsumer extends Consumer {
   private deliverNext(): void {
     const message = this.nextMessage();
     const { payload, options } = message;
-    if (!this.deliver(this.push.deliverSubject, message)) return;
-    this.lastSentMs = this.parts.clock.nowMs();
-    this.lastMessage = payload.length > maxKeptBytes ? undefined : { payload: Buffer.from(payload), options };
+    if (!this.deliver(this.pushSettings.deliverSubject, message)) return;
+    this.lastSentMs = this.deps.clock.nowMs();
+    this.lastMessage = payload.length > maxLastMessageBytes ? undefined : { payload: Buffer.from(payload), options };
   }
 
   /**
    * Makes a client recreate its consumer at once, instead of after missed heartbeats. All clients do so for a message
    * that is out of sequence, and most for a heartbeat that is.
    */
-  private askForRestart(): void {
+  private triggerClientRestart(): void {
     // Twice, because the first copy is in sequence for a client that lost the original.
     if (this.lastMessage !== undefined) for (let copy = 0; copy < 2; copy++) this.send(this.lastMessage);
-    else if (this.push.heartbeatMs > 0 && !this.hasListing) this.send(this.heartbeat(this.sequence + 1));
+    else if (this.pushSettings.heartbeatMs > 0 && !this.hasListing) this.send(this.heartbeatMessage(this.sequence + 1));
   }
 
   protected sendRefusal(description: string): void {
     this.send(statusMessage(409, description));
   }
 
-  protected finish(ending: Ending): void {
+  protected finish(endReason: ConsumerEndReason): void {
     // A client that acknowledges replaces no consumer by itself, and would take a repeated message for a redelivery.
     const canRestart = this.acks === undefined;
-    if (ending === 'bucketRemoved' || (ending === 'lost' && !canRestart)) this.send(consumerDeleted);
+    if (endReason === 'bucketRemoved' || (endReason === 'lost' && !canRestart)) this.send(consumerDeleted);
     // Clients that ignore that status learn of the removal when they fail to create their next consumer.
-    if (ending !== 'deleted' && canRestart) this.askForRestart();
+    if (endReason !== 'deleted' && canRestart) this.triggerClientRestart();
     this.timer?.cancel();
     this.probe?.stop();
     this.stopListening();

@@ -1,15 +1,22 @@
 /** Validates the request that creates a consumer. Only ephemeral consumers are served. */
-import { filterOfAll, inboxRootOf, type KeyFilter, unfitForSubject } from '../../../protocol/wire/index.js';
+import { combineFilters, inboxRootOf, type KeyFilter, validateSubjectSuffix } from '../../../protocol/wire/index.js';
 import { withLevels } from '../api-level.js';
-import { badRequest, filterMismatch, invalidPolicy, pushOnly, type Refusal, unserved } from '../errors.js';
-import { type Body, type FieldTypes, firstMsFrom, setFieldsOf } from '../request-fields.js';
+import {
+  badRequest,
+  filterMismatch,
+  invalidPolicy,
+  type JetStreamRefusal,
+  pushOnlyRefusals,
+  unsupported,
+} from '../errors.js';
+import { type FieldTypes, firstMsFrom, parseSetFields, type RequestBody } from '../request-fields.js';
 import { keyOf } from '../streams.js';
 
 /**
  * What a consumer delivers before the changes. In a sharded bucket, `resumed` is the newest value of each key, and the
  * removals that the shards retain: revisions of two keys have no order, so a start sequence cannot say what the client has.
  */
-export type Start = 'history' | 'newest' | 'resumed' | 'nothing';
+export type ConsumerStart = 'history' | 'newest' | 'resumed' | 'nothing';
 
 export type AckSettings = {
   /** Whether an acknowledgement covers all earlier messages too. */
@@ -23,7 +30,7 @@ export type AckSettings = {
 
 export type ConsumerSettings = {
   readonly name: string;
-  readonly start: Start;
+  readonly start: ConsumerStart;
   /** With `resumed`: the revision after the last one that the client has received. */
   readonly startRevision: number;
   /** With `resumed`: the start is yet to be looked up, as the last match or the first message from a time on. */
@@ -52,7 +59,7 @@ export type PullSettings = ConsumerSettings & {
    * The prefix of all subjects that it delivers to. A pull request names no filter, so NATS cannot hold a user to its keys.
    * But it lets only the user that created the consumer subscribe here.
    */
-  readonly inboxRoot: string;
+  readonly inboxPrefix: string;
   readonly maxWaiting: number;
   /** The limits of one request. Infinity if there is none. */
   readonly maxBatch: number;
@@ -61,14 +68,14 @@ export type PullSettings = ConsumerSettings & {
 };
 
 /** The request's reply subject, and the tokens of its subject after the stream name, to which NATS permissions apply. */
-export type Named = {
+export type CreateSubjectFields = {
   readonly name: string | undefined;
   readonly filter: string | undefined;
   readonly replyTo: string;
 };
 
 /** The fields of nats-server's `ConsumerConfig` that are set, with their types checked. */
-type Config = Body;
+type Config = RequestBody;
 
 const configFields: FieldTypes = {
   name: 'text',
@@ -118,7 +125,7 @@ const unsetIfNegative = [
 /** The printable ASCII names that nats-server allows, but without `@`, at which it would cut the subject of a message. */
 export const consumerNamePattern = /^(?:(?![.*>\\/@])[!-~]){1,255}$/;
 
-const starts: ReadonlyMap<unknown, Start> = new Map([
+const startByPolicy: ReadonlyMap<unknown, ConsumerStart> = new Map([
   ['all', 'history'],
   ['last_per_subject', 'newest'],
   ['by_start_sequence', 'resumed'],
@@ -130,38 +137,38 @@ const starts: ReadonlyMap<unknown, Start> = new Map([
 const nanosecondsPerMs = 1_000_000;
 /** These five are nats-server's. */
 export const minHeartbeatMs = 100;
-const usualInactiveMs = 5000;
-const usualMaxWaiting = 512;
-const usualAckWaitMs = 30_000;
-const usualMaxAckPending = 1000;
+const defaultInactiveMs = 5000;
+const defaultMaxWaiting = 512;
+const defaultAckWaitMs = 30_000;
+const defaultMaxAckPending = 1000;
 /** Clients ask for minutes, and do not delete the push consumer of a finished `keys`. They recreate one that is gone. */
 const maxInactiveMs = 60_000;
 const maxSubjectLength = 1024;
 
-const refuse = (what: string): Refusal => unserved('CONSUMER.CREATE', what);
-export const msOf = (nanoseconds: unknown): number =>
+const refuseCreate = (reason: string): JetStreamRefusal => unsupported('CONSUMER.CREATE', reason);
+export const nanosToMs = (nanoseconds: unknown): number =>
   typeof nanoseconds === 'number' ? nanoseconds / nanosecondsPerMs : 0;
 
 export const isLiteralSubject = (subject: unknown): subject is string =>
   typeof subject === 'string' &&
   subject.length <= maxSubjectLength &&
   !/[\s*>]/.test(subject) &&
-  unfitForSubject(subject) === undefined;
+  validateSubjectSuffix(subject) === undefined;
 
 /** Fills in the defaults of nats-server. */
-function configOf(given: object): { readonly config: Config } | Refusal {
-  const checked = setFieldsOf(given as Body, configFields);
-  if ('error' in checked) return checked;
+function parseConfig(rawConfig: object): { readonly config: Config } | JetStreamRefusal {
+  const parsed = parseSetFields(rawConfig as RequestBody, configFields);
+  if ('error' in parsed) return parsed;
   const isSet = ([name, value]: [string, unknown]): boolean =>
     !(unsetIfNegative.includes(name) && (value as number) < 0);
-  const fields = Object.fromEntries(Object.entries(checked.fields).filter(isSet));
+  const fields = Object.fromEntries(Object.entries(parsed.fields).filter(isSet));
   const config = {
     deliver_policy: 'all',
     ack_policy: 'none',
     replay_policy: 'instant',
     max_deliver: -1,
     num_replicas: 0,
-    inactive_threshold: usualInactiveMs * nanosecondsPerMs,
+    inactive_threshold: defaultInactiveMs * nanosecondsPerMs,
     ...fields,
     ...(fields.deliver_policy === 'undefined' && { deliver_policy: 'all' }),
     // nats.js recreates a consumer from this configuration, and refuses to send metadata through nats-server 2.9.
@@ -170,70 +177,77 @@ function configOf(given: object): { readonly config: Config } | Refusal {
   return { config };
 }
 
-function unservedIn(config: Config): string | undefined {
-  const unservedFields = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
-  const setting = unservedFields.find((name) => config[name]);
+function unsupportedReason(config: Config): string | undefined {
+  const unsupportedFields = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
+  const setting = unsupportedFields.find((name) => config[name]);
   if (setting !== undefined) return `Ringraft does not support the consumer setting ${setting}`;
   if (config.ack_policy !== 'none' && !config.deliver_subject)
     return 'a pull consumer of a Ringraft bucket requires ack_policy none';
   if (!['none', 'all', 'explicit'].includes(config.ack_policy as string))
     return 'ack_policy must be none, all or explicit';
   if (config.replay_policy !== 'instant') return 'a consumer of a Ringraft bucket requires replay_policy instant';
-  if (starts.has(config.deliver_policy)) return undefined;
-  return `deliver_policy must be one of ${[...starts.keys()].join(', ')}`;
+  if (startByPolicy.has(config.deliver_policy)) return undefined;
+  return `deliver_policy must be one of ${[...startByPolicy.keys()].join(', ')}`;
 }
 
 /** A start at the first sequence or before 1970 leaves nothing out, so it is accepted with any policy. */
-function startOf(config: Config): Pick<ConsumerSettings, 'start' | 'startRevision' | 'seek'> | Refusal {
+function startOf(config: Config): Pick<ConsumerSettings, 'start' | 'startRevision' | 'seek'> | JetStreamRefusal {
   const { deliver_policy: policy, opt_start_seq: sequence = 0, opt_start_time: time } = config;
   const timeMs = time === undefined ? undefined : firstMsFrom(time as string);
-  const wrong = (what: string): Refusal =>
+  const policyConflict = (detail: string): JetStreamRefusal =>
     invalidPolicy(
-      `consumer delivery policy is deliver ${String(policy).replaceAll('_', ' ')}, but optional start ${what}`,
+      `consumer delivery policy is deliver ${String(policy).replaceAll('_', ' ')}, but optional start ${detail}`,
     );
-  if (policy !== 'by_start_sequence' && (sequence as number) > 1) return wrong('sequence is also set');
-  if (policy !== 'by_start_time' && (timeMs ?? 0) > 0) return wrong('time is also set');
-  const start = { start: starts.get(policy) as Start, startRevision: sequence as number };
+  if (policy !== 'by_start_sequence' && (sequence as number) > 1) return policyConflict('sequence is also set');
+  if (policy !== 'by_start_time' && (timeMs ?? 0) > 0) return policyConflict('time is also set');
+  const start = { start: startByPolicy.get(policy) as ConsumerStart, startRevision: sequence as number };
   if (policy === 'last') return { ...start, seek: policy };
   if (policy !== 'by_start_time') return start;
-  return timeMs === undefined ? wrong('time is not set') : { ...start, seek: { timeMs } };
+  return timeMs === undefined ? policyConflict('time is not set') : { ...start, seek: { timeMs } };
 }
 
-function filterOf({ filter_subject: one, filter_subjects: many }: Config, bucket: string): KeyFilter | Refusal {
-  const subjects = [one ?? [], many ?? []].flat().filter(Boolean) as string[];
+function filterOf(
+  { filter_subject: singleSubject, filter_subjects: subjectList }: Config,
+  bucket: string,
+): KeyFilter | JetStreamRefusal {
+  const subjects = [singleSubject ?? [], subjectList ?? []].flat().filter(Boolean) as string[];
   const filters = subjects.map((subject) => (subject === '>' ? subject : keyOf(subject, bucket)));
   const isValid = (filter: string | undefined): filter is string =>
-    filter !== undefined && unfitForSubject(filter) === undefined && !/(?:^|\.)>\./.test(filter);
+    filter !== undefined && validateSubjectSuffix(filter) === undefined && !/(?:^|\.)>\./.test(filter);
   if (!filters.every(isValid)) return badRequest(`a filter must be a valid subject that begins with $KV.${bucket}.`);
-  return filterOfAll(filters.length === 0 ? ['>'] : filters);
+  return combineFilters(filters.length === 0 ? ['>'] : filters);
 }
 
-function withAcks(common: ConsumerSettings, config: Config): ConsumerSettings | Refusal {
-  if (config.ack_policy === 'none') return common;
-  const waits = (config.backoff ?? [config.ack_wait ?? usualAckWaitMs * nanosecondsPerMs]) as readonly number[];
+function withAcks(commonSettings: ConsumerSettings, config: Config): ConsumerSettings | JetStreamRefusal {
+  if (config.ack_policy === 'none') return commonSettings;
+  const waits = (config.backoff ?? [config.ack_wait ?? defaultAckWaitMs * nanosecondsPerMs]) as readonly number[];
   if (waits.some((wait) => wait < 0)) return badRequest('ack_wait and backoff cannot be negative');
-  const maxPending = (config.max_ack_pending ?? usualMaxAckPending) as number;
+  const maxPending = (config.max_ack_pending ?? defaultMaxAckPending) as number;
   const limitOf = (value: number): number => (value >= 1 ? Math.floor(value) : Infinity);
   const acks = {
     isCumulative: config.ack_policy === 'all',
-    waitsMs: waits.map((wait) => Math.max(1, msOf(wait))),
+    waitsMs: waits.map((wait) => Math.max(1, nanosToMs(wait))),
     maxPending: limitOf(maxPending),
     maxDeliveries: limitOf(config.max_deliver as number),
   };
-  return { ...common, acks, config: { ...common.config, ack_wait: waits[0], max_ack_pending: maxPending } };
+  return {
+    ...commonSettings,
+    acks,
+    config: { ...commonSettings.config, ack_wait: waits[0], max_ack_pending: maxPending },
+  };
 }
 
-function pushSettingsOf(common: ConsumerSettings, config: Config): PushSettings | Refusal {
+function pushSettingsOf(commonSettings: ConsumerSettings, config: Config): PushSettings | JetStreamRefusal {
   const { deliver_subject: deliverSubject } = config;
   if (!isLiteralSubject(deliverSubject)) return badRequest('deliver_subject must be a valid subject without wildcards');
-  const heartbeatMs = msOf(config.idle_heartbeat);
+  const heartbeatMs = nanosToMs(config.idle_heartbeat);
   if (heartbeatMs !== 0 && heartbeatMs < minHeartbeatMs)
     return badRequest(`idle_heartbeat must be at least ${minHeartbeatMs} ms`);
-  const acknowledged = withAcks(common, config);
-  if ('error' in acknowledged) return acknowledged;
-  const inactiveMs = Math.min(common.inactiveMs, maxInactiveMs);
+  const settingsWithAcks = withAcks(commonSettings, config);
+  if ('error' in settingsWithAcks) return settingsWithAcks;
+  const inactiveMs = Math.min(commonSettings.inactiveMs, maxInactiveMs);
   return {
-    ...acknowledged,
+    ...settingsWithAcks,
     type: 'push',
     deliverSubject,
     heartbeatMs,
@@ -242,43 +256,47 @@ function pushSettingsOf(common: ConsumerSettings, config: Config): PushSettings 
   };
 }
 
-function pullSettingsOf(common: ConsumerSettings, config: Config, replyTo: string): PullSettings | Refusal {
-  if (config.idle_heartbeat) return pushOnly.heartbeat;
-  if (config.flow_control) return pushOnly.flowControl;
-  const wrong = ['max_waiting', 'max_batch', 'max_expires', 'max_bytes'].find(
+function pullSettingsOf(
+  commonSettings: ConsumerSettings,
+  config: Config,
+  replyTo: string,
+): PullSettings | JetStreamRefusal {
+  if (config.idle_heartbeat) return pushOnlyRefusals.heartbeat;
+  if (config.flow_control) return pushOnlyRefusals.flowControl;
+  const nonIntegerField = ['max_waiting', 'max_batch', 'max_expires', 'max_bytes'].find(
     (name) => !Number.isInteger(config[name] ?? 0),
   );
-  if (wrong !== undefined) return badRequest(`${wrong} must be an integer`);
-  const maxWaiting = Number(config.max_waiting) || usualMaxWaiting;
+  if (nonIntegerField !== undefined) return badRequest(`${nonIntegerField} must be an integer`);
+  const maxWaiting = Number(config.max_waiting) || defaultMaxWaiting;
   return {
-    ...common,
+    ...commonSettings,
     type: 'pull',
-    inboxRoot: inboxRootOf(replyTo),
+    inboxPrefix: inboxRootOf(replyTo),
     maxWaiting,
     maxBatch: Number(config.max_batch) || Infinity,
-    maxExpiresMs: msOf(config.max_expires) || Infinity,
+    maxExpiresMs: nanosToMs(config.max_expires) || Infinity,
     maxRequestBytes: Number(config.max_bytes) || Infinity,
-    config: { ...common.config, max_waiting: maxWaiting },
+    config: { ...commonSettings.config, max_waiting: maxWaiting },
   };
 }
 
 /** `newName` is used if the request names no consumer. */
-export function settingsOf(
+export function parseConsumerSettings(
   bucket: string,
-  named: Named,
-  given: unknown,
+  subjectFields: CreateSubjectFields,
+  rawConfig: unknown,
   newName: string,
-): PushSettings | PullSettings | Refusal {
-  if (typeof given !== 'object' || given === null) return badRequest('config is missing');
-  const checked = configOf(given);
-  if ('error' in checked) return checked;
-  const { config } = checked;
-  const why = unservedIn(config);
-  if (why !== undefined) return refuse(why);
+): PushSettings | PullSettings | JetStreamRefusal {
+  if (typeof rawConfig !== 'object' || rawConfig === null) return badRequest('config is missing');
+  const parsed = parseConfig(rawConfig);
+  if ('error' in parsed) return parsed;
+  const { config } = parsed;
+  const reason = unsupportedReason(config);
+  if (reason !== undefined) return refuseCreate(reason);
   // A user that is limited to some keys is held to the filter in the subject.
-  const hasOtherFilter = config.filter_subject !== named.filter || config.filter_subjects !== undefined;
-  if (named.filter !== undefined && hasOtherFilter) return filterMismatch;
-  const name = named.name ?? (config.name || newName);
+  const hasOtherFilter = config.filter_subject !== subjectFields.filter || config.filter_subjects !== undefined;
+  if (subjectFields.filter !== undefined && hasOtherFilter) return filterMismatch;
+  const name = subjectFields.name ?? (config.name || newName);
   if (typeof name !== 'string' || !consumerNamePattern.test(name) || (config.name || name) !== name) {
     return badRequest(
       'invalid consumer name: it must have 1 to 255 ASCII characters other than . * > \\ / @ and spaces, and be the same in the subject and in config',
@@ -288,13 +306,15 @@ export function settingsOf(
   if ('error' in filter) return filter;
   const start = startOf(config);
   if ('error' in start) return start;
-  const common = {
+  const commonSettings = {
     name,
     filter,
     ...start,
     isHeadersOnly: config.headers_only === true,
-    inactiveMs: msOf(config.inactive_threshold),
+    inactiveMs: nanosToMs(config.inactive_threshold),
     config: { ...config, name },
   };
-  return config.deliver_subject ? pushSettingsOf(common, config) : pullSettingsOf(common, config, named.replyTo);
+  return config.deliver_subject
+    ? pushSettingsOf(commonSettings, config)
+    : pullSettingsOf(commonSettings, config, subjectFields.replyTo);
 }

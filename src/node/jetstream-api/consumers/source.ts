@@ -11,51 +11,59 @@
 import { append, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { RetainedRemovals } from '../../watch/index.js';
-import { selectionIn } from '../messages.js';
-import { BaseSource, pollMs, type Source } from './base-source.js';
-import { type Entry, entryOf, isDeliverable, type Page, pageBytes, pages, sizeOf } from './entries.js';
+import { selectionOf } from '../messages.js';
+import { BaseSource, type ConsumerSource, longPollMs } from './base-source.js';
+import {
+  type ConsumerEntry,
+  type ConsumerPage,
+  consumerPageFormat,
+  entryOf,
+  isDeliverable,
+  pageBytes,
+  totalBytesOf,
+} from './entries.js';
 import { Listing } from './listing.js';
 
 /** Clients wait five seconds for the creation of a consumer. */
 const maxListingMs = 4500;
 const retryMs = 100;
-const historiesAtOnce = 64;
+const historyBatchSize = 64;
 /** Values may have grown since they were listed, so a page can exceed its size by this many. */
-const valuesAtOnce = 32;
-const linearizable = { consistency: 'linearizable', available: false } as const;
+const valueBatchSize = 32;
+const linearizableRead = { consistency: 'linearizable', available: false } as const;
 
 function falseIfTransient(error: unknown): false {
   if (!isRingraftError(error) || error.code === 'NOT_FOUND') throw error;
   return false;
 }
 
-export class EntrySource extends BaseSource<MapBucket> implements Source {
-  private readonly listing = new Listing(this.parts.listingBudget, !this.settings.isHeadersOnly);
-  private since: string | undefined;
+export class ShardedBucketSource extends BaseSource<MapBucket> implements ConsumerSource {
+  private readonly listing = new Listing(this.deps.listingBudget, !this.settings.isHeadersOnly);
+  private resumeToken: string | undefined;
   /** The keys whose listed entry may be newer than the changes that follow `since`, with its revision. */
-  private readonly ahead = new Map<string, number>();
+  private readonly newerRevisions = new Map<string, number>();
   /** Listed entries that were taken, but whose values could not be read yet. */
-  private unread: readonly Entry[] = [];
+  private unreadEntries: readonly ConsumerEntry[] = [];
   /** Undefined unless removals remain to be read. */
   private removals: RetainedRemovals | undefined;
   /** Removals that were read, but not yet compared with the current keys. */
-  private unchecked: readonly Entry[] | undefined;
-  private readonly selection = selectionIn(this.settings.filter);
+  private uncheckedRemovals: readonly ConsumerEntry[] | undefined;
+  private readonly selection = selectionOf(this.settings.filter);
   private deadlineMs = 0;
 
   get pending(): number {
-    return this.listing.count + this.unread.length;
+    return this.listing.count + this.unreadEntries.length;
   }
 
   async open(): Promise<void> {
     const { start, startRevision } = this.settings;
-    if (start === 'resumed') this.removals = this.parts.watches.removals(this.bucket, this.selection);
-    this.deadlineMs = this.parts.clock.nowMs() + maxListingMs;
+    if (start === 'resumed') this.removals = this.deps.watches.removals(this.bucket, this.selection);
+    this.deadlineMs = this.deps.clock.nowMs() + maxListingMs;
     for (let isCaughtUp = false; !isCaughtUp; ) {
-      const page = await this.inTime((leftMs) => this.page(true, leftMs));
+      const page = await this.retryUntilDeadline((remainingMs) => this.fetchPage(true, remainingMs));
       if (page.isReset) this.listing.clear();
-      if (start !== 'nothing') for (const entry of this.selected(page.entries)) this.listing.setNewest(entry);
-      this.since = page.since;
+      if (start !== 'nothing') for (const entry of this.selectedEntries(page.entries)) this.listing.setNewest(entry);
+      this.resumeToken = page.since;
       isCaughtUp = page.isCaughtUp;
     }
     if (start === 'history' && (this.bucket.history ?? 1) > 1) await this.addHistories();
@@ -63,11 +71,11 @@ export class EntrySource extends BaseSource<MapBucket> implements Source {
   }
 
   /** Repeats a step of the listing after transient errors, until its deadline. */
-  private async inTime<T>(step: (leftMs: number) => Promise<T>): Promise<T> {
-    const { clock } = this.parts;
+  private async retryUntilDeadline<T>(step: (remainingMs: number) => Promise<T>): Promise<T> {
+    const { clock } = this.deps;
     for (;;) {
       try {
-        return await step(this.leftMs());
+        return await step(this.timeLeftMs());
       } catch (error) {
         if (!hasCode(error, unavailableCodes) || clock.nowMs() + retryMs >= this.deadlineMs) throw error;
       }
@@ -75,20 +83,28 @@ export class EntrySource extends BaseSource<MapBucket> implements Source {
     }
   }
 
-  private leftMs(): number {
-    const leftMs = Math.ceil(this.deadlineMs - this.parts.clock.nowMs());
-    if (leftMs > 0) return leftMs;
-    const why = 'a shard has no leader, or there are too many keys; retry, or use a narrower filter';
-    throw new RingraftError('TIMEOUT', `the keys were not listed within ${maxListingMs} ms: ${why}`);
+  private timeLeftMs(): number {
+    const remainingMs = Math.ceil(this.deadlineMs - this.deps.clock.nowMs());
+    if (remainingMs > 0) return remainingMs;
+    const reason = 'a shard has no leader, or there are too many keys; retry, or use a narrower filter';
+    throw new RingraftError('TIMEOUT', `the keys were not listed within ${maxListingMs} ms: ${reason}`);
   }
 
-  private page(isFresh: boolean, timeoutMs: number, since = this.since): Promise<Page> {
+  private fetchPage(isFresh: boolean, timeoutMs: number, resumeToken = this.resumeToken): Promise<ConsumerPage> {
     const { bucket, settings, selection } = this;
-    const isFromNow = since === undefined && settings.start === 'nothing';
-    return this.parts.watches.answer({ bucket, selection, since, timeoutMs, isFresh, isFromNow, pages });
+    const isFromNow = resumeToken === undefined && settings.start === 'nothing';
+    return this.deps.watches.watchOnce({
+      bucket,
+      selection,
+      since: resumeToken,
+      timeoutMs,
+      isFresh,
+      isFromNow,
+      pageFormat: consumerPageFormat,
+    });
   }
 
-  private selected(entries: readonly Entry[]): readonly Entry[] {
+  private selectedEntries(entries: readonly ConsumerEntry[]): readonly ConsumerEntry[] {
     return entries.filter(({ key }) => this.isSelected(key));
   }
 
@@ -96,24 +112,24 @@ export class EntrySource extends BaseSource<MapBucket> implements Source {
     const { prefix, isOneKey } = this.settings.filter;
     // A deleted key is not listed, so its history is found only by its exact name.
     const keys = isOneKey && isDeliverable(prefix) ? [prefix] : this.listing.keys;
-    for (let at = 0; at < keys.length; at += historiesAtOnce) {
-      const some = keys.slice(at, at + historiesAtOnce);
+    for (let index = 0; index < keys.length; index += historyBatchSize) {
+      const batch = keys.slice(index, index + historyBatchSize);
       const read = (timeoutMs: number) =>
         Promise.all(
-          some.map((key) => this.parts.client.history(this.bucket.name, key, { ...linearizable, timeoutMs })),
+          batch.map((key) => this.deps.client.history(this.bucket.name, key, { ...linearizableRead, timeoutMs })),
         );
-      for (const [n, found] of (await this.inTime(read)).entries()) {
-        const key = some[n] as string;
-        if (found === undefined || found.versions.length === 0) continue;
-        if (found.revision !== this.listing.newestOf(key)?.revision) this.ahead.set(key, found.revision);
-        const versions = found.versions.map((version) => ({ ...version, key, valueBytes: version.value.length }));
+      for (const [batchIndex, history] of (await this.retryUntilDeadline(read)).entries()) {
+        const key = batch[batchIndex] as string;
+        if (history === undefined || history.versions.length === 0) continue;
+        if (history.revision !== this.listing.newestOf(key)?.revision) this.newerRevisions.set(key, history.revision);
+        const versions = history.versions.map((version) => ({ ...version, key, valueBytes: version.value.length }));
         this.listing.setVersions(key, versions);
       }
     }
   }
 
-  async next(): Promise<readonly Entry[] | undefined> {
-    this.hold([]);
+  async next(): Promise<readonly ConsumerEntry[] | undefined> {
+    this.chargePage([]);
     if (!(await this.isSameBucket())) return undefined;
     const entries = await this.nextOfPhase();
     // The place has advanced, so an error here must not lead to a retry.
@@ -122,88 +138,93 @@ export class EntrySource extends BaseSource<MapBucket> implements Source {
 
   async hasMore(): Promise<boolean> {
     if (this.pending > 0 || this.removals !== undefined) return true;
-    for (let { since } = this; ; ) {
-      const page = await this.page(true, maxListingMs, since);
-      if (page.isReset || this.unseen(page.entries).length > 0) return true;
+    for (let { resumeToken } = this; ; ) {
+      const page = await this.fetchPage(true, maxListingMs, resumeToken);
+      if (page.isReset || this.unseenChanges(page.entries).length > 0) return true;
       if (page.isCaughtUp) return false;
-      since = page.since;
+      resumeToken = page.since;
     }
   }
 
-  private unseen(changes: readonly Entry[]): readonly Entry[] {
-    return this.selected(changes).filter(({ key, revision }) => revision > (this.ahead.get(key) ?? 0));
+  private unseenChanges(changes: readonly ConsumerEntry[]): readonly ConsumerEntry[] {
+    return this.selectedEntries(changes).filter(({ key, revision }) => revision > (this.newerRevisions.get(key) ?? 0));
   }
 
   /** Rejects with NOT_FOUND if the name has no bucket. */
   private async isSameBucket(): Promise<boolean> {
-    return (await this.parts.client.bucketNamed(this.bucket.name)).id === this.bucket.id;
+    return (await this.deps.client.bucketNamed(this.bucket.name)).id === this.bucket.id;
   }
 
-  private nextOfPhase(): Promise<readonly Entry[] | undefined> {
+  private nextOfPhase(): Promise<readonly ConsumerEntry[] | undefined> {
     if (this.pending > 0) return this.nextListed();
     return this.removals === undefined ? this.nextChanges() : this.nextRemovals(this.removals);
   }
 
-  private async nextListed(): Promise<readonly Entry[]> {
-    if (this.unread.length === 0) this.unread = this.listing.take();
-    const entries: Entry[] = [];
-    while (entries.length < this.unread.length && sizeOf(entries) < pageBytes) {
-      const some = this.unread.slice(entries.length, entries.length + valuesAtOnce);
-      append(entries, await this.withCurrentValues(some));
+  private async nextListed(): Promise<readonly ConsumerEntry[]> {
+    if (this.unreadEntries.length === 0) this.unreadEntries = this.listing.take();
+    const entries: ConsumerEntry[] = [];
+    while (entries.length < this.unreadEntries.length && totalBytesOf(entries) < pageBytes) {
+      const batch = this.unreadEntries.slice(entries.length, entries.length + valueBatchSize);
+      append(entries, await this.withCurrentValues(batch));
     }
-    this.hold(entries);
-    this.unread = this.unread.slice(entries.length);
+    this.chargePage(entries);
+    this.unreadEntries = this.unreadEntries.slice(entries.length);
     return entries;
   }
 
   /** Leaves out the keys that exist again. They were listed, or follow as changes. */
-  private async nextRemovals(removals: RetainedRemovals): Promise<readonly Entry[]> {
-    if (this.unchecked === undefined) {
+  private async nextRemovals(removals: RetainedRemovals): Promise<readonly ConsumerEntry[]> {
+    if (this.uncheckedRemovals === undefined) {
       const events = await removals.next();
       if (events === undefined) this.removals = undefined;
-      this.unchecked = this.selected((events ?? []).map(entryOf));
+      this.uncheckedRemovals = this.selectedEntries((events ?? []).map(entryOf));
     }
-    const { unchecked, bucket } = this;
-    const exist = await Promise.all(
-      unchecked.map(({ key }) => this.parts.client.exists(bucket.name, key, linearizable)),
+    const { uncheckedRemovals, bucket } = this;
+    const existsResults = await Promise.all(
+      uncheckedRemovals.map(({ key }) => this.deps.client.exists(bucket.name, key, linearizableRead)),
     );
-    const entries = unchecked.filter((_, at) => exist[at] === undefined);
-    this.hold(entries);
-    this.unchecked = undefined;
+    const entries = uncheckedRemovals.filter((_, index) => existsResults[index] === undefined);
+    this.chargePage(entries);
+    this.uncheckedRemovals = undefined;
     return entries;
   }
 
-  private async nextChanges(): Promise<readonly Entry[] | undefined> {
-    // A fresh page covers everything that the listing has seen, so `ahead` is obsolete after it.
-    const { entries, since, isCaughtUp, isReset } = await this.page(this.ahead.size > 0, pollMs);
+  private async nextChanges(): Promise<readonly ConsumerEntry[] | undefined> {
+    // A fresh page covers everything that the listing has seen, so `newerRevisions` is obsolete after it.
+    const {
+      entries,
+      since: resumeToken,
+      isCaughtUp,
+      isReset,
+    } = await this.fetchPage(this.newerRevisions.size > 0, longPollMs);
     if (isReset) return undefined;
-    const changes = this.unseen(entries).map((entry) =>
+    const changes = this.unseenChanges(entries).map((entry) =>
       this.settings.isHeadersOnly ? { ...entry, value: undefined } : entry,
     );
-    this.hold(changes);
-    this.since = since;
-    if (isCaughtUp) this.ahead.clear();
+    this.chargePage(changes);
+    this.resumeToken = resumeToken;
+    if (isCaughtUp) this.newerRevisions.clear();
     return changes;
   }
 
   /** Reads the values that the listing did not keep. A key that is gone becomes a removal, so the count stays right. */
-  private async withCurrentValues(entries: readonly Entry[]): Promise<readonly Entry[]> {
+  private async withCurrentValues(entries: readonly ConsumerEntry[]): Promise<readonly ConsumerEntry[]> {
     const keys = entries.filter(({ op, value }) => op === 'put' && value === undefined).map(({ key }) => key);
     if (this.settings.isHeadersOnly || keys.length === 0) return entries;
-    const results = await this.parts.client.getMany(this.bucket.name, keys, linearizable);
-    const found = new Map(
-      results.map((settled, at) => {
-        if (!settled.ok) throw settled.error;
-        return [keys[at], settled.result];
+    const results = await this.deps.client.getMany(this.bucket.name, keys, linearizableRead);
+    const currentByKey = new Map(
+      results.map((outcome, index) => {
+        if (!outcome.ok) throw outcome.error;
+        return [keys[index], outcome.result];
       }),
     );
-    return entries.map((entry): Entry => {
+    return entries.map((entry): ConsumerEntry => {
       const { key } = entry;
-      if (!found.has(key) || entry.value !== undefined) return entry;
-      const current = found.get(key);
-      if (current === undefined) return { ...entry, op: 'del', valueBytes: 0 };
-      const { value, revision } = current;
-      if (revision > entry.revision) this.ahead.set(key, revision);
+      if (!currentByKey.has(key) || entry.value !== undefined) return entry;
+      const currentEntry = currentByKey.get(key);
+      if (currentEntry === undefined) return { ...entry, op: 'del', valueBytes: 0 };
+      const { value, revision } = currentEntry;
+      if (revision > entry.revision) this.newerRevisions.set(key, revision);
       return { op: 'put', key, revision, value, valueBytes: value.length };
     });
   }

@@ -10,7 +10,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import type { Timer } from '../../../base/index.js';
-import { type ConsumerParts, flowControlRequest, graceMs } from './consumer.js';
+import { type ConsumerDeps, flowControlRequest, graceMs } from './consumer.js';
 import type { PushSettings } from './settings.js';
 
 const firstPauseMs = 100;
@@ -28,22 +28,22 @@ export class SubscriberProbe {
   private state: 'searching' | 'permitted' | 'found' | 'stopped' = 'searching';
   private token = randomUUID();
   /** When the oldest unanswered probe was sent. */
-  private unansweredMs: number | undefined;
+  private unansweredSinceMs: number | undefined;
   private timer: Timer | undefined;
 
-  /** `replyRoot` is the prefix of the answers, with its trailing dot. */
+  /** `replyPrefix` is the prefix of the answers, with its trailing dot. */
   constructor(
-    private readonly parts: Pick<ConsumerParts, 'bus' | 'leaf' | 'clock'>,
+    private readonly deps: Pick<ConsumerDeps, 'bus' | 'leaf' | 'clock'>,
     private readonly subject: string,
-    private readonly replyRoot: string,
+    private readonly replyPrefix: string,
     private readonly events: ProbeEvents,
   ) {
-    this.probeLater(firstPauseMs);
+    this.scheduleProbe(firstPauseMs);
   }
 
   /** Whether the leaf connection is usable, and the subscriber has answered a probe that was sent on it. */
-  get reaches(): boolean {
-    return this.state === 'found' && this.parts.leaf.problem === undefined;
+  get isReachable(): boolean {
+    return this.state === 'found' && this.deps.leaf.problem === undefined;
   }
 
   /** Whether a subscriber that was found may have left. */
@@ -52,13 +52,15 @@ export class SubscriberProbe {
   }
 
   private get silenceMs(): number {
-    return this.state !== 'found' || this.unansweredMs === undefined ? 0 : this.parts.clock.nowMs() - this.unansweredMs;
+    return this.state !== 'found' || this.unansweredSinceMs === undefined
+      ? 0
+      : this.deps.clock.nowMs() - this.unansweredSinceMs;
   }
 
   /** Takes the subject of every answer to flow control. */
-  onAnswer(subject: string): void {
-    this.unansweredMs = undefined;
-    if (subject !== this.replyRoot + this.token) return;
+  onReply(subject: string): void {
+    this.unansweredSinceMs = undefined;
+    if (subject !== this.replyPrefix + this.token) return;
     if (this.state === 'searching') {
       this.state = 'permitted';
       this.token = randomUUID();
@@ -74,21 +76,21 @@ export class SubscriberProbe {
     this.timer?.cancel();
   }
 
-  private probeLater(pauseMs: number): void {
-    this.timer = this.parts.clock.after(pauseMs, () => {
-      this.probeLater(this.state === 'found' ? maxPauseMs : Math.min(2 * pauseMs, maxPauseMs));
+  private scheduleProbe(pauseMs: number): void {
+    this.timer = this.deps.clock.after(pauseMs, () => {
+      this.scheduleProbe(this.state === 'found' ? maxPauseMs : Math.min(2 * pauseMs, maxPauseMs));
       if (this.silenceMs >= maxSilenceMs) this.events.onGone();
       // An announcement that is already on its way makes the probe unnecessary.
-      else void this.parts.leaf.flush().then(() => this.probe());
+      else void this.deps.leaf.flush().then(() => this.probe());
     });
   }
 
   private probe(): void {
-    const { bus, leaf, clock } = this.parts;
+    const { bus, leaf, clock } = this.deps;
     if (this.state === 'stopped') return;
-    this.unansweredMs ??= clock.nowMs();
+    this.unansweredSinceMs ??= clock.nowMs();
     if (leaf.problem !== undefined) return;
-    const { payload, options } = flowControlRequest(this.replyRoot + this.token);
+    const { payload, options } = flowControlRequest(this.replyPrefix + this.token);
     if (this.state === 'searching') bus.publish('client', this.subject, payload, options);
     else leaf.publish(this.subject, payload, options);
   }

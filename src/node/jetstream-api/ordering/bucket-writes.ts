@@ -8,16 +8,16 @@ import { RingraftError } from '../../../base/index.js';
 import type { StampedCalls } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import { type ArrivedWrite, WriteChain, type WritePlan } from './write-chain.js';
+import { type SequencedWrite, WriteChain, type WritePlan } from './write-chain.js';
 
 export class BucketWrites {
   /** By key. An ordered bucket has one chain, under the empty key. */
   private readonly chains = new Map<string, WriteChain>();
   /** The writes that wait for the name to be resolved. */
-  private held: ArrivedWrite[] = [];
+  private pendingWrites: SequencedWrite[] = [];
   private bucket: MapBucket | undefined;
   /** Set once the map or a shard has shown that `bucket` has lost the name. */
-  private isGone = false;
+  private hasLostName = false;
   private isResolving = false;
 
   constructor(
@@ -29,25 +29,25 @@ export class BucketWrites {
     this.bucket = calls.buckets.known(name);
   }
 
-  add(write: ArrivedWrite): void {
+  add(write: SequencedWrite): void {
     this.dispatch(write);
     this.advance();
   }
 
   private isStale(bucket: MapBucket): boolean {
     const { buckets } = this.calls;
-    this.isGone ||= !buckets.isSame(bucket, buckets.known(this.name));
-    return this.isGone;
+    this.hasLostName ||= !buckets.isSame(bucket, buckets.known(this.name));
+    return this.hasLostName;
   }
 
-  private dispatch(write: ArrivedWrite): void {
+  private dispatch(write: SequencedWrite): void {
     const { bucket } = this;
     if (bucket === undefined || this.isStale(bucket)) {
-      this.held.push(write);
+      this.pendingWrites.push(write);
       return;
     }
     try {
-      const plan = write.planIn(bucket);
+      const plan = write.planFor(bucket);
       if ('error' in plan) write.resolve(plan);
       else this.chainOf(bucket, bucket.ordered === true ? '' : write.key, plan).add(write, plan);
     } catch (error) {
@@ -56,19 +56,19 @@ export class BucketWrites {
   }
 
   private chainOf(bucket: MapBucket, key: string, { operation }: WritePlan): WriteChain {
-    const known = this.chains.get(key);
-    if (known !== undefined) return known;
+    const existingChain = this.chains.get(key);
+    if (existingChain !== undefined) return existingChain;
     const chain = new WriteChain({
       calls: this.calls,
       bucket,
       position: ringHash(operation.key),
       isStale: () => this.isStale(bucket),
       onBucketGone: () => {
-        this.isGone = true;
+        this.hasLostName = true;
       },
-      onEnd: (unsent) => {
+      onEnd: (unsentWrites) => {
         this.chains.delete(key);
-        for (const write of unsent) this.held.push(write);
+        for (const write of unsentWrites) this.pendingWrites.push(write);
         this.advance();
       },
     });
@@ -78,32 +78,33 @@ export class BucketWrites {
 
   private advance(): void {
     if (this.isResolving || this.chains.size > 0) return;
-    if (this.held.length > 0) void this.resolve();
+    if (this.pendingWrites.length > 0) void this.resolveBucket();
     else this.onIdle();
   }
 
-  private async resolve(): Promise<void> {
+  private async resolveBucket(): Promise<void> {
     this.isResolving = true;
-    const former = this.bucket;
+    const previousBucket = this.bucket;
     this.bucket = undefined;
-    this.isGone = false;
-    const count = this.held.sort((one, other) => one.number - other.number).length;
+    this.hasLostName = false;
+    const count = this.pendingWrites.sort((a, b) => a.arrivalIndex - b.arrivalIndex).length;
     try {
-      this.bucket = await this.lookUp(former);
-      for (const write of this.held.splice(0)) this.dispatch(write);
+      this.bucket = await this.lookUp(previousBucket);
+      for (const write of this.pendingWrites.splice(0)) this.dispatch(write);
     } catch (error) {
       // A write that arrived during the look-up may follow the creation of the bucket, so it gets another look-up.
-      for (const write of this.held.splice(0, count)) write.reject(error);
+      for (const write of this.pendingWrites.splice(0, count)) write.reject(error);
     }
     this.isResolving = false;
     this.advance();
   }
 
-  private async lookUp(former: MapBucket | undefined): Promise<MapBucket> {
+  private async lookUp(previousBucket: MapBucket | undefined): Promise<MapBucket> {
     const { buckets } = this.calls;
-    if (former === undefined || !buckets.isSame(former, buckets.known(this.name))) return buckets.find(this.name);
-    const next = await buckets.after(former);
-    if (next === undefined) throw new RingraftError('NOT_FOUND', `bucket ${this.name} was removed`);
-    return next;
+    if (previousBucket === undefined || !buckets.isSame(previousBucket, buckets.known(this.name)))
+      return buckets.find(this.name);
+    const successor = await buckets.after(previousBucket);
+    if (successor === undefined) throw new RingraftError('NOT_FOUND', `bucket ${this.name} was removed`);
+    return successor;
   }
 }

@@ -33,30 +33,30 @@ export type FencedArc = {
   readonly end: number;
   readonly fence: Fence;
   /** The last stamp that was sent to the arc. */
-  last: WriteStamp | undefined;
+  lastStamp: WriteStamp | undefined;
 };
 
 /** The key only routes the operation. */
 export const fenceOperation = (key: Buffer): Operation =>
   writeOperation(OperationKind.Fence, systemBucketId, key, emptyBytes, {});
 
-const receiverChanged = (): RingraftError =>
+const receiverChangedError = (): RingraftError =>
   new RingraftError(
     'BUSY',
     'nothing was written: another node may have received later writes during a failover; read the key before you retry',
   );
 
-export const waitedTooLong = (): RingraftError =>
+export const queueTimeoutError = (): RingraftError =>
   new RingraftError(
     'BUSY',
     'nothing was written: the write timed out while it waited for earlier writes; retry, or send fewer at once',
   );
 
-export class Fences {
+export class TenureFences {
   private arcs: FencedArc[] = [];
   private readonly inFlight = new Map<ShardId, { readonly done: Promise<void>; readonly deadlineMs: number }>();
   /** The shards that have refused a fence. They would refuse every other. */
-  private readonly lost = new Set<ShardId>();
+  private readonly lostShards = new Set<ShardId>();
   private readonly owner: number;
   private sequence = 0;
 
@@ -76,24 +76,24 @@ export class Fences {
     const { clock, routes } = this.calls;
     const position = ringHash(key);
     for (;;) {
-      const leftMs = deadlineMs - clock.nowMs();
-      if (leftMs <= 0) throw waitedTooLong();
+      const remainingMs = deadlineMs - clock.nowMs();
+      if (remainingMs <= 0) throw queueTimeoutError();
       const arc = this.arcAt(position);
       if (arc !== undefined) return arc;
       const { id } = routes.routeAt(position);
-      if (this.lost.has(id)) throw receiverChanged();
-      const shared = this.inFlight.get(id) ?? {
-        done: this.fence(id, key, leftMs).finally(() => this.inFlight.delete(id)),
+      if (this.lostShards.has(id)) throw receiverChangedError();
+      const pendingFence = this.inFlight.get(id) ?? {
+        done: this.fence(id, key, remainingMs).finally(() => this.inFlight.delete(id)),
         deadlineMs,
       };
-      this.inFlight.set(id, shared);
+      this.inFlight.set(id, pendingFence);
       try {
-        await shared.done;
+        await pendingFence.done;
       } catch (error) {
         if (!isRingraftError(error)) throw error;
         // If the fence has only used up the time of an earlier write, this write goes on with its own.
         const nowMs = clock.nowMs();
-        if (nowMs < shared.deadlineMs || nowMs >= deadlineMs) throw new RingraftError(error.code, error.message);
+        if (nowMs < pendingFence.deadlineMs || nowMs >= deadlineMs) throw new RingraftError(error.code, error.message);
       }
     }
   }
@@ -102,44 +102,44 @@ export class Fences {
     const operation = { ...fenceOperation(key), stamp: encodeStamp(this.nextStamp(0)) };
     const { code, value, number, ageMs } = await this.calls.submit(operation, timeoutMs);
     if (code !== okCode) {
-      this.lost.add(shardId);
+      this.lostShards.add(shardId);
       this.tenure.onFenced(number);
       return;
     }
     const { start, end, formerEpoch, idleMs } = decodeFenceReport(value);
     const fence = { formerEpoch, idleMs, confirmedMs: this.calls.clock.nowMs() - ageMs };
-    this.arcs.push({ start, end, fence, last: undefined });
+    this.arcs.push({ start, end, fence, lastStamp: undefined });
   }
 
   /** Returns the error for a write that a former receiver may have overtaken. */
-  refusalOf({ fence }: FencedArc, arrivedMs: number): RingraftError | undefined {
-    return this.tenure.admits(arrivedMs, fence) ? undefined : receiverChanged();
+  checkNotOvertaken({ fence }: FencedArc, arrivedMs: number): RingraftError | undefined {
+    return this.tenure.admits(arrivedMs, fence) ? undefined : receiverChangedError();
   }
 
   /**
-   * Sends the operation under a new stamp, which becomes `arc.last` at once. Resolves with undefined if the operation has
+   * Sends the operation under a new stamp, which becomes `arc.lastStamp` at once. Resolves with undefined if the operation has
    * had no effect and may be sent again.
    */
   async send(
     arc: FencedArc,
     operation: Operation,
-    after: number,
+    afterSequence: number,
     timeoutMs: number,
   ): Promise<OperationResult | undefined> {
-    arc.last = this.nextStamp(after);
-    const result = await this.calls.submit({ ...operation, stamp: encodeStamp(arc.last) }, timeoutMs);
+    arc.lastStamp = this.nextStamp(afterSequence);
+    const result = await this.calls.submit({ ...operation, stamp: encodeStamp(arc.lastStamp) }, timeoutMs);
     if (result.code === okCode) return result;
     if (result.code === StampRefusal.OutOfOrder) return undefined;
     if (result.number >= this.tenure.epoch) {
       this.tenure.onFenced(result.number);
-      throw receiverChanged();
+      throw receiverChangedError();
     }
     // A forced recovery has taken the shard back to before the fence.
-    this.arcs = this.arcs.filter((other) => other !== arc);
+    this.arcs = this.arcs.filter((otherArc) => otherArc !== arc);
     return undefined;
   }
 
-  private nextStamp(after: number): WriteStamp {
-    return { epoch: this.tenure.epoch, owner: this.owner, sequence: ++this.sequence, after };
+  private nextStamp(afterSequence: number): WriteStamp {
+    return { epoch: this.tenure.epoch, owner: this.owner, sequence: ++this.sequence, after: afterSequence };
   }
 }

@@ -8,11 +8,11 @@
  * 3. A write that has failed is never sent again. Later writes have higher stamps, so it cannot take effect after them.
  * 4. A write of several steps runs alone, and each step that changes a key is stamped.
  */
-import { isGone } from '../../../client/core/index.js';
-import { isUnlookedFor, type StampedCalls, type Submit } from '../../../client/routing/index.js';
+import { isBucketGone } from '../../../client/core/index.js';
+import { isUniqueCheckMissing, type StampedCalls, type SubmitOperation } from '../../../client/routing/index.js';
 import type { MapBucket, Operation, OperationResult, WriteStamp } from '../../../protocol/wire/index.js';
-import type { Refusal } from '../errors.js';
-import { type FencedArc, type Fences, waitedTooLong } from './fences.js';
+import type { JetStreamRefusal } from '../errors.js';
+import { type FencedArc, queueTimeoutError, type TenureFences } from './fences.js';
 
 const maxInFlight = 2048;
 /** A chain stops sending at this size, which bounds what it must send again after a refusal. */
@@ -21,24 +21,24 @@ const maxInFlightBytes = 4 * 1024 * 1024;
 export type WritePlan = {
   readonly operation: Operation;
   /** If present, it executes the write, and `operation` only locates it. */
-  readonly steps?: (submit: Submit) => Promise<OperationResult>;
+  readonly runSteps?: (submit: SubmitOperation) => Promise<OperationResult>;
 };
 
-export type ArrivedWrite = {
+export type SequencedWrite = {
   /** The position in arrival order. */
-  readonly number: number;
+  readonly arrivalIndex: number;
   readonly arrivedMs: number;
   readonly deadlineMs: number;
-  readonly fences: Fences;
+  readonly fences: TenureFences;
   readonly key: string;
-  readonly planIn: (bucket: MapBucket) => WritePlan | Refusal;
-  readonly resolve: (revision: number | Refusal) => void;
+  readonly planFor: (bucket: MapBucket) => WritePlan | JetStreamRefusal;
+  readonly resolve: (revision: number | JetStreamRefusal) => void;
   readonly reject: (error: unknown) => void;
 };
 
-type PlannedWrite = WritePlan & { readonly write: ArrivedWrite };
+type PlannedWrite = WritePlan & { readonly write: SequencedWrite };
 
-export type WriteChainParts = {
+export type WriteChainDeps = {
   readonly calls: StampedCalls;
   readonly bucket: MapBucket;
   /** The ring position that all keys of the chain have. */
@@ -47,117 +47,121 @@ export type WriteChainParts = {
   readonly isStale: () => boolean;
   readonly onBucketGone: () => void;
   /** Called once, with the writes that have had no effect and are still unanswered. */
-  readonly onEnd: (unsent: readonly ArrivedWrite[]) => void;
+  readonly onEnd: (unsentWrites: readonly SequencedWrite[]) => void;
 };
 
 export class WriteChain {
-  private waiting: PlannedWrite[] = [];
-  private refused: PlannedWrite[] = [];
+  private waitingWrites: PlannedWrite[] = [];
+  private refusedWrites: PlannedWrite[] = [];
   private inFlight = 0;
   private inFlightBytes = 0;
   /** The limit of `inFlight`. It restarts at 1 after a refusal, or a series of refusals would cost quadratic work. */
   private window = maxInFlight;
   /** The stamp that the next write may follow. Undefined while something runs alone. */
-  private last: WriteStamp | undefined;
+  private lastStamp: WriteStamp | undefined;
 
-  constructor(private readonly parts: WriteChainParts) {}
+  constructor(private readonly deps: WriteChainDeps) {}
 
-  add(write: ArrivedWrite, plan: WritePlan): void {
-    this.waiting.push({ ...plan, write });
+  add(write: SequencedWrite, plan: WritePlan): void {
+    this.waitingWrites.push({ ...plan, write });
     this.advance();
   }
 
   private advance(): void {
-    if (this.refused.length > 0) {
+    if (this.refusedWrites.length > 0) {
       if (this.inFlight > 0) return;
-      this.waiting = this.refused.sort((one, other) => one.write.number - other.write.number).concat(this.waiting);
-      this.refused = [];
+      this.waitingWrites = this.refusedWrites
+        .sort((a, b) => a.write.arrivalIndex - b.write.arrivalIndex)
+        .concat(this.waitingWrites);
+      this.refusedWrites = [];
     }
-    while (this.waiting[0] !== undefined && !this.parts.isStale() && this.start(this.waiting[0])) this.waiting.shift();
-    if (this.inFlight === 0) this.parts.onEnd(this.waiting.map(({ write }) => write));
+    while (this.waitingWrites[0] !== undefined && !this.deps.isStale() && this.tryStart(this.waitingWrites[0]))
+      this.waitingWrites.shift();
+    if (this.inFlight === 0) this.deps.onEnd(this.waitingWrites.map(({ write }) => write));
   }
 
   /** Returns false if the write must wait for those in flight. */
-  private start(planned: PlannedWrite): boolean {
-    const { write, operation, steps } = planned;
+  private tryStart(plannedWrite: PlannedWrite): boolean {
+    const { write, operation, runSteps } = plannedWrite;
     const { fences, deadlineMs } = write;
-    const leftMs = deadlineMs - this.parts.calls.clock.nowMs();
-    const arc = fences.arcAt(this.parts.position);
-    if (this.inFlight > 0 && (arc === undefined || steps !== undefined || !this.canFollowIn(arc))) return false;
-    const refusal = leftMs <= 0 ? waitedTooLong() : arc && fences.refusalOf(arc, write.arrivedMs);
+    const remainingMs = deadlineMs - this.deps.calls.clock.nowMs();
+    const arc = fences.arcAt(this.deps.position);
+    if (this.inFlight > 0 && (arc === undefined || runSteps !== undefined || !this.canPipelineIn(arc))) return false;
+    const refusal = remainingMs <= 0 ? queueTimeoutError() : arc && fences.checkNotOvertaken(arc, write.arrivedMs);
     if (refusal !== undefined) {
       write.reject(refusal);
       return true;
     }
-    const after = this.inFlight === 0 ? 0 : (this.last as WriteStamp).sequence;
-    this.last = undefined;
+    const afterSequence = this.inFlight === 0 ? 0 : (this.lastStamp as WriteStamp).sequence;
+    this.lastStamp = undefined;
     if (arc === undefined)
-      void this.track(
-        planned,
+      void this.trackAttempt(
+        plannedWrite,
         fences.establish(operation.key, deadlineMs).then(() => undefined),
       );
-    else if (steps !== undefined)
-      void this.track(
-        planned,
-        steps((step, ms) => this.sendStep(write, step, ms)),
+    else if (runSteps !== undefined)
+      void this.trackAttempt(
+        plannedWrite,
+        runSteps((step, timeoutMs) => this.sendStep(write, step, timeoutMs)),
       );
     else {
-      void this.track(planned, fences.send(arc, operation, after, leftMs));
-      this.last = arc.last;
+      void this.trackAttempt(plannedWrite, fences.send(arc, operation, afterSequence, remainingMs));
+      this.lastStamp = arc.lastStamp;
     }
     return true;
   }
 
   /** A shard remembers only its last executed write, so no write of another chain may come between two of this one. */
-  private canFollowIn(arc: FencedArc): boolean {
+  private canPipelineIn(arc: FencedArc): boolean {
     const hasCapacity = this.inFlight < this.window && this.inFlightBytes < maxInFlightBytes;
-    return hasCapacity && this.last !== undefined && this.last === arc.last;
+    return hasCapacity && this.lastStamp !== undefined && this.lastStamp === arc.lastStamp;
   }
 
   /** An attempt resolves with undefined if the write is to be started again. */
-  private async track(planned: PlannedWrite, attempt: Promise<OperationResult | undefined>): Promise<void> {
-    const { write, operation } = planned;
+  private async trackAttempt(plannedWrite: PlannedWrite, attempt: Promise<OperationResult | undefined>): Promise<void> {
+    const { write, operation } = plannedWrite;
     this.inFlight++;
     this.inFlightBytes += operation.value.length;
     try {
       const result = await attempt;
-      if (result === undefined) this.retry(planned);
+      if (result === undefined) this.retry(plannedWrite);
       else write.resolve(result.revision);
     } catch (error) {
-      this.onError(planned, error);
+      this.onError(plannedWrite, error);
     }
-    if (this.refused.length === 0 && this.last !== undefined) this.window = Math.min(this.window + 1, maxInFlight);
+    if (this.refusedWrites.length === 0 && this.lastStamp !== undefined)
+      this.window = Math.min(this.window + 1, maxInFlight);
     this.inFlight--;
     this.inFlightBytes -= operation.value.length;
     this.advance();
   }
 
-  private onError(planned: PlannedWrite, error: unknown): void {
-    const { write, operation, steps } = planned;
-    if (isGone(error)) {
-      this.parts.onBucketGone();
-      this.retry(planned);
-    } else if (steps === undefined && isUnlookedFor(error)) {
+  private onError(plannedWrite: PlannedWrite, error: unknown): void {
+    const { write, operation, runSteps } = plannedWrite;
+    if (isBucketGone(error)) {
+      this.deps.onBucketGone();
+      this.retry(plannedWrite);
+    } else if (runSteps === undefined && isUniqueCheckMissing(error)) {
       this.retry({
-        ...planned,
-        steps: (submit) => this.parts.calls.unique().write(operation, write.deadlineMs, submit),
+        ...plannedWrite,
+        runSteps: (submit) => this.deps.calls.uniqueWrites().write(operation, write.deadlineMs, submit),
       });
     } else write.reject(error);
   }
 
-  private retry(planned: PlannedWrite): void {
-    this.refused.push(planned);
-    if (this.last !== undefined) this.window = 1;
+  private retry(plannedWrite: PlannedWrite): void {
+    this.refusedWrites.push(plannedWrite);
+    if (this.lastStamp !== undefined) this.window = 1;
   }
 
-  private async sendStep(write: ArrivedWrite, step: Operation, timeoutMs: number): Promise<OperationResult> {
-    const { calls, bucket } = this.parts;
+  private async sendStep(write: SequencedWrite, step: Operation, timeoutMs: number): Promise<OperationResult> {
+    const { calls, bucket } = this.deps;
     const { fences, arrivedMs } = write;
     const deadlineMs = calls.clock.nowMs() + timeoutMs;
     for (;;) {
       const arc = await fences.establish(step.key, deadlineMs);
       calls.buckets.checkHistory(bucket);
-      const refusal = fences.refusalOf(arc, arrivedMs);
+      const refusal = fences.checkNotOvertaken(arc, arrivedMs);
       if (refusal !== undefined) throw refusal;
       const result = await fences.send(arc, step, 0, Math.max(1, deadlineMs - calls.clock.nowMs()));
       if (result !== undefined) return result;

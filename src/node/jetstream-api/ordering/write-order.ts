@@ -5,34 +5,35 @@
  */
 import type { RingraftClient } from '../../../client/core/index.js';
 import { stampedCallsOf } from '../../../client/routing/index.js';
-import type { Refusal } from '../errors.js';
+import type { JetStreamRefusal } from '../errors.js';
 import type { Arrival, Tenure } from '../receiver/tenure.js';
 import { BucketWrites } from './bucket-writes.js';
-import { Fences } from './fences.js';
-import type { ArrivedWrite } from './write-chain.js';
+import { TenureFences } from './fences.js';
+import type { SequencedWrite } from './write-chain.js';
 
-export class WriteOrder {
-  private readonly buckets = new Map<string, BucketWrites>();
-  private readonly tenures = new WeakMap<Tenure, Fences>();
-  private arrived = 0;
+export class WriteSequencer {
+  private readonly writesByBucket = new Map<string, BucketWrites>();
+  private readonly fencesByTenure = new WeakMap<Tenure, TenureFences>();
+  private arrivalCount = 0;
 
   constructor(private readonly client: RingraftClient) {}
 
-  /** Resolves with the write's revision. `planIn` is called again if the name passes to another bucket. */
+  /** Resolves with the write's revision. `planFor` is called again if the name passes to another bucket. */
   write(
     name: string,
     key: string,
     { tenure, arrivedMs }: Arrival,
-    planIn: ArrivedWrite['planIn'],
-  ): Promise<number | Refusal> {
+    planFor: SequencedWrite['planFor'],
+  ): Promise<number | JetStreamRefusal> {
     const calls = stampedCallsOf(this.client);
-    const fences = this.tenures.get(tenure) ?? new Fences(calls, tenure);
-    this.tenures.set(tenure, fences);
-    const writes = this.buckets.get(name) ?? new BucketWrites(calls, name, () => this.buckets.delete(name));
-    this.buckets.set(name, writes);
+    const fences = this.fencesByTenure.get(tenure) ?? new TenureFences(calls, tenure);
+    this.fencesByTenure.set(tenure, fences);
+    const writes =
+      this.writesByBucket.get(name) ?? new BucketWrites(calls, name, () => this.writesByBucket.delete(name));
+    this.writesByBucket.set(name, writes);
     const deadlineMs = calls.clock.nowMs() + calls.timeoutMs;
     return new Promise((resolve, reject) => {
-      writes.add({ number: this.arrived++, arrivedMs, deadlineMs, fences, key, planIn, resolve, reject });
+      writes.add({ arrivalIndex: this.arrivalCount++, arrivedMs, deadlineMs, fences, key, planFor, resolve, reject });
     });
   }
 }

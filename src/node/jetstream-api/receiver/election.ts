@@ -25,13 +25,13 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Reception } from '../../reception/index.js';
 import { HandOver } from './hand-over.js';
-import { type ArrivedWrite, HeldWrites } from './held-writes.js';
-import { Intake, type WriteSink } from './intake.js';
-import { areRivals, decode, encode, outranks, type Report } from './messages.js';
+import { type ReceivedWrite, WriteBuffer } from './held-writes.js';
+import { WriteIntake, type WriteSink } from './intake.js';
+import { areRivals, decodeReceiverMessage, encodeReceiverMessage, outranks, type ReceiverReport } from './messages.js';
 import { Standby } from './standby.js';
 import type { WriteSubjects } from './write-subjects.js';
 
-export type ElectionParts = {
+export type ReceiverElectionDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -56,83 +56,90 @@ const unsharingTicks = 4;
 /** A node that has replaced two receivers which cannot reach each other stays for this long. */
 const bridgingTicks = 120;
 /** While every node receives, a node looks for the first receiver this often. */
-const firstReceiverMs = 20;
+const firstReceiverPollMs = 20;
 const maxRank = 8;
-const maxHeldMs = 5000;
+const maxBufferedMs = 5000;
 
-const changing = new RingraftError('NO_LEADER', 'another node is taking over the JetStream writes; retry the write');
+const takeoverError = new RingraftError(
+  'NO_LEADER',
+  'another node is taking over the JetStream writes; retry the write',
+);
 
 /** Lower is nearer to where the settings want leaders. */
-function distanceOf({ nodes, settings }: ClusterMap, id: NodeId): number {
-  const node = nodes.find((each) => each.id === id);
+function leaderRankOfNode({ nodes, settings }: ClusterMap, id: NodeId): number {
+  const node = nodes.find((candidate) => candidate.id === id);
   return node === undefined ? Number.POSITIVE_INFINITY : leaderRankOf(node, settings);
 }
 
-function byPreference(map: ClusterMap): readonly NodeId[] {
+function nodesByPreference(map: ClusterMap): readonly NodeId[] {
   const { nodes, settings } = map;
-  const nearest = nodes.toSorted((one, other) => leaderRankOf(one, settings) - leaderRankOf(other, settings));
-  return [...new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], nearest.map(({ id }) => id)].flat())];
+  const rankedNodes = nodes.toSorted((a, b) => leaderRankOf(a, settings) - leaderRankOf(b, settings));
+  return [...new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], rankedNodes.map(({ id }) => id)].flat())];
 }
 
 /** Executes writes in no order, beside other nodes. */
 export function receiveOnEveryNode(
-  { subjects, reception, sink }: Pick<ElectionParts, 'subjects' | 'reception' | 'sink'>,
-  except: readonly string[] = [],
+  { subjects, reception, sink }: Pick<ReceiverElectionDeps, 'subjects' | 'reception' | 'sink'>,
+  excludedSubjects: readonly string[] = [],
 ): BusSubscription {
   const execute = (message: BusMessage): void => sink.execute(message, undefined);
   return subjects.subscribeAll((subject, queue) => {
-    const [pattern, handle] = subjects.widen(subject, execute);
-    return except.includes(subject) ? undefined : reception.subscribe('every-node', pattern, queue, handle);
+    const [pattern, handle] = subjects.widenToSuperset(subject, execute);
+    return excludedSubjects.includes(subject) ? undefined : reception.subscribe('every-node', pattern, queue, handle);
   });
 }
 
 export class ReceiverElection {
-  private readonly held: HeldWrites;
+  private readonly writeBuffer: WriteBuffer;
   private readonly standby: Standby;
   private readonly handOver: HandOver;
   private readonly inbox: string;
-  private readonly responses: BusSubscription;
+  private readonly responseSubscription: BusSubscription;
   /** Present while this node is a receiver, or is becoming one. */
-  private intake: Intake | undefined;
-  private polls: BusSubscription | undefined;
+  private intake: WriteIntake | undefined;
+  private pollSubscription: BusSubscription | undefined;
   /** Present while every node receives. */
-  private shared: BusSubscription | undefined;
+  private sharedSubscription: BusSubscription | undefined;
   /** For the subjects that this node serves and the receiver does not, as during a change of the configuration. */
-  private uncovered: { readonly except: string; readonly subscription: BusSubscription } | undefined;
+  private uncoveredSubjects: { readonly excludedSubjects: string; readonly subscription: BusSubscription } | undefined;
   /** The last report of another receiver. */
-  private receiver: Report | undefined;
+  private receiver: ReceiverReport | undefined;
   /** The nodes that could take over, with the tick and the reply subject of their last poll. */
   private readonly candidates = new Map<NodeId, { readonly tick: number; readonly inbox: string }>();
   /** The successor in a hand-over that has begun. */
-  private invited: NodeId | undefined;
+  private invitedSuccessor: NodeId | undefined;
   /** The receivers that have responded since the last tick. */
-  private readonly responders = new Map<NodeId, Report>();
+  private readonly responders = new Map<NodeId, ReceiverReport>();
   /** The changes of role in progress. */
-  private readonly changes = new Set<Promise<void>>();
+  private readonly pendingChanges = new Set<Promise<void>>();
   private highestEpoch = 0;
   private ticks = 0;
-  private heardTick = 0;
+  private lastContactTick = 0;
   private uncontestedTick = 0;
   private staysUntilTick = 0;
   private orderedFromTick = 0;
   private joinedMs = 0;
-  private tickedMs: number;
+  private lastTickMs: number;
   private pausedSinceMs: number | undefined;
   private timer: Timer | undefined;
   private isAwaitingServer = false;
   private isStopping = false;
 
-  constructor(private readonly parts: ElectionParts) {
-    const { bus, clock, sink, maxBytes } = parts;
-    this.held = new HeldWrites(maxBytes, (message, error) => sink.refuse(message, error));
-    this.standby = new Standby({ ...parts, hold: (message) => this.hold(message), probe: () => this.send(emptyBytes) });
-    this.handOver = new HandOver({ ...parts, onInvite: (receiver, epoch) => this.onInvite(receiver, epoch) });
-    this.inbox = bus.newInbox();
-    this.responses = bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
-    bus.onConnectionChange((lane, isConnected) => {
-      if (lane === 'client' && isConnected && this.polls !== undefined) this.poll();
+  constructor(private readonly deps: ReceiverElectionDeps) {
+    const { bus, clock, sink, maxBytes } = deps;
+    this.writeBuffer = new WriteBuffer(maxBytes, (message, error) => sink.refuse(message, error));
+    this.standby = new Standby({
+      ...deps,
+      bufferWrite: (message) => this.bufferWrite(message),
+      probe: () => this.send(emptyBytes),
     });
-    this.tickedMs = clock.nowMs();
+    this.handOver = new HandOver({ ...deps, onInvite: (receiver, epoch) => this.onInvite(receiver, epoch) });
+    this.inbox = bus.newInbox();
+    this.responseSubscription = bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
+    bus.onConnectionChange((lane, isConnected) => {
+      if (lane === 'client' && isConnected && this.pollSubscription !== undefined) this.poll();
+    });
+    this.lastTickMs = clock.nowMs();
     this.tick();
   }
 
@@ -143,28 +150,30 @@ export class ReceiverElection {
   onMap(): void {
     if (this.intake === undefined && this.isLeafMoving) void this.standby.standDown();
     // A new cluster's first writes follow closely on the map that allows one receiver.
-    if (this.shared !== undefined && !this.isStopping && allowsOneReceiver(this.parts.map())) this.poll();
+    if (this.sharedSubscription !== undefined && !this.isStopping && allowsOneReceiver(this.deps.map())) this.poll();
   }
 
   /** The leaf link follows a new leading node. At that node's server, a standby could take writes from the receiver. */
   private get isLeafMoving(): boolean {
-    const leading = leadingNodeOf(this.parts.map());
-    return leading !== undefined && leading !== this.receiver?.node && leading !== this.parts.nodeId;
+    const leadingNode = leadingNodeOf(this.deps.map());
+    return leadingNode !== undefined && leadingNode !== this.receiver?.node && leadingNode !== this.deps.nodeId;
   }
 
   private tick(): void {
-    const { clock, map } = this.parts;
+    const { clock, map } = this.deps;
     const nowMs = clock.nowMs();
-    this.pausedSinceMs = nowMs - this.tickedMs > 2 * tickMs ? (this.pausedSinceMs ?? this.tickedMs) : undefined;
-    this.tickedMs = nowMs;
+    this.pausedSinceMs = nowMs - this.lastTickMs > 2 * tickMs ? (this.pausedSinceMs ?? this.lastTickMs) : undefined;
+    this.lastTickMs = nowMs;
     this.ticks++;
     this.timer = clock.after(tickMs, () => this.tick());
-    const [one, other] = this.responders.values();
-    if (one === undefined || other === undefined || !areRivals(one, other)) this.uncontestedTick = this.ticks;
+    const [firstReport, secondReport] = this.responders.values();
+    if (firstReport === undefined || secondReport === undefined || !areRivals(firstReport, secondReport))
+      this.uncontestedTick = this.ticks;
     this.responders.clear();
-    if (this.intake === undefined && nowMs - (this.held.sinceMs ?? nowMs) > maxHeldMs) this.rejectHeld();
+    if (this.intake === undefined && nowMs - (this.writeBuffer.oldestArrivalMs ?? nowMs) > maxBufferedMs)
+      this.rejectBuffered();
     if (!allowsOneReceiver(map())) {
-      this.share();
+      this.startSharing();
       return;
     }
     if (this.intake === undefined) this.watchReceiver();
@@ -173,129 +182,138 @@ export class ReceiverElection {
   }
 
   /** A message may have waited in the socket for as long as the process has paused. */
-  private readonly arrived = (message: BusMessage): ArrivedWrite => {
-    const nowMs = this.parts.clock.nowMs();
-    return { message, arrivedMs: this.pausedSinceMs ?? (nowMs - this.tickedMs > 2 * tickMs ? this.tickedMs : nowMs) };
+  private readonly stampArrival = (message: BusMessage): ReceivedWrite => {
+    const nowMs = this.deps.clock.nowMs();
+    return {
+      message,
+      arrivedMs: this.pausedSinceMs ?? (nowMs - this.lastTickMs > 2 * tickMs ? this.lastTickMs : nowMs),
+    };
   };
 
   /** No order is promised while every node receives, or may still do so. */
-  private readonly reject = ({ message }: ArrivedWrite): void => {
-    if (this.shared === undefined && this.ticks >= this.orderedFromTick) this.parts.sink.refuse(message, changing);
-    else this.parts.sink.execute(message, undefined);
+  private readonly reject = ({ message }: ReceivedWrite): void => {
+    if (this.sharedSubscription === undefined && this.ticks >= this.orderedFromTick)
+      this.deps.sink.refuse(message, takeoverError);
+    else this.deps.sink.execute(message, undefined);
   };
 
-  private rejectHeld(): void {
-    for (const write of this.held.take()) this.reject(write);
+  private rejectBuffered(): void {
+    for (const write of this.writeBuffer.takeAll()) this.reject(write);
   }
 
-  private hold(message: BusMessage): void {
-    if (this.held.sinceMs === undefined) this.poll();
-    this.held.add(this.arrived(message));
+  private bufferWrite(message: BusMessage): void {
+    if (this.writeBuffer.oldestArrivalMs === undefined) this.poll();
+    this.writeBuffer.add(this.stampArrival(message));
   }
 
-  private share(): void {
-    this.heardTick = this.ticks;
-    if (this.shared !== undefined) return;
-    this.shared = receiveOnEveryNode(this.parts);
+  private startSharing(): void {
+    this.lastContactTick = this.ticks;
+    if (this.sharedSubscription !== undefined) return;
+    this.sharedSubscription = receiveOnEveryNode(this.deps);
     this.receiver = undefined;
     this.receiveUncovered(undefined);
-    this.change(this.standby.standDown());
+    this.trackChange(this.standby.standDown());
     if (this.intake !== undefined) this.resign(this.intake);
   }
 
   private stopSharing(): void {
-    if (this.shared === undefined || !allowsOneReceiver(this.parts.map())) return;
-    this.change(this.shared.drain());
-    this.shared = undefined;
+    if (this.sharedSubscription === undefined || !allowsOneReceiver(this.deps.map())) return;
+    this.trackChange(this.sharedSubscription.drain());
+    this.sharedSubscription = undefined;
     this.orderedFromTick = this.ticks + unsharingTicks;
   }
 
   private get isEligible(): boolean {
-    const { map, nodeId, reception } = this.parts;
+    const { map, nodeId, reception } = this.deps;
     const isMember = map().nodes.some(({ id }) => id === nodeId);
     return isMember && allowsOneReceiver(map()) && !this.isStopping && !reception.isCutOff;
   }
 
   /** The nodes that could take over, the best first. */
   private get successors(): readonly NodeId[] {
-    const map = this.parts.map();
-    return byPreference(map).filter((id) => this.ticks - (this.candidates.get(id)?.tick ?? -silentTicks) < silentTicks);
+    const map = this.deps.map();
+    return nodesByPreference(map).filter(
+      (id) => this.ticks - (this.candidates.get(id)?.tick ?? -silentTicks) < silentTicks,
+    );
   }
 
   /** How many ticks this node lets others go first. */
   private get rank(): number {
-    const { map, nodeId } = this.parts;
-    if (this.receiver === undefined ? this.shared === undefined : this.receiver.successor === nodeId) return 0;
-    const position = byPreference(map()).indexOf(nodeId);
+    const { map, nodeId } = this.deps;
+    if (this.receiver === undefined ? this.sharedSubscription === undefined : this.receiver.successor === nodeId)
+      return 0;
+    const position = nodesByPreference(map()).indexOf(nodeId);
     if (this.receiver === undefined && position === 0) return 0;
     return 2 + (position < 0 ? maxRank : position % maxRank);
   }
 
-  private get report(): Report {
-    const { intake, parts } = this;
-    const own = {
+  private get report(): ReceiverReport {
+    const { intake, deps } = this;
+    const baseReport = {
       op: 'report',
-      node: parts.nodeId,
-      subjects: parts.subjects.all,
+      node: deps.nodeId,
+      subjects: deps.subjects.all,
       isEligible: this.isEligible,
     } as const;
-    if (intake === undefined || this.polls === undefined) return own;
+    if (intake === undefined || this.pollSubscription === undefined) return baseReport;
     const { epoch, replaces, isEstablished } = intake;
-    const server = parts.bus.serverOf?.('client');
-    const successor = this.invited ?? (this.isReceiver ? this.successors[0] : undefined);
-    return { ...own, epoch, replaces, isEstablished, server, successor };
+    const server = deps.bus.serverOf?.('client');
+    const successor = this.invitedSuccessor ?? (this.isReceiver ? this.successors[0] : undefined);
+    return { ...baseReport, epoch, replaces, isEstablished, server, successor };
   }
 
   private send(payload: Buffer): void {
-    this.parts.bus.publish('client', writeReceiverSubject(this.parts.cluster), payload, { replyTo: this.inbox });
+    this.deps.bus.publish('client', writeReceiverSubject(this.deps.cluster), payload, { replyTo: this.inbox });
   }
 
   private poll(): void {
-    this.send(encode(this.report));
+    this.send(encodeReceiverMessage(this.report));
   }
 
   private announce(): void {
-    for (const { inbox } of this.candidates.values()) this.parts.bus.publish('client', inbox, encode(this.report));
+    for (const { inbox } of this.candidates.values())
+      this.deps.bus.publish('client', inbox, encodeReceiverMessage(this.report));
   }
 
   private onPoll({ payload, replyTo }: BusMessage): void {
-    const { bus, subjects } = this.parts;
+    const { bus, subjects } = this.deps;
     if (replyTo === undefined || replyTo === this.inbox) return;
-    const other = decode(payload);
-    if (other?.op !== 'report') return;
-    if (other.isEligible && subjects.all.every((subject) => other.subjects.includes(subject)))
-      this.candidates.set(other.node, { tick: this.ticks, inbox: replyTo });
-    else this.candidates.delete(other.node);
-    bus.publish('client', replyTo, encode(this.report));
-    this.onReport(other);
+    const peerReport = decodeReceiverMessage(payload);
+    if (peerReport?.op !== 'report') return;
+    if (peerReport.isEligible && subjects.all.every((subject) => peerReport.subjects.includes(subject)))
+      this.candidates.set(peerReport.node, { tick: this.ticks, inbox: replyTo });
+    else this.candidates.delete(peerReport.node);
+    bus.publish('client', replyTo, encodeReceiverMessage(this.report));
+    this.onReport(peerReport);
   }
 
   private onResponse({ payload, noResponders }: BusMessage): void {
-    const other = decode(payload);
-    if (other?.op === 'report') this.onReport(other);
-    else if (noResponders && this.ticks - this.heardTick >= this.rank) this.claim('absent');
-    else if (noResponders && this.shared !== undefined) this.parts.clock.after(firstReceiverMs, () => this.onMap());
+    const peerReport = decodeReceiverMessage(payload);
+    if (peerReport?.op === 'report') this.onReport(peerReport);
+    else if (noResponders && this.ticks - this.lastContactTick >= this.rank) this.claimRole('absent');
+    else if (noResponders && this.sharedSubscription !== undefined)
+      this.deps.clock.after(firstReceiverPollMs, () => this.onMap());
   }
 
-  private onReport(other: Report): void {
-    const { intake, parts } = this;
-    if (other.epoch === undefined || !allowsOneReceiver(parts.map())) return;
-    this.highestEpoch = Math.max(this.highestEpoch, other.epoch);
-    this.receiver = other;
-    this.heardTick = this.ticks;
-    this.responders.set(other.node, other);
-    if (intake === undefined) this.follow(other);
-    else if (this.polls !== undefined && areRivals(other, this.report)) {
-      if (outranks(other, this.report)) this.resign(intake);
+  private onReport(peerReport: ReceiverReport): void {
+    const { intake, deps } = this;
+    if (peerReport.epoch === undefined || !allowsOneReceiver(deps.map())) return;
+    this.highestEpoch = Math.max(this.highestEpoch, peerReport.epoch);
+    this.receiver = peerReport;
+    this.lastContactTick = this.ticks;
+    this.responders.set(peerReport.node, peerReport);
+    if (intake === undefined) this.followReceiver(peerReport);
+    else if (this.pollSubscription !== undefined && areRivals(peerReport, this.report)) {
+      if (outranks(peerReport, this.report)) this.resign(intake);
       else intake.onRival();
     }
   }
 
-  private follow({ successor, server, subjects }: Report): void {
-    const { nodeId, leaf, map } = this.parts;
+  private followReceiver({ successor, server, subjects }: ReceiverReport): void {
+    const { nodeId, leaf, map } = this.deps;
     // The receiver is alive, and may have executed later writes.
-    this.rejectHeld();
-    const isSettled = this.changes.size === 0;
+    this.rejectBuffered();
+    const isSettled = this.pendingChanges.size === 0;
     this.receiveUncovered(subjects);
     if (isSettled) this.stopSharing();
     if (successor !== nodeId || this.isStopping) {
@@ -303,160 +321,179 @@ export class ReceiverElection {
       return;
     }
     // With packed leaders, the reception moves the link.
-    if (server !== undefined && leadingNodeOf(map()) === undefined) leaf?.follow(server);
+    if (server !== undefined && leadingNodeOf(map()) === undefined) leaf?.followServer(server);
     this.standby.standBehind(this.isLeafMoving ? undefined : server);
   }
 
-  /** `covered` are the subjects of another receiver, if there is one. */
-  private receiveUncovered(covered: readonly string[] | undefined): void {
-    if (this.uncovered?.except === covered?.join()) return;
-    const former = this.uncovered?.subscription;
-    this.uncovered = covered && { except: covered.join(), subscription: receiveOnEveryNode(this.parts, covered) };
-    if (former !== undefined) this.change(former.drain());
+  /** `coveredSubjects` are the subjects of another receiver, if there is one. */
+  private receiveUncovered(coveredSubjects: readonly string[] | undefined): void {
+    if (this.uncoveredSubjects?.excludedSubjects === coveredSubjects?.join()) return;
+    const previousSubscription = this.uncoveredSubjects?.subscription;
+    this.uncoveredSubjects = coveredSubjects && {
+      excludedSubjects: coveredSubjects.join(),
+      subscription: receiveOnEveryNode(this.deps, coveredSubjects),
+    };
+    if (previousSubscription !== undefined) this.trackChange(previousSubscription.drain());
   }
 
   private watchReceiver(): void {
     // Silence counts only while this node's own nats-server responds.
-    if (!this.parts.bus.isConnected('client')) this.heardTick = this.ticks;
-    else if (this.isAwaitingServer) this.heardTick++;
-    else if (this.ticks - this.heardTick > 1) void this.pingServer();
+    if (!this.deps.bus.isConnected('client')) this.lastContactTick = this.ticks;
+    else if (this.isAwaitingServer) this.lastContactTick++;
+    else if (this.ticks - this.lastContactTick > 1) void this.pingServer();
     if (!this.isEligible) return;
-    if (this.ticks - this.heardTick >= silentTicks + this.rank) this.claim('silent');
-    else if (this.ticks - this.uncontestedTick >= contestedTicks + this.rank) this.claim('contested');
+    if (this.ticks - this.lastContactTick >= silentTicks + this.rank) this.claimRole('silent');
+    else if (this.ticks - this.uncontestedTick >= contestedTicks + this.rank) this.claimRole('contested');
   }
 
   private async pingServer(): Promise<void> {
     this.isAwaitingServer = true;
-    await this.parts.bus.flush('client').catch(() => {});
+    await this.deps.bus.flush('client').catch(() => {});
     this.isAwaitingServer = false;
   }
 
-  private maintain(intake: Intake): void {
-    const { map, nodeId, reception } = this.parts;
+  private maintain(intake: WriteIntake): void {
+    const { map, nodeId, reception } = this.deps;
     intake.maintain(reception.outvotingWeight);
     // Polls can wait in the socket for seconds behind a burst.
-    if (this.parts.sink.isBusy()) this.announce();
-    const [next] = this.successors;
-    if (next === undefined || this.changes.size > 0 || this.isStopping) return;
-    const leading = leadingNodeOf(map());
-    const isBetter = leading === undefined ? distanceOf(map(), next) < distanceOf(map(), nodeId) : next === leading;
-    if ((isBetter && this.ticks >= this.staysUntilTick) || !this.isEligible) this.change(this.giveTo(next, intake));
+    if (this.deps.sink.isBusy()) this.announce();
+    const [successor] = this.successors;
+    if (successor === undefined || this.pendingChanges.size > 0 || this.isStopping) return;
+    const leadingNode = leadingNodeOf(map());
+    const isSuccessorBetter =
+      leadingNode === undefined
+        ? leaderRankOfNode(map(), successor) < leaderRankOfNode(map(), nodeId)
+        : successor === leadingNode;
+    if ((isSuccessorBetter && this.ticks >= this.staysUntilTick) || !this.isEligible)
+      this.trackChange(this.handOverTo(successor, intake));
   }
 
-  private open(replaces?: number): Intake {
-    const { held, arrived, reject, parts } = this;
+  private openIntake(replaces?: number): WriteIntake {
+    const { writeBuffer, stampArrival, reject, deps } = this;
     // After a restart of all nodes only the shards know the last epoch. The time is almost always above it.
-    this.highestEpoch = Math.max(this.highestEpoch + 1, (replaces ?? 0) + 1, Math.floor(parts.clock.wallMs()));
-    const onFenced = (intake: Intake, epoch: number): void => {
+    this.highestEpoch = Math.max(this.highestEpoch + 1, (replaces ?? 0) + 1, Math.floor(deps.clock.wallMs()));
+    const onFenced = (intake: WriteIntake, epoch: number): void => {
       this.highestEpoch = Math.max(this.highestEpoch, epoch);
       // The fence may be from a receiver that has since resigned. This node then claims again at once.
       if (this.intake === intake) this.receiver = undefined;
       this.resign(intake);
     };
-    this.intake = new Intake({ ...parts, held, arrived, reject, onFenced }, this.highestEpoch, replaces);
+    this.intake = new WriteIntake(
+      { ...deps, writeBuffer, stampArrival, reject, onFenced },
+      this.highestEpoch,
+      replaces,
+    );
     return this.intake;
   }
 
-  private join(intake: Intake): void {
-    const { bus, clock, cluster, reception } = this.parts;
+  private joinQueueGroup(intake: WriteIntake): void {
+    const { bus, clock, cluster, reception } = this.deps;
     this.joinedMs = clock.nowMs();
     intake.join(reception.outvotingWeight);
-    this.polls = bus.subscribe('client', writeReceiverSubject(cluster), (message) => this.onPoll(message));
+    this.pollSubscription = bus.subscribe('client', writeReceiverSubject(cluster), (message) => this.onPoll(message));
     this.poll();
   }
 
-  private claim(former: 'absent' | 'silent' | 'contested'): void {
-    if (this.intake !== undefined || this.isStopping || !allowsOneReceiver(this.parts.map())) return;
-    const intake = this.open();
-    intake.isAlone = former === 'absent';
-    if (former === 'contested') {
+  private claimRole(previousReceiver: 'absent' | 'silent' | 'contested'): void {
+    if (this.intake !== undefined || this.isStopping || !allowsOneReceiver(this.deps.map())) return;
+    const intake = this.openIntake();
+    intake.isSoleReceiver = previousReceiver === 'absent';
+    if (previousReceiver === 'contested') {
       intake.isEstablished = true;
       this.staysUntilTick = this.ticks + bridgingTicks;
     }
-    this.change(this.takeOver(intake, former));
+    this.trackChange(this.takeOver(intake, previousReceiver));
   }
 
-  private async takeOver(intake: Intake, former: string): Promise<void> {
+  private async takeOver(intake: WriteIntake, previousReceiver: string): Promise<void> {
     // Until every server knows the tap, writes must have only one path to this node.
-    if (this.standby.isSubscribed) await intake.settle();
+    if (this.standby.isSubscribed) await intake.waitForPropagation();
     if (this.intake !== intake) return;
-    this.join(intake);
-    await intake.settle();
-    await this.begin(intake, former);
+    this.joinQueueGroup(intake);
+    await intake.waitForPropagation();
+    await this.beginReceiving(intake, previousReceiver);
   }
 
   private onInvite(receiver: NodeId, epoch: number): boolean {
     if (this.intake !== undefined) return this.intake.replaces === epoch;
     if (!this.isEligible) return false;
-    this.rejectHeld();
-    const intake = this.open(epoch);
-    const taken = this.handOver.takeFrom(receiver, epoch, intake, () => this.join(intake));
-    this.change(taken.then((hasJoined) => (hasJoined ? this.begin(intake, 'leaving') : this.resign(intake))));
+    this.rejectBuffered();
+    const intake = this.openIntake(epoch);
+    const takeover = this.handOver.takeOverFrom(receiver, epoch, intake, () => this.joinQueueGroup(intake));
+    this.trackChange(
+      takeover.then((hasJoined) => (hasJoined ? this.beginReceiving(intake, 'leaving') : this.resign(intake))),
+    );
     return true;
   }
 
-  private async begin(intake: Intake, former: string): Promise<void> {
+  private async beginReceiving(intake: WriteIntake, previousReceiver: string): Promise<void> {
     if (this.intake === intake) await this.standby.standDown();
-    await intake.settle();
+    await intake.waitForPropagation();
     if (this.intake !== intake) return;
-    intake.begin();
+    intake.startExecuting();
     this.receiver = undefined;
     this.receiveUncovered(undefined);
     this.stopSharing();
-    this.parts.logger.info({ epoch: intake.epoch, former }, 'this node receives the JetStream writes');
+    this.deps.logger.info({ epoch: intake.epoch, former: previousReceiver }, 'this node receives the JetStream writes');
   }
 
-  private async giveTo(successor: NodeId, intake: Intake): Promise<void> {
-    this.invited = successor;
+  private async handOverTo(successor: NodeId, intake: WriteIntake): Promise<void> {
+    this.invitedSuccessor = successor;
     // A standby on a third node would get some of the writes in flight when this node leaves the queue group.
     this.announce();
-    await this.handOver.giveTo(successor, intake);
-    this.invited = undefined;
+    await this.handOver.handOverTo(successor, intake);
+    this.invitedSuccessor = undefined;
     if (intake.phase === 'executing') this.candidates.delete(successor);
     else this.resign(intake);
   }
 
   /** The node stays in the queue group until the other receiver has heard of it, and has opened its tap. */
-  private resign(intake: Intake): void {
+  private resign(intake: WriteIntake): void {
     if (this.intake !== intake) return;
     const { report } = this;
     const isRival = report.epoch !== undefined && intake.phase !== 'forwarding';
     // This report outranks no other, so the other receiver stays.
-    if (isRival) this.send(encode({ ...report, isEstablished: false, epoch: 0 }));
-    this.polls?.unsubscribe();
-    this.polls = undefined;
+    if (isRival) this.send(encodeReceiverMessage({ ...report, isEstablished: false, epoch: 0 }));
+    this.pollSubscription?.unsubscribe();
+    this.pollSubscription = undefined;
     this.intake = undefined;
-    this.heardTick = this.ticks;
+    this.lastContactTick = this.ticks;
     intake.close();
     this.poll();
-    this.change(intake.settle().then(() => intake.leave()));
+    this.trackChange(intake.waitForPropagation().then(() => intake.leave()));
   }
 
-  private change(work: Promise<void>): void {
-    const tracked = work.finally(() => this.changes.delete(tracked));
-    this.changes.add(tracked);
+  private trackChange(work: Promise<void>): void {
+    const tracked = work.finally(() => this.pendingChanges.delete(tracked));
+    this.pendingChanges.add(tracked);
   }
 
   /** Hands the writes over to another node if there is one. Resolves when no further write can reach the sink. */
   async stop(): Promise<void> {
-    const { clock, map } = this.parts;
+    const { clock, map } = this.deps;
     this.isStopping = true;
     if (allowsOneReceiver(map())) this.poll();
-    await Promise.all(this.changes);
+    await Promise.all(this.pendingChanges);
     // A new receiver knows its candidates only after they have polled.
-    const unpolledMs = this.joinedMs + 2 * tickMs - clock.nowMs();
-    if (this.intake !== undefined && this.successors.length === 0 && unpolledMs > 0 && map().nodes.length > 1)
-      await pause(clock, unpolledMs);
-    for (const next of this.successors) if (this.intake !== undefined) await this.giveTo(next, this.intake);
+    const pollWaitMs = this.joinedMs + 2 * tickMs - clock.nowMs();
+    if (this.intake !== undefined && this.successors.length === 0 && pollWaitMs > 0 && map().nodes.length > 1)
+      await pause(clock, pollWaitMs);
+    for (const successor of this.successors)
+      if (this.intake !== undefined) await this.handOverTo(successor, this.intake);
     this.timer?.cancel();
-    this.polls?.unsubscribe();
-    this.polls = undefined;
-    this.responses.unsubscribe();
+    this.pollSubscription?.unsubscribe();
+    this.pollSubscription = undefined;
+    this.responseSubscription.unsubscribe();
     this.receiveUncovered(undefined);
-    await Promise.all([this.intake?.leave(), this.shared?.drain(), this.standby.standDown(), ...this.changes]);
+    await Promise.all([
+      this.intake?.leave(),
+      this.sharedSubscription?.drain(),
+      this.standby.standDown(),
+      ...this.pendingChanges,
+    ]);
     this.intake?.close();
     this.intake = undefined;
-    this.rejectHeld();
+    this.rejectBuffered();
     this.handOver.stop();
   }
 }

@@ -6,23 +6,24 @@ import type { NodeId } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { forwardedWriteSubject } from '../../../protocol/wire/index.js';
 
-type Envelope = Pick<BusMessage, 'subject' | 'replyTo' | 'headers' | 'hasBadHeaders'>;
+type ForwardedWriteHead = Pick<BusMessage, 'subject' | 'replyTo' | 'headers' | 'hasBadHeaders'>;
 
 /** The returned function forwards one write, or returns false if a part of it exceeds the server's limit. */
 export function forwarderTo(bus: Bus, cluster: string, successor: NodeId): (write: BusMessage) => boolean {
-  let count = 0;
+  let nextSequence = 0;
   return ({ subject, replyTo, headers, hasBadHeaders, payload }) => {
-    const parts = [Buffer.from(JSON.stringify({ subject, replyTo, headers, hasBadHeaders })), payload];
-    if (parts.some(({ length }) => length > bus.maxPayloadBytes)) return false;
-    for (const part of parts) bus.publish('client', forwardedWriteSubject(cluster, successor, String(count++)), part);
+    const frames = [Buffer.from(JSON.stringify({ subject, replyTo, headers, hasBadHeaders })), payload];
+    if (frames.some(({ length }) => length > bus.maxPayloadBytes)) return false;
+    for (const frame of frames)
+      bus.publish('client', forwardedWriteSubject(cluster, successor, String(nextSequence++)), frame);
     return true;
   };
 }
 
-function decodeEnvelope(payload: Buffer): Envelope | undefined {
+function decodeHead(payload: Buffer): ForwardedWriteHead | undefined {
   try {
-    const envelope = JSON.parse(payload.toString()) as Envelope;
-    return typeof envelope.subject === 'string' ? envelope : undefined;
+    const head = JSON.parse(payload.toString()) as ForwardedWriteHead;
+    return typeof head.subject === 'string' ? head : undefined;
   } catch {
     return undefined;
   }
@@ -35,13 +36,13 @@ export function receiveForwarded(
   nodeId: NodeId,
   handle: (write: BusMessage) => void,
 ): BusSubscription {
-  let last = -1;
-  let envelope: Envelope | undefined;
+  let lastSequence = -1;
+  let head: ForwardedWriteHead | undefined;
   return bus.subscribe('client', forwardedWriteSubject(cluster, nodeId, '*'), ({ subject, payload }) => {
-    const number = Number(subject.slice(subject.lastIndexOf('.') + 1));
-    if (!(number > last)) return;
-    if (number % 2 === 0) envelope = decodeEnvelope(payload);
-    else if (number === last + 1 && envelope !== undefined) handle({ ...envelope, payload, noResponders: false });
-    last = number;
+    const sequence = Number(subject.slice(subject.lastIndexOf('.') + 1));
+    if (!(sequence > lastSequence)) return;
+    if (sequence % 2 === 0) head = decodeHead(payload);
+    else if (sequence === lastSequence + 1 && head !== undefined) handle({ ...head, payload, noResponders: false });
+    lastSequence = sequence;
   });
 }

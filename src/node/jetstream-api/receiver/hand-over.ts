@@ -11,80 +11,80 @@ import { type Clock, type NodeId, pause, type Timer } from '../../../base/index.
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { handOverSubject } from '../../../protocol/wire/index.js';
 import { receiveForwarded } from './forwarding.js';
-import type { Intake, WriteSink } from './intake.js';
-import { decode, encode, type Step } from './messages.js';
+import type { WriteIntake, WriteSink } from './intake.js';
+import { decodeReceiverMessage, encodeReceiverMessage, type HandOverStep } from './messages.js';
 
-export type HandOverParts = {
+export type HandOverDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sink: WriteSink;
-  /** Returns whether this node takes over, which it does by calling `takeFrom`. */
+  /** Returns whether this node takes over, which it does by calling `takeOverFrom`. */
   readonly onInvite: (receiver: NodeId, epoch: number) => boolean;
 };
 
-type Response = 'yes' | 'no' | 'pending';
-type Offer = {
-  readonly intake: Intake;
+type StepResponse = 'yes' | 'no' | 'pending';
+type HandOverOffer = {
+  readonly intake: WriteIntake;
   readonly successor: NodeId;
   /** Restarts the wait for the successor's next step. */
-  readonly prolong: () => void;
+  readonly resetTimeout: () => void;
   readonly end: (isReleased: boolean) => void;
   isReleasing?: true;
 };
 
-const repeatMs = 100;
+const repeatIntervalMs = 100;
 /** Silence is counted in repetitions rather than time, so that a pause of this process does not count. */
 const maxRepetitions = 20;
-const progressEveryMs = 10;
+const progressCheckMs = 10;
 const maxChecksWithoutProgress = 150;
 
 export class HandOver {
   private readonly subscription: BusSubscription;
-  private offer: Offer | undefined;
+  private offer: HandOverOffer | undefined;
   private releasedEpoch: number | undefined;
 
-  constructor(private readonly parts: HandOverParts) {
-    const { bus, cluster, nodeId } = parts;
+  constructor(private readonly deps: HandOverDeps) {
+    const { bus, cluster, nodeId } = deps;
     this.subscription = bus.subscribe('client', handOverSubject(cluster, nodeId), (message) => this.onStep(message));
   }
 
   /** Resolves with whether the successor has taken over. If not, the intake may be left in the phase `forwarding`. */
-  giveTo(successor: NodeId, intake: Intake): Promise<boolean> {
+  handOverTo(successor: NodeId, intake: WriteIntake): Promise<boolean> {
     return new Promise((resolve) => {
       const end = (isReleased: boolean): void => {
         if (this.offer !== offer) return;
         this.offer = undefined;
-        waiting.cancel();
+        silenceTimer.cancel();
         resolve(isReleased);
       };
-      const waiting = this.repeat(
+      const silenceTimer = this.repeat(
         () => {},
         () => end(false),
       );
-      const offer: Offer = { intake, successor, prolong: waiting.prolong, end };
+      const offer: HandOverOffer = { intake, successor, resetTimeout: silenceTimer.resetTimeout, end };
       this.offer = offer;
-      void this.ask(successor, 'invite', intake.epoch).then((isAccepted) => {
+      void this.sendStep(successor, 'invite', intake.epoch).then((isAccepted) => {
         if (!isAccepted && intake.phase !== 'forwarding') end(false);
       });
     });
   }
 
   /** Resolves with false if the receiver has not let this node join the queue group. */
-  async takeFrom(receiver: NodeId, epoch: number, intake: Intake, join: () => void): Promise<boolean> {
-    const { bus, clock, cluster, nodeId } = this.parts;
-    const forwarded = receiveForwarded(bus, cluster, nodeId, intake.receive);
-    const askedMs = clock.nowMs();
-    const mayJoin = (await this.ask(receiver, 'forward', epoch)) && intake.phase === 'holding';
+  async takeOverFrom(receiver: NodeId, epoch: number, intake: WriteIntake, join: () => void): Promise<boolean> {
+    const { bus, clock, cluster, nodeId } = this.deps;
+    const forwardedSubscription = receiveForwarded(bus, cluster, nodeId, intake.receive);
+    const requestedMs = clock.nowMs();
+    const mayJoin = (await this.sendStep(receiver, 'forward', epoch)) && intake.phase === 'holding';
     if (mayJoin) {
-      intake.roundTripMs = clock.nowMs() - askedMs;
+      intake.roundTripMs = clock.nowMs() - requestedMs;
       join();
-      await intake.settle();
-      intake.isReleased = await this.ask(receiver, 'release', epoch);
-      intake.isAlone = intake.isReleased;
+      await intake.waitForPropagation();
+      intake.isReleased = await this.sendStep(receiver, 'release', epoch);
+      intake.isSoleReceiver = intake.isReleased;
     }
-    await forwarded.drain();
+    await forwardedSubscription.drain();
     return mayJoin;
   }
 
@@ -93,22 +93,22 @@ export class HandOver {
   }
 
   private onStep({ payload, replyTo }: BusMessage): void {
-    const { offer, parts } = this;
-    const step = decode(payload);
+    const { offer, deps } = this;
+    const step = decodeReceiverMessage(payload);
     if (step === undefined || step.op === 'report' || replyTo === undefined) return;
-    const respond = (response: Response): void => parts.bus.publish('client', replyTo, Buffer.from(response));
-    if (step.op === 'invite') respond(parts.onInvite(step.node, step.epoch) ? 'yes' : 'no');
+    const respond = (response: StepResponse): void => deps.bus.publish('client', replyTo, Buffer.from(response));
+    if (step.op === 'invite') respond(deps.onInvite(step.node, step.epoch) ? 'yes' : 'no');
     else if (offer?.successor !== step.node || offer.intake.epoch !== step.epoch || offer.intake.phase === 'closed')
       respond(step.op === 'release' && step.epoch === this.releasedEpoch ? 'yes' : 'no');
     else {
-      offer.prolong();
+      offer.resetTimeout();
       if (offer.intake.phase === 'executing') offer.intake.forwardTo(step.node);
       respond(step.op === 'forward' ? 'yes' : 'pending');
       if (step.op === 'release' && offer.isReleasing === undefined) void this.release(offer, respond);
     }
   }
 
-  private async release(offer: Offer, respond: (response: Response) => void): Promise<void> {
+  private async release(offer: HandOverOffer, respond: (response: StepResponse) => void): Promise<void> {
     offer.isReleasing = true;
     await offer.intake.leave();
     await this.finishWrites();
@@ -119,48 +119,55 @@ export class HandOver {
 
   /** Does not wait for writes that are stuck. The successor's fence makes them fail, so they overtake nothing. */
   private async finishWrites(): Promise<void> {
-    const { clock, sink } = this.parts;
-    for (let stalled = 0; sink.progress().pending > 0 && stalled < maxChecksWithoutProgress; stalled++) {
+    const { clock, sink } = this.deps;
+    for (
+      let stalledChecks = 0;
+      sink.progress().pending > 0 && stalledChecks < maxChecksWithoutProgress;
+      stalledChecks++
+    ) {
       const { succeeded } = sink.progress();
-      await pause(clock, progressEveryMs);
-      if (sink.progress().succeeded > succeeded) stalled = 0;
+      await pause(clock, progressCheckMs);
+      if (sink.progress().succeeded > succeeded) stalledChecks = 0;
     }
   }
 
-  private ask(node: NodeId, op: Step['op'], epoch: number): Promise<boolean> {
-    const { bus, cluster, nodeId } = this.parts;
+  private sendStep(node: NodeId, op: HandOverStep['op'], epoch: number): Promise<boolean> {
+    const { bus, cluster, nodeId } = this.deps;
     return new Promise((resolve) => {
       const end = (isAccepted: boolean): void => {
-        responses.unsubscribe();
-        sending.cancel();
+        responseSubscription.unsubscribe();
+        resendTimer.cancel();
         resolve(isAccepted);
       };
       const replyTo = bus.newInbox();
-      const responses = bus.subscribe('client', replyTo, ({ payload }) => {
+      const responseSubscription = bus.subscribe('client', replyTo, ({ payload }) => {
         const response = payload.toString();
-        if (response === 'pending') sending.prolong();
+        if (response === 'pending') resendTimer.resetTimeout();
         else end(response === 'yes');
       });
-      const sending = this.repeat(
-        () => bus.publish('client', handOverSubject(cluster, node), encode({ op, node: nodeId, epoch }), { replyTo }),
+      const resendTimer = this.repeat(
+        () =>
+          bus.publish('client', handOverSubject(cluster, node), encodeReceiverMessage({ op, node: nodeId, epoch }), {
+            replyTo,
+          }),
         () => end(false),
       );
     });
   }
 
   /** Runs `action` now and at intervals, and calls `onSilence` unless it is prolonged or cancelled in time. */
-  private repeat(action: () => void, onSilence: () => void): Timer & { readonly prolong: () => void } {
-    let left = maxRepetitions;
+  private repeat(action: () => void, onSilence: () => void): Timer & { readonly resetTimeout: () => void } {
+    let repetitionsLeft = maxRepetitions;
     let timer: Timer;
     const run = (): void => {
-      timer = this.parts.clock.after(repeatMs, () => (--left === 0 ? onSilence() : run()));
+      timer = this.deps.clock.after(repeatIntervalMs, () => (--repetitionsLeft === 0 ? onSilence() : run()));
       action();
     };
     run();
     return {
       cancel: () => timer.cancel(),
-      prolong: () => {
-        left = maxRepetitions;
+      resetTimeout: () => {
+        repetitionsLeft = maxRepetitions;
       },
     };
   }

@@ -2,17 +2,17 @@
 import { RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 
-export type ArrivedWrite = { readonly message: BusMessage; readonly arrivedMs: number };
+export type ReceivedWrite = { readonly message: BusMessage; readonly arrivedMs: number };
 
 /** The memory of a message beside its payload and subject. */
 const overheadBytes = 256;
-const tooMany = new RingraftError(
+const bufferFullError = new RingraftError(
   'BUSY',
   'too many JetStream writes are waiting while another node takes them over; retry shortly',
 );
 
-export class HeldWrites {
-  private writes: ArrivedWrite[] = [];
+export class WriteBuffer {
+  private writes: ReceivedWrite[] = [];
   private bytes = 0;
 
   constructor(
@@ -21,7 +21,7 @@ export class HeldWrites {
   ) {}
 
   /** When the oldest write arrived. Undefined if there is none. */
-  get sinceMs(): number | undefined {
+  get oldestArrivalMs(): number | undefined {
     return this.writes[0]?.arrivedMs;
   }
 
@@ -29,17 +29,17 @@ export class HeldWrites {
     return this.writes.length;
   }
 
-  add(write: ArrivedWrite): void {
+  add(write: ReceivedWrite): void {
     const { message } = write;
     if (this.bytes >= this.maxBytes) {
-      this.refuse(message, tooMany);
+      this.refuse(message, bufferFullError);
       return;
     }
     this.bytes += message.payload.length + message.subject.length + overheadBytes;
     this.writes.push(write);
   }
 
-  take(): readonly ArrivedWrite[] {
+  takeAll(): readonly ReceivedWrite[] {
     const { writes } = this;
     this.writes = [];
     this.bytes = 0;

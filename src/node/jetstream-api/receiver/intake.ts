@@ -9,7 +9,7 @@
 import { type Clock, type NodeId, pause, type RingraftError } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { forwarderTo } from './forwarding.js';
-import type { ArrivedWrite, HeldWrites } from './held-writes.js';
+import type { ReceivedWrite, WriteBuffer } from './held-writes.js';
 import { ReorderBuffer } from './reorder-buffer.js';
 import type { Arrival, Fence, Tenure } from './tenure.js';
 import type { WriteSubjects } from './write-subjects.js';
@@ -24,19 +24,19 @@ export type WriteSink = {
   isBusy(): boolean;
 };
 
-export type IntakeParts = {
+export type WriteIntakeDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly subjects: WriteSubjects;
-  readonly held: HeldWrites;
+  readonly writeBuffer: WriteBuffer;
   readonly sink: WriteSink;
   /** Notes when a message has arrived at the earliest. */
-  readonly arrived: (message: BusMessage) => ArrivedWrite;
+  readonly stampArrival: (message: BusMessage) => ReceivedWrite;
   /** Takes a write whose order this tenure cannot keep. */
-  readonly reject: (write: ArrivedWrite) => void;
-  readonly onFenced: (intake: Intake, epoch: number) => void;
+  readonly reject: (write: ReceivedWrite) => void;
+  readonly onFenced: (intake: WriteIntake, epoch: number) => void;
 };
 
 /** The time for a change of subscriptions to reach all servers, and for the writes then in flight to arrive. */
@@ -45,112 +45,112 @@ const settleMs = 50;
 const quietMs = 500;
 /** The same, if that receiver had left the queue group before this one joined. */
 const shortQuietMs = 10;
-const tapMs = 1000;
+const tapLifetimeMs = 1000;
 
-export class Intake implements Tenure {
+export class WriteIntake implements Tenure {
   phase: 'holding' | 'executing' | 'forwarding' | 'closed' = 'holding';
   isEstablished = false;
   /** Whether the former receiver has left the queue group, and no other has been heard. */
-  isAlone = false;
+  isSoleReceiver = false;
   /** Whether the receiver of `replaces` has confirmed that all its writes precede those of this tenure. */
   isReleased = false;
   /** The longest round trip between nodes in this hand-over. */
   roundTripMs = 0;
   private readonly createdMs: number;
   /** The number of held writes before the last flush. */
-  private settledWrites = 0;
-  private member: { readonly subscription: BusSubscription; readonly weight: number } | undefined;
+  private settledWriteCount = 0;
+  private queueMembership: { readonly subscription: BusSubscription; readonly weight: number } | undefined;
   private tap: { readonly subscription: BusSubscription; readonly buffer: ReorderBuffer; untilMs: number } | undefined;
   private forward: ((write: BusMessage) => boolean) | undefined;
-  private leaving: Promise<void> | undefined;
+  private pendingLeave: Promise<void> | undefined;
 
   constructor(
-    private readonly parts: IntakeParts,
+    private readonly deps: WriteIntakeDeps,
     readonly epoch: number,
     readonly replaces?: number,
   ) {
-    this.createdMs = parts.clock.nowMs();
-    this.keepTap();
+    this.createdMs = deps.clock.nowMs();
+    this.ensureTap();
   }
 
   admits(arrivedMs: number, { formerEpoch, idleMs, confirmedMs }: Fence): boolean {
     this.isEstablished = true;
     if (this.isReleased && formerEpoch === this.replaces) return true;
-    const isOrderly = this.isAlone && arrivedMs < this.createdMs + 2 * quietMs;
-    return arrivedMs > confirmedMs - idleMs + (isOrderly ? shortQuietMs : quietMs);
+    const isCleanTakeover = this.isSoleReceiver && arrivedMs < this.createdMs + 2 * quietMs;
+    return arrivedMs > confirmedMs - idleMs + (isCleanTakeover ? shortQuietMs : quietMs);
   }
 
   onFenced(epoch: number): void {
-    this.parts.onFenced(this, epoch);
+    this.deps.onFenced(this, epoch);
   }
 
   /** Joins the queue group, or changes the weight. All its subscriptions share a connection, which keeps the order. */
   join(weight: number): void {
-    const { member, parts } = this;
-    if (member?.weight === weight || this.leaving !== undefined) return;
-    const subscription = parts.subjects.subscribeAll((subject, queue) =>
-      parts.bus.subscribe('client', ...parts.subjects.widen(subject, this.receive), { queue, weight }),
+    const { queueMembership, deps } = this;
+    if (queueMembership?.weight === weight || this.pendingLeave !== undefined) return;
+    const subscription = deps.subjects.subscribeAll((subject, queue) =>
+      deps.bus.subscribe('client', ...deps.subjects.widenToSuperset(subject, this.receive), { queue, weight }),
     );
-    this.member = { subscription, weight };
-    void member?.subscription.drain();
+    this.queueMembership = { subscription, weight };
+    void queueMembership?.subscription.drain();
   }
 
   readonly receive = (message: BusMessage): void => {
-    const { held, arrived, reject } = this.parts;
-    const write = arrived(message);
-    if (this.phase === 'holding') held.add(write);
+    const { writeBuffer, stampArrival, reject } = this.deps;
+    const write = stampArrival(message);
+    if (this.phase === 'holding') writeBuffer.add(write);
     else if (this.phase !== 'executing') {
       if (this.forward?.(message) !== true) reject(write);
     } else if (this.tap === undefined) this.execute(write);
     else if (!this.tap.buffer.add(write)) reject(write);
   };
 
-  private execute({ message, arrivedMs }: ArrivedWrite): void {
-    this.parts.sink.execute(message, { tenure: this, arrivedMs });
+  private execute({ message, arrivedMs }: ReceivedWrite): void {
+    this.deps.sink.execute(message, { tenure: this, arrivedMs });
   }
 
-  async settle(): Promise<void> {
-    const { bus, clock } = this.parts;
+  async waitForPropagation(): Promise<void> {
+    const { bus, clock } = this.deps;
     await pause(clock, settleMs + Math.min(2 * this.roundTripMs, quietMs));
-    this.settledWrites = this.parts.held.length;
+    this.settledWriteCount = this.deps.writeBuffer.length;
     await bus.flush('client').catch(() => {});
   }
 
   /** Executes the held writes, and from now on each write as it arrives. */
-  begin(): void {
+  startExecuting(): void {
     if (this.phase !== 'holding') return;
     this.phase = 'executing';
-    const { held, reject } = this.parts;
-    for (const write of this.keepTap().start(held.take(), this.settledWrites)) reject(write);
+    const { writeBuffer, reject } = this.deps;
+    for (const write of this.ensureTap().start(writeBuffer.takeAll(), this.settledWriteCount)) reject(write);
   }
 
   /** Called regularly while executing. A weight above 1 means that a silent node may still be in the queue group. */
   maintain(weight: number): void {
     this.join(weight);
     if (this.tap === undefined) return;
-    if (weight > 1) this.keepTap();
-    else if (this.parts.clock.nowMs() >= this.tap.untilMs) this.closeTap();
+    if (weight > 1) this.ensureTap();
+    else if (this.deps.clock.nowMs() >= this.tap.untilMs) this.closeTap();
   }
 
   /** Another receiver is about to leave the queue group, and its server will then reroute the writes in flight. */
   onRival(): void {
-    this.isAlone = false;
-    if (this.phase === 'executing') this.keepTap();
+    this.isSoleReceiver = false;
+    if (this.phase === 'executing') this.ensureTap();
   }
 
-  private keepTap(): ReorderBuffer {
-    const { bus, clock, subjects, nodeId } = this.parts;
+  private ensureTap(): ReorderBuffer {
+    const { bus, clock, subjects, nodeId } = this.deps;
     if (this.tap === undefined) {
       const buffer = new ReorderBuffer(clock, (write) => this.execute(write));
       // A plain subscription would get a second copy of each rerouted write, out of order.
       const queue = `tap-${nodeId}-${this.epoch}`;
       const subscription = subjects.subscribeAll((subject) =>
-        bus.subscribe('client', subject, (copy) => buffer.reserve(copy), { queue }),
+        bus.subscribe('client', subject, (tapCopy) => buffer.reserve(tapCopy), { queue }),
       );
       this.tap = { subscription, buffer, untilMs: 0 };
       if (this.phase === 'executing') buffer.start([]);
     }
-    this.tap.untilMs = clock.nowMs() + tapMs;
+    this.tap.untilMs = clock.nowMs() + tapLifetimeMs;
     return this.tap.buffer;
   }
 
@@ -164,13 +164,13 @@ export class Intake implements Tenure {
   forwardTo(successor: NodeId): void {
     this.closeTap();
     this.phase = 'forwarding';
-    this.forward = forwarderTo(this.parts.bus, this.parts.cluster, successor);
+    this.forward = forwarderTo(this.deps.bus, this.deps.cluster, successor);
   }
 
   /** Rejects further writes, without leaving the queue group. */
   close(): void {
-    const { held, reject } = this.parts;
-    if (this.phase === 'holding') for (const write of held.take()) reject(write);
+    const { writeBuffer, reject } = this.deps;
+    if (this.phase === 'holding') for (const write of writeBuffer.takeAll()) reject(write);
     this.phase = 'closed';
     this.forward = undefined;
     this.closeTap();
@@ -178,7 +178,7 @@ export class Intake implements Tenure {
 
   /** Leaves the queue group. The writes that NATS has already sent here are treated as the phase says. */
   leave(): Promise<void> {
-    this.leaving ??= this.member?.subscription.drain() ?? Promise.resolve();
-    return this.leaving;
+    this.pendingLeave ??= this.queueMembership?.subscription.drain() ?? Promise.resolve();
+    return this.pendingLeave;
   }
 }

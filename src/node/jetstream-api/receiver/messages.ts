@@ -3,7 +3,7 @@ import { isNodeId, type NodeId } from '../../../base/index.js';
 import { isCount, isFlag, isText, optional, parseRequest, required } from '../../../protocol/wire/index.js';
 
 /** A node's state. Every node sends it to the receivers, which respond with their own. */
-export type Report = {
+export type ReceiverReport = {
   readonly op: 'report';
   readonly node: NodeId;
   /** The subjects of the writes that the node is configured to serve. */
@@ -21,13 +21,17 @@ export type Report = {
 };
 
 /** A step of the hand-over of `epoch`. The receiver sends `invite`, and its successor the others. */
-export type Step = { readonly op: 'invite' | 'forward' | 'release'; readonly node: NodeId; readonly epoch: number };
+export type HandOverStep = {
+  readonly op: 'invite' | 'forward' | 'release';
+  readonly node: NodeId;
+  readonly epoch: number;
+};
 
 const node = required('a node id', (value) => isText(value) && isNodeId(value as string));
-const text = optional('a string', isText);
+const optionalText = optional('a string', isText);
 const epoch = optional('a non-negative integer', isCount);
-const step = { node, epoch: required('a non-negative integer', isCount) };
-const checks = {
+const stepChecks = { node, epoch: required('a non-negative integer', isCount) };
+const messageChecks = {
   report: {
     node,
     subjects: required('a list of subjects', (value) => Array.isArray(value) && value.every(isText)),
@@ -35,32 +39,35 @@ const checks = {
     epoch,
     replaces: epoch,
     isEstablished: optional('true or false', isFlag),
-    server: text,
-    successor: text,
+    server: optionalText,
+    successor: optionalText,
   },
-  invite: step,
-  forward: step,
-  release: step,
+  invite: stepChecks,
+  forward: stepChecks,
+  release: stepChecks,
 };
 
-export const encode = (message: Report | Step): Buffer => Buffer.from(JSON.stringify(message));
+export const encodeReceiverMessage = (message: ReceiverReport | HandOverStep): Buffer =>
+  Buffer.from(JSON.stringify(message));
 
 /** Returns undefined if the payload is empty or malformed. */
-export function decode(payload: Buffer): Report | Step | undefined {
+export function decodeReceiverMessage(payload: Buffer): ReceiverReport | HandOverStep | undefined {
   if (payload.length === 0) return undefined;
   try {
-    return parseRequest(payload, 'a receiver message', checks, () => false) as unknown as Report | Step;
+    return parseRequest(payload, 'a receiver message', messageChecks, () => false) as unknown as
+      | ReceiverReport
+      | HandOverStep;
   } catch {
     return undefined;
   }
 }
 
 /** Whether two receivers compete, as opposed to being in a hand-over. */
-export const areRivals = (one: Report, other: Report): boolean =>
-  one.replaces !== other.epoch && other.replaces !== one.epoch;
+export const areRivals = (a: ReceiverReport, b: ReceiverReport): boolean =>
+  a.replaces !== b.epoch && b.replaces !== a.epoch;
 
 /** Decides which of two receivers stays. One that has reached no shard, as in a minority, must not disturb the other. */
-export function outranks(one: Report, other: Report): boolean {
-  const order = Number(one.isEstablished) - Number(other.isEstablished) || (one.epoch ?? 0) - (other.epoch ?? 0);
-  return order === 0 ? one.node > other.node : order > 0;
+export function outranks(a: ReceiverReport, b: ReceiverReport): boolean {
+  const comparison = Number(a.isEstablished) - Number(b.isEstablished) || (a.epoch ?? 0) - (b.epoch ?? 0);
+  return comparison === 0 ? a.node > b.node : comparison > 0;
 }

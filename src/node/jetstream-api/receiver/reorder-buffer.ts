@@ -8,14 +8,14 @@
 import { createHash } from 'node:crypto';
 import type { Clock, Timer } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import type { ArrivedWrite } from './held-writes.js';
+import type { ReceivedWrite } from './held-writes.js';
 
-type Slot = {
+type ReorderSlot = {
   readonly identity: string;
   readonly isRequest: boolean;
   /** Set while the slot lacks either its write or its copy. */
-  expiresMs: number | undefined;
-  write: ArrivedWrite | undefined;
+  expiresAtMs: number | undefined;
+  write: ReceivedWrite | undefined;
 };
 
 /** How long a copy without its write delays later writes. The write has probably gone to a former receiver. */
@@ -29,60 +29,60 @@ const identityOf = ({ subject, replyTo, headers, payload }: BusMessage): string 
   createHash('sha256').update(`${subject} ${replyTo} ${headers?.['KV-Operation']} `).update(payload).digest('base64');
 
 export class ReorderBuffer {
-  private readonly slots = new Map<number, Slot>();
+  private readonly slots = new Map<number, ReorderSlot>();
   /** The incomplete slots by identity. Those of one identity all lack the same part. */
-  private readonly incomplete = new Map<string, Slot[]>();
+  private readonly incompleteSlots = new Map<string, ReorderSlot[]>();
   /** The requests whose turn has passed. A write without a reply subject cannot be told from an equal later one. */
-  private readonly passed = new Set<string>();
-  private first = 0;
-  private writes = 0;
+  private readonly skippedIdentities = new Set<string>();
+  private headIndex = 0;
+  private writeCount = 0;
   private isStarted = false;
   private timer: Timer | undefined;
 
   constructor(
     private readonly clock: Clock,
-    private readonly deliver: (write: ArrivedWrite) => void,
+    private readonly deliver: (write: ReceivedWrite) => void,
   ) {}
 
   /** Takes a copy from the tap. */
-  reserve(copy: BusMessage): void {
+  reserve(tapCopy: BusMessage): void {
     while (this.isStarted && this.slots.size >= maxSlots) this.shift();
     if (this.slots.size >= maxSlots) return;
-    const identity = identityOf(copy);
-    if (this.incomplete.get(identity)?.[0]?.write === undefined) {
-      this.appendIncomplete(identity, copy, undefined);
+    const identity = identityOf(tapCopy);
+    if (this.incompleteSlots.get(identity)?.[0]?.write === undefined) {
+      this.appendIncomplete(identity, tapCopy, undefined);
       return;
     }
-    const early = this.takeIncomplete(identity, 'shift');
-    this.slots.set(this.first + this.slots.size, { ...early });
-    early.write = undefined;
+    const earlySlot = this.takeIncomplete(identity, 'shift');
+    this.slots.set(this.headIndex + this.slots.size, { ...earlySlot });
+    earlySlot.write = undefined;
     this.advance(Number.NEGATIVE_INFINITY);
   }
 
   /**
-   * Starts delivering. The copies of the first `settled` writes have arrived, so those without one are older than the tap.
+   * Starts delivering. The copies of the first `settledCount` writes have arrived, so those without one are older than the tap.
    * If slots ran out, the writes without one are returned instead.
    */
-  start(held: readonly ArrivedWrite[], settled = held.length): readonly ArrivedWrite[] {
+  start(bufferedWrites: readonly ReceivedWrite[], settledCount = bufferedWrites.length): readonly ReceivedWrite[] {
     const hasAllCopies = this.slots.size < maxSlots;
-    const unplaced = [...held.entries()]
+    const unmatchedWrites = [...bufferedWrites.entries()]
       .reverse()
-      .filter(([, write]) => !this.place(identityOf(write.message), write))
+      .filter(([, write]) => !this.fillSlot(identityOf(write.message), write))
       .reverse();
-    for (const [at, write] of hasAllCopies ? unplaced : []) {
-      if (at < settled) this.deliver(write);
+    for (const [index, write] of hasAllCopies ? unmatchedWrites : []) {
+      if (index < settledCount) this.deliver(write);
       else this.appendIncomplete(identityOf(write.message), write.message, write);
     }
     this.isStarted = true;
     this.advance(this.clock.nowMs());
-    return hasAllCopies ? [] : unplaced.map(([, write]) => write);
+    return hasAllCopies ? [] : unmatchedWrites.map(([, write]) => write);
   }
 
   /** Delivers the write in its turn. Returns false if that has passed. */
-  add(write: ArrivedWrite): boolean {
+  add(write: ReceivedWrite): boolean {
     const identity = identityOf(write.message);
-    if (!this.place(identity, write)) {
-      if (this.passed.delete(identity)) return false;
+    if (!this.fillSlot(identity, write)) {
+      if (this.skippedIdentities.delete(identity)) return false;
       this.appendIncomplete(identity, write.message, write);
     }
     this.advance(Number.NEGATIVE_INFINITY);
@@ -95,30 +95,30 @@ export class ReorderBuffer {
     this.timer?.cancel();
   }
 
-  private appendIncomplete(identity: string, { replyTo }: BusMessage, write: ArrivedWrite | undefined): void {
-    const expiresMs = this.clock.nowMs() + (write === undefined ? writeWaitMs : copyWaitMs);
-    const slot = { identity, isRequest: replyTo !== undefined, expiresMs, write };
-    this.slots.set(this.first + this.slots.size, slot);
-    if (write !== undefined) this.writes++;
-    const same = this.incomplete.get(identity);
-    if (same === undefined) this.incomplete.set(identity, [slot]);
-    else same.push(slot);
+  private appendIncomplete(identity: string, { replyTo }: BusMessage, write: ReceivedWrite | undefined): void {
+    const expiresAtMs = this.clock.nowMs() + (write === undefined ? writeWaitMs : copyWaitMs);
+    const slot = { identity, isRequest: replyTo !== undefined, expiresAtMs, write };
+    this.slots.set(this.headIndex + this.slots.size, slot);
+    if (write !== undefined) this.writeCount++;
+    const matchingSlots = this.incompleteSlots.get(identity);
+    if (matchingSlots === undefined) this.incompleteSlots.set(identity, [slot]);
+    else matchingSlots.push(slot);
   }
 
   /** A write takes the last of equal slots, because a former receiver may have executed the earlier ones. */
-  private place(identity: string, write: ArrivedWrite): boolean {
-    const slot = this.incomplete.get(identity)?.[0];
+  private fillSlot(identity: string, write: ReceivedWrite): boolean {
+    const slot = this.incompleteSlots.get(identity)?.[0];
     if (slot === undefined || slot.write !== undefined) return false;
     this.takeIncomplete(identity, 'pop').write = write;
-    this.writes++;
+    this.writeCount++;
     return true;
   }
 
-  private takeIncomplete(identity: string, end: 'pop' | 'shift'): Slot {
-    const same = this.incomplete.get(identity) as Slot[];
-    if (same.length === 1) this.incomplete.delete(identity);
-    const slot = same[end]() as Slot;
-    slot.expiresMs = undefined;
+  private takeIncomplete(identity: string, end: 'pop' | 'shift'): ReorderSlot {
+    const matchingSlots = this.incompleteSlots.get(identity) as ReorderSlot[];
+    if (matchingSlots.length === 1) this.incompleteSlots.delete(identity);
+    const slot = matchingSlots[end]() as ReorderSlot;
+    slot.expiresAtMs = undefined;
     return slot;
   }
 
@@ -127,10 +127,10 @@ export class ReorderBuffer {
    * large value may take long to follow its copy.
    */
   private advance(nowMs: number): void {
-    while (this.writes > 0) {
-      const { expiresMs } = this.slots.get(this.first) as Slot;
-      if (expiresMs !== undefined && expiresMs > nowMs) {
-        this.expireLater();
+    while (this.writeCount > 0) {
+      const { expiresAtMs } = this.slots.get(this.headIndex) as ReorderSlot;
+      if (expiresAtMs !== undefined && expiresAtMs > nowMs) {
+        this.scheduleExpiry();
         return;
       }
       this.shift();
@@ -138,19 +138,19 @@ export class ReorderBuffer {
   }
 
   private shift(): void {
-    const { write, identity, isRequest, expiresMs } = this.slots.get(this.first) as Slot;
-    this.slots.delete(this.first++);
-    if (expiresMs !== undefined) this.takeIncomplete(identity, 'shift');
+    const { write, identity, isRequest, expiresAtMs } = this.slots.get(this.headIndex) as ReorderSlot;
+    this.slots.delete(this.headIndex++);
+    if (expiresAtMs !== undefined) this.takeIncomplete(identity, 'shift');
     if (write !== undefined) {
-      this.writes--;
+      this.writeCount--;
       this.deliver(write);
-    } else if (expiresMs !== undefined && isRequest) {
-      if (this.passed.size >= maxSlots) this.passed.clear();
-      this.passed.add(identity);
+    } else if (expiresAtMs !== undefined && isRequest) {
+      if (this.skippedIdentities.size >= maxSlots) this.skippedIdentities.clear();
+      this.skippedIdentities.add(identity);
     }
   }
 
-  private expireLater(): void {
+  private scheduleExpiry(): void {
     if (this.timer !== undefined) return;
     const { clock } = this;
     const dueMs = clock.nowMs() + writeWaitMs;

@@ -6,53 +6,53 @@ import type { Clock, Timer } from '../../../base/index.js';
 import type { BusMessage, BusSubscription, LeafPort } from '../../../protocol/transport/index.js';
 import type { WriteSubjects } from './write-subjects.js';
 
-export type StandbyParts = {
+export type StandbyDeps = {
   readonly clock: Clock;
   readonly leaf: LeafPort | undefined;
   readonly subjects: WriteSubjects;
-  readonly hold: (message: BusMessage) => void;
+  readonly bufferWrite: (message: BusMessage) => void;
   readonly probe: () => void;
 };
 
-const probeEveryMs = 50;
+const probeIntervalMs = 50;
 
 export class Standby {
   private subscription: BusSubscription | undefined;
-  private draining: Promise<void> = Promise.resolve();
+  private pendingDrain: Promise<void> = Promise.resolve();
   private server: string | undefined;
   private timer: Timer | undefined;
 
-  constructor(private readonly parts: StandbyParts) {}
+  constructor(private readonly deps: StandbyDeps) {}
 
   get isSubscribed(): boolean {
-    return this.isBehind && this.subscription !== undefined && this.subscription.refusal === undefined;
+    return this.isBehindReceiver && this.subscription !== undefined && this.subscription.refusal === undefined;
   }
 
-  private get isBehind(): boolean {
-    return this.server !== undefined && this.parts.leaf?.standsBehind(this.server) === true;
+  private get isBehindReceiver(): boolean {
+    return this.server !== undefined && this.deps.leaf?.isStandbyFor(this.server) === true;
   }
 
   /** Called regularly with the receiver's nats-server. */
   standBehind(server: string | undefined): void {
-    const { leaf, subjects, hold } = this.parts;
+    const { leaf, subjects, bufferWrite } = this.deps;
     this.server = server;
-    if (leaf === undefined || !this.isBehind) this.unsubscribe();
-    else this.subscription ??= subjects.subscribeAll((subject, queue) => leaf.subscribe(subject, queue, hold));
-    if (this.timer === undefined) this.probeLater();
+    if (leaf === undefined || !this.isBehindReceiver) this.unsubscribe();
+    else this.subscription ??= subjects.subscribeAll((subject, queue) => leaf.subscribe(subject, queue, bufferWrite));
+    if (this.timer === undefined) this.scheduleProbe();
   }
 
-  private probeLater(): void {
-    const { clock, probe } = this.parts;
+  private scheduleProbe(): void {
+    const { clock, probe } = this.deps;
     this.timer = this.isSubscribed
       ? undefined
-      : clock.after(probeEveryMs, () => {
+      : clock.after(probeIntervalMs, () => {
           probe();
-          this.probeLater();
+          this.scheduleProbe();
         });
   }
 
   private unsubscribe(): void {
-    this.draining = this.subscription?.drain() ?? this.draining;
+    this.pendingDrain = this.subscription?.drain() ?? this.pendingDrain;
     this.subscription = undefined;
   }
 
@@ -61,6 +61,6 @@ export class Standby {
     this.timer?.cancel();
     this.timer = undefined;
     this.unsubscribe();
-    return this.draining;
+    return this.pendingDrain;
   }
 }

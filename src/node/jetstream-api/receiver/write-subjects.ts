@@ -18,45 +18,47 @@ export class WriteSubjects {
   add(subject: string, queue: string, superset?: Superset): void {
     if (superset !== undefined) this.supersets.set(subject, superset);
     this.queues.set(subject, queue);
-    for (const [subscribe, open] of this.subscribers) open.set(subject, subscribe(subject, queue));
+    for (const [subscribe, subscriptions] of this.subscribers) subscriptions.set(subject, subscribe(subject, queue));
   }
 
   remove(subject: string): void {
     this.queues.delete(subject);
-    for (const open of this.subscribers.values()) {
-      open.get(subject)?.unsubscribe();
-      open.delete(subject);
+    for (const subscriptions of this.subscribers.values()) {
+      subscriptions.get(subject)?.unsubscribe();
+      subscriptions.delete(subject);
     }
   }
 
   /** What a node that executes the writes subscribes to. No other node can take the superset without taking writes. */
-  widen(subject: string, handleWrite: Handler): readonly [subject: string, handler: Handler] {
+  widenToSuperset(subject: string, handleWrite: Handler): readonly [subject: string, handler: Handler] {
     const superset = this.supersets.get(subject);
     if (superset === undefined) return [subject, handleWrite];
-    const root = subject.slice(0, -'>'.length);
+    const subjectPrefix = subject.slice(0, -'>'.length);
     return [
       superset.subject,
-      (message) => (message.subject.startsWith(root) ? handleWrite(message) : superset.handleOther(message)),
+      (message) => (message.subject.startsWith(subjectPrefix) ? handleWrite(message) : superset.handleOther(message)),
     ];
   }
 
   /** Calls `subscribe` for each present and future subject, and returns one subscription that stands for them all. */
   subscribeAll(subscribe: Subscribe): BusSubscription {
-    const open = new Map([...this.queues].map(([subject, queue]) => [subject, subscribe(subject, queue)]));
-    this.subscribers.set(subscribe, open);
-    const take = () =>
-      this.subscribers.delete(subscribe) ? [...open.values()].filter((each) => each !== undefined) : [];
-    let drained: Promise<unknown> | undefined;
+    const subscriptions = new Map([...this.queues].map(([subject, queue]) => [subject, subscribe(subject, queue)]));
+    this.subscribers.set(subscribe, subscriptions);
+    const takeSubscriptions = () =>
+      this.subscribers.delete(subscribe)
+        ? [...subscriptions.values()].filter((subscription) => subscription !== undefined)
+        : [];
+    let drainPromise: Promise<unknown> | undefined;
     return {
       get refusal() {
-        return [...open.values()].find((each) => each?.refusal !== undefined)?.refusal;
+        return [...subscriptions.values()].find((subscription) => subscription?.refusal !== undefined)?.refusal;
       },
       unsubscribe() {
-        for (const subscription of take()) subscription.unsubscribe();
+        for (const subscription of takeSubscriptions()) subscription.unsubscribe();
       },
       async drain() {
-        drained ??= Promise.all(take().map((subscription) => subscription.drain()));
-        await drained;
+        drainPromise ??= Promise.all(takeSubscriptions().map((subscription) => subscription.drain()));
+        await drainPromise;
       },
     };
   }

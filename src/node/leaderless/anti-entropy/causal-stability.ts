@@ -19,96 +19,106 @@ const timeoutMs = 2000;
 /** The node clocks of this many shards fit into one message. */
 const maxShardsPerRequest = 64;
 
-export type CausalStabilityParts = {
+export type CausalStabilityDeps = {
   readonly clock: Clock;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
 };
 
-export type Report = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, StabilityReport> };
+export type NodeStabilityReport = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, StabilityReport> };
 
 export class CausalStability {
-  constructor(private readonly parts: CausalStabilityParts) {
-    parts.peers.answer(PeerRequest.Settled, (_, request, answer) => {
+  constructor(private readonly deps: CausalStabilityDeps) {
+    deps.peers.registerHandler(PeerRequest.StabilityReport, (_, request, respond) => {
       const shards: ShardId[] = [];
-      for (let left = request.countOf(1); left > 0; left--) shards.push(request.count() as ShardId);
-      const told = this.tell(shards);
-      parts.journal.afterDurable(() => answer((writer) => writeReport(writer, told)));
+      for (let remaining = request.itemCount(1); remaining > 0; remaining--) shards.push(request.varint() as ShardId);
+      const report = this.buildReport(shards);
+      deps.journal.afterDurable(() => respond((writer) => writeReport(writer, report)));
     });
   }
 
-  private tell(shards: readonly ShardId[]): Report {
-    const { clock, copies } = this.parts;
+  private buildReport(shards: readonly ShardId[]): NodeStabilityReport {
+    const { clock, localReplicas } = this.deps;
     const wallMs = clock.wallMs();
     const untilUs = Math.max(0, wallMs - maxUpdateAgeMs) * 1000;
-    const of = (shardId: ShardId): StabilityReport => {
-      const sinceUs = Math.max(0, Math.ceil(wallMs - (clock.nowMs() - copies.sinceMs(shardId))) + maxSkewMs) * 1000;
-      return { untilUs, sinceUs, clock: copies.get(shardId)?.copy.clock.copy() };
+    const shardReportOf = (shardId: ShardId): StabilityReport => {
+      const sinceUs =
+        Math.max(0, Math.ceil(wallMs - (clock.nowMs() - localReplicas.sinceMs(shardId))) + maxSkewMs) * 1000;
+      return { untilUs, sinceUs, clock: localReplicas.get(shardId)?.state.clock.copy() };
     };
-    return { wallMs, shards: new Map(shards.map((shardId) => [shardId, of(shardId)])) };
+    return { wallMs, shards: new Map(shards.map((shardId) => [shardId, shardReportOf(shardId)])) };
   }
 
   /**
    * Returns the report of every node, this one included, for each shard. Returns undefined if a node does not respond
    * or its wall clock is skewed.
    */
-  async ask(shards: readonly ShardId[]): Promise<ReadonlyMap<ShardId, readonly StabilityReport[]> | undefined> {
-    const { places, peers, journal, clock } = this.parts;
-    const { others, shardCount } = places;
-    if (others.some((node) => peers.isAway(node))) return undefined;
-    const found = new Map<ShardId, readonly StabilityReport[]>();
-    for (let from = 0; from < shards.length; from += maxShardsPerRequest) {
-      const some = shards.slice(from, from + maxShardsPerRequest);
-      const own = this.tell(some);
-      const durable = new Promise<Report>((resolve) => journal.afterDurable(() => resolve(own)));
-      const all = await Promise.all([durable, ...others.map((node) => this.askOne(node, some))]);
-      const isCertain = all.every((told) => told !== undefined && Math.abs(told.wallMs - clock.wallMs()) < maxSkewMs);
-      if (!isCertain || shardCount !== places.shardCount) return undefined;
-      for (const shardId of some)
-        found.set(
+  async collectReports(
+    shards: readonly ShardId[],
+  ): Promise<ReadonlyMap<ShardId, readonly StabilityReport[]> | undefined> {
+    const { preferenceList, peers, journal, clock } = this.deps;
+    const { otherNodes, shardCount } = preferenceList;
+    if (otherNodes.some((node) => peers.isUnreachable(node))) return undefined;
+    const reportsByShard = new Map<ShardId, readonly StabilityReport[]>();
+    for (let offset = 0; offset < shards.length; offset += maxShardsPerRequest) {
+      const batch = shards.slice(offset, offset + maxShardsPerRequest);
+      const ownReport = this.buildReport(batch);
+      const durableReport = new Promise<NodeStabilityReport>((resolve) =>
+        journal.afterDurable(() => resolve(ownReport)),
+      );
+      const reports = await Promise.all([durableReport, ...otherNodes.map((node) => this.requestReport(node, batch))]);
+      const areAllValid = reports.every(
+        (report) => report !== undefined && Math.abs(report.wallMs - clock.wallMs()) < maxSkewMs,
+      );
+      if (!areAllValid || shardCount !== preferenceList.shardCount) return undefined;
+      for (const shardId of batch)
+        reportsByShard.set(
           shardId,
-          all.flatMap((told) => told?.shards.get(shardId) ?? []),
+          reports.flatMap((report) => report?.shards.get(shardId) ?? []),
         );
     }
-    return found;
+    return reportsByShard;
   }
 
-  private askOne(node: PreferenceList['nodeId'], shards: readonly ShardId[]): Promise<Report | undefined> {
+  private requestReport(
+    node: PreferenceList['nodeId'],
+    shards: readonly ShardId[],
+  ): Promise<NodeStabilityReport | undefined> {
     return new Promise((resolve) =>
-      this.parts.peers.ask(
+      this.deps.peers.sendRequest(
         node,
-        PeerRequest.Settled,
+        PeerRequest.StabilityReport,
         (writer) => {
-          writer.count(shards.length);
-          for (const shardId of shards) writer.count(shardId);
+          writer.varint(shards.length);
+          for (const shardId of shards) writer.varint(shardId);
         },
-        (answer) => resolve(typeof answer === 'string' ? undefined : readReport(answer)),
+        (response) => resolve(typeof response === 'string' ? undefined : readReport(response)),
         timeoutMs,
       ),
     );
   }
 }
 
-function writeReport(writer: ByteWriter, { wallMs, shards }: Report): void {
-  writer.long(wallMs);
-  writer.count(shards.size);
+function writeReport(writer: ByteWriter, { wallMs, shards }: NodeStabilityReport): void {
+  writer.uint53(wallMs);
+  writer.varint(shards.size);
   for (const [shardId, { untilUs, sinceUs, clock }] of shards) {
-    writer.count(shardId);
-    writer.long(untilUs);
-    writer.long(sinceUs);
+    writer.varint(shardId);
+    writer.uint53(untilUs);
+    writer.uint53(sinceUs);
     writer.u8(clock === undefined ? 0 : 1);
     clock?.write(writer);
   }
 }
 
-function readReport(reader: ByteReader): Report {
-  const wallMs = reader.long();
+function readReport(reader: ByteReader): NodeStabilityReport {
+  const wallMs = reader.uint53();
   const shards = new Map<ShardId, StabilityReport>();
-  for (let left = reader.countOf(16); left > 0; left--) {
-    const shardId = reader.count() as ShardId;
-    const [untilUs, sinceUs] = [reader.long(), reader.long()];
+  for (let remaining = reader.itemCount(16); remaining > 0; remaining--) {
+    const shardId = reader.varint() as ShardId;
+    const [untilUs, sinceUs] = [reader.uint53(), reader.uint53()];
     shards.set(shardId, { untilUs, sinceUs, clock: reader.u8() === 0 ? undefined : NodeClock.read(reader) });
   }
   return { wallMs, shards };

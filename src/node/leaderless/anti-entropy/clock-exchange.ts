@@ -17,62 +17,62 @@ import { NodeClock } from '../crdt/node-clock.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, type Origin, PeerRequest } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest, type RequestOrigin } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 
-const everyMs = 500;
-const soonMs = 5;
+const intervalMs = 500;
+const promptDelayMs = 5;
 /** An unchanged clock is sent again at this interval, in case a response was lost. */
 const resendMs = 20_000;
 const timeoutMs = 400;
 
-export type ClockExchangeParts = {
+export type ClockExchangeDeps = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
-  readonly time: ClusterTime;
-  readonly times: HybridClock;
-  readonly poll: ClockPoll;
+  readonly preferenceList: PreferenceList;
+  readonly clusterTime: ClusterTime;
+  readonly hybridClock: HybridClock;
+  readonly clockPoll: ClockPoll;
   /** Called when the local replica lacks dots that `node` has, or is damaged and needs a full sync. */
-  readonly onBehind: (copy: StoredReplica, node: NodeId) => void;
+  readonly onBehind: (replica: StoredReplica, node: NodeId) => void;
 };
 
 /** The change count of the clock that was last sent to a peer, and when the peer confirmed it. */
-type SentClock = { changes: number; atMs: number };
+type SentClock = { changeCount: number; atMs: number };
 
 export class ClockExchange {
   private timer: Timer | undefined;
   /** The last node clocks received from peers, by node and shard. */
-  private readonly known = new Map<NodeId, Map<ShardId, NodeClock>>();
-  private readonly told = new Map<NodeId, Map<ShardId, SentClock>>();
+  private readonly peerClocks = new Map<NodeId, Map<ShardId, NodeClock>>();
+  private readonly sentClocks = new Map<NodeId, Map<ShardId, SentClock>>();
   /** The former holders of a shard (`formerHoldersOf`) that have reported that they hold nothing of it. */
   private readonly emptyHolders = new Map<ShardId, Set<NodeId>>();
 
-  constructor(private readonly parts: ClockExchangeParts) {
-    parts.copies.onBegun = () => this.tellSoon();
-    parts.peers.answer(PeerRequest.Clocks, (...asked) => this.onRequest(...asked));
+  constructor(private readonly deps: ClockExchangeDeps) {
+    deps.localReplicas.onCreated = () => this.sendSoon();
+    deps.peers.registerHandler(PeerRequest.Clocks, (...args) => this.onRequest(...args));
   }
 
   start(): void {
-    this.next(randomBetween(this.parts.random, everyMs / 2, everyMs));
+    this.schedule(randomBetween(this.deps.random, intervalMs / 2, intervalMs));
   }
 
-  private next(afterMs: number): void {
+  private schedule(afterMs: number): void {
     this.timer?.cancel();
-    this.timer = this.parts.clock.after(afterMs, () => {
+    this.timer = this.deps.clock.after(afterMs, () => {
       this.sendAll();
       this.start();
     });
   }
 
-  tellSoon(): void {
-    if (this.timer !== undefined) this.next(soonMs);
+  sendSoon(): void {
+    if (this.timer !== undefined) this.schedule(promptDelayMs);
   }
 
   stop(): void {
@@ -80,74 +80,78 @@ export class ClockExchange {
   }
 
   onSplit(): void {
-    this.known.clear();
-    this.told.clear();
+    this.peerClocks.clear();
+    this.sentClocks.clear();
     this.emptyHolders.clear();
-    if (this.parts.copies.size > 0) this.tellSoon();
+    if (this.deps.localReplicas.size > 0) this.sendSoon();
   }
 
   /** The last node clock that `node` reported for the shard. */
   clockOf(node: NodeId, shardId: ShardId): NodeClock | undefined {
-    return this.known.get(node)?.get(shardId);
+    return this.peerClocks.get(node)?.get(shardId);
   }
 
   private sendAll(): void {
-    const { copies, places, clock } = this.parts;
+    const { localReplicas, preferenceList, clock } = this.deps;
     const nowMs = clock.nowMs();
-    const news = new Map<NodeId, StoredReplica[]>();
-    for (const copy of copies) {
-      this.settle(copy);
-      const replicas = places
-        .replicasOf(copy.shardId)
-        .filter((node) => node !== places.nodeId && this.isNews(node, copy, nowMs));
-      for (const node of [...replicas, ...this.awaitedHolders(copy)]) {
-        const known = news.get(node);
-        if (known === undefined) news.set(node, [copy]);
-        else known.push(copy);
+    const replicasByNode = new Map<NodeId, StoredReplica[]>();
+    for (const replica of localReplicas) {
+      this.reconcile(replica);
+      const replicas = preferenceList
+        .replicasOf(replica.shardId)
+        .filter((node) => node !== preferenceList.nodeId && this.shouldSendClock(node, replica, nowMs));
+      for (const node of [...replicas, ...this.awaitedHolders(replica)]) {
+        const nodeReplicas = replicasByNode.get(node);
+        if (nodeReplicas === undefined) replicasByNode.set(node, [replica]);
+        else nodeReplicas.push(replica);
       }
     }
-    for (const [node, some] of news) this.tell(node, some);
+    for (const [node, replicasToSend] of replicasByNode) this.sendClocks(node, replicasToSend);
   }
 
   /** The former holders whose data an incomplete replica may still lack. */
-  private awaitedHolders({ shardId, isWhole, copy }: StoredReplica): readonly NodeId[] {
-    const { places } = this.parts;
-    if (isWhole || !places.isReplica(shardId)) return [];
-    return places.formerHoldersOf(shardId).filter((node) => {
-      const theirs = this.clockOf(node, shardId);
+  private awaitedHolders({ shardId, isComplete, state }: StoredReplica): readonly NodeId[] {
+    const { preferenceList } = this.deps;
+    if (isComplete || !preferenceList.isReplica(shardId)) return [];
+    return preferenceList.formerHoldersOf(shardId).filter((node) => {
+      const peerClock = this.clockOf(node, shardId);
       return (
-        this.emptyHolders.get(shardId)?.has(node) !== true && (theirs === undefined || !copy.clock.includes(theirs))
+        this.emptyHolders.get(shardId)?.has(node) !== true &&
+        (peerClock === undefined || !state.clock.includes(peerClock))
       );
     });
   }
 
-  private isNews(node: NodeId, { shardId, copy }: StoredReplica, nowMs: number): boolean {
-    const { peers, places } = this.parts;
+  private shouldSendClock(node: NodeId, { shardId, state }: StoredReplica, nowMs: number): boolean {
+    const { peers, preferenceList } = this.deps;
     // Only a request reveals that an unreachable node is back. A fallback replica must also poll, because the replicas
     // do not send it their clocks unprompted.
-    if (peers.isAway(node) || !places.isReplica(shardId)) return true;
-    const told = this.told.get(node)?.get(shardId);
-    return told === undefined || told.changes !== copy.clock.changes || nowMs - told.atMs >= resendMs;
+    if (peers.isUnreachable(node) || !preferenceList.isReplica(shardId)) return true;
+    const sentClock = this.sentClocks.get(node)?.get(shardId);
+    return (
+      sentClock === undefined || sentClock.changeCount !== state.clock.changeCount || nowMs - sentClock.atMs >= resendMs
+    );
   }
 
-  private tell(node: NodeId, copies: readonly StoredReplica[]): void {
-    const { journal, peers, clock, places } = this.parts;
-    const { shardCount } = places;
-    const changes = copies.map(({ copy }) => copy.clock.changes);
-    const clocks = copies.map(({ shardId, copy }) => ({ shardId, clock: copy.clock.copy() }));
+  private sendClocks(node: NodeId, replicas: readonly StoredReplica[]): void {
+    const { journal, peers, clock, preferenceList } = this.deps;
+    const { shardCount } = preferenceList;
+    const changeCounts = replicas.map(({ state }) => state.clock.changeCount);
+    const clocks = replicas.map(({ shardId, state }) => ({ shardId, clock: state.clock.copy() }));
     journal.afterDurable(() =>
-      peers.ask(
+      peers.sendRequest(
         node,
         PeerRequest.Clocks,
-        (writer) => this.write(writer, clocks),
-        (answer) => {
-          if (typeof answer === 'string' || shardCount !== places.shardCount) return;
-          const told = this.sentTo(node);
+        (writer) => this.writeClocks(writer, clocks),
+        (response) => {
+          if (typeof response === 'string' || shardCount !== preferenceList.shardCount) return;
+          const sentClocks = this.sentClocksOf(node);
           const atMs = clock.nowMs();
-          for (const [at, { shardId }] of copies.entries()) told.set(shardId, { changes: changes[at] as number, atMs });
-          const held = new Set(this.hear(node, answer));
-          for (const { shardId } of copies) {
-            if (held.has(shardId) || !places.formerHoldersOf(shardId).includes(node)) continue;
+          for (const [index, { shardId }] of replicas.entries())
+            sentClocks.set(shardId, { changeCount: changeCounts[index] as number, atMs });
+          const peerShards = new Set(this.receiveClocks(node, response));
+          for (const { shardId } of replicas) {
+            if (peerShards.has(shardId) || !preferenceList.formerHoldersOf(shardId).includes(node)) continue;
             this.emptyHolders.set(shardId, (this.emptyHolders.get(shardId) ?? new Set<NodeId>()).add(node));
           }
         },
@@ -156,20 +160,20 @@ export class ClockExchange {
     );
   }
 
-  private sentTo(node: NodeId): Map<ShardId, SentClock> {
-    let told = this.told.get(node);
-    if (told === undefined) {
-      told = new Map();
-      this.told.set(node, told);
+  private sentClocksOf(node: NodeId): Map<ShardId, SentClock> {
+    let sentClocks = this.sentClocks.get(node);
+    if (sentClocks === undefined) {
+      sentClocks = new Map();
+      this.sentClocks.set(node, sentClocks);
     }
-    return told;
+    return sentClocks;
   }
 
-  private write(writer: ByteWriter, clocks: readonly { shardId: ShardId; clock: NodeClock }[]): void {
-    writer.long(this.parts.time.local.wallMs());
-    writer.count(clocks.length);
+  private writeClocks(writer: ByteWriter, clocks: readonly { shardId: ShardId; clock: NodeClock }[]): void {
+    writer.uint53(this.deps.clusterTime.localClock.wallMs());
+    writer.varint(clocks.length);
     for (const { shardId, clock } of clocks) {
-      writer.count(shardId);
+      writer.varint(shardId);
       clock.write(writer);
     }
   }
@@ -181,61 +185,65 @@ export class ClockExchange {
   private onRequest(
     from: NodeId,
     request: ByteReader,
-    answer: (write: (writer: ByteWriter) => void) => void,
-    origin: Origin,
+    respond: (write: (writer: ByteWriter) => void) => void,
+    origin: RequestOrigin,
   ): void {
-    const { copies, places, journal } = this.parts;
-    const shards = this.hear(from, request, origin.shardCount);
+    const { localReplicas, preferenceList, journal } = this.deps;
+    const shards = this.receiveClocks(from, request, origin.shardCount);
     // A request without shards only polls the wall clock, and need not wait for the disk.
     if (shards.length === 0) {
-      answer((writer) => this.write(writer, []));
+      respond((writer) => this.writeClocks(writer, []));
       return;
     }
-    let open = 1;
+    let pendingCount = 1;
     const finish = (): void => {
-      if (--open > 0) return;
-      if (!this.accepts(origin.shardCount)) {
+      if (--pendingCount > 0) return;
+      if (!this.isSameLayout(origin.shardCount)) {
         origin.refuse();
         return;
       }
-      const own = shards.flatMap((shardId) => {
-        const copy = copies.get(shardId);
-        return copy === undefined ? [] : [{ shardId, clock: copy.copy.clock.copy() }];
+      const localClocks = shards.flatMap((shardId) => {
+        const replica = localReplicas.get(shardId);
+        return replica === undefined ? [] : [{ shardId, clock: replica.state.clock.copy() }];
       });
-      journal.afterDurable(() => answer((writer) => this.write(writer, own)));
+      journal.afterDurable(() => respond((writer) => this.writeClocks(writer, localClocks)));
     };
-    for (const shardId of this.accepts(origin.shardCount) ? shards : []) {
-      if (!places.isReplica(shardId) || copies.get(shardId) !== undefined) continue;
-      open++;
-      copies.with(shardId, finish);
+    for (const shardId of this.isSameLayout(origin.shardCount) ? shards : []) {
+      if (!preferenceList.isReplica(shardId) || localReplicas.get(shardId) !== undefined) continue;
+      pendingCount++;
+      localReplicas.withReplica(shardId, finish);
     }
     finish();
   }
 
-  private accepts(shardCount: number): boolean {
-    return shardCount === this.parts.places.shardCount;
+  private isSameLayout(shardCount: number): boolean {
+    return shardCount === this.deps.preferenceList.shardCount;
   }
 
   /** Returns the shards that the message names. `shardCount` identifies the layout of their clocks. */
-  private hear(node: NodeId, reader: ByteReader, shardCount = this.parts.places.shardCount): readonly ShardId[] {
-    const { copies, times, poll } = this.parts;
-    const wallMs = reader.long();
-    times.noteWallOf(node, wallMs);
-    poll.hear(node, wallMs);
-    let known = this.known.get(node);
-    if (known === undefined) {
-      known = new Map();
-      this.known.set(node, known);
+  private receiveClocks(
+    node: NodeId,
+    reader: ByteReader,
+    shardCount = this.deps.preferenceList.shardCount,
+  ): readonly ShardId[] {
+    const { localReplicas, hybridClock, clockPoll } = this.deps;
+    const wallMs = reader.uint53();
+    hybridClock.recordPeerTime(node, wallMs);
+    clockPoll.onPeerTime(node, wallMs);
+    let clocksByShard = this.peerClocks.get(node);
+    if (clocksByShard === undefined) {
+      clocksByShard = new Map();
+      this.peerClocks.set(node, clocksByShard);
     }
     const shards: ShardId[] = [];
-    for (let left = reader.countOf(2); left > 0; left--) {
-      const shardId = reader.count() as ShardId;
+    for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
+      const shardId = reader.varint() as ShardId;
       const clock = NodeClock.read(reader);
       shards.push(shardId);
-      if (!this.accepts(shardCount)) continue;
-      known.set(shardId, clock);
-      const copy = copies.get(shardId);
-      if (copy !== undefined) this.settle(copy);
+      if (!this.isSameLayout(shardCount)) continue;
+      clocksByShard.set(shardId, clock);
+      const replica = localReplicas.get(shardId);
+      if (replica !== undefined) this.reconcile(replica);
     }
     return shards;
   }
@@ -244,32 +252,36 @@ export class ClockExchange {
    * Acts on the peers' known clocks: ends a hinted handoff, trims the dot-key map, starts a sync, or marks the replica
    * as complete.
    */
-  private settle(copy: StoredReplica): void {
-    const { places, copies, peers, onBehind } = this.parts;
-    const { shardId } = copy;
-    const { clock } = copy.copy;
-    const others = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
-    const clocks = others.map((node) => this.clockOf(node, shardId));
-    const source = others.find((node) => !peers.isAway(node));
-    if (copy.isDoubted && source !== undefined) onBehind(copy, source);
-    if (!places.isReplica(shardId)) {
-      if (copy.isDoubted) return;
-      const haveAll = others.length > 0 && clocks.every((known) => known?.includes(clock) === true);
-      if (haveAll) copies.remove(shardId);
+  private reconcile(replica: StoredReplica): void {
+    const { preferenceList, localReplicas, peers, onBehind } = this.deps;
+    const { shardId } = replica;
+    const { clock } = replica.state;
+    const peerNodes = preferenceList.replicasOf(shardId).filter((node) => node !== preferenceList.nodeId);
+    const clocks = peerNodes.map((node) => this.clockOf(node, shardId));
+    const source = peerNodes.find((node) => !peers.isUnreachable(node));
+    if (replica.isDamaged && source !== undefined) onBehind(replica, source);
+    if (!preferenceList.isReplica(shardId)) {
+      if (replica.isDamaged) return;
+      const peersHaveAll = peerNodes.length > 0 && clocks.every((peerClock) => peerClock?.includes(clock) === true);
+      if (peersHaveAll) localReplicas.remove(shardId);
       // This node is no longer a replica of the shard and misses new writes, so its data is no longer complete.
-      else if (copy.isWhole) copy.adopt(new NodeClock(), false);
+      else if (replica.isComplete) replica.adopt(new NodeClock(), false);
       return;
     }
-    if (clocks.every((known) => known?.includes(clock) === true)) copy.events.release();
+    if (clocks.every((peerClock) => peerClock?.includes(clock) === true)) replica.dotKeyMap.release();
     else if (!clocks.includes(undefined)) {
-      copy.trimEvents((actor, number) => clocks.every((known) => (known as NodeClock).has(actor, number)));
+      replica.trimDots((actor, counter) => clocks.every((peerClock) => (peerClock as NodeClock).has(actor, counter)));
     }
-    for (const node of places.others) {
-      const theirs = this.clockOf(node, shardId);
-      if (theirs !== undefined && !peers.isAway(node) && !clock.includes(theirs)) onBehind(copy, node);
+    for (const node of preferenceList.otherNodes) {
+      const peerClock = this.clockOf(node, shardId);
+      if (peerClock !== undefined && !peers.isUnreachable(node) && !clock.includes(peerClock)) onBehind(replica, node);
     }
-    if (!copy.isWhole && !copy.isDoubted && clocks.every((known) => known !== undefined && clock.includes(known))) {
-      if (this.awaitedHolders(copy).length === 0) copy.adopt(new NodeClock(), true);
+    if (
+      !replica.isComplete &&
+      !replica.isDamaged &&
+      clocks.every((peerClock) => peerClock !== undefined && clock.includes(peerClock))
+    ) {
+      if (this.awaitedHolders(replica).length === 0) replica.adopt(new NodeClock(), true);
     }
   }
 }

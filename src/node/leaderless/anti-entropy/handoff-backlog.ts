@@ -6,58 +6,58 @@ import type { Clock } from '../../../base/index.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 
-export type HandoffBacklogParts = {
+export type HandoffBacklogDeps = {
   readonly clock: Clock;
-  readonly copies: Iterable<Pick<StoredReplica, 'shardId' | 'isWhole'>> & { readonly size: number };
-  readonly places: Pick<PreferenceList, 'isReplica'>;
+  readonly localReplicas: Iterable<Pick<StoredReplica, 'shardId' | 'isComplete'>> & { readonly size: number };
+  readonly preferenceList: Pick<PreferenceList, 'isReplica'>;
 };
 
 /** Measures how long a count has been above 0 without decreasing. */
 class StallTimer {
-  private last = 0;
+  private lastCount = 0;
   private sinceMs = 0;
 
-  note(count: number, nowMs: number): void {
-    if (count < this.last || this.last === 0) this.sinceMs = nowMs;
-    this.last = count;
+  record(count: number, nowMs: number): void {
+    if (count < this.lastCount || this.lastCount === 0) this.sinceMs = nowMs;
+    this.lastCount = count;
   }
 
-  forMs(nowMs: number): number {
-    return this.last === 0 ? 0 : Math.round(nowMs - this.sinceMs);
+  stalledMs(nowMs: number): number {
+    return this.lastCount === 0 ? 0 : Math.round(nowMs - this.sinceMs);
   }
 }
 
 export class HandoffBacklog {
-  private readonly guests = new StallTimer();
-  private readonly incomplete = new StallTimer();
+  private readonly fallbackTimer = new StallTimer();
+  private readonly incompleteTimer = new StallTimer();
 
-  constructor(private readonly parts: HandoffBacklogParts) {}
+  constructor(private readonly deps: HandoffBacklogDeps) {}
 
   /**
    * Counts the fallback replicas and the incomplete replicas. A change between two samples is dated to the later one.
    */
-  look(): { readonly guests: number; readonly incomplete: number } {
-    const { clock, copies, places } = this.parts;
-    let [guests, incomplete] = [0, 0];
-    for (const { shardId, isWhole } of copies) {
-      if (!places.isReplica(shardId)) guests++;
-      else if (!isWhole) incomplete++;
+  sample(): { readonly fallbackCount: number; readonly incompleteCount: number } {
+    const { clock, localReplicas, preferenceList } = this.deps;
+    let [fallbackCount, incompleteCount] = [0, 0];
+    for (const { shardId, isComplete } of localReplicas) {
+      if (!preferenceList.isReplica(shardId)) fallbackCount++;
+      else if (!isComplete) incompleteCount++;
     }
     const nowMs = clock.nowMs();
-    this.guests.note(guests, nowMs);
-    this.incomplete.note(incomplete, nowMs);
-    return { guests, incomplete };
+    this.fallbackTimer.record(fallbackCount, nowMs);
+    this.incompleteTimer.record(incompleteCount, nowMs);
+    return { fallbackCount, incompleteCount };
   }
 
   get counters() {
-    const { guests, incomplete } = this.look();
-    const nowMs = this.parts.clock.nowMs();
+    const { fallbackCount, incompleteCount } = this.sample();
+    const nowMs = this.deps.clock.nowMs();
     return {
-      leaderlessCopies: this.parts.copies.size,
-      leaderlessGuests: guests,
-      leaderlessGuestsWaitMs: this.guests.forMs(nowMs),
-      leaderlessIncomplete: incomplete,
-      leaderlessIncompleteWaitMs: this.incomplete.forMs(nowMs),
+      leaderlessCopies: this.deps.localReplicas.size,
+      leaderlessGuests: fallbackCount,
+      leaderlessGuestsWaitMs: this.fallbackTimer.stalledMs(nowMs),
+      leaderlessIncomplete: incompleteCount,
+      leaderlessIncompleteWaitMs: this.incompleteTimer.stalledMs(nowMs),
     };
   }
 }

@@ -3,15 +3,15 @@
  * diverged. Entries that can change with time alone (values about to expire, tombstones) are left out.
  */
 import { hash64 } from '../../../protocol/ring/index.js';
-import { isLasting } from '../coordinator/contradictions.js';
+import { isTimeInvariant } from '../coordinator/contradictions.js';
 import { type CrdtObject, encodeObject } from '../crdt/crdt-object.js';
-import { noContext } from '../crdt/version-vector.js';
+import { emptyVector } from '../crdt/version-vector.js';
 
 /** Returns 0 if the object has no entry that takes part in comparisons. */
 export function hashOfObject(key: Buffer, object: CrdtObject, nowMs: number): bigint {
   const { entries, context } = object;
-  const lasting = entries.filter((entry) => isLasting(entry, nowMs));
-  if (lasting.length === 0) return 0n;
-  const isAll = lasting.length === entries.length && context.size === 0;
-  return hash64(encodeObject(isAll ? object : { entries: lasting, context: noContext }), hash64(key));
+  const stableEntries = entries.filter((entry) => isTimeInvariant(entry, nowMs));
+  if (stableEntries.length === 0) return 0n;
+  const isUnchanged = stableEntries.length === entries.length && context.size === 0;
+  return hash64(encodeObject(isUnchanged ? object : { entries: stableEntries, context: emptyVector }), hash64(key));
 }

@@ -2,7 +2,7 @@
 import { type BucketId, keyAfter } from '../../../base/index.js';
 import type { PageBudget, ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
 
-export type Accept = (key: Buffer) => boolean;
+export type KeyPredicate = (key: Buffer) => boolean;
 
 export type KeyRangeLimits = {
   /** Limits the keys that are examined, whether or not they are accepted. */
@@ -19,13 +19,13 @@ export function scanKeyRange(
   store: StateMachine,
   bucketId: BucketId,
   after: Buffer,
-  accept: Accept,
+  accept: KeyPredicate,
   limits: KeyRangeLimits,
 ): Promise<ScanPageResult> {
-  const next = after.length === 0 ? after : keyAfter(after);
-  const { gte = next } = limits;
+  const startKey = after.length === 0 ? after : keyAfter(after);
+  const { gte = startKey } = limits;
   const query = {
-    gte: Buffer.compare(gte, next) < 0 ? next : gte,
+    gte: Buffer.compare(gte, startKey) < 0 ? startKey : gte,
     lt: limits.lt,
     reverse: false,
     keysOnly: limits.keysOnly,
@@ -36,7 +36,7 @@ export function scanKeyRange(
     budget: limits.budget,
     nowMs: 0,
     // A key can be listed even if its value is damaged.
-    takesDamaged: limits.keysOnly,
+    toleratesDamage: limits.keysOnly,
   };
   return new Promise((resolve, reject) =>
     store.scan(bucketId, query, (error, page) => (error === undefined ? resolve(page) : reject(error))),
@@ -49,7 +49,7 @@ export async function scanKeys(
   bucketId: BucketId,
   after: Buffer,
   upTo: Buffer,
-  accept: Accept,
+  accept: KeyPredicate,
 ): Promise<readonly Buffer[]> {
   const keys: Buffer[] = [];
   const lt = upTo.length === 0 ? undefined : keyAfter(upTo);

@@ -7,87 +7,91 @@
  * different content for one dot.
  */
 import type { NodeId } from '../../../base/index.js';
-import { hasSeenAllOf, isLasting, seenBy } from '../coordinator/contradictions.js';
-import type { ReplicaView } from '../coordinator/reads.js';
+import { hasSeenAllOf, isTimeInvariant, seenBy } from '../coordinator/contradictions.js';
+import type { KeyReplicaView } from '../coordinator/reads.js';
 import { encodeObject } from '../crdt/crdt-object.js';
-import { type Entry, findEntry } from '../crdt/entry.js';
-import { covers, noContext } from '../crdt/version-vector.js';
+import { type CrdtEntry, findEntry } from '../crdt/entry.js';
+import { covers, emptyVector } from '../crdt/version-vector.js';
 import { hashOfObject } from './key-digest.js';
 
 /**
- * `open`: the replicas differ, but may still converge. `damaged`: they will not converge. `odd` lists the nodes that
+ * `open`: the replicas differ, but may still converge. `damaged`: they will not converge. `outliers` lists the nodes that
  * contradict a majority of all replicas, and is empty if there is no majority.
  */
 export type KeyVerdict =
   | { readonly state: 'equal' | 'open' }
-  | { readonly state: 'damaged'; readonly odd: readonly NodeId[] };
+  | { readonly state: 'damaged'; readonly outliers: readonly NodeId[] };
 
 const noKey = Buffer.alloc(0);
-const nameOfEntry = ({ actor, number, kind, field, member }: Entry): string =>
+const entryIdOf = ({ actor, number, kind, field, member }: CrdtEntry): string =>
   JSON.stringify([actor, number, kind, field, member]);
 
 /**
- * Groups the replicas by their version of one entry: its encoded form, or `gone` if the replica has seen the dot and
+ * Groups the replicas by their version of one entry: its encoded form, or `droppedMarker` if the replica has seen the dot and
  * dropped the entry. Replicas that have not seen the dot are left out.
  */
-function showings(wanted: Entry, views: readonly ReplicaView[], nowMs: number): ViewsByContent {
-  const found = new Map<string, ReplicaView[]>();
+function groupByContent(targetEntry: CrdtEntry, views: readonly KeyReplicaView[], nowMs: number): ViewsByContent {
+  const viewsByContent = new Map<string, KeyReplicaView[]>();
   for (const view of views) {
-    const held = findEntry(view.object.entries, wanted);
-    const entry = held !== undefined && isLasting(held, nowMs) ? held : undefined;
-    if (entry === undefined && !covers(seenBy(view), wanted.actor, wanted.number)) continue;
-    const text = entry && encodeObject({ entries: [entry], context: noContext }).toString('latin1');
-    const shown = text ?? gone;
-    found.set(shown, [...(found.get(shown) ?? []), view]);
+    const storedEntry = findEntry(view.object.entries, targetEntry);
+    const entry = storedEntry !== undefined && isTimeInvariant(storedEntry, nowMs) ? storedEntry : undefined;
+    if (entry === undefined && !covers(seenBy(view), targetEntry.actor, targetEntry.number)) continue;
+    const text = entry && encodeObject({ entries: [entry], context: emptyVector }).toString('latin1');
+    const content = text ?? droppedMarker;
+    viewsByContent.set(content, [...(viewsByContent.get(content) ?? []), view]);
   }
-  return found;
+  return viewsByContent;
 }
 
-type ViewsByContent = ReadonlyMap<string, readonly ReplicaView[]>;
-const gone = 'gone';
+type ViewsByContent = ReadonlyMap<string, readonly KeyReplicaView[]>;
+const droppedMarker = 'gone';
 
-/** `before` is the previous read of the same replicas. */
-function isContradiction(now: ViewsByContent, before: ViewsByContent): boolean {
-  const texts = [...now.keys()].filter((text) => text !== gone);
-  if (texts.length > 1) return true;
-  const holders = now.get(texts[0] ?? gone) ?? [];
-  const without = before.get(gone) ?? [];
-  if (texts.length === 0 || !now.has(gone)) return false;
-  return holders.some((holder) => without.some((other) => hasSeenAllOf(holder, other)));
+/** `previousViews` is the previous read of the same replicas. */
+function isContradiction(currentViews: ViewsByContent, previousViews: ViewsByContent): boolean {
+  const contents = [...currentViews.keys()].filter((text) => text !== droppedMarker);
+  if (contents.length > 1) return true;
+  const holders = currentViews.get(contents[0] ?? droppedMarker) ?? [];
+  const droppedViews = previousViews.get(droppedMarker) ?? [];
+  if (contents.length === 0 || !currentViews.has(droppedMarker)) return false;
+  return holders.some((holder) => droppedViews.some((droppedView) => hasSeenAllOf(holder, droppedView)));
 }
 
-export function judgeKey(
-  before: readonly ReplicaView[],
-  now: readonly ReplicaView[],
-  replicas: number,
+export function evaluateKey(
+  previousViews: readonly KeyReplicaView[],
+  currentViews: readonly KeyReplicaView[],
+  replicaCount: number,
   nowMs: number,
 ): KeyVerdict {
-  if (new Set(now.map(({ object }) => hashOfObject(noKey, object, nowMs))).size < 2) return { state: 'equal' };
-  const entries = new Map<string, Entry>();
-  for (const { object } of now) {
-    for (const entry of object.entries) if (isLasting(entry, nowMs)) entries.set(nameOfEntry(entry), entry);
+  if (new Set(currentViews.map(({ object }) => hashOfObject(noKey, object, nowMs))).size < 2) return { state: 'equal' };
+  const entries = new Map<string, CrdtEntry>();
+  for (const { object } of currentViews) {
+    for (const entry of object.entries) if (isTimeInvariant(entry, nowMs)) entries.set(entryIdOf(entry), entry);
   }
-  const odd = new Set<NodeId>();
+  const outliers = new Set<NodeId>();
   let isDamaged = false;
   for (const entry of entries.values()) {
-    const shown = showings(entry, now, nowMs);
-    if (shown.size < 2 || !isContradiction(shown, showings(entry, before, nowMs))) continue;
+    const viewsByContent = groupByContent(entry, currentViews, nowMs);
+    if (viewsByContent.size < 2 || !isContradiction(viewsByContent, groupByContent(entry, previousViews, nowMs)))
+      continue;
     isDamaged = true;
-    const sides = [...shown.values()].sort((one, other) => other.length - one.length);
-    if (2 * (sides[0]?.length ?? 0) <= replicas) continue;
-    for (const { node } of sides.slice(1).flat()) odd.add(node);
+    const sides = [...viewsByContent.values()].sort((a, b) => b.length - a.length);
+    if (2 * (sides[0]?.length ?? 0) <= replicaCount) continue;
+    for (const { node } of sides.slice(1).flat()) outliers.add(node);
   }
-  return isDamaged ? { state: 'damaged', odd: [...odd].sort() } : { state: 'open' };
+  return isDamaged ? { state: 'damaged', outliers: [...outliers].sort() } : { state: 'open' };
 }
 
 /** The nodes that still have not seen an entry that another replica held in the earlier read. */
-export function lateOnes(before: readonly ReplicaView[], now: readonly ReplicaView[]): readonly NodeId[] {
-  const entries = before.flatMap(({ object }) => object.entries);
-  const isLate = (view: ReplicaView): boolean => {
-    const seen = seenBy(view);
+export function laggingNodes(
+  previousViews: readonly KeyReplicaView[],
+  currentViews: readonly KeyReplicaView[],
+): readonly NodeId[] {
+  const entries = previousViews.flatMap(({ object }) => object.entries);
+  const isLagging = (view: KeyReplicaView): boolean => {
+    const seenDots = seenBy(view);
     return entries.some(
-      (entry) => !covers(seen, entry.actor, entry.number) && findEntry(view.object.entries, entry) === undefined,
+      (entry) => !covers(seenDots, entry.actor, entry.number) && findEntry(view.object.entries, entry) === undefined,
     );
   };
-  return now.filter(isLate).map(({ node }) => node);
+  return currentViews.filter(isLagging).map(({ node }) => node);
 }

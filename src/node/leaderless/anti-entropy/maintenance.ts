@@ -12,16 +12,16 @@ import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { HandoffBacklog } from './handoff-backlog.js';
 
-const everyMs = 1000;
+const intervalMs = 1000;
 const maxPerRound = 512;
 
-export type ReplicaMaintenanceParts = {
+export type ReplicaMaintenanceDeps = {
   readonly clock: Clock;
-  readonly copies: ReplicaSet;
-  readonly places: PreferenceList;
-  readonly time: ClusterTime;
-  readonly poll: ClockPoll;
-  readonly waiting: HandoffBacklog;
+  readonly localReplicas: ReplicaSet;
+  readonly preferenceList: PreferenceList;
+  readonly clusterTime: ClusterTime;
+  readonly clockPoll: ClockPoll;
+  readonly handoffBacklog: HandoffBacklog;
   readonly store: StateMachine;
   readonly map: () => ClusterMap;
   readonly onFatal: (error: unknown) => void;
@@ -29,16 +29,16 @@ export type ReplicaMaintenanceParts = {
 
 export class ReplicaMaintenance {
   private timer: Timer | undefined;
-  private after: Buffer | undefined;
+  private resumeAfter: Buffer | undefined;
   /** The epoch of the cluster map in the previous round. */
   private epoch = 0;
   readonly counters = { leaderlessExpired: 0 };
 
-  constructor(private readonly parts: ReplicaMaintenanceParts) {}
+  constructor(private readonly deps: ReplicaMaintenanceDeps) {}
 
   start(): void {
-    this.timer = this.parts.clock.after(everyMs, () => {
-      this.round();
+    this.timer = this.deps.clock.after(intervalMs, () => {
+      this.runRound();
       this.start();
     });
   }
@@ -47,23 +47,23 @@ export class ReplicaMaintenance {
     this.timer?.cancel();
   }
 
-  private round(): void {
-    const { copies, waiting, clock, time, store, map, onFatal } = this.parts;
-    waiting.look();
+  private runRound(): void {
+    const { localReplicas, handoffBacklog, clock, clusterTime, store, map, onFatal } = this.deps;
+    handoffBacklog.sample();
     const { epoch } = map();
-    if (epoch !== this.epoch) copies.beginLacking(map());
+    if (epoch !== this.epoch) localReplicas.createMissing(map());
     this.epoch = epoch;
-    if (copies.size === 0) return;
+    if (localReplicas.size === 0) return;
     const wallMs = clock.wallMs();
-    const removed = removedBucketsOf(map());
-    for (const copy of copies) {
-      copy.drop(removed);
-      copy.tidyLoose(maxPerRound);
-      if (time.isConfirmed) copy.copy.mentions.notePassed(wallMs - toleranceMs);
+    const removedBuckets = removedBucketsOf(map());
+    for (const replica of localReplicas) {
+      replica.dropBuckets(removedBuckets);
+      replica.compactContextOnlyKeys(maxPerRound);
+      if (clusterTime.isConfirmed) replica.state.dotReferences.raiseNewest(wallMs - toleranceMs);
     }
-    store.hints.due(wallMs, this.after, maxPerRound).then((keys) => {
-      this.after = keys.length === maxPerRound ? keys.at(-1)?.hint : undefined;
-      this.endAll(keys);
+    store.expiryHints.dueHints(wallMs, this.resumeAfter, maxPerRound).then((keys) => {
+      this.resumeAfter = keys.length === maxPerRound ? keys.at(-1)?.hintKey : undefined;
+      this.expireKeys(keys);
     }, onFatal);
   }
 
@@ -71,29 +71,31 @@ export class ReplicaMaintenance {
    * Removes expired values. A value stays for a later round until the wall clocks of a majority of its replicas are
    * known to have passed its expiry.
    */
-  private endAll(keys: readonly ExpiredKey[]): void {
-    const { places, time, poll } = this.parts;
-    const upTo = new Map<ShardId, number>();
-    for (const expired of keys) {
-      const shardId = places.shardOf(expired);
-      const upToMs = upTo.get(shardId) ?? time.expiredUpToMs(places.replicasOf(shardId), places.nodeId);
-      upTo.set(shardId, upToMs);
-      if (expired.expiresAtMs <= upToMs) this.end(expired, shardId, upToMs);
+  private expireKeys(keys: readonly ExpiredKey[]): void {
+    const { preferenceList, clusterTime, clockPoll } = this.deps;
+    const upToMsByShard = new Map<ShardId, number>();
+    for (const expiredKey of keys) {
+      const shardId = preferenceList.shardOf(expiredKey);
+      const upToMs =
+        upToMsByShard.get(shardId) ??
+        clusterTime.expiredUpToMs(preferenceList.replicasOf(shardId), preferenceList.nodeId);
+      upToMsByShard.set(shardId, upToMs);
+      if (expiredKey.expiresAtMs <= upToMs) this.expireKey(expiredKey, shardId, upToMs);
     }
-    for (const shardId of upTo.keys()) poll.poll(places.replicasOf(shardId));
+    for (const shardId of upToMsByShard.keys()) clockPoll.poll(preferenceList.replicasOf(shardId));
   }
 
-  private end(expired: ExpiredKey, shardId: ShardId, upToMs: number): void {
-    const { copies, store } = this.parts;
-    const copy = copies.get(shardId);
-    if (copy === undefined) {
-      store.hints.drop([expired]);
+  private expireKey(expiredKey: ExpiredKey, shardId: ShardId, upToMs: number): void {
+    const { localReplicas, store } = this.deps;
+    const replica = localReplicas.get(shardId);
+    if (replica === undefined) {
+      store.expiryHints.drop([expiredKey]);
       return;
     }
-    copy.tidy({ bucketId: expired.bucketId, key: expired.key }, upToMs, (isChanged) => {
+    replica.compact({ bucketId: expiredKey.bucketId, key: expiredKey.key }, upToMs, (isChanged) => {
       if (isChanged) this.counters.leaderlessExpired++;
       // The key has been rewritten, so this entry of the expiry index is stale.
-      else store.hints.drop([expired]);
+      else store.expiryHints.drop([expiredKey]);
     });
   }
 }

@@ -34,15 +34,15 @@ const minItemBytes = 10;
  * group.
  */
 const groupCount = 128;
-const allGroups: readonly number[] = Array.from({ length: groupCount }, (_, at) => at);
+const allGroups: readonly number[] = Array.from({ length: groupCount }, (_, groupIndex) => groupIndex);
 const groupOf = (key: Buffer): number => ringHash(key) % groupCount;
 /** Sent in place of a bucket id to ask only whether the replica is complete. */
 const noBucket = 0 as BucketId;
 
-export type KeyRange = ShardRangeQuery & { readonly shardId: ShardId; readonly bucketId: BucketId };
+export type DigestRange = ShardRangeQuery & { readonly shardId: ShardId; readonly bucketId: BucketId };
 
 /** Object digests by key. Keys are Latin-1 strings, one character per byte. */
-type Hashes = ReadonlyMap<string, bigint>;
+type KeyHashes = ReadonlyMap<string, bigint>;
 
 /** Each `sum` is the XOR of the digests of the keys that it covers. */
 export type RangeDigest = {
@@ -50,7 +50,7 @@ export type RangeDigest = {
   /** Where the range ends: see `ShardRangeResult`. */
   readonly upTo: Buffer;
   /** Indexed by group number. */
-  readonly groups: readonly { readonly sum: bigint; readonly hashes: Hashes }[];
+  readonly groups: readonly { readonly sum: bigint; readonly hashes: KeyHashes }[];
 };
 
 /** A peer's response: the digest of the range and, if requested, that of each group or the keys of some groups. */
@@ -59,72 +59,73 @@ export type PeerDigest = {
   readonly upTo: Buffer;
   readonly sums: readonly bigint[];
   /** Key digests by group: as many of the requested groups as fit into the response, and at least the first. */
-  readonly hashes: ReadonlyMap<number, Hashes>;
+  readonly hashes: ReadonlyMap<number, KeyHashes>;
 };
 
 export type DigestDetail = 'sum' | 'sums' | readonly number[];
 
-export type RangeDigestsParts = {
+export type RangeDigestsDeps = {
   readonly clock: Clock;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
-  readonly places: Pick<PreferenceList, 'nodeId'>;
+  readonly preferenceList: Pick<PreferenceList, 'nodeId'>;
   readonly store: StateMachine;
-  readonly times: Pick<HybridClock, 'latestMs'>;
+  readonly hybridClock: Pick<HybridClock, 'latestMs'>;
   readonly onFatal: (error: unknown) => void;
 };
 
 export class RangeDigests {
-  private readonly pace: TokenBucket;
+  private readonly rateLimiter: TokenBucket;
 
-  constructor(private readonly parts: RangeDigestsParts) {
-    this.pace = new TokenBucket(parts.clock, bytesPerSecond);
-    parts.peers.answer(PeerRequest.Compare, (_, request, answer) => {
-      this.onRequest(request, answer).catch(parts.onFatal);
+  constructor(private readonly deps: RangeDigestsDeps) {
+    this.rateLimiter = new TokenBucket(deps.clock, bytesPerSecond);
+    deps.peers.registerHandler(PeerRequest.Digests, (_, request, respond) => {
+      this.onRequest(request, respond).catch(deps.onFatal);
     });
   }
 
   stop(): void {
-    this.pace.close();
+    this.rateLimiter.close();
   }
 
   /**
    * The full digest of a range on `node`; a peer has to send every key. Returns undefined if the replica is incomplete
    * or unreadable, or the node does not respond.
    */
-  async whole(node: NodeId, keyRange: KeyRange): Promise<RangeDigest | undefined> {
-    if (node === this.parts.places.nodeId) return this.own(keyRange);
-    const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as Hashes }));
+  async fullDigest(node: NodeId, keyRange: DigestRange): Promise<RangeDigest | undefined> {
+    if (node === this.deps.preferenceList.nodeId) return this.localDigest(keyRange);
+    const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as KeyHashes }));
     let { upTo } = keyRange;
-    for (let left = allGroups; left.length > 0; ) {
-      const told = await this.of(node, { ...keyRange, upTo }, left);
-      if (told === undefined || told.hashes.size === 0) return undefined;
+    for (let remainingGroups = allGroups; remainingGroups.length > 0; ) {
+      const peerDigest = await this.requestDigest(node, { ...keyRange, upTo }, remainingGroups);
+      if (peerDigest === undefined || peerDigest.hashes.size === 0) return undefined;
       // The remaining groups must cover the same range as the first response.
-      upTo = told.upTo;
-      for (const [at, hashes] of told.hashes) groups[at] = { sum: sumOf(hashes.values()), hashes };
-      left = left.filter((at) => !told.hashes.has(at));
+      upTo = peerDigest.upTo;
+      for (const [groupIndex, hashes] of peerDigest.hashes)
+        groups[groupIndex] = { sum: xorOf(hashes.values()), hashes };
+      remainingGroups = remainingGroups.filter((groupIndex) => !peerDigest.hashes.has(groupIndex));
     }
-    return { sum: sumOf(groups.map(({ sum }) => sum)), upTo, groups };
+    return { sum: xorOf(groups.map(({ sum }) => sum)), upTo, groups };
   }
 
-  private async own({ shardId, bucketId, ...query }: KeyRange): Promise<RangeDigest | undefined> {
-    const { store, copies, times } = this.parts;
-    const copy = copies.get(shardId);
-    if (copy?.isWhole !== true) return undefined;
+  private async localDigest({ shardId, bucketId, ...query }: DigestRange): Promise<RangeDigest | undefined> {
+    const { store, localReplicas, hybridClock } = this.deps;
+    const replica = localReplicas.get(shardId);
+    if (replica?.isComplete !== true) return undefined;
     if (bucketId === noBucket) return { sum: 0n, groups: [], upTo: emptyBytes };
     try {
-      const { pairs, upTo, bytes } = await store.stretch(shardId, bucketId, query);
-      const { latestMs } = times;
+      const { pairs, upTo, bytes } = await store.readRingRange(shardId, bucketId, query);
+      const { latestMs } = hybridClock;
       const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() }));
       for (const { key, value } of pairs) {
-        const hash = this.hashOf(copy, bucketId, key, value, latestMs);
+        const hash = this.hashOf(replica, bucketId, key, value, latestMs);
         const group = groups[groupOf(key)];
         if (hash === 0n || group === undefined) continue;
         group.hashes.set(key.toString('latin1'), hash);
         group.sum ^= hash;
       }
-      await this.pace.take(bytes);
-      return { sum: sumOf(groups.map(({ sum }) => sum)), upTo, groups };
+      await this.rateLimiter.acquire(bytes);
+      return { sum: xorOf(groups.map(({ sum }) => sum)), upTo, groups };
     } catch (error) {
       // The replica has been marked as damaged, or has been removed meanwhile.
       if (isUnreadable(error) || isRingraftError(error, 'WRONG_SHARD')) return undefined;
@@ -133,10 +134,10 @@ export class RangeDigests {
   }
 
   /** As a side effect, strips causal contexts that are no longer needed, such as those of deleted keys. */
-  private hashOf(copy: StoredReplica, bucketId: BucketId, key: Buffer, value: Buffer, latestMs: number): bigint {
+  private hashOf(replica: StoredReplica, bucketId: BucketId, key: Buffer, value: Buffer, latestMs: number): bigint {
     const object = decodeObject(value);
     if (object.entries.length === 0 || object.context.size > 0)
-      copy.tidy({ bucketId, key }, beforeAnyExpiryMs, () => {});
+      replica.compact({ bucketId, key }, beforeAnyExpiryMs, () => {});
     return hashOfObject(key, object, latestMs);
   }
 
@@ -144,70 +145,70 @@ export class RangeDigests {
    * Requests a digest from a peer. Returns undefined if its replica is incomplete or unreadable, or it does not
    * respond.
    */
-  of(node: NodeId, keyRange: KeyRange, detail: DigestDetail): Promise<PeerDigest | undefined> {
+  requestDigest(node: NodeId, keyRange: DigestRange, detail: DigestDetail): Promise<PeerDigest | undefined> {
     const write = (writer: ByteWriter): void => {
-      writer.count(keyRange.shardId);
-      writer.count(keyRange.bucketId);
-      writer.piece(keyRange.after);
-      writer.piece(keyRange.upTo);
-      writer.count(keyRange.maxBytes);
+      writer.varint(keyRange.shardId);
+      writer.varint(keyRange.bucketId);
+      writer.lengthPrefixed(keyRange.after);
+      writer.lengthPrefixed(keyRange.upTo);
+      writer.varint(keyRange.maxBytes);
       writeDetail(writer, detail);
     };
     return new Promise((resolve) =>
-      this.parts.peers.ask(
+      this.deps.peers.sendRequest(
         node,
-        PeerRequest.Compare,
+        PeerRequest.Digests,
         write,
-        (answer) => resolve(typeof answer === 'string' || answer.u8() === 0 ? undefined : readDigest(answer)),
+        (response) => resolve(typeof response === 'string' || response.u8() === 0 ? undefined : readDigest(response)),
         timeoutMs,
       ),
     );
   }
 
   /** Whether the node responds and its replica is complete. */
-  async isWhole(node: NodeId, shardId: ShardId): Promise<boolean> {
-    if (node === this.parts.places.nodeId) return this.parts.copies.get(shardId)?.isWhole === true;
-    const nothing = { shardId, bucketId: noBucket, after: emptyBytes, upTo: emptyBytes, maxBytes: 0 };
-    return (await this.of(node, nothing, 'sum')) !== undefined;
+  async isReplicaComplete(node: NodeId, shardId: ShardId): Promise<boolean> {
+    if (node === this.deps.preferenceList.nodeId) return this.deps.localReplicas.get(shardId)?.isComplete === true;
+    const emptyRange = { shardId, bucketId: noBucket, after: emptyBytes, upTo: emptyBytes, maxBytes: 0 };
+    return (await this.requestDigest(node, emptyRange, 'sum')) !== undefined;
   }
 
-  private async onRequest(request: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): Promise<void> {
-    const keyRange: KeyRange = {
-      shardId: request.count() as ShardId,
-      bucketId: request.count() as BucketId,
-      after: Buffer.from(request.piece()),
-      upTo: Buffer.from(request.piece()),
-      maxBytes: request.count(),
+  private async onRequest(request: ByteReader, respond: (write: (writer: ByteWriter) => void) => void): Promise<void> {
+    const keyRange: DigestRange = {
+      shardId: request.varint() as ShardId,
+      bucketId: request.varint() as BucketId,
+      after: Buffer.from(request.lengthPrefixed()),
+      upTo: Buffer.from(request.lengthPrefixed()),
+      maxBytes: request.varint(),
     };
     const detail = readDetail(request);
-    const digest = await this.own(keyRange);
-    answer((writer) => {
+    const digest = await this.localDigest(keyRange);
+    respond((writer) => {
       writer.u8(digest === undefined ? 0 : 1);
-      if (digest !== undefined) writeDigest(writer, digest, detail, this.parts.peers.maxBytes);
+      if (digest !== undefined) writeDigest(writer, digest, detail, this.deps.peers.maxBytes);
     });
   }
 }
 
-function sumOf(hashes: Iterable<bigint>): bigint {
+function xorOf(hashes: Iterable<bigint>): bigint {
   let sum = 0n;
   for (const hash of hashes) sum ^= hash;
   return sum;
 }
 
-const details = { sum: 0, sums: 1, keys: 2 } as const;
+const detailCodes = { sum: 0, sums: 1, keys: 2 } as const;
 
 function writeDetail(writer: ByteWriter, detail: DigestDetail): void {
-  writer.u8(typeof detail === 'string' ? details[detail] : details.keys);
+  writer.u8(typeof detail === 'string' ? detailCodes[detail] : detailCodes.keys);
   if (typeof detail === 'string') return;
-  writer.count(detail.length);
-  for (const group of detail) writer.count(group);
+  writer.varint(detail.length);
+  for (const group of detail) writer.varint(group);
 }
 
 function readDetail(reader: ByteReader): DigestDetail {
   const detail = reader.u8();
-  if (detail !== details.keys) return detail === details.sums ? 'sums' : 'sum';
+  if (detail !== detailCodes.keys) return detail === detailCodes.sums ? 'sums' : 'sum';
   const groups: number[] = [];
-  for (let left = reader.countOf(1); left > 0; left--) groups.push(reader.count());
+  for (let remaining = reader.itemCount(1); remaining > 0; remaining--) groups.push(reader.varint());
   return groups;
 }
 
@@ -218,17 +219,17 @@ function writeDigest(
   maxBytes: number,
 ): void {
   writer.hash(sum);
-  writer.piece(upTo);
-  writer.count(detail === 'sums' ? groups.length : 0);
+  writer.lengthPrefixed(upTo);
+  writer.varint(detail === 'sums' ? groups.length : 0);
   if (detail === 'sums') for (const group of groups) writer.hash(group.sum);
   if (typeof detail === 'string') return;
-  for (const at of detail) {
-    const { hashes } = groups[at] ?? { hashes: new Map<string, bigint>() };
+  for (const groupIndex of detail) {
+    const { hashes } = groups[groupIndex] ?? { hashes: new Map<string, bigint>() };
     let bytes = 0;
     for (const key of hashes.keys()) bytes += key.length + minItemBytes;
-    if (at !== detail[0] && writer.length + bytes > maxBytes) return;
-    writer.count(at);
-    writer.count(hashes.size);
+    if (groupIndex !== detail[0] && writer.length + bytes > maxBytes) return;
+    writer.varint(groupIndex);
+    writer.varint(hashes.size);
     for (const [key, hash] of hashes) {
       writer.latin1(key);
       writer.hash(hash);
@@ -238,14 +239,15 @@ function writeDigest(
 
 function readDigest(reader: ByteReader): PeerDigest {
   const sum = reader.hash();
-  const upTo = Buffer.from(reader.piece());
+  const upTo = Buffer.from(reader.lengthPrefixed());
   const sums: bigint[] = [];
-  for (let left = reader.countOf(hashBytes); left > 0; left--) sums.push(reader.hash());
-  const hashes = new Map<number, Hashes>();
+  for (let remaining = reader.itemCount(hashBytes); remaining > 0; remaining--) sums.push(reader.hash());
+  const hashes = new Map<number, KeyHashes>();
   while (reader.hasMore) {
     const group = new Map<string, bigint>();
-    hashes.set(reader.count(), group);
-    for (let left = reader.countOf(minItemBytes - 1); left > 0; left--) group.set(reader.latin1(), reader.hash());
+    hashes.set(reader.varint(), group);
+    for (let remaining = reader.itemCount(minItemBytes - 1); remaining > 0; remaining--)
+      group.set(reader.latin1(), reader.hash());
   }
   return { sum, upTo, sums, hashes };
 }

@@ -27,65 +27,65 @@ import { RangeDigests } from './range-digests.js';
 import { Scrub } from './scrub.js';
 import { type ScheduledShard, ScrubSchedule, scrubDelays } from './scrub-schedule.js';
 
-const lookEveryMs = 1000;
-const { usual, soon, retryMs } = scrubDelays;
+const pollIntervalMs = 1000;
+const { normal, soon, retryMs } = scrubDelays;
 /** The interval at which skipped or resyncing replicas are asked whether they are complete. */
 const pollBackoff = new Backoff(2000, retryMs);
 const timeoutMs = 5000;
 /**
- * A contradiction found by reads is reported at most once per `reportAgainMs`, and triggers a scrub no sooner than
- * `suspectMs` after the last one.
+ * A contradiction found by reads is reported at most once per `reportIntervalMs`, and triggers a scrub no sooner than
+ * `minRescrubDelayMs` after the last one.
  */
-const [reportAgainMs, suspectMs] = [60_000, 10 * 60_000];
+const [reportIntervalMs, minRescrubDelayMs] = [60_000, 10 * 60_000];
 
-export type ScrubSchedulerParts = {
+export type ScrubSchedulerDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
   readonly store: StateMachine;
-  readonly times: HybridClock;
-  readonly reads: Pick<ReadCoordinator, 'views'>;
+  readonly hybridClock: HybridClock;
+  readonly reads: Pick<ReadCoordinator, 'readAllReplicas'>;
   /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];
   readonly onFatal: (error: unknown) => void;
 };
 
 /** The schedule of a shard that this node scrubs. */
-type Shard = ScheduledShard & {
-  /** The replicas that must be complete before another scrub is worthwhile. They are polled next at `askMs`. */
-  awaited: readonly NodeId[];
-  askMs: number;
-  /** The number of consecutive scrubs that ended with replicas in `awaited`. */
+type ScrubbedShard = ScheduledShard & {
+  /** The replicas that must be complete before another scrub is worthwhile. They are polled next at `nextPollMs`. */
+  awaitedNodes: readonly NodeId[];
+  nextPollMs: number;
+  /** The number of consecutive scrubs that ended with replicas in `awaitedNodes`. */
   retries: number;
 };
 
 export class ScrubScheduler {
-  private readonly shards = new ScrubSchedule<Shard>();
+  private readonly shards = new ScrubSchedule<ScrubbedShard>();
   private readonly digests: RangeDigests;
   /** When a contradiction in each shard was last reported. */
-  private readonly told = new Map<ShardId, number>();
+  private readonly lastReportedMs = new Map<ShardId, number>();
   private timer: Timer | undefined;
   private isStopped = false;
   private readonly totals = { leaderlessCompared: 0, leaderlessDifferences: 0 };
 
-  constructor(private readonly parts: ScrubSchedulerParts) {
-    this.digests = new RangeDigests(parts);
-    parts.peers.answer(PeerRequest.Doubt, (_, request, answer) => {
-      this.doubt(request.count() as ShardId);
-      answer(() => {});
+  constructor(private readonly deps: ScrubSchedulerDeps) {
+    this.digests = new RangeDigests(deps);
+    deps.peers.registerHandler(PeerRequest.MarkDamaged, (_, request, respond) => {
+      this.markLocalDamaged(request.varint() as ShardId);
+      respond(() => {});
     });
-    parts.peers.answer(PeerRequest.Suspect, (_, request, answer) => {
-      this.compareSoon(request.count() as ShardId);
-      answer(() => {});
+    deps.peers.registerHandler(PeerRequest.ScrubSoon, (_, request, respond) => {
+      this.scrubSoon(request.varint() as ShardId);
+      respond(() => {});
     });
   }
 
   start(): void {
-    this.timer = this.parts.clock.after(lookEveryMs, () => {
-      this.look();
+    this.timer = this.deps.clock.after(pollIntervalMs, () => {
+      this.tick();
       this.start();
     });
   }
@@ -99,7 +99,7 @@ export class ScrubScheduler {
   /** `leaderlessDiffering` counts the shards whose replicas differed in this node's last scrub. */
   get counters(): Readonly<Record<string, number>> {
     let leaderlessDiffering = 0;
-    for (const { last } of this.shards.values()) if (last?.difference !== undefined) leaderlessDiffering++;
+    for (const { lastScrub } of this.shards.values()) if (lastScrub?.difference !== undefined) leaderlessDiffering++;
     return { ...this.totals, leaderlessDiffering };
   }
 
@@ -107,114 +107,123 @@ export class ScrubScheduler {
    * Returns the latest results, and scrubs as soon as possible those shards of `order` that this node is responsible
    * for.
    */
-  tell(order: readonly ShardId[]): ShardComparisons {
-    this.follow();
-    this.shards.order(order);
-    if (order.length > 0) this.look();
-    return this.shards.report(this.parts.clock.nowMs());
+  requestScrubs(shardIds: readonly ShardId[]): ShardComparisons {
+    this.refreshShards();
+    this.shards.request(shardIds);
+    if (shardIds.length > 0) this.tick();
+    return this.shards.report(this.deps.clock.nowMs());
   }
 
   /** Called when a read has found replicas that contradict each other. */
-  suspect(shardId: ShardId): void {
-    const { clock } = this.parts;
+  reportContradiction(shardId: ShardId): void {
+    const { clock } = this.deps;
     const nowMs = clock.nowMs();
-    if (nowMs - (this.told.get(shardId) ?? Number.NEGATIVE_INFINITY) < reportAgainMs) return;
-    this.told.set(shardId, nowMs);
-    const node = this.firstOf(shardId);
-    if (node === this.parts.places.nodeId) this.compareSoon(shardId);
-    else if (node !== undefined) this.tellOf(PeerRequest.Suspect, shardId, node);
+    if (nowMs - (this.lastReportedMs.get(shardId) ?? Number.NEGATIVE_INFINITY) < reportIntervalMs) return;
+    this.lastReportedMs.set(shardId, nowMs);
+    const node = this.scrubberOf(shardId);
+    if (node === this.deps.preferenceList.nodeId) this.scrubSoon(shardId);
+    else if (node !== undefined) this.notifyPeer(PeerRequest.ScrubSoon, shardId, node);
   }
 
-  private compareSoon(shardId: ShardId): void {
+  private scrubSoon(shardId: ShardId): void {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return;
-    const earliestMs = shard.last === undefined ? 0 : shard.last.atMs + suspectMs;
+    const earliestMs = shard.lastScrub === undefined ? 0 : shard.lastScrub.atMs + minRescrubDelayMs;
     shard.dueMs = Math.min(shard.dueMs, earliestMs);
   }
 
-  private tellOf(request: PeerRequest, shardId: ShardId, node: NodeId): void {
-    const nothing = (): void => {};
-    this.parts.peers.ask(node, request, (writer) => writer.count(shardId), nothing, timeoutMs);
+  private notifyPeer(request: PeerRequest, shardId: ShardId, node: NodeId): void {
+    const ignoreResponse = (): void => {};
+    this.deps.peers.sendRequest(node, request, (writer) => writer.varint(shardId), ignoreResponse, timeoutMs);
   }
 
-  private firstOf(shardId: ShardId): NodeId | undefined {
-    const { places, peers } = this.parts;
-    return places.replicasOf(shardId).find((node) => node === places.nodeId || !peers.isAway(node));
+  private scrubberOf(shardId: ShardId): NodeId | undefined {
+    const { preferenceList, peers } = this.deps;
+    return preferenceList
+      .replicasOf(shardId)
+      .find((node) => node === preferenceList.nodeId || !peers.isUnreachable(node));
   }
 
   /** Updates the set of shards that this node scrubs: those of which it is the first reachable replica. */
-  private follow(): void {
-    const { places, copies, clock, random } = this.parts;
-    const isFirst = (shardId: ShardId): boolean => this.firstOf(shardId) === places.nodeId;
+  private refreshShards(): void {
+    const { preferenceList, localReplicas, clock, random } = this.deps;
+    const isScrubber = (shardId: ShardId): boolean => this.scrubberOf(shardId) === preferenceList.nodeId;
     for (const shardId of this.shards.keys()) {
-      if (copies.get(shardId) === undefined || !isFirst(shardId)) this.shards.delete(shardId);
+      if (localReplicas.get(shardId) === undefined || !isScrubber(shardId)) this.shards.delete(shardId);
     }
-    for (const { shardId } of copies) {
-      if (this.shards.has(shardId) || !isFirst(shardId)) continue;
+    for (const { shardId } of localReplicas) {
+      if (this.shards.has(shardId) || !isScrubber(shardId)) continue;
       const dueMs = clock.nowMs() + randomBetween(random, soon.minMs, soon.maxMs);
-      this.shards.set(shardId, { dueMs, isOrdered: false, last: undefined, awaited: [], askMs: 0, retries: 0 });
+      this.shards.set(shardId, {
+        dueMs,
+        isRequested: false,
+        lastScrub: undefined,
+        awaitedNodes: [],
+        nextPollMs: 0,
+        retries: 0,
+      });
     }
   }
 
-  private look(): void {
-    const { clock, onFatal } = this.parts;
-    this.follow();
+  private tick(): void {
+    const { clock, onFatal } = this.deps;
+    this.refreshShards();
     const nowMs = clock.nowMs();
     for (const [shardId, shard] of this.shards) {
-      if (shard.awaited.length > 0 && nowMs >= shard.askMs) this.askAwaited(shardId, shard, nowMs);
+      if (shard.awaitedNodes.length > 0 && nowMs >= shard.nextPollMs) this.pollAwaited(shardId, shard, nowMs);
     }
-    const { running } = this.shards;
-    const [next] = running.size > 0 ? [] : this.shards.waiting(nowMs);
-    if (next === undefined) return;
-    const [shardId, shard] = next;
-    running.add(shardId);
+    const { runningShards } = this.shards;
+    const [nextShard] = runningShards.size > 0 ? [] : this.shards.dueShards(nowMs);
+    if (nextShard === undefined) return;
+    const [shardId, shard] = nextShard;
+    runningShards.add(shardId);
     const finish = (): void => {
-      running.delete(shardId);
+      runningShards.delete(shardId);
       // Starts the next scrub without waiting for the timer.
-      if (!this.isStopped) this.look();
+      if (!this.isStopped) this.tick();
     };
-    void this.compare(shardId, shard).catch(onFatal).then(finish);
+    void this.runScrub(shardId, shard).catch(onFatal).then(finish);
   }
 
   /** Makes the scrub due again once all awaited replicas are complete. */
-  private askAwaited(shardId: ShardId, shard: Shard, nowMs: number): void {
-    const { places, peers, onFatal } = this.parts;
-    shard.askMs = nowMs + pollBackoff.delayMs(shard.retries);
-    const { awaited } = shard;
-    if (awaited.some((node) => node !== places.nodeId && peers.isAway(node))) return;
-    const note = (answers: readonly boolean[]): void => {
-      if (answers.includes(false) || shard.awaited !== awaited) return;
-      shard.awaited = [];
+  private pollAwaited(shardId: ShardId, shard: ScrubbedShard, nowMs: number): void {
+    const { preferenceList, peers, onFatal } = this.deps;
+    shard.nextPollMs = nowMs + pollBackoff.delayMs(shard.retries);
+    const { awaitedNodes } = shard;
+    if (awaitedNodes.some((node) => node !== preferenceList.nodeId && peers.isUnreachable(node))) return;
+    const onResponses = (responses: readonly boolean[]): void => {
+      if (responses.includes(false) || shard.awaitedNodes !== awaitedNodes) return;
+      shard.awaitedNodes = [];
       shard.dueMs = 0;
     };
-    Promise.all(awaited.map((node) => this.digests.isWhole(node, shardId)))
-      .then(note)
+    Promise.all(awaitedNodes.map((node) => this.digests.isReplicaComplete(node, shardId)))
+      .then(onResponses)
       .catch(onFatal);
   }
 
-  private async compare(shardId: ShardId, shard: Shard): Promise<void> {
-    const { places, clock, random, logger } = this.parts;
-    const [{ isOrdered }, { shardCount }] = [shard, places];
-    shard.isOrdered = false;
+  private async runScrub(shardId: ShardId, shard: ScrubbedShard): Promise<void> {
+    const { preferenceList, clock, random, logger } = this.deps;
+    const [{ isRequested }, { shardCount }] = [shard, preferenceList];
+    shard.isRequested = false;
     // The retry time, in case this scrub ends without a result.
     shard.dueMs = clock.nowMs() + retryMs;
-    const begunMs = Math.max(clock.wallMs(), (shard.last?.index ?? 0) + 1);
-    const parts = { ...this.parts, digests: this.digests, isStopped: () => this.isStopped };
-    const result = await new Scrub(parts, shardId, places.nodeId, places.replicasOf(shardId)).run();
+    const startedMs = Math.max(clock.wallMs(), (shard.lastScrub?.index ?? 0) + 1);
+    const deps = { ...this.deps, digests: this.digests, isStopped: () => this.isStopped };
+    const result = await new Scrub(deps, shardId, preferenceList.nodeId, preferenceList.replicasOf(shardId)).run();
     if (this.isStopped) return;
     // A split has interrupted the scrub.
-    if (shardCount !== places.shardCount) {
-      shard.isOrdered ||= isOrdered;
+    if (shardCount !== preferenceList.shardCount) {
+      shard.isRequested ||= isRequested;
       shard.dueMs = 0;
       return;
     }
-    const { missing, odd, difference } = result;
+    const { missing, outliers, difference } = result;
     const nowMs = clock.nowMs();
-    shard.last = { index: begunMs, atMs: nowMs, missing, difference };
-    shard.awaited = odd.length > 0 ? odd : missing;
-    shard.retries = shard.awaited.length > 0 ? shard.retries + 1 : 0;
-    shard.askMs = nowMs + pollBackoff.delayMs(shard.retries);
-    shard.dueMs = nowMs + (difference === undefined ? randomBetween(random, usual.minMs, usual.maxMs) : retryMs);
+    shard.lastScrub = { index: startedMs, atMs: nowMs, missing, difference };
+    shard.awaitedNodes = outliers.length > 0 ? outliers : missing;
+    shard.retries = shard.awaitedNodes.length > 0 ? shard.retries + 1 : 0;
+    shard.nextPollMs = nowMs + pollBackoff.delayMs(shard.retries);
+    shard.dueMs = nowMs + (difference === undefined ? randomBetween(random, normal.minMs, normal.maxMs) : retryMs);
     this.totals.leaderlessCompared++;
     if (difference === undefined) return;
     this.totals.leaderlessDifferences++;
@@ -222,15 +231,15 @@ export class ScrubScheduler {
       { shardId, ...difference },
       'the leaderless replicas of a shard differ: those that contradict the majority sync again; verify with `kvctl shard check`',
     );
-    for (const node of odd) {
-      if (node === places.nodeId) this.doubt(shardId);
-      else this.tellOf(PeerRequest.Doubt, shardId, node);
+    for (const node of outliers) {
+      if (node === preferenceList.nodeId) this.markLocalDamaged(shardId);
+      else this.notifyPeer(PeerRequest.MarkDamaged, shardId, node);
     }
   }
 
   /** Marks the local replica as damaged, because it contradicts the majority. */
-  private doubt(shardId: ShardId): void {
-    const copy = this.parts.copies.get(shardId);
-    if (copy?.isWhole === true) copy.doubt();
+  private markLocalDamaged(shardId: ShardId): void {
+    const replica = this.deps.localReplicas.get(shardId);
+    if (replica?.isComplete === true) replica.markDamaged();
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Tombstone collection in shared buckets, which two sites write. One node waits until every node of its site has a set
- * of dots (`settled`), and learns when the other site has those writes too. It then tells all nodes of its site to drop
- * the tombstones (`forget`).
+ * of dots (`waitUntilStable`), and learns when the other site has those writes too. It then tells all nodes of its site to drop
+ * the tombstones (`dropTombstones`).
  *
  * Invariants:
  * 1. A tombstone stays until every node of both sites has received it. Otherwise an older value on such a node would
@@ -21,20 +21,20 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 import type { CausalStability } from './causal-stability.js';
 import { scanKeyRange } from './key-ranges.js';
 
-const everyMs = 20_000;
+const intervalMs = 20_000;
 const timeoutMs = 2000;
 const pageKeys = 2000;
 const pageBytes = 512 * 1024;
 /** A pause between pages, so that the scan does not delay client requests. */
 const pagePauseMs = 100;
 
-export type SitesParts = {
+export type SharedTombstoneCollectorDeps = {
   readonly clock: Clock;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
   readonly stability: CausalStability;
-  readonly time: ClusterTime;
+  readonly clusterTime: ClusterTime;
   readonly store: StateMachine;
   readonly shards: () => readonly ShardId[];
   readonly onFatal: (error: unknown) => void;
@@ -43,16 +43,16 @@ export type SitesParts = {
 /** The dots of each shard at one moment. */
 export type SiteDots = ReadonlyMap<ShardId, NodeClock>;
 
-export class Sites {
+export class SharedTombstoneCollector {
   /** The buckets that this process has scanned, so that their tombstones from before the restart are known. */
-  private readonly known = new Set<BucketId>();
+  private readonly scannedBuckets = new Set<BucketId>();
   private isStopped = false;
   readonly counters = { leaderlessDeletionsForgotten: 0 };
 
-  constructor(private readonly parts: SitesParts) {
-    parts.peers.answer(PeerRequest.Forget, (_, request, answer) => {
-      this.forgetHere(request.count() as BucketId, request.long());
-      answer(() => {});
+  constructor(private readonly deps: SharedTombstoneCollectorDeps) {
+    deps.peers.registerHandler(PeerRequest.DropTombstones, (_, request, respond) => {
+      this.dropLocalTombstones(request.varint() as BucketId, request.uint53());
+      respond(() => {});
     });
   }
 
@@ -64,29 +64,34 @@ export class Sites {
    * Resolves once every node has all dots that any node had at the call, and no node accepts an update batch from
    * before the call. Returns those dots, or undefined if the wait was aborted.
    */
-  async settled(signal: AbortSignal): Promise<SiteDots | undefined> {
-    const { clock, stability, shards } = this.parts;
-    let events: Map<ShardId, NodeClock> | undefined;
+  async waitUntilStable(signal: AbortSignal): Promise<SiteDots | undefined> {
+    const { clock, stability, shards } = this.deps;
+    let dots: Map<ShardId, NodeClock> | undefined;
     let sinceUs = 0;
-    for (; !signal.aborted && !this.isStopped; await pauseUnlessAborted(clock, everyMs, signal)) {
-      const told = await stability.ask(shards());
-      if (told === undefined) continue;
+    for (; !signal.aborted && !this.isStopped; await pauseUnlessAborted(clock, intervalMs, signal)) {
+      const reportsByShard = await stability.collectReports(shards());
+      if (reportsByShard === undefined) continue;
       // After a split the wait starts again, with the dots of the halves.
-      if (events?.size !== told.size) {
+      if (dots?.size !== reportsByShard.size) {
         sinceUs = (clock.wallMs() + maxSkewMs) * 1000;
-        events = new Map([...told].map(([shardId, all]) => [shardId, union(all.flatMap((one) => one.clock ?? []))]));
+        dots = new Map(
+          [...reportsByShard].map(([shardId, reports]) => [
+            shardId,
+            union(reports.flatMap((report) => report.clock ?? [])),
+          ]),
+        );
         continue;
       }
-      const had = events;
-      const isSettled = [...told].every(([shardId, all]) =>
-        all.every(
-          (one) =>
-            one.untilUs > sinceUs &&
-            one.sinceUs <= one.untilUs &&
-            (one.clock === undefined || one.clock.includes(had.get(shardId) ?? new NodeClock())),
+      const initialDots = dots;
+      const isStable = [...reportsByShard].every(([shardId, reports]) =>
+        reports.every(
+          (report) =>
+            report.untilUs > sinceUs &&
+            report.sinceUs <= report.untilUs &&
+            (report.clock === undefined || report.clock.includes(initialDots.get(shardId) ?? new NodeClock())),
         ),
       );
-      if (isSettled) return events;
+      if (isStable) return dots;
     }
     return undefined;
   }
@@ -94,54 +99,54 @@ export class Sites {
   /**
    * Tells every node of this site to drop the bucket's tombstones from before `untilMs`, a time of the monotonic clock.
    */
-  forget(bucketId: BucketId, untilMs: number): void {
-    const { places, peers, clock, time } = this.parts;
-    if (!time.isConfirmed) return;
+  dropTombstones(bucketId: BucketId, untilMs: number): void {
+    const { preferenceList, peers, clock, clusterTime } = this.deps;
+    if (!clusterTime.isConfirmed) return;
     const beforeMs = Math.floor(clock.wallMs() - (clock.nowMs() - untilMs));
-    this.forgetHere(bucketId, beforeMs);
-    for (const node of places.others) {
-      const write = (writer: Parameters<Parameters<LeaderlessPeers['ask']>[2]>[0]): void => {
-        writer.count(bucketId);
-        writer.long(beforeMs);
+    this.dropLocalTombstones(bucketId, beforeMs);
+    for (const node of preferenceList.otherNodes) {
+      const write = (writer: Parameters<Parameters<LeaderlessPeers['sendRequest']>[2]>[0]): void => {
+        writer.varint(bucketId);
+        writer.uint53(beforeMs);
       };
-      peers.ask(node, PeerRequest.Forget, write, () => {}, timeoutMs);
+      peers.sendRequest(node, PeerRequest.DropTombstones, write, () => {}, timeoutMs);
     }
   }
 
-  private forgetHere(bucketId: BucketId, beforeMs: number): void {
-    const { copies, places, clock, time, onFatal } = this.parts;
-    if (!places.shared.has(bucketId) || !time.isConfirmed) return;
+  private dropLocalTombstones(bucketId: BucketId, beforeMs: number): void {
+    const { localReplicas, preferenceList, clock, clusterTime, onFatal } = this.deps;
+    if (!preferenceList.shared.has(bucketId) || !clusterTime.isConfirmed) return;
     // Tombstones are dated by the monotonic clock, which stays right even while the wall clock is wrong.
     const timeMs = clock.nowMs() - (clock.wallMs() - beforeMs) - maxSkewMs;
-    for (const held of copies) {
-      for (const key of [...held.kept.before(bucketId, timeMs)]) {
-        held.do([key], () => {
-          if (!held.kept.isBefore(key, timeMs) || !held.copy.forget(key)) return;
-          held.noteChange();
+    for (const replica of localReplicas) {
+      for (const key of [...replica.siteTombstones.keysOlderThan(bucketId, timeMs)]) {
+        replica.schedule([key], () => {
+          if (!replica.siteTombstones.isOlderThan(key, timeMs) || !replica.state.dropTombstones(key)) return;
+          replica.logMaintenance();
           this.counters.leaderlessDeletionsForgotten++;
         });
       }
-      if (held.kept.isFull) this.known.delete(bucketId);
-      held.kept.isFull = false;
+      if (replica.siteTombstones.isFull) this.scannedBuckets.delete(bucketId);
+      replica.siteTombstones.isFull = false;
     }
-    if (this.known.has(bucketId)) return;
-    this.known.add(bucketId);
-    this.lookThrough(bucketId).catch(onFatal);
+    if (this.scannedBuckets.has(bucketId)) return;
+    this.scannedBuckets.add(bucketId);
+    this.scanForTombstones(bucketId).catch(onFatal);
   }
 
   /**
    * Scans the bucket for tombstones that the replicas do not track in memory: those from before a restart, and those
    * beyond the limit on tracked keys.
    */
-  private async lookThrough(bucketId: BucketId): Promise<void> {
-    const { store, clock, copies, places } = this.parts;
+  private async scanForTombstones(bucketId: BucketId): Promise<void> {
+    const { store, clock, localReplicas, preferenceList } = this.deps;
     const limits = { keys: pageKeys, bytes: pageBytes, keysOnly: false };
     for (let after = emptyBytes; !this.isStopped; ) {
       const page = await scanKeyRange(store, bucketId, after, () => true, limits);
       for (const { key, value } of page.pairs) {
-        const found = { bucketId, key: Buffer.from(key) };
-        const held: StoredReplica | undefined = copies.get(places.shardOf(found));
-        held?.kept.noteFound(found, decodeObject(value), clock.nowMs());
+        const objectKey = { bucketId, key: Buffer.from(key) };
+        const replica: StoredReplica | undefined = localReplicas.get(preferenceList.shardOf(objectKey));
+        replica?.siteTombstones.recordIfUntracked(objectKey, decodeObject(value), clock.nowMs());
       }
       if (!page.more) return;
       after = Buffer.from(page.resumeAfter);
@@ -151,7 +156,7 @@ export class Sites {
 }
 
 function union(clocks: readonly NodeClock[]): NodeClock {
-  const all = new NodeClock();
-  for (const clock of clocks) all.addAll(clock);
-  return all;
+  const mergedClock = new NodeClock();
+  for (const clock of clocks) mergedClock.addAll(clock);
+  return mergedClock;
 }

@@ -22,7 +22,7 @@ import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import { type Failure, type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
+import { type LeaderlessPeers, type PeerFailure, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -34,19 +34,19 @@ import { scanKeys } from './key-ranges.js';
 const graceMs = 300;
 /** The timeout of a request doubles within these bounds, until a peer with a slow disk can finish a sync. */
 const [minTimeoutMs, maxTimeoutMs] = [5000, 320_000];
-const usualObjectBytes = 512;
+const typicalObjectBytes = 512;
 /** The maximum number of catch-up rounds at the end of a full sync. After that, another full sync starts later. */
-const maxFinishes = 5;
+const maxCatchUpRounds = 5;
 
-const fullSyncFrom = (node: NodeId): string => `${node} full`;
+const fullSyncNameOf = (node: NodeId): string => `${node} full`;
 
-export type SyncClientParts = {
+export type SyncClientDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
   readonly store: StateMachine;
   readonly maxBytesPerSecond: () => number;
   /** The existing leaderless buckets. */
@@ -58,21 +58,21 @@ export type SyncClientParts = {
 
 export class SyncClient {
   /** The shards whose sync is scheduled or running. */
-  private readonly busy = new Set<ShardId>();
-  private toFill = new Map<NodeId, Set<ShardId>>();
+  private readonly syncingShards = new Set<ShardId>();
+  private fullSyncQueue = new Map<NodeId, Set<ShardId>>();
   /** The timeouts that were raised, by the name of the sync. Each lasts until that sync succeeds. */
   private readonly timeoutsMs = new Map<string, number>();
-  private isFilling = false;
+  private isFullSyncing = false;
   private isStopped = false;
   /**
    * The last session number. It starts at random, because a peer remembers by session which objects it has sent, even
    * across a restart of this node.
    */
-  private sessions: number;
+  private lastSession: number;
   readonly counters = { eventsCaughtUp: 0, copyBytesReceived: 0, copiesFilled: 0 };
 
-  constructor(private readonly parts: SyncClientParts) {
-    this.sessions = parts.random.nextU32();
+  constructor(private readonly deps: SyncClientDeps) {
+    this.lastSession = deps.random.nextU32();
   }
 
   stop(): void {
@@ -80,161 +80,166 @@ export class SyncClient {
   }
 
   /** Schedules a sync from `node`, which has dots that the local replica lacks. */
-  begin(copy: StoredReplica, node: NodeId): void {
-    const { shardId } = copy;
-    if (this.busy.has(shardId) || this.isStopped) return;
-    this.busy.add(shardId);
-    this.parts.clock.after(graceMs, () => {
-      const theirs = this.parts.clockOf(node, shardId);
-      const isBehind = theirs !== undefined && (copy.isDoubted || !copy.copy.clock.includes(theirs));
-      if (!isBehind || copy.isGone || this.isStopped) this.busy.delete(shardId);
-      else if (copy.isDoubted) this.fillLater(node, shardId);
-      else void this.catchUp(copy, node).catch(this.parts.onFatal);
+  scheduleSync(replica: StoredReplica, node: NodeId): void {
+    const { shardId } = replica;
+    if (this.syncingShards.has(shardId) || this.isStopped) return;
+    this.syncingShards.add(shardId);
+    this.deps.clock.after(graceMs, () => {
+      const peerClock = this.deps.clockOf(node, shardId);
+      const isBehind = peerClock !== undefined && (replica.isDamaged || !replica.state.clock.includes(peerClock));
+      if (!isBehind || replica.isRemoved || this.isStopped) this.syncingShards.delete(shardId);
+      else if (replica.isDamaged) this.queueFullSync(node, shardId);
+      else void this.catchUp(replica, node).catch(this.deps.onFatal);
     });
   }
 
-  private async catchUp(copy: StoredReplica, node: NodeId): Promise<void> {
-    const isForgotten = await this.takeMissing(copy, node, () => copy.copy.clock);
-    if (isForgotten) this.fillLater(node, copy.shardId);
-    else this.busy.delete(copy.shardId);
+  private async catchUp(replica: StoredReplica, node: NodeId): Promise<void> {
+    const needsFullSync = await this.fetchMissing(replica, node, () => replica.state.clock);
+    if (needsFullSync) this.queueFullSync(node, replica.shardId);
+    else this.syncingShards.delete(replica.shardId);
   }
 
   /**
    * Fetches the objects of all dots that `clock` lacks. Returns true if the peer no longer knows the keys of some of
    * them.
    */
-  private async takeMissing(copy: StoredReplica, node: NodeId, clock: () => NodeClock): Promise<boolean> {
-    const { shardId } = copy;
-    const session = ++this.sessions;
-    const sync = `${node} ${shardId}`;
-    let from = 1;
+  private async fetchMissing(replica: StoredReplica, node: NodeId, clock: () => NodeClock): Promise<boolean> {
+    const { shardId } = replica;
+    const session = ++this.lastSession;
+    const syncName = `${node} ${shardId}`;
+    let fromChunk = 1;
     for (let step = 1; ; step++) {
-      const answer = await this.ask(node, sync, PeerRequest.Missing, (writer) => {
-        writer.count(shardId);
-        writer.count(session);
-        writer.count(step);
-        writer.count(from);
+      const response = await this.requestWithBackoff(node, syncName, PeerRequest.MissingDots, (writer) => {
+        writer.varint(shardId);
+        writer.varint(session);
+        writer.varint(step);
+        writer.varint(fromChunk);
         clock().write(writer);
       });
-      if (answer === undefined || copy.isGone || this.isStopped) return false;
-      const next = answer.count();
-      const isForgotten = answer.u8() === 1;
-      const encoded = answer.piece();
+      if (response === undefined || replica.isRemoved || this.isStopped) return false;
+      const nextChunk = response.varint();
+      const needsFullSync = response.u8() === 1;
+      const encoded = response.lengthPrefixed();
       this.counters.copyBytesReceived += encoded.length;
       if (encoded.length > 0) {
         const updateBatch = readUpdateBatch(new ByteReader(encoded));
-        this.counters.eventsCaughtUp += updateBatch.items.reduce((sum, { events }) => sum + events.length / 2, 0);
-        await new Promise<void>((resolve) => copy.receive(updateBatch, encoded, resolve));
-        await this.rest(encoded.length);
+        this.counters.eventsCaughtUp += updateBatch.items.reduce((sum, { dots }) => sum + dots.length / 2, 0);
+        await new Promise<void>((resolve) => replica.receive(updateBatch, encoded, resolve));
+        await this.throttle(encoded.length);
       }
-      if (next === 0) {
-        this.timeoutsMs.delete(sync);
-        return isForgotten;
+      if (nextChunk === 0) {
+        this.timeoutsMs.delete(syncName);
+        return needsFullSync;
       }
-      from = next;
+      fromChunk = nextChunk;
     }
   }
 
-  private async ask(
+  private async requestWithBackoff(
     node: NodeId,
-    sync: string,
+    syncName: string,
     request: PeerRequest,
-    write: Parameters<LeaderlessPeers['ask']>[2],
+    write: Parameters<LeaderlessPeers['sendRequest']>[2],
   ): Promise<ByteReader | undefined> {
-    const { peers } = this.parts;
-    const timeoutMs = this.timeoutsMs.get(sync) ?? minTimeoutMs;
-    const answer = await new Promise<ByteReader | Failure>((resolve) =>
-      peers.ask(node, request, write, resolve, timeoutMs),
+    const { peers } = this.deps;
+    const timeoutMs = this.timeoutsMs.get(syncName) ?? minTimeoutMs;
+    const response = await new Promise<ByteReader | PeerFailure>((resolve) =>
+      peers.sendRequest(node, request, write, resolve, timeoutMs),
     );
-    if (answer === 'silent' && !peers.isAway(node)) this.timeoutsMs.set(sync, Math.min(2 * timeoutMs, maxTimeoutMs));
-    return typeof answer === 'string' ? undefined : answer;
+    if (response === 'silent' && !peers.isUnreachable(node))
+      this.timeoutsMs.set(syncName, Math.min(2 * timeoutMs, maxTimeoutMs));
+    return typeof response === 'string' ? undefined : response;
   }
 
   /** Throttles the sync to the cluster's snapshot rate, so that it does not delay clients and other nodes. */
-  private rest(bytes: number): Promise<void> {
-    const { clock, maxBytesPerSecond } = this.parts;
+  private throttle(bytes: number): Promise<void> {
+    const { clock, maxBytesPerSecond } = this.deps;
     return pause(clock, Math.max(1, (1000 * bytes) / maxBytesPerSecond()));
   }
 
   /**
    * Queues a full sync. Shards with the same source are synced together, so that the source scans its keys only once.
    */
-  private fillLater(node: NodeId, shardId: ShardId): void {
-    const known = this.toFill.get(node);
-    if (known === undefined) this.toFill.set(node, new Set([shardId]));
-    else known.add(shardId);
-    if (this.isFilling) return;
-    this.isFilling = true;
-    this.parts.clock.after(graceMs, () => void this.fillAll().catch(this.parts.onFatal));
+  private queueFullSync(node: NodeId, shardId: ShardId): void {
+    const queuedShards = this.fullSyncQueue.get(node);
+    if (queuedShards === undefined) this.fullSyncQueue.set(node, new Set([shardId]));
+    else queuedShards.add(shardId);
+    if (this.isFullSyncing) return;
+    this.isFullSyncing = true;
+    this.deps.clock.after(graceMs, () => void this.runFullSyncs().catch(this.deps.onFatal));
   }
 
-  private async fillAll(): Promise<void> {
-    for (const [node, shards] of this.toFill) {
-      this.toFill.delete(node);
-      const copies = [...shards].flatMap((shardId) => this.parts.copies.get(shardId) ?? []);
-      await this.fill(node, copies).catch(this.parts.onFatal);
-      for (const shardId of shards) this.busy.delete(shardId);
+  private async runFullSyncs(): Promise<void> {
+    for (const [node, shards] of this.fullSyncQueue) {
+      this.fullSyncQueue.delete(node);
+      const replicas = [...shards].flatMap((shardId) => this.deps.localReplicas.get(shardId) ?? []);
+      await this.fullSync(node, replicas).catch(this.deps.onFatal);
+      for (const shardId of shards) this.syncingShards.delete(shardId);
     }
-    this.isFilling = false;
-    if (this.toFill.size > 0) await this.fillAll();
+    this.isFullSyncing = false;
+    if (this.fullSyncQueue.size > 0) await this.runFullSyncs();
   }
 
-  private async fill(node: NodeId, copies: readonly StoredReplica[]): Promise<void> {
-    const { logger, buckets } = this.parts;
-    const shards = copies.map(({ shardId }) => shardId);
+  private async fullSync(node: NodeId, replicas: readonly StoredReplica[]): Promise<void> {
+    const { logger, buckets } = this.deps;
+    const shards = replicas.map(({ shardId }) => shardId);
     logger.info({ from: node, shards }, 'starting a full sync of leaderless replicas');
-    const begun = await this.ask(node, fullSyncFrom(node), PeerRequest.Stretch, (writer) =>
-      writeRangeRequest(writer, shards, 0, emptyBytes),
+    const clocksResponse = await this.requestWithBackoff(
+      node,
+      fullSyncNameOf(node),
+      PeerRequest.FullSyncRange,
+      (writer) => writeRangeRequest(writer, shards, 0, emptyBytes),
     );
-    if (begun === undefined) return;
-    const clocks = new Map(shards.map((shardId) => [shardId, readOptionalClock(begun)]));
-    const filled = copies.filter(({ shardId }) => clocks.get(shardId) !== undefined);
-    const done = new Progress(this.parts.places.shardCount);
-    for (const { copy, shardId } of filled) {
-      copy.floor = { seen: (clocks.get(shardId) as NodeClock).base, isDone: (key) => done.has(key) };
+    if (clocksResponse === undefined) return;
+    const clocks = new Map(shards.map((shardId) => [shardId, readOptionalClock(clocksResponse)]));
+    const syncedReplicas = replicas.filter(({ shardId }) => clocks.get(shardId) !== undefined);
+    const progress = new FullSyncProgress(this.deps.preferenceList.shardCount);
+    for (const { state, shardId } of syncedReplicas) {
+      state.fullSync = { seenDots: (clocks.get(shardId) as NodeClock).base, isDone: (key) => progress.has(key) };
     }
-    const isWhole = await this.fillBuckets(node, filled, buckets(), done);
-    if (isWhole) this.timeoutsMs.delete(fullSyncFrom(node));
-    for (const copy of filled) {
-      // `floor`, the state of the full sync, is cleared if more damage is found during the sync. The replica then no
+    const isComplete = await this.syncBuckets(node, syncedReplicas, buckets(), progress);
+    if (isComplete) this.timeoutsMs.delete(fullSyncNameOf(node));
+    for (const replica of syncedReplicas) {
+      // `fullSync`, the state of the full sync, is cleared if more damage is found during the sync. The replica then no
       // longer knows which entries its peers had replaced, so the sync does not count.
-      const isCertain = isWhole && copy.copy.floor !== undefined;
-      const isFilled = isCertain && (await this.finish(copy, node, clocks.get(copy.shardId) as NodeClock));
-      if (isFilled) this.counters.copiesFilled++;
-      copy.copy.floor = undefined;
+      const isSyncValid = isComplete && replica.state.fullSync !== undefined;
+      const isSynced =
+        isSyncValid && (await this.finishFullSync(replica, node, clocks.get(replica.shardId) as NodeClock));
+      if (isSynced) this.counters.copiesFilled++;
+      replica.state.fullSync = undefined;
     }
-    logger.info({ from: node, shards, isWhole }, 'the full sync of leaderless replicas has ended');
+    logger.info({ from: node, shards, isWhole: isComplete }, 'the full sync of leaderless replicas has ended');
   }
 
   /** Adopts the peer's clock, after fetching the dots that the peer received during the full sync. */
-  private async finish(copy: StoredReplica, node: NodeId, clock: NodeClock): Promise<boolean> {
-    const both = (): NodeClock => {
-      const all = copy.copy.clock.copy();
-      all.addAll(clock);
-      return all;
+  private async finishFullSync(replica: StoredReplica, node: NodeId, clock: NodeClock): Promise<boolean> {
+    const combinedClock = (): NodeClock => {
+      const mergedClock = replica.state.clock.copy();
+      mergedClock.addAll(clock);
+      return mergedClock;
     };
-    for (let times = 0; times < maxFinishes && !copy.isGone && !this.isStopped; times++) {
-      if (copy.adopt(clock, copy.isWhole)) return true;
-      await this.takeMissing(copy, node, both);
+    for (let round = 0; round < maxCatchUpRounds && !replica.isRemoved && !this.isStopped; round++) {
+      if (replica.adopt(clock, replica.isComplete)) return true;
+      await this.fetchMissing(replica, node, combinedClock);
     }
     return false;
   }
 
-  private async fillBuckets(
+  private async syncBuckets(
     node: NodeId,
-    copies: readonly StoredReplica[],
+    replicas: readonly StoredReplica[],
     buckets: readonly MapBucket[],
-    done: Progress,
+    progress: FullSyncProgress,
   ): Promise<boolean> {
     for (const { id } of buckets) {
       for (let after = emptyBytes; ; ) {
         if (this.isStopped) return false;
-        const next = await this.fillRange(node, copies, id, after, done);
-        if (next === undefined) return false;
-        if (next.length === 0) break;
-        after = next;
+        const nextAfter = await this.syncRange(node, replicas, id, after, progress);
+        if (nextAfter === undefined) return false;
+        if (nextAfter.length === 0) break;
+        after = nextAfter;
       }
-      done.bucketDone(id);
+      progress.markBucketDone(id);
     }
     return true;
   }
@@ -243,80 +248,84 @@ export class SyncClient {
    * Syncs one range. Returns the key after which the next range starts, an empty buffer at the end of the bucket, or
    * undefined if the peer does not respond.
    */
-  private async fillRange(
+  private async syncRange(
     node: NodeId,
-    copies: readonly StoredReplica[],
+    replicas: readonly StoredReplica[],
     bucketId: BucketId,
     after: Buffer,
-    done: Progress,
+    progress: FullSyncProgress,
   ): Promise<Buffer | undefined> {
-    const { store, places } = this.parts;
-    const shards = copies.map(({ shardId }) => shardId);
-    const answer = await this.ask(node, fullSyncFrom(node), PeerRequest.Stretch, (writer) =>
+    const { store, preferenceList } = this.deps;
+    const shards = replicas.map(({ shardId }) => shardId);
+    const response = await this.requestWithBackoff(node, fullSyncNameOf(node), PeerRequest.FullSyncRange, (writer) =>
       writeRangeRequest(writer, shards, bucketId, after),
     );
-    if (answer === undefined) return undefined;
-    const upTo = answer.piece();
-    const updateBatches = shards.map(() => readUpdateBatch(new ByteReader(answer.piece())));
-    await Promise.all(copies.map((copy) => copy.hold()));
+    if (response === undefined) return undefined;
+    const upTo = response.lengthPrefixed();
+    const updateBatches = shards.map(() => readUpdateBatch(new ByteReader(response.lengthPrefixed())));
+    await Promise.all(replicas.map((replica) => replica.lock()));
     try {
       // After a split the full sync starts again, for each half.
-      if (done.shardCount !== places.shardCount) return undefined;
-      const own = await scanKeys(store, bucketId, after, upTo, (key) => shards.includes(places.shardOf({ key })));
-      for (const [at, copy] of copies.entries()) {
-        const updateBatch = updateBatches[at];
+      if (progress.shardCount !== preferenceList.shardCount) return undefined;
+      const localKeys = await scanKeys(store, bucketId, after, upTo, (key) =>
+        shards.includes(preferenceList.shardOf({ key })),
+      );
+      for (const [index, replica] of replicas.entries()) {
+        const updateBatch = updateBatches[index];
         if (updateBatch === undefined) continue;
-        const given = new Set(updateBatch.items.map(({ key }: UpdateBatchItem) => key.key.toString('latin1')));
-        const others = own.filter(
-          (key) => places.shardOf({ key }) === copy.shardId && !given.has(key.toString('latin1')),
+        const receivedKeys = new Set(updateBatch.items.map(({ key }: UpdateBatchItem) => key.key.toString('latin1')));
+        const localOnlyKeys = localKeys.filter(
+          (key) => preferenceList.shardOf({ key }) === replica.shardId && !receivedKeys.has(key.toString('latin1')),
         );
-        const keys: readonly ObjectKey[] = others.map((key) => ({ bucketId, key }));
+        const keys: readonly ObjectKey[] = localOnlyKeys.map((key) => ({ bucketId, key }));
         this.counters.copyBytesReceived += updateBatch.items.length;
-        await copy.receiveStretch(updateBatch, keys);
+        await replica.receiveRange(updateBatch, keys);
       }
-      done.note(bucketId, upTo);
+      progress.recordRange(bucketId, upTo);
     } finally {
-      for (const copy of copies) copy.release();
+      for (const replica of replicas) replica.unlock();
     }
-    await this.rest(updateBatches.reduce((sum, { items }) => sum + items.length * usualObjectBytes, 0));
+    await this.throttle(updateBatches.reduce((sum, { items }) => sum + items.length * typicalObjectBytes, 0));
     return upTo;
   }
 }
 
 /** Tracks which keys a full sync has finished. */
-class Progress {
-  private readonly buckets = new Set<BucketId>();
-  private current: BucketId | undefined;
+class FullSyncProgress {
+  private readonly finishedBuckets = new Set<BucketId>();
+  private currentBucket: BucketId | undefined;
   private upTo = emptyBytes;
 
   /** `shardCount` identifies the layout in which the sync began. */
   constructor(readonly shardCount: number) {}
 
-  note(bucketId: BucketId, upTo: Buffer): void {
-    if (upTo.length === 0) this.buckets.add(bucketId);
-    this.current = bucketId;
+  recordRange(bucketId: BucketId, upTo: Buffer): void {
+    if (upTo.length === 0) this.finishedBuckets.add(bucketId);
+    this.currentBucket = bucketId;
     this.upTo = upTo;
   }
 
-  bucketDone(bucketId: BucketId): void {
-    this.buckets.add(bucketId);
+  markBucketDone(bucketId: BucketId): void {
+    this.finishedBuckets.add(bucketId);
   }
 
   has({ bucketId, key }: ObjectKey): boolean {
-    return this.buckets.has(bucketId) || (bucketId === this.current && Buffer.compare(key, this.upTo) <= 0);
+    return (
+      this.finishedBuckets.has(bucketId) || (bucketId === this.currentBucket && Buffer.compare(key, this.upTo) <= 0)
+    );
   }
 }
 
 function writeRangeRequest(
-  writer: Parameters<Parameters<LeaderlessPeers['ask']>[2]>[0],
+  writer: Parameters<Parameters<LeaderlessPeers['sendRequest']>[2]>[0],
   shards: readonly ShardId[],
   bucketId: number,
   after: Buffer,
 ): void {
-  writer.count(shards.length);
-  for (const shardId of shards) writer.count(shardId);
-  writer.count(bucketId);
-  writer.piece(after);
+  writer.varint(shards.length);
+  for (const shardId of shards) writer.varint(shardId);
+  writer.varint(bucketId);
+  writer.lengthPrefixed(after);
 }
 
 const readOptionalClock = (reader: ByteReader): NodeClock | undefined =>

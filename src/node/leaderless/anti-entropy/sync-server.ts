@@ -10,7 +10,7 @@ import { NodeClock } from '../crdt/node-clock.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
-import { keyOfName, nameOf, type ObjectKey } from '../replicas/object-key.js';
+import { keyNameOf, keyOfName, type ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
@@ -19,22 +19,22 @@ import { scanKeyRange } from './key-ranges.js';
 const maxRangeKeys = 2000;
 const maxResponseBytes = 256 * 1024;
 /** The maximum number of sent keys that a session remembers. Further objects may be sent more than once. */
-const maxRemembered = 200_000;
+const maxSentKeys = 200_000;
 
-export type SyncServerParts = {
-  readonly copies: ReplicaSet;
+export type SyncServerDeps = {
+  readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
   readonly store: StateMachine;
   readonly onFatal: (error: unknown) => void;
 };
 
-type Answer = (write: (writer: ByteWriter) => void) => void;
+type Respond = (write: (writer: ByteWriter) => void) => void;
 
 /** The state of one peer's sync of one shard. */
-type Session = {
-  readonly number: number;
+type SyncSession = {
+  readonly sessionId: number;
   readonly shardId: ShardId;
   /** The step of the last request. A request with a higher step proves that the peer received the last response. */
   step: number;
@@ -44,125 +44,131 @@ type Session = {
    * The objects already sent, by key name. Each object reflected all chunks of the dot-key map before the index stored
    * here.
    */
-  readonly sent: Map<string, number>;
+  readonly sentKeys: Map<string, number>;
 };
 
 export class SyncServer {
-  private readonly sessions = new Map<string, Session>();
+  private readonly sessions = new Map<string, SyncSession>();
 
-  constructor(private readonly parts: SyncServerParts) {
-    const { peers, onFatal } = parts;
-    peers.answer(PeerRequest.Missing, (from, request, answer) => {
-      this.onMissing(from, request, answer).catch(onFatal);
+  constructor(private readonly deps: SyncServerDeps) {
+    const { peers, onFatal } = deps;
+    peers.registerHandler(PeerRequest.MissingDots, (from, request, respond) => {
+      this.onMissing(from, request, respond).catch(onFatal);
     });
-    peers.answer(PeerRequest.Stretch, (_, request, answer) => {
-      this.onRange(request, answer).catch(onFatal);
+    peers.registerHandler(PeerRequest.FullSyncRange, (_, request, respond) => {
+      this.onRange(request, respond).catch(onFatal);
     });
   }
 
   private get maxBytes(): number {
-    return Math.min(maxResponseBytes, this.parts.peers.maxBytes / 2);
+    return Math.min(maxResponseBytes, this.deps.peers.maxBytes / 2);
   }
 
-  private async onMissing(from: NodeId, request: ByteReader, answer: Answer): Promise<void> {
-    const shardId = request.count() as ShardId;
-    const number = request.count();
-    const step = request.count();
-    let at = request.count();
-    const theirs = NodeClock.read(request);
-    const copy = this.parts.copies.get(shardId);
-    if (copy === undefined) return;
-    const session = this.sessionOf(from, number, copy);
+  private async onMissing(from: NodeId, request: ByteReader, respond: Respond): Promise<void> {
+    const shardId = request.varint() as ShardId;
+    const sessionId = request.varint();
+    const step = request.varint();
+    let chunkIndex = request.varint();
+    const peerClock = NodeClock.read(request);
+    const replica = this.deps.localReplicas.get(shardId);
+    if (replica === undefined) return;
+    const session = this.sessionOf(from, sessionId, replica);
     // Ignores a duplicate request. A second response would omit the objects of the first, which may have been lost.
     if (step <= session.step) return;
     session.step = step;
-    const wanted = new Map<string, Wanted>();
-    const repeated = new Map<string, Wanted>();
+    const missingKeys = new Map<string, MissingKeyDots>();
+    const alreadySentKeys = new Map<string, MissingKeyDots>();
     let bytes = 0;
     for (;;) {
-      const found = await copy.eventsFrom(at);
-      if (found === undefined) break;
-      const { chunk, index } = found;
-      chunk.each((actor, event, key) => {
-        if (theirs.has(actor, event)) return;
-        const name = nameOf(key);
-        const isShown = (session.sent.get(name) ?? 0) > index;
-        const into = isShown ? repeated : wanted;
-        const known = into.get(name);
-        if (known === undefined) into.set(name, { index, events: [actor, event] });
-        else known.events.push(actor, event);
-        bytes += known === undefined && !isShown ? usualObjectBytes : usualDotBytes;
+      const nextChunk = await replica.dotChunkFrom(chunkIndex);
+      if (nextChunk === undefined) break;
+      const { chunk, index } = nextChunk;
+      chunk.forEach((actor, counter, key) => {
+        if (peerClock.has(actor, counter)) return;
+        const name = keyNameOf(key);
+        const wasSent = (session.sentKeys.get(name) ?? 0) > index;
+        const targetMap = wasSent ? alreadySentKeys : missingKeys;
+        const keyDots = targetMap.get(name);
+        if (keyDots === undefined) targetMap.set(name, { index, dots: [actor, counter] });
+        else keyDots.dots.push(actor, counter);
+        bytes += keyDots === undefined && !wasSent ? typicalObjectBytes : typicalDotBytes;
       });
-      at = index + 1;
+      chunkIndex = index + 1;
       if (bytes >= this.maxBytes) break;
     }
-    const isEnd = wanted.size + repeated.size === 0;
-    const isForgotten = isEnd && !theirs.includes(session.clock);
+    const isEnd = missingKeys.size + alreadySentKeys.size === 0;
+    const needsFullSync = isEnd && !peerClock.includes(session.clock);
     if (isEnd) this.sessions.delete(`${from} ${shardId}`);
-    const updateBatch = isEnd ? undefined : await this.batchOf(copy, wanted, repeated);
-    for (const name of updateBatch?.sent ?? [])
-      if (session.sent.size < maxRemembered) session.sent.set(name, updateBatch?.openIndex ?? 0);
-    this.parts.journal.afterDurable(() =>
-      answer((writer) => {
-        writer.count(isEnd ? 0 : (updateBatch?.next ?? at));
-        writer.u8(isForgotten ? 1 : 0);
-        writer.piece(updateBatch?.encoded ?? emptyBytes);
+    const updateBatch = isEnd ? undefined : await this.packBatch(replica, missingKeys, alreadySentKeys);
+    for (const name of updateBatch?.sentKeys ?? [])
+      if (session.sentKeys.size < maxSentKeys) session.sentKeys.set(name, updateBatch?.openIndex ?? 0);
+    this.deps.journal.afterDurable(() =>
+      respond((writer) => {
+        writer.varint(isEnd ? 0 : (updateBatch?.nextChunkIndex ?? chunkIndex));
+        writer.u8(needsFullSync ? 1 : 0);
+        writer.lengthPrefixed(updateBatch?.encoded ?? emptyBytes);
       }),
     );
   }
 
-  private sessionOf(from: NodeId, number: number, copy: StoredReplica): Session {
-    const name = `${from} ${copy.shardId}`;
-    const known = this.sessions.get(name);
-    if (known?.number === number) return known;
-    const { shardId } = copy;
-    const session = { number, shardId, step: 0, clock: copy.copy.clock.copy(), sent: new Map<string, number>() };
+  private sessionOf(from: NodeId, sessionId: number, replica: StoredReplica): SyncSession {
+    const name = `${from} ${replica.shardId}`;
+    const existingSession = this.sessions.get(name);
+    if (existingSession?.sessionId === sessionId) return existingSession;
+    const { shardId } = replica;
+    const session = {
+      sessionId,
+      shardId,
+      step: 0,
+      clock: replica.state.clock.copy(),
+      sentKeys: new Map<string, number>(),
+    };
     this.sessions.set(name, session);
     return session;
   }
 
   /** Builds an update batch from the objects as they are at one moment, with as many as fit into a message. */
-  private batchOf(
-    copy: StoredReplica,
-    wanted: ReadonlyMap<string, Wanted>,
-    repeated: ReadonlyMap<string, Wanted>,
-  ): Promise<Packed> {
-    const keys = [...wanted].map(([name, { events, index }]) => ({ name, key: keyOfName(name), events, index }));
-    const shown: UpdateBatchItem[] = [...repeated].map(([name, { events }]) => ({
+  private packBatch(
+    replica: StoredReplica,
+    missingKeys: ReadonlyMap<string, MissingKeyDots>,
+    alreadySentKeys: ReadonlyMap<string, MissingKeyDots>,
+  ): Promise<PackedBatch> {
+    const keys = [...missingKeys].map(([name, { dots, index }]) => ({ name, key: keyOfName(name), dots, index }));
+    const dotOnlyItems: UpdateBatchItem[] = [...alreadySentKeys].map(([name, { dots }]) => ({
       key: keyOfName(name),
-      events,
+      dots,
       object: undefined,
     }));
     return new Promise((resolve) =>
-      copy.do(
-        keys.flatMap(({ key }) => (this.owns(copy, key) ? key : [])),
+      replica.schedule(
+        keys.flatMap(({ key }) => (this.owns(replica, key) ? key : [])),
         () => {
-          const items = [...shown];
-          const sent: string[] = [];
-          let next: number | undefined;
+          const items = [...dotOnlyItems];
+          const sentKeys: string[] = [];
+          let nextChunkIndex: number | undefined;
           let bytes = 0;
-          for (const { name, key, events, index } of keys) {
+          for (const { name, key, dots, index } of keys) {
             // The dot is from before a split, and its key belongs to another half.
-            if (!this.owns(copy, key)) {
-              items.push({ key, events, object: undefined });
+            if (!this.owns(replica, key)) {
+              items.push({ key, dots, object: undefined });
               continue;
             }
-            const object = copy.objectOf(key);
+            const object = replica.objectOf(key);
             const size = encodedBytes(object);
-            if (sent.length > 0 && bytes + size > this.maxBytes) {
-              next = Math.min(next ?? index, index);
+            if (sentKeys.length > 0 && bytes + size > this.maxBytes) {
+              nextChunkIndex = Math.min(nextChunkIndex ?? index, index);
               continue;
             }
             bytes += size;
-            sent.push(name);
-            items.push({ key, events, object });
+            sentKeys.push(name);
+            items.push({ key, dots, object });
           }
-          const { shardId } = copy;
+          const { shardId } = replica;
           resolve({
-            encoded: encodeUpdateBatch({ shardId, seen: copy.copy.clock.base, items }),
-            sent,
-            next,
-            openIndex: copy.events.openIndex,
+            encoded: encodeUpdateBatch({ shardId, seenDots: replica.state.clock.base, items }),
+            sentKeys,
+            nextChunkIndex,
+            openIndex: replica.dotKeyMap.openIndex,
           });
         },
       ),
@@ -170,19 +176,19 @@ export class SyncServer {
   }
 
   private owns({ shardId }: StoredReplica, key: ObjectKey): boolean {
-    return this.parts.places.shardOf(key) === shardId;
+    return this.deps.preferenceList.shardOf(key) === shardId;
   }
 
-  private async onRange(request: ByteReader, answer: Answer): Promise<void> {
-    const { copies, places, store, journal } = this.parts;
+  private async onRange(request: ByteReader, respond: Respond): Promise<void> {
+    const { localReplicas, preferenceList, store, journal } = this.deps;
     const shards: ShardId[] = [];
-    for (let left = request.countOf(1); left > 0; left--) shards.push(request.count() as ShardId);
-    const bucketId = request.count() as BucketId;
-    const after = Buffer.from(request.piece());
+    for (let remaining = request.itemCount(1); remaining > 0; remaining--) shards.push(request.varint() as ShardId);
+    const bucketId = request.varint() as BucketId;
+    const after = Buffer.from(request.lengthPrefixed());
     if (bucketId === 0) {
-      const clocks = shards.map((shardId) => copies.get(shardId)?.copy.clock.copy());
+      const clocks = shards.map((shardId) => localReplicas.get(shardId)?.state.clock.copy());
       journal.afterDurable(() =>
-        answer((writer) => {
+        respond((writer) => {
           for (const clock of clocks) {
             writer.u8(clock === undefined ? 0 : 1);
             clock?.write(writer);
@@ -195,10 +201,10 @@ export class SyncServer {
     const updateBatches = new Map(
       shards.map((shardId): [ShardId, UpdateBatch & { items: UpdateBatchItem[] }] => [
         shardId,
-        { shardId, seen: copies.get(shardId)?.copy.clock.base ?? new Map(), items: [] },
+        { shardId, seenDots: localReplicas.get(shardId)?.state.clock.base ?? new Map(), items: [] },
       ]),
     );
-    const accept = (key: Buffer): boolean => updateBatches.has(places.shardOf({ key }));
+    const accept = (key: Buffer): boolean => updateBatches.has(preferenceList.shardOf({ key }));
     const page = await scanKeyRange(store, bucketId, after, accept, {
       keys: maxRangeKeys,
       bytes: this.maxBytes,
@@ -206,12 +212,12 @@ export class SyncServer {
     });
     for (const { key, value } of page.pairs) {
       const object = decodeObject(value);
-      updateBatches.get(places.shardOf({ key }))?.items.push({ key: { bucketId, key }, events: [], object });
+      updateBatches.get(preferenceList.shardOf({ key }))?.items.push({ key: { bucketId, key }, dots: [], object });
     }
     journal.afterDurable(() =>
-      answer((writer) => {
-        writer.piece(page.more ? page.resumeAfter : emptyBytes);
-        for (const updateBatch of updateBatches.values()) writer.piece(encodeUpdateBatch(updateBatch));
+      respond((writer) => {
+        writer.lengthPrefixed(page.more ? page.resumeAfter : emptyBytes);
+        for (const updateBatch of updateBatches.values()) writer.lengthPrefixed(encodeUpdateBatch(updateBatch));
       }),
     );
   }
@@ -220,16 +226,16 @@ export class SyncServer {
 /**
  * The dots of one key that the peer lacks, and the index of the first chunk of the dot-key map that has one of them.
  */
-type Wanted = { readonly index: number; readonly events: number[] };
+type MissingKeyDots = { readonly index: number; readonly dots: number[] };
 
 /**
- * An encoded update batch. `next` is the first chunk of the dot-key map that still has unsent objects, or undefined if
+ * An encoded update batch. `nextChunkIndex` is the first chunk of the dot-key map that still has unsent objects, or undefined if
  * all fitted.
  */
-type Packed = {
+type PackedBatch = {
   readonly encoded: Buffer;
-  readonly sent: readonly string[];
-  readonly next: number | undefined;
+  readonly sentKeys: readonly string[];
+  readonly nextChunkIndex: number | undefined;
   /** The objects reflect all chunks of the dot-key map before this index. */
   readonly openIndex: number;
 };
@@ -238,5 +244,5 @@ type Packed = {
 const encodedBytes = ({ entries }: CrdtObject): number =>
   entries.reduce((sum, { value, field, member }) => sum + value.length + field.length + member.length + 48, 64);
 
-const usualObjectBytes = 512;
-const usualDotBytes = 24;
+const typicalObjectBytes = 512;
+const typicalDotBytes = 24;

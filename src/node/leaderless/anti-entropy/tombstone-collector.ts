@@ -9,16 +9,16 @@ import { beforeAnyExpiryMs } from '../crdt/expiry.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
-import { forgettable, type StabilityReport } from '../replicas/tombstone-rule.js';
+import { collectableRule, type StabilityReport } from '../replicas/tombstone-rule.js';
 import type { CausalStability } from './causal-stability.js';
 
-const everyMs = 20_000;
+const intervalMs = 20_000;
 const maxKeysPerRound = 2000;
 
-export type TombstoneCollectorParts = {
+export type TombstoneCollectorDeps = {
   readonly clock: Clock;
-  readonly copies: ReplicaSet;
-  readonly places: PreferenceList;
+  readonly localReplicas: ReplicaSet;
+  readonly preferenceList: PreferenceList;
   readonly stability: CausalStability;
   readonly onFatal: (error: unknown) => void;
 };
@@ -27,11 +27,11 @@ export class TombstoneCollector {
   private timer: Timer | undefined;
   readonly counters = { leaderlessMarksForgotten: 0 };
 
-  constructor(private readonly parts: TombstoneCollectorParts) {}
+  constructor(private readonly deps: TombstoneCollectorDeps) {}
 
   start(): void {
-    this.timer = this.parts.clock.after(everyMs, () => {
-      this.round().catch(this.parts.onFatal);
+    this.timer = this.deps.clock.after(intervalMs, () => {
+      this.runRound().catch(this.deps.onFatal);
       this.start();
     });
   }
@@ -40,25 +40,30 @@ export class TombstoneCollector {
     this.timer?.cancel();
   }
 
-  private async round(): Promise<void> {
-    const { copies, places, stability } = this.parts;
-    const marked = [...copies].filter((copy) => copy.marked.size > 0 && places.isReplica(copy.shardId));
-    if (marked.length === 0) return;
-    const told = await stability.ask(marked.map(({ shardId }) => shardId));
-    if (told !== undefined) this.forget(marked, told);
+  private async runRound(): Promise<void> {
+    const { localReplicas, preferenceList, stability } = this.deps;
+    const replicasWithTombstones = [...localReplicas].filter(
+      (replica) => replica.tombstoneKeys.size > 0 && preferenceList.isReplica(replica.shardId),
+    );
+    if (replicasWithTombstones.length === 0) return;
+    const reportsByShard = await stability.collectReports(replicasWithTombstones.map(({ shardId }) => shardId));
+    if (reportsByShard !== undefined) this.collect(replicasWithTombstones, reportsByShard);
   }
 
-  private forget(marked: readonly StoredReplica[], told: ReadonlyMap<ShardId, readonly StabilityReport[]>): void {
-    for (const copy of marked) {
-      const isForgettable = forgettable(copy.copy.clock, told.get(copy.shardId) ?? []);
-      for (const key of [...copy.marked.values()].slice(0, maxKeysPerRound)) {
-        copy.tidy(
+  private collect(
+    replicasWithTombstones: readonly StoredReplica[],
+    reportsByShard: ReadonlyMap<ShardId, readonly StabilityReport[]>,
+  ): void {
+    for (const replica of replicasWithTombstones) {
+      const isCollectable = collectableRule(replica.state.clock, reportsByShard.get(replica.shardId) ?? []);
+      for (const key of [...replica.tombstoneKeys.values()].slice(0, maxKeysPerRound)) {
+        replica.compact(
           key,
           beforeAnyExpiryMs,
           (isChanged) => {
             if (isChanged) this.counters.leaderlessMarksForgotten++;
           },
-          isForgettable,
+          isCollectable,
         );
       }
     }

@@ -4,15 +4,15 @@ import {
   blankResult,
   ConsistencyLevel,
   codeNumber,
-  encodeMergeFacts,
+  encodeMergeMetadata,
   type MapBucket,
-  type MergeFacts,
+  type MergeMetadata,
   type MergeRequest,
   type Merging,
   type Operation,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
-import { nothingSeen } from '../crdt/causal-context.js';
+import { emptyCausalContext } from '../crdt/causal-context.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
 import type { FieldEdit } from '../crdt/edits.js';
 import type { ObjectKey } from '../replicas/object-key.js';
@@ -21,17 +21,17 @@ export type CoordinatedRequest = {
   readonly operation: Operation;
   readonly key: ObjectKey;
   readonly bucket: MapBucket & { readonly merging: Merging };
-  readonly request: MergeRequest;
+  readonly mergeRequest: MergeRequest;
   readonly isStrict: boolean;
   /** For `TakeOver`: the object that the other site sent. */
-  readonly sent?: CrdtObject;
+  readonly remoteObject?: CrdtObject;
   /** For `Edit`: the changes, grouped by field. */
   readonly edits?: readonly FieldEdit[];
   /** When the caller stops waiting, by `Clock.nowMs`. */
   readonly deadlineMs: number;
-  /** Set once `LargeObjects` has admitted the request. Must be called when the request reaches its replica. */
+  /** Set once `LargeObjectAdmission` has admitted the request. Must be called when the request reaches its replica. */
   readonly leaveQueue?: () => void;
-  readonly answer: (result: OperationResult) => void;
+  readonly respond: (result: OperationResult) => void;
 };
 
 export const keyOf = ({ bucketId, key }: { readonly bucketId: BucketId; readonly key: Buffer }): ObjectKey => ({
@@ -39,7 +39,7 @@ export const keyOf = ({ bucketId, key }: { readonly bucketId: BucketId; readonly
   key,
 });
 
-export function refusal(
+export function refusalResult(
   requestId: number,
   code: ErrorCode,
   message: string,
@@ -51,43 +51,49 @@ export function refusal(
   result.code = codeNumber(code);
   result.message = message;
   result.maybeHappened = maybeHappened;
-  if (context !== undefined) result.merged = encodeMergeFacts({ ...noFacts, context });
+  if (context !== undefined) result.merged = encodeMergeMetadata({ ...emptyMergeInfo, context });
   return result;
 }
 
 /** The response to a write that the client has given up on, and may have sent to another node. */
-export const tooLate = (requestId: number): OperationResult =>
-  refusal(
+export const lateWriteResult = (requestId: number): OperationResult =>
+  refusalResult(
     requestId,
     'BUSY',
     'nothing was written: the write reached this node after its deadline; retry',
     false,
-    nothingSeen,
+    emptyCausalContext,
   );
 
 /**
  * The response to a read when no reachable node holds the shard. Another coordinator may reach one; a client that finds
  * none treats the key as absent.
  */
-export function nothingInReach(requestId: number): OperationResult {
-  const result = refusal(
+export function unreachableResult(requestId: number): OperationResult {
+  const result = refusalResult(
     requestId,
     'NO_QUORUM',
     'no replica of the key is reachable; check that the nodes are up',
     false,
   );
-  result.merged = encodeMergeFacts({ ...noFacts, context: nothingSeen, isQuorumMissed: true });
+  result.merged = encodeMergeMetadata({ ...emptyMergeInfo, context: emptyCausalContext, isQuorumMissed: true });
   result.servedLevel = ConsistencyLevel.Quorum;
   result.maybeStale = true;
   return result;
 }
 
-const noFacts: MergeFacts = { context: emptyBytes, values: [], copies: 0, isQuorumMissed: false, isOverlapping: false };
+const emptyMergeInfo: MergeMetadata = {
+  context: emptyBytes,
+  values: [],
+  copies: 0,
+  isQuorumMissed: false,
+  isOverlapping: false,
+};
 
-export function okAnswer(requestId: number, facts: MergeFacts): OperationResult {
+export function okResult(requestId: number, mergeInfo: MergeMetadata): OperationResult {
   const result = blankResult();
   result.requestId = requestId;
   result.servedLevel = ConsistencyLevel.Quorum;
-  result.merged = encodeMergeFacts(facts);
+  result.merged = encodeMergeMetadata(mergeInfo);
   return result;
 }

@@ -13,10 +13,10 @@ import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../../base
 import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CausalContext, contextOf, contextOfPart, encodeCausalContext } from '../crdt/causal-context.js';
-import { type CrdtObject, hasSameEntries, merged, noObject, objectIn } from '../crdt/crdt-object.js';
-import { misfit } from '../crdt/operation-rules.js';
-import { contains, shown } from '../crdt/read-view.js';
-import { joined, noContext, type VersionVector } from '../crdt/version-vector.js';
+import { type CrdtObject, decodeStored, emptyObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
+import { validateOperation } from '../crdt/operation-rules.js';
+import { contains, readViewOf } from '../crdt/read-view.js';
+import { emptyVector, joinVectors, type VersionVector } from '../crdt/version-vector.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
@@ -25,349 +25,375 @@ import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch } from '../replicas/update-batch.js';
-import { believable } from './contradictions.js';
-import { type CoordinatedRequest, nothingInReach, okAnswer, refusal } from './coordinated-request.js';
-import type { LargeObjects } from './large-objects.js';
+import { withoutContradictions } from './contradictions.js';
+import { type CoordinatedRequest, okResult, refusalResult, unreachableResult } from './coordinated-request.js';
+import type { LargeObjectAdmission } from './large-objects.js';
 import {
+  decodeReadResult,
   digestOf,
-  type Found,
   outlineOf,
-  readFound,
-  readWanted,
-  type WantedKey,
-  writeAllFound,
-  writeWanted,
+  type ReplicaKeyState,
+  type RequestedKey,
+  readRequestedKeys,
+  writeReadResults,
+  writeRequestedKeys,
 } from './read-messages.js';
 
-export type ReadCoordinatorParts = {
+export type ReadCoordinatorDeps = {
   readonly clock: Clock;
-  readonly time: ClusterTime;
-  readonly times: Pick<HybridClock, 'latestMs'>;
-  readonly copies: ReplicaSet;
+  readonly clusterTime: ClusterTime;
+  readonly hybridClock: Pick<HybridClock, 'latestMs'>;
+  readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
-  readonly large: LargeObjects;
+  readonly preferenceList: PreferenceList;
+  readonly largeObjects: LargeObjectAdmission;
 };
 
 /** The state of a key on one node. */
-export type ReplicaView = Found & { readonly node: NodeId };
+export type KeyReplicaView = ReplicaKeyState & { readonly node: NodeId };
 
-type Reading = {
+type PendingRead = {
   readonly key: ObjectKey;
   readonly shardId: ReturnType<PreferenceList['shardOf']>;
   /** Identifies the layout that `shardId` is of. */
   readonly shardCount: number;
-  readonly wanted: number;
-  readonly done: (reading: Reading) => void;
+  readonly quorum: number;
+  readonly done: (pendingRead: PendingRead) => void;
   /** After this time, keys that did not fit into a peer's response are not requested again. */
   readonly deadlineMs: number;
   /**
    * The client's request; undefined for an internal read. A client's read queues for a large object, and is dropped at
    * its deadline.
    */
-  readonly asked: CoordinatedRequest | undefined;
+  readonly clientRequest: CoordinatedRequest | undefined;
   /** The read returns no value, so peers send only outlines of large objects: their entries without the values. */
   readonly wantsOutlines: boolean;
   /** The local replica's object, once it has been read. */
-  own: CrdtObject | undefined;
-  found: ReplicaView[];
-  open: number;
+  localObject: CrdtObject | undefined;
+  views: KeyReplicaView[];
+  outstandingCount: number;
   /** The nodes that have not been asked yet: replicas first, then fallback nodes. */
-  readonly others: NodeId[];
+  readonly candidateNodes: NodeId[];
   isDone: boolean;
 };
 
 const maxRequestKeys = 256;
 /** The timeout of an internal read: one before a write, or for a scrub. */
-const maxLookMs = 1000;
+const internalReadTimeoutMs = 1000;
 /** The maximum number of read repairs in flight. Anti-entropy makes up for those that are skipped. */
 const maxRepairs = 64;
 
 export class ReadCoordinator {
-  private outgoing = new Map<NodeId, Reading[]>();
+  private outgoingByNode = new Map<NodeId, PendingRead[]>();
   private isFlushDue = false;
-  private repairs = 0;
+  private repairsInFlight = 0;
   /** Called when replicas of the shard contradict each other, which means that one is damaged. */
   onContradiction: (shardId: ShardId) => void = () => {};
   readonly counters = { leaderlessReads: 0, readRepairs: 0 };
 
-  constructor(private readonly parts: ReadCoordinatorParts) {
-    parts.peers.answer(PeerRequest.Read, (_, request, answer, { shardCount }) =>
-      this.onRequest(request, answer, shardCount),
+  constructor(private readonly deps: ReadCoordinatorDeps) {
+    deps.peers.registerHandler(PeerRequest.Read, (_, request, respond, { shardCount }) =>
+      this.onRequest(request, respond, shardCount),
     );
   }
 
-  take(asked: CoordinatedRequest): void {
-    if (asked.leaveQueue === undefined) this.counters.leaderlessReads++;
-    const { operation, bucket, request, key } = asked;
+  coordinate(clientRequest: CoordinatedRequest): void {
+    if (clientRequest.leaveQueue === undefined) this.counters.leaderlessReads++;
+    const { operation, bucket, mergeRequest, key } = clientRequest;
     const { requestId } = operation;
-    const wrong = misfit(bucket.merging.kind, operation.kind, request.field.toString('latin1'));
+    const problem = validateOperation(bucket.merging.kind, operation.kind, mergeRequest.field.toString('latin1'));
     // Only `contains` is refused as invalid here, because other reads may omit the field to get a whole map or set.
-    if (wrong !== undefined && operation.kind === OperationKind.Contains) {
-      asked.answer(refusal(requestId, wrong.code, wrong.message, false));
+    if (problem !== undefined && operation.kind === OperationKind.Contains) {
+      clientRequest.respond(refusalResult(requestId, problem.code, problem.message, false));
       return;
     }
-    const replicas = this.parts.places.maxQuorumOf(this.parts.places.shardOf(key));
-    const wanted = operation.level === ConsistencyLevel.One ? 1 : request.quorum || bucket.merging.readQuorum;
-    if (wanted > replicas) {
-      const message = `the read quorum must be at most ${replicas}, the number of replicas, not ${wanted}`;
-      asked.answer(refusal(requestId, 'BAD_REQUEST', message, false));
+    const replicaCount = this.deps.preferenceList.maxQuorumOf(this.deps.preferenceList.shardOf(key));
+    const quorum = operation.level === ConsistencyLevel.One ? 1 : mergeRequest.quorum || bucket.merging.readQuorum;
+    if (quorum > replicaCount) {
+      const message = `the read quorum must be at most ${replicaCount}, the number of replicas, not ${quorum}`;
+      clientRequest.respond(refusalResult(requestId, 'BAD_REQUEST', message, false));
       return;
     }
-    if (this.parts.large.defersUnread(asked, this.retry)) return;
-    this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)), asked);
+    if (this.deps.largeObjects.deferIfCachedLarge(clientRequest, this.retry)) return;
+    this.read(
+      key,
+      quorum,
+      (pendingRead) => clientRequest.respond(this.buildResult(clientRequest, pendingRead)),
+      clientRequest,
+    );
   }
 
   /**
-   * Reads the key from `wanted` replicas and merges the result into the local replica. `done` receives the responses of
+   * Reads the key from `quorum` replicas and merges the result into the local replica. `done` receives the responses of
    * the complete replicas.
    */
-  look(key: ObjectKey, wanted: number, done: (replicas: readonly ReplicaView[]) => void): void {
-    this.read(key, wanted, (reading) => {
-      const { object, seen } = this.together(reading, reading.found);
-      const events = this.eventsOf(reading, object, reading.found);
-      const updateBatch: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
-      this.parts.copies.deliver(updateBatch, encodeUpdateBatch(updateBatch), reading.shardCount, () =>
-        done(reading.found.filter(({ isWhole }) => isWhole)),
+  readAndMerge(key: ObjectKey, quorum: number, done: (replicas: readonly KeyReplicaView[]) => void): void {
+    this.read(key, quorum, (pendingRead) => {
+      const { object, seenDots } = this.mergeViews(pendingRead, pendingRead.views);
+      const dots = this.reflectedDots(pendingRead, object, pendingRead.views);
+      const updateBatch: UpdateBatch = { shardId: pendingRead.shardId, seenDots, items: [{ key, dots, object }] };
+      this.deps.localReplicas.deliver(updateBatch, encodeUpdateBatch(updateBatch), pendingRead.shardCount, () =>
+        done(pendingRead.views.filter(({ isComplete }) => isComplete)),
       );
     });
   }
 
   /** Reads the key from every complete replica that responds. */
-  views(key: ObjectKey): Promise<readonly ReplicaView[]> {
-    const replicas = this.parts.places.replicasOf(this.parts.places.shardOf(key)).length;
+  readAllReplicas(key: ObjectKey): Promise<readonly KeyReplicaView[]> {
+    const replicaCount = this.deps.preferenceList.replicasOf(this.deps.preferenceList.shardOf(key)).length;
     return new Promise((resolve) =>
-      this.read(key, replicas, ({ found }) => resolve(found.filter(({ isWhole }) => isWhole))),
+      this.read(key, replicaCount, ({ views }) => resolve(views.filter(({ isComplete }) => isComplete))),
     );
   }
 
-  private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void, asked?: CoordinatedRequest): void {
-    const { places, copies, peers, clock } = this.parts;
-    const shardId = places.shardOf(key);
-    if (copies.defers(shardId, () => this.read(key, wanted, done, asked))) return;
-    const replicas = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
-    const there = replicas.filter((node) => !peers.isAway(node));
-    const others =
-      there.length < replicas.length
-        ? [...there, ...places.fallbacksFor(shardId)]
-        : [...there, ...places.formerHoldersOf(shardId)];
-    const reading: Reading = {
+  private read(
+    key: ObjectKey,
+    quorum: number,
+    done: (pendingRead: PendingRead) => void,
+    clientRequest?: CoordinatedRequest,
+  ): void {
+    const { preferenceList, localReplicas, peers, clock } = this.deps;
+    const shardId = preferenceList.shardOf(key);
+    if (localReplicas.deferIfSplitting(shardId, () => this.read(key, quorum, done, clientRequest))) return;
+    const replicas = preferenceList.replicasOf(shardId).filter((node) => node !== preferenceList.nodeId);
+    const reachableNodes = replicas.filter((node) => !peers.isUnreachable(node));
+    const candidateNodes =
+      reachableNodes.length < replicas.length
+        ? [...reachableNodes, ...preferenceList.fallbacksFor(shardId)]
+        : [...reachableNodes, ...preferenceList.formerHoldersOf(shardId)];
+    const pendingRead: PendingRead = {
       key,
       shardId,
-      shardCount: places.shardCount,
-      wanted,
+      shardCount: preferenceList.shardCount,
+      quorum,
       done,
-      deadlineMs: asked?.deadlineMs ?? clock.nowMs() + maxLookMs,
-      asked,
+      deadlineMs: clientRequest?.deadlineMs ?? clock.nowMs() + internalReadTimeoutMs,
+      clientRequest,
       wantsOutlines:
-        asked !== undefined && asked.operation.kind !== OperationKind.Get && places.supports('objectHeads'),
-      own: undefined,
-      found: [],
-      open: 0,
-      others: others.filter((node) => node !== places.nodeId && !peers.isAway(node)),
+        clientRequest !== undefined &&
+        clientRequest.operation.kind !== OperationKind.Get &&
+        preferenceList.supports('objectHeads'),
+      localObject: undefined,
+      views: [],
+      outstandingCount: 0,
+      candidateNodes: candidateNodes.filter((node) => node !== preferenceList.nodeId && !peers.isUnreachable(node)),
       isDone: false,
     };
-    if (copies.get(shardId) === undefined && !places.isReplica(shardId)) {
-      this.goOn(reading);
+    if (localReplicas.get(shardId) === undefined && !preferenceList.isReplica(shardId)) {
+      this.advance(pendingRead);
       return;
     }
-    reading.open++;
-    copies.with(shardId, (copy) => this.readOwn(copy, reading));
+    pendingRead.outstandingCount++;
+    localReplicas.withReplica(shardId, (replica) => this.readLocal(replica, pendingRead));
     // Peers are asked in parallel with the disk read, unless the local digest can save them from sending all members or
     // fields.
-    const kind = asked?.bucket.merging.kind;
-    if (!reading.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.goOn(reading);
+    const kind = clientRequest?.bucket.merging.kind;
+    if (!pendingRead.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.advance(pendingRead);
   }
 
-  private readOwn(copy: StoredReplica, reading: Reading): void {
-    const { key, asked } = reading;
+  private readLocal(replica: StoredReplica, pendingRead: PendingRead): void {
+    const { key, clientRequest } = pendingRead;
     const onStored = (stored: Buffer | undefined): void => {
-      reading.open--;
-      if (reading.isDone) return;
+      pendingRead.outstandingCount--;
+      if (pendingRead.isDone) return;
       // A read that has to queue for a large object starts again from the beginning once it is admitted.
-      reading.isDone = asked !== undefined && this.parts.large.defers(asked, stored, this.retry);
-      if (reading.isDone) return;
-      const found = this.foundIn(copy, key, stored);
-      reading.own = found.object;
-      reading.found.push({ ...found, node: this.parts.places.nodeId });
-      this.goOn(reading);
+      pendingRead.isDone =
+        clientRequest !== undefined && this.deps.largeObjects.deferIfLarge(clientRequest, stored, this.retry);
+      if (pendingRead.isDone) return;
+      const localView = this.localViewOf(replica, key, stored);
+      pendingRead.localObject = localView.object;
+      pendingRead.views.push({ ...localView, node: this.deps.preferenceList.nodeId });
+      this.advance(pendingRead);
     };
-    copy.peek(key, onStored, asked && { instead: () => this.insteadOfReading(reading, asked) });
+    replica.readEncoded(
+      key,
+      onStored,
+      clientRequest && { preempt: () => this.preemptRead(pendingRead, clientRequest) },
+    );
   }
 
-  private insteadOfReading(reading: Reading, asked: CoordinatedRequest): (() => void) | undefined {
-    if (reading.isDone) return () => {};
-    const instead = this.parts.large.insteadOfReading(asked, this.retry);
-    if (instead !== undefined) reading.isDone = true;
-    return instead;
+  private preemptRead(pendingRead: PendingRead, clientRequest: CoordinatedRequest): (() => void) | undefined {
+    if (pendingRead.isDone) return () => {};
+    const substitute = this.deps.largeObjects.preemptRead(clientRequest, this.retry);
+    if (substitute !== undefined) pendingRead.isDone = true;
+    return substitute;
   }
 
-  private readonly retry = (admitted: CoordinatedRequest): void => this.take(admitted);
+  private readonly retry = (admitted: CoordinatedRequest): void => this.coordinate(admitted);
 
-  private drop(reading: Reading, asked: CoordinatedRequest): void {
-    if (reading.isDone) return;
-    reading.isDone = true;
-    this.parts.large.drop(asked);
+  private drop(pendingRead: PendingRead, clientRequest: CoordinatedRequest): void {
+    if (pendingRead.isDone) return;
+    pendingRead.isDone = true;
+    this.deps.largeObjects.drop(clientRequest);
   }
 
   /** Must be called at the moment when `stored` was read, so that the clock matches the object. */
-  private foundIn(
-    { copy, shardId, isWhole, isDurable }: StoredReplica,
+  private localViewOf(
+    { state, shardId, isComplete, isDurable }: StoredReplica,
     key: ObjectKey,
     stored: Buffer | undefined,
-  ): Found {
-    const object = objectIn(stored);
+  ): ReplicaKeyState {
+    const object = decodeStored(stored);
     return {
       object,
-      seen: copy.seenOf(key),
-      isWhole: isWhole && this.parts.places.isReplica(shardId),
-      isLasting: isDurable && copy.hasEventsOf(key, object),
+      seenDots: state.seenOf(key),
+      isComplete: isComplete && this.deps.preferenceList.isReplica(shardId),
+      isDurable: isDurable && state.hasDotsOf(key, object),
     };
   }
 
-  private goOn(reading: Reading): void {
-    if (reading.isDone) return;
-    const counted = reading.found.filter(({ isWhole }) => isWhole).length;
-    if (counted >= reading.wanted || (reading.open === 0 && reading.others.length === 0)) {
-      reading.isDone = true;
-      reading.done(reading);
+  private advance(pendingRead: PendingRead): void {
+    if (pendingRead.isDone) return;
+    const completeCount = pendingRead.views.filter(({ isComplete }) => isComplete).length;
+    if (
+      completeCount >= pendingRead.quorum ||
+      (pendingRead.outstandingCount === 0 && pendingRead.candidateNodes.length === 0)
+    ) {
+      pendingRead.isDone = true;
+      pendingRead.done(pendingRead);
       return;
     }
-    while (counted + reading.open < reading.wanted && reading.others.length > 0) {
-      reading.open++;
-      this.ask(reading.others.shift() as NodeId, reading);
+    while (completeCount + pendingRead.outstandingCount < pendingRead.quorum && pendingRead.candidateNodes.length > 0) {
+      pendingRead.outstandingCount++;
+      this.enqueueFor(pendingRead.candidateNodes.shift() as NodeId, pendingRead);
     }
   }
 
-  private ask(node: NodeId, reading: Reading): void {
-    const known = this.outgoing.get(node);
-    if (known === undefined) this.outgoing.set(node, [reading]);
-    else known.push(reading);
+  private enqueueFor(node: NodeId, pendingRead: PendingRead): void {
+    const nodeReads = this.outgoingByNode.get(node);
+    if (nodeReads === undefined) this.outgoingByNode.set(node, [pendingRead]);
+    else nodeReads.push(pendingRead);
     if (this.isFlushDue) return;
     this.isFlushDue = true;
-    this.parts.clock.defer(() => this.flush());
+    this.deps.clock.defer(() => this.flush());
   }
 
   private flush(): void {
     this.isFlushDue = false;
-    const { outgoing } = this;
-    this.outgoing = new Map();
-    for (const [node, all] of outgoing) {
-      const readings = all.filter(({ isDone }) => !isDone);
-      for (let from = 0; from < readings.length; from += maxRequestKeys) {
-        this.send(node, readings.slice(from, from + maxRequestKeys));
+    const { outgoingByNode } = this;
+    this.outgoingByNode = new Map();
+    for (const [node, nodeReads] of outgoingByNode) {
+      const pendingReads = nodeReads.filter(({ isDone }) => !isDone);
+      for (let offset = 0; offset < pendingReads.length; offset += maxRequestKeys) {
+        this.send(node, pendingReads.slice(offset, offset + maxRequestKeys));
       }
     }
   }
 
-  /** `later` holds further reads for the same node, which are sent after the response to these. */
-  private send(node: NodeId, readings: readonly Reading[], later: readonly Reading[] = []): void {
+  /** `laterReads` holds further reads for the same node, which are sent after the response to these. */
+  private send(node: NodeId, pendingReads: readonly PendingRead[], laterReads: readonly PendingRead[] = []): void {
     /** Returns the number of results in the response. */
-    const take = (answer: ByteReader): number => {
+    const consumeResponse = (response: ByteReader): number => {
       let count = 0;
-      for (; count < readings.length && answer.hasMore; count++) {
-        const reading = readings[count] as Reading;
-        const found = readFound(answer, reading.own);
-        if (found !== undefined && !reading.isDone) reading.found.push({ ...found, node });
+      for (; count < pendingReads.length && response.hasMore; count++) {
+        const pendingRead = pendingReads[count] as PendingRead;
+        const view = decodeReadResult(response, pendingRead.localObject);
+        if (view !== undefined && !pendingRead.isDone) pendingRead.views.push({ ...view, node });
       }
       return count;
     };
-    this.parts.peers.ask(
+    this.deps.peers.sendRequest(
       node,
       PeerRequest.Read,
-      (writer) => writeWanted(writer, readings.map(wantedBy)),
-      (answer) => {
-        const count = typeof answer === 'string' ? 0 : take(answer);
-        const all = later.length === 0 ? readings : [...readings, ...later];
-        const isCut = count > 0 && count < all.length;
-        this.endAsking(isCut ? all.slice(0, count) : all);
-        if (isCut) this.askAgain(node, all.slice(count), 2 * count);
+      (writer) => writeRequestedKeys(writer, pendingReads.map(requestedKeyOf)),
+      (response) => {
+        const count = typeof response === 'string' ? 0 : consumeResponse(response);
+        const allReads = laterReads.length === 0 ? pendingReads : [...pendingReads, ...laterReads];
+        const isTruncated = count > 0 && count < allReads.length;
+        this.finishRequests(isTruncated ? allReads.slice(0, count) : allReads);
+        if (isTruncated) this.requestRemaining(node, allReads.slice(count), 2 * count);
       },
       undefined,
-      (answer) => {
-        take(answer);
-        for (const reading of readings) this.goOn(reading);
+      (response) => {
+        consumeResponse(response);
+        for (const pendingRead of pendingReads) this.advance(pendingRead);
       },
     );
   }
 
-  private endAsking(readings: readonly Reading[]): void {
-    for (const reading of readings) reading.open--;
-    for (const reading of readings) this.goOn(reading);
+  private finishRequests(pendingReads: readonly PendingRead[]): void {
+    for (const pendingRead of pendingReads) pendingRead.outstandingCount--;
+    for (const pendingRead of pendingReads) this.advance(pendingRead);
   }
 
   /** Requests the objects that did not fit into a response, `maxKeys` at a time and one request after the other. */
-  private askAgain(node: NodeId, readings: readonly Reading[], maxKeys: number): void {
-    const nowMs = this.parts.clock.nowMs();
-    const late = readings.filter(({ deadlineMs }) => nowMs >= deadlineMs);
-    for (const reading of late) if (reading.asked !== undefined) this.drop(reading, reading.asked);
-    this.endAsking(late);
-    const left = readings.filter(({ isDone, deadlineMs }) => !isDone && nowMs < deadlineMs);
-    if (left.length > 0) this.send(node, left.slice(0, maxKeys), left.slice(maxKeys));
+  private requestRemaining(node: NodeId, pendingReads: readonly PendingRead[], maxKeys: number): void {
+    const nowMs = this.deps.clock.nowMs();
+    const overdueReads = pendingReads.filter(({ deadlineMs }) => nowMs >= deadlineMs);
+    for (const pendingRead of overdueReads)
+      if (pendingRead.clientRequest !== undefined) this.drop(pendingRead, pendingRead.clientRequest);
+    this.finishRequests(overdueReads);
+    const remainingReads = pendingReads.filter(({ isDone, deadlineMs }) => !isDone && nowMs < deadlineMs);
+    if (remainingReads.length > 0) this.send(node, remainingReads.slice(0, maxKeys), remainingReads.slice(maxKeys));
   }
 
   /** Serves a peer's read. Decodes only about as much as one response holds, and always the first key. */
   private onRequest(
     request: ByteReader,
-    answer: (write: (writer: ByteWriter) => void) => void,
+    respond: (write: (writer: ByteWriter) => void) => void,
     shardCount: number,
   ): void {
-    const { copies, places, peers } = this.parts;
-    const keys = readWanted(request);
-    const all: (Found | undefined)[] = new Array(keys.length);
-    let [open, count, bytes] = [keys.length, keys.length, 0];
+    const { localReplicas, preferenceList, peers } = this.deps;
+    const keys = readRequestedKeys(request);
+    const results: (ReplicaKeyState | undefined)[] = new Array(keys.length);
+    let [outstandingCount, count, bytes] = [keys.length, keys.length, 0];
     const finishOne = (): void => {
-      if (--open === 0) answer((writer) => writeAllFound(writer, all.slice(0, count), peers.maxBytes));
+      if (--outstandingCount === 0)
+        respond((writer) => writeReadResults(writer, results.slice(0, count), peers.maxBytes));
     };
-    const note = (at: number, copy: StoredReplica, stored: Buffer | undefined): void => {
-      if (at > 0 && stored !== undefined && bytes > peers.maxBytes / 2) count = Math.min(count, at);
-      if (at < count) {
+    const recordResult = (index: number, replica: StoredReplica, stored: Buffer | undefined): void => {
+      if (index > 0 && stored !== undefined && bytes > peers.maxBytes / 2) count = Math.min(count, index);
+      if (index < count) {
         bytes += stored?.length ?? 0;
-        const { key, digest } = keys[at] as WantedKey;
+        const { key, digest } = keys[index] as RequestedKey;
         const outline = outlineOf(stored, digest);
-        const found = outline ? { ...this.foundIn(copy, key, undefined), ...outline } : this.foundIn(copy, key, stored);
+        const view = outline
+          ? { ...this.localViewOf(replica, key, undefined), ...outline }
+          : this.localViewOf(replica, key, stored);
         // A node that has not split yet must not count the dots of a half, or its other half would inherit gaps.
-        all[at] = shardCount < places.shardCount ? { ...found, isLasting: false } : found;
+        results[index] = shardCount < preferenceList.shardCount ? { ...view, isDurable: false } : view;
       }
       finishOne();
     };
-    for (const [at, { key }] of keys.entries()) {
-      const shardId = places.shardOf(key);
+    for (const [index, { key }] of keys.entries()) {
+      const shardId = preferenceList.shardOf(key);
       // A node reports no state only if it is not a replica of the shard. A replica that was never written to reports
       // an empty object.
-      if (!places.isReplica(shardId) && copies.get(shardId) === undefined) finishOne();
+      if (!preferenceList.isReplica(shardId) && localReplicas.get(shardId) === undefined) finishOne();
       else {
         // Keys that no longer fit into the response are not read.
-        const caller = { instead: () => (at < count ? undefined : finishOne) };
-        copies.withKey(key, (copy) => copy.peek(key, (stored) => note(at, copy, stored), caller));
+        const caller = { preempt: () => (index < count ? undefined : finishOne) };
+        localReplicas.withReplicaOfKey(key, (replica) =>
+          replica.readEncoded(key, (stored) => recordResult(index, replica, stored), caller),
+        );
       }
     }
   }
 
-  private answerTo(asked: CoordinatedRequest, reading: Reading): OperationResult {
-    const { operation, bucket, request, isStrict } = asked;
+  private buildResult(clientRequest: CoordinatedRequest, pendingRead: PendingRead): OperationResult {
+    const { operation, bucket, mergeRequest, isStrict } = clientRequest;
     const { requestId, kind, value } = operation;
-    const { found } = reading;
-    const real = found.filter(({ isWhole }) => isWhole).length;
-    if (isStrict && real < reading.wanted) {
-      const message = `read quorum missed in bucket ${bucket.name}: ${real} of ${reading.wanted} required replicas responded; check that the nodes are up`;
-      return refusal(requestId, 'NO_QUORUM', message, false);
+    const { views } = pendingRead;
+    const completeCount = views.filter(({ isComplete }) => isComplete).length;
+    if (isStrict && completeCount < pendingRead.quorum) {
+      const message = `read quorum missed in bucket ${bucket.name}: ${completeCount} of ${pendingRead.quorum} required replicas responded; check that the nodes are up`;
+      return refusalResult(requestId, 'NO_QUORUM', message, false);
     }
-    if (found.length === 0) return nothingInReach(requestId);
-    const { object, seen } = this.together(reading, found);
-    if (found.some((one) => !hasSameEntries(one.object, object))) this.readRepair(reading);
-    const nowMs = this.parts.clock.wallMs();
-    const field = request.field.toString('latin1');
+    if (views.length === 0) return unreachableResult(requestId);
+    const { object, seenDots } = this.mergeViews(pendingRead, views);
+    if (views.some((view) => !hasSameEntries(view.object, object))) this.readRepair(pendingRead);
+    const nowMs = this.deps.clock.wallMs();
+    const field = mergeRequest.field.toString('latin1');
     const { merging } = bucket;
     const isContained = kind === OperationKind.Contains && contains(object, field, value, nowMs);
-    const view = shown(object, merging.kind, field, nowMs, kind !== OperationKind.Get);
-    const replicas = this.parts.places.maxQuorumOf(reading.shardId);
-    const isOverlapping = merging.isStrict && real + merging.writeQuorum > replicas;
-    const result = okAnswer(requestId, {
-      context: encodeCausalContext(contextAskedFor(object, seen, operation, field), asked.key),
+    const view = readViewOf(object, merging.kind, field, nowMs, kind !== OperationKind.Get);
+    const replicaCount = this.deps.preferenceList.maxQuorumOf(pendingRead.shardId);
+    const isOverlapping = merging.isStrict && completeCount + merging.writeQuorum > replicaCount;
+    const result = okResult(requestId, {
+      context: encodeCausalContext(responseContextOf(object, seenDots, operation, field), clientRequest.key),
       values: kind === OperationKind.Get ? view.values : [],
-      copies: found.length,
-      isQuorumMissed: real < reading.wanted,
+      copies: views.length,
+      isQuorumMissed: completeCount < pendingRead.quorum,
       isOverlapping,
     });
     // A flag that is off has the value `false`, but does not exist.
@@ -376,24 +402,24 @@ export class ReadCoordinator {
     result.value = kind === OperationKind.Get ? view.value : emptyBytes;
     result.expiresAtMs = view.expiresAtMs;
     result.maybeStale = !isOverlapping;
-    if (reading.wanted === 1) result.servedLevel = ConsistencyLevel.One;
+    if (pendingRead.quorum === 1) result.servedLevel = ConsistencyLevel.One;
     return result;
   }
 
   /**
-   * Merges the responses. `isCertain` is false if replicas contradict each other; an entry that a contradicted replica
+   * Merges the responses. `isConsistent` is false if replicas contradict each other; an entry that a contradicted replica
    * lacks then does not count as deleted.
    */
-  private together(
-    { shardId }: Reading,
-    found: readonly Found[],
-  ): { readonly object: CrdtObject; readonly seen: VersionVector; readonly isCertain: boolean } {
-    const all = together(found);
-    if (found.every((one) => hasSameEntries(one.object, all.object))) return { ...all, isCertain: true };
-    const believed = believable(found, this.parts.times.latestMs);
-    if (believed === found) return { ...all, isCertain: true };
+  private mergeViews(
+    { shardId }: PendingRead,
+    views: readonly ReplicaKeyState[],
+  ): { readonly object: CrdtObject; readonly seenDots: VersionVector; readonly isConsistent: boolean } {
+    const combined = mergeViews(views);
+    if (views.every((view) => hasSameEntries(view.object, combined.object))) return { ...combined, isConsistent: true };
+    const consistentViews = withoutContradictions(views, this.deps.hybridClock.latestMs);
+    if (consistentViews === views) return { ...combined, isConsistent: true };
     this.onContradiction(shardId);
-    return { ...together(believed), isCertain: false };
+    return { ...mergeViews(consistentViews), isConsistent: false };
   }
 
   /**
@@ -401,81 +427,90 @@ export class ReadCoordinator {
    * may be the other site's, which no clock of this site tracks. Also empty if this node has split shards during the
    * read: the batch goes to every half, and the dots of one half would leave a permanent gap in the others' clocks.
    */
-  private eventsOf({ key, shardCount }: Reading, object: CrdtObject, found: readonly Found[]): readonly number[] {
-    const { places } = this.parts;
-    return places.shared.has(key.bucketId) || shardCount !== places.shardCount ? [] : eventsOf(object, found);
+  private reflectedDots(
+    { key, shardCount }: PendingRead,
+    object: CrdtObject,
+    views: readonly ReplicaKeyState[],
+  ): readonly number[] {
+    const { preferenceList } = this.deps;
+    return preferenceList.shared.has(key.bucketId) || shardCount !== preferenceList.shardCount
+      ? []
+      : reflectedDots(object, views);
   }
 
   /** Read repair: sends the merged object to the complete replicas that returned a different one. */
-  private readRepair(reading: Reading): void {
-    const { key, shardId, found } = reading;
+  private readRepair(pendingRead: PendingRead): void {
+    const { key, shardId, views } = pendingRead;
     // Buckets that two sites write get no read repair. Their objects must travel with a dot, or no clock could show
     // when all nodes have them.
-    if (this.parts.places.shared.has(key.bucketId)) return;
-    const lasting = found.filter(({ isLasting }) => isLasting);
-    const { object, seen, isCertain } = this.together(reading, lasting);
-    if (!isCertain) return;
-    const behind = lasting.filter((one) => one.isWhole && !hasSameEntries(one.object, object));
-    if (behind.length === 0 || this.repairs >= maxRepairs) return;
-    const { peers, places, copies } = this.parts;
-    const events = this.eventsOf(reading, object, lasting);
-    const updateBatch: UpdateBatch = { shardId, seen, items: [{ key, events, object }] };
+    if (this.deps.preferenceList.shared.has(key.bucketId)) return;
+    const durableViews = views.filter(({ isDurable }) => isDurable);
+    const { object, seenDots, isConsistent } = this.mergeViews(pendingRead, durableViews);
+    if (!isConsistent) return;
+    const staleViews = durableViews.filter((view) => view.isComplete && !hasSameEntries(view.object, object));
+    if (staleViews.length === 0 || this.repairsInFlight >= maxRepairs) return;
+    const { peers, preferenceList, localReplicas } = this.deps;
+    const dots = this.reflectedDots(pendingRead, object, durableViews);
+    const updateBatch: UpdateBatch = { shardId, seenDots, items: [{ key, dots, object }] };
     const encoded = encodeUpdateBatch(updateBatch);
-    const sentMs = this.parts.time.local.wallMs();
-    for (const { node } of behind) {
+    const sentMs = this.deps.clusterTime.localClock.wallMs();
+    for (const { node } of staleViews) {
       this.counters.readRepairs++;
-      if (node === places.nodeId) copies.deliver(updateBatch, encoded, reading.shardCount, () => {});
+      if (node === preferenceList.nodeId) localReplicas.deliver(updateBatch, encoded, pendingRead.shardCount, () => {});
       else {
-        this.repairs++;
-        peers.ask(
+        this.repairsInFlight++;
+        peers.sendRequest(
           node,
-          PeerRequest.Keep,
+          PeerRequest.Store,
           (writer) => {
-            writer.long(sentMs);
-            writer.piece(encoded);
+            writer.uint53(sentMs);
+            writer.lengthPrefixed(encoded);
           },
-          () => this.repairs--,
+          () => this.repairsInFlight--,
         );
       }
     }
   }
 }
 
-const wantedBy = ({ key, wantsOutlines, own }: Reading): WantedKey => ({
+const requestedKeyOf = ({ key, wantsOutlines, localObject }: PendingRead): RequestedKey => ({
   key,
-  digest: wantsOutlines ? digestOf(own) : undefined,
+  digest: wantsOutlines ? digestOf(localObject) : undefined,
 });
 
-function together(found: readonly Found[]): { readonly object: CrdtObject; readonly seen: VersionVector } {
-  let object = noObject;
-  let seen = noContext;
-  for (const [at, one] of found.entries()) {
-    object = at === 0 ? one.object : merged(object, seen, one.object, one.seen);
-    seen = joined(seen, one.seen);
+function mergeViews(views: readonly ReplicaKeyState[]): {
+  readonly object: CrdtObject;
+  readonly seenDots: VersionVector;
+} {
+  let object = emptyObject;
+  let seenDots = emptyVector;
+  for (const [index, view] of views.entries()) {
+    object = index === 0 ? view.object : mergeObjects(object, seenDots, view.object, view.seenDots);
+    seenDots = joinVectors(seenDots, view.seenDots);
   }
-  return { object, seen };
+  return { object, seenDots };
 }
 
-function eventsOf({ entries }: CrdtObject, found: readonly Found[]): readonly number[] {
-  const complete = new Set<string>();
-  for (const { isLasting, object } of found) {
-    for (const { actor, number } of isLasting ? object.entries : []) complete.add(`${actor} ${number}`);
+function reflectedDots({ entries }: CrdtObject, views: readonly ReplicaKeyState[]): readonly number[] {
+  const durableDots = new Set<string>();
+  for (const { isDurable, object } of views) {
+    for (const { actor, number } of isDurable ? object.entries : []) durableDots.add(`${actor} ${number}`);
   }
   // A dot is listed once, however many entries it wrote.
-  return entries.flatMap(({ actor, number }) => (complete.delete(`${actor} ${number}`) ? [actor, number] : []));
+  return entries.flatMap(({ actor, number }) => (durableDots.delete(`${actor} ${number}`) ? [actor, number] : []));
 }
 
 /** The causal context of the response. It covers only the part of the key that the client has read. */
-function contextAskedFor(
+function responseContextOf(
   object: CrdtObject,
-  seen: VersionVector,
+  seenDots: VersionVector,
   { kind, value }: Operation,
   field: string,
 ): CausalContext {
-  const isOfMember = kind === OperationKind.Contains;
-  if (field === '' && !isOfMember) return contextOf(object, seen);
+  const isMemberRead = kind === OperationKind.Contains;
+  if (field === '' && !isMemberRead) return contextOf(object, seenDots);
   const member = value.toString('latin1');
   return contextOfPart(
-    object.entries.filter((entry) => entry.field === field && (!isOfMember || entry.member === member)),
+    object.entries.filter((entry) => entry.field === field && (!isMemberRead || entry.member === member)),
   );
 }

@@ -3,90 +3,95 @@
  * once it has its quorum or cannot reach it.
  */
 import { OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
-import { type CoordinatedRequest, okAnswer, refusal } from './coordinated-request.js';
+import { type CoordinatedRequest, okResult, refusalResult } from './coordinated-request.js';
 
 /** A write that has been applied locally and waits for its quorum. */
-export type Waiting = {
-  readonly asked: CoordinatedRequest;
-  /** `wasThere` and `total` are the write's result. The decoded object, which can take megabytes, is not kept. */
-  readonly wasThere: boolean;
+export type PendingQuorumWrite = {
+  readonly clientRequest: CoordinatedRequest;
+  /** `existed` and `total` are the write's result. The decoded object, which can take megabytes, is not kept. */
+  readonly existed: boolean;
   readonly total: number;
   /** The causal context for the response. */
   readonly context: Buffer;
-  readonly wanted: number;
+  readonly quorum: number;
   /** The write may have missed entries that its context names, because the read before it missed its quorum. */
   readonly isPartial: boolean;
-  isAnswered: boolean;
+  hasResponded: boolean;
 };
 
 /** The writes to one shard that are replicated together. */
-export class Round {
-  /** The number of replicas (`replicas`) and of fallback replicas (`fallbacks`) that have the writes on disk. */
-  private replicas = 0;
-  private fallbacks = 0;
+export class QuorumRound {
+  /** The number of replicas (`replicaAcks`) and of fallback replicas (`fallbackAcks`) that have the writes on disk. */
+  private replicaAcks = 0;
+  private fallbackAcks = 0;
   /** The number of acknowledgements that are still awaited. */
-  open = 0;
+  outstandingAcks = 0;
 
   constructor(
-    private readonly writes: readonly Waiting[],
+    private readonly writes: readonly PendingQuorumWrite[],
     private readonly isFromReplica: boolean,
   ) {}
 
   get isDone(): boolean {
-    return this.writes.every(({ isAnswered }) => isAnswered);
+    return this.writes.every(({ hasResponded }) => hasResponded);
   }
 
   /** Whether a fallback replica would help. It does not count for a strict write. */
   get wantsFallbacks(): boolean {
-    return this.writes.some(({ isAnswered, asked }) => !isAnswered && !asked.isStrict);
+    return this.writes.some(({ hasResponded, clientRequest }) => !hasResponded && !clientRequest.isStrict);
   }
 
-  noteOwn(): void {
-    this.open--;
-    this.noteCopy(this.isFromReplica);
+  recordLocalAck(): void {
+    this.outstandingAcks--;
+    this.recordAck(this.isFromReplica);
   }
 
-  noteCopy(isReplica: boolean): void {
-    if (isReplica) this.replicas++;
-    else this.fallbacks++;
-    this.settle(false);
+  recordAck(isReplica: boolean): void {
+    if (isReplica) this.replicaAcks++;
+    else this.fallbackAcks++;
+    this.respondIfDecided(false);
   }
 
   /** Responds to the remaining writes when no further node can take them. */
   giveUp(): void {
-    this.settle(true);
+    this.respondIfDecided(true);
   }
 
-  private settle(isLast: boolean): void {
-    const copies = this.replicas + this.fallbacks;
+  private respondIfDecided(isFinal: boolean): void {
+    const totalAcks = this.replicaAcks + this.fallbackAcks;
     // Fallback replicas count only when no acknowledgement is awaited any more.
-    const counted = this.open > 0 ? this.replicas : copies;
+    const countedAcks = this.outstandingAcks > 0 ? this.replicaAcks : totalAcks;
     for (const write of this.writes) {
-      if (write.isAnswered) continue;
-      const { asked, wanted } = write;
-      const isEnough = (asked.isStrict ? this.replicas : counted) >= wanted;
-      if (!isEnough && !(isLast && copies > 0)) continue;
-      write.isAnswered = true;
-      asked.answer(isEnough || !asked.isStrict ? this.ok(write, copies) : this.missed(write));
+      if (write.hasResponded) continue;
+      const { clientRequest, quorum } = write;
+      const hasQuorum = (clientRequest.isStrict ? this.replicaAcks : countedAcks) >= quorum;
+      if (!hasQuorum && !(isFinal && totalAcks > 0)) continue;
+      write.hasResponded = true;
+      clientRequest.respond(
+        hasQuorum || !clientRequest.isStrict ? this.successResult(write, totalAcks) : this.quorumMissedResult(write),
+      );
     }
   }
 
-  private ok({ asked, wasThere, total, context, wanted, isPartial }: Waiting, copies: number): OperationResult {
-    const { requestId, kind } = asked.operation;
-    const result = okAnswer(requestId, {
+  private successResult(
+    { clientRequest, existed, total, context, quorum, isPartial }: PendingQuorumWrite,
+    totalAcks: number,
+  ): OperationResult {
+    const { requestId, kind } = clientRequest.operation;
+    const result = okResult(requestId, {
       context,
       values: [],
-      copies,
-      isQuorumMissed: isPartial || this.replicas < wanted,
+      copies: totalAcks,
+      isQuorumMissed: isPartial || this.replicaAcks < quorum,
       isOverlapping: false,
     });
-    result.found = kind === OperationKind.Put || wasThere;
+    result.found = kind === OperationKind.Put || existed;
     result.number = total;
     return result;
   }
 
-  private missed({ asked, wanted }: Waiting): OperationResult {
-    const message = `write quorum missed in bucket ${asked.bucket.name}: ${this.replicas} of ${wanted} required replicas confirmed the write, which may still reach the others`;
-    return refusal(asked.operation.requestId, 'NO_QUORUM', message, true);
+  private quorumMissedResult({ clientRequest, quorum }: PendingQuorumWrite): OperationResult {
+    const message = `write quorum missed in bucket ${clientRequest.bucket.name}: ${this.replicaAcks} of ${quorum} required replicas confirmed the write, which may still reach the others`;
+    return refusalResult(clientRequest.operation.requestId, 'NO_QUORUM', message, true);
   }
 }

@@ -1,12 +1,12 @@
 /** Scans of a leaderless bucket. A page is read from this node's replicas only, so it may be stale. */
 import { emptyBytes, type ShardId } from '../../../base/index.js';
 import {
-  filterIn,
   type MapBucket,
   type Merging,
-  type ScanPage,
+  parseFilterField,
   type ScanPair,
   type ScanRequest,
+  type ShardScanPage,
 } from '../../../protocol/wire/index.js';
 import {
   type PageBudget,
@@ -16,7 +16,7 @@ import {
 } from '../../../storage/state-machine/index.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { memberExpiries } from '../crdt/member-expiries.js';
-import { shown } from '../crdt/read-view.js';
+import { readViewOf } from '../crdt/read-view.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 
@@ -24,30 +24,30 @@ const maxPageKeys = 10_000;
 /** The assumed fraction of keys that match a filter. */
 const filterShare = 1 / 16;
 
-export type ScansParts = {
+export type LeaderlessScanDeps = {
   readonly store: StateMachine;
-  readonly copies: ReplicaSet;
-  readonly places: PreferenceList;
+  readonly localReplicas: ReplicaSet;
+  readonly preferenceList: PreferenceList;
   readonly wallMs: () => number;
 };
 
-export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
+export type ScanPageCallback = (error: Error | undefined, page: ShardScanPage) => void;
 
 /** The limits of a page: the space in its message, and the work that it may do. */
-export type PageLimits = { readonly maxBytes: number; readonly budget: PageBudget };
+export type ScanPageLimits = { readonly maxBytes: number; readonly budget: PageBudget };
 
 /** The first pairs that fit, and at least one. A rendered set or map can be larger than the stored one that the page counted. */
 export function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   let bytes = 0;
-  const firstOver = pairs.findIndex(({ key, value, memberExpiries, beside }) => {
+  const overflowIndex = pairs.findIndex(({ key, value, memberExpiries, beside }) => {
     bytes += key.length + value.length + Buffer.byteLength(memberExpiries ?? '') + pairOverheadBytes;
     for (const sibling of beside?.values ?? []) bytes += sibling.length;
     return bytes > maxBytes;
   });
-  return firstOver < 0 ? pairs : pairs.slice(0, Math.max(1, firstOver));
+  return overflowIndex < 0 ? pairs : pairs.slice(0, Math.max(1, overflowIndex));
 }
 
-export const emptyPage = (notLed: number[]): ScanPage => ({
+export const emptyPage = (notLed: number[]): ShardScanPage => ({
   code: 0,
   message: '',
   pairs: [],
@@ -58,23 +58,24 @@ export const emptyPage = (notLed: number[]): ScanPage => ({
 });
 
 export function scanReplicas(
-  { store, copies, places, wallMs }: ScansParts,
+  { store, localReplicas, preferenceList, wallMs }: LeaderlessScanDeps,
   request: ScanRequest,
   { merging }: MapBucket & { readonly merging: Merging },
-  { maxBytes, budget }: PageLimits,
-  answer: ScanAnswer,
+  { maxBytes, budget }: ScanPageLimits,
+  respond: ScanPageCallback,
 ): void {
   // An incomplete replica is not scanned, because it would omit keys.
-  const isHere = (shardId: ShardId): boolean => places.isReplica(shardId) && copies.isComplete(shardId);
-  const shards = new Set((request.shards as ShardId[]).filter(isHere));
+  const isServedLocally = (shardId: ShardId): boolean =>
+    preferenceList.isReplica(shardId) && localReplicas.isComplete(shardId);
+  const shards = new Set((request.shards as ShardId[]).filter(isServedLocally));
   const page = emptyPage(request.shards.filter((shardId) => !shards.has(shardId as ShardId)));
-  const { shardCount } = places;
+  const { shardCount } = preferenceList;
   if (shards.size === 0) {
-    answer(undefined, page);
+    respond(undefined, page);
     return;
   }
   const nowMs = wallMs();
-  const filter = filterIn(request);
+  const filter = parseFilterField(request);
   store.scan(
     request.bucketId,
     {
@@ -86,27 +87,27 @@ export function scanReplicas(
       needsValue: (revision) => visibleUntilIn(revision) === undefined,
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
-      accept: (key) => filter?.matches(key) !== false && shards.has(places.shardOf({ key })),
-      share: (shards.size / Math.max(1, copies.size)) * (filter === undefined ? 1 : filterShare),
+      accept: (key) => filter?.matches(key) !== false && shards.has(preferenceList.shardOf({ key })),
+      share: (shards.size / Math.max(1, localReplicas.size)) * (filter === undefined ? 1 : filterShare),
       nowMs: 0,
       budget,
     },
-    (error, found) => {
+    (error, storedPage) => {
       // A split during the scan has made it skip the keys of the new halves.
-      if (shardCount !== places.shardCount) {
-        answer(error, emptyPage(request.shards));
+      if (shardCount !== preferenceList.shardCount) {
+        respond(error, emptyPage(request.shards));
         return;
       }
-      const pairs = found.pairs.flatMap(({ key, value, revision, valueBytes = null }): ScanPair[] => {
+      const pairs = storedPage.pairs.flatMap(({ key, value, revision, valueBytes = null }): ScanPair[] => {
         const untilMs = visibleUntilIn(revision);
         if (request.keysOnly && untilMs !== undefined) {
           if (untilMs !== 0 && untilMs <= nowMs) return [];
           // Members and fields expire individually, so their key reports no expiry.
-          const hasParts = merging.kind === 'set' || merging.kind === 'map';
-          return [{ key, value: emptyBytes, revision: 0, expiresAtMs: hasParts ? 0 : untilMs, valueBytes }];
+          const expiresPerMember = merging.kind === 'set' || merging.kind === 'map';
+          return [{ key, value: emptyBytes, revision: 0, expiresAtMs: expiresPerMember ? 0 : untilMs, valueBytes }];
         }
         const object = decodeObject(value);
-        const view = shown(object, merging.kind, '', nowMs, request.keysOnly);
+        const view = readViewOf(object, merging.kind, '', nowMs, request.keysOnly);
         if (!view.found) return [];
         const { expiresAtMs, values } = view;
         if (request.keysOnly) return [{ key, value: emptyBytes, revision: 0, expiresAtMs, valueBytes }];
@@ -117,10 +118,10 @@ export function scanReplicas(
         const hasSiblings = merging.kind === 'siblings' && values.length > 1;
         return [hasSiblings ? { ...pair, beside: { values: values.slice(1) } } : pair];
       });
-      const fitting = pairsWithin(pairs, maxBytes);
-      const isCut = fitting.length < pairs.length;
-      const resumeAfter = isCut ? (fitting.at(-1) as ScanPair).key : found.resumeAfter;
-      answer(error, { ...page, pairs: fitting, more: isCut || found.more, resumeAfter });
+      const fittingPairs = pairsWithin(pairs, maxBytes);
+      const isTruncated = fittingPairs.length < pairs.length;
+      const resumeAfter = isTruncated ? (fittingPairs.at(-1) as ScanPair).key : storedPage.resumeAfter;
+      respond(error, { ...page, pairs: fittingPairs, more: isTruncated || storedPage.more, resumeAfter });
     },
   );
 }

@@ -13,20 +13,27 @@ import {
   encodeScanRequest,
   type MapBucket,
   type Merging,
-  type ScanPage,
   type ScanRequest,
+  type ShardScanPage,
 } from '../../../protocol/wire/index.js';
 import { PageBudget } from '../../../storage/state-machine/index.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
-import type { ShardLayout } from '../replicas/shard-layout.js';
-import { emptyPage, type PageLimits, pairsWithin, type ScanAnswer, type ScansParts, scanReplicas } from './scans.js';
+import type { LeaderlessLayout } from '../replicas/shard-layout.js';
+import {
+  emptyPage,
+  type LeaderlessScanDeps,
+  pairsWithin,
+  type ScanPageCallback,
+  type ScanPageLimits,
+  scanReplicas,
+} from './scans.js';
 
 const timeoutMs = 1000;
 
 type Bucket = MapBucket & { readonly merging: Merging };
 
-export type SplitScansParts = ScansParts & {
-  readonly layout: ShardLayout;
+export type SplitScansDeps = LeaderlessScanDeps & {
+  readonly layout: LeaderlessLayout;
   readonly peers: LeaderlessPeers;
 };
 
@@ -34,85 +41,94 @@ export type SplitScansParts = ScansParts & {
 const withShards = (request: ScanRequest, shards: readonly ShardId[]): ScanRequest =>
   decodeScanRequest(encodeScanRequest({ ...request, shards: [...shards] }));
 
-const endOf = ({ resumeAfter, pairs }: ScanPage): Buffer =>
+const endOf = ({ resumeAfter, pairs }: ShardScanPage): Buffer =>
   resumeAfter.length > 0 ? resumeAfter : (pairs.at(-1)?.key ?? emptyBytes);
 
 export class SplitScans {
-  constructor(private readonly parts: SplitScansParts) {
-    const { peers, layout } = parts;
-    peers.answer(PeerRequest.Scan, (_, reader, answer) => {
-      const request = decodeScanRequest(Buffer.from(reader.piece()));
-      const respond = (page: ScanPage): void => answer((writer) => writer.piece(encodeScanPage(page)));
+  constructor(private readonly deps: SplitScansDeps) {
+    const { peers, layout } = deps;
+    peers.registerHandler(PeerRequest.Scan, (_, reader, respond) => {
+      const request = decodeScanRequest(Buffer.from(reader.lengthPrefixed()));
+      const sendPage = (page: ShardScanPage): void => respond((writer) => writer.lengthPrefixed(encodeScanPage(page)));
       const bucket = layout.bucket(request.bucketId);
       const limits = { maxBytes: peers.maxBytes / 2, budget: new PageBudget() };
-      if (bucket?.merging === undefined) respond(emptyPage(request.shards));
+      if (bucket?.merging === undefined) sendPage(emptyPage(request.shards));
       else
-        scanReplicas(parts, request, bucket as Bucket, limits, (error, page) =>
-          respond(error === undefined ? page : emptyPage(request.shards)),
+        scanReplicas(deps, request, bucket as Bucket, limits, (error, page) =>
+          sendPage(error === undefined ? page : emptyPage(request.shards)),
         );
     });
   }
 
-  scan(request: ScanRequest, bucket: Bucket, limits: PageLimits, answer: ScanAnswer): void {
-    const { arcs } = this.parts.layout;
+  scan(request: ScanRequest, bucket: Bucket, limits: ScanPageLimits, respond: ScanPageCallback): void {
+    const { arcs } = this.deps.layout;
     const shardCount = (request.namesHalves === true && request.shardCount) || arcs.foundingCount;
     if (shardCount > arcs.shards.length) {
-      answer(undefined, emptyPage(request.shards));
+      respond(undefined, emptyPage(request.shards));
       return;
     }
-    const parts = new Map((request.shards as ShardId[]).map((id) => [id, arcs.partsOf(id, shardCount)]));
-    if ([...parts.values()].every(({ length }) => length <= 1)) {
-      scanReplicas(this.parts, request, bucket, limits, answer);
+    const childShardsById = new Map(
+      (request.shards as ShardId[]).map((id) => [id, arcs.descendantsOf(id, shardCount)]),
+    );
+    if ([...childShardsById.values()].every(({ length }) => length <= 1)) {
+      scanReplicas(this.deps, request, bucket, limits, respond);
       return;
     }
-    this.pagesOf(request, [...parts.values()].flat(), bucket, limits).then(
-      ({ pages, missing }) => {
-        const isServed = (ids: readonly ShardId[]): boolean => ids.length > 0 && !ids.some((id) => missing.has(id));
-        const served = new Set([...parts.values()].filter(isServed).flat());
-        if (this.parts.layout.shardCount !== arcs.shards.length) served.clear();
-        const notLed = request.shards.filter((id) => !served.has(id as ShardId));
-        const isWanted = (key: Buffer): boolean => served.has(arcs.shardAt(ringHash(key)));
-        answer(undefined, { ...emptyPage(notLed), ...(served.size > 0 && merged(pages, request, limits, isWanted)) });
+    this.collectPages(request, [...childShardsById.values()].flat(), bucket, limits).then(
+      ({ pages, unservedShards }) => {
+        const isServed = (ids: readonly ShardId[]): boolean =>
+          ids.length > 0 && !ids.some((id) => unservedShards.has(id));
+        const servedShards = new Set([...childShardsById.values()].filter(isServed).flat());
+        if (this.deps.layout.shardCount !== arcs.shards.length) servedShards.clear();
+        const notLed = request.shards.filter((id) => !servedShards.has(id as ShardId));
+        const isServedKey = (key: Buffer): boolean => servedShards.has(arcs.shardAt(ringHash(key)));
+        respond(undefined, {
+          ...emptyPage(notLed),
+          ...(servedShards.size > 0 && mergePages(pages, request, limits, isServedKey)),
+        });
       },
-      (error: Error) => answer(error, emptyPage(request.shards)),
+      (error: Error) => respond(error, emptyPage(request.shards)),
     );
   }
 
   /** Reads a page of each shard: here if possible, and otherwise from its replicas in turn. */
-  private async pagesOf(request: ScanRequest, shards: readonly ShardId[], bucket: Bucket, limits: PageLimits) {
-    const { places, peers } = this.parts;
-    const own = await new Promise<ScanPage>((resolve, reject) =>
-      scanReplicas(this.parts, withShards(request, shards), bucket, limits, (error, page) =>
+  private async collectPages(request: ScanRequest, shards: readonly ShardId[], bucket: Bucket, limits: ScanPageLimits) {
+    const { preferenceList, peers } = this.deps;
+    const localPage = await new Promise<ShardScanPage>((resolve, reject) =>
+      scanReplicas(this.deps, withShards(request, shards), bucket, limits, (error, page) =>
         error === undefined ? resolve(page) : reject(error),
       ),
     );
-    const pages = [own];
-    const missing = new Set(own.notLed as ShardId[]);
-    const isCandidate = (node: NodeId): boolean => node !== places.nodeId && !peers.isAway(node);
-    const candidates = new Map([...missing].map((id) => [id, places.replicasOf(id).filter(isCandidate)]));
-    for (let turn = 0; ; turn++) {
+    const pages = [localPage];
+    const unservedShards = new Set(localPage.notLed as ShardId[]);
+    const isCandidate = (node: NodeId): boolean => node !== preferenceList.nodeId && !peers.isUnreachable(node);
+    const candidates = new Map(
+      [...unservedShards].map((id) => [id, preferenceList.replicasOf(id).filter(isCandidate)]),
+    );
+    for (let attempt = 0; ; attempt++) {
       const byNode = new Map<NodeId, ShardId[]>();
-      for (const id of missing) {
-        const node = candidates.get(id)?.[turn];
+      for (const id of unservedShards) {
+        const node = candidates.get(id)?.[attempt];
         if (node !== undefined) byNode.set(node, [...(byNode.get(node) ?? []), id]);
       }
-      if (byNode.size === 0) return { pages, missing };
-      const take = async ([node, ids]: [NodeId, ShardId[]]): Promise<void> => {
-        const page = await this.ask(node, withShards(request, ids));
+      if (byNode.size === 0) return { pages, unservedShards };
+      const fetchFrom = async ([node, ids]: [NodeId, ShardId[]]): Promise<void> => {
+        const page = await this.requestPage(node, withShards(request, ids));
         pages.push(page);
-        for (const id of ids) if (!page.notLed.includes(id)) missing.delete(id);
+        for (const id of ids) if (!page.notLed.includes(id)) unservedShards.delete(id);
       };
-      await Promise.all([...byNode].map(take));
+      await Promise.all([...byNode].map(fetchFrom));
     }
   }
 
-  private ask(node: NodeId, request: ScanRequest): Promise<ScanPage> {
+  private requestPage(node: NodeId, request: ScanRequest): Promise<ShardScanPage> {
     return new Promise((resolve) =>
-      this.parts.peers.ask(
+      this.deps.peers.sendRequest(
         node,
         PeerRequest.Scan,
-        (writer) => writer.piece(encodeScanRequest(request)),
-        (answer) => resolve(typeof answer === 'string' ? emptyPage(request.shards) : decodeScanPage(answer.piece())),
+        (writer) => writer.lengthPrefixed(encodeScanRequest(request)),
+        (response) =>
+          resolve(typeof response === 'string' ? emptyPage(request.shards) : decodeScanPage(response.lengthPrefixed())),
         timeoutMs,
       ),
     );
@@ -120,19 +136,22 @@ export class SplitScans {
 }
 
 /** Merges the pages up to where the shortest one ends. */
-function merged(
-  pages: readonly ScanPage[],
+function mergePages(
+  pages: readonly ShardScanPage[],
   { reverse, limit, maxBytes }: ScanRequest,
-  limits: PageLimits,
-  isWanted: (key: Buffer) => boolean,
-): Pick<ScanPage, 'pairs' | 'more' | 'resumeAfter'> {
-  const inOrder = (one: Buffer, other: Buffer): number => (reverse ? -1 : 1) * Buffer.compare(one, other);
-  const [end] = pages.flatMap((page) => (page.more ? [endOf(page)] : [])).sort(inOrder);
-  const all = pages
+  limits: ScanPageLimits,
+  isServedKey: (key: Buffer) => boolean,
+): Pick<ShardScanPage, 'pairs' | 'more' | 'resumeAfter'> {
+  const compareKeys = (a: Buffer, b: Buffer): number => (reverse ? -1 : 1) * Buffer.compare(a, b);
+  const [end] = pages.flatMap((page) => (page.more ? [endOf(page)] : [])).sort(compareKeys);
+  const sortedPairs = pages
     .flatMap(({ pairs }) => pairs)
-    .filter(({ key }) => isWanted(key) && (end === undefined || inOrder(key, end) <= 0))
-    .sort((one, other) => inOrder(one.key, other.key));
-  const pairs = pairsWithin(all.slice(0, limit || all.length), Math.min(maxBytes || limits.maxBytes, limits.maxBytes));
-  const resumeAfter = pairs.length < all.length ? pairs.at(-1)?.key : end;
+    .filter(({ key }) => isServedKey(key) && (end === undefined || compareKeys(key, end) <= 0))
+    .sort((a, b) => compareKeys(a.key, b.key));
+  const pairs = pairsWithin(
+    sortedPairs.slice(0, limit || sortedPairs.length),
+    Math.min(maxBytes || limits.maxBytes, limits.maxBytes),
+  );
+  const resumeAfter = pairs.length < sortedPairs.length ? pairs.at(-1)?.key : end;
   return { pairs, more: resumeAfter !== undefined, resumeAfter: resumeAfter ?? emptyBytes };
 }

@@ -12,7 +12,7 @@
  *    leave it without effect.
  */
 import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
-import { maxSides, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
+import { maxPartitionSides, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import {
   type CausalContext,
   contextOf,
@@ -22,7 +22,7 @@ import {
 } from '../crdt/causal-context.js';
 import { type CrdtObject, hasSameEntries } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
-import { noContext } from '../crdt/version-vector.js';
+import { emptyVector } from '../crdt/version-vector.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
@@ -31,33 +31,33 @@ import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
-import { isRefusal, type Written } from '../replicas/replica-state.js';
+import { isRefusal, type LocalWriteResult } from '../replicas/replica-state.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch } from '../replicas/update-batch.js';
-import { type CoordinatedRequest, refusal } from './coordinated-request.js';
-import type { LargeObjects } from './large-objects.js';
-import type { ReadCoordinator, ReplicaView } from './reads.js';
-import { Round, type Waiting } from './round.js';
+import { type CoordinatedRequest, refusalResult } from './coordinated-request.js';
+import type { LargeObjectAdmission } from './large-objects.js';
+import type { KeyReplicaView, ReadCoordinator } from './reads.js';
+import { type PendingQuorumWrite, QuorumRound } from './round.js';
 
-export type WriteCoordinatorParts = {
+export type WriteCoordinatorDeps = {
   readonly clock: Clock;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
-  readonly times: HybridClock;
-  readonly time: ClusterTime;
-  readonly poll: ClockPoll;
-  readonly reads: Pick<ReadCoordinator, 'look'>;
-  readonly large: LargeObjects;
+  readonly preferenceList: PreferenceList;
+  readonly hybridClock: HybridClock;
+  readonly clusterTime: ClusterTime;
+  readonly clockPoll: ClockPoll;
+  readonly reads: Pick<ReadCoordinator, 'readAndMerge'>;
+  readonly largeObjects: LargeObjectAdmission;
 };
 
 /** The responses to the read before a write, and the number that make its quorum. */
-type QuorumRead = { readonly views: readonly ReplicaView[]; readonly needed: number };
-type Begin = (copy: StoredReplica, read?: QuorumRead) => void;
+type QuorumRead = { readonly views: readonly KeyReplicaView[]; readonly requiredCount: number };
+type ApplyWrite = (replica: StoredReplica, read?: QuorumRead) => void;
 
 /** The operations that have no effect on a value that the coordinator has not seen. */
-const removals: ReadonlySet<OperationKind> = new Set([
+const removalKinds: ReadonlySet<OperationKind> = new Set([
   OperationKind.Delete,
   OperationKind.Remove,
   OperationKind.Disable,
@@ -65,8 +65,8 @@ const removals: ReadonlySet<OperationKind> = new Set([
 ]);
 
 const actsOnExisting = ({ operation, edits }: CoordinatedRequest): boolean =>
-  edits?.some(({ kind, members }) => removals.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
-  removals.has(operation.kind);
+  edits?.some(({ kind, members }) => removalKinds.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
+  removalKinds.has(operation.kind);
 
 /** Whether the write replaces the whole key, in which case it normally need not read the key's current object. */
 const isOverwrite = ({ operation, bucket }: CoordinatedRequest, context: CausalContext | undefined): boolean =>
@@ -80,74 +80,92 @@ const maxWaitMs = 1000;
 
 export class WriteCoordinator {
   /** The writes applied since the last flush, by replica. */
-  private gathered = new Map<StoredReplica, Waiting[]>();
+  private pendingWrites = new Map<StoredReplica, PendingQuorumWrite[]>();
   readonly counters = { leaderlessWrites: 0, guestCopies: 0, quorumsMissed: 0 };
 
-  constructor(private readonly parts: WriteCoordinatorParts) {}
+  constructor(private readonly deps: WriteCoordinatorDeps) {}
 
-  take(asked: CoordinatedRequest): void {
-    const { copies, places, poll, time, large } = this.parts;
-    if (!poll.check() && this.dependsOnTime(asked)) {
-      poll.afterPoll(() => this.take(asked));
+  coordinate(clientRequest: CoordinatedRequest): void {
+    const { localReplicas, preferenceList, clockPoll, clusterTime, largeObjects } = this.deps;
+    if (!clockPoll.check() && this.dependsOnTime(clientRequest)) {
+      clockPoll.afterPoll(() => this.coordinate(clientRequest));
       return;
     }
-    const shardId = this.shardOf(asked);
-    if (copies.defers(shardId, () => this.take(asked))) return;
-    const wrong = this.obstacleTo(asked);
-    if (wrong !== undefined) {
-      asked.answer(wrong);
+    const shardId = this.shardOf(clientRequest);
+    if (localReplicas.deferIfSplitting(shardId, () => this.coordinate(clientRequest))) return;
+    const rejection = this.validateWrite(clientRequest);
+    if (rejection !== undefined) {
+      clientRequest.respond(rejection);
       return;
     }
-    const given = this.contextOf(asked);
-    if (given === undefined) return;
-    const { context } = given;
-    const begin = this.beginning(asked, context);
-    const isReplica = places.isReplica(shardId);
-    const run = (copy: StoredReplica): void => {
+    const decoded = this.contextOf(clientRequest);
+    if (decoded === undefined) return;
+    const { context } = decoded;
+    const applyWrite = this.prepareWrite(clientRequest, context);
+    const isReplica = preferenceList.isReplica(shardId);
+    const run = (replica: StoredReplica): void => {
       // A coordinator that is not a replica skips the queue for large objects: it reads from peers first, which send
       // only a few large objects at a time.
-      if (isReplica && this.waitsForTurn(copy, asked, context)) return;
+      if (isReplica && this.deferIfLarge(replica, clientRequest, context)) return;
       // A write supersedes the versions in its causal context or, without one, the key's current versions. If the local
       // replica lacks some of them, peers are read first.
-      const isHere =
-        context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
+      const hasAllVersions =
+        context === undefined
+          ? preferenceList.isReplica(shardId) && replica.isComplete
+          : replica.state.hasContext(clientRequest.key, context);
       // While no peer has confirmed the wall clock, a write is certain to be newer than the current value only if it
       // has read that value.
-      const isBlind = !time.isConfirmed && hasRegisters(asked);
-      if (isHere && !isBlind && !this.readsQuorumFirst(asked, context)) begin(copy);
-      else this.lookFirst(asked, context, begin);
+      const isClockUnconfirmed = !clusterTime.isConfirmed && hasRegisters(clientRequest);
+      if (hasAllVersions && !isClockUnconfirmed && !this.readsQuorumFirst(clientRequest, context)) applyWrite(replica);
+      else this.readThenWrite(clientRequest, context, applyWrite);
     };
-    // On a node that is not a replica, the timer in `beginning` limits the wait.
+    // On a node that is not a replica, the timer in `prepareWrite` limits the wait.
     const caller = isReplica
-      ? { instead: () => large.insteadOfReading(asked, isOverwrite(asked, context) ? undefined : this.retry) }
+      ? {
+          preempt: () =>
+            largeObjects.preemptRead(clientRequest, isOverwrite(clientRequest, context) ? undefined : this.retry),
+        }
       : undefined;
-    copies.with(shardId, (copy) => copy.do([asked.key], () => run(copy), caller));
+    localReplicas.withReplica(shardId, (replica) => replica.schedule([clientRequest.key], () => run(replica), caller));
   }
 
-  private waitsForTurn(copy: StoredReplica, asked: CoordinatedRequest, context: CausalContext | undefined): boolean {
-    const { large } = this.parts;
-    if (isOverwrite(asked, context)) return large.defers(asked, undefined, this.retry);
-    return large.defersUnread(asked, this.retry) || large.defers(asked, copy.storedOf(asked.key), this.retry);
+  private deferIfLarge(
+    replica: StoredReplica,
+    clientRequest: CoordinatedRequest,
+    context: CausalContext | undefined,
+  ): boolean {
+    const { largeObjects } = this.deps;
+    if (isOverwrite(clientRequest, context)) return largeObjects.deferIfLarge(clientRequest, undefined, this.retry);
+    return (
+      largeObjects.deferIfCachedLarge(clientRequest, this.retry) ||
+      largeObjects.deferIfLarge(clientRequest, replica.encodedObjectOf(clientRequest.key), this.retry)
+    );
   }
 
-  private readonly retry = (admitted: CoordinatedRequest): void => this.take(admitted);
+  private readonly retry = (admitted: CoordinatedRequest): void => this.coordinate(admitted);
 
-  protected readsQuorumFirst(asked: CoordinatedRequest, context: CausalContext | undefined): boolean {
-    return asked.isStrict && context === undefined && actsOnExisting(asked);
+  protected readsQuorumFirst(clientRequest: CoordinatedRequest, context: CausalContext | undefined): boolean {
+    return clientRequest.isStrict && context === undefined && actsOnExisting(clientRequest);
   }
 
-  private lookFirst(asked: CoordinatedRequest, context: CausalContext | undefined, begin: Begin): void {
-    const { copies, places, reads } = this.parts;
-    const shardId = this.shardOf(asked);
-    const { readQuorum, writeQuorum } = asked.bucket.merging;
-    const needsQuorum = this.readsQuorumFirst(asked, context);
-    const overlapping = Math.max(1, places.maxQuorumOf(shardId) - writeQuorum + 1);
-    const needed = needsQuorum ? Math.min(readQuorum, overlapping) : readQuorum;
+  private readThenWrite(
+    clientRequest: CoordinatedRequest,
+    context: CausalContext | undefined,
+    applyWrite: ApplyWrite,
+  ): void {
+    const { localReplicas, preferenceList, reads } = this.deps;
+    const shardId = this.shardOf(clientRequest);
+    const { readQuorum, writeQuorum } = clientRequest.bucket.merging;
+    const needsQuorum = this.readsQuorumFirst(clientRequest, context);
+    const overlapQuorum = Math.max(1, preferenceList.maxQuorumOf(shardId) - writeQuorum + 1);
+    const requiredCount = needsQuorum ? Math.min(readQuorum, overlapQuorum) : readQuorum;
     // A strict removal must see every write that met its quorum, however small the read quorum is.
-    const isRemoval = asked.isStrict && actsOnExisting(asked);
-    reads.look(asked.key, isRemoval ? Math.max(needed, overlapping) : needed, (views) =>
+    const isRemoval = clientRequest.isStrict && actsOnExisting(clientRequest);
+    reads.readAndMerge(clientRequest.key, isRemoval ? Math.max(requiredCount, overlapQuorum) : requiredCount, (views) =>
       // The local replica may have been removed and created again, or split, during the read.
-      copies.withKey(asked.key, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
+      localReplicas.withReplicaOfKey(clientRequest.key, (replica) =>
+        replica.schedule([clientRequest.key], () => applyWrite(replica, { views, requiredCount })),
+      ),
     );
   }
 
@@ -156,70 +174,78 @@ export class WriteCoordinator {
    * earlier release would not replicate the key again to repair that (`ReplicaState.announce`).
    */
   protected evictsTombstones(): boolean {
-    return this.parts.places.supports('tombstoneEviction');
+    return this.deps.preferenceList.supports('tombstoneEviction');
   }
 
   private ttlOf({ operation: { kind, ttlMs }, bucket }: CoordinatedRequest): number {
-    if (kind === OperationKind.Increment && !this.parts.places.supports('counterExpiry')) return 0;
-    return ttlMs || (takesBucketsTtl(kind) ? bucket.ttlMs : 0);
+    if (kind === OperationKind.Increment && !this.deps.preferenceList.supports('counterExpiry')) return 0;
+    return ttlMs || (usesDefaultTtl(kind) ? bucket.ttlMs : 0);
   }
 
-  private dependsOnTime(asked: CoordinatedRequest): boolean {
-    if (asked.edits?.some(({ ttlsMs }) => ttlsMs !== undefined)) return true;
-    return asked.sent === undefined && (hasRegisters(asked) || this.ttlOf(asked) > 0);
+  private dependsOnTime(clientRequest: CoordinatedRequest): boolean {
+    if (clientRequest.edits?.some(({ ttlsMs }) => ttlsMs !== undefined)) return true;
+    return clientRequest.remoteObject === undefined && (hasRegisters(clientRequest) || this.ttlOf(clientRequest) > 0);
   }
 
   /** Decodes the request's causal context. If it is invalid, refuses the request and returns undefined. */
   private contextOf({
-    request,
+    mergeRequest,
     key,
     operation,
-    answer,
+    respond,
   }: CoordinatedRequest): { readonly context: CausalContext | undefined } | undefined {
     try {
-      return { context: request.context === undefined ? undefined : decodeCausalContext(request.context, key) };
+      return {
+        context: mergeRequest.context === undefined ? undefined : decodeCausalContext(mergeRequest.context, key),
+      };
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      answer(refusal(operation.requestId, 'BAD_REQUEST', error.message, false));
+      respond(refusalResult(operation.requestId, 'BAD_REQUEST', error.message, false));
       return undefined;
     }
   }
 
   private shardOf({ key }: CoordinatedRequest): StoredReplica['shardId'] {
-    return this.parts.places.shardOf(key);
+    return this.deps.preferenceList.shardOf(key);
   }
 
-  private wantedBy({ request, bucket }: CoordinatedRequest): number {
-    return request.quorum || bucket.merging.writeQuorum;
+  private quorumOf({ mergeRequest, bucket }: CoordinatedRequest): number {
+    return mergeRequest.quorum || bucket.merging.writeQuorum;
   }
 
   /** Returns the refusal if the write must not be attempted. */
-  private obstacleTo(asked: CoordinatedRequest): OperationResult | undefined {
-    const { operation, bucket, isStrict, key } = asked;
-    const { time, places, peers } = this.parts;
+  private validateWrite(clientRequest: CoordinatedRequest): OperationResult | undefined {
+    const { operation, bucket, isStrict, key } = clientRequest;
+    const { clusterTime, preferenceList, peers } = this.deps;
     const { requestId } = operation;
-    const shardId = places.shardOf(key);
-    const replicas = places.replicasOf(shardId);
-    const wanted = this.wantedBy(asked);
-    if (wanted > places.maxQuorumOf(shardId)) {
-      const message = `the write quorum must be at most ${places.maxQuorumOf(shardId)}, the number of replicas, not ${wanted}`;
-      return refusal(requestId, 'BAD_REQUEST', message, false);
+    const shardId = preferenceList.shardOf(key);
+    const replicas = preferenceList.replicasOf(shardId);
+    const quorum = this.quorumOf(clientRequest);
+    if (quorum > preferenceList.maxQuorumOf(shardId)) {
+      const message = `the write quorum must be at most ${preferenceList.maxQuorumOf(shardId)}, the number of replicas, not ${quorum}`;
+      return refusalResult(requestId, 'BAD_REQUEST', message, false);
     }
-    if (operation.kind === OperationKind.Increment && operation.ttlMs > 0 && !places.supports('counterExpiry')) {
+    if (
+      operation.kind === OperationKind.Increment &&
+      operation.ttlMs > 0 &&
+      !preferenceList.supports('counterExpiry')
+    ) {
       const message = `a TTL on a counter requires feature level ${levelFor('counterExpiry')}; upgrade all nodes`;
-      return refusal(requestId, 'BAD_REQUEST', message, false);
+      return refusalResult(requestId, 'BAD_REQUEST', message, false);
     }
-    if (time.isUnknown && this.dependsOnTime(asked)) {
-      const message = `the clock of node ${places.nodeId} is behind the timestamps of its data, and it cannot get the time from another node; correct the clock, or start the other nodes`;
-      return refusal(requestId, 'BUSY', message, false);
+    if (clusterTime.isUnknown && this.dependsOnTime(clientRequest)) {
+      const message = `the clock of node ${preferenceList.nodeId} is behind the timestamps of its data, and it cannot get the time from another node; correct the clock, or start the other nodes`;
+      return refusalResult(requestId, 'BUSY', message, false);
     }
-    const delay = this.parts.large.delayOf(asked);
-    if (delay !== undefined) return refusal(requestId, 'BUSY', delay, false);
+    const busyReason = this.deps.largeObjects.busyReason(clientRequest);
+    if (busyReason !== undefined) return refusalResult(requestId, 'BUSY', busyReason, false);
     if (!isStrict) return undefined;
-    const there = replicas.filter((node) => node === places.nodeId || !peers.isAway(node)).length;
-    if (there >= wanted) return undefined;
-    const message = `nothing was written: ${there} of ${wanted} required replicas of bucket ${bucket.name} can be reached; check that the nodes are up`;
-    return refusal(requestId, 'NO_QUORUM', message, false);
+    const reachableCount = replicas.filter(
+      (node) => node === preferenceList.nodeId || !peers.isUnreachable(node),
+    ).length;
+    if (reachableCount >= quorum) return undefined;
+    const message = `nothing was written: ${reachableCount} of ${quorum} required replicas of bucket ${bucket.name} can be reached; check that the nodes are up`;
+    return refusalResult(requestId, 'NO_QUORUM', message, false);
   }
 
   /**
@@ -227,86 +253,110 @@ export class WriteCoordinator {
    * previous fallback replica, which is slow if that was large or the disk is damaged. It then responds with BUSY, so
    * that the client can try another node.
    */
-  private beginning(asked: CoordinatedRequest, context: CausalContext | undefined): Begin {
-    const { places, clock } = this.parts;
-    if (places.isReplica(this.shardOf(asked))) return (copy, read) => this.writeNow(copy, asked, context, read);
-    let isOver = false;
+  private prepareWrite(clientRequest: CoordinatedRequest, context: CausalContext | undefined): ApplyWrite {
+    const { preferenceList, clock } = this.deps;
+    if (preferenceList.isReplica(this.shardOf(clientRequest)))
+      return (replica, read) => this.applyLocally(replica, clientRequest, context, read);
+    let isTimedOut = false;
     const timer = clock.after(maxWaitMs, () => {
-      isOver = true;
-      asked.answer(
-        refusal(asked.operation.requestId, 'BUSY', 'this node has no replica of the key yet; retry shortly', false),
+      isTimedOut = true;
+      clientRequest.respond(
+        refusalResult(
+          clientRequest.operation.requestId,
+          'BUSY',
+          'this node has no replica of the key yet; retry shortly',
+          false,
+        ),
       );
     });
-    return (copy, read) => {
+    return (replica, read) => {
       timer.cancel();
-      if (!isOver) this.writeNow(copy, asked, context, read);
+      if (!isTimedOut) this.applyLocally(replica, clientRequest, context, read);
     };
   }
 
   /** Whether the write may miss entries that it should replace, after a read that missed its quorum. */
-  private mayMiss({ copy }: StoredReplica, asked: CoordinatedRequest, context: CausalContext | undefined): boolean {
-    const { isStrict, key, bucket, operation } = asked;
-    if (context === undefined) return this.readsQuorumFirst(asked, context);
-    if (!isStrict) return !copy.knows(key, context);
+  private mayMissEntries(
+    { state }: StoredReplica,
+    clientRequest: CoordinatedRequest,
+    context: CausalContext | undefined,
+  ): boolean {
+    const { isStrict, key, bucket, operation } = clientRequest;
+    if (context === undefined) return this.readsQuorumFirst(clientRequest, context);
+    if (!isStrict) return !state.hasContext(key, context);
     // A strict write is refused only if it could remain without effect.
-    return actsOnExisting(asked) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
+    return (
+      actsOnExisting(clientRequest) && !state.removalCoversContext(key, bucket.merging.kind, operation.kind, context)
+    );
   }
 
-  private writeNow(
-    copy: StoredReplica,
-    asked: CoordinatedRequest,
+  private applyLocally(
+    replica: StoredReplica,
+    clientRequest: CoordinatedRequest,
     context: CausalContext | undefined,
     read?: QuorumRead,
   ): void {
-    const { time, times } = this.parts;
-    const { operation, key, bucket, request } = asked;
-    const isPartial = read !== undefined && read.views.length < read.needed && this.mayMiss(copy, asked, context);
-    if (isPartial && asked.isStrict) {
-      const message = `nothing was written: the write must first read ${read.needed} replicas, and ${read.views.length} responded; check that the nodes are up`;
-      asked.answer(refusal(operation.requestId, 'NO_QUORUM', message, false));
+    const { clusterTime, hybridClock } = this.deps;
+    const { operation, key, bucket, mergeRequest } = clientRequest;
+    const isPartial =
+      read !== undefined &&
+      read.views.length < read.requiredCount &&
+      this.mayMissEntries(replica, clientRequest, context);
+    if (isPartial && clientRequest.isStrict) {
+      const message = `nothing was written: the write must first read ${read.requiredCount} replicas, and ${read.views.length} responded; check that the nodes are up`;
+      clientRequest.respond(refusalResult(operation.requestId, 'NO_QUORUM', message, false));
       return;
     }
-    const ttlMs = this.ttlOf(asked);
-    const ttlStartMs = ttlMs > 0 || asked.edits !== undefined ? time.ttlStartMs() : 0;
+    const ttlMs = this.ttlOf(clientRequest);
+    const ttlStartMs = ttlMs > 0 || clientRequest.edits !== undefined ? clusterTime.ttlStartMs() : 0;
     const change = {
       kind: operation.kind,
-      field: request.field.toString('latin1'),
+      field: mergeRequest.field.toString('latin1'),
       value: operation.value,
-      edits: asked.edits,
+      edits: clientRequest.edits,
       ttlStartMs,
       expiresAtMs: ttlMs > 0 ? ttlStartMs + ttlMs : 0,
       context,
-      maxBytes: this.parts.peers.maxBytes / maxSides,
+      maxBytes: this.deps.peers.maxBytes / maxPartitionSides,
       evictsTombstones: this.evictsTombstones(),
     };
     // Only `ReplicaMaintenance` removes expired values, because it checks the wall clocks of the replicas.
-    const written =
-      asked.sent !== undefined
-        ? this.takeOver(copy, key, asked.sent)
-        : copy.copy.write(key, bucket.merging.kind, change, time.wallMs(), times.next(), beforeAnyExpiryMs);
-    if (isRefusal(written)) {
-      const all = contextOf(copy.objectOf(key), copy.copy.seenOf(key));
-      const seen = written.code === 'CONFLICT' ? encodeCausalContext(all, key) : undefined;
-      asked.answer(refusal(operation.requestId, written.code, written.message, false, seen));
+    const writeResult =
+      clientRequest.remoteObject !== undefined
+        ? this.mergeRemote(replica, key, clientRequest.remoteObject)
+        : replica.state.write(
+            key,
+            bucket.merging.kind,
+            change,
+            clusterTime.wallMs(),
+            hybridClock.next(),
+            beforeAnyExpiryMs,
+          );
+    if (isRefusal(writeResult)) {
+      const fullContext = contextOf(replica.objectOf(key), replica.state.seenOf(key));
+      const encodedContext = writeResult.code === 'CONFLICT' ? encodeCausalContext(fullContext, key) : undefined;
+      clientRequest.respond(
+        refusalResult(operation.requestId, writeResult.code, writeResult.message, false, encodedContext),
+      );
       return;
     }
     this.counters.leaderlessWrites++;
-    if (written.events.length > 0) copy.noteLeaving(key, written.object, written.events);
-    else if (read !== undefined && this.readsQuorumFirst(asked, context))
-      this.repeatRemoval(copy, asked, written.object, read);
-    const waiting = {
-      asked,
-      wasThere: written.wasThere,
-      total: written.total,
-      context: encodeContextAfter(context, written, key),
-      wanted: this.wantedBy(asked),
+    if (writeResult.dots.length > 0) replica.queueOutgoing(key, writeResult.object, writeResult.dots);
+    else if (read !== undefined && this.readsQuorumFirst(clientRequest, context))
+      this.repeatRemoval(replica, clientRequest, writeResult.object, read);
+    const pendingWrite = {
+      clientRequest,
+      existed: writeResult.existed,
+      total: writeResult.total,
+      context: encodeContextAfter(context, writeResult, key),
+      quorum: this.quorumOf(clientRequest),
       isPartial,
-      isAnswered: false,
+      hasResponded: false,
     };
-    const known = this.gathered.get(copy);
-    if (known === undefined) this.gathered.set(copy, [waiting]);
-    else known.push(waiting);
-    this.parts.journal.flushSoon();
+    const replicaWrites = this.pendingWrites.get(replica);
+    if (replicaWrites === undefined) this.pendingWrites.set(replica, [pendingWrite]);
+    else replicaWrites.push(pendingWrite);
+    this.deps.journal.flushSoon();
   }
 
   /**
@@ -314,169 +364,189 @@ export class WriteCoordinator {
    * have reached a quorum.
    */
   private repeatRemoval(
-    copy: StoredReplica,
-    asked: CoordinatedRequest,
+    replica: StoredReplica,
+    clientRequest: CoordinatedRequest,
     object: CrdtObject,
     { views }: QuorumRead,
   ): void {
-    const having = views.filter((view) => view.isLasting && hasSameEntries(view.object, object));
-    if (having.length >= this.wantedBy(asked)) return;
-    for (const { key, events } of copy.copy.announce([asked.key])) copy.noteLeaving(key, object, events);
+    const upToDateViews = views.filter((view) => view.isDurable && hasSameEntries(view.object, object));
+    if (upToDateViews.length >= this.quorumOf(clientRequest)) return;
+    for (const { key, dots } of replica.state.announce([clientRequest.key])) replica.queueOutgoing(key, object, dots);
   }
 
   /** Merges the object that the other site sent. */
-  private takeOver({ copy }: StoredReplica, key: ObjectKey, sent: CrdtObject): Written {
-    for (const { timeUs } of sent.entries) if (timeUs > 0) this.parts.times.see(timeUs);
-    return copy.takeOver(key, sent, beforeAnyExpiryMs);
+  private mergeRemote({ state }: StoredReplica, key: ObjectKey, remoteObject: CrdtObject): LocalWriteResult {
+    for (const { timeUs } of remoteObject.entries) if (timeUs > 0) this.deps.hybridClock.observe(timeUs);
+    return state.mergeRemote(key, remoteObject, beforeAnyExpiryMs);
   }
 
   /**
    * Called at the end of an event loop turn: appends the turn's writes to the log and sends them to the other replicas.
    */
   flush(): void {
-    if (this.gathered.size === 0) return;
-    const { gathered } = this;
-    this.gathered = new Map();
-    const { places, journal, peers, time } = this.parts;
-    const toSend = new Map<NodeId, Sending[]>();
-    const sinceMs = time.local.wallMs();
-    for (const [copy, writes] of gathered) {
-      const isFromReplica = places.isReplica(copy.shardId);
-      const round = new Round(writes, isFromReplica);
-      const isEnough = isFromReplica && writes.every(({ wanted }) => wanted === 1);
-      const tried = new Set([places.nodeId]);
-      const { shardId } = copy;
-      const sending: Sending = { shardId, round, updateBatches: [], isEmpty: false, isEnough, tried, sinceMs };
-      round.open++;
+    if (this.pendingWrites.size === 0) return;
+    const { pendingWrites } = this;
+    this.pendingWrites = new Map();
+    const { preferenceList, journal, peers, clusterTime } = this.deps;
+    const replicationsByNode = new Map<NodeId, ShardReplication[]>();
+    const writtenAtMs = clusterTime.localClock.wallMs();
+    for (const [replica, writes] of pendingWrites) {
+      const isFromReplica = preferenceList.isReplica(replica.shardId);
+      const round = new QuorumRound(writes, isFromReplica);
+      const isLocalQuorum = isFromReplica && writes.every(({ quorum }) => quorum === 1);
+      const triedNodes = new Set([preferenceList.nodeId]);
+      const { shardId } = replica;
+      const replication: ShardReplication = {
+        shardId,
+        round,
+        updateBatches: [],
+        isEmpty: false,
+        isLocalQuorum,
+        triedNodes,
+        writtenAtMs,
+      };
+      round.outstandingAcks++;
       journal.afterDurable(() => {
-        round.noteOwn();
-        this.goOn(sending);
+        round.recordLocalAck();
+        this.tryNextFallback(replication);
       });
-      sending.updateBatches = copy.takeLeaving(peers.maxBytes).map(encodeUpdateBatch);
-      for (const updateBatch of sending.updateBatches) copy.log(updateBatch);
+      replication.updateBatches = replica.takeOutgoing(peers.maxBytes).map(encodeUpdateBatch);
+      for (const updateBatch of replication.updateBatches) replica.log(updateBatch);
       // Nothing changed locally. An empty batch is sent all the same, since the response must show whether a quorum was
       // reachable: other replicas may hold what the write was to replace.
-      if (sending.updateBatches.length === 0) {
-        sending.isEmpty = true;
-        sending.updateBatches = [encodeUpdateBatch({ shardId, seen: noContext, items: [] })];
+      if (replication.updateBatches.length === 0) {
+        replication.isEmpty = true;
+        replication.updateBatches = [encodeUpdateBatch({ shardId, seenDots: emptyVector, items: [] })];
       }
-      for (const node of places.replicasOf(copy.shardId)) {
-        if (node === places.nodeId) continue;
-        sending.tried.add(node);
-        if (!peers.isAway(node)) this.addTo(toSend, node, sending);
+      for (const node of preferenceList.replicasOf(replica.shardId)) {
+        if (node === preferenceList.nodeId) continue;
+        replication.triedNodes.add(node);
+        if (!peers.isUnreachable(node)) this.addReplication(replicationsByNode, node, replication);
       }
     }
-    for (const [node, sendings] of toSend) this.send(node, sendings);
+    for (const [node, replications] of replicationsByNode) this.send(node, replications);
   }
 
-  private addTo(toSend: Map<NodeId, Sending[]>, node: NodeId, sending: Sending): void {
-    sending.round.open++;
-    const known = toSend.get(node);
-    if (known === undefined) toSend.set(node, [sending]);
-    else known.push(sending);
+  private addReplication(
+    replicationsByNode: Map<NodeId, ShardReplication[]>,
+    node: NodeId,
+    replication: ShardReplication,
+  ): void {
+    replication.round.outstandingAcks++;
+    const nodeReplications = replicationsByNode.get(node);
+    if (nodeReplications === undefined) replicationsByNode.set(node, [replication]);
+    else nodeReplications.push(replication);
   }
 
   /** Packs the update batches into as few messages as possible. */
-  private send(node: NodeId, sendings: readonly Sending[]): void {
-    const { maxBytes } = this.parts.peers;
-    let message: Piece[] = [];
+  private send(node: NodeId, replications: readonly ShardReplication[]): void {
+    const { maxBytes } = this.deps.peers;
+    let message: MessageChunk[] = [];
     let bytes = 0;
-    for (const sending of sendings) {
-      const delivery = { sending, open: sending.updateBatches.length, missing: sending.updateBatches.length };
-      for (const updateBatch of sending.updateBatches) {
+    for (const replication of replications) {
+      const delivery = {
+        replication,
+        outstandingCount: replication.updateBatches.length,
+        unackedCount: replication.updateBatches.length,
+      };
+      for (const updateBatch of replication.updateBatches) {
         if (bytes + updateBatch.length > maxBytes && message.length > 0) {
           this.sendMessage(node, message);
           message = [];
           bytes = 0;
         }
         message.push({ delivery, updateBatch });
-        bytes += updateBatch.length + pieceOverheadBytes;
+        bytes += updateBatch.length + chunkOverheadBytes;
       }
     }
     this.sendMessage(node, message);
   }
 
-  private sendMessage(node: NodeId, message: readonly Piece[]): void {
-    const { peers } = this.parts;
-    peers.ask(
+  private sendMessage(node: NodeId, message: readonly MessageChunk[]): void {
+    const { peers } = this.deps;
+    peers.sendRequest(
       node,
-      message.every(({ delivery }) => delivery.sending.isEnough) ? PeerRequest.KeepInTime : PeerRequest.Keep,
+      message.every(({ delivery }) => delivery.replication.isLocalQuorum)
+        ? PeerRequest.StoreDeferred
+        : PeerRequest.Store,
       (writer) => {
-        writer.long(lowest(message.map(({ delivery }) => delivery.sending.sinceMs)));
-        for (const { updateBatch } of message) writer.piece(updateBatch);
+        writer.uint53(lowest(message.map(({ delivery }) => delivery.replication.writtenAtMs)));
+        for (const { updateBatch } of message) writer.lengthPrefixed(updateBatch);
       },
-      (answer) => {
-        const isKept = typeof answer !== 'string' && !answer.hasMore;
+      (response) => {
+        const isStored = typeof response !== 'string' && !response.hasMore;
         for (const { delivery } of message) {
-          if (isKept) delivery.missing--;
-          if (--delivery.open > 0) continue;
-          delivery.sending.round.open--;
-          this.noteDelivery(node, delivery);
-          this.goOn(delivery.sending);
+          if (isStored) delivery.unackedCount--;
+          if (--delivery.outstandingCount > 0) continue;
+          delivery.replication.round.outstandingAcks--;
+          this.recordDelivery(node, delivery);
+          this.tryNextFallback(delivery.replication);
         }
       },
       undefined,
-      (answer) => {
-        for (const { delivery } of answer.hasMore ? [] : message) {
-          delivery.missing--;
-          if (delivery.open === 0) this.noteDelivery(node, delivery);
+      (response) => {
+        for (const { delivery } of response.hasMore ? [] : message) {
+          delivery.unackedCount--;
+          if (delivery.outstandingCount === 0) this.recordDelivery(node, delivery);
         }
       },
     );
   }
 
-  private noteDelivery(node: NodeId, { missing, sending: { round, shardId } }: Delivery): void {
-    if (missing === 0) round.noteCopy(this.parts.places.isReplica(shardId, node));
+  private recordDelivery(node: NodeId, { unackedCount, replication: { round, shardId } }: Delivery): void {
+    if (unackedCount === 0) round.recordAck(this.deps.preferenceList.isReplica(shardId, node));
   }
 
   /**
    * Sloppy quorum: if too few nodes have the writes and no request is in flight, sends them to the next fallback node.
    */
-  private goOn(sending: Sending): void {
-    const { round, shardId, tried, isEmpty } = sending;
-    if (round.isDone || round.open > 0) return;
-    const { places, peers } = this.parts;
-    const fallback = places.fallbacksFor(shardId).find((node) => !tried.has(node) && !peers.isAway(node));
+  private tryNextFallback(replication: ShardReplication): void {
+    const { round, shardId, triedNodes, isEmpty } = replication;
+    if (round.isDone || round.outstandingAcks > 0) return;
+    const { preferenceList, peers } = this.deps;
+    const fallback = preferenceList
+      .fallbacksFor(shardId)
+      .find((node) => !triedNodes.has(node) && !peers.isUnreachable(node));
     if (fallback === undefined || isEmpty || !round.wantsFallbacks) {
       this.counters.quorumsMissed++;
       round.giveUp();
       return;
     }
-    tried.add(fallback);
-    round.open++;
+    triedNodes.add(fallback);
+    round.outstandingAcks++;
     this.counters.guestCopies++;
-    this.send(fallback, [sending]);
+    this.send(fallback, [replication]);
   }
 }
 
 /** The update batches of one shard in flight to one node. The node counts once it has acknowledged all of them. */
 type Delivery = {
-  readonly sending: Sending;
+  readonly replication: ShardReplication;
   /** The number of batches that have neither got a response nor timed out. */
-  open: number;
+  outstandingCount: number;
   /** The number of batches that the node has not acknowledged. */
-  missing: number;
+  unackedCount: number;
 };
-type Piece = { readonly delivery: Delivery; readonly updateBatch: Buffer };
+type MessageChunk = { readonly delivery: Delivery; readonly updateBatch: Buffer };
 
-const pieceOverheadBytes = 8;
+const chunkOverheadBytes = 8;
 
-type Sending = {
+type ShardReplication = {
   readonly shardId: StoredReplica['shardId'];
-  readonly round: Round;
+  readonly round: QuorumRound;
   /** Encoded update batches, each of which fits into a message. */
   updateBatches: readonly Buffer[];
   /** The writes changed nothing, so no fallback replica is needed. */
   isEmpty: boolean;
   /** The local replica alone is the quorum, so the other replicas may delay their disk sync. */
-  readonly isEnough: boolean;
+  readonly isLocalQuorum: boolean;
   /** When the writes were made, by the local wall clock. */
-  readonly sinceMs: number;
+  readonly writtenAtMs: number;
   /** The nodes that were sent the writes, or skipped as unreachable. */
-  readonly tried: Set<NodeId>;
+  readonly triedNodes: Set<NodeId>;
 };
 
-const takesBucketsTtl = (kind: OperationKind): boolean =>
+const usesDefaultTtl = (kind: OperationKind): boolean =>
   kind === OperationKind.Put ||
   kind === OperationKind.Increment ||
   kind === OperationKind.Add ||

@@ -6,107 +6,107 @@ import { emptyBytes, RingraftError } from '../../../base/index.js';
 
 const twoTo28 = 2 ** 28;
 /** An actor id has 53 bits, and so has a time in microseconds. */
-const longBytes = 7;
+const uint53Bytes = 7;
 export const hashBytes = 8;
 /** The maximum of the upper 21 bits of a 53-bit number. */
 const maxHigh = 0x1f_ffff;
-const usualBytes = 4096;
+const defaultCapacityBytes = 4096;
 
 export class ByteWriter {
   private bytes: Buffer;
-  private at = 0;
+  private position = 0;
 
-  constructor(firstBytes = usualBytes) {
-    this.bytes = Buffer.allocUnsafeSlow(firstBytes);
+  constructor(initialBytes = defaultCapacityBytes) {
+    this.bytes = Buffer.allocUnsafeSlow(initialBytes);
   }
 
   get length(): number {
-    return this.at;
+    return this.position;
   }
 
   /** Discards anything that a previous user left unfinished. */
-  begin(): this {
-    this.at = 0;
+  reset(): this {
+    this.position = 0;
     return this;
   }
 
-  private reserve(count: number): void {
-    if (this.at + count <= this.bytes.length) return;
-    const larger = Buffer.allocUnsafeSlow(Math.max(2 * this.bytes.length, this.at + count));
-    this.bytes.copy(larger, 0, 0, this.at);
-    this.bytes = larger;
+  private reserve(byteCount: number): void {
+    if (this.position + byteCount <= this.bytes.length) return;
+    const largerBuffer = Buffer.allocUnsafeSlow(Math.max(2 * this.bytes.length, this.position + byteCount));
+    this.bytes.copy(largerBuffer, 0, 0, this.position);
+    this.bytes = largerBuffer;
   }
 
   u8(value: number): void {
     this.reserve(1);
-    this.bytes[this.at++] = value;
+    this.bytes[this.position++] = value;
   }
 
   /** Writes an integer from 0 to 2^53 as a varint. */
-  count(value: number): void {
+  varint(value: number): void {
     this.reserve(8);
-    let left = value;
-    while (left >= twoTo28) {
-      this.bytes[this.at++] = (left % 128) | 128;
-      left = Math.floor(left / 128);
+    let remaining = value;
+    while (remaining >= twoTo28) {
+      this.bytes[this.position++] = (remaining % 128) | 128;
+      remaining = Math.floor(remaining / 128);
     }
-    while (left > 127) {
-      this.bytes[this.at++] = (left & 127) | 128;
-      left >>>= 7;
+    while (remaining > 127) {
+      this.bytes[this.position++] = (remaining & 127) | 128;
+      remaining >>>= 7;
     }
-    this.bytes[this.at++] = left;
+    this.bytes[this.position++] = remaining;
   }
 
   /** Writes an integer from 0 to 2^53 in seven bytes, big-endian. */
-  long(value: number): void {
-    this.reserve(longBytes);
+  uint53(value: number): void {
+    this.reserve(uint53Bytes);
     const high = Math.floor(value / 0x1_0000_0000);
     const { bytes } = this;
-    bytes[this.at] = high >>> 16;
-    bytes[this.at + 1] = high >>> 8;
-    bytes[this.at + 2] = high;
-    this.at = bytes.writeUInt32BE(value % 0x1_0000_0000, this.at + 3);
+    bytes[this.position] = high >>> 16;
+    bytes[this.position + 1] = high >>> 8;
+    bytes[this.position + 2] = high;
+    this.position = bytes.writeUInt32BE(value % 0x1_0000_0000, this.position + 3);
   }
 
   double(value: number): void {
     this.reserve(8);
-    this.at = this.bytes.writeDoubleBE(value, this.at);
+    this.position = this.bytes.writeDoubleBE(value, this.position);
   }
 
   hash(value: bigint): void {
     this.reserve(hashBytes);
-    this.at = this.bytes.writeBigUInt64BE(value, this.at);
+    this.position = this.bytes.writeBigUInt64BE(value, this.position);
   }
 
-  piece(piece: Uint8Array): void {
-    this.count(piece.length);
-    this.raw(piece);
+  lengthPrefixed(data: Uint8Array): void {
+    this.varint(data.length);
+    this.raw(data);
   }
 
-  raw(piece: Uint8Array): void {
-    this.reserve(piece.length);
-    this.bytes.set(piece, this.at);
-    this.at += piece.length;
+  raw(data: Uint8Array): void {
+    this.reserve(data.length);
+    this.bytes.set(data, this.position);
+    this.position += data.length;
   }
 
   /** Writes the length, then one byte per character. */
   latin1(text: string): void {
-    this.count(text.length);
+    this.varint(text.length);
     this.reserve(text.length);
-    this.at += this.bytes.write(text, this.at, 'latin1');
+    this.position += this.bytes.write(text, this.position, 'latin1');
   }
 
   /** A view of the bytes written so far. It is valid until the next write. */
   view(): Buffer {
-    return this.bytes.subarray(0, this.at);
+    return this.bytes.subarray(0, this.position);
   }
 
   /** Returns a copy of the written bytes and resets the writer. */
   finish(): Buffer {
-    const written = Buffer.allocUnsafe(this.at);
-    this.bytes.copy(written, 0, 0, this.at);
-    this.at = 0;
-    return written;
+    const result = Buffer.allocUnsafe(this.position);
+    this.bytes.copy(result, 0, 0, this.position);
+    this.position = 0;
+    return result;
   }
 }
 
@@ -114,108 +114,109 @@ export class ByteWriter {
 export class ByteReader {
   constructor(
     readonly bytes: Buffer,
-    private at = 0,
+    private position = 0,
   ) {}
 
   get hasMore(): boolean {
-    return this.at < this.bytes.length;
+    return this.position < this.bytes.length;
   }
 
-  get place(): number {
-    return this.at;
+  get offset(): number {
+    return this.position;
   }
 
-  /** A view of the bytes read since `place`. */
-  since(place: number): Buffer {
-    return this.bytes.subarray(place, this.at);
+  /** A view of the bytes read since `offset`. */
+  bytesSince(offset: number): Buffer {
+    return this.bytes.subarray(offset, this.position);
   }
 
   /**
    * Reads the number of items that follow, each of at least `minBytes`. It is checked against the remaining input, so
    * that corrupt data cannot cause a huge allocation.
    */
-  countOf(minBytes: number): number {
-    const count = this.count();
-    if (count * minBytes > this.bytes.length - this.at) this.end();
+  itemCount(minBytes: number): number {
+    const count = this.varint();
+    if (count * minBytes > this.bytes.length - this.position) this.throwTruncated();
     return count;
   }
 
-  private end(): never {
+  private throwTruncated(): never {
     throw new RingraftError('CORRUPT', 'corrupt record of a leaderless bucket: it is truncated');
   }
 
   /** Throws CORRUPT, for a decoder that has read an invalid value. */
-  refuse(what: string): never {
-    throw new RingraftError('CORRUPT', `corrupt record of a leaderless bucket: ${what}`);
+  throwCorrupt(reason: string): never {
+    throw new RingraftError('CORRUPT', `corrupt record of a leaderless bucket: ${reason}`);
   }
 
   u8(): number {
-    if (this.at >= this.bytes.length) this.end();
-    return this.bytes[this.at++] as number;
+    if (this.position >= this.bytes.length) this.throwTruncated();
+    return this.bytes[this.position++] as number;
   }
 
   /** Consumes the next byte if it equals `byte`. */
   skipIf(byte: number): boolean {
-    if (this.bytes[this.at] !== byte) return false;
-    this.at++;
+    if (this.bytes[this.position] !== byte) return false;
+    this.position++;
     return true;
   }
 
-  count(): number {
+  varint(): number {
     let value = this.u8();
     if (value < 128) return value;
     value -= 128;
     for (let factor = 128; factor < Number.MAX_SAFE_INTEGER; factor *= 128) {
       const byte = this.u8();
       value += (byte & 127) * factor;
-      if (byte < 128) return Number.isSafeInteger(value) ? value : this.refuse('a number is too large');
+      if (byte < 128) return Number.isSafeInteger(value) ? value : this.throwCorrupt('a number is too large');
     }
-    return this.refuse('a number is too large');
+    return this.throwCorrupt('a number is too large');
   }
 
-  long(): number {
-    const { bytes, at } = this;
-    if (at + longBytes > bytes.length) this.end();
-    this.at = at + longBytes;
-    const high = ((bytes[at] as number) << 16) | ((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number);
-    if (high > maxHigh) this.refuse('a number is too large');
-    return high * 0x1_0000_0000 + bytes.readUInt32BE(at + 3);
+  uint53(): number {
+    const { bytes, position } = this;
+    if (position + uint53Bytes > bytes.length) this.throwTruncated();
+    this.position = position + uint53Bytes;
+    const high =
+      ((bytes[position] as number) << 16) | ((bytes[position + 1] as number) << 8) | (bytes[position + 2] as number);
+    if (high > maxHigh) this.throwCorrupt('a number is too large');
+    return high * 0x1_0000_0000 + bytes.readUInt32BE(position + 3);
   }
 
   double(): number {
-    if (this.at + 8 > this.bytes.length) this.end();
-    const value = this.bytes.readDoubleBE(this.at);
-    this.at += 8;
+    if (this.position + 8 > this.bytes.length) this.throwTruncated();
+    const value = this.bytes.readDoubleBE(this.position);
+    this.position += 8;
     return value;
   }
 
   hash(): bigint {
-    if (this.at + hashBytes > this.bytes.length) this.end();
-    this.at += hashBytes;
-    return this.bytes.readBigUInt64BE(this.at - hashBytes);
+    if (this.position + hashBytes > this.bytes.length) this.throwTruncated();
+    this.position += hashBytes;
+    return this.bytes.readBigUInt64BE(this.position - hashBytes);
   }
 
   /** Reads length-prefixed bytes, as a view of the input. */
-  piece(): Buffer {
-    const length = this.count();
+  lengthPrefixed(): Buffer {
+    const length = this.varint();
     if (length === 0) return emptyBytes;
-    const start = this.at;
-    if (start + length > this.bytes.length) this.end();
-    this.at = start + length;
-    return this.bytes.subarray(start, this.at);
+    const start = this.position;
+    if (start + length > this.bytes.length) this.throwTruncated();
+    this.position = start + length;
+    return this.bytes.subarray(start, this.position);
   }
 
-  skipPiece(): void {
-    const length = this.count();
-    if (this.at + length > this.bytes.length) this.end();
-    this.at += length;
+  skipLengthPrefixed(): void {
+    const length = this.varint();
+    if (this.position + length > this.bytes.length) this.throwTruncated();
+    this.position += length;
   }
 
   latin1(): string {
-    const length = this.count();
-    const start = this.at;
-    if (start + length > this.bytes.length) this.end();
-    this.at = start + length;
-    return this.bytes.toString('latin1', start, this.at);
+    const length = this.varint();
+    const start = this.position;
+    if (start + length > this.bytes.length) this.throwTruncated();
+    this.position = start + length;
+    return this.bytes.toString('latin1', start, this.position);
   }
 }

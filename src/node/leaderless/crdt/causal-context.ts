@@ -9,32 +9,32 @@ import { crc32 } from 'node:zlib';
 import { RingraftError } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from './bytes.js';
 import type { CrdtObject } from './crdt-object.js';
-import { blankEntry, type Entry, EntryKind } from './entry.js';
+import { blankEntry, type CrdtEntry, EntryKind } from './entry.js';
 import { NodeClock } from './node-clock.js';
-import { joined, type VersionVector } from './version-vector.js';
+import { joinVectors, type VersionVector } from './version-vector.js';
 
 export type CausalContext = {
-  readonly events: NodeClock;
+  readonly dots: NodeClock;
   /**
    * The newest timestamp of the registers seen, in microseconds, or 0. A write with this context gets a later
    * timestamp.
    */
   readonly newestUs: number;
   /** The counter entries (one per actor) as the client saw them. Their actors may have incremented them since. */
-  readonly counts: readonly Entry[];
+  readonly counts: readonly CrdtEntry[];
 };
 
-const newestOf = (entries: readonly Entry[]): number => {
-  let newest = 0;
-  for (const { kind, timeUs } of entries) if (kind === EntryKind.Register && timeUs > newest) newest = timeUs;
-  return newest;
+const newestTimestampUs = (entries: readonly CrdtEntry[]): number => {
+  let maxUs = 0;
+  for (const { kind, timeUs } of entries) if (kind === EntryKind.Register && timeUs > maxUs) maxUs = timeUs;
+  return maxUs;
 };
 
-const countsAmong = (entries: readonly Entry[]): readonly Entry[] =>
+const countsAmong = (entries: readonly CrdtEntry[]): readonly CrdtEntry[] =>
   entries.some(isCount) ? entries.filter(isCount) : noCounts;
 
-const isCount = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && !isDeleted;
-const noCounts: readonly Entry[] = [];
+const isCount = ({ kind, isDeleted }: CrdtEntry): boolean => kind === EntryKind.Count && !isDeleted;
+const noCounts: readonly CrdtEntry[] = [];
 
 /**
  * With more actors than this, a context names only the actors of the entries. It has to stay small, because it travels
@@ -43,52 +43,56 @@ const noCounts: readonly Entry[] = [];
 const maxActors = 100;
 
 /** The context of a read of the whole key. `seen` is what the replicas had seen in addition to the object's context. */
-export function contextOf(object: CrdtObject, seen: VersionVector): CausalContext {
-  const events = new NodeClock();
-  const all = joined(seen, object.context);
-  if (all.size <= maxActors) for (const [actor, number] of all) events.addUpTo(actor, number);
+export function contextOf(object: CrdtObject, seenDots: VersionVector): CausalContext {
+  const dots = new NodeClock();
+  const versionVector = joinVectors(seenDots, object.context);
+  if (versionVector.size <= maxActors) for (const [actor, counter] of versionVector) dots.addUpTo(actor, counter);
   // An entry implies all earlier writes of its actor to the key.
-  for (const { actor, number } of object.entries) events.addUpTo(actor, number);
-  return { events, newestUs: newestOf(object.entries), counts: countsAmong(object.entries) };
+  for (const { actor, number: counter } of object.entries) dots.addUpTo(actor, counter);
+  return { dots, newestUs: newestTimestampUs(object.entries), counts: countsAmong(object.entries) };
 }
 
 /** The context of a read of one field or member. */
-export function contextOfPart(entries: readonly Entry[]): CausalContext {
-  const events = new NodeClock();
+export function contextOfPart(entries: readonly CrdtEntry[]): CausalContext {
+  const dots = new NodeClock();
   // In ascending order, each dot is appended at the end of the clock, which is cheap.
-  for (const { actor, number } of entries.toSorted((one, other) => one.number - other.number))
-    events.add(actor, number);
-  return { events, newestUs: newestOf(entries), counts: countsAmong(entries) };
+  for (const { actor, number: counter } of entries.toSorted((a, b) => a.number - b.number)) dots.add(actor, counter);
+  return { dots, newestUs: newestTimestampUs(entries), counts: countsAmong(entries) };
 }
 
-/** The result of a write. `events` is its dot: actor, then number. */
-type Outcome = { readonly object: CrdtObject; readonly events: readonly number[] };
+/** The result of a write. `dots` is its dot: actor, then number. */
+type WriteOutcome = { readonly object: CrdtObject; readonly dots: readonly number[] };
 
-/** The context for the response to a write. `given` is the context that the write carried, if any. */
-export function contextAfter(given: CausalContext | undefined, { object, events }: Outcome): CausalContext {
-  const all = given?.events.copy() ?? new NodeClock();
-  for (let at = 0; at < events.length; at += 2) all.add(events[at] as number, events[at + 1] as number);
-  const counts = given?.counts ?? noCounts;
-  const newestUs = Math.max(given?.newestUs ?? 0, newestOf(object.entries));
-  const mine = object.entries.filter(
-    (entry) => entry.actor === events[0] && entry.number === events[1] && isCount(entry),
+/** The context for the response to a write. `requestContext` is the context that the write carried, if any. */
+export function contextAfter(requestContext: CausalContext | undefined, { object, dots }: WriteOutcome): CausalContext {
+  const allDots = requestContext?.dots.copy() ?? new NodeClock();
+  for (let index = 0; index < dots.length; index += 2) allDots.add(dots[index] as number, dots[index + 1] as number);
+  const counts = requestContext?.counts ?? noCounts;
+  const newestUs = Math.max(requestContext?.newestUs ?? 0, newestTimestampUs(object.entries));
+  const ownCounts = object.entries.filter(
+    (entry) => entry.actor === dots[0] && entry.number === dots[1] && isCount(entry),
   );
-  if (mine.length === 0) return { events: all, newestUs, counts };
+  if (ownCounts.length === 0) return { dots: allDots, newestUs, counts };
   // An increment returns the total, so its client has seen the whole counter.
-  const fields = new Set(mine.map(({ field }) => field));
-  const seen = object.entries.filter((entry) => isCount(entry) && fields.has(entry.field));
-  return { events: all, newestUs, counts: [...counts.filter(({ field }) => !fields.has(field)), ...seen] };
+  const fields = new Set(ownCounts.map(({ field }) => field));
+  const seenCounts = object.entries.filter((entry) => isCount(entry) && fields.has(entry.field));
+  return { dots: allDots, newestUs, counts: [...counts.filter(({ field }) => !fields.has(field)), ...seenCounts] };
 }
 
 /** The encoded `contextAfter`. It has a fast path for the common write: one dot that leaves one value. */
-export function encodeContextAfter(given: CausalContext | undefined, written: Outcome, key: ContextKey): Buffer {
-  const { object, events } = written;
+export function encodeContextAfter(
+  requestContext: CausalContext | undefined,
+  outcome: WriteOutcome,
+  key: ContextKey,
+): Buffer {
+  const { object, dots } = outcome;
   const [entry] = object.entries;
-  const isUsual = given === undefined && events.length === 2 && object.entries.length === 1;
-  if (!isUsual || entry === undefined || isCount(entry)) return encodeCausalContext(contextAfter(given, written), key);
-  scratch.begin().raw(noChecksum);
-  scratch.count(newestOf(object.entries));
-  NodeClock.writeEvent(scratch, events[0] as number, events[1] as number);
+  const isSimpleWrite = requestContext === undefined && dots.length === 2 && object.entries.length === 1;
+  if (!isSimpleWrite || entry === undefined || isCount(entry))
+    return encodeCausalContext(contextAfter(requestContext, outcome), key);
+  scratch.reset().raw(noChecksum);
+  scratch.varint(newestTimestampUs(object.entries));
+  NodeClock.writeSingleDot(scratch, dots[0] as number, dots[1] as number);
   return withChecksum(scratch.finish(), key);
 }
 
@@ -101,14 +105,14 @@ const checksumBytes = 4;
 /**
  * The checksum covers `key`, because a context applied to another key would replace values that the client never saw.
  */
-export function encodeCausalContext({ events, newestUs, counts }: CausalContext, key: ContextKey): Buffer {
-  scratch.begin().raw(noChecksum);
-  scratch.count(newestUs);
-  events.write(scratch);
-  for (const { field, actor, number, count } of counts) {
+export function encodeCausalContext({ dots, newestUs, counts }: CausalContext, key: ContextKey): Buffer {
+  scratch.reset().raw(noChecksum);
+  scratch.varint(newestUs);
+  dots.write(scratch);
+  for (const { field, actor, number: counter, count } of counts) {
     scratch.latin1(field);
-    scratch.long(actor);
-    scratch.count(number);
+    scratch.uint53(actor);
+    scratch.varint(counter);
     scratch.double(count);
   }
   return withChecksum(scratch.finish(), key);
@@ -124,11 +128,11 @@ const checksumOf = (bytes: Buffer, { bucketId, key }: ContextKey): number =>
   crc32(bytes.subarray(checksumBytes), crc32(key, bucketId));
 
 /** The empty context, which is valid for any key. */
-export const nothingSeen = Buffer.of(0);
+export const emptyCausalContext = Buffer.of(0);
 
 /** Throws BAD_REQUEST. */
 export function decodeCausalContext(bytes: Buffer, key: ContextKey): CausalContext {
-  if (bytes.equals(nothingSeen)) return { newestUs: 0, events: new NodeClock(), counts: noCounts };
+  if (bytes.equals(emptyCausalContext)) return { newestUs: 0, dots: new NodeClock(), counts: noCounts };
   if (bytes.length < checksumBytes || bytes.readUInt32BE() !== checksumOf(bytes, key)) {
     throw new RingraftError(
       'BAD_REQUEST',
@@ -136,12 +140,12 @@ export function decodeCausalContext(bytes: Buffer, key: ContextKey): CausalConte
     );
   }
   const reader = new ByteReader(bytes, checksumBytes);
-  const newestUs = reader.count();
-  const events = NodeClock.read(reader);
-  const counts: Entry[] = [];
+  const newestUs = reader.varint();
+  const dots = NodeClock.read(reader);
+  const counts: CrdtEntry[] = [];
   while (reader.hasMore) {
-    const [field, actor, number, count] = [reader.latin1(), reader.long(), reader.count(), reader.double()];
-    counts.push({ ...blankEntry, kind: EntryKind.Count, field, actor, number, count });
+    const [field, actor, counter, count] = [reader.latin1(), reader.uint53(), reader.varint(), reader.double()];
+    counts.push({ ...blankEntry, kind: EntryKind.Count, field, actor, number: counter, count });
   }
-  return { newestUs, events, counts };
+  return { newestUs, dots, counts };
 }

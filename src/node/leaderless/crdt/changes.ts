@@ -6,21 +6,21 @@ import { emptyBytes, highest } from '../../../base/index.js';
 import {
   type MergeKind,
   maxSiblings,
-  needsPayloadWords,
+  needsPayloadMessage,
   OperationKind,
   payloadForLeaderlessKey,
 } from '../../../protocol/wire/index.js';
 import type { CausalContext } from './causal-context.js';
 import { findCount, ownerOf, totalOf } from './counts.js';
-import { type CrdtObject, settled } from './crdt-object.js';
+import { type CrdtObject, withoutSuperseded } from './crdt-object.js';
 import type { FieldEdit } from './edits.js';
-import { compareEntries, type Entry, EntryKind, entriesByField, startOfField } from './entry.js';
-import { isShown } from './expiry.js';
-import { misfit, misfitOfField, type Refusal, unknownOperation } from './operation-rules.js';
+import { type CrdtEntry, compareEntries, EntryKind, entriesByField, startOfField } from './entry.js';
+import { isVisible } from './expiry.js';
+import { type CrdtRefusal, unknownOperation, validateFieldType, validateOperation } from './operation-rules.js';
 import { bytesOf, withTombstonesEvicted } from './tombstones.js';
 import { covers, type VersionVector, withDot } from './version-vector.js';
 
-export type Change = {
+export type CrdtObjectChange = {
   readonly kind: OperationKind;
   /** The field of a map; empty for the key itself. */
   readonly field: string;
@@ -41,16 +41,16 @@ export type Change = {
   readonly evictsTombstones?: boolean;
 };
 
-export type Changed = {
+export type CrdtChangeResult = {
   /** The resulting object. It is the input object itself if the write changed nothing. */
   readonly object: CrdtObject;
   /** Whether the write found a live entry to act on. */
-  readonly wasThere: boolean;
+  readonly existed: boolean;
   /** For an increment: the counter's new value. */
   readonly total: number;
 };
 
-export type WriteDot = { readonly actor: number; readonly number: number; readonly timeUs: number };
+export type WriteDot = { readonly actor: number; readonly counter: number; readonly timeUs: number };
 
 /**
  * A context whose timestamp is further ahead than this is refused as forged, because it could exhaust the range of
@@ -65,142 +65,162 @@ const { Value, Register, Count, Member, On } = EntryKind;
  * Only these operations are checked against the size limits. A merge after a partition can exceed the limits, and
  * writes that shrink the key must still succeed.
  */
-const growing: ReadonlySet<OperationKind> = new Set([
+const growingKinds: ReadonlySet<OperationKind> = new Set([
   OperationKind.Put,
   OperationKind.Increment,
   OperationKind.Add,
   OperationKind.Enable,
 ]);
 
-type Work = {
-  readonly own: CrdtObject;
+type WriteContext = {
+  readonly localObject: CrdtObject;
   /** The base of the node clock. An object's context need not repeat these dots. */
-  readonly known: VersionVector;
-  readonly change: Change;
-  readonly event: WriteDot;
-  readonly merge: MergeKind;
+  readonly clockBase: VersionVector;
+  readonly change: CrdtObjectChange;
+  readonly dot: WriteDot;
+  readonly mergeKind: MergeKind;
   readonly nowMs: number;
 };
 
-type EntryMatcher = (entry: Entry, change: Change) => boolean;
+type EntryMatcher = (entry: CrdtEntry, change: CrdtObjectChange) => boolean;
 
 /** Hot path: a single object literal gives all entries the same V8 shape. */
-const entryOf = ({ change, event }: Work, kind: EntryKind, more: Partial<Entry>): Entry => ({
-  actor: event.actor,
-  number: event.number,
+const entryOf = ({ change, dot }: WriteContext, kind: EntryKind, overrides: Partial<CrdtEntry>): CrdtEntry => ({
+  actor: dot.actor,
+  number: dot.counter,
   kind,
-  field: more.field ?? change.field,
-  member: more.member ?? '',
-  timeUs: more.timeUs ?? 0,
-  expiresAtMs: more.expiresAtMs ?? 0,
-  isDeleted: more.isDeleted ?? false,
-  value: more.value ?? emptyBytes,
-  count: more.count ?? 0,
-  edge: more.edge ?? 0,
+  field: overrides.field ?? change.field,
+  member: overrides.member ?? '',
+  timeUs: overrides.timeUs ?? 0,
+  expiresAtMs: overrides.expiresAtMs ?? 0,
+  isDeleted: overrides.isDeleted ?? false,
+  value: overrides.value ?? emptyBytes,
+  count: overrides.count ?? 0,
+  edge: overrides.edge ?? 0,
 });
 
 /**
- * Returns the object after the change, or a refusal. The arguments are not modified. `known` is the base of the node
+ * Returns the object after the change, or a refusal. The arguments are not modified. `clockBase` is the base of the node
  * clock.
  */
-export function changed(
-  own: CrdtObject,
-  known: VersionVector,
-  merge: MergeKind,
-  change: Change,
-  event: WriteDot,
+export function applyChangeTo(
+  localObject: CrdtObject,
+  clockBase: VersionVector,
+  mergeKind: MergeKind,
+  change: CrdtObjectChange,
+  dot: WriteDot,
   nowMs: number,
-): Changed | Refusal {
+): CrdtChangeResult | CrdtRefusal {
   const { edits } = change;
-  const work = { own, known, change, event, merge, nowMs };
-  const wrong = (edits === undefined ? misfitOf(work) : undefined) ?? aheadOf(own, change, event);
-  if (wrong !== undefined) return wrong;
-  const done = edits === undefined ? outcomeOf(work) : edited(work, edits);
-  if ('code' in done) return done;
-  const grows = edits === undefined ? growing.has(change.kind) : hasGrown(own, done.object, edits);
-  if (!grows) return done;
-  const mayEvict = merge === 'map' && change.evictsTombstones === true;
-  const object = mayEvict ? withTombstonesEvicted(done.object, change.maxBytes) : done.object;
-  return excessOf(object, merge, change.maxBytes, nowMs) ?? (object === done.object ? done : { ...done, object });
+  const write = { localObject, clockBase, change, dot, mergeKind, nowMs };
+  const problem =
+    (edits === undefined ? validateChange(write) : undefined) ?? validateTimestamp(localObject, change, dot);
+  if (problem !== undefined) return problem;
+  const result = edits === undefined ? applyOperation(write) : applyEdits(write, edits);
+  if ('code' in result) return result;
+  const isGrowing = edits === undefined ? growingKinds.has(change.kind) : hasGrown(localObject, result.object, edits);
+  if (!isGrowing) return result;
+  const mayEvict = mergeKind === 'map' && change.evictsTombstones === true;
+  const object = mayEvict ? withTombstonesEvicted(result.object, change.maxBytes) : result.object;
+  return (
+    validateLimits(object, mergeKind, change.maxBytes, nowMs) ??
+    (object === result.object ? result : { ...result, object })
+  );
 }
 
 const hasGrown = (before: CrdtObject, after: CrdtObject, edits: readonly FieldEdit[]): boolean =>
-  edits.some(({ kind }) => growing.has(kind)) && bytesOf(after.entries) > bytesOf(before.entries);
+  edits.some(({ kind }) => growingKinds.has(kind)) && bytesOf(after.entries) > bytesOf(before.entries);
 
-const misfitOf = ({ own, merge, change: { kind, field }, nowMs }: Work): Refusal | undefined =>
-  misfit(merge, kind, field) ?? (merge === 'map' ? misfitOfField(own.entries, kind, field, nowMs) : undefined);
+const validateChange = ({
+  localObject,
+  mergeKind,
+  change: { kind, field },
+  nowMs,
+}: WriteContext): CrdtRefusal | undefined =>
+  validateOperation(mergeKind, kind, field) ??
+  (mergeKind === 'map' ? validateFieldType(localObject.entries, kind, field, nowMs) : undefined);
 
 /**
  * Applies an edit field by field, so the cost is the size of the object plus that of the edit. All new entries share
  * one dot.
  */
-function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
-  const { own, change } = work;
-  const told = change.context;
-  const toldCounts = entriesByField(told?.counts ?? []);
-  const fields = entriesByField(own.entries);
-  let { context } = own;
-  let [isChanged, wasThere] = [false, false];
+function applyEdits(write: WriteContext, edits: readonly FieldEdit[]): CrdtChangeResult | CrdtRefusal {
+  const { localObject, change } = write;
+  const clientContext = change.context;
+  const clientCountsByField = entriesByField(clientContext?.counts ?? []);
+  const fields = entriesByField(localObject.entries);
+  let { context } = localObject;
+  let [isChanged, existed] = [false, false];
   for (const edit of edits) {
     const { kind, field, value } = edit;
     const expiryOf = (member: string): number => {
       const ttlMs = edit.ttlsMs?.get(member);
-      return ttlMs === undefined ? change.expiresAtMs : (change.ttlStartMs ?? work.nowMs) + ttlMs;
+      return ttlMs === undefined ? change.expiresAtMs : (change.ttlStartMs ?? write.nowMs) + ttlMs;
     };
-    const toldOfField = told && { ...told, counts: toldCounts.get(field) ?? [] };
-    const part: Work = {
-      ...work,
-      own: { entries: fields.get(field) ?? [], context },
-      change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), context: toldOfField },
+    const fieldContext = clientContext && { ...clientContext, counts: clientCountsByField.get(field) ?? [] };
+    const fieldWrite: WriteContext = {
+      ...write,
+      localObject: { entries: fields.get(field) ?? [], context },
+      change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), context: fieldContext },
     };
-    const done =
-      misfitOf(part) ?? (edit.members === undefined ? outcomeOf(part) : withMembers(part, edit.members, expiryOf));
-    if ('code' in done) return done;
-    isChanged ||= done.object !== part.own;
-    wasThere ||= done.wasThere;
-    fields.set(field, done.object.entries as Entry[]);
-    context = done.object.context;
+    const result =
+      validateChange(fieldWrite) ??
+      (edit.members === undefined ? applyOperation(fieldWrite) : withMembers(fieldWrite, edit.members, expiryOf));
+    if ('code' in result) return result;
+    isChanged ||= result.object !== fieldWrite.localObject;
+    existed ||= result.existed;
+    fields.set(field, result.object.entries as CrdtEntry[]);
+    context = result.object.context;
   }
-  if (!isChanged) return { object: own, wasThere, total: 0 };
+  if (!isChanged) return { object: localObject, existed, total: 0 };
   const entries = [...fields.keys()].sort().flatMap((field) => fields.get(field) ?? []);
-  return { object: { entries, context }, wasThere, total: 0 };
+  return { object: { entries, context }, existed, total: 0 };
 }
 
 /** `members` maps each member to true to add it, or false to remove it. */
-function withMembers(work: Work, members: ReadonlyMap<string, boolean>, expiryOf: (member: string) => number): Changed {
-  const { field } = work.change;
-  const added: Entry[] = [];
+function withMembers(
+  write: WriteContext,
+  members: ReadonlyMap<string, boolean>,
+  expiryOf: (member: string) => number,
+): CrdtChangeResult {
+  const { field } = write.change;
+  const addedEntries: CrdtEntry[] = [];
   for (const [member, isAdded] of members)
-    if (isAdded) added.push(entryOf(work, Member, { member, expiresAtMs: expiryOf(member) }));
-  return replacing(work, (entry) => entry.kind === Member && entry.field === field && members.has(entry.member), added);
+    if (isAdded) addedEntries.push(entryOf(write, Member, { member, expiresAtMs: expiryOf(member) }));
+  return replaceEntries(
+    write,
+    (entry) => entry.kind === Member && entry.field === field && members.has(entry.member),
+    addedEntries,
+  );
 }
 
-function outcomeOf(work: Work): Changed | Refusal {
-  const { change, merge } = work;
+function applyOperation(write: WriteContext): CrdtChangeResult | CrdtRefusal {
+  const { change, mergeKind } = write;
   const { value, expiresAtMs } = change;
   switch (change.kind) {
     case OperationKind.Put:
-      if (merge === 'siblings') return replacing(work, isLive, [entryOf(work, Value, { value, expiresAtMs })]);
-      return replacing(work, isOfField, [registerOf(work, change.field, { value, expiresAtMs })]);
+      if (mergeKind === 'siblings')
+        return replaceEntries(write, isLive, [entryOf(write, Value, { value, expiresAtMs })]);
+      return replaceEntries(write, isOfField, [registerOf(write, change.field, { value, expiresAtMs })]);
     case OperationKind.Delete:
-      return remove(work);
+      return remove(write);
     case OperationKind.Increment:
-      return increment(work);
+      return increment(write);
     case OperationKind.Touch:
-      return touch(work);
+      return touch(write);
     case OperationKind.Add:
     case OperationKind.Remove:
       return withMembers(
-        work,
+        write,
         new Map([[value.toString('latin1'), change.kind === OperationKind.Add]]),
         () => expiresAtMs,
       );
     case OperationKind.Enable:
-      return replacing(work, isOn, [entryOf(work, On, { expiresAtMs })]);
+      return replaceEntries(write, isOn, [entryOf(write, On, { expiresAtMs })]);
     case OperationKind.Disable:
-      return replacing(work, isOn, []);
+      return replaceEntries(write, isOn, []);
     default:
-      return unknownOperation(merge);
+      return unknownOperation(mergeKind);
   }
 }
 
@@ -208,50 +228,55 @@ const isLive: EntryMatcher = ({ isDeleted }) => !isDeleted;
 const isOfField: EntryMatcher = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
 const isOn: EntryMatcher = ({ kind, field }, change) => kind === On && field === change.field;
 
-/** Removes the entries that `isMeant` selects and the client had seen, and inserts `added`. */
-function replacing(work: Work, isMeant: EntryMatcher, added: readonly Entry[]): Changed {
-  const { own, known, change, nowMs } = work;
+/** Removes the entries that `matches` selects and the client had seen, and inserts `addedEntries`. */
+function replaceEntries(
+  write: WriteContext,
+  matches: EntryMatcher,
+  addedEntries: readonly CrdtEntry[],
+): CrdtChangeResult {
+  const { localObject, clockBase, change, nowMs } = write;
   const { context } = change;
   // Fast path: there is nothing to replace.
-  if (own.entries.length === 0 && context === undefined && added.length === 1) {
-    return { object: { entries: added, context: own.context }, wasThere: false, total: 0 };
+  if (localObject.entries.length === 0 && context === undefined && addedEntries.length === 1) {
+    return { object: { entries: addedEntries, context: localObject.context }, existed: false, total: 0 };
   }
-  let seen = seenWith(own, known, work.merge, context);
-  let wasThere = false;
-  const entries: Entry[] = [];
-  for (const entry of own.entries) {
-    const { actor, number } = entry;
+  let seenDots = extendedContext(localObject, clockBase, write.mergeKind, context);
+  let existed = false;
+  const entries: CrdtEntry[] = [];
+  for (const entry of localObject.entries) {
+    const { actor, number: counter } = entry;
     if (
-      !isMeant(entry, change) ||
-      (context !== undefined && (entry.kind === Count || !context.events.has(actor, number)))
+      !matches(entry, change) ||
+      (context !== undefined && (entry.kind === Count || !context.dots.has(actor, counter)))
     ) {
       entries.push(entry);
       continue;
     }
-    if (!covers(known, actor, number)) seen = withDot(seen, actor, number);
-    wasThere ||= isShown(entry, nowMs);
-    if (entry.kind === Count) entries.push(tombstoneOf(work, entry));
+    if (!covers(clockBase, actor, counter)) seenDots = withDot(seenDots, actor, counter);
+    existed ||= isVisible(entry, nowMs);
+    if (entry.kind === Count) entries.push(tombstoneOf(write, entry));
   }
   for (const count of context?.counts ?? []) {
-    if (!isMeant(count, change) || !isLeft(work, count)) continue;
-    wasThere = true;
-    entries.push(tombstoneOf(work, count));
+    if (!matches(count, change) || !mayCountRemain(write, count)) continue;
+    existed = true;
+    entries.push(tombstoneOf(write, count));
   }
-  if (!wasThere && added.length === 0 && seen === own.context) return { object: own, wasThere, total: 0 };
-  for (const entry of added) entries.push(entry);
+  if (!existed && addedEntries.length === 0 && seenDots === localObject.context)
+    return { object: localObject, existed, total: 0 };
+  for (const entry of addedEntries) entries.push(entry);
   if (entries.length > 1) entries.sort(compareEntries);
-  return { object: settled({ entries, context: seen }), wasThere, total: 0 };
+  return { object: withoutSuperseded({ entries, context: seenDots }), existed, total: 0 };
 }
 
 /**
  * The tombstone of a count. It records how much of the count was deleted, because the count's actor may keep
  * incrementing it.
  */
-const tombstoneOf = (work: Work, entry: Entry): Entry =>
-  entryOf(work, Count, {
+const tombstoneOf = (write: WriteContext, entry: CrdtEntry): CrdtEntry =>
+  entryOf(write, Count, {
     field: entry.field,
     member: ownerOf(entry),
-    timeUs: work.event.timeUs,
+    timeUs: write.dot.timeUs,
     isDeleted: true,
     count: entry.count,
     edge: entry.number,
@@ -260,53 +285,61 @@ const tombstoneOf = (work: Work, entry: Entry): Entry =>
 /**
  * Whether part of a count that the client saw may still exist: locally, or in a write that this node has not received.
  */
-function isLeft({ own, known }: Work, { actor, number, field }: Entry): boolean {
-  const isSeen = covers(known, actor, number) || covers(own.context, actor, number);
+function mayCountRemain(
+  { localObject, clockBase }: WriteContext,
+  { actor, number: counter, field }: CrdtEntry,
+): boolean {
+  const isSeen = covers(clockBase, actor, counter) || covers(localObject.context, actor, counter);
   return (
-    !isSeen || findCount(own.entries, field, (count) => count.actor === actor && count.edge <= number) !== undefined
+    !isSeen ||
+    findCount(localObject.entries, field, (count) => count.actor === actor && count.edge <= counter) !== undefined
   );
 }
 
 /** The merge kinds in which every write applies to the whole key. */
-const wholeKinds: ReadonlySet<MergeKind> = new Set(['siblings', 'newest', 'flag']);
+const wholeKeyKinds: ReadonlySet<MergeKind> = new Set(['siblings', 'newest', 'flag']);
 
 /**
  * The object's context, extended by the dots that the client had seen and this node has not. Those entries may still
  * arrive, and must then count as replaced. Kinds whose writes apply to part of a key are not extended, because the
  * client's context may name other parts.
  */
-export function seenWith(
-  own: CrdtObject,
-  known: VersionVector,
-  merge: MergeKind,
-  told: CausalContext | undefined,
+export function extendedContext(
+  localObject: CrdtObject,
+  clockBase: VersionVector,
+  mergeKind: MergeKind,
+  clientContext: CausalContext | undefined,
 ): VersionVector {
-  let seen = own.context;
-  if (told === undefined || !wholeKinds.has(merge)) return seen;
-  for (const [actor, first, last] of told.events.stretches()) {
-    const before = Math.max(known.get(actor) ?? 0, seen.get(actor) ?? 0);
+  let seenDots = localObject.context;
+  if (clientContext === undefined || !wholeKeyKinds.has(mergeKind)) return seenDots;
+  for (const [actor, first, last] of clientContext.dots.ranges()) {
+    const coveredUpTo = Math.max(clockBase.get(actor) ?? 0, seenDots.get(actor) ?? 0);
     // A range after a gap is skipped, because a version vector would also cover the gap, which the client has not seen.
-    if (first <= before + 1 && last > before) seen = withDot(seen, actor, last);
+    if (first <= coveredUpTo + 1 && last > coveredUpTo) seenDots = withDot(seenDots, actor, last);
   }
-  return seen;
+  return seenDots;
 }
 
 /**
  * Creates a last-write-wins register. Its timestamp is later than those of the registers that it replaces or that the
  * client had seen, whatever this node's clock says.
  */
-function registerOf(work: Work, field: string, more: Partial<Entry>): Entry {
-  const { own, change, event } = work;
-  let timeUs = Math.max(event.timeUs, (change.context?.newestUs ?? 0) + 1);
-  for (let at = startOfField(own.entries, field); at < own.entries.length; at++) {
-    const entry = own.entries[at] as Entry;
+function registerOf(write: WriteContext, field: string, overrides: Partial<CrdtEntry>): CrdtEntry {
+  const { localObject, change, dot } = write;
+  let timeUs = Math.max(dot.timeUs, (change.context?.newestUs ?? 0) + 1);
+  for (let index = startOfField(localObject.entries, field); index < localObject.entries.length; index++) {
+    const entry = localObject.entries[index] as CrdtEntry;
     if (entry.field !== field || entry.kind > Register) break;
     if (entry.kind === Register && entry.timeUs >= timeUs) timeUs = entry.timeUs + 1;
   }
-  return entryOf(work, Register, { field, timeUs, ...more });
+  return entryOf(write, Register, { field, timeUs, ...overrides });
 }
 
-function aheadOf({ entries }: CrdtObject, { context }: Change, { timeUs }: WriteDot): Refusal | undefined {
+function validateTimestamp(
+  { entries }: CrdtObject,
+  { context }: CrdtObjectChange,
+  { timeUs }: WriteDot,
+): CrdtRefusal | undefined {
   if (context === undefined || context.newestUs <= timeUs + maxAheadUs) return undefined;
   if (entries.some((entry) => entry.timeUs >= context.newestUs)) return undefined;
   const seconds = Math.round((context.newestUs - timeUs) / 1e6);
@@ -316,67 +349,72 @@ function aheadOf({ entries }: CrdtObject, { context }: Change, { timeUs }: Write
   };
 }
 
-function remove(work: Work): Changed {
-  const { merge, change, own } = work;
-  if (merge === 'newest') return replacing(work, isLive, [registerOf(work, '', { isDeleted: true })]);
-  if (merge !== 'map') return replacing(work, isLive, []);
-  const isMeant = change.field === '' ? isLive : isOfField;
+function remove(write: WriteContext): CrdtChangeResult {
+  const { mergeKind, change, localObject } = write;
+  if (mergeKind === 'newest') return replaceEntries(write, isLive, [registerOf(write, '', { isDeleted: true })]);
+  if (mergeKind !== 'map') return replaceEntries(write, isLive, []);
+  const matches = change.field === '' ? isLive : isOfField;
   // A register is deleted by a newer tombstone, so that an older write that arrives later cannot bring it back.
   const fields = new Set<string>();
-  for (const entry of own.entries) if (entry.kind === Register && isMeant(entry, change)) fields.add(entry.field);
-  return replacing(
-    work,
-    isMeant,
-    [...fields].map((field) => registerOf(work, field, { isDeleted: true })),
+  for (const entry of localObject.entries)
+    if (entry.kind === Register && matches(entry, change)) fields.add(entry.field);
+  return replaceEntries(
+    write,
+    matches,
+    [...fields].map((field) => registerOf(write, field, { isDeleted: true })),
   );
 }
 
 /** An increment adds to the current value and ignores the client's context. */
-function increment(work: Work): Changed | Refusal {
-  const { own, change, event, merge, nowMs } = work;
-  const isOfCounter = ({ kind, field }: Entry): boolean => kind === Count && field === change.field;
-  const counts = own.entries.filter((entry) => isOfCounter(entry) && (entry.isDeleted || isShown(entry, nowMs)));
-  const mine = counts.find(({ actor, isDeleted }) => actor === event.actor && !isDeleted);
-  const by = Number(change.value.toString('latin1'));
-  const count = (mine?.count ?? 0) + by;
-  const total = totalOf(counts) + by;
+function increment(write: WriteContext): CrdtChangeResult | CrdtRefusal {
+  const { localObject, change, dot, mergeKind, nowMs } = write;
+  const isOfCounter = ({ kind, field }: CrdtEntry): boolean => kind === Count && field === change.field;
+  const counts = localObject.entries.filter(
+    (entry) => isOfCounter(entry) && (entry.isDeleted || isVisible(entry, nowMs)),
+  );
+  const ownCount = counts.find(({ actor, isDeleted }) => actor === dot.actor && !isDeleted);
+  const delta = Number(change.value.toString('latin1'));
+  const count = (ownCount?.count ?? 0) + delta;
+  const total = totalOf(counts) + delta;
   if (!Number.isSafeInteger(count) || !Number.isSafeInteger(total)) {
     return {
       code: 'BAD_REQUEST',
-      message: `the increment would take the ${merge === 'map' ? 'field' : 'counter'} outside the range from -2^53 to 2^53`,
+      message: `the increment would take the ${mergeKind === 'map' ? 'field' : 'counter'} outside the range from -2^53 to 2^53`,
     };
   }
   // An increment without a TTL keeps the counter's expiry.
-  const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((one) => one.expiresAtMs)]);
-  const timeUs = expiresAtMs > 0 ? event.timeUs : 0;
-  const entry = entryOf(work, Count, { count, edge: mine?.edge ?? event.number, expiresAtMs, timeUs });
-  const renewed = (other: Entry): Entry =>
-    other.expiresAtMs !== expiresAtMs && isOfCounter(other) && isShown(other, nowMs)
-      ? { ...other, expiresAtMs, timeUs: Math.max(event.timeUs, other.timeUs + 1) }
-      : other;
-  const entries = own.entries
-    .filter((other) => other !== mine)
-    .map(renewed)
+  const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((count) => count.expiresAtMs)]);
+  const timeUs = expiresAtMs > 0 ? dot.timeUs : 0;
+  const entry = entryOf(write, Count, { count, edge: ownCount?.edge ?? dot.counter, expiresAtMs, timeUs });
+  const withRenewedExpiry = (existingEntry: CrdtEntry): CrdtEntry =>
+    existingEntry.expiresAtMs !== expiresAtMs && isOfCounter(existingEntry) && isVisible(existingEntry, nowMs)
+      ? { ...existingEntry, expiresAtMs, timeUs: Math.max(dot.timeUs, existingEntry.timeUs + 1) }
+      : existingEntry;
+  const entries = localObject.entries
+    .filter((existingEntry) => existingEntry !== ownCount)
+    .map(withRenewedExpiry)
     .concat(entry);
   if (entries.length > 1) entries.sort(compareEntries);
-  const wasThere = counts.some(({ isDeleted }) => !isDeleted);
-  return { object: settled({ entries, context: own.context }), wasThere, total };
+  const existed = counts.some(({ isDeleted }) => !isDeleted);
+  return { object: withoutSuperseded({ entries, context: localObject.context }), existed, total };
 }
 
 /** Writes the current value again, with a new expiry. */
-function touch(work: Work): Changed | Refusal {
-  const { own, merge, change, nowMs } = work;
+function touch(write: WriteContext): CrdtChangeResult | CrdtRefusal {
+  const { localObject, mergeKind, change, nowMs } = write;
   const { field, expiresAtMs } = change;
-  const there = own.entries.filter((entry) => isValue(entry, change) && isShown(entry, nowMs));
-  const [first] = there;
-  if (first === undefined) return { object: own, wasThere: false, total: 0 };
-  const { value } = first;
-  if (!there.every((entry) => entry.value.equals(value))) {
-    const message = `cannot change the TTL of a key with ${there.length} siblings; put the value to keep, with the TTL`;
+  const visibleEntries = localObject.entries.filter((entry) => isValue(entry, change) && isVisible(entry, nowMs));
+  const [firstEntry] = visibleEntries;
+  if (firstEntry === undefined) return { object: localObject, existed: false, total: 0 };
+  const { value } = firstEntry;
+  if (!visibleEntries.every((entry) => entry.value.equals(value))) {
+    const message = `cannot change the TTL of a key with ${visibleEntries.length} siblings; put the value to keep, with the TTL`;
     return { code: 'CONFLICT', message };
   }
-  const more = { value, expiresAtMs };
-  return replacing(work, isValue, [merge === 'siblings' ? entryOf(work, Value, more) : registerOf(work, field, more)]);
+  const overrides = { value, expiresAtMs };
+  return replaceEntries(write, isValue, [
+    mergeKind === 'siblings' ? entryOf(write, Value, overrides) : registerOf(write, field, overrides),
+  ]);
 }
 
 const isValue: EntryMatcher = (entry, change) =>
@@ -386,22 +424,33 @@ const isValue: EntryMatcher = (entry, change) =>
  * Refuses an object that exceeds the size or sibling limit. Expired values that await removal may take it to twice the
  * size limit.
  */
-function excessOf(object: CrdtObject, merge: MergeKind, maxBytes: number, nowMs: number): Refusal | undefined {
-  const allBytes = bytesOf(object.entries);
-  if (allBytes <= maxBytes && (merge !== 'siblings' || object.entries.length <= maxSiblings)) return undefined;
-  const entries = object.entries.filter((entry) => entry.isDeleted || isShown(entry, nowMs));
-  if (merge === 'siblings' && entries.length > maxSiblings) {
-    return { code: 'CONFLICT', message: `the key has reached the limit of ${maxSiblings} siblings; ${howToSettle}` };
-  }
-  if (bytesOf(entries) <= maxBytes && allBytes <= 2 * maxBytes) return undefined;
-  if (merge !== 'siblings' || entries.length === 1) {
-    const neededBytes = Math.max(bytesOf(entries), Math.ceil(allBytes / 2));
+function validateLimits(
+  object: CrdtObject,
+  mergeKind: MergeKind,
+  maxBytes: number,
+  nowMs: number,
+): CrdtRefusal | undefined {
+  const totalBytes = bytesOf(object.entries);
+  if (totalBytes <= maxBytes && (mergeKind !== 'siblings' || object.entries.length <= maxSiblings)) return undefined;
+  const entries = object.entries.filter((entry) => entry.isDeleted || isVisible(entry, nowMs));
+  if (mergeKind === 'siblings' && entries.length > maxSiblings) {
     return {
-      code: 'TOO_LARGE',
-      message: `the values of this leaderless key would exceed ${maxBytes} bytes in total: that ${needsPayloadWords(payloadForLeaderlessKey(neededBytes))}`,
+      code: 'CONFLICT',
+      message: `the key has reached the limit of ${maxSiblings} siblings; ${resolveSiblingsAdvice}`,
     };
   }
-  return { code: 'CONFLICT', message: `the siblings of the key would exceed ${maxBytes} bytes; ${howToSettle}` };
+  if (bytesOf(entries) <= maxBytes && totalBytes <= 2 * maxBytes) return undefined;
+  if (mergeKind !== 'siblings' || entries.length === 1) {
+    const neededBytes = Math.max(bytesOf(entries), Math.ceil(totalBytes / 2));
+    return {
+      code: 'TOO_LARGE',
+      message: `the values of this leaderless key would exceed ${maxBytes} bytes in total: that ${needsPayloadMessage(payloadForLeaderlessKey(neededBytes))}`,
+    };
+  }
+  return {
+    code: 'CONFLICT',
+    message: `the siblings of the key would exceed ${maxBytes} bytes; ${resolveSiblingsAdvice}`,
+  };
 }
 
-const howToSettle = 'read the key, and write one value with the context of that response';
+const resolveSiblingsAdvice = 'read the key, and write one value with the context of that response';

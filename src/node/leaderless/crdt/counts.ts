@@ -6,50 +6,50 @@
  * With a TTL, each increment gives all counts of the counter the same new expiry, so that they expire together.
  * `timeUs` orders these renewals.
  */
-import { type Entry, EntryKind, startOfField } from './entry.js';
+import { type CrdtEntry, EntryKind, startOfField } from './entry.js';
 
 /** The count's actor, in the form that a tombstone stores in `member`. */
-export const ownerOf = ({ actor }: Entry): string => actor.toString(36);
+export const ownerOf = ({ actor }: CrdtEntry): string => actor.toString(36);
 
-export const isCountTombstone = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && isDeleted;
+export const isCountTombstone = ({ kind, isDeleted }: CrdtEntry): boolean => kind === EntryKind.Count && isDeleted;
 
 /**
  * Whether the entry is a count whose expiry an increment has set. Replicas may hold different expiries for the same
  * dot.
  */
-export const isRenewable = ({ kind, isDeleted, timeUs }: Entry): boolean =>
+export const isRenewable = ({ kind, isDeleted, timeUs }: CrdtEntry): boolean =>
   kind === EntryKind.Count && !isDeleted && timeUs > 0;
 
-/** The first live count of the field that `isMeant` selects. `entries` must be sorted. */
+/** The first live count of the field that `matches` selects. `entries` must be sorted. */
 export function findCount(
-  entries: readonly Entry[],
+  entries: readonly CrdtEntry[],
   field: string,
-  isMeant: (count: Entry) => boolean,
-): Entry | undefined {
-  for (let at = startOfField(entries, field); at < entries.length; at++) {
-    const entry = entries[at] as Entry;
+  matches: (count: CrdtEntry) => boolean,
+): CrdtEntry | undefined {
+  for (let index = startOfField(entries, field); index < entries.length; index++) {
+    const entry = entries[index] as CrdtEntry;
     if (entry.field !== field || entry.kind > EntryKind.Count) break;
-    if (entry.kind === EntryKind.Count && !entry.isDeleted && isMeant(entry)) return entry;
+    if (entry.kind === EntryKind.Count && !entry.isDeleted && matches(entry)) return entry;
   }
   return undefined;
 }
 
 /** The count that the tombstone `tombstone` applies to, if it exists. `entries` must be sorted. */
-export const countOf = (tombstone: Entry, entries: readonly Entry[]): Entry | undefined =>
+export const countForTombstone = (tombstone: CrdtEntry, entries: readonly CrdtEntry[]): CrdtEntry | undefined =>
   findCount(entries, tombstone.field, (count) => ownerOf(count) === tombstone.member);
 
 /**
  * Returns whichever is obsolete, if any: the tombstone if it belongs to an earlier count, or the count if it was
  * deleted entirely.
  */
-export function needlessOf(tombstone: Entry, count: Entry | undefined): Entry | undefined {
+export function obsoleteEntryOf(tombstone: CrdtEntry, count: CrdtEntry | undefined): CrdtEntry | undefined {
   if (count === undefined) return undefined;
   if (count.edge > tombstone.edge) return tombstone;
   return count.number <= tombstone.edge ? count : undefined;
 }
 
 /** The value of a counter. `entries` are those of one field, tombstones included. */
-export function totalOf(entries: readonly Entry[]): number {
+export function totalOf(entries: readonly CrdtEntry[]): number {
   let total = 0;
   let owners: ReadonlySet<string> | undefined;
   for (const entry of entries) {

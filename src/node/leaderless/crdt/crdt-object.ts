@@ -5,7 +5,7 @@
  *
  *   An entry survives if both sides have it, or if the side that lacks it has not seen its dot.
  *
- * Some entries also supersede lesser ones (`settled`), by an order that is the same on every replica.
+ * Some entries also supersede lesser ones (`withoutSuperseded`), by an order that is the same on every replica.
  *
  * Invariants:
  * 1. Merging is commutative, associative and idempotent: replicas that have merged the same objects, in any order, have
@@ -19,116 +19,128 @@
  */
 import { emptyBytes } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from './bytes.js';
-import { countOf, isCountTombstone, needlessOf } from './counts.js';
-import { areRivals, compareEntries, type Entry, EntryKind, isNewer } from './entry.js';
-import { covers, joined, noContext, readContext, type VersionVector, withDot, writeContext } from './version-vector.js';
+import { countForTombstone, isCountTombstone, obsoleteEntryOf } from './counts.js';
+import { areCompeting, type CrdtEntry, compareEntries, EntryKind, isNewer } from './entry.js';
+import {
+  covers,
+  emptyVector,
+  joinVectors,
+  readContext,
+  type VersionVector,
+  withDot,
+  writeContext,
+} from './version-vector.js';
 
 export type CrdtObject = {
-  readonly entries: readonly Entry[];
+  readonly entries: readonly CrdtEntry[];
   readonly context: VersionVector;
   /** The encoded form, if known. Most objects pass through a node unchanged and need no second encoding. */
   readonly encoded?: Buffer | undefined;
 };
 
-export const noObject: CrdtObject = { entries: [], context: noContext };
+export const emptyObject: CrdtObject = { entries: [], context: emptyVector };
 
 /** Returns the entry that is superseded when `entry` is appended to `others`, if any. It may be `entry` itself. */
-function needlessWith(entry: Entry, others: readonly Entry[]): Entry | undefined {
-  const before = others[others.length - 1];
-  if (before === undefined) return undefined;
-  if (areRivals(before, entry)) return isNewer(entry, before) ? before : entry;
-  return isCountTombstone(entry) ? needlessOf(entry, countOf(entry, others)) : undefined;
+function supersededEntry(entry: CrdtEntry, precedingEntries: readonly CrdtEntry[]): CrdtEntry | undefined {
+  const previousEntry = precedingEntries[precedingEntries.length - 1];
+  if (previousEntry === undefined) return undefined;
+  if (areCompeting(previousEntry, entry)) return isNewer(entry, previousEntry) ? previousEntry : entry;
+  return isCountTombstone(entry) ? obsoleteEntryOf(entry, countForTombstone(entry, precedingEntries)) : undefined;
 }
 
 /** Removes superseded entries and adds their dots to the context. */
-export function settled(object: CrdtObject): CrdtObject {
+export function withoutSuperseded(object: CrdtObject): CrdtObject {
   const { entries } = object;
   if (entries.length < 2) return object;
   let { context } = object;
-  const left: Entry[] = [];
+  const survivors: CrdtEntry[] = [];
   for (const entry of entries) {
-    let needless = needlessWith(entry, left);
-    while (needless !== undefined) {
-      context = withDot(context, needless.actor, needless.number);
-      if (needless === entry) break;
-      left.splice(left.lastIndexOf(needless), 1);
-      needless = needlessWith(entry, left);
+    let superseded = supersededEntry(entry, survivors);
+    while (superseded !== undefined) {
+      context = withDot(context, superseded.actor, superseded.number);
+      if (superseded === entry) break;
+      survivors.splice(survivors.lastIndexOf(superseded), 1);
+      superseded = supersededEntry(entry, survivors);
     }
-    if (needless === undefined) left.push(entry);
+    if (superseded === undefined) survivors.push(entry);
   }
-  return left.length === entries.length ? object : { entries: left, context };
+  return survivors.length === entries.length ? object : { entries: survivors, context };
 }
 
-const isSeen = ({ actor, number }: Entry, context: VersionVector, seen: VersionVector): boolean =>
-  covers(context, actor, number) || covers(seen, actor, number);
+const isSeen = ({ actor, number: counter }: CrdtEntry, context: VersionVector, seenDots: VersionVector): boolean =>
+  covers(context, actor, counter) || covers(seenDots, actor, counter);
 
 /**
- * The CRDT merge. `oneSeen` and `otherSeen` are the bases of the two node clocks: what each side has seen in addition
+ * The CRDT merge. `localSeen` and `remoteSeen` are the bases of the two node clocks: what each side has seen in addition
  * to its object's context. Returns `one` itself if `other` adds nothing.
  */
-export function merged(
-  one: CrdtObject,
-  oneSeen: VersionVector,
-  other: CrdtObject,
-  otherSeen: VersionVector,
+export function mergeObjects(
+  local: CrdtObject,
+  localSeen: VersionVector,
+  remote: CrdtObject,
+  remoteSeen: VersionVector,
 ): CrdtObject {
-  const entries: Entry[] = [];
-  let isNew = false;
-  let [a, b] = [0, 0];
-  while (a < one.entries.length || b < other.entries.length) {
-    const left = one.entries[a];
-    const right = other.entries[b];
-    const order = left === undefined ? 1 : right === undefined ? -1 : compareEntries(left, right);
+  const entries: CrdtEntry[] = [];
+  let isChanged = false;
+  let [localIndex, remoteIndex] = [0, 0];
+  while (localIndex < local.entries.length || remoteIndex < remote.entries.length) {
+    const localEntry = local.entries[localIndex];
+    const remoteEntry = remote.entries[remoteIndex];
+    const order =
+      localEntry === undefined ? 1 : remoteEntry === undefined ? -1 : compareEntries(localEntry, remoteEntry);
     if (order === 0) {
-      const isLeft = !isLaterState(right as Entry, left as Entry);
-      entries.push((isLeft ? left : right) as Entry);
-      isNew ||= !isLeft;
-      a++;
-      b++;
+      const keepsLocal = !isLaterState(remoteEntry as CrdtEntry, localEntry as CrdtEntry);
+      entries.push((keepsLocal ? localEntry : remoteEntry) as CrdtEntry);
+      isChanged ||= !keepsLocal;
+      localIndex++;
+      remoteIndex++;
     } else if (order < 0) {
-      a++;
-      if (isSeen(left as Entry, other.context, otherSeen)) isNew = true;
-      else entries.push(left as Entry);
+      localIndex++;
+      if (isSeen(localEntry as CrdtEntry, remote.context, remoteSeen)) isChanged = true;
+      else entries.push(localEntry as CrdtEntry);
     } else {
-      b++;
-      if (isSeen(right as Entry, one.context, oneSeen)) continue;
-      entries.push(right as Entry);
-      isNew = true;
+      remoteIndex++;
+      if (isSeen(remoteEntry as CrdtEntry, local.context, localSeen)) continue;
+      entries.push(remoteEntry as CrdtEntry);
+      isChanged = true;
     }
   }
-  const context = joined(one.context, other.context);
-  if (!isNew && context === one.context) return one;
+  const context = joinVectors(local.context, remote.context);
+  if (!isChanged && context === local.context) return local;
   // The common case: the incoming entries replaced all local ones.
-  if (isAll(entries, other.entries)) return { entries: other.entries, context };
-  return settled({ entries, context });
+  if (areIdentical(entries, remote.entries)) return { entries: remote.entries, context };
+  return withoutSuperseded({ entries, context });
 }
 
 /** Orders two states of the same entry. They differ when a register has expired or a count was renewed. */
-function isLaterState(one: Entry, other: Entry): boolean {
-  if (one.isDeleted !== other.isDeleted) return one.isDeleted;
-  return one.timeUs === other.timeUs ? one.expiresAtMs > other.expiresAtMs : one.timeUs > other.timeUs;
+function isLaterState(entry: CrdtEntry, otherEntry: CrdtEntry): boolean {
+  if (entry.isDeleted !== otherEntry.isDeleted) return entry.isDeleted;
+  return entry.timeUs === otherEntry.timeUs
+    ? entry.expiresAtMs > otherEntry.expiresAtMs
+    : entry.timeUs > otherEntry.timeUs;
 }
 
-const isAll = (some: readonly Entry[], entries: readonly Entry[]): boolean =>
-  some.length === entries.length && some.every((entry, at) => entry === entries[at]);
+const areIdentical = (candidates: readonly CrdtEntry[], entries: readonly CrdtEntry[]): boolean =>
+  candidates.length === entries.length && candidates.every((entry, index) => entry === entries[index]);
 
 /** Whether both objects have the same entries. Their contexts may differ. */
-export function hasSameEntries({ entries }: CrdtObject, { entries: others }: CrdtObject): boolean {
-  if (entries === others) return true;
+export function hasSameEntries({ entries }: CrdtObject, { entries: otherEntries }: CrdtObject): boolean {
+  if (entries === otherEntries) return true;
   return (
-    entries.length === others.length &&
-    entries.every((entry, at) => {
+    entries.length === otherEntries.length &&
+    entries.every((entry, index) => {
       const { isDeleted, timeUs, expiresAtMs } = entry;
-      const other = others[at] as Entry;
-      const isSameState = isDeleted === other.isDeleted && timeUs === other.timeUs && expiresAtMs === other.expiresAtMs;
+      const otherEntry = otherEntries[index] as CrdtEntry;
+      const isSameState =
+        isDeleted === otherEntry.isDeleted && timeUs === otherEntry.timeUs && expiresAtMs === otherEntry.expiresAtMs;
       // Comparing dots is not enough, because one write can create many entries.
-      return isSameState && compareEntries(entry, other) === 0;
+      return isSameState && compareEntries(entry, otherEntry) === 0;
     })
   );
 }
 
 const format = 1;
-const Has = { Field: 8, Member: 16, Time: 32, Expiry: 64, Deleted: 128 } as const;
+const EntryFlag = { Field: 8, Member: 16, Time: 32, Expiry: 64, Deleted: 128 } as const;
 const kindBits = 7;
 /** Every encoded entry has flags, an actor and a number. */
 const minEntryBytes = 9;
@@ -140,76 +152,77 @@ export function writeObject(writer: ByteWriter, { entries, context, encoded }: C
   }
   writer.u8(format);
   writeContext(writer, context);
-  writer.count(entries.length);
+  writer.varint(entries.length);
   for (const entry of entries) writeEntry(writer, entry);
 }
 
-function writeEntry(writer: ByteWriter, entry: Entry): void {
+function writeEntry(writer: ByteWriter, entry: CrdtEntry): void {
   const { kind, field, member, timeUs, expiresAtMs, isDeleted, value } = entry;
   writer.u8(
     kind |
-      (field === '' ? 0 : Has.Field) |
-      (member === '' ? 0 : Has.Member) |
-      (timeUs === 0 ? 0 : Has.Time) |
-      (expiresAtMs === 0 ? 0 : Has.Expiry) |
-      (isDeleted ? Has.Deleted : 0),
+      (field === '' ? 0 : EntryFlag.Field) |
+      (member === '' ? 0 : EntryFlag.Member) |
+      (timeUs === 0 ? 0 : EntryFlag.Time) |
+      (expiresAtMs === 0 ? 0 : EntryFlag.Expiry) |
+      (isDeleted ? EntryFlag.Deleted : 0),
   );
-  writer.long(entry.actor);
-  writer.count(entry.number);
+  writer.uint53(entry.actor);
+  writer.varint(entry.number);
   if (field !== '') writer.latin1(field);
   if (member !== '') writer.latin1(member);
-  if (timeUs !== 0) writer.long(timeUs);
-  if (expiresAtMs !== 0) writer.long(expiresAtMs);
+  if (timeUs !== 0) writer.uint53(timeUs);
+  if (expiresAtMs !== 0) writer.uint53(expiresAtMs);
   if (kind === EntryKind.Count) {
     writer.double(entry.count);
-    writer.count(entry.edge);
-  } else if (kind === EntryKind.Value || kind === EntryKind.Register) writer.piece(value);
+    writer.varint(entry.edge);
+  } else if (kind === EntryKind.Value || kind === EntryKind.Register) writer.lengthPrefixed(value);
 }
 
 /** The values are views of the input. Throws CORRUPT. */
 export function readObject(reader: ByteReader): CrdtObject {
-  const start = reader.place;
-  const found = reader.u8();
-  if (found !== format) reader.refuse(`unknown value format ${found}`);
+  const start = reader.offset;
+  const formatVersion = reader.u8();
+  if (formatVersion !== format) reader.throwCorrupt(`unknown value format ${formatVersion}`);
   const context = readContext(reader);
-  const count = reader.countOf(minEntryBytes);
-  if (count === 0) return context.size === 0 ? noObject : { entries: noObject.entries, context };
+  const count = reader.itemCount(minEntryBytes);
+  if (count === 0) return context.size === 0 ? emptyObject : { entries: emptyObject.entries, context };
   // Hot path: allocates an array of exactly one element.
-  if (count === 1) return { entries: [readEntry(reader)], context, encoded: reader.since(start) };
-  const entries: Entry[] = [];
-  for (let left = count; left > 0; left--) {
+  if (count === 1) return { entries: [readEntry(reader)], context, encoded: reader.bytesSince(start) };
+  const entries: CrdtEntry[] = [];
+  for (let remaining = count; remaining > 0; remaining--) {
     const entry = readEntry(reader);
-    const before = entries[entries.length - 1];
-    if (before !== undefined && compareEntries(before, entry) >= 0) reader.refuse('entries are out of order');
+    const previousEntry = entries[entries.length - 1];
+    if (previousEntry !== undefined && compareEntries(previousEntry, entry) >= 0)
+      reader.throwCorrupt('entries are out of order');
     entries.push(entry);
   }
-  return { entries, context, encoded: reader.since(start) };
+  return { entries, context, encoded: reader.bytesSince(start) };
 }
 
-function readEntry(reader: ByteReader): Entry {
+function readEntry(reader: ByteReader): CrdtEntry {
   const flags = reader.u8();
   const kind = (flags & kindBits) as EntryKind;
-  if (kind < EntryKind.Value || kind > EntryKind.On) reader.refuse(`unknown entry kind ${kind}`);
-  const actor = reader.long();
-  const number = reader.count();
-  const field = (flags & Has.Field) === 0 ? '' : reader.latin1();
-  const member = (flags & Has.Member) === 0 ? '' : reader.latin1();
-  const timeUs = (flags & Has.Time) === 0 ? 0 : reader.long();
-  const expiresAtMs = (flags & Has.Expiry) === 0 ? 0 : reader.long();
-  const isDeleted = (flags & Has.Deleted) !== 0;
+  if (kind < EntryKind.Value || kind > EntryKind.On) reader.throwCorrupt(`unknown entry kind ${kind}`);
+  const actor = reader.uint53();
+  const counter = reader.varint();
+  const field = (flags & EntryFlag.Field) === 0 ? '' : reader.latin1();
+  const member = (flags & EntryFlag.Member) === 0 ? '' : reader.latin1();
+  const timeUs = (flags & EntryFlag.Time) === 0 ? 0 : reader.uint53();
+  const expiresAtMs = (flags & EntryFlag.Expiry) === 0 ? 0 : reader.uint53();
+  const isDeleted = (flags & EntryFlag.Deleted) !== 0;
   const isCount = kind === EntryKind.Count;
   const count = isCount ? reader.double() : 0;
-  if (!Number.isSafeInteger(count)) reader.refuse('a count is not an integer');
-  const edge = isCount ? reader.count() : 0;
-  const value = kind === EntryKind.Value || kind === EntryKind.Register ? reader.piece() : emptyBytes;
-  return { actor, number, kind, field, member, timeUs, expiresAtMs, isDeleted, value, count, edge };
+  if (!Number.isSafeInteger(count)) reader.throwCorrupt('a count is not an integer');
+  const edge = isCount ? reader.varint() : 0;
+  const value = kind === EntryKind.Value || kind === EntryKind.Register ? reader.lengthPrefixed() : emptyBytes;
+  return { actor, number: counter, kind, field, member, timeUs, expiresAtMs, isDeleted, value, count, edge };
 }
 
 const scratch = new ByteWriter();
 
 export function encodeObject(object: CrdtObject): Buffer {
   if (object.encoded !== undefined) return object.encoded;
-  writeObject(scratch.begin(), object);
+  writeObject(scratch.reset(), object);
   return scratch.finish();
 }
 
@@ -217,33 +230,35 @@ export function encodeObject(object: CrdtObject): Buffer {
 export function decodeObject(bytes: Buffer): CrdtObject {
   const reader = new ByteReader(bytes);
   const object = readObject(reader);
-  if (reader.hasMore) reader.refuse('it has trailing bytes');
+  if (reader.hasMore) reader.throwCorrupt('it has trailing bytes');
   return object;
 }
 
 /** Caches the last large object that was stored or read, so that a busy set is not decoded for each request. */
-let lastLarge = noObject;
+let cachedLargeObject = emptyObject;
 const minLargeEntries = 256;
 
 /** Caches `object` if it is large. Its `encoded` must be set. */
-export function noteStored(object: CrdtObject): CrdtObject {
-  if (object.entries.length >= minLargeEntries) lastLarge = object;
+export function cacheIfLarge(object: CrdtObject): CrdtObject {
+  if (object.entries.length >= minLargeEntries) cachedLargeObject = object;
   return object;
 }
 
 /** Decodes a stored object, or returns the empty object for an absent key. Throws CORRUPT. */
-export function objectIn(stored: Buffer | undefined): CrdtObject {
-  if (stored === undefined) return noObject;
-  const { encoded } = lastLarge;
-  return encoded?.length === stored.length && encoded.equals(stored) ? lastLarge : noteStored(decodeObject(stored));
+export function decodeStored(stored: Buffer | undefined): CrdtObject {
+  if (stored === undefined) return emptyObject;
+  const { encoded } = cachedLargeObject;
+  return encoded?.length === stored.length && encoded.equals(stored)
+    ? cachedLargeObject
+    : cacheIfLarge(decodeObject(stored));
 }
 
 /** Reads the number of entries without decoding them. Throws CORRUPT. */
 export function entryCountOf(encoded: Buffer): number {
   const reader = new ByteReader(encoded, 1);
-  for (let actors = reader.count(); actors > 0; actors--) {
-    reader.long();
-    reader.count();
+  for (let actors = reader.varint(); actors > 0; actors--) {
+    reader.uint53();
+    reader.varint();
   }
-  return reader.count();
+  return reader.varint();
 }

@@ -20,22 +20,22 @@ const { Add, Remove, Increment } = OperationKind;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 const quoted = (name: string): string => JSON.stringify(Buffer.from(name.slice(0, 80), 'latin1').toString());
-const isAmount = (text: string): boolean => /^-?\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
+const isValidIncrement = (text: string): boolean => /^-?\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
 
-function withPart(before: FieldEdit | undefined, field: string, { kind, values, ttlMs }: EditPart): FieldEdit {
-  const isOfSet = kind === Add || kind === Remove;
-  if (before !== undefined && (!isOfSet || before.members === undefined)) {
+function withPart(previousEdit: FieldEdit | undefined, field: string, { kind, values, ttlMs }: EditPart): FieldEdit {
+  const isSetOperation = kind === Add || kind === Remove;
+  if (previousEdit !== undefined && (!isSetOperation || previousEdit.members === undefined)) {
     throw badRequest(`an edit cannot change field ${quoted(field)} twice`);
   }
-  if (!isOfSet) {
+  if (!isSetOperation) {
     const [value = emptyBytes] = values;
-    if (kind === Increment && !isAmount(value.toString('latin1'))) {
+    if (kind === Increment && !isValidIncrement(value.toString('latin1'))) {
       throw badRequest('the increment must be an integer between -2^53 and 2^53');
     }
     return { kind, field, value, members: undefined, ttlsMs: ttlMs ? new Map([['', ttlMs]]) : undefined };
   }
-  const members = before?.members ?? new Map<string, boolean>();
-  const ttlsMs = before?.ttlsMs ?? (ttlMs ? new Map<string, number>() : undefined);
+  const members = previousEdit?.members ?? new Map<string, boolean>();
+  const ttlsMs = previousEdit?.ttlsMs ?? (ttlMs ? new Map<string, number>() : undefined);
   const isAdded = kind === Add;
   for (const value of values) {
     const member = value.toString('latin1');
@@ -45,20 +45,24 @@ function withPart(before: FieldEdit | undefined, field: string, { kind, values, 
     if (ttlMs) ttlsMs?.set(member, ttlMs);
     else ttlsMs?.delete(member);
   }
-  const grows = before?.kind === Add || (isAdded && values.length > 0);
-  return { kind: grows ? Add : Remove, field, value: emptyBytes, members, ttlsMs };
+  const addsMembers = previousEdit?.kind === Add || (isAdded && values.length > 0);
+  return { kind: addsMembers ? Add : Remove, field, value: emptyBytes, members, ttlsMs };
 }
 
-/** `usualField` is the default for parts that name no field. Throws BAD_REQUEST. */
-export function fieldEdits(parts: readonly EditPart[], merge: MergeKind, usualField: Buffer): readonly FieldEdit[] {
-  if (merge !== 'set' && merge !== 'map')
-    throw badRequest(`edit requires a bucket of sets or maps, but the merge setting of this bucket is ${merge}`);
-  const usual = usualField.toString('latin1');
+/** `defaultField` is the default for parts that name no field. Throws BAD_REQUEST. */
+export function fieldEdits(
+  parts: readonly EditPart[],
+  mergeKind: MergeKind,
+  defaultField: Buffer,
+): readonly FieldEdit[] {
+  if (mergeKind !== 'set' && mergeKind !== 'map')
+    throw badRequest(`edit requires a bucket of sets or maps, but the merge setting of this bucket is ${mergeKind}`);
+  const defaultFieldName = defaultField.toString('latin1');
   const edits = new Map<string, FieldEdit>();
   for (const part of parts) {
-    const field = part.field.length > 0 ? part.field.toString('latin1') : usual;
-    if (merge === 'map' && field === '') throw badRequest('each change of a map requires a field');
-    if (merge === 'set' && part.kind !== Add && part.kind !== Remove) {
+    const field = part.field.length > 0 ? part.field.toString('latin1') : defaultFieldName;
+    if (mergeKind === 'map' && field === '') throw badRequest('each change of a map requires a field');
+    if (mergeKind === 'set' && part.kind !== Add && part.kind !== Remove) {
       throw badRequest('an edit of a set supports only add and remove');
     }
     edits.set(field, withPart(edits.get(field), field, part));

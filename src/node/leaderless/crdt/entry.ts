@@ -1,6 +1,6 @@
 /**
  * The entries of a CRDT object. An entry is what one write put into one slot of a key: a value, a set member, a count,
- * an enabled flag, or a tombstone. Of two competing entries (`areRivals`) only one is kept, the same one on every
+ * an enabled flag, or a tombstone. Of two competing entries (`areCompeting`) only one is kept, the same one on every
  * replica.
  */
 import { emptyBytes } from '../../../base/index.js';
@@ -19,7 +19,7 @@ export const EntryKind = {
 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
 
-export type Entry = {
+export type CrdtEntry = {
   readonly actor: number;
   readonly number: number;
   readonly kind: EntryKind;
@@ -45,7 +45,7 @@ export type Entry = {
   readonly edge: number;
 };
 
-export const blankEntry: Omit<Entry, 'kind' | 'actor' | 'number'> = {
+export const blankEntry: Omit<CrdtEntry, 'kind' | 'actor' | 'number'> = {
   field: '',
   member: '',
   timeUs: 0,
@@ -56,58 +56,58 @@ export const blankEntry: Omit<Entry, 'kind' | 'actor' | 'number'> = {
   edge: 0,
 };
 
-const compareText = (one: string, other: string): number => (one < other ? -1 : one > other ? 1 : 0);
+const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
 
-export const compareEntries = (one: Entry, other: Entry): number =>
-  compareText(one.field, other.field) ||
-  one.kind - other.kind ||
-  compareText(one.member, other.member) ||
-  one.actor - other.actor ||
-  one.number - other.number;
+export const compareEntries = (a: CrdtEntry, b: CrdtEntry): number =>
+  compareText(a.field, b.field) ||
+  a.kind - b.kind ||
+  compareText(a.member, b.member) ||
+  a.actor - b.actor ||
+  a.number - b.number;
 
 /** Whether one of the two entries supersedes the other. Such entries are adjacent in sort order. */
-export function areRivals(one: Entry, other: Entry): boolean {
-  if (one.kind !== other.kind || one.field !== other.field) return false;
-  if (one.kind === EntryKind.Register) return true;
+export function areCompeting(a: CrdtEntry, b: CrdtEntry): boolean {
+  if (a.kind !== b.kind || a.field !== b.field) return false;
+  if (a.kind === EntryKind.Register) return true;
   // An actor's newer count includes its older one, and a later tombstone of a count includes an earlier one.
-  if (one.kind !== EntryKind.Count || one.member !== other.member) return false;
-  return one.isDeleted || one.actor === other.actor;
+  if (a.kind !== EntryKind.Count || a.member !== b.member) return false;
+  return a.isDeleted || a.actor === b.actor;
 }
 
-/** Whether `one` supersedes `other`, given that `areRivals` holds for them. */
-export function isNewer(one: Entry, other: Entry): boolean {
-  if (one.kind === EntryKind.Register && one.timeUs !== other.timeUs) return one.timeUs > other.timeUs;
-  if (one.kind === EntryKind.Count && one.isDeleted && one.edge !== other.edge) return one.edge > other.edge;
-  return one.actor > other.actor || (one.actor === other.actor && one.number > other.number);
+/** Whether `a` supersedes `b`, given that `areCompeting` holds for them. */
+export function isNewer(a: CrdtEntry, b: CrdtEntry): boolean {
+  if (a.kind === EntryKind.Register && a.timeUs !== b.timeUs) return a.timeUs > b.timeUs;
+  if (a.kind === EntryKind.Count && a.isDeleted && a.edge !== b.edge) return a.edge > b.edge;
+  return a.actor > b.actor || (a.actor === b.actor && a.number > b.number);
 }
 
 /** Binary search for the first entry for which `isBefore` is false. */
-function boundary(entries: readonly Entry[], isBefore: (entry: Entry) => boolean): number {
+function partitionPoint(entries: readonly CrdtEntry[], isBefore: (entry: CrdtEntry) => boolean): number {
   let [low, high] = [0, entries.length];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (isBefore(entries[middle] as Entry)) low = middle + 1;
+    if (isBefore(entries[middle] as CrdtEntry)) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
 /** The index of the field's first entry, or of the first entry after the field. `entries` must be sorted. */
-export const startOfField = (entries: readonly Entry[], field: string): number =>
-  boundary(entries, (entry) => entry.field < field);
+export const startOfField = (entries: readonly CrdtEntry[], field: string): number =>
+  partitionPoint(entries, (entry) => entry.field < field);
 
 /** Finds the entry with the same dot and slot. `entries` must be sorted. */
-export function findEntry(entries: readonly Entry[], wanted: Entry): Entry | undefined {
-  const found = entries[boundary(entries, (entry) => compareEntries(entry, wanted) < 0)];
-  return found !== undefined && compareEntries(found, wanted) === 0 ? found : undefined;
+export function findEntry(entries: readonly CrdtEntry[], target: CrdtEntry): CrdtEntry | undefined {
+  const candidate = entries[partitionPoint(entries, (entry) => compareEntries(entry, target) < 0)];
+  return candidate !== undefined && compareEntries(candidate, target) === 0 ? candidate : undefined;
 }
 
-export function entriesByField(entries: readonly Entry[]): Map<string, Entry[]> {
-  const fields = new Map<string, Entry[]>();
+export function entriesByField(entries: readonly CrdtEntry[]): Map<string, CrdtEntry[]> {
+  const fields = new Map<string, CrdtEntry[]>();
   for (const entry of entries) {
-    const known = fields.get(entry.field);
-    if (known === undefined) fields.set(entry.field, [entry]);
-    else known.push(entry);
+    const fieldEntries = fields.get(entry.field);
+    if (fieldEntries === undefined) fields.set(entry.field, [entry]);
+    else fieldEntries.push(entry);
   }
   return fields;
 }

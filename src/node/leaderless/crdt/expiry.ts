@@ -5,25 +5,25 @@
  */
 import { emptyBytes } from '../../../base/index.js';
 import type { CrdtObject } from './crdt-object.js';
-import { type Entry, EntryKind } from './entry.js';
+import { type CrdtEntry, EntryKind } from './entry.js';
 import { withDot } from './version-vector.js';
 
 /** A time at which nothing has expired. */
 export const beforeAnyExpiryMs = 0;
 
 /** Whether the entry is visible to reads: neither a tombstone nor expired. */
-export const isShown = ({ expiresAtMs, isDeleted }: Entry, nowMs: number): boolean =>
+export const isVisible = ({ expiresAtMs, isDeleted }: CrdtEntry, nowMs: number): boolean =>
   !isDeleted && (expiresAtMs === 0 || expiresAtMs > nowMs);
 
-const isOver = (entry: Entry, nowMs: number): boolean => !entry.isDeleted && !isShown(entry, nowMs);
+const isExpired = (entry: CrdtEntry, nowMs: number): boolean => !entry.isDeleted && !isVisible(entry, nowMs);
 
 /** Returns `object` itself if nothing has expired. */
 export function withoutExpired(object: CrdtObject, nowMs: number): CrdtObject {
-  if (!object.entries.some((entry) => isOver(entry, nowMs))) return object;
+  if (!object.entries.some((entry) => isExpired(entry, nowMs))) return object;
   let { context } = object;
-  const entries: Entry[] = [];
+  const entries: CrdtEntry[] = [];
   for (const entry of object.entries) {
-    if (!isOver(entry, nowMs)) entries.push(entry);
+    if (!isExpired(entry, nowMs)) entries.push(entry);
     else if (entry.kind === EntryKind.Register) {
       entries.push({ ...entry, isDeleted: true, value: emptyBytes, expiresAtMs: 0 });
     } else context = withDot(context, entry.actor, entry.number);
@@ -33,19 +33,19 @@ export function withoutExpired(object: CrdtObject, nowMs: number): CrdtObject {
 
 /** The earliest expiry of the object's entries; 0 means never. */
 export function nextExpiryMs({ entries }: CrdtObject): number {
-  let next = 0;
+  let earliestMs = 0;
   for (const { expiresAtMs, isDeleted } of entries) {
-    if (expiresAtMs > 0 && !isDeleted && (next === 0 || expiresAtMs < next)) next = expiresAtMs;
+    if (expiresAtMs > 0 && !isDeleted && (earliestMs === 0 || expiresAtMs < earliestMs)) earliestMs = expiresAtMs;
   }
-  return next;
+  return earliestMs;
 }
 
 /** The latest expiry of the entries, or 0 if one of them never expires. */
-export function lastExpiryMs(entries: readonly Entry[]): number {
-  let last = 0;
+export function lastExpiryMs(entries: readonly CrdtEntry[]): number {
+  let latestMs = 0;
   for (const { expiresAtMs } of entries) {
     if (expiresAtMs === 0) return 0;
-    last = Math.max(last, expiresAtMs);
+    latestMs = Math.max(latestMs, expiresAtMs);
   }
-  return last;
+  return latestMs;
 }

@@ -5,34 +5,43 @@
 import type { MemberExpiries, SetExpiries } from '../../../base/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
 import type { CrdtObject } from './crdt-object.js';
-import { type Entry, EntryKind, entriesByField } from './entry.js';
-import { isShown, lastExpiryMs } from './expiry.js';
+import { type CrdtEntry, EntryKind, entriesByField } from './entry.js';
+import { isVisible, lastExpiryMs } from './expiry.js';
 import { kindOfField } from './operation-rules.js';
 
 /**
  * `entries` are the visible ones of one field and kind. A member that several nodes added lasts until the last of its
  * entries expires.
  */
-function ofField(entries: readonly Entry[]): SetExpiries | undefined {
+function expiriesOfField(entries: readonly CrdtEntry[]): SetExpiries | undefined {
   if (entries[0]?.kind !== EntryKind.Member) return lastExpiryMs(entries) || undefined;
   const members = new Map<string, number | null>();
   for (const { member, expiresAtMs } of entries) {
-    const before = members.get(member);
-    members.set(member, before === null || expiresAtMs === 0 ? null : Math.max(before ?? 0, expiresAtMs));
+    const previousMs = members.get(member);
+    members.set(member, previousMs === null || expiresAtMs === 0 ? null : Math.max(previousMs ?? 0, expiresAtMs));
   }
-  const times = [...members.values()];
-  return times.every((time) => time === times[0]) ? (times[0] ?? undefined) : times;
+  const expiries = [...members.values()];
+  return expiries.every((expiry) => expiry === expiries[0]) ? (expiries[0] ?? undefined) : expiries;
 }
 
 /** Returns undefined if no visible entry has a TTL, or the key is not a set or map. */
-export function memberExpiries({ entries }: CrdtObject, merge: MergeKind, nowMs: number): MemberExpiries | undefined {
-  if ((merge !== 'set' && merge !== 'map') || entries.every(({ expiresAtMs }) => expiresAtMs === 0)) return undefined;
-  const visible = entries.filter((entry) => isShown(entry, nowMs));
-  const fields = [...entriesByField(visible)].map(([field, all]) => {
-    const kind = kindOfField(all, field, nowMs);
-    return [Buffer.from(field, 'latin1').toString(), ofField(all.filter((entry) => entry.kind === kind))] as const;
+export function memberExpiries(
+  { entries }: CrdtObject,
+  mergeKind: MergeKind,
+  nowMs: number,
+): MemberExpiries | undefined {
+  if ((mergeKind !== 'set' && mergeKind !== 'map') || entries.every(({ expiresAtMs }) => expiresAtMs === 0))
+    return undefined;
+  const visible = entries.filter((entry) => isVisible(entry, nowMs));
+  const fields = [...entriesByField(visible)].map(([field, fieldEntries]) => {
+    const kind = kindOfField(fieldEntries, field, nowMs);
+    return [
+      Buffer.from(field, 'latin1').toString(),
+      expiriesOfField(fieldEntries.filter((entry) => entry.kind === kind)),
+    ] as const;
   });
-  const first = fields[0]?.[1];
-  if (merge === 'set' || fields.every(([, time]) => time === first && !Array.isArray(time))) return first;
-  return Object.fromEntries(fields.flatMap(([field, time]) => (time === undefined ? [] : [[field, time]])));
+  const firstExpiry = fields[0]?.[1];
+  if (mergeKind === 'set' || fields.every(([, expiry]) => expiry === firstExpiry && !Array.isArray(expiry)))
+    return firstExpiry;
+  return Object.fromEntries(fields.flatMap(([field, expiry]) => (expiry === undefined ? [] : [[field, expiry]])));
 }

@@ -2,10 +2,10 @@
 import { isUtf8 } from 'node:buffer';
 import type { ErrorCode } from '../../../base/index.js';
 import { type MergeKind, maxFieldBytes, OperationKind } from '../../../protocol/wire/index.js';
-import { type Entry, EntryKind } from './entry.js';
-import { isShown } from './expiry.js';
+import { type CrdtEntry, EntryKind } from './entry.js';
+import { isVisible } from './expiry.js';
 
-export type Refusal = { readonly code: ErrorCode; readonly message: string };
+export type CrdtRefusal = { readonly code: ErrorCode; readonly message: string };
 
 const { Value, Register, Count, Member, On } = EntryKind;
 
@@ -32,7 +32,7 @@ const entryKinds: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
 };
 
 /** The kinds of entry that each operation acts on. An operation that is not listed acts on any kind. */
-const meantKinds: Readonly<Partial<Record<OperationKind, readonly EntryKind[]>>> = {
+const targetKindsByOperation: Readonly<Partial<Record<OperationKind, readonly EntryKind[]>>> = {
   [OperationKind.Put]: [Value, Register],
   [OperationKind.Touch]: [Value, Register],
   [OperationKind.Increment]: [Count],
@@ -43,7 +43,7 @@ const meantKinds: Readonly<Partial<Record<OperationKind, readonly EntryKind[]>>>
   [OperationKind.Disable]: [On],
 };
 
-const usage: Readonly<Record<MergeKind, string>> = {
+const supportedWrites: Readonly<Record<MergeKind, string>> = {
   siblings: 'put, touch and del',
   newest: 'put, touch and del',
   counter: 'incr and del',
@@ -52,42 +52,49 @@ const usage: Readonly<Record<MergeKind, string>> = {
   map: 'put, touch, incr, add, remove, enable and disable, each with a field, and del',
 };
 
-const bad = (message: string): Refusal => ({ code: 'BAD_REQUEST', message });
+const badRequest = (message: string): CrdtRefusal => ({ code: 'BAD_REQUEST', message });
 
 /** The refusal of an operation that the merge kind does not support. */
-export const unknownOperation = (merge: MergeKind): Refusal =>
-  bad(`a leaderless bucket with the merge setting ${merge} supports only these writes: ${usage[merge]}`);
+export const unknownOperation = (mergeKind: MergeKind): CrdtRefusal =>
+  badRequest(
+    `a leaderless bucket with the merge setting ${mergeKind} supports only these writes: ${supportedWrites[mergeKind]}`,
+  );
 
 /** Returns a refusal if the operation or field is invalid for this merge kind. */
-export function misfit(merge: MergeKind, kind: OperationKind, field: string): Refusal | undefined {
-  const meant = meantKinds[kind];
-  if (merge !== 'map') {
-    if (field !== '') return bad(`a field requires a bucket of maps, but the merge setting of this bucket is ${merge}`);
-    return meant === undefined || meant.includes(entryKinds[merge]) ? undefined : unknownOperation(merge);
+export function validateOperation(mergeKind: MergeKind, kind: OperationKind, field: string): CrdtRefusal | undefined {
+  const targetKinds = targetKindsByOperation[kind];
+  if (mergeKind !== 'map') {
+    if (field !== '')
+      return badRequest(`a field requires a bucket of maps, but the merge setting of this bucket is ${mergeKind}`);
+    return targetKinds === undefined || targetKinds.includes(entryKinds[mergeKind])
+      ? undefined
+      : unknownOperation(mergeKind);
   }
-  if (field === '') return meant === undefined ? undefined : unknownOperation(merge);
-  if (field.length > maxFieldBytes) return bad(`a field name can have at most ${maxFieldBytes} bytes`);
-  return isUtf8(Buffer.from(field, 'latin1')) ? undefined : bad('a field name must be valid UTF-8');
+  if (field === '') return targetKinds === undefined ? undefined : unknownOperation(mergeKind);
+  if (field.length > maxFieldBytes) return badRequest(`a field name can have at most ${maxFieldBytes} bytes`);
+  return isUtf8(Buffer.from(field, 'latin1')) ? undefined : badRequest('a field name must be valid UTF-8');
 }
 
 /** Returns a refusal if the operation does not match the field's current type. A put may replace any type. */
-export function misfitOfField(
-  entries: readonly Entry[],
+export function validateFieldType(
+  entries: readonly CrdtEntry[],
   kind: OperationKind,
   field: string,
   nowMs: number,
-): Refusal | undefined {
-  const meant = meantKinds[kind];
-  if (meant === undefined || kind === OperationKind.Put) return undefined;
-  const found = kindOfField(entries, field, nowMs);
-  if (found === undefined || meant.includes(found)) return undefined;
+): CrdtRefusal | undefined {
+  const targetKinds = targetKindsByOperation[kind];
+  if (targetKinds === undefined || kind === OperationKind.Put) return undefined;
+  const currentKind = kindOfField(entries, field, nowMs);
+  if (currentKind === undefined || targetKinds.includes(currentKind)) return undefined;
   const name = Buffer.from(field, 'latin1').toString();
-  return bad(`field ${name} holds ${kindNames[found]}, not ${kindNames[meant.at(-1) as EntryKind]}: delete it first`);
+  return badRequest(
+    `field ${name} holds ${kindNames[currentKind]}, not ${kindNames[targetKinds.at(-1) as EntryKind]}: delete it first`,
+  );
 }
 
 /** Returns undefined if the field has no visible entry. */
-export function kindOfField(entries: readonly Entry[], field: string, nowMs: number): EntryKind | undefined {
+export function kindOfField(entries: readonly CrdtEntry[], field: string, nowMs: number): EntryKind | undefined {
   return fieldKinds.find((kind) =>
-    entries.some((entry) => entry.field === field && entry.kind === kind && isShown(entry, nowMs)),
+    entries.some((entry) => entry.field === field && entry.kind === kind && isVisible(entry, nowMs)),
   );
 }

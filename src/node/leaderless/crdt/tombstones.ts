@@ -6,12 +6,12 @@
  */
 
 import { leaderlessEntryBytes } from '../../../protocol/wire/index.js';
-import { countOf, isCountTombstone, ownerOf } from './counts.js';
+import { countForTombstone, isCountTombstone, ownerOf } from './counts.js';
 import type { CrdtObject } from './crdt-object.js';
-import { type Entry, EntryKind } from './entry.js';
+import { type CrdtEntry, EntryKind } from './entry.js';
 import { withDot } from './version-vector.js';
 
-export function bytesOf(entries: readonly Entry[]): number {
+export function bytesOf(entries: readonly CrdtEntry[]): number {
   let bytes = 0;
   for (const { kind, value, member, field, expiresAtMs } of entries) {
     bytes += leaderlessEntryBytes(
@@ -29,19 +29,19 @@ export function bytesOf(entries: readonly Entry[]): number {
  */
 export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): CrdtObject {
   const { entries } = object;
-  const allBytes = bytesOf(entries);
-  if (allBytes <= maxBytes) return object;
+  const totalBytes = bytesOf(entries);
+  if (totalBytes <= maxBytes) return object;
   // A count's tombstone is not evicted while the count exists, because it is part of the counter's value.
   const tombstones = entries.filter(
-    (entry) => entry.isDeleted && !(isCountTombstone(entry) && countOf(entry, entries)),
+    (entry) => entry.isDeleted && !(isCountTombstone(entry) && countForTombstone(entry, entries)),
   );
-  let leftBytes = bytesOf(tombstones);
-  const allowedBytes = (maxBytes - (allBytes - leftBytes)) / 2;
-  const evicted = new Set<Entry>();
+  let tombstoneBytes = bytesOf(tombstones);
+  const allowedBytes = (maxBytes - (totalBytes - tombstoneBytes)) / 2;
+  const evicted = new Set<CrdtEntry>();
   let { context } = object;
-  for (const tombstone of tombstones.sort((one, other) => one.timeUs - other.timeUs)) {
-    if (leftBytes <= allowedBytes) break;
-    leftBytes -= bytesOf([tombstone]);
+  for (const tombstone of tombstones.sort((a, b) => a.timeUs - b.timeUs)) {
+    if (tombstoneBytes <= allowedBytes) break;
+    tombstoneBytes -= bytesOf([tombstone]);
     evicted.add(tombstone);
     context = withDot(context, tombstone.actor, tombstone.number);
   }
@@ -49,19 +49,23 @@ export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): Crd
 }
 
 /** The entry's slot, which it shares with the entries that succeed it. */
-const placeOf = (entry: Entry): string =>
+const slotOf = (entry: CrdtEntry): string =>
   `${entry.kind} ${entry.kind === EntryKind.Count && !entry.isDeleted ? ownerOf(entry) : entry.member} ${entry.field}`;
 
-/** Whether an entry that `isMeant` selects is missing from the merged object, with no successor in its slot. */
-export function hasVanished(from: CrdtObject, merged: CrdtObject, isMeant: (entry: Entry) => boolean): boolean {
-  if (from.entries === merged.entries || !from.entries.some(isMeant)) return false;
-  const kept = new Set(merged.entries);
-  const missing = from.entries.filter((entry) => isMeant(entry) && !kept.has(entry));
-  if (missing.length === 0) return false;
-  const places = new Set(merged.entries.map(placeOf));
-  return missing.some((entry) => !places.has(placeOf(entry)));
+/** Whether an entry that `matches` selects is missing from the merged object, with no successor in its slot. */
+export function hasVanished(
+  source: CrdtObject,
+  mergedObject: CrdtObject,
+  matches: (entry: CrdtEntry) => boolean,
+): boolean {
+  if (source.entries === mergedObject.entries || !source.entries.some(matches)) return false;
+  const survivors = new Set(mergedObject.entries);
+  const missingEntries = source.entries.filter((entry) => matches(entry) && !survivors.has(entry));
+  if (missingEntries.length === 0) return false;
+  const slots = new Set(mergedObject.entries.map(slotOf));
+  return missingEntries.some((entry) => !slots.has(slotOf(entry)));
 }
 
 /** Whether the entry can have superseded a concurrent write to its field. */
-export const mayOverrule = ({ field, kind, isDeleted }: Entry): boolean =>
+export const maySupersede = ({ field, kind, isDeleted }: CrdtEntry): boolean =>
   field !== '' && (isDeleted || kind === EntryKind.Register);

@@ -11,56 +11,56 @@ import type { ByteReader, ByteWriter } from './bytes.js';
 
 export type VersionVector = ReadonlyMap<number, number>;
 
-export const noContext: VersionVector = new Map();
+export const emptyVector: VersionVector = new Map();
 
 /** The minimum encoded size of an actor and its number. */
 const minPairBytes = 8;
 
-export const covers = (context: VersionVector, actor: number, number: number): boolean =>
-  context.size > 0 && (context.get(actor) ?? 0) >= number;
+export const covers = (context: VersionVector, actor: number, counter: number): boolean =>
+  context.size > 0 && (context.get(actor) ?? 0) >= counter;
 
-export function joined(one: VersionVector, other: VersionVector): VersionVector {
-  if (other.size === 0 || one === other) return one;
-  if (one.size === 0) return other;
-  let all: Map<number, number> | undefined;
-  for (const [actor, number] of other) {
-    if ((one.get(actor) ?? 0) >= number) continue;
-    all ??= new Map(one);
-    all.set(actor, number);
+export function joinVectors(a: VersionVector, b: VersionVector): VersionVector {
+  if (b.size === 0 || a === b) return a;
+  if (a.size === 0) return b;
+  let union: Map<number, number> | undefined;
+  for (const [actor, counter] of b) {
+    if ((a.get(actor) ?? 0) >= counter) continue;
+    union ??= new Map(a);
+    union.set(actor, counter);
   }
-  return all ?? one;
+  return union ?? a;
 }
 
-export function withDot(context: VersionVector, actor: number, number: number): VersionVector {
-  if (covers(context, actor, number)) return context;
-  return new Map(context).set(actor, number);
+export function withDot(context: VersionVector, actor: number, counter: number): VersionVector {
+  if (covers(context, actor, counter)) return context;
+  return new Map(context).set(actor, counter);
 }
 
-/** The part of `context` that `known` does not cover. */
-export function beyond(context: VersionVector, known: VersionVector): VersionVector {
+/** The part of `context` that `base` does not cover. */
+export function uncoveredBy(context: VersionVector, base: VersionVector): VersionVector {
   if (context.size === 0) return context;
-  let left: Map<number, number> | undefined;
-  for (const [actor, number] of context) {
-    if ((known.get(actor) ?? 0) >= number) continue;
-    left ??= new Map();
-    left.set(actor, number);
+  let uncovered: Map<number, number> | undefined;
+  for (const [actor, counter] of context) {
+    if ((base.get(actor) ?? 0) >= counter) continue;
+    uncovered ??= new Map();
+    uncovered.set(actor, counter);
   }
-  return left === undefined ? noContext : left.size === context.size ? context : left;
+  return uncovered === undefined ? emptyVector : uncovered.size === context.size ? context : uncovered;
 }
 
 export function writeContext(writer: ByteWriter, context: VersionVector): void {
-  writer.count(context.size);
-  for (const [actor, number] of context) {
-    writer.long(actor);
-    writer.count(number);
+  writer.varint(context.size);
+  for (const [actor, counter] of context) {
+    writer.uint53(actor);
+    writer.varint(counter);
   }
 }
 
 /** Throws CORRUPT. */
 export function readContext(reader: ByteReader): VersionVector {
-  const count = reader.countOf(minPairBytes);
-  if (count === 0) return noContext;
+  const count = reader.itemCount(minPairBytes);
+  if (count === 0) return emptyVector;
   const context = new Map<number, number>();
-  for (let left = count; left > 0; left--) context.set(reader.long(), reader.count());
+  for (let remaining = count; remaining > 0; remaining--) context.set(reader.uint53(), reader.varint());
   return context;
 }

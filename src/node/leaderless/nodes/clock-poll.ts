@@ -12,19 +12,19 @@ import { type LeaderlessPeers, PeerRequest } from './peers.js';
 import type { PreferenceList } from './preference-list.js';
 
 const tickMs = 1000;
-const routineMs = 30_000;
+const routineIntervalMs = 30_000;
 const maxRoundTripMs = toleranceMs / 2;
 /**
  * In a large cluster, a node polls only this many of the first nodes on the ring, and the nodes that it shares shards
  * with.
  */
-const maxWitnesses = 6;
+const maxPolledPeers = 6;
 
-export type ClockPollParts = {
-  readonly time: ClusterTime;
+export type ClockPollDeps = {
+  readonly clusterTime: ClusterTime;
   readonly logger: Logger;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
 };
 
 export class ClockPoll {
@@ -34,20 +34,20 @@ export class ClockPoll {
   /** The offset of the local wall clock from the monotonic one at the last poll. */
   private polledOffsetMs = Number.NaN;
   /** The writes that wait for the poll after a start or a clock jump; undefined if no such poll is in flight. */
-  private waiting: (() => void)[] | undefined = [];
+  private waitingActions: (() => void)[] | undefined = [];
   private wasWrong = false;
   private isCheckDue = false;
 
-  constructor(private readonly parts: ClockPollParts) {
-    parts.time.onOverruled = () => this.checkSoon();
+  constructor(private readonly deps: ClockPollDeps) {
+    deps.clusterTime.onOverruled = () => this.checkSoon();
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return { clockErrorMs: this.parts.time.errorMs };
+    return { clockErrorMs: this.deps.clusterTime.errorMs };
   }
 
   start(): void {
-    this.timer = this.parts.time.local.after(tickMs, () => this.start());
+    this.timer = this.deps.clusterTime.localClock.after(tickMs, () => this.start());
     this.tick();
   }
 
@@ -57,17 +57,17 @@ export class ClockPoll {
   }
 
   private tick(): void {
-    const { time, places } = this.parts;
+    const { clusterTime, preferenceList } = this.deps;
     this.check();
-    time.review(places.others);
-    const isDue = time.local.nowMs() - this.polledAtMs >= routineMs;
-    if (isDue || !time.isConfirmed || time.errorMs !== 0) this.pollAll();
-    this.report();
+    clusterTime.refresh(preferenceList.otherNodes);
+    const isDue = clusterTime.localClock.nowMs() - this.polledAtMs >= routineIntervalMs;
+    if (isDue || !clusterTime.isConfirmed || clusterTime.errorMs !== 0) this.pollAll();
+    this.logClockState();
   }
 
   private get hasJumped(): boolean {
-    const { local } = this.parts.time;
-    return !(Math.abs(local.wallMs() - local.nowMs() - this.polledOffsetMs) <= toleranceMs);
+    const { localClock } = this.deps.clusterTime;
+    return !(Math.abs(localClock.wallMs() - localClock.nowMs() - this.polledOffsetMs) <= toleranceMs);
   }
 
   /**
@@ -76,29 +76,29 @@ export class ClockPoll {
    */
   check(): boolean {
     if (this.hasJumped) {
-      this.waiting ??= [];
+      this.waitingActions ??= [];
       this.pollAll();
     }
-    return this.waiting === undefined;
+    return this.waitingActions === undefined;
   }
 
   private checkSoon(): void {
     if (this.isCheckDue || !this.hasJumped) return;
     this.isCheckDue = true;
-    this.parts.time.defer(() => {
+    this.deps.clusterTime.defer(() => {
       this.isCheckDue = false;
       if (this.timer !== undefined) this.check();
     });
   }
 
   afterPoll(action: () => void): void {
-    if (this.waiting === undefined) action();
-    else this.waiting.push(action);
+    if (this.waitingActions === undefined) action();
+    else this.waitingActions.push(action);
   }
 
   /** Polls the peer if the time in its message does not match the last reading of its clock. */
-  hear(node: NodeId, wallMs: number): void {
-    if (!this.parts.time.isExpected(node, wallMs)) this.poll([node]);
+  onPeerTime(node: NodeId, wallMs: number): void {
+    if (!this.deps.clusterTime.isExpected(node, wallMs)) this.poll([node]);
   }
 
   /**
@@ -106,67 +106,68 @@ export class ClockPoll {
    * can elect a leader. A poll that is already in flight does not count, because it may have been lost.
    */
   beforeVote(node: NodeId): void {
-    if (!this.parts.time.isConfirmed) this.read(node);
+    if (!this.deps.clusterTime.isConfirmed) this.readClock(node);
   }
 
   private pollAll(): void {
-    const { time, places } = this.parts;
-    const { others } = places;
-    this.polledAtMs = time.local.nowMs();
-    this.polledOffsetMs = time.local.wallMs() - this.polledAtMs;
-    this.poll([...others.slice(0, maxWitnesses), ...time.peersRead]);
-    time.review(others);
-    this.release();
+    const { clusterTime, preferenceList } = this.deps;
+    const { otherNodes } = preferenceList;
+    this.polledAtMs = clusterTime.localClock.nowMs();
+    this.polledOffsetMs = clusterTime.localClock.wallMs() - this.polledAtMs;
+    this.poll([...otherNodes.slice(0, maxPolledPeers), ...clusterTime.peersWithReadings]);
+    clusterTime.refresh(otherNodes);
+    this.releaseWaiting();
   }
 
   /** Polls these nodes, and also those whose clocks were off the median. */
   poll(nodes: readonly NodeId[]): void {
-    const { time, places } = this.parts;
-    const isDue = (node: NodeId): boolean => node !== places.nodeId && !this.inFlight.has(node);
+    const { clusterTime, preferenceList } = this.deps;
+    const isDue = (node: NodeId): boolean => node !== preferenceList.nodeId && !this.inFlight.has(node);
     if (!nodes.some(isDue)) return;
-    for (const node of [...nodes, ...time.takeOutliers()]) if (isDue(node)) this.read(node);
+    for (const node of [...nodes, ...clusterTime.takeOutliers()]) if (isDue(node)) this.readClock(node);
   }
 
-  private read(node: NodeId): void {
-    const { time, peers } = this.parts;
-    const askedMs = time.local.nowMs();
-    const note = (answer: ByteReader): void => {
-      const tookMs = time.local.nowMs() - askedMs;
-      if (tookMs <= maxRoundTripMs) time.noteReading(node, answer.long(), askedMs + tookMs / 2);
+  private readClock(node: NodeId): void {
+    const { clusterTime, peers } = this.deps;
+    const requestedMs = clusterTime.localClock.nowMs();
+    const recordResponse = (response: ByteReader): void => {
+      const roundTripMs = clusterTime.localClock.nowMs() - requestedMs;
+      if (roundTripMs <= maxRoundTripMs)
+        clusterTime.recordReading(node, response.uint53(), requestedMs + roundTripMs / 2);
     };
     this.inFlight.add(node);
-    peers.ask(
+    peers.sendRequest(
       node,
       PeerRequest.Clocks,
       (writer) => {
-        writer.long(time.local.wallMs());
-        writer.count(0);
+        writer.uint53(clusterTime.localClock.wallMs());
+        writer.varint(0);
       },
-      (answer) => {
+      (response) => {
         this.inFlight.delete(node);
-        if (typeof answer !== 'string') note(answer);
-        this.release();
+        if (typeof response !== 'string') recordResponse(response);
+        this.releaseWaiting();
       },
       // Writes do not wait for a distant peer, but its response is still a reading.
       maxRoundTripMs / 2,
-      note,
+      recordResponse,
     );
   }
 
-  private release(): void {
+  private releaseWaiting(): void {
     const {
-      waiting,
-      parts: { time },
+      waitingActions,
+      deps: { clusterTime },
     } = this;
-    const isAgreed = time.isConfirmed && time.errorMs === 0;
-    if (waiting === undefined || (this.inFlight.size > 0 && !isAgreed)) return;
-    this.waiting = undefined;
-    for (const action of waiting) action();
+    const isAgreed = clusterTime.isConfirmed && clusterTime.errorMs === 0;
+    if (waitingActions === undefined || (this.inFlight.size > 0 && !isAgreed)) return;
+    this.waitingActions = undefined;
+    for (const action of waitingActions) action();
   }
 
-  private report(): void {
-    const { time, logger } = this.parts;
-    const { errorMs } = time;
+  private logClockState(): void {
+    const { clusterTime, logger } = this.deps;
+    const { errorMs } = clusterTime;
     if (this.wasWrong === (errorMs !== 0)) return;
     this.wasWrong = errorMs !== 0;
     if (this.wasWrong)

@@ -17,44 +17,44 @@ export const toleranceMs = 1000;
  * A reading older than this does not count towards the removal of a value, because that clock may have been corrected
  * since.
  */
-const freshMs = 3000;
+const maxReadingAgeMs = 3000;
 /** After its clock jumps ahead, a node without peers waits this long before it removes values by the new time. */
 const probationMs = 3_600_000;
 
-type Reading = { readonly wallMs: number; readonly atMs: number };
+type ClockReading = { readonly wallMs: number; readonly atMs: number };
 
-const offsetOf = ({ wallMs, atMs }: Reading): number => wallMs - atMs;
-const agree = (oneMs: number, otherMs: number): boolean => Math.abs(oneMs - otherMs) <= toleranceMs;
+const offsetOf = ({ wallMs, atMs }: ClockReading): number => wallMs - atMs;
+const areWithinTolerance = (aMs: number, bMs: number): boolean => Math.abs(aMs - bMs) <= toleranceMs;
 
 export class ClusterTime implements Clock {
   /** Called when `wallMs` returns the cluster's time because the local wall clock disagrees with it. */
   onOverruled: () => void = () => {};
-  private readonly readings = new Map<NodeId, Reading>();
+  private readonly readings = new Map<NodeId, ClockReading>();
   /** The offset of the median from the monotonic clock; undefined until two clocks have agreed. */
-  private medianMs: number | undefined;
+  private medianOffsetMs: number | undefined;
   private hasPeers = false;
   /**
    * A trusted reading of the local wall clock: the one at the start, and later the last one that had not jumped ahead
    * or had outlasted `probationMs`.
    */
-  private steady: Reading;
+  private trustedReading: ClockReading;
   /** A lower bound on the current time, taken from the data that the node had at its start. */
   private floorMs = 0;
 
-  constructor(readonly local: Clock) {
-    this.steady = { wallMs: local.wallMs(), atMs: local.nowMs() };
+  constructor(readonly localClock: Clock) {
+    this.trustedReading = { wallMs: localClock.wallMs(), atMs: localClock.nowMs() };
   }
 
   nowMs(): number {
-    return this.local.nowMs();
+    return this.localClock.nowMs();
   }
 
   after(delayMs: number, action: () => void): Timer {
-    return this.local.after(delayMs, action);
+    return this.localClock.after(delayMs, action);
   }
 
   defer(action: () => void): void {
-    this.local.defer(action);
+    this.localClock.defer(action);
   }
 
   /**
@@ -62,10 +62,11 @@ export class ClusterTime implements Clock {
    * them.
    */
   wallMs(): number {
-    const ownMs = this.local.wallMs();
-    if (!this.hasPeers) return ownMs;
-    const agreedMs = this.medianMs === undefined ? lowest(this.candidates()) : this.medianMs + this.local.nowMs();
-    if (agree(ownMs, agreedMs) || !Number.isFinite(agreedMs)) return ownMs;
+    const localMs = this.localClock.wallMs();
+    if (!this.hasPeers) return localMs;
+    const agreedMs =
+      this.medianOffsetMs === undefined ? lowest(this.candidateTimes()) : this.medianOffsetMs + this.localClock.nowMs();
+    if (areWithinTolerance(localMs, agreedMs) || !Number.isFinite(agreedMs)) return localMs;
     this.onOverruled();
     return Math.round(agreedMs);
   }
@@ -77,8 +78,8 @@ export class ClusterTime implements Clock {
   ttlStartMs(): number {
     const wallMs = this.wallMs();
     if (this.isConfirmed) return wallMs;
-    const latestMs = highest([wallMs, ...this.candidates()]);
-    return agree(wallMs, latestMs) ? wallMs : Math.round(latestMs);
+    const latestMs = highest([wallMs, ...this.candidateTimes()]);
+    return areWithinTolerance(wallMs, latestMs) ? wallMs : Math.round(latestMs);
   }
 
   /**
@@ -88,31 +89,31 @@ export class ClusterTime implements Clock {
   get disputedMs(): number {
     if (this.isConfirmed) return 0;
     const [wallMs, startMs] = [this.wallMs(), this.ttlStartMs()];
-    return agree(wallMs, startMs) ? 0 : startMs - wallMs;
+    return areWithinTolerance(wallMs, startMs) ? 0 : startMs - wallMs;
   }
 
   /** Whether clocks have agreed on the time, or this node has no peers. */
   get isConfirmed(): boolean {
-    return this.medianMs !== undefined || !this.hasPeers;
+    return this.medianOffsetMs !== undefined || !this.hasPeers;
   }
 
   /** Whether every known clock is behind the timestamps in this node's data, so that none can be right. */
   get isUnknown(): boolean {
-    return !this.isConfirmed && this.candidates().length === 0;
+    return !this.isConfirmed && this.candidateTimes().length === 0;
   }
 
   /** How far the local wall clock is ahead of the cluster time (negative if behind), or 0 if they agree. */
   get errorMs(): number {
-    const ownMs = this.local.wallMs();
-    const rightMs = this.isUnknown ? this.floorMs : this.wallMs();
-    return agree(ownMs, rightMs) ? 0 : ownMs - rightMs;
+    const localMs = this.localClock.wallMs();
+    const correctMs = this.isUnknown ? this.floorMs : this.wallMs();
+    return areWithinTolerance(localMs, correctMs) ? 0 : localMs - correctMs;
   }
 
   /** The times that may be right while there is no median. */
-  private candidates(): readonly number[] {
-    const nowMs = this.local.nowMs();
-    const others = [this.steady, ...this.readings.values()].map((reading) => offsetOf(reading) + nowMs);
-    return [this.local.wallMs(), ...others].filter((wallMs) => wallMs >= this.floorMs - toleranceMs);
+  private candidateTimes(): readonly number[] {
+    const nowMs = this.localClock.nowMs();
+    const otherTimes = [this.trustedReading, ...this.readings.values()].map((reading) => offsetOf(reading) + nowMs);
+    return [this.localClock.wallMs(), ...otherTimes].filter((wallMs) => wallMs >= this.floorMs - toleranceMs);
   }
 
   /**
@@ -120,36 +121,36 @@ export class ClusterTime implements Clock {
    * clocks were read recently.
    */
   expiredUpToMs(replicas: readonly NodeId[], self: NodeId): number {
-    const [nowMs, wallMs] = [this.local.nowMs(), this.wallMs()];
-    if (!this.hasPeers) return Math.min(wallMs, Math.round(offsetOf(this.steady) + nowMs) + toleranceMs);
-    if (this.medianMs === undefined && this.readings.size === 0) return 0;
-    const shownMs = replicas.map((node) => {
+    const [nowMs, wallMs] = [this.localClock.nowMs(), this.wallMs()];
+    if (!this.hasPeers) return Math.min(wallMs, Math.round(offsetOf(this.trustedReading) + nowMs) + toleranceMs);
+    if (this.medianOffsetMs === undefined && this.readings.size === 0) return 0;
+    const replicaTimesMs = replicas.map((node) => {
       if (node === self) return wallMs;
       const reading = this.readings.get(node);
-      return reading !== undefined && nowMs - reading.atMs <= freshMs ? reading.wallMs : 0;
+      return reading !== undefined && nowMs - reading.atMs <= maxReadingAgeMs ? reading.wallMs : 0;
     });
-    return Math.min(wallMs, shownMs.sort((one, other) => other - one)[replicas.length >> 1] ?? 0);
+    return Math.min(wallMs, replicaTimesMs.sort((a, b) => b - a)[replicas.length >> 1] ?? 0);
   }
 
-  get peersRead(): readonly NodeId[] {
+  get peersWithReadings(): readonly NodeId[] {
     return [...this.readings.keys()];
   }
 
   /** Whether a time that the peer has just sent fits the last reading of its clock. */
   isExpected(node: NodeId, wallMs: number): boolean {
     const reading = this.readings.get(node);
-    return reading !== undefined && agree(wallMs, offsetOf(reading) + this.local.nowMs());
+    return reading !== undefined && areWithinTolerance(wallMs, offsetOf(reading) + this.localClock.nowMs());
   }
 
-  notePassed(wallMs: number): void {
+  raiseFloor(wallMs: number): void {
     this.floorMs = Math.max(this.floorMs, wallMs);
   }
 
   /** Records that the peer's wall clock showed `wallMs` at the local monotonic time `atMs`. */
-  noteReading(node: NodeId, wallMs: number, atMs: number): void {
+  recordReading(node: NodeId, wallMs: number, atMs: number): void {
     this.readings.set(node, { wallMs, atMs });
     this.hasPeers = true;
-    this.vote();
+    this.updateMedian();
   }
 
   /**
@@ -157,35 +158,37 @@ export class ClusterTime implements Clock {
    * and its old reading must not form a majority with the next wrong clock.
    */
   takeOutliers(): readonly NodeId[] {
-    const { medianMs } = this;
-    if (medianMs === undefined) return [];
-    const outliers = [...this.readings].filter(([, reading]) => !agree(offsetOf(reading), medianMs));
+    const { medianOffsetMs } = this;
+    if (medianOffsetMs === undefined) return [];
+    const outliers = [...this.readings].filter(([, reading]) => !areWithinTolerance(offsetOf(reading), medianOffsetMs));
     for (const [node] of outliers) this.readings.delete(node);
     return outliers.map(([node]) => node);
   }
 
   /** Called regularly, with the other nodes of the cluster. */
-  review(peers: readonly NodeId[]): void {
+  refresh(peers: readonly NodeId[]): void {
     this.hasPeers = peers.length > 0;
     const members = new Set(peers);
-    for (const node of this.peersRead) if (!members.has(node)) this.readings.delete(node);
-    this.vote();
-    const own = { wallMs: this.local.wallMs(), atMs: this.local.nowMs() };
-    const isSteady = offsetOf(own) <= offsetOf(this.steady) + toleranceMs || own.atMs - this.steady.atMs > probationMs;
-    if (this.isConfirmed && isSteady) this.steady = own;
+    for (const node of this.peersWithReadings) if (!members.has(node)) this.readings.delete(node);
+    this.updateMedian();
+    const localReading = { wallMs: this.localClock.wallMs(), atMs: this.localClock.nowMs() };
+    const isSteady =
+      offsetOf(localReading) <= offsetOf(this.trustedReading) + toleranceMs ||
+      localReading.atMs - this.trustedReading.atMs > probationMs;
+    if (this.isConfirmed && isSteady) this.trustedReading = localReading;
   }
 
   /**
    * Updates the median. With an even number of clocks the previous median breaks the tie, since the clock that jumped
    * is the wrong one.
    */
-  private vote(): void {
+  private updateMedian(): void {
     if (this.readings.size === 0) return;
-    const ownMs = this.local.wallMs() - this.local.nowMs();
-    const offsets = [ownMs, ...[...this.readings.values()].map(offsetOf)].sort((one, other) => one - other);
+    const localMs = this.localClock.wallMs() - this.localClock.nowMs();
+    const offsets = [localMs, ...[...this.readings.values()].map(offsetOf)].sort((a, b) => a - b);
     const lowMs = offsets[(offsets.length - 1) >> 1] as number;
     const highMs = offsets[offsets.length >> 1] as number;
-    if (this.medianMs === undefined && !agree(lowMs, highMs)) return;
-    this.medianMs = Math.min(highMs, Math.max(lowMs, this.medianMs ?? ownMs));
+    if (this.medianOffsetMs === undefined && !areWithinTolerance(lowMs, highMs)) return;
+    this.medianOffsetMs = Math.min(highMs, Math.max(lowMs, this.medianOffsetMs ?? localMs));
   }
 }

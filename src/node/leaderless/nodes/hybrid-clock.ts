@@ -18,16 +18,16 @@ export const maxSkewMs = 30_000;
 export class HybridClock {
   private lastUs = 0;
   /** The offset of each peer's wall clock from the local monotonic clock, according to its last message. */
-  private readonly others = new Map<NodeId, number>();
+  private readonly peerOffsets = new Map<NodeId, number>();
 
-  constructor(private readonly time: ClusterTime) {}
+  constructor(private readonly clusterTime: ClusterTime) {}
 
   /**
    * The next timestamp, in microseconds since 1970. Timestamps increase strictly, except that they fall back once a
    * clock that was far ahead is corrected.
    */
   next(): number {
-    const wallUs = this.time.wallMs() * 1000;
+    const wallUs = this.clusterTime.wallMs() * 1000;
     this.lastUs = this.lastUs > wallUs + 2 * maxAheadMs * 1000 ? wallUs : Math.max(this.lastUs + 1, wallUs);
     return this.lastUs;
   }
@@ -36,25 +36,28 @@ export class HybridClock {
    * Advances the clock to a timestamp from another node. One that is far ahead is ignored, because its writer's clock
    * is wrong.
    */
-  see(timeUs: number): void {
-    if (timeUs > this.lastUs && timeUs <= (this.time.wallMs() + maxAheadMs) * 1000) this.lastUs = timeUs;
+  observe(timeUs: number): void {
+    if (timeUs > this.lastUs && timeUs <= (this.clusterTime.wallMs() + maxAheadMs) * 1000) this.lastUs = timeUs;
   }
 
-  noteWallOf(node: NodeId, wallMs: number): void {
-    this.others.set(node, wallMs - this.time.local.nowMs());
+  recordPeerTime(node: NodeId, wallMs: number): void {
+    this.peerOffsets.set(node, wallMs - this.clusterTime.localClock.nowMs());
   }
 
   /** The age of a message by its sender's clock, or 0 if that clock is unknown. */
   ageMs(node: NodeId, sentMs: number): number {
-    const theirs = this.others.get(node);
-    return theirs === undefined ? 0 : theirs + this.time.local.nowMs() - sentMs;
+    const peerOffsetMs = this.peerOffsets.get(node);
+    return peerOffsetMs === undefined ? 0 : peerOffsetMs + this.clusterTime.localClock.nowMs() - sentMs;
   }
 
   /**
    * The time on the fastest known wall clock. A value that has expired by this time may already be gone on some node.
    */
   get latestMs(): number {
-    const nowMs = this.time.local.nowMs();
-    return highest([this.time.wallMs(), ...[...this.others.values()].map((theirs) => theirs + nowMs)]);
+    const nowMs = this.clusterTime.localClock.nowMs();
+    return highest([
+      this.clusterTime.wallMs(),
+      ...[...this.peerOffsets.values()].map((peerOffsetMs) => peerOffsetMs + nowMs),
+    ]);
   }
 }

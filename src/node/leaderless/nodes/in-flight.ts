@@ -5,44 +5,44 @@
  */
 import { assert } from '../../../base/index.js';
 
-const maxTogether = 2 ** 20;
+const maxItems = 2 ** 20;
 
-type Place<T> = { readonly number: number; readonly what: T };
+type Slot<T> = { readonly id: number; readonly item: T };
 
 export class InFlight<T> {
-  private readonly places: (Place<T> | undefined)[] = [];
-  private readonly free: number[] = [];
-  private given = 0;
+  private readonly slots: (Slot<T> | undefined)[] = [];
+  private readonly freeIndexes: number[] = [];
+  private issuedCount = 0;
 
   get size(): number {
-    return this.places.length - this.free.length;
+    return this.slots.length - this.freeIndexes.length;
   }
 
   /** Returns the item's number. */
-  add(what: T): number {
-    const at = this.free.pop() ?? this.places.length;
-    assert(at < maxTogether, 'the number of requests in flight is within its limit');
-    const number = ++this.given * maxTogether + at;
-    this.places[at] = { number, what };
-    return number;
+  add(item: T): number {
+    const index = this.freeIndexes.pop() ?? this.slots.length;
+    assert(index < maxItems, 'the number of requests in flight is within its limit');
+    const id = ++this.issuedCount * maxItems + index;
+    this.slots[index] = { id, item };
+    return id;
   }
 
-  get(number: number): T | undefined {
-    const place = this.places[number % maxTogether];
-    return place?.number === number ? place.what : undefined;
+  get(id: number): T | undefined {
+    const slot = this.slots[id % maxItems];
+    return slot?.id === id ? slot.item : undefined;
   }
 
   /** Removes the item and returns it, or undefined if it is not in flight. */
-  take(number: number): T | undefined {
-    const what = this.get(number);
-    if (what === undefined) return undefined;
-    const at = number % maxTogether;
-    this.places[at] = undefined;
-    this.free.push(at);
-    return what;
+  take(id: number): T | undefined {
+    const item = this.get(id);
+    if (item === undefined) return undefined;
+    const index = id % maxItems;
+    this.slots[index] = undefined;
+    this.freeIndexes.push(index);
+    return item;
   }
 
   *[Symbol.iterator](): Iterator<readonly [number: number, what: T]> {
-    for (const place of this.places) if (place !== undefined) yield [place.number, place.what];
+    for (const slot of this.slots) if (slot !== undefined) yield [slot.id, slot.item];
   }
 }

@@ -5,7 +5,7 @@
  *
  * Invariants:
  * 1. Every message ends with a checksum, and a corrupted message is dropped.
- * 2. A node that fails to respond counts as unreachable (`isAway`) until a message from it arrives. Callers do not wait
+ * 2. A node that fails to respond counts as unreachable (`isUnreachable`) until a message from it arrives. Callers do not wait
  *    for such a node.
  * 3. A response that arrives after its timeout is still delivered if the caller wants it, because under load it may be
  *    the first one.
@@ -18,38 +18,38 @@
 import { crc32 } from 'node:zlib';
 import type { Clock, NodeId, Timer } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
-import { copiesSubject, PartCollector, partsOf, peerReserveBytes } from '../../../protocol/wire/index.js';
+import { fragmentMessage, leaderlessSubject, PartCollector, peerReserveBytes } from '../../../protocol/wire/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
-import type { ShardLayout } from '../replicas/shard-layout.js';
+import type { LeaderlessLayout } from '../replicas/shard-layout.js';
 import { InFlight } from './in-flight.js';
 
 export const PeerRequest = {
-  /** Store update batches. The response is empty once they are on disk, or is `notKept`. */
-  Keep: 1,
+  /** Store update batches. The response is empty once they are on disk, or is `notStored`. */
+  Store: 1,
   /** Read the objects of some keys. */
   Read: 2,
   /** Exchange the node clocks of some shards. */
   Clocks: 3,
   /** Fetch the objects of the dots that the requester lacks. */
-  Missing: 4,
+  MissingDots: 4,
   /** Fetch all objects of a key range, for a full sync. */
-  Stretch: 5,
+  FullSyncRange: 5,
   /** Fetch the digests of a key range, for a scrub. */
-  Compare: 6,
+  Digests: 6,
   /** Mark the receiver's replica as damaged, because it contradicts the majority. */
-  Doubt: 7,
+  MarkDamaged: 7,
   /** Report the node clocks of some shards and the time up to which they are final, for tombstone collection. */
-  Settled: 8,
+  StabilityReport: 8,
   /** Scrub a shard soon, because its replicas contradict each other. */
-  Suspect: 9,
-  /** Like `Keep`, for writes whose quorum does not depend on the receiver, so its disk sync may be delayed. */
-  KeepInTime: 10,
+  ScrubSoon: 9,
+  /** Like `Store`, for writes whose quorum does not depend on the receiver, so its disk sync may be delayed. */
+  StoreDeferred: 10,
   /** Fetch the changes of some shards, or a page of their keys, for a watcher. */
-  Watched: 11,
+  WatchChanges: 11,
   /** Fetch a page of all keys that a node has of a bucket, fallback replicas included. Needs feature level 10. */
-  Gathered: 12,
+  BackupPage: 12,
   /** Drop old tombstones of a bucket that two sites write. Needs feature level 12. */
-  Forget: 13,
+  DropTombstones: 13,
   /** Fetch the clocks of a node's replicas, to validate a watcher's resume token. Needs feature level 15. */
   WatchedClocks: 20,
   /** A part of a request that exceeds the message size. Needs feature level 15. */
@@ -61,41 +61,41 @@ export const PeerRequest = {
 } as const;
 export type PeerRequest = (typeof PeerRequest)[keyof typeof PeerRequest];
 
-export const notKept = 1;
+export const notStored = 1;
 
 /** The requests that are about keys or the time. Their handlers deal with other layouts themselves. */
-const ofAnyLayout: ReadonlySet<number> = new Set([
-  PeerRequest.Keep,
-  PeerRequest.KeepInTime,
+const layoutIndependentRequests: ReadonlySet<number> = new Set([
+  PeerRequest.Store,
+  PeerRequest.StoreDeferred,
   PeerRequest.Read,
   PeerRequest.Clocks,
-  PeerRequest.Forget,
+  PeerRequest.DropTombstones,
 ]);
 
-export type Failure = 'absent' | 'silent' | 'outdated';
+export type PeerFailure = 'absent' | 'silent' | 'outdated';
 
 /** The layout of a request's sender. `refuse` makes the request fail as `outdated`. */
-export type Origin = { readonly shardCount: number; readonly refuse: () => void };
-type Done = (answer: ByteReader | Failure) => void;
-type Late = (answer: ByteReader) => void;
+export type RequestOrigin = { readonly shardCount: number; readonly refuse: () => void };
+type ResponseCallback = (response: ByteReader | PeerFailure) => void;
+type LateResponseCallback = (response: ByteReader) => void;
 /** A request handler. It calls `answer` at most once, immediately or later. */
-export type RequestHandler = (
+export type PeerRequestHandler = (
   from: NodeId,
   request: ByteReader,
-  answer: (write: (writer: ByteWriter) => void) => void,
-  origin: Origin,
+  respond: (write: (writer: ByteWriter) => void) => void,
+  origin: RequestOrigin,
 ) => void;
 
 type OutstandingRequest = {
   readonly node: NodeId;
-  readonly askedMs: number;
+  readonly sentMs: number;
   readonly dueMs: number;
-  readonly latestMs: number;
-  readonly done: Done;
-  readonly late: Late | undefined;
+  readonly extendedDueMs: number;
+  readonly done: ResponseCallback;
+  readonly onLateResponse: LateResponseCallback | undefined;
   /** The layout in which the response is valid; undefined: any. */
   readonly shardCount: number | undefined;
-  isGivenUp: boolean;
+  isTimedOut: boolean;
 };
 
 const checksumBytes = 4;
@@ -113,245 +113,260 @@ const [minTimeoutMs, maxTimeoutMs] = [30, 150];
 const maxBusyMs = 400;
 /** A late response is dropped once its request is this old. */
 const maxLateMs = 2000;
-const usualShare = 0.1;
+const roundTripSmoothing = 0.1;
 /**
  * The initial estimate of the round trip. It yields the maximum timeout, because a node that has just started responds
  * slowly.
  */
-const firstUsualMs = 75;
+const initialRoundTripMs = 75;
 
-export type LeaderlessPeersParts = {
+export type LeaderlessPeersDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sendsParts: () => boolean;
-  readonly layout: Pick<ShardLayout, 'shardCount' | 'foundingCount' | 'digestAt'>;
+  readonly layout: Pick<LeaderlessLayout, 'shardCount' | 'foundingCount' | 'digestAt'>;
 };
 
 type Peer = {
-  usualMs: number;
-  isAway: boolean;
-  heardMs: number;
-  readonly requestParts: PartCollector;
-  readonly responseParts: PartCollector;
+  meanRoundTripMs: number;
+  isUnreachable: boolean;
+  lastContactMs: number;
+  readonly requestDeps: PartCollector;
+  readonly responseDeps: PartCollector;
 };
 
 export class LeaderlessPeers {
   private readonly inbox: string;
-  private readonly asked = new InFlight<OutstandingRequest>();
+  private readonly outstanding = new InFlight<OutstandingRequest>();
   private readonly peers = new Map<NodeId, Peer>();
-  private readonly answerers = new Map<number, RequestHandler>();
+  private readonly handlers = new Map<number, PeerRequestHandler>();
   private subscriptions: readonly BusSubscription[] = [];
-  private sweep: Timer | undefined;
+  private sweepTimer: Timer | undefined;
   private isStopped = false;
-  private wholesParted = 0;
+  private splitMessageCount = 0;
   readonly counters = { copyMessages: 0, copyMessagesUnanswered: 0, copyMessagesTooLarge: 0, copyBytesSent: 0 };
   /** Called when a message arrives from a node that was unreachable. */
-  onBack: (node: NodeId) => void = () => {};
+  onReachable: (node: NodeId) => void = () => {};
 
-  constructor(private readonly parts: LeaderlessPeersParts) {
-    this.inbox = parts.bus.newInbox();
+  constructor(private readonly deps: LeaderlessPeersDeps) {
+    this.inbox = deps.bus.newInbox();
   }
 
   get maxBytes(): number {
-    return this.parts.bus.maxPayloadBytes - peerReserveBytes;
+    return this.deps.bus.maxPayloadBytes - peerReserveBytes;
   }
 
-  answer(request: PeerRequest, handler: RequestHandler): void {
-    this.answerers.set(request, handler);
+  registerHandler(request: PeerRequest, handler: PeerRequestHandler): void {
+    this.handlers.set(request, handler);
   }
 
   start(): void {
-    const { bus, cluster, nodeId } = this.parts;
+    const { bus, cluster, nodeId } = this.deps;
     this.subscriptions = [
       bus.subscribe('raft', `${this.inbox}.*`, (message) =>
         message.subject.endsWith(partSuffix) ? this.onResponsePart(message) : this.onResponse(message),
       ),
-      bus.subscribe('raft', copiesSubject(cluster, nodeId), (message) => this.onRequest(message)),
+      bus.subscribe('raft', leaderlessSubject(cluster, nodeId), (message) => this.onRequest(message)),
     ];
   }
 
   stop(): void {
     this.isStopped = true;
-    this.sweep?.cancel();
+    this.sweepTimer?.cancel();
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
 
   private peer(node: NodeId): Peer {
     let peer = this.peers.get(node);
     if (peer === undefined) {
-      const collectors = { requestParts: new PartCollector(), responseParts: new PartCollector() };
-      peer = { usualMs: firstUsualMs, isAway: false, heardMs: Number.NEGATIVE_INFINITY, ...collectors };
+      const collectors = { requestDeps: new PartCollector(), responseDeps: new PartCollector() };
+      peer = {
+        meanRoundTripMs: initialRoundTripMs,
+        isUnreachable: false,
+        lastContactMs: Number.NEGATIVE_INFINITY,
+        ...collectors,
+      };
       this.peers.set(node, peer);
     }
     return peer;
   }
 
-  isAway(node: NodeId): boolean {
-    return this.peers.get(node)?.isAway === true;
+  isUnreachable(node: NodeId): boolean {
+    return this.peers.get(node)?.isUnreachable === true;
   }
 
   /** The default timeout of a request to the node. */
   timeoutMs(node: NodeId): number {
-    return Math.min(maxTimeoutMs, Math.max(minTimeoutMs, 2 * this.peer(node).usualMs));
+    return Math.min(maxTimeoutMs, Math.max(minTimeoutMs, 2 * this.peer(node).meanRoundTripMs));
   }
 
-  /** Sends a request. `late` receives a response that arrives after `done` was called with `silent`. */
-  ask(
+  /** Sends a request. `onLateResponse` receives a response that arrives after `done` was called with `silent`. */
+  sendRequest(
     node: NodeId,
     request: PeerRequest,
     write: (writer: ByteWriter) => void,
-    done: Done,
+    done: ResponseCallback,
     timeoutMs?: number,
-    late?: Late,
+    onLateResponse?: LateResponseCallback,
   ): void {
-    const { bus, clock, cluster, nodeId, layout } = this.parts;
+    const { bus, clock, cluster, nodeId, layout } = this.deps;
     if (!bus.isConnected('raft')) {
       clock.defer(() => done('absent'));
       return;
     }
-    const askedMs = clock.nowMs();
-    const dueMs = askedMs + (timeoutMs ?? this.timeoutMs(node));
-    const latestMs = Math.max(dueMs, askedMs + maxBusyMs);
-    const shardCount = ofAnyLayout.has(request) ? undefined : layout.shardCount;
-    const number = this.asked.add({ node, askedMs, dueMs, latestMs, done, late, shardCount, isGivenUp: false });
-    const payload = sealed((writer) => {
+    const sentMs = clock.nowMs();
+    const dueMs = sentMs + (timeoutMs ?? this.timeoutMs(node));
+    const extendedDueMs = Math.max(dueMs, sentMs + maxBusyMs);
+    const shardCount = layoutIndependentRequests.has(request) ? undefined : layout.shardCount;
+    const requestId = this.outstanding.add({
+      node,
+      sentMs,
+      dueMs,
+      extendedDueMs,
+      done,
+      onLateResponse,
+      shardCount,
+      isTimedOut: false,
+    });
+    const payload = encodeWithChecksum((writer) => {
       const hasSplit = layout.shardCount > layout.foundingCount;
       writer.u8(hasSplit ? PeerRequest.InLayout : request);
       writer.latin1(nodeId);
       if (hasSplit) {
-        writer.count(layout.shardCount);
-        writer.count(layout.digestAt(layout.shardCount));
+        writer.varint(layout.shardCount);
+        writer.varint(layout.digestAt(layout.shardCount));
         writer.u8(request);
       }
       write(writer);
     });
     const isOversized = payload.length > bus.maxPayloadBytes;
-    if (isOversized && !this.parts.sendsParts()) {
+    if (isOversized && !this.deps.sendsParts()) {
       this.counters.copyMessagesTooLarge++;
-      clock.defer(() => this.end(number, 'silent'));
+      clock.defer(() => this.complete(requestId, 'silent'));
       return;
     }
     this.counters.copyMessages++;
     this.counters.copyBytesSent += payload.length;
-    const subject = copiesSubject(cluster, node);
-    const options = { replyTo: `${this.inbox}.${number}` };
+    const subject = leaderlessSubject(cluster, node);
+    const options = { replyTo: `${this.inbox}.${requestId}` };
     if (!isOversized) bus.publish('raft', subject, payload, options);
     else for (const part of this.split(payload)) bus.publish('raft', subject, this.partRequest(part), options);
     this.sweepSoon();
   }
 
   private split(message: Buffer): readonly Buffer[] {
-    return partsOf(message, this.maxBytes, this.wholesParted++);
+    return fragmentMessage(message, this.maxBytes, this.splitMessageCount++);
   }
 
   private partRequest(part: Buffer): Buffer {
-    return sealed((writer) => {
+    return encodeWithChecksum((writer) => {
       writer.u8(PeerRequest.Part);
-      writer.latin1(this.parts.nodeId);
-      writer.piece(part);
+      writer.latin1(this.deps.nodeId);
+      writer.lengthPrefixed(part);
     });
   }
 
   private sweepSoon(): void {
-    if (this.sweep !== undefined || this.isStopped) return;
-    const sweepAtMs = this.parts.clock.nowMs() + sweepMs;
-    this.sweep = this.parts.clock.after(sweepMs, () => {
-      this.sweep = undefined;
-      const nowMs = this.parts.clock.nowMs();
+    if (this.sweepTimer !== undefined || this.isStopped) return;
+    const sweepAtMs = this.deps.clock.nowMs() + sweepMs;
+    this.sweepTimer = this.deps.clock.after(sweepMs, () => {
+      this.sweepTimer = undefined;
+      const nowMs = this.deps.clock.nowMs();
       // If this timer fired late, the local process was stalled, and responses may be waiting unread.
-      if (nowMs - sweepAtMs < sweepMs) this.endOverdue(nowMs);
-      if (this.asked.size > 0) this.sweepSoon();
+      if (nowMs - sweepAtMs < sweepMs) this.failOverdue(nowMs);
+      if (this.outstanding.size > 0) this.sweepSoon();
     });
   }
 
-  private endOverdue(nowMs: number): void {
-    for (const [number, { dueMs, latestMs, node, askedMs, isGivenUp }] of this.asked) {
-      if (isGivenUp && nowMs - askedMs >= maxLateMs) this.asked.take(number);
-      if (isGivenUp || nowMs < dueMs) continue;
+  private failOverdue(nowMs: number): void {
+    for (const [requestId, { dueMs, extendedDueMs, node, sentMs, isTimedOut }] of this.outstanding) {
+      if (isTimedOut && nowMs - sentMs >= maxLateMs) this.outstanding.take(requestId);
+      if (isTimedOut || nowMs < dueMs) continue;
       const peer = this.peer(node);
-      const isThere = peer.heardMs > askedMs && !peer.isAway;
-      if (isThere && nowMs < latestMs) continue;
-      if (!isThere) peer.isAway = true;
-      this.end(number, 'silent');
+      const isResponsive = peer.lastContactMs > sentMs && !peer.isUnreachable;
+      if (isResponsive && nowMs < extendedDueMs) continue;
+      if (!isResponsive) peer.isUnreachable = true;
+      this.complete(requestId, 'silent');
     }
   }
 
-  private end(number: number, answer: ByteReader | Failure): void {
-    const asked = this.asked.get(number);
-    if (asked === undefined) return;
-    if (answer === 'silent' && asked.late !== undefined) asked.isGivenUp = true;
-    else this.asked.take(number);
-    if (typeof answer === 'string') this.counters.copyMessagesUnanswered++;
-    asked.done(answer);
+  private complete(requestId: number, response: ByteReader | PeerFailure): void {
+    const outstanding = this.outstanding.get(requestId);
+    if (outstanding === undefined) return;
+    if (response === 'silent' && outstanding.onLateResponse !== undefined) outstanding.isTimedOut = true;
+    else this.outstanding.take(requestId);
+    if (typeof response === 'string') this.counters.copyMessagesUnanswered++;
+    outstanding.done(response);
   }
 
-  private answered(number: number, answer: ByteReader): void {
-    const asked = this.asked.get(number);
-    if (asked?.isGivenUp !== true) {
-      this.end(number, answer);
+  private deliverResponse(requestId: number, response: ByteReader): void {
+    const outstanding = this.outstanding.get(requestId);
+    if (outstanding?.isTimedOut !== true) {
+      this.complete(requestId, response);
       return;
     }
-    this.asked.take(number);
-    asked.late?.(answer);
+    this.outstanding.take(requestId);
+    outstanding.onLateResponse?.(response);
   }
 
   private onResponsePart(message: BusMessage): void {
     const subject = message.subject.slice(0, -partSuffix.length);
-    const asked = this.asked.get(Number(subject.slice(this.inbox.length + 1)));
-    const payload = asked && this.peer(asked.node).responseParts.add(message.payload);
+    const outstanding = this.outstanding.get(Number(subject.slice(this.inbox.length + 1)));
+    const payload = outstanding && this.peer(outstanding.node).responseDeps.add(message.payload);
     if (payload !== undefined) this.onResponse({ ...message, subject, payload });
   }
 
   private onResponse({ subject, payload, noResponders }: BusMessage): void {
-    const number = Number.parseInt(subject.slice(this.inbox.length + 1), 10);
-    const asked = this.asked.get(number);
+    const requestId = Number.parseInt(subject.slice(this.inbox.length + 1), 10);
+    const outstanding = this.outstanding.get(requestId);
     if (noResponders) {
-      if (asked !== undefined) this.peer(asked.node).isAway = true;
-      if (asked?.isGivenUp === true) this.asked.take(number);
-      else this.end(number, 'absent');
+      if (outstanding !== undefined) this.peer(outstanding.node).isUnreachable = true;
+      if (outstanding?.isTimedOut === true) this.outstanding.take(requestId);
+      else this.complete(requestId, 'absent');
       return;
     }
-    const reader = opened(payload);
+    const reader = verifyChecksum(payload);
     if (reader === undefined) return;
-    if (asked !== undefined) {
-      const peer = this.peer(asked.node);
-      peer.usualMs += usualShare * (this.parts.clock.nowMs() - asked.askedMs - peer.usualMs);
-      this.hear(asked.node);
+    if (outstanding !== undefined) {
+      const peer = this.peer(outstanding.node);
+      peer.meanRoundTripMs +=
+        roundTripSmoothing * (this.deps.clock.nowMs() - outstanding.sentMs - peer.meanRoundTripMs);
+      this.recordContact(outstanding.node);
     }
-    const hasSplit = asked?.shardCount !== undefined && asked.shardCount !== this.parts.layout.shardCount;
-    if (!hasSplit && !subject.endsWith(outdatedSuffix)) this.answered(number, reader);
-    else if (asked?.isGivenUp === true) this.asked.take(number);
-    else this.end(number, 'outdated');
+    const hasSplit = outstanding?.shardCount !== undefined && outstanding.shardCount !== this.deps.layout.shardCount;
+    if (!hasSplit && !subject.endsWith(outdatedSuffix)) this.deliverResponse(requestId, reader);
+    else if (outstanding?.isTimedOut === true) this.outstanding.take(requestId);
+    else this.complete(requestId, 'outdated');
   }
 
-  private hear(node: NodeId): void {
+  private recordContact(node: NodeId): void {
     const peer = this.peer(node);
-    peer.heardMs = this.parts.clock.nowMs();
-    if (!peer.isAway) return;
-    peer.isAway = false;
-    this.onBack(node);
+    peer.lastContactMs = this.deps.clock.nowMs();
+    if (!peer.isUnreachable) return;
+    peer.isUnreachable = false;
+    this.onReachable(node);
   }
 
   private onRequest(message: BusMessage): void {
-    const { bus, layout } = this.parts;
+    const { bus, layout } = this.deps;
     const { payload, replyTo } = message;
-    const reader = opened(payload);
+    const reader = verifyChecksum(payload);
     if (reader === undefined || replyTo === undefined) return;
     let request = reader.u8();
     const from = reader.latin1() as NodeId;
-    this.hear(from);
+    this.recordContact(from);
     if (request === PeerRequest.Part) {
-      const whole = this.peer(from).requestParts.add(reader.piece());
-      if (whole !== undefined) this.onRequest({ ...message, payload: whole });
+      const reassembled = this.peer(from).requestDeps.add(reader.lengthPrefixed());
+      if (reassembled !== undefined) this.onRequest({ ...message, payload: reassembled });
       return;
     }
     let shardCount = layout.foundingCount;
     let isForeign = false;
     if (request === PeerRequest.InLayout) {
-      shardCount = reader.count();
-      const digest = reader.count();
+      shardCount = reader.varint();
+      const digest = reader.varint();
       isForeign = shardCount <= layout.shardCount && digest !== layout.digestAt(shardCount);
       request = reader.u8();
     }
@@ -360,36 +375,36 @@ export class LeaderlessPeers {
         bus.publish(
           'raft',
           replyTo + outdatedSuffix,
-          sealed(() => {}),
+          encodeWithChecksum(() => {}),
         );
     };
-    const isOutdated = (): boolean => !this.serves(request, shardCount);
+    const isOutdated = (): boolean => !this.canServe(request, shardCount);
     const respond = (write: (writer: ByteWriter) => void): void => {
       if (isOutdated()) refuse();
       if (isOutdated() || this.isStopped) return;
-      const answer = sealed(write);
-      const isOversized = answer.length > bus.maxPayloadBytes;
-      if (isOversized && !this.parts.sendsParts()) {
+      const response = encodeWithChecksum(write);
+      const isOversized = response.length > bus.maxPayloadBytes;
+      if (isOversized && !this.deps.sendsParts()) {
         this.counters.copyMessagesTooLarge++;
         return;
       }
-      this.counters.copyBytesSent += answer.length;
-      if (!isOversized) bus.publish('raft', replyTo, answer);
-      else for (const part of this.split(answer)) bus.publish('raft', replyTo + partSuffix, part);
+      this.counters.copyBytesSent += response.length;
+      if (!isOversized) bus.publish('raft', replyTo, response);
+      else for (const part of this.split(response)) bus.publish('raft', replyTo + partSuffix, part);
     };
     if (isForeign || isOutdated()) refuse();
-    else this.answerers.get(request)?.(from, reader, respond, { shardCount, refuse });
+    else this.handlers.get(request)?.(from, reader, respond, { shardCount, refuse });
   }
 
-  private serves(request: number, shardCount: number): boolean {
-    return shardCount === this.parts.layout.shardCount || ofAnyLayout.has(request);
+  private canServe(request: number, shardCount: number): boolean {
+    return shardCount === this.deps.layout.shardCount || layoutIndependentRequests.has(request);
   }
 }
 
 const scratch = new ByteWriter();
 
-function sealed(write: (writer: ByteWriter) => void): Buffer {
-  write(scratch.begin());
+function encodeWithChecksum(write: (writer: ByteWriter) => void): Buffer {
+  write(scratch.reset());
   scratch.raw(noChecksum);
   const bytes = scratch.finish();
   const end = bytes.length - checksumBytes;
@@ -399,7 +414,7 @@ function sealed(write: (writer: ByteWriter) => void): Buffer {
 
 const noChecksum = Buffer.alloc(checksumBytes);
 
-function opened(payload: Buffer): ByteReader | undefined {
+function verifyChecksum(payload: Buffer): ByteReader | undefined {
   const end = payload.length - checksumBytes;
   if (end < 0 || crc32(payload.subarray(0, end)) !== payload.readUInt32BE(end)) return undefined;
   return new ByteReader(payload.subarray(0, end));

@@ -14,14 +14,14 @@ import {
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap, MapBucket, MapShard } from '../../../protocol/wire/index.js';
-import { nothingShared, type SharedBuckets, type Sharing } from '../replicas/shared.js';
+import { noSharedBuckets, type SharedBuckets, type Sharing } from '../replicas/shared.js';
 import { maxUpdateAgeMs } from './hybrid-clock.js';
 
 /** This long after a second site began to write a bucket, every write from before has arrived or will be rejected. */
-const latelyMs = 2 * maxUpdateAgeMs;
+const sharingTransitionMs = 2 * maxUpdateAgeMs;
 
 /** This node's copy of the cluster map, with the shards of its own layout. */
-export type Maps = {
+export type LayoutMaps = {
   readonly current: ClusterMap;
   readonly shardCount: number;
   shard(id: ShardId): MapShard | undefined;
@@ -35,16 +35,16 @@ export class PreferenceList {
   private ring: readonly { readonly id: NodeId; readonly position: number }[] = [];
   private readonly replicas = new Map<ShardId, readonly NodeId[]>();
   private readonly formerHolders = new Map<ShardId, readonly NodeId[]>();
-  private sharedBuckets = nothingShared;
+  private sharedBuckets = noSharedBuckets;
   /** When this node learned that each bucket is shared. */
-  private readonly heardMs = new Map<BucketId, number>();
+  private readonly sharedSinceMs = new Map<BucketId, number>();
   /**
    * When the `Sharing` of a bucket next changes from `lately` to `later`, so that `sharedBuckets` must be recomputed.
    */
-  private staleMs = Number.POSITIVE_INFINITY;
+  private recomputeAtMs = Number.POSITIVE_INFINITY;
 
   constructor(
-    private readonly maps: Maps,
+    private readonly maps: LayoutMaps,
     readonly nodeId: NodeId,
     private readonly clock: Pick<Clock, 'nowMs'>,
   ) {}
@@ -55,30 +55,30 @@ export class PreferenceList {
     this.map = current;
     this.replicas.clear();
     this.formerHolders.clear();
-    this.lookForShared(current.buckets);
+    this.computeSharedBuckets(current.buckets);
     this.ring = current.nodes
       .map(({ id }) => ({ id, position: ringHash(Buffer.from(id)) }))
-      .sort((one, other) => one.position - other.position || (one.id < other.id ? -1 : 1));
+      .sort((a, b) => a.position - b.position || (a.id < b.id ? -1 : 1));
   }
 
   get shared(): SharedBuckets {
     this.refresh();
-    if (this.staleMs < Number.POSITIVE_INFINITY && this.clock.nowMs() > this.staleMs)
-      this.lookForShared(this.maps.current.buckets);
+    if (this.recomputeAtMs < Number.POSITIVE_INFINITY && this.clock.nowMs() > this.recomputeAtMs)
+      this.computeSharedBuckets(this.maps.current.buckets);
     return this.sharedBuckets;
   }
 
-  private lookForShared(buckets: readonly MapBucket[]): void {
+  private computeSharedBuckets(buckets: readonly MapBucket[]): void {
     const nowMs = this.clock.nowMs();
     const shared = new Map<BucketId, Sharing>();
-    this.staleMs = Number.POSITIVE_INFINITY;
+    this.recomputeAtMs = Number.POSITIVE_INFINITY;
     for (const { id, merging, isRemoved } of buckets) {
       if (merging?.sharedSince === undefined || isRemoved) continue;
-      const sinceMs = this.heardMs.get(id) ?? nowMs;
-      this.heardMs.set(id, sinceMs);
-      const isLate = nowMs >= sinceMs + latelyMs;
-      if (!isLate) this.staleMs = Math.min(this.staleMs, sinceMs + latelyMs);
-      shared.set(id, merging.sharedSince === merging.since ? 'always' : isLate ? 'later' : 'lately');
+      const sinceMs = this.sharedSinceMs.get(id) ?? nowMs;
+      this.sharedSinceMs.set(id, sinceMs);
+      const isTransitionOver = nowMs >= sinceMs + sharingTransitionMs;
+      if (!isTransitionOver) this.recomputeAtMs = Math.min(this.recomputeAtMs, sinceMs + sharingTransitionMs);
+      shared.set(id, merging.sharedSince === merging.since ? 'always' : isTransitionOver ? 'later' : 'lately');
     }
     this.sharedBuckets = shared;
   }
@@ -119,12 +119,16 @@ export class PreferenceList {
    * Whether this data directory has held a replica of the shard since before the first leaderless bucket was created.
    * If so, an empty replica starts out complete.
    */
-  isNew(shardId: ShardId, firstEpoch: number): boolean {
+  startsComplete(shardId: ShardId, firstEpoch: number): boolean {
     const { current } = this.maps;
     const epochs = current.buckets.flatMap(({ merging }) => (merging === undefined ? [] : [merging.since ?? 0]));
-    const first = lowest(epochs);
+    const firstBucketEpoch = lowest(epochs);
     if (this.formerShardOf(shardId) !== undefined) return false;
-    return this.isReplica(shardId) && firstEpoch < first && (this.maps.shard(shardId)?.epoch ?? first) <= first;
+    return (
+      this.isReplica(shardId) &&
+      firstEpoch < firstBucketEpoch &&
+      (this.maps.shard(shardId)?.epoch ?? firstBucketEpoch) <= firstBucketEpoch
+    );
   }
 
   /**
@@ -135,12 +139,12 @@ export class PreferenceList {
     const { lateSplitEpoch: epoch, buckets } = this.maps.current;
     if (epoch === undefined || !buckets.some(({ merging }) => merging && (merging.since ?? 0) < epoch))
       return undefined;
-    let [shard, isLate] = [this.maps.shard(shardId), false];
+    let [shard, isLateSplit] = [this.maps.shard(shardId), false];
     while (shard?.split !== undefined) {
-      isLate ||= shard.split.epoch < epoch;
+      isLateSplit ||= shard.split.epoch < epoch;
       shard = this.maps.shard(shard.split.from);
     }
-    return isLate ? shard : undefined;
+    return isLateSplit ? shard : undefined;
   }
 
   /** The other nodes that may hold data of the shard from before feature level 15, and are not its replicas. */
@@ -149,8 +153,8 @@ export class PreferenceList {
     let nodes = this.formerHolders.get(shardId);
     if (nodes === undefined) {
       const { replicas = [], leaving = [] } = this.formerShardOf(shardId) ?? {};
-      const all = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
-      nodes = all.filter((node) => node !== this.nodeId && !this.isReplica(shardId, node));
+      const holders = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
+      nodes = holders.filter((node) => node !== this.nodeId && !this.isReplica(shardId, node));
       this.formerHolders.set(shardId, nodes);
     }
     return nodes;
@@ -168,16 +172,16 @@ export class PreferenceList {
     this.refresh();
     const { ring } = this;
     const start = this.maps.shard(shardId)?.arcStart ?? 0;
-    const first = Math.max(
+    const startIndex = Math.max(
       0,
       ring.findIndex(({ position }) => position >= start),
     );
-    const clockwise = [...ring.slice(first), ...ring.slice(0, first)];
+    const clockwise = [...ring.slice(startIndex), ...ring.slice(0, startIndex)];
     return clockwise.map(({ id }) => id).filter((id) => !this.isReplica(shardId, id));
   }
 
   /** All nodes of the cluster map except this one, in ring order. */
-  get others(): readonly NodeId[] {
+  get otherNodes(): readonly NodeId[] {
     this.refresh();
     return this.ring.map(({ id }) => id).filter((id) => id !== this.nodeId);
   }

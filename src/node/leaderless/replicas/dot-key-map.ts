@@ -9,7 +9,7 @@ import type { BucketId } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import type { ObjectKey } from './object-key.js';
 
-type VisitDot = (actor: number, number: number, key: ObjectKey) => void;
+type VisitDot = (actor: number, counter: number, key: ObjectKey) => void;
 
 /**
  * A sequence of dots with their keys. Hot path: they are kept encoded, as on disk, so that the garbage collector has
@@ -18,52 +18,52 @@ type VisitDot = (actor: number, number: number, key: ObjectKey) => void;
 export class DotChunk {
   size = 0;
   /** The last number that was added for each actor. */
-  private readonly last = new Map<number, number>();
-  private readonly written = new ByteWriter(firstBytes);
+  private readonly lastCounterByActor = new Map<number, number>();
+  private readonly writer = new ByteWriter(initialBytes);
 
-  add(actor: number, number: number, { bucketId, key }: ObjectKey): void {
-    const { written } = this;
-    written.long(actor);
-    written.count(number);
-    written.count(bucketId);
-    written.piece(key);
-    this.last.set(actor, number);
+  add(actor: number, counter: number, { bucketId, key }: ObjectKey): void {
+    const { writer } = this;
+    writer.uint53(actor);
+    writer.varint(counter);
+    writer.varint(bucketId);
+    writer.lengthPrefixed(key);
+    this.lastCounterByActor.set(actor, counter);
     this.size++;
   }
 
   /** The keys are views of the chunk's buffer. */
-  each(visit: VisitDot): void {
-    const reader = new ByteReader(this.written.view());
+  forEach(visit: VisitDot): void {
+    const reader = new ByteReader(this.writer.view());
     while (reader.hasMore) {
-      const [actor, number] = [reader.long(), reader.count()];
-      visit(actor, number, { bucketId: reader.count() as BucketId, key: reader.piece() });
+      const [actor, counter] = [reader.uint53(), reader.varint()];
+      visit(actor, counter, { bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() });
     }
   }
 
-  areAll(isKnown: IsKnownToAll): boolean {
+  areAllKnown(isKnown: IsKnownToAll): boolean {
     // Fast path: if any dot is unknown to a replica, it is nearly always one of the latest.
-    for (const [actor, number] of this.last) if (!isKnown(actor, number)) return false;
-    const reader = new ByteReader(this.written.view());
+    for (const [actor, counter] of this.lastCounterByActor) if (!isKnown(actor, counter)) return false;
+    const reader = new ByteReader(this.writer.view());
     while (reader.hasMore) {
-      if (!isKnown(reader.long(), reader.count())) return false;
-      reader.count();
-      reader.skipPiece();
+      if (!isKnown(reader.uint53(), reader.varint())) return false;
+      reader.varint();
+      reader.skipLengthPrefixed();
     }
     return true;
   }
 
   encode(): Buffer {
-    scratch.begin().count(this.size);
-    scratch.raw(this.written.view());
+    scratch.reset().varint(this.size);
+    scratch.raw(this.writer.view());
     return scratch.finish();
   }
 
   static decode(bytes: Buffer): DotChunk {
     const reader = new ByteReader(bytes);
     const chunk = new DotChunk();
-    for (let left = reader.countOf(minDotBytes); left > 0; left--) {
-      const [actor, number] = [reader.long(), reader.count()];
-      chunk.add(actor, number, { bucketId: reader.count() as BucketId, key: reader.piece() });
+    for (let remaining = reader.itemCount(minDotBytes); remaining > 0; remaining--) {
+      const [actor, counter] = [reader.uint53(), reader.varint()];
+      chunk.add(actor, counter, { bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() });
     }
     return chunk;
   }
@@ -72,121 +72,121 @@ export class DotChunk {
 const scratch = new ByteWriter();
 /** Every encoded dot has an actor, a number, a bucket and a key length. */
 const minDotBytes = 10;
-const firstBytes = 1024;
+const initialBytes = 1024;
 /** The limit on the dots of closed chunks that stay in memory. Those chunks are also on disk. */
 const maxDotsInMemory = 65_536;
 /** Small recent chunks are joined up to this many dots, because each chunk has an overhead. */
 const maxJoinedDots = 256;
 
-export type IsKnownToAll = (actor: number, number: number) => boolean;
+export type IsKnownToAll = (actor: number, counter: number) => boolean;
 
-type Closed = { readonly index: number; readonly size: number; chunk: DotChunk | undefined };
+type ClosedChunk = { readonly index: number; readonly size: number; chunk: DotChunk | undefined };
 
 /** The changes for the next engine batch: the record to add, and the indexes of the records to delete. */
 export type DotRecords = {
   readonly added?: { readonly index: number; readonly bytes: Buffer };
-  readonly removed: readonly number[];
+  readonly removedIndexes: readonly number[];
 };
 
 export class DotKeyMap {
-  private open = new DotChunk();
+  private openChunk = new DotChunk();
   /** The latest dots that every replica already has. They are kept for watchers, which may not have seen them yet. */
-  private recent: DotChunk[] = [];
-  private recentEvents = 0;
-  /** The limit on `recent`. It determines how far a disconnected watcher can fall behind and still resume. */
-  maxRecentEvents = 2048;
+  private retainedChunks: DotChunk[] = [];
+  private recentDotCount = 0;
+  /** The limit on `retainedChunks`. It determines how far a disconnected watcher can fall behind and still resume. */
+  maxRecentDots = 2048;
   /** Called for every new dot, before the key's object is updated. */
-  onEvent: ((key: ObjectKey) => void) | undefined;
-  private closed: Closed[] = [];
-  private inMemory = 0;
+  onDot: ((key: ObjectKey) => void) | undefined;
+  private closedChunks: ClosedChunk[] = [];
+  private dotsInMemory = 0;
   private nextIndex = 1;
-  private removed: number[] = [];
+  private removedIndexes: number[] = [];
 
-  note(actor: number, number: number, key: ObjectKey): void {
-    this.open.add(actor, number, key);
-    this.onEvent?.(key);
+  record(actor: number, counter: number, key: ObjectKey): void {
+    this.openChunk.add(actor, counter, key);
+    this.onDot?.(key);
   }
 
   /** Registers a chunk that was stored before a restart. */
   restore(index: number, size: number): void {
-    this.closed.push({ index, size, chunk: undefined });
+    this.closedChunks.push({ index, size, chunk: undefined });
     this.nextIndex = index + 1;
   }
 
   get size(): number {
-    return this.closed.reduce((sum, { size }) => sum + size, this.open.size);
+    return this.closedChunks.reduce((sum, { size }) => sum + size, this.openChunk.size);
   }
 
   /** Drops the chunks that every replica has, oldest first. */
   trim(isKnownToAll: IsKnownToAll): void {
-    let gone = 0;
-    for (const { index, size, chunk } of this.closed) {
-      if (chunk === undefined || !chunk.areAll(isKnownToAll)) break;
-      this.removed.push(index);
-      this.inMemory -= size;
+    let droppedCount = 0;
+    for (const { index, size, chunk } of this.closedChunks) {
+      if (chunk === undefined || !chunk.areAllKnown(isKnownToAll)) break;
+      this.removedIndexes.push(index);
+      this.dotsInMemory -= size;
       this.keepRecent(chunk);
-      gone++;
+      droppedCount++;
     }
-    if (gone > 0) this.closed = this.closed.slice(gone);
-    if (this.closed.length > 0 || this.open.size === 0 || !this.open.areAll(isKnownToAll)) return;
-    this.keepRecent(this.open);
-    this.open = new DotChunk();
+    if (droppedCount > 0) this.closedChunks = this.closedChunks.slice(droppedCount);
+    if (this.closedChunks.length > 0 || this.openChunk.size === 0 || !this.openChunk.areAllKnown(isKnownToAll)) return;
+    this.keepRecent(this.openChunk);
+    this.openChunk = new DotChunk();
   }
 
   /** Drops all chunks. Called when every replica has every dot. */
   release(): void {
-    for (const { index, chunk } of this.closed) {
-      this.removed.push(index);
+    for (const { index, chunk } of this.closedChunks) {
+      this.removedIndexes.push(index);
       if (chunk !== undefined) this.keepRecent(chunk);
     }
-    this.closed = [];
-    this.inMemory = 0;
-    if (this.open.size === 0) return;
-    this.keepRecent(this.open);
-    this.open = new DotChunk();
+    this.closedChunks = [];
+    this.dotsInMemory = 0;
+    if (this.openChunk.size === 0) return;
+    this.keepRecent(this.openChunk);
+    this.openChunk = new DotChunk();
   }
 
   /** The chunks that some replica may lack. Those that are only on disk are given by their indexes. */
   get chunks(): { readonly inMemory: readonly DotChunk[]; readonly onDisk: readonly number[] } {
     return {
-      inMemory: [...this.closed.flatMap(({ chunk }) => chunk ?? []), this.open],
-      onDisk: this.closed.flatMap(({ index, chunk }) => (chunk === undefined ? index : [])),
+      inMemory: [...this.closedChunks.flatMap(({ chunk }) => chunk ?? []), this.openChunk],
+      onDisk: this.closedChunks.flatMap(({ index, chunk }) => (chunk === undefined ? index : [])),
     };
   }
 
   get recentChunks(): readonly DotChunk[] {
-    return this.recent;
+    return this.retainedChunks;
   }
 
   keepRecent(chunk: DotChunk): void {
-    const last = this.recent.at(-1);
-    if (last !== undefined && last.size + chunk.size <= maxJoinedDots) {
-      chunk.each((actor, number, key) => last.add(actor, number, key));
-    } else this.recent.push(chunk);
-    this.recentEvents += chunk.size;
-    while (this.recentEvents > this.maxRecentEvents && this.recent.length > 1) {
-      this.recentEvents -= this.recent.shift()?.size ?? 0;
+    const lastChunk = this.retainedChunks.at(-1);
+    if (lastChunk !== undefined && lastChunk.size + chunk.size <= maxJoinedDots) {
+      chunk.forEach((actor, counter, key) => lastChunk.add(actor, counter, key));
+    } else this.retainedChunks.push(chunk);
+    this.recentDotCount += chunk.size;
+    while (this.recentDotCount > this.maxRecentDots && this.retainedChunks.length > 1) {
+      this.recentDotCount -= this.retainedChunks.shift()?.size ?? 0;
     }
   }
 
   /** Visits every dot that is in memory. */
-  eachKnown(visit: VisitDot): void {
-    for (const chunk of this.recent) chunk.each(visit);
-    for (const { chunk } of this.closed) chunk?.each(visit);
-    this.open.each(visit);
+  forEachInMemory(visit: VisitDot): void {
+    for (const chunk of this.retainedChunks) chunk.forEach(visit);
+    for (const { chunk } of this.closedChunks) chunk?.forEach(visit);
+    this.openChunk.forEach(visit);
   }
 
-  /** The index of the oldest chunk if it is only on disk. The caller loads it with `bringBack` for the next `trim`. */
+  /** The index of the oldest chunk if it is only on disk. The caller loads it with `reloadChunk` for the next `trim`. */
   get oldestOnDisk(): number | undefined {
-    const [first] = this.closed;
-    return first !== undefined && first.chunk === undefined ? first.index : undefined;
+    const [closedChunk] = this.closedChunks;
+    return closedChunk !== undefined && closedChunk.chunk === undefined ? closedChunk.index : undefined;
   }
 
-  bringBack(index: number, chunk: DotChunk): void {
-    const first = this.closed.find((closed) => closed.index === index);
-    if (first === undefined || first.chunk !== undefined) return;
-    first.chunk = chunk;
-    this.inMemory += chunk.size;
+  reloadChunk(index: number, chunk: DotChunk): void {
+    const closedChunk = this.closedChunks.find((closedChunk) => closedChunk.index === index);
+    if (closedChunk === undefined || closedChunk.chunk !== undefined) return;
+    closedChunk.chunk = chunk;
+    this.dotsInMemory += chunk.size;
   }
 
   /** The index that the open chunk will get. All closed chunks have lower ones. */
@@ -196,40 +196,42 @@ export class DotKeyMap {
 
   /** Drops everything, when the stored objects may no longer reflect the dots. */
   clear(): void {
-    for (const { index } of this.closed) this.removed.push(index);
-    this.closed = [];
-    this.recent = [];
-    this.recentEvents = 0;
-    this.inMemory = 0;
-    this.open = new DotChunk();
+    for (const { index } of this.closedChunks) this.removedIndexes.push(index);
+    this.closedChunks = [];
+    this.retainedChunks = [];
+    this.recentDotCount = 0;
+    this.dotsInMemory = 0;
+    this.openChunk = new DotChunk();
   }
 
   /** Closes the open chunk, and returns the changes to write. */
   takeRecords(): DotRecords {
-    const { removed } = this;
-    this.removed = [];
-    if (this.open.size === 0) return { removed };
-    const chunk = this.open;
+    const { removedIndexes } = this;
+    this.removedIndexes = [];
+    if (this.openChunk.size === 0) return { removedIndexes };
+    const chunk = this.openChunk;
     const index = this.nextIndex++;
-    this.open = new DotChunk();
-    this.closed.push({ index, size: chunk.size, chunk });
-    this.inMemory += chunk.size;
-    for (const old of this.closed) {
-      if (this.inMemory <= maxDotsInMemory) break;
-      if (old.chunk === undefined) continue;
-      old.chunk = undefined;
-      this.inMemory -= old.size;
+    this.openChunk = new DotChunk();
+    this.closedChunks.push({ index, size: chunk.size, chunk });
+    this.dotsInMemory += chunk.size;
+    for (const oldChunk of this.closedChunks) {
+      if (this.dotsInMemory <= maxDotsInMemory) break;
+      if (oldChunk.chunk === undefined) continue;
+      oldChunk.chunk = undefined;
+      this.dotsInMemory -= oldChunk.size;
     }
-    return { added: { index, bytes: chunk.encode() }, removed };
+    return { added: { index, bytes: chunk.encode() }, removedIndexes };
   }
 
   /**
    * The first chunk with this index or a higher one, if any. Its `chunk` is undefined if it must be read from the
    * engine. The open chunk has the index that it will get.
    */
-  from(index: number): { readonly index: number; readonly chunk: DotChunk | undefined } | undefined {
-    const found = this.closed.find((chunk) => chunk.index >= index);
-    if (found !== undefined) return found;
-    return this.open.size > 0 && this.nextIndex >= index ? { index: this.nextIndex, chunk: this.open } : undefined;
+  firstChunkFrom(index: number): { readonly index: number; readonly chunk: DotChunk | undefined } | undefined {
+    const closedChunk = this.closedChunks.find((chunk) => chunk.index >= index);
+    if (closedChunk !== undefined) return closedChunk;
+    return this.openChunk.size > 0 && this.nextIndex >= index
+      ? { index: this.nextIndex, chunk: this.openChunk }
+      : undefined;
   }
 }

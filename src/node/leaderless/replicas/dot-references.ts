@@ -8,31 +8,31 @@
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
 import {
-  beyond,
   covers,
-  joined,
-  noContext,
+  emptyVector,
+  joinVectors,
   readContext,
+  uncoveredBy,
   type VersionVector,
   withDot,
   writeContext,
 } from '../crdt/version-vector.js';
 
 export class DotReferences {
-  private events: VersionVector = noContext;
+  private dots: VersionVector = emptyVector;
   /** An upper bound on the timestamps of all registers. After a restart it also reveals a wall clock that is behind. */
   private newestUs = 0;
   private isComplete = true;
 
-  /** Marks the summary as incomplete, because the replica may hold objects that were not passed to `note`. */
-  forget(): void {
+  /** Marks the summary as incomplete, because the replica may hold objects that were not passed to `record`. */
+  markIncomplete(): void {
     this.isComplete = false;
   }
 
-  /** Starts rebuilding an incomplete summary. The caller passes every object to `note`, then calls `endPass`. */
+  /** Starts rebuilding an incomplete summary. The caller passes every object to `record`, then calls `endPass`. */
   beginPass(): void {
     if (this.isComplete) return;
-    this.events = noContext;
+    this.dots = emptyVector;
     this.newestUs = 0;
   }
 
@@ -40,10 +40,10 @@ export class DotReferences {
     this.isComplete = true;
   }
 
-  note({ entries, context }: CrdtObject, base: VersionVector): void {
-    if (context.size > 0) this.events = joined(this.events, context);
-    for (const { actor, number, timeUs } of entries) {
-      if (!covers(base, actor, number)) this.events = withDot(this.events, actor, number);
+  record({ entries, context }: CrdtObject, base: VersionVector): void {
+    if (context.size > 0) this.dots = joinVectors(this.dots, context);
+    for (const { actor, number: counter, timeUs } of entries) {
+      if (!covers(base, actor, counter)) this.dots = withDot(this.dots, actor, counter);
       if (timeUs > this.newestUs) this.newestUs = timeUs;
     }
   }
@@ -52,14 +52,14 @@ export class DotReferences {
     return Math.floor(this.newestUs / 1000);
   }
 
-  notePassed(wallMs: number): void {
+  raiseNewest(wallMs: number): void {
     this.newestUs = Math.max(this.newestUs, wallMs * 1000);
   }
 
   areCoveredBy(base: VersionVector): boolean {
     if (!this.isComplete) return false;
-    if (this.events.size > 0) this.events = beyond(this.events, base);
-    return this.events.size === 0;
+    if (this.dots.size > 0) this.dots = uncoveredBy(this.dots, base);
+    return this.dots.size === 0;
   }
 
   areOlderThan(timeUs: number): boolean {
@@ -68,17 +68,17 @@ export class DotReferences {
 
   write(writer: ByteWriter): void {
     writer.u8(this.isComplete ? 1 : 0);
-    writer.long(this.newestUs);
-    writeContext(writer, this.events);
+    writer.uint53(this.newestUs);
+    writeContext(writer, this.dots);
   }
 
   /** Throws CORRUPT. */
   static read(reader: ByteReader): DotReferences {
-    const mentions = new DotReferences();
-    mentions.isComplete = reader.u8() === 1;
-    mentions.newestUs = reader.long();
-    mentions.events = readContext(reader);
-    return mentions;
+    const dotReferences = new DotReferences();
+    dotReferences.isComplete = reader.u8() === 1;
+    dotReferences.newestUs = reader.uint53();
+    dotReferences.dots = readContext(reader);
+    return dotReferences;
   }
 
   copy(): DotReferences {

@@ -7,7 +7,7 @@
  * 2. An entry is released only once its effects are durable in the engine.
  */
 import { type Clock, noReplica, type ReplicaId, type ShardId, type Timer } from '../../../base/index.js';
-import { type Configuration, type Entry, EntryType } from '../../../raft/index.js';
+import { type Configuration, EntryType, type RaftEntry } from '../../../raft/index.js';
 import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
@@ -17,19 +17,19 @@ const groupOf = (shardId: ShardId): ShardId => (firstGroup + shardId) as ShardId
 /** Whether a group of the log belongs to a leaderless replica. */
 export const isLeaderlessGroup = (shardId: ShardId): boolean => shardId >= firstGroup;
 
-const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
+const emptyConfiguration: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 const term = 1;
-const copyReplica = (noReplica + 1) as ReplicaId;
-const trimEveryMs = 1000;
+const journalReplicaId = (noReplica + 1) as ReplicaId;
+const trimIntervalMs = 1000;
 const trimEveryBytes = 8 * 1024 * 1024;
 /** Limits how many old log segments an idle replica can pin. */
 const maxSegmentsBehind = 3;
 
-/** `later` is for an entry that no client waits for. It is synced with the next urgent entry, or after `laterMs`. */
+/** `deferredFlushTimer` is for an entry that no client waits for. It is synced with the next urgent entry, or after `deferredSyncMs`. */
 export type Urgency = 'now' | 'later';
-const laterMs = 10;
+const deferredSyncMs = 10;
 
-export type JournalParts = {
+export type JournalDeps = {
   readonly wal: Wal;
   readonly store: Pick<StateMachine, 'syncWritten' | 'syncMarker'>;
   readonly clock: Clock;
@@ -38,66 +38,69 @@ export type JournalParts = {
 
 export class Journal {
   /** The index of the last entry, by shard. */
-  private readonly last = new Map<ShardId, number>();
-  private commits = 0;
+  private readonly lastIndexes = new Map<ShardId, number>();
+  private commitCount = 0;
   private durableCommits = 0;
-  private readonly released = new Map<ShardId, number>();
-  /** The logs recovered at startup, until `begin` takes them. */
-  private readonly earlier: Map<ShardId, RecoveredGroup>;
-  private waiting: (() => void)[] = [];
+  private readonly releasedIndexes = new Map<ShardId, number>();
+  /** The logs recovered at startup, until `openLog` takes them. */
+  private readonly recoveredLogs: Map<ShardId, RecoveredGroup>;
+  private durabilityWaiters: (() => void)[] = [];
   private isCommitDue = false;
   private timer: Timer | undefined;
-  private later: Timer | undefined;
+  private deferredFlushTimer: Timer | undefined;
   private isTrimming = false;
   private bytesAtLastTrim = 0;
-  private bytes = 0;
+  private appendedBytes = 0;
   /** Called before each commit. The callback may still append entries. */
   onFlush: () => void = () => {};
 
-  constructor(private readonly parts: JournalParts) {
-    const groups = [...parts.wal.recovered.values()].filter(({ shardId }) => isLeaderlessGroup(shardId));
-    this.earlier = new Map(groups.map((group) => [(group.shardId - firstGroup) as ShardId, group]));
+  constructor(private readonly deps: JournalDeps) {
+    const groups = [...deps.wal.recovered.values()].filter(({ shardId }) => isLeaderlessGroup(shardId));
+    this.recoveredLogs = new Map(groups.map((group) => [(group.shardId - firstGroup) as ShardId, group]));
   }
 
   /** Whether a log of the shard was recovered at startup and has not been opened yet. */
   has(shardId: ShardId): boolean {
-    return this.earlier.has(shardId);
+    return this.recoveredLogs.has(shardId);
   }
 
   /** Whether some log that was recovered at startup has not been opened yet. */
   get hasUnopened(): boolean {
-    return this.earlier.size > 0;
+    return this.recoveredLogs.size > 0;
   }
 
   /**
-   * Opens a shard's log, given the engine's applied index. Returns the entries to replay. `isWhole` is false if entries
+   * Opens a shard's log, given the engine's applied index. Returns the entries to replay. `isComplete` is false if entries
    * are missing before or among them.
    */
-  begin(shardId: ShardId, appliedIndex: number): { readonly entries: readonly Entry[]; readonly isWhole: boolean } {
-    const { wal } = this.parts;
-    const group = this.earlier.get(shardId);
-    this.earlier.delete(shardId);
+  openLog(
+    shardId: ShardId,
+    appliedIndex: number,
+  ): { readonly entries: readonly RaftEntry[]; readonly isComplete: boolean } {
+    const { wal } = this.deps;
+    const group = this.recoveredLogs.get(shardId);
+    this.recoveredLogs.delete(shardId);
     const lastIndex = group?.entries.at(-1)?.index ?? group?.snapshot.index ?? 0;
-    const isWhole = group !== undefined && group.damage === undefined && group.snapshot.index <= appliedIndex;
-    if (isWhole && lastIndex >= appliedIndex) {
-      this.last.set(shardId, lastIndex);
-      return { entries: group.entries.filter(({ index }) => index > appliedIndex), isWhole };
+    const isComplete = group !== undefined && group.damage === undefined && group.snapshot.index <= appliedIndex;
+    if (isComplete && lastIndex >= appliedIndex) {
+      this.lastIndexes.set(shardId, lastIndex);
+      return { entries: group.entries.filter(({ index }) => index > appliedIndex), isComplete };
     }
     // The engine is ahead of the log, or the log is missing or incomplete. A new log starts after both.
     const index = Math.max(appliedIndex, lastIndex);
-    wal.appendGroup(groupOf(shardId), copyReplica, { index, term, configuration: noMembers });
-    this.last.set(shardId, index);
+    wal.appendGroup(groupOf(shardId), journalReplicaId, { index, term, configuration: emptyConfiguration });
+    this.lastIndexes.set(shardId, index);
     const isNew = group === undefined && wal.damage === undefined;
-    return { entries: isWhole ? [] : (group?.entries ?? []), isWhole: isNew || isWhole };
+    return { entries: isComplete ? [] : (group?.entries ?? []), isComplete: isNew || isComplete };
   }
 
   lastIndex(shardId: ShardId): number {
-    return this.last.get(shardId) ?? 0;
+    return this.lastIndexes.get(shardId) ?? 0;
   }
 
   /** The number of the commit that will include an entry appended now. */
   get nextCommit(): number {
-    return this.commits + 1;
+    return this.commitCount + 1;
   }
 
   isDurable(commit: number): boolean {
@@ -105,57 +108,57 @@ export class Journal {
   }
 
   /** Returns the entry's index. */
-  append(shardId: ShardId, data: Buffer, hurry: Urgency = 'now'): number {
-    const index = (this.last.get(shardId) ?? 0) + 1;
-    this.last.set(shardId, index);
-    this.parts.wal.appendEntries(groupOf(shardId), [{ index, term, type: EntryType.Normal, data }]);
-    this.bytes += data.length;
-    this.flushIn(hurry);
+  append(shardId: ShardId, data: Buffer, urgency: Urgency = 'now'): number {
+    const index = (this.lastIndexes.get(shardId) ?? 0) + 1;
+    this.lastIndexes.set(shardId, index);
+    this.deps.wal.appendEntries(groupOf(shardId), [{ index, term, type: EntryType.Normal, data }]);
+    this.appendedBytes += data.length;
+    this.scheduleFlush(urgency);
     return index;
   }
 
   /** Deletes the log of a replica that is removed from this node. */
-  end(shardId: ShardId): void {
-    this.parts.wal.appendTombstone(groupOf(shardId));
-    this.last.delete(shardId);
-    this.released.delete(shardId);
+  deleteLog(shardId: ShardId): void {
+    this.deps.wal.appendTombstone(groupOf(shardId));
+    this.lastIndexes.delete(shardId);
+    this.releasedIndexes.delete(shardId);
     this.flushSoon();
   }
 
   /** Runs `action` once everything appended by the end of this event loop turn is on disk. */
-  afterDurable(action: () => void, hurry: Urgency = 'now'): void {
-    this.waiting.push(action);
-    this.flushIn(hurry);
+  afterDurable(action: () => void, urgency: Urgency = 'now'): void {
+    this.durabilityWaiters.push(action);
+    this.scheduleFlush(urgency);
   }
 
-  private flushIn(hurry: Urgency): void {
-    if (hurry === 'now') this.flushSoon();
-    else this.later ??= this.parts.clock.after(laterMs, () => this.flushSoon());
+  private scheduleFlush(urgency: Urgency): void {
+    if (urgency === 'now') this.flushSoon();
+    else this.deferredFlushTimer ??= this.deps.clock.after(deferredSyncMs, () => this.flushSoon());
   }
 
   flushSoon(): void {
     if (this.isCommitDue) return;
     this.isCommitDue = true;
-    this.parts.clock.defer(() => this.flush());
+    this.deps.clock.defer(() => this.flush());
   }
 
   private flush(): void {
-    const { wal, onFatal } = this.parts;
-    this.later?.cancel();
-    this.later = undefined;
+    const { wal, onFatal } = this.deps;
+    this.deferredFlushTimer?.cancel();
+    this.deferredFlushTimer = undefined;
     try {
       this.onFlush();
       this.isCommitDue = false;
-      const { waiting } = this;
-      this.waiting = [];
-      const commit = ++this.commits;
+      const { durabilityWaiters } = this;
+      this.durabilityWaiters = [];
+      const commit = ++this.commitCount;
       wal.commit((error) => {
         if (error !== undefined) {
           onFatal(error);
           return;
         }
         this.durableCommits = commit;
-        for (const action of waiting) action();
+        for (const action of durabilityWaiters) action();
       });
     } catch (error) {
       onFatal(error);
@@ -163,7 +166,7 @@ export class Journal {
   }
 
   start(): void {
-    this.timer = this.parts.clock.after(trimEveryMs, () => {
+    this.timer = this.deps.clock.after(trimIntervalMs, () => {
       this.trim();
       this.start();
     });
@@ -171,20 +174,22 @@ export class Journal {
 
   stop(): void {
     this.timer?.cancel();
-    this.later?.cancel();
+    this.deferredFlushTimer?.cancel();
   }
 
   private trim(): void {
-    const { wal, store, onFatal } = this.parts;
-    const isBehind = [...this.last.keys()].some((shardId) => wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind);
-    if (this.isTrimming || this.last.size === 0) return;
-    if (!isBehind && this.bytes - this.bytesAtLastTrim < trimEveryBytes) return;
+    const { wal, store, onFatal } = this.deps;
+    const isBehind = [...this.lastIndexes.keys()].some(
+      (shardId) => wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind,
+    );
+    if (this.isTrimming || this.lastIndexes.size === 0) return;
+    if (!isBehind && this.appendedBytes - this.bytesAtLastTrim < trimEveryBytes) return;
     this.isTrimming = true;
-    this.bytesAtLastTrim = this.bytes;
-    const release = (error: Error | undefined, durable: readonly ShardPosition[]): void => {
+    this.bytesAtLastTrim = this.appendedBytes;
+    const release = (error: Error | undefined, durablePositions: readonly ShardPosition[]): void => {
       this.isTrimming = false;
       if (error !== undefined) onFatal(error);
-      else for (const position of durable) this.release(position);
+      else for (const position of durablePositions) this.release(position);
       this.flushSoon();
     };
     if (isBehind) store.syncMarker(release);
@@ -192,10 +197,10 @@ export class Journal {
   }
 
   private release({ shardId, appliedIndex }: ShardPosition): void {
-    if (!this.last.has(shardId) || appliedIndex === 0) return;
-    const isBehind = this.parts.wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind;
-    if (!isBehind && appliedIndex <= (this.released.get(shardId) ?? 0)) return;
-    this.released.set(shardId, appliedIndex);
-    this.parts.wal.release(groupOf(shardId), { index: appliedIndex, term, configuration: noMembers });
+    if (!this.lastIndexes.has(shardId) || appliedIndex === 0) return;
+    const isBehind = this.deps.wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind;
+    if (!isBehind && appliedIndex <= (this.releasedIndexes.get(shardId) ?? 0)) return;
+    this.releasedIndexes.set(shardId, appliedIndex);
+    this.deps.wal.release(groupOf(shardId), { index: appliedIndex, term, configuration: emptyConfiguration });
   }
 }

@@ -4,12 +4,12 @@ import type { BucketId } from '../../../base/index.js';
 export type ObjectKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
-  /** Cached by `nameOf`. */
+  /** Cached by `keyNameOf`. */
   name?: string;
 };
 
 /** The name is one character for the bucket id, then one per byte of the key. */
-export function nameOf(key: ObjectKey): string {
+export function keyNameOf(key: ObjectKey): string {
   key.name ??= String.fromCharCode(key.bucketId) + key.key.toString('latin1');
   return key.name;
 }

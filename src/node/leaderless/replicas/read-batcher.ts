@@ -14,7 +14,7 @@ type QueuedRead = {
    * Called just before the engine call, so that it can include keys that arrived meanwhile. Only a single task may
    * exceed `maxKeys`.
    */
-  readonly keysNow: (maxKeys: number) => readonly ObjectKey[];
+  readonly collectKeys: (maxKeys: number) => readonly ObjectKey[];
   readonly done: (values: readonly ReadValue[]) => void;
 };
 
@@ -24,40 +24,40 @@ const maxCallKeys = 128;
 
 export class ReadBatcher {
   private maxKeys = 2 * minCallKeys;
-  private waiting: QueuedRead[] = [];
-  private isDue = false;
+  private queuedReads: QueuedRead[] = [];
+  private isScheduled = false;
 
-  constructor(private readonly parts: { readonly clock: Clock; readonly store: Pick<StateMachine, 'getMany'> }) {}
+  constructor(private readonly deps: { readonly clock: Clock; readonly store: Pick<StateMachine, 'getMany'> }) {}
 
   /** An unreadable value is returned as absent. Its replica has already been marked as damaged. */
-  find(keysNow: QueuedRead['keysNow'], done: QueuedRead['done']): void {
-    this.waiting.push({ keysNow, done });
-    if (this.isDue) return;
-    this.isDue = true;
-    this.parts.clock.defer(() => this.look());
+  enqueue(collectKeys: QueuedRead['collectKeys'], done: QueuedRead['done']): void {
+    this.queuedReads.push({ collectKeys, done });
+    if (this.isScheduled) return;
+    this.isScheduled = true;
+    this.deps.clock.defer(() => this.readBatch());
   }
 
-  private adapt(values: readonly ReadValue[]): void {
-    const largest = values.reduce((bytes, found) => Math.max(bytes, found?.value.length ?? 0), 1);
-    const grown = values.length >= this.maxKeys ? 2 * this.maxKeys : this.maxKeys;
-    this.maxKeys = Math.max(minCallKeys, Math.min(maxCallKeys, grown, Math.floor(maxCallBytes / largest)));
+  private adaptBatchSize(values: readonly ReadValue[]): void {
+    const largestBytes = values.reduce((bytes, stored) => Math.max(bytes, stored?.value.length ?? 0), 1);
+    const grownLimit = values.length >= this.maxKeys ? 2 * this.maxKeys : this.maxKeys;
+    this.maxKeys = Math.max(minCallKeys, Math.min(maxCallKeys, grownLimit, Math.floor(maxCallBytes / largestBytes)));
   }
 
-  private look(): void {
+  private readBatch(): void {
     const keys: (readonly ObjectKey[])[] = [];
-    for (let left = this.maxKeys; left > 0 && keys.length < this.waiting.length; ) {
-      const some = (this.waiting[keys.length] as QueuedRead).keysNow(left);
-      keys.push(some);
-      left -= some.length;
+    for (let remaining = this.maxKeys; remaining > 0 && keys.length < this.queuedReads.length; ) {
+      const readKeys = (this.queuedReads[keys.length] as QueuedRead).collectKeys(remaining);
+      keys.push(readKeys);
+      remaining -= readKeys.length;
     }
-    const asked = this.waiting.splice(0, keys.length);
-    this.parts.store.getMany(keys.flat(), 0, (_, values) => {
-      this.adapt(values);
-      if (this.waiting.length > 0) this.look();
-      else this.isDue = false;
+    const reads = this.queuedReads.splice(0, keys.length);
+    this.deps.store.getMany(keys.flat(), 0, (_, values) => {
+      this.adaptBatchSize(values);
+      if (this.queuedReads.length > 0) this.readBatch();
+      else this.isScheduled = false;
       let from = 0;
-      for (const [at, { done }] of asked.entries()) {
-        const to = from + (keys[at]?.length ?? 0);
+      for (const [index, { done }] of reads.entries()) {
+        const to = from + (keys[index]?.length ?? 0);
         done(values.slice(from, to));
         from = to;
       }

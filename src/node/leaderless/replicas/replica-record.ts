@@ -5,26 +5,29 @@ import { NodeClock } from '../crdt/node-clock.js';
 import { DotReferences } from './dot-references.js';
 
 export type ReplicaRecord = {
-  readonly isWhole: boolean;
-  readonly isDoubted: boolean;
+  readonly isComplete: boolean;
+  readonly isDamaged: boolean;
   readonly clock: NodeClock;
-  readonly mentions: DotReferences;
+  readonly dotReferences: DotReferences;
   /** The end of the arc within which the clock counts. Undefined on a node that has split no shard. */
   readonly arcEnd?: number | undefined;
 };
 
 const format = 1;
-const [wholeFlag, doubtedFlag, mentionsFlag, arcFlag] = [1, 2, 4, 8];
+const [completeFlag, damagedFlag, referencesFlag, arcFlag] = [1, 2, 4, 8];
 const scratch = new ByteWriter();
 
-export function encodeReplicaRecord({ isWhole, isDoubted, clock, mentions, arcEnd }: ReplicaRecord): Buffer {
-  scratch.begin().u8(format);
+export function encodeReplicaRecord({ isComplete, isDamaged, clock, dotReferences, arcEnd }: ReplicaRecord): Buffer {
+  scratch.reset().u8(format);
   scratch.u8(
-    (isWhole ? wholeFlag : 0) | (isDoubted ? doubtedFlag : 0) | mentionsFlag | (arcEnd === undefined ? 0 : arcFlag),
+    (isComplete ? completeFlag : 0) |
+      (isDamaged ? damagedFlag : 0) |
+      referencesFlag |
+      (arcEnd === undefined ? 0 : arcFlag),
   );
   clock.write(scratch);
-  mentions.write(scratch);
-  if (arcEnd !== undefined) scratch.count(arcEnd);
+  dotReferences.write(scratch);
+  if (arcEnd !== undefined) scratch.varint(arcEnd);
   return scratch.finish();
 }
 
@@ -33,9 +36,15 @@ export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
   assert(reader.u8() === format, 'the record of a replica has a known format');
   const flags = reader.u8();
   const clock = NodeClock.read(reader);
-  const hasMentions = (flags & mentionsFlag) !== 0;
-  const mentions = hasMentions ? DotReferences.read(reader) : new DotReferences();
-  if (!hasMentions) mentions.forget();
-  const arcEnd = (flags & arcFlag) === 0 ? undefined : reader.count();
-  return { isWhole: (flags & wholeFlag) !== 0, isDoubted: (flags & doubtedFlag) !== 0, clock, mentions, arcEnd };
+  const hasReferences = (flags & referencesFlag) !== 0;
+  const dotReferences = hasReferences ? DotReferences.read(reader) : new DotReferences();
+  if (!hasReferences) dotReferences.markIncomplete();
+  const arcEnd = (flags & arcFlag) === 0 ? undefined : reader.varint();
+  return {
+    isComplete: (flags & completeFlag) !== 0,
+    isDamaged: (flags & damagedFlag) !== 0,
+    clock,
+    dotReferences,
+    arcEnd,
+  };
 }

@@ -6,20 +6,24 @@
  */
 import { type ClusterMap, leaderlessShards } from '../../../protocol/wire/index.js';
 import {
-  copyReadable,
+  copyReadableShards,
   ReplicaRecords,
-  type SalvageParts,
+  type SalvageDeps,
   savedLayoutIn,
 } from '../../../storage/state-machine/index.js';
-import { Arcs, decodeHalves } from './shard-layout.js';
+import { decodeChildShards, LayoutArcs } from './shard-layout.js';
 
 /** The engines and the damaged ranges are those of the leaderless key space. `map` is the node's saved map. */
-export async function salvageReplicas(parts: Omit<SalvageParts, 'shards'>, map: ClusterMap): Promise<void> {
-  const layout = await savedLayoutIn(parts.from, parts.damaged);
-  const ofMap = leaderlessShards(map);
-  const stored = layout === undefined ? ofMap : new Arcs(map, decodeHalves(layout)).map.shards;
-  const shards = stored.map(({ id, arcStart, arcEnd }) => ({ shardId: id, arc: { start: arcStart, end: arcEnd } }));
-  await copyReadable({ ...parts, shards });
+export async function salvageReplicas(deps: Omit<SalvageDeps, 'shards'>, map: ClusterMap): Promise<void> {
+  const layout = await savedLayoutIn(deps.sourceEngine, deps.damagedRanges);
+  const mapShards = leaderlessShards(map);
+  const storedShards = layout === undefined ? mapShards : new LayoutArcs(map, decodeChildShards(layout)).map.shards;
+  const shards = storedShards.map(({ id, arcStart, arcEnd }) => ({
+    shardId: id,
+    arc: { start: arcStart, end: arcEnd },
+  }));
+  await copyReadableShards({ ...deps, shards });
   // A store without these records takes the layout of the map when it is opened.
-  if (stored.length !== ofMap.length) await new ReplicaRecords(parts.to).noteFirstEpoch(map.epoch, layout);
+  if (storedShards.length !== mapShards.length)
+    await new ReplicaRecords(deps.targetEngine).saveFirstEpoch(map.epoch, layout);
 }

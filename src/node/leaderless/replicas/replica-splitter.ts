@@ -18,7 +18,7 @@ import type { NodeClock } from '../crdt/node-clock.js';
 import { DotChunk } from './dot-key-map.js';
 import type { Journal } from './journal.js';
 import type { ReplicaSet } from './replica-set.js';
-import { type Arcs, encodeHalves, type ShardLayout } from './shard-layout.js';
+import { encodeChildShards, type LayoutArcs, type LeaderlessLayout } from './shard-layout.js';
 import type { StoredReplica } from './stored-replica.js';
 
 /**
@@ -29,140 +29,148 @@ const maxBytesRead = 4 * 1024 * 1024;
 const chunksPerRead = 64;
 const dotsPerChunk = 1024;
 
-export type ReplicaSplitterParts = {
+export type ReplicaSplitterDeps = {
   readonly logger: Logger;
   readonly store: StateMachine;
   readonly journal: Journal;
-  readonly copies: ReplicaSet;
-  readonly layout: ShardLayout;
-  readonly keepMap: () => Promise<void>;
+  readonly localReplicas: ReplicaSet;
+  readonly layout: LeaderlessLayout;
+  readonly persistMap: () => Promise<void>;
   /** Called in the turn in which the layout has changed. */
   readonly onSplit: () => void;
   readonly onFatal: (error: unknown) => void;
 };
 
 /** A replica that is being split, and what its new halves inherit. */
-type Whole = {
-  readonly copy: StoredReplica;
-  readonly halves: readonly ShardId[];
+type ParentReplica = {
+  readonly replica: StoredReplica;
+  readonly childShards: readonly ShardId[];
   /** The replica gets another clock object when it turns out to be damaged. */
   readonly clock: NodeClock;
   /** The encoded chunks of the dot-key map. */
   readonly chunks: readonly Buffer[];
-  readonly recent: readonly Buffer[];
+  readonly recentChunks: readonly Buffer[];
 };
 
 /** Encodes the dots in chunks of an even size. A replica with few writes has many tiny ones. */
 function joinChunks(chunks: readonly DotChunk[]): readonly Buffer[] {
-  const joined: DotChunk[] = [];
+  const joinedChunks: DotChunk[] = [];
   for (const chunk of chunks) {
-    chunk.each((actor, number, key) => {
-      if ((joined.at(-1)?.size ?? dotsPerChunk) >= dotsPerChunk) joined.push(new DotChunk());
-      joined.at(-1)?.add(actor, number, key);
+    chunk.forEach((actor, counter, key) => {
+      if ((joinedChunks.at(-1)?.size ?? dotsPerChunk) >= dotsPerChunk) joinedChunks.push(new DotChunk());
+      joinedChunks.at(-1)?.add(actor, counter, key);
     });
   }
-  return joined.map((chunk) => chunk.encode());
+  return joinedChunks.map((chunk) => chunk.encode());
 }
 
 export class ReplicaSplitter {
   private isRunning = false;
   private isStopped = false;
 
-  constructor(private readonly parts: ReplicaSplitterParts) {}
+  constructor(private readonly deps: ReplicaSplitterDeps) {}
 
   stop(): void {
     this.isStopped = true;
   }
 
   /** Starts the splits that the cluster map has and the layout lacks. */
-  follow(): void {
-    const { layout, copies, onSplit, onFatal } = this.parts;
-    const next = this.isRunning || this.isStopped ? undefined : layout.next;
-    if (next === undefined) return;
-    if (copies.isUnused) {
-      copies.adoptWhileUnused(next.halves);
+  splitIfNeeded(): void {
+    const { layout, localReplicas, onSplit, onFatal } = this.deps;
+    const nextLayout = this.isRunning || this.isStopped ? undefined : layout.nextLayout;
+    if (nextLayout === undefined) return;
+    if (localReplicas.isUnused) {
+      localReplicas.adoptWhileUnused(nextLayout.childShards);
       onSplit();
       return;
     }
     this.isRunning = true;
-    this.split(next).catch(onFatal);
+    this.split(nextLayout).catch(onFatal);
   }
 
-  private async split(next: Arcs): Promise<void> {
-    const { layout, copies, store, journal, logger, keepMap, onSplit } = this.parts;
-    await keepMap();
+  private async split(nextLayout: LayoutArcs): Promise<void> {
+    const { layout, localReplicas, store, journal, logger, persistMap, onSplit } = this.deps;
+    await persistMap();
     const { shardCount, arcs } = layout;
-    const halvesOf = (shardId: ShardId): readonly ShardId[] => next.partsOf(shardId, shardCount).slice(1);
-    const wholes: Whole[] = [];
-    for (const copy of await copies.pause(arcs.shards.filter((shardId) => halvesOf(shardId).length > 0))) {
-      wholes.push(await this.wholeOf(copy, halvesOf(copy.shardId)));
+    const childShardsOf = (shardId: ShardId): readonly ShardId[] =>
+      nextLayout.descendantsOf(shardId, shardCount).slice(1);
+    const parents: ParentReplica[] = [];
+    for (const replica of await localReplicas.pause(
+      arcs.shards.filter((shardId) => childShardsOf(shardId).length > 0),
+    )) {
+      parents.push(await this.captureParent(replica, childShardsOf(replica.shardId)));
     }
-    const records = wholes.flatMap(({ copy, halves, clock, chunks }) =>
-      halves.map((shardId) => ({
-        ...copy.recordsOfHalf(next.shard(shardId)?.arcEnd as number, journal.has(shardId)),
+    const records = parents.flatMap(({ replica, childShards, clock, chunks }) =>
+      childShards.map((shardId) => ({
+        ...replica.recordsOfChild(nextLayout.shard(shardId)?.arcEnd as number, journal.has(shardId)),
         shardId,
-        events: copy.copy.clock === clock ? chunks : [],
+        events: replica.state.clock === clock ? chunks : [],
       })),
     );
     await new Promise<void>((resolve, reject) => store.syncMarker((error) => (error ? reject(error) : resolve())));
     if (this.isStopped) return;
-    await store.copyRecords.noteLayout(encodeHalves(next.halves), records);
-    const opened: (readonly [Whole, StoredReplica])[] = [];
-    for (const whole of wholes) {
-      for (const shardId of whole.halves) opened.push([whole, await copies.openHalf(shardId, next)]);
+    await store.replicaRecords.saveLayout(encodeChildShards(nextLayout.childShards), records);
+    const openedChildren: (readonly [ParentReplica, StoredReplica])[] = [];
+    for (const parent of parents) {
+      for (const shardId of parent.childShards)
+        openedChildren.push([parent, await localReplicas.openChildReplica(shardId, nextLayout)]);
     }
     if (this.isStopped) return;
-    copies.adopt(
-      next.halves,
-      opened.map(([, half]) => half),
+    localReplicas.adopt(
+      nextLayout.childShards,
+      openedChildren.map(([, childReplica]) => childReplica),
     );
-    for (const [whole, half] of opened) this.inherit(half, whole);
-    for (const { copy } of wholes) copy.continueAsHalf();
-    logger.info({ shards: wholes.map(({ copy }) => copy.shardId) }, 'leaderless replicas were split');
+    for (const [parent, childReplica] of openedChildren) this.inherit(childReplica, parent);
+    for (const { replica } of parents) replica.continueAfterSplit();
+    logger.info({ shards: parents.map(({ replica }) => replica.shardId) }, 'leaderless replicas were split');
     this.isRunning = false;
-    copies.resume(wholes.map(({ copy }) => copy));
+    localReplicas.resume(parents.map(({ replica }) => replica));
     onSplit();
   }
 
-  private async wholeOf(copy: StoredReplica, halves: readonly ShardId[]): Promise<Whole> {
-    const { clock } = copy.copy;
-    const recent = copy.events.recentChunks.map((chunk) => chunk.encode());
-    const { inMemory, onDisk } = copy.events.chunks;
-    const newer = joinChunks(inMemory);
-    const older = joinChunks(await this.readChunks(copy, onDisk));
-    return { copy, halves, clock, chunks: [...older, ...newer], recent };
+  private async captureParent(replica: StoredReplica, childShards: readonly ShardId[]): Promise<ParentReplica> {
+    const { clock } = replica.state;
+    const recentChunks = replica.dotKeyMap.recentChunks.map((chunk) => chunk.encode());
+    const { inMemory, onDisk } = replica.dotKeyMap.chunks;
+    const newerChunks = joinChunks(inMemory);
+    const olderChunks = joinChunks(await this.readChunks(replica, onDisk));
+    return { replica, childShards, clock, chunks: [...olderChunks, ...newerChunks], recentChunks };
   }
 
-  private async readChunks(copy: StoredReplica, indexes: readonly number[]): Promise<readonly DotChunk[]> {
-    const wanted = new Set(indexes);
+  private async readChunks(replica: StoredReplica, indexes: readonly number[]): Promise<readonly DotChunk[]> {
+    const requestedIndexes = new Set(indexes);
     const chunks: DotChunk[] = [];
     try {
-      for (let [from = 0] = indexes, bytesRead = 0; chunks.length < wanted.size && bytesRead < maxBytesRead; ) {
-        const records = await this.parts.store.copyRecords.events(copy.shardId, from, chunksPerRead);
+      for (
+        let [from = 0] = indexes, bytesRead = 0;
+        chunks.length < requestedIndexes.size && bytesRead < maxBytesRead;
+      ) {
+        const records = await this.deps.store.replicaRecords.readEvents(replica.shardId, from, chunksPerRead);
         if (records.length === 0) break;
         for (const { index, bytes } of records) {
-          if (wanted.has(index) && bytesRead < maxBytesRead) chunks.push(DotChunk.decode(bytes));
+          if (requestedIndexes.has(index) && bytesRead < maxBytesRead) chunks.push(DotChunk.decode(bytes));
           bytesRead += bytes.length;
           from = index + 1;
         }
       }
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      copy.doubt();
+      replica.markDamaged();
     }
     return chunks;
   }
 
   /** Passes on the state that is kept in memory only, and what was learned about the replica during the split. */
-  private inherit(half: StoredReplica, { copy, clock, chunks, recent }: Whole): void {
-    copy.passTombstonesTo(half);
-    if (copy.copy.clock !== clock) {
-      half.doubt();
+  private inherit(childReplica: StoredReplica, { replica, clock, chunks, recentChunks }: ParentReplica): void {
+    replica.transferTombstonesTo(childReplica);
+    if (replica.state.clock !== clock) {
+      childReplica.markDamaged();
       return;
     }
-    if (half.isWhole && !copy.isWhole) half.noteWhole(false);
+    if (childReplica.isComplete && !replica.isComplete) childReplica.setComplete(false);
     // Watchers find changes only in the chunks that are in memory.
-    for (const bytes of recent) half.events.keepRecent(DotChunk.decode(bytes));
-    for (const [at, bytes] of chunks.entries()) half.events.bringBack(at + 1, DotChunk.decode(bytes));
+    for (const bytes of recentChunks) childReplica.dotKeyMap.keepRecent(DotChunk.decode(bytes));
+    for (const [index, bytes] of chunks.entries())
+      childReplica.dotKeyMap.reloadChunk(index + 1, DotChunk.decode(bytes));
   }
 }

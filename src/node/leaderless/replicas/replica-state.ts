@@ -16,85 +16,85 @@
 import { assert } from '../../../base/index.js';
 import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
 import type { CausalContext } from '../crdt/causal-context.js';
-import { type Change, type Changed, changed, seenWith } from '../crdt/changes.js';
-import { countOf, isCountTombstone, isRenewable } from '../crdt/counts.js';
-import { type CrdtObject, encodeObject, hasSameEntries, merged, noObject } from '../crdt/crdt-object.js';
-import type { Entry } from '../crdt/entry.js';
+import { applyChangeTo, type CrdtChangeResult, type CrdtObjectChange, extendedContext } from '../crdt/changes.js';
+import { countForTombstone, isCountTombstone, isRenewable } from '../crdt/counts.js';
+import { type CrdtObject, emptyObject, encodeObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
+import type { CrdtEntry } from '../crdt/entry.js';
 import { withoutExpired } from '../crdt/expiry.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import type { Refusal } from '../crdt/operation-rules.js';
-import { hasVanished, mayOverrule } from '../crdt/tombstones.js';
-import { beyond, covers, joined, noContext, type VersionVector, withDot } from '../crdt/version-vector.js';
+import type { CrdtRefusal } from '../crdt/operation-rules.js';
+import { hasVanished, maySupersede } from '../crdt/tombstones.js';
+import { covers, emptyVector, joinVectors, uncoveredBy, type VersionVector, withDot } from '../crdt/version-vector.js';
 import { DotReferences } from './dot-references.js';
 import type { ObjectKey } from './object-key.js';
-import { havingSeen, type SharedBuckets, type Sharing } from './shared.js';
+import { type SharedBuckets, type Sharing, withDotsOf } from './shared.js';
 import type { UpdateBatch, UpdateBatchItem } from './update-batch.js';
 
 /** The object store. Both methods are synchronous, so the caller loads the keys beforehand. */
-export type Objects = {
+export type ObjectStore = {
   find(key: ObjectKey): CrdtObject;
   /**
    * Stores the object, or deletes the key if the object has neither entries nor context. Returns the object, possibly
    * with `encoded` set.
    */
-  keep(key: ObjectKey, object: CrdtObject): CrdtObject;
+  put(key: ObjectKey, object: CrdtObject): CrdtObject;
   /** The buckets that are currently shared with another site. */
   readonly shared: SharedBuckets;
 };
 
-export type DotFollower = {
+export type DotListener = {
   /** Called for every dot that is new to this replica, with the key that it wrote. */
-  note(actor: number, number: number, key: ObjectKey): void;
+  record(actor: number, counter: number, key: ObjectKey): void;
   /** Called when the objects may no longer reflect the noted dots. */
   clear(): void;
 };
 
 /**
- * The state of a full sync. `seen` is the base of the source's clock at the start, and applies to the keys that are
+ * The state of a full sync. `seenDots` is the base of the source's clock at the start, and applies to the keys that are
  * already synced. It is discarded when the sync ends, successfully or not, so nothing stored depends on it.
  */
-export type Floor = { readonly seen: VersionVector; isDone(key: ObjectKey): boolean };
+export type FullSyncState = { readonly seenDots: VersionVector; isDone(key: ObjectKey): boolean };
 
-export type Written = Changed & {
+export type LocalWriteResult = CrdtChangeResult & {
   /** The write's dot as actor and number; empty if the write changed nothing. */
-  readonly events: readonly number[];
+  readonly dots: readonly number[];
 };
 
-export const isRefusal = (written: Written | Refusal): written is Refusal => 'code' in written;
+export const isRefusal = (result: LocalWriteResult | CrdtRefusal): result is CrdtRefusal => 'code' in result;
 
 const noDots: readonly number[] = [];
 const noKeys: readonly ObjectKey[] = [];
 
 export class ReplicaState {
   clock = new NodeClock();
-  mentions = new DotReferences();
+  dotReferences = new DotReferences();
   /** The last number that the current actor has issued. */
-  given = 0;
-  private fillFloor: Floor | undefined;
+  lastCounter = 0;
+  private fullSyncState: FullSyncState | undefined;
   /** The dots that the source of a full sync had seen when it sent the ranges. */
-  private filledSeen = noContext;
+  private fullSyncSeen = emptyVector;
 
   constructor(
-    protected readonly objects: Objects,
-    protected readonly events: DotFollower,
+    protected readonly objects: ObjectStore,
+    protected readonly dotListener: DotListener,
     /** The replica's current actor id, which is new after every restart. */
     public actor: number,
   ) {}
 
-  get floor(): Floor | undefined {
-    return this.fillFloor;
+  get fullSync(): FullSyncState | undefined {
+    return this.fullSyncState;
   }
 
   /** Set at the start of a full sync, and to undefined at its end. */
-  set floor(floor: Floor | undefined) {
-    this.fillFloor = floor;
-    this.filledSeen = noContext;
-    if (floor !== undefined) this.mentions.beginPass();
+  set fullSync(fullSync: FullSyncState | undefined) {
+    this.fullSyncState = fullSync;
+    this.fullSyncSeen = emptyVector;
+    if (fullSync !== undefined) this.dotReferences.beginPass();
   }
 
   /** What this replica has seen of a key, in addition to the context of its object. */
   seenOf(key: ObjectKey): VersionVector {
-    return this.seenNow(key, this.clock.base);
+    return this.currentSeenOf(key, this.clock.base);
   }
 
   protected sharingOf({ bucketId }: ObjectKey): Sharing | undefined {
@@ -102,34 +102,39 @@ export class ReplicaState {
     return shared.size === 0 ? undefined : shared.get(bucketId);
   }
 
-  protected seenNow(key: ObjectKey, base = this.clock.baseNow): VersionVector {
-    if (this.sharingOf(key) === 'always') return noContext;
-    const floor = this.fillFloor;
-    return floor?.isDone(key) === true ? joined(base, floor.seen) : base;
+  protected currentSeenOf(key: ObjectKey, base = this.clock.liveBase): VersionVector {
+    if (this.sharingOf(key) === 'always') return emptyVector;
+    const fullSync = this.fullSyncState;
+    return fullSync?.isDone(key) === true ? joinVectors(base, fullSync.seenDots) : base;
   }
 
   /**
    * Whether this replica has every dot of a client's context. If not, a write with that context may miss entries that
    * it should replace.
    */
-  knows(key: ObjectKey, told: CausalContext): boolean {
-    return this.hasAll(this.objects.find(key).context, told);
+  hasContext(key: ObjectKey, clientContext: CausalContext): boolean {
+    return this.hasAll(this.objects.find(key).context, clientContext);
   }
 
   /**
    * Whether a removal or a touch would affect everything that its context names, including entries that have not
    * arrived yet.
    */
-  reaches(key: ObjectKey, merge: MergeKind, kind: OperationKind, told: CausalContext): boolean {
-    if (kind === OperationKind.Touch) return this.knows(key, told);
+  removalCoversContext(
+    key: ObjectKey,
+    mergeKind: MergeKind,
+    kind: OperationKind,
+    clientContext: CausalContext,
+  ): boolean {
+    if (kind === OperationKind.Touch) return this.hasContext(key, clientContext);
     // In these buckets a deletion leaves a tombstone that is built from the client's context alone.
-    if (merge === 'newest' || merge === 'counter') return true;
-    const known = this.sharingOf(key) === 'always' ? noContext : this.clock.baseNow;
-    return this.hasAll(seenWith(this.objects.find(key), known, merge, told), told);
+    if (mergeKind === 'newest' || mergeKind === 'counter') return true;
+    const clockBase = this.sharingOf(key) === 'always' ? emptyVector : this.clock.liveBase;
+    return this.hasAll(extendedContext(this.objects.find(key), clockBase, mergeKind, clientContext), clientContext);
   }
 
-  private hasAll(context: VersionVector, { events }: CausalContext): boolean {
-    for (const [actor, first, last] of events.stretches()) {
+  private hasAll(context: VersionVector, { dots }: CausalContext): boolean {
+    for (const [actor, first, last] of dots.ranges()) {
       if (!covers(context, actor, last) && !this.clock.hasAll(actor, first, last)) return false;
     }
     return true;
@@ -140,37 +145,39 @@ export class ReplicaState {
    * Otherwise the replica may have an entry without knowing what that write replaced. In a shared bucket the object
    * itself carries that information.
    */
-  hasEventsOf(key: ObjectKey, { entries }: CrdtObject): boolean {
-    return this.sharingOf(key) !== undefined || entries.every(({ actor, number }) => this.clock.has(actor, number));
+  hasDotsOf(key: ObjectKey, { entries }: CrdtObject): boolean {
+    return (
+      this.sharingOf(key) !== undefined || entries.every(({ actor, number: counter }) => this.clock.has(actor, counter))
+    );
   }
 
   /** Stores the object and returns it as stored. `encoded` is the encoding of these entries with an empty context. */
-  protected keep(key: ObjectKey, { entries, context }: CrdtObject, encoded?: Buffer): CrdtObject {
+  protected put(key: ObjectKey, { entries, context }: CrdtObject, encoded?: Buffer): CrdtObject {
     const isShared = this.sharingOf(key) !== undefined;
-    const left = isShared ? context : this.stripped(context);
-    const object = { entries, context: left, encoded: left.size === 0 ? encoded : undefined };
-    // Writes to a shared bucket always read the old object, so its dots need not be noted in `mentions`.
-    if (!isShared) this.mentions.note(object, this.clock.baseNow);
-    return this.objects.keep(key, object);
+    const strippedContext = isShared ? context : this.stripContext(context);
+    const object = { entries, context: strippedContext, encoded: strippedContext.size === 0 ? encoded : undefined };
+    // Writes to a shared bucket always read the old object, so its dots need not be noted in `dotReferences`.
+    if (!isShared) this.dotReferences.record(object, this.clock.liveBase);
+    return this.objects.put(key, object);
   }
 
-  protected stripped(context: VersionVector): VersionVector {
-    return beyond(context, this.clock.baseNow);
+  protected stripContext(context: VersionVector): VersionVector {
+    return uncoveredBy(context, this.clock.liveBase);
   }
 
-  private count(key: ObjectKey, events: readonly number[]): void {
-    for (let at = 0; at < events.length; at += 2) {
-      const [actor, number] = [events[at] as number, events[at + 1] as number];
-      if (this.clock.add(actor, number)) this.events.note(actor, number, key);
+  private recordDots(key: ObjectKey, dots: readonly number[]): void {
+    for (let index = 0; index < dots.length; index += 2) {
+      const [actor, counter] = [dots[index] as number, dots[index + 1] as number];
+      if (this.clock.add(actor, counter)) this.dotListener.record(actor, counter, key);
     }
   }
 
   private nextDot(key: ObjectKey): readonly number[] {
-    this.given++;
-    assert(!this.clock.has(this.actor, this.given), 'an event number is assigned only once');
-    const events = [this.actor, this.given];
-    this.count(key, events);
-    return events;
+    this.lastCounter++;
+    assert(!this.clock.has(this.actor, this.lastCounter), 'an event number is assigned only once');
+    const dots = [this.actor, this.lastCounter];
+    this.recordDots(key, dots);
+    return dots;
   }
 
   /**
@@ -179,28 +186,39 @@ export class ReplicaState {
    */
   write(
     key: ObjectKey,
-    merge: MergeKind,
-    change: Change,
+    mergeKind: MergeKind,
+    change: CrdtObjectChange,
     nowMs: number,
     timeUs: number,
     upToMs = nowMs,
-  ): Written | Refusal {
+  ): LocalWriteResult | CrdtRefusal {
     const sharing = this.sharingOf(key);
-    const isLooked = sharing !== undefined || !this.isAllReplaced(merge, change, timeUs);
-    const own = isLooked ? this.current(this.objects.find(key), upToMs) : noObject;
-    const event = { actor: this.actor, number: this.given + 1, timeUs };
-    const done = changed(own, sharing === 'always' ? noContext : this.clock.baseNow, merge, change, event, nowMs);
-    if ('code' in done) return done;
-    const { wasThere, total } = done;
-    if (done.object === own) return { object: own, wasThere, total, events: noDots };
-    const events = this.nextDot(key);
-    const object = sharing === undefined ? done.object : this.explained(done.object, own, events);
-    return { object: this.keep(key, object), wasThere, total, events };
+    const mustRead = sharing !== undefined || !this.isBlindOverwrite(mergeKind, change, timeUs);
+    const localObject = mustRead ? this.withoutExpiredEntries(this.objects.find(key), upToMs) : emptyObject;
+    const dot = { actor: this.actor, counter: this.lastCounter + 1, timeUs };
+    const result = applyChangeTo(
+      localObject,
+      sharing === 'always' ? emptyVector : this.clock.liveBase,
+      mergeKind,
+      change,
+      dot,
+      nowMs,
+    );
+    if ('code' in result) return result;
+    const { existed, total } = result;
+    if (result.object === localObject) return { object: localObject, existed, total, dots: noDots };
+    const dots = this.nextDot(key);
+    const object = sharing === undefined ? result.object : this.withFullContext(result.object, localObject, dots);
+    return { object: this.put(key, object), existed, total, dots };
   }
 
-  private explained({ entries, context }: CrdtObject, own: CrdtObject, events: readonly number[]): CrdtObject {
-    const [actor, number] = events as [number, number];
-    return { entries, context: withDot(havingSeen(context, own.entries), actor, number) };
+  private withFullContext(
+    { entries, context }: CrdtObject,
+    localObject: CrdtObject,
+    dots: readonly number[],
+  ): CrdtObject {
+    const [actor, counter] = dots as [number, number];
+    return { entries, context: withDot(withDotsOf(context, localObject.entries), actor, counter) };
   }
 
   /**
@@ -208,32 +226,32 @@ export class ReplicaState {
    * by which the other replicas of this site receive it: a site's clocks do not track the other site's dots. The merge
    * is idempotent.
    */
-  takeOver(key: ObjectKey, sent: CrdtObject, nowMs: number): Written {
-    const own = this.current(this.objects.find(key), nowMs);
-    const theirs = this.current(sent, nowMs);
-    const both = this.merged(own, this.seenNow(key), theirs, noContext);
+  mergeRemote(key: ObjectKey, receivedObject: CrdtObject, nowMs: number): LocalWriteResult {
+    const localObject = this.withoutExpiredEntries(this.objects.find(key), nowMs);
+    const remoteObject = this.withoutExpiredEntries(receivedObject, nowMs);
+    const mergedObject = this.mergeObject(localObject, this.currentSeenOf(key), remoteObject, emptyVector);
     // The context must also cover entries that only the clock shows as deleted, or the other site would keep them.
-    const context = havingSeen(both.context, own.entries, theirs.entries);
-    const isKnown = hasSameEntries(own, both) && beyond(context, own.context).size === 0;
-    const nothing = { wasThere: true, total: 0 };
-    if (isKnown) return { ...nothing, object: own, events: noDots };
-    const events = this.nextDot(key);
-    return { ...nothing, object: this.keep(key, { entries: both.entries, context }), events };
+    const context = withDotsOf(mergedObject.context, localObject.entries, remoteObject.entries);
+    const isKnown = hasSameEntries(localObject, mergedObject) && uncoveredBy(context, localObject.context).size === 0;
+    const fixedFields = { existed: true, total: 0 };
+    if (isKnown) return { ...fixedFields, object: localObject, dots: noDots };
+    const dots = this.nextDot(key);
+    return { ...fixedFields, object: this.put(key, { entries: mergedObject.entries, context }), dots };
   }
 
   /** Whether the result of the write is independent of the key's current object, which then need not be read. */
-  private isAllReplaced(merge: MergeKind, { kind, context }: Change, timeUs: number): boolean {
+  private isBlindOverwrite(mergeKind: MergeKind, { kind, context }: CrdtObjectChange, timeUs: number): boolean {
     if (kind !== OperationKind.Put || context !== undefined) return false;
-    if (merge !== 'siblings' && !(merge === 'newest' && this.mentions.areOlderThan(timeUs))) return false;
-    return this.isPlain;
+    if (mergeKind !== 'siblings' && !(mergeKind === 'newest' && this.dotReferences.areOlderThan(timeUs))) return false;
+    return this.isCoveredByBase;
   }
 
   /** Whether the base of the clock covers every dot that the objects refer to. */
-  protected get isPlain(): boolean {
-    return this.fillFloor === undefined && this.mentions.areCoveredBy(this.clock.baseNow);
+  protected get isCoveredByBase(): boolean {
+    return this.fullSyncState === undefined && this.dotReferences.areCoveredBy(this.clock.liveBase);
   }
 
-  protected current(object: CrdtObject, nowMs: number): CrdtObject {
+  protected withoutExpiredEntries(object: CrdtObject, nowMs: number): CrdtObject {
     return withoutExpired(object, nowMs);
   }
 
@@ -241,33 +259,33 @@ export class ReplicaState {
    * Merges an update batch from another replica. At most one item per key carries an object. Returns the keys to
    * `announce`.
    */
-  receive({ seen, items }: Pick<UpdateBatch, 'seen' | 'items'>): readonly ObjectKey[] {
+  receive({ seenDots, items }: Pick<UpdateBatch, 'seenDots' | 'items'>): readonly ObjectKey[] {
     // If the sender has seen everything that this replica has, a new object simply replaces the local one.
-    const isAhead = this.isPlain && beyond(this.clock.baseNow, seen).size === 0;
+    const isAhead = this.isCoveredByBase && uncoveredBy(this.clock.liveBase, seenDots).size === 0;
     const isAllNew = ({ key, object }: UpdateBatchItem): boolean =>
       isAhead && this.isNew(object) && this.sharingOf(key) === undefined;
-    let differing = noKeys;
-    const all = items.map((item) => {
+    let differingKeys = noKeys;
+    const mergedObjects = items.map((item) => {
       if (isAllNew(item)) return item.object;
-      const object = this.mergedWith(item, seen);
-      if (object !== undefined && this.mayDiffer(item, seen, object)) differing = [...differing, item.key];
+      const object = this.mergeItem(item, seenDots);
+      if (object !== undefined && this.mayDiffer(item, seenDots, object)) differingKeys = [...differingKeys, item.key];
       return object;
     });
     // The dots are added only after the merge. Otherwise the merge would treat their entries as already replaced.
-    for (const { key, events } of items) this.count(key, events);
+    for (const { key, dots } of items) this.recordDots(key, dots);
     // The sender had seen the dots that replaced the entries missing from its objects. This replica may lack those
     // dots, so they are added to the stored objects' contexts.
-    const news = this.stripped(seen);
-    for (const [at, object] of all.entries()) {
-      const { key, object: sent } = items[at] as UpdateBatchItem;
-      if (object === undefined || sent === undefined) continue;
-      const isAsSent = object.entries === sent.entries && sent.context.size === 0;
+    const unseenDots = this.stripContext(seenDots);
+    for (const [index, object] of mergedObjects.entries()) {
+      const { key, object: receivedObject } = items[index] as UpdateBatchItem;
+      if (object === undefined || receivedObject === undefined) continue;
+      const isAsSent = object.entries === receivedObject.entries && receivedObject.context.size === 0;
       const sharing = this.sharingOf(key);
-      const isSaid = sharing !== undefined && sharing !== 'lately';
-      const context = isSaid ? object.context : joined(object.context, news);
-      this.keep(key, { entries: object.entries, context }, isAsSent ? sent.encoded : undefined);
+      const isSelfContained = sharing !== undefined && sharing !== 'lately';
+      const context = isSelfContained ? object.context : joinVectors(object.context, unseenDots);
+      this.put(key, { entries: object.entries, context }, isAsSent ? receivedObject.encoded : undefined);
     }
-    return differing;
+    return differingKeys;
   }
 
   /**
@@ -276,67 +294,91 @@ export class ReplicaState {
    * Or a count may have expired on one replica while another renewed it.
    */
   protected mayDiffer(
-    { key, object: sent = noObject }: UpdateBatchItem,
-    seen: VersionVector,
-    both: CrdtObject,
+    { key, object: receivedObject = emptyObject }: UpdateBatchItem,
+    seenDots: VersionVector,
+    mergedObject: CrdtObject,
   ): boolean {
-    const own = this.objects.find(key);
-    if (hasVanished(own, both, isRenewable) || hasVanished(sent, both, isRenewable)) return true;
-    if (!hasVanished(own, both, mayOverrule)) return false;
-    const [ours, theirs] = [joined(this.seenNow(key), own.context), joined(this.wordOf(key, seen), sent.context)];
-    return beyond(ours, theirs).size > 0 || hasVanished(sent, both, ({ field }) => field !== '');
+    const localObject = this.objects.find(key);
+    if (hasVanished(localObject, mergedObject, isRenewable) || hasVanished(receivedObject, mergedObject, isRenewable))
+      return true;
+    if (!hasVanished(localObject, mergedObject, maySupersede)) return false;
+    const [localSeen, remoteSeen] = [
+      joinVectors(this.currentSeenOf(key), localObject.context),
+      joinVectors(this.applicableSeen(key, seenDots), receivedObject.context),
+    ];
+    return (
+      uncoveredBy(localSeen, remoteSeen).size > 0 ||
+      hasVanished(receivedObject, mergedObject, ({ field }) => field !== '')
+    );
   }
 
   private isNew(object: CrdtObject | undefined): boolean {
-    const base = this.clock.baseNow;
-    return object?.entries.every(({ actor, number }) => !covers(base, actor, number)) === true;
+    const base = this.clock.liveBase;
+    return object?.entries.every(({ actor, number: counter }) => !covers(base, actor, counter)) === true;
   }
 
-  protected mergedWith({ key, object }: UpdateBatchItem, seen: VersionVector): CrdtObject | undefined {
+  protected mergeItem({ key, object }: UpdateBatchItem, seenDots: VersionVector): CrdtObject | undefined {
     if (object === undefined) return undefined;
-    return this.merged(this.objects.find(key), this.seenNow(key), object, this.wordOf(key, seen));
+    return this.mergeObject(
+      this.objects.find(key),
+      this.currentSeenOf(key),
+      object,
+      this.applicableSeen(key, seenDots),
+    );
   }
 
   /** The part of another replica's clock that applies to the key: nothing if the bucket was always shared. */
-  private wordOf(key: ObjectKey, seen: VersionVector): VersionVector {
-    return this.sharingOf(key) === 'always' ? noContext : seen;
+  private applicableSeen(key: ObjectKey, seenDots: VersionVector): VersionVector {
+    return this.sharingOf(key) === 'always' ? emptyVector : seenDots;
   }
 
-  protected merged(own: CrdtObject, ownSeen: VersionVector, object: CrdtObject, seen: VersionVector): CrdtObject {
-    return merged(own, ownSeen, object, seen);
+  protected mergeObject(
+    localObject: CrdtObject,
+    ownSeen: VersionVector,
+    object: CrdtObject,
+    seenDots: VersionVector,
+  ): CrdtObject {
+    return mergeObjects(localObject, ownSeen, object, seenDots);
   }
 
   /**
-   * Merges one range of a full sync. `seen` is what the source had seen when it started to read the range. `own` lists
+   * Merges one range of a full sync. `seenDots` is what the source had seen when it started to read the range. `own` lists
    * the local keys in the range that the source did not send. Returns the keys that other replicas might never fetch on
    * their own: see `announce`.
    */
-  receiveStretch(
-    seen: VersionVector,
+  receiveRange(
+    seenDots: VersionVector,
     items: readonly UpdateBatchItem[],
-    own: readonly ObjectKey[],
+    localOnlyKeys: readonly ObjectKey[],
   ): readonly ObjectKey[] {
-    this.filledSeen = joined(this.filledSeen, seen);
-    const differing: ObjectKey[] = [];
+    this.fullSyncSeen = joinVectors(this.fullSyncSeen, seenDots);
+    const differingKeys: ObjectKey[] = [];
     // An entry whose dot is in neither replica's clock. The dot may have been lost with a disk, and then no peer would
     // ever request it.
-    const isLoose = ({ actor, number }: Entry): boolean =>
-      !covers(seen, actor, number) && !this.clock.has(actor, number);
-    const fill = (key: ObjectKey, theirs: CrdtObject): void => {
-      const before = this.objects.find(key);
+    const isOrphaned = ({ actor, number: counter }: CrdtEntry): boolean =>
+      !covers(seenDots, actor, counter) && !this.clock.has(actor, counter);
+    const syncKey = (key: ObjectKey, remoteObject: CrdtObject): void => {
+      const localObject = this.objects.find(key);
       const isShared = this.sharingOf(key) !== undefined;
-      // The source's clock is kept once in `floor`, and not in each context. For the same dot the source's entry wins,
+      // The source's clock is kept once in `fullSync`, and not in each context. For the same dot the source's entry wins,
       // because this replica may be damaged.
-      const both = this.merged(theirs, this.wordOf(key, seen), before, this.seenNow(key));
-      const isAsBefore = both === theirs && before.encoded?.equals(encodeObject(theirs)) === true;
-      if (isAsBefore && !isShared) this.mentions.note(before, this.clock.baseNow);
-      const object = isAsBefore ? before : this.keep(key, both);
+      const mergedObject = this.mergeObject(
+        remoteObject,
+        this.applicableSeen(key, seenDots),
+        localObject,
+        this.currentSeenOf(key),
+      );
+      const isUnchanged =
+        mergedObject === remoteObject && localObject.encoded?.equals(encodeObject(remoteObject)) === true;
+      if (isUnchanged && !isShared) this.dotReferences.record(localObject, this.clock.liveBase);
+      const object = isUnchanged ? localObject : this.put(key, mergedObject);
       // Shared buckets skip the check for lost dots, because no clock of this site has the other site's dots.
-      if (!hasSameEntries(object, theirs) || (!isShared && object.entries.some(isLoose))) differing.push(key);
+      if (!hasSameEntries(object, remoteObject) || (!isShared && object.entries.some(isOrphaned)))
+        differingKeys.push(key);
     };
-    for (const { key, object = noObject } of items) fill(key, object);
-    for (const key of own) fill(key, noObject);
-    return differing;
+    for (const { key, object = emptyObject } of items) syncKey(key, object);
+    for (const key of localOnlyKeys) syncKey(key, emptyObject);
+    return differingKeys;
   }
 
   /**
@@ -344,7 +386,7 @@ export class ReplicaState {
    * only record of a difference, since the dots that caused it may have been lost with a damaged disk.
    */
   announce(keys: readonly ObjectKey[]): readonly UpdateBatchItem[] {
-    return keys.map((key) => ({ key, object: this.objects.find(key), events: this.nextDot(key) }));
+    return keys.map((key) => ({ key, object: this.objects.find(key), dots: this.nextDot(key) }));
   }
 
   /**
@@ -353,43 +395,44 @@ export class ReplicaState {
    * dots replaced.
    */
   adopt(clock: NodeClock): boolean {
-    const all = this.clock.copy();
-    all.addAll(clock);
-    if (beyond(this.filledSeen, all.base).size > 0) return false;
+    const combinedClock = this.clock.copy();
+    combinedClock.addAll(clock);
+    if (uncoveredBy(this.fullSyncSeen, combinedClock.base).size > 0) return false;
     this.clock.addAll(clock);
-    if (this.fillFloor !== undefined) this.mentions.endPass();
-    this.floor = undefined;
+    if (this.fullSyncState !== undefined) this.dotReferences.endPass();
+    this.fullSync = undefined;
     return true;
   }
 
   beginActor(actor: number): void {
     this.actor = actor;
-    this.given = 0;
+    this.lastCounter = 0;
   }
 
   /**
    * Resets the clock and starts a new actor, after objects or the clock were lost. The replica then needs a full sync,
    * which also spreads the data that only it has.
    */
-  doubt(actor: number): void {
+  markDamaged(actor: number): void {
     this.clock = new NodeClock();
-    this.mentions.forget();
+    this.dotReferences.markIncomplete();
     this.beginActor(actor);
-    this.floor = undefined;
-    this.events.clear();
+    this.fullSync = undefined;
+    this.dotListener.clear();
   }
 
   /**
    * Drops the tombstones and the context of a key in a shared bucket. Requires that every node of both sites has them,
    * and that no replaced write can still arrive. Returns whether anything changed.
    */
-  forget(key: ObjectKey): boolean {
-    const own = this.objects.find(key);
-    const entries = own.entries.filter(
-      (entry) => !entry.isDeleted || (isCountTombstone(entry) && countOf(entry, own.entries) !== undefined),
+  dropTombstones(key: ObjectKey): boolean {
+    const localObject = this.objects.find(key);
+    const entries = localObject.entries.filter(
+      (entry) =>
+        !entry.isDeleted || (isCountTombstone(entry) && countForTombstone(entry, localObject.entries) !== undefined),
     );
-    if (entries.length === own.entries.length && own.context.size === 0) return false;
-    this.objects.keep(key, { entries, context: noContext });
+    if (entries.length === localObject.entries.length && localObject.context.size === 0) return false;
+    this.objects.put(key, { entries, context: emptyVector });
     return true;
   }
 
@@ -397,23 +440,23 @@ export class ReplicaState {
    * Removes expired entries, collectable tombstones, and the part of the context that the clock covers. Returns whether
    * anything changed.
    */
-  tidy(key: ObjectKey, nowMs: number, isForgettable: (entry: Entry) => boolean = () => false): boolean {
-    const own = this.objects.find(key);
-    const left = this.current(own, nowMs);
+  compact(key: ObjectKey, nowMs: number, isCollectable: (entry: CrdtEntry) => boolean = () => false): boolean {
+    const localObject = this.objects.find(key);
+    const unexpired = this.withoutExpiredEntries(localObject, nowMs);
     if (this.sharingOf(key) !== undefined) {
-      if (left !== own) this.objects.keep(key, left);
-      return left !== own;
+      if (unexpired !== localObject) this.objects.put(key, unexpired);
+      return unexpired !== localObject;
     }
-    const base = this.clock.baseNow;
-    const isKept = (entry: Entry): boolean =>
+    const base = this.clock.liveBase;
+    const isKept = (entry: CrdtEntry): boolean =>
       !entry.isDeleted ||
-      (isCountTombstone(entry) && countOf(entry, left.entries) !== undefined) ||
+      (isCountTombstone(entry) && countForTombstone(entry, unexpired.entries) !== undefined) ||
       !covers(base, entry.actor, entry.number) ||
-      !isForgettable(entry);
-    const entries = left.entries.every(isKept) ? left.entries : left.entries.filter(isKept);
-    const context = this.stripped(left.context);
-    if (entries === own.entries && context === own.context) return false;
-    this.objects.keep(key, { entries, context: context.size === 0 ? noContext : context });
+      !isCollectable(entry);
+    const entries = unexpired.entries.every(isKept) ? unexpired.entries : unexpired.entries.filter(isKept);
+    const context = this.stripContext(unexpired.context);
+    if (entries === localObject.entries && context === localObject.context) return false;
+    this.objects.put(key, { entries, context: context.size === 0 ? emptyVector : context });
     return true;
   }
 }

@@ -6,145 +6,145 @@
  * 2. No key is read from the engine for a request that has timed out, or that has to queue for admission first.
  */
 import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
-import { nameOf, type ObjectKey } from './object-key.js';
+import { keyNameOf, type ObjectKey } from './object-key.js';
 import type { ReadBatcher } from './read-batcher.js';
 
 /** The request that a task serves. */
-export type Caller = {
+export type TaskCaller = {
   /**
    * Called when the task is next. If it returns a function, that runs in place of the task, and the task's keys are not
    * read.
    */
-  readonly instead: () => (() => void) | undefined;
+  readonly preempt: () => (() => void) | undefined;
 };
 
-type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; readonly caller?: Caller | undefined };
+type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; readonly caller?: TaskCaller | undefined };
 
-export type ReplicaTasksParts = { readonly store: StateMachine; readonly lookUps: ReadBatcher };
+export type ReplicaTasksDeps = { readonly store: StateMachine; readonly readBatcher: ReadBatcher };
 
 /** Thrown when a key's object is not in memory. It is not an Error, so throwing it is cheap. */
-const unknownKey = Object.freeze({ isUnknownKey: true });
+const keyNotLoaded = Object.freeze({ isUnknownKey: true });
 
-const maxTasksTogether = 512;
-const nothingLookedUp: ReadonlyMap<string, ReadValue> = new Map();
+const maxTasksPerBatch = 512;
+const noLoadedValues: ReadonlyMap<string, ReadValue> = new Map();
 
 export class ReplicaTasks {
-  isHeld = false;
+  isLocked = false;
   /** The values that the engine returned for the running tasks, by key name. */
-  lookedUp = nothingLookedUp;
-  private waiting: Task[] = [];
-  private isLooking = false;
+  loadedValues = noLoadedValues;
+  private queuedTasks: Task[] = [];
+  private isLoading = false;
 
   constructor(
-    private readonly parts: ReplicaTasksParts,
-    private readonly owner: { readonly isGone: boolean },
+    private readonly deps: ReplicaTasksDeps,
+    private readonly owner: { readonly isRemoved: boolean },
   ) {}
 
   get isIdle(): boolean {
-    return !this.isLooking && this.waiting.length === 0;
+    return !this.isLoading && this.queuedTasks.length === 0;
   }
 
   /**
    * Runs or queues a task. `run` must read all its keys before it changes anything, because it is restarted if one is
    * not in memory.
    */
-  do(keys: readonly ObjectKey[], run: () => void, caller?: Caller): void {
-    if (this.owner.isGone) return;
+  schedule(keys: readonly ObjectKey[], run: () => void, caller?: TaskCaller): void {
+    if (this.owner.isRemoved) return;
     if (!this.isIdle) {
-      this.waiting.push({ keys, run, caller });
+      this.queuedTasks.push({ keys, run, caller });
       return;
     }
     try {
       run();
     } catch (error) {
-      if (error !== unknownKey) throw error;
-      this.waiting.push({ keys, run, caller });
-      this.lookUp();
+      if (error !== keyNotLoaded) throw error;
+      this.queuedTasks.push({ keys, run, caller });
+      this.loadKeys();
     }
   }
 
-  private lookUp(): void {
+  private loadKeys(): void {
     const tasks: Task[] = [];
     // Cached keys are included, because they may be evicted before the lookup returns.
-    const wanted = new Map<string, ObjectKey>();
-    const keysNow = (maxKeys: number): readonly ObjectKey[] => {
-      for (const task of this.waiting) {
-        if (wanted.size >= maxKeys || tasks.length >= maxTasksTogether) break;
-        const instead = task.caller?.instead();
-        tasks.push(instead === undefined ? task : { keys: [], run: instead });
-        if (instead === undefined) for (const key of task.keys) wanted.set(nameOf(key), key);
+    const keysToLoad = new Map<string, ObjectKey>();
+    const collectKeys = (maxKeys: number): readonly ObjectKey[] => {
+      for (const task of this.queuedTasks) {
+        if (keysToLoad.size >= maxKeys || tasks.length >= maxTasksPerBatch) break;
+        const substitute = task.caller?.preempt();
+        tasks.push(substitute === undefined ? task : { keys: [], run: substitute });
+        if (substitute === undefined) for (const key of task.keys) keysToLoad.set(keyNameOf(key), key);
       }
-      this.waiting.splice(0, tasks.length);
-      return [...wanted.values()];
+      this.queuedTasks.splice(0, tasks.length);
+      return [...keysToLoad.values()];
     };
-    this.isLooking = true;
-    this.parts.lookUps.find(keysNow, (values) => {
-      this.lookedUp = new Map([...wanted.keys()].map((name, at) => [name, values[at]]));
+    this.isLoading = true;
+    this.deps.readBatcher.enqueue(collectKeys, (values) => {
+      this.loadedValues = new Map([...keysToLoad.keys()].map((name, index) => [name, values[index]]));
       this.runAll(tasks);
-      this.lookedUp = nothingLookedUp;
-      if (!this.isHeld) this.release();
+      this.loadedValues = noLoadedValues;
+      if (!this.isLocked) this.unlock();
     });
   }
 
   private runAll(tasks: readonly Task[]): void {
-    for (const [at, { run }] of tasks.entries()) {
-      if (this.owner.isGone) return;
-      if (this.isHeld) {
-        this.waiting = [...tasks.slice(at), ...this.waiting];
+    for (const [index, { run }] of tasks.entries()) {
+      if (this.owner.isRemoved) return;
+      if (this.isLocked) {
+        this.queuedTasks = [...tasks.slice(index), ...this.queuedTasks];
         return;
       }
       run();
     }
   }
 
-  /** Returns the value from the cache or from this task's lookup. Throws `unknownKey` if neither has it. */
+  /** Returns the value from the cache or from this task's lookup. Throws `keyNotLoaded` if neither has it. */
   storedValueOf(key: ObjectKey): ReadValue {
-    const found = this.parts.store.getNow(key.bucketId, key.key, 0);
-    if (typeof found === 'object') return found.value;
-    const name = nameOf(key);
-    if (!this.lookedUp.has(name)) throw unknownKey;
-    return this.lookedUp.get(name);
+    const cached = this.deps.store.getCached(key.bucketId, key.key, 0);
+    if (typeof cached === 'object') return cached.value;
+    const name = keyNameOf(key);
+    if (!this.loadedValues.has(name)) throw keyNotLoaded;
+    return this.loadedValues.get(name);
   }
 
   /**
-   * Takes exclusive access, and resolves once the earlier tasks have finished. Until `release` is called, only `alone`
+   * Takes exclusive access, and resolves once the earlier tasks have finished. Until `unlock` is called, only `runExclusive`
    * changes the replica, and other tasks wait.
    */
-  hold(): Promise<void> {
-    if (this.owner.isGone) return Promise.resolve();
+  lock(): Promise<void> {
+    if (this.owner.isRemoved) return Promise.resolve();
     return new Promise((resolve) => {
-      this.waiting.push({
+      this.queuedTasks.push({
         keys: [],
         run: () => {
-          this.isHeld = true;
+          this.isLocked = true;
           resolve();
         },
       });
-      if (!this.isLooking) this.lookUp();
+      if (!this.isLoading) this.loadKeys();
     });
   }
 
-  alone(keys: readonly ObjectKey[], run: () => void): Promise<void> {
+  runExclusive(keys: readonly ObjectKey[], run: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const names = keys.map(nameOf);
-      const keysNow = (): readonly ObjectKey[] => keys;
-      this.parts.lookUps.find(keysNow, (values) => {
-        this.lookedUp = new Map(names.map((name, at) => [name, values[at]]));
+      const names = keys.map(keyNameOf);
+      const collectKeys = (): readonly ObjectKey[] => keys;
+      this.deps.readBatcher.enqueue(collectKeys, (values) => {
+        this.loadedValues = new Map(names.map((name, index) => [name, values[index]]));
         try {
-          if (!this.owner.isGone) run();
+          if (!this.owner.isRemoved) run();
           resolve();
-        } catch (bug) {
-          reject(bug as Error);
+        } catch (error) {
+          reject(error as Error);
         } finally {
-          this.lookedUp = nothingLookedUp;
+          this.loadedValues = noLoadedValues;
         }
       });
     });
   }
 
-  release(): void {
-    this.isHeld = false;
-    this.isLooking = false;
-    if (this.waiting.length > 0 && !this.owner.isGone) this.lookUp();
+  unlock(): void {
+    this.isLocked = false;
+    this.isLoading = false;
+    if (this.queuedTasks.length > 0 && !this.owner.isRemoved) this.loadKeys();
   }
 }

@@ -10,7 +10,7 @@
  */
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../../base/index.js';
-import { arcAt, ringSize } from '../../../protocol/ring/index.js';
+import { arcIndexAt, ringSize } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
   foundingShards,
@@ -21,30 +21,30 @@ import {
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 
 /** This node's copy of the cluster map. */
-export type MapSource = { readonly current: ClusterMap; bucket(id: MapBucket['id']): MapBucket | undefined };
+export type LeaderlessMapSource = { readonly current: ClusterMap; bucket(id: MapBucket['id']): MapBucket | undefined };
 
 /** The shards that splits have created, in ring order. */
-export type Halves = readonly Pick<MapShard, 'id' | 'arcStart'>[];
+export type ChildShards = readonly Pick<MapShard, 'id' | 'arcStart'>[];
 
 /** Empty if there are no halves. */
-export function encodeHalves(halves: Halves): Buffer {
+export function encodeChildShards(childShards: ChildShards): Buffer {
   const writer = new ByteWriter();
-  for (const { id, arcStart } of halves) {
-    writer.count(id);
-    writer.count(arcStart);
+  for (const { id, arcStart } of childShards) {
+    writer.varint(id);
+    writer.varint(arcStart);
   }
   return writer.finish();
 }
 
-export function decodeHalves(bytes: Buffer): Halves {
+export function decodeChildShards(bytes: Buffer): ChildShards {
   const reader = new ByteReader(bytes);
-  const halves: Halves[number][] = [];
-  while (reader.hasMore) halves.push({ id: reader.count() as ShardId, arcStart: reader.count() });
-  return halves;
+  const childShards: ChildShards[number][] = [];
+  while (reader.hasMore) childShards.push({ id: reader.varint() as ShardId, arcStart: reader.varint() });
+  return childShards;
 }
 
 /** One layout, with the replicas of one map. It is immutable. */
-export class Arcs {
+export class LayoutArcs {
   /** The cluster map with these shards in place of its own. */
   readonly map: ClusterMap;
   /** In ring order. */
@@ -56,63 +56,63 @@ export class Arcs {
 
   constructor(
     readonly source: ClusterMap,
-    readonly halves: Halves,
+    readonly childShards: ChildShards,
   ) {
-    const founding = foundingShards(source);
-    const all = [...founding, ...halves].sort((one, other) => one.arcStart - other.arcStart);
-    const known = source.shards.toSorted((one, other) => one.arcStart - other.arcStart);
-    const knownStarts = known.map(({ arcStart }) => arcStart);
+    const foundingArcs = foundingShards(source);
+    const allArcs = [...foundingArcs, ...childShards].sort((a, b) => a.arcStart - b.arcStart);
+    const sourceShards = source.shards.toSorted((a, b) => a.arcStart - b.arcStart);
+    const sourceStarts = sourceShards.map(({ arcStart }) => arcStart);
     // A map that is older than the layout lacks some halves. They are on the nodes of the shard that contains them.
-    const shards = all.map(({ id, arcStart }, at) => ({
-      ...(known[arcAt(knownStarts, arcStart)] as MapShard),
+    const shards = allArcs.map(({ id, arcStart }, index) => ({
+      ...(sourceShards[arcIndexAt(sourceStarts, arcStart)] as MapShard),
       id,
       arcStart,
-      arcEnd: all[at + 1]?.arcStart ?? ringSize,
+      arcEnd: allArcs[index + 1]?.arcStart ?? ringSize,
     }));
     this.map = { ...source, shards };
-    this.shards = all.map(({ id }) => id);
-    this.foundingCount = founding.length;
-    this.starts = all.map(({ arcStart }) => arcStart);
-    this.indexes = new Map(all.map(({ id }, at) => [id, at]));
+    this.shards = allArcs.map(({ id }) => id);
+    this.foundingCount = foundingArcs.length;
+    this.starts = allArcs.map(({ arcStart }) => arcStart);
+    this.indexes = new Map(allArcs.map(({ id }, index) => [id, index]));
   }
 
   shard(id: ShardId): MapShard | undefined {
     return this.map.shards[this.indexes.get(id) ?? -1];
   }
 
-  readonly shardAt = (ringPosition: number): ShardId => this.shards[arcAt(this.starts, ringPosition)] as ShardId;
+  readonly shardAt = (ringPosition: number): ShardId => this.shards[arcIndexAt(this.starts, ringPosition)] as ShardId;
 
   /** A checksum of the splits that led to the layout of `shardCount` shards, which is this one or an earlier one. */
   digestAt(shardCount: number): number {
     let digest = this.digests.get(shardCount);
     if (digest === undefined) {
-      digest = crc32(encodeHalves(this.halves.filter(({ id }) => id <= shardCount)));
+      digest = crc32(encodeChildShards(this.childShards.filter(({ id }) => id <= shardCount)));
       this.digests.set(shardCount, digest);
     }
     return digest;
   }
 
   /** The shards that cover the arc which `id` had in the layout of `shardCount` shards. The first is `id` itself. */
-  partsOf(id: ShardId, shardCount: number): readonly ShardId[] {
-    const first = this.indexes.get(id);
-    if (first === undefined) return [];
-    let end = first + 1;
+  descendantsOf(id: ShardId, shardCount: number): readonly ShardId[] {
+    const startIndex = this.indexes.get(id);
+    if (startIndex === undefined) return [];
+    let end = startIndex + 1;
     while (end < this.shards.length && (this.shards[end] as ShardId) > Math.max(shardCount, id)) end++;
-    return this.shards.slice(first, end);
+    return this.shards.slice(startIndex, end);
   }
 }
 
-export class ShardLayout {
-  private known: Arcs;
+export class LeaderlessLayout {
+  private currentArcs: LayoutArcs;
 
-  constructor(private readonly maps: MapSource) {
-    this.known = new Arcs(maps.current, []);
+  constructor(private readonly maps: LeaderlessMapSource) {
+    this.currentArcs = new LayoutArcs(maps.current, []);
   }
 
-  get arcs(): Arcs {
+  get arcs(): LayoutArcs {
     const { current } = this.maps;
-    if (this.known.source !== current) this.known = new Arcs(current, this.known.halves);
-    return this.known;
+    if (this.currentArcs.source !== current) this.currentArcs = new LayoutArcs(current, this.currentArcs.childShards);
+    return this.currentArcs;
   }
 
   get current(): ClusterMap {
@@ -120,15 +120,15 @@ export class ShardLayout {
   }
 
   get shardCount(): number {
-    return this.known.shards.length;
+    return this.currentArcs.shards.length;
   }
 
   get foundingCount(): number {
-    return this.known.foundingCount;
+    return this.currentArcs.foundingCount;
   }
 
   digestAt(shardCount: number): number {
-    return this.known.digestAt(shardCount);
+    return this.currentArcs.digestAt(shardCount);
   }
 
   shard(id: ShardId): MapShard | undefined {
@@ -136,7 +136,7 @@ export class ShardLayout {
   }
 
   shardAt(ringPosition: number): ShardId {
-    return this.known.shardAt(ringPosition);
+    return this.currentArcs.shardAt(ringPosition);
   }
 
   bucket(id: MapBucket['id']): MapBucket | undefined {
@@ -144,15 +144,15 @@ export class ShardLayout {
   }
 
   /** The layout that the cluster map calls for; undefined unless it has more shards than this one. */
-  get next(): Arcs | undefined {
+  get nextLayout(): LayoutArcs | undefined {
     const { current } = this.maps;
     const shards = leaderlessShards(current);
     if (shards.length <= this.shardCount) return undefined;
-    const halves = shards.flatMap(({ id, arcStart, split }) => (split === undefined ? [] : { id, arcStart }));
-    return new Arcs(current, halves);
+    const childShards = shards.flatMap(({ id, arcStart, split }) => (split === undefined ? [] : { id, arcStart }));
+    return new LayoutArcs(current, childShards);
   }
 
-  adopt(halves: Halves): void {
-    this.known = new Arcs(this.maps.current, halves);
+  adopt(childShards: ChildShards): void {
+    this.currentArcs = new LayoutArcs(this.maps.current, childShards);
   }
 }

@@ -6,7 +6,7 @@
  * entries that those replaced since the bucket became shared. Merging two such objects needs no node clock.
  */
 import type { BucketId } from '../../../base/index.js';
-import type { Entry } from '../crdt/entry.js';
+import type { CrdtEntry } from '../crdt/entry.js';
 import { type VersionVector, withDot } from '../crdt/version-vector.js';
 
 /**
@@ -20,11 +20,12 @@ export type Sharing = 'always' | 'lately' | 'later';
 
 export type SharedBuckets = ReadonlyMap<BucketId, Sharing>;
 
-export const nothingShared: SharedBuckets = new Map();
+export const noSharedBuckets: SharedBuckets = new Map();
 
 /** Extends the context by the dots of these entries. An entry implies all earlier writes of its actor to the key. */
-export function havingSeen(context: VersionVector, ...lists: readonly (readonly Entry[])[]): VersionVector {
-  let seen = context;
-  for (const entries of lists) for (const { actor, number } of entries) seen = withDot(seen, actor, number);
-  return seen;
+export function withDotsOf(context: VersionVector, ...lists: readonly (readonly CrdtEntry[])[]): VersionVector {
+  let seenDots = context;
+  for (const entries of lists)
+    for (const { actor, number: counter } of entries) seenDots = withDot(seenDots, actor, counter);
+  return seenDots;
 }

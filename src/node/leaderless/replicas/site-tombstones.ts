@@ -5,45 +5,45 @@
  */
 import type { BucketId } from '../../../base/index.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
-import { moveKeys, nameOf, type ObjectKey } from './object-key.js';
+import { keyNameOf, moveKeys, type ObjectKey } from './object-key.js';
 
-type Kept = { readonly key: ObjectKey; readonly sinceMs: number };
+type TrackedTombstoneKey = { readonly key: ObjectKey; readonly sinceMs: number };
 
 /** The maximum number of tracked keys per replica. The next scan of the bucket finds the rest. */
-const maxKept = 50_000;
+const maxTrackedKeys = 50_000;
 
 export class SiteTombstones {
-  private readonly keys = new Map<string, Kept>();
-  /** Set when a key could not be tracked because of `maxKept`. */
+  private readonly keys = new Map<string, TrackedTombstoneKey>();
+  /** Set when a key could not be tracked because of `maxTrackedKeys`. */
   isFull = false;
 
   /** Records the key's new object, which restarts the age of its tombstones. */
-  note(key: ObjectKey, { entries, context }: CrdtObject, nowMs: number): void {
-    const name = nameOf(key);
-    const isSaid = entries.some(({ isDeleted }) => isDeleted) || (entries.length === 0 && context.size > 0);
+  record(key: ObjectKey, { entries, context }: CrdtObject, nowMs: number): void {
+    const name = keyNameOf(key);
+    const hasTombstone = entries.some(({ isDeleted }) => isDeleted) || (entries.length === 0 && context.size > 0);
     this.keys.delete(name);
-    if (!isSaid) return;
-    if (this.keys.size < maxKept) this.keys.set(name, { key, sinceMs: nowMs });
+    if (!hasTombstone) return;
+    if (this.keys.size < maxTrackedKeys) this.keys.set(name, { key, sinceMs: nowMs });
     else this.isFull = true;
   }
 
   /** Records an object that a scan found, unless its key is already tracked. */
-  noteFound(key: ObjectKey, object: CrdtObject, nowMs: number): void {
-    if (!this.keys.has(nameOf(key))) this.note(key, object, nowMs);
+  recordIfUntracked(key: ObjectKey, object: CrdtObject, nowMs: number): void {
+    if (!this.keys.has(keyNameOf(key))) this.record(key, object, nowMs);
   }
 
   /** Moves the keys of a half that was split off to that half's own tracker. */
-  passTo(half: SiteTombstones, isOfHalf: (key: ObjectKey) => boolean): void {
-    half.isFull = this.isFull;
-    moveKeys(this.keys, half.keys, ({ key }) => isOfHalf(key));
+  transferTo(child: SiteTombstones, belongsToChild: (key: ObjectKey) => boolean): void {
+    child.isFull = this.isFull;
+    moveKeys(this.keys, child.keys, ({ key }) => belongsToChild(key));
   }
 
   /** The keys whose tombstones have not changed since before `timeMs`. */
-  *before(bucketId: BucketId, timeMs: number): Generator<ObjectKey> {
+  *keysOlderThan(bucketId: BucketId, timeMs: number): Generator<ObjectKey> {
     for (const { key, sinceMs } of this.keys.values()) if (key.bucketId === bucketId && sinceMs < timeMs) yield key;
   }
 
-  isBefore(key: ObjectKey, timeMs: number): boolean {
-    return (this.keys.get(nameOf(key))?.sinceMs ?? Number.POSITIVE_INFINITY) < timeMs;
+  isOlderThan(key: ObjectKey, timeMs: number): boolean {
+    return (this.keys.get(keyNameOf(key))?.sinceMs ?? Number.POSITIVE_INFINITY) < timeMs;
   }
 }

@@ -9,52 +9,59 @@
  * 4. The replica stores no object outside its arc, whatever a batch or a task from before a split names.
  */
 import { assert, type BucketId, type Clock, type IdRanges, type Random, type ShardId } from '../../../base/index.js';
-import { copyEventsKey, copyKey, type DirectShard, type StateMachine } from '../../../storage/state-machine/index.js';
+import {
+  type DirectShard,
+  replicaEventsKey,
+  replicaStateKey,
+  type StateMachine,
+} from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
-import { type CrdtObject, encodeObject, noteStored, objectIn } from '../crdt/crdt-object.js';
-import type { Entry } from '../crdt/entry.js';
+import { type CrdtObject, cacheIfLarge, decodeStored, encodeObject } from '../crdt/crdt-object.js';
+import type { CrdtEntry } from '../crdt/entry.js';
 import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../crdt/expiry.js';
 import type { NodeClock } from '../crdt/node-clock.js';
 import { newActor } from './actors.js';
 import { DotChunk, DotKeyMap, type IsKnownToAll } from './dot-key-map.js';
 import type { Journal, Urgency } from './journal.js';
-import { moveKeys, nameOf, type ObjectKey } from './object-key.js';
+import { keyNameOf, moveKeys, type ObjectKey } from './object-key.js';
 import type { ReadBatcher } from './read-batcher.js';
 import { decodeReplicaRecord, encodeReplicaRecord, type ReplicaRecord } from './replica-record.js';
 import { ReplicaState } from './replica-state.js';
-import { type Caller, ReplicaTasks } from './replica-tasks.js';
+import { ReplicaTasks, type TaskCaller } from './replica-tasks.js';
 import type { SharedBuckets } from './shared.js';
 import { SiteTombstones } from './site-tombstones.js';
 import {
-  decodeStretch,
-  encodeStretch,
+  decodeSyncRange,
+  encodeSyncRange,
   encodeUpdateBatch,
-  inPortions,
   readUpdateBatch,
+  splitIntoBatches,
   type UpdateBatch,
   updateBatchFormat,
   withinArc,
 } from './update-batch.js';
 
-type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: CrdtObject };
+type OutgoingObject = { readonly key: ObjectKey; readonly dots: number[]; object: CrdtObject };
 
 /** The number of dot chunks that are read back from the engine at a time for trimming. */
-const trimmedTogether = 16;
+const trimBatchChunks = 16;
 const loggedBatchBytes = 1024 * 1024;
 /** A replica's log holds update batches in their wire format, and entries of these kinds. */
-const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
+const entryKinds = { clock: 2, fullSyncRange: 3, markDamaged: 4, mark: 5 } as const;
 
 const longAgoMs = 1;
 
 /** When the object's last entry stops being visible to reads; 0 means never. */
 function visibleUntilMs({ entries }: CrdtObject): number {
-  const live = entries.some(({ isDeleted }) => isDeleted) ? entries.filter(({ isDeleted }) => !isDeleted) : entries;
-  return live.length === 0 ? longAgoMs : lastExpiryMs(live);
+  const liveEntries = entries.some(({ isDeleted }) => isDeleted)
+    ? entries.filter(({ isDeleted }) => !isDeleted)
+    : entries;
+  return liveEntries.length === 0 ? longAgoMs : lastExpiryMs(liveEntries);
 }
 
-export type StoredReplicaParts = {
+export type StoredReplicaDeps = {
   readonly store: StateMachine;
-  readonly lookUps: ReadBatcher;
+  readonly readBatcher: ReadBatcher;
   readonly journal: Journal;
   readonly clock: Clock;
   readonly random: Random;
@@ -68,227 +75,239 @@ export type StoredReplicaParts = {
 };
 
 export class StoredReplica {
-  readonly copy: ReplicaState;
-  readonly events = new DotKeyMap();
+  readonly state: ReplicaState;
+  readonly dotKeyMap = new DotKeyMap();
   /**
    * The replica is complete: it has caught up with all other replicas of the shard, so the absence of a key is
    * meaningful.
    */
-  isWhole = false;
+  isComplete = false;
   /**
    * The replica is damaged. It needs a full sync even if the source still knows all dots, because only a full sync
    * finds the data that no other replica has.
    */
-  isDoubted = false;
-  isGone = false;
+  isDamaged = false;
+  isRemoved = false;
   /** The lowest `arcEnd` in the stored record and in the replayed log. */
-  narrowestEnd = Number.POSITIVE_INFINITY;
+  minArcEnd = Number.POSITIVE_INFINITY;
   /** True while the log is replayed at startup. */
   private isReplaying = true;
   /** A value was unreadable during the replay, so the clocks in the log may describe lost data. */
   private isReplayDamaged = false;
-  private readonly direct: DirectShard;
+  private readonly directShard: DirectShard;
   private readonly tasks: ReplicaTasks;
   private isTrimming = false;
   private lastCommit = 0;
-  readonly kept = new SiteTombstones();
+  readonly siteTombstones = new SiteTombstones();
   /** The keys that hold tombstones, by name. */
-  readonly marked = new Map<string, ObjectKey>();
+  readonly tombstoneKeys = new Map<string, ObjectKey>();
   /** When the current actor started, by the monotonic clock. */
-  sinceMs: number;
+  actorStartedMs: number;
   /** The deleted keys that still store a context, by name. */
-  private readonly loose = new Map<string, ObjectKey>();
+  private readonly contextOnlyKeys = new Map<string, ObjectKey>();
   /** The objects to replicate at the end of this event loop turn, by key name. Each is sent in its latest state. */
-  private leaving = new Map<string, Leaving>();
+  private outgoing = new Map<string, OutgoingObject>();
 
   constructor(
     readonly shardId: ShardId,
-    private readonly parts: StoredReplicaParts,
+    private readonly deps: StoredReplicaDeps,
     record: ReplicaRecord | undefined,
   ) {
-    const { store, random, clock } = parts;
-    this.sinceMs = clock.nowMs();
-    this.direct = store.direct(shardId);
-    this.tasks = new ReplicaTasks(parts, this);
+    const { store, random, clock } = deps;
+    this.actorStartedMs = clock.nowMs();
+    this.directShard = store.directShard(shardId);
+    this.tasks = new ReplicaTasks(deps, this);
     const objects = {
       find: (key: ObjectKey) => this.objectOf(key),
-      keep: (key: ObjectKey, object: CrdtObject): CrdtObject => this.keep(key, object),
+      put: (key: ObjectKey, object: CrdtObject): CrdtObject => this.put(key, object),
       get shared() {
-        return parts.shared();
+        return deps.shared();
       },
     };
-    this.copy = new ReplicaState(objects, this.events, newActor(random));
+    this.state = new ReplicaState(objects, this.dotKeyMap, newActor(random));
     if (record !== undefined) {
-      this.copy.clock = record.clock;
-      this.copy.mentions = record.mentions;
-      this.isWhole = record.isWhole;
-      this.isDoubted = record.isDoubted;
-      this.narrowestEnd = record.arcEnd ?? this.narrowestEnd;
+      this.state.clock = record.clock;
+      this.state.dotReferences = record.dotReferences;
+      this.isComplete = record.isComplete;
+      this.isDamaged = record.isDamaged;
+      this.minArcEnd = record.arcEnd ?? this.minArcEnd;
     }
-    this.direct.onWriting((batch) => {
-      batch.put(copyKey(shardId), this.record());
-      const { added, removed } = this.events.takeRecords();
-      if (added !== undefined) batch.put(copyEventsKey(shardId, added.index), added.bytes);
-      for (const index of removed) batch.delete(copyEventsKey(shardId, index));
+    this.directShard.onWriting((batch) => {
+      batch.put(replicaStateKey(shardId), this.encodeRecord());
+      const { added, removedIndexes } = this.dotKeyMap.takeRecords();
+      if (added !== undefined) batch.put(replicaEventsKey(shardId, added.index), added.bytes);
+      for (const index of removedIndexes) batch.delete(replicaEventsKey(shardId, index));
     });
   }
 
-  private record(arcEnd = this.parts.arcEnd()): Buffer {
-    const { isWhole, isDoubted, copy } = this;
-    return encodeReplicaRecord({ isWhole, isDoubted, clock: copy.clock, mentions: copy.mentions, arcEnd });
+  private encodeRecord(arcEnd = this.deps.arcEnd()): Buffer {
+    const { isComplete, isDamaged, state } = this;
+    return encodeReplicaRecord({
+      isComplete,
+      isDamaged,
+      clock: state.clock,
+      dotReferences: state.dotReferences,
+      arcEnd,
+    });
   }
 
   /**
    * The records with which a half of this replica begins. `hasLog`: the half has a log from before the engine was lost,
    * none of which is applied.
    */
-  recordsOfHalf(arcEnd: number, hasLog: boolean): { readonly position: Buffer; readonly record: Buffer } {
-    return { position: this.direct.positionOfHalf(hasLog ? 0 : 1), record: this.record(arcEnd) };
+  recordsOfChild(arcEnd: number, hasLog: boolean): { readonly position: Buffer; readonly record: Buffer } {
+    return { position: this.directShard.childShardPosition(hasLog ? 0 : 1), record: this.encodeRecord(arcEnd) };
   }
 
-  passTombstonesTo(half: StoredReplica): void {
-    const { owns } = half.parts;
-    moveKeys(this.marked, half.marked, owns);
-    moveKeys(this.loose, half.loose, owns);
-    this.kept.passTo(half.kept, owns);
+  transferTombstonesTo(childReplica: StoredReplica): void {
+    const { owns } = childReplica.deps;
+    moveKeys(this.tombstoneKeys, childReplica.tombstoneKeys, owns);
+    moveKeys(this.contextOnlyKeys, childReplica.contextOnlyKeys, owns);
+    this.siteTombstones.transferTo(childReplica.siteTombstones, owns);
   }
 
   /** Called when the replica has become the lowest half of a split. */
-  continueAsHalf(): void {
+  continueAfterSplit(): void {
     this.renewActor();
     this.logClock();
   }
 
   renewActor(): void {
-    this.copy.beginActor(newActor(this.parts.random));
-    this.sinceMs = this.parts.clock.nowMs();
+    this.state.beginActor(newActor(this.deps.random));
+    this.actorStartedMs = this.deps.clock.nowMs();
   }
 
   /** The log index that the store has applied. */
   get appliedIndex(): number {
-    return this.direct.appliedIndex;
+    return this.directShard.appliedIndex;
   }
 
   /** Whether all changes to the replica are on disk. */
   get isDurable(): boolean {
-    return this.leaving.size === 0 && this.parts.journal.isDurable(this.lastCommit);
+    return this.outgoing.size === 0 && this.deps.journal.isDurable(this.lastCommit);
   }
 
   /** Whether no task is queued and no object waits to be replicated. */
   get isIdle(): boolean {
-    return this.tasks.isIdle && this.leaving.size === 0;
+    return this.tasks.isIdle && this.outgoing.size === 0;
   }
 
-  /** See `ReplicaTasks.do`. */
-  do(keys: readonly ObjectKey[], run: () => void, caller?: Caller): void {
-    this.tasks.do(keys, run, caller);
+  /** See `ReplicaTasks.schedule`. */
+  schedule(keys: readonly ObjectKey[], run: () => void, caller?: TaskCaller): void {
+    this.tasks.schedule(keys, run, caller);
   }
 
-  /** The key's encoded object. Only valid inside `do`, for one of the task's keys. */
-  storedOf(key: ObjectKey): Buffer | undefined {
+  /** The key's encoded object. Only valid inside `schedule`, for one of the task's keys. */
+  encodedObjectOf(key: ObjectKey): Buffer | undefined {
     return this.tasks.storedValueOf(key)?.value;
   }
 
-  /** The key's object. Only valid inside `do`, for one of the task's keys. */
+  /** The key's object. Only valid inside `schedule`, for one of the task's keys. */
   objectOf(key: ObjectKey): CrdtObject {
-    return objectIn(this.storedOf(key));
+    return decodeStored(this.encodedObjectOf(key));
   }
 
-  private keep(key: ObjectKey, asked: CrdtObject): CrdtObject {
-    const object = asked.encoded === undefined ? { ...asked, encoded: encodeObject(asked) } : asked;
-    if (this.leaving.size > 0) {
-      const item = this.leaving.get(nameOf(key));
+  private put(key: ObjectKey, newObject: CrdtObject): CrdtObject {
+    const object = newObject.encoded === undefined ? { ...newObject, encoded: encodeObject(newObject) } : newObject;
+    if (this.outgoing.size > 0) {
+      const item = this.outgoing.get(keyNameOf(key));
       if (item !== undefined) item.object = object;
     }
     this.store(key, object);
-    return noteStored(object);
+    return cacheIfLarge(object);
   }
 
   private store(key: ObjectKey, object: CrdtObject): void {
-    assert(this.parts.owns(key), 'a replica stores only the keys of its ring range');
-    const { droppedBuckets } = this.direct;
+    assert(this.deps.owns(key), 'a replica stores only the keys of its ring range');
+    const { droppedBuckets } = this.directShard;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
-    const isShared = this.parts.shared().has(key.bucketId);
-    if (isShared) this.kept.note(key, object, this.parts.clock.nowMs());
-    else if (object.entries.length === 0 && object.context.size > 0) this.loose.set(nameOf(key), key);
-    if (!isShared && object.entries.some(({ isDeleted }) => isDeleted)) this.marked.set(nameOf(key), key);
-    else if (this.marked.size > 0) this.marked.delete(nameOf(key));
+    const isShared = this.deps.shared().has(key.bucketId);
+    if (isShared) this.siteTombstones.record(key, object, this.deps.clock.nowMs());
+    else if (object.entries.length === 0 && object.context.size > 0) this.contextOnlyKeys.set(keyNameOf(key), key);
+    if (!isShared && object.entries.some(({ isDeleted }) => isDeleted)) this.tombstoneKeys.set(keyNameOf(key), key);
+    else if (this.tombstoneKeys.size > 0) this.tombstoneKeys.delete(keyNameOf(key));
     if (object.entries.length > 0 || object.context.size > 0) {
-      const before = this.tasks.lookedUp.size === 0 ? undefined : this.tasks.lookedUp.get(nameOf(key));
-      const untilMs = this.parts.supportsHeads() ? visibleUntilMs(object) : undefined;
-      this.direct.put(key, encodeObject(object), nextExpiryMs(object), before ?? null, untilMs);
+      const previousValue =
+        this.tasks.loadedValues.size === 0 ? undefined : this.tasks.loadedValues.get(keyNameOf(key));
+      const untilMs = this.deps.supportsHeads() ? visibleUntilMs(object) : undefined;
+      this.directShard.put(key, encodeObject(object), nextExpiryMs(object), previousValue ?? null, untilMs);
       return;
     }
     // The cache may have evicted the key since `find`. The task must not restart now, because its change is half
     // applied.
-    const found = this.parts.store.getNow(key.bucketId, key.key, 0);
-    const before = typeof found === 'object' ? found.value : this.tasks.lookedUp.get(nameOf(key));
-    if (before !== undefined || typeof found !== 'object') this.direct.remove(key, before?.expiresAtMs ?? 0);
+    const cached = this.deps.store.getCached(key.bucketId, key.key, 0);
+    const previousValue = typeof cached === 'object' ? cached.value : this.tasks.loadedValues.get(keyNameOf(key));
+    if (previousValue !== undefined || typeof cached !== 'object')
+      this.directShard.remove(key, previousValue?.expiresAtMs ?? 0);
   }
 
   /** Reads the key's current object. A cached key does not wait for queued tasks. */
-  look(key: ObjectKey, done: (object: CrdtObject) => void): void {
-    this.peek(key, (stored) => done(objectIn(stored)));
+  readObject(key: ObjectKey, done: (object: CrdtObject) => void): void {
+    this.readEncoded(key, (stored) => done(decodeStored(stored)));
   }
 
-  /** Like `look`, but returns the encoded object. */
-  peek(key: ObjectKey, done: (stored: Buffer | undefined) => void, caller?: Caller): void {
-    const found = this.parts.store.getNow(key.bucketId, key.key, 0);
-    if (typeof found === 'object') done(found.value?.value);
+  /** Like `readObject`, but returns the encoded object. */
+  readEncoded(key: ObjectKey, done: (stored: Buffer | undefined) => void, caller?: TaskCaller): void {
+    const cached = this.deps.store.getCached(key.bucketId, key.key, 0);
+    if (typeof cached === 'object') done(cached.value?.value);
     // The read runs as a task, so that the object and the clock are of the same moment.
-    else this.do([key], () => done(this.storedOf(key)), caller);
+    else this.schedule([key], () => done(this.encodedObjectOf(key)), caller);
   }
 
-  /** See `ReplicaTasks.hold`. */
-  hold(): Promise<void> {
-    return this.tasks.hold();
+  /** See `ReplicaTasks.lock`. */
+  lock(): Promise<void> {
+    return this.tasks.lock();
   }
 
-  release(): void {
-    this.tasks.release();
+  unlock(): void {
+    this.tasks.unlock();
   }
 
   /** Queues a locally changed object for replication. */
-  noteLeaving(key: ObjectKey, object: CrdtObject, events: readonly number[]): void {
-    const name = nameOf(key);
-    const item = this.leaving.get(name);
-    if (item === undefined) this.leaving.set(name, { key, object, events: [...events] });
+  queueOutgoing(key: ObjectKey, object: CrdtObject, dots: readonly number[]): void {
+    const name = keyNameOf(key);
+    const item = this.outgoing.get(name);
+    if (item === undefined) this.outgoing.set(name, { key, object, dots: [...dots] });
     else {
       item.object = object;
-      for (const number of events) item.events.push(number);
+      for (const counter of dots) item.dots.push(counter);
     }
   }
 
   /** Takes the queued objects as update batches of at most `maxBytes`. A batch with a single key may be larger. */
-  takeLeaving(maxBytes: number): readonly UpdateBatch[] {
-    if (this.leaving.size === 0) return [];
-    const updateBatches = this.leavingBatches(maxBytes);
+  takeOutgoing(maxBytes: number): readonly UpdateBatch[] {
+    if (this.outgoing.size === 0) return [];
+    const updateBatches = this.outgoingBatches(maxBytes);
     // A new Map and not `clear()`: V8 links a cleared Map's old table to its next one, and the scavenger would retain
     // all of them.
-    this.leaving = new Map();
+    this.outgoing = new Map();
     return updateBatches;
   }
 
-  private leavingBatches(maxBytes: number): readonly UpdateBatch[] {
-    const seen = this.copy.clock.base;
-    return inPortions(this.leaving.values(), maxBytes).map((items) => ({ shardId: this.shardId, seen, items }));
+  private outgoingBatches(maxBytes: number): readonly UpdateBatch[] {
+    const seenDots = this.state.clock.base;
+    return splitIntoBatches(this.outgoing.values(), maxBytes).map((items) => ({
+      shardId: this.shardId,
+      seenDots,
+      items,
+    }));
   }
 
   /** Appends an entry that has already been applied to the log. The buffer is not copied. */
-  log(updateBatch: Buffer, hurry?: Urgency): void {
-    this.lastCommit = this.parts.journal.nextCommit;
-    const index = this.parts.journal.append(this.shardId, updateBatch, hurry);
+  log(updateBatch: Buffer, urgency?: Urgency): void {
+    this.lastCommit = this.deps.journal.nextCommit;
+    const index = this.deps.journal.append(this.shardId, updateBatch, urgency);
     // During a replay, earlier entries of the log may not be applied yet.
-    if (!this.isReplaying) this.direct.finish(index);
+    if (!this.isReplaying) this.directShard.markApplied(index);
   }
 
   /**
    * Logs the clock. This turn's writes are logged first, because a replay skips a write that the clock already covers.
    */
   private logClock(): void {
-    if (this.leaving.size > 0)
-      for (const updateBatch of this.leavingBatches(loggedBatchBytes)) this.log(encodeUpdateBatch(updateBatch));
-    this.append(entryKinds.clock, this.record());
+    if (this.outgoing.size > 0)
+      for (const updateBatch of this.outgoingBatches(loggedBatchBytes)) this.log(encodeUpdateBatch(updateBatch));
+    this.append(entryKinds.clock, this.encodeRecord());
   }
 
   private append(kind: number, bytes: Buffer): void {
@@ -299,111 +318,111 @@ export class StoredReplica {
    * Applies and logs an update batch from a peer. `done` is called once it is appended to the log, which may be before
    * it is durable.
    */
-  receive(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, hurry?: Urgency): void {
-    this.do(
+  receive(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, urgency?: Urgency): void {
+    this.schedule(
       updateBatch.items.map(({ key }) => key),
       () => {
-        const differing = this.copy.receive(withinArc(updateBatch, this.parts.owns));
-        this.log(encoded, hurry);
+        const differingKeys = this.state.receive(withinArc(updateBatch, this.deps.owns));
+        this.log(encoded, urgency);
         // Dots without their objects may count only within this arc, so the log must name it.
-        if (this.parts.arcEnd() !== undefined && updateBatch.items.some(({ object }) => !object)) this.logClock();
-        this.announce(differing);
+        if (this.deps.arcEnd() !== undefined && updateBatch.items.some(({ object }) => !object)) this.logClock();
+        this.announce(differingKeys);
         done();
       },
     );
   }
 
   /**
-   * See `ReplicaState.receiveStretch`. `own` lists the local keys in the range that are not in the batch. The caller
-   * must `hold` the replica.
+   * See `ReplicaState.receiveRange`. `localOnlyKeys` lists the local keys in the range that are not in the batch. The caller
+   * must `lock` the replica.
    */
-  receiveStretch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
+  receiveRange(updateBatch: UpdateBatch, localOnlyKeys: readonly ObjectKey[]): Promise<void> {
     // A replica that has left this node cannot be held, and ignores the stretch.
-    assert(this.tasks.isHeld || this.isGone, 'writes are paused while a key range is replaced');
-    return this.tasks.alone([...updateBatch.items.map(({ key }) => key), ...own], () => {
-      const differing = this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
-      this.append(entryKinds.stretch, encodeStretch(updateBatch, own));
-      this.announce(differing);
+    assert(this.tasks.isLocked || this.isRemoved, 'writes are paused while a key range is replaced');
+    return this.tasks.runExclusive([...updateBatch.items.map(({ key }) => key), ...localOnlyKeys], () => {
+      const differingKeys = this.state.receiveRange(updateBatch.seenDots, updateBatch.items, localOnlyKeys);
+      this.append(entryKinds.fullSyncRange, encodeSyncRange(updateBatch, localOnlyKeys));
+      this.announce(differingKeys);
     });
   }
 
   private announce(keys: readonly ObjectKey[]): void {
     if (keys.length === 0) return;
-    const items = this.copy.announce(keys);
-    this.log(encodeUpdateBatch({ shardId: this.shardId, seen: this.copy.clock.base, items }));
+    const items = this.state.announce(keys);
+    this.log(encodeUpdateBatch({ shardId: this.shardId, seenDots: this.state.clock.base, items }));
   }
 
   /**
    * Adopts a peer's clock after a full sync, sets whether the replica is complete, and logs both. Returns false if the
    * clock cannot be adopted yet: see `ReplicaState.adopt`.
    */
-  adopt(clock: NodeClock, isWhole: boolean): boolean {
-    if (!this.copy.adopt(clock)) return false;
-    this.isWhole = isWhole;
-    this.isDoubted = false;
+  adopt(clock: NodeClock, isComplete: boolean): boolean {
+    if (!this.state.adopt(clock)) return false;
+    this.isComplete = isComplete;
+    this.isDamaged = false;
     this.logClock();
     return true;
   }
 
-  /** Sets and logs whether the replica is complete. Unlike `doubt`, this keeps the clock. */
-  noteWhole(isWhole: boolean): void {
-    this.isWhole = isWhole;
+  /** Sets and logs whether the replica is complete. Unlike `markDamaged`, this keeps the clock. */
+  setComplete(isComplete: boolean): void {
+    this.isComplete = isComplete;
     this.logClock();
   }
 
   /** Called once the whole log has been replayed. */
   finishReplay(index: number): void {
     this.isReplaying = false;
-    this.direct.finish(index);
+    this.directShard.markApplied(index);
   }
 
   /**
    * Replays one log entry at startup. If the log has gaps, logged clocks are skipped, because they may cover objects
    * that were lost.
    */
-  async replay(data: Buffer, isLogWhole: boolean): Promise<void> {
+  async replay(data: Buffer, isLogComplete: boolean): Promise<void> {
     const bytes = data.subarray(1);
     switch (data[0]) {
       case updateBatchFormat:
         await this.replayBatch(readUpdateBatch(new ByteReader(data)), []);
         break;
-      case entryKinds.stretch: {
-        const { updateBatch, own } = decodeStretch(bytes);
-        await this.replayBatch(updateBatch, own);
+      case entryKinds.fullSyncRange: {
+        const { updateBatch, localOnlyKeys } = decodeSyncRange(bytes);
+        await this.replayBatch(updateBatch, localOnlyKeys);
         break;
       }
-      case entryKinds.doubt:
-        this.beginAnew();
+      case entryKinds.markDamaged:
+        this.resetAsDamaged();
         break;
       // A maintenance change needs no replay, because the node repeats it after a restart.
       case entryKinds.mark:
         break;
       default: {
-        const { clock, mentions, isWhole, isDoubted, arcEnd } = decodeReplicaRecord(bytes);
-        this.narrowestEnd = Math.min(this.narrowestEnd, arcEnd ?? this.narrowestEnd);
-        if (!isLogWhole || this.isReplayDamaged) return;
-        this.copy.floor = undefined;
-        this.copy.adopt(clock);
-        this.copy.mentions = mentions;
-        this.isWhole = isWhole;
-        this.isDoubted = isDoubted;
+        const { clock, dotReferences, isComplete, isDamaged, arcEnd } = decodeReplicaRecord(bytes);
+        this.minArcEnd = Math.min(this.minArcEnd, arcEnd ?? this.minArcEnd);
+        if (!isLogComplete || this.isReplayDamaged) return;
+        this.state.fullSync = undefined;
+        this.state.adopt(clock);
+        this.state.dotReferences = dotReferences;
+        this.isComplete = isComplete;
+        this.isDamaged = isDamaged;
       }
     }
   }
 
-  private replayBatch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
-    const keys = [...updateBatch.items.map(({ key }) => key), ...own];
+  private replayBatch(updateBatch: UpdateBatch, localOnlyKeys: readonly ObjectKey[]): Promise<void> {
+    const keys = [...updateBatch.items.map(({ key }) => key), ...localOnlyKeys];
     return new Promise((resolve) => {
-      this.do(keys, () => {
-        for (const key of keys) this.storedOf(key);
-        const { owns } = this.parts;
-        const { seen, items } = updateBatch;
-        if (own.length === 0) this.copy.receive(withinArc(updateBatch, owns));
+      this.schedule(keys, () => {
+        for (const key of keys) this.encodedObjectOf(key);
+        const { owns } = this.deps;
+        const { seenDots, items } = updateBatch;
+        if (localOnlyKeys.length === 0) this.state.receive(withinArc(updateBatch, owns));
         else
-          this.copy.receiveStretch(
-            seen,
+          this.state.receiveRange(
+            seenDots,
             items.filter(({ key }) => owns(key)),
-            own.filter(owns),
+            localOnlyKeys.filter(owns),
           );
         resolve();
       });
@@ -414,55 +433,60 @@ export class StoredReplica {
    * Marks the replica as damaged: a value is unreadable or wrong, so the clock cannot be trusted. The other objects are
    * kept, and a full sync follows.
    */
-  doubt(): void {
+  markDamaged(): void {
     if (this.isReplaying) this.isReplayDamaged = true;
-    this.beginAnew();
-    this.append(entryKinds.doubt, Buffer.alloc(0));
+    this.resetAsDamaged();
+    this.append(entryKinds.markDamaged, Buffer.alloc(0));
   }
 
-  private beginAnew(): void {
-    this.isWhole = false;
-    this.isDoubted = true;
-    this.sinceMs = this.parts.clock.nowMs();
-    this.copy.doubt(newActor(this.parts.random));
+  private resetAsDamaged(): void {
+    this.isComplete = false;
+    this.isDamaged = true;
+    this.actorStartedMs = this.deps.clock.nowMs();
+    this.state.markDamaged(newActor(this.deps.random));
   }
 
-  restoreEvents(index: number, bytes: Buffer): void {
-    this.events.restore(index, DotChunk.decode(bytes).size);
+  restoreDotChunk(index: number, bytes: Buffer): void {
+    this.dotKeyMap.restore(index, DotChunk.decode(bytes).size);
   }
 
   /** Drops the objects of removed buckets. Their dots stay in the clock. */
-  drop(removed: IdRanges<BucketId>): void {
-    const buckets = removed.without(this.direct.droppedBuckets);
+  dropBuckets(removed: IdRanges<BucketId>): void {
+    const buckets = removed.without(this.directShard.droppedBuckets);
     if (buckets.length === 0) return;
-    for (const bucketId of buckets) this.direct.drop(bucketId);
-    this.noteChange();
+    for (const bucketId of buckets) this.directShard.drop(bucketId);
+    this.logMaintenance();
   }
 
   /** Logs an empty entry for a maintenance change, which the node would repeat after a restart. */
-  noteChange(): void {
+  logMaintenance(): void {
     this.append(entryKinds.mark, Buffer.alloc(0));
   }
 
   /**
-   * Removes the entries that expired by `upToMs`, the tombstones that `mayForget` selects, and the context that the
+   * Removes the entries that expired by `upToMs`, the tombstones that `isCollectable` selects, and the context that the
    * clock covers.
    */
-  tidy(key: ObjectKey, upToMs: number, done: (isChanged: boolean) => void, mayForget?: (mark: Entry) => boolean): void {
-    this.do([key], () => {
-      if (!this.parts.owns(key)) return;
-      const isChanged = this.copy.tidy(key, upToMs, mayForget);
-      if (isChanged) this.noteChange();
+  compact(
+    key: ObjectKey,
+    upToMs: number,
+    done: (isChanged: boolean) => void,
+    isCollectable?: (tombstone: CrdtEntry) => boolean,
+  ): void {
+    this.schedule([key], () => {
+      if (!this.deps.owns(key)) return;
+      const isChanged = this.state.compact(key, upToMs, isCollectable);
+      if (isChanged) this.logMaintenance();
       done(isChanged);
     });
   }
 
   /** Cleans up at most `maxKeys` of the deleted keys that still store a context. */
-  tidyLoose(maxKeys: number): void {
-    const keys = [...this.loose.values()].slice(0, maxKeys);
+  compactContextOnlyKeys(maxKeys: number): void {
+    const keys = [...this.contextOnlyKeys.values()].slice(0, maxKeys);
     for (const key of keys) {
-      this.loose.delete(nameOf(key));
-      this.tidy(key, beforeAnyExpiryMs, () => {});
+      this.contextOnlyKeys.delete(keyNameOf(key));
+      this.compact(key, beforeAnyExpiryMs, () => {});
     }
   }
 
@@ -470,11 +494,11 @@ export class StoredReplica {
    * The first chunk of the dot-key map at or after `index`, read from the engine if necessary; undefined if there is
    * none.
    */
-  async eventsFrom(index: number): Promise<{ readonly index: number; readonly chunk: DotChunk } | undefined> {
-    const found = this.events.from(index);
-    if (found === undefined || found.chunk !== undefined)
-      return found as { index: number; chunk: DotChunk } | undefined;
-    const [record] = await this.parts.store.copyRecords.events(this.shardId, found.index, 1);
+  async dotChunkFrom(index: number): Promise<{ readonly index: number; readonly chunk: DotChunk } | undefined> {
+    const closedChunk = this.dotKeyMap.firstChunkFrom(index);
+    if (closedChunk === undefined || closedChunk.chunk !== undefined)
+      return closedChunk as { index: number; chunk: DotChunk } | undefined;
+    const [record] = await this.deps.store.replicaRecords.readEvents(this.shardId, closedChunk.index, 1);
     return record === undefined ? undefined : { index: record.index, chunk: DotChunk.decode(record.bytes) };
   }
 
@@ -482,18 +506,18 @@ export class StoredReplica {
    * Drops the dots that every replica has. Chunks that were evicted from memory are read back for this, a few at a
    * time.
    */
-  trimEvents(isKnownToAll: IsKnownToAll): void {
-    this.events.trim(isKnownToAll);
-    const index = this.events.oldestOnDisk;
+  trimDots(isKnownToAll: IsKnownToAll): void {
+    this.dotKeyMap.trim(isKnownToAll);
+    const index = this.dotKeyMap.oldestOnDisk;
     if (index === undefined || this.isTrimming) return;
     this.isTrimming = true;
-    this.parts.store.copyRecords
-      .events(this.shardId, index, trimmedTogether)
+    this.deps.store.replicaRecords
+      .readEvents(this.shardId, index, trimBatchChunks)
       .then((records) => {
-        for (const record of records) this.events.bringBack(record.index, DotChunk.decode(record.bytes));
-        this.events.trim(isKnownToAll);
+        for (const record of records) this.dotKeyMap.reloadChunk(record.index, DotChunk.decode(record.bytes));
+        this.dotKeyMap.trim(isKnownToAll);
         this.isTrimming = false;
       })
-      .catch((error: Error) => this.parts.onDamage(this.shardId, error));
+      .catch((error: Error) => this.deps.onDamage(this.shardId, error));
   }
 }

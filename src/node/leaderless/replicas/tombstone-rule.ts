@@ -4,7 +4,7 @@
  * the cluster, and collects nothing while one is unreachable.
  */
 
-import type { Entry } from '../crdt/entry.js';
+import type { CrdtEntry } from '../crdt/entry.js';
 import type { NodeClock } from '../crdt/node-clock.js';
 import { covers } from '../crdt/version-vector.js';
 
@@ -24,25 +24,25 @@ export type StabilityReport = {
   readonly clock: NodeClock | undefined;
 };
 
-type IsForgettable = (tombstone: Entry) => boolean;
+type IsCollectable = (tombstone: CrdtEntry) => boolean;
 
-const nothing: IsForgettable = () => false;
+const neverCollectable: IsCollectable = () => false;
 
 /**
- * `own` is the clock of the replica that holds the tombstones. `told` has the latest report of every node, this one
+ * `localClock` is the clock of the replica that holds the tombstones. `reports` has the latest report of every node, this one
  * included.
  */
-export function forgettable(own: NodeClock, told: readonly StabilityReport[]): IsForgettable {
+export function collectableRule(localClock: NodeClock, reports: readonly StabilityReport[]): IsCollectable {
   let untilUs = Number.POSITIVE_INFINITY;
-  for (const one of told) untilUs = Math.min(untilUs, one.untilUs);
+  for (const report of reports) untilUs = Math.min(untilUs, report.untilUs);
   // Writes that an earlier actor lost in a crash may still be in flight. Once `untilUs` has passed the start of the
   // current actor, every node rejects them as late.
-  const isSettled = told.every(
-    ({ sinceUs, clock }) => sinceUs <= untilUs && (clock === undefined || own.includes(clock)),
+  const isStable = reports.every(
+    ({ sinceUs, clock }) => sinceUs <= untilUs && (clock === undefined || localClock.includes(clock)),
   );
-  if (!isSettled || told.length === 0) return nothing;
-  const clocks = told.flatMap(({ clock }) => clock ?? []);
+  if (!isStable || reports.length === 0) return neverCollectable;
+  const clocks = reports.flatMap(({ clock }) => clock ?? []);
   // Every replica must have the deletion, or it could keep incrementing the deleted count.
-  return ({ actor, number, timeUs }) =>
-    timeUs <= untilUs && clocks.every((clock) => covers(clock.baseNow, actor, number) || clock.has(actor, number));
+  return ({ actor, number: counter, timeUs }) =>
+    timeUs <= untilUs && clocks.every((clock) => covers(clock.liveBase, actor, counter) || clock.has(actor, counter));
 }

@@ -12,7 +12,7 @@ import type { ObjectKey } from './object-key.js';
 export type UpdateBatchItem = {
   readonly key: ObjectKey;
   /** The dots, as a flat list of actor and number pairs. */
-  readonly events: readonly number[];
+  readonly dots: readonly number[];
   /** Undefined if the receiver has already been sent an object that reflects these dots, or the key is outside its arc. */
   readonly object: CrdtObject | undefined;
 };
@@ -20,7 +20,7 @@ export type UpdateBatchItem = {
 export type UpdateBatch = {
   readonly shardId: ShardId;
   /** What the sender had seen of the shard, in addition to the objects' contexts. */
-  readonly seen: VersionVector;
+  readonly seenDots: VersionVector;
   readonly items: readonly UpdateBatchItem[];
 };
 
@@ -30,15 +30,15 @@ export const updateBatchFormat = 1;
 /** Every encoded item has a bucket, a key length, a dot count, and a flag for its object. */
 const minItemBytes = 4;
 
-export function writeUpdateBatch(writer: ByteWriter, { shardId, seen, items }: UpdateBatch): void {
+export function writeUpdateBatch(writer: ByteWriter, { shardId, seenDots, items }: UpdateBatch): void {
   writer.u8(updateBatchFormat);
-  writer.count(shardId);
-  writeContext(writer, seen);
-  writer.count(items.length);
-  for (const { key, events, object } of items) {
-    writer.count(key.bucketId);
-    writer.piece(key.key);
-    writeDots(writer, events);
+  writer.varint(shardId);
+  writeContext(writer, seenDots);
+  writer.varint(items.length);
+  for (const { key, dots, object } of items) {
+    writer.varint(key.bucketId);
+    writer.lengthPrefixed(key.key);
+    writeDots(writer, dots);
     writer.u8(object === undefined ? 0 : 1);
     if (object !== undefined) writeObject(writer, object);
   }
@@ -54,85 +54,85 @@ const sameActor = 0xff;
  * Dots are delta-encoded, because a key that was written often while a peer was unreachable has many, nearly all of one
  * actor.
  */
-function writeDots(writer: ByteWriter, events: readonly number[]): void {
-  writer.count(events.length / 2);
+function writeDots(writer: ByteWriter, dots: readonly number[]): void {
+  writer.varint(dots.length / 2);
   let [lastActor, lastNumber] = [0, 0];
-  for (let at = 0; at < events.length; at += 2) {
-    const [actor, number] = [events[at] as number, events[at + 1] as number];
-    if (actor === lastActor && number > lastNumber) {
+  for (let index = 0; index < dots.length; index += 2) {
+    const [actor, counter] = [dots[index] as number, dots[index + 1] as number];
+    if (actor === lastActor && counter > lastNumber) {
       writer.u8(sameActor);
-      writer.count(number - lastNumber);
+      writer.varint(counter - lastNumber);
     } else {
-      writer.long(actor);
-      writer.count(number);
+      writer.uint53(actor);
+      writer.varint(counter);
     }
     lastActor = actor;
-    lastNumber = number;
+    lastNumber = counter;
   }
 }
 
 /** Hot path: a single dot, the usual case, gets an array of exactly its size. */
 function readDots(reader: ByteReader): readonly number[] {
-  const count = reader.countOf(2);
+  const count = reader.itemCount(2);
   if (count === 0) return [];
-  let [actor, number] = [reader.long(), reader.count()];
-  if (count === 1) return [actor, number];
-  const events = [actor, number];
-  for (let left = count - 1; left > 0; left--) {
-    if (reader.skipIf(sameActor)) number += reader.count();
-    else [actor, number] = [reader.long(), reader.count()];
-    if (!Number.isSafeInteger(number)) reader.refuse('a number is too large');
-    events.push(actor, number);
+  let [actor, counter] = [reader.uint53(), reader.varint()];
+  if (count === 1) return [actor, counter];
+  const dots = [actor, counter];
+  for (let remaining = count - 1; remaining > 0; remaining--) {
+    if (reader.skipIf(sameActor)) counter += reader.varint();
+    else [actor, counter] = [reader.uint53(), reader.varint()];
+    if (!Number.isSafeInteger(counter)) reader.throwCorrupt('a number is too large');
+    dots.push(actor, counter);
   }
-  return events;
+  return dots;
 }
 
 /** The keys and values are views of the input. Throws CORRUPT. */
 export function readUpdateBatch(reader: ByteReader): UpdateBatch {
   if (reader.u8() !== updateBatchFormat)
     throw new RingraftError('CORRUPT', 'a batch of leaderless updates has an unknown format');
-  const shardId = reader.count() as ShardId;
-  const seen = readContext(reader);
+  const shardId = reader.varint() as ShardId;
+  const seenDots = readContext(reader);
   const items: UpdateBatchItem[] = [];
-  for (let left = reader.countOf(minItemBytes); left > 0; left--) {
-    const key = { bucketId: reader.count() as BucketId, key: reader.piece() };
-    const events = readDots(reader);
+  for (let remaining = reader.itemCount(minItemBytes); remaining > 0; remaining--) {
+    const key = { bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() };
+    const dots = readDots(reader);
     const object = reader.u8() === 0 ? undefined : readObject(reader);
-    items.push({ key, events, object });
+    items.push({ key, dots, object });
   }
-  return { shardId, seen, items };
+  return { shardId, seenDots, items };
 }
 
 const scratch = new ByteWriter();
 
 export function encodeUpdateBatch(updateBatch: UpdateBatch): Buffer {
-  writeUpdateBatch(scratch.begin(), updateBatch);
+  writeUpdateBatch(scratch.reset(), updateBatch);
   return scratch.finish();
 }
 
-/** One range of a full sync, for the log. `own` lists the local keys in the range that are not in the batch. */
-export function encodeStretch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Buffer {
+/** One range of a full sync, for the log. `localOnlyKeys` lists the local keys in the range that are not in the batch. */
+export function encodeSyncRange(updateBatch: UpdateBatch, localOnlyKeys: readonly ObjectKey[]): Buffer {
   const encoded = encodeUpdateBatch(updateBatch);
-  scratch.begin().piece(encoded);
-  scratch.count(own.length);
-  for (const { bucketId, key } of own) {
-    scratch.count(bucketId);
-    scratch.piece(key);
+  scratch.reset().lengthPrefixed(encoded);
+  scratch.varint(localOnlyKeys.length);
+  for (const { bucketId, key } of localOnlyKeys) {
+    scratch.varint(bucketId);
+    scratch.lengthPrefixed(key);
   }
   return scratch.finish();
 }
 
-export function decodeStretch(bytes: Buffer): {
+export function decodeSyncRange(bytes: Buffer): {
   readonly updateBatch: UpdateBatch;
-  readonly own: readonly ObjectKey[];
+  readonly localOnlyKeys: readonly ObjectKey[];
 } {
   const reader = new ByteReader(bytes);
-  const updateBatch = readUpdateBatch(new ByteReader(reader.piece()));
-  const own: ObjectKey[] = [];
-  for (let left = reader.countOf(2); left > 0; left--) {
-    own.push({ bucketId: reader.count() as BucketId, key: reader.piece() });
+  const updateBatch = readUpdateBatch(new ByteReader(reader.lengthPrefixed()));
+  const localOnlyKeys: ObjectKey[] = [];
+  for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
+    localOnlyKeys.push({ bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() });
   }
-  return { updateBatch, own };
+  return { updateBatch, localOnlyKeys };
 }
 
 /** The batch without the objects of keys that a replica does not own. Their dots remain, or its clock would have gaps. */
@@ -147,18 +147,18 @@ const itemOverheadBytes = 16;
 const batchOverheadBytes = 4096;
 
 /** Splits the items into batches of at most `maxBytes`. A larger item gets a batch of its own. */
-export function inPortions(items: Iterable<UpdateBatchItem>, maxBytes: number): readonly UpdateBatchItem[][] {
-  const portions: UpdateBatchItem[][] = [[]];
+export function splitIntoBatches(items: Iterable<UpdateBatchItem>, maxBytes: number): readonly UpdateBatchItem[][] {
+  const batches: UpdateBatchItem[][] = [[]];
   let bytes = 0;
   for (const item of items) {
     const objectBytes = item.object === undefined ? 0 : encodeObject(item.object).length;
-    const size = item.key.key.length + objectBytes + itemOverheadBytes * item.events.length;
+    const size = item.key.key.length + objectBytes + itemOverheadBytes * item.dots.length;
     if (bytes + size > maxBytes - batchOverheadBytes && bytes > 0) {
-      portions.push([]);
+      batches.push([]);
       bytes = 0;
     }
-    portions.at(-1)?.push(item);
+    batches.at(-1)?.push(item);
     bytes += size;
   }
-  return portions;
+  return batches;
 }

@@ -5,72 +5,72 @@
  * Invariant: dots count as lost only when every node of the cluster map has responded, and none has them.
  */
 import type { NodeId, ShardId } from '../../../base/index.js';
-import { beyond, noContext, readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import { emptyVector, readContext, uncoveredBy, type VersionVector, writeContext } from '../crdt/version-vector.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 
 export type SeenShard = { readonly shardId: ShardId; readonly seen: VersionVector };
-export type LostDotsParts = {
-  readonly copies: ReplicaSet;
+export type LostDotDetectorDeps = {
+  readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
+  readonly preferenceList: PreferenceList;
 };
 
 const timeoutMs = 500;
 
-export class LostDots {
-  constructor(private readonly parts: LostDotsParts) {
-    parts.peers.answer(PeerRequest.WatchedClocks, (_, request, answer) => {
-      const shards = Array.from({ length: request.countOf(1) }, () => request.count() as ShardId);
-      answer((writer) => {
+export class LostDotDetector {
+  constructor(private readonly deps: LostDotDetectorDeps) {
+    deps.peers.registerHandler(PeerRequest.WatchedClocks, (_, request, respond) => {
+      const shards = Array.from({ length: request.itemCount(1) }, () => request.varint() as ShardId);
+      respond((writer) => {
         for (const shardId of shards) writeContext(writer, this.clockOf(shardId));
       });
     });
   }
 
   private clockOf(shardId: ShardId): VersionVector {
-    return this.parts.copies.get(shardId)?.copy.clock.base ?? noContext;
+    return this.deps.localReplicas.get(shardId)?.state.clock.base ?? emptyVector;
   }
 
   /**
    * Returns whether any of the dots is lost, or undefined if a node does not respond. Nodes are asked one by one,
    * replicas first, until every dot is found.
    */
-  async areAmong(shards: readonly SeenShard[]): Promise<boolean | undefined> {
-    const { places } = this.parts;
+  async hasLostDots(shards: readonly SeenShard[]): Promise<boolean | undefined> {
+    const { preferenceList } = this.deps;
     const nodes = new Set([
-      ...shards.flatMap(({ shardId }) => places.replicasOf(shardId)),
-      ...places.others,
-      places.nodeId,
+      ...shards.flatMap(({ shardId }) => preferenceList.replicasOf(shardId)),
+      ...preferenceList.otherNodes,
+      preferenceList.nodeId,
     ]);
-    let missing = shards;
+    let unconfirmedShards = shards;
     // Two passes, because data may be handed off to a node that was already asked.
     for (const node of [...nodes, ...nodes]) {
-      const clocks = await this.clocksOf(node, missing);
+      const clocks = await this.clocksOf(node, unconfirmedShards);
       if (clocks === undefined) return undefined;
-      missing = missing
-        .map(({ shardId, seen }, at) => ({ shardId, seen: beyond(seen, clocks[at] as VersionVector) }))
+      unconfirmedShards = unconfirmedShards
+        .map(({ shardId, seen }, index) => ({ shardId, seen: uncoveredBy(seen, clocks[index] as VersionVector) }))
         .filter(({ seen }) => seen.size > 0);
-      if (missing.length === 0) return false;
+      if (unconfirmedShards.length === 0) return false;
     }
     return true;
   }
 
   /** Returns undefined if the node does not respond. */
   private async clocksOf(node: NodeId, shards: readonly SeenShard[]): Promise<readonly VersionVector[] | undefined> {
-    const { peers, places } = this.parts;
-    if (node === places.nodeId) return shards.map(({ shardId }) => this.clockOf(shardId));
-    if (peers.isAway(node)) return undefined;
+    const { peers, preferenceList } = this.deps;
+    if (node === preferenceList.nodeId) return shards.map(({ shardId }) => this.clockOf(shardId));
+    if (peers.isUnreachable(node)) return undefined;
     return new Promise((resolve) =>
-      peers.ask(
+      peers.sendRequest(
         node,
         PeerRequest.WatchedClocks,
         (writer) => {
-          writer.count(shards.length);
-          for (const { shardId } of shards) writer.count(shardId);
+          writer.varint(shards.length);
+          for (const { shardId } of shards) writer.varint(shardId);
         },
-        (answer) => resolve(typeof answer === 'string' ? undefined : shards.map(() => readContext(answer))),
+        (response) => resolve(typeof response === 'string' ? undefined : shards.map(() => readContext(response))),
         timeoutMs,
       ),
     );

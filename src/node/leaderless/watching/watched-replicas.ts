@@ -26,11 +26,11 @@ import { readContext, type VersionVector, writeContext } from '../crdt/version-v
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
-import { nameOf, type ObjectKey } from '../replicas/object-key.js';
+import { keyNameOf, type ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
-import type { Arcs } from '../replicas/shard-layout.js';
+import type { LayoutArcs } from '../replicas/shard-layout.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
-import { LostDots, type SeenShard } from './lost-dots.js';
+import { LostDotDetector, type SeenShard } from './lost-dots.js';
 
 export type WatchedKeys = {
   readonly bucketId: BucketId;
@@ -38,33 +38,33 @@ export type WatchedKeys = {
   readonly isExact: boolean;
   readonly filter?: WildcardFilter | undefined;
 };
-export type FoundKey = { readonly key: Buffer; readonly object: CrdtObject };
+export type KeyWithObject = { readonly key: Buffer; readonly object: CrdtObject };
 
-export type FoundShard = {
+export type WatchedShardState = {
   readonly shardId: ShardId;
   readonly seen: VersionVector;
   readonly isForgotten: boolean;
 };
 
-export type Found = {
+export type WatchReadResult = {
   /** Unordered for changes, and sorted by key for a listing. */
-  readonly keys: readonly FoundKey[];
+  readonly keys: readonly KeyWithObject[];
   /** The shards that a reachable node could serve. */
-  readonly shards: readonly FoundShard[];
+  readonly shards: readonly WatchedShardState[];
   /** For a listing: the key after which the next page starts; undefined on the last page. */
-  readonly last: Buffer | undefined;
+  readonly resumeAfter: Buffer | undefined;
   /** For changes: further shards of this node were left for the next request. */
   readonly hasMore?: boolean;
 };
 
-export type WatchedReplicasParts = {
+export type WatchedReplicasDeps = {
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly copies: ReplicaSet;
+  readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
-  readonly places: PreferenceList;
-  readonly layout: { readonly arcs: Arcs };
+  readonly preferenceList: PreferenceList;
+  readonly layout: { readonly arcs: LayoutArcs };
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -75,8 +75,8 @@ const maxBytes = 256 * 1024;
  * An upper bound on the encoded size of a shard header, of an actor with its number, or of the lengths of a key and its
  * object.
  */
-const headBytes = 16;
-const nothing: Found = { keys: [], shards: [], last: undefined };
+const headerBytes = 16;
+const emptyResult: WatchReadResult = { keys: [], shards: [], resumeAfter: undefined };
 
 /**
  * A watcher's position: its version vector for each shard. `after` is set during a full listing, and is the last key
@@ -89,16 +89,16 @@ export type WatcherPosition = {
 };
 
 export class WatchedReplicas {
-  private readonly lostEvents: LostDots;
+  private readonly lostDotDetector: LostDotDetector;
   /** The cluster's time, by which expired values are hidden. */
-  readonly wallMs = (): number => this.parts.clock.wallMs();
+  readonly wallMs = (): number => this.deps.clock.wallMs();
 
-  constructor(private readonly parts: WatchedReplicasParts) {
-    this.lostEvents = new LostDots(parts);
-    parts.peers.answer(PeerRequest.Watched, (_, request, answer) => {
-      this.here(readAsked(request), parts.peers.maxBytes).then(
-        (found) => answer((writer) => writeFound(writer, found)),
-        parts.onFatal,
+  constructor(private readonly deps: WatchedReplicasDeps) {
+    this.lostDotDetector = new LostDotDetector(deps);
+    deps.peers.registerHandler(PeerRequest.WatchChanges, (_, request, respond) => {
+      this.readLocal(readPosition(request), deps.peers.maxBytes).then(
+        (result) => respond((writer) => writeWatchResult(writer, result)),
+        deps.onFatal,
       );
     });
   }
@@ -106,84 +106,92 @@ export class WatchedReplicas {
   /**
    * Registers the callback for every local change to a leaderless key. It is called just before the object is updated.
    */
-  follow(onChange: (bucketId: BucketId, key: Buffer) => void): void {
-    this.parts.copies.onEvent = (_, { bucketId, key }) => onChange(bucketId, key);
+  onKeyChange(onChange: (bucketId: BucketId, key: Buffer) => void): void {
+    this.deps.localReplicas.onDot = (_, { bucketId, key }) => onChange(bucketId, key);
   }
 
   /** The shards of this node's leaderless data. A later split does not change the returned object. */
-  get arcs(): Pick<Arcs, 'shards' | 'shardAt' | 'foundingCount'> {
-    return this.parts.layout.arcs;
+  get arcs(): Pick<LayoutArcs, 'shards' | 'shardAt' | 'foundingCount'> {
+    return this.deps.layout.arcs;
   }
 
   /** Whether this node has a complete replica of the shard. Changes of other shards must be polled from peers. */
-  isHere(shardId: ShardId): boolean {
-    return this.parts.places.isReplica(shardId) && this.parts.copies.isComplete(shardId);
+  isLocal(shardId: ShardId): boolean {
+    return this.deps.preferenceList.isReplica(shardId) && this.deps.localReplicas.isComplete(shardId);
   }
 
   /**
    * Whether some of these dots no longer exist on any node; undefined if a node that may have them does not respond.
    */
-  hasLost(shards: readonly SeenShard[]): Promise<boolean | undefined> {
-    return this.lostEvents.areAmong(shards);
+  hasLostDots(shards: readonly SeenShard[]): Promise<boolean | undefined> {
+    return this.lostDotDetector.hasLostDots(shards);
   }
 
   /** `admit` is awaited before changed keys are read on this node, and may reject. */
-  async find({ keys, shards, after }: WatcherPosition, admit?: () => Promise<void>): Promise<Found> {
+  async read({ keys, shards, after }: WatcherPosition, admit?: () => Promise<void>): Promise<WatchReadResult> {
     const byNode = new Map<NodeId, WatcherPosition['shards'][number][]>();
     for (const shard of shards) {
       const node = this.nodeFor(shard.shardId);
-      const others = byNode.get(node);
-      if (others === undefined) byNode.set(node, [shard]);
-      else others.push(shard);
+      const nodeShards = byNode.get(node);
+      if (nodeShards === undefined) byNode.set(node, [shard]);
+      else nodeShards.push(shard);
     }
-    const all = await Promise.all(
-      [...byNode].map(([node, some]) => {
-        const asked = { keys, shards: some, after };
-        return node === this.parts.places.nodeId ? this.here(asked, undefined, admit) : this.ask(node, asked);
+    const results = await Promise.all(
+      [...byNode].map(([node, nodeShards]) => {
+        const position = { keys, shards: nodeShards, after };
+        return node === this.deps.preferenceList.nodeId
+          ? this.readLocal(position, undefined, admit)
+          : this.readRemote(node, position);
       }),
     );
-    return after === undefined ? this.recalled(keys, shards, joinedFound(all)) : mergedPages(all);
+    return after === undefined ? this.recoverForgotten(keys, shards, joinResults(results)) : mergedPages(results);
   }
 
   /**
    * Asks other replicas for the shards whose changes were forgotten. A node that has just restarted remembers few dots,
    * but a peer may have them.
    */
-  private async recalled(keys: WatchedKeys, shards: WatcherPosition['shards'], found: Found): Promise<Found> {
-    const { places, peers } = this.parts;
-    const forgotten = new Set(found.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
-    if (forgotten.size === 0) return found;
-    const recalled = new Map<ShardId, Found>();
-    for (const node of places.others.filter((each) => !peers.isAway(each))) {
-      const asked = shards.filter(
-        ({ shardId }) => forgotten.has(shardId) && !recalled.has(shardId) && places.isReplica(shardId, node),
+  private async recoverForgotten(
+    keys: WatchedKeys,
+    shards: WatcherPosition['shards'],
+    result: WatchReadResult,
+  ): Promise<WatchReadResult> {
+    const { preferenceList, peers } = this.deps;
+    const forgottenShards = new Set(result.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
+    if (forgottenShards.size === 0) return result;
+    const recovered = new Map<ShardId, WatchReadResult>();
+    for (const node of preferenceList.otherNodes.filter((peer) => !peers.isUnreachable(peer))) {
+      const shardsToAsk = shards.filter(
+        ({ shardId }) =>
+          forgottenShards.has(shardId) && !recovered.has(shardId) && preferenceList.isReplica(shardId, node),
       );
-      if (asked.length === 0) continue;
-      const answer = await this.ask(node, { keys, shards: asked, after: undefined });
-      for (const shard of answer.shards) {
-        const of = answer.keys.filter(({ key }) => places.shardOf({ key }) === shard.shardId);
-        if (!shard.isForgotten) recalled.set(shard.shardId, { keys: of, shards: [shard], last: undefined });
+      if (shardsToAsk.length === 0) continue;
+      const response = await this.readRemote(node, { keys, shards: shardsToAsk, after: undefined });
+      for (const shard of response.shards) {
+        const shardKeys = response.keys.filter(({ key }) => preferenceList.shardOf({ key }) === shard.shardId);
+        if (!shard.isForgotten)
+          recovered.set(shard.shardId, { keys: shardKeys, shards: [shard], resumeAfter: undefined });
       }
     }
-    const others = found.shards.filter(({ shardId }) => !recalled.has(shardId));
-    const kept = found.keys.filter(({ key }) => !recalled.has(places.shardOf({ key })));
-    return joinedFound([{ ...found, keys: kept, shards: others }, ...recalled.values()]);
+    const keptShards = result.shards.filter(({ shardId }) => !recovered.has(shardId));
+    const keptKeys = result.keys.filter(({ key }) => !recovered.has(preferenceList.shardOf({ key })));
+    return joinResults([{ ...result, keys: keptKeys, shards: keptShards }, ...recovered.values()]);
   }
 
   private nodeFor(shardId: ShardId): NodeId {
-    const { places, peers } = this.parts;
-    if (this.isHere(shardId)) return places.nodeId;
-    const others = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
-    return others.find((node) => !peers.isAway(node)) ?? others[0] ?? places.nodeId;
+    const { preferenceList, peers } = this.deps;
+    if (this.isLocal(shardId)) return preferenceList.nodeId;
+    const peerNodes = preferenceList.replicasOf(shardId).filter((node) => node !== preferenceList.nodeId);
+    return peerNodes.find((node) => !peers.isUnreachable(node)) ?? peerNodes[0] ?? preferenceList.nodeId;
   }
 
-  private ask(node: NodeId, asked: WatcherPosition): Promise<Found> {
+  private readRemote(node: NodeId, position: WatcherPosition): Promise<WatchReadResult> {
     return new Promise((resolve) =>
-      this.parts.peers.ask(
+      this.deps.peers.sendRequest(
         node,
-        PeerRequest.Watched,
-        (writer) => writeAsked(writer, asked),
-        (answer) => resolve(typeof answer === 'string' ? nothing : readFound(answer)),
+        PeerRequest.WatchChanges,
+        (writer) => writePosition(writer, position),
+        (response) => resolve(typeof response === 'string' ? emptyResult : readWatchResult(response)),
         timeoutMs,
       ),
     );
@@ -193,68 +201,78 @@ export class WatchedReplicas {
    * Serves the request from the local replicas. `capacityBytes` is the capacity of the response message, if a peer is
    * asking.
    */
-  private async here(asked: WatcherPosition, capacityBytes?: number, admit?: () => Promise<void>): Promise<Found> {
-    const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
-    const found = await (asked.after === undefined
-      ? this.changes(asked.keys, shards, capacityBytes, admit)
-      : this.page({ ...asked, shards }));
+  private async readLocal(
+    position: WatcherPosition,
+    capacityBytes?: number,
+    admit?: () => Promise<void>,
+  ): Promise<WatchReadResult> {
+    const shards = position.shards.filter(({ shardId }) => this.isLocal(shardId));
+    const result = await (position.after === undefined
+      ? this.readChanges(position.keys, shards, capacityBytes, admit)
+      : this.readListingPage({ ...position, shards }));
     // Data is returned only once it is durable in the log.
-    const isDurable = shards.every(({ shardId }) => this.parts.copies.get(shardId)?.isDurable !== false);
-    if (!isDurable) await new Promise<void>((resolve) => this.parts.journal.afterDurable(resolve));
-    return found;
+    const isDurable = shards.every(({ shardId }) => this.deps.localReplicas.get(shardId)?.isDurable !== false);
+    if (!isDurable) await new Promise<void>((resolve) => this.deps.journal.afterDurable(resolve));
+    return result;
   }
 
   /**
    * A shard whose changes do not fit is reported as `isForgotten`, so that the watcher gets a full listing in pages.
    */
-  private async changes(
+  private async readChanges(
     keys: WatchedKeys,
-    asked: WatcherPosition['shards'],
+    requestedShards: WatcherPosition['shards'],
     capacityBytes: number | undefined,
     admit?: () => Promise<void>,
-  ): Promise<Found> {
-    const { copies, places } = this.parts;
-    const found: FoundKey[] = [];
-    const shards: FoundShard[] = [];
-    const heads = asked.reduce((sum, { shardId }) => sum + 2 + (copies.get(shardId)?.copy.clock.base.size ?? 0), 0);
-    const maxShardBytes = 2 * this.parts.peers.maxBytes;
-    let leftBytes = capacityBytes === undefined ? maxShardBytes : Math.max(0, capacityBytes - heads * headBytes);
-    for (const { shardId, seen } of asked) {
+  ): Promise<WatchReadResult> {
+    const { localReplicas, preferenceList } = this.deps;
+    const changedObjects: KeyWithObject[] = [];
+    const shards: WatchedShardState[] = [];
+    const headerCount = requestedShards.reduce(
+      (sum, { shardId }) => sum + 2 + (localReplicas.get(shardId)?.state.clock.base.size ?? 0),
+      0,
+    );
+    const maxShardBytes = 2 * this.deps.peers.maxBytes;
+    let remainingBytes =
+      capacityBytes === undefined ? maxShardBytes : Math.max(0, capacityBytes - headerCount * headerBytes);
+    for (const { shardId, seen } of requestedShards) {
       // The page for a local watcher is full.
-      if (capacityBytes === undefined && leftBytes <= maxShardBytes / 2)
-        return { keys: found, shards, last: undefined, hasMore: true };
-      const copy = copies.get(shardId);
-      const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
+      if (capacityBytes === undefined && remainingBytes <= maxShardBytes / 2)
+        return { keys: changedObjects, shards, resumeAfter: undefined, hasMore: true };
+      const replica = localReplicas.get(shardId);
+      const changes =
+        replica === undefined ? { keys: [], seen, isForgotten: false } : changedKeysOf(replica, keys, seen);
       // A half also has dots of the other halves' keys, which it does not report.
-      const changed = news.keys.filter((key) => places.shardOf(key) === shardId);
-      if (changed.length > 0) await admit?.();
+      const changedKeys = changes.keys.filter((key) => preferenceList.shardOf(key) === shardId);
+      if (changedKeys.length > 0) await admit?.();
       // The replica may have been removed during the wait. It would then report its keys as deleted, or never respond.
-      if (copies.get(shardId) !== copy || !this.isHere(shardId)) continue;
-      const some =
-        copy === undefined
+      if (localReplicas.get(shardId) !== replica || !this.isLocal(shardId)) continue;
+      const loaded =
+        replica === undefined
           ? noKeys
-          : await lookAll(copy, changed, capacityBytes === undefined ? maxShardBytes : leftBytes);
-      append(found, some?.keys ?? []);
-      leftBytes -= some?.bytes ?? 0;
-      shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || some === undefined });
+          : await readKeys(replica, changedKeys, capacityBytes === undefined ? maxShardBytes : remainingBytes);
+      append(changedObjects, loaded?.keys ?? []);
+      remainingBytes -= loaded?.bytes ?? 0;
+      shards.push({ shardId, seen: changes.seen, isForgotten: changes.isForgotten || loaded === undefined });
     }
-    return { keys: found, shards, last: undefined };
+    return { keys: changedObjects, shards, resumeAfter: undefined };
   }
 
   /** Reads one page of a full listing. The clocks are taken first, so that the page reflects every dot in them. */
-  private async page({
+  private async readListingPage({
     keys: { bucketId, prefix, isExact, filter },
-    shards: asked,
+    shards: requestedShards,
     after = emptyBytes,
-  }: WatcherPosition): Promise<Found> {
-    const { copies, places, store } = this.parts;
-    const shards = asked.map(({ shardId }) => {
-      const seen: VersionVector = copies.get(shardId)?.copy.clock.base ?? new Map();
+  }: WatcherPosition): Promise<WatchReadResult> {
+    const { localReplicas, preferenceList, store } = this.deps;
+    const shards = requestedShards.map(({ shardId }) => {
+      const seen: VersionVector = localReplicas.get(shardId)?.state.clock.base ?? new Map();
       return { shardId, seen, isForgotten: false };
     });
-    if (shards.length === 0) return nothing;
-    const wanted = new Set(shards.map(({ shardId }) => shardId));
-    const accept = (key: Buffer): boolean => filter?.matches(key) !== false && wanted.has(places.shardOf({ key }));
+    if (shards.length === 0) return emptyResult;
+    const shardIds = new Set(shards.map(({ shardId }) => shardId));
+    const accept = (key: Buffer): boolean =>
+      filter?.matches(key) !== false && shardIds.has(preferenceList.shardOf({ key }));
     const page = await scanKeyRange(store, bucketId, after, accept, {
       ...(filter && { budget: new PageBudget() }),
       keys: maxKeys,
@@ -267,133 +285,134 @@ export class WatchedReplicas {
       key: Buffer.from(key),
       object: decodeObject(Buffer.from(value)),
     }));
-    return { keys, shards, last: page.more ? Buffer.from(page.resumeAfter) : undefined };
+    return { keys, shards, resumeAfter: page.more ? Buffer.from(page.resumeAfter) : undefined };
   }
 }
 
 type ChangedKeys = { readonly keys: readonly ObjectKey[]; readonly seen: VersionVector; readonly isForgotten: boolean };
 
-/** Finds the watched keys that were written by dots beyond `known`. */
-function newsOf(
-  { copy, events }: StoredReplica,
+/** Finds the watched keys that were written by dots beyond `watcherSeen`. */
+function changedKeysOf(
+  { state, dotKeyMap }: StoredReplica,
   { bucketId, prefix, isExact, filter }: WatchedKeys,
-  known: VersionVector,
+  watcherSeen: VersionVector,
 ): ChangedKeys {
-  const seen = copy.clock.base;
-  let missing = 0;
-  for (const [actor, number] of seen) missing += Math.max(0, number - (known.get(actor) ?? 0));
-  if (missing === 0) return { keys: [], seen, isForgotten: false };
+  const seen = state.clock.base;
+  let missingDots = 0;
+  for (const [actor, counter] of seen) missingDots += Math.max(0, counter - (watcherSeen.get(actor) ?? 0));
+  if (missingDots === 0) return { keys: [], seen, isForgotten: false };
   const keys = new Map<string, ObjectKey>();
-  events.eachKnown((actor, number, of) => {
-    if (number <= (known.get(actor) ?? 0) || number > (seen.get(actor) ?? 0)) return;
-    missing--;
-    if (of.bucketId !== bucketId) return;
-    const isSelected = isExact ? of.key.equals(prefix) : of.key.subarray(0, prefix.length).equals(prefix);
-    if (isSelected && filter?.matches(of.key) !== false) keys.set(nameOf(of), { bucketId, key: Buffer.from(of.key) });
+  dotKeyMap.forEachInMemory((actor, counter, dotKey) => {
+    if (counter <= (watcherSeen.get(actor) ?? 0) || counter > (seen.get(actor) ?? 0)) return;
+    missingDots--;
+    if (dotKey.bucketId !== bucketId) return;
+    const isSelected = isExact ? dotKey.key.equals(prefix) : dotKey.key.subarray(0, prefix.length).equals(prefix);
+    if (isSelected && filter?.matches(dotKey.key) !== false)
+      keys.set(keyNameOf(dotKey), { bucketId, key: Buffer.from(dotKey.key) });
   });
-  return { keys: [...keys.values()], seen, isForgotten: missing > 0 };
+  return { keys: [...keys.values()], seen, isForgotten: missingDots > 0 };
 }
 
-const bytesOf = ({ key, object }: FoundKey): number => headBytes + key.length + encodeObject(object).length;
+const bytesOf = ({ key, object }: KeyWithObject): number => headerBytes + key.length + encodeObject(object).length;
 
-const look = (copy: StoredReplica, key: ObjectKey): Promise<FoundKey> =>
-  new Promise((resolve) => copy.look(key, (object) => resolve({ key: key.key, object })));
+const readKey = (replica: StoredReplica, key: ObjectKey): Promise<KeyWithObject> =>
+  new Promise((resolve) => replica.readObject(key, (object) => resolve({ key: key.key, object })));
 
 const noKeys = { keys: [], bytes: 0 };
 
 /** Reads the objects of the keys. Stops and returns undefined if there are too many, or they exceed `maxBytes`. */
-async function lookAll(
-  copy: StoredReplica,
+async function readKeys(
+  replica: StoredReplica,
   keys: readonly ObjectKey[],
   maxBytes: number,
-): Promise<{ readonly keys: readonly FoundKey[]; readonly bytes: number } | undefined> {
+): Promise<{ readonly keys: readonly KeyWithObject[]; readonly bytes: number } | undefined> {
   if (keys.length > maxKeys) return undefined;
-  const found: FoundKey[] = [];
+  const objects: KeyWithObject[] = [];
   let bytes = 0;
   for (const key of keys) {
-    const one = await look(copy, key);
-    bytes += bytesOf(one);
+    const keyWithObject = await readKey(replica, key);
+    bytes += bytesOf(keyWithObject);
     if (bytes > maxBytes) return undefined;
-    found.push(one);
+    objects.push(keyWithObject);
   }
-  return { keys: found, bytes };
+  return { keys: objects, bytes };
 }
 
-const joinedFound = (all: readonly Found[]): Found => ({
-  keys: all.flatMap(({ keys }) => keys),
-  shards: all.flatMap(({ shards }) => shards),
-  last: undefined,
-  hasMore: all.some(({ hasMore }) => hasMore),
+const joinResults = (results: readonly WatchReadResult[]): WatchReadResult => ({
+  keys: results.flatMap(({ keys }) => keys),
+  shards: results.flatMap(({ shards }) => shards),
+  resumeAfter: undefined,
+  hasMore: results.some(({ hasMore }) => hasMore),
 });
 
 /** Merges the pages of several nodes, up to where the shortest one ends. */
-function mergedPages(all: readonly Found[]): Found {
-  const ends = all.flatMap(({ last }) => last ?? []).sort(Buffer.compare);
-  const [last] = ends;
-  const keys = all.flatMap((page) => page.keys).sort((one, other) => Buffer.compare(one.key, other.key));
-  const told = last === undefined ? keys : keys.filter(({ key }) => Buffer.compare(key, last) <= 0);
-  return { keys: told, shards: all.flatMap(({ shards }) => shards), last };
+function mergedPages(results: readonly WatchReadResult[]): WatchReadResult {
+  const ends = results.flatMap(({ resumeAfter }) => resumeAfter ?? []).sort(Buffer.compare);
+  const [resumeAfter] = ends;
+  const keys = results.flatMap((page) => page.keys).sort((a, b) => Buffer.compare(a.key, b.key));
+  const pageKeys = resumeAfter === undefined ? keys : keys.filter(({ key }) => Buffer.compare(key, resumeAfter) <= 0);
+  return { keys: pageKeys, shards: results.flatMap(({ shards }) => shards), resumeAfter };
 }
 
 /** In place of the flag `isExact`: a filter follows. From feature level 15. */
-const withFilter = 2;
+const filterFlag = 2;
 
-function writeAsked(writer: ByteWriter, { keys, shards, after }: WatcherPosition): void {
-  writer.count(keys.bucketId);
-  writer.piece(keys.prefix);
-  writer.u8(keys.filter === undefined ? Number(keys.isExact) : withFilter);
-  if (keys.filter !== undefined) writer.piece(Buffer.from(keys.filter.text));
+function writePosition(writer: ByteWriter, { keys, shards, after }: WatcherPosition): void {
+  writer.varint(keys.bucketId);
+  writer.lengthPrefixed(keys.prefix);
+  writer.u8(keys.filter === undefined ? Number(keys.isExact) : filterFlag);
+  if (keys.filter !== undefined) writer.lengthPrefixed(Buffer.from(keys.filter.text));
   writer.u8(after === undefined ? 0 : 1);
-  writer.piece(after ?? emptyBytes);
-  writer.count(shards.length);
+  writer.lengthPrefixed(after ?? emptyBytes);
+  writer.varint(shards.length);
   for (const { shardId, seen } of shards) {
-    writer.count(shardId);
+    writer.varint(shardId);
     writeContext(writer, seen);
   }
 }
 
-function readAsked(reader: ByteReader): WatcherPosition {
-  const bucketId = reader.count() as BucketId;
-  const prefix = Buffer.from(reader.piece());
+function readPosition(reader: ByteReader): WatcherPosition {
+  const bucketId = reader.varint() as BucketId;
+  const prefix = Buffer.from(reader.lengthPrefixed());
   const kind = reader.u8();
-  const filter = kind === withFilter ? WildcardFilter.ofText(reader.piece().toString()) : undefined;
+  const filter = kind === filterFlag ? WildcardFilter.parse(reader.lengthPrefixed().toString()) : undefined;
   const keys = { bucketId, prefix, isExact: kind === 1, filter };
   const isPage = reader.u8() === 1;
-  const after = Buffer.from(reader.piece());
+  const after = Buffer.from(reader.lengthPrefixed());
   const shards: { shardId: ShardId; seen: VersionVector }[] = [];
-  for (let left = reader.countOf(2); left > 0; left--) {
-    shards.push({ shardId: reader.count() as ShardId, seen: readContext(reader) });
+  for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
+    shards.push({ shardId: reader.varint() as ShardId, seen: readContext(reader) });
   }
   return { keys, shards, after: isPage ? after : undefined };
 }
 
-export function writeFound(writer: ByteWriter, { keys, shards, last }: Found): void {
-  writer.count(shards.length);
+export function writeWatchResult(writer: ByteWriter, { keys, shards, resumeAfter }: WatchReadResult): void {
+  writer.varint(shards.length);
   for (const { shardId, seen, isForgotten } of shards) {
-    writer.count(shardId);
+    writer.varint(shardId);
     writeContext(writer, seen);
     writer.u8(isForgotten ? 1 : 0);
   }
-  writer.u8(last === undefined ? 0 : 1);
-  writer.piece(last ?? emptyBytes);
-  writer.count(keys.length);
+  writer.u8(resumeAfter === undefined ? 0 : 1);
+  writer.lengthPrefixed(resumeAfter ?? emptyBytes);
+  writer.varint(keys.length);
   for (const { key, object } of keys) {
-    writer.piece(key);
-    writer.piece(encodeObject(object));
+    writer.lengthPrefixed(key);
+    writer.lengthPrefixed(encodeObject(object));
   }
 }
 
-export function readFound(reader: ByteReader): Found {
-  const shards: FoundShard[] = [];
-  for (let left = reader.countOf(3); left > 0; left--) {
-    shards.push({ shardId: reader.count() as ShardId, seen: readContext(reader), isForgotten: reader.u8() === 1 });
+export function readWatchResult(reader: ByteReader): WatchReadResult {
+  const shards: WatchedShardState[] = [];
+  for (let remaining = reader.itemCount(3); remaining > 0; remaining--) {
+    shards.push({ shardId: reader.varint() as ShardId, seen: readContext(reader), isForgotten: reader.u8() === 1 });
   }
-  const isMore = reader.u8() === 1;
-  const last = Buffer.from(reader.piece());
-  const keys: FoundKey[] = [];
-  for (let left = reader.countOf(2); left > 0; left--) {
-    const key = Buffer.from(reader.piece());
-    keys.push({ key, object: decodeObject(Buffer.from(reader.piece())) });
+  const hasMore = reader.u8() === 1;
+  const resumeAfter = Buffer.from(reader.lengthPrefixed());
+  const keys: KeyWithObject[] = [];
+  for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
+    const key = Buffer.from(reader.lengthPrefixed());
+    keys.push({ key, object: decodeObject(Buffer.from(reader.lengthPrefixed())) });
   }
-  return { keys, shards, last: isMore ? last : undefined };
+  return { keys, shards, resumeAfter: hasMore ? resumeAfter : undefined };
 }

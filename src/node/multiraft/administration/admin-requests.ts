@@ -1,7 +1,6 @@
 /** Parses and validates the admin requests that a node receives from operators and from other nodes. */
 import {
   type AdminRequest,
-  type Check,
   isCount,
   isFlag,
   isObject,
@@ -10,12 +9,13 @@ import {
   isShardId,
   isText,
   listOf,
-  maxBucketsEver,
+  maxLifetimeBuckets,
   type OperationChecks,
   optional,
   parseRequest,
   required,
   scanSnapshotSteps,
+  type ValueCheck,
 } from '../../../protocol/wire/index.js';
 
 const shardId = required('a shard id', isShardId);
@@ -24,16 +24,16 @@ const node = required('a node name', isText);
 
 const cut = required('the id of a backup checkpoint', isText);
 const cuts = optional('a list of ids of backup checkpoints', listOf(isText));
-const isHeldShard: Check = (value) =>
+const isHeldShard: ValueCheck = (value) =>
   isObject(value) &&
   isShardId(value.shardId) &&
   isCount(value.term) &&
   (value.nodeId === undefined || isText(value.nodeId));
-const isDecided: Check = (value) => Array.isArray(value) && isText(value[0]) && isCount(value[1]);
+const isDecidedAttempt: ValueCheck = (value) => Array.isArray(value) && isText(value[0]) && isCount(value[1]);
 
 const recoverySteps: readonly unknown[] = ['map', 'replicas', 'freeze', 'commit'];
 
-const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>> = {
+const requestChecks: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>> = {
   status: {
     shardId: optional('a shard id', isShardId),
     withVoters: optional('true or false', (value) => typeof value === 'boolean'),
@@ -63,14 +63,14 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
     shardId,
     replicaId: required('a replica id', isReplicaId),
     index: required('a log index', isPositive),
-    mayGo: required('true or false', isFlag),
+    canReplace: required('true or false', isFlag),
   },
   comparisons: { order: shardIds, leaderlessOrder: shardIds },
   leases: { bucket: required('a bucket id', isPositive) },
   versions: {
     shardId,
     bucket: required('a bucket id', isPositive),
-    ringTag: required('the ring tag of a bucket', (tag) => isPositive(tag) && (tag as number) <= maxBucketsEver),
+    ringTag: required('the ring tag of a bucket', (tag) => isPositive(tag) && (tag as number) <= maxLifetimeBuckets),
     after: required('a revision', isCount),
     maxCount: required('a number of versions', isCount),
   },
@@ -86,7 +86,7 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
     shardId,
     part: required('the name of a checkpoint part', isText),
     after: optional('the position from the previous response', isText),
-    decided: optional('a list of transaction attempts with their branches', listOf(isDecided)),
+    decided: optional('a list of transaction attempts with their branches', listOf(isDecidedAttempt)),
     since: optional('a revision', isCount),
     whole: optional('a list of bucket ids', listOf(isPositive)),
     buckets: optional('a list of bucket ids', listOf(isPositive)),
@@ -97,13 +97,13 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
   },
   letGo: { cut },
   scanSnapshot: {
-    step: required(scanSnapshotSteps.join(', '), (step) => scanSnapshotSteps.some((known) => known === step)),
+    step: required(scanSnapshotSteps.join(', '), (step) => scanSnapshotSteps.some((knownStep) => knownStep === step)),
     snapshot: required('a snapshot id', isText),
     bucket: required('a bucket id', isPositive),
     mapEpoch: optional('a cluster map epoch', isCount),
     shards: optional('a list of shards with their terms', listOf(isHeldShard)),
     atMs: optional('a time', isCount),
-    decided: optional('a list of transaction attempts with their branches', listOf(isDecided)),
+    decided: optional('a list of transaction attempts with their branches', listOf(isDecidedAttempt)),
   },
   recovery: {
     step: required('map, replicas, freeze or commit', (step) => recoverySteps.includes(step)),
@@ -122,4 +122,4 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
  * Throws BAD_REQUEST with a readable reason. Unknown fields are allowed, because nodes of other versions may send them.
  */
 export const parseAdminRequest = (payload: Buffer): AdminRequest =>
-  parseRequest(payload, 'an admin request', operations, () => false) as unknown as AdminRequest;
+  parseRequest(payload, 'an admin request', requestChecks, () => false) as unknown as AdminRequest;

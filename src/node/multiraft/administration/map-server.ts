@@ -2,15 +2,15 @@
  * Answers requests for the cluster map, which may go to any node. The response includes the leaders known to this node.
  */
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
-import { type ClusterMapAnswer, encodeAnswer, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
+import { type ClusterMapAnswer, encodeJsonResponse, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 
-export type MapServerParts = {
+export type MapServerDeps = {
   readonly bus: Bus;
   readonly options: Pick<HostOptions, 'cluster'>;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly hasStrays: () => boolean;
 };
@@ -18,15 +18,15 @@ export type MapServerParts = {
 export class MapServer {
   private subscription: BusSubscription | undefined;
 
-  constructor(private readonly parts: MapServerParts) {}
+  constructor(private readonly deps: MapServerDeps) {}
 
   start(): void {
-    const { bus, options } = this.parts;
+    const { bus, options } = this.deps;
     this.subscription = bus.subscribe(
       'client',
       mapSubject(options.cluster),
       ({ replyTo }) => {
-        if (replyTo !== undefined) for (const part of this.answer()) bus.publish('client', replyTo, part);
+        if (replyTo !== undefined) for (const chunk of this.encodeResponse()) bus.publish('client', replyTo, chunk);
       },
       { queue: queueGroup },
     );
@@ -36,11 +36,11 @@ export class MapServer {
     this.subscription?.unsubscribe();
   }
 
-  private answer(): readonly Buffer[] {
-    const { bus, maps, groups } = this.parts;
-    const map = maps.current;
+  private encodeResponse(): readonly Buffer[] {
+    const { bus, localMap, groups } = this.deps;
+    const map = localMap.current;
     const leaders = map.shards.map((shard) => groups.get(shard.id)?.leaderNode ?? null);
-    const found: ClusterMapAnswer = { map, leaders, ...(this.parts.hasStrays() && { hasStrays: true }) };
-    return encodeAnswer(found, bus.maxPayloadBytes, 'raise max_payload on every nats-server');
+    const response: ClusterMapAnswer = { map, leaders, ...(this.deps.hasStrays() && { hasStrays: true }) };
+    return encodeJsonResponse(response, bus.maxPayloadBytes, 'raise max_payload on every nats-server');
   }
 }

@@ -13,27 +13,27 @@ import {
   type ShardStatus,
   type VoterStatus,
 } from '../../../protocol/wire/index.js';
-import type { Role } from '../../../raft/index.js';
+import type { RaftRole } from '../../../raft/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
-import type { Group, SnapshotProgress } from '../groups/group.js';
+import type { FollowerSnapshotProgress, RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from '../replicas/open-groups.js';
 
-const snapshotStatus = (nowMs: number, { progressedMs, failure }: SnapshotProgress = {}) => ({
+const snapshotStatus = (nowMs: number, { progressedMs, failure }: FollowerSnapshotProgress = {}) => ({
   ...(progressedMs !== undefined && { snapshotProgressAgoMs: Math.round(nowMs - progressedMs) }),
   ...(failure !== undefined && { snapshotFailure: failure }),
 });
 
-const shardDetail = ({ raft, replicaId, nodes, snapshotProgress }: Group, nowMs: number): ShardDetail => {
+const shardDetail = ({ raft, replicaId, nodes, snapshotProgress }: RaftGroup, nowMs: number): ShardDetail => {
   const { votedFor, persistedIndex, configuration, transferringTo, role, progress } = raft.status;
   const { voters, outgoing, learners, learnersNext } = configuration;
-  const others = role === 'leader' ? progress.filter((peer) => peer.replicaId !== replicaId) : [];
-  const homes: Record<string, NodeId> = {};
+  const followers = role === 'leader' ? progress.filter((peer) => peer.replicaId !== replicaId) : [];
+  const replicaNodes: Record<string, NodeId> = {};
   for (const id of [...voters, ...outgoing, ...learners, ...learnersNext]) {
-    const home = nodes.get(id);
-    if (home !== undefined) homes[id] = home;
+    const nodeId = nodes.get(id);
+    if (nodeId !== undefined) replicaNodes[id] = nodeId;
   }
   return {
     votedFor,
@@ -41,9 +41,9 @@ const shardDetail = ({ raft, replicaId, nodes, snapshotProgress }: Group, nowMs:
     voters,
     outgoing,
     learners: [...learners, ...learnersNext],
-    nodes: homes,
+    nodes: replicaNodes,
     transferringTo,
-    followers: others.map((peer) => ({
+    followers: followers.map((peer) => ({
       replicaId: peer.replicaId,
       state: peer.state,
       matchIndex: peer.matchIndex,
@@ -55,14 +55,14 @@ const shardDetail = ({ raft, replicaId, nodes, snapshotProgress }: Group, nowMs:
 };
 
 /** A damaged leader is still shown as the leader, because it keeps leading until another replica can take over. */
-const roleOf = (role: Role, isVoter: boolean, damage: string | undefined): ShardStatus['role'] => {
+const roleOf = (role: RaftRole, isVoter: boolean, damage: string | undefined): ShardStatus['role'] => {
   if (role === 'leader') return role;
   if (damage !== undefined) return 'damaged';
   return isVoter ? role : 'learner';
 };
 
 /** Followers leave the configuration to their leader, which keeps the status of a node with many shards small. */
-function votersOf({ raft, nodes, leaderNode }: Group): Pick<ShardStatus, 'voters' | 'outgoingVoters'> {
+function votersOf({ raft, nodes, leaderNode }: RaftGroup): Pick<ShardStatus, 'voters' | 'outgoingVoters'> {
   const { voters, outgoing } = raft.configuration;
   if (voters.length === 0 || (!raft.isLeader && leaderNode !== undefined)) return {};
   const voterStatus = (replicaId: ReplicaId): VoterStatus => {
@@ -82,13 +82,15 @@ function isInTransit({ role, leaderNode }: ShardStatus, shard: MapShard | undefi
   return isMoving(shard) && role === 'learner';
 }
 
-const shardStatus = (group: Group, silentNodes: ReadonlySet<NodeId>): ShardStatus => {
+const shardStatus = (group: RaftGroup, silentNodes: ReadonlySet<NodeId>): ShardStatus => {
   const { difference } = group;
   const { status, overdueEntries } = group.raft;
-  const others = status.progress.filter((peer) => peer.replicaId !== group.replicaId);
+  const followers = status.progress.filter((peer) => peer.replicaId !== group.replicaId);
   const { voters, outgoing } = status.configuration;
-  const silentReplicas = others.filter(({ replicaId }) => silentNodes.has(group.nodes.get(replicaId) as NodeId)).length;
-  const isVoter = [voters, outgoing].every((half) => half.length === 0 || half.includes(group.replicaId));
+  const silentReplicas = followers.filter(({ replicaId }) =>
+    silentNodes.has(group.nodes.get(replicaId) as NodeId),
+  ).length;
+  const isVoter = [voters, outgoing].every((voterSet) => voterSet.length === 0 || voterSet.includes(group.replicaId));
   return {
     shardId: group.shardId,
     replicaId: group.replicaId,
@@ -102,7 +104,7 @@ const shardStatus = (group: Group, silentNodes: ReadonlySet<NodeId>): ShardStatu
     lagEntries:
       status.role === 'leader'
         ? highest(
-            others.map((peer) => status.lastIndex - peer.matchIndex),
+            followers.map((peer) => status.lastIndex - peer.matchIndex),
             0,
           )
         : null,
@@ -115,7 +117,7 @@ const shardStatus = (group: Group, silentNodes: ReadonlySet<NodeId>): ShardStatu
   };
 };
 
-const absentStatus = ({ shardId, replicaId, reason }: DamagedReplica): ShardStatus => ({
+const damagedReplicaStatus = ({ shardId, replicaId, reason }: DamagedReplica): ShardStatus => ({
   shardId,
   replicaId,
   role: reason === undefined ? 'learner' : 'damaged',
@@ -130,7 +132,7 @@ const absentStatus = ({ shardId, replicaId, reason }: DamagedReplica): ShardStat
 });
 
 /** The id and resource usage of the process, as the operating system reports them. */
-export type Program = {
+export type ProcessStats = {
   readonly pid: number;
   readonly memory: NodeStatus['memory'];
   /** The CPU time since the process started. */
@@ -140,7 +142,7 @@ export type Program = {
   readonly machine?: NodeMachine;
 };
 
-export const thisProgram: Program = {
+export const currentProcessStats: ProcessStats = {
   pid: process.pid,
   get memory() {
     const { rss: residentBytes, heapUsed: heapBytes } = process.memoryUsage();
@@ -156,12 +158,12 @@ export const thisProgram: Program = {
   machine: { hostname: hostname(), cores: availableParallelism() },
 };
 
-export type StatusParts = {
+export type StatusDeps = {
   readonly options: HostOptions;
-  readonly program: Program;
-  readonly maps: Pick<LocalMap, 'shard'>;
-  readonly groups: Iterable<Group>;
-  readonly damaged: Iterable<DamagedReplica>;
+  readonly processStats: ProcessStats;
+  readonly localMap: Pick<LocalMap, 'shard'>;
+  readonly groups: Iterable<RaftGroup>;
+  readonly damagedReplicas: Iterable<DamagedReplica>;
   readonly wal: Wal;
   readonly diskSpeed: ComparedDiskSpeed;
   readonly diskSpace: DiskSpaceMonitor | undefined;
@@ -175,45 +177,48 @@ export type StatusParts = {
   readonly buckets?: NodeStatus['buckets'];
 };
 
-/** With `only`, the status lists that shard alone, in detail. */
-export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
-  const { options, program, wal, diskSpace } = parts;
-  const isWanted = ({ shardId }: { readonly shardId: ShardId }): boolean => only === undefined || shardId === only;
-  const silentNodes = new Set(parts.peers.filter(({ isSilent }) => isSilent).map(({ nodeId }) => nodeId));
-  const groups = [...parts.groups].filter(isWanted).map((group) => {
+/** With `onlyShardId`, the status lists that shard alone, in detail. */
+export function nodeStatus(deps: StatusDeps, onlyShardId?: ShardId): NodeStatus {
+  const { options, processStats, wal, diskSpace } = deps;
+  const isRequested = ({ shardId }: { readonly shardId: ShardId }): boolean =>
+    onlyShardId === undefined || shardId === onlyShardId;
+  const silentNodes = new Set(deps.peers.filter(({ isSilent }) => isSilent).map(({ nodeId }) => nodeId));
+  const groups = [...deps.groups].filter(isRequested).map((group) => {
     const status = shardStatus(group, silentNodes);
-    return only === undefined ? status : { ...status, detail: shardDetail(group, parts.nowMs) };
+    return onlyShardId === undefined ? status : { ...status, detail: shardDetail(group, deps.nowMs) };
   });
-  const shards = [...groups, ...[...parts.damaged].filter(isWanted).map(absentStatus)].map(
+  const shards = [...groups, ...[...deps.damagedReplicas].filter(isRequested).map(damagedReplicaStatus)].map(
     (status): ShardStatus =>
-      isInTransit(status, parts.maps.shard(status.shardId), options.nodeId) ? { ...status, isInTransit: true } : status,
+      isInTransit(status, deps.localMap.shard(status.shardId), options.nodeId)
+        ? { ...status, isInTransit: true }
+        : status,
   );
   return {
     nodeId: options.nodeId,
     cluster: options.cluster,
     version: options.version,
-    pid: program.pid,
-    startedAtMs: parts.startedAtMs,
+    pid: processStats.pid,
+    startedAtMs: deps.startedAtMs,
     incarnation: options.incarnation,
-    uptimeMs: parts.uptimeMs,
+    uptimeMs: deps.uptimeMs,
     shards: shards.sort((a, b) => a.shardId - b.shardId),
-    peers: parts.peers,
+    peers: deps.peers,
     wal: { ...wal.statistics, isFull: wal.isFull },
-    diskSpeed: parts.diskSpeed,
+    diskSpeed: deps.diskSpeed,
     ...(diskSpace === undefined || !Number.isFinite(diskSpace.freeBytes)
       ? {}
       : { disk: { state: diskSpace.state, freeBytes: diskSpace.freeBytes, reserveBytes: diskSpace.reserveBytes } }),
     ...(options.engine === undefined ? {} : { engine: options.engine }),
-    memory: program.memory,
-    ...(parts.indexes.length === 0 ? {} : { indexes: parts.indexes }),
-    ...(parts.buckets?.length ? { buckets: parts.buckets } : {}),
-    latencies: parts.latencies,
-    counters: parts.counters,
+    memory: processStats.memory,
+    ...(deps.indexes.length === 0 ? {} : { indexes: deps.indexes }),
+    ...(deps.buckets?.length ? { buckets: deps.buckets } : {}),
+    latencies: deps.latencies,
+    counters: deps.counters,
   };
 }
 
 /** With the voters of thousands of shards, a status exceeds one message, and not every client joins parts. */
 export const withoutVoters = (status: NodeStatus): NodeStatus => ({
   ...status,
-  shards: status.shards.map(({ voters, outgoingVoters, ...rest }) => rest),
+  shards: status.shards.map(({ voters, outgoingVoters, ...shardWithoutVoters }) => shardWithoutVoters),
 });

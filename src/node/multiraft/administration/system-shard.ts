@@ -8,35 +8,35 @@
  *    first read of the new term or lost.
  */
 import { type Clock, pause, RingraftError, systemBucketId, systemShardId } from '../../../base/index.js';
-import { CommandKind, encodeCommandBatch, ownCommand, type ScanPair } from '../../../protocol/wire/index.js';
+import { CommandKind, encodeCommandBatch, internalCommand, type ScanPair } from '../../../protocol/wire/index.js';
 import { EntryType } from '../../../raft/index.js';
 import { isUnreadable, prepareEntry, type StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { ProposalFate } from '../groups/pending.js';
+import type { ProposalOutcome } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads.js';
 
 /** An undefined `value` deletes the record. */
 export type SystemRecord = { readonly key: string; readonly value: string | undefined };
 
-export type SystemShardParts = {
+export type SystemShardDeps = {
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
-  readonly reads: Pick<ShardReads, 'confirm'>;
+  readonly reads: Pick<ShardReads, 'confirmReadIndex'>;
 };
 
-const nothing = Buffer.alloc(0);
+const emptyKey = Buffer.alloc(0);
 const pageBytes = 1024 * 1024;
 const transferPauseMs = 20;
 
 export class SystemShard {
-  constructor(private readonly parts: SystemShardParts) {}
+  constructor(private readonly deps: SystemShardDeps) {}
 
-  private get group(): Group | undefined {
-    return this.parts.groups.get(systemShardId);
+  private get group(): RaftGroup | undefined {
+    return this.deps.groups.get(systemShardId);
   }
 
   /** The term in which this node leads the system shard, or 0 if it is not the leader. */
@@ -56,7 +56,7 @@ export class SystemShard {
     const raft = this.group?.raft;
     if (raft === undefined) return false;
     // A compacted log proves nothing: the discarded entries may all be the no-op entries of successive elections.
-    if (raft.isRestoring || this.parts.store.hasMutations(systemShardId)) return true;
+    if (raft.isRestoring || this.deps.store.hasMutations(systemShardId)) return true;
     return raft.entries(raft.firstIndex, raft.lastIndex).some(({ type }) => type === EntryType.Normal);
   }
 
@@ -68,12 +68,12 @@ export class SystemShard {
     const { group } = this;
     if (group === undefined || term === 0 || this.leaderTerm !== term) return Promise.reject(notLeader('no'));
     const data = encodeCommandBatch({
-      timeStampMs: this.parts.clock.wallMs(),
-      featureLevel: this.parts.maps.featureLevel,
+      timeStampMs: this.deps.clock.wallMs(),
+      featureLevel: this.deps.localMap.featureLevel,
       sessions: [],
       commands: records.map(({ key, value }) => {
         const kind = value === undefined ? CommandKind.Delete : CommandKind.Put;
-        return ownCommand(
+        return internalCommand(
           kind,
           systemBucketId,
           Buffer.from(key),
@@ -82,24 +82,27 @@ export class SystemShard {
       }),
     });
     return new Promise((resolve, reject) => {
-      const proposed = group.raft.propose(data);
-      if (proposed === 'transferring') {
+      const proposeResult = group.raft.propose(data);
+      if (proposeResult === 'transferring') {
         // Retries until another replica leads or the leadership transfer is abandoned.
-        resolve(pause(this.parts.clock, transferPauseMs).then(() => this.write(records, term)));
+        resolve(pause(this.deps.clock, transferPauseMs).then(() => this.write(records, term)));
         return;
       }
-      if (typeof proposed === 'string') {
+      if (typeof proposeResult === 'string') {
         reject(
-          new RingraftError('BUSY', `the system shard cannot accept changes right now (${proposed}); retry shortly`),
+          new RingraftError(
+            'BUSY',
+            `the system shard cannot accept changes right now (${proposeResult}); retry shortly`,
+          ),
         );
         return;
       }
-      const settle = (fate: ProposalFate): void => {
-        if (fate === 'applied') resolve();
-        else reject(notLeader(fate === 'lost' ? 'no' : 'unknown'));
+      const settle = (outcome: ProposalOutcome): void => {
+        if (outcome === 'applied') resolve();
+        else reject(notLeader(outcome === 'lost' ? 'no' : 'unknown'));
       };
-      group.proposals.push({ index: proposed.index, term: proposed.term, operations: [], settle });
-      this.parts.groups.mark(group);
+      group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations: [], settle });
+      this.deps.groups.markForTurn(group);
     });
   }
 
@@ -107,18 +110,18 @@ export class SystemShard {
    * Resolves once ReadIndex confirms that this node leads in `term` at some point after the call. Rejects with
    * NOT_LEADER.
    */
-  async confirm(term: number): Promise<void> {
+  async confirmLeadership(term: number): Promise<void> {
     const { group } = this;
     if (group === undefined || this.leaderTerm !== term) throw notLeader('no');
     const index = await new Promise<number | undefined>((resolve) => {
-      this.parts.reads.confirm(group, resolve);
+      this.deps.reads.confirmReadIndex(group, resolve);
     });
     if (index === undefined || this.leaderTerm !== term) throw notLeader('no');
   }
 
   /** Reads all records linearizably as the leader of `term`. Rejects with NOT_LEADER. */
   async read(term: number): Promise<ReadonlyMap<string, string>> {
-    await this.confirm(term);
+    await this.confirmLeadership(term);
     const records = new Map<string, string>();
     await this.scan(records);
     if (this.leaderTerm !== term) throw notLeader('no');
@@ -130,9 +133,9 @@ export class SystemShard {
     const records = new Map<string, string>();
     const raft = this.group?.raft;
     if (raft === undefined || raft.isRestoring) return records;
-    const unapplied = raft.unapplied.flatMap((entry) => prepareEntry(entry).commands);
+    const unappliedCommands = raft.unappliedEntries.flatMap((entry) => prepareEntry(entry).commands);
     await this.scan(records);
-    for (const { kind, key, value } of unapplied) {
+    for (const { kind, key, value } of unappliedCommands) {
       if (kind === CommandKind.Put) records.set(key.toString(), value.toString());
       if (kind === CommandKind.Delete) records.delete(key.toString());
     }
@@ -146,14 +149,14 @@ export class SystemShard {
     return records.get(key);
   }
 
-  private async scan(records: Map<string, string>, from: Buffer = nothing, lt?: Buffer): Promise<void> {
+  private async scan(records: Map<string, string>, from: Buffer = emptyKey, lt?: Buffer): Promise<void> {
     for (let gte = from; ; ) {
       const page = await new Promise<{ pairs: readonly ScanPair[]; more: boolean; resumeAfter: Buffer }>(
         (resolve, reject) => {
           const query = { gte, lt, reverse: false, keysOnly: false, limit: 10_000, maxBytes: pageBytes };
-          const nowMs = this.parts.clock.wallMs();
-          this.parts.store.scan(systemBucketId, { ...query, accept: () => true, share: 1, nowMs }, (error, found) => {
-            if (error === undefined) resolve(found);
+          const nowMs = this.deps.clock.wallMs();
+          this.deps.store.scan(systemBucketId, { ...query, accept: () => true, share: 1, nowMs }, (error, scanPage) => {
+            if (error === undefined) resolve(scanPage);
             // If the state is damaged, another node must take over the leadership and do the read.
             else reject(isUnreadable(error) ? notLeader('no') : error);
           });

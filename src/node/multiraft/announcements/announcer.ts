@@ -13,91 +13,97 @@ import {
   announcementOf,
   announcementRoot,
   type ClusterMap,
-  changeWords,
+  changeNames,
   isAnnouncement,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, ChangedKey, StateMachine } from '../../../storage/state-machine/index.js';
-import type { AppliedFollower, RoleFollower } from '../event-loop/subscribers.js';
-import type { Group } from '../groups/group.js';
+import type { AppliedListener, RoleListener } from '../event-loop/subscribers.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 
 /** The pause after NATS denies an announcement. Every denied attempt adds a line to the NATS server's log. */
-const refusedMs = 10_000;
+const deniedPauseMs = 10_000;
 
-export type AnnouncerParts = {
+export type AnnouncerDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly bus: Bus;
   readonly store: Pick<StateMachine, 'changedKeysSince'>;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly options: Pick<HostOptions, 'subjectPrefix'>;
 };
 
-export class Announcer implements AppliedFollower, RoleFollower {
+export class Announcer implements AppliedListener, RoleListener {
   /** The numbers of changes that were published and that could not be published. */
   readonly counters = { announcements: 0, announcementsLost: 0 };
-  private readonly root: string;
+  private readonly subjectRoot: string;
   /** Names of the buckets that announce their changes. */
-  private names: ReadonlyMap<BucketId, string> = new Map();
+  private bucketNames: ReadonlyMap<BucketId, string> = new Map();
   /**
    * The last term in which each local replica led. Entries of that term may be applied after the leadership has ended.
    */
-  private readonly ledTerms = new WeakMap<Group, number>();
-  private refusedUntilMs = Number.NEGATIVE_INFINITY;
+  private readonly ledTerms = new WeakMap<RaftGroup, number>();
+  private deniedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly parts: AnnouncerParts) {
-    const { bus, maps, options } = parts;
-    this.root = announcementRoot(options.subjectPrefix ?? 'kv');
-    this.onMap(maps.current);
+  constructor(private readonly deps: AnnouncerDeps) {
+    const { bus, localMap, options } = deps;
+    this.subjectRoot = announcementRoot(options.subjectPrefix ?? 'kv');
+    this.onMap(localMap.current);
     bus.onError((_lane, { code, fields }) => {
-      if (code === 'DENIED' && isAnnouncement(fields.subject, this.root)) this.onRefused();
+      if (code === 'DENIED' && isAnnouncement(fields.subject, this.subjectRoot)) this.onDenied();
     });
   }
 
   onMap({ buckets }: Pick<ClusterMap, 'buckets'>): void {
-    const announcing = buckets.filter(({ announce, isRemoved }) => announce === true && !isRemoved);
-    this.names = new Map(announcing.map(({ id, name }) => [id, name]));
+    const announcingBuckets = buckets.filter(({ announce, isRemoved }) => announce === true && !isRemoved);
+    this.bucketNames = new Map(announcingBuckets.map(({ id, name }) => [id, name]));
   }
 
-  onRole(group: Group): void {
+  onRole(group: RaftGroup): void {
     if (group.leaderTerm > 0) this.ledTerms.set(group, group.leaderTerm);
   }
 
-  onApplied(group: Group, applied: readonly AppliedEntry[]): void {
-    if (this.names.size === 0) return;
+  onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
+    if (this.bucketNames.size === 0) return;
     const { raft, shardId } = group;
     const term = raft.isLeader ? raft.currentTerm : this.ledTerms.get(group);
     // Terms never decrease along the log, so the entries of one term are contiguous.
-    const first = applied.findIndex(({ entry }) => entry.term === term);
-    if (first < 0) return;
-    const others = applied.slice(first).find(({ entry }) => entry.term !== term);
-    const lastRevision = others?.revisionBefore ?? Number.POSITIVE_INFINITY;
-    const { revisionBefore } = applied[first] as AppliedEntry;
-    const changes = this.parts.store.changedKeysSince(shardId, revisionBefore, this.names);
+    const firstIndex = appliedEntries.findIndex(({ entry }) => entry.term === term);
+    if (firstIndex < 0) return;
+    const nextTermEntry = appliedEntries.slice(firstIndex).find(({ entry }) => entry.term !== term);
+    const lastRevision = nextTermEntry?.revisionBefore ?? Number.POSITIVE_INFINITY;
+    const { revisionBefore } = appliedEntries[firstIndex] as AppliedEntry;
+    const changes = this.deps.store.changedKeysSince(shardId, revisionBefore, this.bucketNames);
     if (changes === undefined) this.counters.announcementsLost++;
     else
       for (const change of changes)
         if (change.revision <= lastRevision && change.orderedRevision !== 0) this.announce(change);
   }
 
-  private onRefused(): void {
-    const { clock, logger } = this.parts;
+  private onDenied(): void {
+    const { clock, logger } = this.deps;
     const nowMs = clock.nowMs();
-    if (nowMs < this.refusedUntilMs) return;
-    this.refusedUntilMs = nowMs + refusedMs;
+    if (nowMs < this.deniedUntilMs) return;
+    this.deniedUntilMs = nowMs + deniedPauseMs;
     const hint = 'to grant the nodes this permission, run `kvctl init --secure DIR --refresh` and reload nats-server';
-    logger.warn({}, `NATS refuses change announcements on ${this.root}.>: ${hint}`);
+    logger.warn({}, `NATS refuses change announcements on ${this.subjectRoot}.>: ${hint}`);
   }
 
   private announce({ bucketId, kind, key, revision, orderedRevision = revision }: ChangedKey): void {
-    const { bus, clock } = this.parts;
-    if (clock.nowMs() < this.refusedUntilMs || !bus.isConnected('client')) {
+    const { bus, clock } = this.deps;
+    if (clock.nowMs() < this.deniedUntilMs || !bus.isConnected('client')) {
       this.counters.announcementsLost++;
       return;
     }
-    const name = this.names.get(bucketId) as string;
-    const { subject, payload } = announcementOf(this.root, name, changeWords[kind], userKeyOf(key), orderedRevision);
+    const name = this.bucketNames.get(bucketId) as string;
+    const { subject, payload } = announcementOf(
+      this.subjectRoot,
+      name,
+      changeNames[kind],
+      userKeyOf(key),
+      orderedRevision,
+    );
     try {
       bus.publish('client', subject, payload);
       this.counters.announcements++;

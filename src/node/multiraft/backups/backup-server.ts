@@ -11,64 +11,64 @@ import {
   type CheckpointPart,
   type CheckpointPieceHead,
   type ClusterMap,
-  copyParts,
-  encodeCopyPiece,
-  levelOf,
+  checkpointParts,
+  encodeCheckpointChunk,
+  featureLevelOf,
   type MapBucket,
-  responseNeedsWords,
+  responseTooLargeAdvice,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { Leaderless } from '../../leaderless/index.js';
-import { mergedLines } from './merged-keys.js';
-import { WriteBarrier, type WriteBarrierParts } from './write-barrier.js';
+import type { LeaderlessService } from '../../leaderless/index.js';
+import { readMergedLines } from './merged-keys.js';
+import { WriteBarrier, type WriteBarrierDeps } from './write-barrier.js';
 
-const pieceBytes = 256 * 1024;
+const maxChunkBytes = 256 * 1024;
 /** The space reserved for the header of a response chunk. */
-const headBytes = 8 * 1024;
+const chunkHeaderBytes = 8 * 1024;
 
 type CheckpointPartRequest = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 
-export type BackupServerParts = WriteBarrierParts & {
+export type BackupServerDeps = WriteBarrierDeps & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly store: Pick<StateMachine, 'copies'>;
+  readonly store: Pick<StateMachine, 'checkpoints'>;
   /** Returns undefined until leaderless storage has started on this node. */
-  readonly leaderless: () => Leaderless | undefined;
+  readonly leaderless: () => LeaderlessService | undefined;
 };
 
 export class BackupServer {
-  private readonly holds: WriteBarrier;
+  private readonly writeBarrier: WriteBarrier;
 
-  constructor(private readonly parts: BackupServerParts) {
-    const { groups, store, maps } = parts;
-    this.holds = new WriteBarrier(parts);
-    store.copies.replicaHere = (shardId) => groups.get(shardId)?.replicaId;
-    this.onMap(maps.current);
+  constructor(private readonly deps: BackupServerDeps) {
+    const { groups, store, localMap } = deps;
+    this.writeBarrier = new WriteBarrier(deps);
+    store.checkpoints.localReplicaId = (shardId) => groups.get(shardId)?.replicaId;
+    this.onMap(localMap.current);
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return this.holds.counters;
+    return this.writeBarrier.counters;
   }
 
   onMap({ settings }: ClusterMap): void {
-    this.parts.store.copies.setRate(settings.snapshotBytesPerSecond);
+    this.deps.store.checkpoints.setRate(settings.snapshotBytesPerSecond);
   }
 
-  async answer(request: BackupRequest): Promise<BackupAnswer> {
-    const { copies } = this.parts.store;
+  async respond(request: BackupRequest): Promise<BackupAnswer> {
+    const { checkpoints } = this.deps.store;
     switch (request.op) {
       case 'hold':
         this.checkLevel();
-        return { held: this.holds.hold(request.cut, request.forMs) };
+        return { held: this.writeBarrier.hold(request.cut, request.forMs) };
       case 'cut':
-        return { cut: this.holds.cut(request) };
+        return { cut: this.writeBarrier.cut(request) };
       case 'copies':
-        return { copies: await copies.of(request.cut, request.base) };
+        return { copies: await checkpoints.metadataOf(request.cut, request.base) };
       case 'copyPart':
-        return this.piece(request);
+        return this.readCheckpointChunk(request);
       case 'mergedKeys':
-        return this.merged(request);
+        return this.readMergedKeys(request);
       case 'letGo':
-        copies.release(request.cut);
+        checkpoints.release(request.cut);
         return { done: true };
       default:
         return assertNever(request, 'request of a backup');
@@ -76,18 +76,18 @@ export class BackupServer {
   }
 
   private checkLevel(): void {
-    const { current, featureLevel } = this.parts.maps;
+    const { current, featureLevel } = this.deps.localMap;
     if (supports(featureLevel, 'backups')) return;
-    const message = `backups require feature level ${levelFor('backups')}, but the cluster has ${levelOf(current)}; kvctl cluster status shows which nodes to upgrade`;
+    const message = `backups require feature level ${levelFor('backups')}, but the cluster has ${featureLevelOf(current)}; kvctl cluster status shows which nodes to upgrade`;
     throw new RingraftError('CONFIG', message);
   }
 
   /** The target size of a response chunk. */
-  private get usualBytes(): number {
-    return Math.min(pieceBytes, (this.parts.bus.maxPayloadBytes - headBytes) / 2);
+  private get targetChunkBytes(): number {
+    return Math.min(maxChunkBytes, (this.deps.bus.maxPayloadBytes - chunkHeaderBytes) / 2);
   }
 
-  private async piece({
+  private async readCheckpointChunk({
     cut,
     shardId,
     part,
@@ -97,54 +97,54 @@ export class BackupServer {
     whole = [],
     buckets,
   }: CheckpointPartRequest): Promise<BackupAnswer> {
-    const { store } = this.parts;
-    const question = { part: partNamed(part), after, decided, since, whole, buckets };
-    const piece = await store.copies.read(cut, shardId as ShardId, question, this.usualBytes);
-    if (piece === undefined) {
+    const { store } = this.deps;
+    const query = { part: parseCheckpointPart(part), after, decided, since, whole, buckets };
+    const chunk = await store.checkpoints.read(cut, shardId as ShardId, query, this.targetChunkBytes);
+    if (chunk === undefined) {
       throw new RingraftError(
         'NOT_FOUND',
         `the checkpoint of shard ${shardId} for this backup is not, or no longer, on this node; start the backup again`,
       );
     }
-    const { records, next } = piece;
-    return this.pieceOf(piece.lines, { records, ...(next === undefined ? {} : { next }) });
+    const { records, next } = chunk;
+    return this.chunkResponse(chunk.lines, { records, ...(next === undefined ? {} : { next }) });
   }
 
-  private async merged(request: Extract<BackupRequest, { readonly op: 'mergedKeys' }>): Promise<BackupAnswer> {
-    const { leaderless, maps } = this.parts;
-    const bucket = maps.bucket(request.bucket as MapBucket['id']);
-    const { lines, next, silent } = await mergedLines(
+  private async readMergedKeys(request: Extract<BackupRequest, { readonly op: 'mergedKeys' }>): Promise<BackupAnswer> {
+    const { leaderless, localMap } = this.deps;
+    const bucket = localMap.bucket(request.bucket as MapBucket['id']);
+    const { lines, next, silent } = await readMergedLines(
       leaderless(),
       bucket,
       request,
-      this.parts.clock.wallMs(),
-      this.usualBytes,
+      this.deps.clock.wallMs(),
+      this.targetChunkBytes,
     );
-    return this.pieceOf(Buffer.from(lines.map((line) => `${line}\n`).join('')), {
+    return this.chunkResponse(Buffer.from(lines.map((line) => `${line}\n`).join('')), {
       records: lines.length,
       ...(next === undefined ? {} : { next }),
       ...(silent.length === 0 ? {} : { silent }),
     });
   }
 
-  private pieceOf(lines: Buffer, head: CheckpointPieceHead): BackupAnswer {
-    const { bus } = this.parts;
+  private chunkResponse(lines: Buffer, header: CheckpointPieceHead): BackupAnswer {
+    const { bus } = this.deps;
     // The header holds the last key, which can be longer than the usual reserve.
-    const maxBytes = bus.maxPayloadBytes - encodeCopyPiece({ ...head, isPacked: true }, emptyBytes).length;
-    if (lines.length <= maxBytes) return { piece: head, lines };
+    const maxBytes = bus.maxPayloadBytes - encodeCheckpointChunk({ ...header, isPacked: true }, emptyBytes).length;
+    if (lines.length <= maxBytes) return { piece: header, lines };
     // A single long record may not fit, because binary data grows by a third as base64 in JSON.
-    const packed = gzipSync(lines);
-    if (packed.length <= maxBytes) return { piece: { ...head, isPacked: true }, lines: packed };
-    const message = `a chunk of the backup has ${packed.length} bytes, but a NATS message can have at most ${bus.maxPayloadBytes}: it ${responseNeedsWords(packed.length + bus.maxPayloadBytes - maxBytes)}`;
+    const compressed = gzipSync(lines);
+    if (compressed.length <= maxBytes) return { piece: { ...header, isPacked: true }, lines: compressed };
+    const message = `a chunk of the backup has ${compressed.length} bytes, but a NATS message can have at most ${bus.maxPayloadBytes}: it ${responseTooLargeAdvice(compressed.length + bus.maxPayloadBytes - maxBytes)}`;
     throw new RingraftError('TOO_LARGE', message);
   }
 }
 
-function partNamed(name: string): CheckpointPart {
-  const part = copyParts.find((each) => each === name);
+function parseCheckpointPart(name: string): CheckpointPart {
+  const part = checkpointParts.find((candidate) => candidate === name);
   if (part !== undefined) return part;
   throw new RingraftError(
     'BAD_REQUEST',
-    `unknown checkpoint part ${JSON.stringify(name)}; it must be one of ${copyParts.join(', ')}`,
+    `unknown checkpoint part ${JSON.stringify(name)}; it must be one of ${checkpointParts.join(', ')}`,
   );
 }

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
 import type { BackupRequest, MapBucket, MergeKind } from '../../../protocol/wire/index.js';
-import { isLeaderless, type Leaderless, memberExpiries, shown } from '../../leaderless/index.js';
+import { isLeaderless, type LeaderlessService, memberExpiries, readViewOf } from '../../leaderless/index.js';
 
 type MergedKeysRequest = Extract<BackupRequest, { readonly op: 'mergedKeys' }>;
 
@@ -16,8 +16,8 @@ export type MergedLines = {
 };
 
 /** Returns about `maxBytes` of lines, and at least one key. The keys gathered from all nodes may exceed one message. */
-export async function mergedLines(
-  leaderless: Leaderless | undefined,
+export async function readMergedLines(
+  leaderless: LeaderlessService | undefined,
   bucket: MapBucket | undefined,
   { after = '' }: MergedKeysRequest,
   nowMs: number,
@@ -26,12 +26,15 @@ export async function mergedLines(
   if (leaderless === undefined || bucket === undefined || !isLeaderless(bucket)) {
     throw new RingraftError('NOT_FOUND', 'leaderless bucket not found on this node');
   }
-  const { keys, last, silent } = await leaderless.gathered.gather(bucket.id, Buffer.from(after, 'base64'));
+  const { keys, resumeAfter, silentNodes } = await leaderless.backupReader.readPage(
+    bucket.id,
+    Buffer.from(after, 'base64'),
+  );
   const lines: string[] = [];
   let bytes = 0;
-  let told: Buffer | undefined;
+  let lastIncludedKey: Buffer | undefined;
   for (const { key, object } of keys) {
-    const { found, value, values, expiresAtMs } = shown(object, bucket.merging.kind as MergeKind, '', nowMs);
+    const { found, value, values, expiresAtMs } = readViewOf(object, bucket.merging.kind as MergeKind, '', nowMs);
     if (!found) continue;
     // A set also has several `values`, its members. They are not siblings, and `value` already contains them.
     const hasSiblings = bucket.merging.kind === 'siblings' && values.length > 1;
@@ -40,15 +43,16 @@ export async function mergedLines(
       bucket: bucket.id,
       ...bytesField('key', key),
       ...bytesField('value', value),
-      ...(hasSiblings ? { siblings: values.map((one) => bytesField('value', one)) } : {}),
+      ...(hasSiblings ? { siblings: values.map((sibling) => bytesField('value', sibling)) } : {}),
       ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
       // Release 0.2 restores an expiry time shared by all members, and ignores `memberExpiries`.
       [typeof expiries === 'number' ? 'expiresAtMs' : 'memberExpiries']: expiries,
     });
     bytes += line.length + 1;
-    if (told !== undefined && bytes > maxBytes) return { lines, next: told.toString('base64'), silent };
-    told = key;
+    if (lastIncludedKey !== undefined && bytes > maxBytes)
+      return { lines, next: lastIncludedKey.toString('base64'), silent: silentNodes };
+    lastIncludedKey = key;
     lines.push(line);
   }
-  return { lines, next: last?.toString('base64'), silent };
+  return { lines, next: resumeAfter?.toString('base64'), silent: silentNodes };
 }

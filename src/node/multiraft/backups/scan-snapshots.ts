@@ -30,67 +30,71 @@ import {
   type ScanSnapshotRequest,
 } from '../../../protocol/wire/index.js';
 import type { Arc, BucketView, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { Confirmation } from '../groups/pending.js';
+import type { ReadConfirmation } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import { type Pause, ScanPauses } from './scan-pauses.js';
-import { leadsData } from './write-barrier.js';
+import { type ScanPause, ScanPauses } from './scan-pauses.js';
+import { leadsDataShard } from './write-barrier.js';
 
 export const maxSnapshots = 16;
 /** Less than `maxSnapshots`, so that one application cannot use up the snapshots of all others. */
-export const maxSnapshotsOfBucket = 4;
+export const maxSnapshotsPerBucket = 4;
 export const maxSnapshotIdleMs = 60_000;
 export const maxSnapshotAgeMs = 30 * 60_000;
 /** The time from `prepare` to `resume`. */
-const maxTakingMs = 5000;
+const maxCaptureMs = 5000;
 const drainCheckMs = 1;
 
-export type ScanSnapshotsParts = {
+export type ScanSnapshotsDeps = {
   readonly clock: Clock;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly options: { readonly nodeId: NodeId };
-  readonly store: Pick<StateMachine, 'views' | 'places' | 'transactionsIn' | 'damage'>;
-  readonly reads: { confirmLog(group: Group, confirmation: Confirmation): void };
+  readonly store: Pick<StateMachine, 'views' | 'openShards' | 'transactionsIn' | 'damagedShards'>;
+  readonly reads: { confirmIgnoringLocks(group: RaftGroup, confirmation: ReadConfirmation): void };
   readonly diskSpace?: { readonly isFull: boolean };
 };
 
 /** What a page is read from. `share` is the fraction of this node's keys that the view has. */
 export type OpenSnapshot = { readonly view: BucketView; readonly atMs: number; readonly share: number };
 
-type Led = { readonly group: Group; readonly term: number };
+type LedGroup = { readonly group: RaftGroup; readonly term: number };
 
-type Part = {
-  readonly random: string;
+type SnapshotPart = {
+  readonly randomId: string;
   readonly bucketId: BucketId;
-  readonly beganMs: number;
-  usedMs: number;
+  readonly startedMs: number;
+  lastUsedMs: number;
   /** The responses are kept, because a request may arrive twice. */
-  held?: { readonly led: readonly Led[]; readonly pause: Pause; readonly captured: Promise<CapturedShards> };
-  resumed?: Promise<void>;
+  holdState?: {
+    readonly ledGroups: readonly LedGroup[];
+    readonly pause: ScanPause;
+    readonly captured: Promise<CapturedShards>;
+  };
+  resumeDone?: Promise<void>;
   view?: BucketView;
   open?: OpenSnapshot & { readonly id: string };
   isFinished: boolean;
 };
 
-type Step<Name> = Extract<ScanSnapshotRequest, { readonly step: Name }>;
+type StepRequest<Name> = Extract<ScanSnapshotRequest, { readonly step: Name }>;
 
-const interrupted = (): RingraftError =>
+const interruptedError = (): RingraftError =>
   new RingraftError('BUSY', 'could not pause the writes of all shards long enough to take a read snapshot; retry');
 
 export class ScanSnapshots {
-  private readonly byRandom = new Map<string, Part>();
+  private readonly partsByRandomId = new Map<string, SnapshotPart>();
   private readonly pauses: ScanPauses;
   private readonly counts = { scanSnapshotsTaken: 0, scanSnapshotsRefused: 0, scanSnapshotsExpired: 0 };
   private isStarted = false;
 
-  constructor(private readonly parts: ScanSnapshotsParts) {
-    this.pauses = new ScanPauses(parts.clock, parts.groups);
+  constructor(private readonly deps: ScanSnapshotsDeps) {
+    this.pauses = new ScanPauses(deps.clock, deps.groups);
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return { scanSnapshots: this.byRandom.size, ...this.counts, ...this.pauses.counters };
+    return { scanSnapshots: this.partsByRandomId.size, ...this.counts, ...this.pauses.counters };
   }
 
   start(): void {
@@ -99,56 +103,56 @@ export class ScanSnapshots {
 
   stop(): void {
     this.isStarted = false;
-    for (const part of this.byRandom.values()) this.release(part);
+    for (const part of this.partsByRandomId.values()) this.release(part);
   }
 
   check(nowMs: number): void {
-    for (const part of this.byRandom.values()) {
-      const { open, beganMs, usedMs, isFinished } = part;
-      const isOld = nowMs - beganMs > (open === undefined ? maxTakingMs : maxSnapshotAgeMs);
-      if (!isOld && nowMs - usedMs <= maxSnapshotIdleMs && this.parts.diskSpace?.isFull !== true) continue;
+    for (const part of this.partsByRandomId.values()) {
+      const { open, startedMs, lastUsedMs, isFinished } = part;
+      const isTooOld = nowMs - startedMs > (open === undefined ? maxCaptureMs : maxSnapshotAgeMs);
+      if (!isTooOld && nowMs - lastUsedMs <= maxSnapshotIdleMs && this.deps.diskSpace?.isFull !== true) continue;
       if (open !== undefined && !isFinished) this.counts.scanSnapshotsExpired++;
       this.release(part);
     }
   }
 
   /** Returns the snapshot for a page, and restarts its idle timeout. Throws SNAPSHOT_LOST. */
-  use(id: string, bucketId: BucketId): OpenSnapshot {
-    const part = this.partOf(id, bucketId);
+  acquire(id: string, bucketId: BucketId): OpenSnapshot {
+    const part = this.findPart(id, bucketId);
     if (part?.open?.id !== id) {
-      const limits = `it was idle for ${maxSnapshotIdleMs / 1000} s or is ${maxSnapshotAgeMs / 60_000} minutes old`;
-      const why = `it was released, ${limits}, the node has restarted or its disk is full, or it belongs to another bucket`;
+      const limitsText = `it was idle for ${maxSnapshotIdleMs / 1000} s or is ${maxSnapshotAgeMs / 60_000} minutes old`;
+      const reason = `it was released, ${limitsText}, the node has restarted or its disk is full, or it belongs to another bucket`;
       throw new RingraftError(
         'SNAPSHOT_LOST',
-        `node ${this.parts.options.nodeId} does not have the read snapshot: ${why}; start the scan again`,
+        `node ${this.deps.options.nodeId} does not have the read snapshot: ${reason}; start the scan again`,
       );
     }
-    part.usedMs = this.parts.clock.nowMs();
+    part.lastUsedMs = this.deps.clock.nowMs();
     return part.open;
   }
 
-  private partOf(id: string, bucketId: number): Part | undefined {
-    const part = this.byRandom.get(randomPartOf(id));
+  private findPart(id: string, bucketId: number): SnapshotPart | undefined {
+    const part = this.partsByRandomId.get(randomPartOf(id));
     return part?.bucketId === bucketId ? part : undefined;
   }
 
-  async answer(request: ScanSnapshotRequest): Promise<ScanSnapshotAnswer> {
+  async respond(request: ScanSnapshotRequest): Promise<ScanSnapshotAnswer> {
     const { snapshot, bucket } = request;
-    const part = this.partOf(snapshot, bucket);
+    const part = this.findPart(snapshot, bucket);
     switch (request.step) {
       case 'prepare':
         return { led: await this.prepare(request) };
       case 'hold':
-        if (part === undefined) throw interrupted();
-        part.held ??= this.hold(part, request);
-        return { captured: await part.held.captured };
+        if (part === undefined) throw interruptedError();
+        part.holdState ??= this.hold(part, request);
+        return { captured: await part.holdState.captured };
       case 'resume':
-        if (part === undefined) throw interrupted();
-        part.resumed ??= this.resume(part, request);
-        await part.resumed;
+        if (part === undefined) throw interruptedError();
+        part.resumeDone ??= this.resume(part, request);
+        await part.resumeDone;
         break;
       case 'renew':
-        this.use(snapshot, bucket as BucketId);
+        this.acquire(snapshot, bucket as BucketId);
         break;
       case 'finish':
         if (part?.open?.id === snapshot) part.isFinished = true;
@@ -162,48 +166,55 @@ export class ScanSnapshots {
     return { done: true };
   }
 
-  private async prepare({ snapshot, bucket, mapEpoch = 0 }: Step<'prepare'>): Promise<readonly LedShard[]> {
-    const { maps, groups, store, clock } = this.parts;
+  private async prepare({ snapshot, bucket, mapEpoch = 0 }: StepRequest<'prepare'>): Promise<readonly LedShard[]> {
+    const { localMap, groups, store, clock } = this.deps;
     const bucketId = bucket as BucketId;
-    if (!this.isStarted || !supports(maps.featureLevel, 'snapshotScans')) {
+    if (!this.isStarted || !supports(localMap.featureLevel, 'snapshotScans')) {
       throw new RingraftError(
         'BUSY',
         `this node cannot take read snapshots yet: it is still starting, or the cluster is below feature level ${levelFor('snapshotScans')}`,
       );
     }
-    if (maps.bucket(bucketId) === undefined) {
-      const { code, message } = maps.refusalOf(bucketId, mapEpoch);
+    if (localMap.bucket(bucketId) === undefined) {
+      const { code, message } = localMap.missingBucketError(bucketId, mapEpoch);
       throw new RingraftError(code, message);
     }
-    const led = [...groups].filter((group) => this.serves(group));
-    if (led.length === 0) return [];
-    const random = randomPartOf(snapshot);
-    if (!this.byRandom.has(random)) {
-      this.makeSpace(bucketId);
+    const ledGroups = [...groups].filter((group) => this.canServe(group));
+    if (ledGroups.length === 0) return [];
+    const randomId = randomPartOf(snapshot);
+    if (!this.partsByRandomId.has(randomId)) {
+      this.makeCapacity(bucketId);
       this.pauses.admit();
       const nowMs = clock.nowMs();
-      this.byRandom.set(random, { random, bucketId, beganMs: nowMs, usedMs: nowMs, isFinished: false });
+      this.partsByRandomId.set(randomId, {
+        randomId,
+        bucketId,
+        startedMs: nowMs,
+        lastUsedMs: nowMs,
+        isFinished: false,
+      });
     }
-    const shards = led.map((group) => this.describe(group));
+    const shards = ledGroups.map((group) => this.describe(group));
     // Whatever is flushed now need not be flushed during the pause.
-    await store.views.flush(led.map(({ shardId }) => shardId));
+    await store.views.flush(ledGroups.map(({ shardId }) => shardId));
     return shards;
   }
 
   /** A damaged key index may hide keys, which a scan accepts only from a shard's last replica. */
-  private serves(group: Group): boolean {
-    const mayHideKeys = this.parts.store.damage.index !== undefined && group.raft.configuration.voters.length > 1;
-    return leadsData(this.parts.groups, group) && group.isReadable && !mayHideKeys;
+  private canServe(group: RaftGroup): boolean {
+    const mayHideKeys =
+      this.deps.store.damagedShards.indexDamage !== undefined && group.raft.configuration.voters.length > 1;
+    return leadsDataShard(this.deps.groups, group) && group.isReadable && !mayHideKeys;
   }
 
-  private describe({ shardId, raft }: Group): LedShard {
-    const { start, end } = this.parts.store.places.arcOf(shardId) as Arc;
+  private describe({ shardId, raft }: RaftGroup): LedShard {
+    const { start, end } = this.deps.store.openShards.arcOf(shardId) as Arc;
     return { shardId, term: raft.currentTerm, arcStart: start, arcEnd: end };
   }
 
   /** Releases a finished snapshot if its place is needed. Throws at a limit. */
-  private makeSpace(bucketId: BucketId): void {
-    const { diskSpace, options } = this.parts;
+  private makeCapacity(bucketId: BucketId): void {
+    const { diskSpace, options } = this.deps;
     const refuse = (code: 'BUSY' | 'DISK_FULL', message: string): never => {
       this.counts.scanSnapshotsRefused++;
       throw new RingraftError(code, message);
@@ -213,77 +224,85 @@ export class ScanSnapshots {
         'DISK_FULL',
         `the disk of node ${options.nodeId} is too full for a read snapshot; free disk space, or scan without a snapshot`,
       );
-    const limit = (isRival: (part: Part) => boolean, max: number, owner: string): void => {
-      const rivals = [...this.byRandom.values()].filter(isRival);
-      if (rivals.length < max) return;
-      const finished = rivals.find(({ isFinished }) => isFinished);
-      if (finished !== undefined) this.release(finished);
+    const enforceLimit = (countsTowardLimit: (part: SnapshotPart) => boolean, max: number, owner: string): void => {
+      const countedParts = [...this.partsByRandomId.values()].filter(countsTowardLimit);
+      if (countedParts.length < max) return;
+      const finishedPart = countedParts.find(({ isFinished }) => isFinished);
+      if (finishedPart !== undefined) this.release(finishedPart);
       else
         refuse(
           'BUSY',
           `${owner} has reached the limit of ${max} open read snapshots; retry when one of their scans has ended`,
         );
     };
-    limit((part) => part.bucketId === bucketId, maxSnapshotsOfBucket, 'the bucket');
-    limit(() => true, maxSnapshots, `node ${options.nodeId}`);
+    enforceLimit((part) => part.bucketId === bucketId, maxSnapshotsPerBucket, 'the bucket');
+    enforceLimit(() => true, maxSnapshots, `node ${options.nodeId}`);
   }
 
-  private isInOffice({ group, term }: Led): boolean {
-    return this.serves(group) && group.raft.currentTerm === term;
+  private isStillLeader({ group, term }: LedGroup): boolean {
+    return this.canServe(group) && group.raft.currentTerm === term;
   }
 
-  private hold(part: Part, { shards = [] }: Step<'hold'>): NonNullable<Part['held']> {
-    const led = shards.map(({ shardId, term }) => {
-      const group = this.parts.groups.get(shardId as ShardId);
-      if (group !== undefined && this.isInOffice({ group, term })) return { group, term };
+  private hold(part: SnapshotPart, { shards = [] }: StepRequest<'hold'>): NonNullable<SnapshotPart['holdState']> {
+    const ledGroups = shards.map(({ shardId, term }) => {
+      const group = this.deps.groups.get(shardId as ShardId);
+      if (group !== undefined && this.isStillLeader({ group, term })) return { group, term };
       throw new RingraftError('BUSY', `the leader of shard ${shardId} has changed; retry`);
     });
-    const held = this.pauses.begin(led.map(({ group }) => group));
-    return { led, pause: held, captured: this.capture(part, led, held) };
+    const scanPause = this.pauses.begin(ledGroups.map(({ group }) => group));
+    return { ledGroups, pause: scanPause, captured: this.capture(part, ledGroups, scanPause) };
   }
 
-  private async capture(part: Part, led: readonly Led[], held: Pause): Promise<CapturedShards> {
-    const { clock, store } = this.parts;
-    const shardIds = led.map(({ group }) => group.shardId);
-    const checkHeld = (): void => {
-      if (held.isIntact() && led.every((one) => this.isInOffice(one))) return;
+  private async capture(
+    part: SnapshotPart,
+    ledGroups: readonly LedGroup[],
+    scanPause: ScanPause,
+  ): Promise<CapturedShards> {
+    const { clock, store } = this.deps;
+    const shardIds = ledGroups.map(({ group }) => group.shardId);
+    const checkStillPaused = (): void => {
+      if (scanPause.isIntact() && ledGroups.every((ledGroup) => this.isStillLeader(ledGroup))) return;
       this.release(part);
-      throw interrupted();
+      throw interruptedError();
     };
-    while (led.some(({ group: { raft } }) => raft.appliedIndex < raft.lastIndex)) {
+    while (ledGroups.some(({ group: { raft } }) => raft.appliedIndex < raft.lastIndex)) {
       await pause(clock, drainCheckMs);
-      checkHeld();
+      checkStillPaused();
     }
     await store.views.flush(shardIds);
-    checkHeld();
+    checkStillPaused();
     part.view = store.views.open(part.bucketId, shardIds);
     const decisions = shardIds.flatMap((shardId) => [...store.transactionsIn(shardId).decisions]);
     return {
-      shards: led.map(({ group }) => this.describe(group)),
+      shards: ledGroups.map(({ group }) => this.describe(group)),
       atMs: Math.floor(clock.wallMs()),
-      locking: part.view.locking,
+      locking: part.view.lockingAttempts,
       decided: decisions.map(({ attempt, branch }) => [attempt.toString('base64'), branch]),
     };
   }
 
   private async resume(
-    part: Part,
-    { snapshot: id, atMs = this.parts.clock.wallMs(), decided = [] }: Step<'resume'>,
+    part: SnapshotPart,
+    { snapshot: id, atMs = this.deps.clock.wallMs(), decided = [] }: StepRequest<'resume'>,
   ): Promise<void> {
-    const { reads, groups, options } = this.parts;
-    const { held, view } = part;
-    const wasHeld = held?.pause.isIntact() === true;
-    held?.pause.end();
+    const { reads, groups, options } = this.deps;
+    const { holdState, view } = part;
+    const wasHeld = holdState?.pause.isIntact() === true;
+    holdState?.pause.end();
     // A deposed leader may not know that another one has accepted writes.
-    const confirm = ({ group, term }: Led): Promise<boolean> =>
+    const confirmLeadership = ({ group, term }: LedGroup): Promise<boolean> =>
       new Promise((resolve) =>
-        reads.confirmLog(group, (index) => resolve(index !== undefined && group.raft.currentTerm === term)),
+        reads.confirmIgnoringLocks(group, (index) => resolve(index !== undefined && group.raft.currentTerm === term)),
       );
-    if (!wasHeld || view === undefined || (await Promise.all(held.led.map(confirm))).includes(false)) {
+    if (
+      !wasHeld ||
+      view === undefined ||
+      (await Promise.all(holdState.ledGroups.map(confirmLeadership))).includes(false)
+    ) {
       this.release(part);
-      throw interrupted();
+      throw interruptedError();
     }
-    if (this.byRandom.get(part.random) !== part) throw interrupted();
+    if (this.partsByRandomId.get(part.randomId) !== part) throw interruptedError();
     this.counts.scanSnapshotsTaken++;
     // Only one shard has keys of an ordered bucket. The others were needed for their transactions.
     if (nodesOfSnapshot(id)?.includes(options.nodeId) !== true) {
@@ -291,12 +310,12 @@ export class ScanSnapshots {
       return;
     }
     view.settle(decided);
-    part.open = { id, view, atMs, share: Math.min(1, held.led.length / groups.size) };
+    part.open = { id, view, atMs, share: Math.min(1, holdState.ledGroups.length / groups.size) };
   }
 
-  private release(part: Part): void {
-    if (this.byRandom.get(part.random) === part) this.byRandom.delete(part.random);
-    part.held?.pause.end();
+  private release(part: SnapshotPart): void {
+    if (this.partsByRandomId.get(part.randomId) === part) this.partsByRandomId.delete(part.randomId);
+    part.holdState?.pause.end();
     void part.view?.close();
   }
 }

@@ -25,101 +25,112 @@ import {
   type CutShard,
   encodeBarrier,
   type HeldShard,
-  ownCommand,
+  internalCommand,
 } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeOwn } from '../groups/own-entries.js';
+import { proposeInternal } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const maxHoldMs = 1000;
 
 type CutRequest = Extract<BackupRequest, { readonly op: 'cut' }>;
 
-export type WriteBarrierParts = {
+export type WriteBarrierDeps = {
   readonly clock: Clock;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly options: { readonly nodeId: NodeId };
 };
 
 /** The name under which snapshot scans hold shards (`ScanPauses`). A backup's hold replaces theirs. */
-export const scansCut = 'scans';
+export const scanHoldId = 'scans';
 
-export const isHeldForBackup = (group: Group): boolean => group.isHeld && group.hold?.cut !== scansCut;
+export const isHeldForBackup = (group: RaftGroup): boolean =>
+  group.areWritesPaused && group.writePause?.cut !== scanHoldId;
 
 /** Whether the group is the leader of a shard that has keys, and can hold its writes. */
-export function leadsData(groups: RaftGroups, { shardId, raft, leaderTerm, isRemoved, installing }: Group): boolean {
-  const isInOffice = raft.isLeader && leaderTerm === raft.currentTerm;
-  return shardId !== systemShardId && isInOffice && !isRemoved && !installing && !groups.isParting;
+export function leadsDataShard(
+  groups: RaftGroups,
+  { shardId, raft, leaderTerm, isRemoved, isInstalling }: RaftGroup,
+): boolean {
+  const isEstablishedLeader = raft.isLeader && leaderTerm === raft.currentTerm;
+  return shardId !== systemShardId && isEstablishedLeader && !isRemoved && !isInstalling && !groups.isShuttingDown;
 }
 
 export function releaseHolds(groups: RaftGroups, cut: string): void {
   for (const group of groups) {
-    if (group.hold?.cut !== cut) continue;
-    group.hold = undefined;
-    groups.mark(group);
+    if (group.writePause?.cut !== cut) continue;
+    group.writePause = undefined;
+    groups.markForTurn(group);
   }
 }
 
 export class WriteBarrier {
   readonly counters = { shardsHeld: 0, shardsCut: 0 };
 
-  constructor(private readonly parts: WriteBarrierParts) {}
+  constructor(private readonly deps: WriteBarrierDeps) {}
 
-  private leads(group: Group): boolean {
-    return leadsData(this.parts.groups, group);
+  private leads(group: RaftGroup): boolean {
+    return leadsDataShard(this.deps.groups, group);
   }
 
   /** Pauses writes to the shards led here and returns those shards. Throws BUSY while another backup holds them. */
-  hold(cut: string, forMs: number): readonly HeldShard[] {
-    const led = [...this.parts.groups].filter((group) => this.leads(group));
-    if (led.some((group) => isHeldForBackup(group) && group.hold?.cut !== cut)) {
+  hold(cut: string, durationMs: number): readonly HeldShard[] {
+    const ledGroups = [...this.deps.groups].filter((group) => this.leads(group));
+    if (ledGroups.some((group) => isHeldForBackup(group) && group.writePause?.cut !== cut)) {
       throw new RingraftError('BUSY', 'another backup is starting; retry shortly');
     }
-    for (const group of led) group.hold = { cut, term: group.raft.currentTerm };
-    this.counters.shardsHeld += led.length;
-    this.parts.clock.after(Math.min(forMs, maxHoldMs), () => this.release(cut));
-    return led.map(({ shardId, raft }) => ({ shardId, term: raft.currentTerm }));
+    for (const group of ledGroups) group.writePause = { cut, term: group.raft.currentTerm };
+    this.counters.shardsHeld += ledGroups.length;
+    this.deps.clock.after(Math.min(durationMs, maxHoldMs), () => this.release(cut));
+    return ledGroups.map(({ shardId, raft }) => ({ shardId, term: raft.currentTerm }));
   }
 
   /** Appends the barriers and returns the shards that got one. Writes resume on all held shards. */
   cut({ cut, shards, over }: CutRequest): readonly CutShard[] {
-    const done: CutShard[] = [];
+    const cutShards: CutShard[] = [];
     for (const { shardId, term, nodeId } of shards) {
-      const group = this.parts.groups.get(shardId as Group['shardId']);
+      const group = this.deps.groups.get(shardId as RaftGroup['shardId']);
       if (group === undefined || !this.isHeldFor(group, cut, term)) continue;
-      group.hold = undefined;
-      const barrier = this.propose(
+      group.writePause = undefined;
+      const barrier = this.proposeBarrier(
         group,
         { cut, ...(over === undefined ? {} : { over }) },
         nodeId as NodeId | undefined,
       );
-      if (barrier !== undefined) done.push(barrier);
-      this.parts.groups.mark(group);
+      if (barrier !== undefined) cutShards.push(barrier);
+      this.deps.groups.markForTurn(group);
     }
     this.release(cut);
-    this.counters.shardsCut += done.length;
-    return done;
+    this.counters.shardsCut += cutShards.length;
+    return cutShards;
   }
 
-  private isHeldFor(group: Group, cut: string, term: number): boolean {
-    return group.hold?.cut === cut && group.hold.term === term && group.isHeld && this.leads(group);
+  private isHeldFor(group: RaftGroup, cut: string, term: number): boolean {
+    return (
+      group.writePause?.cut === cut && group.writePause.term === term && group.areWritesPaused && this.leads(group)
+    );
   }
 
-  private propose(group: Group, about: Omit<Barrier, 'replicaId'>, node: NodeId | undefined): CutShard | undefined {
+  private proposeBarrier(
+    group: RaftGroup,
+    barrierFields: Omit<Barrier, 'replicaId'>,
+    node: NodeId | undefined,
+  ): CutShard | undefined {
     const { shardId, raft, nodes } = group;
-    const wanted = node === undefined ? noReplica : group.voterOn(node);
-    const replicaId = wanted !== noReplica && raft.isResponsive(wanted) ? wanted : group.replicaId;
-    const value = encodeBarrier({ ...about, replicaId });
-    const proposed = proposeOwn(this.parts, group, [
-      ownCommand(CommandKind.Barrier, systemBucketId, emptyBytes, { value }),
+    const preferredReplicaId = node === undefined ? noReplica : group.voterOn(node);
+    const replicaId =
+      preferredReplicaId !== noReplica && raft.isResponsive(preferredReplicaId) ? preferredReplicaId : group.replicaId;
+    const value = encodeBarrier({ ...barrierFields, replicaId });
+    const position = proposeInternal(this.deps, group, [
+      internalCommand(CommandKind.Barrier, systemBucketId, emptyBytes, { value }),
     ]);
-    const nodeId = nodes.get(replicaId) ?? this.parts.options.nodeId;
-    return proposed === undefined ? undefined : { shardId, ...proposed, nodeId };
+    const nodeId = nodes.get(replicaId) ?? this.deps.options.nodeId;
+    return position === undefined ? undefined : { shardId, ...position, nodeId };
   }
 
   private release(cut: string): void {
-    releaseHolds(this.parts.groups, cut);
+    releaseHolds(this.deps.groups, cut);
   }
 }

@@ -28,20 +28,20 @@ import {
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../../../protocol/transport/index.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
   changesSubject,
   decodeChangesRequest,
-  encodeChangesAnswer,
-  filterIn,
+  encodeChangesResponse,
+  parseFilterField,
+  parseStreamCredit,
   type ResetReason,
   type ShardChange,
   type ShardChanges,
   StreamSender,
-  streamCreditIn,
 } from '../../../protocol/wire/index.js';
-import type { Change, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { ChangeRingEntry, StateMachine } from '../../../storage/state-machine/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -49,21 +49,21 @@ import type { ShardReads } from '../operations/reads.js';
 import {
   bytesOf,
   firstShardOf,
-  fitting,
-  heedsHasMore,
+  omitOversizedValue,
+  supportsHasMore,
+  takeChangesThatFit,
   wireChange,
   wireRemoval,
-  withValueUpTo,
 } from './change-responses.js';
 import { streamChanges } from './change-stream.js';
-import { QuietShards } from './quiet-shards.js';
+import { ChangePollIndex } from './quiet-shards.js';
 import { VersionServer } from './version-server.js';
 
 /** The maximum wait of a long poll. It limits how long the request of a vanished node is kept. */
 const maxWaitMs = 10_000;
 /** The timeout for confirming leadership. It is shorter than the requester's own timeout. */
-const maxConfirmMs = 800;
-const quorumCheckEveryMs = 100;
+const confirmTimeoutMs = 800;
+const quorumCheckIntervalMs = 100;
 const maxRemovalsPerResponse = 1000;
 /** The maximum number of changes per shard in one response. */
 export const maxChangesPerResponse = 4096;
@@ -72,56 +72,56 @@ export const maxWaitingRequests = 65_536;
 /** How long another node waits for the response when it asks which keys were removed. */
 const removalsTimeoutMs = 500;
 /** How long the values of changes are still kept in memory after the last request, in case a watcher returns. */
-const watchedMs = 60_000;
+const valueRetentionMs = 60_000;
 /** A longer value is left out of the response, and the requester reads it separately. */
 const maxValueBytes = 64 * 1024;
 /** The encoded size of a shard in a response, without its changes and its failover log. */
 const shardOverheadBytes = 24;
 /** The encoded size of a shard that another node leads, without that node's name. */
-const notLedBytes = 5;
+const notLedShardBytes = 5;
 /** The limit of the leaders' names in one response. They are only hints, so further ones are left empty. */
 const maxHintBytes = 4 * 1024;
 /** Reserved for the hints, and for the first change without its value, which is always sent with its failover log. */
-const answerOverheadBytes = 16 * 1024;
+const responseOverheadBytes = 16 * 1024;
 const resetCounters = {
   expired: 'watchResetsExpired',
   replaced: 'watchResetsReplaced',
   diverged: 'watchResetsDiverged',
 } as const;
 
-type Done = (answer: ChangesAnswer) => void;
-type Poll = {
-  readonly request: ChangesRequest;
+type RespondWithChanges = (response: ChangeFeedResponse) => void;
+type ChangePoll = {
+  readonly request: ChangeFeedRequest;
   readonly dueMs: number;
-  readonly done: Done;
+  readonly respond: RespondWithChanges;
   readonly bucketId: BucketId;
   /** By shard, the revision up to which there was no change to report. A negative one asks for the newest revision. */
-  readonly looked: Map<ShardId, number>;
+  readonly checkedRevisions: Map<ShardId, number>;
   /** Whether the request must be answered now instead of waiting. */
-  hasNews: boolean;
+  hasUpdates: boolean;
 };
 
-export type ChangeServerParts = {
+export type ChangeServerDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly groups: RaftGroups;
   readonly store: StateMachine;
-  readonly maps: LocalMap;
-  readonly reads: Pick<ShardReads, 'confirm'>;
-  readonly peers: { lastHeardMs(node: NodeId): number };
+  readonly localMap: LocalMap;
+  readonly reads: Pick<ShardReads, 'confirmReadIndex'>;
+  readonly peers: { lastContactMs(node: NodeId): number };
 };
 
 export class ChangeServer {
   private subscription: BusSubscription | undefined;
-  private readonly waiting = new Set<Poll>();
-  private readonly quiet: QuietShards<Poll>;
+  private readonly waitingPolls = new Set<ChangePoll>();
+  private readonly pollIndex: ChangePollIndex<ChangePoll>;
   private readonly removalReads: WorkQueue;
-  private readonly versions: VersionServer;
+  private readonly versionServer: VersionServer;
   /** The waiting requests to recheck at the end of this turn, because one of their shards changed. */
-  private readonly stirred = new Set<Poll>();
-  private askedMs = Number.NEGATIVE_INFINITY;
+  private readonly pollsToRecheck = new Set<ChangePoll>();
+  private lastRequestMs = Number.NEGATIVE_INFINITY;
   private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
   readonly counters = {
     changeQuestions: 0,
@@ -133,19 +133,20 @@ export class ChangeServer {
     watchResetsDiverged: 0,
   };
 
-  constructor(private readonly parts: ChangeServerParts) {
-    this.quiet = new QuietShards(parts.store);
-    this.removalReads = new WorkQueue(parts.clock, 'reads of deleted keys', { ...defaultWorkLimits, maxRunning: 4 });
-    this.versions = new VersionServer({
-      ...parts,
+  constructor(private readonly deps: ChangeServerDeps) {
+    this.pollIndex = new ChangePollIndex(deps.store);
+    this.removalReads = new WorkQueue(deps.clock, 'reads of deleted keys', { ...defaultWorkLimits, maxRunning: 4 });
+    this.versionServer = new VersionServer({
+      ...deps,
       ledGroup: (shardId) => this.ledGroup(shardId),
-      confirm: (shardId, done) => this.confirm({ shards: [shardId] }, (led) => done(led.size > 0)),
+      confirmLeadership: (shardId, onConfirmed) =>
+        this.confirmLeadership({ shards: [shardId] }, (ledShards) => onConfirmed(ledShards.size > 0)),
       onRefused: () => this.counters.changeQuestionsRefused++,
     });
   }
 
   start(): void {
-    const { bus, options } = this.parts;
+    const { bus, options } = this.deps;
     const subject = changesSubject(options.cluster, options.nodeId);
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
@@ -156,48 +157,52 @@ export class ChangeServer {
 
   private receive({ payload, replyTo, headers }: BusMessage): void {
     if (replyTo === undefined) return;
-    let request: ChangesRequest;
+    let request: ChangeFeedRequest;
     try {
       request = decodeChangesRequest(payload);
       // This throws for an invalid filter.
-      filterIn(request);
+      parseFilterField(request);
     } catch {
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         {},
         'dropped a malformed request for changes: if this recurs, check what else publishes on the subjects of the cluster',
       );
       return;
     }
-    const { bus, clock, options } = this.parts;
-    const publish = (response: Buffer, how?: PublishOptions): void => bus.publish('client', replyTo, response, how);
-    const creditBytes = streamCreditIn(headers);
+    const { bus, clock, options } = this.deps;
+    const publish = (response: Buffer, publishOptions?: PublishOptions): void =>
+      bus.publish('client', replyTo, response, publishOptions);
+    const creditBytes = parseStreamCredit(headers);
     if (creditBytes === undefined) {
-      this.ask(request, (answer) => publish(encodeChangesAnswer(answer)));
+      this.handleRequest(request, (response) => publish(encodeChangesResponse(response)));
       return;
     }
     this.counters.changeQuestions++;
     const sender = new StreamSender(creditBytes, options.nodeId, bus.newInbox());
-    const serve = (next: ChangesRequest, done: Done): void => this.serve(next, done);
+    const serve = (nextRequest: ChangeFeedRequest, respond: RespondWithChanges): void =>
+      this.serve(nextRequest, respond);
     streamChanges({ clock, sender, serve, publish }, { ...request, waitMs: Math.min(request.waitMs, maxWaitMs) });
   }
 
   /** Handles one request. This node's own watchers call it directly, without NATS. */
-  ask(request: ChangesRequest, done: Done): void {
+  handleRequest(request: ChangeFeedRequest, respond: RespondWithChanges): void {
     this.counters.changeQuestions++;
-    this.serve(request, done);
+    this.serve(request, respond);
   }
 
-  private serve(request: ChangesRequest, done: Done): void {
+  private serve(request: ChangeFeedRequest, respond: RespondWithChanges): void {
     if (request.versions) {
-      this.versions.ask(request, request.versions, this.capacityFor(request), done);
+      this.versionServer.handleRequest(request, request.versions, this.capacityFor(request), respond);
       return;
     }
-    this.askedMs = this.parts.clock.nowMs();
-    this.parts.store.rememberValues(true);
-    if (request.removals || request.isOver) this.admitRemovals(request, done);
+    this.lastRequestMs = this.deps.clock.nowMs();
+    this.deps.store.setKeepsChangeValues(true);
+    if (request.removals || request.isOver) this.admitRemovals(request, respond);
     else if (request.isFresh) {
-      this.confirm(request, (led) => done(this.found(pollOf(request, 0, done), (shard) => led.has(shard))));
-    } else this.respondOrWait(request, done);
+      this.confirmLeadership(request, (ledShards) =>
+        respond(this.buildResponse(createPoll(request, 0, respond), (shard) => ledShards.has(shard))),
+      );
+    } else this.respondOrWait(request, respond);
   }
 
   /** Counts the resets sent to this node's watchers. */
@@ -210,266 +215,293 @@ export class ChangeServer {
     this.counters[name]++;
   }
 
-  private refuse(done: Done): void {
+  private refuse(respond: RespondWithChanges): void {
     this.counters.changeQuestionsRefused++;
-    done({ shards: [], notLed: [], leaders: [] });
+    respond({ shards: [], notLed: [], leaders: [] });
   }
 
-  private ledGroup(shardId: number): Group | undefined {
-    const group = this.parts.groups.get(shardId as ShardId);
-    return group?.isReadable === true && group.raft.isLeader && this.hearsQuorum(group) ? group : undefined;
+  private ledGroup(shardId: number): RaftGroup | undefined {
+    const group = this.deps.groups.get(shardId as ShardId);
+    return group?.isReadable === true && group.raft.isLeader && this.hasQuorumContact(group) ? group : undefined;
   }
 
-  private hearsQuorum({ raft, nodes }: Group): boolean {
-    const { clock, peers } = this.parts;
+  private hasQuorumContact({ raft, nodes }: RaftGroup): boolean {
+    const { clock, peers } = this.deps;
     const nowMs = clock.nowMs();
-    return raft.hearsQuorum((replica) => {
+    return raft.hasQuorumContact((replica) => {
       const node = nodes.get(replica);
-      return node === undefined ? Number.POSITIVE_INFINITY : nowMs - peers.lastHeardMs(node);
+      return node === undefined ? Number.POSITIVE_INFINITY : nowMs - peers.lastContactMs(node);
     });
   }
 
-  private hasRequestedRange(shardId: ShardId, { shardCount = 0 }: ChangesRequest): boolean {
+  private hasRequestedRange(shardId: ShardId, { shardCount = 0 }: ChangeFeedRequest): boolean {
     if (shardCount === 0) return true;
-    const { maps } = this.parts;
-    return shardCount <= maps.current.shards.length && maps.halvesOf(shardId, shardCount).length === 0;
+    const { localMap } = this.deps;
+    return shardCount <= localMap.current.shards.length && localMap.childShardsOf(shardId, shardCount).length === 0;
   }
 
   /** Keeps only the shard's own keys. After a split, both halves remember the changes of the whole range. */
-  private *ownOf<Kind extends { readonly key: Buffer }>(shardId: ShardId, changes: Iterable<Kind>): Generator<Kind> {
-    const { maps } = this.parts;
-    for (const change of changes) if (!maps.hasSplits || maps.shardAt(ringHash(change.key)) === shardId) yield change;
+  private *filterOwnKeys<ChangeWithKey extends { readonly key: Buffer }>(
+    shardId: ShardId,
+    changes: Iterable<ChangeWithKey>,
+  ): Generator<ChangeWithKey> {
+    const { localMap } = this.deps;
+    for (const change of changes)
+      if (!localMap.hasSplits || localMap.shardAt(ringHash(change.key)) === shardId) yield change;
   }
 
   /**
    * Calls back with the shards whose leadership ReadIndex has confirmed, once they have applied everything committed
-   * before the request. A slow shard does not hold up the others beyond `maxConfirmMs`: its leader may have lost its
+   * before the request. A slow shard does not hold up the others beyond `confirmTimeoutMs`: its leader may have lost its
    * quorum or its disk.
    */
-  private confirm({ shards }: Pick<ChangesRequest, 'shards'>, done: (led: ReadonlySet<ShardId>) => void): void {
-    const led = new Set<ShardId>();
-    let open = 1;
-    const timer = this.parts.clock.after(maxConfirmMs, () => {
-      open = Number.POSITIVE_INFINITY;
-      done(new Set(led));
+  private confirmLeadership(
+    { shards }: Pick<ChangeFeedRequest, 'shards'>,
+    onConfirmed: (ledShards: ReadonlySet<ShardId>) => void,
+  ): void {
+    const ledShards = new Set<ShardId>();
+    let pendingConfirmations = 1;
+    const timer = this.deps.clock.after(confirmTimeoutMs, () => {
+      pendingConfirmations = Number.POSITIVE_INFINITY;
+      onConfirmed(new Set(ledShards));
     });
-    const settle = (): void => {
-      if (--open > 0) return;
+    const finishOne = (): void => {
+      if (--pendingConfirmations > 0) return;
       timer.cancel();
-      done(led);
+      onConfirmed(ledShards);
     };
     for (const shard of shards as ShardId[]) {
       const group = this.ledGroup(shard);
       if (group === undefined) continue;
-      open++;
-      this.parts.reads.confirm(group, (index) => {
-        if (index !== undefined && this.ledGroup(shard) !== undefined) led.add(shard);
-        settle();
+      pendingConfirmations++;
+      this.deps.reads.confirmReadIndex(group, (index) => {
+        if (index !== undefined && this.ledGroup(shard) !== undefined) ledShards.add(shard);
+        finishOne();
       });
     }
-    settle();
+    finishOne();
   }
 
-  private respondOrWait(request: ChangesRequest, done: Done): void {
-    const dueMs = this.parts.clock.nowMs() + Math.min(request.waitMs, maxWaitMs);
-    const question = pollOf(request, dueMs, done);
-    const answer = this.found(question);
-    if (request.waitMs === 0 || question.hasNews) {
-      done(answer);
+  private respondOrWait(request: ChangeFeedRequest, respond: RespondWithChanges): void {
+    const dueMs = this.deps.clock.nowMs() + Math.min(request.waitMs, maxWaitMs);
+    const poll = createPoll(request, dueMs, respond);
+    const response = this.buildResponse(poll);
+    if (request.waitMs === 0 || poll.hasUpdates) {
+      respond(response);
       return;
     }
-    if (this.waiting.size >= maxWaitingRequests) {
+    if (this.waitingPolls.size >= maxWaitingRequests) {
       this.counters.changeQuestionsRefused++;
       // An empty response would be taken for "nothing has changed", and repeated at once.
-      done({ shards: [], notLed: request.shards, leaders: request.shards.map(() => '') });
+      respond({ shards: [], notLed: request.shards, leaders: request.shards.map(() => '') });
       return;
     }
-    this.waiting.add(question);
-    this.quiet.add(question);
+    this.waitingPolls.add(poll);
+    this.pollIndex.add(poll);
   }
 
-  private end(question: Poll, answer: ChangesAnswer): void {
-    this.waiting.delete(question);
-    this.stirred.delete(question);
-    this.quiet.remove(question);
-    question.done(answer);
+  private completePoll(poll: ChangePoll, response: ChangeFeedResponse): void {
+    this.waitingPolls.delete(poll);
+    this.pollsToRecheck.delete(poll);
+    this.pollIndex.remove(poll);
+    poll.respond(response);
   }
 
-  onApplied({ shardId }: Group): void {
-    this.versions.onApplied(shardId);
-    if (this.waiting.size === 0) return;
-    for (const question of this.quiet.advance(shardId)) this.stirred.add(question);
+  onApplied({ shardId }: RaftGroup): void {
+    this.versionServer.onApplied(shardId);
+    if (this.waitingPolls.size === 0) return;
+    for (const poll of this.pollIndex.advance(shardId)) this.pollsToRecheck.add(poll);
   }
 
-  onRole({ shardId }: Group): void {
-    for (const question of this.quiet.requestsOf(shardId)) this.stirred.add(question);
+  onRole({ shardId }: RaftGroup): void {
+    for (const poll of this.pollIndex.requestsOf(shardId)) this.pollsToRecheck.add(poll);
   }
 
   /** Rechecks the waiting requests, because the new map may have split one of their shards. */
   onMap(): void {
-    if (!this.parts.maps.hasSplits) return;
-    for (const question of this.waiting) this.stirred.add(question);
-    this.parts.groups.schedule();
+    if (!this.deps.localMap.hasSplits) return;
+    for (const poll of this.waitingPolls) this.pollsToRecheck.add(poll);
+    this.deps.groups.scheduleTurn();
   }
 
   flush(): void {
-    if (this.stirred.size === 0) return;
-    for (const question of [...this.stirred]) {
-      const answer = this.found(question);
-      if (question.hasNews) this.end(question, answer);
+    if (this.pollsToRecheck.size === 0) return;
+    for (const poll of [...this.pollsToRecheck]) {
+      const response = this.buildResponse(poll);
+      if (poll.hasUpdates) this.completePoll(poll, response);
     }
-    this.stirred.clear();
+    this.pollsToRecheck.clear();
   }
 
   /** Answers the requests whose wait time has ended or whose shards are no longer led here. Called periodically. */
   check(nowMs: number): void {
-    this.versions.check(nowMs);
-    for (const question of [...this.waiting]) {
-      if (question.dueMs <= nowMs) this.end(question, this.found(question));
+    this.versionServer.check(nowMs);
+    for (const poll of [...this.waitingPolls]) {
+      if (poll.dueMs <= nowMs) this.completePoll(poll, this.buildResponse(poll));
     }
     if (nowMs >= this.quorumCheckDueMs) {
-      this.quorumCheckDueMs = nowMs + quorumCheckEveryMs;
-      for (const shardId of this.quiet.shardIds) {
+      this.quorumCheckDueMs = nowMs + quorumCheckIntervalMs;
+      for (const shardId of this.pollIndex.shardIds) {
         if (this.ledGroup(shardId) !== undefined) continue;
-        for (const question of this.quiet.requestsOf(shardId)) this.end(question, this.found(question));
+        for (const poll of this.pollIndex.requestsOf(shardId)) this.completePoll(poll, this.buildResponse(poll));
       }
     }
-    if (nowMs - this.askedMs > watchedMs) this.parts.store.rememberValues(false);
+    if (nowMs - this.lastRequestMs > valueRetentionMs) this.deps.store.setKeepsChangeValues(false);
   }
 
   /**
    * Builds the response. Shards without changes since the requester's revision are omitted, unless it asks for the
    * newest revision.
    */
-  private found(
-    question: Poll,
+  private buildResponse(
+    poll: ChangePoll,
     isLed = (shard: ShardId): boolean => this.ledGroup(shard) !== undefined,
-  ): ChangesAnswer {
-    const { request } = question;
-    const answer: ChangesAnswer = { shards: [], notLed: [], leaders: [] };
+  ): ChangeFeedResponse {
+    const { request } = poll;
+    const response: ChangeFeedResponse = { shards: [], notLed: [], leaders: [] };
     const { since, isFresh } = request;
     let bytesLeft = this.capacityFor(request);
     let hintBytes = 0;
     let isFull = false;
-    const first = firstShardOf(request);
+    const firstPosition = firstShardOf(request);
     for (let step = 0; step < request.shards.length; step++) {
-      const at = (first + step) % request.shards.length;
-      const shard = request.shards[at] as ShardId;
+      const position = (firstPosition + step) % request.shards.length;
+      const shard = request.shards[position] as ShardId;
       if (!isLed(shard) || !this.hasRequestedRange(shard, request)) {
-        question.hasNews = true;
-        answer.notLed.push(shard);
-        const leader = this.parts.groups.get(shard)?.leaderNode ?? '';
+        poll.hasUpdates = true;
+        response.notLed.push(shard);
+        const leader = this.deps.groups.get(shard)?.leaderNode ?? '';
         hintBytes += leader.length;
-        answer.leaders.push(hintBytes <= maxHintBytes ? leader : '');
+        response.leaders.push(hintBytes <= maxHintBytes ? leader : '');
         continue;
       }
       if (isFull) continue;
-      const known = this.quiet.knownOf(question, shard);
-      const failoverLog = this.failoverLogFor(shard, request.failoverNumbers?.[at]);
-      const headBytes = shardOverheadBytes + (failoverLog?.length ?? 0);
-      const told = this.changesOf(shard, known, request, bytesLeft - headBytes);
-      question.hasNews ||= told.changes.length > 0 || told.isForgotten || told.hasMore === true || known < 0;
-      if (!isFresh && told.revision + 1 === since[at] && failoverLog === undefined) continue;
-      bytesLeft -= headBytes + bytesOf(told.changes);
+      const knownRevision = this.pollIndex.knownRevisionOf(poll, shard);
+      const failoverLog = this.failoverLogFor(shard, request.failoverNumbers?.[position]);
+      const headerBytes = shardOverheadBytes + (failoverLog?.length ?? 0);
+      const shardChanges = this.changesOf(shard, knownRevision, request, bytesLeft - headerBytes);
+      poll.hasUpdates ||=
+        shardChanges.changes.length > 0 ||
+        shardChanges.isForgotten ||
+        shardChanges.hasMore === true ||
+        knownRevision < 0;
+      if (!isFresh && shardChanges.revision + 1 === since[position] && failoverLog === undefined) continue;
+      bytesLeft -= headerBytes + bytesOf(shardChanges.changes);
       isFull = bytesLeft < 0;
-      question.hasNews ||= isFull;
-      if (isFull && answer.shards.length > 0) continue;
-      answer.shards.push(failoverLog === undefined ? told : { ...told, failoverLog });
+      poll.hasUpdates ||= isFull;
+      if (isFull && response.shards.length > 0) continue;
+      response.shards.push(failoverLog === undefined ? shardChanges : { ...shardChanges, failoverLog });
     }
-    return answer;
+    return response;
   }
 
   /** Returns undefined if the requester wants no failover log, or already has its entry for the newest revision. */
-  private failoverLogFor(shardId: ShardId, known: number | undefined): Buffer | undefined {
-    if (known === undefined) return undefined;
-    const { store } = this.parts;
-    const log = store.places.failoverLogOf(shardId);
-    return log.numberAt(store.revisionOf(shardId)) === known ? undefined : log.bytes;
+  private failoverLogFor(shardId: ShardId, knownFailoverNumber: number | undefined): Buffer | undefined {
+    if (knownFailoverNumber === undefined) return undefined;
+    const { store } = this.deps;
+    const log = store.openShards.failoverLogOf(shardId);
+    return log.numberAt(store.revisionOf(shardId)) === knownFailoverNumber ? undefined : log.bytes;
   }
 
-  private capacityFor(request: ChangesRequest): number {
+  private capacityFor(request: ChangeFeedRequest): number {
     return Math.min(this.messageCapacityFor(request), request.maxBytes || Number.POSITIVE_INFINITY);
   }
 
-  private messageCapacityFor({ shards }: ChangesRequest): number {
-    return this.parts.bus.maxPayloadBytes - answerOverheadBytes - notLedBytes * shards.length;
+  private messageCapacityFor({ shards }: ChangeFeedRequest): number {
+    return this.deps.bus.maxPayloadBytes - responseOverheadBytes - notLedShardBytes * shards.length;
   }
 
-  private changesOf(shard: ShardId, known: number, request: ChangesRequest, bytesLeft: number): ShardChanges {
-    const { store } = this.parts;
+  private changesOf(
+    shard: ShardId,
+    knownRevision: number,
+    request: ChangeFeedRequest,
+    bytesLeft: number,
+  ): ShardChanges {
+    const { store } = this.deps;
     const { bucketId, prefix = emptyBytes, isExact = false } = request;
     const revision = store.revisionOf(shard);
-    const maxCount = heedsHasMore(request) ? maxChangesPerResponse : Number.POSITIVE_INFINITY;
-    const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, { prefix, isExact });
+    const maxCount = supportsHasMore(request) ? maxChangesPerResponse : Number.POSITIVE_INFINITY;
+    const changes =
+      knownRevision < 0 ? [] : store.changesSince(shard, knownRevision, bucketId as BucketId, { prefix, isExact });
     if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
-    const head = { shard, revision, isForgotten: false };
-    const capacity = this.messageCapacityFor(request);
-    const convert = (change: Change): ShardChange => withValueUpTo(capacity, this.told(change));
-    return fitting(head, this.ownOf(shard, changes), convert, bytesLeft, maxCount);
+    const header = { shard, revision, isForgotten: false };
+    const capacityBytes = this.messageCapacityFor(request);
+    const convert = (change: ChangeRingEntry): ShardChange =>
+      omitOversizedValue(capacityBytes, this.toWireChange(change));
+    return takeChangesThatFit(header, this.filterOwnKeys(shard, changes), convert, bytesLeft, maxCount);
   }
 
   /**
    * Converts a change for the response. A value missing from the change buffer is taken from the value cache, unless
    * the key has changed again. In that case the later change is reported too.
    */
-  private told(change: Change): ShardChange {
-    const told = wireChange(change);
-    if (!told.lacksValue) return told;
-    const found = this.parts.store.getNow(change.bucketId, change.key, 0);
-    if (typeof found !== 'object' || found.value?.revision !== change.revision) return told;
-    const { value } = found.value;
-    return value.length > maxValueBytes ? told : { ...told, value: Buffer.from(value), lacksValue: false };
+  private toWireChange(change: ChangeRingEntry): ShardChange {
+    const converted = wireChange(change);
+    if (!converted.lacksValue) return converted;
+    const cachedEntry = this.deps.store.getCached(change.bucketId, change.key, 0);
+    if (typeof cachedEntry !== 'object' || cachedEntry.value?.revision !== change.revision) return converted;
+    const { value } = cachedEntry.value;
+    return value.length > maxValueBytes ? converted : { ...converted, value: Buffer.from(value), lacksValue: false };
   }
 
-  private admitRemovals(request: ChangesRequest, done: Done): void {
+  private admitRemovals(request: ChangeFeedRequest, respond: RespondWithChanges): void {
     this.removalReads.add({
-      deadlineMs: this.parts.clock.nowMs() + removalsTimeoutMs,
-      run: (turn) => void this.sendRemovals(request, done).finally(() => turn.end()),
-      refuse: () => this.refuse(done),
+      deadlineMs: this.deps.clock.nowMs() + removalsTimeoutMs,
+      run: (turn) => void this.sendRemovals(request, respond).finally(() => turn.end()),
+      refuse: () => this.refuse(respond),
     });
   }
 
-  private async sendRemovals(request: ChangesRequest, done: Done): Promise<void> {
+  private async sendRemovals(request: ChangeFeedRequest, respond: RespondWithChanges): Promise<void> {
     const { shards, since, bucketId, isOver } = request;
     const shardId = shards[0] as ShardId;
     if (this.ledGroup(shardId) === undefined) {
-      done({ shards: [], notLed: [shardId], leaders: [''] });
+      respond({ shards: [], notLed: [shardId], leaders: [''] });
       return;
     }
-    const { store, clock } = this.parts;
-    const newest = store.revisionOf(shardId);
+    const { store, clock } = this.deps;
+    const newestRevision = store.revisionOf(shardId);
     try {
-      const known = (since[0] ?? 1) - 1;
+      const knownRevision = (since[0] ?? 1) - 1;
       const removals = isOver
-        ? await store.overSince(shardId, bucketId as BucketId, known, clock.wallMs())
-        : await store.removalsSince(shardId, known, maxRemovalsPerResponse);
+        ? await store.expiredSince(shardId, bucketId as BucketId, knownRevision, clock.wallMs())
+        : await store.removalsSince(shardId, knownRevision, maxRemovalsPerResponse);
       if (!this.hasRequestedRange(shardId, request)) {
-        done({ shards: [], notLed: [shardId], leaders: [''] });
+        respond({ shards: [], notLed: [shardId], leaders: [''] });
         return;
       }
-      const last = removals?.at(-1)?.revision ?? newest;
-      const covered = (removals?.length ?? 0) < maxRemovalsPerResponse ? Math.max(newest, last) : last;
+      const lastRevision = removals?.at(-1)?.revision ?? newestRevision;
+      const coveredRevision =
+        (removals?.length ?? 0) < maxRemovalsPerResponse ? Math.max(newestRevision, lastRevision) : lastRevision;
       // Revision 0 ends a listing of all records. A shard that has never had one would refuse any later position.
-      const revision = known < 0 && removals?.length === 0 ? 0 : covered;
-      const wanted = [...this.ownOf(shardId, removals ?? [])].filter((removal) => removal.bucketId === bucketId);
-      const head = { shard: shardId, revision, isForgotten: removals === undefined };
-      done({ shards: [fitting(head, wanted, wireRemoval, this.capacityFor(request))], notLed: [], leaders: [] });
+      const revision = knownRevision < 0 && removals?.length === 0 ? 0 : coveredRevision;
+      const bucketRemovals = [...this.filterOwnKeys(shardId, removals ?? [])].filter(
+        (removal) => removal.bucketId === bucketId,
+      );
+      const header = { shard: shardId, revision, isForgotten: removals === undefined };
+      respond({
+        shards: [takeChangesThatFit(header, bucketRemovals, wireRemoval, this.capacityFor(request))],
+        notLed: [],
+        leaders: [],
+      });
     } catch (error) {
       // If the state is unreadable here, another replica will lead soon.
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { shardId, error: String(error) },
         'could not read the deleted keys for a watch, which will retry: check the disk if this recurs',
       );
-      done({ shards: [], notLed: [shardId], leaders: [''] });
+      respond({ shards: [], notLed: [shardId], leaders: [''] });
     }
   }
 }
 
-const pollOf = (request: ChangesRequest, dueMs: number, done: Done): Poll => ({
+const createPoll = (request: ChangeFeedRequest, dueMs: number, respond: RespondWithChanges): ChangePoll => ({
   request,
   dueMs,
-  done,
+  respond,
   bucketId: request.bucketId as BucketId,
-  looked: new Map((request.shards as ShardId[]).map((shard, at) => [shard, (request.since[at] ?? 0) - 1])),
-  hasNews: false,
+  checkedRevisions: new Map(
+    (request.shards as ShardId[]).map((shard, position) => [shard, (request.since[position] ?? 0) - 1]),
+  ),
+  hasUpdates: false,
 });

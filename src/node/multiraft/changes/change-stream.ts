@@ -8,51 +8,54 @@
 import type { Clock } from '../../../base/index.js';
 import type { PublishOptions } from '../../../protocol/transport/index.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
-  encodeChangesAnswer,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
+  encodeChangesResponse,
   positionAfter,
   type StreamSender,
   streamHeader,
 } from '../../../protocol/wire/index.js';
 
-export type ChangeStreamParts = {
+export type ChangeStreamDeps = {
   readonly clock: Clock;
   readonly sender: StreamSender;
   /** Answers a request once. */
-  readonly serve: (request: ChangesRequest, done: (answer: ChangesAnswer) => void) => void;
+  readonly serve: (request: ChangeFeedRequest, respond: (response: ChangeFeedResponse) => void) => void;
   readonly publish: (payload: Buffer, options: PublishOptions) => void;
 };
 
 /** The request for the changes after the response. Undefined if the stream must end. */
-function requestAfter(request: ChangesRequest, answer: ChangesAnswer): ChangesRequest | undefined {
-  if (answer.notLed.length > 0 || request.isFresh || request.removals || request.isOver) return undefined;
+function requestAfter(request: ChangeFeedRequest, response: ChangeFeedResponse): ChangeFeedRequest | undefined {
+  if (response.notLed.length > 0 || request.isFresh || request.removals || request.isOver) return undefined;
   if (request.versions) {
-    const page = answer.versions;
+    const page = response.versions;
     const { after, shardRevision } = request.versions;
     if (!page || page.isDiverged || (page.upTo <= after && page.shardRevision <= shardRevision)) return undefined;
     return { ...request, versions: { ...request.versions, ...positionAfter(page) } };
   }
   const since = [...request.since];
-  for (const { shard, revision, failoverLog } of answer.shards) {
-    const at = request.shards.indexOf(shard);
-    if (failoverLog !== undefined || revision + 1 < (since[at] as number)) return undefined;
-    since[at] = revision + 1;
+  for (const { shard, revision, failoverLog } of response.shards) {
+    const position = request.shards.indexOf(shard);
+    if (failoverLog !== undefined || revision + 1 < (since[position] as number)) return undefined;
+    since[position] = revision + 1;
   }
-  return answer.shards.length === 0 ? undefined : { ...request, since };
+  return response.shards.length === 0 ? undefined : { ...request, since };
 }
 
 /** The stream ends at the latest when the request's wait time has passed. */
-export function streamChanges({ clock, sender, serve, publish }: ChangeStreamParts, first: ChangesRequest): void {
-  const endsMs = clock.nowMs() + first.waitMs;
-  const ask = (request: ChangesRequest): void =>
-    serve(request, (answer) => {
-      const payload = encodeChangesAnswer(answer);
-      const waitMs = Math.floor(endsMs - clock.nowMs());
-      const next = waitMs > 0 ? requestAfter(request, answer) : undefined;
-      const mark = next && sender.next(payload.length);
-      publish(payload, { headers: { [streamHeader]: mark ?? sender.last() } });
-      if (next !== undefined && mark !== undefined) ask({ ...next, waitMs });
+export function streamChanges(
+  { clock, sender, serve, publish }: ChangeStreamDeps,
+  firstRequest: ChangeFeedRequest,
+): void {
+  const deadlineMs = clock.nowMs() + firstRequest.waitMs;
+  const serveAndPublish = (request: ChangeFeedRequest): void =>
+    serve(request, (response) => {
+      const payload = encodeChangesResponse(response);
+      const waitMs = Math.floor(deadlineMs - clock.nowMs());
+      const nextRequest = waitMs > 0 ? requestAfter(request, response) : undefined;
+      const streamMarker = nextRequest && sender.nextHeader(payload.length);
+      publish(payload, { headers: { [streamHeader]: streamMarker ?? sender.lastHeader() } });
+      if (nextRequest !== undefined && streamMarker !== undefined) serveAndPublish({ ...nextRequest, waitMs });
     });
-  ask(first);
+  serveAndPublish(firstRequest);
 }

@@ -1,58 +1,61 @@
 /** This node's current knowledge of shard placement and leaders, for routing the requests of its watchers. */
 import type { NodeId, ShardId } from '../../../base/index.js';
-import { type ClusterMap, levelOf, type MapBucket } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import { type ClusterMap, featureLevelOf, type MapBucket } from '../../../protocol/wire/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { LocalMap } from '../map/local-map.js';
 
-type Layout = { readonly shards: readonly ShardId[]; readonly shardAt: (ringPosition: number) => ShardId };
+type RingShardLayout = { readonly shards: readonly ShardId[]; readonly shardAt: (ringPosition: number) => ShardId };
 
-const idsIn = ({ current }: LocalMap): readonly ShardId[] =>
-  current.shards.toSorted((one, other) => one.arcStart - other.arcStart).map(({ id }) => id);
+const shardIdsInRingOrder = ({ current }: LocalMap): readonly ShardId[] =>
+  current.shards.toSorted((a, b) => a.arcStart - b.arcStart).map(({ id }) => id);
 
 export class ShardLocations {
-  private tell: (shardId: ShardId) => void = () => {};
+  private leaderListener: (shardId: ShardId) => void = () => {};
 
   constructor(
-    private readonly maps: LocalMap,
+    private readonly localMap: LocalMap,
     private readonly groups: RaftGroups,
   ) {}
 
   /** Registers the callback for leader changes of the shards that have a local replica. */
-  followLeaders(tell: (shardId: ShardId) => void): void {
-    this.tell = tell;
+  setLeaderListener(leaderListener: (shardId: ShardId) => void): void {
+    this.leaderListener = leaderListener;
   }
 
-  onLeader({ shardId }: Group): void {
-    this.tell(shardId);
+  onLeader({ shardId }: RaftGroup): void {
+    this.leaderListener(shardId);
   }
 
   get current(): ClusterMap {
-    return this.maps.current;
+    return this.localMap.current;
   }
 
   /** The active feature level. */
   get level(): number {
-    return levelOf(this.maps.current);
+    return featureLevelOf(this.localMap.current);
   }
 
   /** The data shards in ring order, without the system shard. */
   get shards(): readonly ShardId[] {
-    return idsIn(this.maps);
+    return shardIdsInRingOrder(this.localMap);
   }
 
-  readonly shardAt = (ringPosition: number): ShardId => this.maps.shardAt(ringPosition);
+  readonly shardAt = (ringPosition: number): ShardId => this.localMap.shardAt(ringPosition);
 
   /** A snapshot of `shards` and `shardAt` that later splits do not affect. */
-  get layout(): Layout {
-    const fixed = new LocalMap(this.maps.current);
-    return { shards: idsIn(fixed), shardAt: (ringPosition) => fixed.shardAt(ringPosition) };
+  get layout(): RingShardLayout {
+    const mapSnapshot = new LocalMap(this.localMap.current);
+    return { shards: shardIdsInRingOrder(mapSnapshot), shardAt: (ringPosition) => mapSnapshot.shardAt(ringPosition) };
   }
 
   /** `shards` and `shardAt` as they were at bootstrap, before any split. */
-  get founding(): Layout {
-    const { maps } = this;
-    return { shards: idsIn(maps.founding), shardAt: (ringPosition) => maps.founding.shardAt(ringPosition) };
+  get initialLayout(): RingShardLayout {
+    const { localMap } = this;
+    return {
+      shards: shardIdsInRingOrder(localMap.founding),
+      shardAt: (ringPosition) => localMap.founding.shardAt(ringPosition),
+    };
   }
 
   /** Returns undefined if the shard has no local replica, or that replica knows no leader. */
@@ -61,14 +64,14 @@ export class ShardLocations {
   }
 
   replicasOf(shardId: ShardId): readonly NodeId[] {
-    return this.maps.shard(shardId)?.replicas.map(({ nodeId }) => nodeId) ?? [];
+    return this.localMap.shard(shardId)?.replicas.map(({ nodeId }) => nodeId) ?? [];
   }
 
   isRemoved({ id }: Pick<MapBucket, 'id'>): boolean {
-    return this.maps.removedBuckets.has(id);
+    return this.localMap.removedBuckets.has(id);
   }
 
   follows({ id }: Pick<MapBucket, 'id'>): boolean {
-    return this.maps.bucket(id)?.mirror !== undefined;
+    return this.localMap.bucket(id)?.mirror !== undefined;
   }
 }

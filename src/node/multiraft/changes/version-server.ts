@@ -21,15 +21,15 @@ import {
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
-  filterIn,
-  hasNews,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
+  hasUpdates,
+  parseFilterField,
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
 import { bytesOfVersion, type StateMachine, type VersionRead } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 
 /** Each node has one long poll here for each ordered bucket that is watched through it. */
@@ -40,43 +40,48 @@ const maxPageBytes = 256 * 1024;
 const pageOverheadBytes = 512;
 /** A read that has not started by then would reach its sender too late. */
 const readTimeoutMs = 500;
-const sweepEveryMs = 1000;
+const sweepIntervalMs = 1000;
 
-type Done = (answer: ChangesAnswer) => void;
+type RespondWithChanges = (response: ChangeFeedResponse) => void;
 
-type Asked = {
+type VersionPoll = {
   readonly shardId: ShardId;
   readonly query: VersionQuery;
   readonly read: VersionRead;
   readonly dueMs: number;
-  readonly done: Done;
+  readonly respond: RespondWithChanges;
 };
 
-export type VersionServerParts = {
+export type VersionServerDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly groups: RaftGroups;
   readonly store: StateMachine;
   /** Undefined unless the replica leads the shard and hears from a quorum. */
-  readonly ledGroup: (shardId: ShardId) => Group | undefined;
+  readonly ledGroup: (shardId: ShardId) => RaftGroup | undefined;
   /** Calls back with whether the leadership is confirmed and everything committed before is applied. */
-  readonly confirm: (shardId: ShardId, done: (isLed: boolean) => void) => void;
+  readonly confirmLeadership: (shardId: ShardId, onConfirmed: (isLed: boolean) => void) => void;
   readonly onRefused: () => void;
 };
 
 export class VersionServer {
-  private readonly waiting = new Map<ShardId, Set<Asked>>();
+  private readonly waitingPolls = new Map<ShardId, Set<VersionPoll>>();
   private waitingCount = 0;
-  private readonly reads: WorkQueue;
-  private sweptMs = 0;
+  private readonly readQueue: WorkQueue;
+  private lastSweepMs = 0;
 
-  constructor(private readonly parts: VersionServerParts) {
-    this.reads = new WorkQueue(parts.clock, 'reads of versions', { ...defaultWorkLimits, maxRunning: 4 });
+  constructor(private readonly deps: VersionServerDeps) {
+    this.readQueue = new WorkQueue(deps.clock, 'reads of versions', { ...defaultWorkLimits, maxRunning: 4 });
   }
 
-  /** `capacity` is the size that a response may have. */
-  ask(request: ChangesRequest, query: VersionQuery, capacity: number, done: Done): void {
+  /** `capacityBytes` is the size that a response may have. */
+  handleRequest(
+    request: ChangeFeedRequest,
+    query: VersionQuery,
+    capacityBytes: number,
+    respond: RespondWithChanges,
+  ): void {
     const { prefix = emptyBytes, isExact = false, waitMs } = request;
     const { after, retainedUpTo, isNewestOnly, withoutValues, maxCount, pin = '' } = query;
     const read = {
@@ -88,129 +93,133 @@ export class VersionServer {
       pin,
       prefix,
       isExact,
-      filter: filterIn(request),
+      filter: parseFilterField(request),
       bucketId: request.bucketId as BucketId,
-      maxBytes: Math.min(capacity, maxPageBytes),
+      maxBytes: Math.min(capacityBytes, maxPageBytes),
     };
-    const dueMs = this.parts.clock.nowMs() + Math.min(waitMs, maxWaitMs);
-    const asked = { shardId: request.shards[0] as ShardId, query, read, dueMs, done };
-    if (!isOrderedKey(prefix) || this.groupOf(asked) === undefined) this.redirect(asked);
-    else if ((!request.isFresh || this.parts.store.versions.hasPin(pin)) && this.isProven(asked)) this.serve(asked);
-    else this.parts.confirm(asked.shardId, (isLed) => (isLed ? this.serve(asked) : this.redirect(asked)));
+    const dueMs = this.deps.clock.nowMs() + Math.min(waitMs, maxWaitMs);
+    const poll = { shardId: request.shards[0] as ShardId, query, read, dueMs, respond };
+    if (!isOrderedKey(prefix) || this.groupOf(poll) === undefined) this.redirect(poll);
+    else if ((!request.isFresh || this.deps.store.versionReader.hasPin(pin)) && this.isPositionInHistory(poll))
+      this.serve(poll);
+    else this.deps.confirmLeadership(poll.shardId, (isLed) => (isLed ? this.serve(poll) : this.redirect(poll)));
   }
 
   /** Undefined unless the bucket is led or pinned here. The sender learns of its removal from the cluster map. */
-  private groupOf({ shardId, read }: Asked): Group | undefined {
-    const { store, groups, ledGroup } = this.parts;
-    const arc = store.places.arcOf(shardId);
+  private groupOf({ shardId, read }: VersionPoll): RaftGroup | undefined {
+    const { store, groups, ledGroup } = this.deps;
+    const arc = store.openShards.arcOf(shardId);
     const position = ringHash(read.prefix);
-    const isHere = arc !== undefined && position >= arc.start && position < arc.end;
-    if (!isHere || store.isDropped(read.bucketId)) return undefined;
+    const isInShard = arc !== undefined && position >= arc.start && position < arc.end;
+    if (!isInShard || store.isDropped(read.bucketId)) return undefined;
     const group = groups.get(shardId);
-    return group?.isReadable === true && store.versions.hasPin(read.pin) ? group : ledGroup(shardId);
+    return group?.isReadable === true && store.versionReader.hasPin(read.pin) ? group : ledGroup(shardId);
   }
 
-  private isProven({ shardId, query, read }: Asked): boolean {
-    const { store } = this.parts;
+  private isPositionInHistory({ shardId, query, read }: VersionPoll): boolean {
+    const { store } = this.deps;
     return (
-      query.after <= store.versions.headOf(shardId, read.bucketId).revision &&
+      query.after <= store.versionReader.headOf(shardId, read.bucketId).revision &&
       query.shardRevision <= store.revisionOf(shardId) &&
       (query.failoverNumber === 0 ||
-        store.places.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber)
+        store.openShards.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber)
     );
   }
 
-  private redirect({ shardId, done }: Asked): void {
-    done({ shards: [], notLed: [shardId], leaders: [this.parts.groups.get(shardId)?.leaderNode ?? ''] });
+  private redirect({ shardId, respond }: VersionPoll): void {
+    respond({ shards: [], notLed: [shardId], leaders: [this.deps.groups.get(shardId)?.leaderNode ?? ''] });
   }
 
-  private refuse({ done }: Asked): void {
-    this.parts.onRefused();
-    done({ shards: [], notLed: [], leaders: [] });
+  private refuse({ respond }: VersionPoll): void {
+    this.deps.onRefused();
+    respond({ shards: [], notLed: [], leaders: [] });
   }
 
-  private serve(asked: Asked): void {
-    const { store, clock } = this.parts;
-    const { shardId, read, dueMs } = asked;
-    if (this.groupOf(asked) === undefined) {
-      this.redirect(asked);
+  private serve(poll: VersionPoll): void {
+    const { store, clock } = this.deps;
+    const { shardId, read, dueMs } = poll;
+    if (this.groupOf(poll) === undefined) {
+      this.redirect(poll);
       return;
     }
-    const isDiverged = !this.isProven(asked);
-    const found = store.versions.readNow(shardId, isDiverged ? { ...read, maxCount: 0 } : read);
-    if (found === undefined) {
-      this.reads.add({
+    const isDiverged = !this.isPositionInHistory(poll);
+    const readResult = store.versionReader.readFromMemory(shardId, isDiverged ? { ...read, maxCount: 0 } : read);
+    if (readResult === undefined) {
+      this.readQueue.add({
         deadlineMs: clock.nowMs() + readTimeoutMs,
-        run: (turn) => void this.readStored(asked).finally(() => turn.end()),
-        refuse: () => this.refuse(asked),
+        run: (turn) => void this.readStored(poll).finally(() => turn.end()),
+        refuse: () => this.refuse(poll),
       });
-    } else if (isDiverged || hasNews(found.head, asked.query) || dueMs <= clock.nowMs())
-      this.respond(asked, { ...this.startOf(asked), ...found, isDiverged });
-    else if (this.waitingCount >= maxWaitingRequests) this.refuse(asked);
+    } else if (isDiverged || hasUpdates(readResult.head, poll.query) || dueMs <= clock.nowMs())
+      this.respond(poll, { ...this.pageStartOf(poll), ...readResult, isDiverged });
+    else if (this.waitingCount >= maxWaitingRequests) this.refuse(poll);
     else {
-      this.waiting.set(shardId, (this.waiting.get(shardId) ?? new Set<Asked>()).add(asked));
+      this.waitingPolls.set(shardId, (this.waitingPolls.get(shardId) ?? new Set<VersionPoll>()).add(poll));
       this.waitingCount++;
     }
   }
 
-  private async readStored(asked: Asked): Promise<void> {
-    const { store, logger } = this.parts;
-    const { shardId, read } = asked;
-    const group = this.groupOf(asked);
+  private async readStored(poll: VersionPoll): Promise<void> {
+    const { store, logger } = this.deps;
+    const { shardId, read } = poll;
+    const group = this.groupOf(poll);
     if (group === undefined) {
-      this.redirect(asked);
+      this.redirect(poll);
       return;
     }
-    const [{ installations }, start] = [group, this.startOf(asked)];
-    const found = await store.versions.read(shardId, read).catch((error: unknown) => {
+    const [{ installCount }, pageStart] = [group, this.pageStartOf(poll)];
+    const readResult = await store.versionReader.readVersions(shardId, read).catch((error: unknown) => {
       logger.warn(
         { shardId, error: String(error) },
         'could not read the versions of an ordered bucket: check the disk if this recurs',
       );
     });
-    if (found && this.groupOf(asked) === group && group.installations === installations)
-      this.respond(asked, { ...start, ...found, isDiverged: false });
-    else this.redirect(asked);
+    if (readResult && this.groupOf(poll) === group && group.installCount === installCount)
+      this.respond(poll, { ...pageStart, ...readResult, isDiverged: false });
+    else this.redirect(poll);
   }
 
-  private startOf({ shardId, read }: Asked): Pick<VersionPage, 'shardRevision' | 'failoverNumber' | 'firstHead'> {
-    const { store } = this.parts;
+  private pageStartOf({
+    shardId,
+    read,
+  }: VersionPoll): Pick<VersionPage, 'shardRevision' | 'failoverNumber' | 'firstHead'> {
+    const { store } = this.deps;
     const shardRevision = store.revisionOf(shardId);
-    const failoverNumber = store.places.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
-    return { shardRevision, failoverNumber, firstHead: store.versions.headOf(shardId, read.bucketId).revision };
+    const failoverNumber = store.openShards.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
+    return { shardRevision, failoverNumber, firstHead: store.versionReader.headOf(shardId, read.bucketId).revision };
   }
 
-  private respond({ done }: Asked, found: Omit<VersionPage, 'wallMs'>): void {
-    const page = { ...found, wallMs: Math.floor(this.parts.clock.wallMs()) };
+  private respond({ respond }: VersionPoll, readResult: Omit<VersionPage, 'wallMs'>): void {
+    const page = { ...readResult, wallMs: Math.floor(this.deps.clock.wallMs()) };
     // Only the first version can exceed the size of a page, and it is then the only one.
-    const [first] = page.versions;
-    if (first !== undefined && bytesOfVersion(first) + pageOverheadBytes > this.parts.bus.maxPayloadBytes)
-      page.versions = [{ ...first, value: emptyBytes }];
-    done({ shards: [], notLed: [], leaders: [], versions: page });
+    const [firstVersion] = page.versions;
+    if (firstVersion !== undefined && bytesOfVersion(firstVersion) + pageOverheadBytes > this.deps.bus.maxPayloadBytes)
+      page.versions = [{ ...firstVersion, value: emptyBytes }];
+    respond({ shards: [], notLed: [], leaders: [], versions: page });
   }
 
-  private resume(shardId: ShardId, isDue: (asked: Asked) => boolean): void {
-    const waiting = this.waiting.get(shardId);
-    if (waiting === undefined) return;
-    const due = [...waiting].filter(isDue);
-    for (const asked of due) waiting.delete(asked);
-    if (waiting.size === 0) this.waiting.delete(shardId);
-    this.waitingCount -= due.length;
-    for (const asked of due) this.serve(asked);
+  private resumePolls(shardId: ShardId, isDue: (poll: VersionPoll) => boolean): void {
+    const waitingPolls = this.waitingPolls.get(shardId);
+    if (waitingPolls === undefined) return;
+    const duePolls = [...waitingPolls].filter(isDue);
+    for (const poll of duePolls) waitingPolls.delete(poll);
+    if (waitingPolls.size === 0) this.waitingPolls.delete(shardId);
+    this.waitingCount -= duePolls.length;
+    for (const poll of duePolls) this.serve(poll);
   }
 
   onApplied(shardId: ShardId): void {
     if (this.waitingCount === 0) return;
-    const { versions } = this.parts.store;
-    this.resume(shardId, ({ read, query }) => hasNews(versions.headOf(shardId, read.bucketId), query));
+    const { versionReader } = this.deps.store;
+    this.resumePolls(shardId, ({ read, query }) => hasUpdates(versionReader.headOf(shardId, read.bucketId), query));
   }
 
   /** Answers the requests whose wait time has ended or whose bucket is no longer led here. Called periodically. */
   check(nowMs: number): void {
-    for (const shardId of [...this.waiting.keys()])
-      this.resume(shardId, (asked) => asked.dueMs <= nowMs || this.groupOf(asked) === undefined);
-    if (Math.abs(nowMs - this.sweptMs) < sweepEveryMs) return;
-    this.sweptMs = nowMs;
-    this.parts.store.versions.sweep(nowMs);
+    for (const shardId of [...this.waitingPolls.keys()])
+      this.resumePolls(shardId, (poll) => poll.dueMs <= nowMs || this.groupOf(poll) === undefined);
+    if (Math.abs(nowMs - this.lastSweepMs) < sweepIntervalMs) return;
+    this.lastSweepMs = nowMs;
+    this.deps.store.versionReader.sweep(nowMs);
   }
 }

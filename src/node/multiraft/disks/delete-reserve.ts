@@ -10,7 +10,7 @@
  */
 
 export type ReserveFile = {
-  readonly heldBytes: number;
+  readonly allocatedBytes: number;
   /** Grows only as far as the disk allows. A full disk is not an error. */
   resize(bytes: number): Promise<void>;
 };
@@ -19,7 +19,7 @@ const mebibyte = 1024 * 1024;
 /** Added to the space released for each write, for partial blocks, metadata and errors of the estimate. */
 const slackBytes = 256 * 1024;
 /** Free space up to this amount may have been released by other nodes on the same file system. */
-const sharedBytes = 8 * mebibyte;
+const sharedFreeBytes = 8 * mebibyte;
 /** The minimum size, enough for a small log segment and batches of deletes. */
 const minBytes = 4 * mebibyte;
 /** The maximum allowance for writes accepted before the deletes, and for reopening the engine. */
@@ -30,8 +30,8 @@ export type ValueFileSizes = { readonly bytes: number; readonly largestBytes: nu
 
 /** A value file is removed only after its live values have been copied, so the reserve includes the largest one. */
 export function deleteReserveBytes({ bytes, largestBytes }: ValueFileSizes, diskBytes: number): number {
-  const wanted = minBytes + Math.min(maxBacklogBytes, bytes) + largestBytes;
-  return Math.min(Math.ceil(wanted / mebibyte) * mebibyte, Math.floor(diskBytes * maxShareOfDisk));
+  const desiredBytes = minBytes + Math.min(maxBacklogBytes, bytes) + largestBytes;
+  return Math.min(Math.ceil(desiredBytes / mebibyte) * mebibyte, Math.floor(diskBytes * maxShareOfDisk));
 }
 
 export class DeleteReserve {
@@ -39,26 +39,26 @@ export class DeleteReserve {
   /** The bytes released for writes in progress. */
   private lentBytes = 0;
   private lastFreeBytes = Number.POSITIVE_INFINITY;
-  private resizing: Promise<unknown> = Promise.resolve();
+  private resizeQueue: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly file: ReserveFile,
     private readonly freeBytes: () => Promise<number>,
   ) {
-    this.targetBytes = file.heldBytes;
+    this.targetBytes = file.allocatedBytes;
   }
 
-  get heldBytes(): number {
-    return this.file.heldBytes;
+  get allocatedBytes(): number {
+    return this.file.allocatedBytes;
   }
 
   canLend(bytes: number): boolean {
-    return this.lastFreeBytes + this.heldBytes >= bytes + slackBytes;
+    return this.lastFreeBytes + this.allocatedBytes >= bytes + slackBytes;
   }
 
   /** Implements `SpaceLender.lend` of src/storage/engine. */
   async lend<T>(bytes: number, write: () => Promise<T>, freedBytes = 0): Promise<T> {
-    const releasedBytes = await this.inTurn(() => this.release(bytes));
+    const releasedBytes = await this.enqueueResize(() => this.release(bytes));
     let unusedBytes = releasedBytes;
     try {
       const result = await write();
@@ -66,22 +66,22 @@ export class DeleteReserve {
       return result;
     } finally {
       this.lentBytes -= releasedBytes;
-      if (unusedBytes > 0) await this.inTurn(() => this.grow(unusedBytes, 0)).catch(() => {});
+      if (unusedBytes > 0) await this.enqueueResize(() => this.grow(unusedBytes, 0)).catch(() => {});
     }
   }
 
   /** Brings the file to its target size, as far as there is free space. */
-  settle(): Promise<void> {
-    return this.inTurn(() =>
-      this.heldBytes > this.targetBytes
+  resizeToTarget(): Promise<void> {
+    return this.enqueueResize(() =>
+      this.allocatedBytes > this.targetBytes
         ? this.file.resize(this.targetBytes)
-        : this.grow(Number.POSITIVE_INFINITY, sharedBytes),
+        : this.grow(Number.POSITIVE_INFINITY, sharedFreeBytes),
     );
   }
 
-  private inTurn<T>(operation: () => Promise<T>): Promise<T> {
-    const result = this.resizing.then(operation);
-    this.resizing = result.catch(() => {});
+  private enqueueResize<T>(operation: () => Promise<T>): Promise<T> {
+    const result = this.resizeQueue.then(operation);
+    this.resizeQueue = result.catch(() => {});
     return result;
   }
 
@@ -89,29 +89,33 @@ export class DeleteReserve {
    * Returns the free space that no write in progress counts on. A file system that reports no free space figure counts
    * as not full.
    */
-  private async measure(): Promise<number> {
+  private async measureFreeBytes(): Promise<number> {
     const freeBytes = await this.freeBytes().catch(() => Number.POSITIVE_INFINITY);
     this.lastFreeBytes = Math.max(0, freeBytes - this.lentBytes);
     return this.lastFreeBytes;
   }
 
   private async release(bytes: number): Promise<number> {
-    const freeBytes = await this.measure();
-    if (freeBytes >= bytes + sharedBytes) return 0;
+    const freeBytes = await this.measureFreeBytes();
+    if (freeBytes >= bytes + sharedFreeBytes) return 0;
     if (!this.canLend(bytes)) {
-      const message = `not enough disk space: ${bytes + slackBytes} bytes are needed, and ${freeBytes + this.heldBytes} are free or reserved`;
+      const message = `not enough disk space: ${bytes + slackBytes} bytes are needed, and ${freeBytes + this.allocatedBytes} are free or reserved`;
       throw Object.assign(new Error(message), { code: 'ENOSPC' });
     }
-    const releasedBytes = Math.min(this.heldBytes, bytes + slackBytes);
-    if (releasedBytes > 0) await this.file.resize(this.heldBytes - releasedBytes);
+    const releasedBytes = Math.min(this.allocatedBytes, bytes + slackBytes);
+    if (releasedBytes > 0) await this.file.resize(this.allocatedBytes - releasedBytes);
     this.lentBytes += releasedBytes;
     return releasedBytes;
   }
 
-  private async grow(maxBytes: number, leftFreeBytes: number): Promise<void> {
-    const bytes = Math.min(maxBytes, this.targetBytes - this.heldBytes, (await this.measure()) - leftFreeBytes);
+  private async grow(maxBytes: number, keepFreeBytes: number): Promise<void> {
+    const bytes = Math.min(
+      maxBytes,
+      this.targetBytes - this.allocatedBytes,
+      (await this.measureFreeBytes()) - keepFreeBytes,
+    );
     if (bytes <= 0) return;
-    await this.file.resize(this.heldBytes + bytes);
-    await this.measure();
+    await this.file.resize(this.allocatedBytes + bytes);
+    await this.measureFreeBytes();
   }
 }

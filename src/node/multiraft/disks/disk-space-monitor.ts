@@ -19,15 +19,15 @@ export type DiskSpace = { readonly freeBytes: number; readonly sizeBytes: number
 /** A file that occupies disk space so that the space can be released when needed. */
 export type Ballast = {
   /** Its current size on disk. */
-  readonly heldBytes: number;
-  take(bytes: number): Promise<void>;
-  giveBack(): Promise<void>;
+  readonly allocatedBytes: number;
+  allocate(bytes: number): Promise<void>;
+  release(): Promise<void>;
 };
 
-export type DiskSpaceMonitorParts = {
+export type DiskSpaceMonitorDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly space: () => Promise<DiskSpace>;
+  readonly readSpace: () => Promise<DiskSpace>;
   readonly ballast: Ballast;
   /** Without a delete reserve, the engine waits while free space is low. */
   readonly deleteReserve?: DeleteReserve;
@@ -45,11 +45,11 @@ const maxBallastBytes = 16 * mebibyte;
  */
 const maxEngineBytes = 24 * mebibyte;
 /** Copying live values out of a value file leaves this much of the delete reserve for the log and for deletes. */
-const keptFromMovesBytes = 2 * mebibyte;
+const copyHeadroomBytes = 2 * mebibyte;
 /** An upper estimate of how fast a disk fills. The next check is scheduled for when the spare space could be gone. */
 const fillBytesPerMs = 1024 * mebibyte * 0.001;
-const soonestMs = 100;
-const latestMs = 1000;
+const minCheckIntervalMs = 100;
+const maxCheckIntervalMs = 1000;
 
 /** A sixteenth of the file system, clamped to 64 to 256 MiB, and at most a quarter of it. */
 export const defaultReserveBytes = (sizeBytes: number): number =>
@@ -61,21 +61,21 @@ export class DiskSpaceMonitor {
   reserveBytes = 0;
   state: FreeSpaceState = 'roomy';
   /** Undefined until the engine is open. Until then the delete reserve keeps its previous size. */
-  valueFiles: (() => ValueFileSizes) | undefined;
+  valueFileSizes: (() => ValueFileSizes) | undefined;
   /** Accepted writes that the engine has yet to store. Deletes reach the engine only after them, so their space counts as used. */
   backlogBytes: () => number = () => 0;
   /** How often the node has started since the disk last had free space or a value file was removed. */
-  fruitlessStarts = 0;
+  startsWithoutProgress = 0;
   /** With less free space than this, the engine writes only through `lend`. */
-  private engineBytes = 0;
+  private engineHeadroomBytes = 0;
   private valueFileBytes = 0;
   private isStarted = false;
   private timer: Timer | undefined;
   private lastCheck: Promise<void> | undefined;
-  private stopped = false;
+  private isStopped = false;
   private readonly listeners = new Set<() => void>();
 
-  constructor(private readonly parts: DiskSpaceMonitorParts) {}
+  constructor(private readonly deps: DiskSpaceMonitorDeps) {}
 
   /** Whether user writes are refused. */
   get isFull(): boolean {
@@ -84,29 +84,29 @@ export class DiskSpaceMonitor {
 
   /** The bytes that can be written before the disk counts as full. Undefined if the free space is unknown. */
   get spareBytes(): number | undefined {
-    const bytes = this.freeBytes + this.parts.ballast.heldBytes + this.deleteReserveBytes - this.reserveBytes;
+    const bytes = this.freeBytes + this.deps.ballast.allocatedBytes + this.deleteReserveBytes - this.reserveBytes;
     if (!Number.isFinite(bytes)) return undefined;
     return this.isFull ? 0 : Math.max(0, Math.floor(bytes));
   }
 
-  get hasEngineRoom(): boolean {
-    return this.freeBytes >= this.engineBytes;
+  get hasEngineSpace(): boolean {
+    return this.freeBytes >= this.engineHeadroomBytes;
   }
 
   get deleteReserveBytes(): number {
-    return this.parts.deleteReserve?.heldBytes ?? 0;
+    return this.deps.deleteReserve?.allocatedBytes ?? 0;
   }
 
   /**
    * Whether the engine still has its required free space after `bytes` are written, without using the delete reserve.
    */
   hasSpare(bytes: number, freeBytes = this.freeBytes): boolean {
-    return freeBytes - bytes >= this.engineBytes;
+    return freeBytes - bytes >= this.engineHeadroomBytes;
   }
 
   /** Whether there is space to copy this many bytes of live values out of a value file. */
   hasSpaceFor(bytes: number): boolean {
-    return this.hasSpare(bytes) || this.canLend(bytes + keptFromMovesBytes);
+    return this.hasSpare(bytes) || this.canLend(bytes + copyHeadroomBytes);
   }
 
   /**
@@ -118,100 +118,101 @@ export class DiskSpaceMonitor {
   }
 
   canLend(bytes: number): boolean {
-    return this.parts.deleteReserve?.canLend(bytes) === true;
+    return this.deps.deleteReserve?.canLend(bytes) === true;
   }
 
   lend<T>(bytes: number, write: () => Promise<T>, freedBytes = 0): Promise<T> {
-    return this.parts.deleteReserve?.lend(bytes, write, freedBytes) ?? write();
+    return this.deps.deleteReserve?.lend(bytes, write, freedBytes) ?? write();
   }
 
   /** Registers a listener that is called after every check of free space. Returns a function that removes it. */
-  onLook(listener: () => void): () => void {
+  onCheck(listener: () => void): () => void {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
 
   /** Checks free space now and then periodically. It is called again at each restart within the process. */
   async start(): Promise<void> {
-    this.fruitlessStarts++;
+    this.startsWithoutProgress++;
     if (this.isStarted) return;
     this.isStarted = true;
-    await this.goOn();
+    await this.checkPeriodically();
   }
 
-  private async goOn(): Promise<void> {
-    this.lastCheck = this.look();
+  private async checkPeriodically(): Promise<void> {
+    this.lastCheck = this.checkNow();
     await this.lastCheck;
-    if (this.stopped) return;
-    const spare = this.freeBytes - this.reserveBytes;
-    const delayMs = Math.min(latestMs, Math.max(soonestMs, spare / fillBytesPerMs));
-    this.timer = this.parts.clock.after(delayMs, () => void this.goOn());
+    if (this.isStopped) return;
+    const spareBytes = this.freeBytes - this.reserveBytes;
+    const delayMs = Math.min(maxCheckIntervalMs, Math.max(minCheckIntervalMs, spareBytes / fillBytesPerMs));
+    this.timer = this.deps.clock.after(delayMs, () => void this.checkPeriodically());
   }
 
   /** Resolves when the periodic check no longer writes the files of the reserve. */
   async stop(): Promise<void> {
-    this.stopped = true;
+    this.isStopped = true;
     this.timer?.cancel();
     await this.lastCheck;
   }
 
-  async look(): Promise<void> {
-    const { space, deleteReserve } = this.parts;
+  async checkNow(): Promise<void> {
+    const { readSpace, deleteReserve } = this.deps;
     const reservedBytes = this.deleteReserveBytes;
-    const found = await space().catch(() => undefined);
+    const measuredSpace = await readSpace().catch(() => undefined);
     // If the free space cannot be determined, the state stays as it is.
-    if (found === undefined || this.stopped) return;
-    const configuredBytes = this.parts.reserveBytes ?? defaultReserveBytes(found.sizeBytes);
-    const flushBytes = Math.max(maxEngineBytes, 1.5 * (this.parts.writeBufferBytes ?? 0));
-    this.engineBytes = Math.min(flushBytes, found.sizeBytes / 16);
-    this.followValueFiles(found.sizeBytes);
-    const minBytes = (deleteReserve?.targetBytes ?? 0) + Math.min(configuredBytes, this.engineBytes);
+    if (measuredSpace === undefined || this.isStopped) return;
+    const configuredBytes = this.deps.reserveBytes ?? defaultReserveBytes(measuredSpace.sizeBytes);
+    const flushBytes = Math.max(maxEngineBytes, 1.5 * (this.deps.writeBufferBytes ?? 0));
+    this.engineHeadroomBytes = Math.min(flushBytes, measuredSpace.sizeBytes / 16);
+    this.updateReserveTarget(measuredSpace.sizeBytes);
+    const minBytes = (deleteReserve?.targetBytes ?? 0) + Math.min(configuredBytes, this.engineHeadroomBytes);
     this.reserveBytes = Math.max(configuredBytes, Math.floor(minBytes));
-    this.freeBytes = found.freeBytes;
-    await this.settleBallast(Math.min(maxBallastBytes, Math.floor(configuredBytes / 2)));
-    if (deleteReserve !== undefined) await deleteReserve.settle().catch((error: unknown) => this.warnOfFile(error));
+    this.freeBytes = measuredSpace.freeBytes;
+    await this.adjustBallast(Math.min(maxBallastBytes, Math.floor(configuredBytes / 2)));
+    if (deleteReserve !== undefined)
+      await deleteReserve.resizeToTarget().catch((error: unknown) => this.warnResizeFailed(error));
     this.freeBytes = Math.max(0, this.freeBytes + reservedBytes - this.deleteReserveBytes);
-    this.judge();
+    this.updateState();
     for (const listener of this.listeners) listener();
   }
 
-  private followValueFiles(diskBytes: number): void {
-    const { deleteReserve } = this.parts;
-    const sizes = this.valueFiles?.();
+  private updateReserveTarget(diskBytes: number): void {
+    const { deleteReserve } = this.deps;
+    const sizes = this.valueFileSizes?.();
     if (deleteReserve === undefined || sizes === undefined) return;
     deleteReserve.targetBytes = deleteReserveBytes(sizes, diskBytes);
-    if (sizes.bytes < this.valueFileBytes) this.fruitlessStarts = 0;
+    if (sizes.bytes < this.valueFileBytes) this.startsWithoutProgress = 0;
     this.valueFileBytes = sizes.bytes;
   }
 
-  private async settleBallast(bytes: number): Promise<void> {
-    const { ballast, logger } = this.parts;
-    const { heldBytes } = ballast;
-    const minFreeBytes = Math.max(bytes, this.engineBytes);
+  private async adjustBallast(bytes: number): Promise<void> {
+    const { ballast, logger } = this.deps;
+    const { allocatedBytes } = ballast;
+    const minFreeBytes = Math.max(bytes, this.engineHeadroomBytes);
     try {
-      if (heldBytes > 0 && this.freeBytes < minFreeBytes) {
-        await ballast.giveBack();
-        this.freeBytes += heldBytes;
+      if (allocatedBytes > 0 && this.freeBytes < minFreeBytes) {
+        await ballast.release();
+        this.freeBytes += allocatedBytes;
         logger.warn(
-          { bytes: heldBytes },
+          { bytes: allocatedBytes },
           'the disk is nearly full, so the node has started to use its reserve: free disk space',
         );
       } else if (
         this.isStarted &&
-        heldBytes === 0 &&
+        allocatedBytes === 0 &&
         bytes > 0 &&
-        this.freeBytes - bytes >= Math.max(this.reopenBytes, 2 * minFreeBytes)
+        this.freeBytes - bytes >= Math.max(this.resumeThresholdBytes, 2 * minFreeBytes)
       ) {
-        await ballast.take(bytes);
+        await ballast.allocate(bytes);
         this.freeBytes -= bytes;
       }
     } catch (error) {
-      this.warnOfFile(error);
+      this.warnResizeFailed(error);
     }
   }
 
-  private warnOfFile(error: unknown): void {
-    this.parts.logger.warn(
+  private warnResizeFailed(error: unknown): void {
+    this.deps.logger.warn(
       { error: messageOf(error) },
       'could not resize a file of the disk reserve: check the free space and the permissions of the data directory',
     );
@@ -221,17 +222,17 @@ export class DiskSpaceMonitor {
    * The free space at which writes resume. It exceeds the reserve so that a single write does not make the disk full
    * again.
    */
-  private get reopenBytes(): number {
+  private get resumeThresholdBytes(): number {
     return this.reserveBytes * 1.25;
   }
 
-  private judge(): void {
-    const { logger, ballast } = this.parts;
+  private updateState(): void {
+    const { logger, ballast } = this.deps;
     const { freeBytes, reserveBytes, isFull: wasFull } = this;
-    const bytes = freeBytes + ballast.heldBytes + this.deleteReserveBytes;
-    const isFull = bytes - this.backlogBytes() < (wasFull ? this.reopenBytes : reserveBytes);
+    const bytes = freeBytes + ballast.allocatedBytes + this.deleteReserveBytes;
+    const isFull = bytes - this.backlogBytes() < (wasFull ? this.resumeThresholdBytes : reserveBytes);
     this.state = isFull ? 'full' : bytes < 2 * reserveBytes ? 'nearlyFull' : 'roomy';
-    if (!isFull) this.fruitlessStarts = 0;
+    if (!isFull) this.startsWithoutProgress = 0;
     if (isFull === wasFull) return;
     if (isFull) logger.error({ freeBytes, reserveBytes }, 'the disk is full: writes are refused until space is freed');
     else logger.warn({ freeBytes, reserveBytes }, 'the disk has free space again: accepting writes');

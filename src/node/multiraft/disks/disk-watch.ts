@@ -1,27 +1,27 @@
 /** Detects that this node's disk is stalled or full, and transfers its leaderships to nodes that can write. */
 import type { Logger } from '../../../base/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { handOverAll } from '../replicas/balance.js';
+import { transferAllLeaderships } from '../replicas/balance.js';
 
-export type DiskWatchParts = {
+export type DiskStallDetectorDeps = {
   readonly logger: Logger;
   readonly wal: Wal;
   readonly groups: RaftGroups;
   /** A log write that takes longer than this means that the disk is stalled. */
-  readonly stallMs: number;
+  readonly stallTimeoutMs: number;
 };
 
-export class DiskWatch {
+export class DiskStallDetector {
   /** Whether the disk is stalled. The node then ignores Raft messages from its peers. */
   isStalled = false;
-  stalls = 0;
+  stallCount = 0;
 
-  constructor(private readonly parts: DiskWatchParts) {}
+  constructor(private readonly deps: DiskStallDetectorDeps) {}
 
   check(nowMs: number): void {
-    this.checkAnswers(nowMs);
+    this.checkForStall(nowMs);
     this.checkFreeSpace(nowMs);
   }
 
@@ -30,22 +30,22 @@ export class DiskWatch {
    * apply entries, so it must not lead. It transfers its leaderships and ignores its peers until the disk responds. A
    * leadership that no replica takes over ends at the next quorum check.
    */
-  private checkAnswers(nowMs: number): void {
-    const { wal, logger, stallMs } = this.parts;
+  private checkForStall(nowMs: number): void {
+    const { wal, logger, stallTimeoutMs } = this.deps;
     const { writingSinceMs } = wal;
-    const isStalled = writingSinceMs !== undefined && nowMs - writingSinceMs > stallMs;
+    const isStalled = writingSinceMs !== undefined && nowMs - writingSinceMs > stallTimeoutMs;
     if (isStalled === this.isStalled) return;
     this.isStalled = isStalled;
     if (!isStalled) {
       logger.warn({}, 'the disk responds again');
       return;
     }
-    this.stalls++;
+    this.stallCount++;
     logger.error(
       { waitingMs: Math.round(nowMs - writingSinceMs) },
       'the disk is unresponsive: transferring leaderships to other nodes; check the disk',
     );
-    this.handOver([...this.parts.groups], nowMs);
+    this.transferLeaderships([...this.deps.groups], nowMs);
   }
 
   /**
@@ -54,16 +54,16 @@ export class DiskWatch {
    * serve reads.
    */
   private checkFreeSpace(nowMs: number): void {
-    const { wal, stallMs, groups } = this.parts;
+    const { wal, stallTimeoutMs, groups } = this.deps;
     const { fullSinceMs } = wal;
-    if (fullSinceMs === undefined || nowMs - fullSinceMs <= stallMs) return;
-    const blocked = [...groups].filter(({ raft }) => raft.isLeader && raft.isAheadOfItsLog);
-    this.handOver(blocked, nowMs);
+    if (fullSinceMs === undefined || nowMs - fullSinceMs <= stallTimeoutMs) return;
+    const blockedGroups = [...groups].filter(({ raft }) => raft.isLeader && raft.hasUnpersistedCommits);
+    this.transferLeaderships(blockedGroups, nowMs);
   }
 
-  private handOver(groups: readonly Group[], nowMs: number): void {
-    handOverAll(groups, nowMs);
+  private transferLeaderships(groups: readonly RaftGroup[], nowMs: number): void {
+    transferAllLeaderships(groups, nowMs);
     // Groups that started no transfer are marked too, because the attempt wakes a quiescent leader.
-    for (const group of groups) this.parts.groups.mark(group);
+    for (const group of groups) this.deps.groups.markForTurn(group);
   }
 }

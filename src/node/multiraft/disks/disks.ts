@@ -5,17 +5,17 @@
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Fitness } from '../event-loop/group-inbox.js';
+import type { DiskFitness } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { TickTask } from '../event-loop/ticker.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { DiskSpaceMonitor } from './disk-space-monitor.js';
-import { DiskWatch } from './disk-watch.js';
-import { FullDisk } from './full-disk.js';
-import { SlowDisk, type SlowDiskOf } from './slow-disk.js';
+import { DiskStallDetector } from './disk-watch.js';
+import { FullDiskHandler } from './full-disk.js';
+import { type NodeDiskSpeed, SlowDiskDetector } from './slow-disk.js';
 
-export type DisksParts = {
+export type DiskHealthDeps = {
   readonly logger: Logger;
   readonly wal: Wal;
   /** If absent, the disk never counts as full. */
@@ -25,58 +25,58 @@ export type DisksParts = {
   readonly options: HostOptions;
 };
 
-export class Disks implements Fitness, TickTask {
-  private readonly watch: DiskWatch;
-  private readonly slow: SlowDisk;
-  private readonly full: FullDisk;
+export class DiskHealth implements DiskFitness, TickTask {
+  private readonly stallDetector: DiskStallDetector;
+  private readonly slowDisk: SlowDiskDetector;
+  private readonly fullDisk: FullDiskHandler;
 
-  constructor(private readonly parts: DisksParts) {
-    this.watch = new DiskWatch({ ...parts, stallMs: parts.options.limits.diskStallMs });
-    this.slow = new SlowDisk(parts);
-    this.full = new FullDisk(parts);
+  constructor(private readonly deps: DiskHealthDeps) {
+    this.stallDetector = new DiskStallDetector({ ...deps, stallTimeoutMs: deps.options.limits.diskStallMs });
+    this.slowDisk = new SlowDiskDetector(deps);
+    this.fullDisk = new FullDiskHandler(deps);
   }
 
   check(nowMs: number): void {
-    this.watch.check(nowMs);
+    this.stallDetector.check(nowMs);
     // A stopping node already transfers its leaderships to any replica that can take them.
-    if (!this.parts.groups.isParting) this.slow.check(nowMs);
-    this.full.check(nowMs);
+    if (!this.deps.groups.isShuttingDown) this.slowDisk.check(nowMs);
+    this.fullDisk.check(nowMs);
   }
 
   get isStalled(): boolean {
-    return this.watch.isStalled;
+    return this.stallDetector.isStalled;
   }
 
-  get takesEntries(): boolean {
-    return !this.parts.wal.isOverrun;
+  get acceptsEntries(): boolean {
+    return !this.deps.wal.isOverrun;
   }
 
-  refusesToLead(by: NodeId): boolean {
-    return this.full.isFull || this.slow.isPushedToLead(by);
+  declinesLeadership(fromNode: NodeId): boolean {
+    return this.fullDisk.isFull || this.slowDisk.declinesTransferFrom(fromNode);
   }
 
   /** Whether a node reports a slow or full disk, and so should not lead. */
   isUnfit(node: NodeId): boolean {
-    if (node === this.parts.options.nodeId) return this.slow.isSlow || this.full.isFull;
-    return this.parts.peers.isDiskSlow(node) === true || this.full.isFullOn(node);
+    if (node === this.deps.options.nodeId) return this.slowDisk.isSlow || this.fullDisk.isFull;
+    return this.deps.peers.isDiskSlow(node) === true || this.fullDisk.isDiskFullOn(node);
   }
 
   /** Sets the function that reports whether another node's disk is full. */
-  askForFullDisks(isFullOn: (node: NodeId) => boolean): void {
-    this.full.isFullOn = isFullOn;
+  setFullDiskLookup(isDiskFullOn: (node: NodeId) => boolean): void {
+    this.fullDisk.isDiskFullOn = isDiskFullOn;
   }
 
   /** The speed of this node's disk, compared with its peers' disks. */
   get speed(): ComparedDiskSpeed {
-    return this.slow.speed;
+    return this.slowDisk.speed;
   }
 
   /** The nodes whose disks are much slower than the rest, as far as this node knows. */
-  get slowOnes(): readonly SlowDiskOf[] {
-    return this.slow.slowDisks(this.parts.options.nodeId);
+  get slowDisks(): readonly NodeDiskSpeed[] {
+    return this.slowDisk.slowDisks(this.deps.options.nodeId);
   }
 
   get counters(): { readonly diskStalls: number } {
-    return { diskStalls: this.watch.stalls };
+    return { diskStalls: this.stallDetector.stallCount };
   }
 }

@@ -14,134 +14,136 @@ import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { giveUpLeading } from '../replicas/balance.js';
+import { shedLeaderships } from '../replicas/balance.js';
 import { WriteTimes } from './write-times.js';
 
 const checkIntervalMs = 1000;
 /** A disk that writes faster than this never counts as slow, however fast the other disks are. */
 const minSlowMs = 100;
-const muchSlower = 5;
+const slowRatio = 5;
 /**
  * How long a disk must be slow before it counts. When all disks slow down at once, each node learns of the others with
  * a delay.
  */
 const suspectSeconds = 5;
 /** The thresholds for recovery. They are lower than those for slowness so that the state does not flap. */
-const maxWellMs = 50;
-const littleSlower = 2;
-const firstTrialSeconds = 10;
-const longestTrialSeconds = 300;
+const maxHealthyMs = 50;
+const recoveredRatio = 2;
+const initialProbationSeconds = 10;
+const maxProbationSeconds = 300;
 
-export type SlowDiskParts = {
+export type SlowDiskDetectorDeps = {
   readonly logger: Logger;
   readonly wal: Wal;
   readonly peers: RaftPeers;
   readonly groups: RaftGroups;
 };
 
-export type SlowDiskOf = ComparedDiskSpeed & { readonly nodeId: NodeId };
+export type NodeDiskSpeed = ComparedDiskSpeed & { readonly nodeId: NodeId };
 
 /** The lower median. */
-function medianOf(times: readonly number[]): number | undefined {
-  return [...times].sort((a, b) => a - b)[(times.length - 1) >> 1];
+function medianOf(writeTimes: readonly number[]): number | undefined {
+  return [...writeTimes].sort((a, b) => a - b)[(writeTimes.length - 1) >> 1];
 }
 
-export class SlowDisk {
+export class SlowDiskDetector {
   isSlow = false;
-  private readonly times = new WriteTimes();
-  private dueMs = 0;
+  private readonly writeTimes = new WriteTimes();
+  private nextCheckMs = 0;
   private slowSeconds = 0;
-  /** The consecutive seconds for which a slow disk has been healthy. It recovers at `trialSeconds`. */
-  private wellSeconds = 0;
-  private trialSeconds = firstTrialSeconds;
+  /** The consecutive seconds for which a slow disk has been healthy. It recovers at `probationSeconds`. */
+  private healthySeconds = 0;
+  private probationSeconds = initialProbationSeconds;
   /** The seconds since the disk last counted as slow. */
-  private soundSeconds = 0;
+  private secondsSinceSlow = 0;
 
-  constructor(private readonly parts: SlowDiskParts) {}
+  constructor(private readonly deps: SlowDiskDetectorDeps) {}
 
   get speed(): ComparedDiskSpeed {
-    const { usualMs } = this.times;
-    const othersMs = this.othersMs();
+    const { medianMs } = this.writeTimes;
+    const peerMedianMs = this.peerMedianMs();
     return {
-      writeMs: usualMs === undefined ? null : Math.ceil(usualMs),
-      othersWriteMs: othersMs ?? null,
+      writeMs: medianMs === undefined ? null : Math.ceil(medianMs),
+      othersWriteMs: peerMedianMs ?? null,
       isSlow: this.isSlow,
     };
   }
 
   /**
-   * Whether to decline a leadership transfer from `by`. Only a node of an older release is declined: it does not know
+   * Whether to decline a leadership transfer from `fromNode`. Only a node of an older release is declined: it does not know
    * that this disk is slow, and would transfer again and again. A node that knows has a reason to transfer anyway.
    */
-  isPushedToLead(by: NodeId): boolean {
-    return this.isSlow && this.parts.peers.isDiskSlow(by) === undefined;
+  declinesTransferFrom(fromNode: NodeId): boolean {
+    return this.isSlow && this.deps.peers.isDiskSlow(fromNode) === undefined;
   }
 
   /** The slow disks of all nodes, as each node reports its own. */
-  slowDisks(self: NodeId): readonly SlowDiskOf[] {
-    const { peers } = this.parts;
-    const slow = peers.disks().filter(({ isSlow }) => isSlow);
-    const others = slow.map((disk) => ({ ...disk, othersWriteMs: this.othersMs(disk.nodeId) ?? null }));
-    return this.isSlow ? [{ nodeId: self, ...this.speed }, ...others] : others;
+  slowDisks(ownNodeId: NodeId): readonly NodeDiskSpeed[] {
+    const { peers } = this.deps;
+    const slowPeers = peers.peerDiskSpeeds().filter(({ isSlow }) => isSlow);
+    const slowPeerDisks = slowPeers.map((disk) => ({ ...disk, othersWriteMs: this.peerMedianMs(disk.nodeId) ?? null }));
+    return this.isSlow ? [{ nodeId: ownNodeId, ...this.speed }, ...slowPeerDisks] : slowPeerDisks;
   }
 
-  /** The median write time of all nodes other than `except`, which defaults to this node. */
-  private othersMs(except?: NodeId): number | undefined {
-    const known = this.parts.peers
-      .disks()
-      .flatMap(({ nodeId, writeMs }) => (writeMs === null || nodeId === except ? [] : [writeMs]));
-    const { usualMs } = this.times;
-    if (except !== undefined && usualMs !== undefined) known.push(Math.ceil(usualMs));
-    return medianOf(known);
+  /** The median write time of all nodes other than `exceptNode`, which defaults to this node. */
+  private peerMedianMs(exceptNode?: NodeId): number | undefined {
+    const writeTimesMs = this.deps.peers
+      .peerDiskSpeeds()
+      .flatMap(({ nodeId, writeMs }) => (writeMs === null || nodeId === exceptNode ? [] : [writeMs]));
+    const { medianMs } = this.writeTimes;
+    if (exceptNode !== undefined && medianMs !== undefined) writeTimesMs.push(Math.ceil(medianMs));
+    return medianOf(writeTimesMs);
   }
 
   check(nowMs: number): void {
-    if (nowMs < this.dueMs) return;
-    this.dueMs = nowMs + checkIntervalMs;
-    const { wal, peers, groups } = this.parts;
-    const lastMs = this.times.note(wal.statistics);
-    const othersMs = this.othersMs();
-    if (this.isSlow) this.checkForRecovery(lastMs, othersMs);
-    else this.checkForSlowness(othersMs);
-    peers.tellDisk(this.speed);
+    if (nowMs < this.nextCheckMs) return;
+    this.nextCheckMs = nowMs + checkIntervalMs;
+    const { wal, peers, groups } = this.deps;
+    const lastWriteMs = this.writeTimes.sample(wal.statistics);
+    const peerMedianMs = this.peerMedianMs();
+    if (this.isSlow) this.checkForRecovery(lastWriteMs, peerMedianMs);
+    else this.checkForSlowness(peerMedianMs);
+    peers.reportDiskSpeed(this.speed);
     if (!this.isSlow) return;
-    for (const group of giveUpLeading(groups, nowMs, (node) => peers.isDiskSlow(node) === true)) groups.mark(group);
-    if (lastMs === undefined) this.writeProbe();
+    for (const group of shedLeaderships(groups, nowMs, (node) => peers.isDiskSlow(node) === true))
+      groups.markForTurn(group);
+    if (lastWriteMs === undefined) this.writeProbe();
   }
 
-  private checkForSlowness(othersMs: number | undefined): void {
-    if (++this.soundSeconds > longestTrialSeconds) this.trialSeconds = firstTrialSeconds;
-    const { usualMs } = this.times;
-    if (usualMs === undefined || othersMs === undefined) return;
-    this.slowSeconds = usualMs < Math.max(minSlowMs, muchSlower * othersMs) ? 0 : this.slowSeconds + 1;
+  private checkForSlowness(peerMedianMs: number | undefined): void {
+    if (++this.secondsSinceSlow > maxProbationSeconds) this.probationSeconds = initialProbationSeconds;
+    const { medianMs } = this.writeTimes;
+    if (medianMs === undefined || peerMedianMs === undefined) return;
+    this.slowSeconds = medianMs < Math.max(minSlowMs, slowRatio * peerMedianMs) ? 0 : this.slowSeconds + 1;
     if (this.slowSeconds < suspectSeconds) return;
     this.slowSeconds = 0;
     this.isSlow = true;
-    this.wellSeconds = 0;
-    const times = { writeMs: Math.ceil(usualMs), othersWriteMs: othersMs };
-    this.parts.logger.warn(
-      times,
+    this.healthySeconds = 0;
+    const writeTimes = { writeMs: Math.ceil(medianMs), othersWriteMs: peerMedianMs };
+    this.deps.logger.warn(
+      writeTimes,
       'the disk is much slower than those of the other nodes: transferring leaderships to them; check the disk',
     );
   }
 
-  private checkForRecovery(lastMs: number | undefined, othersMs = 0): void {
+  private checkForRecovery(lastWriteMs: number | undefined, peerMedianMs = 0): void {
     // A single write can take longer than the interval between two checks.
-    if (lastMs === undefined) return;
-    this.wellSeconds = lastMs <= Math.max(maxWellMs, littleSlower * othersMs) ? this.wellSeconds + 1 : 0;
-    if (this.wellSeconds < this.trialSeconds) return;
+    if (lastWriteMs === undefined) return;
+    this.healthySeconds =
+      lastWriteMs <= Math.max(maxHealthyMs, recoveredRatio * peerMedianMs) ? this.healthySeconds + 1 : 0;
+    if (this.healthySeconds < this.probationSeconds) return;
     this.isSlow = false;
-    this.soundSeconds = 0;
-    this.trialSeconds = Math.min(2 * this.trialSeconds, longestTrialSeconds);
-    this.parts.logger.info({}, 'the disk is as fast as those of the other nodes again');
+    this.secondsSinceSlow = 0;
+    this.probationSeconds = Math.min(2 * this.probationSeconds, maxProbationSeconds);
+    this.deps.logger.info({}, 'the disk is as fast as those of the other nodes again');
   }
 
   /** Writes an empty log record as a probe. Without writes, the node would never notice that the disk has recovered. */
   private writeProbe(): void {
-    const { wal, groups } = this.parts;
+    const { wal, groups } = this.deps;
     if (wal.writingSinceMs !== undefined) return;
     for (const { shardId } of groups) {
-      wal.appendNothing(shardId);
+      wal.appendProbe(shardId);
       wal.commit((error) => {
         if (error !== undefined) groups.fail(error);
       });

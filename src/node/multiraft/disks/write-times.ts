@@ -4,31 +4,31 @@
  */
 import type { WalStatistics } from '../../../storage/wal/index.js';
 
-const window = 5;
+const windowSeconds = 5;
 /** The minimum number of samples for an estimate. */
-const minSeconds = 3;
+const minSamples = 3;
 
 export class WriteTimes {
-  private readonly means: number[] = [];
+  private readonly meanWriteMs: number[] = [];
   private writes = 0;
   private spentMs = 0;
 
   /**
    * Must be called every second. Returns the mean write time since the last call, or undefined if nothing was written.
    */
-  note({ syncs, writingMs }: WalStatistics): number | undefined {
+  sample({ syncs, writingMs }: WalStatistics): number | undefined {
     const writes = syncs - this.writes;
     const spentMs = writingMs - this.spentMs;
     this.writes = syncs;
     this.spentMs = writingMs;
     if (writes === 0) return undefined;
-    this.means.push(spentMs / writes);
-    if (this.means.length > window) this.means.shift();
+    this.meanWriteMs.push(spentMs / writes);
+    if (this.meanWriteMs.length > windowSeconds) this.meanWriteMs.shift();
     return spentMs / writes;
   }
 
-  get usualMs(): number | undefined {
-    if (this.means.length < minSeconds) return undefined;
-    return [...this.means].sort((a, b) => a - b)[this.means.length >> 1];
+  get medianMs(): number | undefined {
+    if (this.meanWriteMs.length < minSamples) return undefined;
+    return [...this.meanWriteMs].sort((a, b) => a - b)[this.meanWriteMs.length >> 1];
   }
 }

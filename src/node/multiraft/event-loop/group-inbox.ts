@@ -1,44 +1,44 @@
 /** Delivers incoming Raft messages to the local groups, and notifies the groups when a peer node fails or returns. */
 import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
-import type { AppendRequest, Contradiction, Message } from '../../../raft/index.js';
-import type { Group } from '../groups/group.js';
+import type { AppendRequest, Contradiction, RaftMessage } from '../../../raft/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { MemoryAdmission } from '../groups/memory-admission.js';
 import type { HostOptions } from '../groups/options.js';
-import type { PeersEvents, PeersMemory, RaftPeers } from './peers.js';
+import type { PeerEventListener, PeerRollbackListener, RaftPeers } from './peers.js';
 import type { Ticker } from './ticker.js';
 
 /** What the state of this node's disk allows it to do. */
-export type Fitness = {
+export type DiskFitness = {
   /** Whether the disk is stalled. The node then ignores Raft messages from its peers. */
   readonly isStalled: boolean;
   /** False if the log has no space. Entries are then dropped, and the leader resends them. */
-  readonly takesEntries: boolean;
-  /** Whether this node should decline a leadership transfer from `by`. */
-  refusesToLead(by: NodeId): boolean;
+  readonly acceptsEntries: boolean;
+  /** Whether this node should decline a leadership transfer from `fromNode`. */
+  declinesLeadership(fromNode: NodeId): boolean;
 };
 
-/** The inbox's interface to `RollbackWatch`, which detects a disk restored from an older copy. */
-export type RollbackPort = PeersMemory & {
+/** The inbox's interface to `RollbackDetector`, which detects a disk restored from an older copy. */
+export type RollbackPort = PeerRollbackListener & {
   /** Whether the replica may process the message. */
-  admits(group: Group, message: Message, nowMs: number): boolean;
+  admitsMessage(group: RaftGroup, message: RaftMessage, nowMs: number): boolean;
   /**
    * Called when the replica's Raft core has found proof that some member lost synced writes, and has stopped accepting
    * messages.
    */
-  onContradiction(group: Group, contradiction: Contradiction): void;
+  onContradiction(group: RaftGroup, contradiction: Contradiction): void;
 };
 
-export type GroupInboxParts = {
+export type GroupInboxDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly groups: RaftGroups;
   readonly peers: RaftPeers;
-  readonly ticker: Pick<Ticker, 'hasten'>;
-  readonly fitness: Fitness;
-  readonly rollback: RollbackPort;
+  readonly ticker: Pick<Ticker, 'tickSoon'>;
+  readonly diskFitness: DiskFitness;
+  readonly rollbackDetector: RollbackPort;
   /** Whether the shard was split, so that its earliest log entries cover keys that now belong to other shards. */
   readonly wasSplit: (shardId: ShardId) => boolean;
   readonly store: { readonly pendingWriteBytes: number; readonly writtenBytes: number };
@@ -56,45 +56,45 @@ const engineShare = 1 / 2;
 /** The share of the limit on pending writes that one lagging replica may hold as unapplied entries. */
 const unappliedShare = 1 / 4;
 
-export class GroupInbox implements PeersEvents {
+export class GroupInbox implements PeerEventListener {
   readonly counters = { connectionsLost: 0 };
   /** The store's `writtenBytes` from which a busy engine takes further old entries. */
-  private dueWrittenBytes = 0;
+  private resumeAtWrittenBytes = 0;
 
-  constructor(private readonly parts: GroupInboxParts) {}
+  constructor(private readonly deps: GroupInboxDeps) {}
 
   start(): void {
-    const { bus, peers, rollback } = this.parts;
-    peers.start(this, rollback);
-    bus.onConnectionChange((lane, connected) => this.onConnectionChange(lane, connected));
+    const { bus, peers, rollbackDetector } = this.deps;
+    peers.start(this, rollbackDetector);
+    bus.onConnectionChange((lane, isConnected) => this.onConnectionChange(lane, isConnected));
   }
 
   stop(): void {
-    this.parts.peers.stop();
+    this.deps.peers.stop();
   }
 
-  onMessage(from: NodeId, shardId: ShardId, message: Message, nowMs: number): void {
-    const { groups, fitness, memory, rollback } = this.parts;
+  onMessage(from: NodeId, shardId: ShardId, message: RaftMessage, nowMs: number): void {
+    const { groups, diskFitness, memory, rollbackDetector } = this.deps;
     const group = groups.get(shardId);
-    if (group === undefined || message.to !== group.replicaId || fitness.isStalled) return;
-    const known = group.nodes.get(message.from);
+    if (group === undefined || message.to !== group.replicaId || diskFitness.isStalled) return;
+    const knownNode = group.nodes.get(message.from);
     // A member that this replica does not know yet is assumed to be on the node that sent the message.
-    if (known === undefined) group.nodes.set(message.from, from);
-    else if (known !== from) return;
-    if (groups.hasEnded || !rollback.admits(group, message, nowMs)) return;
+    if (knownNode === undefined) group.nodes.set(message.from, from);
+    else if (knownNode !== from) return;
+    if (groups.hasEnded || !rollbackDetector.admitsMessage(group, message, nowMs)) return;
     // A replica that should not lead ignores a leadership transfer.
-    if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
-    if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
-    if (message.type === 'AppendRequest' && this.outrunsEngine(group, message)) return;
-    if (message.type === 'AppendRequest' && memory?.takesEntries(message.entries) === false) return;
+    if (message.type === 'TimeoutNow' && (group.damage !== undefined || diskFitness.declinesLeadership(from))) return;
+    if (message.type === 'AppendRequest' && message.entries.length > 0 && !diskFitness.acceptsEntries) return;
+    if (message.type === 'AppendRequest' && this.wouldOverloadEngine(group, message)) return;
+    if (message.type === 'AppendRequest' && memory?.acceptsEntries(message.entries) === false) return;
     const { raft } = group;
     if (message.type === 'AppendRequest' && message.prevIndex === 0 && this.needsSnapshot(group)) return;
-    // This inlines `groups.guard` to avoid a closure per message.
+    // This inlines `groups.runGuarded` to avoid a closure per message.
     try {
-      raft.step(message, nowMs, raft.isQuiescent ? this.leaderHeardMs(group) : undefined);
-      if (raft.contradiction !== undefined) rollback.onContradiction(group, raft.contradiction);
+      raft.step(message, nowMs, raft.isQuiescent ? this.leaderLastContactMs(group) : undefined);
+      if (raft.contradiction !== undefined) rollbackDetector.onContradiction(group, raft.contradiction);
       // Most heartbeat responses, and the second follower's append response, leave no work for a turn.
-      if (raft.hasReady()) groups.mark(group);
+      if (raft.hasReady()) groups.markForTurn(group);
       // Even a message without output may have woken the group, or revealed that the clock jumped back.
       group.dueMs = Math.min(group.dueMs, raft.nextDeadlineMs);
     } catch (error) {
@@ -106,9 +106,9 @@ export class GroupInbox implements PeersEvents {
    * A leader sends old entries as fast as the follower logs them, which may be much faster than its engine stores them. They are
    * dropped while too much waits in memory, and the leader resends them.
    */
-  private outrunsEngine(group: Group, { prevIndex, entries, commitIndex }: AppendRequest): boolean {
+  private wouldOverloadEngine(group: RaftGroup, { prevIndex, entries, commitIndex }: AppendRequest): boolean {
     if (commitIndex < prevIndex + entries.length || entries.length === 0) return false;
-    const { store, diskSpace, options } = this.parts;
+    const { store, diskSpace, options } = this.deps;
     // Such a replica may apply nothing more, but its shard may need its acknowledgements to replace it or to delete keys.
     if (group.damage !== undefined || diskSpace?.isFull === true) return false;
     const { maxPendingWriteBytes } = options.limits;
@@ -116,10 +116,13 @@ export class GroupInbox implements PeersEvents {
     if (pendingWriteBytes > maxPendingWriteBytes) return true;
     if (group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes) return true;
     const isBusy = pendingWriteBytes > pendingShare * maxPendingWriteBytes;
-    if (isBusy && writtenBytes < this.dueWrittenBytes) return true;
+    if (isBusy && writtenBytes < this.resumeAtWrittenBytes) return true;
     // The engine writes in batches, so some unused share is carried over. A debt ends when the engine is not busy.
-    const fromBytes = Math.max(Math.min(this.dueWrittenBytes, writtenBytes), writtenBytes - maxPendingWriteBytes / 4);
-    this.dueWrittenBytes = fromBytes + entries.reduce((bytes, { data }) => bytes + data.length, 0) / engineShare;
+    const fromBytes = Math.max(
+      Math.min(this.resumeAtWrittenBytes, writtenBytes),
+      writtenBytes - maxPendingWriteBytes / 4,
+    );
+    this.resumeAtWrittenBytes = fromBytes + entries.reduce((bytes, { data }) => bytes + data.length, 0) / engineShare;
     return false;
   }
 
@@ -127,26 +130,26 @@ export class GroupInbox implements PeersEvents {
    * A new replica of a split shard must not replay the log from the start, because the other half may be on this node
    * too. Its leader sends a snapshot once it has applied the split.
    */
-  private needsSnapshot({ shardId, raft }: Group): boolean {
-    return raft.lastIndex === 0 && raft.configuration.voters.length === 0 && this.parts.wasSplit(shardId);
+  private needsSnapshot({ shardId, raft }: RaftGroup): boolean {
+    return raft.lastIndex === 0 && raft.configuration.voters.length === 0 && this.deps.wasSplit(shardId);
   }
 
   /**
    * The peer's process is gone, or a partition between NATS servers hides it. Only the Raft core decides how to react.
    */
   onUnreachable(peer: NodeId): void {
-    const { clock, groups, ticker } = this.parts;
+    const { clock, groups, ticker } = this.deps;
     if (groups.hasEnded) return;
     const nowMs = clock.nowMs();
-    ticker.hasten();
-    groups.guard(() => {
+    ticker.tickSoon();
+    groups.runGuarded(() => {
       for (const group of groups) {
         if (group.leaderNode === peer) {
-          group.raft.leaderUnreachable(nowMs);
-          groups.mark(group);
+          group.raft.reportLeaderUnreachable(nowMs);
+          groups.markForTurn(group);
         } else if (group.raft.isLeader) {
           for (const [id, node] of group.nodes) if (node === peer) group.raft.reportUnreachable(id, nowMs);
-          groups.mark(group);
+          groups.markForTurn(group);
         }
       }
     });
@@ -154,25 +157,25 @@ export class GroupInbox implements PeersEvents {
 
   /** Wakes the quiescent groups that have a member on a peer that went silent, returned or restarted. */
   onSuspicion(peer: NodeId): void {
-    const { clock, groups } = this.parts;
+    const { clock, groups } = this.deps;
     const nowMs = clock.nowMs();
     for (const group of groups) {
       if (!group.raft.isQuiescent || !group.isMember(peer)) continue;
-      group.raft.wake(nowMs, this.leaderHeardMs(group));
-      groups.mark(group);
+      group.raft.wake(nowMs, this.leaderLastContactMs(group));
+      groups.markForTurn(group);
     }
   }
 
-  private leaderHeardMs({ leaderNode }: Group): number | undefined {
-    return leaderNode === undefined ? undefined : this.parts.peers.lastHeardMs(leaderNode);
+  private leaderLastContactMs({ leaderNode }: RaftGroup): number | undefined {
+    return leaderNode === undefined ? undefined : this.deps.peers.lastContactMs(leaderNode);
   }
 
-  private onConnectionChange(lane: string, connected: boolean): void {
-    if (!connected) this.counters.connectionsLost++;
-    const { logger, groups } = this.parts;
+  private onConnectionChange(lane: string, isConnected: boolean): void {
+    if (!isConnected) this.counters.connectionsLost++;
+    const { logger, groups } = this.deps;
     // "lost NATS" must stay: the fault tools count it in the log.
-    logger[connected ? 'info' : 'warn']({ lane }, connected ? 'connected to NATS' : 'lost NATS');
-    if (!connected) for (const group of groups) group.spans.onConnectionLost();
-    if (lane === 'raft' && !connected) for (const group of groups) group.raft.voidLease();
+    logger[isConnected ? 'info' : 'warn']({ lane }, isConnected ? 'connected to NATS' : 'lost NATS');
+    if (!isConnected) for (const group of groups) group.spanOpener.onConnectionLost();
+    if (lane === 'raft' && !isConnected) for (const group of groups) group.raft.revokeLease();
   }
 }

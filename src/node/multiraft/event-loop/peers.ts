@@ -13,8 +13,8 @@
  */
 import {
   type Clock,
+  concatChunks,
   isRingraftError,
-  joined,
   type Logger,
   type NodeId,
   type ShardId,
@@ -30,27 +30,27 @@ import {
   DiskState,
   decodeEnvelope,
   type Envelope,
+  encodeEnvelopeChunks,
   envelopeItemBytes,
-  envelopePieces,
+  featureLevelOf,
+  fragmentMessage,
   type LogCounters,
-  levelOf,
   PartCollector,
   type PeerStatus,
-  partsOf,
   raftPartSubject,
   raftSubject,
 } from '../../../protocol/wire/index.js';
-import type { Message } from '../../../raft/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftMessage } from '../../../raft/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 
-type Item = { readonly shardId: ShardId; readonly message: Message };
+type OutboxItem = { readonly shardId: ShardId; readonly message: RaftMessage };
 
 /** The size of an envelope without its items. */
 const envelopeOverheadBytes = 160;
 const diskReportIntervalMs = 500;
 /** The keepalives per election timeout between nodes without a common shard. After a timeout without any, a peer is silent. */
-const distantKeepalives = 4;
+const distantKeepalivesPerTimeout = 4;
 
 const addLength = (sum: number, { length }: Buffer): number => sum + length;
 
@@ -59,19 +59,19 @@ type PeerLink = {
   readonly subject: string;
   readonly inbox: string;
   incarnation: number;
-  outbox: Item[];
+  outbox: OutboxItem[];
   outboxBytes: number;
   lastSentMs: number;
-  lastHeardMs: number;
+  lastContactMs: number;
   isSilent: boolean;
   /** Whether the peer has no shard in common with this node. */
   isDistant: boolean;
   /** When this node's disk speed is next sent to the peer. */
   diskReportDueMs: number;
   /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
-  disk: DiskSpeed | undefined;
+  diskSpeed: DiskSpeed | undefined;
   /** The log write counters to send in the next envelope, by which nodes detect a disk that was rolled back. */
-  readonly marks: { -readonly [Field in keyof LogCounters]: number };
+  readonly logMarks: { -readonly [Field in keyof LogCounters]: number };
   /** Whether the peer has addressed this node's current incarnation. */
   knowsThisIncarnation: boolean;
   /** Whether the peer has reported what it remembers of this node, or NATS has reported it absent. */
@@ -79,10 +79,10 @@ type PeerLink = {
 };
 
 /** Compares what the other nodes remember of this one with what its disk has. */
-export type PeersMemory = {
+export type PeerRollbackListener = {
   readonly logMark: number;
   /** Called for every envelope addressed to this incarnation, before its messages are delivered. */
-  onMarks(from: NodeId, marks: LogCounters): void;
+  onMarks(from: NodeId, logMarks: LogCounters): void;
   /** Called when the peer knows a greater incarnation of this node, and so drops everything that this one sends. */
   onHigherIncarnation(from: NodeId, incarnation: number): void;
   /** Called instead if the peer addressed this incarnation before, so the greater one is a second process. */
@@ -93,9 +93,9 @@ export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation
   readonly raft: Pick<HostOptions['raft'], 'heartbeatIntervalMs' | 'electionTimeoutMs'>;
 };
 
-export type PeersEvents = {
+export type PeerEventListener = {
   /** `nowMs` is the arrival time. */
-  onMessage(from: NodeId, shardId: ShardId, message: Message, nowMs: number): void;
+  onMessage(from: NodeId, shardId: ShardId, message: RaftMessage, nowMs: number): void;
   /** Called each time NATS answers "no responders" for the peer's subject. */
   onUnreachable(peer: NodeId): void;
   /**
@@ -113,17 +113,17 @@ export class RaftPeers {
    * Nodes that a forced recovery has removed get no link. Otherwise they would learn the recovered groups' terms, and
    * elect a leader in a higher term.
    */
-  private lost: ReadonlySet<NodeId> = new Set();
-  private events: PeersEvents | undefined;
-  private memory: PeersMemory | undefined;
-  private tellsMarks = false;
+  private lostNodes: ReadonlySet<NodeId> = new Set();
+  private listener: PeerEventListener | undefined;
+  private rollbackListener: PeerRollbackListener | undefined;
+  private sendsLogMarks = false;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** The reassembly buffers by subject. The subject identifies the sender. */
   private readonly collectors = new Map<string, PartCollector>();
   private keepaliveMs: number;
-  private wholesParted = 0;
-  private diskNews: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
+  private fragmentedCount = 0;
+  private diskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
   private envelopesSent = 0;
   private envelopesReceived = 0;
   private messagesSent = 0;
@@ -139,9 +139,9 @@ export class RaftPeers {
     this.keepaliveMs = options.raft.heartbeatIntervalMs;
   }
 
-  start(events: PeersEvents, memory?: PeersMemory): void {
-    this.memory = memory;
-    this.events = events;
+  start(listener: PeerEventListener, rollbackListener?: PeerRollbackListener): void {
+    this.rollbackListener = rollbackListener;
+    this.listener = listener;
     const { cluster, nodeId } = this.options;
     this.subscriptions.push(
       this.bus.subscribe('raft', raftSubject(cluster, nodeId), (message) => this.receive(message)),
@@ -155,7 +155,7 @@ export class RaftPeers {
   }
 
   add(nodeId: NodeId): void {
-    if (nodeId === this.options.nodeId || this.links.has(nodeId) || this.lost.has(nodeId)) return;
+    if (nodeId === this.options.nodeId || this.links.has(nodeId) || this.lostNodes.has(nodeId)) return;
     this.links.set(nodeId, {
       nodeId,
       subject: raftSubject(this.options.cluster, nodeId),
@@ -164,12 +164,12 @@ export class RaftPeers {
       outbox: [],
       outboxBytes: 0,
       lastSentMs: Number.NEGATIVE_INFINITY,
-      lastHeardMs: Number.NEGATIVE_INFINITY,
+      lastContactMs: Number.NEGATIVE_INFINITY,
       isSilent: false,
       isDistant: false,
       diskReportDueMs: Number.NEGATIVE_INFINITY,
-      disk: undefined,
-      marks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
+      diskSpeed: undefined,
+      logMarks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
       knowsThisIncarnation: false,
       hasReported: false,
     });
@@ -177,24 +177,24 @@ export class RaftPeers {
   }
 
   /** Adds links to the nodes of all of the group's members. */
-  onMembership({ nodes }: Group): void {
+  onMembership({ nodes }: RaftGroup): void {
     for (const nodeId of nodes.values()) this.add(nodeId);
   }
 
   /** Adds links to the nodes in the map, and removes those to nodes that left the cluster. */
   onMap(map: ClusterMap): void {
-    this.tellsMarks = supports(levelOf(map), 'logMarks');
+    this.sendsLogMarks = supports(featureLevelOf(map), 'logMarks');
     const nodes = new Set(map.nodes.map(({ id }) => id));
-    this.lost = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
+    this.lostNodes = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
     this.linkList = [...this.links.values()];
     for (const nodeId of nodes) this.add(nodeId);
-    const near = new Set<NodeId>();
+    const neighborNodes = new Set<NodeId>();
     for (const { replicas, leaving } of allShards(map)) {
       const members = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
-      if (members.includes(this.options.nodeId)) for (const nodeId of members) near.add(nodeId);
+      if (members.includes(this.options.nodeId)) for (const nodeId of members) neighborNodes.add(nodeId);
     }
-    for (const link of this.linkList) link.isDistant = !near.has(link.nodeId);
+    for (const link of this.linkList) link.isDistant = !neighborNodes.has(link.nodeId);
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -207,19 +207,19 @@ export class RaftPeers {
   }
 
   /** Whether every peer has reported what it remembers of this node, or is known to be down. */
-  get haveAllTestified(): boolean {
-    return !this.tellsMarks || this.linkList.every(({ hasReported }) => hasReported);
+  get haveAllReported(): boolean {
+    return !this.sendsLogMarks || this.linkList.every(({ hasReported }) => hasReported);
   }
 
   /** The monotonic time of the last envelope from the peer, or -Infinity if there was none. */
-  lastHeardMs(nodeId: NodeId): number {
-    return this.links.get(nodeId)?.lastHeardMs ?? Number.NEGATIVE_INFINITY;
+  lastContactMs(nodeId: NodeId): number {
+    return this.links.get(nodeId)?.lastContactMs ?? Number.NEGATIVE_INFINITY;
   }
 
   status(nowMs: number): readonly PeerStatus[] {
-    return this.linkList.map(({ nodeId, lastHeardMs, isSilent }) => ({
+    return this.linkList.map(({ nodeId, lastContactMs, isSilent }) => ({
       nodeId,
-      heardAgoMs: Number.isFinite(lastHeardMs) ? Math.round(nowMs - lastHeardMs) : null,
+      heardAgoMs: Number.isFinite(lastContactMs) ? Math.round(nowMs - lastContactMs) : null,
       isSilent,
     }));
   }
@@ -228,28 +228,28 @@ export class RaftPeers {
    * Sets the disk speed that this node reports to its peers. A change between slow and healthy goes out with the next
    * envelope.
    */
-  tellDisk({ writeMs, isSlow }: DiskSpeed): void {
+  reportDiskSpeed({ writeMs, isSlow }: DiskSpeed): void {
     const diskState = isSlow ? DiskState.Slow : DiskState.Well;
-    if (diskState !== this.diskNews.diskState) {
+    if (diskState !== this.diskReport.diskState) {
       for (const link of this.linkList) link.diskReportDueMs = Number.NEGATIVE_INFINITY;
     }
-    this.diskNews = { diskWriteMs: writeMs ?? 0, diskState };
+    this.diskReport = { diskWriteMs: writeMs ?? 0, diskState };
   }
 
   /** The disk speeds reported by the peers that are not silent. */
-  disks(): readonly (DiskSpeed & { readonly nodeId: NodeId })[] {
-    return this.linkList.flatMap(({ nodeId, disk, isSilent }) =>
-      disk === undefined || isSilent ? [] : [{ nodeId, ...disk }],
+  peerDiskSpeeds(): readonly (DiskSpeed & { readonly nodeId: NodeId })[] {
+    return this.linkList.flatMap(({ nodeId, diskSpeed, isSilent }) =>
+      diskSpeed === undefined || isSilent ? [] : [{ nodeId, ...diskSpeed }],
     );
   }
 
   /** Returns undefined if the peer does not report its disk speed. */
   isDiskSlow(nodeId: NodeId): boolean | undefined {
-    return this.links.get(nodeId)?.disk?.isSlow;
+    return this.links.get(nodeId)?.diskSpeed?.isSlow;
   }
 
   /** Queues a message for the end of the turn. */
-  send(to: NodeId, shardId: ShardId, message: Message): void {
+  send(to: NodeId, shardId: ShardId, message: RaftMessage): void {
     const link = this.links.get(to);
     if (link === undefined) return;
     // A group's configuration may lag behind the map.
@@ -271,7 +271,7 @@ export class RaftPeers {
   }
 
   /** Sets the keepalive interval to `factor` heartbeat intervals. */
-  slowDown(factor: number): void {
+  setKeepaliveFactor(factor: number): void {
     this.keepaliveMs = factor * this.options.raft.heartbeatIntervalMs;
   }
 
@@ -284,16 +284,17 @@ export class RaftPeers {
   private isIdle({ isDistant, lastSentMs }: PeerLink, nowMs: number): boolean {
     const idleMs = nowMs - lastSentMs;
     return (
-      idleMs >= this.keepaliveMs && (!isDistant || idleMs >= this.options.raft.electionTimeoutMs / distantKeepalives)
+      idleMs >= this.keepaliveMs &&
+      (!isDistant || idleMs >= this.options.raft.electionTimeoutMs / distantKeepalivesPerTimeout)
     );
   }
 
   /** Looks for peers that have fallen silent. */
   check(nowMs: number): void {
     for (const link of this.linkList) {
-      if (link.isSilent || nowMs - link.lastHeardMs < this.options.raft.electionTimeoutMs) continue;
+      if (link.isSilent || nowMs - link.lastContactMs < this.options.raft.electionTimeoutMs) continue;
       link.isSilent = true;
-      this.events?.onSuspicion(link.nodeId);
+      this.listener?.onSuspicion(link.nodeId);
     }
   }
 
@@ -309,21 +310,21 @@ export class RaftPeers {
     this.envelopesSent++;
     this.messagesSent += items.length;
     const { nodeId, incarnation } = this.options;
-    let news: DiskReport | undefined;
+    let dueDiskReport: DiskReport | undefined;
     if (nowMs >= link.diskReportDueMs) {
-      news = this.diskNews;
+      dueDiskReport = this.diskReport;
       link.diskReportDueMs = nowMs + diskReportIntervalMs;
     }
-    link.marks.logMark = this.memory?.logMark ?? 0;
-    const marks = this.tellsMarks ? link.marks : undefined;
-    const pieces = envelopePieces(nodeId, incarnation, link.incarnation, items, news, marks);
+    link.logMarks.logMark = this.rollbackListener?.logMark ?? 0;
+    const logMarks = this.sendsLogMarks ? link.logMarks : undefined;
+    const chunks = encodeEnvelopeChunks(nodeId, incarnation, link.incarnation, items, dueDiskReport, logMarks);
     const { bus } = this;
-    const bytes = pieces.reduce(addLength, 0);
+    const bytes = chunks.reduce(addLength, 0);
     if (bytes > bus.maxPayloadBytes)
-      this.publishParts(link, partsOf(joined(pieces), bus.maxPayloadBytes, this.wholesParted++));
-    else if (pieces.length > 1 && bus.publishPieces !== undefined)
-      bus.publishPieces('raft', link.subject, pieces, link.inbox);
-    else bus.publish('raft', link.subject, joined(pieces), { replyTo: link.inbox });
+      this.publishParts(link, fragmentMessage(concatChunks(chunks), bus.maxPayloadBytes, this.fragmentedCount++));
+    else if (chunks.length > 1 && bus.publishPieces !== undefined)
+      bus.publishPieces('raft', link.subject, chunks, link.inbox);
+    else bus.publish('raft', link.subject, concatChunks(chunks), { replyTo: link.inbox });
   }
 
   private publishParts({ nodeId }: PeerLink, parts: readonly Buffer[]): void {
@@ -348,7 +349,7 @@ export class RaftPeers {
     const link = this.links.get(peer);
     if (link === undefined) return;
     link.hasReported = true;
-    this.events?.onUnreachable(peer);
+    this.listener?.onUnreachable(peer);
   }
 
   private receive(message: BusMessage): void {
@@ -371,20 +372,20 @@ export class RaftPeers {
       return;
     }
     link.hasReported = true;
-    this.memory?.onMarks(link.nodeId, envelope);
+    this.rollbackListener?.onMarks(link.nodeId, envelope);
     const { diskState, diskWriteMs } = envelope;
     if (diskState !== DiskState.Untold) {
-      link.disk = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState === DiskState.Slow };
+      link.diskSpeed = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState === DiskState.Slow };
     }
-    link.lastHeardMs = this.clock.nowMs();
+    link.lastContactMs = this.clock.nowMs();
     if (link.isSilent) {
       link.isSilent = false;
-      this.events?.onSuspicion(link.nodeId);
+      this.listener?.onSuspicion(link.nodeId);
     }
     // The clock is read again because `onSuspicion` may have given the groups a later time. They treat an earlier one
     // as a clock jump.
     const nowMs = this.clock.nowMs();
-    for (const item of envelope.items) this.events?.onMessage(link.nodeId, item.shardId, item.message, nowMs);
+    for (const item of envelope.items) this.listener?.onMessage(link.nodeId, item.shardId, item.message, nowMs);
   }
 
   /**
@@ -392,23 +393,23 @@ export class RaftPeers {
    * delayed envelope of an earlier one must never pass as current.
    */
   private isCurrent(link: PeerLink, { fromIncarnation, toIncarnation, logMark }: Envelope): boolean {
-    const { marks } = link;
+    const { logMarks } = link;
     if (fromIncarnation < link.incarnation) return false;
     if (fromIncarnation > link.incarnation) {
       const hasRestarted = link.incarnation !== 0;
       link.incarnation = fromIncarnation;
-      link.disk = undefined;
-      marks.earlierLogMark = Math.max(marks.earlierLogMark, marks.heardLogMark);
-      marks.heardLogMark = 0;
+      link.diskSpeed = undefined;
+      logMarks.earlierLogMark = Math.max(logMarks.earlierLogMark, logMarks.heardLogMark);
+      logMarks.heardLogMark = 0;
       // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
-      if (hasRestarted && this.tellsMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
-      if (hasRestarted) this.events?.onSuspicion(link.nodeId);
+      if (hasRestarted && this.sendsLogMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
+      if (hasRestarted) this.listener?.onSuspicion(link.nodeId);
     }
-    if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
+    if (logMark > logMarks.heardLogMark) logMarks.heardLogMark = logMark;
     const { incarnation } = this.options;
     if (toIncarnation === incarnation) link.knowsThisIncarnation = true;
-    else if (toIncarnation > incarnation && link.knowsThisIncarnation) this.memory?.onSuperseded(link.nodeId);
-    else if (toIncarnation > incarnation) this.memory?.onHigherIncarnation(link.nodeId, toIncarnation);
+    else if (toIncarnation > incarnation && link.knowsThisIncarnation) this.rollbackListener?.onSuperseded(link.nodeId);
+    else if (toIncarnation > incarnation) this.rollbackListener?.onHigherIncarnation(link.nodeId, toIncarnation);
     return toIncarnation === 0 || toIncarnation === incarnation;
   }
 }

@@ -5,49 +5,49 @@
 
 import type { ReadState } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 
 /** Produces log entries for the groups led here. */
 export type Proposer = {
   /** Whether something waits to be proposed to the group. */
-  hasGathered(group: Group): boolean;
+  hasPendingCommands(group: RaftGroup): boolean;
   /**
    * Proposes what has accumulated. Not called during a log write, so that commands are batched into fewer and larger
    * entries.
    */
-  propose(group: Group): void;
+  propose(group: RaftGroup): void;
 };
 
 /** Issues a group's ReadIndex requests and receives their results. */
 export type ReadIndexRequester = {
-  ask(group: Group, nowMs: number): void;
-  /** `dropped` holds the contexts of requests that will never be answered. */
-  onReadStates(group: Group, readStates: readonly ReadState[], dropped: readonly unknown[]): void;
+  requestReadIndex(group: RaftGroup, nowMs: number): void;
+  /** `droppedContexts` holds the contexts of requests that will never be answered. */
+  onReadStates(group: RaftGroup, readStates: readonly ReadState[], droppedContexts: readonly unknown[]): void;
 };
 
 /** Observes the entries that the local state machine applies, in order. Only a snapshot causes a gap. */
-export type AppliedFollower = {
+export type AppliedListener = {
   /** When this is called, `group.raft.appliedIndex` is already at or beyond the last entry. */
-  onApplied(group: Group, applied: readonly AppliedEntry[]): void;
+  onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void;
 };
 
-export type RoleFollower = {
+export type RoleListener = {
   /** Called when the replica gains or loses leadership, or leads in a new term. See `group.leaderTerm`. */
-  onRole(group: Group): void;
+  onRole(group: RaftGroup): void;
 };
 
-export type LeaderFollower = {
+export type LeaderListener = {
   /** Called when the group has a new leader on any node (`group.leaderNode`). Not called while there is no leader. */
-  onLeader(group: Group): void;
+  onLeader(group: RaftGroup): void;
 };
 
-export type MembershipFollower = {
+export type MembershipListener = {
   /** Called when the group's members or their nodes change (`group.nodes`). */
-  onMembership(group: Group): void;
+  onMembership(group: RaftGroup): void;
 };
 
 /** Buffers output during a turn and sends it at the end. */
-export type TurnEnder = { flush(nowMs: number): void };
+export type TurnFlusher = { flush(nowMs: number): void };
 
 export type TurnSubscribers = {
   readonly proposers: readonly Proposer[];
@@ -55,10 +55,10 @@ export type TurnSubscribers = {
    * There is only one, so that all of a group's reads in a turn share one ReadIndex round. Other components go through
    * it.
    */
-  readonly readAsker: ReadIndexRequester;
-  readonly appliedFollowers: readonly AppliedFollower[];
-  readonly roleFollowers: readonly RoleFollower[];
-  readonly leaderFollowers: readonly LeaderFollower[];
-  readonly membershipFollowers: readonly MembershipFollower[];
-  readonly turnEnders: readonly TurnEnder[];
+  readonly readIndexRequester: ReadIndexRequester;
+  readonly appliedListeners: readonly AppliedListener[];
+  readonly roleListeners: readonly RoleListener[];
+  readonly leaderListeners: readonly LeaderListener[];
+  readonly membershipListeners: readonly MembershipListener[];
+  readonly flushers: readonly TurnFlusher[];
 };

@@ -13,50 +13,50 @@
 import {
   assert,
   type Clock,
+  type CompactTimestamp,
+  compactTimestampOf,
   type Logger,
-  type Moment,
-  momentOf,
   type NodeId,
   noReplica,
   type ShardId,
   withItem,
 } from '../../../base/index.js';
-import type { Entry, Message, Ready, SnapshotRequest } from '../../../raft/index.js';
+import type { RaftEntry, RaftMessage, Ready, SnapshotRequest } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { TurnSubscribers } from './subscribers.js';
 
 /** The loop's interface to the state machine. */
 export type ApplyPort = {
-  apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void;
+  apply(shardId: ShardId, entries: readonly RaftEntry[], done: (appliedEntries: readonly AppliedEntry[]) => void): void;
 };
 
 /** The loop's interface to the peer links. */
 export type LinkPort = {
   /** Queues a message for the end of the turn. */
-  send(to: NodeId, shardId: ShardId, message: Message): void;
+  send(to: NodeId, shardId: ShardId, message: RaftMessage): void;
 };
 
 /** The loop's interface to snapshot transfer. */
 export type SnapshotPort = {
   /** Sends a snapshot to the follower for which the Raft core requested one. */
-  send(group: Group, request: SnapshotRequest): void;
+  send(group: RaftGroup, request: SnapshotRequest): void;
   /** Installs a staged snapshot that the Raft core accepted, then calls `done`. The group is paused until then. */
-  install(group: Group, ready: Ready, done: () => void): void;
+  install(group: RaftGroup, ready: Ready, done: () => void): void;
 };
 
 /** A group's output that waits for a log sync. */
 type PersistWaiter = {
-  readonly group: Group;
+  readonly group: RaftGroup;
   readonly lastIndex: number;
   readonly lastTerm: number;
   readonly snapshotIndex: number;
-  readonly messages: readonly Message[];
+  readonly messages: readonly RaftMessage[];
 };
 
-export type TurnParts = {
+export type TurnDeps = {
   readonly groups: RaftGroups;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -70,200 +70,201 @@ export type TurnParts = {
 };
 
 export class TurnLoop {
-  private running = false;
+  private isRunning = false;
   private persistWaiters: PersistWaiter[] = [];
-  private commitWanted = false;
+  private needsCommit = false;
   /** The start of the current or most recent turn. */
-  private beganAt: Moment = 0;
-  private commits = 0;
+  private turnStartedAt: CompactTimestamp = 0;
+  private commitCount = 0;
   private commitsAtProposal = 0;
   /** The groups whose commands wait for the log write in flight. */
-  private readonly gated: Group[] = [];
+  private readonly deferredGroups: RaftGroup[] = [];
   readonly counters = { turns: 0 };
 
-  constructor(private readonly parts: TurnParts) {
-    parts.groups.onTurn = () => {
-      this.running = true;
+  constructor(private readonly deps: TurnDeps) {
+    deps.groups.onTurn = () => {
+      this.isRunning = true;
       try {
         this.run();
       } finally {
-        this.running = false;
+        this.isRunning = false;
       }
     };
   }
 
   private run(): void {
     this.counters.turns++;
-    const { clock, groups, subscribers } = this.parts;
-    const { proposers, readAsker, turnEnders } = subscribers;
+    const { clock, groups, subscribers } = this.deps;
+    const { proposers, readIndexRequester, flushers } = subscribers;
     const nowMs = clock.nowMs();
-    this.beganAt = momentOf(nowMs);
-    const mayPropose = this.mayPropose();
+    this.turnStartedAt = compactTimestampOf(nowMs);
+    const canPropose = this.canPropose();
     for (const group of groups.takeMarked()) {
       group.isMarked = false;
       if (group.isRemoved) continue;
-      for (let at = 0; at < proposers.length; at++) {
-        if (mayPropose) proposers[at]?.propose(group);
-        else if (proposers[at]?.hasGathered(group)) this.gate(group);
+      for (let index = 0; index < proposers.length; index++) {
+        if (canPropose) proposers[index]?.propose(group);
+        else if (proposers[index]?.hasPendingCommands(group)) this.deferProposals(group);
       }
-      readAsker.ask(group, nowMs);
-      this.takeOutput(group);
+      readIndexRequester.requestReadIndex(group, nowMs);
+      this.processReady(group);
     }
-    if (this.commitWanted) this.commit();
-    for (let at = 0; at < turnEnders.length; at++) turnEnders[at]?.flush(nowMs);
+    if (this.needsCommit) this.commit();
+    for (let index = 0; index < flushers.length; index++) flushers[index]?.flush(nowMs);
   }
 
   /**
    * New commands accumulate during a log write, because fewer and larger entries raise throughput. One completed write
    * is enough to propose again, even if other groups keep the log busy.
    */
-  private mayPropose(): boolean {
-    if (this.parts.wal.writingSinceMs !== undefined && this.commits === this.commitsAtProposal) return false;
-    this.commitsAtProposal = this.commits;
+  private canPropose(): boolean {
+    if (this.deps.wal.writingSinceMs !== undefined && this.commitCount === this.commitsAtProposal) return false;
+    this.commitsAtProposal = this.commitCount;
     return true;
   }
 
-  private gate(group: Group): void {
-    this.gated.push(group);
+  private deferProposals(group: RaftGroup): void {
+    this.deferredGroups.push(group);
     // The commit's callback fires when the write in flight completes, whichever component started it.
-    this.commitWanted = true;
+    this.needsCommit = true;
   }
 
-  private takeOutput(group: Group): void {
-    const { readAsker, membershipFollowers } = this.parts.subscribers;
-    while (!group.installing && group.raft.hasReady()) {
+  private processReady(group: RaftGroup): void {
+    const { readIndexRequester, membershipListeners } = this.deps.subscribers;
+    while (!group.isInstalling && group.raft.hasReady()) {
       const ready = group.raft.ready();
-      if (group.learnNodes()) for (const follower of membershipFollowers) follower.onMembership(group);
-      this.route(group, ready.messages);
+      if (group.refreshNodes()) for (const listener of membershipListeners) listener.onMembership(group);
+      this.sendMessages(group, ready.messages);
       if (ready.snapshot !== undefined) {
         assert(ready.committedEntries.length === 0, 'nothing is applied before the snapshot it builds on');
         this.installSnapshot(group, ready);
         return;
       }
       this.persist(group, ready);
-      readAsker.onReadStates(group, ready.readStates, ready.droppedReads);
+      readIndexRequester.onReadStates(group, ready.readStates, ready.droppedReads);
       if (ready.committedEntries.length > 0) this.apply(group, ready.committedEntries);
     }
-    this.noteRole(group);
+    this.notifyRoleChanges(group);
     group.dueMs = group.raft.nextDeadlineMs;
   }
 
-  private noteRole(group: Group): void {
+  private notifyRoleChanges(group: RaftGroup): void {
     const { shardId, raft } = group;
-    if (raft.leader !== group.noticedLeader) {
-      group.noticedLeader = raft.leader;
+    if (raft.leader !== group.lastSeenLeader) {
+      group.lastSeenLeader = raft.leader;
       if (raft.leader !== noReplica) {
-        for (const follower of this.parts.subscribers.leaderFollowers) follower.onLeader(group);
+        for (const listener of this.deps.subscribers.leaderListeners) listener.onLeader(group);
       }
     }
     const term = raft.isLeader ? raft.currentTerm : 0;
     if (term === group.leaderTerm) return;
     group.leaderTerm = term;
     group.snapshotProgress.clear();
-    const { logger, subscribers } = this.parts;
+    const { logger, subscribers } = this.deps;
     if (term > 0) logger.info({ shardId, term }, 'became leader');
     else logger.info({ shardId, leader: group.leaderNode, term: raft.currentTerm }, 'no longer leader');
-    for (const follower of subscribers.roleFollowers) follower.onRole(group);
+    for (const listener of subscribers.roleListeners) listener.onRole(group);
   }
 
-  private route(group: Group, messages: readonly Message[]): void {
+  private sendMessages(group: RaftGroup, messages: readonly RaftMessage[]): void {
     for (const message of messages) {
       if (message.type === 'SnapshotRequest') {
-        this.parts.snapshots.send(group, message);
+        this.deps.snapshots.send(group, message);
         continue;
       }
       const node = group.nodes.get(message.to);
       if (node === undefined) continue;
-      if (message.type === 'VoteRequest') this.parts.beforeVote(node);
-      this.parts.links.send(node, group.shardId, message);
+      if (message.type === 'VoteRequest') this.deps.beforeVote(node);
+      this.deps.links.send(node, group.shardId, message);
     }
   }
 
-  private persist(group: Group, ready: Ready): void {
-    const waits = ready.messagesAfterPersist.length > 0 && group.persisting > 0;
-    if (ready.mustSync || waits) this.write(group, ready);
-    else this.route(group, ready.messagesAfterPersist);
+  private persist(group: RaftGroup, ready: Ready): void {
+    const mustWaitForSync = ready.messagesAfterPersist.length > 0 && group.pendingLogWrites > 0;
+    if (ready.mustSync || mustWaitForSync) this.write(group, ready);
+    else this.sendMessages(group, ready.messagesAfterPersist);
   }
 
   /** Appends the group's output to the log. The dependent messages are sent after the next commit. */
-  private write(group: Group, { entries, hardState, commitIndex, snapshot, messagesAfterPersist }: Ready): void {
-    const { wal } = this.parts;
+  private write(group: RaftGroup, { entries, hardState, commitIndex, snapshot, messagesAfterPersist }: Ready): void {
+    const { wal } = this.deps;
     if (snapshot !== undefined) wal.appendSnapshot(group.shardId, snapshot);
     if (entries.length > 0) wal.appendEntries(group.shardId, entries, commitIndex);
     if (hardState !== undefined) wal.appendHardState(group.shardId, hardState);
-    const last = entries[entries.length - 1];
-    group.persisting++;
-    this.commitWanted = true;
+    const lastEntry = entries[entries.length - 1];
+    group.pendingLogWrites++;
+    this.needsCommit = true;
     this.persistWaiters = withItem(this.persistWaiters, {
       group,
-      lastIndex: last?.index ?? 0,
-      lastTerm: last?.term ?? 0,
+      lastIndex: lastEntry?.index ?? 0,
+      lastTerm: lastEntry?.term ?? 0,
       snapshotIndex: snapshot?.index ?? 0,
       messages: messagesAfterPersist,
     });
   }
 
   private commit(): void {
-    this.commitWanted = false;
+    this.needsCommit = false;
     const waiters = this.persistWaiters;
     this.persistWaiters = [];
-    const { clock, groups, wal } = this.parts;
+    const { clock, groups, wal } = this.deps;
     wal.commit((error) => {
       if (groups.hasEnded) return;
       if (error !== undefined) {
         groups.fail(error);
         return;
       }
-      this.commits++;
-      const now = momentOf(clock.nowMs());
+      this.commitCount++;
+      const now = compactTimestampOf(clock.nowMs());
       for (const waiter of waiters) this.onPersisted(waiter, now);
-      if (this.gated.length > 0) for (const group of this.gated.splice(0)) groups.mark(group);
+      if (this.deferredGroups.length > 0) for (const group of this.deferredGroups.splice(0)) groups.markForTurn(group);
     });
   }
 
-  private onPersisted(waiter: PersistWaiter, now: Moment): void {
+  private onPersisted(waiter: PersistWaiter, now: CompactTimestamp): void {
     const { group } = waiter;
-    group.persisting--;
+    group.pendingLogWrites--;
     if (group.isRemoved) return;
     if (waiter.snapshotIndex > 0) group.raft.snapshotPersisted(waiter.snapshotIndex);
     if (waiter.lastIndex > 0) {
       group.raft.persisted(waiter.lastIndex, waiter.lastTerm);
-      group.noteDurable(waiter.lastIndex, now);
+      group.recordDurable(waiter.lastIndex, now);
     }
-    this.route(group, waiter.messages);
+    this.sendMessages(group, waiter.messages);
     // A follower usually has no more output until it learns of the commit. A turn is still needed to send its response.
-    if (group.raft.hasReady()) this.parts.groups.mark(group);
-    else this.parts.groups.schedule();
+    if (group.raft.hasReady()) this.deps.groups.markForTurn(group);
+    else this.deps.groups.scheduleTurn();
   }
 
-  private apply(group: Group, entries: readonly Entry[]): void {
-    group.onApplied ??= (applied) => this.noteApplied(group, applied);
-    group.noteCommitted((entries[entries.length - 1] as Entry).index, this.beganAt);
-    this.parts.store.apply(group.shardId, entries, group.onApplied);
+  private apply(group: RaftGroup, entries: readonly RaftEntry[]): void {
+    group.onApplied ??= (appliedEntries) => this.handleApplied(group, appliedEntries);
+    group.recordCommitted((entries[entries.length - 1] as RaftEntry).index, this.turnStartedAt);
+    this.deps.store.apply(group.shardId, entries, group.onApplied);
   }
 
-  private noteApplied(group: Group, applied: readonly AppliedEntry[]): void {
-    if (this.parts.groups.hasEnded || group.isRemoved) return;
-    const last = applied[applied.length - 1];
-    assert(last !== undefined, 'apply returns a result for every entry');
-    group.raft.applied(last.entry.index);
-    const { appliedFollowers } = this.parts.subscribers;
-    for (let at = 0; at < appliedFollowers.length; at++) appliedFollowers[at]?.onApplied(group, applied);
+  private handleApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
+    if (this.deps.groups.hasEnded || group.isRemoved) return;
+    const lastEntry = appliedEntries[appliedEntries.length - 1];
+    assert(lastEntry !== undefined, 'apply returns a result for every entry');
+    group.raft.applied(lastEntry.entry.index);
+    const { appliedListeners } = this.deps.subscribers;
+    for (let index = 0; index < appliedListeners.length; index++)
+      appliedListeners[index]?.onApplied(group, appliedEntries);
     // Inside a turn, the loop and the final flush handle the resulting output. Otherwise a turn must be scheduled.
-    if (!this.running) this.parts.groups.mark(group);
+    if (!this.isRunning) this.deps.groups.markForTurn(group);
   }
 
   /** Installation takes many turns. The group's other output waits, because it depends on the snapshot. */
-  private installSnapshot(group: Group, ready: Ready): void {
-    group.installing = true;
-    group.installations++;
-    this.parts.snapshots.install(group, ready, () => {
+  private installSnapshot(group: RaftGroup, ready: Ready): void {
+    group.isInstalling = true;
+    group.installCount++;
+    this.deps.snapshots.install(group, ready, () => {
       assert(ready.snapshot !== undefined, 'an installation has a snapshot');
-      group.installing = false;
+      group.isInstalling = false;
       if (group.isRemoved) return;
       this.write(group, ready);
-      this.parts.subscribers.readAsker.onReadStates(group, ready.readStates, ready.droppedReads);
-      this.parts.groups.mark(group);
+      this.deps.subscribers.readIndexRequester.onReadStates(group, ready.readStates, ready.droppedReads);
+      this.deps.groups.markForTurn(group);
     });
   }
 }

@@ -9,15 +9,15 @@
  */
 import { assert, mapKey, withItem } from '../../../base/index.js';
 import {
-  type Command,
   type CommandBatch,
   CommandKind,
   encodeCommandBatch,
+  type LogCommand,
   OperationKind,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
 import { maxEntryOldBytes } from '../../../storage/state-machine/index.js';
-import { type PendingOperation, writerOf } from './pending.js';
+import { type PendingNodeOperation, writerOf } from './pending.js';
 
 const commandOverheadBytes = 48;
 const callOrderBytes = 16;
@@ -51,7 +51,7 @@ export const commandKindOf = (kind: OperationKind): CommandKind | undefined =>
  * The operations that add no version history: a purge leaves nothing, a lease has no value, and a restore brings its
  * own versions.
  */
-const withoutVersions: ReadonlySet<OperationKind> = new Set([
+const unversionedKinds: ReadonlySet<OperationKind> = new Set([
   OperationKind.Purge,
   OperationKind.GrantLease,
   OperationKind.Restore,
@@ -61,71 +61,71 @@ const withoutVersions: ReadonlySet<OperationKind> = new Set([
   OperationKind.LoggedExists,
 ]);
 
-type Building = {
+type EntryDraft = {
   readonly batch: CommandBatch;
   /** The 1-based position of the last command's session in the batch, or 0 if there is none yet. */
-  session: number;
+  lastSession: number;
   /** The position of each client's session. Created only for a second client, since most entries have one. */
   sessions: Map<string, number> | undefined;
-  operations: PendingOperation[];
+  operations: PendingNodeOperation[];
   bytes: number;
   /** The total size of the old values that the commands must read in full. */
-  oldBytes: number;
+  oldValueBytes: number;
 };
 
 export type BuiltEntry = {
   readonly data: Buffer;
   readonly batch: CommandBatch;
-  readonly operations: readonly PendingOperation[];
+  readonly operations: readonly PendingNodeOperation[];
 };
 
 /** Returns the 1-based position of the client's session in the entry, and adds the session if it is new. */
-function sessionIn(building: Building, clientId: string, ackedBelow: number): number {
-  const { sessions } = building.batch;
-  const last = sessions[building.session - 1];
-  const known = last?.clientId === clientId ? building.session : building.sessions?.get(clientId);
-  if (known !== undefined) {
-    building.session = known;
-    const reference = sessions[known - 1];
+function findOrAddSession(draft: EntryDraft, clientId: string, ackedBelow: number): number {
+  const { sessions } = draft.batch;
+  const lastSession = sessions[draft.lastSession - 1];
+  const knownPosition = lastSession?.clientId === clientId ? draft.lastSession : draft.sessions?.get(clientId);
+  if (knownPosition !== undefined) {
+    draft.lastSession = knownPosition;
+    const reference = sessions[knownPosition - 1];
     if (reference !== undefined && reference.ackedBelow < ackedBelow) reference.ackedBelow = ackedBelow;
-    return known;
+    return knownPosition;
   }
-  building.batch.sessions = withItem(sessions, { clientId, ackedBelow });
-  building.session = building.batch.sessions.length;
-  if (building.session === 1) return 1;
-  building.sessions ??= new Map([[(sessions[0] as SessionReference).clientId, 1]]);
-  building.sessions.set(clientId, building.session);
-  return building.session;
+  draft.batch.sessions = withItem(sessions, { clientId, ackedBelow });
+  draft.lastSession = draft.batch.sessions.length;
+  if (draft.lastSession === 1) return 1;
+  draft.sessions ??= new Map([[(sessions[0] as SessionReference).clientId, 1]]);
+  draft.sessions.set(clientId, draft.lastSession);
+  return draft.lastSession;
 }
 
-function addCallOrder(command: Command, pending: PendingOperation, callSequence: number): void {
-  const { writer, predecessor, clientId, sequence } = pending.operation;
+function addCallOrder(command: LogCommand, pendingOp: PendingNodeOperation, callSequence: number): void {
+  const { writer, predecessor, clientId, sequence } = pendingOp.operation;
   command.callSequence = callSequence;
   // Only the session of the writer itself implies the writer.
-  if (writer || clientId.length > 0 || sequence === 0) command.writer = writerOf(pending);
+  if (writer || clientId.length > 0 || sequence === 0) command.writer = writerOf(pendingOp);
   if (predecessor) command.predecessor = predecessor;
 }
 
 /** Whether the command only changes the old value that its predecessor has left in memory, and returns no copy of it. */
-const reusesOldValue = ({ kind, maxOldValueBytes, bucketId, key }: Command, previous: Command): boolean =>
+const reusesOldValue = ({ kind, maxOldValueBytes, bucketId, key }: LogCommand, previous: LogCommand): boolean =>
   kind !== CommandKind.Get && maxOldValueBytes === 0 && bucketId === previous.bucketId && key.equals(previous.key);
 
 export class CommandBuilder {
-  private building: Building[] = [];
+  private drafts: EntryDraft[] = [];
   /** The size of the key's batch at the end of the last entry. A command without a predecessor starts one. */
-  private readonly tail = { count: 0, bytes: 0, oldBytes: 0 };
+  private readonly tailBatch = { count: 0, bytes: 0, oldValueBytes: 0 };
   /** See `OldValues.bytesFor`. */
-  oldBytesOf: ((command: Command) => number) | undefined;
+  oldValueBytesOf: ((command: LogCommand) => number) | undefined;
 
   constructor(private readonly maxEntryBytes: number) {}
 
   get isEmpty(): boolean {
-    return this.building.length === 0;
+    return this.drafts.length === 0;
   }
 
   /** Visits the gathered writes. */
-  forEach(visit: (pending: PendingOperation) => void): void {
-    for (const { operations } of this.building) operations.forEach(visit);
+  forEach(visit: (pendingOp: PendingNodeOperation) => void): void {
+    for (const { operations } of this.drafts) operations.forEach(visit);
   }
 
   /**
@@ -135,23 +135,23 @@ export class CommandBuilder {
    * follow its predecessor.
    */
   add(
-    pending: PendingOperation,
+    pendingOp: PendingNodeOperation,
     batch: SessionReference,
     nowMs: number,
     maxValueBytes: number,
     maxVersions = 0,
     fullBuckets?: Buffer,
   ): boolean {
-    const { operation } = pending;
+    const { operation } = pendingOp;
     const kind = commandKindOf(operation.kind);
     assert(kind !== undefined, 'only writes become commands');
-    const isItsOwn = operation.clientId.length > 0;
-    const clientId = isItsOwn ? mapKey(operation.clientId) : batch.clientId;
-    const ackedBelow = isItsOwn ? 0 : batch.ackedBelow;
+    const hasOwnClientId = operation.clientId.length > 0;
+    const clientId = hasOwnClientId ? mapKey(operation.clientId) : batch.clientId;
+    const ackedBelow = hasOwnClientId ? 0 : batch.ackedBelow;
     const { key, value, expectedValue, lease, stamp, callSequence } = operation;
     const optionalBytes = (lease?.length ?? 0) + (stamp?.length ?? 0) + (callSequence ? callOrderBytes : 0);
     const bytes = key.length + value.length + expectedValue.length + optionalBytes + commandOverheadBytes;
-    const command: Command = {
+    const command: LogCommand = {
       kind,
       bucketId: operation.bucketId,
       key: operation.key,
@@ -164,70 +164,71 @@ export class CommandBuilder {
       sequence: operation.sequence,
       maxValueBytes: operation.kind === OperationKind.Append ? maxValueBytes : 0,
       maxOldValueBytes: operation.maxOldValueBytes,
-      maxVersions: withoutVersions.has(operation.kind) ? 0 : maxVersions,
+      maxVersions: unversionedKinds.has(operation.kind) ? 0 : maxVersions,
       versionsTtlMs: 0,
     };
     if (lease !== undefined) command.lease = lease;
     if (stamp !== undefined) command.stamp = stamp;
     if (operation.keepsTtl === true) command.keepsTtl = true;
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
-    if (kind === CommandKind.Get && !isItsOwn) command.maxValueBytes = maxValueBytes;
-    if (callSequence) addCallOrder(command, pending, callSequence);
-    const current = this.reserve(command, bytes, nowMs);
-    if (current === undefined) return false;
-    if (operation.sequence > 0) command.session = sessionIn(current, clientId, ackedBelow);
-    if (operation.ttlMs > 0) command.expiresAtMs = current.batch.timeStampMs + operation.ttlMs;
-    current.batch.commands = withItem(current.batch.commands, command);
-    current.operations = withItem(current.operations, pending);
+    if (kind === CommandKind.Get && !hasOwnClientId) command.maxValueBytes = maxValueBytes;
+    if (callSequence) addCallOrder(command, pendingOp, callSequence);
+    const draft = this.reserve(command, bytes, nowMs);
+    if (draft === undefined) return false;
+    if (operation.sequence > 0) command.session = findOrAddSession(draft, clientId, ackedBelow);
+    if (operation.ttlMs > 0) command.expiresAtMs = draft.batch.timeStampMs + operation.ttlMs;
+    draft.batch.commands = withItem(draft.batch.commands, command);
+    draft.operations = withItem(draft.operations, pendingOp);
     return true;
   }
 
   /** Finds the entry for a command, and counts the command's size there. */
-  private reserve(command: Command, bytes: number, nowMs: number): Building | undefined {
-    const { tail } = this;
-    let current = this.building[this.building.length - 1];
-    let isWeighed = false;
+  private reserve(command: LogCommand, bytes: number, nowMs: number): EntryDraft | undefined {
+    const { tailBatch } = this;
+    let draft = this.drafts[this.drafts.length - 1];
+    let isOldValueCounted = false;
     if (command.predecessor === undefined) {
-      tail.count = 0;
-      tail.bytes = 0;
-      tail.oldBytes = 0;
+      tailBatch.count = 0;
+      tailBatch.bytes = 0;
+      tailBatch.oldValueBytes = 0;
     } else {
-      const previous = current?.batch.commands.at(-1);
+      const previous = draft?.batch.commands.at(-1);
       if (previous?.callSequence !== command.predecessor) return undefined;
-      isWeighed = tail.oldBytes > 0 && reusesOldValue(command, previous);
+      isOldValueCounted = tailBatch.oldValueBytes > 0 && reusesOldValue(command, previous);
     }
-    const oldBytes = isWeighed ? 0 : (this.oldBytesOf?.(command) ?? 0);
-    if (tail.count > 0 && !this.fits(tail.bytes + bytes, tail.oldBytes + oldBytes)) return undefined;
-    if (current === undefined || !this.fits(current.bytes + bytes, current.oldBytes + oldBytes))
-      current = this.startEntry(current, nowMs);
-    current.bytes += bytes;
-    current.oldBytes += oldBytes;
-    tail.count++;
-    tail.bytes += bytes;
-    tail.oldBytes += oldBytes;
-    return current;
+    const oldValueBytes = isOldValueCounted ? 0 : (this.oldValueBytesOf?.(command) ?? 0);
+    if (tailBatch.count > 0 && !this.fits(tailBatch.bytes + bytes, tailBatch.oldValueBytes + oldValueBytes))
+      return undefined;
+    if (draft === undefined || !this.fits(draft.bytes + bytes, draft.oldValueBytes + oldValueBytes))
+      draft = this.startEntry(draft, nowMs);
+    draft.bytes += bytes;
+    draft.oldValueBytes += oldValueBytes;
+    tailBatch.count++;
+    tailBatch.bytes += bytes;
+    tailBatch.oldValueBytes += oldValueBytes;
+    return draft;
   }
 
-  private fits(bytes: number, oldBytes: number): boolean {
-    return bytes <= this.maxEntryBytes && oldBytes <= maxEntryOldBytes;
+  private fits(bytes: number, oldValueBytes: number): boolean {
+    return bytes <= this.maxEntryBytes && oldValueBytes <= maxEntryOldBytes;
   }
 
   /** Starts an entry, and moves the key's batch at the end of the full one into it. */
-  private startEntry(full: Building | undefined, nowMs: number): Building {
-    const { count, bytes, oldBytes } = this.tail;
+  private startEntry(fullDraft: EntryDraft | undefined, nowMs: number): EntryDraft {
+    const { count, bytes, oldValueBytes } = this.tailBatch;
     const batch: CommandBatch = { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] };
-    const next: Building = { batch, session: 0, sessions: undefined, operations: [], bytes, oldBytes };
-    this.building = withItem(this.building, next);
-    if (full === undefined || count === 0) return next;
+    const nextDraft: EntryDraft = { batch, lastSession: 0, sessions: undefined, operations: [], bytes, oldValueBytes };
+    this.drafts = withItem(this.drafts, nextDraft);
+    if (fullDraft === undefined || count === 0) return nextDraft;
     // The expiry times of the moved commands count from this timestamp.
-    batch.timeStampMs = full.batch.timeStampMs;
-    batch.commands = full.batch.commands.splice(-count);
-    next.operations = full.operations.splice(-count);
+    batch.timeStampMs = fullDraft.batch.timeStampMs;
+    batch.commands = fullDraft.batch.commands.splice(-count);
+    nextDraft.operations = fullDraft.operations.splice(-count);
     for (const command of batch.commands) {
-      const session = full.batch.sessions[command.session - 1];
-      if (session !== undefined) command.session = sessionIn(next, session.clientId, session.ackedBelow);
+      const session = fullDraft.batch.sessions[command.session - 1];
+      if (session !== undefined) command.session = findOrAddSession(nextDraft, session.clientId, session.ackedBelow);
     }
-    return next;
+    return nextDraft;
   }
 
   /**
@@ -235,21 +236,21 @@ export class CommandBuilder {
    * writes. Their TTLs count from now, so that none begins before its request.
    */
   restamp(nowMs: number): void {
-    for (const { batch } of this.building) {
-      const lateMs = nowMs - batch.timeStampMs;
-      if (lateMs === 0) continue;
+    for (const { batch } of this.drafts) {
+      const delayMs = nowMs - batch.timeStampMs;
+      if (delayMs === 0) continue;
       batch.timeStampMs = nowMs;
-      for (const command of batch.commands) if (command.expiresAtMs > 0) command.expiresAtMs += lateMs;
+      for (const command of batch.commands) if (command.expiresAtMs > 0) command.expiresAtMs += delayMs;
     }
   }
 
   /** Returns this turn's entries, stamped with the feature level whose rules apply to them, and empties the builder. */
-  take(featureLevel = 0): readonly BuiltEntry[] {
-    const built = this.building.map(({ batch, operations }) => {
+  takeEntries(featureLevel = 0): readonly BuiltEntry[] {
+    const entries = this.drafts.map(({ batch, operations }) => {
       batch.featureLevel = featureLevel;
       return { data: encodeCommandBatch(batch), batch, operations };
     });
-    this.building = [];
-    return built;
+    this.drafts = [];
+    return entries;
   }
 }

@@ -4,37 +4,44 @@
  * Invariants:
  * 1. `proposals` is in log order. The core accepted each one in `leaderTerm`.
  * 2. `waitingReads` is sorted by `index`.
- * 3. While `installing`, the core's output is not taken, because the state machine is being replaced.
+ * 3. While `isInstalling`, the core's output is not taken, because the state machine is being replaced.
  * 4. Once `isRemoved`, none of its output reaches the log, the state machine or the network.
  */
-import { type Moment, type NodeId, noReplica, type ReplicaId, type ShardId, withItem } from '../../../base/index.js';
+import {
+  type CompactTimestamp,
+  type NodeId,
+  noReplica,
+  type ReplicaId,
+  type ShardId,
+  withItem,
+} from '../../../base/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { BacklogState, Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
-import type { Confirmation, LockedWrite, PendingOperation, PendingProposal, WaitingReads } from './pending.js';
+import type { LockedWrite, PendingNodeOperation, PendingProposal, ReadConfirmation, WaitingReads } from './pending.js';
 import type { SpanOpener } from './span-opener.js';
 import { TakeoverCandidates } from './takeover-candidates.js';
 import { TransferBackoff } from './transfer-backoff.js';
 import { TransferTargets } from './transfer-targets.js';
 
 /** How the repair of a follower by a snapshot advances, as its leader sees it. */
-export type SnapshotProgress = {
+export type FollowerSnapshotProgress = {
   /** The monotonic time of the last progress: in the transfer, the installation or the entries after it. */
   readonly progressedMs?: number;
   /** Why the last attempt was refused or failed, if there was no progress since. */
   readonly failure?: string;
 };
 
-export class Group {
-  readonly builder: CommandBuilder;
+export class RaftGroup {
+  readonly commandBuilder: CommandBuilder;
   /** The reads that arrived in this turn, one list per consistency level. */
-  newReads: PendingOperation[] = [];
-  newLeaseReads: PendingOperation[] = [];
-  newConfirmations: Confirmation[] = [];
-  newFollowerReads: PendingOperation[] = [];
+  newReads: PendingNodeOperation[] = [];
+  newLeaseReads: PendingNodeOperation[] = [];
+  newConfirmations: ReadConfirmation[] = [];
+  newFollowerReads: PendingNodeOperation[] = [];
   /** When this follower last failed to serve gets (`follower-reads.ts`). Undefined if that was not recently. */
-  laggedMs: number | undefined = undefined;
+  lastLaggedMs: number | undefined = undefined;
   readonly proposals: PendingProposal[] = [];
   waitingReads: WaitingReads[] = [];
   /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
@@ -45,63 +52,63 @@ export class Group {
   isMarked = false;
   /** No Raft timer expires before this time. It is updated after every turn, message and tick. */
   dueMs = Number.NEGATIVE_INFINITY;
-  installing = false;
+  isInstalling = false;
   /** The last snapshot that was written into the engine while it arrived. */
   preload: { readonly isActive: boolean } | undefined;
   /** The number of snapshot installations started. */
-  installations = 0;
+  installCount = 0;
   isRemoved = false;
   /**
    * Whether the replica continues from a rolled-back disk because its shard had too few other replicas
    * (`rollback-watch.ts`).
    */
-  isOfOlderDisk = false;
+  isFromRolledBackDisk = false;
   /**
    * Set while a backup pauses writes in this term. Nothing that changes data is proposed meanwhile
    * (`write-barrier.ts`).
    */
-  hold: { readonly cut: string; readonly term: number } | undefined;
+  writePause: { readonly cut: string; readonly term: number } | undefined;
   /** The number of this group's log writes that are not yet durable. */
-  persisting = 0;
+  pendingLogWrites = 0;
   /** The term in which this replica leads, as last seen by the event loop, or 0 if it is not the leader. */
   leaderTerm = 0;
   /** The leader as last seen by the event loop. */
-  noticedLeader: ReplicaId = noReplica;
-  readonly handOverTries = new TransferBackoff();
-  readonly transferTurns = new TransferTargets();
+  lastSeenLeader: ReplicaId = noReplica;
+  readonly transferBackoff = new TransferBackoff();
+  readonly transferTargets = new TransferTargets();
   /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
   damage: string | undefined;
   /**
    * Set if the state is readable but diverged. `index` is the entry at which its digest differed from the majority's.
-   * The replica may be replaced for that reason until `mayGoUntilMs`.
+   * The replica may be replaced for that reason until `replaceableUntilMs`.
    */
-  outvoted: { readonly index: number; readonly mayGoUntilMs: number } | undefined;
+  outvoted: { readonly index: number; readonly replaceableUntilMs: number } | undefined;
   /**
    * On a leader, the difference found by the last comparison of replicas. Undefined if they were equal or not compared.
    */
   difference: ReplicaDifference | undefined;
   /** On a damaged replica, whether another replica of the shard leads or may still take over the leadership. */
-  hasStandIn = false;
+  hasHealthyReplacement = false;
   /** Whether the next entry cannot be applied because it needs unreadable data. */
   isStuck = false;
   takeoverCandidates = new TakeoverCandidates();
   /** Whether a write that needs disk space is accepted, redirected or refused (`full-disk.ts`). */
-  whileFull: 'taken' | 'elsewhere' | 'refused' = 'taken';
+  fullDiskPolicy: 'taken' | 'elsewhere' | 'refused' = 'taken';
   /** The replicas that were asked to take over the leadership because their disks may have free space. */
-  roomier = new TakeoverCandidates();
+  freeSpaceCandidates = new TakeoverCandidates();
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
   /** How many of those snapshots the followers have begun to receive. A change of leader would restart them. */
   acceptedSnapshots = 0;
   /** The backlogs of the followers that have their snapshot, and need entries after it that only this leader keeps. */
-  readonly catchingUp = new Set<BacklogState>();
-  readonly snapshotProgress = new Map<ReplicaId, SnapshotProgress>();
+  readonly catchUpBacklogs = new Set<BacklogState>();
+  readonly snapshotProgress = new Map<ReplicaId, FollowerSnapshotProgress>();
   /** Whether this replica gave up leadership for its slow disk during a repair, and has not finished a repair since. */
   hasInterruptedRepair = false;
   /** While leaders are packed: the node to which this replica hands its leadership, if that node can take it. */
-  heirNode: NodeId | undefined;
+  successorNode: NodeId | undefined;
   /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
-  onApplied: ((applied: readonly AppliedEntry[]) => void) | undefined;
+  onApplied: ((appliedEntries: readonly AppliedEntry[]) => void) | undefined;
   /** The last configuration that was merged into `nodes`. */
   private knownConfiguration: Configuration | undefined;
   /** The node of each replica, including replicas that left the group. */
@@ -118,36 +125,44 @@ export class Group {
      * Adds the failover number to a leader's first entry. Entries that may assign revisions must be proposed through
      * it.
      */
-    readonly spans: SpanOpener,
+    readonly spanOpener: SpanOpener,
   ) {
-    this.builder = new CommandBuilder(maxEntryBytes);
-    this.learnNodes();
+    this.commandBuilder = new CommandBuilder(maxEntryBytes);
+    this.refreshNodes();
   }
 
   /** Inserts in index order, because read indexes from leaders may arrive out of order. */
-  addWaiting(waiting: WaitingReads): void {
+  addWaitingReads(newWaitingReads: WaitingReads): void {
     const { waitingReads } = this;
-    let at = waitingReads.length;
-    while (at > 0 && (waitingReads[at - 1] as WaitingReads).index > waiting.index) at--;
-    if (at < waitingReads.length) waitingReads.splice(at, 0, waiting);
-    else this.waitingReads = withItem(waitingReads, waiting);
+    let position = waitingReads.length;
+    while (position > 0 && (waitingReads[position - 1] as WaitingReads).index > newWaitingReads.index) position--;
+    if (position < waitingReads.length) waitingReads.splice(position, 0, newWaitingReads);
+    else this.waitingReads = withItem(waitingReads, newWaitingReads);
   }
 
   /** Records when the proposals up to `index` became durable in the local log. Hot path. */
-  noteDurable(index: number, at: Moment): void {
+  recordDurable(index: number, timestamp: CompactTimestamp): void {
     const { proposals } = this;
-    for (let n = 0; n < proposals.length && (proposals[n] as PendingProposal).index <= index; n++) {
-      const steps = proposals[n]?.steps;
-      if (steps !== undefined) steps.durableAt ??= at;
+    for (
+      let position = 0;
+      position < proposals.length && (proposals[position] as PendingProposal).index <= index;
+      position++
+    ) {
+      const steps = proposals[position]?.steps;
+      if (steps !== undefined) steps.durableAt ??= timestamp;
     }
   }
 
   /** Records when the proposals up to `index` were passed to the state machine. Hot path. */
-  noteCommitted(index: number, at: Moment): void {
+  recordCommitted(index: number, timestamp: CompactTimestamp): void {
     const { proposals } = this;
-    for (let n = 0; n < proposals.length && (proposals[n] as PendingProposal).index <= index; n++) {
-      const steps = proposals[n]?.steps;
-      if (steps !== undefined) steps.committedAt ??= at;
+    for (
+      let position = 0;
+      position < proposals.length && (proposals[position] as PendingProposal).index <= index;
+      position++
+    ) {
+      const steps = proposals[position]?.steps;
+      if (steps !== undefined) steps.committedAt ??= timestamp;
     }
   }
 
@@ -156,30 +171,30 @@ export class Group {
    * and another replica can serve reads.
    */
   get isReadable(): boolean {
-    const isBeingReplaced = this.installing || this.raft.isRestoring || this.preload?.isActive === true;
-    return !this.isRemoved && !isBeingReplaced && !this.isStoodInFor;
+    const isBeingReplaced = this.isInstalling || this.raft.isRestoring || this.preload?.isActive === true;
+    return !this.isRemoved && !isBeingReplaced && !this.defersToReplacement;
   }
 
   /** Whether this replica is damaged and other replicas serve reads, lead and send snapshots in its place. */
-  get isStoodInFor(): boolean {
-    return this.damage !== undefined && this.hasStandIn;
+  get defersToReplacement(): boolean {
+    return this.damage !== undefined && this.hasHealthyReplacement;
   }
 
   /** Whether a change of leader would make a follower start again with another snapshot. */
   get isRepairingFollower(): boolean {
-    return this.acceptedSnapshots > 0 || this.catchingUp.size > 0;
+    return this.acceptedSnapshots > 0 || this.catchUpBacklogs.size > 0;
   }
 
-  noteSnapshotFailure(replicaId: ReplicaId, failure: string): void {
+  recordSnapshotFailure(replicaId: ReplicaId, failure: string): void {
     this.snapshotProgress.set(replicaId, { ...this.snapshotProgress.get(replicaId), failure });
   }
 
-  get isHeld(): boolean {
-    return this.hold !== undefined && this.hold.term === this.raft.currentTerm;
+  get areWritesPaused(): boolean {
+    return this.writePause !== undefined && this.writePause.term === this.raft.currentTerm;
   }
 
   /** Records the nodes of the current configuration's members. Returns whether the configuration has changed. */
-  learnNodes(): boolean {
+  refreshNodes(): boolean {
     const { configuration } = this.raft;
     if (configuration === this.knownConfiguration) return false;
     this.knownConfiguration = configuration;
@@ -201,7 +216,7 @@ export class Group {
 
   /** Whether `node` hosts a member of the group. */
   isMember(node: NodeId): boolean {
-    for (const home of this.nodes.values()) if (home === node) return true;
+    for (const memberNode of this.nodes.values()) if (memberNode === node) return true;
     return false;
   }
 

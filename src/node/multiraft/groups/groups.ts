@@ -6,93 +6,93 @@
  * 2. A fatal failure is reported once. No turn runs after it, or after the node has stopped.
  */
 import { type Clock, type ShardId, withItem } from '../../../base/index.js';
-import type { Group } from './group.js';
+import type { RaftGroup } from './group.js';
 
-export type RaftGroupsParts = {
+export type RaftGroupsDeps = {
   readonly clock: Pick<Clock, 'defer'>;
   /** Called at most once. The node must stop immediately and send no more responses. */
   readonly onFatal: (error: unknown) => void;
 };
 
-const noGroups: readonly Group[] = [];
+const noGroups: readonly RaftGroup[] = [];
 
-export class RaftGroups implements Iterable<Group> {
-  private readonly byShard = new Map<ShardId, Group>();
-  private marked: Group[] = [];
-  private actions: (() => void)[] = [];
-  private isTurnDue = false;
-  private ended = false;
+export class RaftGroups implements Iterable<RaftGroup> {
+  private readonly groupsByShard = new Map<ShardId, RaftGroup>();
+  private markedGroups: RaftGroup[] = [];
+  private beforeTurnActions: (() => void)[] = [];
+  private isTurnScheduled = false;
+  private isEnded = false;
   /** Whether the node is shutting down. It then accepts no new operations and transfers its leaderships. */
-  isParting = false;
+  isShuttingDown = false;
   /** Runs one turn. Set by `TurnLoop`. */
   onTurn: () => void = () => {};
 
-  constructor(private readonly parts: RaftGroupsParts) {}
+  constructor(private readonly deps: RaftGroupsDeps) {}
 
-  [Symbol.iterator](): Iterator<Group> {
-    return this.byShard.values();
+  [Symbol.iterator](): Iterator<RaftGroup> {
+    return this.groupsByShard.values();
   }
 
   get size(): number {
-    return this.byShard.size;
+    return this.groupsByShard.size;
   }
 
-  get(shardId: ShardId): Group | undefined {
-    return this.byShard.get(shardId);
+  get(shardId: ShardId): RaftGroup | undefined {
+    return this.groupsByShard.get(shardId);
   }
 
-  add(group: Group): void {
-    this.byShard.set(group.shardId, group);
+  add(group: RaftGroup): void {
+    this.groupsByShard.set(group.shardId, group);
   }
 
-  remove(group: Group): void {
-    this.byShard.delete(group.shardId);
+  remove(group: RaftGroup): void {
+    this.groupsByShard.delete(group.shardId);
   }
 
   /** Includes the group in the next turn, and schedules that turn. */
-  mark(group: Group): void {
+  markForTurn(group: RaftGroup): void {
     if (!group.isMarked) {
       group.isMarked = true;
-      this.marked = withItem(this.marked, group);
+      this.markedGroups = withItem(this.markedGroups, group);
     }
-    this.schedule();
+    this.scheduleTurn();
   }
 
   /** Returns the marked groups for the turn that is starting, and clears the list. */
-  takeMarked(): readonly Group[] {
-    const { marked } = this;
-    if (marked.length === 0) return noGroups;
-    this.marked = [];
-    return marked;
+  takeMarked(): readonly RaftGroup[] {
+    const { markedGroups } = this;
+    if (markedGroups.length === 0) return noGroups;
+    this.markedGroups = [];
+    return markedGroups;
   }
 
   /** Schedules a turn of the event loop, unless one is already scheduled. */
-  schedule(): void {
-    if (this.isTurnDue || this.ended) return;
-    this.isTurnDue = true;
-    this.parts.clock.defer(this.takeTurn);
+  scheduleTurn(): void {
+    if (this.isTurnScheduled || this.isEnded) return;
+    this.isTurnScheduled = true;
+    this.deps.clock.defer(this.runTurn);
   }
 
   /** Schedules a turn, and calls `action` just before it. The groups that `action` marks need no further turn. */
   beforeTurn(action: () => void): void {
-    this.actions = withItem(this.actions, action);
-    this.schedule();
+    this.beforeTurnActions = withItem(this.beforeTurnActions, action);
+    this.scheduleTurn();
   }
 
-  private readonly takeTurn = (): void => {
-    while (this.actions.length > 0) this.actions.shift()?.();
-    this.isTurnDue = false;
-    this.guard(this.onTurn);
+  private readonly runTurn = (): void => {
+    while (this.beforeTurnActions.length > 0) this.beforeTurnActions.shift()?.();
+    this.isTurnScheduled = false;
+    this.runGuarded(this.onTurn);
   };
 
   /** Whether the node has failed or stopped. It then sends nothing more. */
   get hasEnded(): boolean {
-    return this.ended;
+    return this.isEnded;
   }
 
   /** Runs `work` unless the node has ended. An exception is fatal to the node. */
-  guard(work: () => void): void {
-    if (this.ended) return;
+  runGuarded(work: () => void): void {
+    if (this.isEnded) return;
     try {
       work();
     } catch (error) {
@@ -102,13 +102,13 @@ export class RaftGroups implements Iterable<Group> {
 
   /** Ends the node after a fatal error, such as a failed log write or a broken invariant. */
   fail(error: unknown): void {
-    if (this.ended) return;
-    this.ended = true;
-    this.parts.onFatal(error);
+    if (this.isEnded) return;
+    this.isEnded = true;
+    this.deps.onFatal(error);
   }
 
   /** Ends the node without an error. */
   end(): void {
-    this.ended = true;
+    this.isEnded = true;
   }
 }

@@ -10,7 +10,7 @@ export type HostLimits = {
   /** The limit on bytes applied but not yet written to the engine. Further writes get BUSY. */
   readonly maxPendingWriteBytes: number;
   /** The limit on large responses queued for sending. Further reads get BUSY. A default applies if absent. */
-  readonly maxHeldAnswerBytes?: number;
+  readonly maxQueuedResponseBytes?: number;
   /**
    * The memory limit for the leases and leased keys of all replicas. New ones get TOO_LARGE beyond it. If absent, only
    * their number per shard is limited.
@@ -54,7 +54,7 @@ export type HostOptions = {
    * Whether replicas that the map places here, and that have no local data, may start as initial voters. True only at
    * the first start of a bootstrap node, once it is certain that the cluster does not exist yet.
    */
-  readonly mayFound: boolean;
+  readonly canBootstrap: boolean;
   readonly raft: Omit<RaftOptions, 'replicaId'>;
   readonly limits: HostLimits;
 };

@@ -1,22 +1,22 @@
 /** Proposes entries that originate from the shard's leader itself, not from a client. */
 import type { Clock } from '../../../base/index.js';
-import { type Command, encodeCommandBatch } from '../../../protocol/wire/index.js';
-import type { Group } from './group.js';
+import { encodeCommandBatch, type LogCommand } from '../../../protocol/wire/index.js';
+import type { RaftGroup } from './group.js';
 
-export type OwnEntryParts = {
+export type InternalProposalDeps = {
   readonly clock: Pick<Clock, 'wallMs'>;
-  readonly maps: { readonly featureLevel: number };
+  readonly localMap: { readonly featureLevel: number };
 };
 
 /** Returns undefined if the group accepts no proposal now. */
-export function proposeOwn(
-  { clock, maps }: OwnEntryParts,
-  group: Group,
-  commands: Command[],
+export function proposeInternal(
+  { clock, localMap }: InternalProposalDeps,
+  group: RaftGroup,
+  commands: LogCommand[],
 ): { readonly index: number; readonly term: number } | undefined {
-  if (group.isHeld) return undefined;
-  const { featureLevel } = maps;
+  if (group.areWritesPaused) return undefined;
+  const { featureLevel } = localMap;
   const data = encodeCommandBatch({ timeStampMs: clock.wallMs(), featureLevel, sessions: [], commands });
-  const proposed = group.spans.propose(group.raft, data, featureLevel);
-  return typeof proposed === 'string' ? undefined : proposed;
+  const proposeResult = group.spanOpener.propose(group.raft, data, featureLevel);
+  return typeof proposeResult === 'string' ? undefined : proposeResult;
 }

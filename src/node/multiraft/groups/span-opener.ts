@@ -9,20 +9,20 @@ import { type Clock, type Random, supports } from '../../../base/index.js';
 import { withFailoverNumber } from '../../../protocol/wire/index.js';
 import type { Raft } from '../../../raft/index.js';
 
-export type SpanOpenerParts = { readonly random: Random; readonly clock: Pick<Clock, 'wallMs'> };
+export type SpanOpenerDeps = { readonly random: Random; readonly clock: Pick<Clock, 'wallMs'> };
 
 export class SpanOpener {
   /** The term whose failover number is in the log. With 0, the next entry carries a new number. */
   private openedTerm = 0;
 
-  constructor(private readonly parts: SpanOpenerParts) {}
+  constructor(private readonly deps: SpanOpenerDeps) {}
 
   /** Proposes an encoded batch of commands. Hot path. */
   propose(raft: Raft, data: Buffer, featureLevel: number): ReturnType<Raft['propose']> {
     if (this.openedTerm === raft.currentTerm || !supports(featureLevel, 'lineage')) return raft.propose(data);
-    const proposed = raft.propose(withFailoverNumber(data, this.draw(raft.currentTerm)));
-    if (typeof proposed !== 'string') this.openedTerm = proposed.term;
-    return proposed;
+    const proposeResult = raft.propose(withFailoverNumber(data, this.drawFailoverNumber(raft.currentTerm)));
+    if (typeof proposeResult !== 'string') this.openedTerm = proposeResult.term;
+    return proposeResult;
   }
 
   /**
@@ -34,8 +34,8 @@ export class SpanOpener {
   }
 
   /** Draws a nonzero number. The time is mixed in because a resumed machine repeats its buffered random bytes. */
-  draw(_term: number): number {
-    const { random, clock } = this.parts;
+  drawFailoverNumber(_term: number): number {
+    const { random, clock } = this.deps;
     return (random.nextU32() ^ clock.wallMs()) >>> 0 || 1;
   }
 }

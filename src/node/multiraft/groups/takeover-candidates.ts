@@ -14,26 +14,26 @@ import type { Raft } from '../../../raft/index.js';
 type LocalReplica = { readonly raft: Raft; readonly replicaId: ReplicaId };
 
 const backoff = new Backoff(1000, 30_000);
-const lookAgainMs = 100;
+const recheckIntervalMs = 100;
 /** An election usually takes no more than this many election timeouts. */
-const electionTimeouts = 2;
+const maxElectionTimeouts = 2;
 
 export class TakeoverCandidates {
-  private readonly asked = new Set<ReplicaId>();
+  private readonly triedReplicas = new Set<ReplicaId>();
   private term = 0;
   private dueMs = 0;
-  private askAllAgainMs = 0;
+  private retryAllMs = 0;
   private retries = 0;
   /** When the group was last seen to have a leader. */
-  private ledMs: number | undefined;
+  private leaderLastSeenMs: number | undefined;
 
   /** Whether `term` is new. If so, the record of asked replicas and the backoff are reset. */
-  isNew(term: number): boolean {
+  resetIfNewTerm(term: number): boolean {
     if (term === this.term) return false;
     this.term = term;
     this.dueMs = 0;
     this.retries = 0;
-    this.asked.clear();
+    this.triedReplicas.clear();
     return true;
   }
 
@@ -43,40 +43,40 @@ export class TakeoverCandidates {
   }
 
   /** Schedules the next check when there is no candidate now. */
-  lookAgain(nowMs: number): void {
-    this.dueMs = nowMs + lookAgainMs;
-    if (this.asked.size === 0 || nowMs < this.askAllAgainMs) return;
-    this.asked.clear();
+  scheduleRecheck(nowMs: number): void {
+    this.dueMs = nowMs + recheckIntervalMs;
+    if (this.triedReplicas.size === 0 || nowMs < this.retryAllMs) return;
+    this.triedReplicas.clear();
     this.retries++;
   }
 
   /** Records a transfer to `replica`, which has until `dueMs` to take over. */
-  noteAsked(replica: ReplicaId, dueMs: number): void {
-    this.asked.add(replica);
+  recordTransfer(replica: ReplicaId, dueMs: number): void {
+    this.triedReplicas.add(replica);
     this.dueMs = dueMs;
-    this.askAllAgainMs = dueMs + backoff.delayMs(this.retries);
+    this.retryAllMs = dueMs + backoff.delayMs(this.retries);
   }
 
   /** The recently active voters that have not been asked yet. One of them may still take over. */
-  expected({ raft, replicaId }: LocalReplica): readonly ReplicaId[] {
+  untriedVoters({ raft, replicaId }: LocalReplica): readonly ReplicaId[] {
     return raft.configuration.voters.filter(
-      (id) => id !== replicaId && !this.asked.has(id) && raft.progressOf(id)?.isActive === true,
+      (id) => id !== replicaId && !this.triedReplicas.has(id) && raft.progressOf(id)?.isActive === true,
     );
   }
 
-  /** The `expected` voters that are responsive now, the most up to date first. */
+  /** The `untriedVoters` voters that are responsive now, the most up to date first. */
   candidates(group: LocalReplica): readonly ReplicaId[] {
     const { raft } = group;
-    const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
-    return this.expected(group)
+    const matchIndexOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
+    return this.untriedVoters(group)
       .filter((id) => raft.isResponsive(id))
-      .sort((one, other) => matchOf(other) - matchOf(one));
+      .sort((a, b) => matchIndexOf(b) - matchIndexOf(a));
   }
 
   /** Whether the group has a leader, or an election in progress may still produce one. Must be called periodically. */
-  isLed({ raft }: LocalReplica, nowMs: number, electionTimeoutMs: number): boolean {
-    if (raft.leader !== noReplica) this.ledMs = nowMs;
-    this.ledMs ??= nowMs;
-    return nowMs - this.ledMs <= electionTimeouts * electionTimeoutMs;
+  hasOrExpectsLeader({ raft }: LocalReplica, nowMs: number, electionTimeoutMs: number): boolean {
+    if (raft.leader !== noReplica) this.leaderLastSeenMs = nowMs;
+    this.leaderLastSeenMs ??= nowMs;
+    return nowMs - this.leaderLastSeenMs <= maxElectionTimeouts * electionTimeoutMs;
   }
 }

@@ -13,11 +13,11 @@ export class TransferBackoff {
   private retries = 0;
 
   /** If this replica still leads in the term of the last attempt, that attempt failed and the backoff applies. */
-  mayTry(term: number, nowMs: number): boolean {
+  canAttempt(term: number, nowMs: number): boolean {
     return term !== this.term || nowMs >= this.dueMs;
   }
 
-  note(term: number, nowMs: number): void {
+  recordAttempt(term: number, nowMs: number): void {
     this.retries = term === this.term ? this.retries + 1 : 0;
     this.term = term;
     this.dueMs = nowMs + backoff.delayMs(this.retries);

@@ -5,30 +5,30 @@
 import type { ReplicaId } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
 
-type Leader = Pick<Raft, 'currentTerm' | 'status' | 'transferLeadership'>;
+type LeaderRaft = Pick<Raft, 'currentTerm' | 'status' | 'transferLeadership'>;
 
 export class TransferTargets {
   private term = 0;
-  private readonly transfers = new Map<ReplicaId, number>();
+  private readonly attemptsByReplica = new Map<ReplicaId, number>();
 
   /** Starts a transfer, or continues the one in flight, and returns its target. `candidates` are sorted best first. */
-  start(raft: Leader, candidates: readonly ReplicaId[], nowMs: number): ReplicaId | undefined {
+  start(raft: LeaderRaft, candidates: readonly ReplicaId[], nowMs: number): ReplicaId | undefined {
     const { transferringTo } = raft.status;
     if (candidates.includes(transferringTo)) return transferringTo;
-    const inTurn = [...candidates].sort((a, b) => this.transfersTo(raft, a) - this.transfersTo(raft, b));
-    const target = inTurn.find((id) => raft.transferLeadership(id, nowMs) === 'started');
-    if (target !== undefined) this.transfers.set(target, this.transfersTo(raft, target) + 1);
+    const leastTriedFirst = [...candidates].sort((a, b) => this.attemptsTo(raft, a) - this.attemptsTo(raft, b));
+    const target = leastTriedFirst.find((id) => raft.transferLeadership(id, nowMs) === 'started');
+    if (target !== undefined) this.attemptsByReplica.set(target, this.attemptsTo(raft, target) + 1);
     return target;
   }
 
   /** Whether a transfer to the replica has timed out in this term. */
-  hasDeclined(raft: Leader, id: ReplicaId): boolean {
-    return this.transfersTo(raft, id) > (raft.status.transferringTo === id ? 1 : 0);
+  hasDeclined(raft: LeaderRaft, id: ReplicaId): boolean {
+    return this.attemptsTo(raft, id) > (raft.status.transferringTo === id ? 1 : 0);
   }
 
-  private transfersTo({ currentTerm }: Leader, id: ReplicaId): number {
-    if (currentTerm !== this.term) this.transfers.clear();
+  private attemptsTo({ currentTerm }: LeaderRaft, id: ReplicaId): number {
+    if (currentTerm !== this.term) this.attemptsByReplica.clear();
     this.term = currentTerm;
-    return this.transfers.get(id) ?? 0;
+    return this.attemptsByReplica.get(id) ?? 0;
   }
 }

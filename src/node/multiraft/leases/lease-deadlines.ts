@@ -11,38 +11,38 @@ export class LeaseDeadlines {
 
   add(deadline: LeaseDeadline): void {
     const { heap } = this;
-    let at = heap.length;
-    while (at > 0) {
-      const parent = heap[(at - 1) >> 1] as LeaseDeadline;
+    let index = heap.length;
+    while (index > 0) {
+      const parent = heap[(index - 1) >> 1] as LeaseDeadline;
       if (parent.atMs <= deadline.atMs) break;
-      heap[at] = parent;
-      at = (at - 1) >> 1;
+      heap[index] = parent;
+      index = (index - 1) >> 1;
     }
-    heap[at] = deadline;
+    heap[index] = deadline;
   }
 
   /** Removes the earliest deadline if it has come, and returns its revision. */
   takeDue(nowMs: number): number | undefined {
     const { heap } = this;
-    const [first] = heap;
-    if (first === undefined || first.atMs > nowMs) return undefined;
+    const [earliest] = heap;
+    if (earliest === undefined || earliest.atMs > nowMs) return undefined;
     const last = heap.pop() as LeaseDeadline;
-    if (heap.length === 0) return first.revision;
-    const msAt = (at: number): number => heap[at]?.atMs ?? Number.POSITIVE_INFINITY;
-    let at = 0;
+    if (heap.length === 0) return earliest.revision;
+    const deadlineAt = (index: number): number => heap[index]?.atMs ?? Number.POSITIVE_INFINITY;
+    let index = 0;
     for (;;) {
-      const left = 2 * at + 1;
-      const child = msAt(left + 1) < msAt(left) ? left + 1 : left;
-      if (msAt(child) >= last.atMs) break;
-      heap[at] = heap[child] as LeaseDeadline;
-      at = child;
+      const left = 2 * index + 1;
+      const child = deadlineAt(left + 1) < deadlineAt(left) ? left + 1 : left;
+      if (deadlineAt(child) >= last.atMs) break;
+      heap[index] = heap[child] as LeaseDeadline;
+      index = child;
     }
-    heap[at] = last;
-    return first.revision;
+    heap[index] = last;
+    return earliest.revision;
   }
 
   /** Drops the deadlines that `isKept` rejects. A sorted array is a valid heap. */
-  keep(isKept: (revision: number) => boolean): void {
-    this.heap = this.heap.filter(({ revision }) => isKept(revision)).sort((one, other) => one.atMs - other.atMs);
+  retain(isKept: (revision: number) => boolean): void {
+    this.heap = this.heap.filter(({ revision }) => isKept(revision)).sort((a, b) => a.atMs - b.atMs);
   }
 }

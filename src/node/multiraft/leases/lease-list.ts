@@ -1,9 +1,9 @@
 /** Paginates the leases for `kvctl lease ls`, ordered by shard id and then by revision. */
 import { type BucketId, userKeyOf } from '../../../base/index.js';
 import type { LeasePosition, ListedLease, ListedLeases } from '../../../protocol/wire/index.js';
-import type { Lease } from '../../../storage/state-machine/index.js';
+import type { ShardLease } from '../../../storage/state-machine/index.js';
 
-const maxListed = 2000;
+const maxLeasesPerPage = 2000;
 /**
  * The maximum total size of the names in one page. In base64 and with the other fields, they fit into a 1 MiB message.
  */
@@ -11,8 +11,8 @@ const maxNameBytes = 256 * 1024;
 
 export type ListedShard = {
   readonly shardId: number;
-  readonly leases: Iterable<Lease>;
-  readonly leftMs: (lease: Lease) => number;
+  readonly leases: Iterable<ShardLease>;
+  readonly leftMs: (lease: ShardLease) => number;
 };
 
 export function leasePage(
@@ -20,17 +20,18 @@ export function leasePage(
   bucketId: BucketId,
   after: LeasePosition = { shard: 0, revision: 0 },
 ): ListedLeases {
-  const found: ListedLease[] = [];
+  const listedLeases: ListedLease[] = [];
   let nameBytes = 0;
-  let last = after;
-  const left = shards.filter(({ shardId }) => shardId >= after.shard).sort((one, other) => one.shardId - other.shardId);
-  for (const { shardId, leases, leftMs } of left) {
-    const known = shardId === after.shard ? after.revision : 0;
+  let lastPosition = after;
+  const remainingShards = shards.filter(({ shardId }) => shardId >= after.shard).sort((a, b) => a.shardId - b.shardId);
+  for (const { shardId, leases, leftMs } of remainingShards) {
+    const afterRevision = shardId === after.shard ? after.revision : 0;
     for (const lease of leases) {
       const { revision, ttlMs: grantedMs, keys, name } = lease;
-      if (revision <= known || lease.bucketId !== bucketId || lease.isOver) continue;
-      if (found.length === maxListed || nameBytes >= maxNameBytes) return { leases: found, more: true, last };
-      found.push({
+      if (revision <= afterRevision || lease.bucketId !== bucketId || lease.isEnded) continue;
+      if (listedLeases.length === maxLeasesPerPage || nameBytes >= maxNameBytes)
+        return { leases: listedLeases, more: true, last: lastPosition };
+      listedLeases.push({
         name: userKeyOf(name).toString('base64'),
         revision,
         leftMs: leftMs(lease),
@@ -38,8 +39,8 @@ export function leasePage(
         keyCount: keys.size,
       });
       nameBytes += name.length;
-      last = { shard: shardId, revision };
+      lastPosition = { shard: shardId, revision };
     }
   }
-  return { leases: found, more: false };
+  return { leases: listedLeases, more: false };
 }

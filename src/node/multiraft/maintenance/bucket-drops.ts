@@ -3,32 +3,32 @@
  * shard, and its data may be deleted at any time.
  */
 import { emptyBytes } from '../../../base/index.js';
-import { type Command, CommandKind, ownCommand } from '../../../protocol/wire/index.js';
+import { CommandKind, internalCommand, type LogCommand } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
-import { MapChangeProposer, type MapChangeProposerParts } from './map-change-proposer.js';
+import type { RaftGroup } from '../groups/group.js';
+import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-proposer.js';
 
-const keepsLeases = Buffer.of(1);
+const keepLeasesFlag = Buffer.of(1);
 
-export type BucketDropsParts = MapChangeProposerParts & { readonly store: Pick<StateMachine, 'droppedBuckets'> };
+export type BucketDropProposerDeps = MapChangeProposerDeps & { readonly store: Pick<StateMachine, 'droppedBuckets'> };
 
-export class BucketDrops extends MapChangeProposer {
-  constructor(private readonly parts: BucketDropsParts) {
-    super(parts);
+export class BucketDropProposer extends MapChangeProposer {
+  constructor(private readonly deps: BucketDropProposerDeps) {
+    super(deps);
   }
 
-  protected get mayHaveNews(): boolean {
-    return this.parts.maps.removedBuckets.size > 0;
+  protected get mayHaveChanges(): boolean {
+    return this.deps.localMap.removedBuckets.size > 0;
   }
 
-  protected newsFor({ shardId }: Group): Command[] {
-    const { removedBuckets } = this.parts.maps;
-    const dropped = this.parts.store.droppedBuckets(shardId);
-    if (removedBuckets.size <= dropped.size) return [];
-    const replaced = new Set(this.parts.maps.current.buckets.flatMap(({ replaces = [] }) => replaces));
-    return removedBuckets.without(dropped).map((bucketId) => {
-      const value = replaced.has(bucketId) ? keepsLeases : emptyBytes;
-      return ownCommand(CommandKind.DropBucket, bucketId, emptyBytes, { value });
+  protected commandsFor({ shardId }: RaftGroup): LogCommand[] {
+    const { removedBuckets } = this.deps.localMap;
+    const droppedBucketIds = this.deps.store.droppedBuckets(shardId);
+    if (removedBuckets.size <= droppedBucketIds.size) return [];
+    const replacedBucketIds = new Set(this.deps.localMap.current.buckets.flatMap(({ replaces = [] }) => replaces));
+    return removedBuckets.without(droppedBucketIds).map((bucketId) => {
+      const value = replacedBucketIds.has(bucketId) ? keepLeasesFlag : emptyBytes;
+      return internalCommand(CommandKind.DropBucket, bucketId, emptyBytes, { value });
     });
   }
 }

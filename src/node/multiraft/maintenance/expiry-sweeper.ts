@@ -11,22 +11,22 @@
  */
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { type Command, CommandKind, type MapBucket, ownCommand } from '../../../protocol/wire/index.js';
+import { CommandKind, internalCommand, type LogCommand, type MapBucket } from '../../../protocol/wire/index.js';
 import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeOwn } from '../groups/own-entries.js';
-import { encodeMarkerTtl, keptVersions } from '../map/kept-versions.js';
+import { proposeInternal } from '../groups/own-entries.js';
+import { encodeMarkerTtl, versionRetentionOf } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 
-const everyMs = 1000;
+const sweepIntervalMs = 1000;
 /** The interval while a bucket has a marker TTL. Its clients wait for markers, which may last only a second. */
-const withMarkersMs = 200;
+const markerSweepIntervalMs = 200;
 /** The delay before the next round while work remains. */
-const soonMs = 20;
+const busyIntervalMs = 20;
 const maxPerRound = 512;
 /** How long a round waits for the outcome of its commands. */
-const timeoutMs = 10_000;
+const roundTimeoutMs = 10_000;
 /**
  * The age at which a follower checks a hint itself. By then a leader with the same hint has usually reclaimed the key,
  * which saves the follower a read.
@@ -36,121 +36,125 @@ const overdueMs = 10_000;
  * How long an ordered mirror waits for its source's marker of an expiry. It cannot write a marker of its own, so reclaiming
  * the value resets its watchers.
  */
-const sourceMarkerMs = 10_000;
+const sourceMarkerWaitMs = 10_000;
 
-export type ExpirySweeperParts = {
+export type ExpirySweeperDeps = {
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   /** Tells whether a split is about to create a shard's local replica from the keys of another shard. */
-  readonly halves: { isExpected(shardId: ShardId): boolean };
+  readonly splitReplicas: { isExpected(shardId: ShardId): boolean };
 };
 
 export class ExpirySweeper {
   private timer: Timer | undefined;
-  private stopped = false;
+  private isStopped = false;
   /** The number of proposed entries whose outcome is not known yet. */
-  private open = 0;
-  private roundEndsMs = 0;
+  private inflightProposals = 0;
+  private roundDeadlineMs = 0;
   /** Only one check of hints reads values at a time. A later round finds skipped hints again. */
   private isCheckingHints = false;
   /**
    * The position at which the next round continues to read expiry hints. It moves past hints that leaders on other
    * nodes have not reclaimed yet.
    */
-  private after: Buffer | undefined;
+  private hintCursor: Buffer | undefined;
   readonly counters = { expiredReclaimed: 0 };
 
-  constructor(private readonly parts: ExpirySweeperParts) {}
+  constructor(private readonly deps: ExpirySweeperDeps) {}
 
   start(): void {
-    this.schedule(everyMs);
+    this.schedule(sweepIntervalMs);
   }
 
   stop(): void {
-    this.stopped = true;
+    this.isStopped = true;
     this.timer?.cancel();
   }
 
-  private schedule(afterMs: number): void {
-    if (!this.stopped) this.timer = this.parts.clock.after(afterMs, () => this.round());
+  private schedule(delayMs: number): void {
+    if (!this.isStopped) this.timer = this.deps.clock.after(delayMs, () => this.runRound());
   }
 
-  private round(): void {
-    const { clock, store, groups, maps } = this.parts;
-    if (this.open > 0 && clock.nowMs() < this.roundEndsMs) {
-      this.schedule(soonMs);
+  private runRound(): void {
+    const { clock, store, groups, localMap } = this.deps;
+    if (this.inflightProposals > 0 && clock.nowMs() < this.roundDeadlineMs) {
+      this.schedule(busyIntervalMs);
       return;
     }
-    const intervalMs = maps.current.buckets.some(({ markerTtlMs }) => markerTtlMs) ? withMarkersMs : everyMs;
-    store.hints.flushDueBy(clock.wallMs() + intervalMs);
-    store.hints.due(clock.wallMs(), this.after, maxPerRound).then(
+    const intervalMs = localMap.current.buckets.some(({ markerTtlMs }) => markerTtlMs)
+      ? markerSweepIntervalMs
+      : sweepIntervalMs;
+    store.expiryHints.flushDueBy(clock.wallMs() + intervalMs);
+    store.expiryHints.dueHints(clock.wallMs(), this.hintCursor, maxPerRound).then(
       (keys) => {
-        if (this.stopped) return;
+        if (this.isStopped) return;
         this.reclaim(keys);
         const isFull = keys.length === maxPerRound;
-        this.after = isFull ? keys.at(-1)?.hint : undefined;
-        this.schedule(isFull ? soonMs : intervalMs);
+        this.hintCursor = isFull ? keys.at(-1)?.hintKey : undefined;
+        this.schedule(isFull ? busyIntervalMs : intervalMs);
       },
       (error: unknown) => groups.fail(error),
     );
   }
 
   private reclaim(keys: readonly ExpiredKey[]): void {
-    const { maps, groups, store, clock, halves } = this.parts;
-    const commands = new Map<Group, Command[]>();
-    const strays: ExpiredKey[] = [];
-    const overdue: ExpiredKey[] = [];
-    for (const expired of keys) {
-      const shardId = maps.shardAt(ringHash(expired.key));
+    const { localMap, groups, store, clock, splitReplicas } = this.deps;
+    const commandsByGroup = new Map<RaftGroup, LogCommand[]>();
+    const orphanedHints: ExpiredKey[] = [];
+    const overdueHints: ExpiredKey[] = [];
+    for (const expiredKey of keys) {
+      const shardId = localMap.shardAt(ringHash(expiredKey.key));
       const group = groups.get(shardId);
-      if (group === undefined && !halves.isExpected(shardId)) strays.push(expired);
-      if (group === undefined || group.installing) continue;
+      if (group === undefined && !splitReplicas.isExpected(shardId)) orphanedHints.push(expiredKey);
+      if (group === undefined || group.isInstalling) continue;
       if (!group.raft.isLeader) {
-        if (expired.expiresAtMs < clock.wallMs() - overdueMs) overdue.push(expired);
+        if (expiredKey.expiresAtMs < clock.wallMs() - overdueMs) overdueHints.push(expiredKey);
         continue;
       }
-      const bucket = maps.bucket(expired.bucketId);
-      if (bucket?.ordered && bucket.mirror && expired.expiresAtMs > clock.wallMs() - sourceMarkerMs) continue;
-      const known = commands.get(group);
-      const command = reclaimOf(expired, bucket);
-      if (known === undefined) commands.set(group, [command]);
-      else known.push(command);
+      const bucket = localMap.bucket(expiredKey.bucketId);
+      if (bucket?.ordered && bucket.mirror && expiredKey.expiresAtMs > clock.wallMs() - sourceMarkerWaitMs) continue;
+      const groupCommands = commandsByGroup.get(group);
+      const command = reclaimCommand(expiredKey, bucket);
+      if (groupCommands === undefined) commandsByGroup.set(group, [command]);
+      else groupCommands.push(command);
     }
-    if (strays.length > 0) store.hints.drop(strays);
-    if (overdue.length > 0 && !this.isCheckingHints) void this.dropStale(overdue);
-    this.roundEndsMs = clock.nowMs() + timeoutMs;
-    for (const [group, some] of commands) {
-      for (const entry of store.oldValues.divide(group.shardId, some)) this.propose(group, entry);
+    if (orphanedHints.length > 0) store.expiryHints.drop(orphanedHints);
+    if (overdueHints.length > 0 && !this.isCheckingHints) void this.dropStaleHints(overdueHints);
+    this.roundDeadlineMs = clock.nowMs() + roundTimeoutMs;
+    for (const [group, groupCommands] of commandsByGroup) {
+      for (const entryCommands of store.oldValueBudget.splitIntoEntries(group.shardId, groupCommands))
+        this.propose(group, entryCommands);
     }
   }
 
-  private async dropStale(hints: readonly ExpiredKey[]): Promise<void> {
-    const { store, groups, maps } = this.parts;
+  private async dropStaleHints(hints: readonly ExpiredKey[]): Promise<void> {
+    const { store, groups, localMap } = this.deps;
     // A snapshot that is being installed may bring the key back.
-    const isSettled = ({ key }: ExpiredKey): boolean => groups.get(maps.shardAt(ringHash(key)))?.installing !== true;
+    const isSettled = ({ key }: ExpiredKey): boolean =>
+      groups.get(localMap.shardAt(ringHash(key)))?.isInstalling !== true;
     this.isCheckingHints = true;
-    await store.hints.dropStale(hints, isSettled);
+    await store.expiryHints.dropStale(hints, isSettled);
     this.isCheckingHints = false;
   }
 
-  private propose(group: Group, commands: Command[]): void {
-    const proposed = proposeOwn(this.parts, group, commands);
-    if (proposed === undefined) return;
-    this.open++;
+  private propose(group: RaftGroup, commands: LogCommand[]): void {
+    const position = proposeInternal(this.deps, group, commands);
+    if (position === undefined) return;
+    this.inflightProposals++;
     const settle = (): void => {
-      this.open--;
+      this.inflightProposals--;
       this.counters.expiredReclaimed += commands.length;
     };
-    group.proposals.push({ index: proposed.index, term: proposed.term, operations: [], settle });
-    this.parts.groups.mark(group);
+    group.proposals.push({ index: position.index, term: position.term, operations: [], settle });
+    this.deps.groups.markForTurn(group);
   }
 }
 
-const reclaimOf = ({ bucketId, key, expiresAtMs }: ExpiredKey, bucket: MapBucket | undefined): Command =>
-  ownCommand(CommandKind.Reclaim, bucketId, key, {
+const reclaimCommand = ({ bucketId, key, expiresAtMs }: ExpiredKey, bucket: MapBucket | undefined): LogCommand =>
+  internalCommand(CommandKind.Reclaim, bucketId, key, {
     expiresAtMs,
     value: encodeMarkerTtl(bucket?.markerTtlMs),
-    ...keptVersions(bucket),
+    ...versionRetentionOf(bucket),
   });

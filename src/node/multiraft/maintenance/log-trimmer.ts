@@ -15,7 +15,7 @@ import type { Clock, Timer } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
 import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 
@@ -23,7 +23,7 @@ const checkIntervalMs = 250;
 /** A group whose oldest record is more segments back than this has its log released up to its applied index. */
 const maxSegmentsBehind = 3;
 
-export type LogTrimmerParts = {
+export type LogTrimmerDeps = {
   readonly clock: Clock;
   readonly wal: Wal;
   readonly store: Pick<StateMachine, 'syncWritten'>;
@@ -34,26 +34,26 @@ export type LogTrimmerParts = {
 
 export class LogTrimmer {
   private timer: Timer | undefined;
-  private running = false;
+  private isTrimming = false;
   private bytesAtLastTrim = 0;
   private bytesAtLastPack = 0;
   /** The number of groups with a member that is catching up from a snapshot, as of the last `pack`. */
   private restoringGroups = 0;
   readonly counters = { logTrims: 0 };
 
-  constructor(private readonly parts: LogTrimmerParts) {}
+  constructor(private readonly deps: LogTrimmerDeps) {}
 
   start(): void {
     // The bytes logged by earlier incarnations count towards the next trim. Every start opens a new segment, so a node
     // that restarts often would otherwise never trim its log.
-    const { segments, bytesOnDisk } = this.parts.wal.statistics;
+    const { segments, bytesOnDisk } = this.deps.wal.statistics;
     this.bytesAtLastTrim = segments > maxSegmentsBehind ? Number.NEGATIVE_INFINITY : -bytesOnDisk;
     this.schedule();
   }
 
   private schedule(): void {
-    this.timer = this.parts.clock.after(checkIntervalMs, () => {
-      this.look();
+    this.timer = this.deps.clock.after(checkIntervalMs, () => {
+      this.trimIfDue();
       this.schedule();
     });
   }
@@ -62,20 +62,20 @@ export class LogTrimmer {
     this.timer?.cancel();
   }
 
-  private look(): void {
-    const { wal, store, groups, options } = this.parts;
+  private trimIfDue(): void {
+    const { wal, store, groups, options } = this.deps;
     const { bytesWritten } = wal.statistics;
     if (bytesWritten > this.bytesAtLastPack) this.pack(bytesWritten);
-    if (this.running || bytesWritten - this.bytesAtLastTrim < options.limits.trimEveryBytes) return;
+    if (this.isTrimming || bytesWritten - this.bytesAtLastTrim < options.limits.trimEveryBytes) return;
     this.bytesAtLastTrim = bytesWritten;
-    this.running = true;
-    store.syncWritten((error, durable) => {
-      this.running = false;
+    this.isTrimming = true;
+    store.syncWritten((error, durablePositions) => {
+      this.isTrimming = false;
       if (error !== undefined) {
         groups.fail(error);
         return;
       }
-      for (const position of durable) this.trim(position);
+      for (const position of durablePositions) this.trim(position);
       wal.commit((commitError) => {
         if (commitError !== undefined) groups.fail(commitError);
       });
@@ -85,8 +85,8 @@ export class LogTrimmer {
 
   /** Called on every tick, so that memory is released earlier under heavy write load. */
   check(): void {
-    const { bytesWritten } = this.parts.wal.statistics;
-    if (bytesWritten - this.bytesAtLastPack >= this.parts.options.limits.packEveryBytes) this.pack(bytesWritten);
+    const { bytesWritten } = this.deps.wal.statistics;
+    if (bytesWritten - this.bytesAtLastPack >= this.deps.options.limits.packEveryBytes) this.pack(bytesWritten);
   }
 
   /**
@@ -96,19 +96,20 @@ export class LogTrimmer {
   private pack(bytesWritten: number): void {
     this.bytesAtLastPack = bytesWritten;
     this.restoringGroups = 0;
-    for (const { raft } of this.parts.groups) if (raft.restoredTo < Number.POSITIVE_INFINITY) this.restoringGroups++;
-    for (const { raft } of this.parts.groups) {
-      raft.compact(Math.min(raft.appliedIndex, this.lastUnneeded(raft)));
-      raft.pack(Math.min(raft.appliedIndex, raft.heldByAll));
+    for (const { raft } of this.deps.groups)
+      if (raft.minBacklogIndex < Number.POSITIVE_INFINITY) this.restoringGroups++;
+    for (const { raft } of this.deps.groups) {
+      raft.compact(Math.min(raft.appliedIndex, this.lastUnneededIndex(raft)));
+      raft.pack(Math.min(raft.appliedIndex, raft.minMatchIndex));
     }
   }
 
   private trim(position: ShardPosition): void {
-    const group = this.parts.groups.get(position.shardId);
-    if (group === undefined || group.installing) return;
+    const group = this.deps.groups.get(position.shardId);
+    if (group === undefined || group.isInstalling) return;
     // The engine is ahead of the core while a snapshot is being installed. A later trim handles this group.
     if (position.appliedIndex > group.raft.appliedIndex) return;
-    this.release(group, position, Math.min(position.appliedIndex, this.lastUnneeded(group.raft)));
+    this.release(group, position, Math.min(position.appliedIndex, this.lastUnneededIndex(group.raft)));
   }
 
   /**
@@ -116,18 +117,18 @@ export class LogTrimmer {
    * engine.
    */
   private release(
-    group: Group,
+    group: RaftGroup,
     { shardId, appliedIndex, appliedTerm, configuration }: ShardPosition,
     index: number,
   ): void {
-    const { wal } = this.parts;
-    const durable = { index: appliedIndex, term: appliedTerm, configuration };
+    const { wal } = this.deps;
+    const durablePosition = { index: appliedIndex, term: appliedTerm, configuration };
     // Entries kept in memory for followers need not stay on disk, where an idle group would pin old segments forever.
     if (wal.segmentsBehind(shardId) > maxSegmentsBehind) {
-      wal.release(shardId, durable);
-      if (wal.segmentsBehind(shardId) > maxSegmentsBehind) this.logAgain(group, appliedIndex);
+      wal.release(shardId, durablePosition);
+      if (wal.segmentsBehind(shardId) > maxSegmentsBehind) this.rewriteUncommitted(group, appliedIndex);
     } else if (index > group.releasedIndex) {
-      wal.release(shardId, index === appliedIndex ? durable : group.raft.takeSnapshotMetadata(index));
+      wal.release(shardId, index === appliedIndex ? durablePosition : group.raft.takeSnapshotMetadata(index));
       group.releasedIndex = index;
     }
   }
@@ -136,22 +137,22 @@ export class LogTrimmer {
    * Rewrites uncommitted entries into the newest segment. Segments are deleted only from the front, so these entries
    * would otherwise pin everything that other shards log meanwhile, until the disk is full.
    */
-  private logAgain({ raft, shardId, persisting }: Group, releasedIndex: number): void {
-    const isAsOnDisk = persisting === 0 && !raft.hasReady();
-    if (!isAsOnDisk || raft.commitIndex !== releasedIndex || raft.lastIndex === releasedIndex) return;
-    this.parts.wal.appendEntries(shardId, raft.entries(releasedIndex + 1, raft.lastIndex), releasedIndex);
+  private rewriteUncommitted({ raft, shardId, pendingLogWrites }: RaftGroup, releasedIndex: number): void {
+    const isFullyPersisted = pendingLogWrites === 0 && !raft.hasReady();
+    if (!isFullyPersisted || raft.commitIndex !== releasedIndex || raft.lastIndex === releasedIndex) return;
+    this.deps.wal.appendEntries(shardId, raft.entries(releasedIndex + 1, raft.lastIndex), releasedIndex);
   }
 
   /** The last index that no member is expected to need from this replica. */
-  private lastUnneeded(raft: Raft): number {
-    const { trailingLogBytes, retainedLogBytes, restoringLogBytes } = this.parts.options.limits;
+  private lastUnneededIndex(raft: Raft): number {
+    const { trailingLogBytes, retainedLogBytes, restoringLogBytes } = this.deps.options.limits;
     const index = raft.indexForTrailingBytes(trailingLogBytes) - 1;
-    const { heldByAll, restoredTo } = raft;
-    if (index <= heldByAll) return index;
-    const lagging = Math.max(heldByAll, Math.min(index, raft.indexForTrailingBytes(retainedLogBytes) - 1));
-    if (lagging <= restoredTo) return lagging;
+    const { minMatchIndex, minBacklogIndex } = raft;
+    if (index <= minMatchIndex) return index;
+    const laggingIndex = Math.max(minMatchIndex, Math.min(index, raft.indexForTrailingBytes(retainedLogBytes) - 1));
+    if (laggingIndex <= minBacklogIndex) return laggingIndex;
     const maxBytes =
-      Math.max(0, restoringLogBytes - this.parts.retention.backlogBytes) / Math.max(1, this.restoringGroups);
-    return Math.min(lagging, Math.max(restoredTo, raft.indexForTrailingBytes(maxBytes) - 1));
+      Math.max(0, restoringLogBytes - this.deps.retention.backlogBytes) / Math.max(1, this.restoringGroups);
+    return Math.min(laggingIndex, Math.max(minBacklogIndex, raft.indexForTrailingBytes(maxBytes) - 1));
   }
 }

@@ -6,17 +6,17 @@
  * These entries are idempotent, because the next leader may propose them again.
  */
 import { type Clock, systemShardId } from '../../../base/index.js';
-import type { Command } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import type { LogCommand } from '../../../protocol/wire/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeOwn } from '../groups/own-entries.js';
+import { proposeInternal } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const defaultIntervalMs = 1000;
 /** The delay after a round that proposed entries, since other shards may have refused theirs. */
-const soonMs = 100;
+const retryDelayMs = 100;
 
-export type MapChangeProposerParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
+export type MapChangeProposerDeps = { readonly clock: Clock; readonly localMap: LocalMap; readonly groups: RaftGroups };
 
 /** `epoch` is that of the map for which the entry was proposed. */
 type ProposedEntry = { readonly term: number; readonly index: number; readonly epoch: number };
@@ -24,17 +24,17 @@ type ProposedEntry = { readonly term: number; readonly index: number; readonly e
 export abstract class MapChangeProposer {
   private dueMs = 0;
   /** The last entry proposed to each group. No other is proposed while it is in flight. */
-  private readonly proposed = new WeakMap<Group, ProposedEntry>();
+  private readonly lastProposals = new WeakMap<RaftGroup, ProposedEntry>();
 
   constructor(
-    private readonly told: MapChangeProposerParts,
-    private readonly everyMs = defaultIntervalMs,
+    private readonly baseDeps: MapChangeProposerDeps,
+    private readonly intervalMs = defaultIntervalMs,
   ) {}
 
   /** Whether any shard may need an entry. */
-  protected abstract get mayHaveNews(): boolean;
+  protected abstract get mayHaveChanges(): boolean;
   /** The commands for the changes that the shard has not applied yet. */
-  protected abstract newsFor(group: Group): Command[];
+  protected abstract commandsFor(group: RaftGroup): LogCommand[];
 
   /** Makes the next check run at once, because the map has changed. */
   onMap(): void {
@@ -42,30 +42,30 @@ export abstract class MapChangeProposer {
   }
 
   check(nowMs: number): void {
-    const { groups } = this.told;
-    if (!this.mayHaveNews || nowMs < this.dueMs || groups.isParting) return;
-    this.dueMs = nowMs + this.everyMs;
+    const { groups } = this.baseDeps;
+    if (!this.mayHaveChanges || nowMs < this.dueMs || groups.isShuttingDown) return;
+    this.dueMs = nowMs + this.intervalMs;
     for (const group of groups) {
-      if (group.shardId === systemShardId || !group.raft.isLeader || !this.tell(group)) continue;
-      groups.mark(group);
-      this.dueMs = Math.min(this.dueMs, nowMs + soonMs);
+      if (group.shardId === systemShardId || !group.raft.isLeader || !this.proposeChanges(group)) continue;
+      groups.markForTurn(group);
+      this.dueMs = Math.min(this.dueMs, nowMs + retryDelayMs);
     }
   }
 
   /** Proposes the missing changes to a group led here. Returns whether it proposed an entry. */
-  private tell(group: Group): boolean {
+  private proposeChanges(group: RaftGroup): boolean {
     const { raft } = group;
-    const last = this.proposed.get(group);
-    const { epoch } = this.told.maps.current;
-    if (last?.term === raft.currentTerm && raft.appliedIndex < last.index) {
+    const lastProposal = this.lastProposals.get(group);
+    const { epoch } = this.baseDeps.localMap.current;
+    if (lastProposal?.term === raft.currentTerm && raft.appliedIndex < lastProposal.index) {
       // The changes of a newer map follow as soon as this entry is applied, not after a whole interval.
-      if (last.epoch < epoch) this.dueMs = 0;
+      if (lastProposal.epoch < epoch) this.dueMs = 0;
       return false;
     }
-    const commands = this.newsFor(group);
-    const proposed = commands.length === 0 ? undefined : proposeOwn(this.told, group, commands);
-    if (proposed === undefined) return false;
-    this.proposed.set(group, { term: proposed.term, index: proposed.index, epoch });
+    const commands = this.commandsFor(group);
+    const position = commands.length === 0 ? undefined : proposeInternal(this.baseDeps, group, commands);
+    if (position === undefined) return false;
+    this.lastProposals.set(group, { term: position.term, index: position.index, epoch });
     return true;
   }
 }

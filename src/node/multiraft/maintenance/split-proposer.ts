@@ -3,41 +3,43 @@
  * that entry is applied.
  */
 import { emptyBytes, systemBucketId } from '../../../base/index.js';
-import { type Command, CommandKind, encodeSplitOrder, ownCommand } from '../../../protocol/wire/index.js';
+import { CommandKind, encodeSplitRecord, internalCommand, type LogCommand } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
-import { MapChangeProposer, type MapChangeProposerParts } from './map-change-proposer.js';
+import type { RaftGroup } from '../groups/group.js';
+import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-proposer.js';
 
 /** The interval is short because operations on the upper half wait for the split. */
-const splitEveryMs = 20;
-const lostSplitEveryMs = 1000;
+const splitCheckIntervalMs = 20;
+const lostSplitCheckIntervalMs = 1000;
 
-export type SplitProposerParts = MapChangeProposerParts & { readonly store: Pick<StateMachine, 'places'> };
+export type SplitProposerDeps = MapChangeProposerDeps & { readonly store: Pick<StateMachine, 'openShards'> };
 
 export class SplitProposer extends MapChangeProposer {
   constructor(
-    protected readonly parts: SplitProposerParts,
-    everyMs = splitEveryMs,
+    protected readonly deps: SplitProposerDeps,
+    intervalMs = splitCheckIntervalMs,
   ) {
-    super(parts, everyMs);
+    super(deps, intervalMs);
   }
 
-  protected get mayHaveNews(): boolean {
-    return this.parts.maps.isSplitting;
+  protected get mayHaveChanges(): boolean {
+    return this.deps.localMap.isSplitting;
   }
 
-  protected newsFor({ shardId, raft }: Group): Command[] {
-    const { maps, store } = this.parts;
-    const end = store.places.positionOf(shardId).keptArc?.end ?? Number.POSITIVE_INFINITY;
+  protected commandsFor({ shardId, raft }: RaftGroup): LogCommand[] {
+    const { localMap, store } = this.deps;
+    const keptArcEnd = store.openShards.positionOf(shardId).storedArc?.end ?? Number.POSITIVE_INFINITY;
     // After a forced recovery the log may lack several splits. The earliest one is proposed first: it is the one that
     // cut off the end of the range.
-    const half = maps.halvesOf(shardId).findLast(({ split, arcStart }) => split?.from === shardId && arcStart < end);
+    const childShard = localMap
+      .childShardsOf(shardId)
+      .findLast(({ split, arcStart }) => split?.from === shardId && arcStart < keptArcEnd);
     // A split waits for joint consensus to end, because both halves start with the current voters.
-    if (half === undefined || isJoint(raft.configuration)) return [];
-    if (half.isSplitting !== true && half.forced === undefined) return [];
-    const value = encodeSplitOrder({ at: half.arcStart, into: half.id });
-    return [ownCommand(CommandKind.Split, systemBucketId, emptyBytes, { value })];
+    if (childShard === undefined || isJoint(raft.configuration)) return [];
+    if (childShard.isSplitting !== true && childShard.forced === undefined) return [];
+    const value = encodeSplitRecord({ at: childShard.arcStart, into: childShard.id });
+    return [internalCommand(CommandKind.Split, systemBucketId, emptyBytes, { value })];
   }
 }
 
@@ -46,12 +48,12 @@ export class SplitProposer extends MapChangeProposer {
  * half survived, and which the map therefore does not show as in progress.
  */
 export class LostSplitProposer extends SplitProposer {
-  constructor(parts: SplitProposerParts) {
-    super(parts, lostSplitEveryMs);
+  constructor(deps: SplitProposerDeps) {
+    super(deps, lostSplitCheckIntervalMs);
   }
 
-  protected override get mayHaveNews(): boolean {
-    const { maps } = this.parts;
-    return maps.current.recovery !== undefined && maps.hasSplits && !maps.isSplitting;
+  protected override get mayHaveChanges(): boolean {
+    const { localMap } = this.deps;
+    return localMap.current.recovery !== undefined && localMap.hasSplits && !localMap.isSplitting;
   }
 }

@@ -3,46 +3,48 @@
  * not been checked against those indexes.
  */
 import { type BucketId, supports } from '../../../base/index.js';
-import type { Command, UniqueRule } from '../../../protocol/wire/index.js';
+import type { LogCommand, UniqueRule } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
-import { commandOf, type Rules, rulesOf } from '../map/unique-commands.js';
-import { MapChangeProposer, type MapChangeProposerParts } from './map-change-proposer.js';
+import type { RaftGroup } from '../groups/group.js';
+import { type UniqueRulesByBucket, uniqueRuleCommand, uniqueRulesOf } from '../map/unique-commands.js';
+import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-proposer.js';
 
-export type UniqueRulesParts = MapChangeProposerParts & {
+export type UniqueRuleProposerDeps = MapChangeProposerDeps & {
   readonly store: { readonly indexes: Pick<StateMachine['indexes'], 'uniqueFieldsIn'> };
 };
 
-const idsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
+const indexIdsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
 
-export class UniqueRules extends MapChangeProposer {
-  private rules: Rules;
+export class UniqueRuleProposer extends MapChangeProposer {
+  private rules: UniqueRulesByBucket;
 
-  constructor(private readonly parts: UniqueRulesParts) {
-    super(parts);
-    this.rules = rulesOf(parts.maps.current);
+  constructor(private readonly deps: UniqueRuleProposerDeps) {
+    super(deps);
+    this.rules = uniqueRulesOf(deps.localMap.current);
   }
 
   override onMap(): void {
-    this.rules = rulesOf(this.parts.maps.current);
+    this.rules = uniqueRulesOf(this.deps.localMap.current);
     super.onMap();
   }
 
-  protected get mayHaveNews(): boolean {
-    return supports(this.parts.maps.featureLevel, 'uniqueIndexes');
+  protected get mayHaveChanges(): boolean {
+    return supports(this.deps.localMap.featureLevel, 'uniqueIndexes');
   }
 
   /** A leader with an older map does not overwrite a rule that the shard learned from a newer one. */
-  protected newsFor({ shardId }: Group): Command[] {
-    const { store, maps } = this.parts;
-    const known = store.indexes.uniqueFieldsIn(shardId);
-    if (known.isEmpty && this.rules.size === 0) return [];
-    const { epoch } = maps.current;
-    const ids = new Set([...known.all().keys(), ...this.rules.keys()]);
-    const isNews = (id: BucketId): boolean => {
-      const rule = known.find(id);
-      return idsOf(rule) !== idsOf(this.rules.get(id)) && (rule?.epoch ?? 0) < epoch;
+  protected commandsFor({ shardId }: RaftGroup): LogCommand[] {
+    const { store, localMap } = this.deps;
+    const shardRules = store.indexes.uniqueFieldsIn(shardId);
+    if (shardRules.isEmpty && this.rules.size === 0) return [];
+    const { epoch } = localMap.current;
+    const bucketIds = new Set([...shardRules.all().keys(), ...this.rules.keys()]);
+    const isOutdated = (id: BucketId): boolean => {
+      const rule = shardRules.find(id);
+      return indexIdsOf(rule) !== indexIdsOf(this.rules.get(id)) && (rule?.epoch ?? 0) < epoch;
     };
-    return [...ids].filter(isNews).map((id) => commandOf(id, this.rules.get(id) ?? { epoch, indexes: [] }));
+    return [...bucketIds]
+      .filter(isOutdated)
+      .map((id) => uniqueRuleCommand(id, this.rules.get(id) ?? { epoch, indexes: [] }));
   }
 }

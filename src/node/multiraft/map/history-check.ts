@@ -11,7 +11,7 @@ import {
   historyOf,
 } from '../../../protocol/wire/index.js';
 
-export const otherHistoryWords =
+export const otherHistoryMessage =
   "the client's cluster map may be from before a restore or recovery; the client must fetch the map again";
 
 export class HistoryCheck {
@@ -23,7 +23,7 @@ export class HistoryCheck {
    * Called once per message. A request without branches comes from a client of an earlier release and cannot be
    * checked.
    */
-  admits(map: ClusterMap, epoch: number, branches: Buffer | undefined): boolean {
+  sharesHistory(map: ClusterMap, epoch: number, branches: Buffer | undefined): boolean {
     if (branches === undefined || branches.length === 0) return true;
     if (map !== this.map) {
       this.map = map;

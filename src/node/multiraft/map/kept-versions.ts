@@ -1,8 +1,8 @@
 /** The history settings for commands that expire a key of a bucket. */
 import { emptyBytes } from '../../../base/index.js';
-import type { Command, MapBucket } from '../../../protocol/wire/index.js';
+import type { LogCommand, MapBucket } from '../../../protocol/wire/index.js';
 
-export function keptVersions(bucket: MapBucket | undefined): Pick<Command, 'maxVersions' | 'versionsTtlMs'> {
+export function versionRetentionOf(bucket: MapBucket | undefined): Pick<LogCommand, 'maxVersions' | 'versionsTtlMs'> {
   const { history: maxVersions = 0, ttlMs = 0, ordered = false } = bucket ?? {};
   // The history or the marker of a removed key is kept for as long as the bucket's TTL.
   return { maxVersions, versionsTtlMs: maxVersions > 1 || ordered ? ttlMs : 0 };

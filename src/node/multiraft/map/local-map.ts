@@ -16,15 +16,15 @@ import {
   type ShardId,
   systemShardId,
 } from '../../../base/index.js';
-import { arcAt, ringSize } from '../../../protocol/ring/index.js';
+import { arcIndexAt, ringSize } from '../../../protocol/ring/index.js';
 import {
   allShards,
   type ClusterMap,
   clusterIdOf,
+  existedAtCount,
   foundingShards,
   gatesBucket,
   gatesBucketId,
-  isAmong,
   isForeignMap,
   type MapBucket,
   type MapShard,
@@ -36,21 +36,21 @@ import type { Arc } from '../../../storage/state-machine/index.js';
 export class LocalMap {
   private map: ClusterMap;
   private shards: ReadonlyMap<ShardId, MapShard>;
-  private places: Places;
+  private ringIndex: ShardRingIndex;
   private buckets: ReadonlyMap<BucketId, MapBucket>;
-  private removed: IdRanges<BucketId>;
-  private unsplit: LocalMap | undefined;
+  private removedBucketIds: IdRanges<BucketId>;
+  private foundingMap: LocalMap | undefined;
 
-  /** `recordedId` is the data directory's cluster id, which outlives a saved map. */
+  /** `recordedClusterId` is the data directory's cluster id, which outlives a saved map. */
   constructor(
     map: ClusterMap,
-    private readonly recordedId?: string,
+    private readonly recordedClusterId?: string,
   ) {
     this.map = map;
-    this.shards = byId(map);
-    this.places = placesOf(map);
+    this.shards = shardsById(map);
+    this.ringIndex = buildRingIndex(map);
     this.buckets = bucketsById(map);
-    this.removed = removedBucketsOf(map);
+    this.removedBucketIds = removedBucketsOf(map);
   }
 
   get current(): ClusterMap {
@@ -58,7 +58,7 @@ export class LocalMap {
   }
 
   get clusterId(): string | undefined {
-    return this.recordedId ?? clusterIdOf(this.map);
+    return this.recordedClusterId ?? clusterIdOf(this.map);
   }
 
   isForeign(map: ClusterMap): boolean {
@@ -80,13 +80,13 @@ export class LocalMap {
   }
 
   shardAt(ringPosition: number): ShardId {
-    const { starts, ids } = this.places;
-    return ids[arcAt(starts, ringPosition)] as ShardId;
+    const { starts, ids } = this.ringIndex;
+    return ids[arcIndexAt(starts, ringPosition)] as ShardId;
   }
 
   /** The shard's range on the ring. Throws WRONG_SHARD if there is no such shard. */
   arcOf(id: ShardId): Arc {
-    const arc = this.places.arcs.get(id);
+    const arc = this.ringIndex.arcs.get(id);
     // The end of this text must stay: released versions of kvctl match it.
     if (arc === undefined)
       throw new RingraftError('WRONG_SHARD', `the map of cluster ${this.map.cluster} has no shard ${id}`);
@@ -98,42 +98,42 @@ export class LocalMap {
   }
 
   get hasSplits(): boolean {
-    return this.places.hasSplits;
+    return this.ringIndex.hasSplits;
   }
 
   /** Whether a split is in progress. */
   get isSplitting(): boolean {
-    return this.places.isSplitting;
+    return this.ringIndex.isSplitting;
   }
 
   /** This map with the shards as they were at bootstrap, before any split. */
   get founding(): LocalMap {
     if (!this.hasSplits) return this;
-    this.unsplit ??= new LocalMap({ ...this.map, shards: foundingShards(this.map) });
-    return this.unsplit;
+    this.foundingMap ??= new LocalMap({ ...this.map, shards: foundingShards(this.map) });
+    return this.foundingMap;
   }
 
   /**
    * The shards split off this one, directly or indirectly, since the cluster had `shardCount` shards. They are in ring
    * order.
    */
-  halvesOf(id: ShardId, shardCount: number = id): readonly MapShard[] {
+  childShardsOf(id: ShardId, shardCount: number = id): readonly MapShard[] {
     if (!this.hasSplits || id === systemShardId) return [];
-    const { starts, ids } = this.places;
-    const halves: MapShard[] = [];
-    for (let at = arcAt(starts, this.arcOf(id).start) + 1; at < ids.length; at++) {
-      const next = this.shards.get(ids[at] as ShardId) as MapShard;
-      if (isAmong(next, shardCount)) break;
-      halves.push(next);
+    const { starts, ids } = this.ringIndex;
+    const childShards: MapShard[] = [];
+    for (let position = arcIndexAt(starts, this.arcOf(id).start) + 1; position < ids.length; position++) {
+      const shard = this.shards.get(ids[position] as ShardId) as MapShard;
+      if (existedAtCount(shard, shardCount)) break;
+      childShards.push(shard);
     }
-    return halves;
+    return childShards;
   }
 
   /** The shard's range when it was created. */
-  firstArcOf(id: ShardId): Arc {
+  originalArcOf(id: ShardId): Arc {
     const arc = this.arcOf(id);
-    const last = this.halvesOf(id).at(-1);
-    return last === undefined ? arc : { start: arc.start, end: last.arcEnd };
+    const lastChild = this.childShardsOf(id).at(-1);
+    return lastChild === undefined ? arc : { start: arc.start, end: lastChild.arcEnd };
   }
 
   /** Returns undefined if the bucket does not exist or was removed. */
@@ -144,12 +144,12 @@ export class LocalMap {
 
   /** Every bucket that was ever removed. */
   get removedBuckets(): IdRanges<BucketId> {
-    return this.removed;
+    return this.removedBucketIds;
   }
 
   /** The error for an operation on a bucket that `bucket` does not find. `epoch` is that of the client's map. */
-  refusalOf(id: BucketId, epoch: number): { readonly code: 'BUSY' | 'NOT_FOUND'; readonly message: string } {
-    const isKnown = this.buckets.has(id) || this.removed.has(id);
+  missingBucketError(id: BucketId, epoch: number): { readonly code: 'BUSY' | 'NOT_FOUND'; readonly message: string } {
+    const isKnown = this.buckets.has(id) || this.removedBucketIds.has(id);
     if (epoch > this.map.epoch && !isKnown) {
       const message = `this node does not know bucket ${id} yet: its cluster map has epoch ${this.map.epoch}, and the client's has ${epoch}; retry shortly`;
       return { code: 'BUSY', message };
@@ -167,7 +167,7 @@ export class LocalMap {
     if (this.isForeign(map)) return false;
     // A map from another forced recovery than the current map's is ignored. A node adopts it only by restarting.
     if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
-    const places = placesOf(map);
+    const ringIndex = buildRingIndex(map);
     const conflict = this.conflictWith(map);
     if (conflict !== undefined) {
       const advice =
@@ -175,39 +175,45 @@ export class LocalMap {
       const message = `this node does not match cluster ${map.cluster}: ${conflict}. ${advice}`;
       throw new RingraftError('CONFIG', message);
     }
-    const known = this.map.buckets;
+    const previousBuckets = this.map.buckets;
     this.map = map;
-    this.places = places;
-    this.unsplit = undefined;
-    this.shards = byId(map);
-    if (map.buckets !== known) {
+    this.ringIndex = ringIndex;
+    this.foundingMap = undefined;
+    this.shards = shardsById(map);
+    if (map.buckets !== previousBuckets) {
       this.buckets = bucketsById(map);
-      this.removed = removedBucketsOf(map);
+      this.removedBucketIds = removedBucketsOf(map);
     }
     return true;
   }
 
   /** Describes the first difference that shows that `map` is not a later map of this node's cluster. */
   private conflictWith(map: ClusterMap): string | undefined {
-    const own = this.map;
-    if (map.cluster !== own.cluster) return `the node belongs to cluster ${own.cluster}`;
-    if (placingOf(placesOf({ ...map, shards: shardsAtCount(map, own.shards.length) })) !== placingOf(this.places)) {
-      return map.shards.length === own.shards.length
+    const ownMap = this.map;
+    if (map.cluster !== ownMap.cluster) return `the node belongs to cluster ${ownMap.cluster}`;
+    if (
+      ringFingerprint(buildRingIndex({ ...map, shards: shardsAtCount(map, ownMap.shards.length) })) !==
+      ringFingerprint(this.ringIndex)
+    ) {
+      return map.shards.length === ownMap.shards.length
         ? 'its shards own other ranges of the ring'
-        : `the number of shards is ${own.shards.length} on the node and ${map.shards.length} in the cluster`;
+        : `the number of shards is ${ownMap.shards.length} on the node and ${map.shards.length} in the cluster`;
     }
     if (!this.keepsBuckets(map)) return 'the node knows buckets, or removals of buckets, that the cluster does not';
-    const timing = raftTimings.find((name) => map.raft[name] !== own.raft[name]);
-    return timing && `raft.${timing} is ${own.raft[timing]} on the node and ${map.raft[timing]} in the cluster`;
+    const differingTiming = raftTimings.find((name) => map.raft[name] !== ownMap.raft[name]);
+    return (
+      differingTiming &&
+      `raft.${differingTiming} is ${ownMap.raft[differingTiming]} on the node and ${map.raft[differingTiming]} in the cluster`
+    );
   }
 
   private keepsBuckets(map: ClusterMap): boolean {
     if (map.buckets === this.map.buckets) return true;
-    const next = bucketsById(map);
-    const removed = removedBucketsOf(map);
+    const newBuckets = bucketsById(map);
+    const removedBucketIds = removedBucketsOf(map);
     return (
-      this.removed.without(removed).length === 0 &&
-      [...this.buckets.keys()].every((id) => next.has(id) || removed.has(id))
+      this.removedBucketIds.without(removedBucketIds).length === 0 &&
+      [...this.buckets.keys()].every((id) => newBuckets.has(id) || removedBucketIds.has(id))
     );
   }
 }
@@ -216,7 +222,7 @@ export const arcOf = ({ id, arcStart, arcEnd }: MapShard): Arc =>
   id === systemShardId ? { start: 0, end: ringSize } : { start: arcStart, end: arcEnd };
 
 /** The shard ranges of one map. Every operation looks them up, so they are computed once per map. */
-type Places = {
+type ShardRingIndex = {
   /** The start positions of the data shards' ranges, in ascending order. `ids` holds the corresponding shards. */
   readonly starts: readonly number[];
   readonly ids: readonly ShardId[];
@@ -226,8 +232,8 @@ type Places = {
   readonly isSplitting: boolean;
 };
 
-function placesOf(map: ClusterMap): Places {
-  const shards = map.shards.toSorted((one, other) => one.arcStart - other.arcStart);
+function buildRingIndex(map: ClusterMap): ShardRingIndex {
+  const shards = map.shards.toSorted((a, b) => a.arcStart - b.arcStart);
   return {
     starts: shards.map(({ arcStart }) => arcStart),
     ids: shards.map(({ id }) => id),
@@ -237,14 +243,14 @@ function placesOf(map: ClusterMap): Places {
   };
 }
 
-const placingOf = ({ starts, ids }: Places): string => JSON.stringify([starts, ids]);
+const ringFingerprint = ({ starts, ids }: ShardRingIndex): string => JSON.stringify([starts, ids]);
 
 const raftTimings = ['electionTimeoutMs', 'heartbeatIntervalMs', 'voteHoldMs', 'leaseMs'] as const;
 
 const bucketsById = (map: ClusterMap): ReadonlyMap<BucketId, MapBucket> =>
   new Map(map.buckets.map((bucket) => [bucket.id, bucket]));
 
-const byId = (map: ClusterMap): ReadonlyMap<ShardId, MapShard> =>
+const shardsById = (map: ClusterMap): ReadonlyMap<ShardId, MapShard> =>
   new Map(allShards(map).map((shard) => [shard.id, shard]));
 
 /**

@@ -8,25 +8,25 @@ import type { LocalMap } from './local-map.js';
 
 export class MapSaver {
   private savedEpoch: number;
-  private work: Promise<void> = Promise.resolve();
+  private saveQueue: Promise<void> = Promise.resolve();
 
-  /** Assumes that the current map is already saved or need not be. Without `write`, this node keeps no copy. */
+  /** Assumes that the current map is already saved or need not be. Without `writeMap`, this node keeps no copy. */
   constructor(
-    private readonly maps: LocalMap,
-    private readonly write: ((map: ClusterMap) => Promise<void>) | undefined,
+    private readonly localMap: LocalMap,
+    private readonly writeMap: ((map: ClusterMap) => Promise<void>) | undefined,
   ) {
-    this.savedEpoch = maps.current.epoch;
+    this.savedEpoch = localMap.current.epoch;
   }
 
   /** Resolves once the current map, or a newer one, is durable. */
   save(): Promise<void> {
-    if (this.write === undefined || this.maps.current.epoch <= this.savedEpoch) return Promise.resolve();
-    this.work = this.work.then(async () => {
-      const map = this.maps.current;
+    if (this.writeMap === undefined || this.localMap.current.epoch <= this.savedEpoch) return Promise.resolve();
+    this.saveQueue = this.saveQueue.then(async () => {
+      const map = this.localMap.current;
       if (map.epoch <= this.savedEpoch) return;
-      await this.write?.(map);
+      await this.writeMap?.(map);
       this.savedEpoch = map.epoch;
     });
-    return this.work;
+    return this.saveQueue;
   }
 }

@@ -7,16 +7,16 @@
 import type { NodeId } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
 import {
+  defaultMaxValueBytes,
   isLeaseKind,
   isReadKind,
   type Operation,
   type OperationResult,
   okCode,
-  usualValueBytes,
 } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
-import type { PendingOperation } from '../groups/pending.js';
+import type { PendingNodeOperation } from '../groups/pending.js';
 import type { ResultOutbox } from './result-outbox.js';
 import { errorResult } from './results.js';
 
@@ -26,7 +26,7 @@ const stuckMessage =
 /**
  * The assumed response size of a write that returns values, until one has been answered.
  */
-const firstReturnedBytes = usualValueBytes;
+const initialReturnedBytes = defaultMaxValueBytes;
 
 /** Matches a getdel, or a transaction that may read. Its response is stored on disk under its own client id. */
 const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>
@@ -35,14 +35,14 @@ const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>
 export const writtenBytesOf = ({ kind, key, value, expectedValue }: Operation): number =>
   isReadKind(kind) || isLeaseKind(kind) ? 0 : key.length + value.length + expectedValue.length;
 
-export type AnswersParts = {
+export type OperationResponderDeps = {
   readonly outbox: ResultOutbox;
   readonly options: Pick<HostOptions, 'nodeId'>;
-  /** See `TimedOperations`. */
-  readonly times: { note(pending: PendingOperation, result: OperationResult): void; flush(): void };
+  /** See `OperationMetrics`. */
+  readonly operationMetrics: { record(pendingOp: PendingNodeOperation, result: OperationResult): void; flush(): void };
 };
 
-export class Answers {
+export class OperationResponder {
   /** Operations accepted and not yet answered. */
   inflight = 0;
   /** The writes among them. */
@@ -50,19 +50,19 @@ export class Answers {
   /** The request bytes of the writes in flight. */
   private writtenBytes = 0;
   /** The number of writes in flight that return values. */
-  private returning = 0;
+  private inflightReturningWrites = 0;
   /**
    * The expected response size of a write that returns values. It rises at once with a larger response, and halves with
    * each small one.
    */
-  private returnedBytes = firstReturnedBytes;
+  private expectedReturnedBytes = initialReturnedBytes;
   /** The number of operations that were not accepted. */
-  private refused = 0;
+  private refusedCount = 0;
 
-  constructor(private readonly parts: AnswersParts) {}
+  constructor(private readonly deps: OperationResponderDeps) {}
 
   get counters(): Readonly<Record<string, number>> {
-    return { refused: this.refused, inflightOperations: this.inflight };
+    return { refused: this.refusedCount, inflightOperations: this.inflight };
   }
 
   /**
@@ -70,66 +70,69 @@ export class Answers {
    * responses, and its own expected response unless nothing else is in flight.
    */
   bytesAheadOf(operation: Operation): number {
-    const bytes = this.writtenBytes + this.returning * this.returnedBytes;
+    const bytes = this.writtenBytes + this.inflightReturningWrites * this.expectedReturnedBytes;
     if (!returnsValues(operation)) return bytes;
-    const ahead = bytes + this.parts.outbox.waitingReturnedBytes;
-    return ahead === 0 ? 0 : ahead + this.returnedBytes;
+    const bytesAhead = bytes + this.deps.outbox.waitingReturnedBytes;
+    return bytesAhead === 0 ? 0 : bytesAhead + this.expectedReturnedBytes;
   }
 
   /** Counts an accepted operation, which may be a write, as in flight. */
-  begin({ operation }: PendingOperation): void {
+  beginInflight({ operation }: PendingNodeOperation): void {
     this.inflight++;
     const bytes = writtenBytesOf(operation);
     if (bytes > 0) this.inflightWrites++;
     this.writtenBytes += bytes;
-    if (returnsValues(operation)) this.returning++;
+    if (returnsValues(operation)) this.inflightReturningWrites++;
   }
 
   /** Stops counting the operation as in flight, without sending a response. */
-  end({ operation }: PendingOperation): void {
+  endInflight({ operation }: PendingNodeOperation): void {
     this.inflight--;
     const bytes = writtenBytesOf(operation);
     if (bytes > 0) this.inflightWrites--;
     this.writtenBytes -= bytes;
-    if (returnsValues(operation)) this.returning--;
+    if (returnsValues(operation)) this.inflightReturningWrites--;
   }
 
-  /** `isInTurn` means that the response has already waited in the queue of large responses, and is sent at once. */
-  answer(pending: PendingOperation, result: OperationResult, isInTurn = false): void {
-    this.end(pending);
-    if (returnsValues(pending.operation) && result.code === okCode)
-      this.returnedBytes = Math.max(result.value.length, this.returnedBytes >> 1);
-    const { outbox, times } = this.parts;
-    times.note(pending, result);
-    if (isInTurn) {
-      outbox.sendNow(pending.replyTo, result);
-      times.flush();
-    } else outbox.add(pending.replyTo, result);
+  /** `shouldSendNow` means that the response has already waited in the queue of large responses, and is sent at once. */
+  respond(pendingOp: PendingNodeOperation, result: OperationResult, shouldSendNow = false): void {
+    this.endInflight(pendingOp);
+    if (returnsValues(pendingOp.operation) && result.code === okCode)
+      this.expectedReturnedBytes = Math.max(result.value.length, this.expectedReturnedBytes >> 1);
+    const { outbox, operationMetrics } = this.deps;
+    operationMetrics.record(pendingOp, result);
+    if (shouldSendNow) {
+      outbox.sendNow(pendingOp.replyTo, result);
+      operationMetrics.flush();
+    } else outbox.add(pendingOp.replyTo, result);
   }
 
-  answerAll(operations: readonly PendingOperation[], result: (requestId: number) => OperationResult): void {
-    for (const pending of operations) this.answer(pending, result(pending.operation.requestId));
+  respondToAll(operations: readonly PendingNodeOperation[], resultFor: (requestId: number) => OperationResult): void {
+    for (const pendingOp of operations) this.respond(pendingOp, resultFor(pendingOp.operation.requestId));
   }
 
   /** Responds that the operations did not and will not take effect, so that clients may retry at the group's leader. */
-  answerNotLeader(operations: readonly PendingOperation[], group: Group): void {
-    this.answerAll(operations, (id) => this.notLeader(id, group.leaderNode, false));
+  respondNotLeader(operations: readonly PendingNodeOperation[], group: RaftGroup): void {
+    this.respondToAll(operations, (id) => this.notLeaderResult(id, group.leaderNode, false));
   }
 
   /** Sends a read that a follower has accepted on to the leader, where it is counted and timed. */
-  redirect(pending: PendingOperation, group: Group): void {
-    this.end(pending);
-    this.parts.outbox.add(pending.replyTo, this.notLeader(pending.operation.requestId, group.leaderNode, false));
+  redirect(pendingOp: PendingNodeOperation, group: RaftGroup): void {
+    this.endInflight(pendingOp);
+    this.deps.outbox.add(
+      pendingOp.replyTo,
+      this.notLeaderResult(pendingOp.operation.requestId, group.leaderNode, false),
+    );
   }
 
   /** Responds to an operation that was not accepted. */
   refuse(replyTo: ReplyTo, result: OperationResult): void {
-    this.refused++;
-    this.parts.outbox.add(replyTo, result);
+    this.refusedCount++;
+    this.deps.outbox.add(replyTo, result);
   }
 
-  notLeader(requestId: number, leader: NodeId | undefined, maybeHappened: boolean): OperationResult {
-    const leaderHint = leader === this.parts.options.nodeId ? '' : (leader ?? '');
+  notLeaderResult(requestId: number, leader: NodeId | undefined, maybeHappened: boolean): OperationResult {
+    const leaderHint = leader === this.deps.options.nodeId ? '' : (leader ?? '');
     return errorResult(requestId, 'NOT_LEADER', '', { leaderHint, maybeHappened });
   }
 
@@ -137,14 +140,14 @@ export class Answers {
    * The result for data that is unreadable here. The client is redirected, unless no other replica can lead. Only the
    * leader knows that, so a replica that no longer leads always redirects.
    */
-  unreadable(requestId: number, group: Group, why: string): OperationResult {
-    return group.hasStandIn || !group.raft.isLeader
-      ? this.notLeader(requestId, group.leaderNode, false)
-      : errorResult(requestId, 'CORRUPT', why);
+  unreadableResult(requestId: number, group: RaftGroup, reason: string): OperationResult {
+    return group.hasHealthyReplacement || !group.raft.isLeader
+      ? this.notLeaderResult(requestId, group.leaderNode, false)
+      : errorResult(requestId, 'CORRUPT', reason);
   }
 
   /** The result for an operation on a replica that can apply no more entries. */
-  stuck(requestId: number, group: Group): OperationResult {
-    return this.unreadable(requestId, group, stuckMessage);
+  stuckResult(requestId: number, group: RaftGroup): OperationResult {
+    return this.unreadableResult(requestId, group, stuckMessage);
   }
 }

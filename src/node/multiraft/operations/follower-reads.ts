@@ -8,7 +8,7 @@
  * 3. Whatever only the leader can decide is redirected too: a key that a transaction has locked, and a key that may
  *    have expired by the leader's clock.
  */
-import { type Clock, momentOf, type ShardId } from '../../../base/index.js';
+import { type Clock, compactTimestampOf, type ShardId } from '../../../base/index.js';
 import {
   ConsistencyLevel,
   type Operation,
@@ -16,13 +16,13 @@ import {
   type OperationResult,
   okCode,
 } from '../../../protocol/wire/index.js';
-import type { TurnEnder } from '../event-loop/subscribers.js';
-import type { Group } from '../groups/group.js';
-import type { FollowerRound, PendingOperation, ReadSteps } from '../groups/pending.js';
+import type { TurnFlusher } from '../event-loop/subscribers.js';
+import type { RaftGroup } from '../groups/group.js';
+import type { FollowerRound, PendingNodeOperation, ReadSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import { mayHide } from '../transactions/lock-resolver.js';
-import type { Answers } from './answers.js';
-import { LeaderReads, type LeaderReadsParts, type ServableRead } from './leader-reads.js';
+import { mayHideWrite } from '../transactions/lock-resolver.js';
+import type { OperationResponder } from './answers.js';
+import { LeaderReads, type LeaderReadsDeps, type ServableRead } from './leader-reads.js';
 import type { ShardReads } from './reads.js';
 import type { TermChecks } from './term-checks.js';
 
@@ -31,94 +31,94 @@ const nearExpiryMs = 1000;
 /** After a replica has lagged, its gets go straight to the leader for this long, since writes tend to continue. */
 const lagPauseMs = 100;
 
-export type FollowerReadsParts = Pick<LeaderReadsParts, 'bus' | 'store' | 'largeAnswers' | 'groups'> & {
+export type FollowerReadsDeps = Pick<LeaderReadsDeps, 'bus' | 'store' | 'largeResponses' | 'groups'> & {
   readonly clock: Clock;
-  readonly maps: Pick<LocalMap, 'bucket' | 'isFounded'>;
-  readonly answers: Answers;
+  readonly localMap: Pick<LocalMap, 'bucket' | 'isFounded'>;
+  readonly responder: OperationResponder;
   readonly reads: Pick<ShardReads, 'counters'>;
   readonly termChecks: Pick<TermChecks, 'begin' | 'isPossible'>;
 };
 
-export class FollowerReads implements TurnEnder {
+export class FollowerReads implements TurnFlusher {
   readonly counters = { followerReads: 0, followerReadsRedirected: 0 };
   /** The groups with gets that arrived in this turn. */
-  private asking: Group[] = [];
-  private readonly lookUps: LeaderReads;
+  private groupsWithReads: RaftGroup[] = [];
+  private readonly lookupReader: LeaderReads;
 
-  constructor(private readonly parts: FollowerReadsParts) {
-    const { bus, clock, store, largeAnswers, groups, answers } = parts;
-    this.lookUps = new LeaderReads({
+  constructor(private readonly deps: FollowerReadsDeps) {
+    const { bus, clock, store, largeResponses, groups, responder } = deps;
+    this.lookupReader = new LeaderReads({
       bus,
       store,
-      largeAnswers,
+      largeResponses,
       groups,
-      // At time 0 nothing has expired, so `answer` sees the expiry time of every stored value.
+      // At time 0 nothing has expired, so `respond` sees the expiry time of every stored value.
       clock: { nowMs: () => clock.nowMs(), wallMs: () => 0 },
-      answers,
-      answer: (read, result, isInTurn) => this.answer(read, result, isInTurn),
-      waitsForTransaction: (read) => this.redirectsLocked(read),
+      responder,
+      respond: (read, result, shouldSendNow) => this.respond(read, result, shouldSendNow),
+      waitsForTransaction: (read) => this.redirectIfLocked(read),
     });
   }
 
   /** Whether the local replica of the shard is a follower that would try to serve the operation now. Hot path. */
   accepts({ kind, level, bucketId }: Operation, shardId: ShardId): boolean {
     if (kind !== OperationKind.Get || level > ConsistencyLevel.Linearizable) return false;
-    const { clock, groups, maps, termChecks } = this.parts;
+    const { clock, groups, localMap, termChecks } = this.deps;
     const group = groups.get(shardId);
-    if (group === undefined || group.raft.isLeader || groups.isParting || !maps.isFounded) return false;
+    if (group === undefined || group.raft.isLeader || groups.isShuttingDown || !localMap.isFounded) return false;
     if (!group.isReadable || group.damage !== undefined || group.isStuck) return false;
-    if (group.laggedMs !== undefined && Math.abs(clock.nowMs() - group.laggedMs) < lagPauseMs) return false;
-    group.laggedMs = undefined;
+    if (group.lastLaggedMs !== undefined && Math.abs(clock.nowMs() - group.lastLaggedMs) < lagPauseMs) return false;
+    group.lastLaggedMs = undefined;
     // The leader chooses which keys to evict by the reads that it sees.
-    return maps.bucket(bucketId)?.evict === undefined && termChecks.isPossible(group);
+    return localMap.bucket(bucketId)?.evict === undefined && termChecks.isPossible(group);
   }
 
   /** Requires `accepts`. */
-  take(group: Group, pending: PendingOperation): void {
-    this.parts.answers.inflight++;
-    if (group.newFollowerReads.push(pending) === 1) this.asking.push(group);
+  enqueue(group: RaftGroup, pendingOp: PendingNodeOperation): void {
+    this.deps.responder.inflight++;
+    if (group.newFollowerReads.push(pendingOp) === 1) this.groupsWithReads.push(group);
   }
 
   flush(): void {
-    if (this.asking.length > 0) {
-      for (const group of this.asking) this.ask(group);
-      this.asking = [];
+    if (this.groupsWithReads.length > 0) {
+      for (const group of this.groupsWithReads) this.requestReadIndex(group);
+      this.groupsWithReads = [];
     }
-    this.lookUps.serve();
+    this.lookupReader.serve();
   }
 
-  private ask(group: Group): void {
+  private requestReadIndex(group: RaftGroup): void {
     const reads = group.newFollowerReads;
     group.newFollowerReads = [];
-    const { installations, raft } = group;
+    const { installCount, raft } = group;
     const { currentTerm } = raft;
     const onChecked = (index: number, leaderAheadMs: number): void => {
       if (index > 0 && raft.commitForRead(index, currentTerm)) {
-        this.awaitApplied(group, reads, index, { installations, leaderAheadMs });
+        this.awaitApplied(group, reads, index, { installCount, leaderAheadMs });
         return;
       }
-      group.laggedMs = this.parts.clock.nowMs();
+      group.lastLaggedMs = this.deps.clock.nowMs();
       this.redirect(reads, group);
-      if (!group.isRemoved) this.parts.groups.mark(group);
+      if (!group.isRemoved) this.deps.groups.markForTurn(group);
     };
-    if (group.isRemoved || raft.isLeader || !this.parts.termChecks.begin(group, onChecked)) this.redirect(reads, group);
+    if (group.isRemoved || raft.isLeader || !this.deps.termChecks.begin(group, onChecked)) this.redirect(reads, group);
   }
 
   private awaitApplied(
-    group: Group,
-    reads: readonly PendingOperation[],
+    group: RaftGroup,
+    reads: readonly PendingNodeOperation[],
     index: number,
-    asFollower: FollowerRound,
+    followerRound: FollowerRound,
   ): void {
-    const { clock, groups } = this.parts;
+    const { clock, groups } = this.deps;
     const level = ConsistencyLevel.Linearizable;
-    const steps: ReadSteps = { confirmedAt: momentOf(clock.nowMs()), appliedAt: undefined, asFollower };
-    const onApplied = (applied: number | undefined): void => {
-      if (applied === undefined) this.redirect(reads, group);
+    const steps: ReadSteps = { confirmedAt: compactTimestampOf(clock.nowMs()), appliedAt: undefined, followerRound };
+    const onApplied = (appliedIndex: number | undefined): void => {
+      if (appliedIndex === undefined) this.redirect(reads, group);
       else {
-        for (const pending of reads) {
-          pending.steps = steps;
-          this.lookUps.add({ pending, level, group });
+        for (const pendingOp of reads) {
+          pendingOp.steps = steps;
+          this.lookupReader.add({ pendingOp, level, group });
         }
       }
     };
@@ -127,36 +127,36 @@ export class FollowerReads implements TurnEnder {
       onApplied(index);
     } else if (group.isStuck) onApplied(undefined);
     else {
-      group.addWaiting({ index, level, reads: [], confirmations: [onApplied], steps });
-      groups.mark(group);
+      group.addWaitingReads({ index, level, reads: [], confirmations: [onApplied], steps });
+      groups.markForTurn(group);
     }
   }
 
-  private redirectsLocked({ pending, group }: ServableRead): boolean {
-    const table = group.isReadable ? this.parts.store.transactionsIn(group.shardId) : undefined;
-    if (table !== undefined && !(table.hasLocks && mayHide(table.lockOf(pending.operation)))) return false;
-    this.redirect([pending], group);
+  private redirectIfLocked({ pendingOp, group }: ServableRead): boolean {
+    const table = group.isReadable ? this.deps.store.transactionsIn(group.shardId) : undefined;
+    if (table !== undefined && !(table.hasLocks && mayHideWrite(table.lockOf(pendingOp.operation)))) return false;
+    this.redirect([pendingOp], group);
     return true;
   }
 
-  private answer({ pending, group }: ServableRead, result: OperationResult, isInTurn: boolean): void {
-    const { answers, clock, groups, reads } = this.parts;
-    const { installations, leaderAheadMs } = (pending.steps as ReadSteps).asFollower as FollowerRound;
+  private respond({ pendingOp, group }: ServableRead, result: OperationResult, shouldSendNow: boolean): void {
+    const { responder, clock, groups, reads } = this.deps;
+    const { installCount, leaderAheadMs } = (pendingOp.steps as ReadSteps).followerRound as FollowerRound;
     const mayBeExpired = result.expiresAtMs > 0 && result.expiresAtMs < clock.nowMs() + leaderAheadMs + nearExpiryMs;
     // A snapshot may have replaced the state during a lookup.
-    const isWhole = group.isReadable && group.installations === installations;
-    if (result.code === okCode && isWhole && !mayBeExpired) {
+    const isStateUnchanged = group.isReadable && group.installCount === installCount;
+    if (result.code === okCode && isStateUnchanged && !mayBeExpired) {
       this.counters.followerReads++;
       reads.counters.gets++;
-      answers.answer(pending, result, isInTurn);
+      responder.respond(pendingOp, result, shouldSendNow);
       return;
     }
-    this.redirect([pending], group);
-    groups.schedule();
+    this.redirect([pendingOp], group);
+    groups.scheduleTurn();
   }
 
-  private redirect(reads: readonly PendingOperation[], group: Group): void {
+  private redirect(reads: readonly PendingNodeOperation[], group: RaftGroup): void {
     this.counters.followerReadsRedirected += reads.length;
-    for (const pending of reads) this.parts.answers.redirect(pending, group);
+    for (const pendingOp of reads) this.deps.responder.redirect(pendingOp, group);
   }
 }

@@ -6,43 +6,43 @@
  * version record is therefore read only when it reaches the front of the send queue, whether it is in memory or in a
  * value file.
  */
-import { type Clock, emptyBytes, momentOf, withItem } from '../../../base/index.js';
+import { type Clock, compactTimestampOf, emptyBytes, withItem } from '../../../base/index.js';
 import type { Bus, LargeResponses, ResponseTurn } from '../../../protocol/transport/index.js';
 import { type ConsistencyLevel, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { PendingOperation, ReadSteps } from '../groups/pending.js';
+import type { PendingNodeOperation, ReadSteps } from '../groups/pending.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
-import type { Answers } from './answers.js';
+import type { OperationResponder } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
 import {
   busyResult,
-  damagedReadWords,
-  elsewhereResult,
+  damagedReadMessage,
+  keyMovedResult,
   okResult,
   readKeyOf,
   readNow,
   readResult,
-  replacedResult,
+  stateReplacedResult,
 } from './results.js';
 
 export type ServableRead = {
-  readonly pending: PendingOperation;
+  readonly pendingOp: PendingNodeOperation;
   readonly level: ConsistencyLevel;
-  readonly group: Group;
+  readonly group: RaftGroup;
 };
 
-export type LeaderReadsParts = {
+export type LeaderReadsDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Pick<Clock, 'nowMs' | 'wallMs'>;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeResponses;
-  readonly answers: Pick<Answers, 'unreadable'>;
-  /** Receives the result of every read. `isInTurn` is as in `Answers.answer`. */
-  readonly answer: (read: ServableRead, result: OperationResult, isInTurn: boolean) => void;
+  readonly largeResponses: LargeResponses;
+  readonly responder: Pick<OperationResponder, 'unreadableResult'>;
+  /** Receives the result of every read. `shouldSendNow` is as in `OperationResponder.respond`. */
+  readonly respond: (read: ServableRead, result: OperationResult, shouldSendNow: boolean) => void;
   readonly groups: RaftGroups;
-  readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
+  readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
   /**
    * Whether a transaction may have committed a write to the key that is not visible here yet. If so, this function
    * takes over the read, and requeues or answers it.
@@ -51,117 +51,117 @@ export type LeaderReadsParts = {
 };
 
 /** The target size of one batched engine lookup, based on an estimate. */
-const lookUpBytes = 4 * 1024 * 1024;
-/** The weight of the latest lookup in the moving average `usualBytes`. */
-const newestWeight = 1 / 4;
+const lookupBatchBytes = 4 * 1024 * 1024;
+/** The weight of the latest lookup in the moving average `averageValueBytes`. */
+const smoothingFactor = 1 / 4;
 
 export class LeaderReads {
-  private servable: ServableRead[] = [];
+  private servableReads: ServableRead[] = [];
   /** The estimated size of an uncached value. */
-  private usualBytes = 1024;
+  private averageValueBytes = 1024;
 
-  constructor(private readonly parts: LeaderReadsParts) {}
+  constructor(private readonly deps: LeaderReadsDeps) {}
 
   add(read: ServableRead): void {
-    this.servable = withItem(this.servable, read);
+    this.servableReads = withItem(this.servableReads, read);
   }
 
   serve(): void {
-    if (this.servable.length === 0) return;
-    const { store, clock, waitsForTransaction } = this.parts;
-    const reads = this.servable;
-    this.servable = [];
+    if (this.servableReads.length === 0) return;
+    const { store, clock, waitsForTransaction } = this.deps;
+    const reads = this.servableReads;
+    this.servableReads = [];
     const wallMs = clock.wallMs();
-    const missed: ServableRead[] = [];
-    const missedHeads: ServableRead[] = [];
+    const cacheMisses: ServableRead[] = [];
+    const headCacheMisses: ServableRead[] = [];
     for (const read of reads) {
-      const { operation } = read.pending;
+      const { operation } = read.pendingOp;
       if (operation.kind === OperationKind.Decision) {
         // A request for a transaction's decision waits for no lock, because shards with locked keys may query each
         // other.
-        this.answerDecision(read);
+        this.respondWithDecision(read);
         continue;
       }
       if (waitsForTransaction(read)) continue;
-      const hit = readNow(store, operation, wallMs, largeValueBytes);
-      if (typeof hit === 'number') this.serveInTurn(read, hit);
-      else if (hit !== undefined) this.answer(read, hit.value);
-      else (operation.kind === OperationKind.Exists ? missedHeads : missed).push(read);
+      const cacheHit = readNow(store, operation, wallMs, largeValueBytes);
+      if (typeof cacheHit === 'number') this.queueLargeRead(read, cacheHit);
+      else if (cacheHit !== undefined) this.respond(read, cacheHit.value);
+      else (operation.kind === OperationKind.Exists ? headCacheMisses : cacheMisses).push(read);
     }
-    if (missed.length > 0) this.lookUp(missed);
-    if (missedHeads.length > 0) this.lookUpHeads(missedHeads);
+    if (cacheMisses.length > 0) this.lookUp(cacheMisses);
+    if (headCacheMisses.length > 0) this.lookUpHeads(headCacheMisses);
   }
 
-  private answer(read: ServableRead, value: ReadValue, isInTurn = false): void {
-    const { store, answer } = this.parts;
-    const { pending, level, group } = read;
-    const { operation } = pending;
-    if (store.places.hasLost(group.shardId, operation.key)) {
-      answer(read, elsewhereResult(operation.requestId), isInTurn);
+  private respond(read: ServableRead, value: ReadValue, shouldSendNow = false): void {
+    const { store, respond } = this.deps;
+    const { pendingOp, level, group } = read;
+    const { operation } = pendingOp;
+    if (store.openShards.hasMovedKey(group.shardId, operation.key)) {
+      respond(read, keyMovedResult(operation.requestId), shouldSendNow);
       return;
     }
-    this.parts.bounds?.noteRead(group, operation, value);
+    this.deps.quotas?.recordRead(group, operation, value);
     // The current applied index is reported. The value may reflect entries applied during the lookup, and the client
     // must not read an older state later.
-    answer(read, readResult(operation, value, level, group.raft.appliedIndex), isInTurn);
+    respond(read, readResult(operation, value, level, group.raft.appliedIndex), shouldSendNow);
   }
 
-  private answerDecision(read: ServableRead): void {
-    const { pending, level, group } = read;
-    const { requestId, key, value } = pending.operation;
-    if (this.parts.store.places.hasLost(group.shardId, key)) {
-      this.parts.answer(read, elsewhereResult(requestId), false);
+  private respondWithDecision(read: ServableRead): void {
+    const { pendingOp, level, group } = read;
+    const { requestId, key, value } = pendingOp.operation;
+    if (this.deps.store.openShards.hasMovedKey(group.shardId, key)) {
+      this.deps.respond(read, keyMovedResult(requestId), false);
       return;
     }
-    const decision = this.parts.store.transactionsIn(group.shardId).decisionFor(value);
+    const decision = this.deps.store.transactionsIn(group.shardId).decisionFor(value);
     const result = okResult(requestId, 0, decision !== undefined, emptyBytes, level);
     result.number = decision?.branch ?? 0;
-    this.parts.answer(read, result, false);
+    this.deps.respond(read, result, false);
   }
 
   /**
    * Queues a large value, to be read when it can be sent. The state may be newer by then, which is valid for an
    * unanswered read.
    */
-  private serveInTurn(read: ServableRead, bytes: number): void {
-    const { store, clock, largeAnswers, answer } = this.parts;
-    const { pending, group } = read;
-    const { operation, replyTo } = pending;
-    pending.steps = { ...(pending.steps as ReadSteps), foundAt: momentOf(clock.nowMs()) };
-    const refuse = (): void => answer(read, busyResult(operation.requestId), true);
+  private queueLargeRead(read: ServableRead, bytes: number): void {
+    const { store, clock, largeResponses, respond } = this.deps;
+    const { pendingOp, group } = read;
+    const { operation, replyTo } = pendingOp;
+    pendingOp.steps = { ...(pendingOp.steps as ReadSteps), foundAt: compactTimestampOf(clock.nowMs()) };
+    const refuse = (): void => respond(read, busyResult(operation.requestId), true);
     const send = (turn: ResponseTurn): void => {
-      const hit = group.isReadable ? readNow(store, operation, clock.wallMs(), undefined) : undefined;
-      if (typeof hit === 'object') this.answer(read, hit.value, true);
-      else if (group.isReadable) this.lookUpInTurn(read, turn.hold());
+      const cacheHit = group.isReadable ? readNow(store, operation, clock.wallMs(), undefined) : undefined;
+      if (typeof cacheHit === 'object') this.respond(read, cacheHit.value, true);
+      else if (group.isReadable) this.lookUpLargeValue(read, turn.defer());
       else refuse();
     };
-    largeAnswers.add(replyTo, { bytes, heldBytes: 0, send, refuse });
+    largeResponses.add(replyTo, { bytes, bufferedBytes: 0, send, refuse });
   }
 
   private lookUp(reads: readonly ServableRead[]): void {
-    const { store, clock } = this.parts;
-    const count = Math.max(1, Math.floor(lookUpBytes / this.usualBytes));
-    const now = reads.slice(0, count);
-    const large = new Map<number, number>();
-    const onFound: Parameters<StateMachine['getMany']>[2] = (_, values, damaged) => {
+    const { store, clock } = this.deps;
+    const batchSize = Math.max(1, Math.floor(lookupBatchBytes / this.averageValueBytes));
+    const batch = reads.slice(0, batchSize);
+    const largeBytesByIndex = new Map<number, number>();
+    const onFound: Parameters<StateMachine['getMany']>[2] = (_, values, damageByIndex) => {
       let bytes = 0;
-      now.forEach((read, at) => {
-        const largeBytes = large.get(at);
-        bytes += values[at]?.value.length ?? 0;
-        if (largeBytes === undefined) this.answerLookedUp(read, damaged.get(at), values[at]);
-        else this.serveInTurn(read, largeBytes);
+      batch.forEach((read, index) => {
+        const largeBytes = largeBytesByIndex.get(index);
+        bytes += values[index]?.value.length ?? 0;
+        if (largeBytes === undefined) this.respondAfterLookup(read, damageByIndex.get(index), values[index]);
+        else this.queueLargeRead(read, largeBytes);
       });
-      this.usualBytes += (bytes / now.length - this.usualBytes) * newestWeight;
-      if (reads.length > count) this.lookUp(reads.slice(count));
+      this.averageValueBytes += (bytes / batch.length - this.averageValueBytes) * smoothingFactor;
+      if (reads.length > batchSize) this.lookUp(reads.slice(batchSize));
     };
-    const onSkipped = (at: number, bytes: number): void => void large.set(at, bytes);
-    store.getMany(this.keysOf(now), clock.wallMs(), onFound, { maxBytes: largeValueBytes, onSkipped });
+    const onSkipped = (index: number, bytes: number): void => void largeBytesByIndex.set(index, bytes);
+    store.getMany(this.keysOf(batch), clock.wallMs(), onFound, { maxBytes: largeValueBytes, onSkipped });
   }
 
-  private lookUpInTurn(read: ServableRead, onSent: () => void): void {
-    const { store, clock } = this.parts;
+  private lookUpLargeValue(read: ServableRead, onSent: () => void): void {
+    const { store, clock } = this.deps;
     store.getMany(this.keysOf([read]), clock.wallMs(), (damage, [value]) => {
-      this.answerLookedUp(read, damage, value, true);
+      this.respondAfterLookup(read, damage, value, true);
       onSent();
     });
   }
@@ -171,29 +171,40 @@ export class LeaderReads {
    * the replica between them.
    */
   private lookUpHeads(reads: readonly ServableRead[]): void {
-    const { store, clock, answer, groups } = this.parts;
-    const installations = reads.map(({ group }) => group.installations);
-    store.reader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damaged) => {
-      for (const [at, read] of reads.entries()) {
-        const { pending, group } = read;
-        const isWhole = group.isReadable && group.installations === installations[at];
-        if (isWhole || damaged.has(at)) this.answerLookedUp(read, damaged.get(at), values[at]);
-        else answer(read, replacedResult(pending.operation.requestId), false);
+    const { store, clock, respond, groups } = this.deps;
+    const installCounts = reads.map(({ group }) => group.installCount);
+    store.reader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damageByIndex) => {
+      for (const [index, read] of reads.entries()) {
+        const { pendingOp, group } = read;
+        const isStateUnchanged = group.isReadable && group.installCount === installCounts[index];
+        if (isStateUnchanged || damageByIndex.has(index))
+          this.respondAfterLookup(read, damageByIndex.get(index), values[index]);
+        else respond(read, stateReplacedResult(pendingOp.operation.requestId), false);
       }
-      groups.schedule();
+      groups.scheduleTurn();
     });
   }
 
   private keysOf(reads: readonly ServableRead[]): readonly ReadKey[] {
-    return reads.map(({ pending }) => readKeyOf(pending.operation, this.parts.bus.maxPayloadBytes));
+    return reads.map(({ pendingOp }) => readKeyOf(pendingOp.operation, this.deps.bus.maxPayloadBytes));
   }
 
-  private answerLookedUp(read: ServableRead, damage: Error | undefined, value: ReadValue, isInTurn = false): void {
-    const { answer, answers, groups } = this.parts;
-    const { pending, group } = read;
-    if (damage === undefined) this.answer(read, value, isInTurn);
-    else answer(read, answers.unreadable(pending.operation.requestId, group, damagedReadWords(damage)), false);
+  private respondAfterLookup(
+    read: ServableRead,
+    damage: Error | undefined,
+    value: ReadValue,
+    shouldSendNow = false,
+  ): void {
+    const { respond, responder, groups } = this.deps;
+    const { pendingOp, group } = read;
+    if (damage === undefined) this.respond(read, value, shouldSendNow);
+    else
+      respond(
+        read,
+        responder.unreadableResult(pendingOp.operation.requestId, group, damagedReadMessage(damage)),
+        false,
+      );
     // This response is produced outside a turn, so a turn is needed to send it.
-    groups.schedule();
+    groups.scheduleTurn();
   }
 }

@@ -9,9 +9,9 @@ import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 
 /** How long the sum over all replicas is cached, so that it is not computed for every write. */
-const recountMs = 20;
+const recountIntervalMs = 20;
 
-export type LeaseMemoryParts = {
+export type LeaseMemoryDeps = {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly store: Pick<StateMachine, 'leasesOf'>;
   readonly groups: Iterable<{ readonly shardId: ShardId; readonly isReadable: boolean }>;
@@ -19,34 +19,34 @@ export type LeaseMemoryParts = {
 };
 
 export class LeaseMemory {
-  private bytes = 0;
-  private countedMs = Number.NEGATIVE_INFINITY;
+  private cachedBytes = 0;
+  private lastCountMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly parts: LeaseMemoryParts,
+    private readonly deps: LeaseMemoryDeps,
     private readonly counters: { leasesRefused: number },
   ) {}
 
   /** Returns undefined if the write adds no lease or leased key, or if there is enough memory for it. */
-  whyRefused(shardId: ShardId, { kind, lease, bucketId, key }: Operation): string | undefined {
+  checkLeaseMemoryLimit(shardId: ShardId, { kind, lease, bucketId, key }: Operation): string | undefined {
     const isGrant = kind === OperationKind.GrantLease;
     if (!isGrant && lease === undefined) return undefined;
-    const { store, options } = this.parts;
+    const { store, options } = this.deps;
     const { maxLeaseBytes } = options.limits;
-    if (maxLeaseBytes === undefined || this.count() < maxLeaseBytes) return undefined;
+    if (maxLeaseBytes === undefined || this.totalLeaseBytes() < maxLeaseBytes) return undefined;
     const leases = store.leasesOf(shardId);
-    if ((isGrant ? leases.find(bucketId, key) : leases.holding(bucketId, key)) !== undefined) return undefined;
+    if ((isGrant ? leases.find(bucketId, key) : leases.attachmentOf(bucketId, key)) !== undefined) return undefined;
     this.counters.leasesRefused++;
     return `leases and their keys have used up their ${maxLeaseBytes} bytes of this node's memory limit; revoke leases, or raise the limit`;
   }
 
-  private count(): number {
-    const { clock, store, groups } = this.parts;
+  private totalLeaseBytes(): number {
+    const { clock, store, groups } = this.deps;
     const nowMs = clock.nowMs();
-    if (nowMs - this.countedMs < recountMs) return this.bytes;
-    this.countedMs = nowMs;
-    this.bytes = 0;
-    for (const { shardId, isReadable } of groups) if (isReadable) this.bytes += store.leasesOf(shardId).bytes;
-    return this.bytes;
+    if (nowMs - this.lastCountMs < recountIntervalMs) return this.cachedBytes;
+    this.lastCountMs = nowMs;
+    this.cachedBytes = 0;
+    for (const { shardId, isReadable } of groups) if (isReadable) this.cachedBytes += store.leasesOf(shardId).bytes;
+    return this.cachedBytes;
   }
 }

@@ -5,15 +5,15 @@ import {
   type ClusterMap,
   ConditionKind,
   decodeLease,
-  heldLeaseWords,
+  heldLeaseMessage,
   type MapBucket,
   type Operation,
   OperationKind,
   type OperationResult,
   RefusalReason,
 } from '../../../protocol/wire/index.js';
-import type { Lease, StateMachine } from '../../../storage/state-machine/index.js';
-import { lineOf } from './lock-keys.js';
+import type { ShardLease, StateMachine } from '../../../storage/state-machine/index.js';
+import { lockQueuePrefixOf } from './lock-keys.js';
 import { errorResult } from './results.js';
 
 export class LeaseRules {
@@ -28,28 +28,33 @@ export class LeaseRules {
    * Whether the write would acquire a lock that a client may still hold through a lease lost in a forced recovery. Such
    * a write is an entry in a lock's wait queue, or a put-if-absent of a leased key.
    */
-  isHeldBack({ kind, key, lease, condition }: Operation, map: ClusterMap, wallMs: number): boolean {
+  isLockFrozenAfterRecovery({ kind, key, lease, condition }: Operation, map: ClusterMap, wallMs: number): boolean {
     if (!areLocksHeld(map, wallMs) || kind === OperationKind.Restore) return false;
-    if (lease === undefined) return kind === OperationKind.GrantLease && lineOf(key) !== undefined;
-    return condition === ConditionKind.Absent || lineOf(key) !== undefined;
+    if (lease === undefined) return kind === OperationKind.GrantLease && lockQueuePrefixOf(key) !== undefined;
+    return condition === ConditionKind.Absent || lockQueuePrefixOf(key) !== undefined;
   }
 
   /**
    * Returns the refusal of a put that must wait. A client may believe that it holds a lock in the bucket that this one
    * replaced, until its lease there ends. The shard knows all such leases only once it has dropped that bucket.
    */
-  whyWaits(shardId: ShardId, operation: Operation, { name, replaces }: MapBucket): OperationResult | undefined {
+  checkReplacedBucketLeases(
+    shardId: ShardId,
+    operation: Operation,
+    { name, replaces }: MapBucket,
+  ): OperationResult | undefined {
     const { requestId, key, lease, condition } = operation;
     if (lease === undefined || replaces === undefined) return undefined;
-    const line = decodeLease(lease).name.equals(key) ? lineOf(key) : undefined;
-    if (line === undefined && condition !== ConditionKind.Absent) return undefined;
-    const isInTheWay = (orphan: Lease): boolean => line === undefined || lineOf(orphan.name) === line;
+    const lockQueuePrefix = decodeLease(lease).name.equals(key) ? lockQueuePrefixOf(key) : undefined;
+    if (lockQueuePrefix === undefined && condition !== ConditionKind.Absent) return undefined;
+    const isConflicting = (orphanedLease: ShardLease): boolean =>
+      lockQueuePrefix === undefined || lockQueuePrefixOf(orphanedLease.name) === lockQueuePrefix;
     for (const id of replaces) {
       if (!this.store.droppedBuckets(shardId).has(id))
         return errorResult(requestId, 'BUSY', `nothing was written: bucket ${name} was just replaced; retry shortly`);
-      for (const orphan of this.store.leasesOf(shardId).orphansBeside(id, key)) {
-        if (!isInTheWay(orphan)) continue;
-        const message = `${heldLeaseWords} ${userKeyOf(orphan.name)} was held; wait until that lease ends, or revoke it`;
+      for (const orphanedLease of this.store.leasesOf(shardId).orphansWithSameTag(id, key)) {
+        if (!isConflicting(orphanedLease)) continue;
+        const message = `${heldLeaseMessage} ${userKeyOf(orphanedLease.name)} was held; wait until that lease ends, or revoke it`;
         return { ...errorResult(requestId, 'BUSY', message), reason: RefusalReason.LeaseHeld };
       }
     }

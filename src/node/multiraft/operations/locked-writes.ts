@@ -7,14 +7,14 @@
 import type { Clock } from '../../../base/index.js';
 import {
   type CommandBatch,
-  decodeStep,
+  decodeTransactionStep,
   keysOfStep,
   OperationKind,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
-import type { LockedWrite, PendingOperation } from '../groups/pending.js';
+import type { RaftGroup } from '../groups/group.js';
+import type { LockedWrite, PendingNodeOperation } from '../groups/pending.js';
 
 /**
  * After this wait the write is refused and the client retries. A transaction that holds a lock so long is waiting for
@@ -22,41 +22,42 @@ import type { LockedWrite, PendingOperation } from '../groups/pending.js';
  */
 const maxWaitMs = 1000;
 
-const nobody: SessionReference = { clientId: '', ackedBelow: 0 };
+const noSession: SessionReference = { clientId: '', ackedBelow: 0 };
 
 /**
- * The write is command number `at` of the applied entry `batch`. `previous` is the command before it, if that waits too.
+ * The write is command number `commandIndex` of the applied entry `batch`. `previous` is the command before it, if that waits too.
  */
-export function lockedWrite(
-  pending: PendingOperation,
+export function createLockedWrite(
+  pendingOp: PendingNodeOperation,
   batch: CommandBatch,
-  at: number,
+  commandIndex: number,
   clock: Clock,
   previous?: LockedWrite,
 ): LockedWrite {
-  const { operation } = pending;
-  const session = batch.sessions[(batch.commands[at]?.session ?? 0) - 1] ?? nobody;
+  const { operation } = pendingOp;
+  const session = batch.sessions[(batch.commands[commandIndex]?.session ?? 0) - 1] ?? noSession;
   if (operation.predecessor) {
-    if (previous !== undefined) return { pending, session, keys: previous.keys, givenUpMs: previous.givenUpMs };
+    if (previous !== undefined) return { pendingOp, session, keys: previous.keys, deadlineMs: previous.deadlineMs };
     // The predecessor was decided, so this write now starts the batch.
     operation.predecessor = 0;
   }
-  const keys = operation.kind === OperationKind.Transaction ? keysOfStep(decodeStep(operation.value)) : [operation];
-  return { pending, session, keys, givenUpMs: clock.nowMs() + maxWaitMs };
+  const keys =
+    operation.kind === OperationKind.Transaction ? keysOfStep(decodeTransactionStep(operation.value)) : [operation];
+  return { pendingOp, session, keys, deadlineMs: clock.nowMs() + maxWaitMs };
 }
 
-function take(group: Group, isTaken: (write: LockedWrite) => boolean): readonly LockedWrite[] {
-  const taken = group.lockedWrites.filter(isTaken);
-  if (taken.length > 0) group.lockedWrites = group.lockedWrites.filter((write) => !isTaken(write));
-  return taken;
+function takeMatching(group: RaftGroup, matches: (write: LockedWrite) => boolean): readonly LockedWrite[] {
+  const matchingWrites = group.lockedWrites.filter(matches);
+  if (matchingWrites.length > 0) group.lockedWrites = group.lockedWrites.filter((write) => !matches(write));
+  return matchingWrites;
 }
 
 /** Removes and returns the group's waiting writes whose keys are all unlocked. */
-export function takeFree(group: Group, store: Pick<StateMachine, 'transactionsIn'>): readonly LockedWrite[] {
+export function takeUnlocked(group: RaftGroup, store: Pick<StateMachine, 'transactionsIn'>): readonly LockedWrite[] {
   const table = store.transactionsIn(group.shardId);
-  return take(group, ({ keys }) => keys.every((name) => table.lockOf(name) === undefined));
+  return takeMatching(group, ({ keys }) => keys.every((keyName) => table.lockOf(keyName) === undefined));
 }
 
 /** Removes and returns the writes that have timed out. */
-export const takeGivenUp = (group: Group, nowMs: number): readonly LockedWrite[] =>
-  take(group, ({ givenUpMs }) => givenUpMs <= nowMs);
+export const takeTimedOut = (group: RaftGroup, nowMs: number): readonly LockedWrite[] =>
+  takeMatching(group, ({ deadlineMs }) => deadlineMs <= nowMs);

@@ -1,5 +1,5 @@
 /** The entry point for client operations. Each one is refused, or routed to the write or read path of its group. */
-import { type Clock, isRingraftError, type Logger, momentOf } from '../../../base/index.js';
+import { type Clock, compactTimestampOf, isRingraftError, type Logger } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Bus, BusMessage, BusSubscription, LocalChannel, ReplyTo } from '../../../protocol/transport/index.js';
 import {
@@ -13,52 +13,52 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
-import { type Leaderless, type LeaderlessBucket, tooLate } from '../../leaderless/index.js';
+import { type LeaderlessBucket, type LeaderlessService, lateWriteResult } from '../../leaderless/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { PendingOperation } from '../groups/pending.js';
-import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
+import type { PendingNodeOperation } from '../groups/pending.js';
+import { HistoryCheck, otherHistoryMessage } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
-import type { Answers } from './answers.js';
+import type { OperationResponder } from './answers.js';
 import type { FollowerReads } from './follower-reads.js';
 import type { ShardReads } from './reads.js';
 import { errorResult } from './results.js';
 import type { StepValidator } from './step-validator.js';
-import { faultOfBatch, isOfTransaction, isRead, isWrite, type Validator } from './validator.js';
+import { isRead, isTransactionOperation, isWrite, type OperationValidator, validateBatch } from './validator.js';
 import type { ShardWrites } from './writes.js';
 
-export type OperationServerParts = {
+export type OperationServerDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
-  readonly judge: Validator;
-  readonly stepJudge: StepValidator;
-  readonly answers: Answers;
+  readonly validator: OperationValidator;
+  readonly stepValidator: StepValidator;
+  readonly responder: OperationResponder;
   readonly writes: ShardWrites;
   readonly reads: ShardReads;
   readonly followerReads: FollowerReads;
-  readonly bounds?: Pick<BucketQuotas, 'delayOf'>;
+  readonly quotas?: Pick<BucketQuotas, 'quotaDelayReason'>;
   /** Returns undefined until leaderless storage has started on this node. */
-  readonly leaderless: () => Leaderless | undefined;
+  readonly leaderless: () => LeaderlessService | undefined;
   readonly diskSpace?: { readonly isFull: boolean };
 };
 
 export class OperationServer {
   private subscription: BusSubscription | undefined;
-  private readonly bucketFollowers: ((map: ClusterMap) => void)[] = [];
+  private readonly bucketListeners: ((map: ClusterMap) => void)[] = [];
   private buckets: ClusterMap['buckets'] | undefined;
   private level: ClusterMap['level'];
-  private readonly history = new HistoryCheck();
+  private readonly historyCheck = new HistoryCheck();
   readonly counters = { batches: 0 };
 
-  constructor(private readonly parts: OperationServerParts) {}
+  constructor(private readonly deps: OperationServerDeps) {}
 
   start(): void {
-    const { bus, options } = this.parts;
+    const { bus, options } = this.deps;
     const subject = nodeSubject(options.cluster, options.nodeId);
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
@@ -68,8 +68,8 @@ export class OperationServer {
   }
 
   /** The in-process channel for this node's own client. */
-  get door(): LocalChannel {
-    const { followerReads, groups, options, writes } = this.parts;
+  get localChannel(): LocalChannel {
+    const { followerReads, groups, options, writes } = this.deps;
     return {
       nodeId: options.nodeId,
       get isOpen() {
@@ -77,10 +77,10 @@ export class OperationServer {
       },
       beforeTurn: (action) => groups.beforeTurn(action),
       pacesWrites: () => writes.pacing.isActive,
-      take: (batch, tell) => this.take(batch, tell),
+      take: (batch, onResults) => this.acceptBatch(batch, onResults),
       servesAsFollower: (operation, shardId) => followerReads.accepts(operation, shardId),
-      map: () => this.parts.maps.current,
-      followBuckets: (onMap) => void this.bucketFollowers.push(onMap),
+      map: () => this.deps.localMap.current,
+      followBuckets: (onMap) => void this.bucketListeners.push(onMap),
     };
   }
 
@@ -92,7 +92,7 @@ export class OperationServer {
     if (map.buckets === this.buckets && map.level === this.level) return;
     this.buckets = map.buckets;
     this.level = map.level;
-    for (const onMap of this.bucketFollowers) onMap(map);
+    for (const onMap of this.bucketListeners) onMap(map);
   }
 
   private receive({ replyTo, payload }: BusMessage): void {
@@ -102,97 +102,101 @@ export class OperationServer {
       batch = decodeOperationBatch(payload);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { error: error.message },
         'dropped a malformed batch of operations: if this recurs, check what else publishes on the subjects of the cluster',
       );
       return;
     }
-    this.take(batch, replyTo);
+    this.acceptBatch(batch, replyTo);
   }
 
   /**
    * Accepts one client's operations, from NATS or in process. The node takes ownership of the batch, and answers each
    * operation once. The duplicate of a write may share the response of the other copy.
    */
-  take(batch: OperationBatch, replyTo: ReplyTo): void {
-    const { clock, maps, groups, writes } = this.parts;
-    const fault = faultOfBatch(batch);
+  acceptBatch(batch: OperationBatch, replyTo: ReplyTo): void {
+    const { clock, localMap, groups, writes } = this.deps;
+    const validationError = validateBatch(batch);
     const { clientId, operations } = batch;
-    const takenAt = momentOf(clock.nowMs());
-    if (fault === undefined && this.history.admits(maps.current, batch.mapEpoch, batch.mapBranches)) {
+    const receivedAt = compactTimestampOf(clock.nowMs());
+    if (
+      validationError === undefined &&
+      this.historyCheck.sharesHistory(localMap.current, batch.mapEpoch, batch.mapBranches)
+    ) {
       this.counters.batches++;
       const wallMs = clock.wallMs();
       for (const operation of operations)
-        this.accept({ operation, replyTo, clientId, takenAt, steps: undefined }, batch, wallMs);
+        this.accept({ operation, replyTo, clientId, receivedAt, steps: undefined }, batch, wallMs);
     } else {
-      const code = fault === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
+      const code = validationError === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
       for (const operation of operations) {
-        const refusal = errorResult(operation.requestId, code, fault ?? otherHistoryWords);
-        this.refuse({ operation, replyTo, clientId, takenAt, steps: undefined }, refusal);
+        const refusal = errorResult(operation.requestId, code, validationError ?? otherHistoryMessage);
+        this.refuse({ operation, replyTo, clientId, receivedAt, steps: undefined }, refusal);
       }
     }
     writes.refusals.flush();
-    groups.schedule();
+    groups.scheduleTurn();
   }
 
   /**
-   * Accepts an operation on a leaderless bucket, which any node can coordinate. `leftMs` is the time until the client
+   * Accepts an operation on a leaderless bucket, which any node can coordinate. `remainingMs` is the time until the client
    * abandons the attempt.
    */
-  private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, leftMs: number): void {
-    const { operation, replyTo } = pending;
-    const { groups, maps, answers, judge, leaderless, diskSpace } = this.parts;
-    if (leftMs < 0 && !isRead(operation)) {
-      answers.refuse(replyTo, tooLate(operation.requestId));
+  private acceptLeaderless(pendingOp: PendingNodeOperation, bucket: LeaderlessBucket, remainingMs: number): void {
+    const { operation, replyTo } = pendingOp;
+    const { groups, localMap, responder, validator, leaderless, diskSpace } = this.deps;
+    if (remainingMs < 0 && !isRead(operation)) {
+      responder.refuse(replyTo, lateWriteResult(operation.requestId));
       return;
     }
     // A node that has left the cluster takes no writes, because no other node would fetch them from it.
-    const isGone = !isRead(operation) && !maps.hasNode(this.parts.options.nodeId);
-    const lacksSpace = diskSpace?.isFull === true && !isRead(operation) && !judge.isTakenWhileFull(operation);
-    const isElsewhere = groups.isParting || !maps.isFounded || isGone || lacksSpace;
-    const here = leaderless();
-    if (here === undefined || isElsewhere) {
-      answers.refuse(replyTo, answers.notLeader(operation.requestId, undefined, false));
+    const hasLeftCluster = !isRead(operation) && !localMap.hasNode(this.deps.options.nodeId);
+    const isBlockedByFullDisk =
+      diskSpace?.isFull === true && !isRead(operation) && !validator.isAllowedOnFullDisk(operation);
+    const mustRedirect = groups.isShuttingDown || !localMap.isFounded || hasLeftCluster || isBlockedByFullDisk;
+    const leaderlessService = leaderless();
+    if (leaderlessService === undefined || mustRedirect) {
+      responder.refuse(replyTo, responder.notLeaderResult(operation.requestId, undefined, false));
       return;
     }
-    answers.begin(pending);
-    pending.steps = 'leaderless';
-    const answer = (result: OperationResult): void => {
-      answers.answer(pending, result);
-      groups.schedule();
+    responder.beginInflight(pendingOp);
+    pendingOp.steps = 'leaderless';
+    const respond = (result: OperationResult): void => {
+      responder.respond(pendingOp, result);
+      groups.scheduleTurn();
     };
     // A read whose deadline has passed on arrival is served anyway, because its client's clock may be wrong.
-    here.take(operation, bucket, answer, leftMs < 0 ? undefined : leftMs);
+    leaderlessService.coordinate(operation, bucket, respond, remainingMs < 0 ? undefined : remainingMs);
   }
 
-  private accept(pending: PendingOperation, batch: OperationBatch, wallMs: number): void {
-    const { operation, replyTo } = pending;
-    const { bus, maps, groups, judge, stepJudge, answers, writes, reads, followerReads } = this.parts;
-    const bucket = maps.bucket(operation.bucketId);
-    const refusal = judge.refusalOf(operation, bucket, batch.mapEpoch);
+  private accept(pendingOp: PendingNodeOperation, batch: OperationBatch, wallMs: number): void {
+    const { operation, replyTo } = pendingOp;
+    const { bus, localMap, groups, validator, stepValidator, responder, writes, reads, followerReads } = this.deps;
+    const bucket = localMap.bucket(operation.bucketId);
+    const refusal = validator.checkNodeAccepts(operation, bucket, batch.mapEpoch);
     if (refusal !== undefined) {
-      this.refuse(pending, refusal);
+      this.refuse(pendingOp, refusal);
       return;
     }
-    if (bucket?.merging !== undefined && !isOfTransaction(operation)) {
+    if (bucket?.merging !== undefined && !isTransactionOperation(operation)) {
       const { notAfterMs = 0 } = batch;
       this.acceptLeaderless(
-        pending,
+        pendingOp,
         bucket as LeaderlessBucket,
         notAfterMs > 0 ? notAfterMs - wallMs : Number.POSITIVE_INFINITY,
       );
       return;
     }
     // `bucket` is undefined for a transaction step that names a removed bucket.
-    const misfit = bucket && judge.misfitOf(operation, bucket);
-    if (misfit !== undefined) {
-      this.refuse(pending, misfit);
+    const bucketMismatch = bucket && validator.checkBucketSupports(operation, bucket);
+    if (bucketMismatch !== undefined) {
+      this.refuse(pendingOp, bucketMismatch);
       return;
     }
-    const group = groups.get(maps.shardAt(ringHash(operation.key)));
+    const group = groups.get(localMap.shardAt(ringHash(operation.key)));
     if (group === undefined) {
-      answers.refuse(
+      responder.refuse(
         replyTo,
         errorResult(
           operation.requestId,
@@ -204,46 +208,51 @@ export class OperationServer {
     }
     const { level } = operation;
     const isForAnyReplica = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
-    if (isForAnyReplica && isRead(operation) && !isLeaseKind(operation.kind) && reads.takeForReplica(group, pending))
+    if (
+      isForAnyReplica &&
+      isRead(operation) &&
+      !isLeaseKind(operation.kind) &&
+      reads.tryServeFromReplica(group, pendingOp)
+    )
       return;
     // A client elsewhere gains nothing from a follower, and is told the leader instead.
     if (typeof replyTo !== 'string' && followerReads.accepts(operation, group.shardId)) {
-      followerReads.take(group, pending);
+      followerReads.enqueue(group, pendingOp);
       return;
     }
-    const { isParting } = groups;
-    if (!group.raft.isLeader || isParting || !maps.isFounded) {
-      const leader = isParting && group.raft.isLeader ? undefined : group.leaderNode;
-      this.refuse(pending, answers.notLeader(operation.requestId, leader, false));
+    const { isShuttingDown } = groups;
+    if (!group.raft.isLeader || isShuttingDown || !localMap.isFounded) {
+      const leader = isShuttingDown && group.raft.isLeader ? undefined : group.leaderNode;
+      this.refuse(pendingOp, responder.notLeaderResult(operation.requestId, leader, false));
       return;
     }
-    const isStep = operation.kind === OperationKind.Transaction;
-    const obstacle =
-      judge.obstacleTo(operation, group) ??
-      (isStep ? stepJudge.complete(operation, group.shardId, batch.mapEpoch) : undefined);
-    if (obstacle !== undefined) {
-      this.refuse(pending, obstacle);
+    const isTransactionStep = operation.kind === OperationKind.Transaction;
+    const shardRefusal =
+      validator.checkShardWritable(operation, group) ??
+      (isTransactionStep ? stepValidator.validateAndComplete(operation, group.shardId, batch.mapEpoch) : undefined);
+    if (shardRefusal !== undefined) {
+      this.refuse(pendingOp, shardRefusal);
       return;
     }
-    const delay = this.parts.bounds?.delayOf(group, operation);
-    if (delay !== undefined) {
-      this.refuse(pending, errorResult(operation.requestId, 'BUSY', delay));
+    const quotaDelayReason = this.deps.quotas?.quotaDelayReason(group, operation);
+    if (quotaDelayReason !== undefined) {
+      this.refuse(pendingOp, errorResult(operation.requestId, 'BUSY', quotaDelayReason));
       return;
     }
-    if (!isWrite(operation)) reads.take(group, pending);
+    if (!isWrite(operation)) reads.enqueue(group, pendingOp);
     else {
       // A value that the write removes and returns must fit into the response.
       operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxReturnedValueBytes(bus.maxPayloadBytes));
-      writes.take(group, pending, batch, bucket, wallMs);
+      writes.enqueue(group, pendingOp, batch, bucket, wallMs);
     }
-    groups.mark(group);
+    groups.markForTurn(group);
   }
 
-  private refuse(pending: PendingOperation, refusal: OperationResult): void {
-    const { answers, groups, maps, writes } = this.parts;
-    const { operation, replyTo } = pending;
-    const group = isWrite(operation) ? groups.get(maps.shardAt(ringHash(operation.key))) : undefined;
-    if (group === undefined) answers.refuse(replyTo, refusal);
-    else writes.refusals.add(group, pending, refusal, false);
+  private refuse(pendingOp: PendingNodeOperation, refusal: OperationResult): void {
+    const { responder, groups, localMap, writes } = this.deps;
+    const { operation, replyTo } = pendingOp;
+    const group = isWrite(operation) ? groups.get(localMap.shardAt(ringHash(operation.key))) : undefined;
+    if (group === undefined) responder.refuse(replyTo, refusal);
+    else writes.refusals.add(group, pendingOp, refusal, false);
   }
 }

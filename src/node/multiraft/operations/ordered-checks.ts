@@ -1,13 +1,14 @@
 /** Validates what is particular to ordered buckets: the prefix of their keys, and the operations that only they have. */
-import { type BucketId, fitsBucket, isRingraftError, orderedPrefixBytes } from '../../../base/index.js';
+import { type BucketId, hasBucketPrefix, isRingraftError, orderedPrefixBytes } from '../../../base/index.js';
 import {
   ConditionKind,
-  changeWords,
+  changeNames,
   copiedRangeBytes,
   decodeCopiedRange,
-  decodeRestored,
-  isCopying,
-  isKeptUnique,
+  decodeRestoredKey,
+  decodeSkip,
+  enforcesUniqueness,
+  isCopyOperation,
   KeyChange,
   type MapBucket,
   Mark,
@@ -16,7 +17,6 @@ import {
   OperationKind,
   revisionBytes,
   StepKind,
-  skipIn,
   type TransactionStep,
   type Version,
 } from '../../../protocol/wire/index.js';
@@ -25,14 +25,14 @@ import {
 const maxRevision = 2 ** 47;
 
 /** Why the stored key, or the start of a scan, cannot be in the bucket. */
-export function faultOfPrefix(bucket: MapBucket, key: Buffer): string | undefined {
-  if (fitsBucket(bucket, key)) return undefined;
+export function validateKeyPrefix(bucket: MapBucket, key: Buffer): string | undefined {
+  if (hasBucketPrefix(bucket, key)) return undefined;
   if (bucket.ringTag === undefined) return 'a key cannot begin with the bytes 7b ff fe fd fc, which are reserved';
   return `bucket ${bucket.name} is ordered, which a direct client of release 0.2 or earlier does not support: update it, or use the NATS API`;
 }
 
-export const faultOfKey = (bucket: MapBucket, key: Buffer): string | undefined =>
-  faultOfPrefix(bucket, key) ??
+export const validateBucketKey = (bucket: MapBucket, key: Buffer): string | undefined =>
+  validateKeyPrefix(bucket, key) ??
   (bucket.ringTag !== undefined && key.length === orderedPrefixBytes ? 'the key is empty' : undefined);
 
 const isWellFormed = ({
@@ -46,91 +46,91 @@ const isWellFormed = ({
 }: Version): boolean =>
   revision > 0 &&
   Math.max(revision, writtenAtMs) < maxRevision &&
-  kind in changeWords &&
+  kind in changeNames &&
   (!isCreate || kind === KeyChange.Put) &&
   ownTtlMs <= (mark === Mark.Transient ? maxRevision : 0) &&
   (kind === KeyChange.Put ? mark === Mark.Plain : mark <= Mark.Hidden && value.length === 0);
 
 /** Checks the versions that a restore or a replay brings, newest first. */
-function faultOfVersions({
+function validateVersions({
   kind,
   value,
   expectedRevision,
 }: Pick<Operation, 'kind' | 'value' | 'expectedRevision'>): string | undefined {
   if (expectedRevision >= maxRevision) return 'a revision must be below 2^47';
   if (kind === OperationKind.Restore && value.length === 0) return undefined;
-  const skipped = kind === OperationKind.Replay ? skipIn(value) : undefined;
-  if (skipped !== undefined)
-    return skipped > expectedRevision && skipped < maxRevision
+  const skipToRevision = kind === OperationKind.Replay ? decodeSkip(value) : undefined;
+  if (skipToRevision !== undefined)
+    return skipToRevision > expectedRevision && skipToRevision < maxRevision
       ? undefined
       : 'invalid copy of versions: a skip must lead to a higher revision below 2^47';
   let versions: readonly Version[] = [];
   try {
-    if (value.length > 6) ({ versions } = decodeRestored(value));
+    if (value.length > 6) ({ versions } = decodeRestoredKey(value));
   } catch (error) {
     if (!isRingraftError(error)) throw error;
   }
-  const isDescending = versions.every(({ revision }, at) => revision > (versions[at + 1]?.revision ?? 0));
+  const isDescending = versions.every(({ revision }, index) => revision > (versions[index + 1]?.revision ?? 0));
   if (versions.length === 0 || !isDescending || !versions.every(isWellFormed))
     return 'the versions of the key are malformed';
-  const isNext = versions.length === 1 && (versions[0] as Version).revision > expectedRevision;
-  return kind === OperationKind.Restore || isNext
+  const isNextVersion = versions.length === 1 && (versions[0] as Version).revision > expectedRevision;
+  return kind === OperationKind.Restore || isNextVersion
     ? undefined
     : 'invalid copy of versions: it must have one version, above the expected revision';
 }
 
-export function faultOfOrder(operation: Operation, bucket: MapBucket): string | undefined {
+export function validateOrderedOperation(operation: Operation, bucket: MapBucket): string | undefined {
   const { kind, key, value, condition } = operation;
   if (bucket.ringTag === undefined) {
-    const needsOrder =
+    const needsOrderedBucket =
       kind === OperationKind.Trim || kind === OperationKind.Replay || condition === ConditionKind.LastRevision;
-    return needsOrder
+    return needsOrderedBucket
       ? `this operation requires an ordered bucket, and ${bucket.name} is not ordered`
-      : faultOfPrefix(bucket, key);
+      : validateKeyPrefix(bucket, key);
   }
-  const fault = faultOfKey(bucket, key);
-  if (fault !== undefined) return fault;
-  if (kind === OperationKind.Replay && bucket.indexes?.some(isKeptUnique) === true)
+  const validationError = validateBucketKey(bucket, key);
+  if (validationError !== undefined) return validationError;
+  if (kind === OperationKind.Replay && bucket.indexes?.some(enforcesUniqueness) === true)
     return `bucket ${bucket.name} has a unique index, so versions cannot be copied into it; drop the index, and create it again afterwards`;
-  if (kind === OperationKind.Replay || kind === OperationKind.Restore) return faultOfVersions(operation);
+  if (kind === OperationKind.Replay || kind === OperationKind.Restore) return validateVersions(operation);
   if (kind === OperationKind.Trim && value.length > 1)
     return 'invalid request to trim history: the number of versions must fit into one byte';
-  const isMarkWrong = kind === OperationKind.Delete && (value.length > 1 || (value[0] ?? 0) > Mark.Hidden);
-  return isMarkWrong ? 'invalid delete: unknown kind of marker' : undefined;
+  const isMarkInvalid = kind === OperationKind.Delete && (value.length > 1 || (value[0] ?? 0) > Mark.Hidden);
+  return isMarkInvalid ? 'invalid delete: unknown kind of marker' : undefined;
 }
 
 /** Checks a step with operations of `copy-steps.ts`. `bucketOf` finds every bucket of the step. */
-export function faultOfCopy(step: TransactionStep, bucketOf: (id: BucketId) => MapBucket): string | undefined {
+export function validateCopyStep(step: TransactionStep, bucketOf: (id: BucketId) => MapBucket): string | undefined {
   const { kind, thenDo, elseDo } = step;
-  const last = thenDo.at(-1);
+  const lastOperation = thenDo.at(-1);
   if (
     kind !== StepKind.Transact ||
     elseDo.length > 0 ||
-    last?.kind !== OperationKind.Restore ||
-    last.value.length !== copiedRangeBytes
+    lastOperation?.kind !== OperationKind.Restore ||
+    lastOperation.value.length !== copiedRangeBytes
   )
     return 'invalid mirror transaction: it must be in one shard, have no else branch, and end with its range of revisions';
-  const bucket = bucketOf(last.bucketId);
+  const bucket = bucketOf(lastOperation.bucketId);
   if (bucket.mirror === undefined || bucket.ringTag === undefined)
     return `bucket ${bucket.name} is not an ordered mirror`;
-  const { after, upTo, isLast } = decodeCopiedRange(last.value);
+  const { after, upTo, isLast } = decodeCopiedRange(lastOperation.value);
   let expectedRevision = after;
   for (const operation of thenDo.slice(0, -1)) {
     const { kind, value, bucketId } = operation;
-    if (isCopying(operation) !== (bucketId === bucket.id))
+    if (isCopyOperation(operation) !== (bucketId === bucket.id))
       return 'invalid mirror transaction: it must copy versions into one bucket, and cannot write to that bucket otherwise';
-    if (!isCopying(operation)) continue;
+    if (!isCopyOperation(operation)) continue;
     if (isLast || kind === OperationKind.Restore)
       return 'invalid mirror transaction: it must have exactly one range of revisions, which carries no versions';
     if (kind === OperationKind.Trim) {
       if (value.length !== revisionBytes) return 'invalid mirror transaction: trimming history requires a revision';
       continue;
     }
-    if (skipIn(value) !== undefined) return 'invalid mirror transaction: only its range can skip revisions';
-    const fault = faultOfVersions({ kind, value, expectedRevision });
-    if (fault !== undefined) return fault;
+    if (decodeSkip(value) !== undefined) return 'invalid mirror transaction: only its range can skip revisions';
+    const validationError = validateVersions({ kind, value, expectedRevision });
+    if (validationError !== undefined) return validationError;
     if (operation.maxVersions > maxVersions) return `a key can have at most ${maxVersions} versions`;
-    expectedRevision = (decodeRestored(value).versions[0] as Version).revision;
+    expectedRevision = (decodeRestoredKey(value).versions[0] as Version).revision;
   }
   return expectedRevision <= upTo && upTo < maxRevision
     ? undefined

@@ -6,7 +6,7 @@ import { emptyBytes, supports } from '../../../base/index.js';
 import { ConditionKind, type MapBucket, type Operation, OperationKind } from '../../../protocol/wire/index.js';
 import { commandKindOf } from '../groups/command-builder.js';
 
-export const bucketLimitWords = ({ name, maxValueBytes }: MapBucket): string =>
+export const bucketLimitMessage = ({ name, maxValueBytes }: MapBucket): string =>
   `a value in bucket ${name} can have at most ${maxValueBytes} bytes`;
 
 export const exceedsBucketLimit = ({ value }: Pick<Operation, 'value'>, { maxValueBytes }: MapBucket): boolean =>
@@ -15,7 +15,7 @@ export const exceedsBucketLimit = ({ value }: Pick<Operation, 'value'>, { maxVal
 const takesValue = (kind: OperationKind): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Append || kind === OperationKind.Increment;
 
-export const isRefusedByShard = (write: Operation, bucket: MapBucket, level: number): boolean =>
+export const needsLoggedRefusal = (write: Operation, bucket: MapBucket, level: number): boolean =>
   exceedsBucketLimit(write, bucket) &&
   write.clientId.length > 0 &&
   takesValue(write.kind) &&
@@ -26,7 +26,7 @@ export const isRefusedByShard = (write: Operation, bucket: MapBucket, level: num
  * The write keeps its key and request id. Its value becomes the error message, and `expectedRevision` holds its
  * original kind.
  */
-export function turnIntoRefusal(write: Operation, message: string): void {
+export function convertToRefusal(write: Operation, message: string): void {
   write.expectedRevision = commandKindOf(write.kind) ?? 0;
   write.kind = OperationKind.Refuse;
   write.value = Buffer.from(message);

@@ -1,6 +1,7 @@
 /** Validates key pages (`key-pages.ts`). A client writes the records of a refused page one by one. */
 import { isOrderedKey } from '../../../base/index.js';
 import {
+  acceptsKeyPages,
   ConditionKind,
   KeyPageCursor,
   type MapBucket,
@@ -8,14 +9,13 @@ import {
   maxPageRecords,
   type Operation,
   OperationKind,
-  takesPages,
 } from '../../../protocol/wire/index.js';
-import { faultOfValueSize, type ValueLimitParts } from './value-limit.js';
+import { type ValueLimitDeps, validateValueSize } from './value-limit.js';
 
 /** Leaves space for the revisions that follow, since 48 bits are stored. */
-const maxFloor = 2 ** 47;
+const maxRevisionFloor = 2 ** 47;
 
-type Parts = ValueLimitParts & { readonly options: { readonly limits: { readonly maxKeyBytes: number } } };
+type PageCheckDeps = ValueLimitDeps & { readonly options: { readonly limits: { readonly maxKeyBytes: number } } };
 
 export const isPageKind = (kind: OperationKind): boolean =>
   kind === OperationKind.PutPage || kind === OperationKind.RestorePage;
@@ -27,43 +27,46 @@ const hasOptions = ({ condition, expectedValue, clientId, keepsTtl, kind, ttlMs 
   (kind === OperationKind.RestorePage && ttlMs > 0);
 
 /** Returns why the page is invalid, whatever its bucket's settings. */
-export function faultOfPage(operation: Operation, bucket: MapBucket, parts: Parts): string | undefined {
-  const { kind, value: page, expectedRevision: floor } = operation;
+export function validatePage(operation: Operation, bucket: MapBucket, deps: PageCheckDeps): string | undefined {
+  const { kind, value: page, expectedRevision: revisionFloor } = operation;
   const isRestore = kind === OperationKind.RestorePage;
-  if (!takesPages(bucket, true)) return `bucket ${bucket.name} does not support bulk writes; write the keys one by one`;
+  if (!acceptsKeyPages(bucket, true))
+    return `bucket ${bucket.name} does not support bulk writes; write the keys one by one`;
   if (hasOptions(operation))
     return 'a bulk write cannot have a condition, a request id or keepTtl, and a bulk restore cannot have a TTL';
   if (page.length > maxKeyPageBytes) return `a bulk write can have at most ${maxKeyPageBytes} bytes`;
-  if (floor >= maxFloor) return 'a revision must be below 2^47';
+  if (revisionFloor >= maxRevisionFloor) return 'a revision must be below 2^47';
   const cursor = new KeyPageCursor(page, isRestore);
-  let count = 0;
+  let keyCount = 0;
   while (cursor.next()) {
     const { key } = cursor;
-    if (count++ === 0 && !key.equals(operation.key))
+    if (keyCount++ === 0 && !key.equals(operation.key))
       return 'invalid bulk write: the key of the operation must be the first of its keys';
-    if (key.length === 0 || key.length > parts.options.limits.maxKeyBytes || isOrderedKey(key))
-      return `key ${count} of the bulk write is empty, too long or reserved`;
-    if (isRestore && cursor.revision > floor)
-      return `key ${count} of the bulk restore has a revision above the declared maximum`;
+    if (key.length === 0 || key.length > deps.options.limits.maxKeyBytes || isOrderedKey(key))
+      return `key ${keyCount} of the bulk write is empty, too long or reserved`;
+    if (isRestore && cursor.revision > revisionFloor)
+      return `key ${keyCount} of the bulk restore has a revision above the declared maximum`;
   }
-  if (count === 0 || !cursor.isAtEnd) return 'the bulk write is malformed';
-  return count > maxPageRecords ? `a bulk write can have at most ${maxPageRecords} keys` : undefined;
+  if (keyCount === 0 || !cursor.isAtEnd) return 'the bulk write is malformed';
+  return keyCount > maxPageRecords ? `a bulk write can have at most ${maxPageRecords} keys` : undefined;
 }
 
 /**
  * Returns why the current settings do not allow a valid page of puts. They may have changed since an earlier attempt of
  * the page was written, so the refusal goes through the log, where the shard repeats that attempt's outcome instead.
  */
-export function misfitOfPage(
+export function validatePageAgainstSettings(
   { value: page }: Operation,
   bucket: MapBucket,
-  parts: ValueLimitParts,
+  deps: ValueLimitDeps,
 ): string | undefined {
-  if (!takesPages(bucket, false)) return `bucket ${bucket.name} does not support bulk puts; write the keys one by one`;
-  let longest = 0;
-  for (const cursor = new KeyPageCursor(page, false); cursor.next(); ) longest = Math.max(longest, cursor.valueBytes);
-  const isAboveLimit = bucket.maxValueBytes > 0 && longest > bucket.maxValueBytes;
+  if (!acceptsKeyPages(bucket, false))
+    return `bucket ${bucket.name} does not support bulk puts; write the keys one by one`;
+  let longestValueBytes = 0;
+  for (const cursor = new KeyPageCursor(page, false); cursor.next(); )
+    longestValueBytes = Math.max(longestValueBytes, cursor.valueBytes);
+  const isAboveLimit = bucket.maxValueBytes > 0 && longestValueBytes > bucket.maxValueBytes;
   return isAboveLimit
     ? 'a value of the bulk write exceeds the maximum value size of the bucket'
-    : faultOfValueSize(parts, longest, bucket);
+    : validateValueSize(deps, longestValueBytes, bucket);
 }

@@ -12,23 +12,23 @@
  * by themselves.
  */
 import type { Clock, Timer } from '../../../base/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 
 export type CpuState = { readonly isContended: boolean };
 
-type Thresholds = {
+type PacingThresholds = {
   /** A round waits only if it and the previous one have this many writes together. */
-  readonly manyWrites: number;
+  readonly minWritesToWait: number;
   /** A round of this weight gains little by growing. A write weighs 1, plus 1 for each whole KiB of its value. */
   readonly fullWeight: number;
 };
 
-const batched: Thresholds = { manyWrites: 16, fullWeight: 48 };
-const local: Thresholds = { manyWrites: 8, fullWeight: 256 };
+const batchedThresholds: PacingThresholds = { minWritesToWait: 16, fullWeight: 48 };
+const localThresholds: PacingThresholds = { minWritesToWait: 8, fullWeight: 256 };
 /** A round of local writes ends with this share of `peakInFlight`. */
-const enoughShare = 2 / 3;
-/** The number of rounds, from that of a write from another process on, to which `batched` applies. */
+const releaseShareOfPeak = 2 / 3;
+/** The number of rounds, from that of a write from another process on, to which `batchedThresholds` applies. */
 const batchedRounds = 4;
 const bytesPerWeight = 1024;
 /** The interval between rounds, as a multiple of the commit time. */
@@ -39,67 +39,72 @@ const idleMs = 100;
 /** Timers are no more precise than this. */
 const minWaitMs = 1;
 /** The weight of a new sample in the moving average of the commit time. */
-const newestWeight = 1 / 16;
+const smoothingFactor = 1 / 16;
 
 export class ProposalPacing {
   /** `released`: the round is proposed at the next opportunity. `proposed`: it ends with this turn. */
   private state: 'gathering' | 'released' | 'proposed' = 'gathering';
-  private writes = 0;
-  private weight = 0;
-  private lastWrites = 0;
+  private roundWrites = 0;
+  private roundWeight = 0;
+  private lastRoundWrites = 0;
   private batchedRoundsLeft = 0;
   /** The node's writes in flight when the latest local write arrived, and their maximum since the last round. */
   private inFlight = 0;
   private peakInFlight = 0;
   private lastRoundMs = Number.NEGATIVE_INFINITY;
-  private commitMs = 0;
+  private averageCommitMs = 0;
   private timer: Timer | undefined;
-  private readonly waiting = new Set<Group>();
+  private readonly waitingGroups = new Set<RaftGroup>();
 
   constructor(
     private readonly clock: Pick<Clock, 'after' | 'nowMs'>,
-    private readonly groups: Pick<RaftGroups, 'mark'>,
+    private readonly groups: Pick<RaftGroups, 'markForTurn'>,
     private readonly cpu: CpuState | undefined,
   ) {}
 
   /** Whether a round would wait under the current load. */
   get isActive(): boolean {
-    if (this.writes + this.lastWrites < this.thresholds.manyWrites || this.cpu === undefined) return false;
+    if (this.roundWrites + this.lastRoundWrites < this.thresholds.minWritesToWait || this.cpu === undefined)
+      return false;
     return this.clock.nowMs() - this.lastRoundMs < idleMs && this.cpu.isContended;
   }
 
-  private get thresholds(): Thresholds {
-    return this.batchedRoundsLeft > 0 ? batched : local;
+  private get thresholds(): PacingThresholds {
+    return this.batchedRoundsLeft > 0 ? batchedThresholds : localThresholds;
   }
 
   /** Records a write from another process. */
-  noteWrite(valueBytes: number): void {
+  recordRemoteWrite(valueBytes: number): void {
     this.batchedRoundsLeft = batchedRounds;
-    this.add(valueBytes, false);
+    this.addWrite(valueBytes, false);
   }
 
   /** Records a write from the node's own client. `inFlight` counts the node's unanswered writes, with this one. */
-  noteLocalWrite(valueBytes: number, inFlight: number): void {
+  recordLocalWrite(valueBytes: number, inFlight: number): void {
     this.inFlight = inFlight;
     this.peakInFlight = Math.max(this.peakInFlight, inFlight);
-    this.add(valueBytes, this.thresholds === local && this.writes + 1 >= enoughShare * this.peakInFlight);
+    this.addWrite(
+      valueBytes,
+      this.thresholds === localThresholds && this.roundWrites + 1 >= releaseShareOfPeak * this.peakInFlight,
+    );
   }
 
-  private add(valueBytes: number, isEnough: boolean): void {
-    this.writes++;
-    this.weight += 1 + Math.floor(valueBytes / bytesPerWeight);
-    if ((isEnough || this.weight >= this.thresholds.fullWeight) && this.state === 'gathering') this.release();
+  private addWrite(valueBytes: number, isRoundComplete: boolean): void {
+    this.roundWrites++;
+    this.roundWeight += 1 + Math.floor(valueBytes / bytesPerWeight);
+    if ((isRoundComplete || this.roundWeight >= this.thresholds.fullWeight) && this.state === 'gathering')
+      this.release();
   }
 
   /** Records the time from a proposal to its commit. */
-  noteCommit(tookMs: number): void {
-    this.commitMs += (tookMs - this.commitMs) * newestWeight;
+  recordCommit(durationMs: number): void {
+    this.averageCommitMs += (durationMs - this.averageCommitMs) * smoothingFactor;
   }
 
   /** Whether the group may propose its writes in this turn. If not, it is marked when it may. */
-  admits(group: Group): boolean {
+  admitsProposal(group: RaftGroup): boolean {
     if (this.state === 'gathering' && (this.timer !== undefined || this.beginWaiting())) {
-      this.waiting.add(group);
+      this.waitingGroups.add(group);
       return false;
     }
     this.state = 'proposed';
@@ -111,9 +116,9 @@ export class ProposalPacing {
     if (this.state !== 'proposed') return;
     this.state = 'gathering';
     this.lastRoundMs = nowMs;
-    this.lastWrites = this.writes;
-    this.writes = 0;
-    this.weight = 0;
+    this.lastRoundWrites = this.roundWrites;
+    this.roundWrites = 0;
+    this.roundWeight = 0;
     this.peakInFlight = this.inFlight;
     if (this.batchedRoundsLeft > 0) this.batchedRoundsLeft--;
   }
@@ -121,7 +126,7 @@ export class ProposalPacing {
   /** Returns false if the round need not wait. */
   private beginWaiting(): boolean {
     if (!this.isActive) return false;
-    const intervalMs = Math.min(intervalFactor * this.commitMs, maxIntervalMs);
+    const intervalMs = Math.min(intervalFactor * this.averageCommitMs, maxIntervalMs);
     // The age is negative if the clock jumped back.
     const waitMs = intervalMs - Math.abs(this.clock.nowMs() - this.lastRoundMs);
     if (waitMs < minWaitMs) return false;
@@ -133,8 +138,8 @@ export class ProposalPacing {
     this.state = 'released';
     this.timer?.cancel();
     this.timer = undefined;
-    if (this.waiting.size === 0) return;
-    for (const group of this.waiting) this.groups.mark(group);
-    this.waiting.clear();
+    if (this.waitingGroups.size === 0) return;
+    for (const group of this.waitingGroups) this.groups.markForTurn(group);
+    this.waitingGroups.clear();
   }
 }

@@ -16,83 +16,86 @@ import { type Clock, isRingraftError, type Logger, type NodeId, type ShardId } f
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
-  decodeReadIndexAnswer,
   decodeReadIndexRequest,
-  encodeReadIndexAnswer,
+  decodeReadIndexResponse,
   encodeReadIndexRequest,
+  encodeReadIndexResponse,
   readIndexSubject,
 } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { Confirmation } from '../groups/pending.js';
+import type { ReadConfirmation } from '../groups/pending.js';
 import type { ShardReads } from './reads.js';
 import type { TermChecks } from './term-checks.js';
 
 /** The time allowed from the request until the index is applied locally. A round takes about a millisecond. */
 const timeoutMs = 500;
 
-export type ReadIndexesParts = {
+export type ReadIndexesDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: HostOptions;
   readonly groups: RaftGroups;
-  readonly reads: Pick<ShardReads, 'confirm' | 'serveWaiting' | 'hidingLocks'>;
+  readonly reads: Pick<ShardReads, 'confirmReadIndex' | 'serveAppliedReads' | 'locksHidingWrites'>;
   readonly termChecks: Pick<TermChecks, 'begin' | 'isPossible'>;
 };
 
-type OnConfirmed = (confirmed: boolean) => void;
+type OnConfirmed = (isConfirmed: boolean) => void;
 
-class IndexRequest {
-  private done: OnConfirmed | undefined;
+class PendingReadIndex {
+  private onConfirmed: OnConfirmed | undefined;
 
   constructor(
-    readonly group: Group,
+    readonly group: RaftGroup,
     readonly deadlineMs: number,
-    done: OnConfirmed,
+    onConfirmed: OnConfirmed,
   ) {
-    this.done = done;
+    this.onConfirmed = onConfirmed;
   }
 
-  get isOpen(): boolean {
-    return this.done !== undefined;
+  get isPending(): boolean {
+    return this.onConfirmed !== undefined;
   }
 
-  answer(confirmed: boolean): void {
-    const { done } = this;
-    this.done = undefined;
-    done?.(confirmed);
+  resolve(isConfirmed: boolean): void {
+    const { onConfirmed } = this;
+    this.onConfirmed = undefined;
+    onConfirmed?.(isConfirmed);
   }
 }
 
-type ByShard = Map<ShardId, IndexRequest[]>;
+type RequestsByShard = Map<ShardId, PendingReadIndex[]>;
 
 export class ReadIndexes {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** This turn's requests that begin with a term check. */
-  private checking = new Map<Group, OnConfirmed[]>();
+  private termCheckQueue = new Map<RaftGroup, OnConfirmed[]>();
   /** This turn's other requests, by the leader's node. */
-  private gathering = new Map<NodeId, ByShard>();
+  private requestsByLeader = new Map<NodeId, RequestsByShard>();
   /** The requests in flight, by the last token of their reply subject. */
-  private readonly asked = new Map<string, { readonly byShard: ByShard; readonly deadlineMs: number }>();
+  private readonly inflightMessages = new Map<
+    string,
+    { readonly byShard: RequestsByShard; readonly deadlineMs: number }
+  >();
   /** The requests in deadline order. `check` removes answered ones from the front. */
-  private open: IndexRequest[] = [];
+  private pendingRequests: PendingReadIndex[] = [];
   private lastToken = 0;
   /** The number of request messages sent. */
   readonly counters = { readIndexRequests: 0 };
 
-  constructor(private readonly parts: ReadIndexesParts) {
-    this.inbox = parts.bus.newInbox();
+  constructor(private readonly deps: ReadIndexesDeps) {
+    this.inbox = deps.bus.newInbox();
   }
 
   start(): void {
-    const { bus, options } = this.parts;
+    const { bus, options } = this.deps;
     const subject = readIndexSubject(options.cluster, options.nodeId);
     this.subscriptions.push(
       bus.subscribe('client', subject, (message) => this.onRequest(message)),
-      bus.subscribe('client', `${this.inbox}.*`, (message) => this.onAnswer(message)),
+      bus.subscribe('client', `${this.inbox}.*`, (message) => this.onResponse(message)),
     );
   }
 
@@ -101,163 +104,165 @@ export class ReadIndexes {
   }
 
   /** Calls back once a read of the whole shard that arrived before this call may be served locally. */
-  confirm(group: Group, done: OnConfirmed): void {
-    const { clock, groups, termChecks } = this.parts;
-    if (groups.isParting || !termChecks.isPossible(group)) {
-      this.confirmByRound(group, done);
+  confirm(group: RaftGroup, onConfirmed: OnConfirmed): void {
+    const { clock, groups, termChecks } = this.deps;
+    if (groups.isShuttingDown || !termChecks.isPossible(group)) {
+      this.confirmByHeartbeatRound(group, onConfirmed);
       return;
     }
-    if (this.checking.size === 0) clock.defer(this.onGathered);
-    const waiting = this.checking.get(group);
-    if (waiting === undefined) this.checking.set(group, [done]);
-    else waiting.push(done);
+    if (this.termCheckQueue.size === 0) clock.defer(this.runTermChecks);
+    const callbacks = this.termCheckQueue.get(group);
+    if (callbacks === undefined) this.termCheckQueue.set(group, [onConfirmed]);
+    else callbacks.push(onConfirmed);
   }
 
-  private readonly onGathered = (): void => this.parts.groups.guard(() => this.beginTermChecks());
+  private readonly runTermChecks = (): void => this.deps.groups.runGuarded(() => this.beginTermChecks());
 
   private beginTermChecks(): void {
-    const { checking } = this;
+    const { termCheckQueue } = this;
     // The checks are sent at the end of that turn.
-    this.parts.groups.schedule();
-    this.checking = new Map();
-    for (const [group, waiting] of checking) {
-      this.confirmByTermCheck(group, (confirmed) => {
-        for (const done of waiting) done(confirmed);
+    this.deps.groups.scheduleTurn();
+    this.termCheckQueue = new Map();
+    for (const [group, callbacks] of termCheckQueue) {
+      this.confirmByTermCheck(group, (isConfirmed) => {
+        for (const onConfirmed of callbacks) onConfirmed(isConfirmed);
       });
     }
   }
 
-  private confirmByTermCheck(group: Group, done: OnConfirmed): void {
-    const { groups, reads, termChecks } = this.parts;
+  private confirmByTermCheck(group: RaftGroup, onConfirmed: OnConfirmed): void {
+    const { groups, reads, termChecks } = this.deps;
     const { raft } = group;
     const { currentTerm } = raft;
     const onApplied = (isApplied: boolean): void => {
-      if (isApplied && group.isReadable && reads.hidingLocks(group).length > 0) this.confirmByRound(group, done);
-      else done(isApplied && group.isReadable);
+      if (isApplied && group.isReadable && reads.locksHidingWrites(group).length > 0)
+        this.confirmByHeartbeatRound(group, onConfirmed);
+      else onConfirmed(isApplied && group.isReadable);
     };
     const onChecked = (index: number): void => {
       // A follower that lacks the entry would not learn soon that it is committed. A round tells it.
-      if (index === 0 || !raft.commitForRead(index, currentTerm)) this.confirmByRound(group, done);
+      if (index === 0 || !raft.commitForRead(index, currentTerm)) this.confirmByHeartbeatRound(group, onConfirmed);
       // A client tries the leader last, so the leader waits for its state machine however long that takes.
-      else if (raft.isLeader) this.awaitApplied(new IndexRequest(group, Number.POSITIVE_INFINITY, onApplied), index);
-      else this.awaitApplied(this.openRequest(group, onApplied), index);
-      if (index > raft.appliedIndex) groups.mark(group);
+      else if (raft.isLeader)
+        this.awaitApplied(new PendingReadIndex(group, Number.POSITIVE_INFINITY, onApplied), index);
+      else this.awaitApplied(this.trackRequest(group, onApplied), index);
+      if (index > raft.appliedIndex) groups.markForTurn(group);
     };
-    if (group.isRemoved || !termChecks.begin(group, onChecked)) this.confirmByRound(group, done);
+    if (group.isRemoved || !termChecks.begin(group, onChecked)) this.confirmByHeartbeatRound(group, onConfirmed);
   }
 
-  private openRequest(group: Group, done: OnConfirmed): IndexRequest {
-    const question = new IndexRequest(group, this.parts.clock.nowMs() + timeoutMs, done);
-    this.open.push(question);
-    return question;
+  private trackRequest(group: RaftGroup, onConfirmed: OnConfirmed): PendingReadIndex {
+    const request = new PendingReadIndex(group, this.deps.clock.nowMs() + timeoutMs, onConfirmed);
+    this.pendingRequests.push(request);
+    return request;
   }
 
-  private confirmByRound(group: Group, done: OnConfirmed): void {
+  private confirmByHeartbeatRound(group: RaftGroup, onConfirmed: OnConfirmed): void {
     if (group.isRemoved) {
-      done(false);
+      onConfirmed(false);
       return;
     }
     if (group.raft.isLeader) {
-      this.parts.reads.confirm(group, (index) => done(index !== undefined));
+      this.deps.reads.confirmReadIndex(group, (index) => onConfirmed(index !== undefined));
       return;
     }
     const { leaderNode } = group;
     if (leaderNode === undefined) {
-      done(false);
+      onConfirmed(false);
       return;
     }
-    const question = this.openRequest(group, done);
-    if (this.gathering.size === 0) this.parts.clock.defer(() => this.ask());
-    const byShard: ByShard = this.gathering.get(leaderNode) ?? new Map();
-    this.gathering.set(leaderNode, byShard);
-    const questions = byShard.get(group.shardId);
-    if (questions === undefined) byShard.set(group.shardId, [question]);
-    else questions.push(question);
+    const request = this.trackRequest(group, onConfirmed);
+    if (this.requestsByLeader.size === 0) this.deps.clock.defer(() => this.sendRequests());
+    const byShard: RequestsByShard = this.requestsByLeader.get(leaderNode) ?? new Map();
+    this.requestsByLeader.set(leaderNode, byShard);
+    const requests = byShard.get(group.shardId);
+    if (requests === undefined) byShard.set(group.shardId, [request]);
+    else requests.push(request);
   }
 
   /** Fails the requests that have timed out. Called periodically. */
   check(nowMs: number): void {
-    let closed = 0;
-    for (const question of this.open) {
-      if (question.isOpen && question.deadlineMs > nowMs) break;
-      question.answer(false);
-      closed++;
+    let finishedCount = 0;
+    for (const request of this.pendingRequests) {
+      if (request.isPending && request.deadlineMs > nowMs) break;
+      request.resolve(false);
+      finishedCount++;
     }
-    if (closed > 0) this.open.splice(0, closed);
-    for (const [token, { deadlineMs }] of this.asked) {
+    if (finishedCount > 0) this.pendingRequests.splice(0, finishedCount);
+    for (const [token, { deadlineMs }] of this.inflightMessages) {
       if (deadlineMs > nowMs) break;
-      this.asked.delete(token);
+      this.inflightMessages.delete(token);
     }
   }
 
-  private ask(): void {
-    const { bus, clock, options } = this.parts;
+  private sendRequests(): void {
+    const { bus, clock, options } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const { gathering } = this;
-    this.gathering = new Map();
-    for (const [node, byShard] of gathering) {
+    const { requestsByLeader } = this;
+    this.requestsByLeader = new Map();
+    for (const [node, byShard] of requestsByLeader) {
       const token = String(++this.lastToken);
-      this.asked.set(token, { byShard, deadlineMs });
+      this.inflightMessages.set(token, { byShard, deadlineMs });
       this.counters.readIndexRequests++;
       const payload = encodeReadIndexRequest({ shards: [...byShard.keys()] });
       bus.publish('client', readIndexSubject(options.cluster, node), payload, { replyTo: `${this.inbox}.${token}` });
     }
   }
 
-  private onAnswer({ subject, payload, noResponders }: BusMessage): void {
+  private onResponse({ subject, payload, noResponders }: BusMessage): void {
     const token = subject.slice(this.inbox.length + 1);
-    const asked = this.asked.get(token);
-    if (asked === undefined) return;
-    this.asked.delete(token);
-    const answer = noResponders ? undefined : this.read(payload, decodeReadIndexAnswer);
-    const indexes = new Map(answer?.shards.map((shard, at) => [shard, answer.indexes[at]]));
-    for (const [shardId, questions] of asked.byShard) {
+    const inflightMessage = this.inflightMessages.get(token);
+    if (inflightMessage === undefined) return;
+    this.inflightMessages.delete(token);
+    const response = noResponders ? undefined : this.tryDecode(payload, decodeReadIndexResponse);
+    const indexes = new Map(response?.shards.map((shard, position) => [shard, response.indexes[position]]));
+    for (const [shardId, requests] of inflightMessage.byShard) {
       const index = indexes.get(shardId);
-      for (const question of questions) {
-        if (index === undefined) question.answer(false);
-        else this.awaitApplied(question, index);
+      for (const request of requests) {
+        if (index === undefined) request.resolve(false);
+        else this.awaitApplied(request, index);
       }
     }
   }
 
-  private awaitApplied(question: IndexRequest, index: number): void {
-    const { group } = question;
+  private awaitApplied(request: PendingReadIndex, index: number): void {
+    const { group } = request;
     if (group.isRemoved) {
-      question.answer(false);
+      request.resolve(false);
       return;
     }
-    const confirmations = [(applied: number | undefined) => question.answer(applied !== undefined)];
-    group.addWaiting({ index, level: ConsistencyLevel.Linearizable, reads: [], confirmations });
-    this.parts.reads.serveWaiting(group);
+    const confirmations = [(appliedIndex: number | undefined) => request.resolve(appliedIndex !== undefined)];
+    group.addWaitingReads({ index, level: ConsistencyLevel.Linearizable, reads: [], confirmations });
+    this.deps.reads.serveAppliedReads(group);
   }
 
   /** Serves another node's request for read indexes. Shards that are not led here are omitted from the response. */
   private onRequest({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
-    const request = this.read(payload, decodeReadIndexRequest);
+    const request = this.tryDecode(payload, decodeReadIndexRequest);
     if (request === undefined) return;
-    const answer = { shards: [] as number[], indexes: [] as number[] };
-    let waiting = request.shards.length;
+    const response = { shards: [] as number[], indexes: [] as number[] };
+    let remainingShards = request.shards.length;
     for (const shard of request.shards) {
-      const settle: Confirmation = (index) => {
+      const settle: ReadConfirmation = (index) => {
         if (index !== undefined) {
-          answer.shards.push(shard);
-          answer.indexes.push(index);
+          response.shards.push(shard);
+          response.indexes.push(index);
         }
-        if (--waiting === 0) this.parts.bus.publish('client', replyTo, encodeReadIndexAnswer(answer));
+        if (--remainingShards === 0) this.deps.bus.publish('client', replyTo, encodeReadIndexResponse(response));
       };
-      const group = this.parts.groups.get(shard as ShardId);
+      const group = this.deps.groups.get(shard as ShardId);
       if (group === undefined) settle(undefined);
-      else this.parts.reads.confirm(group, settle);
+      else this.deps.reads.confirmReadIndex(group, settle);
     }
   }
 
-  private read<Message>(payload: Buffer, decode: (payload: Buffer) => Message): Message | undefined {
+  private tryDecode<Message>(payload: Buffer, decode: (payload: Buffer) => Message): Message | undefined {
     try {
       return decode(payload);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.parts.logger.warn(
+      this.deps.logger.warn(
         { error: error.message },
         'dropped a malformed read index message: if this recurs, check what else publishes on the subjects of the cluster',
       );

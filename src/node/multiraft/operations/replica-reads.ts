@@ -14,93 +14,93 @@
 import { type Clock, mapKey } from '../../../base/index.js';
 import type { Bus, LargeResponses, ResponseTurn } from '../../../protocol/transport/index.js';
 import {
-  type Command,
   CommandKind,
   ConsistencyLevel,
   decodeCommandBatch,
-  decodeStep,
+  decodeTransactionStep,
   type KeyName,
   keysOfPage,
   keysOfStep,
+  type LogCommand,
   type Operation,
   OperationKind,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
-import { type Entry, EntryType } from '../../../raft/index.js';
+import { EntryType, type RaftEntry } from '../../../raft/index.js';
 import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { PendingOperation } from '../groups/pending.js';
+import type { PendingNodeOperation } from '../groups/pending.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
-import { mayHide } from '../transactions/lock-resolver.js';
-import type { Answers } from './answers.js';
+import { mayHideWrite } from '../transactions/lock-resolver.js';
+import type { OperationResponder } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
 import {
   busyResult,
-  damagedReadWords,
-  elsewhereResult,
+  damagedReadMessage,
   errorResult,
+  keyMovedResult,
   readKeyOf,
   readNow,
   readResult,
-  replacedResult,
+  stateReplacedResult,
 } from './results.js';
 
-export type LocalReplicaReadsParts = {
+export type LocalReplicaReadsDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeResponses;
-  readonly answers: Pick<Answers, 'answer'>;
+  readonly largeResponses: LargeResponses;
+  readonly responder: Pick<OperationResponder, 'respond'>;
   readonly groups: RaftGroups;
-  readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
+  readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
 };
 
 /** The `touchedIndex` of a locked key. The transaction's outcome will appear in a future entry. */
 const undecidedIndex = 2 ** 48 - 1;
 
 /** Combines a bucket and a key into one string. */
-const nameOf = (bucketId: number, key: Buffer): string => `${bucketId} ${mapKey(key)}`;
+const qualifiedKeyOf = (bucketId: number, key: Buffer): string => `${bucketId} ${mapKey(key)}`;
 
 export class LocalReplicaReads {
   /** Caches the keys that each entry touches. */
-  private readonly touched = new WeakMap<Entry, ReadonlySet<string>>();
+  private readonly keysByEntry = new WeakMap<RaftEntry, ReadonlySet<string>>();
 
-  constructor(private readonly parts: LocalReplicaReadsParts) {}
+  constructor(private readonly deps: LocalReplicaReadsDeps) {}
 
   /** Returns true if the operation was or will be answered, and false if it needs confirmation by the leader. */
-  serve(group: Group, pending: PendingOperation, turn?: ResponseTurn): boolean {
-    const isInTurn = turn !== undefined;
-    const { clock, store, answers } = this.parts;
-    const { operation } = pending;
+  serve(group: RaftGroup, pendingOp: PendingNodeOperation, turn?: ResponseTurn): boolean {
+    const shouldSendNow = turn !== undefined;
+    const { clock, store, responder } = this.deps;
+    const { operation } = pendingOp;
     const { requestId, level } = operation;
     if (!group.isReadable) {
-      const why = group.isStoodInFor ? 'is damaged' : 'is still catching up';
-      answers.answer(
-        pending,
-        errorResult(requestId, 'BUSY', `this replica ${why}; retry, so that another replica can serve the read`),
+      const stateText = group.defersToReplacement ? 'is damaged' : 'is still catching up';
+      responder.respond(
+        pendingOp,
+        errorResult(requestId, 'BUSY', `this replica ${stateText}; retry, so that another replica can serve the read`),
       );
       return true;
     }
-    if (store.places.hasLost(group.shardId, operation.key)) {
-      answers.answer(pending, elsewhereResult(requestId), isInTurn);
+    if (store.openShards.hasMovedKey(group.shardId, operation.key)) {
+      responder.respond(pendingOp, keyMovedResult(requestId), shouldSendNow);
       return true;
     }
-    const isHidden = mayHide(store.transactionsIn(group.shardId).lockOf(operation));
+    const isHiddenByLock = mayHideWrite(store.transactionsIn(group.shardId).lockOf(operation));
     const { appliedIndex } = group.raft;
     const ageMs = group.raft.dataAgeMs(clock.nowMs());
     if (level === ConsistencyLevel.One) {
       // A locked key is not served to a session that has used this shard, because that session may already have seen
       // the transaction's outcome.
-      if (appliedIndex < operation.atLeastIndex || (isHidden && operation.atLeastIndex > 0)) {
+      if (appliedIndex < operation.atLeastIndex || (isHiddenByLock && operation.atLeastIndex > 0)) {
         // The session's `atLeastIndex` may come from the other half of a split, and this shard may never reach it. The
         // leader has all the data anyway.
-        if (group.raft.isLeader && store.places.positionOf(group.shardId).keptArc !== undefined) return false;
+        if (group.raft.isLeader && store.openShards.positionOf(group.shardId).storedArc !== undefined) return false;
         // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
         // answers.
         if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
-        answers.answer(
-          pending,
+        responder.respond(
+          pendingOp,
           errorResult(requestId, 'BUSY', 'this replica is behind what the client has already seen; retry shortly'),
         );
         return true;
@@ -108,46 +108,54 @@ export class LocalReplicaReads {
       if (operation.maxStalenessMs > 0 && (ageMs === undefined || ageMs > operation.maxStalenessMs)) {
         // A leader can confirm that its data is current.
         if (group.raft.isLeader) return false;
-        const age = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
-        answers.answer(
-          pending,
+        const ageText = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
+        responder.respond(
+          pendingOp,
           errorResult(
             requestId,
             'TOO_STALE',
-            `the data of this replica is ${age}; raise the maximum staleness, or retry when the shard has a leader`,
+            `the data of this replica is ${ageText}; raise the maximum staleness, or retry when the shard has a leader`,
           ),
         );
         return true;
       }
     }
-    const facts = this.factsOf(group, operation, ageMs, isHidden);
-    const hit = readNow(store, operation, clock.wallMs(), isInTurn ? undefined : largeValueBytes);
-    if (typeof hit === 'number') {
-      this.serveInTurn(group, pending, hit);
+    const replicaMetadata = this.replicaMetadataOf(group, operation, ageMs, isHiddenByLock);
+    const cacheHit = readNow(store, operation, clock.wallMs(), shouldSendNow ? undefined : largeValueBytes);
+    if (typeof cacheHit === 'number') {
+      this.queueLargeRead(group, pendingOp, cacheHit);
       return true;
     }
-    if (hit !== undefined) {
-      this.parts.bounds?.noteRead(group, operation, hit.value);
-      answers.answer(pending, { ...readResult(operation, hit.value, level, appliedIndex), ...facts }, isInTurn);
+    if (cacheHit !== undefined) {
+      this.deps.quotas?.recordRead(group, operation, cacheHit.value);
+      responder.respond(
+        pendingOp,
+        { ...readResult(operation, cacheHit.value, level, appliedIndex), ...replicaMetadata },
+        shouldSendNow,
+      );
       return true;
     }
-    const { installations } = group;
-    this.lookUp(group, pending, turn, (error, value) => {
-      if (store.places.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
-      else if (error === undefined && (!group.isReadable || group.installations !== installations)) {
-        answers.answer(pending, replacedResult(requestId), isInTurn);
+    const { installCount } = group;
+    this.lookUp(group, pendingOp, turn, (error, value) => {
+      if (store.openShards.hasMovedKey(group.shardId, operation.key))
+        responder.respond(pendingOp, keyMovedResult(requestId));
+      else if (error === undefined && (!group.isReadable || group.installCount !== installCount)) {
+        responder.respond(pendingOp, stateReplacedResult(requestId), shouldSendNow);
       } else if (error === undefined) {
-        this.parts.bounds?.noteRead(group, operation, value);
+        this.deps.quotas?.recordRead(group, operation, value);
         const shownIndex = group.raft.appliedIndex;
-        answers.answer(
-          pending,
-          { ...readResult(operation, value, level, appliedIndex), ...facts, shownIndex },
-          isInTurn,
+        responder.respond(
+          pendingOp,
+          { ...readResult(operation, value, level, appliedIndex), ...replicaMetadata, shownIndex },
+          shouldSendNow,
         );
       } else
-        answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', damagedReadWords(error)));
+        responder.respond(
+          pendingOp,
+          errorResult(requestId, group.hasHealthyReplacement ? 'BUSY' : 'CORRUPT', damagedReadMessage(error)),
+        );
       // This response is produced outside a turn, so a turn is needed to send it.
-      this.parts.groups.schedule();
+      this.deps.groups.scheduleTurn();
     });
     return true;
   }
@@ -157,24 +165,24 @@ export class LocalReplicaReads {
    * a large value does not reach `done`: the read is queued, and served again when it can be sent.
    */
   private lookUp(
-    group: Group,
-    pending: PendingOperation,
+    group: RaftGroup,
+    pendingOp: PendingNodeOperation,
     turn: ResponseTurn | undefined,
     done: (damage: Error | undefined, value: ReadValue) => void,
   ): void {
-    const { bus, clock, store } = this.parts;
-    const keys = [readKeyOf(pending.operation, bus.maxPayloadBytes)];
-    const onSent = turn?.hold();
+    const { bus, clock, store } = this.deps;
+    const keys = [readKeyOf(pendingOp.operation, bus.maxPayloadBytes)];
+    const onSent = turn?.defer();
     let largeBytes: number | undefined;
     const onSkipped = (_: number, bytes: number): void => {
       largeBytes = bytes;
     };
     const onFound = (damage: Error | undefined, [value]: readonly ReadValue[]): void => {
       if (largeBytes === undefined) done(damage, value);
-      else this.serveInTurn(group, pending, largeBytes);
+      else this.queueLargeRead(group, pendingOp, largeBytes);
       onSent?.();
     };
-    if (pending.operation.kind === OperationKind.Exists) store.reader.getHeads(keys, clock.wallMs(), onFound);
+    if (pendingOp.operation.kind === OperationKind.Exists) store.reader.getHeads(keys, clock.wallMs(), onFound);
     else
       store.getMany(
         keys,
@@ -185,30 +193,30 @@ export class LocalReplicaReads {
   }
 
   /** Queues a large value to be read when it can be sent, as `LeaderReads` does. */
-  private serveInTurn(group: Group, pending: PendingOperation, bytes: number): void {
-    const refuse = (): void => this.parts.answers.answer(pending, busyResult(pending.operation.requestId), true);
+  private queueLargeRead(group: RaftGroup, pendingOp: PendingNodeOperation, bytes: number): void {
+    const refuse = (): void => this.deps.responder.respond(pendingOp, busyResult(pendingOp.operation.requestId), true);
     const send = (turn: ResponseTurn): void => {
-      if (!this.serve(group, pending, turn)) refuse();
+      if (!this.serve(group, pendingOp, turn)) refuse();
     };
-    this.parts.largeAnswers.add(pending.replyTo, { bytes, heldBytes: 0, send, refuse });
+    this.deps.largeResponses.add(pendingOp.replyTo, { bytes, bufferedBytes: 0, send, refuse });
   }
 
-  private factsOf(
-    group: Group,
+  private replicaMetadataOf(
+    group: RaftGroup,
     { level, bucketId, key }: Operation,
     ageMs: number | undefined,
-    isHidden: boolean,
+    isHiddenByLock: boolean,
   ): Partial<OperationResult> {
     // On the wire, 0 means that the age is unknown.
-    const age = ageMs === undefined ? 0 : Math.max(1, Math.ceil(ageMs));
-    if (level === ConsistencyLevel.One) return { ageMs: age, maybeStale: true };
+    const wireAgeMs = ageMs === undefined ? 0 : Math.max(1, Math.ceil(ageMs));
+    if (level === ConsistencyLevel.One) return { ageMs: wireAgeMs, maybeStale: true };
     const { configuration } = group.raft;
     return {
-      ageMs: age,
+      ageMs: wireAgeMs,
       maybeStale: true,
       replica: {
         replicaId: group.replicaId,
-        touchedIndex: isHidden ? undecidedIndex : this.newestTouching(group, nameOf(bucketId, key)),
+        touchedIndex: isHiddenByLock ? undecidedIndex : this.newestIndexTouching(group, qualifiedKeyOf(bucketId, key)),
         voters: configuration.voters,
         outgoing: configuration.outgoing,
       },
@@ -216,24 +224,24 @@ export class LocalReplicaReads {
   }
 
   /** The index of the newest unapplied entry that touches the key, or 0 if there is none. */
-  newestTouching(group: Group, name: string): number {
-    const entries = group.raft.unapplied;
-    for (let at = entries.length - 1; at >= 0; at--) {
-      const entry = entries[at] as Entry;
+  newestIndexTouching(group: RaftGroup, qualifiedKey: string): number {
+    const entries = group.raft.unappliedEntries;
+    for (let position = entries.length - 1; position >= 0; position--) {
+      const entry = entries[position] as RaftEntry;
       const keys = this.keysOf(entry);
-      if (keys === anyKey || keys.has(name)) return entry.index;
+      if (keys === anyKey || keys.has(qualifiedKey)) return entry.index;
     }
     return 0;
   }
 
-  private keysOf(entry: Entry): ReadonlySet<string> {
+  private keysOf(entry: RaftEntry): ReadonlySet<string> {
     if (entry.type !== EntryType.Normal) return noKeys;
-    let keys = this.touched.get(entry);
+    let keys = this.keysByEntry.get(entry);
     if (keys === undefined) {
       const { commands } = decodeCommandBatch(entry.data);
-      const names = Array.from(keysIn(commands), ({ bucketId, key }) => nameOf(bucketId, key));
-      keys = commands[0]?.kind === CommandKind.Split ? anyKey : new Set(names);
-      this.touched.set(entry, keys);
+      const qualifiedKeys = Array.from(keysIn(commands), ({ bucketId, key }) => qualifiedKeyOf(bucketId, key));
+      keys = commands[0]?.kind === CommandKind.Split ? anyKey : new Set(qualifiedKeys);
+      this.keysByEntry.set(entry, keys);
     }
     return keys;
   }
@@ -244,10 +252,10 @@ const noKeys: ReadonlySet<string> = new Set();
 /** A split entry counts as touching every key, because the other half may have written any of them since. */
 const anyKey: ReadonlySet<string> = new Set();
 
-function* keysIn(commands: readonly Command[]): Generator<KeyName> {
+function* keysIn(commands: readonly LogCommand[]): Generator<KeyName> {
   for (const command of commands) {
     const { kind, bucketId, value } = command;
-    if (kind === CommandKind.Transaction) yield* keysOfStep(decodeStep(value));
+    if (kind === CommandKind.Transaction) yield* keysOfStep(decodeTransactionStep(value));
     else if (kind === CommandKind.PutPage || kind === CommandKind.RestorePage)
       for (const key of keysOfPage(value, kind === CommandKind.RestorePage)) yield { bucketId, key };
     else yield command;

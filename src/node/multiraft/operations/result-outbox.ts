@@ -17,7 +17,7 @@ import {
   encodeResultBatch,
   type OperationResult,
   type ResultBatch,
-  responseNeedsWords,
+  responseTooLargeAdvice,
 } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { busyResult, errorResult } from './results.js';
@@ -28,7 +28,7 @@ const resultOverheadBytes = 64;
 export const largeValueBytes = 16 * 1024;
 
 /** The `servedLevel` of a result that is not from a read. A read's result carries the level it was served at. */
-const notRead = ConsistencyLevel.Default;
+const nonReadLevel = ConsistencyLevel.Default;
 
 /** A leaderless result carries its siblings or members, and its causal context, in addition to the value. */
 const valueBytesOf = ({ value, merged }: OperationResult): number => value.length + merged.length;
@@ -37,18 +37,18 @@ const valueBytesOf = ({ value, merged }: OperationResult): number => value.lengt
 const replicaBytesOf = ({ replica }: OperationResult): number =>
   replica ? 24 + 5 * (replica.voters.length + replica.outgoing.length) : 0;
 
-type Mailbox = { readonly replyTo: ReplyTo; readonly isLarge: boolean; results: OperationResult[]; bytes: number };
+type ReplyBuffer = { readonly replyTo: ReplyTo; readonly isLarge: boolean; results: OperationResult[]; bytes: number };
 
 export class ResultOutbox {
-  private mailboxes = new Map<ReplyTo, Mailbox>();
-  private largeMailboxes = new Map<ReplyTo, Mailbox>();
+  private buffers = new Map<ReplyTo, ReplyBuffer>();
+  private largeBuffers = new Map<ReplyTo, ReplyBuffer>();
   /** The mailbox used last. It is cached because the responses to one message arrive consecutively. */
-  private last: Mailbox | undefined;
+  private lastBuffer: ReplyBuffer | undefined;
   /** The responses for the in-process client, delivered at the end of the turn. */
-  private near: { readonly tell: ResultListener; readonly batch: ResultBatch }[] = [];
+  private inProcessBatches: { readonly listener: ResultListener; readonly batch: ResultBatch }[] = [];
   private isFlushing = false;
   /** The number of NATS messages sent. In-process deliveries do not count. */
-  private messages = 0;
+  private messageCount = 0;
   results = 0;
   /** The size of the large values returned by writes that are queued for sending. */
   waitingReturnedBytes = 0;
@@ -56,29 +56,29 @@ export class ResultOutbox {
   constructor(
     private readonly bus: Bus,
     private readonly mapEpoch: () => number,
-    private readonly largeAnswers: LargeResponses,
-    private readonly groups: Pick<RaftGroups, 'schedule'>,
+    private readonly largeResponses: LargeResponses,
+    private readonly groups: Pick<RaftGroups, 'scheduleTurn'>,
     private readonly wallMs: () => number,
   ) {}
 
   add(replyTo: ReplyTo, outcome: OperationResult): void {
     const { maxPayloadBytes } = this.bus;
-    const result = this.sendable(outcome, maxPayloadBytes);
+    const result = this.limitToPayload(outcome, maxPayloadBytes);
     const isLarge = valueBytesOf(result) > largeValueBytes;
-    const isLast = this.last?.replyTo === replyTo && this.last.isLarge === isLarge;
-    const mailbox = isLast && this.last !== undefined ? this.last : this.mailboxOf(replyTo, isLarge);
+    const isLastBuffer = this.lastBuffer?.replyTo === replyTo && this.lastBuffer.isLarge === isLarge;
+    const buffer = isLastBuffer && this.lastBuffer !== undefined ? this.lastBuffer : this.bufferFor(replyTo, isLarge);
     const textBytes = result.message.length + result.leaderHint.length;
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + textBytes + resultOverheadBytes;
-    if (mailbox.bytes + bytes > maxPayloadBytes && mailbox.results.length > 0) this.send(mailbox);
-    mailbox.results = withItem(mailbox.results, result);
-    mailbox.bytes += bytes;
+    if (buffer.bytes + bytes > maxPayloadBytes && buffer.results.length > 0) this.send(buffer);
+    buffer.results = withItem(buffer.results, result);
+    buffer.bytes += bytes;
   }
 
   /** Totals since the node started. */
   get counters(): Readonly<Record<string, number>> {
-    const { waited, refused } = this.largeAnswers.counters;
+    const { waited, refused } = this.largeResponses.counters;
     return {
-      resultMessages: this.messages,
+      resultMessages: this.messageCount,
       largeAnswersDelayed: waited,
       largeAnswersRefused: refused,
       results: this.results,
@@ -87,81 +87,85 @@ export class ResultOutbox {
 
   /** Sends a response that has already waited in the queue of large responses. */
   sendNow(replyTo: ReplyTo, outcome: OperationResult): void {
-    this.publish(replyTo, [this.sendable(outcome, this.bus.maxPayloadBytes)]);
+    this.publish(replyTo, [this.limitToPayload(outcome, this.bus.maxPayloadBytes)]);
   }
 
-  private mailboxOf(replyTo: ReplyTo, isLarge: boolean): Mailbox {
-    const mailboxes = isLarge ? this.largeMailboxes : this.mailboxes;
-    let mailbox = mailboxes.get(replyTo);
-    if (mailbox === undefined) {
-      mailbox = { replyTo, isLarge, results: [], bytes: 0 };
-      mailboxes.set(replyTo, mailbox);
+  private bufferFor(replyTo: ReplyTo, isLarge: boolean): ReplyBuffer {
+    const buffers = isLarge ? this.largeBuffers : this.buffers;
+    let buffer = buffers.get(replyTo);
+    if (buffer === undefined) {
+      buffer = { replyTo, isLarge, results: [], bytes: 0 };
+      buffers.set(replyTo, buffer);
     }
-    this.last = mailbox;
-    return mailbox;
+    this.lastBuffer = buffer;
+    return buffer;
   }
 
   /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload, and that can be lowered. */
-  private sendable(result: OperationResult, maxPayloadBytes: number): OperationResult {
+  private limitToPayload(result: OperationResult, maxPayloadBytes: number): OperationResult {
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes;
     if (bytes <= maxPayloadBytes) return result;
-    const message = `the value has ${valueBytesOf(result)} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseNeedsWords(bytes)}`;
-    return errorResult(result.requestId, 'TOO_LARGE', message, { maybeHappened: result.servedLevel === notRead });
+    const message = `the value has ${valueBytesOf(result)} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseTooLargeAdvice(bytes)}`;
+    return errorResult(result.requestId, 'TOO_LARGE', message, { maybeHappened: result.servedLevel === nonReadLevel });
   }
 
   flush(): void {
     this.isFlushing = true;
-    this.sendGathered();
+    this.sendBuffered();
     this.isFlushing = false;
     this.deliverInProcess();
   }
 
-  private sendGathered(): void {
-    const { last } = this;
-    if (last === undefined) return;
-    if (this.mailboxes.size === 1 && !last.isLarge) {
+  private sendBuffered(): void {
+    const { lastBuffer } = this;
+    if (lastBuffer === undefined) return;
+    if (this.buffers.size === 1 && !lastBuffer.isLarge) {
       // The mailbox stays, because a lone client's next request needs it again.
-      if (last.results.length > 0) this.send(last);
-    } else if (this.mailboxes.size > 0) {
-      for (const mailbox of this.mailboxes.values()) if (mailbox.results.length > 0) this.send(mailbox);
+      if (lastBuffer.results.length > 0) this.send(lastBuffer);
+    } else if (this.buffers.size > 0) {
+      for (const buffer of this.buffers.values()) if (buffer.results.length > 0) this.send(buffer);
       // The `Map` is replaced instead of cleared, because its old backing table would keep the next one alive through
-      // garbage collections (see the client's `NumberedTable`).
-      this.mailboxes = new Map();
+      // garbage collections (see the client's `RequestIdTable`).
+      this.buffers = new Map();
     }
-    if (this.largeMailboxes.size > 0) {
-      for (const mailbox of this.largeMailboxes.values()) if (mailbox.results.length > 0) this.send(mailbox);
-      this.largeMailboxes = new Map();
+    if (this.largeBuffers.size > 0) {
+      for (const buffer of this.largeBuffers.values()) if (buffer.results.length > 0) this.send(buffer);
+      this.largeBuffers = new Map();
     }
-    this.last = undefined;
+    this.lastBuffer = undefined;
   }
 
   /** Flushes everything, including all queued large responses. */
   close(): void {
     this.flush();
-    this.largeAnswers.sendAll();
+    this.largeResponses.sendAll();
     this.deliverInProcess();
   }
 
-  private send(mailbox: Mailbox): void {
-    const { replyTo, isLarge, results, bytes } = mailbox;
-    mailbox.results = [];
-    mailbox.bytes = 0;
+  private send(buffer: ReplyBuffer): void {
+    const { replyTo, isLarge, results, bytes } = buffer;
+    buffer.results = [];
+    buffer.bytes = 0;
     if (!isLarge) {
-      this.largeAnswers.noteSmallAnswer();
+      this.largeResponses.recordSmallResponse();
       this.publish(replyTo, results);
       return;
     }
-    const returnedBytes = results.reduce((sum, one) => sum + (one.servedLevel === notRead ? one.value.length : 0), 0);
+    const returnedBytes = results.reduce(
+      (sum, result) => sum + (result.servedLevel === nonReadLevel ? result.value.length : 0),
+      0,
+    );
     this.waitingReturnedBytes += returnedBytes;
-    const end = (told: OperationResult[]): void => {
+    const finish = (sentResults: OperationResult[]): void => {
       this.waitingReturnedBytes -= returnedBytes;
-      this.publish(replyTo, told);
+      this.publish(replyTo, sentResults);
     };
-    this.largeAnswers.add(replyTo, {
+    this.largeResponses.add(replyTo, {
       bytes,
-      heldBytes: bytes,
-      send: () => end(results),
-      refuse: () => end(results.map(({ requestId, servedLevel }) => busyResult(requestId, servedLevel === notRead))),
+      bufferedBytes: bytes,
+      send: () => finish(results),
+      refuse: () =>
+        finish(results.map(({ requestId, servedLevel }) => busyResult(requestId, servedLevel === nonReadLevel))),
     });
   }
 
@@ -172,19 +176,19 @@ export class ResultOutbox {
     const wallMs = results[0] !== undefined && results[0].merged.length > 0 ? this.wallMs() : 0;
     const batch = { results, mapEpoch: this.mapEpoch(), wallMs };
     if (typeof replyTo === 'string') {
-      this.messages++;
+      this.messageCount++;
       this.bus.publish('client', replyTo, encodeResultBatch(batch));
     } else {
-      this.near = withItem(this.near, { tell: replyTo, batch });
+      this.inProcessBatches = withItem(this.inProcessBatches, { listener: replyTo, batch });
       // A queued large value is sent outside a turn of the event loop, so a turn is needed to deliver it.
-      if (!this.isFlushing) this.groups.schedule();
+      if (!this.isFlushing) this.groups.scheduleTurn();
     }
   }
 
   private deliverInProcess(): void {
-    if (this.near.length === 0) return;
-    const { near } = this;
-    this.near = [];
-    for (const { tell, batch } of near) tell(batch);
+    if (this.inProcessBatches.length === 0) return;
+    const { inProcessBatches } = this;
+    this.inProcessBatches = [];
+    for (const { listener, batch } of inProcessBatches) listener(batch);
   }
 }

@@ -5,15 +5,15 @@ import {
   ConditionKind,
   ConsistencyLevel,
   codeNumber,
-  codeOf,
-  locksHeldWords,
+  errorCodeOf,
+  locksHeldMessage,
   maxReturnedValueBytes,
   missingVersionMessage,
   type Operation,
   OperationKind,
   type OperationResult,
   RefusalReason,
-  refusalWords,
+  refusalMessage,
 } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 
@@ -34,17 +34,17 @@ export function okResult(
   return result;
 }
 
-/** Tries to serve a read from memory, with the result of `StateMachine.getNow`. History reads always need a lookup. */
+/** Tries to serve a read from memory, with the result of `StateMachine.getCached`. History reads always need a lookup. */
 export function readNow(
   store: StateMachine,
   operation: Operation,
   nowMs: number,
   maxBytes: number | undefined,
-): ReturnType<StateMachine['getNow']> {
+): ReturnType<StateMachine['getCached']> {
   const { kind, bucketId, key } = operation;
   if (kind === OperationKind.History) return undefined;
-  if (kind === OperationKind.Exists) return store.reader.getHeadNow(operation, nowMs);
-  return store.getNow(bucketId, key, nowMs, maxBytes);
+  if (kind === OperationKind.Exists) return store.reader.getCachedHead(operation, nowMs);
+  return store.getCached(bucketId, key, nowMs, maxBytes);
 }
 
 /** Converts a read operation into the store's lookup key. */
@@ -52,15 +52,15 @@ export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKe
   const { kind, bucketId, key, condition, expectedRevision } = operation;
   if (kind !== OperationKind.History) return operation;
   if (condition === ConditionKind.LastRevision) return { bucketId, key, versions: { isLast: true } };
-  const isOne = condition === ConditionKind.Revision;
-  const versions = isOne
+  const isSingleRevision = condition === ConditionKind.Revision;
+  const versions = isSingleRevision
     ? { revision: expectedRevision }
     : { upTo: expectedRevision, maxBytes: maxReturnedValueBytes(maxPayloadBytes) };
   return { bucketId, key, versions };
 }
 
 /** The message for a read of one revision that found nothing. */
-const whyNoVersion = ({ kind, condition, expectedRevision }: Operation): string =>
+const noVersionMessage = ({ kind, condition, expectedRevision }: Operation): string =>
   kind === OperationKind.History && condition === ConditionKind.Revision
     ? `${missingVersionMessage} ${expectedRevision} is kept for this key`
     : '';
@@ -77,7 +77,7 @@ export function readResult(
   const result = okResult(requestId, value?.revision ?? 0, value !== undefined, bytes, servedLevel);
   result.expiresAtMs = value?.expiresAtMs ?? 0;
   result.appliedIndex = appliedIndex;
-  if (value === undefined) result.message = whyNoVersion(operation);
+  if (value === undefined) result.message = noVersionMessage(operation);
   return result;
 }
 
@@ -114,18 +114,18 @@ export const busyResult = (requestId: number, maybeHappened = false): OperationR
   errorResult(requestId, 'BUSY', 'this node has too many responses waiting to be sent; retry later', { maybeHappened });
 
 export const locksHeldResult = (requestId: number): OperationResult => ({
-  ...errorResult(requestId, 'BUSY', locksHeldWords),
+  ...errorResult(requestId, 'BUSY', locksHeldMessage),
   reason: RefusalReason.LocksHeld,
 });
 
 /** The message for a client whose read has met damaged data. */
-export const damagedReadWords = (error: Error): string =>
+export const damagedReadMessage = (error: Error): string =>
   `${error.message}; retry later, and if this recurs, start the other nodes or repair this one`;
 
-export const replacedResult = (requestId: number): OperationResult =>
+export const stateReplacedResult = (requestId: number): OperationResult =>
   errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged during the read; retry');
 
-export const reusedIdWords =
+export const reusedIdMessage =
   'nothing was written: the request id was used for another kind of write on this key; give each write an id of its own';
 
 const readsTooLargeMessage =
@@ -133,15 +133,15 @@ const readsTooLargeMessage =
 
 /** The message for a refusal by the state machine, where the error code alone does not explain it. */
 export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, value }: Operation): string => {
-  if (codeOf(code) === 'WRONG_SHARD') return splitMessage;
+  if (errorCodeOf(code) === 'WRONG_SHARD') return splitMessage;
   if (kind === OperationKind.FenceKey)
     return 'too many clients have recently abandoned timed-out writes in this bucket; retry later';
-  if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? readsTooLargeMessage : '';
-  switch (codeOf(code)) {
+  if (kind === OperationKind.Transaction) return errorCodeOf(code) === 'TOO_LARGE' ? readsTooLargeMessage : '';
+  switch (errorCodeOf(code)) {
     case 'LEASE_OVER':
       return 'nothing was written: the lease has ended or was never granted';
     case 'BUCKET_FULL':
-      return `nothing was written: ${refusalWords(code)}`;
+      return `nothing was written: ${refusalMessage(code)}`;
     case 'CONFLICT':
       return kind === OperationKind.GrantLease ? 'a lease with this name already exists' : '';
     case 'TOO_LARGE':
@@ -153,7 +153,7 @@ export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, 
       if (maxOldValueBytes === 0) break;
       return `nothing was changed: the value exceeds the ${maxOldValueBytes} bytes that the response can return; use get and then del`;
   }
-  return refusalWords(code) ?? '';
+  return refusalMessage(code) ?? '';
 };
 
 /** `code` is an `OrderRefusal`. */
@@ -165,5 +165,5 @@ export function orderRefusalResult(requestId: number, code: number): OperationRe
 
 const splitMessage = 'the shard was split, and the key is now in another shard; retry with the current cluster map';
 
-export const elsewhereResult = (requestId: number): OperationResult =>
+export const keyMovedResult = (requestId: number): OperationResult =>
   errorResult(requestId, 'WRONG_SHARD', splitMessage);

@@ -34,24 +34,24 @@ import {
   codeNumber,
   decodeScanRequest,
   encodeScanPage,
-  filterIn,
-  responseNeedsWords,
-  type ScanPage,
+  parseFilterField,
+  responseTooLargeAdvice,
   type ScanRequest,
+  type ShardScanPage,
   scanSubject,
 } from '../../../protocol/wire/index.js';
 import type { PageBudget, ScanPageResult, ScanQuery, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
+import type { LeaderlessBucket, LeaderlessService } from '../../leaderless/index.js';
 import type { ScanSnapshots } from '../backups/scan-snapshots.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
+import { HistoryCheck, otherHistoryMessage } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
-import { faultOfPrefix } from './ordered-checks.js';
+import { validateKeyPrefix } from './ordered-checks.js';
 import type { ReadIndexes } from './read-indexes.js';
-import { damagedReadWords } from './results.js';
+import { damagedReadMessage } from './results.js';
 import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
 
@@ -62,58 +62,58 @@ const maxPageKeys = 10_000;
  * A time at which no TTL has expired yet, for scans that include expired keys. The record of a deleted key has an even
  * earlier expiry, and stays hidden.
  */
-const neverMs = 1;
+const beforeAnyExpiryMs = 1;
 /** The assumed fraction of index entries that match the key prefix of a find, or the filter of a scan. */
 const prefixShare = 1 / 16;
-const shownKeyBytes = 200;
+const maxKeyBytesInError = 200;
 
-export type ScanServerParts = {
+export type ScanServerDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeResponses;
+  readonly largeResponses: LargeResponses;
   readonly options: HostOptions;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly readIndexes: Pick<ReadIndexes, 'confirm'>;
-  readonly scanSnapshots: Pick<ScanSnapshots, 'use'>;
-  readonly leaderless: () => Leaderless | undefined;
+  readonly scanSnapshots: Pick<ScanSnapshots, 'acquire'>;
+  readonly leaderless: () => LeaderlessService | undefined;
   /** A count that rises with every point operation. */
-  readonly demand: () => number;
+  readonly pointOperationCount: () => number;
 };
 
-type Answer = (page: ScanPage) => void;
+type RespondWithPage = (page: ShardScanPage) => void;
 
 /**
- * A received request. `inTurn` runs `read` once the request is admitted, and the admission lasts until the page is
+ * A received request. `whenAdmitted` runs `read` once the request is admitted, and the admission lasts until the page is
  * answered.
  */
 type ReceivedScan = {
   readonly request: ScanRequest;
-  readonly answer: Answer;
-  readonly inTurn: (read: (budget: PageBudget) => void) => void;
+  readonly respond: RespondWithPage;
+  readonly whenAdmitted: (read: (budget: PageBudget) => void) => void;
 };
 
 export class ScanServer {
   private subscription: BusSubscription | undefined;
-  private scans = 0;
+  private scanCount = 0;
   private readonly admission: ScanAdmission;
-  private readonly queries: IndexQueries;
+  private readonly indexQueries: IndexQueries;
   private readonly layouts = new ScanLayouts();
-  private readonly history = new HistoryCheck();
+  private readonly historyCheck = new HistoryCheck();
 
-  constructor(private readonly parts: ScanServerParts) {
-    this.queries = new IndexQueries(parts);
-    this.admission = new ScanAdmission({ ...parts, maxPageReadBytes: parts.options.limits.maxPageReadBytes });
+  constructor(private readonly deps: ScanServerDeps) {
+    this.indexQueries = new IndexQueries(deps);
+    this.admission = new ScanAdmission({ ...deps, maxPageReadBytes: deps.options.limits.maxPageReadBytes });
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return { scans: this.scans, ...this.admission.counters };
+    return { scans: this.scanCount, ...this.admission.counters };
   }
 
   start(): void {
-    const { bus, options } = this.parts;
+    const { bus, options } = this.deps;
     const subject = scanSubject(options.cluster, options.nodeId);
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
@@ -126,26 +126,26 @@ export class ScanServer {
   private receive(message: BusMessage): void {
     const { replyTo } = message;
     if (replyTo === undefined) return;
-    let endTurn = (): void => {};
-    const answer: Answer = (page) => {
-      this.answer(replyTo, page);
-      endTurn();
+    let releaseAdmission = (): void => {};
+    const respond: RespondWithPage = (page) => {
+      this.respond(replyTo, page);
+      releaseAdmission();
     };
     const refuse = (error: unknown): void => {
       if (!isRingraftError(error)) throw error;
-      answer(failure(error.code, error.message));
+      respond(errorPage(error.code, error.message));
     };
     try {
       // The payload is copied, because a waiting request must not retain the connection's whole read buffer.
       const request = decodeScanRequest(Buffer.from(message.payload));
       const { length } = message.payload;
       const deadlineMs = this.admission.deadlineOf(request);
-      const inTurn: ReceivedScan['inTurn'] = (read) =>
+      const whenAdmitted: ReceivedScan['whenAdmitted'] = (read) =>
         this.admission.add(deadlineMs, length, {
           request,
           refuse,
           read: (budget, end) => {
-            endTurn = end;
+            releaseAdmission = end;
             try {
               read(budget);
             } catch (error) {
@@ -153,96 +153,103 @@ export class ScanServer {
             }
           },
         });
-      this.serve({ request, answer, inTurn }, replyTo);
+      this.serve({ request, respond, whenAdmitted }, replyTo);
     } catch (error) {
       refuse(error);
     }
   }
 
-  private answer(replyTo: string, page: ScanPage): void {
-    const { bus, largeAnswers } = this.parts;
-    const payload = encodeFitting(page, bus.maxPayloadBytes);
+  private respond(replyTo: string, page: ShardScanPage): void {
+    const { bus, largeResponses } = this.deps;
+    const payload = encodeWithinPayload(page, bus.maxPayloadBytes);
     const send = (): void => bus.publish('client', replyTo, payload);
     if (payload.length < minLargeBytes) {
       send();
       return;
     }
     const refuse = (): void =>
-      this.answer(replyTo, failure('BUSY', 'this node has too many responses waiting to be sent; retry later'));
-    largeAnswers.add(replyTo, { bytes: payload.length, heldBytes: payload.length, send, refuse });
+      this.respond(replyTo, errorPage('BUSY', 'this node has too many responses waiting to be sent; retry later'));
+    largeResponses.add(replyTo, { bytes: payload.length, bufferedBytes: payload.length, send, refuse });
   }
 
-  private serve(asking: ReceivedScan, replyTo: string): void {
-    const { request, answer } = asking;
-    this.scans++;
+  private serve(scan: ReceivedScan, replyTo: string): void {
+    const { request, respond } = scan;
+    this.scanCount++;
     if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
-      answer(failure('BAD_REQUEST', `the consistency of a scan must be linearizable or one, not ${request.level}`));
+      respond(errorPage('BAD_REQUEST', `the consistency of a scan must be linearizable or one, not ${request.level}`));
       return;
     }
-    const { maps, store } = this.parts;
-    if (!this.history.admits(maps.current, request.mapEpoch, request.mapBranches)) {
-      answer(failure('WRONG_SHARD', otherHistoryWords));
+    const { localMap, store } = this.deps;
+    if (!this.historyCheck.sharesHistory(localMap.current, request.mapEpoch, request.mapBranches)) {
+      respond(errorPage('WRONG_SHARD', otherHistoryMessage));
       return;
     }
-    if (maps.bucket(request.bucketId) === undefined || store.isDropped(request.bucketId)) {
-      const { code, message } = maps.refusalOf(request.bucketId, request.mapEpoch);
-      answer(failure(code, message));
+    if (localMap.bucket(request.bucketId) === undefined || store.isDropped(request.bucketId)) {
+      const { code, message } = localMap.missingBucketError(request.bucketId, request.mapEpoch);
+      respond(errorPage(code, message));
       return;
     }
-    const bucket = maps.bucket(request.bucketId);
+    const bucket = localMap.bucket(request.bucketId);
     if (request.snapshot) {
-      asking.inTurn((budget) => this.readSnapshot(asking, request.snapshot as string, budget));
+      scan.whenAdmitted((budget) => this.readSnapshot(scan, request.snapshot as string, budget));
       return;
     }
     if (bucket?.merging !== undefined) {
-      asking.inTurn((budget) => this.scanLeaderless(asking, bucket as LeaderlessBucket, budget));
+      scan.whenAdmitted((budget) => this.scanLeaderless(scan, bucket as LeaderlessBucket, budget));
       return;
     }
-    const shardCount = this.layouts.shardCountOf(request, replyTo, maps.current);
-    const fault = bucket?.ordered && faultOfPrefix(bucket, request.query?.prefix ?? request.gte);
-    if (fault || request.shards.length === 0)
-      answer(failure('BAD_REQUEST', fault || 'a scan request must name at least one shard'));
-    else if (shardCount === undefined) answer(emptyPage(request.shards));
+    const shardCount = this.layouts.shardCountOf(request, replyTo, localMap.current);
+    const validationError = bucket?.ordered && validateKeyPrefix(bucket, request.query?.prefix ?? request.gte);
+    if (validationError || request.shards.length === 0)
+      respond(errorPage('BAD_REQUEST', validationError || 'a scan request must name at least one shard'));
+    else if (shardCount === undefined) respond(emptyPage(request.shards));
     else {
-      const noteAndAnswer: Answer = (page) => {
+      const recordAndRespond: RespondWithPage = (page) => {
         if (page.code === 0 && page.notLed.length < request.shards.length)
-          this.layouts.notePage(request, replyTo, shardCount, page);
-        answer(page);
+          this.layouts.recordPage(request, replyTo, shardCount, page);
+        respond(page);
       };
-      this.scanShards({ ...asking, answer: noteAndAnswer }, shardCount);
+      this.scanShards({ ...scan, respond: recordAndRespond }, shardCount);
     }
   }
 
-  private scanShards({ request, answer, inTurn }: ReceivedScan, shardCount: number): void {
-    const { maps, groups, readIndexes } = this.parts;
-    const asked = this.queries.asked(request);
-    const mayBeUnsplit = request.level === ConsistencyLevel.One && asked === undefined;
-    const confirmed: Confirmed = new Map();
+  private scanShards({ request, respond, whenAdmitted }: ReceivedScan, shardCount: number): void {
+    const { localMap, groups, readIndexes } = this.deps;
+    const indexQuery = this.indexQueries.resolveQuery(request);
+    const mayBeUnsplit = request.level === ConsistencyLevel.One && indexQuery === undefined;
+    const confirmedReplicas: ConfirmedReplicas = new Map();
     const notLed = new Set<number>();
-    const countHere = maps.current.shards.length;
-    const partsOf = (shard: ShardId): readonly ShardId[] =>
-      maps.shard(shard) === undefined ? [shard] : [shard, ...maps.halvesOf(shard, shardCount).map(({ id }) => id)];
-    const wholes = (request.shards as ShardId[]).map((shard) => ({ shard, parts: partsOf(shard) }));
+    const localShardCount = localMap.current.shards.length;
+    const withChildShards = (shard: ShardId): readonly ShardId[] =>
+      localMap.shard(shard) === undefined
+        ? [shard]
+        : [shard, ...localMap.childShardsOf(shard, shardCount).map(({ id }) => id)];
+    const requestedShards = (request.shards as ShardId[]).map((shard) => ({ shard, parts: withChildShards(shard) }));
     const read = (): void => {
-      for (const { shard, parts } of wholes) if (notLed.has(shard)) for (const part of parts) confirmed.delete(part);
-      const isHeld = (): boolean => [...confirmed].every(([id, { group }]) => this.holderOf(id as ShardId) === group);
-      const isAsAsked = (): boolean =>
-        maps.current.shards.length === countHere && isUnchanged(confirmed) && (!mayBeUnsplit || isHeld());
-      const vouched = { confirmed, notLed: [...notLed], isAsAsked };
-      if (confirmed.size === 0) answer(emptyPage(request.shards));
-      else inTurn((budget) => this.readPage(request, asked, vouched, budget, answer));
+      for (const { shard, parts } of requestedShards)
+        if (notLed.has(shard)) for (const currentShardId of parts) confirmedReplicas.delete(currentShardId);
+      const areHoldersUnchanged = (): boolean =>
+        [...confirmedReplicas].every(([id, { group }]) => this.replicaHoldingKeysOf(id as ShardId) === group);
+      const isStillValid = (): boolean =>
+        localMap.current.shards.length === localShardCount &&
+        isUnchanged(confirmedReplicas) &&
+        (!mayBeUnsplit || areHoldersUnchanged());
+      const confirmedRead = { confirmedReplicas, notLed: [...notLed], isStillValid };
+      if (confirmedReplicas.size === 0) respond(emptyPage(request.shards));
+      else whenAdmitted((budget) => this.readPage(request, indexQuery, confirmedRead, budget, respond));
     };
-    let waiting = wholes.reduce((sum, { parts }) => sum + parts.length, 0);
-    for (const { shard, parts } of wholes) {
-      for (const part of parts) {
-        const group = mayBeUnsplit ? this.holderOf(part) : groups.get(part);
+    let pendingConfirmations = requestedShards.reduce((sum, { parts }) => sum + parts.length, 0);
+    for (const { shard, parts } of requestedShards) {
+      for (const currentShardId of parts) {
+        const group = mayBeUnsplit ? this.replicaHoldingKeysOf(currentShardId) : groups.get(currentShardId);
         const settle = (isConfirmed: boolean): void => {
-          if (isConfirmed && group !== undefined) confirmed.set(part, { group, installations: group.installations });
+          if (isConfirmed && group !== undefined)
+            confirmedReplicas.set(currentShardId, { group, installCount: group.installCount });
           else notLed.add(shard);
-          if (--waiting === 0) read();
+          if (--pendingConfirmations === 0) read();
         };
-        if (group?.isReadable !== true || this.isForOthers(group)) settle(false);
-        else if (asked !== undefined && !this.queries.mayAnswer(group, asked)) settle(false);
+        if (group?.isReadable !== true || this.shouldDeferToOthers(group)) settle(false);
+        else if (indexQuery !== undefined && !this.indexQueries.canServe(group, indexQuery)) settle(false);
         else if (request.level === ConsistencyLevel.One) settle(true);
         else readIndexes.confirm(group, settle);
       }
@@ -250,33 +257,33 @@ export class ScanServer {
   }
 
   /** The shard's replica, or the replica that still has its keys: without a majority a split is never applied. */
-  private holderOf(shardId: ShardId): Group | undefined {
-    const { maps, groups, store } = this.parts;
-    const own = groups.get(shardId);
-    const shard = maps.shard(shardId);
-    if (own !== undefined || shard?.split === undefined) return own;
-    const whole = this.holderOf(shard.split.from);
-    if (whole === undefined || whole.raft.appliedIndex === 0) return undefined;
-    return (store.places.arcOf(whole.shardId)?.end ?? 0) >= shard.arcEnd ? whole : undefined;
+  private replicaHoldingKeysOf(shardId: ShardId): RaftGroup | undefined {
+    const { localMap, groups, store } = this.deps;
+    const ownGroup = groups.get(shardId);
+    const shard = localMap.shard(shardId);
+    if (ownGroup !== undefined || shard?.split === undefined) return ownGroup;
+    const parentGroup = this.replicaHoldingKeysOf(shard.split.from);
+    if (parentGroup === undefined || parentGroup.raft.appliedIndex === 0) return undefined;
+    return (store.openShards.arcOf(parentGroup.shardId)?.end ?? 0) >= shard.arcEnd ? parentGroup : undefined;
   }
 
-  private readSnapshot({ request, answer }: ReceivedScan, id: string, budget: PageBudget): void {
+  private readSnapshot({ request, respond }: ReceivedScan, id: string, budget: PageBudget): void {
     if (request.query != null)
       throw new RingraftError('BAD_REQUEST', 'a read snapshot cannot be combined with an index query');
-    const { view, atMs, share } = this.parts.scanSnapshots.use(id, request.bucketId);
+    const { view, atMs, share } = this.deps.scanSnapshots.acquire(id, request.bucketId);
     const range = { gte: request.gte, lt: request.lt.length === 0 ? undefined : request.lt };
-    const filter = filterIn(request);
+    const filter = parseFilterField(request);
     const accept = (key: Buffer): boolean => filter === undefined || filter.matches(userKeyOf(key));
-    const selected = { accept, share: share * (filter === undefined ? 1 : prefixShare) };
-    const query = { ...this.pageOf(request, budget, atMs), ...range, ...selected };
+    const selection = { accept, share: share * (filter === undefined ? 1 : prefixShare) };
+    const query = { ...this.pageOptionsOf(request, budget, atMs), ...range, ...selection };
     view.scan(query, (error, { pairs, more, resumeAfter }) => {
-      if (error !== undefined) answer(failure('CORRUPT', damagedReadWords(error)));
-      else answer({ ...emptyPage([]), pairs: [...pairs], more, resumeAfter });
+      if (error !== undefined) respond(errorPage('CORRUPT', damagedReadMessage(error)));
+      else respond({ ...emptyPage([]), pairs: [...pairs], more, resumeAfter });
     });
   }
 
-  private pageOf(request: ScanRequest, budget: PageBudget, nowMs: number) {
-    const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
+  private pageOptionsOf(request: ScanRequest, budget: PageBudget, nowMs: number) {
+    const maxBytes = this.deps.bus.maxPayloadBytes - pageOverheadBytes;
     return {
       reverse: request.reverse,
       keysOnly: request.keysOnly,
@@ -285,89 +292,105 @@ export class ScanServer {
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       budget,
-      nowMs: request.withOver ? neverMs : nowMs,
+      nowMs: request.withOver ? beforeAnyExpiryMs : nowMs,
     };
   }
 
-  private scanLeaderless({ request, answer }: ReceivedScan, bucket: LeaderlessBucket, budget: PageBudget): void {
-    const leaderless = this.parts.leaderless();
+  private scanLeaderless({ request, respond }: ReceivedScan, bucket: LeaderlessBucket, budget: PageBudget): void {
+    const leaderless = this.deps.leaderless();
     if (leaderless === undefined) {
-      answer(failure('BUSY', 'this node is still starting; retry shortly'));
+      respond(errorPage('BUSY', 'this node is still starting; retry shortly'));
       return;
     }
-    const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
+    const maxBytes = this.deps.bus.maxPayloadBytes - pageOverheadBytes;
     leaderless.scan(request, bucket, { maxBytes, budget }, (error, page) =>
-      answer(error === undefined ? page : failure('CORRUPT', damagedReadWords(error))),
+      respond(error === undefined ? page : errorPage('CORRUPT', damagedReadMessage(error))),
     );
   }
 
-  private leasesIn(confirmed: Confirmed, { bucketId }: ScanRequest): Pick<ScanQuery, 'holding'> {
-    const { store, maps } = this.parts;
-    let leases = 0;
-    for (const { group } of confirmed.values()) leases += store.leasesOf(group.shardId).size;
-    if (leases === 0) return {};
-    const tables = new Map([...confirmed].map(([shardId, { group }]) => [shardId, store.leasesOf(group.shardId)]));
-    return { holding: (key) => tables.get(maps.shardAt(ringHash(key)))?.holding(bucketId, key) };
+  private leaseLookupFor(
+    confirmedReplicas: ConfirmedReplicas,
+    { bucketId }: ScanRequest,
+  ): Pick<ScanQuery, 'attachmentOf'> {
+    const { store, localMap } = this.deps;
+    let leaseCount = 0;
+    for (const { group } of confirmedReplicas.values()) leaseCount += store.leasesOf(group.shardId).size;
+    if (leaseCount === 0) return {};
+    const leaseTables = new Map(
+      [...confirmedReplicas].map(([shardId, { group }]) => [shardId, store.leasesOf(group.shardId)]),
+    );
+    return { attachmentOf: (key) => leaseTables.get(localMap.shardAt(ringHash(key)))?.attachmentOf(bucketId, key) };
   }
 
   /** Whether another replica should answer, because the damaged local key index may hide keys. */
-  private isForOthers({ raft }: Group): boolean {
-    return this.parts.store.damage.index !== undefined && raft.configuration.voters.length > 1;
+  private shouldDeferToOthers({ raft }: RaftGroup): boolean {
+    return this.deps.store.damagedShards.indexDamage !== undefined && raft.configuration.voters.length > 1;
   }
 
   private readPage(
     request: ScanRequest,
-    asked: ResolvedIndexQuery | undefined,
-    { confirmed, notLed, isAsAsked }: ConfirmedRead,
+    indexQuery: ResolvedIndexQuery | undefined,
+    { confirmedReplicas, notLed, isStillValid }: ConfirmedRead,
     budget: PageBudget,
-    answer: Answer,
+    respond: RespondWithPage,
   ): void {
-    const empty = emptyPage(notLed);
-    if (!isAsAsked()) {
-      answer({ ...empty, notLed: request.shards });
+    const basePage = emptyPage(notLed);
+    if (!isStillValid()) {
+      respond({ ...basePage, notLed: request.shards });
       return;
     }
-    const { store, clock, maps, groups } = this.parts;
+    const { store, clock, localMap, groups } = this.deps;
     const prefix = request.query?.prefix ?? emptyBytes;
-    const filter = filterIn(request);
-    const isAsked = (key: Buffer): boolean =>
+    const filter = parseFilterField(request);
+    const isRequestedKey = (key: Buffer): boolean =>
       (filter === undefined || filter.matches(userKeyOf(key))) &&
       (prefix.length === 0 || prefix.equals(key.subarray(0, prefix.length))) &&
-      confirmed.has(maps.shardAt(ringHash(key)));
-    const page = {
-      ...this.pageOf(request, budget, clock.wallMs()),
-      accept: isAsked,
-      share: Math.min(1, confirmed.size / groups.size) * (prefix.length > 0 || filter !== undefined ? prefixShare : 1),
+      confirmedReplicas.has(localMap.shardAt(ringHash(key)));
+    const pageOptions = {
+      ...this.pageOptionsOf(request, budget, clock.wallMs()),
+      accept: isRequestedKey,
+      share:
+        Math.min(1, confirmedReplicas.size / groups.size) *
+        (prefix.length > 0 || filter !== undefined ? prefixShare : 1),
     };
-    const readFrom = [...confirmed.values()].map(({ group }) => group);
-    const isWhole = (): boolean => asked === undefined || this.queries.hasAll(readFrom, asked);
-    const give = (error: Error | undefined, { pairs, more, resumeAfter }: ScanPageResult): void => {
+    const sourceGroups = [...confirmedReplicas.values()].map(({ group }) => group);
+    const isIndexComplete = (): boolean =>
+      indexQuery === undefined || this.indexQueries.isBuiltInAll(sourceGroups, indexQuery);
+    const onPageRead = (error: Error | undefined, { pairs, more, resumeAfter }: ScanPageResult): void => {
       // Checked after the read, because the read itself may have found the key index damaged.
-      const isElsewhere = readFrom.some((group) => this.isForOthers(group)) || !isWhole();
-      if (!isAsAsked() || isElsewhere) answer({ ...empty, notLed: request.shards });
-      else if (error !== undefined) answer(failure('CORRUPT', damagedReadWords(error)));
-      else answer({ ...empty, pairs: [...pairs], more, resumeAfter });
+      const mustRedirect = sourceGroups.some((group) => this.shouldDeferToOthers(group)) || !isIndexComplete();
+      if (!isStillValid() || mustRedirect) respond({ ...basePage, notLed: request.shards });
+      else if (error !== undefined) respond(errorPage('CORRUPT', damagedReadMessage(error)));
+      else respond({ ...basePage, pairs: [...pairs], more, resumeAfter });
     };
-    if (!isWhole()) answer({ ...empty, notLed: request.shards });
-    else if (asked === undefined) {
+    if (!isIndexComplete()) respond({ ...basePage, notLed: request.shards });
+    else if (indexQuery === undefined) {
       const lt = request.lt.length === 0 ? undefined : request.lt;
-      store.scan(request.bucketId, { ...page, gte: request.gte, lt, ...this.leasesIn(confirmed, request) }, give);
+      store.scan(
+        request.bucketId,
+        { ...pageOptions, gte: request.gte, lt, ...this.leaseLookupFor(confirmedReplicas, request) },
+        onPageRead,
+      );
     } else {
-      const shardIds = readFrom.map(({ shardId }) => shardId);
-      store.find(shardIds, { ...page, ...this.queries.detailsOf(request, asked) }, give);
+      const shardIds = sourceGroups.map(({ shardId }) => shardId);
+      store.find(shardIds, { ...pageOptions, ...this.indexQueries.queryParametersOf(request, indexQuery) }, onPageRead);
     }
   }
 }
 
 /** The replicas that a page is read from, each with its count of snapshot installations before the read. */
-type Confirmed = Map<number, { readonly group: Group; readonly installations: number }>;
+type ConfirmedReplicas = Map<number, { readonly group: RaftGroup; readonly installCount: number }>;
 
-/** `isAsAsked` returns true if no shard was split and no state was replaced since the request arrived. */
-type ConfirmedRead = { readonly confirmed: Confirmed; readonly notLed: number[]; readonly isAsAsked: () => boolean };
+/** `isStillValid` returns true if no shard was split and no state was replaced since the request arrived. */
+type ConfirmedRead = {
+  readonly confirmedReplicas: ConfirmedReplicas;
+  readonly notLed: number[];
+  readonly isStillValid: () => boolean;
+};
 
-function isUnchanged(confirmed: Confirmed): boolean {
-  for (const { group, installations } of confirmed.values()) {
-    if (!group.isReadable || group.installations !== installations) return false;
+function isUnchanged(confirmedReplicas: ConfirmedReplicas): boolean {
+  for (const { group, installCount } of confirmedReplicas.values()) {
+    if (!group.isReadable || group.installCount !== installCount) return false;
   }
   return true;
 }
@@ -376,16 +399,16 @@ function isUnchanged(confirmed: Confirmed): boolean {
  * Encodes the page, or an error if it is too large. A page has at least one pair, whose value appends may have grown
  * beyond the maximum payload.
  */
-function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
+function encodeWithinPayload(page: ShardScanPage, maxPayloadBytes: number): Buffer {
   const payload = encodeScanPage(page);
   if (payload.length <= maxPayloadBytes) return payload;
   const [pair] = page.pairs;
-  const key = pair?.key.subarray(0, shownKeyBytes).toString() ?? '';
-  const message = `the value of ${key} has ${pair?.value.length} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseNeedsWords(payload.length)}; or scan keys only`;
-  return encodeScanPage(failure('TOO_LARGE', message));
+  const key = pair?.key.subarray(0, maxKeyBytesInError).toString() ?? '';
+  const message = `the value of ${key} has ${pair?.value.length} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseTooLargeAdvice(payload.length)}; or scan keys only`;
+  return encodeScanPage(errorPage('TOO_LARGE', message));
 }
 
-const emptyPage = (notLed: number[]): ScanPage => ({
+const emptyPage = (notLed: number[]): ShardScanPage => ({
   code: 0,
   message: '',
   pairs: [],
@@ -395,7 +418,7 @@ const emptyPage = (notLed: number[]): ScanPage => ({
   tellsExpiry: true,
 });
 
-const failure = (code: Parameters<typeof codeNumber>[0], message: string): ScanPage => ({
+const errorPage = (code: Parameters<typeof codeNumber>[0], message: string): ShardScanPage => ({
   ...emptyPage([]),
   code: codeNumber(code),
   message,

@@ -2,12 +2,12 @@
  * Measures the latency of operations on this node, from request to response. It also feeds the slow operation log, hot
  * key detection and tracing.
  */
-import { type Clock, LatencyCounts, momentOf, msBetween, type ShardId } from '../../../base/index.js';
+import { type Clock, compactTimestampOf, FixedLatencyHistogram, msBetween, type ShardId } from '../../../base/index.js';
 import {
   bucketLevels,
   ConsistencyLevel,
-  codeOf,
   decodeTrace,
+  errorCodeOf,
   type NodeTraffic,
   type Operation,
   type OperationLatencies,
@@ -15,15 +15,15 @@ import {
   okCode,
   type TraceParent,
 } from '../../../protocol/wire/index.js';
-import type { TurnEnder } from '../event-loop/subscribers.js';
-import type { PendingOperation } from '../groups/pending.js';
+import type { TurnFlusher } from '../event-loop/subscribers.js';
+import type { PendingNodeOperation } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import { countedPart, HotKeys } from './hot-keys.js';
+import { HotKeys, operationsPerSample } from './hot-keys.js';
 import { SlowOperations } from './slow-operations.js';
 import { isRead } from './validator.js';
 import { WorkMeter } from './work-meter.js';
 
-const levels = bucketLevels.length + 1;
+const histogramsPerKind = bucketLevels.length + 1;
 
 /** An answered operation whose client sent a trace context. */
 export type TracedOperation = {
@@ -37,81 +37,93 @@ export type TracedOperation = {
   readonly error: string | undefined;
 };
 
-export type TimedOperationsParts = {
+export type OperationMetricsDeps = {
   readonly clock: Clock;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   /** Absent if tracing is off. */
-  readonly onTraced?: ((traced: TracedOperation) => void) | undefined;
+  readonly onTraced?: ((tracedOperation: TracedOperation) => void) | undefined;
 };
 
-export class TimedOperations implements TurnEnder {
+export class OperationMetrics implements TurnFlusher {
   /**
    * The latency histograms. For Raft buckets and then leaderless ones, there is one for writes and one for each read
    * level.
    */
-  private readonly counts = Array.from({ length: 2 * levels }, () => new LatencyCounts());
-  readonly work = new WorkMeter(countedPart);
-  private readonly busy: HotKeys<PendingOperation>;
-  private readonly slow: SlowOperations;
+  private readonly histograms = Array.from({ length: 2 * histogramsPerKind }, () => new FixedLatencyHistogram());
+  readonly workMeter = new WorkMeter(operationsPerSample);
+  private readonly hotKeys: HotKeys<PendingNodeOperation>;
+  private readonly slowOperations: SlowOperations;
 
-  constructor(private readonly parts: TimedOperationsParts) {
-    this.busy = new HotKeys(parts.clock, parts.maps, (pending, shardId, position) =>
-      this.noteWork(pending, shardId, position),
+  constructor(private readonly deps: OperationMetricsDeps) {
+    this.hotKeys = new HotKeys(deps.clock, deps.localMap, (pendingOp, shardId, position) =>
+      this.recordLoad(pendingOp, shardId, position),
     );
-    this.slow = new SlowOperations(parts.clock, parts.maps);
+    this.slowOperations = new SlowOperations(deps.clock, deps.localMap);
   }
 
   /** Called when an operation is answered. Hot path. */
-  note(pending: PendingOperation, result: OperationResult): void {
-    const { operation, takenAt, steps } = pending;
+  record(pendingOp: PendingNodeOperation, result: OperationResult): void {
+    const { operation, receivedAt, steps } = pendingOp;
     const { level } = operation;
     const isLeaderless = steps === 'leaderless';
     // A read without a level has its bucket's level. Clients send that level explicitly unless it is the strongest one.
-    const usual = isLeaderless ? ConsistencyLevel.Quorum : ConsistencyLevel.Linearizable;
-    const place = isRead(operation) ? level || usual : 0;
-    const nowMs = this.parts.clock.nowMs();
-    const now = momentOf(nowMs);
-    (this.counts[(isLeaderless ? levels : 0) + place] as LatencyCounts).note(takenAt, now);
-    this.busy.note(pending);
-    const tookMs = msBetween(takenAt, now);
-    this.slow.note(pending, nowMs, tookMs);
-    if (operation.trace !== undefined) this.tell(operation, operation.trace, result, tookMs);
+    const defaultLevel = isLeaderless ? ConsistencyLevel.Quorum : ConsistencyLevel.Linearizable;
+    const histogramIndex = isRead(operation) ? level || defaultLevel : 0;
+    const nowMs = this.deps.clock.nowMs();
+    const now = compactTimestampOf(nowMs);
+    (this.histograms[(isLeaderless ? histogramsPerKind : 0) + histogramIndex] as FixedLatencyHistogram).record(
+      receivedAt,
+      now,
+    );
+    this.hotKeys.record(pendingOp);
+    const tookMs = msBetween(receivedAt, now);
+    this.slowOperations.observe(pendingOp, nowMs, tookMs);
+    if (operation.trace !== undefined) this.emitTrace(operation, operation.trace, result, tookMs);
   }
 
-  private noteWork({ operation, steps }: PendingOperation, shardId: ShardId, position: number): void {
+  private recordLoad({ operation, steps }: PendingNodeOperation, shardId: ShardId, position: number): void {
     const { level, bucketId } = operation;
-    const isWeak = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
-    const isOfAnyReplica = isRead(operation) && (isWeak || (typeof steps === 'object' && 'asFollower' in steps));
-    if (isOfAnyReplica || this.parts.maps.bucket(bucketId)?.merging !== undefined) this.work.noteOfReplica();
-    else this.work.noteOfLeader(shardId, position, isRead(operation));
+    const isWeakLevel = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
+    const isAnyReplicaRead =
+      isRead(operation) && (isWeakLevel || (typeof steps === 'object' && 'followerRound' in steps));
+    if (isAnyReplicaRead || this.deps.localMap.bucket(bucketId)?.merging !== undefined)
+      this.workMeter.recordReplicaOperation();
+    else this.workMeter.recordLeaderOperation(shardId, position, isRead(operation));
   }
 
-  private tell({ kind, bucketId }: Operation, trace: Buffer, { code, message }: OperationResult, tookMs: number): void {
-    const { clock, maps, onTraced } = this.parts;
+  private emitTrace(
+    { kind, bucketId }: Operation,
+    trace: Buffer,
+    { code, message }: OperationResult,
+    tookMs: number,
+  ): void {
+    const { clock, localMap, onTraced } = this.deps;
     const parent = onTraced && decodeTrace(trace);
     if (parent === undefined) return;
     const error =
-      code === okCode ? undefined : [codeOf(code) ?? code, message].filter((part) => part !== '').join(': ');
-    const bucket = maps.bucket(bucketId)?.name ?? '';
+      code === okCode ? undefined : [errorCodeOf(code) ?? code, message].filter((part) => part !== '').join(': ');
+    const bucket = localMap.bucket(bucketId)?.name ?? '';
     onTraced?.({ parent, kind, bucket, beganAtMs: clock.wallMs() - tookMs, tookMs, error });
   }
 
   /** Called when all pending responses have been sent. */
   flush(): void {
-    this.slow.noteLeft();
+    this.slowOperations.onResponsesSent();
   }
 
   /** The histograms that are not empty. */
-  get figures(): readonly OperationLatencies[] {
-    return this.counts.flatMap((counts, at) => {
-      const { figures } = counts;
-      if (figures.counts.every((count) => count === 0)) return [];
-      const level = bucketLevels[(at % levels) - 1];
-      return [{ ...figures, bucketKind: at < levels ? 'raft' : 'leaderless', ...(level && { level }) }] as const;
+  get latencyStats(): readonly OperationLatencies[] {
+    return this.histograms.flatMap((histogram, index) => {
+      const { stats } = histogram;
+      if (stats.counts.every((count) => count === 0)) return [];
+      const level = bucketLevels[(index % histogramsPerKind) - 1];
+      return [
+        { ...stats, bucketKind: index < histogramsPerKind ? 'raft' : 'leaderless', ...(level && { level }) },
+      ] as const;
     });
   }
 
   get traffic(): NodeTraffic {
-    return { ...this.busy.traffic, slow: this.slow.slowest };
+    return { ...this.hotKeys.traffic, slow: this.slowOperations.slowest };
   }
 }

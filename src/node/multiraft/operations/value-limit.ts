@@ -7,73 +7,80 @@
 import { isRingraftError, levelFor, supports } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
-  decodeRestored,
+  decodeRestoredKey,
+  defaultMaxValueBytes,
   largePayloadBytes,
   type MapBucket,
   maxLargeValueBytes,
   maxOrdinaryValueBytes,
-  needsPayloadWords,
+  needsPayloadMessage,
   payloadForValue,
-  usualValueBytes,
 } from '../../../protocol/wire/index.js';
 import type { HostLimits } from '../groups/options.js';
 
-export type ValueLimitParts = {
+export type ValueLimitDeps = {
   readonly options: { readonly limits: Pick<HostLimits, 'maxValueBytes'> };
-  readonly maps: { readonly featureLevel: number };
+  readonly localMap: { readonly featureLevel: number };
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
 };
 
-const takesLargeValues = ({ maps, bus }: ValueLimitParts): boolean =>
-  supports(maps.featureLevel, 'largeValues') && bus.maxPayloadBytes >= largePayloadBytes;
+const supportsLargeValues = ({ localMap, bus }: ValueLimitDeps): boolean =>
+  supports(localMap.featureLevel, 'largeValues') && bus.maxPayloadBytes >= largePayloadBytes;
 
-function valueLimitOf(parts: ValueLimitParts): number {
-  const configured = parts.options.limits.maxValueBytes;
-  if (configured !== undefined && configured <= maxOrdinaryValueBytes) return configured;
-  if (takesLargeValues(parts)) return configured ?? maxLargeValueBytes;
-  return configured === undefined ? usualValueBytes : maxOrdinaryValueBytes;
+function valueLimitOf(deps: ValueLimitDeps): number {
+  const configuredBytes = deps.options.limits.maxValueBytes;
+  if (configuredBytes !== undefined && configuredBytes <= maxOrdinaryValueBytes) return configuredBytes;
+  if (supportsLargeValues(deps)) return configuredBytes ?? maxLargeValueBytes;
+  return configuredBytes === undefined ? defaultMaxValueBytes : maxOrdinaryValueBytes;
 }
 
 /** The size to which appends may grow a value. */
-export const appendLimitOf = (parts: ValueLimitParts, bucket: MapBucket | undefined): number =>
-  Math.min(bucket?.maxValueBytes || maxLargeValueBytes, valueLimitOf(parts));
+export const appendLimitOf = (deps: ValueLimitDeps, bucket: MapBucket | undefined): number =>
+  Math.min(bucket?.maxValueBytes || maxLargeValueBytes, valueLimitOf(deps));
 
 /** What the cluster lacks for a large value. */
-function lackWords({ maps, bus }: ValueLimitParts, payloadBytes: number): string {
-  const level = `requires feature level ${levelFor('largeValues')} (the cluster has ${maps.featureLevel})`;
-  const payload = `${needsPayloadWords(payloadBytes)} (the server of this node has ${bus.maxPayloadBytes})`;
-  if (supports(maps.featureLevel, 'largeValues')) return payload;
-  return bus.maxPayloadBytes >= payloadBytes ? level : `${level}, and ${payload}`;
+function missingRequirementMessage({ localMap, bus }: ValueLimitDeps, payloadBytes: number): string {
+  const levelText = `requires feature level ${levelFor('largeValues')} (the cluster has ${localMap.featureLevel})`;
+  const payloadText = `${needsPayloadMessage(payloadBytes)} (the server of this node has ${bus.maxPayloadBytes})`;
+  if (supports(localMap.featureLevel, 'largeValues')) return payloadText;
+  return bus.maxPayloadBytes >= payloadBytes ? levelText : `${levelText}, and ${payloadText}`;
 }
 
 /** Returns why the node refuses a value of this size, if it does. */
-export function faultOfValueSize(parts: ValueLimitParts, bytes: number, bucket: MapBucket): string | undefined {
-  const limit = valueLimitOf(parts);
-  if (bytes <= limit) return undefined;
-  const fault = `a value can have at most ${limit} bytes`;
-  if (bytes > (parts.options.limits.maxValueBytes ?? maxLargeValueBytes)) return fault;
-  return `${fault}; a value of ${bytes} bytes ${lackWords(parts, payloadForValue(bytes, bucket.merging !== undefined))}`;
+export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: MapBucket): string | undefined {
+  const limitBytes = valueLimitOf(deps);
+  if (bytes <= limitBytes) return undefined;
+  const limitMessage = `a value can have at most ${limitBytes} bytes`;
+  if (bytes > (deps.options.limits.maxValueBytes ?? maxLargeValueBytes)) return limitMessage;
+  return `${limitMessage}; a value of ${bytes} bytes ${missingRequirementMessage(deps, payloadForValue(bytes, bucket.merging !== undefined))}`;
 }
 
 /** The end of the error message for an append beyond the limit. It is empty unless large values would raise that. */
-export function appendRemedyOf(parts: ValueLimitParts, bucket: MapBucket | undefined): string {
-  const limit = appendLimitOf(parts, bucket);
-  const possible = Math.min(
+export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefined): string {
+  const limitBytes = appendLimitOf(deps, bucket);
+  const maxPossibleBytes = Math.min(
     bucket?.maxValueBytes || maxLargeValueBytes,
-    parts.options.limits.maxValueBytes ?? maxLargeValueBytes,
+    deps.options.limits.maxValueBytes ?? maxLargeValueBytes,
   );
-  return limit < possible ? `; a value of more than ${limit} bytes ${lackWords(parts, largePayloadBytes)}` : '';
+  return limitBytes < maxPossibleBytes
+    ? `; a value of more than ${limitBytes} bytes ${missingRequirementMessage(deps, largePayloadBytes)}`
+    : '';
 }
 
 /**
  * Restored versions were accepted when they were first written, so no setting limits them. A large value
  * still needs a cluster that can serve it.
  */
-export function faultOfRestoredSize(parts: ValueLimitParts, restored: Buffer): string | undefined {
-  if (restored.length <= maxOrdinaryValueBytes || takesLargeValues(parts)) return undefined;
+export function validateRestoredSize(deps: ValueLimitDeps, restoredRecord: Buffer): string | undefined {
+  if (restoredRecord.length <= maxOrdinaryValueBytes || supportsLargeValues(deps)) return undefined;
   try {
-    const large = decodeRestored(restored).versions.find(({ value }) => value.length > maxOrdinaryValueBytes);
-    return large && `a value of ${large.value.length} bytes ${lackWords(parts, largePayloadBytes)}`;
+    const largeVersion = decodeRestoredKey(restoredRecord).versions.find(
+      ({ value }) => value.length > maxOrdinaryValueBytes,
+    );
+    return (
+      largeVersion &&
+      `a value of ${largeVersion.value.length} bytes ${missingRequirementMessage(deps, largePayloadBytes)}`
+    );
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return error.message;

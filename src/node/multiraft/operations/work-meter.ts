@@ -11,29 +11,29 @@ import type { LoadReport, ShardWork } from '../../../protocol/wire/index.js';
 
 const maxPositions = 8;
 
-/** `inherited` is the part of `count` that came from the positions it replaced. */
-type CountedPosition = { position: number; count: number; inherited: number };
+/** `inheritedCount` is the part of `count` that came from the positions it replaced. */
+type CountedPosition = { position: number; count: number; inheritedCount: number };
 type CountedShard = { reads: number; writes: number; readonly positions: CountedPosition[] };
 
-export type Work = Pick<LoadReport, 'operations' | 'shards'>;
+export type NodeWorkload = Pick<LoadReport, 'operations' | 'shards'>;
 
-const ownCountOf = ({ count, inherited }: CountedPosition): number => count - inherited;
+const ownCountOf = ({ count, inheritedCount }: CountedPosition): number => count - inheritedCount;
 
 function countPosition(positions: CountedPosition[], position: number): void {
-  let least: CountedPosition | undefined;
-  for (const counted of positions) {
-    if (counted.position === position) {
-      counted.count++;
+  let coldest: CountedPosition | undefined;
+  for (const trackedPosition of positions) {
+    if (trackedPosition.position === position) {
+      trackedPosition.count++;
       return;
     }
-    if (least === undefined || counted.count < least.count) least = counted;
+    if (coldest === undefined || trackedPosition.count < coldest.count) coldest = trackedPosition;
   }
-  if (least === undefined || positions.length < maxPositions) {
-    positions.push({ position, count: 1, inherited: 0 });
+  if (coldest === undefined || positions.length < maxPositions) {
+    positions.push({ position, count: 1, inheritedCount: 0 });
     return;
   }
-  least.position = position;
-  least.inherited = least.count++;
+  coldest.position = position;
+  coldest.inheritedCount = coldest.count++;
 }
 
 export class WorkMeter {
@@ -43,11 +43,11 @@ export class WorkMeter {
   constructor(private readonly operationsPerSample: number) {}
 
   /** Counts an operation that any replica could have answered. */
-  noteOfReplica(): void {
+  recordReplicaOperation(): void {
     this.samples++;
   }
 
-  noteOfLeader(shardId: ShardId, position: number, isRead: boolean): void {
+  recordLeaderOperation(shardId: ShardId, position: number, isRead: boolean): void {
     this.samples++;
     let shard = this.shards.get(shardId);
     if (shard === undefined) {
@@ -60,19 +60,19 @@ export class WorkMeter {
   }
 
   /** Returns the counts and resets them. */
-  take(): Work {
-    const whole = (samples: number): number => Math.round(samples * this.operationsPerSample);
+  take(): NodeWorkload {
+    const toOperationCount = (samples: number): number => Math.round(samples * this.operationsPerSample);
     const shards = [...this.shards].map(([shardId, { reads, writes, positions }]): ShardWork => {
-      const hottest = positions.reduce((one, other) => (ownCountOf(other) > ownCountOf(one) ? other : one));
+      const hottest = positions.reduce((a, b) => (ownCountOf(b) > ownCountOf(a) ? b : a));
       return {
         shardId,
-        reads: whole(reads),
-        writes: whole(writes),
+        reads: toOperationCount(reads),
+        writes: toOperationCount(writes),
         hottestPosition: hottest.position,
-        hottestOperations: whole(ownCountOf(hottest)),
+        hottestOperations: toOperationCount(ownCountOf(hottest)),
       };
     });
-    const operations = whole(this.samples);
+    const operations = toOperationCount(this.samples);
     this.samples = 0;
     this.shards.clear();
     return { operations, shards };

@@ -9,93 +9,96 @@
  * 3. A redirect never waits for the disk. So only other refusals look for a request id in the engine.
  */
 import {
-  codeOf,
+  errorCodeOf,
   isLoggedRead,
   isOrderRefusal,
   type OperationResult,
   OrderRefusal,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { PendingOperation } from '../groups/pending.js';
-import type { Answers } from './answers.js';
-import { DuplicateCheck, InheritedWrites, ownerOf } from './duplicate-writes.js';
+import type { PendingNodeOperation } from '../groups/pending.js';
+import type { OperationResponder } from './answers.js';
+import { DuplicateCheck, InheritedWrites, sequenceOwnerOf } from './duplicate-writes.js';
 
 /** Beyond this many lookups in progress, a refusal has `maybeHappened` without one. */
 const maxLookups = 16_384;
 
-type Refusal = {
-  readonly pending: PendingOperation;
+type QueuedRefusal = {
+  readonly pendingOp: PendingNodeOperation;
   readonly result: OperationResult;
-  /** Whether `Answers` counts the write as in flight. */
+  /** Whether `OperationResponder` counts the write as in flight. */
   readonly isAccepted: boolean;
 };
 
 export type WriteRefusalsDeps = {
-  readonly store: Pick<StateMachine, 'calls'>;
-  readonly groups: Pick<RaftGroups, 'schedule'>;
-  readonly answers: Answers;
+  readonly store: Pick<StateMachine, 'callRecords'>;
+  readonly groups: Pick<RaftGroups, 'scheduleTurn'>;
+  readonly responder: OperationResponder;
 };
 
 /** Whether the sender is told to send the write again at once, or has given it up. */
 const isRedirect = (code: number): boolean =>
-  isOrderRefusal(code) || codeOf(code) === 'NOT_LEADER' || codeOf(code) === 'WRONG_SHARD';
+  isOrderRefusal(code) || errorCodeOf(code) === 'NOT_LEADER' || errorCodeOf(code) === 'WRONG_SHARD';
 
 export class WriteRefusals {
-  private readonly queued = new Map<Group, Refusal[]>();
-  readonly inherited = new InheritedWrites();
-  private lookups = 0;
+  private readonly refusalsByGroup = new Map<RaftGroup, QueuedRefusal[]>();
+  readonly inheritedWrites = new InheritedWrites();
+  private inflightLookups = 0;
 
   constructor(private readonly deps: WriteRefusalsDeps) {}
 
   /** The caller must `flush` before the group applies anything more. */
-  add(group: Group, pending: PendingOperation, result: OperationResult, isAccepted = true): void {
-    const refusals = this.queued.get(group) ?? [];
-    refusals.push({ pending, result, isAccepted });
-    this.queued.set(group, refusals);
+  add(group: RaftGroup, pendingOp: PendingNodeOperation, result: OperationResult, isAccepted = true): void {
+    const refusals = this.refusalsByGroup.get(group) ?? [];
+    refusals.push({ pendingOp, result, isAccepted });
+    this.refusalsByGroup.set(group, refusals);
   }
 
   /** The groups must no longer hold the refused writes themselves. */
   flush(): void {
-    if (this.queued.size === 0) return;
-    for (const [group, refusals] of this.queued) {
-      const writes = refusals.map(({ pending }) => pending);
-      const duplicates = new DuplicateCheck(group, writes, this.inherited.of(group));
-      for (const refusal of refusals) this.decide(group, refusal, duplicates);
+    if (this.refusalsByGroup.size === 0) return;
+    for (const [group, refusals] of this.refusalsByGroup) {
+      const writes = refusals.map(({ pendingOp }) => pendingOp);
+      const duplicateCheck = new DuplicateCheck(group, writes, this.inheritedWrites.identitiesOf(group));
+      for (const refusal of refusals) this.resolveRefusal(group, refusal, duplicateCheck);
     }
-    this.queued.clear();
+    this.refusalsByGroup.clear();
   }
 
-  private decide({ shardId }: Group, refusal: Refusal, duplicates: DuplicateCheck): void {
-    const { store, answers, groups } = this.deps;
-    const { pending, result, isAccepted } = refusal;
-    const { operation } = pending;
-    if (duplicates.sharesResponse(pending)) {
-      if (isAccepted) answers.end(pending);
-    } else if (duplicates.hasCopy(pending) || store.calls.hasSucceeded(shardId, operation, ownerOf(pending))) {
+  private resolveRefusal({ shardId }: RaftGroup, refusal: QueuedRefusal, duplicateCheck: DuplicateCheck): void {
+    const { store, responder, groups } = this.deps;
+    const { pendingOp, result, isAccepted } = refusal;
+    const { operation } = pendingOp;
+    if (duplicateCheck.sharesResponse(pendingOp)) {
+      if (isAccepted) responder.endInflight(pendingOp);
+    } else if (
+      duplicateCheck.hasDuplicate(pendingOp) ||
+      store.callRecords.hasSucceeded(shardId, operation, sequenceOwnerOf(pendingOp))
+    ) {
       this.send(refusal, true);
     } else if (operation.clientId.length === 0 || isRedirect(result.code)) {
       this.send(refusal, false);
-    } else if (this.lookups >= maxLookups) {
+    } else if (this.inflightLookups >= maxLookups) {
       this.send(refusal, true);
     } else {
-      this.lookups++;
-      store.calls.lookUp(shardId, operation, (mayHaveSucceeded) => {
-        this.lookups--;
+      this.inflightLookups++;
+      store.callRecords.lookUpRequest(shardId, operation, (mayHaveSucceeded) => {
+        this.inflightLookups--;
         this.send(refusal, mayHaveSucceeded);
-        groups.schedule();
+        groups.scheduleTurn();
       });
     }
   }
 
-  private send({ pending, result, isAccepted }: Refusal, maybeHappened: boolean): void {
-    const { answers } = this.deps;
+  private send({ pendingOp, result, isAccepted }: QueuedRefusal, maybeHappened: boolean): void {
+    const { responder } = this.deps;
     result.maybeHappened ||= maybeHappened;
     // A full disk has no space for the outcome of a read, but serves the read alone.
-    if (!maybeHappened && isLoggedRead(pending.operation.kind) && codeOf(result.code) === 'DISK_FULL')
+    if (!maybeHappened && isLoggedRead(pendingOp.operation.kind) && errorCodeOf(result.code) === 'DISK_FULL')
       result.code = OrderRefusal.ReadTooLarge;
-    if (isAccepted) answers.answer(pending, result);
-    else answers.refuse(pending.replyTo, result);
+    if (isAccepted) responder.respond(pendingOp, result);
+    else responder.refuse(pendingOp.replyTo, result);
   }
 }

@@ -11,13 +11,13 @@
  * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
  * 5. Every refusal that the shard has not recorded goes through `WriteRefusals`, because the write may have a duplicate.
  */
-import { type Clock, emptyBytes, momentOf, msBetween } from '../../../base/index.js';
+import { type Clock, compactTimestampOf, emptyBytes, msBetween } from '../../../base/index.js';
 import {
   type CommandBatch,
   ConsistencyLevel,
-  codeOf,
-  countOfPage,
+  countPageRecords,
   decodeCommandBatch,
+  errorCodeOf,
   isLoggedRead,
   type MapBucket,
   type OperationBatch,
@@ -28,7 +28,7 @@ import {
   type SessionReference,
   sessionReadLimit,
 } from '../../../protocol/wire/index.js';
-import type { Entry } from '../../../raft/index.js';
+import type { RaftEntry } from '../../../raft/index.js';
 import {
   type AppliedEntry,
   lockedOutcome,
@@ -36,19 +36,19 @@ import {
   reusedIdOutcome,
   type StateMachine,
 } from '../../../storage/state-machine/index.js';
-import type { AppliedFollower, Proposer, RoleFollower, TurnEnder } from '../event-loop/subscribers.js';
-import type { Group } from '../groups/group.js';
+import type { AppliedListener, Proposer, RoleListener, TurnFlusher } from '../event-loop/subscribers.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pending.js';
+import type { PendingNodeOperation, PendingProposal, WriteSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
-import type { Answers } from './answers.js';
+import type { OperationResponder } from './answers.js';
 import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
-import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
-import { bucketLimitWords, isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
-import { isPageKind, misfitOfPage } from './page-checks.js';
+import { createLockedWrite, takeTimedOut, takeUnlocked } from './locked-writes.js';
+import { bucketLimitMessage, convertToRefusal, needsLoggedRefusal } from './oversized-writes.js';
+import { isPageKind, validatePageAgainstSettings } from './page-checks.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import {
   errorResult,
@@ -56,33 +56,33 @@ import {
   messageOfOutcome,
   okResult,
   orderRefusalResult,
-  reusedIdWords,
+  reusedIdMessage,
 } from './results.js';
-import { givesTime } from './validator.js';
-import { appendLimitOf, appendRemedyOf, type ValueLimitParts } from './value-limit.js';
+import { appliesDefaultTtl } from './validator.js';
+import { appendAdviceOf, appendLimitOf, type ValueLimitDeps } from './value-limit.js';
 import { WriteRefusals } from './write-refusals.js';
 
-export type ShardWritesParts = {
+export type ShardWritesDeps = {
   /** See `ClusterTime` for `disputedMs`. */
   readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<
     StateMachine,
-    'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets' | 'calls'
+    'prefetch' | 'oldValueBudget' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets' | 'callRecords'
   >;
   readonly groups: RaftGroups;
-  readonly maps: LocalMap;
-  readonly bus: ValueLimitParts['bus'];
-  readonly answers: Answers;
+  readonly localMap: LocalMap;
+  readonly bus: ValueLimitDeps['bus'];
+  readonly responder: OperationResponder;
   readonly cpu?: CpuState | undefined;
-  readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeSpace' | 'onProposed'>;
+  readonly quotas?: Pick<BucketQuotas, 'quotaDelayReason' | 'reserveQuota' | 'proposeEvictions' | 'onProposed'>;
 };
 
-const isUnrecorded = ({ code }: Outcome): boolean =>
+const isUnrecordedRefusal = ({ code }: Outcome): boolean =>
   code !== okCode &&
-  (code === OrderRefusal.OutOfOrder || code === OrderRefusal.Fenced || codeOf(code) === 'WRONG_SHARD');
+  (code === OrderRefusal.OutOfOrder || code === OrderRefusal.Fenced || errorCodeOf(code) === 'WRONG_SHARD');
 
-export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, TurnEnder {
+export class ShardWrites implements Proposer, AppliedListener, RoleListener, TurnFlusher {
   readonly counters = { puts: 0, deletes: 0, leasesRefused: 0, loggedReads: 0, writesFenced: 0 };
   private mayHaveLockedWrites = false;
   readonly refusals: WriteRefusals;
@@ -90,60 +90,68 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
   private readonly leaseMemory: LeaseMemory;
   readonly pacing: ProposalPacing;
 
-  constructor(private readonly parts: ShardWritesParts) {
-    this.refusals = new WriteRefusals(parts);
-    this.leaseRules = new LeaseRules(parts.store);
-    this.leaseMemory = new LeaseMemory(parts, this.counters);
-    this.pacing = new ProposalPacing(parts.clock, parts.groups, parts.cpu);
+  constructor(private readonly deps: ShardWritesDeps) {
+    this.refusals = new WriteRefusals(deps);
+    this.leaseRules = new LeaseRules(deps.store);
+    this.leaseMemory = new LeaseMemory(deps, this.counters);
+    this.pacing = new ProposalPacing(deps.clock, deps.groups, deps.cpu);
   }
 
   /** `wallMs` is the time that all replicas use when they apply the write. The caller must flush `refusals`. */
-  take(
-    group: Group,
-    pending: PendingOperation,
+  enqueue(
+    group: RaftGroup,
+    pendingOp: PendingNodeOperation,
     batch: OperationBatch,
     bucket: MapBucket | undefined,
     wallMs: number,
   ): void {
-    const { answers } = this.parts;
-    const { operation } = pending;
+    const { responder } = this.deps;
+    const { operation } = pendingOp;
     const { kind } = operation;
     if (kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim)
       this.counters.deletes++;
     else if (isLoggedRead(kind)) this.counters.loggedReads++;
     else if (kind !== OperationKind.Fence && kind !== OperationKind.FenceKey)
-      this.counters.puts += isPageKind(kind) ? countOfPage(operation.value, kind === OperationKind.RestorePage) : 1;
-    if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
-      turnIntoRefusal(operation, bucketLimitWords(bucket));
+      this.counters.puts += isPageKind(kind)
+        ? countPageRecords(operation.value, kind === OperationKind.RestorePage)
+        : 1;
+    if (bucket !== undefined && needsLoggedRefusal(operation, bucket, this.deps.localMap.featureLevel)) {
+      convertToRefusal(operation, bucketLimitMessage(bucket));
     }
-    const misfit = bucket && kind === OperationKind.PutPage ? misfitOfPage(operation, bucket, this.parts) : undefined;
-    if (misfit !== undefined) turnIntoRefusal(operation, misfit);
+    const pageError =
+      bucket && kind === OperationKind.PutPage ? validatePageAgainstSettings(operation, bucket, this.deps) : undefined;
+    if (pageError !== undefined) convertToRefusal(operation, pageError);
     // This counts the operation's bytes, so its value must not change afterwards.
-    answers.begin(pending);
-    if (operation.ttlMs === 0 && givesTime(operation.kind))
+    responder.beginInflight(pendingOp);
+    if (operation.ttlMs === 0 && appliesDefaultTtl(operation.kind))
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
     // A lease's TTL runs on the monotonic clock, so it needs no allowance for disagreeing wall clocks.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
-      operation.ttlMs += this.parts.clock.disputedMs ?? 0;
-    const whyFull = this.leaseMemory.whyRefused(group.shardId, operation);
-    if (whyFull !== undefined) {
-      this.refusals.add(group, pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
+      operation.ttlMs += this.deps.clock.disputedMs ?? 0;
+    const leaseMemoryError = this.leaseMemory.checkLeaseMemoryLimit(group.shardId, operation);
+    if (leaseMemoryError !== undefined) {
+      this.refusals.add(group, pendingOp, errorResult(operation.requestId, 'TOO_LARGE', leaseMemoryError));
       return;
     }
-    const why =
-      this.whyAwaitsDrop(group, pending) ?? (bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket));
-    const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
-    if (why !== undefined || isHeld) {
-      this.refusals.add(group, pending, why ?? locksHeldResult(operation.requestId));
+    const waitRefusal =
+      this.checkPendingBucketDrop(group, pendingOp) ??
+      (bucket && this.leaseRules.checkReplacedBucketLeases(group.shardId, operation, bucket));
+    const isLockFrozen = this.leaseRules.isLockFrozenAfterRecovery(operation, this.deps.localMap.current, wallMs);
+    if (waitRefusal !== undefined || isLockFrozen) {
+      this.refusals.add(group, pendingOp, waitRefusal ?? locksHeldResult(operation.requestId));
       return;
     }
-    this.gather(group, pending, batch, bucket, wallMs);
+    this.addToBatch(group, pendingOp, batch, bucket, wallMs);
   }
 
   /** A forwarded write may have been meant for a replaced bucket, whose fences hold elsewhere only once it is dropped. */
-  private whyAwaitsDrop({ shardId }: Group, { operation }: PendingOperation): OperationResult | undefined {
-    const { store, maps } = this.parts;
-    if (!operation.writer || !store.calls.awaitsDrop(shardId, operation.writer, maps.removedBuckets)) return undefined;
+  private checkPendingBucketDrop(
+    { shardId }: RaftGroup,
+    { operation }: PendingNodeOperation,
+  ): OperationResult | undefined {
+    const { store, localMap } = this.deps;
+    if (!operation.writer || !store.callRecords.awaitsDrop(shardId, operation.writer, localMap.removedBuckets))
+      return undefined;
     return errorResult(
       operation.requestId,
       'BUSY',
@@ -151,98 +159,102 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     );
   }
 
-  private gather(
-    group: Group,
-    pending: PendingOperation,
+  private addToBatch(
+    group: RaftGroup,
+    pendingOp: PendingNodeOperation,
     session: SessionReference,
     bucket: MapBucket | undefined,
     wallMs: number,
   ): void {
-    const maxValueBytes = this.valueLimitOf(group, pending, bucket);
-    const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
-    if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
-    if (!group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets)) {
-      this.refusals.add(group, pending, orderRefusalResult(pending.operation.requestId, OrderRefusal.OutOfOrder));
+    const maxValueBytes = this.valueLimitOf(group, pendingOp, bucket);
+    const fullBuckets = this.deps.quotas?.reserveQuota(group, pendingOp.operation);
+    if (group.commandBuilder.oldValueBytesOf === undefined) this.attachOldValueSizer(group);
+    if (!group.commandBuilder.add(pendingOp, session, wallMs, maxValueBytes, bucket?.history, fullBuckets)) {
+      this.refusals.add(group, pendingOp, orderRefusalResult(pendingOp.operation.requestId, OrderRefusal.OutOfOrder));
       return;
     }
-    const valueBytes = pending.operation.value.length;
-    if (typeof pending.replyTo === 'string') this.pacing.noteWrite(valueBytes);
-    else this.pacing.noteLocalWrite(valueBytes, this.parts.answers.inflightWrites);
+    const valueBytes = pendingOp.operation.value.length;
+    if (typeof pendingOp.replyTo === 'string') this.pacing.recordRemoteWrite(valueBytes);
+    else this.pacing.recordLocalWrite(valueBytes, this.deps.responder.inflightWrites);
   }
 
-  private valueLimitOf({ shardId }: Group, { operation }: PendingOperation, bucket: MapBucket | undefined): number {
-    const { parts } = this;
-    if (operation.kind === OperationKind.Append) return appendLimitOf(parts, bucket);
+  private valueLimitOf(
+    { shardId }: RaftGroup,
+    { operation }: PendingNodeOperation,
+    bucket: MapBucket | undefined,
+  ): number {
+    const { deps } = this;
+    if (operation.kind === OperationKind.Append) return appendLimitOf(deps, bucket);
     return operation.kind === OperationKind.LoggedGet
-      ? sessionReadLimit(parts.store.calls.sessionValueBytes(shardId))
+      ? sessionReadLimit(deps.store.callRecords.sessionValueBytes(shardId))
       : 0;
   }
 
-  private weighOldValues({ builder, shardId }: Group): void {
-    builder.oldBytesOf = (command) => this.parts.store.oldValues.bytesFor(shardId, command);
+  private attachOldValueSizer({ commandBuilder, shardId }: RaftGroup): void {
+    commandBuilder.oldValueBytesOf = (command) => this.deps.store.oldValueBudget.estimateBytes(shardId, command);
   }
 
   /** Proposes again the writes that were blocked by a transaction, if their keys are now unlocked. */
-  private retryFree(group: Group): void {
-    const { clock, maps, store, groups, bounds } = this.parts;
+  private retryUnlockedWrites(group: RaftGroup): void {
+    const { clock, localMap, store, groups, quotas } = this.deps;
     if (group.lockedWrites.length === 0) return;
-    const free = takeFree(group, store);
-    for (const { pending, session } of free) {
-      pending.freeAt = momentOf(clock.nowMs());
+    const unlockedWrites = takeUnlocked(group, store);
+    for (const { pendingOp, session } of unlockedWrites) {
+      pendingOp.unlockedAt = compactTimestampOf(clock.nowMs());
       // Other writes may have used up the quota while this one waited.
-      const delay = bounds?.delayOf(group, pending.operation);
-      if (delay !== undefined)
-        this.refusals.add(group, pending, errorResult(pending.operation.requestId, 'BUSY', delay));
-      else this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
+      const quotaDelayReason = quotas?.quotaDelayReason(group, pendingOp.operation);
+      if (quotaDelayReason !== undefined)
+        this.refusals.add(group, pendingOp, errorResult(pendingOp.operation.requestId, 'BUSY', quotaDelayReason));
+      else this.addToBatch(group, pendingOp, session, localMap.bucket(pendingOp.operation.bucketId), clock.wallMs());
     }
-    if (free.length > 0) groups.mark(group);
+    if (unlockedWrites.length > 0) groups.markForTurn(group);
   }
 
   check(nowMs: number): void {
-    this.refusals.inherited.prune();
+    this.refusals.inheritedWrites.prune();
     if (!this.mayHaveLockedWrites) return;
     this.mayHaveLockedWrites = false;
-    for (const group of this.parts.groups) {
+    for (const group of this.deps.groups) {
       if (group.lockedWrites.length === 0) continue;
       this.mayHaveLockedWrites = true;
-      const operations = takeGivenUp(group, nowMs).map(({ pending }) => pending);
-      for (const pending of operations) pending.freeAt = momentOf(nowMs);
+      const operations = takeTimedOut(group, nowMs).map(({ pendingOp }) => pendingOp);
+      for (const pendingOp of operations) pendingOp.unlockedAt = compactTimestampOf(nowMs);
       this.refuse(operations, group, (id) =>
         errorResult(id, 'BUSY', 'the key is locked by a transaction; retry shortly'),
       );
-      if (operations.length > 0) this.parts.groups.schedule();
+      if (operations.length > 0) this.deps.groups.scheduleTurn();
     }
     this.refusals.flush();
   }
 
-  hasGathered({ builder }: Group): boolean {
-    return !builder.isEmpty;
+  hasPendingCommands({ commandBuilder }: RaftGroup): boolean {
+    return !commandBuilder.isEmpty;
   }
 
-  propose(group: Group): void {
-    if (group.isHeld || (!group.builder.isEmpty && !this.pacing.admits(group))) return;
-    const { bounds } = this.parts;
-    bounds?.makeSpace(group);
-    if (!group.builder.isEmpty) this.proposeGathered(group);
-    bounds?.onProposed(group);
+  propose(group: RaftGroup): void {
+    if (group.areWritesPaused || (!group.commandBuilder.isEmpty && !this.pacing.admitsProposal(group))) return;
+    const { quotas } = this.deps;
+    quotas?.proposeEvictions(group);
+    if (!group.commandBuilder.isEmpty) this.proposeBatch(group);
+    quotas?.onProposed(group);
   }
 
   flush(nowMs: number): void {
     this.pacing.endTurn(nowMs);
   }
 
-  private proposeGathered(group: Group): void {
-    const { featureLevel } = this.parts.maps;
-    group.builder.restamp(this.parts.clock.wallMs());
-    for (const { data, batch, operations } of group.builder.take(featureLevel)) {
-      const proposed = group.spans.propose(group.raft, data, featureLevel);
-      if (typeof proposed !== 'string') {
-        const proposedAt = momentOf(this.parts.clock.nowMs());
+  private proposeBatch(group: RaftGroup): void {
+    const { featureLevel } = this.deps.localMap;
+    group.commandBuilder.restamp(this.deps.clock.wallMs());
+    for (const { data, batch, operations } of group.commandBuilder.takeEntries(featureLevel)) {
+      const proposeResult = group.spanOpener.propose(group.raft, data, featureLevel);
+      if (typeof proposeResult !== 'string') {
+        const proposedAt = compactTimestampOf(this.deps.clock.nowMs());
         const steps: WriteSteps = { proposedAt, durableAt: undefined, committedAt: undefined };
-        for (const pending of operations) pending.steps = steps;
-        group.proposals.push({ index: proposed.index, term: proposed.term, operations, steps });
-        this.parts.store.foresee(group.shardId, batch);
-      } else if (proposed === 'busy') {
+        for (const pendingOp of operations) pendingOp.steps = steps;
+        group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations, steps });
+        this.deps.store.prefetch(group.shardId, batch);
+      } else if (proposeResult === 'busy') {
         this.refuse(operations, group, (id) =>
           errorResult(id, 'BUSY', 'too many writes of this shard are waiting to be replicated; retry later'),
         );
@@ -254,13 +266,13 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
   }
 
   /** Answers the operations of the applied entries. */
-  onApplied(group: Group, applied: readonly AppliedEntry[]): void {
+  onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
     const { proposals } = group;
-    let done = 0;
-    for (const { entry, outcomes } of applied) {
-      const proposal = proposals[done];
+    let settledCount = 0;
+    for (const { entry, outcomes } of appliedEntries) {
+      const proposal = proposals[settledCount];
       if (proposal === undefined || proposal.index > entry.index) continue;
-      done++;
+      settledCount++;
       if (proposal.term !== entry.term) {
         // Another leader's entry was committed at this index, so this proposal never will be.
         this.refuseAsNotLeader(proposal.operations, group);
@@ -269,42 +281,42 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       }
       proposal.settle?.('applied');
       const { steps } = proposal;
-      if (steps?.committedAt !== undefined) this.pacing.noteCommit(msBetween(steps.proposedAt, steps.committedAt));
-      this.answerApplied(group, proposal.operations, outcomes, entry);
+      if (steps?.committedAt !== undefined) this.pacing.recordCommit(msBetween(steps.proposedAt, steps.committedAt));
+      this.respondToApplied(group, proposal.operations, outcomes, entry);
     }
-    if (done > 0) proposals.splice(0, done);
-    this.retryFree(group);
+    if (settledCount > 0) proposals.splice(0, settledCount);
+    this.retryUnlockedWrites(group);
     this.refusals.flush();
   }
 
-  private answerApplied(
-    group: Group,
-    operations: readonly PendingOperation[],
+  private respondToApplied(
+    group: RaftGroup,
+    operations: readonly PendingNodeOperation[],
     outcomes: readonly Outcome[],
-    entry: Entry,
+    entry: RaftEntry,
   ): void {
     const { index } = entry;
     let batch: CommandBatch | undefined;
-    for (let at = 0; at < operations.length; at++) {
-      const pending = operations[at] as PendingOperation;
-      const outcome = outcomes[at];
+    for (let position = 0; position < operations.length; position++) {
+      const pendingOp = operations[position] as PendingNodeOperation;
+      const outcome = outcomes[position];
       if (outcome === undefined) continue;
       if (outcome === lockedOutcome) {
         batch ??= decodeCommandBatch(entry.data);
-        const previous = outcomes[at - 1] === lockedOutcome ? group.lockedWrites.at(-1) : undefined;
-        group.lockedWrites.push(lockedWrite(pending, batch, at, this.parts.clock, previous));
+        const previous = outcomes[position - 1] === lockedOutcome ? group.lockedWrites.at(-1) : undefined;
+        group.lockedWrites.push(createLockedWrite(pendingOp, batch, position, this.deps.clock, previous));
         this.mayHaveLockedWrites = true;
         continue;
       }
-      const result = this.resultOf(pending, outcome);
+      const result = this.resultOf(pendingOp, outcome);
       result.appliedIndex = index;
       if (outcome.code === OrderRefusal.Fenced) this.counters.writesFenced++;
-      if (isUnrecorded(outcome)) this.refusals.add(group, pending, result);
-      else this.parts.answers.answer(pending, result);
+      if (isUnrecordedRefusal(outcome)) this.refusals.add(group, pendingOp, result);
+      else this.deps.responder.respond(pendingOp, result);
     }
   }
 
-  private resultOf({ operation, steps }: PendingOperation, outcome: Outcome): OperationResult {
+  private resultOf({ operation, steps }: PendingNodeOperation, outcome: Outcome): OperationResult {
     const { kind } = operation;
     const result = okResult(operation.requestId, outcome.revision, outcome.found, outcome.oldValue);
     if (isLoggedRead(kind)) {
@@ -316,61 +328,63 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       if (outcome.number !== undefined) result.number = outcome.number;
     }
     if (kind === OperationKind.Fence)
-      result.ageMs = Math.floor(msBetween((steps as WriteSteps).proposedAt, momentOf(this.parts.clock.nowMs())));
+      result.ageMs = Math.floor(
+        msBetween((steps as WriteSteps).proposedAt, compactTimestampOf(this.deps.clock.nowMs())),
+      );
     if (outcome.code === okCode) return result;
     result.code = outcome.code;
-    result.message = outcome === reusedIdOutcome ? reusedIdWords : messageOfOutcome(outcome.code, operation);
-    if (kind === OperationKind.Append && codeOf(outcome.code) === 'TOO_LARGE')
-      result.message += appendRemedyOf(this.parts, this.parts.maps.bucket(operation.bucketId));
+    result.message = outcome === reusedIdOutcome ? reusedIdMessage : messageOfOutcome(outcome.code, operation);
+    if (kind === OperationKind.Append && errorCodeOf(outcome.code) === 'TOO_LARGE')
+      result.message += appendAdviceOf(this.deps, this.deps.localMap.bucket(operation.bucketId));
     return result;
   }
 
   /** Fails the proposals of an ended leadership, whose outcome is unknown. */
-  onRole(group: Group): void {
+  onRole(group: RaftGroup): void {
     const { leaderTerm, proposals } = group;
     // Proposals of the term that has just begun were made in this same turn, and are kept.
-    const orphaned = proposals.findIndex(({ term }) => term === leaderTerm);
-    this.giveUp(group, proposals.splice(0, orphaned < 0 ? proposals.length : orphaned));
+    const firstCurrentIndex = proposals.findIndex(({ term }) => term === leaderTerm);
+    this.failProposals(group, proposals.splice(0, firstCurrentIndex < 0 ? proposals.length : firstCurrentIndex));
     // A replica that no longer leads refuses the writes that it has not proposed yet. They were waiting for an earlier
     // log write, which may be stalled.
     if (leaderTerm > 0) return;
-    for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
-    this.refuseAsNotLeader(this.takeLocked(group), group);
+    for (const { operations } of group.commandBuilder.takeEntries()) this.refuseAsNotLeader(operations, group);
+    this.refuseAsNotLeader(this.takeLockedWrites(group), group);
     this.refusals.flush();
   }
 
-  private takeLocked(group: Group): readonly PendingOperation[] {
-    const locked = group.lockedWrites.map(({ pending }) => pending);
+  private takeLockedWrites(group: RaftGroup): readonly PendingNodeOperation[] {
+    const lockedOperations = group.lockedWrites.map(({ pendingOp }) => pendingOp);
     group.lockedWrites = [];
-    return locked;
+    return lockedOperations;
   }
 
   /** Answers all writes of a removed replica. */
-  onRemoved(group: Group): void {
-    for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
-    this.refuseAsNotLeader(this.takeLocked(group), group);
+  onRemoved(group: RaftGroup): void {
+    for (const { operations } of group.commandBuilder.takeEntries()) this.refuseAsNotLeader(operations, group);
+    this.refuseAsNotLeader(this.takeLockedWrites(group), group);
     this.refusals.flush();
-    this.giveUp(group, group.proposals.splice(0));
+    this.failProposals(group, group.proposals.splice(0));
   }
 
-  private giveUp(group: Group, proposals: readonly PendingProposal[]): void {
-    const { answers } = this.parts;
+  private failProposals(group: RaftGroup, proposals: readonly PendingProposal[]): void {
+    const { responder } = this.deps;
     for (const { operations, settle } of proposals) {
       settle?.('unknown');
-      answers.answerAll(operations, (id) => answers.notLeader(id, group.leaderNode, true));
+      responder.respondToAll(operations, (id) => responder.notLeaderResult(id, group.leaderNode, true));
     }
   }
 
   private refuse(
-    operations: readonly PendingOperation[],
-    group: Group,
-    result: (requestId: number) => OperationResult,
+    operations: readonly PendingNodeOperation[],
+    group: RaftGroup,
+    resultFor: (requestId: number) => OperationResult,
   ): void {
-    for (const pending of operations) this.refusals.add(group, pending, result(pending.operation.requestId));
+    for (const pendingOp of operations) this.refusals.add(group, pendingOp, resultFor(pendingOp.operation.requestId));
   }
 
-  private refuseAsNotLeader(operations: readonly PendingOperation[], group: Group): void {
-    const { answers } = this.parts;
-    this.refuse(operations, group, (id) => answers.notLeader(id, group.leaderNode, false));
+  private refuseAsNotLeader(operations: readonly PendingNodeOperation[], group: RaftGroup): void {
+    const { responder } = this.deps;
+    this.refuse(operations, group, (id) => responder.notLeaderResult(id, group.leaderNode, false));
   }
 }

@@ -13,71 +13,73 @@ import {
   OperationKind,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, ReadValue } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import { additionsOf, bytesByBucket } from './additions.js';
-import { LedBucket, type LedBucketParts } from './led-bucket.js';
+import { ShardQuotaEnforcer, type ShardQuotaEnforcerDeps } from './led-bucket.js';
 
-const everyMs = 50;
+const checkIntervalMs = 50;
 
 export class BucketQuotas {
-  private bounded: ReadonlyMap<BucketId, MapBucket> = new Map();
-  private readonly led = new Map<Group, Map<BucketId, LedBucket>>();
+  private quotaBuckets: ReadonlyMap<BucketId, MapBucket> = new Map();
+  private readonly enforcersByGroup = new Map<RaftGroup, Map<BucketId, ShardQuotaEnforcer>>();
   /** The memory allowed for the eviction order of one bucket in one shard. */
-  private memoryBytes = 0;
+  private evictionMemoryBytes = 0;
   private dueMs = 0;
   readonly counters = { evictedKeys: 0, droppedHistories: 0 };
 
-  constructor(private readonly parts: LedBucketParts) {}
+  constructor(private readonly deps: ShardQuotaEnforcerDeps) {}
 
   start(): void {
-    this.onMap(this.parts.maps.current);
+    this.onMap(this.deps.localMap.current);
   }
 
   onMap({ buckets }: ClusterMap): void {
-    const bounded = buckets.filter(({ maxBytes, isRemoved }) => maxBytes !== undefined && !isRemoved);
-    if (bounded.length === 0 && this.bounded.size === 0) return;
-    this.bounded = new Map(bounded.map((bucket) => [bucket.id, bucket]));
-    this.parts.store.tallies.keepOnly(this.bounded);
-    this.lookAtAll();
+    const quotaBuckets = buckets.filter(({ maxBytes, isRemoved }) => maxBytes !== undefined && !isRemoved);
+    if (quotaBuckets.length === 0 && this.quotaBuckets.size === 0) return;
+    this.quotaBuckets = new Map(quotaBuckets.map((bucket) => [bucket.id, bucket]));
+    this.deps.store.tallies.retainBuckets(this.quotaBuckets);
+    this.refreshAll();
   }
 
-  onRole(group: Group): void {
-    if (this.bounded.size > 0) this.lookAt(group);
+  onRole(group: RaftGroup): void {
+    if (this.quotaBuckets.size > 0) this.refreshGroup(group);
   }
 
-  onApplied(group: Group, applied: readonly AppliedEntry[]): void {
-    if (this.led.size === 0) return;
-    for (const led of this.led.get(group)?.values() ?? []) {
-      if (led.term !== group.raft.currentTerm) continue;
-      this.counters[led.hasPolicy ? 'evictedKeys' : 'droppedHistories'] += led.onApplied(applied);
+  onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
+    if (this.enforcersByGroup.size === 0) return;
+    for (const enforcer of this.enforcersByGroup.get(group)?.values() ?? []) {
+      if (enforcer.term !== group.raft.currentTerm) continue;
+      this.counters[enforcer.hasPolicy ? 'evictedKeys' : 'droppedHistories'] += enforcer.onApplied(appliedEntries);
     }
   }
 
   check(nowMs: number): void {
-    if (this.bounded.size === 0 || (nowMs < this.dueMs && nowMs >= this.dueMs - everyMs)) return;
-    this.dueMs = nowMs + everyMs;
-    this.lookAtAll();
+    if (this.quotaBuckets.size === 0 || (nowMs < this.dueMs && nowMs >= this.dueMs - checkIntervalMs)) return;
+    this.dueMs = nowMs + checkIntervalMs;
+    this.refreshAll();
   }
 
-  private lookAtAll(): void {
-    const { groups, store } = this.parts;
-    const leading = [...groups].filter(({ raft, shardId }) => raft.isLeader && shardId !== systemShardId);
-    const freeing = [...this.bounded.values()].filter(({ evict, history, ordered }) => evict ?? history ?? ordered);
-    this.memoryBytes = store.tallies.orderMemoryBytes / Math.max(1, leading.length * freeing.length);
-    for (const [group, buckets] of this.led) {
-      for (const [id, led] of buckets) {
-        if (this.bounded.has(id) && group.raft.isLeader && !group.isRemoved) continue;
-        led.end();
+  private refreshAll(): void {
+    const { groups, store } = this.deps;
+    const ledGroups = [...groups].filter(({ raft, shardId }) => raft.isLeader && shardId !== systemShardId);
+    const evictingBuckets = [...this.quotaBuckets.values()].filter(
+      ({ evict, history, ordered }) => evict ?? history ?? ordered,
+    );
+    this.evictionMemoryBytes = store.tallies.orderMemoryBytes / Math.max(1, ledGroups.length * evictingBuckets.length);
+    for (const [group, buckets] of this.enforcersByGroup) {
+      for (const [id, enforcer] of buckets) {
+        if (this.quotaBuckets.has(id) && group.raft.isLeader && !group.isRemoved) continue;
+        enforcer.stopTracking();
         buckets.delete(id);
       }
-      if (buckets.size === 0) this.led.delete(group);
+      if (buckets.size === 0) this.enforcersByGroup.delete(group);
     }
-    for (const group of groups) this.lookAt(group);
+    for (const group of groups) this.refreshGroup(group);
   }
 
-  private lookAt(group: Group): void {
-    for (const bucket of this.bounded.values()) {
-      if (this.ledOf(group, bucket)?.needsSpace === true) this.parts.groups.mark(group);
+  private refreshGroup(group: RaftGroup): void {
+    for (const bucket of this.quotaBuckets.values()) {
+      if (this.enforcerFor(group, bucket)?.needsSpace === true) this.deps.groups.markForTurn(group);
     }
   }
 
@@ -85,32 +87,37 @@ export class BucketQuotas {
    * Starts counting the bucket's usage in the shard, on followers too. Returns undefined if the shard is not led here
    * or has no state to count.
    */
-  private ledOf(group: Group, bucket: MapBucket): LedBucket | undefined {
+  private enforcerFor(group: RaftGroup, bucket: MapBucket): ShardQuotaEnforcer | undefined {
     const { shardId, raft } = group;
-    if (shardId === systemShardId || group.isRemoved || group.installing || raft.isRestoring) return undefined;
-    const tally = this.parts.store.tallies.of(shardId, bucket.id);
+    if (shardId === systemShardId || group.isRemoved || group.isInstalling || raft.isRestoring) return undefined;
+    const tally = this.deps.store.tallies.tallyOf(shardId, bucket.id);
     if (tally === undefined || !raft.isLeader) return undefined;
-    let led = this.led.get(group)?.get(bucket.id);
-    if (led?.tally !== tally || led.term !== raft.currentTerm) {
-      led?.end();
-      led = new LedBucket(this.parts, group, tally, bucket);
-      this.led.set(group, (this.led.get(group) ?? new Map<BucketId, LedBucket>()).set(bucket.id, led));
+    let enforcer = this.enforcersByGroup.get(group)?.get(bucket.id);
+    if (enforcer?.tally !== tally || enforcer.term !== raft.currentTerm) {
+      enforcer?.stopTracking();
+      enforcer = new ShardQuotaEnforcer(this.deps, group, tally, bucket);
+      this.enforcersByGroup.set(
+        group,
+        (this.enforcersByGroup.get(group) ?? new Map<BucketId, ShardQuotaEnforcer>()).set(bucket.id, enforcer),
+      );
     }
-    led.follow(bucket, this.memoryBytes);
-    return led;
+    enforcer.updateSettings(bucket, this.evictionMemoryBytes);
+    return enforcer;
   }
 
   /** Returns why the client should retry the write later, if it should. */
-  delayOf(group: Group, operation: Operation): string | undefined {
+  quotaDelayReason(group: RaftGroup, operation: Operation): string | undefined {
     // A delete never waits, and no history is dropped for its marker.
-    if (this.bounded.size === 0 || operation.kind === OperationKind.Delete) return undefined;
-    const additions = additionsOf(operation, this.bounded);
+    if (this.quotaBuckets.size === 0 || operation.kind === OperationKind.Delete) return undefined;
+    const additions = additionsOf(operation, this.quotaBuckets);
     if (additions.length === 0) return undefined;
     for (const [bucket, bytes] of bytesByBucket(additions)) {
-      const led = this.ledOf(group, bucket);
-      const delay =
-        led === undefined ? 'the shard cannot check the quota of the bucket yet; retry shortly' : led.delayOf(bytes);
-      if (delay !== undefined) return delay;
+      const enforcer = this.enforcerFor(group, bucket);
+      const delayReason =
+        enforcer === undefined
+          ? 'the shard cannot check the quota of the bucket yet; retry shortly'
+          : enforcer.quotaDelayReason(bytes);
+      if (delayReason !== undefined) return delayReason;
     }
     return undefined;
   }
@@ -119,51 +126,52 @@ export class BucketQuotas {
    * Reserves quota for a write that is about to be proposed. Returns the buckets in which it does not fit, encoded for
    * its command.
    */
-  admit(group: Group, operation: Operation): Buffer | undefined {
-    if (this.bounded.size === 0) return undefined;
-    const additions = additionsOf(operation, this.bounded);
+  reserveQuota(group: RaftGroup, operation: Operation): Buffer | undefined {
+    if (this.quotaBuckets.size === 0) return undefined;
+    const additions = additionsOf(operation, this.quotaBuckets);
     if (additions.length === 0) return undefined;
-    const full: BucketId[] = [];
+    const fullBucketIds: BucketId[] = [];
     for (const [bucket, bytes] of bytesByBucket(additions)) {
-      const led = this.ledOf(group, bucket);
-      if (led?.isFullFor(bytes) === true) full.push(bucket.id);
-      else for (const addition of additions) if (addition.bucket === bucket) led?.reserve(addition);
+      const enforcer = this.enforcerFor(group, bucket);
+      if (enforcer?.isFullFor(bytes) === true) fullBucketIds.push(bucket.id);
+      else for (const addition of additions) if (addition.bucket === bucket) enforcer?.reserve(addition);
     }
-    return full.length === 0 ? undefined : encodeFullBuckets(full);
+    return fullBucketIds.length === 0 ? undefined : encodeFullBuckets(fullBucketIds);
   }
 
   /** Proposes evictions. Called before the accumulated writes are proposed. */
-  makeSpace(group: Group): void {
-    if (this.led.size === 0 || !this.led.has(group) || this.parts.groups.isParting) return;
-    for (const bucket of this.bounded.values()) this.ledOf(group, bucket)?.makeSpace();
+  proposeEvictions(group: RaftGroup): void {
+    if (this.enforcersByGroup.size === 0 || !this.enforcersByGroup.has(group) || this.deps.groups.isShuttingDown)
+      return;
+    for (const bucket of this.quotaBuckets.values()) this.enforcerFor(group, bucket)?.proposeEvictions();
   }
 
   /** Called after the accumulated writes have been proposed. */
-  onProposed(group: Group): void {
-    if (this.led.size === 0) return;
-    for (const led of this.led.get(group)?.values() ?? []) led.onProposed();
+  onProposed(group: RaftGroup): void {
+    if (this.enforcersByGroup.size === 0) return;
+    for (const enforcer of this.enforcersByGroup.get(group)?.values() ?? []) enforcer.onProposed();
   }
 
   /** Records a local read for the eviction policy. */
-  noteRead(group: Group, { kind, bucketId, key }: Operation, found: ReadValue): void {
-    if (this.led.size === 0 || found === undefined || kind !== OperationKind.Get) return;
-    const led = this.led.get(group)?.get(bucketId);
-    led?.noteRead({ key, revision: found.revision, bytes: key.length + found.value.length });
+  recordRead(group: RaftGroup, { kind, bucketId, key }: Operation, readValue: ReadValue): void {
+    if (this.enforcersByGroup.size === 0 || readValue === undefined || kind !== OperationKind.Get) return;
+    const enforcer = this.enforcersByGroup.get(group)?.get(bucketId);
+    enforcer?.recordRead({ key, revision: readValue.revision, bytes: key.length + readValue.value.length });
   }
 
   /** The usage of every bucket with a quota, over the shards led here. */
-  get uses(): readonly BucketUse[] {
-    return Array.from(this.bounded.keys(), (id) => {
-      const use = { id, bytes: 0, keys: 0, part: 0, fullest: 0 };
-      for (const [{ raft }, buckets] of this.led) {
-        const led = buckets.get(id);
-        if (led?.isReady !== true || !raft.isLeader) continue;
-        use.bytes += led.tally.bytes;
-        use.keys += led.tally.keys;
-        use.part += led.part;
-        use.fullest = Math.max(use.fullest, led.tally.bytes / Math.max(1, led.shareBytes));
+  get bucketUsage(): readonly BucketUse[] {
+    return Array.from(this.quotaBuckets.keys(), (id) => {
+      const usage = { id, bytes: 0, keys: 0, part: 0, fullest: 0 };
+      for (const [{ raft }, buckets] of this.enforcersByGroup) {
+        const enforcer = buckets.get(id);
+        if (enforcer?.isReady !== true || !raft.isLeader) continue;
+        usage.bytes += enforcer.tally.bytes;
+        usage.keys += enforcer.tally.keys;
+        usage.part += enforcer.quotaFraction;
+        usage.fullest = Math.max(usage.fullest, enforcer.tally.bytes / Math.max(1, enforcer.shareBytes));
       }
-      return use;
+      return usage;
     });
   }
 }

@@ -11,45 +11,47 @@ import type { ShardId } from '../../../base/index.js';
 import type { Arc, StateMachine } from '../../../storage/state-machine/index.js';
 import type { LocalMap } from '../map/local-map.js';
 
-export type ClaimsParts = {
-  readonly maps: LocalMap;
-  readonly store: Pick<StateMachine, 'places'>;
+export type RangeClaimsDeps = {
+  readonly localMap: LocalMap;
+  readonly store: Pick<StateMachine, 'openShards'>;
   /** Whether a replica of the shard is being created or removed. */
   readonly isChanging: (shardId: ShardId) => boolean;
 };
 
-export class Claims {
-  constructor(private readonly parts: ClaimsParts) {}
+export class RangeClaims {
+  constructor(private readonly deps: RangeClaimsDeps) {}
 
   /** The claim of a shard whose state does not record its range. */
   arcOf(shardId: ShardId): Arc {
-    const { maps, store, isChanging } = this.parts;
-    let arc = maps.arcOf(shardId);
-    for (const { id, arcEnd } of maps.halvesOf(shardId)) {
-      if (store.places.isOpen(id) || isChanging(id)) break;
+    const { localMap, store, isChanging } = this.deps;
+    let arc = localMap.arcOf(shardId);
+    for (const { id, arcEnd } of localMap.childShardsOf(shardId)) {
+      if (store.openShards.isOpen(id) || isChanging(id)) break;
       arc = { start: arc.start, end: arcEnd };
     }
     return arc;
   }
 
   /** The shard's ancestors by splits, nearest first. */
-  originsOf(shardId: ShardId): readonly ShardId[] {
-    const from = this.parts.maps.shard(shardId)?.split?.from;
-    return from === undefined ? [] : [from, ...this.originsOf(from)];
+  ancestorsOf(shardId: ShardId): readonly ShardId[] {
+    const parentId = this.deps.localMap.shard(shardId)?.split?.from;
+    return parentId === undefined ? [] : [parentId, ...this.ancestorsOf(parentId)];
   }
 
   /** Like `isCovered`, but leaves out the ancestors that are being created or removed and are not open. */
   isCoveredByOpenState(shardId: ShardId): boolean {
-    const { maps, store } = this.parts;
-    return this.originsOf(shardId).some((origin) => (store.places.arcOf(origin)?.end ?? 0) > maps.arcOf(shardId).start);
+    const { localMap, store } = this.deps;
+    return this.ancestorsOf(shardId).some(
+      (ancestor) => (store.openShards.arcOf(ancestor)?.end ?? 0) > localMap.arcOf(shardId).start,
+    );
   }
 
   /** Whether the local state of an ancestor still covers the shard's range. */
   isCovered(shardId: ShardId): boolean {
-    const { maps, store, isChanging } = this.parts;
-    return this.originsOf(shardId).some((origin) => {
-      const claim = store.places.arcOf(origin) ?? (isChanging(origin) ? this.arcOf(origin) : undefined);
-      return claim !== undefined && claim.end > maps.arcOf(shardId).start;
+    const { localMap, store, isChanging } = this.deps;
+    return this.ancestorsOf(shardId).some((ancestor) => {
+      const claim = store.openShards.arcOf(ancestor) ?? (isChanging(ancestor) ? this.arcOf(ancestor) : undefined);
+      return claim !== undefined && claim.end > localMap.arcOf(shardId).start;
     });
   }
 }

@@ -29,20 +29,25 @@ import {
   CommandKind,
   encodeCommandBatch,
   type ForcedReplica,
+  internalCommand,
   type MapRecovery,
   type MapShard,
-  ownCommand,
   withFailoverNumber,
 } from '../../../protocol/wire/index.js';
 import {
   type Configuration,
-  type Entry,
   EntryType,
   encodeConfiguration,
   type HardState,
+  type RaftEntry,
   type SnapshotMetadata,
 } from '../../../raft/index.js';
-import { type Arc, type ShardPosition, type StateMachine, splitOrderOf } from '../../../storage/state-machine/index.js';
+import {
+  type Arc,
+  type ShardPosition,
+  type StateMachine,
+  splitRecordOf,
+} from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 import { arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { uniqueRuleCommands } from '../map/unique-commands.js';
@@ -50,18 +55,18 @@ import { uniqueRuleCommands } from '../map/unique-commands.js';
 export type ReplicaLog = {
   readonly hardState: HardState;
   readonly snapshot: SnapshotMetadata;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftEntry[];
 };
 
-export type ForcingParts = {
+export type ForcedRecoveryDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly wal: Wal;
   readonly store: Pick<StateMachine, 'replacer'>;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
 };
 
-const soleVoter = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
+const soleVoterConfiguration = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
   voters: [replicaId],
   outgoing: [],
   learners: [],
@@ -69,31 +74,34 @@ const soleVoter = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
   nodes: { [replicaId]: nodeId },
 });
 
-export const isChosen = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
+export const isChosenReplica = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
   forced?.nodeId === nodeId && forced.replicaId === replicaId;
 
 /**
  * Whether a replica move has completed since the forced recovery. A move needs a leader, so the recovery's decision was
  * already applied to the chosen replica.
  */
-const hasMovedOn = (shard: MapShard, chosen: NodeId): boolean =>
-  shard.isSplitting !== true && (shard.replicas.length - (shard.adding ?? 0) > 1 || !isPlacedOn(shard, chosen));
+const hasMovedSinceRecovery = (shard: MapShard, chosenNode: NodeId): boolean =>
+  shard.isSplitting !== true && (shard.replicas.length - (shard.adding ?? 0) > 1 || !isPlacedOn(shard, chosenNode));
 
 /**
  * Returns the groups in the log, plus the empty replicas that the forced recovery assigns to this node. The caller
  * commits the log.
  */
-export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, nodeId: NodeId): Promise<Wal['recovered']> {
+export async function withEmptyReplicas(
+  { wal, store, localMap }: ForcedRecoveryDeps,
+  nodeId: NodeId,
+): Promise<Wal['recovered']> {
   const groups = new Map(wal.recovered);
-  for (const shard of allShards(maps.current)) {
+  for (const shard of allShards(localMap.current)) {
     const { id: shardId, forced } = shard;
     if (forced?.isEmpty !== true || forced.nodeId !== nodeId) continue;
     if (groups.get(shardId)?.replicaId === forced.replicaId) continue;
     // The log starts after a snapshot. Replicas added later must therefore receive a snapshot, which tells them the
     // shard's range.
-    const snapshot = { index: 1, term: 1, configuration: soleVoter(forced) };
-    const isCut = shard.split !== undefined || maps.halvesOf(shardId).length > 0;
-    await store.replacer.beginEmpty({ shardId, arc: arcOf(shard) }, snapshot, isCut);
+    const snapshot = { index: 1, term: 1, configuration: soleVoterConfiguration(forced) };
+    const isSplit = shard.split !== undefined || localMap.childShardsOf(shardId).length > 0;
+    await store.replacer.createEmptyState({ shardId, arc: arcOf(shard) }, snapshot, isSplit);
     const hardState = { currentTerm: 1, votedFor: noReplica, commitIndex: 1 };
     wal.appendGroup(shardId, forced.replicaId, snapshot);
     groups.set(shardId, { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined });
@@ -109,7 +117,7 @@ export const hasUsableState = ({ appliedIndex, needsSnapshot }: ShardPosition): 
  * decision has not been applied yet. The caller commits the log.
  */
 export function logOfChosenState(
-  { wal }: ForcingParts,
+  { wal }: ForcedRecoveryDeps,
   nodeId: NodeId,
   shard: MapShard,
   recovered: RecoveredGroup | undefined,
@@ -118,7 +126,7 @@ export function logOfChosenState(
   const { id: shardId, forced } = shard;
   if (forced?.isFromState !== true || forced.nodeId !== nodeId || recovered?.replicaId === forced.replicaId) return;
   const { appliedIndex: index, appliedTerm: term, configuration } = position;
-  if (!hasUsableState(position) || term >= forced.term || hasMovedOn(shard, nodeId)) return;
+  if (!hasUsableState(position) || term >= forced.term || hasMovedSinceRecovery(shard, nodeId)) return;
   const snapshot = { index, term, configuration };
   const hardState = { currentTerm: term, votedFor: noReplica, commitIndex: index };
   wal.appendGroup(shardId, forced.replicaId, snapshot);
@@ -126,28 +134,29 @@ export function logOfChosenState(
 }
 
 /** Returns the log to continue with, or why the replica must be replaced. The caller commits the log. */
-export function afterRecovery(
-  parts: ForcingParts,
+export function applyForcedRecovery(
+  deps: ForcedRecoveryDeps,
   nodeId: NodeId,
   shard: MapShard,
   replicaId: RecoveredGroup['replicaId'],
   log: ReplicaLog,
 ): ReplicaLog | { readonly damage: string } {
   const { forced } = shard;
-  const { recovery } = parts.maps.current;
-  const last = log.entries.at(-1) ?? log.snapshot;
-  if (forced === undefined || recovery === undefined || last.index === 0) return log;
-  if (isChosen(shard, nodeId, replicaId)) {
-    if (last.term >= forced.term) return log;
-    if (hasMovedOn(shard, nodeId)) return { damage: 'it is from a copy of the disk taken before a forced recovery' };
-    return force(parts, shard, forced, recovery, log);
+  const { recovery } = deps.localMap.current;
+  const lastEntry = log.entries.at(-1) ?? log.snapshot;
+  if (forced === undefined || recovery === undefined || lastEntry.index === 0) return log;
+  if (isChosenReplica(shard, nodeId, replicaId)) {
+    if (lastEntry.term >= forced.term) return log;
+    if (hasMovedSinceRecovery(shard, nodeId))
+      return { damage: 'it is from a copy of the disk taken before a forced recovery' };
+    return forceSoleVoter(deps, shard, forced, recovery, log);
   }
   if (log.hardState.currentTerm >= forced.term) return log;
   return { damage: `a forced recovery replaced it with the replica on ${forced.nodeId}` };
 }
 
-function force(
-  { clock, random, wal, maps }: ForcingParts,
+function forceSoleVoter(
+  { clock, random, wal, localMap }: ForcedRecoveryDeps,
   shard: MapShard,
   forced: ForcedReplica,
   recovery: MapRecovery,
@@ -156,24 +165,26 @@ function force(
   const { term } = forced;
   const { index } = entries.at(-1) ?? snapshot;
   // A split that is in no surviving map was never applied on a survivor. Its shard id may be reused.
-  const isLostSplit = (entry: Entry): boolean => (splitOrderOf(entry)?.into ?? 0) > recovery.shardCount;
-  const kept = entries.map((entry) =>
+  const isLostSplit = (entry: RaftEntry): boolean => (splitRecordOf(entry)?.into ?? 0) > recovery.shardCount;
+  const keptEntries = entries.map((entry) =>
     isLostSplit(entry) ? { ...entry, type: EntryType.NoOp, data: emptyBytes } : entry,
   );
-  const leap = ownCommand(CommandKind.Recover, systemBucketId, emptyBytes, { expectedRevision: recovery.revision });
+  const revisionJump = internalCommand(CommandKind.Recover, systemBucketId, emptyBytes, {
+    expectedRevision: recovery.revision,
+  });
   // The log may lack the rules of unique indexes, and writes can arrive before the leader's periodic check adds them.
-  const ofBuckets =
+  const bucketCommands =
     shard.id === systemShardId
       ? []
       : [
-          ...uniqueRuleCommands(maps.current),
-          ...orderedLeaps(maps.current, maps.firstArcOf(shard.id), recovery.revision),
+          ...uniqueRuleCommands(localMap.current),
+          ...orderedRevisionJumps(localMap.current, localMap.originalArcOf(shard.id), recovery.revision),
         ];
-  const commands = [leap, ...ofBuckets];
-  const batch = { timeStampMs: clock.wallMs(), featureLevel: maps.featureLevel, sessions: [], commands };
-  const configuration = encodeConfiguration({ ...soleVoter(forced), epoch: shard.epoch });
-  const all: readonly Entry[] = [
-    ...kept,
+  const commands = [revisionJump, ...bucketCommands];
+  const batch = { timeStampMs: clock.wallMs(), featureLevel: localMap.featureLevel, sessions: [], commands };
+  const configuration = encodeConfiguration({ ...soleVoterConfiguration(forced), epoch: shard.epoch });
+  const allEntries: readonly RaftEntry[] = [
+    ...keptEntries,
     { term, index: index + 1, type: EntryType.Configuration, data: configuration },
     {
       term,
@@ -182,24 +193,24 @@ function force(
       data: withFailoverNumber(encodeCommandBatch(batch), random.nextU32() || 1),
     },
   ];
-  const raised = {
+  const newHardState = {
     currentTerm: Math.max(term, hardState.currentTerm),
     votedFor: noReplica,
     commitIndex: hardState.commitIndex,
   };
-  wal.appendHardState(shard.id, raised);
-  wal.appendEntries(shard.id, all.slice(all.findIndex((entry, at) => entry !== entries[at])));
-  return { hardState: raised, snapshot, entries: all };
+  wal.appendHardState(shard.id, newHardState);
+  wal.appendEntries(shard.id, allEntries.slice(allEntries.findIndex((entry, position) => entry !== entries[position])));
+  return { hardState: newHardState, snapshot, entries: allEntries };
 }
 
 /**
  * Makes the shard's ordered buckets leap too, including those of which no write has survived. The arc is the one before
  * any split, because the log may lack splits that the map has. A command for a bucket that has left does nothing.
  */
-const orderedLeaps = ({ buckets }: ClusterMap, { start, end }: Arc, expectedRevision: number) =>
+const orderedRevisionJumps = ({ buckets }: ClusterMap, { start, end }: Arc, expectedRevision: number) =>
   buckets.flatMap(({ id, ringTag, isRemoved }) => {
     if (ringTag === undefined || isRemoved) return [];
     const key = orderedPrefix(ringTag);
-    const isHere = ringHash(key) >= start && ringHash(key) < end;
-    return isHere ? [ownCommand(CommandKind.Restore, id, key, { expectedRevision })] : [];
+    const isInArc = ringHash(key) >= start && ringHash(key) < end;
+    return isInArc ? [internalCommand(CommandKind.Restore, id, key, { expectedRevision })] : [];
   });

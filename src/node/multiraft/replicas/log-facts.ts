@@ -3,7 +3,7 @@ import type { ShardId } from '../../../base/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
-export type LogFacts = {
+export type LogSummary = {
   readonly hasReplicas: boolean;
   /** Whether some replica has or may have accepted writes, which means that the cluster is bootstrapped. */
   readonly hasData: boolean;
@@ -12,22 +12,22 @@ export type LogFacts = {
 };
 
 function newestConfiguration({ snapshot, entries }: RecoveredGroup): Configuration {
-  const change = entries.findLast(({ type }) => type === EntryType.Configuration);
-  return change === undefined ? snapshot.configuration : decodeConfiguration(change.data);
+  const configurationEntry = entries.findLast(({ type }) => type === EntryType.Configuration);
+  return configurationEntry === undefined ? snapshot.configuration : decodeConfiguration(configurationEntry.data);
 }
 
-function isSole(group: RecoveredGroup): boolean {
+function isSoleVoter(group: RecoveredGroup): boolean {
   const { voters, outgoing } = newestConfiguration(group);
   return voters.length > 0 && [...voters, ...outgoing].every((id) => id === group.replicaId);
 }
 
-export function logFacts({ recovered, damage }: Pick<Wal, 'recovered' | 'damage'>): LogFacts {
+export function summarizeLog({ recovered, damage }: Pick<Wal, 'recovered' | 'damage'>): LogSummary {
   const groups = [...recovered.values()];
   const hasWrites = ({ snapshot, entries }: RecoveredGroup): boolean =>
     snapshot.index > 0 || entries.some(({ type }) => type === EntryType.Normal);
   return {
     hasReplicas: groups.length > 0,
     hasData: damage !== undefined || groups.some(hasWrites),
-    soleReplicas: groups.filter(isSole).map(({ shardId }) => shardId),
+    soleReplicas: groups.filter(isSoleVoter).map(({ shardId }) => shardId),
   };
 }

@@ -15,7 +15,7 @@
 import { type Logger, type NodeId, type ReplicaId, RingraftError } from '../../../base/index.js';
 import { isMoving, type MapShard, type ShardReport } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import { isPlacedOn } from '../map/local-map.js';
 
 /**
@@ -28,7 +28,7 @@ const nearlyCaughtUpEntries = 16;
  * Throws if the group cannot spare the local replica: BUSY during another membership change, and NO_QUORUM if the other
  * voters are not a majority and so could not add its replacement.
  */
-export function checkDispensable({ raft, shardId, replicaId }: Group): void {
+export function checkDispensable({ raft, shardId, replicaId }: RaftGroup): void {
   const { voters, outgoing, learners } = raft.configuration;
   if (outgoing.length > 0 || learners.length > 0 || !voters.includes(replicaId)) {
     throw new RingraftError('BUSY', `the membership of shard ${shardId} is changing; retry shortly`);
@@ -43,7 +43,7 @@ export function checkDispensable({ raft, shardId, replicaId }: Group): void {
  * once the change is committed. Throws NOT_LEADER, or BUSY if a membership change is in flight or the local map places
  * no replica on that node.
  */
-export function takeInLearner(group: Group, shard: MapShard | undefined, node: NodeId, newId: ReplicaId): void {
+export function addLearner(group: RaftGroup, shard: MapShard | undefined, node: NodeId, newId: ReplicaId): void {
   const { raft } = group;
   const { configuration } = raft;
   if (!raft.isLeader) {
@@ -67,15 +67,15 @@ export function takeInLearner(group: Group, shard: MapShard | undefined, node: N
       `the cluster map of this node does not assign shard ${group.shardId} to ${node} yet; retry shortly`,
     );
   }
-  const proposed = raft.proposeConfiguration({
+  const proposeResult = raft.proposeConfiguration({
     voters: configuration.voters,
     learners: [...configuration.learners.filter((id) => group.nodes.get(id) !== node), newId],
     nodes: { [newId]: node },
   });
   throw new RingraftError(
     'BUSY',
-    typeof proposed === 'string'
-      ? `cannot change the membership of the shard right now (${proposed}); retry shortly`
+    typeof proposeResult === 'string'
+      ? `cannot change the membership of the shard right now (${proposeResult}); retry shortly`
       : 'the membership change is in progress; retry shortly',
   );
 }
@@ -87,39 +87,41 @@ export function takeInLearner(group: Group, shard: MapShard | undefined, node: N
 export type MembershipStep = 'changed' | { readonly invite: NodeId } | undefined;
 
 /** Takes the leader's next step towards the map. Does nothing while an earlier step is in flight. */
-export function stepTowards(group: Group, shard: MapShard, nowMs: number, logger: Logger): MembershipStep {
+export function stepMembership(group: RaftGroup, shard: MapShard, nowMs: number, logger: Logger): MembershipStep {
   const { raft } = group;
   if (!raft.isLeader || isJoint(raft.configuration) || !raft.isConfigurationCommitted) return undefined;
   if (isOutdated(group, shard)) return undefined;
-  const step = new Step(group, shard, nowMs, logger);
-  return step.promote() ?? step.dropLearners() ?? step.dropVoters() ?? step.invite() ?? step.stamp();
+  const planner = new MembershipPlanner(group, shard, nowMs, logger);
+  return (
+    planner.promote() ?? planner.dropLearners() ?? planner.dropVoters() ?? planner.invite() ?? planner.stampEpoch()
+  );
 }
 
 /** Whether this node's map is older than the one that the group's configuration follows. */
-const isOutdated = ({ raft }: Group, shard: MapShard): boolean => (raft.configuration.epoch ?? 0) > shard.epoch;
+const isOutdated = ({ raft }: RaftGroup, shard: MapShard): boolean => (raft.configuration.epoch ?? 0) > shard.epoch;
 
-class Step {
-  private readonly goal: ReadonlySet<NodeId>;
+class MembershipPlanner {
+  private readonly desiredNodes: ReadonlySet<NodeId>;
   private readonly voters: readonly ReplicaId[];
   private readonly learners: readonly ReplicaId[];
 
   constructor(
-    private readonly group: Group,
+    private readonly group: RaftGroup,
     private readonly shard: MapShard,
     private readonly nowMs: number,
     private readonly logger: Logger,
   ) {
-    this.goal = new Set(shard.replicas.map(({ nodeId }) => nodeId));
+    this.desiredNodes = new Set(shard.replicas.map(({ nodeId }) => nodeId));
     ({ voters: this.voters, learners: this.learners } = group.raft.configuration);
   }
 
-  private homeOf(id: ReplicaId): NodeId | undefined {
+  private nodeOf(id: ReplicaId): NodeId | undefined {
     return this.group.nodes.get(id);
   }
 
-  private isWanted(id: ReplicaId): boolean {
-    const home = this.homeOf(id);
-    return home !== undefined && this.goal.has(home);
+  private isDesired(id: ReplicaId): boolean {
+    const node = this.nodeOf(id);
+    return node !== undefined && this.desiredNodes.has(node);
   }
 
   private hasCaughtUp(learner: ReplicaId): boolean {
@@ -131,40 +133,48 @@ class Step {
   /** A sole voter adds two voters at once, because a group of two would stop if either failed. */
   private promoteTwo(): MembershipStep {
     const { shardId, replicaId } = this.group;
-    const isElsewhere = (id: ReplicaId): boolean => this.homeOf(id) !== this.homeOf(replicaId);
-    const two = this.learners.filter((id) => this.isWanted(id) && isElsewhere(id) && this.hasCaughtUp(id)).slice(0, 2);
-    if (two.length < 2) return undefined;
+    const isOnOtherNode = (id: ReplicaId): boolean => this.nodeOf(id) !== this.nodeOf(replicaId);
+    const promotedLearners = this.learners
+      .filter((id) => this.isDesired(id) && isOnOtherNode(id) && this.hasCaughtUp(id))
+      .slice(0, 2);
+    if (promotedLearners.length < 2) return undefined;
     this.logger.info(
-      { shardId, to: two.map((id) => this.homeOf(id)), new: two },
+      { shardId, to: promotedLearners.map((id) => this.nodeOf(id)), new: promotedLearners },
       'promoting two new replicas to voters',
     );
     return this.propose(
-      [...this.voters, ...two],
-      this.learners.filter((id) => !two.includes(id)),
+      [...this.voters, ...promotedLearners],
+      this.learners.filter((id) => !promotedLearners.includes(id)),
     );
   }
 
   /** Promotes a learner that has caught up. It replaces a surplus voter if there is one. */
   promote(): MembershipStep {
     const { raft, replicaId, shardId } = this.group;
-    if (this.voters.length === 1 && this.goal.size > 2) return this.promoteTwo();
+    if (this.voters.length === 1 && this.desiredNodes.size > 2) return this.promoteTwo();
     for (const learner of this.learners) {
-      const node = this.homeOf(learner);
-      const sameHome = this.voters.find((id) => this.homeOf(id) === node);
-      if (sameHome === replicaId || (sameHome === undefined && !this.isWanted(learner))) continue;
+      const node = this.nodeOf(learner);
+      const sameNodeVoter = this.voters.find((id) => this.nodeOf(id) === node);
+      if (sameNodeVoter === replicaId || (sameNodeVoter === undefined && !this.isDesired(learner))) continue;
       if (!this.hasCaughtUp(learner)) continue;
-      const surplus = this.voters.filter((id) => !this.isWanted(id));
-      const others = surplus.filter((id) => id !== replicaId);
+      const surplusVoters = this.voters.filter((id) => !this.isDesired(id));
+      const otherSurplusVoters = surplusVoters.filter((id) => id !== replicaId);
       // Unresponsive voters are replaced first, because each one reduces the group's fault tolerance.
-      const old = sameHome ?? others.find((id) => !raft.isResponsive(id)) ?? others[0];
+      const replacedVoter =
+        sameNodeVoter ?? otherSurplusVoters.find((id) => !raft.isResponsive(id)) ?? otherSurplusVoters[0];
       // If the leader itself is the surplus voter, it transfers leadership to another voter. If all decline, the
       // learner is promoted first and takes over.
-      const isLeaderLeft = old === undefined && surplus.length > 0;
-      if (isLeaderLeft && this.hasHeir()) return this.handOver();
+      const isLeaderSurplus = replacedVoter === undefined && surplusVoters.length > 0;
+      if (isLeaderSurplus && this.hasTransferTarget()) return this.transferLeadership();
       const voters =
-        old === undefined ? [...this.voters, learner] : this.voters.map((id) => (id === old ? learner : id));
-      const from = old === undefined ? undefined : this.homeOf(old);
-      this.logger.info({ shardId, from, to: node, old, new: learner }, 'promoting a new replica to voter');
+        replacedVoter === undefined
+          ? [...this.voters, learner]
+          : this.voters.map((id) => (id === replacedVoter ? learner : id));
+      const from = replacedVoter === undefined ? undefined : this.nodeOf(replacedVoter);
+      this.logger.info(
+        { shardId, from, to: node, old: replacedVoter, new: learner },
+        'promoting a new replica to voter',
+      );
       return this.propose(
         voters,
         this.learners.filter((id) => id !== learner),
@@ -177,35 +187,37 @@ class Step {
    * Whether a remaining voter may still take over. Once one has declined, the leader no longer waits for unresponsive
    * ones.
    */
-  private hasHeir(): boolean {
-    const { raft, replicaId, transferTurns } = this.group;
-    const staying = this.voters.filter((id) => id !== replicaId && this.isWanted(id));
-    const willing = staying.filter((id) => !transferTurns.hasDeclined(raft, id));
-    return willing.some((id) => willing.length === staying.length || raft.isResponsive(id));
+  private hasTransferTarget(): boolean {
+    const { raft, replicaId, transferTargets } = this.group;
+    const remainingVoters = this.voters.filter((id) => id !== replicaId && this.isDesired(id));
+    const undeclinedVoters = remainingVoters.filter((id) => !transferTargets.hasDeclined(raft, id));
+    return undeclinedVoters.some((id) => undeclinedVoters.length === remainingVoters.length || raft.isResponsive(id));
   }
 
   /** Removes the learners whose move was cancelled. */
   dropLearners(): MembershipStep {
     const isReplacement = (id: ReplicaId): boolean =>
-      this.voters.some((other) => this.homeOf(other) === this.homeOf(id));
-    const kept = this.learners.filter((id) => this.isWanted(id) || isReplacement(id));
-    if (kept.length === this.learners.length) return undefined;
-    return this.propose(this.voters, kept);
+      this.voters.some((voter) => this.nodeOf(voter) === this.nodeOf(id));
+    const keptLearners = this.learners.filter((id) => this.isDesired(id) || isReplacement(id));
+    if (keptLearners.length === this.learners.length) return undefined;
+    return this.propose(this.voters, keptLearners);
   }
 
   /** Removes surplus voters once all wanted replicas vote. */
   dropVoters(): MembershipStep {
-    const kept = this.voters.filter((id) => this.isWanted(id));
-    if (kept.length === this.voters.length || kept.length < this.goal.size) return undefined;
-    if (!kept.includes(this.group.replicaId)) return this.handOver();
-    if (this.voters.length - kept.length === 1) return this.propose(kept, this.learners);
+    const keptVoters = this.voters.filter((id) => this.isDesired(id));
+    if (keptVoters.length === this.voters.length || keptVoters.length < this.desiredNodes.size) return undefined;
+    if (!keptVoters.includes(this.group.replicaId)) return this.transferLeadership();
+    if (this.voters.length - keptVoters.length === 1) return this.propose(keptVoters, this.learners);
     // The voters to remove may be needed for the quorum. A quiescent group does not know which are alive, so an entry
     // probes them first.
     const { raft, replicaId } = this.group;
     if (raft.configuration.epoch !== this.shard.epoch) return this.propose(this.voters, this.learners);
-    const isThere = (id: ReplicaId): boolean =>
+    const isUpToDate = (id: ReplicaId): boolean =>
       id === replicaId || (raft.isResponsive(id) && (raft.progressOf(id)?.matchIndex ?? 0) >= raft.configurationIndex);
-    return 2 * kept.filter(isThere).length > kept.length ? this.propose(kept, this.learners) : undefined;
+    return 2 * keptVoters.filter(isUpToDate).length > keptVoters.length
+      ? this.propose(keptVoters, this.learners)
+      : undefined;
   }
 
   /**
@@ -213,19 +225,19 @@ class Step {
    * after the learner was added but before the replica was created, and then knows nothing of it.
    */
   invite(): MembershipStep {
-    for (const node of this.goal) {
-      const isThere = (id: ReplicaId): boolean => this.homeOf(id) === node;
-      if (this.voters.some(isThere)) continue;
-      const answers = (id: ReplicaId): boolean => this.group.raft.progressOf(id)?.isActive === true;
-      if (!this.learners.some((id) => isThere(id) && answers(id))) return { invite: node };
+    for (const node of this.desiredNodes) {
+      const isOnNode = (id: ReplicaId): boolean => this.nodeOf(id) === node;
+      if (this.voters.some(isOnNode)) continue;
+      const isActive = (id: ReplicaId): boolean => this.group.raft.progressOf(id)?.isActive === true;
+      if (!this.learners.some((id) => isOnNode(id) && isActive(id))) return { invite: node };
     }
     return undefined;
   }
 
   /** If the membership already matches the map, this commits the map's epoch before the manager is notified. */
-  stamp(): MembershipStep {
+  stampEpoch(): MembershipStep {
     if (!isMoving(this.shard) || this.group.raft.configuration.epoch === this.shard.epoch) return undefined;
-    const isInPlace = this.voters.length === this.goal.size && this.voters.every((id) => this.isWanted(id));
+    const isInPlace = this.voters.length === this.desiredNodes.size && this.voters.every((id) => this.isDesired(id));
     if (!isInPlace || this.learners.length > 0) return undefined;
     return this.propose(this.voters, this.learners);
   }
@@ -236,13 +248,13 @@ class Step {
   }
 
   /** Transfers leadership to the remaining voters in turn, the most up to date first. */
-  private handOver(): MembershipStep {
-    const { raft, replicaId, transferTurns } = this.group;
-    const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
+  private transferLeadership(): MembershipStep {
+    const { raft, replicaId, transferTargets } = this.group;
+    const matchIndexOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
     const candidates = this.voters
-      .filter((id) => id !== replicaId && this.isWanted(id) && raft.isResponsive(id))
-      .sort((a, b) => matchOf(b) - matchOf(a));
-    return transferTurns.start(raft, candidates, this.nowMs) === undefined ? undefined : 'changed';
+      .filter((id) => id !== replicaId && this.isDesired(id) && raft.isResponsive(id))
+      .sort((a, b) => matchIndexOf(b) - matchIndexOf(a));
+    return transferTargets.start(raft, candidates, this.nowMs) === undefined ? undefined : 'changed';
   }
 }
 
@@ -250,12 +262,12 @@ class Step {
  * The leader's progress report to the manager. Undefined if this replica is not the leader, or the shard is settled
  * both here and in the map.
  */
-export function reportOf({ raft, nodes, shardId }: Group, shard: MapShard): ShardReport | undefined {
+export function shardReportOf({ raft, nodes, shardId }: RaftGroup, shard: MapShard): ShardReport | undefined {
   if (!raft.isLeader) return undefined;
   const { configuration } = raft;
   const { voters, learners } = configuration;
-  const voting = new Set(voters.map((id) => nodes.get(id)));
-  const missing = shard.replicas.map(({ nodeId }) => nodeId).filter((node) => !voting.has(node));
+  const voterNodes = new Set(voters.map((id) => nodes.get(id)));
+  const missing = shard.replicas.map(({ nodeId }) => nodeId).filter((node) => !voterNodes.has(node));
   const isSettled =
     missing.length === 0 &&
     voters.length === shard.replicas.length &&

@@ -12,7 +12,7 @@
  * 3. The state is behind the log's start, or the log is damaged. Acknowledged entries or votes may be missing, so the
  *    replica never votes or acknowledges under its id again. It is replaced (`replica-repair.ts`).
  * 4. The shard is a split-off half whose keys another local replica still has. It stays dormant (`split-replicas.ts`).
- * 5. Data is left of a removed replica or of an interrupted preload. It is deleted once the node serves (`Cleanups`).
+ * 5. Data is left of a removed replica or of an interrupted preload. It is deleted once the node serves (`DeferredCleanups`).
  */
 import {
   type Clock,
@@ -33,23 +33,23 @@ import {
   type StateMachine,
 } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
-import { Group } from '../groups/group.js';
+import { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { SpanOpener } from '../groups/span-opener.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { Claims } from './claims.js';
-import { afterRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
+import type { RangeClaims } from './claims.js';
+import { applyForcedRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
 
-export type OpenGroupsParts = {
+export type OpenGroupsDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly wal: Wal;
   readonly store: StateMachine;
-  readonly notebook: Pick<NodeMetadata, 'firstStart' | 'noteFirstStart'>;
-  readonly maps: LocalMap;
-  /** See `HostParts`. */
-  readonly lostState?: (shardId: ShardId) => string | undefined;
+  readonly nodeMetadata: Pick<NodeMetadata, 'firstStart' | 'saveFirstStart'>;
+  readonly localMap: LocalMap;
+  /** See `HostDeps`. */
+  readonly lostStateReason?: (shardId: ShardId) => string | undefined;
 };
 
 /** A replica that must no longer participate, or that has yet to be created. */
@@ -62,40 +62,40 @@ export type DamagedReplica = {
 };
 
 const replicasPerElectionTimeout = 128;
-const maxCrowding = 10;
+const maxExtraElectionTimeouts = 10;
 
-const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
-const newHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
+const emptyConfiguration: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
+const initialHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
 /** The result of recovering a shard: a log to continue with, or the need for a new replica. */
-type Found = ReplicaLog | { readonly damage: string | undefined };
+type RestoreResult = ReplicaLog | { readonly damage: string | undefined };
 
 type OpenedGroups = {
-  readonly opened: readonly Group[];
-  readonly damaged: readonly DamagedReplica[];
-  readonly dormant: readonly RecoveredGroup[];
+  readonly openedGroups: readonly RaftGroup[];
+  readonly damagedReplicas: readonly DamagedReplica[];
+  readonly dormantGroups: readonly RecoveredGroup[];
 };
 
 /** Takes the deletions that the start does not wait for. Each shard must claim its range from that call on (`claims.ts`). */
-export type Cleanups = {
+export type DeferredCleanups = {
   removeLater(shardId: ShardId): void;
   openLater(group: RecoveredGroup): void;
 };
 
 export async function openGroups(
-  parts: OpenGroupsParts & {
-    readonly claims: Pick<Claims, 'isCovered' | 'isCoveredByOpenState'>;
-    readonly cleanups: Cleanups;
+  deps: OpenGroupsDeps & {
+    readonly claims: Pick<RangeClaims, 'isCovered' | 'isCoveredByOpenState'>;
+    readonly cleanups: DeferredCleanups;
   },
   options: HostOptions,
 ): Promise<OpenedGroups> {
-  const { wal, store, notebook, claims, cleanups } = parts;
-  const mayFound = await beginFirstStart(parts, options);
-  const logs = await withEmptyReplicas(parts, options.nodeId);
-  const opened: Group[] = [];
-  const damaged: DamagedReplica[] = [];
-  const dormant: RecoveredGroup[] = [];
-  for (const shard of await inOrderOfOpening(parts)) {
+  const { wal, store, nodeMetadata, claims, cleanups } = deps;
+  const canBootstrap = await beginFirstStart(deps, options);
+  const logs = await withEmptyReplicas(deps, options.nodeId);
+  const openedGroups: RaftGroup[] = [];
+  const damagedReplicas: DamagedReplica[] = [];
+  const dormantGroups: RecoveredGroup[] = [];
+  for (const shard of await shardsInOpenOrder(deps)) {
     const { id: shardId } = shard;
     const isPlaced = shard.replicas.some(({ nodeId }) => nodeId === options.nodeId);
     const recovered = logs.get(shardId);
@@ -106,7 +106,7 @@ export async function openGroups(
       continue;
     }
     if (claims.isCovered(shardId)) {
-      if (recovered !== undefined) dormant.push(recovered);
+      if (recovered !== undefined) dormantGroups.push(recovered);
       continue;
     }
     const isForcedHere = shard.forced?.nodeId === options.nodeId;
@@ -115,67 +115,67 @@ export async function openGroups(
       continue;
     }
     const position = await store.openShard(shardId);
-    const log = logOfChosenState(parts, options.nodeId, shard, recovered, position) ?? recovered;
-    const found = resumeGroup(parts, options, shard, log, position, mayFound && shard.split === undefined);
-    if ('raft' in found) opened.push(found);
-    else damaged.push(found);
+    const log = logOfChosenState(deps, options.nodeId, shard, recovered, position) ?? recovered;
+    const resumeResult = resumeGroup(deps, options, shard, log, position, canBootstrap && shard.split === undefined);
+    if ('raft' in resumeResult) openedGroups.push(resumeResult);
+    else damagedReplicas.push(resumeResult);
   }
-  await commit(wal);
-  if ((await notebook.firstStart()) !== 'done') await notebook.noteFirstStart('done');
-  return { opened, damaged, dormant };
+  await commitLog(wal);
+  if ((await nodeMetadata.firstStart()) !== 'done') await nodeMetadata.saveFirstStart('done');
+  return { openedGroups, damagedReplicas, dormantGroups };
 }
 
 /**
  * Split-off halves that have a state are opened before their parent shards, and those without one after them
  * (`claims.ts`). The keys of an interrupted preload count as a state, so that no parent claims them.
  */
-async function inOrderOfOpening({ maps, store }: OpenGroupsParts): Promise<readonly MapShard[]> {
-  const first: MapShard[] = [];
-  const others: MapShard[] = [];
-  const orDamaged = (error: unknown): boolean => {
+async function shardsInOpenOrder({ localMap, store }: OpenGroupsDeps): Promise<readonly MapShard[]> {
+  const childShardsWithState: MapShard[] = [];
+  const otherShards: MapShard[] = [];
+  const trueIfUnreadable = (error: unknown): boolean => {
     if (isUnreadable(error)) return true;
     throw error;
   };
   const hasKeys = async (id: ShardId): Promise<boolean> =>
     (await store.hasStateOf(id)) || store.replacer.isPreloaded(id);
-  for (const shard of allShards(maps.current)) {
-    const isFirst = shard.split !== undefined && (await hasKeys(shard.id).catch(orDamaged));
-    (isFirst ? first : others).push(shard);
+  for (const shard of allShards(localMap.current)) {
+    const opensFirst = shard.split !== undefined && (await hasKeys(shard.id).catch(trueIfUnreadable));
+    (opensFirst ? childShardsWithState : otherShards).push(shard);
   }
-  return [...first.reverse(), ...others];
+  return [...childShardsWithState.reverse(), ...otherShards];
 }
 
 /** Returns the replica of an open shard, or why it must be rebuilt. The caller commits the log. */
 export function resumeGroup(
-  parts: OpenGroupsParts,
+  deps: OpenGroupsDeps,
   options: HostOptions,
   shard: MapShard,
   recovered: RecoveredGroup | undefined,
   position: ShardPosition,
-  mayFound = false,
-): Group | DamagedReplica {
-  const { wal, store, maps } = parts;
-  const log = restore(parts, shard, recovered, position, mayFound);
-  const found =
+  canBootstrap = false,
+): RaftGroup | DamagedReplica {
+  const { wal, store, localMap } = deps;
+  const log = restoreLog(deps, shard, recovered, position, canBootstrap);
+  const restoredLog =
     'damage' in log || recovered === undefined
       ? log
-      : afterRecovery(parts, options.nodeId, shard, recovered.replicaId, log);
-  if ('damage' in found)
-    return { shardId: shard.id, replicaId: recovered?.replicaId ?? noReplica, reason: found.damage };
-  const replicaId = recovered?.replicaId ?? foundingReplicaId(maps.current, options.nodeId);
-  if (position.appliedIndex === 0) store.createShard(shard.id, found.snapshot.configuration);
-  if (recovered === undefined) wal.appendGroup(shard.id, replicaId, found.snapshot);
+      : applyForcedRecovery(deps, options.nodeId, shard, recovered.replicaId, log);
+  if ('damage' in restoredLog)
+    return { shardId: shard.id, replicaId: recovered?.replicaId ?? noReplica, reason: restoredLog.damage };
+  const replicaId = recovered?.replicaId ?? foundingReplicaId(localMap.current, options.nodeId);
+  if (position.appliedIndex === 0) store.createShard(shard.id, restoredLog.snapshot.configuration);
+  if (recovered === undefined) wal.appendGroup(shard.id, replicaId, restoredLog.snapshot);
   const group = buildGroup(
-    parts,
+    deps,
     options,
     shard,
     replicaId,
-    found,
+    restoredLog,
     position.appliedIndex,
-    recovered === undefined ? crowdingOf(maps.current) : 0,
+    recovered === undefined ? extraElectionTimeoutsOf(localMap.current) : 0,
   );
   // The node stopped after a split but before it released the log.
-  if (position.keptArc !== undefined && found.snapshot.index === 0) releaseUpTo(wal, group, position);
+  if (position.storedArc !== undefined && restoredLog.snapshot.index === 0) releaseLogUpTo(wal, group, position);
   return group;
 }
 
@@ -183,7 +183,11 @@ export function resumeGroup(
  * Releases the on-disk log of a split shard up to this durable position, so that it no longer starts at its first
  * entry. Memory keeps the entries that followers may lack, but an empty replica gets a snapshot.
  */
-export function releaseUpTo(wal: Wal, group: Group, { appliedIndex, appliedTerm, configuration }: ShardPosition): void {
+export function releaseLogUpTo(
+  wal: Wal,
+  group: RaftGroup,
+  { appliedIndex, appliedTerm, configuration }: ShardPosition,
+): void {
   wal.release(group.shardId, { index: appliedIndex, term: appliedTerm, configuration });
   group.releasedIndex = Math.max(group.releasedIndex, appliedIndex);
   if (group.raft.firstIndex === 1) group.raft.compact(1);
@@ -193,8 +197,8 @@ export function releaseUpTo(wal: Wal, group: Group, { appliedIndex, appliedTerm,
 export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGroup => ({
   shardId,
   replicaId,
-  hardState: newHardState,
-  snapshot: { index: 0, term: 0, configuration: noMembers },
+  hardState: initialHardState,
+  snapshot: { index: 0, term: 0, configuration: emptyConfiguration },
   entries: [],
   damage: undefined,
 });
@@ -204,11 +208,11 @@ export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGro
  * interrupted at any point, and a durable marker lets it resume. Without that marker, an existing log belongs to an
  * earlier incarnation whose state was removed.
  */
-async function beginFirstStart({ notebook, wal }: OpenGroupsParts, { mayFound }: HostOptions): Promise<boolean> {
-  const reached = await notebook.firstStart();
-  if (reached !== 'none') return reached === 'begun';
-  if (!mayFound || wal.recovered.size > 0 || wal.damage !== undefined) return false;
-  await notebook.noteFirstStart('begun');
+async function beginFirstStart({ nodeMetadata, wal }: OpenGroupsDeps, { canBootstrap }: HostOptions): Promise<boolean> {
+  const firstStartStage = await nodeMetadata.firstStart();
+  if (firstStartStage !== 'none') return firstStartStage === 'begun';
+  if (!canBootstrap || wal.recovered.size > 0 || wal.damage !== undefined) return false;
+  await nodeMetadata.saveFirstStart('begun');
   return true;
 }
 
@@ -217,80 +221,87 @@ async function beginFirstStart({ notebook, wal }: OpenGroupsParts, { mayFound }:
  * for its leader.
  */
 export async function createReplica(
-  parts: OpenGroupsParts,
+  deps: OpenGroupsDeps,
   options: HostOptions,
   shard: MapShard,
   replicaId: ReplicaId,
-): Promise<Group> {
-  const { wal, store } = parts;
+): Promise<RaftGroup> {
+  const { wal, store } = deps;
   await store.clearShard(shard.id);
-  const empty = emptyGroup(shard.id, replicaId);
-  store.createShard(shard.id, noMembers);
-  wal.appendGroup(shard.id, replicaId, empty.snapshot);
-  await commit(wal);
-  return buildGroup(parts, options, shard, replicaId, empty, 0);
+  const emptyLog = emptyGroup(shard.id, replicaId);
+  store.createShard(shard.id, emptyConfiguration);
+  wal.appendGroup(shard.id, replicaId, emptyLog.snapshot);
+  await commitLog(wal);
+  return buildGroup(deps, options, shard, replicaId, emptyLog, 0);
 }
 
 /**
  * How many election timeouts the first elections of a new cluster may take in addition. A node elects the leaders of all its replicas
  * at once, with code that V8 has not compiled yet.
  */
-function crowdingOf({ shards, nodes, replication }: ClusterMap): number {
-  const replicas = shards.length * Math.min(1, replication / nodes.length);
-  return Math.min(Math.floor(replicas / replicasPerElectionTimeout), maxCrowding);
+function extraElectionTimeoutsOf({ shards, nodes, replication }: ClusterMap): number {
+  const replicasPerNode = shards.length * Math.min(1, replication / nodes.length);
+  return Math.min(Math.floor(replicasPerNode / replicasPerElectionTimeout), maxExtraElectionTimeouts);
 }
 
 function buildGroup(
-  { clock, random }: OpenGroupsParts,
+  { clock, random }: OpenGroupsDeps,
   options: HostOptions,
   shard: MapShard,
   replicaId: ReplicaId,
-  restored: ReplicaLog,
+  restoredLog: ReplicaLog,
   appliedIndex: number,
-  crowding = 0,
-): Group {
-  const preferred = shard.replicas[0]?.nodeId ?? options.nodeId;
+  extraElectionTimeouts = 0,
+): RaftGroup {
+  const preferredNode = shard.replicas[0]?.nodeId ?? options.nodeId;
   // Replicas other than the preferred leader delay their first election, so that it wins unopposed when all nodes start
   // together. The delay is longer in a new group, where no client is waiting yet.
   const { electionTimeoutMs } = options.raft;
-  const yieldedMs = electionTimeoutMs * (restored.hardState.currentTerm === 0 ? 1 + crowding : 1 / 2);
-  const yieldMs = preferred === options.nodeId ? 0 : yieldedMs;
-  const initial = { ...restored, appliedIndex, yieldMs, firstRetryMs: electionTimeoutMs * Math.min(1, crowding / 4) };
-  const raft = new Raft({ ...options.raft, replicaId }, random, initial, clock.nowMs());
-  return new Group(
+  const nonPreferredDelayMs =
+    electionTimeoutMs * (restoredLog.hardState.currentTerm === 0 ? 1 + extraElectionTimeouts : 1 / 2);
+  const yieldMs = preferredNode === options.nodeId ? 0 : nonPreferredDelayMs;
+  const initialState = {
+    ...restoredLog,
+    appliedIndex,
+    yieldMs,
+    firstRetryMs: electionTimeoutMs * Math.min(1, extraElectionTimeouts / 4),
+  };
+  const raft = new Raft({ ...options.raft, replicaId }, random, initialState, clock.nowMs());
+  return new RaftGroup(
     shard.id,
     replicaId,
-    preferred,
+    preferredNode,
     raft,
     options.raft.maxAppendBytes,
     new SpanOpener({ clock, random }),
   );
 }
 
-function restore(
-  { wal, logger, maps, lostState, store: { damage } }: OpenGroupsParts,
+function restoreLog(
+  { wal, logger, localMap, lostStateReason, store: { damagedShards } }: OpenGroupsDeps,
   shard: MapShard,
   recovered: RecoveredGroup | undefined,
   position: ShardPosition,
-  mayFound: boolean,
-): Found {
+  canBootstrap: boolean,
+): RestoreResult {
   if (recovered === undefined) {
     if (wal.damage !== undefined) return { damage: wal.damage };
     if (position.appliedIndex > 0) return { damage: 'the replica has stored data, but its log is missing' };
     // A replica that was removed and not yet rebuilt must never restart with the initial configuration
     // (docs/internals/pitfalls.md 22).
-    return mayFound ? firstState(maps.current, shard) : { damage: undefined };
+    return canBootstrap ? bootstrapLog(localMap.current, shard) : { damage: undefined };
   }
   if (recovered.damage !== undefined) return { damage: recovered.damage };
   if (position.needsSnapshot) {
     return {
-      damage: damage.reasonOf(shard.id) ?? 'a Raft snapshot was being installed, and its temporary data is missing',
+      damage:
+        damagedShards.reasonOf(shard.id) ?? 'a Raft snapshot was being installed, and its temporary data is missing',
     };
   }
   const { snapshot, entries } = recovered;
   if (position.appliedIndex < snapshot.index) {
-    const gap = `log entries are missing: the log begins after ${snapshot.index}, but the state ends at ${position.appliedIndex}`;
-    return { damage: lostState?.(shard.id) ?? gap };
+    const gapMessage = `log entries are missing: the log begins after ${snapshot.index}, but the state ends at ${position.appliedIndex}`;
+    return { damage: lostStateReason?.(shard.id) ?? gapMessage };
   }
   const lastIndex = entries[entries.length - 1]?.index ?? snapshot.index;
   const appliedTerm = termAt(recovered, position.appliedIndex);
@@ -305,25 +316,29 @@ function restore(
       'the state is ahead of the log: restarting the log after the applied index; no action is needed',
     );
   }
-  const reset = { index: position.appliedIndex, term: position.appliedTerm, configuration: position.configuration };
-  wal.appendSnapshot(shard.id, reset);
-  const hardState = withCommit(atLeastTerm(recovered.hardState, reset.term), reset.index);
+  const resetSnapshot = {
+    index: position.appliedIndex,
+    term: position.appliedTerm,
+    configuration: position.configuration,
+  };
+  wal.appendSnapshot(shard.id, resetSnapshot);
+  const hardState = withCommit(atLeastTerm(recovered.hardState, resetSnapshot.term), resetSnapshot.index);
   wal.appendHardState(shard.id, hardState);
-  return { hardState, snapshot: reset, entries: [] };
+  return { hardState, snapshot: resetSnapshot, entries: [] };
 }
 
 /** The id of a node's initial replicas: its 1-based position among the bootstrap nodes. */
 const foundingReplicaId = (map: ClusterMap, node: NodeId): ReplicaId =>
   replicaId(map.nodes.findIndex(({ id }) => id === node) + 1);
 
-function firstState(map: ClusterMap, shard: MapShard): ReplicaLog {
+function bootstrapLog(map: ClusterMap, shard: MapShard): ReplicaLog {
   const members = shard.replicas.map(({ nodeId }) => [foundingReplicaId(map, nodeId), nodeId] as const);
   const configuration: Configuration = {
-    ...noMembers,
+    ...emptyConfiguration,
     voters: members.map(([id]) => id),
     nodes: Object.fromEntries(members),
   };
-  return { hardState: newHardState, snapshot: { index: 0, term: 0, configuration }, entries: [] };
+  return { hardState: initialHardState, snapshot: { index: 0, term: 0, configuration }, entries: [] };
 }
 
 function termAt({ snapshot, entries }: RecoveredGroup, index: number): number | undefined {
@@ -339,5 +354,5 @@ const atLeastTerm = (hardState: HardState, term: number): HardState =>
   hardState.currentTerm >= term ? hardState : { ...hardState, currentTerm: term, votedFor: noReplica };
 
 /** Resolves once everything appended so far is durable. */
-export const commit = (wal: Wal): Promise<void> =>
+export const commitLog = (wal: Wal): Promise<void> =>
   new Promise((resolve, reject) => wal.commit((error) => (error === undefined ? resolve() : reject(error))));

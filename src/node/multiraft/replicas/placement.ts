@@ -12,9 +12,9 @@ const idleIntervalMs = 1000;
 const busyIntervalMs = 100;
 /** The interval while there are reports for the manager. */
 const reportIntervalMs = 250;
-const soonMs = 10;
+const mapChangeDelayMs = 10;
 
-export type PlacementParts = {
+export type PlacementReconcilerDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly groups: RaftGroups;
@@ -25,47 +25,49 @@ export type PlacementParts = {
   readonly onReports: (reports: readonly ShardReport[]) => void;
 };
 
-export class Placement {
+export class PlacementReconciler {
   private dueMs = 0;
-  private moving: readonly ShardId[] = [];
-  /** The result of `stagesOfMoves` at the last tick. */
-  private stages = '';
+  private movingShards: readonly ShardId[] = [];
+  /** The result of `describeMoveStages` at the last tick. */
+  private moveStages = '';
 
-  constructor(private readonly parts: PlacementParts) {}
+  constructor(private readonly deps: PlacementReconcilerDeps) {}
 
   start(): void {
-    this.dueMs = this.parts.clock.nowMs() + idleIntervalMs;
+    this.dueMs = this.deps.clock.nowMs() + idleIntervalMs;
   }
 
   /** Brings the next step forward, because the map has changed. */
   onMap(map: ClusterMap): void {
-    this.moving = allShards(map).flatMap((shard) => (isMoving(shard) ? [shard.id] : []));
-    this.dueMs = Math.min(this.dueMs, this.parts.clock.nowMs() + soonMs);
+    this.movingShards = allShards(map).flatMap((shard) => (isMoving(shard) ? [shard.id] : []));
+    this.dueMs = Math.min(this.dueMs, this.deps.clock.nowMs() + mapChangeDelayMs);
   }
 
   /** Describes what the next step of each move that is led here waits for. */
-  private stagesOfMoves(): string {
-    let stages = '';
-    for (const shardId of this.moving) {
-      const raft = this.parts.groups.get(shardId)?.raft;
+  private describeMoveStages(): string {
+    let moveStages = '';
+    for (const shardId of this.movingShards) {
+      const raft = this.deps.groups.get(shardId)?.raft;
       if (raft?.isLeader !== true || !raft.isConfigurationCommitted) continue;
-      const following = raft.configuration.learners.filter((id) => raft.progressOf(id)?.state === 'replicate');
-      stages += `${shardId} ${raft.configurationIndex} ${following.length};`;
+      const replicatingLearners = raft.configuration.learners.filter(
+        (id) => raft.progressOf(id)?.state === 'replicate',
+      );
+      moveStages += `${shardId} ${raft.configurationIndex} ${replicatingLearners.length};`;
     }
-    return stages;
+    return moveStages;
   }
 
   check(nowMs: number): void {
-    const { logger, groups, replicas, isUnfit, onReports } = this.parts;
-    const stages = this.stagesOfMoves();
-    if (stages !== this.stages) this.dueMs = nowMs;
-    this.stages = stages;
+    const { logger, groups, replicas, isUnfit, onReports } = this.deps;
+    const moveStages = this.describeMoveStages();
+    if (moveStages !== this.moveStages) this.dueMs = nowMs;
+    this.moveStages = moveStages;
     // A stopping node already transfers its leaderships to any replica that can take them.
-    if (nowMs < this.dueMs || groups.isParting) return;
-    const hasChanged = replicas.step(nowMs);
-    const moved = balanceLeaders(groups, nowMs, logger, isUnfit);
-    for (const group of moved) groups.mark(group);
-    this.dueMs = nowMs + (hasChanged || moved.length > 0 ? busyIntervalMs : idleIntervalMs);
+    if (nowMs < this.dueMs || groups.isShuttingDown) return;
+    const hasChanged = replicas.reconcile(nowMs);
+    const transferredGroups = balanceLeaders(groups, nowMs, logger, isUnfit);
+    for (const group of transferredGroups) groups.markForTurn(group);
+    this.dueMs = nowMs + (hasChanged || transferredGroups.length > 0 ? busyIntervalMs : idleIntervalMs);
     const reports = replicas.reports();
     if (reports.length === 0) return;
     this.dueMs = Math.min(this.dueMs, nowMs + reportIntervalMs);

@@ -16,18 +16,18 @@
 import {
   Backoff,
   type Clock,
-  drawReplicaId,
   firstFeatureLevel,
   type Logger,
   newestFeatureLevel,
   type Random,
   type ReplicaId,
+  randomReplicaId,
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
-import { type AdminAnswer, type AdminRequest, adminSubject, type MapShard } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import { type AdminRequest, type AdminResponse, adminSubject, type MapShard } from '../../../protocol/wire/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -42,37 +42,37 @@ export const replacementRequest = (
   newReplicaId: ReplicaId,
 ): AdminRequest => ({ op: 'replaceReplica', shardId, nodeId, newReplicaId, level });
 
-type Repair = DamagedReplica & { readonly newId: ReplicaId; isCreating: boolean };
+type PendingRepair = DamagedReplica & { readonly newId: ReplicaId; isCreating: boolean };
 
-export type ReplicaRepairParts = {
+export type ReplicaRepairDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly options: HostOptions;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   /** Marks the directory for `level` and creates the empty replica. See `createReplica`. */
-  readonly create: (shard: MapShard, replicaId: ReplicaId, level: number) => Promise<Group>;
+  readonly createReplica: (shard: MapShard, replicaId: ReplicaId, level: number) => Promise<RaftGroup>;
   /** Called when the new replica exists and can start participating. */
-  readonly onCreated: (group: Group) => void;
+  readonly onCreated: (group: RaftGroup) => void;
 };
 
 export class ReplicaRepair {
-  private readonly repairs = new Map<ShardId, Repair>();
+  private readonly repairs = new Map<ShardId, PendingRepair>();
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
   private timer: Timer | undefined;
   private retries = 0;
-  private stopped = false;
-  repaired = 0;
+  private isStopped = false;
+  repairedCount = 0;
 
-  constructor(private readonly parts: ReplicaRepairParts) {
-    this.inbox = parts.bus.newInbox();
+  constructor(private readonly deps: ReplicaRepairDeps) {
+    this.inbox = deps.bus.newInbox();
   }
 
   /** The replicas that wait to be rebuilt. */
-  get waiting(): Iterable<DamagedReplica> {
+  get waitingReplicas(): Iterable<DamagedReplica> {
     return this.repairs.values();
   }
 
@@ -86,8 +86,8 @@ export class ReplicaRepair {
   }
 
   /** Queues a rebuild. `newId` is passed if the leader has already added that learner. */
-  add(replica: DamagedReplica, newId: ReplicaId = drawReplicaId(this.parts.random)): void {
-    const { logger } = this.parts;
+  add(replica: DamagedReplica, newId: ReplicaId = randomReplicaId(this.deps.random)): void {
+    const { logger } = this.deps;
     this.repairs.set(replica.shardId, { ...replica, newId, isCreating: false });
     const { shardId, replicaId, reason } = replica;
     if (reason === undefined) logger.info({ shardId, newId }, 'requesting to join a shard as a new replica');
@@ -96,27 +96,27 @@ export class ReplicaRepair {
         { shardId, replicaId, newId, reason },
         'a replica is unusable and will be rebuilt from its leader. This is automatic; check the disk if it recurs',
       );
-    if (this.subscription !== undefined) this.askSoon();
+    if (this.subscription !== undefined) this.restartRequests();
   }
 
   /**
    * Cancels a rebuild because the map places the shard elsewhere. A replica that is already being created is completed
    * and then removed.
    */
-  drop(shardId: ShardId): void {
+  cancel(shardId: ShardId): void {
     if (this.repairs.get(shardId)?.isCreating === false) this.repairs.delete(shardId);
   }
 
   start(): void {
-    const { bus } = this.parts;
+    const { bus } = this.deps;
     this.subscription = bus.subscribe('client', `${this.inbox}.*`, (message) => {
-      if (!message.noResponders) this.answered(message.subject, message.payload);
+      if (!message.noResponders) this.onResponse(message.subject, message.payload);
     });
-    this.askSoon();
+    this.restartRequests();
   }
 
   stop(): void {
-    this.stopped = true;
+    this.isStopped = true;
     this.timer?.cancel();
     this.subscription?.unsubscribe();
   }
@@ -125,50 +125,51 @@ export class ReplicaRepair {
    * Resets the backoff and asks the leader at once. Its first responses only say that the membership change is in
    * flight, which rarely takes long.
    */
-  private askSoon(): void {
+  private restartRequests(): void {
     this.retries = 0;
-    this.ask();
+    this.sendAndReschedule();
   }
 
-  private ask(): void {
+  private sendAndReschedule(): void {
     this.timer?.cancel();
-    if (this.stopped) return;
-    this.timer = this.parts.clock.after(backoff.delayMs(this.retries++), () => this.ask());
-    this.askAll();
+    if (this.isStopped) return;
+    this.timer = this.deps.clock.after(backoff.delayMs(this.retries++), () => this.sendAndReschedule());
+    this.sendRequests();
   }
 
-  private askAll(): void {
-    const { bus, options, maps } = this.parts;
-    const { nodeId: self } = options;
+  private sendRequests(): void {
+    const { bus, options, localMap } = this.deps;
+    const { nodeId: ownNodeId } = options;
     for (const { shardId, newId, isCreating } of this.repairs.values()) {
       if (isCreating) continue;
       const payload = JSON.stringify(replacementRequest(options, shardId, newId));
-      const shard = maps.shard(shardId);
-      const homes = [...(shard?.replicas ?? []).map(({ nodeId }) => nodeId), ...(shard?.leaving ?? [])];
-      for (const nodeId of homes) {
-        if (nodeId === self) continue;
+      const shard = localMap.shard(shardId);
+      const replicaNodes = [...(shard?.replicas ?? []).map(({ nodeId }) => nodeId), ...(shard?.leaving ?? [])];
+      for (const nodeId of replicaNodes) {
+        if (nodeId === ownNodeId) continue;
         const subject = adminSubject(options.cluster, nodeId);
         bus.publish('client', subject, Buffer.from(payload), { replyTo: `${this.inbox}.${shardId}` });
       }
     }
   }
 
-  private answered(subject: string, payload: Buffer): void {
+  private onResponse(subject: string, payload: Buffer): void {
     const shardId = Number(subject.slice(this.inbox.length + 1)) as ShardId;
     const repair = this.repairs.get(shardId);
-    const answer = JSON.parse(payload.toString()) as AdminAnswer;
-    if (repair === undefined || repair.isCreating || !('member' in answer) || answer.member !== repair.newId) return;
-    const { maps, groups, create, onCreated } = this.parts;
-    const shard = maps.shard(shardId);
+    const response = JSON.parse(payload.toString()) as AdminResponse;
+    if (repair === undefined || repair.isCreating || !('member' in response) || response.member !== repair.newId)
+      return;
+    const { localMap, groups, createReplica, onCreated } = this.deps;
+    const shard = localMap.shard(shardId);
     // A node that a forced recovery has frozen must keep the old state, because it may have reported that state to the
     // recovery.
     if (shard === undefined || groups.hasEnded) return;
     repair.isCreating = true;
-    create(shard, repair.newId, answer.level ?? firstFeatureLevel).then(
+    createReplica(shard, repair.newId, response.level ?? firstFeatureLevel).then(
       (group) => {
         this.repairs.delete(shardId);
-        if (this.stopped) return;
-        this.repaired++;
+        if (this.isStopped) return;
+        this.repairedCount++;
         onCreated(group);
       },
       (error: unknown) => groups.fail(error),

@@ -36,30 +36,30 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { NodeMetadata, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn, type LocalMap } from '../map/local-map.js';
-import { followPreferences } from './balance.js';
-import { Claims } from './claims.js';
+import { applyLeaderPreferences } from './balance.js';
+import { RangeClaims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
-import { checkDispensable, reportOf, stepTowards } from './membership.js';
-import { type Cleanups, commit, createReplica, type DamagedReplica, openGroups } from './open-groups.js';
+import { checkDispensable, shardReportOf, stepMembership } from './membership.js';
+import { commitLog, createReplica, type DamagedReplica, type DeferredCleanups, openGroups } from './open-groups.js';
 import { RemovalPacing } from './removal-pacing.js';
 import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
 
-export type RemovalFollower = {
+export type ReplicaRemovalListener = {
   /** Called when a replica stops participating. All operations that wait for it must be answered. */
-  onRemoved(group: Group): void;
+  onRemoved(group: RaftGroup): void;
 };
 
-export type CutFollower = {
+export type ReplicaSplitListener = {
   /** Called when a split has moved keys out of the replica. */
-  onCut(group: Group): void;
+  onSplit(group: RaftGroup): void;
 };
 
-export type ReplicasParts = {
+export type ReplicasDeps = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
@@ -67,167 +67,167 @@ export type ReplicasParts = {
   readonly wal: Wal;
   readonly store: StateMachine;
   /** The store of the leaderless buckets. */
-  readonly objects?: Pick<StateMachine, 'demand'>;
-  readonly notebook: Pick<NodeMetadata, 'firstStart' | 'noteFirstStart'>;
-  readonly maps: LocalMap;
+  readonly leaderlessStore?: Pick<StateMachine, 'foregroundActivity'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'firstStart' | 'saveFirstStart'>;
+  readonly localMap: LocalMap;
   readonly directoryLevel: DirectoryLevel;
   readonly groups: RaftGroups;
   /** See `DiskSpaceMonitor`. */
   readonly diskSpace?: { readonly state: string };
-  readonly removalFollowers: readonly RemovalFollower[];
-  readonly cutFollowers?: readonly CutFollower[];
+  readonly removalListeners: readonly ReplicaRemovalListener[];
+  readonly splitListeners?: readonly ReplicaSplitListener[];
   /** Resolves once the map, or a newer one, is durable. */
-  readonly keepMap: () => Promise<void>;
+  readonly persistMap: () => Promise<void>;
   /** Whether envelopes from the node have arrived recently. */
-  readonly isHeard?: (node: NodeId) => boolean;
-  /** See `HostParts`. */
-  readonly lostState?: (shardId: ShardId) => string | undefined;
+  readonly hasRecentContact?: (node: NodeId) => boolean;
+  /** See `HostDeps`. */
+  readonly lostStateReason?: (shardId: ShardId) => string | undefined;
 };
 
 const installPollMs = 20;
 
-export type Invitation = Extract<AdminRequest, { op: 'hostReplica' }>;
+export type ReplicaInvitation = Extract<AdminRequest, { op: 'hostReplica' }>;
 
 export class Replicas {
-  private readonly removing = new Set<ShardId>();
+  private readonly removingShards = new Set<ShardId>();
   /** The shards whose removal an earlier incarnation did not finish. */
-  private readonly leftovers: ShardId[] = [];
+  private readonly unfinishedRemovals: ShardId[] = [];
   private readonly repair: ReplicaRepair;
-  private readonly removals: RemovalPacing;
-  readonly claims: Claims;
-  readonly halves: SplitReplicas;
+  private readonly removalPacing: RemovalPacing;
+  readonly claims: RangeClaims;
+  readonly splitReplicas: SplitReplicas;
   /** The shards that were placed here but had no replica at the last check. */
-  private missing: ReadonlySet<ShardId> = new Set();
-  private isConfirmed = false;
+  private missingShards: ReadonlySet<ShardId> = new Set();
+  private isMapConfirmed = false;
   /** Set by `hurryRemovals`, until no removal is left. */
   private isHurried = false;
-  removed = 0;
+  removedCount = 0;
 
   constructor(
-    private readonly parts: ReplicasParts,
+    private readonly deps: ReplicasDeps,
     private readonly options: HostOptions,
   ) {
     this.repair = new ReplicaRepair({
-      ...parts,
+      ...deps,
       options,
-      create: async (shard, replicaId, level) => {
-        await parts.keepMap();
-        await parts.directoryLevel.raise(level);
-        return createReplica(parts, options, shard, replicaId);
+      createReplica: async (shard, replicaId, level) => {
+        await deps.persistMap();
+        await deps.directoryLevel.raise(level);
+        return createReplica(deps, options, shard, replicaId);
       },
-      onCreated: (group) => this.begin(group),
+      onCreated: (group) => this.startReplica(group),
     });
-    this.removals = new RemovalPacing({
-      clock: parts.clock,
-      demand: () => parts.store.demand() + (parts.objects?.demand() ?? 0),
-      isMoving: () => parts.maps.current.shards.some(isMoving),
+    this.removalPacing = new RemovalPacing({
+      clock: deps.clock,
+      demand: () => deps.store.foregroundActivity() + (deps.leaderlessStore?.foregroundActivity() ?? 0),
+      isMoving: () => deps.localMap.current.shards.some(isMoving),
       isAwaited: () => this.isRemovalAwaited,
     });
     const isChanging = (id: ShardId): boolean =>
-      this.removing.has(id) || this.repair.isWaiting(id) || this.halves.isChanging(id);
-    this.claims = new Claims({ ...parts, isChanging });
-    this.halves = new SplitReplicas({
-      ...parts,
+      this.removingShards.has(id) || this.repair.isWaiting(id) || this.splitReplicas.isChanging(id);
+    this.claims = new RangeClaims({ ...deps, isChanging });
+    this.splitReplicas = new SplitReplicas({
+      ...deps,
       options,
       claims: this.claims,
-      onCut: (group) => {
-        for (const follower of parts.cutFollowers ?? []) follower.onCut(group);
+      onSplit: (group) => {
+        for (const listener of deps.splitListeners ?? []) listener.onSplit(group);
       },
-      onBegun: (group) => this.beginHalf(group),
+      onStarted: (group) => this.startChildShard(group),
       onDamaged: (replica) => this.repair.add(replica),
     });
   }
 
   /** Recovers the replicas from disk. */
   async open(): Promise<void> {
-    const cleanups: Cleanups = {
+    const cleanups: DeferredCleanups = {
       removeLater: (shardId) => {
-        this.removing.add(shardId);
-        this.leftovers.push(shardId);
+        this.removingShards.add(shardId);
+        this.unfinishedRemovals.push(shardId);
       },
-      openLater: (group) => this.halves.openLater(group),
+      openLater: (group) => this.splitReplicas.openLater(group),
     };
-    const { opened, damaged, dormant } = await openGroups(
-      { ...this.parts, claims: this.claims, cleanups },
+    const { openedGroups, damagedReplicas, dormantGroups } = await openGroups(
+      { ...this.deps, claims: this.claims, cleanups },
       this.options,
     );
-    for (const group of dormant) this.halves.addDormant(group);
-    for (const group of opened) this.add(group);
-    for (const replica of damaged) this.repair.add(replica);
+    for (const group of dormantGroups) this.splitReplicas.addDormant(group);
+    for (const group of openedGroups) this.add(group);
+    for (const replica of damagedReplicas) this.repair.add(replica);
   }
 
   start(): void {
     this.repair.start();
-    this.halves.start();
-    for (const shardId of this.leftovers.splice(0)) this.remove(shardId);
-    for (const group of this.parts.groups) this.parts.groups.mark(group);
+    this.splitReplicas.start();
+    for (const shardId of this.unfinishedRemovals.splice(0)) this.remove(shardId);
+    for (const group of this.deps.groups) this.deps.groups.markForTurn(group);
   }
 
   stop(): void {
     this.repair.stop();
-    this.halves.stop();
+    this.splitReplicas.stop();
   }
 
   /** The replicas that wait to be rebuilt. */
-  get waiting(): Iterable<DamagedReplica> {
-    return this.repair.waiting;
+  get waitingReplicas(): Iterable<DamagedReplica> {
+    return this.repair.waitingReplicas;
   }
 
   /** The ids of this node's active replicas and dormant split-off halves. */
-  get ids(): ReadonlySet<ReplicaId> {
-    return new Set([...[...this.parts.groups].map(({ replicaId }) => replicaId), ...this.halves.dormantIds]);
+  get replicaIds(): ReadonlySet<ReplicaId> {
+    return new Set([...[...this.deps.groups].map(({ replicaId }) => replicaId), ...this.splitReplicas.dormantIds]);
   }
 
   /** Whether a local replica is being rebuilt, created or removed. */
   get isReplacing(): boolean {
-    for (const _ of this.repair.waiting) return true;
-    return this.removing.size > 0;
+    for (const _ of this.repair.waitingReplicas) return true;
+    return this.removingShards.size > 0;
   }
 
   /** Whether a replica's state is being split, cleared, or detached from its log. */
   get isChangingState(): boolean {
-    return this.halves.isBusy || this.repair.isCreating || this.removing.size > 0;
+    return this.splitReplicas.isBusy || this.repair.isCreating || this.removingShards.size > 0;
   }
 
   /** Tells the running removals that a forced recovery waits for them. */
   hurryRemovals(): void {
-    this.isHurried = this.removing.size > 0;
+    this.isHurried = this.removingShards.size > 0;
   }
 
   get counters(): Readonly<Record<string, number>> {
     return {
-      replicasRebuilt: this.repair.repaired,
-      replicasRemoved: this.removed,
-      splitsApplied: this.halves.splitsApplied,
+      replicasRebuilt: this.repair.repairedCount,
+      replicasRemoved: this.removedCount,
+      splitsApplied: this.splitReplicas.splitsApplied,
     };
   }
 
-  private add(group: Group): void {
-    const { groups, maps } = this.parts;
-    followPreferences(group, maps, this.options.nodeId);
+  private add(group: RaftGroup): void {
+    const { groups, localMap } = this.deps;
+    applyLeaderPreferences(group, localMap, this.options.nodeId);
     groups.add(group);
   }
 
-  private begin(group: Group): void {
-    const { groups, logger } = this.parts;
+  private startReplica(group: RaftGroup): void {
+    const { groups, logger } = this.deps;
     this.add(group);
     logger.info({ shardId: group.shardId, replicaId: group.replicaId }, 'started a new replica');
-    groups.mark(group);
+    groups.markForTurn(group);
   }
 
   /** Starts the replica of a split-off half, which inherits any damage of its parent. */
-  private beginHalf(group: Group): void {
-    const { damage } = this.parts.store;
-    this.begin(group);
-    const reason = damage.reasonOf(group.shardId);
-    if (reason !== undefined) damage.onDamaged(group.shardId, reason);
+  private startChildShard(group: RaftGroup): void {
+    const { damagedShards } = this.deps.store;
+    this.startReplica(group);
+    const reason = damagedShards.reasonOf(group.shardId);
+    if (reason !== undefined) damagedShards.onDamaged(group.shardId, reason);
   }
 
   /** Adopts the map if it is newer. Throws CONFIG if it belongs to another cluster. */
-  adopt(map: ClusterMap): boolean {
-    const { maps, groups } = this.parts;
-    if (!maps.adopt(map)) return false;
-    for (const group of groups) followPreferences(group, maps, this.options.nodeId);
+  adoptMap(map: ClusterMap): boolean {
+    const { localMap, groups } = this.deps;
+    if (!localMap.adopt(map)) return false;
+    for (const group of groups) applyLeaderPreferences(group, localMap, this.options.nodeId);
     this.removeObsolete();
     return true;
   }
@@ -236,37 +236,37 @@ export class Replicas {
    * Adopts a map that was the manager's current one during this incarnation, which allows removals. Throws CONFIG if it
    * belongs to another cluster.
    */
-  confirm(map: ClusterMap): boolean {
-    this.isConfirmed = true;
-    const isNewer = this.adopt(map);
+  confirmMap(map: ClusterMap): boolean {
+    this.isMapConfirmed = true;
+    const isNewer = this.adoptMap(map);
     if (!isNewer) this.removeObsolete();
     return isNewer;
   }
 
   private removeObsolete(): void {
-    const { maps, groups, store, logger } = this.parts;
-    if (!this.isConfirmed || !maps.isFounded) return;
+    const { localMap, groups, store, logger } = this.deps;
+    if (!this.isMapConfirmed || !localMap.isFounded) return;
     for (const group of [...groups]) {
-      const shard = maps.shard(group.shardId);
-      if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.installing) continue;
+      const shard = localMap.shard(group.shardId);
+      if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.isInstalling) continue;
       // A leader that the map places elsewhere is already deposed (invariant 1). It is removed by a later step, once it
       // has noticed. A sole voter from a rolled-back disk would never notice, and is removed now.
-      if (group.raft.isLeader && !group.isOfOlderDisk) continue;
+      if (group.raft.isLeader && !group.isFromRolledBackDisk) continue;
       logger.info(
         { shardId: shard.id, replicaId: group.replicaId },
         'removing a replica that the map places elsewhere',
       );
-      this.release(group);
+      this.retireReplica(group);
       this.remove(shard.id);
     }
-    for (const { shardId } of [...this.repair.waiting]) {
-      const shard = maps.shard(shardId);
+    for (const { shardId } of [...this.repair.waitingReplicas]) {
+      const shard = localMap.shard(shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
-      this.repair.drop(shardId);
+      this.repair.cancel(shardId);
       // The old state is removed, because it would use space and block its split-off halves.
-      if (this.repair.isWaiting(shardId) || !store.places.isOpen(shardId)) continue;
+      if (this.repair.isWaiting(shardId) || !store.openShards.isOpen(shardId)) continue;
       // A replica that was found damaged at start is still in the log, and would pin its segments.
-      this.parts.wal.appendTombstone(shardId);
+      this.deps.wal.appendTombstone(shardId);
       this.remove(shardId);
     }
   }
@@ -276,42 +276,42 @@ export class Replicas {
    * replica of the same keys.
    */
   private get isRemovalAwaited(): boolean {
-    const { diskSpace, groups, store, maps } = this.parts;
+    const { diskSpace, groups, store, localMap } = this.deps;
     if (this.isHurried || groups.hasEnded || (diskSpace !== undefined && diskSpace.state !== 'roomy')) return true;
-    if (store.damage.index !== undefined || [...store.damage.known()].length > 0) return true;
+    if (store.damagedShards.indexDamage !== undefined || [...store.damagedShards.entries()].length > 0) return true;
     for (const group of groups) if (group.damage !== undefined) return true;
-    const isBlocked = (id: ShardId): boolean => this.removing.has(id) || this.halves.isExpected(id);
+    const isBlocked = (id: ShardId): boolean => this.removingShards.has(id) || this.splitReplicas.isExpected(id);
     const isMissing = (shard: MapShard): boolean =>
       groups.get(shard.id) === undefined && isPlacedOn(shard, this.options.nodeId);
-    return allShards(maps.current).some((shard) => isMissing(shard) && isBlocked(shard.id));
+    return allShards(localMap.current).some((shard) => isMissing(shard) && isBlocked(shard.id));
   }
 
   private remove(shardId: ShardId): void {
-    this.removing.add(shardId);
-    this.removeData(shardId).catch((error: unknown) => this.parts.groups.fail(error));
+    this.removingShards.add(shardId);
+    this.removeData(shardId).catch((error: unknown) => this.deps.groups.fail(error));
   }
 
   private async removeData(shardId: ShardId): Promise<void> {
-    await commit(this.parts.wal);
-    await this.removals.run((work) => this.parts.store.removeShard(shardId, work));
-    this.removed++;
-    this.removing.delete(shardId);
-    if (this.removing.size === 0) this.isHurried = false;
+    await commitLog(this.deps.wal);
+    await this.removalPacing.run((pacer) => this.deps.store.removeShard(shardId, pacer));
+    this.removedCount++;
+    this.removingShards.delete(shardId);
+    if (this.removingShards.size === 0) this.isHurried = false;
   }
 
   /** From here on, no output of the replica reaches the log, the state or the network. The caller commits the log. */
-  private release(group: Group): void {
-    this.halves.leaveVoters(group);
-    this.end(group);
+  private retireReplica(group: RaftGroup): void {
+    this.splitReplicas.logPendingChildVoters(group);
+    this.deactivate(group);
   }
 
-  private end(group: Group): void {
-    const { groups, removalFollowers, wal } = this.parts;
+  private deactivate(group: RaftGroup): void {
+    const { groups, removalListeners, wal } = this.deps;
     group.isRemoved = true;
     groups.remove(group);
-    for (const follower of removalFollowers) follower.onRemoved(group);
+    for (const listener of removalListeners) listener.onRemoved(group);
     // The next turn sends the resulting responses.
-    groups.schedule();
+    groups.scheduleTurn();
     wal.appendTombstone(group.shardId);
   }
 
@@ -320,7 +320,7 @@ export class Replicas {
    * during a membership change, and NO_QUORUM if the other voters are not a majority.
    */
   rebuild(shardId: ShardId, reason: string): void {
-    const group = this.parts.groups.get(shardId);
+    const group = this.deps.groups.get(shardId);
     if (group === undefined && this.repair.isWaiting(shardId)) {
       throw new RingraftError(
         'BUSY',
@@ -333,20 +333,20 @@ export class Replicas {
   }
 
   /** Like `rebuild`, for a replica whose successor is already a learner (`successors.ts`). */
-  giveWay(group: Group, reason: string, successor: ReplicaId): void {
+  replaceWithSuccessor(group: RaftGroup, reason: string, successor: ReplicaId): void {
     this.replace(group, reason, successor);
   }
 
-  private replace(group: Group, reason: string | undefined, successor?: ReplicaId): void {
+  private replace(group: RaftGroup, reason: string | undefined, successor?: ReplicaId): void {
     const { shardId, replicaId } = group;
-    this.release(group);
-    this.removing.add(shardId);
-    commit(this.parts.wal).then(
+    this.retireReplica(group);
+    this.removingShards.add(shardId);
+    commitLog(this.deps.wal).then(
       () => {
-        this.removing.delete(shardId);
+        this.removingShards.delete(shardId);
         this.repair.add({ shardId, replicaId, reason }, successor);
       },
-      (error: unknown) => this.parts.groups.fail(error),
+      (error: unknown) => this.deps.groups.fail(error),
     );
   }
 
@@ -354,18 +354,23 @@ export class Replicas {
    * Rebuilds replicas that may have lost entries and votes. Shards split off from them do not inherit their votes.
    * Resolves once no restart can bring the old replicas back.
    */
-  async condemn(condemned: readonly Group[], isLostHalf: (id: ReplicaId) => boolean, reason: string): Promise<void> {
-    const { wal, clock, groups } = this.parts;
-    for (const group of condemned) {
-      this.end(group);
-      this.removing.add(group.shardId);
+  async discardAndRebuild(
+    suspectGroups: readonly RaftGroup[],
+    isLostChildShard: (id: ReplicaId) => boolean,
+    reason: string,
+  ): Promise<void> {
+    const { wal, clock, groups } = this.deps;
+    for (const group of suspectGroups) {
+      this.deactivate(group);
+      this.removingShards.add(group.shardId);
     }
-    this.halves.dropDormant(isLostHalf);
-    await commit(wal);
+    this.splitReplicas.dropDormant(isLostChildShard);
+    await commitLog(wal);
     // The new replica clears the state, so a running snapshot installation must finish first.
-    while (condemned.some(({ installing }) => installing) && !groups.hasEnded) await pause(clock, installPollMs);
-    for (const { shardId, replicaId } of condemned) {
-      this.removing.delete(shardId);
+    while (suspectGroups.some(({ isInstalling }) => isInstalling) && !groups.hasEnded)
+      await pause(clock, installPollMs);
+    for (const { shardId, replicaId } of suspectGroups) {
+      this.removingShards.delete(shardId);
       this.repair.add({ shardId, replicaId, reason });
     }
   }
@@ -374,31 +379,28 @@ export class Replicas {
    * Handles a leader's invitation to host a replica. Throws BUSY if the local map does not place it here, or the node
    * is not ready.
    */
-  accept({ shardId, term, configurationIndex, members }: Invitation): void {
+  acceptInvitation({ shardId, term, configurationIndex, members }: ReplicaInvitation): void {
     const id = shardId as ShardId;
-    const shard = this.parts.maps.shard(id);
-    const isInTheWay = this.removing.has(id) || this.halves.isExpected(id);
-    if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isInTheWay) {
+    const shard = this.deps.localMap.shard(id);
+    const isBlocked = this.removingShards.has(id) || this.splitReplicas.isExpected(id);
+    if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isBlocked) {
       throw new RingraftError(
         'BUSY',
         `this node cannot create a replica of shard ${shardId} yet: its cluster map does not assign the shard to it, or a removal or split is in progress; retry shortly`,
       );
     }
-    const group = this.parts.groups.get(id);
+    const group = this.deps.groups.get(id);
     if (group === undefined) {
       if (!this.repair.isWaiting(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
       return;
     }
     const { raft, replicaId } = group;
-    if (members.includes(replicaId) || raft.isLeader || group.installing || term < raft.currentTerm) return;
+    if (members.includes(replicaId) || raft.isLeader || group.isInstalling || term < raft.currentTerm) return;
     const { voters, learners } = raft.configuration;
     const isMember = voters.includes(replicaId) || learners.includes(replicaId);
     // This is a stale invitation from before the replica was added.
     if (isMember && raft.configurationIndex >= configurationIndex) return;
-    this.parts.logger.info(
-      { shardId, replicaId },
-      'found a stale replica of a shard that was moved away: replacing it',
-    );
+    this.deps.logger.info({ shardId, replicaId }, 'found a stale replica of a shard that was moved away: replacing it');
     this.replace(group, undefined);
   }
 
@@ -406,23 +408,23 @@ export class Replicas {
    * Reconciles the local replicas, and the membership of the groups led here, with the map. Returns whether anything
    * changed.
    */
-  step(nowMs: number): boolean {
+  reconcile(nowMs: number): boolean {
     // A split counts as a change, because the manager is waiting for the new half's report.
-    let hasChanged = this.parts.maps.isSplitting;
+    let hasChanged = this.deps.localMap.isSplitting;
     this.removeObsolete();
-    this.halves.wake();
-    this.beginMissing();
-    for (const group of this.parts.groups) {
+    this.splitReplicas.startUncovered();
+    this.createMissing();
+    for (const group of this.deps.groups) {
       if (!group.raft.isLeader) continue;
-      const shard = this.parts.maps.shard(group.shardId);
-      const step = shard === undefined ? undefined : stepTowards(group, shard, nowMs, this.parts.logger);
-      if (step === undefined) {
+      const shard = this.deps.localMap.shard(group.shardId);
+      const membershipStep = shard === undefined ? undefined : stepMembership(group, shard, nowMs, this.deps.logger);
+      if (membershipStep === undefined) {
         this.inviteSilentVoters(group);
         continue;
       }
       hasChanged = true;
-      if (step === 'changed') this.parts.groups.mark(group);
-      else this.invite(group, step.invite);
+      if (membershipStep === 'changed') this.deps.groups.markForTurn(group);
+      else this.invite(group, membershipStep.invite);
     }
     return hasChanged;
   }
@@ -431,45 +433,46 @@ export class Replicas {
    * Creates a replica that is placed here but was missing at two checks in a row. Its invitation, or the result of it,
    * was lost.
    */
-  private beginMissing(): void {
-    const { maps } = this.parts;
-    const missing = new Set<ShardId>();
-    for (const { id, replicas, isLost } of this.isConfirmed ? allShards(maps.current) : []) {
+  private createMissing(): void {
+    const { localMap } = this.deps;
+    const missingShards = new Set<ShardId>();
+    for (const { id, replicas, isLost } of this.isMapConfirmed ? allShards(localMap.current) : []) {
       if (isLost === true) continue;
-      if (this.parts.groups.get(id) !== undefined || this.removing.has(id) || this.repair.isWaiting(id)) continue;
-      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.halves.isExpected(id)) continue;
-      missing.add(id);
-      if (this.missing.has(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
+      if (this.deps.groups.get(id) !== undefined || this.removingShards.has(id) || this.repair.isWaiting(id)) continue;
+      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.splitReplicas.isExpected(id)) continue;
+      missingShards.add(id);
+      if (this.missingShards.has(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
     }
-    this.missing = missing;
+    this.missingShards = missingShards;
   }
 
   /**
    * Invites live nodes whose voter does not respond. Such a node may run on a rolled-back disk that has only an earlier
    * replica of the shard.
    */
-  private inviteSilentVoters(group: Group): void {
+  private inviteSilentVoters(group: RaftGroup): void {
     const { raft, nodes } = group;
     const { voters, outgoing, learners } = raft.configuration;
     if (outgoing.length > 0 || !raft.isConfigurationCommitted) return;
     for (const id of voters) {
       const node = nodes.get(id);
-      if (node === undefined || raft.progressOf(id)?.isActive !== false || !this.parts.isHeard?.(node)) continue;
-      const isReplaced = learners.some((other) => nodes.get(other) === node && raft.progressOf(other)?.isActive);
+      if (node === undefined || raft.progressOf(id)?.isActive !== false || !this.deps.hasRecentContact?.(node))
+        continue;
+      const isReplaced = learners.some((learner) => nodes.get(learner) === node && raft.progressOf(learner)?.isActive);
       if (!isReplaced) this.invite(group, node);
     }
   }
 
-  private invite({ shardId, raft }: Group, node: NodeId): void {
+  private invite({ shardId, raft }: RaftGroup, node: NodeId): void {
     const { voters, learners } = raft.configuration;
-    const invitation: Invitation = {
+    const invitation: ReplicaInvitation = {
       op: 'hostReplica',
       shardId,
       term: raft.currentTerm,
       configurationIndex: raft.configurationIndex,
       members: [...voters, ...learners],
     };
-    const { bus, logger } = this.parts;
+    const { bus, logger } = this.deps;
     try {
       bus.publish('client', adminSubject(this.options.cluster, node), Buffer.from(JSON.stringify(invitation)));
     } catch (error) {
@@ -483,9 +486,9 @@ export class Replicas {
   /** The reports of the groups led here that do not match the map. */
   reports(): readonly ShardReport[] {
     const reports: ShardReport[] = [];
-    for (const group of this.parts.groups) {
-      const shard = this.parts.maps.shard(group.shardId);
-      const report = shard === undefined ? undefined : reportOf(group, shard);
+    for (const group of this.deps.groups) {
+      const shard = this.deps.localMap.shard(group.shardId);
+      const report = shard === undefined ? undefined : shardReportOf(group, shard);
       if (report !== undefined) reports.push(report);
     }
     return reports;

@@ -3,7 +3,7 @@
  * and votes, so they are condemned: discarded and rebuilt.
  *
  * There are two kinds of proof. A shard's leader names an entry that the local replica acknowledged and no longer has
- * (`Audit`). Or a peer has received a greater log mark from this node than the disk has. The log mark is a counter that
+ * (`RollbackAudit`). Or a peer has received a greater log mark from this node than the disk has. The log mark is a counter that
  * grows with every synced log write, and every envelope carries it. Nodes keep each other's marks only in memory, so a
  * rollback of the whole cluster is not detected.
  *
@@ -18,84 +18,86 @@
  */
 import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
 import type { LogCounters } from '../../../protocol/wire/index.js';
-import { type Configuration, type Contradiction, type Message, members } from '../../../raft/index.js';
+import { type Configuration, type Contradiction, membersOf, type RaftMessage } from '../../../raft/index.js';
 import { firstLogMarkOf, logMarksPerIncarnation, type NodeMetadata } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { RollbackPort } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { Replicas } from './replicas.js';
 import { SupersededError } from './superseded-error.js';
 
-export type RollbackWatchParts = {
+export type RollbackDetectorDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: HostOptions;
   readonly wal: Pick<Wal, 'durableBatch'>;
-  readonly notebook: Pick<NodeMetadata, 'logMarkBase' | 'noteLogMarkBase' | 'noteIncarnation'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'logMarkBase' | 'saveLogMarkBase' | 'saveIncarnation'>;
   readonly groups: RaftGroups;
-  readonly peers: Pick<RaftPeers, 'haveAllTestified'>;
-  readonly replicas: Pick<Replicas, 'ids' | 'condemn'>;
+  readonly peers: Pick<RaftPeers, 'haveAllReported'>;
+  readonly replicas: Pick<Replicas, 'replicaIds' | 'discardAndRebuild'>;
   /** Called when the local leaderless replicas may lack writes that they acknowledged. */
   readonly onRollback: () => void;
-  /** See `HostParts`. */
+  /** See `HostDeps`. */
   readonly restart?: () => void;
 };
 
-const olderDisk = 'this node runs on an older copy of its disk';
+const olderDiskMessage = 'this node runs on an older copy of its disk';
 
-function isReplaceable({ raft, replicaId }: Group): boolean {
+function isReplaceable({ raft, replicaId }: RaftGroup): boolean {
   const { voters, outgoing } = raft.configuration;
-  return [voters, outgoing].every((half) => !half.includes(replicaId) || 2 * (half.length - 1) > half.length);
+  return [voters, outgoing].every(
+    (voterSet) => !voterSet.includes(replicaId) || 2 * (voterSet.length - 1) > voterSet.length,
+  );
 }
 
-export class RollbackWatch implements RollbackPort {
+export class RollbackDetector implements RollbackPort {
   readonly counters = { rollbacksFound: 0 };
-  private base = 0;
+  private logMarkBase = 0;
   private readonly startBatch: number;
   /** The ids of the replicas that were on disk at start. Cleared once they are condemned. */
-  private startIds: ReadonlySet<ReplicaId> = new Set();
+  private replicaIdsAtStart: ReadonlySet<ReplicaId> = new Set();
   /** The replicas kept by invariant 4, each with the configuration that it had on the rolled-back disk. */
-  private readonly kept = new Map<Group, Configuration>();
-  private waitsUntilMs = Number.NEGATIVE_INFINITY;
+  private readonly keptGroups = new Map<RaftGroup, Configuration>();
+  private votesBlockedUntilMs = Number.NEGATIVE_INFINITY;
   private isRestarting = false;
 
-  constructor(private readonly parts: RollbackWatchParts) {
-    this.startBatch = parts.wal.durableBatch;
+  constructor(private readonly deps: RollbackDetectorDeps) {
+    this.startBatch = deps.wal.durableBatch;
   }
 
   /** Must be called after the replicas are open, and before any envelope is sent. */
   async open(): Promise<void> {
-    this.base = await this.parts.notebook.logMarkBase();
-    this.startIds = this.parts.replicas.ids;
+    this.logMarkBase = await this.deps.nodeMetadata.logMarkBase();
+    this.replicaIdsAtStart = this.deps.replicas.replicaIds;
   }
 
   start(): void {
-    const { clock, options } = this.parts;
-    if (this.startBatch > 0) this.waitsUntilMs = clock.nowMs() + options.raft.electionTimeoutMs;
+    const { clock, options } = this.deps;
+    if (this.startBatch > 0) this.votesBlockedUntilMs = clock.nowMs() + options.raft.electionTimeoutMs;
   }
 
   get logMark(): number {
-    return this.base + this.parts.wal.durableBatch;
+    return this.logMarkBase + this.deps.wal.durableBatch;
   }
 
   onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogCounters): void {
-    const isOlderStart = earlierLogMark > this.base + this.startBatch;
-    if ((!isOlderStart && heardLogMark <= this.logMark) || this.parts.groups.hasEnded) return;
+    const isFromEarlierStart = earlierLogMark > this.logMarkBase + this.startBatch;
+    if ((!isFromEarlierStart && heardLogMark <= this.logMark) || this.deps.groups.hasEnded) return;
     // If the greater mark is from this very incarnation, the machine may have been resumed with its memory, and every
     // replica is suspect.
-    const ids = isOlderStart ? this.startIds : this.parts.replicas.ids;
-    this.condemn(
-      ids,
+    const replicaIds = isFromEarlierStart ? this.replicaIdsAtStart : this.deps.replicas.replicaIds;
+    this.handleRollback(
+      replicaIds,
       `${from} has seen writes that are missing from the log of this node`,
       Math.max(heardLogMark, earlierLogMark),
     );
   }
 
   onHigherIncarnation(from: NodeId, incarnation: number): void {
-    const { logger, notebook, groups, options, restart } = this.parts;
+    const { logger, nodeMetadata, groups, options, restart } = this.deps;
     if (this.isRestarting || groups.hasEnded || restart === undefined) return;
     this.isRestarting = true;
     const fields = { from, known: incarnation, own: options.incarnation };
@@ -103,69 +105,73 @@ export class RollbackWatch implements RollbackPort {
       fields,
       'another node has seen a later start of this node than its disk records, so the disk may be an older copy: restarting with a higher incarnation number. Keep the other nodes running until this one is ready',
     );
-    notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
+    nodeMetadata.saveIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
 
   onSuperseded(from: NodeId): void {
-    const { groups, options } = this.parts;
+    const { groups, options } = this.deps;
     groups.fail(
       new SupersededError(options.nodeId, `another process with the same name, which ${from} is in contact with`),
     );
   }
 
   /** Hot path. */
-  admits(group: Group, { type, from }: Message, nowMs: number): boolean {
+  admitsMessage(group: RaftGroup, { type, from }: RaftMessage, nowMs: number): boolean {
     // After a start, elections wait until all peers have reported the log mark that they last received from this node,
     // because any of them may prove that its disk was rolled back.
     if (type === 'VoteRequest' || type === 'VoteResponse') {
-      return nowMs >= this.waitsUntilMs || this.parts.peers.haveAllTestified;
+      return nowMs >= this.votesBlockedUntilMs || this.deps.peers.haveAllReported;
     }
-    if (this.kept.size === 0 || (type !== 'AppendRequest' && type !== 'HeartbeatRequest')) return true;
+    if (this.keptGroups.size === 0 || (type !== 'AppendRequest' && type !== 'HeartbeatRequest')) return true;
     const { configuration } = group.raft;
-    if (this.kept.get(group) !== configuration || members(configuration).includes(from)) return true;
+    if (this.keptGroups.get(group) !== configuration || membersOf(configuration).includes(from)) return true;
     // The shard has gained replicas since the disk was copied, and one of them leads, so the kept replica can be
     // rebuilt.
-    this.kept.delete(group);
-    this.giveUp((id) => id === group.replicaId, [group]);
+    this.keptGroups.delete(group);
+    this.rebuildReplicas((id) => id === group.replicaId, [group]);
     return false;
   }
 
-  onContradiction(group: Group, { type, detail }: Contradiction): void {
-    const { logger, groups, replicas } = this.parts;
+  onContradiction(group: RaftGroup, { type, detail }: Contradiction): void {
+    const { logger, groups, replicas } = this.deps;
     const { shardId, replicaId, raft } = group;
     switch (type) {
       case 'forgotten':
-        if (!this.kept.has(group) || isReplaceable(group)) {
-          this.condemn(this.startIds.has(replicaId) ? this.startIds : replicas.ids, `shard ${shardId}: ${detail}`, 0);
+        if (!this.keptGroups.has(group) || isReplaceable(group)) {
+          this.handleRollback(
+            this.replicaIdsAtStart.has(replicaId) ? this.replicaIdsAtStart : replicas.replicaIds,
+            `shard ${shardId}: ${detail}`,
+            0,
+          );
         }
         // A replica that had to be kept forces a new election. With two voters, the other one has every committed entry
         // and is elected again.
-        if (!group.isRemoved) raft.leaveTerm();
+        if (!group.isRemoved) raft.resumeInLaterTerm();
         break;
       case 'twoLeaders':
         logger.error(
           { shardId, detail },
           'a member has voted twice, probably after starting from an older copy of its disk: forcing a new election. See docs/backup.md#an-older-copy-of-a-disk',
         );
-        raft.leaveTerm();
+        raft.resumeInLaterTerm();
         break;
       case 'leaderLacksCommitted':
-        this.setAside(group, detail);
+        this.quarantine(group, detail);
         return;
       default:
         assertNever(type);
     }
-    groups.mark(group);
+    groups.markForTurn(group);
   }
 
   /**
    * Marks the replica as damaged, so that other replicas serve in its place. It may have the last copy of acknowledged
    * writes, so only an operator may have it rebuilt.
    */
-  private setAside(group: Group, detail: string): void {
-    const { logger, options } = this.parts;
+  private quarantine(group: RaftGroup, detail: string): void {
+    const { logger, options } = this.deps;
     const { shardId } = group;
-    group.hasStandIn = true;
+    group.hasHealthyReplacement = true;
     if (group.damage !== undefined) return;
     const advice = `\`kvctl shard rebuild ${shardId} --node ${options.nodeId}\` discards them`;
     group.damage = `it has writes that the other replicas lost: ${detail}. ${advice}`;
@@ -175,42 +181,45 @@ export class RollbackWatch implements RollbackPort {
   }
 
   /** `seenMark` is the greatest log mark of this node that a peer is known to have received. */
-  private condemn(ids: ReadonlySet<ReplicaId>, proof: string, seenMark: number): void {
-    const { logger, groups, options, onRollback } = this.parts;
-    const suspects = [...groups].filter(({ replicaId }) => ids.has(replicaId));
-    const kept = suspects.filter((group) => !isReplaceable(group));
-    const replaced = suspects.filter(isReplaceable);
-    this.startIds = new Set();
-    this.base = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerIncarnation;
+  private handleRollback(replicaIds: ReadonlySet<ReplicaId>, proof: string, seenMark: number): void {
+    const { logger, groups, options, onRollback } = this.deps;
+    const suspectGroups = [...groups].filter(({ replicaId }) => replicaIds.has(replicaId));
+    const keptGroups = suspectGroups.filter((group) => !isReplaceable(group));
+    const replacedGroups = suspectGroups.filter(isReplaceable);
+    this.replicaIdsAtStart = new Set();
+    this.logMarkBase = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerIncarnation;
     // A node that started without replicas has none to rebuild. Only its log mark must advance.
-    if (ids.size > 0) {
+    if (replicaIds.size > 0) {
       this.counters.rollbacksFound++;
-      const shards = replaced.map(({ shardId }) => shardId);
+      const shards = replacedGroups.map(({ shardId }) => shardId);
       logger.error(
         { proof, shards },
-        `${olderDisk}: its replicas are rebuilt from the other nodes. Keep those running until this node is ready`,
+        `${olderDiskMessage}: its replicas are rebuilt from the other nodes. Keep those running until this node is ready`,
       );
       onRollback();
     }
-    for (const group of kept) {
-      group.isOfOlderDisk = true;
-      this.kept.set(group, group.raft.configuration);
+    for (const group of keptGroups) {
+      group.isFromRolledBackDisk = true;
+      this.keptGroups.set(group, group.raft.configuration);
     }
-    if (kept.length > 0) {
-      const shards = kept.map(({ shardId }) => shardId);
+    if (keptGroups.length > 0) {
+      const shards = keptGroups.map(({ shardId }) => shardId);
       logger.error(
         { shards },
         'these shards have too few other replicas for a rebuild: they continue from the older copy of the disk, and may have lost writes (docs/backup.md#an-older-copy-of-a-disk)',
       );
     }
-    this.giveUp((id) => ids.has(id) && !kept.some(({ replicaId }) => replicaId === id), replaced);
+    this.rebuildReplicas(
+      (id) => replicaIds.has(id) && !keptGroups.some(({ replicaId }) => replicaId === id),
+      replacedGroups,
+    );
   }
 
-  private giveUp(isLostHalf: (id: ReplicaId) => boolean, replaced: readonly Group[]): void {
-    const { replicas, notebook, groups } = this.parts;
+  private rebuildReplicas(isLostChildShard: (id: ReplicaId) => boolean, replacedGroups: readonly RaftGroup[]): void {
+    const { replicas, nodeMetadata, groups } = this.deps;
     replicas
-      .condemn(replaced, isLostHalf, olderDisk)
-      .then(() => notebook.noteLogMarkBase(this.base))
+      .discardAndRebuild(replacedGroups, isLostChildShard, olderDiskMessage)
+      .then(() => nodeMetadata.saveLogMarkBase(this.logMarkBase))
       .catch((error: unknown) => groups.fail(error));
   }
 }

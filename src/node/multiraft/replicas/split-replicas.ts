@@ -15,68 +15,68 @@ import type { MapShard, SplitRecord } from '../../../protocol/wire/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
 import {
   type ShardPosition,
-  type SplitFollower,
+  type SplitListener,
   type StateMachine,
-  splitOrderOf,
+  splitRecordOf,
 } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup } from '../../../storage/wal/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
-import type { Claims } from './claims.js';
-import { isChosen } from './forced-replicas.js';
+import type { RangeClaims } from './claims.js';
+import { isChosenReplica } from './forced-replicas.js';
 import {
-  commit,
+  commitLog,
   type DamagedReplica,
   emptyGroup,
-  type OpenGroupsParts,
-  releaseUpTo,
+  type OpenGroupsDeps,
+  releaseLogUpTo,
   resumeGroup,
 } from './open-groups.js';
 
 const mapPollMs = 20;
 
-export type SplitReplicasParts = OpenGroupsParts & {
+export type SplitReplicasDeps = OpenGroupsDeps & {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: StateMachine;
   readonly options: HostOptions;
   readonly groups: RaftGroups;
-  readonly claims: Claims;
+  readonly claims: RangeClaims;
   /** Resolves once the map, or a newer one, is durable. */
-  readonly keepMap: () => Promise<void>;
+  readonly persistMap: () => Promise<void>;
   /** Called when a split has moved keys out of the group. */
-  readonly onCut: (group: Group) => void;
-  readonly onBegun: (group: Group) => void;
+  readonly onSplit: (group: RaftGroup) => void;
+  readonly onStarted: (group: RaftGroup) => void;
   readonly onDamaged: (replica: DamagedReplica) => void;
 };
 
-export class SplitReplicas implements SplitFollower {
+export class SplitReplicas implements SplitListener {
   /** The halves that are in the log but whose range is still covered by an ancestor's state. */
-  private readonly dormant = new Map<ShardId, RecoveredGroup>();
+  private readonly dormantGroups = new Map<ShardId, RecoveredGroup>();
   /** The halves whose states are being created, opened or removed. */
-  private readonly changing = new Set<ShardId>();
+  private readonly changingShards = new Set<ShardId>();
   /** The parent and its position right after the split, by the new half's id. */
-  private readonly cuts = new Map<ShardId, { readonly group: Group; readonly position: ShardPosition }>();
+  private readonly splitPoints = new Map<ShardId, { readonly group: RaftGroup; readonly position: ShardPosition }>();
   /** The parent shards whose states are being split. */
-  private readonly cutting = new Set<ShardId>();
-  private readonly deferred: ShardId[] = [];
+  private readonly splittingShards = new Set<ShardId>();
+  private readonly deferredShards: ShardId[] = [];
   private isStopped = false;
   splitsApplied = 0;
 
-  constructor(private readonly parts: SplitReplicasParts) {}
+  constructor(private readonly deps: SplitReplicasDeps) {}
 
   /** Opens the replicas that were passed to `openLater`. */
   start(): void {
-    for (const shardId of this.deferred.splice(0)) this.change(shardId);
+    for (const shardId of this.deferredShards.splice(0)) this.startInBackground(shardId);
   }
 
   /** Keeps a replica, split off or not, dormant until `start` has opened its state in the background. */
   openLater(group: RecoveredGroup): void {
     this.addDormant(group);
-    this.changing.add(group.shardId);
-    this.deferred.push(group.shardId);
+    this.changingShards.add(group.shardId);
+    this.deferredShards.push(group.shardId);
   }
 
   stop(): void {
@@ -85,149 +85,166 @@ export class SplitReplicas implements SplitFollower {
 
   /** Registers a dormant half that an earlier incarnation left in the log. */
   addDormant(group: RecoveredGroup): void {
-    this.dormant.set(group.shardId, group);
+    this.dormantGroups.set(group.shardId, group);
   }
 
   /** Whether a split has started and the replica of its new half is not running yet. */
   get isBusy(): boolean {
-    return this.cutting.size + this.changing.size > 0;
+    return this.splittingShards.size + this.changingShards.size > 0;
   }
 
   get dormantIds(): readonly ReplicaId[] {
-    return [...this.dormant.values()].map(({ replicaId }) => replicaId);
+    return [...this.dormantGroups.values()].map(({ replicaId }) => replicaId);
   }
 
   /** Discards the matching dormant halves, which then never participate under their ids. The caller commits the log. */
   dropDormant(isLost: (id: ReplicaId) => boolean): void {
-    for (const { shardId, replicaId } of [...this.dormant.values()]) {
+    for (const { shardId, replicaId } of [...this.dormantGroups.values()]) {
       if (!isLost(replicaId)) continue;
-      this.parts.wal.appendTombstone(shardId);
-      this.dormant.delete(shardId);
+      this.deps.wal.appendTombstone(shardId);
+      this.dormantGroups.delete(shardId);
     }
   }
 
   isChanging(shardId: ShardId): boolean {
-    return this.changing.has(shardId);
+    return this.changingShards.has(shardId);
   }
 
   /** Whether a split is responsible for the shard's local replica, so that no other component may create one. */
   isExpected(shardId: ShardId): boolean {
-    return this.dormant.has(shardId) || this.changing.has(shardId) || this.parts.claims.isCovered(shardId);
+    return this.dormantGroups.has(shardId) || this.changingShards.has(shardId) || this.deps.claims.isCovered(shardId);
   }
 
   async prepare(shardId: ShardId, { into }: SplitRecord, voters: Configuration['voters']): Promise<boolean> {
-    const { clock, groups, maps } = this.parts;
+    const { clock, groups, localMap } = this.deps;
     const group = groups.get(shardId);
-    const goesOn = (): boolean => group?.isRemoved === false && !groups.hasEnded && !this.isStopped;
-    while (goesOn() && maps.shard(into) === undefined) await pause(clock, mapPollMs);
-    if (group === undefined || !goesOn()) return false;
-    await this.sow(group, voters, [maps.shard(into) as MapShard]);
-    if (goesOn()) this.cutting.add(shardId);
-    return goesOn();
+    const canContinue = (): boolean => group?.isRemoved === false && !groups.hasEnded && !this.isStopped;
+    while (canContinue() && localMap.shard(into) === undefined) await pause(clock, mapPollMs);
+    if (group === undefined || !canContinue()) return false;
+    await this.persistChildGroups(group, voters, [localMap.shard(into) as MapShard]);
+    if (canContinue()) this.splittingShards.add(shardId);
+    return canContinue();
   }
 
   /** Resolves once a snapshot of the group whose range ends at `arcEnd` may be installed. */
-  async prepareSnapshot(group: Group, arcEnd: number): Promise<void> {
-    const { maps, store } = this.parts;
-    const claimEnd = store.places.arcOf(group.shardId)?.end ?? 0;
-    const skipped = maps.halvesOf(group.shardId).filter(({ arcStart }) => arcStart >= arcEnd && arcStart < claimEnd);
-    if (skipped.length > 0) await this.sow(group, store.places.positionOf(group.shardId).configuration.voters, skipped);
+  async prepareSnapshot(group: RaftGroup, arcEnd: number): Promise<void> {
+    const { localMap, store } = this.deps;
+    const claimEnd = store.openShards.arcOf(group.shardId)?.end ?? 0;
+    const skippedChildShards = localMap
+      .childShardsOf(group.shardId)
+      .filter(({ arcStart }) => arcStart >= arcEnd && arcStart < claimEnd);
+    if (skippedChildShards.length > 0)
+      await this.persistChildGroups(
+        group,
+        store.openShards.positionOf(group.shardId).configuration.voters,
+        skippedChildShards,
+      );
   }
 
   /**
    * Called before a replica is removed. For each of its committed but unapplied splits, logs a replica of the new half,
    * because that half counts on this node's vote. The caller commits the log.
    */
-  leaveVoters(group: Group): void {
-    const { maps, store } = this.parts;
+  logPendingChildVoters(group: RaftGroup): void {
+    const { localMap, store } = this.deps;
     const { raft, shardId } = group;
-    if (maps.halvesOf(shardId).length === 0) return;
-    let { voters } = store.places.positionOf(shardId).configuration;
-    for (const entry of raft.unapplied.filter(({ index }) => index <= raft.commitIndex)) {
+    if (localMap.childShardsOf(shardId).length === 0) return;
+    let { voters } = store.openShards.positionOf(shardId).configuration;
+    for (const entry of raft.unappliedEntries.filter(({ index }) => index <= raft.commitIndex)) {
       if (entry.type === EntryType.Configuration) ({ voters } = decodeConfiguration(entry.data));
-      const into = splitOrderOf(entry)?.into;
-      const half = into === undefined ? undefined : maps.shard(into);
-      if (half !== undefined) this.appendGroups(group, voters, [half]);
+      const into = splitRecordOf(entry)?.into;
+      const childShard = into === undefined ? undefined : localMap.shard(into);
+      if (childShard !== undefined) this.appendGroups(group, voters, [childShard]);
     }
   }
 
-  private async sow(old: Group, voters: Configuration['voters'], halves: readonly MapShard[]): Promise<void> {
-    await this.parts.keepMap();
-    if (old.isRemoved || this.isStopped) return;
-    this.appendGroups(old, voters, halves);
-    await commit(this.parts.wal);
+  private async persistChildGroups(
+    parentGroup: RaftGroup,
+    voters: Configuration['voters'],
+    childShards: readonly MapShard[],
+  ): Promise<void> {
+    await this.deps.persistMap();
+    if (parentGroup.isRemoved || this.isStopped) return;
+    this.appendGroups(parentGroup, voters, childShards);
+    await commitLog(this.deps.wal);
   }
 
   /** Learners get no replica of a half, unless a forced recovery has chosen them. */
-  private appendGroups({ replicaId }: Group, voters: Configuration['voters'], halves: readonly MapShard[]): void {
-    const { wal, claims, options } = this.parts;
-    for (const half of halves) {
-      const isForced = isChosen(half, options.nodeId, replicaId);
+  private appendGroups(
+    { replicaId }: RaftGroup,
+    voters: Configuration['voters'],
+    childShards: readonly MapShard[],
+  ): void {
+    const { wal, claims, options } = this.deps;
+    for (const childShard of childShards) {
+      const isForced = isChosenReplica(childShard, options.nodeId, replicaId);
       if (!voters.includes(replicaId) && !isForced) continue;
       // A replica that a forced recovery created from a discarded replica's state has a new id. Its split-off half
       // replaces a dormant one with the old id.
-      const dormant = this.dormant.get(half.id);
-      if (dormant !== undefined && (dormant.replicaId === replicaId || !isForced)) continue;
-      if (!isPlacedOn(half, options.nodeId) || !claims.isCovered(half.id)) continue;
-      const group = emptyGroup(half.id, replicaId);
-      wal.appendGroup(half.id, replicaId, group.snapshot);
-      this.dormant.set(half.id, group);
+      const dormantGroup = this.dormantGroups.get(childShard.id);
+      if (dormantGroup !== undefined && (dormantGroup.replicaId === replicaId || !isForced)) continue;
+      if (!isPlacedOn(childShard, options.nodeId) || !claims.isCovered(childShard.id)) continue;
+      const group = emptyGroup(childShard.id, replicaId);
+      wal.appendGroup(childShard.id, replicaId, group.snapshot);
+      this.dormantGroups.set(childShard.id, group);
     }
   }
 
-  onCut(shardId: ShardId, { into }: SplitRecord): void {
-    const { groups, store, onCut } = this.parts;
-    this.changing.add(into);
+  onSplit(shardId: ShardId, { into }: SplitRecord): void {
+    const { groups, store, onSplit } = this.deps;
+    this.changingShards.add(into);
     this.splitsApplied++;
     const group = groups.get(shardId);
     if (group === undefined) return;
-    this.cuts.set(into, { group, position: store.places.positionOf(shardId) });
-    onCut(group);
+    this.splitPoints.set(into, { group, position: store.openShards.positionOf(shardId) });
+    onSplit(group);
   }
 
   onEnded(shardId: ShardId, { into }: SplitRecord): void {
-    this.cutting.delete(shardId);
-    if (!this.changing.has(into)) return;
-    const { wal, logger } = this.parts;
-    const cut = this.cuts.get(into);
-    this.cuts.delete(into);
-    if (cut?.group.isRemoved === false) releaseUpTo(wal, cut.group, cut.position);
+    this.splittingShards.delete(shardId);
+    if (!this.changingShards.has(into)) return;
+    const { wal, logger } = this.deps;
+    const splitPoint = this.splitPoints.get(into);
+    this.splitPoints.delete(into);
+    if (splitPoint?.group.isRemoved === false) releaseLogUpTo(wal, splitPoint.group, splitPoint.position);
     logger.info({ shardId, into }, 'split a shard');
-    this.change(into);
+    this.startInBackground(into);
   }
 
   /** Starts the split-off halves that were dormant and whose range no ancestor's local state covers any more. */
-  wake(): void {
-    const { groups, claims } = this.parts;
+  startUncovered(): void {
+    const { groups, claims } = this.deps;
     // An ancestor's installed snapshot reaches the log a few turns after the engine. The half waits until it has.
     const isInstalling = (shardId: ShardId): boolean =>
-      claims.originsOf(shardId).some((id) => groups.get(id)?.installing);
-    for (const shardId of [...this.dormant.keys()].sort((one, other) => one - other)) {
-      if (!this.changing.has(shardId) && !claims.isCovered(shardId) && !isInstalling(shardId)) this.change(shardId);
+      claims.ancestorsOf(shardId).some((id) => groups.get(id)?.isInstalling);
+    for (const shardId of [...this.dormantGroups.keys()].sort((a, b) => a - b)) {
+      if (!this.changingShards.has(shardId) && !claims.isCovered(shardId) && !isInstalling(shardId))
+        this.startInBackground(shardId);
     }
   }
 
-  private change(shardId: ShardId): void {
+  private startInBackground(shardId: ShardId): void {
     if (this.isStopped) return;
-    this.changing.add(shardId);
-    this.begin(shardId).catch((error: unknown) => this.parts.groups.fail(error));
+    this.changingShards.add(shardId);
+    this.startReplica(shardId).catch((error: unknown) => this.deps.groups.fail(error));
   }
 
-  private async begin(shardId: ShardId): Promise<void> {
-    const { store, wal, maps, groups, options, onBegun, onDamaged } = this.parts;
-    const shard = maps.shard(shardId) as MapShard;
-    if (!store.places.isOpen(shardId)) await store.openShard(shardId);
+  private async startReplica(shardId: ShardId): Promise<void> {
+    const { store, wal, localMap, groups, options, onStarted, onDamaged } = this.deps;
+    const shard = localMap.shard(shardId) as MapShard;
+    if (!store.openShards.isOpen(shardId)) await store.openShard(shardId);
     if (this.isStopped || groups.hasEnded) return;
-    const recovered = this.dormant.get(shardId);
-    const found = recovered && resumeGroup(this.parts, options, shard, recovered, store.places.positionOf(shardId));
-    if (found === undefined) await store.removeShard(shardId);
-    else await commit(wal);
+    const recovered = this.dormantGroups.get(shardId);
+    const resumeResult =
+      recovered && resumeGroup(this.deps, options, shard, recovered, store.openShards.positionOf(shardId));
+    if (resumeResult === undefined) await store.removeShard(shardId);
+    else await commitLog(wal);
     if (this.isStopped || groups.hasEnded) return;
-    const wasDropped = !this.dormant.delete(shardId);
-    this.changing.delete(shardId);
-    if (found === undefined) return;
-    if (wasDropped) onDamaged({ shardId, replicaId: found.replicaId, reason: undefined });
-    else if ('raft' in found) onBegun(found);
-    else onDamaged(found);
+    const wasDropped = !this.dormantGroups.delete(shardId);
+    this.changingShards.delete(shardId);
+    if (resumeResult === undefined) return;
+    if (wasDropped) onDamaged({ shardId, replicaId: resumeResult.replicaId, reason: undefined });
+    else if ('raft' in resumeResult) onStarted(resumeResult);
+    else onDamaged(resumeResult);
   }
 }

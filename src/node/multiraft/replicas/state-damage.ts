@@ -1,7 +1,7 @@
 /**
  * Handles local replicas whose state in the engine is corrupt. Their logs and votes are still valid, so they keep
  * voting and acknowledging until they can be spared. Meanwhile other replicas lead, serve reads and send snapshots, and
- * then a new replica replaces them. A readable replica that has diverged from the majority (`Comparisons`) is treated
+ * then a new replica replaces them. A readable replica that has diverged from the majority (`ReplicaComparisons`) is treated
  * the same way.
  *
  * Invariants:
@@ -13,21 +13,21 @@
 import type { Logger, ReplicaId, ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { TakeoverCandidates } from '../groups/takeover-candidates.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads.js';
 import type { Replicas } from './replicas.js';
-import { Successors, type SuccessorsParts } from './successors.js';
+import { SuccessorReservations, type SuccessorReservationsDeps } from './successors.js';
 
-export type StateDamageParts = SuccessorsParts & {
+export type StateDamageHandlerDeps = SuccessorReservationsDeps & {
   readonly logger: Logger;
-  readonly maps: LocalMap;
-  readonly store: Pick<StateMachine, 'damage' | 'isStuck' | 'digests'>;
+  readonly localMap: LocalMap;
+  readonly store: Pick<StateMachine, 'damagedShards' | 'isStuck' | 'digests'>;
   readonly groups: RaftGroups;
-  readonly replicas: Pick<Replicas, 'isReplacing' | 'giveWay'>;
-  readonly reads: Pick<ShardReads, 'giveUp'>;
+  readonly replicas: Pick<Replicas, 'isReplacing' | 'replaceWithSuccessor'>;
+  readonly reads: Pick<ShardReads, 'failWaitingReads'>;
   readonly peers: RaftPeers;
   /**
    * Rebuilds the engine, because compactions would fail on its damaged files forever. Called once, when every local
@@ -37,105 +37,105 @@ export type StateDamageParts = SuccessorsParts & {
   readonly renewState?: (reason: string) => void;
 };
 
-const replaceEveryMs = 1000;
+const replaceIntervalMs = 1000;
 /**
  * The damage reason for a replica whose successor an earlier incarnation requested. It implies nothing about the
  * engine's files.
  */
 // This text must stay: it is stored with the shard's damage record, and compared after a restart.
-const askedBefore = 'an earlier life of this node asked for another replica';
+const earlierReplacementReason = 'an earlier life of this node asked for another replica';
 /**
  * How long the leader's permission to be replaced is valid. The leader renews it every two seconds while all other
  * replicas are healthy.
  */
-const mayGoForMs = 5000;
+const replacePermissionMs = 5000;
 /** The maximum lag of the other replicas at which a leader can be spared. */
 const maxLagEntries = 1000;
 
-export class StateDamage {
+export class StateDamageHandler {
   /**
    * The first damage found in this incarnation. It concerns the engine's files, so replacing the shard's state does not
    * clear it.
    */
   private reason: string | undefined;
   /** Whether some replicas must be replaced although the engine is undamaged. */
-  private hasOutgoing = false;
+  private hasReplicasToReplace = false;
   private isRenewing = false;
   private nextReplaceMs = 0;
-  private nextLookMs = 0;
+  private nextResumeMs = 0;
 
-  private readonly successors: Successors;
+  private readonly successors: SuccessorReservations;
 
-  constructor(private readonly parts: StateDamageParts) {
-    this.successors = new Successors(parts);
+  constructor(private readonly deps: StateDamageHandlerDeps) {
+    this.successors = new SuccessorReservations(deps);
   }
 
   /** Handles the damage found so far, and subscribes to further reports. */
   start(): void {
-    const { damage } = this.parts.store;
-    damage.onDamaged = (shardId, reason) => this.note(shardId, reason);
-    for (const [shardId, reason] of damage.known()) this.note(shardId, reason);
-    damage.onDamagedIndex = (reason) => this.noteIndex(reason);
-    if (damage.index !== undefined) this.noteIndex(damage.index);
+    const { damagedShards } = this.deps.store;
+    damagedShards.onDamaged = (shardId, reason) => this.onShardDamaged(shardId, reason);
+    for (const [shardId, reason] of damagedShards.entries()) this.onShardDamaged(shardId, reason);
+    damagedShards.onDamagedIndex = (reason) => this.onIndexDamaged(reason);
+    if (damagedShards.indexDamage !== undefined) this.onIndexDamaged(damagedShards.indexDamage);
   }
 
   /**
    * Handles a damaged ordered key index. No shard has lost data, because a new engine rebuilds the index from the
    * shards' data.
    */
-  private noteIndex(reason: string): void {
-    this.parts.logger.error(
+  private onIndexDamaged(reason: string): void {
+    this.deps.logger.error(
       { reason },
       'the ordered index is damaged: other nodes serve scans until this node has rebuilt its state; check the disk',
     );
     this.reason ??= `the ordered index: ${reason}`;
   }
 
-  private note(shardId: ShardId, reason: string): void {
-    const { logger, groups } = this.parts;
+  private onShardDamaged(shardId: ShardId, reason: string): void {
+    const { logger, groups } = this.deps;
     logger.error(
       { shardId, reason },
       'the state of a replica is damaged: other replicas will take over; check the disk',
     );
-    if (reason === askedBefore) this.hasOutgoing = true;
+    if (reason === earlierReplacementReason) this.hasReplicasToReplace = true;
     else this.reason ??= `shard ${shardId}: ${reason}`;
     const group = groups.get(shardId);
-    if (group !== undefined) this.mark(group, reason);
+    if (group !== undefined) this.markDamaged(group, reason);
   }
 
-  private mark(group: Group, reason: string): void {
+  private markDamaged(group: RaftGroup, reason: string): void {
     group.damage = reason;
     group.takeoverCandidates = new TakeoverCandidates();
     // Until the next check, assume that another voter can take over if there is one.
-    group.hasStandIn = group.raft.configuration.voters.length > 1;
+    group.hasHealthyReplacement = group.raft.configuration.voters.length > 1;
   }
 
   /**
    * Handles the leader's report that this replica's digest at `index` differed from the majority's. See `AdminRequest`
-   * for `mayGo`.
+   * for `canReplace`.
    */
-  outvote(group: Group, index: number, mayGo: boolean, nowMs: number): void {
-    const { store, logger } = this.parts;
+  onOutvoted(group: RaftGroup, index: number, canReplace: boolean, nowMs: number): void {
+    const { store, logger } = this.deps;
     const { shardId } = group;
     // An unreadable state is already being handled as engine damage.
-    if (store.damage.reasonOf(shardId) !== undefined || !this.isStillSo(shardId, index)) return;
+    if (store.damagedShards.reasonOf(shardId) !== undefined || !this.isDigestCurrent(shardId, index)) return;
     if (group.damage === undefined) {
       const reason = `after entry ${index} its data differed from that of the majority of the replicas`;
       logger.error(
         { shardId, index },
         'a replica has diverged from the majority: other replicas will take over, and it is rebuilt automatically. Check the disk and memory of this machine',
       );
-      this.mark(group, reason);
+      this.markDamaged(group, reason);
     }
-    group.outvoted = { index, mayGoUntilMs: mayGo ? nowMs + mayGoForMs : 0 };
-    this.hasOutgoing = true;
+    group.outvoted = { index, replaceableUntilMs: canReplace ? nowMs + replacePermissionMs : 0 };
+    this.hasReplicasToReplace = true;
   }
 
   /**
    * Whether the digest at `index` is still the current one. False once the state is replaced or a newer digest exists.
    */
-  private isStillSo(shardId: ShardId, index: number): boolean {
-    return this.parts.store.digests.of(shardId).newest?.index === index;
+  private isDigestCurrent(shardId: ShardId, index: number): boolean {
+    return this.deps.store.digests.digestsOf(shardId).newest?.index === index;
   }
 
   stop(): void {
@@ -143,18 +143,18 @@ export class StateDamage {
   }
 
   get counters(): { readonly damageFound: number } {
-    return { damageFound: this.parts.store.damage.found };
+    return { damageFound: this.deps.store.damagedShards.damageCount };
   }
 
   check(nowMs: number): void {
-    if (nowMs >= this.nextLookMs) this.resumeReplacements(nowMs);
+    if (nowMs >= this.nextResumeMs) this.resumeReplacements(nowMs);
     // A stopping node already transfers its leaderships to any replica that can take them.
-    if ((this.reason === undefined && !this.hasOutgoing) || this.parts.groups.isParting) return;
-    for (const group of this.parts.groups) if (group.damage !== undefined) this.relieve(group, nowMs);
-    if (nowMs < this.nextReplaceMs || this.isRenewing || this.parts.replicas.isReplacing) return;
-    this.nextReplaceMs = nowMs + replaceEveryMs;
+    if ((this.reason === undefined && !this.hasReplicasToReplace) || this.deps.groups.isShuttingDown) return;
+    for (const group of this.deps.groups) if (group.damage !== undefined) this.handleDamagedGroup(group, nowMs);
+    if (nowMs < this.nextReplaceMs || this.isRenewing || this.deps.replicas.isReplacing) return;
+    this.nextReplaceMs = nowMs + replaceIntervalMs;
     if (this.replaceOutgoing(nowMs) || this.reason === undefined) return;
-    this.replace(this.reason, nowMs);
+    this.renewOrRebuild(this.reason, nowMs);
   }
 
   /**
@@ -162,21 +162,21 @@ export class StateDamage {
    * data, and so never notice the damage.
    */
   private resumeReplacements(nowMs: number): void {
-    const { store, groups } = this.parts;
-    this.nextLookMs = nowMs + replaceEveryMs;
+    const { store, groups } = this.deps;
+    this.nextResumeMs = nowMs + replaceIntervalMs;
     for (const group of groups) {
-      if (group.damage !== undefined || this.successors.placeHere(group) === undefined) continue;
-      store.damage.note(group.shardId, askedBefore);
+      if (group.damage !== undefined || this.successors.localLearnerOf(group) === undefined) continue;
+      store.damagedShards.markDamaged(group.shardId, earlierReplacementReason);
     }
   }
 
-  private relieve(group: Group, nowMs: number): void {
-    const { store, reads, options, groups } = this.parts;
+  private handleDamagedGroup(group: RaftGroup, nowMs: number): void {
+    const { store, reads, options, groups } = this.deps;
     const { shardId, raft } = group;
-    if (group.installing) return;
+    if (group.isInstalling) return;
     const { outvoted } = group;
-    if (store.damage.reasonOf(shardId) !== undefined) group.outvoted = undefined;
-    else if (outvoted === undefined || !this.isStillSo(shardId, outvoted.index)) {
+    if (store.damagedShards.reasonOf(shardId) !== undefined) group.outvoted = undefined;
+    else if (outvoted === undefined || !this.isDigestCurrent(shardId, outvoted.index)) {
       // A snapshot has replaced the damaged state.
       group.damage = undefined;
       group.outvoted = undefined;
@@ -185,62 +185,64 @@ export class StateDamage {
     }
     group.isStuck = store.isStuck(shardId);
     // Repeated at every check, because more reads may have been confirmed since the last one.
-    if (group.isStuck && group.waitingReads.length > 0) reads.giveUp(group);
+    if (group.isStuck && group.waitingReads.length > 0) reads.failWaitingReads(group);
     const { takeoverCandidates } = group;
     const { electionTimeoutMs } = options.raft;
-    const isLed = takeoverCandidates.isLed(group, nowMs, electionTimeoutMs);
+    const hasLeader = takeoverCandidates.hasOrExpectsLeader(group, nowMs, electionTimeoutMs);
     if (!raft.isLeader) {
-      group.hasStandIn = isLed;
+      group.hasHealthyReplacement = hasLeader;
       return;
     }
-    if (takeoverCandidates.isNew(raft.currentTerm)) group.hasStandIn = true;
+    if (takeoverCandidates.resetIfNewTerm(raft.currentTerm)) group.hasHealthyReplacement = true;
     if (!takeoverCandidates.isDue(nowMs)) return;
-    const [next] = takeoverCandidates.candidates(group);
-    if (next === undefined) {
-      group.hasStandIn = takeoverCandidates.expected(group).length > 0;
-      takeoverCandidates.lookAgain(nowMs);
+    const [target] = takeoverCandidates.candidates(group);
+    if (target === undefined) {
+      group.hasHealthyReplacement = takeoverCandidates.untriedVoters(group).length > 0;
+      takeoverCandidates.scheduleRecheck(nowMs);
       return;
     }
-    raft.transferLeadership(next, nowMs);
-    takeoverCandidates.noteAsked(next, nowMs + electionTimeoutMs);
-    groups.mark(group);
+    raft.transferLeadership(target, nowMs);
+    takeoverCandidates.recordTransfer(target, nowMs + electionTimeoutMs);
+    groups.markForTurn(group);
   }
 
   /** Rebuilds one replica that may be replaced without renewing the engine. Returns whether it found one. */
   private replaceOutgoing(nowMs: number): boolean {
-    for (const group of this.parts.groups) {
-      const isOutvoted = (group.outvoted?.mayGoUntilMs ?? 0) >= nowMs;
-      const isToGo = isOutvoted || this.parts.store.damage.reasonOf(group.shardId) === askedBefore;
-      if (!isToGo || !this.areOthersHeard(group, nowMs)) continue;
-      if (this.beginAnew(group, this.successors.of(group))) return true;
+    for (const group of this.deps.groups) {
+      const isOutvoted = (group.outvoted?.replaceableUntilMs ?? 0) >= nowMs;
+      const shouldReplace =
+        isOutvoted || this.deps.store.damagedShards.reasonOf(group.shardId) === earlierReplacementReason;
+      if (!shouldReplace || !this.areOtherVotersAlive(group, nowMs)) continue;
+      if (this.rebuildWithSuccessor(group, this.successors.reserveSuccessor(group))) return true;
     }
     return false;
   }
 
-  private beginAnew(group: Group | undefined, successor: ReplicaId | undefined): boolean {
+  private rebuildWithSuccessor(group: RaftGroup | undefined, successor: ReplicaId | undefined): boolean {
     if (group?.damage === undefined || successor === undefined) return false;
     this.successors.forget(group.shardId);
-    this.parts.replicas.giveWay(group, group.damage, successor);
+    this.deps.replicas.replaceWithSuccessor(group, group.damage, successor);
     return true;
   }
 
   /** Renews the whole engine, or without `renewState` rebuilds the damaged replicas one by one. */
-  private replace(reason: string, nowMs: number): void {
-    const { groups, renewState, logger } = this.parts;
-    const held = [...groups];
-    const damaged = held.filter(({ damage, outvoted }) => damage !== undefined && outvoted === undefined);
+  private renewOrRebuild(reason: string, nowMs: number): void {
+    const { groups, renewState, logger } = this.deps;
+    const localGroups = [...groups];
+    const damagedGroups = localGroups.filter(({ damage, outvoted }) => damage !== undefined && outvoted === undefined);
     // Each damaged replica requests its successor independently of the rest.
-    const successors = damaged.map((group) =>
-      this.areOthersHeard(group, nowMs) ? this.successors.of(group) : undefined,
+    const successorIds = damagedGroups.map((group) =>
+      this.areOtherVotersAlive(group, nowMs) ? this.successors.reserveSuccessor(group) : undefined,
     );
     if (renewState === undefined) {
-      const at = successors.findIndex((id) => id !== undefined);
-      this.beginAnew(damaged[at], successors[at]);
+      const position = successorIds.findIndex((id) => id !== undefined);
+      this.rebuildWithSuccessor(damagedGroups[position], successorIds[position]);
       return;
     }
-    const isReady = successors.every((id) => id !== undefined);
-    const isSound = (group: Group): boolean => !damaged.includes(group) && this.hasOthers(group);
-    if (!isReady || !held.every((group) => !isSound(group) || this.canSpare(group, nowMs))) return;
+    const isReady = successorIds.every((id) => id !== undefined);
+    const isIntactAndReplicated = (group: RaftGroup): boolean =>
+      !damagedGroups.includes(group) && this.hasOtherReplicas(group);
+    if (!isReady || !localGroups.every((group) => !isIntactAndReplicated(group) || this.canSpare(group, nowMs))) return;
     this.isRenewing = true;
     logger.warn(
       { reason },
@@ -249,18 +251,18 @@ export class StateDamage {
     renewState(reason);
   }
 
-  private hasOthers({ shardId }: Group): boolean {
-    return (this.parts.maps.shard(shardId)?.replicas.length ?? 0) > 1;
+  private hasOtherReplicas({ shardId }: RaftGroup): boolean {
+    return (this.deps.localMap.shard(shardId)?.replicas.length ?? 0) > 1;
   }
 
   /** Whether another replica leads, and the nodes of all other voters were heard recently. */
-  private areOthersHeard({ raft, replicaId, nodes }: Group, nowMs: number): boolean {
-    const { peers, options } = this.parts;
-    const others = raft.configuration.voters.filter((id) => id !== replicaId);
-    if (!others.includes(raft.leader)) return false;
-    return others.every((id) => {
+  private areOtherVotersAlive({ raft, replicaId, nodes }: RaftGroup, nowMs: number): boolean {
+    const { peers, options } = this.deps;
+    const otherVoters = raft.configuration.voters.filter((id) => id !== replicaId);
+    if (!otherVoters.includes(raft.leader)) return false;
+    return otherVoters.every((id) => {
       const node = nodes.get(id);
-      return node !== undefined && nowMs - peers.lastHeardMs(node) < options.raft.electionTimeoutMs;
+      return node !== undefined && nowMs - peers.lastContactMs(node) < options.raft.electionTimeoutMs;
     });
   }
 
@@ -268,15 +270,15 @@ export class StateDamage {
    * Whether the other voters are alive and form a majority without the local replica, and no membership change is in
    * flight.
    */
-  private canSpare(group: Group, nowMs: number): boolean {
+  private canSpare(group: RaftGroup, nowMs: number): boolean {
     const { raft, replicaId } = group;
     const { voters, outgoing, learners } = raft.configuration;
     if (outgoing.length + learners.length > 0 || !raft.isConfigurationCommitted || !voters.includes(replicaId))
       return false;
-    const others = voters.filter((id) => id !== replicaId);
-    if (2 * others.length <= voters.length) return false;
+    const otherVoters = voters.filter((id) => id !== replicaId);
+    if (2 * otherVoters.length <= voters.length) return false;
     if (raft.isLeader) {
-      return others.every((id) => {
+      return otherVoters.every((id) => {
         const progress = raft.progressOf(id);
         return (
           progress?.state === 'replicate' &&
@@ -285,6 +287,6 @@ export class StateDamage {
         );
       });
     }
-    return this.areOthersHeard(group, nowMs);
+    return this.areOtherVotersAlive(group, nowMs);
   }
 }

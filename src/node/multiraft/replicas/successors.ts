@@ -6,21 +6,21 @@
  * its successor is the first learner and every other voter is known to have that configuration in its log. A voter that
  * has it discards nothing until the change is complete.
  */
-import { drawReplicaId, type Random, type ReplicaId, type ShardId } from '../../../base/index.js';
+import { type Random, type ReplicaId, randomReplicaId, type ShardId } from '../../../base/index.js';
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
-import { type AdminAnswer, type AdminRequest, adminSubject } from '../../../protocol/wire/index.js';
+import { type AdminRequest, type AdminResponse, adminSubject } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { replacementRequest } from './replica-repair.js';
 
-export type SuccessorsParts = {
+export type SuccessorReservationsDeps = {
   readonly bus: Bus;
   readonly random: Random;
   readonly options: HostOptions;
 };
 
-type Successor = {
+type SuccessorState = {
   readonly id: ReplicaId;
   /**
    * The configuration in which the successor is a learner. `index` is a log index at which it applies, saved because
@@ -29,16 +29,16 @@ type Successor = {
   configuration: Configuration | undefined;
   index: number;
   /** Whether all other voters have that configuration. */
-  isKnown: boolean;
+  isKnownToVoters: boolean;
 };
 
-export class Successors {
-  private readonly byShard = new Map<ShardId, Successor>();
+export class SuccessorReservations {
+  private readonly byShard = new Map<ShardId, SuccessorState>();
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
 
-  constructor(private readonly parts: SuccessorsParts) {
-    this.inbox = parts.bus.newInbox();
+  constructor(private readonly deps: SuccessorReservationsDeps) {
+    this.inbox = deps.bus.newInbox();
   }
 
   stop(): void {
@@ -49,7 +49,7 @@ export class Successors {
    * Returns the id under which the local replica may be rebuilt now. Otherwise it sends the next request and returns
    * undefined, and must be called again.
    */
-  of(group: Group): ReplicaId | undefined {
+  reserveSuccessor(group: RaftGroup): ReplicaId | undefined {
     const { raft, shardId, replicaId } = group;
     const { voters, outgoing, learners } = raft.configuration;
     if (
@@ -62,24 +62,24 @@ export class Successors {
     }
     let successor = this.byShard.get(shardId);
     if (successor === undefined) {
-      const id = this.placeHere(group) ?? drawReplicaId(this.parts.random);
-      successor = { id, configuration: undefined, index: 0, isKnown: false };
+      const id = this.localLearnerOf(group) ?? randomReplicaId(this.deps.random);
+      successor = { id, configuration: undefined, index: 0, isKnownToVoters: false };
       this.byShard.set(shardId, successor);
     }
     const { id } = successor;
     if (!learners.includes(id)) {
       // If there is another learner, its membership change comes first.
-      if (learners.length === 0) this.ask(group, replacementRequest(this.parts.options, shardId, id), 0);
+      if (learners.length === 0) this.sendToLeader(group, replacementRequest(this.deps.options, shardId, id), 0);
       return undefined;
     }
     if (learners[0] !== id || !raft.isConfigurationCommitted) return undefined;
     if (successor.configuration !== raft.configuration) {
       successor.configuration = raft.configuration;
       successor.index = raft.configurationIndex;
-      successor.isKnown = false;
+      successor.isKnownToVoters = false;
     }
-    if (successor.isKnown) return id;
-    this.ask(group, { op: 'status', shardId }, successor.index);
+    if (successor.isKnownToVoters) return id;
+    this.sendToLeader(group, { op: 'status', shardId }, successor.index);
     return undefined;
   }
 
@@ -87,10 +87,10 @@ export class Successors {
    * Finds a learner on this node beside the local voter, which must be its successor. This incarnation or an earlier
    * one requested it. Only this node can create it, and all other membership changes wait for it.
    */
-  placeHere({ raft, replicaId, nodes }: Group): ReplicaId | undefined {
+  localLearnerOf({ raft, replicaId, nodes }: RaftGroup): ReplicaId | undefined {
     const { voters, learners } = raft.configuration;
     if (learners.length === 0 || !voters.includes(replicaId)) return undefined;
-    return learners.find((id) => nodes.get(id) === this.parts.options.nodeId);
+    return learners.find((id) => nodes.get(id) === this.deps.options.nodeId);
   }
 
   /** Called when the replica has been replaced. */
@@ -98,30 +98,32 @@ export class Successors {
     this.byShard.delete(shardId);
   }
 
-  private ask(group: Group, request: AdminRequest, index: number): void {
-    const { bus, options } = this.parts;
+  private sendToLeader(group: RaftGroup, request: AdminRequest, index: number): void {
+    const { bus, options } = this.deps;
     const { leaderNode, shardId } = group;
     if (leaderNode === undefined) return;
     this.subscription ??= bus.subscribe('client', `${this.inbox}.*`, ({ payload, noResponders, subject }) => {
-      if (!noResponders) this.answered(subject, JSON.parse(payload.toString()) as AdminAnswer);
+      if (!noResponders) this.onResponse(subject, JSON.parse(payload.toString()) as AdminResponse);
     });
     const replyTo = `${this.inbox}.${shardId}-${group.replicaId}-${index}`;
     bus.publish('client', adminSubject(options.cluster, leaderNode), Buffer.from(JSON.stringify(request)), { replyTo });
   }
 
   /** Checks in the leader's status whether every other voter's log has reached the configuration's index. */
-  private answered(subject: string, answer: AdminAnswer): void {
-    if (!('status' in answer)) return;
+  private onResponse(subject: string, response: AdminResponse): void {
+    if (!('status' in response)) return;
     const [shardId, replicaId, index] = subject
       .slice(this.inbox.length + 1)
       .split('-')
       .map(Number) as [number, number, number];
     const successor = this.byShard.get(shardId as ShardId);
-    const shard = answer.status.shards.find((each) => each.shardId === shardId);
+    const shard = response.status.shards.find((shardStatus) => shardStatus.shardId === shardId);
     if (successor?.index !== index || shard?.role !== 'leader' || shard.detail === undefined) return;
     const { voters, followers } = shard.detail;
-    const others = voters.filter((id) => id !== replicaId && id !== shard.replicaId);
-    const isKnown = others.every((id) => followers.some((one) => one.replicaId === id && one.matchIndex >= index));
-    if (isKnown) successor.isKnown = true;
+    const otherVoters = voters.filter((id) => id !== replicaId && id !== shard.replicaId);
+    const isKnownToVoters = otherVoters.every((id) =>
+      followers.some((follower) => follower.replicaId === id && follower.matchIndex >= index),
+    );
+    if (isKnownToVoters) successor.isKnownToVoters = true;
   }
 }

@@ -5,10 +5,10 @@ import { type NodeId, RingraftError } from '../../../base/index.js';
  * restarts kvd: the other process may be gone, and otherwise that start is refused.
  */
 export class SupersededError extends RingraftError {
-  constructor(nodeId: NodeId, by: string) {
+  constructor(nodeId: NodeId, supersededBy: string) {
     super(
       'CLOSED',
-      `node ${nodeId} has been superseded by ${by}. To use this data directory again, stop that process and restart this one`,
+      `node ${nodeId} has been superseded by ${supersededBy}. To use this data directory again, stop that process and restart this one`,
     );
   }
 }

@@ -4,7 +4,7 @@
  * back from the write-ahead log into the follower's backlog in the Raft core.
  *
  * Invariants:
- * 1. Every backlog of the core has a `Retention` here, and the two end together.
+ * 1. Every backlog of the core has a `FollowerLogRetention` here, and the two end together.
  * 2. The log is kept only for a follower whose node is alive, and that makes progress and gains on the writers.
  * 3. Segments are kept only while the disk's reserve is safe. Without them, the follower depends on the log in memory.
  */
@@ -12,7 +12,7 @@ import { type Clock, type Logger, messageOf, type NodeId, type ReplicaId } from 
 import type { BacklogState } from '../../../raft/index.js';
 import type { LogReader, Wal } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { maxStallMs } from './snapshot-transfer.js';
@@ -22,29 +22,29 @@ const maxSilenceMs = 30_000;
 /** How long a follower must keep up. It easily falls behind again while its engine compacts the snapshot. */
 export const probationMs = 10_000;
 /** A follower that does not gain on the writers may hold this many times the size of its snapshot on disk. */
-const maxLogPerSnapshot = 4;
+const maxLogToSnapshotRatio = 4;
 const reviewIntervalMs = 100;
 const maxBacklogBytes = 8 * 1024 * 1024;
 /** One read is parsed in one piece, during which clients wait. */
 const maxReadBytes = 512 * 1024;
 
-export type LogRetentionParts = {
+export type LogRetentionDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly wal: Wal;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'state'>;
   readonly groups: RaftGroups;
-  readonly peers: { lastHeardMs(nodeId: NodeId): number };
+  readonly peers: { lastContactMs(nodeId: NodeId): number };
   readonly options: Pick<HostOptions, 'limits' | 'raft'>;
 };
 
 /** The log that is kept for one follower. */
-export type Retention = {
-  readonly group: Group;
+export type FollowerLogRetention = {
+  readonly group: RaftGroup;
   readonly replicaId: ReplicaId;
   readonly nodeId: NodeId;
   readonly backlog: BacklogState;
-  readonly beganMs: number;
+  readonly startedMs: number;
   /** Undefined once the segments were released for lack of disk space. */
   reader: LogReader | undefined;
   isReading: boolean;
@@ -59,96 +59,100 @@ export type Retention = {
   /** The entries that the follower lacked at the start of the current period of `maxStallMs`, once it has installed the snapshot. */
   lag?: { readonly entries: number; readonly atMs: number };
   /** When the follower last needed more of the log than is kept for any lagging member. */
-  behindMs: number;
+  lastBehindMs: number;
 };
 
 export class LogRetention {
-  private readonly all = new Set<Retention>();
-  private reviewedMs = Number.NEGATIVE_INFINITY;
+  private readonly retentions = new Set<FollowerLogRetention>();
+  private lastReviewMs = Number.NEGATIVE_INFINITY;
   private readonly totals = { catchUpEntriesRead: 0, catchUpsAbandoned: 0 };
 
-  constructor(private readonly parts: LogRetentionParts) {}
+  constructor(private readonly deps: LogRetentionDeps) {}
 
   get counters(): Readonly<Record<string, number>> {
-    return { catchUps: this.all.size, catchUpLogBytes: this.parts.wal.retainedBytes, ...this.totals };
+    return { catchUps: this.retentions.size, catchUpLogBytes: this.deps.wal.retainedBytes, ...this.totals };
   }
 
   /** The memory that all backlogs take. */
   get backlogBytes(): number {
     let bytes = 0;
-    for (const { backlog } of this.all) bytes += backlog.bytes;
+    for (const { backlog } of this.retentions) bytes += backlog.bytes;
     return bytes;
   }
 
   /** Must be called before the snapshot is taken. Returns undefined if the core no longer wants one. */
-  begin(group: Group, replicaId: ReplicaId, nodeId: NodeId): Retention | undefined {
+  begin(group: RaftGroup, replicaId: ReplicaId, nodeId: NodeId): FollowerLogRetention | undefined {
     const { raft, shardId } = group;
     const backlog = raft.openBacklog(replicaId);
     if (backlog === undefined) return undefined;
-    const nowMs = this.parts.clock.nowMs();
+    const nowMs = this.deps.clock.nowMs();
     const retention = {
       group,
       replicaId,
       nodeId,
       backlog,
-      beganMs: nowMs,
-      behindMs: nowMs,
+      startedMs: nowMs,
+      lastBehindMs: nowMs,
       isReading: false,
       isSent: false,
       snapshotBytes: 0,
       installPoll: undefined,
-      reader: this.parts.wal.openReader(shardId, raft.currentTerm),
+      reader: this.deps.wal.openReader(shardId, raft.currentTerm),
       matchIndex: raft.progressOf(replicaId)?.matchIndex ?? 0,
     };
-    this.all.add(retention);
+    this.retentions.add(retention);
     return retention;
   }
 
   /** Called when the follower has, or may have, the whole snapshot. */
-  onSent(retention: Retention, snapshotBytes: number, startPoll: () => Retention['installPoll']): void {
+  onSent(
+    retention: FollowerLogRetention,
+    snapshotBytes: number,
+    startPoll: () => FollowerLogRetention['installPoll'],
+  ): void {
     if (!this.isCurrent(retention)) return;
     retention.isSent = true;
     retention.snapshotBytes = snapshotBytes;
     retention.installPoll = startPoll();
-    retention.group.catchingUp.add(retention.backlog);
+    retention.group.catchUpBacklogs.add(retention.backlog);
   }
 
   stop(): void {
-    for (const retention of this.all) this.end(retention);
+    for (const retention of this.retentions) this.end(retention);
   }
 
   check(nowMs: number): void {
-    if (this.all.size === 0) return;
-    const isReviewDue = Math.abs(nowMs - this.reviewedMs) >= reviewIntervalMs;
-    if (isReviewDue) this.reviewedMs = nowMs;
-    for (const retention of this.all) {
+    if (this.retentions.size === 0) return;
+    const isReviewDue = Math.abs(nowMs - this.lastReviewMs) >= reviewIntervalMs;
+    if (isReviewDue) this.lastReviewMs = nowMs;
+    for (const retention of this.retentions) {
       if (!this.isCurrent(retention)) this.end(retention);
       else if (isReviewDue) this.review(retention, nowMs);
-      this.readBack(retention);
+      this.refillBacklog(retention);
     }
   }
 
-  private isCurrent({ group, replicaId, backlog }: Retention): boolean {
+  private isCurrent({ group, replicaId, backlog }: FollowerLogRetention): boolean {
     return !group.isRemoved && group.raft.progressOf(replicaId)?.backlog === backlog;
   }
 
-  private review(retention: Retention, nowMs: number): void {
-    const { wal, diskSpace, peers } = this.parts;
-    const { group, replicaId, nodeId, backlog, beganMs } = retention;
+  private review(retention: FollowerLogRetention, nowMs: number): void {
+    const { wal, diskSpace, peers } = this.deps;
+    const { group, replicaId, nodeId, backlog, startedMs } = retention;
     if (wal.isFull || (diskSpace !== undefined && diskSpace.state !== 'roomy')) {
       retention.reader?.close();
       retention.reader = undefined;
     }
     if (!retention.isReading) retention.reader?.skipTo(backlog.lastIndex, group.raft.lastIndex);
-    this.measure(retention, nowMs);
-    const progressedMs = Math.max(beganMs, group.snapshotProgress.get(replicaId)?.progressedMs ?? beganMs);
-    if (nowMs - retention.behindMs >= probationMs) {
+    this.trackProgress(retention, nowMs);
+    const progressedMs = Math.max(startedMs, group.snapshotProgress.get(replicaId)?.progressedMs ?? startedMs);
+    if (nowMs - retention.lastBehindMs >= probationMs) {
       group.hasInterruptedRepair = false;
       group.snapshotProgress.delete(replicaId);
       this.end(retention);
-    } else if (retention.reader === undefined && needsDisk(retention)) {
+    } else if (retention.reader === undefined && needsLogOnDisk(retention)) {
       this.abandon(retention, "this node's disk is nearly full");
-    } else if (nowMs - peers.lastHeardMs(nodeId) >= maxSilenceMs) {
+    } else if (nowMs - peers.lastContactMs(nodeId) >= maxSilenceMs) {
       this.abandon(retention, `${nodeId} has been silent for ${maxSilenceMs / 1000} s`);
     } else if (nowMs - progressedMs >= maxStallMs) {
       this.abandon(retention, `the replica has made no progress for ${maxStallMs / 1000} s`);
@@ -158,18 +162,18 @@ export class LogRetention {
   }
 
   /** Such a follower advances but never arrives, and its log would grow until the disk is nearly full. */
-  private isOutpaced(retention: Retention, nowMs: number): boolean {
+  private isOutpaced(retention: FollowerLogRetention, nowMs: number): boolean {
     const { group, backlog, matchIndex, lag, snapshotBytes } = retention;
     if (matchIndex < backlog.baseIndex || (lag !== undefined && nowMs - lag.atMs < maxStallMs)) return false;
-    const entries = group.raft.lastIndex - matchIndex;
-    retention.lag = { entries, atMs: nowMs };
-    if (lag === undefined || entries < lag.entries || !needsDisk(retention)) return false;
-    return this.parts.wal.retainedBytes > maxLogPerSnapshot * snapshotBytes;
+    const lagEntries = group.raft.lastIndex - matchIndex;
+    retention.lag = { entries: lagEntries, atMs: nowMs };
+    if (lag === undefined || lagEntries < lag.entries || !needsLogOnDisk(retention)) return false;
+    return this.deps.wal.retainedBytes > maxLogToSnapshotRatio * snapshotBytes;
   }
 
   /** Notes the follower's progress and how far it is behind. */
-  private measure(retention: Retention, nowMs: number): void {
-    const { retainedLogBytes, trailingLogBytes } = this.parts.options.limits;
+  private trackProgress(retention: FollowerLogRetention, nowMs: number): void {
+    const { retainedLogBytes, trailingLogBytes } = this.deps.options.limits;
     const { group, replicaId, backlog } = retention;
     const { raft } = group;
     const matchIndex = raft.progressOf(replicaId)?.matchIndex ?? 0;
@@ -182,61 +186,62 @@ export class LogRetention {
     }
     const isWithin = (bytes: number): boolean =>
       isInstalled && (matchIndex >= raft.appliedIndex || matchIndex + 1 >= raft.indexForTrailingBytes(bytes));
-    if (!isWithin(retainedLogBytes)) retention.behindMs = nowMs;
+    if (!isWithin(retainedLogBytes)) retention.lastBehindMs = nowMs;
     // The other replicas keep only the trailing bytes, so that is all that the next leader could send.
-    if (isWithin(trailingLogBytes)) group.catchingUp.delete(backlog);
-    else if (retention.isSent) group.catchingUp.add(backlog);
+    if (isWithin(trailingLogBytes)) group.catchUpBacklogs.delete(backlog);
+    else if (retention.isSent) group.catchUpBacklogs.add(backlog);
   }
 
   /** Fills the backlog up to its share of the memory for restoring members. */
-  private readBack(retention: Retention): void {
-    const { groups, options } = this.parts;
+  private refillBacklog(retention: FollowerLogRetention): void {
+    const { groups, options } = this.deps;
     const { group, replicaId, backlog, reader } = retention;
-    if (reader === undefined || retention.isReading || !retention.isSent || !needsDisk(retention)) return;
-    const shareBytes = Math.min(maxBacklogBytes, options.limits.restoringLogBytes / 4 / this.all.size);
+    if (reader === undefined || retention.isReading || !retention.isSent || !needsLogOnDisk(retention)) return;
+    const shareBytes = Math.min(maxBacklogBytes, options.limits.restoringLogBytes / 4 / this.retentions.size);
     const maxBytes = Math.max(options.raft.maxAppendBytes, Math.floor(shareBytes));
     if (backlog.bytes >= maxBytes) return;
     retention.isReading = true;
     const afterRead = (action: () => void): void => {
       retention.isReading = false;
-      if (retention.reader === reader && this.isCurrent(retention)) groups.guard(action);
+      if (retention.reader === reader && this.isCurrent(retention)) groups.runGuarded(action);
     };
     reader.read(backlog.lastIndex + 1, Math.min(maxReadBytes, maxBytes)).then(
       (entries) =>
         afterRead(() => {
           this.totals.catchUpEntriesRead += entries.length;
           // A slow disk may take long to pass the records of other shards.
-          group.snapshotProgress.set(replicaId, { progressedMs: this.parts.clock.nowMs() });
+          group.snapshotProgress.set(replicaId, { progressedMs: this.deps.clock.nowMs() });
           group.raft.fillBacklog(replicaId, entries);
-          groups.mark(group);
-          this.readBack(retention);
+          groups.markForTurn(group);
+          this.refillBacklog(retention);
         }),
       (error: unknown) => afterRead(() => this.abandon(retention, `cannot read the log: ${messageOf(error)}`)),
     );
   }
 
-  private abandon(retention: Retention, reason: string): void {
+  private abandon(retention: FollowerLogRetention, reason: string): void {
     const { group, replicaId, nodeId } = retention;
     this.totals.catchUpsAbandoned++;
     retention.failure = reason;
-    group.noteSnapshotFailure(replicaId, reason);
-    this.parts.logger.warn(
+    group.recordSnapshotFailure(replicaId, reason);
+    this.deps.logger.warn(
       { shardId: group.shardId, to: nodeId, reason },
       'stopped keeping log entries for a replica that is catching up: it may need another Raft snapshot, which is sent automatically',
     );
     this.end(retention);
   }
 
-  private end(retention: Retention): void {
+  private end(retention: FollowerLogRetention): void {
     const { group, replicaId, backlog } = retention;
     if (this.isCurrent(retention)) group.raft.closeBacklog(replicaId);
-    group.catchingUp.delete(backlog);
+    group.catchUpBacklogs.delete(backlog);
     retention.installPoll?.close();
     retention.reader?.close();
     retention.reader = undefined;
-    this.all.delete(retention);
+    this.retentions.delete(retention);
   }
 }
 
 /** Whether there are entries between the backlog and the log in memory. */
-const needsDisk = ({ backlog, group }: Retention): boolean => backlog.lastIndex + 1 < group.raft.firstIndex;
+const needsLogOnDisk = ({ backlog, group }: FollowerLogRetention): boolean =>
+  backlog.lastIndex + 1 < group.raft.firstIndex;

@@ -11,7 +11,7 @@
  */
 import {
   type Clock,
-  type Demand,
+  type ForegroundCounter,
   ForegroundPacer,
   type Logger,
   messageOf,
@@ -27,190 +27,208 @@ import {
   type SnapshotPreload,
 } from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { fileSink, preloadSink, type SnapshotSink } from './snapshot-sinks.js';
-import { type SnapshotAnswer, type SnapshotBegin, stepOf } from './snapshot-transfer.js';
+import { type SnapshotBegin, type SnapshotResponse, stepOf } from './snapshot-transfer.js';
 
-type Incoming = {
+type IncomingTransfer = {
   readonly subject: string;
-  readonly group: Group;
+  readonly group: RaftGroup;
   readonly request: SnapshotRequest;
   readonly arcEnd: number | undefined;
   readonly sink: SnapshotSink;
-  /** The sequence number of the last step that the sink has taken. `begin` is 0. */
-  staged: number;
+  /** The sequence number of the last step that the sink has taken. `handleOffer` is 0. */
+  stagedSequence: number;
   /** The sequence number of the last step that has arrived in order. */
-  arrived: number;
+  arrivedSequence: number;
 };
 
-export type SnapshotReceiverParts = {
+export type SnapshotReceiverDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly files: SnapshotFiles;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
-  readonly demand: Demand;
+  readonly demand: ForegroundCounter;
   /** A counter that rises while this node installs snapshots or clears space for them. */
   readonly installSlices: () => number;
   /** Starts a preload, or returns undefined if the replica's snapshot must be staged. */
-  readonly preload: (group: Group) => SnapshotPreload | undefined;
+  readonly startPreload: (group: RaftGroup) => SnapshotPreload | undefined;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
-  readonly makeSpace: (group: Group, arcEnd: number | undefined) => Promise<void>;
+  readonly prepareRange: (group: RaftGroup, arcEnd: number | undefined) => Promise<void>;
   /** Called when a complete, verified snapshot is staged. The Raft core decides whether to install it. */
-  readonly onStaged: (group: Group, request: SnapshotRequest) => void;
+  readonly onStaged: (group: RaftGroup, request: SnapshotRequest) => void;
 };
 
-const noRoom = 'not enough free disk space to receive a Raft snapshot';
+const noSpaceMessage = 'not enough free disk space to receive a Raft snapshot';
 
-type Answer = (answer: SnapshotAnswer) => void;
+type RespondToSender = (response: SnapshotResponse) => void;
 
 export class SnapshotReceiver {
-  private readonly incoming = new Map<ShardId, Incoming>();
-  private readonly staged = new Map<ShardId, ReceivedSnapshot>();
+  private readonly incomingTransfers = new Map<ShardId, IncomingTransfer>();
+  private readonly stagedSnapshots = new Map<ShardId, ReceivedSnapshot>();
   /** The subjects of the offers that are not answered yet. */
-  private readonly offers = new Set<string>();
+  private readonly pendingOffers = new Set<string>();
   /** Serializes the steps of all transfers. */
-  private work: Promise<void> = Promise.resolve();
+  private stepQueue: Promise<void> = Promise.resolve();
   private readonly pacer: ForegroundPacer;
   private idleSinceMs: number;
-  private stopped = false;
+  private isStopped = false;
   /** The total bytes staged, including abandoned transfers. */
-  bytes = 0;
+  stagedBytes = 0;
 
-  constructor(private readonly parts: SnapshotReceiverParts) {
-    this.pacer = new ForegroundPacer(parts.clock, parts.demand, minSnapshotShare);
-    this.idleSinceMs = parts.clock.nowMs();
+  constructor(private readonly deps: SnapshotReceiverDeps) {
+    this.pacer = new ForegroundPacer(deps.clock, deps.demand, minSnapshotShare);
+    this.idleSinceMs = deps.clock.nowMs();
   }
 
   stop(): void {
-    this.stopped = true;
+    this.isStopped = true;
   }
 
   /** Returns the shard's staged snapshot, which the caller then owns. */
-  take(shardId: ShardId): ReceivedSnapshot | undefined {
-    const staged = this.staged.get(shardId);
-    this.staged.delete(shardId);
-    return staged;
+  takeStaged(shardId: ShardId): ReceivedSnapshot | undefined {
+    const stagedSnapshot = this.stagedSnapshots.get(shardId);
+    this.stagedSnapshots.delete(shardId);
+    return stagedSnapshot;
   }
 
-  receive(message: BusMessage, answer: Answer): void {
+  receive(message: BusMessage, respond: RespondToSender): void {
     const { subject } = message;
     const step = stepOf(message);
     if (step === undefined) {
-      this.parts.logger.warn({ subject }, 'dropped a damaged snapshot message: the leader will send it again');
+      this.deps.logger.warn({ subject }, 'dropped a damaged snapshot message: the leader will send it again');
       return;
     }
     const { kind, sequence } = step;
-    const work = this.bytes + this.parts.installSlices();
-    if (kind === 'poll' || (kind === 'begin' && this.offers.has(subject))) {
-      answer({ ack: -1, isBusy: true, work });
+    const progressCounter = this.stagedBytes + this.deps.installSlices();
+    if (kind === 'poll' || (kind === 'begin' && this.pendingOffers.has(subject))) {
+      respond({ ack: -1, isBusy: true, work: progressCounter });
       return;
     }
-    if (kind === 'begin') this.offers.add(subject);
-    const incoming = this.incomingOn(subject);
-    if (incoming !== undefined && sequence === incoming.arrived + 1) incoming.arrived = sequence;
-    else if (incoming !== undefined && sequence > incoming.staged && sequence <= incoming.arrived) {
+    if (kind === 'begin') this.pendingOffers.add(subject);
+    const transfer = this.findTransfer(subject);
+    if (transfer !== undefined && sequence === transfer.arrivedSequence + 1) transfer.arrivedSequence = sequence;
+    else if (transfer !== undefined && sequence > transfer.stagedSequence && sequence <= transfer.arrivedSequence) {
       // The step still waits for its turn, as when the engine stalls writes. The sender must not give up.
-      answer({ ack: incoming.staged, isBusy: true, work });
+      respond({ ack: transfer.stagedSequence, isBusy: true, work: progressCounter });
       return;
     }
     // The payload is valid during this call only.
     const body = Buffer.from(step.body);
-    this.work = this.work.then(async () => {
-      if (this.stopped) return;
-      this.pacer.noteWait(this.parts.clock.nowMs() - this.idleSinceMs);
+    this.stepQueue = this.stepQueue.then(async () => {
+      if (this.isStopped) return;
+      this.pacer.recordWait(this.deps.clock.nowMs() - this.idleSinceMs);
       try {
-        if (kind === 'begin') await this.begin(subject, JSON.parse(body.toString()) as SnapshotBegin, answer);
-        else await this.continue(subject, kind, sequence, body, answer);
+        if (kind === 'begin') await this.handleOffer(subject, JSON.parse(body.toString()) as SnapshotBegin, respond);
+        else await this.handleStep(subject, kind, sequence, body, respond);
       } catch (error) {
-        this.parts.logger.warn(
+        this.deps.logger.warn(
           { subject, error: messageOf(error) },
           'could not store an incoming Raft snapshot: the leader will retry; check the disk if this recurs',
         );
-        answer({ error: messageOf(error) });
+        respond({ error: messageOf(error) });
       }
-      if (kind === 'begin') this.offers.delete(subject);
-      this.idleSinceMs = this.parts.clock.nowMs();
+      if (kind === 'begin') this.pendingOffers.delete(subject);
+      this.idleSinceMs = this.deps.clock.nowMs();
     });
   }
 
-  private incomingOn(subject: string): Incoming | undefined {
-    return [...this.incoming.values()].find((transfer) => transfer.subject === subject);
+  private findTransfer(subject: string): IncomingTransfer | undefined {
+    return [...this.incomingTransfers.values()].find((transfer) => transfer.subject === subject);
   }
 
-  private async begin(subject: string, { shardId, request, arcEnd }: SnapshotBegin, answer: Answer): Promise<void> {
-    const group = this.parts.groups.get(shardId);
+  private async handleOffer(
+    subject: string,
+    { shardId, request, arcEnd }: SnapshotBegin,
+    respond: RespondToSender,
+  ): Promise<void> {
+    const group = this.deps.groups.get(shardId);
     if (group === undefined || group.isRemoved || request.to !== group.replicaId) {
-      answer({ error: `no replica ${request.to} of shard ${shardId} on this node` });
+      respond({ error: `no replica ${request.to} of shard ${shardId} on this node` });
       return;
     }
-    if (this.parts.diskSpace?.isFull === true) {
-      answer({ error: noRoom });
+    if (this.deps.diskSpace?.isFull === true) {
+      respond({ error: noSpaceMessage });
       return;
     }
-    if (group.installing || group.raft.isRestoring) {
-      answer({ error: 'another Raft snapshot is being installed' });
+    if (group.isInstalling || group.raft.isRestoring) {
+      respond({ error: 'another Raft snapshot is being installed' });
       return;
     }
-    const current = this.incoming.get(shardId);
-    if (current?.subject === subject) {
-      answer({ ack: current.staged });
+    const currentTransfer = this.incomingTransfers.get(shardId);
+    if (currentTransfer?.subject === subject) {
+      respond({ ack: currentTransfer.stagedSequence });
       return;
     }
-    await this.parts.makeSpace(group, arcEnd);
-    this.incoming.delete(shardId);
-    await current?.sink.abandon();
-    const earlier = this.take(shardId);
-    if (typeof earlier === 'string') await this.parts.files.remove(earlier);
-    const preload = this.parts.preload(group);
-    const sink = preload === undefined ? await fileSink(this.parts.files, shardId) : preloadSink(preload);
-    this.incoming.set(shardId, { subject, group, request, arcEnd, sink, staged: 0, arrived: 0 });
-    answer({ ack: 0 });
+    await this.deps.prepareRange(group, arcEnd);
+    this.incomingTransfers.delete(shardId);
+    await currentTransfer?.sink.abandon();
+    const previousSnapshot = this.takeStaged(shardId);
+    if (typeof previousSnapshot === 'string') await this.deps.files.remove(previousSnapshot);
+    const preload = this.deps.startPreload(group);
+    const sink = preload === undefined ? await fileSink(this.deps.files, shardId) : preloadSink(preload);
+    this.incomingTransfers.set(shardId, {
+      subject,
+      group,
+      request,
+      arcEnd,
+      sink,
+      stagedSequence: 0,
+      arrivedSequence: 0,
+    });
+    respond({ ack: 0 });
   }
 
-  private async continue(subject: string, kind: string, sequence: number, body: Buffer, answer: Answer): Promise<void> {
-    const incoming = this.incomingOn(subject);
-    if (incoming === undefined) {
-      answer({ error: 'the receiving node does not know this snapshot transfer' });
+  private async handleStep(
+    subject: string,
+    kind: string,
+    sequence: number,
+    body: Buffer,
+    respond: RespondToSender,
+  ): Promise<void> {
+    const transfer = this.findTransfer(subject);
+    if (transfer === undefined) {
+      respond({ error: 'the receiving node does not know this snapshot transfer' });
       return;
     }
     // For a duplicate step, or one whose predecessor was lost, the last staged step is acknowledged again.
-    if (sequence !== incoming.staged + 1) {
-      answer({ ack: incoming.staged });
+    if (sequence !== transfer.stagedSequence + 1) {
+      respond({ ack: transfer.stagedSequence });
       return;
     }
     try {
-      if (kind === 'chunk') await this.add(incoming, body);
-      else if (kind === 'end') await this.end(incoming);
+      if (kind === 'chunk') await this.stageChunk(transfer, body);
+      else if (kind === 'end') await this.completeTransfer(transfer);
     } catch (error) {
       // The sink may have taken a part of the step, so the transfer cannot continue.
-      this.incoming.delete(incoming.group.shardId);
-      await incoming.sink.abandon();
+      this.incomingTransfers.delete(transfer.group.shardId);
+      await transfer.sink.abandon();
       throw error;
     }
-    incoming.staged = sequence;
-    answer({ ack: sequence });
+    transfer.stagedSequence = sequence;
+    respond({ ack: sequence });
   }
 
-  private async add({ sink }: Incoming, chunk: Buffer): Promise<void> {
-    if (this.parts.diskSpace?.isFull === true) throw new RingraftError('DISK_FULL', noRoom);
+  private async stageChunk({ sink }: IncomingTransfer, chunk: Buffer): Promise<void> {
+    if (this.deps.diskSpace?.isFull === true) throw new RingraftError('DISK_FULL', noSpaceMessage);
     await sink.add(chunk, this.pacer);
-    this.bytes += chunk.length;
+    this.stagedBytes += chunk.length;
   }
 
-  private async end({ group, request, arcEnd, sink }: Incoming): Promise<void> {
+  private async completeTransfer({ group, request, arcEnd, sink }: IncomingTransfer): Promise<void> {
     sink.verify(request.snapshot);
     // The range is checked again, because other local replicas may have been created or removed meanwhile.
-    await this.parts.makeSpace(group, arcEnd);
-    const received = await sink.finish();
+    await this.deps.prepareRange(group, arcEnd);
+    const receivedSnapshot = await sink.finish();
     // A preload may have been aborted during those waits. Nothing aborts it once the core has accepted the snapshot.
     sink.verify(request.snapshot);
-    this.incoming.delete(group.shardId);
-    this.staged.set(group.shardId, received);
-    this.parts.onStaged(group, request);
-    if (typeof received === 'string' || (group.raft.isRestoring && !group.isRemoved)) return;
-    this.staged.delete(group.shardId);
-    received.abort();
+    this.incomingTransfers.delete(group.shardId);
+    this.stagedSnapshots.set(group.shardId, receivedSnapshot);
+    this.deps.onStaged(group, request);
+    if (typeof receivedSnapshot === 'string' || (group.raft.isRestoring && !group.isRemoved)) return;
+    this.stagedSnapshots.delete(group.shardId);
+    receivedSnapshot.abort();
   }
 }

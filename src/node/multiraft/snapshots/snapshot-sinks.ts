@@ -10,7 +10,7 @@ import {
 
 /** After a failure of `add` or `finish`, only `abandon` may be called. */
 export type SnapshotSink = {
-  add(bytes: Buffer, work: Pacer): Promise<void>;
+  add(bytes: Buffer, pacer: Pacer): Promise<void>;
   /** Throws unless the expected snapshot is complete and can be installed. */
   verify(expected: SnapshotMetadata): void;
   /** Prepares a verified snapshot for its installation. */
@@ -22,10 +22,10 @@ export async function fileSink(files: SnapshotFiles, shardId: ShardId): Promise<
   const file = await files.create(shardId);
   const parser = new SnapshotParser();
   return {
-    async add(bytes, work) {
+    async add(bytes, pacer) {
       parser.add(bytes);
       await file.append(bytes);
-      await work.rest();
+      await pacer.pace();
     },
     verify: (expected) => parser.end(shardId, expected),
     finish: async () => (await file.finish()).path,
@@ -34,7 +34,7 @@ export async function fileSink(files: SnapshotFiles, shardId: ShardId): Promise<
 }
 
 export const preloadSink = (preload: SnapshotPreload): SnapshotSink => ({
-  add: (bytes, work) => preload.add(bytes, work),
+  add: (bytes, pacer) => preload.add(bytes, pacer),
   verify: (expected) => preload.verify(expected),
   finish: async () => preload,
   abandon: async () => preload.abort(),

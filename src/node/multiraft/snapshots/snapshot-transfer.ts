@@ -7,7 +7,7 @@
  * body of `begin` is JSON, and that of a chunk is raw bytes. `begin` has number 0, chunks count from 1, and `end` has
  * the last chunk's number plus one.
  *
- * Responses have kind `answer` and number 0. They go to the reply subject as JSON: `{"ack": seq}` (everything up to it
+ * Responses have kind `response` and number 0. They go to the reply subject as JSON: `{"ack": seq}` (everything up to it
  * is staged) or `{"error": "..."}`. An acknowledgement with `"isBusy": true` answers a repeated step that the receiver
  * has and is still working on. Older senders take it for a plain acknowledgement. Its `work` is a number that changes
  * while the receiver advances. A message of kind `poll` and number 0 asks for just that; older receivers refuse it.
@@ -31,69 +31,70 @@ export type SnapshotBegin = {
   /** The exclusive end of the snapshot's ring range. Absent if the shard was never split. */
   readonly arcEnd?: number;
 };
-export type SnapshotAnswer =
+export type SnapshotResponse =
   | { readonly ack: number; readonly isBusy?: true; readonly work?: number }
   | { readonly error: string };
 const snapshotKindHeader = 'Snap-Kind';
 const snapshotSequenceHeader = 'Snap-Seq';
 const snapshotChecksumHeader = 'Snap-Crc';
 
-type Step = { readonly kind: string; readonly sequence: number; readonly body: Buffer };
+type TransferStep = { readonly kind: string; readonly sequence: number; readonly body: Buffer };
 
-const checksum = ({ kind, sequence, body }: Step): string => crc32(`${kind} ${sequence}`, crc32(body)).toString(16);
+const checksum = ({ kind, sequence, body }: TransferStep): string =>
+  crc32(`${kind} ${sequence}`, crc32(body)).toString(16);
 
-export const stepHeaders = (step: Step): Readonly<Record<string, string>> => ({
+export const stepHeaders = (step: TransferStep): Readonly<Record<string, string>> => ({
   [snapshotKindHeader]: step.kind,
   [snapshotSequenceHeader]: String(step.sequence),
   [snapshotChecksumHeader]: checksum(step),
 });
 
 /** Returns undefined if the checksum does not match. The body shares the message's buffer. */
-export function stepOf({ headers, payload }: BusMessage): Step | undefined {
+export function stepOf({ headers, payload }: BusMessage): TransferStep | undefined {
   const kind = headers?.[snapshotKindHeader] ?? '';
   const step = { kind, sequence: Number(headers?.[snapshotSequenceHeader]), body: payload };
   return headers?.[snapshotChecksumHeader] === checksum(step) ? step : undefined;
 }
 
 /** Returns undefined unless the message is an intact response. */
-export function answerOf(message: BusMessage): SnapshotAnswer | undefined {
+export function responseOf(message: BusMessage): SnapshotResponse | undefined {
   const step = stepOf(message);
-  return step && (JSON.parse(step.body.toString()) as SnapshotAnswer);
+  return step && (JSON.parse(step.body.toString()) as SnapshotResponse);
 }
 
 /** A chunk is small enough not to block the event loop noticeably on either side. */
 const chunkBytes = 64 * 1024;
 const windowChunks = 8;
 const retryMs = 1000;
-const maxTries = 8;
+const maxSilentRetries = 8;
 /** How long a receiver that is alive may make no progress at all. */
 export const maxStallMs = 300_000;
 
 export class SnapshotTransfer {
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
-  private unanswered: Step[] = [];
+  private unacknowledgedSteps: TransferStep[] = [];
   private failure: RingraftError | undefined;
   private wake: () => void = () => {};
   private timer: Timer | undefined;
   /** The retransmissions since the last progress, and since the receiver last said that it is busy. */
-  private tries = 0;
-  private silentTries = 0;
+  private retries = 0;
+  private silentRetries = 0;
   /** The last step that the receiver has reported to be waiting for its disk, and its `work` at that time. */
   private busySequence = Number.NEGATIVE_INFINITY;
-  private work: number | undefined;
+  private receiverWork: number | undefined;
   /** Whether `end` was sent. The receiver may then install the snapshot even though the transfer fails. */
   isEndSent = false;
   /** The bytes of the snapshot that were read so far. */
   bytes = 0;
 
   constructor(
-    private readonly parts: {
+    private readonly deps: {
       readonly bus: Bus;
       readonly clock: Clock;
       readonly subject: string;
       /** Checked before each step. Returns false once the transfer is no longer needed. */
-      readonly isWanted: () => boolean;
+      readonly isStillNeeded: () => boolean;
       /** Whether the receiver's node sends Raft messages. */
       readonly isReceiverAlive: () => boolean;
       readonly onProgress: () => void;
@@ -104,8 +105,8 @@ export class SnapshotTransfer {
       readonly onBytes: (bytes: number) => void;
     },
   ) {
-    this.inbox = parts.bus.newInbox();
-    this.subscription = parts.bus.subscribe('snapshot', this.inbox, (message) => this.receive(message));
+    this.inbox = deps.bus.newInbox();
+    this.subscription = deps.bus.subscribe('snapshot', this.inbox, (message) => this.receive(message));
   }
 
   close(): void {
@@ -115,66 +116,66 @@ export class SnapshotTransfer {
 
   /** Resolves once the receiver has accepted the snapshot. */
   async offer(begin: SnapshotBegin): Promise<void> {
-    this.post('begin', 0, Buffer.from(JSON.stringify(begin)));
-    await this.untilUnanswered(0);
+    this.sendStep('begin', 0, Buffer.from(JSON.stringify(begin)));
+    await this.waitForAcks(0);
   }
 
   /** Sends the accepted snapshot. Resolves with its size once the receiver has staged and verified all of it. */
   async stream(nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
     let sequence = 0;
-    const { clock, pacer, bandwidth } = this.parts;
+    const { clock, pacer, bandwidth } = this.deps;
     for (;;) {
-      const maxBytes = Math.min(chunkBytes, Math.floor(this.parts.bus.maxPayloadBytes / 2));
-      const whole = await nextChunk(maxBytes);
-      if (whole === undefined) break;
-      this.bytes += whole.length;
+      const maxBytes = Math.min(chunkBytes, Math.floor(this.deps.bus.maxPayloadBytes / 2));
+      const sourceChunk = await nextChunk(maxBytes);
+      if (sourceChunk === undefined) break;
+      this.bytes += sourceChunk.length;
       // A single record may exceed a chunk. The stored responses to a shard's clients can take many megabytes.
-      for (let from = 0; from < whole.length; from += maxBytes) {
-        const chunk = whole.subarray(from, from + maxBytes);
-        await pacer.rest();
-        const waitsFromMs = clock.nowMs();
-        await bandwidth.take(chunk.length);
-        await this.untilUnanswered(windowChunks - 1);
-        pacer.noteWait(clock.nowMs() - waitsFromMs);
-        this.post('chunk', ++sequence, chunk);
+      for (let offset = 0; offset < sourceChunk.length; offset += maxBytes) {
+        const chunk = sourceChunk.subarray(offset, offset + maxBytes);
+        await pacer.pace();
+        const waitStartMs = clock.nowMs();
+        await bandwidth.acquire(chunk.length);
+        await this.waitForAcks(windowChunks - 1);
+        pacer.recordWait(clock.nowMs() - waitStartMs);
+        this.sendStep('chunk', ++sequence, chunk);
       }
     }
-    await this.untilUnanswered(0);
+    await this.waitForAcks(0);
     this.isEndSent = true;
-    this.post('end', ++sequence, emptyBytes);
-    await this.untilUnanswered(0);
+    this.sendStep('end', ++sequence, emptyBytes);
+    await this.waitForAcks(0);
     return this.bytes;
   }
 
-  private post(kind: string, sequence: number, body: Buffer): void {
+  private sendStep(kind: string, sequence: number, body: Buffer): void {
     const message = { kind, sequence, body };
-    this.unanswered.push(message);
+    this.unacknowledgedSteps.push(message);
     this.publish(message);
-    this.arm();
+    this.scheduleRetry();
   }
 
-  private publish(step: Step): void {
+  private publish(step: TransferStep): void {
     // The body is copied, because it may be resent and the bus takes ownership of what it is given.
     const body = Buffer.from(step.body);
-    this.parts.bus.publish('snapshot', this.parts.subject, body, { replyTo: this.inbox, headers: stepHeaders(step) });
-    this.parts.onBytes(body.length);
+    this.deps.bus.publish('snapshot', this.deps.subject, body, { replyTo: this.inbox, headers: stepHeaders(step) });
+    this.deps.onBytes(body.length);
   }
 
-  private arm(): void {
+  private scheduleRetry(): void {
     this.timer?.cancel();
-    if (this.unanswered.length === 0) return;
-    this.timer = this.parts.clock.after(retryMs, () => this.retry());
+    if (this.unacknowledgedSteps.length === 0) return;
+    this.timer = this.deps.clock.after(retryMs, () => this.retry());
   }
 
   private retry(): void {
-    const { bandwidth, isReceiverAlive } = this.parts;
+    const { bandwidth, isReceiverAlive } = this.deps;
     // The stream checks whether it is still wanted.
     this.wake();
     // A receiver of release 0.3 or older is silent while an offer waits for its disk.
-    if (this.unanswered[0]?.kind === 'begin' && isReceiverAlive()) this.silentTries = 0;
-    if (++this.silentTries >= maxTries) {
+    if (this.unacknowledgedSteps[0]?.kind === 'begin' && isReceiverAlive()) this.silentRetries = 0;
+    if (++this.silentRetries >= maxSilentRetries) {
       this.fail(new RingraftError('TIMEOUT', 'the node that receives the Raft snapshot is not responding'));
-    } else if (++this.tries * retryMs >= maxStallMs) {
+    } else if (++this.retries * retryMs >= maxStallMs) {
       this.fail(
         new RingraftError(
           'TIMEOUT',
@@ -186,18 +187,18 @@ export class SnapshotTransfer {
         bandwidth.charge(step.body.length);
         this.publish(step);
       }
-      this.arm();
+      this.scheduleRetry();
     }
   }
 
   /** Resending the whole window to a receiver that is only slow would use up the bandwidth of all transfers. */
-  private stepsToResend(): readonly Step[] {
-    const [oldest] = this.unanswered;
-    if (oldest?.kind !== 'chunk') return this.unanswered;
+  private stepsToResend(): readonly TransferStep[] {
+    const [oldestStep] = this.unacknowledgedSteps;
+    if (oldestStep?.kind !== 'chunk') return this.unacknowledgedSteps;
     // The receiver ignores the body of a chunk that it already has.
-    if (oldest.sequence <= this.busySequence) return [{ ...oldest, body: emptyBytes }];
-    const wasJustBusy = oldest.sequence === this.busySequence + 1;
-    return wasJustBusy ? [oldest] : this.unanswered;
+    if (oldestStep.sequence <= this.busySequence) return [{ ...oldestStep, body: emptyBytes }];
+    const wasJustBusy = oldestStep.sequence === this.busySequence + 1;
+    return wasJustBusy ? [oldestStep] : this.unacknowledgedSteps;
   }
 
   private receive(message: BusMessage): void {
@@ -205,31 +206,31 @@ export class SnapshotTransfer {
       this.fail(new RingraftError('UNREACHABLE', 'the node that should receive the Raft snapshot is not connected'));
       return;
     }
-    const answer = answerOf(message);
-    if (answer === undefined) return;
-    if ('error' in answer) {
-      this.fail(new RingraftError('CONFLICT', answer.error));
+    const response = responseOf(message);
+    if (response === undefined) return;
+    if ('error' in response) {
+      this.fail(new RingraftError('CONFLICT', response.error));
       return;
     }
-    if (answer.isBusy === true) this.noteBusy(answer.ack + 1, answer.work);
-    const before = this.unanswered.length;
-    this.unanswered = this.unanswered.filter(({ sequence }) => sequence > answer.ack);
-    if (this.unanswered.length === before) return;
+    if (response.isBusy === true) this.onReceiverBusy(response.ack + 1, response.work);
+    const previousCount = this.unacknowledgedSteps.length;
+    this.unacknowledgedSteps = this.unacknowledgedSteps.filter(({ sequence }) => sequence > response.ack);
+    if (this.unacknowledgedSteps.length === previousCount) return;
     // An accepted offer is no progress yet, because the receiver may refuse every first chunk.
-    if (answer.ack > 0) this.parts.onProgress();
-    this.tries = 0;
-    this.silentTries = 0;
-    this.arm();
+    if (response.ack > 0) this.deps.onProgress();
+    this.retries = 0;
+    this.silentRetries = 0;
+    this.scheduleRetry();
     this.wake();
   }
 
-  private noteBusy(sequence: number, work: number | undefined): void {
-    this.silentTries = 0;
+  private onReceiverBusy(sequence: number, receiverWork: number | undefined): void {
+    this.silentRetries = 0;
     this.busySequence = Math.max(this.busySequence, sequence);
-    if (work === this.work) return;
-    this.work = work;
-    this.tries = 0;
-    this.parts.onProgress();
+    if (receiverWork === this.receiverWork) return;
+    this.receiverWork = receiverWork;
+    this.retries = 0;
+    this.deps.onProgress();
   }
 
   private fail(error: RingraftError): void {
@@ -237,12 +238,12 @@ export class SnapshotTransfer {
     this.wake();
   }
 
-  private async untilUnanswered(max: number): Promise<void> {
+  private async waitForAcks(maxUnacknowledged: number): Promise<void> {
     for (;;) {
-      if (!this.parts.isWanted())
+      if (!this.deps.isStillNeeded())
         this.failure ??= new RingraftError('NOT_LEADER', 'leadership was lost, or the replica has left the shard');
       if (this.failure !== undefined) throw this.failure;
-      if (this.unanswered.length <= max) return;
+      if (this.unacknowledgedSteps.length <= maxUnacknowledged) return;
       await new Promise<void>((resolve) => {
         this.wake = resolve;
       });

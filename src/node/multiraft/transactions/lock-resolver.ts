@@ -11,8 +11,8 @@
  */
 import { type Clock, type Logger, mapKey, messageOf } from '../../../base/index.js';
 import { Branch, type KeyLock, StepKind } from '../../../protocol/wire/index.js';
-import type { KnownDecision, StateMachine } from '../../../storage/state-machine/index.js';
-import type { Group } from '../groups/group.js';
+import type { AttemptDecision, StateMachine } from '../../../storage/state-machine/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
 import { proposeStep } from './own-steps.js';
@@ -27,14 +27,14 @@ export type TransactionClient = {
   /** Like `decisionFor`, but the result is final: an undecided attempt can never commit afterwards. */
   settle(lock: KeyLock): Promise<Branch>;
   /** Resolves once the other shards have applied the decision. */
-  finish(decision: KnownDecision): Promise<void>;
+  finish(decision: AttemptDecision): Promise<void>;
 };
 
-export type LockResolverParts = {
+export type LockResolverDeps = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Pick<StateMachine, 'transactionsIn'>;
-  readonly maps: LocalMap;
+  readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   /** Returns undefined until the node's client is connected. */
   readonly client: () => TransactionClient | undefined;
@@ -42,17 +42,17 @@ export type LockResolverParts = {
 
 const checkIntervalMs = 100;
 /** The age at which a lock counts as abandoned. A live coordinator needs only a few milliseconds. */
-const maxLockMs = 500;
+const maxLockAgeMs = 500;
 /**
  * The age at which a decision made here is pushed to the other shards. A live coordinator confirms it within about a
  * second.
  */
-const maxDecisionMs = 3000;
+const maxDecisionAgeMs = 3000;
 
-type Answer = (isKnown: boolean) => void;
+type OnLockResolved = (isKnown: boolean) => void;
 
 /** Whether the lock may hide a committed write that its shard has not applied yet. */
-export const mayHide = (lock: KeyLock | undefined): lock is KeyLock =>
+export const mayHideWrite = (lock: KeyLock | undefined): lock is KeyLock =>
   lock !== undefined && (lock.thenPlan !== null || lock.elsePlan !== null);
 
 export class LockResolver {
@@ -60,55 +60,55 @@ export class LockResolver {
    * The queries to primary shards in flight, by shard and attempt. Callers that arrive during a query wait for the next
    * one.
    */
-  private readonly asking = new Map<string, Answer[]>();
+  private readonly inflightQueries = new Map<string, OnLockResolved[]>();
   /** When each remaining lock and decision was first seen, by shard and attempt. */
-  private seen = new Map<string, number>();
-  private readonly underWay = new Set<string>();
+  private firstSeenMs = new Map<string, number>();
+  private readonly runningTasks = new Set<string>();
   private dueMs = 0;
   readonly counters = { locksSettled: 0, transactionsFinished: 0 };
 
-  constructor(private readonly parts: LockResolverParts) {}
+  constructor(private readonly deps: LockResolverDeps) {}
 
   /**
    * Calls back once every decision made for these locks before this call is applied here, or with false if that could
    * not be determined. A key that is still locked was undecided at the time of the call.
    */
-  reveal(group: Group, locks: readonly KeyLock[], done: Answer): void {
+  resolveOutcomes(group: RaftGroup, locks: readonly KeyLock[], done: OnLockResolved): void {
     const attempts = new Map(locks.map((lock) => [mapKey(lock.attempt), lock]));
-    let open = attempts.size;
+    let pendingQueries = attempts.size;
     let isAllKnown = true;
-    if (open === 0) done(true);
+    if (pendingQueries === 0) done(true);
     for (const [attempt, lock] of attempts) {
-      this.ask(group, attempt, lock, (isKnown) => {
+      this.enqueueQuery(group, attempt, lock, (isKnown) => {
         isAllKnown &&= isKnown;
-        if (--open === 0) done(isAllKnown);
+        if (--pendingQueries === 0) done(isAllKnown);
       });
     }
   }
 
-  private ask(group: Group, attempt: string, lock: KeyLock, answer: Answer): void {
-    const name = `${group.shardId} ${attempt}`;
-    const waiting = this.asking.get(name);
-    if (waiting !== undefined) {
-      waiting.push(answer);
+  private enqueueQuery(group: RaftGroup, attempt: string, lock: KeyLock, onResolved: OnLockResolved): void {
+    const attemptKey = `${group.shardId} ${attempt}`;
+    const waiters = this.inflightQueries.get(attemptKey);
+    if (waiters !== undefined) {
+      waiters.push(onResolved);
       return;
     }
-    const next: Answer[] = [];
-    this.asking.set(name, next);
+    const nextWaiters: OnLockResolved[] = [];
+    this.inflightQueries.set(attemptKey, nextWaiters);
     void this.queryPrimary(group, lock).then((isKnown) => {
-      this.asking.delete(name);
-      this.parts.groups.guard(() => {
-        answer(isKnown);
-        for (const later of next) this.ask(group, attempt, lock, later);
+      this.inflightQueries.delete(attemptKey);
+      this.deps.groups.runGuarded(() => {
+        onResolved(isKnown);
+        for (const waiter of nextWaiters) this.enqueueQuery(group, attempt, lock, waiter);
       });
       // The callbacks ran outside a turn, so a turn is needed to send their output.
-      this.parts.groups.schedule();
+      this.deps.groups.scheduleTurn();
     });
   }
 
-  private async queryPrimary(group: Group, lock: KeyLock): Promise<boolean> {
+  private async queryPrimary(group: RaftGroup, lock: KeyLock): Promise<boolean> {
     try {
-      const branch = await this.parts.client()?.decisionFor(lock);
+      const branch = await this.deps.client()?.decisionFor(lock);
       if (branch === undefined) return false;
       return branch === Branch.None || (await this.finish(group, lock, branch));
     } catch {
@@ -117,63 +117,63 @@ export class LockResolver {
   }
 
   /** Applies the decision to this shard. Resolves with whether it was applied. */
-  private async finish(group: Group, { attempt }: KeyLock, branch: Branch): Promise<boolean> {
-    const keys = this.parts.store.transactionsIn(group.shardId).keysLockedBy(attempt);
-    const [first] = keys;
-    if (first === undefined) return true;
-    return proposeStep(this.parts, group, first, { kind: StepKind.Finish, attempt, keys, branch });
+  private async finish(group: RaftGroup, { attempt }: KeyLock, branch: Branch): Promise<boolean> {
+    const keys = this.deps.store.transactionsIn(group.shardId).keysLockedBy(attempt);
+    const [firstKey] = keys;
+    if (firstKey === undefined) return true;
+    return proposeStep(this.deps, group, firstKey, { kind: StepKind.Finish, attempt, keys, branch });
   }
 
   /** Resolves the locks and decisions that a coordinator has abandoned. */
   check(nowMs: number): void {
-    const { groups, store } = this.parts;
-    if (nowMs < this.dueMs || groups.isParting) return;
+    const { groups, store } = this.deps;
+    if (nowMs < this.dueMs || groups.isShuttingDown) return;
     this.dueMs = nowMs + checkIntervalMs;
-    const seen = new Map<string, number>();
-    const isOld = (group: Group, attempt: Buffer, maxMs: number): boolean => {
-      const name = `${group.shardId} ${mapKey(attempt)}`;
-      const sinceMs = this.seen.get(name) ?? nowMs;
-      seen.set(name, sinceMs);
+    const firstSeenMs = new Map<string, number>();
+    const isOlderThan = (group: RaftGroup, attempt: Buffer, maxMs: number): boolean => {
+      const attemptKey = `${group.shardId} ${mapKey(attempt)}`;
+      const sinceMs = this.firstSeenMs.get(attemptKey) ?? nowMs;
+      firstSeenMs.set(attemptKey, sinceMs);
       return nowMs - sinceMs >= maxMs;
     };
     for (const group of groups) {
-      if (!group.raft.isLeader || group.installing) continue;
+      if (!group.raft.isLeader || group.isInstalling) continue;
       const table = store.transactionsIn(group.shardId);
       if (table.isEmpty) continue;
-      for (const { lock } of table.locks) if (isOld(group, lock.attempt, maxLockMs)) this.settle(group, lock);
-      for (const known of table.decisions)
-        if (isOld(group, known.attempt, maxDecisionMs)) this.finishOthers(group, known);
+      for (const { lock } of table.locks) if (isOlderThan(group, lock.attempt, maxLockAgeMs)) this.settle(group, lock);
+      for (const decision of table.decisions)
+        if (isOlderThan(group, decision.attempt, maxDecisionAgeMs)) this.finishOtherShards(group, decision);
     }
-    this.seen = seen;
+    this.firstSeenMs = firstSeenMs;
   }
 
-  private settle(group: Group, lock: KeyLock): void {
-    this.once(group, lock.attempt, async (client) => {
+  private settle(group: RaftGroup, lock: KeyLock): void {
+    this.runOnce(group, lock.attempt, async (client) => {
       const branch = await client.settle(lock);
       if (await this.finish(group, lock, branch)) this.counters.locksSettled++;
     });
   }
 
-  private finishOthers(group: Group, decision: KnownDecision): void {
-    this.once(group, decision.attempt, async (client) => {
+  private finishOtherShards(group: RaftGroup, decision: AttemptDecision): void {
+    this.runOnce(group, decision.attempt, async (client) => {
       const { attempt, home } = decision;
       await client.finish(decision);
-      if (await proposeStep(this.parts, group, home, { kind: StepKind.Forget, attempts: [attempt] }))
+      if (await proposeStep(this.deps, group, home, { kind: StepKind.Forget, attempts: [attempt] }))
         this.counters.transactionsFinished++;
     });
   }
 
   /** Runs at most one task per shard and attempt. A failed one is retried at the next check. */
-  private once({ shardId }: Group, attempt: Buffer, work: (client: TransactionClient) => Promise<void>): void {
-    const { client, logger } = this.parts;
-    const name = `${shardId} ${mapKey(attempt)}`;
-    const open = client();
-    if (open === undefined || this.underWay.has(name)) return;
-    this.underWay.add(name);
-    work(open)
+  private runOnce({ shardId }: RaftGroup, attempt: Buffer, task: (client: TransactionClient) => Promise<void>): void {
+    const { client, logger } = this.deps;
+    const attemptKey = `${shardId} ${mapKey(attempt)}`;
+    const transactionClient = client();
+    if (transactionClient === undefined || this.runningTasks.has(attemptKey)) return;
+    this.runningTasks.add(attemptKey);
+    task(transactionClient)
       .catch((error: unknown) =>
         logger.debug({ shard: shardId, error: messageOf(error) }, 'a transaction waits for another shard'),
       )
-      .finally(() => this.underWay.delete(name));
+      .finally(() => this.runningTasks.delete(attemptKey));
   }
 }

@@ -2,34 +2,36 @@
 import type { Clock } from '../../../base/index.js';
 import {
   CommandKind,
-  encodeStep,
+  encodeTransactionStep,
+  internalCommand,
   type KeyName,
-  ownCommand,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
-import type { Group } from '../groups/group.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeOwn } from '../groups/own-entries.js';
+import { proposeInternal } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
-export type OwnEntriesParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
+export type StepProposalDeps = { readonly clock: Clock; readonly localMap: LocalMap; readonly groups: RaftGroups };
 
 /**
  * Resolves with true if the step was applied here. With false its outcome is unknown, and it may be proposed again.
- * `about` is any key of the shard.
+ * `shardKey` is any key of the shard.
  */
 export function proposeStep(
-  parts: OwnEntriesParts,
-  group: Group,
-  about: KeyName,
+  deps: StepProposalDeps,
+  group: RaftGroup,
+  shardKey: KeyName,
   step: Partial<TransactionStep>,
 ): Promise<boolean> {
-  const command = ownCommand(CommandKind.Transaction, about.bucketId, about.key, { value: encodeStep(step) });
-  const proposed = group.isRemoved ? undefined : proposeOwn(parts, group, [command]);
-  if (proposed === undefined) return Promise.resolve(false);
+  const command = internalCommand(CommandKind.Transaction, shardKey.bucketId, shardKey.key, {
+    value: encodeTransactionStep(step),
+  });
+  const position = group.isRemoved ? undefined : proposeInternal(deps, group, [command]);
+  if (position === undefined) return Promise.resolve(false);
   return new Promise((resolve) => {
-    const settle = (fate: string): void => resolve(fate === 'applied');
-    group.proposals.push({ ...proposed, operations: [], settle });
-    parts.groups.mark(group);
+    const settle = (outcome: string): void => resolve(outcome === 'applied');
+    group.proposals.push({ ...position, operations: [], settle });
+    deps.groups.markForTurn(group);
   });
 }

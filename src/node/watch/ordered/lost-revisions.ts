@@ -8,9 +8,9 @@ import { type OrderedReads, retainedVersions } from './ordered-reads.js';
 import { everyKey, type OrderedBucket } from './version-requests.js';
 
 /** A restore leaves out more revisions than this. */
-const minLeap = 500_000;
+const minRestoreGap = 500_000;
 /** A forced recovery leaves out more revisions than this, which writes alone do not. */
-const minRecoveryLeap = 2 ** 35;
+const minRecoveryGap = 2 ** 35;
 
 /** Reads nothing unless the head allows a leap after the revision. Rejects like `OrderedReads.read`. */
 export async function isLostRevision(
@@ -19,13 +19,13 @@ export async function isLostRevision(
   { revision, head }: { readonly revision: number; readonly head: BucketHead },
   timeoutMs: number,
 ): Promise<boolean> {
-  if (revision === 0 || head.vanishedAfter - revision < minLeap) return false;
+  if (revision === 0 || head.vanishedAfter - revision < minRestoreGap) return false;
   const firstAfter = (after: number): Promise<VersionPage> =>
     reads.read(bucket, everyKey, { ...retainedVersions, after, withoutValues: true, maxCount: 1 }, timeoutMs);
-  const next = await firstAfter(revision - 1);
-  const gap = (next.versions[0]?.revision ?? next.upTo) - revision;
-  if (gap < minLeap) return false;
-  if (bucket.replaces !== undefined || gap >= minRecoveryLeap) return true;
+  const nextPage = await firstAfter(revision - 1);
+  const gap = (nextPage.versions[0]?.revision ?? nextPage.upTo) - revision;
+  if (gap < minRestoreGap) return false;
+  if (bucket.replaces !== undefined || gap >= minRecoveryGap) return true;
   // A bucket that was restored into a new cluster is younger than its versions. One of the configuration has no known age.
   const [oldest] = (await firstAfter(0)).versions;
   return oldest !== undefined && oldest.writtenAtMs < (bucket.createdAtMs ?? Number.POSITIVE_INFINITY);

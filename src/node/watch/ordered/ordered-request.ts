@@ -11,12 +11,12 @@
  */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
-  changeWords,
-  hasNews,
+  changeNames,
+  hasUpdates,
+  isValueOmitted,
   KeyChange,
-  type KeyVersion,
-  lacksValue,
-  markerWords,
+  markerNames,
+  type OrderedKeyVersion,
   positionAfter,
   type ResetReason,
   traitsOf,
@@ -27,49 +27,49 @@ import {
 } from '../../../protocol/wire/index.js';
 import { minHoldMs } from '../hold-deadline.js';
 import { minReadMs } from '../read-admission.js';
-import type { WatchAnswer, WatchEvent } from '../response-format.js';
-import { decodePlace, encodePlace, hasIdentity, newestOf, revisionIn } from '../resume-token.js';
+import type { WatchResponseEvent, WatchResult } from '../response-format.js';
+import { decodeToken, encodeToken, hasIdentity, highestRevisionsOf, parsePlainRevision } from '../resume-token.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import { isLostRevision } from './lost-revisions.js';
 import { type OrderedReads, retainedVersions } from './ordered-reads.js';
 import type { OrderedBucket } from './version-requests.js';
 
-export type OrderedRequestParts = {
+export type OrderedRequestDeps = {
   readonly clock: Clock;
   readonly reads: OrderedReads;
   readonly selectionNumber: number;
 };
 
 /** A watcher without a position lists everything that exists when its first page is read. */
-const listings = {
+const listingQueries = {
   newest: { ...retainedVersions, isNewestOnly: true },
   all: retainedVersions,
   outline: { ...retainedVersions, withoutValues: true },
 } as const satisfies Record<WatchedVersions, VersionQuery>;
 
 /** A put without a value tells the watcher to get the key. */
-function eventOf(version: KeyVersion): WatchEvent {
+function eventOf(version: OrderedKeyVersion): WatchResponseEvent {
   const { kind, key, value, revision, expiresAtMs, isLeased } = version;
-  const event = { op: changeWords[kind], key, revision, expiresAtMs };
+  const event = { op: changeNames[kind], key, revision, expiresAtMs };
   return kind === KeyChange.Put
-    ? { ...event, ...(!lacksValue(version) && { value }), ...(isLeased && { isLeased }) }
+    ? { ...event, ...(!isValueOmitted(version) && { value }), ...(isLeased && { isLeased }) }
     : event;
 }
 
-function versionEventOf(found: KeyVersion, withoutValue: boolean): WatchEvent {
-  const { value, ...event } = eventOf(found);
-  const marker = markerWords[found.mark];
+function versionEventOf(keyVersion: OrderedKeyVersion, withoutValue: boolean): WatchResponseEvent {
+  const { value, ...event } = eventOf(keyVersion);
+  const marker = markerNames[keyVersion.mark];
   const version = {
-    writtenAtMs: found.writtenAtMs,
+    writtenAtMs: keyVersion.writtenAtMs,
     ...(marker && { marker }),
-    ...(found.isSuperseded && { superseded: true as const }),
-    ...traitsOf(found),
+    ...(keyVersion.isSuperseded && { superseded: true as const }),
+    ...traitsOf(keyVersion),
   };
   return { ...event, ...(value && !withoutValue && { value }), version };
 }
 
 export class OrderedRequest {
-  private readonly listing: VersionQuery;
+  private readonly listingQuery: VersionQuery;
   private position: VersionQuery;
   /** Without `versions`, the watcher then knows no key from before `position.retainedUpTo` that this listing has not sent. */
   private isListing = true;
@@ -77,72 +77,79 @@ export class OrderedRequest {
   private seenShardRevision: number | undefined;
   /** The plain revision that a watcher of versions has resumed from, if that is of a lost write. */
   private lostRevision: number | undefined;
-  private isTold = false;
+  private isCaughtUpSent = false;
   private isReset = false;
   private resetReason: ResetReason | undefined;
 
   /** Throws BAD_REQUEST. */
   constructor(
-    private readonly parts: OrderedRequestParts,
+    private readonly deps: OrderedRequestDeps,
     private readonly query: ActiveWatchQuery & { readonly bucket: OrderedBucket },
   ) {
-    const { since, foreign, bucket, versions } = query;
-    const listing = listings[versions ?? 'newest'];
-    this.listing = listing;
-    this.position = listing;
+    const { since, foreignReason, bucket, versions } = query;
+    const listingQuery = listingQueries[versions ?? 'newest'];
+    this.listingQuery = listingQuery;
+    this.position = listingQuery;
     if (since === undefined) return;
-    const revision = revisionIn(since);
+    const revision = parsePlainRevision(since);
     if (revision !== undefined) {
-      this.position = { ...(versions ? listing : { ...retainedVersions, retainedUpTo: 0 }), after: revision };
+      this.position = { ...(versions ? listingQuery : { ...retainedVersions, retainedUpTo: 0 }), after: revision };
       this.isListing = versions !== undefined;
       return;
     }
-    const given = foreign !== undefined && hasIdentity(since) ? undefined : decodePlace(since);
-    if (given !== undefined && given.selection !== parts.selectionNumber) {
+    const tokenPosition = foreignReason !== undefined && hasIdentity(since) ? undefined : decodeToken(since);
+    if (tokenPosition !== undefined && tokenPosition.selection !== deps.selectionNumber) {
       throw new RingraftError(
         'BAD_REQUEST',
         'the resume token belongs to a watch of other keys or of another cluster; use the same prefix and filter, or start without a token',
       );
     }
-    if (given?.bucketId !== bucket.id || given.since.length !== 2) {
-      this.reset(foreign);
+    if (tokenPosition?.bucketId !== bucket.id || tokenPosition.since.length !== 2) {
+      this.reset(foreignReason);
       return;
     }
-    const [retainedUpTo = 0, shardRevision = 0] = newestOf(given);
-    const failoverNumber = given.numbers?.[1] ?? 0;
-    this.position = { ...listing, shardRevision, failoverNumber, after: given.since[0] as number, retainedUpTo };
-    this.seenShardRevision = given.since[1];
-    this.isListing = given.isAheadUnsent === true;
-    this.isTold = given.isTold;
+    const [retainedUpTo = 0, shardRevision = 0] = highestRevisionsOf(tokenPosition);
+    const failoverNumber = tokenPosition.failoverNumbers?.[1] ?? 0;
+    this.position = {
+      ...listingQuery,
+      shardRevision,
+      failoverNumber,
+      after: tokenPosition.since[0] as number,
+      retainedUpTo,
+    };
+    this.seenShardRevision = tokenPosition.since[1];
+    this.isListing = tokenPosition.isAheadUnsent === true;
+    this.isCaughtUpSent = tokenPosition.isCaughtUpSent;
   }
 
   private reset(reason: ResetReason | undefined): void {
-    this.position = this.listing;
+    this.position = this.listingQuery;
     this.isListing = true;
-    this.isTold = false;
+    this.isCaughtUpSent = false;
     this.isReset = true;
     this.resetReason = reason;
   }
 
-  async answer(): Promise<WatchAnswer> {
-    const { clock } = this.parts;
-    const endsMs = clock.nowMs() + this.query.timeoutMs;
+  async run(): Promise<WatchResult> {
+    const { clock } = this.deps;
+    const deadlineMs = clock.nowMs() + this.query.timeoutMs;
     for (let isFresh = this.query.isFresh || this.query.isStrict === true; ; isFresh = this.query.isFresh) {
       // A listing skips a key that was written again, and the feed may not have that write yet.
-      const page = await this.nextPage(Math.max(0, endsMs - clock.nowMs()), isFresh || this.isListing);
+      const page = await this.nextPage(Math.max(0, deadlineMs - clock.nowMs()), isFresh || this.isListing);
       if (page === undefined)
-        return { since: this.query.since as string, isCaughtUp: false, isReset: false, lacksLeader: true };
+        return { since: this.query.since as string, isCaughtUp: false, isReset: false, isLeaderUnreachable: true };
       if (page.isDiverged) this.reset('diverged');
       else if (this.query.versions === undefined && this.mayHaveMissed(page)) this.reset('expired');
       else {
-        const from = this.position.after;
+        const startRevision = this.position.after;
         if (this.seenShardRevision === undefined) await this.checkRevision(page);
-        const isCaughtUp = this.take(page);
-        const { events, selection, turns } = this.query;
+        const isCaughtUp = this.addEvents(page);
+        const { events, selection, readAdmission } = this.query;
         // A filter that few keys match would otherwise keep the request's read slot for the whole bucket.
-        if (selection.filter !== undefined) turns.spend(page.upTo - from);
-        const isSpent = selection.filter !== undefined && turns.isSpent();
-        if (isCaughtUp || events.count > 0 || isSpent || clock.nowMs() >= endsMs) return this.told(page, isCaughtUp);
+        if (selection.filter !== undefined) readAdmission.chargeRecords(page.upTo - startRevision);
+        const isSpent = selection.filter !== undefined && readAdmission.isBudgetSpent();
+        if (isCaughtUp || events.count > 0 || isSpent || clock.nowMs() >= deadlineMs)
+          return this.buildResult(page, isCaughtUp);
       }
     }
   }
@@ -152,26 +159,31 @@ export class OrderedRequest {
     const { bucket, versions, timeoutMs } = this.query;
     const revision = this.position.after;
     if (versions === undefined || versions === 'outline') return;
-    if (await isLostRevision(this.parts.reads, bucket, { revision, head }, Math.max(timeoutMs, minReadMs)))
+    if (await isLostRevision(this.deps.reads, bucket, { revision, head }, Math.max(timeoutMs, minReadMs)))
       this.lostRevision = revision;
   }
 
   /** Returns undefined if the leader is unreachable, and the watcher has a position to try another node with. */
-  private async nextPage(leftMs: number, isFresh: boolean): Promise<VersionPage | undefined> {
-    const { reads } = this.parts;
-    const { bucket, selection, since, turns, isFromNow, isStrict, hasBeat } = this.query;
-    const { listing } = this;
-    const isNew = this.position === listing;
+  private async nextPage(remainingMs: number, isFresh: boolean): Promise<VersionPage | undefined> {
+    const { reads } = this.deps;
+    const { bucket, selection, since, readAdmission, isFromNow, isStrict, hasHeartbeats } = this.query;
+    const { listingQuery } = this;
+    const isNew = this.position === listingQuery;
     if (isNew && isFromNow === true && !this.isReset) {
-      const page = await reads.read(bucket, selection, { ...listing, maxCount: 0 }, Math.max(leftMs, minReadMs));
+      const page = await reads.read(
+        bucket,
+        selection,
+        { ...listingQuery, maxCount: 0 },
+        Math.max(remainingMs, minReadMs),
+      );
       return { ...page, upTo: page.head.revision };
     }
     const canResume = since !== undefined && !this.isReset && isStrict !== true;
-    const mayGiveUp = canResume || (hasBeat === true && isStrict !== true);
-    const timeoutMs = Math.max(minReadMs, mayGiveUp ? Math.min(leftMs, minHoldMs) : leftMs);
-    const waitMs = this.isTold && !this.query.isFresh ? leftMs : 0;
+    const mayEndEarly = canResume || (hasHeartbeats === true && isStrict !== true);
+    const timeoutMs = Math.max(minReadMs, mayEndEarly ? Math.min(remainingMs, minHoldMs) : remainingMs);
+    const waitMs = this.isCaughtUpSent && !this.query.isFresh ? remainingMs : 0;
     try {
-      return await reads.follow(bucket, selection, this.position, { isFresh, waitMs, timeoutMs, turns });
+      return await reads.follow(bucket, selection, this.position, { isFresh, waitMs, timeoutMs, readAdmission });
     } catch (error) {
       if (!canResume || !isRingraftError(error, 'NO_LEADER')) throw error;
       return undefined;
@@ -184,27 +196,30 @@ export class OrderedRequest {
    */
   private mayHaveMissed({ isComplete, head, versions }: VersionPage): boolean {
     const { position, isListing } = this;
-    const seen = this.seenShardRevision;
+    const seenRevision = this.seenShardRevision;
     const { after, retainedUpTo } = position;
     // A page from memory still has the values that a purge has removed.
-    if (after === 0 && (position === this.listing || seen === undefined))
-      return isComplete && versions.length > 0 && head.vanishedAt > (seen ?? 0);
-    if (seen === undefined ? head.vanishedAt > 0 && head.vanishedAfter >= after : head.vanishedAt > seen) return true;
+    if (after === 0 && (position === this.listingQuery || seenRevision === undefined))
+      return isComplete && versions.length > 0 && head.vanishedAt > (seenRevision ?? 0);
+    if (
+      seenRevision === undefined ? head.vanishedAt > 0 && head.vanishedAfter >= after : head.vanishedAt > seenRevision
+    )
+      return true;
     // A key whose marker was dropped before the last page was either reported then, or never sent.
-    if (isComplete || head.droppedAt <= (seen ?? 0)) return false;
+    if (isComplete || head.droppedAt <= (seenRevision ?? 0)) return false;
     return head.droppedUpTo > (isListing ? Math.max(after, retainedUpTo) : after);
   }
 
   /** Adds the page's events, as many as fit. Returns whether the watcher has caught up. */
-  private take(page: VersionPage): boolean {
+  private addEvents(page: VersionPage): boolean {
     const { events, versions } = this.query;
-    const isFirst = this.position.retainedUpTo === this.listing.retainedUpTo;
-    const retainedUpTo = isFirst ? page.firstHead : this.position.retainedUpTo;
+    const isFirstPage = this.position.retainedUpTo === this.listingQuery.retainedUpTo;
+    const retainedUpTo = isFirstPage ? page.firstHead : this.position.retainedUpTo;
     let after = page.upTo;
     for (const version of page.versions) {
       const { revision, kind, expiresAtMs } = version;
-      const isGone = kind !== KeyChange.Put || (expiresAtMs > 0 && expiresAtMs <= page.wallMs);
-      if (isGone && this.isListing && revision <= retainedUpTo && versions === undefined) continue;
+      const isRemoved = kind !== KeyChange.Put || (expiresAtMs > 0 && expiresAtMs <= page.wallMs);
+      if (isRemoved && this.isListing && revision <= retainedUpTo && versions === undefined) continue;
       if (events.add(versions ? versionEventOf(version, versions === 'outline') : eventOf(version))) continue;
       after = revision - 1;
       break;
@@ -214,8 +229,8 @@ export class OrderedRequest {
     const { droppedUpTo, droppedAt } = page.head;
     const isDropAhead = page.isComplete && droppedUpTo > after && droppedAt > (this.seenShardRevision ?? 0);
     this.seenShardRevision = isDropAhead ? Math.min(page.shardRevision, droppedAt - 1) : page.shardRevision;
-    this.isTold = !hasNews(page.head, this.position);
-    return this.isTold;
+    this.isCaughtUpSent = !hasUpdates(page.head, this.position);
+    return this.isCaughtUpSent;
   }
 
   private sequenceOf({ head, wallMs }: VersionPage): WatchedSequence {
@@ -237,21 +252,21 @@ export class OrderedRequest {
     };
   }
 
-  private told(page: VersionPage, isCaughtUp: boolean): WatchAnswer {
+  private buildResult(page: VersionPage, isCaughtUp: boolean): WatchResult {
     const { bucket, identity, versions } = this.query;
     const { after, retainedUpTo, shardRevision, failoverNumber } = this.position;
-    const seen = this.seenShardRevision ?? shardRevision;
-    const hasAhead = retainedUpTo > after || shardRevision > seen;
-    const since = encodePlace({
+    const seenRevision = this.seenShardRevision ?? shardRevision;
+    const hasAhead = retainedUpTo > after || shardRevision > seenRevision;
+    const since = encodeToken({
       bucketId: bucket.id,
-      selection: this.parts.selectionNumber,
-      isTold: this.isTold,
-      reading: undefined,
+      selection: this.deps.selectionNumber,
+      isCaughtUpSent: this.isCaughtUpSent,
+      backfillProgress: undefined,
       identity,
-      since: [after, seen],
+      since: [after, seenRevision],
       ahead: hasAhead ? [retainedUpTo, shardRevision] : undefined,
       isAheadUnsent: this.isListing && !isCaughtUp,
-      numbers: identity && [0, failoverNumber],
+      failoverNumbers: identity && [0, failoverNumber],
     });
     return {
       since,

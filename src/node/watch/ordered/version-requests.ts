@@ -7,54 +7,54 @@ import {
   pause,
   RingraftError,
   type ShardId,
-  storedKeyIn,
+  toStoredKey,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { MapBucket, VersionPage, VersionQuery } from '../../../protocol/wire/index.js';
 import type { ChangeRequests } from '../change-requests.js';
-import type { Leaders } from '../leaders.js';
+import type { LeaderResolver } from '../leaders.js';
 import type { Selection } from '../prefix-index.js';
 
 export type OrderedBucket = MapBucket & { readonly ringTag: number };
 
 export const isOrdered = (bucket: MapBucket): bucket is OrderedBucket => bucket.ringTag !== undefined;
 
-export type VersionRequestsParts = {
+export type VersionRequestsDeps = {
   readonly clock: Clock;
-  readonly questions: Pick<ChangeRequests, 'ask'>;
-  readonly leaders: Leaders;
+  readonly changeRequests: Pick<ChangeRequests, 'send'>;
+  readonly leaders: LeaderResolver;
   readonly shardAt: (ringPosition: number) => ShardId;
   /** Throws if the bucket was removed, or this node is stopping. */
-  readonly check: (bucket: MapBucket) => void;
+  readonly checkBucket: (bucket: MapBucket) => void;
 };
 
 export const everyKey: Selection = { prefix: emptyBytes, isExact: false };
 
-export const retryMs = 25;
+export const retryDelayMs = 25;
 /** No cluster allows longer keys. A request that is too large to send would count as silence of the leader. */
 const maxPrefixBytes = 65_535;
 
 export class VersionRequests {
-  constructor(private readonly parts: VersionRequestsParts) {}
+  constructor(private readonly deps: VersionRequestsDeps) {}
 
   shardOf({ ringTag }: OrderedBucket): ShardId {
-    return this.parts.shardAt(ringHash(orderedPrefix(ringTag)));
+    return this.deps.shardAt(ringHash(orderedPrefix(ringTag)));
   }
 
   /**
    * Makes one attempt. With `waitMs` it is a long poll, and otherwise a linearizable read. Returns undefined if the leader
-   * is unknown, silent or busy. `onPushed` gets the pages before the last (`ChangeRequests.ask`).
+   * is unknown, silent or busy. `onPushed` gets the pages before the last (`ChangeRequests.send`).
    */
-  async ask(
+  async send(
     bucket: OrderedBucket,
     selection: Selection,
     versions: VersionQuery,
     waitMs = 0,
     onPushed?: (page: VersionPage) => void,
   ): Promise<VersionPage | undefined> {
-    const { leaders, questions } = this.parts;
+    const { leaders, changeRequests } = this.deps;
     const shardId = this.shardOf(bucket);
-    const node = versions.pinnedAt ?? leaders.of(shardId);
+    const node = versions.pinnedAt ?? leaders.nodeFor(shardId);
     if (node === undefined) return undefined;
     const request = {
       shards: [shardId],
@@ -65,41 +65,45 @@ export class VersionRequests {
       isOver: false,
       versions,
       bucketId: bucket.id,
-      prefix: storedKeyIn(bucket, selection.prefix),
+      prefix: toStoredKey(bucket, selection.prefix),
       isExact: selection.isExact,
       ...(selection.filter && { filter: selection.filter.text }),
     };
-    const answer = await questions.ask(node, request, onPushed && ((one) => one.versions && onPushed(one.versions)));
-    if (versions.pin && answer?.versions) answer.versions = { ...answer.versions, node };
-    if (versions.pinnedAt !== undefined) return answer?.versions ?? undefined;
-    if (answer?.versions) leaders.noteRight(shardId, node);
-    else if (answer === undefined || answer.notLed.length > 0)
-      leaders.noteWrong(shardId, node, (answer?.leaders[0] || undefined) as NodeId | undefined);
-    return answer?.versions ?? undefined;
+    const response = await changeRequests.send(
+      node,
+      request,
+      onPushed && ((pushed) => pushed.versions && onPushed(pushed.versions)),
+    );
+    if (versions.pin && response?.versions) response.versions = { ...response.versions, node };
+    if (versions.pinnedAt !== undefined) return response?.versions ?? undefined;
+    if (response?.versions) leaders.recordLeader(shardId, node);
+    else if (response === undefined || response.notLed.length > 0)
+      leaders.recordNotLeader(shardId, node, (response?.leaders[0] || undefined) as NodeId | undefined);
+    return response?.versions ?? undefined;
   }
 
-  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `check`. */
+  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `checkBucket`. */
   async read(
     bucket: OrderedBucket,
     selection: Selection,
     query: VersionQuery,
     timeoutMs: number,
   ): Promise<VersionPage> {
-    const { clock, check } = this.parts;
+    const { clock, checkBucket } = this.deps;
     if (selection.prefix.length > maxPrefixBytes)
       throw new RingraftError('TOO_LARGE', `a key or filter can have at most ${maxPrefixBytes} bytes`);
-    const endsMs = clock.nowMs() + timeoutMs;
+    const deadlineMs = clock.nowMs() + timeoutMs;
     for (let attempt = 0; ; attempt++) {
-      check(bucket);
+      checkBucket(bucket);
       // The node that has the pin may be gone, or only busy.
-      const page = await this.ask(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
+      const page = await this.send(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
       if (page !== undefined) return page;
-      if (clock.nowMs() + retryMs >= endsMs)
+      if (clock.nowMs() + retryDelayMs >= deadlineMs)
         throw new RingraftError(
           'NO_LEADER',
           `the shard of bucket ${bucket.name} has no leader, or its leader is overloaded; retry later`,
         );
-      await pause(clock, retryMs);
+      await pause(clock, retryDelayMs);
     }
   }
 }

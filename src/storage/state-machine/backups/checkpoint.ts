@@ -19,7 +19,7 @@
  *      change ring knows which have changed.
  */
 import {
-  BackgroundWork,
+  BackgroundPacer,
   type BucketId,
   type Clock,
   emptyBytes,
@@ -38,12 +38,12 @@ import {
   decodeDecision,
   decodeKeyLock,
   type KeyName,
-  nameOf,
+  keyIdOf,
 } from '../../../protocol/wire/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import type { ChangeHead, ChangeRing } from '../changes/change-ring.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
-import { decodeRemoval, isForgotten, isKnownSince, removalKey } from '../changes/removals.js';
+import { decodeRemoval, hasAllRemovalsSince, isDroppedHistoryKey, removalKey } from '../changes/removals.js';
 import { decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
 import {
   type Arc,
@@ -56,27 +56,27 @@ import {
   systemRange,
   userKeyOfDataKey,
 } from '../records/keys.js';
-import { PairCheck } from '../records/pair-check.js';
-import { PinnedIterator, wholeEngine } from '../records/pinned-iterator.js';
+import { PairVerifier } from '../records/pair-check.js';
+import { fullKeyRange, PinnedIterator } from '../records/pinned-iterator.js';
 import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
-import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
+import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { isRemoved } from '../records/versions.js';
 import { LineBuffer, maxPlainLineBytes } from './line-buffer.js';
-import { decisionLine, goneLine, keyLine, type LeaseOfLine, leaseLine, lockLine } from './record-lines.js';
-import { settledIn, settledOrderedValue, settledValue } from './settled-keys.js';
+import { type BackupLineLease, decisionLine, goneLine, keyLine, leaseLine, lockLine } from './record-lines.js';
+import { settledKeyOf, settledOrderedValue, settledValue } from './settled-keys.js';
 
 const pairsPerRead = 256;
 /** About one read of small records. */
 const readAheadBytes = 32 * 1024;
 const changesPerRead = 1000;
-const recentMs = 120_000;
+const recentBaseMs = 120_000;
 /**
  * The time limit for one piece, so that the requester gets a response soon even if reading is slow or little has
  * changed.
  */
-const maxPieceMs = 2000;
+const maxChunkMs = 2000;
 
-export type CheckpointPiece = {
+export type CheckpointChunk = {
   readonly lines: Buffer;
   readonly records: number;
   /** The position to continue from. Undefined after the last piece. */
@@ -97,156 +97,159 @@ export type CheckpointQuery = {
   readonly buckets?: readonly number[] | undefined;
 };
 
-export type CheckpointParts = {
+export type CheckpointDeps = {
   readonly engine: Engine;
-  readonly facts: CheckpointFacts;
+  readonly metadata: CheckpointFacts;
   readonly arc: Arc;
   readonly bucketIds: readonly BucketId[];
   /** Limits the rate at which data is read. */
-  readonly pace: TokenBucket;
+  readonly rateLimiter: TokenBucket;
   readonly clock: Clock;
   /** A counter that rises with foreground reads and writes. */
-  readonly demand: () => number;
-  readonly changes: ChangeRing;
+  readonly foregroundActivity: () => number;
+  readonly changeRing: ChangeRing;
   /** The newest change of the shard that the checkpoint includes. */
   readonly head: ChangeHead;
 };
 
 /** `isOneKey` means that the range can contain only a single key. */
-type Range = EngineRange & { readonly isOneKey?: boolean };
+type ScanRange = EngineRange & { readonly isOneKey?: boolean };
 
-type IsWanted = (bucketId: BucketId) => boolean;
+type BucketFilter = (bucketId: BucketId) => boolean;
 /** Returns the line of a pair, if it has one that was not added to `lines` directly. */
-type LineOf = (pair: EnginePair, lines: LineBuffer) => Promise<string | undefined> | string | undefined;
+type LineFormatter = (pair: EnginePair, lines: LineBuffer) => Promise<string | undefined> | string | undefined;
 /** The names of the keys that the `settled` part reports, each with its number within its bucket, from 1. */
-type Settled = ReadonlyMap<string, number>;
-type Leases = {
+type SettledKeyNumbers = ReadonlyMap<string, number>;
+type CheckpointLeases = {
   /** The names of the leases that have not ended, by the revision of their grant. */
   readonly names: ReadonlyMap<number, Buffer>;
   /** The names of the keys that are attached to any lease. */
-  readonly hanging: ReadonlySet<string>;
+  readonly attachedKeys: ReadonlySet<string>;
 };
 
 export class Checkpoint {
   private readonly iterator: PinnedIterator;
   /** Serializes reads, which share one iterator. */
-  private reading: Promise<unknown> = Promise.resolve();
-  private leases: Leases | undefined;
-  /** Whether the base of the incremental backup was taken within `recentMs`. */
+  private readQueue: Promise<unknown> = Promise.resolve();
+  private leases: CheckpointLeases | undefined;
+  /** Whether the base of the incremental backup was taken within `recentBaseMs`. */
   private isBaseRecent = false;
-  private changed: { since: number; keys: ReadonlyMap<BucketId, readonly Range[]> | undefined } | undefined;
-  private closing: Promise<void> | undefined;
+  private changedRanges: { since: number; keys: ReadonlyMap<BucketId, readonly ScanRange[]> | undefined } | undefined;
+  private closePromise: Promise<void> | undefined;
 
   /** Must be called while the engine holds exactly the state to be captured. */
-  constructor(private readonly parts: CheckpointParts) {
-    this.iterator = new PinnedIterator(parts.engine, { ...wholeEngine, readAheadBytes });
+  constructor(private readonly deps: CheckpointDeps) {
+    this.iterator = new PinnedIterator(deps.engine, { ...fullKeyRange, readAheadBytes });
   }
 
-  get facts(): CheckpointFacts {
-    return this.parts.facts;
+  get metadata(): CheckpointFacts {
+    return this.deps.metadata;
   }
 
   /** Resolves once the checkpoint no longer uses the engine. */
   close(): Promise<void> {
-    this.closing ??= this.reading.then(() => this.iterator.close());
-    return this.closing;
+    this.closePromise ??= this.readQueue.then(() => this.iterator.close());
+    return this.closePromise;
   }
 
   /** Reads about `maxBytes`, and at least one record. Rejects with CORRUPT if the state is unreadable. */
-  read(request: CheckpointQuery, maxBytes: number): Promise<CheckpointPiece> {
-    const piece = this.reading.then(() => {
-      if (this.closing !== undefined)
+  read(request: CheckpointQuery, maxBytes: number): Promise<CheckpointChunk> {
+    const chunk = this.readQueue.then(() => {
+      if (this.closePromise !== undefined)
         throw new RingraftError('NOT_FOUND', 'the checkpoint for this backup was released. Start the backup again');
       return this.readPart(request, maxBytes);
     });
-    this.reading = piece.catch(() => {});
-    return piece;
+    this.readQueue = chunk.catch(() => {});
+    return chunk;
   }
 
   /**
-   * Returns the checkpoint's metadata. It includes `since` if all changes after the backup cut `base` are still known.
+   * Returns the checkpoint's metadata. It includes `since` if all changes after the backup cut `baseCut` are still known.
    */
-  factsSince(base: string | undefined): Promise<CheckpointFacts> {
-    const { facts } = this.parts;
-    if (base === undefined) return Promise.resolve(facts);
-    const told = this.reading.then(async () => {
-      const since = this.closing === undefined ? await this.revisionAt(base) : undefined;
-      return since === undefined ? facts : { ...facts, since };
+  metadataSince(baseCut: string | undefined): Promise<CheckpointFacts> {
+    const { metadata } = this.deps;
+    if (baseCut === undefined) return Promise.resolve(metadata);
+    const result = this.readQueue.then(async () => {
+      const sinceRevision = this.closePromise === undefined ? await this.revisionAt(baseCut) : undefined;
+      return sinceRevision === undefined ? metadata : { ...metadata, since: sinceRevision };
     });
-    this.reading = told.catch(() => {});
-    return told;
+    this.readQueue = result.catch(() => {});
+    return result;
   }
 
-  private async revisionAt(base: string): Promise<number | undefined> {
-    const { shardId, timeMs } = this.parts.facts;
-    const cuts = await this.recordOf(systemKey(shardId, SystemKind.Cuts));
-    const cut = cuts === undefined ? undefined : RememberedCuts.decode(cuts).find(base);
-    const first = cut === undefined ? undefined : await this.recordOf(removalKey(shardId, 0));
-    if (cut === undefined || first === undefined) return undefined;
-    this.isBaseRecent = timeMs - cut.timeMs < recentMs;
-    return isKnownSince(first, cut.revision) ? cut.revision : undefined;
+  private async revisionAt(baseCut: string): Promise<number | undefined> {
+    const { shardId, timeMs } = this.deps.metadata;
+    const cuts = await this.readRecord(systemKey(shardId, SystemKind.Cuts));
+    const cut = cuts === undefined ? undefined : RememberedCuts.decode(cuts).find(baseCut);
+    const firstRemovalRecord = cut === undefined ? undefined : await this.readRecord(removalKey(shardId, 0));
+    if (cut === undefined || firstRemovalRecord === undefined) return undefined;
+    this.isBaseRecent = timeMs - cut.timeMs < recentBaseMs;
+    return hasAllRemovalsSince(firstRemovalRecord, cut.revision) ? cut.revision : undefined;
   }
 
-  private async recordOf(key: Buffer): Promise<Buffer | undefined> {
-    const [pair] = await this.pairsFrom(key, keyAfter(key), 1);
+  private async readRecord(key: Buffer): Promise<Buffer | undefined> {
+    const [pair] = await this.readPairs(key, keyAfter(key), 1);
     if (pair === undefined) return undefined;
-    await new PairCheck(this.parts.engine).check([pair]);
+    await new PairVerifier(this.deps.engine).verify([pair]);
     return pair[1];
   }
 
-  private async readPart(request: CheckpointQuery, maxBytes: number): Promise<CheckpointPiece> {
+  private async readPart(request: CheckpointQuery, maxBytes: number): Promise<CheckpointChunk> {
     const { part, after, decided, since, whole = [], buckets } = request;
-    const { arc, bucketIds, facts } = this.parts;
+    const { arc, bucketIds, metadata } = this.deps;
     const branches = new Map(decided);
-    const wanted = new Set(buckets);
-    const isWanted: IsWanted = (id) => buckets === undefined || wanted.has(id);
+    const requestedBuckets = new Set(buckets);
+    const includesBucket: BucketFilter = (id) => buckets === undefined || requestedBuckets.has(id);
     switch (part) {
       case 'transactions':
-        return this.collect([transactionRange(arc)], after, maxBytes, transactionLine);
+        return this.collectLines([transactionRange(arc)], after, maxBytes, transactionLine);
       case 'settled': {
-        const settled = await this.settledKeys(branches);
-        return this.collect([transactionRange(arc)], after, maxBytes, (pair) =>
-          this.settledLine(pair, branches, settled, isWanted),
+        const settledKeys = await this.readSettledKeys(branches);
+        return this.collectLines([transactionRange(arc)], after, maxBytes, (pair) =>
+          this.settledLine(pair, branches, settledKeys, includesBucket),
         );
       }
       case 'leases': {
-        const ranges = [SystemKind.Leases, SystemKind.LeasedKeys].map((kind) => systemRange(facts.shardId, kind));
-        const leases = await this.leasesHere();
-        const settled = await this.settledKeys(branches);
-        return this.collect(ranges, after, maxBytes, (pair) => this.leasedLine(pair, leases, settled, isWanted));
+        const ranges = [SystemKind.Leases, SystemKind.LeasedKeys].map((kind) => systemRange(metadata.shardId, kind));
+        const leases = await this.loadLeases();
+        const settledKeys = await this.readSettledKeys(branches);
+        return this.collectLines(ranges, after, maxBytes, (pair) =>
+          this.leasedLine(pair, leases, settledKeys, includesBucket),
+        );
       }
       case 'gone': {
-        const { shardId } = facts;
+        const { shardId } = metadata;
         const removals = {
           ...systemRange(shardId, SystemKind.Removals),
           gte: removalKey(shardId, Math.max(1, since ?? 0)),
         };
         const ranges = [removals, systemRange(shardId, SystemKind.LeasedKeys), transactionRange(arc)];
-        return this.collect(ranges, after, maxBytes, (pair) => {
-          const name = goneIn(pair, branches, since ?? 0);
-          return name !== undefined && isWanted(name.bucketId) ? goneLine(name) : undefined;
+        return this.collectLines(ranges, after, maxBytes, (pair) => {
+          const name = goneKeyOf(pair, branches, since ?? 0);
+          return name !== undefined && includesBucket(name.bucketId) ? goneLine(name) : undefined;
         });
       }
       default: {
-        const isWhole = new Set(whole);
-        const leases = await this.leasesHere();
-        const settled = await this.settledKeys(branches);
-        const changed = since === undefined ? undefined : await this.changedKeys(since);
+        const fullBuckets = new Set(whole);
+        const leases = await this.loadLeases();
+        const settledKeys = await this.readSettledKeys(branches);
+        const changedRanges = since === undefined ? undefined : await this.changedKeys(since);
         const ranges = [...bucketIds]
-          .filter(isWanted)
-          .sort((one, other) => one - other)
+          .filter(includesBucket)
+          .sort((a, b) => a - b)
           .flatMap((id) => {
-            const all = dataRange(id, arc.start, arc.end);
-            return changed === undefined || isWhole.has(id) ? [all] : (changed.get(id) ?? []);
+            const fullRange = dataRange(id, arc.start, arc.end);
+            return changedRanges === undefined || fullBuckets.has(id) ? [fullRange] : (changedRanges.get(id) ?? []);
           });
-        return this.collect(ranges, after, maxBytes, ([key, value], lines) => {
-          const isOld = since !== undefined && revisionOfValueAt(value, 0) <= since;
-          if (isOld && !isWhole.has(bucketOfDataKey(key)) && !isOrderedKey(userKeyOfDataKey(key))) return undefined;
-          if (leases.hanging.size + settled.size > 0) {
-            const text = nameOf(keyNameOf(key));
-            if (leases.hanging.has(text) || settled.has(text)) return undefined;
+        return this.collectLines(ranges, after, maxBytes, ([key, value], lines) => {
+          const isUnchanged = since !== undefined && revisionOfValueAt(value, 0) <= since;
+          if (isUnchanged && !fullBuckets.has(bucketOfDataKey(key)) && !isOrderedKey(userKeyOfDataKey(key)))
+            return undefined;
+          if (leases.attachedKeys.size + settledKeys.size > 0) {
+            const keyId = keyIdOf(keyNameOf(key));
+            if (leases.attachedKeys.has(keyId) || settledKeys.has(keyId)) return undefined;
           }
-          if (maxBytes >= maxPlainLineBytes && lines.addPlain(key, value, facts.timeMs)) return undefined;
+          if (maxBytes >= maxPlainLineBytes && lines.addPlain(key, value, metadata.timeMs)) return undefined;
           return this.lineOfKey(keyNameOf(key), decodeValue(value), undefined, since !== undefined);
         });
       }
@@ -257,116 +260,124 @@ export class Checkpoint {
    * The keys written after a revision, by bucket and in order. Undefined if the change ring has lost some of them, in
    * which case the caller must scan all keys.
    */
-  private async changedKeys(since: number): Promise<ReadonlyMap<BucketId, readonly Range[]> | undefined> {
-    if (this.changed?.since === since) return this.changed.keys;
-    const { changes, clock } = this.parts;
-    const work = new BackgroundWork(clock);
-    const found = new Map<string, Buffer>();
-    let { head } = this.parts;
-    while (head.revision > since) {
-      const some = changes.keysBefore(head, since, changesPerRead);
-      if (some === undefined) break;
-      for (const { bucketId, key } of some.changes) {
-        const stored = dataKey(bucketId, ringHash(key), key);
-        found.set(mapKey(stored), stored);
+  private async changedKeys(sinceRevision: number): Promise<ReadonlyMap<BucketId, readonly ScanRange[]> | undefined> {
+    if (this.changedRanges?.since === sinceRevision) return this.changedRanges.keys;
+    const { changeRing, clock } = this.deps;
+    const pacer = new BackgroundPacer(clock);
+    const changedDataKeys = new Map<string, Buffer>();
+    let { head } = this.deps;
+    while (head.revision > sinceRevision) {
+      const page = changeRing.keysBefore(head, sinceRevision, changesPerRead);
+      if (page === undefined) break;
+      for (const { bucketId, key } of page.changes) {
+        const engineKey = dataKey(bucketId, ringHash(key), key);
+        changedDataKeys.set(mapKey(engineKey), engineKey);
       }
-      head = some.head;
-      await work.rest();
+      head = page.head;
+      await pacer.pace();
     }
     // The change ring has lost some of the changes. A continuous archive asks every few seconds and should not have to
     // scan all data each time, so the ring is enlarged.
-    if (head.revision > since && this.isBaseRecent) changes.grow();
-    const keys = head.revision > since ? undefined : rangesByBucket([...found.values()].sort(Buffer.compare));
-    this.changed = { since, keys };
+    if (head.revision > sinceRevision && this.isBaseRecent) changeRing.grow();
+    const keys =
+      head.revision > sinceRevision ? undefined : rangesByBucket([...changedDataKeys.values()].sort(Buffer.compare));
+    this.changedRanges = { since: sinceRevision, keys };
     return keys;
   }
 
   /**
    * Returns the backup line of a key. An expired key without history gets a `gone` line if an earlier backup may have
-   * an older value of it (`mayBeKnown`), and otherwise no line.
+   * an older value of it (`mayBeInBase`), and otherwise no line.
    */
-  private lineOfKey(name: KeyName, stored: StoredValue, lease?: LeaseOfLine, mayBeKnown = false): string | undefined {
-    const isOver = !isLive(stored, this.parts.facts.timeMs) && !isRemoved(stored);
-    if (!isOver || versionsIn(stored).length > 0) return keyLine(name, stored, lease);
-    return mayBeKnown ? goneLine(name) : undefined;
+  private lineOfKey(
+    name: KeyName,
+    stored: StoredValue,
+    lease?: BackupLineLease,
+    mayBeInBase = false,
+  ): string | undefined {
+    const isExpired = !isLive(stored, this.deps.metadata.timeMs) && !isRemoved(stored);
+    if (!isExpired || versionsIn(stored).length > 0) return keyLine(name, stored, lease);
+    return mayBeInBase ? goneLine(name) : undefined;
   }
 
   /** `ranges` must be in key order. */
-  private async collect(
-    ranges: readonly Range[],
+  private async collectLines(
+    ranges: readonly ScanRange[],
     after: string | undefined,
     maxBytes: number,
-    lineOf: LineOf,
-  ): Promise<CheckpointPiece> {
-    const { engine, pace, clock, demand } = this.parts;
-    const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
+    formatLine: LineFormatter,
+  ): Promise<CheckpointChunk> {
+    const { engine, rateLimiter, clock, foregroundActivity } = this.deps;
+    const resumeKey = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
     // Single-key ranges are the recently changed keys of an incremental backup. Reading them takes a fixed share
     // of the time under any load, because a continuous archive must keep up with the writers.
-    const work = ranges[0]?.isOneKey === true ? new BackgroundWork(clock) : new ForegroundPacer(clock, demand);
-    const untilMs = clock.nowMs() + maxPieceMs;
+    const pacer =
+      ranges[0]?.isOneKey === true ? new BackgroundPacer(clock) : new ForegroundPacer(clock, foregroundActivity);
+    const deadlineMs = clock.nowMs() + maxChunkMs;
     const lines = new LineBuffer();
-    let passed: Buffer | undefined;
+    let lastVisitedKey: Buffer | undefined;
     for (const { gte, lt, isOneKey = false } of ranges) {
-      if (Buffer.compare(last, lt) >= 0) continue;
-      const check = new PairCheck(engine);
-      let from: Buffer | undefined = Buffer.compare(last, gte) >= 0 ? keyAfter(last) : gte;
-      while (from !== undefined) {
-        const pairs: readonly EnginePair[] = await this.pairsFrom(from, lt, isOneKey ? 1 : pairsPerRead);
-        await check.check(pairs);
-        from = undefined;
+      if (Buffer.compare(resumeKey, lt) >= 0) continue;
+      const pairVerifier = new PairVerifier(engine);
+      let startKey: Buffer | undefined = Buffer.compare(resumeKey, gte) >= 0 ? keyAfter(resumeKey) : gte;
+      while (startKey !== undefined) {
+        const pairs: readonly EnginePair[] = await this.readPairs(startKey, lt, isOneKey ? 1 : pairsPerRead);
+        await pairVerifier.verify(pairs);
+        startKey = undefined;
         for (const pair of pairs) {
-          const found = lineOf(pair, lines);
-          const line = typeof found === 'object' ? await found : found;
+          const lineOrPromise = formatLine(pair, lines);
+          const line = typeof lineOrPromise === 'object' ? await lineOrPromise : lineOrPromise;
           // A long record may fill a whole message, so the piece ends before it, and it is sent alone in the next one.
-          if (line !== undefined && lines.records > 0 && line.length >= maxBytes) return pieceOf(lines, passed);
+          if (line !== undefined && lines.recordCount > 0 && line.length >= maxBytes)
+            return toChunk(lines, lastVisitedKey);
           if (line !== undefined) lines.add(line);
-          from = passed = pair[0];
-          if (lines.records > 0 && lines.length >= maxBytes) return pieceOf(lines, from);
+          startKey = lastVisitedKey = pair[0];
+          if (lines.recordCount > 0 && lines.length >= maxBytes) return toChunk(lines, startKey);
         }
-        await work.rest();
+        await pacer.pace();
         const readBytes = pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
-        await pace.take(readBytes);
-        if (clock.nowMs() >= untilMs && from !== undefined) return pieceOf(lines, from);
-        from = from === undefined || isOneKey ? undefined : keyAfter(from);
+        await rateLimiter.acquire(readBytes);
+        if (clock.nowMs() >= deadlineMs && startKey !== undefined) return toChunk(lines, startKey);
+        startKey = startKey === undefined || isOneKey ? undefined : keyAfter(startKey);
       }
     }
-    return pieceOf(lines, undefined);
+    return toChunk(lines, undefined);
   }
 
   /** Reads the next pairs from `from` on. An empty result means that the range is exhausted. */
-  private pairsFrom(from: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
-    return this.iterator.read(from, lt, count);
+  private readPairs(startKey: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
+    return this.iterator.read(startKey, lt, count);
   }
 
   private async *pairsOf({ gte, lt }: EngineRange): AsyncGenerator<EnginePair> {
-    const check = new PairCheck(this.parts.engine);
-    for (let from = gte; ; ) {
-      const pairs = await this.pairsFrom(from, lt);
-      const last = pairs.at(-1);
-      if (last === undefined) return;
-      await check.check(pairs);
+    const pairVerifier = new PairVerifier(this.deps.engine);
+    for (let startKey = gte; ; ) {
+      const pairs = await this.readPairs(startKey, lt);
+      const lastPair = pairs.at(-1);
+      if (lastPair === undefined) return;
+      await pairVerifier.verify(pairs);
       yield* pairs;
-      from = keyAfter(last[0]);
+      startKey = keyAfter(lastPair[0]);
     }
   }
 
-  private async valueOf({ bucketId, key }: KeyName): Promise<StoredValue | undefined> {
-    const value = await this.recordOf(dataKey(bucketId, ringHash(key), key));
+  private async readValue({ bucketId, key }: KeyName): Promise<StoredValue | undefined> {
+    const value = await this.readRecord(dataKey(bucketId, ringHash(key), key));
     return value === undefined ? undefined : decodeValue(value);
   }
 
-  private async leasesHere(): Promise<Leases> {
+  private async loadLeases(): Promise<CheckpointLeases> {
     if (this.leases !== undefined) return this.leases;
-    const { shardId } = this.parts.facts;
+    const { shardId } = this.deps.metadata;
     const names = new Map<number, Buffer>();
-    const hanging = new Set<string>();
+    const attachedKeys = new Set<string>();
     for await (const [key, record] of this.pairsOf(systemRange(shardId, SystemKind.Leases))) {
-      const { revision, name, isOver } = decodeLeaseRecord(key, record);
-      if (!isOver) names.set(revision, name);
+      const { revision, name, isEnded } = decodeLeaseRecord(key, record);
+      if (!isEnded) names.set(revision, name);
     }
     for await (const [key, record] of this.pairsOf(systemRange(shardId, SystemKind.LeasedKeys)))
-      hanging.add(nameOf(decodeAttachedKey(key, record)));
-    this.leases = { names, hanging };
+      attachedKeys.add(keyIdOf(decodeAttachedKey(key, record)));
+    this.leases = { names, attachedKeys };
     return this.leases;
   }
 
@@ -375,34 +386,34 @@ export class Checkpoint {
    */
   private async leasedLine(
     [key, record]: EnginePair,
-    { names }: Leases,
-    settled: Settled,
-    isWanted: IsWanted,
+    { names }: CheckpointLeases,
+    settledKeys: SettledKeyNumbers,
+    includesBucket: BucketFilter,
   ): Promise<string | undefined> {
     if (key[3] === SystemKind.Leases) {
-      const { bucketId, name, ttlMs, isOver } = decodeLeaseRecord(key, record);
-      return isOver || !isWanted(bucketId) ? undefined : leaseLine(bucketId, name, ttlMs);
+      const { bucketId, name, ttlMs, isEnded } = decodeLeaseRecord(key, record);
+      return isEnded || !includesBucket(bucketId) ? undefined : leaseLine(bucketId, name, ttlMs);
     }
     const { leaseRevision, ...name } = decodeAttachedKey(key, record);
-    if (!isWanted(name.bucketId)) return undefined;
+    if (!includesBucket(name.bucketId)) return undefined;
     // The transaction's write detaches the key from its lease.
-    if (settled.has(nameOf(name))) return undefined;
+    if (settledKeys.has(keyIdOf(name))) return undefined;
     const lease = names.get(leaseRevision);
     if (lease === undefined) return undefined;
-    const stored = await this.valueOf(name);
+    const stored = await this.readValue(name);
     return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
   }
 
-  private async settledKeys(branches: ReadonlyMap<string, number>): Promise<Settled> {
+  private async readSettledKeys(branches: ReadonlyMap<string, number>): Promise<SettledKeyNumbers> {
     const names = new Map<string, number>();
     const counts = new Map<BucketId, number>();
     if (branches.size === 0) return names;
-    for await (const pair of this.pairsOf(transactionRange(this.parts.arc))) {
-      const name = settledIn(pair, branches)?.name;
+    for await (const pair of this.pairsOf(transactionRange(this.deps.arc))) {
+      const name = settledKeyOf(pair, branches)?.name;
       if (name === undefined) continue;
-      const number = (counts.get(name.bucketId) ?? 0) + 1;
-      counts.set(name.bucketId, number);
-      names.set(nameOf(name), number);
+      const ordinal = (counts.get(name.bucketId) ?? 0) + 1;
+      counts.set(name.bucketId, ordinal);
+      names.set(keyIdOf(name), ordinal);
     }
     return names;
   }
@@ -410,57 +421,66 @@ export class Checkpoint {
   private async settledLine(
     pair: EnginePair,
     branches: ReadonlyMap<string, number>,
-    numbers: Settled,
-    isWanted: IsWanted,
+    settledNumbers: SettledKeyNumbers,
+    includesBucket: BucketFilter,
   ): Promise<string | undefined> {
-    const settled = settledIn(pair, branches);
-    if (settled === undefined || !isWanted(settled.name.bucketId)) return undefined;
-    const { name, plan } = settled;
-    const { facts } = this.parts;
-    const held = await this.valueOf(name);
+    const settledKey = settledKeyOf(pair, branches);
+    if (settledKey === undefined || !includesBucket(settledKey.name.bucketId)) return undefined;
+    const { name, plan } = settledKey;
+    const { metadata } = this.deps;
+    const previous = await this.readValue(name);
     // No revision of an ordered bucket is above the shard's.
     const stored = isOrderedKey(name.key)
-      ? settledOrderedValue(plan, held, facts.revision + (numbers.get(nameOf(name)) as number), facts.timeMs)
-      : settledValue(plan, held, facts);
+      ? settledOrderedValue(
+          plan,
+          previous,
+          metadata.revision + (settledNumbers.get(keyIdOf(name)) as number),
+          metadata.timeMs,
+        )
+      : settledValue(plan, previous, metadata);
     return stored === undefined ? undefined : this.lineOfKey(name, stored);
   }
 }
 
 const keyNameOf = (key: Buffer): KeyName => ({ bucketId: bucketOfDataKey(key), key: userKeyOfDataKey(key) });
 
-function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly Range[]> {
-  const found = new Map<BucketId, Range[]>();
+function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly ScanRange[]> {
+  const byBucket = new Map<BucketId, ScanRange[]>();
   for (const key of keys) {
     const id = bucketOfDataKey(key);
-    const ranges = found.get(id) ?? [];
-    found.set(id, ranges);
+    const ranges = byBucket.get(id) ?? [];
+    byBucket.set(id, ranges);
     ranges.push({ gte: key, lt: keyAfter(key), isOneKey: true });
   }
-  return found;
+  return byBucket;
 }
 
-const pieceOf = ({ lines, records }: LineBuffer, last: Buffer | undefined): CheckpointPiece => ({
+const toChunk = ({ lines, recordCount }: LineBuffer, lastKey: Buffer | undefined): CheckpointChunk => ({
   lines,
-  records,
-  next: last?.toString('base64'),
+  records: recordCount,
+  next: lastKey?.toString('base64'),
 });
 
 function transactionLine([key, record]: EnginePair): string | undefined {
-  const about = readTransactionKey(key);
-  if ('lock' in about) return lockLine(decodeKeyLock(record).attempt);
-  return about.isGivenUp ? undefined : decisionLine(about.attempt, decodeDecision(record).branch);
+  const parsedKey = decodeTransactionKey(key);
+  if ('lock' in parsedKey) return lockLine(decodeKeyLock(record).attempt);
+  return parsedKey.isAborted ? undefined : decisionLine(parsedKey.attempt, decodeDecision(record).branch);
 }
 
 /** Returns a key that an earlier checkpoint may have reported, and that this one omits or reports in another part. */
-function goneIn(pair: EnginePair, branches: ReadonlyMap<string, number>, since: number): KeyName | undefined {
+function goneKeyOf(
+  pair: EnginePair,
+  branches: ReadonlyMap<string, number>,
+  sinceRevision: number,
+): KeyName | undefined {
   const [key, record] = pair;
-  if (!isSystemKey(key)) return settledIn(pair, branches)?.name;
+  if (!isSystemKey(key)) return settledKeyOf(pair, branches)?.name;
   if (key[3] === SystemKind.Removals) {
     const removal = decodeRemoval(key, record);
     // A removed key's history is dropped without a new revision, so such a record at revision `since` may be newer than
     // the base backup.
-    return removal.revision > since || isForgotten(key) ? removal : undefined;
+    return removal.revision > sinceRevision || isDroppedHistoryKey(key) ? removal : undefined;
   }
-  const hanging = decodeAttachedKey(key, record);
-  return hanging.revision > since || isOrderedKey(hanging.key) ? hanging : undefined;
+  const attachedKey = decodeAttachedKey(key, record);
+  return attachedKey.revision > sinceRevision || isOrderedKey(attachedKey.key) ? attachedKey : undefined;
 }

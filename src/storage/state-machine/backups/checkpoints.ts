@@ -14,10 +14,10 @@ import type { Engine } from '../../engine/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
 import { isUnreadable } from '../records/isolated-reads.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
-import type { HeldBuckets } from '../shards/held-buckets.js';
+import type { LocalBuckets } from '../shards/held-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { Checkpoint, type CheckpointPiece, type CheckpointQuery } from './checkpoint.js';
+import { Checkpoint, type CheckpointChunk, type CheckpointQuery } from './checkpoint.js';
 
 const maxCuts = 3;
 /** Long enough for the backup tool to be restarted and to resume. */
@@ -25,121 +25,142 @@ const maxIdleMs = 300_000;
 const idleCheckMs = 10_000;
 const defaultBytesPerSecond = 32 * 1024 * 1024;
 
-type Cut = { readonly copies: Map<ShardId, Checkpoint>; lastUsedMs: number };
+type CutCheckpoints = { readonly checkpoints: Map<ShardId, Checkpoint>; lastUsedMs: number };
 
-export type CheckpointsParts = {
+export type CheckpointsDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
-  readonly buckets: HeldBuckets;
-  readonly damage: DamagedShards;
+  readonly buckets: LocalBuckets;
+  readonly damagedShards: DamagedShards;
   readonly changes: ChangeRing;
   /** A counter that rises with foreground reads and writes. */
-  readonly demand: () => number;
+  readonly foregroundActivity: () => number;
 };
 
 export class Checkpoints {
-  private readonly cuts = new Map<string, Cut>();
-  private readonly pace: TokenBucket;
+  private readonly cuts = new Map<string, CutCheckpoints>();
+  private readonly rateLimiter: TokenBucket;
   private timer: Timer | undefined;
   private isStopped = false;
   /** Returns the id of this node's replica of a shard. The host sets it. */
-  replicaHere: (shardId: ShardId) => number | undefined = () => undefined;
+  localReplicaId: (shardId: ShardId) => number | undefined = () => undefined;
 
-  constructor(private readonly parts: CheckpointsParts) {
-    this.pace = new TokenBucket(parts.clock, defaultBytesPerSecond);
+  constructor(private readonly deps: CheckpointsDeps) {
+    this.rateLimiter = new TokenBucket(deps.clock, defaultBytesPerSecond);
   }
 
   /** Sets the maximum read rate of all checkpoints together. */
   setRate(bytesPerSecond: number): void {
-    this.pace.setRate(bytesPerSecond);
+    this.rateLimiter.setRate(bytesPerSecond);
   }
 
   /** Takes a checkpoint. Called right after the barrier entry is applied, and returns at once. */
-  take(shard: ShardState, { cut, replicaId }: Barrier): void {
-    const { engine, clock, pipeline, buckets, damage, changes, demand } = this.parts;
+  takeCheckpoint(shard: ShardState, { cut, replicaId }: Barrier): void {
+    const { engine, clock, pipeline, buckets, damagedShards, changes: changeRing, foregroundActivity } = this.deps;
     const { shardId, arc, position, revision, timeMs } = shard;
-    if (this.isStopped || this.replicaHere(shardId) !== replicaId || damage.reasonOf(shardId) !== undefined) return;
-    const { copies } = this.cutNamed(cut);
+    if (this.isStopped || this.localReplicaId(shardId) !== replicaId || damagedShards.reasonOf(shardId) !== undefined)
+      return;
+    const { checkpoints } = this.getOrCreateCut(cut);
     const head = { lastChange: shard.lastChange, revision };
-    const place = shard.keptArc === undefined ? {} : { arcEnd: arc.end };
-    const facts = { shardId, index: position.appliedIndex, term: position.appliedTerm, revision, timeMs, ...place };
-    pipeline.whenWrittenAlone(shard, () => {
-      if (this.isStopped || this.cuts.get(cut)?.copies !== copies) return;
-      const bucketIds = buckets.of(position);
-      void copies.get(shardId)?.close();
-      copies.set(
+    const arcFields = shard.storedArc === undefined ? {} : { arcEnd: arc.end };
+    const metadata = {
+      shardId,
+      index: position.appliedIndex,
+      term: position.appliedTerm,
+      revision,
+      timeMs,
+      ...arcFields,
+    };
+    pipeline.whenWrittenExactly(shard, () => {
+      if (this.isStopped || this.cuts.get(cut)?.checkpoints !== checkpoints) return;
+      const bucketIds = buckets.bucketsOf(position);
+      void checkpoints.get(shardId)?.close();
+      checkpoints.set(
         shardId,
-        new Checkpoint({ engine, facts, arc, bucketIds, pace: this.pace, clock, demand, changes, head }),
+        new Checkpoint({
+          engine,
+          metadata,
+          arc,
+          bucketIds,
+          rateLimiter: this.rateLimiter,
+          clock,
+          foregroundActivity,
+          changeRing,
+          head,
+        }),
       );
     });
   }
 
-  private cutNamed(name: string): Cut {
-    const known = this.cuts.get(name);
-    if (known !== undefined) return known;
-    const oldest = [...this.cuts].sort(([, one], [, other]) => one.lastUsedMs - other.lastUsedMs);
-    for (const [other] of oldest.slice(0, Math.max(0, oldest.length + 1 - maxCuts))) this.release(other);
-    const cut = { copies: new Map<ShardId, Checkpoint>(), lastUsedMs: this.parts.clock.nowMs() };
+  private getOrCreateCut(name: string): CutCheckpoints {
+    const existingCut = this.cuts.get(name);
+    if (existingCut !== undefined) return existingCut;
+    const cutsByLastUse = [...this.cuts].sort(([, a], [, otherCut]) => a.lastUsedMs - otherCut.lastUsedMs);
+    for (const [otherCut] of cutsByLastUse.slice(0, Math.max(0, cutsByLastUse.length + 1 - maxCuts)))
+      this.release(otherCut);
+    const cut = { checkpoints: new Map<ShardId, Checkpoint>(), lastUsedMs: this.deps.clock.nowMs() };
     this.cuts.set(name, cut);
-    this.schedule();
+    this.scheduleIdleCheck();
     return cut;
   }
 
-  private schedule(): void {
+  private scheduleIdleCheck(): void {
     if (this.timer !== undefined || this.cuts.size === 0) return;
-    this.timer = this.parts.clock.after(idleCheckMs, () => {
+    this.timer = this.deps.clock.after(idleCheckMs, () => {
       this.timer = undefined;
-      const sinceMs = this.parts.clock.nowMs() - maxIdleMs;
-      for (const [name, { lastUsedMs }] of [...this.cuts]) if (lastUsedMs < sinceMs) this.release(name);
-      this.schedule();
+      const idleCutoffMs = this.deps.clock.nowMs() - maxIdleMs;
+      for (const [name, { lastUsedMs }] of [...this.cuts]) if (lastUsedMs < idleCutoffMs) this.release(name);
+      this.scheduleIdleCheck();
     });
   }
 
-  private asked(name: string): Cut | undefined {
+  private touchCut(name: string): CutCheckpoints | undefined {
     const cut = this.cuts.get(name);
-    if (cut !== undefined) cut.lastUsedMs = this.parts.clock.nowMs();
+    if (cut !== undefined) cut.lastUsedMs = this.deps.clock.nowMs();
     return cut;
   }
 
-  /** The metadata of the checkpoints of a cut. See `Checkpoint.factsSince` for `base`. */
-  of(cut: string, base?: string): Promise<readonly CheckpointFacts[]> {
-    return Promise.all(Array.from(this.asked(cut)?.copies.values() ?? [], (copy) => copy.factsSince(base)));
+  /** The metadata of the checkpoints of a cut. See `Checkpoint.metadataSince` for `baseCut`. */
+  metadataOf(cut: string, baseCut?: string): Promise<readonly CheckpointFacts[]> {
+    return Promise.all(
+      Array.from(this.touchCut(cut)?.checkpoints.values() ?? [], (checkpoint) => checkpoint.metadataSince(baseCut)),
+    );
   }
 
   /** Resolves to undefined if the checkpoint does not exist or was released. */
   async read(
     cut: string,
     shardId: ShardId,
-    question: CheckpointQuery,
+    query: CheckpointQuery,
     maxBytes: number,
-  ): Promise<CheckpointPiece | undefined> {
-    const copy = this.asked(cut)?.copies.get(shardId);
+  ): Promise<CheckpointChunk | undefined> {
+    const checkpoint = this.touchCut(cut)?.checkpoints.get(shardId);
     try {
-      return await copy?.read(question, maxBytes);
+      return await checkpoint?.read(query, maxBytes);
     } catch (error) {
-      if (isUnreadable(error)) this.parts.damage.note(shardId, messageOf(error));
+      if (isUnreadable(error)) this.deps.damagedShards.markDamaged(shardId, messageOf(error));
       throw error;
     }
   }
 
   release(cut: string): void {
-    const known = this.cuts.get(cut);
+    const existingCut = this.cuts.get(cut);
     this.cuts.delete(cut);
     if (this.cuts.size === 0) {
       this.timer?.cancel();
       this.timer = undefined;
     }
-    for (const copy of known?.copies.values() ?? []) void copy.close();
+    for (const checkpoint of existingCut?.checkpoints.values() ?? []) void checkpoint.close();
   }
 
   /** Resolves once no checkpoint uses the engine any more. */
   async stop(): Promise<void> {
     this.isStopped = true;
     this.timer?.cancel();
-    this.pace.close();
-    const copies = [...this.cuts.values()].flatMap((cut) => [...cut.copies.values()]);
+    this.rateLimiter.close();
+    const checkpoints = [...this.cuts.values()].flatMap((cut) => [...cut.checkpoints.values()]);
     this.cuts.clear();
-    await Promise.all(copies.map((copy) => copy.close()));
+    await Promise.all(checkpoints.map((checkpoint) => checkpoint.close()));
   }
 }

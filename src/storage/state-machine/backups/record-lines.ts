@@ -1,7 +1,7 @@
 /** Encodes a shard's records for a backup, as self-describing JSON lines (docs/internals/data-format.md, "Backups"). */
 import { isUtf8 } from 'node:buffer';
 import { type BucketId, userKeyOf } from '../../../base/index.js';
-import { changeWords, KeyChange, traitsOf, type Version } from '../../../protocol/wire/index.js';
+import { changeNames, KeyChange, traitsOf, type Version } from '../../../protocol/wire/index.js';
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
@@ -10,46 +10,46 @@ const bytesField = (name: string, bytes: Buffer): object =>
   isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}B64`]: bytes.toString('base64') };
 
 /** Like `bytesField`, but returns the field as JSON text. */
-const bytesText = (name: string, bytes: Buffer): string =>
+const bytesFieldJson = (name: string, bytes: Buffer): string =>
   isUtf8(bytes) ? `"${name}":${JSON.stringify(bytes.toString())}` : `"${name}B64":"${bytes.toString('base64')}"`;
 
 /** A version that is a deletion or an expiry has `op` instead of a value. */
 const versionFields = ({ revision, writtenAtMs, kind, value, mark, ...traits }: Version): object => ({
   revision,
   ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
-  ...(kind === KeyChange.Put ? bytesField('value', value) : { op: changeWords[kind] }),
+  ...(kind === KeyChange.Put ? bytesField('value', value) : { op: changeNames[kind] }),
   ...(mark ? { mark } : {}),
   ...traitsOf(traits),
 });
 
-export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };
+export type BackupLineKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /**
  * The lease that a key is attached to. `isLegacy` means that the attachment's record is from before feature level 15.
  */
-export type LeaseOfLine = { readonly name: Buffer; readonly isLegacy: boolean };
+export type BackupLineLease = { readonly name: Buffer; readonly isLegacy: boolean };
 
-export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: LeaseOfLine): string {
+export function keyLine({ bucketId, key }: BackupLineKey, stored: StoredValue, lease?: BackupLineLease): string {
   if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
     // This builds the same line without allocating objects.
-    const value = bytesText('value', valueIn(stored));
-    return `{"bucket":${bucketId},${bytesText('key', userKeyOf(key))},"revision":${stored.revision},${value}}`;
+    const value = bytesFieldJson('value', valueIn(stored));
+    return `{"bucket":${bucketId},${bytesFieldJson('key', userKeyOf(key))},"revision":${stored.revision},${value}}`;
   }
-  const [newest, ...older] = [...versionsOf(stored)] as [Version, ...Version[]];
-  const isValue = newest.kind === KeyChange.Put;
+  const [newestVersion, ...olderVersions] = [...versionsOf(stored)] as [Version, ...Version[]];
+  const isPut = newestVersion.kind === KeyChange.Put;
   return JSON.stringify({
     bucket: bucketId,
     ...bytesField('key', userKeyOf(key)),
-    ...versionFields(newest),
-    ...(isValue && stored.expiresAtMs > 0 ? { expiresAtMs: stored.expiresAtMs } : {}),
+    ...versionFields(newestVersion),
+    ...(isPut && stored.expiresAtMs > 0 ? { expiresAtMs: stored.expiresAtMs } : {}),
     ...(lease === undefined ? {} : bytesField('lease', userKeyOf(lease.name))),
-    ...(isValue && stored.expiresAtMs > 0 && lease?.isLegacy === false ? { isOwnExpiry: true } : {}),
-    ...(older.length === 0 ? {} : { history: older.map(versionFields) }),
+    ...(isPut && stored.expiresAtMs > 0 && lease?.isLegacy === false ? { isOwnExpiry: true } : {}),
+    ...(olderVersions.length === 0 ? {} : { history: olderVersions.map(versionFields) }),
   });
 }
 
 /** A line that cancels what an earlier backup has of the key. */
-export const goneLine = ({ bucketId, key }: KeyOfLine): string =>
+export const goneLine = ({ bucketId, key }: BackupLineKey): string =>
   JSON.stringify({ bucket: bucketId, ...bytesField('key', userKeyOf(key)), gone: true });
 
 export const leaseLine = (bucketId: BucketId, name: Buffer, ttlMs: number): string =>

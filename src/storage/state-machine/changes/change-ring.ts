@@ -17,7 +17,7 @@ import type { KeyChange, KeyName } from '../../../protocol/wire/index.js';
 import { copyBytes } from '../records/keys.js';
 import { u16At, u32At, u48At, writeU16, writeU32, writeU48 } from '../records/numbers.js';
 
-export type Change = {
+export type ChangeRingEntry = {
   readonly revision: number;
   readonly kind: KeyChange;
   readonly bucketId: BucketId;
@@ -30,7 +30,7 @@ export type Change = {
   readonly isLeased?: true;
 };
 
-export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'> & {
+export type ChangedKey = Pick<ChangeRingEntry, 'revision' | 'kind' | 'bucketId' | 'key'> & {
   /** In an ordered bucket: the revision of the new version, or 0 if the change only dropped versions. */
   readonly orderedRevision?: number;
 };
@@ -46,16 +46,16 @@ export type ChangeHead = {
   revision: number;
 };
 
-const previousAt = 6;
-const expiresAt = 12;
-const kindAt = 18;
-const bucketAt = 19;
-const keyLengthAt = 21;
-const valueLengthAt = 23;
+const previousOffset = 6;
+const expiresOffset = 12;
+const kindOffset = 18;
+const bucketOffset = 19;
+const keyLengthOffset = 21;
+const valueLengthOffset = 23;
 const headerBytes = 27;
 /** A flag in the `kind` byte. */
 const leasedBit = 0x80;
-const noValue = 0xffff_ffff;
+const noValueMarker = 0xffff_ffff;
 /** A longer value is not kept in the ring, but read from the store on demand. */
 const maxKeptValueBytes = 1024;
 /** The default size. Pages that were never written use no physical memory. */
@@ -67,24 +67,25 @@ const defaultBytes = 8 * 1024 * 1024;
 const initialBytes = 64 * 1024;
 const maxBytes = 64 * 1024 * 1024;
 /** Changes are linked backwards but delivered oldest first, so they are collected in ranges of this many revisions. */
-const rangeRevisions = 1024;
+const revisionsPerRange = 1024;
 /** More than the number of revision ranges that the largest ring can hold. */
-const maxSkips = 4096;
+const maxSkipPointers = 4096;
 
 /** The last revision before the range that contains the head's change. */
-const rangeStart = ({ revision }: ChangeHead): number => (Math.ceil(revision / rangeRevisions) - 1) * rangeRevisions;
+const rangeStart = ({ revision }: ChangeHead): number =>
+  (Math.ceil(revision / revisionsPerRange) - 1) * revisionsPerRange;
 
 export class ChangeRing {
   private bytes: Buffer;
   /** The position of the next change. Positions only grow; the byte offset is the position modulo the ring's size. */
-  private next = 0;
+  private nextPosition = 0;
   /** Changes before this position are lost. */
-  private first = 0;
+  private firstPosition = 0;
   /**
    * Skip pointers from the `lastChange` at the end of a revision range to that at the end of the previous one. Filled
    * when a watcher lags.
    */
-  private readonly skips = new Map<number, number>();
+  private readonly skipPointers = new Map<number, number>();
   /**
    * Whether values are kept, which pays off only while there are watchers. Values that are not kept are read on demand.
    */
@@ -99,15 +100,15 @@ export class ChangeRing {
    * ring holds.
    */
   grow(): void {
-    const wasFull = this.next - this.first >= this.capacityBytes;
+    const wasFull = this.nextPosition - this.firstPosition >= this.capacityBytes;
     if (!wasFull || this.capacityBytes * 2 > maxBytes) return;
     this.capacityBytes *= 2;
     this.bytes = Buffer.allocUnsafeSlow(this.capacityBytes);
-    this.first = this.next;
+    this.firstPosition = this.nextPosition;
   }
 
   /** Appends a change. `head.revision` must already be the change's revision. */
-  note(
+  append(
     head: ChangeHead,
     kind: KeyChange,
     bucketId: BucketId,
@@ -115,100 +116,108 @@ export class ChangeRing {
     value: Buffer | undefined,
     expiresAtMs: number,
   ): void {
-    const isKept = this.keepsValues && value !== undefined && value.length <= maxKeptValueBytes;
-    const valueBytes = isKept ? value.length : 0;
+    const keepsValue = this.keepsValues && value !== undefined && value.length <= maxKeptValueBytes;
+    const valueBytes = keepsValue ? value.length : 0;
     const size = headerBytes + key.length + valueBytes;
-    let at = this.next % this.capacityBytes;
-    if (at + size > this.bytes.length) this.allocateAll();
+    let offset = this.nextPosition % this.capacityBytes;
+    if (offset + size > this.bytes.length) this.allocateFullSize();
     const { bytes } = this;
-    if (at + size > bytes.length) {
-      this.next += bytes.length - at;
-      at = 0;
+    if (offset + size > bytes.length) {
+      this.nextPosition += bytes.length - offset;
+      offset = 0;
     }
-    writeU48(bytes, head.revision, at);
-    writeU48(bytes, head.lastChange, at + previousAt);
-    writeU48(bytes, expiresAtMs, at + expiresAt);
-    bytes[at + kindAt] = kind;
-    writeU16(bytes, bucketId, at + bucketAt);
-    writeU16(bytes, key.length, at + keyLengthAt);
-    copyBytes(key, bytes, at + headerBytes);
-    writeU32(bytes, isKept ? valueBytes : noValue, at + valueLengthAt);
-    if (isKept) copyBytes(value, bytes, at + headerBytes + key.length);
-    head.lastChange = this.next + 1;
-    this.next += size;
+    writeU48(bytes, head.revision, offset);
+    writeU48(bytes, head.lastChange, offset + previousOffset);
+    writeU48(bytes, expiresAtMs, offset + expiresOffset);
+    bytes[offset + kindOffset] = kind;
+    writeU16(bytes, bucketId, offset + bucketOffset);
+    writeU16(bytes, key.length, offset + keyLengthOffset);
+    copyBytes(key, bytes, offset + headerBytes);
+    writeU32(bytes, keepsValue ? valueBytes : noValueMarker, offset + valueLengthOffset);
+    if (keepsValue) copyBytes(value, bytes, offset + headerBytes + key.length);
+    head.lastChange = this.nextPosition + 1;
+    this.nextPosition += size;
   }
 
-  private allocateAll(): void {
+  private allocateFullSize(): void {
     const { bytes } = this;
     if (bytes.length === this.capacityBytes) return;
     this.bytes = Buffer.allocUnsafeSlow(this.capacityBytes);
     bytes.copy(this.bytes);
   }
 
-  noteOrdered(head: ChangeHead, kind: KeyChange, { bucketId, key }: KeyName, orderedRevision: number): void {
-    this.note(head, kind, bucketId, key, undefined, orderedRevision);
+  appendOrdered(head: ChangeHead, kind: KeyChange, { bucketId, key }: KeyName, orderedRevision: number): void {
+    this.append(head, kind, bucketId, key, undefined, orderedRevision);
   }
 
   /** Flags the shard's newest change, which was just appended, as one that attached its key to a lease. */
-  noteLeased({ lastChange }: ChangeHead): void {
-    const at = ((lastChange - 1) % this.capacityBytes) + kindAt;
-    this.bytes[at] = (this.bytes[at] as number) | leasedBit;
+  markLeased({ lastChange }: ChangeHead): void {
+    const offset = ((lastChange - 1) % this.capacityBytes) + kindOffset;
+    this.bytes[offset] = (this.bytes[offset] as number) | leasedBit;
   }
 
-  private isKept(place: number): boolean {
-    return place >= this.first && place >= this.next - this.capacityBytes;
+  private isRetained(position: number): boolean {
+    return position >= this.firstPosition && position >= this.nextPosition - this.capacityBytes;
   }
 
   /**
    * Returns the shard's changes after `revision` in order, optionally filtered by bucket and key. Undefined if some are
-   * lost. The changes are read lazily, so the caller must iterate before the next `note`.
+   * lost. The changes are read lazily, so the caller must iterate before the next `append`.
    */
-  since(head: ChangeHead, revision: number, bucketId?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
-    const isWanted = (at: number): boolean =>
-      (bucketId === undefined || this.bucketAt(at) === bucketId) && (filter === undefined || this.matches(at, filter));
-    const select = (at: number): number | undefined => (isWanted(at) ? at : undefined);
-    const later: ChangeHead[] = [];
-    let end: ChangeHead | undefined = head;
-    for (; end !== undefined && rangeStart(end) > revision; end = this.endBefore(end)) later.push(end);
-    const oldest = end && this.collect(end, revision, select);
-    return oldest && this.readAll(oldest, later.reverse(), select);
+  changesSince(
+    head: ChangeHead,
+    revision: number,
+    bucketId?: BucketId,
+    filter?: ChangeFilter,
+  ): Iterable<ChangeRingEntry> | undefined {
+    const isSelected = (offset: number): boolean =>
+      (bucketId === undefined || this.readBucketId(offset) === bucketId) &&
+      (filter === undefined || this.matches(offset, filter));
+    const select = (offset: number): number | undefined => (isSelected(offset) ? offset : undefined);
+    const laterRanges: ChangeHead[] = [];
+    let rangeEnd: ChangeHead | undefined = head;
+    for (; rangeEnd !== undefined && rangeStart(rangeEnd) > revision; rangeEnd = this.previousRangeEnd(rangeEnd))
+      laterRanges.push(rangeEnd);
+    const oldestOffsets = rangeEnd && this.collect(rangeEnd, revision, select);
+    return oldestOffsets && this.readAll(oldestOffsets, laterRanges.reverse(), select);
   }
 
   private *readAll(
-    oldest: readonly number[],
-    later: readonly ChangeHead[],
-    select: (at: number) => number | undefined,
-  ): Generator<Change> {
-    for (const at of oldest) yield this.read(at);
-    for (const end of later) {
-      // `collect` cannot fail here: `endBefore` has already walked this revision range, and the ring still has an older
+    oldestOffsets: readonly number[],
+    laterRanges: readonly ChangeHead[],
+    select: (offset: number) => number | undefined,
+  ): Generator<ChangeRingEntry> {
+    for (const offset of oldestOffsets) yield this.read(offset);
+    for (const rangeEnd of laterRanges) {
+      // `collect` cannot fail here: `previousRangeEnd` has already walked this revision range, and the ring still has an older
       // one.
-      for (const at of this.collect(end, rangeStart(end), select) as readonly number[]) yield this.read(at);
+      for (const offset of this.collect(rangeEnd, rangeStart(rangeEnd), select) as readonly number[])
+        yield this.read(offset);
     }
   }
 
   /** The end of the previous revision range. Undefined if a change of this range is lost. */
-  private endBefore(end: ChangeHead): ChangeHead | undefined {
-    const revision = rangeStart(end);
-    let lastChange = this.skips.get(end.lastChange);
+  private previousRangeEnd(rangeEnd: ChangeHead): ChangeHead | undefined {
+    const revision = rangeStart(rangeEnd);
+    let lastChange = this.skipPointers.get(rangeEnd.lastChange);
     // Even with a skip pointer the newest change is checked: after a snapshot, the head's revision differs from that of
     // its last change.
-    const from = lastChange === undefined ? revision : end.revision - 1;
-    const [first] = this.collect(end, from, (at) => at) ?? [];
-    if (first === undefined) return undefined;
-    lastChange ??= u48At(this.bytes, first + previousAt);
-    if (this.skips.size >= maxSkips) this.skips.clear();
-    if (end.revision % rangeRevisions === 0) this.skips.set(end.lastChange, lastChange);
+    const afterRevision = lastChange === undefined ? revision : rangeEnd.revision - 1;
+    const [firstOffset] = this.collect(rangeEnd, afterRevision, (offset) => offset) ?? [];
+    if (firstOffset === undefined) return undefined;
+    lastChange ??= u48At(this.bytes, firstOffset + previousOffset);
+    if (this.skipPointers.size >= maxSkipPointers) this.skipPointers.clear();
+    if (rangeEnd.revision % revisionsPerRange === 0) this.skipPointers.set(rangeEnd.lastChange, lastChange);
     return { lastChange, revision };
   }
 
-  private matches(at: number, { prefix, isExact }: ChangeFilter): boolean {
+  private matches(offset: number, { prefix, isExact }: ChangeFilter): boolean {
     const { bytes } = this;
-    const keyBytes = u16At(bytes, at + keyLengthAt);
+    const keyBytes = u16At(bytes, offset + keyLengthOffset);
     if (isExact ? keyBytes !== prefix.length : keyBytes < prefix.length) return false;
     // Compares from the end, where the keys of one bucket usually differ.
-    for (let next = prefix.length - 1; next >= 0; next--) {
-      if (bytes[at + headerBytes + next] !== prefix[next]) return false;
+    for (let i = prefix.length - 1; i >= 0; i--) {
+      if (bytes[offset + headerBytes + i] !== prefix[i]) return false;
     }
     return true;
   }
@@ -219,7 +228,9 @@ export class ChangeRing {
     revision: number,
     buckets: { has(bucketId: BucketId): boolean },
   ): readonly ChangedKey[] | undefined {
-    return this.collect(head, revision, (at) => (buckets.has(this.bucketAt(at)) ? this.readKey(at) : undefined));
+    return this.collect(head, revision, (offset) =>
+      buckets.has(this.readBucketId(offset)) ? this.readKey(offset) : undefined,
+    );
   }
 
   /**
@@ -228,70 +239,72 @@ export class ChangeRing {
    */
   keysBefore(
     { lastChange, revision }: ChangeHead,
-    since: number,
+    sinceRevision: number,
     count: number,
   ): { readonly changes: readonly ChangedKey[]; readonly head: ChangeHead } | undefined {
     const changes: ChangedKey[] = [];
-    let place = lastChange - 1;
-    let wanted = revision;
-    for (; wanted > since && changes.length < count; wanted--) {
-      if (!this.isKept(place)) return undefined;
-      const at = place % this.capacityBytes;
-      if (u48At(this.bytes, at) !== wanted) return undefined;
-      changes.push(this.readKey(at));
-      place = u48At(this.bytes, at + previousAt) - 1;
+    let position = lastChange - 1;
+    let expectedRevision = revision;
+    for (; expectedRevision > sinceRevision && changes.length < count; expectedRevision--) {
+      if (!this.isRetained(position)) return undefined;
+      const offset = position % this.capacityBytes;
+      if (u48At(this.bytes, offset) !== expectedRevision) return undefined;
+      changes.push(this.readKey(offset));
+      position = u48At(this.bytes, offset + previousOffset) - 1;
     }
-    return { changes, head: { lastChange: place + 1, revision: wanted } };
+    return { changes, head: { lastChange: position + 1, revision: expectedRevision } };
   }
 
-  private collect<Kind>(
+  private collect<Collected>(
     head: ChangeHead,
     revision: number,
-    read: (at: number) => Kind | undefined,
-  ): readonly Kind[] | undefined {
+    read: (offset: number) => Collected | undefined,
+  ): readonly Collected[] | undefined {
     if (revision >= head.revision) return [];
-    const changes: Kind[] = [];
-    let place = head.lastChange - 1;
-    for (let wanted = head.revision; wanted > revision; wanted--) {
-      if (!this.isKept(place)) return undefined;
-      const at = place % this.capacityBytes;
-      if (u48At(this.bytes, at) !== wanted) return undefined;
-      const change = read(at);
+    const changes: Collected[] = [];
+    let position = head.lastChange - 1;
+    for (let expectedRevision = head.revision; expectedRevision > revision; expectedRevision--) {
+      if (!this.isRetained(position)) return undefined;
+      const offset = position % this.capacityBytes;
+      if (u48At(this.bytes, offset) !== expectedRevision) return undefined;
+      const change = read(offset);
       if (change !== undefined) changes.push(change);
-      place = u48At(this.bytes, at + previousAt) - 1;
+      position = u48At(this.bytes, offset + previousOffset) - 1;
     }
     return changes.reverse();
   }
 
-  private bucketAt(at: number): BucketId {
-    return u16At(this.bytes, at + bucketAt) as BucketId;
+  private readBucketId(offset: number): BucketId {
+    return u16At(this.bytes, offset + bucketOffset) as BucketId;
   }
 
-  private keyEnd(at: number): number {
-    return at + headerBytes + this.bytes.readUInt16BE(at + keyLengthAt);
+  private keyEnd(offset: number): number {
+    return offset + headerBytes + this.bytes.readUInt16BE(offset + keyLengthOffset);
   }
 
   /** Copies the key, because the ring will overwrite it. */
-  private readKey(at: number): ChangedKey {
+  private readKey(offset: number): ChangedKey {
     const { bytes } = this;
-    const changed = {
-      revision: u48At(bytes, at),
-      kind: ((bytes[at + kindAt] as number) & ~leasedBit) as KeyChange,
-      bucketId: this.bucketAt(at),
-      key: Buffer.from(bytes.subarray(at + headerBytes, this.keyEnd(at))),
+    const changedKey = {
+      revision: u48At(bytes, offset),
+      kind: ((bytes[offset + kindOffset] as number) & ~leasedBit) as KeyChange,
+      bucketId: this.readBucketId(offset),
+      key: Buffer.from(bytes.subarray(offset + headerBytes, this.keyEnd(offset))),
     };
-    return isOrderedKey(changed.key) ? { ...changed, orderedRevision: u48At(bytes, at + expiresAt) } : changed;
+    return isOrderedKey(changedKey.key)
+      ? { ...changedKey, orderedRevision: u48At(bytes, offset + expiresOffset) }
+      : changedKey;
   }
 
-  private read(at: number): Change {
+  private read(offset: number): ChangeRingEntry {
     const { bytes } = this;
-    const keyEnd = this.keyEnd(at);
-    const valueBytes = u32At(bytes, at + valueLengthAt);
+    const keyEnd = this.keyEnd(offset);
+    const valueBytes = u32At(bytes, offset + valueLengthOffset);
     const change = {
-      ...this.readKey(at),
-      value: valueBytes === noValue ? undefined : Buffer.from(bytes.subarray(keyEnd, keyEnd + valueBytes)),
-      expiresAtMs: u48At(bytes, at + expiresAt),
+      ...this.readKey(offset),
+      value: valueBytes === noValueMarker ? undefined : Buffer.from(bytes.subarray(keyEnd, keyEnd + valueBytes)),
+      expiresAtMs: u48At(bytes, offset + expiresOffset),
     };
-    return (bytes[at + kindAt] as number) & leasedBit ? { ...change, isLeased: true } : change;
+    return (bytes[offset + kindOffset] as number) & leasedBit ? { ...change, isLeased: true } : change;
   }
 }

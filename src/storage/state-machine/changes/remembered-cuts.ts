@@ -27,11 +27,13 @@ export class RememberedCuts {
   /** `cuts` is ordered oldest first. */
   constructor(private readonly cuts: readonly RememberedCut[] = []) {}
 
-  /** Returns a copy with `cut` added. `over` names cuts that no backup will build on any more. */
-  with(cut: RememberedCut, over: readonly string[] = []): RememberedCuts {
-    const isOver = new Set([...over, cut.name]);
-    const others = this.cuts.filter(({ name, timeMs }) => !isOver.has(name) && timeMs >= cut.timeMs - maxAgeMs);
-    return new RememberedCuts([...others.slice(1 - maxCuts), cut]);
+  /** Returns a copy with `cut` added. `obsoleteCuts` names cuts that no backup will build on any more. */
+  withCut(cut: RememberedCut, obsoleteCuts: readonly string[] = []): RememberedCuts {
+    const droppedNames = new Set([...obsoleteCuts, cut.name]);
+    const retainedCuts = this.cuts.filter(
+      ({ name, timeMs }) => !droppedNames.has(name) && timeMs >= cut.timeMs - maxAgeMs,
+    );
+    return new RememberedCuts([...retainedCuts.slice(1 - maxCuts), cut]);
   }
 
   find(name: string): RememberedCut | undefined {
@@ -43,8 +45,10 @@ export class RememberedCuts {
    * `removalsFrom` does not count, because a backup based on it copies the whole shard anyway.
    */
   oldestRevision(nowMs: number, removalsFrom: number): number {
-    const usable = this.cuts.filter(({ timeMs, revision }) => timeMs >= nowMs - maxAgeMs && revision >= removalsFrom);
-    return lowest(usable.map(({ revision }) => revision));
+    const usableCuts = this.cuts.filter(
+      ({ timeMs, revision }) => timeMs >= nowMs - maxAgeMs && revision >= removalsFrom,
+    );
+    return lowest(usableCuts.map(({ revision }) => revision));
   }
 
   encode(): Buffer {

@@ -11,9 +11,9 @@ export type RemovalLimits = {
 
 export const defaultRemovalLimits: RemovalLimits = { maxRecords: 100_000, maxBytes: 8 * 1024 * 1024 };
 /** The records that an incremental backup will need may exceed both limits by this factor. */
-const backupFactor = 10;
+const backupLimitFactor = 10;
 /** A trim is due whenever this fraction of a limit has been added. */
-const partPerTrim = 1 / 16;
+const trimFraction = 1 / 16;
 
 export class RemovalTally {
   /** Until the records in the engine are counted, `records` and `bytes` cover only newly added ones. */
@@ -23,7 +23,7 @@ export class RemovalTally {
   /** The engine has no record below this revision. A trim starts here, and so skips the engine's tombstones. */
   firstRevision = 1;
   /** Resolves when the new half of a split has copied the records from before the split, or has given up doing so. */
-  inheriting: Promise<void> | undefined;
+  inheritPromise: Promise<void> | undefined;
   private addedRecords = 0;
   private addedBytes = 0;
 
@@ -35,7 +35,7 @@ export class RemovalTally {
     this.records++;
     this.bytes += bytes;
     this.addedBytes += bytes;
-    if (++this.addedRecords < partPerTrim * maxRecords && this.addedBytes < partPerTrim * maxBytes) return false;
+    if (++this.addedRecords < trimFraction * maxRecords && this.addedBytes < trimFraction * maxBytes) return false;
     this.addedRecords = 0;
     this.addedBytes = 0;
     return true;
@@ -48,7 +48,7 @@ export class RemovalTally {
 
   /** Whether the oldest record must be removed regardless of its age. */
   isOverLimit(isNeededByBackup: boolean): boolean {
-    const factor = isNeededByBackup ? backupFactor : 1;
+    const factor = isNeededByBackup ? backupLimitFactor : 1;
     return this.records > factor * this.limits.maxRecords || this.bytes > factor * this.limits.maxBytes;
   }
 }

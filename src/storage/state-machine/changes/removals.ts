@@ -1,6 +1,6 @@
 /**
  * Removal records: a small record for each deleted or expired key, stored under the revision of the removal. They are
- * reported to resuming watchers and to incremental backups. `RemovalKeeper` keeps them within their limits.
+ * reported to resuming watchers and to incremental backups. `RemovalTrimmer` keeps them within their limits.
  *
  * Invariants:
  * 1. Every removal after a shard's `removalsFrom` has a record. `removalsFrom` is infinite while the shard's feature
@@ -17,10 +17,10 @@ import type { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import { copyBytes, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { u48At, writeU16, writeU48 } from '../records/numbers.js';
-import { pages } from '../records/ranges.js';
+import { readPages } from '../records/ranges.js';
 
 const headerBytes = 9;
-const revisionInKey = 4;
+const revisionKeyOffset = 4;
 const removalKeyBytes = 10;
 
 export type Removal = {
@@ -39,21 +39,21 @@ export const removalRange = (shardId: ShardId, revision: number): EngineRange =>
   gte: removalKey(shardId, revision),
 });
 
-export const revisionOfRemoval = (key: Buffer): number => u48At(key, revisionInKey);
+export const revisionOfRemoval = (key: Buffer): number => u48At(key, revisionKeyOffset);
 export const timeOfRemoval = (record: Buffer): number => u48At(record, 1);
 
 /**
  * The key of a record for dropped history. Only backups need these records, since watchers already know that the key
  * was removed.
  */
-export const forgottenKey = (shardId: ShardId, revision: number, bucketId: BucketId, key: Buffer): Buffer => {
+export const droppedHistoryKey = (shardId: ShardId, revision: number, bucketId: BucketId, key: Buffer): Buffer => {
   const bucket = Buffer.alloc(2);
   writeU16(bucket, bucketId, 0);
   return Buffer.concat([removalKey(shardId, revision), bucket, key]);
 };
 
-/** Whether a record's key is one made by `forgottenKey`. */
-export const isForgotten = (key: Buffer): boolean => key.length > removalKeyBytes;
+/** Whether a record's key is one made by `droppedHistoryKey`. */
+export const isDroppedHistoryKey = (key: Buffer): boolean => key.length > removalKeyBytes;
 
 export function encodeRemoval(kind: KeyChange, timeMs: number, bucketId: BucketId, key: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(headerBytes + key.length);
@@ -64,9 +64,9 @@ export function encodeRemoval(kind: KeyChange, timeMs: number, bucketId: BucketI
   return bytes;
 }
 
-/** `isInPart` means that some records of `revision` itself, which a backup may need, were dropped too. */
-export function encodeRemovalsFrom(revision: number, isInPart = false): Buffer {
-  const bytes = Buffer.alloc(isInPart ? 7 : 6, 1);
+/** `isPartial` means that some records of `revision` itself, which a backup may need, were dropped too. */
+export function encodeRemovalsFrom(revision: number, isPartial = false): Buffer {
+  const bytes = Buffer.alloc(isPartial ? 7 : 6, 1);
   writeU48(bytes, revision, 0);
   return bytes;
 }
@@ -77,7 +77,7 @@ export const decodeRemovalsFrom = (bytes: Buffer): number => u48At(bytes, 0);
  * Whether all removals after a cut at `revision` have records. Records of that very revision matter too, because
  * history is dropped without a new revision.
  */
-export const isKnownSince = (bytes: Buffer, revision: number): boolean =>
+export const hasAllRemovalsSince = (bytes: Buffer, revision: number): boolean =>
   decodeRemovalsFrom(bytes) < revision || (decodeRemovalsFrom(bytes) === revision && bytes.length === 6);
 
 export const decodeRemoval = (key: Buffer, bytes: Buffer): Removal => ({
@@ -87,20 +87,20 @@ export const decodeRemoval = (key: Buffer, bytes: Buffer): Removal => ({
   key: Buffer.from(bytes.subarray(headerBytes)),
 });
 
-/** Reads from the engine up to `count` of the shard's removals after revision `after`. */
+/** Reads from the engine up to `count` of the shard's removals after revision `afterRevision`. */
 export async function readRemovals(
   engine: Engine,
   shardId: ShardId,
-  after: number,
+  afterRevision: number,
   count: number,
 ): Promise<readonly Removal[]> {
-  const found: Removal[] = [];
-  for await (const pairs of pages(engine, removalRange(shardId, after + 1), Math.min(count, 1024))) {
+  const removals: Removal[] = [];
+  for await (const pairs of readPages(engine, removalRange(shardId, afterRevision + 1), Math.min(count, 1024))) {
     for (const [key, bytes] of pairs) {
-      if (isForgotten(key)) continue;
-      found.push(decodeRemoval(key, bytes));
-      if (found.length === count) return found;
+      if (isDroppedHistoryKey(key)) continue;
+      removals.push(decodeRemoval(key, bytes));
+      if (removals.length === count) return removals;
     }
   }
-  return found;
+  return removals;
 }

@@ -2,10 +2,10 @@
 import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
-  type Command,
   CommandKind,
-  encodeTransactionAnswer,
+  encodeTransactionResponse,
   keysOfStep,
+  type LogCommand,
   okCode,
   StepKind,
   TransactionStatus,
@@ -17,26 +17,30 @@ import type { ShardState } from '../shards/shard-state.js';
 import { hasKey } from './command-kinds.js';
 
 /** Whether the command belongs to another shard. A `Finish` step never does, because each half unlocks its own keys. */
-export function isElsewhere(shard: ShardState, command: Command, step: TransactionStep | undefined): boolean {
-  if (shard.keptArc === undefined) return false;
-  const isAboutKey =
+export function belongsToOtherShard(
+  shard: ShardState,
+  command: LogCommand,
+  step: TransactionStep | undefined,
+): boolean {
+  if (shard.storedArc === undefined) return false;
+  const targetsKey =
     step === undefined ? hasKey(command) || command.kind === CommandKind.Fence : step.kind !== StepKind.Finish;
-  return isAboutKey && shard.hasLost(command.key);
+  return targetsKey && shard.hasMovedKey(command.key);
 }
 
 /** Whether a split has moved some keys of the transaction step to another shard. */
-export const isScattered = (shard: ShardState, step: TransactionStep): boolean =>
-  shard.keptArc !== undefined && keysOfStep(step).some(({ key }) => shard.hasLost(key));
+export const spansSplitShards = (shard: ShardState, step: TransactionStep): boolean =>
+  shard.storedArc !== undefined && keysOfStep(step).some(({ key }) => shard.hasMovedKey(key));
 
 /**
  * The outcome of a transaction step whose keys a split has spread over several shards: the coordinator must regroup the
  * transaction by shard. A retry gets the same result, so the outcome is not remembered under the request id.
  */
-export const scatteredOutcome: Outcome = {
+export const spansShardsOutcome: Outcome = {
   code: okCode,
   revision: 0,
   found: true,
-  oldValue: encodeTransactionAnswer({
+  oldValue: encodeTransactionResponse({
     status: TransactionStatus.Aborted,
     attempt: emptyBytes,
     branch: Branch.None,
@@ -54,6 +58,6 @@ export const scatteredOutcome: Outcome = {
  * overlooks writes that they sent to the old shard and may still retry.
  */
 export function withoutAcknowledgements(shard: ShardState, callers: readonly SessionTouch[]): readonly SessionTouch[] {
-  if (shard.keptArc === undefined || shard.sessionTimeMs >= shard.keptArc.keepsOutcomesUntilMs) return callers;
+  if (shard.storedArc === undefined || shard.sessionTimeMs >= shard.storedArc.keepsOutcomesUntilMs) return callers;
   return callers.map(({ clientId, ackedBelow }) => ({ clientId, ackedBelow: Math.min(ackedBelow, 1) }));
 }

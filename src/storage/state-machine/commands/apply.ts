@@ -16,31 +16,31 @@
 import { assert, isOrderedKey, supports } from '../../../base/index.js';
 import {
   type Barrier,
-  type Command,
   CommandKind,
   ConditionKind,
   codeNumber,
   decodeStamp,
   type KeyName,
+  type LogCommand,
   okCode,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
-import { decodeConfiguration, type Entry, EntryType } from '../../../raft/index.js';
+import { decodeConfiguration, EntryType, type RaftEntry } from '../../../raft/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
-import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outcome.js';
+import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { Reader } from '../values/reader.js';
-import { isElsewhere, scatteredOutcome, withoutAcknowledgements } from './after-split.js';
+import type { ValueReader } from '../values/reader.js';
+import { belongsToOtherShard, spansShardsOutcome, withoutAcknowledgements } from './after-split.js';
 import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds.js';
-import { comparedRevision, holds } from './conditions.js';
-import { ofDroppedBucket, refused } from './effect.js';
+import { comparedRevision, conditionHolds } from './conditions.js';
+import { droppedBucketOutcome, refusedOutcome } from './effect.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
-import { EntryOrder, writerOf } from './entry-order.js';
-import { overfills } from './full-bucket.js';
+import { EntryOrder, writerIdOf } from './entry-order.js';
+import { exceedsQuota } from './full-bucket.js';
 import { isPage, writePage } from './key-page.js';
 import type { KeyWriter } from './key-writer.js';
 import { isReadCommand, loggedRead } from './logged-read.js';
@@ -49,17 +49,17 @@ import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
 import { addsUncheckedValue } from './unique-guard.js';
 
-const conflict = codeNumber('CONFLICT');
-const tooLarge = codeNumber('TOO_LARGE');
-const notUnique = codeNumber('NOT_UNIQUE');
-const bucketFull = codeNumber('BUCKET_FULL');
-const fenceRaised: Outcome = { code: okCode, revision: 0, found: true };
-const fenceRefused = refused(codeNumber('BUSY'), undefined);
+const conflictCode = codeNumber('CONFLICT');
+const tooLargeCode = codeNumber('TOO_LARGE');
+const notUniqueCode = codeNumber('NOT_UNIQUE');
+const bucketFullCode = codeNumber('BUCKET_FULL');
+const fenceRaisedOutcome: Outcome = { code: okCode, revision: 0, found: true };
+const fenceRefusedOutcome = refusedOutcome(codeNumber('BUSY'), undefined);
 
-const isKeyFence = ({ kind }: Command): boolean => kind === CommandKind.FenceKey;
+const isKeyFence = ({ kind }: LogCommand): boolean => kind === CommandKind.FenceKey;
 
 export type AppliedEntry = {
-  readonly entry: Entry;
+  readonly entry: RaftEntry;
   /** `outcomes[i]` belongs to `commands[i]` of the entry's batch; empty for entries that are not of type Normal. */
   readonly outcomes: readonly Outcome[];
   /** The shard's revision before the entry. The entry's changes have higher revisions. */
@@ -68,17 +68,17 @@ export type AppliedEntry = {
 
 /** See `TransactionParticipant`. */
 export type StepApplier = {
-  apply(asked: {
+  apply(request: {
     readonly shard: ShardState;
-    readonly command: Command;
+    readonly command: LogCommand;
     readonly step: TransactionStep;
-    readonly before: (name: KeyName) => StoredValue | undefined;
-    readonly memory: EntryDeduplicator | undefined;
+    readonly previousValueOf: (name: KeyName) => StoredValue | undefined;
+    readonly deduplicator: EntryDeduplicator | undefined;
   }): Outcome;
 };
 
 /** With the time of its version in an ordered bucket, a caller knows what a read directly after its write would find. */
-function withWriteTime(shard: ShardState, { kind, key, callSequence }: Command, outcome: Outcome): Outcome {
+function withWriteTime(shard: ShardState, { kind, key, callSequence }: LogCommand, outcome: Outcome): Outcome {
   if (callSequence === undefined || outcome.code !== okCode || !isOrderedKey(key)) return outcome;
   return kind === CommandKind.Put || kind === CommandKind.Delete ? { ...outcome, number: shard.timeMs } : outcome;
 }
@@ -88,10 +88,10 @@ export class Applier {
 
   constructor(
     private readonly pipeline: WritePipeline,
-    private readonly reader: Reader,
+    private readonly reader: ValueReader,
     private readonly writer: KeyWriter,
     /** Called when a slot of session time ends, which expires the outcomes remembered two slots ago. */
-    private readonly onSlotOver: (shard: ShardState) => void,
+    private readonly onSlotEnded: (shard: ShardState) => void,
     /** Called right after an entry that requests a digest. */
     private readonly onDigest: (shard: ShardState) => void,
     /** Called right after a backup's barrier entry. */
@@ -100,22 +100,22 @@ export class Applier {
     private readonly transactions: StepApplier,
   ) {}
 
-  private readonly pendingOf = (shard: ShardState): PendingWrites => this.pipeline.pendingOf(shard);
+  private readonly pendingWritesOf = (shard: ShardState): PendingWrites => this.pipeline.pendingWritesOf(shard);
 
   /**
-   * `lookedUp` must hold the old values and the remembered outcomes that the entries need and that are not in memory.
+   * `prefetched` must hold the old values and the remembered outcomes that the entries need and that are not in memory.
    */
-  apply(shard: ShardState, prepared: readonly PreparedEntry[], lookedUp: Prefetched): readonly AppliedEntry[] {
+  apply(shard: ShardState, prepared: readonly PreparedEntry[], prefetched: Prefetched): readonly AppliedEntry[] {
     const applied = new Array<AppliedEntry>(prepared.length);
-    for (let at = 0; at < prepared.length; at++) {
-      applied[at] = this.applyEntry(shard, prepared[at] as PreparedEntry, lookedUp);
+    for (let i = 0; i < prepared.length; i++) {
+      applied[i] = this.applyEntry(shard, prepared[i] as PreparedEntry, prefetched);
     }
-    this.pipeline.touch(shard);
+    this.pipeline.markDirty(shard);
     return applied;
   }
 
-  /** The caller must call `pipeline.touch` afterwards, which may start a batch with the new applied position. */
-  applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: Prefetched): AppliedEntry {
+  /** The caller must call `pipeline.markDirty` afterwards, which may start a batch with the new applied position. */
+  applyEntry(shard: ShardState, prepared: PreparedEntry, prefetched: Prefetched): AppliedEntry {
     const { entry, sessions } = prepared;
     const revisionBefore = shard.revision;
     assert(
@@ -126,21 +126,21 @@ export class Applier {
     if (entry.type === EntryType.Normal) {
       shard.raiseFeatureLevel(prepared.featureLevel);
       if (prepared.failoverNumber !== undefined) this.openSpan(shard, prepared.failoverNumber);
-      if (shard.lacksRemovals) this.writer.beginRemovals(shard);
+      if (shard.needsRemovalRecords) this.writer.beginRemovalRecords(shard);
       const { slot } = shard;
       shard.advanceTime(prepared.timeStampMs);
-      if (shard.slot > slot && supports(shard.featureLevel, 'durableOutcomes')) this.onSlotOver(shard);
-      if (shard.slot > slot) shard.fences.expire(shard.sessionTimeMs, this.pendingOf(shard));
+      if (shard.slot > slot && supports(shard.featureLevel, 'durableOutcomes')) this.onSlotEnded(shard);
+      if (shard.slot > slot) shard.fences.expire(shard.sessionTimeMs, this.pendingWritesOf(shard));
     }
     const outcomes =
       sessions.length > 0 || prepared.commands.some(isKeyFence)
-        ? this.applyOnce(shard, prepared, lookedUp)
-        : this.applyAll(shard, prepared, lookedUp);
+        ? this.applyDeduplicated(shard, prepared, prefetched)
+        : this.applyAll(shard, prepared, prefetched);
     shard.appliedIndex = entry.index;
     shard.appliedTerm = entry.term;
     if (shard.isSessionTableDue) this.writeSessions(shard);
-    if (shard.wantsDigest) {
-      shard.wantsDigest = false;
+    if (shard.isDigestRequested) {
+      shard.isDigestRequested = false;
       this.onDigest(shard);
     }
     if (shard.barrier !== undefined) {
@@ -151,16 +151,16 @@ export class Applier {
     return { entry, outcomes, revisionBefore };
   }
 
-  private openSpan(shard: ShardState, number: number): void {
-    shard.failoverLog = shard.failoverLog.opened(number, shard.revision);
-    this.pipeline.pendingOf(shard).put(systemKey(shard.shardId, SystemKind.FailoverLog), shard.failoverLog.bytes);
+  private openSpan(shard: ShardState, failoverNumber: number): void {
+    shard.failoverLog = shard.failoverLog.withNewSpan(failoverNumber, shard.revision);
+    this.pipeline.pendingWritesOf(shard).put(systemKey(shard.shardId, SystemKind.FailoverLog), shard.failoverLog.bytes);
   }
 
-  private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, lookedUp: Prefetched): Outcome[] {
-    return commands.map((command, at) =>
-      isElsewhere(shard, command, steps?.[at])
-        ? elsewhereOutcome
-        : this.applyCommand(shard, command, lookedUp, steps?.[at]),
+  private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, prefetched: Prefetched): Outcome[] {
+    return commands.map((command, i) =>
+      belongsToOtherShard(shard, command, steps?.[i])
+        ? wrongShardOutcome
+        : this.applyCommand(shard, command, prefetched, steps?.[i]),
     );
   }
 
@@ -168,106 +168,123 @@ export class Applier {
    * Applies an entry with deduplication: a command that may be retried takes effect only the first time, and its
    * outcome is remembered.
    */
-  private applyOnce(shard: ShardState, prepared: PreparedEntry, lookedUp: Prefetched): Outcome[] {
+  private applyDeduplicated(shard: ShardState, prepared: PreparedEntry, prefetched: Prefetched): Outcome[] {
     const { entry, commands, steps } = prepared;
     const sessions = withoutAcknowledgements(shard, prepared.sessions);
-    const memory = new EntryDeduplicator(shard, sessions, commands.length, lookedUp.records, this.pendingOf);
+    const deduplicator = new EntryDeduplicator(
+      shard,
+      sessions,
+      commands.length,
+      prefetched.records,
+      this.pendingWritesOf,
+    );
     const outcomes = new Array<Outcome>(commands.length);
-    const order = new EntryOrder(shard, prepared, outcomes);
-    for (let at = 0; at < commands.length; at++) {
-      const command = commands[at] as Command;
-      if (isElsewhere(shard, command, steps?.[at])) {
-        outcomes[at] = elsewhereOutcome;
+    const entryOrder = new EntryOrder(shard, prepared, outcomes);
+    for (let i = 0; i < commands.length; i++) {
+      const command = commands[i] as LogCommand;
+      if (belongsToOtherShard(shard, command, steps?.[i])) {
+        outcomes[i] = wrongShardOutcome;
         continue;
       }
       const stamp = command.stamp && decodeStamp(command.stamp);
       if (stamp !== undefined && command.kind === CommandKind.Fence) {
-        outcomes[at] = shard.receiver.fence(stamp, shard.arc, shard.timeMs);
+        outcomes[i] = shard.receiver.fence(stamp, shard.arc, shard.timeMs);
         continue;
       }
       if (isKeyFence(command)) {
-        outcomes[at] = this.raiseFence(shard, command, writerOf(command, prepared));
+        outcomes[i] = this.raiseFence(shard, command, writerIdOf(command, prepared));
         continue;
       }
-      const refusal = stamp && shard.receiver.refusalOf(stamp);
-      const disorder = order.refusalOf(at);
-      const decided =
-        memory.recall(command) ?? refusal ?? (disorder && (memory.recallDecision(command, steps?.[at]) ?? disorder));
+      const stampRefusal = stamp && shard.receiver.checkStamp(stamp);
+      const orderRefusal = entryOrder.checkOrder(i);
+      const priorOutcome =
+        deduplicator.recall(command) ??
+        stampRefusal ??
+        (orderRefusal && (deduplicator.recallDecision(command, steps?.[i]) ?? orderRefusal));
       const outcome =
-        decided ?? withWriteTime(shard, command, this.applyCommand(shard, command, lookedUp, steps?.[at], memory));
-      outcomes[at] = outcome;
-      if (command.kind === CommandKind.Get) order.noteRead(outcome);
-      const isFinal = outcome !== lockedOutcome && outcome !== scatteredOutcome;
-      if (decided === undefined && isFinal) memory.remember(command, outcome);
+        priorOutcome ??
+        withWriteTime(shard, command, this.applyCommand(shard, command, prefetched, steps?.[i], deduplicator));
+      outcomes[i] = outcome;
+      if (command.kind === CommandKind.Get) entryOrder.recordRead(outcome);
+      const isFinal = outcome !== lockedOutcome && outcome !== spansShardsOutcome;
+      if (priorOutcome === undefined && isFinal) deduplicator.remember(command, outcome);
       // A write that lacks a uniqueness check comes again as a transaction, and its successors must wait for that.
       if (stamp !== undefined && isFinal)
-        shard.receiver.pass(stamp, refusal === undefined && outcome.code !== notUnique, shard.timeMs);
+        shard.receiver.recordStamp(stamp, stampRefusal === undefined && outcome.code !== notUniqueCode, shard.timeMs);
     }
-    memory.finish(entry.index);
+    deduplicator.finish(entry.index);
     return outcomes;
   }
 
-  private raiseFence(shard: ShardState, command: Command, writer: number): Outcome {
+  private raiseFence(shard: ShardState, command: LogCommand, writerId: number): Outcome {
     const { bucketId, callSequence = 0 } = command;
-    if (!shard.fences.admits(bucketId, writer)) return fenceRefused;
-    const hasEvicted = shard.fences.raise(command, writer, callSequence, shard.sessionTimeMs, this.pendingOf(shard));
+    if (!shard.fences.admits(bucketId, writerId)) return fenceRefusedOutcome;
+    const hasEvicted = shard.fences.raise(
+      command,
+      writerId,
+      callSequence,
+      shard.sessionTimeMs,
+      this.pendingWritesOf(shard),
+    );
     if (hasEvicted) this.counters.keyFencesEvicted++;
-    return fenceRaised;
+    return fenceRaisedOutcome;
   }
 
   private applyCommand(
     shard: ShardState,
-    command: Command,
-    lookedUp: Prefetched,
+    command: LogCommand,
+    prefetched: Prefetched,
     step?: TransactionStep,
-    memory?: EntryDeduplicator,
+    deduplicator?: EntryDeduplicator,
   ): Outcome {
     if (step !== undefined) {
-      const before = (name: KeyName): StoredValue | undefined => this.before(name, lookedUp);
-      return this.transactions.apply({ shard, command, step, before, memory });
+      const previousValueOf = (name: KeyName): StoredValue | undefined => this.previousValueOf(name, prefetched);
+      return this.transactions.apply({ shard, command, step, previousValueOf, deduplicator });
     }
-    if (isPage(command.kind)) return this.applyPage(shard, command, lookedUp);
+    if (isPage(command.kind)) return this.applyPage(shard, command, prefetched);
     if (shard.transactions.hasLocks && hasKey(command) && shard.transactions.lockOf(command) !== undefined) {
       return lockedOutcome;
     }
-    if (shard.hasDropped(command.bucketId) && !outlivesBucket(command)) return ofDroppedBucket;
+    if (shard.hasDropped(command.bucketId) && !outlivesBucket(command)) return droppedBucketOutcome;
     const isPut = command.kind === CommandKind.Put;
-    if (needsOldValue(command) || (isPut && shard.needsBefore(command.bucketId))) {
-      return this.applyDecided(shard, command, lookedUp);
+    if (needsOldValue(command) || (isPut && shard.needsOldValue(command.bucketId))) {
+      return this.applyWithOldValue(shard, command, prefetched);
     }
     return (isPut ? put : effectOf(command.kind))(this.writer, shard, command);
   }
 
-  private applyPage(shard: ShardState, command: Command, lookedUp: Prefetched): Outcome {
+  private applyPage(shard: ShardState, command: LogCommand, prefetched: Prefetched): Outcome {
     const { bucketId } = command;
-    if (shard.hasDropped(bucketId)) return ofDroppedBucket;
-    return writePage(this.writer, shard, command, (key) => this.before({ bucketId, key }, lookedUp));
+    if (shard.hasDropped(bucketId)) return droppedBucketOutcome;
+    return writePage(this.writer, shard, command, (key) => this.previousValueOf({ bucketId, key }, prefetched));
   }
 
   /** The key's stored value, even if it has expired. */
-  private before({ bucketId, key }: KeyName, lookedUp: Prefetched): StoredValue | undefined {
-    const held = lookedUp.values.get(bucketId, key);
-    const known = this.reader.peek(bucketId, key, held);
-    return known === undefined ? held : (known ?? undefined);
+  private previousValueOf({ bucketId, key }: KeyName, prefetched: Prefetched): StoredValue | undefined {
+    const prefetchedValue = prefetched.values.get(bucketId, key);
+    const cachedValue = this.reader.peek(bucketId, key, prefetchedValue);
+    return cachedValue === undefined ? prefetchedValue : (cachedValue ?? undefined);
   }
 
   /** Applies a command whose outcome depends on the key's old value. Only at apply time are the two known together. */
-  private applyDecided(shard: ShardState, command: Command, lookedUp: Prefetched): Outcome {
-    const before = this.before(command, lookedUp);
-    const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
+  private applyWithOldValue(shard: ShardState, command: LogCommand, prefetched: Prefetched): Outcome {
+    const previous = this.previousValueOf(command, prefetched);
+    const current = previous !== undefined && isLive(previous, shard.timeMs) ? previous : undefined;
     if (isReadCommand(command)) return loggedRead(command, current);
     if (command.condition !== ConditionKind.None) {
-      const revision = comparedRevision(command, before, current, shard.timeMs);
-      if (!holds(command, current, revision)) return { code: conflict, revision, found: current !== undefined };
+      const revision = comparedRevision(command, previous, current, shard.timeMs);
+      if (!conditionHolds(command, current, revision))
+        return { code: conflictCode, revision, found: current !== undefined };
     }
-    if (overfills(shard, command, before, current)) return refused(bucketFull, current);
-    if (addsUncheckedValue(shard, command, before, current)) return refused(notUnique, current);
+    if (exceedsQuota(shard, command, previous, current)) return refusedOutcome(bucketFullCode, current);
+    if (addsUncheckedValue(shard, command, previous, current)) return refusedOutcome(notUniqueCode, current);
     const effect = effectOf(command.kind);
-    if (command.maxOldValueBytes === 0) return effect(this.writer, shard, command, before, current);
+    if (command.maxOldValueBytes === 0) return effect(this.writer, shard, command, previous, current);
     // Copied, because the response is sent later, and the memory may be overwritten by then.
     const oldValue = current === undefined ? undefined : Buffer.from(valueIn(current));
-    if (oldValue !== undefined && oldValue.length > command.maxOldValueBytes) return refused(tooLarge, current);
-    const outcome = effect(this.writer, shard, command, before, current);
+    if (oldValue !== undefined && oldValue.length > command.maxOldValueBytes)
+      return refusedOutcome(tooLargeCode, current);
+    const outcome = effect(this.writer, shard, command, previous, current);
     return oldValue === undefined || outcome.code !== okCode ? outcome : { ...outcome, oldValue };
   }
 
@@ -277,10 +294,10 @@ export class Applier {
    */
   private writeSessions(shard: ShardState): void {
     const { shardId } = shard;
-    const pending = this.pipeline.pendingOf(shard);
-    const table = encodeSessionRecord(shard.appliedIndex, shard.sessions);
-    pending.put(systemKey(shardId, SystemKind.SessionTable), table);
-    for (const index of shard.coverOutcomes(table.length))
-      pending.delete(systemKey(shardId, SystemKind.Outcomes, index));
+    const pendingWrites = this.pipeline.pendingWritesOf(shard);
+    const sessionTable = encodeSessionRecord(shard.appliedIndex, shard.sessions);
+    pendingWrites.put(systemKey(shardId, SystemKind.SessionTable), sessionTable);
+    for (const index of shard.supersedeOutcomeRecords(sessionTable.length))
+      pendingWrites.delete(systemKey(shardId, SystemKind.Outcomes, index));
   }
 }

@@ -4,10 +4,10 @@
  */
 import { supports } from '../../../base/index.js';
 import { decodeBarrier } from '../../../protocol/wire/index.js';
-import type { Effect } from './effect.js';
+import type { CommandEffect } from './effect.js';
 
-export const barrier: Effect = (writer, shard, { value }) => {
+export const barrier: CommandEffect = (writer, shard, { value }) => {
   shard.barrier = decodeBarrier(value);
-  if (supports(shard.featureLevel, 'incrementalBackups')) writer.noteCut(shard, shard.barrier);
+  if (supports(shard.featureLevel, 'incrementalBackups')) writer.recordCut(shard, shard.barrier);
   return { code: 0, revision: 0, found: true };
 };

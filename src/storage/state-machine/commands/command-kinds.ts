@@ -1,13 +1,13 @@
 /** The table of commands by kind, and predicates on commands. */
 
 import { assert, isOrderedKey } from '../../../base/index.js';
-import { type Command, CommandKind, ConditionKind } from '../../../protocol/wire/index.js';
+import { CommandKind, ConditionKind, type LogCommand } from '../../../protocol/wire/index.js';
 import { append } from './append.js';
 import { barrier } from './barrier.js';
 import { deleteOrMark } from './delete.js';
 import { digest } from './digest.js';
 import { dropBucket } from './drop-bucket.js';
-import type { Effect } from './effect.js';
+import type { CommandEffect } from './effect.js';
 import { endLease } from './end-lease.js';
 import { evict } from './evict.js';
 import { expireLeased } from './expire-leased.js';
@@ -28,7 +28,7 @@ import { touch } from './touch.js';
 import { trim } from './trim.js';
 
 /** Every kind except fences, logged reads, and transactions and pages, which involve several keys. */
-const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
+const effectsByKind: Readonly<Partial<Record<CommandKind, CommandEffect>>> = {
   [CommandKind.Put]: put,
   [CommandKind.Delete]: deleteOrMark,
   [CommandKind.Increment]: increment,
@@ -53,14 +53,14 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Recover]: recover,
 };
 
-export function effectOf(kind: CommandKind): Effect {
-  const effect = effects[kind];
+export function effectOf(kind: CommandKind): CommandEffect {
+  const effect = effectsByKind[kind];
   assert(effect !== undefined, () => `unexpected kind of command: ${kind}`);
   return effect;
 }
 
 /** Whether the command's key is the name of a lease. */
-const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
+const isLeaseCommand = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
 
 /** Whether the outcome of a command depends on the key's old value. */
 export const needsOldValue = ({
@@ -71,21 +71,28 @@ export const needsOldValue = ({
   maxVersions,
   fullBuckets,
   keepsTtl,
-}: Command): boolean =>
+}: LogCommand): boolean =>
   (kind !== CommandKind.Put &&
     kind !== CommandKind.Restore &&
     kind !== CommandKind.FenceKey &&
-    !isOfLease(kind) &&
+    !isLeaseCommand(kind) &&
     !isPage(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
   maxVersions > 1 ||
   fullBuckets !== undefined ||
   keepsTtl === true ||
-  (isOrderedKey(key) && !isOfLease(kind));
+  (isOrderedKey(key) && !isLeaseCommand(kind));
 
 /** Whether a command reads the bytes of the old value, in a bucket without indexes. Others need its revision, expiry time and size. */
-export function needsOldBytes({ kind, key, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean {
+export function needsOldBytes({
+  kind,
+  key,
+  condition,
+  maxOldValueBytes,
+  maxVersions,
+  fullBuckets,
+}: LogCommand): boolean {
   if (condition === ConditionKind.Value || maxOldValueBytes > 0 || isOrderedKey(key)) return true;
   switch (kind) {
     case CommandKind.Purge:
@@ -105,11 +112,11 @@ export function needsOldBytes({ kind, key, condition, maxOldValueBytes, maxVersi
 }
 
 /** Whether the command addresses a key. A page is addressed by its first one. */
-export const hasKey = ({ kind }: Command): boolean =>
+export const hasKey = ({ kind }: LogCommand): boolean =>
   kind === CommandKind.Restore ||
   kind === CommandKind.RestorePage ||
   (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
 
 /** Whether the command still has an effect after its bucket was dropped, as ending an orphaned lease does. */
-export const outlivesBucket = ({ kind }: Command): boolean =>
+export const outlivesBucket = ({ kind }: LogCommand): boolean =>
   kind === CommandKind.DropBucket || kind === CommandKind.Reclaim || kind === CommandKind.EndLease;

@@ -13,10 +13,10 @@ import {
 } from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
-import { readAllSoundly } from '../records/isolated-reads.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { layoutKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
-import { PairCheck } from '../records/pair-check.js';
-import { pages, writeBatch } from '../records/ranges.js';
+import { PairVerifier } from '../records/pair-check.js';
+import { readPages, writeBatch } from '../records/ranges.js';
 import { revisionFieldOf } from '../records/visibility.js';
 import { encodePosition } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -24,7 +24,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { KeyWriter } from './key-writer.js';
 
 /** The offset of the index in the key of an event record. */
-const indexAt = 4;
+const indexOffset = 4;
 
 export type DirectKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
@@ -32,14 +32,14 @@ export type DirectKey = { readonly bucketId: BucketId; readonly key: Buffer };
  * Keys of the records that a leaderless shard keeps besides its data: one for the replica's state, and numbered event
  * records, which map dots to the keys that they wrote.
  */
-export const copyKey = (shardId: ShardId): Buffer => systemKey(shardId, SystemKind.Copy);
-export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
+export const replicaStateKey = (shardId: ShardId): Buffer => systemKey(shardId, SystemKind.Copy);
+export const replicaEventsKey = (shardId: ShardId, index: number): Buffer =>
   systemKey(shardId, SystemKind.CopyEvents, index);
 
 export type ReplicaDots = { readonly index: number; readonly bytes: Buffer };
 
 /** The first records of a replica that a split creates. */
-export type HalfRecords = {
+export type ChildShardRecords = {
   readonly shardId: ShardId;
   readonly position: Buffer;
   readonly record: Buffer;
@@ -50,17 +50,17 @@ export class ReplicaRecords {
   constructor(private readonly engine: Engine) {}
 
   /** Reads the record of the replica's state. */
-  async of(shardId: ShardId): Promise<Buffer | undefined> {
-    const [record] = await readAllSoundly(this.engine, [copyKey(shardId)]);
+  async readState(shardId: ShardId): Promise<Buffer | undefined> {
+    const [record] = await readAllOrThrow(this.engine, [replicaStateKey(shardId)]);
     return record;
   }
 
   /** Reads up to `count` event records from index `from` on. An empty list means that there are no more. */
-  async events(shardId: ShardId, from: number, count: number): Promise<readonly ReplicaDots[]> {
-    const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: copyEventsKey(shardId, from) };
-    for await (const pairs of pages(this.engine, range, count)) {
-      await new PairCheck(this.engine).check(pairs);
-      return pairs.map(([key, bytes]) => ({ index: key.readUIntBE(indexAt, 6), bytes: Buffer.from(bytes) }));
+  async readEvents(shardId: ShardId, fromIndex: number, count: number): Promise<readonly ReplicaDots[]> {
+    const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: replicaEventsKey(shardId, fromIndex) };
+    for await (const pairs of readPages(this.engine, range, count)) {
+      await new PairVerifier(this.engine).verify(pairs);
+      return pairs.map(([key, bytes]) => ({ index: key.readUIntBE(indexOffset, 6), bytes: Buffer.from(bytes) }));
     }
     return [];
   }
@@ -70,30 +70,33 @@ export class ReplicaRecords {
    * until a shard is split. The first call stores `epoch` and `layout` as these values.
    */
   async open(epoch: number, layout: Buffer): Promise<{ readonly firstEpoch: number; readonly layout: Buffer }> {
-    const [known, stored = emptyBytes] = await readAllSoundly(this.engine, [copyKey(systemShardId), layoutKey]);
-    if (known !== undefined) return { firstEpoch: known.readUIntBE(0, 6), layout: stored };
-    await this.noteFirstEpoch(epoch, layout);
+    const [epochRecord, storedLayout = emptyBytes] = await readAllOrThrow(this.engine, [
+      replicaStateKey(systemShardId),
+      layoutKey,
+    ]);
+    if (epochRecord !== undefined) return { firstEpoch: epochRecord.readUIntBE(0, 6), layout: storedLayout };
+    await this.saveFirstEpoch(epoch, layout);
     return { firstEpoch: epoch, layout };
   }
 
   /** Stores a new layout, atomically with the replicas that it adds. */
-  async noteLayout(layout: Buffer, halves: readonly HalfRecords[] = []): Promise<void> {
+  async saveLayout(layout: Buffer, childShards: readonly ChildShardRecords[] = []): Promise<void> {
     const batch = this.engine.batch();
     batch.put(layoutKey, layout);
-    for (const { shardId, position, record, events } of halves) {
+    for (const { shardId, position, record, events } of childShards) {
       batch.put(systemKey(shardId, SystemKind.Position), position);
-      batch.put(copyKey(shardId), record);
-      for (const [at, bytes] of events.entries()) batch.put(copyEventsKey(shardId, at + 1), bytes);
+      batch.put(replicaStateKey(shardId), record);
+      for (const [i, bytes] of events.entries()) batch.put(replicaEventsKey(shardId, i + 1), bytes);
     }
     await writeBatch(batch, true);
   }
 
-  async noteFirstEpoch(epoch: number, layout: Buffer = emptyBytes): Promise<void> {
+  async saveFirstEpoch(epoch: number, layout: Buffer = emptyBytes): Promise<void> {
     const batch = this.engine.batch();
     if (layout.length > 0) batch.put(layoutKey, layout);
     const record = Buffer.alloc(6);
     record.writeUIntBE(epoch, 0, 6);
-    batch.put(copyKey(systemShardId), record);
+    batch.put(replicaStateKey(systemShardId), record);
     await writeBatch(batch, true);
   }
 }
@@ -114,7 +117,7 @@ export class DirectShard {
   }
 
   /**
-   * `before` is the key's old state as read from the engine, or null if it had none. It is used when memory does not
+   * `previous` is the key's old state as read from the engine, or null if it had none. It is used when memory does not
    * know the key. `visibleUntilMs` may be given once the cluster supports `objectHeads`, and raises the shard to that
    * level.
    */
@@ -122,18 +125,18 @@ export class DirectShard {
     key: DirectKey,
     value: Buffer,
     expiresAtMs: number,
-    before: { readonly expiresAtMs: number } | null,
+    previous: { readonly expiresAtMs: number } | null,
     visibleUntilMs?: number,
   ): void {
     const revisionField = visibleUntilMs === undefined ? undefined : revisionFieldOf(visibleUntilMs);
     if (revisionField !== undefined) this.shard.raiseFeatureLevel(levelFor('objectHeads'));
-    this.writer.put(this.shard, key, expiresAtMs, value, before ?? undefined, revisionField);
+    this.writer.put(this.shard, key, expiresAtMs, value, previous ?? undefined, revisionField);
   }
 
   remove(key: DirectKey, expiredAtMs: number): void {
-    this.writer.forget(this.shard, key);
-    this.writer.noteGone(this.shard, key, KeyChange.Delete);
-    if (expiredAtMs > 0) this.writer.removeHint(this.shard, key, expiredAtMs);
+    this.writer.deleteRecord(this.shard, key);
+    this.writer.publishRemoval(this.shard, key, KeyChange.Delete);
+    if (expiredAtMs > 0) this.writer.removeExpiryHint(this.shard, key, expiredAtMs);
   }
 
   /** The removed buckets that the shard has dropped, including before a restart. */
@@ -143,19 +146,19 @@ export class DirectShard {
 
   /** Drops a removed bucket. Its data is deleted in the background. */
   drop(bucketId: BucketId): void {
-    if (this.shard.drop(bucketId)) this.writer.noteDropped(this.shard, bucketId);
+    if (this.shard.dropBucket(bucketId)) this.writer.recordBucketDropped(this.shard, bucketId);
   }
 
   /** The position record of a half that is split off this shard, and whose own log continues from `appliedIndex`. */
-  positionOfHalf(appliedIndex: number): Buffer {
+  childShardPosition(appliedIndex: number): Buffer {
     const { featureLevel, appliedTerm, revision, timeMs, sessionTimeMs, configuration } = this.shard;
     return encodePosition({ featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs, configuration });
   }
 
   /** Records that the caller's log is applied up to this index. */
-  finish(index: number): void {
+  markApplied(index: number): void {
     this.shard.appliedIndex = index;
-    this.pipeline.touch(this.shard);
+    this.pipeline.markDirty(this.shard);
   }
 
   /**

@@ -1,29 +1,29 @@
 /** The interface of a command's effect on the state. Each kind of command has its own file, and `effectOf` finds it. */
-import { type Command, codeNumber } from '../../../protocol/wire/index.js';
+import { codeNumber, type LogCommand } from '../../../protocol/wire/index.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { KeyWriter } from './key-writer.js';
 
 /**
- * An effect is deterministic: it depends only on its arguments, and "now" is the shard's log time. `before` is the
+ * An effect is deterministic: it depends only on its arguments, and "now" is the shard's log time. `previous` is the
  * key's stored value, even if expired. `current` is the same value, or undefined if it has expired. An unconditional
  * put gets neither.
  */
-export type Effect<Writer = KeyWriter> = (
+export type CommandEffect<Writer = KeyWriter> = (
   writer: Writer,
   shard: ShardState,
-  command: Command,
-  before?: StoredValue,
+  command: LogCommand,
+  previous?: StoredValue,
   current?: StoredValue,
 ) => Outcome;
 
 /** Receives the changes of keys: either the shard's writer, or a recorder that only plans them. */
-export type ChangeTaker = Pick<KeyWriter, 'put' | 'remove' | 'expire'>;
+export type KeyChangeSink = Pick<KeyWriter, 'put' | 'remove' | 'expire'>;
 
 /** The fields that a single write and an operation of a transaction have in common. */
 export type KeyWrite = Pick<
-  Command,
+  LogCommand,
   | 'bucketId'
   | 'key'
   | 'value'
@@ -37,21 +37,21 @@ export type KeyWrite = Pick<
 
 /** The effect of a `KeyWrite`. */
 export type KeyEffect = (
-  writer: ChangeTaker,
+  writer: KeyChangeSink,
   shard: ShardState,
   write: KeyWrite,
-  before?: StoredValue,
+  previous?: StoredValue,
   current?: StoredValue,
 ) => Outcome;
 
 /** The outcome when the key did not exist and was not created. */
-export const notFound: Outcome = { code: 0, revision: 0, found: false };
+export const notFoundOutcome: Outcome = { code: 0, revision: 0, found: false };
 
 /** The outcome of a command on a dropped bucket. */
-export const ofDroppedBucket: Outcome = { code: codeNumber('NOT_FOUND'), revision: 0, found: false };
+export const droppedBucketOutcome: Outcome = { code: codeNumber('NOT_FOUND'), revision: 0, found: false };
 
 /** The outcome of a refused command, which leaves the key unchanged. */
-export const refused = (code: number, current: StoredValue | undefined): Outcome => ({
+export const refusedOutcome = (code: number, current: StoredValue | undefined): Outcome => ({
   code,
   revision: current?.revision ?? 0,
   found: current !== undefined,
@@ -64,7 +64,7 @@ export const refused = (code: number, current: StoredValue | undefined): Outcome
 function keepsExpiry(shard: ShardState, write: KeyWrite, current: StoredValue | undefined): current is StoredValue {
   if (write.keepsTtl !== true || current === undefined) return false;
   if (current.expiresAtMs > 0 || write.lease !== undefined) return true;
-  return shard.leases.holding(write.bucketId, write.key) === undefined;
+  return shard.leases.attachmentOf(write.bucketId, write.key) === undefined;
 }
 
 /** The expiry time after a put. */
@@ -74,5 +74,5 @@ export const expiryAfterPut = (shard: ShardState, write: KeyWrite, current: Stor
 /**
  * The expiry time after a partial update such as an append: the old value's TTL continues unless the command sets one.
  */
-export const expiryAfter = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
+export const expiryAfterUpdate = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
   expiryAfterPut(shard, write, current) || (current?.expiresAtMs ?? 0);

@@ -8,41 +8,41 @@
  * 3. A refusal from here is not remembered, so the sequence number or request id stays unused.
  */
 import {
-  type Command,
   CommandKind,
   codeNumber,
-  decodeTransactionAnswer,
+  decodeTransactionResponse,
   isOrderRefusal,
   type KeyName,
+  type LogCommand,
   OperationKind,
   OrderRefusal,
   TransactionStatus,
   type TransactionStep,
-  writerOfClient,
+  writerIdOfClient,
 } from '../../../protocol/wire/index.js';
-import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outcome.js';
+import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import { expiredOutcome } from '../sessions/sessions.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { refused } from './effect.js';
-import { isPage, keysOfPageIn } from './key-page.js';
+import { refusedOutcome } from './effect.js';
+import { isPage, pageKeysOf } from './key-page.js';
 import type { PreparedEntry } from './prepared-entry.js';
 
-const outOfOrder = refused(OrderRefusal.OutOfOrder, undefined);
-const fenced = refused(OrderRefusal.Fenced, undefined);
-const notUnique = codeNumber('NOT_UNIQUE');
+const outOfOrderOutcome = refusedOutcome(OrderRefusal.OutOfOrder, undefined);
+const fencedOutcome = refusedOutcome(OrderRefusal.Fenced, undefined);
+const notUniqueCode = codeNumber('NOT_UNIQUE');
 
 /** Once the logged reads of an entry have returned this much, further ones must be sent again. */
 export const maxEntryReadBytes = 1024 * 1024;
 
 /** Whether the outcome ends its call. A write that lacks a uniqueness check comes again as a transaction. */
-function isDecided({ kind }: Command, outcome: Outcome): boolean {
+function isDecided({ kind }: LogCommand, outcome: Outcome): boolean {
   const { code, oldValue } = outcome;
-  if (outcome === elsewhereOutcome || outcome === expiredOutcome) return false;
-  if (code === notUnique || isOrderRefusal(code)) return false;
+  if (outcome === wrongShardOutcome || outcome === expiredOutcome) return false;
+  if (code === notUniqueCode || isOrderRefusal(code)) return false;
   if (kind !== CommandKind.Transaction || oldValue === undefined) return true;
   try {
-    const { status, outcomes } = decodeTransactionAnswer(oldValue);
-    if (status === TransactionStatus.Impossible) return outcomes[0]?.code !== notUnique;
+    const { status, outcomes } = decodeTransactionResponse(oldValue);
+    if (status === TransactionStatus.Impossible) return outcomes[0]?.code !== notUniqueCode;
     return status === TransactionStatus.Done;
   } catch {
     // A reused sequence has recalled the value of another kind of command. That must not stop every replica.
@@ -51,18 +51,18 @@ function isDecided({ kind }: Command, outcome: Outcome): boolean {
 }
 
 /** The steps that finish a transaction have no operations, so they pass every fence. */
-function fenceableKeys(command: Command, step: TransactionStep | undefined): readonly KeyName[] {
+function fenceableKeys(command: LogCommand, step: TransactionStep | undefined): readonly KeyName[] {
   if (step !== undefined) return [...step.thenDo, ...step.elseDo].filter(({ kind }) => kind !== OperationKind.Get);
   const { kind, bucketId } = command;
-  return isPage(kind) ? Array.from(keysOfPageIn(command), (key) => ({ bucketId, key })) : [command];
+  return isPage(kind) ? Array.from(pageKeysOf(command), (key) => ({ bucketId, key })) : [command];
 }
 
-export const writerOf = ({ writer, session }: Command, { sessions }: PreparedEntry): number =>
-  writer ?? writerOfClient(sessions[session - 1]?.clientId ?? '');
+export const writerIdOf = ({ writer, session }: LogCommand, { sessions }: PreparedEntry): number =>
+  writer ?? writerIdOfClient(sessions[session - 1]?.clientId ?? '');
 
 export class EntryOrder {
   /** The position of the last command that did not have its turn. */
-  private brokenAt = -1;
+  private lastRefusedIndex = -1;
   private readBytes = 0;
 
   /** The applier fills `outcomes` as it goes. */
@@ -73,34 +73,36 @@ export class EntryOrder {
   ) {}
 
   /** Returns undefined if the command at this position may be executed. */
-  refusalOf(at: number): Outcome | undefined {
-    const command = this.entry.commands[at] as Command;
-    const refusal = command.predecessor === undefined ? undefined : this.refusalByPredecessor(command, at);
-    if (refusal !== undefined) this.brokenAt = at;
-    if (this.shard.fences.size > 0 && this.isFenced(command, at)) return fenced;
+  checkOrder(commandIndex: number): Outcome | undefined {
+    const command = this.entry.commands[commandIndex] as LogCommand;
+    const refusal = command.predecessor === undefined ? undefined : this.checkPredecessor(command, commandIndex);
+    if (refusal !== undefined) this.lastRefusedIndex = commandIndex;
+    if (this.shard.fences.size > 0 && this.isFenced(command, commandIndex)) return fencedOutcome;
     const isOverBudget = command.kind === CommandKind.Get && this.readBytes >= maxEntryReadBytes;
-    return refusal ?? (isOverBudget ? outOfOrder : undefined);
+    return refusal ?? (isOverBudget ? outOfOrderOutcome : undefined);
   }
 
-  noteRead({ oldValue }: Outcome): void {
+  recordRead({ oldValue }: Outcome): void {
     this.readBytes += oldValue?.length ?? 0;
   }
 
-  private refusalByPredecessor(command: Command, at: number): Outcome | undefined {
+  private checkPredecessor(command: LogCommand, commandIndex: number): Outcome | undefined {
     const { entry } = this;
-    const previous = entry.commands[at - 1];
-    if (previous === undefined || previous.callSequence !== command.predecessor) return outOfOrder;
-    if (writerOf(previous, entry) !== writerOf(command, entry)) return outOfOrder;
-    const outcome = this.outcomes[at - 1] as Outcome;
+    const previousCommand = entry.commands[commandIndex - 1];
+    if (previousCommand === undefined || previousCommand.callSequence !== command.predecessor) return outOfOrderOutcome;
+    if (writerIdOf(previousCommand, entry) !== writerIdOf(command, entry)) return outOfOrderOutcome;
+    const outcome = this.outcomes[commandIndex - 1] as Outcome;
     if (outcome === lockedOutcome) return lockedOutcome;
-    return this.brokenAt !== at - 1 && isDecided(previous, outcome) ? undefined : outOfOrder;
+    return this.lastRefusedIndex !== commandIndex - 1 && isDecided(previousCommand, outcome)
+      ? undefined
+      : outOfOrderOutcome;
   }
 
-  private isFenced(command: Command, at: number): boolean {
+  private isFenced(command: LogCommand, commandIndex: number): boolean {
     const { callSequence } = command;
     if (callSequence === undefined) return false;
-    const writer = writerOf(command, this.entry);
-    const keys = fenceableKeys(command, this.entry.steps?.[at]);
-    return keys.some((name) => this.shard.fences.refuses(name, writer, callSequence));
+    const writerId = writerIdOf(command, this.entry);
+    const keys = fenceableKeys(command, this.entry.steps?.[commandIndex]);
+    return keys.some((name) => this.shard.fences.refuses(name, writerId, callSequence));
   }
 }

@@ -7,113 +7,114 @@
  */
 import { messageOf } from '../../../base/index.js';
 import type { SplitRecord } from '../../../protocol/wire/index.js';
-import type { Entry } from '../../../raft/index.js';
+import type { RaftEntry } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
-import type { Reader } from '../values/reader.js';
+import type { ValueReader } from '../values/reader.js';
 import type { AppliedEntry, Applier } from './apply.js';
-import type { OldValues } from './old-values.js';
-import { maxReadBytes, needsLookUps, nothingKnown, Prefetch } from './prefetch.js';
-import { type PreparedEntry, prepare } from './prepared-entry.js';
-import { splitOrderIn } from './split.js';
+import type { OldValueBudget } from './old-values.js';
+import { emptyPrefetch, maxReadBytes, needsPrefetch, Prefetch } from './prefetch.js';
+import { type PreparedEntry, prepareEntry } from './prepared-entry.js';
+import { splitRecordIn } from './split.js';
 
 /**
  * Called once the effects of the entries are visible to reads. It is called several times around a split, and when old
  * values are large.
  */
-type Done = (applied: readonly AppliedEntry[]) => void;
+type AppliedCallback = (applied: readonly AppliedEntry[]) => void;
 
 /** See `Splitter`. */
 export type SplitApplier = {
   apply(
     shard: ShardState,
     entry: PreparedEntry,
-    order: SplitRecord,
-    done: (applied?: readonly AppliedEntry[]) => void,
+    splitRecord: SplitRecord,
+    onApplied: (applied?: readonly AppliedEntry[]) => void,
   ): void;
 };
 
 export class EntryQueue {
   constructor(
     private readonly engine: Engine,
-    private readonly reader: Reader,
+    private readonly reader: ValueReader,
     private readonly applier: Applier,
-    private readonly damage: DamagedShards,
+    private readonly damagedShards: DamagedShards,
     private readonly splitter: SplitApplier,
-    private readonly oldValues: OldValues,
+    private readonly oldValues: OldValueBudget,
   ) {}
 
-  /** `done` runs synchronously unless something has to be looked up. */
-  apply(shard: ShardState, entries: readonly Entry[], done: Done): void {
-    const prepared = entries.map(prepare);
-    let from = 0;
-    for (let at = 0; at < prepared.length; at++) {
-      if (splitOrderIn(prepared[at] as PreparedEntry) === undefined) continue;
-      if (at > from) this.applyInTurn(shard, prepared.slice(from, at), done);
-      this.applyInTurn(shard, prepared.slice(at, at + 1), done);
-      from = at + 1;
+  /** `onApplied` runs synchronously unless something has to be looked up. */
+  apply(shard: ShardState, entries: readonly RaftEntry[], onApplied: AppliedCallback): void {
+    const prepared = entries.map(prepareEntry);
+    let start = 0;
+    for (let i = 0; i < prepared.length; i++) {
+      if (splitRecordIn(prepared[i] as PreparedEntry) === undefined) continue;
+      if (i > start) this.applyOrEnqueue(shard, prepared.slice(start, i), onApplied);
+      this.applyOrEnqueue(shard, prepared.slice(i, i + 1), onApplied);
+      start = i + 1;
     }
-    if (from === 0) this.applyInTurn(shard, prepared, done);
-    else if (from < prepared.length) this.applyInTurn(shard, prepared.slice(from), done);
+    if (start === 0) this.applyOrEnqueue(shard, prepared, onApplied);
+    else if (start < prepared.length) this.applyOrEnqueue(shard, prepared.slice(start), onApplied);
   }
 
-  private applyInTurn(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+  private applyOrEnqueue(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
     if (shard.isStuck) return;
-    if (shard.isApplying) shard.queue.push(() => this.applyNow(shard, prepared, done));
-    else this.applyNow(shard, prepared, done);
+    if (shard.isApplying) shard.applyQueue.push(() => this.applyNow(shard, prepared, onApplied));
+    else this.applyNow(shard, prepared, onApplied);
   }
 
-  private applyNow(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
-    const [first] = prepared;
-    const order = first === undefined ? undefined : splitOrderIn(first);
-    if (first !== undefined && order !== undefined && order.at < shard.arc.end) {
+  private applyNow(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
+    const [firstEntry] = prepared;
+    const splitRecord = firstEntry === undefined ? undefined : splitRecordIn(firstEntry);
+    if (firstEntry !== undefined && splitRecord !== undefined && splitRecord.at < shard.arc.end) {
       shard.isApplying = true;
-      this.splitter.apply(shard, first, order, (applied) => {
-        if (applied === undefined) shard.giveUpApplying();
-        else goOn(shard, applied, done);
+      this.splitter.apply(shard, firstEntry, splitRecord, (applied) => {
+        if (applied === undefined) shard.abortApplying();
+        else reportAndResume(shard, applied, onApplied);
       });
       return;
     }
-    if (!needsLookUps(shard, prepared)) {
-      done(this.applier.apply(shard, prepared, nothingKnown));
+    if (!needsPrefetch(shard, prepared)) {
+      onApplied(this.applier.apply(shard, prepared, emptyPrefetch));
       return;
     }
-    const lookUps = new Prefetch(shard, prepared, this.reader);
-    const { heldBytes, wantedCount } = lookUps;
-    if (lookUps.isComplete && this.oldValues.admits(heldBytes)) {
-      done(this.applyKnown(shard, prepared, lookUps));
+    const prefetch = new Prefetch(shard, prepared, this.reader);
+    const { bufferedBytes, unreadCount } = prefetch;
+    if (prefetch.isComplete && this.oldValues.admits(bufferedBytes)) {
+      onApplied(this.applyPrefetched(shard, prepared, prefetch));
       return;
     }
     shard.isApplying = true;
-    const guess = wantedCount === 0 ? heldBytes : this.oldValues.guess(heldBytes, wantedCount);
-    if (heldBytes > maxReadBytes) this.applyApart(shard, prepared, done);
-    else if (guess !== undefined) this.applySized(shard, prepared, lookUps, guess, done);
+    const estimatedBytes =
+      unreadCount === 0 ? bufferedBytes : this.oldValues.estimateReservation(bufferedBytes, unreadCount);
+    if (bufferedBytes > maxReadBytes) this.applyOneByOne(shard, prepared, onApplied);
+    else if (estimatedBytes !== undefined) this.applyWithinBudget(shard, prepared, prefetch, estimatedBytes, onApplied);
     else
-      lookUps.measure(this.reader, (sizes) => {
-        const bytes = sizes.reduce((sum, size) => sum + size, heldBytes);
-        if (this.oldValues.isStopped) shard.giveUpApplying();
-        else this.applySized(shard, prepared, lookUps, bytes, done);
+      prefetch.measureSizes(this.reader, (sizes) => {
+        const bytes = sizes.reduce((sum, size) => sum + size, bufferedBytes);
+        if (this.oldValues.isStopped) shard.abortApplying();
+        else this.applyWithinBudget(shard, prepared, prefetch, bytes, onApplied);
       });
   }
 
   /** Reads all old values at once and applies the entries, if the budget admits `bytes`. */
-  private applySized(
+  private applyWithinBudget(
     shard: ShardState,
     prepared: readonly PreparedEntry[],
-    lookUps: Prefetch,
+    prefetch: Prefetch,
     bytes: number,
-    done: Done,
+    onApplied: AppliedCallback,
   ): void {
     if (!this.oldValues.admits(bytes)) {
-      this.applyApart(shard, prepared, done);
+      this.applyOneByOne(shard, prepared, onApplied);
       return;
     }
     this.oldValues.reserve(bytes);
-    lookUps.fetch(this.engine, this.reader, (error) => {
+    prefetch.fetch(this.engine, this.reader, (error) => {
       this.oldValues.release(bytes);
-      if (error === undefined) goOn(shard, this.applyKnown(shard, prepared, lookUps), done);
-      else this.giveUp(shard, error);
+      if (error === undefined) reportAndResume(shard, this.applyPrefetched(shard, prepared, prefetch), onApplied);
+      else this.abortApplying(shard, error);
     });
   }
 
@@ -121,53 +122,54 @@ export class EntryQueue {
    * Applies the entries one by one. A single entry that exceeds the memory budget for old values waits in a node-wide
    * queue, which runs one such entry at a time.
    */
-  private applyApart(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+  private applyOneByOne(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
     if (prepared.length === 1) {
-      this.oldValues.inTurn(() => this.applyAlone(shard, prepared, done));
+      this.oldValues.enqueueOversized(() => this.applyOversizedEntry(shard, prepared, onApplied));
       return;
     }
-    for (const entry of [...prepared].reverse()) shard.queue.unshift(() => this.applyNow(shard, [entry], done));
+    for (const entry of [...prepared].reverse())
+      shard.applyQueue.unshift(() => this.applyNow(shard, [entry], onApplied));
     shard.resumeApplying();
   }
 
-  private applyAlone(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+  private applyOversizedEntry(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
     const { engine, reader, oldValues } = this;
-    const lookUps = new Prefetch(shard, prepared, reader, true);
-    const end = (error?: Error): void => {
+    const prefetch = new Prefetch(shard, prepared, reader, true);
+    const finish = (error?: Error): void => {
       const applied =
-        error === undefined && !oldValues.isStopped ? this.applyKnown(shard, prepared, lookUps) : undefined;
-      oldValues.endTurn(shard);
-      if (applied === undefined) this.giveUp(shard, error);
-      else goOn(shard, applied, done);
+        error === undefined && !oldValues.isStopped ? this.applyPrefetched(shard, prepared, prefetch) : undefined;
+      oldValues.finishOversized(shard);
+      if (applied === undefined) this.abortApplying(shard, error);
+      else reportAndResume(shard, applied, onApplied);
     };
-    const readOn = (sizes: number[], error?: Error): void => {
-      if (error !== undefined || oldValues.isStopped) end(error);
-      else if (lookUps.wantedCount === 0) lookUps.fetch(engine, reader, end);
-      else lookUps.fetchPortion(reader, sizes, (failure) => readOn(sizes, failure));
+    const readNextChunk = (sizes: number[], error?: Error): void => {
+      if (error !== undefined || oldValues.isStopped) finish(error);
+      else if (prefetch.unreadCount === 0) prefetch.fetch(engine, reader, finish);
+      else prefetch.fetchChunk(reader, sizes, (failure) => readNextChunk(sizes, failure));
     };
-    if (oldValues.isStopped) end();
-    else lookUps.measure(reader, (sizes) => readOn([...sizes]));
+    if (oldValues.isStopped) finish();
+    else prefetch.measureSizes(reader, (sizes) => readNextChunk([...sizes]));
   }
 
   /** Stops applying. If there is no error, the store is closing, and the entries stay in the log. */
-  private giveUp(shard: ShardState, error: Error | undefined): void {
-    if (error !== undefined) this.damage.note(shard.shardId, messageOf(error));
-    shard.giveUpApplying();
+  private abortApplying(shard: ShardState, error: Error | undefined): void {
+    if (error !== undefined) this.damagedShards.markDamaged(shard.shardId, messageOf(error));
+    shard.abortApplying();
   }
 
-  private applyKnown(
+  private applyPrefetched(
     shard: ShardState,
     prepared: readonly PreparedEntry[],
-    lookUps: Prefetch,
+    prefetch: Prefetch,
   ): readonly AppliedEntry[] {
-    const applied = this.applier.apply(shard, prepared, lookUps);
-    lookUps.tellTallies(shard, this.reader);
+    const applied = this.applier.apply(shard, prepared, prefetch);
+    prefetch.updateTallies(shard, this.reader);
     return applied;
   }
 }
 
 /** Reports the applied entries, and continues with those queued behind them. */
-function goOn(shard: ShardState, applied: readonly AppliedEntry[], done: Done): void {
-  done(applied);
+function reportAndResume(shard: ShardState, applied: readonly AppliedEntry[], onApplied: AppliedCallback): void {
+  onApplied(applied);
   shard.resumeApplying();
 }

@@ -2,12 +2,12 @@
  * Evict: removes a key and its history to free space in its bucket. The leader proposes it with the revision that it
  * chose.
  */
-import { type Effect, notFound } from './effect.js';
+import { type CommandEffect, notFoundOutcome } from './effect.js';
 
-export const evict: Effect = (writer, shard, command, before) => {
+export const evict: CommandEffect = (writer, shard, command, previous) => {
   // The key was rewritten or removed since the leader chose it.
-  if (before?.revision !== command.expectedRevision) return notFound;
+  if (previous?.revision !== command.expectedRevision) return notFoundOutcome;
   // A leased key may be a lock, which its holder would lose without knowing.
-  if (shard.leases.holding(command.bucketId, command.key) !== undefined) return notFound;
-  return { code: 0, revision: writer.purge(shard, command, before), found: true };
+  if (shard.leases.attachmentOf(command.bucketId, command.key) !== undefined) return notFoundOutcome;
+  return { code: 0, revision: writer.purge(shard, command, previous), found: true };
 };

@@ -4,45 +4,50 @@
  */
 
 import { isOrderedKey, supports } from '../../../base/index.js';
-import { type Command, CommandKind, isFullFor, KeyChange, type KeyPlan } from '../../../protocol/wire/index.js';
+import { CommandKind, isFullFor, KeyChange, type KeyPlan, type LogCommand } from '../../../protocol/wire/index.js';
 import { versionsAfterWrite } from '../records/ordered-versions.js';
 import { contentBytesOf, type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
-import { versionsBehind } from '../records/versions.js';
+import { encodeVersionList } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { keepsVersions, versionBytesAfterPut } from './kept-versions.js';
-import { valueAfter } from './unique-guard.js';
+import { valueAfterWrite } from './unique-guard.js';
 
 /** Whether the key would count more towards the quota after the write. */
 export function addsBytes(
   shard: ShardState,
   key: Buffer,
-  written: Pick<KeyPlan, 'value' | 'maxVersions'>,
-  held: StoredValue | undefined,
+  write: Pick<KeyPlan, 'value' | 'maxVersions'>,
+  previous: StoredValue | undefined,
 ): boolean {
-  if (held === undefined) return true;
-  const { value, maxVersions } = written;
+  if (previous === undefined) return true;
+  const { value, maxVersions } = write;
   const { length } = value;
   if (isOrderedKey(key)) {
     const version = { revision: 0, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value };
-    const after = versionsAfterWrite(version, held, maxVersions, shard.timeMs);
-    return length + versionsBehind(after).length > contentBytesOf(held);
+    const versionsAfter = versionsAfterWrite(version, previous, maxVersions, shard.timeMs);
+    return length + encodeVersionList(versionsAfter).length > contentBytesOf(previous);
   }
   // Below this feature level, every write to a key with history counts as growth.
-  if (!supports(shard.featureLevel, 'exactQuotas')) return keepsVersions(written) || length > valueIn(held).length;
-  return length + versionBytesAfterPut(shard, written, length, held) > valueIn(held).length + versionsIn(held).length;
+  if (!supports(shard.featureLevel, 'exactQuotas')) return keepsVersions(write) || length > valueIn(previous).length;
+  return (
+    length + versionBytesAfterPut(shard, write, length, previous) >
+    valueIn(previous).length + versionsIn(previous).length
+  );
 }
 
-export function overfills(
+export function exceedsQuota(
   shard: ShardState,
-  command: Command,
-  held: StoredValue | undefined,
+  command: LogCommand,
+  previous: StoredValue | undefined,
   current: StoredValue | undefined,
 ): boolean {
   if (!isFullFor(command, command.bucketId)) return false;
   // The leader flags a delete only if it names a marker, which would be a new record for a missing key.
-  if (command.kind === CommandKind.Delete) return held === undefined;
+  if (command.kind === CommandKind.Delete) return previous === undefined;
   const { maxVersions } = command;
   const value =
-    command.kind === CommandKind.Touch ? current && valueIn(current) : valueAfter(shard, command, held, current);
-  return value !== undefined && addsBytes(shard, command.key, { value, maxVersions }, held);
+    command.kind === CommandKind.Touch
+      ? current && valueIn(current)
+      : valueAfterWrite(shard, command, previous, current);
+  return value !== undefined && addsBytes(shard, command.key, { value, maxVersions }, previous);
 }

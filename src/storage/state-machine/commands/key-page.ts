@@ -6,12 +6,12 @@
  */
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
-  type Command,
   CommandKind,
   codeNumber,
   KeyChange,
   KeyPageCursor,
   keysOfPage,
+  type LogCommand,
 } from '../../../protocol/wire/index.js';
 import { isOnArc } from '../records/keys.js';
 import type { StoredValue } from '../records/stored-values.js';
@@ -19,43 +19,43 @@ import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { KeyWriter } from './key-writer.js';
 
-const notAsPage: Outcome = { code: codeNumber('CONFLICT'), revision: 0, found: false };
+const pageRefusedOutcome: Outcome = { code: codeNumber('CONFLICT'), revision: 0, found: false };
 
 export const isPage = (kind: CommandKind): boolean => kind === CommandKind.PutPage || kind === CommandKind.RestorePage;
 
-export const keysOfPageIn = ({ kind, value }: Command): readonly Buffer[] =>
+export const pageKeysOf = ({ kind, value }: LogCommand): readonly Buffer[] =>
   keysOfPage(value, kind === CommandKind.RestorePage);
 
-function canWrite(shard: ShardState, { kind, bucketId }: Command, keys: readonly Buffer[]): boolean {
+function canWritePage(shard: ShardState, { kind, bucketId }: LogCommand, keys: readonly Buffer[]): boolean {
   if (kind === CommandKind.PutPage && shard.uniqueFields.has(bucketId)) return false;
   const { arc, transactions } = shard;
   if (transactions.hasLocks && keys.some((key) => transactions.lockOf({ bucketId, key }) !== undefined)) return false;
   return keys.every((key) => isOnArc(ringHash(key), arc));
 }
 
-/** `before` returns a key's old value. It is needed only if the bucket has got an index since the page was proposed. */
+/** `previousValueOf` returns a key's old value. It is needed only if the bucket has got an index since the page was proposed. */
 export function writePage(
   writer: KeyWriter,
   shard: ShardState,
-  command: Command,
-  before: (key: Buffer) => StoredValue | undefined,
+  command: LogCommand,
+  previousValueOf: (key: Buffer) => StoredValue | undefined,
 ): Outcome {
-  const keys = keysOfPageIn(command);
-  if (!canWrite(shard, command, keys)) return notAsPage;
-  const { bucketId, expectedRevision: floor } = command;
+  const keys = pageKeysOf(command);
+  if (!canWritePage(shard, command, keys)) return pageRefusedOutcome;
+  const { bucketId, expectedRevision: minRevision } = command;
   const isRestore = command.kind === CommandKind.RestorePage;
   const cursor = new KeyPageCursor(command.value, isRestore);
-  const needsBefore = shard.needsBefore(bucketId);
+  const needsPrevious = shard.needsOldValue(bucketId);
   const expiresAtMs = shard.expiryOf(command.expiresAtMs);
-  if (isRestore && floor > shard.revision) shard.revision = floor;
+  if (isRestore && minRevision > shard.revision) shard.revision = minRevision;
   for (const key of keys) {
     cursor.next();
-    const of = { bucketId, key };
+    const keyName = { bucketId, key };
     const { value } = cursor;
     if (isRestore) {
       const version = { revision: cursor.revision, writtenAtMs: 0, kind: KeyChange.Put, value };
-      writer.store(shard, of, undefined, [version], cursor.expiresAtMs);
-    } else writer.put(shard, of, expiresAtMs, value, needsBefore ? before(key) : undefined);
+      writer.storeRecord(shard, keyName, undefined, [version], cursor.expiresAtMs);
+    } else writer.put(shard, keyName, expiresAtMs, value, needsPrevious ? previousValueOf(key) : undefined);
   }
   return { code: 0, revision: shard.revision, found: true };
 }

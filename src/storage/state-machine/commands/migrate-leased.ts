@@ -4,21 +4,21 @@
  * because replicas that were restarted at different times may know different legacy records.
  */
 import { decodeLease } from '../../../protocol/wire/index.js';
-import { type Effect, notFound } from './effect.js';
+import { type CommandEffect, notFoundOutcome } from './effect.js';
 
-export const migrateLeased: Effect = (writer, shard, command, before, current) => {
-  const { bucketId, key, expectedRevision, value, lease: reference } = command;
-  const lease = reference === undefined ? undefined : shard.leases.get(decodeLease(reference).revision);
-  if (lease === undefined || lease.isOver) return notFound;
-  if (key.equals(lease.name)) writer.noteMigrated(shard, lease);
-  const done = { code: 0, revision: 0, found: true };
-  const holding = shard.leases.holding(bucketId, key);
-  if (holding !== undefined && (!holding.isLegacy || holding.lease !== lease)) return done;
-  const revision = holding?.revision ?? before?.revision ?? 0;
-  const isMeant = expectedRevision === 0 ? revision > lease.revision : revision === expectedRevision;
-  if (holding === undefined && (!isMeant || current === undefined)) return done;
+export const migrateLeased: CommandEffect = (writer, shard, command, previous, current) => {
+  const { bucketId, key, expectedRevision, value, lease: leaseRef } = command;
+  const lease = leaseRef === undefined ? undefined : shard.leases.get(decodeLease(leaseRef).revision);
+  if (lease === undefined || lease.isEnded) return notFoundOutcome;
+  if (key.equals(lease.name)) writer.markLeaseMigrated(shard, lease);
+  const doneOutcome = { code: 0, revision: 0, found: true };
+  const attachment = shard.leases.attachmentOf(bucketId, key);
+  if (attachment !== undefined && (!attachment.isLegacy || attachment.lease !== lease)) return doneOutcome;
+  const revision = attachment?.revision ?? previous?.revision ?? 0;
+  const isTargetRevision = expectedRevision === 0 ? revision > lease.revision : revision === expectedRevision;
+  if (attachment === undefined && (!isTargetRevision || current === undefined)) return doneOutcome;
   writer.reattach(shard, lease, command, revision);
   if (value.length > 0 && current !== undefined && current.expiresAtMs > 0)
     writer.removeExpiry(shard, command, current);
-  return done;
+  return doneOutcome;
 };

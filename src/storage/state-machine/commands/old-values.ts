@@ -7,12 +7,12 @@
  * 2. Entries that do not fit into the shared budget are applied one at a time on the whole node.
  */
 import type { ShardId } from '../../../base/index.js';
-import type { Command, CommandBatch, KeyName } from '../../../protocol/wire/index.js';
+import type { CommandBatch, KeyName, LogCommand } from '../../../protocol/wire/index.js';
 import type { IndexEntry } from '../records/index-entries.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { Reader } from '../values/reader.js';
-import { dataKeyOf, keptBytesOf, maxReadBytes, unknownKeysOf, unsizedBytes } from './prefetch.js';
+import type { ValueReader } from '../values/reader.js';
+import { assumedValueBytes, dataKeyOf, maxReadBytes, oldValueBytesOf, uncachedKeysOf } from './prefetch.js';
 
 /** A leader starts a new entry when the old values that the commands must read in full would exceed this size. */
 export const maxEntryOldBytes = 16 * 1024 * 1024;
@@ -27,33 +27,33 @@ const maxUnsizedPrefetches = 16;
 const isWorthPrefetching = (entry: IndexEntry | undefined): boolean =>
   typeof entry === 'object' ? entry.bytes <= maxPrefetchedValueBytes : entry === 'small';
 
-export class OldValues {
+export class OldValueBudget {
   private sharedBytes = 0;
   private unsizedPrefetches = 0;
   /** The queue of entries that are applied one at a time. The first is running. */
-  private readonly turns: (() => void)[] = [];
+  private readonly oversizedQueue: (() => void)[] = [];
   /** Set when the engine is about to close. No further read may start. */
   isStopped = false;
   readonly counters = { entriesAppliedAlone: 0 };
 
   constructor(
     private readonly shards: ReadonlyMap<ShardId, ShardState>,
-    private readonly reader: Reader,
+    private readonly reader: ValueReader,
     private readonly pipeline: WritePipeline,
   ) {}
 
   /** Estimates, from this node's memory, the bytes of old values that replicas will hold to apply a command. */
-  bytesFor(shardId: ShardId, command: Command): number {
+  estimateBytes(shardId: ShardId, command: LogCommand): number {
     const shard = this.shards.get(shardId);
-    return shard === undefined ? 0 : keptBytesOf(shard, command, this.reader);
+    return shard === undefined ? 0 : oldValueBytesOf(shard, command, this.reader);
   }
 
   /** Divides commands among entries, keeping their order. */
-  divide(shardId: ShardId, commands: readonly Command[]): Command[][] {
-    const entries: Command[][] = [];
+  splitIntoEntries(shardId: ShardId, commands: readonly LogCommand[]): LogCommand[][] {
+    const entries: LogCommand[][] = [];
     let entryBytes = Number.POSITIVE_INFINITY;
     for (const command of commands) {
-      const bytes = this.bytesFor(shardId, command);
+      const bytes = this.estimateBytes(shardId, command);
       if (entryBytes + bytes > maxEntryOldBytes) {
         entries.push([]);
         entryBytes = 0;
@@ -67,23 +67,23 @@ export class OldValues {
   /**
    * Prefetches the old values of commands that are not applied yet. If there are many, it reads only the small ones.
    */
-  foresee(shard: ShardState, batch: CommandBatch): void {
-    const names = unknownKeysOf(shard, batch, this.reader);
-    if (names.length > 0) this.readAhead(names);
+  prefetch(shard: ShardState, batch: CommandBatch): void {
+    const keyNames = uncachedKeysOf(shard, batch, this.reader);
+    if (keyNames.length > 0) this.readAhead(keyNames);
   }
 
-  private readAhead(names: readonly KeyName[]): void {
+  private readAhead(keyNames: readonly KeyName[]): void {
     const { reader } = this;
-    if (this.unsizedPrefetches + names.length <= maxUnsizedPrefetches) {
-      this.unsizedPrefetches += names.length;
-      reader.foresee(names.map(dataKeyOf), () => {
-        this.unsizedPrefetches -= names.length;
+    if (this.unsizedPrefetches + keyNames.length <= maxUnsizedPrefetches) {
+      this.unsizedPrefetches += keyNames.length;
+      reader.prefetch(keyNames.map(dataKeyOf), () => {
+        this.unsizedPrefetches -= keyNames.length;
       });
       return;
     }
-    reader.heads.entries(names, (entries) => {
-      const small = names.filter((_, at) => isWorthPrefetching(entries[at]));
-      if (small.length > 0 && !this.isStopped) reader.foresee(small.map(dataKeyOf));
+    reader.heads.readIndexEntries(keyNames, (entries) => {
+      const smallKeys = keyNames.filter((_, i) => isWorthPrefetching(entries[i]));
+      if (smallKeys.length > 0 && !this.isStopped) reader.prefetch(smallKeys.map(dataKeyOf));
     });
   }
 
@@ -100,8 +100,8 @@ export class OldValues {
    * The bytes to reserve for a lookup without measuring its values first, or undefined if they must be measured. Such
    * guesses use at most half of the budget.
    */
-  guess(heldBytes: number, unknownKeys: number): number | undefined {
-    const bytes = heldBytes + unknownKeys * unsizedBytes;
+  estimateReservation(bufferedBytes: number, unknownKeyCount: number): number | undefined {
+    const bytes = bufferedBytes + unknownKeyCount * assumedValueBytes;
     return this.sharedBytes + bytes <= maxReadBytes && this.admits(bytes) ? bytes : undefined;
   }
 
@@ -115,22 +115,22 @@ export class OldValues {
 
   /**
    * Queues an entry that exceeds the budget. `apply` runs once all earlier queued entries have finished, and must call
-   * `endTurn`.
+   * `finishOversized`.
    */
-  inTurn(apply: () => void): void {
+  enqueueOversized(apply: () => void): void {
     this.counters.entriesAppliedAlone++;
-    if (this.turns.push(apply) === 1) apply();
+    if (this.oversizedQueue.push(apply) === 1) apply();
   }
 
   /**
    * Starts the next queued entry. If the shard has a full batch pending, that happens only once the batch is written.
    */
-  endTurn(shard: ShardState): void {
-    const next = (): void => {
-      this.turns.shift();
-      this.turns[0]?.();
+  finishOversized(shard: ShardState): void {
+    const startNext = (): void => {
+      this.oversizedQueue.shift();
+      this.oversizedQueue[0]?.();
     };
-    if (this.pipeline.hasFullBatch(shard)) this.pipeline.whenWritten(shard, next);
-    else next();
+    if (this.pipeline.hasFullBatch(shard)) this.pipeline.whenWritten(shard, startNext);
+    else startNext();
   }
 }

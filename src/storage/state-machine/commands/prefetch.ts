@@ -8,88 +8,88 @@
 import { type BucketId, isOrderedKey, mapKey, supports } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
-  type Command,
   type CommandBatch,
   CommandKind,
   ComparedPart,
   type KeyName,
   type KeyPlan,
-  nameOf,
+  keyIdOf,
+  type LogCommand,
   OperationKind,
   StepKind,
   type TransactionOperation,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
-import { minHeadedBytes } from '../records/index-entries.js';
+import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
-import { parkedKey, requestKey } from '../records/remembered-keys.js';
+import { parkedSessionKey, requestKey } from '../records/remembered-keys.js';
 import { type StoredValue, ValueOutline } from '../records/stored-values.js';
-import { isRequest, slotsThatCount } from '../sessions/request-records.js';
+import { isRequest, liveSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
-import type { Reader } from '../values/reader.js';
+import type { ValueReader } from '../values/reader.js';
 import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
-import type { KnownRecords } from './entry-deduplicator.js';
-import { isPage, keysOfPageIn } from './key-page.js';
+import type { PrefetchedRecords } from './entry-deduplicator.js';
+import { isPage, pageKeysOf } from './key-page.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** The prefetched old values and deduplication records. */
 export type Prefetched = {
   /** A key that did not exist maps to undefined. */
   readonly values: Pick<KeyMap<StoredValue | undefined>, 'get'>;
-  readonly records: KnownRecords;
+  readonly records: PrefetchedRecords;
 };
 
-export const nothingKnown: Prefetched = { values: new KeyMap<undefined>(), records: new Map() };
+export const emptyPrefetch: Prefetched = { values: new KeyMap<undefined>(), records: new Map() };
 
 /** Old values are read in portions of this size. */
 export const maxReadBytes = 8 * 1024 * 1024;
 /** The assumed size of a value of unknown size: the default limit of a cluster without large values. */
-export const unsizedBytes = 512 * 1024;
+export const assumedValueBytes = 512 * 1024;
 
 export const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);
 
 /** Tells whether a put in a bucket needs the key's old value. */
-type NeedsOldValue = Pick<ShardState, 'needsBefore'>;
+type NeedsOldValue = Pick<ShardState, 'needsOldValue'>;
 
 /** `needsBytes` tells whether an index reads the bucket's old values. */
-type Needs = NeedsOldValue & { needsBytes(bucketId: BucketId): boolean };
+type OldValueNeeds = NeedsOldValue & { needsBytes(bucketId: BucketId): boolean };
 
 /** Called for each key whose old value is needed. `needsBytes` means that its `ValueOutline` is not enough. */
-type Note = (name: KeyName, needsBytes: boolean) => void;
+type NeededKeyVisitor = (name: KeyName, needsBytes: boolean) => void;
 
-const needsAll: Needs = { needsBefore: () => true, needsBytes: () => true };
+const needsAll: OldValueNeeds = { needsOldValue: () => true, needsBytes: () => true };
 
 /** A quota tally needs the old value of every write too. */
 const needsOldValuesIn = (shard: ShardState, bucketId: BucketId): boolean =>
-  shard.needsBefore(bucketId) || shard.tallies?.has(bucketId) === true;
+  shard.needsOldValue(bucketId) || shard.tallies?.has(bucketId) === true;
 
 /**
  * Also covers buckets whose unique indexes are declared by one of these entries. All replicas must read the same
  * values, however many entries each applies at once.
  */
-function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): Needs {
-  const declared = new Set<BucketId>();
+function oldValueNeedsOf(shard: ShardState, prepared: readonly PreparedEntry[]): OldValueNeeds {
+  const declaredBuckets = new Set<BucketId>();
   for (const { commands } of prepared) {
     for (const { kind, bucketId } of commands) {
-      if (kind === CommandKind.UniqueFields) declared.add(bucketId);
+      if (kind === CommandKind.UniqueFields) declaredBuckets.add(bucketId);
     }
   }
   return {
-    needsBefore: (bucketId) => needsOldValuesIn(shard, bucketId) || declared.has(bucketId),
-    needsBytes: (bucketId) => shard.needsBefore(bucketId) || declared.has(bucketId),
+    needsOldValue: (bucketId) => needsOldValuesIn(shard, bucketId) || declaredBuckets.has(bucketId),
+    needsBytes: (bucketId) => shard.needsOldValue(bucketId) || declaredBuckets.has(bucketId),
   };
 }
 
-const needsOldValues = (shard: ShardState, commands: readonly Command[]): boolean => {
+const needsOldValues = (shard: ShardState, commands: readonly LogCommand[]): boolean => {
   if (commands.some(needsOldValue)) return true;
-  const mayNeedBefore = shard.indexes !== undefined || !shard.uniqueFields.isEmpty || shard.tallies !== undefined;
-  return mayNeedBefore && commands.some(({ bucketId }) => needsOldValuesIn(shard, bucketId));
+  const mayNeedOldValue = shard.indexes !== undefined || !shard.uniqueFields.isEmpty || shard.tallies !== undefined;
+  return mayNeedOldValue && commands.some(({ bucketId }) => needsOldValuesIn(shard, bucketId));
 };
 
 /** Whether the entries need any lookup. With unconditional puts they almost never do. */
-export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry[]): boolean {
+export function needsPrefetch(shard: ShardState, prepared: readonly PreparedEntry[]): boolean {
   let { featureLevel } = shard;
   for (const entry of prepared) {
     if (needsOldValues(shard, entry.commands)) return true;
@@ -102,7 +102,7 @@ export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry
 }
 
 /** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
-export const dependsOnOld = (
+export const dependsOnOldValue = (
   shard: NeedsOldValue,
   {
     kind,
@@ -116,13 +116,20 @@ export const dependsOnOld = (
   maxVersions > 1 ||
   keepsTtl === true ||
   isOrderedKey(key) ||
-  shard.needsBefore(bucketId);
+  shard.needsOldValue(bucketId);
 
 /** Whether the planned change of a locked key needs its old value. */
-export const planDependsOnOld = (shard: NeedsOldValue, { bucketId, key }: KeyName, plan: KeyPlan | null): boolean =>
-  plan !== null && (plan.isRemoved || plan.maxVersions > 1 || isOrderedKey(key) || shard.needsBefore(bucketId));
+export const planDependsOnOldValue = (
+  shard: NeedsOldValue,
+  { bucketId, key }: KeyName,
+  plan: KeyPlan | null,
+): boolean =>
+  plan !== null && (plan.isRemoved || plan.maxVersions > 1 || isOrderedKey(key) || shard.needsOldValue(bucketId));
 
-const operationNeedsBytes = (needs: Needs, { kind, bucketId, key, maxVersions }: TransactionOperation): boolean =>
+const operationNeedsBytes = (
+  needs: OldValueNeeds,
+  { kind, bucketId, key, maxVersions }: TransactionOperation,
+): boolean =>
   (kind !== OperationKind.Put && kind !== OperationKind.Delete) ||
   maxVersions > 1 ||
   isOrderedKey(key) ||
@@ -130,13 +137,18 @@ const operationNeedsBytes = (needs: Needs, { kind, bucketId, key, maxVersions }:
 
 const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
 
-/** Calls `note` for every key whose old value a transaction step needs. */
-function noteKeysOfStep({ transactions }: ShardState, needs: Needs, step: TransactionStep, note: Note): void {
-  for (const comparison of step.comparisons) note(comparison, comparison.part !== ComparedPart.Revision);
+/** Calls `visitKey` for every key whose old value a transaction step needs. */
+function visitKeysOfStep(
+  { transactions }: ShardState,
+  needs: OldValueNeeds,
+  step: TransactionStep,
+  visitKey: NeededKeyVisitor,
+): void {
+  for (const comparison of step.comparisons) visitKey(comparison, comparison.part !== ComparedPart.Revision);
   for (const operation of step.thenDo)
-    if (dependsOnOld(needs, operation)) note(operation, operationNeedsBytes(needs, operation));
+    if (dependsOnOldValue(needs, operation)) visitKey(operation, operationNeedsBytes(needs, operation));
   for (const operation of step.elseDo)
-    if (dependsOnOld(needs, operation)) note(operation, operationNeedsBytes(needs, operation));
+    if (dependsOnOldValue(needs, operation)) visitKey(operation, operationNeedsBytes(needs, operation));
   if (step.kind !== StepKind.Finish) return;
   for (const name of step.keys) {
     const lock = transactions.lockOf(name);
@@ -144,10 +156,10 @@ function noteKeysOfStep({ transactions }: ShardState, needs: Needs, step: Transa
     // it has then already requested the bytes of its old value.
     if (
       lock === undefined ||
-      planDependsOnOld(needs, name, lock.thenPlan) ||
-      planDependsOnOld(needs, name, lock.elsePlan)
+      planDependsOnOldValue(needs, name, lock.thenPlan) ||
+      planDependsOnOldValue(needs, name, lock.elsePlan)
     )
-      note(
+      visitKey(
         name,
         needs.needsBytes(name.bucketId) ||
           isOrderedKey(name.key) ||
@@ -157,76 +169,76 @@ function noteKeysOfStep({ transactions }: ShardState, needs: Needs, step: Transa
   }
 }
 
-/** Calls `note` for every key whose old value a command of the entry needs. */
-function noteKeysOfEntry(
+/** Calls `visitKey` for every key whose old value a command of the entry needs. */
+function visitKeysOfEntry(
   shard: ShardState,
-  needs: Needs,
+  needs: OldValueNeeds,
   { commands, steps = [] }: Pick<PreparedEntry, 'commands' | 'steps'>,
-  note: Note,
+  visitKey: NeededKeyVisitor,
 ): void {
   for (const command of commands) {
-    const isNeeded = needsOldValue(command) || needs.needsBefore(command.bucketId);
+    const isNeeded = needsOldValue(command) || needs.needsOldValue(command.bucketId);
     if (!isNeeded || !hasKey(command)) continue;
     const { kind, bucketId } = command;
-    if (isPage(kind)) for (const key of keysOfPageIn(command)) note({ bucketId, key }, needs.needsBytes(bucketId));
-    else note(command, needsOldBytes(command) || needs.needsBytes(bucketId));
+    if (isPage(kind)) for (const key of pageKeysOf(command)) visitKey({ bucketId, key }, needs.needsBytes(bucketId));
+    else visitKey(command, needsOldBytes(command) || needs.needsBytes(bucketId));
   }
-  for (const [at, step] of steps.entries()) {
+  for (const [i, step] of steps.entries()) {
     if (step !== undefined)
-      noteKeysOfStep(shard, commands[at]?.fullBuckets === undefined ? needs : needsAll, step, note);
+      visitKeysOfStep(shard, commands[i]?.fullBuckets === undefined ? needs : needsAll, step, visitKey);
   }
 }
 
-const noNames: readonly KeyName[] = [];
+const noKeys: readonly KeyName[] = [];
 
 /** The keys whose old values the commands need and that are not in memory. */
-export function unknownKeysOf(shard: ShardState, { commands }: CommandBatch, reader: Reader): readonly KeyName[] {
-  if (!needsOldValues(shard, commands)) return noNames;
-  const wanted = new Map<string, KeyName>();
-  const note = (name: KeyName): void => {
-    if (!reader.knows(name.bucketId, name.key)) wanted.set(nameOf(name), name);
+export function uncachedKeysOf(shard: ShardState, { commands }: CommandBatch, reader: ValueReader): readonly KeyName[] {
+  if (!needsOldValues(shard, commands)) return noKeys;
+  const keysToRead = new Map<string, KeyName>();
+  const visitKey = (name: KeyName): void => {
+    if (!reader.isCached(name.bucketId, name.key)) keysToRead.set(keyIdOf(name), name);
   };
-  noteKeysOfEntry(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, note);
-  return [...wanted.values()];
+  visitKeysOfEntry(shard, oldValueNeedsOf(shard, []), { commands, steps: stepsIn(commands) }, visitKey);
+  return [...keysToRead.values()];
 }
 
-const likelyBytesOf = (name: KeyName, reader: Reader): number =>
-  reader.storedBytesNow(name) ?? (reader.knows(name.bucketId, name.key) ? 0 : unsizedBytes);
+const estimatedBytesOf = (name: KeyName, reader: ValueReader): number =>
+  reader.cachedStoredBytes(name) ?? (reader.isCached(name.bucketId, name.key) ? 0 : assumedValueBytes);
 
 /** The keys that a branch deletes, if it also returns values. */
-const takenIn = (branch: readonly TransactionOperation[]): readonly KeyName[] =>
+const takenKeysIn = (branch: readonly TransactionOperation[]): readonly KeyName[] =>
   branch.some(({ kind }) => kind === OperationKind.Get)
     ? branch.filter(({ kind }) => kind === OperationKind.Delete)
-    : noNames;
+    : noKeys;
 
 /**
  * The size of the values that a command returns and removes. If a key is gone, the command may be a retry that reads
  * the value from its remembered outcome, whose size is unknown.
  */
-function takenBytesOf(command: Command, step: TransactionStep | undefined, reader: Reader): number {
+function returnedBytesOf(command: LogCommand, step: TransactionStep | undefined, reader: ValueReader): number {
   if (command.maxOldValueBytes === 0) return 0;
-  const names = step === undefined ? [command] : [...takenIn(step.thenDo), ...takenIn(step.elseDo)];
-  const bytes = names.reduce((sum, name) => sum + (reader.storedBytesNow(name) || unsizedBytes), 0);
+  const names = step === undefined ? [command] : [...takenKeysIn(step.thenDo), ...takenKeysIn(step.elseDo)];
+  const bytes = names.reduce((sum, name) => sum + (reader.cachedStoredBytes(name) || assumedValueBytes), 0);
   return Math.min(bytes, command.maxOldValueBytes);
 }
 
 /** A returned value is copied into the response and into the remembered outcome. */
-const takenCopies = 2;
+const returnedValueCopies = 2;
 
 /** The size of the old values that a command must read in full. Hot path: it allocates nothing for a plain put. */
-export function keptBytesOf(shard: ShardState, command: Command, reader: Reader): number {
-  if (command.kind === CommandKind.Transaction) return keptBytesOfStep(shard, command, reader);
-  const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsBefore(command.bucketId);
+export function oldValueBytesOf(shard: ShardState, command: LogCommand, reader: ValueReader): number {
+  if (command.kind === CommandKind.Transaction) return oldValueBytesOfStep(shard, command, reader);
+  const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsOldValue(command.bucketId);
   if (!needsBytes || !hasKey(command)) return 0;
-  return likelyBytesOf(command, reader) + takenCopies * takenBytesOf(command, undefined, reader);
+  return estimatedBytesOf(command, reader) + returnedValueCopies * returnedBytesOf(command, undefined, reader);
 }
 
-function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): number {
+function oldValueBytesOfStep(shard: ShardState, command: LogCommand, reader: ValueReader): number {
   const commands = [command];
   const steps = stepsIn(commands);
-  let bytes = takenCopies * takenBytesOf(command, steps?.[0], reader);
-  noteKeysOfEntry(shard, needsIn(shard, []), { commands, steps }, (name, needsBytes) => {
-    if (needsBytes) bytes += likelyBytesOf(name, reader);
+  let bytes = returnedValueCopies * returnedBytesOf(command, steps?.[0], reader);
+  visitKeysOfEntry(shard, oldValueNeedsOf(shard, []), { commands, steps }, (name, needsBytes) => {
+    if (needsBytes) bytes += estimatedBytesOf(name, reader);
   });
   return bytes;
 }
@@ -235,154 +247,154 @@ export class Prefetch implements Prefetched {
   readonly values = new KeyMap<StoredValue | undefined>();
   /** The request records and parked sessions (`request-records.ts`) that were found, by engine key as a string. */
   readonly records = new Map<string, Buffer>();
-  private readonly wantedValues = new Map<string, KeyName>();
-  private readonly wantedRecords = new Map<string, Buffer>();
+  private readonly valuesToRead = new Map<string, KeyName>();
+  private readonly recordsToRead = new Map<string, Buffer>();
   /** Every key that the entries may change in a bucket with a quota tally. */
-  private tallied: Map<string, KeyName> | undefined;
+  private talliedKeys: Map<string, KeyName> | undefined;
 
-  /** The wanted values whose bytes are needed. Used only by `fetchPortion`. */
-  private readonly wantedWhole: Set<string> | undefined;
+  /** The wanted values whose bytes are needed. Used only by `fetchChunk`. */
+  private readonly keysNeedingBytes: Set<string> | undefined;
   /**
    * The size of the values copied from memory, plus that of values which remembered outcomes may hold. Copying stops
    * once this exceeds `maxReadBytes`.
    */
-  heldBytes = 0;
+  bufferedBytes = 0;
 
-  /** With `isInPortions`, nothing is copied from memory before `fetchPortion`. */
-  constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: Reader, isInPortions = false) {
-    this.wantedWhole = isInPortions ? new Set() : undefined;
+  /** With `isChunked`, nothing is copied from memory before `fetchChunk`. */
+  constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: ValueReader, isChunked = false) {
+    this.keysNeedingBytes = isChunked ? new Set() : undefined;
     let { featureLevel } = shard;
-    const needs = needsIn(shard, prepared);
+    const needs = oldValueNeedsOf(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
-      noteKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.noteValue(shard, name, needsBytes, reader));
-      if (supports(featureLevel, 'durableOutcomes')) this.noteRecords(shard, entry, reader);
+      visitKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.requireValue(shard, name, needsBytes, reader));
+      if (supports(featureLevel, 'durableOutcomes')) this.requireRecords(shard, entry, reader);
     }
   }
 
   /** Whether nothing is left to read from the engine. */
   get isComplete(): boolean {
-    return this.wantedValues.size === 0 && this.wantedRecords.size === 0;
+    return this.valuesToRead.size === 0 && this.recordsToRead.size === 0;
   }
 
   /** The number of values that are still to be read. */
-  get wantedCount(): number {
-    return this.wantedValues.size;
+  get unreadCount(): number {
+    return this.valuesToRead.size;
   }
 
   /**
    * Updates the quota tallies. Must be called right after the entries were applied, while every key that they changed
    * is in memory.
    */
-  tellTallies(shard: ShardState, reader: Reader): void {
-    if (this.tallied === undefined) return;
-    for (const { bucketId, key } of this.tallied.values()) {
-      const before = this.values.get(bucketId, key);
-      const after = reader.peek(bucketId, key, before);
-      if (after !== undefined) shard.tallies?.get(bucketId)?.noteChange(key, before, after ?? undefined);
+  updateTallies(shard: ShardState, reader: ValueReader): void {
+    if (this.talliedKeys === undefined) return;
+    for (const { bucketId, key } of this.talliedKeys.values()) {
+      const previous = this.values.get(bucketId, key);
+      const newValue = reader.peek(bucketId, key, previous);
+      if (newValue !== undefined) shard.tallies?.get(bucketId)?.recordChange(key, previous, newValue ?? undefined);
     }
   }
 
-  private noteValue(shard: ShardState, about: KeyName, needsBytes: boolean, reader: Reader): void {
-    const { bucketId, key } = about;
-    if (shard.tallies?.has(bucketId) === true && !shard.hasLost(key))
-      this.tallied = (this.tallied ?? new Map()).set(nameOf(about), about);
-    if (needsBytes) this.wantedWhole?.add(nameOf(about));
-    const mayCopy = this.wantedWhole === undefined && this.heldBytes <= maxReadBytes;
-    const known = mayCopy ? reader.peek(bucketId, key) : undefined;
-    if (known === undefined) this.wantedValues.set(nameOf(about), about);
-    else this.values.set(bucketId, key, known ?? undefined);
-    this.heldBytes += known?.encoded.length ?? 0;
+  private requireValue(shard: ShardState, keyName: KeyName, needsBytes: boolean, reader: ValueReader): void {
+    const { bucketId, key } = keyName;
+    if (shard.tallies?.has(bucketId) === true && !shard.hasMovedKey(key))
+      this.talliedKeys = (this.talliedKeys ?? new Map()).set(keyIdOf(keyName), keyName);
+    if (needsBytes) this.keysNeedingBytes?.add(keyIdOf(keyName));
+    const mayCopy = this.keysNeedingBytes === undefined && this.bufferedBytes <= maxReadBytes;
+    const cached = mayCopy ? reader.peek(bucketId, key) : undefined;
+    if (cached === undefined) this.valuesToRead.set(keyIdOf(keyName), keyName);
+    else this.values.set(bucketId, key, cached ?? undefined);
+    this.bufferedBytes += cached?.encoded.length ?? 0;
   }
 
-  private noteRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry, reader: Reader): void {
-    const slots = slotsThatCount(shard.slot);
+  private requireRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry, reader: ValueReader): void {
+    const slots = liveSlots(shard.slot);
     let hasRequests = false;
     for (const caller of sessions) {
       if (isRequest(caller)) hasRequests = true;
       else if (shard.sessions.find(caller.clientId) === undefined)
-        for (const slot of slots) this.noteRecord(shard, parkedKey(shard.shardId, caller.clientId, slot));
+        for (const slot of slots) this.requireRecord(shard, parkedSessionKey(shard.shardId, caller.clientId, slot));
     }
-    steps?.forEach((step, at) => {
+    steps?.forEach((step, i) => {
       if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
-      const client = mapKey(step.requestClient);
-      for (const slot of slots) this.noteRecord(shard, requestKey(commands[at] as Command, client, slot));
+      const clientId = mapKey(step.requestClient);
+      for (const slot of slots) this.requireRecord(shard, requestKey(commands[i] as LogCommand, clientId, slot));
     });
     if (!hasRequests) return;
-    for (const [at, command] of commands.entries()) {
+    for (const [i, command] of commands.entries()) {
       const caller = sessions[command.session - 1];
       if (caller === undefined || !isRequest(caller)) continue;
-      this.heldBytes += takenBytesOf(command, steps?.[at], reader);
-      for (const slot of slots) this.noteRecord(shard, requestKey(command, caller.clientId, slot));
+      this.bufferedBytes += returnedBytesOf(command, steps?.[i], reader);
+      for (const slot of slots) this.requireRecord(shard, requestKey(command, caller.clientId, slot));
     }
   }
 
-  private noteRecord(shard: ShardState, key: Buffer): void {
+  private requireRecord(shard: ShardState, key: Buffer): void {
     const name = mapKey(key);
-    const known = shard.recall(name);
-    if (known === undefined) this.wantedRecords.set(name, key);
-    else this.records.set(name, known);
+    const cached = shard.readPending(name);
+    if (cached === undefined) this.recordsToRead.set(name, key);
+    else this.records.set(name, cached);
   }
 
   /** Estimates the size of each wanted value, from memory or the ordered index. A small value counts as 0. */
-  measure(reader: Reader, done: (sizes: readonly number[]) => void): void {
-    const names = [...this.wantedValues.values()];
-    const inMemory = names.map((name) => reader.storedBytesNow(name));
-    reader.heads.entries(names, (entries) => {
+  measureSizes(reader: ValueReader, done: (sizes: readonly number[]) => void): void {
+    const names = [...this.valuesToRead.values()];
+    const cachedSizes = names.map((name) => reader.cachedStoredBytes(name));
+    reader.heads.readIndexEntries(names, (entries) => {
       const sizes = entries.map((entry) => {
         if (typeof entry === 'object') return entry.bytes;
-        return entry === 'small' ? 0 : unsizedBytes;
+        return entry === 'small' ? 0 : assumedValueBytes;
       });
-      done(sizes.map((bytes, at) => inMemory[at] ?? bytes));
+      done(sizes.map((bytes, i) => cachedSizes[i] ?? bytes));
     });
   }
 
   /** Reads the first wanted values, up to `maxReadBytes`, and keeps only the outline of those whose bytes no command needs. */
-  fetchPortion(reader: Reader, sizes: number[], done: (error: Error | undefined) => void): void {
-    const portion: [string, KeyName][] = [];
+  fetchChunk(reader: ValueReader, sizes: number[], done: (error: Error | undefined) => void): void {
+    const chunk: [string, KeyName][] = [];
     let bytes = 0;
-    for (const wanted of this.wantedValues) {
-      bytes += sizes[portion.length] ?? 0;
-      if (bytes > maxReadBytes && portion.length > 0) break;
-      portion.push(wanted);
+    for (const pendingEntry of this.valuesToRead) {
+      bytes += sizes[chunk.length] ?? 0;
+      if (bytes > maxReadBytes && chunk.length > 0) break;
+      chunk.push(pendingEntry);
     }
-    sizes.splice(0, portion.length);
-    const keep: Parameters<Reader['fetch']>[1] = (error, stored) => {
-      for (const [at, [name, { bucketId, key }]] of portion.entries()) {
-        const value = stored[at];
-        const isWhole = value === undefined || this.wantedWhole?.has(name) !== false;
-        this.values.set(bucketId, key, isWhole ? value : new ValueOutline(value));
-        this.wantedValues.delete(name);
+    sizes.splice(0, chunk.length);
+    const onFetched: Parameters<ValueReader['fetch']>[1] = (error, storedValues) => {
+      for (const [i, [name, { bucketId, key }]] of chunk.entries()) {
+        const value = storedValues[i];
+        const keepsBytes = value === undefined || this.keysNeedingBytes?.has(name) !== false;
+        this.values.set(bucketId, key, keepsBytes ? value : new ValueOutline(value));
+        this.valuesToRead.delete(name);
       }
       done(error);
     };
-    const dataKeys = portion.map(([, name]) => dataKeyOf(name));
-    reader.fetch(dataKeys, keep, minHeadedBytes - 1);
+    const dataKeys = chunk.map(([, name]) => dataKeyOf(name));
+    reader.fetch(dataKeys, onFetched, minLargeValueBytes - 1);
   }
 
   /** Reads the missing values and records from the engine. */
-  fetch(engine: Engine, reader: Reader, done: (error: Error | undefined) => void): void {
+  fetch(engine: Engine, reader: ValueReader, done: (error: Error | undefined) => void): void {
     let failure: Error | undefined;
-    let open = 2;
+    let pendingReads = 2;
     const finish = (error: Error | undefined): void => {
       failure ??= error;
-      if (--open === 0) done(failure);
+      if (--pendingReads === 0) done(failure);
     };
-    const names = [...this.wantedValues.values()];
+    const names = [...this.valuesToRead.values()];
     if (names.length === 0) finish(undefined);
     else
-      reader.fetch(names.map(dataKeyOf), (error, stored) => {
-        names.forEach(({ bucketId, key }, at) => {
-          this.values.set(bucketId, key, stored[at]);
+      reader.fetch(names.map(dataKeyOf), (error, storedValues) => {
+        names.forEach(({ bucketId, key }, i) => {
+          this.values.set(bucketId, key, storedValues[i]);
         });
         finish(error);
       });
-    const recordNames = [...this.wantedRecords.keys()];
+    const recordNames = [...this.recordsToRead.keys()];
     if (recordNames.length === 0) finish(undefined);
     else
-      engine.getMany([...this.wantedRecords.values()], (error, found) => {
-        recordNames.forEach((name, at) => {
-          const record = found[at];
+      engine.getMany([...this.recordsToRead.values()], (error, foundRecords) => {
+        recordNames.forEach((name, i) => {
+          const record = foundRecords[i];
           if (record !== undefined) this.records.set(name, record);
         });
         finish(error);

@@ -3,8 +3,8 @@
  * logged so that all attempts of the write get a single outcome.
  */
 import { codeNumber } from '../../../protocol/wire/index.js';
-import { type Effect, refused } from './effect.js';
+import { type CommandEffect, refusedOutcome } from './effect.js';
 
-const tooLarge = codeNumber('TOO_LARGE');
+const tooLargeCode = codeNumber('TOO_LARGE');
 
-export const refuse: Effect = () => refused(tooLarge, undefined);
+export const refuse: CommandEffect = () => refusedOutcome(tooLargeCode, undefined);

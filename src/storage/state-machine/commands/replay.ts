@@ -3,22 +3,28 @@
  * to be `expectedRevision`, so versions are applied in order, once, and never after a write of another client. A
  * conflict reports the bucket's newest revision. Without a version, the bucket only skips to a revision.
  */
-import { codeNumber, decodeRestored, emptyHead, skipIn, type Version } from '../../../protocol/wire/index.js';
-import type { Effect } from './effect.js';
+import {
+  codeNumber,
+  decodeRestoredKey,
+  decodeSkip,
+  emptyBucketHead,
+  type Version,
+} from '../../../protocol/wire/index.js';
+import type { CommandEffect } from './effect.js';
 
-const conflict = codeNumber('CONFLICT');
+const conflictCode = codeNumber('CONFLICT');
 
-export const replay: Effect = (writer, shard, command, before) => {
-  const { revision, replayedUpTo } = shard.heads.of(command.bucketId) ?? emptyHead;
+export const replay: CommandEffect = (writer, shard, command, previous) => {
+  const { revision, replayedUpTo } = shard.heads.headOf(command.bucketId) ?? emptyBucketHead;
   if (revision !== command.expectedRevision || revision !== replayedUpTo)
-    return { code: conflict, revision, found: false };
-  const skipped = skipIn(command.value);
-  if (skipped !== undefined) {
-    writer.ordered.skip(shard, command, skipped);
-    return { code: 0, revision: skipped, found: false };
+    return { code: conflictCode, revision, found: false };
+  const skipRevision = decodeSkip(command.value);
+  if (skipRevision !== undefined) {
+    writer.orderedWriter.skipToRevision(shard, command, skipRevision);
+    return { code: 0, revision: skipRevision, found: false };
   }
-  const { versions, expiresAtMs } = decodeRestored(command.value);
+  const { versions, expiresAtMs } = decodeRestoredKey(command.value);
   const version = versions[0] as Version;
-  writer.ordered.replay(shard, command, before, version, expiresAtMs);
+  writer.orderedWriter.replay(shard, command, previous, version, expiresAtMs);
   return { code: 0, revision: version.revision, found: true };
 };

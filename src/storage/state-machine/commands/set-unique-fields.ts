@@ -3,10 +3,10 @@
  * them, unless the writer has checked that it is unique.
  */
 import { decodeUniqueRule } from '../../../protocol/wire/index.js';
-import type { Effect } from './effect.js';
+import type { CommandEffect } from './effect.js';
 
-export const setUniqueFields: Effect = (writer, shard, { bucketId, value }) => {
-  const isNew = shard.uniqueFields.take(bucketId, decodeUniqueRule(value), shard.timeMs);
-  if (isNew) writer.noteUniqueFields(shard);
+export const setUniqueFields: CommandEffect = (writer, shard, { bucketId, value }) => {
+  const isNew = shard.uniqueFields.setIfNewer(bucketId, decodeUniqueRule(value), shard.timeMs);
+  if (isNew) writer.saveUniqueFields(shard);
   return { code: 0, revision: 0, found: isNew };
 };

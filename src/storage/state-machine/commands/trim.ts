@@ -4,16 +4,19 @@
  */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { versionsOf } from '../records/versions.js';
-import type { Effect } from './effect.js';
+import type { CommandEffect } from './effect.js';
 
-const conflict = codeNumber('CONFLICT');
+const conflictCode = codeNumber('CONFLICT');
 
-export const trim: Effect = (writer, shard, command, before) => {
-  if (before === undefined) return { code: 0, revision: 0, found: false, number: 0 };
-  const { expectedRevision: below, value } = command;
+export const trim: CommandEffect = (writer, shard, command, previous) => {
+  if (previous === undefined) return { code: 0, revision: 0, found: false, number: 0 };
+  const { expectedRevision: belowRevision, value } = command;
   const [maxCount] = value;
-  if (maxCount !== undefined && [...versionsOf(before)].filter(({ revision }) => revision < below).length > maxCount)
-    return { code: conflict, revision: before.revision, found: true };
-  const number = writer.ordered.trim(shard, command, before, below);
-  return { code: 0, revision: 0, found: number > 0, number };
+  if (
+    maxCount !== undefined &&
+    [...versionsOf(previous)].filter(({ revision }) => revision < belowRevision).length > maxCount
+  )
+    return { code: conflictCode, revision: previous.revision, found: true };
+  const trimmedCount = writer.orderedWriter.trim(shard, command, previous, belowRevision);
+  return { code: 0, revision: 0, found: trimmedCount > 0, number: trimmedCount };
 };

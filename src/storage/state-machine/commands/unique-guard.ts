@@ -4,13 +4,13 @@
  */
 import { emptyBytes, supports } from '../../../base/index.js';
 import {
-  type Command,
   CommandKind,
   type KeyName,
-  replayedValueIn,
+  type LogCommand,
+  replayedValueOf,
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
-import { heldIn } from '../indexes/field-entries.js';
+import { indexableValueOf } from '../indexes/field-entries.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { append } from './append.js';
@@ -18,29 +18,29 @@ import { increment } from './increment.js';
 import { plannedChange } from './planned-change.js';
 
 /** The value that the command would write, or undefined if it writes no new value. */
-export function valueAfter(
+export function valueAfterWrite(
   shard: ShardState,
-  command: Command,
-  held: StoredValue | undefined,
+  command: LogCommand,
+  previous: StoredValue | undefined,
   current: StoredValue | undefined,
 ): Buffer | undefined {
   const { kind } = command;
   if (kind === CommandKind.Put) return command.value;
-  if (kind === CommandKind.Replay) return replayedValueIn(command.value);
+  if (kind === CommandKind.Replay) return replayedValueOf(command.value);
   if (kind !== CommandKind.Increment && kind !== CommandKind.Append) return undefined;
   const effect = kind === CommandKind.Increment ? increment : append;
-  return plannedChange(effect, shard, command, held, current).plan?.value;
+  return plannedChange(effect, shard, command, previous, current).plan?.value;
 }
 
 export function addsUncheckedValue(
   shard: ShardState,
-  command: Command,
-  held: StoredValue | undefined,
+  command: LogCommand,
+  previous: StoredValue | undefined,
   current: StoredValue | undefined,
 ): boolean {
   if (!shard.uniqueFields.has(command.bucketId)) return false;
-  const value = valueAfter(shard, command, held, current);
-  return value !== undefined && isUncheckedUnique(shard, command, held, value);
+  const value = valueAfterWrite(shard, command, previous, current);
+  return value !== undefined && isUncheckedUnique(shard, command, previous, value);
 }
 
 /**
@@ -51,14 +51,14 @@ export function addsUncheckedValue(
 export function isUncheckedUnique(
   { uniqueFields, featureLevel }: ShardState,
   write: KeyName & Pick<TransactionOperation, 'isUnique' | 'checkedIndexes'>,
-  held: StoredValue | undefined,
+  previous: StoredValue | undefined,
   value: Buffer,
 ): boolean {
   if (!uniqueFields.has(write.bucketId)) return false;
   const { isUnique = false, checkedIndexes = emptyBytes } = write;
   if (!supports(featureLevel, 'checkedIndexes'))
-    return !isUnique && uniqueFields.additionsOf(write, heldIn(held), value).hasNewValue;
-  const { hasNewValue, isTooLong } = uniqueFields.additionsOf(write, heldIn(held), value, checkedIndexes);
+    return !isUnique && uniqueFields.additionsOf(write, indexableValueOf(previous), value).hasNewValue;
+  const { hasNewValue, isTooLong } = uniqueFields.additionsOf(write, indexableValueOf(previous), value, checkedIndexes);
   const isCheckedForAll = isUnique && checkedIndexes.length === 0;
   return isTooLong || (hasNewValue && !isCheckedForAll);
 }

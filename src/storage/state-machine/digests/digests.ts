@@ -5,15 +5,15 @@
  * Invariants:
  * 1. A digest covers the state after exactly the entry that requests it, whatever is applied meanwhile. Replicas with
  *    equal state have equal digests, whichever version wrote the state, and whenever.
- * 2. Digests are computed in the background, in small steps, at no more than `bytesPerSecond` for all shards together.
+ * 2. Digests are computed in the background, in small steps, at no more than `maxBytesPerSecond` for all shards together.
  *    While the node has other work, a digest takes about a tenth of the time.
  * 3. Data that does not read back as written is reported as damage, and no digest is produced.
  */
 import {
-  BackgroundWork,
+  BackgroundPacer,
   type BucketId,
   type Clock,
-  type Demand,
+  type ForegroundCounter,
   messageOf,
   type ShardId,
   TokenBucket,
@@ -23,17 +23,17 @@ import type { Engine, EnginePair } from '../../engine/index.js';
 import { isUnreadable } from '../records/isolated-reads.js';
 import { bucketOfDataKey, ringOfDataKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
-import { PairCheck } from '../records/pair-check.js';
-import { iterateAll } from '../records/range-list.js';
-import { dataRanges, pagesOf } from '../records/ranges.js';
+import { PairVerifier } from '../records/pair-check.js';
+import { iterateRanges } from '../records/range-list.js';
+import { dataRanges, readIteratorPages } from '../records/ranges.js';
 import { decodeValue, valueIn, versionsIn } from '../records/stored-values.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
-import type { HeldBuckets } from '../shards/held-buckets.js';
+import type { LocalBuckets } from '../shards/held-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { MerkleTree } from './merkle-tree.js';
 
-const bytesPerSecond = 8 * 1024 * 1024;
+const maxBytesPerSecond = 8 * 1024 * 1024;
 /**
  * The fixed cost of a record for rate limiting, so that many small records take no more processor time than a few large
  * ones.
@@ -51,22 +51,22 @@ export type ShardDigest = {
 };
 
 /** The digests of one shard. */
-export type KnownDigests = {
+export type ShardDigestState = {
   /** The newest finished digest. */
   readonly newest: ShardDigest | undefined;
   /** The entry index of the digest in progress, or 0 if there is none. */
-  readonly underWay: number;
+  readonly inProgressIndex: number;
 };
 
-const nothing: KnownDigests = { newest: undefined, underWay: 0 };
+const noDigests: ShardDigestState = { newest: undefined, inProgressIndex: 0 };
 
-export type DigestsParts = {
+export type DigestsDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
-  readonly demand: Demand;
+  readonly foregroundActivity: ForegroundCounter;
   readonly pipeline: WritePipeline;
-  readonly buckets: HeldBuckets;
-  readonly damage: DamagedShards;
+  readonly buckets: LocalBuckets;
+  readonly damagedShards: DamagedShards;
   /** The open shards. */
   readonly shards: ReadonlyMap<ShardId, ShardState>;
   readonly onFailure: (error: Error) => void;
@@ -74,49 +74,53 @@ export type DigestsParts = {
 
 export class Digests {
   /** Keyed by `ShardState`, so a shard whose state was replaced starts without digests. */
-  private readonly known = new WeakMap<ShardState, KnownDigests>();
-  private readonly pace: TokenBucket;
-  private readonly running = new Set<Promise<void>>();
-  private stopped = false;
+  private readonly digestsByShard = new WeakMap<ShardState, ShardDigestState>();
+  private readonly rateLimiter: TokenBucket;
+  private readonly runningDigests = new Set<Promise<void>>();
+  private isStopped = false;
 
-  constructor(private readonly parts: DigestsParts) {
-    this.pace = new TokenBucket(parts.clock, bytesPerSecond);
+  constructor(private readonly deps: DigestsDeps) {
+    this.rateLimiter = new TokenBucket(deps.clock, maxBytesPerSecond);
   }
 
-  of(shardId: ShardId): KnownDigests {
-    const shard = this.parts.shards.get(shardId);
-    return (shard && this.known.get(shard)) ?? nothing;
+  digestsOf(shardId: ShardId): ShardDigestState {
+    const shard = this.deps.shards.get(shardId);
+    return (shard && this.digestsByShard.get(shard)) ?? noDigests;
   }
 
   /** Whether a digest of any shard is reading the engine. */
   get isBusy(): boolean {
-    return this.running.size > 0;
+    return this.runningDigests.size > 0;
   }
 
   /** Starts a digest of the shard's current state, and abandons one that is in progress. Returns at once. */
-  take(shard: ShardState): void {
-    const { clock, pipeline, damage } = this.parts;
-    if (this.stopped || damage.reasonOf(shard.shardId) !== undefined) return;
+  startDigest(shard: ShardState): void {
+    const { clock, pipeline, damagedShards } = this.deps;
+    if (this.isStopped || damagedShards.reasonOf(shard.shardId) !== undefined) return;
     const { appliedIndex: index, position } = shard;
     const appliedMs = clock.nowMs();
-    this.known.set(shard, { newest: this.known.get(shard)?.newest, underWay: index });
-    pipeline.whenWrittenAlone(shard, () => {
-      if (!this.isWanted(shard, index)) return;
-      const bucketIds = this.parts.buckets.of(position);
-      const work = this.make(shard, { index, appliedMs, bucketIds }).catch((error: unknown) =>
-        this.giveUp(shard, index, error),
+    this.digestsByShard.set(shard, { newest: this.digestsByShard.get(shard)?.newest, inProgressIndex: index });
+    pipeline.whenWrittenExactly(shard, () => {
+      if (!this.isCurrent(shard, index)) return;
+      const bucketIds = this.deps.buckets.bucketsOf(position);
+      const digestPromise = this.computeDigest(shard, { index, appliedMs, bucketIds }).catch((error: unknown) =>
+        this.onDigestFailed(shard, index, error),
       );
-      this.running.add(work);
-      void work.finally(() => this.running.delete(work));
+      this.runningDigests.add(digestPromise);
+      void digestPromise.finally(() => this.runningDigests.delete(digestPromise));
     });
   }
 
-  private isWanted(shard: ShardState, index: number): boolean {
-    return !this.stopped && this.parts.shards.get(shard.shardId) === shard && this.known.get(shard)?.underWay === index;
+  private isCurrent(shard: ShardState, index: number): boolean {
+    return (
+      !this.isStopped &&
+      this.deps.shards.get(shard.shardId) === shard &&
+      this.digestsByShard.get(shard)?.inProgressIndex === index
+    );
   }
 
   /** Must open its iterator before the first `await`, while the engine holds exactly the state to be hashed. */
-  private async make(
+  private async computeDigest(
     shard: ShardState,
     {
       index,
@@ -124,59 +128,60 @@ export class Digests {
       bucketIds,
     }: Pick<ShardDigest, 'index' | 'appliedMs'> & { readonly bucketIds: readonly BucketId[] },
   ): Promise<void> {
-    const { engine, clock, demand } = this.parts;
+    const { engine, clock, foregroundActivity } = this.deps;
     const { arc } = shard;
-    const data = iterateAll(engine, dataRanges(arc, bucketIds));
+    const dataIterator = iterateRanges(engine, dataRanges(arc, bucketIds));
     const tree = new MerkleTree(arc);
     const buckets = new Map<BucketId, bigint>();
-    const check = new PairCheck(engine);
-    const work = new BackgroundWork(clock, demand);
-    for await (const pairs of pagesOf([data])) {
-      await check.check(pairs);
-      if (!this.isWanted(shard, index)) return;
+    const pairVerifier = new PairVerifier(engine);
+    const pacer = new BackgroundPacer(clock, foregroundActivity);
+    for await (const pairs of readIteratorPages([dataIterator])) {
+      await pairVerifier.verify(pairs);
+      if (!this.isCurrent(shard, index)) return;
       let bytes = 0;
       for (const pair of pairs) {
         const [key, value] = pair;
-        const hash = hashOf(pair);
+        const hash = hashRecord(pair);
         const bucketId = bucketOfDataKey(key);
         tree.toggle(ringOfDataKey(key), hash);
         buckets.set(bucketId, (buckets.get(bucketId) ?? 0n) ^ hash);
         bytes += key.length + value.length + recordOverheadBytes;
       }
-      await work.rest();
-      await this.pace.take(bytes);
+      await pacer.pace();
+      await this.rateLimiter.acquire(bytes);
     }
-    if (this.isWanted(shard, index))
-      this.known.set(shard, { newest: { index, appliedMs, tree, buckets }, underWay: 0 });
+    if (this.isCurrent(shard, index))
+      this.digestsByShard.set(shard, { newest: { index, appliedMs, tree, buckets }, inProgressIndex: 0 });
   }
 
-  private giveUp(shard: ShardState, index: number, error: unknown): void {
-    const { damage, onFailure } = this.parts;
-    if (this.isWanted(shard, index)) this.known.set(shard, { newest: this.known.get(shard)?.newest, underWay: 0 });
-    if (this.stopped) return;
-    if (isUnreadable(error)) damage.note(shard.shardId, messageOf(error));
+  private onDigestFailed(shard: ShardState, index: number, error: unknown): void {
+    const { damagedShards, onFailure } = this.deps;
+    if (this.isCurrent(shard, index))
+      this.digestsByShard.set(shard, { newest: this.digestsByShard.get(shard)?.newest, inProgressIndex: 0 });
+    if (this.isStopped) return;
+    if (isUnreadable(error)) damagedShards.markDamaged(shard.shardId, messageOf(error));
     else onFailure(error instanceof Error ? error : new Error(String(error)));
   }
 
   /** Resolves once no digest uses the engine any more. */
   async stop(): Promise<void> {
-    this.stopped = true;
-    this.pace.close();
-    await Promise.all(this.running);
+    this.isStopped = true;
+    this.rateLimiter.close();
+    await Promise.all(this.runningDigests);
   }
 }
 
-const numbers = Buffer.alloc(12);
+const headerScratch = Buffer.alloc(12);
 
 /**
  * Hashes what a client can see of a record: key, revision, expiry time, value and history. Nodes of different versions
  * compare these hashes, so a change requires a new feature level.
  */
-function hashOf([key, encoded]: EnginePair): bigint {
+function hashRecord([key, encoded]: EnginePair): bigint {
   const stored = decodeValue(encoded);
-  writeU48(numbers, stored.revision, 0);
-  writeU48(numbers, stored.expiresAtMs, 6);
-  const hash = hash64(valueIn(stored), hash64(numbers, hash64(key)));
+  writeU48(headerScratch, stored.revision, 0);
+  writeU48(headerScratch, stored.expiresAtMs, 6);
+  const hash = hash64(valueIn(stored), hash64(headerScratch, hash64(key)));
   const versions = versionsIn(stored);
   return versions.length === 0 ? hash : hash64(versions, hash);
 }

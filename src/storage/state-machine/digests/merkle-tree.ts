@@ -11,18 +11,18 @@ import { assert } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
 import type { Arc } from '../records/keys.js';
 
-const usualLeaves = 256;
+const defaultLeafCount = 256;
 const hashBytes = 8;
 
 export class MerkleTree {
   /** The leaves, in ring order. */
-  private readonly hashes: BigUint64Array;
+  private readonly leafHashes: BigUint64Array;
 
   constructor(
     readonly arc: Arc,
-    readonly leaves = usualLeaves,
+    readonly leafCount = defaultLeafCount,
   ) {
-    this.hashes = new BigUint64Array(leaves);
+    this.leafHashes = new BigUint64Array(leafCount);
   }
 
   get root(): bigint {
@@ -30,53 +30,57 @@ export class MerkleTree {
   }
 
   /** Adds a record that is not in the tree, or removes one that is. */
-  toggle(ring: number, hash: bigint): void {
-    const leaf = this.leafOf(ring);
-    this.hashes[leaf] = (this.hashes[leaf] as bigint) ^ hash;
+  toggle(ringPosition: number, hash: bigint): void {
+    const leaf = this.leafOf(ringPosition);
+    this.leafHashes[leaf] = (this.leafHashes[leaf] as bigint) ^ hash;
   }
 
   /** The index of the leaf that covers a ring position. */
-  leafOf(ring: number): number {
+  leafOf(ringPosition: number): number {
     const { start, end } = this.arc;
-    assert(ring >= start && ring < end, () => `${ring} is not on the arc from ${start} to ${end}`);
-    return Math.floor(((ring - start) * this.leaves) / (end - start));
+    assert(
+      ringPosition >= start && ringPosition < end,
+      () => `${ringPosition} is not on the arc from ${start} to ${end}`,
+    );
+    return Math.floor(((ringPosition - start) * this.leafCount) / (end - start));
   }
 
-  private startOf(leaf: number): number {
+  private leafStart(leaf: number): number {
     const { start, end } = this.arc;
-    return start + Math.ceil((leaf * (end - start)) / this.leaves);
+    return start + Math.ceil((leaf * (end - start)) / this.leafCount);
   }
 
   /**
-   * The maximal ranges, in order, in which the trees differ. `other` must have the same arc and the same number of
+   * The maximal ranges, in order, in which the trees differ. `otherTree` must have the same arc and the same number of
    * leaves.
    */
-  differences(other: MerkleTree): readonly Arc[] {
-    const { arc, leaves } = this;
-    const isAlike = other.leaves === leaves && other.arc.start === arc.start && other.arc.end === arc.end;
-    assert(isAlike, 'only trees of the same shape can be compared');
-    const found: Arc[] = [];
-    for (let leaf = 0; leaf < leaves; leaf++) {
-      if (this.hashes[leaf] === other.hashes[leaf]) continue;
-      const start = this.startOf(leaf);
-      const end = this.startOf(leaf + 1);
-      const last = found.at(-1);
-      if (last?.end === start) found[found.length - 1] = { start: last.start, end };
-      else found.push({ start, end });
+  differences(otherTree: MerkleTree): readonly Arc[] {
+    const { arc, leafCount } = this;
+    const hasSameShape =
+      otherTree.leafCount === leafCount && otherTree.arc.start === arc.start && otherTree.arc.end === arc.end;
+    assert(hasSameShape, 'only trees of the same shape can be compared');
+    const differingArcs: Arc[] = [];
+    for (let leaf = 0; leaf < leafCount; leaf++) {
+      if (this.leafHashes[leaf] === otherTree.leafHashes[leaf]) continue;
+      const start = this.leafStart(leaf);
+      const end = this.leafStart(leaf + 1);
+      const lastArc = differingArcs.at(-1);
+      if (lastArc?.end === start) differingArcs[differingArcs.length - 1] = { start: lastArc.start, end };
+      else differingArcs.push({ start, end });
     }
-    return found;
+    return differingArcs;
   }
 
   /** Encodes the leaves. The root can be derived from them. */
   encode(): Buffer {
-    const bytes = Buffer.allocUnsafe(this.leaves * hashBytes);
-    for (const [leaf, hash] of this.hashes.entries()) bytes.writeBigUInt64BE(hash, leaf * hashBytes);
+    const bytes = Buffer.allocUnsafe(this.leafCount * hashBytes);
+    for (const [leaf, hash] of this.leafHashes.entries()) bytes.writeBigUInt64BE(hash, leaf * hashBytes);
     return bytes;
   }
 
   static decode(arc: Arc, bytes: Buffer): MerkleTree {
     const tree = new MerkleTree(arc, bytes.length / hashBytes);
-    for (let leaf = 0; leaf < tree.leaves; leaf++) tree.hashes[leaf] = bytes.readBigUInt64BE(leaf * hashBytes);
+    for (let leaf = 0; leaf < tree.leafCount; leaf++) tree.leafHashes[leaf] = bytes.readBigUInt64BE(leaf * hashBytes);
     return tree;
   }
 }

@@ -14,15 +14,15 @@
 import { mapKey } from '../../../base/index.js';
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
 import { itemOverheadBytes, newPolicy } from './policies.js';
-import { Item, itemHash, Line, type Policy } from './policy.js';
+import { EvictionItem, EvictionQueue, type EvictionStrategy, itemHash } from './policy.js';
 
 /** A key with its observed revision and the bytes that it counts towards the bucket's quota. */
 export type SizedKey = { readonly key: Buffer; readonly revision: number; readonly bytes: number };
 
 /** The share of the memory that is reserved for cold keys. */
-const coldPart = 0.25;
+const coldMemoryShare = 0.25;
 
-class KnownKey extends Item {
+class TrackedKey extends EvictionItem {
   constructor(
     readonly name: string,
     hash: number,
@@ -36,19 +36,19 @@ class KnownKey extends Item {
 /** The memory needed to track a key of this length. */
 export const memoryOfKey = ({ length }: { readonly length: number }): number => length + itemOverheadBytes;
 
-export class KeyOrder {
-  private readonly policy: Policy;
-  private readonly known = new Map<string, KnownKey>();
-  private readonly cold = new Line();
-  private readonly leased = new Line();
+export class EvictionOrder {
+  private readonly policy: EvictionStrategy;
+  private readonly tracked = new Map<string, TrackedKey>();
+  private readonly coldKeys = new EvictionQueue();
+  private readonly leasedKeys = new EvictionQueue();
   private rankedMemoryBytes = 0;
   private coldMemoryBytes = 0;
 
-  /** `keysThere` returns the number of the bucket's keys in the shard, without victims whose eviction is in flight. */
+  /** `storedKeyCount` returns the number of the bucket's keys in the shard, without victims whose eviction is in flight. */
   constructor(
     readonly policyName: EvictionPolicy,
     public maxMemoryBytes: number,
-    private readonly keysThere: () => number,
+    private readonly storedKeyCount: () => number,
   ) {
     this.policy = newPolicy(policyName);
   }
@@ -59,114 +59,114 @@ export class KeyOrder {
 
   /** The memory left for further cold keys. */
   get coldCapacityBytes(): number {
-    return coldPart * this.maxMemoryBytes - this.coldMemoryBytes;
+    return coldMemoryShare * this.maxMemoryBytes - this.coldMemoryBytes;
   }
 
   /** The size of the leased keys found so far, which cannot be evicted. */
   get leasedBytes(): number {
-    return this.leased.bytes;
+    return this.leasedKeys.bytes;
   }
 
   /** Whether the next victims are unknown keys, which must first be found in the engine. */
-  get lacksColdKeys(): boolean {
-    return this.cold.size === 0 && this.keysThere() > this.known.size;
+  get needsColdKeys(): boolean {
+    return this.coldKeys.size === 0 && this.storedKeyCount() > this.tracked.size;
   }
 
   has(key: Buffer): boolean {
-    return this.known.has(mapKey(key));
+    return this.tracked.has(mapKey(key));
   }
 
   /** Returns 0 for an unknown key. */
   bytesOf(key: Buffer): number {
-    return this.known.get(mapKey(key))?.bytes ?? 0;
+    return this.tracked.get(mapKey(key))?.bytes ?? 0;
   }
 
-  noteWritten({ key, revision, bytes }: SizedKey): void {
-    const known = this.known.get(mapKey(key));
-    if (known === undefined) this.rank(newKey({ key, revision, bytes }));
+  recordWrite({ key, revision, bytes }: SizedKey): void {
+    const tracked = this.tracked.get(mapKey(key));
+    if (tracked === undefined) this.addToPolicy(newTrackedKey({ key, revision, bytes }));
     else {
-      known.revision = revision;
-      known.resize(bytes);
-      this.use(known);
+      tracked.revision = revision;
+      tracked.resize(bytes);
+      this.recordUse(tracked);
     }
   }
 
-  noteRead(read: SizedKey): void {
+  recordRead(sizedKey: SizedKey): void {
     if (!this.policy.countsReads) return;
-    const known = this.known.get(mapKey(read.key));
-    if (known === undefined) this.rank(newKey(read));
-    else if (known.line !== this.leased) this.use(known);
+    const tracked = this.tracked.get(mapKey(sizedKey.key));
+    if (tracked === undefined) this.addToPolicy(newTrackedKey(sizedKey));
+    else if (tracked.queue !== this.leasedKeys) this.recordUse(tracked);
   }
 
-  noteGone(key: Buffer): void {
-    const known = this.known.get(mapKey(key));
-    if (known !== undefined) this.forget(known);
+  recordRemoval(key: Buffer): void {
+    const tracked = this.tracked.get(mapKey(key));
+    if (tracked !== undefined) this.untrack(tracked);
   }
 
   /** Adds unknown keys that were found in the engine. They are evicted in the order in which they were written. */
-  noteCold(found: readonly SizedKey[]): void {
-    for (const each of found.toSorted((one, other) => one.revision - other.revision)) {
-      if (!this.has(each.key)) this.chill(newKey(each));
+  addColdKeys(foundKeys: readonly SizedKey[]): void {
+    for (const sizedKey of foundKeys.toSorted((a, b) => a.revision - b.revision)) {
+      if (!this.has(sizedKey.key)) this.markCold(newTrackedKey(sizedKey));
     }
   }
 
   /** Notes that a victim is attached to a lease. It is not chosen again until it is rewritten. */
-  noteLeased(victim: SizedKey): void {
-    const known = newKey(victim);
-    this.known.set(known.name, known);
-    this.leased.push(known);
+  markLeased(victim: SizedKey): void {
+    const tracked = newTrackedKey(victim);
+    this.tracked.set(tracked.name, tracked);
+    this.leasedKeys.push(tracked);
   }
 
   /** Returns the next victim among the known keys, and forgets it. */
   takeVictim(): SizedKey | undefined {
-    const victim = (this.cold.oldest ?? this.policy.takeVictim()) as KnownKey | undefined;
+    const victim = (this.coldKeys.oldest ?? this.policy.takeVictim()) as TrackedKey | undefined;
     if (victim === undefined) return undefined;
-    this.forget(victim);
+    this.untrack(victim);
     return { key: Buffer.from(victim.name, 'latin1'), revision: victim.revision, bytes: victim.bytes };
   }
 
-  private use(known: KnownKey): void {
-    if (known.line !== this.cold && known.line !== this.leased) this.policy.use(known);
+  private recordUse(tracked: TrackedKey): void {
+    if (tracked.queue !== this.coldKeys && tracked.queue !== this.leasedKeys) this.policy.recordUse(tracked);
     else {
-      this.forget(known);
-      this.rank(known);
+      this.untrack(tracked);
+      this.addToPolicy(tracked);
     }
   }
 
-  private rank(known: KnownKey): void {
-    const memoryBytes = memoryOfKey(known.name);
-    this.known.set(known.name, known);
+  private addToPolicy(tracked: TrackedKey): void {
+    const memoryBytes = memoryOfKey(tracked.name);
+    this.tracked.set(tracked.name, tracked);
     this.makeSpace(memoryBytes);
     this.rankedMemoryBytes += memoryBytes;
-    this.policy.add(known);
+    this.policy.add(tracked);
   }
 
   private makeSpace(memoryBytes: number): void {
-    while (this.rankedMemoryBytes + memoryBytes > (1 - coldPart) * this.maxMemoryBytes) {
-      const given = this.policy.takeVictim() as KnownKey | undefined;
-      if (given === undefined) return;
+    while (this.rankedMemoryBytes + memoryBytes > (1 - coldMemoryShare) * this.maxMemoryBytes) {
+      const droppedKey = this.policy.takeVictim() as TrackedKey | undefined;
+      if (droppedKey === undefined) return;
       // The key that the policy dropped is kept as cold only if all keys are known. Otherwise cold keys would never run
       // out, and the engine would never be searched for unknown keys.
-      const areAllKnown = this.keysThere() <= this.known.size;
-      this.forget(given);
-      if (areAllKnown && this.coldCapacityBytes > 0) this.chill(given);
+      const areAllTracked = this.storedKeyCount() <= this.tracked.size;
+      this.untrack(droppedKey);
+      if (areAllTracked && this.coldCapacityBytes > 0) this.markCold(droppedKey);
     }
   }
 
-  private chill(known: KnownKey): void {
-    this.known.set(known.name, known);
-    this.cold.push(known);
-    this.coldMemoryBytes += memoryOfKey(known.name);
+  private markCold(tracked: TrackedKey): void {
+    this.tracked.set(tracked.name, tracked);
+    this.coldKeys.push(tracked);
+    this.coldMemoryBytes += memoryOfKey(tracked.name);
   }
 
-  private forget(known: KnownKey): void {
-    const { line, name } = known;
-    if (line === this.cold) this.coldMemoryBytes -= memoryOfKey(name);
-    else if (line !== this.leased) this.rankedMemoryBytes -= memoryOfKey(name);
-    line?.remove(known);
-    this.known.delete(name);
+  private untrack(tracked: TrackedKey): void {
+    const { queue, name } = tracked;
+    if (queue === this.coldKeys) this.coldMemoryBytes -= memoryOfKey(name);
+    else if (queue !== this.leasedKeys) this.rankedMemoryBytes -= memoryOfKey(name);
+    queue?.remove(tracked);
+    this.tracked.delete(name);
   }
 }
 
-const newKey = ({ key, revision, bytes }: SizedKey): KnownKey =>
-  new KnownKey(mapKey(key), itemHash(key), bytes, revision);
+const newTrackedKey = ({ key, revision, bytes }: SizedKey): TrackedKey =>
+  new TrackedKey(mapKey(key), itemHash(key), bytes, revision);

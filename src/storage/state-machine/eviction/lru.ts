@@ -1,20 +1,20 @@
 /** LRU and FIFO: evicts the least recently used item. For FIFO, only a write counts as a use. */
-import { type Item, Line, type Policy } from './policy.js';
+import { type EvictionItem, EvictionQueue, type EvictionStrategy } from './policy.js';
 
-export class Lru implements Policy {
-  private readonly line = new Line();
+export class Lru implements EvictionStrategy {
+  private readonly queue = new EvictionQueue();
 
   constructor(readonly countsReads: boolean) {}
 
-  add(item: Item): void {
-    this.line.push(item);
+  add(item: EvictionItem): void {
+    this.queue.push(item);
   }
 
-  use(item: Item): void {
-    this.line.push(item);
+  recordUse(item: EvictionItem): void {
+    this.queue.push(item);
   }
 
-  takeVictim(): Item | undefined {
-    return this.line.shift();
+  takeVictim(): EvictionItem | undefined {
+    return this.queue.shift();
   }
 }

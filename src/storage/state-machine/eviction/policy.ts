@@ -8,12 +8,12 @@
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/index.js';
 
-export class Item {
+export class EvictionItem {
   /** The policy owns these four fields. */
-  line: Line | undefined;
-  older: Item | undefined;
-  newer: Item | undefined;
-  uses = 0;
+  queue: EvictionQueue | undefined;
+  olderItem: EvictionItem | undefined;
+  newerItem: EvictionItem | undefined;
+  useCount = 0;
 
   /** `hash` is the hash of the key, by which a policy may remember the item after its eviction. */
   constructor(
@@ -22,7 +22,7 @@ export class Item {
   ) {}
 
   resize(bytes: number): void {
-    if (this.line !== undefined) this.line.bytes += bytes - this.bytes;
+    if (this.queue !== undefined) this.queue.bytes += bytes - this.bytes;
     this.bytes = bytes;
   }
 }
@@ -31,53 +31,53 @@ export class Item {
 export const itemHash = (key: Buffer): number => crc32(key) >>> 2;
 
 /** A doubly linked FIFO queue of items. An item is in at most one queue. */
-export class Line {
-  oldest: Item | undefined;
-  private newest: Item | undefined;
+export class EvictionQueue {
+  oldest: EvictionItem | undefined;
+  private newest: EvictionItem | undefined;
   size = 0;
   bytes = 0;
 
   /** Moves the item from its current queue, if any, to the end of this one. */
-  push(item: Item): void {
-    item.line?.remove(item);
-    item.line = this;
-    item.older = this.newest;
+  push(item: EvictionItem): void {
+    item.queue?.remove(item);
+    item.queue = this;
+    item.olderItem = this.newest;
     if (this.newest === undefined) this.oldest = item;
-    else this.newest.newer = item;
+    else this.newest.newerItem = item;
     this.newest = item;
     this.size++;
     this.bytes += item.bytes;
   }
 
-  remove(item: Item): void {
-    assert(item.line === this, 'the item is not in this queue');
-    if (item.older === undefined) this.oldest = item.newer;
-    else item.older.newer = item.newer;
-    if (item.newer === undefined) this.newest = item.older;
-    else item.newer.older = item.older;
-    item.line = undefined;
-    item.older = undefined;
-    item.newer = undefined;
+  remove(item: EvictionItem): void {
+    assert(item.queue === this, 'the item is not in this queue');
+    if (item.olderItem === undefined) this.oldest = item.newerItem;
+    else item.olderItem.newerItem = item.newerItem;
+    if (item.newerItem === undefined) this.newest = item.olderItem;
+    else item.newerItem.olderItem = item.olderItem;
+    item.queue = undefined;
+    item.olderItem = undefined;
+    item.newerItem = undefined;
     this.size--;
     this.bytes -= item.bytes;
   }
 
   /** Removes and returns the oldest item. */
-  shift(): Item | undefined {
+  shift(): EvictionItem | undefined {
     const { oldest } = this;
     if (oldest !== undefined) this.remove(oldest);
     return oldest;
   }
 }
 
-/** To remove an item other than by eviction, remove it from its `line`. */
-export type Policy = {
+/** To remove an item other than by eviction, remove it from its `queue`. */
+export type EvictionStrategy = {
   /** If false, the policy considers only writes and must not be notified of reads. */
   readonly countsReads: boolean;
   /** Adds an item that the policy does not track yet. */
-  add(item: Item): void;
+  add(item: EvictionItem): void;
   /** Notes a read or a rewrite of a tracked item. */
-  use(item: Item): void;
+  recordUse(item: EvictionItem): void;
   /** Removes and returns the next victim, or undefined if the policy is empty. */
-  takeVictim(): Item | undefined;
+  takeVictim(): EvictionItem | undefined;
 };

@@ -4,65 +4,67 @@
  * reinserted once per use, up to three times. The ghost queue holds the hashes of items evicted from the small queue: a
  * key that is found there enters the main queue directly.
  */
-import { type Item, Line, type Policy } from './policy.js';
+import { type EvictionItem, EvictionQueue, type EvictionStrategy } from './policy.js';
 
-const smallPart = 0.1;
+const smallQueueShare = 0.1;
 const maxUses = 3;
 
 /** The ghost queue: a FIFO set of hashes. */
-class Ghosts {
+class GhostQueue {
   /** The sequence number of the latest insertion of each hash. */
-  private readonly numbers = new Map<number, number>();
+  private readonly sequenceByHash = new Map<number, number>();
   private hashes: number[] = [];
   /** The sequence numbers of `hashes[0]` and of the oldest hash that is still remembered. */
-  private first = 0;
-  private oldest = 0;
+  private firstSequence = 0;
+  private oldestSequence = 0;
 
   add(hash: number, maxSize: number): void {
-    const end = this.first + this.hashes.push(hash);
-    this.numbers.set(hash, end - 1);
-    for (; end - this.oldest > maxSize; this.oldest++) {
-      const gone = this.hashes[this.oldest - this.first] as number;
-      if (this.numbers.get(gone) === this.oldest) this.numbers.delete(gone);
+    const endSequence = this.firstSequence + this.hashes.push(hash);
+    this.sequenceByHash.set(hash, endSequence - 1);
+    for (; endSequence - this.oldestSequence > maxSize; this.oldestSequence++) {
+      const evictedHash = this.hashes[this.oldestSequence - this.firstSequence] as number;
+      if (this.sequenceByHash.get(evictedHash) === this.oldestSequence) this.sequenceByHash.delete(evictedHash);
     }
-    if (2 * (this.oldest - this.first) <= this.hashes.length) return;
-    this.hashes = this.hashes.slice(this.oldest - this.first);
-    this.first = this.oldest;
+    if (2 * (this.oldestSequence - this.firstSequence) <= this.hashes.length) return;
+    this.hashes = this.hashes.slice(this.oldestSequence - this.firstSequence);
+    this.firstSequence = this.oldestSequence;
   }
 
   /** Removes the hash, and returns whether it was present. */
-  take(hash: number): boolean {
-    return this.numbers.delete(hash);
+  remove(hash: number): boolean {
+    return this.sequenceByHash.delete(hash);
   }
 }
 
-export class S3Fifo implements Policy {
+export class S3Fifo implements EvictionStrategy {
   readonly countsReads = true;
-  private readonly small = new Line();
-  private readonly main = new Line();
-  private readonly ghosts = new Ghosts();
+  private readonly smallQueue = new EvictionQueue();
+  private readonly mainQueue = new EvictionQueue();
+  private readonly ghostQueue = new GhostQueue();
 
-  add(item: Item): void {
-    item.uses = 0;
-    (this.ghosts.take(item.hash) ? this.main : this.small).push(item);
+  add(item: EvictionItem): void {
+    item.useCount = 0;
+    (this.ghostQueue.remove(item.hash) ? this.mainQueue : this.smallQueue).push(item);
   }
 
-  use(item: Item): void {
-    if (item.uses < maxUses) item.uses++;
+  recordUse(item: EvictionItem): void {
+    if (item.useCount < maxUses) item.useCount++;
   }
 
-  takeVictim(): Item | undefined {
-    const { small, main } = this;
+  takeVictim(): EvictionItem | undefined {
+    const { smallQueue, mainQueue } = this;
     for (;;) {
-      const isSmall = small.size > 0 && small.bytes >= smallPart * (small.bytes + main.bytes);
-      const item = (isSmall ? small : main).shift();
+      const isFromSmallQueue =
+        smallQueue.size > 0 && smallQueue.bytes >= smallQueueShare * (smallQueue.bytes + mainQueue.bytes);
+      const item = (isFromSmallQueue ? smallQueue : mainQueue).shift();
       if (item === undefined) return undefined;
-      if (item.uses === 0) {
-        if (isSmall) this.ghosts.add(item.hash, Math.ceil((1 - smallPart) * (small.size + main.size)));
+      if (item.useCount === 0) {
+        if (isFromSmallQueue)
+          this.ghostQueue.add(item.hash, Math.ceil((1 - smallQueueShare) * (smallQueue.size + mainQueue.size)));
         return item;
       }
-      item.uses = isSmall ? 0 : item.uses - 1;
-      main.push(item);
+      item.useCount = isFromSmallQueue ? 0 : item.useCount - 1;
+      mainQueue.push(item);
     }
   }
 }

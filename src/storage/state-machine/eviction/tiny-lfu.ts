@@ -3,10 +3,10 @@
  * was used more often, according to a count-min sketch that also covers evicted keys. The main area is a segmented LRU:
  * an item that is used while on probation becomes protected. The window size is fixed.
  */
-import { type Item, Line, type Policy } from './policy.js';
+import { type EvictionItem, EvictionQueue, type EvictionStrategy } from './policy.js';
 
-const windowPart = 0.01;
-const protectedPart = 0.8;
+const windowShare = 0.01;
+const protectedShare = 0.8;
 const maxCount = 15;
 /** Counts are halved after this many uses per tracked item. */
 const usesPerHalving = 10;
@@ -15,33 +15,34 @@ const countersPerItem = 16;
 const multipliers = [0x9e37_79b1, 0x85eb_ca6b, 0xc2b2_ae35, 0x27d4_eb2f];
 
 /** A count-min sketch of recent uses per key. It may overestimate. */
-class Sketch {
+class CountMinSketch {
   private counters = new Uint8Array(64);
-  private uses = 0;
+  private useCount = 0;
 
-  private placeOf(hash: number, multiplier: number): number {
-    const mixed = Math.imul(hash, multiplier);
-    return (mixed ^ (mixed >>> 15)) & (this.counters.length - 1);
+  private counterIndex(hash: number, multiplier: number): number {
+    const mixedHash = Math.imul(hash, multiplier);
+    return (mixedHash ^ (mixedHash >>> 15)) & (this.counters.length - 1);
   }
 
   countOf(hash: number): number {
     let count = maxCount;
-    for (const each of multipliers) count = Math.min(count, this.counters[this.placeOf(hash, each)] as number);
+    for (const multiplier of multipliers)
+      count = Math.min(count, this.counters[this.counterIndex(hash, multiplier)] as number);
     return count;
   }
 
-  /** Counts a use. `items` is the number of tracked items. */
-  note(hash: number, items: number): void {
-    if (items * countersPerItem > this.counters.length) this.grow();
+  /** Counts a use. `itemCount` is the number of tracked items. */
+  increment(hash: number, itemCount: number): void {
+    if (itemCount * countersPerItem > this.counters.length) this.grow();
     const { counters } = this;
     const count = this.countOf(hash);
-    for (const each of multipliers) {
-      const place = this.placeOf(hash, each);
-      if (counters[place] === count && count < maxCount) counters[place] = count + 1;
+    for (const multiplier of multipliers) {
+      const index = this.counterIndex(hash, multiplier);
+      if (counters[index] === count && count < maxCount) counters[index] = count + 1;
     }
-    if (++this.uses < usesPerHalving * items) return;
-    this.uses >>= 1;
-    for (let at = 0; at < counters.length; at++) counters[at] = (counters[at] as number) >> 1;
+    if (++this.useCount < usesPerHalving * itemCount) return;
+    this.useCount >>= 1;
+    for (let i = 0; i < counters.length; i++) counters[i] = (counters[i] as number) >> 1;
   }
 
   /** Doubles the sketch. Both halves start as copies, so every key keeps its counts. */
@@ -53,45 +54,46 @@ class Sketch {
   }
 }
 
-export class TinyLfu implements Policy {
+export class TinyLfu implements EvictionStrategy {
   readonly countsReads = true;
-  private readonly window = new Line();
-  private readonly probation = new Line();
-  private readonly protected = new Line();
-  private readonly sketch = new Sketch();
+  private readonly window = new EvictionQueue();
+  private readonly probation = new EvictionQueue();
+  private readonly protected = new EvictionQueue();
+  private readonly sketch = new CountMinSketch();
 
   private get bytes(): number {
     return this.window.bytes + this.probation.bytes + this.protected.bytes;
   }
 
-  private count({ hash }: Item): void {
-    this.sketch.note(hash, this.window.size + this.probation.size + this.protected.size);
+  private countUse({ hash }: EvictionItem): void {
+    this.sketch.increment(hash, this.window.size + this.probation.size + this.protected.size);
   }
 
-  add(item: Item): void {
+  add(item: EvictionItem): void {
     const { window } = this;
     window.push(item);
-    this.count(item);
+    this.countUse(item);
     // There was free space, so items leave the window without displacing any other.
-    while (window.size > 1 && window.bytes > windowPart * this.bytes) this.probation.push(window.oldest as Item);
+    while (window.size > 1 && window.bytes > windowShare * this.bytes)
+      this.probation.push(window.oldest as EvictionItem);
   }
 
-  use(item: Item): void {
-    this.count(item);
-    (item.line === this.window ? this.window : this.protected).push(item);
-    const maxBytes = protectedPart * (this.bytes - this.window.bytes);
-    while (this.protected.bytes > maxBytes) this.probation.push(this.protected.oldest as Item);
+  recordUse(item: EvictionItem): void {
+    this.countUse(item);
+    (item.queue === this.window ? this.window : this.protected).push(item);
+    const maxBytes = protectedShare * (this.bytes - this.window.bytes);
+    while (this.protected.bytes > maxBytes) this.probation.push(this.protected.oldest as EvictionItem);
   }
 
-  takeVictim(): Item | undefined {
+  takeVictim(): EvictionItem | undefined {
     const { window, sketch } = this;
-    const main = this.probation.size > 0 ? this.probation : this.protected;
+    const mainQueue = this.probation.size > 0 ? this.probation : this.protected;
     const candidate = window.oldest;
-    if (candidate === undefined) return main.shift();
-    if (main.oldest === undefined || sketch.countOf(candidate.hash) <= sketch.countOf(main.oldest.hash)) {
+    if (candidate === undefined) return mainQueue.shift();
+    if (mainQueue.oldest === undefined || sketch.countOf(candidate.hash) <= sketch.countOf(mainQueue.oldest.hash)) {
       return window.shift();
     }
     this.probation.push(candidate);
-    return main.shift();
+    return mainQueue.shift();
   }
 }

@@ -6,10 +6,10 @@ import { isRemoved } from '../records/versions.js';
 import { type FieldIndex, fieldKey, fieldRecord } from './field-keys.js';
 
 /** The value and the expiry time of a key. */
-export type Held = { readonly value: Buffer; readonly expiresAtMs: number };
+export type IndexableValue = { readonly value: Buffer; readonly expiresAtMs: number };
 
 /** Undefined for a missing or removed key. An expired key counts as present until it is removed. */
-export const heldIn = (stored: StoredValue | undefined): Held | undefined =>
+export const indexableValueOf = (stored: StoredValue | undefined): IndexableValue | undefined =>
   stored === undefined || isRemoved(stored) ? undefined : { value: valueIn(stored), expiresAtMs: stored.expiresAtMs };
 
 /** Index records by engine key as a string. */
@@ -21,14 +21,16 @@ const noEntries: FieldEntries = new Map();
 export function fieldEntries(
   indexes: readonly FieldIndex[],
   key: Buffer,
-  held: Held | undefined,
+  indexable: IndexableValue | undefined,
 ): readonly FieldEntries[] {
-  if (held === undefined) return indexes.map(() => noEntries);
-  const { value, expiresAtMs } = held;
+  if (indexable === undefined) return indexes.map(() => noEntries);
+  const { value, expiresAtMs } = indexable;
   const sources = indexes.map(({ source }) => source);
-  return entriesOf(sources, key, value).map((entries, at) => {
-    const index = indexes[at] as FieldIndex;
-    const nameOf = (entry: Buffer): string => mapKey(fieldKey(index, Buffer.concat([entry, key])));
-    return new Map(entries.map((entry, place) => [nameOf(entry), fieldRecord(entries, place, expiresAtMs)]));
+  return entriesOf(sources, key, value).map((entries, i) => {
+    const index = indexes[i] as FieldIndex;
+    const entryNameOf = (entry: Buffer): string => mapKey(fieldKey(index, Buffer.concat([entry, key])));
+    return new Map(
+      entries.map((entry, entryIndex) => [entryNameOf(entry), fieldRecord(entries, entryIndex, expiresAtMs)]),
+    );
   });
 }

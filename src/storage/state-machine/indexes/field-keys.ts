@@ -9,10 +9,10 @@
  * next entry of the same key. The latter let a query return a key once, however many of its entries match.
  */
 import { type BucketId, emptyBytes } from '../../../base/index.js';
-import type { Places, Source } from '../../../protocol/indexes/index.js';
+import type { IndexKeyRange, IndexSource } from '../../../protocol/indexes/index.js';
 
 const fieldTag = 0x66;
-export const placeAt = 9;
+export const entryPositionOffset = 9;
 const plainFlag = 1;
 const expiresFlag = 2;
 const neighboursFlag = 4;
@@ -23,17 +23,17 @@ export type FieldIndex = {
   readonly id: number;
   /** The indexed expression, as the user wrote it. */
   readonly on: string;
-  readonly source: Source;
+  readonly source: IndexSource;
 };
 
 type IndexName = Pick<FieldIndex, 'bucketId' | 'id'>;
 
-export function fieldKey({ bucketId, id }: IndexName, place: Buffer = emptyBytes): Buffer {
-  const bytes = Buffer.allocUnsafe(placeAt + place.length);
+export function fieldKey({ bucketId, id }: IndexName, entryPosition: Buffer = emptyBytes): Buffer {
+  const bytes = Buffer.allocUnsafe(entryPositionOffset + entryPosition.length);
   bytes[0] = fieldTag;
   bytes.writeUInt16BE(bucketId, 1);
   bytes.writeUIntBE(id, 3, 6);
-  place.copy(bytes, placeAt);
+  entryPosition.copy(bytes, entryPositionOffset);
   return bytes;
 }
 
@@ -46,30 +46,30 @@ export const indexOfFieldKey = (key: Buffer): IndexName => ({
 });
 
 /** The range of an index's entries, without its definition record. */
-export const fieldRange = (index: IndexName): Places => ({
+export const fieldRange = (index: IndexName): IndexKeyRange => ({
   gte: fieldKey(index, Buffer.alloc(1)),
   lt: fieldKey(index, Buffer.alloc(1, 0xff)),
 });
 
 const plainRecord = Buffer.from([plainFlag]);
 
-/** The record for entry `at` of a key's sorted entries. */
-export function fieldRecord(entries: readonly Buffer[], at: number, expiresAtMs: number): Buffer {
+/** The record for entry `entryIndex` of a key's sorted entries. */
+export function fieldRecord(entries: readonly Buffer[], entryIndex: number, expiresAtMs: number): Buffer {
   if (entries.length === 1 && expiresAtMs === 0) return plainRecord;
   const flags = plainFlag | (expiresAtMs > 0 ? expiresFlag : 0) | (entries.length > 1 ? neighboursFlag : 0);
-  const pieces: Buffer[] = [Buffer.from([flags])];
+  const chunks: Buffer[] = [Buffer.from([flags])];
   if (expiresAtMs > 0) {
-    const expires = Buffer.allocUnsafe(6);
-    expires.writeUIntBE(expiresAtMs, 0, 6);
-    pieces.push(expires);
+    const expiryField = Buffer.allocUnsafe(6);
+    expiryField.writeUIntBE(expiresAtMs, 0, 6);
+    chunks.push(expiryField);
   }
   if (entries.length > 1) {
-    const before = entries[at - 1] ?? emptyBytes;
-    const length = Buffer.allocUnsafe(2);
-    length.writeUInt16BE(before.length);
-    pieces.push(length, before, entries[at + 1] ?? emptyBytes);
+    const previousEntry = entries[entryIndex - 1] ?? emptyBytes;
+    const lengthField = Buffer.allocUnsafe(2);
+    lengthField.writeUInt16BE(previousEntry.length);
+    chunks.push(lengthField, previousEntry, entries[entryIndex + 1] ?? emptyBytes);
   }
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
 /** Whether the entry's key has not expired at `nowMs`. */
@@ -77,12 +77,12 @@ export const isRecordLive = (record: Buffer, nowMs: number): boolean =>
   ((record[0] as number) & expiresFlag) === 0 || record.readUIntBE(1, 6) > nowMs;
 
 /** Whether this is the first entry of its key within the range, or the last one if `reverse` is set. */
-export function isFirstWithin(record: Buffer, { gte, lt }: Places, reverse: boolean): boolean {
+export function isFirstWithin(record: Buffer, { gte, lt }: IndexKeyRange, reverse: boolean): boolean {
   const flags = record[0] as number;
   if ((flags & neighboursFlag) === 0) return true;
-  const lengthAt = (flags & expiresFlag) === 0 ? 1 : 7;
-  const beforeAt = lengthAt + 2;
-  const behindAt = beforeAt + record.readUInt16BE(lengthAt);
-  if (reverse) return behindAt === record.length || Buffer.compare(record.subarray(behindAt), lt) >= 0;
-  return behindAt === beforeAt || Buffer.compare(record.subarray(beforeAt, behindAt), gte) < 0;
+  const lengthOffset = (flags & expiresFlag) === 0 ? 1 : 7;
+  const previousOffset = lengthOffset + 2;
+  const nextOffset = previousOffset + record.readUInt16BE(lengthOffset);
+  if (reverse) return nextOffset === record.length || Buffer.compare(record.subarray(nextOffset), lt) >= 0;
+  return nextOffset === previousOffset || Buffer.compare(record.subarray(previousOffset, nextOffset), gte) < 0;
 }

@@ -15,7 +15,7 @@ export class IndexChanges {
   private readonly records = new Map<string, Buffer | null>();
   private readonly names: string[] = [];
   private isSorted = true;
-  private writing: { readonly batch: EngineBatch; next: number } | undefined;
+  private writeCursor: { readonly batch: EngineBatch; nextIndex: number } | undefined;
   bytes = 0;
 
   get size(): number {
@@ -33,7 +33,7 @@ export class IndexChanges {
   }
 
   /** The changes in [`gte`, `lt`), in order. */
-  within(gte: string, lt: string): readonly EntryChange[] {
+  changesInRange(gte: string, lt: string): readonly EntryChange[] {
     if (!this.isSorted) this.names.sort();
     this.isSorted = true;
     const start = lowerBound(this.names, (name) => name < gte);
@@ -45,23 +45,23 @@ export class IndexChanges {
   beginWriting(batch: EngineBatch): void {
     if (!this.isSorted) this.names.sort();
     this.isSorted = true;
-    this.writing = { batch, next: 0 };
+    this.writeCursor = { batch, nextIndex: 0 };
   }
 
   /** Puts up to `count` more changes into the batch, and returns the unused part of `count`. */
   write(count: number): number {
     const { names, records } = this;
-    const writing = this.writing;
-    if (writing === undefined) return count;
-    const end = Math.min(names.length, writing.next + count);
-    const left = count - (end - writing.next);
-    for (; writing.next < end; writing.next++) {
-      const name = names[writing.next] as string;
+    const writeCursor = this.writeCursor;
+    if (writeCursor === undefined) return count;
+    const end = Math.min(names.length, writeCursor.nextIndex + count);
+    const remainingCount = count - (end - writeCursor.nextIndex);
+    for (; writeCursor.nextIndex < end; writeCursor.nextIndex++) {
+      const name = names[writeCursor.nextIndex] as string;
       const record = records.get(name);
       const key = Buffer.from(name, 'latin1');
-      if (record == null) writing.batch.delete(key);
-      else writing.batch.put(key, record);
+      if (record == null) writeCursor.batch.delete(key);
+      else writeCursor.batch.put(key, record);
     }
-    return left;
+    return remainingCount;
   }
 }

@@ -20,13 +20,13 @@ export type AttachedKey = {
   readonly isLegacy: boolean;
 };
 
-export type Lease = {
+export type ShardLease = {
   readonly bucketId: BucketId;
   readonly name: Buffer;
   /** The revision of the grant, which identifies the lease within the shard. */
   readonly revision: number;
   readonly ttlMs: number;
-  readonly isOver: boolean;
+  readonly isEnded: boolean;
   /** Whether the lease was granted before feature level 15 and is not migrated yet. */
   readonly isLegacy: boolean;
   /** The attached keys, in write order. */
@@ -34,12 +34,12 @@ export type Lease = {
 };
 
 /** The offset of the revision in a record's key. */
-const revisionAt = 4;
+const revisionOffset = 4;
 const leaseHeaderBytes = 9;
 const keyHeaderBytes = 8;
 const legacyKeyBytes = 10;
-const overFlag = 1;
-const currentFlag = 2;
+const endedFlag = 1;
+const currentFormatFlag = 2;
 
 export function attachedRecordKey(shardId: ShardId, { revision, bucketId, key, isLegacy }: AttachedKey): Buffer {
   const bytes = systemKey(shardId, SystemKind.LeasedKeys, revision, isLegacy ? 0 : 2 + key.length);
@@ -49,25 +49,25 @@ export function attachedRecordKey(shardId: ShardId, { revision, bucketId, key, i
   return bytes;
 }
 
-export function encodeLeaseRecord({ ttlMs, isOver, isLegacy, bucketId, name }: Omit<Lease, 'keys'>): Buffer {
+export function encodeLeaseRecord({ ttlMs, isEnded, isLegacy, bucketId, name }: Omit<ShardLease, 'keys'>): Buffer {
   const bytes = Buffer.allocUnsafe(leaseHeaderBytes + name.length);
   writeU48(bytes, ttlMs, 0);
-  bytes[6] = (isOver ? overFlag : 0) | (isLegacy ? 0 : currentFlag);
+  bytes[6] = (isEnded ? endedFlag : 0) | (isLegacy ? 0 : currentFormatFlag);
   writeU16(bytes, bucketId, 7);
   copyBytes(name, bytes, leaseHeaderBytes);
   return bytes;
 }
 
-export const decodeLeaseRecord = (key: Buffer, record: Buffer): Omit<Lease, 'keys'> => ({
-  revision: u48At(key, revisionAt),
+export const decodeLeaseRecord = (key: Buffer, record: Buffer): Omit<ShardLease, 'keys'> => ({
+  revision: u48At(key, revisionOffset),
   ttlMs: u48At(record, 0),
-  isOver: ((record[6] as number) & overFlag) !== 0,
-  isLegacy: ((record[6] as number) & currentFlag) === 0,
+  isEnded: ((record[6] as number) & endedFlag) !== 0,
+  isLegacy: ((record[6] as number) & currentFormatFlag) === 0,
   bucketId: u16At(record, 7) as BucketId,
   name: Buffer.from(record.subarray(leaseHeaderBytes)),
 });
 
-export function encodeAttachedKey({ revision }: Pick<Lease, 'revision'>, { bucketId, key }: AttachedKey): Buffer {
+export function encodeAttachedKey({ revision }: Pick<ShardLease, 'revision'>, { bucketId, key }: AttachedKey): Buffer {
   const bytes = Buffer.allocUnsafe(keyHeaderBytes + key.length);
   writeU48(bytes, revision, 0);
   writeU16(bytes, bucketId, 6);
@@ -76,7 +76,7 @@ export function encodeAttachedKey({ revision }: Pick<Lease, 'revision'>, { bucke
 }
 
 export const decodeAttachedKey = (key: Buffer, record: Buffer): AttachedKey & { readonly leaseRevision: number } => ({
-  revision: u48At(key, revisionAt),
+  revision: u48At(key, revisionOffset),
   isLegacy: key.length === legacyKeyBytes,
   leaseRevision: u48At(record, 0),
   bucketId: u16At(record, 6) as BucketId,

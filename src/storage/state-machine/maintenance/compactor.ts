@@ -8,10 +8,10 @@
  * 3. The deletion samples survive a restart, except for the last seconds before a crash.
  */
 import { append, type Clock, emptyBytes, systemShardId, type Timer } from '../../../base/index.js';
-import type { DeletionSample, Deletions, Engine, EngineRange } from '../../engine/index.js';
-import { readAllSoundly } from '../records/isolated-reads.js';
+import type { DeletionSample, DeletionSampler, Engine, EngineRange } from '../../engine/index.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { isSystemKey, SystemKind, systemKey } from '../records/keys.js';
-import { firstKey, pages, writeBatch } from '../records/ranges.js';
+import { firstKey, readPages, writeBatch } from '../records/ranges.js';
 
 const checkEveryMs = 500;
 /** Fewer tombstones are not worth a compaction: skipping them costs less than the rest of a request. */
@@ -25,7 +25,7 @@ const baseDelayMs = 30_000;
  * A range with more live keys per deleted key than this is not compacted, because the live keys dominate the time of a
  * scan.
  */
-const maxKeysForDeleted = 0.25;
+const maxLiveKeysPerDeletion = 0.25;
 /**
  * The pause after a compaction, as a multiple of its duration. It is longer after few deletions, because a compaction
  * rewrites whole files regardless.
@@ -38,13 +38,13 @@ const maxPauseMs = 45_000;
 const maxPostponedMs = 120_000;
 const backoffAfterFailureMs = 60_000;
 const maxRangeBytes = 64 * 1024 * 1024;
-const spareBytes = 32 * 1024 * 1024;
+const safetyMarginBytes = 32 * 1024 * 1024;
 
-const recordKey = systemKey(systemShardId, SystemKind.Deletions);
+const samplesRecordKey = systemKey(systemShardId, SystemKind.Deletions);
 
-export type CompactorParts = {
+export type CompactorDeps = {
   readonly engine: Engine;
-  readonly deletions: Deletions;
+  readonly deletions: DeletionSampler;
   readonly clock: Clock;
   /** Returns the free disk space. */
   readonly freeBytes: () => Promise<number>;
@@ -52,7 +52,8 @@ export type CompactorParts = {
   readonly isDeleting?: () => boolean;
 };
 
-const countIn = (samples: readonly DeletionSample[]): number => samples.reduce((sum, { count }) => sum + count, 0);
+const totalDeletions = (samples: readonly DeletionSample[]): number =>
+  samples.reduce((sum, { count }) => sum + count, 0);
 
 /**
  * Every write load deletes outcome records, and a compaction of their range would rewrite all of levels 0 and 1. No request
@@ -69,49 +70,49 @@ const rangeOf = (samples: readonly DeletionSample[]): EngineRange => ({
 
 export class Compactor {
   private timer: Timer | undefined;
-  private stopped = false;
-  private running: Promise<void> = Promise.resolve();
+  private isStopped = false;
+  private runPromise: Promise<void> = Promise.resolve();
   /** The ranges that were found worth compacting and are not compacted yet. */
-  private ranges: (readonly DeletionSample[])[] = [];
-  private searchedMs: number;
+  private pendingRanges: (readonly DeletionSample[])[] = [];
+  private lastSearchMs: number;
   private pausedUntilMs = 0;
   /** The time spent compacting the ranges of the last search. */
-  private workedMs = 0;
+  private compactionTimeMs = 0;
   private savedCount = 0;
   /** The last time at which no mass deletion was running, or a search was made. */
-  private unhinderedMs: number;
+  private lastUnblockedMs: number;
 
-  constructor(private readonly parts: CompactorParts) {
-    this.searchedMs = parts.clock.nowMs();
-    this.unhinderedMs = this.searchedMs;
+  constructor(private readonly deps: CompactorDeps) {
+    this.lastSearchMs = deps.clock.nowMs();
+    this.lastUnblockedMs = this.lastSearchMs;
   }
 
   async start(): Promise<void> {
-    const { engine, deletions } = this.parts;
-    const [record] = await readAllSoundly(engine, [recordKey]).catch(() => []);
+    const { engine, deletions } = this.deps;
+    const [record] = await readAllOrThrow(engine, [samplesRecordKey]).catch(() => []);
     if (record !== undefined) deletions.add(decodeSamples(record));
-    this.savedCount = countIn(this.samplesToSave);
-    this.schedule();
+    this.savedCount = totalDeletions(this.samplesToSave);
+    this.scheduleCheck();
   }
 
   /** Resolves once the compactor no longer uses the engine. */
   async stop(): Promise<void> {
-    this.stopped = true;
+    this.isStopped = true;
     this.timer?.cancel();
-    await this.running;
+    await this.runPromise;
     // If the disk is full, the next start merely lacks some samples.
-    await this.saveChanged(1).catch(() => {});
+    await this.saveIfChanged(1).catch(() => {});
   }
 
-  private schedule(): void {
-    if (this.stopped) return;
-    this.timer = this.parts.clock.after(checkEveryMs, () => {
-      this.running = this.look().then(
-        () => this.schedule(),
+  private scheduleCheck(): void {
+    if (this.isStopped) return;
+    this.timer = this.deps.clock.after(checkEveryMs, () => {
+      this.runPromise = this.compactIfDue().then(
+        () => this.scheduleCheck(),
         // Errors are ignored: compaction is optional, and reads report damaged data.
         () => {
-          this.pausedUntilMs = this.parts.clock.nowMs() + backoffAfterFailureMs;
-          this.schedule();
+          this.pausedUntilMs = this.deps.clock.nowMs() + backoffAfterFailureMs;
+          this.scheduleCheck();
         },
       );
     });
@@ -122,35 +123,35 @@ export class Compactor {
    * long-deleted keys do not stay on disk for no gain.
    */
   private get samplesToSave(): readonly DeletionSample[] {
-    const { deletions } = this.parts;
-    const waiting = this.ranges.flat();
-    return deletions.count < minDeletions ? waiting : [...waiting, ...deletions.noted];
+    const { deletions } = this.deps;
+    const pendingSamples = this.pendingRanges.flat();
+    return deletions.count < minDeletions ? pendingSamples : [...pendingSamples, ...deletions.sortedSamples];
   }
 
-  private async saveChanged(minChange: number): Promise<void> {
-    if (Math.abs(countIn(this.samplesToSave) - this.savedCount) >= minChange) await this.save();
+  private async saveIfChanged(minChange: number): Promise<void> {
+    if (Math.abs(totalDeletions(this.samplesToSave) - this.savedCount) >= minChange) await this.saveSamples();
   }
 
-  private async look(): Promise<void> {
-    const nowMs = this.parts.clock.nowMs();
-    const isDeleting = this.parts.isDeleting?.() === true;
-    if (!isDeleting) this.unhinderedMs = nowMs;
-    const isPostponed = isDeleting && nowMs < this.unhinderedMs + maxPostponedMs;
+  private async compactIfDue(): Promise<void> {
+    const nowMs = this.deps.clock.nowMs();
+    const isDeleting = this.deps.isDeleting?.() === true;
+    if (!isDeleting) this.lastUnblockedMs = nowMs;
+    const isPostponed = isDeleting && nowMs < this.lastUnblockedMs + maxPostponedMs;
     if (nowMs >= this.pausedUntilMs) {
-      if (this.ranges.length === 0 && !isPostponed && this.isDue(nowMs)) await this.findRanges();
-      if (this.ranges.length > 0 && !this.stopped) await this.compactNext();
+      if (this.pendingRanges.length === 0 && !isPostponed && this.isDue(nowMs)) await this.findRanges();
+      if (this.pendingRanges.length > 0 && !this.isStopped) await this.compactNext();
     }
-    await this.saveChanged(minDeletions);
+    await this.saveIfChanged(minDeletions);
   }
 
   private isDue(nowMs: number): boolean {
-    const { count } = this.parts.deletions;
-    const waitedMs = nowMs - this.searchedMs;
-    const times = Math.min(maxPauseFactor, pauseFactor * Math.max(1, manyDeletions / count));
+    const { count } = this.deps.deletions;
+    const waitedMs = nowMs - this.lastSearchMs;
+    const pauseMultiplier = Math.min(maxPauseFactor, pauseFactor * Math.max(1, manyDeletions / count));
     return (
       count >= minDeletions &&
       count * waitedMs >= minDeletions * baseDelayMs &&
-      waitedMs >= Math.min(maxPauseMs, times * this.workedMs)
+      waitedMs >= Math.min(maxPauseMs, pauseMultiplier * this.compactionTimeMs)
     );
   }
 
@@ -159,87 +160,91 @@ export class Compactor {
    * compacting into ranges of up to `maxRangeBytes`.
    */
   private async findRanges(): Promise<void> {
-    const { engine, deletions, clock } = this.parts;
-    const samples = onceDeleted(deletions.take()).filter(({ key }) => !isOutcomeRecord(key));
-    this.searchedMs = clock.nowMs();
-    this.unhinderedMs = this.searchedMs;
-    this.workedMs = 0;
-    let open: DeletionSample[] = [];
-    const close = (): void => {
-      if (open.length > 0) this.ranges.push(open);
-      open = [];
+    const { engine, deletions, clock } = this.deps;
+    const samples = withoutRepeatedKeys(deletions.drain()).filter(({ key }) => !isOutcomeRecord(key));
+    this.lastSearchMs = clock.nowMs();
+    this.lastUnblockedMs = this.lastSearchMs;
+    this.compactionTimeMs = 0;
+    let currentRange: DeletionSample[] = [];
+    const closeRange = (): void => {
+      if (currentRange.length > 0) this.pendingRanges.push(currentRange);
+      currentRange = [];
     };
     // An iterator steps over all tombstones up to the next live key, even past the end of its range. Groups before that
     // key get no iterator of their own, or a dropped bucket would cost time in proportion to the square of its size.
     let deletedBelow: Buffer = emptyBytes;
-    for (const some of groupsOf(samples)) {
-      const { gte, lt } = rangeOf(some);
+    for (const group of groupsOf(samples)) {
+      const { gte, lt } = rangeOf(group);
       if (Buffer.compare(deletedBelow, gte) < 0) {
-        const rest = { ...rangeOf(samples), gte };
-        deletedBelow = (await firstKey(engine, rest)) ?? rest.lt;
+        const remainingRange = { ...rangeOf(samples), gte };
+        deletedBelow = (await firstKey(engine, remainingRange)) ?? remainingRange.lt;
       }
-      if (Buffer.compare(deletedBelow, lt) < 0 && !(await this.isMostlyDeleted(some))) {
-        close();
+      if (Buffer.compare(deletedBelow, lt) < 0 && !(await this.isMostlyDeleted(group))) {
+        closeRange();
         continue;
       }
-      if (open.length > 0 && (await this.bytesOf([...open, ...some])) > maxRangeBytes) close();
-      append(open, some);
+      if (currentRange.length > 0 && (await this.bytesOf([...currentRange, ...group])) > maxRangeBytes) closeRange();
+      append(currentRange, group);
     }
-    close();
+    closeRange();
   }
 
   private async isMostlyDeleted(samples: readonly DeletionSample[]): Promise<boolean> {
-    const maxKeys = countIn(samples) * maxKeysForDeleted;
-    let keys = 0;
-    for await (const pairs of pages(this.parts.engine, rangeOf(samples))) {
-      keys += pairs.length;
-      if (keys > maxKeys) return false;
+    const maxKeys = totalDeletions(samples) * maxLiveKeysPerDeletion;
+    let liveKeyCount = 0;
+    for await (const pairs of readPages(this.deps.engine, rangeOf(samples))) {
+      liveKeyCount += pairs.length;
+      if (liveKeyCount > maxKeys) return false;
     }
     return true;
   }
 
   private async bytesOf(samples: readonly DeletionSample[]): Promise<number> {
     const { gte, lt } = rangeOf(samples);
-    return (await this.parts.engine.approximateBytes(gte, lt)) ?? 0;
+    return (await this.deps.engine.approximateBytes(gte, lt)) ?? 0;
   }
 
   private async compactNext(): Promise<void> {
-    const { engine, clock, freeBytes } = this.parts;
-    const samples = this.ranges[0] as readonly DeletionSample[];
-    const beganMs = clock.nowMs();
+    const { engine, clock, freeBytes } = this.deps;
+    const samples = this.pendingRanges[0] as readonly DeletionSample[];
+    const startedMs = clock.nowMs();
     if ((await freeBytes()) < (await this.neededBytes(samples))) {
-      this.pausedUntilMs = beganMs + backoffAfterFailureMs;
+      this.pausedUntilMs = startedMs + backoffAfterFailureMs;
       return;
     }
     const range = rangeOf(samples);
     await engine.compactRange(range.gte, range.lt);
-    this.ranges.shift();
+    this.pendingRanges.shift();
     // RocksDB drops the tombstones only after another batch and the end of an iterator (`Engine.compactRange`).
-    await this.save();
+    await this.saveSamples();
     await firstKey(engine, range);
     const endedMs = clock.nowMs();
-    this.workedMs += endedMs - beganMs;
-    this.pausedUntilMs = endedMs + Math.min(maxPauseMs, pauseFactor * (endedMs - beganMs));
+    this.compactionTimeMs += endedMs - startedMs;
+    this.pausedUntilMs = endedMs + Math.min(maxPauseMs, pauseFactor * (endedMs - startedMs));
   }
 
   /** The free space that a compaction needs. It rewrites whole files, and removes the old ones only afterwards. */
   private async neededBytes(samples: readonly DeletionSample[]): Promise<number> {
     const { gte, lt } = rangeOf(samples);
-    let known = 0;
-    let unknown = 0;
-    for (const { bytes, keys } of this.parts.engine.tables()) {
-      if (keys === undefined) unknown += bytes;
-      else if (Buffer.compare(keys.gte, lt) < 0 && Buffer.compare(keys.lte, gte) >= 0) known += bytes;
+    let overlappingBytes = 0;
+    let unknownRangeBytes = 0;
+    for (const { bytes, keys } of this.deps.engine.tables()) {
+      if (keys === undefined) unknownRangeBytes += bytes;
+      else if (Buffer.compare(keys.gte, lt) < 0 && Buffer.compare(keys.lte, gte) >= 0) overlappingBytes += bytes;
     }
-    return known + Math.min(unknown, 2 * (await this.bytesOf(samples)) + spareBytes) + spareBytes;
+    return (
+      overlappingBytes +
+      Math.min(unknownRangeBytes, 2 * (await this.bytesOf(samples)) + safetyMarginBytes) +
+      safetyMarginBytes
+    );
   }
 
-  private async save(): Promise<void> {
-    const { engine } = this.parts;
+  private async saveSamples(): Promise<void> {
+    const { engine } = this.deps;
     const samples = this.samplesToSave;
-    this.savedCount = countIn(samples);
+    this.savedCount = totalDeletions(samples);
     const batch = engine.batch();
-    batch.put(recordKey, encodeSamples(samples));
+    batch.put(samplesRecordKey, encodeSamples(samples));
     await writeBatch(batch, true);
   }
 }
@@ -248,10 +253,8 @@ export class Compactor {
  * Drops keys that were sampled more than once. A key that is repeatedly written and deleted leaves one tombstone, not
  * many.
  */
-const onceDeleted = (samples: readonly DeletionSample[]): readonly DeletionSample[] =>
-  samples.filter(
-    ({ key }, at) => samples[at - 1]?.key.equals(key) !== true && samples[at + 1]?.key.equals(key) !== true,
-  );
+const withoutRepeatedKeys = (samples: readonly DeletionSample[]): readonly DeletionSample[] =>
+  samples.filter(({ key }, i) => samples[i - 1]?.key.equals(key) !== true && samples[i + 1]?.key.equals(key) !== true);
 
 /** Divides sorted samples into groups of at least `minDeletions` deletions. The remainder joins the last group. */
 function groupsOf(samples: readonly DeletionSample[]): readonly (readonly DeletionSample[])[] {
@@ -272,14 +275,14 @@ function groupsOf(samples: readonly DeletionSample[]): readonly (readonly Deleti
 
 /** The format is `version:u8 (count:u32 length:u8 key)*`. */
 function encodeSamples(samples: readonly DeletionSample[]): Buffer {
-  const parts: Buffer[] = [Buffer.from([recordVersion])];
+  const chunks: Buffer[] = [Buffer.from([recordVersion])];
   for (const { key, count } of samples) {
-    const head = Buffer.alloc(5);
-    head.writeUInt32BE(count);
-    head[4] = key.length;
-    parts.push(head, key);
+    const header = Buffer.alloc(5);
+    header.writeUInt32BE(count);
+    header[4] = key.length;
+    chunks.push(header, key);
   }
-  return Buffer.concat(parts);
+  return Buffer.concat(chunks);
 }
 
 const recordVersion = 1;
@@ -288,10 +291,10 @@ const recordVersion = 1;
 function decodeSamples(record: Buffer): readonly DeletionSample[] {
   const samples: DeletionSample[] = [];
   if (record[0] !== recordVersion) return samples;
-  for (let at = 1; at + 5 < record.length; ) {
-    const end = at + 5 + (record[at + 4] as number);
-    samples.push({ key: Buffer.from(record.subarray(at + 5, end)), count: record.readUInt32BE(at) });
-    at = end;
+  for (let offset = 1; offset + 5 < record.length; ) {
+    const end = offset + 5 + (record[offset + 4] as number);
+    samples.push({ key: Buffer.from(record.subarray(offset + 5, end)), count: record.readUInt32BE(offset) });
+    offset = end;
   }
   return samples;
 }

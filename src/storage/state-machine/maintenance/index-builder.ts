@@ -2,14 +2,14 @@
  * Backfills a secondary index with a shard's existing keys, one range of the ring at a time, while the shard keeps
  * serving.
  *
- * Invariant: a write that is applied while a range is being read overrides what was read (`ShardIndex.meanwhile`).
+ * Invariant: a write that is applied while a range is being read overrides what was read (`ShardIndex.concurrentWrites`).
  */
-import { BackgroundWork, type Clock, emptyBytes } from '../../../base/index.js';
+import { BackgroundPacer, type Clock, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
 import { type FieldEntries, fieldEntries } from '../indexes/field-entries.js';
-import { notBegun, type ShardIndex } from '../indexes/shard-indexes.js';
-import { type Arc, dataName, ringPlaceAt } from '../records/keys.js';
+import { buildNotStarted, type ShardIndex } from '../indexes/shard-indexes.js';
+import { type Arc, dataKeyString, ringPositionOffset } from '../records/keys.js';
 import { isRemoved } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -19,82 +19,87 @@ const rangeBytes = 256 * 1024;
 /** The number of pairs that are indexed before yielding to the event loop. */
 const pairsPerSlice = 64;
 
-export type IndexBuilderParts = {
+export type IndexBuilderDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
 };
 
 /** The share of the shard that the index covers, from 0 to 1. */
-export function builtPart({ upTo }: Pick<ShardIndex, 'upTo'>, { start, end }: Arc): number {
-  if (upTo === undefined) return 1;
-  return upTo.length === 0 ? 0 : (upTo.readUInt32BE(0) - start) / (end - start);
+export function builtFraction({ builtUpTo }: Pick<ShardIndex, 'builtUpTo'>, { start, end }: Arc): number {
+  if (builtUpTo === undefined) return 1;
+  return builtUpTo.length === 0 ? 0 : (builtUpTo.readUInt32BE(0) - start) / (end - start);
 }
 
 export class IndexBuilder {
-  private readonly work: BackgroundWork;
-  private giveUp: () => void = () => {};
+  private readonly pacer: BackgroundPacer;
+  private abortWait: () => void = () => {};
 
-  constructor(private readonly parts: IndexBuilderParts) {
-    this.work = new BackgroundWork(parts.clock);
+  constructor(private readonly deps: IndexBuilderDeps) {
+    this.pacer = new BackgroundPacer(deps.clock);
   }
 
   /** Abandons a build step that is waiting for the write pipeline. */
   stop(): void {
-    this.giveUp();
+    this.abortWait();
   }
 
   /**
-   * Indexes the next range. `goesOn` tells whether the shard still has the index and may be written to. Rejects with
+   * Indexes the next range. `shouldContinue` tells whether the shard still has the index and may be written to. Rejects with
    * CORRUPT on damage.
    */
-  async buildNext(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<void> {
-    const { pipeline } = this.parts;
-    const meanwhile = new Map<string, FieldEntries>();
-    building.meanwhile = meanwhile;
+  async buildNext(shard: ShardState, shardIndex: ShardIndex, shouldContinue: () => boolean): Promise<void> {
+    const { pipeline } = this.deps;
+    const concurrentWrites = new Map<string, FieldEntries>();
+    shardIndex.concurrentWrites = concurrentWrites;
     try {
-      const found = await this.read(shard, building, goesOn);
-      if (found === undefined) return;
-      const entries = await this.entriesOf(building, found.pairs);
-      if (!goesOn()) return;
-      const upTo = found.upTo.length === 0 ? undefined : Buffer.from(found.upTo);
-      for (const [name, changed] of meanwhile) if (isUpTo(name, upTo)) entries.set(name, changed);
-      const { indexChanges } = pipeline.pendingOf(shard);
+      const range = await this.readNextRange(shard, shardIndex, shouldContinue);
+      if (range === undefined) return;
+      const entries = await this.entriesOf(shardIndex, range.pairs);
+      if (!shouldContinue()) return;
+      const upTo = range.upTo.length === 0 ? undefined : Buffer.from(range.upTo);
+      for (const [name, changedEntries] of concurrentWrites) if (isUpTo(name, upTo)) entries.set(name, changedEntries);
+      const { indexChanges } = pipeline.pendingWritesOf(shard);
       for (const records of entries.values()) for (const [name, record] of records) indexChanges.set(name, record);
-      building.upTo = upTo;
-      if (shard.indexes !== undefined) shard.indexes.isChanged = true;
-      pipeline.touch(shard);
+      shardIndex.builtUpTo = upTo;
+      if (shard.indexes !== undefined) shard.indexes.isDirty = true;
+      pipeline.markDirty(shard);
     } finally {
-      building.meanwhile = undefined;
+      shardIndex.concurrentWrites = undefined;
     }
-    await this.work.rest();
+    await this.pacer.pace();
   }
 
   /**
    * Reads the next range at the moment when the engine has everything applied so far. Resolves to undefined if the
    * build is stopped first.
    */
-  private read(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<ShardRangeResult | undefined> {
-    const { engine, clock, pipeline } = this.parts;
-    const query = { after: building.upTo ?? notBegun, upTo: emptyBytes, maxBytes: rangeBytes };
+  private readNextRange(
+    shard: ShardState,
+    shardIndex: ShardIndex,
+    shouldContinue: () => boolean,
+  ): Promise<ShardRangeResult | undefined> {
+    const { engine, clock, pipeline } = this.deps;
+    const query = { after: shardIndex.builtUpTo ?? buildNotStarted, upTo: emptyBytes, maxBytes: rangeBytes };
     return new Promise((resolve, reject) => {
-      this.giveUp = () => resolve(undefined);
+      this.abortWait = () => resolve(undefined);
       pipeline.whenWritten(shard, () => {
-        this.giveUp = () => {};
-        if (goesOn()) readShardRange(engine, clock, building.index.bucketId, shard.arc, query).then(resolve, reject);
+        this.abortWait = () => {};
+        if (shouldContinue())
+          readShardRange(engine, clock, shardIndex.index.bucketId, shard.arc, query).then(resolve, reject);
         else resolve(undefined);
       });
     });
   }
 
   private async entriesOf({ index }: ShardIndex, pairs: readonly ShardRangePair[]): Promise<Map<string, FieldEntries>> {
-    const found = new Map<string, FieldEntries>();
-    for (const [at, pair] of pairs.entries()) {
+    const entriesByKey = new Map<string, FieldEntries>();
+    for (const [i, pair] of pairs.entries()) {
       const [entries] = fieldEntries([index], pair.key, isRemoved(pair) ? undefined : pair);
-      if (entries !== undefined) found.set(dataName(index.bucketId, ringHash(pair.key), pair.key), entries);
-      if (at % pairsPerSlice === pairsPerSlice - 1) await this.work.rest();
+      if (entries !== undefined) entriesByKey.set(dataKeyString(index.bucketId, ringHash(pair.key), pair.key), entries);
+      if (i % pairsPerSlice === pairsPerSlice - 1) await this.pacer.pace();
     }
-    return found;
+    return entriesByKey;
   }
 }
 
@@ -102,4 +107,4 @@ export class IndexBuilder {
  * Whether a data key, as a string, is at or before the place `upTo` in ring order. An undefined `upTo` means the end.
  */
 const isUpTo = (name: string, upTo: Buffer | undefined): boolean =>
-  upTo === undefined || name.slice(ringPlaceAt) <= upTo.toString('latin1');
+  upTo === undefined || name.slice(ringPositionOffset) <= upTo.toString('latin1');

@@ -9,163 +9,168 @@
  * 3. By the time the drop marker is deleted, no shard's record lists the index any more.
  */
 import {
-  BackgroundWork,
+  BackgroundPacer,
   type BucketId,
   type Clock,
   messageOf,
   type ShardId,
   systemShardId,
 } from '../../../base/index.js';
-import { parseSource } from '../../../protocol/indexes/index.js';
+import { parseIndexSource } from '../../../protocol/indexes/index.js';
 import type { Engine } from '../../engine/index.js';
 import { allFieldKeys, type FieldIndex, fieldKey, fieldRange, indexOfFieldKey } from '../indexes/field-keys.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
-import { notBegun, type ShardIndex, ShardIndexes } from '../indexes/shard-indexes.js';
+import { buildNotStarted, type ShardIndex, ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
-import { isUnreadable, readAllSoundly } from '../records/isolated-reads.js';
+import { isUnreadable, readAllOrThrow } from '../records/isolated-reads.js';
 import { clearRange, firstKey, writeBatch } from '../records/ranges.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { builtPart, IndexBuilder } from './index-builder.js';
+import { builtFraction, IndexBuilder } from './index-builder.js';
 
 const noUniqueFields = new UniqueFields();
 
-export type IndexKeeperParts = {
+export type IndexKeeperDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
-  readonly damage: DamagedShards;
+  readonly damagedShards: DamagedShards;
   /** The open shards. */
   readonly shards: ReadonlyMap<ShardId, ShardState>;
-  readonly known: KnownIndexes;
+  readonly knownIndexes: KnownIndexes;
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
   readonly onFailure: (error: Error) => void;
 };
 
-/** The definition record of an index is `kept` followed by the indexed expression, or the marker `dropped`. */
-const kept = '+';
-const dropped = Buffer.from('-');
+/** The definition record of an index is `activePrefix` followed by the indexed expression, or the marker `droppedMarker`. */
+const activePrefix = '+';
+const droppedMarker = Buffer.from('-');
 
-type Building = { readonly shard: ShardState; readonly building: ShardIndex };
+type IndexBuild = { readonly shard: ShardState; readonly shardIndex: ShardIndex };
 
-export class IndexKeeper {
-  /** The indexes in the cluster map. Undefined until `use` is called. */
-  private wanted: ReadonlyMap<number, FieldIndex> | undefined;
+export class IndexReconciler {
+  /** The indexes in the cluster map. Undefined until `setDesired` is called. */
+  private desiredIndexes: ReadonlyMap<number, FieldIndex> | undefined;
   private epoch = 0;
   /** Dropped indexes that still have entries in the engine. */
-  private readonly leaving = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
+  private readonly droppedIndexes = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
   private readonly builder: IndexBuilder;
-  private running: Promise<void> | undefined;
+  private runPromise: Promise<void> | undefined;
   /** Indexes whose build hit damaged data. Their shards are going to be replaced. */
-  private readonly unreadable = new WeakSet<ShardIndex>();
+  private readonly unreadableBuilds = new WeakSet<ShardIndex>();
   /** The builds that were outstanding at the last search. The next one is at the end. */
-  private readonly due: Building[] = [];
-  private stopped = false;
+  private readonly pendingBuilds: IndexBuild[] = [];
+  private isStopped = false;
 
-  constructor(private readonly parts: IndexKeeperParts) {
-    this.builder = new IndexBuilder(parts);
+  constructor(private readonly deps: IndexKeeperDeps) {
+    this.builder = new IndexBuilder(deps);
   }
 
   /** Discovers the indexes that are in the engine. */
-  async find(): Promise<void> {
-    const { engine, known, damage } = this.parts;
+  async discoverIndexes(): Promise<void> {
+    const { engine, knownIndexes, damagedShards } = this.deps;
     try {
       for (let gte: Buffer = allFieldKeys.gte; ; ) {
-        const first = await firstKey(engine, { gte, lt: allFieldKeys.lt, keysOnly: true });
-        if (first === undefined) return;
-        const index = indexOfFieldKey(first);
-        const [record] = await readAllSoundly(engine, [fieldKey(index)]);
+        const firstFieldKey = await firstKey(engine, { gte, lt: allFieldKeys.lt, keysOnly: true });
+        if (firstFieldKey === undefined) return;
+        const index = indexOfFieldKey(firstFieldKey);
+        const [record] = await readAllOrThrow(engine, [fieldKey(index)]);
         const text = record?.toString() ?? '';
-        if (text.startsWith(kept)) known.add({ ...index, on: text.slice(1), source: parseSource(text.slice(1)) });
-        else this.leaving.set(index.id, index);
+        if (text.startsWith(activePrefix))
+          knownIndexes.add({ ...index, on: text.slice(1), source: parseIndexSource(text.slice(1)) });
+        else this.droppedIndexes.set(index.id, index);
         gte = fieldRange(index).lt;
       }
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      damage.noteIndex(messageOf(error));
+      damagedShards.markIndexDamaged(messageOf(error));
     }
   }
 
   /** Sets the indexes of the cluster map of this epoch. Returns at once. */
-  use(indexes: readonly FieldIndex[], epoch: number): void {
-    if (epoch < this.epoch || this.parts.damage.index !== undefined) return;
+  setDesired(indexes: readonly FieldIndex[], epoch: number): void {
+    if (epoch < this.epoch || this.deps.damagedShards.indexDamage !== undefined) return;
     this.epoch = epoch;
-    this.wanted = new Map(indexes.map((index) => [index.id, index]));
-    for (const shard of this.parts.shards.values()) this.complete(shard);
+    this.desiredIndexes = new Map(indexes.map((index) => [index.id, index]));
+    for (const shard of this.deps.shards.values()) this.addMissingIndexes(shard);
     this.wake();
   }
 
   /** Called when a shard has been opened and its stored indexes are loaded. */
-  adopt(shard: ShardState): void {
-    if (this.wanted !== undefined && this.parts.damage.index === undefined) this.complete(shard);
-    if (shard.indexes?.isChanged === true) this.record(shard);
+  onShardOpened(shard: ShardState): void {
+    if (this.desiredIndexes !== undefined && this.deps.damagedShards.indexDamage === undefined)
+      this.addMissingIndexes(shard);
+    if (shard.indexes?.isDirty === true) this.persistIndexList(shard);
     this.wake();
   }
 
   /** The share of a shard that an index covers, from 0 to 1. Undefined if the shard does not maintain the index. */
-  builtPartOf(shardId: ShardId, index: Pick<FieldIndex, 'bucketId' | 'id'>): number | undefined {
-    const shard = this.parts.shards.get(shardId);
-    const found = shard?.indexes?.find(index);
-    return shard === undefined || found === undefined ? undefined : builtPart(found, shard.arc);
+  builtFractionOf(shardId: ShardId, index: Pick<FieldIndex, 'bucketId' | 'id'>): number | undefined {
+    const shard = this.deps.shards.get(shardId);
+    const shardIndex = shard?.indexes?.find(index);
+    return shard === undefined || shardIndex === undefined ? undefined : builtFraction(shardIndex, shard.arc);
   }
 
   /** The unique indexes that the shard's log has declared. */
   uniqueFieldsIn(shardId: ShardId): UniqueFields {
-    return this.parts.shards.get(shardId)?.uniqueFields ?? noUniqueFields;
+    return this.deps.shards.get(shardId)?.uniqueFields ?? noUniqueFields;
   }
 
   /**
    * For each index on this node: its average build progress over the shards, from 0 to 1, and whether all shards
    * enforce its uniqueness.
    */
-  get progress(): readonly IndexState[] {
-    const shards = [...this.parts.shards.values()].filter(({ shardId }) => shardId !== systemShardId);
-    const partOf = (index: FieldIndex): number =>
-      shards.reduce((sum, { shardId }) => sum + (this.builtPartOf(shardId, index) ?? 0), 0) / shards.length;
-    return Array.from(this.parts.known.all(), (index) => ({
+  get progress(): readonly IndexBuildStatus[] {
+    const shards = [...this.deps.shards.values()].filter(({ shardId }) => shardId !== systemShardId);
+    const averageProgressOf = (index: FieldIndex): number =>
+      shards.reduce((sum, { shardId }) => sum + (this.builtFractionOf(shardId, index) ?? 0), 0) / shards.length;
+    return Array.from(this.deps.knownIndexes.all(), (index) => ({
       id: index.id,
-      part: shards.length === 0 ? 1 : partOf(index),
-      ...(shards.length > 0 && shards.every((shard) => keepsUnique(shard, index)) ? { isUnique: true } : {}),
+      part: shards.length === 0 ? 1 : averageProgressOf(index),
+      ...(shards.length > 0 && shards.every((shard) => enforcesUniqueness(shard, index)) ? { isUnique: true } : {}),
     }));
   }
 
   /** Resolves once the keeper no longer uses the engine. Remaining work resumes after the next start. */
   async stop(): Promise<void> {
-    this.stopped = true;
+    this.isStopped = true;
     this.builder.stop();
-    await this.running;
+    await this.runPromise;
   }
 
   private wake(): void {
-    if (this.stopped || this.running !== undefined || !this.hasWork) return;
-    this.running = this.run()
+    if (this.isStopped || this.runPromise !== undefined || !this.hasWork) return;
+    this.runPromise = this.run()
       .catch((error: unknown) => {
-        if (!this.stopped) this.parts.onFailure(error instanceof Error ? error : new Error(String(error)));
-        this.stopped = true;
+        if (!this.isStopped) this.deps.onFailure(error instanceof Error ? error : new Error(String(error)));
+        this.isStopped = true;
       })
       .finally(() => {
-        this.running = undefined;
+        this.runPromise = undefined;
         this.wake();
       });
   }
 
   private get hasWork(): boolean {
     return (
-      this.leaving.size > 0 || this.unwanted !== undefined || this.unknown !== undefined || this.next !== undefined
+      this.droppedIndexes.size > 0 ||
+      this.nextIndexToDrop !== undefined ||
+      this.nextIndexToCreate !== undefined ||
+      this.nextBuild !== undefined
     );
   }
 
   private async run(): Promise<void> {
-    await new Promise<void>((resolve) => this.parts.clock.defer(resolve));
-    while (!this.stopped && this.hasWork) {
-      const { unwanted, unknown, next } = this;
-      const [left] = this.leaving.values();
-      if (unwanted !== undefined) await this.drop(unwanted);
-      else if (unknown !== undefined) await this.begin(unknown);
-      else if (next !== undefined) await this.build(next);
-      else if (left !== undefined) await this.clear(left);
+    await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
+    while (!this.isStopped && this.hasWork) {
+      const { nextIndexToDrop, nextIndexToCreate, nextBuild } = this;
+      const [indexToClear] = this.droppedIndexes.values();
+      if (nextIndexToDrop !== undefined) await this.dropIndex(nextIndexToDrop);
+      else if (nextIndexToCreate !== undefined) await this.createIndex(nextIndexToCreate);
+      else if (nextBuild !== undefined) await this.build(nextBuild);
+      else if (indexToClear !== undefined) await this.clearEntries(indexToClear);
     }
   }
 
@@ -173,98 +178,106 @@ export class IndexKeeper {
    * An index that is missing from the cluster map. An index whose id is above the map's epoch belongs to a later map,
    * and is kept.
    */
-  private get unwanted(): FieldIndex | undefined {
-    const { wanted, epoch } = this;
-    if (wanted === undefined) return undefined;
-    for (const index of this.parts.known.all()) if (index.id <= epoch && !wanted.has(index.id)) return index;
+  private get nextIndexToDrop(): FieldIndex | undefined {
+    const { desiredIndexes, epoch } = this;
+    if (desiredIndexes === undefined) return undefined;
+    for (const index of this.deps.knownIndexes.all())
+      if (index.id <= epoch && !desiredIndexes.has(index.id)) return index;
     return undefined;
   }
 
-  private get unknown(): FieldIndex | undefined {
-    for (const index of this.wanted?.values() ?? []) {
-      if (!this.parts.known.has(index) && !this.leaving.has(index.id)) return index;
+  private get nextIndexToCreate(): FieldIndex | undefined {
+    for (const index of this.desiredIndexes?.values() ?? []) {
+      if (!this.deps.knownIndexes.has(index) && !this.droppedIndexes.has(index.id)) return index;
     }
     return undefined;
   }
 
   /**
-   * The next index build to advance. All shards and indexes are searched only when `due` is empty, not for every step
+   * The next index build to advance. All shards and indexes are searched only when `pendingBuilds` is empty, not for every step
    * of a build.
    */
-  private get next(): Building | undefined {
-    const { shards } = this.parts;
-    const isDue = ({ shard, building }: Building): boolean =>
-      building.upTo !== undefined && !shard.isLeaving && !shard.isStuck && !this.unreadable.has(building);
-    while (this.due.length > 0) {
-      const last = this.due.at(-1) as Building;
-      const { shard, building } = last;
-      if (isDue(last) && shards.get(shard.shardId) === shard && shard.indexes?.find(building.index) === building)
-        return last;
-      this.due.pop();
+  private get nextBuild(): IndexBuild | undefined {
+    const { shards } = this.deps;
+    const isDue = ({ shard, shardIndex }: IndexBuild): boolean =>
+      shardIndex.builtUpTo !== undefined &&
+      !shard.isInTransition &&
+      !shard.isStuck &&
+      !this.unreadableBuilds.has(shardIndex);
+    while (this.pendingBuilds.length > 0) {
+      const lastBuild = this.pendingBuilds.at(-1) as IndexBuild;
+      const { shard, shardIndex } = lastBuild;
+      if (
+        isDue(lastBuild) &&
+        shards.get(shard.shardId) === shard &&
+        shard.indexes?.find(shardIndex.index) === shardIndex
+      )
+        return lastBuild;
+      this.pendingBuilds.pop();
     }
     for (const shard of shards.values()) {
-      for (const building of shard.indexes?.all() ?? [])
-        if (isDue({ shard, building })) this.due.push({ shard, building });
+      for (const shardIndex of shard.indexes?.all() ?? [])
+        if (isDue({ shard, shardIndex })) this.pendingBuilds.push({ shard, shardIndex });
     }
-    return this.due.reverse().at(-1);
+    return this.pendingBuilds.reverse().at(-1);
   }
 
-  private async begin(index: FieldIndex): Promise<void> {
-    const { engine, known, shards, sync } = this.parts;
+  private async createIndex(index: FieldIndex): Promise<void> {
+    const { engine, knownIndexes, shards, sync } = this.deps;
     await sync();
     const batch = engine.batch();
-    batch.put(fieldKey(index), Buffer.from(kept + index.on));
+    batch.put(fieldKey(index), Buffer.from(activePrefix + index.on));
     await writeBatch(batch, false);
-    known.add(index);
-    for (const shard of shards.values()) this.complete(shard);
+    knownIndexes.add(index);
+    for (const shard of shards.values()) this.addMissingIndexes(shard);
   }
 
   /**
    * Adds the missing indexes to a shard. It waits for an apply in progress, whose prefetch did not account for them.
    */
-  private complete(shard: ShardState): void {
+  private addMissingIndexes(shard: ShardState): void {
     if (shard.shardId === systemShardId) return;
     const add = (): void => {
-      if (shard.isLeaving) return;
-      for (const index of this.parts.known.all()) {
-        const isWanted = this.wanted?.has(index.id) === true && !shard.hasDropped(index.bucketId);
-        if (!isWanted || shard.indexes?.find(index) !== undefined) continue;
+      if (shard.isInTransition) return;
+      for (const index of this.deps.knownIndexes.all()) {
+        const isDesired = this.desiredIndexes?.has(index.id) === true && !shard.hasDropped(index.bucketId);
+        if (!isDesired || shard.indexes?.find(index) !== undefined) continue;
         shard.indexes ??= new ShardIndexes();
-        shard.indexes.add(index, shard.appliedIndex === 0 ? undefined : notBegun);
+        shard.indexes.add(index, shard.appliedIndex === 0 ? undefined : buildNotStarted);
       }
       this.wake();
     };
-    if (shard.isApplying) shard.queue.push(add);
+    if (shard.isApplying) shard.applyQueue.push(add);
     else add();
   }
 
-  private async build({ shard, building }: Building): Promise<void> {
-    const { shards, damage } = this.parts;
-    const goesOn = (): boolean =>
-      !this.stopped &&
-      !shard.isLeaving &&
+  private async build({ shard, shardIndex }: IndexBuild): Promise<void> {
+    const { shards, damagedShards } = this.deps;
+    const shouldContinue = (): boolean =>
+      !this.isStopped &&
+      !shard.isInTransition &&
       shards.get(shard.shardId) === shard &&
-      shard.indexes?.find(building.index) === building;
+      shard.indexes?.find(shardIndex.index) === shardIndex;
     try {
-      await this.builder.buildNext(shard, building, goesOn);
+      await this.builder.buildNext(shard, shardIndex, shouldContinue);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      this.unreadable.add(building);
-      damage.note(shard.shardId, messageOf(error));
+      this.unreadableBuilds.add(shardIndex);
+      damagedShards.markDamaged(shard.shardId, messageOf(error));
     }
   }
 
-  private async drop(index: FieldIndex): Promise<void> {
-    const { engine, known, shards, sync } = this.parts;
+  private async dropIndex(index: FieldIndex): Promise<void> {
+    const { engine, knownIndexes, shards, sync } = this.deps;
     const batch = engine.batch();
-    batch.put(fieldKey(index), dropped);
+    batch.put(fieldKey(index), droppedMarker);
     await writeBatch(batch, true);
-    this.leaving.set(index.id, index);
-    known.remove(index);
+    this.droppedIndexes.set(index.id, index);
+    knownIndexes.remove(index);
     for (const shard of shards.values()) {
       if (shard.indexes?.find(index) === undefined) continue;
       shard.indexes.remove(index);
-      this.record(shard);
+      this.persistIndexList(shard);
     }
     await sync();
   }
@@ -272,33 +285,33 @@ export class IndexKeeper {
   /**
    * Has the shard's list of indexes written with the next batch. A shard that has applied nothing has no such record.
    */
-  private record(shard: ShardState): void {
-    if (shard.appliedIndex > 0 && !shard.isLeaving) this.parts.pipeline.touch(shard);
+  private persistIndexList(shard: ShardState): void {
+    if (shard.appliedIndex > 0 && !shard.isInTransition) this.deps.pipeline.markDirty(shard);
   }
 
-  private async clear(index: Pick<FieldIndex, 'bucketId' | 'id'>): Promise<void> {
-    const { engine, clock } = this.parts;
-    const goesOn = (): boolean => !this.stopped;
+  private async clearEntries(index: Pick<FieldIndex, 'bucketId' | 'id'>): Promise<void> {
+    const { engine, clock } = this.deps;
+    const shouldContinue = (): boolean => !this.isStopped;
     await clearRange(
       engine,
       { ...fieldRange(index) },
-      { work: new BackgroundWork(clock), onCleared: () => {}, goesOn },
+      { pacer: new BackgroundPacer(clock), onCleared: () => {}, shouldContinue },
     );
-    if (this.stopped) return;
+    if (this.isStopped) return;
     const batch = engine.batch();
     batch.delete(fieldKey(index));
     await writeBatch(batch, false);
-    this.leaving.delete(index.id);
+    this.droppedIndexes.delete(index.id);
   }
 }
 
-type IndexState = { readonly id: number; readonly part: number; readonly isUnique?: boolean };
+type IndexBuildStatus = { readonly id: number; readonly part: number; readonly isUnique?: boolean };
 
 /**
  * Whether the shard enforces the index's uniqueness. A transaction that locked keys before the rule was logged was not
  * checked against it.
  */
-function keepsUnique({ uniqueFields, transactions }: ShardState, { bucketId, id }: FieldIndex): boolean {
+function enforcesUniqueness({ uniqueFields, transactions }: ShardState, { bucketId, id }: FieldIndex): boolean {
   const rule = uniqueFields.find(bucketId);
   if (rule?.indexes.some((index) => index.id === id) !== true) return false;
   for (const { lock } of transactions.locks) if (lock.sinceMs <= rule.sinceMs) return false;
@@ -306,7 +319,7 @@ function keepsUnique({ uniqueFields, transactions }: ShardState, { bucketId, id 
 }
 
 /** The secondary indexes of the buckets of a cluster map. */
-export const wantedIndexes = (
+export const desiredIndexesOf = (
   buckets: readonly {
     readonly id: BucketId;
     readonly isRemoved: boolean;
@@ -314,5 +327,5 @@ export const wantedIndexes = (
   }[],
 ): readonly FieldIndex[] =>
   buckets.flatMap(({ id: bucketId, isRemoved, indexes = [] }) =>
-    isRemoved ? [] : indexes.map(({ id, on }) => ({ bucketId, id, on, source: parseSource(on) })),
+    isRemoved ? [] : indexes.map(({ id, on }) => ({ bucketId, id, on, source: parseIndexSource(on) })),
   );

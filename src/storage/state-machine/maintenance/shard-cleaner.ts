@@ -9,38 +9,38 @@
  *    replaced.
  */
 
-import { BackgroundWork, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
+import { BackgroundPacer, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
-import { bucketOfName, dataRange, SystemKind, systemRange } from '../records/keys.js';
-import { clearRange, pages, writeBatch } from '../records/ranges.js';
+import { bucketOfKeyString, dataRange, SystemKind, systemRange } from '../records/keys.js';
+import { clearRange, readPages, writeBatch } from '../records/ranges.js';
 import { requestRange, slotOf } from '../records/remembered-keys.js';
-import { orderRange } from '../records/revision-index.js';
+import { revisionIndexRange } from '../records/revision-index.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
-import type { Reader } from '../values/reader.js';
+import type { ValueReader } from '../values/reader.js';
 import type { ExpiryHints } from './expiry-hints.js';
 
-export type ShardCleanerParts = {
+export type ShardCleanerDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
-  readonly reader: Reader;
+  readonly reader: ValueReader;
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
   readonly isOpen: (shard: ShardState) => boolean;
   readonly onFailure: (error: Error) => void;
-  readonly hints: Pick<ExpiryHints, 'noteGrowth'>;
+  readonly expiryHints: Pick<ExpiryHints, 'recordGrowth'>;
   /** Called once the shard holds no data of the bucket any more. */
   readonly onRemoved: (bucketId: BucketId) => Promise<void>;
 };
 
 /** A task without a `bucketId` deletes expired deduplication records. */
-type Task = { readonly shard: ShardState; readonly bucketId: BucketId | undefined };
+type CleanupTask = { readonly shard: ShardState; readonly bucketId: BucketId | undefined };
 
 export class ShardCleaner {
-  private readonly tasks: Task[] = [];
-  private running: Promise<void> | undefined;
-  private stopped = false;
+  private readonly tasks: CleanupTask[] = [];
+  private runPromise: Promise<void> | undefined;
+  private isStopped = false;
 
-  constructor(private readonly parts: ShardCleanerParts) {}
+  constructor(private readonly deps: ShardCleanerDeps) {}
 
   /** Schedules the deletion of a dropped bucket's data. */
   removeBucket(shard: ShardState, bucketId: BucketId): void {
@@ -48,84 +48,86 @@ export class ShardCleaner {
   }
 
   /** Schedules the deletion of expired deduplication records. Called when a slot of the shard's session time ends. */
-  forgetWrites(shard: ShardState): void {
+  expireDedupRecords(shard: ShardState): void {
     this.add({ shard, bucketId: undefined });
   }
 
-  private add(task: Task): void {
+  private add(task: CleanupTask): void {
     this.tasks.push(task);
-    this.running ??= this.run().finally(() => {
-      this.running = undefined;
+    this.runPromise ??= this.run().finally(() => {
+      this.runPromise = undefined;
     });
   }
 
   /** Resolves once the cleaner no longer uses the engine. Remaining work is found again later. */
   async stop(): Promise<void> {
-    this.stopped = true;
-    await this.running;
+    this.isStopped = true;
+    await this.runPromise;
   }
 
   private async run(): Promise<void> {
-    const { clock, sync, onFailure } = this.parts;
+    const { clock, sync, onFailure } = this.deps;
     // Deferred, so that the turn of the event loop that applied the command is not delayed.
     await new Promise<void>((resolve) => clock.defer(resolve));
-    const work = new BackgroundWork(clock);
+    const pacer = new BackgroundPacer(clock);
     try {
-      while (this.tasks.length > 0 && !this.stopped) {
+      while (this.tasks.length > 0 && !this.isStopped) {
         const tasks = this.tasks.splice(0);
         await sync();
         for (const { shard, bucketId } of tasks) {
-          if (!this.goesOn(shard)) continue;
-          if (bucketId === undefined) await this.forgetNow(shard, work);
-          else await this.removeNow(shard, bucketId, work);
+          if (!this.shouldContinue(shard)) continue;
+          if (bucketId === undefined) await this.deleteExpiredRecords(shard, pacer);
+          else await this.deleteBucketData(shard, bucketId, pacer);
         }
       }
     } catch (error) {
-      if (!this.stopped) onFailure(error instanceof Error ? error : new Error(String(error)));
+      if (!this.isStopped) onFailure(error instanceof Error ? error : new Error(String(error)));
     }
   }
 
-  private goesOn(shard: ShardState): boolean {
-    return !this.stopped && this.parts.isOpen(shard);
+  private shouldContinue(shard: ShardState): boolean {
+    return !this.isStopped && this.deps.isOpen(shard);
   }
 
-  private async removeNow(shard: ShardState, bucketId: BucketId, work: BackgroundWork): Promise<void> {
-    const { engine, reader } = this.parts;
+  private async deleteBucketData(shard: ShardState, bucketId: BucketId, pacer: BackgroundPacer): Promise<void> {
+    const { engine, reader } = this.deps;
     const { shardId, arc } = shard;
-    const isCleared = (name: string): boolean => bucketOfName(name) === bucketId && isOfShard(name, { shardId, arc });
-    const cleared = reader.beginReplacing(isCleared);
-    let keys = 0;
+    const isCleared = (name: string): boolean =>
+      bucketOfKeyString(name) === bucketId && isOfShard(name, { shardId, arc });
+    const replacement = reader.beginReplacing(isCleared);
+    let clearedKeyCount = 0;
     const onCleared = (dataKey: Buffer): void => {
-      cleared.forget(dataKey);
-      keys++;
+      replacement.forget(dataKey);
+      clearedKeyCount++;
     };
     try {
-      const goesOn = (): boolean => this.goesOn(shard);
-      const head = shard.heads.of(bucketId);
-      if (head !== undefined) await clearRange(engine, orderRange(head.ring, bucketId), { work, onCleared, goesOn });
-      if (goesOn()) shard.heads.remove(bucketId);
-      await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { work, onCleared, goesOn });
+      const shouldContinue = (): boolean => this.shouldContinue(shard);
+      const head = shard.heads.headOf(bucketId);
+      if (head !== undefined)
+        await clearRange(engine, revisionIndexRange(head.ringPosition, bucketId), { pacer, onCleared, shouldContinue });
+      if (shouldContinue()) shard.heads.remove(bucketId);
+      await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { pacer, onCleared, shouldContinue });
     } finally {
-      cleared.end();
+      replacement.end();
     }
     // Each of the keys may have left an expiry hint.
-    this.parts.hints.noteGrowth(keys);
-    if (this.goesOn(shard)) await this.parts.onRemoved(bucketId);
+    this.deps.expiryHints.recordGrowth(clearedKeyCount);
+    if (this.shouldContinue(shard)) await this.deps.onRemoved(bucketId);
   }
 
-  private async forgetNow(shard: ShardState, work: BackgroundWork): Promise<void> {
-    const { engine } = this.parts;
+  private async deleteExpiredRecords(shard: ShardState, pacer: BackgroundPacer): Promise<void> {
+    const { engine } = this.deps;
     // The system shard has no clients, and so no deduplication records. Its arc is the whole ring, so it would
     // otherwise delete the records of other shards, which expire by those shards' session time.
     if (shard.shardId === systemShardId) return;
-    const oldestThatCounts = shard.slot - 1;
+    const oldestLiveSlot = shard.slot - 1;
     for (const range of [requestRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {
-      for await (const pairs of pages(engine, { ...range, keysOnly: true })) {
-        if (!this.goesOn(shard)) return;
+      for await (const pairs of readPages(engine, { ...range, keysOnly: true })) {
+        if (!this.shouldContinue(shard)) return;
         const batch = engine.batch();
-        for (const [key] of pairs) if (slotOf(key) < oldestThatCounts) batch.delete(key);
+        for (const [key] of pairs) if (slotOf(key) < oldestLiveSlot) batch.delete(key);
         if (batch.size > 0) await writeBatch(batch, false);
-        await work.rest();
+        await pacer.pace();
       }
     }
   }

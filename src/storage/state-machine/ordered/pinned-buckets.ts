@@ -10,7 +10,7 @@ import { type BucketId, type Clock, keyAfter } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { BucketHead } from '../../../protocol/wire/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
-import { readAllSoundly } from '../records/isolated-reads.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { dataKey } from '../records/keys.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { PinnedRecords } from '../records/pinned-records.js';
@@ -24,10 +24,10 @@ export const maxPinnedBufferBytes = 256 * 1024 * 1024;
 export class PinnedBucket {
   private iterators: { readonly index: PinnedIterator; readonly records: PinnedRecords } | undefined;
   /** Serializes the use of the iterators. A request that timed out may overlap its repetition. */
-  private turn: Promise<unknown>;
+  private useQueue: Promise<unknown>;
   /** Resolves once the engine has the pinned state, or the store has stopped. */
   readonly ready: Promise<void>;
-  usedMs = 0;
+  lastUsedMs = 0;
 
   /** `whenWritten` calls back while the engine holds exactly the state that `head` describes, or never. */
   constructor(
@@ -40,43 +40,43 @@ export class PinnedBucket {
     this.ready = whenWritten(() => {
       this.iterators = { index: new PinnedIterator(engine, index), records: new PinnedRecords(engine) };
     });
-    this.turn = this.ready;
+    this.useQueue = this.ready;
   }
 
-  private inTurn<T>(use: (iterators: NonNullable<PinnedBucket['iterators']>) => Promise<T>): Promise<T> {
-    const result = this.turn.then(() => {
+  private withIterators<T>(use: (iterators: NonNullable<PinnedBucket['iterators']>) => Promise<T>): Promise<T> {
+    const result = this.useQueue.then(() => {
       if (this.iterators === undefined) throw new Error('the snapshot of the bucket was already released');
       return use(this.iterators);
     });
-    this.turn = result.catch(() => {});
+    this.useQueue = result.catch(() => {});
     return result;
   }
 
   /** Yields the entries of the revision index in the range. Rejects with CORRUPT. */
   async *pages({ gte, lt }: EngineRange, perPage: number): AsyncGenerator<readonly EnginePair[]> {
-    for (let from = gte; ; ) {
-      const pairs = await this.inTurn(({ index }) => index.read(from, lt, perPage));
+    for (let startKey = gte; ; ) {
+      const pairs = await this.withIterators(({ index }) => index.read(startKey, lt, perPage));
       if (pairs.length === 0) return;
-      // Only lookups verify the engine's blocks. `PairCheck` would also examine each entry that a write has removed since.
-      await readAllSoundly(
+      // Only lookups verify the engine's blocks. `PairVerifier` would also examine each entry that a write has removed since.
+      await readAllOrThrow(
         this.engine,
         pairs.map(([key]) => key),
       );
       yield pairs;
-      from = keyAfter((pairs.at(-1) as EnginePair)[0]);
+      startKey = keyAfter((pairs.at(-1) as EnginePair)[0]);
     }
   }
 
   /** The stored keys must differ from each other. */
   async recordsOf(keys: readonly Buffer[]): Promise<readonly (StoredValue | undefined)[]> {
     const dataKeys = keys.map((key) => dataKey(this.bucketId, ringHash(key), key));
-    const found = await this.inTurn(({ records }) => records.getMany(dataKeys));
-    return found.map((encoded) => encoded && decodeValue(encoded));
+    const encodedValues = await this.withIterators(({ records }) => records.getMany(dataKeys));
+    return encodedValues.map((encoded) => encoded && decodeValue(encoded));
   }
 
   /** Resolves once the pin no longer uses the engine. */
   async close(): Promise<void> {
-    await this.inTurn(async ({ index, records }) => {
+    await this.withIterators(async ({ index, records }) => {
       this.iterators = undefined;
       await Promise.all([index.close(), records.close()]);
     }).catch(() => {});
@@ -86,8 +86,8 @@ export class PinnedBucket {
 export class PinnedBuckets {
   /** By the name of their listing, oldest first. */
   private readonly pins = new Map<string, PinnedBucket>();
-  private readonly closing = new Set<Promise<void>>();
-  private usualBufferBytes = 0;
+  private readonly closingPins = new Set<Promise<void>>();
+  private baselineBufferBytes = 0;
 
   constructor(
     private readonly engine: Pick<Engine, 'memoryUse'>,
@@ -98,39 +98,40 @@ export class PinnedBuckets {
     return this.engine.memoryUse?.()?.writeBufferBytes ?? 0;
   }
 
-  get(name: string): PinnedBucket | undefined {
-    const pin = this.pins.get(name);
-    if (pin !== undefined) pin.usedMs = this.clock.nowMs();
+  get(listingName: string): PinnedBucket | undefined {
+    const pin = this.pins.get(listingName);
+    if (pin !== undefined) pin.lastUsedMs = this.clock.nowMs();
     return pin;
   }
 
   /** At the limit, the pin that has been unused for the longest gives way. */
-  add(name: string, pin: PinnedBucket): void {
-    if (this.pins.size === 0) this.usualBufferBytes = this.bufferBytes;
+  add(listingName: string, pin: PinnedBucket): void {
+    if (this.pins.size === 0) this.baselineBufferBytes = this.bufferBytes;
     if (this.pins.size >= maxPins)
-      this.release([...this.pins].reduce((one, other) => (other[1].usedMs < one[1].usedMs ? other : one))[0]);
-    pin.usedMs = this.clock.nowMs();
-    this.pins.set(name, pin);
+      this.release([...this.pins].reduce((a, b) => (b[1].lastUsedMs < a[1].lastUsedMs ? b : a))[0]);
+    pin.lastUsedMs = this.clock.nowMs();
+    this.pins.set(listingName, pin);
   }
 
-  release(name: string): void {
-    const closing = this.pins.get(name)?.close();
-    if (closing === undefined) return;
-    this.pins.delete(name);
-    this.closing.add(closing);
-    void closing.then(() => this.closing.delete(closing));
+  release(listingName: string): void {
+    const closePromise = this.pins.get(listingName)?.close();
+    if (closePromise === undefined) return;
+    this.pins.delete(listingName);
+    this.closingPins.add(closePromise);
+    void closePromise.then(() => this.closingPins.delete(closePromise));
   }
 
   /** Called periodically. */
   sweep(nowMs: number): void {
-    for (const [name, { usedMs }] of this.pins) if (nowMs - usedMs > maxPinIdleMs) this.release(name);
-    if (this.pins.size === 0 || this.bufferBytes <= this.usualBufferBytes + maxPinnedBufferBytes) return;
+    for (const [listingName, { lastUsedMs }] of this.pins)
+      if (nowMs - lastUsedMs > maxPinIdleMs) this.release(listingName);
+    if (this.pins.size === 0 || this.bufferBytes <= this.baselineBufferBytes + maxPinnedBufferBytes) return;
     // Many pins may keep the same buffer, so releasing one at a time could be slower than the writes.
-    for (const name of [...this.pins.keys()].slice(0, Math.ceil(this.pins.size / 2))) this.release(name);
+    for (const listingName of [...this.pins.keys()].slice(0, Math.ceil(this.pins.size / 2))) this.release(listingName);
   }
 
   async stop(): Promise<void> {
-    for (const name of this.pins.keys()) this.release(name);
-    await Promise.all(this.closing);
+    for (const listingName of this.pins.keys()) this.release(listingName);
+    await Promise.all(this.closingPins);
   }
 }

@@ -5,38 +5,44 @@ import { Mark, traitsOf } from '../../../protocol/wire/index.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { VersionTail } from './version-tail.js';
 
-const maxBytesOfBucket = 4 * 1024 * 1024;
-const maxBytesOfAll = 16 * 1024 * 1024;
+const maxBytesPerBucket = 4 * 1024 * 1024;
+const maxTotalBytes = 16 * 1024 * 1024;
 /** A tail is dropped when it has not been read for this long. */
-const keptMs = 60_000;
+const maxIdleMs = 60_000;
 
 /** A tail belongs to one state of the shard: after a snapshot or a split, it has missed versions. */
-type Held = { readonly shard: ShardState; readonly tail: VersionTail; readMs: number };
+type TrackedTail = { readonly shard: ShardState; readonly tail: VersionTail; lastReadMs: number };
 
 export class RecentVersions {
-  private readonly held = new Map<KeyName['bucketId'], Held>();
+  private readonly tails = new Map<KeyName['bucketId'], TrackedTail>();
 
   /** Starts the tail at the bucket's newest revision if there is none. */
   tailOf(shard: ShardState, bucketId: KeyName['bucketId'], nowMs: number): VersionTail {
-    let held = this.held.get(bucketId);
-    if (held?.shard !== shard) {
-      held = { shard, tail: new VersionTail(shard.heads.of(bucketId)?.revision ?? 0), readMs: nowMs };
-      this.held.set(bucketId, held);
+    let tracked = this.tails.get(bucketId);
+    if (tracked?.shard !== shard) {
+      tracked = { shard, tail: new VersionTail(shard.heads.headOf(bucketId)?.revision ?? 0), lastReadMs: nowMs };
+      this.tails.set(bucketId, tracked);
     }
-    held.readMs = nowMs;
-    return held.tail;
+    tracked.lastReadMs = nowMs;
+    return tracked.tail;
   }
 
   /** Copies the key and the value, which are views of a log entry. */
-  note(shard: ShardState, { bucketId, key }: KeyName, version: Version, expiresAtMs: number, isLeased: boolean): void {
-    const held = this.held.get(bucketId);
-    if (held?.shard !== shard) return;
+  addVersion(
+    shard: ShardState,
+    { bucketId, key }: KeyName,
+    version: Version,
+    expiresAtMs: number,
+    isLeased: boolean,
+  ): void {
+    const tracked = this.tails.get(bucketId);
+    if (tracked?.shard !== shard) return;
     const { revision, writtenAtMs, kind, mark = Mark.Plain, value } = version;
     const userKey = userKeyOf(key);
     // `Buffer.concat` would take a slice of Node's pool, and each slice keeps 8 KiB alive.
     const bytes = Buffer.allocUnsafeSlow(userKey.length + value.length);
     value.copy(bytes, userKey.copy(bytes));
-    held.tail.add({
+    tracked.tail.add({
       revision,
       writtenAtMs,
       kind,
@@ -49,19 +55,19 @@ export class RecentVersions {
       valueBytes: value.length,
       ...traitsOf(version),
     });
-    held.tail.trim(Math.min(maxBytesOfBucket, maxBytesOfAll / this.held.size));
+    tracked.tail.trim(Math.min(maxBytesPerBucket, maxTotalBytes / this.tails.size));
   }
 
   /** For a change that is not a new version, such as a restore. */
-  forget(bucketId: KeyName['bucketId']): void {
-    this.held.delete(bucketId);
+  dropTail(bucketId: KeyName['bucketId']): void {
+    this.tails.delete(bucketId);
   }
 
   /** Called periodically. */
   sweep(nowMs: number): void {
-    for (const [bucketId, { tail, readMs }] of this.held) {
-      if (nowMs - readMs > keptMs) this.held.delete(bucketId);
-      else tail.trim(maxBytesOfAll / this.held.size);
+    for (const [bucketId, { tail, lastReadMs }] of this.tails) {
+      if (nowMs - lastReadMs > maxIdleMs) this.tails.delete(bucketId);
+      else tail.trim(maxTotalBytes / this.tails.size);
     }
   }
 }

@@ -20,10 +20,10 @@ import {
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
-  emptyHead,
+  emptyBucketHead,
   KeyChange,
-  type KeyVersion,
   Mark,
+  type OrderedKeyVersion,
   traitsOf,
   type VersionPage,
   type VersionQuery,
@@ -31,15 +31,15 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { dataKey, userKeyOfDataKey } from '../records/keys.js';
-import { PairCheck } from '../records/pair-check.js';
-import { pages } from '../records/ranges.js';
-import { orderRange, revisionOfOrderKey } from '../records/revision-index.js';
+import { PairVerifier } from '../records/pair-check.js';
+import { readPages } from '../records/ranges.js';
+import { revisionIndexRange, revisionOfIndexKey } from '../records/revision-index.js';
 import type { StoredValue } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { Reader } from '../values/reader.js';
+import type { ValueReader } from '../values/reader.js';
 import { PinnedBucket, PinnedBuckets } from './pinned-buckets.js';
 import type { RecentVersions } from './recent-versions.js';
 import { bytesOfVersion } from './version-tail.js';
@@ -59,74 +59,78 @@ export type VersionRead = Pick<
 export type FoundVersions = Pick<VersionPage, 'versions' | 'upTo' | 'head' | 'isComplete'> &
   Partial<Pick<VersionPage, 'firstHead'>>;
 
-export type VersionReaderParts = {
+export type VersionReaderDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
-  readonly reader: Reader;
-  readonly recent: RecentVersions;
+  readonly reader: ValueReader;
+  readonly recentVersions: RecentVersions;
   readonly shardOf: (shardId: ShardId) => ShardState;
 };
 
 /** An entry of the revision index. `key` is a stored key. */
-type Indexed = { readonly revision: number; readonly key: Buffer };
+type RevisionIndexEntry = { readonly revision: number; readonly key: Buffer };
 
 /** The selected entries up to revision `upTo`. `count` is the number of entries examined for them. */
-type IndexPage = { readonly entries: readonly Indexed[]; readonly upTo: number; readonly count: number };
+type IndexPage = { readonly entries: readonly RevisionIndexEntry[]; readonly upTo: number; readonly count: number };
 
 /** A key's record, or why it is yet to be read: it is large, or it was written after the read's pin. */
-type Fetched = StoredValue | 'large' | 'pinned' | undefined;
+type FetchedRecord = StoredValue | 'large' | 'pinned' | undefined;
 
 const entriesPerRead = 256;
 const maxEntries = 4096;
 const maxReadBytes = 8 * 1024 * 1024;
 /** Records up to this size are read together, and larger ones one at a time. */
-const smallBytes = 16 * 1024;
+const maxSmallRecordBytes = 16 * 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
 /** Lookups in a pin are slow, and cannot skip a large record. A read that makes them ends before its request times out. */
 const maxPinnedMs = 200;
-const pinnedAtOnce = 4;
+const pinnedReadsPerBatch = 4;
 
 function selectorOf({ prefix, isExact, filter }: VersionRead): (key: Buffer) => boolean {
-  const wanted = userKeyOf(prefix);
+  const userPrefix = userKeyOf(prefix);
   return (key) =>
-    (isExact ? key.equals(wanted) : key.length >= wanted.length && wanted.compare(key, 0, wanted.length) === 0) &&
+    (isExact
+      ? key.equals(userPrefix)
+      : key.length >= userPrefix.length && userPrefix.compare(key, 0, userPrefix.length) === 0) &&
     filter?.matches(key) !== false;
 }
 
-const withoutValue = (version: KeyVersion): KeyVersion => ({ ...version, value: emptyBytes });
+const withoutValue = (version: OrderedKeyVersion): OrderedKeyVersion => ({ ...version, value: emptyBytes });
 
 export class VersionReader {
-  private readonly waits: PipelineWaits;
+  private readonly pipelineWaits: PipelineWaits;
   private readonly pins: PinnedBuckets;
-  private readonly running = new Set<Promise<unknown>>();
+  private readonly runningReads = new Set<Promise<unknown>>();
 
-  constructor(private readonly parts: VersionReaderParts) {
-    this.waits = new PipelineWaits(parts.pipeline);
-    this.pins = new PinnedBuckets(parts.engine, parts.clock);
+  constructor(private readonly deps: VersionReaderDeps) {
+    this.pipelineWaits = new PipelineWaits(deps.pipeline);
+    this.pins = new PinnedBuckets(deps.engine, deps.clock);
   }
 
   /** Returns undefined if the engine must be read. From this call on, the bucket's new versions are kept in memory. */
-  readNow(shardId: ShardId, read: VersionRead): FoundVersions | undefined {
-    const shard = this.parts.shardOf(shardId);
-    const { bucketId, after, retainedUpTo, maxCount } = read;
-    const tail = this.parts.recent.tailOf(shard, bucketId, this.parts.clock.nowMs());
-    const head = headIn(shard, bucketId);
-    if (maxCount === 0 && read.pin) this.pins.release(read.pin);
+  readFromMemory(shardId: ShardId, query: VersionRead): FoundVersions | undefined {
+    const shard = this.deps.shardOf(shardId);
+    const { bucketId, after, retainedUpTo, maxCount } = query;
+    const tail = this.deps.recentVersions.tailOf(shard, bucketId, this.deps.clock.nowMs());
+    const head = copyOfHead(shard, bucketId);
+    if (maxCount === 0 && query.pin) this.pins.release(query.pin);
     if (maxCount === 0 || after >= head.revision)
       return { versions: [], upTo: Math.min(after, head.revision), head, isComplete: true };
-    const found = after < retainedUpTo ? undefined : tail.since(after, selectorOf(read), read);
-    if (found === undefined) return undefined;
-    const versions = read.withoutValues ? found.versions.map(withoutValue) : found.versions;
-    return { versions, upTo: found.cutAt ?? head.revision, head, isComplete: true };
+    const tailPage = after < retainedUpTo ? undefined : tail.versionsAfter(after, selectorOf(query), query);
+    if (tailPage === undefined) return undefined;
+    const versions = query.withoutValues ? tailPage.versions.map(withoutValue) : tailPage.versions;
+    return { versions, upTo: tailPage.truncatedAtRevision ?? head.revision, head, isComplete: true };
   }
 
   /** Rejects with CORRUPT if the state is unreadable. The result is void if the shard's state was replaced meanwhile. */
-  read(shardId: ShardId, read: VersionRead): Promise<FoundVersions> {
-    const reading = this.readStored(this.parts.shardOf(shardId), read).finally(() => this.running.delete(reading));
-    this.running.add(reading);
-    return reading;
+  readVersions(shardId: ShardId, query: VersionRead): Promise<FoundVersions> {
+    const readPromise = this.readFromEngine(this.deps.shardOf(shardId), query).finally(() =>
+      this.runningReads.delete(readPromise),
+    );
+    this.runningReads.add(readPromise);
+    return readPromise;
   }
 
   hasPin(name: string | undefined): boolean {
@@ -135,39 +139,39 @@ export class VersionReader {
 
   /** A live view. */
   headOf(shardId: ShardId, bucketId: BucketId): FoundVersions['head'] {
-    return this.parts.shardOf(shardId).heads.of(bucketId) ?? emptyHead;
+    return this.deps.shardOf(shardId).heads.headOf(bucketId) ?? emptyBucketHead;
   }
 
   /** Called periodically, to free the memory of buckets that are no longer read. */
   sweep(nowMs: number): void {
-    this.parts.recent.sweep(nowMs);
+    this.deps.recentVersions.sweep(nowMs);
     this.pins.sweep(nowMs);
   }
 
   /** Resolves once no read uses the engine any more. */
   async stop(): Promise<void> {
-    this.waits.stop();
-    await Promise.allSettled(this.running);
+    this.pipelineWaits.stop();
+    await Promise.allSettled(this.runningReads);
     await this.pins.stop();
   }
 
   /** Pins the bucket if this is the first read of a listing. */
-  private pinOf(
+  private getOrCreatePin(
     shard: ShardState,
     { pin: name, bucketId, prefix, retainedUpTo }: VersionRead,
   ): PinnedBucket | undefined {
-    const { engine, pipeline } = this.parts;
-    const { waits } = this;
+    const { engine, pipeline } = this.deps;
+    const { pipelineWaits } = this;
     if (!name) return undefined;
-    const head = headIn(shard, bucketId);
+    const head = copyOfHead(shard, bucketId);
     let pin = this.pins.get(name);
-    if (pin !== undefined || retainedUpTo <= head.revision || waits.isStopped) return pin;
-    const index = orderRange(ringHash(prefix.subarray(0, orderedPrefixBytes)), bucketId);
-    pin = new PinnedBucket(engine, bucketId, head, index, (action) =>
-      waits.until((end) =>
-        pipeline.whenWrittenAlone(shard, () => {
-          if (!waits.isStopped) action();
-          end();
+    if (pin !== undefined || retainedUpTo <= head.revision || pipelineWaits.isStopped) return pin;
+    const indexRange = revisionIndexRange(ringHash(prefix.subarray(0, orderedPrefixBytes)), bucketId);
+    pin = new PinnedBucket(engine, bucketId, head, indexRange, (action) =>
+      pipelineWaits.until((done) =>
+        pipeline.whenWrittenExactly(shard, () => {
+          if (!pipelineWaits.isStopped) action();
+          done();
         }),
       ),
     );
@@ -175,124 +179,135 @@ export class VersionReader {
     return pin;
   }
 
-  private async readStored(shard: ShardState, read: VersionRead): Promise<FoundVersions> {
-    const { bucketId, maxBytes, maxCount } = read;
-    const pin = this.pinOf(shard, read);
-    const last = (pin?.head ?? headIn(shard, bucketId)).revision;
-    const versions: KeyVersion[] = [];
-    const endAt = (upTo: number): FoundVersions => ({
+  private async readFromEngine(shard: ShardState, query: VersionRead): Promise<FoundVersions> {
+    const { bucketId, maxBytes, maxCount } = query;
+    const pin = this.getOrCreatePin(shard, query);
+    const lastRevision = (pin?.head ?? copyOfHead(shard, bucketId)).revision;
+    const versions: OrderedKeyVersion[] = [];
+    const pageEndingAt = (upTo: number): FoundVersions => ({
       versions,
       upTo,
-      head: pin?.head ?? headIn(shard, bucketId),
+      head: pin?.head ?? copyOfHead(shard, bucketId),
       isComplete: false,
-      ...(pin && { firstHead: last }),
+      ...(pin && { firstHead: lastRevision }),
     });
-    const recent = pin === undefined ? this.recentEntries(shard, read, last) : undefined;
+    const recentPages = pin === undefined ? this.recentEntries(shard, query, lastRevision) : undefined;
     if (pin !== undefined) await pin.ready;
-    else if (!read.isExact && recent === undefined) await this.waits.written(shard);
-    if (this.waits.isStopped) return endAt(read.after);
-    const { clock } = this.parts;
-    const endsMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedMs;
-    const isSpent = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > endsMs);
-    let [bytes, readBytes, examined] = [0, 0, 0];
-    for await (const { entries, upTo, count } of recent ?? this.entriesOf(read, last, pin)) {
+    else if (!query.isExact && recentPages === undefined) await this.pipelineWaits.untilWritten(shard);
+    if (this.pipelineWaits.isStopped) return pageEndingAt(query.after);
+    const { clock } = this.deps;
+    const deadlineMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedMs;
+    const isOverBudget = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > deadlineMs);
+    let [bytes, readBytes, examinedCount] = [0, 0, 0];
+    for await (const { entries, upTo, count } of recentPages ?? this.entriesOf(query, lastRevision, pin)) {
       const keys = entries.map(({ key }) => key);
       const records = await this.recordsOf(bucketId, keys, pin);
-      for (const [at, { revision, key }] of entries.entries()) {
+      for (const [i, { revision, key }] of entries.entries()) {
         let record = records.get(mapKey(key));
-        if (typeof record === 'string' && isSpent()) return endAt(revision - 1);
+        if (typeof record === 'string' && isOverBudget()) return pageEndingAt(revision - 1);
         while (typeof record === 'string') {
-          readBytes += await this.readLate(bucketId, records, keys.slice(at), pin);
+          readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
           record = records.get(mapKey(key));
         }
-        const version = record && versionIn(shard, read, { revision, key }, record);
+        const version = record && versionIn(shard, query, { revision, key }, record);
         if (version === undefined) continue;
         bytes += bytesOfVersion(version);
-        if (bytes > maxBytes && versions.length > 0) return endAt(revision - 1);
-        if (versions.push(version) >= maxCount) return endAt(revision);
+        if (bytes > maxBytes && versions.length > 0) return pageEndingAt(revision - 1);
+        if (versions.push(version) >= maxCount) return pageEndingAt(revision);
       }
-      examined += count;
-      if (examined >= maxEntries || this.waits.isStopped) return endAt(upTo);
+      examinedCount += count;
+      if (examinedCount >= maxEntries || this.pipelineWaits.isStopped) return pageEndingAt(upTo);
     }
-    return endAt(last);
+    return pageEndingAt(lastRevision);
   }
 
   /**
    * Like `entriesOf`, if a few entries from the tail are all. It spares a write of the engine and several reads. The tail
    * also has versions that are no longer retained, which the records then reveal.
    */
-  private recentEntries(shard: ShardState, read: VersionRead, last: number): readonly IndexPage[] | undefined {
-    const tail = this.parts.recent.tailOf(shard, read.bucketId, this.parts.clock.nowMs());
+  private recentEntries(shard: ShardState, query: VersionRead, lastRevision: number): readonly IndexPage[] | undefined {
+    const tail = this.deps.recentVersions.tailOf(shard, query.bucketId, this.deps.clock.nowMs());
     const limits = { maxCount: entriesPerRead, maxBytes: Number.POSITIVE_INFINITY };
-    const found = read.isExact ? undefined : tail.since(read.after, selectorOf(read), limits);
-    if (found === undefined || found.cutAt !== undefined) return undefined;
-    const own = read.prefix.subarray(0, orderedPrefixBytes);
-    const entries = found.versions.map(({ revision, key }) => ({ revision, key: Buffer.concat([own, key]) }));
+    const tailPage = query.isExact ? undefined : tail.versionsAfter(query.after, selectorOf(query), limits);
+    if (tailPage === undefined || tailPage.truncatedAtRevision !== undefined) return undefined;
+    const bucketPrefix = query.prefix.subarray(0, orderedPrefixBytes);
+    const entries = tailPage.versions.map(({ revision, key }) => ({
+      revision,
+      key: Buffer.concat([bucketPrefix, key]),
+    }));
     // The records of the second part are read only if the first does not fill the page.
-    const parts = [entries.slice(0, read.maxCount), entries.slice(read.maxCount)];
-    return parts.flatMap((some) =>
-      some.length === 0 ? [] : { entries: some, upTo: some.at(-1)?.revision ?? last, count: 0 },
+    const entryGroups = [entries.slice(0, query.maxCount), entries.slice(query.maxCount)];
+    return entryGroups.flatMap((group) =>
+      group.length === 0 ? [] : { entries: group, upTo: group.at(-1)?.revision ?? lastRevision, count: 0 },
     );
   }
 
-  /** Yields the selected entries up to revision `last`. */
-  private async *entriesOf(read: VersionRead, last: number, pin: PinnedBucket | undefined): AsyncGenerator<IndexPage> {
-    const { bucketId, prefix, after } = read;
-    const direct = await this.entriesByKey(read, last, pin);
-    if (direct !== undefined) {
-      yield { entries: direct, upTo: last, count: 0 };
+  /** Yields the selected entries up to revision `lastRevision`. */
+  private async *entriesOf(
+    query: VersionRead,
+    lastRevision: number,
+    pin: PinnedBucket | undefined,
+  ): AsyncGenerator<IndexPage> {
+    const { bucketId, prefix, after } = query;
+    const directEntries = await this.entriesByKey(query, lastRevision, pin);
+    if (directEntries !== undefined) {
+      yield { entries: directEntries, upTo: lastRevision, count: 0 };
       return;
     }
-    const { engine } = this.parts;
-    const [isSelected, check] = [selectorOf(read), new PairCheck(engine)];
-    const own = prefix.subarray(0, orderedPrefixBytes);
-    const perRead = Math.min(
+    const { engine } = this.deps;
+    const [isSelected, pairVerifier] = [selectorOf(query), new PairVerifier(engine)];
+    const bucketPrefix = prefix.subarray(0, orderedPrefixBytes);
+    const pageSize = Math.min(
       entriesPerRead,
-      own.length === prefix.length && read.filter === undefined ? read.maxCount : entriesPerRead,
+      bucketPrefix.length === prefix.length && query.filter === undefined ? query.maxCount : entriesPerRead,
     );
-    const range = orderRange(ringHash(own), bucketId, after, last);
-    for await (const pairs of pin?.pages(range, perRead) ?? pages(engine, range, perRead)) {
-      if (pin === undefined) await check.check(pairs);
+    const range = revisionIndexRange(ringHash(bucketPrefix), bucketId, after, lastRevision);
+    for await (const pairs of pin?.pages(range, pageSize) ?? readPages(engine, range, pageSize)) {
+      if (pin === undefined) await pairVerifier.verify(pairs);
       const entries = pairs
         .filter(([, key]) => isSelected(key))
-        .map(([entry, key]) => ({ revision: revisionOfOrderKey(entry), key: Buffer.concat([own, key]) }));
-      yield { entries, upTo: revisionOfOrderKey(pairs.at(-1)?.[0] as Buffer), count: pairs.length };
+        .map(([entry, key]) => ({ revision: revisionOfIndexKey(entry), key: Buffer.concat([bucketPrefix, key]) }));
+      yield { entries, upTo: revisionOfIndexKey(pairs.at(-1)?.[0] as Buffer), count: pairs.length };
     }
   }
 
   /** The entries of one key, or of a few small ones with a prefix. Undefined if the revision index is the cheaper way. */
   private async entriesByKey(
-    read: VersionRead,
-    last: number,
+    query: VersionRead,
+    lastRevision: number,
     pin: PinnedBucket | undefined,
-  ): Promise<readonly Indexed[] | undefined> {
-    const { bucketId, prefix, isExact, after } = read;
-    if (!isExact && (prefix.length === orderedPrefixBytes || last - after <= maxEntries)) return undefined;
-    const all = isExact ? [prefix] : await this.keysWith(bucketId, prefix);
-    const keys = all?.filter((key) => read.filter?.matches(userKeyOf(key)) !== false);
+  ): Promise<readonly RevisionIndexEntry[] | undefined> {
+    const { bucketId, prefix, isExact, after } = query;
+    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxEntries)) return undefined;
+    const candidateKeys = isExact ? [prefix] : await this.keysWithPrefix(bucketId, prefix);
+    const keys = candidateKeys?.filter((key) => query.filter?.matches(userKeyOf(key)) !== false);
     if (keys === undefined) return undefined;
     const records = await this.recordsOf(bucketId, keys, pin);
-    const entries: Indexed[] = [];
+    const entries: RevisionIndexEntry[] = [];
     let readBytes = 0;
-    for (const [at, key] of keys.entries()) {
+    for (const [i, key] of keys.entries()) {
       let record = records.get(mapKey(key));
       while (typeof record === 'string') {
         if (!isExact && (record === 'large' || readBytes > maxReadBytes)) return undefined;
-        readBytes += await this.readLate(bucketId, records, keys.slice(at), pin);
+        readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
         record = records.get(mapKey(key));
       }
       for (const { revision } of record === undefined ? [] : versionsOf(record))
-        if (revision > after && revision <= last) entries.push({ revision, key });
+        if (revision > after && revision <= lastRevision) entries.push({ revision, key });
     }
-    return entries.sort((one, other) => one.revision - other.revision);
+    return entries.sort((a, b) => a.revision - b.revision);
   }
 
   /** Undefined if there are more than `maxDirectKeys`. */
-  private async keysWith(bucketId: BucketId, prefix: Buffer): Promise<readonly Buffer[] | undefined> {
-    const ring = ringHash(prefix);
-    const lt = dataKey(bucketId, ring, prefixEnd(prefix) as Buffer);
+  private async keysWithPrefix(bucketId: BucketId, prefix: Buffer): Promise<readonly Buffer[] | undefined> {
+    const ringPosition = ringHash(prefix);
+    const lt = dataKey(bucketId, ringPosition, prefixEnd(prefix) as Buffer);
     const keys: Buffer[] = [];
-    for await (const pairs of pages(this.parts.engine, { gte: dataKey(bucketId, ring, prefix), lt, keysOnly: true })) {
+    for await (const pairs of readPages(this.deps.engine, {
+      gte: dataKey(bucketId, ringPosition, prefix),
+      lt,
+      keysOnly: true,
+    })) {
       for (const [key] of pairs) keys.push(Buffer.from(userKeyOfDataKey(key)));
       if (keys.length > maxDirectKeys) return undefined;
     }
@@ -303,76 +318,85 @@ export class VersionReader {
     bucketId: BucketId,
     keys: readonly Buffer[],
     pin: PinnedBucket | undefined,
-  ): Promise<Map<string, Fetched>> {
-    const distinct = [...new Map(keys.map((key) => [mapKey(key), key]))];
-    const { reader } = this.parts;
+  ): Promise<Map<string, FetchedRecord>> {
+    const distinctKeys = [...new Map(keys.map((key) => [mapKey(key), key]))];
+    const { reader } = this.deps;
     // A fetch waits for a thread of the engine even if it has nothing to read.
-    if (distinct.every(([, key]) => (reader.storedBytesNow({ bucketId, key }) ?? Infinity) <= smallBytes)) {
-      const known = distinct.map(([, key]) => reader.peek(bucketId, key));
-      if (!known.includes(undefined))
-        return new Map(distinct.map(([name], at) => [name, asOf(pin, known[at] ?? undefined)]));
+    if (
+      distinctKeys.every(([, key]) => (reader.cachedStoredBytes({ bucketId, key }) ?? Infinity) <= maxSmallRecordBytes)
+    ) {
+      const cachedRecords = distinctKeys.map(([, key]) => reader.peek(bucketId, key));
+      if (!cachedRecords.includes(undefined))
+        return new Map(distinctKeys.map(([name], i) => [name, recordAsOfPin(pin, cachedRecords[i] ?? undefined)]));
     }
-    const large = new Set<number>();
-    const skipping = { maxBytes: smallBytes, onSkipped: (at: number): void => void large.add(at) };
-    const found = await this.fetch(
+    const largeIndexes = new Set<number>();
+    const skipLarge = { maxBytes: maxSmallRecordBytes, onSkipped: (i: number): void => void largeIndexes.add(i) };
+    const fetchedRecords = await this.fetch(
       bucketId,
-      distinct.map(([, key]) => key),
-      skipping,
+      distinctKeys.map(([, key]) => key),
+      skipLarge,
     );
-    return new Map(distinct.map(([name], at) => [name, large.has(at) ? 'large' : asOf(pin, found[at])]));
+    return new Map(
+      distinctKeys.map(([name], i) => [name, largeIndexes.has(i) ? 'large' : recordAsOfPin(pin, fetchedRecords[i])]),
+    );
   }
 
   /** Reads the record of the first key, which `recordsOf` has left out, and a few more from the pin. Returns their size. */
-  private async readLate(
+  private async readDeferredRecords(
     bucketId: BucketId,
-    records: Map<string, Fetched>,
+    records: Map<string, FetchedRecord>,
     keys: readonly Buffer[],
     pin: PinnedBucket | undefined,
   ): Promise<number> {
-    const first = keys[0] as Buffer;
-    if (pin === undefined || records.get(mapKey(first)) === 'large') {
-      const [record] = await this.fetch(bucketId, [first]);
-      records.set(mapKey(first), asOf(pin, record));
+    const firstKey = keys[0] as Buffer;
+    if (pin === undefined || records.get(mapKey(firstKey)) === 'large') {
+      const [record] = await this.fetch(bucketId, [firstKey]);
+      records.set(mapKey(firstKey), recordAsOfPin(pin, record));
       return record?.encoded.length ?? 0;
     }
-    const wanted = new Map<string, Buffer>();
+    const keysToRead = new Map<string, Buffer>();
     for (const key of keys)
-      if (records.get(mapKey(key)) === 'pinned' && wanted.set(mapKey(key), key).size === pinnedAtOnce) break;
-    const found = await pin.recordsOf([...wanted.values()]);
-    for (const [at, name] of [...wanted.keys()].entries()) records.set(name, found[at]);
-    return found.reduce((sum, record) => sum + (record?.encoded.length ?? 0), 0);
+      if (records.get(mapKey(key)) === 'pinned' && keysToRead.set(mapKey(key), key).size === pinnedReadsPerBatch) break;
+    const fetchedRecords = await pin.recordsOf([...keysToRead.values()]);
+    for (const [i, name] of [...keysToRead.keys()].entries()) records.set(name, fetchedRecords[i]);
+    return fetchedRecords.reduce((sum, record) => sum + (record?.encoded.length ?? 0), 0);
   }
 
   /** Caches nothing, because a listing would displace the values that clients read. */
   private fetch(
     bucketId: BucketId,
     keys: readonly Buffer[],
-    skipping?: Parameters<Reader['fetch']>[3],
+    skipLarge?: Parameters<ValueReader['fetch']>[3],
   ): Promise<readonly (StoredValue | undefined)[]> {
     const dataKeys = keys.map((key) => dataKey(bucketId, ringHash(key), key));
     return new Promise((resolve, reject) => {
-      this.parts.reader.fetch(dataKeys, (error, found) => (error ? reject(error) : resolve(found)), 0, skipping);
+      this.deps.reader.fetch(
+        dataKeys,
+        (error, fetchedRecords) => (error ? reject(error) : resolve(fetchedRecords)),
+        0,
+        skipLarge,
+      );
     });
   }
 }
 
 /** A record that was not written since the pin is read from the current state, where it may be cached. */
-const asOf = (pin: PinnedBucket | undefined, record: StoredValue | undefined): Fetched =>
+const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | undefined): FetchedRecord =>
   pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
 
-function headIn(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
-  return { ...(shard.heads.of(bucketId) ?? emptyHead) };
+function copyOfHead(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
+  return { ...(shard.heads.headOf(bucketId) ?? emptyBucketHead) };
 }
 
 /** Undefined if the record no longer has the version, or the read does not want it. */
 function versionIn(
   shard: ShardState,
-  read: VersionRead,
-  { revision, key }: Indexed,
+  query: VersionRead,
+  { revision, key }: RevisionIndexEntry,
   record: StoredValue,
-): KeyVersion | undefined {
+): OrderedKeyVersion | undefined {
   const isSuperseded = record.revision !== revision;
-  if (isSuperseded && read.isNewestOnly && revision <= read.retainedUpTo) return undefined;
+  if (isSuperseded && query.isNewestOnly && revision <= query.retainedUpTo) return undefined;
   for (const version of versionsOf(record)) {
     if (version.revision !== revision) continue;
     const { writtenAtMs, kind, mark = Mark.Plain, value } = version;
@@ -385,9 +409,9 @@ function versionIn(
       mark,
       isSuperseded,
       valueBytes: value.length,
-      value: read.withoutValues ? emptyBytes : value,
+      value: query.withoutValues ? emptyBytes : value,
       expiresAtMs: isCurrent ? record.expiresAtMs : 0,
-      isLeased: isCurrent && shard.leases.holding(read.bucketId, key)?.revision === revision,
+      isLeased: isCurrent && shard.leases.attachmentOf(query.bucketId, key)?.revision === revision,
       ...traitsOf(version),
     };
   }

@@ -12,9 +12,9 @@ export function writeChecksum(bytes: Buffer, start: number, end: number): void {
   bytes.writeUInt32BE(crc32(bytes.subarray(start, end - checksumBytes)), end - checksumBytes);
 }
 
-/** Verifies a record in memory, whose data key starts at `start` and whose value runs from `valueAt` to `end`. */
-export function isRecordIntact(bytes: Buffer, start: number, valueAt: number, end: number): boolean {
-  if (!hasChecksumAt(bytes, valueAt)) return true;
+/** Verifies a record in memory, whose data key starts at `start` and whose value runs from `valueOffset` to `end`. */
+export function isRecordIntact(bytes: Buffer, start: number, valueOffset: number, end: number): boolean {
+  if (!hasChecksumAt(bytes, valueOffset)) return true;
   return crc32(bytes.subarray(start, end - checksumBytes)) === bytes.readUInt32BE(end - checksumBytes);
 }
 

@@ -9,7 +9,7 @@
  * Invariant: an entry is rewritten in the same batch as every write that would make it wrong.
  */
 import { supports } from '../../../base/index.js';
-import { indexValue } from './keys.js';
+import { placeholderValue } from './keys.js';
 import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
 import { expiryOfValueAt, revisionOfValueAt } from './stored-values.js';
 
@@ -23,21 +23,21 @@ export type ValueHead = {
 };
 
 /** A stored value of at least this size is large and gets a head. */
-export const minHeadedBytes = 512;
+export const minLargeValueBytes = 512;
 
 const smallKind = 2;
 const headKind = 3;
 const headBytes = 17;
 const smallEntry = Buffer.of(smallKind);
 
-/** The entry for the stored value at `at`, in a shard at this feature level. */
-export function indexEntryOf(bytes: Buffer, featureLevel: number, at = 0, length = bytes.length): Buffer {
-  if (!supports(featureLevel, 'valueHeads')) return indexValue;
-  if (length < minHeadedBytes) return smallEntry;
+/** The entry for the stored value at `offset`, in a shard at this feature level. */
+export function indexEntryOf(bytes: Buffer, featureLevel: number, offset = 0, length = bytes.length): Buffer {
+  if (!supports(featureLevel, 'valueHeads')) return placeholderValue;
+  if (length < minLargeValueBytes) return smallEntry;
   const entry = Buffer.allocUnsafe(headBytes);
   entry[0] = headKind;
-  writeU48(entry, revisionOfValueAt(bytes, at), 1);
-  writeU48(entry, expiryOfValueAt(bytes, at), 7);
+  writeU48(entry, revisionOfValueAt(bytes, offset), 1);
+  writeU48(entry, expiryOfValueAt(bytes, offset), 7);
   writeU32(entry, length, 13);
   return entry;
 }

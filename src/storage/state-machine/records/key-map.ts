@@ -3,23 +3,23 @@
  * change.
  */
 import type { BucketId } from '../../../base/index.js';
-import { hashOf } from './key-hash.js';
+import { hashKey } from './key-hash.js';
 
 type Slot<T> = { readonly bucketId: BucketId; key: Buffer; value: T; next: Slot<T> | undefined };
 
 /** V8 stores integers up to this value without allocating. */
-const smallMask = 2 ** 30 - 1;
+const smallIntegerMask = 2 ** 30 - 1;
 
-function isOf<T>(slot: Slot<T>, bucketId: BucketId, key: Buffer): boolean {
-  const own = slot.key;
-  if (slot.bucketId !== bucketId || own.length !== key.length) return false;
-  for (let at = 0; at < own.length; at++) if (own[at] !== key[at]) return false;
+function matchesKey<T>(slot: Slot<T>, bucketId: BucketId, key: Buffer): boolean {
+  const slotKey = slot.key;
+  if (slot.bucketId !== bucketId || slotKey.length !== key.length) return false;
+  for (let i = 0; i < slotKey.length; i++) if (slotKey[i] !== key[i]) return false;
   return true;
 }
 
-function slotIn<T>(first: Slot<T> | undefined, bucketId: BucketId, key: Buffer): Slot<T> | undefined {
-  let slot = first;
-  while (slot !== undefined && !isOf(slot, bucketId, key)) slot = slot.next;
+function findSlot<T>(firstSlot: Slot<T> | undefined, bucketId: BucketId, key: Buffer): Slot<T> | undefined {
+  let slot = firstSlot;
+  while (slot !== undefined && !matchesKey(slot, bucketId, key)) slot = slot.next;
   return slot;
 }
 
@@ -27,7 +27,7 @@ export class KeyMap<T> {
   /** Entries by hash. Colliding entries are chained. */
   private readonly slots = new Map<number, Slot<T>>();
 
-  constructor(private readonly hash: (bucketId: BucketId, key: Buffer) => number = hashOf) {}
+  constructor(private readonly hash: (bucketId: BucketId, key: Buffer) => number = hashKey) {}
 
   get isEmpty(): boolean {
     return this.slots.size === 0;
@@ -35,16 +35,16 @@ export class KeyMap<T> {
 
   get(bucketId: BucketId, key: Buffer): T | undefined {
     if (this.slots.size === 0) return undefined;
-    return slotIn(this.slots.get(this.hash(bucketId, key) & smallMask), bucketId, key)?.value;
+    return findSlot(this.slots.get(this.hash(bucketId, key) & smallIntegerMask), bucketId, key)?.value;
   }
 
   /** The map retains this `key` buffer, and releases any earlier buffer of the same key. */
   set(bucketId: BucketId, key: Buffer, value: T): void {
-    const hash = this.hash(bucketId, key) & smallMask;
-    const first = this.slots.get(hash);
-    const slot = slotIn(first, bucketId, key);
+    const hash = this.hash(bucketId, key) & smallIntegerMask;
+    const firstSlot = this.slots.get(hash);
+    const slot = findSlot(firstSlot, bucketId, key);
     if (slot === undefined) {
-      this.slots.set(hash, { bucketId, key, value, next: first });
+      this.slots.set(hash, { bucketId, key, value, next: firstSlot });
       return;
     }
     slot.key = key;
@@ -53,11 +53,11 @@ export class KeyMap<T> {
 
   /** Returns the removed value. */
   delete(bucketId: BucketId, key: Buffer): T | undefined {
-    const hash = this.hash(bucketId, key) & smallMask;
-    let before: Slot<T> | undefined;
-    for (let slot = this.slots.get(hash); slot !== undefined; before = slot, slot = slot.next) {
-      if (!isOf(slot, bucketId, key)) continue;
-      if (before !== undefined) before.next = slot.next;
+    const hash = this.hash(bucketId, key) & smallIntegerMask;
+    let previousSlot: Slot<T> | undefined;
+    for (let slot = this.slots.get(hash); slot !== undefined; previousSlot = slot, slot = slot.next) {
+      if (!matchesKey(slot, bucketId, key)) continue;
+      if (previousSlot !== undefined) previousSlot.next = slot.next;
       else if (slot.next === undefined) this.slots.delete(hash);
       else this.slots.set(hash, slot.next);
       return slot.value;
@@ -66,8 +66,8 @@ export class KeyMap<T> {
   }
 
   *values(): IterableIterator<T> {
-    for (const first of this.slots.values()) {
-      for (let slot: Slot<T> | undefined = first; slot !== undefined; slot = slot.next) yield slot.value;
+    for (const firstSlot of this.slots.values()) {
+      for (let slot: Slot<T> | undefined = firstSlot; slot !== undefined; slot = slot.next) yield slot.value;
     }
   }
 }

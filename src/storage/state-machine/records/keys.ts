@@ -4,7 +4,7 @@
  *
  *   data key    = "d" bucket:u16 ring:u32 user-key       value = see `stored-values.ts`
  *   index key   = "i" bucket:u16 user-key                value = see `index-entries.ts`
- *   expiry key  = "x" expires:u48 data-key               value = `indexValue`; a hint, see `ExpiredKey`
+ *   expiry key  = "x" expires:u48 data-key               value = `placeholderValue`; a hint, see `ExpiredKey`
  *   system key  = "s" shard:u16 kind:u8 [index:u48]
  *   request key = "q" ...                                 see `remembered-keys.ts`
  *   order key   = "o" ...                                 see `revision-index.ts`
@@ -25,9 +25,10 @@ export type Arc = {
   readonly end: number;
 };
 
-export const isOnArc = (ring: number, { start, end }: Arc): boolean => ring >= start && ring < end;
+export const isOnArc = (ringPosition: number, { start, end }: Arc): boolean =>
+  ringPosition >= start && ringPosition < end;
 
-export type ShardPlace = { readonly shardId: ShardId; readonly arc: Arc };
+export type ShardIdAndArc = { readonly shardId: ShardId; readonly arc: Arc };
 
 export const dataTag = 0x64;
 const indexTag = 0x69;
@@ -70,7 +71,7 @@ export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 /**
  * The records that form a shard's state besides its data. They are included in snapshots, and removed with the shard.
  */
-export const shardRecords = [
+export const shardRecordKinds = [
   SystemKind.Position,
   SystemKind.SessionTable,
   SystemKind.Outcomes,
@@ -91,13 +92,13 @@ export const shardRecords = [
 ] as const;
 
 /** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
-export const replicaRecords = [SystemKind.FieldIndexes] as const;
+export const replicaRecordKinds = [SystemKind.FieldIndexes] as const;
 
 /** The node's own records (`NodeMetadata`): one of each kind, under the system shard's id. */
-export const nodeRecords = [SystemKind.Started, SystemKind.Incarnation, SystemKind.ClusterMap] as const;
+export const nodeRecordKinds = [SystemKind.Started, SystemKind.Incarnation, SystemKind.ClusterMap] as const;
 
 /** A shard has at most one record of each of these kinds. */
-export const singleRecords: readonly SystemKind[] = [
+export const singletonRecordKinds: readonly SystemKind[] = [
   SystemKind.Position,
   SystemKind.SessionTable,
   SystemKind.DroppedBuckets,
@@ -110,59 +111,66 @@ export const singleRecords: readonly SystemKind[] = [
 export const lastBucketId = 0xffff as BucketId;
 
 /** Up to this length, a loop is faster than a call of `copy`. */
-const shortBytes = 48;
+const maxLoopCopyBytes = 48;
 
-export function copyBytes(key: Buffer, to: Buffer, at: number): void {
-  const { length } = key;
-  if (length > shortBytes) key.copy(to, at);
-  else for (let from = 0; from < length; from++) to[at + from] = key[from] as number;
+export function copyBytes(source: Buffer, target: Buffer, offset: number): void {
+  const { length } = source;
+  if (length > maxLoopCopyBytes) source.copy(target, offset);
+  else for (let i = 0; i < length; i++) target[offset + i] = source[i] as number;
 }
 
 export const dataKeyBytes = (key: Buffer): number => dataHeaderBytes + key.length;
 
 /** Writes a data key, and returns the offset after it. */
-export function writeDataKey(bytes: Buffer, at: number, bucketId: BucketId, ring: number, key: Buffer): number {
-  bytes[at] = dataTag;
-  writeU16(bytes, bucketId, at + 1);
-  writeU32(bytes, ring, at + 3);
-  copyBytes(key, bytes, at + dataHeaderBytes);
-  return at + dataHeaderBytes + key.length;
+export function writeDataKey(
+  bytes: Buffer,
+  offset: number,
+  bucketId: BucketId,
+  ringPosition: number,
+  key: Buffer,
+): number {
+  bytes[offset] = dataTag;
+  writeU16(bytes, bucketId, offset + 1);
+  writeU32(bytes, ringPosition, offset + 3);
+  copyBytes(key, bytes, offset + dataHeaderBytes);
+  return offset + dataHeaderBytes + key.length;
 }
 
-/** Whether the data key of `length` bytes at `at` is that of this bucket and key. */
-export function isDataKeyOf(bytes: Buffer, at: number, length: number, bucketId: BucketId, key: Buffer): boolean {
-  if (length !== dataHeaderBytes + key.length || bucketOfDataKey(bytes, at) !== bucketId) return false;
-  const from = at + dataHeaderBytes;
-  if (key.length > shortBytes) return key.compare(bytes, from, from + key.length) === 0;
-  for (let next = 0; next < key.length; next++) if (bytes[from + next] !== key[next]) return false;
+/** Whether the data key of `length` bytes at `offset` is that of this bucket and key. */
+export function isDataKeyOf(bytes: Buffer, offset: number, length: number, bucketId: BucketId, key: Buffer): boolean {
+  if (length !== dataHeaderBytes + key.length || bucketOfDataKey(bytes, offset) !== bucketId) return false;
+  const start = offset + dataHeaderBytes;
+  if (key.length > maxLoopCopyBytes) return key.compare(bytes, start, start + key.length) === 0;
+  for (let i = 0; i < key.length; i++) if (bytes[start + i] !== key[i]) return false;
   return true;
 }
 
-export function dataKey(bucketId: BucketId, ring: number, key: Buffer): Buffer {
+export function dataKey(bucketId: BucketId, ringPosition: number, key: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(dataKeyBytes(key));
-  writeDataKey(bytes, 0, bucketId, ring, key);
+  writeDataKey(bytes, 0, bucketId, ringPosition, key);
   return bytes;
 }
 
 const scratch = Buffer.allocUnsafeSlow(1024);
 
 /** The data key as a string (see `mapKey`), built without allocating a buffer. */
-export function dataName(bucketId: BucketId, ring: number, key: Buffer): string {
+export function dataKeyString(bucketId: BucketId, ringPosition: number, key: Buffer): string {
   const length = dataHeaderBytes + key.length;
   const bytes = length > scratch.length ? Buffer.allocUnsafe(length) : scratch;
-  writeDataKey(bytes, 0, bucketId, ring, key);
+  writeDataKey(bytes, 0, bucketId, ringPosition, key);
   return bytes.toString('latin1', 0, length);
 }
 
-/** Accessors for the data key that starts at `at`. */
-export const ringOfDataKey = (bytes: Buffer, at = 0): number => u32At(bytes, at + 3);
-export const bucketOfDataKey = (bytes: Buffer, at = 0): BucketId =>
-  (((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number)) as BucketId;
+/** Accessors for the data key that starts at `offset`. */
+export const ringOfDataKey = (bytes: Buffer, offset = 0): number => u32At(bytes, offset + 3);
+export const bucketOfDataKey = (bytes: Buffer, offset = 0): BucketId =>
+  (((bytes[offset + 1] as number) << 8) | (bytes[offset + 2] as number)) as BucketId;
 /** The bucket of a data key that is given as a string. */
-export const bucketOfName = (name: string): BucketId => ((name.charCodeAt(1) << 8) | name.charCodeAt(2)) as BucketId;
+export const bucketOfKeyString = (name: string): BucketId =>
+  ((name.charCodeAt(1) << 8) | name.charCodeAt(2)) as BucketId;
 export const userKeyOfDataKey = (bytes: Buffer): Buffer => bytes.subarray(dataHeaderBytes);
 /** The offset in a data key at which its *place* begins: the ring position followed by the user's key. */
-export const ringPlaceAt = 3;
+export const ringPositionOffset = 3;
 export const isSystemKey = (bytes: Buffer): boolean => bytes[0] === systemTag;
 export const isDataKey = (bytes: Buffer): boolean => bytes[0] === dataTag;
 
@@ -172,12 +180,12 @@ export function dataRange(
   start: number,
   end: number,
 ): { readonly gte: Buffer; readonly lt: Buffer } {
-  const lt = end >= ringEnd ? tagged(dataTag, bucketId + 1) : dataKey(bucketId, end, emptyBytes);
+  const lt = end >= ringEnd ? taggedPrefix(dataTag, bucketId + 1) : dataKey(bucketId, end, emptyBytes);
   return { gte: dataKey(bucketId, start, emptyBytes), lt };
 }
 
 /** A tag followed by a u16. A number above 0xffff yields the next tag. */
-function tagged(tag: number, number: number): Buffer {
+function taggedPrefix(tag: number, number: number): Buffer {
   if (number > 0xffff) return Buffer.from([tag + 1]);
   const bytes = Buffer.from([tag, 0, 0]);
   bytes.writeUInt16BE(number, 1);
@@ -199,14 +207,14 @@ const scratchViews: Buffer[] = [];
  * The index key of the data key at `from`. It is valid only until the next call into this file, which saves an
  * allocation.
  */
-export function transientIndexKeyOf(bytes: Buffer, from = 0, dataBytes = bytes.length): Buffer {
+export function transientIndexKeyOf(bytes: Buffer, start = 0, dataBytes = bytes.length): Buffer {
   const length = dataBytes - dataHeaderBytes + indexHeaderBytes;
-  const bucketId = bucketOfDataKey(bytes, from);
-  if (length > shortBytes) return indexKey(bucketId, bytes.subarray(from + dataHeaderBytes, from + dataBytes));
+  const bucketId = bucketOfDataKey(bytes, start);
+  if (length > maxLoopCopyBytes) return indexKey(bucketId, bytes.subarray(start + dataHeaderBytes, start + dataBytes));
   scratch[0] = indexTag;
   writeU16(scratch, bucketId, 1);
-  for (let at = indexHeaderBytes; at < length; at++) {
-    scratch[at] = bytes[from + at + dataHeaderBytes - indexHeaderBytes] as number;
+  for (let offset = indexHeaderBytes; offset < length; offset++) {
+    scratch[offset] = bytes[start + offset + dataHeaderBytes - indexHeaderBytes] as number;
   }
   scratchViews[length] ??= scratch.subarray(0, length);
   return scratchViews[length];
@@ -216,7 +224,7 @@ export function transientIndexKeyOf(bytes: Buffer, from = 0, dataBytes = bytes.l
  * The value of records whose key is all that matters, in the ordered index and in expiry hints. It is not empty,
  * because RocksDB's binding copies each value and leaks the copy of an empty one (32 bytes per put).
  */
-export const indexValue = Buffer.from([1]);
+export const placeholderValue = Buffer.from([1]);
 
 export const userKeyOfIndexKey = (bytes: Buffer): Buffer => bytes.subarray(indexHeaderBytes);
 
@@ -225,12 +233,12 @@ export const userKeyOfIndexKey = (bytes: Buffer): Buffer => bytes.subarray(index
  */
 export const indexRange = (bucketId: BucketId, gte: Buffer, lt: Buffer | undefined): { gte: Buffer; lt: Buffer } => ({
   gte: indexKey(bucketId, gte),
-  lt: lt === undefined ? tagged(indexTag, bucketId + 1) : indexKey(bucketId, lt),
+  lt: lt === undefined ? taggedPrefix(indexTag, bucketId + 1) : indexKey(bucketId, lt),
 });
 
-/** The caller fills the last `moreBytes`. */
-export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, moreBytes = 0): Buffer {
-  const bytes = Buffer.allocUnsafe((index === undefined ? 4 : 10) + moreBytes);
+/** The caller fills the last `extraBytes`. */
+export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, extraBytes = 0): Buffer {
+  const bytes = Buffer.allocUnsafe((index === undefined ? 4 : 10) + extraBytes);
   bytes[0] = systemTag;
   writeU16(bytes, shardId, 1);
   bytes[3] = kind;
@@ -259,9 +267,12 @@ export function expiryKey(expiresAtMs: number, storedKey: Buffer): Buffer {
   return bytes;
 }
 
-/** The range of the hints that are due at `nowMs`, starting after the hint `after`. */
-export function expiryRange(nowMs: number, after: Buffer | undefined): { readonly gte: Buffer; readonly lt: Buffer } {
-  const gte = after === undefined ? expiryKey(0, emptyBytes) : Buffer.concat([after, Buffer.from([0])]);
+/** The range of the hints that are due at `nowMs`, starting after the hint `afterHint`. */
+export function expiryRange(
+  nowMs: number,
+  afterHint: Buffer | undefined,
+): { readonly gte: Buffer; readonly lt: Buffer } {
+  const gte = afterHint === undefined ? expiryKey(0, emptyBytes) : Buffer.concat([afterHint, Buffer.from([0])]);
   return { gte, lt: expiryKey(nowMs + 1, emptyBytes) };
 }
 
@@ -271,18 +282,18 @@ export type ExpiredKey = {
   readonly key: Buffer;
   readonly expiresAtMs: number;
   /** The engine key of the hint. */
-  readonly hint: Buffer;
+  readonly hintKey: Buffer;
 };
 
 /** The data key that a hint refers to. */
-export const storedKeyOf = ({ hint }: Pick<ExpiredKey, 'hint'>): Buffer => hint.subarray(expiryHeaderBytes);
+export const storedKeyOf = ({ hintKey }: Pick<ExpiredKey, 'hintKey'>): Buffer => hintKey.subarray(expiryHeaderBytes);
 
-export function decodeExpiryKey(hint: Buffer): ExpiredKey {
-  const storedKey = hint.subarray(expiryHeaderBytes);
+export function decodeExpiryKey(hintKey: Buffer): ExpiredKey {
+  const storedKey = hintKey.subarray(expiryHeaderBytes);
   return {
     bucketId: bucketOfDataKey(storedKey),
     key: userKeyOfDataKey(storedKey),
-    expiresAtMs: hint.readUIntBE(1, 6),
-    hint,
+    expiresAtMs: hintKey.readUIntBE(1, 6),
+    hintKey,
   };
 }

@@ -14,45 +14,47 @@
 import { keyAfter } from '../../../base/index.js';
 import type { Engine, EngineIterator, EnginePair } from '../../engine/index.js';
 import { hasChecksum, isIntact } from './checksums.js';
-import { readAllSoundly, unreadable } from './isolated-reads.js';
+import { readAllOrThrow, unreadableError } from './isolated-reads.js';
 import { isDataKey } from './keys.js';
 import { isWellFormed } from './stored-values.js';
 
 /** Half the uncompressed size of a block. */
 const bytesPerProbe = 2048;
 
-export class PairCheck {
-  private passedBytes = 0;
+export class PairVerifier {
+  private bytesSinceProbe = 0;
 
   constructor(private readonly engine: Engine) {}
 
   /** Rejects with CORRUPT unless the pairs, which must be consecutive, are intact. */
-  async check(pairs: readonly EnginePair[]): Promise<void> {
-    const unsure: EnginePair[] = [];
-    const probes: Buffer[] = [];
-    let before: Buffer | undefined;
+  async verify(pairs: readonly EnginePair[]): Promise<void> {
+    const unverifiedPairs: EnginePair[] = [];
+    const probeKeys: Buffer[] = [];
+    let previousKey: Buffer | undefined;
     for (const pair of pairs) {
       const [key, value] = pair;
-      if (before !== undefined && Buffer.compare(before, key) >= 0) throw unreadable('keys are out of order');
-      before = key;
-      this.passedBytes += key.length + (pair[2] ?? value.length);
-      if (!isDataKey(key) || (isWellFormed(value) && !hasChecksum(value))) unsure.push(pair);
-      else if (!isIntact(key, value)) throw unreadable('a value does not match its checksum');
-      else if (this.passedBytes < bytesPerProbe && pair !== pairs[pairs.length - 1]) continue;
-      else probes.push(key);
-      this.passedBytes = 0;
+      if (previousKey !== undefined && Buffer.compare(previousKey, key) >= 0)
+        throw unreadableError('keys are out of order');
+      previousKey = key;
+      this.bytesSinceProbe += key.length + (pair[2] ?? value.length);
+      if (!isDataKey(key) || (isWellFormed(value) && !hasChecksum(value))) unverifiedPairs.push(pair);
+      else if (!isIntact(key, value)) throw unreadableError('a value does not match its checksum');
+      else if (this.bytesSinceProbe < bytesPerProbe && pair !== pairs[pairs.length - 1]) continue;
+      else probeKeys.push(key);
+      this.bytesSinceProbe = 0;
     }
-    if (unsure.length + probes.length === 0) return;
+    if (unverifiedPairs.length + probeKeys.length === 0) return;
     // Probes only the tree. Values in value files were already read once, and it is the tree's blocks that need the
     // check.
-    const { apart } = this.engine;
-    if (apart?.hasFiles() === true) await readAllSoundly({ getMany: apart.probe }, probes.splice(0));
-    const values = await readAllSoundly(this.engine, [...unsure.map(([key]) => key), ...probes]);
-    const missing = unsure.filter((_, at) => values[at] === undefined);
-    const areGone = missing.length > 1 && (await this.isEmptyAcross(missing));
-    for (const [at, [key, shown]] of unsure.entries()) {
-      const value = values[at];
-      if (value === undefined ? !areGone : !value.equals(shown)) await checkKey(this.engine, key);
+    const { separatedValues } = this.engine;
+    if (separatedValues?.hasFiles() === true)
+      await readAllOrThrow({ getMany: separatedValues.probe }, probeKeys.splice(0));
+    const values = await readAllOrThrow(this.engine, [...unverifiedPairs.map(([key]) => key), ...probeKeys]);
+    const missingPairs = unverifiedPairs.filter((_, i) => values[i] === undefined);
+    const areAllDeleted = missingPairs.length > 1 && (await this.isEmptyAcross(missingPairs));
+    for (const [i, [key, scannedValue]] of unverifiedPairs.entries()) {
+      const value = values[i];
+      if (value === undefined ? !areAllDeleted : !value.equals(scannedValue)) await verifyKey(this.engine, key);
     }
   }
 
@@ -61,8 +63,8 @@ export class PairCheck {
    * backup reads them, and one seek then covers all of them.
    */
   private async isEmptyAcross(pairs: readonly EnginePair[]): Promise<boolean> {
-    const [[first], [last]] = [pairs[0] as EnginePair, pairs.at(-1) as EnginePair];
-    const iterator = this.engine.iterate({ gte: first, lt: keyAfter(last), keysOnly: true });
+    const [[firstKey], [lastKey]] = [pairs[0] as EnginePair, pairs.at(-1) as EnginePair];
+    const iterator = this.engine.iterate({ gte: firstKey, lt: keyAfter(lastKey), keysOnly: true });
     try {
       return (await firstPair(iterator)) === undefined;
     } finally {
@@ -73,19 +75,20 @@ export class PairCheck {
 
 const firstPair = (iterator: EngineIterator): Promise<EnginePair | undefined> =>
   new Promise((resolve, reject) => {
-    iterator.next(1, (error, pairs) => (error === undefined ? resolve(pairs[0]) : reject(unreadable(error))));
+    iterator.next(1, (error, pairs) => (error === undefined ? resolve(pairs[0]) : reject(unreadableError(error))));
   });
 
 /** Rejects with CORRUPT unless an iterator and a lookup agree on the key's current value. */
-export async function checkKey(engine: Engine, key: Buffer): Promise<void> {
+export async function verifyKey(engine: Engine, key: Buffer): Promise<void> {
   // Both reads see the state at the time of this call.
   const iterator = engine.iterate({ gte: key, lt: keyAfter(key) });
-  const asked = readAllSoundly(engine, [key]);
-  const inOrder = firstPair(iterator).then((pair) => pair?.[1]);
+  const lookupPromise = readAllOrThrow(engine, [key]);
+  const scanPromise = firstPair(iterator).then((pair) => pair?.[1]);
   try {
-    const [[value], shown] = await Promise.all([asked, inOrder]);
-    const isSame = value === undefined || shown === undefined ? value === shown : value.equals(shown);
-    if (!isSame) throw unreadable('a lookup and a scan disagree about a key');
+    const [[value], scannedValue] = await Promise.all([lookupPromise, scanPromise]);
+    const isSame =
+      value === undefined || scannedValue === undefined ? value === scannedValue : value.equals(scannedValue);
+    if (!isSame) throw unreadableError('a lookup and a scan disagree about a key');
   } finally {
     iterator.close();
   }

@@ -1,17 +1,17 @@
 /** Verified lookups in the engine's state at one instant. */
 import { keyAfter } from '../../../base/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
-import { PairCheck } from './pair-check.js';
-import { PinnedIterator, wholeEngine } from './pinned-iterator.js';
+import { PairVerifier } from './pair-check.js';
+import { fullKeyRange, PinnedIterator } from './pinned-iterator.js';
 
 /** Each lookup is a seek and a round trip to the engine's threads, so several run at a time. */
-const lanes = 4;
+const parallelReads = 4;
 
 export class PinnedRecords {
   private readonly iterators: readonly PinnedIterator[];
 
   constructor(private readonly engine: Engine) {
-    this.iterators = Array.from({ length: lanes }, () => new PinnedIterator(engine, wholeEngine));
+    this.iterators = Array.from({ length: parallelReads }, () => new PinnedIterator(engine, fullKeyRange));
   }
 
   /**
@@ -21,21 +21,21 @@ export class PinnedRecords {
   async getMany(keys: readonly Buffer[]): Promise<readonly (Buffer | undefined)[]> {
     const values = new Array<Buffer | undefined>(keys.length).fill(undefined);
     const pairs: EnginePair[] = [];
-    let next = 0;
-    const work = async (iterator: PinnedIterator): Promise<void> => {
-      while (next < keys.length) {
-        const at = next++;
-        const key = keys[at] as Buffer;
+    let nextIndex = 0;
+    const readWith = async (iterator: PinnedIterator): Promise<void> => {
+      while (nextIndex < keys.length) {
+        const index = nextIndex++;
+        const key = keys[index] as Buffer;
         const [pair] = await iterator.read(key, keyAfter(key), 1);
-        values[at] = pair?.[1];
+        values[index] = pair?.[1];
         if (pair !== undefined) pairs.push(pair);
       }
     };
     // No iterator may be in use when the caller learns of a failure.
-    for (const lane of await Promise.allSettled(this.iterators.map(work))) {
-      if (lane.status === 'rejected') throw lane.reason;
+    for (const result of await Promise.allSettled(this.iterators.map(readWith))) {
+      if (result.status === 'rejected') throw result.reason;
     }
-    await new PairCheck(this.engine).check(pairs.sort(([one], [other]) => Buffer.compare(one, other)));
+    await new PairVerifier(this.engine).verify(pairs.sort(([a], [b]) => Buffer.compare(a, b)));
     return values;
   }
 

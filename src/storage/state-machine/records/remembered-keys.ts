@@ -14,18 +14,18 @@ import { type Arc, SystemKind, systemKey } from './keys.js';
 export const clientIdBytes = 8;
 const requestTag = 0x71;
 const ringEnd = 0x1_0000_0000;
-const clientAt = 11;
-const requestKeyBytes = clientAt + clientIdBytes + 4;
+const clientIdOffset = 11;
+const requestKeyBytes = clientIdOffset + clientIdBytes + 4;
 
 /** The range of the request records on a shard's arc. */
 export function requestRange({ start, end }: Arc): { readonly gte: Buffer; readonly lt: Buffer } {
   return { gte: requestPrefix(start), lt: end >= ringEnd ? Buffer.from([requestTag + 1]) : requestPrefix(end) };
 }
 
-function requestPrefix(ring: number): Buffer {
+function requestPrefix(ringPosition: number): Buffer {
   const bytes = Buffer.alloc(5);
   bytes[0] = requestTag;
-  bytes.writeUInt32BE(ring, 1);
+  bytes.writeUInt32BE(ringPosition, 1);
   return bytes;
 }
 
@@ -39,12 +39,12 @@ export function requestKey(
   bytes.writeUInt32BE(ringHash(key), 1);
   bytes.writeUInt16BE(bucketId, 5);
   bytes.writeUInt32BE(crc32(key), 7);
-  bytes.write(clientId, clientAt, clientIdBytes, 'latin1');
+  bytes.write(clientId, clientIdOffset, clientIdBytes, 'latin1');
   bytes.writeUInt32BE(slot, requestKeyBytes - 4);
   return bytes;
 }
 
-export function parkedKey(shardId: ShardId, clientId: string, slot: number): Buffer {
+export function parkedSessionKey(shardId: ShardId, clientId: string, slot: number): Buffer {
   const bytes = Buffer.allocUnsafe(clientIdBytes + 4);
   bytes.write(clientId, 0, clientIdBytes, 'latin1');
   bytes.writeUInt32BE(slot, clientIdBytes);

@@ -9,29 +9,34 @@ import type { EngineRange } from '../../engine/index.js';
 import type { Arc } from './keys.js';
 import { u48At, writeU16, writeU32, writeU48 } from './numbers.js';
 
-const orderTag = 0x6f;
-const revisionAt = 7;
+const revisionIndexTag = 0x6f;
+const revisionOffset = 7;
 const ringEnd = 0x1_0000_0000;
-const lastRevision = 2 ** 48 - 1;
+const maxRevision = 2 ** 48 - 1;
 
-export function orderKey(ring: number, bucketId: BucketId, revision: number): Buffer {
-  const bytes = Buffer.allocUnsafe(revisionAt + 6);
-  bytes[0] = orderTag;
-  writeU32(bytes, ring, 1);
+export function revisionIndexKey(ringPosition: number, bucketId: BucketId, revision: number): Buffer {
+  const bytes = Buffer.allocUnsafe(revisionOffset + 6);
+  bytes[0] = revisionIndexTag;
+  writeU32(bytes, ringPosition, 1);
   writeU16(bytes, bucketId, 5);
-  writeU48(bytes, revision, revisionAt);
+  writeU48(bytes, revision, revisionOffset);
   return bytes;
 }
 
-export const revisionOfOrderKey = (key: Buffer): number => u48At(key, revisionAt);
+export const revisionOfIndexKey = (key: Buffer): number => u48At(key, revisionOffset);
 
-/** The entries of one bucket with revisions in (`after`, `upTo`]. */
-export const orderRange = (ring: number, bucketId: BucketId, after = 0, upTo = lastRevision - 1): EngineRange => ({
-  gte: orderKey(ring, bucketId, after + 1),
-  lt: orderKey(ring, bucketId, upTo + 1),
+/** The entries of one bucket with revisions in (`afterRevision`, `upToRevision`]. */
+export const revisionIndexRange = (
+  ringPosition: number,
+  bucketId: BucketId,
+  afterRevision = 0,
+  upToRevision = maxRevision - 1,
+): EngineRange => ({
+  gte: revisionIndexKey(ringPosition, bucketId, afterRevision + 1),
+  lt: revisionIndexKey(ringPosition, bucketId, upToRevision + 1),
 });
 
-export const orderRangeOfArc = ({ start, end }: Arc): EngineRange => ({
-  gte: orderKey(start, 0 as BucketId, 0),
-  lt: end >= ringEnd ? Buffer.from([orderTag + 1]) : orderKey(end, 0 as BucketId, 0),
+export const revisionIndexRangeOfArc = ({ start, end }: Arc): EngineRange => ({
+  gte: revisionIndexKey(start, 0 as BucketId, 0),
+  lt: end >= ringEnd ? Buffer.from([revisionIndexTag + 1]) : revisionIndexKey(end, 0 as BucketId, 0),
 });

@@ -16,7 +16,7 @@ export type StoredValue = {
 };
 
 /** What memory knows of a key: its value, null if it does not exist, or undefined if only the engine can tell. */
-export type Known = StoredValue | null | undefined;
+export type CachedValue = StoredValue | null | undefined;
 
 /** The value has an expiry time. */
 const expiresFlag = 1;
@@ -25,62 +25,63 @@ const checksumFlag = 2;
 /** Older versions follow the user's bytes (`versions.ts`). */
 const versionsFlag = 4;
 const versionsLengthBytes = 4;
-const revisionAt = 1;
-const expiryAt = 7;
+const revisionOffset = 1;
+const expiryOffset = 7;
 export const checksumBytes = 4;
 const headerBytesOf = (flags: number): number =>
   ((flags & expiresFlag) === 0 ? 7 : 13) + ((flags & versionsFlag) === 0 ? 0 : versionsLengthBytes);
 const checksumBytesOf = (flags: number): number => ((flags & checksumFlag) === 0 ? 0 : checksumBytes);
 
-/** The size of the history of the stored value at `at`. */
-function versionsBytesAt(bytes: Buffer, at: number): number {
-  const flags = bytes[at] as number;
-  return (flags & versionsFlag) === 0 ? 0 : u32At(bytes, at + headerBytesOf(flags) - versionsLengthBytes);
+/** The size of the history of the stored value at `offset`. */
+function versionsBytesAt(bytes: Buffer, offset: number): number {
+  const flags = bytes[offset] as number;
+  return (flags & versionsFlag) === 0 ? 0 : u32At(bytes, offset + headerBytesOf(flags) - versionsLengthBytes);
 }
 
-/** The number of bytes before the user's bytes in the stored value at `at`. */
-export const valueHeaderBytesAt = (bytes: Buffer, at: number): number => headerBytesOf(bytes[at] as number);
-/** The number of bytes after the user's bytes in the stored value at `at`. */
-export const valueTrailerBytesAt = (bytes: Buffer, at: number): number =>
-  versionsBytesAt(bytes, at) + checksumBytesOf(bytes[at] as number);
-export const hasChecksumAt = (bytes: Buffer, at: number): boolean => ((bytes[at] as number) & checksumFlag) !== 0;
-export const revisionOfValueAt = (bytes: Buffer, at: number): number => u48At(bytes, at + revisionAt);
-export const expiryOfValueAt = (bytes: Buffer, at: number): number =>
-  ((bytes[at] as number) & expiresFlag) === 0 ? 0 : u48At(bytes, at + expiryAt);
+/** The number of bytes before the user's bytes in the stored value at `offset`. */
+export const valueHeaderBytesAt = (bytes: Buffer, offset: number): number => headerBytesOf(bytes[offset] as number);
+/** The number of bytes after the user's bytes in the stored value at `offset`. */
+export const valueTrailerBytesAt = (bytes: Buffer, offset: number): number =>
+  versionsBytesAt(bytes, offset) + checksumBytesOf(bytes[offset] as number);
+export const hasChecksumAt = (bytes: Buffer, offset: number): boolean =>
+  ((bytes[offset] as number) & checksumFlag) !== 0;
+export const revisionOfValueAt = (bytes: Buffer, offset: number): number => u48At(bytes, offset + revisionOffset);
+export const expiryOfValueAt = (bytes: Buffer, offset: number): number =>
+  ((bytes[offset] as number) & expiresFlag) === 0 ? 0 : u48At(bytes, offset + expiryOffset);
 
-const flagsOf = (expiresAtMs: number, isChecked: boolean, versions: Buffer): number =>
-  (expiresAtMs > 0 ? expiresFlag : 0) | (isChecked ? checksumFlag : 0) | (versions.length > 0 ? versionsFlag : 0);
+const flagsOf = (expiresAtMs: number, hasChecksum: boolean, versions: Buffer): number =>
+  (expiresAtMs > 0 ? expiresFlag : 0) | (hasChecksum ? checksumFlag : 0) | (versions.length > 0 ? versionsFlag : 0);
 
-/** The encoded size of a value. `isChecked` reserves space for a checksum. */
+/** The encoded size of a value. `hasChecksum` reserves space for a checksum. */
 export function encodedValueBytes(
   expiresAtMs: number,
   value: Buffer,
-  isChecked = false,
+  hasChecksum = false,
   versions: Buffer = emptyBytes,
 ): number {
-  const flags = flagsOf(expiresAtMs, isChecked, versions);
+  const flags = flagsOf(expiresAtMs, hasChecksum, versions);
   return headerBytesOf(flags) + value.length + versions.length + checksumBytesOf(flags);
 }
 
 /** Encodes a value. The caller writes the checksum, because it also covers the key. */
 export function writeValue(
   bytes: Buffer,
-  at: number,
+  offset: number,
   revision: number,
   expiresAtMs: number,
   value: Buffer,
-  isChecked = false,
+  hasChecksum = false,
   versions: Buffer = emptyBytes,
 ): void {
-  const flags = flagsOf(expiresAtMs, isChecked, versions);
-  bytes[at] = flags;
-  writeU48(bytes, revision, at + revisionAt);
-  if (expiresAtMs > 0) writeU48(bytes, expiresAtMs, at + expiryAt);
-  const valueAt = at + headerBytesOf(flags);
-  bytes.set(value, valueAt);
+  const flags = flagsOf(expiresAtMs, hasChecksum, versions);
+  bytes[offset] = flags;
+  writeU48(bytes, revision, offset + revisionOffset);
+  if (expiresAtMs > 0) writeU48(bytes, expiresAtMs, offset + expiryOffset);
+  const valueOffset = offset + headerBytesOf(flags);
+  bytes.set(value, valueOffset);
   if (versions.length === 0) return;
-  writeU32(bytes, versions.length, valueAt - versionsLengthBytes);
-  bytes.set(versions, valueAt + value.length);
+  writeU32(bytes, versions.length, valueOffset - versionsLengthBytes);
+  bytes.set(versions, valueOffset + value.length);
 }
 
 /** Whether the bytes have the structure of a stored value. Damaged bytes may be anything. */
@@ -116,7 +117,7 @@ export const contentBytesOf = (stored: StoredValue): number =>
   stored instanceof ValueOutline ? stored.contentBytes : valueIn(stored).length + versionsIn(stored).length;
 
 /** Like `contentBytesOf`, to within a few bytes, for a value of which only the stored size and the expiry are known. */
-export const contentBytesWithin = (storedBytes: number, expiresAtMs: number): number =>
+export const estimateContentBytes = (storedBytes: number, expiresAtMs: number): number =>
   Math.max(0, storedBytes - encodedValueBytes(expiresAtMs, emptyBytes, true));
 
 export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined =>
@@ -132,11 +133,11 @@ export class ValueOutline implements StoredValue {
   readonly storedBytes: number;
   readonly contentBytes: number;
 
-  constructor(whole: StoredValue) {
-    this.revision = whole.revision;
-    this.expiresAtMs = whole.expiresAtMs;
-    this.storedBytes = whole.encoded.length;
-    this.contentBytes = contentBytesOf(whole);
+  constructor(fullValue: StoredValue) {
+    this.revision = fullValue.revision;
+    this.expiresAtMs = fullValue.expiresAtMs;
+    this.storedBytes = fullValue.encoded.length;
+    this.contentBytes = contentBytesOf(fullValue);
   }
 
   get encoded(): Buffer {

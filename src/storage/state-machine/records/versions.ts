@@ -19,9 +19,9 @@ import { type StoredValue, valueIn, versionsIn } from './stored-values.js';
 /** The expiry time that marks a removed key with history. No real TTL ends at this time. */
 export const removedAtMs = 1;
 
-const headBytes = 7;
+const headerBytes = 7;
 /** The size of an older version without its value. */
-export const olderBytes = 17;
+export const olderVersionHeaderBytes = 17;
 const markShift = 4;
 const createFlag = 4;
 const ttlFlag = 8;
@@ -32,100 +32,126 @@ const ttlBytes = 6;
  */
 export const maxVersionsBytes = 900_000;
 
-type Head = Pick<Version, 'writtenAtMs' | 'kind' | 'mark' | 'isCreate' | 'ownTtlMs'>;
+type VersionHeader = Pick<Version, 'writtenAtMs' | 'kind' | 'mark' | 'isCreate' | 'ownTtlMs'>;
 
-const traitBytesOf = ({ ownTtlMs }: Head): number => (ownTtlMs ? ttlBytes : 0);
+const traitBytesOf = ({ ownTtlMs }: VersionHeader): number => (ownTtlMs ? ttlBytes : 0);
 
 /** The size of a version behind a newer one. */
-export const bytesAsOlder = (version: Version): number => olderBytes + traitBytesOf(version) + version.value.length;
+export const olderVersionBytes = (version: Version): number =>
+  olderVersionHeaderBytes + traitBytesOf(version) + version.value.length;
 
 export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
 
 /** The time at which a key that has only its history left was removed. */
-export const endedAtMs = (left: StoredValue): number => headOf(versionsIn(left)).writtenAtMs;
+export const removalTimeMs = (removedValue: StoredValue): number => readHeader(versionsIn(removedValue)).writtenAtMs;
 
 /** The end offset of the older versions to keep: at most `left` of them, within `maxBytes`. */
-function endOf(older: Buffer, left: number, maxBytes: number): number {
+function retainedEndOffset(olderVersions: Buffer, maxOlderCount: number, maxBytes: number): number {
   let end = 0;
-  for (let count = 0; count < left && end < older.length; count++) {
-    const next = end + olderBytes + older.readUInt32BE(end + olderBytes - 4);
-    if (next > maxBytes) break;
-    end = next;
+  for (let count = 0; count < maxOlderCount && end < olderVersions.length; count++) {
+    const nextEnd = end + olderVersionHeaderBytes + olderVersions.readUInt32BE(end + olderVersionHeaderBytes - 4);
+    if (nextEnd > maxBytes) break;
+    end = nextEnd;
   }
   return end;
 }
 
-function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind, mark = 0, isCreate, ownTtlMs }: Head): number {
+function writeHeader(
+  bytes: Buffer,
+  offset: number,
+  { writtenAtMs, kind, mark = 0, isCreate, ownTtlMs }: VersionHeader,
+): number {
   const flags = (isCreate ? createFlag : 0) | (ownTtlMs ? ttlFlag : 0);
-  bytes[writeU48(bytes, writtenAtMs, at)] = kind | flags | (mark << markShift);
-  return ownTtlMs ? writeU48(bytes, ownTtlMs, at + headBytes) : at + headBytes;
+  bytes[writeU48(bytes, writtenAtMs, offset)] = kind | flags | (mark << markShift);
+  return ownTtlMs ? writeU48(bytes, ownTtlMs, offset + headerBytes) : offset + headerBytes;
 }
 
 /** The write time and the kind of the newest version. A value without history counts as a put at an unknown time. */
-function headOf(versions: Buffer): Head {
+function readHeader(versions: Buffer): VersionHeader {
   if (versions.length === 0) return { writtenAtMs: 0, kind: KeyChange.Put };
-  const byte = versions[headBytes - 1] as number;
-  const head = { writtenAtMs: u48At(versions, 0), kind: (byte % createFlag) as KeyChange };
-  if (byte < createFlag) return head;
-  if (byte & createFlag) return { ...head, isCreate: true };
+  const byte = versions[headerBytes - 1] as number;
+  const header = { writtenAtMs: u48At(versions, 0), kind: (byte % createFlag) as KeyChange };
+  if (byte < createFlag) return header;
+  if (byte & createFlag) return { ...header, isCreate: true };
   const mark = (byte >> markShift) as Mark;
-  return byte & ttlFlag ? { ...head, mark, ownTtlMs: u48At(versions, headBytes) } : { ...head, mark };
+  return byte & ttlFlag ? { ...header, mark, ownTtlMs: u48At(versions, headerBytes) } : { ...header, mark };
 }
 
 /**
- * Encodes the history for a new version of `valueBytes` that replaces `before`. `maxVersions` includes the new version.
- * If `before` had expired, `ended` is the revision of that expiry.
+ * Encodes the history for a new version of `valueBytes` that replaces `previous`. `maxVersions` includes the new version.
+ * If `previous` had expired, `expiryRevision` is the revision of that expiry.
  */
-export function versionsAfter(
-  written: Head,
+export function encodeHistoryAfter(
+  newHeader: VersionHeader,
   valueBytes: number,
-  before: StoredValue | undefined,
+  previous: StoredValue | undefined,
   maxVersions: number,
-  ended = 0,
+  expiryRevision = 0,
 ): Buffer {
-  const versions = before === undefined ? emptyBytes : versionsIn(before);
-  const value = before === undefined ? emptyBytes : valueIn(before);
-  const left = maxVersions - 1 - Number(ended > 0);
-  const bytesLeft = maxVersionsBytes - valueBytes - (ended > 0 ? olderBytes : 0) - olderBytes - value.length;
-  const hasBefore = before !== undefined && left > 0 && bytesLeft >= 0;
-  const older = versions.subarray(headBytes);
-  const kept = hasBefore ? endOf(older, left - 1, bytesLeft) : 0;
-  const beforeBytes = hasBefore ? olderBytes + value.length : 0;
-  const bytes = Buffer.allocUnsafe(headBytes + (ended > 0 ? olderBytes : 0) + beforeBytes + kept);
-  let at = writeHead(bytes, 0, written);
-  if (ended > 0)
-    at = writeOlder(bytes, at, ended, { writtenAtMs: written.writtenAtMs, kind: KeyChange.Expire }, emptyBytes);
-  if (hasBefore) at = writeOlder(bytes, at, before.revision, headOf(versions), value);
-  older.copy(bytes, at, 0, kept);
+  const versions = previous === undefined ? emptyBytes : versionsIn(previous);
+  const value = previous === undefined ? emptyBytes : valueIn(previous);
+  const maxOlderCount = maxVersions - 1 - Number(expiryRevision > 0);
+  const remainingBytes =
+    maxVersionsBytes -
+    valueBytes -
+    (expiryRevision > 0 ? olderVersionHeaderBytes : 0) -
+    olderVersionHeaderBytes -
+    value.length;
+  const keepsPrevious = previous !== undefined && maxOlderCount > 0 && remainingBytes >= 0;
+  const olderVersions = versions.subarray(headerBytes);
+  const retainedBytes = keepsPrevious ? retainedEndOffset(olderVersions, maxOlderCount - 1, remainingBytes) : 0;
+  const previousBytes = keepsPrevious ? olderVersionHeaderBytes + value.length : 0;
+  const bytes = Buffer.allocUnsafe(
+    headerBytes + (expiryRevision > 0 ? olderVersionHeaderBytes : 0) + previousBytes + retainedBytes,
+  );
+  let offset = writeHeader(bytes, 0, newHeader);
+  if (expiryRevision > 0)
+    offset = writeOlderVersion(
+      bytes,
+      offset,
+      expiryRevision,
+      { writtenAtMs: newHeader.writtenAtMs, kind: KeyChange.Expire },
+      emptyBytes,
+    );
+  if (keepsPrevious) offset = writeOlderVersion(bytes, offset, previous.revision, readHeader(versions), value);
+  olderVersions.copy(bytes, offset, 0, retainedBytes);
   return bytes;
 }
 
-function writeOlder(bytes: Buffer, start: number, revision: number, head: Head, value: Buffer): number {
-  const at = bytes.writeUInt32BE(value.length, writeHead(bytes, writeU48(bytes, revision, start), head));
-  return at + value.copy(bytes, at);
+function writeOlderVersion(
+  bytes: Buffer,
+  start: number,
+  revision: number,
+  header: VersionHeader,
+  value: Buffer,
+): number {
+  const offset = bytes.writeUInt32BE(value.length, writeHeader(bytes, writeU48(bytes, revision, start), header));
+  return offset + value.copy(bytes, offset);
 }
 
 /** Encodes the history that is stored with the first of these versions, which is the newest. */
-export function versionsBehind([newest, ...older]: readonly [Version, ...Version[]]): Buffer {
-  if (older.length === 0 && newest.writtenAtMs === 0 && newest.kind === KeyChange.Put) return emptyBytes;
+export function encodeVersionList([newestVersion, ...olderVersions]: readonly [Version, ...Version[]]): Buffer {
+  if (olderVersions.length === 0 && newestVersion.writtenAtMs === 0 && newestVersion.kind === KeyChange.Put)
+    return emptyBytes;
   const bytes = Buffer.allocUnsafe(
-    older.reduce((sum, one) => sum + bytesAsOlder(one), headBytes + traitBytesOf(newest)),
+    olderVersions.reduce((sum, version) => sum + olderVersionBytes(version), headerBytes + traitBytesOf(newestVersion)),
   );
-  let at = writeHead(bytes, 0, newest);
-  for (const version of older) at = writeOlder(bytes, at, version.revision, version, version.value);
+  let offset = writeHeader(bytes, 0, newestVersion);
+  for (const version of olderVersions)
+    offset = writeOlderVersion(bytes, offset, version.revision, version, version.value);
   return bytes;
 }
 
 /** Yields all versions of a key, newest first. The values are views. */
 export function* versionsOf(stored: StoredValue): Generator<Version> {
   const versions = versionsIn(stored);
-  const newest = headOf(versions);
-  yield { revision: stored.revision, ...newest, value: valueIn(stored) };
-  for (let at = headBytes + traitBytesOf(newest); at < versions.length; ) {
-    const head = headOf(versions.subarray(at + 6));
-    const valueAt = at + olderBytes + traitBytesOf(head);
-    const end = valueAt + versions.readUInt32BE(valueAt - 4);
-    yield { revision: u48At(versions, at), ...head, value: versions.subarray(valueAt, end) };
-    at = end;
+  const newestVersion = readHeader(versions);
+  yield { revision: stored.revision, ...newestVersion, value: valueIn(stored) };
+  for (let offset = headerBytes + traitBytesOf(newestVersion); offset < versions.length; ) {
+    const header = readHeader(versions.subarray(offset + 6));
+    const valueOffset = offset + olderVersionHeaderBytes + traitBytesOf(header);
+    const end = valueOffset + versions.readUInt32BE(valueOffset - 4);
+    yield { revision: u48At(versions, offset), ...header, value: versions.subarray(valueOffset, end) };
+    offset = end;
   }
 }

@@ -26,40 +26,40 @@ export const keyFenceLifetimeMs = 7_200_000;
 
 const recordBytes = 28;
 /** The key hash of a fence on all keys of a bucket. */
-const allKeys = 0n;
+const allKeysHash = 0n;
 
 type Fence = {
   readonly serial: number;
   readonly bucketId: BucketId;
-  readonly writer: number;
+  readonly writerId: number;
   readonly keyHash: bigint;
   readonly callSequence: number;
-  readonly atMs: number;
+  readonly raisedAtMs: number;
 };
 
 type BucketFences = {
   /** The fences on single keys, oldest first. */
-  readonly ofKeys: Set<Fence>;
-  writers: number;
+  readonly keyFences: Set<Fence>;
+  writerCount: number;
 };
 
-type Records = Pick<EngineBatch, 'put' | 'delete'>;
+type FenceRecordSink = Pick<EngineBatch, 'put' | 'delete'>;
 
 const keyHashOf = (key: Buffer): bigint => hash64(key, 0n) || 1n;
 
-function encodeFence({ bucketId, writer, keyHash, callSequence, atMs }: Fence): Buffer {
+function encodeFence({ bucketId, writerId, keyHash, callSequence, raisedAtMs }: Fence): Buffer {
   const bytes = Buffer.allocUnsafe(recordBytes);
-  const hashEnd = bytes.writeBigUInt64BE(keyHash, writeU48(bytes, writer, 0));
-  bytes.writeUInt16BE(bucketId, writeU48(bytes, atMs, writeU48(bytes, callSequence, hashEnd)));
+  const hashEnd = bytes.writeBigUInt64BE(keyHash, writeU48(bytes, writerId, 0));
+  bytes.writeUInt16BE(bucketId, writeU48(bytes, raisedAtMs, writeU48(bytes, callSequence, hashEnd)));
   return bytes;
 }
 
 const decodeFence = ([key, record]: EnginePair): Fence => ({
   serial: key.readUIntBE(4, 6),
-  writer: record.readUIntBE(0, 6),
+  writerId: record.readUIntBE(0, 6),
   keyHash: record.readBigUInt64BE(6),
   callSequence: record.readUIntBE(14, 6),
-  atMs: record.readUIntBE(20, 6),
+  raisedAtMs: record.readUIntBE(20, 6),
   bucketId: record.readUInt16BE(26) as BucketId,
 });
 
@@ -87,11 +87,11 @@ export class KeyFences {
    * The fences of a dropped bucket hold in all buckets. A restore replaces a bucket by another of the same name, and a
    * late request of the NATS API then goes to that one.
    */
-  refuses(name: KeyName, writer: number, callSequence: number): boolean {
-    const ofWriter = this.byWriter.get(writer);
-    if (ofWriter === undefined) return false;
-    const hashes = [keyHashOf(name.key), allKeys];
-    for (const [bucketId, fences] of ofWriter) {
+  refuses(name: KeyName, writerId: number, callSequence: number): boolean {
+    const writerFences = this.byWriter.get(writerId);
+    if (writerFences === undefined) return false;
+    const hashes = [keyHashOf(name.key), allKeysHash];
+    for (const [bucketId, fences] of writerFences) {
       if (bucketId !== name.bucketId && !this.hasDropped(bucketId)) continue;
       if (hashes.some((hash) => callSequence < (fences.get(hash)?.callSequence ?? 0))) return true;
     }
@@ -99,76 +99,93 @@ export class KeyFences {
   }
 
   /** Whether the writer has fences in one of the removed buckets that the log has yet to drop. */
-  awaitsDrop(writer: number, removed: Pick<Set<BucketId>, 'has'>): boolean {
-    const ofWriter = this.byWriter.get(writer);
-    return ofWriter !== undefined && [...ofWriter.keys()].some((id) => removed.has(id) && !this.hasDropped(id));
+  awaitsDrop(writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
+    const writerFences = this.byWriter.get(writerId);
+    return (
+      writerFences !== undefined &&
+      [...writerFences.keys()].some((id) => removedBuckets.has(id) && !this.hasDropped(id))
+    );
   }
 
-  admits(bucketId: BucketId, writer: number): boolean {
-    const writers = this.byBucket.get(bucketId)?.writers ?? 0;
-    return writers < maxFencedWriters || this.byWriter.get(writer)?.has(bucketId) === true;
+  admits(bucketId: BucketId, writerId: number): boolean {
+    const writerCount = this.byBucket.get(bucketId)?.writerCount ?? 0;
+    return writerCount < maxFencedWriters || this.byWriter.get(writerId)?.has(bucketId) === true;
   }
 
   /** Sets or raises a fence of an admitted writer. Returns whether the bucket's oldest fence was evicted for it. */
-  raise({ bucketId, key }: KeyName, writer: number, callSequence: number, atMs: number, records: Records): boolean {
-    this.set({ bucketId, writer, keyHash: keyHashOf(key), callSequence, atMs }, records);
-    const { ofKeys } = this.byBucket.get(bucketId) as BucketFences;
-    if (ofKeys.size <= maxKeyFences) return false;
-    const oldest = ofKeys.values().next().value as Fence;
-    this.remove(oldest, records);
-    const floor = this.byWriter.get(oldest.writer)?.get(bucketId)?.get(allKeys)?.callSequence ?? 0;
-    this.set({ ...oldest, keyHash: allKeys, callSequence: Math.max(floor, oldest.callSequence), atMs }, records);
+  raise(
+    { bucketId, key }: KeyName,
+    writerId: number,
+    callSequence: number,
+    raisedAtMs: number,
+    records: FenceRecordSink,
+  ): boolean {
+    this.set({ bucketId, writerId, keyHash: keyHashOf(key), callSequence, raisedAtMs }, records);
+    const { keyFences } = this.byBucket.get(bucketId) as BucketFences;
+    if (keyFences.size <= maxKeyFences) return false;
+    const oldestFence = keyFences.values().next().value as Fence;
+    this.remove(oldestFence, records);
+    const minSequence = this.byWriter.get(oldestFence.writerId)?.get(bucketId)?.get(allKeysHash)?.callSequence ?? 0;
+    this.set(
+      {
+        ...oldestFence,
+        keyHash: allKeysHash,
+        callSequence: Math.max(minSequence, oldestFence.callSequence),
+        raisedAtMs,
+      },
+      records,
+    );
     return true;
   }
 
-  expire(nowMs: number, records: Records): void {
+  expire(nowMs: number, records: FenceRecordSink): void {
     for (const fence of this.byAge) {
-      if (nowMs - fence.atMs <= keyFenceLifetimeMs) return;
+      if (nowMs - fence.raisedAtMs <= keyFenceLifetimeMs) return;
       this.remove(fence, records);
     }
   }
 
   /** Writes the records for the new half of a split. Both halves keep all fences, as they keep all sessions. */
-  copyTo(shardId: ShardId, records: Records): void {
+  copyTo(shardId: ShardId, records: FenceRecordSink): void {
     for (const fence of this.byAge)
       records.put(systemKey(shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));
   }
 
   /** An equal fence is renewed. */
-  private set(wanted: Omit<Fence, 'serial'>, records: Records): void {
-    const former = this.byWriter.get(wanted.writer)?.get(wanted.bucketId)?.get(wanted.keyHash);
-    if (former !== undefined && former.callSequence > wanted.callSequence) return;
-    const fence = { ...wanted, serial: this.size === 0 ? 0 : this.newestSerial + 1 };
-    if (former !== undefined) this.remove(former, records);
+  private set(newFence: Omit<Fence, 'serial'>, records: FenceRecordSink): void {
+    const existingFence = this.byWriter.get(newFence.writerId)?.get(newFence.bucketId)?.get(newFence.keyHash);
+    if (existingFence !== undefined && existingFence.callSequence > newFence.callSequence) return;
+    const fence = { ...newFence, serial: this.size === 0 ? 0 : this.newestSerial + 1 };
+    if (existingFence !== undefined) this.remove(existingFence, records);
     this.add(fence);
     records.put(systemKey(this.shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));
   }
 
   private add(fence: Fence): void {
-    const { bucketId, writer, keyHash } = fence;
-    const bucket = this.byBucket.get(bucketId) ?? { ofKeys: new Set<Fence>(), writers: 0 };
-    const ofWriter = this.byWriter.get(writer) ?? new Map<BucketId, Map<bigint, Fence>>();
-    const fences = ofWriter.get(bucketId) ?? new Map<bigint, Fence>();
-    if (fences.size === 0) bucket.writers++;
-    if (keyHash !== allKeys) bucket.ofKeys.add(fence);
+    const { bucketId, writerId, keyHash } = fence;
+    const bucket = this.byBucket.get(bucketId) ?? { keyFences: new Set<Fence>(), writerCount: 0 };
+    const writerFences = this.byWriter.get(writerId) ?? new Map<BucketId, Map<bigint, Fence>>();
+    const fences = writerFences.get(bucketId) ?? new Map<bigint, Fence>();
+    if (fences.size === 0) bucket.writerCount++;
+    if (keyHash !== allKeysHash) bucket.keyFences.add(fence);
     this.byBucket.set(bucketId, bucket);
-    this.byWriter.set(writer, ofWriter.set(bucketId, fences.set(keyHash, fence)));
+    this.byWriter.set(writerId, writerFences.set(bucketId, fences.set(keyHash, fence)));
     this.byAge.add(fence);
     this.newestSerial = fence.serial;
   }
 
-  private remove(fence: Fence, records: Records): void {
-    const { bucketId, writer, keyHash } = fence;
+  private remove(fence: Fence, records: FenceRecordSink): void {
+    const { bucketId, writerId, keyHash } = fence;
     const bucket = this.byBucket.get(bucketId) as BucketFences;
-    const ofWriter = this.byWriter.get(writer);
-    const fences = ofWriter?.get(bucketId);
+    const writerFences = this.byWriter.get(writerId);
+    const fences = writerFences?.get(bucketId);
     fences?.delete(keyHash);
     if (fences?.size === 0) {
-      ofWriter?.delete(bucketId);
-      if (--bucket.writers === 0) this.byBucket.delete(bucketId);
+      writerFences?.delete(bucketId);
+      if (--bucket.writerCount === 0) this.byBucket.delete(bucketId);
     }
-    if (ofWriter?.size === 0) this.byWriter.delete(writer);
-    bucket.ofKeys.delete(fence);
+    if (writerFences?.size === 0) this.byWriter.delete(writerId);
+    bucket.keyFences.delete(fence);
     this.byAge.delete(fence);
     records.delete(systemKey(this.shardId, SystemKind.KeyFences, fence.serial));
   }

@@ -13,7 +13,7 @@ import { clientIdBytes } from '../records/remembered-keys.js';
 import { maxOutcomeBytes, type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import type { SessionTable } from './sessions.js';
 
-const headBytes = 8;
+const entryHeaderBytes = 8;
 const touchBytes = clientIdBytes + 6;
 const countBytes = 4;
 
@@ -21,11 +21,11 @@ export type SessionTouch = { readonly clientId: string; readonly ackedBelow: num
 
 export class OutcomeRecord {
   private bytes = emptyBytes;
-  private end = 0;
+  private endOffset = 0;
   /** Offsets within the entry that is being written. */
-  private touchesAt = 0;
-  private countAt = 0;
-  private count = 0;
+  private touchesOffset = 0;
+  private countOffset = 0;
+  private outcomeCount = 0;
   /** The space reserved for the outcomes of that entry. */
   private reservedBytes = 0;
   /** The index of the last entry in the record. */
@@ -35,89 +35,91 @@ export class OutcomeRecord {
 
   /** The bytes written since the last `take`. */
   get size(): number {
-    return this.end;
+    return this.endOffset;
   }
 
   /**
    * Starts an entry with its session time, the sessions that it touches, and the maximum number of outcomes to follow.
    */
-  begin(timeMs: number, touched: readonly SessionTouch[], maxOutcomes: number): void {
-    const headEnd = headBytes + touched.length * touchBytes + countBytes;
+  begin(timeMs: number, touches: readonly SessionTouch[], maxOutcomes: number): void {
+    const headerBytes = entryHeaderBytes + touches.length * touchBytes + countBytes;
     this.reservedBytes = maxOutcomes * (clientIdBytes + maxOutcomeBytes);
-    this.reserve(headEnd + this.reservedBytes);
+    this.reserve(headerBytes + this.reservedBytes);
     const { bytes } = this;
-    let at = bytes.writeUInt16BE(touched.length, writeU48(bytes, timeMs, this.end));
-    this.touchesAt = at;
-    for (const { clientId, ackedBelow } of touched) {
-      at += bytes.write(clientId, at, clientIdBytes, 'latin1');
-      at = writeU48(bytes, ackedBelow, at);
+    let offset = bytes.writeUInt16BE(touches.length, writeU48(bytes, timeMs, this.endOffset));
+    this.touchesOffset = offset;
+    for (const { clientId, ackedBelow } of touches) {
+      offset += bytes.write(clientId, offset, clientIdBytes, 'latin1');
+      offset = writeU48(bytes, ackedBelow, offset);
     }
-    this.countAt = at;
-    this.count = 0;
-    this.end = at + countBytes;
+    this.countOffset = offset;
+    this.outcomeCount = 0;
+    this.endOffset = offset + countBytes;
   }
 
-  /** Adds the outcome of a write. `place` is the index of its session among those passed to `begin`. */
-  add(place: number, sequence: number, outcome: Outcome): void {
+  /** Adds the outcome of a write. `sessionIndex` is the index of its session among those passed to `begin`. */
+  add(sessionIndex: number, sequence: number, outcome: Outcome): void {
     // `begin` reserved space only for outcomes without an old value.
     const { oldValue } = outcome;
     if (oldValue !== undefined) this.reserve(clientIdBytes + outcomeBytesOf(outcome) + this.reservedBytes);
     const { bytes } = this;
-    const from = this.touchesAt + place * touchBytes;
-    for (let at = 0; at < clientIdBytes; at++) bytes[this.end + at] = bytes[from + at] as number;
-    this.end = writeOutcome(bytes, this.end + clientIdBytes, sequence, outcome);
-    this.count++;
+    const sourceOffset = this.touchesOffset + sessionIndex * touchBytes;
+    for (let i = 0; i < clientIdBytes; i++) bytes[this.endOffset + i] = bytes[sourceOffset + i] as number;
+    this.endOffset = writeOutcome(bytes, this.endOffset + clientIdBytes, sequence, outcome);
+    this.outcomeCount++;
   }
 
   finish(index: number): void {
-    this.bytes.writeUInt32BE(this.count, this.countAt);
+    this.bytes.writeUInt32BE(this.outcomeCount, this.countOffset);
     this.lastIndex = index;
   }
 
-  private reserve(more: number): void {
-    if (this.end + more <= this.bytes.length) return;
-    const larger = Buffer.allocUnsafe(Math.max(this.previousBytes, 2 * this.bytes.length, this.end + more));
-    this.bytes.copy(larger, 0, 0, this.end);
-    this.bytes = larger;
+  private reserve(extraBytes: number): void {
+    if (this.endOffset + extraBytes <= this.bytes.length) return;
+    const grownBuffer = Buffer.allocUnsafe(
+      Math.max(this.previousBytes, 2 * this.bytes.length, this.endOffset + extraBytes),
+    );
+    this.bytes.copy(grownBuffer, 0, 0, this.endOffset);
+    this.bytes = grownBuffer;
   }
 
   /** Returns the record and the index of its last entry, and starts an empty one. Undefined if no entry was written. */
   take(): { readonly index: number; readonly bytes: Buffer } | undefined {
-    if (this.end === 0) return undefined;
-    const taken = { index: this.lastIndex, bytes: this.bytes.subarray(0, this.end) };
-    this.previousBytes = this.end;
+    if (this.endOffset === 0) return undefined;
+    const record = { index: this.lastIndex, bytes: this.bytes.subarray(0, this.endOffset) };
+    this.previousBytes = this.endOffset;
     this.clear();
-    return taken;
+    return record;
   }
 
   clear(): void {
     this.bytes = emptyBytes;
-    this.end = 0;
+    this.endOffset = 0;
   }
 }
 
 /** Replays the entries of an `OutcomeRecord` on the session table, in order. */
 export function replayOutcomes(table: SessionTable, record: Buffer): void {
-  for (let at = 0; at < record.length; ) at = replayEntry(table, record, at);
+  for (let offset = 0; offset < record.length; ) offset = replayEntry(table, record, offset);
 }
 
 function replayEntry(table: SessionTable, bytes: Buffer, start: number): number {
   const timeMs = bytes.readUIntBE(start, 6);
-  const touched = bytes.readUInt16BE(start + 6);
-  let at = start + 8;
-  for (let i = 0; i < touched; i++, at += clientIdBytes + 6) {
-    const clientId = bytes.toString('latin1', at, at + clientIdBytes);
-    table.touch(clientId, bytes.readUIntBE(at + clientIdBytes, 6), timeMs);
-    table.makeSpace(timeMs);
+  const touchCount = bytes.readUInt16BE(start + 6);
+  let offset = start + 8;
+  for (let i = 0; i < touchCount; i++, offset += clientIdBytes + 6) {
+    const clientId = bytes.toString('latin1', offset, offset + clientIdBytes);
+    table.touch(clientId, bytes.readUIntBE(offset + clientIdBytes, 6), timeMs);
+    table.evictSessions(timeMs);
   }
-  const count = bytes.readUInt32BE(at);
-  at += 4;
-  for (let i = 0; i < count; i++) {
-    const session = table.find(bytes.toString('latin1', at, at + clientIdBytes));
-    const from = at + clientIdBytes;
-    const outcome = readOutcome(bytes, from);
-    if (session !== undefined) table.remember(session, bytes.readUIntBE(from, 6), outcome);
-    at = from + outcomeBytesOf(outcome);
+  const outcomeCount = bytes.readUInt32BE(offset);
+  offset += 4;
+  for (let i = 0; i < outcomeCount; i++) {
+    const session = table.find(bytes.toString('latin1', offset, offset + clientIdBytes));
+    const sourceOffset = offset + clientIdBytes;
+    const outcome = readOutcome(bytes, sourceOffset);
+    if (session !== undefined) table.remember(session, bytes.readUIntBE(sourceOffset, 6), outcome);
+    offset = sourceOffset + outcomeBytesOf(outcome);
   }
-  return at;
+  return offset;
 }

@@ -26,7 +26,7 @@ export type Outcome = {
 export const lockedOutcome: Outcome = { code: codeNumber('LOCKED'), revision: 0, found: false };
 
 /** A split has moved the key to another shard. Nothing was done, and this outcome is not remembered. */
-export const elsewhereOutcome: Outcome = { code: codeNumber('WRONG_SHARD'), revision: 0, found: false };
+export const wrongShardOutcome: Outcome = { code: codeNumber('WRONG_SHARD'), revision: 0, found: false };
 
 /**
  * The request id was already used for another kind of write on this key. Nothing was done, and the earlier outcome
@@ -55,30 +55,30 @@ export const outcomeBytesOf = ({ number, oldValue }: Outcome): number =>
  *   sequence:u48 code:u8 flags:u8 revision:u48 [number:f64] [length:u32 old value]
  *   flags: 1 found, 2 a number follows, 8 an old value follows
  */
-export function writeOutcome(bytes: Buffer, at: number, sequence: number, outcome: Outcome): number {
+export function writeOutcome(bytes: Buffer, offset: number, sequence: number, outcome: Outcome): number {
   const { code, found, revision, number, oldValue } = outcome;
-  writeU48(bytes, sequence, at);
-  bytes[at + 6] = code;
+  writeU48(bytes, sequence, offset);
+  bytes[offset + 6] = code;
   const flags = (found ? foundFlag : 0) | (number === undefined ? 0 : numberFlag);
-  bytes[at + 7] = oldValue === undefined ? flags : flags | oldValueFlag;
-  const revisionEnd = writeU48(bytes, revision, at + 8);
+  bytes[offset + 7] = oldValue === undefined ? flags : flags | oldValueFlag;
+  const revisionEnd = writeU48(bytes, revision, offset + 8);
   const end = number === undefined ? revisionEnd : bytes.writeDoubleBE(number, revisionEnd);
   if (oldValue === undefined) return end;
   bytes.writeUInt32BE(oldValue.length, end);
   return end + oldValueLengthBytes + oldValue.copy(bytes, end + oldValueLengthBytes);
 }
 
-export function readOutcome(bytes: Buffer, at: number): Outcome {
-  const flags = bytes[at + 7] as number;
+export function readOutcome(bytes: Buffer, offset: number): Outcome {
+  const flags = bytes[offset + 7] as number;
   const outcome = {
-    code: bytes[at + 6] as number,
+    code: bytes[offset + 6] as number,
     found: (flags & foundFlag) !== 0,
-    revision: bytes.readUIntBE(at + 8, 6),
+    revision: bytes.readUIntBE(offset + 8, 6),
   };
   const hasNumber = (flags & numberFlag) !== 0;
-  const counted = hasNumber ? { ...outcome, number: bytes.readDoubleBE(at + outcomeBytes) } : outcome;
-  if ((flags & oldValueFlag) === 0) return counted;
-  const valueAt = at + outcomeBytes + (hasNumber ? numberBytes : 0) + oldValueLengthBytes;
-  const length = bytes.readUInt32BE(valueAt - oldValueLengthBytes);
-  return { ...counted, oldValue: Buffer.from(bytes.subarray(valueAt, valueAt + length)) };
+  const withNumber = hasNumber ? { ...outcome, number: bytes.readDoubleBE(offset + outcomeBytes) } : outcome;
+  if ((flags & oldValueFlag) === 0) return withNumber;
+  const valueOffset = offset + outcomeBytes + (hasNumber ? numberBytes : 0) + oldValueLengthBytes;
+  const length = bytes.readUInt32BE(valueOffset - oldValueLengthBytes);
+  return { ...withNumber, oldValue: Buffer.from(bytes.subarray(valueOffset, valueOffset + length)) };
 }

@@ -16,7 +16,7 @@
  *    past slot is never written again, so an expired record may be deleted at any time.
  */
 
-import { type Command, CommandKind } from '../../../protocol/wire/index.js';
+import { CommandKind, type LogCommand } from '../../../protocol/wire/index.js';
 import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import { decodeSession, type Session } from './sessions.js';
 
@@ -27,9 +27,9 @@ import { decodeSession, type Session } from './sessions.js';
 export const isRequest = ({ ackedBelow }: { readonly ackedBelow: number }): boolean => ackedBelow === 0;
 
 /** The slots whose records are valid, newest first. */
-export const slotsThatCount = (slot: number): readonly number[] => (slot === 0 ? [0] : [slot, slot - 1]);
+export const liveSlots = (slot: number): readonly number[] => (slot === 0 ? [0] : [slot, slot - 1]);
 
-const flagsAt = 7;
+const flagsOffset = 7;
 const oldValueFlag = 4;
 const kindShift = 4;
 
@@ -55,20 +55,20 @@ const getdelKind = 15;
  * The kind of write that is stored with a request's outcome. Writes of one kind have outcomes of the same shape, so a
  * remembered outcome is returned only to a retry of the same kind.
  */
-export function requestKindOf({ kind, maxOldValueBytes, expectedRevision }: Command): number {
+export function requestKindOf({ kind, maxOldValueBytes, expectedRevision }: LogCommand): number {
   if (kind === CommandKind.Delete && maxOldValueBytes > 0) return getdelKind;
   // A `Refuse` command counts as the write that it replaces, whose kind it carries in `expectedRevision`.
   return requestKinds.indexOf(kind === CommandKind.Refuse ? (expectedRevision as CommandKind) : kind) + 1;
 }
 
-export const storedRequestKind = (bytes: Buffer): number => (bytes[flagsAt] as number) >> kindShift;
+export const storedRequestKind = (bytes: Buffer): number => (bytes[flagsOffset] as number) >> kindShift;
 
 export function encodeOutcome(sequence: number, outcome: Outcome, requestKind: number): Buffer {
-  const { oldValue, ...plain } = outcome;
-  const bytes = Buffer.allocUnsafe(outcomeBytesOf(plain) + (oldValue?.length ?? 0));
-  const end = writeOutcome(bytes, 0, sequence, plain);
-  bytes[flagsAt] =
-    (bytes[flagsAt] as number) | (oldValue === undefined ? 0 : oldValueFlag) | (requestKind << kindShift);
+  const { oldValue, ...baseOutcome } = outcome;
+  const bytes = Buffer.allocUnsafe(outcomeBytesOf(baseOutcome) + (oldValue?.length ?? 0));
+  const end = writeOutcome(bytes, 0, sequence, baseOutcome);
+  bytes[flagsOffset] =
+    (bytes[flagsOffset] as number) | (oldValue === undefined ? 0 : oldValueFlag) | (requestKind << kindShift);
   oldValue?.copy(bytes, end);
   return bytes;
 }
@@ -77,14 +77,14 @@ export function encodeOutcome(sequence: number, outcome: Outcome, requestKind: n
 export function decodeOutcome(bytes: Buffer, sequence: number): Outcome | undefined {
   if (bytes.readUIntBE(0, 6) !== sequence) return undefined;
   const outcome = readOutcome(bytes, 0);
-  if (((bytes[flagsAt] as number) & oldValueFlag) === 0) return outcome;
+  if (((bytes[flagsOffset] as number) & oldValueFlag) === 0) return outcome;
   return { ...outcome, oldValue: bytes.subarray(outcomeBytesOf(outcome)) };
 }
 
-export function encodeParked(session: Session): Buffer {
+export function encodeParkedSession(session: Session): Buffer {
   const bytes = Buffer.allocUnsafe(session.encodedBytes);
   session.encodeTo(bytes, 0);
   return bytes;
 }
 
-export const decodeParked = (bytes: Buffer): Session => decodeSession(bytes, 0).session;
+export const decodeParkedSession = (bytes: Buffer): Session => decodeSession(bytes, 0).session;

@@ -25,8 +25,8 @@ export const defaultSessionLimits: SessionLimits = { maxSessions: 10_000, maxOut
 export const expiredOutcome: Outcome = { code: codeNumber('SESSION_EXPIRED'), revision: 0, found: false };
 
 /** A separate function, so that its caller allocates no closure in the common case of a sequence at the end. */
-const firstFrom = (sequences: readonly number[], sequence: number): number =>
-  lowerBound(sequences, (other) => other < sequence);
+const firstIndexAtLeast = (sequences: readonly number[], sequence: number): number =>
+  lowerBound(sequences, (candidate) => candidate < sequence);
 
 const valueBytesOf = (outcome: Outcome | undefined): number => outcome?.oldValue?.length ?? 0;
 
@@ -52,27 +52,27 @@ export class Session {
   acknowledge(ackedBelow: number): void {
     if (ackedBelow <= this.ackedBelow) return;
     this.ackedBelow = ackedBelow;
-    this.dropFirst(this.placeOf(ackedBelow));
+    this.dropFirst(this.indexOf(ackedBelow));
   }
 
   /** The earlier outcome of this write, or SESSION_EXPIRED for a stale duplicate. Undefined if the write is new. */
   recall(sequence: number): Outcome | undefined {
     if (sequence < this.ackedBelow) return expiredOutcome;
-    const at = this.placeOf(sequence);
-    return this.sequences[at] === sequence ? this.outcomes[at] : undefined;
+    const index = this.indexOf(sequence);
+    return this.sequences[index] === sequence ? this.outcomes[index] : undefined;
   }
 
   remember(sequence: number, outcome: Outcome, maxOutcomes: number): void {
     const { sequences, outcomes } = this;
-    const at = this.placeOf(sequence);
+    const index = this.indexOf(sequence);
     this.valueBytes += valueBytesOf(outcome);
-    if (at === sequences.length) {
+    if (index === sequences.length) {
       this.sequences = withItem(sequences, sequence);
       this.outcomes = withItem(outcomes, outcome);
     } else {
-      const replaced = sequences[at] === sequence ? 1 : 0;
-      sequences.splice(at, replaced, sequence);
-      this.valueBytes -= valueBytesOf(outcomes.splice(at, replaced, outcome)[0]);
+      const replacedCount = sequences[index] === sequence ? 1 : 0;
+      sequences.splice(index, replacedCount, sequence);
+      this.valueBytes -= valueBytesOf(outcomes.splice(index, replacedCount, outcome)[0]);
     }
     while (this.sequences.length > maxOutcomes) {
       this.ackedBelow = Math.max(this.ackedBelow, (this.sequences[0] as number) + 1);
@@ -81,23 +81,23 @@ export class Session {
   }
 
   /** The index at which the sequence number is, or would be inserted. */
-  private placeOf(sequence: number): number {
+  private indexOf(sequence: number): number {
     const { sequences } = this;
-    const last = sequences[sequences.length - 1];
-    if (last === undefined || last < sequence) return sequences.length;
-    return firstFrom(sequences, sequence);
+    const lastSequence = sequences[sequences.length - 1];
+    if (lastSequence === undefined || lastSequence < sequence) return sequences.length;
+    return firstIndexAtLeast(sequences, sequence);
   }
 
   private dropFirst(count: number): void {
     if (count === 0) return;
-    for (let at = 0; at < count && this.valueBytes > 0; at++) this.valueBytes -= valueBytesOf(this.outcomes[at]);
+    for (let i = 0; i < count && this.valueBytes > 0; i++) this.valueBytes -= valueBytesOf(this.outcomes[i]);
     this.sequences = withoutFirst(this.sequences, count);
     this.outcomes = withoutFirst(this.outcomes, count);
   }
 
   /** The remembered outcomes, in sequence order. */
-  *remembered(): Generator<readonly [sequence: number, outcome: Outcome]> {
-    for (const [at, outcome] of this.outcomes.entries()) yield [this.sequences[at] as number, outcome];
+  *rememberedOutcomes(): Generator<readonly [sequence: number, outcome: Outcome]> {
+    for (const [i, outcome] of this.outcomes.entries()) yield [this.sequences[i] as number, outcome];
   }
 
   get rememberedCount(): number {
@@ -112,14 +112,14 @@ export class Session {
 
   /** The format is client id, ackedBelow:u48, lastUsed:u48, count:u32, outcomes. */
   encodeTo(bytes: Buffer, start: number): number {
-    let at = start + bytes.write(this.clientId, start, clientIdBytes, 'latin1');
-    at = writeU48(bytes, this.ackedBelow, at);
-    at = writeU48(bytes, this.lastUsedMs, at);
-    at = bytes.writeUInt32BE(this.outcomes.length, at);
-    for (const [place, outcome] of this.outcomes.entries()) {
-      at = writeOutcome(bytes, at, this.sequences[place] as number, outcome);
+    let offset = start + bytes.write(this.clientId, start, clientIdBytes, 'latin1');
+    offset = writeU48(bytes, this.ackedBelow, offset);
+    offset = writeU48(bytes, this.lastUsedMs, offset);
+    offset = bytes.writeUInt32BE(this.outcomes.length, offset);
+    for (const [i, outcome] of this.outcomes.entries()) {
+      offset = writeOutcome(bytes, offset, this.sequences[i] as number, outcome);
     }
-    return at;
+    return offset;
   }
 }
 
@@ -127,9 +127,9 @@ export class SessionTable {
   /** Least recently used first. */
   private sessions = new Map<string, Session>();
   /** The most recently used session. Most entries are from the same client as the previous one. */
-  private newest: Session | undefined;
+  private mostRecentSession: Session | undefined;
   /** No session can time out before session time passes this value. */
-  private noneIdleUntilMs = 0;
+  private earliestTimeoutMs = 0;
   /** The sum of its sessions' `valueBytes`. */
   valueBytes = 0;
 
@@ -140,21 +140,21 @@ export class SessionTable {
   }
 
   find(clientId: string): Session | undefined {
-    return this.newest?.clientId === clientId ? this.newest : this.sessions.get(clientId);
+    return this.mostRecentSession?.clientId === clientId ? this.mostRecentSession : this.sessions.get(clientId);
   }
 
   /**
-   * Notes that an entry has commands of this client at session time `nowMs`, which never decreases. `known` is the
-   * client's parked session, if any. The caller must call `makeSpace` afterwards.
+   * Notes that an entry has commands of this client at session time `nowMs`, which never decreases. `parkedSession` is the
+   * client's parked session, if any. The caller must call `evictSessions` afterwards.
    */
-  touch(clientId: string, ackedBelow: number, nowMs: number, known?: Session): void {
-    const present = this.find(clientId);
-    const session = present ?? known ?? new Session(clientId, nowMs);
-    this.valueBytes -= present?.valueBytes ?? 0;
-    if (session !== this.newest) {
+  touch(clientId: string, ackedBelow: number, nowMs: number, parkedSession?: Session): void {
+    const existingSession = this.find(clientId);
+    const session = existingSession ?? parkedSession ?? new Session(clientId, nowMs);
+    this.valueBytes -= existingSession?.valueBytes ?? 0;
+    if (session !== this.mostRecentSession) {
       this.sessions.delete(clientId);
       this.sessions.set(clientId, session);
-      this.newest = session;
+      this.mostRecentSession = session;
     }
     session.lastUsedMs = nowMs;
     session.acknowledge(ackedBelow);
@@ -162,16 +162,16 @@ export class SessionTable {
   }
 
   /** Drops sessions that have timed out, and evicts those beyond the limit. `park` is called for the evicted ones. */
-  makeSpace(nowMs: number, park?: (session: Session) => void): void {
+  evictSessions(nowMs: number, park?: (session: Session) => void): void {
     const { maxSessions, idleMs } = this.limits;
-    if (nowMs <= this.noneIdleUntilMs && this.sessions.size <= maxSessions) return;
+    if (nowMs <= this.earliestTimeoutMs && this.sessions.size <= maxSessions) return;
     for (const session of this.sessions.values()) {
-      this.noneIdleUntilMs = session.lastUsedMs + idleMs;
-      if (nowMs <= this.noneIdleUntilMs && this.sessions.size <= maxSessions) return;
-      if (nowMs <= this.noneIdleUntilMs) park?.(session);
+      this.earliestTimeoutMs = session.lastUsedMs + idleMs;
+      if (nowMs <= this.earliestTimeoutMs && this.sessions.size <= maxSessions) return;
+      if (nowMs <= this.earliestTimeoutMs) park?.(session);
       this.sessions.delete(session.clientId);
       this.valueBytes -= session.valueBytes;
-      if (session === this.newest) this.newest = undefined;
+      if (session === this.mostRecentSession) this.mostRecentSession = undefined;
     }
   }
 
@@ -187,24 +187,24 @@ export class SessionTable {
     let bytes = 4;
     for (const session of this.sessions.values()) bytes += session.encodedBytes;
     const encoded = Buffer.allocUnsafe(bytes);
-    let at = encoded.writeUInt32BE(this.sessions.size, 0);
-    for (const session of this.sessions.values()) at = session.encodeTo(encoded, at);
+    let offset = encoded.writeUInt32BE(this.sessions.size, 0);
+    for (const session of this.sessions.values()) offset = session.encodeTo(encoded, offset);
     return encoded;
   }
 
   /** Replaces the table by an encoded one. */
   decode(encoded: Buffer): void {
     this.sessions = new Map();
-    this.newest = undefined;
-    this.noneIdleUntilMs = 0;
+    this.mostRecentSession = undefined;
+    this.earliestTimeoutMs = 0;
     this.valueBytes = 0;
     const count = encoded.readUInt32BE(0);
-    let at = 4;
+    let offset = 4;
     for (let i = 0; i < count; i++) {
-      const { session, end } = decodeSession(encoded, at);
+      const { session, end } = decodeSession(encoded, offset);
       this.sessions.set(session.clientId, session);
       this.valueBytes += session.valueBytes;
-      at = end;
+      offset = end;
     }
   }
 }
@@ -214,19 +214,19 @@ export function decodeSession(encoded: Buffer, start: number): { readonly sessio
   const clientId = encoded.toString('latin1', start, start + clientIdBytes);
   const session = new Session(clientId, encoded.readUIntBE(start + 14, 6));
   session.ackedBelow = encoded.readUIntBE(start + 8, 6);
-  const held = encoded.readUInt32BE(start + 20);
-  let at = start + sessionHeadBytes;
-  for (let i = 0; i < held; i++) {
-    const outcome = readOutcome(encoded, at);
-    session.remember(encoded.readUIntBE(at, 6), outcome, held);
-    at += outcomeBytesOf(outcome);
+  const outcomeCount = encoded.readUInt32BE(start + 20);
+  let offset = start + sessionHeadBytes;
+  for (let i = 0; i < outcomeCount; i++) {
+    const outcome = readOutcome(encoded, offset);
+    session.remember(encoded.readUIntBE(offset, 6), outcome, outcomeCount);
+    offset += outcomeBytesOf(outcome);
   }
-  return { session, end: at };
+  return { session, end: offset };
 }
 
 /** Encodes the session table as of the entry at this index. */
 export function encodeSessionRecord(index: number, sessions: SessionTable): Buffer {
-  const head = Buffer.allocUnsafe(6);
-  writeU48(head, index, 0);
-  return Buffer.concat([head, sessions.encode()]);
+  const header = Buffer.allocUnsafe(6);
+  writeU48(header, index, 0);
+  return Buffer.concat([header, sessions.encode()]);
 }

@@ -15,13 +15,13 @@ export const countedBytes = (key: Buffer, stored: StoredValue | undefined): numb
   stored === undefined ? 0 : key.length + contentBytesOf(stored);
 
 /** Is notified of each key that entries change. */
-export type TallyFollower = {
+export type TallyListener = {
   /** `isRemoved` means that only the key's history is left. */
-  noteWritten(
-    written: { readonly key: Buffer; readonly revision: number; readonly bytes: number },
+  recordWrite(
+    writtenKey: { readonly key: Buffer; readonly revision: number; readonly bytes: number },
     isRemoved: boolean,
   ): void;
-  noteGone(key: Buffer): void;
+  recordRemoval(key: Buffer): void;
 };
 
 export class BucketTally {
@@ -35,51 +35,54 @@ export class BucketTally {
    * tally is no longer maintained.
    */
   state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
-  follower: TallyFollower | undefined;
+  listener: TallyListener | undefined;
   /** The tally of the upper half of the arc, so that writes need not wait for a recount after a split in the middle. */
-  upper: BucketTally | undefined;
+  upperTally: BucketTally | undefined;
 
   constructor(readonly arc: Arc) {}
 
   /** Creates a new tally for the upper half of the arc, which the caller must count. */
-  renewUpper(): BucketTally {
+  resetUpperTally(): BucketTally {
     const { start, end } = this.arc;
-    this.upper = new BucketTally({ start: Math.floor((start + end) / 2), end });
-    return this.upper;
+    this.upperTally = new BucketTally({ start: Math.floor((start + end) / 2), end });
+    return this.upperTally;
   }
 
   /** The tallies of both halves of a split at `position`. Undefined if they must be recounted. */
-  halvesAt(position: number): readonly [lower: BucketTally, upper: BucketTally] | undefined {
-    const { upper } = this;
-    if (this.state !== 'counted' || upper?.state !== 'counted' || upper.arc.start !== position) return undefined;
-    const lower = new BucketTally({ start: this.arc.start, end: position });
-    lower.state = 'counted';
-    for (const sum of ['bytes', 'keys', 'removedBytes', 'removedKeys'] as const) lower[sum] = this[sum] - upper[sum];
-    this.upper = undefined;
-    return [lower, upper];
+  splitAt(position: number): readonly [lower: BucketTally, upper: BucketTally] | undefined {
+    const { upperTally } = this;
+    if (this.state !== 'counted' || upperTally?.state !== 'counted' || upperTally.arc.start !== position)
+      return undefined;
+    const lowerTally = new BucketTally({ start: this.arc.start, end: position });
+    lowerTally.state = 'counted';
+    for (const field of ['bytes', 'keys', 'removedBytes', 'removedKeys'] as const)
+      lowerTally[field] = this[field] - upperTally[field];
+    this.upperTally = undefined;
+    return [lowerTally, upperTally];
   }
 
   end(): void {
     this.state = 'over';
-    this.upper?.end();
+    this.upperTally?.end();
   }
 
-  /** An undefined `before` or `after` means that the key did not or does not exist. */
-  noteChange(key: Buffer, before: StoredValue | undefined, after: StoredValue | undefined): void {
-    const bytes = countedBytes(key, after);
-    const bytesBefore = countedBytes(key, before);
-    if (this.state === 'waiting' || (before?.revision === after?.revision && bytes === bytesBefore)) return;
-    if (this.upper !== undefined && ringHash(key) >= this.upper.arc.start) this.upper.noteChange(key, before, after);
-    if (before !== undefined) this.count(bytesBefore, isRemoved(before), -1);
-    if (after === undefined) this.follower?.noteGone(key);
+  /** An undefined `previous` or `current` means that the key did not or does not exist. */
+  recordChange(key: Buffer, previous: StoredValue | undefined, current: StoredValue | undefined): void {
+    const bytes = countedBytes(key, current);
+    const bytesBefore = countedBytes(key, previous);
+    if (this.state === 'waiting' || (previous?.revision === current?.revision && bytes === bytesBefore)) return;
+    if (this.upperTally !== undefined && ringHash(key) >= this.upperTally.arc.start)
+      this.upperTally.recordChange(key, previous, current);
+    if (previous !== undefined) this.addKey(bytesBefore, isRemoved(previous), -1);
+    if (current === undefined) this.listener?.recordRemoval(key);
     else {
-      this.count(bytes, isRemoved(after));
-      this.follower?.noteWritten({ key, revision: after.revision, bytes }, isRemoved(after));
+      this.addKey(bytes, isRemoved(current));
+      this.listener?.recordWrite({ key, revision: current.revision, bytes }, isRemoved(current));
     }
   }
 
   /** Adds or subtracts one key. */
-  count(bytes: number, isRemovedKey: boolean, sign: 1 | -1 = 1): void {
+  addKey(bytes: number, isRemovedKey: boolean, sign: 1 | -1 = 1): void {
     this.bytes += sign * bytes;
     this.keys += sign;
     if (!isRemovedKey) return;

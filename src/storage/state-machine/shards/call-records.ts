@@ -4,18 +4,18 @@ import { type KeyName, type Operation, okCode } from '../../../protocol/wire/ind
 import type { Engine } from '../../engine/index.js';
 import { lastBucketId } from '../records/keys.js';
 import { clientIdBytes, requestKey } from '../records/remembered-keys.js';
-import { decodeOutcome, slotsThatCount } from '../sessions/request-records.js';
+import { decodeOutcome, liveSlots } from '../sessions/request-records.js';
 import type { ShardState } from './shard-state.js';
 
-type Write = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;
+type WriteIdentity = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;
 
 /** The write may be malformed, since that is one reason to refuse it. */
-function requestKeysOf({ slot }: ShardState, write: Write): Buffer[] {
+function requestKeysOf({ slot }: ShardState, write: WriteIdentity): Buffer[] {
   if (write.clientId.length !== clientIdBytes || write.bucketId > lastBucketId) return [];
-  return slotsThatCount(slot).map((written) => requestKey(write, mapKey(write.clientId), written));
+  return liveSlots(slot).map((writtenSlot) => requestKey(write, mapKey(write.clientId), writtenSlot));
 }
 
-const isSuccess = (record: Buffer | undefined, { sequence }: Write): boolean =>
+const isSuccess = (record: Buffer | undefined, { sequence }: WriteIdentity): boolean =>
   record !== undefined && decodeOutcome(record, sequence)?.code === okCode;
 
 export class CallRecords {
@@ -37,25 +37,25 @@ export class CallRecords {
     return this.shards.get(shardId)?.sessions.valueBytes ?? 0;
   }
 
-  isFenced(shardId: ShardId, name: KeyName, writer: number, callSequence: number): boolean {
-    return this.shards.get(shardId)?.fences.refuses(name, writer, callSequence) === true;
+  isFenced(shardId: ShardId, name: KeyName, writerId: number, callSequence: number): boolean {
+    return this.shards.get(shardId)?.fences.refuses(name, writerId, callSequence) === true;
   }
 
   /** See `KeyFences.awaitsDrop`. */
-  awaitsDrop(shardId: ShardId, writer: number, removed: Pick<Set<BucketId>, 'has'>): boolean {
-    return this.shards.get(shardId)?.fences.awaitsDrop(writer, removed) === true;
+  awaitsDrop(shardId: ShardId, writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
+    return this.shards.get(shardId)?.fences.awaitsDrop(writerId, removedBuckets) === true;
   }
 
   /** Whether memory shows that the write has succeeded. `clientId` owns its sequence. */
-  hasSucceeded(shardId: ShardId, write: Write, clientId: string): boolean {
+  hasSucceeded(shardId: ShardId, write: WriteIdentity, clientId: string): boolean {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return false;
     if (shard.sessions.find(clientId)?.recall(write.sequence)?.code === okCode) return true;
-    return requestKeysOf(shard, write).some((key) => isSuccess(shard.recall(mapKey(key)), write));
+    return requestKeysOf(shard, write).some((key) => isSuccess(shard.readPending(mapKey(key)), write));
   }
 
   /** Looks a request id up in the engine. If the engine fails, the write may have succeeded. */
-  lookUp(shardId: ShardId, write: Write, done: (mayHaveSucceeded: boolean) => void): void {
+  lookUpRequest(shardId: ShardId, write: WriteIdentity, done: (mayHaveSucceeded: boolean) => void): void {
     const shard = this.shards.get(shardId);
     const keys = shard === undefined ? [] : requestKeysOf(shard, write);
     if (keys.length === 0) done(false);

@@ -6,30 +6,30 @@ import type { ShardId } from '../../../base/index.js';
 export class DamagedShards {
   private readonly reasons = new Map<ShardId, string>();
   /** Describes the damage to the node's indexes, if any. They are shared by all shards, and derived from their data. */
-  index: string | undefined;
+  indexDamage: string | undefined;
   /** How often damage was found since the start. */
-  found = 0;
+  damageCount = 0;
   /** Called once per shard, synchronously from the code that found the damage. */
   onDamaged: (shardId: ShardId, reason: string) => void = () => {};
 
   /** Called once. */
   onDamagedIndex: (reason: string) => void = () => {};
 
-  noteIndex(reason: string): void {
-    this.found++;
-    if (this.index !== undefined) return;
-    this.index = reason;
+  markIndexDamaged(reason: string): void {
+    this.damageCount++;
+    if (this.indexDamage !== undefined) return;
+    this.indexDamage = reason;
     this.onDamagedIndex(reason);
   }
 
-  note(shardId: ShardId, reason: string): void {
-    this.found++;
+  markDamaged(shardId: ShardId, reason: string): void {
+    this.damageCount++;
     if (this.reasons.has(shardId)) return;
     this.reasons.set(shardId, reason);
     this.onDamaged(shardId, reason);
   }
 
-  known(): Iterable<readonly [ShardId, string]> {
+  entries(): Iterable<readonly [ShardId, string]> {
     return this.reasons;
   }
 
@@ -39,7 +39,7 @@ export class DamagedShards {
   }
 
   /** Called when the shard's state has been replaced. */
-  forget(shardId: ShardId): void {
+  clearDamage(shardId: ShardId): void {
     this.reasons.delete(shardId);
   }
 }

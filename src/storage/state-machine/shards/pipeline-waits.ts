@@ -6,31 +6,31 @@ import type { ShardState } from './shard-state.js';
 import type { WritePipeline } from './write-pipeline.js';
 
 export class PipelineWaits {
-  private readonly open = new Set<() => void>();
+  private readonly pendingResolvers = new Set<() => void>();
   isStopped = false;
 
   constructor(private readonly pipeline: WritePipeline) {}
 
   /** Resolves once the engine has everything that the shard has applied so far. */
-  written(shard: ShardState): Promise<void> {
-    return this.until((end) => this.pipeline.whenWritten(shard, end));
+  untilWritten(shard: ShardState): Promise<void> {
+    return this.until((done) => this.pipeline.whenWritten(shard, done));
   }
 
-  /** Resolves when the callback passed to `begin` is called, or on `stop`. */
-  until(begin: (end: () => void) => void): Promise<void> {
+  /** Resolves when the callback passed to `subscribe` is called, or on `stop`. */
+  until(subscribe: (done: () => void) => void): Promise<void> {
     if (this.isStopped) return Promise.resolve();
     return new Promise((resolve) => {
-      const end = (): void => {
-        this.open.delete(end);
+      const done = (): void => {
+        this.pendingResolvers.delete(done);
         resolve();
       };
-      this.open.add(end);
-      begin(end);
+      this.pendingResolvers.add(done);
+      subscribe(done);
     });
   }
 
   stop(): void {
     this.isStopped = true;
-    for (const end of this.open) end();
+    for (const done of this.pendingResolvers) done();
   }
 }

@@ -12,7 +12,7 @@ import type { EngineBatch } from '../../engine/index.js';
 import { type Arc, SystemKind, systemKey } from '../records/keys.js';
 import type { Outcome } from '../sessions/outcome.js';
 
-const outOfOrder: Outcome = { code: StampRefusal.OutOfOrder, revision: 0, found: false };
+const outOfOrderOutcome: Outcome = { code: StampRefusal.OutOfOrder, revision: 0, found: false };
 
 /** The fields of the stored record, each an f64. Never reorder them. */
 const storedFields = ['epoch', 'owner', 'sequence', 'executed', 'writerEpoch', 'writtenAtMs'] as const;
@@ -27,23 +27,23 @@ export class ReceiverState {
   /** The epoch and the log time of the last executed write of any tenure. */
   private writerEpoch = 0;
   private writtenAtMs = 0;
-  private isChanged = false;
+  private isDirty = false;
 
   static decode(bytes: Buffer): ReceiverState {
     const state = new ReceiverState();
-    for (const [at, field] of storedFields.entries()) state[field] = bytes.readDoubleBE(8 * at);
+    for (const [i, field] of storedFields.entries()) state[field] = bytes.readDoubleBE(8 * i);
     return state;
   }
 
   encode(): Buffer {
     const bytes = Buffer.allocUnsafe(8 * storedFields.length);
-    for (const [at, field] of storedFields.entries()) bytes.writeDoubleBE(this[field], 8 * at);
+    for (const [i, field] of storedFields.entries()) bytes.writeDoubleBE(this[field], 8 * i);
     return bytes;
   }
 
   writeTo(batch: EngineBatch, shardId: ShardId): void {
-    if (this.isChanged) batch.put(systemKey(shardId, SystemKind.Receiver), this.encode());
-    this.isChanged = false;
+    if (this.isDirty) batch.put(systemKey(shardId, SystemKind.Receiver), this.encode());
+    this.isDirty = false;
   }
 
   /** Gives the shard to the stamp's tenure if its epoch is higher. A tenure may repeat its own fence. */
@@ -53,38 +53,38 @@ export class ReceiverState {
       this.owner = stamp.owner;
       this.sequence = 0;
       this.executed = 0;
-      this.isChanged = true;
+      this.isDirty = true;
     }
-    if (!this.isOfTenure(stamp)) return this.otherTenure();
-    this.pass(stamp, false, timeMs);
+    if (!this.isCurrentTenure(stamp)) return this.otherTenureOutcome();
+    this.recordStamp(stamp, false, timeMs);
     const formerEpoch = this.writerEpoch;
     const idleMs = formerEpoch === 0 ? Number.POSITIVE_INFINITY : Math.max(0, timeMs - this.writtenAtMs);
     return { code: okCode, revision: 0, found: true, oldValue: encodeFenceReport({ start, end, formerEpoch, idleMs }) };
   }
 
   /** Returns undefined if a write with this stamp may be executed now. */
-  refusalOf(stamp: WriteStamp): Outcome | undefined {
-    if (!this.isOfTenure(stamp)) return this.otherTenure();
+  checkStamp(stamp: WriteStamp): Outcome | undefined {
+    if (!this.isCurrentTenure(stamp)) return this.otherTenureOutcome();
     const isNext = stamp.sequence > this.sequence && (stamp.after === 0 || stamp.after === this.executed);
-    return isNext ? undefined : outOfOrder;
+    return isNext ? undefined : outOfOrderOutcome;
   }
 
   /** Records that the log has passed this stamp. */
-  pass(stamp: WriteStamp, isExecuted: boolean, timeMs: number): void {
-    if (!this.isOfTenure(stamp) || stamp.sequence <= this.sequence) return;
+  recordStamp(stamp: WriteStamp, isExecuted: boolean, timeMs: number): void {
+    if (!this.isCurrentTenure(stamp) || stamp.sequence <= this.sequence) return;
     this.sequence = stamp.sequence;
-    this.isChanged = true;
+    this.isDirty = true;
     if (!isExecuted) return;
     this.executed = stamp.sequence;
     this.writerEpoch = stamp.epoch;
     this.writtenAtMs = timeMs;
   }
 
-  private isOfTenure({ epoch, owner }: WriteStamp): boolean {
+  private isCurrentTenure({ epoch, owner }: WriteStamp): boolean {
     return epoch === this.epoch && owner === this.owner;
   }
 
-  private otherTenure(): Outcome {
+  private otherTenureOutcome(): Outcome {
     return { code: StampRefusal.OtherTenure, revision: 0, found: false, number: this.epoch };
   }
 }

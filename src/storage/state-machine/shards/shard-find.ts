@@ -4,31 +4,31 @@ import type { IndexChanges } from '../indexes/index-changes.js';
 import { isOnArc } from '../records/keys.js';
 import { type FindQuery, find } from '../values/find.js';
 import { type EntryQuery, findEntries } from '../values/find-entries.js';
-import type { ScanCallback, ScanParts } from '../values/page.js';
+import type { ScanCallback, ScanDeps } from '../values/page.js';
 import type { ShardState } from './shard-state.js';
 
 /** Yields the shard's unwritten index changes, oldest first: those being written, then the pending ones. */
-function* changesOf({ writing, pending }: ShardState): Generator<IndexChanges> {
-  for (const { indexed } of writing) if (indexed !== undefined) yield indexed;
-  if (pending?.indexed !== undefined) yield pending.indexed;
+function* unwrittenChangesOf({ inFlightWrites, pending }: ShardState): Generator<IndexChanges> {
+  for (const { indexUpdates } of inFlightWrites) if (indexUpdates !== undefined) yield indexUpdates;
+  if (pending?.indexUpdates !== undefined) yield pending.indexUpdates;
 }
 
 export type ShardQuery = Omit<FindQuery, 'isChanged' | 'isNewer'> & Partial<Pick<EntryQuery, 'entries'>>;
 
 export function findInShards(
-  parts: ScanParts,
+  deps: ScanDeps,
   shards: readonly ShardState[],
   query: ShardQuery,
   callback: ScanCallback,
 ): void {
-  const began = shards.map(({ revision }) => revision);
-  const isChanged = (): boolean => shards.some(({ revision }, at) => revision !== began[at]);
+  const startRevisions = shards.map(({ revision }) => revision);
+  const isChanged = (): boolean => shards.some(({ revision }, i) => revision !== startRevisions[i]);
   const isNewer = (key: Buffer, revision: number): boolean => {
-    const ring = ringHash(key);
-    return revision > (began[shards.findIndex(({ arc }) => isOnArc(ring, arc))] ?? 0);
+    const ringPosition = ringHash(key);
+    return revision > (startRevisions[shards.findIndex(({ arc }) => isOnArc(ringPosition, arc))] ?? 0);
   };
-  const changes = shards.flatMap((shard) => [...changesOf(shard)]);
+  const changes = shards.flatMap((shard) => [...unwrittenChangesOf(shard)]);
   const { entries = [] } = query;
-  if (entries.length > 0) findEntries(parts, changes, { ...query, entries }, callback);
-  else find(parts, changes, { ...query, isChanged, isNewer }, callback);
+  if (entries.length > 0) findEntries(deps, changes, { ...query, entries }, callback);
+  else find(deps, changes, { ...query, isChanged, isNewer }, callback);
 }

@@ -9,14 +9,14 @@ import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
 import type { LeaseTable } from '../leases/lease-table.js';
-import { readAllSoundly } from '../records/isolated-reads.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { SystemKind, systemKey, systemRange } from '../records/keys.js';
-import { readAll } from '../records/ranges.js';
-import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
+import { readRange } from '../records/ranges.js';
+import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { replayOutcomes } from '../sessions/outcome-record.js';
 import { BucketHeads } from './bucket-heads.js';
 import { ReceiverState } from './receiver-state.js';
-import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
+import { decodeDroppedBuckets, decodeStoredArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
 /**
@@ -26,7 +26,7 @@ import type { ShardState } from './shard-state.js';
 export async function loadShard(
   engine: Engine,
   shard: ShardState,
-  known: KnownIndexes,
+  knownIndexes: KnownIndexes,
   leases?: LeaseTable,
 ): Promise<boolean> {
   const { shardId } = shard;
@@ -38,54 +38,66 @@ export async function loadShard(
     SystemKind.BucketHeads,
     SystemKind.Receiver,
   ] as const;
-  const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
-  const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
-  const [position, table, dropped, failovers, heads, receiver, indexes, unique, cuts, arc, removalsFrom] =
-    await readAllSoundly(engine, keys);
+  const moreKinds = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
+  const keys = [...[...kinds, ...moreKinds].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
+  const [
+    position,
+    sessionTable,
+    droppedRecord,
+    failoverRecord,
+    heads,
+    receiver,
+    indexes,
+    uniqueFieldsRecord,
+    cuts,
+    arc,
+    removalsFrom,
+  ] = await readAllOrThrow(engine, keys);
   if (position === undefined) return false;
   shard.decodePosition(position);
-  if (arc !== undefined) shard.keptArc = decodeKeptArc(arc);
-  if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
-  if (failovers !== undefined) shard.failoverLog = FailoverLog.decode(failovers);
+  if (arc !== undefined) shard.storedArc = decodeStoredArc(arc);
+  if (droppedRecord !== undefined) shard.droppedBuckets = decodeDroppedBuckets(droppedRecord);
+  if (failoverRecord !== undefined) shard.failoverLog = FailoverLog.decode(failoverRecord);
   if (heads !== undefined) shard.heads = BucketHeads.decode(heads);
   if (receiver !== undefined) shard.receiver = ReceiverState.decode(receiver);
-  if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
-  if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);
+  if (indexes !== undefined)
+    shard.indexes = ShardIndexes.decode(indexes, (bucketId) => knownIndexes.forBucket(bucketId));
+  if (uniqueFieldsRecord !== undefined) shard.uniqueFields = UniqueFields.decode(uniqueFieldsRecord);
   if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);
   if (removalsFrom !== undefined) shard.removalsFrom = decodeRemovalsFrom(removalsFrom);
   shard.sessionTableIndex = 0;
-  if (table !== undefined) {
-    shard.sessionTableIndex = table.readUIntBE(0, 6);
-    shard.sessionTableBytes = table.length;
-    shard.sessions.decode(table.subarray(6));
+  if (sessionTable !== undefined) {
+    shard.sessionTableIndex = sessionTable.readUIntBE(0, 6);
+    shard.sessionTableBytes = sessionTable.length;
+    shard.sessions.decode(sessionTable.subarray(6));
   }
   if (leases === undefined) await loadLeases(engine, shard);
   else shard.leases = leases;
-  for (const [key, record] of await readAll(engine, systemRange(shardId, SystemKind.Outcomes))) {
+  for (const [key, record] of await readRange(engine, systemRange(shardId, SystemKind.Outcomes))) {
     const index = key.readUIntBE(4, 6);
     if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);
-    shard.noteOutcomeRecord(index, record.length);
+    shard.trackOutcomeRecord(index, record.length);
   }
   if (supports(shard.featureLevel, 'callOrder'))
-    shard.fences.load(await readAll(engine, systemRange(shardId, SystemKind.KeyFences)));
+    shard.fences.load(await readRange(engine, systemRange(shardId, SystemKind.KeyFences)));
   if (shardId !== systemShardId) await loadTransactions(engine, shard);
   return true;
 }
 
 async function loadLeases(engine: Engine, shard: ShardState): Promise<void> {
-  const leases = await readAll(engine, systemRange(shard.shardId, SystemKind.Leases));
-  const leasedKeys = await readAll(engine, systemRange(shard.shardId, SystemKind.LeasedKeys));
+  const leases = await readRange(engine, systemRange(shard.shardId, SystemKind.Leases));
+  const leasedKeys = await readRange(engine, systemRange(shard.shardId, SystemKind.LeasedKeys));
   shard.leases.load(leases, leasedKeys, (bucketId) => shard.hasDropped(bucketId));
 }
 
 async function loadTransactions(engine: Engine, { arc, transactions }: ShardState): Promise<void> {
   // Copied, because an iterator returns views of a larger buffer.
-  for (const [key, value] of await readAll(engine, transactionRange(arc))) {
+  for (const [key, value] of await readRange(engine, transactionRange(arc))) {
     const record = Buffer.from(value);
-    const about = readTransactionKey(Buffer.from(key));
-    if ('lock' in about) transactions.loadLock(about.lock, record);
-    else if (about.isGivenUp)
-      transactions.giveUp(about.attempt, { key: Buffer.from(key), atMs: record.readUIntBE(0, 6) });
-    else transactions.loadDecision(about.attempt, record);
+    const parsedKey = decodeTransactionKey(Buffer.from(key));
+    if ('lock' in parsedKey) transactions.loadLock(parsedKey.lock, record);
+    else if (parsedKey.isAborted)
+      transactions.markAborted(parsedKey.attempt, { key: Buffer.from(key), abortedAtMs: record.readUIntBE(0, 6) });
+    else transactions.loadDecision(parsedKey.attempt, record);
   }
 }

@@ -7,7 +7,7 @@ import type { FailoverLog } from '../../../protocol/wire/index.js';
 import type { Arc } from '../records/keys.js';
 import { isOfShard, type ShardPosition, type ShardState } from './shard-state.js';
 
-export class ShardPlaces {
+export class OpenShards {
   constructor(private readonly shards: ReadonlyMap<ShardId, ShardState>) {}
 
   isOpen(shardId: ShardId): boolean {
@@ -20,33 +20,33 @@ export class ShardPlaces {
   }
 
   /** The open shards that hold this engine data key. */
-  holdersOf(dataKey: Buffer): readonly ShardId[] {
+  shardsHolding(dataKey: Buffer): readonly ShardId[] {
     const name = mapKey(dataKey);
     return [...this.shards.values()].filter((shard) => isOfShard(name, shard)).map(({ shardId }) => shardId);
   }
 
   /** The shard's applied position, whether or not the engine has it yet. */
   positionOf(shardId: ShardId): ShardPosition {
-    return this.openShard(shardId).position;
+    return this.requireOpenShard(shardId).position;
   }
 
   /** The log time of the last write that the shard has applied. */
-  timeOf(shardId: ShardId): number {
-    return this.openShard(shardId).timeMs;
+  logTimeOf(shardId: ShardId): number {
+    return this.requireOpenShard(shardId).timeMs;
   }
 
   failoverLogOf(shardId: ShardId): FailoverLog {
-    return this.openShard(shardId).failoverLog;
+    return this.requireOpenShard(shardId).failoverLog;
   }
 
-  private openShard(shardId: ShardId): ShardState {
+  private requireOpenShard(shardId: ShardId): ShardState {
     const shard = this.shards.get(shardId);
     if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open on this node`);
     return shard;
   }
 
   /** Whether a split has moved the key to another shard. Hot path. */
-  hasLost(shardId: ShardId, key: Buffer): boolean {
-    return this.shards.get(shardId)?.hasLost(key) === true;
+  hasMovedKey(shardId: ShardId, key: Buffer): boolean {
+    return this.shards.get(shardId)?.hasMovedKey(key) === true;
   }
 }

@@ -21,8 +21,8 @@ const positionWithLevelByte = 4;
 const positionVersion = 3;
 /** The version from before session time existed. */
 const positionWithoutSessionTime = 1;
-const numbersBytes = 30;
-const oldNumbersBytes = 24;
+const fixedFieldsBytes = 30;
+const legacyFixedFieldsBytes = 24;
 
 export type PositionRecord = {
   readonly featureLevel: number;
@@ -38,7 +38,7 @@ export type PositionRecord = {
 export function encodePosition(record: PositionRecord): Buffer {
   const configuration = encodeConfiguration(record.configuration);
   const start = supports(record.featureLevel, 'levelInRecords') ? 2 : 1;
-  const bytes = Buffer.allocUnsafe(start + numbersBytes + configuration.length);
+  const bytes = Buffer.allocUnsafe(start + fixedFieldsBytes + configuration.length);
   bytes[0] = start === 1 ? positionVersion : positionWithLevelByte;
   if (start === 2) bytes[1] = record.featureLevel;
   writeU48(bytes, record.appliedIndex, start);
@@ -46,13 +46,13 @@ export function encodePosition(record: PositionRecord): Buffer {
   writeU48(bytes, record.revision, start + 12);
   writeU48(bytes, record.timeMs, start + 18);
   writeU48(bytes, record.sessionTimeMs, start + 24);
-  configuration.copy(bytes, start + numbersBytes);
+  configuration.copy(bytes, start + fixedFieldsBytes);
   return bytes;
 }
 
 export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord {
   const version = bytes[0] as number;
-  const isOld = version === positionWithoutSessionTime;
+  const isLegacy = version === positionWithoutSessionTime;
   if (version < positionWithoutSessionTime || version > positionWithLevelByte) {
     throw new RingraftError(
       'CORRUPT',
@@ -67,41 +67,41 @@ export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord 
     revision: bytes.readUIntBE(start + 12, 6),
     timeMs: bytes.readUIntBE(start + 18, 6),
     // In the old version, sessions were timed by log time.
-    sessionTimeMs: bytes.readUIntBE(start + (isOld ? 18 : 24), 6),
-    configuration: decodeConfiguration(bytes.subarray(start + (isOld ? oldNumbersBytes : numbersBytes))),
+    sessionTimeMs: bytes.readUIntBE(start + (isLegacy ? 18 : 24), 6),
+    configuration: decodeConfiguration(bytes.subarray(start + (isLegacy ? legacyFixedFieldsBytes : fixedFieldsBytes))),
   };
 }
 
 /** Sorted u16s: either the bucket ids, or a 0 (which is no id) followed by the first and last id of each range. */
-export function encodeDroppedBuckets(dropped: IdRanges<BucketId>, featureLevel: number): Buffer {
-  const numbers = supports(featureLevel, 'bucketIdRanges') ? [0, ...dropped.ranges.flat()] : [...dropped];
+export function encodeDroppedBuckets(droppedBuckets: IdRanges<BucketId>, featureLevel: number): Buffer {
+  const numbers = supports(featureLevel, 'bucketIdRanges') ? [0, ...droppedBuckets.ranges.flat()] : [...droppedBuckets];
   const bytes = Buffer.alloc(2 * numbers.length);
-  for (const [at, number] of numbers.entries()) bytes.writeUInt16BE(number, 2 * at);
+  for (const [i, number] of numbers.entries()) bytes.writeUInt16BE(number, 2 * i);
   return bytes;
 }
 
 export function decodeDroppedBuckets(bytes: Buffer): IdRanges<BucketId> {
-  const numbers = Array.from({ length: bytes.length / 2 }, (_, at) => bytes.readUInt16BE(2 * at) as BucketId);
+  const numbers = Array.from({ length: bytes.length / 2 }, (_, i) => bytes.readUInt16BE(2 * i) as BucketId);
   if (numbers[0] !== 0) return IdRanges.of(numbers);
   const ranges: IdRange[] = [];
-  for (let at = 1; at < numbers.length; at += 2) ranges.push([numbers[at] as number, numbers[at + 1] as number]);
+  for (let i = 1; i < numbers.length; i += 2) ranges.push([numbers[i] as number, numbers[i + 1] as number]);
   return new IdRanges(ranges);
 }
 
 /** The stored arc of a shard that was split or created by a split. */
-export type KeptArc = Arc & {
+export type StoredArc = Arc & {
   /** Until this session time, clients' acknowledgements do not release their outcomes. */
   readonly keepsOutcomesUntilMs: number;
 };
 
 /** u48s: start, end, `keepsOutcomesUntilMs`. */
-export function encodeKeptArc({ start, end, keepsOutcomesUntilMs }: KeptArc): Buffer {
+export function encodeStoredArc({ start, end, keepsOutcomesUntilMs }: StoredArc): Buffer {
   const bytes = Buffer.allocUnsafe(18);
   writeU48(bytes, keepsOutcomesUntilMs, writeU48(bytes, end, writeU48(bytes, start, 0)));
   return bytes;
 }
 
-export const decodeKeptArc = (bytes: Buffer): KeptArc => ({
+export const decodeStoredArc = (bytes: Buffer): StoredArc => ({
   start: bytes.readUIntBE(0, 6),
   end: bytes.readUIntBE(6, 6),
   keepsOutcomesUntilMs: bytes.readUIntBE(12, 6),

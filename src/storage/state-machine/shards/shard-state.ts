@@ -27,7 +27,7 @@ import {
   isDataKey,
   isOnArc,
   ringOfDataKey,
-  type ShardPlace,
+  type ShardIdAndArc,
   SystemKind,
   systemKey,
 } from '../records/keys.js';
@@ -38,7 +38,7 @@ import { BucketHeads } from './bucket-heads.js';
 import type { BucketTally } from './bucket-tally.js';
 import type { PendingWrites } from './pending-writes.js';
 import { ReceiverState } from './receiver-state.js';
-import { decodePosition, encodePosition, type KeptArc } from './shard-records.js';
+import { decodePosition, encodePosition, type StoredArc } from './shard-records.js';
 import { TransactionTable } from './transaction-table.js';
 
 /**
@@ -69,7 +69,7 @@ export type ShardPosition = {
   /** The removed buckets. Their data is deleted, or is being deleted. */
   readonly droppedBuckets: IdRanges<BucketId>;
   /** Absent if the shard has never been part of a split. */
-  readonly keptArc?: Arc;
+  readonly storedArc?: Arc;
 };
 
 const emptyConfiguration: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
@@ -105,7 +105,7 @@ export class ShardState {
    */
   timeMs = 0;
   /** How far log time is ahead of the timestamp of the entry being applied. */
-  aheadMs = 0;
+  logTimeAheadMs = 0;
   /**
    * Session time, by which sessions age. It never decreases, and advances by at most `maxSessionStepMs` per entry. A
    * leader's clock that jumps ahead must not make the shard forget outcomes, or a retry would take effect twice.
@@ -124,9 +124,9 @@ export class ShardState {
   private outcomeRecordBytes = 0;
   needsSnapshot = false;
   /** The arc that the log has assigned. Undefined if the shard has never been part of a split. */
-  keptArc: KeptArc | undefined;
+  storedArc: StoredArc | undefined;
   /** Resolves when the split entry in progress is applied or abandoned. */
-  splitting: Promise<void> | undefined;
+  splitPromise: Promise<void> | undefined;
   /**
    * The buckets that the log has dropped. Commands on them do nothing. The object is immutable, and is replaced on
    * change.
@@ -146,11 +146,11 @@ export class ShardState {
   /** The backup cuts that the shard remembers. The object is immutable, and is replaced on change. */
   cuts = new RememberedCuts();
   /** Set while the state is being loaded, replaced or removed. Background work must not write to the shard. */
-  isLeaving = false;
+  isInTransition = false;
   leases: LeaseTable;
   readonly transactions = new TransactionTable();
   /** Work that is queued behind an apply that waits for old values. */
-  readonly queue: (() => void)[] = [];
+  readonly applyQueue: (() => void)[] = [];
   /** Called for every batch with changes of this shard, to add records atomically with them. */
   onWriting: ((batch: EngineBatch) => void) | undefined;
   /** Applied changes that are not being written yet. Owned by the write pipeline. */
@@ -158,10 +158,10 @@ export class ShardState {
   /**
    * Changes that are being written and are not visible in the engine yet, oldest first. Owned by the write pipeline.
    */
-  readonly writing: PendingWrites[] = [];
+  readonly inFlightWrites: PendingWrites[] = [];
   isApplying = false;
   /** Set by an entry that requests a digest of the state after it (`Digests`). */
-  wantsDigest = false;
+  isDigestRequested = false;
   /** Set by an entry that requests a checkpoint of the state after it (`Checkpoints`). */
   barrier: Barrier | undefined;
   /** Set when the next entry needs a value that the engine cannot read. */
@@ -181,16 +181,16 @@ export class ShardState {
 
   /** A split changes the arc. Long-running work continues with the arc that it started with. */
   get arc(): Arc {
-    return this.keptArc ?? this.arcOf(this.shardId);
+    return this.storedArc ?? this.arcOf(this.shardId);
   }
 
   /** Whether a split has moved the key to another shard. */
-  hasLost(key: Buffer): boolean {
-    return this.keptArc !== undefined && !isOnArc(ringHash(key), this.keptArc);
+  hasMovedKey(key: Buffer): boolean {
+    return this.storedArc !== undefined && !isOnArc(ringHash(key), this.storedArc);
   }
 
   /** The minimum time for which outcomes are remembered. */
-  get rememberedMs(): number {
+  get outcomeRetentionMs(): number {
     return this.limits.idleMs;
   }
 
@@ -200,16 +200,17 @@ export class ShardState {
   }
 
   /** Reads a record that is not in the engine yet. `name` is its engine key as a string. */
-  recall(name: string): Buffer | undefined {
-    let found = this.pending?.recall(name);
-    for (let at = this.writing.length - 1; found === undefined && at >= 0; at--) found = this.writing[at]?.recall(name);
-    return found;
+  readPending(name: string): Buffer | undefined {
+    let record = this.pending?.readPending(name);
+    for (let i = this.inFlightWrites.length - 1; record === undefined && i >= 0; i--)
+      record = this.inFlightWrites[i]?.readPending(name);
+    return record;
   }
 
   get position(): ShardPosition {
     const { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot, droppedBuckets } = this;
     const position = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot, droppedBuckets };
-    return this.keptArc === undefined ? position : { ...position, keptArc: this.keptArc };
+    return this.storedArc === undefined ? position : { ...position, storedArc: this.storedArc };
   }
 
   /** Whether values get a checksum. Release 0.1 would take it for part of the value. */
@@ -218,42 +219,42 @@ export class ShardState {
   }
 
   /** Whether the feature level calls for removal records, but the shard has not started keeping them. */
-  get lacksRemovals(): boolean {
+  get needsRemovalRecords(): boolean {
     return this.removalsFrom === Number.POSITIVE_INFINITY && supports(this.featureLevel, 'removalRecords');
   }
 
   /** Called before an entry of this feature level is applied. */
-  raiseFeatureLevel(named: number): void {
+  raiseFeatureLevel(requiredLevel: number): void {
     assert(
-      named <= newestFeatureLevel,
-      () => `a log entry requires feature level ${named}, but this version supports only ${newestFeatureLevel}`,
+      requiredLevel <= newestFeatureLevel,
+      () => `a log entry requires feature level ${requiredLevel}, but this version supports only ${newestFeatureLevel}`,
     );
-    if (named > this.featureLevel) this.featureLevel = named;
+    if (requiredLevel > this.featureLevel) this.featureLevel = requiredLevel;
   }
 
   /** Called before an entry with this timestamp is applied. */
   advanceTime(stampMs: number): void {
-    const before = this.timeMs;
-    this.timeMs = stampMs < before - maxSkewMs ? stampMs : Math.max(before, stampMs);
-    this.aheadMs = this.timeMs - stampMs;
-    this.sessionTimeMs += Math.min(Math.max(0, this.timeMs - before), maxSessionStepMs);
+    const previousTimeMs = this.timeMs;
+    this.timeMs = stampMs < previousTimeMs - maxSkewMs ? stampMs : Math.max(previousTimeMs, stampMs);
+    this.logTimeAheadMs = this.timeMs - stampMs;
+    this.sessionTimeMs += Math.min(Math.max(0, this.timeMs - previousTimeMs), maxSessionStepMs);
   }
 
   /** Resolves once no apply is in progress. */
   async untilApplied(clock: Pick<Clock, 'defer'>): Promise<void> {
-    while (this.isApplying) await (this.splitting ?? new Promise<void>((resolve) => clock.defer(resolve)));
+    while (this.isApplying) await (this.splitPromise ?? new Promise<void>((resolve) => clock.defer(resolve)));
   }
 
   /** Runs the queued work, until some of it has to wait again. */
   resumeApplying(): void {
     this.isApplying = false;
-    while (!this.isApplying && this.queue.length > 0) this.queue.shift()?.();
+    while (!this.isApplying && this.applyQueue.length > 0) this.applyQueue.shift()?.();
   }
 
-  giveUpApplying(): void {
+  abortApplying(): void {
     this.isStuck = true;
     this.isApplying = false;
-    this.queue.length = 0;
+    this.applyQueue.length = 0;
   }
 
   /**
@@ -261,12 +262,12 @@ export class ShardState {
    * means no expiry.
    */
   expiryOf(expiresAtMs: number): number {
-    return expiresAtMs > 0 ? expiresAtMs + this.aheadMs : 0;
+    return expiresAtMs > 0 ? expiresAtMs + this.logTimeAheadMs : 0;
   }
 
   /** The TTL of an expiry time that is based on the entry's timestamp. */
   ttlOf(expiresAtMs: number): number {
-    return expiresAtMs + this.aheadMs - this.timeMs;
+    return expiresAtMs + this.logTimeAheadMs - this.timeMs;
   }
 
   hasDropped(bucketId: BucketId): boolean {
@@ -279,12 +280,12 @@ export class ShardState {
   }
 
   /** Whether a put in the bucket needs the key's old value. */
-  needsBefore(bucketId: BucketId): boolean {
+  needsOldValue(bucketId: BucketId): boolean {
     return this.hasIndexOf(bucketId) || this.uniqueFields.has(bucketId);
   }
 
   /** Returns false if the bucket was already dropped. */
-  drop(bucketId: BucketId): boolean {
+  dropBucket(bucketId: BucketId): boolean {
     if (this.hasDropped(bucketId)) return false;
     this.droppedBuckets = this.droppedBuckets.with(bucketId);
     this.indexes?.removeBucket(bucketId);
@@ -296,12 +297,12 @@ export class ShardState {
     const record = this.outcomes.take();
     if (record !== undefined) {
       batch.put(systemKey(this.shardId, SystemKind.Outcomes, record.index), record.bytes);
-      this.noteOutcomeRecord(record.index, record.bytes.length);
+      this.trackOutcomeRecord(record.index, record.bytes.length);
     }
     batch.put(systemKey(this.shardId, SystemKind.Position), this.encodePosition());
-    if (this.indexes?.isChanged === true) {
+    if (this.indexes?.isDirty === true) {
       batch.put(systemKey(this.shardId, SystemKind.FieldIndexes), encodeShardIndexes(this.indexes.all()));
-      this.indexes.isChanged = false;
+      this.indexes.isDirty = false;
     }
     this.heads.writeTo(batch, this.shardId);
     this.receiver.writeTo(batch, this.shardId);
@@ -310,7 +311,7 @@ export class ShardState {
   }
 
   /** Registers an outcome record that is in the engine or being written. */
-  noteOutcomeRecord(index: number, bytes: number): void {
+  trackOutcomeRecord(index: number, bytes: number): void {
     this.outcomeRecords.push(index);
     this.outcomeRecordBytes += bytes;
   }
@@ -326,14 +327,14 @@ export class ShardState {
    * Called when the whole session table is written, which supersedes all outcome records. Discards the unwritten one,
    * and returns the indexes of the stored ones for deletion.
    */
-  coverOutcomes(tableBytes: number): readonly number[] {
-    const covered = this.outcomeRecords;
+  supersedeOutcomeRecords(tableBytes: number): readonly number[] {
+    const supersededIndexes = this.outcomeRecords;
     this.outcomeRecords = [];
     this.outcomeRecordBytes = 0;
     this.outcomes.clear();
     this.sessionTableBytes = tableBytes;
     this.sessionTableIndex = this.appliedIndex;
-    return covered;
+    return supersededIndexes;
   }
 
   encodePosition(): Buffer {
@@ -353,7 +354,7 @@ export class ShardState {
 }
 
 /** Whether a data key, given as a string, belongs to the shard. */
-export function isOfShard(name: string, { shardId, arc }: ShardPlace): boolean {
+export function isOfShard(name: string, { shardId, arc }: ShardIdAndArc): boolean {
   const bytes = Buffer.from(name.slice(0, 7), 'latin1');
   if (!isDataKey(bytes)) return false;
   if ((bucketOfDataKey(bytes) === systemBucketId) !== (shardId === systemShardId)) return false;

@@ -23,43 +23,43 @@ import { type Arc, isOnArc } from '../records/keys.js';
 import { decisionKey, lockKey, ringOfTransactionKey } from '../records/transaction-records.js';
 
 export type LockedKey = KeyName & { readonly lock: KeyLock };
-export type KnownDecision = Decision & { readonly attempt: Buffer };
+export type AttemptDecision = Decision & { readonly attempt: Buffer };
 
 /**
  * An attempt that was aborted at its primary shard, which must never commit it. `key` is the engine key of its record.
  */
-export type GivenUp = { readonly key: Buffer; readonly atMs: number };
+export type AbortedAttempt = { readonly key: Buffer; readonly abortedAtMs: number };
 
 export class TransactionTable {
-  private readonly locked = new KeyMap<LockedKey & { readonly isInEngine: boolean }>();
+  private readonly lockedKeys = new KeyMap<LockedKey & { readonly isInEngine: boolean }>();
   /**
    * The locked keys by attempt. Built on demand, and invalidated by the next lock. It may list keys that were unlocked
    * since.
    */
   private byAttempt: Map<string, KeyName[]> | undefined;
-  private readonly decided = new Map<string, KnownDecision>();
+  private readonly decisionsByAttempt = new Map<string, AttemptDecision>();
   /** The decisions that are not in the engine yet. */
   private readonly newDecisions = new Set<string>();
   /** The engine keys to delete with the next batch. */
-  private over: Buffer[] = [];
+  private keysToDelete: Buffer[] = [];
 
   /** Aborted attempts. They are remembered because messages about them may still be in flight. */
-  private givenUp = new Map<string, GivenUp>();
-  /** The latest time in `givenUp`, and whether that map is in time order. Startup loads it in key order. */
-  private lastGivenUpMs = 0;
-  private isGivenUpInOrder = true;
+  private abortedAttempts = new Map<string, AbortedAttempt>();
+  /** The latest time in `abortedAttempts`, and whether that map is in time order. Startup loads it in key order. */
+  private lastAbortedMs = 0;
+  private isAbortedInOrder = true;
 
   /** Whether no transaction is in flight. */
   get isEmpty(): boolean {
-    return this.locked.isEmpty && this.decided.size === 0;
+    return this.lockedKeys.isEmpty && this.decisionsByAttempt.size === 0;
   }
 
   get hasLocks(): boolean {
-    return !this.locked.isEmpty;
+    return !this.lockedKeys.isEmpty;
   }
 
   lockOf({ bucketId, key }: KeyName): KeyLock | undefined {
-    return this.locked.get(bucketId, key)?.lock;
+    return this.lockedKeys.get(bucketId, key)?.lock;
   }
 
   /**
@@ -68,16 +68,16 @@ export class TransactionTable {
    */
   lock({ bucketId, key }: KeyName, lock: KeyLock): void {
     this.byAttempt = undefined;
-    this.locked.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
+    this.lockedKeys.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
   }
 
   unlock(name: KeyName): void {
-    if (this.locked.delete(name.bucketId, name.key)?.isInEngine === true) this.over.push(lockKey(name));
-    if (this.locked.isEmpty) this.byAttempt = undefined;
+    if (this.lockedKeys.delete(name.bucketId, name.key)?.isInEngine === true) this.keysToDelete.push(lockKey(name));
+    if (this.lockedKeys.isEmpty) this.byAttempt = undefined;
   }
 
   get locks(): IterableIterator<LockedKey> {
-    return this.locked.values();
+    return this.lockedKeys.values();
   }
 
   /**
@@ -87,42 +87,42 @@ export class TransactionTable {
   keysLockedBy(attempt: Buffer): readonly KeyName[] {
     if (this.byAttempt === undefined) {
       this.byAttempt = new Map();
-      for (const locked of this.locks) {
-        const name = mapKey(locked.lock.attempt);
-        if (this.byAttempt.get(name)?.push(locked) === undefined) this.byAttempt.set(name, [locked]);
+      for (const lockedKey of this.locks) {
+        const name = mapKey(lockedKey.lock.attempt);
+        if (this.byAttempt.get(name)?.push(lockedKey) === undefined) this.byAttempt.set(name, [lockedKey]);
       }
     }
     return (this.byAttempt.get(mapKey(attempt)) ?? []).filter((name) => this.lockOf(name) !== undefined);
   }
 
-  decisionFor(attempt: Buffer): KnownDecision | undefined {
-    return this.decided.get(mapKey(attempt));
+  decisionFor(attempt: Buffer): AttemptDecision | undefined {
+    return this.decisionsByAttempt.get(mapKey(attempt));
   }
 
   /** As with `lock`, bytes may be views. */
-  decide(decision: KnownDecision): void {
+  decide(decision: AttemptDecision): void {
     const name = mapKey(decision.attempt);
-    this.decided.set(name, decision);
+    this.decisionsByAttempt.set(name, decision);
     this.newDecisions.add(name);
   }
 
-  forget(attempt: Buffer): void {
+  forgetDecision(attempt: Buffer): void {
     const name = mapKey(attempt);
-    const decision = this.decided.get(name);
+    const decision = this.decisionsByAttempt.get(name);
     if (decision === undefined) return;
-    this.decided.delete(name);
-    if (!this.newDecisions.delete(name)) this.over.push(decisionKey(decision.home, attempt));
+    this.decisionsByAttempt.delete(name);
+    if (!this.newDecisions.delete(name)) this.keysToDelete.push(decisionKey(decision.home, attempt));
   }
 
   /** Adds a lock from its engine record. */
   loadLock({ bucketId, key }: KeyName, record: Buffer): void {
     this.byAttempt = undefined;
-    this.locked.set(bucketId, key, { bucketId, key, lock: decodeKeyLock(record), isInEngine: true });
+    this.lockedKeys.set(bucketId, key, { bucketId, key, lock: decodeKeyLock(record), isInEngine: true });
   }
 
   /** Adds a decision from its engine record. */
   loadDecision(attempt: Buffer, record: Buffer): void {
-    this.decided.set(mapKey(attempt), { ...decodeDecision(record), attempt });
+    this.decisionsByAttempt.set(mapKey(attempt), { ...decodeDecision(record), attempt });
   }
 
   /**
@@ -130,17 +130,17 @@ export class TransactionTable {
    * entries alive.
    */
   writeTo(batch: EngineBatch): void {
-    for (const key of this.over) batch.delete(key);
-    this.over = [];
-    for (const { bucketId, key, lock, isInEngine } of this.locked.values()) {
+    for (const key of this.keysToDelete) batch.delete(key);
+    this.keysToDelete = [];
+    for (const { bucketId, key, lock, isInEngine } of this.lockedKeys.values()) {
       if (isInEngine) continue;
       const record = encodeKeyLock(lock);
-      const kept = { bucketId, key: Buffer.from(key) };
-      batch.put(lockKey(kept), record);
-      this.loadLock(kept, record);
+      const copiedName = { bucketId, key: Buffer.from(key) };
+      batch.put(lockKey(copiedName), record);
+      this.loadLock(copiedName, record);
     }
     for (const name of this.newDecisions) {
-      const decision = this.decided.get(name) as KnownDecision;
+      const decision = this.decisionsByAttempt.get(name) as AttemptDecision;
       const record = encodeDecision(decision);
       batch.put(decisionKey(decision.home, decision.attempt), record);
       this.loadDecision(Buffer.from(decision.attempt), record);
@@ -152,41 +152,46 @@ export class TransactionTable {
    * Forgets everything on the arc, which a split has moved to another shard. All of it must be in the engine, where it
    * stays.
    */
-  giveAway(arc: Arc): void {
-    assert(this.newDecisions.size === 0 && this.over.length === 0, 'a shard must be flushed before it is split');
-    for (const { bucketId, key, isInEngine } of [...this.locked.values()]) {
+  splitOff(arc: Arc): void {
+    assert(
+      this.newDecisions.size === 0 && this.keysToDelete.length === 0,
+      'a shard must be flushed before it is split',
+    );
+    for (const { bucketId, key, isInEngine } of [...this.lockedKeys.values()]) {
       assert(isInEngine, 'a shard must be flushed before it is split');
-      if (isOnArc(ringHash(key), arc)) this.locked.delete(bucketId, key);
+      if (isOnArc(ringHash(key), arc)) this.lockedKeys.delete(bucketId, key);
     }
-    for (const [name, { home }] of this.decided) if (isOnArc(ringHash(home.key), arc)) this.decided.delete(name);
-    for (const [name, { key }] of this.givenUp) if (isOnArc(ringOfTransactionKey(key), arc)) this.givenUp.delete(name);
+    for (const [name, { home }] of this.decisionsByAttempt)
+      if (isOnArc(ringHash(home.key), arc)) this.decisionsByAttempt.delete(name);
+    for (const [name, { key }] of this.abortedAttempts)
+      if (isOnArc(ringOfTransactionKey(key), arc)) this.abortedAttempts.delete(name);
   }
 
-  isGivenUp(attempt: Buffer): boolean {
-    return this.givenUp.size > 0 && this.givenUp.has(mapKey(attempt));
+  isAborted(attempt: Buffer): boolean {
+    return this.abortedAttempts.size > 0 && this.abortedAttempts.has(mapKey(attempt));
   }
 
-  giveUp(attempt: Buffer, record: GivenUp): void {
-    this.givenUp.set(mapKey(attempt), record);
-    if (record.atMs < this.lastGivenUpMs) this.isGivenUpInOrder = false;
-    else this.lastGivenUpMs = record.atMs;
+  markAborted(attempt: Buffer, record: AbortedAttempt): void {
+    this.abortedAttempts.set(mapKey(attempt), record);
+    if (record.abortedAtMs < this.lastAbortedMs) this.isAbortedInOrder = false;
+    else this.lastAbortedMs = record.abortedAtMs;
   }
 
   /** Forgets the attempts that were aborted before `beforeMs`, and returns the keys of their records. */
-  forgetGivenUp(beforeMs: number): readonly Buffer[] {
-    if (!this.isGivenUpInOrder)
-      this.givenUp = new Map([...this.givenUp].sort(([, one], [, other]) => one.atMs - other.atMs));
-    this.isGivenUpInOrder = true;
+  expireAborted(beforeMs: number): readonly Buffer[] {
+    if (!this.isAbortedInOrder)
+      this.abortedAttempts = new Map([...this.abortedAttempts].sort(([, a], [, b]) => a.abortedAtMs - b.abortedAtMs));
+    this.isAbortedInOrder = true;
     const keys: Buffer[] = [];
-    for (const [attempt, { key, atMs }] of this.givenUp) {
-      if (atMs >= beforeMs) break;
-      this.givenUp.delete(attempt);
+    for (const [attempt, { key, abortedAtMs }] of this.abortedAttempts) {
+      if (abortedAtMs >= beforeMs) break;
+      this.abortedAttempts.delete(attempt);
       keys.push(key);
     }
     return keys;
   }
 
-  get decisions(): IterableIterator<KnownDecision> {
-    return this.decided.values();
+  get decisions(): IterableIterator<AttemptDecision> {
+    return this.decisionsByAttempt.values();
   }
 }

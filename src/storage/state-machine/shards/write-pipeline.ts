@@ -29,7 +29,7 @@ import {
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { AddedKeys } from '../values/added-keys.js';
-import type { GatheredValues } from '../values/gathered-values.js';
+import type { DirtyValueSet } from '../values/gathered-values.js';
 import type { ValueTable } from '../values/value-table.js';
 import { PendingWrites } from './pending-writes.js';
 import type { ShardPosition, ShardState } from './shard-state.js';
@@ -37,84 +37,84 @@ import type { ShardPosition, ShardState } from './shard-state.js';
 /** Limits on pending changes. Exceeding one flushes that shard, or the shards that have waited longest. */
 export type PendingLimits = {
   /** The limit for one shard, which is also about the size of a batch. */
-  readonly bytesOfShard: number;
+  readonly maxShardBytes: number;
   readonly bytes: number;
   /**
    * The limit on keys that are missing from the ordered index. Every scan must merge them, and they are rarely
    * overwritten.
    */
-  readonly added: number;
+  readonly maxAddedKeys: number;
   readonly ageMs: number;
   /** The number of records that are put into a batch before yielding to the event loop, while the limits above hold. */
-  readonly recordsATurn: number;
+  readonly recordsPerTurn: number;
 };
 
-const bytesOfShard = 1024 * 1024;
+const maxShardBytes = 1024 * 1024;
 const maxBytes = 32 * 1024 * 1024;
 /** The share of the cache that pending changes may take. */
 const pendingShare = 0.25;
-/** The multiple of `recordsATurn` that a turn copies once the waiting changes reach twice their limit. */
+/** The multiple of `recordsPerTurn` that a turn copies once the waiting changes reach twice their limit. */
 const maxCatchUpFactor = 16;
-/** The multiple of `bytesOfShard` up to which a batch then takes further shards. */
+/** The multiple of `maxShardBytes` up to which a batch then takes further shards. */
 const maxBatchFactor = 4;
 
 /** The limits for a cache of this size. Pending changes take their memory from the cache. */
 export const pendingLimits = (cacheBytes: number): PendingLimits => ({
-  bytesOfShard,
-  bytes: Math.min(maxBytes, Math.max(bytesOfShard, cacheBytes * pendingShare)),
-  added: 8192,
+  maxShardBytes,
+  bytes: Math.min(maxBytes, Math.max(maxShardBytes, cacheBytes * pendingShare)),
+  maxAddedKeys: 8192,
   ageMs: 3000,
   // Copying this many records takes a fraction of a millisecond.
-  recordsATurn: 256,
+  recordsPerTurn: 256,
 });
 
 const markerKey = systemKey(0 as ShardId, SystemKind.Marker);
 
 export type PipelineStatistics = { batches: number; mutations: number };
 
-type Sync = {
+type SyncRequest = {
   /** The changes that must be written before the sync. */
-  readonly waitsFor: Set<PendingWrites>;
+  readonly awaitedWrites: Set<PendingWrites>;
   readonly done: (error: Error | undefined) => void;
 };
 
 /** A shard's part of a batch. It is closed: changes that the shard applies later are not added to it. */
-type Writing = { readonly shard: ShardState; readonly position: ShardPosition; readonly pending: PendingWrites };
+type ShardWrite = { readonly shard: ShardState; readonly position: ShardPosition; readonly pending: PendingWrites };
 
 /** A shard's part that has a batch to itself. */
-type ExclusivePart = { readonly batch: EngineBatch; readonly part: Writing };
+type ExclusiveBatch = { readonly batch: EngineBatch; readonly shardWrite: ShardWrite };
 
 export class WritePipeline {
   /** The shards with pending changes, longest waiting first. */
-  private readonly waiting = new Set<ShardState>();
+  private readonly waitingShards = new Set<ShardState>();
   /** The waiting shards that a caller waits for, or that have a full batch. */
-  private readonly hurried = new Set<ShardState>();
+  private readonly urgentShards = new Set<ShardState>();
   private waitingBytes = 0;
-  private waitingAdded = 0;
+  private waitingAddedKeys = 0;
   /** The size of the parts that are closed but not in the engine yet. */
   private writingBytes = 0;
   /** Closed single-shard batches, oldest first. They are written before anything else. */
-  private readonly alone: ExclusivePart[] = [];
+  private readonly exclusiveBatches: ExclusiveBatch[] = [];
   /** Keys to delete that belong to no shard on this node. */
-  private strays: Buffer[] = [];
+  private strayKeys: Buffer[] = [];
   /**
-   * Keys that the ordered index may lack, in two generations. `older` is dropped once all changes that were pending at
+   * Keys that the ordered index may lack, in two generations. `olderAddedKeys` is dropped once all changes that were pending at
    * the last rotation are written.
    */
-  private newer = new AddedKeys();
-  private older = new AddedKeys();
+  private newerAddedKeys = new AddedKeys();
+  private olderAddedKeys = new AddedKeys();
   private olderWrites = new Set<PendingWrites>();
   private batchNumber = 1;
-  private readonly written = new Map<ShardId, ShardPosition>();
-  private writing = false;
+  private readonly writtenPositions = new Map<ShardId, ShardPosition>();
+  private isWriting = false;
   /**
    * The `excessFactor` when the batch in flight began. One turn can apply thousands of records, and a batch takes several turns.
    * Unless batches then grow and are filled faster, pending changes and the log grow for as long as such a load lasts.
    */
   private catchUpFactor = 1;
   private timer: Timer | undefined;
-  private syncs: Sync[] = [];
-  private betweenActions: (() => void)[] = [];
+  private syncs: SyncRequest[] = [];
+  private betweenWriteActions: (() => void)[] = [];
   private failure: Error | undefined;
   /** The total of the pending bytes whose write has ended. */
   writtenBytes = 0;
@@ -135,84 +135,87 @@ export class WritePipeline {
 
   /** Whether the pending bytes exceed the limit by several batches. */
   get isBehind(): boolean {
-    return this.pendingBytes > this.limits.bytes + 4 * bytesOfShard;
+    return this.pendingBytes > this.limits.bytes + 4 * maxShardBytes;
   }
 
   /** Whether the shard has at least a full batch of changes that are not in the engine yet. */
-  hasFullBatch({ pending, writing }: ShardState): boolean {
-    return writing.reduce((sum, { countedBytes }) => sum + countedBytes, pending?.countedBytes ?? 0) >= bytesOfShard;
+  hasFullBatch({ pending, inFlightWrites }: ShardState): boolean {
+    return (
+      inFlightWrites.reduce((sum, { countedBytes }) => sum + countedBytes, pending?.countedBytes ?? 0) >= maxShardBytes
+    );
   }
 
   /** The keys that the ordered index may lack. */
   get addedKeys(): readonly AddedKeys[] {
-    return [this.newer, this.older];
+    return [this.newerAddedKeys, this.olderAddedKeys];
   }
 
-  /** The buffer for the shard's current changes. The caller must call `touch` after adding to it. */
-  pendingOf(shard: ShardState): PendingWrites {
+  /** The buffer for the shard's current changes. The caller must call `markDirty` after adding to it. */
+  pendingWritesOf(shard: ShardState): PendingWrites {
     if (shard.pending === undefined) {
-      shard.pending = new PendingWrites(this.values.gathering(), this.clock.nowMs());
-      this.waiting.add(shard);
+      shard.pending = new PendingWrites(this.values.newDirtySet(), this.clock.nowMs());
+      this.waitingShards.add(shard);
     }
     return shard.pending;
   }
 
   /** Notes a put of a user key that the ordered index may lack. */
-  noteAdded(bucketId: BucketId, key: Buffer): void {
-    this.newer.add(bucketId, mapKey(key));
+  recordAddedKey(bucketId: BucketId, key: Buffer): void {
+    this.newerAddedKeys.add(bucketId, mapKey(key));
   }
 
   /** Schedules the deletion of a key that belongs to no shard on this node. */
   deleteStray(key: Buffer): void {
-    this.strays.push(key);
+    this.strayKeys.push(key);
     this.schedule();
   }
 
   /** Cancels the deletions of `deleteStray` that are in no batch yet: a snapshot may bring those keys again. */
-  keepStrays(): void {
-    this.strays = [];
+  cancelStrayDeletions(): void {
+    this.strayKeys = [];
   }
 
   /** Accounts for the shard's new changes, and schedules a write, which includes its applied position. */
-  touch(shard: ShardState): void {
-    if (this.count(this.pendingOf(shard)) >= this.limits.bytesOfShard) this.hurried.add(shard);
+  markDirty(shard: ShardState): void {
+    if (this.updateTotals(this.pendingWritesOf(shard)) >= this.limits.maxShardBytes) this.urgentShards.add(shard);
     this.schedule();
   }
 
   /** Updates the totals, and returns the size of `pending`. */
-  private count(pending: PendingWrites): number {
-    const { bytes, added } = pending;
+  private updateTotals(pending: PendingWrites): number {
+    const { bytes, addedKeyCount } = pending;
     this.waitingBytes += bytes - pending.countedBytes;
-    this.waitingAdded += added - pending.countedAdded;
+    this.waitingAddedKeys += addedKeyCount - pending.countedAddedKeys;
     pending.countedBytes = bytes;
-    pending.countedAdded = added;
+    pending.countedAddedKeys = addedKeyCount;
     return bytes;
   }
 
   /** How far the waiting changes exceed their limits: 1 if they do not, and `maxCatchUpFactor` from twice the limits on. */
   private get excessFactor(): number {
-    const excess = Math.max(this.waitingBytes / this.limits.bytes, this.waitingAdded / this.limits.added) - 1;
+    const excess =
+      Math.max(this.waitingBytes / this.limits.bytes, this.waitingAddedKeys / this.limits.maxAddedKeys) - 1;
     return Math.min(maxCatchUpFactor, 1 + Math.floor(maxCatchUpFactor * Math.max(0, excess)));
   }
 
   private get isDue(): boolean {
     const { limits } = this;
-    const isTooMuch = this.waitingBytes >= limits.bytes || this.waitingAdded >= limits.added;
-    return isTooMuch || this.alone.length > 0 || this.hurried.size > 0 || this.syncs.length > 0;
+    const isOverLimit = this.waitingBytes >= limits.bytes || this.waitingAddedKeys >= limits.maxAddedKeys;
+    return isOverLimit || this.exclusiveBatches.length > 0 || this.urgentShards.size > 0 || this.syncs.length > 0;
   }
 
   /** When the oldest pending change must be written. Undefined if there is none. */
   private nextDueMs(): number | undefined {
-    for (const { pending } of this.waiting) return (pending as PendingWrites).beganMs + this.limits.ageMs;
-    return this.strays.length > 0 ? this.clock.nowMs() + this.limits.ageMs : undefined;
+    for (const { pending } of this.waitingShards) return (pending as PendingWrites).createdAtMs + this.limits.ageMs;
+    return this.strayKeys.length > 0 ? this.clock.nowMs() + this.limits.ageMs : undefined;
   }
 
   /** Starts a write if one is due, and otherwise sets a timer for it. */
   private schedule(): void {
     // The write in flight calls `schedule` again when it completes.
-    if (this.writing) return;
+    if (this.isWriting) return;
     if (this.isDue) {
-      this.pump();
+      this.writeNext();
       return;
     }
     if (this.timer !== undefined) return;
@@ -220,21 +223,21 @@ export class WritePipeline {
     if (dueMs === undefined) return;
     this.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), () => {
       this.timer = undefined;
-      this.pump();
+      this.writeNext();
     });
   }
 
   /** The shard's position in the engine. It is written, but not necessarily synced. */
   writtenPosition(shardId: ShardId): ShardPosition | undefined {
-    return this.written.get(shardId);
+    return this.writtenPositions.get(shardId);
   }
 
-  noteWritten(position: ShardPosition): void {
-    this.written.set(position.shardId, position);
+  setWrittenPosition(position: ShardPosition): void {
+    this.writtenPositions.set(position.shardId, position);
   }
 
-  forget(shardId: ShardId): void {
-    this.written.delete(shardId);
+  forgetShard(shardId: ShardId): void {
+    this.writtenPositions.delete(shardId);
   }
 
   /**
@@ -242,36 +245,36 @@ export class WritePipeline {
    * position in the engine.
    */
   sync(
-    what: 'applied' | 'written',
+    stage: 'applied' | 'written',
     done: (error: Error | undefined, positions: readonly ShardPosition[]) => void,
   ): void {
-    const waitsFor = new Set<PendingWrites>();
-    if (what === 'applied') {
-      for (const shard of this.waiting) {
-        waitsFor.add(shard.pending as PendingWrites);
-        this.hurried.add(shard);
+    const awaitedWrites = new Set<PendingWrites>();
+    if (stage === 'applied') {
+      for (const shard of this.waitingShards) {
+        awaitedWrites.add(shard.pending as PendingWrites);
+        this.urgentShards.add(shard);
       }
     }
-    this.syncs.push({ waitsFor, done: (error) => done(error, [...this.written.values()]) });
-    this.pump();
+    this.syncs.push({ awaitedWrites, done: (error) => done(error, [...this.writtenPositions.values()]) });
+    this.writeNext();
   }
 
   /** Runs the action when no write is in flight, so that the engine holds exactly `writtenPosition`. */
   betweenWrites(action: () => void): void {
-    this.betweenActions.push(action);
-    if (!this.writing) this.runBetween();
+    this.betweenWriteActions.push(action);
+    if (!this.isWriting) this.runBetweenActions();
   }
 
   /** Runs the action once everything that the shard has applied so far is written, and no write is in flight. */
   whenWritten(shard: ShardState, action: () => void): void {
-    const last = shard.pending ?? shard.writing.at(-1);
-    if (last === undefined) {
+    const latestWrites = shard.pending ?? shard.inFlightWrites.at(-1);
+    if (latestWrites === undefined) {
       this.betweenWrites(action);
       return;
     }
-    last.actions.push(action);
-    if (last === shard.pending) this.hurried.add(shard);
-    this.pump();
+    latestWrites.writtenCallbacks.push(action);
+    if (latestWrites === shard.pending) this.urgentShards.add(shard);
+    this.writeNext();
   }
 
   /**
@@ -279,161 +282,162 @@ export class WritePipeline {
    * flight. For that, the shard's pending changes get a batch of their own, ahead of all other waiting shards. The
    * shard continues to apply meanwhile.
    */
-  whenWrittenAlone(shard: ShardState, action: () => void): void {
-    const pending = this.pendingOf(shard);
-    pending.actions.push(action);
-    this.count(pending);
+  whenWrittenExactly(shard: ShardState, action: () => void): void {
+    const pending = this.pendingWritesOf(shard);
+    pending.writtenCallbacks.push(action);
+    this.updateTotals(pending);
     const batch = this.newBatch();
-    this.takeOut(shard);
-    this.alone.push({ batch, part: this.close(shard, batch) });
-    this.pump();
+    this.dequeueShard(shard);
+    this.exclusiveBatches.push({ batch, shardWrite: this.sealPending(shard, batch) });
+    this.writeNext();
   }
 
-  private runBetween(): void {
-    for (const action of this.betweenActions.splice(0)) action();
+  private runBetweenActions(): void {
+    for (const action of this.betweenWriteActions.splice(0)) action();
   }
 
-  private pump(): void {
-    if (this.writing) return;
+  private writeNext(): void {
+    if (this.isWriting) return;
     if (this.failure !== undefined) {
       const { failure } = this;
       for (const { done } of this.syncs.splice(0)) done(failure);
       return;
     }
     this.catchUpFactor = this.excessFactor;
-    const next = this.alone.shift();
-    if (next !== undefined) this.begin(next.batch, [next.part], []);
-    else if (this.waiting.size > 0 || this.strays.length > 0 || this.syncs.length > 0) this.write();
+    const exclusiveBatch = this.exclusiveBatches.shift();
+    if (exclusiveBatch !== undefined) this.startBatch(exclusiveBatch.batch, [exclusiveBatch.shardWrite], []);
+    else if (this.waitingShards.size > 0 || this.strayKeys.length > 0 || this.syncs.length > 0) this.writeSharedBatch();
   }
 
   /** Picks the shards for the next batch: hurried ones first, then the longest waiting, until the batch is full. */
-  private takeShards(): ShardState[] {
-    const taken: ShardState[] = [];
-    const fullBytes = this.limits.bytesOfShard * Math.min(this.catchUpFactor, maxBatchFactor);
+  private pickShards(): ShardState[] {
+    const pickedShards: ShardState[] = [];
+    const maxBatchBytes = this.limits.maxShardBytes * Math.min(this.catchUpFactor, maxBatchFactor);
     let bytes = 0;
-    for (const shards of [this.hurried, this.waiting]) {
+    for (const shards of [this.urgentShards, this.waitingShards]) {
       for (const shard of shards) {
-        if (bytes >= fullBytes) break;
-        bytes += this.takeOut(shard);
-        taken.push(shard);
+        if (bytes >= maxBatchBytes) break;
+        bytes += this.dequeueShard(shard);
+        pickedShards.push(shard);
       }
     }
-    return taken.sort((one, other) => one.arc.start - other.arc.start);
+    return pickedShards.sort((a, b) => a.arc.start - b.arc.start);
   }
 
   /** Removes the shard from the waiting sets, and returns the size of its pending changes. */
-  private takeOut(shard: ShardState): number {
-    const { countedBytes, countedAdded } = shard.pending as PendingWrites;
+  private dequeueShard(shard: ShardState): number {
+    const { countedBytes, countedAddedKeys } = shard.pending as PendingWrites;
     this.waitingBytes -= countedBytes;
-    this.waitingAdded -= countedAdded;
+    this.waitingAddedKeys -= countedAddedKeys;
     this.writingBytes += countedBytes;
-    this.hurried.delete(shard);
-    this.waiting.delete(shard);
+    this.urgentShards.delete(shard);
+    this.waitingShards.delete(shard);
     return countedBytes;
   }
 
   /** Assigns the shard's pending changes to the batch. Later changes go into a new buffer. */
-  private close(shard: ShardState, batch: EngineBatch): Writing {
+  private sealPending(shard: ShardState, batch: EngineBatch): ShardWrite {
     const pending = shard.pending as PendingWrites;
     shard.pending = undefined;
-    shard.writing.push(pending);
+    shard.inFlightWrites.push(pending);
     pending.writeTo(batch);
     this.values.beginWriting(pending.values, batch, shard.featureLevel);
     shard.writeTo(batch);
-    for (const { waitsFor } of this.syncs) waitsFor.delete(pending);
+    for (const { awaitedWrites } of this.syncs) awaitedWrites.delete(pending);
     return { shard, position: shard.position, pending };
   }
 
   /** Stray keys are deleted first, because a shard's later changes may put the same key again. */
   private newBatch(): EngineBatch {
     const batch = this.engine.batch();
-    for (const key of this.strays.splice(0)) batch.delete(key);
+    for (const key of this.strayKeys.splice(0)) batch.delete(key);
     return batch;
   }
 
-  private write(): void {
+  private writeSharedBatch(): void {
     const batch = this.newBatch();
-    const parts = this.takeShards().map((shard) => this.close(shard, batch));
-    const syncs = this.syncs.filter(({ waitsFor }) => waitsFor.size === 0);
-    this.syncs = this.syncs.filter(({ waitsFor }) => waitsFor.size > 0);
+    const shardWrites = this.pickShards().map((shard) => this.sealPending(shard, batch));
+    const syncs = this.syncs.filter(({ awaitedWrites }) => awaitedWrites.size === 0);
+    this.syncs = this.syncs.filter(({ awaitedWrites }) => awaitedWrites.size > 0);
     const isSynced = syncs.length > 0;
     if (isSynced) batch.put(markerKey, Buffer.from(String(this.batchNumber)));
     this.batchNumber++;
-    this.begin(batch, parts, syncs);
+    this.startBatch(batch, shardWrites, syncs);
   }
 
-  private begin(batch: EngineBatch, parts: readonly Writing[], syncs: readonly Sync[]): void {
+  private startBatch(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
     this.timer?.cancel();
     this.timer = undefined;
-    this.writing = true;
-    this.fill(parts, 0, () => this.submit(batch, parts, syncs));
+    this.isWriting = true;
+    this.fillBatch(shardWrites, 0, () => this.submit(batch, shardWrites, syncs));
   }
 
   /**
    * Copies the changes of the parts from `next` on into their batch, a few records per turn, so as not to block the
    * event loop.
    */
-  private fill(parts: readonly Writing[], next: number, done: () => void): void {
-    let left = this.limits.recordsATurn * this.catchUpFactor;
-    let at = next;
-    while (at < parts.length && left > 0) {
-      const { values, indexed } = (parts[at] as Writing).pending;
-      left = this.values.write(values, left);
-      if (left > 0 && indexed !== undefined) left = indexed.write(left);
-      if (left > 0) at++;
+  private fillBatch(shardWrites: readonly ShardWrite[], startIndex: number, done: () => void): void {
+    let remainingRecords = this.limits.recordsPerTurn * this.catchUpFactor;
+    let i = startIndex;
+    while (i < shardWrites.length && remainingRecords > 0) {
+      const { values, indexUpdates } = (shardWrites[i] as ShardWrite).pending;
+      remainingRecords = this.values.write(values, remainingRecords);
+      if (remainingRecords > 0 && indexUpdates !== undefined) remainingRecords = indexUpdates.write(remainingRecords);
+      if (remainingRecords > 0) i++;
     }
-    if (at === parts.length) done();
-    else this.clock.defer(() => this.fill(parts, at, done));
+    if (i === shardWrites.length) done();
+    else this.clock.defer(() => this.fillBatch(shardWrites, i, done));
   }
 
-  private submit(batch: EngineBatch, parts: readonly Writing[], syncs: readonly Sync[]): void {
+  private submit(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
     const isSynced = syncs.length > 0;
     this.statistics.batches++;
     this.statistics.mutations += batch.size;
     batch.write(isSynced, (cause) => {
-      this.writing = false;
-      for (const { pending } of parts) {
+      this.isWriting = false;
+      for (const { pending } of shardWrites) {
         this.writingBytes -= pending.countedBytes;
         this.writtenBytes += pending.countedBytes;
       }
       if (cause !== undefined) this.fail(cause, syncs);
-      else this.onWritten(parts, syncs);
+      else this.onWritten(shardWrites, syncs);
     });
   }
 
-  private onWritten(parts: readonly Writing[], syncs: readonly Sync[]): void {
-    for (const { shard, position } of parts) {
-      shard.writing.shift();
-      this.written.set(position.shardId, position);
+  private onWritten(shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
+    for (const { shard, position } of shardWrites) {
+      shard.inFlightWrites.shift();
+      this.writtenPositions.set(position.shardId, position);
     }
-    const gathered: GatheredValues[] = [];
-    for (const { pending } of parts) gathered.push(pending.values);
-    this.values.onWritten(gathered);
-    this.forgetAdded(parts);
-    for (const { pending } of parts) for (const action of pending.actions) action();
+    const writtenValues: DirtyValueSet[] = [];
+    for (const { pending } of shardWrites) writtenValues.push(pending.values);
+    this.values.onWritten(writtenValues);
+    this.rotateAddedKeys(shardWrites);
+    for (const { pending } of shardWrites) for (const action of pending.writtenCallbacks) action();
     for (const { done } of syncs) done(undefined);
-    this.runBetween();
+    this.runBetweenActions();
     this.schedule();
   }
 
   /**
-   * Rotates the generations of added keys. The ordered index has the keys of `older` once all changes that were pending
+   * Rotates the generations of added keys. The ordered index has the keys of `olderAddedKeys` once all changes that were pending
    * at the last rotation are written.
    */
-  private forgetAdded(parts: readonly Writing[]): void {
-    for (const { pending } of parts) this.olderWrites.delete(pending);
+  private rotateAddedKeys(shardWrites: readonly ShardWrite[]): void {
+    for (const { pending } of shardWrites) this.olderWrites.delete(pending);
     if (this.olderWrites.size > 0) return;
-    this.older = this.waiting.size + this.alone.length > 0 ? this.newer : new AddedKeys();
-    this.newer = new AddedKeys();
-    this.olderWrites = new Set(this.older.isEmpty ? [] : this.unwritten());
+    this.olderAddedKeys =
+      this.waitingShards.size + this.exclusiveBatches.length > 0 ? this.newerAddedKeys : new AddedKeys();
+    this.newerAddedKeys = new AddedKeys();
+    this.olderWrites = new Set(this.olderAddedKeys.isEmpty ? [] : this.unwrittenChanges());
   }
 
-  private *unwritten(): Generator<PendingWrites> {
-    for (const { part } of this.alone) yield part.pending;
-    for (const { pending } of this.waiting) yield pending as PendingWrites;
+  private *unwrittenChanges(): Generator<PendingWrites> {
+    for (const { shardWrite } of this.exclusiveBatches) yield shardWrite.pending;
+    for (const { pending } of this.waitingShards) yield pending as PendingWrites;
   }
 
-  private fail(cause: Error, syncs: readonly Sync[]): void {
+  private fail(cause: Error, syncs: readonly SyncRequest[]): void {
     const code = isRingraftError(cause) ? cause.code : 'CORRUPT';
     const error = new RingraftError(code, `the storage engine failed to write: ${messageOf(cause)}`, {
       cause,

@@ -8,7 +8,7 @@
  * 3. The damaged engine is only read.
  */
 import {
-  BackgroundWork,
+  BackgroundPacer,
   type BucketId,
   type Clock,
   emptyBytes,
@@ -21,66 +21,70 @@ import {
 import { ringSize } from '../../../protocol/ring/index.js';
 import type { Engine, EnginePair, KeyRange } from '../../engine/index.js';
 import { KnownIndexes } from '../indexes/known-indexes.js';
-import { readAllSoundly } from '../records/isolated-reads.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import {
   bucketOfDataKey,
   dataHeaderBytes,
   dataKey,
   dataRange,
-  indexValue,
   isDataKey,
   lastBucketId,
   layoutKey,
-  nodeRecords,
+  nodeRecordKinds,
+  placeholderValue,
   ringOfDataKey,
-  type ShardPlace,
+  type ShardIdAndArc,
   SystemKind,
   systemKey,
   systemRange,
 } from '../records/keys.js';
 import { firstKey, rangesOfShard, writeBatch } from '../records/ranges.js';
-import { decodeDroppedBuckets, decodeKeptArc, decodePosition } from '../shards/shard-records.js';
+import { decodeDroppedBuckets, decodePosition, decodeStoredArc } from '../shards/shard-records.js';
 import { clearShard } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshot-source.js';
-import { putDerived } from './snapshot-writer.js';
+import { putDerivedRecords } from './snapshot-writer.js';
 
 const chunkBytes = 256 * 1024;
 
-export type SalvageParts = {
+export type SalvageDeps = {
   readonly clock: Clock;
-  readonly from: Engine;
+  readonly sourceEngine: Engine;
   /** The new engine, which must be empty. */
-  readonly to: Engine;
+  readonly targetEngine: Engine;
   /** The damaged key ranges of `from` (`unreadableRanges`). */
-  readonly damaged: readonly KeyRange[];
+  readonly damagedRanges: readonly KeyRange[];
   /**
    * Every shard of the cluster, including the system shard, with the arc that applies unless a split has stored
    * another.
    */
-  readonly shards: readonly ShardPlace[];
+  readonly shards: readonly ShardIdAndArc[];
   /** Throws when the work must stop. */
-  readonly goesOn: () => void;
+  readonly throwIfAborted: () => void;
 };
 
 const isWithin = (key: Buffer, { gte, lte }: KeyRange): boolean =>
   Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lte) <= 0;
 
 /** Returns undefined if the record is missing or unreadable. */
-async function recordIn(engine: Engine, damaged: readonly KeyRange[], key: Buffer): Promise<Buffer | undefined> {
-  if (damaged.some((range) => isWithin(key, range))) return undefined;
-  const [value] = await readAllSoundly(engine, [key]).catch(() => []);
+async function readRecordIfIntact(
+  engine: Engine,
+  damagedRanges: readonly KeyRange[],
+  key: Buffer,
+): Promise<Buffer | undefined> {
+  if (damagedRanges.some((range) => isWithin(key, range))) return undefined;
+  const [value] = await readAllOrThrow(engine, [key]).catch(() => []);
   return value;
 }
 
 /** The saved cluster map (`NodeMetadata.savedMap`). Undefined if it is missing or unreadable. */
-export const savedMapIn = (engine: Engine, damaged: readonly KeyRange[]): Promise<Buffer | undefined> =>
-  recordIn(engine, damaged, systemKey(systemShardId, SystemKind.ClusterMap));
+export const savedMapIn = (engine: Engine, damagedRanges: readonly KeyRange[]): Promise<Buffer | undefined> =>
+  readRecordIfIntact(engine, damagedRanges, systemKey(systemShardId, SystemKind.ClusterMap));
 
 /** The layout of a leaderless store (`ReplicaRecords`). Empty if it has split no shard; undefined if it is unreadable. */
-export async function savedLayoutIn(engine: Engine, damaged: readonly KeyRange[]): Promise<Buffer | undefined> {
-  if (damaged.some((range) => isWithin(layoutKey, range))) return undefined;
-  return readAllSoundly(engine, [layoutKey]).then(
+export async function savedLayoutIn(engine: Engine, damagedRanges: readonly KeyRange[]): Promise<Buffer | undefined> {
+  if (damagedRanges.some((range) => isWithin(layoutKey, range))) return undefined;
+  return readAllOrThrow(engine, [layoutKey]).then(
     ([layout]) => layout ?? emptyBytes,
     () => undefined,
   );
@@ -89,81 +93,85 @@ export async function savedLayoutIn(engine: Engine, damaged: readonly KeyRange[]
 /**
  * Resolves to the shards that were left out, each with a description of its damage. Rejects if a write to `to` fails.
  */
-export async function copyReadable(parts: SalvageParts): Promise<ReadonlyMap<ShardId, string>> {
-  const { from, to, damaged, shards } = parts;
-  const buckets = await readableBuckets(from, damaged).catch(() => undefined);
-  const leftOut = new Map<ShardId, string>();
-  for (const uncut of shards) {
-    const kept = await recordIn(from, damaged, systemKey(uncut.shardId, SystemKind.Arc));
-    const shard = kept === undefined ? uncut : { ...uncut, arc: decodeKeptArc(kept) };
-    const isTouched = buckets === undefined || damaged.some((range) => mayHold(shard, range));
-    const problem = isTouched ? 'files of its state are unreadable' : await copyShard(parts, shard, buckets);
-    if (problem !== undefined) leftOut.set(shard.shardId, problem);
+export async function copyReadableShards(deps: SalvageDeps): Promise<ReadonlyMap<ShardId, string>> {
+  const { sourceEngine, targetEngine, damagedRanges, shards } = deps;
+  const buckets = await readableBuckets(sourceEngine, damagedRanges).catch(() => undefined);
+  const skippedShards = new Map<ShardId, string>();
+  for (const mapShard of shards) {
+    const arcRecord = await readRecordIfIntact(
+      sourceEngine,
+      damagedRanges,
+      systemKey(mapShard.shardId, SystemKind.Arc),
+    );
+    const shard = arcRecord === undefined ? mapShard : { ...mapShard, arc: decodeStoredArc(arcRecord) };
+    const isAffected = buckets === undefined || damagedRanges.some((range) => mayContainShard(shard, range));
+    const problem = isAffected ? 'files of its state are unreadable' : await copyShard(deps, shard, buckets);
+    if (problem !== undefined) skippedShards.set(shard.shardId, problem);
   }
-  const copied = shards.filter(({ shardId }) => !leftOut.has(shardId));
-  const last = to.batch();
+  const copiedShards = shards.filter(({ shardId }) => !skippedShards.has(shardId));
+  const finalBatch = targetEngine.batch();
   for (const key of [
     // The node's own records are copied individually. Unreadable ones are dispensable: other nodes supply the cluster
     // map, and the log shows that this is not a first start.
-    ...nodeRecords.map((kind) => systemKey(systemShardId, kind)),
-    ...copied.map(({ shardId }) => systemKey(shardId, SystemKind.Installing)),
+    ...nodeRecordKinds.map((kind) => systemKey(systemShardId, kind)),
+    ...copiedShards.map(({ shardId }) => systemKey(shardId, SystemKind.Installing)),
   ]) {
-    const value = await recordIn(from, damaged, key);
-    if (value !== undefined) last.put(key, value);
+    const value = await readRecordIfIntact(sourceEngine, damagedRanges, key);
+    if (value !== undefined) finalBatch.put(key, value);
   }
-  last.put(systemKey(systemShardId, SystemKind.Marker), indexValue);
-  await writeBatch(last, true);
-  return leftOut;
+  finalBatch.put(systemKey(systemShardId, SystemKind.Marker), placeholderValue);
+  await writeBatch(finalBatch, true);
+  return skippedShards;
 }
 
 /** The user buckets with data outside the damaged ranges. Data inside them belongs to shards that are left out. */
-async function readableBuckets(engine: Engine, damaged: readonly KeyRange[]): Promise<readonly BucketId[]> {
-  const found: BucketId[] = [];
+async function readableBuckets(engine: Engine, damagedRanges: readonly KeyRange[]): Promise<readonly BucketId[]> {
+  const bucketIds: BucketId[] = [];
   const { lt } = dataRange(lastBucketId, 0, ringSize);
-  let at = dataKey(1 as BucketId, 0, emptyBytes);
-  while (Buffer.compare(at, lt) < 0) {
-    const gap = damaged.find((range) => isWithin(at, range));
-    if (gap !== undefined) {
-      at = Buffer.concat([gap.lte, Buffer.from([0])]);
+  let cursorKey = dataKey(1 as BucketId, 0, emptyBytes);
+  while (Buffer.compare(cursorKey, lt) < 0) {
+    const damagedRange = damagedRanges.find((range) => isWithin(cursorKey, range));
+    if (damagedRange !== undefined) {
+      cursorKey = Buffer.concat([damagedRange.lte, Buffer.from([0])]);
       continue;
     }
-    const first = await firstKey(engine, { gte: at, lt, keysOnly: true });
-    if (first === undefined) break;
-    const bucketId = bucketOfDataKey(first);
-    found.push(bucketId);
-    at = dataRange(bucketId, 0, ringSize).lt;
+    const foundKey = await firstKey(engine, { gte: cursorKey, lt, keysOnly: true });
+    if (foundKey === undefined) break;
+    const bucketId = bucketOfDataKey(foundKey);
+    bucketIds.push(bucketId);
+    cursorKey = dataRange(bucketId, 0, ringSize).lt;
   }
-  return found;
+  return bucketIds;
 }
 
 /** Resolves to a description of the damage, if any. In that case nothing of the shard is left in the new engine. */
 async function copyShard(
-  { from, to, goesOn, clock }: SalvageParts,
-  { shardId, arc }: ShardPlace,
+  { sourceEngine, targetEngine, throwIfAborted, clock }: SalvageDeps,
+  { shardId, arc }: ShardIdAndArc,
   userBuckets: readonly BucketId[],
 ): Promise<string | undefined> {
   const bucketIds = shardId === systemShardId ? [systemBucketId] : userBuckets;
-  const found = await sourceOf(from, { shardId, arc }, bucketIds);
-  if (found === undefined || typeof found === 'string') return found;
-  const { source, featureLevel } = found;
+  const opened = await openShardSource(sourceEngine, { shardId, arc }, bucketIds);
+  if (opened === undefined || typeof opened === 'string') return opened;
+  const { source, featureLevel } = opened;
   const pairs: EnginePair[] = [];
   const parser = new SnapshotParser((key, value) => pairs.push([key, value]));
   try {
     for (;;) {
-      goesOn();
+      throwIfAborted();
       const chunk = await source.nextChunk(chunkBytes).catch(messageOf);
       if (chunk === undefined) break;
       if (typeof chunk === 'string') {
-        const work = new BackgroundWork(clock);
+        const pacer = new BackgroundPacer(clock);
         const indexes = new KnownIndexes();
-        await clearShard({ engine: to, shardId, arc, bucketIds, indexes, work, onCleared: () => {} });
+        await clearShard({ engine: targetEngine, shardId, arc, bucketIds, indexes, pacer, onCleared: () => {} });
         return chunk;
       }
-      const batch = to.batch();
+      const batch = targetEngine.batch();
       parser.add(chunk);
       for (const [key, value] of pairs.splice(0)) {
         batch.put(key, value);
-        if (isDataKey(key)) putDerived(batch, key, value, featureLevel);
+        if (isDataKey(key)) putDerivedRecords(batch, key, value, featureLevel);
       }
       await writeBatch(batch, false);
     }
@@ -179,27 +187,27 @@ async function copyShard(
  * state of the shard, or a half-installed one that the staged snapshot will replace. Rejects if a record is readable
  * but of an unknown format, which is not damage.
  */
-async function sourceOf(
+async function openShardSource(
   engine: Engine,
-  { shardId, arc }: ShardPlace,
+  { shardId, arc }: ShardIdAndArc,
   bucketIds: readonly BucketId[],
 ): Promise<{ readonly source: SnapshotSource; readonly featureLevel: number } | string | undefined> {
   const kinds = [SystemKind.Installing, SystemKind.Position, SystemKind.DroppedBuckets];
   const keys = kinds.map((kind) => systemKey(shardId, kind));
-  const records = await readAllSoundly(engine, keys).catch(messageOf);
+  const records = await readAllOrThrow(engine, keys).catch(messageOf);
   if (typeof records === 'string') return records;
-  const [intent, position, dropped] = records;
-  if (intent !== undefined || position === undefined) return undefined;
+  const [installIntent, position, droppedRecord] = records;
+  if (installIntent !== undefined || position === undefined) return undefined;
   const { appliedIndex, appliedTerm, configuration, featureLevel } = decodePosition(shardId, position);
-  const droppedBuckets = dropped === undefined ? new IdRanges<BucketId>() : decodeDroppedBuckets(dropped);
-  const held = bucketIds.filter((id) => !droppedBuckets.has(id));
-  const stands = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot: false, droppedBuckets };
+  const droppedBuckets = droppedRecord === undefined ? new IdRanges<BucketId>() : decodeDroppedBuckets(droppedRecord);
+  const liveBuckets = bucketIds.filter((id) => !droppedBuckets.has(id));
+  const shardPosition = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot: false, droppedBuckets };
   // No large read-ahead, which could run into the damage of other shards.
-  return { source: openSnapshotSource(engine, stands, arc, held, () => {}, {}), featureLevel };
+  return { source: openSnapshotSource(engine, shardPosition, arc, liveBuckets, () => {}, {}), featureLevel };
 }
 
 /** Whether the key range may contain anything of the shard, including user data of any bucket, known or not. */
-function mayHold({ shardId, arc }: ShardPlace, { gte, lte }: KeyRange): boolean {
+function mayContainShard({ shardId, arc }: ShardIdAndArc, { gte, lte }: KeyRange): boolean {
   const isSystem = shardId === systemShardId;
   const ranges = [
     ...rangesOfShard(shardId, arc, isSystem ? [systemBucketId] : []),
@@ -207,19 +215,19 @@ function mayHold({ shardId, arc }: ShardPlace, { gte, lte }: KeyRange): boolean 
   ];
   if (ranges.some((range) => Buffer.compare(gte, range.lt) < 0 && Buffer.compare(lte, range.gte) >= 0)) return true;
   if (isSystem) return false;
-  const [from, to] = [placeOf(gte, 0), placeOf(lte, 0xff)];
+  const [startPosition, endPosition] = [keyPosition(gte, 0), keyPosition(lte, 0xff)];
   // The first bucket in which the shard's arc does not end before `from`.
-  const bucket = Math.max(1, Math.ceil((from - arc.end + 1) / ringSize));
-  return bucket <= lastBucketId && bucket * ringSize + arc.start <= to;
+  const bucket = Math.max(1, Math.ceil((startPosition - arc.end + 1) / ringSize));
+  return bucket <= lastBucketId && bucket * ringSize + arc.start <= endPosition;
 }
 
 /**
- * The position of a key among data keys as one number: bucket, then ring position. A short key is padded with `filler`.
+ * The position of a key among data keys as one number: bucket, then ring position. A short key is padded with `padByte`.
  */
-function placeOf(key: Buffer, filler: number): number {
-  const head = Buffer.alloc(dataHeaderBytes, filler);
-  key.copy(head);
-  if (isDataKey(head)) return bucketOfDataKey(head) * ringSize + ringOfDataKey(head);
-  const isBefore = Buffer.compare(head, dataKey(systemBucketId, 0, emptyBytes)) < 0;
+function keyPosition(key: Buffer, padByte: number): number {
+  const header = Buffer.alloc(dataHeaderBytes, padByte);
+  key.copy(header);
+  if (isDataKey(header)) return bucketOfDataKey(header) * ringSize + ringOfDataKey(header);
+  const isBefore = Buffer.compare(header, dataKey(systemBucketId, 0, emptyBytes)) < 0;
   return isBefore ? 0 : Number.POSITIVE_INFINITY;
 }

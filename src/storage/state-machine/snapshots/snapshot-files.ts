@@ -20,20 +20,20 @@ export type SnapshotFiles = {
   remove(path: string): Promise<void>;
 };
 
-const readBytes = 256 * 1024;
+const readChunkBytes = 256 * 1024;
 /** A single sync of a whole snapshot could take so long that the sender sees no progress and gives up. */
 const maxUnsyncedBytes = 32 * 1024 * 1024;
 
 /** Stages snapshots as real files in one directory. */
 export function nodeSnapshotFiles(directory: string): SnapshotFiles {
-  let number = 0;
+  let fileCounter = 0;
   return {
     async create(shardId) {
       await mkdir(directory, { recursive: true });
-      const taken = new Set(await readdir(directory));
+      const existingNames = new Set(await readdir(directory));
       let name: string;
-      do name = `shard-${shardId}-${++number}.snapshot`;
-      while (taken.has(name));
+      do name = `shard-${shardId}-${++fileCounter}.snapshot`;
+      while (existingNames.has(name));
       const path = join(directory, name);
       const handle = await open(path, 'wx');
       let unsyncedBytes = 0;
@@ -62,7 +62,7 @@ export function nodeSnapshotFiles(directory: string): SnapshotFiles {
         if (error.code === 'ENOENT') return undefined;
         throw error;
       });
-      return handle === undefined ? undefined : handle.createReadStream({ highWaterMark: readBytes });
+      return handle === undefined ? undefined : handle.createReadStream({ highWaterMark: readChunkBytes });
     },
     remove: (path) => rm(path, { force: true }),
   };

@@ -16,12 +16,12 @@ import {
   type Arc,
   bucketOfDataKey,
   isDataKey,
-  replicaRecords,
+  replicaRecordKinds,
   SystemKind,
   systemKey,
   systemRange,
 } from '../records/keys.js';
-import { clearRange, rangesOfShard, readAll, writeBatch } from '../records/ranges.js';
+import { clearRange, rangesOfShard, readRange, writeBatch } from '../records/ranges.js';
 import type { SnapshotFiles } from './snapshot-files.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { parseInSlices, SnapshotWriter } from './snapshot-writer.js';
@@ -29,28 +29,28 @@ import { parseInSlices, SnapshotWriter } from './snapshot-writer.js';
 /** The intent record of a preload (`snapshot-preload.ts`). That of a staged snapshot is the path of its file. */
 export const preloadIntent = Buffer.from('preload');
 
-export type InstallParts = {
+export type InstallDeps = {
   readonly engine: Engine;
   readonly files: SnapshotFiles;
   readonly shardId: ShardId;
   readonly arc: Arc;
   readonly bucketIds: readonly BucketId[];
   readonly indexes: KnownIndexes;
-  readonly work: Pacer;
+  readonly pacer: Pacer;
   /** Called for every data key that is removed. */
   readonly onCleared: (dataKey: Buffer) => void;
 };
 
 /** Reads the whole staged file. Throws CORRUPT unless it is intact and is the expected snapshot. */
-async function verify(
-  { files, shardId, work }: InstallParts,
+async function verifyStagedFile(
+  { files, shardId, pacer }: InstallDeps,
   path: string,
   expected?: SnapshotMetadata,
 ): Promise<void> {
-  const bytes = await files.read(path);
-  if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} was not found`);
+  const stream = await files.read(path);
+  if (stream === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} was not found`);
   const parser = new SnapshotParser();
-  for await (const piece of bytes) await parseInSlices(parser, piece, work);
+  for await (const chunk of stream) await parseInSlices(parser, chunk, pacer);
   parser.end(shardId, expected);
 }
 
@@ -62,59 +62,59 @@ export function writeIntent(engine: Engine, shardId: ShardId, intent?: Buffer): 
   return writeBatch(batch, true);
 }
 
-export async function installSnapshot(parts: InstallParts, path: string, expected: SnapshotMetadata): Promise<void> {
-  await verify(parts, path, expected);
-  await writeIntent(parts.engine, parts.shardId, Buffer.from(path));
-  await replace(parts, path);
+export async function installSnapshot(deps: InstallDeps, path: string, expected: SnapshotMetadata): Promise<void> {
+  await verifyStagedFile(deps, path, expected);
+  await writeIntent(deps.engine, deps.shardId, Buffer.from(path));
+  await replaceState(deps, path);
 }
 
 /**
  * Finishes an interrupted installation, if any. Resolves to false if its staged file is missing or damaged, in which
  * case the state must not be used. An interrupted preload is undone.
  */
-export async function resumeInstall(parts: InstallParts): Promise<boolean> {
-  const [intent] = await readAll(parts.engine, systemRange(parts.shardId, SystemKind.Installing));
+export async function resumeInstall(deps: InstallDeps): Promise<boolean> {
+  const [intent] = await readRange(deps.engine, systemRange(deps.shardId, SystemKind.Installing));
   if (intent === undefined) return true;
   if (intent[1].equals(preloadIntent)) {
-    await clearShard(parts);
-    await writeIntent(parts.engine, parts.shardId);
+    await clearShard(deps);
+    await writeIntent(deps.engine, deps.shardId);
     return true;
   }
   const path = intent[1].toString();
   try {
-    await verify(parts, path);
+    await verifyStagedFile(deps, path);
   } catch (error) {
     if (error instanceof RingraftError) return false;
     throw error;
   }
-  await replace(parts, path);
+  await replaceState(deps, path);
   return true;
 }
 
-async function replace(parts: InstallParts, path: string): Promise<void> {
-  await clearShard(parts);
-  const { engine, files, shardId, indexes, work } = parts;
-  const bytes = await files.read(path);
-  if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has disappeared`);
+async function replaceState(deps: InstallDeps, path: string): Promise<void> {
+  await clearShard(deps);
+  const { engine, files, shardId, indexes, pacer } = deps;
+  const stream = await files.read(path);
+  if (stream === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has disappeared`);
   const writer = new SnapshotWriter(engine, shardId, indexes);
   const parser = new SnapshotParser((key, value) => writer.put(key, value));
-  for await (const piece of bytes) {
-    await parseInSlices(parser, piece, work);
-    await writer.writeIfFull(work);
+  for await (const chunk of stream) {
+    await parseInSlices(parser, chunk, pacer);
+    await writer.writeIfFull(pacer);
   }
   parser.end(shardId);
-  await writer.commit(work);
+  await writer.commit(pacer);
   await files.remove(path);
 }
 
 /** Removes the shard's data, index entries and system records. The intent record stays. */
-export async function clearShard(parts: Omit<InstallParts, 'files'>): Promise<void> {
-  const { engine, shardId, arc, bucketIds, indexes, work, onCleared } = parts;
-  const entries = new ClearedEntries(engine, indexes, arc, work);
-  const records = replicaRecords.map((kind) => systemRange(shardId, kind));
-  for (const range of [...records, ...rangesOfShard(shardId, arc, bucketIds)]) {
-    const isIndexed = isDataKey(range.gte) && indexes.of(bucketOfDataKey(range.gte)).length > 0;
-    const alsoOf = isIndexed ? (pairs: readonly EnginePair[]) => entries.of(pairs) : undefined;
-    await clearRange(engine, range, { work, onCleared, alsoOf, isUnused: true });
+export async function clearShard(deps: Omit<InstallDeps, 'files'>): Promise<void> {
+  const { engine, shardId, arc, bucketIds, indexes, pacer, onCleared } = deps;
+  const clearedEntries = new ClearedEntries(engine, indexes, arc, pacer);
+  const replicaRanges = replicaRecordKinds.map((kind) => systemRange(shardId, kind));
+  for (const range of [...replicaRanges, ...rangesOfShard(shardId, arc, bucketIds)]) {
+    const isIndexed = isDataKey(range.gte) && indexes.forBucket(bucketOfDataKey(range.gte)).length > 0;
+    const derivedKeysOf = isIndexed ? (pairs: readonly EnginePair[]) => clearedEntries.entryKeysOf(pairs) : undefined;
+    await clearRange(engine, range, { pacer, onCleared, derivedKeysOf, isUnused: true });
   }
 }

@@ -13,7 +13,7 @@ import { isRecordIntact } from '../records/checksums.js';
 import { dataTag } from '../records/keys.js';
 import { u32At } from '../records/numbers.js';
 import { isWellFormed } from '../records/stored-values.js';
-import { headerTag, pairHeadBytes, pairTag, snapshotVersion, trailerBytes, trailerTag } from './snapshot-source.js';
+import { headerTag, pairHeaderBytes, pairTag, snapshotVersion, trailerBytes, trailerTag } from './snapshot-source.js';
 
 export type SnapshotHeader = {
   readonly version: number;
@@ -25,118 +25,120 @@ export type SnapshotHeader = {
 };
 
 /** Receives views of the stream's bytes. The stream's checksum is verified only at its end. */
-export type OnPair = (key: Buffer, value: Buffer) => void;
+export type SnapshotPairHandler = (key: Buffer, value: Buffer) => void;
 
-const headerHeadBytes = 5;
+const headerPrefixBytes = 5;
 /** Values are under 1 MB, but a shard's session table is a single record and can be much larger. */
 const maxRecordBytes = 512 * 1024 * 1024;
 
-const corrupt = (what: string): RingraftError => new RingraftError('CORRUPT', `the staged snapshot ${what}`);
+const corruptError = (problem: string): RingraftError => new RingraftError('CORRUPT', `the staged snapshot ${problem}`);
 
 export class SnapshotParser {
-  private pieces: Buffer[] = [];
-  private held = 0;
+  private chunks: Buffer[] = [];
+  private bufferedBytes = 0;
   /** The number of buffered bytes needed before parsing can continue. */
-  private wanted = 1;
+  private neededBytes = 1;
   private crc = 0;
-  private pairs = 0;
+  private pairCount = 0;
   private header: SnapshotHeader | undefined;
   private isEnded = false;
 
   /** Without `onPair`, the snapshot is only verified. */
-  constructor(private readonly onPair?: OnPair) {}
+  constructor(private readonly onPair?: SnapshotPairHandler) {}
 
   /** Parses the records that these bytes complete. Throws CORRUPT on damage. */
-  add(piece: Buffer): void {
-    if (piece.length === 0) return;
-    if (this.isEnded) throw corrupt('has data after its trailer');
-    this.pieces.push(piece);
-    this.held += piece.length;
-    if (this.held < this.wanted) return;
-    const bytes = this.pieces.length === 1 ? piece : Buffer.concat(this.pieces);
-    let at = 0;
+  add(chunk: Buffer): void {
+    if (chunk.length === 0) return;
+    if (this.isEnded) throw corruptError('has data after its trailer');
+    this.chunks.push(chunk);
+    this.bufferedBytes += chunk.length;
+    if (this.bufferedBytes < this.neededBytes) return;
+    const bytes = this.chunks.length === 1 ? chunk : Buffer.concat(this.chunks);
+    let offset = 0;
     for (;;) {
-      this.wanted = recordBytes(bytes, at);
-      const end = at + this.wanted;
-      if (end > bytes.length || bytes[at] === trailerTag) break;
-      if (bytes[at] === headerTag) this.header = parseHeader(bytes.subarray(at, end));
-      else this.parsePair(bytes, at, end);
-      at = end;
+      this.neededBytes = recordBytes(bytes, offset);
+      const end = offset + this.neededBytes;
+      if (end > bytes.length || bytes[offset] === trailerTag) break;
+      if (bytes[offset] === headerTag) this.header = parseHeader(bytes.subarray(offset, end));
+      else this.parsePair(bytes, offset, end);
+      offset = end;
     }
     // One call covers all these records, because a call costs more than the checksum of a small pair.
-    if (at > 0) this.crc = crc32(bytes.subarray(0, at), this.crc);
-    const rest = bytes.subarray(at);
-    this.pieces = rest.length === 0 ? [] : [rest];
-    this.held = rest.length;
-    if (rest.length >= this.wanted) this.checkTrailer(rest);
+    if (offset > 0) this.crc = crc32(bytes.subarray(0, offset), this.crc);
+    const remainder = bytes.subarray(offset);
+    this.chunks = remainder.length === 0 ? [] : [remainder];
+    this.bufferedBytes = remainder.length;
+    if (remainder.length >= this.neededBytes) this.checkTrailer(remainder);
   }
 
   /** Throws CORRUPT unless the stream was a complete snapshot of this shard, and matches `expected`. */
   end(shardId: ShardId, expected?: SnapshotMetadata): void {
-    if (!this.isEnded) throw corrupt('is truncated');
+    if (!this.isEnded) throw corruptError('is truncated');
     const header = this.header;
     if (header?.version !== snapshotVersion || header.shardId !== shardId) {
-      throw corrupt(`is not a valid snapshot of shard ${shardId}`);
+      throw corruptError(`is not a valid snapshot of shard ${shardId}`);
     }
     if (expected === undefined) return;
     const { index, term, configuration } = expected;
     if (header.index !== index || header.term !== term) {
-      throw corrupt(`has index ${header.index} and term ${header.term}, but ${index} and ${term} were announced`);
+      throw corruptError(`has index ${header.index} and term ${header.term}, but ${index} and ${term} were announced`);
     }
     if (header.configuration !== encodeConfiguration(configuration).toString('base64')) {
-      throw corrupt('has a different Raft configuration than announced');
+      throw corruptError('has a different Raft configuration than announced');
     }
   }
 
-  private parsePair(bytes: Buffer, at: number, end: number): void {
-    this.pairs++;
-    const keyAt = at + pairHeadBytes;
-    const valueAt = keyAt + u32At(bytes, at + 1);
-    const value = bytes.subarray(valueAt, end);
-    if (valueAt > keyAt && bytes[keyAt] === dataTag) this.checkPair(bytes, keyAt, valueAt, value);
-    this.onPair?.(bytes.subarray(keyAt, valueAt), value);
+  private parsePair(bytes: Buffer, offset: number, end: number): void {
+    this.pairCount++;
+    const keyOffset = offset + pairHeaderBytes;
+    const valueOffset = keyOffset + u32At(bytes, offset + 1);
+    const value = bytes.subarray(valueOffset, end);
+    if (valueOffset > keyOffset && bytes[keyOffset] === dataTag) this.checkPair(bytes, keyOffset, valueOffset, value);
+    this.onPair?.(bytes.subarray(keyOffset, valueOffset), value);
   }
 
   /** The snapshot's checksum covers only the transfer. A value's own checksum also detects damage at the sender. */
-  private checkPair(bytes: Buffer, keyAt: number, valueAt: number, value: Buffer): void {
-    if (isWellFormed(value) && isRecordIntact(bytes, keyAt, valueAt, valueAt + value.length)) return;
-    throw corrupt('contains a damaged value');
+  private checkPair(bytes: Buffer, keyOffset: number, valueOffset: number, value: Buffer): void {
+    if (isWellFormed(value) && isRecordIntact(bytes, keyOffset, valueOffset, valueOffset + value.length)) return;
+    throw corruptError('contains a damaged value');
   }
 
-  private checkTrailer(rest: Buffer): void {
-    if (rest.readUIntBE(1, 6) !== this.pairs) throw corrupt('has the wrong number of records');
-    if (rest.readUInt32BE(7) !== this.crc) throw corrupt('does not match its checksum');
-    if (rest.length > trailerBytes) throw corrupt('has data after its trailer');
+  private checkTrailer(remainder: Buffer): void {
+    if (remainder.readUIntBE(1, 6) !== this.pairCount) throw corruptError('has the wrong number of records');
+    if (remainder.readUInt32BE(7) !== this.crc) throw corruptError('does not match its checksum');
+    if (remainder.length > trailerBytes) throw corruptError('has data after its trailer');
     this.isEnded = true;
   }
 }
 
-/** The size of the record that starts at `at` or, while its header is incomplete, the size of the header. */
-function recordBytes(bytes: Buffer, at: number): number {
-  if (at === bytes.length) return 1;
-  const size = wholeRecordBytes(bytes, at);
-  if (size > maxRecordBytes) throw corrupt(`has an oversized record of ${size} bytes`);
+/** The size of the record that starts at `offset` or, while its header is incomplete, the size of the header. */
+function recordBytes(bytes: Buffer, offset: number): number {
+  if (offset === bytes.length) return 1;
+  const size = declaredRecordBytes(bytes, offset);
+  if (size > maxRecordBytes) throw corruptError(`has an oversized record of ${size} bytes`);
   return size;
 }
 
-function wholeRecordBytes(bytes: Buffer, at: number): number {
-  const left = bytes.length - at;
-  switch (bytes[at]) {
+function declaredRecordBytes(bytes: Buffer, offset: number): number {
+  const remainingBytes = bytes.length - offset;
+  switch (bytes[offset]) {
     case trailerTag:
       return trailerBytes;
     case headerTag:
-      return left < headerHeadBytes ? headerHeadBytes : headerHeadBytes + u32At(bytes, at + 1);
+      return remainingBytes < headerPrefixBytes ? headerPrefixBytes : headerPrefixBytes + u32At(bytes, offset + 1);
     case pairTag:
-      return left < pairHeadBytes ? pairHeadBytes : pairHeadBytes + u32At(bytes, at + 1) + u32At(bytes, at + 5);
+      return remainingBytes < pairHeaderBytes
+        ? pairHeaderBytes
+        : pairHeaderBytes + u32At(bytes, offset + 1) + u32At(bytes, offset + 5);
     default:
-      throw corrupt('contains an unknown type of record');
+      throw corruptError('contains an unknown type of record');
   }
 }
 
 function parseHeader(record: Buffer): SnapshotHeader {
   try {
-    return JSON.parse(record.toString('utf8', headerHeadBytes)) as SnapshotHeader;
+    return JSON.parse(record.toString('utf8', headerPrefixBytes)) as SnapshotHeader;
   } catch {
-    throw corrupt('has an invalid header');
+    throw corruptError('has an invalid header');
   }
 }

@@ -21,14 +21,14 @@ import { preloadIntent, writeIntent } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { parseInSlices, SnapshotWriter } from './snapshot-writer.js';
 
-export type PreloadParts = {
+export type PreloadDeps = {
   readonly engine: Engine;
   readonly shard: ShardState;
   readonly indexes: KnownIndexes;
   /** Removes everything of the shard but its intent record. Rejects once the store is closed. */
   readonly clear: () => Promise<void>;
   /** Called once, when the preload is committed or undone. */
-  readonly onOver: () => void;
+  readonly onFinished: () => void;
   readonly onFailure: (error: Error) => void;
 };
 
@@ -36,22 +36,24 @@ export class SnapshotPreload {
   private state: 'loading' | 'committing' | 'undoing' | 'over' = 'loading';
   private readonly arc: Arc;
   /** The shard's ranges other than its data. */
-  private readonly ranges: readonly EngineRange[];
+  private readonly systemRanges: readonly EngineRange[];
   private readonly writer: SnapshotWriter;
   private readonly parser = new SnapshotParser((key, value) => this.put(key, value));
   /** Serializes the use of the engine, and never rejects. */
-  private steps: Promise<void> = Promise.resolve();
+  private stepQueue: Promise<void> = Promise.resolve();
 
   /** The shard must have applied nothing, and must not be applying. */
-  constructor(private readonly parts: PreloadParts) {
-    const { engine, shard, indexes, clear } = parts;
+  constructor(private readonly deps: PreloadDeps) {
+    const { engine, shard, indexes, clear } = deps;
     this.arc = shard.arc;
-    this.ranges = rangesOfShard(shard.shardId, shard.arc, []);
+    this.systemRanges = rangesOfShard(shard.shardId, shard.arc, []);
     this.writer = new SnapshotWriter(engine, shard.shardId, indexes);
     shard.isApplying = true;
-    shard.isLeaving = true;
+    shard.isInTransition = true;
     // The arc may hold what an interrupted installation of a split-off half has left.
-    this.steps = this.orFail(writeIntent(engine, shard.shardId, preloadIntent).then(clear)).catch(() => {});
+    this.stepQueue = this.reportingFailure(writeIntent(engine, shard.shardId, preloadIntent).then(clear)).catch(
+      () => {},
+    );
   }
 
   /** Whether the engine may hold a part of the snapshot, so that the shard must not be read. */
@@ -60,29 +62,29 @@ export class SnapshotPreload {
   }
 
   /** Takes the next bytes of the snapshot. Rejects if they are damaged or the preload was aborted. */
-  add(bytes: Buffer, work: Pacer): Promise<void> {
-    return this.inTurn(async () => {
+  add(bytes: Buffer, pacer: Pacer): Promise<void> {
+    return this.enqueue(async () => {
       this.checkLoading();
-      await parseInSlices(this.parser, bytes, work);
-      await this.orFail(this.writer.writeIfFull(work));
+      await parseInSlices(this.parser, bytes, pacer);
+      await this.reportingFailure(this.writer.writeIfFull(pacer));
     });
   }
 
   /** Throws unless the expected snapshot has arrived whole, and the preload was not aborted. */
   verify(expected: SnapshotMetadata): void {
     this.checkLoading();
-    this.parser.end(this.parts.shard.shardId, expected);
-    this.writer.checkPosition();
+    this.parser.end(this.deps.shard.shardId, expected);
+    this.writer.requirePosition();
   }
 
   /** Durably makes the snapshot the shard's state. The caller must load it, because the `ShardState` is obsolete. */
-  async commit(expected: SnapshotMetadata, work: Pacer): Promise<void> {
+  async commit(expected: SnapshotMetadata, pacer: Pacer): Promise<void> {
     this.verify(expected);
     this.state = 'committing';
-    await this.inTurn(async () => {
-      await this.writer.commit(work);
-      this.parts.shard.isApplying = false;
-      this.end();
+    await this.enqueue(async () => {
+      await this.writer.commit(pacer);
+      this.deps.shard.isApplying = false;
+      this.finish();
     });
   }
 
@@ -90,36 +92,36 @@ export class SnapshotPreload {
   abort(): void {
     if (this.state !== 'loading') return;
     this.state = 'undoing';
-    this.inTurn(() => this.undo()).catch((error: Error) => this.parts.onFailure(error));
+    this.enqueue(() => this.undo()).catch((error: Error) => this.deps.onFailure(error));
   }
 
   /** Resolves once the preload does not use the engine, until the next call. */
   untilIdle(): Promise<void> {
-    return this.steps.then(() => this.writer.untilWritten()).catch(() => {});
+    return this.stepQueue.then(() => this.writer.untilWritten()).catch(() => {});
   }
 
   private async undo(): Promise<void> {
-    const { engine, shard, clear } = this.parts;
+    const { engine, shard, clear } = this.deps;
     await this.writer.untilWritten();
     await clear();
     await writeIntent(engine, shard.shardId);
-    shard.isLeaving = false;
-    this.end();
+    shard.isInTransition = false;
+    this.finish();
     shard.resumeApplying();
   }
 
-  private end(): void {
+  private finish(): void {
     this.state = 'over';
-    this.parts.onOver();
+    this.deps.onFinished();
   }
 
   private put(key: Buffer, value: Buffer): void {
-    const isOwn = isDataKey(key)
+    const belongsToShard = isDataKey(key)
       ? key.length >= dataHeaderBytes &&
         bucketOfDataKey(key) !== systemBucketId &&
         isOnArc(ringOfDataKey(key), this.arc)
-      : this.ranges.findLast(({ gte, lt }) => key.compare(gte) >= 0 && key.compare(lt) < 0) !== undefined;
-    if (!isOwn) throw new RingraftError('CORRUPT', 'the snapshot holds a key of another shard');
+      : this.systemRanges.findLast(({ gte, lt }) => key.compare(gte) >= 0 && key.compare(lt) < 0) !== undefined;
+    if (!belongsToShard) throw new RingraftError('CORRUPT', 'the snapshot holds a key of another shard');
     this.writer.put(key, value);
   }
 
@@ -127,17 +129,17 @@ export class SnapshotPreload {
     if (this.state !== 'loading') throw new RingraftError('CONFLICT', 'the replica no longer waits for this snapshot');
   }
 
-  private inTurn(step: () => Promise<void>): Promise<void> {
-    const done = this.steps.then(step);
-    this.steps = done.catch(() => {});
-    return done;
+  private enqueue(step: () => Promise<void>): Promise<void> {
+    const stepPromise = this.stepQueue.then(step);
+    this.stepQueue = stepPromise.catch(() => {});
+    return stepPromise;
   }
 
   /** A failure of the engine stops the node, and the next start undoes the preload. */
-  private orFail(work: Promise<void>): Promise<void> {
-    return work.catch((error: Error) => {
+  private reportingFailure(promise: Promise<void>): Promise<void> {
+    return promise.catch((error: Error) => {
       this.state = 'undoing';
-      this.parts.onFailure(error);
+      this.deps.onFailure(error);
       throw error;
     });
   }

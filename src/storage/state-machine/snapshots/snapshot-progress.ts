@@ -11,22 +11,26 @@ import { bytesOfRange } from '../records/ranges.js';
 const maxWeighedBuckets = 256;
 
 /** Returns a function from a key to a share from 0 to 1, or undefined if there are too many buckets. */
-export async function weighBuckets(
+export async function createProgressEstimator(
   engine: Engine,
   arc: Arc,
   bucketIds: readonly BucketId[],
 ): Promise<((key: Buffer) => number | undefined) | undefined> {
   if (bucketIds.length > maxWeighedBuckets) return undefined;
-  const weights = new Map<BucketId, { readonly before: number; readonly own: number }>();
-  let total = 0;
-  for (const bucketId of [...bucketIds].sort((one, other) => one - other)) {
+  const weights = new Map<BucketId, { readonly precedingBytes: number; readonly bucketBytes: number }>();
+  let totalBytes = 0;
+  for (const bucketId of [...bucketIds].sort((a, b) => a - b)) {
     // Data that is only in a write buffer has no size yet. A failure is left to the reads of the snapshot.
-    const own = 1 + ((await bytesOfRange(engine, dataRange(bucketId, arc.start, arc.end)).catch(() => 0)) ?? 0);
-    weights.set(bucketId, { before: total, own });
-    total += own;
+    const bucketBytes = 1 + ((await bytesOfRange(engine, dataRange(bucketId, arc.start, arc.end)).catch(() => 0)) ?? 0);
+    weights.set(bucketId, { precedingBytes: totalBytes, bucketBytes });
+    totalBytes += bucketBytes;
   }
   return (key) => {
     const weight = isDataKey(key) ? weights.get(bucketOfDataKey(key)) : undefined;
-    return weight && (weight.before + (weight.own * (ringOfDataKey(key) - arc.start)) / (arc.end - arc.start)) / total;
+    return (
+      weight &&
+      (weight.precedingBytes + (weight.bucketBytes * (ringOfDataKey(key) - arc.start)) / (arc.end - arc.start)) /
+        totalBytes
+    );
   };
 }

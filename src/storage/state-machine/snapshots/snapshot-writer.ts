@@ -14,37 +14,37 @@ import { indexEntryOf } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
   expiryKey,
-  indexValue,
   isDataKey,
+  placeholderValue,
   SystemKind,
   systemKey,
   transientIndexKeyOf,
 } from '../records/keys.js';
-import { isEnough, writeBatch } from '../records/ranges.js';
+import { isBatchFull, writeBatch } from '../records/ranges.js';
 import { decodeValue } from '../records/stored-values.js';
-import { endedAtMs, isRemoved } from '../records/versions.js';
+import { isRemoved, removalTimeMs } from '../records/versions.js';
 import { decodePosition } from '../shards/shard-records.js';
 import type { SnapshotParser } from './snapshot-parser.js';
 
 /** The bytes that are parsed, and the pairs whose records are derived, between two chances to pause. */
 const sliceBytes = 16 * 1024;
-const slicePairs = 64;
+const pairsPerSlice = 64;
 
 /** Passes bytes to a parser in slices, with a chance to pause after each. */
-export async function parseInSlices(parser: SnapshotParser, bytes: Buffer, work: Pacer): Promise<void> {
-  for (let at = 0; at < bytes.length; at += sliceBytes) {
-    parser.add(bytes.subarray(at, at + sliceBytes));
-    await work.rest();
+export async function parseInSlices(parser: SnapshotParser, bytes: Buffer, pacer: Pacer): Promise<void> {
+  for (let offset = 0; offset < bytes.length; offset += sliceBytes) {
+    parser.add(bytes.subarray(offset, offset + sliceBytes));
+    await pacer.pace();
   }
 }
 
 /** Puts the records that are derived from a data pair: the ordered index entry and the expiry hint. */
-export function putDerived(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
+export function putDerivedRecords(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
   batch.put(transientIndexKeyOf(key), indexEntryOf(value, featureLevel));
   const stored = decodeValue(value);
   // For a removed key with history the hint is due at once. The leader then determines when the history expires.
-  const expiresAtMs = isRemoved(stored) ? endedAtMs(stored) : stored.expiresAtMs;
-  if (expiresAtMs > 0) batch.put(expiryKey(expiresAtMs, key), indexValue);
+  const expiresAtMs = isRemoved(stored) ? removalTimeMs(stored) : stored.expiresAtMs;
+  if (expiresAtMs > 0) batch.put(expiryKey(expiresAtMs, key), placeholderValue);
 }
 
 export class SnapshotWriter {
@@ -57,17 +57,17 @@ export class SnapshotWriter {
   private batch: EngineBatch;
   private batchBytes = 0;
   /** The data pairs of the batch whose derived records are not in it yet. */
-  private readonly underived: EnginePair[] = [];
+  private readonly pairsToDerive: EnginePair[] = [];
   /** The keys of the secondary index entries in the batch. */
   private readonly entryKeys: Buffer[] = [];
-  private writing: Promise<void> = Promise.resolve();
+  private writePromise: Promise<void> = Promise.resolve();
 
   constructor(
     private readonly engine: Engine,
     private readonly shardId: ShardId,
-    private readonly known: KnownIndexes,
+    private readonly knownIndexes: KnownIndexes,
   ) {
-    this.indexes = known.now();
+    this.indexes = knownIndexes.clone();
     this.positionKey = systemKey(shardId, SystemKind.Position);
     this.batch = engine.batch();
   }
@@ -82,19 +82,19 @@ export class SnapshotWriter {
     }
     this.batch.put(key, value);
     this.batchBytes += key.length + value.length;
-    if (isData) this.underived.push([key, value]);
+    if (isData) this.pairsToDerive.push([key, value]);
   }
 
   /**
    * Adds the derived records after all the pairs of the batch. The pairs are sorted, and the engine inserts a sorted run
    * much faster than one that is interleaved with other keys.
    */
-  private async derive(work: Pacer): Promise<void> {
-    let pairs = 0;
-    for (const [key, value] of this.underived.splice(0)) {
-      if (++pairs % slicePairs === 0) await work.rest();
-      putDerived(this.batch, key, value, this.featureLevel);
-      if (this.indexes.of(bucketOfDataKey(key)).length === 0) continue;
+  private async addDerivedRecords(pacer: Pacer): Promise<void> {
+    let pairCount = 0;
+    for (const [key, value] of this.pairsToDerive.splice(0)) {
+      if (++pairCount % pairsPerSlice === 0) await pacer.pace();
+      putDerivedRecords(this.batch, key, value, this.featureLevel);
+      if (this.indexes.forBucket(bucketOfDataKey(key)).length === 0) continue;
       for (const [name, record] of this.indexes.entriesOf(key, value)) {
         const entryKey = Buffer.from(name, 'latin1');
         this.batch.put(entryKey, record);
@@ -107,47 +107,48 @@ export class SnapshotWriter {
    * Must be called in the turn that writes the batch. A dropped index is cleared only once, so an entry that is written
    * after the drop would stay.
    */
-  private leaveOutDropped(): void {
+  private removeDroppedEntries(): void {
     const entryKeys = this.entryKeys.splice(0);
-    const dropped = [...this.indexes.all()].filter((index) => !this.known.has(index));
-    if (dropped.length === 0) return;
-    for (const index of dropped) this.indexes.remove(index);
+    const droppedIndexes = [...this.indexes.all()].filter((index) => !this.knownIndexes.has(index));
+    if (droppedIndexes.length === 0) return;
+    for (const index of droppedIndexes) this.indexes.remove(index);
     for (const key of entryKeys) if (!this.indexes.has(indexOfFieldKey(key))) this.batch.delete(key);
   }
 
   /** Starts to write the batch if it is large enough. Rejects if the batch before it has failed. */
-  async writeIfFull(work: Pacer): Promise<void> {
-    if (!isEnough({ size: this.batch.size + this.underived.length }, this.batchBytes)) return;
-    await this.derive(work);
-    await this.writing;
-    this.leaveOutDropped();
-    this.writing = writeBatch(this.batch, false);
+  async writeIfFull(pacer: Pacer): Promise<void> {
+    if (!isBatchFull({ size: this.batch.size + this.pairsToDerive.length }, this.batchBytes)) return;
+    await this.addDerivedRecords(pacer);
+    await this.writePromise;
+    this.removeDroppedEntries();
+    this.writePromise = writeBatch(this.batch, false);
     // The next call reports a failure.
-    this.writing.catch(() => {});
+    this.writePromise.catch(() => {});
     this.batch = this.engine.batch();
     this.batchBytes = 0;
   }
 
   /** Resolves once no batch is being written. */
   untilWritten(): Promise<void> {
-    return this.writing;
+    return this.writePromise;
   }
 
   /** Throws CORRUPT if the snapshot had no position. */
-  checkPosition(): Buffer {
+  requirePosition(): Buffer {
     if (this.position === undefined) throw new RingraftError('CORRUPT', 'the staged snapshot has no position');
     return this.position;
   }
 
   /** Durably makes the pairs the shard's state. */
-  async commit(work: Pacer): Promise<void> {
+  async commit(pacer: Pacer): Promise<void> {
     const { batch, shardId } = this;
-    await this.derive(work);
-    await this.writing;
-    this.leaveOutDropped();
-    batch.put(this.positionKey, this.checkPosition());
-    const built = Array.from(this.indexes.all(), (index) => ({ index, upTo: undefined }));
-    if (built.length > 0) batch.put(systemKey(shardId, SystemKind.FieldIndexes), encodeShardIndexes(built));
+    await this.addDerivedRecords(pacer);
+    await this.writePromise;
+    this.removeDroppedEntries();
+    batch.put(this.positionKey, this.requirePosition());
+    const builtIndexes = Array.from(this.indexes.all(), (index) => ({ index, builtUpTo: undefined }));
+    if (builtIndexes.length > 0)
+      batch.put(systemKey(shardId, SystemKind.FieldIndexes), encodeShardIndexes(builtIndexes));
     batch.delete(systemKey(shardId, SystemKind.Installing));
     await writeBatch(batch, true);
   }

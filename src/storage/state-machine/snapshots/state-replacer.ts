@@ -5,10 +5,10 @@
  * buckets of the new state are known.
  */
 import {
-  BackgroundWork,
+  BackgroundPacer,
   type Clock,
-  type Demand,
   emptyBytes,
+  type ForegroundCounter,
   ForegroundPacer,
   firstFeatureLevel,
   type Pacer,
@@ -19,18 +19,18 @@ import {
 import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
-import { readAllSoundly } from '../records/isolated-reads.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { writeBatch } from '../records/ranges.js';
-import type { HeldBuckets } from '../shards/held-buckets.js';
-import { encodeKeptArc, encodePosition } from '../shards/shard-records.js';
+import type { LocalBuckets } from '../shards/held-buckets.js';
+import { encodePosition, encodeStoredArc } from '../shards/shard-records.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { Reader } from '../values/reader.js';
+import type { ValueReader } from '../values/reader.js';
 import type { SnapshotFiles } from './snapshot-files.js';
 import {
   clearShard,
-  type InstallParts,
+  type InstallDeps,
   installSnapshot,
   preloadIntent,
   resumeInstall,
@@ -44,68 +44,68 @@ export const minSnapshotShare = 0.2;
 /** The path of a staged file, or a preload that has the whole snapshot. */
 export type ReceivedSnapshot = string | SnapshotPreload;
 
-export type StateReplacerParts = {
+export type StateReplacerDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly files: SnapshotFiles;
-  readonly reader: Reader;
+  readonly reader: ValueReader;
   readonly pipeline: WritePipeline;
-  readonly buckets: HeldBuckets;
+  readonly buckets: LocalBuckets;
   readonly indexes: KnownIndexes;
   /** The open shards. */
   readonly shards: ReadonlyMap<ShardId, ShardState>;
-  readonly demand: Demand;
+  readonly foregroundActivity: ForegroundCounter;
   readonly onFailure: (error: Error) => void;
 };
 
-type Place = Pick<ShardState, 'shardId' | 'arc'>;
+type ShardWithArc = Pick<ShardState, 'shardId' | 'arc'>;
 
 export class StateReplacer {
   private readonly preloads = new Map<ShardId, SnapshotPreload>();
   /** The shards that are being removed, each with the pacer of its removal. */
-  private readonly removing = new Map<ShardId, Pacer>();
+  private readonly removalPacers = new Map<ShardId, Pacer>();
   private isStopped = false;
   /** The slices of work that installations and preloads have done. It rises for as long as one of them advances. */
-  slices = 0;
+  sliceCount = 0;
 
-  constructor(private readonly parts: StateReplacerParts) {}
+  constructor(private readonly deps: StateReplacerDeps) {}
 
   get isRemoving(): boolean {
-    return this.removing.size > 0;
+    return this.removalPacers.size > 0;
   }
 
   /** Starts a preload. Returns undefined unless the shard is empty and idle: the snapshot must then be staged. */
   preload(shardId: ShardId): SnapshotPreload | undefined {
-    const { engine, indexes, shards, pipeline, reader } = this.parts;
+    const { engine, indexes, shards, pipeline, reader } = this.deps;
     const shard = shards.get(shardId);
     if (shard === undefined || shardId === systemShardId || this.isStopped) return undefined;
-    if (shard.appliedIndex > 0 || shard.isApplying || shard.isLeaving || shard.needsSnapshot) return undefined;
-    pipeline.keepStrays();
+    if (shard.appliedIndex > 0 || shard.isApplying || shard.isInTransition || shard.needsSnapshot) return undefined;
+    pipeline.cancelStrayDeletions();
     const { arc } = shard;
-    const uncached = reader.beginReplacing((name) => isOfShard(name, { shardId, arc }));
+    const replacement = reader.beginReplacing((name) => isOfShard(name, { shardId, arc }));
     const preload = new SnapshotPreload({
       engine,
       shard,
       indexes,
       clear: () => this.clearPreloaded(shard),
-      onOver: () => {
-        uncached.end();
+      onFinished: () => {
+        replacement.end();
         this.preloads.delete(shardId);
       },
       onFailure: (error) => {
-        if (!this.isStopped) this.parts.onFailure(error);
+        if (!this.isStopped) this.deps.onFailure(error);
       },
     });
     this.preloads.set(shardId, preload);
     return preload;
   }
 
-  private async clearPreloaded(shard: Place): Promise<void> {
-    const pacer = this.pacer();
-    const rest = (): Promise<void> =>
-      this.isStopped ? Promise.reject(new RingraftError('CLOSED', 'the store is closed')) : pacer.rest();
-    await this.parts.buckets.find();
-    await this.replacing(shard, clearShard, { rest });
+  private async clearPreloaded(shard: ShardWithArc): Promise<void> {
+    const pacer = this.createPacer();
+    const yieldOrAbort = (): Promise<void> =>
+      this.isStopped ? Promise.reject(new RingraftError('CLOSED', 'the store is closed')) : pacer.pace();
+    await this.deps.buckets.discover();
+    await this.withReplacement(shard, clearShard, { pace: yieldOrAbort });
   }
 
   /** Called before entries are applied to the shard. Hot path. */
@@ -130,29 +130,29 @@ export class StateReplacer {
       await preload.untilIdle();
       if (preload.isActive) throw new RingraftError('CLOSED', 'a preloaded snapshot could not be cleared');
     }
-    shard.isLeaving = true;
-    await shard.untilApplied(this.parts.clock);
-    await new Promise<void>((resolve) => this.parts.pipeline.whenWritten(shard, resolve));
+    shard.isInTransition = true;
+    await shard.untilApplied(this.deps.clock);
+    await new Promise<void>((resolve) => this.deps.pipeline.whenWritten(shard, resolve));
   }
 
   /** See `installSnapshot` and `SnapshotPreload.commit`. The shard must not apply anything meanwhile. */
   async install(shard: ShardState, snapshot: ReceivedSnapshot, expected: SnapshotMetadata): Promise<void> {
     if (typeof snapshot !== 'string') {
-      await snapshot.commit(expected, this.pacer());
-      await this.parts.buckets.find();
+      await snapshot.commit(expected, this.createPacer());
+      await this.deps.buckets.discover();
       return;
     }
-    this.parts.pipeline.keepStrays();
+    this.deps.pipeline.cancelStrayDeletions();
     try {
       await this.quiesce(shard);
       await this.installStaged(shard, snapshot, expected);
     } finally {
-      shard.isLeaving = false;
+      shard.isInTransition = false;
     }
   }
 
   private installStaged(shard: ShardState, path: string, expected: SnapshotMetadata): Promise<void> {
-    return this.replacing(shard, (parts) => installSnapshot(parts, path, expected));
+    return this.withReplacement(shard, (deps) => installSnapshot(deps, path, expected));
   }
 
   /** Whether a removal of the shard, an installation or a preload has started and not finished. */
@@ -166,40 +166,44 @@ export class StateReplacer {
   }
 
   private async intentOf(shardId: ShardId): Promise<Buffer | undefined> {
-    return (await readAllSoundly(this.parts.engine, [systemKey(shardId, SystemKind.Installing)]))[0];
+    return (await readAllOrThrow(this.deps.engine, [systemKey(shardId, SystemKind.Installing)]))[0];
   }
 
   /** See `resumeInstall`. */
   resume(shard: ShardState): Promise<boolean> {
-    return this.replacing(shard, resumeInstall);
+    return this.withReplacement(shard, resumeInstall);
   }
 
   /**
    * Marks a shard that is about to be removed, with an intent record that names no snapshot. Its position is deleted
    * first, so after a crash only this record shows that data is left.
    */
-  markRemoval(shardId: ShardId, work: Pacer = new BackgroundWork(this.parts.clock)): Promise<void> {
-    this.removing.set(shardId, work);
-    const batch = this.parts.engine.batch();
+  markRemoval(shardId: ShardId, pacer: Pacer = new BackgroundPacer(this.deps.clock)): Promise<void> {
+    this.removalPacers.set(shardId, pacer);
+    const batch = this.deps.engine.batch();
     batch.put(systemKey(shardId, SystemKind.Installing), emptyBytes);
     return writeBatch(batch, false);
   }
 
   /** Durably removes everything of the shard, and abandons an installation that a crash interrupted. */
-  async clear(shard: Place): Promise<void> {
+  async clear(shard: ShardWithArc): Promise<void> {
     try {
-      await this.replacing(shard, clearShard, this.removing.get(shard.shardId));
+      await this.withReplacement(shard, clearShard, this.removalPacers.get(shard.shardId));
     } finally {
-      this.removing.delete(shard.shardId);
+      this.removalPacers.delete(shard.shardId);
     }
-    await writeIntent(this.parts.engine, shard.shardId);
+    await writeIntent(this.deps.engine, shard.shardId);
   }
 
   /**
-   * Durably gives a shard that is not open an empty state, as if `snapshot` had been installed. `isCut` means that its
+   * Durably gives a shard that is not open an empty state, as if `snapshot` had been installed. `isFromSplit` means that its
    * arc comes from a split.
    */
-  async beginEmpty(shard: Place, { index, term, configuration }: SnapshotMetadata, isCut: boolean): Promise<void> {
+  async createEmptyState(
+    shard: ShardWithArc,
+    { index, term, configuration }: SnapshotMetadata,
+    isFromSplit: boolean,
+  ): Promise<void> {
     await this.clear(shard);
     const position = {
       appliedIndex: index,
@@ -209,40 +213,40 @@ export class StateReplacer {
       timeMs: 0,
       sessionTimeMs: 0,
     };
-    const batch = this.parts.engine.batch();
+    const batch = this.deps.engine.batch();
     batch.put(
       systemKey(shard.shardId, SystemKind.Position),
       encodePosition({ ...position, featureLevel: firstFeatureLevel }),
     );
-    if (isCut)
-      batch.put(systemKey(shard.shardId, SystemKind.Arc), encodeKeptArc({ ...shard.arc, keepsOutcomesUntilMs: 0 }));
+    if (isFromSplit)
+      batch.put(systemKey(shard.shardId, SystemKind.Arc), encodeStoredArc({ ...shard.arc, keepsOutcomesUntilMs: 0 }));
     await writeBatch(batch, true);
   }
 
-  private pacer(): Pacer {
-    const pacer = new ForegroundPacer(this.parts.clock, this.parts.demand, minSnapshotShare);
+  private createPacer(): Pacer {
+    const pacer = new ForegroundPacer(this.deps.clock, this.deps.foregroundActivity, minSnapshotShare);
     return {
-      rest: () => {
-        this.slices++;
-        return pacer.rest();
+      pace: () => {
+        this.sliceCount++;
+        return pacer.pace();
       },
     };
   }
 
-  private async replacing<T>(
-    shard: Place,
-    replace: (parts: InstallParts) => Promise<T>,
-    work = this.pacer(),
+  private async withReplacement<T>(
+    shard: ShardWithArc,
+    replace: (deps: InstallDeps) => Promise<T>,
+    pacer = this.createPacer(),
   ): Promise<T> {
-    const { engine, files, reader, buckets, indexes } = this.parts;
+    const { engine, files, reader, buckets, indexes } = this.deps;
     const { shardId, arc } = shard;
     const replacement = reader.beginReplacing((name) => isOfShard(name, { shardId, arc }));
     const onCleared = replacement.forget;
     try {
-      const bucketIds = await buckets.seen({ shardId });
-      return await replace({ engine, files, shardId, arc, bucketIds, indexes, work, onCleared });
+      const bucketIds = await buckets.existingBucketsOf({ shardId });
+      return await replace({ engine, files, shardId, arc, bucketIds, indexes, pacer, onCleared });
     } finally {
-      await buckets.find();
+      await buckets.discover();
       replacement.end();
     }
   }

@@ -10,35 +10,35 @@ import { writeBatch } from '../records/ranges.js';
 /** Batches are limited so that other shards get to write in between. */
 const maxBatchRecords = 8192;
 const maxBatchBytes = 1024 * 1024;
-const shardIdAt = 1;
+const shardIdOffset = 1;
 
-export class RecordCopies {
+export class SplitRecordCopier {
   private batch: EngineBatch | undefined;
   private bytes = 0;
-  private writing: Promise<void> | undefined;
+  private writePromise: Promise<void> | undefined;
 
   constructor(
     private readonly engine: Engine,
-    private readonly to: ShardId,
+    private readonly childShardId: ShardId,
   ) {}
 
   /** Returns whether the caller has to `flush`. The key is unchanged afterwards. */
   add(key: Buffer, record: Buffer): boolean {
     this.batch ??= this.engine.batch();
-    const from = u16At(key, shardIdAt);
-    writeU16(key, this.to, shardIdAt);
+    const parentShardId = u16At(key, shardIdOffset);
+    writeU16(key, this.childShardId, shardIdOffset);
     this.batch.put(key, record);
-    writeU16(key, from, shardIdAt);
+    writeU16(key, parentShardId, shardIdOffset);
     this.bytes += key.length + record.length;
     return this.batch.size >= maxBatchRecords || this.bytes >= maxBatchBytes;
   }
 
   /** Waits for the previous batch, and starts writing the current one. */
   async flush(): Promise<void> {
-    await this.writing;
-    this.writing = this.batch && writeBatch(this.batch, false);
+    await this.writePromise;
+    this.writePromise = this.batch && writeBatch(this.batch, false);
     // The next `flush` or `finish` rejects with the error.
-    this.writing?.catch(() => {});
+    this.writePromise?.catch(() => {});
     this.batch = undefined;
     this.bytes = 0;
   }
@@ -46,6 +46,6 @@ export class RecordCopies {
   /** Resolves once the engine has all copies. */
   async finish(): Promise<void> {
     await this.flush();
-    await this.writing;
+    await this.writePromise;
   }
 }

@@ -7,32 +7,32 @@
  * 2. One engine batch holds the arcs and positions of both halves. Until it is written, the new half does not exist,
  *    and every step can be repeated.
  * 3. That batch is durable before the new half is opened.
- * 4. No command depends on removal records, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
+ * 4. No command depends on removal records, so they are copied afterwards, while both halves serve (`RemovalTrimmer`).
  */
-import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../../base/index.js';
+import { BackgroundPacer, type Clock, messageOf, type ShardId } from '../../../base/index.js';
 import { FailoverLog, type SplitRecord } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { encodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { AppliedEntry, Applier } from '../commands/apply.js';
-import { nothingKnown } from '../commands/prefetch.js';
+import { emptyPrefetch } from '../commands/prefetch.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
 import { isUnreadable } from '../records/isolated-reads.js';
 import { type Arc, SystemKind, systemKey, systemRange } from '../records/keys.js';
-import { PairCheck } from '../records/pair-check.js';
-import { clearRange, pages } from '../records/ranges.js';
+import { PairVerifier } from '../records/pair-check.js';
+import { clearRange, readPages } from '../records/ranges.js';
 import { slotOf } from '../records/remembered-keys.js';
-import { slotsThatCount } from '../sessions/request-records.js';
+import { liveSlots } from '../sessions/request-records.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
-import { encodeDroppedBuckets, encodeKeptArc, encodePosition, type PositionRecord } from '../shards/shard-records.js';
+import { encodeDroppedBuckets, encodePosition, encodeStoredArc, type PositionRecord } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { RecordCopies } from './record-copies.js';
+import { SplitRecordCopier } from './record-copies.js';
 
 const recordsPerPage = 4096;
 const readAheadBytes = 256 * 1024;
@@ -41,38 +41,38 @@ const readAheadBytes = 256 * 1024;
  * Keeps the tallies of the lower half in the shard, and returns those of the upper half. Tallies that cannot be divided
  * are recounted.
  */
-function partTallies(shard: ShardState, position: number): ShardState['tallies'] {
-  let given: ShardState['tallies'];
+function splitTallies(shard: ShardState, position: number): ShardState['tallies'] {
+  let childTallies: ShardState['tallies'];
   for (const [bucketId, tally] of shard.tallies ?? []) {
-    const halves = tally.halvesAt(position);
+    const talliesAfterSplit = tally.splitAt(position);
     tally.end();
-    if (halves === undefined) continue;
-    shard.tallies?.set(bucketId, halves[0]);
-    given = (given ?? new Map()).set(bucketId, halves[1]);
+    if (talliesAfterSplit === undefined) continue;
+    shard.tallies?.set(bucketId, talliesAfterSplit[0]);
+    childTallies = (childTallies ?? new Map()).set(bucketId, talliesAfterSplit[1]);
   }
-  return given;
+  return childTallies;
 }
 
 /** The callbacks through which the owner of the shards' Raft logs takes part in a split. */
-export type SplitFollower = {
+export type SplitListener = {
   /**
    * Resolves once the split may proceed, or to false if the replica is gone. `voters` are the voters of both halves.
    */
-  prepare(shardId: ShardId, order: SplitRecord, voters: Configuration['voters']): Promise<boolean>;
+  prepare(shardId: ShardId, splitRecord: SplitRecord, voters: Configuration['voters']): Promise<boolean>;
   /** Called at the moment from which the shard no longer owns the other half. */
-  onCut(shardId: ShardId, order: SplitRecord): void;
+  onSplit(shardId: ShardId, splitRecord: SplitRecord): void;
   /** Called once both halves are durable and open, or the split was abandoned. */
-  onEnded(shardId: ShardId, order: SplitRecord): void;
+  onEnded(shardId: ShardId, splitRecord: SplitRecord): void;
 };
 
-export type SplitterParts = {
+export type SplitterDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
   readonly applier: Applier;
-  readonly damage: DamagedShards;
-  /** See `RemovalKeeper`. */
-  readonly removals: { inherit(whole: ShardState, half: ShardState): void };
+  readonly damagedShards: DamagedShards;
+  /** See `RemovalTrimmer`. */
+  readonly removals: { inheritRemovals(parent: ShardState, child: ShardState): void };
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
   readonly open: (shardId: ShardId, leases: ShardState['leases']) => Promise<ShardState>;
@@ -80,78 +80,79 @@ export type SplitterParts = {
 };
 
 export class Splitter {
-  follower: SplitFollower = { prepare: () => Promise.resolve(true), onCut: () => {}, onEnded: () => {} };
-  private readonly running = new Set<Promise<void>>();
-  private readonly waits: PipelineWaits;
+  listener: SplitListener = { prepare: () => Promise.resolve(true), onSplit: () => {}, onEnded: () => {} };
+  private readonly runningSplits = new Set<Promise<void>>();
+  private readonly pipelineWaits: PipelineWaits;
 
-  constructor(private readonly parts: SplitterParts) {
-    this.waits = new PipelineWaits(parts.pipeline);
+  constructor(private readonly deps: SplitterDeps) {
+    this.pipelineWaits = new PipelineWaits(deps.pipeline);
   }
 
-  private get stopped(): boolean {
-    return this.waits.isStopped;
+  private get isStopped(): boolean {
+    return this.pipelineWaits.isStopped;
   }
 
   /** Resolves once no split uses the engine any more. */
   async stop(): Promise<void> {
-    this.waits.stop();
-    await Promise.all(this.running);
+    this.pipelineWaits.stop();
+    await Promise.all(this.runningSplits);
   }
 
   /** `done` is called without entries if the entry cannot be applied. */
   apply(
     shard: ShardState,
     entry: PreparedEntry,
-    order: SplitRecord,
+    splitRecord: SplitRecord,
     done: (applied?: readonly AppliedEntry[]) => void,
   ): void {
-    const { damage, onFailure } = this.parts;
-    const running: Promise<void> = this.split(shard, entry, order)
+    const { damagedShards, onFailure } = this.deps;
+    const splitPromise: Promise<void> = this.split(shard, entry, splitRecord)
       .catch((error: unknown) => {
-        if (isUnreadable(error)) damage.note(shard.shardId, messageOf(error));
+        if (isUnreadable(error)) damagedShards.markDamaged(shard.shardId, messageOf(error));
         else onFailure(error instanceof Error ? error : new Error(String(error)));
         return undefined;
       })
       .then((applied) => {
-        shard.splitting = undefined;
+        shard.splitPromise = undefined;
         done(applied);
-        if (!this.stopped) this.follower.onEnded(shard.shardId, order);
+        if (!this.isStopped) this.listener.onEnded(shard.shardId, splitRecord);
       })
       .catch((error: unknown) => onFailure(error instanceof Error ? error : new Error(String(error))))
-      .finally(() => this.running.delete(running));
-    shard.splitting = running;
-    this.running.add(running);
+      .finally(() => this.runningSplits.delete(splitPromise));
+    shard.splitPromise = splitPromise;
+    this.runningSplits.add(splitPromise);
   }
 
   private async split(
     shard: ShardState,
     entry: PreparedEntry,
-    order: SplitRecord,
+    splitRecord: SplitRecord,
   ): Promise<readonly AppliedEntry[] | undefined> {
-    const { engine, applier, damage, removals, sync, open } = this.parts;
+    const { engine, applier, damagedShards, removals, sync, open } = this.deps;
     const { shardId } = shard;
-    const half = { start: order.at, end: shard.arc.end };
-    if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
-    await this.waits.written(shard);
-    if (this.stopped) return undefined;
-    await this.clearHalf(order.into);
-    const copies = new RecordCopies(engine, order.into);
-    await this.copyParkedSessions(shard, copies);
-    const leaseRecords = await this.copyLeases(shard, half, copies);
-    await copies.finish();
-    const applied = [applier.applyEntry(shard, entry, nothingKnown)];
+    const childArc = { start: splitRecord.at, end: shard.arc.end };
+    if (!(await this.listener.prepare(shardId, splitRecord, shard.configuration.voters)) || this.isStopped)
+      return undefined;
+    await this.pipelineWaits.untilWritten(shard);
+    if (this.isStopped) return undefined;
+    await this.clearChildRecords(splitRecord.into);
+    const copier = new SplitRecordCopier(engine, splitRecord.into);
+    await this.copyParkedSessions(shard, copier);
+    const leaseRecordKeys = await this.copyLeases(shard, childArc, copier);
+    await copier.finish();
+    const applied = [applier.applyEntry(shard, entry, emptyPrefetch)];
     const { lastChange } = shard;
-    const leases = this.cut(shard, order.into, half, leaseRecords);
-    const tallies = partTallies(shard, order.at);
-    this.follower.onCut(shardId, order);
+    const leases = this.divideState(shard, splitRecord.into, childArc, leaseRecordKeys);
+    const tallies = splitTallies(shard, splitRecord.at);
+    this.listener.onSplit(shardId, splitRecord);
     await sync();
-    const opened = await open(order.into, leases);
+    const childShard = await open(splitRecord.into, leases);
     // The original shard's changes in the change ring serve both halves.
-    opened.lastChange = lastChange;
-    opened.tallies = tallies;
-    removals.inherit(shard, opened);
-    const reason = damage.reasonOf(shardId);
-    if (reason !== undefined) damage.note(order.into, reason);
+    childShard.lastChange = lastChange;
+    childShard.tallies = tallies;
+    removals.inheritRemovals(shard, childShard);
+    const damageReason = damagedShards.reasonOf(shardId);
+    if (damageReason !== undefined) damagedShards.markDamaged(splitRecord.into, damageReason);
     return applied;
   }
 
@@ -159,78 +160,91 @@ export class Splitter {
    * Removes what an interrupted split has left. It uses one range for all record kinds, because each iterator may have
    * to skip the tombstones after its range.
    */
-  private clearHalf(shardId: ShardId): Promise<void> {
-    const { engine, clock } = this.parts;
+  private clearChildRecords(shardId: ShardId): Promise<void> {
+    const { engine, clock } = this.deps;
     const range = { gte: systemKey(shardId, SystemKind.Position), lt: systemKey(shardId, 0xff as SystemKind) };
-    return clearRange(engine, range, { work: new BackgroundWork(clock), onCleared: () => {} });
+    return clearRange(engine, range, { pacer: new BackgroundPacer(clock), onCleared: () => {} });
   }
 
   /** The old half keeps all parked sessions too, because a session does not belong to a key. */
-  private async copyParkedSessions({ shardId, slot }: ShardState, copies: RecordCopies): Promise<void> {
-    const { engine } = this.parts;
+  private async copyParkedSessions({ shardId, slot }: ShardState, copier: SplitRecordCopier): Promise<void> {
+    const { engine } = this.deps;
     const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
-    const slots = slotsThatCount(slot);
-    const check = new PairCheck(engine);
-    for await (const pairs of pages(engine, range, recordsPerPage)) {
-      const counting = pairs.filter(([key]) => slots.includes(slotOf(key)));
-      await check.check(counting);
-      for (const [key, record] of counting) if (copies.add(key, record)) await copies.flush();
+    const slots = liveSlots(slot);
+    const pairVerifier = new PairVerifier(engine);
+    for await (const pairs of readPages(engine, range, recordsPerPage)) {
+      const liveRecords = pairs.filter(([key]) => slots.includes(slotOf(key)));
+      await pairVerifier.verify(liveRecords);
+      for (const [key, record] of liveRecords) if (copier.add(key, record)) await copier.flush();
     }
   }
 
   /** Copies the records of the new half's leases, and returns their keys in the old half. */
-  private async copyLeases({ leases }: ShardState, half: Arc, copies: RecordCopies): Promise<readonly Buffer[]> {
+  private async copyLeases(
+    { leases }: ShardState,
+    childArc: Arc,
+    copier: SplitRecordCopier,
+  ): Promise<readonly Buffer[]> {
     const keys: Buffer[] = [];
-    for (const [key, record] of leases.recordsOn(half)) {
+    for (const [key, record] of leases.recordsOnArc(childArc)) {
       keys.push(key);
-      if (copies.add(key, record)) await copies.flush();
+      if (copier.add(key, record)) await copier.flush();
     }
     return keys;
   }
 
   /** Divides the shard's state between the halves. Returns the leases of the new half. */
-  private cut(shard: ShardState, into: ShardId, half: Arc, leaseRecords: readonly Buffer[]): ShardState['leases'] {
-    const { pipeline } = this.parts;
-    const pending = pipeline.pendingOf(shard);
-    const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(into, kind), record);
-    put(SystemKind.Position, encodePosition(this.positionOfHalf(shard)));
-    put(SystemKind.Arc, encodeKeptArc({ ...half, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.rememberedMs }));
-    this.copySessions(shard, into, pending);
-    shard.fences.copyTo(into, pending);
-    if (Number.isFinite(shard.removalsFrom)) pending.put(removalKey(into, 0), encodeRemovalsFrom(shard.revision));
+  private divideState(
+    shard: ShardState,
+    childShardId: ShardId,
+    childArc: Arc,
+    leaseRecordKeys: readonly Buffer[],
+  ): ShardState['leases'] {
+    const { pipeline } = this.deps;
+    const pending = pipeline.pendingWritesOf(shard);
+    const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(childShardId, kind), record);
+    put(SystemKind.Position, encodePosition(this.childPosition(shard)));
+    put(
+      SystemKind.Arc,
+      encodeStoredArc({ ...childArc, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.outcomeRetentionMs }),
+    );
+    this.copySessions(shard, childShardId, pending);
+    shard.fences.copyTo(childShardId, pending);
+    if (Number.isFinite(shard.removalsFrom))
+      pending.put(removalKey(childShardId, 0), encodeRemovalsFrom(shard.revision));
     const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
     if (droppedBuckets.size > 0) put(SystemKind.DroppedBuckets, encodeDroppedBuckets(droppedBuckets, featureLevel));
     if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);
     if (shard.receiver.epoch > 0) put(SystemKind.Receiver, shard.receiver.encode());
     if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
-    if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.giveAway(half.start)));
-    const heads = shard.heads.giveAway(half);
+    if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.splitOff(childArc.start)));
+    const heads = shard.heads.splitOff(childArc);
     if (heads.size > 0) put(SystemKind.BucketHeads, heads.encode());
-    for (const key of leaseRecords) pending.delete(key);
-    const leases = shard.leases.giveAway(half, into);
-    shard.transactions.giveAway(half);
+    for (const key of leaseRecordKeys) pending.delete(key);
+    const leases = shard.leases.splitOff(childArc, childShardId);
+    shard.transactions.splitOff(childArc);
     // The next backup of both halves is a full one.
     shard.cuts = new RememberedCuts();
     pending.delete(systemKey(shard.shardId, SystemKind.Cuts));
-    const { keepsOutcomesUntilMs = 0 } = shard.keptArc ?? {};
-    shard.keptArc = { start: shard.arc.start, end: half.start, keepsOutcomesUntilMs };
-    pending.put(systemKey(shard.shardId, SystemKind.Arc), encodeKeptArc(shard.keptArc));
-    pipeline.touch(shard);
+    const { keepsOutcomesUntilMs = 0 } = shard.storedArc ?? {};
+    shard.storedArc = { start: shard.arc.start, end: childArc.start, keepsOutcomesUntilMs };
+    pending.put(systemKey(shard.shardId, SystemKind.Arc), encodeStoredArc(shard.storedArc));
+    pipeline.markDirty(shard);
     return leases;
   }
 
   /** Learners stay with the old half, because each is about to replace one of its replicas. */
-  private positionOfHalf(shard: ShardState): PositionRecord {
+  private childPosition(shard: ShardState): PositionRecord {
     const { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs } = shard;
     const { voters, nodes = {} } = shard.configuration;
-    const homes = Object.fromEntries(
+    const voterNodes = Object.fromEntries(
       Object.entries(nodes).filter(([id]) => voters.some((voter) => voter === Number(id))),
     );
-    const configuration = { ...shard.configuration, learners: [], nodes: homes };
+    const configuration = { ...shard.configuration, learners: [], nodes: voterNodes };
     return { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs, configuration };
   }
 
-  private copySessions({ appliedIndex, sessions }: ShardState, into: ShardId, pending: PendingWrites): void {
-    pending.put(systemKey(into, SystemKind.SessionTable), encodeSessionRecord(appliedIndex, sessions));
+  private copySessions({ appliedIndex, sessions }: ShardState, childShardId: ShardId, pending: PendingWrites): void {
+    pending.put(systemKey(childShardId, SystemKind.SessionTable), encodeSessionRecord(appliedIndex, sessions));
   }
 }

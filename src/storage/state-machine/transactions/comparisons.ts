@@ -1,27 +1,27 @@
 /** Evaluates the comparisons of a transaction. */
 
 import { assertNever } from '../../../base/index.js';
-import { ComparedPart, type Comparison, ComparisonOperator } from '../../../protocol/wire/index.js';
-import { numberIn } from '../commands/increment.js';
+import { ComparedPart, ComparisonOperator, type StepComparison } from '../../../protocol/wire/index.js';
+import { parseInteger } from '../commands/increment.js';
 import { lastRevisionOf } from '../records/ordered-versions.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 
 /** Negative if the key's side is less than the operand. Undefined if the key has nothing comparable. */
-function differenceOf({ part, revision, value }: Comparison, current: StoredValue | undefined): number | undefined {
+function differenceOf({ part, revision, value }: StepComparison, current: StoredValue | undefined): number | undefined {
   if (part === ComparedPart.Revision) return (current?.revision ?? 0) - revision;
   if (current === undefined) return undefined;
-  const held = valueIn(current);
-  if (part === ComparedPart.Value) return Buffer.compare(held, value);
-  const difference = numberIn(held) - numberIn(value);
+  const storedBytes = valueIn(current);
+  if (part === ComparedPart.Value) return Buffer.compare(storedBytes, value);
+  const difference = parseInteger(storedBytes) - parseInteger(value);
   return Number.isNaN(difference) ? undefined : difference;
 }
 
 /** `held` is the key's stored value, even if expired. Comparisons of a missing key's value are false, even `!=`. */
-export function comparisonHolds(comparison: Comparison, held: StoredValue | undefined, timeMs: number): boolean {
+export function comparisonHolds(comparison: StepComparison, stored: StoredValue | undefined, timeMs: number): boolean {
   const difference =
     comparison.part === ComparedPart.LastRevision
-      ? lastRevisionOf(held, timeMs) - comparison.revision
-      : differenceOf(comparison, held !== undefined && isLive(held, timeMs) ? held : undefined);
+      ? lastRevisionOf(stored, timeMs) - comparison.revision
+      : differenceOf(comparison, stored !== undefined && isLive(stored, timeMs) ? stored : undefined);
   if (difference === undefined) return false;
   switch (comparison.operator) {
     case ComparisonOperator.Equal:

@@ -1,7 +1,7 @@
 /** Applies the operations by which a mirror writes its ordered bucket (`copy-steps.ts`). The leader has validated them. */
 import {
   decodeCopiedRange,
-  decodeRestored,
+  decodeRestoredKey,
   decodeRevision,
   OperationKind,
   type TransactionOperation,
@@ -9,29 +9,29 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { OrderedWriter } from '../commands/ordered-writer.js';
 import type { ShardState } from '../shards/shard-state.js';
-import type { Before } from './plans.js';
+import type { PreviousValueReader } from './plans.js';
 
-/** `last` is the operation with the step's range. */
-export function continuesSequence(shard: ShardState, last: TransactionOperation): boolean {
-  const { after, isLast } = decodeCopiedRange(last.value);
-  return isLast || after === (shard.heads.of(last.bucketId)?.revision ?? 0);
+/** `rangeOperation` is the operation with the step's range. */
+export function continuesSequence(shard: ShardState, rangeOperation: TransactionOperation): boolean {
+  const { after, isLast } = decodeCopiedRange(rangeOperation.value);
+  return isLast || after === (shard.heads.headOf(rangeOperation.bucketId)?.revision ?? 0);
 }
 
-export function applyCopy(
+export function applyMirrorOperation(
   writer: OrderedWriter,
   shard: ShardState,
   operation: TransactionOperation,
-  before: Before,
+  readPrevious: PreviousValueReader,
 ): void {
   const { kind, bucketId, key, value, maxVersions } = operation;
-  const of = { bucketId, key, maxVersions };
+  const target = { bucketId, key, maxVersions };
   if (kind === OperationKind.Restore) {
-    writer.advance(shard, of, decodeCopiedRange(value));
+    writer.advanceToCopied(shard, target, decodeCopiedRange(value));
     return;
   }
-  const held = before(of);
+  const previous = readPrevious(target);
   if (kind === OperationKind.Replay) {
-    const { versions, expiresAtMs } = decodeRestored(value);
-    writer.replay(shard, of, held, versions[0] as Version, expiresAtMs);
-  } else if (held !== undefined) writer.trim(shard, of, held, decodeRevision(value));
+    const { versions, expiresAtMs } = decodeRestoredKey(value);
+    writer.replay(shard, target, previous, versions[0] as Version, expiresAtMs);
+  } else if (previous !== undefined) writer.trim(shard, target, previous, decodeRevision(value));
 }

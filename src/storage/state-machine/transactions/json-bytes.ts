@@ -11,7 +11,7 @@ const firstPrintable = 0x20;
 /** Characters that are escaped with a backslash and one more character (RFC 8259 §7). */
 const shortEscapes: ReadonlySet<number> = new Set(Buffer.from('"\\\b\f\n\r\t'));
 
-const encodedBytes = Uint8Array.from({ length: 256 }, (_, byte) => {
+const escapedWidths = Uint8Array.from({ length: 256 }, (_, byte) => {
   if (shortEscapes.has(byte)) return 2;
   return byte < firstPrintable ? longEscapeBytes : 1;
 });
@@ -20,11 +20,11 @@ const encodedBytes = Uint8Array.from({ length: 256 }, (_, byte) => {
 export function jsonBytesOf(value: Buffer): number {
   if (!isUtf8(value)) return 4 * Math.ceil(value.length / 3);
   let bytes = 0;
-  for (let at = 0; at < value.length; at++) bytes += encodedBytes[value[at] as number] as number;
+  for (let i = 0; i < value.length; i++) bytes += escapedWidths[value[i] as number] as number;
   return bytes;
 }
 
-export function fitAsJson(outcomes: readonly { readonly value: Buffer }[], maxBytes: number): boolean {
+export function fitsAsJson(outcomes: readonly { readonly value: Buffer }[], maxBytes: number): boolean {
   const rawBytes = outcomes.reduce((sum, { value }) => sum + value.length, 0);
   if (rawBytes * longEscapeBytes <= maxBytes) return true;
   return outcomes.reduce((sum, { value }) => sum + jsonBytesOf(value), 0) <= maxBytes;

@@ -28,54 +28,56 @@ export class AddedKeys {
    * The bucket's keys in order, possibly with duplicates. The caller must not keep the array, because later keys are
    * added to it.
    */
-  sorted(bucketId: BucketId): readonly string[] {
+  sortedKeys(bucketId: BucketId): readonly string[] {
     const bucket = this.buckets.get(bucketId);
-    if (bucket === undefined) return none;
+    if (bucket === undefined) return noKeys;
     if (!bucket.isSorted) bucket.keys.sort();
     bucket.isSorted = true;
     return bucket.keys;
   }
 }
 
-const none: readonly string[] = [];
+const noKeys: readonly string[] = [];
 
 /** The index of the first key that is not below `bound`. */
-const firstFrom = (keys: readonly string[], bound: string): number => lowerBound(keys, (key) => key < bound);
+const firstIndexAtLeast = (keys: readonly string[], bound: string): number => lowerBound(keys, (key) => key < bound);
 
 /**
  * Merges the keys of a range from several sorted arrays, without duplicates, in either direction. It works on copies of
  * the arrays.
  */
-export class AddedCursor {
+export class AddedKeysCursor {
   private readonly lists: readonly string[][];
 
   /** `end` is exclusive. If it is undefined, the range has no upper bound. */
   constructor(
     sources: readonly (readonly string[])[],
-    first: string,
+    firstKey: string,
     end: string | undefined,
     private readonly reverse: boolean,
   ) {
     this.lists = sources
-      .map((keys) => keys.slice(firstFrom(keys, first), end === undefined ? keys.length : firstFrom(keys, end)))
+      .map((keys) =>
+        keys.slice(firstIndexAtLeast(keys, firstKey), end === undefined ? keys.length : firstIndexAtLeast(keys, end)),
+      )
       .filter((keys) => keys.length > 0);
     // The next key is at the end of each list.
     if (!reverse) for (const keys of this.lists) keys.reverse();
   }
 
-  /** Whether `one` comes before `other` in the cursor's order. */
-  precedes(one: string, other: string): boolean {
-    return this.reverse ? one > other : one < other;
+  /** Whether `a` comes before `b` in the cursor's order. */
+  precedes(a: string, b: string): boolean {
+    return this.reverse ? a > b : a < b;
   }
 
   /** The next key, or undefined at the end. */
   peek(): string | undefined {
-    let next: string | undefined;
+    let nextKey: string | undefined;
     for (const keys of this.lists) {
       const head = keys[keys.length - 1];
-      if (head !== undefined && (next === undefined || this.precedes(head, next))) next = head;
+      if (head !== undefined && (nextKey === undefined || this.precedes(head, nextKey))) nextKey = head;
     }
-    return next;
+    return nextKey;
   }
 
   /** Advances past the next key in all lists. */

@@ -6,21 +6,21 @@
  * exactly. Values are read afterwards. A newer value is returned at its key's old place, if it still matches the query.
  */
 import { emptyBytes, mapKey } from '../../../base/index.js';
-import { entriesOf, keyOfPlace, type Places } from '../../../protocol/indexes/index.js';
+import { entriesOf, type IndexKeyRange, userKeyOfIndexKey } from '../../../protocol/indexes/index.js';
 import type { EngineIterator } from '../../engine/index.js';
-import { type FieldIndex, fieldKey, isFirstWithin, isRecordLive, placeAt } from '../indexes/field-keys.js';
+import { entryPositionOffset, type FieldIndex, fieldKey, isFirstWithin, isRecordLive } from '../indexes/field-keys.js';
 import type { EntryChange, IndexChanges } from '../indexes/index-changes.js';
 import { valueIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import {
-  type Candidate,
-  checkNames,
-  type Names,
+  type IndexCursor,
+  type PageCandidate,
   type PageQuery,
   readPage,
   type ScanCallback,
+  type ScanDeps,
   type ScanPageResult,
-  type ScanParts,
+  verifyIndexKeys,
 } from './page.js';
 import { type ScanQuery, slicesFor } from './scan.js';
 
@@ -28,12 +28,12 @@ export type FindQuery = PageQuery &
   Pick<ScanQuery, 'reverse' | 'accept' | 'share'> & {
     readonly index: FieldIndex;
     /** The range of the whole query. */
-    readonly wanted: Places;
+    readonly queryRange: IndexKeyRange;
     /** The part of that range that this page covers. */
     readonly gte: Buffer;
     readonly lt: Buffer;
     /** If set, returns the number of matches instead of the matches. */
-    readonly counts: boolean;
+    readonly isCountOnly: boolean;
     /** If set, a key with several matching entries is returned for each of them, not only for the first. */
     readonly everyPlace?: boolean;
     /** Whether anything was applied since the query began. */
@@ -42,39 +42,41 @@ export type FindQuery = PageQuery &
     readonly isNewer: (key: Buffer, revision: number) => boolean;
   };
 
-const none: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes };
+const emptyPage: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes };
 
 /** `changes` are the shards' index changes that are not in the engine yet, oldest first for each shard. */
-export function find(
-  parts: ScanParts,
-  changes: readonly IndexChanges[],
-  query: FindQuery,
-  callback: ScanCallback,
-): void {
-  const { index, wanted, reverse } = query;
-  const gte = Buffer.compare(query.gte, wanted.gte) > 0 ? query.gte : wanted.gte;
-  const lt = query.lt.length > 0 && Buffer.compare(query.lt, wanted.lt) < 0 ? query.lt : wanted.lt;
+export function find(deps: ScanDeps, changes: readonly IndexChanges[], query: FindQuery, callback: ScanCallback): void {
+  const { index, queryRange, reverse } = query;
+  const gte = Buffer.compare(query.gte, queryRange.gte) > 0 ? query.gte : queryRange.gte;
+  const lt = query.lt.length > 0 && Buffer.compare(query.lt, queryRange.lt) < 0 ? query.lt : queryRange.lt;
   if (Buffer.compare(gte, lt) >= 0) {
-    callback(undefined, none);
+    callback(undefined, emptyPage);
     return;
   }
   const range = { gte: fieldKey(index, gte), lt: fieldKey(index, lt) };
-  const { sliceKeys, readAheadBytes } = slicesFor(query.counts ? { ...query, limit: Number.POSITIVE_INFINITY } : query);
-  const iterator = parts.engine.iterate({ ...range, reverse, readAheadBytes });
-  const names = new PlaceNames(iterator, changed(changes, range, reverse), query, sliceKeys);
-  if (query.counts) count(parts, names, query, callback);
-  else readPage(parts, names, index.bucketId, query, callback);
+  const { sliceKeys, readAheadBytes } = slicesFor(
+    query.isCountOnly ? { ...query, limit: Number.POSITIVE_INFINITY } : query,
+  );
+  const iterator = deps.engine.iterate({ ...range, reverse, readAheadBytes });
+  const cursor = new FieldIndexCursor(iterator, latestChangesIn(changes, range, reverse), query, sliceKeys);
+  if (query.isCountOnly) countMatches(deps, cursor, query, callback);
+  else readPage(deps, cursor, index.bucketId, query, callback);
 }
 
 /** The latest change of each entry in the range, in the order of the query. */
-function changed(changes: readonly IndexChanges[], { gte, lt }: Places, reverse: boolean): readonly EntryChange[] {
-  const newest = new Map<string, EntryChange>();
-  for (const some of changes) for (const change of some.within(mapKey(gte), mapKey(lt))) newest.set(change[0], change);
-  const inOrder = [...newest.values()].sort(([one], [other]) => (one < other ? -1 : 1));
-  return reverse ? inOrder.reverse() : inOrder;
+function latestChangesIn(
+  changes: readonly IndexChanges[],
+  { gte, lt }: IndexKeyRange,
+  reverse: boolean,
+): readonly EntryChange[] {
+  const latestChanges = new Map<string, EntryChange>();
+  for (const shardChanges of changes)
+    for (const change of shardChanges.changesInRange(mapKey(gte), mapKey(lt))) latestChanges.set(change[0], change);
+  const sortedChanges = [...latestChanges.values()].sort(([a], [b]) => (a < b ? -1 : 1));
+  return reverse ? sortedChanges.reverse() : sortedChanges;
 }
 
-class PlaceNames implements Names {
+class FieldIndexCursor implements IndexCursor {
   private nextChange = 0;
 
   constructor(
@@ -84,24 +86,24 @@ class PlaceNames implements Names {
     private readonly sliceKeys: number,
   ) {}
 
-  next(callback: Parameters<Names['next']>[0]): void {
+  next(callback: Parameters<IndexCursor['next']>[0]): void {
     this.iterator.next(this.sliceKeys, (error, page) => {
-      const wanted: Candidate[] = [];
+      const candidates: PageCandidate[] = [];
       if (error !== undefined) {
-        callback(error, { wanted, entries: 0, last: undefined });
+        callback(error, { candidates, examinedCount: 0, lastName: undefined });
         return;
       }
       const firstChange = this.nextChange;
       for (const [key, record] of page) {
         const name = mapKey(key);
-        this.takeBefore(name, wanted);
+        this.mergeChangesBefore(name, candidates);
         if (this.changes[this.nextChange]?.[0] === name)
-          this.take(this.changes[this.nextChange++] as EntryChange, wanted);
-        else this.consider(key, record, wanted);
+          this.mergeChange(this.changes[this.nextChange++] as EntryChange, candidates);
+        else this.addIfMatching(key, record, candidates);
       }
-      if (page.length === 0) this.takeBefore(undefined, wanted);
-      const entries = page.length + this.nextChange - firstChange;
-      callback(undefined, { wanted, entries, last: page.at(-1)?.[0].subarray(placeAt) });
+      if (page.length === 0) this.mergeChangesBefore(undefined, candidates);
+      const examinedCount = page.length + this.nextChange - firstChange;
+      callback(undefined, { candidates, examinedCount, lastName: page.at(-1)?.[0].subarray(entryPositionOffset) });
     });
   }
 
@@ -110,40 +112,42 @@ class PlaceNames implements Names {
   }
 
   /** Takes the unwritten changes that come before `name`, or all remaining ones if it is undefined. */
-  private takeBefore(name: string | undefined, into: Candidate[]): void {
+  private mergeChangesBefore(name: string | undefined, candidates: PageCandidate[]): void {
     for (; this.nextChange < this.changes.length; this.nextChange++) {
       const change = this.changes[this.nextChange] as EntryChange;
       if (name !== undefined && (this.query.reverse ? change[0] <= name : change[0] >= name)) return;
-      this.take(change, into);
+      this.mergeChange(change, candidates);
     }
   }
 
-  private take([name, record]: EntryChange, into: Candidate[]): void {
-    if (record !== null) this.consider(Buffer.from(name, 'latin1'), record, into);
+  private mergeChange([name, record]: EntryChange, candidates: PageCandidate[]): void {
+    if (record !== null) this.addIfMatching(Buffer.from(name, 'latin1'), record, candidates);
   }
 
-  private consider(stored: Buffer, record: Buffer, into: Candidate[]): void {
-    const { wanted, reverse, nowMs, accept, everyPlace = false } = this.query;
-    if (!isRecordLive(record, nowMs) || !(everyPlace || isFirstWithin(record, wanted, reverse))) return;
-    const name = stored.subarray(placeAt);
-    const key = keyOfPlace(name);
-    if (accept(key)) into.push({ name, key });
+  private addIfMatching(engineKey: Buffer, record: Buffer, candidates: PageCandidate[]): void {
+    const { queryRange, reverse, nowMs, accept, everyPlace = false } = this.query;
+    if (!isRecordLive(record, nowMs) || !(everyPlace || isFirstWithin(record, queryRange, reverse))) return;
+    const name = engineKey.subarray(entryPositionOffset);
+    const key = userKeyOfIndexKey(name);
+    if (accept(key)) candidates.push({ name, key });
   }
 
   mayHaveMoved(key: Buffer, revision: number): boolean {
     return this.query.isNewer(key, revision);
   }
 
-  storedNameOf(place: Buffer): Buffer {
-    return fieldKey(this.query.index, place);
+  engineKeyOf(entryPosition: Buffer): Buffer {
+    return fieldKey(this.query.index, entryPosition);
   }
 
-  holds(place: Buffer, stored: Parameters<Names['holds']>[1]): boolean {
+  stillMatches(entryPosition: Buffer, stored: Parameters<IndexCursor['stillMatches']>[1]): boolean {
     if (!this.query.isChanged()) return true;
     if (isRemoved(stored)) return false;
-    const { index, wanted } = this.query;
-    const [entries = []] = entriesOf([index.source], keyOfPlace(place), valueIn(stored));
-    return entries.some((entry) => Buffer.compare(entry, wanted.gte) >= 0 && Buffer.compare(entry, wanted.lt) < 0);
+    const { index, queryRange } = this.query;
+    const [entries = []] = entriesOf([index.source], userKeyOfIndexKey(entryPosition), valueIn(stored));
+    return entries.some(
+      (entry) => Buffer.compare(entry, queryRange.gte) >= 0 && Buffer.compare(entry, queryRange.lt) < 0,
+    );
   }
 }
 
@@ -151,24 +155,24 @@ class PlaceNames implements Names {
  * Returns a page with a single pair: its key is the last index position counted, and its `count` is the number of
  * matches up to and including that position.
  */
-function count(parts: ScanParts, names: PlaceNames, { budget }: FindQuery, callback: ScanCallback): void {
-  let total = 0;
+function countMatches(deps: ScanDeps, cursor: FieldIndexCursor, { budget }: FindQuery, callback: ScanCallback): void {
+  let matchCount = 0;
   let lastCounted = emptyBytes;
-  const end = (error: Error | undefined, resumeAfter?: Buffer): void => {
-    names.close();
-    const pair = { key: lastCounted, value: emptyBytes, revision: 0, expiresAtMs: 0, count: total };
-    const page = { pairs: total === 0 ? [] : [pair], more: resumeAfter !== undefined };
-    callback(error, error === undefined ? { ...page, resumeAfter: resumeAfter ?? emptyBytes } : none);
+  const finish = (error: Error | undefined, resumeAfter?: Buffer): void => {
+    cursor.close();
+    const pair = { key: lastCounted, value: emptyBytes, revision: 0, expiresAtMs: 0, count: matchCount };
+    const page = { pairs: matchCount === 0 ? [] : [pair], more: resumeAfter !== undefined };
+    callback(error, error === undefined ? { ...page, resumeAfter: resumeAfter ?? emptyBytes } : emptyPage);
   };
-  const step = (): void =>
-    names.next((error, { wanted, entries, last }) => {
-      if (error !== undefined) parts.onDamagedIndex(error);
-      total += wanted.length;
-      lastCounted = wanted.at(-1)?.name ?? lastCounted;
-      budget?.noteEntries(entries);
-      if (last === undefined) end(error);
-      else if (budget?.isSpent() !== true) step();
-      else checkNames(parts, [names.storedNameOf(last)], () => end(undefined, last), end);
+  const readSlice = (): void =>
+    cursor.next((error, { candidates, examinedCount, lastName }) => {
+      if (error !== undefined) deps.onDamagedIndex(error);
+      matchCount += candidates.length;
+      lastCounted = candidates.at(-1)?.name ?? lastCounted;
+      budget?.addEntries(examinedCount);
+      if (lastName === undefined) finish(error);
+      else if (budget?.isSpent() !== true) readSlice();
+      else verifyIndexKeys(deps, [cursor.engineKeyOf(lastName)], () => finish(undefined, lastName), finish);
     });
-  step();
+  readSlice();
 }

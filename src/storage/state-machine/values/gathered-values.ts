@@ -2,30 +2,30 @@
 import type { EngineBatch } from '../../engine/index.js';
 
 /** The progress of copying a gathering into a batch. */
-export type Writing = {
+export type BatchWriteProgress = {
   readonly batch: EngineBatch;
   /** The shard's feature level, which determines the format of the ordered index entries. */
   readonly featureLevel: number;
-  /** For each record of the gathering, the `Written` flags of what is in the batch. */
-  readonly written: Uint8Array;
-  /** Sorted numbers that combine ring position and record index, for up to `maxSorted` records at a time. */
-  order: Float64Array;
+  /** For each record of the gathering, the `WrittenFlag` flags of what is in the batch. */
+  readonly writtenFlags: Uint8Array;
+  /** Sorted numbers that combine ring position and record index, for up to `maxSortedRecords` records at a time. */
+  sortOrder: Float64Array;
   /** The number of records visited so far. */
-  next: number;
+  nextIndex: number;
 };
 
-export const Written = { Value: 1, Entry: 2 } as const;
+export const WrittenFlag = { Value: 1, Entry: 2 } as const;
 
 /** A gathering: mutations in memory that will be written to the engine together. Created by `ValueTable.gathering`. */
-export class GatheredValues {
+export class DirtyValueSet {
   /** The references of the records. An entry is 0 once its record has left the gathering. */
-  readonly references: number[] = [];
+  readonly recordRefs: number[] = [];
   /** The total size of all records that were added, including their headers. */
   bytes = 0;
   /** The number of keys that the ordered index may lack. */
-  added = 0;
+  addedKeyCount = 0;
   /** Set once writing has started. Nothing may be added afterwards. */
-  writing: Writing | undefined;
+  writeProgress: BatchWriteProgress | undefined;
 
-  constructor(readonly number: number) {}
+  constructor(readonly id: number) {}
 }

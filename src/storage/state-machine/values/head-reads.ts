@@ -10,8 +10,8 @@
 import type { BucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
-import { decodeIndexEntry, type IndexEntry, minHeadedBytes, type ValueHead } from '../records/index-entries.js';
-import { readSoundly } from '../records/isolated-reads.js';
+import { decodeIndexEntry, type IndexEntry, minLargeValueBytes, type ValueHead } from '../records/index-entries.js';
+import { readIsolatingDamage } from '../records/isolated-reads.js';
 import { dataKey, indexKey } from '../records/keys.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ValueTable } from './value-table.js';
@@ -19,27 +19,31 @@ import type { ValueTable } from './value-table.js';
 /** The maximum number of values of unknown size that are read at a time. Each may be as large as a message. */
 export const maxUnsizedValues = 8;
 
-export type BucketKey = { readonly bucketId: BucketId; readonly key: Buffer };
+export type HeadLookupKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /** Undefined if the key has no value, and an error if its value is unreadable. */
 export type FoundHead = Pick<ValueHead, 'revision' | 'expiresAtMs'> | Error | undefined;
 
-type Fetch = (
+type FetchValues = (
   dataKeys: readonly Buffer[],
-  callback: (error: unknown, stored: readonly (StoredValue | undefined)[], damaged: ReadonlyMap<number, Error>) => void,
+  callback: (
+    error: unknown,
+    storedValues: readonly (StoredValue | undefined)[],
+    damaged: ReadonlyMap<number, Error>,
+  ) => void,
   maxCachedBytes: number,
 ) => void;
 
-type HeadRead = { readonly key: BucketKey; readonly settle: (found: FoundHead) => void };
+type HeadRead = { readonly key: HeadLookupKey; readonly settle: (head: FoundHead) => void };
 
 export class HeadReads {
-  private readonly unsized: HeadRead[] = [];
+  private readonly unsizedReads: HeadRead[] = [];
   private isReadingUnsized = false;
 
   constructor(
     private readonly engine: Engine,
     private readonly values: ValueTable,
-    private readonly fetch: Fetch,
+    private readonly fetch: FetchValues,
   ) {}
 
   /**
@@ -47,22 +51,22 @@ export class HeadReads {
    * tell.
    */
   peek(bucketId: BucketId, key: Buffer): ValueHead | null | undefined {
-    const reference = this.values.find(bucketId, key);
-    if (reference === 0) return undefined;
-    if (this.values.isDeleted(reference)) return null;
-    const bytes = this.values.storedBytes(reference);
-    return { revision: this.values.revision(reference), expiresAtMs: this.values.expiresAtMs(reference), bytes };
+    const recordRef = this.values.find(bucketId, key);
+    if (recordRef === 0) return undefined;
+    if (this.values.isDeleted(recordRef)) return null;
+    const bytes = this.values.storedBytes(recordRef);
+    return { revision: this.values.revision(recordRef), expiresAtMs: this.values.expiresAtMs(recordRef), bytes };
   }
 
   /**
    * Reads the ordered index entries of keys that `peek` has just missed, in the same turn of the event loop. A key
-   * without an entry is reported as `small`, so that the caller looks up its value.
+   * without an entry is reported as `smallReads`, so that the caller looks up its value.
    */
-  entries(keys: readonly BucketKey[], callback: (entries: readonly IndexEntry[]) => void): void {
+  readIndexEntries(keys: readonly HeadLookupKey[], callback: (entries: readonly IndexEntry[]) => void): void {
     const indexKeys = keys.map(({ bucketId, key }) => indexKey(bucketId, key));
-    readSoundly(this.engine, indexKeys, ({ values, damaged }) => {
-      const entryOf = (entry: Buffer | undefined, at: number): IndexEntry => {
-        if (damaged.has(at)) return 'unknown';
+    readIsolatingDamage(this.engine, indexKeys, ({ values, errorsByIndex }) => {
+      const entryOf = (entry: Buffer | undefined, i: number): IndexEntry => {
+        if (errorsByIndex.has(i)) return 'unknown';
         return entry === undefined ? 'small' : decodeIndexEntry(entry);
       };
       callback(values.map(entryOf));
@@ -70,43 +74,43 @@ export class HeadReads {
   }
 
   /** Calls back on a later turn, with the heads in the keys' order. */
-  read(keys: readonly BucketKey[], callback: (found: readonly FoundHead[]) => void): void {
-    const found: FoundHead[] = [];
-    const cold: HeadRead[] = [];
-    let open = 1;
-    const close = (): void => {
-      if (--open === 0) callback(found);
+  read(keys: readonly HeadLookupKey[], callback: (heads: readonly FoundHead[]) => void): void {
+    const heads: FoundHead[] = [];
+    const uncachedReads: HeadRead[] = [];
+    let pendingReads = 1;
+    const onReadDone = (): void => {
+      if (--pendingReads === 0) callback(heads);
     };
-    keys.forEach((key, at) => {
+    keys.forEach((key, i) => {
       const head = this.peek(key.bucketId, key.key);
-      found.push(head ?? undefined);
+      heads.push(head ?? undefined);
       if (head !== undefined) return;
-      open++;
+      pendingReads++;
       const settle = (result: FoundHead): void => {
-        found[at] = result;
-        close();
+        heads[i] = result;
+        onReadDone();
       };
-      cold.push({ key, settle });
+      uncachedReads.push({ key, settle });
     });
-    const coldKeys = cold.map(({ key }) => key);
-    this.entries(coldKeys, (entries) => {
-      const small: HeadRead[] = [];
-      cold.forEach((read, at) => {
-        const entry = entries[at] as IndexEntry;
-        if (entry === 'small') small.push(read);
-        else if (entry === 'unknown') this.unsized.push(read);
+    const uncachedKeys = uncachedReads.map(({ key }) => key);
+    this.readIndexEntries(uncachedKeys, (entries) => {
+      const smallReads: HeadRead[] = [];
+      uncachedReads.forEach((read, i) => {
+        const entry = entries[i] as IndexEntry;
+        if (entry === 'small') smallReads.push(read);
+        else if (entry === 'unknown') this.unsizedReads.push(read);
         else read.settle(entry);
       });
-      if (small.length > 0) this.readValues(small, () => {});
+      if (smallReads.length > 0) this.readValues(smallReads, () => {});
       this.readUnsized();
-      close();
+      onReadDone();
     });
   }
 
   private readUnsized(): void {
-    if (this.isReadingUnsized || this.unsized.length === 0) return;
+    if (this.isReadingUnsized || this.unsizedReads.length === 0) return;
     this.isReadingUnsized = true;
-    this.readValues(this.unsized.splice(0, maxUnsizedValues), () => {
+    this.readValues(this.unsizedReads.splice(0, maxUnsizedValues), () => {
       this.isReadingUnsized = false;
       this.readUnsized();
     });
@@ -114,13 +118,13 @@ export class HeadReads {
 
   private readValues(reads: readonly HeadRead[], done: () => void): void {
     const dataKeys = reads.map(({ key: { bucketId, key } }) => dataKey(bucketId, ringHash(key), key));
-    const settleAll: Parameters<Fetch>[1] = (_, stored, damaged) => {
-      for (const [at, { settle }] of reads.entries()) {
-        const value = stored[at];
-        settle(damaged.get(at) ?? (value && { revision: value.revision, expiresAtMs: value.expiresAtMs }));
+    const settleAll: Parameters<FetchValues>[1] = (_, storedValues, damaged) => {
+      for (const [i, { settle }] of reads.entries()) {
+        const value = storedValues[i];
+        settle(damaged.get(i) ?? (value && { revision: value.revision, expiresAtMs: value.expiresAtMs }));
       }
       done();
     };
-    this.fetch(dataKeys, settleAll, minHeadedBytes - 1);
+    this.fetch(dataKeys, settleAll, minLargeValueBytes - 1);
   }
 }

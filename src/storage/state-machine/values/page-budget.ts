@@ -6,14 +6,14 @@ export const maxSliceKeys = 256;
 /** The slice size while other pages are waiting, because every point operation then waits for a slice. */
 const maxSharedSliceKeys = 64;
 
-export type PageLimits = {
+export type PageWorkLimits = {
   /** The maximum number of index entries examined, whether or not they match. */
   readonly maxEntries: number;
   /** The maximum size of the stored values read, including their history. */
   readonly maxReadBytes: number;
 };
 
-export const defaultPageLimits: PageLimits = { maxEntries: 20_000, maxReadBytes: 4 * 1024 * 1024 };
+export const defaultPageLimits: PageWorkLimits = { maxEntries: 20_000, maxReadBytes: 4 * 1024 * 1024 };
 
 /** A page stops at the first slice after which its budget is spent, so it always makes progress. */
 export class PageBudget {
@@ -22,24 +22,24 @@ export class PageBudget {
 
   /** `turn` tells when the page's time slice is used up. */
   constructor(
-    private readonly limits: PageLimits = defaultPageLimits,
-    private readonly turn?: Pick<WorkTurn, 'isSpent' | 'isShared'>,
+    private readonly limits: PageWorkLimits = defaultPageLimits,
+    private readonly turn?: Pick<WorkTurn, 'shouldYield' | 'hasWaiters'>,
   ) {}
 
   get sliceKeys(): number {
-    return this.turn?.isShared === true ? maxSharedSliceKeys : maxSliceKeys;
+    return this.turn?.hasWaiters === true ? maxSharedSliceKeys : maxSliceKeys;
   }
 
-  noteEntries(count: number): void {
+  addEntries(count: number): void {
     this.entries += count;
   }
 
-  noteRead(bytes: number): void {
+  addReadBytes(bytes: number): void {
     this.readBytes += bytes;
   }
 
   isSpent(): boolean {
     const { maxEntries, maxReadBytes } = this.limits;
-    return this.entries >= maxEntries || this.readBytes >= maxReadBytes || this.turn?.isSpent === true;
+    return this.entries >= maxEntries || this.readBytes >= maxReadBytes || this.turn?.shouldYield === true;
   }
 }

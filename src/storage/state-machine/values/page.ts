@@ -16,16 +16,16 @@ import { type BucketId, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { encodeLease, type LeaseReference, type ScanPair } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
-import { type IndexEntry, minHeadedBytes, type ValueHead } from '../records/index-entries.js';
+import { type IndexEntry, minLargeValueBytes, type ValueHead } from '../records/index-entries.js';
 import { dataKey } from '../records/keys.js';
-import { checkKey } from '../records/pair-check.js';
-import { contentBytesWithin, isLive, type StoredValue, valueIn } from '../records/stored-values.js';
+import { verifyKey } from '../records/pair-check.js';
+import { estimateContentBytes, isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import { type HeadReads, maxUnsizedValues } from './head-reads.js';
 import { maxSliceKeys, type PageBudget } from './page-budget.js';
-import type { Reader } from './reader.js';
+import type { ValueReader } from './reader.js';
 
 /** A key's lease. `revision` is that of the write that attached the key. */
-type Holding = { readonly revision: number; readonly lease: LeaseReference } | undefined;
+type LeaseAttachment = { readonly revision: number; readonly lease: LeaseReference } | undefined;
 
 /** The page options that scans and finds have in common. */
 export type PageQuery = {
@@ -40,9 +40,9 @@ export type PageQuery = {
   readonly maxBytes: number;
   readonly nowMs: number;
   /** If set, a key with an unreadable value is returned with an empty one. Otherwise the scan fails. */
-  readonly takesDamaged?: boolean;
+  readonly toleratesDamage?: boolean;
   /** Returns the lease that a key is attached to now. If absent, the pairs carry no leases. */
-  readonly holding?: (key: Buffer) => Holding;
+  readonly attachmentOf?: (key: Buffer) => LeaseAttachment;
   /**
    * The page ends once the budget is spent, possibly without any pair. Without a budget, it ends only when it is full.
    */
@@ -59,46 +59,48 @@ export type ScanPageResult = {
 export type ScanCallback = (error: Error | undefined, page: ScanPageResult) => void;
 
 /** The source of a page's values: the current state, or a `BucketView`. */
-export type PageReader = Pick<Reader, 'fetch' | 'knows'> & { readonly heads: Pick<HeadReads, 'peek' | 'entries'> };
+export type PageReader = Pick<ValueReader, 'fetch' | 'isCached'> & {
+  readonly heads: Pick<HeadReads, 'peek' | 'readIndexEntries'>;
+};
 
-export type PageParts = {
+export type PageDeps = {
   readonly engine: Engine;
   readonly reader: PageReader;
   /** Called when the index is damaged. */
   readonly onDamagedIndex: (error: Error) => void;
 };
 
-export type ScanParts = PageParts & { readonly reader: Reader };
+export type ScanDeps = PageDeps & { readonly reader: ValueReader };
 
 /** `entry` is the key's entry in the ordered index, if the name comes from there. A head is left out, and looked up. */
-export type Candidate = {
+export type PageCandidate = {
   readonly name: Buffer;
   readonly key: Buffer;
   readonly entry?: Exclude<IndexEntry, ValueHead> | undefined;
 };
 
-export type NameSlice = {
+export type CandidateSlice = {
   /** The matching names, in order. */
-  readonly wanted: readonly Candidate[];
+  readonly candidates: readonly PageCandidate[];
   /** The number of index entries examined. */
-  readonly entries: number;
+  readonly examinedCount: number;
   /** The last name examined, whether or not it matched. Undefined if the index is exhausted. */
-  readonly last: Buffer | undefined;
+  readonly lastName: Buffer | undefined;
 };
 
 /** The source of a page's names: a cursor over an index. */
-export type Names = {
-  next(callback: (error: Error | undefined, slice: NameSlice) => void): void;
+export type IndexCursor = {
+  next(callback: (error: Error | undefined, slice: CandidateSlice) => void): void;
   close(): void;
   /** The engine key of a name. */
-  storedNameOf(name: Buffer): Buffer;
+  engineKeyOf(name: Buffer): Buffer;
   /**
-   * Whether the key's write with this revision may have happened after its name was read from the index. If so, `holds`
+   * Whether the key's write with this revision may have happened after its name was read from the index. If so, `stillMatches`
    * must check that the name still matches.
    */
   mayHaveMoved(key: Buffer, revision: number): boolean;
   /** Whether a value, which may be newer than the name, still matches it. */
-  holds(name: Buffer, value: StoredValue): boolean;
+  stillMatches(name: Buffer, value: StoredValue): boolean;
 };
 
 const maxSliceBytes = 256 * 1024;
@@ -109,208 +111,220 @@ export const pairOverheadBytes = 32;
 const sizeFieldBytes = 7;
 
 /** The placeholder for an unreadable value: empty, with revision 0. */
-const unreadValue: StoredValue = { revision: 0, expiresAtMs: 0, encoded: Buffer.alloc(7) };
+const unreadableValue: StoredValue = { revision: 0, expiresAtMs: 0, encoded: Buffer.alloc(7) };
 
 /** A name that is being added to the page. It is mutable, since a page creates thousands. */
-type Item = {
+type PageItem = {
   readonly name: Buffer;
   readonly key: Buffer;
   /** Null if the key was deleted. */
   entry: IndexEntry | null;
   /** The key's lease just before its head or value was read. */
-  held: Holding;
+  attachment: LeaseAttachment;
 };
 
 const isHead = (entry: IndexEntry | null | undefined): entry is ValueHead =>
   typeof entry === 'object' && entry !== null;
 
 export function readPage(
-  parts: PageParts,
-  names: Names,
+  deps: PageDeps,
+  cursor: IndexCursor,
   bucketId: BucketId,
   query: PageQuery,
   callback: ScanCallback,
 ): void {
-  new Page(parts, names, bucketId, query, callback).step();
+  new PageBuilder(deps, cursor, bucketId, query, callback).readSlice();
 }
 
-/** Verifies names from an iterator by lookups, and then calls `onSound` or `onDamage`. */
-export function checkNames(
-  parts: PageParts,
-  storedNames: readonly Buffer[],
-  onSound: () => void,
+/** Verifies names from an iterator by lookups, and then calls `onIntact` or `onDamage`. */
+export function verifyIndexKeys(
+  deps: PageDeps,
+  engineKeys: readonly Buffer[],
+  onIntact: () => void,
   onDamage: (error: Error) => void,
 ): void {
-  const check = async (): Promise<void> => {
-    for (const name of storedNames) await checkKey(parts.engine, name);
+  const verifyNames = async (): Promise<void> => {
+    for (const name of engineKeys) await verifyKey(deps.engine, name);
   };
-  check().then(onSound, (damage: Error) => {
-    parts.onDamagedIndex(damage);
-    onDamage(damage);
+  verifyNames().then(onIntact, (error: Error) => {
+    deps.onDamagedIndex(error);
+    onDamage(error);
   });
 }
 
-class Page {
+class PageBuilder {
   private readonly pairs: ScanPair[] = [];
   private bytes = 0;
-  /** The rest of the current slice of names: `planned`, whose sizes are known, followed by `unplanned`. */
-  private planned: Item[] = [];
-  private unplanned: readonly Candidate[] = [];
-  private lastOfSlice: Buffer | undefined;
+  /** The rest of the current slice of names: `sizedItems`, whose sizes are known, followed by `unsizedCandidates`. */
+  private sizedItems: PageItem[] = [];
+  private unsizedCandidates: readonly PageCandidate[] = [];
+  private lastNameOfSlice: Buffer | undefined;
 
   constructor(
-    private readonly parts: PageParts,
-    private readonly names: Names,
+    private readonly deps: PageDeps,
+    private readonly cursor: IndexCursor,
     private readonly bucketId: BucketId,
     private readonly query: PageQuery,
     private readonly callback: ScanCallback,
   ) {}
 
-  step(): void {
-    this.names.next((error, { wanted, entries, last }) => {
+  readSlice(): void {
+    this.cursor.next((error, { candidates, examinedCount, lastName }) => {
       if (error !== undefined) {
-        this.parts.onDamagedIndex(error);
-        this.end(error);
+        this.deps.onDamagedIndex(error);
+        this.finish(error);
         return;
       }
-      this.query.budget?.noteEntries(entries);
-      this.unplanned = wanted;
-      this.lastOfSlice = last;
-      this.goOn(undefined);
+      this.query.budget?.addEntries(examinedCount);
+      this.unsizedCandidates = candidates;
+      this.lastNameOfSlice = lastName;
+      this.advance(undefined);
     });
   }
 
-  /** `done` is the last name of this slice that was handled. */
-  private goOn(done: Buffer | undefined): void {
-    const isSliceDone = this.planned.length + this.unplanned.length === 0;
-    const reached = isSliceDone ? this.lastOfSlice : done;
-    if (isSliceDone && reached === undefined) this.end(undefined);
-    else if (reached !== undefined && this.query.budget?.isSpent() === true) this.pauseAt(reached);
-    else if (isSliceDone) this.step();
-    else if (this.planned.length === 0) this.plan();
-    else this.read();
+  /** `lastHandledName` is the last name of this slice that was handled. */
+  private advance(lastHandledName: Buffer | undefined): void {
+    const isSliceDone = this.sizedItems.length + this.unsizedCandidates.length === 0;
+    const resumeName = isSliceDone ? this.lastNameOfSlice : lastHandledName;
+    if (isSliceDone && resumeName === undefined) this.finish(undefined);
+    else if (resumeName !== undefined && this.query.budget?.isSpent() === true) this.pauseAt(resumeName);
+    else if (isSliceDone) this.readSlice();
+    else if (this.sizedItems.length === 0) this.estimateSizes();
+    else this.readValues();
   }
 
   private pauseAt(name: Buffer): void {
-    if (name === this.pairs.at(-1)?.key) this.end(undefined, name);
-    else this.check([name], () => this.end(undefined, name));
+    if (name === this.pairs.at(-1)?.key) this.finish(undefined, name);
+    else this.verifyNames([name], () => this.finish(undefined, name));
   }
 
   /** Finds the sizes of as many values as the page can still take, plus one to tell whether there are more. */
-  private plan(): void {
-    const { bucketId, query, parts } = this;
+  private estimateSizes(): void {
+    const { bucketId, query, deps } = this;
     const count = Math.min(maxSliceKeys, query.limit - this.pairs.length + 1);
-    const asked: Item[] = [];
-    for (const { name, key, entry } of this.unplanned.slice(0, count)) {
-      const head = parts.reader.heads.peek(bucketId, key);
-      const item = { name, key, entry: head === undefined ? (entry ?? 'unknown') : head, held: query.holding?.(key) };
-      if (head === undefined && entry === undefined) asked.push(item);
-      this.planned.push(item);
+    const itemsToLookUp: PageItem[] = [];
+    for (const { name, key, entry } of this.unsizedCandidates.slice(0, count)) {
+      const head = deps.reader.heads.peek(bucketId, key);
+      const item = {
+        name,
+        key,
+        entry: head === undefined ? (entry ?? 'unknown') : head,
+        attachment: query.attachmentOf?.(key),
+      };
+      if (head === undefined && entry === undefined) itemsToLookUp.push(item);
+      this.sizedItems.push(item);
     }
-    this.unplanned = this.unplanned.slice(count);
-    if (asked.length === 0) {
-      this.read();
+    this.unsizedCandidates = this.unsizedCandidates.slice(count);
+    if (itemsToLookUp.length === 0) {
+      this.readValues();
       return;
     }
-    const keys = asked.map(({ key }) => ({ bucketId, key }));
-    parts.reader.heads.entries(keys, (entries) => {
-      for (const [at, item] of asked.entries()) item.entry = entries[at] as IndexEntry;
-      this.read();
+    const keys = itemsToLookUp.map(({ key }) => ({ bucketId, key }));
+    deps.reader.heads.readIndexEntries(keys, (entries) => {
+      for (const [i, item] of itemsToLookUp.entries()) item.entry = entries[i] as IndexEntry;
+      this.readValues();
     });
   }
 
   /** The approximate bytes that must be read for the item, or 0 if its head is enough. */
-  private bytesToRead({ key, entry }: Item): number {
+  private bytesToRead({ key, entry }: PageItem): number {
     if (entry === null) return 0;
-    if (entry === 'small') return minHeadedBytes;
+    if (entry === 'small') return minLargeValueBytes;
     if (entry === 'unknown') return maxSliceBytes / maxUnsizedValues;
     if (!isLive(entry, this.query.nowMs)) return 0;
-    return !this.givesValue(entry) && !this.names.mayHaveMoved(key, entry.revision) ? 0 : entry.bytes;
+    return !this.returnsValue(entry) && !this.cursor.mayHaveMoved(key, entry.revision) ? 0 : entry.bytes;
   }
 
-  private givesValue({ revision }: Pick<ValueHead, 'revision'>): boolean {
+  private returnsValue({ revision }: Pick<ValueHead, 'revision'>): boolean {
     return !this.query.keysOnly || this.query.needsValue?.(revision) === true;
   }
 
-  private read(): void {
-    const { keysOnly, maxBytes, takesDamaged, holding, budget } = this.query;
-    const fetched: Item[] = [];
+  private readValues(): void {
+    const { keysOnly, maxBytes, toleratesDamage, attachmentOf, budget } = this.query;
+    const fetchedItems: PageItem[] = [];
     let count = 0;
     let bytes = 0;
-    let bytesLeft = maxBytes - this.bytes;
-    for (const item of this.planned) {
-      const more = this.bytesToRead(item);
-      if (!keysOnly && isHead(item.entry)) bytesLeft -= more;
-      if (bytes > 0 && (bytes + more > maxSliceBytes || bytesLeft < 0)) break;
+    let remainingBytes = maxBytes - this.bytes;
+    for (const item of this.sizedItems) {
+      const itemBytes = this.bytesToRead(item);
+      if (!keysOnly && isHead(item.entry)) remainingBytes -= itemBytes;
+      if (bytes > 0 && (bytes + itemBytes > maxSliceBytes || remainingBytes < 0)) break;
       count++;
-      bytes += more;
-      if (more === 0) continue;
-      item.held = holding?.(item.key);
-      fetched.push(item);
+      bytes += itemBytes;
+      if (itemBytes === 0) continue;
+      item.attachment = attachmentOf?.(item.key);
+      fetchedItems.push(item);
     }
-    const items = this.planned.splice(0, count);
-    const dataKeys = fetched.map(({ key }) => dataKey(this.bucketId, ringHash(key), key));
-    const onValues: Parameters<Reader['fetch']>[1] = (error, found, damaged) => {
-      if (error !== undefined && takesDamaged !== true) {
-        this.end(error);
+    const items = this.sizedItems.splice(0, count);
+    const dataKeys = fetchedItems.map(({ key }) => dataKey(this.bucketId, ringHash(key), key));
+    const onValues: Parameters<ValueReader['fetch']>[1] = (error, values, damaged) => {
+      if (error !== undefined && toleratesDamage !== true) {
+        this.finish(error);
         return;
       }
-      const stored = damaged.size === 0 ? found : found.map((value, at) => (damaged.has(at) ? unreadValue : value));
-      for (const value of stored) budget?.noteRead(value?.encoded.length ?? 0);
-      const lost = fetched.filter(({ key }, at) => stored[at] === undefined && this.isUnknown(key));
-      const lostNames = lost.map(({ name }) => name);
-      this.check(lostNames, () => this.addAll(items, fetched, stored));
+      const storedValues =
+        damaged.size === 0 ? values : values.map((value, i) => (damaged.has(i) ? unreadableValue : value));
+      for (const value of storedValues) budget?.addReadBytes(value?.encoded.length ?? 0);
+      const missingItems = fetchedItems.filter(({ key }, i) => storedValues[i] === undefined && this.isUnknown(key));
+      const missingNames = missingItems.map(({ name }) => name);
+      this.verifyNames(missingNames, () => this.addAll(items, fetchedItems, storedValues));
     };
-    const cachedBytes = keysOnly ? minHeadedBytes - 1 : maxCachedBytes;
-    this.parts.reader.fetch(dataKeys, onValues, this.query.isBulk === true ? 0 : cachedBytes);
+    const cachedBytes = keysOnly ? minLargeValueBytes - 1 : maxCachedBytes;
+    this.deps.reader.fetch(dataKeys, onValues, this.query.isBulk === true ? 0 : cachedBytes);
   }
 
   /** Whether memory knows nothing of the key, not even that it was deleted. */
   private isUnknown(key: Buffer): boolean {
-    return !this.parts.reader.knows(this.bucketId, key);
+    return !this.deps.reader.isCached(this.bucketId, key);
   }
 
-  private check(names: readonly Buffer[], onSound: () => void): void {
-    const storedNames = names.map((name) => this.names.storedNameOf(name));
-    if (names.length === 0) onSound();
-    else checkNames(this.parts, storedNames, onSound, (damage) => this.end(damage));
+  private verifyNames(names: readonly Buffer[], onIntact: () => void): void {
+    const engineKeys = names.map((name) => this.cursor.engineKeyOf(name));
+    if (names.length === 0) onIntact();
+    else verifyIndexKeys(this.deps, engineKeys, onIntact, (error) => this.finish(error));
   }
 
-  /** `fetched` are the items whose values were read, and `stored` are those values in the same order. */
-  private addAll(items: readonly Item[], fetched: readonly Item[], stored: readonly (StoredValue | undefined)[]): void {
-    let next = 0;
+  /** `fetchedItems` are the items whose values were read, and `storedValues` are those values in the same order. */
+  private addAll(
+    items: readonly PageItem[],
+    fetchedItems: readonly PageItem[],
+    storedValues: readonly (StoredValue | undefined)[],
+  ): void {
+    let fetchedIndex = 0;
     for (const item of items) {
-      const hasSpace = item === fetched[next] ? this.addValue(item, stored[next++]) : this.addHead(item);
+      const hasSpace =
+        item === fetchedItems[fetchedIndex] ? this.addValue(item, storedValues[fetchedIndex++]) : this.addHead(item);
       if (hasSpace) continue;
-      this.end(undefined, this.pairs.at(-1)?.key);
+      this.finish(undefined, this.pairs.at(-1)?.key);
       return;
     }
-    const done = items.at(-1)?.name;
-    if (this.isFullBeforeNext()) this.end(undefined, this.pairs.at(-1)?.key);
-    else this.goOn(done);
+    const lastHandledName = items.at(-1)?.name;
+    if (this.isFullBeforeNext()) this.finish(undefined, this.pairs.at(-1)?.key);
+    else this.advance(lastHandledName);
   }
 
   /** Whether the next value is known to exist and not to fit into the page. If so, it need not be read. */
   private isFullBeforeNext(): boolean {
     const { keysOnly, limit, maxBytes, nowMs } = this.query;
-    const entry = this.planned[0]?.entry;
+    const entry = this.sizedItems[0]?.entry;
     if (keysOnly || this.pairs.length === 0 || !isHead(entry)) return false;
     return isLive(entry, nowMs) && (this.pairs.length >= limit || this.bytes + entry.bytes > maxBytes);
   }
 
-  private addValue(item: Item, value: StoredValue | undefined): boolean {
-    if (value === undefined || !isLive(value, this.query.nowMs) || !this.names.holds(item.name, value)) return true;
-    return this.add(item, value, this.givesValue(value) ? valueIn(value) : emptyBytes, value.encoded.length);
+  private addValue(item: PageItem, value: StoredValue | undefined): boolean {
+    if (value === undefined || !isLive(value, this.query.nowMs) || !this.cursor.stillMatches(item.name, value))
+      return true;
+    return this.add(item, value, this.returnsValue(value) ? valueIn(value) : emptyBytes, value.encoded.length);
   }
 
-  private addHead(item: Item): boolean {
+  private addHead(item: PageItem): boolean {
     const head = item.entry as ValueHead | null;
     return head === null || !isLive(head, this.query.nowMs) || this.add(item, head, emptyBytes, head.bytes);
   }
 
   /** Returns false if the page is full, in which case there may be more. */
   private add(
-    item: Item,
+    item: PageItem,
     { revision, expiresAtMs }: Omit<ValueHead, 'bytes'>,
     value: Buffer,
     storedBytes: number,
@@ -322,7 +336,7 @@ class Page {
     const isFull = this.pairs.length >= limit || this.bytes + bytes > maxBytes;
     if (isFull && this.pairs.length > 0) return false;
     const pair: ScanPair = { key: item.name, value, revision, expiresAtMs };
-    if (withSizes) pair.valueBytes = contentBytesWithin(storedBytes, expiresAtMs);
+    if (withSizes) pair.valueBytes = estimateContentBytes(storedBytes, expiresAtMs);
     this.pairs.push(lease === undefined ? pair : { ...pair, lease });
     this.bytes += bytes;
     return true;
@@ -330,16 +344,16 @@ class Page {
 
   /**
    * The encoded lease of the value that was read, if any. The key may have been written during the read, so the lease
-   * noted before it (`held`) applies only if the revisions match.
+   * noted before it (`attachment`) applies only if the revisions match.
    */
-  private leaseOf({ key, held: before }: Item, revision: number): Buffer | undefined {
-    const held = before?.revision === revision ? before : this.query.holding?.(key);
-    return held?.revision === revision ? encodeLease(held.lease) : undefined;
+  private leaseOf({ key, attachment: earlierAttachment }: PageItem, revision: number): Buffer | undefined {
+    const attachment = earlierAttachment?.revision === revision ? earlierAttachment : this.query.attachmentOf?.(key);
+    return attachment?.revision === revision ? encodeLease(attachment.lease) : undefined;
   }
 
   /** Ends the page. Without `resumeAfter`, it is the last one. */
-  private end(error: Error | undefined, resumeAfter?: Buffer): void {
-    this.names.close();
+  private finish(error: Error | undefined, resumeAfter?: Buffer): void {
+    this.cursor.close();
     this.callback(error, {
       pairs: this.pairs,
       more: resumeAfter !== undefined,

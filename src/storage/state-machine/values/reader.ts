@@ -8,14 +8,27 @@
  */
 import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { Engine, Skipping } from '../../engine/index.js';
+import type { Engine, SkipLargeValues } from '../../engine/index.js';
 import { isIntact } from '../records/checksums.js';
-import { type IsolatedReads, noDamage, readSoundly, skippingAt, unreadable } from '../records/isolated-reads.js';
-import { dataKey, dataName } from '../records/keys.js';
-import { decodeValue, isLive, type Known, type StoredValue, ValueOutline, valueIn } from '../records/stored-values.js';
-import { type BucketKey, HeadReads } from './head-reads.js';
+import {
+  type IsolatedReads,
+  noDamage,
+  readIsolatingDamage,
+  remapSkipped,
+  unreadableError,
+} from '../records/isolated-reads.js';
+import { dataKey, dataKeyString } from '../records/keys.js';
+import {
+  type CachedValue,
+  decodeValue,
+  isLive,
+  type StoredValue,
+  ValueOutline,
+  valueIn,
+} from '../records/stored-values.js';
+import { type HeadLookupKey, HeadReads } from './head-reads.js';
 import type { ValueTable } from './value-table.js';
-import { shownVersions, type VersionSelection } from './version-reads.js';
+import { selectVersions, type VersionSelection } from './version-reads.js';
 
 export type ReadKey = {
   readonly bucketId: BucketId;
@@ -27,10 +40,10 @@ export type ReadKey = {
 export type ReadValue = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
 
 /** The size of the negative cache. Each entry makes mutations a little slower. */
-const maxAbsent = 1024;
+const maxAbsentKeys = 1024;
 
 /** A handle for data that is being replaced as a whole. */
-export type Replacement = {
+export type CacheReplacement = {
   /** Drops a key from the cache, because it is being deleted from the engine. */
   forget(dataKey: Buffer): void;
   end(): void;
@@ -40,18 +53,18 @@ export type Replacement = {
  * `damaged` maps the index of each unreadable key to its error, and `error` is the first of them. The other values are
  * valid.
  */
-type Callback<T> = (error: Error | undefined, values: readonly T[], damaged: ReadonlyMap<number, Error>) => void;
+type ReadCallback<T> = (error: Error | undefined, values: readonly T[], damaged: ReadonlyMap<number, Error>) => void;
 
 /** A value, or the size of a value that exceeds the requested maximum, or undefined on a cache miss. */
-export type FoundNow = { readonly value: ReadValue } | number | undefined;
+export type CachedRead = { readonly value: ReadValue } | number | undefined;
 
-export class Reader {
-  /** The keys that are being read from the engine. `valid` becomes false if the key is mutated meanwhile. */
-  private readonly filling = new Map<string, { valid: boolean; readers: number }>();
+export class ValueReader {
+  /** The keys that are being read from the engine. `isValid` becomes false if the key is mutated meanwhile. */
+  private readonly pendingFills = new Map<string, { isValid: boolean; readers: number }>();
   /** The negative cache: keys known to be absent from the engine, oldest first. */
-  private readonly absent = new Set<string>();
+  private readonly absentKeys = new Set<string>();
   /** Predicates for the keys whose data is being replaced. */
-  private readonly replacing = new Set<(name: string) => boolean>();
+  private readonly replacementFilters = new Set<(name: string) => boolean>();
   readonly statistics = { hits: 0, misses: 0 };
   readonly heads: HeadReads;
   /** For each bucket, the mean size of the ordered index's pairs that a scan last read. */
@@ -67,12 +80,12 @@ export class Reader {
   }
 
   /** Must be called for every mutation of a key, to invalidate reads in flight. */
-  noteMutation(bucketId: BucketId, key: Buffer): void {
-    if (this.filling.size === 0) return;
-    const name = dataName(bucketId, ringHash(key), key);
-    const filling = this.filling.get(name);
-    if (filling === undefined) return;
-    filling.valid = false;
+  invalidateReads(bucketId: BucketId, key: Buffer): void {
+    if (this.pendingFills.size === 0) return;
+    const name = dataKeyString(bucketId, ringHash(key), key);
+    const fill = this.pendingFills.get(name);
+    if (fill === undefined) return;
+    fill.isValid = false;
     this.forgetAbsent(name);
   }
 
@@ -80,100 +93,100 @@ export class Reader {
    * Starts replacing the data of an arc. The caller invalidates keys one by one, because searching the cache for them
    * would stall the node. Until `end`, reads of the arc are not cached.
    */
-  beginReplacing(isOnArc: (name: string) => boolean): Replacement {
-    this.replacing.add(isOnArc);
-    for (const [name, filling] of this.filling) {
+  beginReplacing(isOnArc: (name: string) => boolean): CacheReplacement {
+    this.replacementFilters.add(isOnArc);
+    for (const [name, fill] of this.pendingFills) {
       if (!isOnArc(name)) continue;
-      filling.valid = false;
+      fill.isValid = false;
       this.forgetAbsent(name);
     }
     return {
-      forget: (dataKey) => this.values.forget(dataKey),
-      end: () => this.replacing.delete(isOnArc),
+      forget: (dataKey) => this.values.invalidate(dataKey),
+      end: () => this.replacementFilters.delete(isOnArc),
     };
   }
 
   /**
-   * Reads a key from memory before a mutation, without counting as a use. `held` is an earlier copy, which is returned
+   * Reads a key from memory before a mutation, without counting as a use. `earlierCopy` is an earlier copy, which is returned
    * if it is still current.
    */
-  peek(bucketId: BucketId, key: Buffer, held?: StoredValue): Known {
-    const reference = this.values.find(bucketId, key);
-    const isWhole = held !== undefined && !(held instanceof ValueOutline);
-    if (isWhole && reference !== 0 && this.values.isStill(reference, held)) return held;
-    const known = this.known(reference);
-    return known === undefined && this.isAbsent(bucketId, key) ? null : known;
+  peek(bucketId: BucketId, key: Buffer, earlierCopy?: StoredValue): CachedValue {
+    const recordRef = this.values.find(bucketId, key);
+    const hasBytes = earlierCopy !== undefined && !(earlierCopy instanceof ValueOutline);
+    if (hasBytes && recordRef !== 0 && this.values.isCurrentCopy(recordRef, earlierCopy)) return earlierCopy;
+    const cached = this.readCached(recordRef);
+    return cached === undefined && this.isAbsent(bucketId, key) ? null : cached;
   }
 
   /** Whether memory knows the key's state, so that the engine need not be read. */
-  knows(bucketId: BucketId, key: Buffer): boolean {
+  isCached(bucketId: BucketId, key: Buffer): boolean {
     return this.values.find(bucketId, key) !== 0 || this.isAbsent(bucketId, key);
   }
 
   private isAbsent(bucketId: BucketId, key: Buffer): boolean {
-    return this.absent.size > 0 && this.absent.has(dataName(bucketId, ringHash(key), key));
+    return this.absentKeys.size > 0 && this.absentKeys.has(dataKeyString(bucketId, ringHash(key), key));
   }
 
-  private known(reference: number): Known {
-    if (reference === 0) return undefined;
-    if (this.values.isDeleted(reference)) return null;
-    return this.values.isIntact(reference) ? this.values.stored(reference) : undefined;
+  private readCached(recordRef: number): CachedValue {
+    if (recordRef === 0) return undefined;
+    if (this.values.isDeleted(recordRef)) return null;
+    return this.values.isIntact(recordRef) ? this.values.storedValue(recordRef) : undefined;
   }
 
   /** Reads a key from memory and counts it as used, which keeps it cached longer. A skipped value counts as absent. */
-  private use(key: Buffer, at: number, skipping: Skipping | undefined): Known {
+  private readAndMarkUsed(key: Buffer, keyIndex: number, skipLarge: SkipLargeValues | undefined): CachedValue {
     const { values } = this;
-    const reference = values.findDataKey(key);
-    if (reference === 0) return undefined;
-    values.use(reference);
-    if (skipping !== undefined && !values.isDeleted(reference) && values.storedBytes(reference) > skipping.maxBytes) {
-      skipping.onSkipped(at, values.storedBytes(reference));
+    const recordRef = values.findDataKey(key);
+    if (recordRef === 0) return undefined;
+    values.markUsed(recordRef);
+    if (skipLarge !== undefined && !values.isDeleted(recordRef) && values.storedBytes(recordRef) > skipLarge.maxBytes) {
+      skipLarge.onSkipped(keyIndex, values.storedBytes(recordRef));
       return null;
     }
-    return this.known(reference);
+    return this.readCached(recordRef);
   }
 
   /**
    * Reads a key from memory, or returns undefined on a miss. For a value larger than `maxBytes` it returns the size,
    * without copying.
    */
-  getNow({ bucketId, key }: ReadKey, nowMs: number, maxBytes = Number.POSITIVE_INFINITY): FoundNow {
+  getCached({ bucketId, key }: ReadKey, nowMs: number, maxBytes = Number.POSITIVE_INFINITY): CachedRead {
     const { values } = this;
-    const reference = values.find(bucketId, key);
-    if (reference === 0) {
+    const recordRef = values.find(bucketId, key);
+    if (recordRef === 0) {
       this.statistics.misses++;
       return undefined;
     }
     this.statistics.hits++;
-    values.use(reference);
-    if (values.isDeleted(reference)) return { value: undefined };
-    const expiresAtMs = values.expiresAtMs(reference);
+    values.markUsed(recordRef);
+    if (values.isDeleted(recordRef)) return { value: undefined };
+    const expiresAtMs = values.expiresAtMs(recordRef);
     if (expiresAtMs > 0 && expiresAtMs <= nowMs) return { value: undefined };
-    const bytes = values.valueBytes(reference);
+    const bytes = values.valueBytes(recordRef);
     if (bytes > maxBytes) return bytes;
-    return { value: { value: values.value(reference), revision: values.revision(reference), expiresAtMs } };
+    return { value: { value: values.value(recordRef), revision: values.revision(recordRef), expiresAtMs } };
   }
 
-  /** Like `getNow`, but returns an empty value. */
-  getHeadNow({ bucketId, key }: BucketKey, nowMs: number): { readonly value: ReadValue } | undefined {
-    const found = this.getNow({ bucketId, key }, nowMs, -1);
-    if (typeof found !== 'number') return found;
+  /** Like `getCached`, but returns an empty value. */
+  getCachedHead({ bucketId, key }: HeadLookupKey, nowMs: number): { readonly value: ReadValue } | undefined {
+    const cached = this.getCached({ bucketId, key }, nowMs, -1);
+    if (typeof cached !== 'number') return cached;
     return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
   }
 
   /** The size of the key's stored value: 0 if it was deleted, and undefined if the key is not in memory. */
-  storedBytesNow({ bucketId, key }: BucketKey): number | undefined {
+  cachedStoredBytes({ bucketId, key }: HeadLookupKey): number | undefined {
     const head = this.heads.peek(bucketId, key);
     return head === null ? 0 : head?.bytes;
   }
 
   /** Like `getMany`, but returns empty values. */
-  getHeads(keys: readonly BucketKey[], nowMs: number, callback: Callback<ReadValue>): void {
-    this.heads.read(keys, (found) => {
+  getHeads(keys: readonly HeadLookupKey[], nowMs: number, callback: ReadCallback<ReadValue>): void {
+    this.heads.read(keys, (heads) => {
       const damaged = new Map<number, Error>();
-      const values = found.map((head, at) => {
+      const values = heads.map((head, i) => {
         if (!(head instanceof Error)) return withoutValue(head, nowMs);
-        damaged.set(at, head);
+        damaged.set(i, head);
         return undefined;
       });
       callback(damaged.values().next().value, values, damaged);
@@ -181,73 +194,78 @@ export class Reader {
   }
 
   /** Returns the values in the order of `keys`. All cache misses are read in one engine lookup. */
-  getMany(keys: readonly ReadKey[], nowMs: number, callback: Callback<ReadValue>, skipping?: Skipping): void {
+  getMany(
+    keys: readonly ReadKey[],
+    nowMs: number,
+    callback: ReadCallback<ReadValue>,
+    skipLarge?: SkipLargeValues,
+  ): void {
     const dataKeys = keys.map(({ bucketId, key }) => dataKey(bucketId, ringHash(key), key));
-    const show: Callback<StoredValue | undefined> = (error, found, damaged) => {
-      const values = found.map((stored, at) => {
-        const versions = keys[at]?.versions;
-        return versions === undefined ? visible(stored, nowMs) : shownVersions(stored, nowMs, versions);
+    const onFetched: ReadCallback<StoredValue | undefined> = (error, storedValues, damaged) => {
+      const values = storedValues.map((stored, i) => {
+        const versions = keys[i]?.versions;
+        return versions === undefined ? toReadValue(stored, nowMs) : selectVersions(stored, nowMs, versions);
       });
       callback(error, values, damaged);
     };
-    this.fetch(dataKeys, show, Number.POSITIVE_INFINITY, skipping);
+    this.fetch(dataKeys, onFetched, Number.POSITIVE_INFINITY, skipLarge);
   }
 
   /** Reads stored values by data key, including expired ones. Values larger than `maxCachedBytes` are not cached. */
   fetch(
     dataKeys: readonly Buffer[],
-    callback: Callback<StoredValue | undefined>,
+    callback: ReadCallback<StoredValue | undefined>,
     maxCachedBytes = Number.POSITIVE_INFINITY,
-    skipping?: Skipping,
+    skipLarge?: SkipLargeValues,
   ): void {
-    const results = dataKeys.map((key, at) => this.use(key, at, skipping));
-    const missing: number[] = [];
-    results.forEach((known, at) => {
-      if (known === undefined) missing.push(at);
+    const results = dataKeys.map((key, i) => this.readAndMarkUsed(key, i, skipLarge));
+    const missIndexes: number[] = [];
+    results.forEach((cached, i) => {
+      if (cached === undefined) missIndexes.push(i);
     });
-    const missed = missing.map((at) => dataKeys[at] as Buffer);
+    const missedKeys = missIndexes.map((i) => dataKeys[i] as Buffer);
     const mayCache = maxCachedBytes > 0;
-    if (mayCache) for (const key of missed) this.beginFill(key);
-    const onFound = ({ values, damaged: unread }: IsolatedReads): void => {
-      const stored = results.map((known) => known ?? undefined);
+    if (mayCache) for (const key of missedKeys) this.beginFill(key);
+    const onRead = ({ values, errorsByIndex: readErrors }: IsolatedReads): void => {
+      const stored = results.map((cached) => cached ?? undefined);
       let damaged: Map<number, Error> | undefined;
-      missing.forEach((at, position) => {
-        const key = missed[position] as Buffer;
+      missIndexes.forEach((i, position) => {
+        const key = missedKeys[position] as Buffer;
         const encoded = values[position];
         const error =
-          unread.get(position) ?? (encoded === undefined || isIntact(key, encoded) ? undefined : notAsWritten);
-        const isCached = error === undefined && encoded !== undefined && encoded.length <= maxCachedBytes;
-        if (mayCache) this.endFill(key, isCached ? encoded : undefined);
-        if (error === undefined) stored[at] = encoded === undefined ? undefined : decodeValue(encoded);
+          readErrors.get(position) ?? (encoded === undefined || isIntact(key, encoded) ? undefined : checksumError);
+        const shouldCache = error === undefined && encoded !== undefined && encoded.length <= maxCachedBytes;
+        if (mayCache) this.endFill(key, shouldCache ? encoded : undefined);
+        if (error === undefined) stored[i] = encoded === undefined ? undefined : decodeValue(encoded);
         else {
           damaged ??= new Map();
-          damaged.set(at, unreadable(error));
+          damaged.set(i, unreadableError(error));
           this.onDamage(key, error);
         }
       });
       callback(damaged?.values().next().value, stored, damaged ?? noDamage);
     };
-    readSoundly(
+    readIsolatingDamage(
       this.engine,
-      missed,
-      onFound,
-      skippingAt(skipping, (at) => missing[at] as number),
+      missedKeys,
+      onRead,
+      remapSkipped(skipLarge, (i) => missIndexes[i] as number),
     );
   }
 
   /** Prefetches keys for a later `peek`. Absent keys enter the negative cache for a while. */
-  foresee(dataKeys: readonly Buffer[], done?: () => void): void {
+  prefetch(dataKeys: readonly Buffer[], done?: () => void): void {
     // Registered first, so that any mutation from here on is noticed.
     for (const key of dataKeys) this.beginFill(key);
     this.fetch(dataKeys, (_, stored, damaged) => {
-      dataKeys.forEach((key, at) => {
+      dataKeys.forEach((key, i) => {
         const name = mapKey(key);
-        const isAbsent = stored[at] === undefined && !damaged.has(at) && this.filling.get(name)?.valid === true;
-        if (isAbsent && !this.absent.has(name)) this.absent.add(name);
-        else this.release(name);
+        const isAbsent = stored[i] === undefined && !damaged.has(i) && this.pendingFills.get(name)?.isValid === true;
+        if (isAbsent && !this.absentKeys.has(name)) this.absentKeys.add(name);
+        else this.releaseFill(name);
       });
-      for (const name of this.absent) {
-        if (this.absent.size <= maxAbsent) break;
+      for (const name of this.absentKeys) {
+        if (this.absentKeys.size <= maxAbsentKeys) break;
         this.forgetAbsent(name);
       }
       done?.();
@@ -255,36 +273,36 @@ export class Reader {
   }
 
   private forgetAbsent(name: string): void {
-    if (this.absent.delete(name)) this.release(name);
+    if (this.absentKeys.delete(name)) this.releaseFill(name);
   }
 
   private beginFill(key: Buffer): void {
     const name = mapKey(key);
-    const filling = this.filling.get(name);
-    if (filling === undefined) this.filling.set(name, { valid: !this.isBeingReplaced(name), readers: 1 });
-    else filling.readers++;
+    const fill = this.pendingFills.get(name);
+    if (fill === undefined) this.pendingFills.set(name, { isValid: !this.isBeingReplaced(name), readers: 1 });
+    else fill.readers++;
   }
 
   private isBeingReplaced(name: string): boolean {
-    for (const isOnArc of this.replacing) if (isOnArc(name)) return true;
+    for (const isOnArc of this.replacementFilters) if (isOnArc(name)) return true;
     return false;
   }
 
   private endFill(key: Buffer, encoded: Buffer | undefined): void {
     const name = mapKey(key);
-    const filling = this.filling.get(name);
-    if (filling === undefined) return;
-    if (filling.valid && encoded !== undefined) this.values.fill(key, encoded);
-    this.release(name);
+    const fill = this.pendingFills.get(name);
+    if (fill === undefined) return;
+    if (fill.isValid && encoded !== undefined) this.values.fill(key, encoded);
+    this.releaseFill(name);
   }
 
-  private release(name: string): void {
-    const filling = this.filling.get(name);
-    if (filling !== undefined && --filling.readers === 0) this.filling.delete(name);
+  private releaseFill(name: string): void {
+    const fill = this.pendingFills.get(name);
+    if (fill !== undefined && --fill.readers === 0) this.pendingFills.delete(name);
   }
 }
 
-const visible = (stored: Known, nowMs: number): ReadValue =>
+const toReadValue = (stored: CachedValue, nowMs: number): ReadValue =>
   stored && isLive(stored, nowMs)
     ? { value: valueIn(stored), revision: stored.revision, expiresAtMs: stored.expiresAtMs }
     : undefined;
@@ -294,4 +312,4 @@ const withoutValue = (head: Omit<StoredValue, 'encoded'> | null | undefined, now
     ? { value: emptyBytes, revision: head.revision, expiresAtMs: head.expiresAtMs }
     : undefined;
 
-const notAsWritten = new Error('a value does not match its checksum');
+const checksumError = new Error('a value does not match its checksum');

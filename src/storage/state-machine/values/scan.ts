@@ -8,10 +8,17 @@ import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import type { EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
 import { entryByFirstByte, entryBytesByFirstByte } from '../records/index-entries.js';
 import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
-import { AddedCursor, type AddedKeys } from './added-keys.js';
-import { type Candidate, type Names, type PageParts, type PageQuery, readPage, type ScanCallback } from './page.js';
+import { type AddedKeys, AddedKeysCursor } from './added-keys.js';
+import {
+  type IndexCursor,
+  type PageCandidate,
+  type PageDeps,
+  type PageQuery,
+  readPage,
+  type ScanCallback,
+} from './page.js';
 import { maxSliceKeys } from './page-budget.js';
-import type { Reader } from './reader.js';
+import type { ValueReader } from './reader.js';
 
 export type ScanQuery = PageQuery & {
   readonly gte: Buffer;
@@ -26,7 +33,7 @@ export type ScanQuery = PageQuery & {
 
 const minSliceKeys = 16;
 /** The typical size of an index key. */
-const usualKeyBytes = 32;
+const typicalKeyBytes = 32;
 /** Keys differ in length, and reading a few pairs too many costs less than a second read. */
 const readAheadMargin = 1.1;
 
@@ -36,7 +43,7 @@ const readAheadMargin = 1.1;
  */
 export function slicesFor(
   { limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>,
-  pairBytes = usualKeyBytes,
+  pairBytes = typicalKeyBytes,
 ): {
   readonly sliceKeys: number;
   readonly readAheadBytes: number;
@@ -52,29 +59,29 @@ const meanBytesOf = (entries: readonly EnginePair[]): number =>
 /**
  * Merges index entries with the added keys up to the last entry. Without entries, it returns all remaining added keys.
  */
-function merge(entries: readonly EnginePair[], added: AddedCursor): Candidate[] {
-  const merged: Candidate[] = [];
-  let next = added.peek();
-  const take = (name: string): void => {
+function merge(entries: readonly EnginePair[], addedCursor: AddedKeysCursor): PageCandidate[] {
+  const mergedCandidates: PageCandidate[] = [];
+  let nextAddedKey = addedCursor.peek();
+  const takeAddedKey = (name: string): void => {
     const key = Buffer.from(name, 'latin1');
-    merged.push({ name: key, key });
-    added.skip(name);
-    next = added.peek();
+    mergedCandidates.push({ name: key, key });
+    addedCursor.skip(name);
+    nextAddedKey = addedCursor.peek();
   };
-  for (const [stored, entry] of entries) {
-    const key = userKeyOfIndexKey(stored);
-    const name = next === undefined ? '' : mapKey(key);
-    while (next !== undefined && added.precedes(next, name)) take(next);
-    if (next === name) take(name);
-    else merged.push({ name: key, key, entry: entryByFirstByte(entry) });
+  for (const [engineKey, entry] of entries) {
+    const key = userKeyOfIndexKey(engineKey);
+    const name = nextAddedKey === undefined ? '' : mapKey(key);
+    while (nextAddedKey !== undefined && addedCursor.precedes(nextAddedKey, name)) takeAddedKey(nextAddedKey);
+    if (nextAddedKey === name) takeAddedKey(name);
+    else mergedCandidates.push({ name: key, key, entry: entryByFirstByte(entry) });
   }
-  if (entries.length === 0) while (next !== undefined) take(next);
-  return merged;
+  if (entries.length === 0) while (nextAddedKey !== undefined) takeAddedKey(nextAddedKey);
+  return mergedCandidates;
 }
 
 export function scan(
-  parts: PageParts & {
-    readonly reader: Partial<Pick<Reader, 'indexPairBytes'>>;
+  deps: PageDeps & {
+    readonly reader: Partial<Pick<ValueReader, 'indexPairBytes'>>;
     readonly iterateIndex?: (range: EngineRange) => Pick<EngineIterator, 'next' | 'close'>;
   },
   addedKeys: readonly AddedKeys[],
@@ -87,25 +94,29 @@ export function scan(
     callback(undefined, { pairs: [], more: false, resumeAfter: emptyBytes });
     return;
   }
-  const sources = addedKeys.map((keys) => keys.sorted(bucketId));
-  const added = new AddedCursor(sources, mapKey(gte), lt === undefined ? undefined : mapKey(lt), reverse);
-  const { indexPairBytes } = parts.reader;
+  const sources = addedKeys.map((keys) => keys.sortedKeys(bucketId));
+  const addedCursor = new AddedKeysCursor(sources, mapKey(gte), lt === undefined ? undefined : mapKey(lt), reverse);
+  const { indexPairBytes } = deps.reader;
   const pairBytes = indexPairBytes?.get(bucketId);
   const { sliceKeys, readAheadBytes } = slicesFor(query, pairBytes && pairBytes * readAheadMargin);
   const range = { ...indexRange(bucketId, gte, lt), reverse, firstBytesOnly: true, readAheadBytes };
-  const iterator = parts.iterateIndex?.(range) ?? parts.engine.iterate(range);
-  const names: Names = {
-    next: (found) =>
+  const iterator = deps.iterateIndex?.(range) ?? deps.engine.iterate(range);
+  const cursor: IndexCursor = {
+    next: (onSlice) =>
       iterator.next(sliceKeys, (error, entries) => {
         if (error === undefined && entries.length > 0) indexPairBytes?.set(bucketId, meanBytesOf(entries));
-        const all = error === undefined ? merge(entries, added) : [];
-        const last = entries.length === 0 ? undefined : all.at(-1)?.name;
-        found(error, { wanted: all.filter(({ key }) => accept(key)), entries: all.length, last });
+        const candidates = error === undefined ? merge(entries, addedCursor) : [];
+        const lastName = entries.length === 0 ? undefined : candidates.at(-1)?.name;
+        onSlice(error, {
+          candidates: candidates.filter(({ key }) => accept(key)),
+          examinedCount: candidates.length,
+          lastName,
+        });
       }),
     close: () => iterator.close(),
-    storedNameOf: (key) => indexKey(bucketId, key),
+    engineKeyOf: (key) => indexKey(bucketId, key),
     mayHaveMoved: () => false,
-    holds: () => true,
+    stillMatches: () => true,
   };
-  readPage(parts, names, bucketId, query, callback);
+  readPage(deps, cursor, bucketId, query, callback);
 }

@@ -11,76 +11,79 @@
  *    they are freed, in gaps that hold a segment but not a slab.
  */
 
-export const usualSegmentBytes = 256 * 1024;
+export const standardSegmentBytes = 256 * 1024;
 const slabBytes = 8 * 1024 * 1024;
 /**
  * The maximum number of free segments kept outside slabs. Also, an empty slab is released only if the others have more
  * free pieces than this.
  */
-const maxSpare = 4;
+const maxSpareSegments = 4;
 
-type Slab = { readonly memory: ArrayBufferLike; readonly pieces: number; readonly free: Buffer[] };
+type Slab = { readonly memory: ArrayBufferLike; readonly segmentCount: number; readonly freeSegments: Buffer[] };
 
 export class SegmentMemory {
   /** Oldest first. */
   private slabs: Slab[] = [];
-  private slabPieces = 0;
-  private freePieces = 0;
-  private readonly spare: Buffer[] = [];
+  private slabSegmentCount = 0;
+  private freeSegmentCount = 0;
+  private readonly spareSegments: Buffer[] = [];
   /** The current and the peak total size of the segments that are smaller than usual. */
-  private smallerBytes = 0;
-  private peakSmallerBytes = 0;
+  private smallSegmentBytes = 0;
+  private peakSmallSegmentBytes = 0;
 
   /** The bytes that are allocated but not used by any segment. */
   get spareBytes(): number {
-    return (this.freePieces + this.spare.length) * usualSegmentBytes;
+    return (this.freeSegmentCount + this.spareSegments.length) * standardSegmentBytes;
   }
 
   /** Allocates a segment of `bytes` for a cache of `cacheBytes`. */
-  take(bytes: number, cacheBytes: number): Buffer {
-    if (bytes < usualSegmentBytes) {
-      this.smallerBytes += bytes;
-      this.peakSmallerBytes = Math.max(this.peakSmallerBytes, this.smallerBytes);
+  allocate(bytes: number, cacheBytes: number): Buffer {
+    if (bytes < standardSegmentBytes) {
+      this.smallSegmentBytes += bytes;
+      this.peakSmallSegmentBytes = Math.max(this.peakSmallSegmentBytes, this.smallSegmentBytes);
     }
-    if (bytes !== usualSegmentBytes) return Buffer.allocUnsafeSlow(bytes);
-    if (this.freePieces === 0) this.addSlab(cacheBytes - this.peakSmallerBytes);
-    const piece = this.freePieces === 0 ? undefined : this.slabs.find(({ free }) => free.length > 0)?.free.pop();
-    if (piece === undefined) return this.spare.pop() ?? Buffer.allocUnsafeSlow(usualSegmentBytes);
-    this.freePieces--;
-    return piece;
+    if (bytes !== standardSegmentBytes) return Buffer.allocUnsafeSlow(bytes);
+    if (this.freeSegmentCount === 0) this.addSlab(cacheBytes - this.peakSmallSegmentBytes);
+    const segment =
+      this.freeSegmentCount === 0
+        ? undefined
+        : this.slabs.find(({ freeSegments }) => freeSegments.length > 0)?.freeSegments.pop();
+    if (segment === undefined) return this.spareSegments.pop() ?? Buffer.allocUnsafeSlow(standardSegmentBytes);
+    this.freeSegmentCount--;
+    return segment;
   }
 
-  giveBack(bytes: Buffer): void {
-    if (bytes.length < usualSegmentBytes) this.smallerBytes -= bytes.length;
-    if (bytes.length !== usualSegmentBytes) return;
+  release(bytes: Buffer): void {
+    if (bytes.length < standardSegmentBytes) this.smallSegmentBytes -= bytes.length;
+    if (bytes.length !== standardSegmentBytes) return;
     const slab = this.slabs.find(({ memory }) => memory === bytes.buffer);
     if (slab === undefined) {
-      if (this.spare.length < maxSpare) this.spare.push(bytes);
+      if (this.spareSegments.length < maxSpareSegments) this.spareSegments.push(bytes);
       return;
     }
-    slab.free.push(bytes);
-    this.freePieces++;
-    if (this.freePieces > maxSpare) this.releaseEmptySlab();
+    slab.freeSegments.push(bytes);
+    this.freeSegmentCount++;
+    if (this.freeSegmentCount > maxSpareSegments) this.releaseEmptySlab();
   }
 
-  private addSlab(maxBytesOfSlabs: number): void {
-    const bytes = Math.min(slabBytes, maxBytesOfSlabs - this.slabPieces * usualSegmentBytes);
-    const pieces = Math.floor(bytes / usualSegmentBytes);
-    if (pieces < 1) return;
-    const whole = Buffer.allocUnsafeSlow(pieces * usualSegmentBytes);
-    const free: Buffer[] = [];
-    for (let end = whole.length; end > 0; end -= usualSegmentBytes)
-      free.push(whole.subarray(end - usualSegmentBytes, end));
-    this.slabs.push({ memory: whole.buffer, pieces, free });
-    this.slabPieces += pieces;
-    this.freePieces += pieces;
+  private addSlab(maxTotalSlabBytes: number): void {
+    const bytes = Math.min(slabBytes, maxTotalSlabBytes - this.slabSegmentCount * standardSegmentBytes);
+    const segmentCount = Math.floor(bytes / standardSegmentBytes);
+    if (segmentCount < 1) return;
+    const slabBuffer = Buffer.allocUnsafeSlow(segmentCount * standardSegmentBytes);
+    const freeSegments: Buffer[] = [];
+    for (let end = slabBuffer.length; end > 0; end -= standardSegmentBytes)
+      freeSegments.push(slabBuffer.subarray(end - standardSegmentBytes, end));
+    this.slabs.push({ memory: slabBuffer.buffer, segmentCount, freeSegments });
+    this.slabSegmentCount += segmentCount;
+    this.freeSegmentCount += segmentCount;
   }
 
   private releaseEmptySlab(): void {
-    const empty = this.slabs.findLast(({ free, pieces }) => free.length === pieces);
-    if (empty === undefined || this.freePieces - empty.pieces <= maxSpare) return;
-    this.slabs = this.slabs.filter((slab) => slab !== empty);
-    this.slabPieces -= empty.pieces;
-    this.freePieces -= empty.pieces;
+    const emptySlab = this.slabs.findLast(({ freeSegments, segmentCount }) => freeSegments.length === segmentCount);
+    if (emptySlab === undefined || this.freeSegmentCount - emptySlab.segmentCount <= maxSpareSegments) return;
+    this.slabs = this.slabs.filter((slab) => slab !== emptySlab);
+    this.slabSegmentCount -= emptySlab.segmentCount;
+    this.freeSegmentCount -= emptySlab.segmentCount;
   }
 }

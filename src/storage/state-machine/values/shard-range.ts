@@ -5,11 +5,11 @@
  * A *place* is a key's position in that order. The empty place means the start as a lower bound, and the end as an
  * upper bound.
  */
-import { BackgroundWork, type BucketId, type Clock, emptyBytes } from '../../../base/index.js';
+import { BackgroundPacer, type BucketId, type Clock, emptyBytes } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
-import { type Arc, dataKey, dataRange, ringPlaceAt, userKeyOfDataKey } from '../records/keys.js';
-import { PairCheck } from '../records/pair-check.js';
-import { pagesOf } from '../records/ranges.js';
+import { type Arc, dataKey, dataRange, ringPositionOffset, userKeyOfDataKey } from '../records/keys.js';
+import { PairVerifier } from '../records/pair-check.js';
+import { readIteratorPages } from '../records/ranges.js';
 import { decodeValue, valueIn } from '../records/stored-values.js';
 
 /** The range after `after`, up to and including `upTo`. The result has at most `maxBytes`, but at least one record. */
@@ -29,8 +29,8 @@ export type ShardRangeResult = {
 /** The fixed cost of a record, so that many small records take no more processor time than a few large ones. */
 const recordOverheadBytes = 128;
 /** The first engine key after a place. */
-const behind = (start: Buffer, place: Buffer): Buffer =>
-  Buffer.concat([start.subarray(0, ringPlaceAt), place, Buffer.alloc(1)]);
+const keyAfterPosition = (bucketStart: Buffer, position: Buffer): Buffer =>
+  Buffer.concat([bucketStart.subarray(0, ringPositionOffset), position, Buffer.alloc(1)]);
 
 /** Rejects with CORRUPT on damage. */
 export async function readShardRange(
@@ -41,26 +41,26 @@ export async function readShardRange(
   { after, upTo, maxBytes }: ShardRangeQuery,
 ): Promise<ShardRangeResult> {
   const range = dataRange(bucketId, arc.start, arc.end);
-  const start = dataKey(bucketId, 0, emptyBytes);
-  const gte = after.length === 0 ? range.gte : behind(start, after);
-  const lt = upTo.length === 0 ? range.lt : behind(start, upTo);
+  const bucketStart = dataKey(bucketId, 0, emptyBytes);
+  const gte = after.length === 0 ? range.gte : keyAfterPosition(bucketStart, after);
+  const lt = upTo.length === 0 ? range.lt : keyAfterPosition(bucketStart, upTo);
   const pairs: ShardRangePair[] = [];
   let bytes = 0;
-  let last = emptyBytes;
+  let lastPosition = emptyBytes;
   if (Buffer.compare(gte, lt) >= 0) return { pairs, upTo, bytes };
-  const check = new PairCheck(engine);
-  const work = new BackgroundWork(clock);
-  for await (const page of pagesOf([engine.iterate({ gte, lt })])) {
-    await check.check(page);
+  const pairVerifier = new PairVerifier(engine);
+  const pacer = new BackgroundPacer(clock);
+  for await (const page of readIteratorPages([engine.iterate({ gte, lt })])) {
+    await pairVerifier.verify(page);
     for (const [key, encoded] of page) {
       const size = key.length + encoded.length + recordOverheadBytes;
-      if (bytes + size > maxBytes && bytes > 0) return { pairs, upTo: last, bytes };
-      last = key.subarray(ringPlaceAt);
+      if (bytes + size > maxBytes && bytes > 0) return { pairs, upTo: lastPosition, bytes };
+      lastPosition = key.subarray(ringPositionOffset);
       bytes += size;
       const stored = decodeValue(encoded);
       pairs.push({ key: userKeyOfDataKey(key), value: valueIn(stored), expiresAtMs: stored.expiresAtMs });
     }
-    await work.rest();
+    await pacer.pace();
   }
   return { pairs, upTo, bytes };
 }

@@ -1,13 +1,13 @@
 /**
  * The in-memory table of user data: a write buffer for values that are not in the engine yet, and a cache of those that
- * are. It is a hash table (`KeySlots`) over memory segments (`ValueArena`), which hold keys and values as raw engine
+ * are. It is a hash table (`KeyHashIndex`) over memory segments (`ValueArena`), which hold keys and values as raw engine
  * bytes, not as objects.
  *
  * Invariants:
  * 1. If the table has a key, it has the newest value, or knows that the key was deleted.
  * 2. A mutation stays until `onWritten` reports that the engine has it. A deleted key is then dropped at once. Absence
  *    is not cached, because a snapshot may bring the key back without notifying the table.
- * 3. Unwritten mutations are collected in *gatherings* (`GatheredValues`), each key once, with its newest mutation. A
+ * 3. Unwritten mutations are collected in *gatherings* (`DirtyValueSet`), each key once, with its newest mutation. A
  *    record is in at most one gathering, and in none if the engine has it. An entry of the ordered index is written
  *    together with its value.
  *
@@ -24,7 +24,7 @@ import type { EvictionPolicy } from '../../../protocol/wire/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { itemOverheadBytes } from '../eviction/policies.js';
 import { hasChecksum, isRecordIntact, writeChecksum } from '../records/checksums.js';
-import { indexEntryOf, minHeadedBytes } from '../records/index-entries.js';
+import { indexEntryOf, minLargeValueBytes } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
   dataKeyBytes,
@@ -44,24 +44,24 @@ import {
   valueTrailerBytesAt,
   writeValue,
 } from '../records/stored-values.js';
-import { GatheredValues, type Writing, Written } from './gathered-values.js';
-import { KeptRecords } from './kept-records.js';
-import { KeySlots } from './key-slots.js';
-import { copyOf, RecordFlag, recordBytes, type Segment, ValueArena, wordOf } from './value-arena.js';
+import { type BatchWriteProgress, DirtyValueSet, WrittenFlag } from './gathered-values.js';
+import { RetainedRecords } from './kept-records.js';
+import { KeyHashIndex } from './key-slots.js';
+import { type ArenaSegment, copyOf, RecordFlag, recordBytes, ValueArena, wordOffsetOf } from './value-arena.js';
 
 /** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */
-const maxSorted = 2 ** 21;
-const noOrder = new Float64Array(0);
+const maxSortedRecords = 2 ** 21;
+const emptySortOrder = new Float64Array(0);
 
 export class ValueTable {
   private readonly arena: ValueArena;
-  private readonly keys: KeySlots;
+  private readonly keyIndex: KeyHashIndex;
   /** Absent while no bucket has a cache eviction policy. */
-  private kept: KeptRecords | undefined;
+  private retainedRecords: RetainedRecords | undefined;
   private readonly policyShare: number;
   /** The gatherings by number. Number 0 is unused. */
-  private readonly gatherings: (GatheredValues | undefined)[] = [undefined];
-  private readonly freeNumbers: number[] = [];
+  private readonly dirtySets: (DirtyValueSet | undefined)[] = [undefined];
+  private readonly freeDirtySetIds: number[] = [];
 
   /**
    * `ringOf` computes the ring position of a key that has no record yet. `policyBytes` is the heap budget for the cache
@@ -74,17 +74,17 @@ export class ValueTable {
   ) {
     this.policyShare = policyBytes >= cacheBytes ? 1 : policyBytes / cacheBytes;
     this.arena = new ValueArena(cacheBytes, {
-      onMoved: (from, to) => this.onMoved(from, to),
-      onForgotten: (reference) => this.onForgotten(reference),
-      hasPolicy: (bucketId) => this.kept?.has(bucketId) === true,
-      isKept: (reference) => this.kept?.holds(reference) === true,
+      onMoved: (oldRef, newRef) => this.onMoved(oldRef, newRef),
+      onEvicted: (recordRef) => this.onEvicted(recordRef),
+      hasPolicy: (bucketId) => this.retainedRecords?.has(bucketId) === true,
+      isRetained: (recordRef) => this.retainedRecords?.isRetained(recordRef) === true,
     });
-    this.keys = new KeySlots(this.arena, cacheBytes);
+    this.keyIndex = new KeyHashIndex(this.arena, cacheBytes);
   }
 
   /** The number of keys in the table. */
   get size(): number {
-    return this.keys.size;
+    return this.keyIndex.size;
   }
 
   /** The memory of the segments, without the hash table. */
@@ -98,7 +98,11 @@ export class ValueTable {
     readonly tableBytes: readonly number[];
     readonly policyItems: number;
   } {
-    return { spareBytes: this.arena.spareBytes, tableBytes: this.keys.tableBytes, policyItems: this.kept?.size ?? 0 };
+    return {
+      spareBytes: this.arena.spareBytes,
+      tableBytes: this.keyIndex.tableBytes,
+      policyItems: this.retainedRecords?.size ?? 0,
+    };
   }
 
   /** All of `overhead`, in bytes. */
@@ -108,174 +112,186 @@ export class ValueTable {
   }
 
   get longestProbe(): number {
-    return this.keys.longestProbe;
+    return this.keyIndex.longestProbe;
   }
 
   /**
    * The number of mutations that are not in the engine yet. A key that was mutated again while it was being written
    * counts once.
    */
-  get unwritten(): number {
+  get unwrittenCount(): number {
     let count = 0;
-    for (const gathered of this.gatherings) {
-      for (const reference of gathered?.references ?? []) if (reference !== 0) count++;
+    for (const dirtySet of this.dirtySets) {
+      for (const recordRef of dirtySet?.recordRefs ?? []) if (recordRef !== 0) count++;
     }
     return count;
   }
 
   /** Begins a gathering; it ends with `onWritten`. */
-  gathering(): GatheredValues {
-    const number = this.freeNumbers.pop() ?? this.gatherings.length;
-    const gathered = new GatheredValues(number);
-    this.gatherings[number] = gathered;
-    return gathered;
+  newDirtySet(): DirtyValueSet {
+    const dirtySetId = this.freeDirtySetIds.pop() ?? this.dirtySets.length;
+    const dirtySet = new DirtyValueSet(dirtySetId);
+    this.dirtySets[dirtySetId] = dirtySet;
+    return dirtySet;
   }
 
   resize(cacheBytes: number): void {
     this.arena.resize(cacheBytes);
-    this.kept?.fit();
+    this.retainedRecords?.shrinkToCapacity();
   }
 
-  /** See `ValueArena.useShares`. */
-  useShares(shares: ReadonlyMap<BucketId, number>): void {
-    this.arena.useShares(shares);
-    this.kept?.fit();
+  /** See `ValueArena.setShares`. */
+  setShares(shares: ReadonlyMap<BucketId, number>): void {
+    this.arena.setShares(shares);
+    this.retainedRecords?.shrinkToCapacity();
   }
 
   /** Sets the eviction policies of buckets that have their own share of the cache. */
-  usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
-    if (policies.size > 0) this.kept ??= new KeptRecords(this.arena, this.policyShare);
-    this.kept?.usePolicies(policies);
-    if (policies.size === 0) this.kept = undefined;
+  setPolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
+    if (policies.size > 0) this.retainedRecords ??= new RetainedRecords(this.arena, this.policyShare);
+    this.retainedRecords?.setPolicies(policies);
+    if (policies.size === 0) this.retainedRecords = undefined;
   }
 
   /** The reference of the key's record, or 0 if there is none. */
   find(bucketId: BucketId, key: Buffer): number {
-    return this.keys.find(bucketId, key);
+    return this.keyIndex.find(bucketId, key);
   }
 
   findDataKey(dataKey: Buffer): number {
     return this.find(bucketOfDataKey(dataKey), userKeyOfDataKey(dataKey));
   }
 
-  isDeleted(reference: number): boolean {
-    return this.arena.segmentOf(reference).has(wordOf(reference), RecordFlag.Deleted);
+  isDeleted(recordRef: number): boolean {
+    return this.arena.segmentOf(recordRef).hasFlag(wordOffsetOf(recordRef), RecordFlag.Deleted);
   }
 
-  expiresAtMs(reference: number): number {
-    const segment = this.arena.segmentOf(reference);
-    return expiryOfValueAt(segment.bytes, segment.valueAt(wordOf(reference)));
+  expiresAtMs(recordRef: number): number {
+    const segment = this.arena.segmentOf(recordRef);
+    return expiryOfValueAt(segment.bytes, segment.valueOffset(wordOffsetOf(recordRef)));
   }
 
-  revision(reference: number): number {
-    const segment = this.arena.segmentOf(reference);
-    return revisionOfValueAt(segment.bytes, segment.valueAt(wordOf(reference)));
+  revision(recordRef: number): number {
+    const segment = this.arena.segmentOf(recordRef);
+    return revisionOfValueAt(segment.bytes, segment.valueOffset(wordOffsetOf(recordRef)));
   }
 
   /** The size of the value as it is stored in the engine. */
-  storedBytes(reference: number): number {
-    return this.arena.segmentOf(reference).encodedBytes(wordOf(reference));
+  storedBytes(recordRef: number): number {
+    return this.arena.segmentOf(recordRef).encodedBytes(wordOffsetOf(recordRef));
   }
 
   /** The size of the user's bytes. */
-  valueBytes(reference: number): number {
-    const segment = this.arena.segmentOf(reference);
-    const at = segment.valueAt(wordOf(reference));
-    const around = valueHeaderBytesAt(segment.bytes, at) + valueTrailerBytesAt(segment.bytes, at);
-    return segment.encodedBytes(wordOf(reference)) - around;
+  valueBytes(recordRef: number): number {
+    const segment = this.arena.segmentOf(recordRef);
+    const offset = segment.valueOffset(wordOffsetOf(recordRef));
+    const framingBytes = valueHeaderBytesAt(segment.bytes, offset) + valueTrailerBytesAt(segment.bytes, offset);
+    return segment.encodedBytes(wordOffsetOf(recordRef)) - framingBytes;
   }
 
   /** Returns a copy of the user's bytes. */
-  value(reference: number): Buffer {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    const at = segment.valueAt(word);
-    const end = at + segment.encodedBytes(word) - valueTrailerBytesAt(segment.bytes, at);
-    return copyOf(segment.bytes, at + valueHeaderBytesAt(segment.bytes, at), end);
+  value(recordRef: number): Buffer {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    const offset = segment.valueOffset(wordOffset);
+    const end = offset + segment.encodedBytes(wordOffset) - valueTrailerBytesAt(segment.bytes, offset);
+    return copyOf(segment.bytes, offset + valueHeaderBytesAt(segment.bytes, offset), end);
   }
 
   /**
    * Verifies the record's checksum, and drops a damaged record. If the record was not in the engine yet, an assertion
    * stops the node.
    */
-  isIntact(reference: number): boolean {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    const at = segment.valueAt(word);
-    if (isRecordIntact(segment.bytes, segment.keyAt(word), at, at + segment.encodedBytes(word))) return true;
-    assert(!this.isUnwritten(reference), 'an unflushed record in memory must be intact');
-    this.drop(reference);
+  isIntact(recordRef: number): boolean {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    const offset = segment.valueOffset(wordOffset);
+    if (isRecordIntact(segment.bytes, segment.keyOffset(wordOffset), offset, offset + segment.encodedBytes(wordOffset)))
+      return true;
+    assert(!this.isUnwritten(recordRef), 'an unflushed record in memory must be intact');
+    this.drop(recordRef);
     return false;
   }
 
   /** Whether the given copy is still current, judged by revision, length and checksum. */
-  isStill(reference: number, { revision, encoded }: StoredValue): boolean {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
+  isCurrentCopy(recordRef: number, { revision, encoded }: StoredValue): boolean {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
     const { length } = encoded;
-    if (segment.has(word, RecordFlag.Deleted) || segment.encodedBytes(word) !== length) return false;
-    const at = segment.valueAt(word);
-    if (!hasChecksum(encoded) || revisionOfValueAt(segment.bytes, at) !== revision) return false;
-    return u32At(segment.bytes, at + length - checksumBytes) === u32At(encoded, length - checksumBytes);
+    if (segment.hasFlag(wordOffset, RecordFlag.Deleted) || segment.encodedBytes(wordOffset) !== length) return false;
+    const offset = segment.valueOffset(wordOffset);
+    if (!hasChecksum(encoded) || revisionOfValueAt(segment.bytes, offset) !== revision) return false;
+    return u32At(segment.bytes, offset + length - checksumBytes) === u32At(encoded, length - checksumBytes);
   }
 
   /** Returns a copy of the stored value. */
-  stored(reference: number): StoredValue {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    const at = segment.valueAt(word);
+  storedValue(recordRef: number): StoredValue {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    const offset = segment.valueOffset(wordOffset);
     return {
-      revision: revisionOfValueAt(segment.bytes, at),
-      expiresAtMs: expiryOfValueAt(segment.bytes, at),
-      encoded: copyOf(segment.bytes, at, at + segment.encodedBytes(word)),
+      revision: revisionOfValueAt(segment.bytes, offset),
+      expiresAtMs: expiryOfValueAt(segment.bytes, offset),
+      encoded: copyOf(segment.bytes, offset, offset + segment.encodedBytes(wordOffset)),
     };
   }
 
   /** Notes a read of the record, which keeps it cached longer. */
-  use(reference: number): void {
-    if (this.kept?.note(reference, true) === true) return;
-    this.arena.segmentOf(reference).set(wordOf(reference), RecordFlag.Used);
+  markUsed(recordRef: number): void {
+    if (this.retainedRecords?.recordAccess(recordRef, true) === true) return;
+    this.arena.segmentOf(recordRef).setFlag(wordOffsetOf(recordRef), RecordFlag.Used);
   }
 
   /**
-   * Writes a key's value. `reference` is the result of `find` for the key. `isAdded` means that the ordered index may
-   * lack the key, and `isChecked` that the value gets a checksum. `versions` is its encoded history. `replacedBytes` is
+   * Writes a key's value. `recordRef` is the result of `find` for the key. `isAdded` means that the ordered index may
+   * lack the key, and `withChecksum` that the value gets a checksum. `versions` is its encoded history. `replacedBytes` is
    * the size of the key's value in the engine, if the caller knows it.
    */
   put(
-    into: GatheredValues,
-    reference: number,
+    dirtySet: DirtyValueSet,
+    recordRef: number,
     bucketId: BucketId,
     key: Buffer,
     revision: number,
     expiresAtMs: number,
     value: Buffer,
     isAdded = false,
-    isChecked = false,
+    withChecksum = false,
     versions: Buffer = emptyBytes,
     replacedBytes = Number.POSITIVE_INFINITY,
   ): void {
-    this.writeBefore(reference);
+    this.copyBeforeChange(recordRef);
     // The ordered index may have the head of the value that this one replaces.
     const mayHaveHead =
-      (reference === 0 || this.isDeleted(reference) ? replacedBytes : this.storedBytes(reference)) >= minHeadedBytes;
-    const to = this.place(reference, bucketId, key, encodedValueBytes(expiresAtMs, value, isChecked, versions));
-    const segment = this.arena.segmentOf(to);
-    const at = segment.valueAt(wordOf(to));
-    writeValue(segment.bytes, at, revision, expiresAtMs, value, isChecked, versions);
-    if (isChecked) writeChecksum(segment.bytes, segment.keyAt(wordOf(to)), at + segment.encodedBytes(wordOf(to)));
-    segment.unset(wordOf(to), RecordFlag.Deleted);
-    this.gather(to, into);
-    if (isAdded || mayHaveHead) segment.set(wordOf(to), RecordFlag.Added);
-    if (isAdded) into.added++;
+      (recordRef === 0 || this.isDeleted(recordRef) ? replacedBytes : this.storedBytes(recordRef)) >=
+      minLargeValueBytes;
+    const newRef = this.allocateRecord(
+      recordRef,
+      bucketId,
+      key,
+      encodedValueBytes(expiresAtMs, value, withChecksum, versions),
+    );
+    const segment = this.arena.segmentOf(newRef);
+    const offset = segment.valueOffset(wordOffsetOf(newRef));
+    writeValue(segment.bytes, offset, revision, expiresAtMs, value, withChecksum, versions);
+    if (withChecksum)
+      writeChecksum(
+        segment.bytes,
+        segment.keyOffset(wordOffsetOf(newRef)),
+        offset + segment.encodedBytes(wordOffsetOf(newRef)),
+      );
+    segment.clearFlag(wordOffsetOf(newRef), RecordFlag.Deleted);
+    this.markDirty(newRef, dirtySet);
+    if (isAdded || mayHaveHead) segment.setFlag(wordOffsetOf(newRef), RecordFlag.Added);
+    if (isAdded) dirtySet.addedKeyCount++;
   }
 
-  /** Deletes a key. `reference` is the result of `find` for the key. */
-  delete(into: GatheredValues, reference: number, bucketId: BucketId, key: Buffer): void {
-    this.writeBefore(reference);
-    const to = reference === 0 ? this.place(0, bucketId, key, 0) : reference;
-    this.arena.segmentOf(to).set(wordOf(to), RecordFlag.Deleted);
-    this.gather(to, into);
+  /** Deletes a key. `recordRef` is the result of `find` for the key. */
+  delete(dirtySet: DirtyValueSet, recordRef: number, bucketId: BucketId, key: Buffer): void {
+    this.copyBeforeChange(recordRef);
+    const newRef = recordRef === 0 ? this.allocateRecord(0, bucketId, key, 0) : recordRef;
+    this.arena.segmentOf(newRef).setFlag(wordOffsetOf(newRef), RecordFlag.Deleted);
+    this.markDirty(newRef, dirtySet);
   }
 
   /** Caches a value that was read from the engine, unless the table already has the key. */
@@ -283,191 +299,201 @@ export class ValueTable {
     const bucketId = bucketOfDataKey(dataKey);
     if (!this.arena.hasSpaceFor(bucketId, recordBytes(dataKey.length, encoded.length))) return;
     if (this.findDataKey(dataKey) !== 0) return;
-    const to = this.add(bucketId, ringOfDataKey(dataKey), userKeyOfDataKey(dataKey), encoded.length);
-    const segment = this.arena.segmentOf(to);
-    segment.bytes.set(encoded, segment.valueAt(wordOf(to)));
+    const newRef = this.add(bucketId, ringOfDataKey(dataKey), userKeyOfDataKey(dataKey), encoded.length);
+    const segment = this.arena.segmentOf(newRef);
+    segment.bytes.set(encoded, segment.valueOffset(wordOffsetOf(newRef)));
   }
 
   /** Drops a key that is being deleted from the engine. An unwritten mutation of the key stays. */
-  forget(dataKey: Buffer): void {
-    const reference = this.findDataKey(dataKey);
-    if (reference !== 0 && !this.isUnwritten(reference)) this.drop(reference);
+  invalidate(dataKey: Buffer): void {
+    const recordRef = this.findDataKey(dataKey);
+    if (recordRef !== 0 && !this.isUnwritten(recordRef)) this.drop(recordRef);
   }
 
   /** Returns the record to write the key's value into. The old record is reused if it has the same length. */
-  private place(reference: number, bucketId: BucketId, key: Buffer, encodedBytes: number): number {
-    if (reference === 0) return this.add(bucketId, this.ringOf(key), key, encodedBytes);
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    if (segment.encodedBytes(word) === encodedBytes) {
-      if (this.kept?.note(reference, false) !== true) segment.set(word, RecordFlag.Used);
-      return reference;
+  private allocateRecord(recordRef: number, bucketId: BucketId, key: Buffer, encodedBytes: number): number {
+    if (recordRef === 0) return this.add(bucketId, this.ringOf(key), key, encodedBytes);
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    if (segment.encodedBytes(wordOffset) === encodedBytes) {
+      if (this.retainedRecords?.recordAccess(recordRef, false) !== true) segment.setFlag(wordOffset, RecordFlag.Used);
+      return recordRef;
     }
-    const ring = this.ringOfRecord(reference);
+    const ringPosition = this.ringOfRecord(recordRef);
     // The need for an index entry belongs to the key, so the flag carries over to the new record.
-    const isAdded = segment.has(word, RecordFlag.Added);
-    this.drop(reference);
-    const to = this.add(bucketId, ring, key, encodedBytes);
-    if (isAdded) this.arena.segmentOf(to).set(wordOf(to), RecordFlag.Added);
-    return to;
+    const isAdded = segment.hasFlag(wordOffset, RecordFlag.Added);
+    this.drop(recordRef);
+    const newRef = this.add(bucketId, ringPosition, key, encodedBytes);
+    if (isAdded) this.arena.segmentOf(newRef).setFlag(wordOffsetOf(newRef), RecordFlag.Added);
+    return newRef;
   }
 
   /** Adds a record with its key. The caller writes the value. */
-  private add(bucketId: BucketId, ring: number, key: Buffer, encodedBytes: number): number {
+  private add(bucketId: BucketId, ringPosition: number, key: Buffer, encodedBytes: number): number {
     const keyBytes = dataKeyBytes(key);
-    const to = this.arena.add(bucketId, recordBytes(keyBytes, encodedBytes));
-    const segment = this.arena.segmentOf(to);
-    segment.begin(wordOf(to), keyBytes, encodedBytes);
-    writeDataKey(segment.bytes, segment.keyAt(wordOf(to)), bucketId, ring, key);
-    this.keys.add(bucketId, key, to);
-    this.kept?.note(to, false);
-    return to;
+    const newRef = this.arena.add(bucketId, recordBytes(keyBytes, encodedBytes));
+    const segment = this.arena.segmentOf(newRef);
+    segment.initRecord(wordOffsetOf(newRef), keyBytes, encodedBytes);
+    writeDataKey(segment.bytes, segment.keyOffset(wordOffsetOf(newRef)), bucketId, ringPosition, key);
+    this.keyIndex.add(bucketId, key, newRef);
+    this.retainedRecords?.recordAccess(newRef, false);
+    return newRef;
   }
 
-  private gather(reference: number, into: GatheredValues): void {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    if (segment.gathering(word) === into.number) return;
-    assert(into.writing === undefined, 'cannot add to a batch that is being written');
-    this.takeOut(segment, word);
-    segment.setGathering(word, into.number, into.references.push(reference) - 1);
-    into.bytes += segment.recordBytes(word);
+  private markDirty(recordRef: number, dirtySet: DirtyValueSet): void {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    if (segment.dirtySetId(wordOffset) === dirtySet.id) return;
+    assert(dirtySet.writeProgress === undefined, 'cannot add to a batch that is being written');
+    this.removeFromDirtySet(segment, wordOffset);
+    segment.setDirtySet(wordOffset, dirtySet.id, dirtySet.recordRefs.push(recordRef) - 1);
+    dirtySet.bytes += segment.recordBytes(wordOffset);
   }
 
   /** Removes the record from its gathering, because that mutation is superseded. */
-  private takeOut(segment: Segment, word: number): void {
-    const number = segment.gathering(word);
-    if (number !== 0) this.gathered(number).references[segment.place(word)] = 0;
+  private removeFromDirtySet(segment: ArenaSegment, wordOffset: number): void {
+    const dirtySetId = segment.dirtySetId(wordOffset);
+    if (dirtySetId !== 0) this.dirtySetById(dirtySetId).recordRefs[segment.dirtyIndex(wordOffset)] = 0;
   }
 
-  private gathered(number: number): GatheredValues {
-    const gathered = this.gatherings[number];
-    assert(gathered !== undefined, 'the record must belong to an unfinished batch');
-    return gathered;
+  private dirtySetById(dirtySetId: number): DirtyValueSet {
+    const dirtySet = this.dirtySets[dirtySetId];
+    assert(dirtySet !== undefined, 'the record must belong to an unfinished batch');
+    return dirtySet;
   }
 
-  private isUnwritten(reference: number): boolean {
-    return this.arena.segmentOf(reference).gathering(wordOf(reference)) !== 0;
+  private isUnwritten(recordRef: number): boolean {
+    return this.arena.segmentOf(recordRef).dirtySetId(wordOffsetOf(recordRef)) !== 0;
   }
 
   /** Starts copying the gathering, as it is now, into the batch. Later mutations must go into another gathering. */
-  beginWriting(gathered: GatheredValues, batch: EngineBatch, featureLevel: number): void {
-    const written = new Uint8Array(gathered.references.length);
-    gathered.writing = { batch, featureLevel, written, order: noOrder, next: 0 };
+  beginWriting(dirtySet: DirtyValueSet, batch: EngineBatch, featureLevel: number): void {
+    const writtenFlags = new Uint8Array(dirtySet.recordRefs.length);
+    dirtySet.writeProgress = { batch, featureLevel, writtenFlags, sortOrder: emptySortOrder, nextIndex: 0 };
   }
 
   /** Puts up to `count` more records into the batch, and returns the unused part of `count`. */
-  write(gathered: GatheredValues, count: number): number {
-    const { references, writing } = gathered;
-    assert(writing !== undefined, 'the write of the batch must have begun');
-    const begin = writing.next;
-    const end = Math.min(references.length, begin + count);
-    for (; writing.next < end; writing.next++) {
-      const at = writing.next % maxSorted;
-      const start = writing.next - at;
-      if (at === 0) writing.order = this.inOrder(references, start);
-      this.writeValue(gathered, writing, start + ((writing.order[at] as number) % maxSorted));
+  write(dirtySet: DirtyValueSet, count: number): number {
+    const { recordRefs, writeProgress } = dirtySet;
+    assert(writeProgress !== undefined, 'the write of the batch must have begun');
+    const startIndex = writeProgress.nextIndex;
+    const endIndex = Math.min(recordRefs.length, startIndex + count);
+    for (; writeProgress.nextIndex < endIndex; writeProgress.nextIndex++) {
+      const sortIndex = writeProgress.nextIndex % maxSortedRecords;
+      const start = writeProgress.nextIndex - sortIndex;
+      if (sortIndex === 0) writeProgress.sortOrder = this.sortByRing(recordRefs, start);
+      this.writeValue(
+        dirtySet,
+        writeProgress,
+        start + ((writeProgress.sortOrder[sortIndex] as number) % maxSortedRecords),
+      );
     }
-    for (let place = begin; place < end; place++) this.writeEntry(gathered, writing, place);
-    return count - (end - begin);
+    for (let recordIndex = startIndex; recordIndex < endIndex; recordIndex++)
+      this.writeIndexEntry(dirtySet, writeProgress, recordIndex);
+    return count - (endIndex - startIndex);
   }
 
-  private inOrder(references: readonly number[], start: number): Float64Array {
-    const order = new Float64Array(Math.min(maxSorted, references.length - start));
-    for (let at = 0; at < order.length; at++) {
-      order[at] = this.ringOfRecord(references[start + at] as number) * maxSorted + at;
+  private sortByRing(recordRefs: readonly number[], start: number): Float64Array {
+    const sortOrder = new Float64Array(Math.min(maxSortedRecords, recordRefs.length - start));
+    for (let i = 0; i < sortOrder.length; i++) {
+      sortOrder[i] = this.ringOfRecord(recordRefs[start + i] as number) * maxSortedRecords + i;
     }
-    return order.sort();
+    return sortOrder.sort();
   }
 
   /** Returns the record's reference and marks the part as written, or returns 0 if that part needs no writing. */
-  private claim({ references }: GatheredValues, { written }: Writing, place: number, part: number): number {
-    const flags = written[place] as number;
-    written[place] = flags | part;
-    return (flags & part) === 0 ? (references[place] as number) : 0;
+  private claimWrite(
+    { recordRefs }: DirtyValueSet,
+    { writtenFlags }: BatchWriteProgress,
+    recordIndex: number,
+    flag: number,
+  ): number {
+    const flags = writtenFlags[recordIndex] as number;
+    writtenFlags[recordIndex] = flags | flag;
+    return (flags & flag) === 0 ? (recordRefs[recordIndex] as number) : 0;
   }
 
-  private writeValue(gathered: GatheredValues, writing: Writing, place: number): void {
-    const reference = this.claim(gathered, writing, place, Written.Value);
-    if (reference === 0) return;
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    if (segment.has(word, RecordFlag.Deleted)) writing.batch.delete(segment.dataKey(word));
-    else writing.batch.put(segment.dataKey(word), segment.encoded(word));
+  private writeValue(dirtySet: DirtyValueSet, progress: BatchWriteProgress, recordIndex: number): void {
+    const recordRef = this.claimWrite(dirtySet, progress, recordIndex, WrittenFlag.Value);
+    if (recordRef === 0) return;
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    if (segment.hasFlag(wordOffset, RecordFlag.Deleted)) progress.batch.delete(segment.dataKey(wordOffset));
+    else progress.batch.put(segment.dataKey(wordOffset), segment.encoded(wordOffset));
   }
 
   /** Puts or deletes the record's entry in the ordered index, if it may have changed. */
-  private writeEntry(gathered: GatheredValues, writing: Writing, place: number): void {
-    const reference = this.claim(gathered, writing, place, Written.Entry);
-    if (reference === 0) return;
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    const bytes = segment.encodedBytes(word);
-    if (!segment.has(word, RecordFlag.Deleted | RecordFlag.Added) && bytes < minHeadedBytes) return;
-    const { batch, featureLevel } = writing;
-    const key = transientIndexKeyOf(segment.bytes, segment.keyAt(word), segment.keyBytes(word));
-    if (segment.has(word, RecordFlag.Deleted)) batch.delete(key);
-    else batch.put(key, indexEntryOf(segment.bytes, featureLevel, segment.valueAt(word), bytes));
-    segment.unset(word, RecordFlag.Added);
+  private writeIndexEntry(dirtySet: DirtyValueSet, progress: BatchWriteProgress, recordIndex: number): void {
+    const recordRef = this.claimWrite(dirtySet, progress, recordIndex, WrittenFlag.Entry);
+    if (recordRef === 0) return;
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    const bytes = segment.encodedBytes(wordOffset);
+    if (!segment.hasFlag(wordOffset, RecordFlag.Deleted | RecordFlag.Added) && bytes < minLargeValueBytes) return;
+    const { batch, featureLevel } = progress;
+    const key = transientIndexKeyOf(segment.bytes, segment.keyOffset(wordOffset), segment.keyBytes(wordOffset));
+    if (segment.hasFlag(wordOffset, RecordFlag.Deleted)) batch.delete(key);
+    else batch.put(key, indexEntryOf(segment.bytes, featureLevel, segment.valueOffset(wordOffset), bytes));
+    segment.clearFlag(wordOffset, RecordFlag.Added);
   }
 
   /** Called before a record changes. If its gathering is being written, the record is first copied into the batch. */
-  private writeBefore(reference: number): void {
-    if (reference === 0) return;
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    const number = segment.gathering(word);
-    if (number === 0) return;
-    const gathered = this.gathered(number);
-    if (gathered.writing === undefined) return;
-    this.writeValue(gathered, gathered.writing, segment.place(word));
-    this.writeEntry(gathered, gathered.writing, segment.place(word));
+  private copyBeforeChange(recordRef: number): void {
+    if (recordRef === 0) return;
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    const dirtySetId = segment.dirtySetId(wordOffset);
+    if (dirtySetId === 0) return;
+    const dirtySet = this.dirtySetById(dirtySetId);
+    if (dirtySet.writeProgress === undefined) return;
+    this.writeValue(dirtySet, dirtySet.writeProgress, segment.dirtyIndex(wordOffset));
+    this.writeIndexEntry(dirtySet, dirtySet.writeProgress, segment.dirtyIndex(wordOffset));
   }
 
-  private ringOfRecord(reference: number): number {
-    if (reference === 0) return 0;
-    const segment = this.arena.segmentOf(reference);
-    return ringOfDataKey(segment.bytes, segment.keyAt(wordOf(reference)));
+  private ringOfRecord(recordRef: number): number {
+    if (recordRef === 0) return 0;
+    const segment = this.arena.segmentOf(recordRef);
+    return ringOfDataKey(segment.bytes, segment.keyOffset(wordOffsetOf(recordRef)));
   }
 
   /** Called once the engine has the batch that these gatherings were written to. */
-  onWritten(written: readonly GatheredValues[]): void {
-    for (const { references, number } of written) {
+  onWritten(writtenSets: readonly DirtyValueSet[]): void {
+    for (const { recordRefs, id } of writtenSets) {
       // Records that were mutated again meanwhile have left this gathering.
-      for (const reference of references) if (reference !== 0) this.noteWritten(reference);
-      this.gatherings[number] = undefined;
-      this.freeNumbers.push(number);
+      for (const recordRef of recordRefs) if (recordRef !== 0) this.markClean(recordRef);
+      this.dirtySets[id] = undefined;
+      this.freeDirtySetIds.push(id);
     }
     this.arena.trim();
   }
 
-  private noteWritten(reference: number): void {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    segment.setGathering(word, 0, 0);
-    if (segment.has(word, RecordFlag.Deleted)) this.drop(reference);
+  private markClean(recordRef: number): void {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    segment.setDirtySet(wordOffset, 0, 0);
+    if (segment.hasFlag(wordOffset, RecordFlag.Deleted)) this.drop(recordRef);
   }
 
   /** Takes the record out of the table, and out of its gathering. */
-  private drop(reference: number): void {
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    segment.set(word, RecordFlag.Superseded);
-    this.takeOut(segment, word);
-    this.keys.remove(reference);
-    this.kept?.onDropped(reference);
+  private drop(recordRef: number): void {
+    const segment = this.arena.segmentOf(recordRef);
+    const wordOffset = wordOffsetOf(recordRef);
+    segment.setFlag(wordOffset, RecordFlag.Superseded);
+    this.removeFromDirtySet(segment, wordOffset);
+    this.keyIndex.remove(recordRef);
+    this.retainedRecords?.onDropped(recordRef);
   }
 
-  private onMoved(from: number, to: number): void {
-    this.keys.move(from, to);
-    this.kept?.onMoved(from, to);
-    const segment = this.arena.segmentOf(to);
-    const number = segment.gathering(wordOf(to));
-    if (number !== 0) this.gathered(number).references[segment.place(wordOf(to))] = to;
+  private onMoved(oldRef: number, newRef: number): void {
+    this.keyIndex.move(oldRef, newRef);
+    this.retainedRecords?.onMoved(oldRef, newRef);
+    const segment = this.arena.segmentOf(newRef);
+    const dirtySetId = segment.dirtySetId(wordOffsetOf(newRef));
+    if (dirtySetId !== 0) this.dirtySetById(dirtySetId).recordRefs[segment.dirtyIndex(wordOffsetOf(newRef))] = newRef;
   }
 
-  private onForgotten(reference: number): void {
-    if (this.arena.segmentOf(reference).has(wordOf(reference), RecordFlag.Superseded)) return;
-    this.keys.remove(reference);
+  private onEvicted(recordRef: number): void {
+    if (this.arena.segmentOf(recordRef).hasFlag(wordOffsetOf(recordRef), RecordFlag.Superseded)) return;
+    this.keyIndex.remove(recordRef);
   }
 }

@@ -1,7 +1,7 @@
 /** Reads of a key's history. */
 
 import { encodeVersions, KeyChange, type Version } from '../../../protocol/wire/index.js';
-import { newestIn } from '../records/ordered-versions.js';
+import { newestVersionIn } from '../records/ordered-versions.js';
 import { isLive, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { isRemoved, versionsOf } from '../records/versions.js';
 
@@ -19,20 +19,26 @@ export type VersionSelection =
 /** The size of a version in a response, besides its value. */
 const versionOverheadBytes = 32;
 
-type Shown = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
+type VersionReadResult =
+  | { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number }
+  | undefined;
 
 /**
  * Returns the value, or a list of versions in the format of `encodeVersions`. Undefined if there is no such value or
  * history.
  */
-export function shownVersions(stored: StoredValue | undefined, nowMs: number, asked: VersionSelection): Shown {
+export function selectVersions(
+  stored: StoredValue | undefined,
+  nowMs: number,
+  selection: VersionSelection,
+): VersionReadResult {
   // An expired value without history leaves nothing to read.
   if (stored === undefined || (!isLive(stored, nowMs) && versionsIn(stored).length === 0)) return undefined;
-  if ('revision' in asked) return valueOfRevision(stored, asked.revision);
-  if ('isLast' in asked) {
+  if ('revision' in selection) return valueOfRevision(stored, selection.revision);
+  if ('isLast' in selection) {
     if (!isLive(stored, nowMs) && !isRemoved(stored)) return undefined;
     return {
-      value: encodeVersions({ versions: [newestIn(stored)], more: false }),
+      value: encodeVersions({ versions: [newestVersionIn(stored)], more: false }),
       revision: stored.revision,
       expiresAtMs: isRemoved(stored) ? 0 : stored.expiresAtMs,
     };
@@ -41,18 +47,18 @@ export function shownVersions(stored: StoredValue | undefined, nowMs: number, as
   let bytes = 0;
   let more = false;
   for (const version of versionsOf(stored)) {
-    if (asked.upTo > 0 && version.revision > asked.upTo) continue;
+    if (selection.upTo > 0 && version.revision > selection.upTo) continue;
     bytes += version.value.length + versionOverheadBytes;
-    more = bytes > asked.maxBytes && versions.length > 0;
+    more = bytes > selection.maxBytes && versions.length > 0;
     if (more) break;
     versions.push(version);
   }
   return { value: encodeVersions({ versions, more }), revision: stored.revision, expiresAtMs: 0 };
 }
 
-function valueOfRevision(stored: StoredValue, wanted: number): Shown {
+function valueOfRevision(stored: StoredValue, requestedRevision: number): VersionReadResult {
   for (const { revision, kind, value } of versionsOf(stored)) {
-    if (revision !== wanted) continue;
+    if (revision !== requestedRevision) continue;
     return kind === KeyChange.Put ? { value, revision, expiresAtMs: 0 } : undefined;
   }
   return undefined;

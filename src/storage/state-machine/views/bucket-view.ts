@@ -25,14 +25,14 @@ import {
   userKeyOfDataKey,
   userKeyOfIndexKey,
 } from '../records/keys.js';
-import { checkKey } from '../records/pair-check.js';
+import { verifyKey } from '../records/pair-check.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { PinnedRecords } from '../records/pinned-records.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { LockedKey } from '../shards/transaction-table.js';
 import { AddedKeys } from '../values/added-keys.js';
-import type { PageReader, ScanCallback, ScanParts } from '../values/page.js';
+import type { PageReader, ScanCallback, ScanDeps } from '../values/page.js';
 import { type ScanQuery, scan } from '../values/scan.js';
 
 type ViewedShard = {
@@ -48,8 +48,8 @@ type ViewedShard = {
   readonly locks: readonly LockedKey[];
 };
 
-type Leased = { readonly revision: number; readonly lease: LeaseReference };
-type Found = { readonly key: Buffer; readonly revision: number; readonly shard: ViewedShard };
+type ViewedAttachment = { readonly revision: number; readonly lease: LeaseReference };
+type MaybeLeasedKey = { readonly key: Buffer; readonly revision: number; readonly shard: ViewedShard };
 
 const headOf = ({ revision, expiresAtMs, encoded }: StoredValue): ValueHead => ({
   revision,
@@ -65,22 +65,22 @@ const isSameHead = (head: ValueHead | undefined, entry: IndexEntry): boolean =>
 
 export class BucketView {
   private readonly shards: readonly ViewedShard[];
-  private readonly forward: PinnedIterator;
-  private readonly backward: PinnedIterator;
+  private readonly forwardIterator: PinnedIterator;
+  private readonly reverseIterator: PinnedIterator;
   private readonly records: PinnedRecords;
   /** The writes of decided transactions, by key. Null is a deletion. */
-  private readonly settled = new Map<string, StoredValue | null>();
+  private readonly settledWrites = new Map<string, StoredValue | null>();
   private readonly settledKeys = new AddedKeys();
   /** The heads in the current slice of the index, and the leases of the values that were read last. */
   private readonly heads = new Map<string, ValueHead>();
-  private readonly leases = new Map<string, Leased>();
+  private readonly leases = new Map<string, ViewedAttachment>();
   /** Serializes pages, which share the iterators. */
-  private reading = Promise.resolve();
-  private closing: Promise<void> | undefined;
+  private readQueue = Promise.resolve();
+  private closePromise: Promise<void> | undefined;
 
   /** The engine must have everything that the shards have applied. */
   constructor(
-    private readonly parts: ScanParts,
+    private readonly deps: ScanDeps,
     private readonly bucketId: BucketId,
     shards: readonly ShardState[],
     private readonly onClosed: () => void,
@@ -90,19 +90,19 @@ export class BucketView {
       arc,
       timeMs,
       revision,
-      orderedRevision: heads.of(bucketId)?.revision ?? 0,
+      orderedRevision: heads.headOf(bucketId)?.revision ?? 0,
       hasLeases: leases.size > 0,
       hasLegacyLeases: leases.legacy.keys.size > 0,
-      locks: [...transactions.locks].filter((locked) => locked.bucketId === bucketId),
+      locks: [...transactions.locks].filter((lockedKey) => lockedKey.bucketId === bucketId),
     }));
     const { gte, lt } = indexRange(bucketId, emptyBytes, undefined);
-    this.forward = new PinnedIterator(parts.engine, { gte, lt });
-    this.backward = new PinnedIterator(parts.engine, { gte, lt: keyAfter(lt), reverse: true });
-    this.records = new PinnedRecords(parts.engine);
+    this.forwardIterator = new PinnedIterator(deps.engine, { gte, lt });
+    this.reverseIterator = new PinnedIterator(deps.engine, { gte, lt: keyAfter(lt), reverse: true });
+    this.records = new PinnedRecords(deps.engine);
   }
 
   /** The attempts that have locked keys of the bucket, in base64. */
-  get locking(): readonly string[] {
+  get lockingAttempts(): readonly string[] {
     return [...new Set(this.shards.flatMap(({ locks }) => locks.map(({ lock }) => lock.attempt.toString('base64'))))];
   }
 
@@ -117,15 +117,18 @@ export class BucketView {
         const branch = branches.get(lock.attempt.toString('base64'));
         const plan = branch === undefined ? null : planOf(lock, branch);
         if (plan === null) continue;
-        const facts = { timeMs: shard.timeMs, revision: isOrderedKey(key) ? shard.orderedRevision : shard.revision };
-        this.settled.set(mapKey(key), settledValue({ ...plan, maxVersions: 1 }, undefined, facts) ?? null);
+        const shardTime = {
+          timeMs: shard.timeMs,
+          revision: isOrderedKey(key) ? shard.orderedRevision : shard.revision,
+        };
+        this.settledWrites.set(mapKey(key), settledValue({ ...plan, maxVersions: 1 }, undefined, shardTime) ?? null);
         this.settledKeys.add(this.bucketId, mapKey(key));
       }
     }
   }
 
-  private shardAt(ring: number): ViewedShard | undefined {
-    return this.shards.find(({ arc }) => isOnArc(ring, arc));
+  private shardAt(ringPosition: number): ViewedShard | undefined {
+    return this.shards.find(({ arc }) => isOnArc(ringPosition, arc));
   }
 
   /** Reads one page. Must not be called after `close`. */
@@ -133,38 +136,39 @@ export class BucketView {
     const reader: PageReader = {
       heads: {
         peek: (_, key) => {
-          const settled = this.settled.get(mapKey(key));
-          return settled && headOf(settled);
+          const settledWrite = this.settledWrites.get(mapKey(key));
+          return settledWrite && headOf(settledWrite);
         },
-        entries: (...asked) => this.verifyHeads(...asked),
+        readIndexEntries: (...args) => this.verifyHeads(...args),
       },
-      fetch: (dataKeys, found) => this.fetch(dataKeys, found),
-      knows: (_, key) => this.settled.has(mapKey(key)),
+      fetch: (dataKeys, callback) => this.fetch(dataKeys, callback),
+      isCached: (_, key) => this.settledWrites.has(mapKey(key)),
     };
-    const parts = { ...this.parts, reader, iterateIndex: (range: EngineRange) => this.iterateIndex(range) };
-    const own: ScanQuery = {
+    const deps = { ...this.deps, reader, iterateIndex: (range: EngineRange) => this.iterateIndex(range) };
+    const viewQuery: ScanQuery = {
       ...query,
       accept: (key) => this.shardAt(ringHash(key)) !== undefined && query.accept(key),
-      holding: (key) => this.leases.get(mapKey(key)),
+      attachmentOf: (key) => this.leases.get(mapKey(key)),
     };
     const read = (done: () => void): void =>
-      scan(parts, [this.settledKeys], this.bucketId, own, (error, page) => {
+      scan(deps, [this.settledKeys], this.bucketId, viewQuery, (error, page) => {
         this.heads.clear();
         this.leases.clear();
         done();
         callback(error, page);
       });
-    this.reading = this.reading.then(() => new Promise(read));
+    this.readQueue = this.readQueue.then(() => new Promise(read));
   }
 
   private iterateIndex({ gte, lt, reverse = false }: EngineRange): Pick<EngineIterator, 'next' | 'close'> {
-    const iterator = reverse ? this.backward : this.forward;
-    const rest = { gte, lt };
+    const iterator = reverse ? this.reverseIterator : this.forwardIterator;
+    const remainingRange = { gte, lt };
     const next: EngineIterator['next'] = (count, callback) => {
-      iterator.read(rest.gte, rest.lt, count).then(
+      iterator.read(remainingRange.gte, remainingRange.lt, count).then(
         (pairs) => {
-          const last = pairs.at(-1)?.[0];
-          if (last !== undefined) Object.assign(rest, reverse ? { lt: last } : { gte: keyAfter(last) });
+          const lastKey = pairs.at(-1)?.[0];
+          if (lastKey !== undefined)
+            Object.assign(remainingRange, reverse ? { lt: lastKey } : { gte: keyAfter(lastKey) });
           this.heads.clear();
           for (const [key, record] of pairs) {
             const entry = decodeIndexEntry(record);
@@ -182,57 +186,60 @@ export class BucketView {
    * An iterator does not verify what it returns, so a head counts only if a lookup still finds it. Otherwise the value
    * is read, as it is wherever the key may have a lease.
    */
-  private verifyHeads(...[keys, callback]: Parameters<PageReader['heads']['entries']>): void {
-    const verified = (entry: IndexEntry, at: number): IndexEntry => {
-      const { key } = keys[at] as (typeof keys)[number];
+  private verifyHeads(...[keys, callback]: Parameters<PageReader['heads']['readIndexEntries']>): void {
+    const verifyEntry = (entry: IndexEntry, i: number): IndexEntry => {
+      const { key } = keys[i] as (typeof keys)[number];
       const mayBeLeased = this.shardAt(ringHash(key))?.hasLeases === true;
       return !mayBeLeased && isSameHead(this.heads.get(mapKey(key)), entry) ? entry : 'unknown';
     };
-    this.parts.reader.heads.entries(keys, (entries) => callback(entries.map(verified)));
+    this.deps.reader.heads.readIndexEntries(keys, (entries) => callback(entries.map(verifyEntry)));
   }
 
   private fetch(...[dataKeys, callback]: Parameters<PageReader['fetch']>): void {
-    this.valuesOf(dataKeys).then(
+    this.readValues(dataKeys).then(
       (values) => callback(undefined, values, noDamage),
       (error: Error) => {
         // The replica may have been repaired since the capture, so only a read of its current state may report damage.
-        this.parts.reader.fetch(dataKeys, () => callback(error, [], noDamage), 0);
+        this.deps.reader.fetch(dataKeys, () => callback(error, [], noDamage), 0);
       },
     );
   }
 
-  private async valuesOf(dataKeys: readonly Buffer[]): Promise<readonly (StoredValue | undefined)[]> {
+  private async readValues(dataKeys: readonly Buffer[]): Promise<readonly (StoredValue | undefined)[]> {
     const records = await this.records.getMany(dataKeys);
     const values: (StoredValue | undefined)[] = [];
-    const mayBeLeased: Found[] = [];
-    for (const [at, dataKey] of dataKeys.entries()) {
+    const leaseCandidates: MaybeLeasedKey[] = [];
+    for (const [i, dataKey] of dataKeys.entries()) {
       const key = userKeyOfDataKey(dataKey);
-      const record = records[at];
-      const settled = this.settled.size === 0 ? undefined : this.settled.get(mapKey(key));
-      const value = settled === undefined ? record && decodeValue(record) : (settled ?? undefined);
+      const record = records[i];
+      const settledWrite = this.settledWrites.size === 0 ? undefined : this.settledWrites.get(mapKey(key));
+      const value = settledWrite === undefined ? record && decodeValue(record) : (settledWrite ?? undefined);
       values.push(value);
       // The write of a transaction detaches its key from a lease.
-      if (settled !== undefined) continue;
+      if (settledWrite !== undefined) continue;
       const shard = this.shardAt(ringOfDataKey(dataKey));
       // A damaged block may hide a key from an iterator.
-      if (value === undefined) await checkKey(this.parts.engine, dataKey);
-      else if (shard?.hasLeases === true) mayBeLeased.push({ key, revision: value.revision, shard });
+      if (value === undefined) await verifyKey(this.deps.engine, dataKey);
+      else if (shard?.hasLeases === true) leaseCandidates.push({ key, revision: value.revision, shard });
     }
     this.leases.clear();
-    await this.findLeases(mayBeLeased, false);
-    for (const found of mayBeLeased) if (found.shard.hasLegacyLeases) await this.findLeases([found], true);
+    await this.findLeases(leaseCandidates, false);
+    for (const candidate of leaseCandidates)
+      if (candidate.shard.hasLegacyLeases) await this.findLeases([candidate], true);
     return values;
   }
 
-  private async findLeases(keys: readonly Found[], isLegacy: boolean): Promise<void> {
+  private async findLeases(keys: readonly MaybeLeasedKey[], isLegacy: boolean): Promise<void> {
     const { bucketId } = this;
-    const recordKeys = keys.map((found) => attachedRecordKey(found.shard.shardId, { ...found, bucketId, isLegacy }));
-    for (const [at, record] of (await this.records.getMany(recordKeys)).entries()) {
-      const { key, revision, shard } = keys[at] as Found;
-      const attached = record && decodeAttachedKey(recordKeys[at] as Buffer, record);
+    const recordKeys = keys.map((candidate) =>
+      attachedRecordKey(candidate.shard.shardId, { ...candidate, bucketId, isLegacy }),
+    );
+    for (const [i, record] of (await this.records.getMany(recordKeys)).entries()) {
+      const { key, revision, shard } = keys[i] as MaybeLeasedKey;
+      const attachedKey = record && decodeAttachedKey(recordKeys[i] as Buffer, record);
       // A legacy record is stored under the revision alone, which another key may have too.
-      if (attached?.bucketId !== bucketId || !attached.key.equals(key)) continue;
-      const leaseKey = systemKey(shard.shardId, SystemKind.Leases, attached.leaseRevision);
+      if (attachedKey?.bucketId !== bucketId || !attachedKey.key.equals(key)) continue;
+      const leaseKey = systemKey(shard.shardId, SystemKind.Leases, attachedKey.leaseRevision);
       const [lease] = await this.records.getMany([leaseKey]);
       if (lease !== undefined) this.leases.set(mapKey(key), { revision, lease: decodeLeaseRecord(leaseKey, lease) });
     }
@@ -240,10 +247,10 @@ export class BucketView {
 
   /** Resolves once the pages that were requested are read, and the view no longer uses the engine. */
   close(): Promise<void> {
-    this.closing ??= this.reading.then(async () => {
-      await Promise.all([this.forward.close(), this.backward.close(), this.records.close()]);
+    this.closePromise ??= this.readQueue.then(async () => {
+      await Promise.all([this.forwardIterator.close(), this.reverseIterator.close(), this.records.close()]);
       this.onClosed();
     });
-    return this.closing;
+    return this.closePromise;
   }
 }

@@ -2,14 +2,14 @@
 import type { BucketId, ShardId } from '../../../base/index.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { ScanParts } from '../values/page.js';
+import type { ScanDeps } from '../values/page.js';
 import { BucketView } from './bucket-view.js';
 
 export class BucketViews {
   private readonly views = new Set<BucketView>();
 
   constructor(
-    private readonly parts: ScanParts,
+    private readonly deps: ScanDeps,
     private readonly pipeline: WritePipeline,
     private readonly shardOf: (shardId: ShardId) => ShardState,
   ) {}
@@ -22,7 +22,7 @@ export class BucketViews {
 
   /** The shards must have changed no key since `flush` was called. The caller must close the view. */
   open(bucketId: BucketId, shardIds: readonly ShardId[]): BucketView {
-    const view = new BucketView(this.parts, bucketId, shardIds.map(this.shardOf), () => this.views.delete(view));
+    const view = new BucketView(this.deps, bucketId, shardIds.map(this.shardOf), () => this.views.delete(view));
     this.views.add(view);
     return view;
   }

@@ -1,5 +1,5 @@
 /** The result of a benchmark run: the format that `kvctl bench -o json` prints and `--compare-to` reads. */
-import type { Interval, LatencyMs, Load, Measurements, Minutes } from '../../load-generator/index.js';
+import type { Interval, LatencyMs, LoadGenerator, Measurements, Minutes } from '../../load-generator/index.js';
 
 /** The format identifier. Change it when the meaning of a metric changes. */
 export const benchFormat = 'kvctl-bench-1';
@@ -8,7 +8,7 @@ export const benchFormat = 'kvctl-bench-1';
  * The settings that must match for two runs to be comparable. An open loop has `rate` and `maxInFlight`, a closed loop
  * `concurrency`.
  */
-export type Setting = Readonly<Record<string, string | number>>;
+export type BenchSettings = Readonly<Record<string, string | number>>;
 
 /** Reports whether an open-loop run sustained the requested rate. */
 export type RateResult = {
@@ -25,7 +25,7 @@ export type BenchResult = {
   readonly format: typeof benchFormat;
   readonly version: string;
   readonly date: string;
-  readonly setting: Setting;
+  readonly setting: BenchSettings;
   readonly isInterrupted: boolean;
   /** The length of the period in which responses counted towards throughput. */
   readonly seconds: number;
@@ -46,11 +46,11 @@ export type BenchResult = {
   readonly clientCpuCores: number;
 };
 
-export type RunFacts = {
+export type BenchRunInfo = {
   readonly version: string;
   readonly wallMs: number;
   readonly nowMs: number;
-  readonly setting: Setting;
+  readonly setting: BenchSettings;
   readonly isInterrupted: boolean;
   readonly clientCpuSeconds: number;
 };
@@ -61,12 +61,12 @@ export type RunFacts = {
  */
 const sustainedShare = 0.99;
 
-export function resultOf(measurements: Measurements, load: Load, facts: RunFacts): BenchResult {
-  const { version, wallMs, nowMs, setting, isInterrupted, clientCpuSeconds } = facts;
+export function buildResult(measurements: Measurements, load: LoadGenerator, runInfo: BenchRunInfo): BenchResult {
+  const { version, wallMs, nowMs, setting, isInterrupted, clientCpuSeconds } = runInfo;
   const { ok, failed, unknown, errors, intervals } = measurements;
   const seconds = measurements.seconds(nowMs);
   const perSecond = measurements.perSecond(nowMs);
-  const asked = setting.rate;
+  const requestedRate = setting.rate;
   const minutes = measurements.minutes();
   return {
     format: benchFormat,
@@ -81,8 +81,8 @@ export function resultOf(measurements: Measurements, load: Load, facts: RunFacts
     errors,
     perSecond,
     latencyMs: measurements.latencyMs(),
-    ...(typeof asked === 'number'
-      ? { sentLatencyMs: measurements.sentLatencyMs(), rate: rateResult(load, asked, perSecond, seconds) }
+    ...(typeof requestedRate === 'number'
+      ? { sentLatencyMs: measurements.sentLatencyMs(), rate: rateResult(load, requestedRate, perSecond, seconds) }
       : {}),
     ...(minutes === undefined ? {} : { minutes }),
     intervals,
@@ -90,8 +90,8 @@ export function resultOf(measurements: Measurements, load: Load, facts: RunFacts
   };
 }
 
-function rateResult(load: Load, asked: number, achieved: number, seconds: number): RateResult {
+function rateResult(load: LoadGenerator, requestedRate: number, achievedRate: number, seconds: number): RateResult {
   const { mostInFlight, mostWaiting, neverSent } = load;
-  const isKept = neverSent === 0 && achieved * seconds + 1 >= sustainedShare * asked * seconds;
-  return { asked, achieved, isKept, mostInFlight, mostWaiting, neverSent };
+  const isSustained = neverSent === 0 && achievedRate * seconds + 1 >= sustainedShare * requestedRate * seconds;
+  return { asked: requestedRate, achieved: achievedRate, isKept: isSustained, mostInFlight, mostWaiting, neverSent };
 }

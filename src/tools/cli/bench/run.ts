@@ -2,26 +2,26 @@
 import type { Clock } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
-import { LoadRun, type Pressure } from '../../load-generator/index.js';
+import { type LoadIntensity, LoadRun } from '../../load-generator/index.js';
 import type { Io } from '../../terminal/index.js';
 import { LiveView } from './live-view.js';
-import { type BenchResult, resultOf, type Setting } from './result.js';
-import { operationsOn, type Workload } from './workload.js';
+import { type BenchResult, type BenchSettings, buildResult } from './result.js';
+import { createOperation, type Workload } from './workload.js';
 
 export type BenchOptions = {
   readonly workload: Workload;
-  readonly pressure: Pressure;
+  readonly pressure: LoadIntensity;
   readonly seconds: number;
   readonly warmupSeconds: number;
   readonly isLive: boolean;
   readonly version: string;
 };
 
-export function settingOf({ workload, pressure, seconds, warmupSeconds }: BenchOptions): Setting {
+export function benchSettingsOf({ workload, pressure, seconds, warmupSeconds }: BenchOptions): BenchSettings {
   const { operation, bucket, valueBytes, keys, consistency } = workload;
-  const { type: loop, ...amount } = pressure;
-  const reads = operation === 'put' ? {} : { consistency };
-  return { loop, operation, bucket, ...amount, valueBytes, keys, ...reads, seconds, warmupSeconds };
+  const { type: loop, ...loadParameters } = pressure;
+  const readSettings = operation === 'put' ? {} : { consistency };
+  return { loop, operation, bucket, ...loadParameters, valueBytes, keys, ...readSettings, seconds, warmupSeconds };
 }
 
 const titleOf = ({ workload, pressure }: BenchOptions): string =>
@@ -34,17 +34,17 @@ export async function runBench(
   options: BenchOptions,
   { io, clock }: { readonly io: Io; readonly clock: Clock },
 ): Promise<BenchResult> {
-  const { workload, pressure, seconds, warmupSeconds } = options;
-  const run = new LoadRun({
+  const { workload, pressure: intensity, seconds, warmupSeconds } = options;
+  const loadRun = new LoadRun({
     clock,
-    pressure,
+    intensity,
     warmupSeconds,
     seconds,
-    operate: operationsOn(client, workload),
-    answerLimitMs: workload.timeoutMs,
+    operate: createOperation(client, workload),
+    responseTimeoutMs: workload.timeoutMs,
     signal: io.signal,
   });
-  const { startMs, endMs, measurements, load } = run;
+  const { startMs, endMs, measurements, load } = loadRun;
   const view = new LiveView(io, clock, () => {
     const nowMs = clock.nowMs();
     measurements.advance(nowMs);
@@ -52,16 +52,16 @@ export async function runBench(
   });
   if (options.isLive) view.start();
   try {
-    await run.run();
+    await loadRun.run();
   } finally {
     view.stop();
   }
-  return resultOf(measurements, load, {
+  return buildResult(measurements, load, {
     version: options.version,
     wallMs: clock.wallMs(),
     nowMs: clock.nowMs(),
-    setting: settingOf(options),
+    setting: benchSettingsOf(options),
     isInterrupted: io.signal.aborted,
-    clientCpuSeconds: run.clientWork.cpuSeconds,
+    clientCpuSeconds: loadRun.cpuUsage.cpuSeconds,
   });
 }

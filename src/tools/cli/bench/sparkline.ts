@@ -4,8 +4,8 @@ import { highest } from '../../../base/index.js';
 const bars = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 export function sparkline(values: readonly number[]): string {
-  const most = highest(values, 0);
+  const maxValue = highest(values, 0);
   return values
-    .map((value) => (value <= 0 ? ' ' : (bars[Math.max(0, Math.ceil((value / most) * bars.length) - 1)] ?? '')))
+    .map((value) => (value <= 0 ? ' ' : (bars[Math.max(0, Math.ceil((value / maxValue) * bars.length) - 1)] ?? '')))
     .join('');
 }

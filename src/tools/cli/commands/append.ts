@@ -1,11 +1,11 @@
 /** kvctl append: appends to a value without reading it first. */
 import { exitCodes, json, write } from '../../terminal/index.js';
-import { type Command, text } from '../frame/command.js';
+import { type CliCommand, stringArg } from '../frame/command.js';
 import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../parts/key-options.js';
-import { valueFor } from '../parts/key-writes.js';
-import { advisedWrite } from '../parts/without-majority.js';
+import { readValue } from '../parts/key-writes.js';
+import { withWriteAdvice } from '../parts/without-majority.js';
 
-export const append: Command = advisedWrite({
+export const append: CliCommand = withWriteAdvice({
   command: 'append <key> [value]',
   describe: 'Append to the value of a key (reads standard input if no value is given)',
   builder: (parser) =>
@@ -17,8 +17,8 @@ export const append: Command = advisedWrite({
       .option('keep-ttl', keepTtlOption)
       .example('$0 append log "one more line"', 'append to the value of log'),
   async run(context, args) {
-    const key = context.key(text(args, 'key'));
-    const value = await valueFor(context, args);
+    const key = context.parseKey(stringArg(args, 'key'));
+    const value = await readValue(context, args);
     const client = await context.connectKeys();
     const { bytes, revision } = await client.append(context.args.bucket, key, value, writeOptions(context, args));
     const { output } = context.args;

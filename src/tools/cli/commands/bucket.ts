@@ -1,5 +1,5 @@
 /** kvctl bucket: the subcommands, in help order. */
-import type { Group } from '../frame/command.js';
+import type { CommandGroup } from '../frame/command.js';
 import { config } from './bucket/config.js';
 import { create } from './bucket/create.js';
 import { index } from './bucket/index.js';
@@ -7,7 +7,7 @@ import { info } from './bucket/info.js';
 import { ls } from './bucket/ls.js';
 import { rm } from './bucket/rm.js';
 
-export const bucket: Group = {
+export const bucket: CommandGroup = {
   name: 'bucket',
   describe: 'Create, list, configure and delete buckets',
   commands: [ls, info, create, config, index, rm],

@@ -1,12 +1,12 @@
 /** kvctl cas: compare-and-swap on the value, the revision or the absence of a key. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes } from '../../terminal/index.js';
-import { type Command, flag, optionalText, text } from '../frame/command.js';
+import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../frame/command.js';
 import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten } from '../parts/key-writes.js';
-import { advisedWrite } from '../parts/without-majority.js';
+import { withWriteAdvice } from '../parts/without-majority.js';
 
-export const cas: Command = advisedWrite({
+export const cas: CliCommand = withWriteAdvice({
   command: 'cas <key> <value> [new]',
   describe: 'Compare and swap the value of a key: write only if the value or revision is as expected',
   builder: (parser) =>
@@ -26,32 +26,36 @@ export const cas: Command = advisedWrite({
       .example('$0 cas state busy --revision 7', 'write only if the revision is 7')
       .example('$0 cas lock me --absent --ttl 30s', 'a simple lock'),
   async run(context, args) {
-    const key = context.key(text(args, 'key'));
-    const byValue = optionalText(args, 'revision') === undefined && !flag(args, 'absent');
-    const replacement = optionalText(args, 'new');
-    if (byValue && replacement === undefined) {
+    const key = context.parseKey(stringArg(args, 'key'));
+    const comparesValue = optionalStringArg(args, 'revision') === undefined && !flagArg(args, 'absent');
+    const replacement = optionalStringArg(args, 'new');
+    if (comparesValue && replacement === undefined) {
       throw new RingraftError(
         'BAD_REQUEST',
         'cas requires the expected value and the new value, or the new value with --revision or --absent',
       );
     }
-    if (!byValue && replacement !== undefined) {
+    if (!comparesValue && replacement !== undefined) {
       throw new RingraftError('BAD_REQUEST', 'with --revision or --absent, cas takes only the key and the new value');
     }
-    const first = context.value(text(args, 'value'));
-    const value = replacement === undefined ? first : context.value(replacement);
-    const options = { ...writeOptions(context, args), ...(byValue ? { ifValue: first } : {}) };
+    const firstValue = context.parseValue(stringArg(args, 'value'));
+    const value = replacement === undefined ? firstValue : context.parseValue(replacement);
+    const options = { ...writeOptions(context, args), ...(comparesValue ? { ifValue: firstValue } : {}) };
     const client = await context.connectKeys();
     try {
-      const written = await client.put(context.args.bucket, key, value, options);
-      await reportWritten(context, key, written);
+      const writeResult = await client.put(context.args.bucket, key, value, options);
+      await reportWritten(context, key, writeResult);
       return exitCodes.ok;
     } catch (error) {
       if (!isRingraftError(error, 'CONFLICT')) throw error;
-      const found = Number(error.fields.revision ?? 0);
-      const state = byValue ? 'has another value' : flag(args, 'absent') ? 'already exists' : 'has changed';
-      const now = found === 0 ? 'does not exist' : `${state} (revision ${found})`;
-      throw new RingraftError('CONFLICT', `not written: the key ${now}`, { fields: error.fields, cause: error });
+      const currentRevision = Number(error.fields.revision ?? 0);
+      const conflictText = comparesValue
+        ? 'has another value'
+        : flagArg(args, 'absent')
+          ? 'already exists'
+          : 'has changed';
+      const stateText = currentRevision === 0 ? 'does not exist' : `${conflictText} (revision ${currentRevision})`;
+      throw new RingraftError('CONFLICT', `not written: the key ${stateText}`, { fields: error.fields, cause: error });
     }
   },
 });

@@ -2,38 +2,38 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseCount, shellWord } from '../../../base/text/index.js';
+import { parseCount, shellQuote } from '../../../base/text/index.js';
 import { exitCodes } from '../../terminal/index.js';
-import { type Command, flag, text } from '../frame/command.js';
+import { type CliCommand, flagArg, stringArg } from '../frame/command.js';
 import { makeOrders } from '../quickstart/orders.js';
 import { runTour } from '../quickstart/tour.js';
 
 const defaultRecords = 100_000;
 
-const config = {
+const demoConfig = {
   cluster: 'demo',
-  nodes: ['a', 'b', 'c'].map((zone, at) => ({ id: `n${at + 1}`, zone })),
-  buckets: ['default', 'orders'].map((name, at) => ({ name, id: at + 1 })),
+  nodes: ['a', 'b', 'c'].map((zone, index) => ({ id: `n${index + 1}`, zone })),
+  buckets: ['default', 'orders'].map((name, index) => ({ name, id: index + 1 })),
 };
 
 /**
  * Returns a signal that aborts on Ctrl-C, SIGTERM or SIGHUP. The last two would otherwise end this process and leave
  * its cluster running.
  */
-function terminationSignal(interrupted: AbortSignal): { readonly signal: AbortSignal; forget(): void } {
+function terminationSignal(interruptSignal: AbortSignal): { readonly signal: AbortSignal; removeListeners(): void } {
   const controller = new AbortController();
-  const end = (): void => controller.abort();
+  const abort = (): void => controller.abort();
   const signals = ['SIGTERM', 'SIGHUP'] as const;
-  for (const name of signals) process.on(name, end);
+  for (const name of signals) process.on(name, abort);
   return {
-    signal: AbortSignal.any([interrupted, controller.signal]),
-    forget() {
-      for (const name of signals) process.off(name, end);
+    signal: AbortSignal.any([interruptSignal, controller.signal]),
+    removeListeners() {
+      for (const name of signals) process.off(name, abort);
     },
   };
 }
 
-export const demo: Command = {
+export const demo: CliCommand = {
   command: 'demo',
   describe: 'Run a failover demo on a temporary cluster: store records, kill a leader, verify that none is lost',
   builder: (parser) =>
@@ -46,29 +46,34 @@ export const demo: Command = {
       })
       .option('keep', { type: 'boolean', describe: 'Leave the cluster running, with its data' }),
   async run(context, args) {
-    const count = parseCount(text(args, 'records'), '--records', 1);
-    const keep = flag(args, 'keep');
+    const recordCount = parseCount(stringArg(args, 'records'), '--records', 1);
+    const shouldKeep = flagArg(args, 'keep');
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-demo-'));
     const configPath = join(directory, 'demo.config.json');
-    writeFileSync(configPath, JSON.stringify(config));
-    const kvctl = `kvctl --state-dir ${shellWord(directory)}`;
-    const { signal, forget } = terminationSignal(context.signal);
-    let code: number = exitCodes.error;
+    writeFileSync(configPath, JSON.stringify(demoConfig));
+    const commandPrefix = `kvctl --state-dir ${shellQuote(directory)}`;
+    const { signal, removeListeners } = terminationSignal(context.signal);
+    let exitCode: number = exitCodes.error;
     try {
-      code = await runTour({
+      exitCode = await runTour({
         io: { ...context.io, signal },
         connect: (state, timeoutMs) => context.connectLocal(state, timeoutMs),
         configPath,
         stateDirectory: directory,
-        data: () => makeOrders(count),
-        afterwards: keep ? 'stay' : 'end',
-        next: [`${kvctl} scan -b orders --prefix oslo/ --limit 10`, `${kvctl} ui`, `${kvctl} status`, `${kvctl} down`],
-        isThrownAway: true,
+        loadData: () => makeOrders(recordCount),
+        afterTour: shouldKeep ? 'stay' : 'end',
+        suggestedCommands: [
+          `${commandPrefix} scan -b orders --prefix oslo/ --limit 10`,
+          `${commandPrefix} ui`,
+          `${commandPrefix} status`,
+          `${commandPrefix} down`,
+        ],
+        isDisposable: true,
       });
-      return code;
+      return exitCode;
     } finally {
-      forget();
-      if (!keep || code !== exitCodes.ok) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+      removeListeners();
+      if (!shouldKeep || exitCode !== exitCodes.ok) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
     }
   },
 };

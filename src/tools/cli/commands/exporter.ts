@@ -1,6 +1,6 @@
 /** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
 
-import { viewIfManaged } from '../../../client/admin/index.js';
+import { tryFetchView } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterHealth } from '../../../protocol/health/index.js';
 import {
@@ -8,24 +8,24 @@ import {
   metricsContentType,
   metricsText,
   openHttpEndpoint,
-  type Page,
+  type TextPage,
 } from '../../../protocol/metrics/index.js';
 import type { ClusterView } from '../../../protocol/wire/index.js';
-import { fetchHealth, judgeManagedCluster, shardsWithoutLeader } from '../../health/index.js';
+import { checkManagedCluster, fetchHealth, shardsWithoutLeader } from '../../health/index.js';
 import { exitCodes, write } from '../../terminal/index.js';
-import { type Command, text } from '../frame/command.js';
+import { type CliCommand, stringArg } from '../frame/command.js';
 
 const defaultAddress = '127.0.0.1:9717';
 
 function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): ClusterMetrics['gauges'] {
   const { map, margin, underReplicated } = health;
-  const unled = shardsWithoutLeader(health);
-  const findings = view === undefined ? [] : judgeManagedCluster(view, health);
-  const problems = findings.filter(({ severity }) => severity === 'problem').length;
+  const shardsWithNoLeader = shardsWithoutLeader(health);
+  const findings = view === undefined ? [] : checkManagedCluster(view, health);
+  const problemCount = findings.filter(({ severity }) => severity === 'problem').length;
   return [
     { name: 'nodes', help: 'Nodes in the cluster', value: map.nodes.length },
     { name: 'shards', help: 'Shards in the cluster', value: map.shards.length },
-    { name: 'shards_without_leader', help: 'Shards without a reachable leader', value: unled.length },
+    { name: 'shards_without_leader', help: 'Shards without a reachable leader', value: shardsWithNoLeader.length },
     {
       name: 'margin',
       help: 'Node failures that the cluster can survive; -1 if a shard is already unavailable',
@@ -41,31 +41,31 @@ function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): Cl
       ? []
       : [
           { name: 'moves', help: 'Replicas that are being moved', value: view.moves.length },
-          { name: 'problems', help: 'Problems that `kvctl cluster status` reports', value: problems },
+          { name: 'problems', help: 'Problems that `kvctl cluster status` reports', value: problemCount },
         ]),
   ];
 }
 
-async function scrape(client: RingraftClient, timeoutMs: number): Promise<Page> {
+async function scrape(client: RingraftClient, timeoutMs: number): Promise<TextPage> {
   const [health, view] = await Promise.all([
     fetchHealth(client, timeoutMs),
     // The node metrics are exported even if no manager responds.
-    viewIfManaged(client, Math.min(timeoutMs, managerTimeoutMs)),
+    tryFetchView(client, Math.min(timeoutMs, managerTimeoutMs)),
   ]);
   const { map, nodes } = health;
-  const figures = {
+  const clusterMetrics = {
     cluster: map.cluster,
     silentNodes: nodes.filter(({ status }) => status === undefined).map(({ id }) => id),
     gauges: clusterGauges(health, view),
   };
   const statuses = nodes.flatMap(({ status }) => status ?? []);
-  return { status: 200, text: await metricsText(statuses, figures), type: metricsContentType };
+  return { status: 200, text: await metricsText(statuses, clusterMetrics), type: metricsContentType };
 }
 
 /** Stays well below Prometheus' default scrape timeout of ten seconds. */
 const managerTimeoutMs = 2000;
 
-export const exporter: Command = {
+export const exporter: CliCommand = {
   command: 'exporter',
   describe: 'Run a Prometheus exporter for the whole cluster; runs until Ctrl-C',
   builder: (parser) =>
@@ -81,11 +81,11 @@ export const exporter: Command = {
   async run(context, args) {
     context.runAsService();
     const client = await context.connect();
-    const endpoint = await openHttpEndpoint(text(args, 'http'), {
+    const endpoint = await openHttpEndpoint(stringArg(args, 'http'), {
       '/metrics': () => scrape(client, context.timeoutMs),
     });
     await write(context.io.out, `${endpoint.url}/metrics\n`);
-    await context.untilStopped();
+    await context.waitForInterrupt();
     await endpoint.close();
     return exitCodes.interrupted;
   },

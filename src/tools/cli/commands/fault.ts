@@ -1,5 +1,5 @@
 /** kvctl fault: the fault injection subcommands, in help order. */
-import type { Group } from '../frame/command.js';
+import type { CommandGroup } from '../frame/command.js';
 import { bridge } from './fault/bridge.js';
 import { brokerRestart } from './fault/broker-restart.js';
 import { clockJump } from './fault/clock-jump.js';
@@ -19,7 +19,7 @@ import { slowConsumer } from './fault/slow-consumer.js';
 import { split } from './fault/split.js';
 import { throttle } from './fault/throttle.js';
 
-export const fault: Group = {
+export const fault: CommandGroup = {
   name: 'fault',
   describe: 'Inject faults into the local cluster: partitions, crashes, disk faults and clock skew',
   commands: [

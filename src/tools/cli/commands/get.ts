@@ -1,19 +1,19 @@
 /** kvctl get: prints the value of a key. */
 import { exitCodes } from '../../terminal/index.js';
-import { type Command, text } from '../frame/command.js';
+import { type CliCommand, stringArg } from '../frame/command.js';
 import {
-  factFields,
+  metadataFields,
   readOptions,
   reportMissing,
   revisionOption,
   warnIfStale,
   withReadOptions,
 } from '../parts/key-options.js';
-import { typedMerging } from '../parts/merging-options.js';
+import { leaderlessOptionNames } from '../parts/merging-options.js';
 import { writeSiblings, writeValue } from '../parts/value-output.js';
-import { advisedRead } from '../parts/without-majority.js';
+import { withReadAdvice } from '../parts/without-majority.js';
 
-export const get: Command = advisedRead({
+export const get: CliCommand = withReadAdvice({
   command: 'get <key>',
   describe: 'Get the value of a key',
   builder: (parser) =>
@@ -24,16 +24,16 @@ export const get: Command = advisedRead({
       .example('$0 get cart -o json', 'leaderless: print all siblings and their causal context')
       .example('$0 get paris --consistency one --max-staleness 2s', 'read from any replica that is at most 2s behind')
       .example('$0 get -b settings theme --revision 7', 'read an older version that `kvctl history` lists'),
-  typedOnly: [...typedMerging, 'revision'],
+  commandLineOnly: [...leaderlessOptionNames, 'revision'],
   async run(context, args) {
-    const key = context.key(text(args, 'key'));
+    const key = context.parseKey(stringArg(args, 'key'));
     const client = await context.connectKeys();
-    const found = await client.get(context.args.bucket, key, readOptions(context, args));
-    if (found === undefined) return reportMissing(context, text(args, 'key'));
-    warnIfStale(context, found);
-    const { value, siblings } = found;
-    if (siblings === undefined) await writeValue(context, key, value, factFields(found));
-    else await writeSiblings(context, key, found, siblings);
+    const entry = await client.get(context.args.bucket, key, readOptions(context, args));
+    if (entry === undefined) return reportMissing(context, stringArg(args, 'key'));
+    warnIfStale(context, entry);
+    const { value, siblings } = entry;
+    if (siblings === undefined) await writeValue(context, key, value, metadataFields(entry));
+    else await writeSiblings(context, key, entry, siblings);
     return exitCodes.ok;
   },
 });

@@ -3,21 +3,21 @@
 import { formatTime } from '../../../base/text/index.js';
 import type { KeptVersion } from '../../../client/core/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
-import { type Command, text } from '../frame/command.js';
+import { type CliCommand, stringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import {
+  consistencyFields,
   keyFields,
   readOptions,
   reportMissing,
   revisionOption,
-  servedFields,
   valueFields,
   warnIfStale,
   withReadOptions,
 } from '../parts/key-options.js';
-import { typedMerging } from '../parts/merging-options.js';
-import { shownValue } from '../parts/shown.js';
-import { advisedRead } from '../parts/without-majority.js';
+import { leaderlessOptionNames } from '../parts/merging-options.js';
+import { formatValueCell } from '../parts/shown.js';
+import { withReadAdvice } from '../parts/without-majority.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
 
@@ -25,10 +25,10 @@ const rowOf = ({ revision, op, value, writtenAtMs, purged }: KeptVersion): reado
   revision,
   writtenAtMs === undefined ? '-' : formatTime(writtenAtMs),
   purged ? 'purge' : op,
-  op === 'put' ? shownValue(value) : '',
+  op === 'put' ? formatValueCell(value) : '',
 ];
 
-const itemOf = ({ value, ...version }: KeptVersion): object => ({
+const jsonItemOf = ({ value, ...version }: KeptVersion): object => ({
   ...version,
   ...(version.op === 'put' ? valueFields(value) : {}),
 });
@@ -36,7 +36,7 @@ const itemOf = ({ value, ...version }: KeptVersion): object => ({
 const lineOf = (context: Context, { revision, op, value, purged }: KeptVersion): string =>
   `${revision}\t${purged ? 'purge' : op}${op === 'put' ? `\t${context.valueText(value)}` : ''}\n`;
 
-export const history: Command = advisedRead({
+export const history: CliCommand = withReadAdvice({
   command: 'history <key>',
   describe: 'List the retained versions of a key; oldest first',
   builder: (parser) =>
@@ -45,18 +45,21 @@ export const history: Command = advisedRead({
       .example('$0 history -b settings theme', 'includes deletions; the bucket sets how many versions are kept')
       .example('$0 history -b settings theme -o json', 'print the values in full')
       .example('$0 get -b settings theme --revision 7', 'read one version'),
-  typedOnly: [...typedMerging, 'revision'],
+  commandLineOnly: [...leaderlessOptionNames, 'revision'],
   async run(context, args) {
-    const key = context.key(text(args, 'key'));
+    const key = context.parseKey(stringArg(args, 'key'));
     const client = await context.connectKeys();
-    const found = await client.history(context.args.bucket, key, readOptions(context, args));
-    if (found === undefined) return reportMissing(context, text(args, 'key'));
-    warnIfStale(context, found);
-    const { versions, revision } = found;
+    const keyHistory = await client.history(context.args.bucket, key, readOptions(context, args));
+    if (keyHistory === undefined) return reportMissing(context, stringArg(args, 'key'));
+    warnIfStale(context, keyHistory);
+    const { versions, revision } = keyHistory;
     const { out, env } = context.io;
     const { output = 'table' } = context.args;
     if (output === 'json') {
-      await write(out, json({ ...keyFields(key), versions: versions.map(itemOf), revision, ...servedFields(found) }));
+      await write(
+        out,
+        json({ ...keyFields(key), versions: versions.map(jsonItemOf), revision, ...consistencyFields(keyHistory) }),
+      );
     } else if (output === 'raw') await write(out, versions.map((version) => lineOf(context, version)).join(''));
     else await write(out, table(columns, versions.map(rowOf), colorsFor(out, env)));
     return exitCodes.ok;

@@ -4,8 +4,8 @@
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { messageOf, payloadSetting, pingSettings, RingraftError } from '../../../base/index.js';
-import { counted, shellWord } from '../../../base/text/index.js';
+import { maxPayloadConfig, messageOf, pingConfig, RingraftError } from '../../../base/index.js';
+import { pluralize, shellQuote } from '../../../base/text/index.js';
 import { loadConfig, servesJetStream } from '../../../protocol/config/index.js';
 import { defaultDomainSetting, leafAuthorization } from '../../../protocol/wire/index.js';
 import { prepareStateDirectory } from '../../local-cluster/index.js';
@@ -18,24 +18,31 @@ import {
   parseApplications,
   refreshSecureDirectory,
   type SecureChange,
-  type Secured,
+  type SecuredDirectory,
   type UserName,
 } from '../../security/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
-import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { inKebabCase } from '../frame/yargs.js';
-import { bucketKindWords, firstBuckets, openBucketsWords } from '../parts/first-buckets.js';
-import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } from '../parts/first-config.js';
+import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from '../parts/first-buckets.js';
+import {
+  defaultPort,
+  initialConfig,
+  leafPortOf,
+  parseHost,
+  portOf,
+  readExistingConfig,
+} from '../parts/first-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from '../parts/jetstream-access.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
-import { localToSecure, securedStartLine } from '../parts/securing-local.js';
-import { noteTransactionLimits } from '../parts/transaction-limits.js';
+import { findLocalClusterToSecure, securedStartLine } from '../parts/securing-local.js';
+import { printTransactionLimits } from '../parts/transaction-limits.js';
 
-const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
+const changeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
-const leafText = (port: number): string => `leafnodes {
+const leafnodeConfig = (port: number): string => `leafnodes {
   port: ${port}
   # If you add logins to this server, set the nodes' login here too. Before nats-server 2.12, this port stays open otherwise.
   # ${leafAuthorization}
@@ -43,15 +50,17 @@ const leafText = (port: number): string => `leafnodes {
 `;
 
 /** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
-function writeServerConfig({ configPath, io }: Context, port: number, leaf: string): string | undefined {
+function writeServerConfig({ configPath, io }: Context, port: number, leafSettings: string): string | undefined {
   const path = join(dirname(configPath), fileNames.server);
   if (existsSync(path)) {
     io.err.write(`${path} already exists, and was not changed\n`);
-    if (leaf !== '')
-      io.err.write(`note: JetStream KV clients can list and watch keys only if it has these settings:\n${leaf}`);
+    if (leafSettings !== '')
+      io.err.write(
+        `note: JetStream KV clients can list and watch keys only if it has these settings:\n${leafSettings}`,
+      );
     return undefined;
   }
-  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${payloadSetting}\n${pingSettings}`;
+  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leafSettings}\n${maxPayloadConfig}\n${pingConfig}`;
   try {
     writeFileSync(path, text, { flag: 'wx' });
   } catch (error) {
@@ -63,21 +72,21 @@ function writeServerConfig({ configPath, io }: Context, port: number, leaf: stri
 }
 
 /** Without `--secure`: writes the cluster configuration, and a nats-server configuration unless one exists. */
-async function writePlain(context: Context, args: Arguments): Promise<void> {
+async function writePlainConfig(context: Context, args: Arguments): Promise<void> {
   const { configPath, io } = context;
-  if (existsSync(configPath) && !flag(args, 'force')) {
+  if (existsSync(configPath) && !flagArg(args, 'force')) {
     throw new RingraftError('CONFLICT', `${configPath} already exists. Use --force to overwrite it`);
   }
-  const hosts = texts(args, 'host').map(parseHost);
+  const hosts = stringListArg(args, 'host').map(parseHost);
   const urlsOf = (port: number): string[] =>
     (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${port}`);
-  const first = firstConfig(context, args, undefined);
+  const starterConfig = initialConfig(context, args, undefined);
   // This file may be for an existing server without a leafnode port, so it names one only where clients depend on it.
-  const leafPort = servesJetStream(first) ? leafPortOf(portOf(args)) : undefined;
+  const leafPort = servesJetStream(starterConfig) ? leafPortOf(portOf(args)) : undefined;
   const config = {
-    ...first,
+    ...starterConfig,
     // Without users, every client may run admin commands anyway.
-    ...(first.jetstreamDefault && { jetstreamManagesBuckets: true }),
+    ...(starterConfig.jetstreamDefault && { jetstreamManagesBuckets: true }),
     jetstreamLeafServers: leafPort && urlsOf(leafPort),
     nats: { servers: urlsOf(portOf(args)) },
   };
@@ -85,9 +94,10 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   // A kvd that is started with this file keeps its data there too.
   prepareStateDirectory(context.stateDirectory);
   const next = ['kvctl up'];
-  const leaf = (leafPort ? leafText(leafPort) : '') + (first.jetstreamDefault ? defaultDomainSetting() : '');
-  const serverConfig = writeServerConfig(context, portOf(args), leaf);
-  io.err.write(plainJetStreamNote(first));
+  const leafSettings =
+    (leafPort ? leafnodeConfig(leafPort) : '') + (starterConfig.jetstreamDefault ? defaultDomainSetting() : '');
+  const serverConfig = writeServerConfig(context, portOf(args), leafSettings);
+  io.err.write(plainJetStreamNote(starterConfig));
   if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
   else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
 }
@@ -95,59 +105,64 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
 /** `--rotate-key` takes the name of an application, or one of the two built-in users, `node` and `admin`. */
 const userOf = (name: string): UserName => (name === 'node' || name === 'admin' ? name : applicationUser(name));
 
-function changeOf(args: Arguments): SecureChange | undefined {
-  const hosts = texts(args, 'host').map(parseHost);
-  if (changes.every((name) => args[name] === undefined)) return undefined;
+function parseSecureChange(args: Arguments): SecureChange | undefined {
+  const hosts = stringListArg(args, 'host').map(parseHost);
+  if (changeOptions.every((name) => args[name] === undefined)) return undefined;
   return {
-    add: parseApplications(texts(args, 'addApp')),
-    remove: texts(args, 'removeApp'),
-    rotate: texts(args, 'rotateKey').map(userOf),
-    renewCertificate: flag(args, 'renewCertificate'),
+    add: parseApplications(stringListArg(args, 'addApp')),
+    remove: stringListArg(args, 'removeApp'),
+    rotate: stringListArg(args, 'rotateKey').map(userOf),
+    renewCertificate: flagArg(args, 'renewCertificate'),
     hosts: hosts.length === 0 ? undefined : hosts,
   };
 }
 
 /** The options about the buckets of a new cluster. */
-const bucketOptionIn = (args: Arguments): string | undefined =>
+const findBucketOption = (args: Arguments): string | undefined =>
   args.bucketKind !== undefined ? '--bucket-kind' : args.buckets === undefined ? undefined : '--no-buckets';
 
-function checkChange(args: Arguments): void {
-  const made = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
+function checkChangeOptions(args: Arguments): void {
+  const creationOption = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
     (name) => args[name] !== undefined,
   );
-  if (made === undefined) return;
-  const hows: Readonly<Record<string, string>> = {
+  if (creationOption === undefined) return;
+  const messagesByOption: Readonly<Record<string, string>> = {
     app: '--app is only for a new directory. Use --add-app to change an existing one',
     jetstreamDomain: `--jetstream-domain is only for a new directory. Set jetstreamDomain in the directory's ${fileNames.nodes}, then run kvctl init --secure DIR --refresh on its own`,
     jetstreamDefault: `--jetstream-default is only for a new directory. Set jetstreamDefault in the directory's ${fileNames.nodes}, then run kvctl init --secure DIR --refresh on its own`,
   };
-  const how =
-    hows[made] ?? `--${made} cannot be combined with --add-app, --remove-app, --rotate-key or --renew-certificate`;
-  throw new RingraftError('BAD_REQUEST', how);
+  const message =
+    messagesByOption[creationOption] ??
+    `--${creationOption} cannot be combined with --add-app, --remove-app, --rotate-key or --renew-certificate`;
+  throw new RingraftError('BAD_REQUEST', message);
 }
 
-async function create(context: Context, args: Arguments, directory: string): Promise<Secured> {
-  const applications = parseApplications(texts(args, 'app'));
-  const hasFile = context.args.config !== undefined || existsSync(context.configPath);
-  const found = localToSecure(context, args);
-  const source = hasFile ? context.configPath : found?.source;
-  const known = source === undefined ? undefined : knownConfig(source);
-  const local = found?.config.cluster === known?.cluster ? found : undefined;
-  const { jetstreamManagesBuckets = local?.config.jetstreamManagesBuckets, ...first } = firstConfig(
+async function createSecured(context: Context, args: Arguments, directory: string): Promise<SecuredDirectory> {
+  const applications = parseApplications(stringListArg(args, 'app'));
+  const hasConfigFile = context.args.config !== undefined || existsSync(context.configPath);
+  const localCandidate = findLocalClusterToSecure(context, args);
+  const sourcePath = hasConfigFile ? context.configPath : localCandidate?.source;
+  const existingConfig = sourcePath === undefined ? undefined : readExistingConfig(sourcePath);
+  const localCluster = localCandidate?.config.cluster === existingConfig?.cluster ? localCandidate : undefined;
+  const { jetstreamManagesBuckets = localCluster?.config.jetstreamManagesBuckets, ...starterConfig } = initialConfig(
     context,
     args,
-    known,
+    existingConfig,
   );
-  const { buckets, open } = firstBuckets(args, first.buckets, applications);
+  const { buckets, withoutKind } = initialBuckets(args, starterConfig.buckets, applications);
   // `kvctl up` serves JetStream KV clients without being asked to, so the user's file does not have the setting.
   const keepsJetStream =
-    local?.config.jetstreamDefault === true && first.jetstreamDefault === undefined && !servesJetStream(first);
+    localCluster?.config.jetstreamDefault === true &&
+    starterConfig.jetstreamDefault === undefined &&
+    !servesJetStream(starterConfig);
   const jetstreamDefault =
-    args.jetstreamDefault === false && local !== undefined ? undefined : keepsJetStream || first.jetstreamDefault;
-  const config = { ...first, jetstreamDefault, buckets };
-  const kept = args.port === undefined ? local : undefined;
-  if (local !== undefined) context.io.err.write(`securing the local cluster in ${context.stateDirectory}\n`);
-  else if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
+    args.jetstreamDefault === false && localCluster !== undefined
+      ? undefined
+      : keepsJetStream || starterConfig.jetstreamDefault;
+  const config = { ...starterConfig, jetstreamDefault, buckets };
+  const clusterWithPorts = args.port === undefined ? localCluster : undefined;
+  if (localCluster !== undefined) context.io.err.write(`securing the local cluster in ${context.stateDirectory}\n`);
+  else if (existingConfig !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
   if (jetstreamManagesBuckets === true) {
     context.io.err.write(
       'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --ordered`\n',
@@ -156,53 +171,59 @@ async function create(context: Context, args: Arguments, directory: string): Pro
   const state = {
     cluster: config.cluster,
     subjectPrefix: config.subjectPrefix ?? 'kv',
-    hosts: texts(args, 'host').map(parseHost),
-    port: kept?.port ?? portOf(args),
-    leafPort: kept?.leafPort ?? leafPortOf(portOf(args)),
+    hosts: stringListArg(args, 'host').map(parseHost),
+    port: clusterWithPorts?.port ?? portOf(args),
+    leafPort: clusterWithPorts?.leafPort ?? leafPortOf(portOf(args)),
     applications,
   };
-  const how = { nowMs: context.clock.wallMs(), force: flag(args, 'force') };
-  const secured = await createSecureDirectory(directory, state, config, how);
+  const createOptions = { nowMs: context.clock.wallMs(), force: flagArg(args, 'force') };
+  const secured = await createSecureDirectory(directory, state, config, createOptions);
   loadConfig(join(directory, fileNames.nodes));
-  const added =
-    local === undefined ? [] : [...new Set([...open, ...buckets.slice(first.buckets.length).map(({ name }) => name)])];
-  if (added.length > 0) {
+  const addedBuckets =
+    localCluster === undefined
+      ? []
+      : [...new Set([...withoutKind, ...buckets.slice(starterConfig.buckets.length).map(({ name }) => name)])];
+  if (addedBuckets.length > 0) {
     context.io.err.write(
-      `note: if the cluster lacks these buckets, add them with \`kvctl bucket create\`: ${added.join(', ')}\n`,
+      `note: if the cluster lacks these buckets, add them with \`kvctl bucket create\`: ${addedBuckets.join(', ')}\n`,
     );
-  } else if (open.length > 0) context.io.err.write(`note: ${openBucketsWords(args, open)}\n`);
+  } else if (withoutKind.length > 0) context.io.err.write(`note: ${bucketsWithoutKindNote(args, withoutKind)}\n`);
   context.io.err.write(securedJetStreamNote(config, directory));
   return secured;
 }
 
-function nextAfterCreation({ directory }: Secured, nodes: readonly string[]): readonly string[] {
-  const file = (name: string): string => shellWord(join(directory, name));
+function commandsAfterCreation({ directory }: SecuredDirectory, nodes: readonly string[]): readonly string[] {
+  const quotedPath = (name: string): string => shellQuote(join(directory, name));
   return [
-    `nats-server -c ${file(fileNames.server)}`,
-    ...nodes.map((id) => `kvd --config ${file(fileNames.nodes)} --node ${id}`),
-    `kvctl -c ${file('admin.config.json')} cluster status`,
+    `nats-server -c ${quotedPath(fileNames.server)}`,
+    ...nodes.map((id) => `kvd --config ${quotedPath(fileNames.nodes)} --node ${id}`),
+    `kvctl -c ${quotedPath('admin.config.json')} cluster status`,
   ];
 }
 
 /** Summarizes a user's permissions. An application has one subject per operation and bucket, too many to list. */
-function rightsOf({ name, publish }: Secured['users'][number], { state }: Secured): string {
-  const application = state.applications.find((each) => applicationUser(each.name) === name);
+function permissionsText({ name, publish }: SecuredDirectory['users'][number], { state }: SecuredDirectory): string {
+  const application = state.applications.find((app) => applicationUser(app.name) === name);
   if (application === undefined) return publish.join(' ');
   return `the operations on ${application.grants.map(grantText).join(' ')} (${fileNames.server} lists the subjects)`;
 }
 
-async function report(context: Context, secured: Secured, { hint, next, notes }: ReloadInstructions): Promise<void> {
+async function printSecured(
+  context: Context,
+  secured: SecuredDirectory,
+  { hint, next, notes }: ReloadInstructions,
+): Promise<void> {
   const { directory, files, users, needsRestart } = secured;
-  noteTransactionLimits(context.io, secured.state);
+  printTransactionLimits(context.io, secured.state);
   if (context.args.output === 'json') {
     await write(context.io.out, json({ directory, files, users, next, needsRestart }));
     return;
   }
   const lines = [
-    `wrote ${counted(files.length, 'file')} in ${directory}:`,
+    `wrote ${pluralize(files.length, 'file')} in ${directory}:`,
     ...files.map((name) => `  ${name}`),
     'logins, and the subjects that each may publish to:',
-    ...users.map((user) => `  ${user.name}: ${rightsOf(user, secured)}`),
+    ...users.map((user) => `  ${user.name}: ${permissionsText(user, secured)}`),
     hint,
     ...next.map((command) => `  ${command}`),
     ...notes,
@@ -211,41 +232,41 @@ async function report(context: Context, secured: Secured, { hint, next, notes }:
 }
 
 /** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
-async function refresh(context: Context, args: Arguments, directory: string): Promise<void> {
-  const other = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...changes].find(
+async function runRefresh(context: Context, args: Arguments, directory: string): Promise<void> {
+  const conflictingOption = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...changeOptions].find(
     (name) => args[name] !== undefined,
   );
-  if (other !== undefined) {
+  if (conflictingOption !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
-      `--refresh only updates permissions, and cannot be combined with --${inKebabCase(other)}`,
+      `--refresh only updates permissions, and cannot be combined with --${inKebabCase(conflictingOption)}`,
     );
   }
   if (args.jetstreamDomain !== undefined) context.warn('--jetstream-domain has no effect with --refresh');
   await reportRefreshed(context, refreshSecureDirectory(directory));
 }
 
-async function secure(context: Context, args: Arguments, directory: string): Promise<void> {
-  const ofNewCluster = bucketOptionIn(args);
-  if (ofNewCluster !== undefined && ['refresh', ...changes].some((name) => args[name] !== undefined)) {
+async function runSecure(context: Context, args: Arguments, directory: string): Promise<void> {
+  const bucketOption = findBucketOption(args);
+  if (bucketOption !== undefined && ['refresh', ...changeOptions].some((name) => args[name] !== undefined)) {
     throw new RingraftError(
       'BAD_REQUEST',
-      `${ofNewCluster} is only for a new directory. Use \`kvctl bucket create\` instead`,
+      `${bucketOption} is only for a new directory. Use \`kvctl bucket create\` instead`,
     );
   }
-  if (flag(args, 'refresh')) return refresh(context, args, directory);
-  const change = changeOf(args);
+  if (flagArg(args, 'refresh')) return runRefresh(context, args, directory);
+  const change = parseSecureChange(args);
   if (change === undefined) {
-    const secured = await create(context, args, directory);
+    const secured = await createSecured(context, args, directory);
     const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
     const hint = `next, start a local cluster with \`${securedStartLine(context, directory)}\`, or start each program yourself:`;
     const notes = secured.needsRestart
       ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
       : [];
-    await report(context, secured, { hint, next: nextAfterCreation(secured, nodes), notes });
+    await printSecured(context, secured, { hint, next: commandsAfterCreation(secured, nodes), notes });
     return;
   }
-  checkChange(args);
+  checkChangeOptions(args);
   const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
   const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
   for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
@@ -254,10 +275,10 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
         `note: the configuration has no bucket ${bucket}. If the cluster lacks it too, run \`kvctl bucket create ${bucket}\`\n`,
       );
   }
-  await report(context, secured, reloadInstructions(context, secured));
+  await printSecured(context, secured, reloadInstructions(context, secured));
 }
 
-export const init: Command = {
+export const init: CliCommand = {
   command: 'init',
   describe: 'Write an initial cluster configuration; --secure adds keys, certificates and permissions',
   builder: (parser) =>
@@ -275,7 +296,7 @@ export const init: Command = {
       .option('bucket-kind', {
         type: 'string',
         requiresArg: true,
-        describe: `BUCKET=KIND for a bucket of --app: ${bucketKindWords} (repeatable) [default: sharded]`,
+        describe: `BUCKET=KIND for a bucket of --app: ${bucketKindHelp} (repeatable) [default: sharded]`,
       })
       .option('buckets', {
         type: 'boolean',
@@ -323,19 +344,21 @@ export const init: Command = {
         '$0 init --secure secure --add-app "web:carts.web.>"',
         'add an application limited to the key prefix "web."',
       ),
-  async run(given, args) {
-    const context = given.withoutSearch();
-    const directory = optionalText(args, 'secure');
+  async run(baseContext, args) {
+    const context = baseContext.withoutSearch();
+    const directory = optionalStringArg(args, 'secure');
     if (directory === undefined) {
-      const idle = ['app', 'bucketKind', 'buckets', 'refresh', ...changes].find((name) => args[name] !== undefined);
-      if (idle !== undefined)
+      const secureOnlyOption = ['app', 'bucketKind', 'buckets', 'refresh', ...changeOptions].find(
+        (name) => args[name] !== undefined,
+      );
+      if (secureOnlyOption !== undefined)
         throw new RingraftError(
           'BAD_REQUEST',
-          `${bucketOptionIn(args) ?? `--${inKebabCase(idle)}`} requires --secure DIRECTORY`,
+          `${findBucketOption(args) ?? `--${inKebabCase(secureOnlyOption)}`} requires --secure DIRECTORY`,
         );
-      await writePlain(context, args);
+      await writePlainConfig(context, args);
     } else {
-      await secure(context, args, resolve(directory));
+      await runSecure(context, args, resolve(directory));
     }
     return exitCodes.ok;
   },

@@ -1,16 +1,16 @@
 /** kvctl keys: lists keys without their values. */
-import type { Command } from '../frame/command.js';
-import { list, withListing } from '../parts/listing.js';
-import { advisedRead } from '../parts/without-majority.js';
+import type { CliCommand } from '../frame/command.js';
+import { listKeys, withListingOptions } from '../parts/listing.js';
+import { withReadAdvice } from '../parts/without-majority.js';
 
-export const keys: Command = advisedRead({
+export const keys: CliCommand = withReadAdvice({
   command: 'keys [PREFIX]',
   describe: 'List keys without their values',
   builder: (parser) =>
-    withListing(parser)
+    withListingOptions(parser)
       .example('$0 keys user/', 'list the keys with the prefix user/')
       .example("$0 keys --filter 'orders.*.open'", 'the nodes send only the keys that match')
       .example('$0 keys user/ | wc -l', 'the output is one key per line')
       .example('$0 keys user/ -o json', 'include the revisions'),
-  run: (context, args) => list(context, args, { keysOnly: true, output: context.args.output ?? 'raw' }),
+  run: (context, args) => listKeys(context, args, { keysOnly: true, output: context.args.output ?? 'raw' }),
 });

@@ -1,31 +1,31 @@
 /** kvctl move-in: copies a JetStream bucket with its history and revisions, follows it, and compares both. */
-import { counted, formatAge, formatCount } from '../../../base/text/index.js';
-import { type Difference, type MoveInResult, type MoveProgress, moveIn } from '../../move-in/index.js';
-import { exitCodes, inOneLine, json, write } from '../../terminal/index.js';
-import { type Arguments, type Command, flag, optionalText, text } from '../frame/command.js';
+import { formatAge, formatCount, pluralize } from '../../../base/text/index.js';
+import { type MoveInProgress, type MoveInResult, moveIn, type VersionDifference } from '../../move-in/index.js';
+import { escapeToOneLine, exitCodes, json, write } from '../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { reportFailure, UsageError } from '../frame/failure.js';
-import { nameArgument } from '../parts/bucket-settings.js';
+import { withBucketName } from '../parts/bucket-settings.js';
 
 const progressEveryMs = 2000;
 const missingHint = `a possible cause of "only in JetStream": Ringraft drops a key's oldest versions once its history exceeds 900,000 bytes\n`;
 
-function progressText({ phase, revision, last, lagMs }: MoveProgress): string {
-  const reached = `${phase}: revision ${formatCount(revision)}`;
-  if (phase === 'following' && revision === last) return `${reached}, caught up`;
-  const lag = lagMs === undefined ? '' : `, ${formatCount(last - revision)} behind, lag ${formatAge(lagMs)}`;
-  return `${reached} of ${formatCount(last)}${lag}`;
+function progressText({ phase, revision, last, lagMs }: MoveInProgress): string {
+  const revisionText = `${phase}: revision ${formatCount(revision)}`;
+  if (phase === 'following' && revision === last) return `${revisionText}, caught up`;
+  const lagText = lagMs === undefined ? '' : `, ${formatCount(last - revision)} behind, lag ${formatAge(lagMs)}`;
+  return `${revisionText} of ${formatCount(last)}${lagText}`;
 }
 
 /** Writes a line at the start of each phase, and then at intervals if there is news. */
-function progressLines({ io, clock }: Context): (progress: MoveProgress) => void {
-  let shown = { phase: '', line: '', atMs: 0 };
+function progressPrinter({ io, clock }: Context): (progress: MoveInProgress) => void {
+  let lastPrinted = { phase: '', line: '', atMs: 0 };
   let hasFollowed = false;
   return (progress) => {
     const { phase } = progress;
     const [line, atMs] = [progressText(progress), clock.nowMs()];
-    if (line === shown.line || (phase === shown.phase && atMs - shown.atMs < progressEveryMs)) return;
-    shown = { phase, line, atMs };
+    if (line === lastPrinted.line || (phase === lastPrinted.phase && atMs - lastPrinted.atMs < progressEveryMs)) return;
+    lastPrinted = { phase, line, atMs };
     io.err.write(`${line}\n`);
     if (phase !== 'following' || hasFollowed) return;
     hasFollowed = true;
@@ -33,37 +33,42 @@ function progressLines({ io, clock }: Context): (progress: MoveProgress) => void
   };
 }
 
-function differenceText({ revision, key, what }: Difference): string {
-  const words = { missing: 'only in JetStream', extra: 'only in Ringraft' }[what as string] ?? `the ${what} differs`;
-  return `  revision ${revision}, key ${inOneLine(key)}: ${words}\n`;
+function differenceText({ revision, key, what }: VersionDifference): string {
+  const description =
+    { missing: 'only in JetStream', extra: 'only in Ringraft' }[what as string] ?? `the ${what} differs`;
+  return `  revision ${revision}, key ${escapeToOneLine(key)}: ${description}\n`;
 }
 
 function resultText(name: string, result: MoveInResult): string {
   const { outcome, isCreated, resumedAfter, copied, dropped, equal, differenceCount, differences, revision } = result;
-  const start = isCreated ? `created bucket ${name}` : `resumed bucket ${name} after revision ${resumedAfter}`;
-  const work = `${start}: copied ${counted(copied, 'version')}, dropped ${formatCount(dropped)} that the source no longer has\n`;
+  const openingText = isCreated ? `created bucket ${name}` : `resumed bucket ${name} after revision ${resumedAfter}`;
+  const summary = `${openingText}: copied ${pluralize(copied, 'version')}, dropped ${formatCount(dropped)} that the source no longer has\n`;
   if (outcome === 'changing')
-    return `${work}not compared: the source is still being written. Stop its writers, and run this again\n`;
+    return `${summary}not compared: the source is still being written. Stop its writers, and run this again\n`;
   if (outcome === 'equal')
-    return `${work}equal: ${counted(equal, 'version')} compared; the next write takes revision ${revision + 1}\n`;
-  const more = differenceCount - differences.length;
-  const list = `${differences.map(differenceText).join('')}${more > 0 ? `  and ${formatCount(more)} more\n` : ''}`;
+    return `${summary}equal: ${pluralize(equal, 'version')} compared; the next write takes revision ${revision + 1}\n`;
+  const omittedCount = differenceCount - differences.length;
+  const differenceList = `${differences.map(differenceText).join('')}${omittedCount > 0 ? `  and ${formatCount(omittedCount)} more\n` : ''}`;
   const hint = differences.some(({ what }) => what === 'missing') ? missingHint : '';
-  return `${work}different: ${formatCount(differenceCount)} of ${counted(equal + differenceCount, 'version')}\n${list}${hint}`;
+  return `${summary}different: ${formatCount(differenceCount)} of ${pluralize(equal + differenceCount, 'version')}\n${differenceList}${hint}`;
 }
 
-async function move(context: Context, args: Arguments, switchOver: AbortSignal | undefined): Promise<number> {
+async function runMoveIn(
+  context: Context,
+  args: Arguments,
+  switchOverSignal: AbortSignal | undefined,
+): Promise<number> {
   const { io, clock, timeoutMs } = context;
-  const name = text(args, 'name');
-  if (context.isTyped('bucket') && context.args.bucket !== name)
+  const name = stringArg(args, 'name');
+  if (context.isExplicit('bucket') && context.args.bucket !== name)
     throw new UsageError(
       `--bucket ${context.args.bucket} conflicts with the bucket name ${name}. To name the JetStream bucket, use --source`,
     );
-  const source = optionalText(args, 'source') ?? name;
-  const stream = await context.jetStreamStream(
-    { bucket: source, domain: optionalText(args, 'domain') },
-    optionalText(args, 'from'),
-    optionalText(args, 'credentials'),
+  const source = optionalStringArg(args, 'source') ?? name;
+  const stream = await context.openJetStreamStream(
+    { bucket: source, domain: optionalStringArg(args, 'domain') },
+    optionalStringArg(args, 'from'),
+    optionalStringArg(args, 'credentials'),
   );
   const notes: string[] = [];
   const result = await context
@@ -75,14 +80,14 @@ async function move(context: Context, args: Arguments, switchOver: AbortSignal |
         clock,
         name,
         timeoutMs,
-        switchOver,
+        switchOver: switchOverSignal,
         stallMs: context.stallTimeoutMs,
-        stop: switchOver === undefined ? io.signal : new AbortController().signal,
-        onProgress: progressLines(context),
-        onRetry: ({ code, message }) => io.err.write(`kvctl: ${code}: ${inOneLine(message)}; trying again\n`),
-        note(note) {
+        stopSignal: switchOverSignal === undefined ? io.signal : new AbortController().signal,
+        onProgress: progressPrinter(context),
+        onRetry: ({ code, message }) => io.err.write(`kvctl: ${code}: ${escapeToOneLine(message)}; trying again\n`),
+        warn(note) {
           notes.push(note);
-          io.err.write(`kvctl: ${inOneLine(note)}\n`);
+          io.err.write(`kvctl: ${escapeToOneLine(note)}\n`);
         },
       }),
     )
@@ -92,11 +97,11 @@ async function move(context: Context, args: Arguments, switchOver: AbortSignal |
   return result.outcome === 'equal' ? exitCodes.ok : exitCodes.error;
 }
 
-export const moveInCommand: Command = {
+export const moveInCommand: CliCommand = {
   command: 'move-in <name>',
   describe: 'Copy a JetStream bucket with its history and revisions; then compare both',
   builder: (parser) =>
-    nameArgument(parser)
+    withBucketName(parser)
       .option('follow', { type: 'boolean', describe: 'Keep copying new writes until Ctrl-C, and only then compare' })
       .option('source', { type: 'string', requiresArg: true, describe: 'Name of the JetStream bucket, if it differs' })
       .option('from', {
@@ -109,21 +114,21 @@ export const moveInCommand: Command = {
       .example('$0 move-in orders --follow', 'copy and follow; stop the writers, then press Ctrl-C to switch over')
       .example('$0 move-in orders --from nats://old:4222 --domain hub', 'copy from other servers, and compare'),
   async run(context, args) {
-    if (!flag(args, 'follow')) return move(context, args, undefined);
+    if (!flagArg(args, 'follow')) return runMoveIn(context, args, undefined);
     const { io } = context;
-    context.outlastInterrupt();
-    const announce = () =>
+    context.disableInterruptTimeout();
+    const announceSwitchOver = () =>
       io.err.write(
         'switching over: copying the last writes, then comparing. Press Ctrl-C again to abort; the command can be repeated\n',
       );
-    io.signal.addEventListener('abort', announce);
+    io.signal.addEventListener('abort', announceSwitchOver);
     try {
-      return await move(context, args, io.signal);
+      return await runMoveIn(context, args, io.signal);
     } catch (error) {
       // After Ctrl-C, an error would otherwise pass for the interruption and not be shown.
       return reportFailure(error, { ...io, signal: new AbortController().signal }, context.args.output === 'json');
     } finally {
-      io.signal.removeEventListener('abort', announce);
+      io.signal.removeEventListener('abort', announceSwitchOver);
     }
   },
 };

@@ -1,5 +1,5 @@
 /** kvctl node: the subcommands, in help order. */
-import type { Group } from '../frame/command.js';
+import type { CommandGroup } from '../frame/command.js';
 import { add } from './node/add.js';
 import { decommission } from './node/decommission.js';
 import { drain } from './node/drain.js';
@@ -11,7 +11,7 @@ import { set } from './node/set.js';
 import { start } from './node/start.js';
 import { stop } from './node/stop.js';
 
-export const node: Group = {
+export const node: CommandGroup = {
   name: 'node',
   describe: 'List, add, drain, remove, stop and start nodes',
   commands: [ls, ready, drain, recommission, decommission, set, add, start, stop, restart],

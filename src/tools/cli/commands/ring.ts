@@ -1,18 +1,22 @@
 /** kvctl ring: shows the placement of shards on the hash ring. */
 
-import { counted, percent } from '../../../base/text/index.js';
-import type { Layout } from '../../ring-view/index.js';
+import { formatPercent, pluralize } from '../../../base/text/index.js';
+import type { RingLayout } from '../../ring-view/index.js';
 import { drawRing, sharesOf } from '../../ring-view/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
-import { type Command, flag } from '../frame/command.js';
+import { type CliCommand, flagArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { arcRange } from '../parts/arcs.js';
-import { describe, readLayout } from '../parts/ring-layout.js';
+import { formatArcRange } from '../parts/arcs.js';
+import { describeLayout, readLayout } from '../parts/ring-layout.js';
 import { plan } from './ring/plan.js';
 
 const defaultColumns = 80;
 
-async function print({ io, args }: Context, layout: Layout, show: { shards: boolean; draw: boolean }): Promise<void> {
+async function printRing(
+  { io, args }: Context,
+  layout: RingLayout,
+  include: { shards: boolean; draw: boolean },
+): Promise<void> {
   const nodes = sharesOf(layout);
   const shards = layout.shards.map(({ shardId, start, end, replicas }) => ({
     id: shardId,
@@ -27,39 +31,40 @@ async function print({ io, args }: Context, layout: Layout, show: { shards: bool
     return;
   }
   const colors = colorsFor(io.out, io.env);
-  await write(io.out, `${describe(layout)}\n`);
-  const names = ['NODE', 'ZONE', 'WEIGHT', 'VIRTUAL NODES', 'WANTED', 'HELD', 'REPLICAS', 'LEADERS'];
+  await write(io.out, `${describeLayout(layout)}\n`);
+  const columnNames = ['NODE', 'ZONE', 'WEIGHT', 'VIRTUAL NODES', 'WANTED', 'HELD', 'REPLICAS', 'LEADERS'];
   const rows = nodes.map((node) => [
     node.id,
     node.zone,
     node.weight,
     node.virtualNodes,
-    percent(node.wantedShare),
-    percent(node.heldShare),
+    formatPercent(node.wantedShare),
+    formatPercent(node.heldShare),
     node.replicas,
     node.preferredLeaders,
   ]);
-  const columns = names.map((name, at) => ({ name, right: at > 1 }));
+  const columns = columnNames.map((name, index) => ({ name, right: index > 1 }));
   await write(io.out, table(columns, rows, colors));
   if (layout.leaving.size > 0) {
     const verb = layout.leaving.size === 1 ? 'is' : 'are';
-    await write(io.out, `${counted(layout.leaving.size, 'shard')} ${verb} being moved; see \`kvctl shard moves\`\n`);
+    await write(io.out, `${pluralize(layout.leaving.size, 'shard')} ${verb} being moved; see \`kvctl shard moves\`\n`);
   }
-  if (show.draw) await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? defaultColumns, 120), colors)}`);
-  if (!show.shards) return;
-  const arcs: (string | number)[][] = shards.map(({ id, start, end, replicas, leaving }) => [
+  if (include.draw)
+    await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? defaultColumns, 120), colors)}`);
+  if (!include.shards) return;
+  const arcRows: (string | number)[][] = shards.map(({ id, start, end, replicas, leaving }) => [
     id,
-    arcRange(start, end),
+    formatArcRange(start, end),
     `${replicas.join(' ')}${leaving.length === 0 ? '' : ` (leaving: ${leaving.join(' ')})`}`,
   ]);
-  if (layout.system !== undefined) arcs.unshift(['system', 'none', layout.system.join(' ')]);
+  if (layout.system !== undefined) arcRows.unshift(['system', 'none', layout.system.join(' ')]);
   await write(
     io.out,
-    `\n${table([{ name: 'SHARD', right: true }, { name: 'ARC' }, { name: 'REPLICAS' }], arcs, colors)}`,
+    `\n${table([{ name: 'SHARD', right: true }, { name: 'ARC' }, { name: 'REPLICAS' }], arcRows, colors)}`,
   );
 }
 
-export const ring: Command = {
+export const ring: CliCommand = {
   command: 'ring',
   describe: 'Show how the hash ring is divided among the nodes; `ring plan` previews a change of nodes',
   builder: (parser) =>
@@ -79,9 +84,9 @@ export const ring: Command = {
       .example('$0 ring --offline -c five.json', 'show the placement of a cluster that is not running yet')
       .example('$0 ring plan --add n4:d', 'preview the effect of a fourth node'),
   async run(context, args) {
-    const layout = await readLayout(context, flag(args, 'offline'));
-    await print(context, layout, { shards: flag(args, 'shards'), draw: flag(args, 'draw') });
+    const layout = await readLayout(context, flagArg(args, 'offline'));
+    await printRing(context, layout, { shards: flagArg(args, 'shards'), draw: flagArg(args, 'draw') });
     return exitCodes.ok;
   },
-  below: [plan],
+  subcommands: [plan],
 };

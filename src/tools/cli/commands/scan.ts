@@ -1,17 +1,17 @@
 /** kvctl scan: lists keys and values in key order. */
-import { type Command, flag } from '../frame/command.js';
-import { list, withListing } from '../parts/listing.js';
-import { advisedRead } from '../parts/without-majority.js';
+import { type CliCommand, flagArg } from '../frame/command.js';
+import { listKeys, withListingOptions } from '../parts/listing.js';
+import { withReadAdvice } from '../parts/without-majority.js';
 
-export const scan: Command = advisedRead({
+export const scan: CliCommand = withReadAdvice({
   command: ['scan [PREFIX]', 'ls'],
   describe: 'List keys and values in key order',
   builder: (parser) =>
-    withListing(parser)
+    withListingOptions(parser)
       .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Print only the keys' })
       .example('$0 scan -b cities FR/ --limit 10', 'print the first ten, and the option for the next page')
       .example('$0 scan -b cities --start FR/ --end FS/', 'the range from FR/ (inclusive) to FS/ (exclusive)')
       .example('$0 scan -b cities IS/ -o raw', 'print tab-separated keys and values'),
   run: (context, args) =>
-    list(context, args, { keysOnly: flag(args, 'keysOnly'), output: context.args.output ?? 'table' }),
+    listKeys(context, args, { keysOnly: flagArg(args, 'keysOnly'), output: context.args.output ?? 'table' }),
 });

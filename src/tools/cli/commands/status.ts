@@ -1,13 +1,12 @@
 /** kvctl status: the health of the cluster: which nodes run, which lead shards, and how far followers lag. */
 
 import { highest, type NodeId } from '../../../base/index.js';
-import { formatBytes, shortList } from '../../../base/text/index.js';
+import { formatBytes, formatShortList } from '../../../base/text/index.js';
 import { checkCredentials } from '../../../client/connection/index.js';
 import type { ClusterHealth } from '../../../protocol/health/index.js';
 import {
   type ComparedDiskSpeed,
   clusterIdOf,
-  isFenced,
   type LastBackup,
   type LeadersView,
   leadersViewOf,
@@ -16,45 +15,46 @@ import {
   type NodeStatus,
   type ReplicaDifference,
   type StrayNode,
+  usesScopedSubjects,
 } from '../../../protocol/wire/index.js';
 import {
+  type ClusterVerdict,
   type CredentialFinding,
+  checkBackupAge,
+  checkClock,
+  checkCredentialExpiry,
+  checkDiskRollback,
+  checkDiskSpeed,
+  checkFreeSpace,
+  checkLeaderlessReplicas,
+  checkLeafPorts,
+  checkMajorities,
+  checkPlacement,
+  checkRecovery,
+  checkReplicas,
+  checkStrays,
   fetchConfirmedHealth,
   headlineOf,
-  judgeBackup,
-  judgeClock,
-  judgeCopies,
-  judgeCredentials,
-  judgeFreeSpace,
-  judgeLeafPorts,
-  judgeMajorities,
-  judgePlacement,
-  judgeRecovery,
-  judgeReplicas,
-  judgeRollback,
-  judgeSpeed,
-  judgeStrays,
   lastBackupOf,
   type ReceiversView,
   type RecoveryFinding,
   type ReplicaBacklog,
   receiversOf,
+  replicaBacklogOf,
   type Severity,
   type SurveyedNode,
   straysOf,
-  type Verdict,
   verdictOf,
-  waitingCopiesOf,
 } from '../../health/index.js';
 import { commandLineFor, readMembership, serverText } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
-import { type Command, flag } from '../frame/command.js';
+import { type CliCommand, flagArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
 import { findingText } from '../parts/findings.js';
 import { memoryLine, memoryTable } from '../parts/memory-lines.js';
 import { differenceText } from '../parts/replica-differences.js';
-import { rivalsText } from '../parts/stray-findings.js';
+import { duplicateClustersText } from '../parts/stray-findings.js';
 
 type NodeRow = {
   readonly id: NodeId;
@@ -86,7 +86,7 @@ type NodeRow = {
    */
   readonly rollbacksFound?: number;
   /** The shards that the node leads and whose replicas have diverged. */
-  readonly differing: readonly Differing[];
+  readonly differing: readonly DivergedShard[];
   /** The node's leafnode ports that need no login. Absent if there are none. */
   readonly openLeafPorts?: readonly string[];
   /** Why the node cannot serve JetStream consumers. Absent if it can. */
@@ -99,24 +99,24 @@ type NodeRow = {
   readonly lastBackup?: NodeStatus['lastBackup'];
 };
 
-type Differing = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
+type DivergedShard = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
 
 /** A replica that a move is filling is not being rebuilt. */
-function rebuildingOn({ shards }: NodeStatus, id: NodeId, { allShards }: ClusterHealth): number {
-  const replacing = allShards.filter(({ excluded }) =>
+function countRebuilding({ shards }: NodeStatus, id: NodeId, { allShards }: ClusterHealth): number {
+  const replacementShards = allShards.filter(({ excluded }) =>
     excluded.some(({ node, reason }) => node === id && reason.type === 'learner'),
   );
-  return replacing.length + shards.filter(({ role }) => role === 'damaged').length;
+  return replacementShards.length + shards.filter(({ role }) => role === 'damaged').length;
 }
 
 function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: ClusterHealth): NodeRow {
   if (status === undefined) {
-    const nothing = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
+    const emptyStats = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
     return {
       id,
       running: false,
       pid,
-      ...nothing,
+      ...emptyStats,
       diskSpeed: null,
       disk: null,
       engine: null,
@@ -126,8 +126,8 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
       differing: [],
     };
   }
-  const leading = status.shards.filter(({ role }) => role === 'leader');
-  const unusable = status.shards.filter(
+  const ledShards = status.shards.filter(({ role }) => role === 'leader');
+  const unusableReplicas = status.shards.filter(
     ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
   );
   return {
@@ -139,7 +139,7 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
     replicas: status.shards.length,
     leaders: health.allShards.filter(({ leader }) => leader === id).length,
     maxLagEntries: highest(
-      leading.map(({ lagEntries }) => lagEntries ?? 0),
+      ledShards.map(({ lagEntries }) => lagEntries ?? 0),
       0,
     ),
     walBytes: status.wal.bytesOnDisk,
@@ -149,12 +149,12 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
     damaged: status.shards
       .filter(({ role }) => role === 'damaged')
       .map(({ shardId, damage }) => ({ shardId, reason: damage })),
-    rebuilding: rebuildingOn(status, id, health),
-    ...(unusable.length > 0 && unusable.length === status.shards.length && { isEmpty: true }),
-    waitingCopies: waitingCopiesOf(status),
+    rebuilding: countRebuilding(status, id, health),
+    ...(unusableReplicas.length > 0 && unusableReplicas.length === status.shards.length && { isEmpty: true }),
+    waitingCopies: replicaBacklogOf(status),
     ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
     ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
-    differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
+    differing: ledShards.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
     ...(status.mirrors && { mirrors: status.mirrors }),
     ...(status.openLeafPorts && { openLeafPorts: status.openLeafPorts }),
     ...(status.leafProblem && { leafProblem: status.leafProblem }),
@@ -163,9 +163,9 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
   };
 }
 
-type Finding = { readonly severity: Severity; readonly message: string };
+type StatusFinding = { readonly severity: Severity; readonly message: string };
 
-type Found = {
+type StatusReport = {
   readonly cluster: string;
   /** Null if the cluster has no id yet. */
   readonly clusterId: string | null;
@@ -174,9 +174,9 @@ type Found = {
   readonly natsUrl: string | null;
   /** Whether the verdict is `healthy`. */
   readonly healthy: boolean;
-  readonly verdict: Verdict;
+  readonly verdict: ClusterVerdict;
   /** The lines below the tables. With a problem among them, the verdict is not `healthy`. */
-  readonly findings: readonly Finding[];
+  readonly findings: readonly StatusFinding[];
   /** The number of shards without a leader. */
   readonly leaderless: number;
   readonly leaders: LeadersView;
@@ -196,7 +196,7 @@ type Found = {
   }[];
 };
 
-const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
+const isNodeWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
   running &&
   rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
   !mirrors.some(({ isDiverged }) => isDiverged);
@@ -205,18 +205,18 @@ const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }:
 const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
 
 /** The conditions appear only in the table. `kvctl node ls` has them as JSON. */
-type Seen = { readonly found: Found; readonly conditions: ReadonlyMap<NodeId, NodeCondition> };
+type StatusObservation = { readonly report: StatusReport; readonly conditions: ReadonlyMap<NodeId, NodeCondition> };
 
 /** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
-const rivalWaitMs = 250;
+const clusterDiscoveryMs = 250;
 
 /** Nodes of release 0.3 and older report no strays, so kvctl looks for a second cluster itself. */
-async function rivalFindings(context: Context, { map }: ClusterHealth): Promise<readonly Finding[]> {
-  const ids = isFenced(map) ? [] : await context.servingClusters(rivalWaitMs);
-  return ids.length > 1 ? [{ severity: 'problem', message: rivalsText(map.cluster, ids) }] : [];
+async function duplicateClusterFindings(context: Context, { map }: ClusterHealth): Promise<readonly StatusFinding[]> {
+  const ids = usesScopedSubjects(map) ? [] : await context.findServingClusters(clusterDiscoveryMs);
+  return ids.length > 1 ? [{ severity: 'problem', message: duplicateClustersText(map.cluster, ids) }] : [];
 }
 
-async function look(context: Context): Promise<Seen> {
+async function fetchStatus(context: Context): Promise<StatusObservation> {
   const client = await context.connect();
   const { local } = context;
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
@@ -226,18 +226,18 @@ async function look(context: Context): Promise<Seen> {
   ]);
   const { map, shards } = health;
   const nodes = health.nodes.map((node) => nodeRow(node, pids.get(node.id) ?? null, health));
-  const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
+  const expiryFindings = checkCredentialExpiry([...nodes, { id: 'kvctl', credentials }]);
   const lastBackup = lastBackupOf(nodes);
   const leaderless = shards.filter(({ leader }) => leader === null).length;
-  const silent = nodes.filter(isWithoutData).map(({ id }) => id);
-  const recovery = [...judgeMajorities(health, silent), ...judgeRecovery(map, context.clock.wallMs())];
+  const nodesWithoutData = nodes.filter(isWithoutData).map(({ id }) => id);
+  const recovery = [...checkMajorities(health, nodesWithoutData), ...checkRecovery(map, context.clock.wallMs())];
   const findings = [
-    ...(await rivalFindings(context, health)),
-    ...findingsOf(health, nodes, [...judgeBackup(lastBackup), ...recovery, ...expiring]),
+    ...(await duplicateClusterFindings(context, health)),
+    ...findingsOf(health, nodes, [...checkBackupAge(lastBackup), ...recovery, ...expiryFindings]),
   ];
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message);
   const verdict = verdictOf(health, problems);
-  const found: Found = {
+  const report: StatusReport = {
     cluster: map.cluster,
     clusterId: clusterIdOf(map) ?? null,
     strays: straysOf(health.nodes),
@@ -252,7 +252,7 @@ async function look(context: Context): Promise<Seen> {
       recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
     }),
     ...(lastBackup === undefined ? {} : { lastBackup }),
-    expiryWarnings: expiring.map((finding) => ({ ...finding, message: findingText(finding) })),
+    expiryWarnings: expiryFindings.map((finding) => ({ ...finding, message: findingText(finding) })),
     nodes,
     shards: shards.map(({ shard: { id, replicas }, leader, margin }) => ({
       id,
@@ -261,16 +261,20 @@ async function look(context: Context): Promise<Seen> {
       margin,
     })),
   };
-  return { found, conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])) };
+  return { report, conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])) };
 }
 
-const dash = (value: number | null, format: (value: number) => string = String): string =>
+const formatOrDash = (value: number | null, format: (value: number) => string = String): string =>
   value === null ? '-' : format(value);
 
 const isLeaving = (condition: NodeCondition | undefined): condition is 'draining' | 'drained' =>
   condition === 'draining' || condition === 'drained';
 
-function drawNodes(nodes: readonly NodeRow[], conditions: Seen['conditions'], colors: Colors): string {
+function formatNodeTable(
+  nodes: readonly NodeRow[],
+  conditions: StatusObservation['conditions'],
+  colors: Colors,
+): string {
   const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
   const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
   if (isRebuilding) columns.push('REBUILDING');
@@ -281,44 +285,44 @@ function drawNodes(nodes: readonly NodeRow[], conditions: Seen['conditions'], co
   const rows = nodes.map((node) => [
     node.id,
     node.running ? colors.green('up') : colors.red('down'),
-    dash(node.pid),
-    dash(node.memoryBytes, formatBytes),
+    formatOrDash(node.pid),
+    formatOrDash(node.memoryBytes, formatBytes),
     node.replicas,
     node.leaders,
     node.maxLagEntries,
-    dash(node.walBytes, formatBytes),
+    formatOrDash(node.walBytes, formatBytes),
     ...(isRebuilding ? [node.rebuilding > 0 ? colors.red(String(node.rebuilding)) : '0'] : []),
     ...(hasLeaving ? [conditionText(conditions.get(node.id))] : []),
   ]);
   return table(
-    columns.map((name, at) => ({ name, right: at > 1 })),
+    columns.map((name, index) => ({ name, right: index > 1 })),
     rows,
     colors,
   );
 }
 
-function drawShards(shards: Found['shards'], colors: Colors): string {
+function formatShardTable(shards: StatusReport['shards'], colors: Colors): string {
   const rows = shards.map(({ id, leader, replicas }) => [id, leader ?? colors.red('none'), replicas.join(' ')]);
   return table([{ name: 'SHARD', right: true }, { name: 'LEADER' }, { name: 'REPLICAS' }], rows, colors);
 }
 
-const differingLines = (nodes: readonly NodeRow[]): readonly string[] =>
+const divergenceLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes
     .flatMap(({ differing }) => differing)
     .map(({ shardId, ...sides }) => `shard ${shardId} is inconsistent: ${differenceText(sides)}`);
 
 const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes.flatMap(({ id, damaged }) =>
-    [...new Set(damaged.map(({ reason }) => reason))].map((why) => {
-      const ids = damaged.filter(({ reason }) => reason === why).map(({ shardId }) => shardId);
-      return `${id} does not serve ${ids.length === 1 ? 'shard' : 'shards'} ${shortList(ids)}: ${why ?? 'damaged'}`;
+    [...new Set(damaged.map(({ reason }) => reason))].map((damageReason) => {
+      const ids = damaged.filter(({ reason }) => reason === damageReason).map(({ shardId }) => shardId);
+      return `${id} does not serve ${ids.length === 1 ? 'shard' : 'shards'} ${formatShortList(ids)}: ${damageReason ?? 'damaged'}`;
     }),
   );
 
 /**
  * A diverged mirror is a problem, because it needs the operator. Other failures may be transient, so they are warnings.
  */
-const mirrorFindings = (nodes: readonly NodeRow[]): readonly Finding[] =>
+const mirrorFindings = (nodes: readonly NodeRow[]): readonly StatusFinding[] =>
   nodes
     .flatMap(({ mirrors = [] }) => mirrors)
     .filter(({ problem }) => problem !== undefined)
@@ -327,62 +331,66 @@ const mirrorFindings = (nodes: readonly NodeRow[]): readonly Finding[] =>
       message: `mirror ${bucket}: ${problem}`,
     }));
 
-/** Everything that is listed below the tables, beginning with `first`. */
+/** Everything that is listed below the tables, beginning with `leadingFindings`. */
 function findingsOf(
   health: ClusterHealth,
   nodes: readonly NodeRow[],
-  first: readonly Parameters<typeof findingText>[0][],
-): readonly Finding[] {
-  const judged = [
-    ...first,
-    ...judgeStrays(health.nodes),
-    ...judgeReplicas(health),
-    ...health.nodes.flatMap(({ status }) => judgePlacement(status?.placement)),
-    ...judgeLeafPorts(nodes),
+  leadingFindings: readonly Parameters<typeof findingText>[0][],
+): readonly StatusFinding[] {
+  const healthFindings = [
+    ...leadingFindings,
+    ...checkStrays(health.nodes),
+    ...checkReplicas(health),
+    ...health.nodes.flatMap(({ status }) => checkPlacement(status?.placement)),
+    ...checkLeafPorts(nodes),
     ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
-      ...judgeFreeSpace(id, disk ?? undefined, false),
-      ...judgeSpeed(id, diskSpeed ?? undefined),
-      ...judgeCopies(id, waitingCopies ?? undefined),
-      ...judgeClock(id, clockErrorMs),
-      ...judgeRollback(id, rebuilding, rollbacksFound),
+      ...checkFreeSpace(id, disk ?? undefined, false),
+      ...checkDiskSpeed(id, diskSpeed ?? undefined),
+      ...checkLeaderlessReplicas(id, waitingCopies ?? undefined),
+      ...checkClock(id, clockErrorMs),
+      ...checkDiskRollback(id, rebuilding, rollbacksFound),
     ]),
   ];
   return [
-    ...judged.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
-    ...differingLines(nodes).map((message): Finding => ({ severity: 'problem', message })),
+    ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
+    ...divergenceLines(nodes).map((message): StatusFinding => ({ severity: 'problem', message })),
     ...mirrorFindings(nodes),
-    ...damageLines(nodes).map((message): Finding => ({ severity: 'warning', message })),
+    ...damageLines(nodes).map((message): StatusFinding => ({ severity: 'warning', message })),
   ];
 }
 
-function findingLine({ severity, message }: Finding, colors: Colors): string {
+function findingLine({ severity, message }: StatusFinding, colors: Colors): string {
   if (severity === 'notice') return `${message}\n`;
   return `${severity === 'problem' ? colors.red('problem:') : colors.yellow('warning:')} ${message}\n`;
 }
 
-function verdictLine(verdict: Verdict, colors: Colors): string {
+function verdictLine(verdict: ClusterVerdict, colors: Colors): string {
   const { state } = verdict;
-  const sentence = headlineOf(verdict);
+  const headline = headlineOf(verdict);
   const color = { healthy: colors.green, degraded: colors.yellow, down: colors.red }[state];
-  return `${sentence.replace(/^\w+:/, (word) => color(word))}\n`;
+  return `${headline.replace(/^\w+:/, (word) => color(word))}\n`;
 }
 
-type Wanted = { readonly withShards: boolean; readonly withMemory: boolean };
+type StatusSections = { readonly withShards: boolean; readonly withMemory: boolean };
 
-function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, colors: Colors): string {
-  const { cluster, leaderless, nodes, shards, findings } = found;
-  const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
+function render(
+  { report, conditions }: StatusObservation,
+  { withShards, withMemory }: StatusSections,
+  colors: Colors,
+): string {
+  const { cluster, leaderless, nodes, shards, findings } = report;
+  const leadersText = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
   return [
-    verdictLine(found.verdict, colors),
-    `cluster ${cluster}, ${led}\n`,
-    drawNodes(nodes, conditions, colors),
+    verdictLine(report.verdict, colors),
+    `cluster ${cluster}, ${leadersText}\n`,
+    formatNodeTable(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
-    `leaders: ${leaderless === shards.length ? 'none' : found.leaders.message}\n`,
-    `receivers: ${found.receivers.message}\n`,
+    `leaders: ${leaderless === shards.length ? 'none' : report.leaders.message}\n`,
+    `receivers: ${report.receivers.message}\n`,
     engineLine(nodes),
-    found.clusterId === null ? '' : `cluster id: ${found.clusterId}\n`,
-    withShards ? drawShards(shards, colors) : '',
+    report.clusterId === null ? '' : `cluster id: ${report.clusterId}\n`,
+    withShards ? formatShardTable(shards, colors) : '',
     ...findings.map((finding) => findingLine(finding, colors)),
   ].join('');
 }
@@ -394,21 +402,22 @@ const verdictExitCodes = {
 } as const;
 
 /** Without `--check`, lag, full disks and the like do not fail the command, because existing scripts rely on that. */
-function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: Found): number {
-  const passes = leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem');
-  return healthy || passes ? exitCodes.ok : exitCodes.error;
+function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: StatusReport): number {
+  const isAcceptable =
+    leaderless === 0 && nodes.every(isNodeWell) && recovery.every(({ severity }) => severity !== 'problem');
+  return healthy || isAcceptable ? exitCodes.ok : exitCodes.error;
 }
 
 /** Says how to start the stopped nodes of a local cluster. */
 function adviseStart({ local, processes, stateDirectory, io }: Context): void {
   const { removed } = readMembership(stateDirectory);
-  const stopped = (local?.nodes ?? []).filter((node) => !processes.isRunning(node) && !removed.includes(node.id));
-  if (stopped.length === 0) return;
-  const names = shortList(stopped.map(({ id }) => id));
+  const stoppedNodes = (local?.nodes ?? []).filter((node) => !processes.isRunning(node) && !removed.includes(node.id));
+  if (stoppedNodes.length === 0) return;
+  const names = formatShortList(stoppedNodes.map(({ id }) => id));
   io.err.write(`to start ${names} again, run \`${commandLineFor(stateDirectory, 'up')}\`\n`);
 }
 
-export const status: Command = {
+export const status: CliCommand = {
   command: 'status',
   describe:
     'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
@@ -419,12 +428,12 @@ export const status: Command = {
       .option('memory', { type: 'boolean', describe: 'Show a breakdown of the memory use of every node' }),
   async run(context, args) {
     const { out, env } = context.io;
-    const seen = await look(context);
-    const { found } = seen;
+    const observation = await fetchStatus(context);
+    const { report } = observation;
     const isJson = context.args.output === 'json';
-    const wanted = { withShards: flag(args, 'shards'), withMemory: flag(args, 'memory') };
-    await write(out, isJson ? json(found) : drawn(seen, wanted, colorsFor(out, env)));
+    const sections = { withShards: flagArg(args, 'shards'), withMemory: flagArg(args, 'memory') };
+    await write(out, isJson ? json(report) : render(observation, sections, colorsFor(out, env)));
     if (!isJson) adviseStart(context);
-    return flag(args, 'check') ? verdictExitCodes[found.verdict.state] : exitCodeOf(found);
+    return flagArg(args, 'check') ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);
   },
 };

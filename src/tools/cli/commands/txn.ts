@@ -1,27 +1,27 @@
 /** kvctl txn: runs an atomic if/then/else transaction. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
-import { type TransactionOutcome, type TransactionResult, transactionWords } from '../../../client/core/index.js';
+import { type TransactionOutcome, type TransactionResult, transactionOpNames } from '../../../client/core/index.js';
 import { colorsFor, exitCodes, json, readAll, table, write } from '../../terminal/index.js';
-import { type Command, optionalText } from '../frame/command.js';
+import { type CliCommand, optionalStringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { keyFields, valueFields, withRequestId } from '../parts/key-options.js';
-import { shownKey, shownValue } from '../parts/shown.js';
-import { transactionInJson } from '../parts/transaction-json.js';
-import { decodedText, transactionIn } from '../parts/transaction-text.js';
+import { formatKeyCell, formatValueCell } from '../parts/shown.js';
+import { parseJsonTransaction } from '../parts/transaction-json.js';
+import { decodeInput, parseTextTransaction } from '../parts/transaction-text.js';
 
-const nameOf = (op: TransactionOutcome['op']): string =>
-  [...transactionWords].find(([, method]) => method === op)?.[0] ?? op;
+const operationName = (op: TransactionOutcome['op']): string =>
+  [...transactionOpNames].find(([, method]) => method === op)?.[0] ?? op;
 
-const itemOf = ({ key, value, op, bucket: _bucket, ...facts }: TransactionOutcome): object => ({
-  op: nameOf(op),
+const jsonItemOf = ({ key, value, op, bucket: _bucket, ...metadata }: TransactionOutcome): object => ({
+  op: operationName(op),
   ...keyFields(key),
   ...(value === undefined ? {} : valueFields(value)),
-  ...facts,
+  ...metadata,
 });
 
-function resultWords({ op, found, value, number, bytes }: TransactionOutcome): string {
-  if (value !== undefined) return shownValue(value);
+function resultText({ op, found, value, number, bytes }: TransactionOutcome): string {
+  if (value !== undefined) return formatValueCell(value);
   if (number !== undefined) return String(number);
   if (bytes !== undefined) return `${bytes} bytes`;
   if (op === 'put') return 'stored';
@@ -29,31 +29,31 @@ function resultWords({ op, found, value, number, bytes }: TransactionOutcome): s
   return op === 'delete' ? 'removed' : 'found';
 }
 
-async function report(context: Context, { succeeded, results }: TransactionResult): Promise<void> {
+async function printResult(context: Context, { succeeded, results }: TransactionResult): Promise<void> {
   const { out, env } = context.io;
   if (context.args.output === 'json') {
-    await write(out, json({ succeeded, results: results.map(itemOf) }));
+    await write(out, json({ succeeded, results: results.map(jsonItemOf) }));
     return;
   }
   await write(out, succeeded ? 'succeeded\n' : 'not succeeded: a comparison does not hold\n');
   const columns = [{ name: 'OPERATION' }, { name: 'KEY' }, { name: 'REVISION', right: true }, { name: 'RESULT' }];
   const rows = results.map((result) => [
-    nameOf(result.op),
-    shownKey(context, result.key),
+    operationName(result.op),
+    formatKeyCell(context, result.key),
     result.revision ?? '-',
-    resultWords(result),
+    resultText(result),
   ]);
   if (rows.length > 0) await write(out, table(columns, rows, colorsFor(out, env)));
 }
 
-async function bytesOf(context: Context, file: string | undefined): Promise<Buffer> {
+async function readInput(context: Context, file: string | undefined): Promise<Buffer> {
   if (file === undefined || file === '-') return readAll(context.io.in);
   return readFile(file).catch((cause: unknown) => {
     throw new RingraftError('BAD_REQUEST', `cannot read ${file}: ${messageOf(cause)}`, { cause });
   });
 }
 
-export const txn: Command = {
+export const txn: CliCommand = {
   command: 'txn [file]',
   describe: 'Run an atomic if/then/else transaction',
   builder: (parser) =>
@@ -78,20 +78,26 @@ export const txn: Command = {
           'Exit code 4 if a comparison fails and there is no else part, or if the condition of a write fails.',
       ),
   async run(context, args) {
-    const text = decodedText(await bytesOf(context, optionalText(args, 'file')));
+    const text = decodeInput(await readInput(context, optionalStringArg(args, 'file')));
     const warn = (message: string): void => context.warn(message);
-    const read = { warn, key: (given: string) => context.key(given), value: (given: string) => context.value(given) };
+    const parsers = {
+      warn,
+      key: (token: string) => context.parseKey(token),
+      value: (token: string) => context.parseValue(token),
+    };
     const isJson = /^\s*\{/.test(text);
-    const asked = isJson ? transactionInJson(text, warn) : { request: transactionIn(text, read), requestId: undefined };
-    const requestId = optionalText(args, 'requestId') ?? asked.requestId;
-    if (asked.requestId !== undefined && asked.requestId !== requestId) {
+    const parsed = isJson
+      ? parseJsonTransaction(text, warn)
+      : { request: parseTextTransaction(text, parsers), requestId: undefined };
+    const requestId = optionalStringArg(args, 'requestId') ?? parsed.requestId;
+    if (parsed.requestId !== undefined && parsed.requestId !== requestId) {
       warn('--request-id overrides the requestId of the JSON');
     }
     const client = await context.connectKeys();
-    const { request } = asked;
+    const { request } = parsed;
     const options = { timeoutMs: context.timeoutMs, ...(requestId === undefined ? {} : { requestId }) };
     const result = await client.transact(context.args.bucket, request, options);
-    await report(context, result);
+    await printResult(context, result);
     return result.succeeded || request.else?.length ? exitCodes.ok : exitCodes.conflict;
   },
 };

@@ -2,10 +2,10 @@
 
 import { parseId } from '../../../base/text/index.js';
 import { exitCodes, write } from '../../terminal/index.js';
-import { type Command, text } from '../frame/command.js';
+import { type CliCommand, stringArg } from '../frame/command.js';
 import { openConsole } from '../parts/web-console.js';
 
-export const ui: Command = {
+export const ui: CliCommand = {
   command: 'ui',
   describe: 'Serve the web console on localhost: health, nodes, ring, traffic, keys and buckets, until Ctrl-C',
   builder: (parser) =>
@@ -20,16 +20,16 @@ export const ui: Command = {
   async run(context, args) {
     context.runAsService();
     const { io, clock, timeoutMs } = context;
-    const port = parseId(text(args, 'port'), '--port');
+    const port = parseId(stringArg(args, 'port'), '--port');
     const client = await context.connect();
-    const changes = context.changesIn.bind(context);
-    const console = await openConsole({ client, clock, timeoutMs, changes }, port);
+    const changes = context.watchBucket.bind(context);
+    const webConsole = await openConsole({ client, clock, timeoutMs, changes }, port);
     try {
-      await write(io.out, `${console.url}\n`);
+      await write(io.out, `${webConsole.url}\n`);
       io.err.write('open this address in a browser on this machine; Ctrl-C stops the console\n');
-      await context.untilStopped();
+      await context.waitForInterrupt();
     } finally {
-      await console.close();
+      await webConsole.close();
     }
     return exitCodes.interrupted;
   },

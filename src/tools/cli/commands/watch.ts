@@ -2,29 +2,29 @@
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
-import { type ChangePage, type Watched, WatchPosition } from '../../../client/connection/index.js';
-import { exitCodes, inOneLine, write } from '../../terminal/index.js';
-import { type Arguments, type Command, optionalText } from '../frame/command.js';
+import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../client/connection/index.js';
+import { escapeToOneLine, exitCodes, write } from '../../terminal/index.js';
+import { type Arguments, type CliCommand, optionalStringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { warnIfBucket } from '../parts/bucket-hints.js';
-import { runFor } from '../parts/change-command.js';
+import { runForChange } from '../parts/change-command.js';
 import { changeLine, reportWatchEvent } from '../parts/change-output.js';
 import { filterOf, withFilter } from '../parts/key-filter.js';
 import { prefixArgument, prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-hints.js';
-import { shownKey } from '../parts/shown.js';
+import { formatKeyCell } from '../parts/shown.js';
 import { SinceFile } from '../parts/since-file.js';
 import { changesAfterRevision } from '../parts/watch-start.js';
 
-function watchedKeys(context: Context, args: Arguments): Omit<Watched, 'bucket'> {
+function watchedKeys(context: Context, args: Arguments): Omit<WatchedKeyRange, 'bucket'> {
   const { prefix } = prefixOf(context, args);
-  const key = optionalText(args, 'key');
+  const key = optionalStringArg(args, 'key');
   const filter = filterOf(args);
   if (filter !== undefined && key !== undefined)
     throw new RingraftError('BAD_REQUEST', '--filter cannot be combined with --key. Use one of them');
-  if (filter !== undefined) return { prefix: filter.narrowed(prefix), isExact: false, filter: filter.text };
+  if (filter !== undefined) return { prefix: filter.narrowPrefix(prefix), isExact: false, filter: filter.text };
   if (key === undefined) return { prefix: prefix ?? Buffer.alloc(0), isExact: false };
-  if (prefix === undefined) return { prefix: context.key(key), isExact: true };
+  if (prefix === undefined) return { prefix: context.parseKey(key), isExact: true };
   throw new RingraftError('BAD_REQUEST', '--key cannot be combined with a prefix. Use one of them');
 }
 
@@ -35,15 +35,15 @@ async function execForChanges(
   { changes, isReset, resetReason }: ChangePage,
 ): Promise<number> {
   for (const change of isReset ? [undefined, ...changes] : changes) {
-    const code = await runFor(context, command, change, resetReason);
-    if (code === exitCodes.ok) continue;
-    const what = change === undefined ? 'reset' : `${change.op} ${inOneLine(context.keyText(change.key))}`;
+    const exitCode = await runForChange(context, command, change, resetReason);
+    if (exitCode === exitCodes.ok) continue;
+    const subject = change === undefined ? 'reset' : `${change.op} ${escapeToOneLine(context.keyText(change.key))}`;
     if (!context.signal.aborted) {
       context.io.err.write(
-        `kvctl: the watch stopped, because the --exec command exited with code ${code} for ${what}\n`,
+        `kvctl: the watch stopped, because the --exec command exited with code ${exitCode} for ${subject}\n`,
       );
     }
-    return code;
+    return exitCode;
   }
   return exitCodes.ok;
 }
@@ -58,56 +58,56 @@ function warnOfLostBytes(context: Context, { changes }: ChangePage): void {
   for (const { key, value } of changes) {
     const isKeyLost = keyEncoding === 'utf8' && !isUtf8(key);
     if (!isKeyLost && (valueEncoding !== 'utf8' || value === undefined || isUtf8(value))) continue;
-    const what = `${isKeyLost ? 'key' : 'the value of'} ${inOneLine(shownKey(context, key))}`;
+    const subject = `${isKeyLost ? 'key' : 'the value of'} ${escapeToOneLine(formatKeyCell(context, key))}`;
     context.io.err.write(
-      `kvctl: ${what} is not UTF-8, and is printed with replacement characters. Use -o json for the exact bytes\n`,
+      `kvctl: ${subject} is not UTF-8, and is printed with replacement characters. Use -o json for the exact bytes\n`,
     );
   }
 }
 
 async function run(context: Context, args: Arguments): Promise<number> {
-  const command = optionalText(args, 'exec');
-  const path = optionalText(args, 'sinceFile');
-  const file = path === undefined ? undefined : new SinceFile(path);
+  const command = optionalStringArg(args, 'exec');
+  const path = optionalStringArg(args, 'sinceFile');
+  const sinceFile = path === undefined ? undefined : new SinceFile(path);
   const keys = watchedKeys(context, args);
-  const revision = optionalText(args, 'afterRevision');
-  const start = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
+  const revision = optionalStringArg(args, 'afterRevision');
+  const startRevision = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
   warnOfPattern(context, args);
   await warnIfBucket(context, prefixArgument(args) ?? '', 'a prefix');
   let isCaughtUp = false;
-  const saved = await file?.read();
-  const position = new WatchPosition(saved ?? start);
-  const isAfterRevision = saved === undefined && start !== undefined;
+  const savedToken = await sinceFile?.read();
+  const position = new WatchPosition(savedToken ?? startRevision);
+  const isAfterRevision = savedToken === undefined && startRevision !== undefined;
   const pages = isAfterRevision
-    ? changesAfterRevision(context, keys, start)
-    : context.changes(keys, position.nodeToken);
-  for await (const received of pages) {
-    const changes = position.enter(received);
+    ? changesAfterRevision(context, keys, startRevision)
+    : context.watchChanges(keys, position.nodeToken);
+  for await (const receivedPage of pages) {
+    const changes = position.beginPage(receivedPage);
     const { reset } = position;
     const isReset = reset !== undefined;
-    const page = { ...received, changes, isReset, ...(reset?.reason && { resetReason: reset.reason }) };
+    const page = { ...receivedPage, changes, isReset, ...(reset?.reason && { resetReason: reset.reason }) };
     // If this run ends within the first page of a listing, the next must begin with a reset.
-    await file?.write(position.since);
+    await sinceFile?.write(position.since);
     if (isReset) isCaughtUp = false;
-    const isNews = page.isCaughtUp && !isCaughtUp;
+    const hasJustCaughtUp = page.isCaughtUp && !isCaughtUp;
     isCaughtUp ||= page.isCaughtUp;
-    const before = isReset ? reportWatchEvent(context, 'reset', page.resetReason) : '';
+    const resetText = isReset ? reportWatchEvent(context, 'reset', page.resetReason) : '';
     if (command === undefined) {
       warnOfLostBytes(context, page);
-      await write(context.io.out, before + changes.map((change) => changeLine(context, change)).join(''));
+      await write(context.io.out, resetText + changes.map((change) => changeLine(context, change)).join(''));
     } else {
-      const code = await execForChanges(context, command, page);
-      if (code !== exitCodes.ok) return code;
+      const exitCode = await execForChanges(context, command, page);
+      if (exitCode !== exitCodes.ok) return exitCode;
     }
-    const behind = isNews ? reportWatchEvent(context, 'caughtUp') : '';
-    if (command === undefined) await write(context.io.out, behind);
-    position.leave(page);
-    await file?.write(position.since);
+    const caughtUpText = hasJustCaughtUp ? reportWatchEvent(context, 'caughtUp') : '';
+    if (command === undefined) await write(context.io.out, caughtUpText);
+    position.endPage(page);
+    await sinceFile?.write(position.since);
   }
   return exitCodes.interrupted;
 }
 
-export const watch: Command = {
+export const watch: CliCommand = {
   command: 'watch [PREFIX]',
   describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
   builder: (parser) =>

@@ -23,17 +23,17 @@ import {
 } from '../../local-cluster/index.js';
 import type { Io } from '../../terminal/index.js';
 
-type SelectingOptions = { readonly [Name in 'server' | 'cluster' | 'config' | 'stateDir']?: string | undefined };
+type ClusterSelectionOptions = { readonly [Name in 'server' | 'cluster' | 'config' | 'stateDir']?: string | undefined };
 
 /** The servers to connect to. `cluster` is undefined if the servers must be asked for the name. */
-export type Target = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
+export type ConnectionTarget = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
 
 export class ClusterSelection {
   private search: StateSearch | undefined;
-  private isChecked = false;
+  private isTakeoverChecked = false;
 
   constructor(
-    private readonly args: SelectingOptions,
+    private readonly args: ClusterSelectionOptions,
     private readonly env: Io['env'],
     private readonly processes: LocalProcesses,
   ) {}
@@ -53,24 +53,24 @@ export class ClusterSelection {
   }
 
   private searchState(): StateSearch {
-    const own = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
-    if (this.args.stateDir !== undefined) return own;
+    const ownSearch = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
+    if (this.args.stateDir !== undefined) return ownSearch;
     if (this.args.config === undefined) return searchStateDirectory(process.cwd());
     // The logins of a secured local cluster are in a directory of their own, away from its state.
-    const logins = dirname(this.configPath);
-    if (!isSecuredDirectory(logins) || existsSync(own.directory)) return own;
-    const found = searchStateDirectory(process.cwd());
-    const state = readState(found.directory);
-    return state?.secureDirectory === logins && state.brokers.some(this.isRunning) ? found : own;
+    const loginDirectory = dirname(this.configPath);
+    if (!isSecuredDirectory(loginDirectory) || existsSync(ownSearch.directory)) return ownSearch;
+    const searchResult = searchStateDirectory(process.cwd());
+    const state = readState(searchResult.directory);
+    return state?.secureDirectory === loginDirectory && state.brokers.some(this.isRunning) ? searchResult : ownSearch;
   }
 
-  private readonly isRunning: LocalProcesses['isRunning'] = (target) => this.processes.isRunning(target);
+  private readonly isRunning: LocalProcesses['isRunning'] = (process) => this.processes.isRunning(process);
 
   /**
    * The servers from `--server` or NATS_URL, or undefined if neither names one. An empty NATS_URL counts as unset. An
    * empty `--server` is an error, because it usually comes from an unset shell variable.
    */
-  private get askedServers(): readonly string[] | undefined {
+  private get explicitServers(): readonly string[] | undefined {
     const { server } = this.args;
     const servers = (server ?? this.env.NATS_URL ?? '')
       .split(',')
@@ -86,26 +86,29 @@ export class ClusterSelection {
    * Resolves the cluster to connect to. In order of precedence: the explicitly named servers, the local cluster, the
    * servers in `--config`.
    */
-  target(): Target {
-    const local = readState(this.stateSearch.directory);
-    const servers = this.askedServers;
-    if (servers !== undefined) return this.targetAt(servers, local);
-    const named = this.args.config === undefined ? undefined : loadConfig(this.configPath);
-    if (local !== undefined && (named === undefined || this.isOfLocal(local, named))) {
+  target(): ConnectionTarget {
+    const localState = readState(this.stateSearch.directory);
+    const servers = this.explicitServers;
+    if (servers !== undefined) return this.targetAt(servers, localState);
+    const namedConfig = this.args.config === undefined ? undefined : loadConfig(this.configPath);
+    if (localState !== undefined && (namedConfig === undefined || this.refersToLocal(localState, namedConfig))) {
       // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
       // cluster's admin configuration.
-      const config = named === undefined || this.configPath === local.source ? (localConfig(local) ?? named) : named;
+      const config =
+        namedConfig === undefined || this.configPath === localState.source
+          ? (localConfig(localState) ?? namedConfig)
+          : namedConfig;
       return {
         config,
-        servers: this.runningServers(local),
-        cluster: this.args.cluster ?? local.cluster,
+        servers: this.runningServers(localState),
+        cluster: this.args.cluster ?? localState.cluster,
       };
     }
-    if (named === undefined) throw this.nothingNamed();
-    const cluster = this.args.cluster ?? named.cluster;
-    if (local === undefined && !this.isChecked) this.checkNotTakenOver(cluster, named.nats.servers);
-    this.isChecked = true;
-    return { config: named, servers: named.nats.servers, cluster };
+    if (namedConfig === undefined) throw this.noClusterError();
+    const cluster = this.args.cluster ?? namedConfig.cluster;
+    if (localState === undefined && !this.isTakeoverChecked) this.checkNotTakenOver(cluster, namedConfig.nats.servers);
+    this.isTakeoverChecked = true;
+    return { config: namedConfig, servers: namedConfig.nats.servers, cluster };
   }
 
   /**
@@ -114,15 +117,15 @@ export class ClusterSelection {
    */
   private checkNotTakenOver(cluster: string, servers: readonly string[]): void {
     const { configPath } = this;
-    const isEffective = basename(dirname(configPath)) === stateDirectoryName;
-    const directory = isEffective ? dirname(configPath) : this.stateSearch.directory;
+    const isEffectiveConfig = basename(dirname(configPath)) === stateDirectoryName;
+    const directory = isEffectiveConfig ? dirname(configPath) : this.stateSearch.directory;
     if (!existsSync(effectiveConfigOf(directory)) || readState(directory) !== undefined) return;
-    const other = localClusterAt(cluster, servers);
-    if (other === undefined || readState(other.stateDirectory)?.source === configPath) return;
-    if (!isEffective && readBootstrappedCluster(directory, configPath)?.source !== configPath) return;
+    const otherCluster = localClusterAt(cluster, servers);
+    if (otherCluster === undefined || readState(otherCluster.stateDirectory)?.source === configPath) return;
+    if (!isEffectiveConfig && readBootstrappedCluster(directory, configPath)?.source !== configPath) return;
     throw new RingraftError(
       'UNREACHABLE',
-      `the local cluster of ${configPath} is stopped, and ${other.url} now belongs to the one in ${other.stateDirectory}. Start yours with \`${commandLineFor(directory, 'up')}\`, or select the other with --server`,
+      `the local cluster of ${configPath} is stopped, and ${otherCluster.url} now belongs to the one in ${otherCluster.stateDirectory}. Start yours with \`${commandLineFor(directory, 'up')}\`, or select the other with --server`,
     );
   }
 
@@ -131,10 +134,11 @@ export class ClusterSelection {
    * one of its servers. Any other file refers to the cluster at its own servers, even if the local cluster has the same
    * name.
    */
-  private isOfLocal(local: LocalState, { cluster, nats }: ClusterConfig): boolean {
-    if (cluster !== local.cluster) return false;
-    if (local.source === undefined || [local.source, local.configPath].includes(this.configPath)) return true;
-    return serversOf(local).some((url) => nats.servers.includes(url));
+  private refersToLocal(localState: LocalState, { cluster, nats }: ClusterConfig): boolean {
+    if (cluster !== localState.cluster) return false;
+    if (localState.source === undefined || [localState.source, localState.configPath].includes(this.configPath))
+      return true;
+    return serversOf(localState).some((url) => nats.servers.includes(url));
   }
 
   /**
@@ -142,30 +146,30 @@ export class ClusterSelection {
    * the cluster name and the credentials, but never the servers: the user did not choose that file, and its default
    * server may belong to an unrelated system.
    */
-  private targetAt(servers: readonly string[], local: LocalState | undefined): Target {
-    const isThere = this.args.config !== undefined || existsSync(this.configPath);
-    const config = isThere ? loadConfig(this.configPath) : undefined;
+  private targetAt(servers: readonly string[], localState: LocalState | undefined): ConnectionTarget {
+    const hasConfigFile = this.args.config !== undefined || existsSync(this.configPath);
+    const config = hasConfigFile ? loadConfig(this.configPath) : undefined;
     const cluster = this.args.cluster ?? config?.cluster;
-    if (local === undefined || !servers.every((url) => serversOf(local).includes(url))) {
+    if (localState === undefined || !servers.every((url) => serversOf(localState).includes(url))) {
       return { config, servers, cluster };
     }
     // The administrator's login goes only to the running local cluster, and never replaces a login of the user's choice.
     const hasLogin = this.args.config !== undefined || config?.nats.tls !== undefined;
-    const login = hasLogin || !local.brokers.some(this.isRunning) ? undefined : localConfig(local);
-    return { config: login ?? config, servers, cluster: cluster ?? local.cluster };
+    const login = hasLogin || !localState.brokers.some(this.isRunning) ? undefined : localConfig(localState);
+    return { config: login ?? config, servers, cluster: cluster ?? localState.cluster };
   }
 
   /**
    * Returns the local servers that are still running. Another program may have taken the port of one that has exited.
    */
-  private runningServers(local: LocalState): readonly string[] {
-    const brokers = local.brokers.filter(this.isRunning);
-    if (brokers.length > 0) return serversOf({ ...local, brokers });
+  private runningServers(localState: LocalState): readonly string[] {
+    const brokers = localState.brokers.filter(this.isRunning);
+    if (brokers.length > 0) return serversOf({ ...localState, brokers });
     const message = 'the local cluster is no longer running. Start it with `kvctl up`, or select another with --server';
     throw new RingraftError('UNREACHABLE', message);
   }
 
-  private nothingNamed(): RingraftError {
+  private noClusterError(): RingraftError {
     const message = existsSync(effectiveConfigOf(this.stateSearch.directory))
       ? 'the local cluster is stopped. Start it with `kvctl up`, or select another with --server or --config'
       : `no cluster found (${searchedText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;

@@ -1,49 +1,52 @@
 /** The tree of command names, and matching of a command line against it. */
-import type { Command, Group } from './command.js';
+import type { CliCommand, CommandGroup } from './command.js';
 
-export type CommandWord = {
+export type CommandNode = {
   /** The primary name, followed by the aliases. */
   readonly names: readonly string[];
   /** The names of the command's positional arguments. */
-  readonly takes: readonly string[];
+  readonly positionals: readonly string[];
   /** The positional arguments as the help shows them, such as `<key> [value]`. */
   readonly usage: string;
-  readonly below: readonly CommandWord[];
+  readonly subcommands: readonly CommandNode[];
 };
 
-function wordOfCommand(command: Command): CommandWord {
-  const [first = '', ...others] = [command.command].flat();
-  const [name = '', ...taken] = first.split(' ');
+function nodeOfCommand(command: CliCommand): CommandNode {
+  const [primaryForm = '', ...aliasForms] = [command.command].flat();
+  const [name = '', ...positionalSpecs] = primaryForm.split(' ');
   return {
-    names: [name, ...others.map((other) => other.split(' ', 1)[0] as string)],
-    takes: taken.map((argument) => argument.replace(/[[\]<>.]/g, '')),
-    usage: taken.join(' '),
-    below: (command.below ?? []).map(wordOfCommand),
+    names: [name, ...aliasForms.map((aliasForm) => aliasForm.split(' ', 1)[0] as string)],
+    positionals: positionalSpecs.map((argument) => argument.replace(/[[\]<>.]/g, '')),
+    usage: positionalSpecs.join(' '),
+    subcommands: (command.subcommands ?? []).map(nodeOfCommand),
   };
 }
 
-export const commandWord = (loaded: Command | Group): CommandWord =>
-  'commands' in loaded
-    ? { names: [loaded.name], takes: [], usage: '', below: loaded.commands.map(wordOfCommand) }
-    : wordOfCommand(loaded);
+export const commandNodeOf = (command: CliCommand | CommandGroup): CommandNode =>
+  'commands' in command
+    ? { names: [command.name], positionals: [], usage: '', subcommands: command.commands.map(nodeOfCommand) }
+    : nodeOfCommand(command);
 
-export type Followed = {
-  readonly path: readonly CommandWord[];
+export type CommandMatch = {
+  readonly path: readonly CommandNode[];
   /** The words after the last matched command. */
-  readonly rest: readonly string[];
+  readonly remainingArgs: readonly string[];
   /** The commands that may follow the last matched one. */
-  readonly next: readonly CommandWord[];
+  readonly candidates: readonly CommandNode[];
 };
 
-/** Matches `words`, the command line without its options, against the command tree. */
-export function follow(words: readonly string[], commands: readonly (Command | Group)[]): Followed {
-  const path: CommandWord[] = [];
-  let next: readonly CommandWord[] = commands.map(commandWord);
-  for (const [at, word] of words.entries()) {
-    const found = next.find(({ names }) => names.includes(word));
-    if (found === undefined) return { path, rest: words.slice(at), next };
-    path.push(found);
-    next = found.below;
+/** Matches `operands`, the command line without its options, against the command tree. */
+export function matchCommand(
+  operands: readonly string[],
+  commands: readonly (CliCommand | CommandGroup)[],
+): CommandMatch {
+  const path: CommandNode[] = [];
+  let candidates: readonly CommandNode[] = commands.map(commandNodeOf);
+  for (const [index, operand] of operands.entries()) {
+    const matchedNode = candidates.find(({ names }) => names.includes(operand));
+    if (matchedNode === undefined) return { path, remainingArgs: operands.slice(index), candidates };
+    path.push(matchedNode);
+    candidates = matchedNode.subcommands;
   }
-  return { path, rest: [], next };
+  return { path, remainingArgs: [], candidates };
 }

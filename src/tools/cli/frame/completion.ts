@@ -5,55 +5,55 @@
 
 import { allShards, type ClusterMapAnswer } from '../../../protocol/wire/index.js';
 import type { Io } from '../../terminal/index.js';
-import type { Command, Group } from './command.js';
-import { type CommandWord, follow } from './command-words.js';
-import { Context, type Dependencies, type GlobalArguments } from './context.js';
+import type { CliCommand, CommandGroup } from './command.js';
+import { type CommandNode, matchCommand } from './command-words.js';
+import { type CliDependencies, Context, type GlobalArguments } from './context.js';
 import { type Shell, shells } from './yargs.js';
 
 /** The command that prints the completion script. */
-export const completionWord = 'completion';
+export const completionCommand = 'completion';
 
 /** The completion script calls kvctl with this option, followed by the line being typed. */
 export const completionOption = '--get-yargs-completions';
 
 /** Removes the shell name from `completion zsh`, because yargs accepts only `completion`. */
-export function withoutShell(argv: readonly string[]): {
+export function extractShellName(argv: readonly string[]): {
   readonly argv: readonly string[];
   readonly shell: Shell | undefined;
 } {
-  const [first, name, ...more] = argv;
-  const shell = first === completionWord ? shells.find((each) => each === name) : undefined;
-  return { argv: shell === undefined ? argv : [completionWord, ...more], shell };
+  const [commandName, shellName, ...otherArgs] = argv;
+  const shell = commandName === completionCommand ? shells.find((candidate) => candidate === shellName) : undefined;
+  return { argv: shell === undefined ? argv : [completionCommand, ...otherArgs], shell };
 }
 
 /**
  * Adapts the script that yargs generates. It must set SHELL when it calls kvctl, because yargs would otherwise complete
  * for the login shell.
  */
-export function scriptFor(script: string): string {
-  const call = `kvctl ${completionOption}`;
+export function adaptCompletionScript(script: string): string {
+  const invocation = `kvctl ${completionOption}`;
   const shell = script.startsWith('#compdef') ? 'zsh' : script.includes('commandline') ? 'fish' : 'bash';
-  const called = script.replaceAll(call, `SHELL=${shell} ${call}`);
-  if (shell !== 'fish') return called;
+  const patchedScript = script.replaceAll(invocation, `SHELL=${shell} ${invocation}`);
+  if (shell !== 'fish') return patchedScript;
   // Make fish pass the same words as the other shells: the program name, and the current word even when it is empty.
   // Also complete file names for `import` and `export`.
-  const line = called.replace('(commandline -o)[2..-1]', '(commandline -opc) (commandline -ct)').trimEnd();
-  return `${line}\ncomplete -F -c kvctl -n '__fish_seen_subcommand_from import export'\n`;
+  const fishScript = patchedScript.replace('(commandline -o)[2..-1]', '(commandline -opc) (commandline -ct)').trimEnd();
+  return `${fishScript}\ncomplete -F -c kvctl -n '__fish_seen_subcommand_from import export'\n`;
 }
 
-const names = {
+const nameListers = {
   nodes: ({ map }: ClusterMapAnswer): readonly string[] => map.nodes.map(({ id }) => id),
   shards: ({ map }: ClusterMapAnswer): readonly string[] => allShards(map).map(({ id }) => String(id)),
   buckets: ({ map }: ClusterMapAnswer): readonly string[] =>
     map.buckets.filter(({ isRemoved }) => !isRemoved).map(({ name }) => name),
 } as const;
 
-type NamesOf = keyof typeof names;
+type CompletionNameKind = keyof typeof nameListers;
 
 /** With no candidates, the shell falls back to file names. */
-const nothing: readonly string[] = [];
+const noCandidates: readonly string[] = [];
 
-const ofOptions: Readonly<Record<string, NamesOf>> = {
+const nameKindByOption: Readonly<Record<string, CompletionNameKind>> = {
   bucket: 'buckets',
   from: 'nodes',
   node: 'nodes',
@@ -61,11 +61,11 @@ const ofOptions: Readonly<Record<string, NamesOf>> = {
   to: 'nodes',
 };
 
-const ofArguments: Readonly<Record<string, NamesOf | typeof nothing>> = {
+const nameKindByArgument: Readonly<Record<string, CompletionNameKind | typeof noCandidates>> = {
   a: 'nodes',
   b: 'nodes',
   direction: 'nodes',
-  file: nothing,
+  file: noCandidates,
   groups: 'nodes',
   name: 'buckets',
   node: 'nodes',
@@ -73,16 +73,16 @@ const ofArguments: Readonly<Record<string, NamesOf | typeof nothing>> = {
 };
 
 /** These commands take a new name, so existing names are not offered. */
-const naming = ['bucket create', 'node add'];
+const commandsWithNewName = ['bucket create', 'node add'];
 
 /** The arguments as yargs passes them to the completion callback. */
 export type CompletedArguments = GlobalArguments & { readonly _: readonly (string | number)[] };
 
-export type TypedLine = {
+export type CompletionLine = {
   /** The words after `kvctl`. The last one is being typed. */
   readonly words: readonly string[];
   /** `words` without the options and their values. */
-  readonly places: readonly string[];
+  readonly operands: readonly string[];
   /** Returns the name of the option that `word` spells, if that option takes a free-form value. */
   readonly optionWithText: (word: string) => string | undefined;
 };
@@ -91,50 +91,58 @@ export type TypedLine = {
  * Returns the command names to offer for `word` in the cases that yargs misses, or undefined to leave completion to
  * yargs.
  */
-function commandsFrom(word: string, known: readonly CommandWord[]): readonly string[] | undefined {
-  const own = known.map(({ names }) => names[0] as string);
+function commandCandidates(word: string, commandNodes: readonly CommandNode[]): readonly string[] | undefined {
+  const primaryNames = commandNodes.map(({ names: nameListers }) => nameListers[0] as string);
   // yargs treats `get` as complete, although it may become `getdel`.
-  if (own.includes(word)) return own;
-  return own.some((name) => name.startsWith(word)) ? undefined : known.flatMap(({ names }) => names);
+  if (primaryNames.includes(word)) return primaryNames;
+  return primaryNames.some((name) => name.startsWith(word))
+    ? undefined
+    : commandNodes.flatMap(({ names: nameListers }) => nameListers);
 }
 
 /**
  * Returns the candidates for the last word, or the kind of names to fetch from the cluster, or undefined to leave
  * completion to yargs.
  */
-export function offerAt(
-  { words, places, optionWithText }: TypedLine,
-  commands: readonly (Command | Group)[],
-): readonly string[] | NamesOf | undefined {
+export function completionsFor(
+  { words, operands, optionWithText }: CompletionLine,
+  commands: readonly (CliCommand | CommandGroup)[],
+): readonly string[] | CompletionNameKind | undefined {
   // Bash splits `--bucket=cities` into three words.
-  const typed = words.filter((word) => word !== '=');
-  const option = optionWithText(typed.at(-2) ?? '');
-  if (option !== undefined) return ofOptions[option] ?? nothing;
-  if (typed.at(-1)?.startsWith('-') === true) return undefined;
-  if (places.length === 2 && places[0] === completionWord) return shells;
-  const { path, rest, next } = follow(places.slice(0, -1), commands);
-  if (rest.length === 0 && next.length > 0 && places.at(-1) !== '') return commandsFrom(places.at(-1) as string, next);
-  const takes = path.at(-1)?.takes ?? [];
-  const argument = takes[Math.min(rest.length, takes.length - 1)];
-  if (argument === undefined || naming.includes(path.map((word) => word.names[0]).join(' '))) return undefined;
-  return ofArguments[argument];
+  const typedWords = words.filter((word) => word !== '=');
+  const option = optionWithText(typedWords.at(-2) ?? '');
+  if (option !== undefined) return nameKindByOption[option] ?? noCandidates;
+  if (typedWords.at(-1)?.startsWith('-') === true) return undefined;
+  if (operands.length === 2 && operands[0] === completionCommand) return shells;
+  const { path, remainingArgs, candidates } = matchCommand(operands.slice(0, -1), commands);
+  if (remainingArgs.length === 0 && candidates.length > 0 && operands.at(-1) !== '')
+    return commandCandidates(operands.at(-1) as string, candidates);
+  const positionals = path.at(-1)?.positionals ?? [];
+  const argument = positionals[Math.min(remainingArgs.length, positionals.length - 1)];
+  if (argument === undefined || commandsWithNewName.includes(path.map((word) => word.names[0]).join(' ')))
+    return undefined;
+  return nameKindByArgument[argument];
 }
 
-export type WantedNames = { readonly kind: NamesOf; readonly args: GlobalArguments };
+export type CompletionNameRequest = { readonly kind: CompletionNameKind; readonly args: GlobalArguments };
 
 /** Completion is interactive, so the cluster gets little time to respond. */
-const timeout = '1s';
+const completionTimeout = '1s';
 
 /**
  * Prints the names that the cluster returns. Prints nothing, not even an error, if there is no cluster or it does not
  * respond in time.
  */
-export async function writeNames({ kind, args }: WantedNames, io: Io, dependencies: Dependencies): Promise<void> {
-  const context = new Context(io, { ...args, timeout }, dependencies);
+export async function writeNames(
+  { kind, args }: CompletionNameRequest,
+  io: Io,
+  dependencies: CliDependencies,
+): Promise<void> {
+  const context = new Context(io, { ...args, timeout: completionTimeout }, dependencies);
   try {
     const client = await context.connect();
-    const found = names[kind](await client.map(context.timeoutMs));
-    io.out.write(found.map((name) => `${name}\n`).join(''));
+    const clusterNames = nameListers[kind](await client.map(context.timeoutMs));
+    io.out.write(clusterNames.map((name) => `${name}\n`).join(''));
   } catch {
     // The shell falls back to its own completion.
   } finally {

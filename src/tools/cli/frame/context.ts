@@ -14,9 +14,9 @@ import type {
   ConnectRequest,
   JetStreamEntry,
   JetStreamStream,
-  ReadingOptions,
+  ReadChangesOptions,
   StreamAddress,
-  Watched,
+  WatchedKeyRange,
 } from '../../../client/connection/index.js';
 import type { Consistency, KeyClient, RingraftClient } from '../../../client/core/index.js';
 import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
@@ -30,13 +30,13 @@ import {
   serversOf,
   systemProcesses,
 } from '../../local-cluster/index.js';
-import { type Io, inLines } from '../../terminal/index.js';
-import { ClusterSelection, type Target } from './cluster-selection.js';
-import type { Output } from './outputs.js';
+import { escapeKeepingLines, type Io } from '../../terminal/index.js';
+import { ClusterSelection, type ConnectionTarget } from './cluster-selection.js';
+import type { OutputFormat } from './outputs.js';
 
 /** The global options as yargs parses them. */
 export type GlobalArguments = {
-  readonly output?: Output | undefined;
+  readonly output?: OutputFormat | undefined;
   readonly server?: string | undefined;
   readonly cluster?: string | undefined;
   readonly config?: string | undefined;
@@ -51,9 +51,9 @@ export type GlobalArguments = {
 };
 
 /** A connection that uses only the public subjects. */
-export type ApplicationConnection = Pick<ChangesConnection, 'describe' | 'close'> & { readonly keys: KeyClient };
+export type ApplicationConnection = Pick<ChangesConnection, 'describe' | 'close'> & { readonly keyClient: KeyClient };
 
-export type Dependencies = {
+export type CliDependencies = {
   /** The version of kvctl. */
   readonly version: string;
   connect(request: ConnectRequest): Promise<RingraftClient>;
@@ -66,17 +66,17 @@ export type Dependencies = {
   readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
   /** Lifts the time limit that the process has after the first Ctrl-C. */
-  outlastInterrupt?(): void;
+  disableInterruptTimeout?(): void;
   /** Makes the process ignore SIGHUP, unless it runs at a terminal. */
   runAsService?(): void;
   /** Sets the work that the process finishes before it exits because standard output was closed. */
-  beforeBrokenPipeExit?(work: () => Promise<void>): void;
+  beforeBrokenPipeExit?(cleanUp: () => Promise<void>): void;
   /** Streams the responses of a watch, starting at the resume token `since`, until the signal is aborted. */
   readChanges(
     request: ConnectRequest,
-    watched: Watched,
+    watchTarget: WatchedKeyRange,
     since: string | undefined,
-    options: ReadingOptions,
+    options: ReadChangesOptions,
   ): AsyncIterable<ChangePage>;
   /** Tests may replace the clock and the process control. Both default to the system's. */
   readonly clock?: Clock;
@@ -86,7 +86,7 @@ export type Dependencies = {
 export const defaultTimeout = '5s';
 const defaultStallTimeoutMs = 30_000;
 
-const longMs = 3_600_000;
+const keepAliveMs = 3_600_000;
 
 export class Context {
   private client: RingraftClient | undefined;
@@ -97,7 +97,7 @@ export class Context {
   constructor(
     readonly io: Io,
     readonly args: GlobalArguments,
-    private readonly dependencies: Dependencies,
+    private readonly dependencies: CliDependencies,
   ) {
     this.selection = new ClusterSelection(args, io.env, this.processes);
   }
@@ -106,7 +106,7 @@ export class Context {
    * Returns whether a value-taking option is on the command line. An environment variable does not count, because it
    * may be meant for other commands.
    */
-  isTyped(option: string): boolean {
+  isExplicit(option: string): boolean {
     return this.args.typedNames?.includes(option) === true;
   }
 
@@ -115,7 +115,7 @@ export class Context {
    * every command.
    */
   warnOfBucketOption(): void {
-    if (this.isTyped('bucket')) this.warn('--bucket has no effect: this command applies to all buckets');
+    if (this.isExplicit('bucket')) this.warn('--bucket has no effect: this command applies to all buckets');
   }
 
   warn(message: string): void {
@@ -183,8 +183,8 @@ export class Context {
   }
 
   /** For a command whose work goes on after Ctrl-C, for as long as it takes. A second Ctrl-C still ends the process. */
-  outlastInterrupt(): void {
-    this.dependencies.outlastInterrupt?.();
+  disableInterruptTimeout(): void {
+    this.dependencies.disableInterruptTimeout?.();
   }
 
   /** For a command that runs until it is stopped. systemd does not restart a service that SIGHUP has ended. */
@@ -192,8 +192,8 @@ export class Context {
     this.dependencies.runAsService?.();
   }
 
-  beforeBrokenPipeExit(work: () => Promise<void>): void {
-    this.dependencies.beforeBrokenPipeExit?.(work);
+  beforeBrokenPipeExit(cleanUp: () => Promise<void>): void {
+    this.dependencies.beforeBrokenPipeExit?.(cleanUp);
   }
 
   /** Resolves after `ms`, or at Ctrl-C. */
@@ -202,11 +202,11 @@ export class Context {
   }
 
   /** Resolves at Ctrl-C, and keeps the process alive until then. */
-  async untilStopped(): Promise<void> {
-    while (!this.signal.aborted) await this.pause(longMs);
+  async waitForInterrupt(): Promise<void> {
+    while (!this.signal.aborted) await this.pause(keepAliveMs);
   }
 
-  private target(): Target {
+  private target(): ConnectionTarget {
     const target = this.selection.target();
     return { ...target, cluster: target.cluster ?? this.discoveredCluster };
   }
@@ -221,20 +221,20 @@ export class Context {
     const { cluster, ...login } = this.target();
     const request = { ...login, timeoutMs: this.timeoutMs };
     if (cluster !== undefined) return { ...request, cluster };
-    const own = this.ownClusterName;
+    const ownClusterName = this.ownClusterName;
     const names = await this.dependencies.findClusterNames?.(request).catch((error: unknown) => {
-      if (own !== undefined) return undefined;
+      if (ownClusterName !== undefined) return undefined;
       throw isRingraftError(error) ? withAdviceIfDenied(error, 'name the cluster with --cluster') : error;
     });
-    if (names !== undefined && names.length > 1 && !names.some((name) => name === own)) {
+    if (names !== undefined && names.length > 1 && !names.some((name) => name === ownClusterName)) {
       throw new RingraftError('CONFIG', `found several clusters: ${names.join(', ')}. Choose one with --cluster`);
     }
-    this.discoveredCluster = names?.length === 1 ? names[0] : own;
+    this.discoveredCluster = names?.length === 1 ? names[0] : ownClusterName;
     return { ...request, cluster: this.cluster };
   }
 
   /** The servers that kvctl connects to, and its configuration for them, if it has one. */
-  get login(): Pick<Target, 'config' | 'servers'> {
+  get login(): Pick<ConnectionTarget, 'config' | 'servers'> {
     return this.target();
   }
 
@@ -270,17 +270,17 @@ export class Context {
       this.client ??= await this.dependencies.connect(await this.connectRequest());
       return this.client;
     } catch (error) {
-      if (!this.isNoAdministrator(error)) throw error;
+      if (!this.isAdminDenied(error)) throw error;
       throw withAdviceIfDenied(error, "this needs an administrator's login, such as -c admin.config.json");
     }
   }
 
   /** The ids of the clusters with the target's name that show a majority within `waitMs`. */
-  async servingClusters(waitMs: number): Promise<readonly string[]> {
+  async findServingClusters(waitMs: number): Promise<readonly string[]> {
     return this.dependencies.findServingClusters?.(await this.connectRequest(), waitMs) ?? [];
   }
 
-  private isNoAdministrator(error: unknown): error is RingraftError {
+  private isAdminDenied(error: unknown): error is RingraftError {
     if (!isRingraftError(error, 'DENIED')) return false;
     const { cluster } = this.target();
     return cluster !== undefined && error.fields.subject === mapSubject(cluster);
@@ -292,7 +292,7 @@ export class Context {
     try {
       await this.connect();
     } catch (error) {
-      if (!this.isNoAdministrator(error) || this.dependencies.connectApplication === undefined) throw error;
+      if (!this.isAdminDenied(error) || this.dependencies.connectApplication === undefined) throw error;
       this.application = await this.dependencies.connectApplication(await this.connectRequest());
     }
     return this.application;
@@ -300,42 +300,42 @@ export class Context {
 
   /** The client of a command on keys, which works with an application's login too. */
   async connectKeys(): Promise<KeyClient> {
-    return (await this.connectApplication())?.keys ?? this.connect();
+    return (await this.connectApplication())?.keyClient ?? this.connect();
   }
 
   /**
    * Watches the command's bucket: yields the current keys, or the changes since a resume token, then each new change
    * until the signal is aborted.
    */
-  changes(
-    keys: Omit<Watched, 'bucket'>,
+  watchChanges(
+    keys: Omit<WatchedKeyRange, 'bucket'>,
     since: string | undefined,
     signal: AbortSignal = this.signal,
   ): AsyncIterable<ChangePage> {
-    return this.changesIn({ ...keys, bucket: this.args.bucket }, signal, since);
+    return this.watchBucket({ ...keys, bucket: this.args.bucket }, signal, since);
   }
 
-  /** Like `changes`, for any bucket. */
-  async *changesIn(watched: Watched, signal: AbortSignal, since?: string): AsyncIterable<ChangePage> {
+  /** Like `watchChanges`, for any bucket. */
+  async *watchBucket(watchTarget: WatchedKeyRange, signal: AbortSignal, since?: string): AsyncIterable<ChangePage> {
     const request = await this.connectRequest();
     const onFailing = ({ code, message }: RingraftError): void => {
-      this.io.err.write(`kvctl: ${code}: ${inLines(message)}; trying again\n`);
+      this.io.err.write(`kvctl: ${code}: ${escapeKeepingLines(message)}; trying again\n`);
     };
-    yield* this.dependencies.readChanges(request, watched, since, { signal, onFailing });
+    yield* this.dependencies.readChanges(request, watchTarget, since, { signal, onFailing });
   }
 
   /** The NATS settings that `--config` has under this name in `remotes`. */
-  private remote(wanted: string | undefined): ClusterConfig['nats'] | undefined {
+  private findRemote(remoteName: string | undefined): ClusterConfig['nats'] | undefined {
     const remotes = this.args.config === undefined ? undefined : loadConfig(this.configPath).remotes;
-    return Object.entries(remotes ?? {}).find(([name]) => name === wanted)?.[1];
+    return Object.entries(remotes ?? {}).find(([name]) => name === remoteName)?.[1];
   }
 
   /**
    * Reads a JetStream key-value bucket. `server` is a name under `remotes` or a list of servers, and by default the
    * cluster's NATS.
    */
-  jetStream(bucket: string, server: string | undefined): AsyncIterable<JetStreamEntry> {
-    const nats = this.remote(server);
+  readJetStreamBucket(bucket: string, server: string | undefined): AsyncIterable<JetStreamEntry> {
+    const nats = this.findRemote(server);
     const { config, servers } =
       server === undefined ? this.target() : { config: nats && { nats }, servers: nats?.servers ?? server.split(',') };
     return this.dependencies.readJetStream({ config, servers, timeoutMs: this.timeoutMs }, bucket);
@@ -345,21 +345,24 @@ export class Context {
    * Opens the stream of a JetStream bucket. `from` is a name under `remotes` or a list of servers, and by default the
    * cluster's NATS. The cluster's login is never sent to other servers. `credentialsFile` replaces any other login.
    */
-  jetStreamStream(
+  openJetStreamStream(
     address: StreamAddress,
     from: string | undefined,
     credentialsFile: string | undefined,
   ): Promise<JetStreamStream> {
-    const { config, servers: own } = this.target();
-    const remote = this.remote(from);
+    const { config, servers: ownServers } = this.target();
+    const remote = this.findRemote(from);
     if (from !== undefined && remote === undefined && !from.includes(':'))
       throw new RingraftError(
         'BAD_REQUEST',
         '--from must be a NATS URL, or a name under "remotes" in the file of --config',
       );
-    const servers = [...(from === undefined ? own : (remote?.servers ?? from.split(',')))];
-    const known = from === undefined ? config?.nats : remote;
-    const login = credentialsFile === undefined ? known : { credentialsFile, ...(known?.tls && { tls: known.tls }) };
+    const servers = [...(from === undefined ? ownServers : (remote?.servers ?? from.split(',')))];
+    const baseSettings = from === undefined ? config?.nats : remote;
+    const login =
+      credentialsFile === undefined
+        ? baseSettings
+        : { credentialsFile, ...(baseSettings?.tls && { tls: baseSettings.tls }) };
     const request = { config: { nats: { ...login, servers } }, servers, timeoutMs: this.timeoutMs };
     return this.dependencies.openJetStream(request, address);
   }
@@ -371,11 +374,11 @@ export class Context {
     this.application = undefined;
   }
 
-  key(text: string): Buffer {
+  parseKey(text: string): Buffer {
     return decodeText(text, this.args.keyEncoding, 'key');
   }
 
-  value(text: string): Buffer {
+  parseValue(text: string): Buffer {
     return decodeText(text, this.args.valueEncoding, 'value');
   }
 

@@ -1,13 +1,13 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
-import { exitCodeOf, exitCodes, type Io, inLines, json } from '../../terminal/index.js';
+import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
 import { deniedBucketOf, withExplainedDenial } from './denials.js';
 
 export class UsageError extends Error {}
 
 export const operandAdvice = 'If it is an argument, put it after --';
 
-export const unknownOutcome = 'outcome unknown: it may have taken effect, or may still do so';
+export const unknownOutcomeMessage = 'outcome unknown: it may have taken effect, or may still do so';
 
 /**
  * For an unknown bucket, node or shard, suggests the command that lists the existing ones. An application that is denied
@@ -16,11 +16,13 @@ export const unknownOutcome = 'outcome unknown: it may have taken effect, or may
 function adviceFor(error: RingraftError): string {
   if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
   // Nodes up to release 0.3 say what is missing only in the message.
-  const kind = error.fields.missing ?? /^cluster \S+ has no (\w+) \S+$/.exec(error.message)?.[1];
-  return kind === 'bucket' || kind === 'node' || kind === 'shard' ? `; \`kvctl ${kind} ls\` lists the ${kind}s` : '';
+  const missingKind = error.fields.missing ?? /^cluster \S+ has no (\w+) \S+$/.exec(error.message)?.[1];
+  return missingKind === 'bucket' || missingKind === 'node' || missingKind === 'shard'
+    ? `; \`kvctl ${missingKind} ls\` lists the ${missingKind}s`
+    : '';
 }
 
-const refusals: Readonly<Record<string, string>> = {
+const errnoMessages: Readonly<Record<string, string>> = {
   EACCES: 'permission denied',
   EPERM: 'operation not permitted',
   EROFS: 'the file system is read-only',
@@ -31,12 +33,12 @@ const refusals: Readonly<Record<string, string>> = {
 };
 
 /** Describes a file system error of the operating system in plain words. Returns undefined for other errors. */
-function systemRefusal(error: unknown): string | undefined {
+function describeSystemError(error: unknown): string | undefined {
   const { code = '', syscall, path } = error as Partial<NodeJS.ErrnoException>;
-  const reason = isDiskFullError(error) ? 'the disk is full, or a disk quota is used up' : refusals[code];
+  const reason = isDiskFullError(error) ? 'the disk is full, or a disk quota is used up' : errnoMessages[code];
   // For a failed spawn, Node already includes the program's path in `syscall`.
-  const what = path === undefined || syscall === `spawn ${path}` ? syscall : `${syscall} ${path}`;
-  return reason === undefined || syscall === undefined ? undefined : `cannot ${what}: ${reason} (${code})`;
+  const operation = path === undefined || syscall === `spawn ${path}` ? syscall : `${syscall} ${path}`;
+  return reason === undefined || syscall === undefined ? undefined : `cannot ${operation}: ${reason} (${code})`;
 }
 
 export function reportFailure(error: unknown, io: Io, wantsJson: boolean): number {
@@ -46,23 +48,24 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     const message = withExplainedDenial(error);
     // With `isPartlyStored`, the failed step of an import certainly had no effect; `happened` is `unknown` only because
     // of the import's earlier writes.
-    const effect = error.fields.isPartlyStored === true ? 'the records stored so far remain' : unknownOutcome;
-    const outcome = happened === 'unknown' ? ` (${effect})` : '';
+    const effectText =
+      error.fields.isPartlyStored === true ? 'the records stored so far remain' : unknownOutcomeMessage;
+    const outcomeText = happened === 'unknown' ? ` (${effectText})` : '';
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
-    else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(error)}\n`);
+    else io.err.write(`kvctl: ${code}: ${escapeKeepingLines(message)}${outcomeText}${adviceFor(error)}\n`);
     return exitCodeOf(error);
   }
   if (error instanceof UsageError || (error as Error).name === 'YError') {
-    io.err.write(`kvctl: ${inLines(messageOf(error))}\n`);
+    io.err.write(`kvctl: ${escapeKeepingLines(messageOf(error))}\n`);
     return exitCodes.usage;
   }
-  const refusal = systemRefusal(error);
-  if (refusal !== undefined) {
-    io.err.write(`kvctl: ${inLines(refusal)}\n`);
+  const systemMessage = describeSystemError(error);
+  if (systemMessage !== undefined) {
+    io.err.write(`kvctl: ${escapeKeepingLines(systemMessage)}\n`);
     return exitCodes.error;
   }
   io.err.write(
-    `kvctl: unexpected error, probably a bug: ${inLines(String(error instanceof Error ? error.stack : error))}\n`,
+    `kvctl: unexpected error, probably a bug: ${escapeKeepingLines(String(error instanceof Error ? error.stack : error))}\n`,
   );
   return exitCodes.error;
 }

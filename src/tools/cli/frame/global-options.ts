@@ -3,7 +3,7 @@
 import { encodings } from '../../../base/text/index.js';
 import { consistencies } from '../../../client/core/index.js';
 import { defaultTimeout } from './context.js';
-import { outputs } from './outputs.js';
+import { outputFormats } from './outputs.js';
 import type { Argv } from './yargs.js';
 
 export const globalOptionNames = [
@@ -21,7 +21,7 @@ export const globalOptionNames = [
 
 export function globalOptions(parser: Argv): Argv {
   return parser
-    .option('output', { alias: 'o', choices: outputs, describe: 'Output format', global: true })
+    .option('output', { alias: 'o', choices: outputFormats, describe: 'Output format', global: true })
     .option('bucket', { alias: 'b', type: 'string', default: 'default', requiresArg: true, describe: 'Bucket to use' })
     .option('server', {
       alias: 's',

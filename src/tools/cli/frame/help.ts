@@ -14,12 +14,12 @@ export function withGroupedCommands(help: string, groups: readonly HelpGroup[]):
   // On a narrow terminal, an entry has several lines.
   const entries = help.slice(start + commandsTitle.length, end).split(/\n(?= {2}kvctl )/);
   const nameOf = (entry: string): string => entry.trim().split(/\s+/)[1] ?? '';
-  const others = entries.map(nameOf).filter((name) => !groups.some(({ names }) => names.includes(name)));
-  const sections = [...groups, { title: 'Other commands', names: others }].map(({ title, names }) =>
+  const ungroupedNames = entries.map(nameOf).filter((name) => !groups.some(({ names }) => names.includes(name)));
+  const sections = [...groups, { title: 'Other commands', names: ungroupedNames }].map(({ title, names }) =>
     [`\n${title}:`, ...entries.filter((entry) => names.includes(nameOf(entry)))].join('\n'),
   );
-  const rest = help.slice(end).replace('\nOptions:\n', '\nGlobal Options:\n');
-  return `${help.slice(0, start)}${sections.join('\n')}${rest}`;
+  const trailingText = help.slice(end).replace('\nOptions:\n', '\nGlobal Options:\n');
+  return `${help.slice(0, start)}${sections.join('\n')}${trailingText}`;
 }
 
 const briefGlobalOptions = [

@@ -1,5 +1,5 @@
 /** The output formats. */
 
-export const outputs = ['table', 'json', 'raw'] as const;
+export const outputFormats = ['table', 'json', 'raw'] as const;
 
-export type Output = (typeof outputs)[number];
+export type OutputFormat = (typeof outputFormats)[number];

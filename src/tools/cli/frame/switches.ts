@@ -4,44 +4,46 @@
  */
 import { parseSwitch } from '../../../base/text/index.js';
 import type { Arguments } from './command.js';
-import { type Argv, inKebabCase, switchesOf, variableOf } from './yargs.js';
+import { type Argv, envVariableOf, inKebabCase, switchesOf } from './yargs.js';
 
 /** In combined short options, the value after `=` belongs to the last letter. */
-const nameIn = (option: string): string =>
+const optionNameOf = (option: string): string =>
   option.startsWith('--') ? inKebabCase(option.slice(2)) : (option.at(-1) as string);
 
-function spelled(word: string, switches: readonly string[]): string {
-  const [, option, typed] = /^(--[^=]+|-[^-=]+)=(.*)$/s.exec(word) ?? [];
-  if (option === undefined || typed === undefined || !switches.includes(nameIn(option))) return word;
-  return `${option}=${parseSwitch(typed, option)}`;
+function normalizeSwitch(word: string, switches: readonly string[]): string {
+  const [, option, typedValue] = /^(--[^=]+|-[^-=]+)=(.*)$/s.exec(word) ?? [];
+  if (option === undefined || typedValue === undefined || !switches.includes(optionNameOf(option))) return word;
+  return `${option}=${parseSwitch(typedValue, option)}`;
 }
 
 /**
  * Returns the command line with normalized boolean values, or undefined if it needs no change. Throws BAD_REQUEST for a
  * value that means neither on nor off.
  */
-export function withSpelledSwitches(parser: Argv, argv: readonly string[]): readonly string[] | undefined {
+export function normalizeSwitches(parser: Argv, argv: readonly string[]): readonly string[] | undefined {
   const switches = switchesOf(parser);
-  const end = argv.includes('--') ? argv.indexOf('--') : argv.length;
-  const plain = argv.map((word, at) => (at < end ? spelled(word, switches) : word));
-  return plain.some((word, at) => word !== argv[at]) ? plain : undefined;
+  const separatorIndex = argv.includes('--') ? argv.indexOf('--') : argv.length;
+  const normalizedArgv = argv.map((word, index) => (index < separatorIndex ? normalizeSwitch(word, switches) : word));
+  return normalizedArgv.some((word, index) => word !== argv[index]) ? normalizedArgv : undefined;
 }
 
 /** yargs reads `true` or `false` after a boolean option as its value, although it may be meant as a key or a value. */
-export function swallowedWords(parser: Argv, visible: readonly string[]): readonly string[] {
+export function swallowedArgumentWarnings(parser: Argv, maskedArgv: readonly string[]): readonly string[] {
   const switches = switchesOf(parser);
-  return visible.flatMap((option, at) => {
-    const next = visible[at + 1];
-    const isSwallowed = (next === 'true' || next === 'false') && /^-[^=]+$/.test(option);
-    if (!isSwallowed || !switches.includes(nameIn(option))) return [];
-    return [`"${next}" is read as the value of ${option}. Write ${option}=${next}, or put an argument after --`];
+  return maskedArgv.flatMap((option, index) => {
+    const nextWord = maskedArgv[index + 1];
+    const isSwallowed = (nextWord === 'true' || nextWord === 'false') && /^-[^=]+$/.test(option);
+    if (!isSwallowed || !switches.includes(optionNameOf(option))) return [];
+    return [
+      `"${nextWord}" is read as the value of ${option}. Write ${option}=${nextWord}, or put an argument after --`,
+    ];
   });
 }
 
 /** Rejects an environment variable whose value means neither on nor off. Such a value is still a string in `args`. */
-export function refuseUnclearVariables(parser: Argv, args: Arguments): void {
+export function checkBooleanVariables(parser: Argv, args: Arguments): void {
   for (const name of switchesOf(parser)) {
     const value = args[name];
-    if (typeof value === 'string') parseSwitch(value, variableOf(name));
+    if (typeof value === 'string') parseSwitch(value, envVariableOf(name));
   }
 }

@@ -1,11 +1,11 @@
 /** Suggestions for unknown commands: a similar command name, or the kvctl equivalent of another tool's command. */
-import { closest } from '../../../base/index.js';
-import type { Command, Group } from './command.js';
-import { type CommandWord, follow } from './command-words.js';
+import { closestName } from '../../../base/index.js';
+import type { CliCommand, CommandGroup } from './command.js';
+import { type CommandNode, matchCommand } from './command-words.js';
 import { UsageError } from './failure.js';
 
 /** Maps commands of etcdctl, redis-cli, `nats kv` and similar tools to their kvctl equivalents. */
-export const otherTools: Readonly<Record<string, string>> = {
+export const foreignCommandEquivalents: Readonly<Record<string, string>> = {
   alarm: 'status',
   auth: 'init --secure DIRECTORY',
   benchmark: 'bench',
@@ -82,12 +82,12 @@ export const otherTools: Readonly<Record<string, string>> = {
   'shard status': 'shard ls',
 };
 
-const noCompaction = 'each key keeps a fixed number of versions, which bucket config --history sets';
+const noCompactionReason = 'each key keeps a fixed number of versions, which bucket config --history sets';
 
 /** Commands of other tools that have no equivalent, and why none is needed. */
-const notNeeded: Readonly<Record<string, string>> = {
-  compact: noCompaction,
-  compaction: noCompaction,
+const unneededCommandReasons: Readonly<Record<string, string>> = {
+  compact: noCompactionReason,
+  compaction: noCompactionReason,
   defrag: 'nodes reclaim disk space by themselves',
   kv: 'leave out "kv", and name the bucket with -b: kvctl get -b BUCKET KEY',
   select: 'every command names its bucket, with -b BUCKET or KVCTL_BUCKET',
@@ -98,45 +98,55 @@ const notNeeded: Readonly<Record<string, string>> = {
 const minPrefixLength = 2;
 
 /** Finds the command whose name is similar to `word` or starts with it. */
-function near(word: string, known: readonly CommandWord[]): string | undefined {
-  const found = closest(
+function findSimilarCommand(word: string, commandNodes: readonly CommandNode[]): string | undefined {
+  const suggestion = closestName(
     word,
-    known.flatMap(({ names }) => names),
+    commandNodes.flatMap(({ names }) => names),
   );
-  const isMeant = ({ names }: CommandWord): boolean =>
-    found === undefined
+  const isMatch = ({ names }: CommandNode): boolean =>
+    suggestion === undefined
       ? word.length >= minPrefixLength && names.some((name) => name.startsWith(word))
-      : names.includes(found);
-  return known.find(isMeant)?.names[0];
+      : names.includes(suggestion);
+  return commandNodes.find(isMatch)?.names[0];
 }
 
 /** Finds subcommands with this name, such as `node drain` for `drain`. */
-const elsewhere = (word: string, known: readonly CommandWord[]): readonly string[] =>
-  known.flatMap(({ names, below }) =>
-    below.filter((each) => each.names.includes(word)).map((each) => `${names[0]} ${each.names[0]}`),
+const findAsSubcommand = (word: string, commandNodes: readonly CommandNode[]): readonly string[] =>
+  commandNodes.flatMap(({ names, subcommands }) =>
+    subcommands
+      .filter((subcommand) => subcommand.names.includes(word))
+      .map((subcommand) => `${names[0]} ${subcommand.names[0]}`),
   );
 
-function refusal(words: readonly string[], at: number, known: readonly CommandWord[]): string {
-  const before = words.slice(0, at);
-  const word = words[at] as string;
-  const path = (name: string): string => [...before, name].join(' ');
-  const ofOthers = [words.slice(0, at + 2), words.slice(0, at + 1)]
-    .map((some) => some.join(' ').toLowerCase())
-    .find((some) => Object.hasOwn(otherTools, some));
+function unknownCommandMessage(
+  operands: readonly string[],
+  index: number,
+  commandNodes: readonly CommandNode[],
+): string {
+  const parentWords = operands.slice(0, index);
+  const word = operands[index] as string;
+  const fullName = (name: string): string => [...parentWords, name].join(' ');
+  const foreignCommand = [operands.slice(0, index + 2), operands.slice(0, index + 1)]
+    .map((phrase) => phrase.join(' ').toLowerCase())
+    .find((phrase) => Object.hasOwn(foreignCommandEquivalents, phrase));
   const name = word.toLowerCase();
-  const guess = ofOthers === undefined ? near(name, known) : undefined;
-  const places = elsewhere(name, known);
-  const unknown = `unknown command "${path(word)}"`;
-  if (at === 0 && Object.hasOwn(notNeeded, name)) return `${unknown}; ${notNeeded[name]}`;
-  if (ofOthers !== undefined) return `${unknown}; did you mean ${otherTools[ofOthers]}?`;
-  if (guess !== undefined) return `${unknown}; did you mean ${path(guess)}?`;
-  if (places.length > 0) return `${unknown}; did you mean ${places.join(' or ')}?`;
-  if (at === 0) return `${unknown}; kvctl --help lists the commands`;
-  return `${unknown}; ${before.join(' ')} has these commands: ${known.map(({ names }) => names[0]).join(', ')}`;
+  const suggestion = foreignCommand === undefined ? findSimilarCommand(name, commandNodes) : undefined;
+  const subcommandMatches = findAsSubcommand(name, commandNodes);
+  const prefix = `unknown command "${fullName(word)}"`;
+  if (index === 0 && Object.hasOwn(unneededCommandReasons, name)) return `${prefix}; ${unneededCommandReasons[name]}`;
+  if (foreignCommand !== undefined) return `${prefix}; did you mean ${foreignCommandEquivalents[foreignCommand]}?`;
+  if (suggestion !== undefined) return `${prefix}; did you mean ${fullName(suggestion)}?`;
+  if (subcommandMatches.length > 0) return `${prefix}; did you mean ${subcommandMatches.join(' or ')}?`;
+  if (index === 0) return `${prefix}; kvctl --help lists the commands`;
+  return `${prefix}; ${parentWords.join(' ')} has these commands: ${commandNodes.map(({ names }) => names[0]).join(', ')}`;
 }
 
-/** Throws a UsageError for the first unknown command name. `words` is the command line without its options. */
-export function refuseUnknown(words: readonly string[], commands: readonly (Command | Group)[]): void {
-  const { path, rest, next } = follow(words, commands);
-  if (rest.length > 0 && next.length > 0) throw new UsageError(refusal(words, path.length, next));
+/** Throws a UsageError for the first unknown command name. `operands` is the command line without its options. */
+export function refuseUnknownCommand(
+  operands: readonly string[],
+  commands: readonly (CliCommand | CommandGroup)[],
+): void {
+  const { path, remainingArgs, candidates } = matchCommand(operands, commands);
+  if (remainingArgs.length > 0 && candidates.length > 0)
+    throw new UsageError(unknownCommandMessage(operands, path.length, candidates));
 }

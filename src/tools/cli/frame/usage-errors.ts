@@ -2,60 +2,65 @@
  * Rewrites the usage errors of yargs, which identifies them only by their text. yargs lists an unknown option letter by
  * letter and in two spellings, and often reports a consequence of it instead. Our messages quote what the user typed.
  */
-import { closest } from '../../../base/index.js';
-import { shellWord } from '../../../base/text/index.js';
-import type { CommandWord } from './command-words.js';
+import { closestName } from '../../../base/index.js';
+import { shellQuote } from '../../../base/text/index.js';
+import type { CommandNode } from './command-words.js';
 import { operandAdvice } from './failure.js';
-import { hintForMissingArgument, hintForMissingValue, hintForOption, hintForSurplus } from './habits.js';
+import { hintForExtraArgument, hintForMissingArgument, hintForMissingValue, hintForOption } from './habits.js';
 import { type Argv, longOptionsOf, positionalsOf, undeclaredOption } from './yargs.js';
 
-export type FailedLine = {
+export type FailedCommandLine = {
   readonly parser: Argv;
   /** The line as yargs has parsed it. */
-  readonly visible: readonly string[];
+  readonly maskedArgv: readonly string[];
   /** The command and subcommands that the line names. */
-  readonly path: readonly CommandWord[];
+  readonly path: readonly CommandNode[];
 };
 
-const namesOf = (path: readonly CommandWord[]): string[] => path.map(({ names }) => names[0] as string);
+const namesOf = (path: readonly CommandNode[]): string[] => path.map(({ names }) => names[0] as string);
 
-const helpOf = (path: readonly CommandWord[]): string => ['kvctl', ...namesOf(path), '--help'].join(' ');
+const helpCommandOf = (path: readonly CommandNode[]): string => ['kvctl', ...namesOf(path), '--help'].join(' ');
 
-const usageOf = (path: readonly CommandWord[]): string =>
+const usageOf = (path: readonly CommandNode[]): string =>
   `Usage: ${['kvctl', ...namesOf(path), path.at(-1)?.usage ?? ''].join(' ').trim()}`;
 
-const spelled = (name: string): string => (name.length === 1 ? `-${name}` : `--${name}`);
+const withDashes = (name: string): string => (name.length === 1 ? `-${name}` : `--${name}`);
 
-function unknownOption(option: string, { parser, path }: FailedLine): string {
-  const meant = option.length > 2 ? closest(option.replace(/^-+/, ''), longOptionsOf(parser)) : undefined;
+function unknownOptionMessage(option: string, { parser, path }: FailedCommandLine): string {
+  const suggestion = option.length > 2 ? closestName(option.replace(/^-+/, ''), longOptionsOf(parser)) : undefined;
   const advice =
     hintForOption(option, namesOf(path).join(' ')) ??
-    (meant === undefined ? undefined : `Did you mean --${meant}?`) ??
-    (path.at(-1)?.takes.length ? `${operandAdvice}; otherwise see ${helpOf(path)}` : `See ${helpOf(path)}`);
-  return `unknown option ${shellWord(option)}. ${advice}`;
+    (suggestion === undefined ? undefined : `Did you mean --${suggestion}?`) ??
+    (path.at(-1)?.positionals.length
+      ? `${operandAdvice}; otherwise see ${helpCommandOf(path)}`
+      : `See ${helpCommandOf(path)}`);
+  return `unknown option ${shellQuote(option)}. ${advice}`;
 }
 
 /** Returns the message for a usage error that yargs has reported as `message`. */
-export function usageError(message: string, line: FailedLine): string {
-  const { parser, visible, path } = line;
+export function usageErrorMessage(message: string, line: FailedCommandLine): string {
+  const { parser, maskedArgv, path } = line;
   const command = namesOf(path).join(' ');
-  const option = undeclaredOption(parser, visible);
-  if (option !== undefined) return unknownOption(option, line);
-  const [, surplus] = /^Unknown arguments?: (.*)/s.exec(message) ?? [];
-  if (surplus !== undefined) return `unexpected argument: ${surplus}. ${hintForSurplus(command) ?? usageOf(path)}`;
+  const option = undeclaredOption(parser, maskedArgv);
+  if (option !== undefined) return unknownOptionMessage(option, line);
+  const [, extraArguments] = /^Unknown arguments?: (.*)/s.exec(message) ?? [];
+  if (extraArguments !== undefined)
+    return `unexpected argument: ${extraArguments}. ${hintForExtraArgument(command) ?? usageOf(path)}`;
   if (message.startsWith('Not enough non-option arguments')) {
     return [`missing argument. ${usageOf(path)}`, ...hintForMissingArgument(command)].join('. ');
   }
-  const [, lacking] = /^Not enough arguments following: (.*)/.exec(message) ?? [];
-  if (lacking !== undefined) return `${spelled(lacking)} requires a value${hintForMissingValue(lacking, command)}`;
-  const [, name, given, choices = ''] = /Argument: (\S+), Given: (.*), Choices: (.*)/.exec(message) ?? [];
+  const [, optionWithoutValue] = /^Not enough arguments following: (.*)/.exec(message) ?? [];
+  if (optionWithoutValue !== undefined)
+    return `${withDashes(optionWithoutValue)} requires a value${hintForMissingValue(optionWithoutValue, command)}`;
+  const [, name, invalidValue, choices = ''] = /Argument: (\S+), Given: (.*), Choices: (.*)/.exec(message) ?? [];
   if (name !== undefined) {
-    const what = positionalsOf(parser).includes(name) ? name : spelled(name);
-    return `invalid ${what} ${given}: must be one of ${choices.replaceAll('"', '')}`;
+    const label = positionalsOf(parser).includes(name) ? name : withDashes(name);
+    return `invalid ${label} ${invalidValue}: must be one of ${choices.replaceAll('"', '')}`;
   }
-  const [, one, other = ''] = /^Arguments (\S+) and (\S+) are mutually exclusive/.exec(message) ?? [];
-  if (one !== undefined) return `${spelled(one)} cannot be combined with ${spelled(other)}`;
-  const [, required] = /^Missing required arguments?: (.*)/.exec(message) ?? [];
-  if (required === undefined) return message;
-  return `${command} requires ${required.split(', ').map(spelled).join(' and ')}. See ${helpOf(path)}`;
+  const [, firstOption, secondOption = ''] = /^Arguments (\S+) and (\S+) are mutually exclusive/.exec(message) ?? [];
+  if (firstOption !== undefined)
+    return `${withDashes(firstOption)} cannot be combined with ${withDashes(secondOption)}`;
+  const [, requiredOptions] = /^Missing required arguments?: (.*)/.exec(message) ?? [];
+  if (requiredOptions === undefined) return message;
+  return `${command} requires ${requiredOptions.split(', ').map(withDashes).join(' and ')}. See ${helpCommandOf(path)}`;
 }

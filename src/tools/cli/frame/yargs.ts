@@ -1,6 +1,6 @@
 /** The only file that imports yargs. */
 import yargs, { type Argv } from 'yargs';
-import { switchIn } from '../../../base/text/index.js';
+import { tryParseSwitch } from '../../../base/text/index.js';
 
 export type { Argv, CommandModule } from 'yargs';
 
@@ -8,14 +8,14 @@ export const shells = ['bash', 'zsh', 'fish'] as const;
 
 export type Shell = (typeof shells)[number];
 
-type Internals = { getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } } };
+type YargsInternals = { getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } } };
 
 /**
  * yargs lays out a command's help whenever it runs the command, in case the command fails later. kvctl shows no help on a failure, and
  * the layout takes longer than most commands.
  */
 function withoutHelpCache(parser: Argv): Argv {
-  (parser as unknown as Internals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
+  (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
   return parser;
 }
 
@@ -23,7 +23,7 @@ function withoutHelpCache(parser: Argv): Argv {
  * Creates the parser. yargs reads SHELL during construction to choose the completion script and format, so SHELL is
  * overridden meanwhile.
  */
-export function yargsFor(argv: readonly string[], shell: Shell | undefined): Argv {
+export function createYargs(argv: readonly string[], shell: Shell | undefined): Argv {
   const { SHELL } = process.env;
   if (shell !== undefined) process.env.SHELL = shell;
   try {
@@ -43,7 +43,7 @@ export const parserRules = {
 };
 
 /** The methods with which yargs exposes the declared options. Its type definitions omit them. */
-type Declared = {
+type YargsOptionAccessors = {
   getOptions(): {
     readonly key: Readonly<Record<string, unknown>>;
     readonly boolean: readonly string[];
@@ -53,41 +53,42 @@ type Declared = {
   getGroups(): Readonly<Record<string, readonly string[]>>;
 };
 
-const ownOptions = ['help', 'version'];
+const builtInOptions = ['help', 'version'];
 
 export const inKebabCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
-export const variableOf = (option: string): string => `KVCTL_${option.replaceAll('-', '_').toUpperCase()}`;
+export const envVariableOf = (option: string): string => `KVCTL_${option.replaceAll('-', '_').toUpperCase()}`;
 
 /** Returns the names and aliases of the running command's boolean options. */
 export function switchesOf(parser: Argv): readonly string[] {
-  const { boolean, alias } = (parser as unknown as Declared).getOptions();
+  const { boolean, alias } = (parser as unknown as YargsOptionAccessors).getOptions();
   return boolean.flatMap((name) => [name, ...(alias[name] ?? [])]);
 }
 
 export const positionalsOf = (parser: Argv): readonly string[] =>
-  (parser as unknown as Declared).getGroups()['Positionals:'] ?? [];
+  (parser as unknown as YargsOptionAccessors).getGroups()['Positionals:'] ?? [];
 
 export const longOptionsOf = (parser: Argv): readonly string[] =>
-  Object.keys((parser as unknown as Declared).getOptions().key).filter(
+  Object.keys((parser as unknown as YargsOptionAccessors).getOptions().key).filter(
     (name) => name.length > 1 && !positionalsOf(parser).includes(name),
   );
 
-/** Returns the first option in `words` that the running command does not declare, as typed but without `=VALUE`. */
-export function undeclaredOption(parser: Argv, words: readonly string[]): string | undefined {
-  const { key, alias } = (parser as unknown as Declared).getOptions();
+/** Returns the first option in `maskedArgv` that the running command does not declare, as typed but without `=VALUE`. */
+export function undeclaredOption(parser: Argv, maskedArgv: readonly string[]): string | undefined {
+  const { key, alias } = (parser as unknown as YargsOptionAccessors).getOptions();
   const names = [...Object.keys(key), ...Object.values(alias).flat()];
-  const plain = (name: string): string => name.replaceAll('-', '').toLowerCase();
-  const declared = names.flatMap((name) => [name, `no${name}`]).map(plain);
+  const normalize = (name: string): string => name.replaceAll('-', '').toLowerCase();
+  const declaredNames = names.flatMap((name) => [name, `no${name}`]).map(normalize);
   const isUndeclared = (word: string): boolean => {
-    const long = /^--([^=]+)/.exec(word)?.[1];
-    if (long !== undefined) return !declared.includes(plain(long));
+    const longName = /^--([^=]+)/.exec(word)?.[1];
+    if (longName !== undefined) return !declaredNames.includes(normalize(longName));
     // Short options can be combined, and only the last one can have a value.
     const letters = [...(/^-([A-Za-z]+)/.exec(word)?.[1] ?? '')];
-    const allowedAt = (at: number): readonly string[] => (at < letters.length - 1 ? switchesOf(parser) : names);
-    return letters.some((letter, at) => !allowedAt(at).includes(letter));
+    const allowedNamesAt = (index: number): readonly string[] =>
+      index < letters.length - 1 ? switchesOf(parser) : names;
+    return letters.some((letter, index) => !allowedNamesAt(index).includes(letter));
   };
-  return words.find(isUndeclared)?.split('=', 1)[0];
+  return maskedArgv.find(isUndeclared)?.split('=', 1)[0];
 }
 
 /**
@@ -95,26 +96,26 @@ export function undeclaredOption(parser: Argv, words: readonly string[]): string
  * command's options are read. yargs' own `env` treats every variable with the prefix as an option, and so would reject
  * variables meant for other commands.
  */
-export function takeFromEnvironment(
+export function applyEnvironmentDefaults(
   parser: Argv,
   env: Readonly<Record<string, string | undefined>>,
-  typedOnly: readonly string[] = [],
+  commandLineOnly: readonly string[] = [],
 ): Argv {
-  const { key, boolean } = (parser as unknown as Declared).getOptions();
-  const left = [...ownOptions, ...typedOnly, ...positionalsOf(parser)];
+  const { key, boolean } = (parser as unknown as YargsOptionAccessors).getOptions();
+  const excludedOptions = [...builtInOptions, ...commandLineOnly, ...positionalsOf(parser)];
   for (const name of Object.keys(key)) {
-    const value = env[variableOf(name)];
-    if (value === undefined || value === '' || left.includes(name)) continue;
-    parser.default(name, boolean.includes(name) ? (switchIn(value) ?? value) : value);
+    const value = env[envVariableOf(name)];
+    if (value === undefined || value === '' || excludedOptions.includes(name)) continue;
+    parser.default(name, boolean.includes(name) ? (tryParseSwitch(value) ?? value) : value);
   }
   return parser;
 }
 
 /** Returns the name of the option that `word` spells, if that option takes a value and has no fixed choices. */
-export function optionWithText(parser: Argv, word: string): string | undefined {
-  const { key, boolean, alias, choices } = (parser as unknown as Declared).getOptions();
-  const typed = /^--?([^=]+)$/.exec(word)?.[1];
-  if (typed === undefined) return undefined;
-  const name = Object.keys(key).find((each) => each === typed || alias[each]?.includes(typed));
+export function freeTextOptionName(parser: Argv, word: string): string | undefined {
+  const { key, boolean, alias, choices } = (parser as unknown as YargsOptionAccessors).getOptions();
+  const typedName = /^--?([^=]+)$/.exec(word)?.[1];
+  if (typedName === undefined) return undefined;
+  const name = Object.keys(key).find((candidate) => candidate === typedName || alias[candidate]?.includes(typedName));
   return name === undefined || boolean.includes(name) || Object.hasOwn(choices, name) ? undefined : name;
 }

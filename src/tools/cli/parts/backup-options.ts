@@ -1,10 +1,10 @@
 /** The arguments that the backup commands share: the directory, the encryption key and the backup id. */
 import { readFileSync } from 'node:fs';
 import { isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
-import { bytesIn, type Chain, keysIn, type Manifest } from '../../backup/index.js';
-import { openStorage, type Storage, sealKeyIn } from '../../backup-targets/index.js';
-import { type Progress, startProgress } from '../../terminal/index.js';
-import { type Arguments, flag, optionalText, text } from '../frame/command.js';
+import { type BackupChain, keyCountOf, type Manifest, totalBytesOf } from '../../backup/index.js';
+import { openStorage, parseEncryptionKey, type Storage } from '../../backup-targets/index.js';
+import { type ProgressReporter, startProgress } from '../../terminal/index.js';
+import { type Arguments, flagArg, optionalStringArg, stringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
@@ -21,7 +21,7 @@ export const withDirectory = (parser: Argv): Argv =>
       describe: 'File with the encryption key; without this key the backups cannot be restored',
     });
 
-export const withId = (parser: Argv): Argv =>
+export const withBackupId = (parser: Argv): Argv =>
   withDirectory(parser)
     .option('id', {
       type: 'string',
@@ -40,30 +40,33 @@ export const plaintextOption = {
 } as const;
 
 export function allowsPlaintext(args: Arguments): boolean {
-  if (!flag(args, 'plaintext')) return false;
-  if (optionalText(args, 'keyFile') === undefined) return true;
+  if (!flagArg(args, 'plaintext')) return false;
+  if (optionalStringArg(args, 'keyFile') === undefined) return true;
   throw new RingraftError('BAD_REQUEST', '--plaintext cannot be combined with --key-file. Use one of them');
 }
 
-function keyIn(path: string | undefined): Buffer | undefined {
+function readEncryptionKey(path: string | undefined): Buffer | undefined {
   if (path === undefined) return undefined;
   try {
-    return sealKeyIn(readFileSync(path), path);
+    return parseEncryptionKey(readFileSync(path), path);
   } catch (error) {
     if (isRingraftError(error)) throw error;
     throw new RingraftError('CONFIG', `cannot read --key-file: ${messageOf(error)}`, { cause: error });
   }
 }
 
-export const storageIn = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage =>
-  openStorage(text(args, 'directory'), { env: io.env, sealKey: keyIn(optionalText(args, 'keyFile')) });
+export const openBackupStorage = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage =>
+  openStorage(stringArg(args, 'directory'), {
+    env: io.env,
+    encryptionKey: readEncryptionKey(optionalStringArg(args, 'keyFile')),
+  });
 
 /** Backups smaller than this need no progress bar. */
 const minProgressBytes = 16 * 1024 * 1024;
 
-export function fileProgress({ io }: Pick<Context, 'io'>, what: string, chain: Chain): Progress {
+export function fileProgress({ io }: Pick<Context, 'io'>, label: string, chain: BackupChain): ProgressReporter {
   const { bytes } = chain;
-  return bytes < minProgressBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, what, bytes, 'bytes');
+  return bytes < minProgressBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, label, bytes, 'bytes');
 }
 
 /** The fields of a backup in JSON output. */
@@ -73,9 +76,9 @@ export const backupFields = (manifest: Manifest): object => ({
   ...(manifest.clusterId === undefined ? {} : { clusterId: manifest.clusterId }),
   takenAtMs: manifest.takenAtMs,
   buckets: manifest.buckets.map(({ name }) => name),
-  records: keysIn(manifest),
+  records: keyCountOf(manifest),
   files: manifest.files.length,
-  bytes: bytesIn(manifest),
+  bytes: totalBytesOf(manifest),
   isFull: manifest.bases === undefined,
   ...(manifest.consistency === undefined ? {} : { consistency: manifest.consistency }),
   ...(manifest.missing === undefined ? {} : { missing: manifest.missing }),

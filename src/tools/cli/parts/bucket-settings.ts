@@ -1,7 +1,7 @@
 /** Bucket settings: their command-line options, parsing and display. */
 import { formatDuration } from '../../../base/index.js';
 import { formatSize } from '../../../base/text/index.js';
-import { parseSetting, type ShownBucket, shownBucket } from '../../../client/admin/index.js';
+import { parseSetting, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import {
   type BucketSetting,
   bucketSettingList,
@@ -9,21 +9,21 @@ import {
   type RequestedBucketSettings,
   usesSetting,
 } from '../../../protocol/wire/index.js';
-import { type Arguments, optionalFlag, optionalText } from '../frame/command.js';
+import { type Arguments, optionalFlagArg, optionalStringArg } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
 
-export const nameArgument = (parser: Argv): Argv =>
+export const withBucketName = (parser: Argv): Argv =>
   parser.positional('name', { type: 'string', describe: 'Bucket name' });
 
-function optionOf({ kind, words }: BucketSetting) {
+function yargsOptionOf({ kind, words }: BucketSetting) {
   if (kind === 'choice') return { choices: words, requiresArg: true };
   if (kind === 'boolean') return { type: 'boolean' } as const;
   return { type: 'string', requiresArg: kind !== 'policy' && kind !== 'switch' } as const;
 }
 
-export function settingOptions(parser: Argv): Argv {
+export function withSettingOptions(parser: Argv): Argv {
   for (const setting of bucketSettingList) {
-    parser.option(setting.flag, { ...optionOf(setting), alias: setting.alias, describe: setting.help });
+    parser.option(setting.flag, { ...yargsOptionOf(setting), alias: setting.alias, describe: setting.help });
   }
   return parser;
 }
@@ -32,25 +32,25 @@ export function settingOptions(parser: Argv): Argv {
  * These options are never read from the environment, because they mean something else, or nothing, to other commands
  * and buckets.
  */
-export const typedSettings = bucketSettingList.filter(({ isBasic }) => !isBasic).map(({ flag }) => flag);
+export const commandLineOnlySettings = bucketSettingList.filter(({ isBasic }) => !isBasic).map(({ flag }) => flag);
 
 /** Parses the option of one setting. Given without a value, a switch means `on` and a policy means `auto`. */
-function valueGiven(args: Arguments, setting: BucketSetting): unknown {
+function parseSettingOption(args: Arguments, setting: BucketSetting): unknown {
   const { kind, flag } = setting;
-  const text = optionalText(args, flag);
+  const text = optionalStringArg(args, flag);
   if (text === undefined) return undefined;
-  if (kind === 'boolean') return optionalFlag(args, flag);
-  const implied = kind === 'switch' ? 'on' : kind === 'policy' ? 'auto' : '';
-  return parseSetting(setting, text || implied, `--${flag}`);
+  if (kind === 'boolean') return optionalFlagArg(args, flag);
+  const impliedValue = kind === 'switch' ? 'on' : kind === 'policy' ? 'auto' : '';
+  return parseSetting(setting, text || impliedValue, `--${flag}`);
 }
 
 /** Returns only the settings that were given, so that all others stay unchanged. */
-export function settingsGiven(args: Arguments): RequestedBucketSettings {
-  const entries = bucketSettingList.map((setting) => [setting.name, valueGiven(args, setting)]);
+export function parseBucketSettings(args: Arguments): RequestedBucketSettings {
+  const entries = bucketSettingList.map((setting) => [setting.name, parseSettingOption(args, setting)]);
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 
-function textOf(bucket: ShownBucket, { name, kind, unsetText = '-' }: BucketSetting): string {
+function settingText(bucket: ShownBucket, { name, kind, unsetText = '-' }: BucketSetting): string {
   const value = bucket[name];
   if (typeof value === 'boolean') return value ? 'yes' : 'no';
   if (!value) return unsetText;
@@ -68,9 +68,9 @@ function isRelevant(bucket: ShownBucket, setting: BucketSetting): boolean {
 
 /** Builds the bucket table. Columns for uncommon settings appear only if some bucket uses them. */
 export function bucketTable(buckets: readonly MapBucket[]) {
-  const shown = buckets.map(shownBucket);
+  const bucketViews = buckets.map(toBucketDescription);
   const settings = bucketSettingList.filter(
-    (setting) => setting.column && (setting.isBasic || shown.some((bucket) => isRelevant(bucket, setting))),
+    (setting) => setting.column && (setting.isBasic || bucketViews.some((bucket) => isRelevant(bucket, setting))),
   );
   return {
     columns: [
@@ -78,7 +78,11 @@ export function bucketTable(buckets: readonly MapBucket[]) {
       { name: 'NAME' },
       ...settings.map(({ column = '', kind }) => ({ name: column, right: kind === 'count' })),
     ],
-    rows: shown.map((bucket) => [bucket.id, bucket.name, ...settings.map((setting) => textOf(bucket, setting))]),
+    rows: bucketViews.map((bucket) => [
+      bucket.id,
+      bucket.name,
+      ...settings.map((setting) => settingText(bucket, setting)),
+    ]),
   };
 }
 
@@ -87,13 +91,13 @@ export function bucketTable(buckets: readonly MapBucket[]) {
  * their defaults.
  */
 export function bucketLines(bucket: MapBucket): readonly (readonly [string, string])[] {
-  const shown = shownBucket(bucket);
+  const bucketView = toBucketDescription(bucket);
   const settings = bucketSettingList.filter(
-    (setting) => isRelevant(shown, setting) || (bucket.mode !== 'leaderless' && setting.default !== undefined),
+    (setting) => isRelevant(bucketView, setting) || (bucket.mode !== 'leaderless' && setting.default !== undefined),
   );
   return [
     ['name', bucket.name],
     ['id', String(bucket.id)],
-    ...settings.map((setting) => [setting.flag, textOf(shown, setting)] as const),
+    ...settings.map((setting) => [setting.flag, settingText(bucketView, setting)] as const),
   ];
 }

@@ -1,9 +1,9 @@
 /** Prints the details of one bucket. */
 
 import { formatBytes, formatCount } from '../../../base/text/index.js';
-import { type BucketSize, fetchBucket, shownBucket } from '../../../client/admin/index.js';
+import { type BucketSize, fetchBucket, toBucketDescription } from '../../../client/admin/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import type { BucketReplicas, IndexProgress, UsedOfBucket } from '../../health/index.js';
+import type { BucketQuotaUsage, BucketReplicas, IndexProgress } from '../../health/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { bucketLines } from './bucket-settings.js';
@@ -16,13 +16,13 @@ export type BucketDetails = {
   readonly replicas?: BucketReplicas;
   readonly indexes?: readonly IndexProgress[];
   /** The usage of the quota. */
-  readonly used?: UsedOfBucket | undefined;
+  readonly used?: BucketQuotaUsage | undefined;
   /** The source of a mirror, for a `bucket` that lacks its mirror settings. */
   readonly mirrorOf?: string | undefined;
 };
 
 /** `epoch` is undefined for an application, which cannot read the cluster map. */
-export async function show(
+export async function printBucket(
   context: Context,
   bucket: MapBucket,
   epoch: number | undefined,
@@ -30,24 +30,24 @@ export async function show(
 ): Promise<void> {
   const { io, args, cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
-  const more = replicas === undefined ? [] : bucketReplicasLines(replicas, kind);
-  const shown = shownBucket(bucket);
+  const replicaLines = replicas === undefined ? [] : bucketReplicasLines(replicas, kind);
+  const bucketView = toBucketDescription(bucket);
   const indexLines =
     indexes?.map(indexLine) ??
-    (shown.indexes ?? []).map(({ name, on, unique }) => `${name} over ${on}${uniqueness(unique)}`);
+    (bucketView.indexes ?? []).map(({ name, on, unique }) => `${name} over ${on}${uniquenessText(unique)}`);
   const rows = [
     ...bucketLines(bucket),
     ...(mirrorOf === undefined ? [] : [['mirror of', mirrorOf] as const]),
     ...(size === undefined ? [] : sizeLines(size)),
-    ...(used === undefined ? [] : [['used', usedLine(used)] as const]),
-    ...indexLines.map((line, at) => [at === 0 ? 'indexes' : '', line] as const),
-    ...more.map((line, at) => [at === 0 ? 'replicas' : '', line] as const),
+    ...(used === undefined ? [] : [['used', quotaUsageLine(used)] as const]),
+    ...indexLines.map((line, index) => [index === 0 ? 'indexes' : '', line] as const),
+    ...replicaLines.map((line, index) => [index === 0 ? 'replicas' : '', line] as const),
   ];
   const lines = rows.map(([name, value]) => `${name.padEnd(13)}${value}\n`);
   const data = {
     cluster,
     epoch,
-    bucket: indexes === undefined || indexes.length === 0 ? shown : { ...shown, indexes },
+    bucket: indexes === undefined || indexes.length === 0 ? bucketView : { ...bucketView, indexes },
     ...(mirrorOf === undefined ? {} : { mirrorOf }),
     ...(size === undefined ? {} : { size }),
     ...(used === undefined ? {} : { used }),
@@ -64,34 +64,37 @@ function sizeLines({
   isCurrentOnly,
 }: BucketSize): readonly (readonly [string, string])[] {
   if (problem !== undefined && keys === 0) return [['keys', `unknown: ${problem}`]];
-  const bound = isComplete ? '' : 'at least ';
+  const lowerBoundText = isComplete ? '' : 'at least ';
   const reason = isComplete ? '' : ` (${problem ?? 'use a longer --timeout to count all keys'})`;
   const scope = isCurrentOnly ? ' (keys and current values)' : '';
   return [
-    ['keys', `${bound}${formatCount(keys)}${reason}`],
-    ['size', bytes === null ? 'unknown until all nodes are upgraded' : `${bound}${formatBytes(bytes)}${scope}`],
+    ['keys', `${lowerBoundText}${formatCount(keys)}${reason}`],
+    [
+      'size',
+      bytes === null ? 'unknown until all nodes are upgraded' : `${lowerBoundText}${formatBytes(bytes)}${scope}`,
+    ],
   ];
 }
 
-function usedLine({ bytes, keys, part, fullest }: UsedOfBucket): string {
-  const held = `${formatBytes(bytes)} in ${formatCount(keys)} ${keys === 1 ? 'key' : 'keys'}`;
-  const whose = part === 1 ? '' : ` on the ${Math.floor(100 * part)} % of the ring whose leaders have reported`;
-  return `${held}${whose}; the fullest shard uses ${Math.floor(100 * fullest)} % of its share`;
+function quotaUsageLine({ bytes, keys, part, fullest }: BucketQuotaUsage): string {
+  const usageText = `${formatBytes(bytes)} in ${formatCount(keys)} ${keys === 1 ? 'key' : 'keys'}`;
+  const coverageText = part === 1 ? '' : ` on the ${Math.floor(100 * part)} % of the ring whose leaders have reported`;
+  return `${usageText}${coverageText}; the fullest shard uses ${Math.floor(100 * fullest)} % of its share`;
 }
 
-function uniqueness(unique: boolean | undefined): string {
+function uniquenessText(unique: boolean | undefined): string {
   if (unique === undefined) return '';
   return unique ? ', unique' : ', not unique yet: repeat kvctl bucket index with --unique to finish';
 }
 
 function indexLine({ name, on, built, unique }: IndexProgress): string {
-  const state = built === null ? 'progress unknown' : built === 1 ? 'built' : `${Math.floor(100 * built)} % built`;
-  return `${name} over ${on}, ${state}${uniqueness(unique)}`;
+  const buildState = built === null ? 'progress unknown' : built === 1 ? 'built' : `${Math.floor(100 * built)} % built`;
+  return `${name} over ${on}, ${buildState}${uniquenessText(unique)}`;
 }
 
 export async function showBucket(context: Context, name: string): Promise<number> {
   const client = await context.connect();
   const { bucket, epoch } = await fetchBucket(client, context.cluster, name, context.timeoutMs);
-  await show(context, bucket, epoch);
+  await printBucket(context, bucket, epoch);
   return exitCodes.ok;
 }

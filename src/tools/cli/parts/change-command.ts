@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import type { ResetReason, WatchedChange } from '../../../client/connection/index.js';
-import { exitCodes, unguarded } from '../../terminal/index.js';
+import { exitCodes, unguardedStream } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
 /** An environment variable can hold only text without NUL, so other keys are passed as base64. */
@@ -16,14 +16,19 @@ function keyVariables(context: Context, key: Buffer): Record<string, string> {
 }
 
 /** Clears inherited variables, because this watch may itself run inside the `--exec` command of another watch. */
-const noVariables = { KV_KEY: undefined, KV_KEY_B64: undefined, KV_REVISION: undefined, KV_RESET_REASON: undefined };
+const clearedVariables = {
+  KV_KEY: undefined,
+  KV_KEY_B64: undefined,
+  KV_REVISION: undefined,
+  KV_RESET_REASON: undefined,
+};
 
 /** The exit code as a shell reports it. */
-const codeOf = (code: number | null, signal: NodeJS.Signals | null): number =>
+const shellExitCode = (code: number | null, signal: NodeJS.Signals | null): number =>
   code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
 
 /** Runs the command and resolves with its exit code. If `change` is undefined, the watch was reset for `reason`. */
-export function runFor(
+export function runForChange(
   context: Context,
   command: string,
   change: WatchedChange | undefined,
@@ -36,20 +41,20 @@ export function runFor(
       : { ...keyVariables(context, change.key), KV_OP: change.op, KV_REVISION: String(change.revision) };
   const child = spawn(command, {
     shell: true,
-    env: { ...io.env, ...noVariables, ...variables, KV_BUCKET: args.bucket },
+    env: { ...io.env, ...clearedVariables, ...variables, KV_BUCKET: args.bucket },
   });
-  child.stdout.pipe(unguarded(io.out), { end: false });
-  child.stderr.pipe(unguarded(io.err), { end: false });
+  child.stdout.pipe(unguardedStream(io.out), { end: false });
+  child.stderr.pipe(unguardedStream(io.err), { end: false });
   // The command need not read its input.
   child.stdin.on('error', () => {});
   child.stdin.end(change?.value);
-  const end = (): void => void child.kill();
-  io.signal.addEventListener('abort', end);
+  const killChild = (): void => void child.kill();
+  io.signal.addEventListener('abort', killChild);
   return new Promise((resolve, reject) => {
     child.on('error', reject);
     child.on('close', (code, signal) => {
-      io.signal.removeEventListener('abort', end);
-      resolve(io.signal.aborted ? exitCodes.interrupted : codeOf(code, signal));
+      io.signal.removeEventListener('abort', killChild);
+      resolve(io.signal.aborted ? exitCodes.interrupted : shellExitCode(code, signal));
     });
   });
 }

@@ -1,11 +1,11 @@
 /** Parses and formats the cluster settings that can change at runtime. Pure. */
-import { closest, formatDuration, RingraftError } from '../../../base/index.js';
+import { closestName, formatDuration, RingraftError } from '../../../base/index.js';
 import { formatSize, parseCount, parseDuration, parseSize, parseSwitch, parseZone } from '../../../base/text/index.js';
 import { configJsonSchema } from '../../../protocol/config/index.js';
 import { type ClusterSettings, leadersSettings, receiversSettings } from '../../../protocol/wire/index.js';
 import { inCamelCase } from '../frame/command.js';
 
-type Setting<Value> = {
+type ClusterSettingSpec<Value> = {
   /** The name on the command line. The field name in the cluster map is accepted too. */
   readonly name: string;
   readonly meaning: string;
@@ -13,15 +13,17 @@ type Setting<Value> = {
   readonly format: (value: Value) => string;
 };
 
-type Settings = { readonly [Key in keyof ClusterSettings]-?: Setting<Required<ClusterSettings>[Key]> };
+type ClusterSettingSpecs = {
+  readonly [Key in keyof ClusterSettings]-?: ClusterSettingSpec<Required<ClusterSettings>[Key]>;
+};
 
-function parseWord<Word extends string>(text: string, name: string, words: readonly Word[]): Word {
-  const word = words.find((each) => each === text);
-  if (word !== undefined) return word;
-  throw new RingraftError('BAD_REQUEST', `${name} must be one of ${words.join(', ')}, not ${JSON.stringify(text)}`);
+function parseChoice<Word extends string>(text: string, name: string, choices: readonly Word[]): Word {
+  const choice = choices.find((candidate) => candidate === text);
+  if (choice !== undefined) return choice;
+  throw new RingraftError('BAD_REQUEST', `${name} must be one of ${choices.join(', ')}, not ${JSON.stringify(text)}`);
 }
 
-const settings: Settings = {
+const settingSpecs: ClusterSettingSpecs = {
   downAfterMs: {
     name: 'downAfter',
     meaning: 'how long a node may be unreachable before its replicas are rebuilt elsewhere',
@@ -82,14 +84,14 @@ const settings: Settings = {
   leaders: {
     name: 'leaders',
     meaning: 'packed: one node leads every shard; spread: all nodes lead; auto: packed until that node is saturated',
-    parse: (text) => parseWord(text, 'leaders', leadersSettings),
+    parse: (text) => parseChoice(text, 'leaders', leadersSettings),
     format: String,
   },
   receivers: {
     name: 'receivers',
     meaning:
       'auto: one node receives requests where possible; all: every node does, and JetStream writes can be reordered',
-    parse: (text) => parseWord(text, 'receivers', receiversSettings),
+    parse: (text) => parseChoice(text, 'receivers', receiversSettings),
     format: String,
   },
   leadersByLoad: {
@@ -106,20 +108,22 @@ const settings: Settings = {
   },
 };
 
-const keys = Object.keys(settings) as (keyof ClusterSettings)[];
+const settingKeys = Object.keys(settingSpecs) as (keyof ClusterSettings)[];
 
-const names = keys.map((key) => settings[key].name);
+const settingNames = settingKeys.map((key) => settingSpecs[key].name);
 
 export type SettingRow = { readonly name: string; readonly value: string; readonly meaning: string };
 
 /** Settings that the responding node does not know are omitted. */
 export const settingRows = (values: Partial<ClusterSettings>): readonly SettingRow[] =>
-  keys.flatMap((key) => {
+  settingKeys.flatMap((key) => {
     const value = values[key];
-    return value === undefined ? [] : [rowOf(settings[key] as Setting<ClusterSettings[typeof key]>, value)];
+    return value === undefined
+      ? []
+      : [rowOf(settingSpecs[key] as ClusterSettingSpec<ClusterSettings[typeof key]>, value)];
   });
 
-const rowOf = <Value>({ name, meaning, format }: Setting<Value>, value: Value): SettingRow => ({
+const rowOf = <Value>({ name, meaning, format }: ClusterSettingSpec<Value>, value: Value): SettingRow => ({
   name,
   value: format(value),
   meaning,
@@ -131,13 +135,16 @@ export const settingsLine = (values: Partial<ClusterSettings>): string =>
     .map(({ name, value }) => `${name}=${value}`)
     .join(' ');
 
-function keyNamed(given: string): keyof ClusterSettings {
-  const name = inCamelCase(given);
-  const key = keys.find((each) => each === name || settings[each].name === name);
+function settingKeyOf(typedName: string): keyof ClusterSettings {
+  const name = inCamelCase(typedName);
+  const key = settingKeys.find((candidate) => candidate === name || settingSpecs[candidate].name === name);
   if (key !== undefined) return key;
-  const guess = closest(name, names);
-  const hint = guess === undefined ? '' : `; did you mean ${guess}?`;
-  throw new RingraftError('BAD_REQUEST', `unknown setting ${given}${hint} (valid settings: ${names.join(', ')})`);
+  const suggestion = closestName(name, settingNames);
+  const hint = suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `unknown setting ${typedName}${hint} (valid settings: ${settingNames.join(', ')})`,
+  );
 }
 
 type SchemaNode = {
@@ -147,28 +154,29 @@ type SchemaNode = {
 };
 
 /** Checks a value against the range that the configuration schema allows. */
-function checkBounds(key: keyof ClusterSettings, value: unknown, text: string): void {
+function checkRange(key: keyof ClusterSettings, value: unknown, text: string): void {
   if (typeof value !== 'number') return;
-  const bounds = (configJsonSchema() as SchemaNode).properties?.management?.properties?.[key];
-  const { minimum = 0, maximum = Number.POSITIVE_INFINITY } = bounds ?? {};
+  const range = (configJsonSchema() as SchemaNode).properties?.management?.properties?.[key];
+  const { minimum = 0, maximum = Number.POSITIVE_INFINITY } = range ?? {};
   if (value >= minimum && value <= maximum) return;
-  const { name, format } = settings[key] as Setting<number>;
-  const [side, bound] = value < minimum ? (['least', minimum] as const) : (['most', maximum] as const);
-  throw new RingraftError('BAD_REQUEST', `${name} must be at ${side} ${format(bound)}, not ${text}`);
+  const { name, format } = settingSpecs[key] as ClusterSettingSpec<number>;
+  const [side, limit] = value < minimum ? (['least', minimum] as const) : (['most', maximum] as const);
+  throw new RingraftError('BAD_REQUEST', `${name} must be at ${side} ${format(limit)}, not ${text}`);
 }
 
 /** Parses assignments such as `maxMoves=8` or `down-after=30s`. */
-export function parseSettings(given: readonly string[]): Partial<ClusterSettings> {
+export function parseSettings(assignments: readonly string[]): Partial<ClusterSettings> {
   const parsed: Partial<Record<keyof ClusterSettings, unknown>> = {};
-  for (const assignment of given) {
-    const at = assignment.indexOf('=');
-    if (at < 1) throw new RingraftError('BAD_REQUEST', `a setting must have the form name=value, not ${assignment}`);
-    const [name, text] = [assignment.slice(0, at), assignment.slice(at + 1)];
-    const key = keyNamed(name);
-    if (key in parsed) throw new RingraftError('BAD_REQUEST', `${settings[key].name} is given more than once`);
+  for (const assignment of assignments) {
+    const separatorIndex = assignment.indexOf('=');
+    if (separatorIndex < 1)
+      throw new RingraftError('BAD_REQUEST', `a setting must have the form name=value, not ${assignment}`);
+    const [name, text] = [assignment.slice(0, separatorIndex), assignment.slice(separatorIndex + 1)];
+    const key = settingKeyOf(name);
+    if (key in parsed) throw new RingraftError('BAD_REQUEST', `${settingSpecs[key].name} is given more than once`);
     // If the name ends in `Ms`, a plain number means milliseconds.
-    const value = settings[key].parse(/Ms$/.test(inCamelCase(name)) && /^\d+$/.test(text) ? `${text}ms` : text);
-    checkBounds(key, value, text);
+    const value = settingSpecs[key].parse(/Ms$/.test(inCamelCase(name)) && /^\d+$/.test(text) ? `${text}ms` : text);
+    checkRange(key, value, text);
     parsed[key] = value;
   }
   return parsed as Partial<ClusterSettings>;

@@ -17,69 +17,75 @@ export type SelectedShards = Readonly<Record<ComparisonKind, readonly ShardId[]>
 export type ComparedShards = Readonly<Record<ComparisonKind, readonly ShardComparison[]>>;
 
 /** Tracks the pending comparisons of one kind. */
-class Awaited {
-  private readonly done = new Map<ShardId, ShardComparison>();
+class PendingComparisons {
+  private readonly completed = new Map<ShardId, ShardComparison>();
   /** The shards whose comparison must be requested: all at first, and later those whose node has lost the request. */
-  order: readonly ShardId[];
+  toRequest: readonly ShardId[];
 
   constructor(
     private readonly shards: readonly ShardId[],
-    private readonly before: ReportedComparisons,
+    private readonly previous: ReportedComparisons,
   ) {
-    this.order = shards;
+    this.toRequest = shards;
   }
 
-  note({ found, underWay }: ReportedComparisons): void {
+  recordReports({ latestByShard, underWay }: ReportedComparisons): void {
     for (const id of this.shards) {
-      const comparison = found.get(id);
-      const isNew = comparison !== undefined && comparison.index > (this.before.found.get(id)?.index ?? 0);
-      if (isNew && !underWay.has(id)) this.done.set(id, comparison);
+      const comparison = latestByShard.get(id);
+      const isNew = comparison !== undefined && comparison.index > (this.previous.latestByShard.get(id)?.index ?? 0);
+      if (isNew && !underWay.has(id)) this.completed.set(id, comparison);
     }
-    this.order = this.shards.filter((id) => !this.done.has(id) && !underWay.has(id));
+    this.toRequest = this.shards.filter((id) => !this.completed.has(id) && !underWay.has(id));
   }
 
   isWaitingFor(id: ShardId): boolean {
-    return this.shards.includes(id) && !this.done.has(id);
+    return this.shards.includes(id) && !this.completed.has(id);
   }
 
   get results(): readonly ShardComparison[] {
-    return [...this.done.values()].sort((one, other) => one.shardId - other.shardId);
+    return [...this.completed.values()].sort((a, b) => a.shardId - b.shardId);
   }
 }
 
-/** Returns undefined after Ctrl-C. `before` holds the earlier results, so that new ones can be recognized. */
+/** Returns undefined after Ctrl-C. `previous` holds the earlier results, so that new ones can be recognized. */
 export async function compareShards(
   context: Context,
   client: RingraftClient,
   map: ClusterMap,
   shards: SelectedShards,
-  before: AllComparisons,
-  limitMs: number | undefined,
+  previous: AllComparisons,
+  waitTimeoutMs: number | undefined,
 ): Promise<ComparedShards | undefined> {
-  const all = [...new Set([...shards.led, ...shards.leaderless])];
-  const led = new Awaited(shards.led, before.led);
-  const leaderless = new Awaited(shards.leaderless, before.leaderless);
-  const countDone = (): number => all.filter((id) => !led.isWaitingFor(id) && !leaderless.isWaitingFor(id)).length;
+  const allShardIds = [...new Set([...shards.led, ...shards.leaderless])];
+  const raftPending = new PendingComparisons(shards.led, previous.led);
+  const leaderlessPending = new PendingComparisons(shards.leaderless, previous.leaderless);
+  const countDone = (): number =>
+    allShardIds.filter((id) => !raftPending.isWaitingFor(id) && !leaderlessPending.isWaitingFor(id)).length;
   const gauge = startGauge(context.io, 'comparing replicas', 'shards');
-  const obstacle = (): string => {
-    if (led.order[0] !== undefined) return `waiting for the leader of shard ${led.order[0]}`;
-    return leaderless.order[0] === undefined
+  const blockerText = (): string => {
+    if (raftPending.toRequest[0] !== undefined) return `waiting for the leader of shard ${raftPending.toRequest[0]}`;
+    return leaderlessPending.toRequest[0] === undefined
       ? ''
-      : `waiting for a node with a leaderless replica of shard ${leaderless.order[0]}`;
+      : `waiting for a node with a leaderless replica of shard ${leaderlessPending.toRequest[0]}`;
   };
-  const look = async (): Promise<boolean> => {
-    const order = { led: led.order, leaderless: leaderless.order };
-    const told = await fetchComparisons(client, map, context.timeoutMs, order);
-    led.note(told.led);
-    leaderless.note(told.leaderless);
-    gauge.show(countDone(), all.length, obstacle());
-    return countDone() === all.length;
+  const poll = async (): Promise<boolean> => {
+    const toRequest = { led: raftPending.toRequest, leaderless: leaderlessPending.toRequest };
+    const reports = await fetchComparisons(client, map, context.timeoutMs, toRequest);
+    raftPending.recordReports(reports.led);
+    leaderlessPending.recordReports(reports.leaderless);
+    gauge.show(countDone(), allShardIds.length, blockerText());
+    return countDone() === allShardIds.length;
   };
-  const unmet = (): string => `${countDone()} of ${all.length} shards have been compared`;
-  const onSilence = (reason: string): void => gauge.show(countDone(), all.length, reason);
+  const timeoutMessage = (): string => `${countDone()} of ${allShardIds.length} shards have been compared`;
+  const onNoResponse = (reason: string): void => gauge.show(countDone(), allShardIds.length, reason);
   try {
-    const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence });
-    return isDone ? { led: led.results, leaderless: leaderless.results } : undefined;
+    const isDone = await waitUntil(context, {
+      describeUnmet: timeoutMessage,
+      timeoutMs: waitTimeoutMs,
+      poll,
+      onTransientError: onNoResponse,
+    });
+    return isDone ? { led: raftPending.results, leaderless: leaderlessPending.results } : undefined;
   } finally {
     gauge.stop();
   }

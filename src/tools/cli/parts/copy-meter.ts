@@ -5,10 +5,10 @@
  * so far, and newer nodes also report how far a running one is. A node that does not respond is left out of that sample.
  */
 import { formatAge, formatBytes } from '../../../base/text/index.js';
-import { movesLeft } from '../../../client/admin/index.js';
+import { remainingMoveCount } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterView, NodeStatus } from '../../../protocol/wire/index.js';
-import { minCopiedPart } from '../../health/index.js';
+import { minCopiedFraction } from '../../health/index.js';
 import type { Context } from '../frame/context.js';
 import { statusesOfLiveNodes } from './move-snapshots.js';
 
@@ -21,29 +21,29 @@ const lineEveryMs = 5000;
 const rateWindowMs = 20_000;
 
 /** What was copied during the whole wait. */
-export type Copied = { readonly bytes: number; readonly bytesPerSecond: number; readonly seconds: number };
+export type CopyTotals = { readonly bytes: number; readonly bytesPerSecond: number; readonly seconds: number };
 
-type Sample = { readonly atMs: number; readonly bytes: number };
-type Counts = { readonly startedAtMs: number; readonly bytes: number; readonly snapshots: number };
+type CopySample = { readonly atMs: number; readonly bytes: number };
+type NodeSnapshotCounts = { readonly startedAtMs: number; readonly bytes: number; readonly snapshots: number };
 
-const rateBetween = (first: Sample, last: Sample): number =>
-  Math.round((1000 * (last.bytes - first.bytes)) / Math.max(1, last.atMs - first.atMs));
+const rateBetween = (first: CopySample, lastSample: CopySample): number =>
+  Math.round((1000 * (lastSample.bytes - first.bytes)) / Math.max(1, lastSample.atMs - first.atMs));
 
-const copiesLeft = ({ moves, waitingMoves }: ClusterView): number =>
+const remainingCopies = ({ moves, waitingMoves }: ClusterView): number =>
   waitingMoves +
   moves.reduce((sum, { phase, to }) => sum + (phase === 'waiting' || phase === 'copying' ? to.length : 0), 0);
 
 export class CopyMeter {
   /** The text for a progress indicator. Empty until bytes were copied, and with `-o json`. */
-  note = '';
-  private readonly counts = new Map<string, Counts>();
-  private readonly start: Sample;
-  private recent: Sample[];
+  progressText = '';
+  private readonly countsByNode = new Map<string, NodeSnapshotCounts>();
+  private readonly firstSample: CopySample;
+  private recentSamples: CopySample[];
   private bytes = 0;
-  private snapshots = 0;
-  private sampledMs = Number.NEGATIVE_INFINITY;
-  private shownMs = Number.NEGATIVE_INFINITY;
-  private sampledMoves = 0;
+  private snapshotCount = 0;
+  private lastSampledMs = Number.NEGATIVE_INFINITY;
+  private lastShownMs = Number.NEGATIVE_INFINITY;
+  private movesAtLastSample = 0;
 
   /** Everything that `newNode` has received counts, also from before the first sample. */
   constructor(
@@ -51,37 +51,40 @@ export class CopyMeter {
     private readonly client: Pick<RingraftClient, 'nodeStatus'>,
     newNode?: string,
   ) {
-    this.start = { atMs: context.clock.nowMs(), bytes: 0 };
-    this.recent = [this.start];
-    if (newNode !== undefined) this.counts.set(newNode, { startedAtMs: 0, bytes: 0, snapshots: 0 });
+    this.firstSample = { atMs: context.clock.nowMs(), bytes: 0 };
+    this.recentSamples = [this.firstSample];
+    if (newNode !== undefined) this.countsByNode.set(newNode, { startedAtMs: 0, bytes: 0, snapshots: 0 });
   }
 
   /** Call on every poll, with `isLast` on the final one. */
-  async look(view: ClusterView, isLast = false): Promise<void> {
+  async sample(view: ClusterView, isLast = false): Promise<void> {
     const nowMs = this.context.clock.nowMs();
     // The line that reports a finished move must not repeat old figures.
-    const hasMoved = movesLeft(view) < this.sampledMoves && this.context.args.output !== 'json';
-    const everyMs = Math.max(hasMoved ? 0 : sampleEveryMs, sampleMsPerNode * view.nodes.length);
-    if (!isLast && nowMs - this.sampledMs < everyMs) return;
-    this.sampledMs = nowMs;
-    this.sampledMoves = movesLeft(view);
-    if (hasMoved) this.shownMs = Number.NEGATIVE_INFINITY;
+    const hasMoved = remainingMoveCount(view) < this.movesAtLastSample && this.context.args.output !== 'json';
+    const sampleIntervalMs = Math.max(hasMoved ? 0 : sampleEveryMs, sampleMsPerNode * view.nodes.length);
+    if (!isLast && nowMs - this.lastSampledMs < sampleIntervalMs) return;
+    this.lastSampledMs = nowMs;
+    this.movesAtLastSample = remainingMoveCount(view);
+    if (hasMoved) this.lastShownMs = Number.NEGATIVE_INFINITY;
     const statuses = await statusesOfLiveNodes(this.client, view);
-    for (const status of statuses) this.count(status);
-    const sample = { atMs: this.context.clock.nowMs(), bytes: this.bytes };
-    const [oldest = sample] = this.recent;
-    this.recent = [...this.recent.filter(({ atMs }) => sample.atMs - atMs < rateWindowMs), sample];
+    for (const status of statuses) this.recordStatus(status);
+    const currentSample = { atMs: this.context.clock.nowMs(), bytes: this.bytes };
+    const [oldestSample = currentSample] = this.recentSamples;
+    this.recentSamples = [
+      ...this.recentSamples.filter(({ atMs }) => currentSample.atMs - atMs < rateWindowMs),
+      currentSample,
+    ];
     if (this.bytes === 0) return;
-    if (isLast) this.note = '';
-    else this.show(rateBetween(oldest, sample), this.bytesLeft(view, statuses));
+    if (isLast) this.progressText = '';
+    else this.showProgress(rateBetween(oldestSample, currentSample), this.bytesLeft(view, statuses));
   }
 
   /** The field for the command's JSON result. It is absent if no snapshot was copied. */
-  get result(): { readonly copied?: Copied } {
-    const last = this.recent.at(-1) ?? this.start;
-    if (last.bytes === 0) return {};
-    const seconds = Math.round((last.atMs - this.start.atMs) / 100) / 10;
-    return { copied: { bytes: last.bytes, bytesPerSecond: rateBetween(this.start, last), seconds } };
+  get result(): { readonly copied?: CopyTotals } {
+    const lastSample = this.recentSamples.at(-1) ?? this.firstSample;
+    if (lastSample.bytes === 0) return {};
+    const seconds = Math.round((lastSample.atMs - this.firstSample.atMs) / 100) / 10;
+    return { copied: { bytes: lastSample.bytes, bytesPerSecond: rateBetween(this.firstSample, lastSample), seconds } };
   }
 
   /** Writes the totals to standard error, unless they are part of a JSON result. */
@@ -89,40 +92,42 @@ export class CopyMeter {
     const { copied } = this.result;
     if (copied === undefined || this.context.args.output === 'json') return;
     const { bytes, seconds, bytesPerSecond } = copied;
-    const rate = `${formatBytes(bytesPerSecond)}/s`;
-    this.context.io.err.write(`copied ${formatBytes(bytes)} in ${formatAge(1000 * seconds)}, ${rate}\n`);
+    const rateText = `${formatBytes(bytesPerSecond)}/s`;
+    this.context.io.err.write(`copied ${formatBytes(bytes)} in ${formatAge(1000 * seconds)}, ${rateText}\n`);
   }
 
-  private count({ nodeId, startedAtMs, counters }: NodeStatus): void {
-    const { snapshotBytesReceived: bytes = 0, snapshotsInstalled: snapshots = 0 } = counters;
-    const before = this.counts.get(nodeId);
-    this.counts.set(nodeId, { startedAtMs, bytes, snapshots });
-    if (before === undefined) return;
+  private recordStatus({ nodeId, startedAtMs, counters }: NodeStatus): void {
+    const { snapshotBytesReceived: bytes = 0, snapshotsInstalled: snapshotCount = 0 } = counters;
+    const previous = this.countsByNode.get(nodeId);
+    this.countsByNode.set(nodeId, { startedAtMs, bytes, snapshots: snapshotCount });
+    if (previous === undefined) return;
     // A restart resets the counters.
-    const isSameRun = before.startedAtMs === startedAtMs;
-    this.bytes += bytes - (isSameRun ? before.bytes : 0);
-    this.snapshots += snapshots - (isSameRun ? before.snapshots : 0);
+    const isSameRun = previous.startedAtMs === startedAtMs;
+    this.bytes += bytes - (isSameRun ? previous.bytes : 0);
+    this.snapshotCount += snapshotCount - (isSameRun ? previous.snapshots : 0);
   }
 
   private bytesLeft(view: ClusterView, statuses: readonly NodeStatus[]): number | undefined {
-    const running = statuses.flatMap(({ sendingSnapshots = [] }) => sendingSnapshots);
-    const parts = running.reduce((sum, { part = 0 }) => sum + part, 0);
-    if (this.snapshots + parts < minCopiedPart) return undefined;
-    return Math.round((this.bytes / (this.snapshots + parts)) * Math.max(0, copiesLeft(view) - parts));
+    const runningSnapshots = statuses.flatMap(({ sendingSnapshots = [] }) => sendingSnapshots);
+    const copiedFraction = runningSnapshots.reduce((sum, { part = 0 }) => sum + part, 0);
+    if (this.snapshotCount + copiedFraction < minCopiedFraction) return undefined;
+    return Math.round(
+      (this.bytes / (this.snapshotCount + copiedFraction)) * Math.max(0, remainingCopies(view) - copiedFraction),
+    );
   }
 
-  private show(bytesPerSecond: number, bytesLeft: number | undefined): void {
+  private showProgress(bytesPerSecond: number, bytesLeft: number | undefined): void {
     const { io, args } = this.context;
     const isJson = args.output === 'json';
-    if ((isJson || io.err.isTTY !== true) && this.sampledMs - this.shownMs < lineEveryMs) return;
-    this.shownMs = this.sampledMs;
+    if ((isJson || io.err.isTTY !== true) && this.lastSampledMs - this.lastShownMs < lineEveryMs) return;
+    this.lastShownMs = this.lastSampledMs;
     const { bytes } = this;
     const secondsLeft = bytesLeft === undefined || bytesPerSecond === 0 ? null : Math.ceil(bytesLeft / bytesPerSecond);
     if (isJson) {
       io.err.write(`${JSON.stringify({ bytes, bytesPerSecond, bytesLeft: bytesLeft ?? null, secondsLeft })}\n`);
       return;
     }
-    const left = secondsLeft === null || secondsLeft === 0 ? '' : `, about ${formatAge(1000 * secondsLeft)} left`;
-    this.note = `${formatBytes(bytes)} copied, ${formatBytes(bytesPerSecond)}/s${left}`;
+    const etaText = secondsLeft === null || secondsLeft === 0 ? '' : `, about ${formatAge(1000 * secondsLeft)} left`;
+    this.progressText = `${formatBytes(bytes)} copied, ${formatBytes(bytesPerSecond)}/s${etaText}`;
   }
 }

@@ -11,24 +11,30 @@ import type {
 } from '../../../client/core/index.js';
 import { type OperationDescription, type OperationName, operations } from '../../../protocol/operations/index.js';
 import { exitCodes, json, readAll, write } from '../../terminal/index.js';
-import { type Arguments, type Command, optionalText, text, texts } from '../frame/command.js';
+import { type Arguments, type CliCommand, optionalStringArg, stringArg, stringListArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
-import { changesIn } from './edit-changes.js';
+import { parseEditChanges } from './edit-changes.js';
 import {
+  consistencyFields,
   keyFields,
   readOptions,
   reportMissing,
-  servedFields,
   ttlOption,
   warnIfStale,
   withReadOptions,
   withRequestId,
   writeOptions,
 } from './key-options.js';
-import { valueFor } from './key-writes.js';
-import { listed, typedMerging, warnIfMissed, withMergingWrites, writtenFields } from './merging-options.js';
-import { severalArguments, takingSeveral } from './several-keys.js';
+import { readValue } from './key-writes.js';
+import {
+  encodeValues,
+  leaderlessOptionNames,
+  warnIfQuorumMissed,
+  withLeaderlessWriteOptions,
+  writeResultFields,
+} from './merging-options.js';
+import { allowVariadic, variadicPositional } from './several-keys.js';
 import { writeValue } from './value-output.js';
 
 /** The examples for the help. The bucket names stand for any bucket of the matching type. */
@@ -55,44 +61,46 @@ const examples: Partial<Record<OperationName, readonly (readonly [command: strin
 };
 
 function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeaderless }: OperationDescription): Argv {
-  const named = isOfLeaderless === true ? withMergingWrites(parser) : withRequestId(parser);
-  const lasting = hasNoTimeToLive === true ? named : named.option('ttl', ttlOption);
-  if (condition === 'absent' || isOfLeaderless === true) return lasting;
-  return lasting.option('revision', {
+  const withIdentity = isOfLeaderless === true ? withLeaderlessWriteOptions(parser) : withRequestId(parser);
+  const withTtl = hasNoTimeToLive === true ? withIdentity : withIdentity.option('ttl', ttlOption);
+  if (condition === 'absent' || isOfLeaderless === true) return withTtl;
+  return withTtl.option('revision', {
     type: 'string',
     requiresArg: true,
     describe: 'Only if the key still has this revision',
   });
 }
 
-async function taken(context: Context, args: Arguments, { takes }: OperationDescription): Promise<object> {
-  if (takes === 'value') return { value: await valueFor(context, args) };
-  if (takes === 'member') return { member: context.value(text(args, 'member')) };
+async function readOperands(context: Context, args: Arguments, { takes }: OperationDescription): Promise<object> {
+  if (takes === 'value') return { value: await readValue(context, args) };
+  if (takes === 'member') return { member: context.parseValue(stringArg(args, 'member')) };
   if (takes === 'changes') {
-    const typed = optionalText(args, 'changes');
-    return { changes: changesIn(typed === undefined ? await readAll(context.io.in) : Buffer.from(typed)) };
+    const changesText = optionalStringArg(args, 'changes');
+    return {
+      changes: parseEditChanges(changesText === undefined ? await readAll(context.io.in) : Buffer.from(changesText)),
+    };
   }
-  const amount = optionalText(args, 'value');
+  const amount = optionalStringArg(args, 'value');
   return takes === 'amount' && amount !== undefined ? { by: Number(amount) } : {};
 }
 
 type OperationResult = NonNullable<BatchResult['result']>;
 
-async function printMembers(context: Context, key: Buffer, found: MembersResult): Promise<number> {
+async function printMembers(context: Context, key: Buffer, result: MembersResult): Promise<number> {
   const { out } = context.io;
-  const { members } = found;
+  const { members } = result;
   const lines = members.map((member) => `${context.valueText(member)}\n`);
-  const facts = { ...keyFields(key), members: listed(members), ...servedFields(found) };
-  await write(out, context.args.output === 'json' ? json(facts) : lines.join(''));
-  warnIfStale(context, found);
+  const metadata = { ...keyFields(key), members: encodeValues(members), ...consistencyFields(result) };
+  await write(out, context.args.output === 'json' ? json(metadata) : lines.join(''));
+  warnIfStale(context, result);
   return exitCodes.ok;
 }
 
-async function printMembership(context: Context, key: Buffer, answer: ContainsResult): Promise<number> {
-  const { found } = answer;
+async function printMembership(context: Context, key: Buffer, result: ContainsResult): Promise<number> {
+  const { found } = result;
   const isJson = context.args.output === 'json';
-  await write(context.io.out, isJson ? json({ ...keyFields(key), found, ...servedFields(answer) }) : `${found}\n`);
-  warnIfStale(context, answer);
+  await write(context.io.out, isJson ? json({ ...keyFields(key), found, ...consistencyFields(result) }) : `${found}\n`);
+  warnIfStale(context, result);
   return found ? exitCodes.ok : exitCodes.notFound;
 }
 
@@ -101,28 +109,28 @@ async function printResult(
   context: Context,
   key: Buffer,
   result: OperationResult,
-  tells: OperationDescription['tells'],
+  resultKind: OperationDescription['tells'],
 ): Promise<number> {
   const { out } = context.io;
   const isJson = context.args.output === 'json';
-  if (tells === 'members') return printMembers(context, key, result as MembersResult);
-  if (tells === 'membership') return printMembership(context, key, result as ContainsResult);
-  if (tells === 'done') {
-    if (isJson) await write(out, json({ ...keyFields(key), ...writtenFields(result as DoneResult) }));
-    warnIfMissed(context, result as DoneResult, 'stored on');
+  if (resultKind === 'members') return printMembers(context, key, result as MembersResult);
+  if (resultKind === 'membership') return printMembership(context, key, result as ContainsResult);
+  if (resultKind === 'done') {
+    if (isJson) await write(out, json({ ...keyFields(key), ...writeResultFields(result as DoneResult) }));
+    warnIfQuorumMissed(context, result as DoneResult, 'stored on');
   } else if ('value' in result && Buffer.isBuffer(result.value)) {
-    const { value, ...facts } = result;
-    await writeValue(context, key, value, facts);
+    const { value, ...metadata } = result;
+    await writeValue(context, key, value, metadata);
   } else {
-    const facts = Object.entries(result).map(([name, value]) => `${name} ${value}`);
-    await write(out, isJson ? json({ ...keyFields(key), ...result }) : `${facts.join(', ')}\n`);
+    const metadata = Object.entries(result).map(([name, value]) => `${name} ${value}`);
+    await write(out, isJson ? json({ ...keyFields(key), ...result }) : `${metadata.join(', ')}\n`);
   }
   return exitCodes.ok;
 }
 
-const takenArgument = { value: ' [value]', amount: ' [value]', member: ' <member>', changes: ' [changes]' } as const;
+const operandUsage = { value: ' [value]', amount: ' [value]', member: ' <member>', changes: ' [changes]' } as const;
 
-function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv {
+function withOperands(parser: Argv, { takes, access }: OperationDescription): Argv {
   if (takes === 'changes') {
     return parser.positional('changes', {
       type: 'string',
@@ -131,7 +139,7 @@ function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv 
   }
   if (takes !== 'member') return parser;
   if (access === 'read') return parser.positional('member', { type: 'string', describe: 'The set member' });
-  return takingSeveral(parser).positional('members', { ...severalArguments, describe: 'One or more set members' });
+  return allowVariadic(parser).positional('members', { ...variadicPositional, describe: 'One or more set members' });
 }
 
 /** An `add` or `remove` of several members is sent as one `edit`. */
@@ -139,35 +147,38 @@ async function operationOf(
   context: Context,
   args: Arguments,
   description: OperationDescription,
-): Promise<{ readonly op: string; readonly [taken: string]: unknown }> {
-  const members = texts(args, 'members').map((member) => context.value(member));
-  if (members.length === 0) return { op: description.method, ...(await taken(context, args, description)) };
+): Promise<{ readonly op: string; readonly [readOperands: string]: unknown }> {
+  const members = stringListArg(args, 'members').map((member) => context.parseValue(member));
+  if (members.length === 0) return { op: description.method, ...(await readOperands(context, args, description)) };
   if (members.length === 1) return { op: description.method, member: members[0] };
   return { op: 'edit', changes: [{ op: description.method, members }] };
 }
 
-export function describedCommand(name: OperationName): Command {
+export function generateCommand(name: OperationName): CliCommand {
   const description: OperationDescription = operations[name];
   const { about, access, takes } = description;
   const isRead = access === 'read';
-  const operands = takes === 'member' && !isRead ? ' <members..>' : ((takes && takenArgument[takes]) ?? '');
+  const operands = takes === 'member' && !isRead ? ' <members..>' : ((takes && operandUsage[takes]) ?? '');
   return {
     command: `${name} <key>${operands}`,
     describe: about,
     builder(parser) {
       const withKey = parser.positional('key', { type: 'string', describe: 'The key' });
-      const withOperands = withTaken(withKey, description);
-      const whole = isRead ? withReadOptions(withOperands) : withWriteOptions(withOperands, description);
-      return (examples[name] ?? []).reduce((help, [command, what]) => help.example(`$0 ${command}`, what), whole);
+      const withPositionals = withOperands(withKey, description);
+      const withOptions = isRead ? withReadOptions(withPositionals) : withWriteOptions(withPositionals, description);
+      return (examples[name] ?? []).reduce(
+        (help, [command, description]) => help.example(`$0 ${command}`, description),
+        withOptions,
+      );
     },
-    typedOnly: typedMerging,
+    commandLineOnly: leaderlessOptionNames,
     async run(context, args) {
-      const key = context.key(text(args, 'key'));
+      const key = context.parseKey(stringArg(args, 'key'));
       const options = isRead ? readOptions(context, args) : writeOptions(context, args);
       const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
       const client = await context.connectKeys();
       const { result } = await client.run(context.args.bucket, operation);
-      if (result === undefined) return reportMissing(context, text(args, 'key'));
+      if (result === undefined) return reportMissing(context, stringArg(args, 'key'));
       return printResult(context, key, result, description.tells);
     },
   };

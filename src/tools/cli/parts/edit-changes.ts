@@ -7,11 +7,11 @@ import type { Change } from '../../../client/core/index.js';
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-function fromBase64(text: unknown, what: string): Buffer {
+function fromBase64(text: unknown, label: string): Buffer {
   const bytes = Buffer.from(String(text), 'base64');
   const unpadded = (base64: string): string => base64.replace(/={1,2}$/, '');
   if (typeof text === 'string' && unpadded(bytes.toString('base64')) === unpadded(text)) return bytes;
-  throw badRequest(`${what} is not valid base64`);
+  throw badRequest(`${label} is not valid base64`);
 }
 
 function checkedText(text: unknown): unknown {
@@ -21,32 +21,32 @@ function checkedText(text: unknown): unknown {
   return text;
 }
 
-const memberOf = (member: unknown): unknown =>
+const parseMember = (member: unknown): unknown =>
   isRecord(member) && Object.keys(member).join() === 'base64'
     ? fromBase64(member.base64, 'a member')
     : checkedText(member);
 
-function changeOf(given: unknown): unknown {
-  if (!isRecord(given)) return given;
-  const fields = Object.entries(given).map(([name, value]) => {
-    if (name === 'members' && Array.isArray(value)) return [name, value.map(memberOf)];
+function parseChange(rawChange: unknown): unknown {
+  if (!isRecord(rawChange)) return rawChange;
+  const fields = Object.entries(rawChange).map(([name, value]) => {
+    if (name === 'members' && Array.isArray(value)) return [name, value.map(parseMember)];
     if (name !== 'fieldB64' && name !== 'valueB64') return [name, checkedText(value)];
-    const plain = name.slice(0, -'B64'.length);
-    if (plain in given) throw badRequest(`"${plain}" cannot be combined with "${name}"`);
-    return [plain, fromBase64(value, `"${name}"`)];
+    const plainName = name.slice(0, -'B64'.length);
+    if (plainName in rawChange) throw badRequest(`"${plainName}" cannot be combined with "${name}"`);
+    return [plainName, fromBase64(value, `"${name}"`)];
   });
   return Object.fromEntries(fields);
 }
 
-export function changesIn(text: Buffer): readonly Change[] {
+export function parseEditChanges(text: Buffer): readonly Change[] {
   if (!isUtf8(text)) throw badRequest('the changes must be JSON in UTF-8');
-  let list: unknown;
+  let parsed: unknown;
   try {
-    list = JSON.parse(text.toString());
+    parsed = JSON.parse(text.toString());
   } catch (error) {
     throw badRequest(`the changes are not valid JSON: ${messageOf(error)}`);
   }
-  if (!Array.isArray(list))
+  if (!Array.isArray(parsed))
     throw badRequest('the changes must be a JSON array, such as [{"op":"add","members":["a","b"]}]');
-  return list.map(changeOf) as Change[];
+  return parsed.map(parseChange) as Change[];
 }

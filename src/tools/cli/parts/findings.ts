@@ -1,20 +1,20 @@
 /** The messages for health findings about a cluster and its nodes. */
 
 import { assertNever, systemShardId } from '../../../base/index.js';
-import { counted, formatAge, formatBytes, listed, shortList } from '../../../base/text/index.js';
+import { formatAge, formatBytes, formatList, formatShortList, pluralize } from '../../../base/text/index.js';
 import { notReadyText } from '../../../protocol/health/index.js';
 import {
-  expiryWords,
+  expiryMessage,
   type LastBackup,
   type Liveness,
   openLeafPortWarning,
-  slowDiskWords,
+  slowDiskMessage,
 } from '../../../protocol/wire/index.js';
 import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
 import { strayText } from './stray-findings.js';
 
-type Finding = BackupFinding | ClusterFinding | NodeFinding;
+type HealthFinding = BackupFinding | ClusterFinding | NodeFinding;
 type UnhealthyNode = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
 type PartlyReachable = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
 
@@ -29,41 +29,45 @@ const livenessTexts: Readonly<Record<Liveness, string>> = {
 /** Completes the sentence "n1 is ...". */
 export const livenessText = (liveness: Liveness): string => livenessTexts[liveness];
 
-function unwellText({ node, condition, liveness, lastHeardAgoMs, isBeingReplaced }: UnhealthyNode): string {
+function unhealthyText({ node, condition, liveness, lastHeardAgoMs, isBeingReplaced }: UnhealthyNode): string {
   if (liveness === 'alive') return `${node} responds again, but is still marked ${condition} in the cluster map`;
-  const heard = lastHeardAgoMs === null ? 'never seen' : `last seen ${formatAge(lastHeardAgoMs)} ago`;
-  const what = livenessText(liveness);
-  return `${node} is ${what}${isBeingReplaced ? ' and being replaced' : ''} (${heard})`;
+  const lastSeenText = lastHeardAgoMs === null ? 'never seen' : `last seen ${formatAge(lastHeardAgoMs)} ago`;
+  const state = livenessText(liveness);
+  return `${node} is ${state}${isBeingReplaced ? ' and being replaced' : ''} (${lastSeenText})`;
 }
 
 function noLeaderText(ids: readonly number[]): string {
   const verb = ids.length === 1 ? 'has' : 'have';
-  return `${counted(ids.length, 'shard')} ${verb} no leader: ${shortList(ids)}`;
+  return `${pluralize(ids.length, 'shard')} ${verb} no leader: ${formatShortList(ids)}`;
 }
 
 /** Names the system shard apart, because no other count of shards includes it. */
 function shardsText(ids: readonly number[]): string {
   const count = ids.filter((id) => id !== systemShardId).length;
-  return listed([...(count > 0 ? [counted(count, 'shard')] : []), ...(count < ids.length ? ['the system shard'] : [])]);
+  return formatList([
+    ...(count > 0 ? [pluralize(count, 'shard')] : []),
+    ...(count < ids.length ? ['the system shard'] : []),
+  ]);
 }
 
-const since = ({ heardAgoMs }: LastContact): string =>
+const lastContactText = ({ heardAgoMs }: LastContact): string =>
   heardAgoMs === null ? 'no contact yet' : `last contact ${formatAge(heardAgoMs)} ago`;
 
-function heardBySomeText({ node, hearing, deaf }: PartlyReachable): string {
-  const told = deaf.map((heard) => `${heard.by} (${since(heard)})`).join(', ');
-  return `messages from ${node} reach ${hearing.join(', ')}, but not ${told}. Check the network and the NATS routes between them`;
+function partlyReachableText({ node, hearing, deaf }: PartlyReachable): string {
+  const unreachedText = deaf.map((contact) => `${contact.by} (${lastContactText(contact)})`).join(', ');
+  return `messages from ${node} reach ${hearing.join(', ')}, but not ${unreachedText}. Check the network and the NATS routes between them`;
 }
 
 function olderDiskText({ node, rebuilding }: Extract<NodeFinding, { readonly type: 'olderDisk' }>): string {
   const progress =
     rebuilding === 0
       ? 'no replicas remain to be rebuilt. See its log for the outcome of each shard'
-      : `${counted(rebuilding, 'replica')} still to be rebuilt from the other nodes. Keep them running, because the rebuild requires a majority`;
+      : `${pluralize(rebuilding, 'replica')} still to be rebuilt from the other nodes. Keep them running, because the rebuild requires a majority`;
   return `${node} was started from an older copy of its disk: ${progress}`;
 }
 
-const leftText = (freeBytes: number | null): string => (freeBytes === null ? 'little space' : formatBytes(freeBytes));
+const freeSpaceText = (freeBytes: number | null): string =>
+  freeBytes === null ? 'little space' : formatBytes(freeBytes);
 
 function backupText(backup: LastBackup | null): string {
   if (backup === null) return 'last good backup: none recorded';
@@ -71,14 +75,14 @@ function backupText(backup: LastBackup | null): string {
   return `last good backup: ${formatAge(ageMs)} ago, ${kind === 'archive' ? 'archived ' : ''}in ${JSON.stringify(location)}`;
 }
 
-export function findingText(finding: Finding): string {
+export function findingText(finding: HealthFinding): string {
   switch (finding.type) {
     case 'nodeUnwell':
-      return unwellText(finding);
+      return unhealthyText(finding);
     case 'noLeader':
       return noLeaderText(finding.shards);
     case 'shardsDiffer': {
-      const shards = counted(finding.count, 'shard');
+      const shards = pluralize(finding.count, 'shard');
       return `the replicas of ${shards} led by ${finding.node} differ. Run \`kvctl status\` for details`;
     }
     case 'majorityLost': {
@@ -87,7 +91,7 @@ export function findingText(finding: Finding): string {
       return `${shardsText(finding.shards)} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data. If the data is lost or rolled back, stop them and run \`kvctl cluster recover --lost ${nodes}\``;
     }
     case 'rangesLost':
-      return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable. Run \`kvctl cluster recover --empty --yes\` to continue without them, then restore them from a backup`;
+      return `no replica of shard ${formatShortList(finding.shards)} survived, so these keys are unavailable. Run \`kvctl cluster recover --empty --yes\` to continue without them, then restore them from a backup`;
     case 'tooFewNodes':
       return `data is not fully replicated until there are ${finding.replication} nodes. Add ${finding.replication - finding.nodes} more, with empty data directories`;
     case 'locksHeld':
@@ -96,40 +100,40 @@ export function findingText(finding: Finding): string {
     case 'reported':
       return finding.text;
     case 'diskFull':
-      return `the disk of ${finding.node} is full (${leftText(finding.freeBytes)} left): the node refuses writes until you free disk space`;
+      return `the disk of ${finding.node} is full (${freeSpaceText(finding.freeBytes)} left): the node refuses writes until you free disk space`;
     case 'diskNearlyFull':
-      return `the disk of ${finding.node} is nearly full: ${leftText(finding.freeBytes)} left. Free disk space or enlarge the disk`;
+      return `the disk of ${finding.node} is nearly full: ${freeSpaceText(finding.freeBytes)} left. Free disk space or enlarge the disk`;
     case 'logFull':
       return `${finding.node} cannot write its log because the disk is full. Free disk space or enlarge the disk`;
     case 'diskSlow':
-      return slowDiskWords(finding.node, finding.speed);
+      return slowDiskMessage(finding.node, finding.speed);
     case 'heardBySome':
-      return heardBySomeText(finding);
+      return partlyReachableText(finding);
     case 'heardByNobody':
       return `${finding.node} responds to kvctl, but its messages reach no other node. Check the network and the NATS routes`;
     case 'copiesDiffer':
-      return `${finding.node} found that the leaderless replicas of ${counted(finding.shards, 'shard')} differ. Run \`kvctl shard check\` for details`;
+      return `${finding.node} found that the leaderless replicas of ${pluralize(finding.shards, 'shard')} differ. Run \`kvctl shard check\` for details`;
     case 'copiesIncomplete':
-      return `${finding.node} has ${counted(finding.copies, 'leaderless replica')} to fill, and has completed none for ${formatAge(finding.forMs)}. Check that the nodes with the other replicas are up`;
+      return `${finding.node} has ${pluralize(finding.copies, 'leaderless replica')} to fill, and has completed none for ${formatAge(finding.forMs)}. Check that the nodes with the other replicas are up`;
     case 'guestsWaiting':
-      return `${finding.node} holds leaderless writes of ${counted(finding.copies, 'shard')} for other nodes, and could not hand them off for ${formatAge(finding.forMs)}. Check that those nodes are up`;
+      return `${finding.node} holds leaderless writes of ${pluralize(finding.copies, 'shard')} for other nodes, and could not hand them off for ${formatAge(finding.forMs)}. Check that those nodes are up`;
     case 'clockWrong':
       return `the clock of ${finding.node} is ${formatAge(Math.abs(finding.errorMs))} ${finding.errorMs > 0 ? 'ahead of' : 'behind'} the cluster's: check its time synchronization`;
     case 'credentialExpires': {
-      const when = finding.leftMs < 0 ? 'so new connections fail' : `in ${formatAge(finding.leftMs)}`;
-      return `${expiryWords(finding)}, ${when} (used by ${shortList(finding.users)})`;
+      const expiryText = finding.leftMs < 0 ? 'so new connections fail' : `in ${formatAge(finding.leftMs)}`;
+      return `${expiryMessage(finding)}, ${expiryText} (used by ${formatShortList(finding.users)})`;
     }
     case 'credentialUnreadable':
-      return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${shortList(finding.users)})`;
+      return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${formatShortList(finding.users)})`;
     case 'strays':
       return strayText(finding);
     case 'leafPortOpen':
-      return `${shortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
+      return `${formatShortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
     case 'leafUnusable':
-      return `${shortList(finding.users)} cannot serve JetStream consumers: ${finding.problem}`;
+      return `${formatShortList(finding.users)} cannot serve JetStream consumers: ${finding.problem}`;
     case 'replicasExcluded': {
-      const more = finding.count === 1 ? '' : ` (${finding.count} of its replicas are affected)`;
-      return `${finding.node} is not ready: ${notReadyText(finding.reason)}${more}`;
+      const countText = finding.count === 1 ? '' : ` (${finding.count} of its replicas are affected)`;
+      return `${finding.node} is not ready: ${notReadyText(finding.reason)}${countText}`;
     }
     case 'lastBackup':
       return backupText(finding.backup);

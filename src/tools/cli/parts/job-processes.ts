@@ -6,7 +6,7 @@ const pollMs = 50;
 /** The time to wait for killed processes. One that belongs to another user never ends. */
 const killTimeoutMs = 5000;
 
-export type JobTraits = {
+export type JobIdentity = {
   /** The name of an environment variable that only this job's processes have. */
   readonly marker: string;
   /** The command's own process group, if it has one. */
@@ -16,7 +16,7 @@ export type JobTraits = {
 };
 
 /** A negative `pid` is a process group. */
-export function send(pid: number, signal: NodeJS.Signals): void {
+export function sendSignal(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch {
@@ -25,34 +25,34 @@ export function send(pid: number, signal: NodeJS.Signals): void {
 }
 
 /** Finds the processes that have one of the traits, and all their descendants. */
-export function findProcesses({ marker, group, pids }: JobTraits): readonly ProcessRow[] {
-  const all = runningProcesses();
-  const found = new Set(
-    all.filter((row) => pids.includes(row.pid) || row.group === group || hasVariable(row.pid, marker)),
+export function findProcesses({ marker, group, pids }: JobIdentity): readonly ProcessRow[] {
+  const allProcesses = runningProcesses();
+  const jobProcesses = new Set(
+    allProcesses.filter((row) => pids.includes(row.pid) || row.group === group || hasVariable(row.pid, marker)),
   );
   // The iteration of a set also visits the elements that are added meanwhile.
-  for (const { pid } of found) for (const row of all) if (row.parent === pid) found.add(row);
-  return [...found];
+  for (const { pid } of jobProcesses) for (const row of allProcesses) if (row.parent === pid) jobProcesses.add(row);
+  return [...jobProcesses];
 }
 
 /** Signals each process once. */
 export function signalProcesses(rows: readonly ProcessRow[], group: number | undefined, signal: NodeJS.Signals): void {
-  if (group !== undefined) send(-group, signal);
-  for (const row of rows) if (row.group !== group) send(row.pid, signal);
+  if (group !== undefined) sendSignal(-group, signal);
+  for (const row of rows) if (row.group !== group) sendSignal(row.pid, signal);
 }
 
 /**
  * Kills until two searches in a row find nothing. A process may start another one before it dies, and shows no
  * environment while it loads its program.
  */
-export async function killProcesses(traits: JobTraits): Promise<void> {
-  const untilMs = performance.now() + killTimeoutMs;
-  let { pids } = traits;
+export async function killProcesses(identity: JobIdentity): Promise<void> {
+  const deadlineMs = performance.now() + killTimeoutMs;
+  let { pids } = identity;
   for (let emptySearches = 0; ; await sleep(pollMs)) {
-    const rows = findProcesses({ ...traits, pids });
-    signalProcesses(rows, traits.group, 'SIGKILL');
+    const rows = findProcesses({ ...identity, pids });
+    signalProcesses(rows, identity.group, 'SIGKILL');
     pids = rows.map(({ pid }) => pid);
     emptySearches = rows.length === 0 ? emptySearches + 1 : 0;
-    if (emptySearches === 2 || performance.now() >= untilMs) return;
+    if (emptySearches === 2 || performance.now() >= deadlineMs) return;
   }
 }

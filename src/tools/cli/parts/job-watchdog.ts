@@ -6,13 +6,13 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { packageRoot } from '../../../base/index.js';
-import type { JobTraits } from './job-processes.js';
+import type { JobIdentity } from './job-processes.js';
 
 /**
  * Each line has a target for `kill` and the job's traits. The target is stopped instead of killed at first, so that its
  * children keep their parent during the search. The last line is for a search that cannot start, as without memory.
  */
-const script = `trap '' HUP INT QUIT TERM USR1 USR2
+const watchdogScript = `trap '' HUP INT QUIT TERM USR1 USR2
 target=none traits=$3
 while read -r first rest; do
   [ "$first" = dismiss ] && exit
@@ -21,20 +21,20 @@ done
 kill -s STOP -- "$target"
 "$1" "$2" "$traits" || kill -s KILL -- "$target"`;
 
-export type Watchdog = { update(traits: JobTraits): void; dismiss(): void };
+export type Watchdog = { update(identity: JobIdentity): void; dismiss(): void };
 
 /** Call it before the command is started, so that the command never runs without a watchdog. */
-export function startWatchdog(first: JobTraits): Watchdog {
-  const reaper = join(packageRoot(), 'dist', 'bin', 'job-reaper.js');
-  const args = ['-c', script, 'watchdog', process.execPath, reaper, JSON.stringify(first)];
+export function startWatchdog(initialIdentity: JobIdentity): Watchdog {
+  const reaperPath = join(packageRoot(), 'dist', 'bin', 'job-reaper.js');
+  const args = ['-c', watchdogScript, 'watchdog', process.execPath, reaperPath, JSON.stringify(initialIdentity)];
   const shell = spawn('/bin/sh', args, { detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
   // The command runs without a watchdog on a system that has no shell.
   shell.on('error', () => {});
   shell.stdin.on('error', () => {});
   return {
-    update(traits) {
-      const target = traits.group === undefined ? (traits.pids[0] ?? 'none') : -traits.group;
-      shell.stdin.write(`${target} ${JSON.stringify(traits)}\n`);
+    update(identity) {
+      const target = identity.group === undefined ? (identity.pids[0] ?? 'none') : -identity.group;
+      shell.stdin.write(`${target} ${JSON.stringify(identity)}\n`);
     },
     dismiss: () => void shell.stdin.end('dismiss\n'),
   };

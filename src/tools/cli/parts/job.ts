@@ -10,7 +10,7 @@ import { randomBytes } from 'node:crypto';
 import { closeSync, openSync } from 'node:fs';
 import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findProcesses, type JobTraits, killProcesses, send, signalProcesses } from './job-processes.js';
+import { findProcesses, type JobIdentity, killProcesses, sendSignal, signalProcesses } from './job-processes.js';
 import { startWatchdog, type Watchdog } from './job-watchdog.js';
 import type { ProcessRow } from './process-table.js';
 
@@ -38,17 +38,17 @@ export class Job {
   private child: ChildProcess | undefined;
   private watchdog: Watchdog | undefined;
   /** The job's processes at the last poll. */
-  private known: readonly number[] = [];
-  private wasAskedToEnd = false;
+  private knownPids: readonly number[] = [];
+  private isEndRequested = false;
   /**
    * The job's processes when HUP, USR1 or USR2 was last forwarded, by the exit code of a death by that signal. They join
-   * `known` only after such a death, because a daemon may survive the signal and run until these pids are reused.
+   * `knownPids` only after such a death, because a daemon may survive the signal and run until these pids are reused.
    */
-  private readonly atSignal = new Map<number, readonly number[]>();
+  private readonly pidsBySignalExitCode = new Map<number, readonly number[]>();
   private termination: Promise<void> | undefined;
 
   constructor(
-    private readonly words: readonly string[],
+    private readonly commandArgs: readonly string[],
     private readonly environment: NodeJS.ProcessEnv,
   ) {}
 
@@ -57,20 +57,20 @@ export class Job {
    * its processes have ended by then.
    */
   async run(): Promise<number> {
-    const [command = '', ...rest] = this.words;
+    const [command = '', ...args] = this.commandArgs;
     const env = { ...this.environment, [this.marker]: '1' };
-    this.watchdog = startWatchdog(this.traits);
+    this.watchdog = startWatchdog(this.identity);
     try {
-      const child = spawn(command, rest, { stdio: 'inherit', env, detached: !this.sharesTerminal });
+      const child = spawn(command, args, { stdio: 'inherit', env, detached: !this.sharesTerminal });
       this.child = child;
-      this.watchdog.update(this.traits);
+      this.watchdog.update(this.identity);
       const code = await new Promise<number>((resolve, reject) => {
         // A signal that cannot be forwarded is an error too, but the command still runs and needs its lock.
         child.on('error', (error) => child.pid === undefined && reject(error));
-        child.on('close', (own, signal) => resolve(own ?? exitCodeAfter(signal as NodeJS.Signals)));
+        child.on('close', (exitCode, signal) => resolve(exitCode ?? exitCodeAfter(signal as NodeJS.Signals)));
       });
-      this.known = [...this.known, ...(this.atSignal.get(code) ?? [])];
-      if (this.wasAskedToEnd || child.signalCode !== null || this.atSignal.has(code)) this.terminate();
+      this.knownPids = [...this.knownPids, ...(this.pidsBySignalExitCode.get(code) ?? [])];
+      if (this.isEndRequested || child.signalCode !== null || this.pidsBySignalExitCode.has(code)) this.terminate();
       await this.termination;
       return code;
     } finally {
@@ -78,10 +78,10 @@ export class Job {
     }
   }
 
-  private get traits(): JobTraits {
-    const { marker, group, child, known } = this;
+  private get identity(): JobIdentity {
+    const { marker, group, child, knownPids } = this;
     const pid = child?.exitCode === null && child.signalCode === null ? child.pid : undefined;
-    return { marker, group, pids: pid === undefined ? known : [pid, ...known] };
+    return { marker, group, pids: pid === undefined ? knownPids : [pid, ...knownPids] };
   }
 
   /** The command's own process group, if it has one. */
@@ -90,38 +90,38 @@ export class Job {
   }
 
   /** Records that the job was asked to end. Once the command has exited, its remaining processes are terminated too. */
-  noteAskedToEnd(): void {
-    this.wasAskedToEnd = true;
-    this.processes();
+  recordEndRequest(): void {
+    this.isEndRequested = true;
+    this.refreshProcesses();
   }
 
   /**
    * Forwards a signal that kvctl received. HUP, USR1 and USR2 go only to the command's own process: a daemon reloads on
    * them, but they would kill its child processes. They end the job only if the command dies of them.
    */
-  pass(signal: NodeJS.Signals): void {
-    const asksToEnd = signal !== 'SIGHUP' && signal !== 'SIGUSR1' && signal !== 'SIGUSR2';
-    if (asksToEnd) this.noteAskedToEnd();
-    else this.atSignal.set(exitCodeAfter(signal), pidsOf(findProcesses(this.traits)));
-    if (!asksToEnd || this.group === undefined) this.child?.kill(signal);
-    else send(-this.group, signal);
+  forwardSignal(signal: NodeJS.Signals): void {
+    const isEndRequest = signal !== 'SIGHUP' && signal !== 'SIGUSR1' && signal !== 'SIGUSR2';
+    if (isEndRequest) this.recordEndRequest();
+    else this.pidsBySignalExitCode.set(exitCodeAfter(signal), pidsOf(findProcesses(this.identity)));
+    if (!isEndRequest || this.group === undefined) this.child?.kill(signal);
+    else sendSignal(-this.group, signal);
   }
 
   /** Sends TERM to all processes of the job, and KILL to those that outlast the grace period. */
   terminate(): void {
     this.termination ??= (async () => {
-      signalProcesses(this.processes(), this.group, 'SIGTERM');
-      const untilMs = performance.now() + graceMs;
-      while (this.processes().length > 0 && performance.now() < untilMs) await sleep(pollMs);
-      await killProcesses(this.traits);
+      signalProcesses(this.refreshProcesses(), this.group, 'SIGTERM');
+      const deadlineMs = performance.now() + graceMs;
+      while (this.refreshProcesses().length > 0 && performance.now() < deadlineMs) await sleep(pollMs);
+      await killProcesses(this.identity);
     })();
   }
 
   /** Finds the job's processes, and remembers them. */
-  private processes(): readonly ProcessRow[] {
-    const found = findProcesses(this.traits);
-    this.known = pidsOf(found);
-    this.watchdog?.update(this.traits);
-    return found;
+  private refreshProcesses(): readonly ProcessRow[] {
+    const jobProcesses = findProcesses(this.identity);
+    this.knownPids = pidsOf(jobProcesses);
+    this.watchdog?.update(this.identity);
+    return jobProcesses;
   }
 }

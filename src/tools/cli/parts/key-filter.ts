@@ -1,6 +1,6 @@
 /** The option `--filter` of the commands that list, count or watch keys. */
 import { WildcardFilter } from '../../../protocol/wire/index.js';
-import { type Arguments, optionalText } from '../frame/command.js';
+import { type Arguments, optionalStringArg } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
 
 export const withFilter = (parser: Argv): Argv =>
@@ -12,8 +12,8 @@ export const withFilter = (parser: Argv): Argv =>
 
 /** Throws for an invalid pattern. */
 export function filterOf(args: Arguments): WildcardFilter | undefined {
-  const text = optionalText(args, 'filter');
-  return text === undefined ? undefined : WildcardFilter.ofText(text.trim().replace(/ +/g, ' '));
+  const text = optionalStringArg(args, 'filter');
+  return text === undefined ? undefined : WildcardFilter.parse(text.trim().replace(/ +/g, ' '));
 }
 
 /** The option of a scan or a count. */

@@ -2,11 +2,16 @@
 import { isUtf8 } from 'node:buffer';
 import { parseCount, parseDuration } from '../../../base/text/index.js';
 import type { KeyFacts, ReadOptions, Served, WriteOptions } from '../../../client/core/index.js';
-import { exitCodes, inOneLine } from '../../terminal/index.js';
-import { type Arguments, availableOf, flag, optionalText } from '../frame/command.js';
+import { escapeToOneLine, exitCodes } from '../../terminal/index.js';
+import { type Arguments, availableOptionOf, flagArg, optionalStringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
-import { mergingReads, mergingWrites, warnIfMissed, withMergingReads } from './merging-options.js';
+import {
+  leaderlessReadOptions,
+  leaderlessWriteOptions,
+  warnIfQuorumMissed,
+  withLeaderlessReadOptions,
+} from './merging-options.js';
 
 /** A value in JSON output: text if it is valid UTF-8, otherwise base64, as in the NATS API. */
 export const valueFields = (value: Buffer): { value: string } | { valueB64: string } =>
@@ -16,7 +21,7 @@ export const keyFields = (key: Buffer): { key: string } | { keyB64: string } =>
   isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
 
 export const withReadOptions = (parser: Argv): Argv =>
-  withMergingReads(parser)
+  withLeaderlessReadOptions(parser)
     .option('read-quorum', {
       alias: 'R',
       type: 'string',
@@ -55,47 +60,47 @@ export const keepTtlOption = {
 
 export function readOptions(context: Context, args: Arguments): ReadOptions {
   const { consistency } = context.args;
-  const readQuorum = optionalText(args, 'readQuorum');
-  const maxStaleness = optionalText(args, 'maxStaleness');
-  const revision = optionalText(args, 'revision');
+  const readQuorum = optionalStringArg(args, 'readQuorum');
+  const maxStaleness = optionalStringArg(args, 'maxStaleness');
+  const revision = optionalStringArg(args, 'revision');
   return {
     timeoutMs: context.timeoutMs,
     ...(consistency === undefined ? {} : { consistency }),
     ...(readQuorum === undefined ? {} : { readQuorum: parseCount(readQuorum, '--read-quorum', 1) }),
     ...(maxStaleness === undefined ? {} : { maxStalenessMs: parseDuration(maxStaleness) }),
     ...(revision === undefined ? {} : { revision: parseCount(revision, '--revision', 1) }),
-    ...availableOf(args),
-    ...mergingReads(context, args),
+    ...availableOptionOf(args),
+    ...leaderlessReadOptions(context, args),
   };
 }
 
 export function writeOptions(context: Context, args: Arguments): WriteOptions {
-  const ttl = optionalText(args, 'ttl');
-  const revision = optionalText(args, 'revision');
-  const requestId = optionalText(args, 'requestId');
-  const lease = optionalText(args, 'lease');
+  const ttl = optionalStringArg(args, 'ttl');
+  const revision = optionalStringArg(args, 'revision');
+  const requestId = optionalStringArg(args, 'requestId');
+  const lease = optionalStringArg(args, 'lease');
   return {
     timeoutMs: context.timeoutMs,
     ...(ttl === undefined ? {} : { ttlMs: parseDuration(ttl) }),
-    ...(flag(args, 'keepTtl') ? { keepTtl: true } : {}),
+    ...(flagArg(args, 'keepTtl') ? { keepTtl: true } : {}),
     ...(revision === undefined ? {} : { ifRevision: parseCount(revision, '--revision') }),
-    ...(flag(args, 'absent') ? { ifAbsent: true } : {}),
+    ...(flagArg(args, 'absent') ? { ifAbsent: true } : {}),
     ...(requestId === undefined ? {} : { requestId }),
-    ...(lease === undefined ? {} : { lease: context.key(lease) }),
-    ...(flag(args, 'purge') ? { purge: true } : {}),
-    ...mergingWrites(context, args),
+    ...(lease === undefined ? {} : { lease: context.parseKey(lease) }),
+    ...(flagArg(args, 'purge') ? { purge: true } : {}),
+    ...leaderlessWriteOptions(context, args),
   };
 }
 
 /** The metadata of a read in JSON output. */
-export const factFields = (found: KeyFacts): object => ({
-  ...(found.context === undefined ? { revision: found.revision } : {}),
-  ...servedFields(found),
-  ...(found.expiresAtMs === undefined ? {} : { expiresAtMs: found.expiresAtMs }),
+export const metadataFields = (metadata: KeyFacts): object => ({
+  ...(metadata.context === undefined ? { revision: metadata.revision } : {}),
+  ...consistencyFields(metadata),
+  ...(metadata.expiresAtMs === undefined ? {} : { expiresAtMs: metadata.expiresAtMs }),
 });
 
-export function servedFields(served: Served): object {
-  const { consistency, maybeStale, stalenessMs, context, copies, quorum, overlap } = served;
+export function consistencyFields(readMetadata: Served): object {
+  const { consistency, maybeStale, stalenessMs, context, copies, quorum, overlap } = readMetadata;
   return {
     consistency,
     maybeStale,
@@ -105,20 +110,20 @@ export function servedFields(served: Served): object {
 }
 
 /** Warns on stderr if a read may be stale, because text output shows only the value. */
-export function warnIfStale(context: Context, served: Served): void {
-  const { maybeStale, consistency, stalenessMs } = served;
+export function warnIfStale(context: Context, readMetadata: Served): void {
+  const { maybeStale, consistency, stalenessMs } = readMetadata;
   // In a leaderless bucket nearly every read may be stale, so warn only about a missed quorum.
-  if (served.context !== undefined) {
-    warnIfMissed(context, served, 'read from');
+  if (readMetadata.context !== undefined) {
+    warnIfQuorumMissed(context, readMetadata, 'read from');
     return;
   }
   if (!maybeStale || context.args.output === 'json') return;
-  const age = stalenessMs === undefined ? '' : `, at most ${stalenessMs} ms old`;
-  context.io.err.write(`kvctl: possibly stale: read with consistency ${consistency}${age}\n`);
+  const ageText = stalenessMs === undefined ? '' : `, at most ${stalenessMs} ms old`;
+  context.io.err.write(`kvctl: possibly stale: read with consistency ${consistency}${ageText}\n`);
 }
 
 export function reportMissing(context: Context, key: string): number {
-  context.io.err.write(`kvctl: NOT_FOUND: no such key: ${inOneLine(key)}\n`);
+  context.io.err.write(`kvctl: NOT_FOUND: no such key: ${escapeToOneLine(key)}\n`);
   if (key.endsWith('*')) {
     context.io.err.write(
       'kvctl: * is read as part of the key, not as a pattern. To list keys use scan PREFIX, and to delete them del --prefix PREFIX\n',

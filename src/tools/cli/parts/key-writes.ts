@@ -3,14 +3,14 @@ import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
 import type { PutResult } from '../../../client/core/index.js';
 import { json, readAll, write } from '../../terminal/index.js';
-import { type Arguments, optionalText } from '../frame/command.js';
+import { type Arguments, optionalStringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { keyFields } from './key-options.js';
-import { warnIfMissed, writtenFields, writtenWords } from './merging-options.js';
+import { warnIfQuorumMissed, writeResultFields, writeResultText } from './merging-options.js';
 
-export async function valueFor(context: Context, args: Arguments): Promise<Buffer> {
-  const file = optionalText(args, 'fromFile');
-  const value = optionalText(args, 'value');
+export async function readValue(context: Context, args: Arguments): Promise<Buffer> {
+  const file = optionalStringArg(args, 'fromFile');
+  const value = optionalStringArg(args, 'value');
   if (file !== undefined && value !== undefined) {
     throw new RingraftError('BAD_REQUEST', 'a value cannot be combined with --from-file. Pass one or the other');
   }
@@ -19,7 +19,7 @@ export async function valueFor(context: Context, args: Arguments): Promise<Buffe
       throw new RingraftError('BAD_REQUEST', `cannot read ${file}: ${messageOf(cause)}`, { cause });
     });
   }
-  if (value !== undefined) return context.value(value);
+  if (value !== undefined) return context.parseValue(value);
   const { in: input } = context.io;
   if (input.isTTY === true)
     context.warn('reading the value from standard input; end it with Ctrl-D, or cancel with Ctrl-C');
@@ -30,9 +30,9 @@ export async function valueFor(context: Context, args: Arguments): Promise<Buffe
   return bytes;
 }
 
-export async function reportWritten(context: Context, key: Buffer, written: PutResult): Promise<void> {
+export async function reportWritten(context: Context, key: Buffer, writeResult: PutResult): Promise<void> {
   const { output } = context.args;
-  if (output === 'json') await write(context.io.out, json({ ...keyFields(key), ...writtenFields(written) }));
-  else if (output === 'table') await write(context.io.out, `${writtenWords(written)}\n`);
-  warnIfMissed(context, written, 'stored on');
+  if (output === 'json') await write(context.io.out, json({ ...keyFields(key), ...writeResultFields(writeResult) }));
+  else if (output === 'table') await write(context.io.out, `${writeResultText(writeResult)}\n`);
+  warnIfQuorumMissed(context, writeResult, 'stored on');
 }

@@ -4,19 +4,19 @@ import { parseCount } from '../../../base/text/index.js';
 import { fetchMap, fetchView } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, minReportedPerSecond } from '../../../protocol/wire/index.js';
-import type { Seen, Targets } from '../../autoscale/index.js';
-import { type Arguments, optionalText } from '../frame/command.js';
+import type { AutoscaleObservation, LoadTargets } from '../../autoscale/index.js';
+import { type Arguments, optionalStringArg } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
 
-const defaultPercent = 60;
-const minPercent = 20;
+const defaultCpuPercent = 60;
+const minCpuPercent = 20;
 
-export const targetOptions = (parser: Argv): Argv =>
+export const withTargetOptions = (parser: Argv): Argv =>
   parser
     .option('target-cpu', {
       type: 'string',
       requiresArg: true,
-      describe: `Target maximum CPU usage per node, in percent of one core [default: ${defaultPercent}, unless --target-ops is given]`,
+      describe: `Target maximum CPU usage per node, in percent of one core [default: ${defaultCpuPercent}, unless --target-ops is given]`,
     })
     .option('target-ops', {
       type: 'string',
@@ -24,8 +24,8 @@ export const targetOptions = (parser: Argv): Argv =>
       describe: 'Target maximum operations per second per node',
     });
 
-function processorShareIn(text: string): number {
-  const percent = parseCount(text.replace(/ ?%$/, ''), '--target-cpu', minPercent);
+function parseCpuTarget(text: string): number {
+  const percent = parseCount(text.replace(/ ?%$/, ''), '--target-cpu', minCpuPercent);
   if (percent > 100)
     throw new RingraftError(
       'BAD_REQUEST',
@@ -34,17 +34,17 @@ function processorShareIn(text: string): number {
   return percent / 100;
 }
 
-export function targetsOf(args: Arguments): Targets {
-  const [cpu, ops] = [optionalText(args, 'targetCpu'), optionalText(args, 'targetOps')];
-  if (cpu === undefined && ops === undefined) return { processorShare: defaultPercent / 100 };
+export function parseLoadTargets(args: Arguments): LoadTargets {
+  const [cpu, ops] = [optionalStringArg(args, 'targetCpu'), optionalStringArg(args, 'targetOps')];
+  if (cpu === undefined && ops === undefined) return { processorShare: defaultCpuPercent / 100 };
   return {
-    ...(cpu === undefined ? {} : { processorShare: processorShareIn(cpu) }),
+    ...(cpu === undefined ? {} : { processorShare: parseCpuTarget(cpu) }),
     ...(ops === undefined ? {} : { operationsPerSecond: parseCount(ops, '--target-ops', minReportedPerSecond) }),
   };
 }
 
 /** Returns a function that polls the cluster. It fetches the map only when the epoch has changed. */
-export function loadPoller(client: RingraftClient, timeoutMs: number): () => Promise<Seen> {
+export function loadPoller(client: RingraftClient, timeoutMs: number): () => Promise<AutoscaleObservation> {
   let map: ClusterMap | undefined;
   return async () => {
     const view = await fetchView(client, timeoutMs);

@@ -23,8 +23,8 @@ const defaultPortVariable = 'RINGRAFT_DEFAULT_PORT';
  * once. Such clusters must not take turns at one port, where the clients of one would reconnect to another.
  */
 export function firstPortOf({ args, io }: Context): number {
-  const given = io.env[defaultPortVariable];
-  if (given) return parseCount(given, defaultPortVariable, 0);
+  const portText = io.env[defaultPortVariable];
+  if (portText) return parseCount(portText, defaultPortVariable, 0);
   return args.stateDir === undefined ? defaultPort : 0;
 }
 
@@ -36,38 +36,45 @@ export type PortChoice = {
   /** The value of `--port`. */
   readonly port: number | undefined;
   readonly firstPort: number;
-  readonly saved: SavedAddress | undefined;
+  readonly savedAddress: SavedAddress | undefined;
   /** Undefined if the cluster is not secured. */
   readonly configuredPort: number | undefined;
 };
 
 /** In order of precedence: `--port`, a newly configured port, the ports of the last start, the default port. */
-export function preferredPorts({ port, firstPort, saved, configuredPort }: PortChoice): PreferredPorts {
-  const isCurrent = port !== 0 && (configuredPort === undefined || configuredPort === saved?.configuredPort);
-  const { client, leaf } = saved !== undefined && isCurrent ? portsOf(saved) : { client: [], leaf: [] };
-  const first = port || client[0] || configuredPort || (port ?? firstPort);
-  return { client: first === 0 ? [] : [first, ...client.slice(1).filter((other) => other !== first)], leaf };
+export function preferredPorts({ port, firstPort, savedAddress, configuredPort }: PortChoice): PreferredPorts {
+  const useSavedPorts = port !== 0 && (configuredPort === undefined || configuredPort === savedAddress?.configuredPort);
+  const { client, leaf } =
+    savedAddress !== undefined && useSavedPorts ? portsOf(savedAddress) : { client: [], leaf: [] };
+  const preferredPort = port || client[0] || configuredPort || (port ?? firstPort);
+  return {
+    client:
+      preferredPort === 0 ? [] : [preferredPort, ...client.slice(1).filter((savedPort) => savedPort !== preferredPort)],
+    leaf,
+  };
 }
 
 /** Returns the notes for a cluster that has just started. There are none if it is where the user expects it. */
-export function addressNotes(choice: PortChoice, state: LocalState, stateDirectory: string): readonly string[] {
-  const { port, saved, configuredPort } = choice;
+export function addressNotes(portChoice: PortChoice, state: LocalState, stateDirectory: string): readonly string[] {
+  const { port, savedAddress, configuredPort } = portChoice;
   const address = serverText(state);
-  const actual = portsOf({ servers: serversOf(state), leafServers: [] }).client;
-  const taken = preferredPorts(choice).client.find((wanted, at) => at < actual.length && wanted !== actual[at]);
-  const before = saved?.servers.join(',');
+  const actualPorts = portsOf({ servers: serversOf(state), leafServers: [] }).client;
+  const busyPort = preferredPorts(portChoice).client.find(
+    (preferredPort, index) => index < actualPorts.length && preferredPort !== actualPorts[index],
+  );
+  const previousAddress = savedAddress?.servers.join(',');
   const notes: string[] = [];
-  if (taken !== undefined) {
-    const instead = port === undefined && before !== undefined ? before : `port ${taken}`;
-    const restart = commandLineFor(stateDirectory, 'down', `up --port ${taken}`);
-    const back = actual.length === 1 ? `, or free the port and run \`${restart}\`` : '';
+  if (busyPort !== undefined) {
+    const expectedAddress = port === undefined && previousAddress !== undefined ? previousAddress : `port ${busyPort}`;
+    const restartCommand = commandLineFor(stateDirectory, 'down', `up --port ${busyPort}`);
+    const recoveryHint = actualPorts.length === 1 ? `, or free the port and run \`${restartCommand}\`` : '';
     notes.push(
-      `port ${taken} is in use, so the cluster is at ${address} instead of ${instead}. Use the new address in your programs${back}`,
+      `port ${busyPort} is in use, so the cluster is at ${address} instead of ${expectedAddress}. Use the new address in your programs${recoveryHint}`,
     );
-  } else if (port === undefined && before !== undefined && before !== address) {
-    notes.push(`the cluster's address has changed from ${before} to ${address}`);
+  } else if (port === undefined && previousAddress !== undefined && previousAddress !== address) {
+    notes.push(`the cluster's address has changed from ${previousAddress} to ${address}`);
   }
-  if (configuredPort !== undefined && !actual.includes(configuredPort)) {
+  if (configuredPort !== undefined && !actualPorts.includes(configuredPort)) {
     notes.push(
       `the login files in ${state.secureDirectory} name port ${configuredPort}. When you use one with --config, add --server ${address}`,
     );

@@ -3,11 +3,11 @@ import { RingraftError } from '../../../base/index.js';
 import type { LocalControl, LocalState } from '../../local-cluster/index.js';
 import type { Context } from '../frame/context.js';
 
-/** Returns the running local cluster, or throws. `instead` is the advice in the error if the target is not local. */
-export function requireLocal({ local, processes, stateDirectory }: Context, instead: string): LocalState {
+/** Returns the running local cluster, or throws. `advice` is the advice in the error if the target is not local. */
+export function requireLocal({ local, processes, stateDirectory }: Context, advice: string): LocalState {
   if (local === undefined) {
     const message = `this command requires a local cluster of \`kvctl up\`, and the selected cluster is not the one in ${stateDirectory}`;
-    throw new RingraftError('BAD_REQUEST', `${message}. Select its directory with --state-dir, or ${instead}`);
+    throw new RingraftError('BAD_REQUEST', `${message}. Select its directory with --state-dir, or ${advice}`);
   }
   if (!local.brokers.some((broker) => processes.isRunning(broker))) {
     throw new RingraftError('UNREACHABLE', 'the local cluster is no longer running. Start it with `kvctl up`');
@@ -16,8 +16,8 @@ export function requireLocal({ local, processes, stateDirectory }: Context, inst
 }
 
 /** The dependencies for stopping and starting single local nodes. */
-export const controlOf = (context: Context): LocalControl => {
+export const localControlOf = (context: Context): LocalControl => {
   const { processes, clock, stateDirectory, signal, timeoutMs } = context;
-  const current = (): LocalState => requireLocal(context, 'run `kvctl up` if it was stopped meanwhile');
-  return { processes, clock, stateDirectory, signal, timeoutMs, current };
+  const currentState = (): LocalState => requireLocal(context, 'run `kvctl up` if it was stopped meanwhile');
+  return { processes, clock, stateDirectory, signal, timeoutMs, currentState };
 };

@@ -5,7 +5,7 @@
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 
 /** Returns a warning for each bucket where W + R > N holds now but would not hold with `replication` replicas. */
-export const lostOverlaps = (map: ClusterMap, replication: number): readonly string[] =>
+export const quorumOverlapWarnings = (map: ClusterMap, replication: number): readonly string[] =>
   map.buckets.flatMap(({ name, merging, isRemoved }) => {
     if (isRemoved || merging === undefined) return [];
     const { writeQuorum, readQuorum } = merging;

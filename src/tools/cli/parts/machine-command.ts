@@ -25,35 +25,35 @@ export async function runMachineCommand(
   // A separate process group lets kvctl terminate all of the command's processes, and keeps Ctrl-C from reaching a node
   // that the command has started.
   const child = spawn(text, { shell: true, detached: true, stdio: ['ignore', 2, 2], env: { ...io.env, ...variables } });
-  const kill = (how: NodeJS.Signals): void => {
+  const kill = (killSignal: NodeJS.Signals): void => {
     try {
-      if (child.pid !== undefined) process.kill(-child.pid, how);
+      if (child.pid !== undefined) process.kill(-child.pid, killSignal);
     } catch {
       // The command has already exited.
     }
   };
-  let isLate = false;
-  const end = (): void => {
+  let hasTimedOut = false;
+  const terminate = (): void => {
     kill('SIGTERM');
     timers.push(clock.after(graceMs, () => kill('SIGKILL')));
   };
   const timers = [
     clock.after(timeoutMs, () => {
-      isLate = true;
-      end();
+      hasTimedOut = true;
+      terminate();
     }),
   ];
-  signal.addEventListener('abort', end);
+  signal.addEventListener('abort', terminate);
   try {
     return await new Promise((resolve) => {
       child.on('error', (error) => resolve(`could not be started: ${messageOf(error)}`));
-      child.on('exit', (code, killedBy) => {
-        if (isLate) resolve(`timed out after ${formatDuration(timeoutMs)}`);
-        else resolve(code === 0 ? undefined : `failed with ${killedBy ?? `exit code ${code}`}`);
+      child.on('exit', (code, exitSignal) => {
+        if (hasTimedOut) resolve(`timed out after ${formatDuration(timeoutMs)}`);
+        else resolve(code === 0 ? undefined : `failed with ${exitSignal ?? `exit code ${code}`}`);
       });
     });
   } finally {
-    signal.removeEventListener('abort', end);
+    signal.removeEventListener('abort', terminate);
     for (const timer of timers) timer.cancel();
   }
 }

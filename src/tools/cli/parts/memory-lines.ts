@@ -7,24 +7,28 @@ type NodeMemory = { readonly id: string; readonly memoryBytes: number | null; re
 
 /** Explains the node that uses the most memory. Returns an empty string if no node reports its parts. */
 export function memoryLine(nodes: readonly NodeMemory[]): string {
-  const explained = nodes.filter(({ memoryParts }) => memoryParts !== undefined);
-  const [largest] = explained.sort((a, b) => (b.memoryBytes ?? 0) - (a.memoryBytes ?? 0));
-  if (largest === undefined) return '';
-  const parts = namedMemoryParts(largest.memoryParts).map(([name, bytes]) => `${name} ${formatBytes(bytes)}`);
-  return `memory of ${largest.id}: ${parts.join(', ')}\n`;
+  const nodesWithBreakdown = nodes.filter(({ memoryParts: memoryDeps }) => memoryDeps !== undefined);
+  const [largestNode] = nodesWithBreakdown.sort((a, b) => (b.memoryBytes ?? 0) - (a.memoryBytes ?? 0));
+  if (largestNode === undefined) return '';
+  const parts = namedMemoryParts(largestNode.memoryParts).map(([name, bytes]) => `${name} ${formatBytes(bytes)}`);
+  return `memory of ${largestNode.id}: ${parts.join(', ')}\n`;
 }
 
 /** Has a row for every node, and a column for every part that some node reports. */
 export function memoryTable(nodes: readonly NodeMemory[], colors: Colors): string {
-  const partsOfNodes = nodes.map(({ memoryParts }) => new Map(namedMemoryParts(memoryParts)));
-  const fullest = partsOfNodes.reduce((most, parts) => (parts.size > most.size ? parts : most), new Map());
-  const names: readonly string[] = [...fullest.keys()];
-  if (names.length === 0) return 'no node reports a breakdown of its memory use\n';
-  const rows = nodes.map(({ id }, at) => [
+  const breakdownByNode = nodes.map(({ memoryParts: memoryDeps }) => new Map(namedMemoryParts(memoryDeps)));
+  const mostDetailed = breakdownByNode.reduce((best, parts) => (parts.size > best.size ? parts : best), new Map());
+  const partNames: readonly string[] = [...mostDetailed.keys()];
+  if (partNames.length === 0) return 'no node reports a breakdown of its memory use\n';
+  const rows = nodes.map(({ id }, index) => [
     id,
-    ...names
-      .map((name) => partsOfNodes[at]?.get(name))
+    ...partNames
+      .map((name) => breakdownByNode[index]?.get(name))
       .map((bytes) => (bytes === undefined ? '-' : formatBytes(bytes))),
   ]);
-  return table([{ name: 'NODE' }, ...names.map((name) => ({ name: name.toUpperCase(), right: true }))], rows, colors);
+  return table(
+    [{ name: 'NODE' }, ...partNames.map((name) => ({ name: name.toUpperCase(), right: true }))],
+    rows,
+    colors,
+  );
 }

@@ -3,15 +3,15 @@
 import { failoverCodes, hasCode } from '../../../base/index.js';
 import type { MapBucket, MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
-import { bucketFacts } from './bucket-facts.js';
+import { lookUpBucket } from './bucket-facts.js';
 
 /**
  * Returns undefined if the bucket does not exist or the cluster does not respond. The first operation on a key then
- * reports the error. `key` is as in `bucketFacts`.
+ * reports the error. `key` is as in `lookUpBucket`.
  */
-export async function bucketOf(context: Context, key: Buffer | undefined): Promise<MapBucket | undefined> {
+export async function tryFetchBucket(context: Context, key: Buffer | undefined): Promise<MapBucket | undefined> {
   try {
-    return (await bucketFacts(context, context.args.bucket, key)).bucket;
+    return (await lookUpBucket(context, context.args.bucket, key)).bucket;
   } catch (error) {
     if (hasCode(error, failoverCodes)) return undefined;
     throw error;
@@ -19,5 +19,5 @@ export async function bucketOf(context: Context, key: Buffer | undefined): Promi
 }
 
 /** Returns undefined unless the bucket is leaderless. */
-export const mergeKindOf = async (context: Context, key: Buffer | undefined): Promise<MergeKind | undefined> =>
-  (await bucketOf(context, key))?.merging?.kind;
+export const fetchMergeKind = async (context: Context, key: Buffer | undefined): Promise<MergeKind | undefined> =>
+  (await tryFetchBucket(context, key))?.merging?.kind;

@@ -2,29 +2,34 @@
 import { isRingraftError, systemShardId } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterView, MoveView, NodeStatus } from '../../../protocol/wire/index.js';
-import { type SnapshotProgress, snapshotProgressOf } from '../../health/index.js';
+import { type MoveSnapshotProgress, snapshotProgressOf } from '../../health/index.js';
 
 const statusTimeoutMs = 1000;
 
-type Client = Pick<RingraftClient, 'nodeStatus'>;
+type NodeStatusClient = Pick<RingraftClient, 'nodeStatus'>;
 
 /** `snapshot` is present only while one is being sent. */
-export type ShownMove = MoveView & { readonly snapshot?: SnapshotProgress };
+export type MoveWithSnapshot = MoveView & { readonly snapshot?: MoveSnapshotProgress };
 
-export type ShownView = Omit<ClusterView, 'moves'> & { readonly moves: readonly ShownMove[] };
+export type ViewWithSnapshots = Omit<ClusterView, 'moves'> & { readonly moves: readonly MoveWithSnapshot[] };
 
 /** A node that does not respond is left out. */
-export async function statusesOfLiveNodes(client: Client, { nodes }: ClusterView): Promise<readonly NodeStatus[]> {
-  const ask = (id: string): Promise<NodeStatus[]> =>
+export async function statusesOfLiveNodes(
+  client: NodeStatusClient,
+  { nodes }: ClusterView,
+): Promise<readonly NodeStatus[]> {
+  const fetchStatus = (id: string): Promise<NodeStatus[]> =>
     // Naming a shard keeps the response small.
     client.nodeStatus(id, statusTimeoutMs, systemShardId).then(
       (status) => [status],
       (error: unknown) => (isRingraftError(error) ? [] : Promise.reject(error)),
     );
-  return (await Promise.all(nodes.filter(({ liveness }) => liveness === 'alive').map(({ id }) => ask(id)))).flat();
+  return (
+    await Promise.all(nodes.filter(({ liveness }) => liveness === 'alive').map(({ id }) => fetchStatus(id)))
+  ).flat();
 }
 
-export async function withSnapshots(client: Client, view: ClusterView): Promise<ShownView> {
+export async function withSnapshots(client: NodeStatusClient, view: ClusterView): Promise<ViewWithSnapshots> {
   if (!view.moves.some(({ phase }) => phase === 'copying')) return view;
   const statuses = await statusesOfLiveNodes(client, view);
   const moves = view.moves.map((move) => {

@@ -1,12 +1,12 @@
 /** Formats replica moves. Pure. */
 
-import { counted, formatAge, formatBytes, formatCount } from '../../../base/text/index.js';
+import { formatAge, formatBytes, formatCount, pluralize } from '../../../base/text/index.js';
 import type { ClusterView, MoveView } from '../../../protocol/wire/index.js';
-import { copiedPartOf, type SnapshotProgress } from '../../health/index.js';
+import { copiedFractionOf, type MoveSnapshotProgress } from '../../health/index.js';
 import { type Colors, table } from '../../terminal/index.js';
-import type { ShownMove } from './move-snapshots.js';
+import type { MoveWithSnapshot } from './move-snapshots.js';
 
-const phases: Readonly<Record<MoveView['phase'], string>> = {
+const phaseLabels: Readonly<Record<MoveView['phase'], string>> = {
   waiting: 'creating the replica',
   copying: 'copying data',
   swapping: 'switching voters',
@@ -14,7 +14,7 @@ const phases: Readonly<Record<MoveView['phase'], string>> = {
 };
 
 export const phaseText = ({ phase, stuck }: MoveView): string =>
-  stuck === undefined ? phases[phase] : `stuck: ${stuck}`;
+  stuck === undefined ? phaseLabels[phase] : `stuck: ${stuck}`;
 
 export function progressText({ progress }: MoveView): string {
   if (progress === null) return '-';
@@ -23,17 +23,17 @@ export function progressText({ progress }: MoveView): string {
   return `${percent} % (${formatCount(matchIndex)} of ${formatCount(lastIndex)})`;
 }
 
-export const copiedText = ({ bytes, totalBytes }: SnapshotProgress): string =>
+export const copiedText = ({ bytes, totalBytes }: MoveSnapshotProgress): string =>
   totalBytes === null ? formatBytes(bytes) : `${formatBytes(bytes)} of about ${formatBytes(totalBytes)}`;
 
-function snapshotText(snapshot: SnapshotProgress): string {
-  const part = copiedPartOf(snapshot);
-  return part === null ? copiedText(snapshot) : `${Math.floor(100 * part)} % (${copiedText(snapshot)})`;
+function snapshotText(snapshot: MoveSnapshotProgress): string {
+  const fraction = copiedFractionOf(snapshot);
+  return fraction === null ? copiedText(snapshot) : `${Math.floor(100 * fraction)} % (${copiedText(snapshot)})`;
 }
 
-export function drawMoves(moves: readonly ShownMove[], colors: Colors): string {
+export function formatMovesTable(moves: readonly MoveWithSnapshot[], colors: Colors): string {
   const hasSnapshots = moves.some(({ snapshot }) => snapshot !== undefined);
-  const names = ['SHARD', 'FROM', 'TO', 'PHASE', 'ENTRIES', ...(hasSnapshots ? ['SNAPSHOT'] : []), 'AGE'];
+  const columnNames = ['SHARD', 'FROM', 'TO', 'PHASE', 'ENTRIES', ...(hasSnapshots ? ['SNAPSHOT'] : []), 'AGE'];
   const rows = moves.map((move) => [
     move.shardId === 0 ? 'system' : move.shardId,
     move.from.join(' ') || '(new)',
@@ -43,9 +43,9 @@ export function drawMoves(moves: readonly ShownMove[], colors: Colors): string {
     ...(hasSnapshots ? [move.snapshot === undefined ? '-' : snapshotText(move.snapshot)] : []),
     formatAge(move.ageMs),
   ]);
-  const right = ['SHARD', 'ENTRIES', 'SNAPSHOT', 'AGE'];
+  const rightAligned = ['SHARD', 'ENTRIES', 'SNAPSHOT', 'AGE'];
   return table(
-    names.map((name) => ({ name, right: right.includes(name) })),
+    columnNames.map((name) => ({ name, right: rightAligned.includes(name) })),
     rows,
     colors,
   );
@@ -53,6 +53,6 @@ export function drawMoves(moves: readonly ShownMove[], colors: Colors): string {
 
 export function movesSummary({ moves, waitingMoves }: Pick<ClusterView, 'moves' | 'waitingMoves'>): string {
   if (moves.length === 0 && waitingMoves === 0) return 'nothing is being moved';
-  const waiting = waitingMoves === 0 ? '' : `, ${formatCount(waitingMoves)} queued`;
-  return `${counted(moves.length, 'replica')} moving${waiting}`;
+  const queuedText = waitingMoves === 0 ? '' : `, ${formatCount(waitingMoves)} queued`;
+  return `${pluralize(moves.length, 'replica')} moving${queuedText}`;
 }

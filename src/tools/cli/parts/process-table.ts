@@ -5,7 +5,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 export type ProcessRow = { readonly pid: number; readonly parent: number; readonly group: number };
 
 /** Empty if the process has exited or belongs to another user. */
-function procFile(pid: number | string, name: string): string {
+function readProcFile(pid: number | string, name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'utf8');
   } catch {
@@ -14,23 +14,23 @@ function procFile(pid: number | string, name: string): string {
 }
 
 /** Each line has the pid, state, parent and process group. */
-function lines(): readonly string[] {
+function readProcessLines(): readonly string[] {
   if (!existsSync('/proc/self/stat')) {
     const columns = ['pid=', 'stat=', 'ppid=', 'pgid='].flatMap((column) => ['-o', column]);
     return (spawnSync('ps', ['-A', ...columns], { encoding: 'utf8' }).stdout ?? '').split('\n');
   }
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   // The program's name is in parentheses, and may contain any character.
-  return pids.map((pid) => procFile(pid, 'stat').replace(/\(.*\)/s, ''));
+  return pids.map((pid) => readProcFile(pid, 'stat').replace(/\(.*\)/s, ''));
 }
 
 /** Lists the running processes, excluding zombies. */
 export const runningProcesses = (): readonly ProcessRow[] =>
-  lines().flatMap((line) => {
+  readProcessLines().flatMap((line) => {
     const [pid, state = 'Z', parent, group] = line.trim().split(/\s+/);
     return state.startsWith('Z') ? [] : [{ pid: Number(pid), parent: Number(parent), group: Number(group) }];
   });
 
 /** Whether the process was started with this environment variable. Always false without /proc. */
 export const hasVariable = (pid: number, name: string): boolean =>
-  `\0${procFile(pid, 'environ')}`.includes(`\0${name}=`);
+  `\0${readProcFile(pid, 'environ')}`.includes(`\0${name}=`);

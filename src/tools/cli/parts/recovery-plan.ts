@@ -1,15 +1,15 @@
 /** Formats the plan of a forced recovery, as text and as JSON. */
 import { formatDuration, systemShardId } from '../../../base/index.js';
-import { counted } from '../../../base/text/index.js';
-import { positionText } from '../../../protocol/wire/index.js';
+import { pluralize } from '../../../base/text/index.js';
+import { formatRingPosition } from '../../../protocol/wire/index.js';
 import { hasLog, type RecoveryPlan, type ShardPlan } from '../../recovery/index.js';
-import { inOneLine } from '../../terminal/index.js';
+import { escapeToOneLine } from '../../terminal/index.js';
 
 export function planAsJson(
   { survey, lost, shards, prepared, preparedCount, unknownBucketId }: RecoveryPlan,
   keyText: (key: Buffer) => string,
 ) {
-  const nameOf = (bucketId: number): string =>
+  const bucketNameOf = (bucketId: number): string =>
     survey.map.buckets.find(({ id }) => id === bucketId)?.name ?? `#${bucketId}`;
   return {
     lost,
@@ -31,7 +31,7 @@ export function planAsJson(
     })),
     undecided: prepared.map(({ attempt, bucketId, key }) => ({
       transaction: attempt,
-      bucket: nameOf(bucketId),
+      bucket: bucketNameOf(bucketId),
       key: keyText(Buffer.from(key, 'base64')),
     })),
     undecidedCount: preparedCount,
@@ -39,7 +39,7 @@ export function planAsJson(
   };
 }
 
-function outcomeWords(plan: ShardPlan, wallMs: number): string {
+function outcomeText(plan: ShardPlan, wallMs: number): string {
   if (!('source' in plan)) {
     if (plan.shard.id === systemShardId) return 'no survivor: it is rebuilt from the newest copy of the cluster map';
     return plan.outcome === 'lost'
@@ -49,28 +49,29 @@ function outcomeWords(plan: ShardPlan, wallMs: number): string {
   if (plan.outcome === 'majority') return `has a majority on ${plan.voters.join(', ')}: nothing is lost`;
   const { nodeId, lastWriteMs, isDamaged } = plan.source;
   const age = formatDuration(1000 * Math.round(Math.max(0, wallMs - lastWriteMs) / 1000));
-  const state =
+  const lastWriteText =
     lastWriteMs === 0
       ? 'which has recorded no writes; any write that it missed is lost'
       : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); any later write is lost`;
-  const origin = hasLog(plan.source) ? '' : ' (it was waiting for a rebuild, and has no log)';
-  return `recovered from the replica on ${nodeId}${origin}, ${state}${isDamaged ? '. This replica is DAMAGED: to use another one, stop its node and add it to --lost' : ''}`;
+  const sourceNote = hasLog(plan.source) ? '' : ' (it was waiting for a rebuild, and has no log)';
+  return `recovered from the replica on ${nodeId}${sourceNote}, ${lastWriteText}${isDamaged ? '. This replica is DAMAGED: to use another one, stop its node and add it to --lost' : ''}`;
 }
 
 export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Buffer) => string): string {
   const { lost, survivors, endedDrains, undecided, undecidedCount } = planAsJson(plan, keyText);
   const lines = [`lost: ${lost.join(', ') || 'none'}; surviving: ${survivors.join(', ')}`];
-  for (const one of plan.shards) {
-    const { id, arcStart, arcEnd } = one.shard;
-    const range = id === systemShardId ? 'system' : `${positionText(arcStart)}-${positionText(arcEnd - 1)}`;
-    lines.push(`shard ${id} (${range}): ${outcomeWords(one, wallMs)}`);
+  for (const shardPlan of plan.shards) {
+    const { id, arcStart, arcEnd } = shardPlan.shard;
+    const range = id === systemShardId ? 'system' : `${formatRingPosition(arcStart)}-${formatRingPosition(arcEnd - 1)}`;
+    lines.push(`shard ${id} (${range}): ${outcomeText(shardPlan, wallMs)}`);
   }
   for (const node of endedDrains) lines.push(`the drain of ${node} is cancelled: it receives replicas again`);
   if (plan.unknownBucketId > 0)
     lines.push('some surviving keys belong to buckets that no surviving cluster map lists: these keys are dropped');
   if (undecidedCount > 0)
-    lines.push(`${counted(undecidedCount, 'key')} of undecided transactions, which may end up partly applied:`);
-  for (const { transaction, bucket, key } of undecided) lines.push(`  ${transaction} ${bucket} ${inOneLine(key)}`);
+    lines.push(`${pluralize(undecidedCount, 'key')} of undecided transactions, which may end up partly applied:`);
+  for (const { transaction, bucket, key } of undecided)
+    lines.push(`  ${transaction} ${bucket} ${escapeToOneLine(key)}`);
   if (undecidedCount > undecided.length) lines.push(`  and ${undecidedCount - undecided.length} more`);
   return `${lines.join('\n')}\n`;
 }

@@ -1,30 +1,31 @@
 /** The output of `kvctl init --refresh`: the permissions that each user gained and lost. */
 import { join } from 'node:path';
-import { counted, shellWord } from '../../../base/text/index.js';
-import { fileNames, isScopeSubject, type Refreshed, type RefreshedUser } from '../../security/index.js';
+import { pluralize, shellQuote } from '../../../base/text/index.js';
+import { fileNames, isScopeSubject, type RefreshedUser, type RefreshResult } from '../../security/index.js';
 import { json, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { reloadInstructions } from './reload-instructions.js';
-import { noteTransactionLimits } from './transaction-limits.js';
+import { printTransactionLimits } from './transaction-limits.js';
 
 /** The subjects of transactions over several buckets are only counted, because there may be thousands. */
-function inWords(subjects: readonly string[], prefix: string): string {
-  const listed = subjects.filter((subject) => !isScopeSubject(subject, prefix));
-  const scopes = subjects.length - listed.length;
-  const rest = scopes === 0 ? [] : [`${counted(scopes, 'subject')} of transactions over several buckets`];
-  return [listed.join(' '), ...rest].filter((words) => words !== '').join(', and ');
+function describeSubjects(subjects: readonly string[], prefix: string): string {
+  const plainSubjects = subjects.filter((subject) => !isScopeSubject(subject, prefix));
+  const scopeSubjectCount = subjects.length - plainSubjects.length;
+  const scopeSummary =
+    scopeSubjectCount === 0 ? [] : [`${pluralize(scopeSubjectCount, 'subject')} of transactions over several buckets`];
+  return [plainSubjects.join(' '), ...scopeSummary].filter((text) => text !== '').join(', and ');
 }
 
-const linesOf = (
+const permissionChangeLines = (
   { name, added: { publish, subscribe }, removed }: RefreshedUser,
   prefix: string,
 ): readonly string[] => [
   ...(removed.publish.length === 0 ? [] : [`  ${name} no longer has the wildcards: ${removed.publish.join(' ')}`]),
-  ...(publish.length === 0 ? [] : [`  ${name} may also publish to: ${inWords(publish, prefix)}`]),
+  ...(publish.length === 0 ? [] : [`  ${name} may also publish to: ${describeSubjects(publish, prefix)}`]),
   ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
 ];
 
-export async function reportRefreshed(context: Context, refreshed: Refreshed): Promise<void> {
+export async function reportRefreshed(context: Context, refreshed: RefreshResult): Promise<void> {
   const { io, args } = context;
   const { directory, files, users, state, unsafeSubjects } = refreshed;
   const { hint, next, notes } = reloadInstructions(context, { directory, state, needsRestart: false });
@@ -32,7 +33,7 @@ export async function reportRefreshed(context: Context, refreshed: Refreshed): P
   for (const { name, problem } of users) {
     if (problem !== undefined) io.err.write(`note: ${name} may lack permissions: ${problem}\n`);
   }
-  noteTransactionLimits(io, state);
+  printTransactionLimits(io, state);
   for (const subject of unsafeSubjects) {
     io.err.write(
       `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket. Edit the file, and replace that wildcard with the subjects that the login needs\n`,
@@ -42,11 +43,11 @@ export async function reportRefreshed(context: Context, refreshed: Refreshed): P
     await write(io.out, json({ directory, files, users, unsafeSubjects, next: hasChanged ? next : [] }));
     return;
   }
-  const path = shellWord(join(directory, fileNames.server));
+  const path = shellQuote(join(directory, fileNames.server));
   const lines = hasChanged
     ? [
         `wrote ${path}:`,
-        ...users.flatMap((user) => linesOf(user, state.subjectPrefix)),
+        ...users.flatMap((user) => permissionChangeLines(user, state.subjectPrefix)),
         hint,
         ...next.map((command) => `  ${command}`),
         ...notes,

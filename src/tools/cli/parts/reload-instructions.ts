@@ -4,9 +4,9 @@
  * only in its log.
  */
 import { join } from 'node:path';
-import { formatTime, shellWord } from '../../../base/text/index.js';
+import { formatTime, shellQuote } from '../../../base/text/index.js';
 import { commandLineFor, readState, searchStateDirectory } from '../../local-cluster/index.js';
-import { fileNames, type Secured } from '../../security/index.js';
+import { fileNames, type SecuredDirectory } from '../../security/index.js';
 import type { Context } from '../frame/context.js';
 
 export type ReloadInstructions = {
@@ -16,13 +16,13 @@ export type ReloadInstructions = {
   readonly notes: readonly string[];
 };
 
-const isTaken =
+const verifyReloadNote =
   'then check its log for "Reloaded server configuration". After "Failed to reload", none of the changes is in effect';
 
-const ofLocalCluster =
+const localClusterNote =
   'a server that `kvctl up` started always listens on 127.0.0.1, so a reload is enough for it, unless a leafnode port was added';
 
-type Changed = Pick<Secured, 'directory' | 'state' | 'needsRestart'>;
+type SecurityChange = Pick<SecuredDirectory, 'directory' | 'state' | 'needsRestart'>;
 
 type ServerCommands = { readonly reload: readonly string[]; readonly restart: readonly string[] };
 
@@ -39,24 +39,27 @@ function serverCommands({ stateDirectory, processes }: Context, directory: strin
   }
   return {
     reload: ['nats-server --signal reload'],
-    restart: ['nats-server --signal quit', `nats-server -c ${shellWord(join(directory, fileNames.server))}`],
+    restart: ['nats-server --signal quit', `nats-server -c ${shellQuote(join(directory, fileNames.server))}`],
   };
 }
 
-export function reloadInstructions(context: Context, { directory, state, needsRestart }: Changed): ReloadInstructions {
+export function reloadInstructions(
+  context: Context,
+  { directory, state, needsRestart }: SecurityChange,
+): ReloadInstructions {
   const { reload: next, restart } = serverCommands(context, directory);
   if (needsRestart) {
     const reason = 'its address has changed, and it rejects every reload until it is restarted';
-    return { hint: `next, restart nats-server, because ${reason}:`, next: restart, notes: [ofLocalCluster] };
+    return { hint: `next, restart nats-server, because ${reason}:`, next: restart, notes: [localClusterNote] };
   }
   const reload = { hint: 'next, if nats-server is running, reload it:', next };
-  if (state.addressChangedMs === undefined) return { ...reload, notes: [isTaken] };
-  const since = `the server's address was changed at ${formatTime(state.addressChangedMs)}`;
+  if (state.addressChangedMs === undefined) return { ...reload, notes: [verifyReloadNote] };
+  const addressChangeText = `the server's address was changed at ${formatTime(state.addressChangedMs)}`;
   return {
     ...reload,
     notes: [
-      isTaken,
-      `${since}. If it has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
+      verifyReloadNote,
+      `${addressChangeText}. If it has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
     ],
   };
 }

@@ -1,10 +1,10 @@
 /** Describes the steps of a node restart and what each step waits for. */
 import { assertNever } from '../../../base/index.js';
-import { neededText, notReadyText } from '../../../protocol/health/index.js';
-import type { NotBackReason } from '../../health/index.js';
+import { notReadyText, stopBlockerText } from '../../../protocol/health/index.js';
+import type { NotRejoinedReason } from '../../health/index.js';
 import type { RestartStep } from '../../local-cluster/index.js';
 
-export function notBackText(reason: NotBackReason): string {
+export function notRecoveredText(reason: NotRejoinedReason): string {
   if (reason.type !== 'notAlive') return notReadyText(reason);
   if (reason.liveness === 'left') {
     return 'it responds, but the manager has recorded it as stopped. If this persists, check for a second process with its name, and restart it';
@@ -15,11 +15,11 @@ export function notBackText(reason: NotBackReason): string {
 export function stepText(step: RestartStep): string {
   switch (step.type) {
     case 'needed':
-      return neededText(step.reason);
+      return stopBlockerText(step.reason);
     case 'notBack':
-      return notBackText(step.reason);
+      return notRecoveredText(step.reason);
     case 'unanswered':
-      return step.why;
+      return step.message;
     case 'stopping':
       return 'stopping';
     case 'starting':

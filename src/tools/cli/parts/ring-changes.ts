@@ -1,81 +1,86 @@
 /** Parses `--add` and `--remove` of `kvctl ring plan`. */
-import { closest, isNodeId, type NodeId, RingraftError } from '../../../base/index.js';
+import { closestName, isNodeId, type NodeId, RingraftError } from '../../../base/index.js';
 import { parseNodeId, parseWeight, parseZone } from '../../../base/text/index.js';
 import { type PlacementNode, regionsOf } from '../../../protocol/ring/index.js';
 
-const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 /** Values are separated by commas. `run` joins a repeated option into such a list. */
-const listOf = (given: string | undefined): readonly string[] => given?.split(',') ?? [];
+const splitList = (spec: string | undefined): readonly string[] => spec?.split(',') ?? [];
 
 const numberPattern = /^\d+(\.\d+)?$/;
 
 /** Parses the `host=m1` and `region=eu` parts of a node specification. */
-function parseLocation(parts: readonly string[], given: string): Pick<PlacementNode, 'host' | 'region'> {
-  const named: { host?: string; region?: string } = {};
+function parseLocation(parts: readonly string[], spec: string): Pick<PlacementNode, 'host' | 'region'> {
+  const location: { host?: string; region?: string } = {};
   for (const part of parts) {
     const kind = part.slice(0, part.indexOf('='));
-    if ((kind !== 'host' && kind !== 'region') || kind in named) {
-      throw wrong(`invalid ${part} in --add ${given}: only host=NAME and region=NAME are allowed, each once`);
+    if ((kind !== 'host' && kind !== 'region') || kind in location) {
+      throw badRequest(`invalid ${part} in --add ${spec}: only host=NAME and region=NAME are allowed, each once`);
     }
-    named[kind] = parseZone(part.slice(kind.length + 1), `--add ${given}`, kind);
+    location[kind] = parseZone(part.slice(kind.length + 1), `--add ${spec}`, kind);
   }
-  return named;
+  return location;
 }
 
 /**
  * Parses `n4:z4`, `n4:z4:2` or `n4:2:z4`. With three parts, a number in the middle is the weight unless the last part
  * is a number too.
  */
-function parseNode(given: string): PlacementNode {
-  const parts = given.split(':');
-  const [id = '', second = '', third, ...rest] = parts.filter((part) => !part.includes('='));
+function parseNode(spec: string): PlacementNode {
+  const parts = spec.split(':');
+  const [id = '', second = '', third, ...extraParts] = parts.filter((part) => !part.includes('='));
   const isWeightFirst = third !== undefined && numberPattern.test(second) && !numberPattern.test(third);
   const [zone, weightText] = isWeightFirst ? [third, second] : [second, third ?? '1'];
-  if (zone === '' || rest.length > 0) {
-    throw wrong(`--add must be node:zone, node:zone:weight or node:weight:zone, not ${given}`);
+  if (zone === '' || extraParts.length > 0) {
+    throw badRequest(`--add must be node:zone, node:zone:weight or node:weight:zone, not ${spec}`);
   }
   return {
     id: parseNodeId(id, '--add'),
-    zone: parseZone(zone, `--add ${given}`),
-    weight: parseWeight(weightText, `--add ${given}`),
+    zone: parseZone(zone, `--add ${spec}`),
+    weight: parseWeight(weightText, `--add ${spec}`),
     ...parseLocation(
       parts.filter((part) => part.includes('=')),
-      given,
+      spec,
     ),
   };
 }
 
-export type Changes = { readonly added: readonly PlacementNode[]; readonly removed: readonly NodeId[] };
+export type RingNodeChanges = { readonly added: readonly PlacementNode[]; readonly removed: readonly NodeId[] };
 
-export function parseChanges(add: string | undefined, remove: string | undefined): Changes {
-  const added = listOf(add).map(parseNode);
-  const removed = listOf(remove).map((id) => {
-    if (!isNodeId(id)) throw wrong(`--remove: invalid node name ${JSON.stringify(id)}`);
+export function parseChanges(add: string | undefined, remove: string | undefined): RingNodeChanges {
+  const added = splitList(add).map(parseNode);
+  const removed = splitList(remove).map((id) => {
+    if (!isNodeId(id)) throw badRequest(`--remove: invalid node name ${JSON.stringify(id)}`);
     return id;
   });
-  const seen = new Set<string>();
+  const seenIds = new Set<string>();
   for (const id of [...added.map((node) => node.id), ...removed]) {
-    if (seen.has(id)) throw wrong(`${id} is given more than once`);
-    seen.add(id);
+    if (seenIds.has(id)) throw badRequest(`${id} is given more than once`);
+    seenIds.add(id);
   }
   return { added, removed };
 }
 
 /** Validates the changes and returns the resulting list of nodes. */
-export function changedNodes(nodes: readonly PlacementNode[], { added, removed }: Changes): readonly PlacementNode[] {
-  const known = nodes.map(({ id }): string => id);
-  for (const { id } of added) if (known.includes(id)) throw wrong(`--add: node ${id} already exists`);
-  const unnamed = added.find(({ region }) => region === undefined);
-  if (unnamed !== undefined && regionsOf(nodes).length > 0) {
-    throw wrong(
-      `--add: the cluster has regions, so ${unnamed.id} needs one: ${unnamed.id}:${unnamed.zone}:region=${nodes[0]?.region}`,
+export function applyNodeChanges(
+  nodes: readonly PlacementNode[],
+  { added, removed }: RingNodeChanges,
+): readonly PlacementNode[] {
+  const existingIds = nodes.map(({ id }): string => id);
+  for (const { id } of added) if (existingIds.includes(id)) throw badRequest(`--add: node ${id} already exists`);
+  const nodeWithoutRegion = added.find(({ region }) => region === undefined);
+  if (nodeWithoutRegion !== undefined && regionsOf(nodes).length > 0) {
+    throw badRequest(
+      `--add: the cluster has regions, so ${nodeWithoutRegion.id} needs one: ${nodeWithoutRegion.id}:${nodeWithoutRegion.zone}:region=${nodes[0]?.region}`,
     );
   }
   for (const id of removed) {
-    if (known.includes(id)) continue;
-    const guess = closest(id, known);
-    throw wrong(`--remove: node ${id} not found${guess === undefined ? '' : `; did you mean ${guess}?`}`);
+    if (existingIds.includes(id)) continue;
+    const suggestion = closestName(id, existingIds);
+    throw badRequest(
+      `--remove: node ${id} not found${suggestion === undefined ? '' : `; did you mean ${suggestion}?`}`,
+    );
   }
   return [...nodes.filter(({ id }) => !removed.includes(id)), ...added];
 }

@@ -3,12 +3,12 @@
  * cluster.
  */
 
-import { counted } from '../../../base/text/index.js';
+import { pluralize } from '../../../base/text/index.js';
 import { hostOf, initHash, regionsOf } from '../../../protocol/ring/index.js';
-import { type Layout, layoutOfConfig, layoutOfMap } from '../../ring-view/index.js';
+import { layoutOfConfig, layoutOfMap, type RingLayout } from '../../ring-view/index.js';
 import type { Context } from '../frame/context.js';
 
-export async function readLayout(context: Context, isOffline: boolean): Promise<Layout> {
+export async function readLayout(context: Context, isOffline: boolean): Promise<RingLayout> {
   await initHash();
   if (isOffline) return layoutOfConfig(context.requireConfig());
   const client = await context.connect();
@@ -17,13 +17,13 @@ export async function readLayout(context: Context, isOffline: boolean): Promise<
 }
 
 /** Returns a line such as `cluster demo: 16 shards of 3 replicas on 3 nodes in 3 zones`. */
-export function describe({ cluster, source, replication, nodes, shards }: Layout): string {
-  const regions = regionsOf(nodes).length;
-  const zones = new Set(nodes.map(({ zone, region }) => (regions === 0 ? zone : `${region} ${zone}`))).size;
-  const hosts = new Set(nodes.map(hostOf)).size;
-  const ofHosts = hosts === nodes.length ? '' : ` of ${counted(hosts, 'host')}`;
-  const ofRegions = regions === 0 ? '' : ` of ${regions} regions`;
-  const where = `on ${counted(nodes.length, 'node')}${ofHosts} in ${counted(zones, 'zone')}${ofRegions}`;
+export function describeLayout({ cluster, source, replication, nodes, shards }: RingLayout): string {
+  const regionCount = regionsOf(nodes).length;
+  const zoneCount = new Set(nodes.map(({ zone, region }) => (regionCount === 0 ? zone : `${region} ${zone}`))).size;
+  const hostCount = new Set(nodes.map(hostOf)).size;
+  const hostsText = hostCount === nodes.length ? '' : ` of ${pluralize(hostCount, 'host')}`;
+  const regionsText = regionCount === 0 ? '' : ` of ${regionCount} regions`;
+  const locationText = `on ${pluralize(nodes.length, 'node')}${hostsText} in ${pluralize(zoneCount, 'zone')}${regionsText}`;
   const note = source === 'cluster' ? '' : ', as configured';
-  return `cluster ${cluster}: ${counted(shards.length, 'shard')} of ${counted(replication, 'replica')} ${where}${note}`;
+  return `cluster ${cluster}: ${pluralize(shards.length, 'shard')} of ${pluralize(replication, 'replica')} ${locationText}${note}`;
 }

@@ -8,10 +8,10 @@ import { formatCount } from '../../../base/text/index.js';
 import { ringSize } from '../../../protocol/ring/index.js';
 import type { MissingRange } from '../../backup/index.js';
 import { exitCodes } from '../../terminal/index.js';
-import { type Arguments, flag } from '../frame/command.js';
+import { type Arguments, flagArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { missingWords, Survivors } from './survivors.js';
-import { nodesMap } from './without-majority.js';
+import { missingRangesText, Survivors } from './survivors.js';
+import { fetchNodeMap } from './without-majority.js';
 
 export const partialOption = {
   type: 'boolean',
@@ -19,14 +19,14 @@ export const partialOption = {
 } as const;
 
 /** An environment variable meant for reads must not weaken an export or a backup. */
-export const typedSalvage = ['consistency', 'partial'];
+export const salvageOptionNames = ['consistency', 'partial'];
 
-export const levelOneWords =
+export const levelOneCaveat =
   'the newest acknowledged writes may be missing, and a transaction may be only partly included';
 
 export function isSalvage(context: Context, args: Arguments): boolean {
   if (context.args.consistency === 'one') return true;
-  if (flag(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
+  if (flagArg(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
   return false;
 }
 
@@ -34,28 +34,28 @@ export async function findSurvivors(context: Context, args: Arguments): Promise<
   const { io, clock, signal, timeoutMs, stallTimeoutMs } = context;
   const client = await context.connect();
   const warn = (line: string): void => void io.err.write(`kvctl: ${line}\n`);
-  const parts = { client, clock, signal, timeoutMs, stallTimeoutMs, warn, isPartial: flag(args, 'partial') };
-  return Survivors.find(parts, await nodesMap(context, client));
+  const deps = { client, clock, signal, timeoutMs, stallTimeoutMs, warn, isPartial: flagArg(args, 'partial') };
+  return Survivors.find(deps, await fetchNodeMap(context, client));
 }
 
 /**
  * Describes the missing ranges. Keys are spread evenly over the ring, so the missing share of the ring approximates
  * that of the keys.
  */
-export function lackWords(missing: readonly MissingRange[]): string {
-  let [positions, end] = [0, 0];
+export function missingShareText(missing: readonly MissingRange[]): string {
+  let [missingPositions, coveredEnd] = [0, 0];
   for (const { arcStart, arcEnd } of missing) {
-    positions += Math.max(0, arcEnd - Math.max(arcStart, end));
-    end = Math.max(end, arcEnd);
+    missingPositions += Math.max(0, arcEnd - Math.max(arcStart, coveredEnd));
+    coveredEnd = Math.max(coveredEnd, arcEnd);
   }
-  return `it lacks ${Math.ceil((100 * positions) / ringSize)}% of the ring: ${missingWords(missing)}`;
+  return `it lacks ${Math.ceil((100 * missingPositions) / ringSize)}% of the ring: ${missingRangesText(missing)}`;
 }
 
 /** Reports log entries that were not saved, and returns the exit code. */
-export function endSalvage({ io }: Context, { unappliedEntries, missing }: Survivors): number {
+export function finishSalvage({ io }: Context, { unappliedEntries, missing }: Survivors): number {
   if (unappliedEntries > 0) {
-    const entries = `${formatCount(unappliedEntries)} log ${unappliedEntries === 1 ? 'entry' : 'entries'}`;
-    io.err.write(`kvctl: not saved: ${entries} not known to be committed, which \`kvctl cluster recover\` keeps\n`);
+    const entriesText = `${formatCount(unappliedEntries)} log ${unappliedEntries === 1 ? 'entry' : 'entries'}`;
+    io.err.write(`kvctl: not saved: ${entriesText} not known to be committed, which \`kvctl cluster recover\` keeps\n`);
   }
   return missing.length > 0 ? exitCodes.incomplete : exitCodes.ok;
 }

@@ -1,7 +1,7 @@
 /** The consistency options of scans. */
 import { RingraftError } from '../../../base/index.js';
 import type { ScanOptions } from '../../../client/core/index.js';
-import { type Arguments, availableOf } from '../frame/command.js';
+import { type Arguments, availableOptionOf } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 export const availableOption = {
@@ -12,7 +12,7 @@ export const availableOption = {
 /**
  * Builds the consistency and timeout options of a scan. Their `onLevel` prints a warning when the results may be stale.
  */
-export function scanLevel(context: Context, args: Arguments): ScanOptions {
+export function scanConsistencyOptions(context: Context, args: Arguments): ScanOptions {
   const { consistency } = context.args;
   if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {
     throw new RingraftError('BAD_REQUEST', `--consistency must be linearizable or one for a scan, not ${consistency}`);
@@ -21,7 +21,7 @@ export function scanLevel(context: Context, args: Arguments): ScanOptions {
     timeoutMs: context.timeoutMs,
     stallTimeoutMs: context.stallTimeoutMs,
     ...(consistency === undefined ? {} : { consistency }),
-    ...availableOf(args),
+    ...availableOptionOf(args),
     onLevel: (level) => {
       if (level === 'one') context.io.err.write('kvctl: possibly stale: read with consistency one\n');
     },

@@ -1,6 +1,6 @@
 /** The `--snapshot` option of the commands that scan. */
 import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../client/core/index.js';
-import { type Arguments, availableOf, flag } from '../frame/command.js';
+import { type Arguments, availableOptionOf, flagArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 export const snapshotOption = {
@@ -9,9 +9,9 @@ export const snapshotOption = {
 } as const;
 
 /** Throws BAD_REQUEST if another option allows stale reads. */
-export function snapshotOf(context: Context, args: Arguments): Pick<ScanOptions, 'snapshot'> {
-  if (!flag(args, 'snapshot')) return {};
-  checkSnapshotLevel({ consistency: context.args.consistency, ...availableOf(args) });
+export function snapshotOptionOf(context: Context, args: Arguments): Pick<ScanOptions, 'snapshot'> {
+  if (!flagArg(args, 'snapshot')) return {};
+  checkSnapshotLevel({ consistency: context.args.consistency, ...availableOptionOf(args) });
   return { snapshot: true };
 }
 

@@ -1,9 +1,9 @@
 /** What `kvctl init --secure` takes over from an existing local cluster, so that its programs keep working. */
 import { join } from 'node:path';
-import { shellWord } from '../../../base/text/index.js';
+import { shellQuote } from '../../../base/text/index.js';
 import {
   type BootstrappedCluster,
-  checkFile,
+  checkConfigFile,
   commandLineFor,
   isClusterRunning,
   portsOf,
@@ -13,23 +13,23 @@ import {
   stateDirectoryName,
 } from '../../local-cluster/index.js';
 import { fileNames } from '../../security/index.js';
-import { type Arguments, texts } from '../frame/command.js';
+import { type Arguments, stringListArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { parseNodes } from './first-config.js';
 
-export type LocalToSecure = BootstrappedCluster & {
+export type SecurableLocalCluster = BootstrappedCluster & {
   readonly port: number | undefined;
   readonly leafPort: number | undefined;
 };
 
 /** Returns undefined if there is no local cluster, or if the options describe another cluster or other machines. */
-export function localToSecure(context: Context, args: Arguments): LocalToSecure | undefined {
+export function findLocalClusterToSecure(context: Context, args: Arguments): SecurableLocalCluster | undefined {
   const { stateDirectory, configPath } = context;
   if (args.host !== undefined) return undefined;
   const local = readBootstrappedCluster(stateDirectory, configPath);
   if (local === undefined || (context.args.cluster ?? local.config.cluster) !== local.config.cluster) return undefined;
   if (context.args.config !== undefined && local.source !== configPath) return undefined;
-  const nodes = parseNodes(texts(args, 'nodes'));
+  const nodes = parseNodes(stringListArg(args, 'nodes'));
   if (nodes.length > 0 && nodes.toSorted().join() !== local.members.toSorted().join()) return undefined;
   const address = readAddress(stateDirectory);
   const ports = address && portsOf(address);
@@ -40,7 +40,7 @@ export function localToSecure(context: Context, args: Arguments): LocalToSecure 
 function canStartIn({ stateDirectory, configPath }: Context, directory: string): boolean {
   try {
     const local = readBootstrappedCluster(stateDirectory, configPath);
-    if (local !== undefined) checkFile(local, join(directory, fileNames.nodes), true);
+    if (local !== undefined) checkConfigFile(local, join(directory, fileNames.nodes), true);
     return true;
   } catch {
     return false;
@@ -54,9 +54,9 @@ function canStartIn({ stateDirectory, configPath }: Context, directory: string):
 export function securedStartLine(context: Context, directory: string): string {
   const { stateDirectory, processes } = context;
   const state = readState(stateDirectory);
-  const down = state !== undefined && isClusterRunning(state, processes) ? ['down'] : [];
-  const up = `up --secure ${shellWord(directory)}`;
-  if (canStartIn(context, directory)) return commandLineFor(stateDirectory, ...down, up);
-  const stop = down.map((command) => commandLineFor(stateDirectory, command));
-  return [...stop, commandLineFor(join(directory, stateDirectoryName), up)].join(' && ');
+  const downCommands = state !== undefined && isClusterRunning(state, processes) ? ['down'] : [];
+  const upCommand = `up --secure ${shellQuote(directory)}`;
+  if (canStartIn(context, directory)) return commandLineFor(stateDirectory, ...downCommands, upCommand);
+  const stopLines = downCommands.map((command) => commandLineFor(stateDirectory, command));
+  return [...stopLines, commandLineFor(join(directory, stateDirectoryName), upCommand)].join(' && ');
 }

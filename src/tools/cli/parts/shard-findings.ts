@@ -1,21 +1,22 @@
 /** The messages for health findings about one shard. */
 import { assertNever } from '../../../base/index.js';
-import { formatCount, listed } from '../../../base/text/index.js';
-import type { Member, ShardFinding } from '../../health/index.js';
+import { formatCount, formatList } from '../../../base/text/index.js';
+import type { ReplicaMember, ShardFinding } from '../../health/index.js';
 import { differenceText } from './replica-differences.js';
 
 /** Names a replica by its node if that is known, otherwise by its id. */
-export const memberText = ({ replicaId, node }: Member): string => node ?? `replica ${replicaId}`;
+export const memberText = ({ replicaId, node }: ReplicaMember): string => node ?? `replica ${replicaId}`;
 
-const numbered = (member: Member): string => `${member.replicaId} on ${memberText(member)}`;
+const memberWithId = (member: ReplicaMember): string => `${member.replicaId} on ${memberText(member)}`;
 
-const numberedAll = (members: readonly Member[]): string => listed(members.map(numbered)) || 'none';
+const membersWithIds = (members: readonly ReplicaMember[]): string => formatList(members.map(memberWithId)) || 'none';
 
-type Leaders = Extract<ShardFinding, { readonly type: 'leadersOfOneTerm' | 'olderLeaders' }>['leaders'];
+type ClaimedLeaders = Extract<ShardFinding, { readonly type: 'leadersOfOneTerm' | 'olderLeaders' }>['leaders'];
 
-const leadersText = (leaders: Leaders): string => listed(leaders.map(({ node, term }) => `${node} in term ${term}`));
+const leadersText = (leaders: ClaimedLeaders): string =>
+  formatList(leaders.map(({ node, term }) => `${node} in term ${term}`));
 
-const lacksText = (entries: number): string => `is ${formatCount(entries)} log entries behind`;
+const lagText = (entries: number): string => `is ${formatCount(entries)} log entries behind`;
 
 export function shardFindingText(finding: ShardFinding): string {
   switch (finding.type) {
@@ -25,20 +26,20 @@ export function shardFindingText(finding: ShardFinding): string {
       return `two leaders in one term: ${leadersText(finding.leaders)}. This is a bug: keep the logs of these nodes, and report it`;
     case 'olderLeaders': {
       const { leaders } = finding;
-      const what =
+      const explanation =
         'only the leader of the latest term can commit, and the other steps down once it learns of that term';
-      return `${leaders.length} leaders: ${leadersText(leaders)}; ${what}`;
+      return `${leaders.length} leaders: ${leadersText(leaders)}; ${explanation}`;
     }
     case 'noMajority':
       return `no majority: ${finding.present} of ${finding.voters} voters available. Start the missing nodes`;
     case 'replicasDiffer':
       return `its replicas are inconsistent: ${differenceText(finding)}`;
     case 'joint': {
-      const change = `adding ${numberedAll(finding.coming)}, removing ${numberedAll(finding.going)}`;
+      const change = `adding ${membersWithIds(finding.coming)}, removing ${membersWithIds(finding.going)}`;
       return `the voters are changing (${change}); meanwhile, writes need a majority of both the old and the new voters`;
     }
     case 'learner':
-      return `replica ${numbered(finding.member)} is a learner: it is catching up and does not vote yet`;
+      return `replica ${memberWithId(finding.member)} is a learner: it is catching up and does not vote yet`;
     case 'handOver':
       return `leadership is being transferred to ${memberText(finding.to)}`;
     case 'nodeDown':
@@ -64,11 +65,11 @@ export function shardFindingText(finding: ShardFinding): string {
     case 'sentSnapshot':
       return `${memberText(finding.member)} is far behind, and is catching up from a Raft snapshot`;
     case 'followerDeaf': {
-      const also = finding.entries === 0 ? '' : `, and ${lacksText(finding.entries)}`;
-      return `${memberText(finding.member)} does not respond to the leader${also}`;
+      const lagSuffix = finding.entries === 0 ? '' : `, and ${lagText(finding.entries)}`;
+      return `${memberText(finding.member)} does not respond to the leader${lagSuffix}`;
     }
     case 'followerBehind':
-      return `${memberText(finding.member)} ${lacksText(finding.entries)}`;
+      return `${memberText(finding.member)} ${lagText(finding.entries)}`;
     default:
       return assertNever(finding);
   }

@@ -2,22 +2,22 @@
 import { isUtf8 } from 'node:buffer';
 import type { Context } from '../frame/context.js';
 
-const shownValueLength = 60;
+const maxCellLength = 60;
 
 /** Truncates long text without splitting a surrogate pair. */
-export function shortened(text: string, length = shownValueLength): string {
+export function truncate(text: string, length = maxCellLength): string {
   if (text.length <= length) return text;
   return `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
 
-export function shownValue(value: Buffer): string {
-  const shown = isUtf8(value) ? value.toString() : `0x${value.toString('hex')}`;
-  return shortened(shown.replace(/\s+/g, ' '));
+export function formatValueCell(value: Buffer): string {
+  const text = isUtf8(value) ? value.toString() : `0x${value.toString('hex')}`;
+  return truncate(text.replace(/\s+/g, ' '));
 }
 
 /** Leaderless buckets have no revisions and report 0. */
-export const shownRevision = ({ revision }: { readonly revision: number }): string | number =>
+export const formatRevisionCell = ({ revision }: { readonly revision: number }): string | number =>
   revision === 0 ? '-' : revision;
 
-export const shownKey = (context: Context, key: Buffer): string =>
+export const formatKeyCell = (context: Context, key: Buffer): string =>
   context.args.keyEncoding === 'utf8' && !isUtf8(key) ? `0x${key.toString('hex')}` : context.keyText(key);

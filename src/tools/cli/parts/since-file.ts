@@ -4,7 +4,7 @@ import { messageOf, RingraftError } from '../../../base/index.js';
 import { openAtomicFile } from '../../import-export/index.js';
 
 export class SinceFile {
-  private written: string | undefined;
+  private lastToken: string | undefined;
 
   constructor(private readonly path: string) {}
 
@@ -14,24 +14,24 @@ export class SinceFile {
       if (cause.code === 'ENOENT') return '';
       throw new RingraftError('BAD_REQUEST', `cannot read ${this.path}: ${messageOf(cause)}`, { cause });
     });
-    this.written = text.trim() || undefined;
-    return this.written;
+    this.lastToken = text.trim() || undefined;
+    return this.lastToken;
   }
 
   /**
    * Writes the token atomically and durably. A partly written token would reset the next watch, which would then miss
    * the deletions made in between.
    */
-  async write(since: string | undefined): Promise<void> {
-    if (since === undefined || since === this.written) return;
+  async write(token: string | undefined): Promise<void> {
+    if (token === undefined || token === this.lastToken) return;
     const file = await openAtomicFile(this.path);
     try {
-      await file.write(`${since}\n`);
+      await file.write(`${token}\n`);
       await file.finish();
     } catch (error) {
       await file.abandon();
       throw error;
     }
-    this.written = since;
+    this.lastToken = token;
   }
 }

@@ -11,9 +11,9 @@ const remedies: Readonly<Record<StrayFinding['state'], string>> = {
 
 export function strayText({ cluster, clusterId, state, strays }: StrayFinding): string {
   const names = strays.map(({ node, host }) => (host === undefined ? node : `${node} on ${host}`)).join(', ');
-  const nodes = strays.length === 1 ? 'node' : 'nodes';
-  return `stray ${nodes} ${names} of another cluster named ${cluster} (id ${clusterId}): ${remedies[state]}`;
+  const noun = strays.length === 1 ? 'node' : 'nodes';
+  return `stray ${noun} ${names} of another cluster named ${cluster} (id ${clusterId}): ${remedies[state]}`;
 }
 
-export const rivalsText = (cluster: string, ids: readonly string[]): string =>
+export const duplicateClustersText = (cluster: string, ids: readonly string[]): string =>
   `${ids.length} clusters named ${cluster} have a majority (ids ${ids.join(', ')}). Stop the nodes of all but one, or change the nodes' login`;

@@ -3,7 +3,7 @@ import { parseDuration } from '../../../base/text/index.js';
 import type { Arguments } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
 
-export const waitOptions = (parser: Argv, describe: string): Argv =>
+export const withWaitOptions = (parser: Argv, describe: string): Argv =>
   parser.option('wait', { type: 'boolean', describe }).option('wait-timeout', {
     type: 'string',
     requiresArg: true,
@@ -11,8 +11,8 @@ export const waitOptions = (parser: Argv, describe: string): Argv =>
   });
 
 /** Returns undefined if the user did not ask to wait. */
-export function waitAsked(args: Arguments): { readonly timeoutMs: number | undefined } | undefined {
-  const given = args.waitTimeout;
-  if (given !== undefined) return { timeoutMs: parseDuration(String(given)) };
+export function parseWaitOptions(args: Arguments): { readonly timeoutMs: number | undefined } | undefined {
+  const timeout = args.waitTimeout;
+  if (timeout !== undefined) return { timeoutMs: parseDuration(String(timeout)) };
   return args.wait === true ? { timeoutMs: undefined } : undefined;
 }

@@ -2,54 +2,56 @@
 import { hasCode, noMajorityCodes, RingraftError } from '../../../base/index.js';
 import { fetchMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
-import { type ClusterMap, withWholeBuckets } from '../../../protocol/wire/index.js';
-import type { Command } from '../frame/command.js';
+import { type ClusterMap, withNormalizedBuckets } from '../../../protocol/wire/index.js';
+import type { CliCommand } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 /** Returns whether a read failed because no leader, or no replica, responded. */
-export const isUnanswered = (error: unknown): error is RingraftError => hasCode(error, noMajorityCodes);
+export const isNoMajorityError = (error: unknown): error is RingraftError => hasCode(error, noMajorityCodes);
 
 /** Appends advice to the error if a lost majority may have caused it. */
-export function withAdvice(error: unknown, advice: string): unknown {
-  if (!isUnanswered(error)) return error;
+export function withMajorityAdvice(error: unknown, advice: string): unknown {
+  if (!isNoMajorityError(error)) return error;
   const { code, message, happened, fields } = error;
   return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
 }
 
 const startAdvice = 'run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)';
 
-const ifLost = (advice: string): string =>
+const lostMajorityAdvice = (advice: string): string =>
   `${startAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
 
 export const backupAdvice = (directory: string): string =>
-  ifLost(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
+  lostMajorityAdvice(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
 
-export const exportAdvice = ifLost('`kvctl export --consistency one` saves what the remaining replicas have');
+export const exportAdvice = lostMajorityAdvice(
+  '`kvctl export --consistency one` saves what the remaining replicas have',
+);
 
-const readAdvice = ifLost('`--consistency one` reads from the remaining replicas');
+const readAdvice = lostMajorityAdvice('`--consistency one` reads from the remaining replicas');
 
 const replicaAdvice =
   'if a shard has no replica left, `kvctl export --consistency one --partial` saves the other shards, and `kvctl cluster recover` continues with them';
 
-const advised = (command: Command, adviceFor: (context: Context) => string): Command => ({
+const withFailureAdvice = (command: CliCommand, adviceFor: (context: Context) => string): CliCommand => ({
   ...command,
   run: (context, args) =>
     command.run(context, args).catch((error: unknown) => {
-      throw withAdvice(error, adviceFor(context));
+      throw withMajorityAdvice(error, adviceFor(context));
     }),
 });
 
 /** Wraps a read command so that its error suggests what to do when no leader responds. */
-export const advisedRead = (command: Command): Command =>
-  advised(command, ({ args }) => (args.consistency === 'one' ? replicaAdvice : readAdvice));
+export const withReadAdvice = (command: CliCommand): CliCommand =>
+  withFailureAdvice(command, ({ args }) => (args.consistency === 'one' ? replicaAdvice : readAdvice));
 
-export const advisedWrite = (command: Command): Command => advised(command, () => startAdvice);
+export const withWriteAdvice = (command: CliCommand): CliCommand => withFailureAdvice(command, () => startAdvice);
 
 /** Fetches a node's copy of the cluster map, which needs no manager. */
-export async function nodesMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {
+export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {
   const { map } = await client.map(timeoutMs);
   // A map of epoch 0 comes from the node's configuration and lacks the buckets that were created since.
-  if (map.epoch > 0) return withWholeBuckets(map);
+  if (map.epoch > 0) return withNormalizedBuckets(map);
   throw new RingraftError(
     'NO_LEADER',
     `the node that responded has not received the map of cluster ${cluster} yet. Start the other nodes, and retry`,
@@ -59,16 +61,16 @@ export async function nodesMap({ timeoutMs, cluster }: Context, client: Ringraft
 /**
  * Fetches the manager's map. Without a manager, or with `--consistency one`, returns a node's copy and warns on stderr.
  */
-export async function readableMap(context: Context, client: RingraftClient): Promise<ClusterMap> {
+export async function fetchMapWithFallback(context: Context, client: RingraftClient): Promise<ClusterMap> {
   const { args, io, timeoutMs } = context;
   if (args.consistency !== 'one') {
     try {
-      return withWholeBuckets(await fetchMap(client, timeoutMs));
+      return withNormalizedBuckets(await fetchMap(client, timeoutMs));
     } catch (error) {
-      if (!isUnanswered(error)) throw error;
+      if (!isNoMajorityError(error)) throw error;
     }
   }
-  const map = await nodesMap(context, client);
+  const map = await fetchNodeMap(context, client);
   const reason = args.consistency === 'one' ? '' : 'no manager responds, so this is ';
   io.err.write(`kvctl: possibly stale: ${reason}a node's copy of the cluster map\n`);
   return map;

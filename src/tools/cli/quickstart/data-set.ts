@@ -6,10 +6,10 @@ export type DataSet = {
   /** The bucket, which the tour's configuration must declare. */
   readonly bucket: string;
   /** The plural noun for the records, such as `cities`. */
-  readonly what: string;
+  readonly pluralNoun: string;
   /** The description for headings, such as `the cities of the world`. */
   readonly title: string;
   readonly records: readonly DataRecord[];
   /** The keys of the records to display. Keys that are not in `records` are skipped. */
-  readonly samples: readonly string[];
+  readonly sampleKeys: readonly string[];
 };

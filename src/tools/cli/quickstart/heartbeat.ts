@@ -3,7 +3,7 @@ import type { Clock } from '../../../base/index.js';
 
 const maxSilenceMs = 3000;
 
-export class Heartbeat {
+export class ActivityReporter {
   private activity: string | undefined;
   private startedMs = 0;
   private isStopped = false;

@@ -9,14 +9,14 @@ import { type ConnectRequest, connect, readChanges } from '../../../client/conne
 import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
 import { openConsole } from '../parts/web-console.js';
 import { loadCities } from './cities.js';
-import { Heartbeat } from './heartbeat.js';
-import { endPartitionCluster } from './partition.js';
-import { runTour, type Tour } from './tour.js';
+import { ActivityReporter } from './heartbeat.js';
+import { removePartitionCluster } from './partition.js';
+import { runTour, type TourOptions } from './tour.js';
 
 const root = packageRoot();
 const stateDirectory = join(root, '.ringraft');
 
-const next = [
+const suggestedCommands = [
   "npx kvctl get -b cities 'FR/11/Paris'",
   'npx kvctl scan -b cities --prefix IS/ --limit 10',
   'npx kvctl put greeting hello && npx kvctl get greeting',
@@ -33,26 +33,26 @@ const requestFor = (state: LocalState, timeoutMs: number): ConnectRequest => ({
   timeoutMs,
 });
 
-const consoleOf: NonNullable<Tour['openConsole']> = (client, state) =>
+const openTourConsole: NonNullable<TourOptions['openConsole']> = (client, state) =>
   openConsole(
     {
       client,
       clock: systemClock,
       timeoutMs: consoleTimeoutMs,
-      changes: (watched, signal) =>
-        readChanges(requestFor(state, consoleTimeoutMs), watched, undefined, { signal, onFailing: () => {} }),
+      changes: (watchTarget, signal) =>
+        readChanges(requestFor(state, consoleTimeoutMs), watchTarget, undefined, { signal, onFailing: () => {} }),
     },
     0,
   );
 
-async function stopEarlier(): Promise<void> {
-  await endPartitionCluster(stateDirectory);
-  const running = readState(stateDirectory);
-  if (running === undefined || ![...running.brokers, ...running.nodes].some(isRunning)) return;
+async function stopPreviousCluster(): Promise<void> {
+  await removePartitionCluster(stateDirectory);
+  const previousState = readState(stateDirectory);
+  if (previousState === undefined || ![...previousState.brokers, ...previousState.nodes].some(isRunning)) return;
   process.stdout.write('Stopping the cluster of an earlier run ...\n');
-  const heartbeat = new Heartbeat(systemClock, (line) => process.stderr.write(line));
-  heartbeat.setActivity('stopping it');
-  await stopLocalCluster(stateDirectory).finally(() => heartbeat.stop());
+  const activityReporter = new ActivityReporter(systemClock, (line) => process.stderr.write(line));
+  activityReporter.setActivity('stopping it');
+  await stopLocalCluster(stateDirectory).finally(() => activityReporter.stop());
 }
 
 async function main(): Promise<number> {
@@ -60,17 +60,17 @@ async function main(): Promise<number> {
   process.on('SIGINT', () => interrupt.abort());
   process.on('SIGTERM', () => interrupt.abort());
   const { stdout: out, stderr: err, stdin, env } = process;
-  await stopEarlier();
+  await stopPreviousCluster();
   return runTour({
     io: { out, err, in: stdin, env, signal: interrupt.signal },
     connect: (state, timeoutMs) => connect(requestFor(state, timeoutMs)),
-    openConsole: consoleOf,
+    openConsole: openTourConsole,
     configPath: join(root, 'cluster.config.json'),
     stateDirectory,
-    data: loadCities,
-    afterwards: process.argv.includes('--exit') ? 'end' : 'wait',
-    next,
-    hasCut: true,
+    loadData: loadCities,
+    afterTour: process.argv.includes('--exit') ? 'end' : 'wait',
+    suggestedCommands,
+    includesPartition: true,
   });
 }
 

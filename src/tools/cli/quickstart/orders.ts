@@ -22,28 +22,28 @@ const articles = [
 const firstDayMs = Date.UTC(2026, 0, 1);
 const yearMs = 365 * 86_400_000;
 
-const oneOf = <T>(random: Random, list: readonly T[]): T => list[randomBetween(random, 0, list.length - 1)] as T;
+const pickRandom = <T>(random: Random, list: readonly T[]): T => list[randomBetween(random, 0, list.length - 1)] as T;
 
-function anOrder(random: Random, number: number, placedMs: number): DataRecord {
+function randomOrder(random: Random, orderNumber: number, placedMs: number): DataRecord {
   const items = Array.from({ length: randomBetween(random, 1, 3) }, () => {
-    const [article, cents] = oneOf(random, articles);
+    const [article, cents] = pickRandom(random, articles);
     return { article, count: randomBetween(random, 1, 4), cents };
   });
   const order = {
     customer: randomBetween(random, 10_000, 39_999),
     placed: new Date(placedMs).toISOString(),
-    state: oneOf(random, states),
+    state: pickRandom(random, states),
     items,
     cents: items.reduce((sum, { count, cents }) => sum + count * cents, 0),
   };
-  return { key: `${oneOf(random, cities)}/${String(number).padStart(6, '0')}`, value: JSON.stringify(order) };
+  return { key: `${pickRandom(random, cities)}/${String(orderNumber).padStart(6, '0')}`, value: JSON.stringify(order) };
 }
 
 /** Generates orders that are spread over one year and numbered in chronological order. */
 export function makeOrders(count: number): DataSet {
   const random = seededRandom(1);
-  const records = Array.from({ length: count }, (_, at) =>
-    anOrder(random, at + 1, firstDayMs + Math.floor((at * yearMs) / count)),
+  const records = Array.from({ length: count }, (_, index) =>
+    randomOrder(random, index + 1, firstDayMs + Math.floor((index * yearMs) / count)),
   );
-  return { bucket: 'orders', what: 'orders', title: 'a year of sample orders', records, samples: [] };
+  return { bucket: 'orders', pluralNoun: 'orders', title: 'a year of sample orders', records, sampleKeys: [] };
 }

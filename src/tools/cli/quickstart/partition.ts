@@ -14,34 +14,34 @@ import {
   killLocalCluster,
   type LocalState,
   localFaultTarget,
+  realSystem,
   startLocalCluster,
-  systemPorts,
-  untilReady,
+  waitUntilReady,
 } from '../../local-cluster/index.js';
 import type { Io } from '../../terminal/index.js';
 import { CheckFailed, check } from './steps.js';
 
-export type Cut = {
+export type PartitionDemo = {
   readonly io: Io;
   readonly connect: Connect;
   readonly configPath: string;
   /** The state directory of the tour's main cluster. The second cluster uses a subdirectory of it. */
   readonly stateDirectory: string;
-  readonly say: (text: string) => void;
+  readonly printLine: (text: string) => void;
   /** Rejects when the tour is interrupted. */
   readonly interrupted: Promise<never>;
 };
 
 const bucket = 'carts';
 const key = 'anna';
-const sides = ['n1', 'n2'] as const;
+const sideNodes = ['n1', 'n2'] as const;
 const timeoutMs = 10_000;
 const pollMs = 20;
 
 const directoryOf = (stateDirectory: string): string => join(stateDirectory, 'cut');
 
 /** Kills and deletes the second cluster, including one left behind by an earlier run. */
-export async function endPartitionCluster(stateDirectory: string): Promise<void> {
+export async function removePartitionCluster(stateDirectory: string): Promise<void> {
   const directory = directoryOf(stateDirectory);
   await killLocalCluster(directory);
   rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
@@ -51,126 +51,134 @@ export async function endPartitionCluster(stateDirectory: string): Promise<void>
  * Returns the rows for the tour's summary. If the second cluster cannot start on this machine, prints the reason and
  * returns none.
  */
-export async function showPartition(cut: Cut): Promise<string[][]> {
-  const { stateDirectory, interrupted } = cut;
+export async function runPartitionDemo(demo: PartitionDemo): Promise<string[][]> {
+  const { stateDirectory, interrupted } = demo;
   const clients: RingraftClient[] = [];
   try {
-    const state = await begin(cut);
+    const state = await startSecondCluster(demo);
     if (state === undefined) return [];
-    const beside = async (node: string): Promise<RingraftClient> => {
+    const connectVia = async (node: string): Promise<RingraftClient> => {
       const brokers = state.brokers.filter(({ name }) => name === brokerOf(node));
-      const client = await cut.connect({ ...state, brokers }, timeoutMs);
+      const client = await demo.connect({ ...state, brokers }, timeoutMs);
       clients.push(client);
       return client;
     };
-    const connected = Promise.all([beside(sides[0]), beside(sides[1])]);
-    await Promise.race([connected.then(([here, there]) => play(cut, state, here, there)), interrupted]);
+    const connected = Promise.all([connectVia(sideNodes[0]), connectVia(sideNodes[1])]);
+    await Promise.race([
+      connected.then(([leftClient, rightClient]) => runScenario(demo, state, leftClient, rightClient)),
+      interrupted,
+    ]);
     return [['carts written on both sides of a partition, and kept', '2 of 2']];
   } finally {
     await Promise.all(clients.map((client) => client.close().catch(() => {})));
-    await endPartitionCluster(stateDirectory);
+    await removePartitionCluster(stateDirectory);
   }
 }
 
 /** Starts the second cluster. If it does not come up, prints the reason and returns undefined. */
-async function begin(cut: Cut): Promise<LocalState | undefined> {
-  const { io, connect, configPath, stateDirectory, say, interrupted } = cut;
+async function startSecondCluster(demo: PartitionDemo): Promise<LocalState | undefined> {
+  const { io, connect, configPath, stateDirectory, printLine, interrupted } = demo;
   const directory = directoryOf(stateDirectory);
   const options = { configPath, stateDirectory: directory, port: 0, nodes: 3, shards: 1, fresh: true } as const;
   const startedMs = performance.now();
   try {
     // This call is not raced against the interrupt, because processes started after the cleanup would leak.
     const state = await startLocalCluster({ ...options, backend: 'proxy' }, io.env);
-    await Promise.race([untilReady(directory, state, connect), interrupted]);
-    const took = formatAge(performance.now() - startedMs);
-    say(`  a second cluster, with one nats-server for each node: n1, n2, n3 (${took})`);
+    await Promise.race([waitUntilReady(directory, state, connect), interrupted]);
+    const elapsedText = formatAge(performance.now() - startedMs);
+    printLine(`  a second cluster, with one nats-server for each node: n1, n2, n3 (${elapsedText})`);
     return state;
   } catch (error) {
     if (io.signal.aborted || !isRingraftError(error, 'UNREACHABLE')) throw error;
-    say(`  skipped, because a second cluster could not be started: ${error.message}`);
+    printLine(`  skipped, because a second cluster could not be started: ${error.message}`);
     return undefined;
   }
 }
 
-async function play(
-  { io, stateDirectory, say }: Cut,
+async function runScenario(
+  { io, stateDirectory, printLine }: PartitionDemo,
   state: LocalState,
-  here: RingraftClient,
-  there: RingraftClient,
+  leftClient: RingraftClient,
+  rightClient: RingraftClient,
 ): Promise<void> {
-  const clients = [here, there];
-  const order = { op: 'createBucket', name: bucket, mode: 'leaderless', merge: 'siblings' } as const;
-  const { epoch } = await runBucketCommand(here, order, timeoutMs);
-  await untilAllKnow(here, state, epoch);
-  say(`  bucket ${bucket} is leaderless: it accepts reads and writes during a partition`);
-  const first = 'tea';
-  await here.put(bucket, key, first);
-  await untilBothHold(clients, [first]);
-  say(`  the cart of ${key}: "${first}"`);
+  const clients = [leftClient, rightClient];
+  const command = { op: 'createBucket', name: bucket, mode: 'leaderless', merge: 'siblings' } as const;
+  const { epoch } = await runBucketCommand(leftClient, command, timeoutMs);
+  await waitForMapEpoch(leftClient, state, epoch);
+  printLine(`  bucket ${bucket} is leaderless: it accepts reads and writes during a partition`);
+  const firstCart = 'tea';
+  await leftClient.put(bucket, key, firstCart);
+  await waitForValues(clients, [firstCart]);
+  printLine(`  the cart of ${key}: "${firstCart}"`);
 
-  const ground = localFaultTarget(directoryOf(stateDirectory), state, systemPorts);
-  const split = await injectFault(
-    ground,
+  const faultTarget = localFaultTarget(directoryOf(stateDirectory), state, realSystem);
+  const partitionFault = await injectFault(
+    faultTarget,
     { kind: 'split', groups: [['n1'], ['n2', 'n3']] },
-    { seenTimeoutMs: timeoutMs, mustShow: true, signal: io.signal },
+    { evidenceTimeoutMs: timeoutMs, requiresEvidence: true, signal: io.signal },
   );
-  say('  partitioned into n1 | n2, n3: no messages pass between the sides');
+  printLine('  partitioned into n1 | n2, n3: no messages pass between the sides');
   const carts = ['tea, honey', 'tea, two cups'];
-  for (const [at, client] of clients.entries()) {
-    const cart = carts[at] as string;
+  for (const [index, client] of clients.entries()) {
+    const cart = carts[index] as string;
     const startedMs = performance.now();
-    const { copies } = await client.put(bucket, key, cart, havingSeen(await client.get(bucket, key)));
-    const took = formatAge(performance.now() - startedMs);
-    const seen = valuesIn(await client.get(bucket, key));
-    check(isSame(seen, [cart]), `at ${sides[at]} ${key} holds ${seen.join(' and ')}, not ${cart}`);
-    say(`    at ${sides[at]}: "${cart}" is written (replicas: ${copies}, ${took}), and read there`);
+    const { copies } = await client.put(bucket, key, cart, causalContextOf(await client.get(bucket, key)));
+    const elapsedText = formatAge(performance.now() - startedMs);
+    const readValues = valuesIn(await client.get(bucket, key));
+    check(
+      haveSameValues(readValues, [cart]),
+      `at ${sideNodes[index]} ${key} holds ${readValues.join(' and ')}, not ${cart}`,
+    );
+    printLine(`    at ${sideNodes[index]}: "${cart}" is written (replicas: ${copies}, ${elapsedText}), and read there`);
   }
 
-  await removeFault(ground, split);
+  await removeFault(faultTarget, partitionFault);
   const healedMs = performance.now();
-  await untilBothHold(clients, carts);
-  say(`  healed: ${formatAge(performance.now() - healedMs)} later both sides have both values, as siblings`);
-  const both = await there.get(bucket, key);
-  for (const cart of valuesIn(both)) say(`    "${cart}"`);
-  const settled = 'tea, honey, two cups';
-  await there.put(bucket, key, settled, havingSeen(both));
-  await untilBothHold(clients, [settled]);
-  say(`  resolved by a write that had seen both: all clients read "${settled}" now`);
+  await waitForValues(clients, carts);
+  printLine(`  healed: ${formatAge(performance.now() - healedMs)} later both sides have both values, as siblings`);
+  const siblingsResult = await rightClient.get(bucket, key);
+  for (const cart of valuesIn(siblingsResult)) printLine(`    "${cart}"`);
+  const resolvedCart = 'tea, honey, two cups';
+  await rightClient.put(bucket, key, resolvedCart, causalContextOf(siblingsResult));
+  await waitForValues(clients, [resolvedCart]);
+  printLine(`  resolved by a write that had seen both: all clients read "${resolvedCart}" now`);
 }
 
-const valuesIn = (found: GetResult | undefined): readonly string[] =>
-  found === undefined ? [] : (found.siblings ?? [found.value]).map((value) => value.toString());
+const valuesIn = (result: GetResult | undefined): readonly string[] =>
+  result === undefined ? [] : (result.siblings ?? [result.value]).map((value) => value.toString());
 
-function havingSeen(found: GetResult | undefined): { readonly context: string } {
-  if (found?.context === undefined) throw new CheckFailed(`${key} is missing`);
-  return { context: found.context };
+function causalContextOf(result: GetResult | undefined): { readonly context: string } {
+  if (result?.context === undefined) throw new CheckFailed(`${key} is missing`);
+  return { context: result.context };
 }
 
-const isSame = (some: readonly string[], others: readonly string[]): boolean =>
-  some.length === others.length && some.every((value) => others.includes(value));
+const haveSameValues = (values: readonly string[], otherValues: readonly string[]): boolean =>
+  values.length === otherValues.length && values.every((value) => otherValues.includes(value));
 
 /**
  * Waits until every node knows the new bucket, because a partitioned node could not learn of it later. Each node is
  * queried directly, since the manager's view may be ten seconds old.
  */
-async function untilAllKnow(client: RingraftClient, { nodes }: LocalState, epoch: number): Promise<void> {
-  const look = async (): Promise<boolean> => {
-    const answers = await Promise.allSettled(nodes.map(({ id }) => client.mapEpoch(id)));
-    return answers.every((answer) => answer.status === 'fulfilled' && answer.value >= epoch);
+async function waitForMapEpoch(client: RingraftClient, { nodes }: LocalState, epoch: number): Promise<void> {
+  const isEpochKnown = async (): Promise<boolean> => {
+    const responses = await Promise.allSettled(nodes.map(({ id }) => client.mapEpoch(id)));
+    return responses.every((response) => response.status === 'fulfilled' && response.value >= epoch);
   };
-  for (const deadlineMs = performance.now() + timeoutMs; !(await look()); await pause(systemClock, pollMs)) {
+  for (const deadlineMs = performance.now() + timeoutMs; !(await isEpochKnown()); await pause(systemClock, pollMs)) {
     if (performance.now() > deadlineMs) throw new CheckFailed(`not every node knows the bucket ${bucket}`);
   }
 }
 
-async function untilBothHold(clients: readonly RingraftClient[], wanted: readonly string[]): Promise<void> {
+async function waitForValues(clients: readonly RingraftClient[], expectedValues: readonly string[]): Promise<void> {
   const deadlineMs = performance.now() + timeoutMs;
   for (;;) {
-    const held = await Promise.all(clients.map(async (client) => valuesIn(await client.get(bucket, key))));
-    if (held.every((values) => isSame(values, wanted))) return;
+    const valuesBySide = await Promise.all(clients.map(async (client) => valuesIn(await client.get(bucket, key))));
+    if (valuesBySide.every((values) => haveSameValues(values, expectedValues))) return;
     if (performance.now() > deadlineMs) {
-      const told = held.map((values, at) => `at ${sides[at]} ${key} holds "${values.join('" and "')}"`);
-      throw new CheckFailed(`${told.join(', ')}; expected on both sides: "${wanted.join('" and "')}"`);
+      const actualTexts = valuesBySide.map(
+        (values, index) => `at ${sideNodes[index]} ${key} holds "${values.join('" and "')}"`,
+      );
+      throw new CheckFailed(`${actualTexts.join(', ')}; expected on both sides: "${expectedValues.join('" and "')}"`);
     }
     await pause(systemClock, pollMs);
   }

@@ -1,7 +1,7 @@
 /** The steps of the tour. Each step verifies its claim and throws if the check fails. */
 
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { order } from '../../../client/admin/index.js';
+import { runAdminCommand } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
 import { type LeadersSetting, leadingNodeOf } from '../../../protocol/wire/index.js';
@@ -16,181 +16,194 @@ const keysPerRead = 1000;
 const readsInFlight = 4;
 const failoverTimeoutMs = 20_000;
 
-export type Stage = { readonly client: RingraftClient; readonly io: Io; readonly stateDirectory: string };
+export type TourStage = { readonly client: RingraftClient; readonly io: Io; readonly stateDirectory: string };
 
 export class CheckFailed extends Error {}
 
-export const check = (condition: boolean, what: string): void => {
-  if (!condition) throw new CheckFailed(what);
+export const check = (condition: boolean, message: string): void => {
+  if (!condition) throw new CheckFailed(message);
 };
 
-const stopIfAsked = (io: Io): void => {
+const throwIfInterrupted = (io: Io): void => {
   if (io.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
 };
 
-export type Timed = { readonly count: number; readonly seconds: number };
+export type TimedCount = { readonly count: number; readonly seconds: number };
 
-export async function load({ client, io }: Stage, { bucket, what, records }: DataSet): Promise<Timed> {
-  const progress = startProgress(io, '  loading', records.length, what);
-  const started = performance.now();
-  async function* all() {
-    for (const [at, { key, value }] of records.entries()) {
-      yield { key: Buffer.from(key), value: Buffer.from(value), line: at + 1 };
+export async function loadRecords(
+  { client, io }: TourStage,
+  { bucket, pluralNoun, records }: DataSet,
+): Promise<TimedCount> {
+  const progress = startProgress(io, '  loading', records.length, pluralNoun);
+  const startedMs = performance.now();
+  async function* importRecords() {
+    for (const [index, { key, value }] of records.entries()) {
+      yield { key: Buffer.from(key), value: Buffer.from(value), line: index + 1 };
     }
   }
-  const { stored: count, failure } = await storeRecords(client, bucket, inGroups(all()), {
+  const { stored: count, failure } = await storeRecords(client, bucket, inGroups(importRecords()), {
     timeoutMs: 30_000,
     signal: io.signal,
     onStored: (batch) => progress.advance(batch.length),
   });
   progress.stop();
   if (failure !== undefined) throw failure;
-  stopIfAsked(io);
+  throwIfInterrupted(io);
   check(count === records.length, `only ${count} of ${records.length} records were stored`);
-  return { count, seconds: (performance.now() - started) / 1000 };
+  return { count, seconds: (performance.now() - startedMs) / 1000 };
 }
 
 /** Reads every record back and compares it byte for byte. */
-export async function verify({ client, io }: Stage, { bucket, what, records }: DataSet): Promise<Timed> {
-  const progress = startProgress(io, '  checking', records.length, what);
-  const started = performance.now();
-  let correct = 0;
-  const wrong: string[] = [];
+export async function verifyRecords(
+  { client, io }: TourStage,
+  { bucket, pluralNoun, records }: DataSet,
+): Promise<TimedCount> {
+  const progress = startProgress(io, '  checking', records.length, pluralNoun);
+  const startedMs = performance.now();
+  let correctCount = 0;
+  const wrongKeys: string[] = [];
   const readFrom = async (from: number): Promise<void> => {
-    const some = records.slice(from, from + keysPerRead);
-    const found = await client.getMany(
+    const batch = records.slice(from, from + keysPerRead);
+    const outcomes = await client.getMany(
       bucket,
-      some.map(({ key }) => key),
+      batch.map(({ key }) => key),
       { timeoutMs: 30_000 },
     );
-    some.forEach(({ key, value }, at) => {
-      const one = found[at];
-      if (one?.ok === true && one.result?.value.equals(Buffer.from(value))) correct++;
-      else wrong.push(key);
+    batch.forEach(({ key, value }, index) => {
+      const outcome = outcomes[index];
+      if (outcome?.ok === true && outcome.result?.value.equals(Buffer.from(value))) correctCount++;
+      else wrongKeys.push(key);
     });
-    progress.advance(some.length);
+    progress.advance(batch.length);
   };
-  let next = 0;
+  let nextIndex = 0;
   const reader = async (): Promise<void> => {
-    while (next < records.length && !io.signal.aborted) {
-      const from = next;
-      next += keysPerRead;
+    while (nextIndex < records.length && !io.signal.aborted) {
+      const from = nextIndex;
+      nextIndex += keysPerRead;
       await readFrom(from);
     }
   };
   await Promise.all(Array.from({ length: readsInFlight }, reader));
   progress.stop();
-  stopIfAsked(io);
-  check(wrong.length === 0, `${wrong.length} records are wrong or missing, the first: ${wrong[0]}`);
-  return { count: correct, seconds: (performance.now() - started) / 1000 };
+  throwIfInterrupted(io);
+  check(wrongKeys.length === 0, `${wrongKeys.length} records are wrong or missing, the first: ${wrongKeys[0]}`);
+  return { count: correctCount, seconds: (performance.now() - startedMs) / 1000 };
 }
 
-export type CasOutcome = { readonly revision: number; readonly refusedAt: number };
+export type CasOutcome = { readonly revision: number; readonly conflictRevision: number };
 
 /**
  * Runs a compare-and-swap that succeeds, then one with the same revision, which must fail. Restores the record
  * afterwards.
  */
-export async function compareAndSwap({ client }: Stage, bucket: string, record: DataRecord): Promise<CasOutcome> {
-  const before = await client.get(bucket, record.key);
-  if (before === undefined) throw new CheckFailed(`${record.key} is missing`);
-  const changed = JSON.stringify({ ...JSON.parse(record.value), changed: true });
-  const { revision } = await client.put(bucket, record.key, changed, { ifRevision: before.revision });
-  check(revision > before.revision, 'a write did not increase the revision');
-  let refusedAt: number | undefined;
+export async function compareAndSwap({ client }: TourStage, bucket: string, record: DataRecord): Promise<CasOutcome> {
+  const original = await client.get(bucket, record.key);
+  if (original === undefined) throw new CheckFailed(`${record.key} is missing`);
+  const changedValue = JSON.stringify({ ...JSON.parse(record.value), changedValue: true });
+  const { revision } = await client.put(bucket, record.key, changedValue, { ifRevision: original.revision });
+  check(revision > original.revision, 'a write did not increase the revision');
+  let conflictRevision: number | undefined;
   try {
-    await client.put(bucket, record.key, 'too late', { ifRevision: before.revision });
+    await client.put(bucket, record.key, 'too late', { ifRevision: original.revision });
   } catch (error) {
     if (!isRingraftError(error, 'CONFLICT')) throw error;
-    refusedAt = Number(error.fields.revision);
+    conflictRevision = Number(error.fields.revision);
   }
-  if (refusedAt === undefined) throw new CheckFailed('a compare-and-swap on an old revision was not refused');
-  const now = await client.get(bucket, record.key);
-  check(now?.value.toString() === changed, 'a refused compare-and-swap changed the value');
+  if (conflictRevision === undefined) throw new CheckFailed('a compare-and-swap on an old revision was not refused');
+  const current = await client.get(bucket, record.key);
+  check(current?.value.toString() === changedValue, 'a refused compare-and-swap changed the value');
   await client.put(bucket, record.key, record.value, { ifRevision: revision });
-  return { revision, refusedAt };
+  return { revision, conflictRevision };
 }
 
-export type Failover = {
+export type FailoverResult = {
   readonly shard: number;
-  readonly killed: string;
+  readonly killedNode: string;
   readonly successor: string;
   /** The write outage: the longest gap between two acknowledged writes around the kill. */
-  readonly awayMs: number;
+  readonly outageMs: number;
   readonly writes: number;
 };
 
 /** Kills the leader of a shard while writing sequentially to a key in that shard. */
-export async function killLeader({ client, io, stateDirectory }: Stage, at: number): Promise<Failover> {
+export async function killLeader(
+  { client, io, stateDirectory }: TourStage,
+  shardIndex: number,
+): Promise<FailoverResult> {
   const { map, leaders } = await client.map();
-  const shard = map.shards[at];
-  const killed = leaders[at];
+  const shard = map.shards[shardIndex];
+  const killedNode = leaders[shardIndex];
   const state = readState(stateDirectory);
-  const victim = state?.nodes.find(({ id }) => id === killed);
-  if (shard === undefined || killed === undefined || killed === null || victim === undefined) {
+  const leaderProcess = state?.nodes.find(({ id }) => id === killedNode);
+  if (shard === undefined || killedNode === undefined || killedNode === null || leaderProcess === undefined) {
     throw new CheckFailed('the shard has no leader to kill');
   }
   const key = await keyInShard(shard.arcStart, shard.arcEnd);
-  let running = true;
+  let isWriting = true;
   let writes = 0;
-  let last = performance.now();
-  let longest = 0;
+  let lastWriteMs = performance.now();
+  let longestGapMs = 0;
   const writer = (async () => {
-    while (running) {
+    while (isWriting) {
       await client.put('default', key, String(writes), { timeoutMs: failoverTimeoutMs });
-      const now = performance.now();
-      longest = Math.max(longest, now - last);
-      last = now;
+      const nowMs = performance.now();
+      longestGapMs = Math.max(longestGapMs, nowMs - lastWriteMs);
+      lastWriteMs = nowMs;
       writes++;
     }
   })();
   await new Promise((resolve) => setTimeout(resolve, 500));
-  longest = 0;
-  check(systemProcesses.signal(victim, 'SIGKILL'), `node ${killed} was not running`);
-  const successor = await newLeader(client, at, killed);
-  const before = writes;
-  while (writes < before + 20 && !io.signal.aborted) await new Promise((resolve) => setTimeout(resolve, 10));
-  running = false;
+  longestGapMs = 0;
+  check(systemProcesses.signal(leaderProcess, 'SIGKILL'), `node ${killedNode} was not running`);
+  const successor = await waitForNewLeader(client, shardIndex, killedNode);
+  const writesBeforeFailover = writes;
+  while (writes < writesBeforeFailover + 20 && !io.signal.aborted)
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  isWriting = false;
   await writer;
   const stored = await client.get('default', key);
   check(stored?.value.toString() === String(writes - 1), 'a read did not return the last acknowledged write');
-  startNode(stateDirectory, killed);
-  return { shard: shard.id, killed, successor, awayMs: longest, writes };
+  startNode(stateDirectory, killedNode);
+  return { shard: shard.id, killedNode, successor, outageMs: longestGapMs, writes };
 }
 
-async function newLeader(client: RingraftClient, at: number, killed: string): Promise<string> {
-  const deadline = performance.now() + failoverTimeoutMs;
-  while (performance.now() < deadline) {
+async function waitForNewLeader(client: RingraftClient, shardIndex: number, killedNode: string): Promise<string> {
+  const deadlineMs = performance.now() + failoverTimeoutMs;
+  while (performance.now() < deadlineMs) {
     const leader = await client.map(1000).then(
-      ({ leaders }) => leaders[at],
+      ({ leaders }) => leaders[shardIndex],
       () => null,
     );
-    if (leader !== null && leader !== undefined && leader !== killed) return leader;
+    if (leader !== null && leader !== undefined && leader !== killedNode) return leader;
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
-  throw new CheckFailed(`no other node took over from ${killed} in ${failoverTimeoutMs / 1000} s`);
+  throw new CheckFailed(`no other node took over from ${killedNode} in ${failoverTimeoutMs / 1000} s`);
 }
 
 /** Changes the setting `leaders` and waits until the leaders have moved. Returns the nodes that lead then. */
-export async function moveLeaders({ client, io }: Stage, setting: LeadersSetting): Promise<readonly string[]> {
-  await order(client, { op: 'settings', set: { leaders: setting } }, failoverTimeoutMs);
-  const deadline = performance.now() + 60_000;
-  while (performance.now() < deadline) {
-    stopIfAsked(io);
+export async function moveLeaders(
+  { client, io }: TourStage,
+  leadersSetting: LeadersSetting,
+): Promise<readonly string[]> {
+  await runAdminCommand(client, { op: 'settings', set: { leaders: leadersSetting } }, failoverTimeoutMs);
+  const deadlineMs = performance.now() + 60_000;
+  while (performance.now() < deadlineMs) {
+    throwIfInterrupted(io);
     const { map, leaders } = await mapWithLeaders(client, failoverTimeoutMs);
-    const isInMode = (leadingNodeOf(map) === undefined) === (setting === 'spread');
-    if (isInMode && map.shards.every(({ replicas }, at) => leaders[at] === replicas[0]?.nodeId))
+    const isInMode = (leadingNodeOf(map) === undefined) === (leadersSetting === 'spread');
+    if (isInMode && map.shards.every(({ replicas }, index) => leaders[index] === replicas[0]?.nodeId))
       return [...new Set(leaders.map(String))].sort();
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
-  throw new CheckFailed(`the leaders did not follow leaders=${setting}`);
+  throw new CheckFailed(`the leaders did not follow leaders=${leadersSetting}`);
 }
 
 /** Finds a key whose ring position is in `[start, end)`. */
 async function keyInShard(start: number, end: number): Promise<string> {
   await initHash();
-  for (let number = 0; number < 1_000_000; number++) {
-    const key = `quickstart/${number}`;
+  for (let suffix = 0; suffix < 1_000_000; suffix++) {
+    const key = `quickstart/${suffix}`;
     const position = ringHash(Buffer.from(key));
     if (position >= start && position < end) return key;
   }
@@ -198,14 +211,14 @@ async function keyInShard(start: number, end: number): Promise<string> {
 }
 
 /** Waits until the restarted node responds and has caught up with its leaders. Returns the seconds waited. */
-export async function untilCaughtUp({ client, io }: Stage, node: string): Promise<number> {
-  const started = performance.now();
-  const deadline = started + 60_000;
-  while (performance.now() < deadline) {
-    stopIfAsked(io);
+export async function waitUntilCaughtUp({ client, io }: TourStage, node: string): Promise<number> {
+  const startedMs = performance.now();
+  const deadlineMs = startedMs + 60_000;
+  while (performance.now() < deadlineMs) {
+    throwIfInterrupted(io);
     try {
       const health = await fetchHealth(client, 1000);
-      if (health.reasonNotReady(node) === undefined) return (performance.now() - started) / 1000;
+      if (health.reasonNotReady(node) === undefined) return (performance.now() - startedMs) / 1000;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
     }

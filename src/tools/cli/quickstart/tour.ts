@@ -14,26 +14,26 @@ import {
   serverText,
   startLocalCluster,
   stopLocalCluster,
-  untilReady,
+  waitUntilReady,
 } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
 import type { DataSet } from './data-set.js';
-import { Heartbeat } from './heartbeat.js';
-import { showPartition } from './partition.js';
+import { ActivityReporter } from './heartbeat.js';
+import { runPartitionDemo } from './partition.js';
 import {
   CheckFailed,
   compareAndSwap,
   killLeader,
-  load,
+  loadRecords,
   moveLeaders,
-  type Stage,
-  untilCaughtUp,
-  verify,
+  type TourStage,
+  verifyRecords,
+  waitUntilCaughtUp,
 } from './steps.js';
 
 type WebConsole = { readonly url: string; close(): Promise<void> };
 
-export type Tour = {
+export type TourOptions = {
   /** Aborting `io.signal` ends the tour. */
   readonly io: Io;
   readonly connect: Connect;
@@ -41,187 +41,216 @@ export type Tour = {
   readonly configPath: string;
   /** The directory in which the cluster is bootstrapped. Data of an earlier cluster there is deleted. */
   readonly stateDirectory: string;
-  readonly data: () => DataSet | Promise<DataSet>;
+  readonly loadData: () => DataSet | Promise<DataSet>;
   /**
    * What happens after the tour: `end` stops the cluster, `wait` keeps it until the signal, `stay` leaves it running.
    */
-  readonly afterwards: 'end' | 'wait' | 'stay';
+  readonly afterTour: 'end' | 'wait' | 'stay';
   /** The commands that the tour suggests trying next. */
-  readonly next: readonly string[];
+  readonly suggestedCommands: readonly string[];
   /** Opens the web console, which stays open while the tour waits. */
   readonly openConsole?: (client: RingraftClient, state: LocalState) => Promise<WebConsole>;
   /** Whether to include the network partition step. */
-  readonly hasCut?: boolean;
+  readonly includesPartition?: boolean;
   /** Whether the data is discarded afterwards, so that the cluster may be killed instead of stopped gracefully. */
-  readonly isThrownAway?: boolean;
+  readonly isDisposable?: boolean;
 };
 
-type Printer = {
+type TourPrinter = {
   readonly colors: Colors;
-  say(text: string): void;
-  heading(text: string): void;
+  printLine(text: string): void;
+  printHeading(text: string): void;
   /** Sets what is reported while nothing else is printed. */
-  doing(activity: string | undefined): void;
-  /** Ends these reports for good. A step that was interrupted may still call `doing`. */
+  setActivity(activity: string | undefined): void;
+  /** Ends these reports for good. A step that was interrupted may still call `setActivity`. */
   end(): void;
 };
 
-function printerOf({ out, err, env }: Io): Printer {
+function printerOf({ out, err, env }: Io): TourPrinter {
   const colors = colorsFor(out, env);
-  const heartbeat = new Heartbeat(systemClock, (line) => err.write(line));
-  const say = (text: string): void => {
+  const activityReporter = new ActivityReporter(systemClock, (line) => err.write(line));
+  const printLine = (text: string): void => {
     out.write(`${text}\n`);
-    heartbeat.recordOutput();
+    activityReporter.recordOutput();
   };
-  const doing: Printer['doing'] = (activity) => heartbeat.setActivity(activity);
-  return { colors, say, heading: (text) => say(`\n${colors.bold(text)}`), doing, end: () => heartbeat.stop() };
+  const setActivity: TourPrinter['setActivity'] = (activity) => activityReporter.setActivity(activity);
+  return {
+    colors,
+    printLine,
+    printHeading: (text) => printLine(`\n${colors.bold(text)}`),
+    setActivity,
+    end: () => activityReporter.stop(),
+  };
 }
 
-async function begin({ io, configPath, stateDirectory, connect }: Tour, { say }: Printer): Promise<LocalState> {
-  const started = performance.now();
+async function startCluster(
+  { io, configPath, stateDirectory, connect }: TourOptions,
+  { printLine }: TourPrinter,
+): Promise<LocalState> {
+  const startedMs = performance.now();
   const state = await startLocalCluster({ configPath, stateDirectory, port: 0, fresh: true }, process.env);
   if (io.signal.aborted) return state;
-  await untilReady(stateDirectory, state, connect);
-  const seconds = ((performance.now() - started) / 1000).toFixed(1);
+  await waitUntilReady(stateDirectory, state, connect);
+  const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
   const ids = state.nodes.map(({ id }) => id).join(', ');
-  say(`  nats-server at ${serverText(state)}, nodes ${ids}, every shard has a leader (${seconds} s)`);
+  printLine(`  nats-server at ${serverText(state)}, nodes ${ids}, every shard has a leader (${seconds} s)`);
   return state;
 }
 
-async function showSome({ client }: Stage, { bucket, records, samples }: DataSet, { say }: Printer): Promise<void> {
-  const known = new Set(records.map(({ key }) => key));
-  const shown = samples.filter((key) => known.has(key));
-  for (const key of shown.length > 0 ? shown : records.slice(0, 3).map((record) => record.key)) {
-    const found = await client.get(bucket, key);
-    if (found === undefined) throw new CheckFailed(`${key} is missing`);
-    say(`  ${key} = ${found.value.toString()}  (revision ${found.revision}, ${found.consistency})`);
+async function showSamples(
+  { client }: TourStage,
+  { bucket, records, sampleKeys }: DataSet,
+  { printLine }: TourPrinter,
+): Promise<void> {
+  const storedKeys = new Set(records.map(({ key }) => key));
+  const exampleKeys = sampleKeys.filter((key) => storedKeys.has(key));
+  for (const key of exampleKeys.length > 0 ? exampleKeys : records.slice(0, 3).map((record) => record.key)) {
+    const entry = await client.get(bucket, key);
+    if (entry === undefined) throw new CheckFailed(`${key} is missing`);
+    printLine(`  ${key} = ${entry.value.toString()}  (revision ${entry.revision}, ${entry.consistency})`);
   }
 }
 
-async function showFailover(stage: Stage, { say, doing }: Printer): Promise<string> {
-  doing('waiting for a new leader');
-  const { shard, killed, successor, awayMs, writes } = await killLeader(stage, 0);
-  const away = `${Math.round(awayMs)} ms`;
-  say(`  shard ${shard}: ${killed} killed, ${successor} leads now`);
-  say(`  writes paused for ${away}; none failed, none was lost (${formatCount(writes)} written)`);
-  doing(`waiting for ${killed} to restart and catch up`);
-  const caughtUp = await untilCaughtUp(stage, killed);
-  say(`  ${killed} is back and has caught up (${caughtUp.toFixed(1)} s)`);
-  return away;
+async function showFailover(stage: TourStage, { printLine, setActivity }: TourPrinter): Promise<string> {
+  setActivity('waiting for a new leader');
+  const { shard, killedNode, successor, outageMs, writes } = await killLeader(stage, 0);
+  const outageText = `${Math.round(outageMs)} ms`;
+  printLine(`  shard ${shard}: ${killedNode} killed, ${successor} leads now`);
+  printLine(`  writes paused for ${outageText}; none failed, none was lost (${formatCount(writes)} written)`);
+  setActivity(`waiting for ${killedNode} to restart and catch up`);
+  const catchUpSeconds = await waitUntilCaughtUp(stage, killedNode);
+  printLine(`  ${killedNode} is back and has caught up (${catchUpSeconds.toFixed(1)} s)`);
+  return outageText;
 }
 
 /** Runs and checks the steps on the main cluster. Returns the rows for the summary. */
-async function show(stage: Stage, data: DataSet, printer: Printer): Promise<string[][]> {
-  const { say, heading, doing } = printer;
+async function runSteps(stage: TourStage, data: DataSet, printer: TourPrinter): Promise<string[][]> {
+  const { printLine, printHeading, setActivity } = printer;
   // A terminal shows a progress bar, which other lines would break up.
-  const hasBar = stage.io.err.isTTY === true;
-  const { bucket, what, title, records } = data;
+  const hasProgressBar = stage.io.err.isTTY === true;
+  const { bucket, pluralNoun, title, records } = data;
   const { map } = await stage.client.map();
-  heading(`2. Load ${title}`);
-  doing(hasBar ? undefined : `loading ${what}`);
-  const loaded = await load(stage, data);
+  printHeading(`2. Load ${title}`);
+  setActivity(hasProgressBar ? undefined : `loading ${pluralNoun}`);
+  const loaded = await loadRecords(stage, data);
   const loadRate = `${formatCount(loaded.count / loaded.seconds)}/s`;
-  const loadedIn = `${formatCount(loaded.count)} ${what} in ${loaded.seconds.toFixed(1)} s`;
-  say(`  ${loadedIn} (${loadRate}), each synced to disk on a majority of replicas`);
+  const loadSummary = `${formatCount(loaded.count)} ${pluralNoun} in ${loaded.seconds.toFixed(1)} s`;
+  printLine(`  ${loadSummary} (${loadRate}), each synced to disk on a majority of replicas`);
 
-  heading('3. Read some back');
-  doing('reading');
-  await showSome(stage, data, printer);
+  printHeading('3. Read some back');
+  setActivity('reading');
+  await showSamples(stage, data, printer);
 
-  heading('4. Compare and swap');
-  doing('writing');
+  printHeading('4. Compare and swap');
+  setActivity('writing');
   const record = records[0];
   if (record === undefined) throw new CheckFailed('the data set is empty');
   const cas = await compareAndSwap(stage, bucket, record);
-  say(`  ${record.key}: swapped, now revision ${cas.revision}`);
-  say(`  a second swap with the old revision fails with CONFLICT, because the key has revision ${cas.refusedAt}`);
+  printLine(`  ${record.key}: swapped, now revision ${cas.revision}`);
+  printLine(
+    `  a second swap with the old revision fails with CONFLICT, because the key has revision ${cas.conflictRevision}`,
+  );
 
-  heading('5. Kill a leader with SIGKILL while writing');
-  const away = await showFailover(stage, printer);
+  printHeading('5. Kill a leader with SIGKILL while writing');
+  const outageText = await showFailover(stage, printer);
 
-  heading('6. Read every record back');
-  doing('moving leaders');
-  const packedBy = leadingNodeOf(map) === undefined ? undefined : map.settings.leaders;
-  if (packedBy !== undefined)
-    say(`  one node led every shard; with leaders=spread, ${(await moveLeaders(stage, 'spread')).join(', ')} lead`);
-  doing(hasBar ? undefined : `checking ${what}`);
-  const verified = await verify(stage, data);
-  doing('moving leaders');
+  printHeading('6. Read every record back');
+  setActivity('moving leaders');
+  const packedSetting = leadingNodeOf(map) === undefined ? undefined : map.settings.leaders;
+  if (packedSetting !== undefined)
+    printLine(
+      `  one node led every shard; with leaders=spread, ${(await moveLeaders(stage, 'spread')).join(', ')} lead`,
+    );
+  setActivity(hasProgressBar ? undefined : `checking ${pluralNoun}`);
+  const verified = await verifyRecords(stage, data);
+  setActivity('moving leaders');
   const readRate = `${formatCount(verified.count / verified.seconds)}/s`;
-  say(`  ${formatCount(verified.count)} of ${formatCount(records.length)} records correct (${readRate}, linearizable)`);
-  if (packedBy !== undefined)
-    say(`  back to leaders=${packedBy}: ${await moveLeaders(stage, packedBy)} leads every shard`);
+  printLine(
+    `  ${formatCount(verified.count)} of ${formatCount(records.length)} records correct (${readRate}, linearizable)`,
+  );
+  if (packedSetting !== undefined)
+    printLine(`  back to leaders=${packedSetting}: ${await moveLeaders(stage, packedSetting)} leads every shard`);
   return [
     ['nodes, shards, replicas', `${map.nodes.length}, ${map.shards.length}, ${map.shards[0]?.replicas.length ?? 0}`],
     ['records stored', `${formatCount(loaded.count)} (${loadRate})`],
     ['records read back correctly', `${formatCount(verified.count)} (${readRate})`],
     ['compare-and-swap', '1 applied, 1 refused'],
-    ['pause of writes after SIGKILL of a leader', away],
+    ['pause of writes after SIGKILL of a leader', outageText],
     ['acknowledged writes lost', '0'],
   ];
 }
 
 function reportFailure(error: unknown, { err }: Io): void {
-  const what = error instanceof CheckFailed ? 'check failed' : isRingraftError(error) ? error.code : 'unexpected';
-  err.write(`\n${what}: ${messageOf(error)}\n`);
-  if (what === 'unexpected' && error instanceof Error) err.write(`${error.stack}\n`);
+  const errorKind = error instanceof CheckFailed ? 'check failed' : isRingraftError(error) ? error.code : 'unexpected';
+  err.write(`\n${errorKind}: ${messageOf(error)}\n`);
+  if (errorKind === 'unexpected' && error instanceof Error) err.write(`${error.stack}\n`);
 }
 
 /** Resolves with the exit code: 0 if all checks passed, 1 if one failed, 130 if interrupted. */
-export async function runTour(tour: Tour): Promise<number> {
-  const { io, connect, stateDirectory, afterwards, next, hasCut = false, isThrownAway = false } = tour;
+export async function runTour(tour: TourOptions): Promise<number> {
+  const {
+    io,
+    connect,
+    stateDirectory,
+    afterTour,
+    suggestedCommands,
+    includesPartition = false,
+    isDisposable = false,
+  } = tour;
   const printer = printerOf(io);
-  const { say, heading, doing, colors } = printer;
+  const { printLine, printHeading, setActivity, colors } = printer;
   const aborted = new Promise<never>((_, reject) => {
-    const end = (): void => reject(new Error('interrupted'));
-    if (io.signal.aborted) end();
-    io.signal.addEventListener('abort', end, { once: true });
+    const onAbort = (): void => reject(new Error('interrupted'));
+    if (io.signal.aborted) onAbort();
+    io.signal.addEventListener('abort', onAbort, { once: true });
   });
   aborted.catch(() => {});
   let client: RingraftClient | undefined;
   let webConsole: WebConsole | undefined;
-  let isLeft = false;
+  let keepsRunning = false;
   try {
-    say(colors.bold('Ringraft: a strongly consistent, sharded key-value store over NATS'));
-    heading('1. Start a cluster on this machine');
-    doing('starting the cluster');
-    const state = await Promise.race([begin(tour, printer), aborted]);
+    printLine(colors.bold('Ringraft: a strongly consistent, sharded key-value store over NATS'));
+    printHeading('1. Start a cluster on this machine');
+    setActivity('starting the cluster');
+    const state = await Promise.race([startCluster(tour, printer), aborted]);
     client = await connect(state, 10_000);
-    doing('preparing the data');
-    const data = await tour.data();
-    const shown = await Promise.race([show({ client, io, stateDirectory }, data, printer), aborted]);
-    if (hasCut) heading('7. Partition a cluster, and write on both sides');
-    doing('running the partition test');
-    // `showPartition` is not raced against the interrupt, because it must stop its own cluster before it rejects.
-    const cut = hasCut ? await showPartition({ ...tour, say, interrupted: aborted }) : [];
-    doing(undefined);
-    heading('Summary');
-    io.out.write(table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...shown, ...cut], colors));
-    if (afterwards === 'end') return exitCodes.ok;
-    heading(
-      `The cluster keeps running. ${afterwards === 'wait' ? 'In another terminal, in this directory:' : 'Try these commands:'}`,
+    setActivity('preparing the data');
+    const data = await tour.loadData();
+    const exampleKeys = await Promise.race([runSteps({ client, io, stateDirectory }, data, printer), aborted]);
+    if (includesPartition) printHeading('7. Partition a cluster, and write on both sides');
+    setActivity('running the partition test');
+    // `runPartitionDemo` is not raced against the interrupt, because it must stop its own cluster before it rejects.
+    const partitionRows = includesPartition ? await runPartitionDemo({ ...tour, printLine, interrupted: aborted }) : [];
+    setActivity(undefined);
+    printHeading('Summary');
+    io.out.write(
+      table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...exampleKeys, ...partitionRows], colors),
     );
-    say(next.map((line) => `  ${line}`).join('\n'));
-    isLeft = afterwards === 'stay';
-    if (isLeft) return exitCodes.ok;
+    if (afterTour === 'end') return exitCodes.ok;
+    printHeading(
+      `The cluster keeps running. ${afterTour === 'wait' ? 'In another terminal, in this directory:' : 'Try these commands:'}`,
+    );
+    printLine(suggestedCommands.map((line) => `  ${line}`).join('\n'));
+    keepsRunning = afterTour === 'stay';
+    if (keepsRunning) return exitCodes.ok;
     webConsole = await tour.openConsole?.(client, state);
-    if (webConsole !== undefined) say(`\nThe web console: ${webConsole.url}`);
-    say('\nPress Ctrl-C to stop the cluster.');
+    if (webConsole !== undefined) printLine(`\nThe web console: ${webConsole.url}`);
+    printLine('\nPress Ctrl-C to stop the cluster.');
     await aborted;
     return exitCodes.ok;
   } catch (error) {
     if (io.signal.aborted) {
       io.err.write('\nstopping ...\n');
-      return afterwards === 'wait' ? exitCodes.ok : exitCodes.interrupted;
+      return afterTour === 'wait' ? exitCodes.ok : exitCodes.interrupted;
     }
     reportFailure(error, io);
     return exitCodes.error;
   } finally {
-    doing('stopping the cluster');
+    setActivity('stopping the cluster');
     try {
       await webConsole?.close().catch(() => {});
       await client?.close().catch(() => {});
-      if (!isLeft) await (isThrownAway ? killLocalCluster : stopLocalCluster)(stateDirectory);
+      if (!keepsRunning) await (isDisposable ? killLocalCluster : stopLocalCluster)(stateDirectory);
     } finally {
       printer.end();
     }

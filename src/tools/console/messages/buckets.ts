@@ -1,7 +1,7 @@
 /** The JSON messages that describe a bucket's settings, indexes, size and leases. */
 import type { BucketSettingName } from '../../../protocol/wire/index.js';
 
-export type ShownSetting = {
+export type SettingView = {
   readonly name: BucketSettingName;
   /** The name of kvctl's option. */
   readonly label: string;
@@ -12,7 +12,7 @@ export type ShownSetting = {
   readonly choices: readonly string[] | null;
 };
 
-export type ShownIndex = {
+export type IndexView = {
   readonly name: string;
   readonly on: string;
   /** The progress from 0 to 1 on the slowest node, or null if no node reports it. */
@@ -21,9 +21,9 @@ export type ShownIndex = {
   readonly unique?: boolean;
 };
 
-export type BucketDetail = { readonly settings: readonly ShownSetting[]; readonly indexes: readonly ShownIndex[] };
+export type BucketDetail = { readonly settings: readonly SettingView[]; readonly indexes: readonly IndexView[] };
 
-export type ShownSize = {
+export type BucketSizeView = {
   readonly keys: number;
   /** The size of keys, values and versions in one replica. Null if a node is too old to report it. */
   readonly bytes: number | null;
@@ -33,7 +33,7 @@ export type ShownSize = {
   readonly problem?: string;
 };
 
-export type ShownLease = {
+export type LeaseView = {
   /** The lease's name, encoded like `KeyRow.id`. */
   readonly id: string;
   readonly name: string;
@@ -43,11 +43,11 @@ export type ShownLease = {
   readonly keyCount: number;
 };
 
-export type ShownLock = {
+export type LockView = {
   readonly name: string;
   readonly kind: 'lock' | 'semaphore' | 'election';
   /** The first clients in the queue. `lease` is null for a client that joined after the leases were listed. */
-  readonly queue: readonly { readonly ticket: number; readonly isHolder: boolean; readonly lease: ShownLease | null }[];
+  readonly queue: readonly { readonly ticket: number; readonly isHolder: boolean; readonly lease: LeaseView | null }[];
   readonly holders: number;
   readonly waiters: number;
   /** The start of the value that the leader of an election has published. */
@@ -55,9 +55,9 @@ export type ShownLock = {
 };
 
 export type LeaseList = {
-  readonly locks: readonly ShownLock[];
+  readonly locks: readonly LockView[];
   /** The leases that do not belong to a lock. */
-  readonly leases: readonly ShownLease[];
+  readonly leases: readonly LeaseView[];
   /** The numbers of matching locks and other leases, of which the lists have the first. */
   readonly lockCount: number;
   readonly leaseCount: number;

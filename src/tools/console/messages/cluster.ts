@@ -1,7 +1,7 @@
 /** The JSON messages with which the console describes the cluster to its pages. */
 import type { BucketSummary } from './keys.js';
 
-export type Finding = { readonly severity: 'problem' | 'warning' | 'notice'; readonly text: string };
+export type FindingSummary = { readonly severity: 'problem' | 'warning' | 'notice'; readonly text: string };
 
 export type NodeSummary = {
   readonly id: string;
@@ -78,7 +78,7 @@ export type ClusterSummary = {
   readonly health: 'healthy' | 'degraded' | 'down';
   /** The verdict in words, as in `kvctl status`. */
   readonly sentence: string;
-  readonly findings: readonly Finding[];
+  readonly findings: readonly FindingSummary[];
   readonly nodes: readonly NodeSummary[];
   readonly shards: readonly ShardSummary[];
   readonly buckets: readonly BucketSummary[];
@@ -90,7 +90,7 @@ export type ClusterSummary = {
 };
 
 /** One data point of the charts. */
-export type Sample = {
+export type ChartSample = {
   readonly atMs: number;
   /** Reads and writes per second, summed over all nodes. Null if unknown. */
   readonly reads: number | null;
@@ -104,7 +104,7 @@ export type Sample = {
 };
 
 /** The result of one poll. `failure` is the reason why the poll failed. */
-export type PollResult = { readonly sample: Sample } & (
+export type PollResult = { readonly sample: ChartSample } & (
   | { readonly cluster: ClusterSummary; readonly failure?: never }
   | { readonly cluster?: never; readonly failure: string }
 );

@@ -57,7 +57,7 @@ export type TreeEntry = KeyFolder | { readonly type: 'key'; readonly id: string;
 export type TreePage = { readonly entries: readonly TreeEntry[]; readonly next: string | null };
 
 /** One page of search results. It may be empty although more results follow. */
-export type FoundPage = {
+export type SearchResultPage = {
   readonly rows: readonly KeyRow[];
   /** The `after` of the next page, or null at the end. */
   readonly next: string | null;
@@ -65,7 +65,7 @@ export type FoundPage = {
   readonly searched?: { readonly keys: number; readonly until: string };
 };
 
-export type ShownValue = {
+export type DisplayValue = {
   readonly type: 'text' | 'json' | 'bytes';
   /** The text itself, or base64 if `type` is `bytes`. */
   readonly data: string;
@@ -75,7 +75,7 @@ export type ShownValue = {
 };
 
 export type KeyValue = KeyRow & {
-  readonly shown: readonly ShownValue[];
+  readonly shown: readonly DisplayValue[];
   /**
    * The causal context of a read from a leaderless bucket. A write with this context replaces the values that were
    * read.
@@ -84,17 +84,17 @@ export type KeyValue = KeyRow & {
 };
 
 /** One entry in the history of a key. */
-export type KeyVersion = Pick<KeyRow, 'revision' | 'bytes' | 'preview'> & {
+export type KeyVersionRow = Pick<KeyRow, 'revision' | 'bytes' | 'preview'> & {
   readonly op: 'put' | 'del' | 'expire';
   /** Null if unknown. */
   readonly writtenAtMs: number | null;
 };
 
 /** `row` is the key's new state, or null if the key was deleted. */
-export type KeyChange = { readonly id: string; readonly row: KeyRow | null };
+export type KeyRowChange = { readonly id: string; readonly row: KeyRow | null };
 
-export type KeyChanges = {
-  readonly changes: readonly KeyChange[];
+export type KeyRowChanges = {
+  readonly changes: readonly KeyRowChange[];
   /** Whether all existing keys have been sent. Later messages carry live changes. */
   readonly isCaughtUp: boolean;
   /** Whether the watch has restarted and sends all keys again. The page must discard what it received before. */

@@ -19,8 +19,8 @@ export type RequestDescription = {
   readonly alternatives?: readonly OptionDescription[];
 };
 
-const textThat = (is: string, accepts: (text: string) => boolean): OptionKind<string> =>
-  optionKind(is, (value) => typeof value === 'string' && accepts(value));
+const textKind = (description: string, accepts: (text: string) => boolean): OptionKind<string> =>
+  optionKind(description, (value) => typeof value === 'string' && accepts(value));
 
 /** Node's decoders skip invalid characters, so validate by decoding and encoding again. */
 const isEncoded = (text: string, encoding: 'base64' | 'base64url'): boolean => {
@@ -29,13 +29,13 @@ const isEncoded = (text: string, encoding: 'base64' | 'base64url'): boolean => {
 };
 
 /** A lone surrogate would be stored as U+FFFD. */
-const text = textThat('well-formed text', (value) => !/\p{Surrogate}/u.test(value));
-const name = textThat('non-empty text', (value) => value !== '' && text.accepts(value));
-const base64 = textThat('base64', (value) => isEncoded(value, 'base64'));
+const text = textKind('well-formed text', (value) => !/\p{Surrogate}/u.test(value));
+const name = textKind('non-empty text', (value) => value !== '' && text.accepts(value));
+const base64 = textKind('base64', (value) => isEncoded(value, 'base64'));
 /** The bytes of a key, encoded like `KeyRow.id`. */
-const keyId = textThat('a key in base64url', (value) => value !== '' && isEncoded(value, 'base64url'));
-const digits = textThat('a non-negative integer', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
-const separators = textThat('one or more of the characters / . :', (value) => /^[/.:]+$/.test(value));
+const keyIdKind = textKind('a key in base64url', (value) => value !== '' && isEncoded(value, 'base64url'));
+const digitsKind = textKind('a non-negative integer', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
+const separators = textKind('one or more of the characters / . :', (value) => /^[/.:]+$/.test(value));
 const integer = optionKind<number>('an integer', Number.isSafeInteger);
 const count = optionKind<number>('a non-negative integer', (value) => integer.accepts(value) && Number(value) >= 0);
 
@@ -43,41 +43,41 @@ const count = optionKind<number>('a non-negative integer', (value) => integer.ac
 const nullable = <Value>(kind: OptionKind<Value>): OptionKind<Value | null> => orNull(kind);
 
 const bucket = { bucket: name };
-const storedKey = { ...bucket, key: keyId };
+const storedKeyFields = { ...bucket, key: keyIdKind };
 
 /** GET requests, by path. Their fields are query parameters, so all are text. */
 export const queryDescriptions = {
-  keys: { required: bucket, optional: { prefix: text, after: keyId } },
+  keys: { required: bucket, optional: { prefix: text, after: keyIdKind } },
   /** The root has a `prefix`, and the other levels a `folder`. */
-  tree: { required: bucket, optional: { prefix: text, folder: keyId, from: keyId, separators } },
-  search: { required: { ...bucket, text: name }, optional: { in: oneOf(['keys', 'values']), after: keyId } },
+  tree: { required: bucket, optional: { prefix: text, folder: keyIdKind, from: keyIdKind, separators } },
+  search: { required: { ...bucket, text: name }, optional: { in: oneOf(['keys', 'values']), after: keyIdKind } },
   /** `where` is a condition of `kvctl find` without the name of the index. */
-  find: { required: { ...bucket, index: name }, optional: { where: text, after: keyId } },
-  value: { required: storedKey, optional: { revision: digits } },
+  find: { required: { ...bucket, index: name }, optional: { where: text, after: keyIdKind } },
+  value: { required: storedKeyFields, optional: { revision: digitsKind } },
   /** `value` is the index of a sibling. */
-  file: { required: storedKey, optional: { revision: digits, value: digits } },
-  versions: { required: storedKey },
+  file: { required: storedKeyFields, optional: { revision: digitsKind, value: digitsKind } },
+  versions: { required: storedKeyFields },
   bucket: { required: bucket },
   size: { required: bucket, optional: { all: oneOf(['yes']) } },
   /** `text` selects the leases whose names contain it. */
   leases: { required: bucket, optional: { text } },
-  lease: { required: { ...bucket, lease: keyId } },
+  lease: { required: { ...bucket, lease: keyIdKind } },
   mirrors: {},
   slow: {},
   looks: {},
   /** `until` is the last key that the page shows, if more keys follow it. */
-  changes: { required: bucket, optional: { prefix: text, until: keyId } },
+  changes: { required: bucket, optional: { prefix: text, until: keyIdKind } },
 } as const satisfies Record<string, RequestDescription>;
 
 /** An existing key is sent as `key`. A new key is sent as `name`, as the user typed it. */
-const anyKey = { key: keyId, name };
+const keyAlternatives = { key: keyIdKind, name };
 /**
  * The version that the page showed. `revision` is 0 if the key did not exist, or if the bucket is leaderless and uses
  * `context` instead.
  */
-const shown = { revision: count, context: nullable(text) };
+const expectedVersion = { revision: count, context: nullable(text) };
 /** `ttl` is a duration such as `90s`. A blank one counts as absent. */
-const expiry = { ttl: text, expiresAtMs: nullable(count) };
+const expiryFields = { ttl: text, expiresAtMs: nullable(count) };
 /** The name of the thing to remove, typed by the user as confirmation. */
 const typed = { typed: text };
 const node = { node: name };
@@ -90,10 +90,18 @@ const settings = Object.fromEntries(bucketSettingList.map((setting) => [setting.
 >;
 
 /** POST requests, by path. Their fields are a JSON object. */
-export const orderDescriptions = {
-  put: { required: bucket, optional: { ...shown, ...expiry }, alternatives: [anyKey, { text, base64 }] },
-  'put-back': { required: { ...bucket, from: count }, optional: { ...shown, ...expiry }, alternatives: [anyKey] },
-  delete: { required: { ...bucket, ...typed }, optional: shown, alternatives: [anyKey] },
+export const commandDescriptions = {
+  put: {
+    required: bucket,
+    optional: { ...expectedVersion, ...expiryFields },
+    alternatives: [keyAlternatives, { text, base64 }],
+  },
+  'put-back': {
+    required: { ...bucket, from: count },
+    optional: { ...expectedVersion, ...expiryFields },
+    alternatives: [keyAlternatives],
+  },
+  delete: { required: { ...bucket, ...typed }, optional: expectedVersion, alternatives: [keyAlternatives] },
   lead: { required: { shard: count, to: name } },
   drain: { required: { ...node, ...typed } },
   recommission: { required: node },
@@ -107,7 +115,7 @@ export const orderDescriptions = {
   'create-index': { required: { ...bucket, index: name, on: name }, optional: { unique: optionKinds.flag } },
   'drop-index': { required: { ...bucket, index: name, ...typed } },
   /** `revision` is that of the grant, so that a newer lease of the same name is not revoked. */
-  revoke: { required: { ...bucket, lease: keyId, revision: count, ...typed } },
+  revoke: { required: { ...bucket, lease: keyIdKind, revision: count, ...typed } },
 } as const satisfies Record<string, RequestDescription>;
 
 /**
@@ -117,8 +125,8 @@ export const orderDescriptions = {
 const field = { field: name };
 const member = { member: text, memberBase64: base64 };
 
-/** The variants of the POST request `merge`, by its field `op`. Each also has the fields of `mergeTarget`. */
-export const mergeDescriptions = {
+/** The variants of the POST request `merge`, by its field `op`. Each also has the fields of `crdtTarget`. */
+export const crdtDescriptions = {
   incr: { optional: { ...field, by: integer } },
   add: { optional: field, alternatives: [member] },
   remove: { optional: field, alternatives: [member] },
@@ -128,11 +136,11 @@ export const mergeDescriptions = {
   disable: { optional: field },
 } as const satisfies Record<string, RequestDescription>;
 
-type MergeOp = keyof typeof mergeDescriptions;
+type CrdtOperation = keyof typeof crdtDescriptions;
 
-export const mergeTarget = {
-  required: { ...bucket, op: oneOf(Object.keys(mergeDescriptions) as MergeOp[]) },
-  alternatives: [anyKey],
+export const crdtTarget = {
+  required: { ...bucket, op: oneOf(Object.keys(crdtDescriptions) as CrdtOperation[]) },
+  alternatives: [keyAlternatives],
 } as const satisfies RequestDescription;
 
 type AllOf<Group> = Required<ExactOptionsOf<Group>>;
@@ -153,10 +161,10 @@ export type Queries = {
   readonly [Path in keyof typeof queryDescriptions]: FieldsOf<(typeof queryDescriptions)[Path]>;
 };
 
-export type MergeChange = {
-  [Op in MergeOp]: { readonly op: Op } & FieldsOf<(typeof mergeDescriptions)[Op]>;
-}[MergeOp];
+export type CrdtChange = {
+  [Op in CrdtOperation]: { readonly op: Op } & FieldsOf<(typeof crdtDescriptions)[Op]>;
+}[CrdtOperation];
 
 export type AdminCommands = {
-  readonly [Path in keyof typeof orderDescriptions]: FieldsOf<(typeof orderDescriptions)[Path]>;
-} & { readonly merge: FieldsOf<typeof mergeTarget> & MergeChange };
+  readonly [Path in keyof typeof commandDescriptions]: FieldsOf<(typeof commandDescriptions)[Path]>;
+} & { readonly merge: FieldsOf<typeof crdtTarget> & CrdtChange };

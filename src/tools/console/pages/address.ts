@@ -1,24 +1,24 @@
 /** Hash routing. The current view is kept in the URL fragment, so that the browser's history and reload work. */
 import { useEffect, useState } from 'preact/hooks';
 
-export type Address = { readonly view: string; readonly query: URLSearchParams };
+export type PageAddress = { readonly view: string; readonly query: URLSearchParams };
 
-function current(): Address {
+function currentAddress(): PageAddress {
   const [view = '', query] = location.hash.slice(1).split('?', 2);
   return { view, query: new URLSearchParams(query) };
 }
 
 export function addressOf(view: string, fields: Readonly<Record<string, string | undefined>> = {}): string {
-  const given = Object.entries(fields).filter((field): field is [string, string] => (field[1] ?? '') !== '');
-  return given.length === 0 ? `#${view}` : `#${view}?${new URLSearchParams(given)}`;
+  const presentFields = Object.entries(fields).filter((field): field is [string, string] => (field[1] ?? '') !== '');
+  return presentFields.length === 0 ? `#${view}` : `#${view}?${new URLSearchParams(presentFields)}`;
 }
 
-export function useAddress(): Address {
-  const [address, setAddress] = useState(current);
+export function useAddress(): PageAddress {
+  const [address, setAddress] = useState(currentAddress);
   useEffect(() => {
-    const look = (): void => setAddress(current());
-    addEventListener('hashchange', look);
-    return () => removeEventListener('hashchange', look);
+    const onHashChange = (): void => setAddress(currentAddress());
+    addEventListener('hashchange', onHashChange);
+    return () => removeEventListener('hashchange', onHashChange);
   }, []);
   return address;
 }

@@ -1,66 +1,70 @@
 /** Hooks that read from the console's server. They repeat a failed read, so that a view recovers from an outage. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Queries } from '../messages/requests.js';
-import { ask, pause, type Responses, untilAnswered } from './http-client.js';
+import { pause, type Responses, retryRead, sendQuery } from './http-client.js';
 
 /** Calls `action` when `value` changes, but not at first. */
 export function useOnChange(value: unknown, action: () => void): void {
-  const last = useRef(value);
+  const lastValue = useRef(value);
   useEffect(() => {
-    if (last.current !== value) action();
-    last.current = value;
+    if (lastValue.current !== value) action();
+    lastValue.current = value;
   }, [value]);
 }
 
-export type Answered<Answer> = {
+export type QueryState<Result> = {
   /** The last response. It is outdated if there is also a `failure`. */
-  readonly answer?: Answer | undefined;
+  readonly response?: Result | undefined;
   readonly failure?: string;
   readonly reload: () => void;
 };
 
 /** Reads once, and again after the milliseconds that `refreshMs` returns for the response, if any. */
-export function useAnswer<Path extends keyof Responses>(
+export function useQuery<Path extends keyof Responses>(
   path: Path,
   fields: Queries[Path],
-  refreshMs: (answer: Responses[Path]) => number | undefined = () => undefined,
-): Answered<Responses[Path]> {
-  const request = JSON.stringify([path, fields]);
-  const [state, setState] = useState<Omit<Answered<Responses[Path]>, 'reload'> & { readonly request: string }>({
-    request,
+  refreshMs: (response: Responses[Path]) => number | undefined = () => undefined,
+): QueryState<Responses[Path]> {
+  const requestKey = JSON.stringify([path, fields]);
+  const [state, setState] = useState<Omit<QueryState<Responses[Path]>, 'reload'> & { readonly requestKey: string }>({
+    requestKey,
   });
-  const [reads, setReads] = useState(0);
+  const [reloadCount, setReloadCount] = useState(0);
   useEffect(() => {
-    const control = new AbortController();
-    const { signal } = control;
+    const controller = new AbortController();
+    const { signal } = controller;
     const onFailure = (failure: string): void =>
-      setState((old) => ({ request, answer: old.request === request ? old.answer : undefined, failure }));
+      setState((previous) => ({
+        requestKey,
+        response: previous.requestKey === requestKey ? previous.response : undefined,
+        failure,
+      }));
     const run = async (): Promise<void> => {
       for (;;) {
-        const answer = await untilAnswered(() => ask(path, fields, signal), signal, onFailure);
-        if (answer === undefined) return;
-        setState({ request, answer });
-        const delayMs = refreshMs(answer);
+        const response = await retryRead(() => sendQuery(path, fields, signal), signal, onFailure);
+        if (response === undefined) return;
+        setState({ requestKey, response });
+        const delayMs = refreshMs(response);
         if (delayMs === undefined) return;
         await pause(delayMs, signal);
       }
     };
     void run();
-    return () => control.abort();
-  }, [request, reads]);
-  return { ...(state.request === request && state), reload: () => setReads((count) => count + 1) };
+    return () => controller.abort();
+  }, [requestKey, reloadCount]);
+  return { ...(state.requestKey === requestKey && state), reload: () => setReloadCount((count) => count + 1) };
 }
 
 /** `next` is the position of the next page, or null at the end. */
-type Page<Row> = { readonly rows: readonly Row[]; readonly next: string | null };
+type RowPage<Row> = { readonly rows: readonly Row[]; readonly next: string | null };
 
-type PagesState<Row> = Page<Row> & { readonly isLoading: boolean; readonly failure: string | undefined };
+type PagedListState<Row> = RowPage<Row> & { readonly isLoading: boolean; readonly failure: string | undefined };
 
-export type Pages<Row> = PagesState<Row> & {
+export type PagedList<Row> = PagedListState<Row> & {
   readonly loadMore: () => void;
   /** Reads as many pages again as were loaded. The old rows stay until then. */
   readonly reload: () => void;
-  readonly change: (next: (rows: readonly Row[]) => readonly Row[]) => void;
+  readonly updateRows: (update: (rows: readonly Row[]) => readonly Row[]) => void;
 };
 
 /**
@@ -68,46 +72,57 @@ export type Pages<Row> = PagesState<Row> & {
  * `minRows` rows, but at most `maxPages` of them.
  */
 export function usePages<Row>(
-  read: (position: string | undefined, signal: AbortSignal) => Promise<Page<Row>>,
+  fetchPage: (position: string | undefined, signal: AbortSignal) => Promise<RowPage<Row>>,
   { maxPages = 1, minRows = 1 } = {},
-): Pages<Row> {
-  const [state, setState] = useState<PagesState<Row>>({ rows: [], next: null, isLoading: true, failure: undefined });
-  const control = useRef<AbortController | undefined>(undefined);
-  const loaded = useRef(0);
+): PagedList<Row> {
+  const [state, setState] = useState<PagedListState<Row>>({
+    rows: [],
+    next: null,
+    isLoading: true,
+    failure: undefined,
+  });
+  const controller = useRef<AbortController | undefined>(undefined);
+  const loadedPageCount = useRef(0);
   const load = async (from: string | undefined): Promise<void> => {
-    control.current?.abort();
-    control.current = new AbortController();
-    const { signal } = control.current;
-    const onFailure = (failure: string): void => setState((old) => ({ ...old, isLoading: false, failure }));
-    setState((old) => ({ ...old, isLoading: true }));
-    const [pagesBefore, pagesAgain] = from === undefined ? [0, loaded.current] : [loaded.current, 0];
-    let isFirst = from === undefined;
-    let unshown: readonly Row[] = [];
-    for (let pages = 1, rows = 0, position = from; ; pages++) {
-      const page: Page<Row> | undefined = await untilAnswered(() => read(position, signal), signal, onFailure);
+    controller.current?.abort();
+    controller.current = new AbortController();
+    const { signal } = controller.current;
+    const onFailure = (failure: string): void => setState((previous) => ({ ...previous, isLoading: false, failure }));
+    setState((previous) => ({ ...previous, isLoading: true }));
+    const [pagesBefore, pagesToReload] =
+      from === undefined ? [0, loadedPageCount.current] : [loadedPageCount.current, 0];
+    let isFirstPage = from === undefined;
+    let pendingRows: readonly Row[] = [];
+    for (let pageCount = 1, rows = 0, position = from; ; pageCount++) {
+      const page: RowPage<Row> | undefined = await retryRead(() => fetchPage(position, signal), signal, onFailure);
       if (page === undefined) return;
       const { next } = page;
       position = next ?? undefined;
       rows += page.rows.length;
-      unshown = unshown.concat(page.rows);
-      if (next !== null && pages < pagesAgain) continue;
-      const isLoading = next !== null && pages < maxPages && rows < minRows;
-      const [added, replaces] = [unshown, isFirst];
-      setState((old) => ({ rows: replaces ? added : [...old.rows, ...added], next, isLoading, failure: undefined }));
-      loaded.current = pagesBefore + pages;
+      pendingRows = pendingRows.concat(page.rows);
+      if (next !== null && pageCount < pagesToReload) continue;
+      const isLoading = next !== null && pageCount < maxPages && rows < minRows;
+      const [addedRows, shouldReplace] = [pendingRows, isFirstPage];
+      setState((previous) => ({
+        rows: shouldReplace ? addedRows : [...previous.rows, ...addedRows],
+        next,
+        isLoading,
+        failure: undefined,
+      }));
+      loadedPageCount.current = pagesBefore + pageCount;
       if (!isLoading) return;
-      isFirst = false;
-      unshown = [];
+      isFirstPage = false;
+      pendingRows = [];
     }
   };
   useEffect(() => {
     void load(undefined);
-    return () => control.current?.abort();
+    return () => controller.current?.abort();
   }, []);
   return {
     ...state,
     loadMore: () => void load(state.next ?? undefined),
     reload: () => void load(undefined),
-    change: (next) => setState((old) => ({ ...old, rows: next(old.rows) })),
+    updateRows: (update) => setState((previous) => ({ ...previous, rows: update(previous.rows) })),
   };
 }

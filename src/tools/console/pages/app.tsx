@@ -1,13 +1,13 @@
 /** The frame around all views: the cluster's name, its health indicator and the navigation. */
 import { useEffect, useRef } from 'preact/hooks';
-import { type Address, addressOf, useAddress } from './address.js';
+import { addressOf, type PageAddress, useAddress } from './address.js';
 import { BucketsView } from './buckets-view.js';
 import { ClusterView } from './cluster-view.js';
-import { Health, HealthMark, healthOf } from './health.js';
+import { HealthBadge, HealthBanner, healthOf } from './health.js';
 import { KeysView } from './keys-view.js';
 import { LocksView } from './locks-view.js';
 import { MirrorsView } from './mirrors-view.js';
-import { type Polls, useLooks } from './polls.js';
+import { type PollState, usePolls } from './polls.js';
 import { SlowView } from './slow-view.js';
 
 const views = [
@@ -27,15 +27,15 @@ const dataViews = new Map([
   ['slow', SlowView],
 ]);
 
-function View({ view, query, looks }: Address & { readonly looks: Polls }) {
-  const { cluster } = looks;
-  const Shown = dataViews.get(view);
-  if (cluster === undefined || Shown === undefined) return <ClusterView {...looks} />;
+function CurrentView({ view, query, polls }: PageAddress & { readonly polls: PollState }) {
+  const { cluster } = polls;
+  const DataView = dataViews.get(view);
+  if (cluster === undefined || DataView === undefined) return <ClusterView {...polls} />;
   const { buckets } = cluster;
   return (
     <>
-      <Health looks={looks} isBrief />
-      <Shown buckets={buckets} query={query} />
+      <HealthBanner polls={polls} isBrief />
+      <DataView buckets={buckets} query={query} />
     </>
   );
 }
@@ -44,35 +44,35 @@ function View({ view, query, looks }: Address & { readonly looks: Polls }) {
 const bucketViews: readonly string[] = ['keys', 'locks'];
 
 /** The bucket that was chosen last, while it exists, so that a change of view keeps it. */
-function useLastBucket(query: URLSearchParams, { cluster }: Polls): string | undefined {
-  const last = useRef<string | undefined>(undefined);
-  last.current = query.get('bucket') ?? last.current;
-  return cluster?.buckets.find(({ name }) => name === last.current)?.name;
+function useLastBucket(query: URLSearchParams, { cluster }: PollState): string | undefined {
+  const lastBucket = useRef<string | undefined>(undefined);
+  lastBucket.current = query.get('bucket') ?? lastBucket.current;
+  return cluster?.buckets.find(({ name }) => name === lastBucket.current)?.name;
 }
 
 export function App() {
   const { view, query } = useAddress();
-  const looks = useLooks();
-  const bucket = useLastBucket(query, looks);
-  const name = looks.cluster?.cluster;
-  const state = healthOf(looks);
+  const polls = usePolls();
+  const bucket = useLastBucket(query, polls);
+  const name = polls.cluster?.cluster;
+  const health = healthOf(polls);
   useEffect(() => {
-    document.title = `${state === 'healthy' || state === 'connecting' ? '' : '⚠ '}${name ?? 'Ringraft'}`;
-  }, [name, state]);
+    document.title = `${health === 'healthy' || health === 'connecting' ? '' : '⚠ '}${name ?? 'Ringraft'}`;
+  }, [name, health]);
   return (
     <>
       <header class="frame">
         <a class="name" href={addressOf('')}>
           <img src="icon.svg" alt="" width="24" height="24" />
           <span>{name ?? 'Ringraft'}</span>
-          <HealthMark looks={looks} />
+          <HealthBadge polls={polls} />
         </a>
         <nav>
-          {views.map(({ name: each, title }) => (
+          {views.map(({ name: viewName, title }) => (
             <a
-              key={each}
-              href={addressOf(each, bucketViews.includes(each) ? { bucket } : {})}
-              aria-current={each === view ? 'page' : undefined}
+              key={viewName}
+              href={addressOf(viewName, bucketViews.includes(viewName) ? { bucket } : {})}
+              aria-current={viewName === view ? 'page' : undefined}
             >
               {title}
             </a>
@@ -80,7 +80,7 @@ export function App() {
         </nav>
       </header>
       <main>
-        <View view={view} query={query} looks={looks} />
+        <CurrentView view={view} query={query} polls={polls} />
       </main>
     </>
   );

@@ -2,7 +2,7 @@
 import type { BucketSummary } from '../messages/keys.js';
 
 /** The name in the URL. Without one it is `default`, or else the first bucket. */
-export const chosenName = (buckets: readonly BucketSummary[], query: URLSearchParams): string =>
+export const selectedBucketName = (buckets: readonly BucketSummary[], query: URLSearchParams): string =>
   query.get('bucket') ?? (buckets.find(({ name }) => name === 'default') ?? buckets[0])?.name ?? '';
 
 type Props = {
@@ -11,7 +11,7 @@ type Props = {
   readonly addressOf: (bucket: string) => string;
 };
 
-export function BucketChoice({ buckets, name, addressOf }: Props) {
+export function BucketSelect({ buckets, name, addressOf }: Props) {
   const names = buckets.map((bucket) => bucket.name);
   return (
     <select
@@ -19,9 +19,9 @@ export function BucketChoice({ buckets, name, addressOf }: Props) {
       value={name}
       onChange={({ currentTarget }) => location.assign(addressOf(currentTarget.value))}
     >
-      {(names.includes(name) ? names : [name, ...names]).map((each) => (
-        <option key={each} value={each}>
-          {each}
+      {(names.includes(name) ? names : [name, ...names]).map((bucketName) => (
+        <option key={bucketName} value={bucketName}>
+          {bucketName}
         </option>
       ))}
     </select>

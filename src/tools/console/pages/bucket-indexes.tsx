@@ -1,26 +1,26 @@
 /** A bucket's secondary indexes: their state, and forms to create and drop them. */
 import { useState } from 'preact/hooks';
-import type { ShownIndex } from '../messages/buckets.js';
+import type { IndexView } from '../messages/buckets.js';
 import { addressOf } from './address.js';
-import { messageOf, order } from './http-client.js';
-import { indexMark } from './key-place.js';
-import { Failure, Head } from './notices.js';
-import { TypedConsent } from './typed-consent.js';
+import { messageOf, sendCommand } from './http-client.js';
+import { indexPrefix } from './key-place.js';
+import { Failure, TableHead } from './notices.js';
+import { ConfirmDialog } from './typed-consent.js';
 
 type Props = { readonly bucket: string; readonly onDone: () => void };
 
-function stateText({ built }: ShownIndex): string {
+function stateText({ built }: IndexView): string {
   if (built === null) return 'unknown';
   return built < 1 ? `building, ${Math.floor(100 * built)} %` : 'ready';
 }
 
-function Row({ bucket, index, onDone }: Props & { readonly index: ShownIndex }) {
+function IndexRow({ bucket, index, onDone }: Props & { readonly index: IndexView }) {
   const { name, on, built, unique } = index;
-  const [isAsking, setIsAsking] = useState(false);
+  const [isConfirming, setIsConfirming] = useState(false);
   return (
     <tr>
       <th scope="row">
-        <a href={addressOf('keys', { bucket, by: indexMark + name })}>{name}</a>
+        <a href={addressOf('keys', { bucket, by: indexPrefix + name })}>{name}</a>
       </th>
       <td data-title="Path" class="key">
         {on}
@@ -30,17 +30,17 @@ function Row({ bucket, index, onDone }: Props & { readonly index: ShownIndex }) 
         {stateText(index)}
       </td>
       <td class="orders">
-        <button type="button" class="danger" onClick={() => setIsAsking(true)}>
+        <button type="button" class="danger" onClick={() => setIsConfirming(true)}>
           Drop ...
         </button>
-        {isAsking ? (
-          <TypedConsent
+        {isConfirming ? (
+          <ConfirmDialog
             title="Drop this index?"
             text="The keys stay. Queries that use the index will fail."
             name={name}
-            button="Drop"
-            onConsent={(typed) => order('drop-index', { bucket, index: name, typed }).then(onDone)}
-            onClose={() => setIsAsking(false)}
+            buttonLabel="Drop"
+            onConfirm={(typedName) => sendCommand('drop-index', { bucket, index: name, typed: typedName }).then(onDone)}
+            onClose={() => setIsConfirming(false)}
           />
         ) : null}
       </td>
@@ -48,29 +48,29 @@ function Row({ bucket, index, onDone }: Props & { readonly index: ShownIndex }) 
   );
 }
 
-function NewIndex({ bucket, onDone }: Props) {
-  const blank = { index: '', on: '', unique: false };
-  const [fields, setFields] = useState(blank);
+function NewIndexForm({ bucket, onDone }: Props) {
+  const emptyFields = { index: '', on: '', unique: false };
+  const [fields, setFields] = useState(emptyFields);
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
   const create = async (event: Event): Promise<void> => {
     event.preventDefault();
     setIsBusy(true);
     setFailure(undefined);
-    await order('create-index', { bucket, ...fields }).then(
-      () => setFields(blank),
+    await sendCommand('create-index', { bucket, ...fields }).then(
+      () => setFields(emptyFields),
       (error: unknown) => setFailure(messageOf(error)),
     );
     setIsBusy(false);
     onDone();
   };
-  const input = (field: 'index' | 'on', label: string, placeholder: string) => (
+  const renderInput = (field: 'index' | 'on', label: string, placeholder: string) => (
     <input
       required
       aria-label={label}
       placeholder={placeholder}
       value={fields[field]}
-      onInput={({ currentTarget: { value } }) => setFields((old) => ({ ...old, [field]: value }))}
+      onInput={({ currentTarget: { value } }) => setFields((previous) => ({ ...previous, [field]: value }))}
       autocapitalize="off"
       spellcheck={false}
     />
@@ -78,13 +78,13 @@ function NewIndex({ bucket, onDone }: Props) {
   return (
     <>
       <form class="actions" onSubmit={create}>
-        {input('index', 'Index name', 'New index')}
-        {input('on', 'Index path', '$.email or key:2')}
+        {renderInput('index', 'Index name', 'New index')}
+        {renderInput('on', 'Index path', '$.email or key:2')}
         <label class="line">
           <input
             type="checkbox"
             checked={fields.unique}
-            onChange={({ currentTarget: { checked } }) => setFields((old) => ({ ...old, unique: checked }))}
+            onChange={({ currentTarget: { checked } }) => setFields((previous) => ({ ...previous, unique: checked }))}
           />
           <span>unique</span>
         </label>
@@ -97,7 +97,7 @@ function NewIndex({ bucket, onDone }: Props) {
   );
 }
 
-export function Indexes({ indexes, ...props }: Props & { readonly indexes: readonly ShownIndex[] }) {
+export function Indexes({ indexes, ...props }: Props & { readonly indexes: readonly IndexView[] }) {
   return (
     <section class="card">
       <h2>Indexes</h2>
@@ -105,15 +105,15 @@ export function Indexes({ indexes, ...props }: Props & { readonly indexes: reado
         <p class="quiet">None. An index finds keys by a field of their JSON value, or by a segment of the key.</p>
       ) : (
         <table class="rows">
-          <Head titles={['Index', 'Path', 'Unique', 'State', '']} />
+          <TableHead titles={['Index', 'Path', 'Unique', 'State', '']} />
           <tbody>
             {indexes.map((index) => (
-              <Row key={index.name} index={index} {...props} />
+              <IndexRow key={index.name} index={index} {...props} />
             ))}
           </tbody>
         </table>
       )}
-      <NewIndex {...props} />
+      <NewIndexForm {...props} />
     </section>
   );
 }

@@ -1,10 +1,10 @@
 /** Names the kinds of buckets. */
 import type { BucketSummary } from '../messages/keys.js';
 
-export type Kind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<BucketSummary['merge']>;
+export type ConsoleBucketKind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<BucketSummary['merge']>;
 
 /** The label of each bucket mode. Leaderless buckets have one label per merge kind. */
-export const kinds: Readonly<Record<Kind, string>> = {
+export const bucketKindLabels: Readonly<Record<ConsoleBucketKind, string>> = {
   consistent: 'consistent: reads are never stale',
   available: 'available: reads may be stale',
   siblings: 'leaderless: siblings (keeps concurrent values)',
@@ -15,7 +15,8 @@ export const kinds: Readonly<Record<Kind, string>> = {
   map: 'leaderless: maps',
 };
 
-export const kindText = ({ mode, merge }: BucketSummary): string => kinds[merge ?? (mode as Kind)];
+export const kindText = ({ mode, merge }: BucketSummary): string =>
+  bucketKindLabels[merge ?? (mode as ConsoleBucketKind)];
 
 /** A mirror with leaders accepts writes only from its source. */
 export const isReadOnly = ({ source, merge }: BucketSummary): boolean => source !== null && merge === null;

@@ -1,38 +1,38 @@
 /** The form for a bucket's settings. The server derives its fields from the table of settings. */
 import { useState } from 'preact/hooks';
-import type { ShownSetting } from '../messages/buckets.js';
+import type { SettingView } from '../messages/buckets.js';
 import type { BucketSummary } from '../messages/keys.js';
 import { useOnChange } from './answers.js';
 import { isReadOnly } from './bucket-kinds.js';
-import { isRefusal, messageOf, order } from './http-client.js';
+import { isApiError, messageOf, sendCommand } from './http-client.js';
 import { Failure } from './notices.js';
-import { TypedConsent } from './typed-consent.js';
+import { ConfirmDialog } from './typed-consent.js';
 
 type FieldProps = {
-  readonly setting: ShownSetting;
-  readonly typed: string | undefined;
-  readonly onType: (text: string) => void;
+  readonly setting: SettingView;
+  readonly draft: string | undefined;
+  readonly onEdit: (text: string) => void;
 };
 
-function Field({ setting, typed, onType }: FieldProps) {
+function SettingField({ setting, draft, onEdit }: FieldProps) {
   const { name, label, help, text, choices } = setting;
-  const control = {
+  const controlProps = {
     id: `setting-${name}`,
     'aria-describedby': `help-${name}`,
-    value: typed ?? text,
-    onInput: ({ currentTarget }: { readonly currentTarget: { readonly value: string } }) => onType(currentTarget.value),
+    value: draft ?? text,
+    onInput: ({ currentTarget }: { readonly currentTarget: { readonly value: string } }) => onEdit(currentTarget.value),
   };
   return (
-    <div class={control.value === text ? 'setting' : 'setting changed'}>
-      <label class="key" for={control.id}>
+    <div class={controlProps.value === text ? 'setting' : 'setting changed'}>
+      <label class="key" for={controlProps.id}>
         {label}
       </label>
       {choices === null ? (
-        <input {...control} autocomplete="off" autocapitalize="off" spellcheck={false} />
+        <input {...controlProps} autocomplete="off" autocapitalize="off" spellcheck={false} />
       ) : (
-        <select {...control} disabled={choices.length === 1}>
-          {choices.map((each) => (
-            <option key={each}>{each}</option>
+        <select {...controlProps} disabled={choices.length === 1}>
+          {choices.map((choice) => (
+            <option key={choice}>{choice}</option>
           ))}
         </select>
       )}
@@ -43,27 +43,27 @@ function Field({ setting, typed, onType }: FieldProps) {
 
 type Props = {
   readonly bucket: BucketSummary;
-  readonly settings: readonly ShownSetting[];
+  readonly settings: readonly SettingView[];
   readonly onDone: () => void;
 };
 
-export function Settings({ bucket, settings: polled, onDone }: Props) {
-  const [settings, setSettings] = useState(polled);
-  useOnChange(polled, () => setSettings(polled));
-  const [typed, setTyped] = useState<Readonly<Record<string, string>>>({});
+export function BucketSettingsForm({ bucket, settings: polledSettings, onDone }: Props) {
+  const [settings, setSettings] = useState(polledSettings);
+  useOnChange(polledSettings, () => setSettings(polledSettings));
+  const [drafts, setDrafts] = useState<Readonly<Record<string, string>>>({});
   const [outcome, setOutcome] = useState<{
     readonly failure?: string;
-    readonly loss?: string;
+    readonly dataLossWarning?: string;
     readonly isSaved?: true;
   }>({});
   const [isBusy, setIsBusy] = useState(false);
   // Only the changed settings are sent, so that another administrator's changes to the others stay.
-  const changed = settings.filter(({ name, text }) => (typed[name] ?? text) !== text);
-  const send = async (consent?: string): Promise<void> => {
-    const texts = Object.fromEntries(changed.map(({ name }) => [name, typed[name]]));
-    const saved = await order('configure-bucket', { ...texts, bucket: bucket.name, typed: consent });
+  const changedSettings = settings.filter(({ name, text }) => (drafts[name] ?? text) !== text);
+  const send = async (confirmation?: string): Promise<void> => {
+    const texts = Object.fromEntries(changedSettings.map(({ name }) => [name, drafts[name]]));
+    const saved = await sendCommand('configure-bucket', { ...texts, bucket: bucket.name, typed: confirmation });
     setSettings(saved.settings);
-    setTyped({});
+    setDrafts({});
     setOutcome({ isSaved: true });
     onDone();
   };
@@ -71,13 +71,13 @@ export function Settings({ bucket, settings: polled, onDone }: Props) {
     event.preventDefault();
     setIsBusy(true);
     await send().catch((error: unknown) => {
-      const needsConsent = isRefusal(error, 'BAD_REQUEST') && error.told.fields.field === 'typed';
-      setOutcome(needsConsent ? { loss: error.message } : { failure: messageOf(error) });
+      const needsConfirmation = isApiError(error, 'BAD_REQUEST') && error.told.fields.field === 'typed';
+      setOutcome(needsConfirmation ? { dataLossWarning: error.message } : { failure: messageOf(error) });
     });
     setIsBusy(false);
   };
   const discard = (): void => {
-    setTyped({});
+    setDrafts({});
     setOutcome({});
   };
   return (
@@ -90,32 +90,32 @@ export function Settings({ bucket, settings: polled, onDone }: Props) {
       ) : null}
       <form onSubmit={save}>
         {settings.map((setting) => (
-          <Field
+          <SettingField
             key={setting.name}
             setting={setting}
-            typed={typed[setting.name]}
-            onType={(text) => setTyped((old) => ({ ...old, [setting.name]: text }))}
+            draft={drafts[setting.name]}
+            onEdit={(text) => setDrafts((previous) => ({ ...previous, [setting.name]: text }))}
           />
         ))}
         <Failure text={outcome.failure} />
         <footer class="actions">
-          <button type="submit" class="main" disabled={isBusy || changed.length === 0}>
+          <button type="submit" class="main" disabled={isBusy || changedSettings.length === 0}>
             Save settings
           </button>
-          <button type="button" disabled={changed.length === 0} onClick={discard}>
+          <button type="button" disabled={changedSettings.length === 0} onClick={discard}>
             Discard changes
           </button>
-          {outcome.isSaved && changed.length === 0 ? <output class="state good">Saved</output> : null}
+          {outcome.isSaved && changedSettings.length === 0 ? <output class="state good">Saved</output> : null}
         </footer>
       </form>
-      {outcome.loss === undefined ? null : (
-        <TypedConsent
+      {outcome.dataLossWarning === undefined ? null : (
+        <ConfirmDialog
           title="Apply settings that delete data?"
-          text={outcome.loss}
+          text={outcome.dataLossWarning}
           name={bucket.name}
-          button="Apply"
-          onConsent={send}
-          onClose={() => setOutcome(({ loss: _, ...others }) => others)}
+          buttonLabel="Apply"
+          onConfirm={send}
+          onClose={() => setOutcome(({ dataLossWarning: _, ...rest }) => rest)}
         />
       )}
     </section>

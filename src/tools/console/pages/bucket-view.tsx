@@ -2,11 +2,11 @@
 import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
-import { useAnswer } from './answers.js';
+import { useQuery } from './answers.js';
 import { Indexes } from './bucket-indexes.js';
 import { kindText } from './bucket-kinds.js';
-import { Settings } from './bucket-settings.js';
-import { keysText, recountMs, sizeText } from './bucket-sizes.js';
+import { BucketSettingsForm } from './bucket-settings.js';
+import { keysText, recountDelayMs, sizeText } from './bucket-sizes.js';
 import { Failure } from './notices.js';
 
 const refreshMs = 3000;
@@ -24,29 +24,33 @@ export function BucketTags({ bucket: { isOrdered, source } }: { readonly bucket:
   );
 }
 
-function Size({ bucket }: { readonly bucket: string }) {
-  const [all, setAll] = useState<'yes'>();
-  const measured = useAnswer('size', { bucket, all }, ({ problem }) => (problem === undefined ? undefined : recountMs));
-  const { answer, failure = answer?.problem } = measured;
-  const isCut = answer?.isComplete === false && failure === undefined;
+function BucketSizePanel({ bucket }: { readonly bucket: string }) {
+  const [countAll, setCountAll] = useState<'yes'>();
+  const measurement = useQuery('size', { bucket, all: countAll }, ({ problem }) =>
+    problem === undefined ? undefined : recountDelayMs,
+  );
+  const { response, failure = response?.problem } = measurement;
+  const isIncomplete = response?.isComplete === false && failure === undefined;
   return (
     <>
       <dl class="figures">
         <div>
           <dt>Keys</dt>
-          <dd>{keysText(measured)}</dd>
+          <dd>{keysText(measurement)}</dd>
         </div>
         <div>
           <dt>Size in one replica</dt>
-          <dd>{sizeText(measured)}</dd>
+          <dd>{sizeText(measurement)}</dd>
         </div>
       </dl>
-      {isCut && all === undefined ? (
-        <button type="button" class="link" onClick={() => setAll('yes')}>
+      {isIncomplete && countAll === undefined ? (
+        <button type="button" class="link" onClick={() => setCountAll('yes')}>
           Count all keys
         </button>
       ) : null}
-      {isCut && all !== undefined ? <p class="quiet">Counting timed out, so the count is incomplete.</p> : null}
+      {isIncomplete && countAll !== undefined ? (
+        <p class="quiet">Counting timed out, so the count is incomplete.</p>
+      ) : null}
       <Failure text={failure} />
     </>
   );
@@ -54,7 +58,7 @@ function Size({ bucket }: { readonly bucket: string }) {
 
 export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
   const { name, source, merge } = bucket;
-  const { answer, failure, reload } = useAnswer('bucket', { bucket: name }, () => refreshMs);
+  const { response, failure, reload } = useQuery('bucket', { bucket: name }, () => refreshMs);
   return (
     <>
       <section class="card">
@@ -75,13 +79,15 @@ export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
             </>
           )}
         </p>
-        <Size bucket={name} />
+        <BucketSizePanel bucket={name} />
         <Failure text={failure} />
       </section>
-      {answer === undefined || merge !== null ? null : (
-        <Indexes bucket={name} indexes={answer.indexes} onDone={reload} />
+      {response === undefined || merge !== null ? null : (
+        <Indexes bucket={name} indexes={response.indexes} onDone={reload} />
       )}
-      {answer === undefined ? null : <Settings bucket={bucket} settings={answer.settings} onDone={reload} />}
+      {response === undefined ? null : (
+        <BucketSettingsForm bucket={bucket} settings={response.settings} onDone={reload} />
+      )}
     </>
   );
 }

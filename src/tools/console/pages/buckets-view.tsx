@@ -2,16 +2,22 @@
 import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
-import { type Kind, kinds, kindText } from './bucket-kinds.js';
-import { keysText, type Measured, sizeText, useSizes } from './bucket-sizes.js';
+import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
+import { keysText, type SizeMeasurement, sizeText, useSizes } from './bucket-sizes.js';
 import { BucketTags, BucketView } from './bucket-view.js';
-import { messageOf, order } from './http-client.js';
+import { messageOf, sendCommand } from './http-client.js';
 import { ageText } from './quantities.js';
-import { TypedConsent } from './typed-consent.js';
+import { ConfirmDialog } from './typed-consent.js';
 
-function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly measured: Measured | undefined }) {
+function BucketRow({
+  bucket,
+  measurement,
+}: {
+  readonly bucket: BucketSummary;
+  readonly measurement: SizeMeasurement | undefined;
+}) {
   const { name, ttlMs, history, indexes } = bucket;
-  const [isAsking, setIsAsking] = useState(false);
+  const [isConfirming, setIsConfirming] = useState(false);
   return (
     <tr>
       <th scope="row">
@@ -19,11 +25,11 @@ function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly me
         <BucketTags bucket={bucket} />
       </th>
       <td data-title="Kind">{kindText(bucket)}</td>
-      <td data-title="Keys" class="figure" title={measured?.failure}>
-        {keysText(measured)}
+      <td data-title="Keys" class="figure" title={measurement?.failure}>
+        {keysText(measurement)}
       </td>
       <td data-title="Size" class="figure">
-        {sizeText(measured)}
+        {sizeText(measurement)}
       </td>
       <td data-title="TTL">{ttlMs === 0 ? 'none' : ageText(ttlMs)}</td>
       <td data-title="Versions kept">{history}</td>
@@ -32,17 +38,17 @@ function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly me
         <a class="button" href={addressOf('buckets', { bucket: name })}>
           Settings
         </a>
-        <button type="button" class="danger" onClick={() => setIsAsking(true)}>
+        <button type="button" class="danger" onClick={() => setIsConfirming(true)}>
           Remove ...
         </button>
-        {isAsking ? (
-          <TypedConsent
+        {isConfirming ? (
+          <ConfirmDialog
             title="Remove this bucket?"
             text="This permanently deletes all of its keys."
             name={name}
-            button="Remove"
-            onConsent={(typed) => order('remove-bucket', { bucket: name, typed })}
-            onClose={() => setIsAsking(false)}
+            buttonLabel="Remove"
+            onConfirm={(typedName) => sendCommand('remove-bucket', { bucket: name, typed: typedName })}
+            onClose={() => setIsConfirming(false)}
           />
         ) : null}
       </td>
@@ -50,23 +56,23 @@ function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly me
   );
 }
 
-function NewBucket() {
+function NewBucketForm() {
   const [name, setName] = useState('');
-  const [kind, setKind] = useState<Kind>('consistent');
+  const [kind, setKind] = useState<ConsoleBucketKind>('consistent');
   const [ordered, setOrdered] = useState(false);
   const isLeaderless = kind !== 'consistent' && kind !== 'available';
-  const [said, setSaid] = useState<string>();
+  const [failure, setFailure] = useState<string>();
   const create = async (event: Event): Promise<void> => {
     event.preventDefault();
     try {
-      await order('create-bucket', {
+      await sendCommand('create-bucket', {
         bucket: name,
         ...(isLeaderless ? { mode: 'leaderless', merge: kind } : { mode: kind, ordered }),
       });
       setName('');
-      setSaid(undefined);
+      setFailure(undefined);
     } catch (error) {
-      setSaid(messageOf(error));
+      setFailure(messageOf(error));
     }
   };
   return (
@@ -82,9 +88,9 @@ function NewBucket() {
       <select
         aria-label="Bucket kind"
         value={kind}
-        onChange={({ currentTarget }) => setKind(currentTarget.value as Kind)}
+        onChange={({ currentTarget }) => setKind(currentTarget.value as ConsoleBucketKind)}
       >
-        {Object.entries(kinds).map(([value, text]) => (
+        {Object.entries(bucketKindLabels).map(([value, text]) => (
           <option key={value} value={value}>
             {text}
           </option>
@@ -103,9 +109,9 @@ function NewBucket() {
       <button type="submit" disabled={name === ''}>
         Create
       </button>
-      {said === undefined ? null : (
+      {failure === undefined ? null : (
         <p class="failure" role="alert">
-          {said}
+          {failure}
         </p>
       )}
     </form>
@@ -130,11 +136,11 @@ function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] })
         </thead>
         <tbody>
           {buckets.map((bucket) => (
-            <Row key={bucket.name} bucket={bucket} measured={sizes.get(bucket.name)} />
+            <BucketRow key={bucket.name} bucket={bucket} measurement={sizes.get(bucket.name)} />
           ))}
         </tbody>
       </table>
-      <NewBucket />
+      <NewBucketForm />
     </section>
   );
 }
@@ -146,12 +152,12 @@ export function BucketsView({
   readonly buckets: readonly BucketSummary[];
   readonly query: URLSearchParams;
 }) {
-  const named = query.get('bucket');
-  if (named === null) return <AllBuckets buckets={buckets} />;
-  const bucket = buckets.find(({ name }) => name === named);
+  const requestedName = query.get('bucket');
+  if (requestedName === null) return <AllBuckets buckets={buckets} />;
+  const bucket = buckets.find(({ name }) => name === requestedName);
   return bucket === undefined ? (
-    <p class="quiet hint">Bucket {named} not found.</p>
+    <p class="quiet hint">Bucket {requestedName} not found.</p>
   ) : (
-    <BucketView key={named} bucket={bucket} />
+    <BucketView key={requestedName} bucket={bucket} />
   );
 }

@@ -5,6 +5,6 @@ const maxSeconds = 600;
 
 /** The range grows with the samples, so that the first minutes are not squeezed against the right edge. */
 export function chartWindow(firstSeconds: number | undefined, nowSeconds: number): [number, number] {
-  const knownSeconds = nowSeconds - (firstSeconds ?? nowSeconds);
-  return [nowSeconds - Math.min(maxSeconds, Math.max(minSeconds, knownSeconds)), nowSeconds];
+  const sampledSeconds = nowSeconds - (firstSeconds ?? nowSeconds);
+  return [nowSeconds - Math.min(maxSeconds, Math.max(minSeconds, sampledSeconds)), nowSeconds];
 }

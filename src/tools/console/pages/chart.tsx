@@ -3,9 +3,9 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import { chartWindow } from './chart-window.js';
 
-const pixelsHigh = 140;
+const heightPixels = 140;
 
-export type Line = {
+export type ChartSeries = {
   readonly name: string;
   /** A colour class of the style sheet. */
   readonly color: `series-${number}`;
@@ -16,27 +16,27 @@ export type Line = {
 type Props = {
   readonly title: string;
   readonly atMs: readonly number[];
-  readonly lines: readonly Line[];
-  readonly text: (value: number) => string;
+  readonly lines: readonly ChartSeries[];
+  readonly formatValue: (value: number) => string;
   /** The minimum range of the y axis, so that small fluctuations look small. */
   readonly height: number;
 };
 
-const faint = (color: string): string => color.replace(/^rgb\((.+)\)$/, 'rgba($1, 0.12)');
+const translucent = (color: string): string => color.replace(/^rgb\((.+)\)$/, 'rgba($1, 0.12)');
 
 function optionsFor(
   frame: HTMLElement,
-  { lines, text, height }: Pick<Props, 'text' | 'height'> & { readonly lines: number },
-  onPlace: (at: number | null) => void,
+  { lines, formatValue, height }: Pick<Props, 'formatValue' | 'height'> & { readonly lines: number },
+  onCursor: (index: number | null) => void,
 ): uPlot.Options {
   // A canvas cannot use CSS variables, so read the computed colours from the legend and the frame.
   const colorOf = (element: Element | null | undefined): string => getComputedStyle(element ?? frame).color;
   const swatches = frame.parentElement?.querySelectorAll('.legend i') ?? [];
-  const quiet = colorOf(frame);
-  const axis = { stroke: quiet, font: `12px ${getComputedStyle(frame).fontFamily}`, ticks: { show: false } };
+  const axisColor = colorOf(frame);
+  const axis = { stroke: axisColor, font: `12px ${getComputedStyle(frame).fontFamily}`, ticks: { show: false } };
   return {
     width: frame.clientWidth,
-    height: pixelsHigh,
+    height: heightPixels,
     padding: [10, 30, 0, 0],
     cursor: { y: false, drag: { x: false, y: false } },
     legend: { show: false },
@@ -46,65 +46,77 @@ function optionsFor(
     },
     axes: [
       { ...axis, grid: { show: false }, values: '{HH}:{mm}:{ss}', space: 90, size: 26 },
-      { ...axis, grid: { stroke: faint(quiet), width: 1 }, values: (_plot, all) => all.map(text), size: 62, space: 34 },
+      {
+        ...axis,
+        grid: { stroke: translucent(axisColor), width: 1 },
+        values: (_plot, ticks) => ticks.map(formatValue),
+        size: 62,
+        space: 34,
+      },
     ],
     series: [
       {},
-      ...Array.from({ length: lines }, (_, at) => {
-        const stroke = colorOf(swatches[at]);
-        return { stroke, fill: faint(stroke), width: 1.75, points: { show: false } };
+      ...Array.from({ length: lines }, (_, index) => {
+        const stroke = colorOf(swatches[index]);
+        return { stroke, fill: translucent(stroke), width: 1.75, points: { show: false } };
       }),
     ],
-    hooks: { setCursor: [(plot) => onPlace(plot.cursor.idx ?? null)] },
+    hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx ?? null)] },
   };
 }
 
 /** Returns a counter that increases when the colour scheme changes between light and dark. */
-function useScheme(): number {
-  const [changes, setChanges] = useState(0);
+function useColorSchemeVersion(): number {
+  const [changeCount, setChangeCount] = useState(0);
   useEffect(() => {
-    const scheme = matchMedia('(prefers-color-scheme: dark)');
-    const count = (): void => setChanges((before) => before + 1);
-    scheme.addEventListener('change', count);
-    return () => scheme.removeEventListener('change', count);
+    const darkSchemeQuery = matchMedia('(prefers-color-scheme: dark)');
+    const increment = (): void => setChangeCount((previous) => previous + 1);
+    darkSchemeQuery.addEventListener('change', increment);
+    return () => darkSchemeQuery.removeEventListener('change', increment);
   }, []);
-  return changes;
+  return changeCount;
 }
 
-export function Chart({ title, atMs, lines, text, height }: Props) {
+export function Chart({ title, atMs, lines, formatValue, height }: Props) {
   const frame = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>(null);
-  const [place, setPlace] = useState<number | null>(null);
-  const scheme = useScheme();
-  const count = lines.length;
+  const [cursorIndex, setCursorIndex] = useState<number | null>(null);
+  const schemeVersion = useColorSchemeVersion();
+  const lineCount = lines.length;
   // Depends on `scheme`, because the plot must be recreated with the new colours.
   useEffect(() => {
     const element = frame.current as HTMLDivElement;
-    const drawn = new uPlot(optionsFor(element, { lines: count, text, height }, setPlace), [[]], element);
-    plot.current = drawn;
-    const sizes = new ResizeObserver(() => drawn.setSize({ width: element.clientWidth, height: pixelsHigh }));
-    sizes.observe(element);
+    const newPlot = new uPlot(
+      optionsFor(element, { lines: lineCount, formatValue, height }, setCursorIndex),
+      [[]],
+      element,
+    );
+    plot.current = newPlot;
+    const resizeObserver = new ResizeObserver(() =>
+      newPlot.setSize({ width: element.clientWidth, height: heightPixels }),
+    );
+    resizeObserver.observe(element);
     return () => {
-      sizes.disconnect();
-      drawn.destroy();
+      resizeObserver.disconnect();
+      newPlot.destroy();
     };
-  }, [scheme, count, text, height]);
+  }, [schemeVersion, lineCount, formatValue, height]);
   // Depends on `scheme`, because a recreated plot needs the data again.
   useEffect(() => {
     plot.current?.setData([atMs.map((ms) => ms / 1000), ...lines.map(({ values }) => [...values])]);
-  }, [atMs, lines, scheme]);
-  const shown = place ?? atMs.length - 1;
+  }, [atMs, lines, schemeVersion]);
+  const shownIndex = cursorIndex ?? atMs.length - 1;
   return (
     <figure class="chart">
       <figcaption>
         <h2>{title}</h2>
         <span class="legend">
           {lines.map(({ name, color, values }) => {
-            const value = values[shown] ?? null;
+            const value = values[shownIndex] ?? null;
             return (
               <span key={name}>
                 <i class={color} />
-                {name} <b>{value === null ? '–' : text(value)}</b>
+                {name} <b>{value === null ? '–' : formatValue(value)}</b>
               </span>
             );
           })}

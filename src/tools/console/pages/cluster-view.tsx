@@ -1,15 +1,15 @@
 /** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
 import type { ClusterSummary } from '../messages/cluster.js';
 import { addressOf } from './address.js';
-import { Health } from './health.js';
+import { HealthBanner } from './health.js';
 import { NodesTable } from './nodes-table.js';
-import type { Polls } from './polls.js';
+import type { PollState } from './polls.js';
 import { clockText, countText } from './quantities.js';
 import { Ring } from './ring.js';
-import { Traffic } from './traffic.js';
+import { TrafficCharts } from './traffic.js';
 
 /** The table of hot keys. It is hidden when there is no traffic. */
-function BusyKeys({ keys, advice }: ClusterSummary['busy']) {
+function HotKeysTable({ keys, advice }: ClusterSummary['busy']) {
   if (keys.length === 0) return null;
   return (
     <section class="card">
@@ -51,7 +51,7 @@ function BusyKeys({ keys, advice }: ClusterSummary['busy']) {
   );
 }
 
-function Lately({ lately }: Pick<ClusterSummary, 'lately'>) {
+function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
   return (
     <section class="card">
       <h2>Recent changes</h2>
@@ -66,18 +66,22 @@ function Lately({ lately }: Pick<ClusterSummary, 'lately'>) {
   );
 }
 
-export function ClusterView(looks: Polls) {
-  const { cluster, failure, samples } = looks;
+export function ClusterView(polls: PollState) {
+  const { cluster, failure, samples } = polls;
   if (cluster === undefined) {
-    return failure === undefined ? <p class="waiting">Connecting to the cluster ...</p> : <Health looks={looks} />;
+    return failure === undefined ? (
+      <p class="waiting">Connecting to the cluster ...</p>
+    ) : (
+      <HealthBanner polls={polls} />
+    );
   }
   const isStale = failure !== undefined;
   return (
     <>
-      <Health looks={looks} />
+      <HealthBanner polls={polls} />
       <div class={isStale ? 'overview stale' : 'overview'}>
         <Ring cluster={cluster} />
-        <Traffic samples={samples} />
+        <TrafficCharts samples={samples} />
       </div>
       <NodesTable
         nodes={cluster.nodes}
@@ -86,8 +90,8 @@ export function ClusterView(looks: Polls) {
         manager={isStale ? null : cluster.manager}
         isStale={isStale}
       />
-      <BusyKeys {...cluster.busy} />
-      {cluster.lately.length === 0 ? null : <Lately lately={cluster.lately} />}
+      <HotKeysTable {...cluster.busy} />
+      {cluster.lately.length === 0 ? null : <RecentChangesList lately={cluster.lately} />}
     </>
   );
 }

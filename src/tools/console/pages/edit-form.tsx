@@ -4,12 +4,12 @@
  */
 import { useState } from 'preact/hooks';
 import type { BucketSummary, KeyValue } from '../messages/keys.js';
-import { BothValues, type Conflict, currentValue, isSameValue } from './conflict.js';
-import { isRefusal, messageOf, order } from './http-client.js';
-import { brokenJson, indentedJson } from './json-text.js';
+import { ConflictView, type EditConflict, fetchCurrentValue, isSameValue } from './conflict.js';
+import { isApiError, messageOf, sendCommand } from './http-client.js';
+import { indentedJson, jsonSyntaxError } from './json-text.js';
 import { JsonWarning } from './json-warning.js';
 import { ageText } from './quantities.js';
-import { bytesOf, type Content, contentOf, ValueField } from './value-field.js';
+import { bytesOf, contentOf, type EditorContent, ValueField } from './value-field.js';
 import { idOf, toBase64 } from './value-forms.js';
 
 type Props = {
@@ -29,62 +29,64 @@ const isJson = (text: string): boolean => {
   }
 };
 
-export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
+export function EditForm({ bucket, value: latestValue, onDone, onCancel }: Props) {
   // The key may change during the edit. The write must refer to the value that the edit began with.
-  const [value] = useState(newest);
+  const [value] = useState(latestValue);
   const [name, setName] = useState('');
   const [content, setContent] = useState(() => contentOf(value));
   const [ttl, setTtl] = useState('');
-  const [staysSo, setStaysSo] = useState(true);
-  const [conflict, setConflict] = useState<Conflict>();
-  const [warning, setWarning] = useState<{ readonly text: string; readonly content: Content }>();
+  const [keepsExpiry, setKeepsExpiry] = useState(true);
+  const [conflict, setConflict] = useState<EditConflict>();
+  const [warning, setWarning] = useState<{ readonly text: string; readonly content: EditorContent }>();
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
 
   const id = value?.id ?? idOf(name);
-  const shownConflict = conflict?.id === id ? conflict : undefined;
-  const shownWarning = warning?.content === content ? warning.text : undefined;
+  const activeConflict = conflict?.id === id ? conflict : undefined;
+  const activeWarning = warning?.content === content ? warning.text : undefined;
   // The expiry that can be kept is that of the replaced value. With an older one, the key would vanish too early.
-  const lastExpiryMs = value === undefined ? null : (shownConflict?.theirs ?? value).expiresAtMs;
-  const isGone = shownConflict !== undefined && shownConflict.theirs === undefined;
-  const hasExpired = isGone && lastExpiryMs !== null && lastExpiryMs <= Date.now();
+  const lastExpiryMs = value === undefined ? null : (activeConflict?.theirs ?? value).expiresAtMs;
+  const isDeleted = activeConflict !== undefined && activeConflict.theirs === undefined;
+  const hasExpired = isDeleted && lastExpiryMs !== null && lastExpiryMs <= Date.now();
   const expiresAtMs = hasExpired ? null : lastExpiryMs;
 
-  /** Replaces `base`, or creates the key if that is undefined. Shows both values if the key has changed since. */
-  const write = async (bytes: Uint8Array, base: KeyValue | undefined): Promise<void> => {
+  /** Replaces `baseValue`, or creates the key if that is undefined. Shows both values if the key has changed since. */
+  const write = async (bytes: Uint8Array, baseValue: KeyValue | undefined): Promise<void> => {
     // A leaderless bucket has no conditional writes, so compare first.
     if (bucket.merge !== null) {
-      const theirs = await currentValue(bucket.name, id);
-      if (!isSameValue(theirs, base)) return setConflict({ id, theirs });
+      const theirs = await fetchCurrentValue(bucket.name, id);
+      if (!isSameValue(theirs, baseValue)) return setConflict({ id, theirs });
     }
-    const life = expiresAtMs !== null && staysSo ? { expiresAtMs } : { ttl };
-    const condition = { revision: base?.revision ?? 0, context: base?.context ?? null };
+    const expiry = expiresAtMs !== null && keepsExpiry ? { expiresAtMs } : { ttl };
+    const condition = { revision: baseValue?.revision ?? 0, context: baseValue?.context ?? null };
     try {
-      await order('put', { bucket: bucket.name, key: id, base64: toBase64(bytes), ...condition, ...life });
+      await sendCommand('put', { bucket: bucket.name, key: id, base64: toBase64(bytes), ...condition, ...expiry });
       onDone(id);
     } catch (error) {
-      if (!isRefusal(error, 'CONFLICT') || typeof error.told.fields.revision !== 'number') throw error;
-      setConflict({ id, theirs: await currentValue(bucket.name, id) });
+      if (!isApiError(error, 'CONFLICT') || typeof error.told.fields.revision !== 'number') throw error;
+      setConflict({ id, theirs: await fetchCurrentValue(bucket.name, id) });
     }
   };
-  const save = async ({ overwrites = false, isWarned = false }): Promise<void> => {
+  const save = async ({ overwrites: shouldOverwrite = false, isWarned = false }): Promise<void> => {
     if (isBusy) return;
     setIsBusy(true);
     setFailure(undefined);
     try {
       const bytes = bytesOf(content);
-      const before = value?.shown[0];
-      const isTyped = content.form === 'text';
+      const originalValue = value?.shown[0];
+      const isText = content.form === 'text';
       const problem =
-        isTyped || before?.type === 'json' ? brokenJson(new TextDecoder().decode(bytes), before) : undefined;
+        isText || originalValue?.type === 'json'
+          ? jsonSyntaxError(new TextDecoder().decode(bytes), originalValue)
+          : undefined;
       if (problem !== undefined && !isWarned) setWarning({ text: problem, content });
-      else await write(bytes, overwrites && shownConflict !== undefined ? shownConflict.theirs : value);
+      else await write(bytes, shouldOverwrite && activeConflict !== undefined ? activeConflict.theirs : value);
     } catch (error) {
       setFailure(messageOf(error));
     }
     setIsBusy(false);
   };
-  const isWarned = shownWarning !== undefined;
+  const isWarned = activeWarning !== undefined;
   return (
     <form
       class="edit"
@@ -115,10 +117,10 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
           </label>
         </>
       ) : null}
-      {shownConflict === undefined ? null : (
-        <BothValues
+      {activeConflict === undefined ? null : (
+        <ConflictView
           bucket={bucket.name}
-          conflict={shownConflict}
+          conflict={activeConflict}
           isNew={value === undefined}
           hasExpired={hasExpired}
           mine={content}
@@ -129,13 +131,13 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
         <label class="line">
           <input
             type="checkbox"
-            checked={staysSo}
-            onChange={({ currentTarget }) => setStaysSo(currentTarget.checked)}
+            checked={keepsExpiry}
+            onChange={({ currentTarget }) => setKeepsExpiry(currentTarget.checked)}
           />
           <span>Keep the current expiry (in {ageText(expiresAtMs - Date.now())})</span>
         </label>
       )}
-      {expiresAtMs !== null && staysSo ? null : (
+      {expiresAtMs !== null && keepsExpiry ? null : (
         <label>
           <span>TTL</span>
           <input
@@ -147,7 +149,7 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
             }
             onInput={({ currentTarget }) => {
               setTtl(currentTarget.value);
-              setStaysSo(false);
+              setKeepsExpiry(false);
             }}
           />
         </label>
@@ -157,9 +159,9 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
           {failure}
         </p>
       )}
-      {isWarned ? <JsonWarning problem={shownWarning} hasIndexes={bucket.indexes.length > 0} /> : null}
+      {isWarned ? <JsonWarning problem={activeWarning} hasIndexes={bucket.indexes.length > 0} /> : null}
       <footer class="actions">
-        {shownConflict === undefined && !isWarned ? (
+        {activeConflict === undefined && !isWarned ? (
           <button key="save" type="submit" class="main" disabled={isBusy || id === ''} title="Ctrl+Enter">
             Save
           </button>
@@ -171,19 +173,19 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
             disabled={isBusy}
             onClick={() => save({ overwrites: true, isWarned })}
           >
-            {shownConflict === undefined ? 'Save anyway' : isWarned ? 'Save yours anyway' : 'Save yours'}
+            {activeConflict === undefined ? 'Save anyway' : isWarned ? 'Save yours anyway' : 'Save yours'}
           </button>
         )}
-        {shownConflict === undefined ? null : (
-          <button type="button" onClick={() => (shownConflict.theirs === undefined ? onCancel() : onDone(id))}>
-            {shownConflict.theirs === undefined ? 'Leave it deleted' : 'Keep theirs'}
+        {activeConflict === undefined ? null : (
+          <button type="button" onClick={() => (activeConflict.theirs === undefined ? onCancel() : onDone(id))}>
+            {activeConflict.theirs === undefined ? 'Leave it deleted' : 'Keep theirs'}
           </button>
         )}
         <button type="button" onClick={onCancel} title="Esc">
           Cancel
         </button>
-        {content.form === 'text' && isJson(content.typed) ? (
-          <button type="button" onClick={() => setContent({ ...content, typed: indentedJson(content.typed) })}>
+        {content.form === 'text' && isJson(content.text) ? (
+          <button type="button" onClick={() => setContent({ ...content, text: indentedJson(content.text) })}>
             Indent
           </button>
         ) : null}

@@ -1,8 +1,8 @@
 /** The verdict on the cluster: as a word in the header, and as a sentence above the views. */
 import type { ClusterSummary } from '../messages/cluster.js';
-import type { Polls } from './polls.js';
+import type { PollState } from './polls.js';
 
-const labels = {
+const healthLabels = {
   connecting: 'Connecting',
   healthy: 'Healthy',
   degraded: 'Degraded',
@@ -11,22 +11,22 @@ const labels = {
 } as const;
 
 /** A verdict counts only while the polls succeed. */
-export function healthOf({ cluster, failure }: Polls): keyof typeof labels {
+export function healthOf({ cluster, failure }: PollState): keyof typeof healthLabels {
   return failure === undefined ? (cluster?.health ?? 'connecting') : 'unreachable';
 }
 
-export function HealthMark({ looks }: { readonly looks: Polls }) {
-  const health = healthOf(looks);
+export function HealthBadge({ polls }: { readonly polls: PollState }) {
+  const health = healthOf(polls);
   return (
-    <span class={`verdict ${health}`} title={looks.failure ?? looks.cluster?.sentence}>
-      {labels[health]}
+    <span class={`verdict ${health}`} title={polls.failure ?? polls.cluster?.sentence}>
+      {healthLabels[health]}
     </span>
   );
 }
 
 /** Findings quote commands in backticks, as in a terminal. */
-const withCommands = (text: string) =>
-  text.split(/`([^`]+)`/).map((part, at) => (at % 2 === 0 ? part : <code key={at}>{part}</code>));
+const withCodeSpans = (text: string) =>
+  text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : <code key={index}>{part}</code>));
 
 /** Only the verdict's first sentence, which names the cause, is emphasized. */
 function Heading({ sentence = '' }: { readonly sentence: string | undefined }) {
@@ -44,7 +44,7 @@ function Findings({ findings }: Pick<ClusterSummary, 'findings'>) {
     <ul>
       {findings.map(({ severity, text }) => (
         <li key={text} class={severity}>
-          {withCommands(text)}
+          {withCodeSpans(text)}
         </li>
       ))}
     </ul>
@@ -52,9 +52,9 @@ function Findings({ findings }: Pick<ClusterSummary, 'findings'>) {
 }
 
 /** The brief form is for the other views. It has no findings, and is hidden while the cluster is healthy. */
-export function Health({ looks, isBrief = false }: { readonly looks: Polls; readonly isBrief?: boolean }) {
-  const { cluster, failure } = looks;
-  const health = healthOf(looks);
+export function HealthBanner({ polls, isBrief = false }: { readonly polls: PollState; readonly isBrief?: boolean }) {
+  const { cluster, failure } = polls;
+  const health = healthOf(polls);
   const sentence = failure === undefined ? cluster?.sentence : 'Unreachable: the state of the cluster is unknown.';
   const reason =
     failure === undefined ? null : (

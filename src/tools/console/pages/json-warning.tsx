@@ -1,7 +1,7 @@
 /** The warning before broken JSON is saved. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { brokenJson } from './json-text.js';
+import { jsonSyntaxError } from './json-text.js';
 
 export function JsonWarning({
   problem,
@@ -21,17 +21,17 @@ export function JsonWarning({
 /** Returns a form's submit handler, which warns instead of saving broken JSON, and that warning with its button. */
 export function useJsonCheck(
   text: string,
-  before: string | undefined,
+  previousText: string | undefined,
   save: () => Promise<void>,
 ): [(event: Event) => void, ComponentChildren] {
-  const [checked, setChecked] = useState<string>();
-  const problem = brokenJson(text, before === undefined ? undefined : { data: before });
+  const [checkedText, setCheckedText] = useState<string>();
+  const problem = jsonSyntaxError(text, previousText === undefined ? undefined : { data: previousText });
   const submit = (event: Event): void => {
     event.preventDefault();
-    setChecked(text);
+    setCheckedText(text);
     if (problem === undefined) void save();
   };
-  if (problem === undefined || checked !== text) return [submit, null];
+  if (problem === undefined || checkedText !== text) return [submit, null];
   return [
     submit,
     <div key="warning" class="json-check">

@@ -3,31 +3,31 @@ import { useEffect, useState } from 'preact/hooks';
 import type { BucketSummary, KeyRow, KeyValue } from '../messages/keys.js';
 import { isReadOnly } from './bucket-kinds.js';
 import { EditForm } from './edit-form.js';
-import { ask, isRefusal, messageOf, order, pathOf, untilAnswered } from './http-client.js';
-import { MergingValue } from './merging-value.js';
+import { isApiError, messageOf, queryUrlOf, retryRead, sendCommand, sendQuery } from './http-client.js';
+import { CrdtValue } from './merging-value.js';
 import { ageText, bytesText, counted, countText } from './quantities.js';
-import { Value } from './shown-value.js';
-import { TypedConsent } from './typed-consent.js';
+import { ValueView } from './shown-value.js';
+import { ConfirmDialog } from './typed-consent.js';
 import { Versions } from './versions.js';
 
-type Found = { readonly value?: KeyValue; readonly failure?: string; readonly isGone?: boolean };
+type ValueState = { readonly value?: KeyValue; readonly failure?: string; readonly isDeleted?: boolean };
 
 /** Loads a value, and reloads it whenever `version` changes or the returned function is called. */
-function useValue(bucket: string, id: string, version: string): [Found, () => void] {
-  const [found, setFound] = useState<Found>({});
-  const [reads, setReads] = useState(0);
-  // `version` and `reads` are dependencies only to trigger a reload.
+function useValue(bucket: string, id: string, version: string): [ValueState, () => void] {
+  const [state, setState] = useState<ValueState>({});
+  const [reloadCount, setReloadCount] = useState(0);
+  // `version` and `reloadCount` are dependencies only to trigger a reload.
   useEffect(() => {
-    const control = new AbortController();
-    const { signal } = control;
+    const controller = new AbortController();
+    const { signal } = controller;
     const onFailure = (failure: string, error: unknown): void =>
-      setFound((old) => ({ ...old, failure, isGone: isRefusal(error, 'NOT_FOUND') }));
-    void untilAnswered(() => ask('value', { bucket, key: id }, signal), signal, onFailure).then(
-      (value) => value && setFound({ value }),
+      setState((previous) => ({ ...previous, failure, isDeleted: isApiError(error, 'NOT_FOUND') }));
+    void retryRead(() => sendQuery('value', { bucket, key: id }, signal), signal, onFailure).then(
+      (value) => value && setState({ value }),
     );
-    return () => control.abort();
-  }, [bucket, id, version, reads]);
-  return [found, () => setReads((count) => count + 1)];
+    return () => controller.abort();
+  }, [bucket, id, version, reloadCount]);
+  return [state, () => setReloadCount((count) => count + 1)];
 }
 
 /** A countdown of the remaining TTL. */
@@ -48,7 +48,7 @@ function sizeText({ values, bytes, shown }: KeyValue, merge: BucketSummary['merg
   return `${bytesText(bytes)}${type}`;
 }
 
-function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: BucketSummary['merge'] }) {
+function ValueMetadata({ value, merge }: { readonly value: KeyValue; readonly merge: BucketSummary['merge'] }) {
   const { revision, expiresAtMs } = value;
   return (
     <p class="facts">
@@ -62,12 +62,12 @@ function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: Buc
 /** Shows the siblings that concurrent writes have left, and lets the user keep one of them. */
 function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; onDone: () => void }) {
   const [failure, setFailure] = useState<string>();
-  const keep = async (at: number): Promise<void> => {
-    const { type, data } = value.shown[at] as KeyValue['shown'][number];
+  const keepSibling = async (index: number): Promise<void> => {
+    const { type, data } = value.shown[index] as KeyValue['shown'][number];
     try {
       const content = type === 'bytes' ? { base64: data } : { text: data };
       const { id: key, context, expiresAtMs } = value;
-      await order('put', { bucket, key, context, expiresAtMs, ...content });
+      await sendCommand('put', { bucket, key, context, expiresAtMs, ...content });
       onDone();
     } catch (error) {
       setFailure(messageOf(error));
@@ -77,10 +77,13 @@ function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; 
     <>
       <p>These values were written concurrently. Keep one of them, or edit the key to replace them all.</p>
       <div class="beside">
-        {value.shown.map((each, at) => (
-          <article key={each.data}>
-            <Value value={each} file={pathOf('file', { bucket, key: value.id, value: String(at) })} />
-            <button type="button" disabled={each.isCut} onClick={() => keep(at)}>
+        {value.shown.map((sibling, index) => (
+          <article key={sibling.data}>
+            <ValueView
+              value={sibling}
+              downloadUrl={queryUrlOf('file', { bucket, key: value.id, value: String(index) })}
+            />
+            <button type="button" disabled={sibling.isCut} onClick={() => keepSibling(index)}>
               Keep this one
             </button>
           </article>
@@ -91,15 +94,15 @@ function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; 
   );
 }
 
-function Shown({ bucket, value, onDone }: { bucket: BucketSummary; value: KeyValue; onDone: () => void }) {
-  const [only] = value.shown;
+function ValuePanel({ bucket, value, onDone }: { bucket: BucketSummary; value: KeyValue; onDone: () => void }) {
+  const [onlyValue] = value.shown;
   if (bucket.merge !== null && !['siblings', 'newest'].includes(bucket.merge)) {
-    return <MergingValue bucket={bucket} value={value} onDone={onDone} />;
+    return <CrdtValue bucket={bucket} value={value} onDone={onDone} />;
   }
-  if (value.shown.length > 1 || only === undefined) {
+  if (value.shown.length > 1 || onlyValue === undefined) {
     return <Siblings bucket={bucket.name} value={value} onDone={onDone} />;
   }
-  return <Value value={only} file={pathOf('file', { bucket: bucket.name, key: value.id })} />;
+  return <ValueView value={onlyValue} downloadUrl={queryUrlOf('file', { bucket: bucket.name, key: value.id })} />;
 }
 
 type Props = {
@@ -107,28 +110,28 @@ type Props = {
   readonly bucket: BucketSummary;
   /** The key's row in the list, or undefined if the list does not show the key. */
   readonly row: KeyRow | undefined;
-  readonly close: string;
+  readonly closeUrl: string;
   /** Called after the user has changed or deleted the key. */
   readonly onWritten: () => void;
 };
 
-export function KeyDetail({ id, bucket, row, close, onWritten }: Props) {
+export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
   const version = row === undefined ? '' : `${row.revision} ${row.bytes} ${row.preview}`;
-  const [{ value, failure, isGone }, readAgain] = useValue(bucket.name, id, version);
-  const [doing, setDoing] = useState<'edit' | 'delete' | 'versions'>();
+  const [{ value, failure, isDeleted }, reloadValue] = useValue(bucket.name, id, version);
+  const [action, setAction] = useState<'edit' | 'delete' | 'versions'>();
   const reload = (): void => {
-    readAgain();
+    reloadValue();
     onWritten();
   };
-  const done = (): void => {
-    setDoing(undefined);
+  const finishAction = (): void => {
+    setAction(undefined);
     reload();
   };
   if (value === undefined) {
     return (
       <p class="quiet hint">
         {failure ?? 'Reading ...'}{' '}
-        <a class="back" href={close}>
+        <a class="back" href={closeUrl}>
           Back to the keys
         </a>
       </p>
@@ -139,68 +142,68 @@ export function KeyDetail({ id, bucket, row, close, onWritten }: Props) {
   return (
     <>
       <header>
-        <a class="back" href={close} aria-label="Back to the keys">
+        <a class="back" href={closeUrl} aria-label="Back to the keys">
           ←
         </a>
         <h2 class="key">{value.name}</h2>
       </header>
-      <Facts value={value} merge={bucket.merge} />
+      <ValueMetadata value={value} merge={bucket.merge} />
       {failure === undefined ? null : (
-        <p class="failure">{isGone ? 'This key no longer exists. Its last value is shown below.' : failure}</p>
+        <p class="failure">{isDeleted ? 'This key no longer exists. Its last value is shown below.' : failure}</p>
       )}
-      {doing === 'edit' ? (
-        <EditForm bucket={bucket} value={value} onDone={done} onCancel={() => setDoing(undefined)} />
+      {action === 'edit' ? (
+        <EditForm bucket={bucket} value={value} onDone={finishAction} onCancel={() => setAction(undefined)} />
       ) : (
         <>
-          <Shown bucket={bucket} value={value} onDone={reload} />
+          <ValuePanel bucket={bucket} value={value} onDone={reload} />
           <footer class="actions">
-            {canEdit && !isGone ? (
-              <button type="button" class="main" onClick={() => setDoing('edit')}>
+            {canEdit && !isDeleted ? (
+              <button type="button" class="main" onClick={() => setAction('edit')}>
                 {value.shown.some(({ isCut }) => isCut) ? 'Replace' : 'Edit'}
               </button>
             ) : null}
-            <a class="button" href={pathOf('file', { bucket: bucket.name, key: id })}>
+            <a class="button" href={queryUrlOf('file', { bucket: bucket.name, key: id })}>
               Download
             </a>
             {bucket.history > 1 ? (
               <button
                 type="button"
-                aria-expanded={doing === 'versions'}
-                onClick={() => setDoing(doing === 'versions' ? undefined : 'versions')}
+                aria-expanded={action === 'versions'}
+                onClick={() => setAction(action === 'versions' ? undefined : 'versions')}
               >
                 Versions
               </button>
             ) : null}
             {isWritable ? (
-              <button type="button" class="danger" disabled={isGone} onClick={() => setDoing('delete')}>
+              <button type="button" class="danger" disabled={isDeleted} onClick={() => setAction('delete')}>
                 Delete ...
               </button>
             ) : null}
           </footer>
-          {doing === 'versions' ? (
+          {action === 'versions' ? (
             <Versions
               bucket={bucket.name}
               value={value}
-              isGone={isGone === true}
+              isDeleted={isDeleted === true}
               isWritable={isWritable}
               onDone={reload}
             />
           ) : null}
         </>
       )}
-      {doing === 'delete' ? (
-        <TypedConsent
+      {action === 'delete' ? (
+        <ConfirmDialog
           title="Delete this key?"
           text={`This deletes the key and its value (${counted(value.bytes, 'byte')}).`}
           name={value.name}
-          button="Delete"
-          onConsent={async (typed) => {
+          buttonLabel="Delete"
+          onConfirm={async (typedName) => {
             const { revision, context } = value;
-            await order('delete', { bucket: bucket.name, key: id, revision, context, typed });
+            await sendCommand('delete', { bucket: bucket.name, key: id, revision, context, typed: typedName });
             onWritten();
-            location.replace(close);
+            location.replace(closeUrl);
           }}
-          onClose={() => setDoing(undefined)}
+          onClose={() => setAction(undefined)}
         />
       ) : null}
     </>

@@ -1,8 +1,8 @@
 /** The state of the key list: loaded page by page, then kept up to date by a watch. */
 import { useEffect, useState } from 'preact/hooks';
-import type { KeyChange, KeyChanges, KeyRow } from '../messages/keys.js';
-import { type Pages, useOnChange, usePages } from './answers.js';
-import { ask, pathOf } from './http-client.js';
+import type { KeyRow, KeyRowChange, KeyRowChanges } from '../messages/keys.js';
+import { type PagedList, useOnChange, usePages } from './answers.js';
+import { queryUrlOf, sendQuery } from './http-client.js';
 import { whileVisible } from './polls.js';
 import { bytesOfId } from './value-forms.js';
 
@@ -15,94 +15,103 @@ export type ListedKey = KeyRow & {
  * Whether the list is watched. It is `live` only while a watch has caught up and the cluster responds. `tooMany` means
  * that there are too many existing keys for a watch to send.
  */
-export type Following =
+export type LiveUpdateStatus =
   | { readonly state: 'no' | 'starting' | 'live' | 'tooMany' }
   | { readonly state: 'lost'; readonly reason: string };
 
-export type KeyList = Pages<ListedKey> & { readonly following: Following; readonly follow: () => void };
+export type KeyList = PagedList<ListedKey> & {
+  readonly liveStatus: LiveUpdateStatus;
+  readonly startWatching: () => void;
+};
 
 /** Compares two keys by their bytes. */
-export const inOrder = (one: KeyRow, other: KeyRow): number => {
-  const [left, right] = [bytesOfId(one.id), bytesOfId(other.id)];
+export const compareKeyRows = (a: KeyRow, b: KeyRow): number => {
+  const [left, right] = [bytesOfId(a.id), bytesOfId(b.id)];
   return left < right ? -1 : Number(left > right);
 };
 
-const isSame = (one: KeyRow | undefined, other: KeyRow): boolean =>
-  one?.revision === other.revision && one.preview === other.preview && one.bytes === other.bytes;
+const isSameRow = (a: KeyRow | undefined, b: KeyRow): boolean =>
+  a?.revision === b.revision && a.preview === b.preview && a.bytes === b.bytes;
 
 export function withChanges(
   rows: readonly ListedKey[],
-  changes: readonly KeyChange[],
-  isNews: boolean,
+  changes: readonly KeyRowChange[],
+  isUpdated: boolean,
 ): readonly ListedKey[] {
-  const all = new Map(rows.map((row) => [row.id, row]));
+  const rowsById = new Map(rows.map((row) => [row.id, row]));
   for (const { id, row } of changes) {
-    if (row === null) all.delete(id);
-    else if (!isSame(all.get(id), row)) all.set(id, { ...row, isNews });
+    if (row === null) rowsById.delete(id);
+    else if (!isSameRow(rowsById.get(id), row)) rowsById.set(id, { ...row, isNews: isUpdated });
   }
-  return [...all.values()].sort(inOrder);
+  return [...rowsById.values()].sort(compareKeyRows);
 }
 
 /** Applies the existing keys and then each change to the list, until the returned function is called. */
-function followKeys(
+function watchKeys(
   fields: { readonly bucket: string; readonly prefix: string; readonly until: string | undefined },
-  change: (next: (rows: readonly ListedKey[]) => readonly ListedKey[]) => void,
-  onFollowing: (following: Following) => void,
+  updateRows: (updatedRows: (rows: readonly ListedKey[]) => readonly ListedKey[]) => void,
+  onLiveStatus: (liveStatus: LiveUpdateStatus) => void,
 ): () => void {
-  const source = new EventSource(pathOf('changes', fields));
+  const eventSource = new EventSource(queryUrlOf('changes', fields));
   // The ids received until the watch has caught up. Rows that are not among them were deleted meanwhile.
-  let first: Set<string> | undefined = new Set();
+  let initialIds: Set<string> | undefined = new Set();
   let reason: string | undefined;
-  source.addEventListener('open', () => {
-    first = new Set();
+  eventSource.addEventListener('open', () => {
+    initialIds = new Set();
     reason = undefined;
   });
-  source.addEventListener('changes', ({ data }) => {
-    const { changes, isCaughtUp, isReset }: KeyChanges = JSON.parse(data);
-    if (isReset) first = new Set();
-    const there = first;
-    for (const { id, row } of changes) if (row !== null) there?.add(id);
-    if (isCaughtUp) first = undefined;
-    if (isCaughtUp || isReset) onFollowing({ state: isCaughtUp ? 'live' : 'starting' });
-    change((rows) => {
-      const next = withChanges(rows, changes, there === undefined);
-      return there !== undefined && isCaughtUp ? next.filter(({ id }) => there.has(id)) : next;
+  eventSource.addEventListener('changes', ({ data }) => {
+    const { changes, isCaughtUp, isReset }: KeyRowChanges = JSON.parse(data);
+    if (isReset) initialIds = new Set();
+    const receivedIds = initialIds;
+    for (const { id, row } of changes) if (row !== null) receivedIds?.add(id);
+    if (isCaughtUp) initialIds = undefined;
+    if (isCaughtUp || isReset) onLiveStatus({ state: isCaughtUp ? 'live' : 'starting' });
+    updateRows((rows) => {
+      const updatedRows = withChanges(rows, changes, receivedIds === undefined);
+      return receivedIds !== undefined && isCaughtUp
+        ? updatedRows.filter(({ id }) => receivedIds.has(id))
+        : updatedRows;
     });
   });
-  source.addEventListener('tooMany', () => {
-    source.close();
-    onFollowing({ state: 'tooMany' });
+  eventSource.addEventListener('tooMany', () => {
+    eventSource.close();
+    onLiveStatus({ state: 'tooMany' });
   });
-  source.addEventListener('failure', ({ data }) => {
+  eventSource.addEventListener('failure', ({ data }) => {
     reason = JSON.parse(data).message;
   });
   // The stream has ended, and the browser reconnects.
-  source.addEventListener('error', () =>
-    onFollowing({ state: 'lost', reason: reason ?? 'kvctl ui is not responding' }),
+  eventSource.addEventListener('error', () =>
+    onLiveStatus({ state: 'lost', reason: reason ?? 'kvctl ui is not responding' }),
   );
   return () => {
-    source.close();
-    onFollowing({ state: 'starting' });
+    eventSource.close();
+    onLiveStatus({ state: 'starting' });
   };
 }
 
 /** The component must be mounted anew for another bucket or prefix. A list that is not watched reloads if `version` changes. */
 export function useKeyList(bucket: string, prefix: string, version: number): KeyList {
-  const [isAsked, setIsAsked] = useState(false);
-  const [following, setFollowing] = useState<Following>({ state: 'starting' });
+  const [isWatchRequested, setIsWatchRequested] = useState(false);
+  const [liveStatus, setLiveStatus] = useState<LiveUpdateStatus>({ state: 'starting' });
   const pages = usePages<ListedKey>(async (after, signal) => {
-    const { rows, more } = await ask('keys', { bucket, prefix, after }, signal);
+    const { rows, more } = await sendQuery('keys', { bucket, prefix, after }, signal);
     // A list that fits on one page is watched automatically.
-    if (after === undefined && !more) setIsAsked(true);
+    if (after === undefined && !more) setIsWatchRequested(true);
     return { rows, next: more ? (rows.at(-1)?.id ?? null) : null };
   });
   useOnChange(version, () => {
-    if (!isAsked || following.state === 'tooMany') pages.reload();
+    if (!isWatchRequested || liveStatus.state === 'tooMany') pages.reload();
   });
-  const { next, change } = pages;
+  const { next, updateRows } = pages;
   useEffect(() => {
-    if (!isAsked) return;
-    return whileVisible(() => followKeys({ bucket, prefix, until: next ?? undefined }, change, setFollowing));
-  }, [bucket, prefix, isAsked, next]);
-  return { ...pages, following: isAsked ? following : { state: 'no' }, follow: () => setIsAsked(true) };
+    if (!isWatchRequested) return;
+    return whileVisible(() => watchKeys({ bucket, prefix, until: next ?? undefined }, updateRows, setLiveStatus));
+  }, [bucket, prefix, isWatchRequested, next]);
+  return {
+    ...pages,
+    liveStatus: isWatchRequested ? liveStatus : { state: 'no' },
+    startWatching: () => setIsWatchRequested(true),
+  };
 }

@@ -1,7 +1,7 @@
 /** The state of the key browser that is kept in the URL. */
 import { addressOf } from './address.js';
 
-export type Place = {
+export type KeyBrowserLocation = {
   readonly bucket: string;
   /** What the search text is compared with: empty for the start of the key, `keys`, `values`, or `index:NAME`. */
   readonly by: string;
@@ -12,20 +12,20 @@ export type Place = {
   readonly isNew: boolean;
 };
 
-export const indexMark = 'index:';
+export const indexPrefix = 'index:';
 
-export function placeIn(query: URLSearchParams, bucket: string): Place {
-  const field = (name: string): string => query.get(name) ?? '';
-  const by = field('by');
+export function parseKeyLocation(query: URLSearchParams, bucket: string): KeyBrowserLocation {
+  const parameter = (name: string): string => query.get(name) ?? '';
+  const by = parameter('by');
   return {
     bucket,
     by,
-    text: field(by === '' ? 'prefix' : 'text'),
-    tree: field('tree'),
-    key: field('key'),
+    text: parameter(by === '' ? 'prefix' : 'text'),
+    tree: parameter('tree'),
+    key: parameter('key'),
     isNew: query.has('new'),
   };
 }
 
-export const addressIn = ({ bucket, by, text, tree, key, isNew }: Place): string =>
+export const keyLocationUrl = ({ bucket, by, text, tree, key, isNew }: KeyBrowserLocation): string =>
   addressOf('keys', { bucket, by, [by === '' ? 'prefix' : 'text']: text, tree, key, new: isNew ? 'yes' : undefined });

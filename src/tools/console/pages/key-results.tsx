@@ -1,17 +1,17 @@
 /** The flat views of the key browser: the keys with a prefix, and the results of a search by substring or by index. */
 import { useEffect, useState } from 'preact/hooks';
 import type { KeyRow } from '../messages/keys.js';
-import { type Pages, useOnChange, usePages } from './answers.js';
-import { ask } from './http-client.js';
+import { type PagedList, useOnChange, usePages } from './answers.js';
+import { sendQuery } from './http-client.js';
 import { type KeyList, useKeyList } from './key-list.js';
-import { indexMark, type Place } from './key-place.js';
-import { Rows } from './key-rows.js';
+import { indexPrefix, type KeyBrowserLocation } from './key-place.js';
+import { KeyRows } from './key-rows.js';
 import { NothingFound } from './nothing-found.js';
-import { Failure, More } from './notices.js';
+import { Failure, LoadMoreButton } from './notices.js';
 import { counted, countText } from './quantities.js';
 
 export type ResultsProps = {
-  readonly place: Place;
+  readonly keyLocation: KeyBrowserLocation;
   /** Changes when the user has written a key. */
   readonly version: number;
 };
@@ -19,23 +19,23 @@ export type ResultsProps = {
 /** One step of a substring search. The user starts each further step, because a search of a large bucket is costly. */
 const searchStep = { maxPages: 10, minRows: 100 };
 
-const hasResult = ({ rows, isLoading, failure }: Pick<Pages<unknown>, 'rows' | 'isLoading' | 'failure'>): boolean =>
+const hasResult = ({ rows, isLoading, failure }: Pick<PagedList<unknown>, 'rows' | 'isLoading' | 'failure'>): boolean =>
   rows.length > 0 || (!isLoading && failure === undefined);
 
-function countOf(pages: Pages<KeyRow>): string {
+function countLabel(pages: PagedList<KeyRow>): string {
   const { rows, next, failure } = pages;
   if (!hasResult(pages)) return failure === undefined ? 'Loading ...' : '';
   return next === null ? counted(rows.length, 'key') : `The first ${countText(rows.length)} keys`;
 }
 
-export const Refresh = ({ onClick }: { readonly onClick: () => void }) => (
+export const RefreshButton = ({ onClick }: { readonly onClick: () => void }) => (
   <button type="button" class="link" onClick={onClick}>
     Refresh
   </button>
 );
 
-function Following({ following, follow, next }: KeyList) {
-  switch (following.state) {
+function LiveStatus({ liveStatus, startWatching, next }: KeyList) {
+  switch (liveStatus.state) {
     case 'live':
       return (
         <span class="live" title="Changes show as they happen">
@@ -45,7 +45,7 @@ function Following({ following, follow, next }: KeyList) {
     case 'lost':
       return (
         <span class="state bad" role="alert">
-          Out of date, reconnecting: {following.reason}
+          Out of date, reconnecting: {liveStatus.reason}
         </span>
       );
     case 'tooMany':
@@ -54,7 +54,7 @@ function Following({ following, follow, next }: KeyList) {
       return <span>connecting ...</span>;
     default:
       return next === null ? null : (
-        <button type="button" class="link" onClick={follow}>
+        <button type="button" class="link" onClick={startWatching}>
           Follow changes
         </button>
       );
@@ -63,38 +63,38 @@ function Following({ following, follow, next }: KeyList) {
 
 /** `onRow` receives the row of the selected key whenever it changes. */
 export function PrefixList({
-  place,
+  keyLocation,
   version,
   onRow,
 }: ResultsProps & { readonly onRow: (row: KeyRow | undefined) => void }) {
-  const list = useKeyList(place.bucket, place.text, version);
-  const row = list.rows.find(({ id }) => id === place.key);
+  const list = useKeyList(keyLocation.bucket, keyLocation.text, version);
+  const row = list.rows.find(({ id }) => id === keyLocation.key);
   useEffect(() => onRow(row), [row]);
   return (
     <>
       <p class="status">
-        <span>{countOf(list)}</span>
-        <Following {...list} />
+        <span>{countLabel(list)}</span>
+        <LiveStatus {...list} />
       </p>
-      <Rows rows={list.rows} place={place} />
-      {list.rows.length === 0 && hasResult(list) ? <NothingFound place={place} /> : null}
+      <KeyRows rows={list.rows} keyLocation={keyLocation} />
+      {list.rows.length === 0 && hasResult(list) ? <NothingFound keyLocation={keyLocation} /> : null}
       <Failure text={list.failure} />
-      <More pages={list} />
+      <LoadMoreButton pages={list} />
     </>
   );
 }
 
-export function SubstringResults({ place, version }: ResultsProps) {
-  const { bucket, text, by } = place;
+export function SubstringResults({ keyLocation, version }: ResultsProps) {
+  const { bucket, text, by } = keyLocation;
   const [searched, setSearched] = useState({ keys: 0, until: '' });
   const pages = usePages(async (after, signal) => {
-    const page = await ask('search', { bucket, text, in: by === 'values' ? by : 'keys', after }, signal);
+    const page = await sendQuery('search', { bucket, text, in: by === 'values' ? by : 'keys', after }, signal);
     const { keys = 0, until = '' } = page.searched ?? {};
-    setSearched((old) => ({ keys: keys + (after === undefined ? 0 : old.keys), until }));
+    setSearched((previous) => ({ keys: keys + (after === undefined ? 0 : previous.keys), until }));
     return page;
   }, searchStep);
   const { rows, next, isLoading, failure, reload } = pages;
-  const found = `${countText(rows.length)} found`;
+  const foundText = `${countText(rows.length)} found`;
   // A long search is repeated only on request.
   const [isContinued, setIsContinued] = useState(false);
   useOnChange(version, () => isContinued || reload());
@@ -107,39 +107,39 @@ export function SubstringResults({ place, version }: ResultsProps) {
       <p class="status">
         {next !== null ? (
           <span>
-            {found} in the first {counted(searched.keys, 'key')}, up to <span class="key">{searched.until}</span>
+            {foundText} in the first {counted(searched.keys, 'key')}, up to <span class="key">{searched.until}</span>
           </span>
         ) : null}
         {next === null && hasResult(pages) ? (
           <span>
-            {found} in all {counted(searched.keys, 'key')}
+            {foundText} in all {counted(searched.keys, 'key')}
           </span>
         ) : null}
-        {isLoading ? <span>Searching ...</span> : <Refresh onClick={reload} />}
+        {isLoading ? <span>Searching ...</span> : <RefreshButton onClick={reload} />}
       </p>
-      <Rows rows={rows} place={place} />
-      {rows.length === 0 && next === null && hasResult(pages) ? <NothingFound place={place} /> : null}
+      <KeyRows rows={rows} keyLocation={keyLocation} />
+      {rows.length === 0 && next === null && hasResult(pages) ? <NothingFound keyLocation={keyLocation} /> : null}
       <Failure text={failure} />
-      <More pages={{ ...pages, loadMore }} text="Search further" />
+      <LoadMoreButton pages={{ ...pages, loadMore }} text="Search further" />
     </>
   );
 }
 
-export function IndexResults({ place, version }: ResultsProps) {
-  const { bucket, text: where } = place;
-  const index = place.by.slice(indexMark.length);
-  const pages = usePages((after, signal) => ask('find', { bucket, index, where, after }, signal));
+export function IndexResults({ keyLocation, version }: ResultsProps) {
+  const { bucket, text: where } = keyLocation;
+  const index = keyLocation.by.slice(indexPrefix.length);
+  const pages = usePages((after, signal) => sendQuery('find', { bucket, index, where, after }, signal));
   useOnChange(version, pages.reload);
   // A value that changes between two pages may move its key to the later one.
   const rows = [...new Map(pages.rows.map((row) => [row.id, row])).values()];
   return (
     <>
       <p class="status">
-        <span>{countOf({ ...pages, rows })}</span>
+        <span>{countLabel({ ...pages, rows })}</span>
         <span>sorted by {index}</span>
-        <Refresh onClick={pages.reload} />
+        <RefreshButton onClick={pages.reload} />
       </p>
-      <Rows rows={rows} place={place} />
+      <KeyRows rows={rows} keyLocation={keyLocation} />
       {rows.length === 0 && hasResult(pages) ? (
         <p class="quiet">
           No key in bucket {bucket} matches. Enter a value, <code>{'>=18'}</code>, <code>18..30</code> or{' '}
@@ -147,7 +147,7 @@ export function IndexResults({ place, version }: ResultsProps) {
         </p>
       ) : null}
       <Failure text={pages.failure} />
-      <More pages={pages} />
+      <LoadMoreButton pages={pages} />
     </>
   );
 }

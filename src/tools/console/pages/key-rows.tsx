@@ -1,13 +1,13 @@
 /** The rows of keys that the list and the searches show, and keyboard navigation between them. */
 import type { ListedKey } from './key-list.js';
-import { addressIn, type Place } from './key-place.js';
+import { type KeyBrowserLocation, keyLocationUrl } from './key-place.js';
 
-function Row({ row, place }: { readonly row: ListedKey; readonly place: Place }) {
+function KeyListItem({ row, keyLocation }: { readonly row: ListedKey; readonly keyLocation: KeyBrowserLocation }) {
   return (
     <li>
       <a
-        href={addressIn({ ...place, key: row.id, isNew: false })}
-        aria-current={row.id === place.key ? 'true' : undefined}
+        href={keyLocationUrl({ ...keyLocation, key: row.id, isNew: false })}
+        aria-current={row.id === keyLocation.key ? 'true' : undefined}
       >
         <span class="key">{row.name}</span>
         {row.expiresAtMs === null ? null : (
@@ -30,10 +30,10 @@ export function moveFocus(event: KeyboardEvent): void {
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (step === undefined) return;
   const items = [...(event.currentTarget as HTMLElement).querySelectorAll<HTMLElement>('a, button')];
-  const next = items[items.indexOf(event.target as HTMLElement) + step];
-  if (next === undefined) return;
+  const nextItem = items[items.indexOf(event.target as HTMLElement) + step];
+  if (nextItem === undefined) return;
   event.preventDefault();
-  next.focus();
+  nextItem.focus();
 }
 
 /** Focuses the first key or folder as soon as there is one. The returned function ends the wait. */
@@ -45,11 +45,17 @@ export function focusFirstRow(): () => void {
   return () => observer.disconnect();
 }
 
-export function Rows({ rows, place }: { readonly rows: readonly ListedKey[]; readonly place: Place }) {
+export function KeyRows({
+  rows,
+  keyLocation,
+}: {
+  readonly rows: readonly ListedKey[];
+  readonly keyLocation: KeyBrowserLocation;
+}) {
   return (
     <ul class="keys" onKeyDown={moveFocus}>
       {rows.map((row) => (
-        <Row key={row.id} row={row} place={place} />
+        <KeyListItem key={row.id} row={row} keyLocation={keyLocation} />
       ))}
     </ul>
   );

@@ -2,18 +2,18 @@
 import { useState } from 'preact/hooks';
 import type { KeyFolder } from '../messages/keys.js';
 import { useOnChange, usePages } from './answers.js';
-import { ask } from './http-client.js';
-import { addressIn } from './key-place.js';
-import { Refresh, type ResultsProps } from './key-results.js';
+import { sendQuery } from './http-client.js';
+import { keyLocationUrl } from './key-place.js';
+import { RefreshButton, type ResultsProps } from './key-results.js';
 import { moveFocus } from './key-rows.js';
 import { NothingFound } from './nothing-found.js';
-import { Failure, More } from './notices.js';
+import { Failure, LoadMoreButton } from './notices.js';
 import { countText } from './quantities.js';
 import { bytesOfId } from './value-forms.js';
 
-const anySeparator = '/.:';
+const allSeparators = '/.:';
 
-function holdsKey(folder: string, key: string): boolean {
+function folderContainsKey(folder: string, key: string): boolean {
   try {
     return bytesOfId(key).startsWith(bytesOfId(folder));
   } catch {
@@ -24,9 +24,9 @@ function holdsKey(folder: string, key: string): boolean {
 
 function Folder({ folder, ...props }: ResultsProps & { readonly folder: KeyFolder }) {
   const { id, label, keys, hasMore } = folder;
-  const { key } = props.place;
-  const [isOpen, setIsOpen] = useState(() => holdsKey(id, key));
-  useOnChange(key, () => holdsKey(id, key) && setIsOpen(true));
+  const { key } = props.keyLocation;
+  const [isOpen, setIsOpen] = useState(() => folderContainsKey(id, key));
+  useOnChange(key, () => folderContainsKey(id, key) && setIsOpen(true));
   return (
     <li>
       <button
@@ -41,24 +41,24 @@ function Folder({ folder, ...props }: ResultsProps & { readonly folder: KeyFolde
         <span class="key">{label}</span>
         <span class="tag">{`${countText(keys)}${hasMore ? '+' : ''} keys`}</span>
       </button>
-      {isOpen ? <Level {...props} folder={id} /> : null}
+      {isOpen ? <TreeLevel {...props} folder={id} /> : null}
     </li>
   );
 }
 
 /** The entries of a folder, or of the root if `folder` is absent. */
-function Level({ folder, ...props }: ResultsProps & { readonly folder?: string }) {
-  const { place, version } = props;
-  const { bucket, text: prefix, tree: separators } = place;
+function TreeLevel({ folder, ...props }: ResultsProps & { readonly folder?: string }) {
+  const { keyLocation, version } = props;
+  const { bucket, text: prefix, tree: separators } = keyLocation;
   const pages = usePages(async (from, signal) => {
-    const level = folder === undefined ? { prefix } : { folder };
-    const { entries, next } = await ask('tree', { bucket, separators, from, ...level }, signal);
+    const levelFields = folder === undefined ? { prefix } : { folder };
+    const { entries, next } = await sendQuery('tree', { bucket, separators, from, ...levelFields }, signal);
     return { rows: entries, next };
   });
   useOnChange(version, pages.reload);
   const { rows, isLoading, failure } = pages;
   const isEmpty = rows.length === 0 && failure === undefined;
-  if (isEmpty && !isLoading && folder === undefined) return <NothingFound place={place} />;
+  if (isEmpty && !isLoading && folder === undefined) return <NothingFound keyLocation={keyLocation} />;
   return (
     <div class="level">
       <ul>
@@ -69,8 +69,8 @@ function Level({ folder, ...props }: ResultsProps & { readonly folder?: string }
             <li key={entry.id}>
               <a
                 class="key"
-                href={addressIn({ ...place, key: entry.id, isNew: false })}
-                aria-current={entry.id === place.key ? 'true' : undefined}
+                href={keyLocationUrl({ ...keyLocation, key: entry.id, isNew: false })}
+                aria-current={entry.id === keyLocation.key ? 'true' : undefined}
               >
                 {entry.label}
               </a>
@@ -80,34 +80,36 @@ function Level({ folder, ...props }: ResultsProps & { readonly folder?: string }
       </ul>
       {isEmpty ? <p class="quiet">{isLoading ? 'Loading ...' : 'No keys.'}</p> : null}
       <Failure text={failure} />
-      <More pages={pages} />
+      <LoadMoreButton pages={pages} />
     </div>
   );
 }
 
-export function KeyTree({ place, version }: ResultsProps) {
-  const [refreshes, setRefreshes] = useState(0);
+export function KeyTree({ keyLocation, version }: ResultsProps) {
+  const [refreshCount, setRefreshCount] = useState(0);
   return (
     <>
       <p class="status">
         <label>
           Split at{' '}
           <select
-            value={place.tree}
-            onChange={({ currentTarget }) => location.replace(addressIn({ ...place, tree: currentTarget.value }))}
+            value={keyLocation.tree}
+            onChange={({ currentTarget }) =>
+              location.replace(keyLocationUrl({ ...keyLocation, tree: currentTarget.value }))
+            }
           >
-            {[anySeparator, ...anySeparator].map((each) => (
-              <option key={each} value={each}>
-                {[...each].join(' ')}
+            {[allSeparators, ...allSeparators].map((separators) => (
+              <option key={separators} value={separators}>
+                {[...separators].join(' ')}
               </option>
             ))}
           </select>
         </label>
-        <Refresh onClick={() => setRefreshes(refreshes + 1)} />
+        <RefreshButton onClick={() => setRefreshCount(refreshCount + 1)} />
       </p>
       <ul class="keys tree" onKeyDown={moveFocus}>
         <li>
-          <Level place={place} version={version + refreshes} />
+          <TreeLevel keyLocation={keyLocation} version={version + refreshCount} />
         </li>
       </ul>
     </>
@@ -115,16 +117,20 @@ export function KeyTree({ place, version }: ResultsProps) {
 }
 
 /** Switches between the flat list and the tree. */
-export function Layouts({ place }: Pick<ResultsProps, 'place'>) {
-  const isTree = place.tree !== '' && place.by === '';
+export function LayoutSwitch({ keyLocation }: Pick<ResultsProps, 'keyLocation'>) {
+  const isTree = keyLocation.tree !== '' && keyLocation.by === '';
   // Only a search by prefix can be shown as a tree.
-  const asTree = { ...place, tree: place.tree || anySeparator, ...(place.by !== '' && { by: '', text: '' }) };
+  const treeLocation = {
+    ...keyLocation,
+    tree: keyLocation.tree || allSeparators,
+    ...(keyLocation.by !== '' && { by: '', text: '' }),
+  };
   return (
     <span class="layouts">
-      <a href={addressIn({ ...place, tree: '' })} aria-current={isTree ? undefined : 'true'}>
+      <a href={keyLocationUrl({ ...keyLocation, tree: '' })} aria-current={isTree ? undefined : 'true'}>
         List
       </a>
-      <a href={addressIn(asTree)} aria-current={isTree ? 'true' : undefined}>
+      <a href={keyLocationUrl(treeLocation)} aria-current={isTree ? 'true' : undefined}>
         Tree
       </a>
     </span>

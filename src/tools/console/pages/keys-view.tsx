@@ -3,32 +3,38 @@ import { useState } from 'preact/hooks';
 import type { ClusterSummary } from '../messages/cluster.js';
 import type { BucketSummary, KeyRow } from '../messages/keys.js';
 import { addressOf } from './address.js';
-import { BucketChoice, chosenName } from './bucket-choice.js';
+import { BucketSelect, selectedBucketName } from './bucket-choice.js';
 import { isReadOnly } from './bucket-kinds.js';
 import { EditForm } from './edit-form.js';
 import { KeyDetail } from './key-detail.js';
-import { addressIn, indexMark, type Place, placeIn } from './key-place.js';
+import { indexPrefix, type KeyBrowserLocation, keyLocationUrl, parseKeyLocation } from './key-place.js';
 import { IndexResults, PrefixList, SubstringResults } from './key-results.js';
 import { focusFirstRow } from './key-rows.js';
-import { KeyTree, Layouts } from './key-tree.js';
-import { canBegin, NewMergingKey } from './merging-value.js';
+import { KeyTree, LayoutSwitch } from './key-tree.js';
+import { isCreatedByCrdtOperation, NewCrdtKey } from './merging-value.js';
 import { SearchBox } from './search-box.js';
 
-function Search({ place, indexes }: { readonly place: Place; readonly indexes: readonly string[] }) {
-  const ways = new Map([
+function Search({
+  keyLocation,
+  indexes,
+}: {
+  readonly keyLocation: KeyBrowserLocation;
+  readonly indexes: readonly string[];
+}) {
+  const searchModes = new Map([
     ['', 'Key begins with'],
     ['keys', 'Key contains'],
     ['values', 'Value contains'],
-    ...indexes.map((index) => [indexMark + index, `Index ${index}`] as const),
+    ...indexes.map((index) => [indexPrefix + index, `Index ${index}`] as const),
   ]);
   return (
     <div class="tools search">
       <select
         aria-label="Search by"
-        value={place.by}
-        onChange={({ currentTarget }) => location.replace(addressIn({ ...place, by: currentTarget.value }))}
+        value={keyLocation.by}
+        onChange={({ currentTarget }) => location.replace(keyLocationUrl({ ...keyLocation, by: currentTarget.value }))}
       >
-        {[...ways].map(([by, text]) => (
+        {[...searchModes].map(([by, text]) => (
           <option key={by} value={by}>
             {text}
           </option>
@@ -36,9 +42,9 @@ function Search({ place, indexes }: { readonly place: Place; readonly indexes: r
       </select>
       <SearchBox
         label="Search"
-        placeholder={place.by.startsWith(indexMark) ? 'anna  >=18  18..30  an*' : 'Search  ( / )'}
-        text={place.text}
-        addressOf={(text) => addressIn({ ...place, text, key: '', isNew: false })}
+        placeholder={keyLocation.by.startsWith(indexPrefix) ? 'anna  >=18  18..30  an*' : 'Search  ( / )'}
+        text={keyLocation.text}
+        addressOf={(text) => keyLocationUrl({ ...keyLocation, text, key: '', isNew: false })}
         focusResults={focusFirstRow}
       />
     </div>
@@ -46,30 +52,30 @@ function Search({ place, indexes }: { readonly place: Place; readonly indexes: r
 }
 
 function Results(props: Parameters<typeof PrefixList>[0]) {
-  const { by, text, tree } = props.place;
-  if (by.startsWith(indexMark)) return <IndexResults {...props} />;
+  const { by, text, tree } = props.keyLocation;
+  if (by.startsWith(indexPrefix)) return <IndexResults {...props} />;
   if (by !== '' && text !== '') return <SubstringResults {...props} />;
   return by === '' && tree !== '' ? <KeyTree {...props} /> : <PrefixList {...props} />;
 }
 
 type DetailProps = {
-  readonly place: Place;
+  readonly keyLocation: KeyBrowserLocation;
   readonly bucket: BucketSummary;
   readonly row: KeyRow | undefined;
   readonly onWritten: () => void;
 };
 
-function Detail({ place, bucket, row, onWritten }: DetailProps) {
-  const close = addressIn({ ...place, key: '', isNew: false });
-  if (place.isNew && !isReadOnly(bucket)) {
-    const open = (id: string): void => {
+function Detail({ keyLocation, bucket, row, onWritten }: DetailProps) {
+  const closeUrl = keyLocationUrl({ ...keyLocation, key: '', isNew: false });
+  if (keyLocation.isNew && !isReadOnly(bucket)) {
+    const openKey = (id: string): void => {
       onWritten();
-      location.replace(addressIn({ ...place, key: id, isNew: false }));
+      location.replace(keyLocationUrl({ ...keyLocation, key: id, isNew: false }));
     };
-    const Form = canBegin(bucket) ? NewMergingKey : EditForm;
-    return <Form bucket={bucket} onDone={open} onCancel={() => location.replace(close)} />;
+    const NewKeyForm = isCreatedByCrdtOperation(bucket) ? NewCrdtKey : EditForm;
+    return <NewKeyForm bucket={bucket} onDone={openKey} onCancel={() => location.replace(closeUrl)} />;
   }
-  if (place.key === '') {
+  if (keyLocation.key === '') {
     return (
       <p class="quiet hint">
         Choose a key to see its value. <kbd>/</kbd> searches, <kbd>↑</kbd> <kbd>↓</kbd> move between keys,{' '}
@@ -77,35 +83,44 @@ function Detail({ place, bucket, row, onWritten }: DetailProps) {
       </p>
     );
   }
-  return <KeyDetail key={place.key} id={place.key} bucket={bucket} row={row} close={close} onWritten={onWritten} />;
+  return (
+    <KeyDetail
+      key={keyLocation.key}
+      id={keyLocation.key}
+      bucket={bucket}
+      row={row}
+      closeUrl={closeUrl}
+      onWritten={onWritten}
+    />
+  );
 }
 
 export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & { readonly query: URLSearchParams }) {
-  const name = chosenName(buckets, query);
-  const bucket = buckets.find((each) => each.name === name);
-  const place = placeIn(query, name);
+  const name = selectedBucketName(buckets, query);
+  const bucket = buckets.find((candidate) => candidate.name === name);
+  const keyLocation = parseKeyLocation(query, name);
   const [version, setVersion] = useState(0);
   const [row, setRow] = useState<KeyRow>();
   const isWritable = bucket !== undefined && !isReadOnly(bucket);
-  const isOpen = bucket !== undefined && (place.key !== '' || (place.isNew && isWritable));
-  const listed = JSON.stringify([name, place.by, place.text, place.tree]);
+  const isOpen = bucket !== undefined && (keyLocation.key !== '' || (keyLocation.isNew && isWritable));
+  const listKey = JSON.stringify([name, keyLocation.by, keyLocation.text, keyLocation.tree]);
   return (
     <div class={isOpen ? 'browser open' : 'browser'}>
       <section class="card">
         <div class="tools">
-          <BucketChoice
+          <BucketSelect
             buckets={buckets}
             name={name}
-            addressOf={(other) => addressOf('keys', { bucket: other, tree: place.tree })}
+            addressOf={(otherBucket) => addressOf('keys', { bucket: otherBucket, tree: keyLocation.tree })}
           />
-          <Layouts place={place} />
+          <LayoutSwitch keyLocation={keyLocation} />
           {isWritable ? (
-            <a class="button" href={addressIn({ ...place, key: '', isNew: true })}>
+            <a class="button" href={keyLocationUrl({ ...keyLocation, key: '', isNew: true })}>
               New key
             </a>
           ) : null}
         </div>
-        <Search place={place} indexes={bucket?.indexes ?? []} />
+        <Search keyLocation={keyLocation} indexes={bucket?.indexes ?? []} />
         {bucket !== undefined && isReadOnly(bucket) ? (
           <p class="status">
             <span>
@@ -116,17 +131,17 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
         {bucket === undefined ? (
           <p class="quiet hint">Bucket {name} not found.</p>
         ) : (
-          <Results key={listed} place={place} version={version} onRow={setRow} />
+          <Results key={listKey} keyLocation={keyLocation} version={version} onRow={setRow} />
         )}
       </section>
       {bucket === undefined ? null : (
         <section class="card detail">
           <Detail
             key={name}
-            place={place}
+            keyLocation={keyLocation}
             bucket={bucket}
-            row={row?.id === place.key ? row : undefined}
-            onWritten={() => setVersion((old) => old + 1)}
+            row={row?.id === keyLocation.key ? row : undefined}
+            onWritten={() => setVersion((previous) => previous + 1)}
           />
         </section>
       )}

@@ -1,38 +1,38 @@
 /** A bucket's locks, elections and semaphores with their queues, and its other leases. */
 import { useState } from 'preact/hooks';
-import type { LeaseList, ShownLease, ShownLock } from '../messages/buckets.js';
+import type { LeaseList, LeaseView, LockView } from '../messages/buckets.js';
 import type { ClusterSummary } from '../messages/cluster.js';
 import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
-import { useAnswer } from './answers.js';
-import { BucketChoice, chosenName } from './bucket-choice.js';
+import { useQuery } from './answers.js';
+import { BucketSelect, selectedBucketName } from './bucket-choice.js';
 import { isReadOnly } from './bucket-kinds.js';
-import { order } from './http-client.js';
-import { Refresh } from './key-results.js';
-import { Failure, Head } from './notices.js';
+import { sendCommand } from './http-client.js';
+import { RefreshButton } from './key-results.js';
+import { Failure, TableHead } from './notices.js';
 import { ageText, counted, countText } from './quantities.js';
 import { SearchBox } from './search-box.js';
-import { TypedConsent } from './typed-consent.js';
+import { ConfirmDialog } from './typed-consent.js';
 
 /** Each refresh lists all leases of the bucket, so with more than this the user refreshes. */
 const maxRefreshedLeases = 2000;
 const refreshMs = ({ total }: LeaseList): number | undefined => (total > maxRefreshedLeases ? undefined : 2000);
 
 /** `onRevoke` asks for the user's consent. */
-type Props = { readonly bucket: string; readonly onRevoke: (lease: ShownLease) => void };
+type Props = { readonly bucket: string; readonly onRevoke: (lease: LeaseView) => void };
 
-const leftText = ({ leftMs, grantedMs }: ShownLease): string =>
+const timeLeftText = ({ leftMs, grantedMs }: LeaseView): string =>
   `${ageText(leftMs)} of ${ageText(grantedMs)}`.replace(/(\d) /g, '$1\u00a0');
 
-const Revoke = ({ lease, onRevoke }: Pick<Props, 'onRevoke'> & { readonly lease: ShownLease }) => (
+const RevokeButton = ({ lease, onRevoke }: Pick<Props, 'onRevoke'> & { readonly lease: LeaseView }) => (
   <button type="button" class="danger" onClick={() => onRevoke(lease)}>
     Revoke ...
   </button>
 );
 
-function Lock({ lock, onRevoke }: Props & { readonly lock: ShownLock }) {
+function Lock({ lock, onRevoke }: Props & { readonly lock: LockView }) {
   const { name, kind, queue, holders, waiters, leader } = lock;
-  const hidden = holders + waiters - queue.length;
+  const hiddenCount = holders + waiters - queue.length;
   return (
     <article class="lock" aria-label={`${kind} ${name}`}>
       <h3>
@@ -48,7 +48,7 @@ function Lock({ lock, onRevoke }: Props & { readonly lock: ShownLock }) {
         )}
       </p>
       <table class="rows">
-        <Head titles={['Lease', 'State', 'Fencing token', 'Time left', '']} />
+        <TableHead titles={['Lease', 'State', 'Fencing token', 'Time left', '']} />
         <tbody>
           {queue.map(({ ticket, isHolder, lease }) => (
             <tr key={ticket}>
@@ -59,20 +59,20 @@ function Lock({ lock, onRevoke }: Props & { readonly lock: ShownLock }) {
                 {isHolder ? 'holds' : 'waits'}
               </td>
               <td data-title="Fencing token">{ticket}</td>
-              <td data-title="Time left">{lease === null ? '' : leftText(lease)}</td>
-              <td class="orders">{lease === null ? null : <Revoke lease={lease} onRevoke={onRevoke} />}</td>
+              <td data-title="Time left">{lease === null ? '' : timeLeftText(lease)}</td>
+              <td class="orders">{lease === null ? null : <RevokeButton lease={lease} onRevoke={onRevoke} />}</td>
             </tr>
           ))}
         </tbody>
       </table>
-      {hidden > 0 ? <p class="quiet">And {countText(hidden)} more in the queue.</p> : null}
+      {hiddenCount > 0 ? <p class="quiet">And {countText(hiddenCount)} more in the queue.</p> : null}
     </article>
   );
 }
 
 function AttachedKeys({ bucket, lease }: { readonly bucket: string; readonly lease: string }) {
-  const { answer, failure } = useAnswer('lease', { bucket, lease });
-  const { keys = [], keyCount = 0 } = answer ?? {};
+  const { response, failure } = useQuery('lease', { bucket, lease });
+  const { keys = [], keyCount = 0 } = response ?? {};
   return (
     <ul class="attached">
       {keys.map(({ id, name }) => (
@@ -88,7 +88,7 @@ function AttachedKeys({ bucket, lease }: { readonly bucket: string; readonly lea
   );
 }
 
-function Lease({ bucket, lease, onRevoke }: Props & { readonly lease: ShownLease }) {
+function Lease({ bucket, lease, onRevoke }: Props & { readonly lease: LeaseView }) {
   const [isOpen, setIsOpen] = useState(false);
   const { id, name, keyCount } = lease;
   return (
@@ -106,28 +106,28 @@ function Lease({ bucket, lease, onRevoke }: Props & { readonly lease: ShownLease
           </button>
         )}
       </td>
-      <td data-title="Time left">{leftText(lease)}</td>
+      <td data-title="Time left">{timeLeftText(lease)}</td>
       <td class="orders">
-        <Revoke lease={lease} onRevoke={onRevoke} />
+        <RevokeButton lease={lease} onRevoke={onRevoke} />
       </td>
     </tr>
   );
 }
 
-const Rest = ({ shown, all }: { readonly shown: number; readonly all: number }) =>
-  shown < all ? (
+const TruncationNote = ({ shownCount, totalCount }: { readonly shownCount: number; readonly totalCount: number }) =>
+  shownCount < totalCount ? (
     <p class="quiet">
-      These are the first {countText(shown)} of {countText(all)}. Search for the others.
+      These are the first {countText(shownCount)} of {countText(totalCount)}. Search for the others.
     </p>
   ) : null;
 
 function Leases({ bucket, text }: { readonly bucket: string; readonly text: string }) {
-  const { answer, failure, reload } = useAnswer('leases', { bucket, text }, refreshMs);
-  const [revoked, onRevoke] = useState<ShownLease>();
-  if (answer === undefined)
+  const { response, failure, reload } = useQuery('leases', { bucket, text }, refreshMs);
+  const [leaseToRevoke, onRevoke] = useState<LeaseView>();
+  if (response === undefined)
     return failure === undefined ? <p class="quiet hint">Looking ...</p> : <Failure text={failure} />;
-  const { locks, leases, lockCount, leaseCount, warnings } = answer;
-  const none = <p class="quiet">{text === '' ? 'None in this bucket.' : 'No name contains this text.'}</p>;
+  const { locks, leases, lockCount, leaseCount, warnings } = response;
+  const emptyMessage = <p class="quiet">{text === '' ? 'None in this bucket.' : 'No name contains this text.'}</p>;
   return (
     <>
       <Failure text={failure} />
@@ -136,27 +136,27 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
           {warning}
         </p>
       ))}
-      {refreshMs(answer) === undefined ? (
+      {refreshMs(response) === undefined ? (
         <p>
-          <Refresh onClick={reload} />
+          <RefreshButton onClick={reload} />
         </p>
       ) : null}
       <section class="card">
         <h2>Locks, elections and semaphores</h2>
         {lockCount === 0
-          ? none
+          ? emptyMessage
           : locks.map((lock) => (
               <Lock key={`${lock.kind} ${lock.name}`} bucket={bucket} lock={lock} onRevoke={onRevoke} />
             ))}
-        <Rest shown={locks.length} all={lockCount} />
+        <TruncationNote shownCount={locks.length} totalCount={lockCount} />
       </section>
       <section class="card">
         <h2>Other leases</h2>
         {leaseCount === 0 ? (
-          none
+          emptyMessage
         ) : (
           <table class="rows leases">
-            <Head titles={['Lease', 'Attached', 'Time left', '']} />
+            <TableHead titles={['Lease', 'Attached', 'Time left', '']} />
             <tbody>
               {leases.map((lease) => (
                 <Lease key={lease.id} bucket={bucket} lease={lease} onRevoke={onRevoke} />
@@ -164,16 +164,21 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
             </tbody>
           </table>
         )}
-        <Rest shown={leases.length} all={leaseCount} />
+        <TruncationNote shownCount={leases.length} totalCount={leaseCount} />
       </section>
-      {revoked === undefined ? null : (
-        <TypedConsent
+      {leaseToRevoke === undefined ? null : (
+        <ConfirmDialog
           title="Revoke this lease?"
-          text={`This deletes the ${counted(revoked.keyCount, 'key')} attached to it. If it holds a lock, the next client gets that lock, possibly before the holder notices.`}
-          name={revoked.name}
-          button="Revoke"
-          onConsent={(typed) =>
-            order('revoke', { bucket, lease: revoked.id, revision: revoked.revision, typed }).then(reload)
+          text={`This deletes the ${counted(leaseToRevoke.keyCount, 'key')} attached to it. If it holds a lock, the next client gets that lock, possibly before the holder notices.`}
+          name={leaseToRevoke.name}
+          buttonLabel="Revoke"
+          onConfirm={(typedText) =>
+            sendCommand('revoke', {
+              bucket,
+              lease: leaseToRevoke.id,
+              revision: leaseToRevoke.revision,
+              typed: typedText,
+            }).then(reload)
           }
           onClose={() => onRevoke(undefined)}
         />
@@ -182,28 +187,32 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
   );
 }
 
-function whyNoLeases(name: string, bucket: BucketSummary | undefined): string | undefined {
+function noLeasesReason(name: string, bucket: BucketSummary | undefined): string | undefined {
   if (bucket === undefined) return `Bucket ${name} not found.`;
   if (bucket.merge !== null) return 'A leaderless bucket has no leases or locks.';
   return isReadOnly(bucket) ? 'A mirror has no leases or locks: they stay at its source.' : undefined;
 }
 
 export function LocksView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & { readonly query: URLSearchParams }) {
-  const bucket = chosenName(buckets, query);
+  const bucket = selectedBucketName(buckets, query);
   const text = query.get('text') ?? '';
-  const reason = whyNoLeases(
+  const reason = noLeasesReason(
     bucket,
     buckets.find(({ name }) => name === bucket),
   );
   return (
     <>
       <div class="tools">
-        <BucketChoice buckets={buckets} name={bucket} addressOf={(other) => addressOf('locks', { bucket: other })} />
+        <BucketSelect
+          buckets={buckets}
+          name={bucket}
+          addressOf={(otherBucket) => addressOf('locks', { bucket: otherBucket })}
+        />
         <SearchBox
           label="Name contains"
           placeholder="Name contains  ( / )"
           text={text}
-          addressOf={(typed) => addressOf('locks', { bucket, text: typed })}
+          addressOf={(typedText) => addressOf('locks', { bucket, text: typedText })}
         />
       </div>
       {reason === undefined ? (

@@ -1,22 +1,35 @@
 /** The editor for a CRDT map: each field with the controls for its type. */
 import { useState } from 'preact/hooks';
 import { useJsonCheck } from './json-warning.js';
-import { type Change, Counter, Flag, type Member, MemberSet, type PartChange } from './merging-parts.js';
+import {
+  type ApplyCrdtChange,
+  Counter,
+  type CrdtValueChange,
+  Flag,
+  MemberSet,
+  type SetMemberValue,
+} from './merging-parts.js';
 
-type Field = boolean | number | Member | readonly Member[];
+type MapFieldValue = boolean | number | SetMemberValue | readonly SetMemberValue[];
 
-function Text({ value, change }: { readonly value: string; readonly change: Change<PartChange> }) {
-  const [typed, setTyped] = useState(value);
-  const [save, warning] = useJsonCheck(typed, value, () => change({ op: 'put', text: typed }));
+function TextFieldEditor({
+  value,
+  applyChange,
+}: {
+  readonly value: string;
+  readonly applyChange: ApplyCrdtChange<CrdtValueChange>;
+}) {
+  const [draft, setDraft] = useState(value);
+  const [save, warning] = useJsonCheck(draft, value, () => applyChange({ op: 'put', text: draft }));
   return (
     <form class="actions" onSubmit={save}>
       <textarea
         aria-label="Value"
         rows={Math.min(8, value.split('\n').length)}
-        value={typed}
-        onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+        value={draft}
+        onInput={({ currentTarget }) => setDraft(currentTarget.value)}
       />
-      <button type="submit" disabled={typed === value}>
+      <button type="submit" disabled={draft === value}>
         Save
       </button>
       {warning}
@@ -24,31 +37,37 @@ function Text({ value, change }: { readonly value: string; readonly change: Chan
   );
 }
 
-function Part({ value, change }: { readonly value: Field; readonly change: Change<PartChange> }) {
-  if (typeof value === 'string') return <Text key={value} value={value} change={change} />;
-  if (typeof value === 'number') return <Counter data={String(value)} change={change} />;
-  if (typeof value === 'boolean') return <Flag data={String(value)} change={change} />;
+function FieldEditor({
+  value,
+  applyChange,
+}: {
+  readonly value: MapFieldValue;
+  readonly applyChange: ApplyCrdtChange<CrdtValueChange>;
+}) {
+  if (typeof value === 'string') return <TextFieldEditor key={value} value={value} applyChange={applyChange} />;
+  if (typeof value === 'number') return <Counter data={String(value)} applyChange={applyChange} />;
+  if (typeof value === 'boolean') return <Flag data={String(value)} applyChange={applyChange} />;
   if ('base64' in value) return <code>{value.base64} (base64)</code>;
-  return <MemberSet data={JSON.stringify(value)} change={change} />;
+  return <MemberSet data={JSON.stringify(value)} applyChange={applyChange} />;
 }
 
-const kinds = {
-  value: { label: 'Value', fields: (text: string): PartChange => ({ op: 'put', text }) },
-  counter: { label: 'Count', fields: (text: string): PartChange => ({ op: 'incr', by: Number(text) }) },
-  set: { label: 'First member', fields: (member: string): PartChange => ({ op: 'add', member }) },
-  flag: { label: undefined, fields: (): PartChange => ({ op: 'enable' }) },
+const fieldKinds = {
+  value: { label: 'Value', toChange: (text: string): CrdtValueChange => ({ op: 'put', text }) },
+  counter: { label: 'Count', toChange: (text: string): CrdtValueChange => ({ op: 'incr', by: Number(text) }) },
+  set: { label: 'First member', toChange: (member: string): CrdtValueChange => ({ op: 'add', member }) },
+  flag: { label: undefined, toChange: (): CrdtValueChange => ({ op: 'enable' }) },
 } as const;
 
 /** The form for adding a field. */
-export function NewField({ change }: { readonly change: Change }) {
-  const [kind, setKind] = useState<keyof typeof kinds>('value');
+export function NewFieldForm({ applyChange }: { readonly applyChange: ApplyCrdtChange }) {
+  const [kind, setKind] = useState<keyof typeof fieldKinds>('value');
   const [field, setField] = useState('');
-  const [typed, setTyped] = useState('');
-  const { label, fields } = kinds[kind];
-  const [save, warning] = useJsonCheck(kind === 'value' ? typed : '', undefined, async () => {
-    await change({ ...fields(typed), field });
+  const [draft, setDraft] = useState('');
+  const { label, toChange } = fieldKinds[kind];
+  const [save, warning] = useJsonCheck(kind === 'value' ? draft : '', undefined, async () => {
+    await applyChange({ ...toChange(draft), field });
     setField('');
-    setTyped('');
+    setDraft('');
   });
   return (
     <form class="actions" onSubmit={save}>
@@ -62,18 +81,18 @@ export function NewField({ change }: { readonly change: Change }) {
       <select
         aria-label="Kind"
         value={kind}
-        onChange={({ currentTarget }) => setKind(currentTarget.value as keyof typeof kinds)}
+        onChange={({ currentTarget }) => setKind(currentTarget.value as keyof typeof fieldKinds)}
       >
-        {Object.keys(kinds).map((each) => (
-          <option key={each}>{each}</option>
+        {Object.keys(fieldKinds).map((fieldKind) => (
+          <option key={fieldKind}>{fieldKind}</option>
         ))}
       </select>
       {label === undefined ? null : (
         <input
           aria-label={label}
           placeholder={label}
-          value={typed}
-          onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+          value={draft}
+          onInput={({ currentTarget }) => setDraft(currentTarget.value)}
         />
       )}
       <button type="submit">Add</button>
@@ -82,8 +101,8 @@ export function NewField({ change }: { readonly change: Change }) {
   );
 }
 
-export function MapValue({ data, change }: { readonly data: string; readonly change: Change }) {
-  const fields = Object.entries(JSON.parse(data) as Readonly<Record<string, Field>>);
+export function MapValue({ data, applyChange }: { readonly data: string; readonly applyChange: ApplyCrdtChange }) {
+  const fields = Object.entries(JSON.parse(data) as Readonly<Record<string, MapFieldValue>>);
   return (
     <>
       <dl class="fields">
@@ -91,17 +110,17 @@ export function MapValue({ data, change }: { readonly data: string; readonly cha
           <div key={field}>
             <dt class="key">
               {field}
-              <button type="button" aria-label={`Remove ${field}`} onClick={() => change({ op: 'drop', field })}>
+              <button type="button" aria-label={`Remove ${field}`} onClick={() => applyChange({ op: 'drop', field })}>
                 ×
               </button>
             </dt>
             <dd>
-              <Part value={value} change={(order) => change({ ...order, field })} />
+              <FieldEditor value={value} applyChange={(fieldChange) => applyChange({ ...fieldChange, field })} />
             </dd>
           </div>
         ))}
       </dl>
-      <NewField change={change} />
+      <NewFieldForm applyChange={applyChange} />
     </>
   );
 }

@@ -1,19 +1,19 @@
 /** The editors for CRDT counters, sets and flags. */
 import { useState } from 'preact/hooks';
-import type { MergeChange } from '../messages/requests.js';
+import type { CrdtChange } from '../messages/requests.js';
 
-type Unplaced<Fields> = Fields extends unknown ? Omit<Fields, 'field'> : never;
+type WithoutField<Fields> = Fields extends unknown ? Omit<Fields, 'field'> : never;
 
 /** A change to a value that may be a whole key or a field of a map. */
-export type PartChange = Unplaced<MergeChange>;
-export type Change<Fields = MergeChange> = (fields: Fields) => Promise<void>;
-type PartProps = { readonly data: string; readonly change: Change };
+export type CrdtValueChange = WithoutField<CrdtChange>;
+export type ApplyCrdtChange<Fields = CrdtChange> = (fields: Fields) => Promise<void>;
+type CrdtEditorProps = { readonly data: string; readonly applyChange: ApplyCrdtChange };
 
-export function Counter({ data, change }: PartProps) {
-  const [by, setBy] = useState('1');
-  const amount = Number(by);
-  const add = (sign: 1 | -1) => () => change({ op: 'incr', by: sign * amount });
-  const isNumber = by !== '' && Number.isSafeInteger(amount);
+export function Counter({ data, applyChange }: CrdtEditorProps) {
+  const [amountText, setAmountText] = useState('1');
+  const amount = Number(amountText);
+  const add = (sign: 1 | -1) => () => applyChange({ op: 'incr', by: sign * amount });
+  const isNumber = amountText !== '' && Number.isSafeInteger(amount);
   return (
     <>
       <p class="total">{BigInt(data).toLocaleString('en')}</p>
@@ -22,8 +22,8 @@ export function Counter({ data, change }: PartProps) {
           aria-label="Amount"
           inputMode="numeric"
           size={6}
-          value={by}
-          onInput={({ currentTarget }) => setBy(currentTarget.value)}
+          value={amountText}
+          onInput={({ currentTarget }) => setAmountText(currentTarget.value)}
         />
         <button type="button" disabled={!isNumber} onClick={add(1)}>
           Add
@@ -36,39 +36,39 @@ export function Counter({ data, change }: PartProps) {
   );
 }
 
-export type Member = string | { readonly base64: string };
+export type SetMemberValue = string | { readonly base64: string };
 
-export function MemberSet({ data, change }: PartProps) {
+export function MemberSet({ data, applyChange }: CrdtEditorProps) {
   const [member, setMember] = useState('');
-  const members: readonly Member[] = JSON.parse(data);
+  const members: readonly SetMemberValue[] = JSON.parse(data);
   const add = async (event: Event): Promise<void> => {
     event.preventDefault();
     if (member === '') return;
-    await change({ op: 'add', member });
+    await applyChange({ op: 'add', member });
     setMember('');
   };
   return (
     <>
       <ul class="members">
-        {members.map((each) =>
-          typeof each === 'string' ? (
-            <li key={each}>
-              {each}
+        {members.map((setMemberValue) =>
+          typeof setMemberValue === 'string' ? (
+            <li key={setMemberValue}>
+              {setMemberValue}
               <button
                 type="button"
-                aria-label={`Remove ${each}`}
-                onClick={() => change({ op: 'remove', member: each })}
+                aria-label={`Remove ${setMemberValue}`}
+                onClick={() => applyChange({ op: 'remove', member: setMemberValue })}
               >
                 ×
               </button>
             </li>
           ) : (
-            <li key={each.base64}>
-              {each.base64} (base64)
+            <li key={setMemberValue.base64}>
+              {setMemberValue.base64} (base64)
               <button
                 type="button"
-                aria-label={`Remove ${each.base64}`}
-                onClick={() => change({ op: 'remove', memberBase64: each.base64 })}
+                aria-label={`Remove ${setMemberValue.base64}`}
+                onClick={() => applyChange({ op: 'remove', memberBase64: setMemberValue.base64 })}
               >
                 ×
               </button>
@@ -91,11 +91,11 @@ export function MemberSet({ data, change }: PartProps) {
   );
 }
 
-export function Flag({ data, change }: PartProps) {
+export function Flag({ data, applyChange }: CrdtEditorProps) {
   const isOn = data === 'true';
   return (
     <label class="line flag">
-      <input type="checkbox" checked={isOn} onChange={() => change({ op: isOn ? 'disable' : 'enable' })} />
+      <input type="checkbox" checked={isOn} onChange={() => applyChange({ op: isOn ? 'disable' : 'enable' })} />
       <span>{isOn ? 'on' : 'off'}</span>
     </label>
   );

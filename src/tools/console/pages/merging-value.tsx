@@ -1,26 +1,26 @@
 /** Displays, edits and creates the CRDT values of leaderless buckets: counters, sets, flags and maps. */
 import { useState } from 'preact/hooks';
 import type { BucketSummary, KeyValue } from '../messages/keys.js';
-import type { MergeChange } from '../messages/requests.js';
-import { messageOf, order, pathOf } from './http-client.js';
-import { MapValue, NewField } from './map-value.js';
-import { type Change, Counter, Flag, MemberSet } from './merging-parts.js';
-import { Value } from './shown-value.js';
+import type { CrdtChange } from '../messages/requests.js';
+import { messageOf, queryUrlOf, sendCommand } from './http-client.js';
+import { MapValue, NewFieldForm } from './map-value.js';
+import { type ApplyCrdtChange, Counter, Flag, MemberSet } from './merging-parts.js';
+import { ValueView } from './shown-value.js';
 
 type Props = { readonly bucket: BucketSummary; readonly value: KeyValue; readonly onDone: () => void };
-const parts = { counter: Counter, set: MemberSet, flag: Flag, map: MapValue };
+const editors = { counter: Counter, set: MemberSet, flag: Flag, map: MapValue };
 
-export function MergingValue({ bucket, value, onDone }: Props) {
+export function CrdtValue({ bucket, value, onDone }: Props) {
   const [failure, setFailure] = useState<string>();
-  const [shown] = value.shown;
-  const Part = parts[bucket.merge as keyof typeof parts];
-  if (shown === undefined) return null;
-  if (Part === undefined || shown.isCut) {
-    return <Value value={shown} file={pathOf('file', { bucket: bucket.name, key: value.id })} />;
+  const [displayValue] = value.shown;
+  const Editor = editors[bucket.merge as keyof typeof editors];
+  if (displayValue === undefined) return null;
+  if (Editor === undefined || displayValue.isCut) {
+    return <ValueView value={displayValue} downloadUrl={queryUrlOf('file', { bucket: bucket.name, key: value.id })} />;
   }
-  const change: Change = async (fields) => {
+  const applyChange: ApplyCrdtChange = async (fields) => {
     try {
-      await order('merge', { bucket: bucket.name, key: value.id, ...fields });
+      await sendCommand('merge', { bucket: bucket.name, key: value.id, ...fields });
       setFailure(undefined);
       onDone();
     } catch (error) {
@@ -29,7 +29,7 @@ export function MergingValue({ bucket, value, onDone }: Props) {
   };
   return (
     <>
-      <Part data={shown.data} change={change} />
+      <Editor data={displayValue.data} applyChange={applyChange} />
       {failure === undefined ? null : <p class="failure">{failure}</p>}
     </>
   );
@@ -38,33 +38,33 @@ export function MergingValue({ bucket, value, onDone }: Props) {
 type InitialValue = {
   /** The label of the input for the initial value. Absent if the type needs no input. */
   readonly label?: string;
-  readonly fields: (value: string) => MergeChange;
+  readonly toChange: (value: string) => CrdtChange;
 };
 
-const beginnings: Readonly<Record<string, InitialValue>> = {
-  counter: { label: 'Count', fields: (value) => ({ op: 'incr', by: Number(value) }) },
-  set: { label: 'First member', fields: (member) => ({ op: 'add', member }) },
-  flag: { fields: () => ({ op: 'enable' }) },
+const initialValues: Readonly<Record<string, InitialValue>> = {
+  counter: { label: 'Count', toChange: (value) => ({ op: 'incr', by: Number(value) }) },
+  set: { label: 'First member', toChange: (member) => ({ op: 'add', member }) },
+  flag: { toChange: () => ({ op: 'enable' }) },
 };
 
 /** Returns whether a new key in this bucket is created by a CRDT operation instead of a put. */
-export const canBegin = ({ merge }: BucketSummary): boolean =>
-  merge !== null && (merge === 'map' || merge in beginnings);
+export const isCreatedByCrdtOperation = ({ merge }: BucketSummary): boolean =>
+  merge !== null && (merge === 'map' || merge in initialValues);
 
-type NewProps = {
+type NewKeyProps = {
   readonly bucket: BucketSummary;
   readonly onDone: (id: string) => void;
   readonly onCancel: () => void;
 };
 
 /** The form for a new map, which is created with its first field. */
-function NewMap({ bucket, onDone, onCancel }: NewProps) {
+function NewMap({ bucket, onDone, onCancel }: NewKeyProps) {
   const [name, setName] = useState('');
   const [failure, setFailure] = useState<string>();
-  const begin: Change = async (fields) => {
+  const createMap: ApplyCrdtChange = async (fields) => {
     try {
       if (name === '') throw new Error('Enter a key.');
-      onDone((await order('merge', { bucket: bucket.name, name, ...fields })).id);
+      onDone((await sendCommand('merge', { bucket: bucket.name, name, ...fields })).id);
     } catch (error) {
       setFailure(messageOf(error));
     }
@@ -76,7 +76,7 @@ function NewMap({ bucket, onDone, onCancel }: NewProps) {
         <span>Key</span>
         <input class="key" value={name} onInput={({ currentTarget }) => setName(currentTarget.value)} />
       </label>
-      <NewField change={begin} />
+      <NewFieldForm applyChange={createMap} />
       {failure === undefined ? null : <p class="failure">{failure}</p>}
       <footer class="actions">
         <button type="button" onClick={onCancel}>
@@ -87,18 +87,18 @@ function NewMap({ bucket, onDone, onCancel }: NewProps) {
   );
 }
 
-export const NewMergingKey = (props: NewProps) =>
-  props.bucket.merge === 'map' ? <NewMap {...props} /> : <NewWhole {...props} />;
+export const NewCrdtKey = (props: NewKeyProps) =>
+  props.bucket.merge === 'map' ? <NewMap {...props} /> : <NewSimpleCrdt {...props} />;
 
-function NewWhole({ bucket, onDone, onCancel }: NewProps) {
+function NewSimpleCrdt({ bucket, onDone, onCancel }: NewKeyProps) {
   const [name, setName] = useState('');
   const [value, setValue] = useState('');
   const [failure, setFailure] = useState<string>();
-  const { label, fields } = beginnings[bucket.merge as string] as InitialValue;
+  const { label, toChange } = initialValues[bucket.merge as string] as InitialValue;
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
     try {
-      const { id } = await order('merge', { bucket: bucket.name, name, ...fields(value) });
+      const { id } = await sendCommand('merge', { bucket: bucket.name, name, ...toChange(value) });
       onDone(id);
     } catch (error) {
       setFailure(messageOf(error));

@@ -1,15 +1,15 @@
 /** The mirrors of this cluster, with their state and replication lag. */
 import type { MirrorSummary } from '../messages/monitoring.js';
 import { addressOf } from './address.js';
-import { useAnswer } from './answers.js';
-import { Failure, Head } from './notices.js';
+import { useQuery } from './answers.js';
+import { Failure, TableHead } from './notices.js';
 import { ageText, countText } from './quantities.js';
 
 const refreshMs = 2000;
 /** A mirror confirms every two seconds that it has caught up. One that has not for this long is not shown as healthy. */
-const lateMs = 30_000;
+const laggingAfterMs = 30_000;
 
-const states = {
+const stateLabels = {
   begins: ['starting', 'busy'],
   copies: ['copying', 'busy'],
   follows: ['following', 'good'],
@@ -18,9 +18,10 @@ const states = {
 
 const lagText = (ms: number): string => (ms < 10_000 ? `${(ms / 1000).toFixed(1)} sec` : ageText(ms));
 
-function Row({ mirror, hasOthers }: { readonly mirror: MirrorSummary; readonly hasOthers: boolean }) {
+function MirrorRow({ mirror, hasOtherSite }: { readonly mirror: MirrorSummary; readonly hasOtherSite: boolean }) {
   const { bucket, source, state, behindMs, otherBehindMs, changes, node, problem } = mirror;
-  const [text, tone] = state === 'follows' && (behindMs ?? 0) > lateMs ? ['lagging', 'busy'] : states[state];
+  const [text, styleClass] =
+    state === 'follows' && (behindMs ?? 0) > laggingAfterMs ? ['lagging', 'busy'] : stateLabels[state];
   return (
     <>
       <tr>
@@ -30,13 +31,13 @@ function Row({ mirror, hasOthers }: { readonly mirror: MirrorSummary; readonly h
         <td data-title="Source" class="source">
           {source}
         </td>
-        <td data-title="State" class={`state ${tone}`}>
+        <td data-title="State" class={`state ${styleClass}`}>
           {text}
         </td>
         <td data-title="Lag" class="figure">
           {behindMs === null ? 'unknown' : lagText(behindMs)}
         </td>
-        {hasOthers ? (
+        {hasOtherSite ? (
           <td data-title="Other site's lag" class="figure">
             {otherBehindMs === null ? '-' : lagText(otherBehindMs)}
           </td>
@@ -48,7 +49,7 @@ function Row({ mirror, hasOthers }: { readonly mirror: MirrorSummary; readonly h
       </tr>
       {problem === null ? null : (
         <tr class="note">
-          <td colSpan={hasOthers ? 7 : 6} class="failure">
+          <td colSpan={hasOtherSite ? 7 : 6} class="failure">
             {problem}
           </td>
         </tr>
@@ -58,9 +59,9 @@ function Row({ mirror, hasOthers }: { readonly mirror: MirrorSummary; readonly h
 }
 
 export function MirrorsView() {
-  const { answer: mirrors, failure } = useAnswer('mirrors', {}, () => refreshMs);
-  const hasOthers = mirrors?.some(({ otherBehindMs }) => otherBehindMs !== null) === true;
-  const figures = ['Lag', ...(hasOthers ? ["Other site's lag"] : []), 'Changes'];
+  const { response: mirrors, failure } = useQuery('mirrors', {}, () => refreshMs);
+  const hasOtherSite = mirrors?.some(({ otherBehindMs }) => otherBehindMs !== null) === true;
+  const numericTitles = ['Lag', ...(hasOtherSite ? ["Other site's lag"] : []), 'Changes'];
   return (
     <section class="card">
       <h2>Mirrors</h2>
@@ -73,10 +74,10 @@ export function MirrorsView() {
       {mirrors === undefined || mirrors.length === 0 ? null : (
         <>
           <table class={failure === undefined ? 'rows' : 'rows outdated'}>
-            <Head titles={['Bucket', 'Source', 'State', ...figures, 'Node']} figures={figures} />
+            <TableHead titles={['Bucket', 'Source', 'State', ...numericTitles, 'Node']} numericTitles={numericTitles} />
             <tbody>
               {mirrors.map((mirror) => (
-                <Row key={mirror.bucket} mirror={mirror} hasOthers={hasOthers} />
+                <MirrorRow key={mirror.bucket} mirror={mirror} hasOtherSite={hasOtherSite} />
               ))}
             </tbody>
           </table>

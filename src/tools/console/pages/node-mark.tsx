@@ -1,14 +1,14 @@
 /** Identifies each node in graphics by a colour, plus a pattern from the ninth node on. */
-const colors = 8;
-const patterns = 4;
+const colorCount = 8;
+const patternCount = 4;
 
-export const colorOf = (place: number): string => `var(--node-${place % colors})`;
+export const colorOf = (nodeIndex: number): string => `var(--node-${nodeIndex % colorCount})`;
 
 /** Pattern 0 is a solid fill. */
-const patternOf = (place: number): number => Math.floor(place / colors) % patterns;
+const patternOf = (nodeIndex: number): number => Math.floor(nodeIndex / colorCount) % patternCount;
 
-export const Swatch = ({ place }: { readonly place: number }) => (
-  <span class={`swatch pattern-${patternOf(place)}`} style={{ backgroundColor: colorOf(place) }} />
+export const Swatch = ({ nodeIndex }: { readonly nodeIndex: number }) => (
+  <span class={`swatch pattern-${patternOf(nodeIndex)}`} style={{ backgroundColor: colorOf(nodeIndex) }} />
 );
 
 /** The SVG pattern definitions that `MarkedPath` refers to. */
@@ -26,11 +26,11 @@ export const Patterns = () => (
   </defs>
 );
 
-export function MarkedPath({ place, d }: { readonly place: number; readonly d: string }) {
-  const pattern = patternOf(place);
+export function MarkedPath({ nodeIndex, d }: { readonly nodeIndex: number; readonly d: string }) {
+  const pattern = patternOf(nodeIndex);
   return (
     <>
-      <path d={d} style={{ fill: colorOf(place) }} />
+      <path d={d} style={{ fill: colorOf(nodeIndex) }} />
       {pattern === 0 ? null : <path d={d} fill={`url(#pattern-${pattern})`} />}
     </>
   );

@@ -2,36 +2,36 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NodeSummary } from '../messages/cluster.js';
-import { messageOf, order } from './http-client.js';
+import { messageOf, sendCommand } from './http-client.js';
 import { Swatch } from './node-mark.js';
 import { ageText, bytesText, countText } from './quantities.js';
-import { TypedConsent } from './typed-consent.js';
+import { ConfirmDialog } from './typed-consent.js';
 
-type Column = {
+type NodeTableColumn = {
   readonly title: string;
   readonly isText?: boolean;
-  readonly show: (node: NodeSummary) => ComponentChildren;
+  readonly render: (node: NodeSummary) => ComponentChildren;
 };
 
-const figure = (value: number | null, text: (value: number) => string = countText): string =>
-  value === null ? '–' : text(value);
+const formatOrDash = (value: number | null, format: (value: number) => string = countText): string =>
+  value === null ? '–' : format(value);
 
-const columns: readonly Column[] = [
-  { title: 'Zone', isText: true, show: ({ zone }) => zone },
-  { title: 'Operations/s', show: ({ operationsPerSecond }) => figure(operationsPerSecond) },
-  { title: 'Data shards led', show: ({ leaders }) => figure(leaders) },
-  { title: 'Data shard replicas', show: ({ replicas }) => figure(replicas) },
+const columns: readonly NodeTableColumn[] = [
+  { title: 'Zone', isText: true, render: ({ zone }) => zone },
+  { title: 'Operations/s', render: ({ operationsPerSecond }) => formatOrDash(operationsPerSecond) },
+  { title: 'Data shards led', render: ({ leaders }) => formatOrDash(leaders) },
+  { title: 'Data shard replicas', render: ({ replicas }) => formatOrDash(replicas) },
   {
     title: 'Memory',
-    show: ({ memoryBytes, memoryParts }) => (
+    render: ({ memoryBytes, memoryParts }) => (
       <span title={memoryParts.map(([name, bytes]) => `${name}: ${bytesText(bytes)}`).join('\n')}>
-        {figure(memoryBytes, bytesText)}
+        {formatOrDash(memoryBytes, bytesText)}
       </span>
     ),
   },
-  { title: 'Disk free', show: ({ diskFreeBytes }) => figure(diskFreeBytes, bytesText) },
-  { title: 'Uptime', show: ({ uptimeMs }) => figure(uptimeMs, ageText) },
-  { title: 'Version', show: ({ version }) => version ?? '–' },
+  { title: 'Disk free', render: ({ diskFreeBytes }) => formatOrDash(diskFreeBytes, bytesText) },
+  { title: 'Uptime', render: ({ uptimeMs }) => formatOrDash(uptimeMs, ageText) },
+  { title: 'Version', render: ({ version }) => version ?? '–' },
 ];
 
 /** Returns the label and the style class of a node's state. */
@@ -50,28 +50,28 @@ function stateOf({ state, condition, leaving, canBeReplaced }: NodeSummary): {
 
 type NodeAction = 'drain' | 'decommission';
 
-const consents = {
+const confirmations = {
   drain: {
     title: 'Drain this node?',
     text: 'Its replicas and leaderships move to other nodes, and then it can be stopped. Recommission undoes this.',
-    button: 'Drain',
+    buttonLabel: 'Drain',
   },
   decommission: {
     title: 'Remove this node permanently?',
     text: 'The node leaves the cluster. If it still has replicas, it is drained first: remove it again afterwards.',
-    button: 'Remove',
+    buttonLabel: 'Remove',
   },
 } as const;
 
-const blockedDrain = 'Its replicas cannot move now: that requires a spare node, and a majority in every shard';
+const blockedDrainMessage = 'Its replicas cannot move now: that requires a spare node, and a majority in every shard';
 
-function NodeOrders({ id, condition, state, replicas, canBeReplaced }: NodeSummary) {
-  const [doing, setDoing] = useState<NodeAction>();
+function NodeActions({ id, condition, state, replicas, canBeReplaced }: NodeSummary) {
+  const [action, setAction] = useState<NodeAction>();
   const [failure, setFailure] = useState<string>();
   const isBlocked = !canBeReplaced && replicas !== 0;
   const recommission = async (): Promise<void> => {
     try {
-      await order('recommission', { node: id });
+      await sendCommand('recommission', { node: id });
       setFailure(undefined);
     } catch (error) {
       setFailure(messageOf(error));
@@ -89,36 +89,36 @@ function NodeOrders({ id, condition, state, replicas, canBeReplaced }: NodeSumma
         <button
           type="button"
           disabled={isBlocked}
-          title={isBlocked ? blockedDrain : undefined}
-          onClick={() => setDoing('drain')}
+          title={isBlocked ? blockedDrainMessage : undefined}
+          onClick={() => setAction('drain')}
         >
           Drain ...
         </button>
       ) : (
-        <button type="button" class="danger" onClick={() => setDoing('decommission')}>
+        <button type="button" class="danger" onClick={() => setAction('decommission')}>
           Remove ...
         </button>
       )}
-      {doing === undefined ? null : (
-        <TypedConsent
-          {...consents[doing]}
+      {action === undefined ? null : (
+        <ConfirmDialog
+          {...confirmations[action]}
           name={id}
-          onConsent={(typed) => order(doing, { node: id, typed })}
-          onClose={() => setDoing(undefined)}
+          onConfirm={(typedName) => sendCommand(action, { node: id, typed: typedName })}
+          onClose={() => setAction(undefined)}
         />
       )}
     </td>
   );
 }
 
-type RowProps = { node: NodeSummary; place: number; isManager: boolean; isStale: boolean };
+type RowProps = { node: NodeSummary; nodeIndex: number; isManager: boolean; isStale: boolean };
 
-function NodeRow({ node, place, isManager, isStale }: RowProps) {
-  const { text, kind } = isStale ? { text: 'unknown', kind: '' } : stateOf(node);
+function NodeRow({ node, nodeIndex, isManager, isStale }: RowProps) {
+  const { text, kind: styleClass } = isStale ? { text: 'unknown', kind: '' } : stateOf(node);
   return (
     <tr>
       <th scope="row">
-        <Swatch place={place} />
+        <Swatch nodeIndex={nodeIndex} />
         {node.id}
         {isManager ? (
           <span class="tag" title="This node decides where replicas are placed">
@@ -127,14 +127,14 @@ function NodeRow({ node, place, isManager, isStale }: RowProps) {
         ) : null}
       </th>
       <td data-title="State">
-        <span class={`state ${kind}`}>{text}</span>
+        <span class={`state ${styleClass}`}>{text}</span>
       </td>
-      {columns.map(({ title, isText, show }) => (
+      {columns.map(({ title, isText, render }) => (
         <td key={title} data-title={title} class={isText ? undefined : 'figure'}>
-          {show(node)}
+          {render(node)}
         </td>
       ))}
-      {isStale ? <td /> : <NodeOrders {...node} />}
+      {isStale ? <td /> : <NodeActions {...node} />}
     </tr>
   );
 }
@@ -166,8 +166,14 @@ export function NodesTable({ nodes, manager, leaders, receivers, isStale }: Tabl
           </tr>
         </thead>
         <tbody>
-          {nodes.map((node, place) => (
-            <NodeRow key={node.id} node={node} place={place} isManager={node.id === manager} isStale={isStale} />
+          {nodes.map((node, nodeIndex) => (
+            <NodeRow
+              key={node.id}
+              node={node}
+              nodeIndex={nodeIndex}
+              isManager={node.id === manager}
+              isStale={isStale}
+            />
           ))}
         </tbody>
       </table>

@@ -1,13 +1,13 @@
 /** The result of a search by prefix or substring that found no key, with links to the other substring searches. */
-import { addressIn, type Place } from './key-place.js';
+import { type KeyBrowserLocation, keyLocationUrl } from './key-place.js';
 
 const widerSearches = [
   { by: 'keys', text: 'Search anywhere in keys' },
   { by: 'values', text: 'Search in values' },
 ];
 
-export function NothingFound({ place }: { readonly place: Place }) {
-  const { bucket, by, text } = place;
+export function NothingFound({ keyLocation }: { readonly keyLocation: KeyBrowserLocation }) {
+  const { bucket, by, text } = keyLocation;
   if (text === '') return <p class="quiet">Bucket {bucket} is empty.</p>;
   return (
     <div class="nothing-found">
@@ -15,10 +15,10 @@ export function NothingFound({ place }: { readonly place: Place }) {
         No {by === 'values' ? 'value' : 'key'} in bucket {bucket} {by === '' ? 'begins with' : 'contains'} "{text}".
       </p>
       {widerSearches
-        .filter((wider) => wider.by !== by)
-        .map((wider) => (
-          <a key={wider.by} class="button" href={addressIn({ ...place, by: wider.by })}>
-            {wider.text}
+        .filter((search) => search.by !== by)
+        .map((search) => (
+          <a key={search.by} class="button" href={keyLocationUrl({ ...keyLocation, by: search.by })}>
+            {search.text}
           </a>
         ))}
     </div>

@@ -1,5 +1,5 @@
 /** Small parts that several views share: an error message, a table's head, and the button for the next page. */
-import type { Pages } from './answers.js';
+import type { PagedList } from './answers.js';
 
 export const Failure = ({ text }: { readonly text: string | undefined }) =>
   text === undefined ? null : (
@@ -8,13 +8,13 @@ export const Failure = ({ text }: { readonly text: string | undefined }) =>
     </p>
   );
 
-/** `figures` are the titles of the numeric columns. An empty title is that of the buttons. */
-export function Head({
+/** `numericTitles` are the titles of the numeric columns. An empty title is that of the buttons. */
+export function TableHead({
   titles,
-  figures = [],
+  numericTitles = [],
 }: {
   readonly titles: readonly string[];
-  readonly figures?: readonly string[];
+  readonly numericTitles?: readonly string[];
 }) {
   return (
     <thead>
@@ -23,7 +23,7 @@ export function Head({
           <th
             key={title}
             scope="col"
-            class={figures.includes(title) ? 'figure' : undefined}
+            class={numericTitles.includes(title) ? 'figure' : undefined}
             aria-label={title === '' ? 'Actions' : undefined}
           >
             {title}
@@ -34,11 +34,11 @@ export function Head({
   );
 }
 
-export function More({
+export function LoadMoreButton({
   pages,
   text = 'Show more',
 }: {
-  readonly pages: Pick<Pages<unknown>, 'next' | 'isLoading' | 'loadMore'>;
+  readonly pages: Pick<PagedList<unknown>, 'next' | 'isLoading' | 'loadMore'>;
   readonly text?: string;
 }) {
   if (pages.next === null) return null;

@@ -1,13 +1,13 @@
 /** Subscribes to the console's cluster polls, which arrive every two seconds while the page is visible. */
 import { useEffect, useState } from 'preact/hooks';
-import type { ClusterSummary, PollResult, Sample } from '../messages/cluster.js';
+import type { ChartSample, ClusterSummary, PollResult } from '../messages/cluster.js';
 
-const keptMs = 10 * 60_000;
+const retentionMs = 10 * 60_000;
 /** Even a poll in which every request times out takes less time. */
 const maxSilenceMs = 15_000;
 
-export type Polls = {
-  readonly samples: readonly Sample[];
+export type PollState = {
+  readonly samples: readonly ChartSample[];
   /** The last known state, or undefined before the first successful poll. */
   readonly cluster: ClusterSummary | undefined;
   /** The reason why the current state is unavailable. */
@@ -18,51 +18,56 @@ export type Polls = {
  * Keeps a subscription open only while the page is visible, because all tabs share the browser's few connections per
  * host.
  */
-export function whileVisible(begin: () => () => void): () => void {
-  let end: (() => void) | undefined;
-  const look = (): void => {
+export function whileVisible(subscribe: () => () => void): () => void {
+  let unsubscribe: (() => void) | undefined;
+  const onVisibilityChange = (): void => {
     if (document.hidden) {
-      end?.();
-      end = undefined;
-    } else end ??= begin();
+      unsubscribe?.();
+      unsubscribe = undefined;
+    } else unsubscribe ??= subscribe();
   };
-  document.addEventListener('visibilitychange', look);
-  look();
+  document.addEventListener('visibilitychange', onVisibilityChange);
+  onVisibilityChange();
   return () => {
-    document.removeEventListener('visibilitychange', look);
-    end?.();
+    document.removeEventListener('visibilitychange', onVisibilityChange);
+    unsubscribe?.();
   };
 }
 
-const withLook = ({ samples, cluster }: Polls, { sample, ...look }: PollResult): Polls => ({
-  samples: [...samples.filter(({ atMs }) => atMs > sample.atMs - keptMs && atMs < sample.atMs), sample],
-  cluster: look.cluster ?? cluster,
-  failure: look.failure,
+const withPollResult = ({ samples, cluster }: PollState, { sample, ...result }: PollResult): PollState => ({
+  samples: [...samples.filter(({ atMs }) => atMs > sample.atMs - retentionMs && atMs < sample.atMs), sample],
+  cluster: result.cluster ?? cluster,
+  failure: result.failure,
 });
 
-export function useLooks(): Polls {
-  const [looks, setLooks] = useState<Polls>({ samples: [], cluster: undefined, failure: undefined });
+export function usePolls(): PollState {
+  const [polls, setPolls] = useState<PollState>({ samples: [], cluster: undefined, failure: undefined });
   useEffect(
     () =>
       whileVisible(() => {
-        const source = new EventSource('looks');
-        source.addEventListener('samples', ({ data }) => setLooks((old) => ({ ...old, samples: JSON.parse(data) })));
+        const eventSource = new EventSource('looks');
+        eventSource.addEventListener('samples', ({ data }) =>
+          setPolls((previous) => ({ ...previous, samples: JSON.parse(data) })),
+        );
         const fail = (): void =>
-          setLooks((old) => ({ ...old, failure: 'kvctl ui is not responding. Check that it is still running.' }));
+          setPolls((previous) => ({
+            ...previous,
+            failure: 'kvctl ui is not responding. Check that it is still running.',
+          }));
         // A console that hangs, or a tunnel that has broken, leaves the connection open.
         let watchdog = setTimeout(fail, maxSilenceMs);
-        source.addEventListener('look', ({ data }) => {
+        eventSource.addEventListener('look', ({ data }) => {
           clearTimeout(watchdog);
           watchdog = setTimeout(fail, maxSilenceMs);
-          setLooks((old) => withLook(old, JSON.parse(data)));
+          setPolls((previous) => withPollResult(previous, JSON.parse(data)));
         });
-        source.addEventListener('error', fail);
+        eventSource.addEventListener('error', fail);
         return () => {
           clearTimeout(watchdog);
-          source.close();
+          eventSource.close();
         };
       }),
     [],
   );
-  return looks;
+  return polls;
 }

@@ -1,5 +1,5 @@
 /** Formats sizes, counts and times for display. */
-const unitOf = (unit: string, maximumFractionDigits: number): Intl.NumberFormat =>
+const unitFormat = (unit: string, maximumFractionDigits: number): Intl.NumberFormat =>
   new Intl.NumberFormat('en', { style: 'unit', unit, unitDisplay: 'short', maximumFractionDigits });
 
 const byteUnits = ['kilobyte', 'megabyte', 'gigabyte', 'terabyte'];
@@ -8,7 +8,7 @@ export function bytesText(bytes: number): string {
   if (bytes < 1000) return counted(bytes, 'byte');
   const power = Math.min(byteUnits.length, Math.floor(Math.log10(bytes) / 3));
   const value = bytes / 1000 ** power;
-  return unitOf(byteUnits[power - 1] as string, value < 10 ? 1 : 0).format(value);
+  return unitFormat(byteUnits[power - 1] as string, value < 10 ? 1 : 0).format(value);
 }
 
 /** Formats the progress of a copy whose total is an estimate: `93 MB of about 372 MB`. */
@@ -18,7 +18,8 @@ export const copiedText = (bytes: number, totalBytes: number | null): string =>
 export const countText = (count: number): string => count.toLocaleString('en');
 
 /** Formats a count with its noun: `1 replica`, `3 replicas`. */
-export const counted = (count: number, one: string): string => `${countText(count)} ${one}${count === 1 ? '' : 's'}`;
+export const counted = (count: number, singular: string): string =>
+  `${countText(count)} ${singular}${count === 1 ? '' : 's'}`;
 
 export const msText = (ms: number): string => `${ms > 0 && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
@@ -31,8 +32,8 @@ const ageUnits = [
 
 /** Formats a duration, such as `5 hr`. */
 export function ageText(ms: number): string {
-  const [unit, , size] = ageUnits.find(([, least]) => ms >= least) ?? ageUnits[3];
-  return unitOf(unit, 0).format(Math.floor(Math.max(0, ms) / size));
+  const [unit, , unitMs] = ageUnits.find(([, minMs]) => ms >= minMs) ?? ageUnits[3];
+  return unitFormat(unit, 0).format(Math.floor(Math.max(0, ms) / unitMs));
 }
 
 export const clockText = (atMs: number): string => new Date(atMs).toLocaleTimeString('en-GB');

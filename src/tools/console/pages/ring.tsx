@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { ClusterSummary, MoveSummary, ShardSummary } from '../messages/cluster.js';
 import { arcPath } from './arcs.js';
-import { messageOf, order } from './http-client.js';
+import { messageOf, sendCommand } from './http-client.js';
 import { MarkedPath, Patterns, Swatch } from './node-mark.js';
 import { copiedText, counted } from './quantities.js';
 
@@ -14,52 +14,55 @@ const gap = 2;
 type Track = { readonly inner: number; readonly outer: number };
 
 /** Track 0 is the outermost one, for the leader. */
-const trackAt = (place: number): Track => {
-  if (place === 0) return { inner: outerRadius - leaderWidth, outer: outerRadius };
-  const outer = outerRadius - leaderWidth - gap - (place - 1) * (replicaWidth + gap);
+const trackAt = (trackIndex: number): Track => {
+  if (trackIndex === 0) return { inner: outerRadius - leaderWidth, outer: outerRadius };
+  const outer = outerRadius - leaderWidth - gap - (trackIndex - 1) * (replicaWidth + gap);
   return { inner: outer - replicaWidth, outer };
 };
 
-type Held = { readonly node: string | null; readonly kind: 'stays' | 'comes' | 'goes' };
+type ReplicaHolder = { readonly node: string | null; readonly kind: 'stays' | 'comes' | 'goes' };
 
 /** Returns the nodes that hold the shard: the leader, the other replicas, then those that are leaving. */
-function holdersOf({ leader, replicas, leaving }: ShardSummary, move: MoveSummary | undefined): readonly Held[] {
-  const others = replicas.filter((node) => node !== leader);
-  const kindOf = (node: string): Held['kind'] => (move?.to.includes(node) ? 'comes' : 'stays');
+function holdersOf(
+  { leader, replicas, leaving }: ShardSummary,
+  move: MoveSummary | undefined,
+): readonly ReplicaHolder[] {
+  const followers = replicas.filter((node) => node !== leader);
+  const kindOf = (node: string): ReplicaHolder['kind'] => (move?.to.includes(node) ? 'comes' : 'stays');
   return [
     { node: leader, kind: 'stays' },
-    ...others.map((node) => ({ node, kind: kindOf(node) })),
+    ...followers.map((node) => ({ node, kind: kindOf(node) })),
     ...leaving.filter((node) => node !== leader).map((node) => ({ node, kind: 'goes' as const })),
   ];
 }
 
-const isAway = ({ nodes }: ClusterSummary, node: string): boolean =>
+const isUnavailable = ({ nodes }: ClusterSummary, node: string): boolean =>
   nodes.some(({ id, state }) => id === node && state !== 'up');
 
 type SliceProps = {
   readonly shard: ShardSummary;
   readonly move: MoveSummary | undefined;
-  readonly placeOf: (node: string) => number;
-  readonly isAway: (node: string) => boolean;
-  readonly isChosen: boolean;
+  readonly nodeIndexOf: (node: string) => number;
+  readonly isUnavailable: (node: string) => boolean;
+  readonly isSelected: boolean;
   readonly isThin: boolean;
-  readonly choose: () => void;
+  readonly select: () => void;
 };
 
-function Slice({ shard, move, placeOf, isAway, isChosen, isThin, choose }: SliceProps) {
+function Slice({ shard, move, nodeIndexOf, isUnavailable, isSelected, isThin, select }: SliceProps) {
   const { id, start, end, leader } = shard;
-  const space = isThin ? 0 : 0.0012;
+  const gapFraction = isThin ? 0 : 0.0012;
   return (
     // biome-ignore lint/a11y/noStaticElementInteractions: for the mouse; keys go through the ring as a whole.
-    <g class={isChosen ? 'slice chosen' : 'slice'} onClick={choose}>
+    <g class={isSelected ? 'slice chosen' : 'slice'} onClick={select}>
       <title>{`Shard ${id}: ${leader === null ? 'no leader' : `${leader} leads`}`}</title>
-      {holdersOf(shard, move).map(({ node, kind }, place) => {
-        const { inner, outer } = trackAt(place);
-        const path = arcPath(inner, outer, start + space, end - space);
-        const isMissing = node === null || isAway(node);
+      {holdersOf(shard, move).map(({ node, kind }, trackIndex) => {
+        const { inner, outer } = trackAt(trackIndex);
+        const path = arcPath(inner, outer, start + gapFraction, end - gapFraction);
+        const isMissing = node === null || isUnavailable(node);
         return (
-          <g key={`${place} ${node}`} class={node === null ? 'nobody' : isMissing ? 'away' : kind}>
-            {isMissing ? <path d={path} /> : <MarkedPath place={placeOf(node)} d={path} />}
+          <g key={`${trackIndex} ${node}`} class={node === null ? 'nobody' : isMissing ? 'away' : kind}>
+            {isMissing ? <path d={path} /> : <MarkedPath nodeIndex={nodeIndexOf(node)} d={path} />}
           </g>
         );
       })}
@@ -70,21 +73,24 @@ function Slice({ shard, move, placeOf, isAway, isChosen, isThin, choose }: Slice
 const shardText = ({ id, leader, replicas }: ShardSummary): string =>
   `shard ${id}, ${leader === null ? 'without a leader' : `${leader} leads`}, replicas on ${replicas.join(', ')}`;
 
-type Chosen = { readonly chosen: ShardSummary | undefined; readonly choose: (shard: ShardSummary | undefined) => void };
+type ShardSelection = {
+  readonly selected: ShardSummary | undefined;
+  readonly select: (shard: ShardSummary | undefined) => void;
+};
 
-function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterSummary } & Chosen) {
+function RingDiagram({ cluster, selected, select }: { readonly cluster: ClusterSummary } & ShardSelection) {
   const { shards, moves, nodes, waitingMoves } = cluster;
-  const placeOf = (node: string): number => nodes.findIndex(({ id }) => id === node);
-  const at = shards.findIndex(({ id }) => id === chosen?.id);
-  const turn = (event: KeyboardEvent): void => {
+  const nodeIndexOf = (node: string): number => nodes.findIndex(({ id }) => id === node);
+  const selectedIndex = shards.findIndex(({ id }) => id === selected?.id);
+  const onKeyDown = (event: KeyboardEvent): void => {
     const step = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 }[event.key];
-    if (event.key === 'Escape') choose(undefined);
+    if (event.key === 'Escape') select(undefined);
     if (step === undefined) return;
     event.preventDefault();
-    choose(shards[(at + step + shards.length + (at < 0 && step < 0 ? 1 : 0)) % shards.length]);
+    select(shards[(selectedIndex + step + shards.length + (selectedIndex < 0 && step < 0 ? 1 : 0)) % shards.length]);
   };
-  const underWay = moves.filter(({ isBlocked }) => !isBlocked).length;
-  const moving = underWay === 0 ? 0 : underWay + waitingMoves;
+  const activeMoveCount = moves.filter(({ isBlocked }) => !isBlocked).length;
+  const movingCount = activeMoveCount === 0 ? 0 : activeMoveCount + waitingMoves;
   return (
     <div
       class="picture"
@@ -93,9 +99,9 @@ function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterSummary
       aria-label="Shards on the ring"
       aria-valuemin={shards[0]?.id ?? 0}
       aria-valuemax={shards.at(-1)?.id ?? 0}
-      aria-valuenow={chosen?.id ?? 0}
-      aria-valuetext={chosen === undefined ? 'none chosen' : shardText(chosen)}
-      onKeyDown={turn}
+      aria-valuenow={selected?.id ?? 0}
+      aria-valuetext={selected === undefined ? 'none chosen' : shardText(selected)}
+      onKeyDown={onKeyDown}
     >
       <svg viewBox="-112 -112 224 224" aria-hidden="true">
         <Patterns />
@@ -104,37 +110,37 @@ function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterSummary
             key={shard.id}
             shard={shard}
             move={moves.find((move) => move.shard === shard.id)}
-            placeOf={placeOf}
-            isAway={(node) => isAway(cluster, node)}
-            isChosen={shard.id === chosen?.id}
+            nodeIndexOf={nodeIndexOf}
+            isUnavailable={(node) => isUnavailable(cluster, node)}
+            isSelected={shard.id === selected?.id}
             isThin={shards.length > 128}
-            choose={() => choose(shard.id === chosen?.id ? undefined : shard)}
+            select={() => select(shard.id === selected?.id ? undefined : shard)}
           />
         ))}
-        <text class="large" y={moving > 0 ? -2 : 2}>
-          {chosen === undefined ? counted(shards.length, 'shard') : `Shard ${chosen.id}`}
+        <text class="large" y={movingCount > 0 ? -2 : 2}>
+          {selected === undefined ? counted(shards.length, 'shard') : `Shard ${selected.id}`}
         </text>
-        <text y={moving > 0 ? 13 : 17}>{moving > 0 ? `${moving} moving` : ''}</text>
+        <text y={movingCount > 0 ? 13 : 17}>{movingCount > 0 ? `${movingCount} moving` : ''}</text>
       </svg>
     </div>
   );
 }
 
-function Shard({ cluster, shard }: { readonly cluster: ClusterSummary; readonly shard: ShardSummary }) {
-  const [said, setSaid] = useState<string>();
+function ShardDetails({ cluster, shard }: { readonly cluster: ClusterSummary; readonly shard: ShardSummary }) {
+  const [statusMessage, setStatusMessage] = useState<string>();
   const { id, leader, replicas, start, end } = shard;
-  const handOver = async (to: string): Promise<void> => {
-    setSaid(`Transferring leadership to ${to} ...`);
+  const transferLeader = async (to: string): Promise<void> => {
+    setStatusMessage(`Transferring leadership to ${to} ...`);
     try {
-      await order('lead', { shard: id, to });
-      const [preferred] = replicas;
-      setSaid(
-        preferred === to
+      await sendCommand('lead', { shard: id, to });
+      const [preferredLeader] = replicas;
+      setStatusMessage(
+        preferredLeader === to
           ? undefined
-          : `${preferred} is the preferred leader of this shard, and takes over again when it is healthy.`,
+          : `${preferredLeader} is the preferred leader of this shard, and takes over again when it is healthy.`,
       );
     } catch (error) {
-      setSaid(messageOf(error));
+      setStatusMessage(messageOf(error));
     }
   };
   return (
@@ -144,26 +150,26 @@ function Shard({ cluster, shard }: { readonly cluster: ClusterSummary; readonly 
       <ul>
         {replicas.map((node) => (
           <li key={node}>
-            <Swatch place={cluster.nodes.findIndex((each) => each.id === node)} />
+            <Swatch nodeIndex={cluster.nodes.findIndex((candidate) => candidate.id === node)} />
             <span>{node}</span>
             {node === leader ? (
               <span class="tag">leader</span>
-            ) : isAway(cluster, node) ? (
+            ) : isUnavailable(cluster, node) ? (
               <span class="tag bad">unavailable</span>
             ) : leader === null ? null : (
-              <button type="button" onClick={() => handOver(node)}>
+              <button type="button" onClick={() => transferLeader(node)}>
                 Make leader
               </button>
             )}
           </li>
         ))}
       </ul>
-      {said === undefined ? null : <p role="status">{said}</p>}
+      {statusMessage === undefined ? null : <p role="status">{statusMessage}</p>}
     </div>
   );
 }
 
-const phases: Readonly<Record<MoveSummary['phase'], string>> = {
+const phaseLabels: Readonly<Record<MoveSummary['phase'], string>> = {
   waiting: 'waiting for a replica',
   copying: 'copying data',
   swapping: 'changing voters',
@@ -172,7 +178,9 @@ const phases: Readonly<Record<MoveSummary['phase'], string>> = {
 
 function phaseText(phase: MoveSummary['phase'], snapshot: MoveSummary['snapshot'], stuck: string | undefined): string {
   if (stuck !== undefined) return `stuck: ${stuck}`;
-  return snapshot === null ? phases[phase] : `${phases[phase]}: ${copiedText(snapshot.bytes, snapshot.totalBytes)}`;
+  return snapshot === null
+    ? phaseLabels[phase]
+    : `${phaseLabels[phase]}: ${copiedText(snapshot.bytes, snapshot.totalBytes)}`;
 }
 
 function pathText(from: readonly string[], to: readonly string[]): string {
@@ -203,9 +211,9 @@ function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
         Each slice is a shard, with its leader outside and its followers inside. Click one for details.
       </p>
       <ul class="keepers">
-        {nodes.map(({ id, leaders, state }, place) => (
+        {nodes.map(({ id, leaders, state }, nodeIndex) => (
           <li key={id}>
-            <Swatch place={place} />
+            <Swatch nodeIndex={nodeIndex} />
             {id} {leaders === null ? '' : `leads ${counted(leaders, 'data shard')}`}
             {state === 'up' ? null : <span class="state bad">unavailable</span>}
           </li>
@@ -216,15 +224,19 @@ function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
 }
 
 export function Ring({ cluster }: { readonly cluster: ClusterSummary }) {
-  const [chosenId, setChosenId] = useState<number>();
-  const chosen = cluster.shards.find(({ id }) => id === chosenId);
+  const [selectedId, setSelectedId] = useState<number>();
+  const selected = cluster.shards.find(({ id }) => id === selectedId);
   const isMoving = cluster.moves.length + cluster.waitingMoves > 0;
   return (
     <section class="card ring">
       <h2>Ring</h2>
-      <Picture cluster={cluster} chosen={chosen} choose={(shard) => setChosenId(shard?.id)} />
+      <RingDiagram cluster={cluster} selected={selected} select={(shard) => setSelectedId(shard?.id)} />
       <div class="beside-ring">
-        {chosen === undefined ? <Legend {...cluster} /> : <Shard key={chosen.id} cluster={cluster} shard={chosen} />}
+        {selected === undefined ? (
+          <Legend {...cluster} />
+        ) : (
+          <ShardDetails key={selected.id} cluster={cluster} shard={selected} />
+        )}
         {isMoving ? <Moves {...cluster} /> : null}
       </div>
     </section>

@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { useOnChange } from './answers.js';
 
-const typingMs = 250;
+const debounceMs = 250;
 
 type Props = {
   readonly label: string;
@@ -14,26 +14,29 @@ type Props = {
 };
 
 export function SearchBox({ label, placeholder, text, addressOf, focusResults }: Props) {
-  const [typed, setTyped] = useState(text);
+  const [draft, setDraft] = useState(text);
   const input = useRef<HTMLInputElement>(null);
-  const sent = useRef<string | undefined>(undefined);
+  const lastSearch = useRef<string | undefined>(undefined);
   // Follow the browser's history, but do not undo what the user has typed since the last search.
   useOnChange(text, () => {
-    if (text !== sent.current) setTyped(text);
-    sent.current = undefined;
+    if (text !== lastSearch.current) setDraft(text);
+    lastSearch.current = undefined;
   });
-  const address = addressOf(typed);
+  const address = addressOf(draft);
   useEffect(() => {
-    if (typed === text) return;
+    if (draft === text) return;
     const timer = setTimeout(() => {
-      sent.current = typed;
+      lastSearch.current = draft;
       // Replace the URL, so that typing does not add a history entry per letter.
       location.replace(address);
-    }, typingMs);
+    }, debounceMs);
     return () => clearTimeout(timer);
-  }, [typed, text, address]);
-  const [isLeaving, setIsLeaving] = useState(false);
-  useEffect(() => (isLeaving && typed === text ? focusResults?.() : undefined), [isLeaving, typed, text]);
+  }, [draft, text, address]);
+  const [isMovingToResults, setIsMovingToResults] = useState(false);
+  useEffect(
+    () => (isMovingToResults && draft === text ? focusResults?.() : undefined),
+    [isMovingToResults, draft, text],
+  );
   useEffect(() => {
     const focus = (event: KeyboardEvent): void => {
       const isTyping = event.target instanceof HTMLElement && event.target.matches('input, textarea, select');
@@ -50,14 +53,14 @@ export function SearchBox({ label, placeholder, text, addressOf, focusResults }:
       type="search"
       aria-label={label}
       placeholder={placeholder}
-      value={typed}
-      onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+      value={draft}
+      onInput={({ currentTarget }) => setDraft(currentTarget.value)}
       onKeyDown={(event) => {
-        const isDown = event.key === 'ArrowDown' && !event.isComposing;
-        if (isDown) event.preventDefault();
-        setIsLeaving(isDown);
+        const isArrowDown = event.key === 'ArrowDown' && !event.isComposing;
+        if (isArrowDown) event.preventDefault();
+        setIsMovingToResults(isArrowDown);
       }}
-      onBlur={() => setIsLeaving(false)}
+      onBlur={() => setIsMovingToResults(false)}
       autocapitalize="off"
       spellcheck={false}
     />

@@ -1,20 +1,20 @@
 /** Displays a value as text, JSON or a hex dump. Its content is never interpreted as HTML. */
-import type { ShownValue } from '../messages/keys.js';
+import type { DisplayValue } from '../messages/keys.js';
 import { hexText } from './hex-text.js';
-import { jsonPieces } from './json-text.js';
+import { tokenizeJson } from './json-text.js';
 import { bytesText } from './quantities.js';
 
-function Content({ type, data }: ShownValue) {
+function ValueContent({ type, data }: DisplayValue) {
   if (type === 'bytes') return <>{hexText(data)}</>;
   if (type === 'text') return <>{data}</>;
   return (
     <>
-      {jsonPieces(data).map((piece, at) =>
-        piece.type === 'plain' ? (
-          piece.text
+      {tokenizeJson(data).map((token, index) =>
+        token.type === 'plain' ? (
+          token.text
         ) : (
-          <span key={at} class={piece.type}>
-            {piece.text}
+          <span key={index} class={token.type}>
+            {token.text}
           </span>
         ),
       )}
@@ -22,16 +22,17 @@ function Content({ type, data }: ShownValue) {
   );
 }
 
-export function Value({ value, file }: { readonly value: ShownValue; readonly file: string }) {
+export function ValueView({ value, downloadUrl }: { readonly value: DisplayValue; readonly downloadUrl: string }) {
   return (
     <div class="value">
       {value.bytes === 0 ? <p class="quiet">The value is empty.</p> : null}
       <pre class={value.type}>
-        <Content {...value} />
+        <ValueContent {...value} />
       </pre>
       {value.isCut ? (
         <p class="quiet">
-          Only the beginning of this value ({bytesText(value.bytes)}) is shown. <a href={file}>Download all of it</a>
+          Only the beginning of this value ({bytesText(value.bytes)}) is shown.{' '}
+          <a href={downloadUrl}>Download all of it</a>
         </p>
       ) : null}
     </div>

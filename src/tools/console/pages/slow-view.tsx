@@ -1,17 +1,17 @@
 /** The slow log: the slowest operations of the last hour, and where their time went. */
 import type { SlowSummary } from '../messages/monitoring.js';
 import { addressOf } from './address.js';
-import { useAnswer } from './answers.js';
-import { Failure, Head } from './notices.js';
+import { useQuery } from './answers.js';
+import { Failure, TableHead } from './notices.js';
 import { clockText, msText } from './quantities.js';
 
 const refreshMs = 5000;
 
 const stepText = ({ ms, text }: SlowSummary['steps'][number]): string => `${msText(ms)} ${text}`;
 
-function Row({ slow }: { readonly slow: SlowSummary }) {
-  const { tookMs, atMs, operation, bucket, id, name, shard, node, steps } = slow;
-  const [longest, ...others] = steps.toSorted((one, other) => other.ms - one.ms);
+function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowSummary }) {
+  const { tookMs, atMs, operation, bucket, id, name, shard, node, steps } = slowOperation;
+  const [longestStep, ...otherSteps] = steps.toSorted((a, b) => b.ms - a.ms);
   return (
     <tr>
       <th scope="row" class="figure">
@@ -33,12 +33,12 @@ function Row({ slow }: { readonly slow: SlowSummary }) {
         {shard} on {node}
       </td>
       <td class="steps">
-        {longest === undefined ? null : others.length === 0 ? (
-          stepText(longest)
+        {longestStep === undefined ? null : otherSteps.length === 0 ? (
+          stepText(longestStep)
         ) : (
           <details>
-            <summary>{stepText(longest)}</summary>
-            {others.map((step) => (
+            <summary>{stepText(longestStep)}</summary>
+            {otherSteps.map((step) => (
               <p key={step.text} class="quiet">
                 {stepText(step)}
               </p>
@@ -51,8 +51,8 @@ function Row({ slow }: { readonly slow: SlowSummary }) {
 }
 
 export function SlowView() {
-  const { answer, failure } = useAnswer('slow', {}, () => refreshMs);
-  const { operations = [], silent = [] } = answer ?? {};
+  const { response, failure } = useQuery('slow', {}, () => refreshMs);
+  const { operations = [], silent = [] } = response ?? {};
   return (
     <section class="card">
       <h2>The slowest operations of the last hour</h2>
@@ -60,17 +60,20 @@ export function SlowView() {
       {silent.length === 0 ? null : (
         <p class="warning">No response from {silent.join(', ')}: operations may be missing.</p>
       )}
-      {answer?.operations.length === 0 ? <p class="quiet">No operation was recorded.</p> : null}
+      {response?.operations.length === 0 ? <p class="quiet">No operation was recorded.</p> : null}
       {operations.length === 0 ? null : (
         <>
           <table class={failure === undefined ? 'rows slow' : 'rows slow outdated'}>
-            <Head
+            <TableHead
               titles={['Took', 'When', 'Operation', 'Bucket', 'Key', 'Shard', 'Where the time went']}
-              figures={['Took']}
+              numericTitles={['Took']}
             />
             <tbody>
-              {operations.map((slow, at) => (
-                <Row key={`${slow.node} ${slow.atMs} ${slow.id} ${at}`} slow={slow} />
+              {operations.map((slowOperation, index) => (
+                <SlowOperationRow
+                  key={`${slowOperation.node} ${slowOperation.atMs} ${slowOperation.id} ${index}`}
+                  slowOperation={slowOperation}
+                />
               ))}
             </tbody>
           </table>

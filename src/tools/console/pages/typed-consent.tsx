@@ -7,23 +7,23 @@ type Props = {
   readonly text: string;
   /** The name that the user must type. */
   readonly name: string;
-  readonly button: string;
-  readonly onConsent: (typed: string) => Promise<unknown>;
+  readonly buttonLabel: string;
+  readonly onConfirm: (typedName: string) => Promise<unknown>;
   readonly onClose: () => void;
 };
 
-export function TypedConsent({ title, text, name, button, onConsent, onClose }: Props) {
+export function ConfirmDialog({ title, text, name, buttonLabel, onConfirm, onClose }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const [typed, setTyped] = useState('');
+  const [typedName, setTypedName] = useState('');
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
   useEffect(() => dialog.current?.showModal(), []);
-  const consent = async (event: Event): Promise<void> => {
+  const confirm = async (event: Event): Promise<void> => {
     event.preventDefault();
-    if (typed !== name || isBusy) return;
+    if (typedName !== name || isBusy) return;
     setIsBusy(true);
     try {
-      await onConsent(typed);
+      await onConfirm(typedName);
       onClose();
     } catch (error) {
       setFailure(messageOf(error));
@@ -32,7 +32,7 @@ export function TypedConsent({ title, text, name, button, onConsent, onClose }: 
   };
   return (
     <dialog ref={dialog} onClose={onClose} aria-label={title}>
-      <form onSubmit={consent}>
+      <form onSubmit={confirm}>
         <h2>{title}</h2>
         <p>{text}</p>
         <label>
@@ -40,8 +40,8 @@ export function TypedConsent({ title, text, name, button, onConsent, onClose }: 
             Type <code>{name}</code>
           </span>
           <input
-            value={typed}
-            onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+            value={typedName}
+            onInput={({ currentTarget }) => setTypedName(currentTarget.value)}
             autocomplete="off"
             autocapitalize="off"
             spellcheck={false}
@@ -52,8 +52,8 @@ export function TypedConsent({ title, text, name, button, onConsent, onClose }: 
           <button type="button" onClick={onClose}>
             Cancel
           </button>
-          <button type="submit" class="danger" disabled={typed !== name || isBusy}>
-            {button}
+          <button type="submit" class="danger" disabled={typedName !== name || isBusy}>
+            {buttonLabel}
           </button>
         </footer>
       </form>

@@ -1,65 +1,75 @@
 /** The version history of a key, if its bucket retains one. The user can restore any retained value. */
 import { useEffect, useState } from 'preact/hooks';
-import type { KeyValue, KeyVersion } from '../messages/keys.js';
-import { ask, messageOf, order, pathOf } from './http-client.js';
+import type { KeyValue, KeyVersionRow } from '../messages/keys.js';
+import { messageOf, queryUrlOf, sendCommand, sendQuery } from './http-client.js';
 import { countText } from './quantities.js';
-import { Value } from './shown-value.js';
+import { ValueView } from './shown-value.js';
 
-const whatOf = ({ op, preview }: KeyVersion): string =>
+const versionLabel = ({ op, preview }: KeyVersionRow): string =>
   ({ put: preview === '' ? 'empty' : preview, del: 'deleted', expire: 'expired' })[op];
 
 type Props = {
   readonly bucket: string;
   readonly value: KeyValue;
-  readonly isGone: boolean;
+  readonly isDeleted: boolean;
   readonly isWritable: boolean;
   readonly onDone: () => void;
 };
 
-export function Versions({ bucket, value, isGone, isWritable, onDone }: Props) {
+export function Versions({ bucket, value, isDeleted, isWritable, onDone }: Props) {
   const { id: key, revision, expiresAtMs } = value;
-  const [versions, setVersions] = useState<readonly KeyVersion[]>([]);
-  const [old, setOld] = useState<KeyValue>();
+  const [versions, setVersions] = useState<readonly KeyVersionRow[]>([]);
+  const [openedVersion, setOpenedVersion] = useState<KeyValue>();
   const [failure, setFailure] = useState<string>();
-  const fail = (error: unknown): void => setFailure(messageOf(error));
-  // Reload when `revision` or `isGone` changes, because each write adds a version.
+  const showError = (error: unknown): void => setFailure(messageOf(error));
+  // Reload when `revision` or `isDeleted` changes, because each write adds a version.
   useEffect(() => {
-    ask('versions', { bucket, key }).then(setVersions, fail);
-  }, [bucket, key, revision, isGone]);
-  const open = (one: KeyVersion): void => {
-    ask('value', { bucket, key, revision: String(one.revision) }).then(setOld, fail);
+    sendQuery('versions', { bucket, key }).then(setVersions, showError);
+  }, [bucket, key, revision, isDeleted]);
+  const openVersion = (version: KeyVersionRow): void => {
+    sendQuery('value', { bucket, key, revision: String(version.revision) }).then(setOpenedVersion, showError);
   };
-  const putBack = (): void => {
-    if (old === undefined) return;
-    const from = old.revision;
-    order('put-back', { bucket, key, from, revision: isGone ? 0 : revision, expiresAtMs }).then(onDone, fail);
+  const restoreVersion = (): void => {
+    if (openedVersion === undefined) return;
+    const from = openedVersion.revision;
+    sendCommand('put-back', { bucket, key, from, revision: isDeleted ? 0 : revision, expiresAtMs }).then(
+      onDone,
+      showError,
+    );
   };
-  const [shown] = old?.shown ?? [];
+  const [displayValue] = openedVersion?.shown ?? [];
   return (
     <section class="versions">
       <h3>Versions</h3>
       <ol>
-        {versions.map((one) => (
-          <li key={one.revision}>
+        {versions.map((version) => (
+          <li key={version.revision}>
             <button
               type="button"
-              disabled={one.op !== 'put'}
-              aria-pressed={one.revision === old?.revision}
-              onClick={() => open(one)}
+              disabled={version.op !== 'put'}
+              aria-pressed={version.revision === openedVersion?.revision}
+              onClick={() => openVersion(version)}
             >
-              <span class="quiet">{countText(one.revision)}</span>
-              <time>{one.writtenAtMs === null ? '' : new Date(one.writtenAtMs).toLocaleString('en-GB')}</time>
-              <span class={one.op === 'put' ? 'preview' : 'preview quiet'}>{whatOf(one)}</span>
+              <span class="quiet">{countText(version.revision)}</span>
+              <time>{version.writtenAtMs === null ? '' : new Date(version.writtenAtMs).toLocaleString('en-GB')}</time>
+              <span class={version.op === 'put' ? 'preview' : 'preview quiet'}>{versionLabel(version)}</span>
             </button>
           </li>
         ))}
       </ol>
-      {old === undefined || shown === undefined ? null : (
+      {openedVersion === undefined || displayValue === undefined ? null : (
         <>
-          <Value value={shown} file={pathOf('file', { bucket, key, revision: String(old.revision) })} />
+          <ValueView
+            value={displayValue}
+            downloadUrl={queryUrlOf('file', { bucket, key, revision: String(openedVersion.revision) })}
+          />
           {isWritable ? (
             <div class="actions">
-              <button type="button" disabled={old.revision === revision && !isGone} onClick={putBack}>
+              <button
+                type="button"
+                disabled={openedVersion.revision === revision && !isDeleted}
+                onClick={restoreVersion}
+              >
                 Restore this version
               </button>
             </div>

@@ -1,10 +1,10 @@
 /** The benchmark client of the bare programs. It sends its requests round robin over one connection to each server. */
 import { emptyBytes } from '../../../../src/base/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { BrokerRequests } from '../jetstream/broker-request.js';
+import { BrokerRequester } from '../jetstream/broker-request.js';
 import type { ConnectBus } from '../jetstream/client.js';
 import type { PeerClient } from '../peer.js';
-import { batchOf, requestSubject } from './messages.js';
+import { encodeBatch, requestSubject } from './messages.js';
 
 /**
  * Larger values are loaded one by one: no workload measures such batches, and they would keep RocksDB busy for a long
@@ -12,32 +12,32 @@ import { batchOf, requestSubject } from './messages.js';
  */
 const maxBatchValueBytes = 256;
 
-const lacking = (): never => {
+const throwUnsupported = (): never => {
   throw new RangeError('the bare programs only take puts and single gets');
 };
 
 export async function connectBare(urls: readonly string[], connectBus: ConnectBus): Promise<PeerClient> {
-  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequests(bus));
-  let turn = 0;
+  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequester(bus));
+  let serverIndex = 0;
   const request = (subject: string, payload: Buffer): Promise<BusMessage> => {
-    turn = (turn + 1) % servers.length;
-    return (servers[turn] as BrokerRequests).request(subject, payload);
+    serverIndex = (serverIndex + 1) % servers.length;
+    return (servers[serverIndex] as BrokerRequester).request(subject, payload);
   };
   const put = async (key: string, value: Buffer): Promise<void> =>
     void (await request(requestSubject('value', key), value));
   return {
     routes: ['spread'],
-    takeRoute: () => Promise.resolve(),
+    useRoute: () => Promise.resolve(),
     put,
     get: async (key) => (await request(requestSubject('get', key), emptyBytes)).payload,
     async putMany(keys, value) {
-      if (value.length <= maxBatchValueBytes) await request(requestSubject('batch', 'keys'), batchOf(keys, value));
+      if (value.length <= maxBatchValueBytes) await request(requestSubject('batch', 'keys'), encodeBatch(keys, value));
       else await Promise.all(keys.map((key) => put(key, value)));
     },
-    getMany: lacking,
-    transact: lacking,
-    scan: lacking,
-    watch: lacking,
+    getMany: throwUnsupported,
+    transact: throwUnsupported,
+    scan: throwUnsupported,
+    watch: throwUnsupported,
     close: async () => void (await Promise.all(servers.map((server) => server.close()))),
   };
 }

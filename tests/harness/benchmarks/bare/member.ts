@@ -6,132 +6,134 @@
  */
 import { constants, openSync, writeFileSync, writev } from 'node:fs';
 import { join } from 'node:path';
-import { emptyBytes, joined } from '../../../../src/base/index.js';
+import { concatChunks, emptyBytes } from '../../../../src/base/index.js';
 import { type BusMessage, connectWire } from '../../../../src/protocol/transport/index.js';
 import { type EngineBatch, openEngine } from '../../../../src/storage/engine/index.js';
-import { type Kind, memberCount, memberSubject, pairsIn, requestSubject } from './messages.js';
+import { type BareWriteKind, decodePairs, memberCount, memberSubject, requestSubject } from './messages.js';
 
 /** The size of the log file, which is overwritten cyclically like recycled WAL segments. */
 const logBytes = 128 * 1024 * 1024;
 /** Linux accepts at most 1,024 buffers in one `writev`. */
-const maxMessagesOfWrite = 64;
+const maxMessagesPerWrite = 64;
 /** A larger value is sent to the other members alone. With the count, this keeps a message below 1 MiB. */
-const maxSharingBytes = 2048;
-const maxPutsOfRound = 256;
+const maxCoalescedBytes = 2048;
+const maxPutsPerRound = 256;
 
 const [url = '', directory = '', numberText = ''] = process.argv.slice(2);
-const self = Number(numberText);
-const others = [1, 2].map((step) => (self + step) % memberCount);
-const logPath = join(directory, `log-${self}`);
+const memberIndex = Number(numberText);
+const otherMembers = [1, 2].map((step) => (memberIndex + step) % memberCount);
+const logPath = join(directory, `log-${memberIndex}`);
 writeFileSync(logPath, Buffer.alloc(logBytes), { flush: true });
-const log = openSync(logPath, constants.O_RDWR | constants.O_DSYNC);
-const engine = openEngine('rocksdb', join(directory, `state-${self}`));
+const logFd = openSync(logPath, constants.O_RDWR | constants.O_DSYNC);
+const engine = openEngine('rocksdb', join(directory, `state-${memberIndex}`));
 await engine.open();
 const bus = await connectWire({ servers: [url], name: 'bare' }, ['client']);
 
-const unwritten: { readonly payload: Buffer; readonly done: () => void }[] = [];
+const writeQueue: { readonly payload: Buffer; readonly onSynced: () => void }[] = [];
 let isWriting = false;
 let position = 0;
 
-function write(payload: Buffer, done: () => void): void {
-  unwritten.push({ payload, done });
+function write(payload: Buffer, onSynced: () => void): void {
+  writeQueue.push({ payload, onSynced });
   if (isWriting) return;
   isWriting = true;
   setImmediate(writeNext);
 }
 
 function writeNext(): void {
-  const some = unwritten.splice(0, maxMessagesOfWrite);
-  isWriting = some.length > 0;
+  const batch = writeQueue.splice(0, maxMessagesPerWrite);
+  isWriting = batch.length > 0;
   if (!isWriting) return;
-  const pieces = some.map(({ payload }) => payload);
-  const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+  const buffers = batch.map(({ payload }) => payload);
+  const bytes = buffers.reduce((sum, { length }) => sum + length, 0);
   if (position + bytes > logBytes) position = 0;
-  writev(log, pieces, position, (error, written) => {
-    if (error !== null || written !== bytes) throw error ?? new Error('the disk is full');
+  writev(logFd, buffers, position, (error, writtenBytes) => {
+    if (error !== null || writtenBytes !== bytes) throw error ?? new Error('the disk is full');
     position += bytes;
-    for (const { done } of some) done();
+    for (const { onSynced } of batch) onSynced();
     writeNext();
   });
 }
 
-let gathered: EngineBatch | undefined;
+let pendingBatch: EngineBatch | undefined;
 let isStoring = false;
 
 function store(payload: Buffer): void {
-  const [first] = pairsIn(payload);
-  if (first !== undefined) sample(String(first[0]), first[1]);
-  gathered ??= engine.batch();
-  for (const [key, value] of pairsIn(payload)) gathered.put(key, value);
+  const [firstPair] = decodePairs(payload);
+  if (firstPair !== undefined) recordSample(String(firstPair[0]), firstPair[1]);
+  pendingBatch ??= engine.batch();
+  for (const [key, value] of decodePairs(payload)) pendingBatch.put(key, value);
   if (!isStoring) storeNext();
 }
 
 function storeNext(error?: Error): void {
   if (error !== undefined) throw error;
-  const batch = gathered;
-  gathered = undefined;
+  const batch = pendingBatch;
+  pendingBatch = undefined;
   isStoring = batch !== undefined;
   batch?.write(false, storeNext);
 }
 
 /** Callbacks that wait for the first follower's acknowledgement, by reply subject. */
-const unconfirmed = new Map<string, () => void>();
+const pendingAcks = new Map<string, () => void>();
 const inbox = bus.newInbox();
-let lastNumber = 0;
+let lastRequestNumber = 0;
 
 /** Responds to the requests once this member and one other have synced their payloads. */
-function replicate(kind: Kind, requests: readonly BusMessage[]): void {
-  let left = 2;
-  const count = (): void => {
-    if (--left === 0) for (const { replyTo = '' } of requests) bus.publish('client', replyTo, emptyBytes);
+function replicate(kind: BareWriteKind, requests: readonly BusMessage[]): void {
+  let remainingAcks = 2;
+  const countAck = (): void => {
+    if (--remainingAcks === 0) for (const { replyTo = '' } of requests) bus.publish('client', replyTo, emptyBytes);
   };
-  const replyTo = `${inbox}.${++lastNumber}`;
-  unconfirmed.set(replyTo, count);
-  const payload = joined(requests.map((request) => request.payload));
-  for (const other of others) bus.publish('client', memberSubject(other, kind), payload, { replyTo });
-  write(payload, count);
+  const replyTo = `${inbox}.${++lastRequestNumber}`;
+  pendingAcks.set(replyTo, countAck);
+  const payload = concatChunks(requests.map((request) => request.payload));
+  for (const member of otherMembers) bus.publish('client', memberSubject(member, kind), payload, { replyTo });
+  write(payload, countAck);
 }
 
 /** The small puts that share the next message to the other members. They arrived in one event loop turn. */
-const round: BusMessage[] = [];
+const roundPuts: BusMessage[] = [];
 
 function replicateRound(): void {
-  if (round.length > 0) replicate('value', round.splice(0));
+  if (roundPuts.length > 0) replicate('value', roundPuts.splice(0));
 }
 
 /** By data set, the first value that this member received. The keys of a data set differ only after the slash. */
-const samples = new Map<string, Buffer>();
+const sampleValues = new Map<string, Buffer>();
 const dataSetOf = (name: string): string => name.slice(name.lastIndexOf('.') + 1, name.indexOf('/'));
 
 /** `name` is a key, or a subject that ends with it. */
-function sample(name: string, value: Buffer): void {
-  if (!samples.has(dataSetOf(name))) samples.set(dataSetOf(name), Buffer.from(value));
+function recordSample(name: string, value: Buffer): void {
+  if (!sampleValues.has(dataSetOf(name))) sampleValues.set(dataSetOf(name), Buffer.from(value));
 }
 
-const serve = (kind: Kind | 'get', handler: (request: BusMessage) => void): void =>
+const serve = (kind: BareWriteKind | 'get', handler: (request: BusMessage) => void): void =>
   void bus.subscribe('client', requestSubject(kind, '>'), handler, { queue: 'bare' });
 
 serve('value', (request) => {
-  sample(request.subject, request.payload);
-  if (request.payload.length > maxSharingBytes) replicate('value', [request]);
-  else if (round.push(request) === 1) setImmediate(replicateRound);
-  else if (round.length === maxPutsOfRound) replicateRound();
+  recordSample(request.subject, request.payload);
+  if (request.payload.length > maxCoalescedBytes) replicate('value', [request]);
+  else if (roundPuts.push(request) === 1) setImmediate(replicateRound);
+  else if (roundPuts.length === maxPutsPerRound) replicateRound();
 });
 serve('batch', (request) => {
   replicate('batch', [request]);
   store(request.payload);
 });
 serve('get', ({ subject, replyTo = '' }) =>
-  bus.publish('client', replyTo, samples.get(dataSetOf(subject)) ?? emptyBytes),
+  bus.publish('client', replyTo, sampleValues.get(dataSetOf(subject)) ?? emptyBytes),
 );
 bus.subscribe('client', `${inbox}.*`, ({ subject }) => {
-  unconfirmed.get(subject)?.();
-  unconfirmed.delete(subject);
+  pendingAcks.get(subject)?.();
+  pendingAcks.delete(subject);
 });
 for (const kind of ['value', 'batch'] as const) {
-  bus.subscribe('client', memberSubject(self, kind), ({ payload, replyTo = '' }) => {
+  bus.subscribe('client', memberSubject(memberIndex, kind), ({ payload, replyTo = '' }) => {
     write(payload, () => bus.publish('client', replyTo, emptyBytes));
     if (kind === 'batch') store(payload);
   });
 }
-bus.subscribe('client', memberSubject(self, 'ready'), ({ replyTo = '' }) => bus.publish('client', replyTo, emptyBytes));
+bus.subscribe('client', memberSubject(memberIndex, 'ready'), ({ replyTo = '' }) =>
+  bus.publish('client', replyTo, emptyBytes),
+);

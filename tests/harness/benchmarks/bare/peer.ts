@@ -3,23 +3,23 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { emptyBytes, pause, systemClock } from '../../../../src/base/index.js';
 import { freePorts } from '../../../../src/tools/local-cluster/index.js';
-import { BrokerRequests } from '../jetstream/broker-request.js';
+import { BrokerRequester } from '../jetstream/broker-request.js';
 import type { ConnectBus } from '../jetstream/client.js';
-import type { Peer, StartRequest, Target } from '../peer.js';
+import type { BenchmarkPeer, PeerStartOptions, PeerTarget } from '../peer.js';
 import { type ServerProcess, ServerProcesses } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
-import { kindsOf, type Workload } from '../workload.js';
+import { type BenchmarkWorkload, kindsOf } from '../workload.js';
 import { memberCount, memberSubject } from './messages.js';
 
 const host = '127.0.0.1';
 const readyTimeoutMs = 30_000;
 const pollMs = 100;
 /** A response is lost while the servers have not yet exchanged their subscriptions. */
-const answerTimeoutMs = 1000;
-const members = Array.from({ length: memberCount }, (_, at) => at);
+const responseTimeoutMs = 1000;
+const memberIndexes = Array.from({ length: memberCount }, (_, index) => index);
 const memberPath = fileURLToPath(new URL('./member.js', import.meta.url));
 
-export class BarePeer implements Peer {
+export class BarePeer implements BenchmarkPeer {
   readonly name = 'bare';
   readonly title = 'Bare programs';
   readonly deployment: string;
@@ -35,7 +35,7 @@ export class BarePeer implements Peer {
     this.deployment = `no store: three Node processes and ${servers}; a put is passed on and synced by two, and a get is answered at once`;
   }
 
-  missing(): string | undefined {
+  unavailableReason(): string | undefined {
     return this.program === undefined ? 'nats-server is not installed' : undefined;
   }
 
@@ -43,22 +43,22 @@ export class BarePeer implements Peer {
     return `nats-server ${this.program?.version}`;
   }
 
-  lacks(workload: Workload): string | undefined {
-    const isServed = kindsOf(workload).every((kind) => kind === 'update' || kind === 'batch-put' || kind === 'read');
-    return isServed ? undefined : 'only take puts and single gets';
+  unsupportedReason(workload: BenchmarkWorkload): string | undefined {
+    const isSupported = kindsOf(workload).every((kind) => kind === 'update' || kind === 'batch-put' || kind === 'read');
+    return isSupported ? undefined : 'only take puts and single gets';
   }
 
-  remark(): undefined {}
+  caveatFor(): undefined {}
 
-  async start({ directory }: StartRequest): Promise<Target> {
+  async start({ directory }: PeerStartOptions): Promise<PeerTarget> {
     const processes = new ServerProcesses(join(directory, 'logs'));
     this.processes = processes;
     const urls = await this.startServers(processes);
-    for (const at of members) {
-      const url = urls[at % urls.length] as string;
-      processes.start(`bare-${at}`, process.execPath, [memberPath, url, directory, String(at)]);
+    for (const index of memberIndexes) {
+      const url = urls[index % urls.length] as string;
+      processes.start(`bare-${index}`, process.execPath, [memberPath, url, directory, String(index)]);
     }
-    for (const url of urls) await this.untilAllRespond(processes, url);
+    for (const url of urls) await this.waitUntilAllRespond(processes, url);
     return { peer: this.name, servers: urls };
   }
 
@@ -66,22 +66,29 @@ export class BarePeer implements Peer {
   private async startServers(processes: ServerProcesses): Promise<readonly string[]> {
     const ports = await freePorts(2 * this.brokers);
     const routes = ports.slice(this.brokers).map((port) => `nats://${host}:${port}`);
-    return ports.slice(0, this.brokers).map((port, at) => {
-      const cluster = ['--cluster_name', 'bare', '--cluster', routes[at] as string, '--routes', routes.join(',')];
-      const args = ['-a', host, '-p', String(port), ...(this.brokers === 1 ? [] : cluster)];
-      processes.start(`nats-${at + 1}`, this.program?.path ?? 'nats-server', args);
+    return ports.slice(0, this.brokers).map((port, index) => {
+      const clusterArgs = [
+        '--cluster_name',
+        'bare',
+        '--cluster',
+        routes[index] as string,
+        '--routes',
+        routes.join(','),
+      ];
+      const args = ['-a', host, '-p', String(port), ...(this.brokers === 1 ? [] : clusterArgs)];
+      processes.start(`nats-${index + 1}`, this.program?.path ?? 'nats-server', args);
       return `nats://${host}:${port}`;
     });
   }
 
-  private async untilAllRespond(processes: ServerProcesses, url: string): Promise<void> {
-    const requests = new BrokerRequests(await this.connectBus(url), answerTimeoutMs);
+  private async waitUntilAllRespond(processes: ServerProcesses, url: string): Promise<void> {
+    const requests = new BrokerRequester(await this.connectBus(url), responseTimeoutMs);
     const deadlineMs = performance.now() + readyTimeoutMs;
     try {
       for (;;) {
-        processes.check();
+        processes.assertRunning();
         try {
-          await Promise.all(members.map((at) => requests.request(memberSubject(at, 'ready'), emptyBytes)));
+          await Promise.all(memberIndexes.map((index) => requests.request(memberSubject(index, 'ready'), emptyBytes)));
           return;
         } catch (error) {
           if (performance.now() > deadlineMs) throw error;

@@ -14,11 +14,11 @@ import {
   encodeRange,
   encodeRanges,
   encodeWatch,
-  methods,
+  grpcMethods,
 } from './messages.js';
 
 /**
- * `spread` is round robin, as in etcd's Go client. `leader` sends everything to the leader, which saves a forwarding
+ * `spread` is round robin, as in etcd's Go client. `findLeader` sends everything to the leader, which saves a forwarding
  * hop.
  */
 const routes = ['spread', 'leader'] as const;
@@ -29,68 +29,71 @@ export async function connectEtcd(servers: readonly string[]): Promise<PeerClien
 
 class EtcdClient implements PeerClient {
   readonly routes = routes;
-  private used: readonly GrpcConnection[];
-  private turn = 0;
+  private activeConnections: readonly GrpcConnection[];
+  private nextIndex = 0;
 
   constructor(private readonly connections: readonly GrpcConnection[]) {
-    this.used = connections;
+    this.activeConnections = connections;
   }
 
-  async takeRoute(route: string): Promise<void> {
-    this.used = route === 'leader' ? [await this.leader()] : this.connections;
+  async useRoute(route: string): Promise<void> {
+    this.activeConnections = route === 'leader' ? [await this.findLeader()] : this.connections;
   }
 
-  private async leader(): Promise<GrpcConnection> {
+  private async findLeader(): Promise<GrpcConnection> {
     for (const connection of this.connections) {
-      if (decodeIsLeader(await connection.call(methods.status, new Uint8Array(0)))) return connection;
+      if (decodeIsLeader(await connection.call(grpcMethods.status, new Uint8Array(0)))) return connection;
     }
     throw new RingraftError('NO_LEADER', 'no member of etcd says that it leads');
   }
 
   private call(method: string, message: Uint8Array): Promise<Buffer> {
-    this.turn = (this.turn + 1) % this.used.length;
-    return (this.used[this.turn] as GrpcConnection).call(method, message);
+    this.nextIndex = (this.nextIndex + 1) % this.activeConnections.length;
+    return (this.activeConnections[this.nextIndex] as GrpcConnection).call(method, message);
   }
 
   async put(key: string, value: Buffer): Promise<void> {
-    await this.call(methods.put, encodePut(key, value));
+    await this.call(grpcMethods.put, encodePut(key, value));
   }
 
   async get(key: string, level: ReadLevel): Promise<Uint8Array | undefined> {
-    const [value] = decodeRange(await this.call(methods.range, encodeRange({ key, serializable: level === 'stale' })));
+    const [value] = decodeRange(
+      await this.call(grpcMethods.range, encodeRange({ key, serializable: level === 'stale' })),
+    );
     return value;
   }
 
   async putMany(keys: readonly string[], value: Buffer): Promise<void> {
-    await this.call(methods.txn, encodePuts(keys, value));
+    await this.call(grpcMethods.txn, encodePuts(keys, value));
   }
 
   async getMany(keys: readonly string[]): Promise<number> {
-    return decodeFoundRanges(await this.call(methods.txn, encodeRanges(keys)));
+    return decodeFoundRanges(await this.call(grpcMethods.txn, encodeRanges(keys)));
   }
 
-  async transact(present: readonly string[], keys: readonly string[], value: Buffer): Promise<void> {
-    const answer = await this.call(methods.txn, encodePuts(keys, value, present));
-    if (!decodeSucceeded(answer)) throw new PeerError('LOST', 'a key of a transaction is not there');
+  async transact(requiredKeys: readonly string[], keys: readonly string[], value: Buffer): Promise<void> {
+    const response = await this.call(grpcMethods.txn, encodePuts(keys, value, requiredKeys));
+    if (!decodeSucceeded(response)) throw new PeerError('LOST', 'a key of a transaction is not there');
   }
 
   async scan({ prefix }: Dataset, from: string, limit: number): Promise<number> {
     // `0` is the character after `/`, so the range ends with the dataset.
-    return decodeRange(await this.call(methods.range, encodeRange({ key: from, end: `${prefix}0`, limit }))).length;
+    return decodeRange(await this.call(grpcMethods.range, encodeRange({ key: from, end: `${prefix}0`, limit }))).length;
   }
 
   /** As in etcd's Go client, all watches of a connection share one stream. */
   async watch({ prefix }: Dataset, watchers: number, onPut: (key: string) => void): Promise<() => Promise<void>> {
-    let created = 0;
+    let createdCount = 0;
     const streams: GrpcStream[] = [];
     await new Promise<void>((resolve, reject) => {
       const onMessage = (message: Buffer): void => {
         const { isCreated, isCanceled, keys } = decodeWatch(message);
         if (isCanceled) reject(new PeerError('REFUSED', 'etcd ended a watch'));
-        if (isCreated && ++created === watchers) resolve();
+        if (isCreated && ++createdCount === watchers) resolve();
         for (const key of keys) onPut(key);
       };
-      for (const connection of this.used) streams.push(connection.stream(methods.watch, onMessage, reject));
+      for (const connection of this.activeConnections)
+        streams.push(connection.stream(grpcMethods.watch, onMessage, reject));
       for (let watcher = 0; watcher < watchers; watcher++) {
         streams[watcher % streams.length]?.send(encodeWatch(`${prefix}/`, `${prefix}0`));
       }

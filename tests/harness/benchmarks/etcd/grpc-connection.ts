@@ -13,66 +13,66 @@ import { RingraftError } from '../../../../src/base/index.js';
 import { PeerError } from '../peer.js';
 import {
   contentOf,
-  type Frame,
+  decodeSettings,
+  encodeFrame,
   FrameReader,
   flags,
-  frameOf,
   frameTypes,
+  type Http2Frame,
   headerBytes,
-  resetStream,
-  settingNames,
+  resetStreamFrame,
+  settingIds,
   settingsFrame,
-  settingsIn,
-  windowUpdate,
+  windowUpdateFrame,
   writeFrameHeader,
 } from './frames.js';
 import { RequestHeaders } from './request-headers.js';
 
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-const usualWindow = 65_535;
-const largestWindow = 2 ** 31 - 1;
+const defaultWindowBytes = 65_535;
+const maxWindowBytes = 2 ** 31 - 1;
 /** A WINDOW_UPDATE is sent after this many received bytes. */
-const renewAfterBytes = 2 ** 28;
+const windowUpdateBytes = 2 ** 28;
 /** The size of a gRPC message prefix: a compression flag and the length. */
-const messagePrefix = 5;
+const messagePrefixBytes = 5;
 const connectTimeoutMs = 10_000;
 
-type Call = {
+type GrpcCall = {
   readonly resolve: (message: Buffer) => void;
   readonly reject: (error: Error) => void;
   readonly chunks: Buffer[];
   /** The stream's flow-control window: the bytes that may still be sent. */
-  window: number;
+  windowBytes: number;
   /** The bytes that have not been sent yet. */
-  left: Buffer;
+  unsentBytes: Buffer;
   /** Set for a bidirectional stream, which exchanges messages until it is closed. */
   readonly onMessage?: (message: Buffer) => void;
-  received: number;
+  receivedBytes: number;
 };
 
 export type GrpcStream = { send(message: Uint8Array): void; close(): void };
 
-function framed(message: Uint8Array): Buffer {
-  const bytes = Buffer.allocUnsafe(messagePrefix + message.length);
+function withMessagePrefix(message: Uint8Array): Buffer {
+  const bytes = Buffer.allocUnsafe(messagePrefixBytes + message.length);
   bytes[0] = 0;
   bytes.writeUInt32BE(message.length, 1);
-  bytes.set(message, messagePrefix);
+  bytes.set(message, messagePrefixBytes);
   return bytes;
 }
 
 export class GrpcConnection {
-  private readonly calls = new Map<number, Call>();
+  private readonly calls = new Map<number, GrpcCall>();
   /** The streams with unsent bytes, in order. */
-  private readonly unsent = new Set<number>();
+  private readonly blockedStreams = new Set<number>();
   private readonly reader = new FrameReader();
   private readonly headers: RequestHeaders;
-  private out: Buffer[] = [];
-  private nextStream = 1;
-  private window = usualWindow;
-  private initialWindow = usualWindow;
+  private outgoing: Buffer[] = [];
+  private nextStreamId = 1;
+  private windowBytes = defaultWindowBytes;
+  private initialWindow = defaultWindowBytes;
   private maxFrameBytes = 16_384;
-  private received = 0;
-  private ended: Error | undefined;
+  private receivedBytes = 0;
+  private closeError: Error | undefined;
 
   private constructor(
     private readonly socket: Socket,
@@ -81,16 +81,16 @@ export class GrpcConnection {
     this.headers = new RequestHeaders(authority);
     socket.setNoDelay(true);
     socket.on('data', (chunk: Buffer) => this.reader.read(chunk, (frame) => this.onFrame(frame)));
-    socket.on('error', (cause) => this.end(`the connection to etcd failed: ${cause.message}`));
-    socket.on('close', () => this.end('etcd closed the connection'));
+    socket.on('error', (cause) => this.failAll(`the connection to etcd failed: ${cause.message}`));
+    socket.on('close', () => this.failAll('etcd closed the connection'));
     this.send(preface);
     this.send(
       settingsFrame([
-        [settingNames.enablePush, 0],
-        [settingNames.initialWindow, largestWindow],
+        [settingIds.enablePush, 0],
+        [settingIds.initialWindow, maxWindowBytes],
       ]),
     );
-    this.send(windowUpdate(0, largestWindow - usualWindow));
+    this.send(windowUpdateFrame(0, maxWindowBytes - defaultWindowBytes));
   }
 
   /** `server` is `host:port`. */
@@ -113,53 +113,68 @@ export class GrpcConnection {
   /** Makes a unary call and resolves with the response message. */
   call(path: string, message: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      if (this.ended !== undefined) {
-        reject(this.ended);
+      if (this.closeError !== undefined) {
+        reject(this.closeError);
         return;
       }
-      const call = { resolve, reject, chunks: [], window: this.initialWindow, left: framed(message), received: 0 };
-      this.begin(path, call);
+      const call = {
+        resolve,
+        reject,
+        chunks: [],
+        windowBytes: this.initialWindow,
+        unsentBytes: withMessagePrefix(message),
+        receivedBytes: 0,
+      };
+      this.openStream(path, call);
     });
   }
 
   /** Opens a bidirectional stream. `onEnd` is called when the server ends it or the connection is lost. */
   stream(path: string, onMessage: (message: Buffer) => void, onEnd: (error: Error) => void): GrpcStream {
-    if (this.ended !== undefined) throw this.ended;
+    if (this.closeError !== undefined) throw this.closeError;
     const resolve = (): void => onEnd(new PeerError('CLOSED', 'etcd ended the stream'));
-    const left = Buffer.alloc(0);
-    const call: Call = { resolve, reject: onEnd, chunks: [], window: this.initialWindow, left, onMessage, received: 0 };
-    const stream = this.begin(path, call);
+    const unsentBytes = Buffer.alloc(0);
+    const call: GrpcCall = {
+      resolve,
+      reject: onEnd,
+      chunks: [],
+      windowBytes: this.initialWindow,
+      unsentBytes,
+      onMessage,
+      receivedBytes: 0,
+    };
+    const stream = this.openStream(path, call);
     return {
       send: (message) => {
-        call.left = Buffer.concat([call.left, framed(message)]);
-        if (!this.sendOf(stream, call)) this.unsent.add(stream);
+        call.unsentBytes = Buffer.concat([call.unsentBytes, withMessagePrefix(message)]);
+        if (!this.sendData(stream, call)) this.blockedStreams.add(stream);
       },
       close: () => {
-        if (this.settle(stream) !== undefined) this.send(resetStream(stream));
+        if (this.removeCall(stream) !== undefined) this.send(resetStreamFrame(stream));
       },
     };
   }
 
-  private begin(path: string, call: Call): number {
-    const stream = this.nextStream;
-    this.nextStream += 2;
+  private openStream(path: string, call: GrpcCall): number {
+    const stream = this.nextStreamId;
+    this.nextStreamId += 2;
     this.calls.set(stream, call);
-    this.send(frameOf(frameTypes.headers, flags.endHeaders, stream, this.headers.blockOf(path)));
-    if (!this.sendOf(stream, call)) this.unsent.add(stream);
+    this.send(encodeFrame(frameTypes.headers, flags.endHeaders, stream, this.headers.blockOf(path)));
+    if (!this.sendData(stream, call)) this.blockedStreams.add(stream);
     return stream;
   }
 
   close(): void {
-    this.end('closed');
+    this.failAll('closed');
     this.socket.destroy();
   }
 
   /** Sends as much of a message as the windows allow. Returns true if all of it was sent. */
-  private sendOf(stream: number, call: Call): boolean {
-    while (call.left.length > 0) {
-      const length = Math.min(call.left.length, this.maxFrameBytes, this.window, call.window);
+  private sendData(stream: number, call: GrpcCall): boolean {
+    while (call.unsentBytes.length > 0) {
+      const length = Math.min(call.unsentBytes.length, this.maxFrameBytes, this.windowBytes, call.windowBytes);
       if (length <= 0) return false;
-      const isLast = length === call.left.length;
+      const isLast = length === call.unsentBytes.length;
       const frame = Buffer.allocUnsafe(headerBytes + length);
       writeFrameHeader(
         frame,
@@ -169,57 +184,57 @@ export class GrpcConnection {
         isLast && call.onMessage === undefined ? flags.endStream : 0,
         stream,
       );
-      call.left.copy(frame, headerBytes, 0, length);
+      call.unsentBytes.copy(frame, headerBytes, 0, length);
       this.send(frame);
-      this.window -= length;
-      call.window -= length;
-      call.left = call.left.subarray(length);
+      this.windowBytes -= length;
+      call.windowBytes -= length;
+      call.unsentBytes = call.unsentBytes.subarray(length);
     }
     return true;
   }
 
-  private sendWaiting(): void {
-    for (const stream of this.unsent) {
-      if (this.window <= 0) return;
+  private sendBlockedStreams(): void {
+    for (const stream of this.blockedStreams) {
+      if (this.windowBytes <= 0) return;
       const call = this.calls.get(stream);
-      if (call === undefined || this.sendOf(stream, call)) this.unsent.delete(stream);
+      if (call === undefined || this.sendData(stream, call)) this.blockedStreams.delete(stream);
     }
   }
 
   /** All frames queued in one tick go out in one write. */
   private send(bytes: Buffer): void {
-    if (this.out.length === 0) process.nextTick(() => this.flush());
-    this.out.push(bytes);
+    if (this.outgoing.length === 0) process.nextTick(() => this.flush());
+    this.outgoing.push(bytes);
   }
 
   private flush(): void {
-    const { out } = this;
-    this.out = [];
-    if (!this.socket.destroyed) this.socket.write(Buffer.concat(out));
+    const { outgoing } = this;
+    this.outgoing = [];
+    if (!this.socket.destroyed) this.socket.write(Buffer.concat(outgoing));
   }
 
-  private onFrame(frame: Frame): void {
+  private onFrame(frame: Http2Frame): void {
     switch (frame.type) {
       case frameTypes.data:
         this.onData(frame);
         return;
       case frameTypes.headers:
         // A HEADERS frame either starts a response or, as trailers, ends it.
-        if ((frame.flags & flags.endStream) !== 0) this.onStreamEnd(frame.stream);
+        if ((frame.flags & flags.endStream) !== 0) this.onStreamEnd(frame.streamId);
         return;
       case frameTypes.reset:
-        this.settle(frame.stream)?.reject(new PeerError('RESET', 'etcd gave the call up'));
+        this.removeCall(frame.streamId)?.reject(new PeerError('RESET', 'etcd gave the call up'));
         return;
       case frameTypes.settings:
         this.onSettings(frame);
         return;
       case frameTypes.ping:
         if ((frame.flags & flags.acknowledge) === 0) {
-          this.send(frameOf(frameTypes.ping, flags.acknowledge, 0, Buffer.from(frame.payload)));
+          this.send(encodeFrame(frameTypes.ping, flags.acknowledge, 0, Buffer.from(frame.payload)));
         }
         return;
       case frameTypes.goAway:
-        this.end('etcd takes no more calls on this connection');
+        this.failAll('etcd takes no more calls on this connection');
         return;
       case frameTypes.windowUpdate:
         this.onWindowUpdate(frame);
@@ -227,28 +242,32 @@ export class GrpcConnection {
     }
   }
 
-  private onData(frame: Frame): void {
-    this.received += frame.payload.length;
-    if (this.received >= renewAfterBytes) {
-      this.send(windowUpdate(0, this.received));
-      this.received = 0;
+  private onData(frame: Http2Frame): void {
+    this.receivedBytes += frame.payload.length;
+    if (this.receivedBytes >= windowUpdateBytes) {
+      this.send(windowUpdateFrame(0, this.receivedBytes));
+      this.receivedBytes = 0;
     }
-    const call = this.calls.get(frame.stream);
+    const call = this.calls.get(frame.streamId);
     call?.chunks.push(contentOf(frame));
-    if (call?.onMessage !== undefined) this.takeMessages(frame, call, call.onMessage);
-    if ((frame.flags & flags.endStream) !== 0) this.onStreamEnd(frame.stream);
+    if (call?.onMessage !== undefined) this.deliverMessages(frame, call, call.onMessage);
+    if ((frame.flags & flags.endStream) !== 0) this.onStreamEnd(frame.streamId);
   }
 
-  private takeMessages({ stream, payload }: Frame, call: Call, onMessage: (message: Buffer) => void): void {
-    call.received += payload.length;
-    if (call.received >= renewAfterBytes) {
-      this.send(windowUpdate(stream, call.received));
-      call.received = 0;
+  private deliverMessages(
+    { streamId, payload }: Http2Frame,
+    call: GrpcCall,
+    onMessage: (message: Buffer) => void,
+  ): void {
+    call.receivedBytes += payload.length;
+    if (call.receivedBytes >= windowUpdateBytes) {
+      this.send(windowUpdateFrame(streamId, call.receivedBytes));
+      call.receivedBytes = 0;
     }
     let bytes = call.chunks.length === 1 ? (call.chunks[0] as Buffer) : Buffer.concat(call.chunks);
-    while (bytes.length >= messagePrefix && bytes.length >= messagePrefix + bytes.readUInt32BE(1)) {
-      const end = messagePrefix + bytes.readUInt32BE(1);
-      onMessage(bytes.subarray(messagePrefix, end));
+    while (bytes.length >= messagePrefixBytes && bytes.length >= messagePrefixBytes + bytes.readUInt32BE(1)) {
+      const end = messagePrefixBytes + bytes.readUInt32BE(1);
+      onMessage(bytes.subarray(messagePrefixBytes, end));
       bytes = bytes.subarray(end);
     }
     call.chunks.length = 0;
@@ -256,47 +275,48 @@ export class GrpcConnection {
   }
 
   private onStreamEnd(stream: number): void {
-    const call = this.settle(stream);
+    const call = this.removeCall(stream);
     if (call === undefined) return;
     const { chunks } = call;
-    const answer = chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks);
-    const isWhole = answer.length >= messagePrefix && answer.readUInt32BE(1) === answer.length - messagePrefix;
-    if (isWhole) call.resolve(answer.subarray(messagePrefix));
+    const response = chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks);
+    const isComplete =
+      response.length >= messagePrefixBytes && response.readUInt32BE(1) === response.length - messagePrefixBytes;
+    if (isComplete) call.resolve(response.subarray(messagePrefixBytes));
     else call.reject(new PeerError('REFUSED', 'etcd refused the call; its log says why'));
   }
 
-  private settle(stream: number): Call | undefined {
+  private removeCall(stream: number): GrpcCall | undefined {
     const call = this.calls.get(stream);
     this.calls.delete(stream);
-    this.unsent.delete(stream);
+    this.blockedStreams.delete(stream);
     return call;
   }
 
-  private onSettings({ flags: flag, payload }: Frame): void {
-    if ((flag & flags.acknowledge) !== 0) return;
-    for (const [name, value] of settingsIn(payload)) {
-      if (name === settingNames.maxFrameBytes) this.maxFrameBytes = value;
-      if (name !== settingNames.initialWindow) continue;
-      for (const call of this.calls.values()) call.window += value - this.initialWindow;
+  private onSettings({ flags: frameFlags, payload }: Http2Frame): void {
+    if ((frameFlags & flags.acknowledge) !== 0) return;
+    for (const [name, value] of decodeSettings(payload)) {
+      if (name === settingIds.maxFrameBytes) this.maxFrameBytes = value;
+      if (name !== settingIds.initialWindow) continue;
+      for (const call of this.calls.values()) call.windowBytes += value - this.initialWindow;
       this.initialWindow = value;
     }
-    this.send(frameOf(frameTypes.settings, flags.acknowledge, 0, Buffer.alloc(0)));
-    this.sendWaiting();
+    this.send(encodeFrame(frameTypes.settings, flags.acknowledge, 0, Buffer.alloc(0)));
+    this.sendBlockedStreams();
   }
 
-  private onWindowUpdate({ stream, payload }: Frame): void {
-    const by = payload.readUInt32BE(0) & largestWindow;
-    const call = this.calls.get(stream);
-    if (stream === 0) this.window += by;
-    else if (call !== undefined) call.window += by;
-    this.sendWaiting();
+  private onWindowUpdate({ streamId, payload }: Http2Frame): void {
+    const increment = payload.readUInt32BE(0) & maxWindowBytes;
+    const call = this.calls.get(streamId);
+    if (streamId === 0) this.windowBytes += increment;
+    else if (call !== undefined) call.windowBytes += increment;
+    this.sendBlockedStreams();
   }
 
-  private end(message: string): void {
-    if (this.ended !== undefined) return;
-    this.ended = new PeerError('CLOSED', message);
-    for (const call of this.calls.values()) call.reject(this.ended);
+  private failAll(message: string): void {
+    if (this.closeError !== undefined) return;
+    this.closeError = new PeerError('CLOSED', message);
+    for (const call of this.calls.values()) call.reject(this.closeError);
     this.calls.clear();
-    this.unsent.clear();
+    this.blockedStreams.clear();
   }
 }

@@ -2,19 +2,19 @@
 import { join } from 'node:path';
 import { pause, systemClock } from '../../../../src/base/index.js';
 import { freePorts } from '../../../../src/tools/local-cluster/index.js';
-import type { Peer, StartRequest, Target } from '../peer.js';
+import type { BenchmarkPeer, PeerStartOptions, PeerTarget } from '../peer.js';
 import { type ServerProcess, ServerProcesses } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
-import { kindsOf, type Workload } from '../workload.js';
+import { type BenchmarkWorkload, kindsOf } from '../workload.js';
 import { connectEtcd } from './client.js';
 
-const members = 3;
+const memberCount = 3;
 const host = '127.0.0.1';
 const pollMs = 100;
 /** etcd would reach its default quota of 2 GB within minutes, because it keeps every version until it is compacted. */
 const quotaBytes = 16 * 2 ** 30;
 
-export class EtcdPeer implements Peer {
+export class EtcdPeer implements BenchmarkPeer {
   readonly name = 'etcd';
   readonly title = 'etcd';
   readonly deployment =
@@ -24,7 +24,7 @@ export class EtcdPeer implements Peer {
 
   constructor(private readonly program: ServerProgram | undefined) {}
 
-  missing(): string | undefined {
+  unavailableReason(): string | undefined {
     return this.program === undefined ? 'etcd is not installed (--install installs it)' : undefined;
   }
 
@@ -32,50 +32,50 @@ export class EtcdPeer implements Peer {
     return this.program?.version ?? 'unknown';
   }
 
-  lacks(): undefined {}
+  unsupportedReason(): undefined {}
 
-  remark(workload: Workload): string | undefined {
+  caveatFor(workload: BenchmarkWorkload): string | undefined {
     const isBatch = kindsOf(workload).some((kind) => kind.startsWith('batch'));
     return isBatch ? 'a batch is one atomic transaction' : undefined;
   }
 
-  async start({ directory }: StartRequest): Promise<Target> {
+  async start({ directory }: PeerStartOptions): Promise<PeerTarget> {
     const processes = new ServerProcesses(join(directory, 'logs'));
     this.processes = processes;
-    const ports = await freePorts(2 * members);
-    const urlOf = (at: number): string => `http://${host}:${ports[at]}`;
-    const nameOf = (at: number): string => `etcd-${at + 1}`;
-    const all = Array.from({ length: members }, (_, at) => at);
-    const cluster = all.map((at) => `${nameOf(at)}=${urlOf(members + at)}`).join(',');
-    for (const at of all) {
+    const ports = await freePorts(2 * memberCount);
+    const urlOf = (index: number): string => `http://${host}:${ports[index]}`;
+    const nameOf = (index: number): string => `etcd-${index + 1}`;
+    const memberIndexes = Array.from({ length: memberCount }, (_, index) => index);
+    const initialCluster = memberIndexes.map((index) => `${nameOf(index)}=${urlOf(memberCount + index)}`).join(',');
+    for (const index of memberIndexes) {
       const settings = {
-        name: nameOf(at),
-        'data-dir': join(directory, nameOf(at)),
-        'listen-client-urls': urlOf(at),
-        'advertise-client-urls': urlOf(at),
-        'listen-peer-urls': urlOf(members + at),
-        'initial-advertise-peer-urls': urlOf(members + at),
-        'initial-cluster': cluster,
+        name: nameOf(index),
+        'data-dir': join(directory, nameOf(index)),
+        'listen-client-urls': urlOf(index),
+        'advertise-client-urls': urlOf(index),
+        'listen-peer-urls': urlOf(memberCount + index),
+        'initial-advertise-peer-urls': urlOf(memberCount + index),
+        'initial-cluster': initialCluster,
         'initial-cluster-state': 'new',
         'quota-backend-bytes': String(quotaBytes),
       };
       const args = Object.entries(settings).map(([name, value]) => `--${name}=${value}`);
-      processes.start(nameOf(at), this.program?.path ?? 'etcd', args);
+      processes.start(nameOf(index), this.program?.path ?? 'etcd', args);
     }
-    const servers = all.map((at) => `${host}:${ports[at]}`);
-    await this.untilServing(processes, servers);
+    const servers = memberIndexes.map((index) => `${host}:${ports[index]}`);
+    await this.waitUntilServing(processes, servers);
     return { peer: this.name, servers };
   }
 
   /** Waits until every member accepts a connection and a linearizable read succeeds. */
-  private async untilServing(processes: ServerProcesses, servers: readonly string[]): Promise<void> {
+  private async waitUntilServing(processes: ServerProcesses, servers: readonly string[]): Promise<void> {
     const deadlineMs = performance.now() + 30_000;
     for (;;) {
-      processes.check();
+      processes.assertRunning();
       try {
         const client = await connectEtcd(servers);
         try {
-          await client.takeRoute('leader');
+          await client.useRoute('leader');
           await client.get('ready', 'linearizable');
           return;
         } finally {

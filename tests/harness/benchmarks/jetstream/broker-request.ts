@@ -6,72 +6,72 @@
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { PeerError } from '../peer.js';
 
-const usualTimeoutMs = 10_000;
-const sweepEveryMs = 500;
+const defaultTimeoutMs = 10_000;
+const sweepIntervalMs = 500;
 
-type Waiting = {
+type PendingBrokerRequest = {
   readonly resolve: (message: BusMessage) => void;
   readonly reject: (error: Error) => void;
   readonly deadlineMs: number;
 };
 
-export class BrokerRequests {
-  private readonly waiting = new Map<number, Waiting>();
+export class BrokerRequester {
+  private readonly pendingRequests = new Map<number, PendingBrokerRequest>();
   private readonly inbox: string;
   private readonly timer: NodeJS.Timeout;
   private nextToken = 0;
 
   constructor(
     private readonly bus: Bus,
-    private readonly timeoutMs = usualTimeoutMs,
+    private readonly timeoutMs = defaultTimeoutMs,
   ) {
     this.inbox = bus.newInbox();
-    bus.subscribe('client', `${this.inbox}.*`, (message) => this.onAnswer(message));
-    this.timer = setInterval(() => this.sweep(), sweepEveryMs);
+    bus.subscribe('client', `${this.inbox}.*`, (message) => this.onResponse(message));
+    this.timer = setInterval(() => this.expireRequests(), sweepIntervalMs);
     this.timer.unref();
   }
 
   request(subject: string, payload: Buffer): Promise<BusMessage> {
     return new Promise((resolve, reject) => {
       const token = this.nextToken++;
-      this.waiting.set(token, { resolve, reject, deadlineMs: performance.now() + this.timeoutMs });
+      this.pendingRequests.set(token, { resolve, reject, deadlineMs: performance.now() + this.timeoutMs });
       this.bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${token}` });
     });
   }
 
   /** Subscribes to a new inbox. If `onMessage` returns a subject, an empty flow-control reply is sent to it. */
-  listen(onMessage: (message: BusMessage) => string | undefined): { readonly subject: string; end(): void } {
+  listen(onMessage: (message: BusMessage) => string | undefined): { readonly subject: string; unsubscribe(): void } {
     const subject = this.bus.newInbox();
     const subscription = this.bus.subscribe('client', subject, (message) => {
-      const sign = onMessage(message);
-      if (sign !== undefined) this.bus.publish('client', sign, Buffer.alloc(0));
+      const flowControlSubject = onMessage(message);
+      if (flowControlSubject !== undefined) this.bus.publish('client', flowControlSubject, Buffer.alloc(0));
     });
-    return { subject, end: () => subscription.unsubscribe() };
+    return { subject, unsubscribe: () => subscription.unsubscribe() };
   }
 
-  private onAnswer(message: BusMessage): void {
+  private onResponse(message: BusMessage): void {
     const token = Number(message.subject.slice(this.inbox.length + 1));
-    const asked = this.waiting.get(token);
-    if (asked === undefined) return;
-    this.waiting.delete(token);
-    if (message.noResponders) asked.reject(new PeerError('NO_RESPONDERS', 'nobody listens on the subject'));
-    else asked.resolve(message);
+    const request = this.pendingRequests.get(token);
+    if (request === undefined) return;
+    this.pendingRequests.delete(token);
+    if (message.noResponders) request.reject(new PeerError('NO_RESPONDERS', 'nobody listens on the subject'));
+    else request.resolve(message);
   }
 
   /** Requests are stored in deadline order, so the sweep stops at the first one that has time left. */
-  private sweep(): void {
+  private expireRequests(): void {
     const nowMs = performance.now();
-    for (const [token, { reject, deadlineMs }] of this.waiting) {
+    for (const [token, { reject, deadlineMs }] of this.pendingRequests) {
       if (deadlineMs > nowMs) return;
-      this.waiting.delete(token);
+      this.pendingRequests.delete(token);
       reject(new PeerError('TIMEOUT', `no answer after ${this.timeoutMs} ms`));
     }
   }
 
   async close(): Promise<void> {
     clearInterval(this.timer);
-    for (const { reject } of this.waiting.values()) reject(new PeerError('CLOSED', 'closed'));
-    this.waiting.clear();
+    for (const { reject } of this.pendingRequests.values()) reject(new PeerError('CLOSED', 'closed'));
+    this.pendingRequests.clear();
     await this.bus.close();
   }
 }

@@ -1,7 +1,7 @@
 /** A JetStream KV bucket: a stream with one subject per key, configured as `js.views.kv` of nats.js does it. */
 import { asBuffer } from '../../../../src/base/index.js';
 import { PeerError } from '../peer.js';
-import type { BrokerRequests } from './broker-request.js';
+import type { BrokerRequester } from './broker-request.js';
 
 export const bucket = 'compare';
 export const stream = `KV_${bucket}`;
@@ -12,9 +12,9 @@ export const subjectOf = (key: string): string => `$KV.${bucket}.${key}`;
 export const directGetSubject = (key: string): string => `$JS.API.DIRECT.GET.${stream}.${subjectOf(key)}`;
 /** The stream's leader responds on this subject. */
 const leaderGetSubject = `$JS.API.STREAM.MSG.GET.${stream}`;
-const notFound = 404;
+const notFoundCode = 404;
 
-const configuration = {
+const streamConfig = {
   name: stream,
   subjects: [`$KV.${bucket}.>`],
   retention: 'limits',
@@ -32,26 +32,26 @@ const configuration = {
   allow_direct: true,
 };
 
-type Answer = {
+type ApiResponse = {
   readonly error?: { readonly code?: number; readonly description?: string };
   readonly message?: { readonly data?: string };
-  readonly config?: typeof configuration;
+  readonly config?: typeof streamConfig;
   readonly cluster?: { readonly leader?: string; readonly replicas?: readonly { readonly current?: boolean }[] };
 };
 
-async function ask(requests: BrokerRequests, subject: string, body: unknown): Promise<Answer> {
-  const { payload } = await requests.request(subject, asBuffer(Buffer.from(JSON.stringify(body))));
-  const answer = JSON.parse(payload.toString()) as Answer;
-  if (answer.error !== undefined) throw new PeerError('REFUSED', answer.error.description ?? 'JetStream refused');
-  return answer;
+async function requestApi(requester: BrokerRequester, subject: string, body: unknown): Promise<ApiResponse> {
+  const { payload } = await requester.request(subject, asBuffer(Buffer.from(JSON.stringify(body))));
+  const response = JSON.parse(payload.toString()) as ApiResponse;
+  if (response.error !== undefined) throw new PeerError('REFUSED', response.error.description ?? 'JetStream refused');
+  return response;
 }
 
 /** Returns undefined if the key does not exist. */
-export async function getFromLeader(requests: BrokerRequests, key: string): Promise<Uint8Array | undefined> {
+export async function getFromLeader(requester: BrokerRequester, key: string): Promise<Uint8Array | undefined> {
   const query = Buffer.from(JSON.stringify({ last_by_subj: subjectOf(key) }));
-  const { payload } = await requests.request(leaderGetSubject, query);
-  const { error, message } = JSON.parse(payload.toString()) as Answer;
-  if (error?.code === notFound) return undefined;
+  const { payload } = await requester.request(leaderGetSubject, query);
+  const { error, message } = JSON.parse(payload.toString()) as ApiResponse;
+  if (error?.code === notFoundCode) return undefined;
   if (error !== undefined) throw new PeerError('REFUSED', error.description ?? 'JetStream refused');
   return Buffer.from(message?.data ?? '', 'base64');
 }
@@ -62,21 +62,21 @@ export async function getFromLeader(requests: BrokerRequests, key: string): Prom
  * the consumer.
  */
 export async function createWatch(
-  requests: BrokerRequests,
+  requester: BrokerRequester,
   name: string,
   onPut: (key: string) => void,
 ): Promise<() => Promise<void>> {
-  const root = subjectOf('');
-  const listener = requests.listen(({ subject, payload, replyTo, headers }) => {
+  const subjectPrefix = subjectOf('');
+  const listener = requester.listen(({ subject, payload, replyTo, headers }) => {
     if (payload.length === 0) return headers?.['Nats-Consumer-Stalled'] ?? replyTo;
-    onPut(subject.slice(root.length));
+    onPut(subject.slice(subjectPrefix.length));
     return undefined;
   });
   const config = {
     name,
     deliver_subject: listener.subject,
     deliver_policy: 'new',
-    filter_subject: `${root}>`,
+    filter_subject: `${subjectPrefix}>`,
     ack_policy: 'none',
     max_deliver: 1,
     mem_storage: true,
@@ -84,28 +84,31 @@ export async function createWatch(
     flow_control: true,
     idle_heartbeat: 5e9,
   };
-  const path = `${stream}.${name}`;
-  await ask(requests, `$JS.API.CONSUMER.CREATE.${path}.${root}>`, { stream_name: stream, config });
+  const consumerPath = `${stream}.${name}`;
+  await requestApi(requester, `$JS.API.CONSUMER.CREATE.${consumerPath}.${subjectPrefix}>`, {
+    stream_name: stream,
+    config,
+  });
   return async () => {
-    listener.end();
-    await ask(requests, `$JS.API.CONSUMER.DELETE.${path}`, {});
+    listener.unsubscribe();
+    await requestApi(requester, `$JS.API.CONSUMER.DELETE.${consumerPath}`, {});
   };
 }
 
 /** Rejects while the servers are not ready. */
-export async function createBucket(requests: BrokerRequests): Promise<void> {
-  const { config } = await ask(requests, `$JS.API.STREAM.CREATE.${stream}`, configuration);
-  const isAsAsked = config?.num_replicas === 3 && config.storage === 'file' && config.allow_direct === true;
-  if (!isAsAsked) throw new PeerError('REFUSED', 'the bucket is not what was asked for');
+export async function createBucket(requester: BrokerRequester): Promise<void> {
+  const { config } = await requestApi(requester, `$JS.API.STREAM.CREATE.${stream}`, streamConfig);
+  const matchesConfig = config?.num_replicas === 3 && config.storage === 'file' && config.allow_direct === true;
+  if (!matchesConfig) throw new PeerError('REFUSED', 'the bucket is not what was asked for');
 }
 
 /** Returns the name of the server that leads the stream. Rejects until all replicas have caught up. */
-export const bucketLeader = async (requests: BrokerRequests): Promise<string> =>
-  leaderIn(await ask(requests, `$JS.API.STREAM.INFO.${stream}`, {}));
+export const bucketLeader = async (requester: BrokerRequester): Promise<string> =>
+  leaderIn(await requestApi(requester, `$JS.API.STREAM.INFO.${stream}`, {}));
 
-export function leaderIn({ cluster }: Pick<Answer, 'cluster'>): string {
+export function leaderIn({ cluster }: Pick<ApiResponse, 'cluster'>): string {
   const { leader = '', replicas = [] } = cluster ?? {};
-  const isWhole = leader !== '' && replicas.length === 2 && replicas.every(({ current }) => current === true);
-  if (!isWhole) throw new PeerError('NOT_READY', 'the stream has no leader, or its replicas are behind');
+  const isReady = leader !== '' && replicas.length === 2 && replicas.every(({ current }) => current === true);
+  if (!isReady) throw new PeerError('NOT_READY', 'the stream has no leader, or its replicas are behind');
   return leader;
 }

@@ -4,38 +4,38 @@
  */
 import { pause, RingraftError, systemClock } from '../../../../src/base/index.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
-import { inPieces } from '../../../../src/tools/load-generator/index.js';
+import { forEachChunk } from '../../../../src/tools/load-generator/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
-import { type Dataset, kindsOf, type ReadLevel, type Workload } from '../workload.js';
-import { BrokerRequests } from './broker-request.js';
+import { type BenchmarkWorkload, type Dataset, kindsOf, type ReadLevel } from '../workload.js';
+import { BrokerRequester } from './broker-request.js';
 import { bucketLeader, createWatch, directGetSubject, getFromLeader, subjectOf } from './bucket.js';
 
 /** `spread` is round robin over all servers. `leader` uses only the server that leads the stream. */
 const routes = ['spread', 'leader'] as const;
 const leaderTimeoutMs = 10_000;
 const pollMs = 100;
-const watchesAtOnce = 32;
-const nothing = Buffer.alloc(0);
+const watchConcurrency = 32;
+const emptyPayload = Buffer.alloc(0);
 
 export type ConnectBus = (url: string) => Promise<Bus>;
 
 /** Servers are named nats-1, nats-2... in the order of their URLs. */
-export const serverName = (at: number): string => `nats-${at + 1}`;
+export const serverName = (index: number): string => `nats-${index + 1}`;
 
 /** How the load processes reach a bucket: with the messages of a JetStream client, or with nats.js itself. */
-export const jetStreamClientWords = (usesNatsJs: boolean): string =>
+export const describeJetStreamClient = (usesNatsJs: boolean): string =>
   usesNatsJs
     ? 'the key-value client of `nats` 2, unchanged, over a connection to each server'
     : 'NATS messages over a connection to each server, one subscription for all responses';
 
 /** Why a JetStream client cannot run this workload, or undefined if it can. */
-export function lackOfJetStream(workload: Workload): string | undefined {
+export function jetStreamUnsupportedReason(workload: BenchmarkWorkload): string | undefined {
   const kinds = kindsOf(workload);
   if (kinds.some((kind) => kind.startsWith('transact'))) return 'has no transactions';
   return kinds.includes('scan') ? 'has no scans in the order of keys' : undefined;
 }
 
-export type JetStreamOptions = {
+export type JetStreamPeerOptions = {
   /** If true, linearizable reads go to the stream's leader. Otherwise all reads are direct gets. */
   readonly readsFromLeader: boolean;
   /** Whether one of the nats-servers leads the bucket. In Ringraft a node does. */
@@ -54,51 +54,52 @@ export type BucketCalls = {
 };
 
 /** Sends the messages of a JetStream client, for a fraction of its CPU time. */
-export function messagesOn(bus: Bus): BucketCalls {
-  const requests = new BrokerRequests(bus);
+export function rawBucketCalls(bus: Bus): BucketCalls {
+  const requester = new BrokerRequester(bus);
   return {
     put: async (key, value) => {
-      const { payload } = await requests.request(subjectOf(key), value);
+      const { payload } = await requester.request(subjectOf(key), value);
       const { seq, error } = JSON.parse(payload.toString()) as { seq?: number; error?: { description?: string } };
       if (seq === undefined) throw new PeerError('REFUSED', error?.description ?? 'not acknowledged');
     },
     get: async (key, isFromLeader) => {
-      if (isFromLeader) return getFromLeader(requests, key);
-      const { payload, headers } = await requests.request(directGetSubject(key), nothing);
+      if (isFromLeader) return getFromLeader(requester, key);
+      const { payload, headers } = await requester.request(directGetSubject(key), emptyPayload);
       return headers?.['Nats-Sequence'] === undefined ? undefined : payload;
     },
-    watch: (name, onPut) => createWatch(requests, name, onPut),
-    leader: () => bucketLeader(requests),
-    close: () => requests.close(),
+    watch: (name, onPut) => createWatch(requester, name, onPut),
+    leader: () => bucketLeader(requester),
+    close: () => requester.close(),
   };
 }
 
-export class JetStreamClient implements PeerClient {
+export class JetStreamPeerClient implements PeerClient {
   readonly routes: readonly string[];
-  private used: readonly BucketCalls[];
-  private turn = 0;
-  private watches = 0;
+  private activeServers: readonly BucketCalls[];
+  private nextIndex = 0;
+  private watchRounds = 0;
 
   constructor(
     private readonly servers: readonly BucketCalls[],
-    private readonly options: JetStreamOptions,
+    private readonly options: JetStreamPeerOptions,
   ) {
-    this.used = servers;
+    this.activeServers = servers;
     this.routes = options.hasLeadingServer ? routes : ['spread'];
   }
 
-  async takeRoute(route: string): Promise<void> {
-    this.used = route === 'leader' ? [await this.leader()] : this.servers;
+  async useRoute(route: string): Promise<void> {
+    this.activeServers = route === 'leader' ? [await this.findLeader()] : this.servers;
   }
 
-  private async leader(): Promise<BucketCalls> {
+  private async findLeader(): Promise<BucketCalls> {
     const deadlineMs = performance.now() + leaderTimeoutMs;
     for (;;) {
       try {
         const name = await (this.servers[0] as BucketCalls).leader();
-        const found = this.servers.find((_, at) => serverName(at) === name);
-        if (found === undefined) throw new RingraftError('NO_LEADER', `${name} leads, which is none of the servers`);
-        return found;
+        const leaderServer = this.servers.find((_, index) => serverName(index) === name);
+        if (leaderServer === undefined)
+          throw new RingraftError('NO_LEADER', `${name} leads, which is none of the servers`);
+        return leaderServer;
       } catch (error) {
         if (!(error instanceof PeerError) || performance.now() > deadlineMs) throw error;
       }
@@ -106,17 +107,17 @@ export class JetStreamClient implements PeerClient {
     }
   }
 
-  private next(): BucketCalls {
-    this.turn = (this.turn + 1) % this.used.length;
-    return this.used[this.turn] as BucketCalls;
+  private nextServer(): BucketCalls {
+    this.nextIndex = (this.nextIndex + 1) % this.activeServers.length;
+    return this.activeServers[this.nextIndex] as BucketCalls;
   }
 
   put(key: string, value: Buffer): Promise<void> {
-    return this.next().put(key, value);
+    return this.nextServer().put(key, value);
   }
 
   get(key: string, level: ReadLevel): Promise<Uint8Array | undefined> {
-    return this.next().get(key, this.options.readsFromLeader && level === 'linearizable');
+    return this.nextServer().get(key, this.options.readsFromLeader && level === 'linearizable');
   }
 
   async putMany(keys: readonly string[], value: Buffer): Promise<void> {
@@ -124,8 +125,8 @@ export class JetStreamClient implements PeerClient {
   }
 
   async getMany(keys: readonly string[]): Promise<number> {
-    const found = await Promise.all(keys.map((key) => this.get(key, 'linearizable')));
-    return found.filter((value) => value !== undefined).length;
+    const values = await Promise.all(keys.map((key) => this.get(key, 'linearizable')));
+    return values.filter((value) => value !== undefined).length;
   }
 
   transact(): Promise<never> {
@@ -137,13 +138,16 @@ export class JetStreamClient implements PeerClient {
   }
 
   async watch(_: Dataset, watchers: number, onPut: (key: string) => void): Promise<() => Promise<void>> {
-    const ends: (() => Promise<void>)[] = [];
-    const run = ++this.watches;
-    await inPieces({ count: watchers, perPiece: 1, atOnce: watchesAtOnce }, async (watcher) => {
-      const server = this.used[watcher % this.used.length] as BucketCalls;
-      ends.push(await server.watch(`watch-${run}-${watcher}`, onPut));
+    const closers: (() => Promise<void>)[] = [];
+    const watchRound = ++this.watchRounds;
+    await forEachChunk({ count: watchers, chunkSize: 1, concurrency: watchConcurrency }, async (watcher) => {
+      const server = this.activeServers[watcher % this.activeServers.length] as BucketCalls;
+      closers.push(await server.watch(`watch-${watchRound}-${watcher}`, onPut));
     });
-    return () => inPieces({ count: watchers, perPiece: 1, atOnce: watchesAtOnce }, async (at) => ends[at]?.());
+    return () =>
+      forEachChunk({ count: watchers, chunkSize: 1, concurrency: watchConcurrency }, async (index) =>
+        closers[index]?.(),
+      );
   }
 
   async close(): Promise<void> {

@@ -6,7 +6,7 @@ import type { BucketCalls } from './client.js';
 
 const timeoutMs = 10_000;
 
-function rethrow(error: unknown): never {
+function rethrowAsPeerError(error: unknown): never {
   if (!(error instanceof NatsError)) throw error;
   throw new PeerError(error.api_error === undefined ? error.code : 'REFUSED', error.message);
 }
@@ -15,13 +15,14 @@ export async function connectNatsJs(url: string): Promise<BucketCalls> {
   const nats = await connect({ servers: url });
   const js = nats.jetstream({ timeout: timeoutMs });
   const manager = await js.jetstreamManager();
-  const direct = await js.views.kv(bucket, { bindOnly: true, allow_direct: true });
-  const fromLeader = await js.views.kv(bucket, { bindOnly: true, allow_direct: false });
+  const directKv = await js.views.kv(bucket, { bindOnly: true, allow_direct: true });
+  const leaderKv = await js.views.kv(bucket, { bindOnly: true, allow_direct: false });
   return {
-    put: (key, value) => direct.put(key, value).then(() => {}, rethrow),
-    get: (key, isFromLeader) => (isFromLeader ? fromLeader : direct).get(key).then((entry) => entry?.value, rethrow),
+    put: (key, value) => directKv.put(key, value).then(() => {}, rethrowAsPeerError),
+    get: (key, isFromLeader) =>
+      (isFromLeader ? leaderKv : directKv).get(key).then((entry) => entry?.value, rethrowAsPeerError),
     watch: async (_, onPut) => {
-      const entries = await direct.watch({ include: KvWatchInclude.UpdatesOnly }).catch(rethrow);
+      const entries = await directKv.watch({ include: KvWatchInclude.UpdatesOnly }).catch(rethrowAsPeerError);
       const listening = (async () => {
         for await (const { key } of entries) onPut(key);
       })();
@@ -29,10 +30,10 @@ export async function connectNatsJs(url: string): Promise<BucketCalls> {
       listening.catch(() => {});
       return async () => {
         entries.stop();
-        await listening.catch(rethrow);
+        await listening.catch(rethrowAsPeerError);
       };
     },
-    leader: () => manager.streams.info(stream).then(leaderIn, rethrow),
+    leader: () => manager.streams.info(stream).then(leaderIn, rethrowAsPeerError),
     close: () => nats.close(),
   };
 }

@@ -27,19 +27,19 @@ class RingraftPeerClient implements PeerClient {
     private readonly connectWatchers: () => Promise<ChangesConnection>,
   ) {}
 
-  async takeRoute(): Promise<void> {}
+  async useRoute(): Promise<void> {}
 
   async put(key: string, value: Buffer): Promise<void> {
     await this.client.put(bucketName, key, value);
   }
 
   async get(key: string, level: ReadLevel): Promise<Uint8Array | undefined> {
-    const found = await this.client.get(bucketName, key, { consistency: level === 'stale' ? 'one' : 'linearizable' });
-    return found?.value;
+    const result = await this.client.get(bucketName, key, { consistency: level === 'stale' ? 'one' : 'linearizable' });
+    return result?.value;
   }
 
   async putMany(keys: readonly string[], value: Buffer): Promise<void> {
-    succeeded(
+    unwrapResults(
       await this.client.putMany(
         bucketName,
         keys.map((key) => [key, value] as const),
@@ -48,12 +48,12 @@ class RingraftPeerClient implements PeerClient {
   }
 
   async getMany(keys: readonly string[]): Promise<number> {
-    return succeeded(await this.client.getMany(bucketName, keys)).filter((found) => found !== undefined).length;
+    return unwrapResults(await this.client.getMany(bucketName, keys)).filter((result) => result !== undefined).length;
   }
 
-  async transact(present: readonly string[], keys: readonly string[], value: Buffer): Promise<void> {
+  async transact(requiredKeys: readonly string[], keys: readonly string[], value: Buffer): Promise<void> {
     const { succeeded } = await this.client.transact(bucketName, {
-      if: present.map((key) => ({ key, revision: 0, is: '!=' })),
+      if: requiredKeys.map((key) => ({ key, revision: 0, is: '!=' })),
       do: keys.map((key) => ({ op: 'put', key, value })),
     });
     if (!succeeded) throw new PeerError('LOST', 'a key of a transaction is not there');
@@ -62,30 +62,30 @@ class RingraftPeerClient implements PeerClient {
   async scan({ prefix }: Dataset, from: string, limit: number): Promise<number> {
     const lt = prefixEnd(Buffer.from(`${prefix}/`));
     const bounds = { gte: Buffer.from(from), ...(lt === undefined ? {} : { lt }) };
-    let items = 0;
-    for await (const _ of this.client.scan(bucketName, { ...bounds, limit })) items++;
-    return items;
+    let itemCount = 0;
+    for await (const _ of this.client.scan(bucketName, { ...bounds, limit })) itemCount++;
+    return itemCount;
   }
 
   async watch({ prefix }: Dataset, watchers: number, onPut: (key: string) => void): Promise<() => Promise<void>> {
     const connection = await this.connectWatchers();
-    const watched = { bucket: bucketName, prefix: Buffer.from(`${prefix}/`), isExact: false };
-    const first = connection.read(watched, undefined);
-    while (!(await first.next()).isCaughtUp);
-    let isOver = false;
+    const watchTarget = { bucket: bucketName, prefix: Buffer.from(`${prefix}/`), isExact: false };
+    const initialReader = connection.openReader(watchTarget, undefined);
+    while (!(await initialReader.next()).isCaughtUp);
+    let isClosed = false;
     const listen = async (): Promise<void> => {
-      const changes = connection.read(watched, first.since);
-      while (!isOver) for (const { key } of (await changes.next()).changes) onPut(key.toString());
+      const changes = connection.openReader(watchTarget, initialReader.since);
+      while (!isClosed) for (const { key } of (await changes.next()).changes) onPut(key.toString());
     };
-    const all = Array.from({ length: watchers }, () =>
+    const listeners = Array.from({ length: watchers }, () =>
       listen().catch((error: unknown) => {
-        if (!isOver) throw error;
+        if (!isClosed) throw error;
       }),
     );
     return async () => {
-      isOver = true;
+      isClosed = true;
       await connection.close();
-      await Promise.all(all);
+      await Promise.all(listeners);
     };
   }
 
@@ -94,8 +94,8 @@ class RingraftPeerClient implements PeerClient {
   }
 }
 
-const succeeded = <T>(settled: readonly Settled<T>[]): readonly T[] =>
-  settled.map((one) => {
-    if (!one.ok) throw one.error;
-    return one.result;
+const unwrapResults = <T>(settled: readonly Settled<T>[]): readonly T[] =>
+  settled.map((outcome) => {
+    if (!outcome.ok) throw outcome.error;
+    return outcome.result;
   });

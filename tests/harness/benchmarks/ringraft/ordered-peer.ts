@@ -1,8 +1,8 @@
 /** Runs Ringraft in the place of JetStream: one ordered bucket, which JetStream's client reaches without a domain. */
 import { bucket } from '../jetstream/bucket.js';
-import { jetStreamClientWords, lackOfJetStream } from '../jetstream/client.js';
-import type { StartRequest, Target } from '../peer.js';
-import type { Workload } from '../workload.js';
+import { describeJetStreamClient, jetStreamUnsupportedReason } from '../jetstream/client.js';
+import type { PeerStartOptions, PeerTarget } from '../peer.js';
+import type { BenchmarkWorkload } from '../workload.js';
 import { hasOrderedBuckets } from './other-build.js';
 import { RingraftPeer, type RingraftSetup } from './peer.js';
 
@@ -15,23 +15,23 @@ export class OrderedPeer extends RingraftPeer {
     private readonly usesNatsJs: boolean,
   ) {
     super(name, setup);
-    this.client = jetStreamClientWords(usesNatsJs);
+    this.client = describeJetStreamClient(usesNatsJs);
   }
 
   protected override get buckets(): object {
     return { buckets: [{ name: bucket, id: 1, ordered: true }] };
   }
 
-  override missing(): string | undefined {
-    return hasOrderedBuckets(this.setup.other) ? super.missing() : 'that build has no ordered buckets';
+  override unavailableReason(): string | undefined {
+    return hasOrderedBuckets(this.setup.otherBuild) ? super.unavailableReason() : 'that build has no ordered buckets';
   }
 
-  override lacks(workload: Workload): string | undefined {
-    const lack = lackOfJetStream(workload);
-    return lack === undefined ? undefined : `is measured through the client of JetStream, which ${lack}`;
+  override unsupportedReason(workload: BenchmarkWorkload): string | undefined {
+    const reason = jetStreamUnsupportedReason(workload);
+    return reason === undefined ? undefined : `is measured through the client of JetStream, which ${reason}`;
   }
 
-  override async start(request: StartRequest): Promise<Target> {
+  override async start(request: PeerStartOptions): Promise<PeerTarget> {
     return { ...(await super.start(request)), usesNatsJs: this.usesNatsJs };
   }
 }

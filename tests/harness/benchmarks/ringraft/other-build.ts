@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { RingraftError } from '../../../../src/base/index.js';
 import { rocksdbDirectory } from '../../../../src/storage/engine/index.js';
-import { kindsOf, type OperationKind, type Workload } from '../workload.js';
+import { type BenchmarkOperationKind, type BenchmarkWorkload, kindsOf } from '../workload.js';
 
 export type OtherBuild = {
   /** The path of its kvd. */
@@ -13,7 +13,7 @@ export type OtherBuild = {
 };
 
 /** Asks a kvd for its version. Throws BAD_REQUEST if the file is missing or does not print one. */
-export function otherBuildAt(kvd: string): OtherBuild {
+export function inspectOtherBuild(kvd: string): OtherBuild {
   if (!existsSync(kvd)) throw new RingraftError('BAD_REQUEST', `--before: there is no ${kvd}`);
   const { stdout, stderr, status, signal } = spawnSync(process.execPath, [kvd, '--version'], {
     encoding: 'utf8',
@@ -22,8 +22,11 @@ export function otherBuildAt(kvd: string): OtherBuild {
   });
   const version = /^\d+\.\d+\.\d+\S*$/.exec(stdout.trim())?.[0];
   if (version !== undefined) return { kvd, version };
-  const ending = signal ?? `exit code ${status}`;
-  throw new RingraftError('BAD_REQUEST', `--before: ${kvd} --version prints no version (${ending})\n${stderr}`.trim());
+  const exitReason = signal ?? `exit code ${status}`;
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `--before: ${kvd} --version prints no version (${exitReason})\n${stderr}`.trim(),
+  );
 }
 
 /**
@@ -51,29 +54,29 @@ export const hasOrderedBuckets = (build: OtherBuild | undefined): boolean => !/^
  * argument stays, so a kvd that cannot honour one refuses it by name.
  */
 export function argumentsFor(build: OtherBuild, args: readonly string[]): readonly string[] {
-  const at = args.indexOf('--processes');
-  if (!isFirstRelease(build) || at === -1 || args[at + 1] !== '1') return args;
-  return [...args.slice(0, at), ...args.slice(at + 2)];
+  const index = args.indexOf('--processes');
+  if (!isFirstRelease(build) || index === -1 || args[index + 1] !== '1') return args;
+  return [...args.slice(0, index), ...args.slice(index + 2)];
 }
 
-const missingInFirstRelease: Partial<Record<OperationKind, string>> = {
+const missingInFirstRelease: Partial<Record<BenchmarkOperationKind, string>> = {
   transact: 'transactions',
   'transact-apart': 'transactions',
   change: 'watches',
 };
 
 /** Why the build cannot run a workload, or undefined if it can. */
-export function lackOf(build: OtherBuild, workload: Workload): string | undefined {
+export function unsupportedReasonOf(build: OtherBuild, workload: BenchmarkWorkload): string | undefined {
   if (!isFirstRelease(build)) return undefined;
   const [feature] = kindsOf(workload).flatMap((kind) => missingInFirstRelease[kind] ?? []);
   return feature === undefined ? undefined : `has no ${feature} in version ${build.version}`;
 }
 
 /** Throws BAD_REQUEST, with the name of each workload that the build cannot run. */
-export function checkWorkloads(build: OtherBuild, workloads: readonly Workload[]): void {
+export function checkWorkloads(build: OtherBuild, workloads: readonly BenchmarkWorkload[]): void {
   const refusals = workloads.flatMap((workload) => {
-    const lack = lackOf(build, workload);
-    return lack === undefined ? [] : `--only ${workload.name}: the build of --before ${lack}`;
+    const reason = unsupportedReasonOf(build, workload);
+    return reason === undefined ? [] : `--only ${workload.name}: the build of --before ${reason}`;
   });
   if (refusals.length > 0) throw new RingraftError('BAD_REQUEST', refusals.join('\n'));
 }

@@ -13,13 +13,13 @@ import {
   kvdPath,
   type LocalState,
   localConfig,
+  realSystem,
   serversOf,
   smallNodeSettings,
   startDetached,
   startLocalCluster,
   stopLocalCluster,
-  systemPorts,
-  untilReady,
+  waitUntilReady,
 } from '../../../../src/tools/local-cluster/index.js';
 import {
   applicationUser,
@@ -28,14 +28,20 @@ import {
   fileNames,
   parseApplications,
 } from '../../../../src/tools/security/index.js';
-import { noLeafPeers, type Peer, type StartRequest, type Target } from '../peer.js';
+import { type BenchmarkPeer, noLeafPeers, type PeerStartOptions, type PeerTarget } from '../peer.js';
 import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
-import type { Workload } from '../workload.js';
+import type { BenchmarkWorkload } from '../workload.js';
 import { bucketName, clusterName } from './deployment.js';
-import { argumentsFor, hasOrderedBuckets, lackOf, type OtherBuild, rocksdbEnvironment } from './other-build.js';
-import { untilOneReceiver } from './reception.js';
-import { lackOfSingleKeys } from './single-keys.js';
+import {
+  argumentsFor,
+  hasOrderedBuckets,
+  type OtherBuild,
+  rocksdbEnvironment,
+  unsupportedReasonOf,
+} from './other-build.js';
+import { waitForSingleReceiver } from './reception.js';
+import { singleKeyUnsupportedReason } from './single-keys.js';
 
 const root = packageRoot();
 const nodes = ['n1', 'n2', 'n3'] as const;
@@ -45,28 +51,30 @@ export type RingraftSetup = {
   readonly tunesBrokers: boolean;
   readonly natsServer: ServerProgram | undefined;
   /** Another build to run. The client still comes from this build. */
-  readonly other: OtherBuild | undefined;
+  readonly otherBuild: OtherBuild | undefined;
 };
 
 /**
  * Starts nodes as `kvctl up` does, with the same memory settings. `kvctl up` also tunes nats-server to leave the
  * cores to the nodes. That is omitted by default, because the other systems' servers are not tuned either.
  */
-const portsFor = ({ other, tunesBrokers }: RingraftSetup) => ({
-  ...systemPorts,
+const portsFor = ({ otherBuild, tunesBrokers }: RingraftSetup) => ({
+  ...realSystem,
   processes: {
-    ...systemPorts.processes,
+    ...realSystem.processes,
     start: (command: string, args: readonly string[], logPath: string) =>
       startDetached(
         command,
-        other === undefined ? args : argumentsFor(other, args).map((arg) => (arg === kvdPath() ? other.kvd : arg)),
+        otherBuild === undefined
+          ? args
+          : argumentsFor(otherBuild, args).map((arg) => (arg === kvdPath() ? otherBuild.kvd : arg)),
         logPath,
         {
           ...allocatorSettings,
           ...smallNodeSettings,
           ...environmentAsShipped(process.env),
           ...(tunesBrokers && brokerSettings(availableParallelism())),
-          ...(other && rocksdbEnvironment()),
+          ...(otherBuild && rocksdbEnvironment()),
         },
       ),
   },
@@ -91,26 +99,26 @@ function commitOf(directory: string): string {
 }
 
 const applicationName = 'bench';
-const plainClient = 'one NATS request for each operation, sent by the same code as for JetStream';
+const plainClientDescription = 'one NATS request for each operation, sent by the same code as for JetStream';
 
 /** The ways in which Ringraft is measured. */
-const clients = {
-  plain: { title: 'Ringraft, plain requests', client: plainClient },
+const peerDescriptions = {
+  plain: { title: 'Ringraft, plain requests', client: plainClientDescription },
   application: {
     title: 'Ringraft, application',
     client: "its TypeScript client with an application's login, over TLS",
   },
   ringraft: { title: 'Ringraft, direct client', client: 'its direct client' },
   ordered: { title: 'Ringraft, ordered bucket', client: 'that of JetStream' },
-  'before-plain': { title: 'Other build, plain requests', client: plainClient },
+  'before-plain': { title: 'Other build, plain requests', client: plainClientDescription },
   before: { title: 'Other build, direct client', client: 'the direct client of this build' },
   'before-ordered': { title: 'Other build, ordered bucket', client: 'that of JetStream' },
-  'no-leaf-plain': { title: 'Without leaf links, plain requests', client: plainClient },
+  'no-leaf-plain': { title: 'Without leaf links, plain requests', client: plainClientDescription },
   'no-leaf-ordered': { title: 'Without leaf links, ordered bucket', client: 'that of JetStream' },
 } as const;
 
 /** Writes what `kvctl init --secure` writes, with one application that may use the bucket. */
-async function secure(directory: string, config: object): Promise<string> {
+async function writeSecureDirectory(directory: string, config: object): Promise<string> {
   const secureDirectory = join(directory, 'secure');
   const [port = 0, leafPort = 0] = await freePorts(2);
   const applications = parseApplications([`${applicationName}:${bucketName}`]);
@@ -119,49 +127,49 @@ async function secure(directory: string, config: object): Promise<string> {
   return secureDirectory;
 }
 
-export class RingraftPeer implements Peer {
+export class RingraftPeer implements BenchmarkPeer {
   readonly title: string;
   readonly deployment: string;
   readonly client: string;
   private readonly brokers: number;
   private state: LocalState | undefined;
-  private readonly remarks = new Set<string>();
+  private readonly caveats = new Set<string>();
   private directory: string | undefined;
   private starting: Promise<unknown> = Promise.resolve();
 
   constructor(
-    readonly name: keyof typeof clients,
+    readonly name: keyof typeof peerDescriptions,
     protected readonly setup: RingraftSetup,
   ) {
     const { brokers, natsServer, tunesBrokers } = setup;
-    ({ title: this.title, client: this.client } = clients[name]);
+    ({ title: this.title, client: this.client } = peerDescriptions[name]);
     // A secured local cluster has one nats-server.
     this.brokers = name === 'application' ? 1 : brokers;
     const version = natsServer?.version ?? '';
-    const shared =
+    const brokersText =
       this.brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
-    const tuning = tunesBrokers ? ` with GOMAXPROCS=${brokerSettings(availableParallelism()).GOMAXPROCS}` : '';
-    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}${tuning}; a write is acknowledged when a majority has synced it to disk`;
+    const tuningText = tunesBrokers ? ` with GOMAXPROCS=${brokerSettings(availableParallelism()).GOMAXPROCS}` : '';
+    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${brokersText}${tuningText}; a write is acknowledged when a majority has synced it to disk`;
   }
 
-  missing(): string | undefined {
+  unavailableReason(): string | undefined {
     return this.setup.natsServer === undefined ? 'nats-server is not installed' : undefined;
   }
 
   version(): string {
-    const { other } = this.setup;
-    if (other !== undefined) return `${other.version}${commitOf(join(dirname(other.kvd), '..', '..'))}`;
+    const { otherBuild } = this.setup;
+    if (otherBuild !== undefined) return `${otherBuild.version}${commitOf(join(dirname(otherBuild.kvd), '..', '..'))}`;
     const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
     return `${version}${commitOf(root)}`;
   }
 
-  lacks(workload: Workload): string | undefined {
-    if (this.name !== 'ringraft' && this.name !== 'before') return lackOfSingleKeys(workload);
-    return this.setup.other === undefined ? undefined : lackOf(this.setup.other, workload);
+  unsupportedReason(workload: BenchmarkWorkload): string | undefined {
+    if (this.name !== 'ringraft' && this.name !== 'before') return singleKeyUnsupportedReason(workload);
+    return this.setup.otherBuild === undefined ? undefined : unsupportedReasonOf(this.setup.otherBuild, workload);
   }
 
-  remark(): string | undefined {
-    return [...this.remarks].join('; ') || undefined;
+  caveatFor(): string | undefined {
+    return [...this.caveats].join('; ') || undefined;
   }
 
   /** The part of the cluster's configuration that concerns its bucket. */
@@ -169,20 +177,20 @@ export class RingraftPeer implements Peer {
     return { buckets: [{ name: bucketName, id: 1 }] };
   }
 
-  async start({ directory, shards }: StartRequest): Promise<Target> {
-    const { other } = this.setup;
+  async start({ directory, shards }: PeerStartOptions): Promise<PeerTarget> {
+    const { otherBuild } = this.setup;
     const isSecured = this.name === 'application';
-    const hasLeafLinks = hasOrderedBuckets(other) && !(this.name in noLeafPeers);
+    const hasLeafLinks = hasOrderedBuckets(otherBuild) && !(this.name in noLeafPeers);
     const config = {
       cluster: clusterName,
       shards,
       replication: 3,
-      nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
+      nodes: nodes.map((id, index) => ({ id, zone: `z${index + 1}` })),
       // `kvctl up` writes these for a new cluster.
-      ...(!isSecured && hasOrderedBuckets(other) && { jetstreamDefault: true, jetstreamManagesBuckets: true }),
+      ...(!isSecured && hasOrderedBuckets(otherBuild) && { jetstreamDefault: true, jetstreamManagesBuckets: true }),
       ...this.buckets,
     };
-    const secureDirectory = isSecured ? await secure(directory, config) : undefined;
+    const secureDirectory = isSecured ? await writeSecureDirectory(directory, config) : undefined;
     const configPath = join(secureDirectory ?? directory, secureDirectory ? fileNames.nodes : 'compare.config.json');
     if (secureDirectory === undefined) writeFileSync(configPath, `${JSON.stringify(config)}\n`);
     this.directory = directory;
@@ -203,20 +211,20 @@ export class RingraftPeer implements Peer {
     const state = await starting;
     this.state = state;
     const { cluster } = state;
-    const connectTo: Connect = (now, timeoutMs) =>
-      connect({ config: localConfig(now), servers: serversOf(now), cluster, timeoutMs });
-    const statuses = await untilReady(directory, state, connectTo);
+    const connectTo: Connect = (currentState, timeoutMs) =>
+      connect({ config: localConfig(currentState), servers: serversOf(currentState), cluster, timeoutMs });
+    const statuses = await waitUntilReady(directory, state, connectTo);
     // Release 0.1 does not report its engine, and has no fallback.
-    if (statuses.some(({ engine }) => engine === 'classic-level')) this.remarks.add('runs on LevelDB, not RocksDB');
-    if (other === undefined && hasLeafLinks && !(await untilOneReceiver(state, connectTo)))
-      this.remarks.add('in at least one repeat, several nodes received requests');
+    if (statuses.some(({ engine }) => engine === 'classic-level')) this.caveats.add('runs on LevelDB, not RocksDB');
+    if (otherBuild === undefined && hasLeafLinks && !(await waitForSingleReceiver(state, connectTo)))
+      this.caveats.add('in at least one repeat, several nodes received requests');
     const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
     return { peer: this.name, servers: serversOf(state), ...(configFile && { configFile }) };
   }
 
   servers(): readonly ServerProcess[] {
-    const { brokers = [], nodes: running = [] } = this.state ?? {};
-    return [...brokers, ...running.map((node) => ({ ...node, name: node.id }))];
+    const { brokers = [], nodes: runningNodes = [] } = this.state ?? {};
+    return [...brokers, ...runningNodes.map((node) => ({ ...node, name: node.id }))];
   }
 
   async stop(): Promise<void> {

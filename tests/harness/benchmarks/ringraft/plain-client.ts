@@ -4,13 +4,13 @@
  */
 import { emptyBytes } from '../../../../src/base/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { BrokerRequests } from '../jetstream/broker-request.js';
+import { BrokerRequester } from '../jetstream/broker-request.js';
 import type { ConnectBus } from '../jetstream/client.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import { bucketName } from './deployment.js';
 import { singleKeyClient } from './single-keys.js';
 
-function checked(message: BusMessage): BusMessage {
+function throwIfServiceError(message: BusMessage): BusMessage {
   const error = message.headers?.['Nats-Service-Error'];
   if (error !== undefined) throw new PeerError(/^[A-Z_]+/.exec(error)?.[0] ?? 'REFUSED', error);
   return message;
@@ -18,17 +18,19 @@ function checked(message: BusMessage): BusMessage {
 
 /** The requests go round robin over one connection to each server. */
 export async function connectPlain(urls: readonly string[], connectBus: ConnectBus): Promise<PeerClient> {
-  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequests(bus));
-  let turn = 0;
+  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequester(bus));
+  let serverIndex = 0;
   const request = (subject: string, payload: Buffer): Promise<BusMessage> => {
-    turn = (turn + 1) % servers.length;
-    return (servers[turn] as BrokerRequests).request(subject, payload);
+    serverIndex = (serverIndex + 1) % servers.length;
+    return (servers[serverIndex] as BrokerRequester).request(subject, payload);
   };
   return singleKeyClient('spread', {
-    put: async (key, value) => void checked(await request(`kv.put.${bucketName}.${key}`, value)),
+    put: async (key, value) => void throwIfServiceError(await request(`kv.put.${bucketName}.${key}`, value)),
     get: async (key) => {
       const response = await request(`kv.get.${bucketName}.${key}`, emptyBytes);
-      return response.headers?.['Nats-Service-Error-Code'] === '404' ? undefined : checked(response).payload;
+      return response.headers?.['Nats-Service-Error-Code'] === '404'
+        ? undefined
+        : throwIfServiceError(response).payload;
     },
     close: async () => void (await Promise.all(servers.map((server) => server.close()))),
   });

@@ -6,7 +6,7 @@ const timeoutMs = 15_000;
 const pollMs = 100;
 
 /** Returns false if several nodes still receive after the timeout. */
-export async function untilOneReceiver(state: LocalState, connect: Connect): Promise<boolean> {
+export async function waitForSingleReceiver(state: LocalState, connect: Connect): Promise<boolean> {
   const client = await connect(state, timeoutMs);
   try {
     const deadlineMs = systemClock.nowMs() + timeoutMs;

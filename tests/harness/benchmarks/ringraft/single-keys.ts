@@ -1,17 +1,17 @@
 /** The benchmark clients that are measured with single linearizable gets and puts only. */
 import type { PeerClient } from '../peer.js';
-import { isLoading, kindsOf, type OperationKind, type Workload } from '../workload.js';
+import { type BenchmarkOperationKind, type BenchmarkWorkload, isLoadWorkload, kindsOf } from '../workload.js';
 
-const singleKinds: readonly OperationKind[] = ['read', 'update', 'insert', 'read-modify-write'];
+const singleKeyKinds: readonly BenchmarkOperationKind[] = ['read', 'update', 'insert', 'read-modify-write'];
 
-export const lackOfSingleKeys = (workload: Workload): string | undefined =>
-  !isLoading(workload) &&
+export const singleKeyUnsupportedReason = (workload: BenchmarkWorkload): string | undefined =>
+  !isLoadWorkload(workload) &&
   workload.level === 'linearizable' &&
-  kindsOf(workload).every((kind) => singleKinds.includes(kind))
+  kindsOf(workload).every((kind) => singleKeyKinds.includes(kind))
     ? undefined
     : 'is measured with single linearizable gets and puts only';
 
-function unmeasured(): never {
+function throwUnsupported(): never {
   throw new RangeError('this client is measured with single gets and puts only');
 }
 
@@ -19,10 +19,10 @@ function unmeasured(): never {
 export const singleKeyClient = (route: string, calls: Pick<PeerClient, 'put' | 'get' | 'close'>): PeerClient => ({
   ...calls,
   routes: [route],
-  takeRoute: async () => {},
+  useRoute: async () => {},
   putMany: async (keys, value) => void (await Promise.all(keys.map((key) => calls.put(key, value)))),
-  getMany: unmeasured,
-  transact: unmeasured,
-  scan: unmeasured,
-  watch: unmeasured,
+  getMany: throwUnsupported,
+  transact: throwUnsupported,
+  scan: throwUnsupported,
+  watch: throwUnsupported,
 });

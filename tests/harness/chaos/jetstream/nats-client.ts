@@ -11,10 +11,10 @@ import {
 } from 'nats';
 import { readTextFile } from '../../../../src/base/index.js';
 import type { ConnectRequest } from '../../../../src/client/connection/index.js';
-import type { Outcome } from '../operation.js';
-import type { JetStreamConnection, KvBucket, KvEvent, KvWatch } from './ports.js';
+import type { ChaosOutcome } from '../operation.js';
+import type { JetStreamConnection, JetStreamKvBucket, KvEvent, KvWatch } from './ports.js';
 
-const noResponders = '503';
+const noRespondersCode = '503';
 const reconnectWaitMs = 250;
 
 export async function connectJetStream({ servers, config, timeoutMs }: ConnectRequest): Promise<JetStreamConnection> {
@@ -39,12 +39,12 @@ export async function connectJetStream({ servers, config, timeoutMs }: ConnectRe
   };
 }
 
-function bucketOf(js: JetStreamClient, kv: KV, name: string): KvBucket {
+function bucketOf(js: JetStreamClient, kv: KV, name: string): JetStreamKvBucket {
   // This is the message that `kv.delete` sends, but that call does not return the revision.
   const remove = async (key: string): Promise<number> => {
-    const marker = headers();
-    marker.set('KV-Operation', 'DEL');
-    return (await js.publish(`$KV.${name}.${key}`, Empty, { headers: marker })).seq;
+    const deleteHeaders = headers();
+    deleteHeaders.set('KV-Operation', 'DEL');
+    return (await js.publish(`$KV.${name}.${key}`, Empty, { headers: deleteHeaders })).seq;
   };
   return {
     write: (key, value) =>
@@ -57,11 +57,11 @@ function bucketOf(js: JetStreamClient, kv: KV, name: string): KvBucket {
 }
 
 /** A refusal is definite unless its description says otherwise. A request without a responder has reached no node. */
-function outcomeOf(error: unknown): Outcome {
+function outcomeOf(error: unknown): ChaosOutcome {
   if (!(error instanceof NatsError)) throw error;
   const description = error.api_error?.description;
   if (description === undefined)
-    return error.code === noResponders
+    return error.code === noRespondersCode
       ? { kind: 'failed', code: 'UNREACHABLE' }
       : { kind: 'unknown', code: error.code };
   const code = /^[A-Z_]+(?=:)/.exec(description)?.[0] ?? description;
@@ -69,13 +69,13 @@ function outcomeOf(error: unknown): Outcome {
 }
 
 /** The client has no public way to tell that it has replaced a consumer. This is only read. */
-type Subscribed = { readonly _data: { readonly info: { readonly flow_control: { consumer_restarts: number } } } };
+type WatchInternals = { readonly _data: { readonly info: { readonly flow_control: { consumer_restarts: number } } } };
 
 async function watchOf(kv: KV, key: string, fromRevision: number | undefined): Promise<KvWatch> {
   const entries = await kv.watch({ key, ...(fromRevision !== undefined && { resumeFromRevision: fromRevision }) });
-  const { flow_control: counts } = (entries as unknown as Subscribed)._data.info;
-  const recreated = (): number => counts.consumer_restarts;
-  return { events: eventsOf(entries, fromRevision ?? 0, recreated), recreated, stop: () => entries.stop() };
+  const { flow_control: flowControl } = (entries as unknown as WatchInternals)._data.info;
+  const recreatedCount = (): number => flowControl.consumer_restarts;
+  return { events: eventsOf(entries, fromRevision ?? 0, recreatedCount), recreatedCount, stop: () => entries.stop() };
 }
 
 /**
@@ -85,12 +85,13 @@ async function watchOf(kv: KV, key: string, fromRevision: number | undefined): P
 async function* eventsOf(
   entries: AsyncIterable<KvEntry>,
   fromRevision: number,
-  recreated: () => number,
+  recreatedCount: () => number,
 ): AsyncGenerator<KvEvent> {
   let isFirst = true;
   for await (const entry of entries) {
     const { key, revision, operation } = entry;
-    if (isFirst && revision < fromRevision && recreated() > 0) throw new Error('the client forgot where to resume');
+    if (isFirst && revision < fromRevision && recreatedCount() > 0)
+      throw new Error('the client forgot where to resume');
     isFirst = false;
     yield { key, revision, value: operation === 'PUT' ? entry.string() : undefined };
   }

@@ -1,6 +1,6 @@
 /** What the `jetstream` workload needs of a JetStream client. */
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
-import type { Outcome } from '../operation.js';
+import type { ChaosOutcome } from '../operation.js';
 
 /** `value` is undefined for a deletion. */
 export type KvEvent = { readonly key: string; readonly revision: number; readonly value: string | undefined };
@@ -9,20 +9,20 @@ export type KvWatch = {
   /** Ends after `stop`, and throws or ends if the client gives up. */
   readonly events: AsyncIterable<KvEvent>;
   /** How often the client has replaced the watch's consumer. */
-  recreated(): number;
+  recreatedCount(): number;
   stop(): void;
 };
 
-export type KvBucket = {
+export type JetStreamKvBucket = {
   /** Deletes the key if `value` is undefined. Never rejects for an operating error. */
-  write(key: string, value: string | undefined): Promise<Outcome>;
+  write(key: string, value: string | undefined): Promise<ChaosOutcome>;
   /** Without `fromRevision`, the watch begins with the newest value of each key. */
   watch(filter: string, fromRevision: number | undefined): Promise<KvWatch>;
 };
 
 export type JetStreamConnection = {
   /** Every request of the returned bucket has this timeout. */
-  open(bucket: string, timeoutMs: number): Promise<KvBucket>;
+  open(bucket: string, timeoutMs: number): Promise<JetStreamKvBucket>;
   close(): Promise<void>;
 };
 

@@ -1,8 +1,8 @@
 /** Watches the ordered bucket through Ringraft's own client, so that the checker of JetStream watchers also covers that. */
-import type { Changes, ChangesConnection } from '../../../../src/client/connection/index.js';
-import type { KvBucket, KvEvent } from './ports.js';
+import type { ChangePageReader, ChangesConnection } from '../../../../src/client/connection/index.js';
+import type { JetStreamKvBucket, KvEvent } from './ports.js';
 
-async function* eventsOf(changes: Changes): AsyncGenerator<KvEvent> {
+async function* eventsOf(changes: ChangePageReader): AsyncGenerator<KvEvent> {
   for (;;) {
     const page = await changes.next();
     if (page.isReset) throw new Error('the watch was reset');
@@ -13,10 +13,10 @@ async function* eventsOf(changes: Changes): AsyncGenerator<KvEvent> {
 }
 
 export const typescriptWatch =
-  (connection: ChangesConnection, bucket: string): KvBucket['watch'] =>
+  (connection: ChangesConnection, bucket: string): JetStreamKvBucket['watch'] =>
   async (filter, fromRevision = 1) => {
     const isExact = !filter.endsWith('>');
     const prefix = Buffer.from(isExact ? filter : filter.slice(0, -1));
-    const changes = connection.read({ bucket, prefix, isExact }, String(fromRevision - 1));
-    return { events: eventsOf(changes), recreated: () => 0, stop: () => changes.close() };
+    const changes = connection.openReader({ bucket, prefix, isExact }, String(fromRevision - 1));
+    return { events: eventsOf(changes), recreatedCount: () => 0, stop: () => changes.close() };
   };

@@ -2,85 +2,85 @@
 import { type Clock, messageOf, pause } from '../../../../src/base/index.js';
 import type { KeySelection } from '../judges/index.js';
 import type { ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
-import type { KvBucket, KvWatch } from './ports.js';
+import type { JetStreamKvBucket, KvWatch } from './ports.js';
 
-export type WatcherParts = {
+export type JetStreamWatcherDeps = {
   readonly clock: Clock;
   readonly name: string;
   readonly host: string;
   readonly shard: number;
-  readonly bucket: Pick<KvBucket, 'watch'>;
+  readonly bucket: Pick<JetStreamKvBucket, 'watch'>;
   /** A prefix is empty or ends with a dot. */
   readonly keys: KeySelection;
   /** The run's clock. */
   readonly nowMs: () => number;
-  readonly record: (hearing: ReceivedWatchEvent) => void;
+  readonly record: (watchEvent: ReceivedWatchEvent) => void;
 };
 
 const retryPauseMs = 250;
 
-export class Watcher {
+export class JetStreamWatcher {
   /** The revision of the last event. */
   revision = 0;
   /** Why the client ended the watch, once for each time. */
-  readonly endings: string[] = [];
+  readonly endReasons: string[] = [];
   /** The consumers that the client has replaced by itself, in the watches that have ended. */
-  recreated = 0;
+  recreatedCount = 0;
   private watch: KvWatch | undefined;
-  private following: Promise<void> = Promise.resolve();
-  private isOver = false;
+  private followTask: Promise<void> = Promise.resolve();
+  private isStopped = false;
 
-  constructor(readonly parts: WatcherParts) {}
+  constructor(readonly deps: JetStreamWatcherDeps) {}
 
   private get filter(): string {
-    const { prefix, isExact } = this.parts.keys;
+    const { prefix, isExact } = this.deps.keys;
     return isExact ? prefix : `${prefix}>`;
   }
 
   /** Begins with a plain `watch`. The bucket must be empty, so that every revision is owed. */
-  async beginPlainly(): Promise<void> {
-    this.begin(await this.parts.bucket.watch(this.filter, undefined));
+  async startPlainWatch(): Promise<void> {
+    this.start(await this.deps.bucket.watch(this.filter, undefined));
   }
 
   /** Without a watch, it asks for everything from revision 1. */
-  begin(watch?: KvWatch): void {
-    this.hear({ what: 'begin', ...this.parts.keys });
+  start(watch?: KvWatch): void {
+    this.recordEvent({ what: 'begin', ...this.deps.keys });
     this.watch = watch;
-    this.following = this.follow();
+    this.followTask = this.follow();
   }
 
   private async follow(): Promise<void> {
-    const { bucket, clock } = this.parts;
+    const { bucket, clock } = this.deps;
     for (;;) {
       this.watch ??= await bucket.watch(this.filter, this.revision + 1).catch(() => undefined);
       if (this.watch !== undefined) await this.listen(this.watch);
       this.watch = undefined;
-      if (!this.isOver) await pause(clock, retryPauseMs);
-      if (this.isOver) return;
+      if (!this.isStopped) await pause(clock, retryPauseMs);
+      if (this.isStopped) return;
     }
   }
 
   private async listen(watch: KvWatch): Promise<void> {
-    let ending = 'without an error';
-    if (this.isOver) watch.stop();
+    let endReason = 'without an error';
+    if (this.isStopped) watch.stop();
     try {
       for await (const { key, revision, value } of watch.events) {
-        if (this.isOver) break;
+        if (this.isStopped) break;
         this.revision = revision;
-        this.hear(value === undefined ? { what: 'del' } : { what: 'put', value }, key, revision);
+        this.recordEvent(value === undefined ? { what: 'del' } : { what: 'put', value }, key, revision);
       }
     } catch (error) {
-      ending = messageOf(error).replace(/ at seq \d+$/, '');
+      endReason = messageOf(error).replace(/ at seq \d+$/, '');
     }
-    this.recreated += watch.recreated();
+    this.recreatedCount += watch.recreatedCount();
     watch.stop();
-    if (this.isOver) return;
-    this.endings.push(ending);
-    this.hear({ what: 'goOn' });
+    if (this.isStopped) return;
+    this.endReasons.push(endReason);
+    this.recordEvent({ what: 'goOn' });
   }
 
-  private hear(heard: Omit<RecordedWatchEvent, 'op'>, key = '', revision = 0): void {
-    const { name: client, host, shard, nowMs, record } = this.parts;
+  private recordEvent(event: Omit<RecordedWatchEvent, 'op'>, key = '', revision = 0): void {
+    const { name: client, host, shard, nowMs, record } = this.deps;
     const atMs = nowMs();
     record({
       workload: 'jetstream',
@@ -90,16 +90,16 @@ export class Watcher {
       key,
       startMs: atMs,
       endMs: atMs,
-      call: { op: 'hear', ...heard },
+      call: { op: 'hear', ...event },
       outcome: { kind: 'ok', revision },
     });
   }
 
   /** Ends the watcher, which should have every acknowledged write by now. */
-  async end(): Promise<void> {
-    this.hear({ what: 'last' });
-    this.isOver = true;
+  async finish(): Promise<void> {
+    this.recordEvent({ what: 'last' });
+    this.isStopped = true;
     this.watch?.stop();
-    await this.following;
+    await this.followTask;
   }
 }

@@ -1,34 +1,37 @@
 /** Checks individual responses, and that a key stays unchanged after its last write. */
 import type { Consistency } from '../../../../src/client/core/index.js';
-import { inOrder, type Operation, revisionOf, seenOf, type Violation } from '../operation.js';
-import { callInWords, keyName, short } from '../operation-text.js';
+import { type ChaosOperation, type ChaosViolation, inCallOrder, revisionOf, valueReadBy } from '../operation.js';
+import { abbreviate, describeCall, keyName } from '../operation-text.js';
 
-const strength: Readonly<Record<Consistency, number>> = { linearizable: 3, lease: 2, quorum: 1, one: 0 };
+const levelStrength: Readonly<Record<Consistency, number>> = { linearizable: 3, lease: 2, quorum: 1, one: 0 };
 
 /**
  * Without `available`, a read is never served at a weaker level than requested. A read at a strong level is never
  * flagged as stale.
  */
-export function judgeAnswer(operation: Operation): Violation[] {
+export function checkResponse(operation: ChaosOperation): ChaosViolation[] {
   const { call, outcome, workload, key } = operation;
   if (call.op !== 'get' || outcome.kind !== 'ok') return [];
-  const wrong = (what: string): Violation[] => [
-    { workload, key, what: `The ${callInWords(call)} of ${keyName(key)} ${what}.`, operations: [operation] },
+  const violationsOf = (what: string): ChaosViolation[] => [
+    { workload, key, description: `The ${describeCall(call)} of ${keyName(key)} ${what}.`, operations: [operation] },
   ];
   const { level, maybeStale } = outcome;
-  if (level === undefined || maybeStale === undefined) return wrong('does not say how it was served');
-  if (call.available !== true && strength[level] < strength[call.level]) return wrong(`was served at ${level}`);
-  if (strength[level] >= strength.lease && maybeStale) return wrong(`was served at ${level} and calls itself stale`);
+  if (level === undefined || maybeStale === undefined) return violationsOf('does not say how it was served');
+  if (call.available !== true && levelStrength[level] < levelStrength[call.level])
+    return violationsOf(`was served at ${level}`);
+  if (levelStrength[level] >= levelStrength.lease && maybeStale)
+    return violationsOf(`was served at ${level} and calls itself stale`);
   const { maxStalenessMs } = call;
   const isTooOld = maxStalenessMs !== undefined && maybeStale && (outcome.stalenessMs ?? Infinity) > maxStalenessMs;
-  return isTooOld ? wrong(`may be ${outcome.stalenessMs ?? 'any number of'} ms old, not ${maxStalenessMs}`) : [];
+  return isTooOld ? violationsOf(`may be ${outcome.stalenessMs ?? 'any number of'} ms old, not ${maxStalenessMs}`) : [];
 }
 
-/** Checks that `later` matches `sealed`, a read made after all writes of the key had completed. */
-export function judgeSealed(sealed: Operation, later: Operation): Violation[] {
-  if (seenOf(sealed) === seenOf(later) && revisionOf(sealed) === revisionOf(later)) return [];
-  const { workload, key } = later;
-  const told = (read: Operation): string => `${short(seenOf(read) ?? 'nothing')} (revision ${revisionOf(read)})`;
-  const what = `${keyName(key)} held ${told(sealed)} when its last write was answered, and holds ${told(later)} now.`;
-  return [{ workload, key, what, operations: inOrder([sealed, later]), culprit: later }];
+/** Checks that `laterRead` matches `sealedRead`, a read made after all writes of the key had completed. */
+export function checkSealed(sealedRead: ChaosOperation, laterRead: ChaosOperation): ChaosViolation[] {
+  if (valueReadBy(sealedRead) === valueReadBy(laterRead) && revisionOf(sealedRead) === revisionOf(laterRead)) return [];
+  const { workload, key } = laterRead;
+  const describeRead = (read: ChaosOperation): string =>
+    `${abbreviate(valueReadBy(read) ?? 'nothing')} (revision ${revisionOf(read)})`;
+  const description = `${keyName(key)} held ${describeRead(sealedRead)} when its last write was answered, and holds ${describeRead(laterRead)} now.`;
+  return [{ workload, key, description, operations: inCallOrder([sealedRead, laterRead]), culprit: laterRead }];
 }

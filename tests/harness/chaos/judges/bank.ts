@@ -3,8 +3,16 @@
  * compare-and-swap. The total never changes, each version comes from exactly one transfer, and no client sees an older
  * version after a newer one.
  */
-import { Ended, type Ranked } from '../ended.js';
-import { inOrder, isAcknowledged, isFreshRead, merged, type Operation, seenOf, type Violation } from '../operation.js';
+import { CompletedMaximum, type RankedOperation } from '../ended.js';
+import {
+  type ChaosOperation,
+  type ChaosViolation,
+  inCallOrder,
+  isAcknowledged,
+  isLinearizableRead,
+  mergeRetries,
+  valueReadBy,
+} from '../operation.js';
 import { keyName } from '../operation-text.js';
 
 export type Bank = {
@@ -15,11 +23,11 @@ export type Bank = {
   readonly accounts: readonly number[];
 };
 
-export const accountsOfBank = 5;
+export const accountsPerBank = 5;
 export const bankTotal = 1000;
 
 /** Parses a bank. Returns undefined if the text is not one. */
-export function bankOf(text: string): Bank | undefined {
+export function parseBank(text: string): Bank | undefined {
   try {
     const { version, by, accounts } = JSON.parse(text) as Partial<Bank>;
     const isBank = Number.isInteger(version) && typeof by === 'string' && Array.isArray(accounts);
@@ -31,58 +39,64 @@ export function bankOf(text: string): Bank | undefined {
 
 export const totalOf = ({ accounts }: Bank): number => accounts.reduce((sum, balance) => sum + balance, 0);
 
-type Seen = Ranked & { readonly bank: Bank };
+type BankObservation = RankedOperation & { readonly bank: Bank };
 
 /** Checks the operations on one key. */
-export function judgeBank(operations: readonly Operation[]): Violation[] {
-  const transfers = merged(operations).filter(({ call }) => call.op === 'put');
-  const made = transfers.filter(isAcknowledged).flatMap((operation) => seenIn(operation, textOf(operation)));
-  const reads = operations.filter(isFreshRead);
-  const read = reads.flatMap((operation) => seenIn(operation, seenOf(operation)));
+export function checkBank(operations: readonly ChaosOperation[]): ChaosViolation[] {
+  const transfers = mergeRetries(operations).filter(({ call }) => call.op === 'put');
+  const writtenBanks = transfers
+    .filter(isAcknowledged)
+    .flatMap((operation) => observationsOf(operation, writtenValueOf(operation)));
+  const reads = operations.filter(isLinearizableRead);
+  const readBanks = reads.flatMap((operation) => observationsOf(operation, valueReadBy(operation)));
   return [
-    ...wrongTexts(reads),
-    ...read.flatMap(wrongTotal).slice(0, 1),
-    ...clashes(made),
-    ...strangers(read, made, transfers),
-    ...wentBack(read, made),
+    ...findUnparsableRead(reads),
+    ...readBanks.flatMap(checkTotal).slice(0, 1),
+    ...findLostUpdate(writtenBanks),
+    ...findUnexplainedRead(readBanks, writtenBanks, transfers),
+    ...findRegression(readBanks, writtenBanks),
   ];
 }
 
-const textOf = ({ call }: Operation): string => (call.op === 'put' ? call.value : '');
+const writtenValueOf = ({ call }: ChaosOperation): string => (call.op === 'put' ? call.value : '');
 
-function seenIn(operation: Operation, text: string | null): Seen[] {
-  const bank = text === null ? undefined : bankOf(text);
+function observationsOf(operation: ChaosOperation, text: string | null): BankObservation[] {
+  const bank = text === null ? undefined : parseBank(text);
   return bank === undefined ? [] : [{ operation, bank, rank: bank.version }];
 }
 
-function violation(what: string, culprit: Operation, others: readonly Operation[] = []): Violation {
+function violationOf(
+  description: string,
+  culprit: ChaosOperation,
+  relatedOperations: readonly ChaosOperation[] = [],
+): ChaosViolation {
   const { workload, key } = culprit;
-  const operations = inOrder([...others, culprit]);
-  return { workload, key, what: `Bank ${keyName(key)}: ${what}.`, operations, culprit };
+  const operations = inCallOrder([...relatedOperations, culprit]);
+  return { workload, key, description: `Bank ${keyName(key)}: ${description}.`, operations, culprit };
 }
 
-const wrongTexts = (reads: readonly Operation[]): Violation[] =>
+const findUnparsableRead = (reads: readonly ChaosOperation[]): ChaosViolation[] =>
   reads
-    .filter((read) => seenOf(read) !== null && bankOf(seenOf(read) as string) === undefined)
+    .filter((read) => valueReadBy(read) !== null && parseBank(valueReadBy(read) as string) === undefined)
     .slice(0, 1)
-    .map((read) => violation(`the read by ${read.client} shows what nobody wrote`, read));
+    .map((read) => violationOf(`the read by ${read.client} shows what nobody wrote`, read));
 
-const wrongTotal = ({ operation, bank }: Seen): Violation[] =>
+const checkTotal = ({ operation, bank }: BankObservation): ChaosViolation[] =>
   totalOf(bank) === bankTotal
     ? []
-    : [violation(`the read by ${operation.client} shows a total of ${totalOf(bank)}, not ${bankTotal}`, operation)];
+    : [violationOf(`the read by ${operation.client} shows a total of ${totalOf(bank)}, not ${bankTotal}`, operation)];
 
 /** Finds a lost update: two acknowledged transfers from the same version. */
-function clashes(made: readonly Seen[]): Violation[] {
-  const first = new Map<number, Seen>();
-  for (const each of made) {
-    const other = first.get(each.bank.version);
-    if (other === undefined) {
-      first.set(each.bank.version, each);
+function findLostUpdate(writtenBanks: readonly BankObservation[]): ChaosViolation[] {
+  const byVersion = new Map<number, BankObservation>();
+  for (const observation of writtenBanks) {
+    const earlier = byVersion.get(observation.bank.version);
+    if (earlier === undefined) {
+      byVersion.set(observation.bank.version, observation);
       continue;
     }
-    const what = `transfers ${other.bank.by} and ${each.bank.by} both made version ${each.bank.version}: one is lost`;
-    return [violation(what, each.operation, [other.operation])];
+    const description = `transfers ${earlier.bank.by} and ${observation.bank.by} both made version ${observation.bank.version}: one is lost`;
+    return [violationOf(description, observation.operation, [earlier.operation])];
   }
   return [];
 }
@@ -91,36 +105,44 @@ function clashes(made: readonly Seen[]): Violation[] {
  * Checks that each value read comes from a transfer that may have happened, and from the one acknowledged for that
  * version if there is one.
  */
-function strangers(read: readonly Seen[], made: readonly Seen[], transfers: readonly Operation[]): Violation[] {
-  const acknowledged = new Map(made.map((each) => [each.bank.version, each]));
-  const byText = new Map(transfers.map((operation) => [textOf(operation), operation]));
-  for (const { operation, bank } of read) {
-    const writer = byText.get(seenOf(operation) as string);
-    if (writer === undefined) return [violation(`the read by ${operation.client} shows what nobody wrote`, operation)];
+function findUnexplainedRead(
+  readBanks: readonly BankObservation[],
+  writtenBanks: readonly BankObservation[],
+  transfers: readonly ChaosOperation[],
+): ChaosViolation[] {
+  const acknowledgedByVersion = new Map(writtenBanks.map((observation) => [observation.bank.version, observation]));
+  const byText = new Map(transfers.map((operation) => [writtenValueOf(operation), operation]));
+  for (const { operation, bank } of readBanks) {
+    const writer = byText.get(valueReadBy(operation) as string);
+    if (writer === undefined)
+      return [violationOf(`the read by ${operation.client} shows what nobody wrote`, operation)];
     if (writer.outcome.kind === 'failed' || writer.outcome.kind === 'refused') {
-      const what = `the read by ${operation.client} shows transfer ${bank.by}, which was ${writer.outcome.kind}`;
-      return [violation(what, operation, [writer])];
+      const description = `the read by ${operation.client} shows transfer ${bank.by}, which was ${writer.outcome.kind}`;
+      return [violationOf(description, operation, [writer])];
     }
-    const owner = acknowledged.get(bank.version);
-    if (owner === undefined || owner.bank.by === bank.by) continue;
-    const what = `version ${bank.version} was acknowledged to ${owner.bank.by}, but it is ${bank.by} that is read`;
-    return [violation(what, operation, [owner.operation])];
+    const acknowledgedWrite = acknowledgedByVersion.get(bank.version);
+    if (acknowledgedWrite === undefined || acknowledgedWrite.bank.by === bank.by) continue;
+    const description = `version ${bank.version} was acknowledged to ${acknowledgedWrite.bank.by}, but it is ${bank.by} that is read`;
+    return [violationOf(description, operation, [acknowledgedWrite.operation])];
   }
   return [];
 }
 
-function wentBack(read: readonly Seen[], made: readonly Seen[]): Violation[] {
-  const ended = new Ended([...read, ...made]);
-  for (const [shown, step] of [
-    [read, 0],
-    [made, 1],
+function findRegression(
+  readBanks: readonly BankObservation[],
+  writtenBanks: readonly BankObservation[],
+): ChaosViolation[] {
+  const completed = new CompletedMaximum([...readBanks, ...writtenBanks]);
+  for (const [observations, minIncrease] of [
+    [readBanks, 0],
+    [writtenBanks, 1],
   ] as const) {
-    for (const { operation, bank } of [...shown].sort((a, b) => a.operation.startMs - b.operation.startMs)) {
-      const floor = ended.before(operation.startMs);
-      if (floor === undefined || bank.version >= floor.rank + step) continue;
-      const verb = step === 0 ? 'read' : 'made';
-      const what = `${operation.client} ${verb} version ${bank.version} after ${floor.operation.client} had version ${floor.rank}`;
-      return [violation(what, operation, [floor.operation])];
+    for (const { operation, bank } of [...observations].sort((a, b) => a.operation.startMs - b.operation.startMs)) {
+      const lowerBound = completed.maxBefore(operation.startMs);
+      if (lowerBound === undefined || bank.version >= lowerBound.rank + minIncrease) continue;
+      const verb = minIncrease === 0 ? 'read' : 'made';
+      const description = `${operation.client} ${verb} version ${bank.version} after ${lowerBound.operation.client} had version ${lowerBound.rank}`;
+      return [violationOf(description, operation, [lowerBound.operation])];
     }
   }
   return [];

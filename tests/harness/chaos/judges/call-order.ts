@@ -3,46 +3,60 @@
  * 1. The tokens are in the order of their calls, including those of appends that the client gave up.
  * 2. A read by that client shows every successful append that was called before it, and none that was called after it.
  */
-import { inOrder, isAcknowledged, isFreshRead, type Operation, seenOf, type Violation } from '../operation.js';
+import {
+  type ChaosOperation,
+  type ChaosViolation,
+  inCallOrder,
+  isAcknowledged,
+  isLinearizableRead,
+  valueReadBy,
+} from '../operation.js';
 import { keyName } from '../operation-text.js';
-import { judgeList, tokensOf } from './list.js';
+import { checkList, tokensOf } from './list.js';
 
 /** NaN for the final read-back, so that every comparison with it is false. */
-const callNumberOf = ({ call }: Operation): number => ('callNumber' in call && call.callNumber) || Number.NaN;
+const callNumberOf = ({ call }: ChaosOperation): number => ('callNumber' in call && call.callNumber) || Number.NaN;
 
 /** Checks the operations on one key. Reports only the first violation, because every later read would repeat it. */
-export function judgeCallOrder(operations: readonly Operation[]): Violation[] {
-  const appends = new Map<string, Operation>();
+export function checkCallOrder(operations: readonly ChaosOperation[]): ChaosViolation[] {
+  const appends = new Map<string, ChaosOperation>();
   for (const operation of operations) if (operation.call.op === 'append') appends.set(operation.call.value, operation);
-  for (const read of inOrder(operations.filter(isFreshRead))) {
-    const violation = judgeRead(read, appends);
+  for (const read of inCallOrder(operations.filter(isLinearizableRead))) {
+    const violation = checkRead(read, appends);
     if (violation !== undefined) return [violation];
   }
-  return judgeList(operations);
+  return checkList(operations);
 }
 
-function judgeRead(read: Operation, appends: ReadonlyMap<string, Operation>): Violation | undefined {
+function checkRead(read: ChaosOperation, appends: ReadonlyMap<string, ChaosOperation>): ChaosViolation | undefined {
   const { workload, key } = read;
-  const violation = (what: string, ...others: Operation[]): Violation => ({
+  const violationOf = (description: string, ...relatedOperations: ChaosOperation[]): ChaosViolation => ({
     workload,
     key,
-    what: `Order of calls on ${keyName(key)}: ${what}.`,
-    operations: inOrder([...others, read]),
+    description: `Order of calls on ${keyName(key)}: ${description}.`,
+    operations: inCallOrder([...relatedOperations, read]),
     culprit: read,
   });
-  const applied = tokensOf(seenOf(read) ?? '').flatMap((token) => appends.get(token) ?? []);
-  for (const [at, append] of applied.entries()) {
-    const previous = applied[at - 1];
-    const number = callNumberOf(append);
-    if (previous !== undefined && callNumberOf(previous) > number) {
-      const state = append.outcome.kind === 'unknown' ? ', which was given up,' : '';
-      return violation(`append ${number}${state} took effect after append ${callNumberOf(previous)}`, append, previous);
+  const appliedAppends = tokensOf(valueReadBy(read) ?? '').flatMap((token) => appends.get(token) ?? []);
+  for (const [index, append] of appliedAppends.entries()) {
+    const previous = appliedAppends[index - 1];
+    const callNumber = callNumberOf(append);
+    if (previous !== undefined && callNumberOf(previous) > callNumber) {
+      const stateText = append.outcome.kind === 'unknown' ? ', which was given up,' : '';
+      return violationOf(
+        `append ${callNumber}${stateText} took effect after append ${callNumberOf(previous)}`,
+        append,
+        previous,
+      );
     }
-    if (number > callNumberOf(read))
-      return violation(`read ${callNumberOf(read)} shows the later append ${number}`, append);
+    if (callNumber > callNumberOf(read))
+      return violationOf(`read ${callNumberOf(read)} shows the later append ${callNumber}`, append);
   }
-  const missed = [...appends.values()].find(
-    (append) => isAcknowledged(append) && callNumberOf(append) < callNumberOf(read) && !applied.includes(append),
+  const missedAppend = [...appends.values()].find(
+    (append) => isAcknowledged(append) && callNumberOf(append) < callNumberOf(read) && !appliedAppends.includes(append),
   );
-  return missed && violation(`read ${callNumberOf(read)} misses the earlier append ${callNumberOf(missed)}`, missed);
+  return (
+    missedAppend &&
+    violationOf(`read ${callNumberOf(read)} misses the earlier append ${callNumberOf(missedAppend)}`, missedAppend)
+  );
 }

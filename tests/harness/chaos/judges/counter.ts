@@ -3,93 +3,113 @@
  * respects real-time order. A read returns at least the number of increments acknowledged before it began, and at most
  * the number called before it ended.
  */
-import { countBelow, countUpTo, Ended, type Ranked } from '../ended.js';
+import { CompletedMaximum, countBelow, countUpTo, type RankedOperation } from '../ended.js';
 import {
-  inOrder,
+  type ChaosOperation,
+  type ChaosViolation,
+  inCallOrder,
   isAcknowledged,
-  isFreshRead,
-  merged,
+  isLinearizableRead,
+  latestEffectMs,
+  mergeRetries,
   numberOf,
-  type Operation,
-  seenOf,
-  settledMs,
-  type Violation,
+  valueReadBy,
 } from '../operation.js';
 import { keyName } from '../operation-text.js';
-import { judgeRepeats } from './repeats.js';
+import { checkIdempotency } from './repeats.js';
 
 /** Checks the operations on one key. */
-export function judgeCounter(operations: readonly Operation[]): Violation[] {
-  const increments = merged(operations).filter(({ call, outcome }) => call.op === 'incr' && outcome.kind !== 'failed');
-  const shown: Ranked[] = [
+export function checkCounter(operations: readonly ChaosOperation[]): ChaosViolation[] {
+  const increments = mergeRetries(operations).filter(
+    ({ call, outcome }) => call.op === 'incr' && outcome.kind !== 'failed',
+  );
+  const observations: RankedOperation[] = [
     ...increments.filter(isAcknowledged).map((operation) => ({ operation, rank: numberOf(operation) })),
-    ...operations.filter(isFreshRead).map((operation) => ({ operation, rank: Number(seenOf(operation) ?? '0') })),
+    ...operations
+      .filter(isLinearizableRead)
+      .map((operation) => ({ operation, rank: Number(valueReadBy(operation) ?? '0') })),
   ];
   return [
-    ...judgeRepeats(operations),
-    ...doubled(shown),
-    ...wentBack(shown),
-    ...tooMany(shown, increments),
-    ...tooFew(shown, increments),
+    ...checkIdempotency(operations),
+    ...findDuplicateResults(observations),
+    ...findRegression(observations),
+    ...findOvercount(observations, increments),
+    ...findUndercount(observations, increments),
   ];
 }
 
-const told = ({ operation, rank }: Ranked): string =>
+const describeObservation = ({ operation, rank }: RankedOperation): string =>
   operation.call.op === 'get'
     ? `the read by ${operation.client} showed ${rank}`
     : `${operation.client} was told ${rank}`;
 
-function violation(what: string, culprit: Operation, others: readonly Operation[]): Violation {
+function violationOf(
+  description: string,
+  culprit: ChaosOperation,
+  relatedOperations: readonly ChaosOperation[],
+): ChaosViolation {
   const { workload, key } = culprit;
-  const operations = inOrder([...others, culprit]);
-  return { workload, key, what: `Counter ${keyName(key)}: ${what}.`, operations, culprit };
+  const operations = inCallOrder([...relatedOperations, culprit]);
+  return { workload, key, description: `Counter ${keyName(key)}: ${description}.`, operations, culprit };
 }
 
-function* doubled(shown: readonly Ranked[]): Iterable<Violation> {
-  const first = new Map<number, Operation>();
-  for (const { operation, rank } of shown) {
+function* findDuplicateResults(observations: readonly RankedOperation[]): Iterable<ChaosViolation> {
+  const byResult = new Map<number, ChaosOperation>();
+  for (const { operation, rank } of observations) {
     if (operation.call.op !== 'incr') continue;
-    const other = first.get(rank);
-    if (other === undefined) first.set(rank, operation);
-    else yield violation(`two increments were both answered ${rank}: one is lost`, operation, [other]);
+    const earlier = byResult.get(rank);
+    if (earlier === undefined) byResult.set(rank, operation);
+    else yield violationOf(`two increments were both answered ${rank}: one is lost`, operation, [earlier]);
   }
 }
 
 /** Reports only the first regression, because all later operations would be reported too. */
-function* wentBack(shown: readonly Ranked[]): Iterable<Violation> {
-  const ended = new Ended(shown);
-  for (const each of [...shown].sort((a, b) => a.operation.startMs - b.operation.startMs)) {
-    const floor = ended.before(each.operation.startMs);
-    if (floor === undefined) continue;
-    const least = each.operation.call.op === 'incr' ? floor.rank + 1 : floor.rank;
-    if (each.rank >= least) continue;
-    yield violation(`${told(each)} after ${told(floor)}`, each.operation, [floor.operation]);
+function* findRegression(observations: readonly RankedOperation[]): Iterable<ChaosViolation> {
+  const completed = new CompletedMaximum(observations);
+  for (const observation of [...observations].sort((a, b) => a.operation.startMs - b.operation.startMs)) {
+    const lowerBound = completed.maxBefore(observation.operation.startMs);
+    if (lowerBound === undefined) continue;
+    const minRank = observation.operation.call.op === 'incr' ? lowerBound.rank + 1 : lowerBound.rank;
+    if (observation.rank >= minRank) continue;
+    yield violationOf(
+      `${describeObservation(observation)} after ${describeObservation(lowerBound)}`,
+      observation.operation,
+      [lowerBound.operation],
+    );
     return;
   }
 }
 
 /** Finds a count above the number of increments called, which means that one was applied twice. */
-function tooMany(shown: readonly Ranked[], increments: readonly Operation[]): Violation[] {
-  const starts = increments.map(({ startMs }) => startMs).sort((a, b) => a - b);
-  for (const each of [...shown].sort((a, b) => a.operation.endMs - b.operation.endMs)) {
-    const asked = countUpTo(starts, each.operation.endMs);
-    if (each.rank <= asked) continue;
-    const before = shown.filter(({ rank }) => rank < each.rank).sort((a, b) => b.rank - a.rank)[0];
-    const what = `${told(each)} though only ${asked} increments had been asked for by then: one was counted twice`;
-    return [violation(what, each.operation, before === undefined ? [] : [before.operation])];
+function findOvercount(
+  observations: readonly RankedOperation[],
+  increments: readonly ChaosOperation[],
+): ChaosViolation[] {
+  const startTimesMs = increments.map(({ startMs }) => startMs).sort((a, b) => a - b);
+  for (const observation of [...observations].sort((a, b) => a.operation.endMs - b.operation.endMs)) {
+    const calledCount = countUpTo(startTimesMs, observation.operation.endMs);
+    if (observation.rank <= calledCount) continue;
+    const previous = observations.filter(({ rank }) => rank < observation.rank).sort((a, b) => b.rank - a.rank)[0];
+    const description = `${describeObservation(observation)} though only ${calledCount} increments had been asked for by then: one was counted twice`;
+    return [violationOf(description, observation.operation, previous === undefined ? [] : [previous.operation])];
   }
   return [];
 }
 
 /** Finds a count below the number of acknowledged increments, even if no single response shows which one was lost. */
-function tooFew(shown: readonly Ranked[], increments: readonly Operation[]): Violation[] {
-  const ends = increments.map(settledMs).sort((a, b) => a - b);
-  for (const each of shown) {
-    const certain = countBelow(ends, each.operation.startMs);
-    if (each.rank >= certain) continue;
-    const last = increments.filter((one) => settledMs(one) < each.operation.startMs).sort((a, b) => b.endMs - a.endMs);
-    const what = `${told(each)} though ${certain} increments had been acknowledged before it began`;
-    return [violation(what, each.operation, last.slice(0, 1))];
+function findUndercount(
+  observations: readonly RankedOperation[],
+  increments: readonly ChaosOperation[],
+): ChaosViolation[] {
+  const settledTimesMs = increments.map(latestEffectMs).sort((a, b) => a - b);
+  for (const observation of observations) {
+    const acknowledgedCount = countBelow(settledTimesMs, observation.operation.startMs);
+    if (observation.rank >= acknowledgedCount) continue;
+    const latestIncrements = increments
+      .filter((increment) => latestEffectMs(increment) < observation.operation.startMs)
+      .sort((a, b) => b.endMs - a.endMs);
+    const description = `${describeObservation(observation)} though ${acknowledgedCount} increments had been acknowledged before it began`;
+    return [violationOf(description, observation.operation, latestIncrements.slice(0, 1))];
   }
   return [];
 }

@@ -9,118 +9,136 @@
  * 4. A value that is read comes from a write that was called earlier and did not definitely fail. Each revision has one
  *    value.
  */
-import { Ended, type Ranked } from '../ended.js';
+import { CompletedMaximum, type RankedOperation } from '../ended.js';
 import {
-  inOrder,
+  type ChaosOperation,
+  type ChaosViolation,
+  inCallOrder,
   isAcknowledged,
-  isFreshRead,
-  merged,
-  type Operation,
+  isLinearizableRead,
+  mergeRetries,
   revisionOf,
-  seenOf,
-  type Violation,
+  valueReadBy,
 } from '../operation.js';
-import { callInWords, inWords, keyName, short } from '../operation-text.js';
+import { abbreviate, describeCall, describeOperation, keyName } from '../operation-text.js';
 
 /** The tolerance between the clocks of two processes that measure the same interval. */
 const clockSlackMs = 2;
 
 /** Checks the operations on one key whose only writes are puts. */
-export function judgeFreshness(operations: readonly Operation[]): Violation[] {
-  const writes = merged(operations).filter(({ call }) => call.op === 'put');
+export function checkFreshness(operations: readonly ChaosOperation[]): ChaosViolation[] {
+  const writes = mergeRetries(operations).filter(({ call }) => call.op === 'put');
   const acknowledged = writes.filter(isAcknowledged);
   const reads = operations.filter(({ call, outcome }) => call.op === 'get' && outcome.kind === 'ok');
   return [
-    ...staleReads(reads, acknowledged),
-    ...sessionsBack([...reads, ...acknowledged].filter(({ usesApi }) => !usesApi)),
-    ...olderThanTold(reads, acknowledged),
-    ...unwritten(reads, writes),
+    ...findStaleRead(reads, acknowledged),
+    ...findSessionRegressions([...reads, ...acknowledged].filter(({ usesApi }) => !usesApi)),
+    ...findStalenessBreach(reads, acknowledged),
+    ...findUnwrittenRead(reads, writes),
   ];
 }
 
-const ranked = (operations: readonly Operation[]): Ranked[] =>
+const rankByRevision = (operations: readonly ChaosOperation[]): RankedOperation[] =>
   operations.map((operation) => ({ operation, rank: revisionOf(operation) }));
 
-function violation(what: string, culprit: Operation, others: readonly Operation[]): Violation {
+function violationOf(
+  description: string,
+  culprit: ChaosOperation,
+  relatedOperations: readonly ChaosOperation[],
+): ChaosViolation {
   const { workload, key } = culprit;
-  return { workload, key, what: `${what}.`, operations: inOrder([...others, culprit]), culprit };
+  return {
+    workload,
+    key,
+    description: `${description}.`,
+    operations: inCallOrder([...relatedOperations, culprit]),
+    culprit,
+  };
 }
 
-const saw = (read: Operation): string => {
-  const value = seenOf(read);
-  return `${callInWords(read.call)} of ${keyName(read.key)} by ${read.client} returned ${value === null ? 'nothing' : short(value)} (revision ${revisionOf(read)})`;
+const describeRead = (read: ChaosOperation): string => {
+  const value = valueReadBy(read);
+  return `${describeCall(read.call)} of ${keyName(read.key)} by ${read.client} returned ${value === null ? 'nothing' : abbreviate(value)} (revision ${revisionOf(read)})`;
 };
 
-function staleReads(reads: readonly Operation[], acknowledged: readonly Operation[]): Violation[] {
-  const linearizable = ranked([...reads.filter(isFreshRead), ...acknowledged]);
-  const ended = new Ended(linearizable);
-  for (const { operation, rank } of inOrderOfStart(linearizable)) {
-    const floor = ended.before(operation.startMs);
-    const least = (floor?.rank ?? 0) + (operation.call.op === 'get' ? 0 : 1);
-    if (floor === undefined || rank >= least) continue;
-    const what =
+function findStaleRead(reads: readonly ChaosOperation[], acknowledged: readonly ChaosOperation[]): ChaosViolation[] {
+  const linearizable = rankByRevision([...reads.filter(isLinearizableRead), ...acknowledged]);
+  const completed = new CompletedMaximum(linearizable);
+  for (const { operation, rank } of sortByStart(linearizable)) {
+    const lowerBound = completed.maxBefore(operation.startMs);
+    const minRank = (lowerBound?.rank ?? 0) + (operation.call.op === 'get' ? 0 : 1);
+    if (lowerBound === undefined || rank >= minRank) continue;
+    const description =
       operation.call.op === 'get'
-        ? `A stale answer called linearizable: the ${saw(operation)} after`
-        : `${inWords(operation)} got revision ${rank} after`;
-    const before = `revision ${floor.rank} was known to ${floor.operation.client}`;
-    return [violation(`${what} ${before}`, operation, [floor.operation])];
+        ? `A stale answer called linearizable: the ${describeRead(operation)} after`
+        : `${describeOperation(operation)} got revision ${rank} after`;
+    const boundText = `revision ${lowerBound.rank} was known to ${lowerBound.operation.client}`;
+    return [violationOf(`${description} ${boundText}`, operation, [lowerBound.operation])];
   }
   return [];
 }
 
-const inOrderOfStart = (all: readonly Ranked[]): Ranked[] =>
-  [...all].sort((a, b) => a.operation.startMs - b.operation.startMs);
+const sortByStart = (ranked: readonly RankedOperation[]): RankedOperation[] =>
+  [...ranked].sort((a, b) => a.operation.startMs - b.operation.startMs);
 
-function sessionsBack(operations: readonly Operation[]): Violation[] {
-  const clients = new Map<string, Operation[]>();
+function findSessionRegressions(operations: readonly ChaosOperation[]): ChaosViolation[] {
+  const byClient = new Map<string, ChaosOperation[]>();
   for (const operation of operations) {
-    const own = clients.get(operation.client) ?? [];
-    clients.set(operation.client, own);
-    own.push(operation);
+    const clientOperations = byClient.get(operation.client) ?? [];
+    byClient.set(operation.client, clientOperations);
+    clientOperations.push(operation);
   }
-  return [...clients.values()].flatMap(sessionBack);
+  return [...byClient.values()].flatMap(findSessionRegression);
 }
 
-function sessionBack(own: readonly Operation[]): Violation[] {
-  const ended = new Ended(ranked(own));
-  for (const { operation, rank } of inOrderOfStart(ranked(own))) {
+function findSessionRegression(clientOperations: readonly ChaosOperation[]): ChaosViolation[] {
+  const completed = new CompletedMaximum(rankByRevision(clientOperations));
+  for (const { operation, rank } of sortByStart(rankByRevision(clientOperations))) {
     if (operation.outcome.kind !== 'ok' || operation.outcome.level !== 'one') continue;
-    const floor = ended.before(operation.startMs);
-    if (floor === undefined || rank >= floor.rank) continue;
-    const what = `A session went back: the ${saw(operation)} after the same client had ${inWords(floor.operation)}`;
-    return [violation(`${what} (revision ${floor.rank})`, operation, [floor.operation])];
+    const lowerBound = completed.maxBefore(operation.startMs);
+    if (lowerBound === undefined || rank >= lowerBound.rank) continue;
+    const description = `A session went back: the ${describeRead(operation)} after the same client had ${describeOperation(lowerBound.operation)}`;
+    return [violationOf(`${description} (revision ${lowerBound.rank})`, operation, [lowerBound.operation])];
   }
   return [];
 }
 
-function olderThanTold(reads: readonly Operation[], acknowledged: readonly Operation[]): Violation[] {
-  const ended = new Ended(ranked(acknowledged));
+function findStalenessBreach(
+  reads: readonly ChaosOperation[],
+  acknowledged: readonly ChaosOperation[],
+): ChaosViolation[] {
+  const completed = new CompletedMaximum(rankByRevision(acknowledged));
   for (const read of reads) {
     if (read.outcome.kind !== 'ok' || read.outcome.stalenessMs === undefined) continue;
     const { stalenessMs } = read.outcome;
-    const floor = ended.before(read.startMs - stalenessMs - clockSlackMs);
-    if (floor === undefined || revisionOf(read) >= floor.rank) continue;
-    const what = `Older than it says: the ${saw(read)}, at most ${stalenessMs} ms old, but revision ${floor.rank} was acknowledged`;
+    const lowerBound = completed.maxBefore(read.startMs - stalenessMs - clockSlackMs);
+    if (lowerBound === undefined || revisionOf(read) >= lowerBound.rank) continue;
+    const description = `Older than it says: the ${describeRead(read)}, at most ${stalenessMs} ms old, but revision ${lowerBound.rank} was acknowledged`;
     return [
-      violation(`${what} ${Math.floor(read.startMs - floor.operation.endMs)} ms before`, read, [floor.operation]),
+      violationOf(`${description} ${Math.floor(read.startMs - lowerBound.operation.endMs)} ms before`, read, [
+        lowerBound.operation,
+      ]),
     ];
   }
   return [];
 }
 
-function unwritten(reads: readonly Operation[], writes: readonly Operation[]): Violation[] {
+function findUnwrittenRead(reads: readonly ChaosOperation[], writes: readonly ChaosOperation[]): ChaosViolation[] {
   const byValue = new Map(writes.map((write) => [write.call.op === 'put' ? write.call.value : '', write]));
   for (const read of reads) {
-    const value = seenOf(read);
+    const value = valueReadBy(read);
     if (value === null) continue;
     const write = byValue.get(value);
-    if (write === undefined) return [violation(`The ${saw(read)}, which nobody wrote`, read, [])];
+    if (write === undefined) return [violationOf(`The ${describeRead(read)}, which nobody wrote`, read, [])];
     if (write.outcome.kind === 'failed' || write.outcome.kind === 'refused') {
-      return [violation(`The ${saw(read)}, whose write certainly did not happen`, read, [write])];
+      return [violationOf(`The ${describeRead(read)}, whose write certainly did not happen`, read, [write])];
     }
-    if (write.startMs > read.endMs) return [violation(`The ${saw(read)} before that was written`, read, [write])];
+    if (write.startMs > read.endMs)
+      return [violationOf(`The ${describeRead(read)} before that was written`, read, [write])];
     if (isAcknowledged(write) && revisionOf(write) !== revisionOf(read)) {
-      return [violation(`The ${saw(read)}, which was written as revision ${revisionOf(write)}`, read, [write])];
+      return [
+        violationOf(`The ${describeRead(read)}, which was written as revision ${revisionOf(write)}`, read, [write]),
+      ];
     }
   }
   return [];

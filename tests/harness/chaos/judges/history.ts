@@ -1,69 +1,73 @@
 /** Checks a complete history, each key with the checker of its workload. */
 import { append } from '../../../../src/base/index.js';
 import {
-  byKey,
-  isLocking,
+  type ChaosOperation,
+  type ChaosViolation,
+  groupByKey,
+  isLockOperation,
   isWrite,
   type LockOperation,
-  type Operation,
   type ReceivedWatchEvent,
-  type Violation,
   type WorkloadName,
 } from '../operation.js';
-import { judgeAnswer } from './answers.js';
-import { judgeBank } from './bank.js';
-import { judgeCallOrder } from './call-order.js';
-import { judgeCounter } from './counter.js';
-import { judgeFreshness } from './freshness.js';
-import { judgeList } from './list.js';
-import { judgeLocks } from './locks.js';
-import { judgeOrdered } from './ordered.js';
-import { judgeRegister } from './register.js';
-import { judgeRetries } from './retries.js';
-import { judgeSet } from './set.js';
-import { judgeWatches } from './watch.js';
+import { checkResponse } from './answers.js';
+import { checkBank } from './bank.js';
+import { checkCallOrder } from './call-order.js';
+import { checkCounter } from './counter.js';
+import { checkFreshness } from './freshness.js';
+import { checkList } from './list.js';
+import { checkLocks } from './locks.js';
+import { checkOrderedBucket } from './ordered.js';
+import { checkRegister } from './register.js';
+import { checkRetries } from './retries.js';
+import { checkSet } from './set.js';
+import { checkWatches } from './watch.js';
 
-const judges: Readonly<
+const checkers: Readonly<
   Record<
     Exclude<WorkloadName, 'watch' | 'lock' | 'jetstream'>,
-    (operations: readonly Operation[]) => readonly Violation[]
+    (operations: readonly ChaosOperation[]) => readonly ChaosViolation[]
   >
 > = {
-  register: (operations) => judgeRegister(operations).violations,
-  counter: judgeCounter,
-  retry: judgeRetries,
-  set: judgeSet,
-  bank: judgeBank,
-  list: judgeList,
-  order: judgeCallOrder,
-  session: judgeFreshness,
+  register: (operations) => checkRegister(operations).violations,
+  counter: checkCounter,
+  retry: checkRetries,
+  set: checkSet,
+  bank: checkBank,
+  list: checkList,
+  order: checkCallOrder,
+  session: checkFreshness,
   // Transfers are checked by their final state (`ledger.ts`).
   transfer: () => [],
-  probe: judgeFreshness,
+  probe: checkFreshness,
 };
 
-const ofWorkload = <T extends Operation>(operations: readonly T[], name: WorkloadName): T[] =>
+const filterByWorkload = <T extends ChaosOperation>(operations: readonly T[], name: WorkloadName): T[] =>
   operations.filter(({ workload }) => workload === name);
 
 /**
- * No two workloads share a key. `heard` has the events that watchers received. `held` has the lock holds and the
+ * No two workloads share a key. `watchEvents` has the events that watchers received. `lockOperations` has the lock holds and the
  * accesses to the guarded resources.
  */
-export function judgeHistory(
-  operations: readonly Operation[],
-  heard: readonly ReceivedWatchEvent[] = [],
-  held: readonly LockOperation[] = [],
-): Violation[] {
-  const violations = operations.flatMap(judgeAnswer);
-  for (const ofKey of byKey(operations).values()) {
-    const [first] = ofKey;
-    const workload = first?.workload;
+export function checkChaosHistory(
+  operations: readonly ChaosOperation[],
+  watchEvents: readonly ReceivedWatchEvent[] = [],
+  lockOperations: readonly LockOperation[] = [],
+): ChaosViolation[] {
+  const violations = operations.flatMap(checkResponse);
+  for (const keyOperations of groupByKey(operations).values()) {
+    const [firstOperation] = keyOperations;
+    const workload = firstOperation?.workload;
     if (workload === undefined || workload === 'watch' || workload === 'lock' || workload === 'jetstream') continue;
-    append(violations, judges[workload](ofKey));
+    append(violations, checkers[workload](keyOperations));
   }
-  const watched = operations.filter((operation) => operation.workload === 'watch' && isWrite(operation));
-  append(violations, judgeWatches(watched, ofWorkload(heard, 'watch')));
-  append(violations, judgeOrdered(ofWorkload(operations, 'jetstream'), ofWorkload(heard, 'jetstream')).violations);
-  append(violations, judgeLocks([...operations.filter(isLocking), ...held]));
+  const watchedWrites = operations.filter((operation) => operation.workload === 'watch' && isWrite(operation));
+  append(violations, checkWatches(watchedWrites, filterByWorkload(watchEvents, 'watch')));
+  append(
+    violations,
+    checkOrderedBucket(filterByWorkload(operations, 'jetstream'), filterByWorkload(watchEvents, 'jetstream'))
+      .violations,
+  );
+  append(violations, checkLocks([...operations.filter(isLockOperation), ...lockOperations]));
   return violations;
 }

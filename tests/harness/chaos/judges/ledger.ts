@@ -21,15 +21,15 @@ export type Transfer = {
   state: TransferState;
 };
 
-export const firstAmount = 10;
+export const initialBalance = 10;
 /** Keeps a journal small enough to fit in a value. */
 const transfersPerJournal = 1000;
 
-export class Ledger {
+export class TransferLedger {
   readonly transfers: Transfer[] = [];
   /** The deposits that definitely happened, and those that may have happened so far. */
-  paidIn = 0;
-  perhapsPaidIn = 0;
+  confirmedDeposits = 0;
+  possibleDeposits = 0;
 
   constructor(
     readonly accounts: readonly string[],
@@ -39,8 +39,8 @@ export class Ledger {
   ) {}
 
   /** The transaction that creates the accounts. It runs once, before all others. */
-  get founding(): TransactionRequest {
-    const accounts = this.accounts.map((key) => ({ op: 'put', key, value: String(firstAmount) }) as const);
+  get setupTransaction(): TransactionRequest {
+    const accounts = this.accounts.map((key) => ({ op: 'put', key, value: String(initialBalance) }) as const);
     return { do: [...accounts, { op: 'put', key: this.textKey, value: 'x' }] };
   }
 
@@ -54,14 +54,15 @@ export class Ledger {
   /** The transfer is conditional on a positive balance. */
   requestFor(transfer: Transfer): TransactionRequest {
     const { name, from, to, isImpossible } = transfer;
-    const note = (account: string) => ({ op: 'append', key: journalOf(account, transfer), value: `${name} ` }) as const;
+    const journalAppend = (account: string) =>
+      ({ op: 'append', key: journalKeyOf(account, transfer), value: `${name} ` }) as const;
     return {
       if: [{ key: from, number: 0, is: '>' }],
       do: [
         { op: 'incr', key: from, by: -1 } as const,
         { op: 'incr', key: to, by: 1 } as const,
-        note(from),
-        note(to),
+        journalAppend(from),
+        journalAppend(to),
         ...(isImpossible ? [{ op: 'incr', key: this.textKey } as const] : []),
       ],
       else: [{ op: 'get', key: from }],
@@ -69,45 +70,47 @@ export class Ledger {
   }
 
   /** Records the outcome that a client received. Returns a description of the violation, if any. */
-  note(transfer: Transfer, state: 'done' | 'not done'): string | undefined {
-    const { name, isImpossible, state: before } = transfer;
+  recordOutcome(transfer: Transfer, state: 'done' | 'not done'): string | undefined {
+    const { name, isImpossible, state: previousState } = transfer;
     transfer.state = state;
     if (isImpossible && state === 'done') return `${name} cannot be done, and was`;
-    return before === 'open' || before === state
+    return previousState === 'open' || previousState === state
       ? undefined
-      : `${name} was ${before}, and is ${state} for who asks again`;
+      : `${name} was ${previousState}, and is ${state} for who asks again`;
   }
 
-  /** Checks the total of a snapshot. `atLeast` is the amount that was deposited before the snapshot. */
-  wrongTotal(amounts: readonly number[], atLeast: number): string | undefined {
-    const total = amounts.reduce((sum, amount) => sum + amount, 0);
-    const first = firstAmount * this.accounts.length;
-    if (total >= first + atLeast && total <= first + this.perhapsPaidIn) return undefined;
-    return `${total} in all, of ${first}: ${atLeast} to ${this.perhapsPaidIn} were paid in; ${amounts}`;
+  /** Checks the total of a snapshot. `minDeposits` is the amount that was deposited before the snapshot. */
+  validateTotal(balances: readonly number[], minDeposits: number): string | undefined {
+    const total = balances.reduce((sum, balance) => sum + balance, 0);
+    const initialTotal = initialBalance * this.accounts.length;
+    if (total >= initialTotal + minDeposits && total <= initialTotal + this.possibleDeposits) return undefined;
+    return `${total} in all, of ${initialTotal}: ${minDeposits} to ${this.possibleDeposits} were paid in; ${balances}`;
   }
 
   /** The keys of all journals that may exist. */
   get journals(): readonly string[] {
-    const all = this.transfers.flatMap((transfer) =>
-      [transfer.from, transfer.to].map((one) => journalOf(one, transfer)),
+    const journalKeys = this.transfers.flatMap((transfer) =>
+      [transfer.from, transfer.to].map((account) => journalKeyOf(account, transfer)),
     );
-    return [...new Set(all)];
+    return [...new Set(journalKeys)];
   }
 
   /** Yields the violations in the journals. No transfer may be in flight. */
-  *wrongJournals(texts: ReadonlyMap<string, string>): Generator<string> {
-    const names = new Map([...texts].map(([key, text]) => [key, countsOf(text.split(' '))]));
+  *journalViolations(journalTexts: ReadonlyMap<string, string>): Generator<string> {
+    const countsByJournal = new Map([...journalTexts].map(([key, text]) => [key, countsOf(text.split(' '))]));
     for (const transfer of this.transfers) {
       const { name, from, to, state } = transfer;
-      const [left, came] = [from, to].map((account) => names.get(journalOf(account, transfer))?.get(name) ?? 0);
-      const isAsTold = state === 'open' || left === (state === 'done' ? 1 : 0);
-      if (left === came && (left ?? 0) <= 1 && isAsTold) continue;
-      yield `${name} (${state}) stands ${left} times at ${from} and ${came} times at ${to}`;
+      const [debitCount, creditCount] = [from, to].map(
+        (account) => countsByJournal.get(journalKeyOf(account, transfer))?.get(name) ?? 0,
+      );
+      const matchesOutcome = state === 'open' || debitCount === (state === 'done' ? 1 : 0);
+      if (debitCount === creditCount && (debitCount ?? 0) <= 1 && matchesOutcome) continue;
+      yield `${name} (${state}) stands ${debitCount} times at ${from} and ${creditCount} times at ${to}`;
     }
   }
 }
 
-const journalOf = (account: string, { number }: Transfer): string =>
+const journalKeyOf = (account: string, { number }: Transfer): string =>
   `${account}/journal-${Math.floor(number / transfersPerJournal)}`;
 
 function countsOf(names: readonly string[]): ReadonlyMap<string, number> {

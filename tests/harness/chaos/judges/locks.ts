@@ -9,70 +9,81 @@
  *    each holder continues where the previous one stopped.
  * 4. After the last fault, a client acquires the lock within its timeout.
  */
-import { byKey, type Locking, type LockOperation, type Violation } from '../operation.js';
-import { keyName, seconds } from '../operation-text.js';
+import { type ChaosViolation, groupByKey, type LockCall, type LockOperation } from '../operation.js';
+import { formatSeconds, keyName } from '../operation-text.js';
 
-type Of<Op extends Locking['op']> = LockOperation & { readonly call: Extract<Locking, { op: Op }> };
+type LockOperationOf<Op extends LockCall['op']> = LockOperation & { readonly call: Extract<LockCall, { op: Op }> };
 
-const isOf =
-  <Op extends Locking['op']>(op: Op) =>
-  (operation: LockOperation): operation is Of<Op> =>
+const hasOp =
+  <Op extends LockCall['op']>(op: Op) =>
+  (operation: LockOperation): operation is LockOperationOf<Op> =>
     operation.call.op === op;
 
-type Fault = readonly [what: string, ...operations: readonly LockOperation[]];
+type LockFinding = readonly [what: string, ...operations: readonly LockOperation[]];
 
 /** Accesses to the guarded resource must be in the order in which they reached it. */
-export function judgeLocks(operations: readonly LockOperation[]): Violation[] {
-  const found: Violation[] = [];
-  for (const [key, ofKey] of byKey(operations) as ReadonlyMap<string, readonly LockOperation[]>) {
-    const holds = ofKey.filter(isOf('hold')).sort((one, other) => one.startMs - other.startMs);
-    const uses = ofKey.filter(isOf('guard'));
-    const takes = ofKey.filter(isOf('lock'));
-    for (const faults of [
-      wrongNumbers(takes),
-      wrongHolds(holds),
-      wrongEnds(holds),
-      wrongUses(uses, holds),
-      wrongRefusals(takes),
+export function checkLocks(operations: readonly LockOperation[]): ChaosViolation[] {
+  const violations: ChaosViolation[] = [];
+  for (const [key, keyOperations] of groupByKey(operations) as ReadonlyMap<string, readonly LockOperation[]>) {
+    const holds = keyOperations.filter(hasOp('hold')).sort((a, b) => a.startMs - b.startMs);
+    const accesses = keyOperations.filter(hasOp('guard'));
+    const acquisitions = keyOperations.filter(hasOp('lock'));
+    for (const findings of [
+      checkFencingTokens(acquisitions),
+      checkMutualExclusion(holds),
+      checkHoldEnds(holds),
+      checkAccesses(accesses, holds),
+      checkAcquisitions(acquisitions),
     ]) {
-      for (const [what, ...shown] of faults) {
-        found.push({ workload: 'lock', key, what: `Lock ${keyName(key)}: ${what}.`, operations: shown });
+      for (const [description, ...evidence] of findings) {
+        violations.push({
+          workload: 'lock',
+          key,
+          description: `Lock ${keyName(key)}: ${description}.`,
+          operations: evidence,
+        });
       }
     }
   }
-  return found;
+  return violations;
 }
 
-const nameOf = ({ client, call }: Of<'hold'> | Of<'guard'>): string => `${client} (#${call.fencing})`;
+const nameOf = ({ client, call }: LockOperationOf<'hold'> | LockOperationOf<'guard'>): string =>
+  `${client} (#${call.fencing})`;
 
-function* wrongNumbers(takes: readonly Of<'lock'>[]): Generator<Fault> {
-  const given = new Map<number, Of<'lock'>>();
-  for (const take of takes) {
-    if (take.outcome.kind !== 'ok') continue;
-    const { revision } = take.outcome;
-    const before = given.get(revision);
-    if (before !== undefined) yield [`${before.client} and ${take.client} both got it as #${revision}`, before, take];
-    given.set(revision, take);
+function* checkFencingTokens(acquisitions: readonly LockOperationOf<'lock'>[]): Generator<LockFinding> {
+  const byToken = new Map<number, LockOperationOf<'lock'>>();
+  for (const acquisition of acquisitions) {
+    if (acquisition.outcome.kind !== 'ok') continue;
+    const { revision } = acquisition.outcome;
+    const previous = byToken.get(revision);
+    if (previous !== undefined)
+      yield [`${previous.client} and ${acquisition.client} both got it as #${revision}`, previous, acquisition];
+    byToken.set(revision, acquisition);
   }
 }
 
-function* wrongHolds(holds: readonly Of<'hold'>[]): Generator<Fault> {
+function* checkMutualExclusion(holds: readonly LockOperationOf<'hold'>[]): Generator<LockFinding> {
   /** Among the earlier holds: the one that ended last, and the one with the highest fencing token. */
-  let [last, greatest] = [holds[0], holds[0]];
+  let [latestHold, highestTokenHold] = [holds[0], holds[0]];
   for (const hold of holds.slice(1)) {
-    if (last !== undefined && hold.startMs < last.endMs) {
-      const forMs = Math.min(last.endMs, hold.endMs) - hold.startMs;
-      yield [`${nameOf(last)} and ${nameOf(hold)} were both sure of it for ${seconds(forMs)}`, last, hold];
+    if (latestHold !== undefined && hold.startMs < latestHold.endMs) {
+      const durationMs = Math.min(latestHold.endMs, hold.endMs) - hold.startMs;
+      yield [
+        `${nameOf(latestHold)} and ${nameOf(hold)} were both sure of it for ${formatSeconds(durationMs)}`,
+        latestHold,
+        hold,
+      ];
     }
-    if (greatest !== undefined && hold.call.fencing <= greatest.call.fencing) {
-      yield [`${nameOf(hold)} got it after ${nameOf(greatest)}: numbers do not rise`, greatest, hold];
+    if (highestTokenHold !== undefined && hold.call.fencing <= highestTokenHold.call.fencing) {
+      yield [`${nameOf(hold)} got it after ${nameOf(highestTokenHold)}: numbers do not rise`, highestTokenHold, hold];
     }
-    if (last === undefined || hold.endMs > last.endMs) last = hold;
-    if (greatest === undefined || hold.call.fencing > greatest.call.fencing) greatest = hold;
+    if (latestHold === undefined || hold.endMs > latestHold.endMs) latestHold = hold;
+    if (highestTokenHold === undefined || hold.call.fencing > highestTokenHold.call.fencing) highestTokenHold = hold;
   }
 }
 
-function* wrongEnds(holds: readonly Of<'hold'>[]): Generator<Fault> {
+function* checkHoldEnds(holds: readonly LockOperationOf<'hold'>[]): Generator<LockFinding> {
   for (const hold of holds) {
     const { end } = hold.call;
     if (end === 'cutShort') yield [`${nameOf(hold)} had renewed it in time, and a node said that it is over`, hold];
@@ -80,47 +91,52 @@ function* wrongEnds(holds: readonly Of<'hold'>[]): Generator<Fault> {
   }
 }
 
-function* wrongUses(uses: readonly Of<'guard'>[], holds: readonly Of<'hold'>[]): Generator<Fault> {
-  const holdOf = new Map(holds.map((hold) => [hold.call.fencing, hold]));
-  let number = 0;
-  let last: Of<'guard'> | undefined;
-  for (const use of uses) {
-    const { what, fencing } = use.call;
-    const before = last === undefined ? [] : [last];
-    if (use.outcome.kind !== 'ok') {
-      const hold = holdOf.get(fencing);
-      const isSure = hold !== undefined && hold.startMs <= use.startMs && use.startMs < hold.endMs;
-      if (isSure) yield [`the ${what} of ${nameOf(use)} was refused while he was sure of it`, ...before, use, hold];
+function* checkAccesses(
+  accesses: readonly LockOperationOf<'guard'>[],
+  holds: readonly LockOperationOf<'hold'>[],
+): Generator<LockFinding> {
+  const holdByToken = new Map(holds.map((hold) => [hold.call.fencing, hold]));
+  let guardedNumber = 0;
+  let lastAccepted: LockOperationOf<'guard'> | undefined;
+  for (const access of accesses) {
+    const { what, fencing } = access.call;
+    const previous = lastAccepted === undefined ? [] : [lastAccepted];
+    if (access.outcome.kind !== 'ok') {
+      const hold = holdByToken.get(fencing);
+      const isSure = hold !== undefined && hold.startMs <= access.startMs && access.startMs < hold.endMs;
+      if (isSure)
+        yield [`the ${what} of ${nameOf(access)} was refused while he was sure of it`, ...previous, access, hold];
       continue;
     }
-    if (last !== undefined && fencing < last.call.fencing) {
-      yield [`a ${what} of ${nameOf(use)} was taken after one of ${nameOf(last)}`, last, use];
+    if (lastAccepted !== undefined && fencing < lastAccepted.call.fencing) {
+      yield [`a ${what} of ${nameOf(access)} was taken after one of ${nameOf(lastAccepted)}`, lastAccepted, access];
     }
-    const wanted = what === 'write' ? number + 1 : number;
-    if (use.call.number !== wanted) {
+    const expectedNumber = what === 'write' ? guardedNumber + 1 : guardedNumber;
+    if (access.call.number !== expectedNumber) {
       yield [
-        `${nameOf(use)} has ${what === 'write' ? 'written' : 'read'} ${use.call.number}, not ${wanted}`,
-        ...before,
-        use,
+        `${nameOf(access)} has ${what === 'write' ? 'written' : 'read'} ${access.call.number}, not ${expectedNumber}`,
+        ...previous,
+        access,
       ];
     }
-    number = use.call.number;
-    last = use;
+    guardedNumber = access.call.number;
+    lastAccepted = access;
   }
 }
 
-function* wrongRefusals(takes: readonly Of<'lock'>[]): Generator<Fault> {
-  const last = new Map<string, Of<'lock'>[]>();
-  for (const take of takes) {
-    const { client, call, outcome } = take;
+function* checkAcquisitions(acquisitions: readonly LockOperationOf<'lock'>[]): Generator<LockFinding> {
+  const finalAttempts = new Map<string, LockOperationOf<'lock'>[]>();
+  for (const acquisition of acquisitions) {
+    const { client, call, outcome } = acquisition;
     if (outcome.kind === 'failed' && outcome.code === 'LEASE_OVER') {
-      yield [`${client} lost its place in line, and did not take a new one`, take];
+      yield [`${client} lost its place in line, and did not take a new one`, acquisition];
     }
-    if (call.isLast === true) last.set(client, [...(last.get(client) ?? []), take]);
+    if (call.isLast === true) finalAttempts.set(client, [...(finalAttempts.get(client) ?? []), acquisition]);
   }
-  for (const [client, tries] of last) {
-    if (tries.some(({ outcome }) => outcome.kind === 'ok')) continue;
-    const forMs = (tries.at(-1) as Of<'lock'>).endMs - (tries[0] as Of<'lock'>).startMs;
-    yield [`all faults were over, and ${client} did not get it within ${seconds(forMs)}`, ...tries];
+  for (const [client, attempts] of finalAttempts) {
+    if (attempts.some(({ outcome }) => outcome.kind === 'ok')) continue;
+    const durationMs =
+      (attempts.at(-1) as LockOperationOf<'lock'>).endMs - (attempts[0] as LockOperationOf<'lock'>).startMs;
+    yield [`all faults were over, and ${client} did not get it within ${formatSeconds(durationMs)}`, ...attempts];
   }
 }

@@ -10,20 +10,20 @@
  * 6. At its `last` event, a watcher has passed every acknowledged write of its keys.
  */
 import { append, highest } from '../../../../src/base/index.js';
-import { countBelow, countUpTo, Ended } from '../ended.js';
+import { CompletedMaximum, countBelow, countUpTo } from '../ended.js';
 import {
-  byKey,
-  inOrder,
+  type ChaosOperation,
+  type ChaosViolation,
+  groupByKey,
+  inCallOrder,
   isAcknowledged,
-  type Operation,
   type ReceivedWatchEvent,
   revisionOf,
-  type Violation,
 } from '../operation.js';
-import { callInWords, count } from '../operation-text.js';
+import { describeCall, pluralize } from '../operation-text.js';
 
 /** The versions of each key that the bucket keeps. */
-export const orderedHistory = 8;
+export const orderedHistoryDepth = 8;
 
 export type KeySelection = { readonly prefix: string; readonly isExact: boolean };
 
@@ -31,185 +31,193 @@ export const isSelectedBy = ({ prefix, isExact }: KeySelection, key: string): bo
   isExact ? key === prefix : key.startsWith(prefix);
 
 export type OrderedVerdict = {
-  readonly violations: readonly Violation[];
+  readonly violations: readonly ChaosViolation[];
   /** For each watcher, the number of revisions that it was allowed to skip. */
   readonly superseded: ReadonlyMap<string, number>;
 };
 
-/** `others` are the further operations that show the violation. */
-const wrong = (what: string, culprit: Operation, ...others: readonly (Operation | undefined)[]): Violation => ({
+/** `relatedOperations` are the further operations that show the violation. */
+const violationOf = (
+  description: string,
+  culprit: ChaosOperation,
+  ...relatedOperations: readonly (ChaosOperation | undefined)[]
+): ChaosViolation => ({
   workload: 'jetstream',
-  key: culprit.key || (others[0]?.key ?? ''),
-  what,
-  operations: inOrder([culprit, ...others.filter((other) => other !== undefined)]),
+  key: culprit.key || (relatedOperations[0]?.key ?? ''),
+  description,
+  operations: inCallOrder([culprit, ...relatedOperations.filter((other) => other !== undefined)]),
   culprit,
 });
 
-const named = ({ call, key }: Operation): string => `the ${callInWords(call)} of ${key}`;
+const describeWrite = ({ call, key }: ChaosOperation): string => `the ${describeCall(call)} of ${key}`;
 const isEvent = ({ key }: ReceivedWatchEvent): boolean => key !== '';
 
-const isEventOf = ({ key, call }: Operation, event: ReceivedWatchEvent): boolean =>
+const isEventOf = ({ key, call }: ChaosOperation, event: ReceivedWatchEvent): boolean =>
   key === event.key &&
   (call.op === 'put' ? event.call.what === 'put' && event.call.value === call.value : event.call.what === 'del');
 
 /** The bucket's sequence, as far as acknowledgements and events show it. Building it checks rules 1 to 3. */
-class Sequence {
-  readonly violations: Violation[] = [];
-  readonly writeAt = new Map<number, Operation>();
+class RevisionSequence {
+  readonly violations: ChaosViolation[] = [];
+  readonly writeByRevision = new Map<number, ChaosOperation>();
   /** The keys of `writeAt`, in ascending order. */
   readonly revisions: readonly number[];
-  private readonly revisionOf = new Map<Operation, number>();
-  private readonly writesOf: ReadonlyMap<string, readonly Operation[]>;
+  private readonly revisionByWrite = new Map<ChaosOperation, number>();
+  private readonly writesByKey: ReadonlyMap<string, readonly ChaosOperation[]>;
   /** The number of revisions, below the highest, whose write is not known. */
-  private readonly gaps: number;
+  private readonly gapCount: number;
 
   constructor(
-    writes: readonly Operation[],
+    writes: readonly ChaosOperation[],
     events: readonly ReceivedWatchEvent[],
-    private readonly history: number,
+    private readonly historyDepth: number,
   ) {
-    this.writesOf = byKey(inOrder(writes));
+    this.writesByKey = groupByKey(inCallOrder(writes));
     const acknowledged = writes.filter(isAcknowledged);
     for (const write of acknowledged) this.addAcknowledged(write);
     // In this order, the earliest unanswered delete of a key gets the lowest of its markers, which suits rule 2 best.
     for (const event of [...events].sort((a, b) => revisionOf(a) - revisionOf(b))) this.addEvent(event);
-    this.revisions = [...this.writeAt.keys()].sort((a, b) => a - b);
-    this.gaps = (this.revisions.at(-1) ?? 0) - this.revisions.length;
+    this.revisions = [...this.writeByRevision.keys()].sort((a, b) => a - b);
+    this.gapCount = (this.revisions.at(-1) ?? 0) - this.revisions.length;
     this.checkGaps(highest(acknowledged.map(revisionOf), 0));
     this.checkRealTime([...acknowledged, ...events]);
   }
 
-  private place(write: Operation, revision: number): void {
-    this.writeAt.set(revision, write);
-    this.revisionOf.set(write, revision);
+  private assignRevision(write: ChaosOperation, revision: number): void {
+    this.writeByRevision.set(revision, write);
+    this.revisionByWrite.set(write, revision);
   }
 
-  private addAcknowledged(write: Operation): void {
+  private addAcknowledged(write: ChaosOperation): void {
     const revision = revisionOf(write);
-    const other = this.writeAt.get(revision);
-    if (other === undefined) this.place(write, revision);
+    const earlierWrite = this.writeByRevision.get(revision);
+    if (earlierWrite === undefined) this.assignRevision(write, revision);
     else {
-      const what = `Revision ${revision} was acknowledged for both ${named(other)} and ${named(write)}.`;
-      this.violations.push(wrong(what, write, other));
+      const description = `Revision ${revision} was acknowledged for both ${describeWrite(earlierWrite)} and ${describeWrite(write)}.`;
+      this.violations.push(violationOf(description, write, earlierWrite));
     }
   }
 
   private addEvent(event: ReceivedWatchEvent): void {
     const revision = revisionOf(event);
-    const refute = (why: string, write?: Operation): void => {
-      const what = `${event.client} ${callInWords(event.call)} of ${event.key} at revision ${revision}, ${why}.`;
-      this.violations.push(wrong(what, event, write));
+    const reportViolation = (reason: string, write?: ChaosOperation): void => {
+      const description = `${event.client} ${describeCall(event.call)} of ${event.key} at revision ${revision}, ${reason}.`;
+      this.violations.push(violationOf(description, event, write));
     };
-    const known = this.writeAt.get(revision);
-    if (known !== undefined) {
-      if (!isEventOf(known, event)) refute(`which belongs to ${named(known)}`, known);
+    const knownWrite = this.writeByRevision.get(revision);
+    if (knownWrite !== undefined) {
+      if (!isEventOf(knownWrite, event)) reportViolation(`which belongs to ${describeWrite(knownWrite)}`, knownWrite);
       return;
     }
-    const alike = (this.writesOf.get(event.key) ?? []).filter((write) => isEventOf(write, event));
-    const open = alike.find((write) => this.isOpen(write));
-    const [put] = event.call.what === 'put' ? alike : [];
-    if (open !== undefined) this.place(open, revision);
-    else if (put === undefined) refute('which no client wrote');
-    else if (put.outcome.kind === 'failed') refute('but that put was reported not to have happened', put);
-    else refute(`but that put has revision ${this.revisionOf.get(put) ?? revisionOf(put)}`, put);
+    const matchingWrites = (this.writesByKey.get(event.key) ?? []).filter((write) => isEventOf(write, event));
+    const unresolvedWrite = matchingWrites.find((write) => this.isUnresolved(write));
+    const [put] = event.call.what === 'put' ? matchingWrites : [];
+    if (unresolvedWrite !== undefined) this.assignRevision(unresolvedWrite, revision);
+    else if (put === undefined) reportViolation('which no client wrote');
+    else if (put.outcome.kind === 'failed') reportViolation('but that put was reported not to have happened', put);
+    else reportViolation(`but that put has revision ${this.revisionByWrite.get(put) ?? revisionOf(put)}`, put);
   }
 
   /** Whether the write may have taken effect, at a revision that is not known. */
-  private isOpen(write: Operation): boolean {
-    return write.outcome.kind === 'unknown' && !this.revisionOf.has(write);
+  private isUnresolved(write: ChaosOperation): boolean {
+    return write.outcome.kind === 'unknown' && !this.revisionByWrite.has(write);
   }
 
-  /** Watchers have passed `upTo`, so an unanswered write below it is unseen only if the history has dropped it. */
-  private checkGaps(upTo: number): void {
-    const gaps = upTo - countUpTo(this.revisions, upTo);
-    const mayBeDropped = [...this.writesOf.values()].filter(({ length }) => length > this.history).flat();
-    const open = mayBeDropped.filter((write) => this.isOpen(write)).length;
-    if (gaps <= open) return;
-    const at = this.revisions.findIndex((revision, place) => revision !== place + 1);
-    const next = this.writeAt.get(this.revisions[at] as number) as Operation;
-    const what = `No write is known for ${count(gaps, 'revision')}, the first being ${at + 1}, and the history can have dropped only ${count(open, 'unanswered write')}.`;
-    this.violations.push(wrong(what, next, this.writeAt.get(at)));
+  /** Watchers have passed `maxRevision`, so an unanswered write below it is unseen only if the history has dropped it. */
+  private checkGaps(maxRevision: number): void {
+    const gapCount = maxRevision - countUpTo(this.revisions, maxRevision);
+    const droppableWrites = [...this.writesByKey.values()].filter(({ length }) => length > this.historyDepth).flat();
+    const unresolvedCount = droppableWrites.filter((write) => this.isUnresolved(write)).length;
+    if (gapCount <= unresolvedCount) return;
+    const index = this.revisions.findIndex((revision, position) => revision !== position + 1);
+    const writeAfterGap = this.writeByRevision.get(this.revisions[index] as number) as ChaosOperation;
+    const description = `No write is known for ${pluralize(gapCount, 'revision')}, the first being ${index + 1}, and the history can have dropped only ${pluralize(unresolvedCount, 'unanswered write')}.`;
+    this.violations.push(violationOf(description, writeAfterGap, this.writeByRevision.get(index)));
   }
 
   /** This also finds an event that came before its write began. */
-  private checkRealTime(witnesses: readonly Operation[]): void {
-    const ended = new Ended(witnesses.map((operation) => ({ rank: revisionOf(operation), operation })));
-    for (const [revision, write] of this.writeAt) {
-      const before = ended.before(write.startMs);
-      if (before === undefined || before.rank < revision) continue;
-      const what = `Revision ${before.rank} was known before ${named(write)} began, which got revision ${revision}.`;
-      this.violations.push(wrong(what, write, before.operation));
+  private checkRealTime(witnesses: readonly ChaosOperation[]): void {
+    const completed = new CompletedMaximum(witnesses.map((operation) => ({ rank: revisionOf(operation), operation })));
+    for (const [revision, write] of this.writeByRevision) {
+      const lowerBound = completed.maxBefore(write.startMs);
+      if (lowerBound === undefined || lowerBound.rank < revision) continue;
+      const description = `Revision ${lowerBound.rank} was known before ${describeWrite(write)} began, which got revision ${revision}.`;
+      this.violations.push(violationOf(description, write, lowerBound.operation));
     }
   }
 
   /** Whether the history may have dropped this revision by that time. */
   mayBeDropped(revision: number, atMs: number): boolean {
-    const { key } = this.writeAt.get(revision) as Operation;
-    let [later, open] = [0, 0];
-    for (const write of this.writesOf.get(key) ?? []) {
+    const { key } = this.writeByRevision.get(revision) as ChaosOperation;
+    let [laterCount, unresolvedCount] = [0, 0];
+    for (const write of this.writesByKey.get(key) ?? []) {
       if (write.startMs > atMs) break;
-      if (this.isOpen(write)) open++;
-      else if ((this.revisionOf.get(write) ?? 0) > revision) later++;
-      if (later + Math.min(open, this.gaps) >= this.history) return true;
+      if (this.isUnresolved(write)) unresolvedCount++;
+      else if ((this.revisionByWrite.get(write) ?? 0) > revision) laterCount++;
+      if (laterCount + Math.min(unresolvedCount, this.gapCount) >= this.historyDepth) return true;
     }
     return false;
   }
 }
 
 /** Checks rules 4 to 6 for one watcher. */
-function judgeWatcher(sequence: Sequence, heard: readonly ReceivedWatchEvent[]) {
-  const { prefix = '', isExact = false } = heard.find(({ call }) => call.what === 'begin')?.call ?? {};
+function checkWatcher(sequence: RevisionSequence, watchEvents: readonly ReceivedWatchEvent[]) {
+  const { prefix = '', isExact = false } = watchEvents.find(({ call }) => call.what === 'begin')?.call ?? {};
   const keys = { prefix, isExact };
-  const writeAt = (revision: number): Operation => sequence.writeAt.get(revision) as Operation;
-  const own = sequence.revisions.filter((revision) => isSelectedBy(keys, writeAt(revision).key));
-  const violations: Violation[] = [];
+  const writeAt = (revision: number): ChaosOperation => sequence.writeByRevision.get(revision) as ChaosOperation;
+  const selectedRevisions = sequence.revisions.filter((revision) => isSelectedBy(keys, writeAt(revision).key));
+  const violations: ChaosViolation[] = [];
   let superseded = 0;
-  let newest: ReceivedWatchEvent | undefined;
-  for (const hearing of heard) {
-    const { client, key, call, endMs } = hearing;
-    const [had, revision] = [newest === undefined ? 0 : revisionOf(newest), revisionOf(hearing)];
+  let newestEvent: ReceivedWatchEvent | undefined;
+  for (const watchEvent of watchEvents) {
+    const { client, key, call, endMs } = watchEvent;
+    const [lastRevision, revision] = [newestEvent === undefined ? 0 : revisionOf(newestEvent), revisionOf(watchEvent)];
     if (call.what === 'last') {
-      const owed = highest(
-        own.filter((each) => isAcknowledged(writeAt(each))),
+      const expectedRevision = highest(
+        selectedRevisions.filter((candidate) => isAcknowledged(writeAt(candidate))),
         0,
       );
-      const what = `${client} has not caught up: it is at revision ${had}, and ${owed} was acknowledged.`;
-      if (had < owed) violations.push(wrong(what, hearing, writeAt(owed), newest));
+      const description = `${client} has not caught up: it is at revision ${lastRevision}, and ${expectedRevision} was acknowledged.`;
+      if (lastRevision < expectedRevision)
+        violations.push(violationOf(description, watchEvent, writeAt(expectedRevision), newestEvent));
     }
-    if (!isEvent(hearing)) continue;
+    if (!isEvent(watchEvent)) continue;
     if (!isSelectedBy(keys, key))
-      violations.push(wrong(`${client} hears of ${key}, which it does not watch.`, hearing));
-    if (revision <= had) {
-      const what = `${client} hears revision ${revision} ${revision === had ? 'twice' : `after ${had}`}.`;
-      violations.push(wrong(what, hearing, newest));
+      violations.push(violationOf(`${client} hears of ${key}, which it does not watch.`, watchEvent));
+    if (revision <= lastRevision) {
+      const description = `${client} hears revision ${revision} ${revision === lastRevision ? 'twice' : `after ${lastRevision}`}.`;
+      violations.push(violationOf(description, watchEvent, newestEvent));
       continue;
     }
-    const skipped = own.slice(countUpTo(own, had), countBelow(own, revision));
-    const lost = skipped.filter((each) => !sequence.mayBeDropped(each, endMs));
-    superseded += skipped.length - lost.length;
-    if (lost[0] !== undefined) {
-      const first = writeAt(lost[0]);
-      const what = `${client} goes from revision ${had} to ${revision}, and misses ${lost.length} that the history retains, first ${lost[0]}: ${named(first)}.`;
-      violations.push(wrong(what, hearing, first, newest));
+    const skippedRevisions = selectedRevisions.slice(
+      countUpTo(selectedRevisions, lastRevision),
+      countBelow(selectedRevisions, revision),
+    );
+    const lostRevisions = skippedRevisions.filter((candidate) => !sequence.mayBeDropped(candidate, endMs));
+    superseded += skippedRevisions.length - lostRevisions.length;
+    if (lostRevisions[0] !== undefined) {
+      const firstLostWrite = writeAt(lostRevisions[0]);
+      const description = `${client} goes from revision ${lastRevision} to ${revision}, and misses ${lostRevisions.length} that the history retains, first ${lostRevisions[0]}: ${describeWrite(firstLostWrite)}.`;
+      violations.push(violationOf(description, watchEvent, firstLostWrite, newestEvent));
     }
-    newest = hearing;
+    newestEvent = watchEvent;
   }
   return { violations, superseded };
 }
 
-/** `heard` has the events of each watcher in the order of their arrival. */
-export function judgeOrdered(
-  writes: readonly Operation[],
-  heard: readonly ReceivedWatchEvent[],
-  history = orderedHistory,
+/** `watchEvents` has the events of each watcher in the order of their arrival. */
+export function checkOrderedBucket(
+  writes: readonly ChaosOperation[],
+  watchEvents: readonly ReceivedWatchEvent[],
+  historyDepth = orderedHistoryDepth,
 ): OrderedVerdict {
-  const sequence = new Sequence(writes, heard.filter(isEvent), history);
+  const sequence = new RevisionSequence(writes, watchEvents.filter(isEvent), historyDepth);
   const violations = [...sequence.violations];
   const superseded = new Map<string, number>();
-  for (const name of new Set(heard.map(({ client }) => client))) {
-    const verdict = judgeWatcher(
+  for (const name of new Set(watchEvents.map(({ client }) => client))) {
+    const verdict = checkWatcher(
       sequence,
-      heard.filter(({ client }) => client === name),
+      watchEvents.filter(({ client }) => client === name),
     );
     append(violations, verdict.violations);
     superseded.set(name, verdict.superseded);

@@ -1,32 +1,33 @@
 /** Checks idempotency: every call with the same request id gets the first response, whichever client sends it. */
-import { inOrder, isAnswered, type Operation, requestIdOf, type Violation } from '../operation.js';
-import { callInWords, keyName, outcomeInWords } from '../operation-text.js';
+import { type ChaosOperation, type ChaosViolation, inCallOrder, isAnswered, requestIdOf } from '../operation.js';
+import { describeCall, describeOutcome, keyName } from '../operation-text.js';
 
 /** Checks the operations on one key. */
-export function judgeRepeats(operations: readonly Operation[]): Violation[] {
-  const first = new Map<string, Operation>();
-  const violations: Violation[] = [];
+export function checkIdempotency(operations: readonly ChaosOperation[]): ChaosViolation[] {
+  const firstByRequestId = new Map<string, ChaosOperation>();
+  const violations: ChaosViolation[] = [];
   for (const operation of operations.filter(isAnswered).sort((a, b) => a.endMs - b.endMs)) {
     const id = requestIdOf(operation);
     if (id === undefined) continue;
-    const known = first.get(id);
-    if (known === undefined) first.set(id, operation);
-    else if (answerOf(known) !== answerOf(operation)) violations.push(unlike(known, operation));
+    const firstAttempt = firstByRequestId.get(id);
+    if (firstAttempt === undefined) firstByRequestId.set(id, operation);
+    else if (serializeResponse(firstAttempt) !== serializeResponse(operation))
+      violations.push(mismatchViolation(firstAttempt, operation));
   }
   return violations;
 }
 
-const answerOf = ({ outcome }: Operation): string =>
+const serializeResponse = ({ outcome }: ChaosOperation): string =>
   outcome.kind === 'ok'
     ? JSON.stringify(['ok', outcome.revision, outcome.number, outcome.found])
     : JSON.stringify([outcome.kind, 'revision' in outcome ? outcome.revision : 0]);
 
-function unlike(first: Operation, again: Operation): Violation {
-  const { workload, key, call } = first;
-  const told = ({ outcome }: Operation): string =>
-    `${outcomeInWords(call, outcome)}${'revision' in outcome ? ` (revision ${outcome.revision})` : ''}`;
-  const what =
-    `${callInWords(call)} on ${keyName(key)} was sent again under its request id and answered ${told(again)}, ` +
-    `not ${told(first)} as at first: it was done twice, or forgotten.`;
-  return { workload, key, what, operations: inOrder([first, again]), culprit: again };
+function mismatchViolation(firstAttempt: ChaosOperation, retry: ChaosOperation): ChaosViolation {
+  const { workload, key, call } = firstAttempt;
+  const told = ({ outcome }: ChaosOperation): string =>
+    `${describeOutcome(call, outcome)}${'revision' in outcome ? ` (revision ${outcome.revision})` : ''}`;
+  const description =
+    `${describeCall(call)} on ${keyName(key)} was sent again under its request id and answered ${told(retry)}, ` +
+    `not ${told(firstAttempt)} as at first: it was done twice, or forgotten.`;
+  return { workload, key, description, operations: inCallOrder([firstAttempt, retry]), culprit: retry };
 }

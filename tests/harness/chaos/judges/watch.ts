@@ -12,14 +12,14 @@
  * have taken effect, or may do so later.
  */
 import {
-  inOrder,
+  type ChaosOperation,
+  type ChaosViolation,
+  inCallOrder,
   isAcknowledged,
-  type Operation,
   type ReceivedWatchEvent,
   revisionOf,
-  type Violation,
 } from '../operation.js';
-import { count, inWords, keyName } from '../operation-text.js';
+import { describeOperation, keyName, pluralize } from '../operation-text.js';
 
 /** The name of a pseudo-watcher that holds the result of the final scan. */
 export const scanName = 'scan';
@@ -27,42 +27,42 @@ export const scanName = 'scan';
 /** A watcher's local copy, built from its events. */
 export class WatcherState {
   /** The last event of each key, including removed keys. */
-  readonly last = new Map<string, ReceivedWatchEvent>();
+  readonly lastEventByKey = new Map<string, ReceivedWatchEvent>();
   private selection: Pick<ReceivedWatchEvent['call'], 'prefix' | 'isExact'> = {};
 
-  take(hearing: ReceivedWatchEvent): void {
-    const { call, key } = hearing;
+  apply(watchEvent: ReceivedWatchEvent): void {
+    const { call, key } = watchEvent;
     if (call.what === 'begin') this.selection = call;
-    if (call.what === 'begin' || call.what === 'reset') this.last.clear();
-    else if (isEvent(hearing)) this.last.set(key, hearing);
+    if (call.what === 'begin' || call.what === 'reset') this.lastEventByKey.clear();
+    else if (isEvent(watchEvent)) this.lastEventByKey.set(key, watchEvent);
   }
 
-  watches(key: string): boolean {
+  watchesKey(key: string): boolean {
     const { prefix = '', isExact } = this.selection;
     return isExact === true ? key === prefix : key.startsWith(prefix);
   }
 
   /** Returns undefined if the key does not exist. */
   revisionOf(key: string): number | undefined {
-    const event = this.last.get(key);
+    const event = this.lastEventByKey.get(key);
     return event?.call.what === 'put' ? revisionOf(event) : undefined;
   }
 
-  /** The watched keys that differ from `whole`, a copy of the entire bucket. */
-  differingFrom(whole: WatcherState): readonly string[] {
-    const keys = new Set([...this.last.keys(), ...whole.last.keys()]);
-    return [...keys].filter((key) => this.watches(key) && this.revisionOf(key) !== whole.revisionOf(key));
+  /** The watched keys that differ from `fullCopy`, a copy of the entire bucket. */
+  keysDifferingFrom(fullCopy: WatcherState): readonly string[] {
+    const keys = new Set([...this.lastEventByKey.keys(), ...fullCopy.lastEventByKey.keys()]);
+    return [...keys].filter((key) => this.watchesKey(key) && this.revisionOf(key) !== fullCopy.revisionOf(key));
   }
 }
 
 const isEvent = ({ call: { what } }: ReceivedWatchEvent): boolean =>
   what === 'put' || what === 'del' || what === 'expire';
-const isPut = ({ call }: Operation): boolean => call.op === 'put' || (call.op === 'hear' && call.what === 'put');
-const mayHaveHappened = ({ outcome }: Operation): boolean =>
+const isPut = ({ call }: ChaosOperation): boolean => call.op === 'put' || (call.op === 'hear' && call.what === 'put');
+const mayHaveHappened = ({ outcome }: ChaosOperation): boolean =>
   outcome.kind === 'unknown' || (outcome.kind === 'ok' && outcome.found !== false);
 
 /** The inputs that determine when keys expire in a bucket with a TTL. */
-export type Expiry = {
+export type ExpirySettings = {
   readonly bucketTtlMs: number;
   readonly clockJumps: readonly { readonly fromMs: number; readonly toMs: number }[];
 };
@@ -70,48 +70,48 @@ export type Expiry = {
 /** Nodes measure a TTL by the wall clock and by timestamps in the log, while the run uses a monotonic clock. */
 const clockToleranceMs = 250;
 
-const ttlOf = ({ call }: Operation): number | undefined => (call.op === 'put' ? call.ttlMs : undefined);
+const ttlOf = ({ call }: ChaosOperation): number | undefined => (call.op === 'put' ? call.ttlMs : undefined);
 
 /** An index of the known changes. */
-class Known {
-  private readonly writes = new Map<string, Operation[]>();
-  private readonly byValue = new Map<string, Operation>();
+class KnownChanges {
+  private readonly writesByKey = new Map<string, ChaosOperation[]>();
+  private readonly putByValue = new Map<string, ChaosOperation>();
   /** The changes of each shard, in revision order. */
-  readonly changes = new Map<number, Operation[]>();
+  readonly changesByShard = new Map<number, ChaosOperation[]>();
   /** The writes in order of acknowledgement. */
-  readonly acknowledged: readonly Operation[];
+  readonly acknowledged: readonly ChaosOperation[];
 
   constructor(
-    writes: readonly Operation[],
-    heard: readonly ReceivedWatchEvent[],
-    private readonly expiry: Expiry | undefined,
+    writes: readonly ChaosOperation[],
+    watchEvents: readonly ReceivedWatchEvent[],
+    private readonly expiry: ExpirySettings | undefined,
   ) {
     for (const write of writes) {
-      const same = this.writes.get(write.key) ?? [];
-      this.writes.set(write.key, same);
-      same.push(write);
-      if (write.call.op === 'put') this.byValue.set(write.call.value, write);
+      const keyWrites = this.writesByKey.get(write.key) ?? [];
+      this.writesByKey.set(write.key, keyWrites);
+      keyWrites.push(write);
+      if (write.call.op === 'put') this.putByValue.set(write.call.value, write);
     }
-    const done = writes.filter((write) => isAcknowledged(write) && mayHaveHappened(write));
-    this.acknowledged = done.toSorted((a, b) => a.endMs - b.endMs);
-    const seen = new Set<string>();
-    for (const change of [...done, ...heard.filter(isEvent)]) {
+    const effectiveWrites = writes.filter((write) => isAcknowledged(write) && mayHaveHappened(write));
+    this.acknowledged = effectiveWrites.toSorted((a, b) => a.endMs - b.endMs);
+    const seenIds = new Set<string>();
+    for (const change of [...effectiveWrites, ...watchEvents.filter(isEvent)]) {
       const name = `${change.shard} ${revisionOf(change)}`;
-      if (seen.has(name)) continue;
-      seen.add(name);
-      const ofShard = this.changes.get(change.shard) ?? [];
-      this.changes.set(change.shard, ofShard);
-      ofShard.push(change);
+      if (seenIds.has(name)) continue;
+      seenIds.add(name);
+      const shardChanges = this.changesByShard.get(change.shard) ?? [];
+      this.changesByShard.set(change.shard, shardChanges);
+      shardChanges.push(change);
     }
-    for (const ofShard of this.changes.values()) ofShard.sort((a, b) => revisionOf(a) - revisionOf(b));
+    for (const shardChanges of this.changesByShard.values()) shardChanges.sort((a, b) => revisionOf(a) - revisionOf(b));
   }
 
-  writesOf(key: string): readonly Operation[] {
-    return this.writes.get(key) ?? [];
+  writesOf(key: string): readonly ChaosOperation[] {
+    return this.writesByKey.get(key) ?? [];
   }
 
   /** Whether the key may be gone at `atMs` because of this write. */
-  private mayRemove(write: Operation, atMs: number): boolean {
+  private mayRemove(write: ChaosOperation, atMs: number): boolean {
     const { expiry } = this;
     if (write.call.op !== 'put') return write.call.op === 'delete';
     if (expiry === undefined) return ttlOf(write) !== undefined;
@@ -122,145 +122,165 @@ class Known {
   /** Whether a scan found a value whose TTL had run out. After a clock jump, a shard's time may lag for the rest of the run. */
   isOverdue({ call, startMs }: ReceivedWatchEvent): boolean {
     const { expiry } = this;
-    const put = this.byValue.get(call.value ?? '');
+    const put = this.putByValue.get(call.value ?? '');
     if (expiry === undefined || expiry.clockJumps.length > 0 || put?.outcome.kind !== 'ok') return false;
     return startMs > put.endMs + (ttlOf(put) ?? expiry.bucketTtlMs) + clockToleranceMs;
   }
 
   /** Returns undefined if a write explains the event. Otherwise it describes what is wrong with the event. */
-  originOf({ key, call, outcome, endMs }: ReceivedWatchEvent): string | undefined {
+  validateOrigin({ key, call, outcome, endMs }: ReceivedWatchEvent): string | undefined {
     const revision = 'revision' in outcome ? outcome.revision : 0;
-    const before = this.writesOf(key).filter(({ startMs }) => startMs <= endMs);
-    const isOf = (write: Operation): boolean =>
+    const startedWrites = this.writesOf(key).filter(({ startMs }) => startMs <= endMs);
+    const matchesRevision = (write: ChaosOperation): boolean =>
       mayHaveHappened(write) && (write.outcome.kind === 'unknown' || revisionOf(write) === revision);
     if (call.what === 'put') {
-      const write = before.find((each) => each.call.op === 'put' && each.call.value === call.value);
+      const write = startedWrites.find(
+        (candidate) => candidate.call.op === 'put' && candidate.call.value === call.value,
+      );
       if (write === undefined) return 'which nobody wrote there';
       if (write.outcome.kind === 'failed') return 'whose write certainly did not happen';
-      return isOf(write) ? undefined : `which was written at revision ${revisionOf(write)}`;
+      return matchesRevision(write) ? undefined : `which was written at revision ${revisionOf(write)}`;
     }
     if (call.what === 'del') {
-      const isMade = before.some((write) => write.call.op === 'delete' && isOf(write));
-      return isMade ? undefined : 'which nobody did';
+      const hasDelete = startedWrites.some((write) => write.call.op === 'delete' && matchesRevision(write));
+      return hasDelete ? undefined : 'which nobody did';
     }
-    const isDue = (write: Operation): boolean => isPut(write) && mayHaveHappened(write) && this.mayRemove(write, endMs);
-    if (this.expiry === undefined) return before.some(isDue) ? undefined : 'where nothing had a time to live';
+    const isDue = (write: ChaosOperation): boolean =>
+      isPut(write) && mayHaveHappened(write) && this.mayRemove(write, endMs);
+    if (this.expiry === undefined) return startedWrites.some(isDue) ? undefined : 'where nothing had a time to live';
     // The value that expired is that of the last acknowledged write before the event, or of a write with an unknown outcome.
     // Until its removal takes a revision, an expired value is reported under the revision of its put.
-    const earlier = before.filter(
+    const earlierWrites = startedWrites.filter(
       (write) => isAcknowledged(write) && mayHaveHappened(write) && revisionOf(write) <= revision,
     );
-    const last = earlier.toSorted((a, b) => revisionOf(a) - revisionOf(b)).slice(-1);
-    const unknown = before.filter((write) => write.outcome.kind === 'unknown');
-    return [...last, ...unknown].some(isDue) ? undefined : 'where no time to live had run out';
+    const lastWrite = earlierWrites.toSorted((a, b) => revisionOf(a) - revisionOf(b)).slice(-1);
+    const unknownWrites = startedWrites.filter((write) => write.outcome.kind === 'unknown');
+    return [...lastWrite, ...unknownWrites].some(isDue) ? undefined : 'where no time to live had run out';
   }
 
   /** Whether the put may have been deleted or have expired by `atMs`, so that a snapshot need not include it. */
-  mayBeGone(put: Operation, atMs: number): boolean {
-    const own = put.call.op === 'hear' ? this.byValue.get(put.call.value ?? '') : put;
-    if (own !== undefined && this.mayRemove(own, atMs)) return true;
+  mayBeGone(put: ChaosOperation, atMs: number): boolean {
+    const originalPut = put.call.op === 'hear' ? this.putByValue.get(put.call.value ?? '') : put;
+    if (originalPut !== undefined && this.mayRemove(originalPut, atMs)) return true;
     return this.writesOf(put.key).some((write) => {
       const isLater = write.outcome.kind === 'unknown' || revisionOf(write) > revisionOf(put);
-      return write !== own && this.mayRemove(write, atMs) && mayHaveHappened(write) && isLater && write.startMs <= atMs;
+      return (
+        write !== originalPut &&
+        this.mayRemove(write, atMs) &&
+        mayHaveHappened(write) &&
+        isLater &&
+        write.startMs <= atMs
+      );
     });
   }
 }
 
-class WatcherJudge {
-  readonly copy = new WatcherState();
-  private readonly violations: Violation[] = [];
+class WatcherChecker {
+  readonly localCopy = new WatcherState();
+  private readonly violations: ChaosViolation[] = [];
   /** The newest revision received from each shard. */
-  private newest = new Map<number, number>();
+  private newestRevisions = new Map<number, number>();
   /** How many of each shard's known changes, and how many of the acknowledged writes, have been checked. */
-  private looked = new Map<number, number>();
-  private lookedAcknowledged = 0;
+  private checkedCounts = new Map<number, number>();
+  private checkedAcknowledgedCount = 0;
 
   constructor(
-    private readonly known: Known,
+    private readonly knownChanges: KnownChanges,
     private readonly name: string,
   ) {}
 
-  judge(heard: readonly ReceivedWatchEvent[], scanned: WatcherState): readonly Violation[] {
-    for (const hearing of heard) {
-      if (isEvent(hearing)) this.judgeEvent(hearing);
-      this.copy.take(hearing);
-      const { what } = hearing.call;
-      if (what === 'begin' || what === 'reset') this.beginAnew();
-      else if (what === 'caughtUp') this.judgeWhole(hearing);
-      else if (what === 'last') this.judgeLast(hearing, scanned);
+  check(watchEvents: readonly ReceivedWatchEvent[], scannedCopy: WatcherState): readonly ChaosViolation[] {
+    for (const watchEvent of watchEvents) {
+      if (isEvent(watchEvent)) this.checkEvent(watchEvent);
+      this.localCopy.apply(watchEvent);
+      const { what } = watchEvent.call;
+      if (what === 'begin' || what === 'reset') this.reset();
+      else if (what === 'caughtUp') this.checkCaughtUp(watchEvent);
+      else if (what === 'last') this.checkFinalCopy(watchEvent, scannedCopy);
     }
     return this.violations;
   }
 
-  private beginAnew(): void {
-    this.newest = new Map();
-    this.looked = new Map();
-    this.lookedAcknowledged = 0;
+  private reset(): void {
+    this.newestRevisions = new Map();
+    this.checkedCounts = new Map();
+    this.checkedAcknowledgedCount = 0;
   }
 
-  private report(key: string, what: string, operations: readonly (Operation | undefined)[], culprit: Operation): void {
-    const shown = inOrder([...operations, culprit].filter((operation) => operation !== undefined));
-    this.violations.push({ workload: 'watch', key, what, operations: shown, culprit });
+  private report(
+    key: string,
+    description: string,
+    operations: readonly (ChaosOperation | undefined)[],
+    culprit: ChaosOperation,
+  ): void {
+    const evidence = inCallOrder([...operations, culprit].filter((operation) => operation !== undefined));
+    this.violations.push({ workload: 'watch', key, description, operations: evidence, culprit });
   }
 
-  private judgeEvent(event: ReceivedWatchEvent): void {
+  private checkEvent(event: ReceivedWatchEvent): void {
     const { key, shard } = event;
     const revision = revisionOf(event);
     // A scan is not one snapshot: each page is read at its own time.
-    if (this.name !== scanName) this.newest.set(shard, Math.max(revision, this.newest.get(shard) ?? 0));
-    const told = `${this.name} ${inWords(event)} of ${keyName(key)}`;
-    if (!this.copy.watches(key)) this.report(key, `${told}, which it does not watch.`, [], event);
-    const before = this.copy.last.get(key);
-    if (before !== undefined && revisionOf(before) > revision) {
-      this.report(key, `${told} after it had heard of revision ${revisionOf(before)}.`, [before], event);
+    if (this.name !== scanName)
+      this.newestRevisions.set(shard, Math.max(revision, this.newestRevisions.get(shard) ?? 0));
+    const eventText = `${this.name} ${describeOperation(event)} of ${keyName(key)}`;
+    if (!this.localCopy.watchesKey(key)) this.report(key, `${eventText}, which it does not watch.`, [], event);
+    const previousEvent = this.localCopy.lastEventByKey.get(key);
+    if (previousEvent !== undefined && revisionOf(previousEvent) > revision) {
+      this.report(
+        key,
+        `${eventText} after it had heard of revision ${revisionOf(previousEvent)}.`,
+        [previousEvent],
+        event,
+      );
     }
-    if (this.name === scanName && this.known.isOverdue(event)) {
-      this.report(key, `${told} after its time to live.`, this.known.writesOf(key), event);
+    if (this.name === scanName && this.knownChanges.isOverdue(event)) {
+      this.report(key, `${eventText} after its time to live.`, this.knownChanges.writesOf(key), event);
     }
-    const wrong = this.known.originOf(event);
-    if (wrong !== undefined) this.report(key, `${told}, ${wrong}.`, this.known.writesOf(key), event);
+    const problem = this.knownChanges.validateOrigin(event);
+    if (problem !== undefined) this.report(key, `${eventText}, ${problem}.`, this.knownChanges.writesOf(key), event);
   }
 
-  private judgeWhole(mark: ReceivedWatchEvent): void {
-    for (const [shard, newest] of this.newest) {
-      const changes = this.known.changes.get(shard) ?? [];
-      let at = this.looked.get(shard) ?? 0;
-      for (; at < changes.length && revisionOf(changes[at] as Operation) <= newest; at++) {
-        this.lookFor(changes[at] as Operation, mark);
+  private checkCaughtUp(marker: ReceivedWatchEvent): void {
+    for (const [shard, newestRevision] of this.newestRevisions) {
+      const changes = this.knownChanges.changesByShard.get(shard) ?? [];
+      let index = this.checkedCounts.get(shard) ?? 0;
+      for (; index < changes.length && revisionOf(changes[index] as ChaosOperation) <= newestRevision; index++) {
+        this.checkHasChange(changes[index] as ChaosOperation, marker);
       }
-      this.looked.set(shard, at);
+      this.checkedCounts.set(shard, index);
     }
-    if (mark.call.isFresh !== true) return;
-    const { acknowledged } = this.known;
-    for (; this.lookedAcknowledged < acknowledged.length; this.lookedAcknowledged++) {
-      const write = acknowledged[this.lookedAcknowledged] as Operation;
-      if (write.endMs >= mark.startMs) break;
-      this.lookFor(write, mark);
+    if (marker.call.isFresh !== true) return;
+    const { acknowledged } = this.knownChanges;
+    for (; this.checkedAcknowledgedCount < acknowledged.length; this.checkedAcknowledgedCount++) {
+      const write = acknowledged[this.checkedAcknowledgedCount] as ChaosOperation;
+      if (write.endMs >= marker.startMs) break;
+      this.checkHasChange(write, marker);
     }
   }
 
-  private lookFor(change: Operation, mark: ReceivedWatchEvent): void {
+  private checkHasChange(change: ChaosOperation, marker: ReceivedWatchEvent): void {
     const { key } = change;
-    if (!this.copy.watches(key)) return;
-    const held = this.copy.last.get(key);
-    if (held !== undefined && revisionOf(held) >= revisionOf(change)) return;
-    const isOld = held !== undefined && isPut(held);
-    if (!isOld && (!isPut(change) || this.known.mayBeGone(change, mark.endMs))) return;
-    const has = isOld ? `still has revision ${revisionOf(held)}` : 'has nothing there';
-    const what = `${this.name} was told that it has caught up, and ${has} of ${keyName(key)}: it misses ${inWords(change)}.`;
-    this.report(key, what, [held, change], mark);
+    if (!this.localCopy.watchesKey(key)) return;
+    const storedEvent = this.localCopy.lastEventByKey.get(key);
+    if (storedEvent !== undefined && revisionOf(storedEvent) >= revisionOf(change)) return;
+    const hasOlderValue = storedEvent !== undefined && isPut(storedEvent);
+    if (!hasOlderValue && (!isPut(change) || this.knownChanges.mayBeGone(change, marker.endMs))) return;
+    const stateText = hasOlderValue ? `still has revision ${revisionOf(storedEvent)}` : 'has nothing there';
+    const description = `${this.name} was told that it has caught up, and ${stateText} of ${keyName(key)}: it misses ${describeOperation(change)}.`;
+    this.report(key, description, [storedEvent, change], marker);
   }
 
-  private judgeLast(mark: ReceivedWatchEvent, scanned: WatcherState): void {
-    const [key, ...others] = this.copy.differingFrom(scanned);
+  private checkFinalCopy(marker: ReceivedWatchEvent, scannedCopy: WatcherState): void {
+    const [key, ...otherKeys] = this.localCopy.keysDifferingFrom(scannedCopy);
     if (key === undefined) return;
-    const text = (revision: number | undefined): string =>
+    const formatRevision = (revision: number | undefined): string =>
       revision === undefined ? 'nothing' : `revision ${revision}`;
-    const more = others.length === 0 ? '' : ` (and ${count(others.length, 'key')} more)`;
-    const held = `${this.name} holds ${text(this.copy.revisionOf(key))} of ${keyName(key)}`;
-    const what = `Long after the last write ${held}, a scan finds ${text(scanned.revisionOf(key))}${more}.`;
-    const told = [this.copy.last.get(key), scanned.last.get(key)];
-    this.report(key, what, [...this.known.writesOf(key).slice(-10), ...told], mark);
+    const moreText = otherKeys.length === 0 ? '' : ` (and ${pluralize(otherKeys.length, 'key')} more)`;
+    const copyText = `${this.name} holds ${formatRevision(this.localCopy.revisionOf(key))} of ${keyName(key)}`;
+    const description = `Long after the last write ${copyText}, a scan finds ${formatRevision(scannedCopy.revisionOf(key))}${moreText}.`;
+    const lastEvents = [this.localCopy.lastEventByKey.get(key), scannedCopy.lastEventByKey.get(key)];
+    this.report(key, description, [...this.knownChanges.writesOf(key).slice(-10), ...lastEvents], marker);
   }
 }
 
@@ -268,17 +288,17 @@ class WatcherJudge {
  * Checks all writes to the watched bucket against all events of its watchers. Each watcher's events must be in the
  * order received.
  */
-export function judgeWatches(
-  writes: readonly Operation[],
-  heard: readonly ReceivedWatchEvent[],
-  expiry?: Expiry,
-): Violation[] {
-  const known = new Known(writes, heard, expiry);
-  const scanned = new WatcherState();
-  for (const hearing of heard) if (hearing.client === scanName) scanned.take(hearing);
-  const names = new Set(heard.map(({ client }) => client));
+export function checkWatches(
+  writes: readonly ChaosOperation[],
+  watchEvents: readonly ReceivedWatchEvent[],
+  expiry?: ExpirySettings,
+): ChaosViolation[] {
+  const knownChanges = new KnownChanges(writes, watchEvents, expiry);
+  const scannedCopy = new WatcherState();
+  for (const watchEvent of watchEvents) if (watchEvent.client === scanName) scannedCopy.apply(watchEvent);
+  const names = new Set(watchEvents.map(({ client }) => client));
   return [...names].flatMap((name) => {
-    const own = heard.filter(({ client }) => client === name);
-    return new WatcherJudge(known, name).judge(own, scanned);
+    const watcherEvents = watchEvents.filter(({ client }) => client === name);
+    return new WatcherChecker(knownChanges, name).check(watcherEvents, scannedCopy);
   });
 }

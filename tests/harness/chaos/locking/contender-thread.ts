@@ -5,51 +5,59 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { messageOf, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { connect } from '../../../../src/client/sdk/index.js';
-import { Contender } from './contender.js';
-import type { FromThread, ThreadData, ToThread } from './thread.js';
-import type { UseAnswer } from './work.js';
+import { LockContender } from './contender.js';
+import type { ContenderCommand, ContenderReport, ContenderThreadData } from './thread.js';
+import type { AccessResult } from './work.js';
 
-const { servers, config, cluster, bucket: bucketName, timeoutMs, originNs, ...work } = workerData as ThreadData;
+const {
+  servers,
+  config,
+  cluster,
+  bucket: bucketName,
+  timeoutMs,
+  originNs,
+  ...work
+} = workerData as ContenderThreadData;
 const port = parentPort as NonNullable<typeof parentPort>;
-const say = (message: FromThread): void => port.postMessage(message);
+const post = (message: ContenderReport): void => port.postMessage(message);
 
-const waiting = new Map<number, (answer: UseAnswer) => void>();
-let lastUse = 0;
-const sleeping = new Int32Array(new SharedArrayBuffer(4));
+const pendingAccesses = new Map<number, (result: AccessResult) => void>();
+let lastAccessId = 0;
+const sleepCell = new Int32Array(new SharedArrayBuffer(4));
 
 const store = await connect({ servers, config, cluster, timeout: timeoutMs });
 const bucket = store.bucket(bucketName);
-const contender = new Contender({
+const contender = new LockContender({
   ...work,
   clock: systemClock,
   random: seededRandom(work.seed),
   nowMs: () => Number(process.hrtime.bigint() - originNs) / 1e6,
   lock: (name, ttl, wait) => bucket.lock(name, { ttl, wait }),
-  use: (lock, use) =>
+  accessResource: (lock, access) =>
     new Promise((resolve) => {
-      waiting.set(++lastUse, resolve);
-      say({ type: 'use', id: lastUse, lock, use });
+      pendingAccesses.set(++lastAccessId, resolve);
+      post({ type: 'use', id: lastAccessId, lock, access });
     }),
-  tell: (deed) => say({ type: 'deed', deed }),
-  standStill: async (ms) => {
-    Atomics.wait(sleeping, 0, 0, ms);
+  report: (lockEvent) => post({ type: 'deed', lockEvent }),
+  freeze: async (ms) => {
+    Atomics.wait(sleepCell, 0, 0, ms);
   },
 });
-contender.ended.catch((error: unknown) => say({ type: 'failed', what: messageOf(error) }));
+contender.finished.catch((error: unknown) => post({ type: 'failed', description: messageOf(error) }));
 
-async function obey(message: Exclude<ToThread, { type: 'answer' }>): Promise<void> {
+async function execute(message: Exclude<ContenderCommand, { type: 'answer' }>): Promise<void> {
   if (message.type === 'stop') await contender.stop().catch(() => {});
-  else if (message.type === 'takeLast') await contender.takeLast(message.waitMs);
+  else if (message.type === 'takeLast') await contender.acquireFinal(message.waitMs);
   else await store.close();
-  say({ type: 'done' });
+  post({ type: 'done' });
 }
 
-port.on('message', (message: ToThread) => {
+port.on('message', (message: ContenderCommand) => {
   if (message.type !== 'answer') {
-    obey(message).catch((error: unknown) => say({ type: 'failed', what: messageOf(error) }));
+    execute(message).catch((error: unknown) => post({ type: 'failed', description: messageOf(error) }));
     return;
   }
-  waiting.get(message.id)?.(message.answer);
-  waiting.delete(message.id);
+  pendingAccesses.get(message.id)?.(message.result);
+  pendingAccesses.delete(message.id);
 });
-say({ type: 'done' });
+post({ type: 'done' });

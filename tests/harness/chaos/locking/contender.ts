@@ -8,9 +8,9 @@
  * assumes without checking, for example during a pause, does not count.
  */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../../src/base/index.js';
-import type { Locking, Outcome } from '../operation.js';
-import { chance, Pacer, pick } from '../workload.js';
-import type { ContenderWork, LockEvent, Use, UseAnswer } from './work.js';
+import type { ChaosOutcome, LockCall } from '../operation.js';
+import { chance, pick, RoundPacer } from '../workload.js';
+import type { AccessResult, ContenderConfig, LockEvent, ResourceAccess } from './work.js';
 
 /** The public view of `Held` in src/client/locks. */
 export type HeldLock = {
@@ -20,150 +20,166 @@ export type HeldLock = {
   release(): Promise<void>;
 };
 
-export type ContenderParts = ContenderWork & {
+export type LockContenderDeps = ContenderConfig & {
   readonly clock: Clock;
   readonly random: Random;
   readonly nowMs: () => number;
   readonly lock: (name: string, ttlMs: number, waitMs: number) => Promise<HeldLock>;
-  readonly use: (lock: string, use: Use) => Promise<UseAnswer>;
-  readonly tell: (deed: LockEvent) => void;
+  readonly accessResource: (lock: string, access: ResourceAccess) => Promise<AccessResult>;
+  readonly report: (lockEvent: LockEvent) => void;
   /** Pauses the client. No timer fires and no response is handled during the pause. */
-  readonly standStill: (ms: number) => Promise<void>;
+  readonly freeze: (ms: number) => Promise<void>;
 };
 
 const ttlsMs = [1000, 1500, 3000] as const;
-const lastTtlMs = 3000;
+const finalTtlMs = 3000;
 const waitMs = 15_000;
-const maxUses = 5;
-const betweenUsesMs = [5, 120] as const;
+const maxAccesses = 5;
+const accessGapMs = [5, 120] as const;
 /**
  * The range of pauses between a holder's accesses to the guarded resource, long enough that it must renew its lease.
- * `longPercent` of the lock acquisitions use this range.
+ * `longGapPercent` of the lock acquisitions use this range.
  */
-const longBetweenUsesMs = [200, 900] as const;
-const longPercent = 30;
+const longAccessGapMs = [200, 900] as const;
+const longGapPercent = 30;
 /** The probability of a pause, in percent, per access and per wait for a lock. */
-const stillPercent = 8;
-const stillWaitingPercent = 3;
+const freezePercent = 8;
+const freezeWhileWaitingPercent = 3;
 
-type Holding = { readonly name: string; readonly held: HeldLock; sureFromMs: number | undefined; sureToMs: number };
-type End = Extract<Locking, { op: 'hold' }>['end'];
+type HoldState = {
+  readonly name: string;
+  readonly heldLock: HeldLock;
+  sureFromMs: number | undefined;
+  sureToMs: number;
+};
+type HoldEnd = Extract<LockCall, { op: 'hold' }>['end'];
 
-export class Contender {
+export class LockContender {
   private isRunning = true;
-  private readonly working: Promise<void>;
+  private readonly workTask: Promise<void>;
 
-  constructor(private readonly parts: ContenderParts) {
-    this.working = this.work();
-    // Errors are reported through `ended` and `stop`.
-    this.working.catch(() => {});
+  constructor(private readonly deps: LockContenderDeps) {
+    this.workTask = this.work();
+    // Errors are reported through `finished` and `stop`.
+    this.workTask.catch(() => {});
   }
 
   /** Rejects if anything other than an operating error was thrown. */
-  get ended(): Promise<void> {
-    return this.working;
+  get finished(): Promise<void> {
+    return this.workTask;
   }
 
   stop(): Promise<void> {
     this.isRunning = false;
-    return this.working;
+    return this.workTask;
   }
 
-  async takeLast(lastWaitMs: number): Promise<void> {
-    const { nowMs, locks } = this.parts;
+  async acquireFinal(finalWaitMs: number): Promise<void> {
+    const { nowMs, locks } = this.deps;
     for (const name of locks) {
-      const untilMs = nowMs() + lastWaitMs;
-      let held: HeldLock | undefined;
-      while (held === undefined && nowMs() < untilMs) {
-        held = await this.take(name, lastTtlMs, Math.ceil(untilMs - nowMs()), true);
+      const deadlineMs = nowMs() + finalWaitMs;
+      let heldLock: HeldLock | undefined;
+      while (heldLock === undefined && nowMs() < deadlineMs) {
+        heldLock = await this.acquire(name, finalTtlMs, Math.ceil(deadlineMs - nowMs()), true);
       }
-      if (held !== undefined) await this.hold(name, held, 1);
+      if (heldLock !== undefined) await this.hold(name, heldLock, 1);
     }
   }
 
   private async work(): Promise<void> {
-    const { clock, random, perSecond, locks } = this.parts;
-    const pacer = new Pacer(clock, random, perSecond);
+    const { clock, random, roundsPerSecond, locks } = this.deps;
+    const pacer = new RoundPacer(clock, random, roundsPerSecond);
     while (this.isRunning) {
-      await pacer.turn();
+      await pacer.waitForTurn();
       if (!this.isRunning) return;
       const name = pick(random, locks);
-      const taking = this.take(name, pick(random, ttlsMs), waitMs, false);
-      if (chance(random, stillWaitingPercent)) {
-        await pause(clock, randomBetween(random, ...betweenUsesMs));
-        await this.standStill(ttlsMs[0]);
+      const acquiring = this.acquire(name, pick(random, ttlsMs), waitMs, false);
+      if (chance(random, freezeWhileWaitingPercent)) {
+        await pause(clock, randomBetween(random, ...accessGapMs));
+        await this.freeze(ttlsMs[0]);
       }
-      const held = await taking;
-      if (held !== undefined) await this.hold(name, held, randomBetween(random, 1, maxUses));
+      const heldLock = await acquiring;
+      if (heldLock !== undefined) await this.hold(name, heldLock, randomBetween(random, 1, maxAccesses));
     }
   }
 
-  private standStill(ttlMs: number): Promise<void> {
-    return this.parts.standStill(randomBetween(this.parts.random, ttlMs / 2, 2.5 * ttlMs));
+  private freeze(ttlMs: number): Promise<void> {
+    return this.deps.freeze(randomBetween(this.deps.random, ttlMs / 2, 2.5 * ttlMs));
   }
 
-  private async take(name: string, ttlMs: number, forMs: number, isLast: boolean): Promise<HeldLock | undefined> {
-    const { nowMs, tell, lock } = this.parts;
+  private async acquire(
+    name: string,
+    ttlMs: number,
+    maxWaitMs: number,
+    isLast: boolean,
+  ): Promise<HeldLock | undefined> {
+    const { nowMs, report, lock } = this.deps;
     const startMs = nowMs();
     const call = { op: 'lock', ttlMs, ...(isLast ? { isLast } : {}) } as const;
-    const told = (outcome: Outcome): void => tell({ key: name, call, startMs, endMs: nowMs(), outcome });
+    const reportOutcome = (outcome: ChaosOutcome): void =>
+      report({ key: name, call, startMs, endMs: nowMs(), outcome });
     try {
-      const held = await lock(name, ttlMs, forMs);
-      told({ kind: 'ok', revision: held.fencing });
-      return held;
+      const heldLock = await lock(name, ttlMs, maxWaitMs);
+      reportOutcome({ kind: 'ok', revision: heldLock.fencing });
+      return heldLock;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      told({ kind: 'failed', code: error.code });
+      reportOutcome({ kind: 'failed', code: error.code });
       return undefined;
     }
   }
 
-  private async hold(name: string, held: HeldLock, uses: number): Promise<void> {
-    const { clock, random } = this.parts;
-    const holding: Holding = { name, held, sureFromMs: undefined, sureToMs: 0 };
-    const betweenMs: readonly [number, number] = chance(random, longPercent) ? longBetweenUsesMs : betweenUsesMs;
-    for (let left = uses; left > 0 && this.look(holding); left--) {
-      if (!(await this.addOne(holding))) break;
-      await pause(clock, randomBetween(random, ...betweenMs));
+  private async hold(name: string, heldLock: HeldLock, accessCount: number): Promise<void> {
+    const { clock, random } = this.deps;
+    const holdState: HoldState = { name, heldLock, sureFromMs: undefined, sureToMs: 0 };
+    const gapMs: readonly [number, number] = chance(random, longGapPercent) ? longAccessGapMs : accessGapMs;
+    for (let remainingAccesses = accessCount; remainingAccesses > 0 && this.checkHeld(holdState); remainingAccesses--) {
+      if (!(await this.incrementGuarded(holdState))) break;
+      await pause(clock, randomBetween(random, ...gapMs));
     }
-    const isStillHeld = this.look(holding);
-    const end = isStillHeld ? 'released' : endOf(held);
-    if (isStillHeld) await held.release().catch(mustBeOperating);
-    const { sureFromMs, sureToMs } = holding;
-    const { fencing } = held;
+    const isStillHeld = this.checkHeld(holdState);
+    const end = isStillHeld ? 'released' : holdEndOf(heldLock);
+    if (isStillHeld) await heldLock.release().catch(rethrowUnexpected);
+    const { sureFromMs, sureToMs } = holdState;
+    const { fencing } = heldLock;
     if (sureFromMs === undefined) return;
     const call = { op: 'hold', fencing, end } as const;
-    this.parts.tell({ key: name, call, startMs: sureFromMs, endMs: sureToMs, outcome: { kind: 'ok', revision: 0 } });
+    this.deps.report({ key: name, call, startMs: sureFromMs, endMs: sureToMs, outcome: { kind: 'ok', revision: 0 } });
   }
 
   /**
    * Reads the guarded number and writes the next one. Returns false if the resource has seen a higher fencing token.
    */
-  private async addOne(holding: Holding): Promise<boolean> {
-    const { use, random } = this.parts;
-    const { name, held } = holding;
-    const { fencing } = held;
-    const read = await use(name, { op: 'guard', fencing, what: 'read', number: 0 });
-    this.look(holding);
-    if (!read.isAccepted) return false;
+  private async incrementGuarded(holdState: HoldState): Promise<boolean> {
+    const { accessResource, random } = this.deps;
+    const { name, heldLock } = holdState;
+    const { fencing } = heldLock;
+    const readResult = await accessResource(name, { op: 'guard', fencing, what: 'read', number: 0 });
+    this.checkHeld(holdState);
+    if (!readResult.isAccepted) return false;
     // The client assumes that it still holds the lock, and does not check again after the pause.
-    if (chance(random, stillPercent)) await this.standStill(ttlsMs[1]);
-    const written = await use(name, { op: 'guard', fencing, what: 'write', number: read.number + 1 });
-    this.look(holding);
-    return written.isAccepted;
+    if (chance(random, freezePercent)) await this.freeze(ttlsMs[1]);
+    const writeResult = await accessResource(name, {
+      op: 'guard',
+      fencing,
+      what: 'write',
+      number: readResult.number + 1,
+    });
+    this.checkHeld(holdState);
+    return writeResult.isAccepted;
   }
 
-  private look(holding: Holding): boolean {
-    const { nowMs } = this.parts;
+  private checkHeld(holdState: HoldState): boolean {
+    const { nowMs } = this.deps;
     const beforeMs = nowMs();
-    if (!holding.held.isHeld) return false;
-    holding.sureFromMs ??= nowMs();
-    holding.sureToMs = Math.max(beforeMs, holding.sureFromMs);
+    if (!holdState.heldLock.isHeld) return false;
+    holdState.sureFromMs ??= nowMs();
+    holdState.sureToMs = Math.max(beforeMs, holdState.sureFromMs);
     return true;
   }
 }
 
-function mustBeOperating(error: unknown): void {
+function rethrowUnexpected(error: unknown): void {
   if (!isRingraftError(error)) throw error;
 }
 
@@ -172,7 +188,7 @@ const isCutShort = (reason: unknown): boolean =>
   isRingraftError(reason, 'LEASE_OVER') && isRingraftError(reason.cause, 'LEASE_OVER');
 
 /** Why the lock is no longer held. */
-function endOf({ signal }: HeldLock): End {
+function holdEndOf({ signal }: HeldLock): HoldEnd {
   if (!signal.aborted) return 'unsaid';
   return isCutShort(signal.reason) ? 'cutShort' : 'over';
 }

@@ -2,17 +2,17 @@
  * The resource that a lock guards: a number that each holder reads and increments. It rejects a fencing token lower
  * than the highest it has seen.
  */
-import type { Use, UseAnswer } from './work.js';
+import type { AccessResult, ResourceAccess } from './work.js';
 
-export class GuardedFile {
+export class FencedResource {
   private number = 0;
-  private greatestSeen = 0;
+  private highestToken = 0;
 
-  use({ fencing, what, number }: Use): UseAnswer {
+  access({ fencing, what, number }: ResourceAccess): AccessResult {
     // Reads are fenced too. Otherwise a holder that was replaced between its read and its write could undo its
     // successor's work.
-    if (fencing < this.greatestSeen) return { isAccepted: false, number: this.number };
-    this.greatestSeen = fencing;
+    if (fencing < this.highestToken) return { isAccepted: false, number: this.number };
+    this.highestToken = fencing;
     if (what === 'write') this.number = number;
     return { isAccepted: true, number: this.number };
   }

@@ -1,5 +1,12 @@
-export { Contender, type ContenderParts, type HeldLock } from './contender.js';
-export { GuardedFile } from './guarded-file.js';
+export { type HeldLock, LockContender, type LockContenderDeps } from './contender.js';
+export { FencedResource } from './guarded-file.js';
 export { type ContenderAddress, ContenderThread } from './thread.js';
-export type { ContenderPorts, ContenderWork, Contending, LockEvent, Use, UseAnswer } from './work.js';
+export type {
+  AccessResult,
+  ContenderConfig,
+  ContenderHandle,
+  ContenderPorts,
+  LockEvent,
+  ResourceAccess,
+} from './work.js';
 export { lockBucketTtlMs } from './work.js';

@@ -3,7 +3,14 @@
  * `done`.
  */
 import { Worker } from 'node:worker_threads';
-import type { ContenderPorts, ContenderWork, Contending, LockEvent, Use, UseAnswer } from './work.js';
+import type {
+  AccessResult,
+  ContenderConfig,
+  ContenderHandle,
+  ContenderPorts,
+  LockEvent,
+  ResourceAccess,
+} from './work.js';
 
 /** The cluster and bucket that the contender connects to. */
 export type ContenderAddress = {
@@ -16,17 +23,17 @@ export type ContenderAddress = {
 };
 
 /** `originNs` is the start of the run on `process.hrtime`, the clock that all threads share. */
-export type ThreadData = ContenderAddress & ContenderWork & { readonly originNs: bigint };
+export type ContenderThreadData = ContenderAddress & ContenderConfig & { readonly originNs: bigint };
 
-export type ToThread =
-  | { readonly type: 'answer'; readonly id: number; readonly answer: UseAnswer }
+export type ContenderCommand =
+  | { readonly type: 'answer'; readonly id: number; readonly result: AccessResult }
   | { readonly type: 'stop' | 'close' }
   | { readonly type: 'takeLast'; readonly waitMs: number };
 
-export type FromThread =
-  | { readonly type: 'use'; readonly id: number; readonly lock: string; readonly use: Use }
-  | { readonly type: 'deed'; readonly deed: LockEvent }
-  | { readonly type: 'failed'; readonly what: string }
+export type ContenderReport =
+  | { readonly type: 'use'; readonly id: number; readonly lock: string; readonly access: ResourceAccess }
+  | { readonly type: 'deed'; readonly lockEvent: LockEvent }
+  | { readonly type: 'failed'; readonly description: string }
   | { readonly type: 'done' };
 
 const nsPerMs = 1e6;
@@ -36,81 +43,85 @@ const nsPerMs = 1e6;
  * interrupted between the readings.
  */
 function originOf(nowMs: () => number): bigint {
-  let [originNs, leastNs] = [0n, 2n ** 62n];
-  for (let tries = 0; tries < 10; tries++) {
+  let [originNs, minElapsedNs] = [0n, 2n ** 62n];
+  for (let attempt = 0; attempt < 10; attempt++) {
     const beforeNs = process.hrtime.bigint();
     const sinceNs = BigInt(Math.round(nowMs() * nsPerMs));
-    const tookNs = process.hrtime.bigint() - beforeNs;
-    if (tookNs < leastNs) [originNs, leastNs] = [beforeNs - sinceNs, tookNs];
+    const elapsedNs = process.hrtime.bigint() - beforeNs;
+    if (elapsedNs < minElapsedNs) [originNs, minElapsedNs] = [beforeNs - sinceNs, elapsedNs];
   }
   return originNs;
 }
 
-export class ContenderThread implements Contending {
-  private done: (() => void) | undefined;
-  private isOver = false;
+export class ContenderThread implements ContenderHandle {
+  private onDone: (() => void) | undefined;
+  private hasExited = false;
 
   private constructor(
     private readonly worker: Worker,
     private readonly ports: ContenderPorts,
   ) {
-    worker.on('message', (message: FromThread) => this.onMessage(message));
+    worker.on('message', (message: ContenderReport) => this.onMessage(message));
     worker.on('error', (error) => this.fail(String(error)));
     worker.on('exit', () => {
-      this.isOver = true;
-      this.done?.();
+      this.hasExited = true;
+      this.onDone?.();
     });
   }
 
   /** Resolves once the contender is connected. */
-  static async start(address: ContenderAddress, work: ContenderWork, ports: ContenderPorts): Promise<ContenderThread> {
-    const workerData: ThreadData = { ...address, ...work, originNs: originOf(ports.nowMs) };
+  static async start(
+    address: ContenderAddress,
+    work: ContenderConfig,
+    ports: ContenderPorts,
+  ): Promise<ContenderThread> {
+    const workerData: ContenderThreadData = { ...address, ...work, originNs: originOf(ports.nowMs) };
     const worker = new Worker(new URL('./contender-thread.js', import.meta.url), { workerData });
     const thread = new ContenderThread(worker, ports);
-    await thread.untilDone();
+    await thread.waitUntilDone();
     return thread;
   }
 
-  private untilDone(): Promise<void> {
+  private waitUntilDone(): Promise<void> {
     return new Promise((resolve) => {
-      this.done = resolve;
+      this.onDone = resolve;
     });
   }
 
-  private onMessage(message: FromThread): void {
-    if (message.type === 'deed') this.ports.tell(message.deed);
-    else if (message.type === 'failed') this.fail(message.what);
-    else if (message.type === 'done') this.done?.();
-    else this.say({ type: 'answer', id: message.id, answer: this.ports.use(message.lock, message.use) });
+  private onMessage(message: ContenderReport): void {
+    if (message.type === 'deed') this.ports.report(message.lockEvent);
+    else if (message.type === 'failed') this.fail(message.description);
+    else if (message.type === 'done') this.onDone?.();
+    else this.post({ type: 'answer', id: message.id, result: this.ports.accessResource(message.lock, message.access) });
   }
 
   /** Reports the failure and releases the caller that waits for the thread. */
-  private fail(what: string): void {
-    this.ports.onFailure(`a client threw what is no operating error: ${what}`);
-    this.done?.();
+  private fail(description: string): void {
+    this.ports.onFailure(`a client threw what is no operating error: ${description}`);
+    this.onDone?.();
   }
 
-  private say(message: ToThread): void {
+  private post(message: ContenderCommand): void {
     this.worker.postMessage(message);
   }
 
-  private async ask(message: ToThread): Promise<void> {
-    if (this.isOver) return;
-    const done = this.untilDone();
-    this.say(message);
-    await done;
+  private async request(message: ContenderCommand): Promise<void> {
+    if (this.hasExited) return;
+    const finished = this.waitUntilDone();
+    this.post(message);
+    await finished;
   }
 
   stop(): Promise<void> {
-    return this.ask({ type: 'stop' });
+    return this.request({ type: 'stop' });
   }
 
-  takeLast(waitMs: number): Promise<void> {
-    return this.ask({ type: 'takeLast', waitMs });
+  acquireFinal(waitMs: number): Promise<void> {
+    return this.request({ type: 'takeLast', waitMs });
   }
 
   async close(): Promise<void> {
-    await this.ask({ type: 'close' });
+    await this.request({ type: 'close' });
     await this.worker.terminate();
   }
 }

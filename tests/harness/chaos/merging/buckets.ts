@@ -6,18 +6,18 @@ import { type Random, randomBetween } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import type { MergeKind } from '../../../../src/protocol/wire/index.js';
 import {
-  boundsOfCount,
-  faultsInNewest,
-  faultsInValues,
-  type MergeFault,
-  type MergeWrite,
+  checkLastWriteWins,
+  checkSiblings,
+  counterBounds,
+  type LeaderlessViolation,
+  type LeaderlessWriteRecord,
 } from '../../checker/index.js';
 import { chance, pick } from '../workload.js';
 
-export const mergingNames = ['carts', 'profiles', 'likes', 'tags'] as const;
-export type MergingName = (typeof mergingNames)[number];
+export const leaderlessBucketNames = ['carts', 'profiles', 'likes', 'tags'] as const;
+export type LeaderlessBucketName = (typeof leaderlessBucketNames)[number];
 
-export const mergeKindOf: Readonly<Record<MergingName, MergeKind>> = {
+export const mergeKindByBucket: Readonly<Record<LeaderlessBucketName, MergeKind>> = {
   carts: 'siblings',
   profiles: 'newest',
   likes: 'counter',
@@ -25,166 +25,182 @@ export const mergeKindOf: Readonly<Record<MergingName, MergeKind>> = {
 };
 
 /** The values and the causal context that a response returned. */
-export type Observation = {
+export type KeyObservation = {
   readonly values: readonly string[];
   readonly context: string;
   /** The bucket's quorum was met by the key's own replicas, without fallback replicas. */
-  readonly isMet: boolean;
+  readonly isQuorumMet: boolean;
 };
 
-type ResponseFacts = { readonly context?: string; readonly quorum?: 'met' | 'missed' };
+type ResponseInfo = { readonly context?: string; readonly quorum?: 'met' | 'missed' };
 
-const sightOf = ({ context = '', quorum }: ResponseFacts, values: readonly string[]): Observation => ({
+const observationOf = ({ context = '', quorum }: ResponseInfo, values: readonly string[]): KeyObservation => ({
   values,
   context,
-  isMet: quorum === 'met',
+  isQuorumMet: quorum === 'met',
 });
 
 /** The effect of a write, without its timing. */
-export type Effect = Pick<MergeWrite, 'value' | 'seen' | 'mayReplace'> & {
+export type LeaderlessEffect = Pick<LeaderlessWriteRecord, 'value' | 'seenValues' | 'mayReplace'> & {
   /** The amount of an increment, or 0 for other writes. */
   readonly by: number;
 };
 
-export type Write = MergeWrite & Effect & { readonly client: string; readonly what: string };
+export type LeaderlessWrite = LeaderlessWriteRecord &
+  LeaderlessEffect & { readonly client: string; readonly description: string };
 
-export type Action = {
+export type LeaderlessAction = {
   /** A human-readable description. */
-  readonly what: string;
+  readonly description: string;
   /** Undefined for a read. */
-  readonly effect: Effect | undefined;
+  readonly effect: LeaderlessEffect | undefined;
   /** Rejects with the client's error. */
-  run(client: KeyClient, bucket: string, key: string, timeoutMs: number): Promise<Observation>;
+  run(client: KeyClient, bucket: string, key: string, timeoutMs: number): Promise<KeyObservation>;
 };
 
 /** The apparent clock skew that is tolerated between processes on one machine. */
 const skewMs = 50;
 
-const none: readonly string[] = [];
+const noValues: readonly string[] = [];
 
-/** Reads a key from one node if `isOfOne` is set, and otherwise with the bucket's read quorum. */
-export async function look(
+/** Reads a key from one node if `isSingleNode` is set, and otherwise with the bucket's read quorum. */
+export async function readKey(
   client: KeyClient,
-  bucket: MergingName,
+  bucket: LeaderlessBucketName,
   key: string,
   timeoutMs: number,
-  isOfOne = false,
-): Promise<Observation> {
-  const options = { timeoutMs, ...(isOfOne ? { consistency: 'one' as const } : {}) };
+  isSingleNode = false,
+): Promise<KeyObservation> {
+  const options = { timeoutMs, ...(isSingleNode ? { consistency: 'one' as const } : {}) };
   if (bucket === 'tags') {
-    const told = await client.members(bucket, key, options);
-    return sightOf(told, told.members.map(String));
+    const response = await client.members(bucket, key, options);
+    return observationOf(response, response.members.map(String));
   }
-  const told = await client.lookUp(bucket, key, options);
-  const { item } = told;
-  return sightOf(told, item === undefined ? none : (item.siblings ?? [item.value]).map(String));
+  const response = await client.lookUp(bucket, key, options);
+  const { item } = response;
+  return observationOf(response, item === undefined ? noValues : (item.siblings ?? [item.value]).map(String));
 }
 
-const reading = (bucket: MergingName, isOfOne: boolean): Action => ({
-  what: isOfOne ? 'get from one node' : 'get',
+const readAction = (bucket: LeaderlessBucketName, isSingleNode: boolean): LeaderlessAction => ({
+  description: isSingleNode ? 'get from one node' : 'get',
   effect: undefined,
-  run: (client, _, key, timeoutMs) => look(client, bucket, key, timeoutMs, isOfOne),
+  run: (client, _, key, timeoutMs) => readKey(client, bucket, key, timeoutMs, isSingleNode),
 });
 
-const having = (sight: Observation | undefined): string =>
-  sight === undefined ? '' : ` having seen ${sight.values.join(', ') || 'nothing'}`;
+const describeContext = (observation: KeyObservation | undefined): string =>
+  observation === undefined ? '' : ` having seen ${observation.values.join(', ') || 'nothing'}`;
 
-const contextIn = (sight: Observation | undefined): { readonly context?: string } =>
-  sight === undefined ? {} : { context: sight.context };
+const contextOptions = (observation: KeyObservation | undefined): { readonly context?: string } =>
+  observation === undefined ? {} : { context: observation.context };
 
 /** A put without a context replaces the values that its coordinator knows. */
-function putting(value: string, sight: Observation | undefined): Action {
-  const seen = sight?.values ?? none;
+function putAction(value: string, observation: KeyObservation | undefined): LeaderlessAction {
+  const seenValues = observation?.values ?? noValues;
   return {
-    what: `put ${value}${having(sight)}`,
-    effect: { value, seen, mayReplace: sight === undefined ? 'everything' : none, by: 0 },
+    description: `put ${value}${describeContext(observation)}`,
+    effect: { value, seenValues, mayReplace: observation === undefined ? 'everything' : noValues, by: 0 },
     async run(client, bucket, key, timeoutMs) {
-      return sightOf(await client.put(bucket, key, value, { ...contextIn(sight), timeoutMs }), [...seen, value]);
+      return observationOf(await client.put(bucket, key, value, { ...contextOptions(observation), timeoutMs }), [
+        ...seenValues,
+        value,
+      ]);
     },
   };
 }
 
-function deleting(sight: Observation | undefined): Action {
-  const seen = sight?.values ?? none;
+function deleteAction(observation: KeyObservation | undefined): LeaderlessAction {
+  const seenValues = observation?.values ?? noValues;
   return {
-    what: `del${having(sight)}`,
-    effect: { value: null, seen, mayReplace: sight === undefined ? 'everything' : none, by: 0 },
+    description: `del${describeContext(observation)}`,
+    effect: { value: null, seenValues, mayReplace: observation === undefined ? 'everything' : noValues, by: 0 },
     async run(client, bucket, key, timeoutMs) {
-      return sightOf(await client.delete(bucket, key, { ...contextIn(sight), timeoutMs }), seen);
+      return observationOf(await client.delete(bucket, key, { ...contextOptions(observation), timeoutMs }), seenValues);
     },
   };
 }
 
-const adding = (member: string): Action => ({
-  what: `add ${member}`,
-  effect: { value: member, seen: none, mayReplace: none, by: 0 },
+const addAction = (member: string): LeaderlessAction => ({
+  description: `add ${member}`,
+  effect: { value: member, seenValues: noValues, mayReplace: noValues, by: 0 },
   async run(client, bucket, key, timeoutMs) {
-    return sightOf(await client.add(bucket, key, member, { timeoutMs }), [member]);
+    return observationOf(await client.add(bucket, key, member, { timeoutMs }), [member]);
   },
 });
 
-function removing(member: string, sight: Observation | undefined): Action {
-  const seen = sight?.values.includes(member) === true ? [member] : none;
+function removeAction(member: string, observation: KeyObservation | undefined): LeaderlessAction {
+  const seenValues = observation?.values.includes(member) === true ? [member] : noValues;
   return {
-    what: `remove ${member}${having(sight)}`,
-    effect: { value: null, seen, mayReplace: sight === undefined ? [member] : none, by: 0 },
+    description: `remove ${member}${describeContext(observation)}`,
+    effect: { value: null, seenValues, mayReplace: observation === undefined ? [member] : noValues, by: 0 },
     async run(client, bucket, key, timeoutMs) {
-      return sightOf(await client.remove(bucket, key, member, { ...contextIn(sight), timeoutMs }), seen);
+      return observationOf(
+        await client.remove(bucket, key, member, { ...contextOptions(observation), timeoutMs }),
+        seenValues,
+      );
     },
   };
 }
 
-const incrementing = (by: number): Action => ({
-  what: `incr ${by}`,
-  effect: { value: null, seen: none, mayReplace: none, by },
+const incrementAction = (by: number): LeaderlessAction => ({
+  description: `incr ${by}`,
+  effect: { value: null, seenValues: noValues, mayReplace: noValues, by },
   async run(client, bucket, key, timeoutMs) {
-    return sightOf(await client.incr(bucket, key, by, { timeoutMs }), none);
+    return observationOf(await client.incr(bucket, key, by, { timeoutMs }), noValues);
   },
 });
 
 /** A write without a context. */
-export function plainWrite(bucket: MergingName, value: string): Action {
-  if (bucket === 'likes') return incrementing(1);
-  return bucket === 'tags' ? adding(value) : putting(value, undefined);
+export function plainWrite(bucket: LeaderlessBucketName, value: string): LeaderlessAction {
+  if (bucket === 'likes') return incrementAction(1);
+  return bucket === 'tags' ? addAction(value) : putAction(value, undefined);
 }
 
 /**
- * Draws the next operation. `sight` is the latest response that any client received for this key. `fresh` is a value
+ * Draws the next operation. `observation` is the latest response that any client received for this key. `freshValue` is a value
  * that has never been written.
  */
-export function nextAct(random: Random, bucket: MergingName, sight: Observation | undefined, fresh: string): Action {
-  if (chance(random, 40)) return reading(bucket, chance(random, 25));
-  const given = chance(random, 75) ? sight : undefined;
+export function drawAction(
+  random: Random,
+  bucket: LeaderlessBucketName,
+  observation: KeyObservation | undefined,
+  freshValue: string,
+): LeaderlessAction {
+  if (chance(random, 40)) return readAction(bucket, chance(random, 25));
+  const usedObservation = chance(random, 75) ? observation : undefined;
   switch (bucket) {
     case 'likes':
-      return incrementing(pick(random, [1, 1, 2, 5, -1]));
+      return incrementAction(pick(random, [1, 1, 2, 5, -1]));
     case 'tags': {
-      const known = sight?.values ?? none;
-      return known.length > 0 && chance(random, 40) ? removing(pick(random, known), given) : adding(fresh);
+      const knownValues = observation?.values ?? noValues;
+      return knownValues.length > 0 && chance(random, 40)
+        ? removeAction(pick(random, knownValues), usedObservation)
+        : addAction(freshValue);
     }
     default:
-      return randomBetween(random, 1, 10) === 1 ? deleting(given) : putting(fresh, given);
+      return randomBetween(random, 1, 10) === 1
+        ? deleteAction(usedObservation)
+        : putAction(freshValue, usedObservation);
   }
 }
 
-/** Checks a key's final values against its writes. `found` is what all replicas hold. */
-export function faultsIn(
-  bucket: MergingName,
-  writes: readonly Write[],
-  found: readonly string[],
-): readonly MergeFault<Write>[] {
+/** Checks a key's final values against its writes. `finalValues` is what all replicas hold. */
+export function findViolations(
+  bucket: LeaderlessBucketName,
+  writes: readonly LeaderlessWrite[],
+  finalValues: readonly string[],
+): readonly LeaderlessViolation<LeaderlessWrite>[] {
   switch (bucket) {
     case 'likes': {
       const increments = writes.map((write) => ({ by: write.by, isAcknowledged: Number.isFinite(write.completed) }));
-      const { least, most } = boundsOfCount(increments);
-      const count = Number(found[0] ?? 0);
-      return count >= least && count <= most
+      const { min, max } = counterBounds(increments);
+      const count = Number(finalValues[0] ?? 0);
+      return count >= min && count <= max
         ? []
-        : [{ kind: 'miscounted', value: `${count}, not ${least} to ${most}`, writes }];
+        : [{ kind: 'miscounted', value: `${count}, not ${min} to ${max}`, writes }];
     }
     case 'profiles':
-      return faultsInNewest(writes, found[0] ?? null, skewMs);
+      return checkLastWriteWins(writes, finalValues[0] ?? null, skewMs);
     default:
-      return faultsInValues(writes, found);
+      return checkSiblings(writes, finalValues);
   }
 }

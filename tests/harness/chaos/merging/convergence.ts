@@ -4,23 +4,23 @@
  */
 import { type Clock, isRingraftError, pause } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { look, type MergingName } from './buckets.js';
+import { type LeaderlessBucketName, readKey } from './buckets.js';
 
 const pollMs = 250;
 const timeoutMs = 2000;
-const atOnce = 64;
+const concurrency = 64;
 
 /** The values on each node, or undefined for a node that did not respond. */
-type Held = Readonly<Record<string, readonly string[] | undefined>>;
+type ValuesByNode = Readonly<Record<string, readonly string[] | undefined>>;
 
 /** The values that all replicas hold or, if they differ, the values of each. */
-export type Agreed = { readonly values: readonly string[] } | { readonly differing: Held };
+export type ConvergenceResult = { readonly values: readonly string[] } | { readonly differing: ValuesByNode };
 
-const textOf = (values: readonly string[] | undefined): string =>
+const formatValues = (values: readonly string[] | undefined): string =>
   values === undefined ? 'no answer' : JSON.stringify([...values].sort());
 
 export class ConvergenceCheck {
-  private homes: ReadonlyMap<number, readonly string[]> = new Map();
+  private replicasByShard: ReadonlyMap<number, readonly string[]> = new Map();
 
   constructor(
     private readonly clock: Clock,
@@ -35,37 +35,44 @@ export class ConvergenceCheck {
   }
 
   /** Polls until the replicas of every key are equal or the timeout expires. Results are in the order of `keys`. */
-  async untilEqual(bucket: MergingName, keys: readonly string[]): Promise<readonly Agreed[]> {
+  async waitUntilEqual(bucket: LeaderlessBucketName, keys: readonly string[]): Promise<readonly ConvergenceResult[]> {
     const [anyClient] = this.clients.values();
     const { map } = await (anyClient as RingraftClient).map();
-    this.homes = new Map(map.shards.map(({ id, replicas }) => [id, replicas.map(({ nodeId }) => nodeId)]));
-    const found: Agreed[] = new Array(keys.length);
-    let open = [...keys.keys()];
+    this.replicasByShard = new Map(map.shards.map(({ id, replicas }) => [id, replicas.map(({ nodeId }) => nodeId)]));
+    const results: ConvergenceResult[] = new Array(keys.length);
+    let pendingIndexes = [...keys.keys()];
     for (const deadlineMs = this.clock.nowMs() + this.convergenceTimeoutMs; ; await pause(this.clock, pollMs)) {
-      for (let from = 0; from < open.length; from += atOnce) {
-        const some = open.slice(from, from + atOnce);
+      for (let from = 0; from < pendingIndexes.length; from += concurrency) {
+        const chunk = pendingIndexes.slice(from, from + concurrency);
         await Promise.all(
-          some.map(async (at) => {
-            found[at] = await this.agreedOn(bucket, keys[at] as string);
+          chunk.map(async (index) => {
+            results[index] = await this.compareReplicas(bucket, keys[index] as string);
           }),
         );
       }
-      open = open.filter((at) => 'differing' in (found[at] as Agreed));
-      if (open.length === 0 || this.clock.nowMs() > deadlineMs) return found;
+      pendingIndexes = pendingIndexes.filter((index) => 'differing' in (results[index] as ConvergenceResult));
+      if (pendingIndexes.length === 0 || this.clock.nowMs() > deadlineMs) return results;
     }
   }
 
-  private async agreedOn(bucket: MergingName, key: string): Promise<Agreed> {
-    const nodes = this.homes.get(this.shardOf(key)) ?? [];
-    const all = await Promise.all(nodes.map(async (node) => [node, await this.heldBy(node, bucket, key)] as const));
-    const [first, ...others] = all.map(([, values]) => values);
-    const isEqual = first !== undefined && others.every((values) => textOf(values) === textOf(first));
-    return isEqual ? { values: first } : { differing: Object.fromEntries(all) };
+  private async compareReplicas(bucket: LeaderlessBucketName, key: string): Promise<ConvergenceResult> {
+    const nodes = this.replicasByShard.get(this.shardOf(key)) ?? [];
+    const replicaValues = await Promise.all(
+      nodes.map(async (node) => [node, await this.readReplica(node, bucket, key)] as const),
+    );
+    const [firstValues, ...otherValues] = replicaValues.map(([, values]) => values);
+    const isEqual =
+      firstValues !== undefined && otherValues.every((values) => formatValues(values) === formatValues(firstValues));
+    return isEqual ? { values: firstValues } : { differing: Object.fromEntries(replicaValues) };
   }
 
-  private async heldBy(node: string, bucket: MergingName, key: string): Promise<readonly string[] | undefined> {
+  private async readReplica(
+    node: string,
+    bucket: LeaderlessBucketName,
+    key: string,
+  ): Promise<readonly string[] | undefined> {
     try {
-      return (await look(this.clients.get(node) as RingraftClient, bucket, key, timeoutMs, true)).values;
+      return (await readKey(this.clients.get(node) as RingraftClient, bucket, key, timeoutMs, true)).values;
     } catch (error) {
       if (isRingraftError(error)) return undefined;
       throw error;
@@ -73,7 +80,7 @@ export class ConvergenceCheck {
   }
 }
 
-export const differenceText = (held: Held): string =>
-  Object.entries(held)
-    .map(([node, values]) => `${node}: ${textOf(values)}`)
+export const formatDifference = (valuesByNode: ValuesByNode): string =>
+  Object.entries(valuesByNode)
+    .map(([node, values]) => `${node}: ${formatValues(values)}`)
     .join(', ');

@@ -1,3 +1,3 @@
-export { inTimeMs, leastShare, type Share } from './availability.js';
-export { type MergingName, mergeKindOf, mergingNames } from './buckets.js';
-export { type MergingReport, type MergingResult, MergingRun } from './run.js';
+export { type AnsweredShare, minAnsweredShare, responseDeadlineMs } from './availability.js';
+export { type LeaderlessBucketName, leaderlessBucketNames, mergeKindByBucket } from './buckets.js';
+export { type LeaderlessReport, LeaderlessRun, type LeaderlessRunResult } from './run.js';

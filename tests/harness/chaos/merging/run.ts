@@ -14,30 +14,30 @@ import {
   RingraftError,
 } from '../../../../src/base/index.js';
 import type { KeyClient, RingraftClient } from '../../../../src/client/core/index.js';
-import type { Limits } from '../limits.js';
-import { beat } from '../open-loop.js';
-import type { Shards } from '../shards.js';
+import type { ChaosLimits } from '../limits.js';
+import { startOpenLoop } from '../open-loop.js';
+import type { ShardKeys } from '../shards.js';
 import { pick } from '../workload.js';
-import { inTimeMs, isEnough, LeaderlessAvailability, type Share } from './availability.js';
+import { type AnsweredShare, LeaderlessAvailability, meetsTarget, responseDeadlineMs } from './availability.js';
 import {
-  type Action,
-  faultsIn,
-  look,
-  type MergingName,
-  nextAct,
-  type Observation,
+  drawAction,
+  findViolations,
+  type KeyObservation,
+  type LeaderlessAction,
+  type LeaderlessBucketName,
+  type LeaderlessWrite,
   plainWrite,
-  type Write,
+  readKey,
 } from './buckets.js';
-import { type Agreed, ConvergenceCheck, differenceText } from './convergence.js';
+import { ConvergenceCheck, type ConvergenceResult, formatDifference } from './convergence.js';
 
-export type MergingParts = {
+export type LeaderlessRunDeps = {
   readonly clock: Clock;
-  readonly limits: Limits;
+  readonly limits: ChaosLimits;
   readonly newRandom: () => Random;
-  readonly names: readonly MergingName[];
+  readonly names: readonly LeaderlessBucketName[];
   readonly hosts: readonly string[];
-  readonly shards: Shards;
+  readonly shards: ShardKeys;
   /** Operations per second, per client and bucket. */
   readonly perSecond: number;
   /**
@@ -49,11 +49,11 @@ export type MergingParts = {
   readonly connectApplication?: ((host: string) => Promise<KeyClient>) | undefined;
   /** Appends a line to the run's history. */
   readonly record: (line: object) => void;
-  readonly onViolation: (workload: MergingName, what: string) => void;
+  readonly onViolation: (workload: LeaderlessBucketName, description: string) => void;
 };
 
-export type MergingReport = {
-  readonly workload: MergingName;
+export type LeaderlessReport = {
+  readonly workload: LeaderlessBucketName;
   readonly ok: number;
   readonly failed: number;
   readonly unknown: number;
@@ -65,39 +65,43 @@ export type MergingReport = {
   readonly returned: number;
 };
 
-export type MergingResult = {
-  readonly workloads: readonly MergingReport[];
+export type LeaderlessRunResult = {
+  readonly workloads: readonly LeaderlessReport[];
   /**
    * The shares that completed in time, for clients that could reach a live node: first all operations except
    * increments, then increments.
    */
-  readonly answered: Share;
-  readonly incrementsAnswered: Share;
+  readonly answered: AnsweredShare;
+  readonly incrementsAnswered: AnsweredShare;
   readonly isAnsweredEnough: boolean;
   /** The time from the end of the workload until all replicas were equal. */
   readonly equalAfterMs: number;
   readonly violations: number;
   /** Descriptions of the first violations. */
-  readonly found: readonly { readonly workload: MergingName; readonly what: string }[];
+  readonly found: readonly { readonly workload: LeaderlessBucketName; readonly what: string }[];
 };
 
 /** A write, updated as it progresses. `completed` is `Infinity` until it is acknowledged. */
-type Noted = Omit<Write, 'completed' | 'mayRepeat'> & { completed: number; endedMs: number; isMet: boolean };
-
-type Key = {
-  readonly bucket: MergingName;
-  readonly name: string;
-  /** The writes, except those that definitely did not happen. */
-  readonly writes: Set<Noted>;
-  /** Values that were read but never written. Each is reported once. */
-  readonly strange: Set<string>;
-  /** The latest response that any client received for this key. */
-  sight: Observation | undefined;
+type TrackedWrite = Omit<LeaderlessWrite, 'completed' | 'mayRepeat'> & {
+  completed: number;
+  endedMs: number;
+  isQuorumMet: boolean;
 };
 
-type Outcome = {
+type LeaderlessKeyState = {
+  readonly bucket: LeaderlessBucketName;
+  readonly name: string;
+  /** The writes, except those that definitely did not happen. */
+  readonly writes: Set<TrackedWrite>;
+  /** Values that were read but never written. Each is reported once. */
+  readonly unexplainedValues: Set<string>;
+  /** The latest response that any client received for this key. */
+  observation: KeyObservation | undefined;
+};
+
+type ActionOutcome = {
   readonly kind: 'ok' | 'refused' | 'failed' | 'unknown';
-  readonly sight?: Observation;
+  readonly observation?: KeyObservation;
   readonly why?: string;
 };
 
@@ -106,56 +110,60 @@ type Counts = { ok: number; failed: number; unknown: number };
 /**
  * The interval from the start of a fault until it is observed. A request in flight during it may have been sent twice.
  */
-type Onset = { readonly fromMs: number; toMs: number };
+type FaultOnset = { readonly fromMs: number; toMs: number };
 
 /**
  * Keys change this often. Each key then gets so few writes that a wrong result is rarely overwritten before the check.
  */
 const generationMs = 5000;
-const keysAtOnce = 10;
-const maxFound = 50;
+const keysPerGeneration = 10;
+const maxKeptViolations = 50;
 /** The timeout of one attempt of a request that is retried until it succeeds. */
 const attemptMs = 10_000;
 const attemptPauseMs = 100;
 /** No client retries sooner than this, unless a node disappears. */
-const soonestRepeatMs = 40;
+const minRetryDelayMs = 40;
 
-export class MergingRun {
+export class LeaderlessRun {
   private readonly clients = new Map<string, KeyClient>();
-  private readonly keys: Key[] = [];
-  private readonly current = new Map<MergingName, { readonly generation: number; readonly keys: readonly Key[] }>();
-  private readonly counts: ReadonlyMap<MergingName, Counts>;
-  private readonly onsets: Onset[] = [];
-  private readonly underWay = new Set<Promise<void>>();
-  private readonly answered = new LeaderlessAvailability();
+  private readonly keys: LeaderlessKeyState[] = [];
+  private readonly currentKeys = new Map<
+    LeaderlessBucketName,
+    { readonly generation: number; readonly keys: readonly LeaderlessKeyState[] }
+  >();
+  private readonly counts: ReadonlyMap<LeaderlessBucketName, Counts>;
+  private readonly onsets: FaultOnset[] = [];
+  private readonly inFlight = new Set<Promise<void>>();
+  private readonly availability = new LeaderlessAvailability();
   private startedMs = 0;
   private isRunning = false;
-  private values = 0;
+  private valueCount = 0;
   private violations = 0;
-  private readonly found: { workload: MergingName; what: string }[] = [];
+  private readonly found: { workload: LeaderlessBucketName; what: string }[] = [];
 
-  constructor(private readonly parts: MergingParts) {
-    this.counts = new Map(parts.names.map((name) => [name, { ok: 0, failed: 0, unknown: 0 }]));
+  constructor(private readonly deps: LeaderlessRunDeps) {
+    this.counts = new Map(deps.names.map((name) => [name, { ok: 0, failed: 0, unknown: 0 }]));
   }
 
   async start(): Promise<void> {
-    const { clock, hosts, names, connect, connectApplication, newRandom, perSecond } = this.parts;
+    const { clock, hosts, names, connect, connectApplication, newRandom, perSecond } = this.deps;
     for (const host of hosts) this.clients.set(host, await (connectApplication ?? connect)(host));
     // Warms up, because a node that has just started is slow on its first requests.
     for (const name of names) {
-      const unserved = await this.untilServed(undefined, [name]);
-      if (unserved !== undefined) throw new RingraftError('UNREACHABLE', `the cluster does not serve: ${unserved}`);
+      const unservedReason = await this.waitUntilServed(undefined, [name]);
+      if (unservedReason !== undefined)
+        throw new RingraftError('UNREACHABLE', `the cluster does not serve: ${unservedReason}`);
     }
     this.startedMs = clock.nowMs();
     this.isRunning = true;
     for (const host of hosts) {
       for (const name of names) {
         const random = newRandom();
-        const act = (): void => {
-          const done = this.act(host, name, random).finally(() => this.underWay.delete(done));
-          this.underWay.add(done);
+        const startAction = (): void => {
+          const task = this.runAction(host, name, random).finally(() => this.inFlight.delete(task));
+          this.inFlight.add(task);
         };
-        beat(clock, random, perSecond, () => this.isRunning, act);
+        startOpenLoop(clock, random, perSecond, () => this.isRunning, startAction);
       }
     }
   }
@@ -165,10 +173,10 @@ export class MergingRun {
    * timeout it resolves with what is missing. Keeping a fault active until then reveals a loss of availability on a
    * machine of any speed. The shards use the buckets in rotation, and these keys are not checked.
    */
-  async untilServed(signal?: AbortSignal, names = this.parts.names): Promise<string | undefined> {
-    const { clock, limits, shards } = this.parts;
+  async waitUntilServed(signal?: AbortSignal, names = this.deps.names): Promise<string | undefined> {
+    const { clock, limits, shards } = this.deps;
     const deadlineMs = clock.nowMs() + limits.recoveryMs;
-    const untilAnswered = async (request: () => Promise<unknown>): Promise<string | undefined> => {
+    const retryUntilAnswered = async (request: () => Promise<unknown>): Promise<string | undefined> => {
       while (signal?.aborted !== true) {
         try {
           await request();
@@ -181,30 +189,32 @@ export class MergingRun {
       }
       return undefined;
     };
-    const reaching = [...this.clients].filter(([host]) => !this.answered.isCutOff(host, this.nowMs()));
-    const requests = reaching.flatMap(([host, client]) =>
-      shards.ids.map(async (shard, at) => {
-        const name = names[at % names.length] as MergingName;
-        const key = shards.key(`${name}/served`, at);
-        const why =
-          (await untilAnswered(() => plainWrite(name, 'served').run(client, name, key, attemptMs))) ??
-          (await untilAnswered(() => look(client, name, key, attemptMs)));
-        return why && `${host} gets no answer from shard ${shard} of the leaderless bucket ${name} (${why})`;
+    const connectedClients = [...this.clients].filter(
+      ([host]) => !this.availability.isDisconnected(host, this.nowMs()),
+    );
+    const requests = connectedClients.flatMap(([host, client]) =>
+      shards.ids.map(async (shard, index) => {
+        const name = names[index % names.length] as LeaderlessBucketName;
+        const key = shards.keyOnShard(`${name}/served`, index);
+        const reason =
+          (await retryUntilAnswered(() => plainWrite(name, 'served').run(client, name, key, attemptMs))) ??
+          (await retryUntilAnswered(() => readKey(client, name, key, attemptMs)));
+        return reason && `${host} gets no answer from shard ${shard} of the leaderless bucket ${name} (${reason})`;
       }),
     );
-    return (await Promise.all(requests)).find((why) => why !== undefined);
+    return (await Promise.all(requests)).find((reason) => reason !== undefined);
   }
 
-  private report(workload: MergingName, what: string): void {
-    const { record, onViolation } = this.parts;
+  private report(workload: LeaderlessBucketName, what: string): void {
+    const { record, onViolation } = this.deps;
     this.violations++;
-    if (this.found.length < maxFound) this.found.push({ workload, what });
+    if (this.found.length < maxKeptViolations) this.found.push({ workload, what });
     record({ violation: what, workload });
     onViolation(workload, what);
   }
 
   /** Records the start of a fault. Returns a function to call once the fault is observed. */
-  faultBegins(): () => void {
+  onFaultStart(): () => void {
     const onset = { fromMs: this.nowMs(), toMs: Number.POSITIVE_INFINITY };
     this.onsets.push(onset);
     return () => {
@@ -213,64 +223,83 @@ export class MergingRun {
   }
 
   /** Records that the host has lost its nats-server. Returns a function to call once the server is back. */
-  hostCutOff(host: string): () => void {
-    const end = this.answered.cutOff(host, this.nowMs());
-    return () => end(this.nowMs());
+  onHostDisconnected(host: string): () => void {
+    const endDisconnect = this.availability.recordDisconnect(host, this.nowMs());
+    return () => endDisconnect(this.nowMs());
   }
 
   private nowMs(): number {
-    return Math.round((this.parts.clock.nowMs() - this.startedMs) * 1000) / 1000;
+    return Math.round((this.deps.clock.nowMs() - this.startedMs) * 1000) / 1000;
   }
 
-  private keysOf(bucket: MergingName): readonly Key[] {
+  private keysOf(bucket: LeaderlessBucketName): readonly LeaderlessKeyState[] {
     const generation = Math.floor(this.nowMs() / generationMs);
-    const known = this.current.get(bucket);
-    if (known?.generation === generation) return known.keys;
-    const keys = Array.from({ length: keysAtOnce }, (_, at): Key => {
-      const name = this.parts.shards.key(`${bucket}/${generation}/${at}`, generation * keysAtOnce + at);
-      return { bucket, name, writes: new Set(), strange: new Set(), sight: undefined };
+    const cached = this.currentKeys.get(bucket);
+    if (cached?.generation === generation) return cached.keys;
+    const keys = Array.from({ length: keysPerGeneration }, (_, index): LeaderlessKeyState => {
+      const name = this.deps.shards.keyOnShard(
+        `${bucket}/${generation}/${index}`,
+        generation * keysPerGeneration + index,
+      );
+      return { bucket, name, writes: new Set(), unexplainedValues: new Set(), observation: undefined };
     });
     for (const key of keys) this.keys.push(key);
-    this.current.set(bucket, { generation, keys });
+    this.currentKeys.set(bucket, { generation, keys });
     return keys;
   }
 
-  private async act(host: string, bucket: MergingName, random: Random): Promise<void> {
+  private async runAction(host: string, bucket: LeaderlessBucketName, random: Random): Promise<void> {
     const key = pick(random, this.keysOf(bucket));
-    const act = nextAct(random, bucket, key.sight, `v${++this.values}`);
-    const { what, effect } = act;
+    const action = drawAction(random, bucket, key.observation, `v${++this.valueCount}`);
+    const { description, effect } = action;
     const invokedMs = this.nowMs();
-    const noted =
+    const trackedWrite =
       effect === undefined
         ? undefined
-        : { ...effect, client: host, what, invoked: invokedMs, completed: Infinity, endedMs: Infinity, isMet: false };
+        : {
+            ...effect,
+            client: host,
+            description,
+            invoked: invokedMs,
+            completed: Infinity,
+            endedMs: Infinity,
+            isQuorumMet: false,
+          };
     // The write is recorded before it is sent, because another client may read it before it is acknowledged.
-    if (noted !== undefined) key.writes.add(noted);
-    const { sight, ...outcome } = await this.outcomeOf(act, host, key);
+    if (trackedWrite !== undefined) key.writes.add(trackedWrite);
+    const { observation, ...outcome } = await this.outcomeOf(action, host, key);
     const { kind } = outcome;
     const endedMs = this.nowMs();
-    if (noted !== undefined) {
-      noted.endedMs = endedMs;
-      noted.isMet = sight?.isMet === true;
-      if (kind === 'ok') noted.completed = endedMs;
-      else if (kind !== 'unknown') key.writes.delete(noted);
+    if (trackedWrite !== undefined) {
+      trackedWrite.endedMs = endedMs;
+      trackedWrite.isQuorumMet = observation?.isQuorumMet === true;
+      if (kind === 'ok') trackedWrite.completed = endedMs;
+      else if (kind !== 'unknown') key.writes.delete(trackedWrite);
     }
     const isAnswered = kind === 'ok' || kind === 'refused';
     const counts = this.counts.get(bucket) as Counts;
     counts[kind === 'refused' ? 'ok' : kind]++;
     const isSentOnce = effect !== undefined && effect.by !== 0;
-    this.answered.note({ host, invokedMs, tookMs: endedMs - invokedMs, isAnswered, isSentOnce });
-    const told = { workload: bucket, client: host, key: key.name, call: what, invokedMs, endedMs, ...outcome };
-    this.parts.record({ ...told, seen: sight?.values });
+    this.availability.record({ host, invokedMs, elapsedMs: endedMs - invokedMs, isAnswered, isSentOnce });
+    const historyLine = {
+      workload: bucket,
+      client: host,
+      key: key.name,
+      call: description,
+      invokedMs,
+      endedMs,
+      ...outcome,
+    };
+    this.deps.record({ ...historyLine, seen: observation?.values });
   }
 
-  private async outcomeOf(act: Action, host: string, key: Key): Promise<Outcome> {
+  private async outcomeOf(action: LeaderlessAction, host: string, key: LeaderlessKeyState): Promise<ActionOutcome> {
     const { bucket, name } = key;
     try {
-      const sight = await act.run(this.clients.get(host) as KeyClient, bucket, name, inTimeMs);
-      if (act.effect === undefined && bucket !== 'likes') this.checkRead(key, host, sight);
-      key.sight = sight;
-      return { kind: 'ok', sight };
+      const observation = await action.run(this.clients.get(host) as KeyClient, bucket, name, responseDeadlineMs);
+      if (action.effect === undefined && bucket !== 'likes') this.checkRead(key, host, observation);
+      key.observation = observation;
+      return { kind: 'ok', observation };
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       const { code, happened } = error;
@@ -279,11 +308,15 @@ export class MergingRun {
     }
   }
 
-  private checkRead({ bucket, name, writes, strange }: Key, host: string, { values }: Observation): void {
-    const written = new Set([...writes].map(({ value }) => value));
+  private checkRead(
+    { bucket, name, writes, unexplainedValues }: LeaderlessKeyState,
+    host: string,
+    { values }: KeyObservation,
+  ): void {
+    const writtenValues = new Set([...writes].map(({ value }) => value));
     for (const value of values) {
-      if (written.has(value) || strange.has(value)) continue;
-      strange.add(value);
+      if (writtenValues.has(value) || unexplainedValues.has(value)) continue;
+      unexplainedValues.add(value);
       this.report(bucket, `a read of ${name} by ${host} shows ${value}, which nobody wrote, or whose write failed`);
     }
   }
@@ -291,59 +324,62 @@ export class MergingRun {
   /** Stops the workload. Call it after the faults are healed. */
   async stop(): Promise<void> {
     this.isRunning = false;
-    await Promise.all(this.underWay);
+    await Promise.all(this.inFlight);
   }
 
   /** Waits until all replicas are equal, checks every key and closes the clients. */
-  async finish(): Promise<MergingResult> {
-    const { clock, names, hosts, connect, shards, limits } = this.parts;
+  async finish(): Promise<LeaderlessRunResult> {
+    const { clock, names, hosts, connect, shards, limits } = this.deps;
     const startedMs = clock.nowMs();
     const clients = new Map<string, RingraftClient>();
     for (const node of hosts) clients.set(node, await connect(node, node));
-    const copies = new ConvergenceCheck(clock, clients, (key) => shards.of(key), limits.copiesMs);
-    const workloads: MergingReport[] = [];
-    for (const name of names) workloads.push(await this.judgeAll(name, copies));
+    const convergence = new ConvergenceCheck(clock, clients, (key) => shards.shardOf(key), limits.copiesMs);
+    const workloads: LeaderlessReport[] = [];
+    for (const name of names) workloads.push(await this.checkBucket(name, convergence));
     const equalAfterMs = Math.round(clock.nowMs() - startedMs);
-    await copies.close();
+    await convergence.close();
     await Promise.all([...this.clients.values()].map((client) => client.close().catch(() => {})));
-    const answered = this.answered.shareOf('repeatable');
+    const answered = this.availability.shareOf('repeatable');
     return {
       workloads,
       answered,
-      incrementsAnswered: this.answered.shareOf('sentOnce'),
-      isAnsweredEnough: isEnough(answered),
+      incrementsAnswered: this.availability.shareOf('sentOnce'),
+      isAnsweredEnough: meetsTarget(answered),
       equalAfterMs,
       violations: this.violations,
       found: this.found,
     };
   }
 
-  private async judgeAll(workload: MergingName, copies: ConvergenceCheck): Promise<MergingReport> {
+  private async checkBucket(workload: LeaderlessBucketName, convergence: ConvergenceCheck): Promise<LeaderlessReport> {
     const keys = this.keys.filter(({ bucket, writes }) => bucket === workload && writes.size > 0);
-    const held = await copies.untilEqual(
+    const results = await convergence.waitUntilEqual(
       workload,
       keys.map(({ name }) => name),
     );
-    const returned = keys.filter((key, at) => this.judge(key, held[at] as Agreed)).length;
+    const returned = keys.filter((key, index) => this.checkKey(key, results[index] as ConvergenceResult)).length;
     return { workload, ...(this.counts.get(workload) as Counts), keysJudged: keys.length, returned };
   }
 
   /** Checks one key. Returns true if a replaced value legitimately reappeared. */
-  private judge({ bucket, name, writes }: Key, held: Agreed): boolean {
-    this.parts.record({ workload: bucket, key: name, held });
+  private checkKey({ bucket, name, writes }: LeaderlessKeyState, held: ConvergenceResult): boolean {
+    this.deps.record({ workload: bucket, key: name, held });
     if ('differing' in held) {
-      this.report(bucket, `copies of ${name} differ: ${differenceText(held.differing)}`);
+      this.report(bucket, `copies of ${name} differ: ${formatDifference(held.differing)}`);
       return false;
     }
-    const known = [...writes].map((write) => this.certainOf(write));
-    const [fault] = faultsIn(bucket, known, held.values);
-    if (fault !== undefined) {
-      const shown = `${name} holds ${held.values.join(', ') || 'nothing'}`;
-      this.report(bucket, `${shown}; ${fault.kind} ${fault.value}: ${fault.writes.map(writeText).join('; ')}`);
+    const certainWrites = [...writes].map((write) => this.certainPartOf(write));
+    const [violation] = findViolations(bucket, certainWrites, held.values);
+    if (violation !== undefined) {
+      const valuesText = `${name} holds ${held.values.join(', ') || 'nothing'}`;
+      this.report(
+        bucket,
+        `${valuesText}; ${violation.kind} ${violation.value}: ${violation.writes.map(describeWrite).join('; ')}`,
+      );
       return false;
     }
-    const sentOnce = known.map((write): Write => ({ ...write, mayRepeat: false }));
-    return faultsIn(bucket, sentOnce, held.values).length > 0;
+    const sentOnce = certainWrites.map((write): LeaderlessWrite => ({ ...write, mayRepeat: false }));
+    return findViolations(bucket, sentOnce, held.values).length > 0;
   }
 
   /**
@@ -351,17 +387,17 @@ export class MergingRun {
    * fetch it, and then does not replace it. That is ruled out if a quorum of replicas has the earlier write and a
    * quorum took part in this one.
    */
-  private certainOf(write: Noted): Write {
-    const mayRepeat = !write.isMet || this.mayHaveRepeated(write);
-    if (write.isMet || write.mayReplace === 'everything') return { ...write, mayRepeat };
-    return { ...write, mayRepeat, seen: [], mayReplace: [...write.seen, ...write.mayReplace] };
+  private certainPartOf(write: TrackedWrite): LeaderlessWrite {
+    const mayRepeat = !write.isQuorumMet || this.mayHaveRepeated(write);
+    if (write.isQuorumMet || write.mayReplace === 'everything') return { ...write, mayRepeat };
+    return { ...write, mayRepeat, seenValues: [], mayReplace: [...write.seenValues, ...write.mayReplace] };
   }
 
-  private mayHaveRepeated({ invoked, endedMs }: Noted): boolean {
-    if (endedMs - invoked >= soonestRepeatMs) return true;
+  private mayHaveRepeated({ invoked, endedMs }: TrackedWrite): boolean {
+    if (endedMs - invoked >= minRetryDelayMs) return true;
     return this.onsets.some(({ fromMs, toMs }) => fromMs <= endedMs && toMs >= invoked);
   }
 }
 
-const writeText = ({ what, client, invoked, completed }: Write): string =>
-  `${what} by ${client} from ${Math.round(invoked)} to ${Math.round(completed)} ms`;
+const describeWrite = ({ description, client, invoked, completed }: LeaderlessWrite): string =>
+  `${description} by ${client} from ${Math.round(invoked)} to ${Math.round(completed)} ms`;

@@ -5,57 +5,60 @@
  */
 import { countBelow } from '../ended.js';
 
-export type Span = { readonly fromMs: number; readonly toMs: number };
+export type TimeSpan = { readonly fromMs: number; readonly toMs: number };
 
-export type Axis = {
+export type TimeAxis = {
   readonly width: number;
-  at(ms: number): number;
+  xOf(ms: number): number;
   /** The timestamps to label, far enough apart for their labels to fit. */
   readonly ticks: readonly number[];
   /** The midpoint and real length of each shortened interval. */
-  readonly cuts: readonly { readonly x: number; readonly lengthMs: number }[];
+  readonly breaks: readonly { readonly x: number; readonly lengthMs: number }[];
 };
 
 const busyWidth = 620;
 const minStep = 18;
-const cutWidth = 48;
+const breakWidth = 48;
 const tickDistance = 100;
 
-/** `busy` lists the intervals in which operations were in flight. `others` lists further timestamps to place. */
-export function axisOf(busy: readonly Span[], others: readonly number[]): Axis {
-  const stamps = [...new Set([...busy.flatMap(({ fromMs, toMs }) => [fromMs, toMs]), ...others])].sort((a, b) => a - b);
-  const isBusy = (from: number, to: number): boolean => busy.some((span) => span.fromMs <= from && span.toMs >= to);
-  const steps = stamps.slice(1).map((to, at) => {
-    const from = stamps[at] as number;
+/** `busySpans` lists the intervals in which operations were in flight. `extraTimestamps` lists further timestamps to place. */
+export function axisOf(busySpans: readonly TimeSpan[], extraTimestamps: readonly number[]): TimeAxis {
+  const timestamps = [
+    ...new Set([...busySpans.flatMap(({ fromMs, toMs }) => [fromMs, toMs]), ...extraTimestamps]),
+  ].sort((a, b) => a - b);
+  const isBusy = (from: number, to: number): boolean =>
+    busySpans.some((span) => span.fromMs <= from && span.toMs >= to);
+  const steps = timestamps.slice(1).map((to, index) => {
+    const from = timestamps[index] as number;
     return { from, lengthMs: to - from, isBusy: isBusy(from, to) };
   });
   const busyMs = steps.reduce((sum, step) => sum + (step.isBusy ? step.lengthMs : 0), 0);
   const scale = busyWidth / Math.max(busyMs, 1e-6);
-  const places = [0];
-  const cuts: { x: number; lengthMs: number }[] = [];
+  const positions = [0];
+  const breaks: { x: number; lengthMs: number }[] = [];
   for (const step of steps) {
-    const x = places.at(-1) as number;
-    const wanted = minStep + step.lengthMs * scale;
-    const isCut = !step.isBusy && wanted > cutWidth;
-    if (isCut) cuts.push({ x: x + cutWidth / 2, lengthMs: step.lengthMs });
-    places.push(x + (isCut ? cutWidth : wanted));
+    const x = positions.at(-1) as number;
+    const naturalWidth = minStep + step.lengthMs * scale;
+    const isBreak = !step.isBusy && naturalWidth > breakWidth;
+    if (isBreak) breaks.push({ x: x + breakWidth / 2, lengthMs: step.lengthMs });
+    positions.push(x + (isBreak ? breakWidth : naturalWidth));
   }
-  const at = (ms: number): number => {
-    const next = countBelow(stamps, ms);
-    if (next >= stamps.length) return places.at(-1) ?? 0;
-    if (next === 0 || stamps[next] === ms) return places[next] ?? 0;
-    const [from, to] = [stamps[next - 1] as number, stamps[next] as number];
-    const [left, right] = [places[next - 1] as number, places[next] as number];
+  const xOf = (ms: number): number => {
+    const nextIndex = countBelow(timestamps, ms);
+    if (nextIndex >= timestamps.length) return positions.at(-1) ?? 0;
+    if (nextIndex === 0 || timestamps[nextIndex] === ms) return positions[nextIndex] ?? 0;
+    const [from, to] = [timestamps[nextIndex - 1] as number, timestamps[nextIndex] as number];
+    const [left, right] = [positions[nextIndex - 1] as number, positions[nextIndex] as number];
     return left + ((ms - from) / (to - from)) * (right - left);
   };
-  return { width: places.at(-1) as number, at, ticks: ticksOf(stamps, at), cuts };
+  return { width: positions.at(-1) as number, xOf, ticks: ticksOf(timestamps, xOf), breaks };
 }
 
-function ticksOf(stamps: readonly number[], at: (ms: number) => number): number[] {
+function ticksOf(timestamps: readonly number[], xOf: (ms: number) => number): number[] {
   const ticks: number[] = [];
-  for (const stamp of stamps) {
-    const last = ticks.at(-1);
-    if (last === undefined || at(stamp) - at(last) >= tickDistance) ticks.push(stamp);
+  for (const timestamp of timestamps) {
+    const lastTick = ticks.at(-1);
+    if (lastTick === undefined || xOf(timestamp) - xOf(lastTick) >= tickDistance) ticks.push(timestamp);
   }
   return ticks;
 }

@@ -1,2 +1,2 @@
-export { pageOf } from './page.js';
-export { timelineOf } from './picture.js';
+export { renderViolationPage } from './page.js';
+export { renderTimeline } from './picture.js';

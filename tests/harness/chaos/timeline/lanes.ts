@@ -2,12 +2,12 @@
 export type Extent = { readonly left: number; readonly right: number };
 
 /** Returns each extent's lane, counted from 0. In the given order, each takes the first lane in which it fits. */
-export function lanesOf(extents: readonly Extent[], gap: number): readonly number[] {
-  const ends: number[] = [];
+export function assignLanes(extents: readonly Extent[], gap: number): readonly number[] {
+  const laneEnds: number[] = [];
   return extents.map(({ left, right }) => {
-    const free = ends.findIndex((end) => end + gap <= left);
-    const lane = free === -1 ? ends.length : free;
-    ends[lane] = right;
+    const freeLane = laneEnds.findIndex((end) => end + gap <= left);
+    const lane = freeLane === -1 ? laneEnds.length : freeLane;
+    laneEnds[lane] = right;
     return lane;
   });
 }

@@ -1,7 +1,7 @@
 /** A self-contained HTML page with a violation's timeline and every operation as it was recorded. */
-import type { Operation, Violation } from '../operation.js';
-import { callInWords, count, outcomeInWords, seconds } from '../operation-text.js';
-import { element, escaped } from './markup.js';
+import type { ChaosOperation, ChaosViolation } from '../operation.js';
+import { describeCall, describeOutcome, formatSeconds, pluralize } from '../operation-text.js';
+import { element, escapeMarkup } from './markup.js';
 
 const style = `
 body { margin: 0; background: #f3f4f6; color: #1f2937; font: 15px/1.5 'Helvetica Neue', Arial, sans-serif; }
@@ -18,22 +18,22 @@ tr.culprit td { background: #fef2f2; }
 pre { background: #fff; border: 1px solid #e5e7eb; padding: 12px; overflow-x: auto; font-size: 12px; }
 `;
 
-export function pageOf(violation: Violation, svg: string): string {
-  const { workload, key, what, operations, culprit } = violation;
+export function renderViolationPage(violation: ChaosViolation, svg: string): string {
+  const { workload, key, description, operations, culprit } = violation;
   const rows = operations.map((operation) => rowOf(operation, operation === culprit)).join('\n');
-  const raw = operations.map((operation) => JSON.stringify(operation)).join('\n');
+  const rawLines = operations.map((operation) => JSON.stringify(operation)).join('\n');
   return `<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>${escaped(`${workload}: ${what}`)}</title>
+<title>${escapeMarkup(`${workload}: ${description}`)}</title>
 <style>${style}</style>
 </head>
 <body>
 <main>
-<h1>${escaped(what)}</h1>
-<p>${escaped(`Workload ${workload}, key ${key}, ${count(operations.length, 'operation')}.`)}</p>
+<h1>${escapeMarkup(description)}</h1>
+<p>${escapeMarkup(`Workload ${workload}, key ${key}, ${pluralize(operations.length, 'operation')}.`)}</p>
 <figure>${svg}</figure>
 <table>
 <thead><tr><th>client</th><th>called</th><th>returned</th><th>call</th><th>outcome</th><th>revision</th></tr></thead>
@@ -42,23 +42,24 @@ ${rows}
 </tbody>
 </table>
 <p>As recorded:</p>
-<pre>${raw.split('\n').map(escaped).join('\n')}</pre>
+<pre>${rawLines.split('\n').map(escapeMarkup).join('\n')}</pre>
 </main>
 </body>
 </html>
 `;
 }
 
-function rowOf({ client, call, outcome, startMs, endMs }: Operation, isCulprit: boolean): string {
-  const cell = (text: string, name: string): string => element('td', { class: name }, escaped(text) || ' ');
+function rowOf({ client, call, outcome, startMs, endMs }: ChaosOperation, isCulprit: boolean): string {
+  const cell = (text: string, className: string): string =>
+    element('td', { class: className }, escapeMarkup(text) || ' ');
   const value = 'value' in call ? call.value : '';
-  const seen = outcome.kind === 'ok' && call.op === 'get' ? (outcome.value ?? 'absent') : '';
+  const readValue = outcome.kind === 'ok' && call.op === 'get' ? (outcome.value ?? 'absent') : '';
   const cells = [
     cell(client, 'name'),
-    cell(seconds(startMs), 'number'),
-    cell(outcome.kind === 'unknown' ? `gave up ${seconds(endMs)}` : seconds(endMs), 'number'),
-    cell(`${callInWords(call)}${value.length > 28 ? ` = ${value}` : ''}`, 'value'),
-    cell(`${outcomeInWords(call, outcome)}${seen.length > 28 ? ` = ${seen}` : ''}`, 'value'),
+    cell(formatSeconds(startMs), 'number'),
+    cell(outcome.kind === 'unknown' ? `gave up ${formatSeconds(endMs)}` : formatSeconds(endMs), 'number'),
+    cell(`${describeCall(call)}${value.length > 28 ? ` = ${value}` : ''}`, 'value'),
+    cell(`${describeOutcome(call, outcome)}${readValue.length > 28 ? ` = ${readValue}` : ''}`, 'value'),
     cell('revision' in outcome ? String(outcome.revision) : '', 'number'),
   ].join('');
   return element('tr', isCulprit ? { class: 'culprit' } : {}, cells);

@@ -1,2 +1,2 @@
-export { type Delay, delaysByKind, delaysOf } from './delays.js';
-export { type WatchedBucket, Watches, type WatchStatistics } from './watches.js';
+export { delaysByKind, delaysOf, type WatchDelay } from './delays.js';
+export { type WatchedBucket, type WatchStatistics, WatchWorkload } from './watches.js';

@@ -4,59 +4,59 @@
  * request.
  */
 import { type Clock, messageOf, pause, type Random, randomBetween, type Timer } from '../../../../src/base/index.js';
-import type { Changes, ChangesConnection, Watched } from '../../../../src/client/connection/index.js';
+import type { ChangePageReader, ChangesConnection, WatchedKeyRange } from '../../../../src/client/connection/index.js';
 import { WatcherState } from '../judges/index.js';
 import type { ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
 import { chance, pick } from '../workload.js';
 
-const stayMs = [5000, 20_000] as const;
-const awayMs = [0, 2000] as const;
-const askEveryMs = 1000;
+const connectedMs = [5000, 20_000] as const;
+const disconnectedMs = [0, 2000] as const;
+const confirmIntervalMs = 1000;
 /** A reader that pauses this long after a page is pushed nothing, and uses long polls. */
 const slowReaderPauseMs = 100;
 
-export type ListenerParts = {
+export type ChaosWatcherDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly name: string;
-  readonly watched: Watched;
+  readonly watched: WatchedKeyRange;
   readonly connections: ReadonlyMap<string, ChangesConnection>;
   readonly shardOf: (key: string) => number;
   /** The run's clock. */
   readonly nowMs: () => number;
-  readonly record: (hearing: ReceivedWatchEvent) => void;
+  readonly record: (watchEvent: ReceivedWatchEvent) => void;
   /** Called if the watch ends by itself, which is a violation. */
-  readonly onEnd: (what: string) => void;
+  readonly onEnd: (description: string) => void;
 };
 
-type SyncRequest = { readonly number: number; readonly askedMs: number };
+type ConfirmRequest = { readonly number: number; readonly requestedMs: number };
 
-export class Listener {
-  readonly copy = new WatcherState();
-  private since: string | undefined;
+export class ChaosWatcher {
+  readonly localCopy = new WatcherState();
+  private resumeToken: string | undefined;
   private host = '';
-  private changes: Changes | undefined;
-  private question: SyncRequest | undefined;
+  private changes: ChangePageReader | undefined;
+  private pendingConfirm: ConfirmRequest | undefined;
   private timers: Timer[] = [];
-  private mayLeave = true;
+  private mayDisconnect = true;
   /**
    * Whether this connection asks the store to confirm that the watcher is caught up. Every second connection does,
    * starting with the first, so that short runs have confirmations too.
    */
-  private asks = false;
-  private isOver = false;
+  private requestsConfirms = false;
+  private isStopped = false;
 
-  constructor(private readonly parts: ListenerParts) {}
+  constructor(private readonly deps: ChaosWatcherDeps) {}
 
   async run(): Promise<void> {
-    const { clock, random, connections, watched, name, onEnd } = this.parts;
-    while (!this.isOver) {
+    const { clock, random, connections, watched, name, onEnd } = this.deps;
+    while (!this.isStopped) {
       this.host = pick(random, [...connections.keys()]);
-      if (chance(random, 30)) this.since = undefined;
-      const changes = (connections.get(this.host) as ChangesConnection).read(watched, this.since);
+      if (chance(random, 30)) this.resumeToken = undefined;
+      const changes = (connections.get(this.host) as ChangesConnection).openReader(watched, this.resumeToken);
       const { prefix, isExact } = watched;
       const keys = { prefix: prefix.toString(), isExact };
-      this.hear(this.since === undefined ? { what: 'begin', ...keys } : { what: 'goOn' });
+      this.recordEvent(this.resumeToken === undefined ? { what: 'begin', ...keys } : { what: 'goOn' });
       try {
         await this.listen(changes);
       } catch (error) {
@@ -65,87 +65,98 @@ export class Listener {
           return;
         }
       }
-      if (this.mayLeave) await pause(clock, randomBetween(random, ...awayMs));
+      if (this.mayDisconnect) await pause(clock, randomBetween(random, ...disconnectedMs));
     }
   }
 
-  private async listen(changes: Changes): Promise<void> {
-    const { clock, random } = this.parts;
+  private async listen(changes: ChangePageReader): Promise<void> {
+    const { clock, random } = this.deps;
     this.changes = changes;
-    this.question = undefined;
-    const leave = clock.after(randomBetween(random, ...stayMs), () => {
-      if (this.mayLeave) this.leave();
+    this.pendingConfirm = undefined;
+    const disconnectTimer = clock.after(randomBetween(random, ...connectedMs), () => {
+      if (this.mayDisconnect) this.disconnect();
     });
-    this.timers = [leave];
-    this.asks = !this.asks;
-    if (this.asks) this.askLater(changes);
+    this.timers = [disconnectTimer];
+    this.requestsConfirms = !this.requestsConfirms;
+    if (this.requestsConfirms) this.scheduleConfirm(changes);
     const isSlow = chance(random, 30);
     for (;;) {
       const page = await changes.next();
       // A page that arrives after the watcher left is dropped. The watcher receives it again when it resumes.
       if (this.changes !== changes) return;
-      this.take(page);
+      this.applyPage(page);
       if (isSlow && chance(random, 70)) await pause(clock, slowReaderPauseMs);
     }
   }
 
-  private leave(): void {
+  private disconnect(): void {
     const { changes } = this;
     this.changes = undefined;
     changes?.close();
     for (const timer of this.timers) timer.cancel();
   }
 
-  private askLater(changes: Changes): void {
-    const ask = this.parts.clock.after(askEveryMs, () => {
-      this.question = { askedMs: this.parts.nowMs(), number: changes.confirm() };
+  private scheduleConfirm(changes: ChangePageReader): void {
+    const confirmTimer = this.deps.clock.after(confirmIntervalMs, () => {
+      this.pendingConfirm = { requestedMs: this.deps.nowMs(), number: changes.confirm() };
     });
-    this.timers = [...this.timers.slice(0, 1), ask];
+    this.timers = [...this.timers.slice(0, 1), confirmTimer];
   }
 
-  private take({ changes, since, isReset, isCaughtUp, confirms }: Awaited<ReturnType<Changes['next']>>): void {
-    if (isReset) this.hear({ what: 'reset' });
+  private applyPage({
+    changes,
+    since: resumeToken,
+    isReset,
+    isCaughtUp,
+    confirms,
+  }: Awaited<ReturnType<ChangePageReader['next']>>): void {
+    if (isReset) this.recordEvent({ what: 'reset' });
     for (const { op, key, value, revision } of changes) {
-      this.hear({ what: op, ...(op === 'put' ? { value: String(value) } : {}) }, key.toString(), revision);
+      this.recordEvent({ what: op, ...(op === 'put' ? { value: String(value) } : {}) }, key.toString(), revision);
     }
-    this.since = since;
+    this.resumeToken = resumeToken;
     if (!isCaughtUp) return;
-    const asked = this.question;
-    if (asked === undefined || confirms < asked.number) {
-      this.hear({ what: 'caughtUp' });
+    const confirmRequest = this.pendingConfirm;
+    if (confirmRequest === undefined || confirms < confirmRequest.number) {
+      this.recordEvent({ what: 'caughtUp' });
       return;
     }
-    this.hear({ what: 'caughtUp', isFresh: true }, '', 0, asked.askedMs);
-    this.question = undefined;
-    if (this.changes !== undefined) this.askLater(this.changes);
+    this.recordEvent({ what: 'caughtUp', isFresh: true }, '', 0, confirmRequest.requestedMs);
+    this.pendingConfirm = undefined;
+    if (this.changes !== undefined) this.scheduleConfirm(this.changes);
   }
 
-  private hear(heard: Omit<RecordedWatchEvent, 'op'>, key = '', revision = 0, startMs = this.parts.nowMs()): void {
-    const { name: client, nowMs, shardOf, record } = this.parts;
-    const hearing: ReceivedWatchEvent = {
+  private recordEvent(
+    event: Omit<RecordedWatchEvent, 'op'>,
+    key = '',
+    revision = 0,
+    startMs = this.deps.nowMs(),
+  ): void {
+    const { name: client, nowMs, shardOf, record } = this.deps;
+    const watchEvent: ReceivedWatchEvent = {
       workload: 'watch',
       client,
       host: this.host,
       shard: key === '' ? 0 : shardOf(key),
       key,
-      call: { op: 'hear', ...heard },
+      call: { op: 'hear', ...event },
       startMs,
       endMs: nowMs(),
       outcome: { kind: 'ok', revision },
     };
-    this.copy.take(hearing);
-    record(hearing);
+    this.localCopy.apply(watchEvent);
+    record(watchEvent);
   }
 
   /** Stops the disconnects, so that the watcher's local copy of the keys can be compared with a scan. */
-  stay(): void {
-    this.mayLeave = false;
+  stayConnected(): void {
+    this.mayDisconnect = false;
   }
 
   /** Ends the watcher after its copy has been compared with a scan. */
-  end(): void {
-    this.hear({ what: 'last' });
-    this.isOver = true;
-    this.leave();
+  finish(): void {
+    this.recordEvent({ what: 'last' });
+    this.isStopped = true;
+    this.disconnect();
   }
 }

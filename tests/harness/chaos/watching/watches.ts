@@ -4,14 +4,21 @@
  */
 import { isRingraftError, messageOf, pause, type Random, randomBetween } from '../../../../src/base/index.js';
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
-import type { Fault } from '../availability.js';
+import type { TimedFault } from '../availability.js';
 import type { Caller } from '../caller.js';
-import { judgeWatches, scanName, WatcherState } from '../judges/index.js';
-import type { Call, Operation, ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
-import { type Spread, spread } from '../unavailability.js';
-import { chance, Pacer, pick, type Workload, type WorkloadContext, type WorkloadReport } from '../workload.js';
-import { type Delay, delaysByKind, delaysOf } from './delays.js';
-import { Listener } from './listener.js';
+import { checkWatches, scanName, WatcherState } from '../judges/index.js';
+import type { ChaosOperation, ReceivedWatchEvent, RecordedWatchEvent, SingleKeyCall } from '../operation.js';
+import { type DurationPercentiles, percentilesOf } from '../unavailability.js';
+import {
+  type ChaosWorkload,
+  chance,
+  pick,
+  RoundPacer,
+  type WorkloadContext,
+  type WorkloadReport,
+} from '../workload.js';
+import { delaysByKind, delaysOf, type WatchDelay } from './delays.js';
+import { ChaosWatcher } from './listener.js';
 
 /** A bucket that no other workload writes to. */
 export type WatchedBucket = {
@@ -34,93 +41,93 @@ export type WatchStatistics = {
   /** Writes that the bucket's quota refused. */
   readonly overQuota: number;
   /** The time from a write's acknowledgement until a watcher received it or a newer change of its key. */
-  readonly behindMs: Spread | null;
+  readonly behindMs: DurationPercentiles | null;
   /** The longest such delay within each fault, by kind, ignoring watchers on the minority side. */
-  readonly behindByFaultMs: Readonly<Record<string, Spread>>;
+  readonly behindByFaultMs: Readonly<Record<string, DurationPercentiles>>;
 };
 
-export type WatchesParts = {
-  readonly ground: WorkloadContext;
+export type WatchWorkloadDeps = {
+  readonly context: WorkloadContext;
   readonly bucket: string;
   readonly bucketTtlMs: number | undefined;
-  readonly faults: () => readonly Fault[];
+  readonly faults: () => readonly TimedFault[];
   /** One connection per host. */
   readonly connections: ReadonlyMap<string, ChangesConnection>;
   /** Writes per second, per client. */
   readonly rate: number;
   readonly nowMs: () => number;
-  readonly record: (hearing: ReceivedWatchEvent) => void;
+  readonly record: (watchEvent: ReceivedWatchEvent) => void;
 };
 
 const generationMs = 10_000;
 const keysPerGeneration = 8;
 /** Nodes do not keep values of this size in memory for watchers, and must read them again. */
-const longBytes = 1500;
+const largeValueBytes = 1500;
 const ttlMs = [200, 3000] as const;
 const comparePauseMs = 250;
 
-export class Watches implements Workload {
+export class WatchWorkload implements ChaosWorkload {
   readonly name = 'watch';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
-  private readonly writes: Operation[] = [];
-  private readonly heard: ReceivedWatchEvent[] = [];
-  private readonly listeners: readonly Listener[];
-  private readonly oneKey: string;
+  private readonly writes: ChaosOperation[] = [];
+  private readonly watchEvents: ReceivedWatchEvent[] = [];
+  private readonly watchers: readonly ChaosWatcher[];
+  private readonly singleKey: string;
   private readonly callers: readonly Caller[];
-  private readonly work: Promise<void>[] = [];
+  private readonly writerTasks: Promise<void>[] = [];
   private readonly startedMs: number;
   private isRunning = true;
-  private values = 0;
+  private valueCount = 0;
   /** How long `finish` waited until every watcher's copy equalled a scan. */
-  comparedMs = 0;
+  convergedAfterMs = 0;
 
-  constructor(private readonly parts: WatchesParts) {
-    const { ground, bucket, connections, nowMs } = parts;
-    const { clock, shards, callers, newRandom } = ground;
+  constructor(private readonly deps: WatchWorkloadDeps) {
+    const { context, bucket, connections, nowMs } = deps;
+    const { clock, shards, callers, newRandom } = context;
     this.startedMs = clock.nowMs();
-    this.callers = callers.map((caller) => caller.on(bucket));
-    this.oneKey = shards.key('watch/one', 0);
+    this.callers = callers.map((caller) => caller.forBucket(bucket));
+    this.singleKey = shards.keyOnShard('watch/one', 0);
     const selections = [
       { prefix: '', isExact: false },
       { prefix: 'watch/a/', isExact: false },
-      { prefix: this.oneKey, isExact: true },
+      { prefix: this.singleKey, isExact: true },
     ];
-    this.listeners = [...connections.keys()].map((_, at) => {
-      const { prefix, isExact } = selections[at % selections.length] as (typeof selections)[number];
-      const name = `w${at + 1}`;
-      return new Listener({
+    this.watchers = [...connections.keys()].map((_, index) => {
+      const { prefix, isExact } = selections[index % selections.length] as (typeof selections)[number];
+      const name = `w${index + 1}`;
+      return new ChaosWatcher({
         clock,
         random: newRandom(),
         name,
         connections,
         nowMs,
         watched: { bucket, prefix: Buffer.from(prefix), isExact },
-        shardOf: (key) => shards.of(key),
-        record: (hearing) => this.hear(hearing),
-        onEnd: (what) => ground.report({ workload: 'watch', key: prefix, what, operations: [] }),
+        shardOf: (key) => shards.shardOf(key),
+        record: (watchEvent) => this.recordEvent(watchEvent),
+        onEnd: (description) => context.report({ workload: 'watch', key: prefix, description, operations: [] }),
       });
     });
   }
 
-  private hear(hearing: ReceivedWatchEvent): void {
-    this.heard.push(hearing);
-    this.parts.record(hearing);
+  private recordEvent(watchEvent: ReceivedWatchEvent): void {
+    this.watchEvents.push(watchEvent);
+    this.deps.record(watchEvent);
   }
 
   start(): void {
-    for (const listener of this.listeners) void listener.run();
-    for (const caller of this.callers) this.work.push(this.write(caller));
+    for (const watcher of this.watchers) void watcher.run();
+    for (const caller of this.callers) this.writerTasks.push(this.runWriter(caller));
   }
 
-  private async write(caller: Caller): Promise<void> {
-    const { ground, rate } = this.parts;
-    const random = ground.newRandom();
-    const pacer = new Pacer(ground.clock, random, rate);
+  private async runWriter(caller: Caller): Promise<void> {
+    const { context, rate } = this.deps;
+    const random = context.newRandom();
+    const pacer = new RoundPacer(context.clock, random, rate);
     for (;;) {
-      await pacer.turn();
-      await ground.ready();
+      await pacer.waitForTurn();
+      await context.waitUntilWritable();
       if (!this.isRunning) return;
-      const operation = await caller.call(this.name, this.nextKey(random), this.nextCall(random), ground.timeoutMs);
+      const operation = await caller.call(this.name, this.nextKey(random), this.nextCall(random), context.timeoutMs);
       this.writes.push(operation);
       const { kind } = operation.outcome;
       this.counts[kind === 'refused' ? 'ok' : kind]++;
@@ -131,46 +138,46 @@ export class Watches implements Workload {
    * Keys change every few seconds and old ones remain, so that the check notices if a key's last write is lost later.
    */
   private nextKey(random: Random): string {
-    if (chance(random, 15)) return this.oneKey;
-    const generation = Math.floor((this.parts.ground.clock.nowMs() - this.startedMs) / generationMs);
-    const at = randomBetween(random, 0, keysPerGeneration - 1);
-    return this.parts.ground.shards.key(
-      `watch/${pick(random, ['a', 'b'])}/${generation}/${at}`,
-      generation * keysPerGeneration + at,
+    if (chance(random, 15)) return this.singleKey;
+    const generation = Math.floor((this.deps.context.clock.nowMs() - this.startedMs) / generationMs);
+    const index = randomBetween(random, 0, keysPerGeneration - 1);
+    return this.deps.context.shards.keyOnShard(
+      `watch/${pick(random, ['a', 'b'])}/${generation}/${index}`,
+      generation * keysPerGeneration + index,
     );
   }
 
-  private nextCall(random: Random): Call {
-    const share = randomBetween(random, 1, 100);
-    if (share <= 25) return { op: 'delete' };
-    const value = `v${++this.values}`.padEnd(chance(random, 12) ? longBytes : 0, '-');
-    return share <= 40 ? { op: 'put', value, ttlMs: randomBetween(random, ...ttlMs) } : { op: 'put', value };
+  private nextCall(random: Random): SingleKeyCall {
+    const roll = randomBetween(random, 1, 100);
+    if (roll <= 25) return { op: 'delete' };
+    const value = `v${++this.valueCount}`.padEnd(chance(random, 12) ? largeValueBytes : 0, '-');
+    return roll <= 40 ? { op: 'put', value, ttlMs: randomBetween(random, ...ttlMs) } : { op: 'put', value };
   }
 
   async stop(): Promise<void> {
     this.isRunning = false;
-    for (const listener of this.listeners) listener.stay();
-    await Promise.all(this.work);
+    for (const watcher of this.watchers) watcher.stayConnected();
+    await Promise.all(this.writerTasks);
   }
 
   async finish(): Promise<WorkloadReport> {
-    const { connections, ground, bucketTtlMs, faults } = this.parts;
-    const beganMs = ground.clock.nowMs();
-    const scanned = await this.compare();
-    this.comparedMs = ground.clock.nowMs() - beganMs;
-    for (const listener of this.listeners) listener.end();
+    const { connections, context, bucketTtlMs, faults } = this.deps;
+    const startedMs = context.clock.nowMs();
+    const scannedKeyCount = await this.waitUntilEqualToScan();
+    this.convergedAfterMs = context.clock.nowMs() - startedMs;
+    for (const watcher of this.watchers) watcher.finish();
     await Promise.all([...connections.values()].map((connection) => connection.close().catch(() => {})));
     const clockJumps = faults().filter(({ kind }) => kind === 'clock-jump');
     const expiry = bucketTtlMs === undefined ? undefined : { bucketTtlMs, clockJumps };
-    for (const violation of judgeWatches(this.writes, this.heard, expiry)) ground.report(violation);
+    for (const violation of checkWatches(this.writes, this.watchEvents, expiry)) context.report(violation);
     return {
       workload: this.name,
       ...this.counts,
       keysJudged: new Set(this.writes.map(({ key }) => key)).size,
-      operationsJudged: this.writes.length + this.heard.length,
-      keysReadAgain: scanned ?? 0,
+      operationsJudged: this.writes.length + this.watchEvents.length,
+      keysReadAgain: scannedKeyCount ?? 0,
       undecided: 0,
-      unanswered: scanned === undefined ? ['watch: a scan of the bucket'] : [],
+      unanswered: scannedKeyCount === undefined ? ['watch: a scan of the bucket'] : [],
     };
   }
 
@@ -178,18 +185,20 @@ export class Watches implements Workload {
    * Waits until every watcher's copy equals a scan, or until the timeout. Returns the number of keys in the last scan,
    * or undefined if it failed.
    */
-  private async compare(): Promise<number | undefined> {
-    const { clock, limits } = this.parts.ground;
+  private async waitUntilEqualToScan(): Promise<number | undefined> {
+    const { clock, limits } = this.deps.context;
     const deadlineMs = clock.nowMs() + limits.watchersMs;
     for (;;) {
-      const found = await this.scan();
-      const whole = new WatcherState();
-      for (const hearing of found) whole.take(hearing);
-      const isLate = clock.nowMs() >= deadlineMs;
-      const isEqual = found.length > 0 && this.listeners.every(({ copy }) => copy.differingFrom(whole).length === 0);
-      if (isEqual || isLate) {
-        for (const hearing of found) this.hear(hearing);
-        return found.length === 0 ? undefined : whole.last.size;
+      const scanEvents = await this.scan();
+      const scannedCopy = new WatcherState();
+      for (const watchEvent of scanEvents) scannedCopy.apply(watchEvent);
+      const isPastDeadline = clock.nowMs() >= deadlineMs;
+      const isEqual =
+        scanEvents.length > 0 &&
+        this.watchers.every(({ localCopy }) => localCopy.keysDifferingFrom(scannedCopy).length === 0);
+      if (isEqual || isPastDeadline) {
+        for (const watchEvent of scanEvents) this.recordEvent(watchEvent);
+        return scanEvents.length === 0 ? undefined : scannedCopy.lastEventByKey.size;
       }
       await pause(clock, comparePauseMs);
     }
@@ -199,15 +208,15 @@ export class Watches implements Workload {
    * Scans the bucket and returns the items as the events of a pseudo-watcher. Returns an empty list if the scan failed.
    */
   private async scan(): Promise<readonly ReceivedWatchEvent[]> {
-    const { bucket, nowMs, ground } = this.parts;
-    const { client, host } = pick(ground.newRandom(), this.callers);
+    const { bucket, nowMs, context } = this.deps;
+    const { client, host } = pick(context.newRandom(), this.callers);
     const startMs = nowMs();
-    const found: ReceivedWatchEvent[] = [];
-    const add = (heard: Omit<RecordedWatchEvent, 'op'>, key: string, revision: number): void => {
-      const shard = key === '' ? 0 : ground.shards.of(key);
+    const scanEvents: ReceivedWatchEvent[] = [];
+    const addEvent = (event: Omit<RecordedWatchEvent, 'op'>, key: string, revision: number): void => {
+      const shard = key === '' ? 0 : context.shards.shardOf(key);
       const times = { startMs, endMs: nowMs() };
-      const call = { op: 'hear', ...heard } as const;
-      found.push({
+      const call = { op: 'hear', ...event } as const;
+      scanEvents.push({
         workload: 'watch',
         client: scanName,
         host,
@@ -218,45 +227,46 @@ export class Watches implements Workload {
         outcome: { kind: 'ok', revision },
       });
     };
-    add({ what: 'begin' }, '', 0);
+    addEvent({ what: 'begin' }, '', 0);
     try {
-      const timeoutMs = ground.limits.attemptMs;
+      const timeoutMs = context.limits.attemptMs;
       const items = client.scan(bucket, { consistency: 'linearizable', available: false, timeoutMs });
       for await (const { key, value, revision } of items) {
-        add({ what: 'put', value: value.toString() }, key.toString(), revision);
+        addEvent({ what: 'put', value: value.toString() }, key.toString(), revision);
       }
     } catch (error) {
       if (isRingraftError(error)) return [];
       throw new Error(`a scan threw what is no operating error: ${messageOf(error)}`, { cause: error });
     }
-    add({ what: 'caughtUp', isFresh: true }, '', 0);
-    return found;
+    addEvent({ what: 'caughtUp', isFresh: true }, '', 0);
+    return scanEvents;
   }
 
   /** Call this after `finish`. */
-  figures(faults: readonly Fault[]): WatchStatistics {
-    const { writes, heard } = this;
-    const names = new Set(heard.map(({ client }) => client));
+  stats(faults: readonly TimedFault[]): WatchStatistics {
+    const { writes, watchEvents } = this;
+    const names = new Set(watchEvents.map(({ client }) => client));
     names.delete(scanName);
-    const delays: Delay[] = [];
+    const delays: WatchDelay[] = [];
     for (const name of names) {
       for (const delay of delaysOf(
         writes,
-        heard.filter(({ client }) => client === name),
+        watchEvents.filter(({ client }) => client === name),
       ))
         delays.push(delay);
     }
-    const own = heard.filter(({ client }) => client !== scanName);
-    const numberOf = (is: (heard: RecordedWatchEvent) => boolean): number => own.filter(({ call }) => is(call)).length;
+    const watcherEvents = watchEvents.filter(({ client }) => client !== scanName);
+    const countWhere = (predicate: (event: RecordedWatchEvent) => boolean): number =>
+      watcherEvents.filter(({ call }) => predicate(call)).length;
     return {
       watchers: names.size,
-      events: numberOf(({ what }) => ['put', 'del', 'expire'].includes(what)),
-      caughtUp: numberOf(({ what }) => what === 'caughtUp'),
-      fresh: numberOf(({ isFresh }) => isFresh === true),
-      resets: numberOf(({ what }) => what === 'reset'),
-      expiries: numberOf(({ what }) => what === 'expire'),
+      events: countWhere(({ what }) => ['put', 'del', 'expire'].includes(what)),
+      caughtUp: countWhere(({ what }) => what === 'caughtUp'),
+      fresh: countWhere(({ isFresh }) => isFresh === true),
+      resets: countWhere(({ what }) => what === 'reset'),
+      expiries: countWhere(({ what }) => what === 'expire'),
       overQuota: writes.filter(({ outcome }) => outcome.kind === 'failed' && outcome.code === 'BUCKET_FULL').length,
-      behindMs: spread(delays.map(({ fromMs, toMs }) => toMs - fromMs)),
+      behindMs: percentilesOf(delays.map(({ fromMs, toMs }) => toMs - fromMs)),
       behindByFaultMs: delaysByKind(faults, delays),
     };
   }

@@ -1,60 +1,60 @@
 /** Transfers between accounts that are stored in one value: a read, then a compare-and-swap by value or by revision. */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
-import { accountsOfBank, type Bank, bankOf, bankTotal, judgeBank } from '../judges/index.js';
-import { type Operation, revisionOf, seenOf } from '../operation.js';
-import type { Generation, Plan, Verdict, Worker } from '../rotation.js';
-import type { Shards } from '../shards.js';
+import { accountsPerBank, type Bank, bankTotal, checkBank, parseBank } from '../judges/index.js';
+import { type ChaosOperation, revisionOf, valueReadBy } from '../operation.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
+import type { ShardKeys } from '../shards.js';
 import { chance } from '../workload.js';
-import { strongLevel } from './registers.js';
+import { pickStrongLevel } from './registers.js';
 
 const banksPerGeneration = 2;
 
-export class Banks implements Plan {
+export class BankPlan implements WorkloadPlan {
   readonly name = 'bank';
   readonly generationMs = 15_000;
   readonly workersPerClient = 1;
-  readonly readsBack = true;
-  private transfers = 0;
+  readonly needsReadBack = true;
+  private transferCount = 0;
 
   constructor(
-    private readonly shards: Shards,
+    private readonly shards: ShardKeys,
     readonly rate: number,
   ) {}
 
-  async round(worker: Worker, { number }: Generation): Promise<void> {
+  async runRound(worker: RoundWorker, { number }: KeyGeneration): Promise<void> {
     const { random } = worker;
-    const at = randomBetween(random, 0, banksPerGeneration - 1);
-    const key = this.shards.key(`bank/${number}/${at}`, number * banksPerGeneration + at);
-    const read = await worker.call(key, { op: 'get', level: strongLevel(random) });
+    const index = randomBetween(random, 0, banksPerGeneration - 1);
+    const key = this.shards.keyOnShard(`bank/${number}/${index}`, number * banksPerGeneration + index);
+    const read = await worker.call(key, { op: 'get', level: pickStrongLevel(random) });
     if (read.outcome.kind !== 'ok' || chance(random, 20)) return;
-    const text = seenOf(read);
-    const by = `t${++this.transfers}`;
+    const text = valueReadBy(read);
+    const by = `t${++this.transferCount}`;
     if (text === null) {
       const bank: Bank = {
         version: 0,
         by,
-        accounts: new Array<number>(accountsOfBank).fill(bankTotal / accountsOfBank),
+        accounts: new Array<number>(accountsPerBank).fill(bankTotal / accountsPerBank),
       };
       await worker.call(key, { op: 'put', value: JSON.stringify(bank), ifAbsent: true });
       return;
     }
-    const bank = bankOf(text);
+    const bank = parseBank(text);
     if (bank === undefined) return;
     const value = JSON.stringify(afterTransfer(bank, by, random));
     const condition = chance(random, 50) ? { ifValue: text } : { ifRevision: revisionOf(read) };
     await worker.call(key, { op: 'put', value, ...condition });
   }
 
-  judge(operations: readonly Operation[]): Verdict {
-    return { violations: judgeBank(operations), isUndecided: false };
+  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+    return { violations: checkBank(operations), isUndecided: false };
   }
 }
 
 function afterTransfer({ version, accounts }: Bank, by: string, random: Random): Bank {
   const [from, to] = [random.nextU32() % accounts.length, random.nextU32() % accounts.length];
   const amount = randomBetween(random, 0, accounts[from] ?? 0);
-  const moved = [...accounts];
-  moved[from] = (moved[from] as number) - amount;
-  moved[to] = (moved[to] as number) + amount;
-  return { version: version + 1, by, accounts: moved };
+  const newBalances = [...accounts];
+  newBalances[from] = (newBalances[from] as number) - amount;
+  newBalances[to] = (newBalances[to] as number) + amount;
+  return { version: version + 1, by, accounts: newBalances };
 }

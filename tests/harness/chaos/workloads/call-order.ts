@@ -3,10 +3,10 @@
  * short that they are given up in flight. A list records the order in which its appends took effect.
  */
 import { type Clock, pause, randomBetween } from '../../../../src/base/index.js';
-import { judgeCallOrder, tokenOf } from '../judges/index.js';
-import type { Call, Operation } from '../operation.js';
-import type { Generation, Plan, Verdict, Worker } from '../rotation.js';
-import type { Shards } from '../shards.js';
+import { checkCallOrder, tokenOf } from '../judges/index.js';
+import type { ChaosOperation, SingleKeyCall } from '../operation.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
+import type { ShardKeys } from '../shards.js';
 import { chance, pick } from '../workload.js';
 
 const listsPerWorker = 3;
@@ -14,27 +14,27 @@ const maxBurstCalls = 8;
 const maxGapMs = 20;
 const shortTimeoutsMs = [2, 5, 20, 50, 200];
 
-export class CallOrder implements Plan {
+export class CallOrderPlan implements WorkloadPlan {
   readonly name = 'order';
   readonly generationMs = 10_000;
   readonly workersPerClient = 1;
-  readonly readsBack = true;
-  private calls = 0;
+  readonly needsReadBack = true;
+  private callCount = 0;
 
   constructor(
     private readonly clock: Clock,
-    private readonly shards: Shards,
+    private readonly shards: ShardKeys,
     readonly rate: number,
   ) {}
 
-  async round(worker: Worker, { number }: Generation): Promise<void> {
+  async runRound(worker: RoundWorker, { number }: KeyGeneration): Promise<void> {
     const { random } = worker;
-    const list = worker.number * listsPerWorker + randomBetween(random, 0, listsPerWorker - 1);
-    const key = this.shards.key(`order/${number}/${list}`, number + list);
-    const burst: Promise<Operation>[] = [];
-    for (let left = randomBetween(random, 2, maxBurstCalls); left > 0; left--) {
-      const callNumber = ++this.calls;
-      const call: Call = chance(random, 25)
+    const listIndex = worker.number * listsPerWorker + randomBetween(random, 0, listsPerWorker - 1);
+    const key = this.shards.keyOnShard(`order/${number}/${listIndex}`, number + listIndex);
+    const burst: Promise<ChaosOperation>[] = [];
+    for (let remainingCalls = randomBetween(random, 2, maxBurstCalls); remainingCalls > 0; remainingCalls--) {
+      const callNumber = ++this.callCount;
+      const call: SingleKeyCall = chance(random, 25)
         ? { op: 'get', level: 'linearizable', callNumber }
         : { op: 'append', value: tokenOf(String(callNumber)), callNumber };
       burst.push(worker.call(key, call, chance(random, 35) ? pick(random, shortTimeoutsMs) : undefined));
@@ -43,7 +43,7 @@ export class CallOrder implements Plan {
     await Promise.all(burst);
   }
 
-  judge(operations: readonly Operation[]): Verdict {
-    return { violations: judgeCallOrder(operations), isUndecided: false };
+  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+    return { violations: checkCallOrder(operations), isUndecided: false };
   }
 }

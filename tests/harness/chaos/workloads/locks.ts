@@ -4,18 +4,18 @@
  * (`judges/locks.ts`).
  */
 import { highest } from '../../../../src/base/index.js';
-import { judgeLocks } from '../judges/index.js';
+import { checkLocks } from '../judges/index.js';
 import {
+  type ContenderConfig,
+  type ContenderHandle,
   type ContenderPorts,
-  type ContenderWork,
-  type Contending,
-  GuardedFile,
+  FencedResource,
   type LockEvent,
   lockBucketTtlMs,
-  type Use,
+  type ResourceAccess,
 } from '../locking/index.js';
 import type { LockOperation } from '../operation.js';
-import type { Workload, WorkloadContext, WorkloadReport } from '../workload.js';
+import type { ChaosWorkload, WorkloadContext, WorkloadReport } from '../workload.js';
 
 const lockCount = 2;
 
@@ -31,93 +31,102 @@ export type LockStatistics = {
 };
 
 /** Starts a contender on that host. */
-export type Contend = (host: string, work: ContenderWork, ports: ContenderPorts) => Promise<Contending>;
+export type StartContender = (host: string, config: ContenderConfig, ports: ContenderPorts) => Promise<ContenderHandle>;
 
-export type LocksParts = {
-  readonly ground: WorkloadContext;
-  readonly contend: Contend;
+export type LockWorkloadDeps = {
+  readonly context: WorkloadContext;
+  readonly startContender: StartContender;
   /** Rounds per second, per client. */
   readonly rate: number;
   readonly nowMs: () => number;
   /** Records a request to the store. */
   readonly record: (operation: LockOperation) => void;
   /** Records any other history entry. */
-  readonly note: (operation: LockOperation) => void;
+  readonly recordEvent: (operation: LockOperation) => void;
 };
 
-export class Locks implements Workload {
+export class LockWorkload implements ChaosWorkload {
   readonly name = 'lock';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
   private readonly operations: LockOperation[] = [];
-  private readonly files = new Map<string, GuardedFile>();
-  private readonly locks: readonly string[];
-  private contending: Promise<readonly Contending[]> = Promise.resolve([]);
+  private readonly resources = new Map<string, FencedResource>();
+  private readonly lockNames: readonly string[];
+  private contenders: Promise<readonly ContenderHandle[]> = Promise.resolve([]);
 
-  constructor(private readonly parts: LocksParts) {
-    const { shards } = parts.ground;
-    this.locks = Array.from({ length: lockCount }, (_, at) => shards.key(`lock/${at}`, at));
-    for (const lock of this.locks) this.files.set(lock, new GuardedFile());
+  constructor(private readonly deps: LockWorkloadDeps) {
+    const { shards } = deps.context;
+    this.lockNames = Array.from({ length: lockCount }, (_, index) => shards.keyOnShard(`lock/${index}`, index));
+    for (const lock of this.lockNames) this.resources.set(lock, new FencedResource());
   }
 
   start(): void {
-    const { ground, contend, rate: perSecond } = this.parts;
-    const begun = ground.callers.map(({ name, host }) => {
-      const work = { locks: this.locks, seed: ground.newRandom().nextU32(), perSecond };
-      return contend(host, work, this.portsOf(name, host));
+    const { context, startContender, rate: roundsPerSecond } = this.deps;
+    const starting = context.callers.map(({ name, host }) => {
+      const config = { locks: this.lockNames, seed: context.newRandom().nextU32(), roundsPerSecond };
+      return startContender(host, config, this.portsOf(name, host));
     });
-    this.contending = Promise.all(begun);
+    this.contenders = Promise.all(starting);
     // Errors are reported through `stop`.
-    this.contending.catch(() => {});
+    this.contenders.catch(() => {});
   }
 
   private portsOf(client: string, host: string): ContenderPorts {
-    const { nowMs, ground, record, note } = this.parts;
+    const { nowMs, context, record, recordEvent } = this.deps;
     const operationOf = ({
       key,
-      ...deed
-    }: LockEvent | (Omit<LockEvent, 'call'> & { readonly call: Use })): LockOperation => {
-      const operation = { workload: this.name, client, host, shard: ground.shards.of(key), key, ...deed } as const;
+      ...lockEvent
+    }: LockEvent | (Omit<LockEvent, 'call'> & { readonly call: ResourceAccess })): LockOperation => {
+      const operation = {
+        workload: this.name,
+        client,
+        host,
+        shard: context.shards.shardOf(key),
+        key,
+        ...lockEvent,
+      } as const;
       this.operations.push(operation);
       return operation;
     };
     return {
       nowMs,
-      tell: (deed) => {
-        const operation = operationOf(deed);
-        if (deed.call.op !== 'lock') return note(operation);
-        this.counts[deed.outcome.kind === 'ok' ? 'ok' : 'failed']++;
+      report: (lockEvent) => {
+        const operation = operationOf(lockEvent);
+        if (lockEvent.call.op !== 'lock') return recordEvent(operation);
+        this.counts[lockEvent.outcome.kind === 'ok' ? 'ok' : 'failed']++;
         record(operation);
       },
-      use: (lock, use) => {
-        const answer = (this.files.get(lock) as GuardedFile).use(use);
+      accessResource: (lock, access) => {
+        const result = (this.resources.get(lock) as FencedResource).access(access);
         const atMs = nowMs();
-        const outcome = answer.isAccepted
+        const outcome = result.isAccepted
           ? ({ kind: 'ok', revision: 0 } as const)
           : ({ kind: 'refused', revision: 0 } as const);
-        note(operationOf({ key: lock, call: { ...use, number: answer.number }, startMs: atMs, endMs: atMs, outcome }));
-        return answer;
+        recordEvent(
+          operationOf({ key: lock, call: { ...access, number: result.number }, startMs: atMs, endMs: atMs, outcome }),
+        );
+        return result;
       },
-      onFailure: (what) => ground.report({ workload: this.name, key: '', what, operations: [] }),
+      onFailure: (description) => context.report({ workload: this.name, key: '', description, operations: [] }),
     };
   }
 
   async stop(): Promise<void> {
-    await Promise.all((await this.contending).map((one) => one.stop()));
+    await Promise.all((await this.contenders).map((contender) => contender.stop()));
   }
 
   async finish(): Promise<WorkloadReport> {
-    const contending = await this.contending;
-    await Promise.all(contending.map((one) => one.takeLast(this.parts.ground.limits.locksMs)));
-    await Promise.all(contending.map((one) => one.close()));
-    for (const violation of judgeLocks(this.operations)) this.parts.ground.report(violation);
+    const contenders = await this.contenders;
+    await Promise.all(contenders.map((contender) => contender.acquireFinal(this.deps.context.limits.locksMs)));
+    await Promise.all(contenders.map((contender) => contender.close()));
+    for (const violation of checkLocks(this.operations)) this.deps.context.report(violation);
     return {
       workload: this.name,
       ...this.counts,
       unanswered: [],
       undecided: 0,
-      keysJudged: this.locks.length,
+      keysJudged: this.lockNames.length,
       operationsJudged: this.operations.length,
-      keysReadAgain: this.locks.length,
+      keysReadAgain: this.lockNames.length,
     };
   }
 
@@ -125,25 +134,26 @@ export class Locks implements Workload {
    * The longest time that a client needed to acquire a lock after the last fault, summed over its attempts. Valid after
    * `finish`.
    */
-  get lastWaitMs(): number {
+  get finalWaitMs(): number {
     const waitedMs = new Map<string, number>();
     for (const { call, client, key, startMs, endMs } of this.operations) {
       if (call.op !== 'lock' || call.isLast !== true) continue;
-      const pair = `${client} ${key}`;
-      waitedMs.set(pair, (waitedMs.get(pair) ?? 0) + endMs - startMs);
+      const clientAndKey = `${client} ${key}`;
+      waitedMs.set(clientAndKey, (waitedMs.get(clientAndKey) ?? 0) + endMs - startMs);
     }
     return highest([...waitedMs.values()], 0);
   }
 
   /** Call this after `finish`. */
-  figures(): LockStatistics {
-    const numberOf = (is: (operation: LockOperation) => boolean): number => this.operations.filter(is).length;
+  stats(): LockStatistics {
+    const countWhere = (predicate: (operation: LockOperation) => boolean): number =>
+      this.operations.filter(predicate).length;
     return {
-      held: numberOf(({ call }) => call.op === 'hold'),
-      outlasted: numberOf(({ call }) => call.op === 'hold' && call.end === 'over'),
-      longHolds: numberOf(({ call, startMs, endMs }) => call.op === 'hold' && endMs - startMs > lockBucketTtlMs),
-      uses: numberOf(({ call }) => call.op === 'guard'),
-      refusedUses: numberOf(({ call, outcome }) => call.op === 'guard' && outcome.kind === 'refused'),
+      held: countWhere(({ call }) => call.op === 'hold'),
+      outlasted: countWhere(({ call }) => call.op === 'hold' && call.end === 'over'),
+      longHolds: countWhere(({ call, startMs, endMs }) => call.op === 'hold' && endMs - startMs > lockBucketTtlMs),
+      uses: countWhere(({ call }) => call.op === 'guard'),
+      refusedUses: countWhere(({ call, outcome }) => call.op === 'guard' && outcome.kind === 'refused'),
     };
   }
 }

@@ -7,10 +7,10 @@
  */
 import type { Random } from '../../../../src/base/index.js';
 import type { Caller } from '../caller.js';
-import { judgeFreshness } from '../judges/index.js';
-import { beat } from '../open-loop.js';
-import { byKey, type Call, type Operation } from '../operation.js';
-import { pick, type Workload, type WorkloadContext, type WorkloadReport } from '../workload.js';
+import { checkFreshness } from '../judges/index.js';
+import { startOpenLoop } from '../open-loop.js';
+import { type ChaosOperation, groupByKey, type SingleKeyCall } from '../operation.js';
+import { type ChaosWorkload, pick, type WorkloadContext, type WorkloadReport } from '../workload.js';
 
 export type ProbeRates = {
   /** The rate at which each host writes to each shard. */
@@ -22,107 +22,108 @@ export type ProbeRates = {
 export const probeLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
 const generationMs = 10_000;
 
-type Generation = { readonly number: number; operations: Operation[]; underWay: number };
+type Generation = { readonly number: number; operations: ChaosOperation[]; inFlightCount: number };
 
-export class Probes implements Workload {
+export class ProbeWorkload implements ChaosWorkload {
   readonly name = 'probe';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
-  private readonly judged = { keys: 0, operations: 0 };
+  private readonly checked = { keys: 0, operations: 0 };
   private readonly inFlight = new Set<Promise<void>>();
   /** The keys on which the host that writes them has a call in flight. */
   private readonly busyKeys = new Set<string>();
   private generations: Generation[] = [];
   private readonly startedMs: number;
-  private running = true;
-  private numbers = 0;
+  private isRunning = true;
+  private valueCount = 0;
 
   constructor(
-    private readonly ground: WorkloadContext,
+    private readonly context: WorkloadContext,
     private readonly rates: ProbeRates,
     private readonly timeoutMs: number,
   ) {
-    this.startedMs = ground.clock.nowMs();
+    this.startedMs = context.clock.nowMs();
   }
 
   start(): void {
-    const { shards, callers, newRandom } = this.ground;
-    const hosts = new Map([...callers].reverse().map((caller) => [caller.host, caller]));
+    const { shards, callers, newRandom } = this.context;
+    const callerByHost = new Map([...callers].reverse().map((caller) => [caller.host, caller]));
     const random = newRandom();
-    for (const caller of hosts.values()) {
-      for (const at of shards.ids.keys()) {
-        this.beat(this.rates.writesPerSecond, random, () =>
-          this.probe(caller, caller.host, at, { op: 'put', value: String(++this.numbers) }),
+    for (const caller of callerByHost.values()) {
+      for (const shardIndex of shards.ids.keys()) {
+        this.startLoop(this.rates.writesPerSecond, random, () =>
+          this.sendProbe(caller, caller.host, shardIndex, { op: 'put', value: String(++this.valueCount) }),
         );
       }
       for (const level of probeLevels) {
-        let at = shards.any(random);
-        this.beat(this.rates.readsPerSecond, random, () =>
-          this.probe(caller, pick(random, [...hosts.keys()]), at++, { op: 'get', level }),
+        let shardIndex = shards.randomIndex(random);
+        this.startLoop(this.rates.readsPerSecond, random, () =>
+          this.sendProbe(caller, pick(random, [...callerByHost.keys()]), shardIndex++, { op: 'get', level }),
         );
       }
     }
   }
 
-  private beat(perSecond: number, random: Random, action: () => void): void {
-    beat(this.ground.clock, random, perSecond, () => this.running, action);
+  private startLoop(perSecond: number, random: Random, action: () => void): void {
+    startOpenLoop(this.context.clock, random, perSecond, () => this.isRunning, action);
   }
 
   /** `owner` is the host that writes the key. */
-  private probe(caller: Caller, owner: string, at: number, call: Call): void {
-    const generation = this.current();
-    const keyIn = (slot: number): string => this.ground.shards.key(`probe/${generation.number}/${owner}/${slot}`, at);
-    const isOwn = owner === caller.host;
-    let key = keyIn(0);
-    for (let slot = 1; isOwn && this.busyKeys.has(key); slot++) key = keyIn(slot);
-    if (isOwn) this.busyKeys.add(key);
-    generation.underWay++;
+  private sendProbe(caller: Caller, owner: string, shardIndex: number, call: SingleKeyCall): void {
+    const generation = this.currentGeneration();
+    const keyInSlot = (slot: number): string =>
+      this.context.shards.keyOnShard(`probe/${generation.number}/${owner}/${slot}`, shardIndex);
+    const isOwnKey = owner === caller.host;
+    let key = keyInSlot(0);
+    for (let slot = 1; isOwnKey && this.busyKeys.has(key); slot++) key = keyInSlot(slot);
+    if (isOwnKey) this.busyKeys.add(key);
+    generation.inFlightCount++;
     const probe = caller
       .call(this.name, key, call, this.timeoutMs)
       .then((operation) => {
         this.counts[operation.outcome.kind === 'refused' ? 'ok' : operation.outcome.kind]++;
         generation.operations.push(operation);
-        generation.underWay--;
-        if (isOwn) this.busyKeys.delete(key);
+        generation.inFlightCount--;
+        if (isOwnKey) this.busyKeys.delete(key);
       })
       .finally(() => this.inFlight.delete(probe));
     this.inFlight.add(probe);
   }
 
-  private current(): Generation {
-    const number = Math.floor((this.ground.clock.nowMs() - this.startedMs) / generationMs);
+  private currentGeneration(): Generation {
+    const number = Math.floor((this.context.clock.nowMs() - this.startedMs) / generationMs);
     let latest = this.generations.at(-1);
     if (latest === undefined || latest.number < number) {
-      latest = { number, operations: [], underWay: 0 };
+      latest = { number, operations: [], inFlightCount: 0 };
       this.generations.push(latest);
       // A generation is checked only when nothing is in flight. Otherwise a read of a pending write would look like a
       // violation.
-      while (this.generations.length > 2 && this.generations[0]?.underWay === 0) {
-        this.judge(this.generations.shift() as Generation);
+      while (this.generations.length > 2 && this.generations[0]?.inFlightCount === 0) {
+        this.checkGeneration(this.generations.shift() as Generation);
       }
     }
     return latest;
   }
 
-  private judge({ operations }: Generation): void {
-    for (const ofKey of byKey(operations).values()) {
-      this.judged.keys++;
-      this.judged.operations += ofKey.length;
-      for (const violation of judgeFreshness(ofKey)) this.ground.report(violation);
+  private checkGeneration({ operations }: Generation): void {
+    for (const keyOperations of groupByKey(operations).values()) {
+      this.checked.keys++;
+      this.checked.operations += keyOperations.length;
+      for (const violation of checkFreshness(keyOperations)) this.context.report(violation);
     }
   }
 
   async stop(): Promise<void> {
-    this.running = false;
+    this.isRunning = false;
     await Promise.all(this.inFlight);
   }
 
   async finish(): Promise<WorkloadReport> {
-    for (const generation of this.generations.splice(0)) this.judge(generation);
+    for (const generation of this.generations.splice(0)) this.checkGeneration(generation);
     return {
       workload: this.name,
       ...this.counts,
-      keysJudged: this.judged.keys,
-      operationsJudged: this.judged.operations,
+      keysJudged: this.checked.keys,
+      operationsJudged: this.checked.operations,
       keysReadAgain: 0,
       undecided: 0,
       unanswered: [],

@@ -1,23 +1,23 @@
 /** Reads, puts, deletes and compare-and-swaps on a few hot keys. Each key's history must be linearizable. */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
 import type { Consistency } from '../../../../src/client/core/index.js';
-import { judgeRegister } from '../judges/index.js';
-import type { Call, Operation } from '../operation.js';
-import type { Generation, Plan, Verdict, Worker } from '../rotation.js';
-import type { Shards } from '../shards.js';
+import { checkRegister } from '../judges/index.js';
+import type { ChaosOperation, SingleKeyCall } from '../operation.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
+import type { ShardKeys } from '../shards.js';
 import { pick } from '../workload.js';
 
 const keysPerGeneration = 6;
 /** The search budget during the run, small enough not to stall it. Undecided keys are searched again afterwards. */
-const stepsMeanwhile = 100_000;
-const stepsAtLast = 1_000_000;
+const stepsDuringRun = 100_000;
+const stepsAfterRun = 1_000_000;
 
-const levels: readonly Consistency[] = ['linearizable', 'linearizable', 'lease', 'quorum', 'quorum'];
+const strongLevels: readonly Consistency[] = ['linearizable', 'linearizable', 'lease', 'quorum', 'quorum'];
 
 /** Draws one of the levels at which a read can be linearizable. */
-export const strongLevel = (random: Random): Consistency => pick(random, levels);
+export const pickStrongLevel = (random: Random): Consistency => pick(random, strongLevels);
 
-export class Registers implements Plan {
+export class RegisterPlan implements WorkloadPlan {
   readonly name = 'register';
   readonly generationMs = 4000;
   readonly workersPerClient = 1;
@@ -25,51 +25,51 @@ export class Registers implements Plan {
    * A write with an unknown outcome may take effect at any time, so the linearizability checker decides without a
    * read-back.
    */
-  readonly readsBack = false;
-  private readonly last = new Map<string, string | null>();
-  private latest = 0;
-  private values = 0;
+  readonly needsReadBack = false;
+  private readonly lastValues = new Map<string, string | null>();
+  private latestGeneration = 0;
+  private valueCount = 0;
 
   constructor(
-    private readonly shards: Shards,
+    private readonly shards: ShardKeys,
     readonly rate: number,
   ) {}
 
-  async round(worker: Worker, { number }: Generation): Promise<void> {
+  async runRound(worker: RoundWorker, { number }: KeyGeneration): Promise<void> {
     this.forgetBefore(number);
-    const at = randomBetween(worker.random, 0, keysPerGeneration - 1);
-    const key = this.shards.key(`register/${number}/${at}`, number * keysPerGeneration + at);
-    this.learn(await worker.call(key, this.nextCall(worker.random, key)));
+    const index = randomBetween(worker.random, 0, keysPerGeneration - 1);
+    const key = this.shards.keyOnShard(`register/${number}/${index}`, number * keysPerGeneration + index);
+    this.recordValue(await worker.call(key, this.nextCall(worker.random, key)));
   }
 
   private forgetBefore(number: number): void {
-    if (number === this.latest) return;
-    this.latest = number;
-    this.last.clear();
+    if (number === this.latestGeneration) return;
+    this.latestGeneration = number;
+    this.lastValues.clear();
   }
 
   /**
    * A compare-and-swap expects the value last seen for the key, which is often outdated. Now and then it expects a
    * value that was never written.
    */
-  private nextCall(random: Random, key: string): Call {
-    const share = randomBetween(random, 1, 100);
-    if (share <= 42) return { op: 'get', level: strongLevel(random) };
-    if (share <= 50) return { op: 'delete' };
-    const value = `v${++this.values}`;
-    if (share <= 72) return { op: 'put', value };
-    if (share >= 96) return { op: 'put', value, ifValue: 'never written' };
-    const expected = this.last.get(key) ?? null;
+  private nextCall(random: Random, key: string): SingleKeyCall {
+    const roll = randomBetween(random, 1, 100);
+    if (roll <= 42) return { op: 'get', level: pickStrongLevel(random) };
+    if (roll <= 50) return { op: 'delete' };
+    const value = `v${++this.valueCount}`;
+    if (roll <= 72) return { op: 'put', value };
+    if (roll >= 96) return { op: 'put', value, ifValue: 'never written' };
+    const expected = this.lastValues.get(key) ?? null;
     return expected === null ? { op: 'put', value, ifAbsent: true } : { op: 'put', value, ifValue: expected };
   }
 
-  private learn({ key, call, outcome }: Operation): void {
+  private recordValue({ key, call, outcome }: ChaosOperation): void {
     if (outcome.kind !== 'ok') return;
-    if (call.op === 'put') this.last.set(key, call.value);
-    else this.last.set(key, call.op === 'get' ? (outcome.value ?? null) : null);
+    if (call.op === 'put') this.lastValues.set(key, call.value);
+    else this.lastValues.set(key, call.op === 'get' ? (outcome.value ?? null) : null);
   }
 
-  judge(operations: readonly Operation[], isLast: boolean): Verdict {
-    return judgeRegister(operations, isLast ? stepsAtLast : stepsMeanwhile);
+  check(operations: readonly ChaosOperation[], isFinal: boolean): KeyCheckResult {
+    return checkRegister(operations, isFinal ? stepsAfterRun : stepsDuringRun);
   }
 }

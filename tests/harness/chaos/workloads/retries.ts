@@ -3,64 +3,68 @@
  * write followed. This catches a store that does not deduplicate requests, even without a fault.
  */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
-import { judgeRetries } from '../judges/index.js';
-import type { Call, Operation } from '../operation.js';
-import type { Generation, Plan, Verdict, Worker } from '../rotation.js';
-import type { Shards } from '../shards.js';
+import { checkRetries } from '../judges/index.js';
+import type { ChaosOperation, SingleKeyCall } from '../operation.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
+import type { ShardKeys } from '../shards.js';
 import { chance } from '../workload.js';
 
-export class Retries implements Plan {
+export class RetryPlan implements WorkloadPlan {
   readonly name = 'retry';
   readonly generationMs = 10_000;
   readonly workersPerClient = 1;
-  readonly readsBack = true;
-  private rounds = 0;
+  readonly needsReadBack = true;
+  private roundCount = 0;
 
   constructor(
-    private readonly shards: Shards,
+    private readonly shards: ShardKeys,
     private readonly runName: string,
     readonly rate: number,
   ) {}
 
-  async round(worker: Worker, { number }: Generation): Promise<void> {
+  async runRound(worker: RoundWorker, { number }: KeyGeneration): Promise<void> {
     const { random } = worker;
-    const round = ++this.rounds;
-    const key = this.shards.key(`retry/${number}/${round}`, this.shards.any(random));
+    const round = ++this.roundCount;
+    const key = this.shards.keyOnShard(`retry/${number}/${round}`, this.shards.randomIndex(random));
     const requestId = (name: string): string => `${this.runName}/retry/${round}/${name}`;
     const isNumber = chance(random, 30);
-    const seed = isNumber ? '5' : 'a';
-    if (chance(random, 70)) await worker.insist(key, { op: 'put', value: seed, requestId: requestId('seed') });
-    const write = isNumber ? this.incrementing(requestId('x')) : this.writing(random, seed, requestId('x'));
-    if (chance(random, 40)) await Promise.all([worker.insist(key, write), worker.callElsewhere(key, write)]);
-    else await worker.insist(key, write);
+    const initialValue = isNumber ? '5' : 'a';
+    if (chance(random, 70))
+      await worker.callUntilAnswered(key, { op: 'put', value: initialValue, requestId: requestId('seed') });
+    const write = isNumber
+      ? this.incrementCall(requestId('x'))
+      : this.randomWriteCall(random, initialValue, requestId('x'));
+    if (chance(random, 40))
+      await Promise.all([worker.callUntilAnswered(key, write), worker.callFromOtherHost(key, write)]);
+    else await worker.callUntilAnswered(key, write);
     // A put that is applied twice would overwrite this write.
     if (chance(random, 60)) {
-      const between: Call = isNumber
-        ? this.incrementing(requestId('y'))
+      const interveningWrite: SingleKeyCall = isNumber
+        ? this.incrementCall(requestId('y'))
         : { op: 'append', value: 'y', requestId: requestId('y') };
-      await worker.insist(key, between);
+      await worker.callUntilAnswered(key, interveningWrite);
     }
-    await worker.callElsewhere(key, write);
+    await worker.callFromOtherHost(key, write);
   }
 
-  private incrementing(requestId: string): Call {
+  private incrementCall(requestId: string): SingleKeyCall {
     return { op: 'incr', by: 3, requestId };
   }
 
-  private writing(random: Random, seed: string, requestId: string): Call {
+  private randomWriteCall(random: Random, initialValue: string, requestId: string): SingleKeyCall {
     switch (randomBetween(random, 1, 4)) {
       case 1:
         return { op: 'append', value: 'x', requestId };
       case 2:
         return { op: 'put', value: 'x', ifAbsent: true, requestId };
       case 3:
-        return { op: 'put', value: 'x', ifValue: seed, requestId };
+        return { op: 'put', value: 'x', ifValue: initialValue, requestId };
       default:
         return { op: 'put', value: 'x', requestId };
     }
   }
 
-  judge(operations: readonly Operation[]): Verdict {
-    return { violations: judgeRetries(operations), isUndecided: false };
+  check(operations: readonly ChaosOperation[]): KeyCheckResult {
+    return { violations: checkRetries(operations), isUndecided: false };
   }
 }

@@ -7,25 +7,25 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import type { WorkloadName } from '../../../harness/chaos/index.js';
-import { chaosRun } from '../../../support/chaos-fixture.js';
-import type { Lie } from '../../../support/chaos-store.js';
+import { runChaos } from '../../../support/chaos-fixture.js';
+import type { StoreBug } from '../../../support/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
 
 test('a correct store passes, although a host gets no responses for a while and half of its writes are applied', async (t) => {
   t.log(`seed ${seed}`);
-  const { result, remove } = await chaosRun({
+  const { result, remove } = await runChaos({
     seed,
-    during: async (run, store, clock) => {
+    duringRun: async (run, store, clock) => {
       await clock.advance(8000);
-      const fault = run.faultBegins({
+      const fault = run.onFaultStart({
         kind: 'silence',
         description: 'n1 | n2, n3',
         sides: { n1: 'minority', n2: 'majority', n3: 'majority' },
       });
-      store.silent.add('n1');
+      store.silentHosts.add('n1');
       await clock.advance(6000);
-      store.silent.clear();
-      fault.ends();
+      store.silentHosts.clear();
+      fault.end();
       await clock.advance(8000);
     },
   });
@@ -48,7 +48,7 @@ test('a correct store passes, although a host gets no responses for a while and 
 });
 
 /** The workloads that must detect each lie. Others may as well. */
-const finders: Readonly<Record<Lie, readonly WorkloadName[]>> = {
+const finders: Readonly<Record<StoreBug, readonly WorkloadName[]>> = {
   staleRead: ['register', 'counter', 'bank', 'list', 'probe'],
   lostWrite: ['register', 'counter', 'retry', 'set', 'bank', 'list', 'watch'],
   doubleApply: ['counter', 'retry', 'list'],
@@ -73,19 +73,19 @@ const finders: Readonly<Record<Lie, readonly WorkloadName[]>> = {
 /** The percentage of eligible operations that get the lie. Lock operations are rare. */
 const liePercentOf = (workloads: readonly WorkloadName[]): number => (workloads.includes('lock') ? 40 : 8);
 
-for (const [lie, workloads] of Object.entries(finders) as [Lie, readonly WorkloadName[]][]) {
-  test(`a store that lies is detected: ${lie}`, async (t) => {
+for (const [bug, workloads] of Object.entries(finders) as [StoreBug, readonly WorkloadName[]][]) {
+  test(`a store that lies is detected: ${bug}`, async (t) => {
     t.log(`seed ${seed}`);
-    const liePercent = liePercentOf(workloads);
-    const { result, store, directory, remove } = await chaosRun({ seed, lie, liePercent });
+    const bugPercent = liePercentOf(workloads);
+    const { result, store, directory, remove } = await runChaos({ seed, bug, bugPercent });
     t.teardown(remove);
-    t.true(store.liesTold > 0);
+    t.true(store.triggeredBugs > 0);
     t.false(result.passed);
     const found = new Set(result.found.map(({ workload }) => workload));
     // Only the first findings are kept, so each workload runs alone.
     for (const workload of workloads) {
       if (found.has(workload)) continue;
-      const alone = await chaosRun({ seed, lie, liePercent, options: { workloads: [workload] } });
+      const alone = await runChaos({ seed, bug, bugPercent, options: { workloads: [workload] } });
       alone.remove();
       t.true(alone.result.violations > 0, `${workload} finds nothing`);
     }

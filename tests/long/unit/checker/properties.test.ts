@@ -7,9 +7,9 @@
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { checkHistory, type OperationRecord, registerModel } from '../../../harness/checker/index.js';
-import { Observers, withoutUnseen } from '../../../harness/checker/removal.js';
+import { ObserverIndex, withoutUnobserved } from '../../../harness/checker/removal.js';
 import { search } from '../../../harness/checker/search.js';
-import { failingWindow } from '../../../harness/checker/windows.js';
+import { findFailingWindow } from '../../../harness/checker/windows.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/histories.js';
 
@@ -87,7 +87,7 @@ test('removing operations together with all that may have observed them keeps a 
   const keepsGood = (history: OperationRecord[], picks: number[]) => {
     if (!isLinearizableByBruteForce(history)) return true;
     const seeds = picks.filter((at) => at < history.length);
-    const gone = new Observers(history, footprint).closure(seeds);
+    const gone = new ObserverIndex(history, footprint).closure(seeds);
     return isLinearizableByBruteForce(history.filter((_, at) => !gone.has(at)));
   };
   const picks = fc.array(fc.nat(5), { minLength: 1, maxLength: 2 });
@@ -97,7 +97,7 @@ test('removing operations together with all that may have observed them keeps a 
 test('a window fails only if the whole history does', (t) => {
   let failures = 0;
   const isFair = (history: OperationRecord[]) => {
-    if (failingWindow(history, registerModel) === undefined) return true;
+    if (findFailingWindow(history, registerModel) === undefined) return true;
     failures++;
     return checkHistory(history, { model: plain }).ok === false;
   };
@@ -107,7 +107,7 @@ test('a window fails only if the whole history does', (t) => {
 
 test("no window of a real register's history fails", (t) => {
   const isFair = (history: OperationRecord[]) =>
-    failingWindow(
+    findFailingWindow(
       history.filter(({ key }) => key === 'k0'),
       registerModel,
     ) === undefined;
@@ -117,7 +117,7 @@ test("no window of a real register's history fails", (t) => {
 test('writes with an unknown outcome that no operation can have observed make no difference', (t) => {
   let removed = 0;
   const isSame = (history: OperationRecord[]) => {
-    const seen = withoutUnseen(history, registerModel);
+    const seen = withoutUnobserved(history, registerModel);
     removed += history.length - seen.length;
     return isLinearizableByBruteForce(history) === isLinearizableByBruteForce(seen);
   };
@@ -127,18 +127,18 @@ test('writes with an unknown outcome that no operation can have observed make no
 
 test('the linearization respects real time and the register model', (t) => {
   const isOrder = (history: OperationRecord[]) => {
-    const { verdict, longest } = search(history, registerModel, 100_000);
+    const { verdict, longestOrder } = search(history, registerModel, 100_000);
     // Run sequentially in the order found, these operations allow no other order.
-    const inTurn = longest.map((each, at) =>
+    const inTurn = longestOrder.map((each, at) =>
       each.output.kind === 'unknown'
         ? { ...each, invoked: 2 * at, completed: 2 * at + 1, output: { kind: 'ok' } as const }
         : { ...each, invoked: 2 * at, completed: 2 * at + 1 },
     );
-    const respectsTime = longest.every((first, at) =>
-      longest.slice(at + 1).every((second) => second.completed >= first.invoked),
+    const respectsTime = longestOrder.every((first, at) =>
+      longestOrder.slice(at + 1).every((second) => second.completed >= first.invoked),
     );
     const completed = history.filter(({ output }) => output.kind !== 'unknown');
-    const isWhole = completed.every((each) => longest.includes(each)) || verdict === 'impossible';
+    const isWhole = completed.every((each) => longestOrder.includes(each)) || verdict === 'impossible';
     return respectsTime && isWhole && isLinearizableByBruteForce(inTurn);
   };
   t.notThrows(() => fc.assert(fc.property(anyHistory(6), isOrder), { numRuns: 2000 }));

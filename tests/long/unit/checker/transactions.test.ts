@@ -5,16 +5,16 @@
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { checkHistory, type HistoryRecord, type OperationRecord } from '../../../harness/checker/index.js';
-import { failingSection } from '../../../harness/checker/sections.js';
-import { severalKeysModel, together } from '../../../harness/checker/several-keys.js';
+import { findFailingSection } from '../../../harness/checker/sections.js';
+import { multiKeyModel, toMultiKeyRecord } from '../../../harness/checker/several-keys.js';
 import { fc } from '../../../support/fast-check.js';
 import * as single from '../../../support/histories.js';
 import {
   anyTransactions,
-  at,
   isSerializableByBruteForce,
+  readOf,
   recordedTransactions,
-  sees,
+  timedCall,
 } from '../../../support/transaction-histories.js';
 
 test('the verdict matches brute force', (t) => {
@@ -42,7 +42,7 @@ test('a reported counterexample also fails, and is a subset of the history', (t)
 });
 
 test('one key gets the same verdict with and without a transaction beside it', (t) => {
-  const beside = at(0, 1, sees({ k: null, other: null }));
+  const beside = timedCall(0, 1, readOf({ k: null, other: null }));
   const agrees = (history: OperationRecord[]) => {
     const later = history.map((each) => ({ ...each, invoked: each.invoked + 2, completed: each.completed + 2 }));
     return checkHistory(later).ok === checkHistory<unknown, HistoryRecord>([beside, ...later]).ok;
@@ -75,9 +75,9 @@ test("no section of a real store's history fails", (t) => {
   for (let seed = 1; seed <= 300; seed++) {
     const random = seededRandom(seed);
     const history = recordedTransactions({ random, operations: 30, clients: 5, keys: 3, unknownEvery: 6 });
-    const numbered = history.map((record) => together(record, numbers));
+    const numbered = history.map((record) => toMultiKeyRecord(record, numbers));
     const end = randomBetween(random, 20, 60);
-    t.is(failingSection(numbered, severalKeysModel(3), end), undefined, `seed ${seed}`);
+    t.is(findFailingSection(numbered, multiKeyModel(3), end), undefined, `seed ${seed}`);
   }
 });
 

@@ -7,7 +7,7 @@ import test from '#ava';
 import { levelFor, type NodeId, seededRandom } from '../../../../src/base/index.js';
 import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { leaderOf } from '../../../../src/node/cluster/leader-choice.js';
-import { reportEveryMs } from '../../../../src/node/cluster/load-reporter.js';
+import { reportIntervalMs } from '../../../../src/node/cluster/load-reporter.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterSettings, MapChange } from '../../../../src/protocol/wire/index.js';
@@ -37,7 +37,7 @@ class Fixture {
 
   /** Starts a new manager on the previous manager's state. */
   async begin(founding?: ClusterMap): Promise<void> {
-    const { clock, watch, system } = this;
+    const { clock, watch: nodeWatch, system } = this;
     this.manager?.stop();
     const onFatal = (error: unknown): never => {
       throw error;
@@ -46,16 +46,16 @@ class Fixture {
       if (change.summary.includes('of the load')) this.moves.push(change);
     };
     const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
-    const parts = {
+    const deps = {
       clock,
       logger: silentLogger,
-      watch,
+      nodeWatch,
       bus: { maxPayloadBytes: 2 ** 20 },
       onFatal,
       requestStatus: () => {},
-      raftSight: { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false },
+      raftView: { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false },
     };
-    this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
+    this.manager = await clock.until(Manager.start(deps, keeping, async () => founding));
     await clock.advance(2000);
   }
 
@@ -68,20 +68,26 @@ class Fixture {
   }
 
   async set(settings: Partial<ClusterSettings>): Promise<void> {
-    await this.clock.until(this.manager.keeper.change((map) => orders.settings(map, settings)));
+    await this.clock.until(this.manager.keeper.change((map) => orders.changeSettings(map, settings)));
     await this.clock.advance(2000);
   }
 
   async run(minutes: number, traffic: Traffic): Promise<void> {
-    for (let doneMs = 0; doneMs < minutes * minuteMs; doneMs += reportEveryMs) {
-      await this.clock.advance(reportEveryMs);
+    for (let doneMs = 0; doneMs < minutes * minuteMs; doneMs += reportIntervalMs) {
+      await this.clock.advance(reportIntervalMs);
       for (const { id: node } of this.map.nodes) {
         const led = this.map.shards.filter((shard) => leaderOf(shard) === node);
         const shards = led.map(({ id }) => {
-          const writes = (traffic(id, this.clock.nowMs()) * reportEveryMs) / 1000;
+          const writes = (traffic(id, this.clock.nowMs()) * reportIntervalMs) / 1000;
           return { shardId: id, reads: 0, writes, hottestPosition: 0, hottestOperations: 0 };
         });
-        this.manager.loads.take(node, { periodMs: reportEveryMs, operations: 0, processorMs: 0, shards, sizes: [] });
+        this.manager.loads.recordReport(node, {
+          periodMs: reportIntervalMs,
+          operations: 0,
+          processorMs: 0,
+          shards,
+          sizes: [],
+        });
       }
     }
   }

@@ -47,7 +47,7 @@ test('no probe or response exceeds its size limit, with 100 nodes and many updat
   cluster.largestMessageBytes = 0;
   for (const name of cluster.names.slice(0, 10)) cluster.crash(name);
   for (let at = 0; at < 6; at++) {
-    for (const { detector } of cluster.nodes.values()) detector.setFacts(factsOf({ groups: at, zone: 'Zürich' }));
+    for (const { detector } of cluster.nodes.values()) detector.setMetadata(factsOf({ groups: at, zone: 'Zürich' }));
     await cluster.periods(2);
   }
   t.true(cluster.largestMessageBytes > 1000);
@@ -74,7 +74,7 @@ async function eventfulRun(seed: number): Promise<string> {
   cluster.crash(d);
   await cluster.periods(20);
   cluster.start(d);
-  cluster.network.mendAll();
+  cluster.network.healAllLinks();
   await cluster.periods(20);
   const counters = [...cluster.nodes.values()].map(({ detector }) => ({ ...detector.counters, busyMs: 0 }));
   return JSON.stringify({ digest: cluster.world.digest, sightings: cluster.sightings, counters });

@@ -14,7 +14,7 @@ const figures = (numbers: readonly number[]): string =>
 const deathsACluster = 5;
 
 /** Stops one node at a time until all others consider it dead, and restarts it before the next. */
-async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt', most: number): Promise<number[]> {
+async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt', max: number): Promise<number[]> {
   const cluster = await GossipCluster.started(seed, nodes);
   const took: number[] = [];
   for (let at = 0; at < deathsACluster; at++) {
@@ -23,7 +23,7 @@ async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt
     const start = cluster.period;
     if (how === 'crash') cluster.crash(victim);
     else cluster.at(victim).life.pause();
-    took.push(await cluster.periodsUntil(most, () => cluster.allSee(victim, 'dead', others), `${victim} is dead`));
+    took.push(await cluster.periodsUntil(max, () => cluster.allSee(victim, 'dead', others), `${victim} is dead`));
     const falsely = cluster.deathsSince(start).filter(({ nodeId }) => nodeId !== victim);
     if (falsely.length > 0) throw new Error(`seed ${seed}: ${JSON.stringify(falsely[0])}`);
     if (how === 'halt') cluster.crash(victim);
@@ -35,15 +35,15 @@ async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt
   return took;
 }
 
-for (const [nodes, most, seeds] of [
+for (const [nodes, max, seeds] of [
   [5, 8, 10],
   [20, 12, 4],
   [100, 15, 1],
 ] as const) {
   for (const how of ['crash', 'halt'] as const) {
-    test(`all of ${nodes} nodes find a node dead within ${most} periods of its ${how}, and no other node`, async (t) => {
+    test(`all of ${nodes} nodes find a node dead within ${max} periods of its ${how}, and no other node`, async (t) => {
       const took: number[] = [];
-      for (let seed = 1; seed <= seeds; seed++) took.push(...(await periodsToDetect(seed, nodes, how, most)));
+      for (let seed = 1; seed <= seeds; seed++) took.push(...(await periodsToDetect(seed, nodes, how, max)));
       t.log(figures(took));
       t.is(took.length, seeds * deathsACluster);
     });
@@ -87,7 +87,7 @@ test('a newcomer whom one node knows is known to 100 nodes within 2 log2 n perio
     cluster.start(newcomer, [first]);
     const isKnown = (): boolean => others.every((name) => cluster.at(name).detector.stateOf(newcomer) !== undefined);
     took.push(await cluster.periodsUntil(14, isKnown, 'the newcomer is known'));
-    cluster.network.mendAll();
+    cluster.network.healAllLinks();
   }
   t.log(figures(took));
   t.is(took.length, 10);
@@ -96,12 +96,12 @@ test('a newcomer whom one node knows is known to 100 nodes within 2 log2 n perio
 test('facts and newer map epochs reach all of 20 nodes', async (t) => {
   const cluster = await GossipCluster.started(5, 20, { factsIntervalMs: 1000 });
   const [teller] = cluster.names as [NodeId];
-  cluster.at(teller).detector.setFacts(factsOf({ zone: 'z9', mapEpoch: 7 }));
+  cluster.at(teller).detector.setMetadata(factsOf({ zone: 'z9', mapEpoch: 7 }));
   const factsAt = (name: NodeId) =>
     cluster
       .at(name)
       .detector.members()
-      .find(({ nodeId }) => nodeId === teller)?.facts;
+      .find(({ nodeId }) => nodeId === teller)?.metadata;
   await cluster.periodsUntil(14, () => cluster.names.every((name) => factsAt(name)?.zone === 'z9'), 'facts');
   t.deepEqual(factsAt(cluster.names[9] as NodeId), factsOf({ zone: 'z9', mapEpoch: 7 }));
   const told = cluster.mapEpochs.filter(({ epoch }) => epoch === 7);
@@ -113,10 +113,10 @@ test('a newer map epoch reaches all of 5 nodes by gossip within 4 periods', asyn
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = await GossipCluster.started(seed, 5);
     for (const { detector } of cluster.nodes.values()) {
-      detector.onMapEpoch((epoch) => detector.setFacts(factsOf({ mapEpoch: epoch })));
+      detector.onMapEpoch((epoch) => detector.setMetadata(factsOf({ mapEpoch: epoch })));
     }
     const [teller] = cluster.names as [NodeId];
-    cluster.at(teller).detector.setFacts(factsOf({ mapEpoch: 2 }));
+    cluster.at(teller).detector.setMetadata(factsOf({ mapEpoch: 2 }));
     const knowing = () => new Set(cluster.mapEpochs.filter(({ epoch }) => epoch === 2).map(({ observer }) => observer));
     await cluster.periodsUntil(4, () => knowing().size === 4, 'epoch 2');
     t.is(knowing().size, 4);
@@ -129,7 +129,7 @@ test('every member was heard of within 12 periods, at 5 and at 100 nodes', async
     await cluster.periods(20);
     const ages: number[] = [];
     for (const { detector, life } of cluster.nodes.values()) {
-      for (const { lastHeardMs } of detector.members()) ages.push((life.clock.nowMs() - lastHeardMs) / 500);
+      for (const { lastSeenMs } of detector.members()) ages.push((life.clock.nowMs() - lastSeenMs) / 500);
     }
     t.log(
       `${nodes} nodes: last heard ${median(ages).toFixed(1)} periods ago in the median, ${Math.max(...ages).toFixed(1)} at most`,

@@ -27,8 +27,8 @@ test('links cut one way for 300 periods get no node declared dead', async (t) =>
   for (const seed of [1, 2, 3]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [a, b, c] = cluster.names as Names3;
-    cluster.network.cut(a, b, Number.POSITIVE_INFINITY);
-    cluster.network.cut(b, c, 0);
+    cluster.network.cutLink(a, b, Number.POSITIVE_INFINITY);
+    cluster.network.cutLink(b, c, 0);
     await cluster.periods(300);
     t.deepEqual(cluster.deathsSince(0), []);
     t.true(cluster.sum(({ counters }) => counters.probesIndirect) > 50);
@@ -39,7 +39,7 @@ test('a node that can send but not receive gets none of the connected nodes decl
   for (const seed of [1, 2, 3]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [deaf, ...others] = cluster.names as Names3;
-    for (const other of others) cluster.network.cut(other, deaf, Number.POSITIVE_INFINITY);
+    for (const other of others) cluster.network.cutLink(other, deaf, Number.POSITIVE_INFINITY);
     await cluster.periods(60);
     t.true(
       cluster.deathsSince(0).some(({ observer }) => observer === deaf),
@@ -47,7 +47,7 @@ test('a node that can send but not receive gets none of the connected nodes decl
     );
     const wrong = cluster.deathsSince(0).filter(({ observer, nodeId }) => observer !== deaf && nodeId !== deaf);
     t.deepEqual(wrong, []);
-    cluster.network.mendAll();
+    cluster.network.healAllLinks();
     await cluster.periodsUntil(20, () => cluster.allSeeAll('alive'), 'all are alive again');
   }
 });
@@ -151,8 +151,8 @@ test('a node that counts as connected but receives nothing declares no peer dead
     const cluster = await GossipCluster.started(seed, 5);
     const [deaf, ...others] = cluster.names as Names3;
     // The node does not even receive its own echo.
-    const { watch } = cluster.network;
-    cluster.network.watch = (passage) => passage.from !== deaf && passage.to !== deaf && watch(passage);
+    const { intercept } = cluster.network;
+    cluster.network.intercept = (passage) => passage.from !== deaf && passage.to !== deaf && intercept(passage);
     await cluster.periods(100);
     t.true(cluster.allSee(deaf, 'dead', others));
     t.true(
@@ -161,7 +161,7 @@ test('a node that counts as connected but receives nothing declares no peer dead
         .detector.members()
         .every(({ state }) => state === 'alive'),
     );
-    cluster.network.watch = watch;
+    cluster.network.intercept = intercept;
     await cluster.periodsUntil(12, () => cluster.allSeeAll('alive'), 'all are alive');
     t.deepEqual(
       cluster.deathsSince(0).filter(({ observer }) => observer === deaf),

@@ -21,7 +21,7 @@ test('a restarted dead node is alive everywhere, and stale gossip about its prev
     await cluster.periods(3);
     t.is(cluster.at(witness).detector.stateOf(back), 'dead');
     const returned = cluster.period;
-    cluster.network.mendAll();
+    cluster.network.healAllLinks();
     await cluster.periodsUntil(14, () => cluster.allSeeAll('alive'), 'all are alive');
     const killed = cluster.deathsSince(returned).filter(({ nodeId }) => nodeId === back);
     t.deepEqual(killed, []);
@@ -29,7 +29,7 @@ test('a restarted dead node is alive everywhere, and stale gossip about its prev
       cluster
         .at(witness)
         .detector.members()
-        .find(({ nodeId }) => nodeId === back)?.life,
+        .find(({ nodeId }) => nodeId === back)?.incarnation,
       2,
     );
   }
@@ -64,7 +64,7 @@ test('each side of a 2|3 partition declares the other dead, and it heals without
       await cluster.periods(100);
       t.true(isSplit());
       const healed = cluster.period;
-      cluster.network.mendAll();
+      cluster.network.healAllLinks();
       await cluster.periodsUntil(20, () => cluster.allSeeAll('alive'), 'one cluster');
       await cluster.periods(20);
       t.deepEqual(cluster.deathsSince(healed), [], `seed ${seed}`);
@@ -80,7 +80,7 @@ test('a 50|50 partition heals within 30 periods without further deaths', async (
     await cluster.periods(60);
     t.true(cluster.names.slice(0, 50).every((name) => cluster.allSee(name, 'dead', other)));
     const healed = cluster.period;
-    cluster.network.mendAll();
+    cluster.network.healAllLinks();
     const took = await cluster.periodsUntil(30, () => cluster.allSeeAll('alive'), 'one cluster');
     t.log(`${took.toFixed(1)} periods`);
     t.deepEqual(cluster.deathsSince(healed), []);
@@ -92,12 +92,12 @@ test('facts that changed behind a partition are known to all within 16 periods o
     const cluster = await GossipCluster.started(seed, 20);
     cluster.cutBetween(cluster.names.slice(0, 10), cluster.names.slice(10));
     await cluster.periods(20);
-    for (const { detector } of cluster.nodes.values()) detector.setFacts(factsOf({ zone: 'moved' }));
+    for (const { detector } of cluster.nodes.values()) detector.setMetadata(factsOf({ zone: 'moved' }));
     await cluster.periods(80);
-    cluster.network.mendAll();
+    cluster.network.healAllLinks();
     const isKnown = (): boolean =>
       [...cluster.nodes.values()].every(({ detector }) =>
-        detector.members().every(({ facts }) => facts?.zone === 'moved'),
+        detector.members().every(({ metadata }) => metadata?.zone === 'moved'),
       );
     t.false(isKnown());
     const took = await cluster.periodsUntil(16, isKnown, 'facts of the other side');
@@ -119,7 +119,7 @@ test('a node that leaves has the state left, not dead, everywhere, and keeps it'
     await cluster.periods(100);
     t.true(cluster.allSee(leaver, 'left'));
     t.deepEqual(cluster.deathsSince(0), []);
-    cluster.network.mendAll();
+    cluster.network.healAllLinks();
     cluster.start(leaver);
     await cluster.periodsUntil(8, () => cluster.allSeeAll('alive'), 'it is back');
   }
@@ -144,7 +144,7 @@ test('a node that is expected and never comes is unknown, then suspect, then dea
     .at(first)
     .detector.members()
     .find(({ nodeId }) => nodeId === late);
-  t.is(never?.lastHeardMs, Number.NEGATIVE_INFINITY);
+  t.is(never?.lastSeenMs, Number.NEGATIVE_INFINITY);
   t.true(cluster.sum(({ counters }) => counters.probesIndirect) > 0, 'others were asked for it');
   t.is(
     cluster.sum(({ counters }) => counters.messagesMalformed),
@@ -166,7 +166,7 @@ test('every node understands gossip about a node that was never heard from', asy
 test('a forgotten node is ignored until it has a higher incarnation', async (t) => {
   const cluster = await GossipCluster.started(1, 5);
   const [removed, stillKnows, ...others] = cluster.names as Names3;
-  for (const name of others) cluster.at(name).detector.forget(removed);
+  for (const name of others) cluster.at(name).detector.removeMember(removed);
   await cluster.periods(100);
   t.is(cluster.at(stillKnows).detector.stateOf(removed), 'alive');
   for (const name of others) t.is(cluster.at(name).detector.stateOf(removed), undefined);
@@ -187,7 +187,7 @@ test('a process of an earlier incarnation that still sends is ignored', async (t
     cluster
       .at(other)
       .detector.members()
-      .find(({ nodeId }) => nodeId === twice)?.life,
+      .find(({ nodeId }) => nodeId === twice)?.incarnation,
     2,
   );
   t.true(old.detector.counters.messagesSent > 50);

@@ -4,10 +4,10 @@ import { randomBetween, replicaId, seededRandom } from '../../../../src/base/ind
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import {
-  committed,
+  commitLog,
   entriesOf,
+  flushTurns,
   openLog,
-  settled,
   shard,
   snapshotAt,
   textsOf,
@@ -26,7 +26,7 @@ async function writtenLog(batches: number) {
   const wal = await openLog(disk, { segmentBytes });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendGroup(two, replicaId(2), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   const acknowledged: Acknowledged[] = [];
   const texts: string[] = [];
   for (let index = 1; index <= batches; index++) {
@@ -34,7 +34,7 @@ async function writtenLog(batches: number) {
     wal.appendEntries(one, entriesOf(index, [text]));
     if (index % 4 === 0) wal.appendHardState(two, { currentTerm: index, votedFor: replicaId(1), commitIndex: 0 });
     const before = disk.image();
-    await committed(wal);
+    await commitLog(wal);
     texts.push(`${index}:${text}`);
     const [segment, bytes] = [...disk.image()].find(
       ([path, now]) => !now.equals(before.get(path) ?? Buffer.alloc(0)) && now.some((byte) => byte !== 0),
@@ -43,7 +43,7 @@ async function writtenLog(batches: number) {
     while (bytes[end - 1] === 0) end--;
     acknowledged.push({ segment, end, texts: [...texts] });
   }
-  await settled();
+  await flushTurns();
   return { image: disk.image(), acknowledged, texts };
 }
 
@@ -52,7 +52,7 @@ const changed = (image: ReadonlyMap<string, Buffer>, path: string, change: (byte
   const bytes = change(Buffer.from(copy.get(path) as Buffer));
   if (bytes === undefined) copy.delete(path);
   else copy.set(path, bytes);
-  return MemoryDisk.of(copy);
+  return MemoryDisk.fromImage(copy);
 };
 
 test('every prefix of the last segment recovers all batches acknowledged before it, with no damage', async (t) => {
@@ -85,7 +85,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
   for (let flip = 0; flip < 400; flip++) {
     const path = paths[randomBetween(random, 0, paths.length - 1)] as string;
     const bit = randomBetween(random, 0, (image.get(path) as Buffer).length * 8 - 1);
-    const disk = MemoryDisk.of(image);
+    const disk = MemoryDisk.fromImage(image);
     disk.flipBit(path, bit);
     const wal = await openLog(disk, { segmentBytes });
     const group = wal.recovered.get(one);
@@ -116,7 +116,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
 test('pitfall 35: a file that is corrupt in the middle stays unmodified across restarts', async (t) => {
   const { image, acknowledged } = await writtenLog(20);
   const { segment, end } = acknowledged[3] as Acknowledged;
-  const disk = MemoryDisk.of(image);
+  const disk = MemoryDisk.fromImage(image);
   disk.flipBit(segment, (end - 3) * 8);
   const before = disk.image().get(segment) as Buffer;
   for (let restart = 0; restart < 3; restart++) {
@@ -125,7 +125,7 @@ test('pitfall 35: a file that is corrupt in the middle stays unmodified across r
     t.regex(wal.recovered.get(two)?.damage ?? '', /is unreadable/);
     t.deepEqual(disk.image().get(segment), before);
     wal.appendHardState(two, { currentTerm: 100 + restart, votedFor: replicaId(1), commitIndex: 0 });
-    await committed(wal);
+    await commitLog(wal);
     disk.crash();
   }
 });
@@ -133,12 +133,12 @@ test('pitfall 35: a file that is corrupt in the middle stays unmodified across r
 test('a damaged group is healthy again once a snapshot has replaced its log', async (t) => {
   const { image, acknowledged } = await writtenLog(20);
   const { segment, end } = acknowledged[3] as Acknowledged;
-  const disk = MemoryDisk.of(image);
+  const disk = MemoryDisk.fromImage(image);
   disk.flipBit(segment, (end - 3) * 8);
   const wal = await openLog(disk, { segmentBytes });
   wal.appendSnapshot(one, snapshotAt(50, 3));
   wal.appendEntries(one, entriesOf(51, ['new'], 3));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   const { recovered } = await openLog(disk, { segmentBytes });
   t.is(recovered.get(one)?.damage, undefined);
@@ -162,9 +162,9 @@ test('a last batch that goes missing below a known commit index is damage, not a
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendGroup(two, replicaId(1), snapshotAt(0, 0));
   wal.appendHardState(one, { currentTerm: 1, votedFor: replicaId(1), commitIndex: 2 });
-  await committed(wal);
+  await commitLog(wal);
   wal.appendEntries(one, entriesOf(1, ['a', 'b']));
-  await committed(wal);
+  await commitLog(wal);
   const [path, bytes] = [...disk.image()].find(([name]) => name.startsWith(walDirectory)) as [string, Buffer];
   disk.flipBit(path, bytes.lastIndexOf('b') * 8);
   disk.crash();

@@ -54,9 +54,9 @@ async function connected(
 test('calls of several methods each get their own response', async (t) => {
   const { connection, seen } = await connected(t, echo);
   const calls = Array.from({ length: 300 }, (_, at) => ({ path: `/service/Method${at % 3}`, text: `message ${at}` }));
-  const answers = await Promise.all(calls.map(({ path, text }) => connection.call(path, Buffer.from(text))));
+  const responses = await Promise.all(calls.map(({ path, text }) => connection.call(path, Buffer.from(text))));
   t.deepEqual(
-    answers.map(String),
+    responses.map(String),
     calls.map(({ text }) => text),
   );
   t.deepEqual(
@@ -73,8 +73,9 @@ test('messages larger than the flow-control windows arrive complete, in both dir
   const { connection } = await connected(t, echo, { initialWindowSize: 20_000, maxFrameSize: 16_384 });
   const sizes = [0, 1, 16_384, 19_995, 20_000, 65_535, 65_536, 300_000, 1_000_000, 7];
   const messages = sizes.map((size, at) => Buffer.alloc(size, at + 1));
-  const answers = await Promise.all(messages.map((message) => connection.call('/service/Echo', message)));
-  for (const [at, answer] of answers.entries()) t.true(answer.equals(messages[at] as Buffer), `${sizes[at]} bytes`);
+  const responses = await Promise.all(messages.map((message) => connection.call('/service/Echo', message)));
+  for (const [at, response] of responses.entries())
+    t.true(response.equals(messages[at] as Buffer), `${sizes[at]} bytes`);
 });
 
 test('a stream exchanges messages until it is closed, while unary calls continue', async (t) => {
@@ -104,17 +105,17 @@ test('a stream exchanges messages until it is closed, while unary calls continue
     server.close();
   });
   const sizes = [1, 0, 300, 65_536, 2];
-  const heard: number[] = [];
+  const received: number[] = [];
   await new Promise<void>((resolve, reject) => {
     const onMessage = (message: Buffer): void => {
-      heard.push(message.length);
-      if (heard.length === sizes.length) resolve();
+      received.push(message.length);
+      if (received.length === sizes.length) resolve();
     };
     const stream = connection.stream('/stream', onMessage, reject);
     for (const size of sizes) stream.send(Buffer.alloc(size, size));
     t.teardown(() => stream.close());
   });
-  t.deepEqual(heard, sizes);
+  t.deepEqual(received, sizes);
   t.is(String(await connection.call('/call', Buffer.from('x'))), 'called');
   const other = connection.stream(
     '/stream',

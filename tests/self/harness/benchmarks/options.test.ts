@@ -1,7 +1,7 @@
 /** Goal: the command line selects what is measured, and invalid options are rejected with a hint. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { type CompareFlags, catalogue, chosenWorkloads, parseCompareFlags } from '../../../harness/benchmarks/index.js';
+import { type CompareFlags, catalogue, parseCompareFlags, selectWorkloads } from '../../../harness/benchmarks/index.js';
 
 const flags = (...args: string[]): CompareFlags => {
   const parsed = parseCompareFlags(args);
@@ -142,5 +142,5 @@ test('invalid options are rejected', (t) => {
 });
 
 test('every workload of the catalogue is found by its own name', (t) => {
-  for (const workload of catalogue()) t.deepEqual(chosenWorkloads([workload.name], false), [workload]);
+  for (const workload of catalogue()) t.deepEqual(selectWorkloads([workload.name], false), [workload]);
 });

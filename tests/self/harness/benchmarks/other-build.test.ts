@@ -6,8 +6,8 @@ import { catalogue, parseCompareFlags } from '../../../harness/benchmarks/index.
 import {
   argumentsFor,
   checkWorkloads,
-  lackOf,
-  otherBuildAt,
+  inspectOtherBuild,
+  unsupportedReasonOf,
 } from '../../../harness/benchmarks/ringraft/other-build.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
@@ -22,7 +22,7 @@ test('release 0.1 is started without --processes 1, and any other count is left 
 });
 
 test('release 0.1 lacks the workloads with transactions and watches, and release 0.2 lacks none', (t) => {
-  const lacking = catalogue().filter((workload) => lackOf(first, workload) !== undefined);
+  const lacking = catalogue().filter((workload) => unsupportedReasonOf(first, workload) !== undefined);
   t.deepEqual(
     lacking,
     catalogue().filter(({ family }) => family === 'txn' || family === 'watch'),
@@ -35,16 +35,18 @@ test('release 0.1 lacks the workloads with transactions and watches, and release
 });
 
 test('a run of everything is not a selection that the other build must be able to run', (t) => {
-  const selections = [[], ['--only', 'all'], ['--only', 'txn']].map((args) => parseCompareFlags(args)?.isSelection);
+  const selections = [[], ['--only', 'all'], ['--only', 'txn']].map(
+    (args) => parseCompareFlags(args)?.hasExplicitSelection,
+  );
   t.deepEqual(selections, [false, false, true]);
 });
 
 test('--before is refused unless it names a program that prints a version', (t) =>
   inDirectory('other-build', async (directory) => {
     const kvd = join(directory, 'kvd.js');
-    t.throws(() => otherBuildAt(kvd), { code: 'BAD_REQUEST', message: `--before: there is no ${kvd}` });
+    t.throws(() => inspectOtherBuild(kvd), { code: 'BAD_REQUEST', message: `--before: there is no ${kvd}` });
     writeFileSync(kvd, "console.error('not built'); process.exit(3);");
-    t.throws(() => otherBuildAt(kvd), { code: 'BAD_REQUEST', message: /no version \(exit code 3\)\nnot built$/ });
+    t.throws(() => inspectOtherBuild(kvd), { code: 'BAD_REQUEST', message: /no version \(exit code 3\)\nnot built$/ });
     writeFileSync(kvd, "console.log('0.1.0');");
-    t.deepEqual(otherBuildAt(kvd), { kvd, version: '0.1.0' });
+    t.deepEqual(inspectOtherBuild(kvd), { kvd, version: '0.1.0' });
   }));

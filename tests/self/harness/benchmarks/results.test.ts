@@ -5,19 +5,19 @@
 import test from '#ava';
 import { colorsFor } from '../../../../src/tools/terminal/index.js';
 import {
-  type Comparison,
-  chosenWorkloads,
-  comparisonIn,
+  type BenchmarkComparison,
   drawChart,
-  figuresOf,
-  headlinesOf,
-  ResultBook,
-  summaryOf,
-  tablesOf,
-  withFigures,
+  formatBenchmarksPage,
+  formatPerformanceSummary,
+  formatReadmeTable,
+  formatTables,
+  parseComparison,
+  ResultCollector,
+  replaceGeneratedText,
+  selectWorkloads,
 } from '../../../harness/benchmarks/index.js';
 
-type Repeat = Parameters<ResultBook['add']>[2];
+type Repeat = Parameters<ResultCollector['add']>[2];
 
 const repeat = (perSecond: number, more: Partial<Repeat> = {}): Repeat => ({
   perSecond,
@@ -34,17 +34,17 @@ const repeat = (perSecond: number, more: Partial<Repeat> = {}): Repeat => ({
   ...more,
 });
 
-const workloads = chosenWorkloads(['put@1', 'put@256', 'ycsb-e'], false);
+const workloads = selectWorkloads(['put@1', 'put@256', 'ycsb-e'], false);
 
-function comparison(): Comparison {
-  const book = new ResultBook();
+function comparison(): BenchmarkComparison {
+  const book = new ResultCollector();
   for (const perSecond of [900, 1000, 1300]) book.add('put@1', 'ringraft', repeat(perSecond), undefined);
   for (const perSecond of [260, 240, 250])
     book.add('put@1', 'etcd', repeat(perSecond, { errors: { TIMEOUT: 2 } }), 'in its own way');
   book.add('put@1', 'jetstream', repeat(2000, { missed: 3, clientBusy: 0.97, clientCores: 0.9 }), undefined);
   // Busy because the servers take the CPU.
   book.add('put@256', 'ringraft', repeat(20_000, { clientBusy: 0.97 }), undefined);
-  book.note('ycsb-e@256', 'JetStream KV has no scans');
+  book.addNote('ycsb-e@256', 'JetStream KV has no scans');
   const system = { version: '1', deployment: 'three of them', client: 'its own' };
   return book.comparison(
     {
@@ -92,12 +92,12 @@ test("ratios are Ringraft's result divided by the other system's", (t) => {
 });
 
 test('beside another build, each client is compared with the same client there', (t) => {
-  const book = new ResultBook();
+  const book = new ResultCollector();
   const rates = { plain: 300, 'no-leaf-plain': 150, ringraft: 900, before: 1000, 'before-plain': 100, etcd: 200 };
   const names = Object.keys(rates) as (keyof typeof rates)[];
   for (const name of names) book.add('put@1', name, repeat(rates[name]), undefined);
   const systems = names.map((name) => ({ name, title: name, version: '1', deployment: '', client: '' }));
-  const text = tablesOf(
+  const text = formatTables(
     book.comparison({ ...comparison().meta, systems }, workloads),
     colorsFor(process.stdout, { NO_COLOR: '1' }),
   );
@@ -119,7 +119,7 @@ test('a workload without a result has a note, or is left out', (t) => {
 });
 
 test('the tables show results, errors and caveats', (t) => {
-  const text = tablesOf(comparison(), colorsFor({}, {}));
+  const text = formatTables(comparison(), colorsFor({}, {}));
   t.regex(text, /put@1 +Ringraft +1,000 +900-1,300 +1\.00 +4\.00 +5\.00 +- /);
   t.regex(text, /\n +etcd +250 +240-260 .* 4\.0x .* 6\n/);
   t.regex(text, /\nput@1 +JetStream KV +2,000 +- .* 0\.50x .* 0, 3 missed\n/);
@@ -132,23 +132,23 @@ test('the tables show results, errors and caveats', (t) => {
 
 test('only the generated part of the page is replaced', (t) => {
   const page = `# Title\n\nwords\n\n<!-- figures: written by bench:compare -- --docs -->\nstale words\n<!-- end of figures -->\n\nmore\n`;
-  const figures = figuresOf(comparison(), ['throughput']);
-  const once = withFigures(page, figures);
-  t.is(withFigures(once, figures), once);
+  const stats = formatBenchmarksPage(comparison(), ['throughput']);
+  const once = replaceGeneratedText(page, stats);
+  t.is(replaceGeneratedText(once, stats), once);
   t.true(once.startsWith('# Title\n\nwords\n') && once.endsWith('<!-- end of figures -->\n\nmore\n'));
   t.false(once.includes('stale words'));
   t.regex(once, /\| put@1 \| \*\*1,000\*\* \(900 to 1,300\) \| 250 \(240 to 260\) \| 2,000 \|/);
   t.regex(once, /\| put@1 \| 1\.00 \/ 4\.00 \/ 5\.00; 1500 \| 4\.00 \/ 16\.0 \/ 20\.0; 6000 \|/);
   t.regex(once, /\| put@256 \| 20,000 \| - \| - \|/);
   t.regex(once, /!\[.*\]\(benchmarks-throughput\.svg\)/);
-  t.throws(() => withFigures('# Title', figures), { message: /no place for figures/ });
+  t.throws(() => replaceGeneratedText('# Title', stats), { message: /no place for figures/ });
 });
 
 test('JSON output is parsed even with the lines of npm run before it', (t) => {
   const printed = JSON.stringify(comparison());
   t.deepEqual(
-    comparisonIn(`\n> ringraft@0.1.0 bench:compare\n> node a.mjs -o json\n\n${printed}\n`),
-    comparisonIn(printed),
+    parseComparison(`\n> ringraft@0.1.0 bench:compare\n> node a.mjs -o json\n\n${printed}\n`),
+    parseComparison(printed),
   );
 });
 
@@ -160,8 +160,8 @@ test('the chart has a bar for every result', async (t) => {
 });
 
 /** All four systems, with one workload at the common consistency level and one at a weaker level. */
-function comparisonOfAll(otherLoad = 0): Comparison {
-  const book = new ResultBook();
+function comparisonOfAll(otherLoad = 0): BenchmarkComparison {
+  const book = new ResultCollector();
   const perSecond = { ringraft: 1000, etcd: 2000, 'jetstream-sync': 500, jetstream: 9000 } as const;
   const names = Object.keys(perSecond) as (keyof typeof perSecond)[];
   for (const workload of ['put@1', 'stale-get@1']) {
@@ -175,7 +175,7 @@ function comparisonOfAll(otherLoad = 0): Comparison {
     client: 'its own',
   }));
   const { meta } = comparison();
-  return book.comparison({ ...meta, systems, otherLoad }, chosenWorkloads(['put@1', 'stale-get@1'], false));
+  return book.comparison({ ...meta, systems, otherLoad }, selectWorkloads(['put@1', 'stale-get@1'], false));
 }
 
 test('systems with equal guarantees come first, and weaker ones follow with a label', (t) => {
@@ -189,14 +189,14 @@ test('systems with equal guarantees come first, and weaker ones follow with a la
   };
   const shipped = / jetstream here +9,000 /;
   inOrder(
-    tablesOf(comparisonOfAll(), colorsFor({}, {})),
+    formatTables(comparisonOfAll(), colorsFor({}, {})),
     /EQUAL/,
     / etcd here +2,000 /,
     /sync here +500 /,
     /WEAKER/,
     shipped,
   );
-  const page = figuresOf(comparisonOfAll(), []);
+  const page = formatBenchmarksPage(comparisonOfAll(), []);
   inOrder(
     page,
     /- Equal promises: /,
@@ -209,7 +209,7 @@ test('systems with equal guarantees come first, and weaker ones follow with a la
 });
 
 test('the README marks the weaker system, and shows the fastest of the others in bold', (t) => {
-  const text = headlinesOf(comparisonOfAll());
+  const text = formatReadmeTable(comparisonOfAll());
   t.regex(
     text,
     /2 cores \| ringraft here \| etcd here \| jetstream-sync here \| jetstream here \(weaker promise\) \|\n/,
@@ -219,27 +219,33 @@ test('the README marks the weaker system, and shows the fastest of the others in
 });
 
 test('the performance page names versions and machine, and has throughput and latency', (t) => {
-  const text = summaryOf(comparisonOfAll());
+  const text = formatPerformanceSummary(comparisonOfAll());
   t.regex(text, /Versions: ringraft 1\.2\.3, etcd 1\.2\.3.*\n- Machine: .*2 cores/);
   t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \| 9,000 \|/);
   t.regex(text, /\| put, one at a time \| 1\.00 \(4\.00\) \|/);
 });
 
 test('a faster system without a column leaves the bold to one that is shown', (t) => {
-  const book = new ResultBook();
+  const book = new ResultCollector();
   book.add('put@1', 'ringraft', repeat(1000), undefined);
   book.add('put@1', 'etcd', repeat(500), undefined);
   book.add('put@1', 'before', repeat(2000), undefined);
-  const all = book.comparison(comparisonOfAll().meta, chosenWorkloads(['put@1'], false));
-  for (const text of [headlinesOf(all), summaryOf(all)]) t.regex(text, /\| \*\*1,000\*\* \| 500 \|$/m);
+  const all = book.comparison(comparisonOfAll().meta, selectWorkloads(['put@1'], false));
+  for (const text of [formatReadmeTable(all), formatPerformanceSummary(all)])
+    t.regex(text, /\| \*\*1,000\*\* \| 500 \|$/m);
 });
 
 test('results from a busy machine carry a warning in every output', (t) => {
   const busy = comparisonOfAll(5);
-  for (const text of [tablesOf(busy, colorsFor({}, {})), figuresOf(busy, []), headlinesOf(busy), summaryOf(busy)]) {
+  for (const text of [
+    formatTables(busy, colorsFor({}, {})),
+    formatBenchmarksPage(busy, []),
+    formatReadmeTable(busy),
+    formatPerformanceSummary(busy),
+  ]) {
     t.regex(text, /other work \(a load of 5 /);
   }
-  t.notRegex(headlinesOf(comparisonOfAll(0.3)), /other work/);
+  t.notRegex(formatReadmeTable(comparisonOfAll(0.3)), /other work/);
 });
 
 test('bars with values below 1 start at the bottom of their panel like all others', async (t) => {

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { systemPorts, untilStopped } from '../../../../src/tools/local-cluster/index.js';
+import { realSystem, waitUntilStopped } from '../../../../src/tools/local-cluster/index.js';
 import { ServerProcesses } from '../../../harness/benchmarks/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
@@ -17,7 +17,7 @@ test.serial('a compared server inherits no tuning settings from the environment'
     try {
       const servers = new ServerProcesses(directory);
       servers.start('stand-in', process.execPath, ['-e', script]);
-      t.true(await untilStopped(systemPorts, servers.all, 20_000));
+      t.true(await waitUntilStopped(realSystem, servers.all, 20_000));
     } finally {
       for (const [name, value] of before) {
         if (value === undefined) delete process.env[name];

@@ -3,7 +3,7 @@
  * for another release.
  */
 import test from '#ava';
-import { isSince, sourcesOfRelease } from '../../../harness/benchmarks/index.js';
+import { isAtLeastVersion, sourcesOfRelease } from '../../../harness/benchmarks/index.js';
 
 const stanzas = `# a comment
 Types: deb
@@ -77,6 +77,14 @@ signed-by: /etc/keys/a.gpg
 });
 
 test('versions are compared numerically', (t) => {
-  t.true(isSince('2.10.27', '2.10.23') && isSince('2.10.23', '2.10.23') && isSince('3.0.0-rc.1', '2.10.23'));
-  t.false(isSince('2.9.30', '2.10.23') || isSince('2.10.3', '2.10.23') || isSince('3.4.23+dfsg', '3.5.0'));
+  t.true(
+    isAtLeastVersion('2.10.27', '2.10.23') &&
+      isAtLeastVersion('2.10.23', '2.10.23') &&
+      isAtLeastVersion('3.0.0-rc.1', '2.10.23'),
+  );
+  t.false(
+    isAtLeastVersion('2.9.30', '2.10.23') ||
+      isAtLeastVersion('2.10.3', '2.10.23') ||
+      isAtLeastVersion('3.4.23+dfsg', '3.5.0'),
+  );
 });

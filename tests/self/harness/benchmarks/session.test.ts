@@ -6,13 +6,13 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { bestSetting, catalogue, rotated, stagesOf } from '../../../harness/benchmarks/index.js';
-import type { Peer } from '../../../harness/benchmarks/peer.js';
-import { ResultBook } from '../../../harness/benchmarks/results.js';
-import { Session } from '../../../harness/benchmarks/session.js';
+import { catalogue, findBestSetting, groupByShardCount, rotate } from '../../../harness/benchmarks/index.js';
+import type { BenchmarkPeer } from '../../../harness/benchmarks/peer.js';
+import { ResultCollector } from '../../../harness/benchmarks/results.js';
+import { BenchmarkSession } from '../../../harness/benchmarks/session.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-type Trial = Parameters<typeof bestSetting>[3];
+type Trial = Parameters<typeof findBestSetting>[3];
 type Measured = Awaited<ReturnType<Trial>>;
 
 /** A fake system whose throughput and client load depend on the route and the number of processes. */
@@ -21,8 +21,8 @@ function system(perSecond: Readonly<Record<string, number>>, busy: number): { tr
   const trial: Trial = async (setting) => {
     const name = `${setting.route} ${setting.processes}`;
     tried.push(name);
-    const figures = { p50Ms: 1, p99Ms: 2, p999Ms: 3, errors: {}, missed: 0, clientCores: 1, serverCores: 1 };
-    const measured: Measured = { ...figures, perSecond: perSecond[name] ?? 0, clientBusy: busy, setting };
+    const stats = { p50Ms: 1, p99Ms: 2, p999Ms: 3, errors: {}, missed: 0, clientCores: 1, serverCores: 1 };
+    const measured: Measured = { ...stats, perSecond: perSecond[name] ?? 0, clientBusy: busy, setting };
     return measured;
   };
   return { trial, tried };
@@ -30,26 +30,26 @@ function system(perSecond: Readonly<Record<string, number>>, busy: number): { tr
 
 test('the faster route is chosen', async (t) => {
   const { trial, tried } = system({ 'spread 1': 10, 'leader 1': 12 }, 0.5);
-  t.deepEqual(await bestSetting(['spread', 'leader'], 256, 2, trial), { route: 'leader', processes: 1 });
+  t.deepEqual(await findBestSetting(['spread', 'leader'], 256, 2, trial), { route: 'leader', processes: 1 });
   t.deepEqual(tried, ['spread 1', 'leader 1']);
 });
 
 test('a saturated client gets another process if that raises throughput', async (t) => {
   const worth = system({ 'spread 1': 10, 'spread 2': 14, 'spread 3': 14.1 }, 0.95);
-  t.deepEqual(await bestSetting(['spread'], 256, 4, worth.trial), { route: 'spread', processes: 2 });
+  t.deepEqual(await findBestSetting(['spread'], 256, 4, worth.trial), { route: 'spread', processes: 2 });
   t.deepEqual(worth.tried, ['spread 1', 'spread 2', 'spread 3']);
   const useless = system({ 'spread 1': 10, 'spread 2': 9 }, 0.95);
-  t.deepEqual(await bestSetting(['spread'], 256, 2, useless.trial), { route: 'spread', processes: 1 });
+  t.deepEqual(await findBestSetting(['spread'], 256, 2, useless.trial), { route: 'spread', processes: 1 });
 });
 
 test('the client processes never exceed the operations in flight or the limit', async (t) => {
   const alone = system({ 'spread 1': 10, 'spread 2': 20 }, 0.95);
-  t.deepEqual(await bestSetting(['spread'], 1, 2, alone.trial), { route: 'spread', processes: 1 });
-  t.deepEqual(await bestSetting(['spread'], 256, 1, alone.trial), { route: 'spread', processes: 1 });
+  t.deepEqual(await findBestSetting(['spread'], 1, 2, alone.trial), { route: 'spread', processes: 1 });
+  t.deepEqual(await findBestSetting(['spread'], 256, 1, alone.trial), { route: 'spread', processes: 1 });
 });
 
 test('workloads with the same shard count share a cluster', (t) => {
-  const stages = stagesOf(catalogue(), 16);
+  const stages = groupByShardCount(catalogue(), 16);
   t.deepEqual(
     stages.map(({ shards }) => shards),
     [16, 1, 64, 256, 512],
@@ -62,31 +62,31 @@ test('workloads with the same shard count share a cluster', (t) => {
 });
 
 test('each system goes first once', (t) => {
-  const orders = [0, 1, 2, 3].map((repeat) => rotated(['a', 'b', 'c'], repeat).join(''));
+  const orders = [0, 1, 2, 3].map((repeat) => rotate(['a', 'b', 'c'], repeat).join(''));
   t.deepEqual(orders, ['abc', 'bca', 'cab', 'abc']);
-  t.deepEqual(rotated([], 1), []);
+  t.deepEqual(rotate([], 1), []);
 });
 
 test('a system that fails to start is retried once, in an empty directory', (t) =>
   inDirectory('session', async (directory) => {
-    const doings: string[] = [];
-    const peer: Peer = {
+    const actions: string[] = [];
+    const peer: BenchmarkPeer = {
       name: 'jetstream',
       title: 'Other',
       deployment: '',
       client: '',
-      missing: () => undefined,
+      unavailableReason: () => undefined,
       version: () => '1',
-      lacks: () => undefined,
-      remark: () => undefined,
+      unsupportedReason: () => undefined,
+      caveatFor: () => undefined,
       servers: () => [],
       async start({ directory: own }) {
-        doings.push(`start with ${readdirSync(own).length} files`);
+        actions.push(`start with ${readdirSync(own).length} files`);
         writeFileSync(join(own, 'left behind'), '');
-        throw new Error(`failure ${doings.length}`);
+        throw new Error(`failure ${actions.length}`);
       },
       async stop() {
-        doings.push('stop');
+        actions.push('stop');
       },
     };
     const times = { seconds: 1, warmupSeconds: 0, settleSeconds: 0, trialSeconds: 0 };
@@ -102,10 +102,10 @@ test('a system that fails to start is retried once, in an empty directory', (t) 
       directory,
       keep: false,
     };
-    await new Session(
-      { ...options, workloadsByPeer: new Map(), say: (text) => said.push(text) },
-      new ResultBook(),
+    await new BenchmarkSession(
+      { ...options, workloadsByPeer: new Map(), log: (text) => said.push(text) },
+      new ResultCollector(),
     ).run();
-    t.deepEqual(doings, ['start with 0 files', 'stop', 'start with 0 files', 'stop']);
+    t.deepEqual(actions, ['start with 0 files', 'stop', 'start with 0 files', 'stop']);
     t.deepEqual(said, ['Other: starting (1 of 1)', 'Other: failure 1; starting once more', 'Other: failure 3']);
   }));

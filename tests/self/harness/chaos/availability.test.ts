@@ -4,23 +4,29 @@
  */
 import test from '#ava';
 import {
-  Availability,
+  AvailabilityTracker,
   availabilityOf,
-  type Fault,
-  type Operation,
-  spread,
+  type ChaosOperation,
+  percentilesOf,
+  type TimedFault,
   unavailabilityByKind,
   vacuousWindows,
   type WindowStatistics,
 } from '../../../harness/chaos/index.js';
-import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
+import {
+  failedOutcome,
+  okOutcome,
+  operationsOf,
+  readOutcome,
+  unknownOutcome,
+} from '../../../support/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 
 const shards = [1, 2];
 const hosts = ['n1', 'n2'];
 const probe = operationsOf('probe');
 
-const fault = (fromMs: number, toMs: number, kind = 'partition'): Fault => ({
+const fault = (fromMs: number, toMs: number, kind = 'partition'): TimedFault => ({
   kind,
   description: 'n1 | n2',
   sides: { n1: 'minority', n2: 'majority' },
@@ -32,29 +38,29 @@ const write = (
   shard: number,
   startMs: number,
   endMs: number,
-  outcome: Operation['outcome'] = done(),
+  outcome: ChaosOperation['outcome'] = okOutcome(),
 ) => ({
   ...probe.put(host, startMs, endMs, 'v', outcome),
   shard,
 });
-const only = (operations: readonly Operation[], ...faults: Fault[]): WindowStatistics => {
-  const [figures] = availabilityOf(faults, operations, shards, hosts);
-  if (figures === undefined) throw new Error('no window');
-  return figures;
+const only = (operations: readonly ChaosOperation[], ...faults: TimedFault[]): WindowStatistics => {
+  const [stats] = availabilityOf(faults, operations, shards, hosts);
+  if (stats === undefined) throw new Error('no window');
+  return stats;
 };
 
 test('shares count the probes called and completed within the window, by kind and side', (t) => {
-  const read = (host: string, startMs: number, outcome: Operation['outcome']) =>
+  const read = (host: string, startMs: number, outcome: ChaosOperation['outcome']) =>
     probe.make(host, startMs, startMs + 50, { op: 'get', level: 'lease' }, outcome);
   const { shares, okOperations } = only(
     [
-      read('n1', 99, seen('v')),
-      read('n1', 100, failed),
-      read('n1', 150, seen('v')),
-      read('n2', 150, seen('v')),
-      read('n2', 199, seen('v')),
-      read('n2', 200, failed),
-      write('n1', 1, 120, 170, unknown),
+      read('n1', 99, readOutcome('v')),
+      read('n1', 100, failedOutcome),
+      read('n1', 150, readOutcome('v')),
+      read('n2', 150, readOutcome('v')),
+      read('n2', 199, readOutcome('v')),
+      read('n2', 200, failedOutcome),
+      write('n1', 1, 120, 170, unknownOutcome),
       { ...write('n2', 1, 120, 130), workload: 'set' },
       write('n3', 1, 120, 130),
     ],
@@ -68,15 +74,16 @@ test('shares count the probes called and completed within the window, by kind an
 });
 
 test('probes called before a fault was observed are not counted', (t) => {
-  const availability = new Availability([1, 2], ['n1', 'n2', 'n3']);
+  const availability = new AvailabilityTracker([1, 2], ['n1', 'n2', 'n3']);
   const window = availability.begin(fault(100, 200), 100);
-  const read = (startMs: number) => probe.make('n1', startMs, startMs + 10, { op: 'get', level: 'one' }, seen('v'));
+  const read = (startMs: number) =>
+    probe.make('n1', startMs, startMs + 10, { op: 'get', level: 'one' }, readOutcome('v'));
   availability.add(read(110));
-  window.seen(150);
+  window.markObserved(150);
   availability.add(read(145));
   availability.add(read(150));
   window.end(200);
-  t.deepEqual(availability.figures()[0]?.shares, { one: { minority: { ok: 1, all: 1 } } });
+  t.deepEqual(availability.stats()[0]?.shares, { one: { minority: { ok: 1, all: 1 } } });
 });
 
 test('failover lasts until every shard has acknowledged a write called after the fault began', (t) => {
@@ -98,11 +105,11 @@ test('recovery lasts from the end of a fault until every shard and every host ha
     write('n2', 1, 150, 260),
     write('n2', 2, 210, 290),
     write('n1', 2, 210, 480),
-    write('n2', 2, 500, 510, unknown),
+    write('n2', 2, 500, 510, unknownOutcome),
   ];
-  const figures = only(operations, fault(100, 200));
-  t.is(figures.recoveryMs, 90);
-  t.is(figures.hostsRecoveryMs, 280);
+  const stats = only(operations, fault(100, 200));
+  t.is(stats.recoveryMs, 90);
+  t.is(stats.hostsRecoveryMs, 280);
   const minorityNever = only(operations.slice(0, 3), fault(100, 200));
   t.is(minorityNever.recoveryMs, 90);
   t.is(minorityNever.hostsRecoveryMs, null);
@@ -117,22 +124,22 @@ test('the longest gap between writes is measured from the start of a fault to th
     write('n2', 1, 190, 250),
     write('n2', 1, 900, 3000),
   ];
-  const figures = only(operations, fault(100, 200));
-  t.is(figures.longestShardMs, 280);
-  t.is(figures.longestMs, 70);
+  const stats = only(operations, fault(100, 200));
+  t.is(stats.longestShardMs, 280);
+  t.is(stats.longestMs, 70);
 });
 
 test('a shard that never recovers counts as unavailable until the history ends', (t) => {
-  const figures = only([write('n2', 1, 110, 120), write('n2', 1, 900, 1000)], fault(100, 200));
-  t.is(figures.recoveryMs, null);
-  t.is(figures.longestShardMs, 900);
-  t.is(unavailabilityByKind([figures]).partition?.notRecovered, 1);
+  const stats = only([write('n2', 1, 110, 120), write('n2', 1, 900, 1000)], fault(100, 200));
+  t.is(stats.recoveryMs, null);
+  t.is(stats.longestShardMs, 900);
+  t.is(unavailabilityByKind([stats]).partition?.notRecovered, 1);
 });
 
 test('a fault that never ends has no recovery time', (t) => {
-  const figures = only([write('n2', 1, 110, 120), write('n2', 2, 110, 130)], fault(100, Number.POSITIVE_INFINITY));
-  t.is(figures.recoveryMs, null);
-  t.is(figures.failOverMs, 30);
+  const stats = only([write('n2', 1, 110, 120), write('n2', 2, 110, 130)], fault(100, Number.POSITIVE_INFINITY));
+  t.is(stats.recoveryMs, null);
+  t.is(stats.failOverMs, 30);
 });
 
 test('the metrics of a fault kind are medians and worst cases over its windows', (t) => {
@@ -142,13 +149,13 @@ test('the metrics of a fault kind are medians and worst cases over its windows',
       .concat(shards.flatMap((shard) => hosts.map((host) => write(host, shard, 1000 * at + 200, 1000 * at + 205)))),
   );
   const faults = [0, 1, 2].map((at) => fault(1000 * at + 100, 1000 * at + 200, at === 2 ? 'kill' : 'partition'));
-  const figures = unavailabilityByKind(availabilityOf(faults, operations, shards, hosts));
-  t.deepEqual(Object.keys(figures), ['partition', 'kill']);
-  t.deepEqual(figures.partition?.failOverMs, { median: 10, p99: 20, max: 20, count: 2 });
-  t.deepEqual(figures.partition?.recoveryMs, { median: 5, p99: 5, max: 5, count: 2 });
-  t.deepEqual(figures.partition?.shares.write, { minority: { ok: 4, all: 4 }, majority: { ok: 4, all: 4 } });
-  t.deepEqual(figures.kill?.longestShardMs, { median: 60, p99: 60, max: 60, count: 1 });
-  t.deepEqual(spread([null, null]), null);
+  const stats = unavailabilityByKind(availabilityOf(faults, operations, shards, hosts));
+  t.deepEqual(Object.keys(stats), ['partition', 'kill']);
+  t.deepEqual(stats.partition?.failOverMs, { median: 10, p99: 20, max: 20, count: 2 });
+  t.deepEqual(stats.partition?.recoveryMs, { median: 5, p99: 5, max: 5, count: 2 });
+  t.deepEqual(stats.partition?.shares.write, { minority: { ok: 4, all: 4 }, majority: { ok: 4, all: 4 } });
+  t.deepEqual(stats.kill?.longestShardMs, { median: 60, p99: 60, max: 60, count: 1 });
+  t.deepEqual(percentilesOf([null, null]), null);
 });
 
 test('a window with too few responses is vacuous', (t) => {
@@ -164,17 +171,17 @@ const anyOperations = fc.array(
       fc.constantFrom(...shards),
       fc.integer({ min: 0, max: 500 }),
       fc.integer({ min: 0, max: 80 }),
-      fc.constantFrom<Operation['outcome']>(done(), failed, unknown),
+      fc.constantFrom<ChaosOperation['outcome']>(okOutcome(), failedOutcome, unknownOutcome),
     )
     .map(([host, shard, startMs, lasts, outcome]) => write(host, shard, startMs, startMs + lasts, outcome)),
   { maxLength: 40 },
 );
 
 /** The reference implementation, which looks at all writes at once. */
-function reckoned(operations: readonly Operation[], fromMs: number, toMs: number) {
+function reckoned(operations: readonly ChaosOperation[], fromMs: number, toMs: number) {
   const writes = operations.filter(({ outcome }) => outcome.kind === 'ok').sort((a, b) => a.endMs - b.endMs);
   const lastMs = Math.max(0, ...operations.map(({ endMs }) => endMs));
-  const longest = (some: readonly Operation[]): number => {
+  const longest = (some: readonly ChaosOperation[]): number => {
     const ends = some.map(({ endMs }) => endMs).filter((endMs) => endMs >= fromMs);
     const resumed = ends.find((endMs) => endMs >= toMs);
     const marks = [fromMs, ...ends.filter((endMs) => endMs < toMs), resumed ?? Math.max(fromMs, lastMs)];
@@ -192,7 +199,7 @@ function reckoned(operations: readonly Operation[], fromMs: number, toMs: number
 }
 
 test('the incremental metrics equal the reference on random operations', (t) => {
-  const isSame = (operations: Operation[], fromMs: number, lasts: number) => {
+  const isSame = (operations: ChaosOperation[], fromMs: number, lasts: number) => {
     const toMs = fromMs + lasts;
     const { failOverMs, recoveryMs, longestShardMs, longestMs } = only(operations, fault(fromMs, toMs));
     t.deepEqual({ failOverMs, recoveryMs, longestShardMs, longestMs }, reckoned(operations, fromMs, toMs));

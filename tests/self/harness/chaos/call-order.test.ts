@@ -1,36 +1,43 @@
 /** Goal: the checker of call order accepts what the rule allows, and names each way to break it. Method: short histories. */
 import test from '#ava';
-import { judgeHistory, type Operation, type Outcome } from '../../../harness/chaos/index.js';
-import { chaosRun } from '../../../support/chaos-fixture.js';
-import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
+import { type ChaosOperation, type ChaosOutcome, checkChaosHistory } from '../../../harness/chaos/index.js';
+import { runChaos } from '../../../support/chaos-fixture.js';
+import {
+  failedOutcome,
+  okOutcome,
+  operationsOf,
+  readOutcome,
+  unknownOutcome,
+} from '../../../support/chaos-operations.js';
 
 const { make, read } = operationsOf('order');
 
 // All calls overlap, so that linearizability alone would allow any order.
-const append = (callNumber: number, outcome: Outcome) =>
+const append = (callNumber: number, outcome: ChaosOutcome) =>
   make('n1', 0, 10, { op: 'append', value: `${callNumber},`, callNumber }, outcome);
 const get = (callNumber: number, value: string | null) =>
-  make('n1', 0, 10, { op: 'get', level: 'linearizable', callNumber }, seen(value));
+  make('n1', 0, 10, { op: 'get', level: 'linearizable', callNumber }, readOutcome(value));
 const readBack = (value: string) => read('n2', 20, 30, value);
-const [first, second] = [done({ number: 2 }), done({ number: 4 })];
-const verdict = (...operations: Operation[]): string => String(judgeHistory(operations).map(({ what }) => what));
+const [first, second] = [okOutcome({ number: 2 }), okOutcome({ number: 4 })];
+const verdict = (...operations: ChaosOperation[]): string =>
+  String(checkChaosHistory(operations).map(({ description }) => description));
 
 test('an append that was given up may be lost, or take effect until the next one does', (t) => {
-  t.is(verdict(append(1, unknown), get(2, null), append(3, first), get(4, '3,'), readBack('3,')), '');
-  t.is(verdict(append(1, unknown), get(2, null), append(3, second), readBack('1,3,')), '');
+  t.is(verdict(append(1, unknownOutcome), get(2, null), append(3, first), get(4, '3,'), readBack('3,')), '');
+  t.is(verdict(append(1, unknownOutcome), get(2, null), append(3, second), readBack('1,3,')), '');
 });
 
 test('each violation of the order is named', (t) => {
   t.regex(verdict(append(1, second), append(2, first), readBack('2,1,')), /append 1 took effect after append 2/);
-  t.regex(verdict(append(1, unknown), append(2, first), readBack('2,1,')), /append 1, which was given up, took/);
+  t.regex(verdict(append(1, unknownOutcome), append(2, first), readBack('2,1,')), /append 1, which was given up, took/);
   t.regex(verdict(append(1, first), get(2, null)), /read 2 misses the earlier append 1/);
   t.regex(verdict(get(1, '2,'), append(2, first)), /read 1 shows the later append 2/);
-  t.regex(verdict(append(1, failed), readBack('1,')), /certainly failed/);
+  t.regex(verdict(append(1, failedOutcome), readBack('1,')), /certainly failed/);
 });
 
 test('a run passes on a store that keeps the order, and fails on one whose calls overtake each other', async (t) => {
   const fixture = { seed: 1, durationMs: 5000, options: { workloads: ['order'] } } as const;
-  const runs = [await chaosRun(fixture), await chaosRun({ ...fixture, lie: 'overtaking' })];
+  const runs = [await runChaos(fixture), await runChaos({ ...fixture, bug: 'overtaking' })];
   for (const { remove } of runs) remove();
   t.deepEqual(
     runs.map(({ result }) => result.violations > 0),
@@ -39,14 +46,14 @@ test('a run passes on a store that keeps the order, and fails on one whose calls
 });
 
 test('probes of reads do not wait behind probes of writes that hang', async (t) => {
-  const { result, remove } = await chaosRun({
+  const { result, remove } = await runChaos({
     seed: 1,
     options: { workloads: ['probe'] },
-    during: async (run, store, clock) => {
+    duringRun: async (run, store, clock) => {
       store.acceptsWrites = false;
-      const fault = run.faultBegins({ kind: 'readOnly', description: 'no majority', sides: {} });
+      const fault = run.onFaultStart({ kind: 'readOnly', description: 'no majority', sides: {} });
       await clock.advance(3000);
-      fault.ends();
+      fault.end();
       t.is(store.queuedCalls, 0);
       store.acceptsWrites = true;
     },

@@ -4,8 +4,13 @@
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { type JetStreamBucket, type KvBucket, type KvEvent, summaryOf } from '../../../harness/chaos/index.js';
-import { chaosRun } from '../../../support/chaos-fixture.js';
+import {
+  formatSummary,
+  type JetStreamBucket,
+  type JetStreamKvBucket,
+  type KvEvent,
+} from '../../../harness/chaos/index.js';
+import { runChaos } from '../../../support/chaos-fixture.js';
 import type { ChaosStore } from '../../../support/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
 
@@ -15,7 +20,7 @@ type Mishap = 'ends' | 'loses' | 'hangs';
 function bucketWith(mishap: Mishap, { clock }: ChaosStore): JetStreamBucket {
   const log: KvEvent[] = [];
   let watches = 0;
-  const bucket: KvBucket = {
+  const bucket: JetStreamKvBucket = {
     write: async (key, value) => ({ kind: 'ok', revision: log.push({ key, value, revision: log.length + 1 }) }),
     watch: async (filter, fromRevision = 1) => {
       const isFirst = ++watches === 1;
@@ -35,14 +40,14 @@ function bucketWith(mishap: Mishap, { clock }: ChaosStore): JetStreamBucket {
       const stop = (): void => {
         isStopped = true;
       };
-      return { events: events(), recreated: () => 0, stop };
+      return { events: events(), recreatedCount: () => 0, stop };
     },
   };
   return { name: 'ordered', connect: async () => ({ open: async () => bucket, close: async () => {} }) };
 }
 
 async function runWith(mishap: Mishap) {
-  const { result, remove } = await chaosRun({
+  const { result, remove } = await runChaos({
     seed,
     durationMs: 10_000,
     options: { workloads: ['jetstream'] },
@@ -57,7 +62,7 @@ test('a watch that its client ends is resumed and counted', async (t) => {
   t.deepEqual(result.found, []);
   t.true(result.passed);
   t.like(result.jetStream, { watchers: 4, revisions: result.operations.ok, superseded: 0 });
-  t.regex(summaryOf(result), /were resumed: 1 \(unable to recreate the consumer\)/);
+  t.regex(formatSummary(result), /were resumed: 1 \(unable to recreate the consumer\)/);
 });
 
 for (const [mishap, what] of [

@@ -4,17 +4,17 @@
  */
 import test from '#ava';
 import {
-  GuardedFile,
-  judgeLocks,
-  type Locking,
+  type ChaosOutcome,
+  checkLocks,
+  FencedResource,
+  type LockCall,
   type LockOperation,
-  type Outcome,
 } from '../../../harness/chaos/index.js';
 
-const ok = (revision = 0): Outcome => ({ kind: 'ok', revision });
-const refused: Outcome = { kind: 'refused', revision: 0 };
+const ok = (revision = 0): ChaosOutcome => ({ kind: 'ok', revision });
+const refused: ChaosOutcome = { kind: 'refused', revision: 0 };
 
-function deed(client: string, startMs: number, endMs: number, call: Locking, outcome = ok()): LockOperation {
+function deed(client: string, startMs: number, endMs: number, call: LockCall, outcome = ok()): LockOperation {
   return { workload: 'lock', client, host: client, shard: 1, key: 'lock/0', call, startMs, endMs, outcome };
 }
 const take = (client: string, atMs: number, fencing: number): LockOperation =>
@@ -24,7 +24,7 @@ const hold = (
   startMs: number,
   endMs: number,
   fencing: number,
-  end: Extract<Locking, { op: 'hold' }>['end'] = 'released',
+  end: Extract<LockCall, { op: 'hold' }>['end'] = 'released',
 ): LockOperation => deed(client, startMs, endMs, { op: 'hold', fencing, end });
 const use = (client: string, atMs: number, fencing: number, what: 'read' | 'write', number: number, outcome = ok()) =>
   deed(client, atMs, atMs, { op: 'guard', fencing, what, number }, outcome);
@@ -32,9 +32,9 @@ const use = (client: string, atMs: number, fencing: number, what: 'read' | 'writ
 /** Expects exactly one violation, with this message and these operations in this order. */
 const finds = (words: RegExp, operations: readonly LockOperation[]) =>
   test(`found: ${words.source}`, (t) => {
-    const violations = judgeLocks(operations);
-    t.is(violations.length, 1, violations.map(({ what }) => what).join('\n'));
-    t.regex(violations[0]?.what ?? '', words);
+    const violations = checkLocks(operations);
+    t.is(violations.length, 1, violations.map(({ description }) => description).join('\n'));
+    t.regex(violations[0]?.description ?? '', words);
     t.deepEqual(violations[0]?.operations, operations);
   });
 
@@ -49,7 +49,7 @@ test('fencing off a holder that paused beyond its lease is not a violation', (t)
     use('b', 2003, 7, 'write', 1),
     hold('b', 2000, 2010, 7),
   ];
-  t.deepEqual(judgeLocks(history), []);
+  t.deepEqual(checkLocks(history), []);
 });
 
 finds(/a \(#5\) and b \(#7\) were both sure of it for 0.003 s/, [hold('a', 10, 20, 5), hold('b', 17, 30, 7)]);
@@ -68,22 +68,22 @@ finds(/the write of a \(#5\) was refused while he was sure of it/, [
 finds(/a read of a \(#5\) was taken after one of b \(#7\)/, [use('b', 11, 7, 'read', 0), use('a', 12, 5, 'read', 0)]);
 finds(/b \(#7\) has written 1, not 2/, [use('a', 11, 5, 'write', 1), use('b', 12, 7, 'write', 1)]);
 finds(/b \(#7\) has read 0, not 1/, [use('a', 11, 5, 'write', 1), use('b', 12, 7, 'read', 0)]);
-const takeLast = (startMs: number, endMs: number, outcome: Outcome): LockOperation =>
+const takeLast = (startMs: number, endMs: number, outcome: ChaosOutcome): LockOperation =>
   deed('a', startMs, endMs, { op: 'lock', ttlMs: 1000, isLast: true }, outcome);
-const inVain: Outcome = { kind: 'failed', code: 'TIMEOUT' };
+const inVain: ChaosOutcome = { kind: 'failed', code: 'TIMEOUT' };
 finds(/all faults were over, and a did not get it within 20.000 s/, [
   takeLast(0, 5000, inVain),
   takeLast(5000, 20_000, inVain),
 ]);
 
 test('the final acquisition of a lock may take several attempts', (t) => {
-  t.deepEqual(judgeLocks([takeLast(0, 5000, inVain), takeLast(5000, 6000, ok(7))]), []);
+  t.deepEqual(checkLocks([takeLast(0, 5000, inVain), takeLast(5000, 6000, ok(7))]), []);
 });
 
 test("a holder replaced between its read and its write is fenced off by its successor's read", (t) => {
-  const file = new GuardedFile();
-  t.deepEqual(file.use({ op: 'guard', fencing: 5, what: 'read', number: 0 }), { isAccepted: true, number: 0 });
-  t.deepEqual(file.use({ op: 'guard', fencing: 7, what: 'read', number: 0 }), { isAccepted: true, number: 0 });
-  t.deepEqual(file.use({ op: 'guard', fencing: 5, what: 'write', number: 1 }), { isAccepted: false, number: 0 });
-  t.deepEqual(file.use({ op: 'guard', fencing: 7, what: 'write', number: 1 }), { isAccepted: true, number: 1 });
+  const file = new FencedResource();
+  t.deepEqual(file.access({ op: 'guard', fencing: 5, what: 'read', number: 0 }), { isAccepted: true, number: 0 });
+  t.deepEqual(file.access({ op: 'guard', fencing: 7, what: 'read', number: 0 }), { isAccepted: true, number: 0 });
+  t.deepEqual(file.access({ op: 'guard', fencing: 5, what: 'write', number: 1 }), { isAccepted: false, number: 0 });
+  t.deepEqual(file.access({ op: 'guard', fencing: 7, what: 'write', number: 1 }), { isAccepted: true, number: 1 });
 });

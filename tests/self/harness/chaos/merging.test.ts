@@ -5,50 +5,57 @@
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { isReadKind, type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
-import { hangGuardMs, hangGuards } from '../../../harness/chaos/index.js';
-import { type MergingName, MergingRun, mergeKindOf, mergingNames } from '../../../harness/chaos/merging/index.js';
-import { Shards } from '../../../harness/chaos/shards.js';
+import { hangGuardLimits, hangGuardMs } from '../../../harness/chaos/index.js';
+import {
+  type LeaderlessBucketName,
+  LeaderlessRun,
+  leaderlessBucketNames,
+  mergeKindByBucket,
+} from '../../../harness/chaos/merging/index.js';
+import { ShardKeys } from '../../../harness/chaos/shards.js';
 import { startFixture } from '../../../support/client-fixture.js';
-import { refusal, type Verdict } from '../../../support/fake-cluster.js';
-import { FakeMerging } from '../../../support/fake-merging.js';
+import { refusal, type ScriptVerdict } from '../../../support/fake-cluster.js';
+import { FakeLeaderless } from '../../../support/fake-merging.js';
 
 type Ways = {
   /** Applies the operation correctly. */
-  readonly carryOut: () => Verdict;
+  readonly carryOut: () => ScriptVerdict;
   /** Returns a plausible response, but applies the operation only to a shadow cluster. */
-  readonly pretend: () => Verdict;
+  readonly pretend: () => ScriptVerdict;
 };
-type Node = (operation: Operation, nth: number, ways: Ways) => Verdict;
+type Node = (operation: Operation, nth: number, ways: Ways) => ScriptVerdict;
 
 const honest: Node = (_, __, { carryOut }) => carryOut();
 
 /** The fake nodes' contexts cover more than was seen. That matters only for siblings, so that bucket is omitted. */
-const names = mergingNames.filter((name) => name !== 'carts');
+const names = leaderlessBucketNames.filter((name) => name !== 'carts');
 
 async function startOn(node: Node) {
   const { client, cluster, clock } = await startFixture({ nodes: 3, timeoutMs: 1000 });
-  new FakeMerging(cluster);
-  const shadow = new FakeMerging((await startFixture()).cluster);
+  new FakeLeaderless(cluster);
+  const shadow = new FakeLeaderless((await startFixture()).cluster);
   const { map, script } = cluster;
-  const nameOf = new Map<string | undefined, MergingName>(mergingNames.map((name) => [mergeKindOf[name], name]));
+  const nameOf = new Map<string | undefined, LeaderlessBucketName>(
+    leaderlessBucketNames.map((name) => [mergeKindByBucket[name], name]),
+  );
   const buckets = map.buckets.map((bucket) => ({ ...bucket, name: nameOf.get(bucket.merging?.kind) ?? bucket.name }));
   cluster.map = { ...map, epoch: map.epoch + 1, buckets };
   let writes = 0;
   let isBegun = false;
   cluster.script = (operation, id) => {
-    const carryOut = (): Verdict => script(operation, id);
+    const carryOut = (): ScriptVerdict => script(operation, id);
     if (!isBegun || isReadKind(operation.kind)) return carryOut();
-    return node(operation, ++writes, { carryOut, pretend: () => shadow.answer(operation) });
+    return node(operation, ++writes, { carryOut, pretend: () => shadow.respond(operation) });
   };
   await clock.until(client.map());
   const random = seededRandom(1);
-  const run = new MergingRun({
+  const run = new LeaderlessRun({
     clock,
-    limits: hangGuards,
+    limits: hangGuardLimits,
     newRandom: () => seededRandom(random.nextU32()),
     names,
     hosts: cluster.nodes,
-    shards: new Shards(cluster.map, 'test'),
+    shards: new ShardKeys(cluster.map, 'test'),
     perSecond: 8,
     connect: async () => client,
     record: () => {},
@@ -112,14 +119,14 @@ for (const [what, isRefused] of [
     let servedFromMs = clock.nowMs() + 60_000;
     cluster.script = (operation, id) =>
       isRefused(operation.kind) && clock.nowMs() < servedFromMs ? 'lost' : script(operation, id);
-    t.is(await clock.until(run.untilServed(), 2 * hangGuardMs), undefined);
+    t.is(await clock.until(run.waitUntilServed(), 2 * hangGuardMs), undefined);
     t.true(clock.nowMs() >= servedFromMs);
     servedFromMs = Number.POSITIVE_INFINITY;
-    const unserved = await clock.until(run.untilServed(), 2 * hangGuardMs);
+    const unserved = await clock.until(run.waitUntilServed(), 2 * hangGuardMs);
     t.regex(unserved ?? '', /^n1 gets no answer from shard \d+ of the leaderless bucket profiles \(\w+: /);
     // A host without its nats-server reaches no node, so nothing is expected of it.
-    for (const host of cluster.nodes) run.hostCutOff(host);
-    t.is(await clock.until(run.untilServed()), undefined);
+    for (const host of cluster.nodes) run.onHostDisconnected(host);
+    t.is(await clock.until(run.waitUntilServed()), undefined);
   });
 }
 

@@ -7,16 +7,16 @@ import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { type FaultSpec, faultKinds, nodesOf } from '../../../../src/tools/faults/index.js';
-import { Deck, drawFault, type FaultWatch, Nemesis, sidesOf } from '../../../harness/chaos/index.js';
+import { drawFault, FaultDeck, type FaultListener, Nemesis, sidesOf } from '../../../harness/chaos/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { FakeGround } from '../../../support/fault-ground.js';
+import { FakeFaultTarget } from '../../../support/fault-ground.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
 test('each fault kind is drawn once per round', (t) => {
   fc.assert(
     fc.property(fc.nat(), (seed) => {
-      const deck = new Deck(seededRandom(seed), faultKinds);
+      const deck = new FaultDeck(seededRandom(seed), faultKinds);
       for (let round = 0; round < 3; round++) {
         const drawn = new Set(faultKinds.map(() => deck.next()));
         if (drawn.size !== faultKinds.length) return false;
@@ -39,34 +39,38 @@ test('a drawn fault names distinct existing nodes, and is the same for the same 
   t.pass();
 });
 
-function watched(ground: FakeGround, seed: number, { readyMs = 0, untilExercised = async () => {} } = {}) {
+function watched(
+  faultTarget: FakeFaultTarget,
+  seed: number,
+  { readyMs: readyTimeoutMs = 0, untilExercised: waitUntilExercised = async () => {} } = {},
+) {
   const events: string[] = [];
   const stop = new AbortController();
   const nemesis = new Nemesis(
     {
-      ground,
+      faultTarget,
       random: seededRandom(seed),
       signal: stop.signal,
-      begins: (spec: FaultSpec): FaultWatch => {
+      onFaultStart: (spec: FaultSpec): FaultListener => {
         events.push(`begins ${spec.kind}`);
         return {
-          seen: ({ id }) => events.push(`seen ${id}`),
-          untilExercised,
-          healed: () => events.push('healed'),
-          skipped: (reason) => events.push(`skipped ${reason}`),
-          failed: (reason) => events.push(`failed ${reason}`),
+          onObserved: ({ id }) => events.push(`seen ${id}`),
+          waitUntilExercised,
+          onHealed: () => events.push('healed'),
+          onSkipped: (reason) => events.push(`skipped ${reason}`),
+          onFailed: (reason) => events.push(`failed ${reason}`),
         };
       },
-      underLoad: (_, work) => work(),
-      untilRecovered: async () => undefined,
+      withLoad: (_, work) => work(),
+      waitUntilRecovered: async () => undefined,
     },
-    { kinds: ['split'], holdMs: [1000, 2000], restMs: [100, 200], seenMs: 30_000, readyMs },
+    { kinds: ['split'], holdMs: [1000, 2000], pauseMs: [100, 200], observeTimeoutMs: 30_000, readyTimeoutMs },
   );
   return { nemesis, events, stop };
 }
 
 test('a step injects, observes and heals a fault, and leaves nothing active', async (t) => {
-  const ground = new FakeGround(5);
+  const ground = new FakeFaultTarget(5);
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
   t.deepEqual(events, ['begins split', 'seen split-1', 'healed']);
@@ -75,7 +79,7 @@ test('a step injects, observes and heals a fault, and leaves nothing active', as
 });
 
 test('a fault stays active beyond its hold time until it has been exercised', async (t) => {
-  const ground = new FakeGround(5);
+  const ground = new FakeFaultTarget(5);
   const exercised = new AbortController();
   const untilExercised = async (): Promise<void> => void (await once(exercised.signal, 'abort'));
   const { nemesis, events } = watched(ground, 1, { untilExercised });
@@ -94,7 +98,7 @@ test('the nemesis waits for slow links to carry messages before it partitions th
     [60_000, /^seen split-1/],
     [1000, /^failed these links are already blocked/],
   ] as const) {
-    const ground = new FakeGround(5);
+    const ground = new FakeFaultTarget(5);
     const { probe } = ground.control;
     Object.assign(ground.control, { probe: async (ms: number) => (ground.nowMs() < 5000 ? [] : probe(ms)) });
     const { nemesis, events } = watched(ground, 1, { readyMs });
@@ -104,8 +108,8 @@ test('the nemesis waits for slow links to carry messages before it partitions th
 });
 
 test('a fault that cannot be observed is reported as failed, never as seen', async (t) => {
-  const ground = new FakeGround(5);
-  ground.obeys = false;
+  const ground = new FakeFaultTarget(5);
+  ground.appliesLinkFaults = false;
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
   t.is(events.length, 2);
@@ -113,7 +117,7 @@ test('a fault that cannot be observed is reported as failed, never as seen', asy
 });
 
 test('an unsupported fault is skipped, and counts as neither failed nor seen', async (t) => {
-  const ground = Object.assign(new FakeGround(5), { control: undefined });
+  const ground = Object.assign(new FakeFaultTarget(5), { control: undefined });
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
   t.is(events.length, 2);
@@ -121,7 +125,7 @@ test('an unsupported fault is skipped, and counts as neither failed nor seen', a
 });
 
 test('an abort heals the active fault at once', async (t) => {
-  const ground = new FakeGround(5);
+  const ground = new FakeFaultTarget(5);
   const { nemesis, events, stop } = watched(ground, 1);
   const { pause } = ground;
   ground.pause = async (ms) => {

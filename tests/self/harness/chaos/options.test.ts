@@ -7,7 +7,7 @@ const parse = (...args: readonly string[]) => parseChaosFlags(args, () => 42);
 
 test('the default is two minutes of all fault kinds on five nodes, with a random seed', (t) => {
   t.like(parse(), { seconds: 120, seed: 42, nodes: 5, replication: 3, shards: 16, backend: 'proxy', json: false });
-  t.deepEqual(parse()?.kinds, faultKinds);
+  t.deepEqual(parse()?.faultKinds, faultKinds);
   t.is(parse()?.speed, 'enforce');
   t.is(parse('--speed', 'report')?.speed, 'report');
   t.is(parse('--help'), undefined);
@@ -15,7 +15,7 @@ test('the default is two minutes of all fault kinds on five nodes, with a random
 
 test('options are parsed, and a duration may have a unit', (t) => {
   const flags = parse('--seconds', '5m', '--seed', '7', '--faults', 'kill, pause', '--nodes', '3', '-o', 'json');
-  t.like(flags, { seconds: 300, seed: 7, kinds: ['kill', 'pause'], nodes: 3, json: true });
+  t.like(flags, { seconds: 300, seed: 7, faultKinds: ['kill', 'pause'], nodes: 3, json: true });
   t.like(parse('--leaders', 'packed'), { leaders: 'packed', nodes: 3, replication: 3 });
 });
 

@@ -1,24 +1,30 @@
 /** Goal: the judge of an ordered bucket accepts what the bucket may do, and names each wrong. Method: small histories. */
 import test from '#ava';
 import {
-  judgeHistory,
-  judgeOrdered,
+  type ChaosOperation,
+  type ChaosOutcome,
+  checkChaosHistory,
+  checkOrderedBucket,
   type KeySelection,
-  type Operation,
-  type Outcome,
   type ReceivedWatchEvent,
   type RecordedWatchEvent,
 } from '../../../harness/chaos/index.js';
-import { done, failed, operationsOf, unknown } from '../../../support/chaos-operations.js';
+import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos-operations.js';
 
 /** A put, or a delete if `value` is null. A number as the outcome is the acknowledged revision. */
-const write = (key: string, value: string | null, outcome: number | Outcome, atMs: number, tookMs = 5): Operation =>
+const write = (
+  key: string,
+  value: string | null,
+  outcome: number | ChaosOutcome,
+  atMs: number,
+  tookMs = 5,
+): ChaosOperation =>
   operationsOf('jetstream', key).make(
     'n1',
     atMs,
     atMs + tookMs,
     value === null ? { op: 'delete' } : { op: 'put', value },
-    typeof outcome === 'number' ? done({ revision: outcome }) : outcome,
+    typeof outcome === 'number' ? okOutcome({ revision: outcome }) : outcome,
   );
 
 type Event = readonly [revision: number, key: string, value: string | null, atMs?: number];
@@ -27,7 +33,12 @@ const everything: KeySelection = { prefix: '', isExact: false };
 const lateMs = 1000;
 
 function watcher(events: readonly (Event | 'goOn')[], keys = everything, client = 'j1'): ReceivedWatchEvent[] {
-  const hear = (heard: Omit<RecordedWatchEvent, 'op'>, atMs = lateMs, key = '', revision = 0): ReceivedWatchEvent => ({
+  const hear = (
+    received: Omit<RecordedWatchEvent, 'op'>,
+    atMs = lateMs,
+    key = '',
+    revision = 0,
+  ): ReceivedWatchEvent => ({
     workload: 'jetstream',
     client,
     host: 'n1',
@@ -35,8 +46,8 @@ function watcher(events: readonly (Event | 'goOn')[], keys = everything, client 
     key,
     startMs: atMs,
     endMs: atMs,
-    call: { op: 'hear', ...heard },
-    outcome: done({ revision }),
+    call: { op: 'hear', ...received },
+    outcome: okOutcome({ revision }),
   });
   const between = events.map((event) => {
     if (event === 'goOn') return hear({ what: 'goOn' });
@@ -47,8 +58,8 @@ function watcher(events: readonly (Event | 'goOn')[], keys = everything, client 
 }
 
 const history = 2;
-const found = (writes: readonly Operation[], heard: readonly ReceivedWatchEvent[]): string[] =>
-  judgeOrdered(writes, heard, history).violations.map(({ what }) => what);
+const found = (writes: readonly ChaosOperation[], received: readonly ReceivedWatchEvent[]): string[] =>
+  checkOrderedBucket(writes, received, history).violations.map(({ description }) => description);
 
 const writes = [write('a.1', 'x', 1, 10), write('b.1', 'y', 2, 20), write('a.1', null, 3, 30)];
 const one: Event = [1, 'a.1', 'x'];
@@ -56,12 +67,12 @@ const two: Event = [2, 'b.1', 'y'];
 const three: Event = [3, 'a.1', null];
 
 test('watchers of the bucket, a prefix and a key that hear their writes in order pass', (t) => {
-  const heard = [
+  const received = [
     ...watcher([one, 'goOn', two, three]),
     ...watcher([one, three], { prefix: 'a.', isExact: false }, 'j2'),
     ...watcher([two], { prefix: 'b.1', isExact: true }, 'j3'),
   ];
-  t.deepEqual(found(writes, heard), []);
+  t.deepEqual(found(writes, received), []);
 });
 
 const wrongs: Readonly<Record<string, readonly [readonly (Event | 'goOn')[], ...string[]]>> = {
@@ -110,30 +121,30 @@ const wrongs: Readonly<Record<string, readonly [readonly (Event | 'goOn')[], ...
 for (const [name, [events, ...expected]] of Object.entries(wrongs)) {
   test(`found: ${name}`, (t) => {
     t.deepEqual(found(writes, watcher(events)), expected);
-    t.is(judgeHistory(writes, watcher(events)).length, expected.length, 'also in a recorded history');
+    t.is(checkChaosHistory(writes, watcher(events)).length, expected.length, 'also in a recorded history');
   });
 }
 
 test('an event of a key that is not watched is found', (t) => {
-  const heard = watcher([one, two, three], { prefix: 'a.', isExact: false });
-  t.deepEqual(found(writes, heard), ['j1 hears of b.1, which it does not watch.']);
+  const received = watcher([one, two, three], { prefix: 'a.', isExact: false });
+  t.deepEqual(found(writes, received), ['j1 hears of b.1, which it does not watch.']);
 });
 
 test('an unanswered write may take effect once, at any later time, and a failed one may not', (t) => {
   for (const value of ['z', null]) {
-    const all = [write('c.1', value, unknown, 0), ...writes];
+    const all = [write('c.1', value, unknownOutcome, 0), ...writes];
     const late: Event = [4, 'c.1', value];
     t.deepEqual(found(all, watcher([one, two, three])), []);
     t.deepEqual(found(all, [...watcher([one, two, three, late]), ...watcher([one, two, three], everything, 'j2')]), []);
     t.is(found(all, watcher([one, two, three, late, [5, 'c.1', value]])).length, 1);
   }
-  t.deepEqual(found([write('c.1', 'z', failed, 0), ...writes], watcher([one, two, three, [4, 'c.1', 'z']])), [
+  t.deepEqual(found([write('c.1', 'z', failedOutcome, 0), ...writes], watcher([one, two, three, [4, 'c.1', 'z']])), [
     'j1 hears put z of c.1 at revision 4, but that put was reported not to have happened.',
   ]);
 });
 
 test('an unanswered write that took effect is owed, whether or not another watcher heard of it', (t) => {
-  const all = [write('b.1', 'y', unknown, 20), ...writes.filter(({ key }) => key !== 'b.1')];
+  const all = [write('b.1', 'y', unknownOutcome, 20), ...writes.filter(({ key }) => key !== 'b.1')];
   t.deepEqual(found(all, [...watcher([one, three]), ...watcher([one, two, three], everything, 'j2')]), [
     'j1 goes from revision 1 to 3, and misses 1 that the history retains, first 2: the put y of b.1.',
   ]);
@@ -149,14 +160,18 @@ test('a revision may be skipped only once enough later writes of its key have be
       [2, 'k', 'y', atMs],
       [3, 'k', 'z'],
     ]);
-  t.deepEqual(judgeOrdered(hot, skipping(30), history), { violations: [], superseded: new Map([['j1', 1]]) });
+  t.deepEqual(checkOrderedBucket(hot, skipping(30), history), { violations: [], superseded: new Map([['j1', 1]]) });
   t.is(found(hot, skipping(29)).length, 1);
   t.is(found(hot, watcher([[3, 'k', 'z']])).length, 1, 'revision 2 is still retained');
-  t.deepEqual(found([write('k', 'x', unknown, 10), ...hot.slice(1)], skipping(30)), [], 'a dropped write leaves a gap');
+  t.deepEqual(
+    found([write('k', 'x', unknownOutcome, 10), ...hot.slice(1)], skipping(30)),
+    [],
+    'a dropped write leaves a gap',
+  );
 });
 
 test('an unanswered write that has no place in the sequence excuses no loss', (t) => {
-  const hot = [write('k', 'x', 1, 10), write('k', 'lost', unknown, 15), write('k', 'y', 2, 20)];
+  const hot = [write('k', 'x', 1, 10), write('k', 'lost', unknownOutcome, 15), write('k', 'y', 2, 20)];
   t.regex(found(hot, watcher([[2, 'k', 'y']])).join(), /misses 1 that the history retains/);
 });
 

@@ -7,16 +7,16 @@ import { join } from 'node:path';
 import test from '#ava';
 import {
   availabilityOf,
-  closingLine,
-  judgeHistory,
-  type ResultParts,
+  type ChaosResultInput,
+  checkChaosHistory,
+  formatSummary,
   readHistoryFile,
   resultOf,
-  summaryOf,
+  summaryJsonLine,
   unavailabilityByKind,
   type WorkloadReport,
 } from '../../../harness/chaos/index.js';
-import { chaosRun } from '../../../support/chaos-fixture.js';
+import { runChaos } from '../../../support/chaos-fixture.js';
 import { operationsOf } from '../../../support/chaos-operations.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
@@ -40,7 +40,7 @@ const windows = availabilityOf(
   [1],
   ['n2'],
 );
-const parts = (fields: Partial<ResultParts> = {}): ResultParts => ({
+const parts = (fields: Partial<ChaosResultInput> = {}): ChaosResultInput => ({
   seed: 7,
   durationMs: 12_345.6,
   operations: { ok: 10, failed: 1, unknown: 2 },
@@ -56,7 +56,7 @@ const parts = (fields: Partial<ResultParts> = {}): ResultParts => ({
 
 test('a run passes only if there is no violation and everything was verified', (t) => {
   t.true(resultOf(parts()).passed);
-  const violation = { workload: 'set', key: 'k', what: 'The element k is not there.', operations: [] } as const;
+  const violation = { workload: 'set', key: 'k', description: 'The element k is not there.', operations: [] } as const;
   for (const fields of [
     { violationCount: 1, found: [{ violation, page: '/x/01-set.html' }] },
     { minOk: () => 2 },
@@ -66,12 +66,12 @@ test('a run passes only if there is no violation and everything was verified', (
   ]) {
     const result = resultOf(parts(fields));
     t.false(result.passed);
-    t.regex(summaryOf(result), /Chaos FAILED/);
+    t.regex(formatSummary(result), /Chaos FAILED/);
   }
 });
 
 test('the closing line is one line of JSON with violations, faults, operations and unavailability', (t) => {
-  const line = closingLine(resultOf(parts()));
+  const line = summaryJsonLine(resultOf(parts()));
   t.notRegex(line, /\n/);
   const closing = JSON.parse(line);
   t.deepEqual(Object.keys(closing), ['violations', 'faults', 'operations', 'unavailability']);
@@ -81,10 +81,10 @@ test('the closing line is one line of JSON with violations, faults, operations a
 });
 
 test('the summary describes each violation and gives the path of its timeline', (t) => {
-  const violation = { workload: 'set', key: 'k', what: 'The element k is not there.', operations: [] } as const;
+  const violation = { workload: 'set', key: 'k', description: 'The element k is not there.', operations: [] } as const;
   const found = [{ violation, page: '/x/01-set.html' }];
   const workloads = [aReport(), aReport({ workload: 'bank', keysJudged: 0, unanswered: ['bank: read of b'] })];
-  const text = summaryOf(resultOf(parts({ violationCount: 3, found, workloads, minOk: () => 9 })));
+  const text = formatSummary(resultOf(parts({ violationCount: 3, found, workloads, minOk: () => 9 })));
   for (const line of [
     /3 violations, 13 operations in 12 s \(10 ok, 1 failed, 2 unknown\), seed 7/,
     /VIOLATION set: The element k is not there\.\n {2}\/x\/01-set\.html/,
@@ -99,30 +99,32 @@ test('the summary describes each violation and gives the path of its timeline', 
 
 test('checking a recorded history again reproduces the verdict and the metrics', async (t) => {
   t.log(`seed ${seed}`);
-  for (const lie of [undefined, 'lostWrite'] as const) {
-    const { result, directory, remove } = await chaosRun({
+  for (const bug of [undefined, 'lostWrite'] as const) {
+    const { result, directory, remove } = await runChaos({
       seed,
-      ...(lie === undefined ? {} : { lie }),
+      ...(bug === undefined ? {} : { bug }),
       options: { rates: { register: 10, set: 30 } },
-      during: async (run, store, clock) => {
+      duringRun: async (run, store, clock) => {
         await clock.advance(3000);
-        const fault = run.faultBegins({ kind: 'silence', description: 'n1 | n2, n3', sides: { n1: 'minority' } });
-        store.silent.add('n1');
+        const fault = run.onFaultStart({ kind: 'silence', description: 'n1 | n2, n3', sides: { n1: 'minority' } });
+        store.silentHosts.add('n1');
         await clock.advance(2000);
-        store.silent.clear();
-        fault.ends();
+        store.silentHosts.clear();
+        fault.end();
         await clock.advance(3000);
       },
     });
     t.teardown(remove);
-    const { operations, heard, held, faults, hosts, shards } = await readHistoryFile(join(directory, 'history.ndjson'));
+    const { operations, watchEvents, lockOperations, faults, hosts, shards } = await readHistoryFile(
+      join(directory, 'history.ndjson'),
+    );
     const { ok, failed, unknown } = result.operations;
     t.is(operations.length, ok + failed + unknown);
-    t.is(judgeHistory(operations, heard, held).length > 0, lie !== undefined);
-    t.true(held.length > 0);
-    t.is(result.violations > 0, lie !== undefined);
-    const figures = availabilityOf(faults, operations, shards, hosts);
-    t.deepEqual(unavailabilityByKind(figures), result.unavailability as never);
+    t.is(checkChaosHistory(operations, watchEvents, lockOperations).length > 0, bug !== undefined);
+    t.true(lockOperations.length > 0);
+    t.is(result.violations > 0, bug !== undefined);
+    const stats = availabilityOf(faults, operations, shards, hosts);
+    t.deepEqual(unavailabilityByKind(stats), result.unavailability as never);
     t.deepEqual(JSON.parse(readFileSync(join(directory, 'result.json'), 'utf8')), JSON.parse(JSON.stringify(result)));
   }
 });

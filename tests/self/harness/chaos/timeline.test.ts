@@ -4,27 +4,33 @@
  */
 import test from '#ava';
 import {
-  type Call,
-  type Fault,
-  type Operation,
-  pageOf,
-  timelineOf,
-  type Violation,
+  type ChaosOperation,
+  type ChaosViolation,
+  renderTimeline,
+  renderViolationPage,
+  type SingleKeyCall,
+  type TimedFault,
 } from '../../../harness/chaos/index.js';
 import { axisOf } from '../../../harness/chaos/timeline/axis.js';
-import { escaped, wrapped } from '../../../harness/chaos/timeline/markup.js';
-import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
+import { escapeMarkup, wrapText } from '../../../harness/chaos/timeline/markup.js';
+import {
+  failedOutcome,
+  okOutcome,
+  operationsOf,
+  readOutcome,
+  unknownOutcome,
+} from '../../../support/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 
 const { make, put, read } = operationsOf('register', 'register/1{tag}');
-const of = (operations: readonly Operation[], what = 'It is wrong.'): Violation => ({
+const of = (operations: readonly ChaosOperation[], description = 'It is wrong.'): ChaosViolation => ({
   workload: 'register',
   key: 'register/1{tag}',
-  what,
+  description,
   operations,
   ...(operations[0] === undefined ? {} : { culprit: operations[0] }),
 });
-const fault = (fromMs: number, toMs: number, description: string): Fault => ({
+const fault = (fromMs: number, toMs: number, description: string): TimedFault => ({
   kind: 'x',
   description,
   sides: {},
@@ -63,8 +69,14 @@ const anyOperation = fc
   )
   .map(([client, startMs, lasts, op, value, kind]) => {
     const call = op === 'get' ? ({ op, level: 'lease' } as const) : op === 'delete' ? ({ op } as const) : { op, value };
-    const good = op === 'get' ? seen(value) : done();
-    return make(client, startMs, startMs + lasts, call as Call, [good, failed, unknown][kind] as Operation['outcome']);
+    const good = op === 'get' ? readOutcome(value) : okOutcome();
+    return make(
+      client,
+      startMs,
+      startMs + lasts,
+      call as SingleKeyCall,
+      [good, failedOutcome, unknownOutcome][kind] as ChaosOperation['outcome'],
+    );
   });
 const anyHistory = fc.uniqueArray(anyOperation, {
   minLength: 1,
@@ -73,11 +85,11 @@ const anyHistory = fc.uniqueArray(anyOperation, {
 });
 
 test('the timeline and its page are well-formed for any history', (t) => {
-  const isWhole = (operations: Operation[], what: string) => {
+  const isWhole = (operations: ChaosOperation[], what: string) => {
     const violation = of(operations, what);
-    const svg = timelineOf(violation, [fault(100, 900, what), fault(-5, Number.POSITIVE_INFINITY, '<&>')]);
+    const svg = renderTimeline(violation, [fault(100, 900, what), fault(-5, Number.POSITIVE_INFINITY, '<&>')]);
     t.true(isWellFormed(svg), svg);
-    const [, body] = pageOf(violation, svg).split('<body>');
+    const [, body] = renderViolationPage(violation, svg).split('<body>');
     t.true(isWellFormed(`${body}`.replace('</body>\n</html>\n', '')));
   };
   t.notThrows(() =>
@@ -86,8 +98,8 @@ test('the timeline and its page are well-formed for any history', (t) => {
 });
 
 test('every operation has a bar and a label, and no two labels overlap', (t) => {
-  const isClear = (operations: Operation[]) => {
-    const svg = timelineOf(of(operations), []);
+  const isClear = (operations: ChaosOperation[]) => {
+    const svg = renderTimeline(of(operations), []);
     const labels = textsOf(svg).filter(({ text }) => /^(read|put|append|delete)/.test(text) && text.includes(': '));
     t.is(labels.length, operations.length);
     for (const [at, one] of labels.entries()) {
@@ -109,7 +121,7 @@ test('later timestamps are always visibly further right', (t) => {
   const isMonotone = (busy: { fromMs: number; toMs: number }[]) => {
     const axis = axisOf(busy, []);
     const stamps = [...new Set(busy.flatMap(({ fromMs, toMs }) => [fromMs, toMs]))].sort((a, b) => a - b);
-    const places = stamps.map((stamp) => axis.at(stamp));
+    const places = stamps.map((stamp) => axis.xOf(stamp));
     t.true(places.every((place, at) => at === 0 || place >= (places[at - 1] as number) + 10));
     t.is(places.at(-1), axis.width);
   };
@@ -117,8 +129,8 @@ test('later timestamps are always visibly further right', (t) => {
 });
 
 test('an idle minute is shortened and labelled, a fault is a labelled band, and an unknown outcome is dashed', (t) => {
-  const operations = [put('a', 0, 5, '1'), put('b', 2, 8, '2', unknown), read('c', 60_000, 60_004, '1')];
-  const svg = timelineOf(of(operations, 'The read is stale.'), [
+  const operations = [put('a', 0, 5, '1'), put('b', 2, 8, '2', unknownOutcome), read('c', 60_000, 60_004, '1')];
+  const svg = renderTimeline(of(operations, 'The read is stale.'), [
     fault(3, 4, 'n1 | n2, n3'),
     fault(70_000, 80_000, 'later'),
   ]);
@@ -131,18 +143,18 @@ test('an idle minute is shortened and labelled, a fault is a labelled band, and 
 });
 
 test('a violation without operations also has a timeline', (t) => {
-  t.true(isWellFormed(timelineOf(of([]), [])));
+  t.true(isWellFormed(renderTimeline(of([]), [])));
 });
 
 test('a long history is truncated to its last operations, with a note', (t) => {
   const many = Array.from({ length: 200 }, (_, at) => put('a', 2 * at, 2 * at + 1, String(at)));
-  const svg = timelineOf(of(many), []);
+  const svg = renderTimeline(of(many), []);
   t.regex(svg, /the last 40 of 200 operations/);
   t.regex(svg, />put 199: ok</);
   t.notRegex(svg, />put 100: ok</);
 });
 
 test('text is escaped, and wrapped between words', (t) => {
-  t.is(escaped(`<a href="x">&'\u0000`), '&lt;a href=&quot;x&quot;&gt;&amp;&#39;\u2400');
-  t.deepEqual(wrapped('one two three', 7), ['one two', 'three']);
+  t.is(escapeMarkup(`<a href="x">&'\u0000`), '&lt;a href=&quot;x&quot;&gt;&amp;&#39;\u2400');
+  t.deepEqual(wrapText('one two three', 7), ['one two', 'three']);
 });

@@ -12,17 +12,17 @@ import { pause, RingraftError, seededRandom } from '../../../../src/base/index.j
 import {
   availabilityOf,
   type ChaosOptions,
-  Contender,
-  lastLineOf,
-  type ResultParts,
+  type ChaosResultInput,
+  failureLineOf,
+  formatSummary,
+  LockContender,
   resultOf,
   type SpeedMode,
-  summaryOf,
   type WorkloadReport,
 } from '../../../harness/chaos/index.js';
-import type { MergingResult } from '../../../harness/chaos/merging/index.js';
+import type { LeaderlessRunResult } from '../../../harness/chaos/merging/index.js';
 import { changesOf } from '../../../support/chaos-changes.js';
-import { chaosRun, type FixtureOptions } from '../../../support/chaos-fixture.js';
+import { type ChaosFixtureOptions, runChaos } from '../../../support/chaos-fixture.js';
 import type { ChaosStore } from '../../../support/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
@@ -39,7 +39,7 @@ const set = (fields: Partial<WorkloadReport>): WorkloadReport => ({
   keysReadAgain: 5,
   ...fields,
 });
-const leaderless = (fields: Partial<MergingResult>): MergingResult => ({
+const leaderless = (fields: Partial<LeaderlessRunResult>): LeaderlessRunResult => ({
   workloads: [],
   answered: { asked: 1000, answered: 1000 },
   incrementsAnswered: { asked: 0, answered: 0 },
@@ -51,8 +51,8 @@ const leaderless = (fields: Partial<MergingResult>): MergingResult => ({
 });
 const late = leaderless({ answered: { asked: 1000, answered: 992 }, isAnsweredEnough: false });
 const kill = { kind: 'kill', description: 'SIGKILL of n1', sides: {}, fromMs: 0, toMs: 10 };
-const violation = { workload: 'set', key: 'k', what: 'The element k\nis not there.', operations: [] } as const;
-const resultWith = (fields: Partial<ResultParts>) =>
+const violation = { workload: 'set', key: 'k', description: 'The element k\nis not there.', operations: [] } as const;
+const resultWith = (fields: Partial<ChaosResultInput>) =>
   resultOf({
     seed: 7,
     durationMs: 1000,
@@ -67,7 +67,7 @@ const resultWith = (fields: Partial<ResultParts>) =>
     ...fields,
   });
 
-const failures: readonly (readonly [Partial<ResultParts>, string])[] = [
+const failures: readonly (readonly [Partial<ChaosResultInput>, string])[] = [
   [{ violationCount: 1, found: [{ violation, page: '/x.html' }] }, 'VIOLATION set: The element k is not there.'],
   [
     { leaderless: leaderless({ violations: 1, found: [{ workload: 'tags', what: 'copies of k differ' }] }) },
@@ -84,27 +84,27 @@ for (const [fields, reason] of failures) {
     for (const speed of ['enforce', 'report'] as const) {
       const result = resultWith({ ...fields, speed });
       t.false(result.passed);
-      t.is(lastLineOf(result, []), `Chaos FAILED: ${reason} (seed 7)`);
+      t.is(failureLineOf(result, []), `Chaos FAILED: ${reason} (seed 7)`);
     }
   });
 }
 
 test('the last line names a violation before a problem, and a problem before the rest', (t) => {
   const problems = ['n2 has ended by itself; its log says why'];
-  t.is(lastLineOf(resultWith({}), []), undefined);
-  t.is(lastLineOf(resultWith({}), problems), `Chaos FAILED: PROBLEM ${problems[0]} (seed 7)`);
-  t.regex(lastLineOf(resultWith({ leaderless: late }), problems) ?? '', /: PROBLEM n2 .* \(and 1 more; seed 7\)$/);
+  t.is(failureLineOf(resultWith({}), []), undefined);
+  t.is(failureLineOf(resultWith({}), problems), `Chaos FAILED: PROBLEM ${problems[0]} (seed 7)`);
+  t.regex(failureLineOf(resultWith({ leaderless: late }), problems) ?? '', /: PROBLEM n2 .* \(and 1 more; seed 7\)$/);
   const all = resultWith({ leaderless: late, violationCount: 60, found: [{ violation }] });
-  t.regex(lastLineOf(all, problems) ?? '', /: VIOLATION set.* \(and 61 more; seed 7\)$/);
+  t.regex(failureLineOf(all, problems) ?? '', /: VIOLATION set.* \(and 61 more; seed 7\)$/);
 });
 
 test('99.2 % of leaderless operations within 2 s fail a run only where speed is enforced', (t) => {
   const what = 'leaderless buckets: 99.20 % of 1000 reads and writes were answered within 2 s, the target is 99.9 %';
-  t.is(lastLineOf(resultWith({ leaderless: late }), []), `Chaos FAILED: UNSERVED ${what} (seed 7)`);
+  t.is(failureLineOf(resultWith({ leaderless: late }), []), `Chaos FAILED: UNSERVED ${what} (seed 7)`);
   const reported = resultWith({ leaderless: late, speed: 'report' });
   t.true(reported.passed);
-  t.is(lastLineOf(reported, []), undefined);
-  t.true(summaryOf(reported).endsWith(`SLOW ${what}\n`));
+  t.is(failureLineOf(reported, []), undefined);
+  t.true(formatSummary(reported).endsWith(`SLOW ${what}\n`));
 });
 
 test('a run that throws says so in its last line', async (t) => {
@@ -128,13 +128,13 @@ const slowWatchers =
       name: 'watched',
       async connect(host) {
         const connection = changesOf(store, host);
-        const read: typeof connection.read = (watched, since) => {
-          const changes = connection.read(watched, since);
+        const openReader: typeof connection.openReader = (watched, since) => {
+          const changes = connection.openReader(watched, since);
           const next = changes.next.bind(changes);
           changes.next = () => pause(store.clock, delayMs).then(next);
           return changes;
         };
-        return { ...connection, read };
+        return { ...connection, openReader };
       },
     },
   });
@@ -145,28 +145,28 @@ const slowLocks =
   ({ clock }: ChaosStore): Partial<ChaosOptions> => ({
     workloads: ['lock'],
     hosts: ['n1'],
-    async contend(_host, work, { nowMs, tell, use }) {
+    async startContender(_host, work, { nowMs, report, accessResource }) {
       let fencing = 0;
-      const contender = new Contender({
+      const contender = new LockContender({
         ...work,
         clock,
         nowMs,
-        tell,
+        report,
         random: seededRandom(work.seed),
         async lock(_name, _ttlMs, waitMs) {
           await pause(clock, Math.min(delayMs, waitMs));
           if (waitMs < delayMs) throw new RingraftError('TIMEOUT', 'not yet');
           return { fencing: ++fencing, isHeld: true, signal: new AbortController().signal, release: async () => {} };
         },
-        use: async (lock, asked) => use(lock, asked),
-        standStill: (ms) => pause(clock, ms),
+        accessResource: async (lock, asked) => accessResource(lock, asked),
+        freeze: (ms) => pause(clock, ms),
       });
-      return { stop: () => contender.stop(), takeLast: (ms) => contender.takeLast(ms), close: async () => {} };
+      return { stop: () => contender.stop(), acquireFinal: (ms) => contender.acquireFinal(ms), close: async () => {} };
     },
   });
 
-async function runWith(speed: SpeedMode, optionsFor: NonNullable<FixtureOptions['optionsFor']>) {
-  const { result, remove } = await chaosRun({ seed, durationMs: 4000, options: { speed }, optionsFor });
+async function runWith(speed: SpeedMode, optionsFor: NonNullable<ChaosFixtureOptions['optionsFor']>) {
+  const { result, remove } = await runChaos({ seed, durationMs: 4000, options: { speed }, optionsFor });
   remove();
   return result;
 }
@@ -182,16 +182,16 @@ for (const [name, slow, reason, target] of [
 ] as const) {
   test(`slow ${name} fail a run only where speed is enforced, and ${name} that hang fail every run`, async (t) => {
     t.log(`seed ${seed}`);
-    t.regex(lastLineOf(await runWith('enforce', slow(25_000)), []) ?? '', reason);
+    t.regex(failureLineOf(await runWith('enforce', slow(25_000)), []) ?? '', reason);
     const reported = await runWith('report', slow(25_000));
-    t.is(lastLineOf(reported, []), undefined);
-    t.regex(summaryOf(reported), target);
-    t.regex(lastLineOf(await runWith('report', slow(3_600_000)), []) ?? '', reason);
+    t.is(failureLineOf(reported, []), undefined);
+    t.regex(formatSummary(reported), target);
+    t.regex(failureLineOf(await runWith('report', slow(3_600_000)), []) ?? '', reason);
   });
 }
 
 test('a probe that completes two generations late is checked with its own generation', async (t) => {
-  const { result, remove } = await chaosRun({
+  const { result, remove } = await runChaos({
     seed,
     durationMs: 35_000,
     options: { workloads: ['probe'], hosts: ['n1'] },

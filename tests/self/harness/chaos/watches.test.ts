@@ -4,23 +4,29 @@
  */
 import test from '#ava';
 import {
-  judgeWatches,
-  type Operation,
+  type ChaosOperation,
+  checkWatches,
   type ReceivedWatchEvent,
   type RecordedWatchEvent,
 } from '../../../harness/chaos/index.js';
 import { delaysByKind, delaysOf } from '../../../harness/chaos/watching/index.js';
-import { done, failed, operationsOf, unknown } from '../../../support/chaos-operations.js';
+import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos-operations.js';
 
 const writes = (key: string) => {
   const { make } = operationsOf('watch', key);
   return {
-    put: (atMs: number, value: string, revision: number, ttlMs?: number): Operation =>
-      make('a', atMs, atMs + 1, { op: 'put', value, ...(ttlMs === undefined ? {} : { ttlMs }) }, done({ revision })),
-    lost: (atMs: number, value: string, outcome = unknown): Operation =>
+    put: (atMs: number, value: string, revision: number, ttlMs?: number): ChaosOperation =>
+      make(
+        'a',
+        atMs,
+        atMs + 1,
+        { op: 'put', value, ...(ttlMs === undefined ? {} : { ttlMs }) },
+        okOutcome({ revision }),
+      ),
+    lost: (atMs: number, value: string, outcome = unknownOutcome): ChaosOperation =>
       make('a', atMs, atMs + 1, { op: 'put', value }, outcome),
-    remove: (atMs: number, revision: number, found = true): Operation =>
-      make('a', atMs, atMs + 1, { op: 'delete' }, done({ revision, found })),
+    remove: (atMs: number, revision: number, found = true): ChaosOperation =>
+      make('a', atMs, atMs + 1, { op: 'delete' }, okOutcome({ revision, found })),
   };
 };
 const k = writes('k');
@@ -51,8 +57,8 @@ const w = hears('w1');
 const scan = hears('scan');
 const value = (text: string) => ({ value: text });
 
-const words = (operations: readonly Operation[], heard: readonly ReceivedWatchEvent[]): readonly string[] =>
-  judgeWatches(operations, heard).map(({ what }) => what);
+const words = (operations: readonly ChaosOperation[], received: readonly ReceivedWatchEvent[]): readonly string[] =>
+  checkWatches(operations, received).map(({ description }) => description);
 
 test('a legitimate event sequence passes', (t) => {
   const operations = [
@@ -63,9 +69,9 @@ test('a legitimate event sequence passes', (t) => {
     k.remove(8, 5),
     k.remove(9, 6, false),
     k.put(20, '4', 8),
-    l.lost(22, 'never', failed),
+    l.lost(22, 'never', failedOutcome),
   ];
-  const heard = [
+  const received = [
     w(1, 'begin'),
     // The first value was overwritten before it was delivered. The third was written but never acknowledged.
     w(3, 'put', 'k', 2, value('2')),
@@ -84,22 +90,22 @@ test('a legitimate event sequence passes', (t) => {
     scan(36, 'put', 'k', 8, value('4')),
     scan(36, 'caughtUp', '', 0, { isFresh: true }, 35),
   ];
-  t.deepEqual(words(operations, heard), []);
+  t.deepEqual(words(operations, received), []);
 });
 
 test('an older event after a newer one is a violation, except after a reset', (t) => {
   const operations = [k.put(0, '1', 1), k.put(2, '2', 2)];
   const events = [w(0, 'begin'), w(3, 'put', 'k', 2, value('2'))];
   const older = w(5, 'put', 'k', 1, value('1'));
-  const [violation, ...others] = judgeWatches(operations, [...events, older]);
-  t.regex(violation?.what ?? '', /w1 hears put 1: #1 of k after it had heard of revision 2/);
+  const [violation, ...others] = checkWatches(operations, [...events, older]);
+  t.regex(violation?.description ?? '', /w1 hears put 1: #1 of k after it had heard of revision 2/);
   t.deepEqual(violation?.operations, [events[1], older]);
   t.is(violation?.culprit, older);
   t.is(others.length, 0);
   t.deepEqual(words(operations, [...events, w(4, 'reset'), older]), []);
 });
 
-const written = [k.put(0, '1', 1), k.lost(2, '2', failed), l.put(4, '3', 5)];
+const written = [k.put(0, '1', 1), k.lost(2, '2', failedOutcome), l.put(4, '3', 5)];
 for (const [event, found] of [
   [w(9, 'put', 'k', 3, value('nobody')), /which nobody wrote there/],
   [w(9, 'put', 'k', 5, value('3')), /which nobody wrote there/],
@@ -157,13 +163,13 @@ test('the final copy must match the scan, and the scan must include the acknowle
 
 test('writes from before a watcher started do not count as lag', (t) => {
   const operations = [k.put(0, '1', 1), k.remove(5, 2), k.put(90, '2', 3)];
-  const heard = [w(10, 'begin'), w(12, 'caughtUp'), w(95, 'put', 'k', 3, value('2'))];
-  t.deepEqual(delaysOf(operations, heard), [{ fromMs: 91, toMs: 95, host: 'n1' }]);
+  const received = [w(10, 'begin'), w(12, 'caughtUp'), w(95, 'put', 'k', 3, value('2'))];
+  t.deepEqual(delaysOf(operations, received), [{ fromMs: 91, toMs: 95, host: 'n1' }]);
 });
 
 test('lag runs from the acknowledgement of a write to its event, except while the watcher is disconnected', (t) => {
   const operations = [k.put(0, '1', 1), k.put(10, '2', 2), k.put(20, '3', 3), k.put(50, '4', 4), k.put(90, '5', 5)];
-  const heard = [
+  const received = [
     w(0, 'begin'),
     w(5, 'put', 'k', 1, value('1')),
     w(5, 'caughtUp'),
@@ -172,7 +178,7 @@ test('lag runs from the acknowledgement of a write to its event, except while th
     w(62, 'put', 'k', 4, value('4')),
     w(90.5, 'put', 'k', 5, value('5')),
   ];
-  const delays = delaysOf(operations, heard);
+  const delays = delaysOf(operations, received);
   t.deepEqual(delays, [
     { fromMs: 11, toMs: 31, host: 'n1' },
     { fromMs: 21, toMs: 31, host: 'n1' },
@@ -193,16 +199,16 @@ test('lag runs from the acknowledgement of a write to its event, except while th
 
 test('in a bucket with a TTL a key may disappear once it has expired, but not before', (t) => {
   const judged = (
-    heard: readonly ReceivedWatchEvent[],
+    received: readonly ReceivedWatchEvent[],
     clockJumps = [] as readonly { fromMs: number; toMs: number }[],
   ): string =>
-    judgeWatches([k.put(0, '1', 1), k.put(3000, '2', 2)], heard, { bucketTtlMs: 5000, clockJumps })
-      .map(({ what }) => what)
+    checkWatches([k.put(0, '1', 1), k.put(3000, '2', 2)], received, { bucketTtlMs: 5000, clockJumps })
+      .map(({ description }) => description)
       .join();
   const expires = (atMs: number) => [w(0, 'begin'), w(3001, 'put', 'k', 2, value('2')), w(atMs, 'expire', 'k', 3)];
   const misses = (atMs: number) => [w(atMs, 'begin'), w(atMs, 'caughtUp', '', 0, { isFresh: true })];
   const finds = (atMs: number) => [scan(atMs, 'begin'), scan(atMs, 'put', 'k', 2, value('2'))];
-  t.is([expires(8000), misses(8000), finds(8000)].map((heard) => judged(heard)).join(''), '');
+  t.is([expires(8000), misses(8000), finds(8000)].map((received) => judged(received)).join(''), '');
   t.regex(judged(expires(6000)), /no time to live had run out/);
   // A watcher that catches up receives an expired value, which is still stored, under the revision of its put.
   const catchesUp = (atMs: number) => [w(0, 'begin'), w(atMs, 'expire', 'k', 1)];

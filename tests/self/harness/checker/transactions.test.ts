@@ -9,87 +9,95 @@ import * as single from '../../../support/histories.js';
 import {
   add,
   anyTransactions,
-  at,
-  does,
   get,
-  oneByOne,
   otherwise,
   put,
+  readOf,
   remove,
-  sees,
+  sequentialHistory,
+  timedCall,
+  transactionOf,
   unanswered,
   when,
 } from '../../../support/transaction-histories.js';
 
-const accounts = does([put('a', '10'), put('b', '10')]);
-const transfer = does([add('a', -1), add('b', 1)]);
+const accounts = transactionOf([put('a', '10'), put('b', '10')]);
+const transfer = transactionOf([add('a', -1), add('b', 1)]);
 
 const good: Readonly<Record<string, readonly HistoryRecord[]>> = {
-  'a transfer, and all of it read': oneByOne(accounts, transfer, sees({ a: '9', b: '11' })),
+  'a transfer, and all of it read': sequentialHistory(accounts, transfer, readOf({ a: '9', b: '11' })),
   'a read during a transfer sees all of it or nothing': [
-    at(0, 1, accounts),
-    at(2, 9, transfer),
-    at(3, 4, sees({ a: '10', b: '10' })),
-    at(5, 6, sees({ a: '9', b: '11' })),
+    timedCall(0, 1, accounts),
+    timedCall(2, 9, transfer),
+    timedCall(3, 4, readOf({ a: '10', b: '10' })),
+    timedCall(5, 6, readOf({ a: '9', b: '11' })),
   ],
-  'an unknown transfer that never happened': oneByOne(accounts, unanswered(transfer), sees({ a: '10', b: '10' })),
-  'an unknown transfer that happened late': oneByOne(
+  'an unknown transfer that never happened': sequentialHistory(
     accounts,
     unanswered(transfer),
-    sees({ a: '10', b: '10' }),
-    sees({ a: '9', b: '11' }),
+    readOf({ a: '10', b: '10' }),
+  ),
+  'an unknown transfer that happened late': sequentialHistory(
+    accounts,
+    unanswered(transfer),
+    readOf({ a: '10', b: '10' }),
+    readOf({ a: '9', b: '11' }),
   ),
   'the second of two conflicting transactions fails its comparison': [
-    at(0, 1, accounts),
-    at(2, 9, when([{ key: 'b', is: '10' }], does([put('a', '0')]))),
-    at(2, 9, otherwise(when([{ key: 'a', is: '10' }], does([put('b', '0')])))),
+    timedCall(0, 1, accounts),
+    timedCall(2, 9, when([{ key: 'b', is: '10' }], transactionOf([put('a', '0')]))),
+    timedCall(2, 9, otherwise(when([{ key: 'a', is: '10' }], transactionOf([put('b', '0')])))),
   ],
   'a refused transaction changes nothing': [
-    ...oneByOne(does([put('a', 'text')])),
-    { ...at(2, 3, does([put('b', '1'), add('a', 1)])), output: { kind: 'refused' } },
-    at(4, 5, sees({ a: 'text', b: null })),
+    ...sequentialHistory(transactionOf([put('a', 'text')])),
+    { ...timedCall(2, 3, transactionOf([put('b', '1'), add('a', 1)])), output: { kind: 'refused' } },
+    timedCall(4, 5, readOf({ a: 'text', b: null })),
   ],
   'plain operations beside transactions': [
     single.span(0, 1, single.put('10'), 'a'),
-    at(2, 3, does([add('a', -1), add('b', 1)], [{ value: '9' }, { value: '1' }])),
+    timedCall(2, 3, transactionOf([add('a', -1), add('b', 1)], [{ value: '9' }, { value: '1' }])),
     single.span(4, 5, single.cas('9', '20'), 'a'),
     single.span(4, 5, single.refused('9', '20', '1'), 'b'),
     single.span(6, 7, single.remove(true), 'a'),
-    at(8, 9, sees({ a: null, b: '1' })),
+    timedCall(8, 9, readOf({ a: null, b: '1' })),
   ],
 };
 
 const bad: Readonly<Record<string, readonly HistoryRecord[]>> = {
-  'half a transfer is read': [at(0, 1, accounts), at(2, 9, transfer), at(3, 4, sees({ a: '9', b: '10' }))],
-  'a transfer is lost': oneByOne(accounts, transfer, sees({ a: '10', b: '10' })),
-  'a transfer happens in part': oneByOne(accounts, transfer, sees({ a: '9', b: '10' })),
-  'a transfer happens twice': oneByOne(accounts, transfer, sees({ a: '8', b: '12' })),
-  'an unknown transfer happens twice': oneByOne(
+  'half a transfer is read': [
+    timedCall(0, 1, accounts),
+    timedCall(2, 9, transfer),
+    timedCall(3, 4, readOf({ a: '9', b: '10' })),
+  ],
+  'a transfer is lost': sequentialHistory(accounts, transfer, readOf({ a: '10', b: '10' })),
+  'a transfer happens in part': sequentialHistory(accounts, transfer, readOf({ a: '9', b: '10' })),
+  'a transfer happens twice': sequentialHistory(accounts, transfer, readOf({ a: '8', b: '12' })),
+  'an unknown transfer happens twice': sequentialHistory(
     accounts,
     unanswered(transfer),
-    sees({ a: '9', b: '11' }),
-    sees({ a: '8', b: '12' }),
+    readOf({ a: '9', b: '11' }),
+    readOf({ a: '8', b: '12' }),
   ),
   'two transactions each missed the write of the other (write skew)': [
-    at(0, 1, accounts),
-    at(2, 9, when([{ key: 'b', is: '10' }], does([put('a', '0')]))),
-    at(2, 9, when([{ key: 'a', is: '10' }], does([put('b', '0')]))),
+    timedCall(0, 1, accounts),
+    timedCall(2, 9, when([{ key: 'b', is: '10' }], transactionOf([put('a', '0')]))),
+    timedCall(2, 9, when([{ key: 'a', is: '10' }], transactionOf([put('b', '0')]))),
   ],
   'a write to one key is there before an earlier one to another': [
-    at(0, 1, accounts),
+    timedCall(0, 1, accounts),
     single.span(2, 3, single.put('x'), 'a'),
     single.span(4, 5, single.put('y'), 'b'),
-    at(2, 9, sees({ a: '10', b: 'y' })),
+    timedCall(2, 9, readOf({ a: '10', b: 'y' })),
   ],
   'two readers see two writes in different orders': [
-    at(0, 1, accounts),
+    timedCall(0, 1, accounts),
     single.span(2, 9, single.put('x'), 'a'),
     single.span(2, 9, single.put('y'), 'b'),
-    at(3, 4, sees({ a: 'x', b: '10' })),
-    at(3, 4, sees({ a: '10', b: 'y' })),
+    timedCall(3, 4, readOf({ a: 'x', b: '10' })),
+    timedCall(3, 4, readOf({ a: '10', b: 'y' })),
   ],
-  'a comparison held that cannot have': oneByOne(accounts, when([{ key: 'a', isAtLeast: 11 }], transfer)),
-  'a comparison did not hold that must have': oneByOne(
+  'a comparison held that cannot have': sequentialHistory(accounts, when([{ key: 'a', isAtLeast: 11 }], transfer)),
+  'a comparison did not hold that must have': sequentialHistory(
     accounts,
     otherwise(
       when(
@@ -102,11 +110,14 @@ const bad: Readonly<Record<string, readonly HistoryRecord[]>> = {
     ),
   ),
   'a refused transaction changed something': [
-    ...oneByOne(does([put('a', 'text')])),
-    { ...at(2, 3, does([remove('b'), add('a', 1)])), output: { kind: 'refused' } },
-    at(4, 5, sees({ a: null })),
+    ...sequentialHistory(transactionOf([put('a', 'text')])),
+    { ...timedCall(2, 3, transactionOf([remove('b'), add('a', 1)])), output: { kind: 'refused' } },
+    timedCall(4, 5, readOf({ a: null })),
   ],
-  'a possible operation was refused': [...oneByOne(accounts), { ...at(2, 3, transfer), output: { kind: 'refused' } }],
+  'a possible operation was refused': [
+    ...sequentialHistory(accounts),
+    { ...timedCall(2, 3, transfer), output: { kind: 'refused' } },
+  ],
 };
 
 for (const [name, history] of Object.entries(good))
@@ -116,9 +127,9 @@ for (const [name, history] of Object.entries(bad))
 
 test('only keys that transactions connect are checked together', (t) => {
   const fine = [
-    at(0, 1, sees({ a: null, b: null })),
-    at(2, 3, sees({ b: null, c: null })),
-    at(0, 1, sees({ d: null })),
+    timedCall(0, 1, readOf({ a: null, b: null })),
+    timedCall(2, 3, readOf({ b: null, c: null })),
+    timedCall(0, 1, readOf({ d: null })),
   ];
   t.deepEqual(checkHistory(fine), { ok: true, operations: 3, keys: 4 });
   const stale = single.span(2, 3, single.read('x'), 'd');
@@ -137,12 +148,14 @@ test('a history with transactions reads back as it was written', (t) => {
 });
 
 test('a malformed transaction record is rejected', (t) => {
-  const record = at(0, 1, does([get('a')]));
+  const record = timedCall(0, 1, transactionOf([get('a')]));
   t.throws(() => checkHistory([{ ...record, output: { kind: 'ok', branch: 'then', outcomes: [] } }]), {
     message: /one outcome for each operation/,
   });
-  t.throws(() => checkHistory([at(0, 1, does([put('a', '1'), remove('a')]))]), {
+  t.throws(() => checkHistory([timedCall(0, 1, transactionOf([put('a', '1'), remove('a')]))]), {
     message: /thenDo writes a key twice/,
   });
-  t.throws(() => checkHistory([at(0, 1, does([put('a', '01')]))]), { message: /not written as an increment/ });
+  t.throws(() => checkHistory([timedCall(0, 1, transactionOf([put('a', '01')]))]), {
+    message: /not written as an increment/,
+  });
 });

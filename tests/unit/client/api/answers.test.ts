@@ -6,14 +6,14 @@ import test from '#ava';
 import { isRingraftError, levelFor, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { BusHeaders } from '../../../../src/protocol/transport/index.js';
-import { answerHeaders, encodePublicAnswer, errorHeaders } from '../../../../src/protocol/wire/index.js';
+import { encodePublicResponse, errorHeaders, responseHeaders } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const protobuf = { 'Content-Type': 'application/protobuf' };
-const names = [...Object.values(answerHeaders), ...Object.values(errorHeaders), 'Content-Type'];
+const names = [...Object.values(responseHeaders), ...Object.values(errorHeaders), 'Content-Type'];
 const text = fc.oneof(
   fc.constantFrom('application/protobuf', 'true', '1', '-1', '9'.repeat(16), 'BUSY: no'),
   fc.string(),
@@ -37,13 +37,13 @@ const payload = fc.oneof(
   fields.map((each) => Buffer.from(JSON.stringify(each))),
   fc
     .tuple(fc.constantFrom('KvAnswer' as const, 'KvBatchAnswer' as const, 'KvScanAnswer' as const), fields)
-    .map(([name, each]) => encodePublicAnswer(name, each)),
+    .map(([name, each]) => encodePublicResponse(name, each)),
 );
 
 test('any response ends a call with a result or a RingraftError', async (t) => {
-  const answers = fc.array(fc.tuple(payload, fc.oneof(headers, fc.constant<BusHeaders>(protobuf))), { minLength: 1 });
+  const responses = fc.array(fc.tuple(payload, fc.oneof(headers, fc.constant<BusHeaders>(protobuf))), { minLength: 1 });
   await fc.assert(
-    fc.asyncProperty(answers, async (said) => {
+    fc.asyncProperty(responses, async (said) => {
       const clock = new VirtualClock();
       const bus = new LocalBus(clock);
       const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(1), timeoutMs: 100 });

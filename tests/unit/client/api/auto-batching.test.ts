@@ -5,8 +5,8 @@
 import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { decodePublicAnswer, streamedHeader } from '../../../../src/protocol/wire/index.js';
-import type { LocalBus, Published } from '../../../support/local-bus.js';
+import { decodePublicResponse, streamedHeader } from '../../../../src/protocol/wire/index.js';
+import type { LocalBus, PublishedMessage } from '../../../support/local-bus.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
 const batchSubject = 'kv.batch.default';
@@ -19,7 +19,7 @@ const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
     () => 'done',
     ({ code, happened }: RingraftError) => `${code} ${happened}`,
   );
-const isResponse = (bus: LocalBus, { subject }: Published): boolean =>
+const isResponse = (bus: LocalBus, { subject }: PublishedMessage): boolean =>
   bus.published.some((request) => request.subject === batchSubject && request.options.replyTo === subject);
 
 /** A client that has made one burst of calls, in which it has sent its empty batch. */
@@ -88,7 +88,7 @@ test('if the response is lost, reads are retried, and writes are not and may hav
 test('when NATS begins to deny batches, the calls are sent alone', async (t) => {
   const { client, bus, clock, all, sentTo, values } = await warmedUp();
   bus.filter = ({ subject }) => {
-    if (subject === batchSubject) clock.after(1, () => bus.refuseUser(subject));
+    if (subject === batchSubject) clock.after(1, () => bus.denySubject(subject));
     return subject !== batchSubject;
   };
   t.deepEqual(await values(), new Set(['0']));
@@ -100,7 +100,7 @@ test('when NATS begins to deny batches, the calls are sent alone', async (t) => 
 
 test('a denial of another message does not make the client repeat the writes of a batch', async (t) => {
   const { client, bus, clock, all, values } = await warmedUp();
-  clock.after(1, () => bus.refuseUser(batchSubject));
+  clock.after(1, () => bus.denySubject(batchSubject));
   await all((key) => client.incr('default', key));
   t.deepEqual(await values(), new Set(['1']));
 });
@@ -108,7 +108,7 @@ test('a denial of another message does not make the client repeat the writes of 
 test('nothing is batched if only one response to a request is delivered, as between accounts', async (t) => {
   const { sentTo, values } = await warmedUp(({ bus }) => {
     bus.filter = (message) =>
-      !isResponse(bus, message) || decodePublicAnswer('KvBatchAnswer', message.payload).more === true;
+      !isResponse(bus, message) || decodePublicResponse('KvBatchAnswer', message.payload).more === true;
   });
   t.deepEqual(await values(), new Set(['0']));
   t.is(sentTo(batchSubject), 0);

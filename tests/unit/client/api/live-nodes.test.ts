@@ -1,7 +1,7 @@
 /** Goal: a client is not referred again and again to a node that it cannot reach. Method: fake nodes, and a virtual clock. */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { doubtMs, LiveNodes } from '../../../../src/client/api/live-nodes.js';
+import { LiveNodes, suspicionPeriodMs } from '../../../../src/client/api/live-nodes.js';
 import { watchedBucket } from '../../../support/watch-node.js';
 
 test('after a lost request, a referral is followed only to a node that the discovery has found', async (t) => {
@@ -10,10 +10,10 @@ test('after a lost request, a referral is followed only to a node that the disco
   const nodes = new LiveNodes({ bus, clock, random: seededRandom(1), prefix: async () => 'kv' });
   const followed = () => ['n1', 'n2'].filter((node) => nodes.mayFollowReferral(node));
   t.deepEqual(followed(), ['n1', 'n2']);
-  void nodes.doubt();
+  void nodes.onRequestLost();
   await clock.advance(1000);
   reached.kill();
   t.deepEqual(followed(), []);
-  await clock.advance(doubtMs);
+  await clock.advance(suspicionPeriodMs);
   t.deepEqual(followed(), ['n1']);
 });

@@ -6,9 +6,9 @@
 import test from '#ava';
 import { pause, RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { errorIn, errorOf } from '../../../../src/client/api/responses.js';
+import { errorOf, parseError } from '../../../../src/client/api/responses.js';
 import { abortSignal, type WriteOptions } from '../../../../src/client/core/index.js';
-import { errorAnswer } from '../../../../src/node/api/response.js';
+import { errorResponse } from '../../../../src/node/api/response.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
@@ -34,7 +34,7 @@ async function begin(options: Parameters<typeof startServiceFixture>[0] = {}, ow
     deny(isDenied: (subject: string) => boolean): void {
       bus.filter = ({ subject }) => {
         if (!subject.startsWith('kv.') || !isDenied(subject)) return true;
-        clock.after(1, () => bus.refuseUser(subject));
+        clock.after(1, () => bus.denySubject(subject));
         return false;
       };
     },
@@ -47,7 +47,7 @@ test('if permissions change between two messages to one subject, only the denied
     let count = 0;
     deny(() => ++count === denied);
     t.deepEqual(await all([incr('a'), incr('b')]), ['done', 'done']);
-    t.is(cluster.applied.length, 2);
+    t.is(cluster.appliedWrites.length, 2);
   }
 });
 
@@ -59,7 +59,7 @@ test('the denial of an aborted call is not taken for that of the next', async (t
   const aborted = incr('a', { [abortSignal]: control.signal } as WriteOptions);
   control.abort();
   t.deepEqual(await all([aborted, incr('b')]), ['CLOSED unknown', 'done']);
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('on a shared connection, a write that meets a new denial has an unknown outcome', async (t) => {
@@ -75,7 +75,7 @@ test('the late refusal of an earlier attempt does not end the last one', async (
   bus.delayMs = ({ subject }) => (subject.startsWith('kv.') ? 200 : 1);
   const outcome = incr('a', { requestId: 'once' });
   while (sent().length < 2) await clock.advance(10);
-  const { payload, headers } = errorAnswer('protobuf', new RingraftError('DISK_FULL', 'full'));
+  const { payload, headers } = errorResponse('protobuf', new RingraftError('DISK_FULL', 'full'));
   bus.publish('client', sent()[0]?.options.replyTo ?? '', payload, { headers });
   t.deepEqual(await all([outcome]), ['done']);
 });
@@ -100,11 +100,11 @@ test('an aborted write is not sent, whether it waits for a connection, a batch o
 test('close leaves no timer', async (t) => {
   const { bus, clock, client, incr } = await begin();
   await clock.advance(10_000);
-  const { armed } = clock;
+  const { pendingTimers } = clock;
   bus.filter = () => false;
   const outcomes = [incr('a'), incr('a')];
   await clock.until(client.close());
-  t.deepEqual([await Promise.all(outcomes), clock.armed], [['CLOSED unknown', 'CLOSED no'], armed]);
+  t.deepEqual([await Promise.all(outcomes), clock.pendingTimers], [['CLOSED unknown', 'CLOSED no'], pendingTimers]);
 });
 
 test('a write that is lost with a node is given up early only if later calls wait for it', async (t) => {
@@ -216,8 +216,8 @@ test('the reason for an error comes from its fields, and from its message only i
     ['NOT_FOUND', { missing: 'lease' }],
   ] as const;
   for (const [code, fields] of reasons) {
-    const response = errorAnswer('raw', new RingraftError(code, 'any text', { fields }));
-    t.like(errorOf(errorIn({ ...response, subject: '', replyTo: undefined, noResponders: false }) ?? {}, 'b'), {
+    const response = errorResponse('raw', new RingraftError(code, 'any text', { fields }));
+    t.like(errorOf(parseError({ ...response, subject: '', replyTo: undefined, noResponders: false }) ?? {}, 'b'), {
       fields,
     });
   }

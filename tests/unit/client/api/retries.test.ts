@@ -7,8 +7,8 @@ import test from '#ava';
 import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests, type RequestsOptions } from '../../../../src/client/api/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { rejection } from '../../../support/client-fixture.js';
-import { LocalBus, type Published } from '../../../support/local-bus.js';
+import { rejectionOf } from '../../../support/client-fixture.js';
+import { LocalBus, type PublishedMessage } from '../../../support/local-bus.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -18,7 +18,7 @@ async function withService(options: Options = {}, fixtureOptions: Parameters<typ
   const fixture = await startServiceFixture(fixtureOptions);
   const { bus, clock } = fixture;
   const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3), ...options });
-  const asked = (): readonly Published[] => bus.published.filter(({ subject }) => subject.startsWith('kv.'));
+  const asked = (): readonly PublishedMessage[] => bus.published.filter(({ subject }) => subject.startsWith('kv.'));
   return { ...fixture, client, asked };
 }
 
@@ -27,16 +27,16 @@ function alone(options: Options = {}) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3), ...options });
-  const answer = (say: (message: BusMessage, reply: string) => void) =>
+  const respond = (say: (message: BusMessage, reply: string) => void) =>
     bus.subscribe('client', 'kv.>', (message) => say(message, message.replyTo ?? ''));
-  return { clock, bus, client, answer };
+  return { clock, bus, client, respond };
 }
 
 /** Whether a message is a response of the service. Responses of nodes to the service's own client have no headers. */
-const isAnswer = ({ subject, options }: Published): boolean =>
+const isAnswer = ({ subject, options }: PublishedMessage): boolean =>
   subject.startsWith('_INBOX.') && options.headers !== undefined;
 /** Drops the first `count` messages that match. */
-function loseFirst(bus: LocalBus, count: number, isMeant: (message: Published) => boolean): void {
+function loseFirst(bus: LocalBus, count: number, isMeant: (message: PublishedMessage) => boolean): void {
   let left = count;
   bus.filter = (message) => !isMeant(message) || left-- <= 0;
 }
@@ -63,7 +63,7 @@ test('an unanswered read is retried', async (t) => {
 test('a write without a request id is sent once, and may have happened if no response comes', async (t) => {
   const { client, clock, bus, asked } = await withService();
   loseFirst(bus, 1, isAnswer);
-  t.like(await rejection(clock, client.incr('default', 'n', 1, { timeoutMs: 3000 })), {
+  t.like(await rejectionOf(clock, client.incr('default', 'n', 1, { timeoutMs: 3000 })), {
     code: 'TIMEOUT',
     happened: 'unknown',
   });
@@ -81,14 +81,14 @@ test('a write with a request id is retried, and takes effect once', async (t) =>
 test('a write that every node refused did not happen', async (t) => {
   const { client, clock, cluster } = await withService();
   cluster.leadAll(null);
-  const error = await rejection(clock, client.put('default', 'k', 'v', { timeoutMs: 2000 }));
+  const error = await rejectionOf(clock, client.put('default', 'k', 'v', { timeoutMs: 2000 }));
   t.like(error, { code: 'NO_LEADER', happened: 'no' });
   t.true(clock.nowMs() < 2100, 'the node had spoken before the time was out');
 });
 
 test('without responders a request is retried until one appears or the timeout ends', async (t) => {
   const { client, clock } = alone();
-  t.like(await rejection(clock, client.put('default', 'k', 'v', { timeoutMs: 1000 })), {
+  t.like(await rejectionOf(clock, client.put('default', 'k', 'v', { timeoutMs: 1000 })), {
     code: 'UNREACHABLE',
     happened: 'no',
   });
@@ -105,11 +105,11 @@ test('after a lost connection reads are retried on the next one, and writes are 
   await clock.until(client.put('default', 'k', 'v'));
   bus.filter = (message) => !isAnswer(message);
   const read = client.get('default', 'k');
-  const write = rejection(clock, client.put('default', 'lost', 'v', { timeoutMs: 2000 }));
+  const write = rejectionOf(clock, client.put('default', 'lost', 'v', { timeoutMs: 2000 }));
   await clock.advance(20);
   bus.setConnected(false);
   const later = client.exists('default', 'k');
-  const never = rejection(clock, client.put('default', 'other', 'v', { timeoutMs: 10 }));
+  const never = rejectionOf(clock, client.put('default', 'other', 'v', { timeoutMs: 10 }));
   t.like(await never, { code: 'UNREACHABLE', happened: 'no' });
   bus.filter = () => true;
   const before = asked().length;
@@ -121,12 +121,12 @@ test('after a lost connection reads are retried on the next one, and writes are 
 });
 
 test('at most maxInFlight requests are in flight, and the rest follow in order', async (t) => {
-  const { client, clock, answer, bus } = alone({ maxInFlight: 5 });
+  const { client, clock, respond, bus } = alone({ maxInFlight: 5 });
   const seen: string[] = [];
   let underWay = 0;
-  let most = 0;
-  answer(({ subject }, reply) => {
-    most = Math.max(most, ++underWay);
+  let max = 0;
+  respond(({ subject }, reply) => {
+    max = Math.max(max, ++underWay);
     seen.push(subject);
     clock.after(10, () => {
       underWay--;
@@ -138,7 +138,7 @@ test('at most maxInFlight requests are in flight, and the rest follow in order',
   const values = await clock.until(Promise.all(all));
   t.is(values.length, keys.length);
   t.is(seen.length, keys.length);
-  t.is(most, 5);
+  t.is(max, 5);
 });
 
 test('a JetStream acknowledgement is not taken for a response, and the stream is named if no other comes', async (t) => {
@@ -150,15 +150,15 @@ test('a JetStream acknowledgement is not taken for a response, and the stream is
   t.is((await clock.until(client.get('default', 'k')))?.value.toString(), '{"stream":"a value", "seq":1}');
 
   const lonely = alone();
-  lonely.answer((_, reply) => acknowledge(lonely.bus, reply));
-  const error = await rejection(lonely.clock, lonely.client.put('default', 'k', 'v'));
+  lonely.respond((_, reply) => acknowledge(lonely.bus, reply));
+  const error = await rejectionOf(lonely.clock, lonely.client.put('default', 'k', 'v'));
   t.like(error, { code: 'TIMEOUT', happened: 'unknown', fields: { stream: 'ALL', subject: 'kv.put.default' } });
   t.regex((error as Error).message, /JetStream stream ALL responded/);
 });
 
 test('closing the client reports which calls may have happened, and leaks nothing', async (t) => {
-  const { clock, bus, client, answer } = alone({ maxInFlight: 2, ownsBus: true });
-  answer(() => {});
+  const { clock, bus, client, respond } = alone({ maxInFlight: 2, ownsBus: true });
+  respond(() => {});
   const outcomes = [client.put('default', 'k', 'v'), client.get('default', 'j'), client.put('default', 'k', 'late')];
   const settled = Promise.allSettled(outcomes);
   await clock.advance(50);
@@ -173,13 +173,13 @@ test('closing the client reports which calls may have happened, and leaks nothin
   ]);
   t.true(bus.closed);
   await clock.advance(1000);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
   const calls = [
     () => client.get('default', 'k'),
     () => client.getMany('default', ['k']),
     () => client.count('default'),
   ];
-  for (const call of calls) t.like(await rejection(clock, call()), { code: 'CLOSED', happened: 'no' });
+  for (const call of calls) t.like(await rejectionOf(clock, call()), { code: 'CLOSED', happened: 'no' });
 });
 
 test('a publish or an inbox subscription that NATS refuses is DENIED at once', async (t) => {
@@ -187,29 +187,29 @@ test('a publish or an inbox subscription that NATS refuses is DENIED at once', a
   const refused: string[] = [];
   bus.filter = ({ subject }) => {
     refused.push(subject);
-    clock.after(1, () => bus.refuseUser(subject));
+    clock.after(1, () => bus.denySubject(subject));
     return false;
   };
-  t.like(await rejection(clock, client.put('default', 'k', 'v')), { code: 'DENIED', happened: 'no' });
+  t.like(await rejectionOf(clock, client.put('default', 'k', 'v')), { code: 'DENIED', happened: 'no' });
   t.deepEqual(refused, ['kv.put.default', 'kv.put.default.k']);
-  await rejection(clock, client.put('default', 'k', 'v'));
+  await rejectionOf(clock, client.put('default', 'k', 'v'));
   t.deepEqual(refused.slice(2), ['kv.put.default.k'], 'one refusal, once the form is known');
   t.true(clock.nowMs() < 100);
 
   bus.filter = () => false;
-  const write = rejection(clock, client.put('cities', 'k', 'v'));
+  const write = rejectionOf(clock, client.put('cities', 'k', 'v'));
   await clock.advance(5);
   const inbox = bus.published.at(-1)?.options.replyTo?.replace(/\d+$/, '*') ?? '';
-  bus.refuseUser(inbox);
+  bus.denySubject(inbox);
   t.like(await write, { code: 'DENIED', happened: 'unknown' });
-  t.like(await rejection(clock, client.put('cities', 'k', 'v')), { code: 'DENIED', happened: 'no' });
+  t.like(await rejectionOf(clock, client.put('cities', 'k', 'v')), { code: 'DENIED', happened: 'no' });
 });
 
 test('queued calls learn from earlier ones which subject form NATS permits', async (t) => {
   const { client, clock, bus, asked } = await withService({ maxInFlight: 4 });
   bus.filter = ({ subject }) => {
     const isRefused = subject === 'kv.put.default';
-    if (isRefused) clock.after(1, () => bus.refuseUser(subject));
+    if (isRefused) clock.after(1, () => bus.denySubject(subject));
     return !isRefused;
   };
   await clock.until(Promise.all(Array.from({ length: 50 }, (_, at) => client.put('default', `k${at}`, 'v'))));

@@ -21,7 +21,7 @@ function holdToKeys(bus: LocalBus, clock: Clock, root: string): void {
     const { subject } = message;
     const [prefix, , , ...key] = subject.split('.');
     if (prefix !== 'kv' || key.join('.').startsWith(root)) return filter(message);
-    clock.after(1, () => bus.refuseUser(subject));
+    clock.after(1, () => bus.denySubject(subject));
     return false;
   };
 }
@@ -38,13 +38,13 @@ async function start(isHeldToKeys: boolean, isDirect: boolean) {
 }
 
 const all = { ...keyClientChecks, ...anyKeyChecks, ...anyBucketChecks };
-const doors = [
+const apis = [
   { name: 'of administrators', isDirect: true, isHeldToKeys: false, checks: all },
   { name: 'of applications', isDirect: false, isHeldToKeys: false, checks: all },
   { name: 'of applications held to keys', isDirect: false, isHeldToKeys: true, checks: keyClientChecks },
 ];
 
-for (const { name, isDirect, isHeldToKeys, checks } of doors) {
+for (const { name, isDirect, isHeldToKeys, checks } of apis) {
   for (const [title, check] of Object.entries(checks)) {
     test(`client ${name}: ${title}`, async (t) => {
       const { client, clock } = await start(isHeldToKeys, isDirect);

@@ -10,7 +10,7 @@ import { outcomeOf, ScriptedClient } from './scripted-transport.js';
 
 function open() {
   const client = new ScriptedClient();
-  const store = new Store({ keys: client, timeoutMs: 5000 } as never);
+  const store = new Store({ keyClient: client, timeoutMs: 5000 } as never);
   const sent = () =>
     (client.inFlight as KeyCall[]).map(({ key, value, options }) => `${key}${value}${options.ifValue ?? ''}`);
   return { client, store, sent };

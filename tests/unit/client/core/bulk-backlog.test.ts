@@ -43,7 +43,7 @@ test('later calls follow the bulk calls on their key, without waiting for the ot
   void client.put('b', lastKey, '5');
   for (let round = 0; round < 3; round++) {
     client.round();
-    await client.clock.turn();
+    await client.clock.runDeferred();
   }
   t.true(client.turns.length < count);
   const expected = ['1', '2', '3', '4', 'txn', '5'];

@@ -126,7 +126,7 @@ test('a call that times out or is closed while it waits is never dispatched, and
   t.is(await client.clock.until(late), 'TIMEOUT no');
   client.calls.close();
   t.is(await closed, 'CLOSED no');
-  t.deepEqual([client.round(), client.round(), client.clock.armed], [['incr k'], [], 0]);
+  t.deepEqual([client.round(), client.round(), client.clock.pendingTimers], [['incr k'], [], 0]);
 });
 
 test('renewals pass a full client at once, and other calls when those in flight have stalled', async (t) => {

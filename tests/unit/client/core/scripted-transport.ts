@@ -1,6 +1,11 @@
 /** The client core over a transport that only records its calls, which the test then settles. */
 import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { CoreClient, KeyCall, orderedCalls, type TransactionCall } from '../../../../src/client/core/index.js';
+import {
+  CoreClient,
+  createOrderedScheduler,
+  KeyCall,
+  type TransactionCall,
+} from '../../../../src/client/core/index.js';
 import type { OperationResult } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -51,7 +56,10 @@ export class ScriptedClient extends CoreClient {
       flush: () => this.flush(),
       isConnected: () => true,
     };
-    this.calls = orderedCalls(transport, this.clock, seededRandom(1), { maxInFlight, maxBulkInFlight: maxInFlight });
+    this.calls = createOrderedScheduler(transport, this.clock, seededRandom(1), {
+      maxInFlight,
+      maxBulkInFlight: maxInFlight,
+    });
   }
 
   get inFlight() {

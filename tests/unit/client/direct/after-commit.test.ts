@@ -5,30 +5,36 @@
 import test from '#ava';
 import { nodeId, RingraftError, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { createUniqueIndex } from '../../../../src/client/admin/index.js';
-import { connectRequests, type Watcher } from '../../../../src/client/api/index.js';
+import { connectRequests, type WatchClient } from '../../../../src/client/api/index.js';
 import type { KeyClient, RingraftClient, TransactionRequest } from '../../../../src/client/core/index.js';
 import { errorOf } from '../../../../src/client/nats-kv/errors.js';
 import { removeAll } from '../../../../src/client/nats-kv/removal.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, text } from '../../../../src/client/sdk/index.js';
-import { adminSubject, encodeMergeFacts, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { adminSubject, encodeMergeMetadata, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
-import { FakeMerging } from '../../../support/fake-merging.js';
+import { FakeLeaderless } from '../../../support/fake-merging.js';
 import { aBucket } from '../../../support/maps.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
 const broken = Buffer.from('{no JSON');
 
 function jsonBucket(): Bucket<unknown> {
-  const keys = {
+  const keyClient = {
     getdel: async () => ({ value: broken, revision: 4 }),
     transact: async (bucket: string, { do: work = [] }: TransactionRequest) => ({
       succeeded: true,
       results: work.map(({ op, key }) => ({ bucket, op, key, found: true, ...(op === 'get' && { value: broken }) })),
     }),
   } as unknown as KeyClient;
-  return new Bucket('default', { keys, watcher: {} as Watcher, timeoutMs: 1000, valueCodec: json(), keyCodec: text });
+  return new Bucket('default', {
+    keyClient,
+    watcher: {} as WatchClient,
+    timeoutMs: 1000,
+    valueCodec: json(),
+    keyCodec: text,
+  });
 }
 
 test('a getdel whose value does not decode says that the key was removed, and hands over the bytes', async (t) => {
@@ -44,18 +50,18 @@ test('a transaction whose result does not decode has happened if it wrote', asyn
 
 test('a leaderless write that is refused after an unanswered attempt may have happened, for both clients', async (t) => {
   const { bus, clock, cluster, client } = await startServiceFixture();
-  new FakeMerging(cluster);
+  new FakeLeaderless(cluster);
   const application = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3) });
-  const facts = { context: Buffer.from('seen'), values: [], copies: 0, isQuorumMissed: false, isOverlapping: false };
-  for (const door of [client, application]) {
+  const metadata = { context: Buffer.from('seen'), values: [], copies: 0, isQuorumMissed: false, isOverlapping: false };
+  for (const api of [client, application]) {
     for (const [lost, happened] of [
       [0, 'no'],
       [1, 'unknown'],
     ] as const) {
       let attempts = 0;
       cluster.script = ({ requestId }) =>
-        attempts++ < lost ? 'lost' : refusal(requestId, 'CONFLICT', { merged: encodeMergeFacts(facts) });
-      t.like(await rejection(clock, door.put('siblings', 'k', 'v')), { code: 'CONFLICT', happened });
+        attempts++ < lost ? 'lost' : refusal(requestId, 'CONFLICT', { merged: encodeMergeMetadata(metadata) });
+      t.like(await rejectionOf(clock, api.put('siblings', 'k', 'v')), { code: 'CONFLICT', happened });
     }
   }
 });
@@ -74,7 +80,7 @@ test('a write in a batch that is refused after a lost response may have happened
   );
   const outcome = { ok: false, error: { code: 'DISK_FULL', happened: 'unknown' } };
   t.like(await clock.until(application.batch('default', writes)), [outcome, outcome]);
-  t.is(cluster.applied.length, 2);
+  t.is(cluster.appliedWrites.length, 2);
 });
 
 test('a batch keeps the outcomes of its writes when the client is closed while it looks for a bucket', async (t) => {
@@ -94,13 +100,13 @@ test('a rebuild that the node does not acknowledge may have happened', async (t)
   const { bus, clock, client } = await startFixture();
   bus.filter = ({ subject, payload }) =>
     subject !== adminSubject('test', nodeId('n3')) || !payload.includes('rebuildReplica');
-  t.like(await rejection(clock, client.rebuildReplica(1, 'n3', 500)), { code: 'TIMEOUT', happened: 'unknown' });
+  t.like(await rejectionOf(clock, client.rebuildReplica(1, 'n3', 500)), { code: 'TIMEOUT', happened: 'unknown' });
 });
 
 test('a transfer of leadership that the leader does not acknowledge may have happened', async (t) => {
   const { bus, clock, client } = await startFixture();
   bus.filter = ({ payload }) => !payload.includes('transferLeader');
-  t.like(await rejection(clock, client.transferLeader(1, 'n3', 3000)), { code: 'TIMEOUT', happened: 'unknown' });
+  t.like(await rejectionOf(clock, client.transferLeader(1, 'n3', 3000)), { code: 'TIMEOUT', happened: 'unknown' });
 });
 
 test('a unique index that fails after its first step says that the index is there', async (t) => {

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { featureLevels, isRingraftError, RingraftError } from '../../../../src/base/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
 
 test('a hundred gets of one turn to one node are one message', async (t) => {
@@ -25,11 +25,11 @@ test('operations of one turn to three leaders are three messages', async (t) => 
   await clock.until(Promise.all(Array.from({ length: 300 }, (_, at) => client.put('default', `k${at}`, 'v'))));
   t.is(cluster.batches.length, 3);
   t.deepEqual([...new Set(cluster.batches.map(({ node }) => node))].sort(), ['n1', 'n2', 'n3']);
-  t.is(cluster.applied.length, 300);
+  t.is(cluster.appliedWrites.length, 300);
 });
 
 test('a batch has at most 1024 operations', async (t) => {
-  const { clock, cluster, client } = await startFixture({ nodes: 1, isOfNode: true });
+  const { clock, cluster, client } = await startFixture({ nodes: 1, isNodeClient: true });
   const keys = Array.from({ length: 2500 }, (_, at) => `k${at}`);
   const results = await clock.until(client.getMany('default', keys));
   t.true(results.every((settled) => settled.ok && settled.result === undefined));
@@ -57,7 +57,7 @@ test('the name of a lease counts towards the payload limit', async (t) => {
   const pairs = Array.from({ length: 100 }, (_, at) => [`{t}${at}`, 'v'] as const);
   const results = await clock.until(client.putMany('default', pairs, { lease: `{t}${'l'.repeat(200)}` }));
   t.true(results.every(({ ok }) => ok));
-  t.is(cluster.applied.length, 100);
+  t.is(cluster.appliedWrites.length, 100);
 });
 
 test('reads from replicas are split before they exceed the payload limit', async (t) => {
@@ -69,12 +69,12 @@ test('reads from replicas are split before they exceed the payload limit', async
 
 test('a value that fits no message is refused before anything is sent', async (t) => {
   const { clock, cluster, client } = await startFixture({ maxPayloadBytes: 10_000 });
-  const error = await rejection(clock, client.put('default', 'k', Buffer.alloc(9_990)));
+  const error = await rejectionOf(clock, client.put('default', 'k', Buffer.alloc(9_990)));
   t.true(isRingraftError(error, 'TOO_LARGE'));
   t.regex((error as Error).message, /the limit with this NATS server is 9872/);
   t.is(cluster.batches.length, 0);
   await clock.until(client.put('default', 'k', Buffer.alloc(9_871)));
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('a leased write is refused at once if its lease makes the message too large, and only then', async (t) => {
@@ -82,13 +82,13 @@ test('a leased write is refused at once if its lease makes the message too large
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.leases };
   await clock.until(client.map());
   const put = (lease: string) => client.put('default', '{t}', Buffer.alloc(9_869), { lease });
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   const beside = client.put('default', 'small', 'v');
-  t.like(await rejection(clock, put('{t}'.padEnd(200, 'l'))), { code: 'TOO_LARGE', happened: 'no' });
-  t.true(clock.nowMs() - beganMs < 100);
+  t.like(await rejectionOf(clock, put('{t}'.padEnd(200, 'l'))), { code: 'TOO_LARGE', happened: 'no' });
+  t.true(clock.nowMs() - startedMs < 100);
   await clock.until(beside);
   await clock.until(put('{t}short'));
-  t.is(cluster.applied.length, 2);
+  t.is(cluster.appliedWrites.length, 2);
 });
 
 for (const consistency of ['linearizable', 'one'] as const) {
@@ -186,7 +186,7 @@ test('no timer is left when nothing is in flight', async (t) => {
   const { clock, client } = await startFixture();
   await clock.until(client.put('default', 'k', 'v'));
   await clock.advance(100);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('below feature level 16, a burst on one key keeps its order through a refusal, in few messages', async (t) => {

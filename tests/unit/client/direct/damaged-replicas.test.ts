@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { refusal, result } from '../../../support/fake-cluster.js';
 
 async function clusterWhere(areDamaged: readonly string[]) {
@@ -26,19 +26,19 @@ async function clusterWhere(areDamaged: readonly string[]) {
 for (const consistency of ['one', 'quorum'] as const) {
   test(`level ${consistency}: the others answer for a replica that cannot read the key`, async (t) => {
     const { clock, client } = await clusterWhere(['n2']);
-    const beganMs = clock.nowMs();
+    const startedMs = clock.nowMs();
     for (let read = 0; read < 3; read++) {
       const found = await clock.until(client.get('default', 'k', { consistency }));
       t.is(found?.value.toString(), 'good');
     }
-    t.true(clock.nowMs() - beganMs < 100, `${clock.nowMs() - beganMs} ms`);
+    t.true(clock.nowMs() - startedMs < 100, `${clock.nowMs() - startedMs} ms`);
   });
 
   test(`level ${consistency}: where no replica can read the key it is CORRUPT, soon`, async (t) => {
     const { clock, client } = await clusterWhere(['n1', 'n2', 'n3']);
-    const beganMs = clock.nowMs();
-    const error = await rejection(clock, client.get('default', 'k', { consistency }));
+    const startedMs = clock.nowMs();
+    const error = await rejectionOf(clock, client.get('default', 'k', { consistency }));
     t.true(isRingraftError(error, 'CORRUPT'));
-    t.true(clock.nowMs() - beganMs < 200, `${clock.nowMs() - beganMs} ms`);
+    t.true(clock.nowMs() - startedMs < 200, `${clock.nowMs() - startedMs} ms`);
   });
 }

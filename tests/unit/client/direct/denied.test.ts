@@ -7,7 +7,7 @@ import { emptyBytes } from '../../../../src/base/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { Inbox } from '../../../../src/protocol/transport/inbox.js';
-import { rejection } from '../../../support/client-fixture.js';
+import { rejectionOf } from '../../../support/client-fixture.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -29,32 +29,32 @@ test('a request to a forbidden subject fails with DENIED, and other requests kee
     inbox.request('secret', emptyBytes, hangTimeoutMs),
   ];
   const other = inbox.request('public', emptyBytes, hangTimeoutMs);
-  bus.refuseUser('secret');
-  for (const request of refused) t.like(await rejection(clock, request), { code: 'DENIED', happened: 'no' });
+  bus.denySubject('secret');
+  for (const request of refused) t.like(await rejectionOf(clock, request), { code: 'DENIED', happened: 'no' });
   t.true(clock.nowMs() < hangTimeoutMs);
-  t.like(await rejection(clock, other), { code: 'TIMEOUT' });
-  t.like(await rejection(clock, inbox.request('secret', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked anew');
+  t.like(await rejectionOf(clock, other), { code: 'TIMEOUT' });
+  t.like(await rejectionOf(clock, inbox.request('secret', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked anew');
 });
 
 test('every request fails while the inbox subscription is forbidden', async (t) => {
   const { clock, bus, inbox } = anInbox();
   const before = inbox.request('public', emptyBytes, hangTimeoutMs);
-  bus.refuseUser(`${inbox.subjectOf('*')}`);
-  t.like(await rejection(clock, before), { code: 'DENIED' });
-  t.like(await rejection(clock, inbox.request('public', emptyBytes, hangTimeoutMs)), { code: 'DENIED' });
+  bus.denySubject(`${inbox.subjectOf('*')}`);
+  t.like(await rejectionOf(clock, before), { code: 'DENIED' });
+  t.like(await rejectionOf(clock, inbox.request('public', emptyBytes, hangTimeoutMs)), { code: 'DENIED' });
   t.true(clock.nowMs() < hangTimeoutMs);
-  bus.permitUser(`${inbox.subjectOf('*')}`);
-  t.like(await rejection(clock, inbox.request('public', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked again');
+  bus.permitSubject(`${inbox.subjectOf('*')}`);
+  t.like(await rejectionOf(clock, inbox.request('public', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked again');
 });
 
 test('an application user of the direct client learns on connecting that it is for administrators', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   bus.filter = ({ subject }) => {
-    clock.after(1, () => bus.refuseUser(subject));
+    clock.after(1, () => bus.denySubject(subject));
     return false;
   };
   const options = { cluster: 'test', clock, timeoutMs: hangTimeoutMs };
-  t.like(await rejection(clock, connectClient(bus, options)), { code: 'DENIED' });
+  t.like(await rejectionOf(clock, connectClient(bus, options)), { code: 'DENIED' });
   t.true(clock.nowMs() < 1000);
 });

@@ -55,12 +55,13 @@ async function run(seed: number): Promise<Fates> {
   const applied = appliedKeys();
   const isApplied = new Set(applied);
   for (const [at, key] of [...fates.keys()].entries()) {
-    const fate = told[at] as keyof Fates;
-    counts[fate]++;
-    if (fate === 'done' && !isApplied.has(key)) throw new Error(`seed ${seed}: ${key} is done but was not applied`);
-    if (fate === 'no' && isApplied.has(key)) throw new Error(`seed ${seed}: ${key} did not happen but was applied`);
+    const outcome = told[at] as keyof Fates;
+    counts[outcome]++;
+    if (outcome === 'done' && !isApplied.has(key)) throw new Error(`seed ${seed}: ${key} is done but was not applied`);
+    if (outcome === 'no' && isApplied.has(key)) throw new Error(`seed ${seed}: ${key} did not happen but was applied`);
   }
-  if (new Set(cluster.applied).size !== cluster.applied.length) throw new Error(`seed ${seed}: applied twice`);
+  if (new Set(cluster.appliedWrites).size !== cluster.appliedWrites.length)
+    throw new Error(`seed ${seed}: applied twice`);
   await client.close();
   return counts;
 }

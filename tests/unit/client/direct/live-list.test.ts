@@ -1,7 +1,7 @@
 import test from '#ava';
-import { type Listed, LiveList } from '../../../../src/client/core/live-list.js';
+import { LiveList, type LiveListItem } from '../../../../src/client/core/live-list.js';
 
-type Named = Listed & { readonly name: string };
+type Named = LiveListItem & { readonly name: string };
 
 function listOf(names: string): { list: LiveList<Named>; items: Named[] } {
   const list = new LiveList<Named>();

@@ -10,8 +10,8 @@ test('a look-up ends shortly after its deadline, although its scan takes longer'
     await new Promise<void>((resolve) => clock.after(5000, resolve));
     yield* [];
   }
-  const parts = { clock, routes: { map: {} }, scans: { read }, submit: async () => ({ revision: 0 }) };
-  const lookups = new ValueLookups(parts as never);
+  const deps = { clock, routes: { map: {} }, scans: { read }, submit: async () => ({ revision: 0 }) };
+  const lookups = new ValueLookups(deps as never);
   const query = { bucket: {}, index: { id: 1, name: 'email' }, entries: [Buffer.from('a')], maxHolders: 2 };
   const outcome = lookups.lookUp({ ...query, mayBeStale: false, timeoutMs: 3000 } as never).then(
     () => 'found',

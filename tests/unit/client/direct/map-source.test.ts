@@ -3,7 +3,7 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { MapSource } from '../../../../src/client/routing/map-source.js';
 import { Inbox } from '../../../../src/protocol/transport/inbox.js';
-import { encodeAnswer, mapSubject } from '../../../../src/protocol/wire/index.js';
+import { encodeJsonResponse, mapSubject } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -27,16 +27,16 @@ test('the stream is named also when the last attempt ended before its acknowledg
 function largeMapSource(partMs: number, maxResponses = Number.POSITIVE_INFINITY) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes: 1000 });
-  const answer = { map: { cluster: 'x'.repeat(10_000), shards: [], buckets: [] }, leaders: [] };
+  const response = { map: { cluster: 'x'.repeat(10_000), shards: [], buckets: [] }, leaders: [] };
   let freeMs = 0;
   bus.subscribe('client', mapSubject('test'), ({ replyTo = '' }) => {
-    for (const part of encodeAnswer(answer, bus.maxPayloadBytes, '').slice(0, maxResponses)) {
+    for (const part of encodeJsonResponse(response, bus.maxPayloadBytes, '').slice(0, maxResponses)) {
       freeMs = Math.max(freeMs, clock.nowMs()) + partMs;
       clock.after(freeMs - clock.nowMs(), () => bus.publish('client', replyTo, part));
     }
   });
   const requests = (): number => bus.published.filter(({ subject }) => subject === mapSubject('test')).length;
-  return { clock, answer, requests, source: new MapSource('test', new Inbox(bus, clock), clock, () => {}) };
+  return { clock, response, requests, source: new MapSource('test', new Inbox(bus, clock), clock, () => {}) };
 }
 
 test('a map whose parts take longer than any attempt arrives, and is not requested again meanwhile', async (t) => {
@@ -44,8 +44,8 @@ test('a map whose parts take longer than any attempt arrives, and is not request
     [100, 1],
     [300, 2],
   ] as const) {
-    const { clock, answer, requests, source } = largeMapSource(partMs);
-    t.like(await clock.until(source.fetch(30_000)), answer);
+    const { clock, response, requests, source } = largeMapSource(partMs);
+    t.like(await clock.until(source.fetch(30_000)), response);
     t.is(requests(), expectedRequests);
   }
 });

@@ -8,12 +8,12 @@ import { type Clock, type NodeId, type RingraftError, seededRandom } from '../..
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
-import { decodeMergeRequest, encodeMergeFacts } from '../../../../src/protocol/wire/index.js';
-import { type Fixture, rejection, startFixture } from '../../../support/client-fixture.js';
+import { decodeMergeRequest, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
+import { type ClientFixture, rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { refusal, result } from '../../../support/fake-cluster.js';
-import { FakeMerging } from '../../../support/fake-merging.js';
+import { FakeLeaderless } from '../../../support/fake-merging.js';
 import type { LocalBus } from '../../../support/local-bus.js';
-import { mergingChecks } from '../../../support/merging-checks.js';
+import { leaderlessChecks } from '../../../support/merging-checks.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
 /** Simulates NATS permissions that allow only subjects which name a key. */
@@ -21,32 +21,32 @@ function holdToKeys(bus: LocalBus, clock: Clock): void {
   bus.filter = ({ subject }) => {
     const [prefix, , , key] = subject.split('.');
     if (prefix !== 'kv' || key !== undefined) return true;
-    clock.after(1, () => bus.refuseUser(subject));
+    clock.after(1, () => bus.denySubject(subject));
     return false;
   };
 }
 
-for (const [title, check] of Object.entries(mergingChecks)) {
-  for (const door of ['of administrators', 'of applications', 'of applications held to keys']) {
-    test(`client ${door}: ${title}`, async (t) => {
+for (const [title, check] of Object.entries(leaderlessChecks)) {
+  for (const api of ['of administrators', 'of applications', 'of applications held to keys']) {
+    test(`client ${api}: ${title}`, async (t) => {
       const fixture = await startServiceFixture();
       const { bus, clock, cluster } = fixture;
-      new FakeMerging(cluster);
+      new FakeLeaderless(cluster);
       const client: KeyClient =
-        door === 'of administrators'
+        api === 'of administrators'
           ? await clock.until(connectClient(bus, { cluster: 'test', clock, random: seededRandom(7) }))
           : connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(7) });
-      if (door.endsWith('keys')) holdToKeys(bus, clock);
+      if (api.endsWith('keys')) holdToKeys(bus, clock);
       await t.notThrowsAsync(clock.until(check(client, 'own.'), 600_000));
     });
   }
 }
 
 /** One shard of `n1`, `n2` and `n3`, led by `n1`, in a cluster of five nodes. */
-async function oneShard(timeoutMs = 5000): Promise<Fixture> {
+async function oneShard(timeoutMs = 5000): Promise<ClientFixture> {
   const fixture = await startFixture({ shards: 1, nodes: 5, timeoutMs });
   const { cluster, client, clock } = fixture;
-  new FakeMerging(cluster);
+  new FakeLeaderless(cluster);
   cluster.map = {
     ...cluster.map,
     shards: cluster.map.shards.map((shard) => ({ ...shard, replicas: shard.replicas.slice(0, 3) })),
@@ -55,10 +55,10 @@ async function oneShard(timeoutMs = 5000): Promise<Fixture> {
   return fixture;
 }
 
-const nodesAsked = ({ cluster }: Fixture): readonly NodeId[] =>
+const nodesAsked = ({ cluster }: ClientFixture): readonly NodeId[] =>
   cluster.batches.filter(({ batch }) => batch.operations.length > 0).map(({ node }) => node);
 
-const stop = ({ cluster }: Fixture, ...nodes: readonly string[]): void => {
+const stop = ({ cluster }: ClientFixture, ...nodes: readonly string[]): void => {
   for (const node of cluster.nodes) if (nodes.includes(node)) cluster.stop(node);
 };
 
@@ -82,10 +82,10 @@ test('the shard leader is tried first, then the other replicas, then any node', 
   await clock.until(client.put('siblings', 'k', 'v'));
   t.true(['n2', 'n3'].includes(nodesAsked(fixture).at(-1) ?? ''));
   stop(fixture, 'n2', 'n3');
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await clock.until(client.put('siblings', 'k', 'v'));
   t.true(['n4', 'n5'].includes(nodesAsked(fixture).at(-1) ?? ''));
-  t.true(clock.nowMs() - beganMs < 100, 'nobody waits where nobody listens');
+  t.true(clock.nowMs() - startedMs < 100, 'nobody waits where nobody listens');
   t.is((await clock.until(client.get('siblings', 'k')))?.value.toString(), 'v');
 });
 
@@ -110,8 +110,8 @@ test('a read fails with no reachable replica only if no other node can serve it'
   const { clock, client, cluster } = fixture;
   const { script } = cluster;
   await clock.until(client.put('siblings', 'k', 'v'));
-  const facts = { values: [], copies: 0, isQuorumMissed: true, isOverlapping: false };
-  const merged = encodeMergeFacts({ ...facts, context: Buffer.alloc(1) });
+  const metadata = { values: [], copies: 0, isQuorumMissed: true, isOverlapping: false };
+  const merged = encodeMergeMetadata({ ...metadata, context: Buffer.alloc(1) });
   const isApart = (node: NodeId): boolean => node === 'n1' || node === 'n4';
   cluster.script = (operation, node) =>
     isApart(node) ? refusal(operation.requestId, 'NO_QUORUM', { merged }) : script(operation, node);
@@ -161,7 +161,7 @@ test('an unanswered increment is not sent to another node', async (t) => {
   const fixture = await oneShard(2000);
   const { clock, cluster, client } = fixture;
   cluster.script = () => 'lost';
-  const error = (await rejection(clock, client.incr('counter', 'n'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.incr('counter', 'n'))) as RingraftError;
   t.like(error, { code: 'TIMEOUT', happened: 'unknown' });
   t.deepEqual(nodesAsked(fixture), ['n1']);
 });
@@ -181,7 +181,7 @@ test("an increment that a node may have counted ends with that node's response",
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   cluster.script = ({ requestId }) => refusal(requestId, 'NO_QUORUM', { maybeHappened: true, message: 'one of two' });
-  const error = (await rejection(clock, client.incr('counter', 'n', 1, { strict: true }))) as RingraftError;
+  const error = (await rejectionOf(clock, client.incr('counter', 'n', 1, { strict: true }))) as RingraftError;
   t.like(error, { code: 'NO_QUORUM', happened: 'unknown', message: 'one of two' });
   t.is(nodesAsked(fixture).length, 1);
 });
@@ -190,7 +190,7 @@ test('an increment survives a reconnect, and still goes to no other node', async
   const fixture = await oneShard(1000);
   const { bus, clock, cluster, client } = fixture;
   cluster.script = () => 'lost';
-  const outcome = rejection(clock, client.incr('counter', 'n'));
+  const outcome = rejectionOf(clock, client.incr('counter', 'n'));
   await clock.advance(100);
   bus.setConnected(false);
   bus.setConnected(true);
@@ -201,8 +201,8 @@ test('an increment survives a reconnect, and still goes to no other node', async
 test('a response reports how many nodes have a write, and whether they are the requested ones', async (t) => {
   const { clock, cluster, client } = await oneShard();
   t.like(await clock.until(client.put('siblings', 'k', 'v')), { revision: 0, copies: 2, quorum: 'met' });
-  const facts = { context: Buffer.of(1), values: [], copies: 1, isQuorumMissed: true, isOverlapping: false };
-  cluster.script = ({ requestId }) => result(requestId, { merged: encodeMergeFacts(facts) });
+  const metadata = { context: Buffer.of(1), values: [], copies: 1, isQuorumMissed: true, isOverlapping: false };
+  cluster.script = ({ requestId }) => result(requestId, { merged: encodeMergeMetadata(metadata) });
   t.deepEqual(await clock.until(client.put('siblings', 'k', 'v')), {
     revision: 0,
     context: 'AQ',
@@ -213,7 +213,7 @@ test('a response reports how many nodes have a write, and whether they are the r
 
 test('ifValue is refused in a leaderless bucket', async (t) => {
   const { clock, client } = await oneShard();
-  const error = (await rejection(
+  const error = (await rejectionOf(
     clock,
     client.put('siblings', 'k', 'v', { ifValue: Buffer.from('v') }),
   )) as RingraftError;
@@ -225,11 +225,11 @@ test('a strict write fails if several nodes report too few acknowledgements', as
   const { clock, cluster, client } = fixture;
   const message = '1 of 2 replicas';
   cluster.script = ({ requestId }) => refusal(requestId, 'NO_QUORUM', { maybeHappened: true, message });
-  const beganMs = clock.nowMs();
-  const error = (await rejection(clock, client.put('siblings', 'k', 'v', { strict: true }))) as RingraftError;
+  const startedMs = clock.nowMs();
+  const error = (await rejectionOf(clock, client.put('siblings', 'k', 'v', { strict: true }))) as RingraftError;
   t.like(error, { code: 'NO_QUORUM', happened: 'unknown', message });
   t.true(new Set(nodesAsked(fixture)).size >= 3);
-  t.true(clock.nowMs() - beganMs < 100);
+  t.true(clock.nowMs() - startedMs < 100);
 });
 
 test('options are sent beside the operation, and a plain operation has none', async (t) => {

@@ -7,7 +7,7 @@ import type { NodeId } from '../../../../src/base/index.js';
 import { RoutingTable } from '../../../../src/client/routing/routing-table.js';
 import { ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapShard } from '../../../../src/protocol/wire/index.js';
-import { type Fixture, startFixture } from '../../../support/client-fixture.js';
+import { type ClientFixture, startFixture } from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 
@@ -52,7 +52,7 @@ test('an older map changes nothing', (t) => {
 });
 
 /** Publishes a newer map that places the shard on `homes`. */
-function place({ cluster }: Fixture, homes: readonly NodeId[], leaving: readonly NodeId[] = []): void {
+function place({ cluster }: ClientFixture, homes: readonly NodeId[], leaving: readonly NodeId[] = []): void {
   const map = cluster.map as { epoch: number; shards: readonly MapShard[] };
   map.shards = map.shards.map((shard) => ({ ...shard, replicas: homes.map((nodeId) => ({ nodeId })), leaving }));
   // The client may hold the same object, so a new epoch needs a new one.
@@ -60,13 +60,13 @@ function place({ cluster }: Fixture, homes: readonly NodeId[], leaving: readonly
 }
 
 test('pitfall 40: a write in flight while its shard moves is retried at the new location and applied once', async (t) => {
-  for (const fate of ['lost', 'unanswered'] as const) {
+  for (const outcome of ['lost', 'unanswered'] as const) {
     const fixture = await startFixture({ nodes: 4, shards: 1, timeoutMs: 10_000 });
     const { clock, cluster, client } = fixture;
     place(fixture, [n1, n2, n3]);
     cluster.leadAll(n1);
     await clock.until(client.put('default', 'before', '1'));
-    cluster.script = (_, node) => (node === n1 ? fate : undefined);
+    cluster.script = (_, node) => (node === n1 ? outcome : undefined);
     const put = client.put('default', 'k', 'v');
     await clock.advance(20);
     // The shard has moved with its client sessions; n1 no longer holds any of it.
@@ -74,9 +74,9 @@ test('pitfall 40: a write in flight while its shard moves is retried at the new 
     cluster.leadAll(n4);
     cluster.script = ({ requestId }, node) => (node === n1 ? refusal(requestId, 'WRONG_SHARD') : undefined);
     await clock.until(put);
-    t.is(cluster.applied.length, 2, `${fate}: once each`);
-    t.is(new Set(cluster.applied).size, 2, fate);
-    t.is((await clock.until(client.get('default', 'k')))?.value.toString(), 'v', fate);
+    t.is(cluster.appliedWrites.length, 2, `${outcome}: once each`);
+    t.is(new Set(cluster.appliedWrites).size, 2, outcome);
+    t.is((await clock.until(client.get('default', 'k')))?.value.toString(), 'v', outcome);
     await client.close();
   }
 });
@@ -96,7 +96,10 @@ test('a permanently lost node is not retried forever: the next map locates the s
 const keys = Array.from({ length: 200 }, (_, at) => `k${String(at).padStart(3, '0')}`);
 
 /** Scans all keys in small pages without prefetching, and runs `then` after the first few. */
-async function scanned({ clock, client, cluster }: Fixture, then: () => Promise<void>): Promise<readonly string[]> {
+async function scanned(
+  { clock, client, cluster }: ClientFixture,
+  then: () => Promise<void>,
+): Promise<readonly string[]> {
   cluster.scanPagePairs = 10;
   const iterator = client.scan('default', { limit: 1000 })[Symbol.asyncIterator]();
   const found: string[] = [];
@@ -109,7 +112,7 @@ async function scanned({ clock, client, cluster }: Fixture, then: () => Promise<
 }
 
 /** Makes the client learn the newest map. */
-async function hear({ clock, client, cluster }: Fixture): Promise<void> {
+async function hear({ clock, client, cluster }: ClientFixture): Promise<void> {
   const before = cluster.mapRequests;
   while (cluster.mapRequests === before) {
     await clock.until(client.get('default', 'any'));
@@ -147,7 +150,7 @@ test('a scan returns every key once although an arc is split while it runs', asy
     ),
   );
   const found = await scanned(fixture, async () => {
-    cluster.cut(0);
+    cluster.splitShard(0);
     await hear(fixture);
   });
   t.deepEqual(found, keys);
@@ -160,11 +163,11 @@ test('a write in flight during an arc split takes effect once, and later writes 
   cluster.script = ({ key }) => (key.toString() === first ? 'unanswered' : undefined);
   const waiting = client.put('default', first, '1');
   await clock.advance(5);
-  cluster.cut(0);
+  cluster.splitShard(0);
   await hear(fixture);
   await clock.until(client.put('default', second, '2'));
   cluster.script = () => undefined;
   await clock.until(waiting);
-  t.is(cluster.applied.length, 2);
-  t.is(new Set(cluster.applied).size, 2);
+  t.is(cluster.appliedWrites.length, 2);
+  t.is(new Set(cluster.appliedWrites).size, 2);
 });

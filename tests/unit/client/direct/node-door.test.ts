@@ -5,13 +5,19 @@
 import test from '#ava';
 import { type NodeId, nodeId, type RingraftError } from '../../../../src/base/index.js';
 import { nodeSubject, type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
-import { type Fixture, type FixtureOptions, rejection, startFixture } from '../../../support/client-fixture.js';
+import {
+  type ClientFixture,
+  type ClientFixtureOptions,
+  rejectionOf,
+  startFixture,
+} from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
 
-const atHome = (options: FixtureOptions = {}): Promise<Fixture> => startFixture({ shards: 1, home: 'n1', ...options });
+const atHome = (options: ClientFixtureOptions = {}): Promise<ClientFixture> =>
+  startFixture({ shards: 1, localNode: 'n1', ...options });
 
 /** The nodes that were sent a message on their subjects. */
-function askedOverNats({ bus, cluster }: Fixture): NodeId[] {
+function askedOverNats({ bus, cluster }: ClientFixture): NodeId[] {
   const subjects = bus.published.map(({ subject }) => subject);
   return cluster.nodes.filter((node) => subjects.includes(nodeSubject(cluster.map.cluster, node)));
 }
@@ -64,15 +70,15 @@ test("the client and the node do not see each other's mutations of an operation"
     taken.map(({ sequence }) => sequence),
     [1, 1, 1],
   );
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('a response to an attempt presumed lost counts, and a refusal of one attempt does not settle the other', async (t) => {
   const { clock, cluster, client } = await atHome({ timeoutMs: 1000 });
   cluster.script = ({ requestId }) => (cluster.batches.length === 1 ? 'unanswered' : refusal(requestId, 'NO_QUORUM'));
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.happened, 'unknown');
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('the client fails over at once from a stopped node', async (t) => {
@@ -81,43 +87,43 @@ test('the client fails over at once from a stopped node', async (t) => {
   await clock.until(client.put('default', 'k', 'v'));
   cluster.leadAll(nodeId('n3'));
   cluster.stop(nodeId('n1'));
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await clock.until(client.put('default', 'k', 'w'));
-  t.true(clock.nowMs() - beganMs < 20, `${clock.nowMs() - beganMs} ms`);
-  t.is(cluster.applied.length, 2);
+  t.true(clock.nowMs() - startedMs < 20, `${clock.nowMs() - startedMs} ms`);
+  t.is(cluster.appliedWrites.length, 2);
 });
 
 test('a slow in-process node is not probed over NATS', async (t) => {
   const fixture = await atHome({ timeoutMs: 300 });
   const { clock, cluster, client } = fixture;
   cluster.script = () => 'lost';
-  const error = (await rejection(clock, client.get('default', 'k'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.get('default', 'k'))) as RingraftError;
   t.is(error.code, 'TIMEOUT');
   t.deepEqual(askedOverNats(fixture), []);
 });
 
 test('during a NATS outage the in-process node is not called either, and operations end the same way', async (t) => {
-  for (const home of [undefined, 'n1']) {
+  for (const localNode of [undefined, 'n1']) {
     const { clock, bus, cluster, client } = await startFixture({
       shards: 1,
       timeoutMs: 200,
-      ...(home === undefined ? {} : { home }),
+      ...(localNode === undefined ? {} : { localNode }),
     });
     bus.setConnected(false);
-    const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+    const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
     t.is(error.code, 'UNREACHABLE');
     t.is(error.happened, 'no');
     const put = client.put('default', 'k', 'v');
     await clock.advance(100);
     bus.setConnected(true);
     await clock.until(put);
-    t.is(cluster.applied.length, 1);
+    t.is(cluster.appliedWrites.length, 1);
   }
 });
 
 test('an operation too large for a message is refused before it reaches the node', async (t) => {
   const { clock, cluster, client } = await atHome({ maxPayloadBytes: 64 * 1024 });
-  const error = (await rejection(clock, client.put('default', 'k', Buffer.alloc(64 * 1024)))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', Buffer.alloc(64 * 1024)))) as RingraftError;
   t.is(error.code, 'TOO_LARGE');
   t.is(cluster.batches.length, 0);
 });

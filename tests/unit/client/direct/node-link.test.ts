@@ -1,7 +1,7 @@
 /** Goal: a 503 (no responders) counts as a refusal of all outstanding batches only when that is certain. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { NodeLink, silentMs } from '../../../../src/client/routing/node-link.js';
+import { avoidSilentNodeMs, NodeLink } from '../../../../src/client/routing/node-link.js';
 
 const newLink = (): NodeLink => new NodeLink(nodeId('n1'), '_kv.test.node.n1', 4, (token) => `inbox.${token}`);
 const tokenOf = (link: NodeLink): string => link.replyTo.slice('inbox.'.length);
@@ -75,7 +75,7 @@ test('a node with an outstanding or missed response is suspected until it respon
   link.hear(1210);
   t.false(link.isDoubtful(1220));
   link.outstanding = 0;
-  link.silentUntilMs = 1300 + silentMs;
+  link.silentUntilMs = 1300 + avoidSilentNodeMs;
   t.true(link.isDoubtful(10_000), 'also long after it is asked again');
   link.hear(10_001);
   t.false(link.isDoubtful(10_002));

@@ -4,13 +4,13 @@
  * cover the wraparound.
  */
 import test from '#ava';
-import { NumberedTable } from '../../../../src/client/core/numbered-table.js';
+import { RequestIdTable } from '../../../../src/client/core/numbered-table.js';
 import { fc } from '../../../support/fast-check.js';
 
 /** A table whose next number comes after `last`. */
-function tableAfter(last: number): NumberedTable<string> {
-  const table = new NumberedTable<string>();
-  Object.assign(table, { last });
+function tableAfter(lastId: number): RequestIdTable<string> {
+  const table = new RequestIdTable<string>();
+  Object.assign(table, { lastId });
   return table;
 }
 
@@ -45,7 +45,7 @@ test('a table behaves like a map with sequentially allocated keys', (t) => {
 });
 
 test('a long-lived entry does not block additions, and is found among thousands', (t) => {
-  const table = new NumberedTable<number>();
+  const table = new RequestIdTable<number>();
   const first = table.add(-1);
   for (let at = 0; at < 10_000; at++) table.delete(table.add(at));
   const others = Array.from({ length: 5000 }, (_, at) => table.add(at));

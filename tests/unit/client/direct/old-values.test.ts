@@ -1,7 +1,7 @@
 /** Goal: a write that returns the old value is sent only if all nodes support it, and a retry gets the same value. */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import type { FakeCluster } from '../../../support/fake-cluster.js';
 
 const raise = (cluster: FakeCluster, level: number): void => {
@@ -23,7 +23,7 @@ test('a retry returns the removed value when the first response was lost', async
     revision: revision + 1,
   });
   t.true(asked > 1);
-  t.is(cluster.applied.length, 2, 'one put, one removal');
+  t.is(cluster.appliedWrites.length, 2, 'one put, one removal');
   t.is(await clock.until(client.getdel('default', 'k')), undefined, 'and to nobody else');
 });
 
@@ -31,7 +31,7 @@ test('the write is refused with the reason while an old node may be in the clust
   const { cluster, client, clock } = await startFixture();
   await clock.until(client.put('default', 'k', 'value'));
   raise(cluster, levelFor('oldValues') - 1);
-  const error = await rejection(clock, client.getdel('default', 'k'));
+  const error = await rejectionOf(clock, client.getdel('default', 'k'));
   t.true(isRingraftError(error, 'CONFIG') && error.happened === 'no');
   t.regex(String(error), /feature level 4 is needed/);
   const [settled] = await clock.until(client.batch('default', [{ op: 'getdel', key: 'k' }]));
@@ -47,9 +47,9 @@ test('a value too large for a response is not removed', async (t) => {
     if (operation.maxOldValueBytes > 0) t.true(operation.maxOldValueBytes < 9000);
     return undefined;
   };
-  t.true(isRingraftError(await rejection(clock, client.getdel('default', 'k')), 'TOO_LARGE'));
+  t.true(isRingraftError(await rejectionOf(clock, client.getdel('default', 'k')), 'TOO_LARGE'));
   const bounded = client.getdel('default', 'k', { maxOldValueBytes: 5 });
-  t.true(isRingraftError(await rejection(clock, bounded), 'TOO_LARGE'));
+  t.true(isRingraftError(await rejectionOf(clock, bounded), 'TOO_LARGE'));
   t.is((await clock.until(client.get('default', 'k')))?.value.length, 9000);
 });
 

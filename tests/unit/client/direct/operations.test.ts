@@ -6,7 +6,7 @@ import { bucketId, isRingraftError, type RingraftError } from '../../../../src/b
 import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aBucket } from '../../../support/maps.js';
@@ -58,7 +58,7 @@ test('a failed condition is CONFLICT with the current revision', async (t) => {
   const { revision } = await clock.until(client.put('default', 'k', 'v'));
   const refused: WriteOptions[] = [{ ifAbsent: true }, { ifRevision: revision + 5 }, { ifValue: Buffer.from('w') }];
   for (const options of refused) {
-    const error = (await rejection(clock, client.put('default', 'k', 'x', options))) as RingraftError;
+    const error = (await rejectionOf(clock, client.put('default', 'k', 'x', options))) as RingraftError;
     t.is(error.code, 'CONFLICT');
     t.is(error.happened, 'no');
     t.deepEqual(error.fields, { revision });
@@ -66,7 +66,7 @@ test('a failed condition is CONFLICT with the current revision', async (t) => {
   await clock.until(client.put('default', 'k', 'x', { ifRevision: revision }));
   await clock.until(client.put('default', 'k', 'y', { ifValue: Buffer.from('x') }));
   await clock.until(client.put('default', 'new', 'y', { ifRevision: 0 }));
-  const error = (await rejection(clock, client.put('default', 'new', 'y', { ifRevision: 0 }))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'new', 'y', { ifRevision: 0 }))) as RingraftError;
   t.is(error.code, 'CONFLICT');
 });
 
@@ -85,7 +85,7 @@ test('wrong arguments are BAD_REQUEST and nothing is sent', async (t) => {
     client.get('default', 'k', { consistency: 'strong' as never }),
     client.scan('default', { limit: -1 })[Symbol.asyncIterator]().next(),
   ];
-  for (const promise of wrong) t.true(isRingraftError(await rejection(clock, promise), 'BAD_REQUEST'));
+  for (const promise of wrong) t.true(isRingraftError(await rejectionOf(clock, promise), 'BAD_REQUEST'));
   t.is(cluster.batches.length, 0);
 });
 
@@ -95,7 +95,7 @@ test('an unknown bucket is NOT_FOUND after a few map refreshes, within a second'
   const before = cluster.mapRequests;
   const asked = [client.get('none', 'k'), client.put('none', 'k', 'v'), client.getMany('none', ['k'])];
   for (const promise of asked) {
-    const error = await rejection(clock, promise);
+    const error = await rejectionOf(clock, promise);
     t.true(isRingraftError(error, 'NOT_FOUND'));
     t.regex((error as Error).message, /no bucket "none"/);
   }
@@ -144,14 +144,14 @@ test('operations on a removed bucket go to a new one of that name, or else are N
   cluster.map = { ...cluster.map, epoch: 3, buckets };
   cluster.script = ({ requestId }) => refusal(requestId, 'NOT_FOUND');
   const startMs = clock.nowMs();
-  t.true(isRingraftError(await rejection(clock, client.put('cities', 'k', 'v')), 'NOT_FOUND'));
+  t.true(isRingraftError(await rejectionOf(clock, client.put('cities', 'k', 'v')), 'NOT_FOUND'));
   t.true(clock.nowMs() - startMs < 100, 'at once, when the map says so');
 });
 
 test('connecting without a subscribed node is UNREACHABLE and names the subject', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
-  const error = await rejection(clock, connectClient(bus, { cluster: 'test', clock, ownsBus: true }));
+  const error = await rejectionOf(clock, connectClient(bus, { cluster: 'test', clock, ownsBus: true }));
   t.true(isRingraftError(error, 'UNREACHABLE'));
   t.regex((error as Error).message, /no responders on _kv\.test\.map/);
   t.true(clock.nowMs() < 1000, 'without waiting for the time-out');
@@ -162,7 +162,7 @@ test('connecting without a response is UNREACHABLE after the timeout', async (t)
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   bus.subscribe('client', '_kv.test.map', () => {});
-  const error = await rejection(clock, connectClient(bus, { cluster: 'test', clock, timeoutMs: 3000 }));
+  const error = await rejectionOf(clock, connectClient(bus, { cluster: 'test', clock, timeoutMs: 3000 }));
   t.true(isRingraftError(error, 'UNREACHABLE'));
   t.regex((error as Error).message, /no response within \d+ ms on _kv\.test\.map/);
 });
@@ -174,7 +174,7 @@ test('an error response to a map request is passed on', async (t) => {
     const body = { error: { code: 'DENIED', message: 'not you', happened: 'no' } };
     if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(body)));
   });
-  const error = await rejection(clock, connectClient(bus, { cluster: 'test', clock }));
+  const error = await rejectionOf(clock, connectClient(bus, { cluster: 'test', clock }));
   t.true(isRingraftError(error, 'DENIED'));
 });
 
@@ -185,11 +185,11 @@ test('administration: status, metrics, and a transfer that resolves once the tar
   await clock.until(client.transferLeader(1, 'n3'));
   t.is(cluster.leaders[0] as string, 'n3');
   cluster.stop('n2' as never);
-  const gone = await rejection(clock, client.nodeStatus('n2'));
+  const gone = await rejectionOf(clock, client.nodeStatus('n2'));
   t.true(isRingraftError(gone, 'UNREACHABLE'));
   t.regex((gone as Error).message, /_kv\.test\.admin\.n2/);
-  t.true(isRingraftError(await rejection(clock, client.transferLeader(99, 'n3')), 'WRONG_SHARD'));
-  t.true(isRingraftError(await rejection(clock, client.nodeStatus('no such!')), 'BAD_REQUEST'));
+  t.true(isRingraftError(await rejectionOf(clock, client.transferLeader(99, 'n3')), 'WRONG_SHARD'));
+  t.true(isRingraftError(await rejectionOf(clock, client.nodeStatus('no such!')), 'BAD_REQUEST'));
 });
 
 test('administration: a transfer is repeated if the target handed leadership back before it was seen to lead', async (t) => {
@@ -211,10 +211,10 @@ test('administration: a rebuild is sent to the node, unless the shard does not e
     [99, 'n3'],
     [2, 'n9'],
   ] as const) {
-    t.true(isRingraftError(await rejection(clock, client.rebuildReplica(shard, node)), 'WRONG_SHARD'));
+    t.true(isRingraftError(await rejectionOf(clock, client.rebuildReplica(shard, node)), 'WRONG_SHARD'));
   }
   cluster.stop('n2' as never);
-  const refused = await rejection(clock, client.rebuildReplica(2, 'n3'));
+  const refused = await rejectionOf(clock, client.rebuildReplica(2, 'n3'));
   t.true(isRingraftError(refused, 'NO_QUORUM'));
   t.regex((refused as Error).message, /shard 2 on node n3: the caught-up voters on other nodes \(1 of 3 replicas\)/);
   t.is(cluster.rebuilds.length, 1);
@@ -223,11 +223,11 @@ test('administration: a rebuild is sent to the node, unless the shard does not e
 test('administration: a transfer that no node accepts reports why: no leader, or a membership change', async (t) => {
   const { clock, cluster, client } = await startFixture();
   cluster.leaders[0] = null;
-  const leaderless = await rejection(clock, client.transferLeader(1, 'n3', 500));
+  const leaderless = await rejectionOf(clock, client.transferLeader(1, 'n3', 500));
   t.true(isRingraftError(leaderless, 'NO_LEADER'), String(leaderless));
   cluster.leaders[0] = 'n1' as never;
   cluster.transferRefusal = 'BUSY';
-  const busy = await rejection(clock, client.transferLeader(1, 'n3', 500));
+  const busy = await rejectionOf(clock, client.transferLeader(1, 'n3', 500));
   t.true(isRingraftError(busy, 'BUSY'), String(busy));
   cluster.transferRefusal = undefined;
   await clock.until(client.transferLeader(1, 'n3', 500));

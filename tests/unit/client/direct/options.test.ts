@@ -8,8 +8,8 @@ import type { RingraftError } from '../../../../src/base/index.js';
 import type { BatchOperation, RingraftClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
-import { wrongNatsOption } from '../../../../src/protocol/transport/nats-options.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { validateNatsOptions } from '../../../../src/protocol/transport/nats-options.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -40,7 +40,7 @@ async function refuses(t: ExecutionContext, calls: Calls, cases: readonly (reado
   const { clock, cluster, client } = await startFixture();
   for (const [name, call] of Object.entries(calls)) {
     for (const [options, message] of cases) {
-      const error = (await rejection(clock, call(client, options as never))) as RingraftError;
+      const error = (await rejectionOf(clock, call(client, options as never))) as RingraftError;
       t.like(error, { code: 'BAD_REQUEST', happened: 'no' }, name);
       t.is(error.message, message, name);
     }
@@ -137,12 +137,12 @@ test('options that are undefined, or that request less than is guaranteed anyway
 test('an inherited misspelt option is detected', async (t) => {
   const { clock, client } = await startFixture();
   const options = Object.create({ ifRevison: 1 }) as object;
-  t.like(await rejection(clock, client.put('default', 'k', 'v', options)), { code: 'BAD_REQUEST' });
+  t.like(await rejectionOf(clock, client.put('default', 'k', 'v', options)), { code: 'BAD_REQUEST' });
 });
 
 test('touch takes the TTL before its options, and refuses a second one among them', async (t) => {
   const { clock, cluster, client } = await startFixture();
-  const error = await rejection(clock, client.touch('default', 'k', undefined, { ttlMs: 1000 }));
+  const error = await rejectionOf(clock, client.touch('default', 'k', undefined, { ttlMs: 1000 }));
   t.like(error, { code: 'BAD_REQUEST', message: 'ttlMs must be passed to touch as an argument, not as an option' });
   t.is(cluster.batches.length, 0);
   await clock.until(client.touch('default', 'k', 1000, { ttlMs: 1000 }));
@@ -160,7 +160,7 @@ test('a grant takes its TTL before its options, and a batch has no options besid
     [client.batch('default', { op: 'delete', key: 'k' } as never), /^operations must be an array, not an object$/],
     [client.getTogether('default', ['k'], { field: 'f' } as never), /^unknown option field/],
   ];
-  const errors = await Promise.all(calls.map(([call]) => rejection(clock, call)));
+  const errors = await Promise.all(calls.map(([call]) => rejectionOf(clock, call)));
   for (const [at, [, message]] of calls.entries()) t.regex((errors[at] as Error).message, message);
   t.is(cluster.batches.length, 0);
 });
@@ -176,7 +176,7 @@ test('keys and values are text or bytes', async (t) => {
       client.delete('default', wrong as never),
     ];
     for (const call of calls) {
-      t.like(await rejection(clock, call), { code: 'BAD_REQUEST', happened: 'no' }, String(wrong));
+      t.like(await rejectionOf(clock, call), { code: 'BAD_REQUEST', happened: 'no' }, String(wrong));
     }
     const [settled] = await clock.until(client.getMany('default', [wrong as never]));
     t.like(settled, { ok: false, error: { code: 'BAD_REQUEST' } });
@@ -191,7 +191,7 @@ test('a string is not taken for a list of keys, nor a two-letter string for a pa
     () => client.getMany('default', new Set() as never),
   ];
   for (const call of calls) {
-    t.like(await rejection(clock, call()), { code: 'BAD_REQUEST' });
+    t.like(await rejectionOf(clock, call()), { code: 'BAD_REQUEST' });
   }
   const pairs = ['kv', ['k', 'v', { ifRevision: 1 }]] as never;
   for (const settled of await clock.until(client.putMany('default', pairs))) {
@@ -249,7 +249,7 @@ test('connecting with unknown options fails, and closes a bus that the client ow
     [{}, /^the option cluster is required$/],
   ] as const) {
     const bus = new LocalBus(clock);
-    const error = await rejection(clock, connectClient(bus, { ownsBus: true, ...options } as never));
+    const error = await rejectionOf(clock, connectClient(bus, { ownsBus: true, ...options } as never));
     t.like(error, { code: 'BAD_REQUEST' });
     t.regex((error as Error).message, message);
     t.true(bus.closed);
@@ -258,9 +258,9 @@ test('connecting with unknown options fails, and closes a bus that the client ow
 
 test('one object may hold the options of the connection and of the client', async (t) => {
   const shared = { servers: ['nats://127.0.0.1'], name: 'test', cluster: 'test', timeoutMs: 500 };
-  t.is(wrongNatsOption(shared), undefined);
+  t.is(validateNatsOptions(shared), undefined);
   const clock = new VirtualClock();
-  const error = await rejection(clock, connectClient(new LocalBus(clock), { ...shared, clock }));
+  const error = await rejectionOf(clock, connectClient(new LocalBus(clock), { ...shared, clock }));
   t.like(error, { code: 'UNREACHABLE' });
 });
 
@@ -275,9 +275,9 @@ test('NATS connection options are validated, and no error message contains a pas
     [{ tls: { cafile: 'ca.pem' } }, 'unknown option cafile; did you mean caFile?'],
     [{ tls: 'ca.pem' }, 'tls must be an object, not string'],
   ] as const) {
-    t.is(wrongNatsOption({ ...given, ...options } as never)?.message, message);
+    t.is(validateNatsOptions({ ...given, ...options } as never)?.message, message);
   }
-  t.is(wrongNatsOption({ ...given, user: undefined, tls: { caFile: undefined }, connectTimeoutMs: 5 }), undefined);
+  t.is(validateNatsOptions({ ...given, user: undefined, tls: { caFile: undefined }, connectTimeoutMs: 5 }), undefined);
 });
 
 test('no connection is opened with a misspelt option', async (t) => {

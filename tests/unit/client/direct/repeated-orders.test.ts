@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type ManagerRequest, managerSubject } from '../../../../src/protocol/wire/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 
 async function refusalOf(request: ManagerRequest, lostResponses: number): Promise<unknown> {
   const { clock, bus, client } = await startFixture();
@@ -13,7 +13,7 @@ async function refusalOf(request: ManagerRequest, lostResponses: number): Promis
   bus.subscribe('client', managerSubject('test'), ({ replyTo }) => {
     if (++requests > lostResponses && replyTo !== undefined) bus.publish('client', replyTo, refusal);
   });
-  return rejection(clock, client.manage(request, 10_000));
+  return rejectionOf(clock, client.manage(request, 10_000));
 }
 
 const order = { op: 'createBucket', name: 'orders' } as const;
@@ -33,12 +33,12 @@ test('a query has no effect, however often it was sent', async (t) => {
 type Received = Readonly<Record<string, unknown>>;
 
 /** Simulates the manager of an older release: it does not support command ids, and takes `delayMs` for each command. */
-async function withReleasedManager(delayMs: number, isThere: boolean) {
+async function withReleasedManager(delayMs: number, isPresent: boolean) {
   const fixture = await startFixture();
   const { clock, bus } = fixture;
-  let exists = isThere;
+  let exists = isPresent;
   bus.subscribe('client', managerSubject('test'), ({ replyTo = '', payload }) => {
-    const reply = (answer: object): void => bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+    const reply = (response: object): void => bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
     const refuse = (code: string, message: string): void => reply({ error: { code, message, happened: 'no' } });
     if ('orderId' in (JSON.parse(payload.toString()) as Received)) {
       refuse('BAD_REQUEST', 'createBucket takes no field "orderId"');
@@ -60,12 +60,12 @@ test('the late response of a slow manager without command ids counts', async (t)
 
 test('an admin command is definitely refused once a slow manager has refused every attempt', async (t) => {
   const { clock, client } = await withReleasedManager(2500, true);
-  t.like(await rejection(clock, client.manage(order, 20_000)), { code: 'CONFLICT', happened: 'no' });
+  t.like(await rejectionOf(clock, client.manage(order, 20_000)), { code: 'CONFLICT', happened: 'no' });
 });
 
 test('an admin command in flight when its client is closed may have happened', async (t) => {
   const { clock, client } = await withReleasedManager(1000, false);
-  const refusal = rejection(clock, client.manage(order, 20_000));
+  const refusal = rejectionOf(clock, client.manage(order, 20_000));
   clock.after(500, () => void client.close());
   t.like(await refusal, { code: 'CLOSED', happened: 'unknown' });
 });

@@ -5,15 +5,15 @@
 import test from '#ava';
 import { type ErrorCode, isRingraftError, type NodeId, type RingraftError } from '../../../../src/base/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
-import { type Fixture, rejection, startFixture } from '../../../support/client-fixture.js';
+import { type ClientFixture, rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
 
-const nodesAsked = ({ cluster }: Fixture): string[] => cluster.batches.map(({ node }) => node);
-const sequencesSent = ({ cluster }: Fixture): number[] =>
+const nodesAsked = ({ cluster }: ClientFixture): string[] => cluster.batches.map(({ node }) => node);
+const sequencesSent = ({ cluster }: ClientFixture): number[] =>
   cluster.batches.flatMap(({ batch }) => batch.operations.map(({ sequence }) => sequence));
 
 /** A cluster of one shard; the client believes that `n1` leads it. */
-async function oneShard(options: Parameters<typeof startFixture>[0] = {}): Promise<Fixture> {
+async function oneShard(options: Parameters<typeof startFixture>[0] = {}): Promise<ClientFixture> {
   return startFixture({ shards: 1, ...options });
 }
 
@@ -21,10 +21,10 @@ test('NOT_LEADER with a hint is followed at once', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   cluster.leadAll('n2' as NodeId);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await clock.until(client.put('default', 'k', 'v'));
   t.deepEqual(nodesAsked(fixture), ['n1', 'n2']);
-  t.is(clock.nowMs() - beganMs, 4, 'two round trips of 2 ms, no pause');
+  t.is(clock.nowMs() - startedMs, 4, 'two round trips of 2 ms, no pause');
   await clock.until(client.get('default', 'k'));
   t.is(nodesAsked(fixture).at(-1), 'n2', 'and remembered');
 });
@@ -34,7 +34,7 @@ test('circular leader hints are followed with backoff', async (t) => {
   const { clock, cluster, client } = fixture;
   cluster.script = ({ requestId }, node) =>
     refusal(requestId, 'NOT_LEADER', { leaderHint: node === 'n1' ? 'n2' : 'n1' });
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'NO_LEADER');
   t.is(error.happened, 'no');
   t.true(cluster.batches.length < 100, `${cluster.batches.length} attempts in a second`);
@@ -51,14 +51,14 @@ test('without a leader every replica is tried, with backoff, until there is one'
   t.true(cluster.batches.length <= 60, `${cluster.batches.length} attempts in a second`);
   cluster.leadAll('n3' as NodeId);
   await clock.until(put);
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
   t.deepEqual([...new Set(sequencesSent(fixture))], [1]);
 });
 
 test('a write that all nodes refuse until the timeout is NO_LEADER and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 700 });
   cluster.leadAll(null);
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'NO_LEADER');
   t.is(error.happened, 'no');
   t.true(clock.nowMs() < 800);
@@ -75,20 +75,20 @@ test('BUSY is retried on the same node with backoff', async (t) => {
     Array.from({ length: 6 }, () => 'n1'),
   );
   t.true(clock.nowMs() >= 100, 'the pauses grow');
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('an error names its timeout in whole milliseconds', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 500 });
   cluster.script = ({ requestId }) => refusal(requestId, 'BUSY');
-  const error = (await rejection(clock, client.put('default', 'k', 'v', { timeoutMs: 67.2366 }))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v', { timeoutMs: 67.2366 }))) as RingraftError;
   t.regex(error.message, /after 67 ms$/);
 });
 
 test('BUSY until the timeout is BUSY and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 500 });
   cluster.script = ({ requestId }) => refusal(requestId, 'BUSY', { message: 'its memory is full' });
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.message, 'the leader of the key is overloaded (its memory is full); gave up after 500 ms');
   t.is(error.code, 'BUSY');
   t.is(error.happened, 'no');
@@ -112,7 +112,7 @@ test('a write whose responses are lost is applied once', async (t) => {
   cluster.script = (_operation, node) => (node === 'n1' && losses-- > 0 ? 'unanswered' : undefined);
   const { revision } = await clock.until(client.put('default', 'k', 'v'));
   t.is(revision, 1);
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('a write with an unknown outcome is retried with the same sequence, and applied once', async (t) => {
@@ -124,7 +124,7 @@ test('a write with an unknown outcome is retried with the same sequence, and app
     return refusal(requestId, 'NOT_LEADER', { maybeHappened: true });
   };
   await clock.until(client.put('default', 'k', 'v', { ifAbsent: true }));
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('an unanswered write is TIMEOUT with an unknown outcome, and an unanswered read did not happen', async (t) => {
@@ -132,11 +132,11 @@ test('an unanswered write is TIMEOUT with an unknown outcome, and an unanswered 
   cluster.script = () => 'lost';
   const put = client.put('default', 'k', 'v');
   const get = client.get('default', 'k');
-  const writeError = (await rejection(clock, put)) as RingraftError;
+  const writeError = (await rejectionOf(clock, put)) as RingraftError;
   t.is(writeError.code, 'TIMEOUT');
   t.is(writeError.happened, 'unknown');
   t.regex(writeError.message, /1500 ms/);
-  const readError = (await rejection(clock, get)) as RingraftError;
+  const readError = (await rejectionOf(clock, get)) as RingraftError;
   t.is(readError.code, 'TIMEOUT');
   t.is(readError.happened, 'no');
 });
@@ -145,22 +145,22 @@ test('a write is not resent after the machine slept for longer than the shard ma
   const fixture = await oneShard({ timeoutMs: 10_000 });
   const { clock, cluster, client } = fixture;
   cluster.script = () => 'unanswered';
-  const put = rejection(clock, client.put('default', 'k', 'v'));
+  const put = rejectionOf(clock, client.put('default', 'k', 'v'));
   await clock.advance(100);
   cluster.script = () => undefined;
-  clock.sleptMs = 2 * 3_600_000;
+  clock.suspendedMs = 2 * 3_600_000;
   const error = (await put) as RingraftError;
   t.is(error.code, 'TIMEOUT');
   t.is(error.happened, 'unknown');
   t.deepEqual(sequencesSent(fixture), [1]);
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('one lost attempt among refusals leaves the outcome unknown', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 2000 });
   let attempts = 0;
   cluster.script = ({ requestId }) => (attempts++ === 0 ? 'lost' : refusal(requestId, 'NOT_LEADER'));
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'TIMEOUT');
   t.is(error.happened, 'unknown');
 });
@@ -169,7 +169,7 @@ test('a node that may have proposed the write leaves the outcome unknown', async
   const { clock, cluster, client } = await oneShard({ timeoutMs: 600 });
   let attempts = 0;
   cluster.script = ({ requestId }) => refusal(requestId, 'NOT_LEADER', { maybeHappened: attempts++ === 0 });
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'TIMEOUT');
   t.is(error.happened, 'unknown');
 });
@@ -191,7 +191,7 @@ test('a late response to an abandoned attempt settles the operation', async (t) 
 });
 
 /** Starts a put every 50 ms on a node whose responses take longer and longer, up to 1.5 s. */
-async function overload({ clock, bus, client }: Fixture): Promise<Promise<unknown>[]> {
+async function overload({ clock, bus, client }: ClientFixture): Promise<Promise<unknown>[]> {
   const puts: Promise<unknown>[] = [];
   for (let at = 0; at < 200; at++) {
     bus.delayMs = ({ subject }) => (subject.startsWith('_INBOX') ? Math.min(1500, 15 * at) : 1);
@@ -223,7 +223,7 @@ test('a write that a slow node has lost is resent in time', async (t) => {
   let losses = 1;
   cluster.script = () => (losses-- > 0 ? 'lost' : undefined);
   await clock.until(Promise.all([...puts, client.put('default', 'lost', 'v', { timeoutMs: 4000 })]));
-  t.is(cluster.applied.length, 201);
+  t.is(cluster.appliedWrites.length, 201);
 });
 
 test('a slow node that freezes is left after twice its response time, although it responded after the attempt', async (t) => {
@@ -234,9 +234,9 @@ test('a slow node that freezes is left after twice its response time, although i
   bus.delayMs = () => 1;
   bus.filter = ({ subject }) => !subject.endsWith('.n1');
   cluster.leadAll('n2' as NodeId);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await clock.until(client.put('default', 'last', 'v'));
-  const tookMs = clock.nowMs() - beganMs;
+  const tookMs = clock.nowMs() - startedMs;
   t.true(tookMs < 1500 + 2 * 1500 + 100, `${tookMs} ms`);
   await clock.until(Promise.all(puts));
 });
@@ -246,18 +246,18 @@ test('pending operations of a dead node fail over at once', async (t) => {
   const { clock, cluster, client } = fixture;
   cluster.stop('n1' as NodeId);
   cluster.leadAll('n2' as NodeId);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   const puts = Array.from({ length: 50 }, (_, at) => client.put('default', `k${at}`, 'v'));
   await clock.until(Promise.all(puts));
-  t.true(clock.nowMs() - beganMs < 10, `${clock.nowMs() - beganMs} ms`);
+  t.true(clock.nowMs() - startedMs < 10, `${clock.nowMs() - startedMs} ms`);
   t.false(nodesAsked(fixture).includes('n1'));
-  t.is(cluster.applied.length, 50);
+  t.is(cluster.appliedWrites.length, 50);
 });
 
 test('when no node is left a write is NO_LEADER and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 1000 });
   for (const node of cluster.nodes) cluster.stop(node);
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'NO_LEADER');
   t.is(error.happened, 'no');
   t.regex(error.message, /no node with a replica of the key is running/);
@@ -270,11 +270,11 @@ test('when a node dies, only the operations that it had received have an unknown
   await clock.advance(10);
   for (const node of cluster.nodes) cluster.stop(node);
   const second = client.put('default', 'second', 'v');
-  t.is(((await rejection(clock, first)) as RingraftError).happened, 'unknown');
-  const error = (await rejection(clock, second)) as RingraftError;
+  t.is(((await rejectionOf(clock, first)) as RingraftError).happened, 'unknown');
+  const error = (await rejectionOf(clock, second)) as RingraftError;
   t.true(error.happened === 'unknown' || error.code === 'NO_LEADER', 'the 503 cannot be told from one for the first');
   // From here on every batch is refused for lack of responders.
-  const third = (await rejection(clock, client.put('default', 'third', 'v'))) as RingraftError;
+  const third = (await rejectionOf(clock, client.put('default', 'third', 'v'))) as RingraftError;
   t.is(third.code, 'NO_LEADER');
   t.is(third.happened, 'no');
 });
@@ -325,7 +325,7 @@ test('non-retryable responses are returned unchanged', async (t) => {
   const final: ErrorCode[] = ['TOO_LARGE', 'BAD_REQUEST', 'DENIED', 'SESSION_EXPIRED', 'DISK_FULL', 'CORRUPT'];
   for (const code of final) {
     cluster.script = ({ requestId }) => refusal(requestId, code, { message: 'because' });
-    const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+    const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
     t.is(error.code, code);
     t.is(error.happened, 'no');
     t.is(error.message, 'because');
@@ -337,7 +337,7 @@ test('a final response after a lost attempt leaves the outcome unknown', async (
   const { clock, cluster, client } = await oneShard();
   let attempts = 0;
   cluster.script = ({ requestId }) => (attempts++ === 0 ? 'lost' : refusal(requestId, 'SESSION_EXPIRED'));
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'SESSION_EXPIRED');
   t.is(error.happened, 'unknown');
 });
@@ -349,15 +349,15 @@ test('while disconnected nothing is sent; afterwards everything is', async (t) =
   await clock.advance(1000);
   t.is(cluster.batches.length, 0);
   bus.setConnected(true);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await clock.until(put);
-  t.is(clock.nowMs() - beganMs, 2);
+  t.is(clock.nowMs() - startedMs, 2);
 });
 
 test('a write that never left a disconnected client is UNREACHABLE and did not happen', async (t) => {
   const { clock, bus, client } = await oneShard({ timeoutMs: 300 });
   bus.setConnected(false);
-  const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  const error = (await rejectionOf(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'UNREACHABLE');
   t.is(error.happened, 'no');
 });
@@ -371,17 +371,17 @@ test('requests whose responses were lost with a connection are resent on reconne
   bus.setConnected(false);
   await clock.advance(20);
   bus.setConnected(true);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await clock.until(put);
-  t.is(clock.nowMs() - beganMs, 2);
-  t.is(cluster.applied.length, 1);
+  t.is(clock.nowMs() - startedMs, 2);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('operations that wait for the window also time out', async (t) => {
   const { clock, cluster, client } = await oneShard({ maxInFlight: 2, timeoutMs: 500 });
   cluster.script = () => 'lost';
   const puts = Array.from({ length: 20 }, (_, at) => client.put('default', `k${at}`, 'v'));
-  const errors = await Promise.all(puts.map((put) => rejection(clock, put)));
+  const errors = await Promise.all(puts.map((put) => rejectionOf(clock, put)));
   t.true(errors.every((error) => isRingraftError(error, 'TIMEOUT')));
   const unsent = errors.filter((error) => (error as RingraftError).happened === 'no');
   t.true(unsent.length >= 2);
@@ -405,8 +405,8 @@ test('close rejects what is in flight and says whether it may have happened', as
   const batch = outcomes[3];
   const [first] = batch?.status === 'fulfilled' ? (batch.value as { ok: boolean; error: Error }[]) : [];
   t.true(isRingraftError(first?.error, 'CLOSED'));
-  t.true(isRingraftError(await rejection(clock, client.get('default', 'k')), 'CLOSED'));
-  t.true(isRingraftError(await rejection(clock, client.map()), 'CLOSED'));
+  t.true(isRingraftError(await rejectionOf(clock, client.get('default', 'k')), 'CLOSED'));
+  t.true(isRingraftError(await rejectionOf(clock, client.map()), 'CLOSED'));
   await clock.advance(10_000);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });

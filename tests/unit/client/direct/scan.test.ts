@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
-import { onPassed, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
+import { onProgressHook, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { type Fixture, rejection, startFixture } from '../../../support/client-fixture.js';
+import { type ClientFixture, rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { fc } from '../../../support/fast-check.js';
 
 async function collect(items: AsyncIterable<ScanItem>): Promise<ScanItem[]> {
@@ -15,10 +15,10 @@ async function collect(items: AsyncIterable<ScanItem>): Promise<ScanItem[]> {
   return found;
 }
 
-const keysOf = async ({ clock, client }: Fixture, options: ScanOptions = {}): Promise<string[]> =>
+const keysOf = async ({ clock, client }: ClientFixture, options: ScanOptions = {}): Promise<string[]> =>
   (await clock.until(collect(client.scan('default', options)))).map(({ key }) => key.toString('latin1'));
 
-async function filled(count: number, options: Parameters<typeof startFixture>[0] = {}): Promise<Fixture> {
+async function filled(count: number, options: Parameters<typeof startFixture>[0] = {}): Promise<ClientFixture> {
   const fixture = await startFixture({ shards: 8, ...options });
   const pairs = Array.from({ length: count }, (_, at) => [`k${String(at).padStart(5, '0')}`, `v${at}`] as const);
   await fixture.clock.until(fixture.client.putMany('default', pairs));
@@ -158,7 +158,7 @@ test('lost pages are requested again', async (t) => {
 test('a scan over a shard without a leader fails with NO_LEADER at its timeout', async (t) => {
   const { clock, cluster, client } = await filled(10, { timeoutMs: 800 });
   cluster.leaders[3] = null;
-  const error = await rejection(clock, collect(client.scan('default')));
+  const error = await rejectionOf(clock, collect(client.scan('default')));
   t.true(isRingraftError(error, 'NO_LEADER'));
   t.regex((error as Error).message, /shard 4/);
 });
@@ -184,7 +184,7 @@ test('a prefix with a complete hash tag is scanned on its shard alone, whatever 
   t.deepEqual(await keysOf(fixture, { gte: Buffer.from('line/{a}/2'), lt: Buffer.from('line/{a}/3') }), ['line/{a}/2']);
   t.is(asked, 2);
   // This range extends over keys with other tags.
-  const error = await rejection(
+  const error = await rejectionOf(
     clock,
     keysOf(fixture, { gte: Buffer.from('line/{a}/2'), lt: Buffer.from('line/{b}/2') }),
   );
@@ -198,20 +198,20 @@ test('an abandoned scan leaks nothing', async (t) => {
   await clock.until(iterator.next());
   await iterator.return?.(undefined);
   await clock.advance(10_000);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('closing the client during a scan rejects it with CLOSED', async (t) => {
   const { clock, bus, client } = await filled(10);
   bus.filter = ({ subject }) => !subject.includes('.scan.');
-  const scan = rejection(clock, collect(client.scan('default')));
+  const scan = rejectionOf(clock, collect(client.scan('default')));
   await clock.advance(5);
   await client.close();
   t.true(isRingraftError(await scan, 'CLOSED'));
 });
 
 /** Drops page requests, and the responses to those in flight, for the next `forMs`. */
-function silence({ bus, clock }: Fixture, forMs: number): void {
+function silence({ bus, clock }: ClientFixture, forMs: number): void {
   const endMs = clock.nowMs() + forMs;
   bus.filter = ({ subject }) => clock.nowMs() >= endMs || !/\.scan\.|\.r\d+$/.test(subject);
 }
@@ -236,11 +236,11 @@ test('a scan times out after a silence as long as its timeout, and not before a 
   const { clock, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
   silence(fixture, 60_000);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   t.true(
-    isRingraftError(await rejection(clock, collect(client.scan('default', { stallTimeoutMs: 30_000 }))), 'TIMEOUT'),
+    isRingraftError(await rejectionOf(clock, collect(client.scan('default', { stallTimeoutMs: 30_000 }))), 'TIMEOUT'),
   );
-  t.true(clock.nowMs() - beganMs < 1100);
+  t.true(clock.nowMs() - startedMs < 1100);
   fixture.bus.filter = () => true;
   const scan = client.scan('default', { stallTimeoutMs: 5000 })[Symbol.asyncIterator]();
   await clock.until(scan.next());
@@ -249,7 +249,7 @@ test('a scan times out after a silence as long as its timeout, and not before a 
   const readOn = async (): Promise<void> => {
     while (!(await scan.next()).done);
   };
-  t.true(isRingraftError(await rejection(clock, readOn()), 'TIMEOUT'));
+  t.true(isRingraftError(await rejectionOf(clock, readOn()), 'TIMEOUT'));
   t.true(clock.nowMs() - silentMs >= 5000);
   t.true(clock.nowMs() - silentMs < 11_000);
 });
@@ -264,7 +264,7 @@ test('a silence while a slow reader needs no page does not count towards the tim
   t.true(clock.nowMs() > 10_000);
 });
 
-async function* slowly(fixture: Fixture, items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {
+async function* slowly(fixture: ClientFixture, items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {
   const { clock } = fixture;
   const scan = items[Symbol.asyncIterator]();
   for (let at = 0; ; at++) {
@@ -305,7 +305,7 @@ test('items have their expiry time, also when nodes do not send it with the page
   t.is(told.length, 2);
   t.true((told[0] ?? 0) > 3_600_000);
   t.is(told[1], undefined);
-  cluster.scansTellExpiry = false;
+  cluster.scansReportExpiry = false;
   t.deepEqual(await expiries({ withExpiry: true }), told);
 });
 
@@ -317,13 +317,13 @@ test('a scan of given replicas returns the keys of those shards, and contacts no
   const asked = new Set<string>();
   bus.subscribe('client', '_kv.test.scan.*', ({ subject }) => void asked.add(subject));
   const items = await clock.until(collect(client.scanReplicas('default', 'n2', ranges)));
-  const isWanted = (position: number) =>
+  const matches = (position: number) =>
     ranges.some(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd);
   t.deepEqual(
     items.map(({ key }) => key.toString()),
-    names(0, 200).filter((name) => isWanted(ringHash(Buffer.from(name)))),
+    names(0, 200).filter((name) => matches(ringHash(Buffer.from(name)))),
   );
-  t.true(isRingraftError(await rejection(clock, collect(client.scanReplicas('default', 'gone', ranges)))));
+  t.true(isRingraftError(await rejectionOf(clock, collect(client.scanReplicas('default', 'gone', ranges)))));
   t.deepEqual([...asked], ['_kv.test.scan.n2', '_kv.test.scan.gone']);
 });
 
@@ -335,7 +335,7 @@ for (const reverse of [false, true]) {
     const told: string[] = [];
     const given: string[] = [];
     const read = async (): Promise<void> => {
-      const options = { reverse, [onPassed]: (place: Buffer) => told.push(place.toString()) };
+      const options = { reverse, [onProgressHook]: (place: Buffer) => told.push(place.toString()) };
       for await (const { key } of client.scan('default', options)) {
         t.false(told.includes(key.toString()), key.toString());
         told.push(key.toString());

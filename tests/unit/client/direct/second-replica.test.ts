@@ -25,9 +25,9 @@ test('a hanging replica barely delays a read at level one, and fast replicas get
     return node === hanging ? 'lost' : result(requestId, { found: true, value: Buffer.from('v'), servedLevel: level });
   };
   const readMs = async (): Promise<number> => {
-    const beganMs = clock.nowMs();
+    const startedMs = clock.nowMs();
     t.is((await clock.until(client.get('default', 'k', { consistency: 'one' })))?.value.toString(), 'v');
-    return clock.nowMs() - beganMs;
+    return clock.nowMs() - startedMs;
   };
   for (let read = 0; read < 200; read++) await readMs();
   t.true(questions < 220, `${questions} questions for 200 reads`);

@@ -8,7 +8,7 @@ import { SendPacing } from '../../../../src/client/routing/send-pacing.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /**
- * `call` starts `count` operations. Sent operations stay in flight until `answer` completes them, each with a latency
+ * `call` starts `count` operations. Sent operations stay in flight until `respond` completes them, each with a latency
  * of `tookMs`.
  */
 function pacingOf(inFlightBefore: number) {
@@ -31,21 +31,21 @@ function pacingOf(inFlightBefore: number) {
     toSend += count;
     inFlight += count;
   };
-  const answer = (count: number, tookMs: number): void => {
-    for (let at = 0; at < count; at++) pacing.noteAnswer(tookMs);
+  const respond = (count: number, tookMs: number): void => {
+    for (let at = 0; at < count; at++) pacing.recordResponseTime(tookMs);
     inFlight -= count;
   };
-  return { clock, sent, call, answer, pacing, node };
+  return { clock, sent, call, respond, pacing, node };
 }
 
 test('with few operations in flight, those of each turn are sent at its end', async (t) => {
-  const { clock, sent, call, answer } = pacingOf(0);
+  const { clock, sent, call, respond } = pacingOf(0);
   call(5);
   t.deepEqual(sent, []);
   await clock.advance(0);
   call(2);
   await clock.advance(0);
-  answer(6, 20);
+  respond(6, 20);
   call(6);
   await clock.advance(0);
   t.deepEqual(sent, [
@@ -53,7 +53,7 @@ test('with few operations in flight, those of each turn are sent at its end', as
     { atMs: 0, count: 2 },
     { atMs: 0, count: 6 },
   ]);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('with eight or more operations in flight, a small batch waits', async (t) => {
@@ -68,28 +68,28 @@ test('with eight or more operations in flight, a small batch waits', async (t) =
 });
 
 test('waiting operations are sent as soon as they are two thirds of all', async (t) => {
-  const { clock, sent, call, answer } = pacingOf(90);
-  answer(90, 5);
+  const { clock, sent, call, respond } = pacingOf(90);
+  respond(90, 5);
   call(90);
   await clock.advance(0);
   for (let lot = 0; lot < 2; lot++) {
-    answer(29, 5);
+    respond(29, 5);
     call(29);
     await clock.advance(0.25);
     t.deepEqual(sent, [{ atMs: 0, count: 90 }]);
   }
-  answer(2, 5);
+  respond(2, 5);
   call(2);
   await clock.advance(0);
   t.deepEqual(sent.slice(1), [{ atMs: 0.5, count: 60 }]);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
   await clock.advance(50);
   t.is(sent.length, 2);
 });
 
 test('the gap between sends is at most 1.5 response times', async (t) => {
-  const { clock, sent, call, answer } = pacingOf(1000);
-  answer(500, 4);
+  const { clock, sent, call, respond } = pacingOf(1000);
+  respond(500, 4);
   call(1);
   await clock.advance(0);
   for (let at = 0; at < 3; at++) {
@@ -115,8 +115,8 @@ for (const [tookMs, waitsMs] of [
   [500, 10],
 ] as const) {
   test(`when responses take ${tookMs} ms a send waits ${waitsMs} ms`, async (t) => {
-    const { clock, sent, call, answer } = pacingOf(2000);
-    answer(1000, tookMs);
+    const { clock, sent, call, respond } = pacingOf(2000);
+    respond(1000, tookMs);
     call(1);
     await clock.advance(0);
     call(1);
@@ -128,9 +128,9 @@ for (const [tookMs, waitsMs] of [
 }
 
 test('the response time is smoothed: one late response among many changes little', async (t) => {
-  const { clock, sent, call, answer } = pacingOf(2000);
-  answer(1000, 2);
-  answer(1, 66);
+  const { clock, sent, call, respond } = pacingOf(2000);
+  respond(1000, 2);
+  respond(1, 66);
   call(1);
   await clock.advance(0);
   call(1);

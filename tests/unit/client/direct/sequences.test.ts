@@ -6,7 +6,7 @@ import test from '#ava';
 import { isRingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
 import { maxSpan, SequenceWindow } from '../../../../src/client/routing/sequence-window.js';
 import { startFixture } from '../../../support/client-fixture.js';
-import { refusal, type Verdict } from '../../../support/fake-cluster.js';
+import { refusal, type ScriptVerdict } from '../../../support/fake-cluster.js';
 import { fc } from '../../../support/fast-check.js';
 
 test('ackedBelow is the lowest unsettled sequence of the shard, whatever the order of responses', (t) => {
@@ -23,7 +23,7 @@ test('ackedBelow is the lowest unsettled sequence of the shard, whatever the ord
           const [sequence] = mine.splice(pick % mine.length, 1);
           window.settle(shardId(shard), sequence as number);
         } else {
-          const sequence = window.take(shardId(shard));
+          const sequence = window.allocate(shardId(shard));
           if (sequence !== ++taken) return false;
           mine.push(sequence);
         }
@@ -43,8 +43,8 @@ test('ackedBelow is the lowest unsettled sequence of the shard, whatever the ord
 
 test('a shard’s window is full when its oldest write is too far back, another shard’s is not', (t) => {
   const window = new SequenceWindow();
-  const first = window.take(shardId(1));
-  for (let at = 1; at < maxSpan; at++) window.settle(shardId(1), window.take(shardId(1)));
+  const first = window.allocate(shardId(1));
+  for (let at = 1; at < maxSpan; at++) window.settle(shardId(1), window.allocate(shardId(1)));
   t.false(window.hasCapacity(shardId(1)));
   t.true(window.hasCapacity(shardId(2)));
   window.settle(shardId(1), first);
@@ -55,10 +55,10 @@ test('a shard’s window is full when its oldest write is too far back, another 
 test('after the arcs change, ackedBelow of every shard waits for all earlier unsettled writes', (t) => {
   const window = new SequenceWindow();
   const [a, b, c] = [1, 2, 3].map(shardId) as [ShardId, ShardId, ShardId];
-  const [first, second, third] = [window.take(a), window.take(b), window.take(a)];
+  const [first, second, third] = [window.allocate(a), window.allocate(b), window.allocate(a)];
   window.settle(a, first);
-  window.noteNewArcs();
-  const fourth = window.take(c);
+  window.onArcsChanged();
+  const fourth = window.allocate(c);
   t.deepEqual(
     [a, b, c].map((shard) => window.ackedBelow(shard)),
     [second, second, second],
@@ -75,11 +75,11 @@ test('after the arcs change, ackedBelow of every shard waits for all earlier uns
 test('unsettled writes that a new shard may inherit count towards its window', (t) => {
   const window = new SequenceWindow();
   const [old, next] = [shardId(1), shardId(2)];
-  const first = window.take(old);
-  for (let at = 1; at < maxSpan - 1; at++) window.settle(old, window.take(old));
-  window.noteNewArcs();
+  const first = window.allocate(old);
+  for (let at = 1; at < maxSpan - 1; at++) window.settle(old, window.allocate(old));
+  window.onArcsChanged();
   t.true(window.hasCapacity(next));
-  window.take(next);
+  window.allocate(next);
   t.false(window.hasCapacity(next));
   window.settle(old, first);
   t.true(window.hasCapacity(next));
@@ -94,7 +94,7 @@ test('retried writes take effect once, and no batch carries a sequence below its
     fc.asyncProperty(verdicts, fc.integer({ min: 1, max: 1_000_000 }), async (script, clientSeed) => {
       const { clock, cluster, client } = await startFixture({ seed: clientSeed, timeoutMs: 20_000, maxInFlight: 7 });
       let at = 0;
-      cluster.script = ({ requestId }): Verdict => {
+      cluster.script = ({ requestId }): ScriptVerdict => {
         // The faults are finite: once the script runs out, every request is served.
         switch (script[at++]) {
           case 'lost':
@@ -115,7 +115,7 @@ test('retried writes take effect once, and no batch carries a sequence below its
       };
       const puts = Array.from({ length: 30 }, (_, key) => client.put('default', `k${key}`, 'v', { ifAbsent: true }));
       await clock.until(Promise.all(puts), 120_000);
-      if (new Set(cluster.applied).size !== 30 || cluster.applied.length !== 30) return false;
+      if (new Set(cluster.appliedWrites).size !== 30 || cluster.appliedWrites.length !== 30) return false;
       for (const { batch } of cluster.batches) {
         if (batch.operations.some(({ sequence }) => sequence < batch.ackedBelow)) return false;
       }
@@ -130,11 +130,11 @@ test('retried writes take effect once, and no batch carries a sequence below its
 test('an unsettled write is not acknowledged when another shard splits soon after its own', (t) => {
   const window = new SequenceWindow();
   const [first, second] = [shardId(1), shardId(2)];
-  const early = window.take(first);
-  window.noteNewArcs(new Set([first, shardId(3)]));
-  const unsettled = window.take(first);
-  const late = window.take(second);
-  window.noteNewArcs(new Set([second, shardId(4)]));
+  const early = window.allocate(first);
+  window.onArcsChanged(new Set([first, shardId(3)]));
+  const unsettled = window.allocate(first);
+  const late = window.allocate(second);
+  window.onArcsChanged(new Set([second, shardId(4)]));
   window.settle(first, early);
   t.is(window.ackedBelow(first), unsettled);
   window.settle(first, unsettled);
@@ -156,7 +156,7 @@ test('a write that timed out is never applied after a later write of its shard',
   stray?.();
   await clock.advance(50);
   t.is((await clock.until(client.get('default', 'k')))?.value.toString(), 'later');
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });
 
 test('a shard without a leader does not hold back ackedBelow of other shards', async (t) => {

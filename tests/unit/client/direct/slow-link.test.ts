@@ -8,7 +8,7 @@ import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { TrafficMeter } from '../../../../src/protocol/transport/traffic-meter.js';
 import { FakeCluster, refusal } from '../../../support/fake-cluster.js';
-import { FakeMerging } from '../../../support/fake-merging.js';
+import { FakeLeaderless } from '../../../support/fake-merging.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -71,7 +71,7 @@ test('bulk calls that take several timeouts get through', async (t) => {
 
 test('the deadline that a leaderless write carries allows for the uplink once that is known to be slow', async (t) => {
   const { clock, cluster, client, up } = await begin();
-  new FakeMerging(cluster);
+  new FakeLeaderless(cluster);
   const { script } = cluster;
   cluster.script = (operation, node) => {
     const isLate = clock.wallMs() > (cluster.batches.at(-1)?.batch.notAfterMs ?? 0);
@@ -87,5 +87,5 @@ test('a request that has left and got no response is resent', async (t) => {
   let copies = 0;
   cluster.script = () => (copies++ === 0 ? 'lost' : undefined);
   await clock.until(client.put('default', 'k', Buffer.alloc(100_000)));
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
 });

@@ -1,7 +1,7 @@
 /** Goal: a shard that is down leaves the window to the others. Method: steps that never end, on a virtual clock. */
 import test from '#ava';
 import { emptyBytes, shardId } from '../../../../src/base/index.js';
-import { Execution } from '../../../../src/client/routing/transactions/execution.js';
+import { TransactionExecution } from '../../../../src/client/routing/transactions/execution.js';
 import { StepWindow } from '../../../../src/client/routing/transactions/step-window.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -11,14 +11,14 @@ test('the steps of a shard that is down do not count against another shard', asy
   const clock = new VirtualClock();
   let id = shardId(1);
   const window = new StepWindow(clock, { routeAt: () => ({ id }), shards: { length: 256 } } as never);
-  const submit = window.counting(() => new Promise(() => {}));
+  const submit = window.trackSteps(() => new Promise(() => {}));
   const startedOf = (attempts: number): number => {
     let started = 0;
     const attempt = () => {
       started++;
       return submit({ key: emptyBytes } as never, 5000);
     };
-    for (let at = 0; at < attempts; at++) void window.run([id], new Execution(clock), 5000, attempt);
+    for (let at = 0; at < attempts; at++) void window.run([id], new TransactionExecution(clock), 5000, attempt);
     return started;
   };
   t.is(startedOf(600), 512);

@@ -2,12 +2,12 @@
 import test from '#ava';
 import { bucketId, emptyBytes, newestFeatureLevel, systemClock, systemRandom } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/client/routing/transactions/coordinator.js';
-import { Execution } from '../../../../src/client/routing/transactions/execution.js';
+import { TransactionExecution } from '../../../../src/client/routing/transactions/execution.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   Branch,
-  decodeStep,
-  encodeTransactionAnswer,
+  decodeTransactionStep,
+  encodeTransactionResponse,
   type Operation,
   OperationKind,
   okCode,
@@ -22,9 +22,9 @@ test.before(() => initHash());
 async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
   const decisions: Operation[] = [];
   const submit = async (operation: Operation) => {
-    const isDecision = decodeStep(operation.value).kind === StepKind.Decide;
+    const isDecision = decodeTransactionStep(operation.value).kind === StepKind.Decide;
     const decided = isDecision && decisions.push(operation) > 2 ? TransactionStatus.Done : TransactionStatus.Aborted;
-    const value = encodeTransactionAnswer({
+    const value = encodeTransactionResponse({
       status: isDecision ? decided : TransactionStatus.Blocked,
       attempt: emptyBytes,
       branch: Branch.Then,
@@ -37,18 +37,18 @@ async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
     return { value };
   };
   const routes = { routeAt: () => ({ id: 1 }), map: { level: newestFeatureLevel } };
-  const parts = { clock: systemClock, random: systemRandom, routes, submit, newIdentity: () => 'identity' };
-  const home = { bucketId: bucketId(1), key: Buffer.from('a') };
+  const deps = { clock: systemClock, random: systemRandom, routes, submit, newIdentity: () => 'identity' };
+  const primaryKey = { bucketId: bucketId(1), key: Buffer.from('a') };
   const transaction = {
-    home,
+    primaryKey,
     comparisons: [],
-    thenDo: [{ ...home, kind, value: emptyBytes, ttlMs: 0, place: 0 }],
+    thenDo: [{ ...primaryKey, kind, value: emptyBytes, ttlMs: 0, place: 0 }],
     elseDo: [],
-    execution: new Execution(systemClock),
+    execution: new TransactionExecution(systemClock),
     receipt: { place: 1, code: okCode, revision: 0, found: true, value: emptyBytes },
   };
   const request = { clientId: Buffer.from('request1'), sequence: 1 };
-  await new Coordinator(parts as never).run(transaction as never, request, hangGuardMs);
+  await new Coordinator(deps as never).run(transaction as never, request, hangGuardMs);
   return decisions[2];
 }
 

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { bucketId, isRingraftError, levelFor } from '../../../../src/base/index.js';
-import { decodeStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { decodeTransactionStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 
 /**
  * The kinds of operation that nodes received, in a cluster whose newest map has this feature level. The client has not
@@ -37,8 +37,8 @@ test('a stale map is refreshed before versions of several keys are requested', a
 
 test('without the feature level a purge is a delete, and there is no history to read', async (t) => {
   const { client, clock, kinds } = await kindsAt(levelFor('history') - 1);
-  for (const ask of [() => client.history('default', 'k'), () => client.get('default', 'k', { revision: 1 })]) {
-    const error = await rejection(clock, ask());
+  for (const sendRequest of [() => client.history('default', 'k'), () => client.get('default', 'k', { revision: 1 })]) {
+    const error = await rejectionOf(clock, sendRequest());
     t.true(isRingraftError(error, 'CONFIG') && /feature level 6 is needed/.test(error.message));
   }
   t.true((await clock.until(client.delete('default', 'k', { purge: true }))).found);
@@ -67,7 +67,7 @@ test('a node whose map predates transactions still asks the primary shard for th
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('transactions') };
   const steps: number[] = [];
   cluster.script = ({ kind, value }) => {
-    steps.push(kind === OperationKind.Transaction ? decodeStep(value).kind : 0);
+    steps.push(kind === OperationKind.Transaction ? decodeTransactionStep(value).kind : 0);
     return undefined;
   };
   const home = { bucketId: bucketId(1), key: Buffer.from('k') };

@@ -7,25 +7,25 @@ import {
   elect,
   type Held,
   type HoldOptions,
-  type LockParts,
+  type LockDeps,
   lock,
   semaphore,
 } from '../../../../src/client/locks/index.js';
-import { type Cost, LockStore } from '../../../support/lock-store.js';
+import { type LockClientCost, LockStore } from '../../../support/lock-store.js';
 
-type Take = (parts: LockParts, options: HoldOptions) => Promise<Held>;
+type Take = (deps: LockDeps, options: HoldOptions) => Promise<Held>;
 
 const ttlMs = 3_600_000;
 const kinds: readonly (readonly [string, number, Take])[] = [
-  ['a lock', 1, (parts, options) => lock(parts, 'job', options)],
-  ['an election', 1, (parts, options) => elect(parts, 'job', 'me', String, options)],
-  ['a semaphore', 3, (parts, options) => semaphore(parts, 'job', 3, options)],
+  ['a lock', 1, (deps, options) => lock(deps, 'job', options)],
+  ['an election', 1, (deps, options) => elect(deps, 'job', 'me', String, options)],
+  ['a semaphore', 3, (deps, options) => semaphore(deps, 'job', 3, options)],
 ];
 
 /** The cost of each step for all clients together, and the highest total of one client. All waiters arrive at the same moment. */
 async function costsAmong(waiters: number, limit: number, take: Take) {
   const store = new LockStore();
-  const costs: Cost[] = [];
+  const costs: LockClientCost[] = [];
   const holders: Held[] = [];
   const enter = (options: Partial<HoldOptions> = {}): void => {
     const client = store.client();
@@ -35,8 +35,8 @@ async function costsAmong(waiters: number, limit: number, take: Take) {
       () => {},
     );
   };
-  const total = (of: keyof Cost): number => costs.reduce((sum, cost) => sum + cost[of], 0);
-  const costOf = async (step: () => unknown): Promise<Cost> => {
+  const total = (of: keyof LockClientCost): number => costs.reduce((sum, cost) => sum + cost[of], 0);
+  const costOf = async (step: () => unknown): Promise<LockClientCost> => {
     const [requests, keys] = [total('requests'), total('keys')];
     await step();
     await store.clock.advance(0);
@@ -55,7 +55,7 @@ async function costsAmong(waiters: number, limit: number, take: Take) {
     await holders.shift()?.release();
     await store.clock.advance(0);
   }
-  const highest = (of: keyof Cost): number => Math.max(...costs.map((cost) => cost[of]));
+  const highest = (of: keyof LockClientCost): number => Math.max(...costs.map((cost) => cost[of]));
   return { steps, requests: highest('requests'), keys: highest('keys'), unserved: limit + waiters - served };
 }
 

@@ -97,7 +97,7 @@ test('candidates outlast an outage of many TTLs, and enqueue again', async (t) =
   const first = await elect(store.client(), 'job', 'first', String, { ttlMs });
   const standby = elect(store.client(), 'job', 'standby', String, { ttlMs });
   await store.clock.advance(100);
-  const outage = store.outage(20 * ttlMs);
+  const outage = store.simulateOutage(20 * ttlMs);
   const late = elect(store.client(), 'other', 'late', String, { ttlMs });
   await outage;
   const leaders = await store.clock.until(Promise.all([standby, late]), ttlMs);
@@ -247,12 +247,12 @@ test('a waiter outlasts an outage that keeps its watch from starting', async (t)
   const first = await lock(store.client(), 'job', { ttlMs });
   const client = store.client();
   // kvctl opens a connection for each watch.
-  const changes: typeof client.changes = (...watch) => {
+  const watchChanges: typeof client.watchChanges = (...watch) => {
     if (store.clock.nowMs() < endMs) throw new RingraftError('UNREACHABLE', 'no node answers');
-    return client.changes(...watch);
+    return client.watchChanges(...watch);
   };
   const endMs = store.clock.nowMs() + 2000;
-  const waiting = lock({ ...client, changes }, 'job', { ttlMs });
+  const waiting = lock({ ...client, watchChanges }, 'job', { ttlMs });
   store.clock.after(2500, () => void first.release());
   t.true((await store.clock.until(waiting)).isHeld);
 });
@@ -264,7 +264,7 @@ test('a waiter does not take the lock through a restored copy of its queue entry
   await store.clock.advance(0);
   // A restore brings keys back with their revisions, but on another lease.
   const place = [...store.leases.keys()][1] ?? '';
-  const copies = [...store.keys].filter(([, { owner }]) => owner === place).map(([key]) => key);
+  const copies = [...store.keys].filter(([, { leaseName }]) => leaseName === place).map(([key]) => key);
   const ticket = store.keys.get(place)?.revision ?? 0;
   store.leases.delete(place);
   store.clock.after(60_000, () => copies.map((key) => store.write(key)));

@@ -6,7 +6,7 @@
  */
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { Follower, Superseded } from '../../../../src/client/mirror/follower.js';
+import { MirrorFollower, MirrorSupersededError } from '../../../../src/client/mirror/follower.js';
 import { sampled } from '../../../support/sampled.js';
 
 const sourceShards = 2;
@@ -25,8 +25,8 @@ class Chance {
   is(probability: number) {
     return this.nextU32() / 2 ** 32 < probability;
   }
-  async while(most: number) {
-    for (let turns = this.below(most); turns > 0; turns--) await Promise.resolve();
+  async while(max: number) {
+    for (let turns = this.below(max); turns > 0; turns--) await Promise.resolve();
   }
 }
 
@@ -165,10 +165,10 @@ class Target {
       },
       write: async (shard: number, revision: number, progress: never, changes: readonly never[]) => {
         await way();
-        const fate = chance.below(10);
+        const outcome = chance.below(10);
         // The write is applied after its caller has given up, or never.
-        if (fate === 0) void chance.while(60).then(() => this.apply(shard, revision, progress, changes));
-        if (fate < 2) throw new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
+        if (outcome === 0) void chance.while(60).then(() => this.apply(shard, revision, progress, changes));
+        if (outcome < 2) throw new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
         const given = this.apply(shard, revision, progress, changes);
         await way();
         return given;
@@ -230,7 +230,7 @@ async function faultOf(seed: number, mistake: Mistake): Promise<string | undefin
   let isOver = false;
   const follow = (life: { isOver: boolean }) => {
     let isWhole = false;
-    const follower = new Follower({
+    const follower = new MirrorFollower({
       random: chance,
       target: target.seenBy(life),
       open: (begin) => {
@@ -246,15 +246,15 @@ async function faultOf(seed: number, mistake: Mistake): Promise<string | undefin
           close() {},
         };
       },
-      joined: mistake === 'nothing-of-what-was-told' ? (since) => since : joined,
-      rest: () => chance.while(10),
+      combineTokens: mistake === 'nothing-of-what-was-told' ? (since) => since : joined,
+      backOff: () => chance.while(10),
       onPage: ({ wholeMs }) => {
         isWhole ||= wholeMs > 0;
       },
     });
     const control = new AbortController();
     const run = follower.run(control.signal).catch((error) => {
-      if (!(error instanceof Superseded)) throw error;
+      if (!(error instanceof MirrorSupersededError)) throw error;
       life.isOver = true;
     });
     return { isWhole: () => isWhole, control, run };

@@ -6,19 +6,29 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { Diverged, Follower, type MirroredChange, type MirroredPage } from '../../../../src/client/mirror/follower.js';
+import {
+  MirrorDivergedError,
+  type MirroredChange,
+  type MirroredPage,
+  MirrorFollower,
+} from '../../../../src/client/mirror/follower.js';
 import { findLockKeys } from '../../../../src/client/mirror/lock-keys.js';
-import { decodeProgress, encodeProgress, noProgress, type Progress } from '../../../../src/client/mirror/progress.js';
-import { askForResync } from '../../../../src/client/mirror/resync.js';
-import { encodePlace, greatestRevision, withoutLineage } from '../../../../src/node/watch/resume-token.js';
+import {
+  decodeProgress,
+  encodeProgress,
+  type MirrorProgress,
+  noProgress,
+} from '../../../../src/client/mirror/progress.js';
+import { requestResync } from '../../../../src/client/mirror/resync.js';
+import { encodeToken, highestRevision, withoutLineage } from '../../../../src/node/watch/resume-token.js';
 
 class Target {
   readonly shards = 1;
   readonly data = new Map<string, number>();
-  private held: { progress: Progress | undefined; revision: number };
+  private held: { progress: MirrorProgress | undefined; revision: number };
   private revision = 1;
 
-  constructor(keys: readonly string[], progress: Partial<Progress> = {}) {
+  constructor(keys: readonly string[], progress: Partial<MirrorProgress> = {}) {
     for (const key of keys) this.data.set(key, 1);
     this.held = { progress: { ...noProgress, ...progress }, revision: 1 };
   }
@@ -26,7 +36,7 @@ class Target {
   shardOf = () => 0;
   progressOf = async () => this.held;
 
-  async write(_shard: number, revision: number, progress: Progress, changes: readonly MirroredChange[]) {
+  async write(_shard: number, revision: number, progress: MirrorProgress, changes: readonly MirroredChange[]) {
     if (revision !== this.held.revision) return undefined;
     this.held = { progress: decodeProgress(encodeProgress(progress)), revision: ++this.revision };
     for (const { key, value } of changes) {
@@ -61,7 +71,7 @@ function pageOf(history: string, keys: readonly string[], since: string | undefi
     isCaughtUp: true,
     isReset,
     ...(isReset && { resetReason }),
-    flagsLeases: true,
+    reportsLeases: true,
     asOfMs: 1,
   };
 }
@@ -79,7 +89,7 @@ async function follow(
   const control = new AbortController();
   let pages = 0;
   let unjudged = 0;
-  const follower = new Follower({
+  const follower = new MirrorFollower({
     random: seededRandom(1),
     target,
     open(begin) {
@@ -95,16 +105,16 @@ async function follow(
       };
       return { next, close() {} };
     },
-    joined: (since) => since,
-    readable: (token) => `old form of ${token}`,
-    rest: async () => {},
+    combineTokens: (since) => since,
+    toCompatibleToken: (token) => `old form of ${token}`,
+    backOff: async () => {},
     onPage: () => void (++pages === 3 && control.abort()),
   });
   try {
     await follower.run(control.signal);
     return 'follows';
   } catch (error) {
-    if (error instanceof Diverged) return 'diverged';
+    if (error instanceof MirrorDivergedError) return 'diverged';
     throw error;
   }
 }
@@ -125,7 +135,7 @@ for (const [when, progress] of [
     const target = new Target(['old'], progress);
     t.deepEqual([await follow(target, 'second', ['new']), target.listed], ['diverged', 'old']);
     t.is(await follow(target, 'first', ['old']), 'diverged');
-    await askForResync(target);
+    await requestResync(target);
     t.deepEqual([await follow(target, 'second', ['new']), target.listed], ['follows', 'new']);
     t.deepEqual([await follow(target, 'third', []), target.listed], ['diverged', 'new']);
   });
@@ -153,15 +163,22 @@ test('a node of release 0.2 finds tokens of its own form, leaves a diverged mirr
   t.is(await follow(target, 'first', ['old']), 'follows');
   t.is(await follow(target, 'second', []), 'diverged');
   t.like(await stored(), { isEnded: true });
-  await askForResync(target);
+  await requestResync(target);
   t.like(await stored(), { since: undefined, isEnded: undefined });
 });
 
 test('a token without its lineage is the token of release 0.2', (t) => {
-  const place = { bucketId: 3, selection: 7, since: [5, 2 ** 33], ahead: undefined, isTold: true, reading: undefined };
+  const place = {
+    bucketId: 3,
+    selection: 7,
+    since: [5, 2 ** 33],
+    ahead: undefined,
+    isCaughtUpSent: true,
+    backfillProgress: undefined,
+  };
   const identity = { cluster: '1'.repeat(16), bucket: '2'.repeat(16) };
-  const token = encodePlace({ ...place, identity, numbers: [8, 9] });
-  t.deepEqual([withoutLineage(token), greatestRevision(token)], [encodePlace(place), 2 ** 33]);
+  const token = encodeToken({ ...place, identity, failoverNumbers: [8, 9] });
+  t.deepEqual([withoutLineage(token), highestRevision(token)], [encodeToken(place), 2 ** 33]);
 });
 
 test('the keys of locks are found by their names, and no others', async (t) => {

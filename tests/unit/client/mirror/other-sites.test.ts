@@ -3,7 +3,7 @@
  * responses as watches pass them on.
  */
 import test from '#ava';
-import { decodeOtherSite, OtherSites, settledWord } from '../../../../src/client/mirror/other-sites.js';
+import { decodeOtherSite, encodeSettledToken, OtherSiteTracker } from '../../../../src/client/mirror/other-sites.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const bucket = { id: 4, name: 'carts' } as never;
@@ -17,28 +17,28 @@ function node() {
       return { key } as never;
     },
   };
-  return { clock, notes, sites: new OtherSites({ clock, client }) };
+  return { clock, notes, sites: new OtherSiteTracker({ clock, client }) };
 }
 
 test('a site that sends a token has everything that existed when the token was issued', async (t) => {
   const { clock, notes, sites } = node();
-  sites.heard(bucket, undefined, undefined);
-  sites.told(bucket, { since: 'first', isCaughtUp: true });
+  sites.onRequest(bucket, undefined, undefined);
+  sites.onPageSent(bucket, { since: 'first', isCaughtUp: true });
   const toldMs = clock.wallMs();
   await clock.advance(5000);
-  sites.told(bucket, { since: 'more', isCaughtUp: false });
-  sites.heard(bucket, 'more', undefined);
+  sites.onPageSent(bucket, { since: 'more', isCaughtUp: false });
+  sites.onRequest(bucket, 'more', undefined);
   t.deepEqual(notes, [], 'it lacks something');
-  sites.heard(bucket, 'first', settledWord('zero', clock.wallMs()));
+  sites.onRequest(bucket, 'first', encodeSettledToken('zero', clock.wallMs()));
   t.deepEqual(decodeOtherSite(Buffer.from(notes[0] ?? '')), { wholeMs: toldMs, settled: 'zero' });
 });
 
 test('with clock skew nothing is reported as settled, because that partly depends on time', async (t) => {
   const { clock, notes, sites } = node();
-  sites.told(bucket, { since: 'first', isCaughtUp: true });
-  sites.heard(bucket, 'first', settledWord('zero', clock.wallMs() - 60_000));
+  sites.onPageSent(bucket, { since: 'first', isCaughtUp: true });
+  sites.onRequest(bucket, 'first', encodeSettledToken('zero', clock.wallMs() - 60_000));
   t.is(decodeOtherSite(Buffer.from(notes[0] ?? ''))?.settled, undefined);
   await clock.advance(5000);
-  sites.heard(bucket, 'first', 'nonsense');
+  sites.onRequest(bucket, 'first', 'nonsense');
   t.is(decodeOtherSite(Buffer.from(notes[1] ?? ''))?.settled, undefined);
 });

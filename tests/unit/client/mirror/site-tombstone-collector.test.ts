@@ -3,7 +3,7 @@
  * Method: the collector of one bucket runs on a manual clock, and gets the other site's reports step by step.
  */
 import test from '#ava';
-import type { OtherSite } from '../../../../src/client/mirror/other-sites.js';
+import type { OtherSiteProgress } from '../../../../src/client/mirror/other-sites.js';
 import { SiteTombstoneCollector } from '../../../../src/client/mirror/site-tombstone-collector.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -12,14 +12,14 @@ type Events = { readonly upTo: number };
 function keeper(hasOther = true) {
   const clock = new VirtualClock();
   const forgotten: number[] = [];
-  const state = { events: 1, other: undefined as OtherSite | undefined, place: 'a' };
+  const state = { events: 1, other: undefined as OtherSiteProgress | undefined, place: 'a' };
   const forgetting = new SiteTombstoneCollector<Events>({
     clock,
-    place: async () => state.place,
-    other: hasOther ? async () => state.other : undefined,
-    settled: async () => ({ upTo: state.events }),
+    loadToken: async () => state.place,
+    fetchOtherSite: hasOther ? async () => state.other : undefined,
+    collectDots: async () => ({ upTo: state.events }),
     hasSeen: (token, { upTo }) => Number(token) >= upTo,
-    forget: (beforeMs) => forgotten.push(beforeMs),
+    dropTombstones: (beforeMs) => forgotten.push(beforeMs),
   });
   const control = new AbortController();
   const end = forgetting.run(control.signal);
@@ -34,10 +34,10 @@ function keeper(hasOther = true) {
 
 test('the collector waits for the other site, however long that is down', async (t) => {
   const { forgotten, state, forgetting, control, pass, clock } = keeper();
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   await pass(3_600_000);
   t.deepEqual(forgotten, []);
-  t.is(forgetting.settled, 'a', 'it is told what every node here has had all the same');
+  t.is(forgetting.settledToken, 'a', 'it is told what every node here has had all the same');
   state.other = { wholeMs: 1, settled: '0' };
   await pass(600_000);
   t.deepEqual(forgotten, [], 'it has not had all');
@@ -45,7 +45,7 @@ test('the collector waits for the other site, however long that is down', async 
   await pass(60_000);
   t.deepEqual(forgotten, [], 'something from before may be on its way');
   await pass(120_000);
-  t.true((forgotten[0] ?? Number.POSITIVE_INFINITY) <= beganMs + 30_000, 'what was said since stays');
+  t.true((forgotten[0] ?? Number.POSITIVE_INFINITY) <= startedMs + 30_000, 'what was said since stays');
   control.abort();
 });
 

@@ -1,10 +1,10 @@
 /** Goal: a follower ends when it is aborted, even if its own cluster accepts no writes. Its node cannot stop before that. */
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { Follower } from '../../../../src/client/mirror/follower.js';
+import { MirrorFollower } from '../../../../src/client/mirror/follower.js';
 import { OrderedFollower } from '../../../../src/client/mirror/ordered-follower.js';
 
-for (const kind of [Follower, OrderedFollower]) {
+for (const kind of [MirrorFollower, OrderedFollower]) {
   test(`an aborted ${kind.name} does not retry a write`, async (t) => {
     const control = new AbortController();
     let attempts = 0;
@@ -15,7 +15,7 @@ for (const kind of [Follower, OrderedFollower]) {
         : new Error('it never ends');
     };
     const target = { shards: 1, progressOf: async () => ({ progress: undefined, revision: 0 }), write };
-    const follower = new kind({ random: seededRandom(1), target, rest: async () => {} } as never);
+    const follower = new kind({ random: seededRandom(1), target, backOff: async () => {} } as never);
     await t.throwsAsync(follower.run(control.signal), { any: true, name: 'AbortError' });
     t.is(attempts, 3);
   });

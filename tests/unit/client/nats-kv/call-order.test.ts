@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { Bucket } from '../../../../src/client/nats-kv/bucket.js';
-import { Cluster } from '../../../../src/client/nats-kv/cluster.js';
+import { KvBucket } from '../../../../src/client/nats-kv/bucket.js';
+import { KvClusterClient } from '../../../../src/client/nats-kv/cluster.js';
 import { type NatsConnection, type NatsMessage, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
 import { Requester } from '../../../../src/client/nats-kv/requester.js';
 import {
@@ -47,9 +47,15 @@ class Connection implements NatsConnection {
   private readonly onClose: (() => void)[] = [];
   private hasClosed = false;
 
-  bucket(codec = NoopKvCodecs()): Bucket {
-    const asker = new Requester(this, 'kv', this.clock, seededRandom(1));
-    return new Bucket({ asker, cluster: new Cluster(asker, 'c'), name: 'b', codec, timeoutMs: undefined });
+  bucket(codec = NoopKvCodecs()): KvBucket {
+    const requester = new Requester(this, 'kv', this.clock, seededRandom(1));
+    return new KvBucket({
+      requester,
+      cluster: new KvClusterClient(requester, 'c'),
+      name: 'b',
+      codec,
+      timeoutMs: undefined,
+    });
   }
 
   closed = () => new Promise<void>((resolve) => this.onClose.push(resolve));
@@ -63,8 +69,8 @@ class Connection implements NatsConnection {
   request: NatsConnection['request'] = async (subject, body = '', { timeout, headers } = { timeout: 0 }) => {
     if (this.hasClosed || body.length > this.info.max_payload) throw new Error('refused by the NATS client');
     this.subjects.push(subject);
-    const fate = this.fate(subject);
-    if (fate instanceof Error) throw fate;
+    const outcome = this.fate(subject);
+    if (outcome instanceof Error) throw outcome;
     const [op, payload, isBatch] = [subject.split('.')[1], Buffer.from(body), Boolean(headers?.get(rawBatchHeader))];
     const writes = isBatch ? decodeRawBatch(payload) : [];
     const isConflict = Number(headers?.get('Kv-Expected-Revision')) > this.applied.length;
@@ -73,8 +79,8 @@ class Connection implements NatsConnection {
     for (const write of writes) this.writes.push(write);
     return new Promise((resolve, reject) => {
       const respond = () => resolve(isConflict ? conflict() : this.apply(writes, isBatch));
-      const end = () => (fate > timeout ? reject(new Error('timeout')) : respond());
-      const timer = this.clock.after(Math.min(fate, timeout), end);
+      const end = () => (outcome > timeout ? reject(new Error('timeout')) : respond());
+      const timer = this.clock.after(Math.min(outcome, timeout), end);
       this.onClose.push(
         () => timer.cancel(),
         () => reject(new Error('closed')),
@@ -148,7 +154,7 @@ test('a lost write ends early if later calls wait for it, and its key accepts wr
   t.deepEqual(nats.fences, [false, true]);
   t.true(nats.clock.nowMs() < 3000);
   await nats.clock.advance(100);
-  t.is(nats.clock.armed, 1, 'only the lost request still waits');
+  t.is(nats.clock.pendingTimers, 1, 'only the lost request still waits');
 });
 
 test('a slow write keeps its time if no call waits for it, if all writes are slow, or without fences', async (t) => {
@@ -234,7 +240,7 @@ test('a closed connection ends every call and timer', async (t) => {
   // The connection ends by itself, as after its last attempt to reconnect.
   Connection.prototype.close.call(nats);
   t.deepEqual(await nats.outcomes([...calls, kv.get('k')]), ['closed', 'CLOSED no', 'refused by the NATS client']);
-  t.is(nats.clock.armed, 0);
+  t.is(nats.clock.pendingTimers, 0);
 });
 
 test('below level 16 a few calls keep their order, and the last put of a burst prevails', async (t) => {

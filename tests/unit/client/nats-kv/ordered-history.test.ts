@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { systemClock as clock } from '../../../../src/base/index.js';
-import { Bucket } from '../../../../src/client/nats-kv/bucket.js';
+import { KvBucket } from '../../../../src/client/nats-kv/bucket.js';
 import { NoopKvCodecs } from '../../../../src/client/nats-kv/keys.js';
 
 /** The page lacks the values of the keys that begin with `large`. `current` has the only retained revision of those keys. */
@@ -17,14 +17,14 @@ async function historyOf(keys: readonly string[], current: Record<string, number
     ...(!key.startsWith('large') && { value: 'v' }),
   }));
   const page = { events, since: '1', caughtUp: true, sequence: { ttlMs: 0, nowMs: 1 } };
-  const asker = {
+  const requester = {
     clock,
     checkBucket: async () => ({ isOrdered: true }),
-    liveNode: async () => undefined,
-    ask: async () => ({ data: Buffer.from(JSON.stringify(page)), headers: new Map() }),
+    findLiveNode: async () => undefined,
+    request: async () => ({ data: Buffer.from(JSON.stringify(page)), headers: new Map() }),
   };
-  const bucket = new Bucket({ asker, name: 'b', codec: NoopKvCodecs() } as never);
-  Reflect.set(bucket, 'read', async (rawKey: string, revision = current[rawKey]) =>
+  const bucket = new KvBucket({ requester, name: 'b', codec: NoopKvCodecs() } as never);
+  Reflect.set(bucket, 'readStored', async (rawKey: string, revision = current[rawKey]) =>
     revision !== undefined && revision === current[rawKey]
       ? { rawKey, revision, bytes: new Uint8Array(), operation: 'PUT' }
       : null,

@@ -31,23 +31,26 @@ function lossy() {
         resolve({ data: Buffer.from('{"error":{"code":"BUSY","happened":"no"}}'), headers: headersOf(headers) });
       }),
   };
-  const asker = new Requester(connection, 'kv', clock, seededRandom(1));
-  return { ids, ask: (operation: string, key = 'k') => clock.until(asker.ask({ operation, bucket: 'b', key })) };
+  const requester = new Requester(connection, 'kv', clock, seededRandom(1));
+  return {
+    ids,
+    sendRequest: (operation: string, key = 'k') => clock.until(requester.request({ operation, bucket: 'b', key })),
+  };
 }
 
 test('a write without a request id is sent once', async (t) => {
-  const { ids, ask } = lossy();
-  await t.throwsAsync(ask('put'), { message: 'timeout' });
+  const { ids, sendRequest } = lossy();
+  await t.throwsAsync(sendRequest('put'), { message: 'timeout' });
   t.deepEqual(ids, [undefined]);
 });
 
 test('a lost read is repeated, and later writes are repeated under one request id each', async (t) => {
-  const { ids, ask } = lossy();
-  for (const operation of ['get', 'put', 'del']) await ask(operation);
+  const { ids, sendRequest } = lossy();
+  for (const operation of ['get', 'put', 'del']) await sendRequest(operation);
   const [put, del] = [ids[3], ids[6]];
   t.deepEqual(ids, [undefined, undefined, undefined, put, put, put, del, del, del]);
   t.true(Boolean(put) && put !== del);
-  const error = await t.throwsAsync(ask('put', 'busy'));
+  const error = await t.throwsAsync(sendRequest('put', 'busy'));
   t.is((error.cause as RingraftError).happened, 'unknown');
 });
 
@@ -56,7 +59,7 @@ test('requests with headers succeed when many responses arrive together', async 
     request: async () => ({ data: Buffer.alloc(0), headers: headersOf(new Map()) }),
   };
   const requester = new Requester(connection, 'kv');
-  const put = () => requester.ask({ operation: 'put', bucket: 'b', key: 'k', timeoutMs: 1000 });
+  const put = () => requester.request({ operation: 'put', bucket: 'b', key: 'k', timeoutMs: 1000 });
   await t.notThrowsAsync(Promise.all(Array.from({ length: 100 }, put)));
 });
 
@@ -88,7 +91,7 @@ test('a request is not repeated while it or its response is crossing a slow link
   const resender = new Resender(clock, seededRandom(1), () => at(4000));
   let sent = 0;
   await clock.until(resender.send(() => at(4020 * ++sent), 5000, true));
-  t.deepEqual([sent, resender.expectsLoss, clock.armed], [1, false, 0]);
+  t.deepEqual([sent, resender.expectsLoss, clock.pendingTimers], [1, false, 0]);
   await clock.until(resender.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
   t.is(sent, 3, 'a lost one is repeated once the link is idle');
 });

@@ -7,25 +7,26 @@ import { errorOf } from '../../../../src/client/nats-kv/errors.js';
 import { keyFilter } from '../../../../src/client/nats-kv/keys.js';
 import type { SendRequest } from '../../../../src/client/nats-kv/requester.js';
 import { WatchRequests } from '../../../../src/client/nats-kv/watch-requests.js';
-import { beginWatch, type ReceivedChange, watched } from '../../../../src/client/nats-kv/watching.js';
+import { beginWatch, type ReceivedChange, watchChanges } from '../../../../src/client/nats-kv/watching.js';
 
 type Asked = Parameters<SendRequest>[0];
 
-/** Watches a connection that gives `answers` in order and then closes. An Error among them is thrown. */
-async function watch(answers: readonly (object | Error)[], filter = '>', liveNode?: string) {
+/** Watches a connection that gives `responses` in order and then closes. An Error among them is thrown. */
+async function watch(responses: readonly (object | Error)[], filter = '>', liveNode?: string) {
   const asked: Asked[] = [];
-  const ask: SendRequest = async (question) => {
-    const answer = answers[asked.length];
-    asked.push(question);
-    if (answer === undefined) throw Object.assign(new Error('closed'), { code: 'CONNECTION_CLOSED' });
-    if (answer instanceof Error) throw answer;
-    return { data: Buffer.from(JSON.stringify(answer)), headers: new Map() };
+  const sendRequest: SendRequest = async (request) => {
+    const response = responses[asked.length];
+    asked.push(request);
+    if (response === undefined) throw Object.assign(new Error('closed'), { code: 'CONNECTION_CLOSED' });
+    if (response instanceof Error) throw response;
+    return { data: Buffer.from(JSON.stringify(response)), headers: new Map() };
   };
   const keys = keyFilter(filter, (key) => key);
   const told: ReceivedChange[] = [];
-  const requests = new WatchRequests(ask, keys, async () => liveNode);
+  const requests = new WatchRequests(sendRequest, keys, async () => liveNode);
   const beginning = await beginWatch(requests, false);
-  for await (const one of watched(requests, keys, beginning, new AbortController().signal, () => {})) told.push(one);
+  for await (const one of watchChanges(requests, keys, beginning, new AbortController().signal, () => {}))
+    told.push(one);
   return {
     asked,
     told: told.map(({ operation, rawKey, revision }) => `${operation} ${rawKey} ${revision}`),
@@ -96,7 +97,7 @@ test('a lost long poll is detected within 3 s, and goes to a responsive node', a
   const changed = { events: [put('a', 1)], since: '2', caughtUp: true };
   const { asked, told } = await watch([first, new Error('timeout'), changed, new Error('timeout')], '>', 'n2');
   t.deepEqual(told, ['PUT a 1']);
-  t.like(asked[1], { timeoutMs: 2000, lateMs: 200 });
+  t.like(asked[1], { timeoutMs: 2000, graceMs: 200 });
   t.like(asked[2], { operation: 'watch-at', node: 'n2' });
 });
 

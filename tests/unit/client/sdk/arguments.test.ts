@@ -5,12 +5,12 @@
 
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
-import type { Watcher } from '../../../../src/client/api/index.js';
+import type { WatchClient } from '../../../../src/client/api/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { leaderKey } from '../../../../src/client/locks/index.js';
 import { connect, json, text } from '../../../../src/client/sdk/index.js';
 import { Store } from '../../../../src/client/sdk/store.js';
-import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
 import { warningWith } from '../../../support/warnings.js';
 
 async function startStore() {
@@ -21,8 +21,14 @@ async function startStore() {
     return { done: true, epoch: 1, bucket: await client.bucketNamed('default') };
   };
   const administrator: RingraftClient = Object.create(client, { manage: { value: manage } });
-  const parts = { cluster: 'test', keys: client, watcher: {} as Watcher, timeoutMs: 5000, close: async () => {} };
-  const store = new Store({ ...parts, client: administrator });
+  const deps = {
+    cluster: 'test',
+    keyClient: client,
+    watcher: {} as WatchClient,
+    timeoutMs: 5000,
+    close: async () => {},
+  };
+  const store = new Store({ ...deps, client: administrator });
   return { clock, cluster, orders, store, bucket: store.bucket('default', { codec: text }) };
 }
 
@@ -114,7 +120,7 @@ const refusals: readonly (readonly [call: (started: Started) => unknown, message
 for (const [call, message] of refusals) {
   test(`refused before anything is sent: ${String(call).replace(/^.*?=>\s*/s, '')}`, async (t) => {
     const started = await startStore();
-    const error = (await rejection(started.clock, (async () => call(started))())) as RingraftError;
+    const error = (await rejectionOf(started.clock, (async () => call(started))())) as RingraftError;
     t.like(error, { code: 'BAD_REQUEST', happened: 'no' });
     t.regex(error.message, message);
     t.deepEqual([started.cluster.batches.length, started.orders.length], [0, 0]);

@@ -4,15 +4,15 @@
  */
 import test from '#ava';
 import { bucketId, RingraftError, systemClock } from '../../../../src/base/index.js';
-import { type EnsureParts, ensureBucket } from '../../../../src/client/sdk/ensure-bucket.js';
-import { type SourceDescription, wholeBucket } from '../../../../src/protocol/wire/index.js';
+import { type EnsureDeps, ensureBucket } from '../../../../src/client/sdk/ensure-bucket.js';
+import { normalizeBucket, type SourceDescription } from '../../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
 
 const missing: SourceDescription = { nowMs: 0 };
-const present: SourceDescription = { nowMs: 0, bucket: wholeBucket({ id: bucketId(1), name: 'users' }) };
+const present: SourceDescription = { nowMs: 0, bucket: normalizeBucket({ id: bucketId(1), name: 'users' }) };
 
 /** The last response repeats. */
-function partsWith(...responses: readonly (SourceDescription | RingraftError)[]): EnsureParts {
+function partsWith(...responses: readonly (SourceDescription | RingraftError)[]): EnsureDeps {
   let calls = 0;
   const describe = async (): Promise<SourceDescription | undefined> => {
     const response = responses[Math.min(calls++, responses.length - 1)];
@@ -23,8 +23,8 @@ function partsWith(...responses: readonly (SourceDescription | RingraftError)[])
 }
 
 test('it asks again while no node can describe the bucket', async (t) => {
-  const parts = partsWith(new RingraftError('UNREACHABLE', 'nobody'), new RingraftError('TIMEOUT', 'late'), present);
-  t.like(await ensureBucket(parts, 'users', {}), { name: 'users' });
+  const deps = partsWith(new RingraftError('UNREACHABLE', 'nobody'), new RingraftError('TIMEOUT', 'late'), present);
+  t.like(await ensureBucket(deps, 'users', {}), { name: 'users' });
 });
 
 test('a node that has not heard of a new bucket yet does not fail it', async (t) => {
@@ -38,6 +38,6 @@ test('a node that has not heard of a new bucket yet does not fail it', async (t)
 test("it ends at the store's timeout", async (t) => {
   const describe = (_bucket: string, signal: AbortSignal): Promise<never> =>
     new Promise((_resolve, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
-  const parts = { client: undefined, clock: systemClock, watcher: { describe }, timeoutMs: 10 };
-  await t.throwsAsync(ensureBucket(parts, 'users', {}), { code: 'TIMEOUT' });
+  const deps = { client: undefined, clock: systemClock, watcher: { describe }, timeoutMs: 10 };
+  await t.throwsAsync(ensureBucket(deps, 'users', {}), { code: 'TIMEOUT' });
 });

@@ -18,10 +18,10 @@ function failingWith(code: ErrorCode) {
     { ok: false, error },
   ];
   const writes = { put: fail, incr: fail, delete: fail, transact: fail, putMany: many, deleteMany: many };
-  const keys = { ...writes, lookUp: async () => ({}) };
-  const parts = { keys, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
-  const bucket = new Bucket<string>('carts', parts as never);
-  const running = { ...parts, clock: systemClock, random: systemRandom } as never;
+  const keyClient = { ...writes, lookUp: async () => ({}) };
+  const deps = { keyClient, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
+  const bucket = new Bucket<string>('carts', deps as never);
+  const running = { ...deps, clock: systemClock, random: systemRandom } as never;
   const calls: Record<string, (options: Options) => Promise<unknown>> = {
     put: (options) => bucket.put('a', 'x', options),
     incr: (options) => bucket.incr('a', 1, options),
@@ -32,7 +32,7 @@ function failingWith(code: ErrorCode) {
     transaction: (options) => bucket.transaction().put('a', 'x').run(options),
     transact: (options) => transact(running, async (tx) => tx.put(bucket, 'a', 'x'), options),
   };
-  return { keys, bucket, calls };
+  return { keys: keyClient, bucket, calls };
 }
 
 const withId = { requestId: 'id' };

@@ -37,7 +37,7 @@ test('during a resync the old data serve until the new are complete, and only di
   const replica = bucket.replica({ onChange: ({ type, key }) => changes.push(`${type} ${key}`) });
   await clock.until(replica.ready);
   t.deepEqual(changes.splice(0).toSorted(), ['put a', 'put b', 'put c', 'put d', 'put e']);
-  keys.forget();
+  keys.invalidateTokens();
   keys.remove('b');
   keys.put('c', '2');
   bus.delayMs = () => 100;
@@ -59,7 +59,7 @@ test('fresh() covers all earlier writes, and leaves no request pending', async (
   const replica = bucket.replica();
   await clock.until(replica.ready);
   // Delay the response to the long poll.
-  bus.delayMs = ({ options }) => (options.headers !== undefined && node.lastWaited ? 300 : 1);
+  bus.delayMs = ({ options }) => (options.headers !== undefined && node.lastResponseWaited ? 300 : 1);
   for (let round = 0; round < 20; round++) {
     keys.put('a', String(round));
     await clock.until(Promise.all([replica.fresh(), replica.fresh()]));
@@ -69,7 +69,7 @@ test('fresh() covers all earlier writes, and leaves no request pending', async (
   }
   await clock.advance(1000);
   for (let round = 0; round < 20; round++) await clock.until(replica.fresh());
-  t.is(node.held, 1);
+  t.is(node.waitingCount, 1);
   keys.put('a', 'last');
   await clock.advance(1000);
   t.is(replica.get('a')?.value, 'last');
@@ -113,9 +113,9 @@ test('a replica that has ended reports why, to new and to waiting callers', asyn
   t.throws(() => replica.get('a'), { message: /closed/ });
   await t.throwsAsync(replica.fresh(), { message: /closed/ });
   node.error = undefined;
-  const asked = node.asked.length;
+  const asked = node.received.length;
   await clock.advance(200_000);
-  t.is(node.asked.length, asked);
+  t.is(node.received.length, asked);
 });
 
 test('an expired key is absent, even before the cluster reports its expiry', async (t) => {
@@ -147,7 +147,7 @@ test('without heartbeats a replica stays current, and notices a silent node with
   for (let phaseMs = 0; phaseMs < 2000; phaseMs += 300) {
     const { clock, bucket, start } = watchedBucket();
     const node = start('n1');
-    node.beats = false;
+    node.sendsHeartbeats = false;
     const replica = bucket.replica();
     await clock.advance(20_000);
     for (let ms = 0; ms < 6000 + phaseMs; ms += 100) {

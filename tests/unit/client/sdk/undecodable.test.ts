@@ -75,11 +75,11 @@ test('without revisions a skip marker hides only the same value, and only until 
     ({ op: 'put', key: Buffer.from('k'), value: Buffer.from(value), revision: 0, expiresAtMs: 0 }) as const;
   const pageOf = (value: string) => ({ changes: [put(value)], since: 'next', isCaughtUp: false, isReset: false });
   const stopped = new WatchPosition('token');
-  stopped.pass(put('bad'));
+  stopped.skipChange(put('bad'));
   const resumed = new WatchPosition(stopped.since);
   t.is(resumed.nodeToken, 'token');
-  t.deepEqual(resumed.enter(pageOf('bad')), []);
-  t.deepEqual(resumed.enter(pageOf('good')), [put('good')]);
+  t.deepEqual(resumed.beginPage(pageOf('bad')), []);
+  t.deepEqual(resumed.beginPage(pageOf('good')), [put('good')]);
   t.is(resumed.since, 'token');
   for (const since of ['.', 'token.', 'token.short', `${stopped.since}.`]) {
     t.throws(() => new WatchPosition(since), { code: 'BAD_REQUEST', message: /invalid resume token/ }, since);
@@ -89,13 +89,13 @@ test('without revisions a skip marker hides only the same value, and only until 
 test('a skip marker outlasts a caught-up page of a node that does not have its change yet', (t) => {
   const bad = { op: 'put', key: Buffer.from('k'), value: Buffer.from('bad'), revision: 7, expiresAtMs: 0 } as const;
   const stopped = new WatchPosition('token');
-  stopped.pass(bad);
+  stopped.skipChange(bad);
   const resumed = new WatchPosition(stopped.since);
   const lagging = { changes: [], since: 'same', isCaughtUp: true, isReset: false };
-  resumed.enter(lagging);
-  resumed.leave(lagging);
+  resumed.beginPage(lagging);
+  resumed.endPage(lagging);
   t.is(resumed.since, 'same');
-  t.deepEqual(resumed.enter({ ...lagging, changes: [bad] }), []);
+  t.deepEqual(resumed.beginPage({ ...lagging, changes: [bad] }), []);
 });
 
 test('a program that resumes after every error ends with the state of the bucket, at any page size', async (t) => {
@@ -106,7 +106,7 @@ test('a program that resumes after every error ends with the state of the bucket
     start('n1').maxEvents = 1 + (round % 6);
     const stored = new Map<string, string>();
     const change = (): void => {
-      const [key, value] = [`k${below(8)}`, `${below(2) === 0 ? 'bad' : 'good'}${keys.last}`];
+      const [key, value] = [`k${below(8)}`, `${below(2) === 0 ? 'bad' : 'good'}${keys.lastRevision}`];
       if (below(4) > 0) {
         keys.put(key, value);
         stored.set(key, value);
@@ -118,7 +118,7 @@ test('a program that resumes after every error ends with the state of the bucket
     let since: string | undefined;
     for (let stops = 0, last = ''; last !== 'caughtUp'; stops++) {
       if (stops < 10) change();
-      if (stops === 2 && round % 5 === 0) keys.forget();
+      if (stops === 2 && round % 5 === 0) keys.invalidateTokens();
       const watch = bucket.watch({ since });
       for (last of await clock.until(untilStop(watch))) {
         const [key = '', value] = last.replace(/^(!|delete )/, '').split('=');
@@ -191,9 +191,9 @@ test('errors of scan, keys and find name the key', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a', 'bad');
   const find = () => client.scan('default', {});
-  const parts = { keys: Object.assign(client, { find }), watcher: watchedBucket().watcher, timeoutMs: 1000 };
-  const bucket = new Bucket('default', { ...parts, valueCodec: json(), keyCodec: text });
-  const own = new Bucket('default', { ...parts, valueCodec: picky, keyCodec: text });
+  const deps = { keyClient: Object.assign(client, { find }), watcher: watchedBucket().watcher, timeoutMs: 1000 };
+  const bucket = new Bucket('default', { ...deps, valueCodec: json(), keyCodec: text });
+  const own = new Bucket('default', { ...deps, valueCodec: picky, keyCodec: text });
   await t.throwsAsync(own.scan().next(), { instanceOf: RangeError }, 'programs catch the errors of their own codecs');
   for (const entries of [bucket.scan(), bucket.find({ age: 1 })]) {
     t.like(await t.throwsAsync(entries.next(), { message: /^key "a" of bucket default/ }), { fields: { key: 'a' } });

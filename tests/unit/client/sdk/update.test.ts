@@ -10,14 +10,14 @@ import { hangGuardMs } from '../../../support/hang-guard.js';
 
 test('the refusal of a full bucket names the key', async (t) => {
   const full = { code: codeNumber('BUCKET_FULL'), place: 0, found: false, revision: 0, expiresAtMs: 0 };
-  const keys = {
+  const keyClient = {
     lookUp: async () => ({}),
     transact: async (_bucket: string, request: TransactionRequest) => {
       throw errorOfOutcome(request.do?.[0], { ...full, value: Buffer.alloc(0) });
     },
   };
-  const parts = { keys, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
-  const bucket = new Bucket<string>('carts', parts as never);
+  const deps = { keyClient, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
+  const bucket = new Bucket<string>('carts', deps as never);
   const updated = bucket.update('anna', String, { initial: '', requestId: 'id' });
   await t.throwsAsync(updated, { instanceOf: RingraftError, code: 'BUCKET_FULL', message: /put of anna/ });
 });

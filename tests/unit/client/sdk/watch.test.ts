@@ -39,10 +39,10 @@ test('a watch delivers the current state, a caught-up event, then each change, w
   await clock.advance(100);
   t.deepEqual(events.splice(0), ['a=1', 'caughtUp', 'b=3', 'delete a']);
   await clock.advance(50_000);
-  t.is(node.asked.length, 3 + 1, 'the change of a came while the answer with b was on its way');
+  t.is(node.received.length, 3 + 1, 'the change of a came while the answer with b was on its way');
   await clock.advance(600_000);
   t.deepEqual(events, [], 'to hear nothing is no event');
-  t.true(node.asked.length < 20, 'a request waits for a minute at least');
+  t.true(node.received.length < 20, 'a request waits for a minute at least');
 });
 
 test('caught-up watches of the same keys share one request, end independently and outlive their node', async (t) => {
@@ -52,11 +52,11 @@ test('caught-up watches of the same keys share one request, end independently an
   const [first, ...others] = watches.map((watch) => listen(watch).events);
   const apart = listen(bucket.watch({ prefix: 'b' })).events;
   await clock.advance(100);
-  t.is(node.held, 2);
+  t.is(node.waitingCount, 2);
   await watches[0]?.return();
   keys.put('a', '1');
   await clock.advance(100);
-  t.is(node.held, 2);
+  t.is(node.waitingCount, 2);
   node.kill();
   start('n2');
   keys.put('a', '2');
@@ -104,8 +104,8 @@ test('a slow reader causes no backlog, and gets the newest state', async (t) => 
   await clock.until(watch.next());
   for (let value = 1; value <= 1000; value++) keys.put('a', String(value));
   await clock.advance(60_000);
-  t.is(node.asked.length, 1, 'nobody asked for more');
-  t.is(node.held, 0);
+  t.is(node.received.length, 1, 'nobody asked for more');
+  t.is(node.waitingCount, 0);
   t.is(shown((await clock.until(watch.next())).value as Event), 'caughtUp');
   t.is(shown((await clock.until(watch.next())).value as Event), 'a=1000');
 });
@@ -118,7 +118,7 @@ test('each time the polled node dies, the next change arrives once and within 2 
   t.deepEqual(events.splice(0), ['caughtUp']);
   for (let round = 1; round <= 20; round++) {
     await clock.advance(700 * round);
-    t.is(node.held, 1);
+    t.is(node.waitingCount, 1);
     node.kill();
     node = start(`n${round + 1}`);
     keys.put('a', String(round));
@@ -133,7 +133,7 @@ test('among the watches of one process, a busy one does not hide the loss of ano
   // The prefixes differ, so that each watch has a request of its own.
   const idle = Array.from({ length: 5 }, (_, at) => listen(bucket.watch({ prefix: 'idle/key'.slice(0, 4 + at) })));
   await clock.advance(5000);
-  t.is(first.held, 5);
+  t.is(first.waitingCount, 5);
   // From here on the second node serves the busy watches.
   first.leave();
   const second = start('n2');
@@ -151,7 +151,7 @@ test('among the watches of one process, a busy one does not hide the loss of ano
   for (const { events } of idle) t.deepEqual(events, ['caughtUp', 'idle/key=news']);
   for (const { events } of busy) t.is(events.at(-1), 'busy=after 18');
   t.is(
-    second.asked.filter(({ prefix }) => prefix.startsWith('idle')).length,
+    second.received.filter(({ prefix }) => prefix.startsWith('idle')).length,
     10,
     'each asked again, once, and then for more',
   );
@@ -166,10 +166,10 @@ test("requests are not repeated while the node's heartbeats arrive", async (t) =
   let beats = 0;
   bus.filter = ({ subject }) => !/\.b\d+$/.test(subject) || ++beats % 3 !== 0;
   await clock.advance(50_000);
-  t.is(node.asked.length, 2);
+  t.is(node.received.length, 2);
   keys.put('a', '1');
   await clock.advance(100);
-  t.is(node.asked.length, 3);
+  t.is(node.received.length, 3);
 });
 
 test('a hanging node is abandoned too, however often it is polled', async (t) => {
@@ -179,7 +179,7 @@ test('a hanging node is abandoned too, however often it is polled', async (t) =>
   await clock.advance(1000);
   node.hang();
   await clock.advance(5000);
-  t.true(node.asked.length >= 4, 'NATS goes on to give it requests');
+  t.true(node.received.length >= 4, 'NATS goes on to give it requests');
   node.leave();
   start('n2');
   keys.put('a', '1');
@@ -206,7 +206,7 @@ test('each change arrives within 2 s although NATS keeps routing requests to a h
   keys.put('a', 'last');
   await clock.advance(1900);
   t.is(events.at(-1), 'a=last');
-  t.is(third.held, 1);
+  t.is(third.waitingCount, 1);
 });
 
 test('if no node can be addressed, requests go to any node', async (t) => {
@@ -230,7 +230,7 @@ test('a client without permission to address a node sends to any node', async (t
   await clock.advance(1000);
   bus.filter = ({ subject }) => {
     if (!subject.startsWith('kv.watch-at.')) return true;
-    bus.refuseUser(subject);
+    bus.denySubject(subject);
     return false;
   };
   first.kill();
@@ -240,7 +240,7 @@ test('a client without permission to address a node sends to any node', async (t
     await clock.advance(1900);
     t.is(events.at(-1), `a=${value}`);
   }
-  t.is(second.held, 1);
+  t.is(second.waitingCount, 1);
 });
 
 test('a client that has reached only hanging nodes does not conclude that all nodes are silent', async (t) => {
@@ -250,7 +250,7 @@ test('a client that has reached only hanging nodes does not conclude that all no
   const { events } = listen(bucket.watch());
   for (let round = 0; round < 20; round++) {
     await clock.advance(1000 + 70 * round);
-    t.true(first.asked.length > round / 2, `asked ${first.asked.length} times`);
+    t.true(first.received.length > round / 2, `asked ${first.received.length} times`);
   }
   first.leave();
   start('n2');
@@ -262,18 +262,18 @@ test('a client that has reached only hanging nodes does not conclude that all no
 test('without any heartbeats, long polls are short and none is left pending', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
-  node.beats = false;
+  node.sendsHeartbeats = false;
   const { events } = listen(bucket.watch());
   await clock.advance(200_000);
-  t.true(node.held <= 2, `${node.held} requests wait for one watch`);
-  t.true(node.asked.length < 60);
+  t.true(node.waitingCount <= 2, `${node.waitingCount} requests wait for one watch`);
+  t.true(node.received.length < 60);
   keys.put('a', '1');
   await clock.advance(100);
   t.deepEqual(events, ['caughtUp', 'a=1']);
 });
 
 test('a transient error is retried with the same token', async (t) => {
-  const { clock, bus, keys, bucket, troubles, start } = watchedBucket();
+  const { clock, bus, keys, bucket, failureCodes, start } = watchedBucket();
   const { events } = listen(bucket.watch());
   await clock.advance(2000);
   const node = start('n1');
@@ -282,10 +282,10 @@ test('a transient error is retried with the same token', async (t) => {
   node.error = 'BUSY';
   keys.put('a', '1');
   await clock.advance(3000);
-  const refused = node.asked.slice(2);
+  const refused = node.received.slice(2);
   t.true(refused.length >= 4 && refused.length < 20, `${refused.length} attempts`);
   t.is(new Set(refused.map(({ since }) => since)).size, 1);
-  t.deepEqual(troubles, ['UNREACHABLE', 'BUSY'], 'said once for each interruption');
+  t.deepEqual(failureCodes, ['UNREACHABLE', 'BUSY'], 'said once for each interruption');
   node.error = undefined;
   await clock.advance(1100);
   t.deepEqual(events.splice(0), ['a=1']);
@@ -330,8 +330,8 @@ test('a signal or a break ends a watch without an error or further requests', as
   await clock.until(left);
   await clock.advance(300_000);
   t.deepEqual(events, ['caughtUp']);
-  t.is(node.asked.length, 3);
-  t.is(clock.armed, 1, 'the beat of the node alone');
+  t.is(node.received.length, 3);
+  t.is(clock.pendingTimers, 1, 'the beat of the node alone');
 });
 
 test('a late response is delivered once', async (t) => {
@@ -339,7 +339,7 @@ test('a late response is delivered once', async (t) => {
   const node = start('n1');
   const { events } = listen(bucket.watch());
   await clock.advance(1000);
-  node.beats = false;
+  node.sendsHeartbeats = false;
   bus.delayMs = ({ options }) => (options.headers === undefined ? 1 : 1000);
   await clock.advance(1300);
   for (let value = 1; value <= 30; value++) {
@@ -356,13 +356,13 @@ test('a late response is delivered once', async (t) => {
 });
 
 test('a value too large for a response is fetched separately, and no older value follows', async (t) => {
-  const { clock, keys, long, bucket, start } = watchedBucket();
+  const { clock, keys, longValues, bucket, start } = watchedBucket();
   const node = start('n1');
   const { events } = listen(bucket.watch());
   await clock.advance(100);
   const at = (revision: number) =>
     ({ value: Buffer.from(`long ${revision}`), revision, consistency: 'linearizable', maybeStale: false }) as const;
-  long.set('a', at(3));
+  longValues.set('a', at(3));
   keys.putLong('a');
   await clock.advance(100);
   keys.put('a', 'older');
@@ -371,7 +371,7 @@ test('a value too large for a response is fetched separately, and no older value
   keys.put('a', 'newer');
   await clock.advance(100);
   t.deepEqual(events, ['caughtUp', 'a=long 3', 'a=newer']);
-  t.is(node.held, 1);
+  t.is(node.waitingCount, 1);
 });
 
 test('an undecodable value ends the loop, and the next loop continues after it', async (t) => {
@@ -389,8 +389,8 @@ test('an undecodable value ends the loop, and the next loop continues after it',
 });
 
 test('a reset has its reason, and a long value of the old history hides no change of the new one', async (t) => {
-  const { clock, keys, bucket, start, long } = watchedBucket();
-  long.set('a', { value: Buffer.from('undone'), revision: 3, consistency: 'linearizable', maybeStale: false });
+  const { clock, keys, bucket, start, longValues } = watchedBucket();
+  longValues.set('a', { value: Buffer.from('undone'), revision: 3, consistency: 'linearizable', maybeStale: false });
   start('n1');
   keys.putLong('a');
   const events: Event[] = [];
@@ -429,7 +429,7 @@ test('a watch that stopped in the first page after a reset is reset again, even 
 test('a reader that has confirmed an empty listing goes on from its token, and does not list again', async (t) => {
   const { watcher, start, clock } = watchedBucket();
   const node = start('n1');
-  const reader = watcher.read({ bucket: 'default', prefix: Buffer.alloc(0), isExact: false }, undefined);
+  const reader = watcher.openReader({ bucket: 'default', prefix: Buffer.alloc(0), isExact: false }, undefined);
   reader.confirm();
   const confirmed = reader.next();
   await clock.advance(10);
@@ -437,7 +437,7 @@ test('a reader that has confirmed an empty listing goes on from its token, and d
   reader.next().catch(() => {});
   await clock.advance(10);
   t.deepEqual(
-    node.asked.map((request) => request.since),
+    node.received.map((request) => request.since),
     [undefined, since],
   );
   reader.close();

@@ -1,16 +1,16 @@
 /**
  * Goal: admission serves a burst in order however long it takes, bounds the wait under overload, and keeps one client's
  * requests from starving another's.
- * Method: `Admission` alone on a virtual clock, in front of a model of a node that completes requests at a fixed rate.
+ * Method: `AdmissionController` alone on a virtual clock, in front of a model of a node that completes requests at a fixed rate.
  */
 import test from '#ava';
 import {
-  Admission,
+  AdmissionController,
+  type AdmissionTicket,
+  type AdmittedRequestHandler,
+  defaultLimits,
   defaultMaxQueuedBytes,
   QueueBudget,
-  type RequestHandler,
-  type Ticket,
-  usualLimits,
 } from '../../../../src/node/api/admission.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -22,19 +22,19 @@ const payload = Buffer.from([0, 0x80, 0xff]);
 function modelNode(
   perSecond: number,
   maxQueuedBytes = defaultMaxQueuedBytes,
-  limits = usualLimits,
+  limits = defaultLimits,
   isShardDown = false,
 ) {
   const clock = new VirtualClock();
   const budget = new QueueBudget(maxQueuedBytes);
-  const admission = new Admission(clock, 'requests', limits, budget, () => isShardDown);
-  const running: Ticket[] = [];
+  const admission = new AdmissionController(clock, 'requests', limits, budget, () => isShardDown);
+  const running: AdmissionTicket[] = [];
   const started: { message: BusMessage; waitedMs: number }[] = [];
   const refused: { code: string; waitedMs: number }[] = [];
-  const handler: RequestHandler = {
+  const handler: AdmittedRequestHandler = {
     start(message, ticket, waitedMs) {
       started.push({ message, waitedMs });
-      if (message.subject === 'down') clock.after(5000, () => ticket.leave());
+      if (message.subject === 'down') clock.after(5000, () => ticket.release());
       else running.push(ticket);
     },
     refuse: (_message, { code }, waitedMs) => refused.push({ code, waitedMs }),
@@ -50,7 +50,7 @@ function modelNode(
   const run = async (seconds: number, eachStep = () => {}): Promise<void> => {
     for (let ms = 0; ms < seconds * 1000; ms += stepMs) {
       eachStep();
-      for (const ticket of running.splice(0, (perSecond * stepMs) / 1000)) ticket.leave();
+      for (const ticket of running.splice(0, (perSecond * stepMs) / 1000)) ticket.release();
       await clock.advance(stepMs);
     }
   };
@@ -65,7 +65,7 @@ test('a slow node serves 50,000 requests that take 10 s to arrive, whole and in 
   await run(75);
   t.deepEqual([started.length, refused.length, isInOrder()], [50_000, 0, true]);
   t.deepEqual(started.at(-1)?.message.payload, payload);
-  t.deepEqual([budget.requests, budget.bytes, admission.load, clock.armed], [0, 0, 0, 0]);
+  t.deepEqual([budget.requests, budget.bytes, admission.load, clock.pendingTimers], [0, 0, 0, 0]);
 });
 
 test('ordered requests keep their order across reply subjects, and other clients take turns', async (t) => {
@@ -96,7 +96,7 @@ test('under lasting overload throughput holds, waits are short, and refusals com
   refused.length = 0;
   send(8000);
   await run(9);
-  t.deepEqual([refused.length, clock.armed], [0, 0], 'a later burst is served');
+  t.deepEqual([refused.length, clock.pendingTimers], [0, 0], 'a later burst is served');
 });
 
 test('a burst for a shard that is down delays no other client, and is refused within the default timeout', async (t) => {
@@ -104,7 +104,7 @@ test('a burst for a shard that is down delays no other client, and is refused wi
   send(10_000, { subject: 'down' });
   await run(4.5, () => send(10, { client: 'b' }));
   t.is(started.filter(({ message, waitedMs }) => message.subject === 'up' && waitedMs <= stepMs).length, 450);
-  t.deepEqual([budget.requests, refused.length], [0, 10_000 - usualLimits.maxRequests]);
+  t.deepEqual([budget.requests, refused.length], [0, 10_000 - defaultLimits.maxRequests]);
 });
 
 test('500 requests a second for a shard that is down do not hold up the other requests of their client', async (t) => {
@@ -118,7 +118,7 @@ test('500 requests a second for a shard that is down do not hold up the other re
 });
 
 test('a small window soon lets a request pass the same client’s burst to a shard that is down', async (t) => {
-  const { started, send, run } = modelNode(1000, defaultMaxQueuedBytes, { ...usualLimits, minRequests: 128 }, true);
+  const { started, send, run } = modelNode(1000, defaultMaxQueuedBytes, { ...defaultLimits, minRequests: 128 }, true);
   // The completions of an earlier backlog must not count.
   send(200);
   await run(1);
@@ -129,7 +129,7 @@ test('a small window soon lets a request pass the same client’s burst to a sha
 });
 
 test('a shard that is down does not enlarge the window of a node that is merely slow', async (t) => {
-  const { admission, send, run } = modelNode(300, defaultMaxQueuedBytes, { ...usualLimits, minRequests: 128 }, true);
+  const { admission, send, run } = modelNode(300, defaultMaxQueuedBytes, { ...defaultLimits, minRequests: 128 }, true);
   send(4000);
   await run(2);
   t.true(admission.load < 1500, `${admission.load}`);

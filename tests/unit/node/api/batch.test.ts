@@ -9,9 +9,9 @@ import { startServiceFixture } from '../../../support/service-fixture.js';
 type Results = readonly Record<string, never>[];
 
 test('every operation in a batch responds as it would alone', async (t) => {
-  const { ask } = await startServiceFixture();
-  await ask('kv.put.default.there', 'v');
-  const { body, headers } = await ask('kv.batch.default', {
+  const { request } = await startServiceFixture();
+  await request('kv.put.default.there', 'v');
+  const { body, headers } = await request('kv.batch.default', {
     ops: [
       { op: 'put', key: 'a', value: '1' },
       { op: 'get', key: 'there' },
@@ -50,8 +50,8 @@ test('every operation in a batch responds as it would alone', async (t) => {
 });
 
 test('an invalid operation in a batch does not affect the others', async (t) => {
-  const { ask } = await startServiceFixture();
-  const { body } = await ask('kv.batch.default', {
+  const { request } = await startServiceFixture();
+  const { body } = await request('kv.batch.default', {
     ops: [
       { op: 'put', key: 'a', value: '1' },
       { op: 'put', key: 'b', value: '1', expectedrevision: 3 },
@@ -68,11 +68,11 @@ test('an invalid operation in a batch does not affect the others', async (t) => 
     [undefined, 'BAD_REQUEST', 'BAD_REQUEST', 'BAD_REQUEST', 'BAD_REQUEST', 'BAD_REQUEST', undefined],
   );
   t.regex(results[1]?.error?.message ?? '', /expectedrevision/);
-  t.is((await ask('kv.get.default.b')).headers['Nats-Service-Error-Code'], '404');
+  t.is((await request('kv.get.default.b')).headers['Nats-Service-Error-Code'], '404');
 });
 
 test('a batch that is invalid as a whole is refused before anything is done', async (t) => {
-  const { ask, cluster } = await startServiceFixture();
+  const { request, cluster } = await startServiceFixture();
   const tooMany = Array.from({ length: 1001 }, () => ({ op: 'put', key: 'a', value: '' }));
   for (const [body, status] of [
     ['', '400'],
@@ -81,19 +81,19 @@ test('a batch that is invalid as a whole is refused before anything is done', as
     [{ ops: [], more: 1 }, '400'],
     [{ ops: tooMany }, '413'],
   ] as const) {
-    t.is((await ask('kv.batch.default', body)).headers['Nats-Service-Error-Code'], status, JSON.stringify(body));
+    t.is((await request('kv.batch.default', body)).headers['Nats-Service-Error-Code'], status, JSON.stringify(body));
   }
-  t.is((await ask('kv.batch.default.key', '{}')).headers['Nats-Service-Error-Code'], '400');
-  t.is((await ask('kv.batch.none', { ops: [{ op: 'get', key: 'a' }] })).headers['Nats-Service-Error-Code'], '404');
-  t.is((await ask('kv.batch.default', { ops: [] })).body, '{"results":[]}');
+  t.is((await request('kv.batch.default.key', '{}')).headers['Nats-Service-Error-Code'], '400');
+  t.is((await request('kv.batch.none', { ops: [{ op: 'get', key: 'a' }] })).headers['Nats-Service-Error-Code'], '404');
+  t.is((await request('kv.batch.default', { ops: [] })).body, '{"results":[]}');
   t.is(cluster.batches.length, 0);
 });
 
 test('values that do not fit the response are TOO_LARGE, and the others are returned', async (t) => {
-  const { ask } = await startServiceFixture({ maxPayloadBytes: 16_384 });
-  for (let at = 0; at < 6; at++) await ask(`kv.put.default.k${at}`, 'x'.repeat(5000));
+  const { request } = await startServiceFixture({ maxPayloadBytes: 16_384 });
+  for (let at = 0; at < 6; at++) await request(`kv.put.default.k${at}`, 'x'.repeat(5000));
   const ops = ['k0', 'k1', 'k2', 'k3', 'none'].map((key) => ({ op: 'get', key }));
-  const { message, body } = await ask('kv.batch.default', { ops: [...ops, { op: 'put', key: 'k5', value: 'v' }] });
+  const { message, body } = await request('kv.batch.default', { ops: [...ops, { op: 'put', key: 'k5', value: 'v' }] });
   t.true(message.payload.length < 16_384);
   const results = (JSON.parse(body) as { results: { error?: { code: string }; value?: string }[] }).results;
   t.deepEqual(
@@ -103,11 +103,11 @@ test('values that do not fit the response are TOO_LARGE, and the others are retu
 });
 
 test('as many write outcomes as fit a message are returned, however long their keys and errors', async (t) => {
-  const { ask, cluster } = await startServiceFixture({ maxPayloadBytes: 16_384 });
+  const { request, cluster } = await startServiceFixture({ maxPayloadBytes: 16_384 });
   const ops = Array.from({ length: 60 }, (_, at) => ({ op: 'put', key: `${at}`.padEnd(190, 'k'), value: '' }));
   cluster.script = ({ requestId, key }) =>
     key.toString().startsWith('1') ? refusal(requestId, 'DISK_FULL', { message: 'm'.repeat(600) }) : undefined;
-  const { message, body } = await ask('kv.batch.default', { ops });
+  const { message, body } = await request('kv.batch.default', { ops });
   t.true(message.payload.length <= 16_384);
   const { results } = JSON.parse(body) as { results: Results };
   t.is(results.length, 60);
@@ -116,45 +116,47 @@ test('as many write outcomes as fit a message are returned, however long their k
     else t.true(Number(revision) > 0);
   }
   const more = Array.from({ length: 61 }, () => ({ op: 'put', key: 'k', value: '' }));
-  const refused = await ask('kv.batch.default', { ops: more });
+  const refused = await request('kv.batch.default', { ops: more });
   t.regex(JSON.parse(refused.body).error.message, /results of at most 60 operations/);
 });
 
 test('values are read in rounds, which stop once a value does not fit', async (t) => {
-  const { ask, cluster } = await startServiceFixture({ maxPayloadBytes: 262_144 });
-  await ask('kv.put.default.big', 'x'.repeat(50_000));
+  const { request, cluster } = await startServiceFixture({ maxPayloadBytes: 262_144 });
+  await request('kv.put.default.big', 'x'.repeat(50_000));
   const asked = (): number => cluster.batches.reduce((sum, { batch }) => sum + batch.operations.length, 0);
   const before = asked();
   const get = { op: 'get', key: 'big' };
-  const { body } = await ask('kv.batch.default', { ops: Array.from({ length: 400 }, () => get) });
+  const { body } = await request('kv.batch.default', { ops: Array.from({ length: 400 }, () => get) });
   const { results } = JSON.parse(body) as { results: { value?: string; error?: { code: string } }[] };
   t.is(results.filter(({ value }) => value?.length === 50_000).length, 3);
   t.is(results.filter(({ error }) => error?.code === 'TOO_LARGE').length, 397);
   t.is(asked() - before, 64);
-  const small = await ask('kv.batch.default', { ops: Array.from({ length: 400 }, () => ({ op: 'get', key: 'none' })) });
+  const small = await request('kv.batch.default', {
+    ops: Array.from({ length: 400 }, () => ({ op: 'get', key: 'none' })),
+  });
   t.is((JSON.parse(small.body) as { results: object[] }).results.length, 400);
   t.is(asked() - before, 464);
 });
 
 test('a request id applies to its own operation; a batch without a reply subject is executed', async (t) => {
-  const { ask, bus, clock, cluster } = await startServiceFixture();
+  const { request, bus, clock, cluster } = await startServiceFixture();
   const ops = [
     { op: 'incr', key: 'n', requestId: 'once' },
     { op: 'incr', key: 'm', requestId: 'also once' },
   ];
-  const first = await ask('kv.batch.default', { ops });
-  t.is((await ask('kv.batch.default', { ops })).body, first.body);
-  t.is(cluster.applied.length, 2);
+  const first = await request('kv.batch.default', { ops });
+  t.is((await request('kv.batch.default', { ops })).body, first.body);
+  t.is(cluster.appliedWrites.length, 2);
   bus.publish('client', 'kv.batch.default', Buffer.from(JSON.stringify({ ops: [{ op: 'incr', key: 'o' }] })));
   await clock.advance(100);
-  t.is(cluster.applied.length, 3);
+  t.is(cluster.appliedWrites.length, 3);
 });
 
 test('the batch’s timeout applies to operations without their own', async (t) => {
-  const { ask, cluster, clock } = await startServiceFixture();
+  const { request, cluster, clock } = await startServiceFixture();
   cluster.script = () => 'lost';
-  const beganMs = clock.nowMs();
-  const { body } = await ask('kv.batch.default', {
+  const startedMs = clock.nowMs();
+  const { body } = await request('kv.batch.default', {
     timeoutMs: 300,
     ops: [
       { op: 'get', key: 'a' },
@@ -171,5 +173,5 @@ test('the batch’s timeout applies to operations without their own', async (t) 
       ['TIMEOUT', 'unknown'],
     ],
   );
-  t.true(clock.nowMs() - beganMs < 400);
+  t.true(clock.nowMs() - startedMs < 400);
 });

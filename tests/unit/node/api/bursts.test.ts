@@ -33,7 +33,7 @@ test('queued JetStream writes keep their order whatever their reply subjects, an
     bus.publish('client', `${jetStreamKey}k`, Buffer.from(`${at}`), at < 15 ? {} : { replyTo: `inbox${at}.1` });
   await clock.advance(1);
   await clock.until(jetStream.stop());
-  t.is(cluster.applied.length, 20);
+  t.is(cluster.appliedWrites.length, 20);
   t.is((await clock.until(client.get('default', 'k')))?.value.toString(), '19');
 });
 
@@ -54,14 +54,14 @@ test('a request whose timeout passes in the queue is not executed', async (t) =>
     t.like((body.results?.[0] ?? body).error, { code: 'TIMEOUT', happened: 'no' });
   }
   await clock.advance(2000);
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
   t.like(service.responder.counters, { apiQueueTimeouts: 2, apiQueuedRequests: 0 });
 });
 
 test('a request has only the rest of its timeout after the queue', async (t) => {
-  const { bus, ask } = await start(300);
+  const { bus, request } = await start(300);
   void bus.request('kv.put.default.first', value);
-  t.regex((await ask('kv.get.default.first', '', { 'Kv-Timeout': '500' })).body, /"TIMEOUT"/);
+  t.regex((await request('kv.get.default.first', '', { 'Kv-Timeout': '500' })).body, /"TIMEOUT"/);
 });
 
 test('a renewal does not wait behind other requests', async (t) => {
@@ -123,7 +123,7 @@ test('every failed write without a usable reply subject is counted, and logged a
 });
 
 test('the first requests of new watches are queued, and delay neither other watches nor those of one key', async (t) => {
-  const { bus, clock, service } = await startServiceFixture({ holdsWatches: true });
+  const { bus, clock, service } = await startServiceFixture({ ignoresWatches: true });
   const watch = (body: object) => void bus.request('kv.watch.default', Buffer.from(JSON.stringify(body)));
   for (let at = 0; at < 100; at++) watch({});
   for (const body of [{ since: 'token' }, { prefix: 'k', exact: true }, { beat: 'inbox.beat' }]) watch(body);

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { errorCodes, RingraftError } from '../../../../src/base/index.js';
 import { maxSpan } from '../../../../src/client/routing/sequence-window.js';
-import { usualLimits } from '../../../../src/node/api/admission.js';
+import { defaultLimits } from '../../../../src/node/api/admission.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { maxScanLimit } from '../../../../src/node/api/scan.js';
 import { statusOf } from '../../../../src/node/api/statuses.js';
@@ -15,11 +15,11 @@ import { withOperationTables } from '../../../../src/protocol/operations/index.j
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import { maxHeaderBytes } from '../../../../src/protocol/transport/index.js';
 import {
-  answerHeaders,
   codeNumber,
   errorHeaders,
   maxPublicBatch,
   requestHeaders,
+  responseHeaders,
 } from '../../../../src/protocol/wire/index.js';
 import { exitCodeOf } from '../../../../src/tools/terminal/exit-codes.js';
 
@@ -103,7 +103,7 @@ test('docs/api.md has every endpoint in every form, and the actual limits', (t) 
     if (raw !== undefined) t.regex(api, new RegExp(`^\\| \`kv\\.${name}\\.<bucket>\\.<key`, 'm'), name);
     t.regex(api, new RegExp(`^\\| ${name} \\| .+ \\| .+ \\|$`, 'm'), name);
   }
-  const { maxRequests, maxBytes } = usualLimits;
+  const { maxRequests, maxBytes } = defaultLimits;
   const limits = readFileSync('docs/internals/limits.md', 'utf8');
   t.true(limits.includes(`| API requests in progress | ${maxRequests.toLocaleString('en-US')}`));
   t.true(limits.includes(`| bytes of API requests in progress | ${maxBytes / 2 ** 20} MiB`));
@@ -127,7 +127,7 @@ test('docs/internals/protocol.md places keys where the ring does', async (t) => 
 });
 
 test('docs/api.md names every header', (t) => {
-  for (const name of [requestHeaders, answerHeaders, errorHeaders].flatMap(Object.values))
+  for (const name of [requestHeaders, responseHeaders, errorHeaders].flatMap(Object.values))
     t.true(api.includes(name), name);
 });
 

@@ -92,15 +92,15 @@ const friendly: fc.Arbitrary<Sent> = fc
   .map(([rest, text]) => ({ subject: `kv.${rest}`, body: Buffer.from(text), headers: undefined }));
 const sent = fc.oneof({ weight: 4, arbitrary: hostile }, { weight: 1, arbitrary: friendly });
 
-async function answerTo({ bus, clock }: ServiceFixture, { subject, body: payload, headers: some }: Sent) {
+async function responseTo({ bus, clock }: ServiceFixture, { subject, body: payload, headers: some }: Sent) {
   const replyTo = bus.newInbox();
-  const answers: { payload: Buffer; headers: Readonly<Record<string, string>> | undefined }[] = [];
-  const subscription = bus.subscribe('client', replyTo, (answer) => answers.push(answer));
+  const responses: { payload: Buffer; headers: Readonly<Record<string, string>> | undefined }[] = [];
+  const subscription = bus.subscribe('client', replyTo, (response) => responses.push(response));
   bus.publish('client', subject, payload, some === undefined ? { replyTo } : { replyTo, headers: some });
   await clock.advance(50);
-  for (let waited = 0; answers.length === 0 && waited < 20; waited++) await clock.advance(500);
+  for (let waited = 0; responses.length === 0 && waited < 20; waited++) await clock.advance(500);
   subscription.unsubscribe();
-  return answers;
+  return responses;
 }
 
 function errorIn(payload: Buffer, contentType: string | undefined): { code?: unknown; happened?: unknown } {
@@ -114,17 +114,17 @@ test('any message to a public subject gets one response: a success or a typed er
   let successes = 0;
   await fc.assert(
     fc.asyncProperty(sent, async (message) => {
-      const answers = await answerTo(fixture, message);
-      if (answers.length !== 1) throw new Error(`${answers.length} answers to ${message.subject}`);
-      const [answer] = answers;
-      const some = answer?.headers ?? {};
+      const responses = await responseTo(fixture, message);
+      if (responses.length !== 1) throw new Error(`${responses.length} answers to ${message.subject}`);
+      const [response] = responses;
+      const some = response?.headers ?? {};
       const status = some['Nats-Service-Error-Code'];
       if (status === undefined) {
         successes++;
         return;
       }
       errors++;
-      const { code, happened } = errorIn(answer?.payload ?? Buffer.alloc(0), some['Content-Type']);
+      const { code, happened } = errorIn(response?.payload ?? Buffer.alloc(0), some['Content-Type']);
       if (!errorCodes.some((known) => known === code)) throw new Error(`no code: ${String(code)}`);
       if (happened !== 'no') throw new Error(`happened ${String(happened)}`);
       if (!/^[45]\d\d$/.test(status) || !/^[\x20-\x7e]+$/.test(some['Nats-Service-Error'] ?? '')) {
@@ -135,6 +135,6 @@ test('any message to a public subject gets one response: a success or a typed er
   );
   t.true(errors > sampled(500) && successes > sampled(100), `${errors} errors, ${successes} successes`);
   t.log({ errors, successes });
-  const after = await fixture.ask('kv.put.default.after', 'v');
+  const after = await fixture.request('kv.put.default.after', 'v');
   t.is(after.headers['Nats-Service-Error-Code'], undefined);
 });

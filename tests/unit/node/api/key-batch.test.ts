@@ -5,15 +5,15 @@
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import {
-  decodePublicAnswer,
+  decodePublicResponse,
   encodePublicRequest,
+  formatCallOrder,
   keyBatchHeader,
   OperationKind,
   OrderRefusal,
   orderHeader,
-  orderText,
   type PublicKeyRequest,
-  parseOrder,
+  parseCallOrder,
 } from '../../../../src/protocol/wire/index.js';
 import { refusal, result } from '../../../support/fake-cluster.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
@@ -23,11 +23,11 @@ const put = { op: 'put', key, value: Buffer.from('v') };
 const get = { op: 'get', key };
 
 test('a key’s batch is refused whole if its subject does not permit an operation', async (t) => {
-  const { ask, cluster } = await startServiceFixture();
+  const { request, cluster } = await startServiceFixture();
   const send = async (subject: string, ops: readonly PublicKeyRequest[], headers = {}) => {
     const body = encodePublicRequest('KvKeyBatchRequest', { ops: [...ops] });
-    const { message } = await ask(subject, body, { [keyBatchHeader]: 'true', ...headers });
-    return decodePublicAnswer('KvBatchAnswer', message.payload);
+    const { message } = await request(subject, body, { [keyBatchHeader]: 'true', ...headers });
+    return decodePublicResponse('KvBatchAnswer', message.payload);
   };
   const refused = [
     ['kv.get.default.k', [get, put], 'DENIED'],
@@ -47,7 +47,7 @@ test('a key’s batch is refused whole if its subject does not permit an operati
     t.like((await send(subject, ops)).error, { code, happened: 'no' }, subject);
   for (const headers of [{ 'Kv-Ttl': '5' }, { [orderHeader]: '7 1' }])
     t.is((await send('kv.put.default.k', [put, put], headers)).error?.code, 'BAD_REQUEST');
-  t.deepEqual(cluster.applied, []);
+  t.deepEqual(cluster.appliedWrites, []);
   t.like((await send('kv.txn.default.k', [put, { op: 'what' }, get])).results, [
     { revision: 1 },
     { error: { code: 'BAD_REQUEST' } },
@@ -56,28 +56,28 @@ test('a key’s batch is refused whole if its subject does not permit an operati
 });
 
 test('a key’s batch stops after an operation that has expired in the queue', async (t) => {
-  const { ask, bus, cluster } = await startServiceFixture({ limits: { maxRequests: 1, maxBytes: 1e6 } });
+  const { request, bus, cluster } = await startServiceFixture({ limits: { maxRequests: 1, maxBytes: 1e6 } });
   bus.delayMs = () => 20;
   void bus.request('kv.get.default.other', Buffer.alloc(0));
   const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ ...put, timeoutMs: 5 }, put] });
-  const { message } = await ask('kv.put.default.k', body, { [keyBatchHeader]: 'true' });
+  const { message } = await request('kv.put.default.k', body, { [keyBatchHeader]: 'true' });
   t.deepEqual(
-    decodePublicAnswer('KvBatchAnswer', message.payload).results?.map(({ error }) => error?.code),
+    decodePublicResponse('KvBatchAnswer', message.payload).results?.map(({ error }) => error?.code),
     ['TIMEOUT'],
   );
-  t.deepEqual(cluster.applied, []);
+  t.deepEqual(cluster.appliedWrites, []);
 });
 
 test('a key’s batch stops after a getdel that the client may have to repeat for lack of space', async (t) => {
-  const { ask, bus, client, clock } = await startServiceFixture();
+  const { request, bus, client, clock } = await startServiceFixture();
   await clock.until(client.put('default', 'k', Buffer.alloc(bus.maxPayloadBytes / 2)));
   const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ op: 'getdel', key }, get] });
-  const { message } = await ask('kv.batch.default', body, { [keyBatchHeader]: 'true' });
-  t.is(decodePublicAnswer('KvBatchAnswer', message.payload).results?.length, 1);
+  const { message } = await request('kv.batch.default', body, { [keyBatchHeader]: 'true' });
+  t.is(decodePublicResponse('KvBatchAnswer', message.payload).results?.length, 1);
 });
 
 test('a write with a request id that was refused for now is fenced before the next, since it may have a copy', async (t) => {
-  const { ask, client, clock, cluster } = await startServiceFixture();
+  const { request, client, clock, cluster } = await startServiceFixture();
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('callOrder') };
   await clock.advance(10_000);
   // The response reports the new epoch, so the client fetches the map.
@@ -90,21 +90,21 @@ test('a write with a request id that was refused for now is fenced before the ne
     return clientId.length > 0 ? refusal(requestId, 'BUSY') : result(requestId, { revision: isFenced ? 2 : 1 });
   };
   const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ ...put, requestId: 'once', timeoutMs: 8 }, put] });
-  const { message } = await ask('kv.put.default.k', body, { [keyBatchHeader]: 'true', [orderHeader]: '7 1 1' });
-  t.like(decodePublicAnswer('KvBatchAnswer', message.payload).results, [
+  const { message } = await request('kv.put.default.k', body, { [keyBatchHeader]: 'true', [orderHeader]: '7 1 1' });
+  t.like(decodePublicResponse('KvBatchAnswer', message.payload).results, [
     { error: { happened: 'no' } },
     { revision: 2 },
   ]);
 });
 
 test('each read of a batch sees exactly the earlier writes of its key', async (t) => {
-  const { ask } = await startServiceFixture();
+  const { request } = await startServiceFixture();
   const counts = Array.from({ length: 70 }, (_, at) => at + 1);
   const ops = counts.flatMap(() => [
     { op: 'incr', key: 'n' },
     { op: 'get', key: 'n' },
   ]);
-  const { results } = JSON.parse((await ask('kv.batch.default', { ops, timeoutMs: 60_000 })).body) as {
+  const { results } = JSON.parse((await request('kv.batch.default', { ops, timeoutMs: 60_000 })).body) as {
     results: { value: unknown }[];
   };
   t.deepEqual(
@@ -115,8 +115,8 @@ test('each read of a batch sees exactly the earlier writes of its key', async (t
 
 test('the order header survives a round trip, and an invalid one is refused', async (t) => {
   const calls = [900, 901, 17].map((sequence) => ({ writer: 2 ** 48 - 1, sequence, needsFence: sequence === 901 }));
-  t.deepEqual(parseOrder(orderText(calls), 3), calls);
-  const { ask } = await startServiceFixture();
+  t.deepEqual(parseCallOrder(formatCallOrder(calls), 3), calls);
+  const { request } = await startServiceFixture();
   for (const text of ['', '7', '0 1', '7 0', '7 -1', '7 1 1', '7 1.5', `${2 ** 48} 1`])
-    t.regex((await ask('kv.put.default.k', 'v', { [orderHeader]: text })).body, /BAD_REQUEST/, text);
+    t.regex((await request('kv.put.default.k', 'v', { [orderHeader]: text })).body, /BAD_REQUEST/, text);
 });

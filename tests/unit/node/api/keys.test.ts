@@ -76,35 +76,35 @@ type JsonField = { readonly [name: string]: string | undefined };
 const bytesIn = (fields: JsonField, name: string): string =>
   fields[`${name}B64`] ?? base64(Buffer.from(fields[name] as string));
 
-function jsonPage(body: string, next: (answer: JsonField) => object): Page {
-  const answer = JSON.parse(body);
-  if (answer.error !== undefined) throw new Error(answer.error.message);
-  const keys = answer.items.map((item: JsonField) => bytesIn(item, 'key'));
-  return { keys, next: answer.more ? next(answer) : undefined };
+function jsonPage(body: string, next: (response: JsonField) => object): Page {
+  const response = JSON.parse(body);
+  if (response.error !== undefined) throw new Error(response.error.message);
+  const keys = response.items.map((item: JsonField) => bytesIn(item, 'key'));
+  return { keys, next: response.more ? next(response) : undefined };
 }
 
-const given = (answer: JsonField, name: string, text: string, bytes: string): object =>
-  answer[`${name}B64`] === undefined ? { [text]: answer[name] } : { [bytes]: answer[`${name}B64`] };
+const given = (response: JsonField, name: string, text: string, bytes: string): object =>
+  response[`${name}B64`] === undefined ? { [text]: response[name] } : { [bytes]: response[`${name}B64`] };
 
 /** How a client requests a page, in each form. `next` of one page goes into the request for the next. */
 const forms: Record<string, (fixture: ServiceFixture, limit: number, next: object) => Promise<Page>> = {
-  subject: async ({ ask }, limit, next) => {
+  subject: async ({ request }, limit, next) => {
     // Alter the headers as clients and servers do.
     const sent = Object.entries({ 'Kv-Limit': String(limit), ...next }).map(([name, value]) => {
       if (/[\r\n]/.test(value)) throw new Error('no client sends this header');
       return [name, value.trim()];
     });
-    const { body } = await ask('kv.scan.cities.>', '', Object.fromEntries(sent));
-    return jsonPage(body, (answer) => given(answer, 'resumeAfter', 'Kv-After', 'Kv-After-B64'));
+    const { body } = await request('kv.scan.cities.>', '', Object.fromEntries(sent));
+    return jsonPage(body, (response) => given(response, 'resumeAfter', 'Kv-After', 'Kv-After-B64'));
   },
-  JSON: async ({ ask }, limit, next) => {
-    const { body } = await ask('kv.scan.cities', { limit, keysOnly: true, ...next });
-    return jsonPage(body, (answer) => given(answer, 'resumeAfter', 'after', 'afterB64'));
+  JSON: async ({ request }, limit, next) => {
+    const { body } = await request('kv.scan.cities', { limit, keysOnly: true, ...next });
+    return jsonPage(body, (response) => given(response, 'resumeAfter', 'after', 'afterB64'));
   },
-  protobuf: async ({ ask }, limit, next) => {
+  protobuf: async ({ request: sendRequest }, limit, next) => {
     const request = Buffer.from(KvScanRequest.encode({ limit, ...next }).finish());
     const { error, items, more, resumeAfter } = KvScanAnswer.decode(
-      (await ask('kv.scan.cities', request, protobuf)).message.payload,
+      (await sendRequest('kv.scan.cities', request, protobuf)).message.payload,
     );
     if (error) throw new Error(error.message ?? '');
     const keys = (items ?? []).map(({ key }) => base64(Buffer.from(key as Uint8Array)));
@@ -112,14 +112,14 @@ const forms: Record<string, (fixture: ServiceFixture, limit: number, next: objec
   },
 };
 
-async function pageThrough(fixture: ServiceFixture, form: string, limit: number, most: number): Promise<string[]> {
+async function pageThrough(fixture: ServiceFixture, form: string, limit: number, max: number): Promise<string[]> {
   const keys: string[] = [];
   let next: object | undefined = {};
   for (let page = 0; next !== undefined; page++) {
-    if (page > most) throw new Error('no end');
-    const answer: Page = await (forms[form] as (typeof forms)[string])(fixture, limit, next);
-    keys.push(...answer.keys);
-    ({ next } = answer);
+    if (page > max) throw new Error('no end');
+    const response: Page = await (forms[form] as (typeof forms)[string])(fixture, limit, next);
+    keys.push(...response.keys);
+    ({ next } = response);
   }
   return keys;
 }
@@ -150,21 +150,21 @@ for (const form of Object.keys(forms)) {
 }
 
 test('every key is written, read and deleted through a body', async (t) => {
-  const { ask } = await startServiceFixture();
+  const { request: sendRequest } = await startServiceFixture();
   for (const key of allKeys) {
     const keyB64 = base64(key);
-    t.is(JSON.parse((await ask('kv.put.default', { keyB64, value: 'x' })).body).error, undefined, keyB64);
-    t.is(JSON.parse((await ask('kv.get.default', { keyB64 })).body).value, 'x', keyB64);
+    t.is(JSON.parse((await sendRequest('kv.put.default', { keyB64, value: 'x' })).body).error, undefined, keyB64);
+    t.is(JSON.parse((await sendRequest('kv.get.default', { keyB64 })).body).value, 'x', keyB64);
     const request = Buffer.from(KvRequest.encode({ key }).finish());
-    const { value } = KvAnswer.decode((await ask('kv.get.default', request, protobuf)).message.payload);
+    const { value } = KvAnswer.decode((await sendRequest('kv.get.default', request, protobuf)).message.payload);
     t.is(Buffer.from(value as Uint8Array).toString(), 'x');
-    const batch = await ask('kv.batch.default', { ops: [{ op: 'del', keyB64 }] });
+    const batch = await sendRequest('kv.batch.default', { ops: [{ op: 'del', keyB64 }] });
     t.true(JSON.parse(batch.body).results[0].found, keyB64);
   }
 });
 
 test('the subject form refuses a key that fits no subject, and names the other form', async (t) => {
-  const { ask, cluster } = await startServiceFixture();
+  const { request, cluster } = await startServiceFixture();
   const refused: [key: string, why: RegExp][] = [
     ['a..b', /an empty token/],
     ['.a', /an empty token/],
@@ -175,7 +175,7 @@ test('the subject form refuses a key that fits no subject, and names the other f
   ];
   for (const [key, why] of refused) {
     for (const operation of ['get', 'put', 'del', 'incr']) {
-      const { error } = JSON.parse((await ask(`kv.${operation}.default.${key}`)).body);
+      const { error } = JSON.parse((await request(`kv.${operation}.default.${key}`)).body);
       t.is(error.code, 'BAD_REQUEST');
       t.regex(error.message, why);
       t.regex(error.message, new RegExp(`send it in the body of a request to kv\\.${operation}\\.default`));
@@ -183,24 +183,24 @@ test('the subject form refuses a key that fits no subject, and names the other f
   }
   t.is(cluster.batches.length, 0);
   for (const key of ['a.*', 'a.>', '*.a', 'a\u0001', 'a*b', '*a', 'a>', 'a.b', 'é', '$a', 'a\u00a0']) {
-    t.is((await ask(`kv.put.default.${key}`, 'x')).headers['Nats-Service-Error'], undefined, key);
+    t.is((await request(`kv.put.default.${key}`, 'x')).headers['Nats-Service-Error'], undefined, key);
   }
 });
 
 test('a prefix of whole tokens ends with >, in scans and counts', async (t) => {
   const fixture = await startServiceFixture();
-  const { ask } = fixture;
+  const { request } = fixture;
   await store(
     fixture,
     ['web', 'web.', 'web.1', 'web.2.3', 'webshop.1', 'wea'].map((key) => Buffer.from(key)),
   );
   const list = async (subject: string, headers = {}): Promise<string[]> =>
-    JSON.parse((await ask(subject, '', headers)).body).items.map(({ key }: { key: string }) => key);
+    JSON.parse((await request(subject, '', headers)).body).items.map(({ key }: { key: string }) => key);
   t.deepEqual(await list('kv.scan.cities.web.>'), ['web.', 'web.1', 'web.2.3']);
   t.deepEqual(await list('kv.scan.cities.web.2.>'), ['web.2.3']);
   t.deepEqual(await list('kv.scan.cities.>', { 'Kv-Reverse': 'true', 'Kv-Limit': '2' }), ['webshop.1', 'web.2.3']);
   t.is((await list('kv.scan.cities.web')).length, 5, 'any bytes may follow');
-  t.is((await ask('kv.count.cities.web.>')).body, '3');
+  t.is((await request('kv.count.cities.web.>')).body, '3');
   // No bound widens the prefix.
   t.deepEqual(
     await list('kv.scan.cities.web.>', { 'Kv-Gte': 'a', 'Kv-Lt': 'z', 'Kv-After': 'a' }),
@@ -212,6 +212,6 @@ test('a prefix of whole tokens ends with >, in scans and counts', async (t) => {
     'web.',
   ]);
   for (const wrong of ['web..>', '.>']) {
-    t.is((await ask(`kv.scan.cities.${wrong}`)).headers['Nats-Service-Error-Code'], '400', wrong);
+    t.is((await request(`kv.scan.cities.${wrong}`)).headers['Nats-Service-Error-Code'], '400', wrong);
   }
 });

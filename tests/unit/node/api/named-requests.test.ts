@@ -1,17 +1,17 @@
 /** Goal: a node executes a named request at most once, also after a restart and after it has forgotten old requests. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { maxGenerationRequests, NamedRequests } from '../../../../src/node/api/named-requests.js';
+import { AtMostOnceRequests, maxGenerationRequests } from '../../../../src/node/api/named-requests.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function start(bus = new LocalBus(new VirtualClock())) {
   const seen: string[] = [];
-  const named = new NamedRequests({
+  const named = new AtMostOnceRequests({
     bus,
     cluster: 'test',
     nodeId: nodeId('n1'),
-    mayAnswer: (subject) => !subject.startsWith('kv.'),
+    isReplyAllowed: (subject) => !subject.startsWith('kv.'),
     execute: () => seen.push('executed'),
     refuse: () => seen.push('refused'),
   });
@@ -32,7 +32,7 @@ test('a pass expires no later than the memory of its requests', (t) => {
   const once = `${named.pass} _INBOX.a`;
   for (let generation = 0; generation < 3; generation++) {
     send(once);
-    for (let count = 0; count < maxGenerationRequests; count++) named.take(`${generation}.${count}`);
+    for (let count = 0; count < maxGenerationRequests; count++) named.markSeen(`${generation}.${count}`);
   }
   t.deepEqual(seen, ['executed']);
   send(`${named.pass} _INBOX.b`);

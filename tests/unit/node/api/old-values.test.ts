@@ -7,37 +7,37 @@ const maxPayloadBytes = 20_000;
 
 async function start() {
   const fixture = await startServiceFixture({ maxPayloadBytes });
-  const { cluster, client, clock, ask } = fixture;
+  const { cluster, client, clock, request } = fixture;
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('oldValues') };
   const put = (key: string, value: string) => clock.until(client.put('default', key, value));
-  const isThere = async (key: string) => (await ask(`kv.exists.default.${key}`)).body === 'true';
-  return { ask, put, isThere };
+  const exists = async (key: string) => (await request(`kv.exists.default.${key}`)).body === 'true';
+  return { sendRequest: request, put, exists };
 }
 
 test('a value that only some forms can carry is removed only by those', async (t) => {
-  const { ask, put, isThere } = await start();
+  const { sendRequest, put, exists } = await start();
   // In JSON each of these bytes takes six characters.
   const value = '\u0001'.repeat(15_000);
   await put('k', value);
-  const refused = JSON.parse((await ask('kv.getdel.default', { key: 'k' })).body);
+  const refused = JSON.parse((await sendRequest('kv.getdel.default', { key: 'k' })).body);
   t.like(refused.error, { code: 'TOO_LARGE', happened: 'no' });
-  t.true(await isThere('k'));
-  t.is((await ask('kv.getdel.default.k')).body, value);
-  t.false(await isThere('k'));
+  t.true(await exists('k'));
+  t.is((await sendRequest('kv.getdel.default.k')).body, value);
+  t.false(await exists('k'));
 });
 
 test('a batch removes only the values that fit its response, whatever else it requests', async (t) => {
-  const { ask, put, isThere } = await start();
+  const { sendRequest, put, exists } = await start();
   const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
   for (const key of keys) await put(key, key.padEnd(key === 'k3' ? 2000 : 60, '.'));
   await put('large', 'x'.repeat(9000));
   const reads = Array.from({ length: 8 }, () => ({ op: 'get', key: 'large' }));
   const ops = [...reads, ...keys.map((key) => ({ op: 'getdel', key }))];
-  const { results } = JSON.parse((await ask('kv.batch.default', { ops })).body);
+  const { results } = JSON.parse((await sendRequest('kv.batch.default', { ops })).body);
   for (const [at, key] of keys.entries()) {
     const result = results[reads.length + at];
     if (key === 'k3') t.like(result.error, { code: 'TOO_LARGE', happened: 'no' });
     else t.is(result.value, key.padEnd(60, '.'));
-    t.is(await isThere(key), key === 'k3', key);
+    t.is(await exists(key), key === 'k3', key);
   }
 });

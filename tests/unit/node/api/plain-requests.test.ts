@@ -4,7 +4,7 @@
  * with a header that means nothing, which selects the general path.
  */
 import test from '#ava';
-import { ConsistencyLevel, codeNumber, encodeMergeFacts } from '../../../../src/protocol/wire/index.js';
+import { ConsistencyLevel, codeNumber, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fake-cluster.js';
 import { fc } from '../../../support/fast-check.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
@@ -18,7 +18,7 @@ const sizes = fc.oneof(
   fc.integer({ min: 65_200, max: 65_600 }),
   fc.integer({ min: maxPayloadBytes - 400, max: maxPayloadBytes - 64 }),
 );
-const merged = encodeMergeFacts({
+const merged = encodeMergeMetadata({
   context: Buffer.from('context'),
   values: [],
   copies: 2,
@@ -78,7 +78,7 @@ test('plain requests get the responses of the general path, send the same operat
         return result(requestId, outcome);
       };
       const unrelated = fixture === fast ? undefined : { X: 'y' };
-      const { message } = await fixture.ask(`kv.${name}.${bucket}${key}`, Buffer.alloc(bodyBytes, 1), unrelated);
+      const { message } = await fixture.request(`kv.${name}.${bucket}${key}`, Buffer.alloc(bodyBytes, 1), unrelated);
       seen.push({
         operations,
         body: message.payload.toString('latin1'),
@@ -94,15 +94,15 @@ test('plain requests get the responses of the general path, send the same operat
 });
 
 test('plain requests count towards the admission limit, and stop waits for them', async (t) => {
-  const { bus, clock, cluster, service, ask } = await startServiceFixture({
+  const { bus, clock, cluster, service, request } = await startServiceFixture({
     maxQueuedBytes: 0,
     limits: { maxRequests: 1, maxBytes: 1000 },
   });
   cluster.script = () => 'lost';
   const first = bus.request('kv.put.default.a', Buffer.from('v'));
-  t.regex((await ask('kv.get.default.b')).headers['Nats-Service-Error'] ?? '', /^BUSY/);
+  t.regex((await request('kv.get.default.b')).headers['Nats-Service-Error'] ?? '', /^BUSY/);
   cluster.script = () => undefined;
   await clock.until(service.stop());
-  t.is(cluster.applied.length, 1);
+  t.is(cluster.appliedWrites.length, 1);
   t.truthy((await clock.until(first)).headers?.['Kv-Revision']);
 });

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { type FindOptions, onPassed, outOfTime } from '../../../../src/client/core/index.js';
+import { type FindOptions, onProgressHook, scanTimeoutError } from '../../../../src/client/core/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
 
 type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };
@@ -26,7 +26,7 @@ async function slowFixture(options: Options = {}, value = 'v'): Promise<ServiceF
 const codeIn = (body: string | Buffer): string | undefined => JSON.parse(body.toString()).error?.code;
 
 test('running counts finish although another one waits, which times out without asking for a page', async (t) => {
-  const { bus, ask, clock, cluster } = await slowFixture();
+  const { bus, request, clock, cluster } = await slowFixture();
   const body = Buffer.from(JSON.stringify({ timeoutMs: 1050 }));
   const counts = Array.from({ length: 5 }, () => bus.request('kv.count.default', body));
   const responses = await clock.until(Promise.all(counts));
@@ -36,12 +36,12 @@ test('running counts finish although another one waits, which times out without 
   );
   await clock.advance(10_000);
   t.is(cluster.scanRequests, 4 * 100);
-  t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
+  t.is(JSON.parse((await request('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
 });
 
 test('a count whose pages keep coming may outlast its timeout, as in release 0.2', async (t) => {
-  const { ask } = await slowFixture();
-  t.like(JSON.parse((await ask('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
+  const { request } = await slowFixture();
+  t.like(JSON.parse((await request('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
 });
 
 test('a count ends after 600 s, and asks for no further page', async (t) => {
@@ -53,59 +53,59 @@ test('a count ends after 600 s, and asks for no further page', async (t) => {
     ),
   );
   bus.delayMs = ({ subject }) => (subject.includes('.scan.n') ? 500 : 0);
-  const beganMs = clock.nowMs();
+  const startedMs = clock.nowMs();
   const { payload } = await clock.until(bus.request('kv.count.default', Buffer.alloc(0)), 700_000);
-  t.deepEqual([codeIn(payload), Math.round((clock.nowMs() - beganMs) / 1000)], ['TIMEOUT', 600]);
+  t.deepEqual([codeIn(payload), Math.round((clock.nowMs() - startedMs) / 1000)], ['TIMEOUT', 600]);
   const { scanRequests } = cluster;
   await clock.advance(10_000);
   t.is(cluster.scanRequests, scanRequests);
 });
 
 test('a queued count is dropped at its timeout', async (t) => {
-  const { bus, ask, clock, service } = await slowFixture();
+  const { bus, request, clock, service } = await slowFixture();
   const running = Array.from({ length: 4 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
-  t.is(codeIn((await ask('kv.count.default', { timeoutMs: 500 })).body), 'TIMEOUT');
-  t.like(service.ranges.counters, { apiScansDropped: 1 });
+  t.is(codeIn((await request('kv.count.default', { timeoutMs: 500 })).body), 'TIMEOUT');
+  t.like(service.rangeReads.counters, { apiScansDropped: 1 });
   await clock.until(Promise.all(running));
 });
 
 test('a scan that may be stale stays linearizable when its page times out while leaders respond', async (t) => {
-  const { ask } = await slowFixture();
+  const { request } = await slowFixture();
   for (const timeoutMs of [1050, 60_000]) {
-    const page = JSON.parse((await ask('kv.scan.default', { available: true, timeoutMs })).body);
+    const page = JSON.parse((await request('kv.scan.default', { available: true, timeoutMs })).body);
     t.like(page, { more: true, consistency: 'linearizable', stale: false });
   }
 });
 
 test('a slow scan ends after two seconds with a place to resume from', async (t) => {
-  const { ask, clock } = await slowFixture();
+  const { request, clock } = await slowFixture();
   const found: string[] = [];
   for (let page: Page = { items: [], more: true }; page.more; ) {
-    const beganMs = clock.nowMs();
-    page = JSON.parse((await ask('kv.scan.default', { after: page.resumeAfter, timeoutMs: 60_000 })).body);
-    t.true(clock.nowMs() - beganMs <= 2000);
+    const startedMs = clock.nowMs();
+    page = JSON.parse((await request('kv.scan.default', { after: page.resumeAfter, timeoutMs: 60_000 })).body);
+    t.true(clock.nowMs() - startedMs <= 2000);
     found.push(...page.items.map(({ key }) => key));
   }
   t.deepEqual(found, keys);
 });
 
 test('a scan that finds nothing in time reports how far it got', async (t) => {
-  const { ask, cluster } = await slowFixture();
+  const { request, cluster } = await slowFixture();
   cluster.scanPageEntries = 2;
-  cluster.isShownInScans = (key) => key.toString() === 'k99';
-  t.like(JSON.parse((await ask('kv.scan.default', { timeoutMs: 1050 })).body), { more: true, resumeAfter: 'k19' });
-  const last: Page = JSON.parse((await ask('kv.scan.default', { after: 'k89' })).body);
+  cluster.isVisibleInScans = (key) => key.toString() === 'k99';
+  t.like(JSON.parse((await request('kv.scan.default', { timeoutMs: 1050 })).body), { more: true, resumeAfter: 'k19' });
+  const last: Page = JSON.parse((await request('kv.scan.default', { after: 'k89' })).body);
   t.deepEqual([last.items.map(({ key }) => key), last.more], [['k99'], false]);
 });
 
 test('excess scans wait, slow counts get BUSY, and no point operation is delayed', async (t) => {
-  const { bus, ask, clock, cluster, service } = await slowFixture();
+  const { bus, request, clock, cluster, service } = await slowFixture();
   const scans = Array.from({ length: 600 }, () => bus.request('kv.scan.default', Buffer.from('{"limit":1}')));
   const counts = Array.from({ length: 600 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
   await clock.advance(150);
   t.is(cluster.scanRequests, 64 + 4);
-  t.like(service.ranges.counters, { apiScansWaiting: 1200 - 68, apiScansRefused: 0 });
-  t.is((await ask('kv.get.default.k00')).body, 'v');
+  t.like(service.rangeReads.counters, { apiScansWaiting: 1200 - 68, apiScansRefused: 0 });
+  t.is((await request('kv.get.default.k00')).body, 'v');
   const codes = (await clock.until(Promise.all([...scans, ...counts]))).map(({ payload }) => codeIn(payload));
   t.is(codes.filter((code) => code === undefined).length, 600 + 4);
   t.is(codes.filter((code) => code === 'BUSY').length, 600 - 4);
@@ -125,18 +125,18 @@ test('pages are shorter while many share the memory', async (t) => {
 });
 
 test('a find with a key prefix in the subject reveals no position of another key', async (t) => {
-  const { ask, client, clock } = await startServiceFixture();
+  const { request, client, clock } = await startServiceFixture();
   const place = Buffer.from('the indexed value and key of another user');
   const find = (_bucket: string, _where: unknown, options: FindOptions): AsyncIterable<never> => {
     const next = async (): Promise<never> => {
-      options[onPassed]?.(place);
+      options[onProgressHook]?.(place);
       await pause(clock, 5000);
-      throw outOfTime();
+      throw scanTimeoutError();
     };
     return { [Symbol.asyncIterator]: () => ({ next }) };
   };
   Object.assign(client, { find });
-  const whole = await ask('kv.find.default', { where: { age: {} }, prefix: 'eu.' });
+  const whole = await request('kv.find.default', { where: { age: {} }, prefix: 'eu.' });
   t.like(JSON.parse(whole.body), { more: true, resumeAfter: place.toString('base64url') });
-  t.is(codeIn((await ask('kv.find.default.eu.>', { age: {} })).body), 'TIMEOUT');
+  t.is(codeIn((await request('kv.find.default.eu.>', { age: {} })).body), 'TIMEOUT');
 });

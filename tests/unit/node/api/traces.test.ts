@@ -9,11 +9,11 @@ const traceparent = `00-${traceId}-${spanId}-01`;
 
 test('a traced request is recorded with its caller, whether it succeeds or fails', async (t) => {
   const spans: Span[] = [];
-  const { ask } = await startServiceFixture({ tracer: { note: (span) => spans.push(span) } });
-  await ask('kv.put.cities.paris', 'capital', { traceparent });
-  await ask('kv.get.default', { key: 'nothing' }, { traceparent });
+  const { request } = await startServiceFixture({ tracer: { record: (span) => spans.push(span) } });
+  await request('kv.put.cities.paris', 'capital', { traceparent });
+  await request('kv.get.default', { key: 'nothing' }, { traceparent });
   for (const other of [`00-${traceId}-${spanId}-00`, `00-${'0'.repeat(32)}-${spanId}-01`, 'mine', '']) {
-    t.is((await ask('kv.get.cities.paris', '', { traceparent: other })).body, 'capital', other);
+    t.is((await request('kv.get.cities.paris', '', { traceparent: other })).body, 'capital', other);
   }
   t.deepEqual(
     spans.map(({ name, bucket, parent, error }) => [name, bucket, parent, error]),

@@ -2,14 +2,14 @@
 import test from '#ava';
 import { RequestForms } from '../../../../src/client/api/request-forms.js';
 import { WatchCall } from '../../../../src/client/api/watch-call.js';
-import type { Pages } from '../../../../src/node/watch/index.js';
+import type { PageFormat } from '../../../../src/node/watch/index.js';
 import { lineageHeader, updatesOnlyHeader } from '../../../../src/protocol/wire/index.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
 async function pagesFor(subject: string, body: string | object, headers?: Record<string, string>) {
-  const asked: Pages[] = [];
-  const { ask } = await startServiceFixture({ onWatch: ({ pages }) => asked.push(pages) });
-  await ask(subject, body, headers);
+  const asked: PageFormat[] = [];
+  const { request } = await startServiceFixture({ onWatch: ({ pageFormat }) => asked.push(pageFormat) });
+  await request(subject, body, headers);
   return asked.map(({ hasLineage, maxTokenLength }) => [hasLineage, maxTokenLength]);
 }
 
@@ -20,11 +20,11 @@ test('a request in the subject form gets tokens of more than 4096 characters onl
 
 test('a watch skips the existing keys only if it asks to, and has no token', async (t) => {
   const asked: unknown[] = [];
-  const { ask } = await startServiceFixture({ onWatch: ({ isFromNow }) => asked.push(isFromNow) });
-  await ask('kv.watch.default', {});
-  await ask('kv.watch.default', {}, { [updatesOnlyHeader]: 'true' });
-  await ask('kv.watch.default', {}, { [updatesOnlyHeader]: 'yes' });
-  await ask('kv.watch.default', { since: 'AQ' }, { [updatesOnlyHeader]: 'true' });
+  const { request } = await startServiceFixture({ onWatch: ({ isFromNow }) => asked.push(isFromNow) });
+  await request('kv.watch.default', {});
+  await request('kv.watch.default', {}, { [updatesOnlyHeader]: 'true' });
+  await request('kv.watch.default', {}, { [updatesOnlyHeader]: 'yes' });
+  await request('kv.watch.default', { since: 'AQ' }, { [updatesOnlyHeader]: 'true' });
   t.deepEqual(asked, [false, true]);
 });
 
@@ -35,14 +35,14 @@ test('a request with a beat, as from a released mirror, gets lineage only if it 
 
 test('the request of a strict watcher reaches the watches as one, with lineage', async (t) => {
   const asked: unknown[] = [];
-  const { ask } = await startServiceFixture({
-    onWatch: ({ pages, isStrict }) => asked.push([pages.hasLineage, isStrict]),
+  const { request } = await startServiceFixture({
+    onWatch: ({ pageFormat, isStrict }) => asked.push([pageFormat.hasLineage, isStrict]),
   });
   for (const isStrict of [true, false]) {
     const watched = { bucket: 'default', prefix: Buffer.alloc(0), isExact: false, isStrict };
     const question = new WatchCall('kv', new RequestForms(), watched, { since: undefined, isFresh: false });
-    const { headers } = question.message(1000, '_INBOX.b', undefined);
-    await ask('kv.watch.default', { beat: '_INBOX.b' }, { [lineageHeader]: headers?.[lineageHeader] ?? '' });
+    const { headers } = question.buildMessage(1000, '_INBOX.b', undefined);
+    await request('kv.watch.default', { beat: '_INBOX.b' }, { [lineageHeader]: headers?.[lineageHeader] ?? '' });
   }
   t.deepEqual(asked, [
     [true, true],

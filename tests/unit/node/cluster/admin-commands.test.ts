@@ -8,7 +8,7 @@ import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import type { ClusterMap, ClusterSettings, MapNode } from '../../../../src/protocol/wire/index.js';
-import { aMapNode, usualSettings } from '../../../support/maps.js';
+import { aMapNode, defaultClusterSettings } from '../../../support/maps.js';
 import { aMap, aReport, moving, n1, n2, n3, n4, n5 } from './fake-system.js';
 
 const four = aMap(4, [n1, n2, n3], { nodes: [n1, n2, n3, n4].map((id) => aMapNode(id)) });
@@ -33,12 +33,12 @@ const be = (map: ClusterMap, id: NodeId, condition: MapNode['condition']): Clust
   nodes: map.nodes.map((node) => (node.id === id ? { ...node, condition } : node)),
 });
 const joining = (id: string, zone: unknown = 'z', weight: unknown = 1) =>
-  ({ op: 'join', node: { id, zone, weight } }) as Parameters<typeof orders.join>[1];
+  ({ op: 'join', node: { id, zone, weight } }) as Parameters<typeof orders.joinNode>[1];
 
 test('join: a new node is up with its reported attributes; a known node is unchanged', (t) => {
-  const joined = after(four, orders.join(four, joining('n5', 'east', 2.5)));
+  const joined = after(four, orders.joinNode(four, joining('n5', 'east', 2.5)));
   t.deepEqual(nodeIn(joined, n5), { id: n5, zone: 'east', weight: 2.5, condition: 'up' });
-  t.is(orders.join(joined, joining('n5', 'west', 9)), undefined);
+  t.is(orders.joinNode(joined, joining('n5', 'west', 9)), undefined);
 });
 
 test("join: a node that does not support the records' feature level is permanently refused, known or not", (t) => {
@@ -47,36 +47,36 @@ test("join: a node that does not support the records' feature level is permanent
   const risen: ClusterMap = { ...four, level: 2 };
   for (const id of ['n5', 'n4']) {
     t.is(
-      refusal(() => orders.join(risen, asking(id))),
+      refusal(() => orders.joinNode(risen, asking(id))),
       'CONFIG',
       id,
     );
     t.is(
-      refusal(() => orders.join(four, asking(id), 2)),
+      refusal(() => orders.joinNode(four, asking(id), 2)),
       'CONFIG',
       'directories are marked, the map is to follow',
     );
   }
-  t.is(orders.join(risen, asking('n5', 2))?.kind, 'nodeJoined');
-  t.is(orders.join(four, asking('n5'))?.kind, 'nodeJoined');
+  t.is(orders.joinNode(risen, asking('n5', 2))?.kind, 'nodeJoined');
+  t.is(orders.joinNode(four, asking('n5'))?.kind, 'nodeJoined');
 });
 
 test('join: invalid names, zones and weights are refused', (t) => {
   for (const id of ['', 'N5', 'n 5', 'n.5', '-n5', 'x'.repeat(64)])
     t.is(
-      refusal(() => orders.join(four, joining(id))),
+      refusal(() => orders.joinNode(four, joining(id))),
       'BAD_REQUEST',
       id,
     );
   for (const zone of ['', 'A', 'a.b', 7, null])
     t.is(
-      refusal(() => orders.join(four, joining('n5', zone))),
+      refusal(() => orders.joinNode(four, joining('n5', zone))),
       'BAD_REQUEST',
       String(zone),
     );
   for (const weight of [0, -1, 1001, Number.NaN, '1', null])
     t.is(
-      refusal(() => orders.join(four, joining('n5', 'z', weight))),
+      refusal(() => orders.joinNode(four, joining('n5', 'z', weight))),
       'BAD_REQUEST',
       String(weight),
     );
@@ -85,46 +85,49 @@ test('join: invalid names, zones and weights are refused', (t) => {
 test('join: a cluster has no more nodes than its failure detector can watch', (t) => {
   let full = four;
   while (full.nodes.length < 1023)
-    full = { ...full, nodes: [...full.nodes, ...(orders.join(full, joining(`m${full.nodes.length}`))?.nodes ?? [])] };
-  full = after(full, orders.join(full, joining('last')));
-  t.is(orders.join(full, joining('last')), undefined);
-  t.throws(() => orders.join(full, joining('n5')), { code: 'BAD_REQUEST', message: /maximum of 1024 nodes/ });
+    full = {
+      ...full,
+      nodes: [...full.nodes, ...(orders.joinNode(full, joining(`m${full.nodes.length}`))?.nodes ?? [])],
+    };
+  full = after(full, orders.joinNode(full, joining('last')));
+  t.is(orders.joinNode(full, joining('last')), undefined);
+  t.throws(() => orders.joinNode(full, joining('n5')), { code: 'BAD_REQUEST', message: /maximum of 1024 nodes/ });
 });
 
 test('drain: the node is draining; a repeat changes nothing', (t) => {
-  const drained = after(four, orders.drain(four, 'n2'));
+  const drained = after(four, orders.drainNode(four, 'n2'));
   t.is(nodeIn(drained, n2)?.condition, 'draining');
-  t.is(orders.drain(drained, 'n2'), undefined);
-  t.is(orders.drain(be(four, n2, 'drained'), 'n2'), undefined);
+  t.is(orders.drainNode(drained, 'n2'), undefined);
+  t.is(orders.drainNode(be(four, n2, 'drained'), 'n2'), undefined);
 });
 
 test('drain: refused if too few nodes would remain for the replicas; an empty node may always go', (t) => {
   const three = aMap(4, [n1, n2, n3]);
   t.is(
-    refusal(() => orders.drain(three, 'n2')),
+    refusal(() => orders.drainNode(three, 'n2')),
     'BAD_REQUEST',
   );
   t.is(
-    refusal(() => orders.drain(be(four, n4, 'down'), 'n2')),
+    refusal(() => orders.drainNode(be(four, n4, 'down'), 'n2')),
     'BAD_REQUEST',
     'a node that is down does not count',
   );
   t.is(
-    refusal(() => orders.drain(four, 'n9')),
+    refusal(() => orders.drainNode(four, 'n9')),
     'NOT_FOUND',
   );
-  t.is(nodeIn(after(be(four, n3, 'down'), orders.drain(be(four, n3, 'down'), 'n4')), n4)?.condition, 'draining');
+  t.is(nodeIn(after(be(four, n3, 'down'), orders.drainNode(be(four, n3, 'down'), 'n4')), n4)?.condition, 'draining');
 });
 
 test('drain: the refusal compares the nodes that would remain with the replication factor', (t) => {
-  t.throws(() => orders.drain(be(four, n4, 'down'), 'n2'), {
+  t.throws(() => orders.drainNode(be(four, n4, 'down'), 'n2'), {
     message: 'cannot drain n2: that would leave 2 nodes up, fewer than the replication factor of 3. Add a node first',
   });
 });
 
 test('drain: a node that is down may be drained, so that it is not waited for', (t) => {
   const down = be(four, n3, 'down');
-  t.is(nodeIn(after(down, orders.drain(down, 'n3')), n3)?.condition, 'draining');
+  t.is(nodeIn(after(down, orders.drainNode(down, 'n3')), n3)?.condition, 'draining');
 });
 
 test('recommission: a drained or draining node is up again; one that is up stays, one that is down is refused', (t) => {
@@ -188,7 +191,7 @@ test('setNode: zone and weight change together or alone; a repeat changes nothin
 });
 
 const move = (map: ClusterMap, shard: number, from: string, to: string) =>
-  orders.move(map, { op: 'move', shard, from, to });
+  orders.moveReplica(map, { op: 'move', shard, from, to });
 
 test('move: the replica moves and keeps its position in the order; a repeat changes nothing', (t) => {
   const moved = after(four, move(four, 1, 'n2', 'n4'));
@@ -278,10 +281,13 @@ test('settings: the named settings change together; a repeat changes nothing', (
     leaderZones: ['a', 'b'],
     rebalance: false,
   };
-  t.deepEqual(after(four, orders.settings(four, set)).settings, set);
-  t.deepEqual(after(four, orders.settings(four, { maxMoves: 2 })).settings, { ...usualSettings, maxMoves: 2 });
-  t.is(orders.settings(four, {}), undefined);
-  t.is(orders.settings(four, usualSettings), undefined);
+  t.deepEqual(after(four, orders.changeSettings(four, set)).settings, set);
+  t.deepEqual(after(four, orders.changeSettings(four, { maxMoves: 2 })).settings, {
+    ...defaultClusterSettings,
+    maxMoves: 2,
+  });
+  t.is(orders.changeSettings(four, {}), undefined);
+  t.is(orders.changeSettings(four, defaultClusterSettings), undefined);
 });
 
 test('settings: invalid values and unknown names are refused, inherited ones too', (t) => {
@@ -296,7 +302,7 @@ test('settings: invalid values and unknown names are refused, inherited ones too
   for (const [name, value] of wrong) {
     const set = JSON.parse(`{${JSON.stringify(name)}: ${JSON.stringify(value)}}`) as Partial<ClusterSettings>;
     t.is(
-      refusal(() => orders.settings(four, set)),
+      refusal(() => orders.changeSettings(four, set)),
       'BAD_REQUEST',
       `${name} ${JSON.stringify(value)}`,
     );
@@ -305,18 +311,18 @@ test('settings: invalid values and unknown names are refused, inherited ones too
 
 test('settings: a level pins the cluster, never below the current level or above what this version supports', (t) => {
   const risen: ClusterMap = { ...four, level: 2 };
-  t.is(after(four, orders.settings(four, { level: 1 })).settings.level, 1);
-  t.is(after(risen, orders.settings(risen, { level: 2 })).settings.level, 2);
-  t.is(after(risen, orders.settings(risen, { level: 0 })).settings.level, 0);
+  t.is(after(four, orders.changeSettings(four, { level: 1 })).settings.level, 1);
+  t.is(after(risen, orders.changeSettings(risen, { level: 2 })).settings.level, 2);
+  t.is(after(risen, orders.changeSettings(risen, { level: 0 })).settings.level, 0);
   for (const [map, level, reason] of [
     [risen, 1, /cannot hold the feature level at 1: the cluster is already at 2/],
     [four, newestFeatureLevel + 1, /level must be at most \d+, the highest feature level of this version, not \d+/],
   ] as const) {
-    t.regex(t.throws(() => orders.settings(map, { level })).message, reason);
+    t.regex(t.throws(() => orders.changeSettings(map, { level })).message, reason);
   }
   for (const level of [-1, 1.5, '1', null]) {
     t.is(
-      refusal(() => orders.settings(four, { level: level as number })),
+      refusal(() => orders.changeSettings(four, { level: level as number })),
       'BAD_REQUEST',
     );
   }

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { levelFor, RingraftError } from '../../../../src/base/index.js';
-import { BackupReporter, type BackupReporterParts } from '../../../../src/client/admin/backup-reporter.js';
+import { BackupReporter, type BackupReporterDeps } from '../../../../src/client/admin/backup-reporter.js';
 import { BackupRecord } from '../../../../src/node/cluster/backup-record.js';
 import { mapOfRecords } from '../../../../src/node/cluster/map-records.js';
 import type { ManagerRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
@@ -23,12 +23,12 @@ test('another node, or the same one after a restart, reads the record from its r
   await clock.advance(100_000);
   const follower = recordOver(system, clock);
   t.deepEqual(follower.status, {});
-  await follower.follow();
+  await follower.refresh();
   t.deepEqual(follower.status, { lastBackup: null });
   await recordOver(system, clock).record(backup, 1);
   const takenAtMs = clock.wallMs() - 1000;
   await clock.advance(500);
-  await follower.follow();
+  await follower.refresh();
   t.deepEqual(follower.status, { lastBackup: { ...backup, takenAtMs, ageMs: 1500 } });
   t.is(mapOfRecords(system.records), undefined, 'it is no part of the map');
 });
@@ -48,7 +48,7 @@ test('nothing is written or reported below the feature level, or by a former man
   const [system, clock] = [new FakeSystem(), new VirtualClock()];
   const below = recordOver(system, clock, level - 1);
   await t.throwsAsync(below.record(backup, 1), { code: 'CONFIG' });
-  await below.follow();
+  await below.refresh();
   t.deepEqual(below.status, {});
   await t.throwsAsync(recordOver(system, clock).record(backup, 2), { code: 'NOT_LEADER' });
   t.deepEqual(system.writes, []);
@@ -63,7 +63,7 @@ function reporting(buckets: readonly Partial<MapBucket>[] = []) {
       if (seen.error !== undefined) throw seen.error;
       seen.requests.push(request);
     },
-  } as unknown as BackupReporterParts['client'];
+  } as unknown as BackupReporterDeps['client'];
   const reporter = new BackupReporter({
     client,
     clock,
@@ -72,7 +72,7 @@ function reporting(buckets: readonly Partial<MapBucket>[] = []) {
   });
   const archive = async (points: number): Promise<void> => {
     for (let at = 0; at < points; at++) {
-      reporter.onPoint(clock.wallMs());
+      reporter.onRestorePoint(clock.wallMs());
       await clock.advance(1000);
     }
   };

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { beginningOf, type Origin } from '../../../../src/node/cluster/index.js';
+import { type NodeOrigin, resolveStartupMap } from '../../../../src/node/cluster/index.js';
 import { encodeSavedMap } from '../../../../src/node/cluster/map-follower.js';
 import { type ClusterMap, managerSubject, mapSubject } from '../../../../src/protocol/wire/index.js';
 import type { NodeMetadata } from '../../../../src/storage/state-machine/index.js';
@@ -14,37 +14,37 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
 const risen = aMap(2, [n1, n2, n3], { epoch: 5, level: 2 });
-const found: Origin = { type: 'found', map: { ...aMap(2, [n1, n2, n3]), epoch: 0 } };
-const join: Origin = { type: 'join', zone: 'z', weight: 1 };
+const found: NodeOrigin = { type: 'found', map: { ...aMap(2, [n1, n2, n3]), epoch: 0 } };
+const join: NodeOrigin = { type: 'join', zone: 'z', weight: 1 };
 
-async function begin(origin: Origin, highestLevel: number, saved?: ClusterMap): Promise<readonly string[]> {
+async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMap): Promise<readonly string[]> {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
-  const doings: string[] = [];
-  const notebook = {
+  const actions: string[] = [];
+  const nodeMetadata = {
     firstStart: async () => (saved === undefined ? 'none' : 'done'),
     savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
-    saveMap: async () => void doings.push('saved'),
+    saveMap: async () => void actions.push('saved'),
   } as unknown as NodeMetadata;
   const directoryLevel = {
     current: 1,
-    recordClusterId: async (id: string) => void doings.push(`recorded ${id}`),
-    raise: async (level: number) => void doings.push(`marked for ${level}`),
+    recordClusterId: async (id: string) => void actions.push(`recorded ${id}`),
+    raise: async (level: number) => void actions.push(`marked for ${level}`),
   };
   for (const subject of [managerSubject('test'), mapSubject('test')]) {
     bus.subscribe('client', subject, ({ replyTo }) => {
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: risen })));
     });
   }
-  const name = { acquire: async () => {}, release: () => {} };
-  const parts = { name, bus, clock, logger: silentLogger, notebook, directoryLevel };
-  const begun = beginningOf(parts, { cluster: 'test', nodeId: n1, origin, highestLevel });
+  const nameClaim = { acquire: async () => {}, release: () => {} };
+  const deps = { nameClaim, bus, clock, logger: silentLogger, nodeMetadata, directoryLevel };
+  const begun = resolveStartupMap(deps, { cluster: 'test', nodeId: n1, origin, highestLevel });
   try {
     await clock.until(begun);
   } catch (error) {
-    doings.push(isRingraftError(error) ? `${error.code} ${error.message}` : String(error));
+    actions.push(isRingraftError(error) ? `${error.code} ${error.message}` : String(error));
   }
-  return doings;
+  return actions;
 }
 
 test('the directory is marked before the map is saved: joining, found by an empty node, and saved earlier', async (t) => {

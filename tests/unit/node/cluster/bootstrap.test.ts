@@ -1,7 +1,7 @@
 /** Goal: a cluster is bootstrapped once. Method: scripted nodes answer inquiries over a bus on a virtual clock. */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
-import { type BootstrapParts, type BootstrapResult, decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
+import { type BootstrapDeps, type BootstrapResult, decideBootstrap } from '../../../../src/node/cluster/bootstrap.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
@@ -12,7 +12,7 @@ import {
   mapSubject,
 } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
-import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4, n5 } from './fake-system.js';
@@ -28,19 +28,23 @@ class Place {
 
   constructor(readonly nodes: readonly NodeId[]) {}
 
-  ask(node: NodeId, reached: BootstrapParts['reached'] = 'none', hasData = false): Promise<BootstrapResult> {
+  sendRequest(
+    node: NodeId,
+    firstStartPhase: BootstrapDeps['firstStartPhase'] = 'none',
+    hasData = false,
+  ): Promise<BootstrapResult> {
     const { clock, bus, nodes, stopping } = this;
-    const founding = foundingOf(nodes);
+    const foundingMap = foundingOf(nodes);
     const logger = { ...silentLogger, warn: (_: unknown, message: string) => void this.warnings.push(message) };
-    return decideBeginning({
+    return decideBootstrap({
       bus,
       clock,
       logger,
       nodeId: node,
-      reached,
+      firstStartPhase,
       hasData,
-      founding,
-      stopping: stopping.signal,
+      foundingMap,
+      stopSignal: stopping.signal,
     });
   }
 
@@ -72,14 +76,14 @@ class Place {
 
 test('nodes that are all new and all reachable bootstrap at once', async (t) => {
   const place = new Place(five);
-  const asked = five.map((node) => place.ask(node));
+  const asked = five.map((node) => place.sendRequest(node));
   const outcomes = await Promise.all(asked.map((each) => place.within(500, each)));
-  for (const outcome of outcomes) t.deepEqual(outcome, { map: foundingOf(five), mayFound: true });
+  for (const outcome of outcomes) t.deepEqual(outcome, { map: foundingOf(five), mayBootstrap: true });
 });
 
 test('a single founding node bootstraps at once if no node has a map', async (t) => {
   const place = new Place([n1]);
-  t.true((await place.within(200, place.ask(n1)))?.mayFound);
+  t.true((await place.within(200, place.sendRequest(n1)))?.mayBootstrap);
 });
 
 test('founding nodes that are all new start empty when nodes that joined later have the cluster', async (t) => {
@@ -87,8 +91,8 @@ test('founding nodes that are all new start empty when nodes that joined later h
   for (const founders of [[n1], [n1, n2, n3]]) {
     const place = new Place(founders);
     place.serves(map);
-    const asked = founders.map((node) => place.ask(node));
-    for (const each of asked) t.deepEqual(await place.within(300, each), { map, mayFound: false });
+    const asked = founders.map((node) => place.sendRequest(node));
+    for (const each of asked) t.deepEqual(await place.within(300, each), { map, mayBootstrap: false });
   }
 });
 
@@ -97,49 +101,49 @@ test('no node bootstraps while a founding node is silent, however long: it may b
   place.answers(n2, 'new');
   place.answers(n3, 'founding');
   place.answers(n4, 'founding');
-  const asked = place.ask(n1);
+  const asked = place.sendRequest(n1);
   t.is(await place.within(60_000, asked), undefined, 'four of five');
   place.answers(n5, 'new');
-  t.true((await place.within(500, asked))?.mayFound);
+  t.true((await place.within(500, asked))?.mayBootstrap);
 });
 
 test('one response from an established cluster prevents a bootstrap; its map is adopted once it arrives', async (t) => {
   const place = new Place(five);
   for (const node of [n2, n3, n4]) place.answers(node, 'new');
   place.answers(n5, 'established');
-  const asked = place.ask(n1);
+  const asked = place.sendRequest(n1);
   t.is(await place.within(60_000, asked), undefined);
   const map = aMap(2, five, { epoch: 17 });
   place.serves(map);
-  t.deepEqual(await place.within(500, asked), { map, mayFound: false });
+  t.deepEqual(await place.within(500, asked), { map, mayBootstrap: false });
 });
 
 test("a map of a bootstrapped cluster is enough; a map from a node's configuration does not count", async (t) => {
   const place = new Place(five);
   place.serves(foundingOf(five));
-  const asked = place.ask(n1);
+  const asked = place.sendRequest(n1);
   t.is(await place.within(10_000, asked), undefined);
   const map = aMap(2, five, { epoch: 3 });
   const other = new Place(five);
   other.serves(map);
-  t.deepEqual(await other.within(500, other.ask(n1)), { map, mayFound: false });
+  t.deepEqual(await other.within(500, other.sendRequest(n1)), { map, mayBootstrap: false });
 });
 
 test('a node that lost its state but not its log keeps nodes that lost everything from bootstrapping', async (t) => {
   const place = new Place([n1, n2, n3]);
-  const asked = [place.ask(n1, 'none', true), place.ask(n2), place.ask(n3)];
+  const asked = [place.sendRequest(n1, 'none', true), place.sendRequest(n2), place.sendRequest(n3)];
   for (const each of asked) t.is(await place.within(20_000, each), undefined);
   const map = aMap(2, [n1, n2, n3], { epoch: 9 });
   place.serves(map);
-  for (const each of asked) t.deepEqual(await place.within(500, each), { map, mayFound: false });
+  for (const each of asked) t.deepEqual(await place.within(500, each), { map, mayBootstrap: false });
 });
 
 test('if all nodes lost their state, they continue with their logs, and none bootstraps', async (t) => {
   const place = new Place([n1, n2, n3]);
-  const asked = [n1, n2, n3].map((node) => place.ask(node, 'none', true));
+  const asked = [n1, n2, n3].map((node) => place.sendRequest(node, 'none', true));
   // A node that has started responds as a running node, since the others may not have asked by then.
   for (const each of asked) {
-    t.deepEqual(await place.within(500, each), { map: foundingOf([n1, n2, n3]), mayFound: false });
+    t.deepEqual(await place.within(500, each), { map: foundingOf([n1, n2, n3]), mayBootstrap: false });
   }
 });
 
@@ -153,23 +157,23 @@ test('unreadable responses, errors and silence are ignored', async (t) => {
       if (replyTo !== undefined) place.bus.publish('client', replyTo, Buffer.from(text));
     });
   }
-  t.is(await place.within(20_000, place.ask(n1)), undefined);
+  t.is(await place.within(20_000, place.sendRequest(n1)), undefined);
 });
 
 test('an interrupted first start resumes without asking other nodes', async (t) => {
   const place = new Place(five);
-  t.deepEqual(await place.within(1, place.ask(n1, 'begun')), { map: foundingOf(five), mayFound: true });
-  t.deepEqual(await place.within(1, place.ask(n1, 'done')), { map: foundingOf(five), mayFound: false });
+  t.deepEqual(await place.within(1, place.sendRequest(n1, 'begun')), { map: foundingOf(five), mayBootstrap: true });
+  t.deepEqual(await place.within(1, place.sendRequest(n1, 'done')), { map: foundingOf(five), mayBootstrap: false });
   t.deepEqual(place.bus.published, []);
 });
 
 test('during the inquiry a node reports that it is new, and serves nothing else', async (t) => {
   const place = new Place(five);
-  const asked = place.ask(n1);
+  const asked = place.sendRequest(n1);
   await place.within(1, asked);
   const tell = async (payload: string): Promise<unknown> => {
-    const answer = await place.clock.until(place.bus.request(adminSubject('test', n1), Buffer.from(payload)));
-    return JSON.parse(answer.payload.toString());
+    const response = await place.clock.until(place.bus.request(adminSubject('test', n1), Buffer.from(payload)));
+    return JSON.parse(response.payload.toString());
   };
   t.deepEqual(await tell('{"op":"founding"}'), { founding: 'new' });
   for (const other of ['{"op":"status"}', '{', 'null']) t.like(await tell(other), { error: { code: 'NO_LEADER' } });
@@ -177,12 +181,12 @@ test('during the inquiry a node reports that it is new, and serves nothing else'
 
 test('a stopped node ends its inquiry', async (t) => {
   const place = new Place(five);
-  const asked = place.ask(n1);
+  const asked = place.sendRequest(n1);
   await place.within(1000, asked.catch(() => undefined) as Promise<BootstrapResult>);
   place.stopping.abort();
   const failure = await place.clock.until(asked.catch((error: unknown) => error));
   t.true(isRingraftError(failure, 'CLOSED'));
-  t.is(place.clock.armed, 0, 'and nothing is left behind');
+  t.is(place.clock.pendingTimers, 0, 'and nothing is left behind');
 });
 
 test('a configuration is compared with the bootstrap settings, not with later changes', (t) => {
@@ -206,8 +210,11 @@ test('a configuration is compared with the bootstrap settings, not with later ch
     /buckets is other \(1\), but was default \(1\) at bootstrap/,
     'but the founders must agree',
   );
-  for (const name of Object.keys(usualTimings)) {
-    t.regex(refusal({ ...founded, raft: { ...usualTimings, [name]: 7 } }), new RegExp(`raft.${name} is 7, but was`));
+  for (const name of Object.keys(defaultRaftTimings)) {
+    t.regex(
+      refusal({ ...founded, raft: { ...defaultRaftTimings, [name]: 7 } }),
+      new RegExp(`raft.${name} is 7, but was`),
+    );
   }
 });
 
@@ -220,8 +227,8 @@ test('a cluster bootstrapped with a leaderless bucket starts at the feature leve
       replication: 1,
       nodes: [{ id: n1, zone: 'z', weight: 1 }],
       buckets: [{ name: 'carts', id: 1, mode }],
-      management: usualSettings,
-      raft: usualTimings,
+      management: defaultClusterSettings,
+      raft: defaultRaftTimings,
     });
   const merging = { kind: 'siblings', writeQuorum: 1, readQuorum: 1, isStrict: false } as const;
   t.like(found('leaderless'), { level: 5, buckets: [{ mode: 'leaderless', merging }] });
@@ -233,13 +240,13 @@ test('a cluster bootstrapped with a leaderless bucket starts at the feature leve
 test('no cluster is bootstrapped with more shards than max_payload allows, but one that has them starts', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes: 32_768 });
-  const begin = (shards: number, reached: BootstrapParts['reached'] = 'none') => {
-    const founding = aMap(shards, [n1], { epoch: 0 });
-    return clock.until(decideBeginning({ bus, clock, logger: silentLogger, nodeId: n1, reached, founding }));
+  const begin = (shards: number, firstStartPhase: BootstrapDeps['firstStartPhase'] = 'none') => {
+    const foundingMap = aMap(shards, [n1], { epoch: 0 });
+    return clock.until(decideBootstrap({ bus, clock, logger: silentLogger, nodeId: n1, firstStartPhase, foundingMap }));
   };
-  t.true((await begin(512)).mayFound);
+  t.true((await begin(512)).mayBootstrap);
   await t.throwsAsync(begin(513), { code: 'CONFIG', message: /513 shards need a max_payload of 32832 bytes/ });
-  t.false((await begin(513, 'done')).mayFound);
+  t.false((await begin(513, 'done')).mayBootstrap);
 });
 
 const withClusterId = (cluster: string): ClusterMap =>
@@ -249,17 +256,17 @@ const [idA, idB] = ['a'.repeat(16), 'b'.repeat(16)];
 test('an empty node enters a sole cluster without a majority, and logs how to bootstrap anew', async (t) => {
   const place = new Place(five);
   place.serves(withClusterId(idA), false);
-  t.deepEqual(await place.within(1500, place.ask(n1)), { map: withClusterId(idA), mayFound: false });
+  t.deepEqual(await place.within(1500, place.sendRequest(n1)), { map: withClusterId(idA), mayBootstrap: false });
   t.regex(place.warnings[0] ?? '', /has no majority.*--replace-cluster a{16}$/);
 });
 
 test('an empty node that sees two clusters waits until one has a majority', async (t) => {
   const place = new Place(five);
   for (const id of [idA, idB]) place.serves(withClusterId(id), false);
-  const asked = place.ask(n1);
+  const asked = place.sendRequest(n1);
   t.is(await place.within(5000, asked), undefined);
   place.serves(withClusterId(idA));
-  t.deepEqual(await place.within(500, asked), { map: withClusterId(idA), mayFound: false });
+  t.deepEqual(await place.within(500, asked), { map: withClusterId(idA), mayBootstrap: false });
 });
 
 test("an emptied founder finds its cluster although a stray's bootstrap never finished", async (t) => {
@@ -271,5 +278,5 @@ test("an emptied founder finds its cluster although a stray's bootstrap never fi
   for (const node of [n1, n3]) place.answers(node, 'established');
   const map = aMap(2, place.nodes, { epoch: 9, foundingId: 'a'.repeat(16) });
   place.serves(map);
-  t.deepEqual(await place.within(10_000, place.ask(n2)), { map, mayFound: false });
+  t.deepEqual(await place.within(10_000, place.sendRequest(n2)), { map, mayBootstrap: false });
 });

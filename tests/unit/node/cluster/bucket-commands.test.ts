@@ -150,10 +150,10 @@ test('configureBucket and removeBucket: the live bucket of the name changes, its
 });
 
 const risen = aMap(1, [n1, n2, n3], { level: 5 });
-const create = (wish: RequestedBucketSettings, map = risen): ClusterMap =>
-  after(map, createBucket(map, { op: 'createBucket', name: 'carts', ...wish }));
-const configure = (map: ClusterMap, wish: RequestedBucketSettings): ClusterMap =>
-  after(map, configureBucket(map, { op: 'configureBucket', name: 'carts', ...wish }));
+const create = (requested: RequestedBucketSettings, map = risen): ClusterMap =>
+  after(map, createBucket(map, { op: 'createBucket', name: 'carts', ...requested }));
+const configure = (map: ClusterMap, requested: RequestedBucketSettings): ClusterMap =>
+  after(map, configureBucket(map, { op: 'configureBucket', name: 'carts', ...requested }));
 const carts = ({ buckets }: ClusterMap): MapBucket | undefined => buckets.at(-1);
 
 test('a leaderless bucket has the given settings, and defaults to siblings, majority quorums and not strict', (t) => {
@@ -188,7 +188,7 @@ test('incompatible settings are refused with a message that says what to do', (t
     [{ mode, writeQuorum: 4 }, /^writeQuorum must be at most the replication factor, 3, not 4$/],
     [{ mode, readQuorum: 4 }, /^readQuorum must be at most the replication factor, 3/],
   ];
-  for (const [wish, message] of wrong) t.throws(() => create(wish), { code: 'BAD_REQUEST', message });
+  for (const [requested, message] of wrong) t.throws(() => create(requested), { code: 'BAD_REQUEST', message });
   const changes: readonly (readonly [RequestedBucketSettings, RequestedBucketSettings, RegExp])[] = [
     [
       {},
@@ -209,9 +209,9 @@ test('incompatible settings are refused with a message that says what to do', (t
     [{ mode }, { writeQuorum: 4 }, /at most the replication factor, 3/],
     [{}, { writeQuorum: 1 }, /^writeQuorum applies only to leaderless buckets/],
   ];
-  for (const [made, wish, message] of changes) {
+  for (const [made, requested, message] of changes) {
     const map = create(made);
-    t.throws(() => configure(map, wish), { code: 'BAD_REQUEST', message });
+    t.throws(() => configure(map, requested), { code: 'BAD_REQUEST', message });
   }
 });
 

@@ -9,25 +9,25 @@ import { foundingMap } from '../../../../src/node/cluster/index.js';
 import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
-import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
 
 await initHash();
 
-const mapWith = (wish: RequestedBucketSettings): ClusterMap =>
+const mapWith = (requested: RequestedBucketSettings): ClusterMap =>
   foundingMap({
     cluster: 'test',
     shards: 1,
     replication: 1,
     nodes: [{ id: nodeId('n1'), zone: 'z', weight: 1 }],
-    buckets: [{ name: 'pages', id: 1, ...wish }],
-    management: usualSettings,
-    raft: usualTimings,
+    buckets: [{ name: 'pages', id: 1, ...requested }],
+    management: defaultClusterSettings,
+    raft: defaultRaftTimings,
   });
 
 const cache = mapWith({ maxBytes: 1000, evict: 'auto', cacheShare: 0.2, cacheEvict: 'lfu' });
 
-function boundsAfter(wish: RequestedBucketSettings, map = cache): object | undefined {
-  const [bucket] = configureBucket(map, { op: 'configureBucket', name: 'pages', ...wish })?.buckets ?? [];
+function boundsAfter(requested: RequestedBucketSettings, map = cache): object | undefined {
+  const [bucket] = configureBucket(map, { op: 'configureBucket', name: 'pages', ...requested })?.buckets ?? [];
   const bounds = ['maxBytes', 'evict', 'cacheEvict'];
   return bucket && Object.fromEntries(Object.entries(bucket).filter(([name]) => bounds.includes(name)));
 }
@@ -42,8 +42,11 @@ test('unnamed settings stay, and a policy is removed with its quota or cache sha
 });
 
 test('incompatible settings are refused by name', (t) => {
-  const refuses = (wish: RequestedBucketSettings, message: RegExp, map = cache): unknown =>
-    t.throws(() => createBucket(map, { op: 'createBucket', name: 'other', ...wish }), { code: 'BAD_REQUEST', message });
+  const refuses = (requested: RequestedBucketSettings, message: RegExp, map = cache): unknown =>
+    t.throws(() => createBucket(map, { op: 'createBucket', name: 'other', ...requested }), {
+      code: 'BAD_REQUEST',
+      message,
+    });
   refuses({ mode: 'leaderless', maxBytes: 1 }, /maxBytes cannot be set on a leaderless bucket/);
   refuses({ mode: 'leaderless', evict: 'lru' }, /evict cannot be set on a leaderless bucket/);
   refuses({ mirror: { from: 'far', bucket: 'b' }, maxBytes: 1 }, /maxBytes cannot be set on a mirror/);

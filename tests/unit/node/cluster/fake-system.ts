@@ -39,8 +39,8 @@ export class FakeSystem {
 
   async write(records: readonly SystemRecord[], term: number): Promise<void> {
     if (term !== this.leaderTerm) throw notLeader();
-    const fate = this.fates.shift() ?? 'ok';
-    if (fate !== 'ok') throw fate;
+    const outcome = this.fates.shift() ?? 'ok';
+    if (outcome !== 'ok') throw outcome;
     this.writes.push(records);
     this.hasRecords = true;
     for (const { key, value } of records) {
@@ -49,7 +49,7 @@ export class FakeSystem {
     }
   }
 
-  async confirm(term: number): Promise<void> {
+  async confirmLeadership(term: number): Promise<void> {
     if (term !== this.leaderTerm) throw notLeader();
   }
 
@@ -88,30 +88,30 @@ export class FakeWatch implements NodeWatch {
     for (const node of nodes) this.see(node, 'alive');
   }
 
-  see(node: NodeId, state: Liveness, forMs = 0, disk: Partial<NodeFacts> = {}): void {
-    const facts = state === 'unknown' ? undefined : { ...usualFacts, ...disk };
-    this.sights.set(node, { state, forMs, lastHeardAgoMs: state === 'unknown' ? null : forMs, facts });
+  see(node: NodeId, state: Liveness, durationMs = 0, disk: Partial<NodeFacts> = {}): void {
+    const metadata = state === 'unknown' ? undefined : { ...usualFacts, ...disk };
+    this.sights.set(node, { state, durationMs, lastHeardAgoMs: state === 'unknown' ? null : durationMs, metadata });
   }
 
-  sightOf(node: NodeId): NodeLiveness {
-    return this.sights.get(node) ?? { state: 'unknown', forMs: 0, lastHeardAgoMs: null, facts: undefined };
+  livenessOf(node: NodeId): NodeLiveness {
+    return this.sights.get(node) ?? { state: 'unknown', durationMs: 0, lastHeardAgoMs: null, metadata: undefined };
   }
 }
 
 /** A host that follows maps as the real one does, but has no replicas. */
 export function fakeHost(
   map: ClusterMap,
-  system: FakeSystem,
+  systemShard: FakeSystem,
   slowDisks: Host['slowDisks'] = [],
 ): { readonly host: Host; readonly adopted: ClusterMap[] } {
-  const maps = new LocalMap(map);
+  const localMap = new LocalMap(map);
   const adopted: ClusterMap[] = [];
   const adoptMap = (next: ClusterMap): boolean => {
-    if (!maps.adopt(next)) return false;
+    if (!localMap.adopt(next)) return false;
     adopted.push(next);
     return true;
   };
-  return { host: { maps, system, adoptMap, confirmMap: adoptMap, slowDisks } as unknown as Host, adopted };
+  return { host: { localMap, systemShard, adoptMap, confirmMap: adoptMap, slowDisks } as unknown as Host, adopted };
 }
 
 /** `count` shards, with replicas assigned to the nodes round-robin. */

@@ -8,26 +8,28 @@ import type { NodeId } from '../../../../src/base/index.js';
 import { FeatureLevels } from '../../../../src/node/cluster/feature-levels.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import {
-  type AdminAnswer,
   type AdminRequest,
+  type AdminResponse,
   adminSubject,
   type ClusterMap,
 } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
-import { aMapNode, usualSettings } from '../../../support/maps.js';
+import { aMapNode, defaultClusterSettings } from '../../../support/maps.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 
 type FakeNode = { readonly level: number; prepared: number; readonly canMark?: boolean };
 
 /** The response of a first-release kvd to an unknown operation. */
-const unknownOperation: AdminAnswer = { error: { code: 'BAD_REQUEST', message: 'unknown operation', happened: 'no' } };
-const beginning: AdminAnswer = { error: { code: 'NO_LEADER', message: 'only beginning', happened: 'no' } };
+const unknownOperation: AdminResponse = {
+  error: { code: 'BAD_REQUEST', message: 'unknown operation', happened: 'no' },
+};
+const beginning: AdminResponse = { error: { code: 'NO_LEADER', message: 'only beginning', happened: 'no' } };
 
 class Fixture {
   readonly clock = new VirtualClock();
   readonly bus = new LocalBus(this.clock);
-  readonly nodes = new Map<NodeId, FakeNode | AdminAnswer>();
+  readonly nodes = new Map<NodeId, FakeNode | AdminResponse>();
   readonly raisedAtMs: number[] = [];
   readonly levels: FeatureLevels;
 
@@ -36,30 +38,30 @@ class Fixture {
     highestLevel = 2,
   ) {
     for (const { id } of map.nodes) this.add(id);
-    const onCertain = (): void => {
-      const draft = this.levels.raised(this.map);
+    const onReadyToRaise = (): void => {
+      const draft = this.levels.draftRaise(this.map);
       if (draft === undefined) return;
       this.raisedAtMs.push(this.clock.nowMs());
       this.map = applyChange(this.map, { ...draft, epoch: this.map.epoch + 1, atMs: 0 });
     };
     const { clock, bus } = this;
-    this.levels = new FeatureLevels({ clock, bus, highestLevel, map: () => this.map, onCertain });
+    this.levels = new FeatureLevels({ clock, bus, highestLevel, map: () => this.map, onReadyToRaise });
   }
 
   /** Adds a node that supports level 2 and has a new directory. */
   add(id: NodeId): void {
     this.nodes.set(id, { level: 2, prepared: 1 });
     this.bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
-      const answer = this.answer(id, JSON.parse(payload.toString()) as AdminRequest);
-      if (replyTo !== undefined && answer !== undefined)
-        this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+      const response = this.respond(id, JSON.parse(payload.toString()) as AdminRequest);
+      if (replyTo !== undefined && response !== undefined)
+        this.bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
     });
   }
 
-  private answer(id: NodeId, request: AdminRequest): AdminAnswer | undefined {
-    const answer = this.nodes.get(id);
-    if (request.op !== 'featureLevel' || answer === undefined || !('prepared' in answer)) return answer;
-    const node: FakeNode = answer;
+  private respond(id: NodeId, request: AdminRequest): AdminResponse | undefined {
+    const response = this.nodes.get(id);
+    if (request.op !== 'featureLevel' || response === undefined || !('prepared' in response)) return response;
+    const node: FakeNode = response;
     if (node.canMark !== false) node.prepared = Math.max(node.prepared, request.prepare ?? 1);
     return { level: node.level, prepared: node.prepared };
   }
@@ -84,15 +86,15 @@ test('when every node supports the next level all mark their directories, and th
 });
 
 test('no directory is marked while a node is older, down or still starting, and that node is named', async (t) => {
-  for (const [answer, level] of [
+  for (const [response, level] of [
     [unknownOperation, 1],
     [beginning, null],
     [undefined, null],
     [{ level: 1, prepared: 1 }, 1],
   ] as const) {
     const fixture = new Fixture(three);
-    if (answer === undefined) fixture.nodes.delete(n2);
-    else fixture.nodes.set(n2, answer);
+    if (response === undefined) fixture.nodes.delete(n2);
+    else fixture.nodes.set(n2, response);
     await fixture.clock.advance(20_000);
     t.is(fixture.map.level, undefined);
     t.deepEqual([fixture.nodes.get(n1), fixture.nodes.get(n3)], Array(2).fill({ level: 2, prepared: 1 }));
@@ -128,13 +130,13 @@ test('a node that joins after the others answered is asked before the map names 
 });
 
 test('a pinned level stays and no directory is marked; once unpinned it rises', async (t) => {
-  const fixture = new Fixture({ ...three, settings: { ...usualSettings, level: 1 } });
+  const fixture = new Fixture({ ...three, settings: { ...defaultClusterSettings, level: 1 } });
   await fixture.clock.advance(60_000);
   t.is(fixture.map.level, undefined);
   t.deepEqual(fixture.prepared(), [1, 1, 1]);
   t.is(fixture.levels.view(fixture.map).heldAt, 1);
-  fixture.map = { ...fixture.map, settings: { ...usualSettings, level: 0 } };
-  fixture.levels.ask();
+  fixture.map = { ...fixture.map, settings: { ...defaultClusterSettings, level: 0 } };
+  fixture.levels.startRound();
   await fixture.clock.advance(100);
   t.is(fixture.map.level, 2);
 });
@@ -164,5 +166,5 @@ test('once the level has risen each node is polled four times a minute; an older
     'n3 supports only feature level 1, but the cluster requires 2: it gets no data until you upgrade its kvd',
   ]);
   fixture.levels.stop();
-  t.is(fixture.clock.armed, 0);
+  t.is(fixture.clock.pendingTimers, 0);
 });

@@ -19,7 +19,7 @@ const ofNodes = [
   wire.gossipSubject,
   wire.gossipAllSubject,
   wire.mapChangeSubject,
-  wire.copiesSubject,
+  wire.leaderlessSubject,
   wire.readIndexSubject,
   wire.termCheckSubject,
   wire.changesSubject,
@@ -37,13 +37,13 @@ for (const subjectOf of [...ofClients, ...ofNodes]) {
       b: new FencedBus(plain, clock, mapOf('b')),
       plain,
     });
-    const heard: string[] = [];
+    const received: string[] = [];
     for (const [name, bus] of buses)
-      bus.subscribe('client', subject, ({ payload }) => heard.push(`${payload}>${name}`));
+      bus.subscribe('client', subject, ({ payload }) => received.push(`${payload}>${name}`));
     for (const [name, bus] of buses) bus.publish('client', subject, Buffer.from(name));
     await clock.advance(10);
     const fromClients = ofClients.some((one) => one === subjectOf) ? ['plain>a', 'plain>b'] : [];
-    t.deepEqual(heard.sort(), ['a>a', 'b>b', ...fromClients, 'plain>plain']);
+    t.deepEqual(received.sort(), ['a>a', 'b>b', ...fromClients, 'plain>plain']);
   });
 }
 
@@ -51,13 +51,13 @@ test('a snapshot transfer keeps its subject while the level rises', async (t) =>
   const clock = new VirtualClock();
   const bus = new FencedBus(new LocalBus(clock), clock, mapOf('a', 15));
   const transfer = wire.snapshotSubject('test', n1, 't1');
-  const heard: string[] = [];
-  bus.subscribe('snapshot', wire.snapshotSubject('test', n1, '*'), ({ subject }) => heard.push(subject));
+  const received: string[] = [];
+  bus.subscribe('snapshot', wire.snapshotSubject('test', n1, '*'), ({ subject }) => received.push(subject));
   bus.publish('snapshot', transfer, emptyBytes);
   bus.onMap(mapOf('a'));
   bus.publish('snapshot', transfer, emptyBytes);
   await clock.advance(10);
-  t.deepEqual(heard, [transfer, transfer]);
+  t.deepEqual(received, [transfer, transfer]);
 });
 
 test("a peer's scoped message makes a node switch, and a client's does not", async (t) => {

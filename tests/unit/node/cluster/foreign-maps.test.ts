@@ -1,6 +1,6 @@
 /** Goal: a node takes no map of another cluster when it starts, joins or hears of a recovery. Method: scripted responders. */
 import test from '#ava';
-import { decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
+import { decideBootstrap } from '../../../../src/node/cluster/bootstrap.js';
 import { admitMap } from '../../../../src/node/cluster/directory-marks.js';
 import { GenerationWatch } from '../../../../src/node/cluster/generations.js';
 import { joinCluster } from '../../../../src/node/cluster/joining.js';
@@ -65,15 +65,26 @@ test('a directory keeps its first id and the format of release 0.3, and saves no
 for (const current of [15, 16]) {
   test(`a node of level ${current} that lost its state waits for its own cluster`, async (t) => {
     const { serve, ...ports } = network();
-    const parts = { ...ports, directory: { current, clusterId: ownId } };
+    const deps = { ...ports, directory: { current, clusterId: ownId } };
     const subjects = [mapSubject('test'), managerSubject('test')];
     for (const subject of subjects) serve(subject, foreign);
-    const begun = decideBeginning({ ...parts, nodeId: n1, reached: 'none', hasData: true, founding: mapOf(0) });
-    const name = { acquire: async () => {}, release: () => {} };
-    const joined = joinCluster({ ...parts, name, cluster: 'test', node: { id: n1, level: 16, zone: 'z', weight: 1 } });
+    const begun = decideBootstrap({
+      ...deps,
+      nodeId: n1,
+      firstStartPhase: 'none',
+      hasData: true,
+      foundingMap: mapOf(0),
+    });
+    const nameClaim = { acquire: async () => {}, release: () => {} };
+    const joined = joinCluster({
+      ...deps,
+      nameClaim,
+      cluster: 'test',
+      node: { id: n1, level: 16, zone: 'z', weight: 1 },
+    });
     await ports.clock.advance(2000);
     for (const subject of subjects) serve(current === 16 ? scopedSubject(subject, ownId) : subject, own);
-    t.deepEqual(await ports.clock.until(Promise.all([begun, joined])), [{ map: own, mayFound: false }, own]);
+    t.deepEqual(await ports.clock.until(Promise.all([begun, joined])), [{ map: own, mayBootstrap: false }, own]);
   });
 }
 
@@ -84,7 +95,7 @@ test("another cluster's recovery supersedes no founder, and is not asked about f
     { ...mapOf(0), foundingId: ownId },
     { ...foreign, recovery },
   ])
-    new GenerationWatch({ clock, bus, map: () => map, onLater: () => t.fail('superseded') }).start();
+    new GenerationWatch({ clock, bus, map: () => map, onLaterGeneration: () => t.fail('superseded') }).start();
   const requests = () => bus.published.filter(({ subject }) => subject === generationSubject('test')).length;
   await clock.advance(3000);
   const first = requests();

@@ -6,13 +6,13 @@ import { type Clock, type NodeId, nodeId } from '../../../../src/base/index.js';
 import {
   FailureDetector,
   type FailureDetectorOptions,
-  type Member,
+  type GossipMember,
   type MemberState,
 } from '../../../../src/node/cluster/index.js';
 import type { NodeFacts } from '../../../../src/protocol/wire/index.js';
-import { Life } from '../../../simulation/life.js';
-import { type Endpoint, Network } from '../../../simulation/network.js';
-import { World } from '../../../simulation/world.js';
+import { SimProcess } from '../../../simulation/life.js';
+import { Network, type SimEndpoint } from '../../../simulation/network.js';
+import { SimWorld } from '../../../simulation/world.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 export const periodMs = 500;
@@ -46,13 +46,13 @@ export type Sighting = {
 
 export type GossipNode = {
   readonly id: NodeId;
-  readonly life: Life;
-  readonly endpoint: Endpoint;
+  readonly life: SimProcess;
+  readonly endpoint: SimEndpoint;
   readonly detector: FailureDetector;
 };
 
 export class GossipCluster {
-  readonly world: World;
+  readonly world: SimWorld;
   readonly network: Network;
   readonly nodes = new Map<NodeId, GossipNode>();
   readonly sightings: Sighting[] = [];
@@ -66,9 +66,9 @@ export class GossipCluster {
     readonly names: readonly NodeId[],
     private readonly options: Partial<FailureDetectorOptions> = {},
   ) {
-    this.world = new World(seed);
+    this.world = new SimWorld(seed);
     this.network = new Network(this.world);
-    this.network.watch = ({ from, to, message }) => {
+    this.network.intercept = ({ from, to, message }) => {
       this.largestMessageBytes = Math.max(this.largestMessageBytes, message.payload.length);
       return from === to || !this.world.chance(this.loss.get(`${from}>${to}`) ?? 0);
     };
@@ -99,24 +99,24 @@ export class GossipCluster {
   start(id: NodeId, seeds: readonly NodeId[] = this.names): GossipNode {
     const number = (this.lives.get(id) ?? 0) + 1;
     this.lives.set(id, number);
-    const life = new Life(id, this.world, { rate: 1, wallOffsetMs: 0 });
+    const life = new SimProcess(id, this.world, { rate: 1, wallOffsetMs: 0 });
     const endpoint = this.network.connect(id, life);
-    const parts = { bus: endpoint, clock: oneTimer(life.clock), random: this.world.fork(), logger: silentLogger };
-    const detector = new FailureDetector(parts, { cluster, nodeId: id, life: number, periodMs, ...this.options });
+    const deps = { bus: endpoint, clock: oneTimer(life.clock), random: this.world.fork(), logger: silentLogger };
+    const detector = new FailureDetector(deps, { cluster, nodeId: id, incarnation: number, periodMs, ...this.options });
     const node = { id, life, endpoint, detector };
     this.nodes.set(id, node);
     detector.onChange((member, before) => this.saw(id, member, before));
     detector.onMapEpoch((epoch) => this.mapEpochs.push({ period: this.period, observer: id, epoch }));
     life.run(() => {
-      detector.setFacts(factsOf());
+      detector.setMetadata(factsOf());
       detector.start(seeds);
     });
     return node;
   }
 
-  private saw(observer: NodeId, { nodeId, state, life }: Member, before: MemberState | undefined): void {
-    this.sightings.push({ period: this.period, observer, nodeId, before, state, life });
-    this.world.note(Math.round(this.world.nowMs * 1000) + state.length);
+  private saw(observer: NodeId, { nodeId, state, incarnation }: GossipMember, before: MemberState | undefined): void {
+    this.sightings.push({ period: this.period, observer, nodeId, before, state, life: incarnation });
+    this.world.addToDigest(Math.round(this.world.nowMs * 1000) + state.length);
   }
 
   /** Kills the process. NATS then answers requests to it with "no responders". */
@@ -142,8 +142,8 @@ export class GossipCluster {
   cutBetween(some: readonly NodeId[], others: readonly NodeId[], noticed = false): void {
     for (const one of some) {
       for (const other of others) {
-        this.network.cut(one, other, noticed ? 0 : Number.POSITIVE_INFINITY);
-        this.network.cut(other, one, noticed ? 0 : Number.POSITIVE_INFINITY);
+        this.network.cutLink(one, other, noticed ? 0 : Number.POSITIVE_INFINITY);
+        this.network.cutLink(other, one, noticed ? 0 : Number.POSITIVE_INFINITY);
       }
     }
   }
@@ -152,11 +152,11 @@ export class GossipCluster {
     await this.world.runUntil(this.world.nowMs + count * periodMs, isDone);
   }
 
-  /** Runs protocol periods until `isDone` holds. Throws if that takes more than `most`. */
-  async periodsUntil(most: number, isDone: () => boolean, what: string): Promise<number> {
+  /** Runs protocol periods until `isDone` holds. Throws if that takes more than `max`. */
+  async periodsUntil(max: number, isDone: () => boolean, what: string): Promise<number> {
     const start = this.period;
-    await this.periods(most, isDone);
-    if (!isDone()) throw new Error(`seed ${this.seed}: not within ${most} periods: ${what}`);
+    await this.periods(max, isDone);
+    if (!isDone()) throw new Error(`seed ${this.seed}: not within ${max} periods: ${what}`);
     return this.period - start;
   }
 

@@ -8,11 +8,11 @@ import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { plannedShards, redirected, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
+import { plannedShards, replicaNodesOf, withTargetNodes } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapNode, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { spreadWarnings } from '../../../../src/tools/ring-view/index.js';
-import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
 
 test.before(() => initHash());
 
@@ -25,8 +25,8 @@ const founded = (nodes: readonly Said[], replication = 3, bucket: RequestedBucke
     replication,
     nodes: nodes.map((said, at) => ({ id: nodeId(`n${at + 1}`), zone: 'z', weight: 1, ...said })),
     buckets: [{ name: 'carts', id: 1, ...bucket }],
-    management: usualSettings,
-    raft: usualTimings,
+    management: defaultClusterSettings,
+    raft: defaultRaftTimings,
   });
 
 const running = (...given: Parameters<typeof founded>): ClusterMap => ({
@@ -41,7 +41,7 @@ const onHosts = (...hosts: string[]): Said[] => hosts.map((host) => ({ host }));
 const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
   applyChange(map, { ...(draft as ChangeDraft), epoch: map.epoch + 1, atMs: 0 });
 
-function answer(run: () => unknown): string {
+function respond(run: () => unknown): string {
   try {
     run();
     return 'done';
@@ -50,9 +50,10 @@ function answer(run: () => unknown): string {
   }
 }
 
-const resized = (map: ClusterMap, replication: number): string => answer(() => orders.settings(map, { replication }));
+const resized = (map: ClusterMap, replication: number): string =>
+  respond(() => orders.changeSettings(map, { replication }));
 const joined = (map: ClusterMap, said: Said) =>
-  orders.join(map, {
+  orders.joinNode(map, {
     op: 'join',
     node: { id: 'n9', zone: 'z', weight: 1, level: levelFor('hostsAndRegions'), ...said },
   });
@@ -60,7 +61,7 @@ const joined = (map: ClusterMap, said: Said) =>
 test('replication is 1, 3 or 5, and needs that many nodes up', (t) => {
   t.is(resized(running(five), 5), 'done');
   t.is(resized(running(five), 4), 'BAD_REQUEST replication must be 1, 3 or 5, not 4');
-  const map = after(running(five), orders.drain(running(five), 'n5'));
+  const map = after(running(five), orders.drainNode(running(five), 'n5'));
   t.is(
     resized(map, 5),
     'BAD_REQUEST cannot change the replication factor to 5: the cluster has only 4 nodes up. Add nodes first',
@@ -68,8 +69,8 @@ test('replication is 1, 3 or 5, and needs that many nodes up', (t) => {
 });
 
 test("replication stays if a leaderless bucket's quorums would not fit, or a strict bucket's would not overlap", (t) => {
-  const leaderless = (wish: RequestedBucketSettings, replication = 3) =>
-    running(five, replication, { mode: 'leaderless', ...wish });
+  const leaderless = (requested: RequestedBucketSettings, replication = 3) =>
+    running(five, replication, { mode: 'leaderless', ...requested });
   t.regex(
     resized(leaderless({ writeQuorum: 1 }), 1),
     /factor to 1: leaderless bucket carts has write quorum 1 and read quorum 2/,
@@ -83,22 +84,22 @@ test("replication stays if a leaderless bucket's quorums would not fit, or a str
 test('changes that older nodes would handle differently wait for the feature level', (t) => {
   const map = { ...running(five), level: levelFor('hostsAndRegions') - 1 };
   const all = [
-    () => orders.settings(map, { replication: 5 }),
-    () => orders.settings(map, { leaderRegions: ['eu'] }),
+    () => orders.changeSettings(map, { replication: 5 }),
+    () => orders.changeSettings(map, { leaderRegions: ['eu'] }),
     () => orders.setNode(map, { op: 'setNode', node: 'n1', host: 'm1' }),
     () => joined(map, { region: 'eu' }),
   ];
   for (const order of all)
-    t.regex(answer(order), /^BAD_REQUEST .* requires feature level 13, but the cluster is at 12/);
+    t.regex(respond(order), /^BAD_REQUEST .* requires feature level 13, but the cluster is at 12/);
   t.is(founded(onHosts('a', 'b', 'c')).level, levelFor('hostsAndRegions'));
 });
 
 test('a configuration may name any replication once an admin command has set it', (t) => {
-  const map = after(running(five), orders.settings(running(five), { replication: 5 }));
+  const map = after(running(five), orders.changeSettings(running(five), { replication: 5 }));
   t.is(map.replication, 5);
   for (const replication of [3, 5])
     t.is(
-      answer(() => checkConfiguration(founded(five, replication), map)),
+      respond(() => checkConfiguration(founded(five, replication), map)),
       'done',
     );
 });
@@ -107,14 +108,14 @@ test('a shard that is gaining replicas cannot be stopped or moved manually', (t)
   const map = running(five);
   const growing = {
     ...map,
-    system: redirected(
+    system: withTargetNodes(
       map.system,
       map.nodes.map(({ id }) => id),
     ),
   };
   t.like(growing.system, { adding: 2, leaving: [] });
   t.regex(
-    answer(() => orders.cancelMove(growing, 0, undefined)),
+    respond(() => orders.cancelMove(growing, 0, undefined)),
     /^CONFLICT .* is part of the change to replication factor 5/,
   );
 });
@@ -128,16 +129,16 @@ test('hosts and regions are set, validated and removed', (t) => {
   t.like(after(named, set(named, { zone: 'b' })).nodes[0], { zone: 'b', host: 'm1', region: 'eu' });
   t.deepEqual(after(named, set(named, { host: '', region: '' })).nodes, map.nodes);
   t.regex(
-    answer(() => set(map, { host: 'M 1' })),
+    respond(() => set(map, { host: 'M 1' })),
     /^BAD_REQUEST invalid host ".*": use up to 63 lower-case/,
   );
   t.regex(
-    answer(() => joined(map, { region: 'E.U' })),
+    respond(() => joined(map, { region: 'E.U' })),
     /^BAD_REQUEST invalid region ".*": use up to 63 lower-case/,
   );
   t.like(joined(map, { host: 'm2', region: 'us' })?.nodes?.[0], { host: 'm2', region: 'us' });
   t.regex(
-    answer(() => joined(running(inRegions('eu', 'us', 'us')), {})),
+    respond(() => joined(running(inRegions('eu', 'us', 'us')), {})),
     /in the regions eu, us: start n9 with --region/,
   );
 });
@@ -147,7 +148,7 @@ test('the system shard moves to a newly added third region', (t) => {
   t.false(plannedShards(two).some(({ shardId }) => shardId === systemShardId));
   const homes =
     plannedShards(after(two, joined(two, { region: 'asia' }))).find(({ shardId }) => shardId === systemShardId)
-      ?.homes ?? [];
+      ?.replicaNodes ?? [];
   t.deepEqual(
     homes.filter((id) => !replicaNodesOf(two.system).includes(id)),
     ['n9'],

@@ -5,7 +5,7 @@ import { configureBucket } from '../../../../src/node/cluster/bucket-commands.js
 import { createIndex, dropIndex, setUnique } from '../../../../src/node/cluster/index-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { type ClusterMap, maxIndexes, maxIndexesOfCluster } from '../../../../src/protocol/wire/index.js';
+import { type ClusterMap, maxClusterIndexes, maxIndexes } from '../../../../src/protocol/wire/index.js';
 import { aBucket } from '../../../support/maps.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
@@ -95,7 +95,7 @@ test('the unique index of a mirror goes back to checking in one change, so an in
 test('a cluster has at most 500 indexes', (t) => {
   const buckets = Array.from({ length: 32 }, (_, at) => aBucket({ id: bucketId(at + 1), name: `b${at}` }));
   let full: ClusterMap = { ...map, buckets };
-  for (let at = 0; at < maxIndexesOfCluster; at++)
+  for (let at = 0; at < maxClusterIndexes; at++)
     full = after(full, createIndex(full, create(`i${at}`, '$.a', `b${at % buckets.length}`)));
   t.throws(() => createIndex(full, create('more', '$.a', 'b31')), { code: 'BAD_REQUEST', message: /maximum of 500/ });
 });

@@ -22,50 +22,56 @@ function fixture() {
   const note: Logger['info'] = (fields) => said.push(fields.obstacle);
   const logger: Logger = { ...silentLogger, info: note, warn: note };
   const requests: unknown[] = [];
-  const name = { acquire: async () => {}, release: () => {} };
-  const asked = joinCluster({ name, bus, clock, logger, cluster: 'test', node, stopping: stopping.signal });
+  const nameClaim = { acquire: async () => {}, release: () => {} };
+  const asked = joinCluster({ nameClaim, bus, clock, logger, cluster: 'test', node, stopSignal: stopping.signal });
   asked.catch(() => {});
-  const answer = (text: () => string) =>
+  const respond = (text: () => string) =>
     bus.subscribe('client', managerSubject('test'), ({ payload, replyTo }) => {
       if (!payload.includes('"join"')) return;
       requests.push(JSON.parse(payload.toString()));
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(text()));
     });
-  return { clock, bus, said, stopping, requests, asked, answer };
+  return { clock, bus, said, stopping, requests, asked, respond };
 }
 
 const failure = (code: string): string => JSON.stringify({ error: { code, message: `it is ${code}`, happened: 'no' } });
 
 test('a node starts with the map in the response; the request identifies the node', async (t) => {
-  const { clock, asked, answer, requests } = fixture();
-  answer(() => JSON.stringify({ map }));
+  const { clock, asked, respond, requests } = fixture();
+  respond(() => JSON.stringify({ map }));
   t.deepEqual(await clock.until<ClusterMap>(asked), map);
   t.deepEqual(requests[0], { op: 'join', node });
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('without a manager a node keeps retrying, logs that, and joins once one appears', async (t) => {
-  const { clock, asked, answer, said } = fixture();
+  const { clock, asked, respond, said } = fixture();
   await clock.advance(13_000);
   t.is(said.length, 2, 'after 2 s, then every 10');
   t.regex(String(said[0]), /the cluster has no manager at the moment, or no cluster has that name/);
-  answer(() => JSON.stringify({ map }));
+  respond(() => JSON.stringify({ map }));
   t.deepEqual(await clock.until(asked), map);
 });
 
 test('transient refusals and unreadable responses are logged and retried', async (t) => {
-  const { clock, asked, answer, said } = fixture();
-  const answers = [...['NOT_LEADER', 'NO_LEADER', 'BUSY', 'TIMEOUT', 'NO_QUORUM'].map(failure), '{', 'null', '{}', '7'];
-  for (let time = 0; time < 2; time++) answers.push(failure('BUSY'));
-  answer(() => answers.shift() ?? JSON.stringify({ map }));
+  const { clock, asked, respond, said } = fixture();
+  const responses = [
+    ...['NOT_LEADER', 'NO_LEADER', 'BUSY', 'TIMEOUT', 'NO_QUORUM'].map(failure),
+    '{',
+    'null',
+    '{}',
+    '7',
+  ];
+  for (let time = 0; time < 2; time++) responses.push(failure('BUSY'));
+  respond(() => responses.shift() ?? JSON.stringify({ map }));
   t.deepEqual(await clock.until(asked), map);
-  t.deepEqual(answers, []);
+  t.deepEqual(responses, []);
   t.deepEqual(said, ['the response of the manager contains no cluster map']);
 });
 
 test('a permanent refusal ends the join', async (t) => {
-  const { clock, asked, answer } = fixture();
-  answer(() => failure('BAD_REQUEST'));
+  const { clock, asked, respond } = fixture();
+  respond(() => failure('BAD_REQUEST'));
   const error = await clock.until(asked.catch((reason: unknown) => reason));
   t.true(isRingraftError(error, 'BAD_REQUEST'));
   t.regex(String(error), /the cluster refuses this node: it is BAD_REQUEST/);
@@ -77,5 +83,5 @@ test('a stopped node stops retrying its join', async (t) => {
   stopping.abort();
   const error = await clock.until(asked.catch((reason: unknown) => reason));
   t.true(isRingraftError(error, 'CLOSED'));
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });

@@ -1,10 +1,10 @@
 /**
  * Goal: Raft lanes meet where they may, and leave a frozen nats-server long before an election.
- * Method: `LaneMeeting` on virtual time, with fake lanes at the servers A, B and C.
+ * Method: `LaneColocator` on virtual time, with fake lanes at the servers A, B and C.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { LaneMeeting } from '../../../../src/node/cluster/index.js';
+import { LaneColocator } from '../../../../src/node/cluster/index.js';
 import type { Lane, MovableLane } from '../../../../src/protocol/transport/index.js';
 import type { ClusterMap } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
@@ -28,7 +28,7 @@ class FakeConnection {
 
 class FakeLane implements MovableLane {
   connection: FakeConnection;
-  spare: FakeConnection | undefined;
+  spareConnection: FakeConnection | undefined;
   /** The servers that the next attempt reaches. */
   configured = (): string => 'ABC';
   readonly counts = { attempts: 0, losses: 0, draws: 0 };
@@ -47,7 +47,7 @@ class FakeLane implements MovableLane {
   private connect(server: string): FakeConnection {
     return new FakeConnection(this.site, server, () => {
       this.counts.losses++;
-      this.connection = this.spare ?? (this.find((other) => other !== server) as FakeConnection);
+      this.connection = this.spareConnection ?? (this.find((other) => other !== server) as FakeConnection);
       this.closeSpare();
     });
   }
@@ -59,20 +59,20 @@ class FakeLane implements MovableLane {
   }
 
   async openSpare(): Promise<void> {
-    this.spare = this.find((server) => server !== this.server);
+    this.spareConnection = this.find((server) => server !== this.server);
   }
 
   closeSpare(): void {
-    this.spare = undefined;
+    this.spareConnection = undefined;
   }
 
   async moveTo(target: string): Promise<boolean> {
     this.connection = this.find((server) => server === target) ?? this.connection;
-    if (this.spare?.server === this.server) this.closeSpare();
+    if (this.spareConnection?.server === this.server) this.closeSpare();
     return this.server === target;
   }
 
-  async moveAtRandom(): Promise<void> {
+  async moveToRandomServer(): Promise<void> {
     this.counts.draws++;
   }
 }
@@ -104,7 +104,14 @@ class Site {
   async start(durationMs = 1000): Promise<this> {
     const { bus, clock } = this;
     for (const [at, lanes] of this.nodes.entries()) {
-      new LaneMeeting({ bus, clock, lanes, logger: silentLogger, nodeId: `n${at + 1}` as NodeId, map: () => this.map });
+      new LaneColocator({
+        bus,
+        clock,
+        lanes,
+        logger: silentLogger,
+        nodeId: `n${at + 1}` as NodeId,
+        map: () => this.map,
+      });
     }
     await clock.advance(durationMs);
     return this;
@@ -135,7 +142,7 @@ for (const [cluster, map, places] of [
   test(`${cluster}: Raft lanes end at ${places}, and client lanes stay`, async (t) => {
     const site = await new Site(map).start();
     t.deepEqual([site.places('raft'), site.places('client')], [places, 'ABC']);
-    for (const { raft } of site.nodes) t.is(raft.spare !== undefined, places !== 'BCA');
+    for (const { raft } of site.nodes) t.is(raft.spareConnection !== undefined, places !== 'BCA');
   });
 }
 
@@ -148,7 +155,7 @@ test('lanes follow a new leading node without a disconnect', async (t) => {
 
 test('only the client lane at which the lanes meet has a spare', async (t) => {
   const site = await new Site(packed(3)).start();
-  const spares = () => site.nodes.map(({ client }) => client.spare?.server ?? '-').join('');
+  const spares = () => site.nodes.map(({ client }) => client.spareConnection?.server ?? '-').join('');
   t.is(spares(), '-A-');
   site.map = packed(3, 'n1');
   await site.clock.advance(100);
@@ -163,7 +170,7 @@ test('lanes disperse once when the cluster outgrows the meeting', async (t) => {
   site.map = packed(6);
   await site.clock.advance(5000);
   t.deepEqual(site.counts('draws'), [1, 1, 1]);
-  t.true(site.nodes.every(({ raft }) => raft.spare === undefined));
+  t.true(site.nodes.every(({ raft }) => raft.spareConnection === undefined));
 });
 
 test('a node with one configured server stays there, and soon tries only rarely', async (t) => {

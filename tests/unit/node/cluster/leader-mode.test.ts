@@ -1,7 +1,7 @@
 /** When the manager packs and spreads leaders. Method: a manager on a virtual clock, with made-up load and liveness. */
 import test from '#ava';
 import { levelFor, type NodeId } from '../../../../src/base/index.js';
-import { drain, join, settings } from '../../../../src/node/cluster/admin-commands.js';
+import { changeSettings, drainNode, joinNode } from '../../../../src/node/cluster/admin-commands.js';
 import { leaderOf } from '../../../../src/node/cluster/leader-choice.js';
 import { LoadReporter } from '../../../../src/node/cluster/load-reporter.js';
 import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
@@ -13,7 +13,7 @@ import {
   leadersViewOf,
   type NodeMachine,
 } from '../../../../src/protocol/wire/index.js';
-import { usualSettings } from '../../../support/maps.js';
+import { defaultClusterSettings } from '../../../support/maps.js';
 import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 import { Fixture, stepMs } from './manager-fixture.js';
 
@@ -23,7 +23,7 @@ const three = [n1, n2, n3];
 
 async function start(more: Partial<ClusterMap> = {}, shards = 6): Promise<Fixture> {
   const nodes = three.map((id) => ({ id, zone: `z-${id}`, weight: 1, condition: 'up' }) as const);
-  const auto = { ...usualSettings, leaders: 'auto' } as const;
+  const auto = { ...defaultClusterSettings, leaders: 'auto' } as const;
   const f = await Fixture.start(
     aMap(shards, three, { level: levelFor('packedLeaders'), nodes, settings: auto, ...more }),
   );
@@ -32,7 +32,7 @@ async function start(more: Partial<ClusterMap> = {}, shards = 6): Promise<Fixtur
 }
 
 async function set(f: Fixture, values: Partial<ClusterSettings>): Promise<void> {
-  await f.clock.until(f.manager.keeper.change((map) => settings(map, values)));
+  await f.clock.until(f.manager.keeper.change((map) => changeSettings(map, values)));
   await f.clock.advance(stepMs);
 }
 
@@ -59,19 +59,19 @@ async function serve(
         bytesOf: async () => undefined,
         send: (report) => {
           const { request } = parseManagerRequest(Buffer.from(JSON.stringify({ op: 'load', node, ...report })));
-          f.manager.loads.take(node, request as LoadReport);
+          f.manager.loads.recordReport(node, request as LoadReport);
           return true;
         },
       }),
   );
   for (let done = 0; done < seconds; done += 4) {
     await f.clock.advance(4000);
-    for (const reporter of reporters) reporter.look();
+    for (const reporter of reporters) reporter.reportIfDue();
   }
 }
 
 test('an upgraded cluster stays spread until it is told otherwise, and packing changes no placement', async (t) => {
-  const f = await start({ settings: usualSettings }, 300);
+  const f = await start({ settings: defaultClusterSettings }, 300);
   await f.clock.advance(stepMs);
   t.is(f.map.leadership, undefined);
   t.is(leadersViewOf(f.map).message, 'spread (leaders=spread)');
@@ -159,12 +159,12 @@ test('a join and a drain never pass the leaders from node to node', async (t) =>
   f.changes.length = 0;
   f.watch.see(n4, 'alive');
   await f.clock.until(
-    f.manager.keeper.change((map) => join(map, { op: 'join', node: { id: n4, zone: 'z', weight: 1, level: 16 } })),
+    f.manager.keeper.change((map) => joinNode(map, { op: 'join', node: { id: n4, zone: 'z', weight: 1, level: 16 } })),
   );
   await f.untilSettled();
   t.like(leadersViewOf(f.map), { mode: 'spread', reason: 'replicas' });
   t.deepEqual(preferred(f), [...three, n4]);
-  await f.clock.until(f.manager.keeper.change((map) => drain(map, n1)));
+  await f.clock.until(f.manager.keeper.change((map) => drainNode(map, n1)));
   await f.untilSettled();
   t.deepEqual(preferred(f), [n2]);
   t.is(f.changes.filter(({ kind, shards = [] }) => kind === 'leadersPacked' && shards.length > 0).length, 1);
@@ -174,7 +174,9 @@ test('leaders are spread over a preferred zone in which no node has every shard'
   const f = await start();
   f.watch.see(n4, 'alive');
   await f.clock.until(
-    f.manager.keeper.change((map) => join(map, { op: 'join', node: { id: n4, zone: 'z-n3', weight: 1, level: 16 } })),
+    f.manager.keeper.change((map) =>
+      joinNode(map, { op: 'join', node: { id: n4, zone: 'z-n3', weight: 1, level: 16 } }),
+    ),
   );
   await f.untilSettled();
   t.deepEqual(preferred(f), [n1]);

@@ -1,7 +1,7 @@
 /** A manager on a virtual clock, with fake node liveness and a fake system shard. */
 
 import { type NodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
-import type { RaftSight } from '../../../../src/node/cluster/leaders/leader-mode.js';
+import type { RaftLivenessView } from '../../../../src/node/cluster/leaders/leader-mode.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { isMoving, movesInFlight } from '../../../../src/node/cluster/planning.js';
 import { clusterView } from '../../../../src/node/cluster/views.js';
@@ -19,7 +19,7 @@ export class Fixture {
   readonly fatal: unknown[] = [];
   readonly system = new FakeSystem();
   onStatusRequest: (node: NodeId, shardId: ShardId) => void = () => {};
-  readonly raftSight: RaftSight = { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false };
+  readonly raftSight: RaftLivenessView = { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false };
   manager = undefined as unknown as Manager;
 
   private constructor(readonly watch: FakeWatch) {}
@@ -33,19 +33,19 @@ export class Fixture {
 
   /** Starts a new manager on the state that the last one left. */
   async begin(founding?: ClusterMap): Promise<void> {
-    const { clock, watch, system } = this;
-    const parts = {
+    const { clock, watch: nodeWatch, system } = this;
+    const deps = {
       clock,
       logger: silentLogger,
-      watch,
-      raftSight: this.raftSight,
+      nodeWatch,
+      raftView: this.raftSight,
       bus: { maxPayloadBytes: 2 ** 20 },
       requestStatus: (node: NodeId, id: ShardId) => this.onStatusRequest(node, id),
       onFatal: (error: unknown) => void this.fatal.push(error),
     };
     const onChange = (change: MapChange): void => void this.changes.push(change);
     const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
-    this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
+    this.manager = await clock.until(Manager.start(deps, keeping, async () => founding));
   }
 
   get map(): ClusterMap {
@@ -73,16 +73,16 @@ export class Fixture {
   }
 
   settle(shards: readonly MapShard[]): void {
-    this.manager.takeReports(shards.map(({ id, epoch }) => aReport(id, { epoch })));
+    this.manager.recordReports(shards.map(({ id, epoch }) => aReport(id, { epoch })));
   }
 
   /** Reports every move as done, as leaders would, until none is left. */
   async untilSettled(): Promise<number> {
-    let most = 0;
+    let max = 0;
     for (let round = 0; round < 200; round++) {
       await this.clock.advance(2 * stepMs);
-      most = Math.max(most, movesInFlight(this.map));
-      if (this.moving.length === 0 && this.manager.waitingMoves === 0) return most;
+      max = Math.max(max, movesInFlight(this.map));
+      if (this.moving.length === 0 && this.manager.waitingMoves === 0) return max;
       this.settle(this.moving);
     }
     throw new Error('it never ends');

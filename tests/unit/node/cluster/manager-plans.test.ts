@@ -4,12 +4,12 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { drain, recommission } from '../../../../src/node/cluster/admin-commands.js';
+import { drainNode, recommission } from '../../../../src/node/cluster/admin-commands.js';
 import { foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';
-import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
 import { sampled } from '../../../support/sampled.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -25,26 +25,26 @@ async function begin(clock: VirtualClock): Promise<Manager> {
     replication: 3,
     nodes: nodes.map((id) => ({ id, zone: `z-${id}`, weight: 1 })),
     buckets: [{ name: 'default', id: 1 }],
-    management: usualSettings,
-    raft: usualTimings,
+    management: defaultClusterSettings,
+    raft: defaultRaftTimings,
   });
   const system = { read: async () => new Map<string, string>(), write: async () => {} };
-  const watch = { sightOf: () => ({ state: 'alive', forMs: 1e9, lastHeardAgoMs: 0, facts: undefined }) };
-  const parts = {
+  const nodeWatch = { livenessOf: () => ({ state: 'alive', durationMs: 1e9, lastHeardAgoMs: 0, metadata: undefined }) };
+  const deps = {
     clock,
     logger: silentLogger,
-    watch,
+    nodeWatch,
     bus: { maxPayloadBytes: 2 ** 20 },
     onFatal: (error: unknown) => Promise.reject(error),
   };
   const keeping = { clock, system, term: 1, onChange: () => {} };
-  return Manager.begin(parts as never, keeping as never, async () => founding);
+  return Manager.start(deps as never, keeping as never, async () => founding);
 }
 
 /** Reports every move in progress as done. */
 function finishMoves(manager: Manager): void {
   const moving = allShards(manager.map).filter(({ leaving }) => leaving.length > 0);
-  manager.takeReports(
+  manager.recordReports(
     moving.map(({ id, epoch }) => ({
       shardId: id,
       epoch,
@@ -66,7 +66,7 @@ test('a drain may be cancelled at any moment: every node ends with its share, wi
       const clock = new VirtualClock();
       const manager = await begin(clock);
       await clock.advance(1000);
-      await manager.keeper.change((map) => drain(map, node));
+      await manager.keeper.change((map) => drainNode(map, node));
       for (let atMs = 0; atMs < waitMs; atMs += 250) {
         await clock.advance(250);
         if (atMs % 500 === 0) finishMoves(manager);

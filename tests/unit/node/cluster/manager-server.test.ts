@@ -20,7 +20,7 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/local-bus.js';
-import { aBucket, aMapNode, usualSettings } from '../../../support/maps.js';
+import { aBucket, aMapNode, defaultClusterSettings } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, fakeHost, n1, n2, n3, n4, ownLevels } from './fake-system.js';
@@ -37,12 +37,12 @@ type Fixture = {
   readonly adopted: ClusterMap[];
   readonly fatal: unknown[];
   /** Publishes an arbitrary payload and returns the raw response. */
-  ask(payload: unknown): Promise<ManagerAnswer>;
-  askRaw(payload: string): Promise<ManagerAnswer>;
+  sendRequest(payload: unknown): Promise<ManagerAnswer>;
+  sendRawRequest(payload: string): Promise<ManagerAnswer>;
 };
 
 /** Four nodes, with rebalancing off so that no shard moves by itself. */
-const still = aMap(4, [n1, n2, n3, n4], { epoch: 0, settings: { ...usualSettings, rebalance: false } });
+const still = aMap(4, [n1, n2, n3, n4], { epoch: 0, settings: { ...defaultClusterSettings, rebalance: false } });
 
 async function start(
   founding = still,
@@ -52,23 +52,23 @@ async function start(
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes });
   const system = new FakeSystem();
-  const watch = new FakeWatch(founding.nodes.map(({ id }) => id));
+  const nodeWatch = new FakeWatch(founding.nodes.map(({ id }) => id));
   const { host, adopted } = fakeHost(founding, system, slowDisks);
   const fatal: unknown[] = [];
   const onFatal = (error: unknown): void => void fatal.push(error);
-  const parts = {
+  const deps = {
     bus,
     clock,
     random,
     logger: silentLogger,
     host,
-    watch,
+    nodeWatch,
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
     onFatal,
   };
-  const server = new ManagerServer(parts);
+  const server = new ManagerServer(deps);
   for (const { id } of founding.nodes) {
     bus.subscribe('client', adminSubject('test', id), ({ replyTo }) => {
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from('{"founding":"founding"}'));
@@ -76,36 +76,36 @@ async function start(
   }
   server.start();
   await clock.advance(200);
-  const askRaw = async (payload: string): Promise<ManagerAnswer> => {
-    const answer = await clock.until(bus.request(managerSubject('test'), Buffer.from(payload)), 5000);
-    return answer.noResponders ? error('none') : (JSON.parse(answer.payload.toString()) as ManagerAnswer);
+  const sendRawRequest = async (payload: string): Promise<ManagerAnswer> => {
+    const response = await clock.until(bus.request(managerSubject('test'), Buffer.from(payload)), 5000);
+    return response.noResponders ? error('none') : (JSON.parse(response.payload.toString()) as ManagerAnswer);
   };
   return {
     clock,
     bus,
     system,
-    watch,
+    watch: nodeWatch,
     server,
     adopted,
     fatal,
-    askRaw,
-    ask: (payload) => askRaw(JSON.stringify(payload)),
+    sendRawRequest,
+    sendRequest: (payload) => sendRawRequest(JSON.stringify(payload)),
   };
 }
 
 const error = (code: string): ManagerAnswer => ({ error: { code, message: '', happened: 'no' } }) as never;
-const codeOf = (answer: ManagerAnswer): string =>
-  'error' in answer ? answer.error.code : `no error: ${JSON.stringify(answer).slice(0, 200)}`;
-const messageOf = (answer: ManagerAnswer): string => ('error' in answer ? answer.error.message : '');
+const codeOf = (response: ManagerAnswer): string =>
+  'error' in response ? response.error.code : `no error: ${JSON.stringify(response).slice(0, 200)}`;
+const messageOf = (response: ManagerAnswer): string => ('error' in response ? response.error.message : '');
 
 test('a malformed request is BAD_REQUEST, and the error says what is wrong', async (t) => {
-  const { ask, askRaw } = await start();
+  const { sendRequest, sendRawRequest } = await start();
   for (const payload of ['', '{', '[]', 'null', '7', '"view"', '{}', '{"op":7}', '{"op":null}']) {
-    t.is(codeOf(await askRaw(payload)), 'BAD_REQUEST', payload);
+    t.is(codeOf(await sendRawRequest(payload)), 'BAD_REQUEST', payload);
   }
   for (const op of ['toString', 'constructor', '__proto__', 'View', 'views'])
-    t.regex(messageOf(await ask({ op })), /unknown operation .*must be one of report, view/, op);
-  t.regex(messageOf(await ask({ op: 'drain', node: 'n2', nodes: ['n3'] })), /drain takes no field "nodes"/);
+    t.regex(messageOf(await sendRequest({ op })), /unknown operation .*must be one of report, view/, op);
+  t.regex(messageOf(await sendRequest({ op: 'drain', node: 'n2', nodes: ['n3'] })), /drain takes no field "nodes"/);
 });
 
 const wrongFields: readonly (readonly [string, object])[] = [
@@ -164,17 +164,17 @@ const wrongFields: readonly (readonly [string, object])[] = [
 ];
 
 test('a field of the wrong type is BAD_REQUEST, whatever the operation, and changes nothing', async (t) => {
-  const { ask, adopted, fatal } = await start();
+  const { sendRequest, adopted, fatal } = await start();
   const before = adopted.length;
   for (const [op, fields] of wrongFields) {
-    t.is(codeOf(await ask({ op, ...fields })), 'BAD_REQUEST', JSON.stringify({ op, ...fields }));
+    t.is(codeOf(await sendRequest({ op, ...fields })), 'BAD_REQUEST', JSON.stringify({ op, ...fields }));
   }
   t.is(adopted.length, before);
   t.deepEqual(fatal, []);
 });
 
 test('any JSON request gets a response, the node keeps running, and the map stays valid', async (t) => {
-  const { ask, server, fatal, adopted } = await start();
+  const { sendRequest, server, fatal, adopted } = await start();
   const ops = ['report', 'view', 'map', 'history', 'join', 'drain', 'recommission', 'decommission', 'setNode', 'move'];
   const value = fc.oneof(fc.jsonValue(), fc.constantFrom('n1', 'n2', 'n4', 1, 2, 0, -0, 1e9));
   const names = fc.constantFrom(
@@ -201,9 +201,9 @@ test('any JSON request gets a response, the node keeps running, and the map stay
     .map(([op, fields]) => ({ ...fields, op }));
   await fc.assert(
     fc.asyncProperty(request, async (each) => {
-      const answer = await ask(each);
-      t.is(typeof answer, 'object');
-      if ('error' in answer) t.regex(answer.error.code, /^(BAD_REQUEST|NOT_FOUND|WRONG_SHARD|CONFLICT|BUSY)$/);
+      const response = await sendRequest(each);
+      t.is(typeof response, 'object');
+      if ('error' in response) t.regex(response.error.code, /^(BAD_REQUEST|NOT_FOUND|WRONG_SHARD|CONFLICT|BUSY)$/);
       const map = adopted.at(-1);
       if (map !== undefined) checkMap(map);
     }),
@@ -214,12 +214,12 @@ test('any JSON request gets a response, the node keeps running, and the map stay
 });
 
 test('admin commands are answered with their epoch, and announced to all nodes', async (t) => {
-  const { clock, bus, ask, adopted } = await start();
+  const { clock, bus, sendRequest, adopted } = await start();
   const announced: MapChange[] = [];
   bus.subscribe('client', mapChangeSubject('test'), ({ payload }) => announced.push(JSON.parse(payload.toString())));
-  t.deepEqual(await ask({ op: 'settings', set: { maxMoves: 9 } }), { done: true, epoch: 2 });
-  t.deepEqual(await ask({ op: 'settings', set: { maxMoves: 9 } }), { done: true, epoch: 2 }, 'said again');
-  t.deepEqual(await ask({ op: 'setNode', node: 'n2', weight: 2 }), { done: true, epoch: 3 });
+  t.deepEqual(await sendRequest({ op: 'settings', set: { maxMoves: 9 } }), { done: true, epoch: 2 });
+  t.deepEqual(await sendRequest({ op: 'settings', set: { maxMoves: 9 } }), { done: true, epoch: 2 }, 'said again');
+  t.deepEqual(await sendRequest({ op: 'setNode', node: 'n2', weight: 2 }), { done: true, epoch: 3 });
   await clock.advance(10);
   t.deepEqual(
     announced.map(({ epoch, kind }) => [epoch, kind]),
@@ -229,46 +229,46 @@ test('admin commands are answered with their epoch, and announced to all nodes',
     ],
   );
   t.is(adopted.at(-1)?.epoch, 3, 'and taken over here');
-  const history = await ask({ op: 'history', limit: 2 });
+  const history = await sendRequest({ op: 'history', limit: 2 });
   t.deepEqual('changes' in history ? history.changes.map(({ epoch }) => epoch) : history, [3, 2]);
-  const map = await ask({ op: 'map' });
+  const map = await sendRequest({ op: 'map' });
   t.is('map' in map ? map.map.settings.maxMoves : map, 9);
-  const view = await ask({ op: 'view' });
+  const view = await sendRequest({ op: 'view' });
   t.is('view' in view ? view.view.epoch : view, 3);
 });
 
 test('a refused admin command leaves the plan unchanged', async (t) => {
-  const map = aMap(12, [n1, n2, n3], { epoch: 0, settings: { ...usualSettings, maxMoves: 1 } });
+  const map = aMap(12, [n1, n2, n3], { epoch: 0, settings: { ...defaultClusterSettings, maxMoves: 1 } });
   const grown = { ...map, nodes: [n1, n2, n3, n4].map((id) => aMapNode(id)) };
-  const { clock, ask } = await start(grown);
+  const { clock, sendRequest } = await start(grown);
   await clock.advance(1000);
   const waiting = async (): Promise<unknown> => {
-    const answer = await ask({ op: 'view' });
-    return 'view' in answer ? [answer.view.moves.length, answer.view.waitingMoves] : answer;
+    const response = await sendRequest({ op: 'view' });
+    return 'view' in response ? [response.view.moves.length, response.view.waitingMoves] : response;
   };
   t.deepEqual(await waiting(), [1, 8]);
   for (let shard = 0; shard <= 12; shard++) {
-    await ask({ op: 'move', shard, from: 'n1', to: 'n9' });
-    await ask({ op: 'cancelMove', shard });
+    await sendRequest({ op: 'move', shard, from: 'n1', to: 'n9' });
+    await sendRequest({ op: 'cancelMove', shard });
   }
   t.deepEqual(await waiting(), [1, 8]);
 });
 
 test('join: a new node gets a map that includes it; the name of a running node is BUSY until that node is gone', async (t) => {
-  const { ask, watch } = await start();
+  const { sendRequest, watch } = await start();
   const join: ManagerRequest = { op: 'join', node: { id: 'n5', zone: 'z5', weight: 1 } };
   for (const time of ['first', 'again, its answer was lost']) {
-    const answer = await ask(join);
-    t.true('map' in answer && answer.map.nodes.some(({ id }) => id === 'n5'), time);
+    const response = await sendRequest(join);
+    t.true('map' in response && response.map.nodes.some(({ id }) => id === 'n5'), time);
   }
   const taken: ManagerRequest = { op: 'join', node: { id: 'n2', zone: 'z', weight: 1 } };
   for (const state of ['alive', 'suspect'] as const) {
     watch.see(n2, state);
-    t.is(codeOf(await ask(taken)), 'BUSY', state);
+    t.is(codeOf(await sendRequest(taken)), 'BUSY', state);
   }
   for (const state of ['dead', 'left', 'unknown'] as const) {
     watch.see(n2, state);
-    t.true('map' in (await ask(taken)), state);
+    t.true('map' in (await sendRequest(taken)), state);
   }
 });
 
@@ -282,25 +282,25 @@ test('the level rises when all nodes are ready, and is announced so that nodes o
   for (const id of [n1, n2, n3, n4]) {
     bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
       const { op, prepare = 1 } = JSON.parse(payload.toString()) as { op: string; prepare?: number };
-      const answer = op === 'founding' ? { founding: 'founding' } : { level: 2, prepared: prepare };
-      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
+      const response = op === 'founding' ? { founding: 'founding' } : { level: 2, prepared: prepare };
+      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
     });
   }
-  const watch = new FakeWatch([n1, n2, n3, n4]);
+  const nodeWatch = new FakeWatch([n1, n2, n3, n4]);
   const onFatal = (reason: unknown): void => t.fail(String(reason));
-  const parts = {
+  const deps = {
     bus,
     clock,
     random,
     logger: silentLogger,
     host,
-    watch,
+    nodeWatch,
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
     onFatal,
   };
-  const server = new ManagerServer(parts);
+  const server = new ManagerServer(deps);
   server.start();
   await clock.advance(1000);
   t.is(adopted.at(-1)?.level, 2);
@@ -318,36 +318,36 @@ test('a leaderless bucket waits for a rising level, and is refused if a node is 
     for (const id of [n1, n2, n3, n4]) {
       bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
         const { op, prepare = 1 } = JSON.parse(payload.toString()) as { op: string; prepare?: number };
-        const answer = op === 'founding' ? { founding: 'founding' } : { level: speaks, prepared: prepare };
-        const tell = (): void => bus.publish('client', replyTo ?? '', Buffer.from(JSON.stringify(answer)));
+        const response = op === 'founding' ? { founding: 'founding' } : { level: speaks, prepared: prepare };
+        const tell = (): void => bus.publish('client', replyTo ?? '', Buffer.from(JSON.stringify(response)));
         clock.after(op === 'founding' ? 0 : 100, tell);
       });
     }
     const levels = { ...ownLevels, highestLevel: 5 };
     const onFatal = (reason: unknown): void => t.fail(String(reason));
-    const watch = new FakeWatch([n1, n2, n3, n4]);
-    const parts = {
+    const nodeWatch = new FakeWatch([n1, n2, n3, n4]);
+    const deps = {
       bus,
       clock,
       random,
       logger: silentLogger,
       host,
-      watch,
+      nodeWatch,
       cluster: 'test',
       nodeId: n1,
       ...levels,
       onFatal,
     };
-    const server = new ManagerServer(parts);
+    const server = new ManagerServer(deps);
     server.start();
     const order = Buffer.from('{"op":"createBucket","name":"carts","mode":"leaderless"}');
-    let answer = await clock.until(bus.request(managerSubject('test'), order), 5000);
-    while (answer.noResponders) {
+    let response = await clock.until(bus.request(managerSubject('test'), order), 5000);
+    while (response.noResponders) {
       await clock.advance(5);
-      answer = await clock.until(bus.request(managerSubject('test'), order), 5000);
+      response = await clock.until(bus.request(managerSubject('test'), order), 5000);
     }
     server.stop();
-    return [JSON.parse(answer.payload.toString()) as ManagerAnswer, clock.nowMs()];
+    return [JSON.parse(response.payload.toString()) as ManagerAnswer, clock.nowMs()];
   };
   const [created] = await asked(5);
   t.like(created, { done: true, bucket: { name: 'carts', mode: 'leaderless' } });
@@ -358,58 +358,58 @@ test('a leaderless bucket waits for a rising level, and is refused if a node is 
 
 test('a disk that is much slower than the others is reported by name as a cluster problem', async (t) => {
   const disk = { nodeId: n2, writeMs: 740, othersWriteMs: 3, isSlow: true };
-  const { ask } = await start(still, undefined, [disk]);
-  const answer = await ask({ op: 'view' });
+  const { sendRequest } = await start(still, undefined, [disk]);
+  const response = await sendRequest({ op: 'view' });
   const problems = ['n2: its disk takes 740 ms per write, against 3 ms on the other nodes'];
-  t.deepEqual('view' in answer ? answer.view.problems : answer, problems);
+  t.deepEqual('view' in response ? response.view.problems : response, problems);
 });
 
 test('decommission: BUSY while the node holds replicas, done once it is gone, and idempotent', async (t) => {
-  const { ask } = await start({ ...still, nodes: [...still.nodes, aMapNode('n5' as never)] });
-  t.like(await ask({ op: 'decommission', node: 'n5' }), { done: true });
-  t.like(await ask({ op: 'decommission', node: 'n5', force: true }), { done: true });
-  t.is(codeOf(await ask({ op: 'decommission', node: 'n2' })), 'BUSY');
-  t.is(codeOf(await ask({ op: 'decommission', node: 'n2' })), 'BUSY', 'it is being drained');
+  const { sendRequest } = await start({ ...still, nodes: [...still.nodes, aMapNode('n5' as never)] });
+  t.like(await sendRequest({ op: 'decommission', node: 'n5' }), { done: true });
+  t.like(await sendRequest({ op: 'decommission', node: 'n5', force: true }), { done: true });
+  t.is(codeOf(await sendRequest({ op: 'decommission', node: 'n2' })), 'BUSY');
+  t.is(codeOf(await sendRequest({ op: 'decommission', node: 'n2' })), 'BUSY', 'it is being drained');
 });
 
 test('reports settle moves', async (t) => {
-  const { clock, ask } = await start();
-  t.deepEqual(await ask({ op: 'move', shard: 1, from: 'n1', to: 'n4' }), { done: true, epoch: 2 });
-  t.is(codeOf(await ask({ op: 'move', shard: 1, from: 'n2', to: 'n1' })), 'BUSY');
-  await ask({
+  const { clock, sendRequest } = await start();
+  t.deepEqual(await sendRequest({ op: 'move', shard: 1, from: 'n1', to: 'n4' }), { done: true, epoch: 2 });
+  t.is(codeOf(await sendRequest({ op: 'move', shard: 1, from: 'n2', to: 'n1' })), 'BUSY');
+  await sendRequest({
     op: 'report',
     node: 'n4',
     shards: [{ ...aReport(1, { epoch: 2 }), later: 'a field of a later version' }],
   });
   await clock.advance(1000);
-  const view = await ask({ op: 'view' });
+  const view = await sendRequest({ op: 'view' });
   t.deepEqual('view' in view ? view.view.moves : view, []);
 });
 
 test('BUSY from the system shard is passed on, and the next admin command is accepted', async (t) => {
-  const { ask, system } = await start();
+  const { sendRequest, system } = await start();
   system.fates.push(busy());
-  t.is(codeOf(await ask({ op: 'settings', set: { maxMoves: 9 } })), 'BUSY');
-  t.like(await ask({ op: 'settings', set: { maxMoves: 9 } }), { done: true });
+  t.is(codeOf(await sendRequest({ op: 'settings', set: { maxMoves: 9 } })), 'BUSY');
+  t.like(await sendRequest({ op: 'settings', set: { maxMoves: 9 } }), { done: true });
 });
 
 test('a former system shard leader responds NOT_LEADER and then unsubscribes; re-elected, it responds again', async (t) => {
-  const { clock, ask, system } = await start();
+  const { clock, sendRequest, system } = await start();
   system.leaderTerm = 0;
-  t.is(codeOf(await ask({ op: 'settings', set: { maxMoves: 9 } })), 'NOT_LEADER');
-  t.is(codeOf(await ask({ op: 'map' })), 'NOT_LEADER', 'an old map is not passed off as the map');
+  t.is(codeOf(await sendRequest({ op: 'settings', set: { maxMoves: 9 } })), 'NOT_LEADER');
+  t.is(codeOf(await sendRequest({ op: 'map' })), 'NOT_LEADER', 'an old map is not passed off as the map');
   await clock.advance(200);
-  t.is(codeOf(await ask({ op: 'view' })), 'none');
+  t.is(codeOf(await sendRequest({ op: 'view' })), 'none');
   system.leaderTerm = 3;
   await clock.advance(200);
-  t.true('map' in (await ask({ op: 'map' })));
+  t.true('map' in (await sendRequest({ op: 'map' })));
 });
 
 test('a response that fits no message is TOO_LARGE', async (t) => {
-  const { ask } = await start({ ...still, shards: aMap(64, [n1, n2, n3, n4]).shards }, 4096);
+  const { sendRequest } = await start({ ...still, shards: aMap(64, [n1, n2, n3, n4]).shards }, 4096);
   for (const op of ['map', 'view'] as const) {
-    const answer = await ask({ op });
-    t.regex(`${codeOf(answer)} ${messageOf(answer)}`, op === 'map' ? /TOO_LARGE .*4096/ : /no error/, op);
+    const response = await sendRequest({ op });
+    t.regex(`${codeOf(response)} ${messageOf(response)}`, op === 'map' ? /TOO_LARGE .*4096/ : /no error/, op);
   }
 });
 
@@ -418,7 +418,7 @@ test('there is no bootstrap and no manager before every founding node has its fo
   const bus = new LocalBus(clock);
   const system = new FakeSystem();
   const { host } = fakeHost(still, system);
-  const watch = new FakeWatch([]);
+  const nodeWatch = new FakeWatch([]);
   const states = new Map<string, string | undefined>([
     [n2, 'founding'],
     [n3, 'established'],
@@ -437,7 +437,7 @@ test('there is no bootstrap and no manager before every founding node has its fo
     random,
     logger: silentLogger,
     host,
-    watch,
+    nodeWatch,
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
@@ -462,41 +462,47 @@ test('unreadable records stop the node: no later term can repair them', async (t
   const { host } = fakeHost(still, system);
   const fatal: unknown[] = [];
   const bus = new LocalBus(clock);
-  const watch = new FakeWatch([]);
+  const nodeWatch = new FakeWatch([]);
   const onFatal = (reason: unknown): void => void fatal.push(reason);
-  const parts = {
+  const deps = {
     bus,
     clock,
     random,
     logger: silentLogger,
     host,
-    watch,
+    nodeWatch,
     cluster: 'test',
     nodeId: n1,
     ...ownLevels,
     onFatal,
   };
-  new ManagerServer(parts).start();
+  new ManagerServer(deps).start();
   await clock.advance(500);
   t.regex(String(fatal[0]), /record cluster of the system shard is not valid JSON/);
 });
 
 test('bucket commands are answered with the bucket once they are certain', async (t) => {
-  const { ask, adopted, system, fatal } = await start();
-  const created = (await ask({ op: 'createBucket', name: 'b', ttlMs: 5 })) as { bucket: MapBucket; epoch: number };
+  const { sendRequest, adopted, system, fatal } = await start();
+  const created = (await sendRequest({ op: 'createBucket', name: 'b', ttlMs: 5 })) as {
+    bucket: MapBucket;
+    epoch: number;
+  };
   t.deepEqual(created.bucket, aBucket({ id: bucketId(2), name: 'b', ttlMs: 5 }));
   t.is(adopted.at(-1)?.epoch, created.epoch);
   t.deepEqual(JSON.parse(system.records.get('cluster') ?? '').buckets, [aBucket(), created.bucket]);
-  t.is(codeOf(await ask({ op: 'createBucket', name: 'b' })), 'CONFLICT');
-  const same = (await ask({ op: 'configureBucket', name: 'b', ttlMs: 5 })) as { bucket: MapBucket; epoch: number };
+  t.is(codeOf(await sendRequest({ op: 'createBucket', name: 'b' })), 'CONFLICT');
+  const same = (await sendRequest({ op: 'configureBucket', name: 'b', ttlMs: 5 })) as {
+    bucket: MapBucket;
+    epoch: number;
+  };
   t.deepEqual(same.bucket, created.bucket);
   t.is(same.epoch, created.epoch, 'nothing new is no change');
   system.fates.push(busy());
-  t.is(codeOf(await ask({ op: 'removeBucket', name: 'b' })), 'BUSY');
+  t.is(codeOf(await sendRequest({ op: 'removeBucket', name: 'b' })), 'BUSY');
   t.is(adopted.at(-1)?.buckets[1]?.isRemoved, false);
-  const removed = (await ask({ op: 'removeBucket', name: 'b' })) as { bucket: MapBucket };
+  const removed = (await sendRequest({ op: 'removeBucket', name: 'b' })) as { bucket: MapBucket };
   t.deepEqual(removed.bucket, { ...created.bucket, isRemoved: true });
-  t.is(codeOf(await ask({ op: 'removeBucket', name: 'b' })), 'NOT_FOUND');
-  t.is(codeOf(await ask({ op: 'configureBucket', name: 'b', ttlMs: 1 })), 'NOT_FOUND');
+  t.is(codeOf(await sendRequest({ op: 'removeBucket', name: 'b' })), 'NOT_FOUND');
+  t.is(codeOf(await sendRequest({ op: 'configureBucket', name: 'b', ttlMs: 1 })), 'NOT_FOUND');
   t.deepEqual(fatal, []);
 });

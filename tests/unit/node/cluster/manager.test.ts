@@ -7,7 +7,7 @@ import { type NodeId, type ShardId, shardId } from '../../../../src/base/index.j
 import { isMoving, movesInFlight, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapShard } from '../../../../src/protocol/wire/index.js';
-import { aMapNode, usualSettings } from '../../../support/maps.js';
+import { aMapNode, defaultClusterSettings } from '../../../support/maps.js';
 import { aMap, aReport, busy, moving, n1, n2, n3, n4, n5, notLeader } from './fake-system.js';
 import { Fixture, stepMs } from './manager-fixture.js';
 
@@ -49,11 +49,11 @@ test('draining and drained nodes are not marked down', async (t) => {
 });
 
 test('the replicas of a dead node move to other nodes, maxMoves at a time, until none is left', async (t) => {
-  const settings = { ...usualSettings, maxMoves: 2 };
+  const settings = { ...defaultClusterSettings, maxMoves: 2 };
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);
-  const most = await fixture.untilSettled();
-  t.is(most, 2);
+  const max = await fixture.untilSettled();
+  t.is(max, 2);
   t.true(fixture.map.shards.every((shard) => !replicaNodesOf(shard).includes(n5)));
   t.deepEqual(fixture.view().problems, ['n5 is down']);
   t.deepEqual(fixture.fatal, []);
@@ -79,7 +79,7 @@ test('replicas of a node that drains move away, and then it is drained', async (
 /** A fixture with one move in progress: shard 1 from n1 to n5. */
 async function oneMove(): Promise<Fixture> {
   const spread = aMap(4, [n1, n2, n3, n4], { nodes: [n1, n2, n3, n4, n5].map((id) => aMapNode(id)) });
-  const still = { ...spread, settings: { ...usualSettings, rebalance: false } };
+  const still = { ...spread, settings: { ...defaultClusterSettings, rebalance: false } };
   const fixture = await Fixture.start(still);
   await fixture.manager.keeper.change((map) => {
     const [shard] = moving(map, 1, [n5, n2, n3], [n1]).shards;
@@ -100,11 +100,11 @@ test('a move completes on a settled report about the current map entry, not an e
     aReport(2, { epoch }),
     aReport(99, { epoch }),
   ]) {
-    fixture.manager.takeReports([report]);
+    fixture.manager.recordReports([report]);
     await fixture.clock.advance(2 * stepMs);
     t.true(isMoving(fixture.shard(1)), JSON.stringify(report));
   }
-  fixture.manager.takeReports([aReport(1, { epoch })]);
+  fixture.manager.recordReports([aReport(1, { epoch })]);
   await fixture.clock.advance(1);
   t.false(isMoving(fixture.shard(1)), 'at once, not with the next step');
   t.is(fixture.changes.at(-1)?.summary, 'shard 1 off n1');
@@ -112,8 +112,8 @@ test('a move completes on a settled report about the current map entry, not an e
 
 test('a report of an earlier term does not replace a later one, and reports of unknown shards are dropped', async (t) => {
   const fixture = await oneMove();
-  fixture.manager.takeReports([aReport(1, { epoch: 2, term: 7, phase: 'copying', matchIndex: 5 })]);
-  fixture.manager.takeReports([aReport(1, { epoch: 2, term: 6, phase: 'settled' }), aReport(4000)]);
+  fixture.manager.recordReports([aReport(1, { epoch: 2, term: 7, phase: 'copying', matchIndex: 5 })]);
+  fixture.manager.recordReports([aReport(1, { epoch: 2, term: 6, phase: 'settled' }), aReport(4000)]);
   await fixture.clock.advance(4 * stepMs);
   t.true(isMoving(fixture.shard(1)));
   t.deepEqual([...fixture.manager.reports.keys()], [1 as ShardId]);
@@ -160,7 +160,7 @@ test('after a write with an unknown outcome nothing more changes in this term, a
 });
 
 test('a new manager continues the moves of the previous one, and starts no more than the limit allows', async (t) => {
-  const settings = { ...usualSettings, maxMoves: 3 };
+  const settings = { ...defaultClusterSettings, maxMoves: 3 };
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);
   await fixture.clock.advance(2 * stepMs);
@@ -220,7 +220,7 @@ test('leaders are balanced once nothing moves, once per set of nodes, and again 
   await fixture.manager.keeper.change(() => ({ kind: 'settingsChanged', summary: '', shards: undo }));
   await fixture.clock.advance(8 * stepMs);
   t.is(fixture.kinds().at(-1), 'settingsChanged', 'an order about leaders is not undone');
-  const settings = { ...usualSettings, leaderZones: ['elsewhere'] };
+  const settings = { ...defaultClusterSettings, leaderZones: ['elsewhere'] };
   await fixture.manager.keeper.change(() => ({ kind: 'settingsChanged', summary: '', settings }));
   await fixture.clock.advance(8 * stepMs);
   t.is(fixture.kinds().at(-1), 'leadersSpread');
@@ -230,12 +230,12 @@ test('however often the manager is woken, it runs one step at a time and keeps o
   const fixture = await Fixture.start(five());
   await fixture.clock.advance(2 * stepMs);
   let atOnce = 0;
-  let most = 0;
+  let max = 0;
   let steps = 0;
   const { keeper } = fixture.manager;
   const change = keeper.change.bind(keeper);
   keeper.change = async (draft) => {
-    most = Math.max(most, ++atOnce);
+    max = Math.max(max, ++atOnce);
     steps++;
     try {
       await new Promise<void>((resolve) => fixture.clock.after(3, resolve));
@@ -248,19 +248,19 @@ test('however often the manager is woken, it runs one step at a time and keeps o
     fixture.manager.wake();
     await fixture.clock.advance(2);
   }
-  t.is(most, 1);
+  t.is(max, 1);
   await fixture.clock.advance(100 * stepMs);
   const before = steps;
   await fixture.clock.advance(100 * stepMs);
   t.true(steps - before <= 5 * 101, `${steps - before} changes in 100 steps`);
   fixture.manager.stop();
   await fixture.clock.advance(stepMs);
-  t.is(fixture.clock.armed, 0);
+  t.is(fixture.clock.pendingTimers, 0);
 });
 
 test('an error that no later term can repair stops the node', async (t) => {
   const fixture = await Fixture.start(five());
-  fixture.watch.sightOf = () => {
+  fixture.watch.livenessOf = () => {
     throw new TypeError('a bug');
   };
   await fixture.clock.advance(2 * stepMs);
@@ -268,7 +268,7 @@ test('an error that no later term can repair stops the node', async (t) => {
 });
 
 test('the view shows each move with its source and progress, and the moves that wait', async (t) => {
-  const settings = { ...usualSettings, maxMoves: 1 };
+  const settings = { ...defaultClusterSettings, maxMoves: 1 };
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);
   await fixture.clock.advance(2 * stepMs);
@@ -279,7 +279,7 @@ test('the view shows each move with its source and progress, and the moves that 
   t.is(fixture.view().waitingMoves, 5, 'six of thirty replicas were there');
   const to = replicaNodesOf(shard)[0] as NodeId;
   const report = { epoch: shard.epoch, missing: [to], lastIndex: 900 };
-  fixture.manager.takeReports([aReport(shard.id, { ...report, phase: 'copying', matchIndex: 300 })]);
+  fixture.manager.recordReports([aReport(shard.id, { ...report, phase: 'copying', matchIndex: 300 })]);
   t.like(only(), { to: [to], phase: 'copying', progress: { matchIndex: 300, lastIndex: 900 } });
   await fixture.clock.advance(5000);
   t.true((only()?.ageMs ?? 0) >= 5000);

@@ -3,7 +3,7 @@ import test from '#ava';
 import { bucketId, type NodeId, systemShardId } from '../../../../src/base/index.js';
 import { applyChange, checkMap } from '../../../../src/node/cluster/map-changes.js';
 import type { ClusterMap, MapChange } from '../../../../src/protocol/wire/index.js';
-import { aBucket, aMapNode, usualSettings } from '../../../support/maps.js';
+import { aBucket, aMapNode, defaultClusterSettings } from '../../../support/maps.js';
 import { aMap, moving, n1, n2, n3, n4 } from './fake-system.js';
 
 const map = aMap(4, [n1, n2, n3]);
@@ -46,7 +46,7 @@ test('nodes are in order of their ids, and one that is named again is replaced',
 test('a node is removed, and settings are replaced', (t) => {
   const larger = applyChange(map, change({ nodes: [aMapNode(n4)] }));
   t.deepEqual(idsOf(applyChange(larger, change({ epoch: 3, removedNodes: [n4] }))), [n1, n2, n3]);
-  const settings = { ...usualSettings, maxMoves: 9 };
+  const settings = { ...defaultClusterSettings, maxMoves: 9 };
   t.deepEqual(applyChange(map, change({ settings })).settings, settings);
 });
 

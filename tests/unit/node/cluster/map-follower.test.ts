@@ -1,7 +1,7 @@
 /** Goal: a node soon has the newest map whatever it missed, saves it, and accepts nothing else as a map. */
 import test from '#ava';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
-import { MapFollower } from '../../../../src/node/cluster/map-follower.js';
+import { MapSubscriber } from '../../../../src/node/cluster/map-follower.js';
 import { MapSaver } from '../../../../src/node/multiraft/map/map-saver.js';
 import {
   adminSubject,
@@ -12,7 +12,7 @@ import {
   mapSubject,
 } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
-import { usualSettings } from '../../../support/maps.js';
+import { defaultClusterSettings } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';
@@ -23,7 +23,7 @@ const changeTo = (epoch: number): MapChange => ({
   atMs: 0,
   kind: 'settingsChanged',
   summary: '',
-  settings: { ...usualSettings, maxMoves: epoch },
+  settings: { ...defaultClusterSettings, maxMoves: epoch },
 });
 const maps = [first];
 for (let epoch = 2; epoch <= 20; epoch++) maps.push(applyChange(maps.at(-1) as ClusterMap, changeTo(epoch)));
@@ -43,12 +43,12 @@ async function start(own: ClusterMap = first) {
   const saved: ClusterMap[] = [];
   const fatal: unknown[] = [];
   const adopt = host.adoptMap.bind(host);
-  const saver = new MapSaver(host.maps, async (map) => {
+  const saver = new MapSaver(host.localMap, async (map) => {
     await new Promise<void>((resolve) => clock.after(50, resolve));
     saved.push(map);
   });
   const onFatal = (error: unknown): void => void fatal.push(error);
-  const follower = new MapFollower({ bus, clock, logger: silentLogger, host, cluster: 'test', onFatal });
+  const follower = new MapSubscriber({ bus, clock, logger: silentLogger, host, cluster: 'test', onFatal });
   Object.assign(host, {
     saveMap: () => saver.save(),
     adoptMap: (map: ClusterMap) => {
@@ -69,7 +69,7 @@ async function start(own: ClusterMap = first) {
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: map() })));
     });
   const asked = (subject: string): number => bus.published.filter((message) => message.subject === subject).length;
-  const epoch = (): number => host.maps.current.epoch;
+  const epoch = (): number => host.localMap.current.epoch;
   return { clock, bus, follower, adopted, confirmed, saved, fatal, announce, serve, asked, epoch };
 }
 
@@ -95,8 +95,8 @@ test('after a gap the whole map is fetched, not more often than every half secon
 test('changes that arrive while the map is being fetched are applied without another request', async (t) => {
   const { clock, bus, announce, epoch, asked } = await start();
   let replyTo = '';
-  bus.subscribe('client', mapSubject('test'), (question) => {
-    replyTo = question.replyTo ?? '';
+  bus.subscribe('client', mapSubject('test'), (request) => {
+    replyTo = request.replyTo ?? '';
   });
   for (const each of [4, 5, 6]) await announce(changeTo(each));
   t.is(epoch(), 1);
@@ -124,12 +124,12 @@ test('a change that raises the level is announced as a bootstrap change, and sti
 test('a higher epoch is fetched from the node that has it, a lower one is not', async (t) => {
   const { clock, follower, serve, epoch, asked } = await start(mapAt(3));
   serve(adminSubject('test', n2), () => mapAt(8));
-  follower.heardOf(3, n2);
-  follower.heardOf(2, n2);
+  follower.onPeerEpoch(3, n2);
+  follower.onPeerEpoch(2, n2);
   await clock.advance(10);
   t.is(asked(adminSubject('test', n2)), 0);
-  follower.heardOf(8, n2);
-  follower.heardOf(8, n2);
+  follower.onPeerEpoch(8, n2);
+  follower.onPeerEpoch(8, n2);
   await clock.advance(10);
   t.deepEqual([epoch(), asked(adminSubject('test', n2))], [8, 1]);
 });
@@ -197,7 +197,7 @@ test('a stopped follower changes nothing', async (t) => {
   follower.stop();
   await announce(changeTo(2));
   await clock.advance(1000);
-  t.deepEqual([epoch(), clock.armed], [1, 0]);
+  t.deepEqual([epoch(), clock.pendingTimers], [1, 0]);
 });
 
 test('at level 15, a change counts only if it names this cluster, or if the whole map of its manager does', async (t) => {

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
 import { type ChangeDraft, MapKeeper } from '../../../../src/node/cluster/map-keeper.js';
-import { keptChanges } from '../../../../src/node/cluster/map-records.js';
+import { maxHistoryLength } from '../../../../src/node/cluster/map-records.js';
 import type { ClusterMap, MapChange } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, busy, FakeSystem, moving, n1, n2, n3, n4, notLeader } from './fake-system.js';
@@ -20,14 +20,14 @@ type Opened = { readonly keeper: MapKeeper; readonly announced: (readonly [MapCh
 
 async function open(system: FakeSystem, map: ClusterMap | undefined, term = 1): Promise<Opened> {
   const announced: (readonly [MapChange, ClusterMap])[] = [];
-  const parts = {
+  const deps = {
     clock: new VirtualClock(),
     random: seededRandom(1),
     system: system.shard,
     term,
     onChange: (change: MapChange, after: ClusterMap) => announced.push([change, after]),
   };
-  return { keeper: await MapKeeper.open(parts, async () => map), announced };
+  return { keeper: await MapKeeper.open(deps, async () => map), announced };
 }
 
 const codeOf = async (promise: Promise<unknown>): Promise<string> => {
@@ -148,11 +148,11 @@ test('a draft that gives an invalid map, or throws, fails alone', async (t) => {
 
 test('history is newest first and bounded, and starts before an epoch if one is given', async (t) => {
   const { keeper } = await open(new FakeSystem(), founding);
-  for (let at = 1; at <= keptChanges + 5; at++) await keeper.change(setMoves(at));
+  for (let at = 1; at <= maxHistoryLength + 5; at++) await keeper.change(setMoves(at));
   const epochs = (limit: number, before?: number): readonly number[] =>
     keeper.history(limit, before).map(({ epoch }) => epoch);
   t.deepEqual(epochs(3), [1006, 1005, 1004]);
   t.deepEqual(epochs(2, 1005), [1004, 1003]);
   t.deepEqual(epochs(0), []);
-  t.is(epochs(5000).length, keptChanges, 'no more than are kept');
+  t.is(epochs(5000).length, maxHistoryLength, 'no more than are kept');
 });

@@ -5,15 +5,15 @@ import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import {
   foundingRecords,
   historyOfRecords,
-  keptChanges,
   mapOfRecords,
+  maxHistoryLength,
   recordsOfChange,
 } from '../../../../src/node/cluster/map-records.js';
 import type { SystemRecord } from '../../../../src/node/multiraft/index.js';
 import { equalArcs } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapChange, MapNode, MapShard, NodeCondition } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { aBucket, aMapShard, usualTimings } from '../../../support/maps.js';
+import { aBucket, aMapShard, defaultRaftTimings } from '../../../support/maps.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
 const conditions: readonly NodeCondition[] = ['up', 'draining', 'drained', 'down'];
@@ -63,7 +63,7 @@ const maps: fc.Arbitrary<ClusterMap> = fc
       cluster: fc.constant('test'),
       epoch: fc.constant(epoch),
       replication: fc.constantFrom(1, 3, 5),
-      raft: fc.constant(usualTimings),
+      raft: fc.constant(defaultRaftTimings),
       system: placement(all).map((at) => ({ id: systemShardId, arcStart: 0, arcEnd: 0, ...at })),
       nodes: fc.constant([...all].sort((a, b) => (a.id < b.id ? -1 : 1))),
       shards: fc.tuple(
@@ -89,18 +89,18 @@ function apply(records: Map<string, string>, written: readonly SystemRecord[]): 
   }
 }
 
-function recordsOf(portions: readonly (readonly SystemRecord[])[]): Map<string, string> {
+function recordsOf(chunks: readonly (readonly SystemRecord[])[]): Map<string, string> {
   const records = new Map<string, string>();
-  for (const portion of portions) apply(records, portion);
+  for (const chunk of chunks) apply(records, chunk);
   return records;
 }
 
 test('any map round-trips through its records, in whatever portions it was written', (t) => {
   fc.assert(
     fc.property(maps, fc.integer({ min: 1, max: 60 }), (map, perEntry) => {
-      const portions = foundingRecords(map, founded(map.epoch), perEntry);
-      t.true(portions.every((portion) => portion.length <= Math.max(2, perEntry)));
-      t.deepEqual(mapOfRecords(recordsOf(portions)), map);
+      const chunks = foundingRecords(map, founded(map.epoch), perEntry);
+      t.true(chunks.every((chunk) => chunk.length <= Math.max(2, perEntry)));
+      t.deepEqual(mapOfRecords(recordsOf(chunks)), map);
     }),
     { numRuns: 200 },
   );
@@ -138,10 +138,10 @@ test('a change written over the records of a map gives the records of the next m
 });
 
 test('a bootstrapped map does not exist until its last portion is written', (t) => {
-  const portions = foundingRecords(aMap(10, [n1, n2, n3]), founded(), 4);
-  t.is(portions.length, 5, '14 records in portions of 4, and what makes them valid');
-  for (let written = 0; written < portions.length; written++) {
-    t.is(mapOfRecords(recordsOf(portions.slice(0, written))), undefined, `${written} portions`);
+  const chunks = foundingRecords(aMap(10, [n1, n2, n3]), founded(), 4);
+  t.is(chunks.length, 5, '14 records in portions of 4, and what makes them valid');
+  for (let written = 0; written < chunks.length; written++) {
+    t.is(mapOfRecords(recordsOf(chunks.slice(0, written))), undefined, `${written} portions`);
   }
 });
 
@@ -149,20 +149,23 @@ test('an interrupted bootstrap leaves nothing to a later one from another config
   const first = aMap(10, [n1, n2, n3, 'x' as NodeId]);
   const second = aMap(4, [n1, n2, n3]);
   const records = recordsOf(foundingRecords(first, founded(), 4).slice(0, -1));
-  for (const portion of foundingRecords(second, founded(), 4, [...records.keys()])) apply(records, portion);
+  for (const chunk of foundingRecords(second, founded(), 4, [...records.keys()])) apply(records, chunk);
   t.deepEqual(mapOfRecords(records), second);
 });
 
-test(`the last ${keptChanges} changes are remembered, oldest first`, (t) => {
+test(`the last ${maxHistoryLength} changes are remembered, oldest first`, (t) => {
   let map = aMap(1, [n1, n2, n3]);
   const records = recordsOf(foundingRecords(map, founded(), 100));
-  for (let epoch = 2; epoch <= keptChanges + 20; epoch++) {
+  for (let epoch = 2; epoch <= maxHistoryLength + 20; epoch++) {
     const change: MapChange = { epoch, atMs: epoch, kind: 'settingsChanged', summary: '', settings: map.settings };
     map = applyChange(map, change);
     apply(records, recordsOfChange(map, change));
   }
   const history = historyOfRecords(records);
-  t.deepEqual([history.length, history[0]?.epoch, history.at(-1)?.epoch], [keptChanges, 21, keptChanges + 20]);
+  t.deepEqual(
+    [history.length, history[0]?.epoch, history.at(-1)?.epoch],
+    [maxHistoryLength, 21, maxHistoryLength + 20],
+  );
 });
 
 const isCorrupt = (records: ReadonlyMap<string, string>): boolean => {

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
-import { drain, join, settings } from '../../../../src/node/cluster/admin-commands.js';
+import { changeSettings, drainNode, joinNode } from '../../../../src/node/cluster/admin-commands.js';
 import {
   configureBucket,
   createBucket,
@@ -13,7 +13,7 @@ import {
 } from '../../../../src/node/cluster/bucket-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { mapOverflow, maxMapBytes } from '../../../../src/node/cluster/map-size.js';
+import { maxMapBytes, validateMapSize } from '../../../../src/node/cluster/map-size.js';
 import { type ClusterMap, maxKeptBranches } from '../../../../src/protocol/wire/index.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
@@ -26,7 +26,7 @@ const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
 function fill(start: ClusterMap, order: (map: ClusterMap, at: number) => ChangeDraft | undefined): ClusterMap {
   for (let map = start, at = 0; ; at++) {
     const draft = order(map, at);
-    if (mapOverflow(map, draft, maxPayloadBytes) !== undefined) return map;
+    if (validateMapSize(map, draft, maxPayloadBytes) !== undefined) return map;
     map = after(map, draft);
   }
 }
@@ -40,16 +40,17 @@ function fullMap(): ClusterMap {
 
 test('a full map takes a new node, a drain, fewer replicas and the removal of buckets', (t) => {
   const orders: ((map: ClusterMap) => ChangeDraft | undefined)[] = [
-    (map) => join(map, { op: 'join', node: { id: 'n1-replacement', zone: 'z', weight: 1, level: newestFeatureLevel } }),
-    (map) => drain(map, n1),
-    (map) => settings(map, { replication: 1 }),
+    (map) =>
+      joinNode(map, { op: 'join', node: { id: 'n1-replacement', zone: 'z', weight: 1, level: newestFeatureLevel } }),
+    (map) => drainNode(map, n1),
+    (map) => changeSettings(map, { replication: 1 }),
     (map) => renameBucket(map, { op: 'renameBucket', name: 'b0', to: 'b1', replace: true }),
     (map) => removeBucket(map, { op: 'removeBucket', name: 'b2' }),
   ];
   let map = fullMap();
   for (const order of orders) {
     const draft = order(map);
-    t.is(mapOverflow(map, draft, maxPayloadBytes), undefined, draft?.summary);
+    t.is(validateMapSize(map, draft, maxPayloadBytes), undefined, draft?.summary);
     map = after(map, draft);
   }
 });
@@ -65,14 +66,15 @@ test('a full map still fits into a message after any number of managers', (t) =>
 test('at the newest level the map may exceed a message, up to a limit of its own', (t) => {
   const map = { ...fullMap(), level: newestFeatureLevel };
   const draft = createBucket(map, { op: 'createBucket', name: 'more', description: 'x'.repeat(1000) });
-  t.is(mapOverflow(map, draft, maxPayloadBytes / 2), undefined);
+  t.is(validateMapSize(map, draft, maxPayloadBytes / 2), undefined);
   const huge = { ...map, cluster: 'x'.repeat(maxMapBytes) };
-  t.regex(mapOverflow(huge, draft, maxPayloadBytes)?.message ?? '', /would take \d+ bytes, and its limit is/);
+  t.regex(validateMapSize(huge, draft, maxPayloadBytes)?.message ?? '', /would take \d+ bytes, and its limit is/);
 });
 
 test('there are no more shards than a watch token has room for', (t) => {
   const map = aMap(8, [n1, n2, n3], { level: newestFeatureLevel });
-  const overflow = (minShards: number, bytes: number) => mapOverflow(map, settings(map, { minShards }), bytes);
+  const overflow = (minShards: number, bytes: number) =>
+    validateMapSize(map, changeSettings(map, { minShards }), bytes);
   t.is(overflow(512, maxPayloadBytes), undefined);
   t.like(overflow(513, maxPayloadBytes), { code: 'TOO_LARGE', fields: { bytes: 32_832 } });
   t.is(overflow(4096, 256 * 1024), undefined);

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { messageOf, seededRandom } from '../../../../src/base/index.js';
 import { NameClaim } from '../../../../src/node/cluster/index.js';
-import { adminSubject, type ClusterMap, nameSubject } from '../../../../src/protocol/wire/index.js';
+import { adminSubject, type ClusterMap, nameClaimSubject } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -33,7 +33,7 @@ function fixture() {
       cluster: 'test',
       nodeId: n1,
       stopping: stop.signal,
-      notebook: { lastIncarnation: async () => ({ incarnation }), nextIncarnation: async () => incarnation + 1 },
+      nodeMetadata: { lastIncarnation: async () => ({ incarnation }), nextIncarnation: async () => incarnation + 1 },
       location: { pid: incarnation, host: 'box', directory: '/data' },
     });
     const process = { name, stop, state: 'waits' };
@@ -62,7 +62,7 @@ test('a restart takes 50 ms and a round trip, whatever arrives late from its pre
   await clock.advance(100);
   first.name.release();
   for (const payload of [Buffer.from('null'), ...bus.published.map((message) => message.payload)])
-    bus.publish('client', nameSubject('test', n1), payload);
+    bus.publish('client', nameClaimSubject('test', n1), payload);
   t.is(await stateAfter(53, start(2)), 'runs');
 });
 

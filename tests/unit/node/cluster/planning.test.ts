@@ -4,18 +4,18 @@
 import test from '#ava';
 import { type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
 import {
-  holdsNothing,
+  holdsNoReplicas,
   isMoving,
   leadersToSpread,
   movesInFlight,
   plannedShards,
-  redirected,
   replicaNodesOf,
+  withTargetNodes,
 } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapNode } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { aMapNode, aMapShard, usualSettings } from '../../../support/maps.js';
+import { aMapNode, aMapShard, defaultClusterSettings } from '../../../support/maps.js';
 import { aMap, homesIn, moving, n1, n2, n3, n4, n5 } from './fake-system.js';
 
 test.before(() => initHash());
@@ -27,7 +27,7 @@ const withNodes = (map: ClusterMap, ...nodes: readonly MapNode[]): ClusterMap =>
 const condition = (map: ClusterMap, id: NodeId, next: MapNode['condition']): ClusterMap =>
   withNodes(map, { ...(map.nodes.find((node) => node.id === id) as MapNode), condition: next });
 const plan = (map: ClusterMap): ReadonlyMap<number, readonly NodeId[]> =>
-  new Map(plannedShards(map).map(({ shardId, homes }) => [shardId, homes]));
+  new Map(plannedShards(map).map(({ shardId, replicaNodes }) => [shardId, replicaNodes]));
 
 test('a map in balance stays as it is', (t) => {
   t.deepEqual(plannedShards(aMap(12, [n1, n2, n3])), []);
@@ -45,7 +45,7 @@ test('a new node gets its share, and the system shard stays where it is', (t) =>
 });
 
 test('without rebalancing a new node gets nothing, and a leaving node is still emptied', (t) => {
-  const still = { ...usualSettings, rebalance: false };
+  const still = { ...defaultClusterSettings, rebalance: false };
   const grown = withNodes(aMap(12, [n1, n2, n3], { settings: still }), aMapNode(n4));
   t.deepEqual(plannedShards(grown), []);
   const draining = condition(grown, n2, 'draining');
@@ -109,9 +109,9 @@ test('the system shard moves to another zone with the least load, and only off l
 
 test('a redirected shard lists as leaving every node that it had and is no longer assigned to', (t) => {
   const shard = aMapShard({ id: 1 as ShardId, arcStart: 0, arcEnd: 1 }, [n1, n2, n3]);
-  const once = redirected(shard, [n4, n2, n3]);
+  const once = withTargetNodes(shard, [n4, n2, n3]);
   t.deepEqual([replicaNodesOf(once), once.leaving], [[n4, n2, n3], [n1]]);
-  const twice = redirected(once, [n5, n2, n3]);
+  const twice = withTargetNodes(once, [n5, n2, n3]);
   t.deepEqual(
     [replicaNodesOf(twice), twice.leaving],
     [
@@ -120,7 +120,7 @@ test('a redirected shard lists as leaving every node that it had and is no longe
     ],
     'n4 may have begun one',
   );
-  const back = redirected(twice, [n1, n2, n3]);
+  const back = withTargetNodes(twice, [n1, n2, n3]);
   t.deepEqual(
     [replicaNodesOf(back), back.leaving],
     [
@@ -134,9 +134,9 @@ test('a redirected shard lists as leaving every node that it had and is no longe
 test("the moves in progress are the leaving replicas, including the system shard's", (t) => {
   const map = moving(moving(aMap(4, [n1, n2, n3, n4, n5]), 1, [n5, n2, n3], [n1]), 0, [n4, n2, n5], [n1, n3]);
   t.is(movesInFlight(map), 3);
-  t.false(holdsNothing(map, n1));
-  t.true(holdsNothing(map, 'n9' as NodeId));
-  t.false(holdsNothing(moving(aMap(1, [n1, n2, n3]), 1, [n1], [n2, n3]), n3), 'what is leaving is still there');
+  t.false(holdsNoReplicas(map, n1));
+  t.true(holdsNoReplicas(map, 'n9' as NodeId));
+  t.false(holdsNoReplicas(moving(aMap(1, [n1, n2, n3]), 1, [n1], [n2, n3]), n3), 'what is leaving is still there');
 });
 
 test('leaders are spread evenly over nodes that are up, and a spread map stays as it is', (t) => {
@@ -182,14 +182,14 @@ test('for any nodes that join and leave, the plan is feasible, complete, and tak
         t.deepEqual(planned, []);
         return;
       }
-      const after = new Map(planned.map(({ shardId, homes }) => [shardId, homes]));
-      for (const { homes } of planned) {
-        t.is(new Set(homes).size, 3);
-        t.true(homes.every((home) => up.has(home)));
+      const after = new Map(planned.map(({ shardId, replicaNodes }) => [shardId, replicaNodes]));
+      for (const { replicaNodes } of planned) {
+        t.is(new Set(replicaNodes).size, 3);
+        t.true(replicaNodes.every((home) => up.has(home)));
       }
       const moved = (shard: ClusterMap['system']) => {
         const homes = after.get(shard.id);
-        return homes === undefined ? shard : { ...redirected(shard, homes), leaving: [] };
+        return homes === undefined ? shard : { ...withTargetNodes(shard, homes), leaving: [] };
       };
       const settled = { ...map, system: moved(map.system), shards: map.shards.map(moved) };
       for (const shard of [settled.system, ...settled.shards])

@@ -47,7 +47,7 @@ class Fixture {
     const payload = Buffer.from(JSON.stringify({ op: 'load', node: n1, ...report }));
     if (payload.length > this.maxPayloadBytes) return false;
     this.sent++;
-    this.loads.take(n1, parseManagerRequest(payload).request as LoadReport);
+    this.loads.recordReport(n1, parseManagerRequest(payload).request as LoadReport);
     return true;
   }
 
@@ -55,16 +55,16 @@ class Fixture {
     for (let done = 0; done < seconds; done++) {
       eachSecond();
       this.nowMs += 1000;
-      if (this.nowMs % 2000 === 0) this.reporter.look();
+      if (this.nowMs % 2000 === 0) this.reporter.reportIfDue();
       await new Promise(setImmediate);
     }
   }
 
   /** 1,000 writes of different keys in the first shard; 500 reads in the second, 300 of them of one key; 100 as a follower. */
   readonly work = (): void => {
-    for (let at = 0; at < 1000; at++) this.meter.noteOfLeader(first, this.nowMs + at, false);
-    for (let at = 0; at < 500; at++) this.meter.noteOfLeader(second, at % 5 < 2 ? 100 + at : 7, true);
-    for (let at = 0; at < 100; at++) this.meter.noteOfReplica();
+    for (let at = 0; at < 1000; at++) this.meter.recordLeaderOperation(first, this.nowMs + at, false);
+    for (let at = 0; at < 500; at++) this.meter.recordLeaderOperation(second, at % 5 < 2 ? 100 + at : 7, true);
+    for (let at = 0; at < 100; at++) this.meter.recordReplicaOperation();
     this.processorMs += 400;
   };
 }
@@ -73,13 +73,13 @@ test('rates, the share of the hottest key, sizes and processor time are known af
   const fixture = new Fixture();
   const { loads } = fixture;
   await fixture.run(20, fixture.work);
-  t.deepEqual([loads.ofShard(first), loads.view.isComplete], [undefined, false]);
+  t.deepEqual([loads.loadOf(first), loads.view.isComplete], [undefined, false]);
   await fixture.run(7, fixture.work);
   t.deepEqual(loads.view.shards.slice(0, 2), [
     { shardId: first, operationsPerSecond: 1000, writesPerSecond: 1000, hottestShare: 0, bytes: 1000 },
     { shardId: second, operationsPerSecond: 500, writesPerSecond: 0, hottestShare: 0.6, bytes: 2000 },
   ]);
-  t.deepEqual(loads.ofShard(second), loads.view.shards[1]);
+  t.deepEqual(loads.loadOf(second), loads.view.shards[1]);
   t.deepEqual(loads.view.nodes[0], { node: n1, operationsPerSecond: 1600, processorShare: 0.4 });
   t.deepEqual(loads.view.nodes[1], { node: n2, operationsPerSecond: 0, processorShare: 0 });
 });
@@ -89,11 +89,11 @@ test('an idle node sends one report a minute, and its load drops to zero', async
   await fixture.run(40, fixture.work);
   const { sent, measured } = fixture;
   await fixture.run(16);
-  t.is(fixture.loads.ofShard(first)?.operationsPerSecond, 500);
+  t.is(fixture.loads.loadOf(first)?.operationsPerSecond, 500);
   await fixture.run(200);
   t.is(fixture.sent, sent + 4, 'the sizes of its last busy period, then three more');
   t.is(fixture.measured, measured + 3 * 4, 'it measures its four shards once a minute');
-  t.like(fixture.loads.ofShard(first), { operationsPerSecond: 0, bytes: 1000 });
+  t.like(fixture.loads.loadOf(first), { operationsPerSecond: 0, bytes: 1000 });
 });
 
 test('an idle node reports shard sizes once a minute, and after a change of the map', async (t) => {
@@ -104,7 +104,7 @@ test('an idle node reports shard sizes once a minute, and after a change of the 
   fixture.map = { ...fixture.map, epoch: fixture.map.epoch + 1 };
   await fixture.run(12);
   t.is(fixture.sent, 5);
-  t.is(fixture.loads.ofShard(second)?.bytes, 2000);
+  t.is(fixture.loads.loadOf(second)?.bytes, 2000);
 });
 
 test('nothing is sent to a manager that may be older', async (t) => {
@@ -117,21 +117,21 @@ test('a report too large for a message comes in parts, and nothing counts twice'
   const fixture = new Fixture(512);
   fixture.maxPayloadBytes = 16_384;
   await fixture.run(40, () => {
-    for (const { id } of fixture.map.shards) fixture.meter.noteOfLeader(id, 1, true);
+    for (const { id } of fixture.map.shards) fixture.meter.recordLeaderOperation(id, 1, true);
   });
   t.true(fixture.sent > 20);
   t.is(fixture.loads.view.nodes[0]?.operationsPerSecond, 512);
-  t.true(fixture.map.shards.every(({ id }) => fixture.loads.ofShard(id)?.operationsPerSecond === 1));
-  t.true(fixture.map.shards.every(({ id }) => fixture.loads.ofShard(id)?.bytes === 1000 * id));
+  t.true(fixture.map.shards.every(({ id }) => fixture.loads.loadOf(id)?.operationsPerSecond === 1));
+  t.true(fixture.map.shards.every(({ id }) => fixture.loads.loadOf(id)?.bytes === 1000 * id));
 });
 
 test('a shard with a new arc is not reported until the load of the old one has left the window', async (t) => {
   const fixture = new Fixture();
   await fixture.run(40, fixture.work);
   fixture.map = { ...fixture.map, shards: spreadShards(8, [n1, n2, n3]) };
-  t.is(fixture.loads.ofShard(first), undefined);
+  t.is(fixture.loads.loadOf(first), undefined);
   await fixture.run(25);
-  t.is(fixture.loads.ofShard(first), undefined);
+  t.is(fixture.loads.loadOf(first), undefined);
   await fixture.run(1);
-  t.like(fixture.loads.ofShard(first), { operationsPerSecond: 0, bytes: null });
+  t.like(fixture.loads.loadOf(first), { operationsPerSecond: 0, bytes: null });
 });

@@ -4,11 +4,11 @@
  */
 import test from '#ava';
 import type { NodeId, ShardId } from '../../../../src/base/index.js';
-import { cancelMove, drain, move } from '../../../../src/node/cluster/admin-commands.js';
-import { holdsNothing, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
+import { cancelMove, drainNode, moveReplica } from '../../../../src/node/cluster/admin-commands.js';
+import { holdsNoReplicas, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { allShards, type MapShard, type NodeStatus } from '../../../../src/protocol/wire/index.js';
-import { aMapNode, usualSettings } from '../../../support/maps.js';
+import { aMapNode, defaultClusterSettings } from '../../../support/maps.js';
 import { aMap, aReport, n1, n2, n3, n4, n5 } from './fake-system.js';
 import { Fixture } from './manager-fixture.js';
 
@@ -21,10 +21,10 @@ type Script = (shardId: ShardId, targets: readonly NodeId[], nowMs: number) => '
 async function start(empty: readonly NodeId[], rebalance = true) {
   const nodes = [n1, n2, n3, ...empty].map((id) => aMapNode(id));
   const f = await Fixture.start(
-    aMap(8, [n1, n2, n3], { nodes, settings: { ...usualSettings, maxMoves: 1, rebalance } }),
+    aMap(8, [n1, n2, n3], { nodes, settings: { ...defaultClusterSettings, maxMoves: 1, rebalance } }),
   );
   const sizes = f.map.shards.map(({ id, arcStart, arcEnd }) => ({ shardId: id, arcStart, arcEnd, bytes: 1e6 }));
-  f.manager.loads.take(n1, { periodMs: 1, operations: 0, processorMs: 0, shards: [], sizes });
+  f.manager.loads.recordReport(n1, { periodMs: 1, operations: 0, processorMs: 0, shards: [], sizes });
   const voters = new Map(allShards(f.map).map((shard) => [shard.id, replicaNodesOf(shard)]));
   const sent = new Map<ShardId, number>();
   const learner = { replicaId: 9, matchIndex: 0 };
@@ -38,17 +38,20 @@ async function start(empty: readonly NodeId[], rebalance = true) {
       },
     ];
     const sendingSnapshots = [{ shardId, bytes: sent.get(shardId) ?? 0 }];
-    f.manager.moves.takeStatus({ nodeId, shards, sendingSnapshots, counters: {} } as unknown as NodeStatus);
+    f.manager.moveWatch.recordStatus({ nodeId, shards, sendingSnapshots, counters: {} } as unknown as NodeStatus);
   };
   const report = (shard: MapShard, script: Script): void => {
     const missing = replicaNodesOf(shard).filter((node) => !voters.get(shard.id)?.includes(node));
-    const fate = missing.length === 0 ? 'done' : script(shard.id, missing, f.clock.nowMs());
-    if (fate === 'done') {
+    const outcome = missing.length === 0 ? 'done' : script(shard.id, missing, f.clock.nowMs());
+    if (outcome === 'done') {
       voters.set(shard.id, replicaNodesOf(shard));
       f.settle([shard]);
-    } else if (fate !== 'silent') {
-      sent.set(shard.id, fate);
-      f.manager.takeReports([aReport(shard.id, { epoch: shard.epoch, phase: 'copying', missing, matchIndex: 0 })], n1);
+    } else if (outcome !== 'silent') {
+      sent.set(shard.id, outcome);
+      f.manager.recordReports(
+        [aReport(shard.id, { epoch: shard.epoch, phase: 'copying', missing, matchIndex: 0 })],
+        n1,
+      );
     }
   };
   const run = async (seconds: number, script: Script = () => 'done'): Promise<void> => {
@@ -87,7 +90,7 @@ test('a node of release 0.3 is taken to have the default reserve', async (t) => 
 test('a drain passes over a full node, and a higher replication factor waits for it', async (t) => {
   const { f, run, held } = await start([n4, n5], false);
   f.watch.see(n4, 'alive', 0, { diskRoom: 'full' });
-  await f.manager.keeper.change((map) => drain(map, n3));
+  await f.manager.keeper.change((map) => drainNode(map, n3));
   await run(15);
   t.deepEqual([f.node(n3).condition, held(n4), held(n5)], ['drained', 0, 8]);
   const settings = { ...f.map.settings, replication: 5 };
@@ -117,10 +120,12 @@ test('a slow move keeps its slot, but does not hold up the repair of lost replic
   await run(30);
   const homes = replicaNodesOf(f.shard(shard.id));
   const [to, other] = [n1, n2, n3, n4, n5].filter((node) => !homes.includes(node)) as [NodeId, NodeId];
-  await f.manager.keeper.change((map) => move(map, { op: 'move', shard: shard.id, from: homes[0] as NodeId, to }));
+  await f.manager.keeper.change((map) =>
+    moveReplica(map, { op: 'move', shard: shard.id, from: homes[0] as NodeId, to }),
+  );
   f.watch.see(other, 'dead', 60_000);
   await run(15, (id, _targets, nowMs) => (id === shard.id ? nowMs : 'done'));
-  t.deepEqual([holdsNothing(f.map, other), f.moving.map(({ id }) => id)], [true, [shard.id]]);
+  t.deepEqual([holdsNoReplicas(f.map, other), f.moving.map(({ id }) => id)], [true, [shard.id]]);
 });
 
 test('a repair whose target hangs frees its slot, and is then given another target', async (t) => {
@@ -131,7 +136,7 @@ test('a repair whose target hangs frees its slot, and is then given another targ
   t.is(held(n5), 8);
   t.deepEqual(f.view().placement?.problems, ['the move of shard 0 is stuck: the new replica on n4 makes no progress']);
   await run(80, script);
-  t.deepEqual([holdsNothing(f.map, n3), holdsNothing(f.map, n4)], [true, true]);
+  t.deepEqual([holdsNoReplicas(f.map, n3), holdsNoReplicas(f.map, n4)], [true, true]);
 });
 
 test('a snapshot that keeps failing does not keep other shards from the only spare node', async (t) => {
@@ -157,7 +162,7 @@ test('moves of shards without a leader free their slots, but only four for each 
 test('a node that each attempt fills is tried less and less often', async (t) => {
   const { f, run } = await start([n4]);
   for (let second = 0; second < 600; second++) {
-    f.watch.see(n4, 'alive', 0, holdsNothing(f.map, n4) ? {} : { diskRoom: 'full' });
+    f.watch.see(n4, 'alive', 0, holdsNoReplicas(f.map, n4) ? {} : { diskRoom: 'full' });
     await run(1, () => 0);
   }
   // Each attempt takes 30 s, and the pauses are 30, 60, 120 and 240 s.
@@ -167,7 +172,7 @@ test('a node that each attempt fills is tried less and less often', async (t) =>
 test('a drain whose leaderless handoff waits for another node says so', async (t) => {
   const { f, run } = await start([n4], false);
   f.watch.see(n4, 'alive', 0, { leaderlessCopies: 2 });
-  await f.manager.keeper.change((map) => drain(map, n4));
+  await f.manager.keeper.change((map) => drainNode(map, n4));
   await run(2);
   t.deepEqual(f.view().problems, []);
   f.watch.see(n2, 'alive', 0, { diskRoom: 'full' });
@@ -191,13 +196,13 @@ test('two replicas share a zone for lack of space only if the third is lost', as
   const nodes = [n1, n2, n3, n4, n5].map((id, at) => aMapNode(id, { zone: 'abcca'.charAt(at) }));
   f.watch.see(n4, 'alive', 0, { diskRoom: 'full' });
   await f.manager.keeper.change(() => ({ kind: 'nodeChanged', summary: '', nodes }));
-  await f.manager.keeper.change((map) => drain(map, n3));
+  await f.manager.keeper.change((map) => drainNode(map, n3));
   await run(10);
-  t.true(holdsNothing(f.map, n5));
+  t.true(holdsNoReplicas(f.map, n5));
   t.regex(f.view().problems.join(), /^no node can take a new replica of 9 shards: the disk of n4 is full/);
   f.watch.see(n3, 'dead', 60_000);
   await run(15);
-  t.deepEqual([holdsNothing(f.map, n3), held(n5)], [true, 8]);
+  t.deepEqual([holdsNoReplicas(f.map, n3), held(n5)], [true, 8]);
 });
 
 test('a new replica makes progress while it gains on the log, not while it falls behind', async (t) => {
@@ -209,7 +214,7 @@ test('a new replica makes progress while it gains on the log, not while it falls
     for (let step = 0; step < 10; step++) {
       matchIndex += entriesPerStep;
       lastIndex += 100;
-      f.manager.takeReports([aReport(id, { epoch, phase: 'copying', missing: [n4], matchIndex, lastIndex })], n1);
+      f.manager.recordReports([aReport(id, { epoch, phase: 'copying', missing: [n4], matchIndex, lastIndex })], n1);
       await f.clock.advance(5000);
     }
     return f.view().moves.find(({ shardId }) => shardId === id)?.stuck;
@@ -225,12 +230,12 @@ test('a cancelled move returns to its source, not to an earlier target, and stay
   const [{ id }] = f.moving as [MapShard];
   const cancel = async (shardId: ShardId): Promise<void> => {
     await f.manager.keeper.change((map) => cancelMove(map, shardId, f.manager.reports.get(shardId)));
-    f.manager.queue.forget(f.map, shardId);
+    f.manager.moveQueue.dropShard(f.map, shardId);
   };
   await cancel(id);
   await run(2, () => 'silent');
-  await f.manager.keeper.change((map) => move(map, { op: 'move', shard: id, from: n1, to: n4 }));
-  await f.manager.keeper.change((map) => move(map, { op: 'move', shard: id, from: n4, to: n5 }, true));
+  await f.manager.keeper.change((map) => moveReplica(map, { op: 'move', shard: id, from: n1, to: n4 }));
+  await f.manager.keeper.change((map) => moveReplica(map, { op: 'move', shard: id, from: n4, to: n5 }, true));
   await run(1, () => 0);
   await cancel(id);
   t.deepEqual(replicaNodesOf(f.shard(id)).toSorted(), homes.toSorted());

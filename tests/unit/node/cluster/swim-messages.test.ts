@@ -30,9 +30,9 @@ function setUp(options: Partial<FailureDetectorOptions> = {}) {
   const bus = new LocalBus(clock);
   const warnings: string[] = [];
   const logger: Logger = { ...silentLogger, warn: (_fields, text) => void warnings.push(text) };
-  const parts = { bus, clock, random: seededRandom(1), logger };
-  const detector = new FailureDetector(parts, { cluster: 'test', nodeId: own, life: 5, ...options });
-  detector.setFacts(factsOf());
+  const deps = { bus, clock, random: seededRandom(1), logger };
+  const detector = new FailureDetector(deps, { cluster: 'test', nodeId: own, incarnation: 5, ...options });
+  detector.setMetadata(factsOf());
   detector.start([]);
   return { clock, bus, warnings, detector };
 }
@@ -138,8 +138,8 @@ test('malformed messages are counted, logged once per period, and change nothing
   t.is(detector.counters.messagesMalformed, 2 * sampled(100));
   t.is(warnings.length, 1);
   t.deepEqual(
-    detector.members().map(({ nodeId, state, life }) => [nodeId, state, life]),
-    before.map(({ nodeId, state, life }) => [nodeId, state, life]),
+    detector.members().map(({ nodeId, state, incarnation }) => [nodeId, state, incarnation]),
+    before.map(({ nodeId, state, incarnation }) => [nodeId, state, incarnation]),
   );
 });
 
@@ -179,7 +179,7 @@ test('well-formed false messages stop no node: it stays alive in its incarnation
       for (const { payload } of bus.published) t.not(decodeMessage(payload), undefined, payload.toString());
       const self = detector.members().find(({ nodeId }) => nodeId === own);
       t.is(self?.state, 'alive');
-      t.is(self?.life, 5);
+      t.is(self?.incarnation, 5);
     }),
     { numRuns: 200, sampleRuns: 200 },
   );
@@ -253,8 +253,8 @@ test('a node with late timers suspects no member that it had no time to probe in
     after: (delayMs, action) => clock.after(delayMs + 100, action),
   };
   const bus = new LocalBus(clock);
-  const parts = { bus, clock: late, random: seededRandom(1), logger: silentLogger };
-  const detector = new FailureDetector(parts, { cluster: 'test', nodeId: own, life: 1, pingTimeoutMs: 450 });
+  const deps = { bus, clock: late, random: seededRandom(1), logger: silentLogger };
+  const detector = new FailureDetector(deps, { cluster: 'test', nodeId: own, incarnation: 1, pingTimeoutMs: 450 });
   bus.subscribe('raft', gossipSubject('test', 'n2' as NodeId), () => {});
   detector.start(['n2' as NodeId]);
   // Messages keep arriving, so the link is not at fault.
@@ -279,8 +279,8 @@ test('a timer that fires a fraction early is not set again and again', async (t)
       return clock.after(delayMs < 1e-9 ? 0 : delayMs, action);
     },
   };
-  const parts = { bus: new LocalBus(clock), clock: early, random: seededRandom(1), logger: silentLogger };
-  const detector = new FailureDetector(parts, { cluster: 'test', nodeId: own, life: 1 });
+  const deps = { bus: new LocalBus(clock), clock: early, random: seededRandom(1), logger: silentLogger };
+  const detector = new FailureDetector(deps, { cluster: 'test', nodeId: own, incarnation: 1 });
   detector.start(['n2' as NodeId]);
   await clock.advance(60_000);
   t.true(detector.counters.periods > 100);
@@ -324,8 +324,8 @@ test('a full exchange of 1,000 members comes in parts that fit the bus', async (
 
 test('metadata that no node could read are refused when they are set', (t) => {
   const { detector } = setUp();
-  t.throws(() => detector.setFacts(factsOf({ zone: 'x'.repeat(200) })), { message: /invalid node metadata/ });
-  t.throws(() => detector.setFacts(factsOf({ weight: Number.NaN })));
+  t.throws(() => detector.setMetadata(factsOf({ zone: 'x'.repeat(200) })), { message: /invalid node metadata/ });
+  t.throws(() => detector.setMetadata(factsOf({ weight: Number.NaN })));
   t.throws(() => setUp({ pingTimeoutMs: 500, periodMs: 500 }), { message: /shorter than the probe period/ });
-  t.throws(() => setUp({ life: 0 }));
+  t.throws(() => setUp({ incarnation: 0 }));
 });

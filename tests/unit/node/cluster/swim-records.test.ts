@@ -5,11 +5,11 @@
 import test from '#ava';
 import { type NodeId, seededRandom } from '../../../../src/base/index.js';
 import { pickSome, shuffled } from '../../../../src/node/cluster/swim/choice.js';
-import { noCounts } from '../../../../src/node/cluster/swim/counters.js';
-import { defaultSuspicionMs, suspicionTimeoutMs, timesToSend } from '../../../../src/node/cluster/swim/options.js';
+import { newGossipCounters } from '../../../../src/node/cluster/swim/counters.js';
+import { defaultSuspicionMs, retransmitLimit, suspicionTimeoutMs } from '../../../../src/node/cluster/swim/options.js';
 import { ProbeOrder } from '../../../../src/node/cluster/swim/probe-order.js';
 import {
-  compareStanding,
+  comparePrecedence,
   type MemberRecord,
   maxAccusers,
   memberStates,
@@ -60,7 +60,7 @@ test('merging is monotone, and never below either side', (t) => {
     fc.property(anyRecord, anyRecord, anyRecord, (a, b, c) => {
       const joined = mergeRecords(a, b);
       t.true(isBelow(a, joined) && isBelow(b, joined));
-      t.true(compareStanding(joined, a) >= 0 && compareStanding(joined, b) >= 0);
+      t.true(comparePrecedence(joined, a) >= 0 && comparePrecedence(joined, b) >= 0);
       t.true(isBelow(mergeRecords(a, c), mergeRecords(joined, c)));
     }),
     { numRuns: 5000 },
@@ -70,10 +70,10 @@ test('merging is monotone, and never below either side', (t) => {
 test('what a roster knows of a member only grows, whatever comes in', (t) => {
   fc.assert(
     fc.property(fc.array(anyRecord, { maxLength: 30 }), (news) => {
-      const roster = new Roster(noCounts());
+      const roster = new Roster(newGossipCounters());
       let known: MemberRecord | undefined;
       for (const [at, record] of news.entries()) {
-        roster.learn(record, at);
+        roster.merge(record, at);
         const now = roster.get(member)?.record as MemberRecord;
         if (known !== undefined) t.true(isBelow(known, now));
         known = now;
@@ -95,19 +95,19 @@ const alive: MemberRecord = {
 };
 
 test('a death report is doubted by a node with newer knowledge of the member, and believed otherwise', (t) => {
-  const roster = new Roster(noCounts());
-  roster.learn(alive, 0);
-  roster.learn({ ...alive, state: 'dead', heartbeat: 9 }, 1);
+  const roster = new Roster(newGossipCounters());
+  roster.merge(alive, 0);
+  roster.merge({ ...alive, state: 'dead', heartbeat: 9 }, 1);
   t.is(roster.get(member)?.record.state, 'alive');
-  t.is(roster.get(member)?.doubted?.heartbeat, 9);
-  roster.learn({ ...alive, state: 'dead', heartbeat: 10 }, 2);
+  t.is(roster.get(member)?.rejectedDeathReport?.heartbeat, 9);
+  roster.merge({ ...alive, state: 'dead', heartbeat: 10 }, 2);
   t.is(roster.get(member)?.record.state, 'dead');
-  roster.learnHeartbeat({ nodeId: member, life: 1, heartbeat: 50 }, 3);
+  roster.mergeHeartbeat({ nodeId: member, life: 1, heartbeat: 50 }, 3);
   t.is(roster.get(member)?.record.heartbeat, 10, 'a death says how much was seen');
-  roster.learn({ ...alive, heartbeat: 50 }, 3);
+  roster.merge({ ...alive, heartbeat: 50 }, 3);
   t.is(roster.get(member)?.record.heartbeat, 10);
-  roster.learn({ ...alive, heartbeat: 50, refutation: 1 }, 4);
-  t.like(roster.get(member), { record: { state: 'alive', heartbeat: 50 }, lastHeardMs: 4, sinceMs: 4 });
+  roster.merge({ ...alive, heartbeat: 50, refutation: 1 }, 4);
+  t.like(roster.get(member), { record: { state: 'alive', heartbeat: 50 }, lastSeenMs: 4, sinceMs: 4 });
 });
 
 test('the suspicion timeout halves with all accusers, and is never shorter', (t) => {
@@ -125,7 +125,7 @@ test('the suspicion timeout halves with all accusers, and is never shorter', (t)
     [3, 9, 99].map((nodes) => defaultSuspicionMs(500, nodes)),
     [2000, 2000, 4000],
   );
-  t.deepEqual([1, 5, 20, 100].map(timesToSend), [3, 9, 15, 21]);
+  t.deepEqual([1, 5, 20, 100].map(retransmitLimit), [3, 9, 15, 21]);
 });
 
 test('an update is gossiped a fixed number of times, the least sent and the newest first', (t) => {
@@ -133,15 +133,15 @@ test('an update is gossiped a fixed number of times, the least sent and the newe
   const queue = new UpdateQueue();
   queue.add(a);
   queue.add(b);
-  t.deepEqual(queue.inTurn(), [b, a]);
-  queue.sent(b, 2);
-  t.deepEqual(queue.inTurn(), [a, b]);
+  t.deepEqual(queue.inSendOrder(), [b, a]);
+  queue.recordSent(b, 2);
+  t.deepEqual(queue.inSendOrder(), [a, b]);
   queue.add(c);
-  t.deepEqual(queue.inTurn(), [c, a, b]);
-  queue.sent(b, 2);
-  t.deepEqual(queue.inTurn(), [c, a]);
+  t.deepEqual(queue.inSendOrder(), [c, a, b]);
+  queue.recordSent(b, 2);
+  t.deepEqual(queue.inSendOrder(), [c, a]);
   queue.add(b);
-  t.deepEqual(queue.inTurn(), [b, c, a], 'new news of it starts over');
+  t.deepEqual(queue.inSendOrder(), [b, c, a], 'new news of it starts over');
 });
 
 test('every member is probed once a round, newcomers within the round', (t) => {

@@ -1,7 +1,7 @@
 /** Goal: a wait for other nodes is a warning only once it lasts. Method: nothing responds, on a virtual clock. */
 import test from '#ava';
 import { type Logger, RingraftError, retryUntilAvailable } from '../../../../src/base/index.js';
-import { decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
+import { decideBootstrap } from '../../../../src/node/cluster/bootstrap.js';
 import { joinCluster } from '../../../../src/node/cluster/joining.js';
 import { chooseClusterToJoin } from '../../../../src/node/cluster/strays/cluster-choice.js';
 import { LocalBus } from '../../../support/local-bus.js';
@@ -17,58 +17,58 @@ function waitingNode() {
     info: (fields) => void lines.push({ level: 'info', fields }),
     warn: (fields) => void lines.push({ level: 'warn', fields }),
   };
-  const parts = { clock, logger, bus: new LocalBus(clock), stopping: new AbortController().signal };
+  const deps = { clock, logger, bus: new LocalBus(clock), stopSignal: new AbortController().signal };
   const levelsAfter = async (durationMs: number): Promise<readonly string[]> => {
     await clock.advance(durationMs);
     return [...new Set(lines.map(({ level }) => level))];
   };
-  return { parts, lines, levelsAfter };
+  return { deps, lines, levelsAfter };
 }
 
-type Parts = ReturnType<typeof waitingNode>['parts'];
+type Parts = ReturnType<typeof waitingNode>['deps'];
 
-const bootstrap = (parts: Parts) =>
-  decideBeginning({ ...parts, nodeId: n1, reached: 'none', founding: aMap(2, [n1, n2, n3], { epoch: 0 }) });
+const bootstrap = (deps: Parts) =>
+  decideBootstrap({ ...deps, nodeId: n1, firstStartPhase: 'none', foundingMap: aMap(2, [n1, n2, n3], { epoch: 0 }) });
 
-const connect = (parts: Parts, isExpected: boolean) =>
+const connect = (deps: Parts, isExpected: boolean) =>
   retryUntilAvailable(() => Promise.reject(new RingraftError('UNREACHABLE', 'no node responds')), {
-    ...parts,
-    what: 'the cluster',
-    isFinal: () => false,
+    ...deps,
+    dependencyName: 'the cluster',
+    isPermanent: () => false,
     isExpected: () => isExpected,
   });
 
-const waits: Readonly<Record<string, (parts: Parts) => Promise<unknown>>> = {
+const waits: Readonly<Record<string, (deps: Parts) => Promise<unknown>>> = {
   'the other founding nodes': bootstrap,
-  'a cluster to join': (parts) => chooseClusterToJoin(parts, 'test'),
-  'the manager': (parts) =>
+  'a cluster to join': (deps) => chooseClusterToJoin(deps, 'test'),
+  'the manager': (deps) =>
     joinCluster({
-      ...parts,
+      ...deps,
       cluster: 'test',
       node: { id: n1, zone: 'a', weight: 1, level: 1 },
-      name: { acquire: () => Promise.reject(new Error('no map has arrived')), release: () => {} },
+      nameClaim: { acquire: () => Promise.reject(new Error('no map has arrived')), release: () => {} },
     }),
-  'its peers after a restart': (parts) => connect(parts, true),
+  'its peers after a restart': (deps) => connect(deps, true),
 };
 
 for (const [what, wait] of Object.entries(waits)) {
   test(`a node that waits for ${what} says so, and warns only after 30 s`, async (t) => {
-    const { parts, levelsAfter } = waitingNode();
-    void wait(parts);
+    const { deps, levelsAfter } = waitingNode();
+    void wait(deps);
     t.deepEqual(await levelsAfter(29_000), ['info']);
     t.deepEqual(await levelsAfter(5000), ['info', 'warn']);
   });
 }
 
 test('an error that is not part of a normal start is a warning at once', async (t) => {
-  const { parts, levelsAfter } = waitingNode();
-  void connect(parts, false);
+  const { deps, levelsAfter } = waitingNode();
+  void connect(deps, false);
   t.deepEqual(await levelsAfter(1), ['warn']);
 });
 
 test('a founding node names the nodes that have not responded', async (t) => {
-  const { parts, lines, levelsAfter } = waitingNode();
-  void bootstrap(parts);
+  const { deps, lines, levelsAfter } = waitingNode();
+  void bootstrap(deps);
   await levelsAfter(4000);
   t.deepEqual(lines, [{ level: 'info', fields: { heard: 'no node', missing: [n2, n3] } }]);
 });

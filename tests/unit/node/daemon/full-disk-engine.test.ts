@@ -18,9 +18,9 @@ test('an engine that permanently refuses writes is reopened on a disk with free 
     const diskSpace = new DiskSpaceMonitor({
       clock,
       logger: silentLogger,
-      space: async () => ({ freeBytes: gibibyte, sizeBytes: 2 * gibibyte }),
-      ballast: { heldBytes: 0, take: nothing, giveBack: nothing },
-      deleteReserve: new DeleteReserve({ heldBytes: 0, resize: nothing }, async () => gibibyte),
+      readSpace: async () => ({ freeBytes: gibibyte, sizeBytes: 2 * gibibyte }),
+      ballast: { allocatedBytes: 0, allocate: nothing, release: nothing },
+      deleteReserve: new DeleteReserve({ allocatedBytes: 0, resize: nothing }, async () => gibibyte),
       reserveBytes: undefined,
     });
     let [tries, reopenings] = [0, 0];
@@ -29,11 +29,17 @@ test('an engine that permanently refuses writes is reopened on a disk with free 
       return false;
     };
     const engine = Object.assign(memoryEngine(), { recover });
-    const beginAnew = (): void => void reopenings++;
-    withFullDiskHandling(engine, { clock, logger: silentLogger, diskSpace, directory, beginAnew }).isBroken = true;
+    const restartNode = (): void => void reopenings++;
+    withFullDiskHandling(engine, {
+      clock,
+      logger: silentLogger,
+      diskSpace,
+      directory,
+      restartNode,
+    }).hasHitFullDisk = true;
     await until('the engine is reopened, or asked again and again', async () => {
       nowMs += 10_000;
-      await diskSpace.look();
+      await diskSpace.checkNow();
       return reopenings > 0 || tries > 4;
     });
     t.is(reopenings, 1);

@@ -4,7 +4,12 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import test from '#ava';
-import { configFrom, type DaemonFlags, membersOf, parseDaemonFlags } from '../../../../src/node/daemon/index.js';
+import {
+  type DaemonFlags,
+  loadNodeConfig,
+  parseDaemonFlags,
+  planNodeProcesses,
+} from '../../../../src/node/daemon/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const mebibyte = 1024 * 1024;
@@ -21,7 +26,7 @@ const membersFor = (line: string, nodes: readonly object[] = [{ id: 'n1' }], fil
     }
     const args = line.split(' ').map((word) => word.replace('DIR', directory));
     const flags = parseDaemonFlags(['--config', path, ...args], {}) as DaemonFlags;
-    const members = await membersOf(flags, configFrom(flags, {}), cores);
+    const members = await planNodeProcesses(flags, loadNodeConfig(flags, {}), cores);
     return members.map((member) => ({ ...member, directory: relative(directory, member.directory) }));
   });
 

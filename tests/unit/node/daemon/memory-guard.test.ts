@@ -17,14 +17,14 @@ function fixture() {
   const collections = { count: 0 };
   const gauge = {
     residentBytes: () => mebibytes.resident * mebibyte,
-    heldBytes: () => (mebibytes.alive + mebibytes.garbage) * mebibyte,
+    allocatedBytes: () => (mebibytes.alive + mebibytes.garbage) * mebibyte,
     collectYoung: () => {},
     collectAll() {
       collections.count++;
       mebibytes.garbage = 0;
     },
   };
-  const bound = { boundBytes: 256 * mebibyte, markBytes: 200 * mebibyte, restingBytes: 90 * mebibyte };
+  const bound = { boundBytes: 256 * mebibyte, highWaterBytes: 200 * mebibyte, idleBytes: 90 * mebibyte };
   const limits = { maxInflightBytes: 1000, maxUnloggedBytes: mebibyte, maxPendingWriteBytes: mebibyte };
   const guard = new MemoryGuard(
     { clock, logger: silentLogger, gauge },
@@ -44,18 +44,18 @@ test('garbage is collected before anything is refused', async (t) => {
   t.is(collections.count, 0);
   await set({ resident: 210 });
   t.is(collections.count, 1);
-  t.is(guard.refusalOf(10, 0), undefined);
+  t.is(guard.writeRefusalReason(10, 0), undefined);
 });
 
 test('writes are refused at the limit, and accepted again although the C library retains freed memory', async (t) => {
   const { clock, guard, set, collections } = fixture();
   await set({ resident: 210, alive: 150 });
-  t.regex(guard.refusalOf(10, 0) ?? '', /^nothing was written: the node is at its memory limit/);
+  t.regex(guard.writeRefusalReason(10, 0) ?? '', /^nothing was written: the node is at its memory limit/);
   t.like(guard.counters, { memoryFull: 1, memoryRefusals: 1 });
   await clock.advance(3000);
   t.is(collections.count, 4, 'once a second while nothing changes');
   await set({ alive: 60 });
-  t.is(guard.refusalOf(10, 0), undefined);
+  t.is(guard.writeRefusalReason(10, 0), undefined);
 });
 
 test('the slots and policies of a full cache do not keep writes out', async (t) => {
@@ -63,21 +63,21 @@ test('the slots and policies of a full cache do not keep writes out', async (t) 
   const store = { pendingWriteBytes: 0, cacheOverheadBytes: 30 * mebibyte };
   guard.backlog = { engine: {}, wal: { writingSinceMs: undefined }, store };
   await set({ resident: 210, alive: 120 });
-  t.is(guard.refusalOf(10, 0), undefined);
+  t.is(guard.writeRefusalReason(10, 0), undefined);
   await set({ alive: 121 });
-  t.regex(guard.refusalOf(10, 0) ?? '', /at its memory limit/);
+  t.regex(guard.writeRefusalReason(10, 0) ?? '', /at its memory limit/);
 });
 
 test('writes in flight are limited, but one alone always fits', (t) => {
   const { guard } = fixture();
-  t.is(guard.refusalOf(5000, 0), undefined);
-  t.is(guard.refusalOf(400, 600), undefined);
-  t.regex(guard.refusalOf(401, 600) ?? '', /in flight/);
+  t.is(guard.writeRefusalReason(5000, 0), undefined);
+  t.is(guard.writeRefusalReason(400, 600), undefined);
+  t.regex(guard.writeRefusalReason(401, 600) ?? '', /in flight/);
 });
 
 test('near the limit replicas accept small appends, and occasionally a large one', async (t) => {
   const { clock, guard, set } = fixture();
-  const taken = () => [large, large, small].map((entries) => guard.takesEntries(entries));
+  const taken = () => [large, large, small].map((entries) => guard.acceptsEntries(entries));
   await set({ resident: 210, alive: 150 });
   t.deepEqual(taken(), [true, true, true]);
   await set({ resident: 240 });
@@ -94,7 +94,7 @@ test('entries do not pile up behind a slow log or a slow engine', (t) => {
     store: { pendingWriteBytes: 0, cacheOverheadBytes: 0 },
   };
   guard.backlog = backlog;
-  const taken = () => [large, large, large].map((entries) => guard.takesEntries(entries));
+  const taken = () => [large, large, large].map((entries) => guard.acceptsEntries(entries));
   t.deepEqual(taken(), [true, true, false]);
   backlog.wal.writingSinceMs = 2;
   t.deepEqual(taken(), [true, true, false]);
@@ -119,7 +119,7 @@ function withIndexes() {
 test("the value cache gives way to the engine's indexes, down to a quarter, and grows again", async (t) => {
   const { guard, setIndexes } = withIndexes();
   const parts: number[] = [];
-  guard.onCachePart = () => parts.push(guard.cachePart);
+  guard.onCacheFractionChange = () => parts.push(guard.cacheFraction);
   for (const mebibytes of [8, 23, 24, 100, 200, 0]) await setIndexes(mebibytes);
   t.deepEqual(parts, [0.5, 0.25, 1]);
 });
@@ -127,27 +127,27 @@ test("the value cache gives way to the engine's indexes, down to a quarter, and 
 test('indexes that fill the memory stop writes until they shrink', async (t) => {
   const { guard, set, setIndexes } = withIndexes();
   await setIndexes(60);
-  t.is(guard.refusalOf(10, 0), undefined);
+  t.is(guard.writeRefusalReason(10, 0), undefined);
   await set({ resident: 210 });
-  t.regex(guard.refusalOf(10, 0) ?? '', /at its memory limit of/);
+  t.regex(guard.writeRefusalReason(10, 0) ?? '', /at its memory limit of/);
   await setIndexes(40);
-  t.is(guard.refusalOf(10, 0), undefined);
+  t.is(guard.writeRefusalReason(10, 0), undefined);
 });
 
 test('the value cache gives way to write buffers that reads keep alive', async (t) => {
   const { guard, setIndexes, use } = withIndexes();
   use.writeBufferBytes = 28 * mebibyte;
   await setIndexes(0);
-  t.is(guard.cachePart, 0.5);
+  t.is(guard.cacheFraction, 0.5);
 });
 
 test('the value cache gives way to the indexes of replaced files, and writes go on', async (t) => {
   const { guard, set, setIndexes, use } = withIndexes();
   use.retainedIndexBytes = 20 * mebibyte;
   await setIndexes(4);
-  t.is(guard.cachePart, 0.5);
+  t.is(guard.cacheFraction, 0.5);
   use.retainedIndexBytes = 60 * mebibyte;
   await setIndexes(4);
   await set({ resident: 210 });
-  t.is(guard.refusalOf(10, 0), undefined);
+  t.is(guard.writeRefusalReason(10, 0), undefined);
 });

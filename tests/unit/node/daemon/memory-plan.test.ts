@@ -51,8 +51,8 @@ test('under a memory limit the cache grows with the limit, and its policies take
 function sizesOn(machineGibibytes: number, limitBytes: number | undefined, processes = 1, stated?: string) {
   const system = { machineBytes: machineGibibytes * gibibyte, limitBytes };
   const machine = machineMemory({ processes }, { RINGRAFT_AVAILABLE_MEMORY: stated }, system);
-  const { store, engine, bound } = memoryPlan({ engine: {} }, undefined, machine);
-  const sizes = [store.cacheBytes, engine?.blockCacheBytes, engine?.writeBufferBytes, bound?.boundBytes];
+  const { store, engine, guardLimits } = memoryPlan({ engine: {} }, undefined, machine);
+  const sizes = [store.cacheBytes, engine?.blockCacheBytes, engine?.writeBufferBytes, guardLimits?.boundBytes];
   return sizes.flatMap((bytes) => (bytes === undefined ? [] : Math.round(bytes / mebibyte)));
 }
 

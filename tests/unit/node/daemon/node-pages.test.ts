@@ -1,5 +1,5 @@
 import test from '#ava';
-import { type NodeView, nodePages } from '../../../../src/node/daemon/index.js';
+import { type NodeHealthSource, nodePages } from '../../../../src/node/daemon/index.js';
 
 const shard = (shardId: number, more: object = {}) => ({
   shardId,
@@ -8,13 +8,13 @@ const shard = (shardId: number, more: object = {}) => ({
   damage: null,
   ...more,
 });
-const view = (shards: readonly object[], counters = {}): NodeView => ({
+const view = (shards: readonly object[], counters = {}): NodeHealthSource => ({
   isStopping: () => false,
   status: () => ({ shards, counters, wal: { isFull: false } }) as never,
 });
 
 test('a node is ready once it takes part in all of its shards', (t) => {
-  const ready = (seen: NodeView) => {
+  const ready = (seen: NodeHealthSource) => {
     const { status, text } = nodePages(seen)['/readyz']();
     return [status, text];
   };

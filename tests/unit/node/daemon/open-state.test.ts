@@ -6,24 +6,24 @@ import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { isRingraftError, type ShardId, systemClock } from '../../../../src/base/index.js';
-import { type OpenState, openState, StateDirectory, type StateParts } from '../../../../src/node/daemon/index.js';
-import type { LogFacts } from '../../../../src/node/multiraft/index.js';
+import { type OpenedState, openState, type StateDeps, StateDirectory } from '../../../../src/node/daemon/index.js';
+import type { LogSummary } from '../../../../src/node/multiraft/index.js';
 import { type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
-import { engineIn } from '../../../support/engine-calls.js';
+import { withEngine } from '../../../support/engine-calls.js';
 import { fillState, pairsByShard } from '../../../support/node-state.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { bend, removeTable, tablesIn } from '../../../support/table-damage.js';
+import { corruptFile, removeTable, tablesIn } from '../../../support/table-damage.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const allShards = [0, 1, 2, 3, 4] as ShardId[];
-const usualLog: LogFacts = { hasReplicas: true, hasData: true, soleReplicas: [] };
+const usualLog: LogSummary = { hasReplicas: true, hasData: true, soleReplicas: [] };
 
-const partsFor = (type: EngineType, directory: string, more: Partial<StateParts> = {}): StateParts => ({
+const partsFor = (type: EngineType, directory: string, more: Partial<StateDeps> = {}): StateDeps => ({
   clock: systemClock,
   logger: silentLogger,
-  place: new StateDirectory(directory),
+  stateDirectory: new StateDirectory(directory),
   engineAt: (path) => openEngine(type, path),
-  logFacts: () => Promise.resolve(usualLog),
+  readLogMetadata: () => Promise.resolve(usualLog),
   freeBytes: () => Promise.resolve(1e12),
   stopping: new AbortController().signal,
   ...more,
@@ -39,7 +39,7 @@ test.before(async () => {
     const directory = join(process.env.TMPDIR ?? '/tmp', `ringraft-whole-${type}-${process.pid}`);
     await fillState(type, join(directory, 'state'));
     whole.set(type, directory);
-    wholePairs.set(type, await engineIn(type, join(directory, 'state'), pairsByShard));
+    wholePairs.set(type, await withEngine(type, join(directory, 'state'), pairsByShard));
   }
 });
 
@@ -54,14 +54,14 @@ const withState = (type: EngineType, work: (directory: string) => Promise<void>)
   });
 
 /** Opens the state, and returns its content and the shards that were lost. */
-async function opened(parts: StateParts) {
-  const state = await openState(parts);
+async function opened(deps: StateDeps) {
+  const state = await openState(deps);
   if (state === undefined) throw new Error('it was told to stop');
-  const { engine, isDamaged, lostState } = state;
+  const { engine, isDamaged, lostStateReason } = state;
   const pairs = await pairsByShard(engine);
   await engine.close();
-  await parts.place.settle();
-  return { pairs, isDamaged, lost: allShards.filter((id) => lostState(id) !== undefined) };
+  await deps.stateDirectory.resetCrashCount();
+  return { pairs, isDamaged, lost: allShards.filter((id) => lostStateReason(id) !== undefined) };
 }
 
 const pairsOf = (type: EngineType): Pairs => wholePairs.get(type) as Pairs;
@@ -77,11 +77,11 @@ for (const type of engineTypes) {
       t.deepEqual([...expected.keys()].sort(), [0, 1, 2, 3, 4, undefined]);
       t.deepEqual(await opened(partsFor(type, directory)), { pairs: expected, isDamaged: false, lost: [] });
       t.deepEqual(readdirSync(directory), ['state']);
-      const parts = partsFor(type, directory);
-      parts.place.ask('a compaction failed');
-      t.deepEqual(await opened(parts), { pairs: expected, isDamaged: false, lost: [] });
+      const deps = partsFor(type, directory);
+      deps.stateDirectory.requestRenewal('a compaction failed');
+      t.deepEqual(await opened(deps), { pairs: expected, isDamaged: false, lost: [] });
       t.deepEqual(readdirSync(directory).sort(), ['state', 'state.damaged', 'state.lock']);
-      t.deepEqual((await opened(parts)).lost, [], 'once');
+      t.deepEqual((await opened(deps)).lost, [], 'once');
     }));
 
   test(`${type}: shards with a damaged block are dropped entirely, and the others are unchanged`, async (t) => {
@@ -90,10 +90,10 @@ for (const type of engineTypes) {
     for (const part of [0, 0.2, 0.4, 0.6]) {
       await withState(type, async (directory) => {
         const [path] = tablesIn(join(directory, 'state'));
-        const parts = partsFor(type, directory);
-        bend(path as string, Math.floor(readFileSync(path as string).length * part), 5000);
-        parts.place.ask('a value does not match its checksum');
-        const { pairs, lost } = await opened(parts);
+        const deps = partsFor(type, directory);
+        corruptFile(path as string, Math.floor(readFileSync(path as string).length * part), 5000);
+        deps.stateDirectory.requestRenewal('a value does not match its checksum');
+        const { pairs, lost } = await opened(deps);
         const left = [...expected].filter(([shard]) => shard === undefined || !lost.includes(shard));
         t.deepEqual(pairs, new Map(left), `${part}: ${lost}`);
         t.true(lost.length > 0, `${part}`);
@@ -106,18 +106,18 @@ for (const type of engineTypes) {
   test(`${type}: a node that crashes repeatedly checks every block`, (t) =>
     withState(type, async (directory) => {
       const [path] = tablesIn(join(directory, 'state'));
-      bend(path as string, Math.floor(readFileSync(path as string).length * 0.5), 5000);
-      const parts = partsFor(type, directory);
+      corruptFile(path as string, Math.floor(readFileSync(path as string).length * 0.5), 5000);
+      const deps = partsFor(type, directory);
       const lost = async (): Promise<number> => {
-        const { engine, lostState } = (await openState(parts)) as OpenState;
+        const { engine, lostStateReason } = (await openState(deps)) as OpenedState;
         await engine.close();
-        return allShards.filter((id) => lostState(id) !== undefined).length;
+        return allShards.filter((id) => lostStateReason(id) !== undefined).length;
       };
       const found = [await lost(), await lost(), await lost(), await lost()];
       t.deepEqual(found.slice(0, 3), [0, 0, 0]);
       t.true((found[3] as number) > 0);
-      await parts.place.settle();
-      t.is(await parts.place.beginIncarnation(), 0);
+      await deps.stateDirectory.resetCrashCount();
+      t.is(await deps.stateDirectory.beginIncarnation(), 0);
     }));
 
   test(`${type}: if a data file or the manifest is missing, the node starts with what is left`, (t) =>
@@ -137,22 +137,22 @@ for (const type of engineTypes) {
     withState(type, async (directory) => {
       const expected = pairsOf(type);
       const place = new StateDirectory(directory);
-      place.ask('a value does not match its checksum');
+      place.requestRenewal('a value does not match its checksum');
       const sole = { ...usualLog, soleReplicas: [2 as ShardId] };
-      const obstacles: Partial<StateParts>[] = [
-        { logFacts: () => Promise.resolve(sole) },
+      const blockers: Partial<StateDeps>[] = [
+        { readLogMetadata: () => Promise.resolve(sole) },
         { freeBytes: () => Promise.resolve(1000) },
       ];
-      for (const obstacle of obstacles) {
-        const parts = partsFor(type, directory, obstacle);
-        t.deepEqual(await opened(parts), { pairs: expected, isDamaged: true, lost: [] });
+      for (const blocker of blockers) {
+        const deps = partsFor(type, directory, blocker);
+        t.deepEqual(await opened(deps), { pairs: expected, isDamaged: true, lost: [] });
       }
       const stopping = AbortSignal.abort();
       t.is(await openState(partsFor(type, directory, { stopping })), undefined);
       t.deepEqual(readdirSync(directory).sort(), ['state', 'state.lock', 'state.reason']);
       rmSync(join(directory, 'state', 'CURRENT'));
       const before = filesIn(directory);
-      const error = await t.throwsAsync(openState(partsFor(type, directory, obstacles[0])));
+      const error = await t.throwsAsync(openState(partsFor(type, directory, blockers[0])));
       t.true(isRingraftError(error, 'CORRUPT'));
       t.regex(error?.message ?? '', /Nothing was changed/);
       t.deepEqual(filesIn(directory), before);
@@ -161,8 +161,8 @@ for (const type of engineTypes) {
 
 test('a second process does not touch a state that the first is rebuilding', (t) =>
   withState('rocksdb', async (directory) => {
-    const { place } = partsFor('rocksdb', directory);
-    place.ask('a value does not match its checksum');
+    const { stateDirectory } = partsFor('rocksdb', directory);
+    stateDirectory.requestRenewal('a value does not match its checksum');
     let second: unknown;
     const freeBytes = async (): Promise<number> => {
       // The first process is about to build the new state.

@@ -25,13 +25,13 @@ test('a new sibling sends no command to another cluster of the same name', async
       clock,
       logger,
       stopping: new AbortController().signal,
-      notebook: { savedMap: async () => undefined },
+      nodeMetadata: { savedMap: async () => undefined },
       clusterId: async () => 'own',
       connect: async () => ({ manage, close: async () => {} }),
     },
     { nodeId: nodeId('n1-p2'), directory, role: 'new', first: { nodeId: n1, host: 'h1' }, memoryBytes: undefined },
   );
-  void sibling.origin(() => t.fail('it is no founder'));
+  void sibling.resolveOrigin(() => t.fail('it is no founder'));
   await clock.advance(3000);
   t.deepEqual([...requested], ['map']);
   foundingId = 'own';

@@ -5,7 +5,7 @@
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { type DirectoryWork, StateDirectory } from '../../../../src/node/daemon/index.js';
+import { type DirectoryOperations, StateDirectory } from '../../../../src/node/daemon/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 function make(directory: string, name: string, mark: string): void {
@@ -20,8 +20,8 @@ const contents = (directory: string): readonly string[] =>
     .sort();
 
 /** Performs `steps` steps and then crashes, before or after the next one. */
-function breakingOffAfter(steps: number, isLastDone: boolean): DirectoryWork {
-  const { work } = new StateDirectory('');
+function breakingOffAfter(steps: number, isLastDone: boolean): DirectoryOperations {
+  const { operations } = new StateDirectory('');
   let done = 0;
   const doing = async (step: () => Promise<void>): Promise<void> => {
     if (done++ < steps) return step();
@@ -29,8 +29,8 @@ function breakingOffAfter(steps: number, isLastDone: boolean): DirectoryWork {
     throw new Error('the process ends here');
   };
   return {
-    rename: (from, to) => doing(() => work.rename(from, to)),
-    remove: (path) => doing(() => work.remove(path)),
+    rename: (from, to) => doing(() => operations.rename(from, to)),
+    remove: (path) => doing(() => operations.remove(path)),
   };
 }
 
@@ -42,14 +42,14 @@ test('an interrupted swap is rolled back before the new engine is complete, and 
         make(directory, 'state', 'old');
         make(directory, 'state.damaged', 'older');
         make(directory, 'state.renewing', 'new');
-        new StateDirectory(directory).ask('a reason');
+        new StateDirectory(directory).requestRenewal('a reason');
         const broken = new StateDirectory(directory, breakingOffAfter(steps, isLastDone));
-        isThrough = await broken.replace().then(
+        isThrough = await broken.swapInRenewed().then(
           () => true,
           () => false,
         );
         const next = new StateDirectory(directory);
-        if (await next.isRenewing()) await next.finish();
+        if (await next.isRenewing()) await next.finishRenewal();
         t.false(await next.isRenewing());
         const found = contents(directory).join(', ');
         outcomes.add(found);
@@ -59,7 +59,7 @@ test('an interrupted swap is rolled back before the new engine is complete, and 
           isFinished ? 'state.damaged: old, state: new' : 'state.damaged: older, state.reason, state: old',
           `${steps} ${isLastDone}`,
         );
-        t.is(await next.askedFor(), isFinished ? undefined : 'a reason');
+        t.is(await next.renewalReason(), isFinished ? undefined : 'a reason');
       });
     }
     t.true(steps < 10);

@@ -43,7 +43,7 @@ async function exported(variables: Variables, status = 200, clock = patientClock
   const { warnings, logger } = recordingLogger();
   try {
     const tracing = await startTracing({ clock, logger, nodeId: 'n1', cluster: 'main', version: '1' });
-    for (const error of [undefined, 'CONFLICT: it was another']) tracing?.note({ ...span, error });
+    for (const error of [undefined, 'CONFLICT: it was another']) tracing?.record({ ...span, error });
     await tracing?.stop();
   } finally {
     process.env = env;

@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from '#ava';
-import { nameOfFile } from '../../../../src/storage/value-files/format.js';
+import { valueFileName } from '../../../../src/storage/value-files/format.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const moduleAt = (path: string): string => JSON.stringify(new URL(`../../../${path}.js`, import.meta.url));
@@ -24,7 +24,7 @@ const script = `
 test('value files take only a part of the file descriptors', (t) =>
   inDirectory('values', async (directory) => {
     mkdirSync(join(directory, 'values'));
-    for (let file = 1; file <= 1100; file++) writeFileSync(join(directory, 'values', nameOfFile(file)), '');
+    for (let file = 1; file <= 1100; file++) writeFileSync(join(directory, 'values', valueFileName(file)), '');
     const node = [process.execPath, '--input-type=module', '-e', script, directory];
     const { stdout } = await promisify(execFile)('sh', ['-c', 'ulimit -n 1024 && exec "$@"', 'sh', ...node]);
     t.is(stdout, '1100');

@@ -42,7 +42,7 @@ const following = (body: (followed: Followed) => Promise<void>): Promise<void> =
       for (let look = 0; look < count; look++) {
         await clock.advance(50);
         // The next poll is scheduled once this one has closed its files.
-        while (clock.armed === 0) await new Promise((resolve) => setImmediate(resolve));
+        while (clock.pendingTimers === 0) await new Promise((resolve) => setImmediate(resolve));
       }
     };
     const seen = async (): Promise<NodeFaultsSeen> => {
@@ -63,9 +63,9 @@ test('no file means no faults; creating, changing and removing the file is follo
     t.is((await seen()).pid, process.pid);
     await writeNodeFaults(path, { disk: { full: true, writeDelayMs: 20 }, clockOffsetMs: 3_600_000 });
     await looks(1);
-    t.deepEqual(file.inForce.all, { disk: { full: true, writeDelayMs: 20 }, clockOffsetMs: 3_600_000 });
+    t.deepEqual(file.activeFaults.all, { disk: { full: true, writeDelayMs: 20 }, clockOffsetMs: 3_600_000 });
     const told = await seen();
-    t.deepEqual(told.inForce, file.inForce.all);
+    t.deepEqual(told.inForce, file.activeFaults.all);
     t.is(told.wallMs, wallStartMs + 50 + 3_600_000, "the node's own idea of the time");
     await writeNodeFaults(path, { disk: { writeDelayMs: 20 } });
     await looks(1);
@@ -83,7 +83,7 @@ test('faults that are in the file before the node starts apply from its start', 
     const logger: Logger = { debug: silent, info: silent, warn: silent, error: silent };
     const file = new FaultFile(path, new VirtualClock(), logger);
     await file.start();
-    t.true(file.inForce.isDiskFull);
+    t.true(file.activeFaults.isDiskFull);
     file.stop();
     t.deepEqual(readdirSync(directory).sort(), ['n1.json', 'n1.json.seen'], 'nothing else is left behind');
   }));
@@ -96,7 +96,7 @@ test('a half-written or invalid file changes nothing, and is logged once per con
     writeFileSync(path, '{"disk": {"fu');
     await looks(3);
     t.is(lines.length, before + 1);
-    t.deepEqual(file.inForce.all, { clockOffsetMs: 5 });
+    t.deepEqual(file.activeFaults.all, { clockOffsetMs: 5 });
     writeFileSync(path, '{"disks": {}}');
     await looks(2);
     t.is(lines.length, before + 2);
@@ -109,11 +109,11 @@ test('a half-written or invalid file changes nothing, and is logged once per con
 test('counters are reported at most every 100 ms', (t) =>
   following(async ({ file, path, looks, seen }) => {
     await looks(4);
-    file.inForce.refusedWrites = 1;
+    file.activeFaults.refusedWrites = 1;
     await looks(1);
     t.is((await seen()).refusedWrites, 1);
-    file.inForce.refusedWrites = 2;
-    file.inForce.delayedWrites = 7;
+    file.activeFaults.refusedWrites = 2;
+    file.activeFaults.delayedWrites = 7;
     await looks(1);
     t.is((await seen()).refusedWrites, 1);
     await looks(1);

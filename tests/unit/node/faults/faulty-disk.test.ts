@@ -4,7 +4,7 @@ import { replicaId } from '../../../../src/base/index.js';
 import { ActiveFaults, faultyClock, faultyDisk } from '../../../../src/node/faults/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
-import { entriesOf, openLog, settled, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
 
 const one = shard(1);
 const segmentBytes = 65_536;
@@ -61,7 +61,7 @@ test('a log on a full disk goes on to the end of its segments, then waits, and l
     texts.push(`${index}:${'x'.repeat(8000)}`);
     wal.appendEntries(one, entriesOf(index, ['x'.repeat(8000)]));
     last = committed();
-    await settled();
+    await flushTurns();
     if (last.isDone()) acknowledged++;
   }
   t.true(wal.isFull);
@@ -72,7 +72,7 @@ test('a log on a full disk goes on to the end of its segments, then waits, and l
   t.false(last.isDone());
   faults.replace({});
   await clock.advance(1500);
-  await settled(50);
+  await flushTurns(50);
   t.true(last.isDone());
   t.false(wal.isFull);
   memory.crash();
@@ -82,7 +82,7 @@ test('a log on a full disk goes on to the end of its segments, then waits, and l
 test('a slow disk completes every write after the delay, and not before it is durable', async (t) => {
   const { wal, faults, clock, committed, memory } = await log();
   const first = committed();
-  await settled();
+  await flushTurns();
   t.true(first.isDone());
   faults.replace({ disk: { writeDelayMs: 200 } });
   memory.hold();
@@ -99,7 +99,7 @@ test('a slow disk completes every write after the delay, and not before it is du
 
 test('a slow disk releases delayed writes when its delay is lowered', async (t) => {
   const { wal, faults, clock, committed } = await log();
-  await settled();
+  await flushTurns();
   faults.replace({ disk: { writeDelayMs: 600_000 } });
   wal.appendEntries(one, entriesOf(1, ['a']));
   const hung = committed();
@@ -117,7 +117,7 @@ test('a slow disk releases delayed writes when its delay is lowered', async (t) 
   faults.replace({});
   await clock.advance(1);
   t.true(last.isDone());
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('a clock offset changes only the wall time, by a whole number', async (t) => {

@@ -1,16 +1,16 @@
 /** Goal: entries are repeated as their consumer's settings say, and unacknowledged ones hold bounded memory. */
 import test from '#ava';
 import { AcknowledgedSource } from '../../../../src/node/jetstream-api/consumers/acknowledged-source.js';
-import { Budget } from '../../../../src/node/jetstream-api/consumers/budget.js';
-import { type PushSettings, settingsOf } from '../../../../src/node/jetstream-api/consumers/settings.js';
+import { ConsumerMemoryBudget } from '../../../../src/node/jetstream-api/consumers/budget.js';
+import { type PushSettings, parseConsumerSettings } from '../../../../src/node/jetstream-api/consumers/settings.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** The bucket has three entries, and no change follows. */
-function start(config: object, budget = new Budget(1_000_000, () => false), refusal?: Error) {
+function start(config: object, budget = new ConsumerMemoryBudget(1_000_000, () => false), refusal?: Error) {
   const clock = new VirtualClock();
   const named = { name: 'c', filter: undefined, replyTo: '_INBOX.a' };
   const given = { deliver_subject: 'to', ack_policy: 'explicit', ...config };
-  const { acks } = settingsOf('b', named, given, 'c') as Required<PushSettings>;
+  const { acks } = parseConsumerSettings('b', named, given, 'c') as Required<PushSettings>;
   const pages = [[1, 2, 3].map((revision) => ({ op: 'put', key: 'k', revision, value: Buffer.alloc(1000) }))];
   const inner = { open: async () => {}, next: async () => pages.pop() ?? new Promise(() => {}), close: () => {} };
   let handle = (_: object): void => {};
@@ -18,13 +18,13 @@ function start(config: object, budget = new Budget(1_000_000, () => false), refu
     handle = handler;
     return { refusal, unsubscribe: () => {} };
   };
-  const parts = { clock, budget, bus: { subscribe, flush: async () => {} } };
-  const source = new AcknowledgedSource(parts as never, inner as never, acks, 'ack.');
+  const deps = { clock, budget, bus: { subscribe, flush: async () => {} } };
+  const source = new AcknowledgedSource(deps as never, inner as never, acks, 'ack.');
   const startMs = clock.nowMs();
   let sequence = 0;
   return {
     source,
-    answer: (to: number, text: string) => handle({ subject: `ack.1.0.${to}.0.0`, payload: Buffer.from(text) }),
+    respond: (to: number, text: string) => handle({ subject: `ack.1.0.${to}.0.0`, payload: Buffer.from(text) }),
     /** Delivers the next page, and returns its revisions and the seconds since the start. */
     async deliver(): Promise<string> {
       const entries = (await clock.until(source.next())) ?? [];
@@ -41,17 +41,17 @@ test('an entry is repeated after each backoff, and its last delivery frees its p
 });
 
 test('an acknowledgement may be cumulative, late, or ask for a delay', async (t) => {
-  const { source, deliver, answer } = start({ ack_policy: 'all' });
+  const { source, deliver, respond } = start({ ack_policy: 'all' });
   await source.open();
   t.deepEqual([await deliver(), await deliver()], ['1,2,3 at 0', '1,2,3 at 30']);
-  answer(2, '+ACK');
-  answer(6, '-NAK {"delay": 2000000000}');
+  respond(2, '+ACK');
+  respond(6, '-NAK {"delay": 2000000000}');
   t.is(await deliver(), '3 at 32');
   t.deepEqual(source.info, { num_ack_pending: 1, num_redelivered: 1, ack_floor: { consumer_seq: 2, stream_seq: 2 } });
 });
 
 test('unacknowledged entries share a budget', async (t) => {
-  const budget = new Budget(40_000, () => false);
+  const budget = new ConsumerMemoryBudget(40_000, () => false);
   budget.charge(35_000);
   const [first, second] = [start({}, budget), start({}, budget)];
   await first.deliver();
@@ -61,10 +61,10 @@ test('unacknowledged entries share a budget', async (t) => {
 });
 
 test('one consumer that acknowledges nothing leaves most of the budget to others', async (t) => {
-  const { source, deliver, answer } = start({ max_ack_pending: -1 }, new Budget(8000, () => false));
+  const { source, deliver, respond } = start({ max_ack_pending: -1 }, new ConsumerMemoryBudget(8000, () => false));
   await source.open();
   t.deepEqual([await deliver(), await deliver()], ['1,2 at 0', '1,2 at 30']);
-  answer(1, '+ACK');
+  respond(1, '+ACK');
   t.is(await deliver(), '3 at 30');
 });
 

@@ -1,8 +1,8 @@
 /** Goal: a node's consumers stay within their limits, and those that make no progress give way to the others. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { Consumers } from '../../../../src/node/jetstream-api/consumers/consumers.js';
-import { noConsumer } from '../../../../src/node/jetstream-api/errors.js';
+import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { consumerNotFound } from '../../../../src/node/jetstream-api/errors.js';
 import type { PublishOptions } from '../../../../src/protocol/transport/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -10,7 +10,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 /** Each consumer first gets `changes` values of 200,000 bytes in one page. */
 function start(changes: number, maxBytes: number) {
   const clock = new VirtualClock();
-  const heard = new Map<string, number>();
+  const received = new Map<string, number>();
   const live = new Set<string>();
   const away = new Set(['to.idle']);
   const statuses: string[] = [];
@@ -23,19 +23,19 @@ function start(changes: number, maxBytes: number) {
     valueBytes: value.length,
   }));
   const leaf = {
-    reaches: (subject: string) => !away.has(subject),
+    hasSubscriber: (subject: string) => !away.has(subject),
     publish: (subject: string, payload: Buffer, { status }: PublishOptions) => {
       if (status !== undefined) statuses.push(status.description);
-      return heard.set(subject, (heard.get(subject) ?? 0) + Math.sign(payload.length));
+      return received.set(subject, (received.get(subject) ?? 0) + Math.sign(payload.length));
     },
     flush: async () => {},
     onChange: (_subject: string | undefined): void => {},
   };
-  const consumers = new Consumers({
+  const consumers = new ConsumerRegistry({
     clock,
     logger: silentLogger,
     cluster: 'test',
-    mayAnswer: () => true,
+    canReplyTo: () => true,
     maxBytes,
     bus: {
       newInbox: () => 'inbox',
@@ -50,7 +50,7 @@ function start(changes: number, maxBytes: number) {
     },
     client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
     watches: {
-      answer: ({ since }: { since?: string }) =>
+      watchOnce: ({ since }: { since?: string }) =>
         since === undefined || (since === 'listed' && changes > 0)
           ? Promise.resolve({ entries: since ? entries : [], since: since ? 'all' : 'listed', isCaughtUp: true })
           : new Promise(() => {}),
@@ -68,7 +68,7 @@ function start(changes: number, maxBytes: number) {
     };
     return consumers.create(`KV_b.${name}`, config, '$JS.API.', '_INBOX.a');
   };
-  return { clock, heard, live, create, consumers, leaf, away, statuses };
+  return { clock, received, live, create, consumers, leaf, away, statuses };
 }
 
 test('a node has 4,096 consumers, and ends one without a subscriber before it refuses', async (t) => {
@@ -87,19 +87,19 @@ test('large configurations share a budget, which an ended consumer frees', async
   for (const name of ['first', 'second']) t.like(await create(name, large), { name });
   await t.throwsAsync(create('third', large), { code: 'BUSY' });
   t.like(await create('small'), { name: 'small' });
-  await consumers.order('DELETE', 'KV_b.first');
+  await consumers.executeCommand('DELETE', 'KV_b.first');
   t.like(await create('third', large), { name: 'third' });
 });
 
 test('a stalled consumer gives way to one that needs room for its page', async (t) => {
-  const { clock, heard, live, create } = start(6, 1_500_000);
+  const { clock, received, live, create } = start(6, 1_500_000);
   await create('first');
   await clock.advance(100);
   await create('second');
   await clock.advance(1000);
-  t.deepEqual([heard.get('to.first'), heard.get('to.second'), live.has('first')], [4, undefined, true]);
+  t.deepEqual([received.get('to.first'), received.get('to.second'), live.has('first')], [4, undefined, true]);
   await clock.advance(2000);
-  t.deepEqual([heard.get('to.second'), live.has('first')], [4, false]);
+  t.deepEqual([received.get('to.second'), live.has('first')], [4, false]);
 });
 
 const acknowledged = { ack_policy: 'explicit', ack_wait: 30e9, flow_control: false, idle_heartbeat: 0 };
@@ -115,17 +115,17 @@ test('a full budget ends no consumer that has no part in it', async (t) => {
 });
 
 test('a consumer that awaits acknowledgements gives way to one that needs space for its page', async (t) => {
-  const { clock, heard, create, statuses } = start(6, 1_500_000);
+  const { clock, received, create, statuses } = start(6, 1_500_000);
   await create('first', { ...acknowledged, max_ack_pending: 1 });
   await clock.advance(100);
   await create('second');
   await clock.advance(3000);
-  t.deepEqual([heard.get('to.first'), heard.get('to.second')], [1, 4]);
+  t.deepEqual([received.get('to.first'), received.get('to.second')], [1, 4]);
   t.true(statuses.includes('Consumer Deleted'));
 });
 
 test('a consumer with acknowledgements outlasts a reconnect, and tells its client when its node stops', async (t) => {
-  const { clock, heard, create, consumers, leaf, away, statuses } = start(1, 1_500_000);
+  const { clock, received, create, consumers, leaf, away, statuses } = start(1, 1_500_000);
   await create('c', acknowledged);
   await clock.advance(100);
   away.add('to.c');
@@ -133,9 +133,9 @@ test('a consumer with acknowledgements outlasts a reconnect, and tells its clien
   away.delete('to.c');
   leaf.onChange('to.c');
   await clock.advance(31_000);
-  t.is(heard.get('to.c'), 2);
+  t.is(received.get('to.c'), 2);
   await consumers.stop();
-  t.deepEqual([heard.get('to.c'), statuses], [2, ['Consumer Deleted']]);
+  t.deepEqual([received.get('to.c'), statuses], [2, ['Consumer Deleted']]);
 });
 
 test('a consumer that ends while INFO is relayed to it is not found, and one on a frozen node times out', async (t) => {
@@ -143,10 +143,10 @@ test('a consumer that ends while INFO is relayed to it is not found, and one on 
     const { clock, consumers } = start(0, 1_000_000);
     const request = () => Promise.reject(new RingraftError(outcomes.shift() ?? 'UNREACHABLE', 'no response'));
     Reflect.set(consumers, 'inbox', { request });
-    const answer = consumers.order('INFO', 'KV_b.remote').catch((error: unknown) => error);
+    const response = consumers.executeCommand('INFO', 'KV_b.remote').catch((error: unknown) => error);
     await clock.advance(1000);
-    return answer;
+    return response;
   };
-  t.is(await info('TIMEOUT'), noConsumer);
+  t.is(await info('TIMEOUT'), consumerNotFound);
   t.like(await info('TIMEOUT', 'TIMEOUT'), { code: 'TIMEOUT' });
 });

@@ -35,8 +35,8 @@ function start(keepsStreams = false) {
   const handle = ({ subject }: { subject: string }) => handled.push(subject);
   const writeSubjects = new WriteSubjects();
   const reception = fixedReception(bus as never);
-  const parts = { bus, clock, logger: silentLogger, cluster: 'own', handle, mayAnswer: () => true };
-  const subjects = new DefaultSubjects({ ...parts, reception, writeSubjects } as never);
+  const deps = { bus, clock, logger: silentLogger, cluster: 'own', handle, canReplyTo: () => true };
+  const subjects = new DefaultSubjects({ ...deps, reception, writeSubjects } as never);
   writeSubjects.subscribeAll((subject, queue) =>
     reception.subscribe('every-node', subject, queue, (message) => subjects.receive(message)),
   );

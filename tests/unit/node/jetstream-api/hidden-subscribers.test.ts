@@ -1,6 +1,6 @@
 /** Goal: a consumer whose subscriber the server does not announce delivers or is refused, and evades no permission. */
 import test from '#ava';
-import { Consumers } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumers.js';
 import type { PublishOptions } from '../../../../src/protocol/transport/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -18,15 +18,15 @@ function start(announced: readonly string[] = []) {
   const receive = (connection: string, { status, replyTo = '' }: PublishOptions = {}): boolean => {
     sent.push(`${connection} ${status === undefined ? replyTo.split('@')[1] : 'probe'}`);
     if (status !== undefined && answered.has(connection))
-      clock.after(1, () => void consumers.order('FLOW', replyTo.slice('$JS.FC.'.length)));
+      clock.after(1, () => void consumers.executeCommand('FLOW', replyTo.slice('$JS.FC.'.length)));
     return true;
   };
   const entries = [{ op: 'put', key: 'k', revision: 1, value: Buffer.from('v'), valueBytes: 1 }];
-  const consumers: Consumers = new Consumers({
+  const consumers: ConsumerRegistry = new ConsumerRegistry({
     clock,
     logger,
     cluster: 'test',
-    mayAnswer: () => true,
+    canReplyTo: () => true,
     maxBytes: 1_000_000,
     bus: {
       newInbox: () => 'inbox',
@@ -35,13 +35,13 @@ function start(announced: readonly string[] = []) {
       publish: (_lane: string, _to: string, _: Buffer, options?: PublishOptions) => receive('bus', options),
     },
     leaf: {
-      reaches: (subject: string) => announced.includes(subject),
+      hasSubscriber: (subject: string) => announced.includes(subject),
       publish: (_to: string, _: Buffer, options: PublishOptions) => receive('leaf', options),
       flush: async () => {},
     },
     client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
     watches: {
-      answer: async ({ since }: { since?: string }) =>
+      watchOnce: async ({ since }: { since?: string }) =>
         since === 'all'
           ? new Promise(() => {})
           : { entries: since ? entries : [], since: since ? 'all' : 'listed', isCaughtUp: true },
@@ -69,7 +69,7 @@ test('nothing goes on the leaf connection to a subject that the client connectio
   const { clock, sent, answered, consumers, create } = start();
   answered.delete('bus');
   await create(withFlowControl);
-  await consumers.order('FLOW', 'KV_b.c.0');
+  await consumers.executeCommand('FLOW', 'KV_b.c.0');
   await clock.advance(60_000);
   t.deepEqual([...new Set(sent)], ['bus probe']);
 });

@@ -1,10 +1,10 @@
 /** Goal: the listings of a node's consumers hold no more memory than their budget, and give all of it back. */
 import test from '#ava';
-import { Budget } from '../../../../src/node/jetstream-api/consumers/budget.js';
-import type { Entry } from '../../../../src/node/jetstream-api/consumers/entries.js';
+import { ConsumerMemoryBudget } from '../../../../src/node/jetstream-api/consumers/budget.js';
+import type { ConsumerEntry } from '../../../../src/node/jetstream-api/consumers/entries.js';
 import { Listing } from '../../../../src/node/jetstream-api/consumers/listing.js';
 
-const put = (key: string, bytes: number): Entry => ({
+const put = (key: string, bytes: number): ConsumerEntry => ({
   op: 'put',
   key,
   revision: 1,
@@ -13,7 +13,7 @@ const put = (key: string, bytes: number): Entry => ({
 });
 
 test('only the first values are kept, and a page is measured with the values that it lacks', (t) => {
-  const listing = new Listing(new Budget(300_000, () => false), true);
+  const listing = new Listing(new ConsumerMemoryBudget(300_000, () => false), true);
   for (const key of 'abcdefg') listing.setNewest(put(key, 100_000));
   listing.setNewest({ op: 'del', key: 'g', revision: 2, value: undefined, valueBytes: 0 });
   listing.seal(0);
@@ -24,7 +24,7 @@ test('only the first values are kept, and a page is measured with the values tha
 
 test('a listing is TOO_LARGE on its own, and BUSY beside others until they give way', (t) => {
   let idle: Listing | undefined;
-  const budget = new Budget(10_000, () => {
+  const budget = new ConsumerMemoryBudget(10_000, () => {
     const isFreed = idle !== undefined;
     idle?.clear();
     idle = undefined;
@@ -42,8 +42,8 @@ test('a listing is TOO_LARGE on its own, and BUSY beside others until they give 
 });
 
 test('after an interruption at any point, the entries that the client lacks come first', (t) => {
-  const listed = (startRevision: number): readonly Entry[] => {
-    const listing = new Listing(new Budget(1e6, () => false), false);
+  const listed = (startRevision: number): readonly ConsumerEntry[] => {
+    const listing = new Listing(new ConsumerMemoryBudget(1e6, () => false), false);
     // As in three shards, each revision occurs three times.
     for (let at = 0; at < 12; at++) listing.setNewest({ ...put(`key${(at * 5) % 12}`, 1), revision: 1 + (at % 4) });
     listing.seal(startRevision);
@@ -51,7 +51,7 @@ test('after an interruption at any point, the entries that the client lacks come
   };
   const whole = listed(0);
   for (let received = 1; received < whole.length; received++) {
-    const rest = listed((whole[received - 1] as Entry).revision + 1).slice(0, whole.length - received);
+    const rest = listed((whole[received - 1] as ConsumerEntry).revision + 1).slice(0, whole.length - received);
     t.is(new Set([...whole.slice(0, received), ...rest].map(({ key }) => key)).size, whole.length);
   }
 });

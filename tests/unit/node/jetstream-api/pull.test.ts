@@ -1,13 +1,13 @@
 /** Goal: a pull consumer reads only what its client asks for and its server takes, and few requests can wait. */
 import test from '#ava';
-import { Consumers } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumers.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const valueBytes = 100_000;
 
 /** The bucket has endless changes, in pages of two values. The server announces the subjects that `reaches` accepts. */
-function start({ maxBytes = 1_000_000, reaches = (_: string): boolean => true } = {}) {
+function start({ maxBytes = 1_000_000, reaches: hasSubscriber = (_: string): boolean => true } = {}) {
   const clock = new VirtualClock();
   const seen = { pages: 0, values: 0 };
   const live = new Set<string>();
@@ -24,18 +24,18 @@ function start({ maxBytes = 1_000_000, reaches = (_: string): boolean => true } 
     return { entries, since: 'more', isCaughtUp: false };
   };
   const leaf = {
-    reaches,
+    hasSubscriber,
     publish: (_: string, payload: Buffer) => {
       if (payload.length > 0) seen.values++;
       return true;
     },
     flush: async (): Promise<void> => {},
   };
-  const consumers = new Consumers({
+  const consumers = new ConsumerRegistry({
     clock,
     logger: silentLogger,
     cluster: 'test',
-    mayAnswer: () => true,
+    canReplyTo: () => true,
     maxBytes,
     leaf,
     bus: {
@@ -50,7 +50,8 @@ function start({ maxBytes = 1_000_000, reaches = (_: string): boolean => true } 
     },
     client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
     watches: {
-      answer: async ({ since }: { since?: string }) => (since ? page() : { entries: [], since: 'a', isCaughtUp: true }),
+      watchOnce: async ({ since }: { since?: string }) =>
+        since ? page() : { entries: [], since: 'a', isCaughtUp: true },
     },
   } as never);
   const create = (name: string, more: object = {}, replyTo = '_INBOX.a.1') =>

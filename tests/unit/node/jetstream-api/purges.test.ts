@@ -1,13 +1,13 @@
 /** Goal: a purge holds a bounded list of keys, removes only what it may, and says truly whether it has removed any. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { Trim } from '../../../../src/client/routing/index.js';
-import { WriteOrder } from '../../../../src/node/jetstream-api/ordering/write-order.js';
+import type { VersionTrim } from '../../../../src/client/routing/index.js';
+import { WriteSequencer } from '../../../../src/node/jetstream-api/ordering/write-order.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
-import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
-import { write } from '../../../../src/node/jetstream-api/writes.js';
-import { echoEntry, encodeEchoed } from '../../../../src/protocol/wire/echoed-settings.js';
+import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
+import { handleWrite } from '../../../../src/node/jetstream-api/writes.js';
+import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/echoed-settings.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
 
 const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1 };
@@ -24,17 +24,20 @@ function partsOf(divergesAfter = Number.POSITIVE_INFINITY) {
     }));
     return { versions, upTo: after + 1000, head: { revision: 1_000_000 }, isDiverged: after >= divergesAfter };
   };
-  return { reads, parts: { client: { bucketNamed: async () => bucket }, ordered: { read } } as unknown as StreamParts };
+  return {
+    reads,
+    deps: { client: { bucketNamed: async () => bucket }, orderedReads: { read } } as unknown as JetStreamDeps,
+  };
 }
 
 test('a purge of too many keys is refused before it removes any', async (t) => {
-  const { parts, reads } = partsOf();
-  await t.throwsAsync(purgeStream(parts, 'KV_big', {}), { code: 'TOO_LARGE', message: /narrower filters/ });
+  const { deps, reads } = partsOf();
+  await t.throwsAsync(purgeStream(deps, 'KV_big', {}), { code: 'TOO_LARGE', message: /narrower filters/ });
   t.is(reads.count, Math.ceil((32 * 1024 * 1024) / (128 + 2 * 1000) / 1000));
 });
 
 test('a purge fails if the bucket is rolled back while its keys are listed', async (t) => {
-  await t.throwsAsync(purgeStream(partsOf(2000).parts, 'KV_big', {}), { code: 'BUSY', message: /rolled back/ });
+  await t.throwsAsync(purgeStream(partsOf(2000).deps, 'KV_big', {}), { code: 'BUSY', message: /rolled back/ });
 });
 
 test('a large purge trims in batches that have their own timeouts, and reports a late refusal as unknown', async (t) => {
@@ -47,18 +50,18 @@ test('a large purge trims in batches that have their own timeouts, and reports a
   const read = async () => ({ versions, upTo: count, head: { revision: count } });
   const sizes: number[] = [];
   let refusedKey = '';
-  const trim = async (_bucket: unknown, trims: readonly Trim[]) => {
+  const trim = async (_bucket: unknown, trims: readonly VersionTrim[]) => {
     sizes.push(trims.length);
     return trims.map(({ key }) =>
       key.toString() === refusedKey ? { ok: false, error: new RingraftError('BUSY', 'full') } : { ok: true, result: 1 },
     );
   };
   const client = { bucketNamed: async () => bucket, ordered: { trim } };
-  const parts = { client, ordered: { read } } as unknown as StreamParts;
-  t.deepEqual(await purgeStream(parts, 'KV_big', {}), { success: true, purged: count });
+  const deps = { client, orderedReads: { read } } as unknown as JetStreamDeps;
+  t.deepEqual(await purgeStream(deps, 'KV_big', {}), { success: true, purged: count });
   t.deepEqual(sizes, [1024, 1024, 1]);
   refusedKey = `k${count - 1}`;
-  t.like(await t.throwsAsync(purgeStream(parts, 'KV_big', {})), { code: 'BUSY', happened: 'unknown' });
+  t.like(await t.throwsAsync(purgeStream(deps, 'KV_big', {})), { code: 'BUSY', happened: 'unknown' });
 });
 
 /** A bucket with the keys k1 and k2, one on each page. `late` is written while the first page is on its way. */
@@ -70,33 +73,39 @@ function smallBucket(settings: object = {}) {
       ? { versions: [versionOf('k1', 1)], upTo: 1, head: { revision: 2 } }
       : { versions: [versionOf('k2', 2), versionOf('late', 3)], upTo: 3, head: { revision: 3 } };
   const calls = {
-    trim: async (_bucket: unknown, trims: readonly Trim[]) =>
+    trim: async (_bucket: unknown, trims: readonly VersionTrim[]) =>
       trims.map(({ key }) => ({ ok: trimmed.push(key.toString()) > 0, result: 1 })),
     write: () => Promise.reject(new RingraftError('BUSY', 'the shard is overloaded')),
   };
   const client = { bucketNamed: async () => ({ ...bucket, ...settings }), ordered: calls };
-  return { trimmed, parts: { client, ordered: { read } } as unknown as StreamParts };
+  return { trimmed, deps: { client, orderedReads: { read } } as unknown as JetStreamDeps };
 }
 
 test('a key that is written during a purge stays', async (t) => {
-  const { parts, trimmed } = smallBucket();
-  t.deepEqual(await purgeStream(parts, 'KV_big', {}), { success: true, purged: 2 });
+  const { deps, trimmed } = smallBucket();
+  t.deepEqual(await purgeStream(deps, 'KV_big', {}), { success: true, purged: 2 });
   t.deepEqual(trimmed, ['k1', 'k2']);
 });
 
 test('a purge with a wildcard admits that it has removed keys if its marker is refused', async (t) => {
-  const { parts, trimmed } = smallBucket();
+  const { deps, trimmed } = smallBucket();
   const message = { payload: Buffer.alloc(0), headers: { 'KV-Operation': 'PURGE' } };
   const error = await t.throwsAsync(
-    write({ ...parts, domain: undefined, order: new WriteOrder(parts.client) }, 'big.*', message as never),
+    handleWrite(
+      { ...deps, domain: undefined, writeSequencer: new WriteSequencer(deps.client) },
+      'big.*',
+      message as never,
+    ),
   );
   t.like(error, { code: 'BUSY', happened: 'unknown' });
   t.true(trimmed.includes('k1'));
 });
 
 test('a stream that was created with deny_purge is not purged', async (t) => {
-  const { parts, trimmed } = smallBucket({ metadata: { [echoEntry]: encodeEchoed({ deny_purge: true }) } });
-  t.like(await purgeStream(parts, 'KV_big', {}), { error: { err_code: 10110 } });
+  const { deps, trimmed } = smallBucket({
+    metadata: { [echoMetadataKey]: encodeEchoedSettings({ deny_purge: true }) },
+  });
+  t.like(await purgeStream(deps, 'KV_big', {}), { error: { err_code: 10110 } });
   t.deepEqual(trimmed, []);
 });
 
@@ -105,7 +114,7 @@ test('an update admits that it has shortened the history if the older versions c
     map: async () => ({ map: { buckets: [{ ...bucket, history: 5 }], replication: 3 } }),
     manage: async () => ({ bucket, epoch: 2 }),
   };
-  const parts = { ...partsOf(0).parts, client, managesBuckets: true } as unknown as StreamParts;
-  const updating = configureStream(parts, 'STREAM.UPDATE', 'KV_big', { max_msgs_per_subject: 1 });
+  const deps = { ...partsOf(0).deps, client, managesBuckets: true } as unknown as JetStreamDeps;
+  const updating = configureStream(deps, 'STREAM.UPDATE', 'KV_big', { max_msgs_per_subject: 1 });
   t.like(await t.throwsAsync(updating), { code: 'BUSY', happened: 'unknown' });
 });

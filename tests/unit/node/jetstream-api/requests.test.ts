@@ -26,11 +26,11 @@ const put = '$JS.d.API.$KV.cities.paris';
 const directGet = '$JS.d.API.DIRECT.GET.KV_cities.$KV.cities.paris';
 
 test('a value comes with the headers that clients need, and a missing value as a status', async (t) => {
-  const { ask, bus } = await start();
-  await ask(directGet);
+  const { request, bus } = await start();
+  await request(directGet);
   t.deepEqual(bus.published.at(-1)?.options.status, { code: 404, description: 'Message Not Found' });
-  t.deepEqual(JSON.parse((await ask(put, 'capital')).body), { stream: 'KV_cities', seq: 1, domain: 'd' });
-  const { body, headers } = await ask(directGet);
+  t.deepEqual(JSON.parse((await request(put, 'capital')).body), { stream: 'KV_cities', seq: 1, domain: 'd' });
+  const { body, headers } = await request(directGet);
   t.is(body, 'capital');
   t.deepEqual(headers, {
     'Nats-Stream': 'KV_cities',
@@ -41,10 +41,10 @@ test('a value comes with the headers that clients need, and a missing value as a
 });
 
 test('a subject in the body stands for a key of the bucket that the request names, and of no other', async (t) => {
-  const { ask } = await start();
-  await ask(put, 'capital');
+  const { request } = await start();
+  await request(put, 'capital');
   const get = async (stream: string, body: object): Promise<Record<string, Record<string, unknown>>> =>
-    JSON.parse((await ask(`$JS.d.API.STREAM.MSG.GET.${stream}`, body)).body);
+    JSON.parse((await request(`$JS.d.API.STREAM.MSG.GET.${stream}`, body)).body);
   const asked = { last_by_subj: '$KV.cities.paris' };
   t.is((await get('KV_cities', asked)).message?.data, Buffer.from('capital').toString('base64'));
   t.is((await get('KV_default', asked)).error?.err_code, 10037);
@@ -56,40 +56,40 @@ test('a subject in the body stands for a key of the bucket that the request name
 });
 
 test('overload is refused in the form of the request, under the same limit as the public subjects', async (t) => {
-  const { ask, bus, clock } = await start({ maxRequests: 1, maxBytes: 1000 });
+  const { request, bus, clock } = await start({ maxRequests: 1, maxBytes: 1000 });
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 500 : 1);
   void bus.request('kv.get.cities.paris', Buffer.alloc(0));
   await clock.until(new Promise<void>((resolve) => clock.after(5, resolve)));
-  t.regex(JSON.parse((await ask(put, 'capital')).body).error.description, /^BUSY: /);
-  await ask(directGet);
+  t.regex(JSON.parse((await request(put, 'capital')).body).error.description, /^BUSY: /);
+  await request(directGet);
   t.regex(bus.published.at(-1)?.options.status?.description ?? '', /^BUSY: /);
 });
 
 test('a write without a reply subject is done; one with a reply subject of the cluster is not', async (t) => {
-  const { ask, bus, cluster } = await start();
+  const { request, bus, cluster } = await start();
   bus.publish('client', put, Buffer.from('a'), { replyTo: '_kv.test.node.n1' });
   bus.publish('client', put, Buffer.from('b'), { replyTo: 'kv.put.cities.rome' });
-  await ask(directGet);
+  await request(directGet);
   t.is(cluster.data.size, 0);
   bus.publish('client', put, Buffer.from('c'));
-  t.is((await ask(directGet)).body, 'c');
+  t.is((await request(directGet)).body, 'c');
 });
 
 test('a stopping service accepts no more requests, and answers those in flight', async (t) => {
-  const { clock, door, bus } = await start();
+  const { clock, door: service, bus } = await start();
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 100 : 1);
   const asked = bus.request(put, Buffer.from('capital'));
   await clock.until(new Promise<void>((resolve) => clock.after(10, resolve)));
-  await clock.until(door.stop());
+  await clock.until(service.stop());
   t.is(JSON.parse((await clock.until(asked)).payload.toString()).seq, 1);
   t.true((await clock.until(bus.request(put, Buffer.from('late')))).noResponders);
 });
 
 test('errors and the account have the fields of nats-server, which the Python client demands', async (t) => {
-  const { ask } = await start();
-  const { error } = JSON.parse((await ask('$JS.d.API.STREAM.INFO.KV_missing')).body);
+  const { request } = await start();
+  const { error } = JSON.parse((await request('$JS.d.API.STREAM.INFO.KV_missing')).body);
   t.deepEqual(error, { code: 404, err_code: 10059, description: 'stream not found' });
-  t.like(JSON.parse((await ask('$JS.d.API.INFO')).body), {
+  t.like(JSON.parse((await request('$JS.d.API.INFO')).body), {
     api: { level: 1 },
     limits: {
       max_ack_pending: -1,
@@ -101,7 +101,7 @@ test('errors and the account have the fields of nats-server, which the Python cl
 });
 
 test('a stream setting that is not a number is refused', async (t) => {
-  const { ask } = await start();
-  const { body } = await ask('$JS.d.API.STREAM.CREATE.KV_cities', { max_msgs_per_subject: { toString: 0 } });
+  const { request } = await start();
+  const { body } = await request('$JS.d.API.STREAM.CREATE.KV_cities', { max_msgs_per_subject: { toString: 0 } });
   t.is(JSON.parse(body).error.description, 'max_msgs_per_subject must be a number');
 });

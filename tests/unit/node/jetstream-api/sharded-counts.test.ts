@@ -2,7 +2,7 @@
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
-import { ShardedCounts } from '../../../../src/node/jetstream-api/sharded-counts.js';
+import { ShardedBucketCounter } from '../../../../src/node/jetstream-api/sharded-counts.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** A scan lists the keys that exist at its start, takes `scanMs` for the last one, and then fails if `isDown`. */
@@ -18,17 +18,17 @@ function start(keys: number, scanMs = 10) {
     if (bucket.isDown) throw new RingraftError('NO_LEADER', 'a shard is down');
     yield item;
   }
-  const counts = new ShardedCounts({ scan } as never, clock);
-  const ask = () => counts.of(bucket as never, { buckets: [bucket] } as never);
-  return { clock, bucket, ask, keysNow: async () => (await clock.until(ask())).keys };
+  const counts = new ShardedBucketCounter({ scan } as never, clock);
+  const sendRequest = () => counts.totalsOf(bucket as never, { buckets: [bucket] } as never);
+  return { clock, bucket, sendRequest, keysNow: async () => (await clock.until(sendRequest())).keys };
 }
 
 test('requests that arrive during a count share the next one, which has their writes', async (t) => {
-  const { clock, bucket, ask } = start(2);
-  const first = ask();
+  const { clock, bucket, sendRequest } = start(2);
+  const first = sendRequest();
   await clock.advance(5);
   bucket.keys++;
-  const [early, ...late] = await clock.until(Promise.all([first, ask(), ask()]));
+  const [early, ...late] = await clock.until(Promise.all([first, sendRequest(), sendRequest()]));
   t.deepEqual(early, { keys: 2, bytes: 20 });
   t.deepEqual(late, Array(2).fill({ keys: 3, bytes: 30 }));
   t.is(bucket.scans, 2);
@@ -45,9 +45,9 @@ test('beyond 100,000 keys, a node counts 1,000 a second', async (t) => {
 });
 
 test('a slow count gives a lower bound, delays only its first requests, and goes on', async (t) => {
-  const { clock, bucket, ask, keysNow } = start(5, 10_000);
+  const { clock, bucket, sendRequest, keysNow } = start(5, 10_000);
   t.is(await keysNow(), 4);
-  t.is((await ask()).keys, 4);
+  t.is((await sendRequest()).keys, 4);
   await clock.advance(10_000);
   bucket.isDown = true;
   t.is(await keysNow(), 5);

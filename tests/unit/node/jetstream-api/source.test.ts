@@ -1,9 +1,9 @@
 /** Goal: a page of a consumer stays bounded if the listed values have grown, and the listing is still complete. */
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { Budget } from '../../../../src/node/jetstream-api/consumers/budget.js';
-import { settingsOf } from '../../../../src/node/jetstream-api/consumers/settings.js';
-import { EntrySource } from '../../../../src/node/jetstream-api/consumers/source.js';
+import { ConsumerMemoryBudget } from '../../../../src/node/jetstream-api/consumers/budget.js';
+import { parseConsumerSettings } from '../../../../src/node/jetstream-api/consumers/settings.js';
+import { ShardedBucketSource } from '../../../../src/node/jetstream-api/consumers/source.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 test('values that grew after the listing are read a few at a time', async (t) => {
@@ -21,9 +21,9 @@ test('values that grew after the listing are read a few at a time', async (t) =>
     bucketNamed: async () => bucket,
     getMany: async (_: string, asked: string[]) => asked.map(() => ({ ok: true, result })),
   };
-  const watches = { answer: async () => ({ entries, since: 'token', isCaughtUp: true }) };
-  const budget = () => new Budget(2 ** 30, () => false);
-  const parts = {
+  const watches = { watchOnce: async () => ({ entries, since: 'token', isCaughtUp: true }) };
+  const budget = () => new ConsumerMemoryBudget(2 ** 30, () => false);
+  const deps = {
     client,
     watches,
     clock: systemClock,
@@ -32,8 +32,13 @@ test('values that grew after the listing are read a few at a time', async (t) =>
     pageBudget: budget(),
   };
   const config = { ack_policy: 'none', deliver_subject: '_INBOX.a', deliver_policy: 'last_per_subject' };
-  const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
-  const source = new EntrySource(parts as never, bucket as never, settings as never);
+  const settings = parseConsumerSettings(
+    'b',
+    { name: undefined, filter: undefined, replyTo: '_INBOX.b' },
+    config,
+    'name',
+  );
+  const source = new ShardedBucketSource(deps as never, bucket as never, settings as never);
   await source.open();
   const pages = [];
   while (source.pending > 0) pages.push(((await source.next()) ?? []).map(({ key }) => key));
@@ -44,22 +49,27 @@ test('values that grew after the listing are read a few at a time', async (t) =>
 test('a source that the budget ends to make space for its own page stays charged with nothing', async (t) => {
   const bucket = { id: 1, name: 'b' };
   const entries = [{ op: 'put', key: 'a', revision: 1, value: Buffer.alloc(0), valueBytes: 0 }];
-  const pageBudget: Budget = new Budget(1000, () => {
+  const pageBudget: ConsumerMemoryBudget = new ConsumerMemoryBudget(1000, () => {
     source.close();
     pageBudget.release(1000);
     return true;
   });
-  const parts = {
+  const deps = {
     clock: systemClock,
     logger: silentLogger,
-    listingBudget: new Budget(1000, () => false),
+    listingBudget: new ConsumerMemoryBudget(1000, () => false),
     pageBudget,
     client: { bucketNamed: async () => bucket },
-    watches: { answer: async () => ({ entries, since: 'token', isCaughtUp: true }) },
+    watches: { watchOnce: async () => ({ entries, since: 'token', isCaughtUp: true }) },
   };
   const config = { ack_policy: 'none', deliver_policy: 'last_per_subject' };
-  const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
-  const source = new EntrySource(parts as never, bucket as never, settings as never);
+  const settings = parseConsumerSettings(
+    'b',
+    { name: undefined, filter: undefined, replyTo: '_INBOX.b' },
+    config,
+    'name',
+  );
+  const source = new ShardedBucketSource(deps as never, bucket as never, settings as never);
   await source.open();
   pageBudget.charge(1000);
   await source.next();

@@ -3,40 +3,46 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
 import { streamInfo } from '../../../../src/node/jetstream-api/stream-info.js';
-import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
-import { echoEntry, encodeEchoed, wholeBucket } from '../../../../src/protocol/wire/index.js';
+import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
+import { echoMetadataKey, encodeEchoedSettings, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 
-function partsOf(settings: object = {}, managesBuckets = true, level = newestFeatureLevel): StreamParts {
+function depsOf(settings: object = {}, managesBuckets = true, level = newestFeatureLevel): JetStreamDeps {
   const bucket = { id: 2, name: 'b', ttlMs: 0, maxValueBytes: 0, ...settings };
   const client = {
     map: async () => ({ map: { level, buckets: [bucket], replication: 3 } }),
-    bucketNamed: async () => wholeBucket(bucket as never),
+    bucketNamed: async () => normalizeBucket(bucket as never),
     manage: async ({ op: _, ...changed }: { op: string }) => ({
       done: true,
       epoch: 1,
       bucket: Object.assign(bucket, changed),
     }),
   };
-  const ordered = { read: async () => ({ versions: [], upTo: 0, head: { revision: 0, versions: 0 } }) };
-  const counts = { of: async () => ({ keys: 0, bytes: 0 }) };
-  return { client, ordered, counts, clock: { wallMs: () => 0 }, managesBuckets } as unknown as StreamParts;
+  const orderedReads = { read: async () => ({ versions: [], upTo: 0, head: { revision: 0, versions: 0 } }) };
+  const bucketCounter = { totalsOf: async () => ({ keys: 0, bytes: 0 }) };
+  return {
+    client,
+    orderedReads,
+    bucketCounter,
+    clock: { wallMs: () => 0 },
+    managesBuckets,
+  } as unknown as JetStreamDeps;
 }
 
 test('a description conflicts only with a sharded bucket that has labels', async (t) => {
-  const create = (parts: StreamParts) => configureStream(parts, 'STREAM.CREATE', 'KV_b', { description: 'mine' });
-  t.like(await create(partsOf()), { config: { name: 'KV_b', description: undefined } });
-  t.like(await create(partsOf({ description: 'other' })), { error: { err_code: 10058 } });
+  const create = (deps: JetStreamDeps) => configureStream(deps, 'STREAM.CREATE', 'KV_b', { description: 'mine' });
+  t.like(await create(depsOf()), { config: { name: 'KV_b', description: undefined } });
+  t.like(await create(depsOf({ description: 'other' })), { error: { err_code: 10058 } });
 });
 
 test('an update of a sharded bucket with too many replicas reports the real number', async (t) => {
-  const update = (parts: StreamParts) => configureStream(parts, 'STREAM.UPDATE', 'KV_b', { num_replicas: 5 });
-  t.like(await update(partsOf()), { config: { num_replicas: 3 } });
-  t.like(await update(partsOf({ ordered: true })), { error: { err_code: 10069 } });
+  const update = (deps: JetStreamDeps) => configureStream(deps, 'STREAM.UPDATE', 'KV_b', { num_replicas: 5 });
+  t.like(await update(depsOf()), { config: { num_replicas: 3 } });
+  t.like(await update(depsOf({ ordered: true })), { error: { err_code: 10069 } });
 });
 
-const errorOf = async (parts: StreamParts, config: Record<string, unknown>): Promise<number | undefined> => {
-  const answer = await configureStream(parts, 'STREAM.CREATE', 'KV_b', config);
-  return 'error' in answer ? answer.error.err_code : undefined;
+const errorOf = async (deps: JetStreamDeps, config: Record<string, unknown>): Promise<number | undefined> => {
+  const response = await configureStream(deps, 'STREAM.CREATE', 'KV_b', config);
+  return 'error' in response ? response.error.err_code : undefined;
 };
 
 test('a bucket that clients manage conflicts with every setting that a program can choose', async (t) => {
@@ -51,27 +57,27 @@ test('a bucket that clients manage conflicts with every setting that a program c
     discard: 'new',
   };
   const configured = async (level?: number) => {
-    const parts = partsOf({ ordered: true, ringTag: 2 }, true, level);
-    await configureStream(parts, 'STREAM.UPDATE', 'KV_b', config);
-    return parts.client.bucketNamed('b');
+    const deps = depsOf({ ordered: true, ringTag: 2 }, true, level);
+    await configureStream(deps, 'STREAM.UPDATE', 'KV_b', config);
+    return deps.client.bucketNamed('b');
   };
   const [bucket, older] = [await configured(), await configured(15)];
-  t.is(older.metadata?.[echoEntry], '[3,"memory","s2",0,0,0,0,0,"new",120000000000]', 'as release 0.3 stores it');
+  t.is(older.metadata?.[echoMetadataKey], '[3,"memory","s2",0,0,0,0,0,"new",120000000000]', 'as release 0.3 stores it');
   const sentBack = { ...config, allow_direct: true, metadata: { a: 'b', '_nats.level': '5', '_nats.ver': '2.15.1' } };
-  t.is(await errorOf(partsOf(bucket), sentBack), undefined);
+  t.is(await errorOf(depsOf(bucket), sentBack), undefined);
   for (const field of Object.keys(config)) {
-    t.is(await errorOf(partsOf(bucket), { ...config, [field]: undefined }), 10058, field);
-    t.is(await errorOf(partsOf(bucket, false), { ...config, [field]: undefined }), undefined, field);
-    t.is(await errorOf(partsOf(older), { ...config, [field]: undefined }), undefined, `${field} in release 0.3`);
+    t.is(await errorOf(depsOf(bucket), { ...config, [field]: undefined }), 10058, field);
+    t.is(await errorOf(depsOf(bucket, false), { ...config, [field]: undefined }), undefined, field);
+    t.is(await errorOf(depsOf(older), { ...config, [field]: undefined }), undefined, `${field} in release 0.3`);
   }
-  const toFile = (settings: object) => configureStream(partsOf(settings), 'STREAM.UPDATE', 'KV_b', {});
+  const toFile = (settings: object) => configureStream(depsOf(settings), 'STREAM.UPDATE', 'KV_b', {});
   t.like(await toFile(bucket), { error: { err_code: 10052 } });
   t.like(await toFile(older), { config: { storage: 'file' } });
 });
 
 test("an administrator's bucket conflicts only with settings that change what it stores", async (t) => {
-  const parts = partsOf({ maxBytes: 1000, maxValueBytes: 10 });
-  t.is(await errorOf(parts, { storage: 'memory', num_replicas: 3, placement: { cluster: 'east' } }), undefined);
+  const deps = depsOf({ maxBytes: 1000, maxValueBytes: 10 });
+  t.is(await errorOf(deps, { storage: 'memory', num_replicas: 3, placement: { cluster: 'east' } }), undefined);
   for (const config of [
     { max_msgs_per_subject: 2 },
     { max_msgs_per_subject: -1 },
@@ -82,20 +88,20 @@ test("an administrator's bucket conflicts only with settings that change what it
     { subjects: ['other.>'] },
     { discard_new_per_subject: true },
   ])
-    t.is(await errorOf(parts, config), 10058, JSON.stringify(config));
+    t.is(await errorOf(deps, config), 10058, JSON.stringify(config));
 });
 
 test('the hidden settings of a sharded bucket are no labels, and outlast an update', async (t) => {
-  const echo = encodeEchoed({ storage: 'memory', deny_purge: true, allow_direct: true });
-  const parts = partsOf({ metadata: { [echoEntry]: echo } });
-  t.is(await errorOf(parts, { description: 'd', metadata: { a: 'b' } }), undefined);
+  const echo = encodeEchoedSettings({ storage: 'memory', deny_purge: true, allow_direct: true });
+  const deps = depsOf({ metadata: { [echoMetadataKey]: echo } });
+  t.is(await errorOf(deps, { description: 'd', metadata: { a: 'b' } }), undefined);
   const config = { storage: 'memory', compression: 's2', num_replicas: 5 };
-  const updated = await configureStream(parts, 'STREAM.UPDATE', 'KV_b', config);
+  const updated = await configureStream(deps, 'STREAM.UPDATE', 'KV_b', config);
   t.like(updated, { config: { ...config, num_replicas: 3, deny_purge: true, allow_direct: true } });
 });
 
 test('while the manager may be of release 0.3, the info has the field by which its kvctl knows Ringraft', async (t) => {
   const fieldAt = async (level: number) =>
-    Reflect.get(await streamInfo(partsOf({}, true, level), 'KV_b', {}), 'served_by');
+    Reflect.get(await streamInfo(depsOf({}, true, level), 'KV_b', {}), 'served_by');
   t.deepEqual([await fieldAt(15), await fieldAt(16)], ['ringraft', undefined]);
 });

@@ -1,13 +1,13 @@
 /** Goal: every form of `Nats-TTL` that nats-server accepts has its meaning. */
 import test from '#ava';
-import { optionsIn, writeRequestOf } from '../../../../src/node/jetstream-api/write-headers.js';
+import { parseWriteRequest, writeOptionsFor } from '../../../../src/node/jetstream-api/write-headers.js';
 import { Mark, maxTtlMs } from '../../../../src/protocol/wire/index.js';
 
-const requestOf = (headers: Record<string, string>) => writeRequestOf('b', 'k', Buffer.from('v'), headers);
+const requestOf = (headers: Record<string, string>) => parseWriteRequest('b', 'k', Buffer.from('v'), headers);
 
 function ttlOf(text: string, bucketTtlMs = 0): number | string | undefined {
   const request = requestOf({ 'Nats-TTL': text });
-  return 'error' in request ? 'invalid' : optionsIn({ ttlMs: bucketTtlMs } as never, request).ttlMs;
+  return 'error' in request ? 'invalid' : writeOptionsFor({ ttlMs: bucketTtlMs } as never, request).ttlMs;
 }
 
 test('a TTL is a Go duration or a number of seconds', (t) => {
@@ -37,6 +37,6 @@ test('a TTL is a Go duration or a number of seconds', (t) => {
 
 test('never outlasts the TTL of the bucket, and the marker TTL', (t) => {
   t.deepEqual([ttlOf('never'), ttlOf('NEVER', 1000)], [undefined, maxTtlMs]);
-  t.like(requestOf({ 'KV-Operation': 'PURGE', 'Nats-TTL': 'never' }), { what: Mark.Purge });
-  t.like(requestOf({ 'KV-Operation': 'PURGE', 'Nats-TTL': '5s' }), { what: Mark.Transient });
+  t.like(requestOf({ 'KV-Operation': 'PURGE', 'Nats-TTL': 'never' }), { valueOrMark: Mark.Purge });
+  t.like(requestOf({ 'KV-Operation': 'PURGE', 'Nats-TTL': '5s' }), { valueOrMark: Mark.Transient });
 });

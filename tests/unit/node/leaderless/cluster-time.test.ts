@@ -21,8 +21,8 @@ function newNode(errorMs = 0, peers = [n2, n3]) {
     after: () => ({ cancel: () => {} }),
     defer: () => {},
   });
-  time.review(peers);
-  const read = (node = n2, offMs = 0): void => time.noteReading(node, trueMs() + offMs, state.nowMs);
+  time.refresh(peers);
+  const read = (node = n2, offMs = 0): void => time.recordReading(node, trueMs() + offMs, state.nowMs);
   return { state, trueMs, time, read, times: new HybridClock(time) };
 }
 
@@ -43,7 +43,7 @@ for (const errorMs of [5000, -5000, 20_000 * hourMs, -20_000 * hourMs]) {
     state.errorMs = errorMs;
     state.nowMs += 60_000;
     t.is(times.next(), trueMs() * 1000);
-    time.review([n2]);
+    time.refresh([n2]);
     t.deepEqual([time.wallMs(), time.errorMs], [trueMs(), errorMs]);
     state.errorMs = 0;
     t.is(time.errorMs, 0);
@@ -56,7 +56,7 @@ test('cluster time moves when a majority of the clocks move', (t) => {
   read(n2, hourMs);
   t.is(time.wallMs(), trueMs());
   state.errorMs = hourMs;
-  time.review([n2, n3]);
+  time.refresh([n2, n3]);
   t.deepEqual([time.wallMs(), time.errorMs], [trueMs() + hourMs, 0]);
 });
 
@@ -84,7 +84,7 @@ test('a wrong clock that is not read again makes no majority with the next wrong
   read(n3, hourMs);
   t.deepEqual(time.takeOutliers(), [n3]);
   state.errorMs = hourMs;
-  time.review([n2, n3]);
+  time.refresh([n2, n3]);
   t.is(time.wallMs(), trueMs());
 });
 
@@ -102,17 +102,17 @@ test('values are removed up to a time that a majority of the replicas has just s
 test('a node without peers follows its clock, and removes nothing by a jump until that has lasted an hour', (t) => {
   const { state, time, trueMs } = newNode(0, []);
   state.errorMs = 24 * hourMs;
-  time.review([]);
+  time.refresh([]);
   t.is(time.wallMs(), trueMs() + 24 * hourMs);
   t.is(time.expiredUpToMs([n1], n1), trueMs() + 1000);
   state.nowMs += hourMs + 1;
-  time.review([]);
+  time.refresh([]);
   t.is(time.expiredUpToMs([n1], n1), trueMs() + 24 * hourMs);
 });
 
 test('a node that starts alone with a clock behind its data knows the time once the clock is set', (t) => {
   const { state, time, trueMs } = newNode(-hourMs);
-  time.notePassed(trueMs());
+  time.raiseFloor(trueMs());
   t.deepEqual([time.isUnknown, time.errorMs], [true, -hourMs]);
   state.errorMs = 0;
   t.deepEqual([time.isUnknown, time.wallMs()], [false, trueMs()]);
@@ -121,8 +121,8 @@ test('a node that starts alone with a clock behind its data knows the time once 
 test('timestamps grow, follow observed ones unless those are far ahead, and return after a clock is corrected', (t) => {
   const { state, times, trueMs } = newNode(0, []);
   t.deepEqual([times.next(), times.next()], [trueMs() * 1000, trueMs() * 1000 + 1]);
-  times.see((trueMs() + 1000) * 1000);
-  times.see((trueMs() + hourMs) * 1000);
+  times.observe((trueMs() + 1000) * 1000);
+  times.observe((trueMs() + hourMs) * 1000);
   t.is(times.next(), (trueMs() + 1000) * 1000 + 1);
   state.errorMs = hourMs;
   times.next();
@@ -132,6 +132,6 @@ test('timestamps grow, follow observed ones unless those are far ahead, and retu
 
 test('replicas are compared as of the clock that is furthest ahead', (t) => {
   const { times, trueMs } = newNode();
-  times.noteWallOf(n2, trueMs() + hourMs);
+  times.recordPeerTime(n2, trueMs() + hourMs);
   t.is(times.latestMs, trueMs() + hourMs);
 });

@@ -9,15 +9,15 @@ const keyOf = (at: number) => ({ bucketId: 2 as BucketId, key: Buffer.from(`k${a
 
 function known(log: DotKeyMap): readonly number[] {
   const numbers: number[] = [];
-  log.eachKnown((_, number) => numbers.push(number));
+  log.forEachInMemory((_, number) => numbers.push(number));
   return numbers;
 }
 
 test('the latest of the dots that every replica has are remembered', (t) => {
   const log = new DotKeyMap();
-  log.maxRecentEvents = 1000;
+  log.maxRecentDots = 1000;
   for (let at = 1; at <= 3000; at++) {
-    log.note(7, at, keyOf(at));
+    log.record(7, at, keyOf(at));
     if (at % 10 === 0) log.takeRecords();
     if (at % 30 === 0) log.release();
   }

@@ -2,20 +2,20 @@
 import test from '#ava';
 import { type BucketId, emptyBytes } from '../../../../src/base/index.js';
 import { prepareForLevel } from '../../../../src/client/routing/feature-gates.js';
-import { believable } from '../../../../src/node/leaderless/coordinator/contradictions.js';
+import { withoutContradictions } from '../../../../src/node/leaderless/coordinator/contradictions.js';
 import { type CausalContext, contextOf } from '../../../../src/node/leaderless/crdt/causal-context.js';
-import { type Change, changed } from '../../../../src/node/leaderless/crdt/changes.js';
+import { applyChangeTo, type CrdtObjectChange } from '../../../../src/node/leaderless/crdt/changes.js';
 import {
   type CrdtObject,
   decodeObject,
+  emptyObject,
   encodeObject,
   hasSameEntries,
-  merged,
-  noObject,
+  mergeObjects,
 } from '../../../../src/node/leaderless/crdt/crdt-object.js';
 import { fieldEdits } from '../../../../src/node/leaderless/crdt/edits.js';
-import { shown } from '../../../../src/node/leaderless/crdt/read-view.js';
-import { noContext } from '../../../../src/node/leaderless/crdt/version-vector.js';
+import { readViewOf } from '../../../../src/node/leaderless/crdt/read-view.js';
+import { emptyVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
 import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
 import {
   type ClusterMap,
@@ -49,15 +49,15 @@ class Key {
 
   constructor(
     private readonly merge: MergeKind,
-    public object = noObject,
+    public object = emptyObject,
     private readonly actor = 7,
   ) {}
 
   /** Returns the code of a refusal. */
-  write(some: Partial<Change> & Pick<Change, 'kind'>): string | undefined {
+  write(some: Partial<CrdtObjectChange> & Pick<CrdtObjectChange, 'kind'>): string | undefined {
     const change = { field: '', value: emptyBytes, expiresAtMs: 0, context: undefined, maxBytes, ...some };
-    const event = { actor: this.actor, number: ++this.events, timeUs: this.events };
-    const done = changed(this.object, noContext, this.merge, change, event, 1);
+    const event = { actor: this.actor, counter: ++this.events, timeUs: this.events };
+    const done = applyChangeTo(this.object, emptyVector, this.merge, change, event, 1);
     if ('code' in done) return done.code;
     // Decoding refuses entries that are out of order.
     this.object = decodeObject(encodeObject(done.object));
@@ -73,7 +73,7 @@ class Key {
   }
 
   get value(): unknown {
-    const view = shown(this.object, this.merge, '', 1);
+    const view = readViewOf(this.object, this.merge, '', 1);
     return view.found ? JSON.parse(view.value.toString()) : undefined;
   }
 }
@@ -152,7 +152,7 @@ test('replicas that removed different members of one edit differ, and merge', (t
   one.edit([part(Remove, '', ['b'])]);
   other.edit([part(Remove, '', ['c'])]);
   t.false(hasSameEntries(one.object, other.object));
-  t.deepEqual(new Key('set', merged(one.object, noContext, other.object, noContext)).value, ['a']);
+  t.deepEqual(new Key('set', mergeObjects(one.object, emptyVector, other.object, emptyVector)).value, ['a']);
 });
 
 test('a set of 10,000 short members fits into a key, and four such concurrent sets into a message', (t) => {
@@ -164,10 +164,10 @@ test('a set of 10,000 short members fits into a key, and four such concurrent se
 });
 
 test('a key that merged beyond its limit takes an edit that makes it smaller', (t) => {
-  const [one, other] = [new Key('set'), new Key('set', noObject, 8)];
+  const [one, other] = [new Key('set'), new Key('set', emptyObject, 8)];
   one.edit([part(Add, '', names(10_000, 'a'))]);
   other.edit([part(Add, '', names(10_000, 'b'))]);
-  one.object = merged(one.object, noContext, other.object, noContext);
+  one.object = mergeObjects(one.object, emptyVector, other.object, emptyVector);
   t.is(one.edit([part(Add, '', ['new'])]), 'TOO_LARGE');
   t.is(one.edit([part(Add, '', ['new']), part(Remove, '', ['a1', 'b1'])]), undefined);
 });
@@ -201,19 +201,19 @@ const largeWork: Readonly<Record<string, (object: CrdtObject, fields: readonly s
   'an edit of every field': (object, fields) =>
     new Key('map', object, 8).edit(
       fields.map((field) => part(Delete, field)),
-      contextOf(object, noContext),
+      contextOf(object, emptyVector),
     ),
   'the deletion of the map': (object) => new Key('map', object, 8).write({ kind: Delete }),
   'the deletion with a context': (object) =>
-    new Key('map', object, 8).write({ kind: Delete, context: contextOf(object, noContext) }),
+    new Key('map', object, 8).write({ kind: Delete, context: contextOf(object, emptyVector) }),
   'the merge of a mirror': (object) => {
     const shared = new Map([[bucketId, 'always' as const]]);
     const copy = new ReplicaState(
-      { find: () => object, keep: (_, kept) => kept, shared },
-      { note: () => {}, clear: () => {} },
+      { find: () => object, put: (_, kept) => kept, shared },
+      { record: () => {}, clear: () => {} },
       8,
     );
-    copy.takeOver(
+    copy.mergeRemote(
       { bucketId, key: Buffer.from('k') },
       { entries: object.entries.slice(1), context: new Map([[7, 1]]) },
       1,
@@ -221,8 +221,8 @@ const largeWork: Readonly<Record<string, (object: CrdtObject, fields: readonly s
   },
   'a read': (object) => new Key('map', object).value,
   'the search for contradictions': (object) => {
-    const view = { object, seen: new Map([[7, 1]]), isWhole: true };
-    believable([view, { ...view, object: { ...object, entries: object.entries.slice(0, -1) } }], 1);
+    const view = { object, seenDots: new Map([[7, 1]]), isComplete: true };
+    withoutContradictions([view, { ...view, object: { ...object, entries: object.entries.slice(0, -1) } }], 1);
   },
 };
 

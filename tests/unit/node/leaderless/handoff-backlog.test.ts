@@ -8,14 +8,14 @@ import { HandoffBacklog } from '../../../../src/node/leaderless/anti-entropy/han
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** This node is a regular replica of the shards below 100. */
-const places = { isReplica: (id: ShardId) => id < 100 };
+const preferenceList = { isReplica: (id: ShardId) => id < 100 };
 
 test('the time runs while the backlog stays or grows, and resets when it shrinks', async (t) => {
   const clock = new VirtualClock();
-  const copies = new Map<number, { shardId: ShardId; isWhole: boolean }>();
-  const put = (id: number, isWhole: boolean) => copies.set(id, { shardId: shardId(id), isWhole });
+  const copies = new Map<number, { shardId: ShardId; isComplete: boolean }>();
+  const put = (id: number, isComplete: boolean) => copies.set(id, { shardId: shardId(id), isComplete });
   const held = { [Symbol.iterator]: () => copies.values(), size: 0 };
-  const waiting = new HandoffBacklog({ clock, places, copies: held });
+  const waiting = new HandoffBacklog({ clock, preferenceList, localReplicas: held });
   const after = async (ms: number) => {
     await clock.advance(ms);
     const { leaderlessIncomplete, leaderlessIncompleteWaitMs, leaderlessGuests, leaderlessGuestsWaitMs } =

@@ -4,14 +4,14 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { judgeKey, lateOnes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
-import type { ReplicaView } from '../../../../src/node/leaderless/coordinator/reads.js';
-import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
+import { evaluateKey, laggingNodes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
+import type { KeyReplicaView } from '../../../../src/node/leaderless/coordinator/reads.js';
+import { blankEntry, type CrdtEntry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 
 const nowMs = 1_700_000_000_000;
 
-const written = (number: number, value: string, fields: Partial<Entry> = {}): Entry => ({
+const written = (number: number, value: string, fields: Partial<CrdtEntry> = {}): CrdtEntry => ({
   ...blankEntry,
   kind: EntryKind.Value,
   actor: 7,
@@ -21,15 +21,15 @@ const written = (number: number, value: string, fields: Partial<Entry> = {}): En
 });
 
 /** A replica that has seen `seen` dots of the only actor. */
-const view = (node: string, seen: number, ...entries: readonly Entry[]): ReplicaView => ({
+const view = (node: string, seen: number, ...entries: readonly CrdtEntry[]): KeyReplicaView => ({
   node: nodeId(node),
-  seen: new Map([[7, seen]]),
+  seenDots: new Map([[7, seen]]),
   object: { entries, context: new Map() },
-  isWhole: true,
-  isLasting: true,
+  isComplete: true,
+  isDurable: true,
 });
 
-const judge = (now: readonly ReplicaView[], before = now) => judgeKey(before, now, 3, nowMs);
+const judge = (now: readonly KeyReplicaView[], before = now) => evaluateKey(before, now, 3, nowMs);
 
 test.before(initHash);
 
@@ -52,34 +52,38 @@ test('a write or a deletion in flight is not damage', (t) => {
 test("a replica that has seen all of another's dots but differs contradicts it, and the majority wins", (t) => {
   const apple = written(3, 'apple');
   const good = [view('n1', 5, apple), view('n2', 5, apple)];
-  t.deepEqual(judge([...good, view('n3', 5)]), { state: 'damaged', odd: ['n3'] }, 'it is gone');
-  t.deepEqual(judge([...good, view('n3', 5, written(3, 'pear'))]), { state: 'damaged', odd: ['n3'] }, 'it is another');
+  t.deepEqual(judge([...good, view('n3', 5)]), { state: 'damaged', outliers: ['n3'] }, 'it is gone');
+  t.deepEqual(
+    judge([...good, view('n3', 5, written(3, 'pear'))]),
+    { state: 'damaged', outliers: ['n3'] },
+    'it is another',
+  );
   t.deepEqual(
     judge([view('n1', 5, apple), view('n2', 5), view('n3', 5)]),
-    { state: 'damaged', odd: ['n1'] },
+    { state: 'damaged', outliers: ['n1'] },
     'it is back',
   );
 });
 
 test('under continuous writes, what a replica showed a moment ago decides', (t) => {
   const apple = written(3, 'apple');
-  const at = (seen: number): readonly ReplicaView[] => [
+  const at = (seen: number): readonly KeyReplicaView[] => [
     view('n1', seen, apple),
     view('n2', seen + 2, apple),
     view('n3', seen + 5),
   ];
   t.deepEqual(judge(at(20)), { state: 'open' });
-  t.deepEqual(judge(at(40), at(20)), { state: 'damaged', odd: ['n3'] });
+  t.deepEqual(judge(at(40), at(20)), { state: 'damaged', outliers: ['n3'] });
 });
 
 test('without a majority of all replicas none is named as the outlier', (t) => {
   const apple = written(3, 'apple');
-  t.deepEqual(judge([view('n1', 5, apple), view('n2', 5)]), { state: 'damaged', odd: [] });
+  t.deepEqual(judge([view('n1', 5, apple), view('n2', 5)]), { state: 'damaged', outliers: [] });
 });
 
 test('a replica is late if it has not seen what existed a while ago', (t) => {
   const apple = written(3, 'apple');
   const before = [view('n1', 3, apple), view('n2', 2)];
-  t.deepEqual(lateOnes(before, [view('n1', 9), view('n2', 2)]), ['n2']);
-  t.deepEqual(lateOnes(before, [view('n1', 9), view('n2', 8)]), []);
+  t.deepEqual(laggingNodes(before, [view('n1', 9), view('n2', 2)]), ['n2']);
+  t.deepEqual(laggingNodes(before, [view('n1', 9), view('n2', 8)]), []);
 });

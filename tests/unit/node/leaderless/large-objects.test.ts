@@ -2,7 +2,7 @@
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import type { CoordinatedRequest } from '../../../../src/node/leaderless/coordinator/coordinated-request.js';
-import { LargeObjects } from '../../../../src/node/leaderless/coordinator/large-objects.js';
+import { LargeObjectAdmission } from '../../../../src/node/leaderless/coordinator/large-objects.js';
 import { ReadBatcher } from '../../../../src/node/leaderless/replicas/read-batcher.js';
 import { ReplicaTasks } from '../../../../src/node/leaderless/replicas/replica-tasks.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
@@ -12,7 +12,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 const keyOf = (at: number) => ({ bucketId: 1 as BucketId, key: Buffer.from(`k${at}`) });
 
 /** The number of keys in each call to the engine, for 1,000 tasks on keys that are not in memory. */
-async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = () => true): Promise<number[]> {
+async function callsFor(valueBytes: number, matches: (at: number) => boolean = () => true): Promise<number[]> {
   const clock = new VirtualClock();
   const calls: number[] = [];
   const found = { value: Buffer.alloc(valueBytes), revision: 1, expiresAtMs: 0 };
@@ -26,11 +26,11 @@ async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = 
       ),
     );
   };
-  const store = { getNow: () => undefined, getMany } as unknown as StateMachine;
-  const tasks = new ReplicaTasks({ store, lookUps: new ReadBatcher({ clock, store }) }, { isGone: false });
+  const store = { getCached: () => undefined, getMany } as unknown as StateMachine;
+  const tasks = new ReplicaTasks({ store, readBatcher: new ReadBatcher({ clock, store }) }, { isRemoved: false });
   for (let at = 0; at < 1000; at++) {
-    tasks.do([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
-      instead: () => (isWanted(at) ? undefined : () => {}),
+    tasks.schedule([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
+      preempt: () => (matches(at) ? undefined : () => {}),
     });
   }
   await clock.advance(1);
@@ -52,13 +52,13 @@ test('no key is read for a caller that has given up', async (t) => {
 test('a small write to a large key is refused while memory is full, a delete is not, and both are while the store is behind', (t) => {
   const store = {
     pendingWriteBytes: 0,
-    reader: { storedBytesNow: () => 250_000 } as unknown as StateMachine['reader'],
+    reader: { cachedStoredBytes: () => 250_000 } as unknown as StateMachine['reader'],
   };
-  const memory = { refusalOf: (bytes: number) => `no space for ${bytes}` };
-  const large = new LargeObjects({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
+  const memory = { writeRefusalReason: (bytes: number) => `no space for ${bytes}` };
+  const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
   const delays = (): unknown[] =>
     [OperationKind.Touch, OperationKind.Delete].map((kind) =>
-      large.delayOf({ operation: { kind }, key: keyOf(1), leaveQueue: () => {} } as CoordinatedRequest),
+      large.busyReason({ operation: { kind }, key: keyOf(1), leaveQueue: () => {} } as CoordinatedRequest),
     );
   t.deepEqual(delays(), ['no space for 250000', undefined]);
   store.pendingWriteBytes = 11;
@@ -68,16 +68,16 @@ test('a small write to a large key is refused while memory is full, a delete is 
 test('uncached keys wait for a turn only while the engine returns one large object after another', (t) => {
   const store = {
     pendingWriteBytes: 0,
-    reader: { storedBytesNow: () => undefined } as unknown as StateMachine['reader'],
+    reader: { cachedStoredBytes: () => undefined } as unknown as StateMachine['reader'],
   };
-  const large = new LargeObjects({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
+  const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
   const request = (more?: Partial<CoordinatedRequest>) =>
     ({ key: keyOf(1), deadlineMs: Number.POSITIVE_INFINITY, ...more }) as CoordinatedRequest;
-  const waits = (asked = request()): boolean => large.insteadOfReading(asked, () => {}) !== undefined;
+  const waits = (asked = request()): boolean => large.preemptRead(asked, () => {}) !== undefined;
   const read = (bytes: number): void => {
     const admitted = request({ leaveQueue: () => {} });
     waits(admitted);
-    large.defers(admitted, Buffer.alloc(bytes), () => {});
+    large.deferIfLarge(admitted, Buffer.alloc(bytes), () => {});
   };
   for (let count = 0; count < 7; count++) read(20_000);
   t.false(waits());

@@ -14,15 +14,15 @@ import {
 import {
   type CrdtObject,
   decodeObject,
+  emptyObject,
   encodeObject,
-  merged,
-  noObject,
+  mergeObjects,
 } from '../../../../src/node/leaderless/crdt/crdt-object.js';
 import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
-import { joined, noContext, type VersionVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
-import { nameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
+import { emptyVector, joinVectors, type VersionVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
+import { keyNameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
 import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
-import { nothingShared } from '../../../../src/node/leaderless/replicas/shared.js';
+import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared.js';
 import {
   encodeUpdateBatch,
   readUpdateBatch,
@@ -43,12 +43,12 @@ const steps = fc.array(fc.tuple(fc.nat(2), fc.nat(2), fc.integer({ min: 0, max: 
 function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, number])[]): [State, State, State] {
   const copies = [1, 2, 3].map((actor) => {
     const objects = new Map<string, CrdtObject>();
-    const keep = (at: typeof key, object: CrdtObject): CrdtObject => {
-      objects.set(nameOf(at), object);
+    const put = (at: typeof key, object: CrdtObject): CrdtObject => {
+      objects.set(keyNameOf(at), object);
       return object;
     };
-    const find = (at: typeof key): CrdtObject => objects.get(nameOf(at)) ?? noObject;
-    return new ReplicaState({ find, keep, shared: nothingShared }, { note: () => {}, clear: () => {} }, actor);
+    const find = (at: typeof key): CrdtObject => objects.get(keyNameOf(at)) ?? emptyObject;
+    return new ReplicaState({ find, put, shared: noSharedBuckets }, { record: () => {}, clear: () => {} }, actor);
   });
   const stateOf = (copy: ReplicaState): State => ({
     object: (Reflect.get(copy, 'objects') as { find(at: typeof key): CrdtObject }).find(key),
@@ -68,17 +68,17 @@ function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, 
         1 + (drawn % 5),
       );
     } else {
-      const { object, seen } = stateOf(copy);
-      const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
-      other.receive({ seen, items: [{ key, events, object }] });
+      const { object, seen: seenDots } = stateOf(copy);
+      const dots = object.entries.flatMap(({ actor, number }) => [actor, number]);
+      other.receive({ seenDots, items: [{ key, dots, object }] });
     }
   }
   return copies.map(stateOf) as [State, State, State];
 }
 
 const both = (one: State, other: State): State => ({
-  object: merged(one.object, one.seen, other.object, other.seen),
-  seen: joined(one.seen, other.seen),
+  object: mergeObjects(one.object, one.seen, other.object, other.seen),
+  seen: joinVectors(one.seen, other.seen),
 });
 
 const shownBy = ({ object }: State): string =>
@@ -146,14 +146,14 @@ test('objects round-trip, and truncated ones are refused', (t) => {
 
 test('update batches, clocks and response contexts round-trip, and truncated ones are refused', (t) => {
   fc.assert(
-    fc.property(states, damage, ({ object, seen }, change) => {
-      const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
+    fc.property(states, damage, ({ object, seen: seenDots }, change) => {
+      const dots = object.entries.flatMap(({ actor, number }) => [actor, number]);
       const parcel: UpdateBatch = {
         shardId: 7 as ShardId,
-        seen,
+        seenDots,
         items: [
-          { key, events, object },
-          { key, events, object: undefined },
+          { key, dots, object },
+          { key, dots, object: undefined },
         ],
       };
       const bytes = encodeUpdateBatch(parcel);
@@ -161,11 +161,11 @@ test('update batches, clocks and response contexts round-trip, and truncated one
       t.deepEqual(encodeUpdateBatch(read(bytes)), bytes);
       checkDamage(t, bytes, 'CORRUPT', read, change);
 
-      const told = contextOf(object, seen);
+      const told = contextOf(object, seenDots);
       const writer = new ByteWriter();
-      told.events.write(writer);
+      told.dots.write(writer);
       const clock = writer.finish();
-      t.true(NodeClock.read(new ByteReader(clock)).includes(told.events));
+      t.true(NodeClock.read(new ByteReader(clock)).includes(told.dots));
       checkDamage(t, clock, 'CORRUPT', (from) => NodeClock.read(new ByteReader(from)), change);
 
       const context = encodeCausalContext(told, key);
@@ -180,13 +180,13 @@ test('update batches, clocks and response contexts round-trip, and truncated one
 });
 
 test('many dots of one actor take two bytes each in an update batch, whatever comes between them', (t) => {
-  const sizeWith = (events: readonly number[]): number => {
+  const sizeWith = (dots: readonly number[]): number => {
     const bytes = encodeUpdateBatch({
       shardId: 7 as ShardId,
-      seen: noContext,
-      items: [{ key, events, object: undefined }],
+      seenDots: emptyVector,
+      items: [{ key, dots, object: undefined }],
     });
-    t.deepEqual(readUpdateBatch(new ByteReader(bytes)).items[0]?.events, events);
+    t.deepEqual(readUpdateBatch(new ByteReader(bytes)).items[0]?.dots, dots);
     return bytes.length;
   };
   const [actor, other] = [2 ** 53 - 1, 5];

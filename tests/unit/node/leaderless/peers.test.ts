@@ -27,70 +27,70 @@ function setUp({ sendsParts = true } = {}) {
     return peers;
   };
   const [asking, answering] = [start(n1), start(n2)];
-  const ask = (question: PeerRequest) => {
-    const asked = { answer: 'none yet' };
-    asking.ask(
+  const sendRequest = (request: PeerRequest) => {
+    const asked = { response: 'none yet' };
+    asking.sendRequest(
       n2 as NodeId,
-      question,
+      request,
       () => {},
-      (answer) => {
-        asked.answer = typeof answer === 'string' ? answer : 'answered';
+      (response) => {
+        asked.response = typeof response === 'string' ? response : 'answered';
       },
     );
     return asked;
   };
-  return { clock, asking, answering, ask };
+  return { clock, asking, answering, sendRequest };
 }
 
 test('a completely silent peer counts as down within 150 ms', async (t) => {
-  const { clock, asking, answering, ask } = setUp();
-  answering.answer(PeerRequest.Keep, () => {});
-  const asked = ask(PeerRequest.Keep);
+  const { clock, asking, answering, sendRequest } = setUp();
+  answering.registerHandler(PeerRequest.Store, () => {});
+  const asked = sendRequest(PeerRequest.Store);
   await clock.advance(160);
-  t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['silent', true]);
+  t.deepEqual([asked.response, asking.isUnreachable(n2 as NodeId)], ['silent', true]);
 });
 
 test('a peer that answers other requests meanwhile is busy, and is waited for', async (t) => {
-  const { clock, asking, answering, ask } = setUp();
-  answering.answer(PeerRequest.Read, (_from, _question, answer) => answer(() => {}));
-  answering.answer(PeerRequest.Keep, (_from, _question, answer) => {
-    clock.after(300, () => answer(() => {}));
+  const { clock, asking, answering, sendRequest } = setUp();
+  answering.registerHandler(PeerRequest.Read, (_from, _question, respond) => respond(() => {}));
+  answering.registerHandler(PeerRequest.Store, (_from, _question, respond) => {
+    clock.after(300, () => respond(() => {}));
   });
-  const slow = ask(PeerRequest.Keep);
+  const slow = sendRequest(PeerRequest.Store);
   await clock.advance(20);
-  const quick = ask(PeerRequest.Read);
+  const quick = sendRequest(PeerRequest.Read);
   await clock.advance(200);
-  t.deepEqual([slow.answer, quick.answer, asking.isAway(n2 as NodeId)], ['none yet', 'answered', false]);
+  t.deepEqual([slow.response, quick.response, asking.isUnreachable(n2 as NodeId)], ['none yet', 'answered', false]);
   await clock.advance(100);
-  t.is(slow.answer, 'answered');
+  t.is(slow.response, 'answered');
 });
 
 test('a response that arrived while this node was stalled counts', async (t) => {
-  const { clock, asking, answering, ask } = setUp();
-  answering.answer(PeerRequest.Keep, (_from, _question, answer) => {
-    clock.after(100, () => answer(() => {}));
+  const { clock, asking, answering, sendRequest } = setUp();
+  answering.registerHandler(PeerRequest.Store, (_from, _question, respond) => {
+    clock.after(100, () => respond(() => {}));
   });
-  const asked = ask(PeerRequest.Keep);
+  const asked = sendRequest(PeerRequest.Store);
   await clock.advance(50);
   clock.skip(400);
   await clock.advance(10);
-  t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['answered', false]);
+  t.deepEqual([asked.response, asking.isUnreachable(n2 as NodeId)], ['answered', false]);
 });
 
 /** Sends the bytes to a peer that responds with `times` copies of them. */
 async function echoed(bytes: Buffer, times: number, sendsParts: boolean): Promise<Buffer | string> {
   const { clock, asking, answering } = setUp({ sendsParts });
-  answering.answer(PeerRequest.Read, (_from, request, answer) => {
-    const response = Buffer.concat(new Array(times).fill(request.piece()));
-    answer((writer) => writer.piece(response));
+  answering.registerHandler(PeerRequest.Read, (_from, request, respond) => {
+    const response = Buffer.concat(new Array(times).fill(request.lengthPrefixed()));
+    respond((writer) => writer.lengthPrefixed(response));
   });
   let outcome: Buffer | string = 'none yet';
-  asking.ask(
+  asking.sendRequest(
     n2 as NodeId,
     PeerRequest.Read,
-    (writer) => writer.piece(bytes),
-    (answer) => {
-      outcome = typeof answer === 'string' ? answer : answer.piece();
+    (writer) => writer.lengthPrefixed(bytes),
+    (response) => {
+      outcome = typeof response === 'string' ? response : response.lengthPrefixed();
     },
   );
   await clock.advance(1000);

@@ -1,17 +1,17 @@
 /**
  * Goal: a leaderless replica may leave its node between two ranges of a full sync.
- * Method: the steps of `SyncClient.fillRange`, on a real replica set whose log and engine are in memory.
+ * Method: the steps of `SyncClient.syncRange`, on a real replica set whose log and engine are in memory.
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { AssertionError, nodeId, seededRandom, systemClock } from '../../../../src/base/index.js';
-import { type CrdtObject, noObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { type CrdtObject, emptyObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
 import { Journal } from '../../../../src/node/leaderless/replicas/journal.js';
 import type { ObjectKey } from '../../../../src/node/leaderless/replicas/object-key.js';
 import { ReplicaSet } from '../../../../src/node/leaderless/replicas/replica-set.js';
 import { isRefusal, ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
-import { ShardLayout } from '../../../../src/node/leaderless/replicas/shard-layout.js';
-import { nothingShared } from '../../../../src/node/leaderless/replicas/shared.js';
+import { LeaderlessLayout } from '../../../../src/node/leaderless/replicas/shard-layout.js';
+import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared.js';
 import type { StoredReplica } from '../../../../src/node/leaderless/replicas/stored-replica.js';
 import type { UpdateBatch } from '../../../../src/node/leaderless/replicas/update-batch.js';
 import { LocalMap } from '../../../../src/node/multiraft/index.js';
@@ -22,22 +22,26 @@ import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { bucket, MemoryFiles, theShard, wholeRing } from '../../../support/store-fixture.js';
+import { bucket, MemoryFiles, testShard, wholeRing } from '../../../support/store-fixture.js';
 import { openLog } from '../../../support/wal-calls.js';
 
 const keyOf = (name: string): ObjectKey => ({ bucketId: bucket, key: Buffer.from(name) });
 
 /** A range of a full sync, from a peer that has written this key. */
 function stretchWith(name: string): UpdateBatch {
-  const objects = { find: () => noObject, keep: (_: ObjectKey, object: CrdtObject) => object, shared: nothingShared };
-  const peer = new ReplicaState(objects, { note: () => {}, clear: () => {} }, name.charCodeAt(0));
+  const objects = {
+    find: () => emptyObject,
+    put: (_: ObjectKey, object: CrdtObject) => object,
+    shared: noSharedBuckets,
+  };
+  const peer = new ReplicaState(objects, { record: () => {}, clear: () => {} }, name.charCodeAt(0));
   const put = { kind: OperationKind.Put, field: '', value: Buffer.from(name), expiresAtMs: 0, maxBytes: 1000 };
   const written = peer.write(keyOf(name), 'siblings', { ...put, context: undefined }, 1000, 1_000_000);
   if (isRefusal(written)) throw new Error(written.message);
   return {
-    shardId: theShard,
-    seen: peer.clock.base,
-    items: [{ key: keyOf(name), events: [], object: written.object }],
+    shardId: testShard,
+    seenDots: peer.clock.base,
+    items: [{ key: keyOf(name), dots: [], object: written.object }],
   };
 }
 
@@ -48,10 +52,10 @@ async function startNode(t: ExecutionContext) {
   await engine.open();
   const options = { clock, cacheBytes: 100_000, files: new MemoryFiles(), onFailure: onFatal };
   const store = await StateMachine.open(engine, options);
-  store.useArcs(() => wholeRing);
+  store.setArcResolver(() => wholeRing);
   const wal = await openLog(new MemoryDisk());
   const journal = new Journal({ wal, store, clock, onFatal });
-  const map = aClusterMap(nodes, [aMapShard({ id: theShard, arcStart: 0, arcEnd: ringSize }, nodes)]);
+  const map = aClusterMap(nodes, [aMapShard({ id: testShard, arcStart: 0, arcEnd: ringSize }, nodes)]);
   const copies = new ReplicaSet({
     store,
     journal,
@@ -59,11 +63,11 @@ async function startNode(t: ExecutionContext) {
     onFatal,
     random: seededRandom(1),
     logger: silentLogger,
-    layout: new ShardLayout(new LocalMap(map)),
-    keepMap: async () => {},
-    isNew: () => false,
+    layout: new LeaderlessLayout(new LocalMap(map)),
+    persistMap: async () => {},
+    startsComplete: () => false,
     isReplica: () => false,
-    shared: () => nothingShared,
+    shared: () => noSharedBuckets,
     supportsHeads: () => true,
   });
   await copies.open();
@@ -72,18 +76,20 @@ async function startNode(t: ExecutionContext) {
     await store.close();
     await wal.close();
   });
-  const replica = (): Promise<StoredReplica> => new Promise((resolve) => copies.with(theShard, resolve));
+  const replica = (): Promise<StoredReplica> => new Promise((resolve) => copies.withReplica(testShard, resolve));
   return { copies, journal, replica };
 }
 
 async function sync(copy: StoredReplica, name: string): Promise<void> {
-  await copy.hold();
-  await copy.receiveStretch(stretchWith(name), []);
-  copy.release();
+  await copy.lock();
+  await copy.receiveRange(stretchWith(name), []);
+  copy.unlock();
 }
 
 const valuesOf = (copy: StoredReplica, name: string): Promise<readonly string[]> =>
-  new Promise((resolve) => copy.look(keyOf(name), ({ entries }) => resolve(entries.map(({ value }) => `${value}`))));
+  new Promise((resolve) =>
+    copy.readObject(keyOf(name), ({ entries }) => resolve(entries.map(({ value }) => `${value}`))),
+  );
 
 test('a replica that has left writes nothing of a stretch, and the node goes on', async (t) => {
   const { copies, journal, replica } = await startNode(t);
@@ -91,13 +97,13 @@ test('a replica that has left writes nothing of a stretch, and the node goes on'
   await sync(left, 'before');
   t.deepEqual(await valuesOf(left, 'before'), ['before']);
 
-  copies.remove(theShard);
-  t.true(left.isGone);
+  copies.remove(testShard);
+  t.true(left.isRemoved);
   // The shard's next replica has the same log and the same keys in the engine.
   const next = await replica();
-  const lastIndex = journal.lastIndex(theShard);
+  const lastIndex = journal.lastIndex(testShard);
   await sync(left, 'late');
-  t.is(journal.lastIndex(theShard), lastIndex);
+  t.is(journal.lastIndex(testShard), lastIndex);
   t.deepEqual(await valuesOf(next, 'late'), []);
 
   await sync(next, 'next');
@@ -107,17 +113,17 @@ test('a replica that has left writes nothing of a stretch, and the node goes on'
 test('a replica does not leave in the middle of a stretch', async (t) => {
   const { copies, replica } = await startNode(t);
   const copy = await replica();
-  const held = copy.hold();
-  copies.remove(theShard);
+  const held = copy.lock();
+  copies.remove(testShard);
   await held;
-  copies.remove(theShard);
-  await copy.receiveStretch(stretchWith('key'), []);
-  copy.release();
-  t.false(copy.isGone);
+  copies.remove(testShard);
+  await copy.receiveRange(stretchWith('key'), []);
+  copy.unlock();
+  t.false(copy.isRemoved);
   t.deepEqual(await valuesOf(copy, 'key'), ['key']);
 });
 
 test('a replica that stays must be held for a stretch', async (t) => {
   const copy = await (await startNode(t)).replica();
-  t.throws(() => copy.receiveStretch(stretchWith('key'), []), { instanceOf: AssertionError });
+  t.throws(() => copy.receiveRange(stretchWith('key'), []), { instanceOf: AssertionError });
 });

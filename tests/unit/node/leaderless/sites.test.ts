@@ -6,8 +6,8 @@
  */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import { type CrdtObject, noObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
-import { nameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
+import { type CrdtObject, emptyObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { keyNameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
 import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
 import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/replicas/shared.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
@@ -31,16 +31,16 @@ class Node {
     this.shared = new Map([[bucketId, sharing]]);
     const node = this;
     const port = {
-      find: (key: Parameters<typeof nameOf>[0]) => this.objects.get(nameOf(key)) ?? noObject,
-      keep: (key: Parameters<typeof nameOf>[0], object: CrdtObject) => {
-        this.objects.set(nameOf(key), object);
+      find: (key: Parameters<typeof keyNameOf>[0]) => this.objects.get(keyNameOf(key)) ?? emptyObject,
+      put: (key: Parameters<typeof keyNameOf>[0], object: CrdtObject) => {
+        this.objects.set(keyNameOf(key), object);
         return object;
       },
       get shared() {
         return node.shared;
       },
     };
-    this.copy = new ReplicaState(port, { note: () => {}, clear: () => {} }, actor);
+    this.copy = new ReplicaState(port, { record: () => {}, clear: () => {} }, actor);
   }
 
   private key = (name: string) => ({ bucketId, key: Buffer.from(name) });
@@ -54,15 +54,15 @@ class Node {
     return this.objectOf(name).entries.map(({ value }) => value.toString());
   }
 
-  objectOf = (name: string): CrdtObject => this.objects.get(nameOf(this.key(name))) ?? noObject;
+  objectOf = (name: string): CrdtObject => this.objects.get(keyNameOf(this.key(name))) ?? emptyObject;
 
   takeOver(name: string, from: Node): readonly number[] {
-    return this.copy.takeOver(this.key(name), from.objectOf(name), 1).events;
+    return this.copy.mergeRemote(this.key(name), from.objectOf(name), 1).dots;
   }
 
-  receive(name: string, from: Node, events: readonly number[]): void {
-    const items = [{ key: this.key(name), events, object: from.objectOf(name) }];
-    this.copy.receive({ seen: from.copy.clock.base, items });
+  receive(name: string, from: Node, dots: readonly number[]): void {
+    const items = [{ key: this.key(name), dots, object: from.objectOf(name) }];
+    this.copy.receive({ seenDots: from.copy.clock.base, items });
   }
 }
 
@@ -71,7 +71,7 @@ test("a bucket that is removed and recreated on one site gets the other site's d
   const other = new Node(21, 'always');
   for (const name of ['a', 'b']) {
     first.put(name, 'old');
-    second.receive(name, first, [11, first.copy.given]);
+    second.receive(name, first, [11, first.copy.lastCounter]);
     other.takeOver(name, first);
   }
   // The node clocks are kept, so they still cover those dots.

@@ -11,11 +11,15 @@ import {
   encodeCausalContext,
   encodeContextAfter,
 } from '../../../../src/node/leaderless/crdt/causal-context.js';
-import { type CrdtObject, noObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
-import { contains, type ReadView, shown } from '../../../../src/node/leaderless/crdt/read-view.js';
-import { isRefusal, ReplicaState, type Written } from '../../../../src/node/leaderless/replicas/replica-state.js';
-import { nothingShared } from '../../../../src/node/leaderless/replicas/shared.js';
-import { forgettable, type StabilityReport } from '../../../../src/node/leaderless/replicas/tombstone-rule.js';
+import { type CrdtObject, emptyObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { contains, type ReadView, readViewOf } from '../../../../src/node/leaderless/crdt/read-view.js';
+import {
+  isRefusal,
+  type LocalWriteResult,
+  ReplicaState,
+} from '../../../../src/node/leaderless/replicas/replica-state.js';
+import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared.js';
+import { collectableRule, type StabilityReport } from '../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import { type MergeKind, OperationKind } from '../../../../src/protocol/wire/index.js';
 
 const { Put, Delete, Touch, Increment, Add, Remove, Enable, Disable } = OperationKind;
@@ -31,20 +35,20 @@ type More = {
 
 /** One node's replica of a key. */
 class Side {
-  private object: CrdtObject = noObject;
+  private object: CrdtObject = emptyObject;
   readonly copy: ReplicaState;
 
   constructor(
     private readonly merge: MergeKind,
     actor: number,
   ) {
-    const keep = (_: unknown, object: CrdtObject): CrdtObject => {
+    const put = (_: unknown, object: CrdtObject): CrdtObject => {
       this.object = object;
       return object;
     };
     this.copy = new ReplicaState(
-      { find: () => this.object, keep, shared: nothingShared },
-      { note: () => {}, clear: () => {} },
+      { find: () => this.object, put, shared: noSharedBuckets },
+      { record: () => {}, clear: () => {} },
       actor,
     );
   }
@@ -55,7 +59,7 @@ class Side {
     return this.copy.write(key, this.merge, change, nowMs, ++nowMs * 1000);
   }
 
-  do(kind: OperationKind, value: string | Buffer = '', more: More = {}): Written {
+  do(kind: OperationKind, value: string | Buffer = '', more: More = {}): LocalWriteResult {
     const written = this.try(kind, value, more);
     if (isRefusal(written)) throw new Error(written.message);
     return written;
@@ -69,10 +73,10 @@ class Side {
   /** Sends this side's state to the other side. */
   tell(other: Side): void {
     const { clock } = this.copy;
-    const events = [...clock.stretches()].flatMap(([actor, first, last]) =>
+    const dots = [...clock.ranges()].flatMap(([actor, first, last]) =>
       Array.from({ length: last - first + 1 }, (_, at) => [actor, first + at]).flat(),
     );
-    other.copy.receive({ seen: clock.base, items: [{ key, events, object: this.object }] });
+    other.copy.receive({ seenDots: clock.base, items: [{ key, dots, object: this.object }] });
   }
 
   get context(): CausalContext {
@@ -80,7 +84,7 @@ class Side {
   }
 
   view(field = ''): ReadView {
-    return shown(this.object, this.merge, field, nowMs);
+    return readViewOf(this.object, this.merge, field, nowMs);
   }
 
   get(field = ''): string | undefined {
@@ -155,7 +159,7 @@ test('siblings: the same value written twice is one, and can be touched', (t) =>
     a.refusal(Touch, '', { expiresAtMs: nowMs + 50 }) ?? '',
     /^CONFLICT: cannot change the TTL of a key with 2 siblings/,
   );
-  t.false(new Side('siblings', 1).do(Touch).wasThere);
+  t.false(new Side('siblings', 1).do(Touch).existed);
 });
 
 test('siblings: their number and their total size are limited', (t) => {
@@ -241,7 +245,7 @@ test('set: members may be binary, and may expire', (t) => {
   b.do(Remove, 'é');
   meet(a, b);
   t.true(b.has('é'), 'what is added again while another side removes it stays');
-  t.is(a.do(Remove, 'never there').events.length, 0);
+  t.is(a.do(Remove, 'never there').dots.length, 0);
 });
 
 test('flag: off is a valid result, and stores nothing', (t) => {
@@ -295,7 +299,7 @@ test('pitfall 41: a tombstone stays until every node has reported that no older 
     clock: side.copy.clock,
   });
   const goes = (all: readonly StabilityReport[]): boolean => {
-    a.copy.tidy(key, nowMs, forgettable(a.copy.clock, all));
+    a.copy.compact(key, nowMs, collectableRule(a.copy.clock, all));
     return a.marks === 0;
   };
   const later = nowMs + 1;
@@ -316,14 +320,14 @@ test('a filled replica adopts a clock once it has all that its source had at the
   const writer = new Side('flag', 33);
   const first = writer.do(Enable);
   const second = writer.do(Enable);
-  const late = { seen: new Map(), items: [{ key, events: first.events, object: first.object }] };
-  from.copy.receive({ seen: new Map(), items: [{ key, events: second.events, object: second.object }] });
+  const late = { seenDots: new Map(), items: [{ key, dots: first.dots, object: first.object }] };
+  from.copy.receive({ seenDots: new Map(), items: [{ key, dots: second.dots, object: second.object }] });
   const clock = from.copy.clock.copy();
-  into.copy.floor = { seen: clock.base, isDone: () => true };
+  into.copy.fullSync = { seenDots: clock.base, isDone: () => true };
   // From now on the source's clock implies that the first write was replaced, but its object does not.
-  from.copy.receive({ seen: writer.copy.clock.base, items: [{ key, events: first.events, object: second.object }] });
+  from.copy.receive({ seenDots: writer.copy.clock.base, items: [{ key, dots: first.dots, object: second.object }] });
   const { object } = from.do(Enable);
-  into.copy.receiveStretch(from.copy.clock.base, [{ key, events: [], object }], []);
+  into.copy.receiveRange(from.copy.clock.base, [{ key, dots: [], object }], []);
   t.false(into.copy.adopt(clock));
   from.tell(into);
   t.true(into.copy.adopt(clock));

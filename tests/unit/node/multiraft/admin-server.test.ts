@@ -1,10 +1,10 @@
 /** Goal: no admin request stops a node. Method: requests over a bus, to a server with stub dependencies. */
 import test from '#ava';
 import { type NodeId, newestFeatureLevel, RingraftError } from '../../../../src/base/index.js';
-import { AdminServer, type AdminServerParts } from '../../../../src/node/multiraft/administration/admin-server.js';
+import { AdminServer, type AdminServerDeps } from '../../../../src/node/multiraft/administration/admin-server.js';
 import { LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
 import { type DirectoryLevel, fixedDirectoryLevel } from '../../../../src/node/multiraft/replicas/directory-level.js';
-import { type AdminAnswer, adminSubject } from '../../../../src/protocol/wire/index.js';
+import { type AdminResponse, adminSubject } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aClusterMap } from '../../../support/maps.js';
@@ -17,35 +17,35 @@ function start(directoryLevel: DirectoryLevel = fixedDirectoryLevel, group?: unk
   const bus = new LocalBus(clock);
   const accepted: unknown[] = [];
   const replicas = {
-    accept: (invitation: { readonly members: readonly number[] }) => accepted.push(invitation.members.length),
+    acceptInvitation: (invitation: { readonly members: readonly number[] }) => accepted.push(invitation.members.length),
     rebuild: () => {
       throw new RingraftError('WRONG_SHARD', 'none here');
     },
   };
-  const parts = {
+  const deps = {
     bus,
     clock,
     replicas,
     options: { cluster: 'test', nodeId: n1 },
-    maps: new LocalMap(aClusterMap([n1], [])),
+    localMap: new LocalMap(aClusterMap([n1], [])),
     directoryLevel,
-    system: { hasRecords: false },
-    groups: { get: () => group, mark: () => {} },
+    systemShard: { hasRecords: false },
+    groups: { get: () => group, markForTurn: () => {} },
     slowDisks: () => [],
-    comparisons: { tell: () => ({ comparisons: [], underWay: [] }) },
+    comparisons: { scheduleAndReport: () => ({ comparisons: [], underWay: [] }) },
     compareLeaderless: () => ({ comparisons: [], underWay: [] }),
     status: () => ({ shards: [] }),
   };
-  new AdminServer(parts as unknown as AdminServerParts).start();
-  const ask = async (payload: string): Promise<AdminAnswer> => {
-    const answer = await clock.until(bus.request(adminSubject('test', n1), Buffer.from(payload)), 1000);
-    return JSON.parse(answer.payload.toString()) as AdminAnswer;
+  new AdminServer(deps as unknown as AdminServerDeps).start();
+  const sendRequest = async (payload: string): Promise<AdminResponse> => {
+    const response = await clock.until(bus.request(adminSubject('test', n1), Buffer.from(payload)), 1000);
+    return JSON.parse(response.payload.toString()) as AdminResponse;
   };
   const codeOf = async (payload: unknown): Promise<string> => {
-    const answer = await ask(typeof payload === 'string' ? payload : JSON.stringify(payload));
-    return 'error' in answer ? answer.error.code : JSON.stringify(answer);
+    const response = await sendRequest(typeof payload === 'string' ? payload : JSON.stringify(payload));
+    return 'error' in response ? response.error.code : JSON.stringify(response);
   };
-  return { ask, codeOf, accepted };
+  return { sendRequest, codeOf, accepted };
 }
 
 test('a malformed request, or a field of the wrong type, is BAD_REQUEST', async (t) => {
@@ -146,11 +146,11 @@ test("a leader admits no replica of a node that does not support the level of th
     isConfigurationCommitted: true,
     configuration: { voters: [1, 70_000], outgoing: [], learners: [], learnersNext: [] },
   };
-  const { ask, codeOf } = start(directory, { shardId: 1, leaderNode: n1, raft });
+  const { sendRequest, codeOf } = start(directory, { shardId: 1, leaderNode: n1, raft });
   const request = { op: 'replaceReplica', shardId: 1, nodeId: 'n2', newReplicaId: 70_000 };
-  t.deepEqual(await ask(JSON.stringify(request)), { member: 70_000, level: 1 });
+  t.deepEqual(await sendRequest(JSON.stringify(request)), { member: 70_000, level: 1 });
   await directory.raise(2);
   t.is(await codeOf(request), 'CONFIG', 'a kvd of the first release says nothing of levels');
   t.is(await codeOf({ ...request, level: 1 }), 'CONFIG');
-  t.deepEqual(await ask(JSON.stringify({ ...request, level: 2 })), { member: 70_000, level: 2 });
+  t.deepEqual(await sendRequest(JSON.stringify({ ...request, level: 2 })), { member: 70_000, level: 2 });
 });

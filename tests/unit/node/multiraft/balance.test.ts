@@ -1,9 +1,13 @@
 import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { TransferBackoff } from '../../../../src/node/multiraft/groups/transfer-backoff.js';
 import { TransferTargets } from '../../../../src/node/multiraft/groups/transfer-targets.js';
-import { balanceLeaders, giveUpLeading, handOverAll } from '../../../../src/node/multiraft/replicas/balance.js';
+import {
+  balanceLeaders,
+  shedLeaderships,
+  transferAllLeaderships,
+} from '../../../../src/node/multiraft/replicas/balance.js';
 
 const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
@@ -16,7 +20,7 @@ class Leader {
     replicaId: replicaId(1),
     preferredLeader: replicaId(2),
     preferredNode: 'n2',
-    handOverTries: new TransferBackoff(),
+    transferBackoff: new TransferBackoff(),
     raft: {
       isLeader: true,
       lastIndex: 100,
@@ -33,7 +37,7 @@ class Leader {
   /** Runs the check ten times a second, as a node does. */
   run(untilMs: number): void {
     for (; this.nowMs < untilMs; this.nowMs += 100) {
-      balanceLeaders(new Set([this.group as unknown as Group]), this.nowMs, silent as never);
+      balanceLeaders(new Set([this.group as unknown as RaftGroup]), this.nowMs, silent as never);
     }
   }
 }
@@ -48,16 +52,16 @@ test('a preferred replica that does not take over, because its disk is full, is 
 test('a slow disk interrupts the repair of a follower once, and not again when the leadership returns', (t) => {
   const { group: fake } = new Leader();
   const raft = { ...fake.raft, configuration: { voters: [1, 2] }, status: { transferringTo: 0 } };
-  const parts = { raft, nodes: new Map([[2, 'n2']]), transferTurns: new TransferTargets(), isRepairingFollower: true };
-  const group = { ...fake, ...parts } as unknown as Group;
-  t.is(giveUpLeading([group], 0, () => false).length, 1);
+  const deps = { raft, nodes: new Map([[2, 'n2']]), transferTargets: new TransferTargets(), isRepairingFollower: true };
+  const group = { ...fake, ...deps } as unknown as RaftGroup;
+  t.is(shedLeaderships([group], 0, () => false).length, 1);
   raft.currentTerm += 2;
-  t.is(giveUpLeading([group], 60_000, () => false).length, 0);
+  t.is(shedLeaderships([group], 60_000, () => false).length, 0);
 });
 
 test('one step transfers a sixteenth of the replicas of a node, and at least one', (t) => {
   const transfersOf = (replicas: number): number => {
-    const groups = new Set(Array.from({ length: replicas }, () => new Leader().group as unknown as Group));
+    const groups = new Set(Array.from({ length: replicas }, () => new Leader().group as unknown as RaftGroup));
     return balanceLeaders(groups, 0, silent as never).length;
   };
   t.deepEqual([3, 17, 32, 513].map(transfersOf), [1, 1, 2, 32]);
@@ -95,9 +99,9 @@ function stoppingLeader(voters = [1, 2, 3]) {
     },
   };
   const nodes = new Map([2, 3].map((id) => [id, `n${id}`]));
-  const group = { replicaId: 1, raft, nodes, transferTurns: new TransferTargets() } as unknown as Group;
+  const group = { replicaId: 1, raft, nodes, transferTargets: new TransferTargets() } as unknown as RaftGroup;
   const stop = (unfit?: string): number => {
-    handOverAll([group], 0, (node) => node === unfit);
+    transferAllLeaderships([group], 0, (node) => node === unfit);
     return status.transferringTo;
   };
   return { stop, dead, timeOut: () => Object.assign(status, { transferringTo: 0 }) };

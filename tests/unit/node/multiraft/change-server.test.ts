@@ -4,14 +4,14 @@
  */
 import test from '#ava';
 import type { NodeId, ShardId } from '../../../../src/base/index.js';
-import { ChangeServer, type ChangeServerParts } from '../../../../src/node/multiraft/changes/change-server.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { type ChangesAnswer, encodeChangesAnswer, KeyChange } from '../../../../src/protocol/wire/index.js';
+import { ChangeServer, type ChangeServerDeps } from '../../../../src/node/multiraft/changes/change-server.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import { type ChangeFeedResponse, encodeChangesResponse, KeyChange } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test('a request for the committed position gets every shard that can be confirmed, within a second', async (t) => {
   const clock = new VirtualClock();
-  const raft = { isLeader: true, hearsQuorum: () => true };
+  const raft = { isLeader: true, hasQuorumContact: () => true };
   const groups = new Map([1, 2].map((shardId) => [shardId, { shardId, isReadable: true, raft, leaderNode: 'n1' }]));
   const late: ((index: number) => void)[] = [];
   const server = new ChangeServer({
@@ -19,16 +19,16 @@ test('a request for the committed position gets every shard that can be confirme
     bus: { maxPayloadBytes: 1_000_000 },
     options: { cluster: 'test', nodeId: 'n1' as NodeId },
     groups: { get: (shardId: number) => groups.get(shardId) },
-    maps: { hasSplits: false },
-    store: { rememberValues: () => {}, revisionOf: () => 7, changesSince: () => [] },
+    localMap: { hasSplits: false },
+    store: { setKeepsChangeValues: () => {}, revisionOf: () => 7, changesSince: () => [] },
     reads: {
-      confirm: ({ shardId }: Group, tell: (index: number) => void) => {
+      confirmReadIndex: ({ shardId }: RaftGroup, tell: (index: number) => void) => {
         if (shardId === 1) tell(3);
         else late.push(tell);
       },
     },
-  } as unknown as ChangeServerParts);
-  const answers: ChangesAnswer[] = [];
+  } as unknown as ChangeServerDeps);
+  const responses: ChangeFeedResponse[] = [];
   const request = {
     shards: [1, 2] as ShardId[],
     since: [8, 8],
@@ -37,17 +37,17 @@ test('a request for the committed position gets every shard that can be confirme
     isOver: false,
     bucketId: 1,
   };
-  server.ask({ ...request, isFresh: true }, (answer) => answers.push(answer));
+  server.handleRequest({ ...request, isFresh: true }, (response) => responses.push(response));
   await clock.advance(1000);
-  const told = answers.map(({ shards, notLed }) => [shards.map(({ shard, revision }) => [shard, revision]), notLed]);
+  const told = responses.map(({ shards, notLed }) => [shards.map(({ shard, revision }) => [shard, revision]), notLed]);
   t.deepEqual(told, [[[[1, 7]], [2]]]);
   for (const tell of late) tell(3);
   await clock.advance(1000);
-  t.is(answers.length, 1);
+  t.is(responses.length, 1);
 });
 
 /** Polls shards that each have one new value of `valueBytes`, until all are received. Returns the responses. */
-function pollAll(scene: PollScene): ChangesAnswer[] {
+function pollAll(scene: PollScene): ChangeFeedResponse[] {
   const { maxPayloadBytes, shardCount, valueBytes, keyBytes = 1, ledCount = shardCount } = scene;
   const shards = Array.from({ length: shardCount }, (_, at) => at + 1);
   const change = { revision: 1, kind: KeyChange.Put, bucketId: 1, key: Buffer.alloc(keyBytes), expiresAtMs: 0 };
@@ -55,27 +55,27 @@ function pollAll(scene: PollScene): ChangesAnswer[] {
     shardId,
     isReadable: true,
     leaderNode: 'n'.repeat(60),
-    raft: { isLeader: shardId <= ledCount, hearsQuorum: () => true },
+    raft: { isLeader: shardId <= ledCount, hasQuorumContact: () => true },
   });
   const server = new ChangeServer({
     clock: new VirtualClock(),
     bus: { maxPayloadBytes },
     groups: { get: group },
-    maps: { hasSplits: false },
+    localMap: { hasSplits: false },
     store: {
-      rememberValues: () => {},
+      setKeepsChangeValues: () => {},
       revisionOf: () => 1,
       changesSince: (_: number, known: number) => (known === 0 ? [{ ...change, value: Buffer.alloc(valueBytes) }] : []),
     },
-  } as unknown as ChangeServerParts);
-  const answers: ChangesAnswer[] = [];
+  } as unknown as ChangeServerDeps);
+  const responses: ChangeFeedResponse[] = [];
   const since = shards.map(() => 1);
-  while (since.slice(0, ledCount).includes(1) && answers.length < shardCount) {
+  while (since.slice(0, ledCount).includes(1) && responses.length < shardCount) {
     const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: 1 };
-    server.ask(request, (answer) => answers.push(answer));
-    for (const { shard, revision } of answers.at(-1)?.shards ?? []) since[shard - 1] = revision + 1;
+    server.handleRequest(request, (response) => responses.push(response));
+    for (const { shard, revision } of responses.at(-1)?.shards ?? []) since[shard - 1] = revision + 1;
   }
-  return answers;
+  return responses;
 }
 
 type PollScene = {
@@ -113,13 +113,13 @@ const scenes: Record<string, PollScene & { readonly lacksValue: boolean }> = {
 for (const [name, scene] of Object.entries(scenes)) {
   test(`every response fits into a message, and no change is lost: ${name}`, (t) => {
     const { maxPayloadBytes, shardCount, ledCount = shardCount, lacksValue } = scene;
-    const answers = pollAll(scene);
-    for (const answer of answers) {
-      const { length } = encodeChangesAnswer(answer);
+    const responses = pollAll(scene);
+    for (const response of responses) {
+      const { length } = encodeChangesResponse(response);
       t.true(length <= maxPayloadBytes, `${length} bytes`);
-      t.is(answer.notLed.length, shardCount - ledCount);
+      t.is(response.notLed.length, shardCount - ledCount);
     }
-    const changes = answers.flatMap(({ shards }) => shards.flatMap((shard) => shard.changes));
+    const changes = responses.flatMap(({ shards }) => shards.flatMap((shard) => shard.changes));
     t.deepEqual(
       changes.map((change) => change.lacksValue),
       Array(ledCount).fill(lacksValue),
@@ -139,19 +139,19 @@ test('a shard that fills every response does not starve the other shards', (t) =
   const server = new ChangeServer({
     clock: new VirtualClock(),
     bus: { maxPayloadBytes: 32_768 },
-    groups: { get: () => ({ isReadable: true, raft: { isLeader: true, hearsQuorum: () => true } }) },
-    maps: { hasSplits: false },
+    groups: { get: () => ({ isReadable: true, raft: { isLeader: true, hasQuorumContact: () => true } }) },
+    localMap: { hasSplits: false },
     store: {
-      rememberValues: () => {},
+      setKeepsChangeValues: () => {},
       revisionOf: () => 1000,
       changesSince: (_: number, known: number) => [1, 2].map((step) => ({ ...change, revision: known + step })),
     },
-  } as unknown as ChangeServerParts);
+  } as unknown as ChangeServerDeps);
   const since = shards.map(() => 1);
   for (let poll = 0; poll < 40; poll++) {
     const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: 1 };
-    server.ask(request, (answer) => {
-      for (const { shard, revision } of answer.shards) since[shard - 1] = revision + 1;
+    server.handleRequest(request, (response) => {
+      for (const { shard, revision } of response.shards) since[shard - 1] = revision + 1;
     });
   }
   t.true(

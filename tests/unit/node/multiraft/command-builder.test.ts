@@ -25,14 +25,14 @@ test('each client has one session in an entry, with its highest ackedBelow; each
       const pending = {
         operation: putOperation({ sequence, clientId }),
         replyTo: 'inbox',
-        takenAt: 0,
+        receivedAt: 0,
         steps: undefined,
       };
       builder.add(pending, { clientId: client, ackedBelow }, 1000, 0);
       // A client id that the operation itself names comes without ackedBelow.
       if (sequence > 0) acked.set(client, Math.max(acked.get(client) ?? 0, isItsOwn ? 0 : ackedBelow));
     }
-    const [entry, ...more] = builder.take();
+    const [entry, ...more] = builder.takeEntries();
     t.is(more.length, 0);
     const { sessions, commands } = decodeCommandBatch(entry?.data ?? Buffer.alloc(0));
     t.deepEqual(new Map(sessions.map(({ clientId, ackedBelow }) => [clientId, ackedBelow])), acked);
@@ -51,7 +51,7 @@ test("an entry is cut before a key's batch, and a batch is cut only if it alone 
   const add = (callSequence: number, predecessor: number): boolean => {
     const operation = putOperation({ callSequence, predecessor, value: Buffer.alloc(1000), ttlMs: 50 });
     const session = { clientId: `client-${callSequence}`, ackedBelow: 1 };
-    return builder.add({ operation, replyTo: 'inbox', takenAt: 0, steps: undefined }, session, callSequence, 0);
+    return builder.add({ operation, replyTo: 'inbox', receivedAt: 0, steps: undefined }, session, callSequence, 0);
   };
   t.deepEqual(
     [add(1, 0), add(2, 0), add(3, 2), add(4, 3), add(5, 4), add(6, 5)],
@@ -59,7 +59,7 @@ test("an entry is cut before a key's batch, and a batch is cut only if it alone 
   );
   builder.restamp(100);
   const entries = builder
-    .take()
+    .takeEntries()
     .map(({ batch: { commands, sessions }, operations }) =>
       commands.map(
         ({ session, expiresAtMs }, at) =>

@@ -1,10 +1,10 @@
 /** Goal: a leader refuses every step of a mirror that a replica could not apply. Method: one valid step, changed in one way each. */
 import test from '#ava';
 import { type BucketId, emptyBytes } from '../../../../src/base/index.js';
-import { faultOfCopy } from '../../../../src/node/multiraft/operations/ordered-checks.js';
+import { validateCopyStep } from '../../../../src/node/multiraft/operations/ordered-checks.js';
 import {
   encodeCopiedRange,
-  encodeRestored,
+  encodeRestoredKey,
   encodeRevision,
   encodeSkip,
   KeyChange,
@@ -29,12 +29,12 @@ const operation = (kind: OperationKind, value: Buffer, bucketId = 5): Transactio
 });
 const version = (revision: number, bucketId?: number): TransactionOperation => {
   const versions = [{ revision, writtenAtMs: 1, kind: KeyChange.Put, value: emptyBytes }];
-  return operation(OperationKind.Replay, encodeRestored({ versions, expiresAtMs: 0 }), bucketId);
+  return operation(OperationKind.Replay, encodeRestoredKey({ versions, expiresAtMs: 0 }), bucketId);
 };
 const range = (upTo: number, isLast = false) =>
   operation(OperationKind.Restore, encodeCopiedRange({ after: 2, upTo, isLast }));
 const faultOf = (thenDo: readonly TransactionOperation[], bucket = mirror, kind: StepKind = StepKind.Transact) =>
-  faultOfCopy({ kind, thenDo, elseDo: [] } as unknown as TransactionStep, () => bucket);
+  validateCopyStep({ kind, thenDo, elseDo: [] } as unknown as TransactionStep, () => bucket);
 
 test('a step has ascending versions within its range, and nothing else for their bucket', (t) => {
   const progress = operation(OperationKind.Put, emptyBytes, 6);

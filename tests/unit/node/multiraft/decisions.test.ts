@@ -6,7 +6,7 @@ import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import {
   LeaderReads,
-  type LeaderReadsParts,
+  type LeaderReadsDeps,
   type ServableRead,
 } from '../../../../src/node/multiraft/operations/leader-reads.js';
 import { Branch, ConsistencyLevel, OperationKind, type OperationResult } from '../../../../src/protocol/wire/index.js';
@@ -18,21 +18,21 @@ test('a decision is returned although a transaction has locked the key in the re
   const attempt = Buffer.from('attempt1');
   const home = { bucketId: 1 as never, key: Buffer.from('home') };
   table.decide({ attempt, branch: Branch.Then, atMs: 1, keys: [home], home });
-  const answers: OperationResult[] = [];
-  const parts = {
+  const responses: OperationResult[] = [];
+  const deps = {
     clock: new VirtualClock(),
-    store: { transactionsIn: () => table, places: { hasLost: () => false } },
-    answer: (_: unknown, result: OperationResult) => void answers.push(result),
+    store: { transactionsIn: () => table, openShards: { hasMovedKey: () => false } },
+    respond: (_: unknown, result: OperationResult) => void responses.push(result),
     waitsForTransaction: () => true,
   };
-  const reads = new LeaderReads(parts as unknown as LeaderReadsParts);
+  const reads = new LeaderReads(deps as unknown as LeaderReadsDeps);
   for (const value of [attempt, Buffer.from('attempt2')]) {
     const operation = { ...home, kind: OperationKind.Decision, requestId: 1, value, expectedValue: emptyBytes };
-    reads.add({ pending: { operation }, level: ConsistencyLevel.Linearizable, group: {} } as unknown as ServableRead);
+    reads.add({ pendingOp: { operation }, level: ConsistencyLevel.Linearizable, group: {} } as unknown as ServableRead);
   }
   reads.serve();
   t.deepEqual(
-    answers.map(({ found, number }) => [found, number]),
+    responses.map(({ found, number }) => [found, number]),
     [
       [true, Branch.Then],
       [false, 0],

@@ -20,32 +20,32 @@ async function started(reserveBytes?: number) {
   const disk = { freeBytes: sizeBytes };
   const fileOnDisk = () => {
     const file = {
-      heldBytes: 0,
+      allocatedBytes: 0,
       async resize(bytes: number): Promise<void> {
-        const grownBytes = Math.min(bytes - file.heldBytes, disk.freeBytes);
+        const grownBytes = Math.min(bytes - file.allocatedBytes, disk.freeBytes);
         disk.freeBytes -= grownBytes;
-        file.heldBytes += grownBytes;
+        file.allocatedBytes += grownBytes;
       },
-      take: (bytes: number) => file.resize(bytes),
-      giveBack: () => file.resize(0),
+      allocate: (bytes: number) => file.resize(bytes),
+      release: () => file.resize(0),
     };
     return file;
   };
   const diskSpace = new DiskSpaceMonitor({
     clock: withoutTimers,
     logger: silentLogger,
-    space: async () => ({ ...disk, sizeBytes }),
+    readSpace: async () => ({ ...disk, sizeBytes }),
     ballast: fileOnDisk(),
     deleteReserve: new DeleteReserve(fileOnDisk(), async () => disk.freeBytes),
     reserveBytes,
   });
-  diskSpace.valueFiles = () => ({ bytes: 100 * mebibyte, largestBytes: 4 * mebibyte });
+  diskSpace.valueFileSizes = () => ({ bytes: 100 * mebibyte, largestBytes: 4 * mebibyte });
   await diskSpace.start();
   /** Another program takes every byte, also those of the released ballast. */
   const fill = async (): Promise<void> => {
     for (let round = 0; round < 2; round++) {
       disk.freeBytes = 0;
-      await diskSpace.look();
+      await diskSpace.checkNow();
     }
   };
   return { disk, diskSpace, fill };
@@ -56,7 +56,12 @@ for (const reserveBytes of [undefined, mebibyte, 0]) {
     const { diskSpace, fill } = await started(reserveBytes);
     await fill();
     t.is(diskSpace.deleteReserveBytes, 36 * mebibyte);
-    const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => diskSpace.hasEngineRoom, diskSpace);
+    const engine = new WaitingEngine(
+      memoryEngine(setImmediate),
+      systemClock,
+      () => diskSpace.hasEngineSpace,
+      diskSpace,
+    );
     await engine.open();
     await writeChanges(engine, [['key', 'value']]);
     t.deepEqual(await getValues(engine, ['key']), ['value']);
@@ -127,7 +132,7 @@ test('a batch waits after a loan was refused, and fails with all later ones afte
   const first = write('first');
   await nextTurn();
   t.deepEqual(outcomes, []);
-  engine.goOn();
+  engine.writeNext();
   await nextTurn();
   await Promise.all([write('second'), first]);
   t.deepEqual(outcomes, [broken, broken]);
@@ -137,9 +142,9 @@ test('a batch waits after a loan was refused, and fails with all later ones afte
 test('writes that the engine has yet to store count as used space', async (t) => {
   const { disk, diskSpace } = await started();
   disk.freeBytes = 40 * mebibyte;
-  await diskSpace.look();
+  await diskSpace.checkNow();
   t.false(diskSpace.isFull);
   diskSpace.backlogBytes = () => 40 * mebibyte;
-  await diskSpace.look();
+  await diskSpace.checkNow();
   t.true(diskSpace.isFull);
 });

@@ -22,9 +22,9 @@ test('keys with a fiftieth of all operations are found among many thousand, with
   for (let at = 0; at < operations; at++) {
     nowMs = (at / operations) * 29_999;
     const place = (at * 7) % 50;
-    if (place === 3) busy.note(put('written'));
-    else if (place === 4) busy.note(get('read'));
-    else busy.note(get(`other${at % 9973}`));
+    if (place === 3) busy.record(put('written'));
+    else if (place === 4) busy.record(get('read'));
+    else busy.record(get(`other${at % 9973}`));
   }
   nowMs = 30_000;
   const { keys, shards, seconds } = busy.traffic;
@@ -42,7 +42,7 @@ test('keys with a fiftieth of all operations are found among many thousand, with
 test('a hot tag is found although each of its keys is requested once', (t) => {
   let nowMs = 0;
   const busy = new HotKeys({ nowMs: () => nowMs }, maps);
-  for (; nowMs < 20_000; nowMs++) busy.note(put(nowMs % 2 === 0 ? `{tenant}/${nowMs}` : `{user${nowMs}}/name`));
+  for (; nowMs < 20_000; nowMs++) busy.record(put(nowMs % 2 === 0 ? `{tenant}/${nowMs}` : `{user${nowMs}}/name`));
   const { keys, tags = [] } = busy.traffic;
   t.deepEqual(keys, []);
   t.deepEqual(
@@ -54,17 +54,17 @@ test('a hot tag is found although each of its keys is requested once', (t) => {
 test('the report is current: after an idle hour, and when another key has become hot', (t) => {
   let nowMs = 0;
   const busy = new HotKeys({ nowMs: () => nowMs }, maps);
-  const ask = (key: string, forMs: number): void => {
-    for (const endMs = nowMs + forMs; nowMs < endMs; nowMs++) busy.note(put(key));
+  const sendRequest = (key: string, forMs: number): void => {
+    for (const endMs = nowMs + forMs; nowMs < endMs; nowMs++) busy.record(put(key));
   };
   const told = () =>
     busy.traffic.keys.map(({ key, writesPerSecond }) => [atob(key), Math.round(writesPerSecond / 500) * 500]);
-  ask('morning', 10_000);
+  sendRequest('morning', 10_000);
   nowMs += 3_600_000;
-  ask('noon', 2000);
+  sendRequest('noon', 2000);
   t.deepEqual(told(), [['noon', 1000]]);
-  ask('noon', 28_000);
-  ask('evening', 10_000);
+  sendRequest('noon', 28_000);
+  sendRequest('evening', 10_000);
   t.deepEqual(told()[0], ['evening', 1000]);
   nowMs += 3_600_000;
   t.deepEqual(told(), []);
@@ -73,13 +73,13 @@ test('the report is current: after an idle hour, and when another key has become
 test('the slowest operations of the last hour are kept, and older ones are dropped', (t) => {
   let nowMs = 0;
   const slow = new SlowOperations({ nowMs: () => nowMs, wallMs: () => 1_000_000 + nowMs }, maps);
-  const pending = (key: string) => ({ ...put(key), replyTo: 'me', takenAt: 0, steps: undefined });
-  for (let at = 0; at < 1000; at++) slow.note(pending(`k${at}`), nowMs, at % 100);
+  const pending = (key: string) => ({ ...put(key), replyTo: 'me', receivedAt: 0, steps: undefined });
+  for (let at = 0; at < 1000; at++) slow.observe(pending(`k${at}`), nowMs, at % 100);
   const told = slow.slowest;
   t.is(told.length, 16);
   t.deepEqual([told[0]?.tookMs, told.at(-1)?.tookMs], [99, 98]);
   nowMs = 400_000;
-  slow.note(pending('later'), nowMs, 5);
+  slow.observe(pending('later'), nowMs, 5);
   t.is(slow.slowest.length, 17);
   t.is(Buffer.from(slow.slowest.at(-1)?.key ?? '', 'base64').toString(), 'later');
   nowMs = 3_700_000;

@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import {
   LeaderReads,
-  type LeaderReadsParts,
+  type LeaderReadsDeps,
   type ServableRead,
 } from '../../../../src/node/multiraft/operations/leader-reads.js';
 import { type LargeResponse, LargeResponses } from '../../../../src/protocol/transport/index.js';
@@ -15,28 +15,28 @@ import { ConsistencyLevel, codeNumber, type OperationResult } from '../../../../
 import { groupsOf } from '../../../support/groups.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-const limits = { underWayBytes: 400, underWayBytesOfAsker: 200, heldBytes: 1000, maxRestMs: 0 };
+const limits = { inFlightBytes: 400, inFlightBytesPerClient: 200, bufferedBytes: 1000, maxPauseMs: 0 };
 
 class Line {
   readonly clock = new VirtualClock();
   readonly log: string[] = [];
   isConnected = true;
   private readonly flushes: (() => void)[] = [];
-  readonly answers: LargeResponses;
+  readonly responses: LargeResponses;
 
   constructor(maxWaitMs?: number, some = limits) {
     const bus = {
       flush: () => new Promise<void>((resolve) => this.flushes.push(resolve)),
       isConnected: () => this.isConnected,
     };
-    this.answers = new LargeResponses(bus, this.clock, maxWaitMs, some);
+    this.responses = new LargeResponses(bus, this.clock, maxWaitMs, some);
   }
 
-  add(asker: string, name: string, bytes = 100, mayRefuse = true): void {
+  add(requester: string, name: string, bytes = 100, mayRefuse = true): void {
     const refuse = mayRefuse ? { refuse: () => void this.log.push(`${name} refused`) } : {};
-    this.answers.add(`_INBOX.${asker}.${name}`, {
+    this.responses.add(`_INBOX.${requester}.${name}`, {
       bytes,
-      heldBytes: bytes,
+      bufferedBytes: bytes,
       send: () => this.log.push(name),
       ...refuse,
     });
@@ -54,9 +54,9 @@ class Line {
 }
 
 test("a client with more to read pauses for four times its last response's duration while others are served", async (t) => {
-  const line = new Line(undefined, { ...limits, underWayBytesOfAsker: 100, maxRestMs: 200 });
+  const line = new Line(undefined, { ...limits, inFlightBytesPerClient: 100, maxPauseMs: 200 });
   for (const name of ['a1', 'a2', 'a3', 'a4']) line.add('a', name);
-  line.answers.noteSmallAnswer();
+  line.responses.recordSmallResponse();
   await line.clock.advance(10);
   await line.arrive();
   line.add('b', 'b1');
@@ -65,7 +65,7 @@ test("a client with more to read pauses for four times its last response's durat
   await line.clock.advance(1);
   t.deepEqual(line.take(), ['a2']);
   await line.clock.advance(300);
-  line.answers.noteSmallAnswer();
+  line.responses.recordSmallResponse();
   await line.arrive(2);
   await line.clock.advance(199);
   t.deepEqual(line.take(), [], 'at most 200 ms');
@@ -77,10 +77,10 @@ test("a client with more to read pauses for four times its last response's durat
 });
 
 test('while one client pauses, the shared capacity is free for others', async (t) => {
-  const line = new Line(undefined, { ...limits, underWayBytes: 100, underWayBytesOfAsker: 100, maxRestMs: 200 });
+  const line = new Line(undefined, { ...limits, inFlightBytes: 100, inFlightBytesPerClient: 100, maxPauseMs: 200 });
   for (const name of ['a1', 'a2']) line.add('a', name);
   line.add('b', 'b1');
-  line.answers.noteSmallAnswer();
+  line.responses.recordSmallResponse();
   await line.clock.advance(10);
   await line.arrive();
   t.deepEqual(line.take(), ['a1', 'b1'], 'who waited is served at once');
@@ -103,7 +103,7 @@ test('the bytes in flight are limited per client and in total', async (t) => {
 });
 
 test("clients take turns: a small request does not wait for all of another client's", async (t) => {
-  const line = new Line(undefined, { ...limits, underWayBytes: 100, heldBytes: 1e6 });
+  const line = new Line(undefined, { ...limits, inFlightBytes: 100, bufferedBytes: 1e6 });
   for (let at = 0; at < 50; at++) line.add('greedy', `g${at}`);
   line.add('modest', 'm');
   line.take();
@@ -127,7 +127,7 @@ test('a response that would hold too much memory is refused, unless it reports w
   line.add('a', 'one too many');
   line.add('a', 'of writes', 100, false);
   t.deepEqual(line.take(), ['0', '1', 'one too many refused']);
-  t.is(line.answers.counters.refused, 1);
+  t.is(line.responses.counters.refused, 1);
   for (let round = 0; round < 12; round++) await line.arrive(10);
   t.is(line.take().at(-1), 'of writes');
 });
@@ -153,7 +153,7 @@ test('nothing waits for a lost connection, or for the end of the process', async
   t.is(line.take().length, 9);
   line.isConnected = true;
   for (let at = 0; at < 9; at++) line.add('a', `${at}`);
-  line.answers.sendAll();
+  line.responses.sendAll();
   t.is(line.take().length, 9);
 });
 
@@ -161,32 +161,32 @@ const largeBytes = 500_000;
 
 /** A group in which `large` values have half a megabyte, and others one byte. */
 function reads(isReadable = true) {
-  const line = new Line(300, { underWayBytes: 4e6, underWayBytesOfAsker: 1e6, heldBytes: 64e6, maxRestMs: 0 });
+  const line = new Line(300, { inFlightBytes: 4e6, inFlightBytesPerClient: 1e6, bufferedBytes: 64e6, maxPauseMs: 0 });
   const answered: OperationResult[] = [];
   const copied = { bytes: 0 };
   const store = {
-    places: { hasLost: () => false },
-    getNow: (_: number, key: Buffer, _nowMs: number, maxBytes = Number.POSITIVE_INFINITY) => {
+    openShards: { hasMovedKey: () => false },
+    getCached: (_: number, key: Buffer, _nowMs: number, maxBytes = Number.POSITIVE_INFINITY) => {
       const bytes = key.toString() === 'large' ? largeBytes : 1;
       if (bytes > maxBytes) return bytes;
       copied.bytes += bytes;
       return { value: { value: Buffer.alloc(bytes), revision: 1, expiresAtMs: 0 } };
     },
   };
-  const group = { isReadable, raft: { appliedIndex: 7 }, replicaId: replicaId(1) as ReplicaId } as unknown as Group;
-  const parts = {
+  const group = { isReadable, raft: { appliedIndex: 7 }, replicaId: replicaId(1) as ReplicaId } as unknown as RaftGroup;
+  const deps = {
     clock: line.clock,
     store,
-    largeAnswers: line.answers,
+    largeResponses: line.responses,
     groups: groupsOf(),
-    answer: (_: unknown, result: OperationResult) => void answered.push(result),
+    respond: (_: unknown, result: OperationResult) => void answered.push(result),
     waitsForTransaction: () => false,
   };
-  const served = new LeaderReads(parts as unknown as LeaderReadsParts);
-  const add = (asker: string, key: string, requestId: number): void => {
+  const served = new LeaderReads(deps as unknown as LeaderReadsDeps);
+  const add = (requester: string, key: string, requestId: number): void => {
     const operation = { key: Buffer.from(key), bucketId: 1, requestId };
-    const pending = { operation, replyTo: `_INBOX.${asker}.0` };
-    served.add({ pending, level: ConsistencyLevel.Linearizable, group } as unknown as ServableRead);
+    const pendingOp = { operation, replyTo: `_INBOX.${requester}.0` };
+    served.add({ pendingOp, level: ConsistencyLevel.Linearizable, group } as unknown as ServableRead);
   };
   return { line, answered, copied, served, add, group };
 }
@@ -220,12 +220,12 @@ test("a replica that is being replaced when a large value's turn comes tells the
 });
 
 test('a response that must be read first keeps its reservation until it was sent and has arrived', async (t) => {
-  const line = new Line(undefined, { ...limits, underWayBytesOfAsker: 100 });
+  const line = new Line(undefined, { ...limits, inFlightBytesPerClient: 100 });
   let onSent = (): void => {};
   const send: LargeResponse['send'] = (turn) => {
-    onSent = turn.hold();
+    onSent = turn.defer();
   };
-  line.answers.add('_INBOX.a.cold', { bytes: 100, heldBytes: 0, send });
+  line.responses.add('_INBOX.a.cold', { bytes: 100, bufferedBytes: 0, send });
   line.add('a', 'next');
   await line.arrive();
   t.deepEqual(line.take(), []);

@@ -9,7 +9,7 @@ import { LedLeases } from '../../../../src/node/multiraft/leases/led-leases.js';
 import { LeaseMemory } from '../../../../src/node/multiraft/operations/lease-memory.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { encodeLease, type ListedLeases, OperationKind } from '../../../../src/protocol/wire/index.js';
-import type { Lease } from '../../../../src/storage/state-machine/leases/lease-records.js';
+import type { ShardLease } from '../../../../src/storage/state-machine/leases/lease-records.js';
 import { LeaseTable } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { putOperation } from '../../../support/put-operation.js';
 import { testSeed } from '../../../support/seed.js';
@@ -24,23 +24,23 @@ class CountingTable extends LeaseTable {
   visits = 0;
   private revision = 0;
 
-  override *[Symbol.iterator](): Generator<Lease> {
+  override *[Symbol.iterator](): Generator<ShardLease> {
     for (const lease of { [Symbol.iterator]: () => super[Symbol.iterator]() }) {
       this.visits++;
       yield lease;
     }
   }
 
-  override get(revision: number): Lease | undefined {
+  override get(revision: number): ShardLease | undefined {
     this.visits++;
     return super.get(revision);
   }
 
-  granted(ttlMs: number, nameBytes = 0): Lease {
+  granted(ttlMs: number, nameBytes = 0): ShardLease {
     const revision = ++this.revision;
     const name = Buffer.from(`{a}/${revision}`.padEnd(nameBytes, '.'));
     this.grant(records, { bucketId, name, revision, ttlMs, isLegacy: false });
-    return super.get(revision) as Lease;
+    return super.get(revision) as ShardLease;
   }
 }
 
@@ -54,15 +54,15 @@ test('a grant and a revocation cost the same among 100 leases as among 10,000', 
   const visitsAmong = (count: number): number => {
     const table = tableOf(count);
     const led = new LedLeases(1);
-    led.due(table, 0, 256);
+    led.collectDue(table, 0, 256);
     table.visits = 0;
     for (let nowMs = 1; nowMs <= 50; nowMs++) {
       const lease = table.granted(60_000);
-      t.deepEqual(led.due(table, nowMs, 256), []);
-      led.end(lease);
-      t.deepEqual(led.due(table, nowMs, 256), [lease]);
+      t.deepEqual(led.collectDue(table, nowMs, 256), []);
+      led.markEnding(lease);
+      t.deepEqual(led.collectDue(table, nowMs, 256), [lease]);
       table.end(records, lease);
-      led.takeEnded(table);
+      led.takeCompletedRevocations(table);
     }
     return table.visits;
   };
@@ -72,10 +72,10 @@ test('a grant and a revocation cost the same among 100 leases as among 10,000', 
 test('leases that expire together are each visited a few times', (t) => {
   const table = tableOf(10_000);
   const led = new LedLeases(1);
-  led.due(table, 0, 256);
+  led.collectDue(table, 0, 256);
   table.visits = 0;
   for (let entries = 0; entries < 40; entries++) {
-    for (const lease of led.due(table, 61_000, 256)) table.end(records, lease);
+    for (const lease of led.collectDue(table, 61_000, 256)) table.end(records, lease);
   }
   t.is(table.size, 0);
   t.true(table.visits <= 50_000, `${table.visits} visits`);
@@ -85,18 +85,18 @@ test('exactly the expired leases are due, under random grants, renewals and ends
   const random = seededRandom(testSeed);
   const table = tableOf(0);
   const led = new LedLeases(1);
-  const fromMs = new Map<Lease, number>();
+  const fromMs = new Map<ShardLease, number>();
   let expired = 0;
   for (let nowMs = 0; nowMs < 30_000; nowMs += 10) {
     fromMs.set(table.granted(randomBetween(random, 1000, 3000)), nowMs);
     const all = [...fromMs.keys()];
-    const chosen = all[randomBetween(random, 0, all.length - 1)] as Lease;
+    const chosen = all[randomBetween(random, 0, all.length - 1)] as ShardLease;
     if (nowMs % 20 === 0) {
       led.renew(chosen, nowMs);
       fromMs.set(chosen, nowMs);
     } else if (fromMs.delete(chosen)) table.end(records, chosen);
     const expected = [...fromMs].filter(([{ ttlMs }, ms]) => ms + ttlMs * 1.01 <= nowMs).map(([lease]) => lease);
-    const due = led.due(table, nowMs, 256).map(({ revision }) => revision);
+    const due = led.collectDue(table, nowMs, 256).map(({ revision }) => revision);
     if (String(due.sort((one, other) => one - other)) !== String(expected.map(({ revision }) => revision))) {
       t.fail(`seed ${testSeed}: at ${nowMs} ms ${due} are due`);
       return;
@@ -128,9 +128,9 @@ for (const [count, nameBytes] of [
 
 test('new leases and leased keys are refused at the memory limit, and admitted again when others have ended', (t) => {
   const table = tableOf(10);
-  const [first] = [...table] as [Lease];
+  const [first] = [...table] as [ShardLease];
   const key = Buffer.from('{a}/key');
-  table.hang(records, first, { bucketId, key, revision: 11, isLegacy: false });
+  table.attach(records, first, { bucketId, key, revision: 11, isLegacy: false });
   let nowMs = 0;
   const counters = { leasesRefused: 0 };
   const memory = new LeaseMemory(
@@ -150,7 +150,7 @@ test('new leases and leased keys are refused at the memory limit, and admitted a
     { key: Buffer.from('{a}/plain') },
   ];
   const refused = (): boolean[] =>
-    writes.map((write) => memory.whyRefused(shardId, putOperation({ bucketId, ...write })) !== undefined);
+    writes.map((write) => memory.checkLeaseMemoryLimit(shardId, putOperation({ bucketId, ...write })) !== undefined);
   t.deepEqual(refused(), [true, true, false, false]);
   t.is(counters.leasesRefused, 2);
   table.dropBucket(records, bucketId);
@@ -162,6 +162,6 @@ test('new leases and leased keys are refused at the memory limit, and admitted a
 test("a lease's name and keys keep no larger buffer alive", (t) => {
   const table = tableOf(0);
   const lease = table.granted(1000);
-  table.hang(records, lease, { bucketId, key: Buffer.from('{a}/key'), revision: 2, isLegacy: false });
+  table.attach(records, lease, { bucketId, key: Buffer.from('{a}/key'), revision: 2, isLegacy: false });
   t.deepEqual([lease.name.buffer.byteLength, [...lease.keys][0]?.key.buffer.byteLength], [5, 7]);
 });

@@ -2,11 +2,11 @@
 import test from '#ava';
 import { bucketId, newestFeatureLevel } from '../../../../src/base/index.js';
 import { LeaseRules } from '../../../../src/node/multiraft/operations/lease-rules.js';
-import { CommandKind, ConditionKind, encodeLease, wholeBucket } from '../../../../src/protocol/wire/index.js';
+import { CommandKind, ConditionKind, encodeLease, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../support/put-operation.js';
-import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
-const successor = wholeBucket({ id: bucketId(2), name: 'jobs', ttlMs: 2000, replaces: [bucketId(1)] });
+const successor = normalizeBucket({ id: bucketId(2), name: 'jobs', ttlMs: 2000, replaces: [bucketId(1)] });
 const held = '{report}/lock/a1';
 
 const leasedPut = (key: string, lease = key, condition: ConditionKind = ConditionKind.None) =>
@@ -22,7 +22,7 @@ test('a lock of a replaced bucket is given to no other client until its lease ha
   const fixture = await StoreFixture.start();
   const apply = (...commands: readonly CommandSpec[]) => fixture.apply({ featureLevel: newestFeatureLevel, commands });
   const why = (...put: Parameters<typeof leasedPut>) =>
-    new LeaseRules(fixture.store).whyWaits(theShard, leasedPut(...put), successor)?.message;
+    new LeaseRules(fixture.store).checkReplacedBucketLeases(testShard, leasedPut(...put), successor)?.message;
   t.regex(why('{other}/lock/b2') ?? '', /was just replaced/, 'a grant in the old bucket may be on its way');
   await apply(
     { kind: CommandKind.GrantLease, key: held, expiresAtMs: 6000 },

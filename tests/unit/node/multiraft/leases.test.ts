@@ -5,23 +5,23 @@
  */
 import test from '#ava';
 import { levelFor, newestFeatureLevel, nodeId, replicaId, seededRandom } from '../../../../src/base/index.js';
-import { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { LeaseKeeper } from '../../../../src/node/multiraft/leases/lease-keeper.js';
-import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
+import { OperationResponder } from '../../../../src/node/multiraft/operations/answers.js';
 import {
   CommandKind,
   ConditionKind,
-  codeOf,
-  decodeLeaseFacts,
-  encodeRestored,
+  decodeLeaseDetails,
+  encodeRestoredKey,
+  errorCodeOf,
   KeyChange,
   OperationKind,
   type OperationResult,
 } from '../../../../src/protocol/wire/index.js';
 import { EntryType } from '../../../../src/raft/index.js';
 import { putOperation } from '../../../support/put-operation.js';
-import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const name = '{jobs}/w1';
@@ -43,16 +43,16 @@ async function started(history = 0) {
     },
   };
   const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
-  const group = new Group(theShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
+  const group = new RaftGroup(testShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   group.leaderTerm = raft.currentTerm;
   const answered: OperationResult[] = [];
   const outbox = { add: (_: string, result: OperationResult) => answered.push(result) };
-  const answers = new Answers({
+  const responses = new OperationResponder({
     outbox: outbox as never,
     options: { nodeId: nodeId('n1') },
-    times: { note: () => {}, flush: () => {} },
+    operationMetrics: { record: () => {}, flush: () => {} },
   });
-  const groups = { isParting: false, mark: () => {}, [Symbol.iterator]: () => [group][Symbol.iterator]() };
+  const groups = { isShuttingDown: false, markForTurn: () => {}, [Symbol.iterator]: () => [group][Symbol.iterator]() };
   const buckets = [
     { id: 1, ttlMs: 2000, replaces: [3], history },
     { id: 2, ttlMs: 0 },
@@ -63,19 +63,19 @@ async function started(history = 0) {
     clock,
     store: {
       leasesOf: (id) => fixture.store.leasesOf(id),
-      places: fixture.store.places,
-      calls: fixture.store.calls,
-      oldValues: fixture.store.oldValues,
+      openShards: fixture.store.openShards,
+      callRecords: fixture.store.callRecords,
+      oldValueBudget: fixture.store.oldValueBudget,
     },
-    maps: maps as never,
+    localMap: maps as never,
     groups: groups as never,
-    answers,
+    responder: responses,
   });
-  const ask = (kind: OperationKind, revision = 0): void => {
+  const sendRequest = (kind: OperationKind, revision = 0): void => {
     const condition = revision > 0 ? ConditionKind.Revision : ConditionKind.None;
     const fields = { kind, key: Buffer.from(name), expectedRevision: revision, condition };
-    answers.inflight++;
-    keeper.serve(group, { operation: putOperation(fields), replyTo: 'me', takenAt: 0, steps: undefined });
+    responses.inflight++;
+    keeper.serve(group, { operation: putOperation(fields), replyTo: 'me', receivedAt: 0, steps: undefined });
   };
   return {
     clock,
@@ -85,12 +85,12 @@ async function started(history = 0) {
     keeper,
     proposed,
     maps,
-    renew: () => ask(OperationKind.RenewLease),
-    end: (revision = 0) => ask(OperationKind.EndLease, revision),
-    show: () => ask(OperationKind.ShowLease),
-    heard: () =>
-      answered.splice(0).map(({ code, found, maybeHappened }) => [codeOf(code) ?? 'ok', found || maybeHappened]),
-    facts: () => decodeLeaseFacts((answered.splice(0)[0] as OperationResult).value),
+    renew: () => sendRequest(OperationKind.RenewLease),
+    end: (revision = 0) => sendRequest(OperationKind.EndLease, revision),
+    show: () => sendRequest(OperationKind.ShowLease),
+    received: () =>
+      answered.splice(0).map(({ code, found, maybeHappened }) => [errorCodeOf(code) ?? 'ok', found || maybeHappened]),
+    facts: () => decodeLeaseDetails((answered.splice(0)[0] as OperationResult).value),
     apply: (...commands: readonly CommandSpec[]) => fixture.apply({ featureLevel: newestFeatureLevel, commands }),
     /** Commits all proposed entries and returns their number. */
     async commit(): Promise<number> {
@@ -124,22 +124,22 @@ const grant = (key = name, ttlMs = 5000): CommandSpec => ({
 const put = (key: string, revision = 0): CommandSpec => ({ key, value: 'x', lease: [name, revision] });
 
 test('a lease that is not renewed for its TTL expires, and its keys are deleted', async (t) => {
-  const { apply, pass, renew, heard, commit, proposed, fixture } = await started();
+  const { apply, pass, renew, received, commit, proposed, fixture } = await started();
   await apply(grant(), put('{jobs}/a'));
   await pass(4900);
   renew();
-  t.deepEqual(heard(), [['ok', true]]);
+  t.deepEqual(received(), [['ok', true]]);
   await pass(4900);
   t.is(proposed.length, 0);
   await pass(300);
   t.is(proposed.length, 1);
   renew();
-  t.deepEqual(heard(), [['BUSY', false]], 'its end is on its way');
+  t.deepEqual(received(), [['BUSY', false]], 'its end is on its way');
   await commit();
   renew();
-  t.deepEqual(heard(), [['LEASE_OVER', false]]);
-  t.is(await fixture.text('{jobs}/a'), undefined);
-  t.is(fixture.store.leasesOf(theShard).size, 0);
+  t.deepEqual(received(), [['LEASE_OVER', false]]);
+  t.is(await fixture.readText('{jobs}/a'), undefined);
+  t.is(fixture.store.leasesOf(testShard).size, 0);
 });
 
 test('a new leader counts the TTL from its election, and a pause of the node does not count', async (t) => {
@@ -151,7 +151,7 @@ test('a new leader counts the TTL from its election, and a pause of the node doe
   t.is(proposed.length, 0);
   clock.skip(60_000);
   keeper.check(clock.nowMs());
-  clock.sleptMs = 1e9;
+  clock.suspendedMs = 1e9;
   keeper.check(clock.nowMs());
   t.is(proposed.length, 0);
   await pass(700);
@@ -159,46 +159,46 @@ test('a new leader counts the TTL from its election, and a pause of the node doe
 });
 
 test('a leader that cannot propose the expiry yet still accepts renewals', async (t) => {
-  const { apply, pass, raft, renew, heard, proposed } = await started();
+  const { apply, pass, raft, renew, received, proposed } = await started();
   await apply(grant());
   raft.isBusy = true;
   await pass(6000);
   renew();
-  t.deepEqual(heard(), [['ok', true]]);
+  t.deepEqual(received(), [['ok', true]]);
   raft.isBusy = false;
   await pass(4900);
   t.is(proposed.length, 0);
 });
 
 test('many keys are deleted in several entries, and the revocation is answered after the last', async (t) => {
-  const { apply, end, heard, commit, fixture } = await started();
+  const { apply, end, received, commit, fixture } = await started();
   await apply(grant(), ...Array.from({ length: 600 }, (_, at) => put(`{jobs}/${at}`)));
   end(1);
   end(7);
-  t.deepEqual(heard(), [['ok', false]], 'there is no such lease');
+  t.deepEqual(received(), [['ok', false]], 'there is no such lease');
   t.is(await commit(), 3);
-  t.deepEqual(heard(), [['ok', true]]);
+  t.deepEqual(received(), [['ok', true]]);
   t.is((await fixture.scan()).pairs.length, 0);
 });
 
 test('if the leadership ends before a revocation is known to commit, it may still happen', async (t) => {
-  const { apply, end, heard, elect, raft } = await started();
+  const { apply, end, received, elect, raft } = await started();
   await apply(grant());
   end();
   raft.isLeader = false;
   elect(0);
-  t.deepEqual(heard(), [['NOT_LEADER', true]]);
+  t.deepEqual(received(), [['NOT_LEADER', true]]);
   end();
-  t.deepEqual(heard(), [['NOT_LEADER', false]]);
+  t.deepEqual(received(), [['NOT_LEADER', false]]);
 });
 
 test('a lease reports its remaining time and its keys', async (t) => {
-  const { apply, pass, show, facts, heard, renew } = await started();
+  const { apply, pass, show, facts, received, renew } = await started();
   show();
-  t.deepEqual(heard(), [['ok', false]]);
+  t.deepEqual(received(), [['ok', false]]);
   await apply(grant(), put('{jobs}/a'), put('{jobs}/b'));
   renew();
-  heard();
+  received();
   await pass(1000);
   show();
   const { keys, ...rest } = facts();
@@ -207,11 +207,11 @@ test('a lease reports its remaining time and its keys', async (t) => {
 });
 
 test('a revocation ends no lease of another name or bucket that has its revision', async (t) => {
-  const { apply, end, heard, proposed } = await started();
+  const { apply, end, received, proposed } = await started();
   await apply(grant('{jobs}/other'), { ...grant(), bucketId: 2 });
   end(1);
   end(2);
-  t.deepEqual(heard(), [
+  t.deepEqual(received(), [
     ['ok', false],
     ['ok', false],
   ]);
@@ -219,15 +219,15 @@ test('a revocation ends no lease of another name or bucket that has its revision
 });
 
 test('the lease of a replaced bucket is not renewed, and ends by expiry or revocation', async (t) => {
-  const { apply, end, renew, heard, commit, pass, fixture } = await started();
+  const { apply, end, renew, received, commit, pass, fixture } = await started();
   await apply(...[grant(), put('{jobs}/a'), grant('{jobs}/w2')].map((one) => ({ ...one, bucketId: 3 })));
   await apply({ drop: true, key: '', value: 'keeps leases', bucketId: 3 });
-  const leases = fixture.store.leasesOf(theShard);
+  const leases = fixture.store.leasesOf(testShard);
   t.deepEqual([leases.size, leases.keyCount], [2, 0]);
   renew();
   end(1);
   await commit();
-  t.deepEqual(heard(), [
+  t.deepEqual(received(), [
     ['LEASE_OVER', false],
     ['ok', true],
   ]);
@@ -241,7 +241,7 @@ const legacyLevel = levelFor('leaseRecords') - 1;
 
 /** Each leased key as `bucket key lease revision`. */
 const attached = ({ store }: StoreFixture): readonly string[] =>
-  [...store.leasesOf(theShard)]
+  [...store.leasesOf(testShard)]
     .flatMap((lease) =>
       [...lease.keys].map(({ bucketId, key, revision }) => `${bucketId} ${key} ${lease.name} ${revision}`),
     )
@@ -249,7 +249,7 @@ const attached = ({ store }: StoreFixture): readonly string[] =>
 
 function restored(key: string, lease: string, revision: number): CommandSpec {
   const versions = [{ revision, writtenAtMs: 0, kind: KeyChange.Put, value: Buffer.from('x') }];
-  const value = encodeRestored({ versions, expiresAtMs: 0 }).toString('latin1');
+  const value = encodeRestoredKey({ versions, expiresAtMs: 0 }).toString('latin1');
   return { kind: CommandKind.Restore, bucketId: 2, key, value, lease: [lease, 0] };
 }
 
@@ -271,7 +271,7 @@ test("the migration removes a bucket's expiry from leased keys, once the level a
   await fixture.sync();
   await fixture.restart();
   t.deepEqual(attached(fixture), before, 'the keys have their revisions and leases');
-  const { legacy } = fixture.store.leasesOf(theShard);
+  const { legacy } = fixture.store.leasesOf(testShard);
   t.is(legacy.keys.size + legacy.leases.size, 0);
   t.is((await fixture.scan({ nowMs: expiresAtMs })).pairs.length, many.length, 'the key without a lease has expired');
   t.is(fixture.expiryHints, 2, 'that key, and the one in a bucket without a TTL, keep their expiry');
@@ -322,5 +322,5 @@ test('the keys of a lease are deleted in several entries when their values becom
   await apply(grant(), ...keys.map((key) => ({ ...put(key), value: 'x'.repeat(500_000) })));
   await pass(5200);
   t.is(await commit(), 2);
-  t.is(fixture.store.leasesOf(theShard).keyCount, 0);
+  t.is(fixture.store.leasesOf(testShard).keyCount, 0);
 });

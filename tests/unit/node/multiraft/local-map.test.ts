@@ -139,18 +139,21 @@ test('a map of feature level 3 has removed buckets by their ids, and follows the
   t.is(outcome(maps, { ...map, epoch: 8, buckets: [one, three], removedBuckets: [[2, 2]] }), 'adopted');
   t.is(outcome(maps, { ...map, epoch: 9, buckets: [one], removedBuckets: [[2, 3]] }), 'adopted');
   t.deepEqual([...maps.removedBuckets], [two.id, three.id]);
-  t.deepEqual(maps.refusalOf(three.id, 99), { code: 'NOT_FOUND', message: 'the bucket with id 3 was removed' });
-  t.is(maps.refusalOf(bucketId(4), 99).code, 'BUSY');
+  t.deepEqual(maps.missingBucketError(three.id, 99), {
+    code: 'NOT_FOUND',
+    message: 'the bucket with id 3 was removed',
+  });
+  t.is(maps.missingBucketError(bucketId(4), 99).code, 'BUSY');
   t.is(outcome(maps, { ...map, epoch: 10, buckets: [one, two], removedBuckets: [[3, 3]] }), 'CONFIG');
 });
 
 test('an unknown bucket is BUSY for a client with a newer map, and NOT_FOUND otherwise; a removed one is NOT_FOUND', (t) => {
   const removed = aBucket({ id: bucketId(2), name: 'two', isRemoved: true });
   const maps = new LocalMap({ ...map, buckets: [aBucket(), removed] });
-  t.is(maps.refusalOf(bucketId(3), map.epoch + 1).code, 'BUSY');
-  t.is(maps.refusalOf(bucketId(3), map.epoch).code, 'NOT_FOUND');
+  t.is(maps.missingBucketError(bucketId(3), map.epoch + 1).code, 'BUSY');
+  t.is(maps.missingBucketError(bucketId(3), map.epoch).code, 'NOT_FOUND');
   for (const epoch of [0, map.epoch, map.epoch + 1]) {
-    const { code, message } = maps.refusalOf(removed.id, epoch);
+    const { code, message } = maps.missingBucketError(removed.id, epoch);
     t.is(code, 'NOT_FOUND');
     t.regex(message, /two \(2\) was removed/);
   }

@@ -2,15 +2,15 @@
 import test from '#ava';
 import { bucketId, emptyBytes, newestFeatureLevel } from '../../../../src/base/index.js';
 import { MapChangeProposer } from '../../../../src/node/multiraft/maintenance/map-change-proposer.js';
-import { CommandKind, ownCommand } from '../../../../src/protocol/wire/index.js';
+import { CommandKind, internalCommand } from '../../../../src/protocol/wire/index.js';
 
 class AlwaysNews extends MapChangeProposer {
-  protected get mayHaveNews(): boolean {
+  protected get mayHaveChanges(): boolean {
     return true;
   }
 
-  protected newsFor() {
-    return [ownCommand(CommandKind.DropBucket, bucketId(1), emptyBytes, {})];
+  protected commandsFor() {
+    return [internalCommand(CommandKind.DropBucket, bucketId(1), emptyBytes, {})];
   }
 }
 
@@ -18,11 +18,11 @@ test('the entry for a newer map is proposed at the first check after the entry i
   let lastIndex = 0;
   const raft = { isLeader: true, currentTerm: 1, appliedIndex: 0 };
   const group = { shardId: 1, raft, spans: { propose: () => ({ term: 1, index: ++lastIndex }) } };
-  const maps = { current: { epoch: 1 }, featureLevel: newestFeatureLevel };
-  const groups = Object.assign([group], { mark: () => {} });
-  const proposer = new AlwaysNews({ clock: { wallMs: () => 0 }, maps, groups } as never);
+  const localMap = { current: { epoch: 1 }, featureLevel: newestFeatureLevel };
+  const groups = Object.assign([group], { markForTurn: () => {} });
+  const proposer = new AlwaysNews({ clock: { wallMs: () => 0 }, localMap, groups } as never);
   proposer.check(0);
-  maps.current = { epoch: 2 };
+  localMap.current = { epoch: 2 };
   proposer.onMap();
   proposer.check(10);
   t.is(lastIndex, 1);

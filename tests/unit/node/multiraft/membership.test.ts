@@ -5,15 +5,15 @@
 import test from '#ava';
 import { isRingraftError, nodeId, type ReplicaId, replicaId, shardId } from '../../../../src/base/index.js';
 import { nodeStatus } from '../../../../src/node/multiraft/administration/status.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { checkDispensable, stepTowards } from '../../../../src/node/multiraft/replicas/membership.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import { checkDispensable, stepMembership } from '../../../../src/node/multiraft/replicas/membership.js';
 import type { Configuration } from '../../../../src/raft/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 const [one, two, three, fresh] = [1, 2, 3, 70_000].map(replicaId) as [ReplicaId, ReplicaId, ReplicaId, ReplicaId];
 const settled: Configuration = { voters: [one, two, three], outgoing: [], learners: [], learnersNext: [] };
 
-function groupWith(own: ReplicaId, configuration: Configuration, role: 'follower' | 'leader' = 'follower'): Group {
+function groupWith(own: ReplicaId, configuration: Configuration, role: 'follower' | 'leader' = 'follower'): RaftGroup {
   const status = { role, configuration, progress: [], currentTerm: 1, firstIndex: 1, lastIndex: 1 };
   const raft = { configuration, status, lagOf: () => 'unknown' };
   return { shardId: shardId(7), replicaId: own, leaderNode: undefined, nodes: new Map(), raft } as never;
@@ -44,15 +44,15 @@ test('a replica is not given up while another one is being replaced, or while it
 test('a new replica shows as a learner until no majority needs the one it replaces', (t) => {
   const options = { nodeId: nodeId('n1'), version: '', incarnation: 1, map: { cluster: 'test' } };
   const wal = { statistics: {}, isFull: false };
-  const roleOf = (group: Group): unknown =>
+  const roleOf = (group: RaftGroup): unknown =>
     nodeStatus({
       options,
       groups: [group],
-      maps: { shard: () => undefined },
-      damaged: [],
+      localMap: { shard: () => undefined },
+      damagedReplicas: [],
       peers: [],
       wal,
-      program: {},
+      processStats: {},
       startedAtMs: 0,
       indexes: [],
       counters: {},
@@ -87,7 +87,7 @@ function stepWith(learners: readonly ReplicaId[], progress: unknown): unknown {
   ]);
   const group = { shardId: shardId(7), replicaId: one, nodes, raft } as never;
   const shard = { replicas: [home1, home2, home4].map((home) => ({ nodeId: home })), leaving: [home3] } as never;
-  return stepTowards(group, shard, 0, silentLogger);
+  return stepMembership(group, shard, 0, silentLogger);
 }
 
 test('a node is invited until its replica responds: it may stop between being added and creating the replica', (t) => {

@@ -11,13 +11,13 @@ import {
   replicaId,
   shardId,
 } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { TransferTargets } from '../../../../src/node/multiraft/groups/transfer-targets.js';
 import {
+  addLearner,
   type MembershipStep,
-  reportOf,
-  stepTowards,
-  takeInLearner,
+  shardReportOf,
+  stepMembership,
 } from '../../../../src/node/multiraft/replicas/membership.js';
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
 import type { Configuration } from '../../../../src/raft/index.js';
@@ -57,11 +57,11 @@ type Setting = Partial<{
   epoch: number;
 }>;
 
-type Doings = { readonly proposed: Pick<Configuration, 'voters' | 'learners'>[]; readonly handedTo: ReplicaId[] };
+type Actions = { readonly proposed: Pick<Configuration, 'voters' | 'learners'>[]; readonly handedTo: ReplicaId[] };
 
-function groupWith(setting: Setting): { readonly group: Group; readonly doings: Doings } {
+function groupWith(setting: Setting): { readonly group: RaftGroup; readonly actions: Actions } {
   const { own = one, voters = [one, two, three], outgoing = [], learners = [], match, silent = [] } = setting;
-  const doings: Doings = { proposed: [], handedTo: [] };
+  const actions: Actions = { proposed: [], handedTo: [] };
   const raft = {
     isLeader: setting.isLeader ?? true,
     isConfigurationCommitted: setting.isCommitted ?? true,
@@ -77,19 +77,19 @@ function groupWith(setting: Setting): { readonly group: Group; readonly doings: 
     isResponsive: (id: ReplicaId) => !silent.includes(id),
     proposeConfiguration(target: Pick<Configuration, 'voters' | 'learners'>) {
       if (setting.refusal !== undefined) return setting.refusal;
-      doings.proposed.push({ voters: target.voters, learners: target.learners });
+      actions.proposed.push({ voters: target.voters, learners: target.learners });
       return { index: 1001, term: 5 };
     },
     transferLeadership(to: ReplicaId) {
-      doings.handedTo.push(to);
+      actions.handedTo.push(to);
       raft.status.transferringTo = to;
       return 'started';
     },
   };
   const nodes = setting.nodes ?? homes;
   return {
-    group: { shardId: shardId(7), replicaId: own, nodes, raft, transferTurns: new TransferTargets() } as never,
-    doings,
+    group: { shardId: shardId(7), replicaId: own, nodes, raft, transferTargets: new TransferTargets() } as never,
+    actions,
   };
 }
 
@@ -97,9 +97,9 @@ const shardOn = (replicas: readonly NodeId[], leaving: readonly NodeId[] = []): 
   aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 1 }, replicas, { leaving, epoch: 9 });
 const wanted = shardOn([n4, n2, n3], [n1]);
 
-function step(setting: Setting, shard = wanted): { readonly step: MembershipStep } & Doings {
-  const { group, doings } = groupWith(setting);
-  return { step: stepTowards(group, shard, 0, silentLogger), ...doings };
+function step(setting: Setting, shard = wanted): { readonly step: MembershipStep } & Actions {
+  const { group, actions } = groupWith(setting);
+  return { step: stepMembership(group, shard, 0, silentLogger), ...actions };
 }
 const nothing = { step: undefined, proposed: [], handedTo: [] };
 
@@ -130,22 +130,22 @@ test('a leaving leader first transfers leadership to the most advanced responsiv
 });
 
 test('a leaving leader tries the voters in turn, and promotes the learner once all have declined', (t) => {
-  const { group, doings } = groupWith({ own: one, learners: [fresh] });
+  const { group, actions } = groupWith({ own: one, learners: [fresh] });
   const timeOut = () => Object.assign(group.raft.status, { transferringTo: noReplica });
   for (let round = 0; round < 3; round++) {
     timeOut();
-    stepTowards(group, wanted, 0, silentLogger);
-    if (round < 2) stepTowards(group, wanted, 0, silentLogger);
+    stepMembership(group, wanted, 0, silentLogger);
+    if (round < 2) stepMembership(group, wanted, 0, silentLogger);
   }
-  t.deepEqual(doings, { handedTo: [two, three], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
+  t.deepEqual(actions, { handedTo: [two, three], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
 });
 
 test('a leaving leader promotes the learner when one voter declines and the other is silent', (t) => {
-  const { group, doings } = groupWith({ own: one, learners: [fresh], silent: [three] });
-  stepTowards(group, wanted, 0, silentLogger);
+  const { group, actions } = groupWith({ own: one, learners: [fresh], silent: [three] });
+  stepMembership(group, wanted, 0, silentLogger);
   Object.assign(group.raft.status, { transferringTo: noReplica });
-  stepTowards(group, wanted, 0, silentLogger);
-  t.deepEqual(doings, { handedTo: [two], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
+  stepMembership(group, wanted, 0, silentLogger);
+  t.deepEqual(actions, { handedTo: [two], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
 });
 
 test('while a configuration is joint or not committed, and on a follower, nothing is done', (t) => {
@@ -212,7 +212,7 @@ test('when replication grows, the new replica is added', (t) => {
   t.deepEqual(step({ learners: [fresh] }, larger).proposed, [{ voters: [one, two, three, fresh], learners: [] }]);
 });
 
-const report = (setting: Setting, shard = wanted) => reportOf(groupWith(setting).group, shard);
+const report = (setting: Setting, shard = wanted) => shardReportOf(groupWith(setting).group, shard);
 
 test('the report has the progress of the move, its map entry, and whether it is settled', (t) => {
   t.is(report({ isLeader: false }), undefined);
@@ -236,12 +236,12 @@ test('pitfall 40: a move is not settled while its last configuration is not comm
 });
 
 function takeIn(setting: Setting, node = n4, newId = fresh, shard: MapShard | null = wanted) {
-  const { group, doings } = groupWith(setting);
+  const { group, actions } = groupWith(setting);
   try {
-    takeInLearner(group, shard ?? undefined, node, newId);
-    return { code: 'taken', ...doings };
+    addLearner(group, shard ?? undefined, node, newId);
+    return { code: 'taken', ...actions };
   } catch (error) {
-    return { code: isRingraftError(error) ? error.code : String(error), ...doings };
+    return { code: isRingraftError(error) ? error.code : String(error), ...actions };
   }
 }
 

@@ -12,15 +12,15 @@ import {
   systemClock,
   systemShardId,
 } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
 import { openGroups } from '../../../../src/node/multiraft/replicas/open-groups.js';
-import type { FirstStart, ShardPosition, StateMachine } from '../../../../src/storage/state-machine/index.js';
+import type { FirstStartStage, ShardPosition, StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import {
-  committed,
+  commitLog,
   configuration,
   entriesOf,
   openLog,
@@ -37,7 +37,7 @@ const hostOptions = () => ({
   version: 'test',
   incarnation: 1,
   cluster: 'test',
-  mayFound: true,
+  canBootstrap: true,
   raft: {
     electionTimeoutMs: 1000,
     heartbeatIntervalMs: 50,
@@ -78,28 +78,28 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
     hasStateOf: async () => false,
     isInterrupted: async () => false,
   } as unknown as StateMachine;
-  const reached: FirstStart = startedBefore ? 'done' : 'none';
-  const notebook = { firstStart: async () => reached, noteFirstStart: async () => {} };
+  const reached: FirstStartStage = startedBefore ? 'done' : 'none';
+  const nodeMetadata = { firstStart: async () => reached, saveFirstStart: async () => {} };
   const shards = [aMapShard({ id: theShard, arcStart: 0, arcEnd: 2 ** 32 }, nodes)];
   const system = aMapShard({ id: systemShardId, arcStart: 0, arcEnd: 0 }, []);
-  const maps = new LocalMap(aClusterMap(founders, shards, { system }));
-  const parts = {
+  const localMap = new LocalMap(aClusterMap(founders, shards, { system }));
+  const deps = {
     clock: systemClock,
     random: seededRandom(1),
     logger: silentLogger,
     wal: await openLog(disk),
     store,
-    notebook,
-    maps,
+    nodeMetadata,
+    localMap,
     claims: { isCovered: () => false, isCoveredByOpenState: () => false },
     cleanups: { removeLater: () => {}, openLater: () => {} },
   };
-  return openGroups(parts, hostOptions());
+  return openGroups(deps, hostOptions());
 }
 
-async function start(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, founders = nodes): Promise<Group> {
-  const { opened } = await open(disk, appliedIndex, appliedTerm, founders);
-  const [first] = opened;
+async function start(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, founders = nodes): Promise<RaftGroup> {
+  const { openedGroups } = await open(disk, appliedIndex, appliedTerm, founders);
+  const [first] = openedGroups;
   if (first === undefined) throw new Error('the node has a replica');
   return first;
 }
@@ -110,7 +110,7 @@ async function diskWith(...texts: readonly string[]): Promise<MemoryDisk> {
   wal.appendGroup(theShard, replicaId(1), snapshotAt(0, 0));
   wal.appendHardState(theShard, { currentTerm: 4, votedFor: replicaId(3), commitIndex: 1 });
   wal.appendEntries(theShard, entriesOf(1, texts));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   return disk;
 }
@@ -149,10 +149,10 @@ test('pitfall 23: the log, not the cluster map, determines which replica a node 
 });
 
 test('state without a log does not take part: it is to be replaced', async (t) => {
-  const { opened, damaged } = await open(new MemoryDisk(), 3);
-  t.deepEqual(opened, []);
+  const { openedGroups, damagedReplicas } = await open(new MemoryDisk(), 3);
+  t.deepEqual(openedGroups, []);
   t.deepEqual(
-    damaged.map(({ shardId, replicaId: id }) => [shardId, id]),
+    damagedReplicas.map(({ shardId, replicaId: id }) => [shardId, id]),
     [[theShard, noReplica]],
   );
 });
@@ -161,13 +161,13 @@ test('pitfall 22: an abandoned replica does not bootstrap again when its state i
   const disk = new MemoryDisk();
   const wal = await openLog(disk);
   wal.appendGroup(shard(2), replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
-  const { opened, damaged } = await open(disk, 0, 0);
-  t.deepEqual([opened.length, damaged.length], [0, 1], 'the log shows that the node has lived before');
+  const { openedGroups, damagedReplicas } = await open(disk, 0, 0);
+  t.deepEqual([openedGroups.length, damagedReplicas.length], [0, 1], 'the log shows that the node has lived before');
 });
 
 test('pitfall 22: an abandoned replica does not bootstrap again with the initial configuration', async (t) => {
-  const { opened, damaged } = await open(new MemoryDisk(), 0, 0, nodes, true);
-  t.deepEqual([opened.length, damaged.length], [0, 1]);
+  const { openedGroups, damagedReplicas } = await open(new MemoryDisk(), 0, 0, nodes, true);
+  t.deepEqual([openedGroups.length, damagedReplicas.length], [0, 1]);
 });

@@ -4,15 +4,15 @@
  */
 import test from '#ava';
 import { levelFor, nodeId } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import { OperationResponder } from '../../../../src/node/multiraft/operations/answers.js';
 import {
   OperationServer,
-  type OperationServerParts,
+  type OperationServerDeps,
 } from '../../../../src/node/multiraft/operations/operation-server.js';
 import { ShardReads } from '../../../../src/node/multiraft/operations/reads.js';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
-import { Validator } from '../../../../src/node/multiraft/operations/validator.js';
+import { OperationValidator } from '../../../../src/node/multiraft/operations/validator.js';
 import { ShardWrites } from '../../../../src/node/multiraft/operations/writes.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { LargeResponses } from '../../../../src/protocol/transport/index.js';
@@ -32,7 +32,7 @@ import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
 
 type Circumstances = {
   readonly featureLevel?: number;
-  readonly whileFull?: Group['whileFull'];
+  readonly whileFull?: RaftGroup['fullDiskPolicy'];
   readonly fullSinceMs?: number;
   readonly notAfterMs?: number;
   /** The settings of a leaderless bucket. */
@@ -43,7 +43,7 @@ type Circumstances = {
 async function outcomeOf(
   fields: object,
   {
-    whileFull = 'taken',
+    whileFull: fullDiskPolicy = 'taken',
     fullSinceMs,
     notAfterMs = 0,
     merging,
@@ -57,22 +57,22 @@ async function outcomeOf(
     bus,
     () => 1,
     largeAnswers,
-    { schedule: () => {} },
+    { scheduleTurn: () => {} },
     () => 0,
   );
   let accepted = false;
   const limits = { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 10, maxPendingWriteBytes: 1000 };
-  const calls: Partial<StateMachine['calls']> = {
+  const calls: Partial<StateMachine['callRecords']> = {
     hasSucceeded: () => false,
-    lookUp: (_shard, _write, done) => done(false),
+    lookUpRequest: (_shard, _write, done) => done(false),
   };
-  const parts = {
+  const deps = {
     bus,
     clock,
     largeAnswers,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
     store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, calls },
-    maps: {
+    localMap: {
       current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
       shardAt: () => 1,
@@ -82,29 +82,38 @@ async function outcomeOf(
     },
     wal: { fullSinceMs },
     leaderless: () => ({
-      take: () => {
+      coordinate: () => {
         accepted = true;
       },
     }),
     groups: {
       get: () => ({
-        raft: { isLeader: true, unapplied: [] },
-        builder: { add: () => true, forEach: () => {} },
-        whileFull,
+        raft: { isLeader: true, unappliedEntries: [] },
+        commandBuilder: { add: () => true, forEach: () => {} },
+        fullDiskPolicy,
         newReads: [],
         proposals: [],
         lockedWrites: [],
       }),
-      mark: () => {
+      markForTurn: () => {
         accepted = true;
       },
-      schedule: () => outbox.flush(),
+      scheduleTurn: () => outbox.flush(),
     },
   };
-  const answers = new Answers({ outbox, options: parts.options, times: { note: () => {}, flush: () => {} } });
-  const rest = { ...parts, answers } as never;
-  const rooms = { answers, judge: new Validator(rest), writes: new ShardWrites(rest), reads: new ShardReads(rest) };
-  new OperationServer({ ...parts, ...rooms } as unknown as OperationServerParts).start();
+  const answers = new OperationResponder({
+    outbox,
+    options: deps.options,
+    operationMetrics: { record: () => {}, flush: () => {} },
+  });
+  const rest = { ...deps, answers } as never;
+  const rooms = {
+    responder: answers,
+    validator: new OperationValidator(rest),
+    writes: new ShardWrites(rest),
+    reads: new ShardReads(rest),
+  };
+  new OperationServer({ ...deps, ...rooms } as unknown as OperationServerDeps).start();
   const batch = {
     clientId: '12345678',
     ackedBelow: 0,
@@ -196,9 +205,9 @@ test('a full disk takes a key fence, and has a logged read sent alone', async (t
 });
 
 test("the node's own client learns of a new feature level before its next write", (t) => {
-  const server = new OperationServer({ options: {} } as OperationServerParts);
+  const server = new OperationServer({ options: {} } as OperationServerDeps);
   const levels: unknown[] = [];
-  server.door.followBuckets?.(({ level }) => levels.push(level));
+  server.localChannel.followBuckets?.(({ level }) => levels.push(level));
   const buckets: never[] = [];
   for (const level of [15, 15, 16]) server.onMap({ buckets, level } as never);
   t.deepEqual(levels, [15, 16]);

@@ -2,11 +2,11 @@
 import test from '#ava';
 import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../src/base/index.js';
 import { writeOperation } from '../../../../src/client/core/operation-builder.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { faultOfPage, misfitOfPage } from '../../../../src/node/multiraft/operations/page-checks.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import { validatePage, validatePageAgainstSettings } from '../../../../src/node/multiraft/operations/page-checks.js';
 import {
   LocalReplicaReads,
-  type LocalReplicaReadsParts,
+  type LocalReplicaReadsDeps,
 } from '../../../../src/node/multiraft/operations/replica-reads.js';
 import {
   CommandKind,
@@ -21,9 +21,9 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import { entryAt } from '../../../support/store-fixture.js';
 
-const parts = {
+const deps = {
   options: { limits: { maxKeyBytes: 20, maxValueBytes: 100 } },
-  maps: { featureLevel: newestFeatureLevel },
+  localMap: { featureLevel: newestFeatureLevel },
   bus: { maxPayloadBytes: 1024 * 1024 },
 };
 const record = (key: string | Buffer, bytes = 1): PageRecord => ({
@@ -39,9 +39,9 @@ function pageOf(others: readonly PageRecord[], isRestore = false): Operation {
 }
 
 const bucketWith = (settings: object) => ({ name: 'b', maxValueBytes: 0, ...settings }) as MapBucket;
-const faultOf = (page: Operation, settings = {}): string | undefined => faultOfPage(page, bucketWith(settings), parts);
+const faultOf = (page: Operation, settings = {}): string | undefined => validatePage(page, bucketWith(settings), deps);
 const misfitOf = (page: Operation, settings = {}): string | undefined =>
-  misfitOfPage(page, bucketWith(settings), parts);
+  validatePageAgainstSettings(page, bucketWith(settings), deps);
 
 test('a page has whole records within the limits, and no options', (t) => {
   const valid = pageOf([record('b', 100)]);
@@ -82,12 +82,14 @@ test('only a restore sends pages to a bucket whose puts need old values', (t) =>
 });
 
 test('a quorum read learns of every key of an unapplied page', (t) => {
-  const reads = new LocalReplicaReads({} as LocalReplicaReadsParts);
+  const reads = new LocalReplicaReads({} as LocalReplicaReadsDeps);
   for (const kind of [CommandKind.PutPage, CommandKind.RestorePage]) {
     const value = pageOf([record('b')], kind === CommandKind.RestorePage).value.toString('latin1');
-    const group = { raft: { unapplied: [entryAt(7, { commands: [{ kind, key: 'a', value }] })] } } as unknown as Group;
+    const group = {
+      raft: { unappliedEntries: [entryAt(7, { commands: [{ kind, key: 'a', value }] })] },
+    } as unknown as RaftGroup;
     t.deepEqual(
-      ['a', 'b', 'c'].map((key) => reads.newestTouching(group, `1 ${key}`)),
+      ['a', 'b', 'c'].map((key) => reads.newestIndexTouching(group, `1 ${key}`)),
       [7, 7, 0],
     );
   }

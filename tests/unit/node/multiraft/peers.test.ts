@@ -4,14 +4,14 @@
 import test from '#ava';
 import { type Clock, type NodeId, replicaId, type ShardId } from '../../../../src/base/index.js';
 import { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
-import type { Message } from '../../../../src/raft/index.js';
+import type { RaftMessage } from '../../../../src/raft/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const shard = 1 as ShardId;
-const beat = (round: number): Message => ({
+const beat = (round: number): RaftMessage => ({
   type: 'HeartbeatRequest',
   from: replicaId(1),
   to: replicaId(2),
@@ -26,7 +26,7 @@ function setUp() {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const start = (nodeId: string, incarnation: number, peer: string) => {
-    const heard: number[] = [];
+    const received: number[] = [];
     const lost: NodeId[] = [];
     const peers = new RaftPeers(
       bus,
@@ -37,7 +37,7 @@ function setUp() {
     peers.add(peer as NodeId);
     peers.start({
       onMessage: (_from, _shard, message) => {
-        if (message.type === 'HeartbeatRequest') heard.push(message.round);
+        if (message.type === 'HeartbeatRequest') received.push(message.round);
       },
       onUnreachable: (node) => lost.push(node),
       onSuspicion: () => {},
@@ -46,7 +46,7 @@ function setUp() {
       peers.send(peer as NodeId, shard, beat(round));
       peers.flush(clock.nowMs());
     };
-    return { peers, heard, lost, say };
+    return { peers, received, lost, say };
   };
   return { clock, bus, start };
 }
@@ -58,22 +58,22 @@ test('pitfall 23: a message to or from an earlier incarnation of a node is dropp
   first.say(1);
   second.say(1);
   await clock.advance(10);
-  t.deepEqual([first.heard, second.heard], [[1], [1]], 'now each knows the life of the other');
+  t.deepEqual([first.received, second.received], [[1], [1]], 'now each knows the life of the other');
   bus.delayMs = () => 500;
   first.say(2);
   second.peers.stop();
   const reborn = start('n2', 22, 'n1');
   await clock.advance(600);
-  t.deepEqual(reborn.heard, [], 'round 2 was for the life that has ended');
+  t.deepEqual(reborn.received, [], 'round 2 was for the life that has ended');
   t.is(reborn.peers.messagesDropped, 1);
   second.say(3);
   bus.delayMs = () => 1;
   reborn.say(4);
   await clock.advance(600);
-  t.deepEqual(first.heard, [1, 4], 'what the dead node said last came after its successor spoke');
+  t.deepEqual(first.received, [1, 4], 'what the dead node said last came after its successor spoke');
   first.say(5);
   await clock.advance(10);
-  t.deepEqual(reborn.heard, [5]);
+  t.deepEqual(reborn.received, [5]);
 });
 
 test('a late message of a dead incarnation, first seen after the live one, does not silence the live one (simulation, seed 577)', async (t) => {
@@ -89,7 +89,7 @@ test('a late message of a dead incarnation, first seen after the live one, does 
   await clock.advance(600);
   living.say(3);
   await clock.advance(10);
-  t.deepEqual(hearer.heard, [2, 3]);
+  t.deepEqual(hearer.received, [2, 3]);
 });
 
 test('a peer without a subscriber is reported at once, and messages sent while the bus is down are not queued', async (t) => {
@@ -104,7 +104,7 @@ test('a peer without a subscriber is reported at once, and messages sent while t
   bus.setConnected(true);
   first.say(3);
   await clock.advance(10);
-  t.deepEqual(second.heard, [3]);
+  t.deepEqual(second.received, [3]);
   t.is(first.peers.messagesDropped, 1);
 });
 
@@ -118,7 +118,7 @@ test('a malformed envelope is dropped and the link lives on', async (t) => {
   bus.publish('raft', subject, Buffer.alloc(0));
   first.say(2);
   await clock.advance(10);
-  t.deepEqual(second.heard, [1, 2]);
+  t.deepEqual(second.received, [1, 2]);
 });
 
 test('a node reports when it last heard from each peer, and which peers it considers silent', async (t) => {
@@ -128,8 +128,8 @@ test('a node reports when it last heard from each peer, and which peers it consi
   t.deepEqual(first.peers.status(clock.nowMs()), [{ nodeId: 'n2' as NodeId, heardAgoMs: null, isSilent: false }]);
   second.say(1);
   await clock.advance(250);
-  const [heard] = first.peers.status(clock.nowMs());
-  t.true(heard?.isSilent === false && (heard.heardAgoMs ?? 0) >= 200 && (heard.heardAgoMs ?? 0) <= 250);
+  const [received] = first.peers.status(clock.nowMs());
+  t.true(received?.isSilent === false && (received.heardAgoMs ?? 0) >= 200 && (received.heardAgoMs ?? 0) <= 250);
   await clock.advance(6000);
   first.peers.check(clock.nowMs());
   const [silent] = first.peers.status(clock.nowMs());
@@ -139,8 +139,8 @@ test('a node reports when it last heard from each peer, and which peers it consi
 test('the time given to a group never goes back when a silent peer is heard again', async (t) => {
   const { clock, bus, start } = setUp();
   // Like a real clock, this one never returns the same time twice.
-  let looks = 0;
-  const moving: Clock = Object.assign(Object.create(clock) as Clock, { nowMs: () => clock.nowMs() + ++looks / 1000 });
+  let polls = 0;
+  const moving: Clock = Object.assign(Object.create(clock) as Clock, { nowMs: () => clock.nowMs() + ++polls / 1000 });
   const times: number[] = [];
   const first = start('n1', 11, 'n2');
   const peers = new RaftPeers(

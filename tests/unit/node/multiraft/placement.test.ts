@@ -1,7 +1,10 @@
 /** Goal: a move does not wait for the periodic step. Method: a group whose Raft state the test sets. */
 import test from '#ava';
 import { type NodeId, shardId } from '../../../../src/base/index.js';
-import { Placement, type PlacementParts } from '../../../../src/node/multiraft/replicas/placement.js';
+import {
+  PlacementReconciler,
+  type PlacementReconcilerDeps,
+} from '../../../../src/node/multiraft/replicas/placement.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -18,12 +21,12 @@ test('the leader of a moving shard takes a step at the first tick after the move
     progressOf: () => progress,
   };
   let steps = 0;
-  const placement = new Placement({
+  const placement = new PlacementReconciler({
     clock: new VirtualClock(),
     logger: silentLogger,
     groups: Object.assign([], { get: () => ({ raft }) }),
-    replicas: { step: () => void steps++, reports: () => [] },
-  } as unknown as PlacementParts);
+    replicas: { reconcile: () => void steps++, reports: () => [] },
+  } as unknown as PlacementReconcilerDeps);
   let nowMs = 0;
   const stepsAfter = (change: () => unknown): number => {
     steps = 0;

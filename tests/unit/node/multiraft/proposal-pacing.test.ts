@@ -3,27 +3,27 @@
  * Method: the pacing runs alone on a virtual clock.
  */
 import test from '#ava';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { ProposalPacing } from '../../../../src/node/multiraft/operations/proposal-pacing.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-const [one, other] = [{ shardId: 1 }, { shardId: 2 }] as unknown as [Group, Group];
+const [one, other] = [{ shardId: 1 }, { shardId: 2 }] as unknown as [RaftGroup, RaftGroup];
 
 function pacingOf(commitMs: number, isContended = true) {
   const clock = new VirtualClock();
-  const marked: Group[] = [];
-  const pacing = new ProposalPacing(clock, { mark: (group) => void marked.push(group) }, { isContended });
-  for (let sample = 0; sample < 200; sample++) pacing.noteCommit(commitMs);
+  const marked: RaftGroup[] = [];
+  const pacing = new ProposalPacing(clock, { markForTurn: (group) => void marked.push(group) }, { isContended });
+  for (let sample = 0; sample < 200; sample++) pacing.recordCommit(commitMs);
   /** One turn with new writes for both groups. Returns whether each may propose. */
   const turn = (writes: number, valueBytes = 100): boolean[] => {
-    for (let write = 0; write < writes; write++) pacing.noteWrite(valueBytes);
-    const admitted = [pacing.admits(one), pacing.admits(other)];
+    for (let write = 0; write < writes; write++) pacing.recordRemoteWrite(valueBytes);
+    const admitted = [pacing.admitsProposal(one), pacing.admitsProposal(other)];
     pacing.endTurn(clock.nowMs());
     return admitted;
   };
   /** One turn with writes of the node's own client, while `earlier` writes are unanswered. */
   const localTurn = (writes: number, earlier: number): boolean => {
-    for (let write = 1; write <= writes; write++) pacing.noteLocalWrite(100, earlier + write);
+    for (let write = 1; write <= writes; write++) pacing.recordLocalWrite(100, earlier + write);
     return turn(0).every(Boolean);
   };
   return { clock, marked, pacing, turn, localTurn };
@@ -56,7 +56,7 @@ test('a waiting round ends as soon as it is large', (t) => {
   turn(10);
   t.deepEqual(turn(47), [false, false]);
   t.deepEqual(turn(1), [true, true]);
-  t.deepEqual([marked, clock.armed], [[one, other], 0]);
+  t.deepEqual([marked, clock.pendingTimers], [[one, other], 0]);
 });
 
 for (const [callers, enough] of [
@@ -67,7 +67,7 @@ for (const [callers, enough] of [
   test(`a round of ${callers} local callers ends with ${enough} writes`, (t) => {
     const { clock, localTurn } = pacingOf(5);
     t.deepEqual([localTurn(callers, 0), localTurn(enough - 1, 0), localTurn(1, enough - 1)], [true, false, true]);
-    t.is(clock.armed, 0);
+    t.is(clock.pendingTimers, 0);
   });
 }
 

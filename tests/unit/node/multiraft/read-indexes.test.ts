@@ -5,9 +5,9 @@
  */
 import test from '#ava';
 import { type NodeId, nodeId, type ShardId, shardId } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import type { Confirmation } from '../../../../src/node/multiraft/groups/pending.js';
-import { ReadIndexes, type ReadIndexesParts } from '../../../../src/node/multiraft/operations/read-indexes.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import type { ReadConfirmation } from '../../../../src/node/multiraft/groups/pending.js';
+import { ReadIndexes, type ReadIndexesDeps } from '../../../../src/node/multiraft/operations/read-indexes.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -20,8 +20,8 @@ type FakeGroup = {
   readonly raft: { readonly isLeader: boolean };
   readonly leaderNode: NodeId | undefined;
   isRemoved: boolean;
-  readonly waiting: { index: number; confirmations: readonly Confirmation[] }[];
-  addWaiting(waiting: FakeGroup['waiting'][number]): void;
+  readonly waiting: { index: number; confirmations: readonly ReadConfirmation[] }[];
+  addWaitingReads(waiting: FakeGroup['waiting'][number]): void;
 };
 
 function aGroup(shard: number, leaderNode: NodeId | undefined, on: NodeId): FakeGroup {
@@ -32,15 +32,15 @@ function aGroup(shard: number, leaderNode: NodeId | undefined, on: NodeId): Fake
     leaderNode,
     isRemoved: false,
     waiting,
-    addWaiting: (one) => void waiting.push(one),
+    addWaitingReads: (one) => void waiting.push(one),
   };
 }
 
-function fixture(termChecks: ReadIndexesParts['termChecks'] = { isPossible: () => false, begin: () => false }) {
+function fixture(termChecks: ReadIndexesDeps['termChecks'] = { isPossible: () => false, begin: () => false }) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   /** The confirmation rounds requested of the leader, which the test completes. */
-  const rounds: { readonly shard: number; readonly confirm: Confirmation }[] = [];
+  const rounds: { readonly shard: number; readonly confirm: ReadConfirmation }[] = [];
   const nodeWith = (node: NodeId, groups: readonly FakeGroup[]): ReadIndexes => {
     const indexes = new ReadIndexes({
       bus,
@@ -49,9 +49,9 @@ function fixture(termChecks: ReadIndexesParts['termChecks'] = { isPossible: () =
       options: { cluster: 'test', nodeId: node } as never,
       groups: groupsOf(groups),
       reads: {
-        confirm: (group, confirm) => void rounds.push({ shard: group.shardId, confirm }),
-        serveWaiting: () => {},
-        hidingLocks: () => [],
+        confirmReadIndex: (group, confirm) => void rounds.push({ shard: group.shardId, confirm }),
+        serveAppliedReads: () => {},
+        locksHidingWrites: () => [],
       },
       termChecks,
     });
@@ -62,10 +62,10 @@ function fixture(termChecks: ReadIndexesParts['termChecks'] = { isPossible: () =
 }
 
 /** Requests a read index, and collects the results. */
-function ask(indexes: ReadIndexes, group: FakeGroup): { readonly answers: boolean[] } {
-  const answers: boolean[] = [];
-  indexes.confirm(group as unknown as Group, (confirmed) => answers.push(confirmed));
-  return { answers };
+function sendRequest(indexes: ReadIndexes, group: FakeGroup): { readonly responses: boolean[] } {
+  const responses: boolean[] = [];
+  indexes.confirm(group as unknown as RaftGroup, (confirmed) => responses.push(confirmed));
+  return { responses };
 }
 
 test('the requests to a node in one turn are one message; each is served once its index is applied', async (t) => {
@@ -77,7 +77,7 @@ test('the requests to a node in one turn are one message; each is served once it
     there,
     [1, 2, 3].map((shard) => aGroup(shard, there, there)),
   );
-  const asked = [one, two, one].map((group) => ask(asking, group));
+  const asked = [one, two, one].map((group) => sendRequest(asking, group));
   await clock.advance(5);
   t.is(bus.published.length, 1);
   t.deepEqual(
@@ -96,18 +96,18 @@ test('the requests to a node in one turn are one message; each is served once it
     [20],
   );
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[], [], []],
     'told, and not applied yet',
   );
   for (const { waiting } of [one, two]) for (const { index, confirmations } of waiting) confirmations[0]?.(index);
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[true], [true], [true]],
   );
   asking.check(clock.nowMs() + 10_000);
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[true], [true], [true]],
   );
 });
@@ -115,11 +115,11 @@ test('the requests to a node in one turn are one message; each is served once it
 test('a shard that this node leads contacts no other node', async (t) => {
   const { clock, bus, rounds, nodeWith } = fixture();
   const group = aGroup(1, here, here);
-  const { answers } = ask(nodeWith(here, [group]), group);
+  const { responses } = sendRequest(nodeWith(here, [group]), group);
   await clock.advance(5);
   t.is(bus.published.length, 0);
   rounds[0]?.confirm(7);
-  t.deepEqual(answers, [true]);
+  t.deepEqual(responses, [true]);
 });
 
 test('the result is false for an unknown, unreachable or former leader, and for a replica that was given up', async (t) => {
@@ -135,10 +135,10 @@ test('the result is false for an unknown, unreachable or former leader, and for 
     there,
     [3, 4].map((shard) => aGroup(shard, there, there)),
   );
-  const asked = [unknown, gone, moved, removed].map((group) => ask(asking, group));
+  const asked = [unknown, gone, moved, removed].map((group) => sendRequest(asking, group));
   await clock.advance(5);
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[false], [false], [], []],
   );
   removed.isRemoved = true;
@@ -146,7 +146,7 @@ test('the result is false for an unknown, unreachable or former leader, and for 
   rounds[1]?.confirm(5);
   await clock.advance(5);
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[false], [false], [false], [false]],
   );
   t.deepEqual(removed.waiting, []);
@@ -157,12 +157,12 @@ test('the result is false for a replica that gives up its state while it waits',
   const group = aGroup(1, there, here);
   const asking = nodeWith(here, [group]);
   nodeWith(there, [aGroup(1, there, there)]);
-  const { answers } = ask(asking, group);
+  const { responses } = sendRequest(asking, group);
   await clock.advance(5);
   rounds[0]?.confirm(5);
   await clock.advance(5);
   group.waiting[0]?.confirmations[0]?.(undefined);
-  t.deepEqual(answers, [false]);
+  t.deepEqual(responses, [false]);
 });
 
 test('a lost request or response, a round without a majority and a lagging replica each give false once, after a timeout', async (t) => {
@@ -173,11 +173,11 @@ test('a lost request or response, a round without a majority and a lagging repli
     there,
     [1, 2, 3, 4].map((shard) => aGroup(shard, there, there)),
   );
-  const asked: { readonly answers: boolean[] }[] = [];
+  const asked: { readonly responses: boolean[] }[] = [];
   for (const group of groups) {
     // Each request goes in its own message.
     bus.filter = ({ subject }) => group.shardId !== 1 || !subject.includes('readindex');
-    asked.push(ask(asking, group));
+    asked.push(sendRequest(asking, group));
     await clock.advance(5);
   }
   t.deepEqual(
@@ -191,13 +191,13 @@ test('a lost request or response, a round without a majority and a lagging repli
   await clock.advance(400);
   asking.check(clock.nowMs());
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[], [], [], []],
   );
   await clock.advance(100);
   asking.check(clock.nowMs());
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[false], [false], [false], [false]],
   );
   // This confirmation comes too late.
@@ -205,7 +205,7 @@ test('a lost request or response, a round without a majority and a lagging repli
   groups[3]?.waiting[0]?.confirmations[0]?.(5);
   await clock.advance(5);
   t.deepEqual(
-    asked.map(({ answers }) => answers),
+    asked.map(({ responses }) => responses),
     [[false], [false], [false], [false]],
   );
   t.deepEqual(groups[2]?.waiting, []);
@@ -219,9 +219,9 @@ test('malformed requests and responses do no harm', async (t) => {
   bus.subscribe('client', '_kv.test.readindex.n2', ({ replyTo }) => {
     bus.publish('client', replyTo as string, Buffer.from([0x0a, 0xff]));
   });
-  const { answers } = ask(asking, group);
+  const { responses } = sendRequest(asking, group);
   await clock.advance(5);
-  t.deepEqual(answers, [false]);
+  t.deepEqual(responses, [false]);
 });
 
 test('after a term check a follower gives up if it applies slowly, but the leader waits, as the last resort', async (t) => {
@@ -237,8 +237,8 @@ test('after a term check a follower gives up if it applies slowly, but the leade
     return { ...group, isReadable: true, raft: { ...group.raft, appliedIndex: 9, commitForRead: () => true } };
   });
   const indexes = nodeWith(here, groups);
-  const asked = groups.map((group) => ask(indexes, group).answers);
-  await clock.turn();
+  const asked = groups.map((group) => sendRequest(indexes, group).responses);
+  await clock.runDeferred();
   indexes.check(clock.nowMs() + 2000);
   for (const { waiting } of groups) for (const { index, confirmations } of waiting) confirmations[0]?.(index);
   t.deepEqual(asked, [[false], [true]]);

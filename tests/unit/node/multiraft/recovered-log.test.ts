@@ -6,13 +6,13 @@ import { NodeMetadata } from '../../../../src/storage/state-machine/node-metadat
 import { StateMachine } from '../../../../src/storage/state-machine/state-machine.js';
 import type { Wal } from '../../../../src/storage/wal/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
-import { aClusterMap, usualTimings, withoutSystem } from '../../../support/maps.js';
+import { aClusterMap, defaultRaftTimings, withoutSystem } from '../../../support/maps.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
-import { countHeld } from '../../../support/reachable.js';
+import { countReachable } from '../../../support/reachable.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
-import { committed, entriesOf, openLog, shard, snapshotAt } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, openLog, shard, snapshotAt } from '../../../support/wal-calls.js';
 
 const segmentBytes = 1024 * 1024;
 const theShard = shard(1);
@@ -24,7 +24,7 @@ async function reopenedLog(): Promise<Wal> {
   wal.appendGroup(theShard, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(theShard, entriesOf(1, new Array(101).fill('x'.repeat(5000))));
   wal.release(theShard, snapshotAt(100));
-  await committed(wal);
+  await commitLog(wal);
   await wal.close();
   return openLog(disk, { segmentBytes });
 }
@@ -41,7 +41,7 @@ test('a recovered entry does not keep its segment in memory', async (t) => {
 test('the log of a node that has started holds none of the recovered entries', async (t) => {
   const wal = await reopenedLog();
   const entries = weakEntriesOf(wal);
-  t.is(await countHeld(entries), 1);
+  t.is(await countReachable(entries), 1);
   const [clock, engine, id] = [new VirtualClock(), memoryEngine(), nodeId('n1')];
   const onFatal = (error: unknown): void => t.fail(String(error));
   const files = { create: async () => t.fail(), read: async () => undefined, remove: async () => {} };
@@ -55,21 +55,21 @@ test('the log of a node that has started holds none of the recovered entries', a
       random: seededRandom(1),
       logger: silentLogger,
       bus: new LocalBus(clock),
-      notebook: new NodeMetadata(engine, clock),
+      nodeMetadata: new NodeMetadata(engine, clock),
       snapshotFiles: files,
       // The node has no replica that could need an entry.
-      maps: new LocalMap(withoutSystem(aClusterMap([id], []))),
+      localMap: new LocalMap(withoutSystem(aClusterMap([id], []))),
     },
     {
       nodeId: id,
       cluster: 'test',
       version: 'test',
       incarnation: 1,
-      mayFound: false,
+      canBootstrap: false,
       limits: {} as never,
-      raft: { ...usualTimings, maxAppendBytes: 1000, maxInflightAppends: 4, maxUncommittedBytes: 100_000 },
+      raft: { ...defaultRaftTimings, maxAppendBytes: 1000, maxInflightAppends: 4, maxUncommittedBytes: 100_000 },
     },
   );
-  t.is(await countHeld(entries), 0);
+  t.is(await countReachable(entries), 0);
   await wal.close();
 });

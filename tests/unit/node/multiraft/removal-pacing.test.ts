@@ -20,7 +20,7 @@ async function percentOf(setting: Parameters<typeof pacingOf>[0], removals = 1):
   const remove = (): Promise<void> =>
     pacing.run(async (work) => {
       for (let slice = 0; slice < slices; slice++) {
-        await work.rest();
+        await work.pace();
         clock.skip(1);
       }
     });
@@ -46,9 +46,9 @@ test('several removals together take the time of one', async (t) => {
 test('a removal that fails gives up its turn', async (t) => {
   const { clock, pacing } = pacingOf({});
   const failing = pacing.run(async (work) => {
-    await work.rest();
+    await work.pace();
     throw new Error('the disk failed');
   });
   await t.throwsAsync(clock.until(failing), { message: 'the disk failed' });
-  await t.notThrowsAsync(clock.until(pacing.run((work) => work.rest())));
+  await t.notThrowsAsync(clock.until(pacing.run((work) => work.pace())));
 });

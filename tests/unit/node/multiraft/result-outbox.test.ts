@@ -15,7 +15,7 @@ test('a value that appends grew beyond a message does not stop the node that rea
     bus,
     () => 1,
     new LargeResponses(bus, clock),
-    { schedule: () => {} },
+    { scheduleTurn: () => {} },
     () => 0,
   );
   outbox.add('to', okResult(1, 1, true, Buffer.alloc(5000), 1));
@@ -38,7 +38,7 @@ test('the members and siblings of leaderless results count towards their message
     bus,
     () => 1,
     new LargeResponses(bus, clock),
-    { schedule: () => {} },
+    { scheduleTurn: () => {} },
     () => 0,
   );
   for (const id of [1, 2, 3])
@@ -57,7 +57,7 @@ test('the replica ids in the results of quorum reads count towards their message
     bus,
     () => 1,
     new LargeResponses(bus, clock),
-    { schedule: () => {} },
+    { scheduleTurn: () => {} },
     () => 0,
   );
   const voters = [1, 2, 3, 4, 5].map((id) => (2 ** 31 + id) as ReplicaId);

@@ -4,11 +4,11 @@
  */
 import test from '#ava';
 import { emptyBytes, newestFeatureLevel } from '../../../../src/base/index.js';
-import type { PendingOperation } from '../../../../src/node/multiraft/groups/pending.js';
-import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
+import type { PendingNodeOperation } from '../../../../src/node/multiraft/groups/pending.js';
+import { OperationResponder } from '../../../../src/node/multiraft/operations/answers.js';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../src/node/multiraft/operations/results.js';
-import { Validator } from '../../../../src/node/multiraft/operations/validator.js';
+import { OperationValidator } from '../../../../src/node/multiraft/operations/validator.js';
 import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
@@ -17,29 +17,29 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function node() {
   const outbox = { add: () => {}, waitingReturnedBytes: 0 };
-  const answers = new Answers({ outbox, times: { note: () => {} } } as never);
+  const answers = new OperationResponder({ outbox, operationMetrics: { record: () => {} } } as never);
   const memory = {
     isFull: false,
-    refusalOf: (bytes: number, inflightBytes: number) =>
+    writeRefusalReason: (bytes: number, inflightBytes: number) =>
       memory.isFull || inflightBytes + bytes > 2_000_000 ? 'no memory' : undefined,
   };
-  const judge = new Validator({
+  const judge = new OperationValidator({
     options: { limits: { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 1000 } },
-    maps: { featureLevel: newestFeatureLevel },
+    localMap: { featureLevel: newestFeatureLevel },
     store: { isDropped: () => false },
-    answers,
+    responder: answers,
     memory,
   } as never);
   /** Sends 100 operations at once, answers the accepted ones with a value of this size, and returns their number. */
   const burst = (operation: Operation, valueBytes: number): number => {
-    const accepted: PendingOperation[] = [];
-    while (accepted.length < 100 && judge.refusalOf(operation, { maxValueBytes: 0 } as never, 1) === undefined) {
-      const pending = { operation, replyTo: 'me', takenAt: 0, steps: undefined };
-      answers.begin(pending);
+    const accepted: PendingNodeOperation[] = [];
+    while (accepted.length < 100 && judge.checkNodeAccepts(operation, { maxValueBytes: 0 } as never, 1) === undefined) {
+      const pending = { operation, replyTo: 'me', receivedAt: 0, steps: undefined };
+      answers.beginInflight(pending);
       accepted.push(pending);
     }
     for (const pending of accepted)
-      answers.answer(pending, { ...okResult(1, 1, true), value: Buffer.alloc(valueBytes) });
+      answers.respond(pending, { ...okResult(1, 1, true), value: Buffer.alloc(valueBytes) });
     return accepted.length;
   };
   return { answers, judge, outbox, memory, burst };
@@ -68,7 +68,7 @@ test('returned values that wait to be sent hold back a getdel, and no put', asyn
     bus,
     () => 1,
     new LargeResponses(bus, clock),
-    { schedule: () => {} },
+    { scheduleTurn: () => {} },
     () => 0,
   );
   for (let id = 1; id <= 4; id++) real.add('me', { ...okResult(id, 1, true), value: Buffer.alloc(700_000) });
@@ -93,7 +93,7 @@ test('getdels leave capacity for a small put, and one is admitted however large 
   const operation = returning(OperationKind.Delete);
   t.is(burst(operation, 3_000_000), 3);
   t.is(burst(operation, 10), 1);
-  while (judge.refusalOf(operation, { maxValueBytes: 0 } as never, 1) === undefined)
-    answers.begin({ operation, replyTo: 'me', takenAt: 0, steps: undefined });
+  while (judge.checkNodeAccepts(operation, { maxValueBytes: 0 } as never, 1) === undefined)
+    answers.beginInflight({ operation, replyTo: 'me', receivedAt: 0, steps: undefined });
   t.is(burst(putOperation(), 0), 100);
 });

@@ -8,10 +8,10 @@ import { ScanServer } from '../../../../src/node/multiraft/operations/scan-serve
 import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
-  codeOf,
   decodeScanPage,
   encodeScanRequest,
-  type ScanPage,
+  errorCodeOf,
+  type ShardScanPage,
 } from '../../../../src/protocol/wire/index.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
@@ -26,13 +26,13 @@ function fixture() {
   const bus = new LocalBus(clock);
   const raft = { configuration: { voters: [1, 2, 3] } };
   const groups = shards.map((id) => ({ shardId: id, isReadable: true, installations: 0, raft }));
-  const damage = { index: undefined as string | undefined };
+  const damagedShards = { indexDamage: undefined as string | undefined };
   const confirmations: ((confirmed: boolean) => void)[] = [];
   const reads: { readonly share: number; readonly done: () => void }[] = [];
   const store = {
     isDropped: () => false,
     leasesOf: () => ({ size: 0 }),
-    damage,
+    damagedShards,
     scan: (_bucket: number, { share }: { share: number }, done: (error: undefined, found: unknown) => void) =>
       void reads.push({ share, done: () => done(undefined, { ...page, resumeAfter: Buffer.alloc(0) }) }),
   };
@@ -40,13 +40,13 @@ function fixture() {
     bus,
     clock,
     logger: silentLogger,
-    largeAnswers: new LargeResponses(bus, clock),
+    largeResponses: new LargeResponses(bus, clock),
     store: store as never,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits: {} } as never,
-    maps: {
+    localMap: {
       bucket: () => ({}),
       shard: () => ({}),
-      halvesOf: () => [],
+      childShardsOf: () => [],
       current: { shards: [1, 2, 3, 4].map((id) => ({ id })) },
     } as never,
     // Twice as many shards as a scan requests.
@@ -54,10 +54,10 @@ function fixture() {
     readIndexes: { confirm: (_, done) => void confirmations.push(done) },
     scanSnapshots: undefined as never,
     leaderless: () => undefined,
-    demand: () => 0,
+    pointOperationCount: () => 0,
   });
   server.start();
-  const ask = async (level: ConsistencyLevel, timeoutMs = 0): Promise<{ page?: ScanPage }> => {
+  const sendRequest = async (level: ConsistencyLevel, timeoutMs = 0): Promise<{ page?: ShardScanPage }> => {
     const none = Buffer.alloc(0);
     const request = encodeScanRequest({
       bucketId: 1 as never,
@@ -73,14 +73,14 @@ function fixture() {
       withOver: false,
       timeoutMs,
     });
-    const answered: { page?: ScanPage } = {};
+    const answered: { page?: ShardScanPage } = {};
     void bus.request('_kv.test.scan.n1', request).then(({ payload }) => {
       answered.page = decodeScanPage(payload);
     });
     await clock.advance(5);
     return answered;
   };
-  return { clock, groups, damage, raft, confirmations, reads, ask, server };
+  return { clock, groups, damage: damagedShards, raft, confirmations, reads, sendRequest, server };
 }
 
 type Moment = 'before it was asked' | 'before it was read' | 'while it was read';
@@ -90,10 +90,10 @@ async function pageWithReplacement(
   moment: Moment | undefined,
   replace: (group: ReturnType<typeof fixture>['groups'][number]) => void,
 ) {
-  const { clock, groups, confirmations, reads, ask } = fixture();
+  const { clock, groups, confirmations, reads, sendRequest } = fixture();
   const [, second] = groups as [unknown, (typeof groups)[number]];
   if (moment === 'before it was asked') replace(second);
-  const answered = await ask(level);
+  const answered = await sendRequest(level);
   const [first, ...others] = confirmations;
   first?.(true);
   if (moment === 'before it was read') replace(second);
@@ -101,13 +101,13 @@ async function pageWithReplacement(
   if (moment === 'while it was read') replace(second);
   for (const { done } of reads) done();
   await clock.advance(5);
-  return { page: answered.page as ScanPage, reads };
+  return { page: answered.page as ShardScanPage, reads };
 }
 
 test('a node with a damaged index leaves scans to other replicas, if there are any', async (t) => {
-  const { clock, damage, raft, reads, ask } = fixture();
-  const found = await ask(ConsistencyLevel.One);
-  damage.index = 'a key is not there under its name';
+  const { clock, damage, raft, reads, sendRequest } = fixture();
+  const found = await sendRequest(ConsistencyLevel.One);
+  damage.indexDamage = 'a key is not there under its name';
   for (const { done } of reads) done();
   await clock.advance(5);
   t.deepEqual(
@@ -115,9 +115,9 @@ test('a node with a damaged index leaves scans to other replicas, if there are a
     [0, 0, [1, 2]],
     'found by this very scan',
   );
-  t.deepEqual((await ask(ConsistencyLevel.One)).page?.notLed, [1, 2]);
+  t.deepEqual((await sendRequest(ConsistencyLevel.One)).page?.notLed, [1, 2]);
   raft.configuration.voters = [1];
-  const alone = await ask(ConsistencyLevel.One);
+  const alone = await sendRequest(ConsistencyLevel.One);
   for (const { done } of reads) done();
   await clock.advance(5);
   t.is(alone.page?.pairs.length, 1);
@@ -156,9 +156,9 @@ for (const level of levels) {
 }
 
 test('two pages are read at a time; a queued one is dropped at its timeout, and refused when the node stops', async (t) => {
-  const { clock, reads, ask, server } = fixture();
-  const answers = [];
-  for (const timeoutMs of [0, 0, 100, 0, 0]) answers.push(await ask(ConsistencyLevel.One, timeoutMs));
+  const { clock, reads, sendRequest, server } = fixture();
+  const responses = [];
+  for (const timeoutMs of [0, 0, 100, 0, 0]) responses.push(await sendRequest(ConsistencyLevel.One, timeoutMs));
   await clock.advance(200);
   t.is(reads.length, 2);
   reads[0]?.done();
@@ -167,7 +167,7 @@ test('two pages are read at a time; a queued one is dropped at its timeout, and 
   for (const { done } of reads.slice(1)) done();
   await clock.advance(5);
   t.deepEqual(
-    answers.map(({ page }) => page?.pairs.length || codeOf(page?.code ?? 0)),
+    responses.map(({ page }) => page?.pairs.length || errorCodeOf(page?.code ?? 0)),
     [1, 1, 'TIMEOUT', 1, 'BUSY'],
   );
   t.like(server.counters, { scans: 5, scansWaiting: 0, scansDropped: 1, scansRefused: 1 });

@@ -5,15 +5,15 @@
  */
 import test from '#ava';
 import { emptyBytes, replicaId, shardId } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import type { PendingOperation } from '../../../../src/node/multiraft/groups/pending.js';
-import { LeaderReads, type LeaderReadsParts } from '../../../../src/node/multiraft/operations/leader-reads.js';
-import { ShardReads, type ShardReadsParts } from '../../../../src/node/multiraft/operations/reads.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import type { PendingNodeOperation } from '../../../../src/node/multiraft/groups/pending.js';
+import { LeaderReads, type LeaderReadsDeps } from '../../../../src/node/multiraft/operations/leader-reads.js';
+import { ShardReads, type ShardReadsDeps } from '../../../../src/node/multiraft/operations/reads.js';
 import { LocalReplicaReads } from '../../../../src/node/multiraft/operations/replica-reads.js';
 import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
-  codeOf,
+  errorCodeOf,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -26,7 +26,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const value = { value: Buffer.from('v'), revision: 5, expiresAtMs: 0 } as unknown as ReadValue;
 
-function aRead(level: ConsistencyLevel): PendingOperation {
+function aRead(level: ConsistencyLevel): PendingNodeOperation {
   const operation = {
     requestId: 1,
     kind: OperationKind.Get,
@@ -38,7 +38,7 @@ function aRead(level: ConsistencyLevel): PendingOperation {
   return {
     operation: { ...operation, value: emptyBytes, maxStalenessMs: 0 } as unknown as Operation,
     replyTo: 'me',
-    takenAt: 0,
+    receivedAt: 0,
     steps: undefined,
   };
 }
@@ -49,14 +49,14 @@ function surroundings() {
   const raft = {
     appliedIndex: 10,
     isRestoring: false,
-    unapplied: [],
+    unappliedEntries: [],
     configuration: { voters: [replicaId(1)], outgoing: [] },
     dataAgeMs: () => undefined,
   };
   const group = { raft, isReadable: true, replicaId: replicaId(1), shardId: shardId(1), waitingReads: [] };
   const store = {
-    places: { hasLost: () => false },
-    getNow: () => undefined,
+    openShards: { hasMovedKey: () => false },
+    getCached: () => undefined,
     transactionsIn: () => new TransactionTable(),
     getMany: (
       _keys: unknown,
@@ -67,71 +67,78 @@ function surroundings() {
       done(undefined, [value], new Map());
     },
   };
-  return { clock, raft, group: group as unknown as Group, store: store as unknown as ShardReadsParts['store'] };
+  return { clock, raft, group: group as unknown as RaftGroup, store: store as unknown as ShardReadsDeps['store'] };
 }
 
 for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
   test(`level ${level}: the value includes all that was applied when the read began, and maybe more`, (t) => {
     const { clock, group, store } = surroundings();
-    const answers: OperationResult[] = [];
+    const responses: OperationResult[] = [];
     const bus = new LocalBus(clock);
     const reads = new LocalReplicaReads({
       bus,
       clock,
       store,
       groups: groupsOf(),
-      largeAnswers: new LargeResponses(bus, clock),
-      answers: { answer: (_, result) => answers.push(result) },
+      largeResponses: new LargeResponses(bus, clock),
+      responder: { respond: (_, result) => responses.push(result) },
     });
     t.true(reads.serve(group, aRead(level)));
-    t.like(answers[0], { appliedIndex: 10, shownIndex: 12, revision: 5 });
+    t.like(responses[0], { appliedIndex: 10, shownIndex: 12, revision: 5 });
   });
 }
 
 test('a linearizable read names what was applied when it was served, not when it was confirmed', (t) => {
   const { clock, group, store } = surroundings();
-  const answers: OperationResult[] = [];
-  const parts = {
+  const responses: OperationResult[] = [];
+  const deps = {
     bus: new LocalBus(clock),
     clock,
     store,
-    answers: { answer: (_: PendingOperation, result: OperationResult) => answers.push(result) },
+    responder: { respond: (_: PendingNodeOperation, result: OperationResult) => responses.push(result) },
     groups: groupsOf(),
   };
-  const served = new ShardReads(parts as unknown as ShardReadsParts);
+  const served = new ShardReads(deps as unknown as ShardReadsDeps);
   const reads = [aRead(ConsistencyLevel.Linearizable)];
   group.waitingReads.push({ index: 9, level: ConsistencyLevel.Linearizable, reads, confirmations: [] });
-  served.serveWaiting(group);
+  served.serveAppliedReads(group);
   served.flush();
-  t.like(answers[0], { appliedIndex: 12, revision: 5 });
+  t.like(responses[0], { appliedIndex: 12, revision: 5 });
 });
 
-for (const change of [{ isReadable: false }, { installations: 1 }]) {
+for (const change of [{ isReadable: false }, { installCount: 1 }]) {
   test(`exists does not call a key absent that a snapshot cleared between its look-ups: ${Object.keys(change)}`, (t) => {
     const { clock, group, store } = surroundings();
     const getHeads: typeof store.reader.getHeads = (_keys, _nowMs, done) => {
       Object.assign(group, change);
       done(undefined, [undefined], new Map());
     };
-    Object.assign(store, { reader: { getHeadNow: () => undefined, getHeads } });
+    Object.assign(store, { reader: { getCachedHead: () => undefined, getHeads } });
     const results: OperationResult[] = [];
-    const answers = { answer: (_: PendingOperation, result: OperationResult) => results.push(result) };
+    const responses = { respond: (_: PendingNodeOperation, result: OperationResult) => results.push(result) };
     const bus = new LocalBus(clock);
-    const parts = { bus, clock, store, answers, groups: groupsOf(), largeAnswers: new LargeResponses(bus, clock) };
+    const deps = {
+      bus,
+      clock,
+      store,
+      responder: responses,
+      groups: groupsOf(),
+      largeResponses: new LargeResponses(bus, clock),
+    };
     const read = aRead(ConsistencyLevel.One);
-    const pending = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
-    Object.assign(group, { isReadable: true, installations: 0 });
-    new LocalReplicaReads(parts).serve(group, pending);
-    Object.assign(group, { isReadable: true, installations: 0 });
+    const pendingOp = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
+    Object.assign(group, { isReadable: true, installCount: 0 });
+    new LocalReplicaReads(deps).serve(group, pendingOp);
+    Object.assign(group, { isReadable: true, installCount: 0 });
     const leaderReads = new LeaderReads({
-      ...parts,
-      ...answers,
+      ...deps,
+      ...responses,
       waitsForTransaction: () => false,
-    } as unknown as LeaderReadsParts);
-    leaderReads.add({ pending, level: ConsistencyLevel.Linearizable, group });
+    } as unknown as LeaderReadsDeps);
+    leaderReads.add({ pendingOp, level: ConsistencyLevel.Linearizable, group });
     leaderReads.serve();
     t.deepEqual(
-      results.map(({ code }) => codeOf(code)),
+      results.map(({ code }) => errorCodeOf(code)),
       ['BUSY', 'BUSY'],
     );
   });

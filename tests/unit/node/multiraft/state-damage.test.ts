@@ -1,9 +1,12 @@
 /** Goal: a node with a damaged engine requests a new one once, and not before every shard can do without this node. */
 import test, { type ExecutionContext } from '#ava';
 import type { NodeId, ReplicaId, ShardId } from '../../../../src/base/index.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { TakeoverCandidates } from '../../../../src/node/multiraft/groups/takeover-candidates.js';
-import { StateDamage, type StateDamageParts } from '../../../../src/node/multiraft/replicas/state-damage.js';
+import {
+  StateDamageHandler,
+  type StateDamageHandlerDeps,
+} from '../../../../src/node/multiraft/replicas/state-damage.js';
 import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { groupsOf } from '../../../support/groups.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -12,7 +15,7 @@ const nodes = new Map([1, 2, 3].map((id) => [id as ReplicaId, `n${id}` as NodeId
 
 /** This node has replica 1, and replica 2 leads. */
 function fixture(t: ExecutionContext, shards: readonly { readonly id: number; readonly replicas: number }[]) {
-  const damage = new DamagedShards();
+  const damagedShards = new DamagedShards();
   const groups = shards.map(({ id, replicas }) => {
     const voters = [1, 2, 3].slice(0, replicas) as ReplicaId[];
     const raft = {
@@ -33,7 +36,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
       waitingReads: [],
       leaderNode: 'n2',
     };
-    return group as unknown as Group & { raft: typeof raft };
+    return group as unknown as RaftGroup & { raft: typeof raft };
   });
   const silent = new Set<string>();
   const renewed: string[] = [];
@@ -41,7 +44,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
   const others = { matchIndex: 0 };
   let receive: (message: { subject: string; payload: Buffer }) => void = () => {};
   /** A stub of the leader. */
-  const answer = (payload: Buffer, replyTo: string): void => {
+  const respond = (payload: Buffer, replyTo: string): void => {
     const { op, shardId, newReplicaId } = JSON.parse(payload.toString());
     const raft = groups.find((group) => group.shardId === shardId)?.raft;
     if (raft === undefined) return;
@@ -54,16 +57,16 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
     const status = { shards: [{ shardId, role: 'leader', replicaId: 2, detail: { voters: [1, 2, 3], followers } }] };
     receive({ subject: replyTo, payload: Buffer.from(JSON.stringify({ status })) });
   };
-  const parts = {
+  const deps = {
     logger: silentLogger,
-    maps: {
+    localMap: {
       shard: (id: number) => ({ replicas: Array(shards.find((shard) => shard.id === id)?.replicas ?? 0).fill({}) }),
     },
-    store: { damage, isStuck: () => false },
+    store: { damagedShards, isStuck: () => false },
     groups: groupsOf(groups),
     replicas: {
       isReplacing: false,
-      giveWay: (group: Group, _: string, successor: ReplicaId) => {
+      replaceWithSuccessor: (group: RaftGroup, _: string, successor: ReplicaId) => {
         t.deepEqual(group.raft.configuration.learners, [successor]);
         rebuilt.push(group.shardId);
       },
@@ -75,26 +78,28 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
         return { unsubscribe: () => {} };
       },
       publish: (_lane: string, _subject: string, payload: Buffer, { replyTo }: { replyTo: string }) =>
-        answer(payload, replyTo),
+        respond(payload, replyTo),
     },
     random: { nextU32: () => 5 },
-    peers: { lastHeardMs: (node: NodeId) => (silent.has(node) ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY) },
+    peers: {
+      lastContactMs: (node: NodeId) => (silent.has(node) ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY),
+    },
     renewState: (reason: string) => renewed.push(reason),
     options: { nodeId: 'n1', cluster: 'c', raft: { electionTimeoutMs: 1000 } },
-  } as unknown as StateDamageParts;
-  return { damage, groups, silent, renewed, rebuilt, others, parts };
+  } as unknown as StateDamageHandlerDeps;
+  return { damage: damagedShards, groups, silent, renewed, rebuilt, others, deps };
 }
 
 test('the engine is rebuilt once, when all other replicas of all shards are up and no membership changes', (t) => {
-  const { damage, groups, silent, renewed, others, parts } = fixture(t, [
+  const { damage, groups, silent, renewed, others, deps } = fixture(t, [
     { id: 1, replicas: 3 },
     { id: 2, replicas: 3 },
   ]);
-  const watch = new StateDamage(parts);
+  const watch = new StateDamageHandler(deps);
   watch.start();
   watch.check(0);
   t.deepEqual(renewed, []);
-  damage.note(1 as ShardId, 'a block does not read');
+  damage.markDamaged(1 as ShardId, 'a block does not read');
   silent.add('n3');
   watch.check(1000);
   t.deepEqual(renewed, []);
@@ -106,14 +111,14 @@ test('the engine is rebuilt once, when all other replicas of all shards are up a
   groups[1]?.raft.configuration.learners.pop();
   for (const nowMs of [2500, 3000, 4000, 5000, 6000, 7000]) watch.check(nowMs);
   t.deepEqual(renewed, ['shard 1: a block does not read']);
-  t.true(groups[0]?.hasStandIn);
+  t.true(groups[0]?.hasHealthyReplacement);
 });
 
 test('a damaged index costs no shard its state, and the engine is rebuilt for it', (t) => {
-  const { damage, groups, renewed, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
-  const watch = new StateDamage(parts);
+  const { damage, groups, renewed, deps } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const watch = new StateDamageHandler(deps);
   watch.start();
-  damage.noteIndex('a key is not there under its name');
+  damage.markIndexDamaged('a key is not there under its name');
   watch.check(1000);
   t.deepEqual(renewed, ['the ordered index: a key is not there under its name']);
   t.is(groups[0]?.damage, undefined);
@@ -124,18 +129,18 @@ test('damaged data without another replica stay; a readable single-replica shard
     { id: 1, replicas: 1 },
     { id: 2, replicas: 3 },
   ]);
-  lost.damage.note(1 as ShardId, 'lost');
-  const watch = new StateDamage(lost.parts);
+  lost.damage.markDamaged(1 as ShardId, 'lost');
+  const watch = new StateDamageHandler(lost.deps);
   watch.start();
   watch.check(1000);
   t.deepEqual(lost.renewed, []);
-  t.is(lost.groups[0]?.hasStandIn, false);
+  t.is(lost.groups[0]?.hasHealthyReplacement, false);
   const other = fixture(t, [
     { id: 1, replicas: 1 },
     { id: 2, replicas: 3 },
   ]);
-  other.damage.note(2 as ShardId, 'found before the node served');
-  const second = new StateDamage(other.parts);
+  other.damage.markDamaged(2 as ShardId, 'found before the node served');
+  const second = new StateDamageHandler(other.deps);
   second.start();
   other.others.matchIndex = 7;
   for (const nowMs of [1000, 2000, 3000, 4000]) second.check(nowMs);
@@ -143,11 +148,11 @@ test('damaged data without another replica stay; a readable single-replica shard
 });
 
 test('without an engine rebuild the replica is recreated, once every other voter knows of its successor', (t) => {
-  const { damage, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
-  const { renewState: _, ...withoutRenewal } = parts;
-  const watch = new StateDamage(withoutRenewal);
+  const { damage, rebuilt, others, deps } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const { renewState: _, ...withoutRenewal } = deps;
+  const watch = new StateDamageHandler(withoutRenewal);
   watch.start();
-  damage.note(1 as ShardId, 'damaged');
+  damage.markDamaged(1 as ShardId, 'damaged');
   // The third voter may have been given up just now: it does not accept the entry.
   others.matchIndex = 6;
   for (const nowMs of [1000, 2000, 3000, 4000, 5000]) watch.check(nowMs);
@@ -158,12 +163,12 @@ test('without an engine rebuild the replica is recreated, once every other voter
 });
 
 test('a busy shard, whose log is compacted all the time, does not delay a successor', (t) => {
-  const { damage, groups, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
-  const { renewState: _, ...withoutRenewal } = parts;
-  const watch = new StateDamage(withoutRenewal);
+  const { damage, groups, rebuilt, others, deps } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const { renewState: _, ...withoutRenewal } = deps;
+  const watch = new StateDamageHandler(withoutRenewal);
   watch.start();
-  damage.note(1 as ShardId, 'damaged');
-  const raft = groups[0]?.raft as Group['raft'] & { configurationIndex: number };
+  damage.markDamaged(1 as ShardId, 'damaged');
+  const raft = groups[0]?.raft as RaftGroup['raft'] & { configurationIndex: number };
   for (let nowMs = 1000; nowMs < 6000 && rebuilt.length === 0; nowMs += 1000) {
     others.matchIndex += 10;
     watch.check(nowMs);
@@ -173,33 +178,33 @@ test('a busy shard, whose log is compacted all the time, does not delay a succes
 });
 
 test('a successor that an earlier incarnation requested takes over, and the engine is left as it is', (t) => {
-  const { groups, renewed, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const { groups, renewed, rebuilt, others, deps } = fixture(t, [{ id: 1, replicas: 3 }]);
   const [group] = groups;
   Object.assign(group as object, { nodes: new Map([...nodes, [9, 'n1']]) });
   group?.raft.configuration.learners.push(9 as ReplicaId);
   others.matchIndex = 7;
-  const watch = new StateDamage(parts);
+  const watch = new StateDamageHandler(deps);
   watch.start();
   for (let nowMs = 0; nowMs <= 5000 && rebuilt.length === 0; nowMs += 500) watch.check(nowMs);
   t.deepEqual([rebuilt, renewed], [[1], []]);
 });
 
 test('a damaged replica keeps its stand-in during an election', (t) => {
-  const { damage, groups, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
-  const watch = new StateDamage(parts);
+  const { damage, groups, deps } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const watch = new StateDamageHandler(deps);
   const [group] = groups;
   const raft = group?.raft as { leader: number };
   watch.start();
   raft.leader = 0;
-  damage.note(1 as ShardId, 'a block does not read');
-  t.true(group?.hasStandIn);
+  damage.markDamaged(1 as ShardId, 'a block does not read');
+  t.true(group?.hasHealthyReplacement);
   watch.check(1000);
-  t.true(group?.hasStandIn);
+  t.true(group?.hasHealthyReplacement);
   watch.check(2900);
-  t.true(group?.hasStandIn);
+  t.true(group?.hasHealthyReplacement);
   watch.check(3100);
-  t.false(group?.hasStandIn, 'nobody was elected in the time of two elections');
+  t.false(group?.hasHealthyReplacement, 'nobody was elected in the time of two elections');
   raft.leader = 2;
   watch.check(3110);
-  t.true(group?.hasStandIn);
+  t.true(group?.hasHealthyReplacement);
 });

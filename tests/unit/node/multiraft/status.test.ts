@@ -2,16 +2,16 @@
 import test from '#ava';
 import { nodeId, replicaId, type ShardId, shardId } from '../../../../src/base/index.js';
 import { AdminServer } from '../../../../src/node/multiraft/administration/admin-server.js';
-import { nodeStatus, type StatusParts, withoutVoters } from '../../../../src/node/multiraft/administration/status.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import type { AdminAnswer, AdminRequest, NodeStatus } from '../../../../src/protocol/wire/index.js';
+import { nodeStatus, type StatusDeps, withoutVoters } from '../../../../src/node/multiraft/administration/status.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import type { AdminRequest, AdminResponse, NodeStatus } from '../../../../src/protocol/wire/index.js';
 import type { RaftStatus } from '../../../../src/raft/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const [one, two, three, fresh] = [1, 2, 3, 70_000].map(replicaId) as [never, never, never, never];
 
-function leading(id: ShardId, isQuiescent: boolean): Group {
+function leading(id: ShardId, isQuiescent: boolean): RaftGroup {
   const progress = (replica: never, matchIndex: number) => ({
     replicaId: replica,
     matchIndex,
@@ -46,18 +46,18 @@ function leading(id: ShardId, isQuiescent: boolean): Group {
   } as never;
 }
 
-const parts = (count: number): StatusParts =>
+const parts = (count: number): StatusDeps =>
   ({
     options: { nodeId: nodeId('n1'), version: '0', incarnation: 1, cluster: 'test' },
-    maps: { shard: () => ({ replicas: [{ nodeId: 'n1' }], leaving: [] }) },
+    localMap: { shard: () => ({ replicas: [{ nodeId: 'n1' }], leaving: [] }) },
     groups: Array.from({ length: count }, (_, at) => leading(shardId(at + 1), at % 2 === 0)),
-    damaged: [{ shardId: shardId(count + 1), replicaId: one, at: count, reason: 'torn' }],
+    damagedReplicas: [{ shardId: shardId(count + 1), replicaId: one, at: count, reason: 'torn' }],
     wal: { statistics: {}, isFull: false },
     startedAtMs: 5,
     nowMs: 1000,
     uptimeMs: 1234,
     peers: [{ nodeId: nodeId('n2'), heardAgoMs: 7, isSilent: false }],
-    program: { pid: 7, memory: { residentBytes: 2 ** 28, heapBytes: 2 ** 26 } },
+    processStats: { pid: 7, memory: { residentBytes: 2 ** 28, heapBytes: 2 ** 26 } },
     indexes: [],
     counters: {},
   }) as never;
@@ -120,17 +120,17 @@ test('a status that fits no message is TOO_LARGE to a client that knows no parts
     status: (only?: ShardId): NodeStatus => nodeStatus(parts(50), only),
   } as never);
   server.start();
-  const answers: AdminAnswer[] = [];
-  bus.subscribe('client', 'answer', ({ payload }) => answers.push(JSON.parse(payload.toString()) as AdminAnswer));
-  const ask = async (request: AdminRequest): Promise<AdminAnswer | undefined> => {
+  const responses: AdminResponse[] = [];
+  bus.subscribe('client', 'answer', ({ payload }) => responses.push(JSON.parse(payload.toString()) as AdminResponse));
+  const sendRequest = async (request: AdminRequest): Promise<AdminResponse | undefined> => {
     const subject = '_kv.test.admin.n1';
     bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { replyTo: 'answer' });
     await clock.advance(10);
-    return answers.pop();
+    return responses.pop();
   };
-  t.like(await ask({ op: 'status' }), { error: { code: 'TOO_LARGE' } });
-  t.like(await ask({ op: 'status', shardId: 7 }), { status: { shards: [{ shardId: 7, voters: undefined }] } });
-  t.like(await ask({ op: 'status', shardId: 7, withVoters: true }), {
+  t.like(await sendRequest({ op: 'status' }), { error: { code: 'TOO_LARGE' } });
+  t.like(await sendRequest({ op: 'status', shardId: 7 }), { status: { shards: [{ shardId: 7, voters: undefined }] } });
+  t.like(await sendRequest({ op: 'status', shardId: 7, withVoters: true }), {
     status: { shards: [{ voters: [{ node: 'n1' }, { node: 'n2' }, { node: 'n3' }] }] },
   });
 });

@@ -1,14 +1,14 @@
 /** Goal: a comparison that only ordered buckets have never reaches the log for another bucket, where older nodes would misread it. */
 import test from '#ava';
-import { bucketId, emptyBytes, nodeId, type ShardId, storedKeyIn } from '../../../../src/base/index.js';
+import { bucketId, emptyBytes, nodeId, type ShardId, toStoredKey } from '../../../../src/base/index.js';
 import { LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
-import { StepValidator, type StepValidatorParts } from '../../../../src/node/multiraft/operations/step-validator.js';
+import { StepValidator, type StepValidatorDeps } from '../../../../src/node/multiraft/operations/step-validator.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   Branch,
   ComparedPart,
   ComparisonOperator,
-  encodeStep,
+  encodeTransactionStep,
   type MapBucket,
   OperationKind,
   StepKind,
@@ -21,11 +21,11 @@ await initHash();
 function refusalIn(bucket: MapBucket): string | undefined {
   const [shardId, nodes] = [1 as ShardId, [nodeId('n1')]];
   const shard = aMapShard({ id: shardId, arcStart: 0, arcEnd: 2 ** 32 }, nodes);
-  const maps = new LocalMap(aClusterMap(nodes, [shard], { buckets: [bucket] }));
-  const parts = { maps, clock: { disputedMs: 0 }, store: { isDropped: () => false } };
-  const name = { bucketId: bucket.id, key: storedKeyIn(bucket, Buffer.from('key')) };
+  const localMap = new LocalMap(aClusterMap(nodes, [shard], { buckets: [bucket] }));
+  const deps = { localMap, clock: { disputedMs: 0 }, store: { isDropped: () => false } };
+  const name = { bucketId: bucket.id, key: toStoredKey(bucket, Buffer.from('key')) };
   const compared = { part: ComparedPart.LastRevision, operator: ComparisonOperator.Equal, revision: 0 };
-  const value = encodeStep({
+  const value = encodeTransactionStep({
     kind: StepKind.Transact,
     attempt: emptyBytes,
     home: null,
@@ -44,7 +44,7 @@ function refusalIn(bucket: MapBucket): string | undefined {
     othersElse: [],
   });
   const operation = putOperation({ ...name, kind: OperationKind.Transaction, value, maxOldValueBytes: 1000 });
-  return new StepValidator(parts as unknown as StepValidatorParts).complete(operation, shardId, 1)?.message;
+  return new StepValidator(deps as unknown as StepValidatorDeps).validateAndComplete(operation, shardId, 1)?.message;
 }
 
 test('the last revision of a key is compared only in an ordered bucket', (t) => {

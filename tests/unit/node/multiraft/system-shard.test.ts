@@ -5,13 +5,13 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { SystemShard } from '../../../../src/node/multiraft/administration/system-shard.js';
-import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import type { ProposalFate } from '../../../../src/node/multiraft/groups/pending.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
+import type { ProposalOutcome } from '../../../../src/node/multiraft/groups/pending.js';
 import { decodeCommandBatch } from '../../../../src/protocol/wire/index.js';
 import { EntryType } from '../../../../src/raft/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-type Proposal = { readonly index: number; readonly term: number; readonly settle: (fate: ProposalFate) => void };
+type Proposal = { readonly index: number; readonly term: number; readonly settle: (outcome: ProposalOutcome) => void };
 type Pair = { readonly key: Buffer; readonly value: Buffer };
 
 function fixture() {
@@ -50,8 +50,8 @@ function fixture() {
       return { index: entries.length, term: state.term };
     },
   };
-  const group = { raft, proposals } as unknown as Group;
-  const held = { group: group as Group | undefined };
+  const group = { raft, proposals } as unknown as RaftGroup;
+  const held = { group: group as RaftGroup | undefined };
   const pages: number[] = [];
   const mutations = { has: false };
   const store = {
@@ -67,9 +67,9 @@ function fixture() {
   const system = new SystemShard({
     clock,
     store: store as never,
-    maps: { featureLevel: 0 } as never,
-    groups: { get: () => held.group, mark: () => void marked++ } as never,
-    reads: { confirm: (_, done) => void confirmations.push(done) },
+    localMap: { featureLevel: 0 } as never,
+    groups: { get: () => held.group, markForTurn: () => void marked++ } as never,
+    reads: { confirmReadIndex: (_, done) => void confirmations.push(done) },
   });
   return {
     clock,
@@ -88,7 +88,7 @@ function fixture() {
   };
 }
 
-const fateOf = async (promise: Promise<unknown>): Promise<unknown> =>
+const outcomeOf = async (promise: Promise<unknown>): Promise<unknown> =>
   promise.then(
     () => 'applied',
     (error: unknown) => (isRingraftError(error) ? [error.code, error.happened] : String(error)),
@@ -96,7 +96,7 @@ const fateOf = async (promise: Promise<unknown>): Promise<unknown> =>
 
 test('all records of a write are one entry, and it is done when that is applied', async (t) => {
   const { system, entries, proposals, marked } = fixture();
-  const written = fateOf(
+  const written = outcomeOf(
     system.write(
       [
         { key: 'a', value: '1' },
@@ -120,7 +120,7 @@ test('all records of a write are one entry, and it is done when that is applied'
 
 test('nothing is proposed in a term other than the one of the read', async (t) => {
   const { system, state, held, entries } = fixture();
-  const write = (term: number): Promise<unknown> => fateOf(system.write([{ key: 'a', value: '1' }], term));
+  const write = (term: number): Promise<unknown> => outcomeOf(system.write([{ key: 'a', value: '1' }], term));
   for (const term of [0, 3, 5]) t.deepEqual(await write(term), ['NOT_LEADER', 'no']);
   state.isLeader = false;
   t.is(system.leaderTerm, 0);
@@ -133,10 +133,10 @@ test('nothing is proposed in a term other than the one of the read', async (t) =
 
 test('a lost entry did not happen, and an entry with an unknown outcome is reported as unknown', async (t) => {
   const { system, proposals } = fixture();
-  const lost = fateOf(system.write([{ key: 'a', value: '1' }], 4));
+  const lost = outcomeOf(system.write([{ key: 'a', value: '1' }], 4));
   proposals[0]?.settle('lost');
   t.deepEqual(await lost, ['NOT_LEADER', 'no']);
-  const unknown = fateOf(system.write([{ key: 'a', value: '2' }], 4));
+  const unknown = outcomeOf(system.write([{ key: 'a', value: '2' }], 4));
   proposals[1]?.settle('unknown');
   t.deepEqual(await unknown, ['NOT_LEADER', 'unknown']);
 });
@@ -144,20 +144,20 @@ test('a lost entry did not happen, and an entry with an unknown outcome is repor
 test('a core that refuses proposals is BUSY, and nothing happened', async (t) => {
   const { system, state, proposals } = fixture();
   state.refusal = 'busy';
-  t.deepEqual(await fateOf(system.write([{ key: 'a', value: '1' }], 4)), ['BUSY', 'no']);
+  t.deepEqual(await outcomeOf(system.write([{ key: 'a', value: '1' }], 4)), ['BUSY', 'no']);
   t.is(proposals.length, 0);
 });
 
 test('records wait during a leadership transfer, which may fail', async (t) => {
   const { system, state, proposals, clock } = fixture();
   state.refusal = 'transferring';
-  const fate = fateOf(system.write([{ key: 'a', value: '1' }], 4));
+  const outcome = outcomeOf(system.write([{ key: 'a', value: '1' }], 4));
   await clock.advance(100);
   t.is(proposals.length, 0);
   state.refusal = undefined;
   await clock.advance(100);
   proposals[0]?.settle('applied');
-  t.is(await fate, 'applied');
+  t.is(await outcome, 'applied');
 });
 
 test('every record is read, page after page, once the leadership is confirmed', async (t) => {
@@ -176,14 +176,14 @@ test('every record is read, page after page, once the leadership is confirmed', 
 
 test('a leadership that is not confirmed, or ends during the read, returns no records', async (t) => {
   const { system, state, confirmations } = fixture();
-  const refused = fateOf(system.read(4));
+  const refused = outcomeOf(system.read(4));
   confirmations[0]?.(undefined);
   t.deepEqual(await refused, ['NOT_LEADER', 'no']);
-  const ended = fateOf(system.read(4));
+  const ended = outcomeOf(system.read(4));
   state.term = 5;
   confirmations[1]?.(1);
   t.deepEqual(await ended, ['NOT_LEADER', 'no']);
-  t.deepEqual(await fateOf(system.read(4)), ['NOT_LEADER', 'no'], 'the term that was asked for is over');
+  t.deepEqual(await outcomeOf(system.read(4)), ['NOT_LEADER', 'no'], 'the term that was asked for is over');
   t.is(confirmations.length, 2);
 });
 

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { bucketId, type NodeId, replicaId } from '../../../../src/base/index.js';
-import { type ComparedReplica, differenceOf, judgeReplicas } from '../../../../src/node/multiraft/digests/verdict.js';
+import { type ComparedReplica, compareDigests, differenceOf } from '../../../../src/node/multiraft/digests/verdict.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import type { DigestAnswer } from '../../../../src/protocol/wire/index.js';
+import type { DigestResponse } from '../../../../src/protocol/wire/index.js';
 import { MerkleTree } from '../../../../src/storage/state-machine/index.js';
 
 test.before(initHash);
@@ -20,10 +20,10 @@ const replicas = (what: string): readonly ComparedReplica[] =>
   [...what].map((letter, at) => {
     const id = replicaId(at + 1);
     const node = `n${at + 1}` as NodeId;
-    if (letter === '?') return { id, node, answer: undefined };
-    const answer: DigestAnswer =
+    if (letter === '?') return { id, node, response: undefined };
+    const response: DigestResponse =
       letter === '-' ? { replicaId: id, state: 'missed' } : { replicaId: id, state: 'ready', root: letter };
-    return { id, node, answer };
+    return { id, node, response };
   });
 
 const idsOf = (some: readonly ComparedReplica[]): string => some.map(({ id }) => id).join('');
@@ -42,7 +42,7 @@ for (const [what, sides, outvoted, missing] of [
   ['???', '', '', '123'],
 ] as const) {
   test(`${what}: ${outvoted === '' ? 'no replica is' : `${outvoted} are`} outvoted`, (t) => {
-    const verdict = judgeReplicas(replicas(what));
+    const verdict = compareDigests(replicas(what));
     t.is(verdict.sides.map(idsOf).join(' '), sides);
     t.is(idsOf(verdict.outvoted), outvoted);
     t.is(idsOf(verdict.missing), missing);
@@ -50,7 +50,7 @@ for (const [what, sides, outvoted, missing] of [
 }
 
 test('differences are reported by bucket and by ring range, the first ranges if there are many', (t) => {
-  const holding = (rings: readonly number[], hash: string): Partial<DigestAnswer> => {
+  const holding = (rings: readonly number[], hash: string): Partial<DigestResponse> => {
     const tree = new MerkleTree(arc);
     for (const ring of rings) tree.toggle(ring, 1n);
     return {
@@ -63,10 +63,10 @@ test('differences are reported by bucket and by ring range, the first ranges if 
   };
   const [one, two, three] = replicas('aba').map((replica) => ({
     ...replica,
-    answer: { ...replica.answer, ...holding([4], 'x') },
+    response: { ...replica.response, ...holding([4], 'x') },
   }));
-  const odd = { ...two, answer: { ...two?.answer, ...holding([4, 100, 1000], 'y') } };
-  const verdict = judgeReplicas([one, odd, three] as readonly ComparedReplica[]);
+  const odd = { ...two, response: { ...two?.response, ...holding([4, 100, 1000], 'y') } };
+  const verdict = compareDigests([one, odd, three] as readonly ComparedReplica[]);
   t.deepEqual(differenceOf(verdict, arc), {
     sides: [['n1', 'n3'], ['n2']] as never,
     isDecided: true,
@@ -77,9 +77,9 @@ test('differences are reported by bucket and by ring range, the first ranges if 
     ],
   });
   const everywhere = Array.from({ length: 100 }, (_, at) => 8 * at);
-  const many = { ...two, answer: { ...two?.answer, ...holding(everywhere, 'x') } };
-  t.is(differenceOf(judgeReplicas([one, many] as readonly ComparedReplica[]), arc)?.arcs.length, 8);
-  t.is(differenceOf(judgeReplicas(replicas('aa')), arc), undefined);
+  const many = { ...two, response: { ...two?.response, ...holding(everywhere, 'x') } };
+  t.is(differenceOf(compareDigests([one, many] as readonly ComparedReplica[]), arc)?.arcs.length, 8);
+  t.is(differenceOf(compareDigests(replicas('aa')), arc), undefined);
   // Another version may report less detail.
-  t.deepEqual(differenceOf(judgeReplicas(replicas('ab')), arc)?.arcs, [[0, 1024]]);
+  t.deepEqual(differenceOf(compareDigests(replicas('ab')), arc)?.arcs, [[0, 1024]]);
 });

@@ -2,11 +2,18 @@
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import { ConnectionProbes } from '../../../../src/node/reception/connection-probes.js';
-import { encodePresence, type Presence } from '../../../../src/node/reception/presence.js';
+import { type ConnectionPresence, encodePresence } from '../../../../src/node/reception/presence.js';
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
 
-const own: Presence = { node: nodeId('n1'), connection: 'a', version: 1, role: 'member', weight: 1, subjects: 0 };
-const peer: Presence = { ...own, node: nodeId('n2'), connection: 'b' };
+const own: ConnectionPresence = {
+  node: nodeId('n1'),
+  connection: 'a',
+  version: 1,
+  role: 'member',
+  weight: 1,
+  subjects: 0,
+};
+const peer: ConnectionPresence = { ...own, node: nodeId('n2'), connection: 'b' };
 
 test('one probe that was lost before a node reconnected does not make its former connection silent', (t) => {
   let receive = (_message: Partial<BusMessage>): void => {};
@@ -18,8 +25,8 @@ test('one probe that was lost before a node reconnected does not make its former
     bus,
     cluster: 'test',
     nodeId: own.node,
-    own: () => own,
-    hears: () => true,
+    ownPresence: () => own,
+    hasRecentContact: () => true,
     onChange: () => {},
   });
   probes.listen();

@@ -51,7 +51,7 @@ function start(flush: () => Promise<void> = async () => {}, isTapped = false) {
     cluster: 'test',
     nodeId: own,
     map: () => map as unknown as ClusterMap,
-    hears: () => true,
+    hasRecentContact: () => true,
     leaderOf: () => own,
     hasStrays: () => false,
   });

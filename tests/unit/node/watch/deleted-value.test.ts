@@ -3,7 +3,7 @@
  * change ring is deleted before the node can read it. Method: two shards in memory; the node learns of the put, but not yet of the delete.
  */
 import test from '#ava';
-import { decodePlace } from '../../../../src/node/watch/resume-token.js';
+import { decodeToken } from '../../../../src/node/watch/resume-token.js';
 import { Shards } from './two-shards.js';
 
 test('a watcher has not caught up between the put of a long value that it never got and its delete', async (t) => {
@@ -16,7 +16,7 @@ test('a watcher has not caught up between the put of a long value that it never 
   shards.deleteUnannounced(2, 2);
   const second = await shards.watch(first.since);
   t.true(second.isCaughtUp);
-  t.deepEqual(decodePlace(second.since)?.since, [1, 2], 'at revision 1 the second shard still had the key');
+  t.deepEqual(decodeToken(second.since)?.since, [1, 2], 'at revision 1 the second shard still had the key');
   t.deepEqual(
     second.events.map(({ op, key, revision }) => `${op} ${key} ${revision}`),
     ['put 1 1', 'del 2 2'],

@@ -10,7 +10,7 @@ import { blankEntry, EntryKind } from '../../../../src/node/leaderless/crdt/entr
 import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
 import { LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
 import { hasSeen } from '../../../../src/node/watch/leaderless-token.js';
-import { Listener } from '../../../../src/node/watch/listeners.js';
+import { KeyChangeListener } from '../../../../src/node/watch/listeners.js';
 import { ReadAdmission, ReadQueues } from '../../../../src/node/watch/read-admission.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -39,7 +39,7 @@ const changed: Record<string, CrdtObject> = {
   },
 };
 
-async function ask(since: string | undefined, selectionNumber = 5) {
+async function sendRequest(since: string | undefined, selectionNumber = 5) {
   await initHash();
   const clock = new VirtualClock();
   const told: { readonly key: Buffer; readonly value?: Buffer }[] = [];
@@ -56,15 +56,15 @@ async function ask(since: string | undefined, selectionNumber = 5) {
   const request = new LeaderlessRequest(
     {
       clock,
-      copies: {
+      replicas: {
         arcs: { shardAt: () => shard, shards: [shard], foundingCount: 1 },
-        isHere: () => true,
-        hasLost: async () => false,
+        isLocal: () => true,
+        hasLostDots: async () => false,
         wallMs: () => clock.wallMs(),
-        find: async () => ({ keys, shards, last: undefined }),
+        read: async () => ({ keys, shards, resumeAfter: undefined }),
       },
       selectionNumber,
-      listener: new Listener(clock),
+      listener: new KeyChangeListener(clock),
     },
     {
       bucket: bucket as never,
@@ -74,22 +74,22 @@ async function ask(since: string | undefined, selectionNumber = 5) {
       isFresh: false,
       isForSite: true,
       events: events as never,
-      turns: new ReadAdmission(new ReadQueues(clock), 1000),
+      readAdmission: new ReadAdmission(new ReadQueues(clock), 1000),
     },
   );
-  const answer = await request.answer();
-  return { answer, told };
+  const response = await request.run();
+  return { response, told };
 }
 
 test('a site gets everything at first, then the writes of this site', async (t) => {
-  const first = await ask(undefined);
+  const first = await sendRequest(undefined);
   t.deepEqual(
     first.told.map(({ key }) => String(key)),
     Object.keys(changed),
     'also what it brought: it may have lost that',
   );
-  t.is(first.answer.merge, 'siblings');
-  const next = await ask(first.answer.since);
+  t.is(first.response.merge, 'siblings');
+  const next = await sendRequest(first.response.since);
   t.deepEqual(
     next.told.map(({ key }) => String(key)),
     ['written', 'both', 'deleted'],
@@ -103,25 +103,25 @@ test('a site gets everything at first, then the writes of this site', async (t) 
 });
 
 test('a site that has followed another cluster before gets everything', async (t) => {
-  const { told } = await ask((await ask(undefined)).answer.since, 6);
+  const { told } = await sendRequest((await sendRequest(undefined)).response.since, 6);
   t.is(told.length, Object.keys(changed).length);
 });
 
 test('a token names the dots that it has seen', async (t) => {
-  const { answer } = await ask((await ask(undefined)).answer.since);
+  const { response } = await sendRequest((await sendRequest(undefined)).response.since);
   const upTo = (last: number) => {
     const events = new NodeClock();
     events.addUpTo(ours, last);
     return new Map([[shard, events]]);
   };
-  t.true(hasSeen(answer.since, bucket, [shard], upTo(3)));
-  t.false(hasSeen(answer.since, bucket, [shard], upTo(4)));
-  t.false(hasSeen(answer.since, { id: 4 as BucketId }, [shard], upTo(3)), 'it is of another bucket');
+  t.true(hasSeen(response.since, bucket, [shard], upTo(3)));
+  t.false(hasSeen(response.since, bucket, [shard], upTo(4)));
+  t.false(hasSeen(response.since, { id: 4 as BucketId }, [shard], upTo(3)), 'it is of another bucket');
   t.false(hasSeen('no token', bucket, [shard], upTo(3)));
 });
 
 test('after a split, a token must cover the dots of both halves, whichever is older', async (t) => {
-  const { answer } = await ask((await ask(undefined)).answer.since);
+  const { response } = await sendRequest((await sendRequest(undefined)).response.since);
   const half = 2 as ShardId;
   const dots = (actor: number, last: number) => {
     const events = new NodeClock();
@@ -129,7 +129,7 @@ test('after a split, a token must cover the dots of both halves, whichever is ol
     return events;
   };
   const covers = (...events: (readonly [ShardId, NodeClock])[]) =>
-    hasSeen(answer.since, bucket, [shard, half], new Map(events));
+    hasSeen(response.since, bucket, [shard, half], new Map(events));
   t.true(covers([shard, dots(ours, 3)]));
   t.false(covers([shard, dots(ours, 4)]));
   t.true(covers([shard, dots(ours, 3)], [half, dots(ours, 3)]));

@@ -6,24 +6,24 @@ import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
-import { maxRecordsAPage, ReadAdmission, ReadQueues, readLimits } from '../../../../src/node/watch/read-admission.js';
-import { decodePlace, encodePlace, joinedTokens } from '../../../../src/node/watch/resume-token.js';
-import { maxKeptBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
+import { maxRecordsPerPage, ReadAdmission, ReadQueues, readLimits } from '../../../../src/node/watch/read-admission.js';
+import { combineTokens, decodeToken, encodeToken } from '../../../../src/node/watch/resume-token.js';
+import { maxCachedBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
 import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
   KeyChange,
-  wholeBucket,
+  normalizeBucket,
 } from '../../../../src/protocol/wire/index.js';
-import { pagesOf } from '../../../simulation/watch-load.js';
+import { pageFormatOf } from '../../../simulation/watch-load.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 
 const node = nodeId('n1');
-const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
+const bucket = normalizeBucket({ id: 1 as BucketId, name: 'default' });
 const small = Buffer.from('v');
 const nameOf = (at: number): string => `k${String(at).padStart(6, '0')}`;
 
@@ -62,7 +62,10 @@ class Node {
       clock,
       cluster: 'test',
       nodeId: node,
-      own: { ask: (request, done) => this.ask(request, done), countLimit: (name) => void this.limits[name]++ },
+      localSource: {
+        handleRequest: (request, done) => this.sendRequest(request, done),
+        countLimit: (name) => void this.limits[name]++,
+      },
       map: {
         level: newestFeatureLevel,
         ...unsplit([1] as ShardId[]),
@@ -70,7 +73,7 @@ class Node {
         follows: () => false,
         leaderOf: () => node,
         replicasOf: () => [node],
-        followLeaders: () => {},
+        setLeaderListener: () => {},
       },
       client: { getMany: async (_, keys) => keys.map((key) => this.get(String(key))), scan: (_, of) => this.scan(of) },
     });
@@ -103,7 +106,10 @@ class Node {
     }
   }
 
-  private ask({ since: [since = 0], removals, waitMs }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
+  private sendRequest(
+    { since: [since = 0], removals, waitMs }: ChangeFeedRequest,
+    done: (response: ChangeFeedResponse) => void,
+  ): void {
     if (!this.hasLeader) {
       done({ shards: [], notLed: [1], leaders: [''] });
       return;
@@ -125,10 +131,10 @@ class Node {
     }));
     const revision = page[999]?.revision ?? this.revision;
     const isForgotten = !removals && since > 0 && since <= revision;
-    const answer = (): void =>
+    const respond = (): void =>
       done({ shards: [{ shard: 1, revision, isForgotten, changes }], notLed: [], leaders: [] });
-    if (waitMs === 0) answer();
-    else this.clock.after(waitMs, answer);
+    if (waitMs === 0) respond();
+    else this.clock.after(waitMs, respond);
   }
 
   private putsFrom(since: number) {
@@ -146,14 +152,14 @@ class Node {
     { isExact = false, timeoutMs = 120_000, events = 1000, isFromNow = false, isFresh = false } = {},
   ) {
     const selection = { prefix: Buffer.from(prefix), isExact };
-    return this.watches.answer({
+    return this.watches.watchOnce({
       bucket,
       selection,
       since,
       timeoutMs,
       isFresh,
       isFromNow,
-      pages: pagesOf(events),
+      pageFormat: pageFormatOf(events),
     });
   }
 
@@ -198,7 +204,7 @@ test('catching up through keys that have not changed takes pages of bounded work
     events,
     changed.map((key) => `put ${key}`),
   );
-  t.true(records <= maxRecordsAPage + 5000, `${records} keys for one page`);
+  t.true(records <= maxRecordsPerPage + 5000, `${records} keys for one page`);
   t.true(node.limits.watchPagesCut >= 2);
 });
 
@@ -212,7 +218,7 @@ test('catching up through removals of other keys takes pages of bounded work too
   node.restart();
   const { events, records } = await node.catchUp(since, 'mine');
   t.deepEqual(events, ['del mine']);
-  t.is(records, maxRecordsAPage);
+  t.is(records, maxRecordsPerPage);
 });
 
 test('catching up reads hardly more large values than fit its page', async (t) => {
@@ -270,10 +276,10 @@ test('no further page is made while the previous ones wait to be sent', async (t
   const node = new Node();
   node.put('a');
   const sent: (() => void)[] = [];
-  const asker = { answer: () => new Promise<void>((resolve) => sent.push(resolve)), fail: () => {} };
+  const requester = { respond: () => new Promise<void>((resolve) => sent.push(resolve)), fail: () => {} };
   const selection = { prefix: Buffer.alloc(0), isExact: false };
-  const question = { bucket, selection, since: undefined, timeoutMs: 9000, isFresh: false, pages: pagesOf(9) };
-  for (let at = 0; at < 20; at++) node.watches.ask(question, asker);
+  const request = { bucket, selection, since: undefined, timeoutMs: 9000, isFresh: false, pageFormat: pageFormatOf(9) };
+  for (let at = 0; at < 20; at++) node.watches.watch(request, requester);
   await node.clock.advance(100);
   t.is(node.counts.scans, readLimits.backfills.maxRunning);
   sent[0]?.();
@@ -305,7 +311,7 @@ test('backfills that are given up while a shard has no leader do not scan outsid
   Object.assign(node, { hasLeader: false, scanMs: 700 });
   await node.clock.advance(5000);
   const pages = await node.clock.until(Promise.all(Array.from({ length: 100 }, () => node.request(since))));
-  t.true(pages.every(({ lacksLeader }) => lacksLeader));
+  t.true(pages.every(({ isLeaderUnreachable }) => isLeaderUnreachable));
   await node.clock.advance(5000);
   t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
   t.is(node.counts.scans, 1 + readLimits.backfills.maxRunning);
@@ -333,9 +339,9 @@ test('a node that stops refuses the backfills that wait for a turn', async (t) =
 test('a request that is admitted twice gives both turns back', async (t) => {
   const queues = new ReadQueues(new VirtualClock());
   const turns = new ReadAdmission(queues, 1000);
-  await Promise.all([turns.take('backfills'), turns.take('backfills')]);
+  await Promise.all([turns.acquire('backfills'), turns.acquire('backfills')]);
   turns.release();
-  t.is(queues.running('backfills'), 0);
+  t.is(queues.runningCount('backfills'), 0);
 });
 
 test('a watcher is not caught up by a response that a leader of release 0.2 has truncated', async (t) => {
@@ -375,23 +381,30 @@ test('a joined token gets no change that is older than one that was sent, in any
   node.log = [...log, ['d', node.keys.get('d') as Stored]];
   node.oldLeaderSends = 1;
   node.restart();
-  const { events } = await node.catchUp(joinedTokens(first, told), '', { events: 1 });
+  const { events } = await node.catchUp(combineTokens(first, told), '', { events: 1 });
   t.deepEqual(events, ['put b', 'put c', 'put e', 'put d']);
 });
 
 test('a token that is joined across a split no longer claims that nothing ahead of it was sent', (t) => {
-  const place = { bucketId: 1, selection: 0, isTold: false, reading: undefined, since: [5], ahead: [9] };
-  const joined = joinedTokens(
-    encodePlace({ ...place, isAheadUnsent: true }),
-    encodePlace({ ...place, since: [7, 7], ahead: undefined }),
+  const place = {
+    bucketId: 1,
+    selection: 0,
+    isCaughtUpSent: false,
+    backfillProgress: undefined,
+    since: [5],
+    ahead: [9],
+  };
+  const joined = combineTokens(
+    encodeToken({ ...place, isAheadUnsent: true }),
+    encodeToken({ ...place, since: [7, 7], ahead: undefined }),
   );
-  t.like(decodePlace(joined), { since: [5], ahead: [9] });
-  t.falsy(decodePlace(joined)?.isAheadUnsent);
+  t.like(decodeToken(joined), { since: [5], ahead: [9] });
+  t.falsy(decodeToken(joined)?.isAheadUnsent);
 });
 
 test('values that were read for watchers are shared, and kept within a bound', async (t) => {
   const values = new SharedValues(new VirtualClock());
-  const value = Buffer.alloc(maxKeptBytes / 4);
+  const value = Buffer.alloc(maxCachedBytes / 4);
   const reads: string[] = [];
   const read = (name: string) => values.read(name, async () => ({ value, revision: reads.push(name), expiresAtMs: 0 }));
   for (const name of 'aabcddba') await read(name);
@@ -402,12 +415,14 @@ test('a watcher joins the others of its key without copying them', (t) => {
   const clock = new VirtualClock();
   const lists = new Set<unknown>();
   const watcherGroups = new WatcherGroups({ clock, onWoken: () => {} });
-  const { waiting } = watcherGroups as unknown as { waiting: { all: ReadonlySet<WatcherGroup> } };
-  const pages = pagesOf(1);
-  const asker = { answer: () => {}, fail: () => {} };
+  const { waitingGroups } = watcherGroups as unknown as { waitingGroups: { all: ReadonlySet<WatcherGroup> } };
+  const pages = pageFormatOf(1);
+  const requester = { respond: () => {}, fail: () => {} };
   for (let at = 0; at < 100; at++) {
-    watcherGroups.add(new WatcherGroup({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
-    for (const { waiters } of waiting.all) lists.add(waiters);
+    watcherGroups.add(
+      new WatcherGroup({ prefix: small, isExact: true }, pages, [{ deadlineMs: 1000, responseSink: requester }]),
+    );
+    for (const { waiters } of waitingGroups.all) lists.add(waiters);
   }
   t.deepEqual([watcherGroups.size, lists.size], [100, 1]);
 });

@@ -5,14 +5,14 @@
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
-import { drawIdentities } from '../../../../src/node/cluster/identities.js';
+import { generateIdentities } from '../../../../src/node/cluster/identities.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
-import { joinedTokens, Watches } from '../../../../src/node/watch/index.js';
-import { claimsOf, decodePlace, encodePlace, type Place } from '../../../../src/node/watch/resume-token.js';
+import { combineTokens, Watches } from '../../../../src/node/watch/index.js';
+import { claimsOf, decodeToken, encodeToken, type ResumePosition } from '../../../../src/node/watch/resume-token.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
   type ClusterMap,
   decodeCommandBatch,
   encodeCommandBatch,
@@ -23,7 +23,7 @@ import {
   maxSpans,
 } from '../../../../src/protocol/wire/index.js';
 import type { Raft } from '../../../../src/raft/index.js';
-import { pagesOf } from '../../../simulation/watch-load.js';
+import { pageFormatOf } from '../../../simulation/watch-load.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aBucket, aClusterMap, aMapShard, withIdentities } from '../../../support/maps.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -36,7 +36,7 @@ const founded = withIdentities(aClusterMap([node], [shard], { level: newestFeatu
 /** The map after the manager has changed these buckets. */
 function changed(map: ClusterMap, ...buckets: MapBucket[]): ClusterMap {
   const change = { epoch: map.epoch + 1, atMs: 0, kind: 'bucketChanged', summary: '', buckets } as const;
-  const identities = drawIdentities(applyChange(map, change), seededRandom(1000 + map.epoch));
+  const identities = generateIdentities(applyChange(map, change), seededRandom(1000 + map.epoch));
   return applyChange(map, { ...change, ...(identities && { identities }) });
 }
 
@@ -50,7 +50,7 @@ type History = { readonly revision: number; readonly log: FailoverLog };
 /** The history after one more leadership, which made `writes` writes to other buckets. */
 const led = ({ revision, log }: History, number: number, writes: number): History => ({
   revision: revision + writes,
-  log: log.opened(number, revision),
+  log: log.withNewSpan(number, revision),
 });
 const first = led({ revision: 0, log: FailoverLog.initial }, 11, 10);
 
@@ -73,8 +73,8 @@ class Cluster {
   }
 
   private tell(
-    { since, isFresh, waitMs, failoverNumbers }: ChangesRequest,
-    done: (answer: ChangesAnswer) => void,
+    { since, isFresh, waitMs, failoverNumbers }: ChangeFeedRequest,
+    done: (response: ChangeFeedResponse) => void,
   ): void {
     this.clock.after(since[0] === 0 ? 1 : waitMs + 1, () => {
       if (isFresh && !this.canConfirm) return done({ shards: [], notLed: [1], leaders: [''] });
@@ -92,7 +92,10 @@ class Cluster {
       clock,
       cluster: 'test',
       nodeId: node,
-      own: { ask: (request, done) => this.tell(request, done), countResets: (reason) => this.resets.push(reason) },
+      localSource: {
+        handleRequest: (request, done) => this.tell(request, done),
+        countResets: (reason) => this.resets.push(reason),
+      },
       map: {
         current,
         level: newestFeatureLevel,
@@ -101,19 +104,19 @@ class Cluster {
         follows: () => false,
         leaderOf: () => node,
         replicasOf: () => [node],
-        followLeaders: () => {},
+        setLeaderListener: () => {},
       },
       client: { getMany: async () => [], scan: async function* () {} },
     });
     return (since?: string, hasLineage = true, limits: { readonly maxTokenLength?: number } = {}) => {
       const asked = { bucket: current.buckets[0] as MapBucket, selection: { prefix: Buffer.alloc(0), isExact: false } };
       return clock.until(
-        watches.answer({
+        watches.watchOnce({
           ...asked,
           since,
           timeoutMs: 3000,
           isFresh: false,
-          pages: { ...pagesOf(9, hasLineage), ...limits },
+          pageFormat: { ...pageFormatOf(9, hasLineage), ...limits },
         }),
       );
     };
@@ -146,12 +149,12 @@ test('a token that is ahead of a rolled-back shard is diverged before its reques
 for (const writes of [0, 6, 20]) {
   test(`a node that stays up while a shard is rolled back and takes ${writes} writes notices it`, async (t) => {
     const cluster = new Cluster();
-    const ask = cluster.start();
-    const { since } = await ask();
+    const sendRequest = cluster.start();
+    const { since } = await sendRequest();
     cluster.history = led({ ...first, revision: 4 }, 22, writes);
-    const waited = await ask(since);
+    const waited = await sendRequest(since);
     t.like(waited, { isReset: false, isCaughtUp: false });
-    t.like(await ask(waited.since), { isReset: true, resetReason: 'diverged' });
+    t.like(await sendRequest(waited.since), { isReset: true, resetReason: 'diverged' });
   });
 }
 
@@ -172,13 +175,13 @@ test('leaders that write nothing cost no span; a token older than all spans cann
 
 test('a watcher of an idle bucket outlasts any number of leaders that write to other buckets', async (t) => {
   const cluster = new Cluster();
-  const ask = cluster.start();
-  let { since } = await ask();
+  const sendRequest = cluster.start();
+  let { since } = await sendRequest();
   for (let round = 0; round < 4; round++) {
     for (let n = 0; n < maxSpans / 2; n++) cluster.history = led(cluster.history, 100 + round * maxSpans + n, 1);
-    const answer = await ask(since);
-    t.like(answer, { isReset: false, isCaughtUp: true });
-    ({ since } = answer);
+    const response = await sendRequest(since);
+    t.like(response, { isReset: false, isCaughtUp: true });
+    ({ since } = response);
   }
   t.false((await cluster.start()(since)).isReset);
 });
@@ -188,9 +191,9 @@ test('a token of release 0.2 resumes and gains its lineage; one of another histo
   const { since } = await cluster.start()(undefined, false);
   t.is(Buffer.from(since, 'base64url')[0], 1);
   cluster.history = led({ ...first, revision: 4 }, 22, 6);
-  const answer = await cluster.start()(since);
-  t.false(answer.isReset);
-  t.deepEqual(claimsOf(decodePlace(answer.since) as Place), [{ revision: 10, number: 22 }]);
+  const response = await cluster.start()(since);
+  t.false(response.isReset);
+  t.deepEqual(claimsOf(decodeToken(response.since) as ResumePosition), [{ revision: 10, failoverNumber: 22 }]);
 });
 
 for (const hasLineage of [true, false]) {
@@ -221,38 +224,38 @@ test('a removed bucket is replaced as long as the map has a record of it', async
 });
 
 test('a token that is too long for a header names no history, and still resumes', async (t) => {
-  const ask = new Cluster().start();
-  const { since } = await ask();
-  t.is((await ask(undefined, true, { maxTokenLength: since.length })).since, since);
-  const short = (await ask(undefined, true, { maxTokenLength: since.length - 1 })).since;
+  const sendRequest = new Cluster().start();
+  const { since } = await sendRequest();
+  t.is((await sendRequest(undefined, true, { maxTokenLength: since.length })).since, since);
+  const short = (await sendRequest(undefined, true, { maxTokenLength: since.length - 1 })).since;
   t.true(short.length < since.length);
-  t.like(await ask(short), { isReset: false, since });
+  t.like(await sendRequest(short), { isReset: false, since });
 });
 
 const identity = { cluster: 'c'.repeat(16), bucket: 'b'.repeat(16) };
-const placeAt = (since: readonly number[], numbers: readonly number[]): Place => ({
+const placeAt = (since: readonly number[], failoverNumbers: readonly number[]): ResumePosition => ({
   bucketId: 1,
   selection: 2 ** 31,
-  isTold: true,
+  isCaughtUpSent: true,
   ahead: undefined,
-  reading: undefined,
+  backfillProgress: undefined,
   since,
   identity,
-  numbers,
+  failoverNumbers,
 });
 
 test('joined tokens claim the greater revision of each shard, under its own number', (t) => {
-  const reading = { targets: [9, 3, 8], removals: undefined, last: undefined };
-  const joined = joinedTokens(
-    encodePlace(placeAt([5, 7, 1], [1, 2, 3])),
-    encodePlace({ ...placeAt([6, 3, 1], [4, 5, 6]), reading }),
+  const backfillProgress = { targets: [9, 3, 8], removals: undefined, lastKey: undefined };
+  const joined = combineTokens(
+    encodeToken(placeAt([5, 7, 1], [1, 2, 3])),
+    encodeToken({ ...placeAt([6, 3, 1], [4, 5, 6]), backfillProgress }),
   );
-  const place = decodePlace(joined) as Place;
+  const place = decodeToken(joined) as ResumePosition;
   t.like(place, { since: [5, 7, 1], identity });
   t.deepEqual(claimsOf(place), [
-    { revision: 9, number: 4 },
-    { revision: 7, number: 2 },
-    { revision: 8, number: 6 },
+    { revision: 9, failoverNumber: 4 },
+    { revision: 7, failoverNumber: 2 },
+    { revision: 8, failoverNumber: 6 },
   ]);
 });
 
@@ -260,8 +263,8 @@ test('tokens have the lengths that the manual gives', (t) => {
   const lengthsFor = (shards: number): readonly number[] => {
     const all = (value: number): number[] => Array.from({ length: shards }, () => value);
     const place = placeAt(all(1_000_000), all(2 ** 32 - 1));
-    const reading = { targets: place.since, removals: undefined, last: Buffer.alloc(20) };
-    return [place, { ...place, since: all(0), reading }].map((one) => encodePlace(one).length);
+    const backfillProgress = { targets: place.since, removals: undefined, lastKey: Buffer.alloc(20) };
+    return [place, { ...place, since: all(0), backfillProgress }].map((one) => encodeToken(one).length);
   };
   t.deepEqual(
     [lengthsFor(12), lengthsFor(512)],

@@ -9,18 +9,18 @@ import { Watches } from '../../../../src/node/watch/index.js';
 import {
   changesSubject,
   decodeChangesRequest,
-  encodeChangesAnswer,
+  encodeChangesResponse,
   KeyChange,
-  wholeBucket,
+  normalizeBucket,
 } from '../../../../src/protocol/wire/index.js';
-import { pagesOf } from '../../../simulation/watch-load.js';
+import { pageFormatOf } from '../../../simulation/watch-load.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 
 const shards = Array.from({ length: 100 }, (_, at) => (at + 1) as ShardId);
 const hopMs = 50;
-const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
+const bucket = normalizeBucket({ id: 1 as BucketId, name: 'default' });
 const leaderOf = (shard: number) => nodeId(`n${2 + (shard % 2)}`);
 
 test('missed changes are requested from all shards at once', async (t) => {
@@ -48,10 +48,10 @@ test('missed changes are requested from all shards at once', async (t) => {
         }));
         return [{ shard, revision: revision.newest, isForgotten: false, changes }];
       });
-      const answer = (): void =>
-        bus.publish('client', replyTo as string, encodeChangesAnswer({ shards: told, notLed: [], leaders: [] }));
-      if (told.length > 0) answer();
-      else clock.after(request.waitMs, answer);
+      const respond = (): void =>
+        bus.publish('client', replyTo as string, encodeChangesResponse({ shards: told, notLed: [], leaders: [] }));
+      if (told.length > 0) respond();
+      else clock.after(request.waitMs, respond);
     });
   }
   const watchesOf = (name: string): Watches =>
@@ -60,7 +60,7 @@ test('missed changes are requested from all shards at once', async (t) => {
       clock,
       cluster: 'test',
       nodeId: nodeId(name),
-      own: { ask: () => t.fail() },
+      localSource: { handleRequest: () => t.fail() },
       map: {
         level: newestFeatureLevel,
         ...unsplit(shards),
@@ -68,24 +68,24 @@ test('missed changes are requested from all shards at once', async (t) => {
         follows: () => false,
         leaderOf,
         replicasOf: (shard) => [leaderOf(shard)],
-        followLeaders: () => {},
+        setLeaderListener: () => {},
       },
       client: { getMany: async () => [], scan: async function* () {} },
     });
-  const ask = (watches: Watches, since: string | undefined) => {
+  const sendRequest = (watches: Watches, since: string | undefined) => {
     const selection = { prefix: Buffer.alloc(0), isExact: false };
-    const question = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pages: pagesOf(1000) };
-    return clock.until(watches.answer(question));
+    const request = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pageFormat: pageFormatOf(1000) };
+    return clock.until(watches.watchOnce(request));
   };
   const before = watchesOf('n1');
-  const { since } = await ask(before, undefined);
+  const { since } = await sendRequest(before, undefined);
   before.stop();
   revision.newest = 3;
   questions = 0;
   const startMs = clock.nowMs();
-  const answer = await ask(watchesOf('n4'), since);
-  t.is(answer.events.length, shards.length);
-  t.true(answer.isCaughtUp);
+  const response = await sendRequest(watchesOf('n4'), since);
+  t.is(response.events.length, shards.length);
+  t.true(response.isCaughtUp);
   t.true(clock.nowMs() - startMs <= 6 * hopMs, `${clock.nowMs() - startMs} ms`);
   t.true(questions <= 10, `${questions} questions`);
 });

@@ -6,17 +6,17 @@
 import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from '#ava';
 import { systemClock as clock, emptyBytes } from '../../../../src/base/index.js';
-import { Budget } from '../../../../src/node/jetstream-api/consumers/budget.js';
-import { OrderedSource } from '../../../../src/node/jetstream-api/consumers/ordered-source.js';
-import { settingsOf } from '../../../../src/node/jetstream-api/consumers/settings.js';
-import type { OrderedBucket, WatchEvent } from '../../../../src/node/watch/index.js';
+import { ConsumerMemoryBudget } from '../../../../src/node/jetstream-api/consumers/budget.js';
+import { OrderedBucketSource } from '../../../../src/node/jetstream-api/consumers/ordered-source.js';
+import { parseConsumerSettings } from '../../../../src/node/jetstream-api/consumers/settings.js';
+import type { OrderedBucket, WatchResponseEvent } from '../../../../src/node/watch/index.js';
 import { OrderedReads, retainedVersions } from '../../../../src/node/watch/ordered/ordered-reads.js';
 import { OrderedRequest } from '../../../../src/node/watch/ordered/ordered-request.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   type BucketHead,
-  type ChangesRequest,
-  emptyHead,
+  type ChangeFeedRequest,
+  emptyBucketHead,
   KeyChange,
   Mark,
   type VersionPage,
@@ -51,7 +51,7 @@ function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted, writt
     isComplete: true,
     isDiverged: false,
     versions,
-    head: { ...emptyHead, ...head, revision },
+    head: { ...emptyBucketHead, ...head, revision },
     ...rest,
   };
 }
@@ -59,10 +59,16 @@ function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted, writt
 function nodeOf(t: ExecutionContext) {
   const script: VersionPage[] = [];
   let answerPoll = (_: object): void => {};
-  const ask = async (_: string, { isFresh }: ChangesRequest) =>
+  const sendRequest = async (_: string, { isFresh }: ChangeFeedRequest) =>
     isFresh ? { versions: script.shift() ?? t.fail('an unexpected read') } : new Promise((done) => (answerPoll = done));
-  const leaders = { of: () => 'n1', noteRight: () => {} };
-  const reads = new OrderedReads({ clock, questions: { ask }, leaders, shardAt: () => 1, check: () => {} } as never);
+  const leaders = { nodeFor: () => 'n1', recordLeader: () => {} };
+  const reads = new OrderedReads({
+    clock,
+    changeRequests: { send: sendRequest },
+    leaders,
+    shardAt: () => 1,
+    checkBucket: () => {},
+  } as never);
   const follow = (after: number, shardRevision: number, waitMs: number) => {
     const query = { ...retainedVersions, retainedUpTo: 0, after, shardRevision, failoverNumber: 1 };
     return reads.follow(bucket, selection, query, { isFresh: false, waitMs, timeoutMs: hourMs });
@@ -84,13 +90,13 @@ function nodeOf(t: ExecutionContext) {
     async watch(since: string | undefined, isFresh = false, versions?: 'all') {
       const keys: string[] = [];
       const events = {
-        add: ({ key }: WatchEvent) => keys.push(key.toString()) > 0,
+        add: ({ key }: WatchResponseEvent) => keys.push(key.toString()) > 0,
         get count() {
           return keys.length;
         },
       };
       const query = { bucket, selection, since, events, timeoutMs: hourMs, isFresh, versions };
-      return { ...(await new OrderedRequest({ clock, reads, selectionNumber: 1 }, query as never).answer()), keys };
+      return { ...(await new OrderedRequest({ clock, reads, selectionNumber: 1 }, query as never).run()), keys };
     },
   };
 }
@@ -102,7 +108,7 @@ test('a reader waits while the feed has yet to reach a purge that it has heard o
   await node.feed(1, pageOf({ b: 2 }, { upTo: 2, shardRevision: 2, isComplete: false, head }));
   const followed = node.follow(2, 2, hourMs);
   await setImmediate();
-  t.is(node.reads.waiting, 1, 'a consumer would otherwise ask again at once, and never yield to the event loop');
+  t.is(node.reads.waitingCount, 1, 'a consumer would otherwise ask again at once, and never yield to the event loop');
   node.answerPoll(pageOf({}, { upTo: 2, shardRevision: 3, head }));
   t.like(await followed, { shardRevision: 3, head });
 });
@@ -137,9 +143,14 @@ test('a watcher of all versions from a revision has every key when it is caught 
 });
 
 async function keysListed(reads: OrderedReads, config: object): Promise<readonly string[]> {
-  const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
-  const parts = { clock, watches: { ordered: reads }, pageBudget: new Budget(2 ** 30, () => false) };
-  const source = new OrderedSource(parts as never, bucket, settings as never);
+  const settings = parseConsumerSettings(
+    'b',
+    { name: undefined, filter: undefined, replyTo: '_INBOX.b' },
+    config,
+    'name',
+  );
+  const deps = { clock, watches: { ordered: reads }, pageBudget: new ConsumerMemoryBudget(2 ** 30, () => false) };
+  const source = new OrderedBucketSource(deps as never, bucket, settings as never);
   await source.open();
   const keys = [];
   while (source.pending > 0) keys.push(...((await source.next()) ?? []).map(({ key }) => key));

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../src/base/index.js';
-import { type Pages, Watches } from '../../../../src/node/watch/index.js';
-import { type MergeKind, wholeBucket } from '../../../../src/protocol/wire/index.js';
+import { type PageFormat, Watches } from '../../../../src/node/watch/index.js';
+import { type MergeKind, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
@@ -17,7 +17,7 @@ const watches = new Watches({
   clock,
   cluster: 'test',
   nodeId: node,
-  own: { ask: () => {} },
+  localSource: { handleRequest: () => {} },
   map: {
     level: newestFeatureLevel,
     ...unsplit([1 as ShardId]),
@@ -25,20 +25,20 @@ const watches = new Watches({
     follows: () => false,
     leaderOf: () => node,
     replicasOf: () => [node],
-    followLeaders: () => {},
+    setLeaderListener: () => {},
   },
   client: { getMany: async () => [], scan: async function* () {} },
 });
-const pages: Pages<unknown> = {
-  begin: () => ({ count: 0, add: () => true, clear: () => {}, finish: (answer) => answer }),
+const pageFormat: PageFormat<unknown> = {
+  newSink: () => ({ count: 0, add: () => true, clear: () => {}, finish: (response) => response }),
 };
 const merging = { kind: 'siblings' as MergeKind, writeQuorum: 1, readQuorum: 1, isStrict: false, since: 1 };
 
 for (const [kind, more] of Object.entries({ 'with leaders': {}, leaderless: { merging } })) {
   test(`a removed bucket is not watched: ${kind}`, async (t) => {
-    const bucket = wholeBucket({ id: 7 as BucketId, name: 'passing', ...more });
+    const bucket = normalizeBucket({ id: 7 as BucketId, name: 'passing', ...more });
     const selection = { prefix: Buffer.alloc(0), isExact: false };
-    const asked = { bucket, selection, pages, since: undefined, timeoutMs: 300_000, isFresh: false };
-    await t.throwsAsync(watches.answer(asked), { message: 'bucket passing was removed' });
+    const asked = { bucket, selection, pageFormat, since: undefined, timeoutMs: 300_000, isFresh: false };
+    await t.throwsAsync(watches.watchOnce(asked), { message: 'bucket passing was removed' });
   });
 }

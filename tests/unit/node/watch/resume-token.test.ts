@@ -2,7 +2,12 @@
  * Goal: a resume token round-trips intact from one node to the next, and anything else is refused with an explanation.
  */
 import test from '#ava';
-import { decodePlace, encodePlace, type Place, selectionOf } from '../../../../src/node/watch/resume-token.js';
+import {
+  decodeToken,
+  encodeToken,
+  type ResumePosition,
+  selectionHashOf,
+} from '../../../../src/node/watch/resume-token.js';
 import { fc } from '../../../support/fast-check.js';
 
 const revision = fc.oneof(fc.nat(1000), fc.integer({ min: 0, max: 2 ** 48 }));
@@ -12,7 +17,7 @@ const place = fc.nat(70).chain((shards) => {
   const reading = fc.record({
     targets: revisions,
     removals: fc.option(fc.record({ shard: fc.nat(70), revision }), { nil: undefined }),
-    last: fc.option(
+    lastKey: fc.option(
       fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes)),
       { nil: undefined },
     ),
@@ -22,38 +27,49 @@ const place = fc.nat(70).chain((shards) => {
     selection: fc.nat(2 ** 31 - 1),
     since: revisions,
     ahead: fc.option(fc.array(fc.nat(100), { minLength: shards, maxLength: shards }), { nil: undefined }),
-    isTold: fc.boolean(),
-    reading: fc.option(reading, { nil: undefined }),
+    isCaughtUpSent: fc.boolean(),
+    backfillProgress: fc.option(reading, { nil: undefined }),
   });
 });
 
 /** Serializes a position with a fixed order of fields. */
-const shown = (one: Place | undefined): string =>
-  JSON.stringify([one?.bucketId, one?.selection, one?.since, one?.ahead, one?.isTold, one?.reading?.targets]) +
-  JSON.stringify([one?.reading?.removals?.shard, one?.reading?.removals?.revision, one?.reading?.last]);
+const shown = (one: ResumePosition | undefined): string =>
+  JSON.stringify([
+    one?.bucketId,
+    one?.selection,
+    one?.since,
+    one?.ahead,
+    one?.isCaughtUpSent,
+    one?.backfillProgress?.targets,
+  ]) +
+  JSON.stringify([
+    one?.backfillProgress?.removals?.shard,
+    one?.backfillProgress?.removals?.revision,
+    one?.backfillProgress?.lastKey,
+  ]);
 
 test('a position round-trips through its token', (t) => {
   t.notThrows(() =>
     fc.assert(
       fc.property(place, ({ ahead, ...rest }) => {
-        const whole: Place = { ...rest, ahead: ahead?.map((more, at) => (rest.since[at] as number) + more) };
-        const text = encodePlace(whole);
+        const whole: ResumePosition = { ...rest, ahead: ahead?.map((more, at) => (rest.since[at] as number) + more) };
+        const text = encodeToken(whole);
         if (!/^[\w-]+$/.test(text)) throw new Error(`${text} does not fit into a header`);
-        if (shown(decodePlace(text)) !== shown(whole)) throw new Error(JSON.stringify(whole));
+        if (shown(decodeToken(text)) !== shown(whole)) throw new Error(JSON.stringify(whole));
       }),
     ),
   );
 });
 
 test('any malformed token is BAD_REQUEST', (t) => {
-  for (const text of ['', 'a b', 'Ä', 'AQ', 'AQEB', 'AwAA', `${encodePlace(ofNothing)}AA`]) {
-    t.throws(() => decodePlace(text), { code: 'BAD_REQUEST', message: /^invalid resume token: / }, text);
+  for (const text of ['', 'a b', 'Ä', 'AQ', 'AQEB', 'AwAA', `${encodeToken(ofNothing)}AA`]) {
+    t.throws(() => decodeToken(text), { code: 'BAD_REQUEST', message: /^invalid resume token: / }, text);
   }
   t.notThrows(() =>
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
         try {
-          decodePlace(Buffer.from(bytes).toString('base64url'));
+          decodeToken(Buffer.from(bytes).toString('base64url'));
         } catch (error) {
           if ((error as { readonly code?: string }).code !== 'BAD_REQUEST') throw error;
         }
@@ -63,21 +79,21 @@ test('any malformed token is BAD_REQUEST', (t) => {
   );
 });
 
-const ofNothing: Place = {
+const ofNothing: ResumePosition = {
   bucketId: 1,
   selection: 1,
   since: [],
   ahead: undefined,
-  isTold: true,
-  reading: undefined,
+  isCaughtUpSent: true,
+  backfillProgress: undefined,
 };
 
 test('a prefix, a key and another cluster have numbers of their own', (t) => {
   const numbers = [
-    selectionOf('main', { prefix: Buffer.from('a'), isExact: false }),
-    selectionOf('main', { prefix: Buffer.from('a'), isExact: true }),
-    selectionOf('other', { prefix: Buffer.from('a'), isExact: false }),
-    selectionOf('main', { prefix: Buffer.from('b'), isExact: false }),
+    selectionHashOf('main', { prefix: Buffer.from('a'), isExact: false }),
+    selectionHashOf('main', { prefix: Buffer.from('a'), isExact: true }),
+    selectionHashOf('other', { prefix: Buffer.from('a'), isExact: false }),
+    selectionHashOf('main', { prefix: Buffer.from('b'), isExact: false }),
   ];
   t.is(new Set(numbers).size, 4);
 });

@@ -3,7 +3,7 @@
  * has to be fetched from it. Method: the watches of a node that leads two shards in memory, and then one.
  */
 import test from '#ava';
-import { decodePlace, encodePlace, type Place } from '../../../../src/node/watch/resume-token.js';
+import { decodeToken, encodeToken, type ResumePosition } from '../../../../src/node/watch/resume-token.js';
 import { readTimeoutMs, Shards } from './two-shards.js';
 
 test('a value that cannot be read at the moment does not delay other shards, and is delivered later', async (t) => {
@@ -18,7 +18,7 @@ test('a value that cannot be read at the moment does not delay other shards, and
   t.false(second.isCaughtUp);
   t.true(second.tookMs <= 500, `${second.tookMs} ms`);
   const givenUp = await shards.watch(second.since);
-  t.like(givenUp, { told: [], isCaughtUp: false, lacksLeader: true });
+  t.like(givenUp, { told: [], isCaughtUp: false, isLeaderUnreachable: true });
   t.true(givenUp.tookMs >= 500 && givenUp.tookMs <= 700, `${givenUp.tookMs} ms`);
   shards.silent.clear();
   await shards.clock.advance(100);
@@ -57,7 +57,7 @@ test('a request for everything committed gets the available changes meanwhile, m
   const third = await shards.watch(second.since, { isFresh: true, timeoutMs: 5000 });
   t.deepEqual(third.told, []);
   t.false(third.isCaughtUp);
-  t.true(third.lacksLeader);
+  t.true(third.isLeaderUnreachable);
   t.true(third.tookMs >= 500 && third.tookMs <= 700, `${third.tookMs} ms`);
   shards.silent.clear();
   const fourth = await shards.watch(third.since, { isFresh: true, timeoutMs: 5000 });
@@ -80,10 +80,10 @@ test('a request for everything committed gets changes although no leader can con
 
 test('a strict watcher gets no change of one shard while another may still refute its token', async (t) => {
   const shards = new Shards();
-  const place = decodePlace((await shards.watch(undefined)).since) as Place;
+  const place = decodeToken((await shards.watch(undefined)).since) as ResumePosition;
   const identity = { cluster: 'c'.repeat(16), bucket: 'b'.repeat(16) };
   // The second shard has lost five writes.
-  const since = encodePlace({ ...place, identity, since: [0, 5], numbers: [0, 7] });
+  const since = encodeToken({ ...place, identity, since: [0, 5], failoverNumbers: [0, 7] });
   shards.silent.add(2);
   shards.put(1, 1);
   await shards.clock.advance(10);

@@ -4,30 +4,33 @@
  */
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
-import type { Place } from '../../../../src/node/watch/resume-token.js';
-import { afterSplits } from '../../../../src/node/watch/split-positions.js';
+import type { ResumePosition } from '../../../../src/node/watch/resume-token.js';
+import { convertAfterSplits } from '../../../../src/node/watch/split-positions.js';
 
 /** The cluster was bootstrapped with shards 1 and 2. Shard 3 was split off 1, and then shard 4. */
 const shards = [1, 4, 3, 2] as ShardId[];
-const placeAt = (since: readonly number[], more: Partial<Place> = {}): Place => ({
+const placeAt = (since: readonly number[], more: Partial<ResumePosition> = {}): ResumePosition => ({
   bucketId: 1,
   selection: 7,
   since,
   ahead: undefined,
-  isTold: true,
-  reading: undefined,
+  isCaughtUpSent: true,
+  backfillProgress: undefined,
   ...more,
 });
 
 test('each half resumes from the revision of its parent shard', (t) => {
-  t.deepEqual(afterSplits(placeAt([10, 20]), shards, 2).place?.since, [10, 10, 10, 20]);
-  t.like(afterSplits(placeAt([10, 30, 20]), shards, 2), { place: { since: [10, 10, 30, 20] }, unsure: [] });
+  t.deepEqual(convertAfterSplits(placeAt([10, 20]), shards, 2).position?.since, [10, 10, 10, 20]);
+  t.like(convertAfterSplits(placeAt([10, 30, 20]), shards, 2), {
+    position: { since: [10, 10, 30, 20] },
+    unverifiedShards: [],
+  });
 });
 
 test('changes that were sent ahead in a split shard are requested from its leaders again', (t) => {
-  const { place, unsure } = afterSplits(placeAt([10, 30, 20], { ahead: [99, 35, 20] }), shards, 2);
+  const { position, unverifiedShards } = convertAfterSplits(placeAt([10, 30, 20], { ahead: [99, 35, 20] }), shards, 2);
   t.deepEqual(
-    [place?.ahead, unsure],
+    [position?.ahead, unverifiedShards],
     [
       [10, 10, 35, 20],
       [0, 1],
@@ -36,16 +39,22 @@ test('changes that were sent ahead in a split shard are requested from its leade
 });
 
 test('a backfill resumes, but not from the middle of the removals of a split shard', (t) => {
-  const readingAt = (shard: number) => ({ targets: [15, 25], removals: { shard, revision: 12 }, last: undefined });
-  t.deepEqual(afterSplits(placeAt([10, 20], { reading: readingAt(1) }), shards, 2).place?.reading, {
-    targets: [15, 15, 15, 25],
-    removals: { shard: 3, revision: 12 },
-    last: undefined,
-  });
-  t.is(afterSplits(placeAt([10, 20], { reading: readingAt(0) }), shards, 2).place, undefined);
+  const readingAt = (shard: number) => ({ targets: [15, 25], removals: { shard, revision: 12 }, lastKey: undefined });
+  t.deepEqual(
+    convertAfterSplits(placeAt([10, 20], { backfillProgress: readingAt(1) }), shards, 2).position?.backfillProgress,
+    {
+      targets: [15, 15, 15, 25],
+      removals: { shard: 3, revision: 12 },
+      lastKey: undefined,
+    },
+  );
+  t.is(convertAfterSplits(placeAt([10, 20], { backfillProgress: readingAt(0) }), shards, 2).position, undefined);
 });
 
 test('a token of more shards, or of fewer than there ever were, is ignored', (t) => {
-  t.deepEqual(afterSplits(placeAt([1, 2, 3, 4, 5]), shards, 2), { place: undefined, unsure: [0, 1, 2, 3] });
-  t.deepEqual(afterSplits(placeAt([1]), shards, 2), { place: undefined, unsure: [] });
+  t.deepEqual(convertAfterSplits(placeAt([1, 2, 3, 4, 5]), shards, 2), {
+    position: undefined,
+    unverifiedShards: [0, 1, 2, 3],
+  });
+  t.deepEqual(convertAfterSplits(placeAt([1]), shards, 2), { position: undefined, unverifiedShards: [] });
 });

@@ -2,37 +2,37 @@
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
 import {
   type EventSink,
-  type Pages,
-  type WatchAnswer,
-  type WatchEvent,
+  type PageFormat,
   Watches,
+  type WatchResponseEvent,
+  type WatchResult,
 } from '../../../../src/node/watch/index.js';
 import type { WatchQuery } from '../../../../src/node/watch/watch-source.js';
 import {
-  type ChangesAnswer,
-  type ChangesRequest,
+  type ChangeFeedRequest,
+  type ChangeFeedResponse,
   KeyChange,
+  normalizeBucket,
   type ShardChange,
-  wholeBucket,
 } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 
 const node = nodeId('n1');
-const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
+const bucket = normalizeBucket({ id: 1 as BucketId, name: 'default' });
 export const readTimeoutMs = 5000;
 
-type Told = WatchAnswer & { readonly events: readonly WatchEvent[] };
+type Told = WatchResult & { readonly events: readonly WatchResponseEvent[] };
 
 class Events implements EventSink<Told> {
-  readonly all: WatchEvent[] = [];
+  readonly all: WatchResponseEvent[] = [];
 
   get count(): number {
     return this.all.length;
   }
 
-  add(event: WatchEvent): boolean {
+  add(event: WatchResponseEvent): boolean {
     this.all.push(event);
     return true;
   }
@@ -41,12 +41,12 @@ class Events implements EventSink<Told> {
     this.all.length = 0;
   }
 
-  finish(answer: WatchAnswer): Told {
-    return { ...answer, events: this.all };
+  finish(response: WatchResult): Told {
+    return { ...response, events: this.all };
   }
 }
 
-const pages: Pages<Told> = { begin: () => new Events() };
+const pageFormat: PageFormat<Told> = { newSink: () => new Events() };
 
 /** Shards that this node leads, unless they are silent. Each key is named after its shard. */
 export class Shards {
@@ -62,7 +62,7 @@ export class Shards {
     clock: this.clock,
     cluster: 'test',
     nodeId: node,
-    own: { ask: (request, done) => this.ask(request, done) },
+    localSource: { handleRequest: (request, done) => this.sendRequest(request, done) },
     map: {
       level: newestFeatureLevel,
       ...unsplit([1, 2] as ShardId[]),
@@ -70,7 +70,7 @@ export class Shards {
       follows: () => false,
       leaderOf: () => node,
       replicasOf: () => [node],
-      followLeaders: () => {},
+      setLeaderListener: () => {},
     },
     client: {
       getMany: async (_, keys) => {
@@ -106,12 +106,12 @@ export class Shards {
   /** Of the changes up to this revision, the leaders have only the removals. */
   forgottenUpTo = 0;
 
-  private ask(
-    { shards, since, waitMs, isFresh, removals }: ChangesRequest,
-    done: (answer: ChangesAnswer) => void,
+  private sendRequest(
+    { shards, since, waitMs, isFresh, removals }: ChangeFeedRequest,
+    done: (response: ChangeFeedResponse) => void,
   ): void {
     if (isFresh && this.isStuck) return;
-    const answer = (isOver: boolean): boolean => {
+    const respond = (isOver: boolean): boolean => {
       const notLed = shards.filter((shard) => this.silent.has(shard));
       const told = shards.flatMap((shard, at) => {
         const all = this.changes.get(shard) as ShardChange[];
@@ -125,14 +125,14 @@ export class Shards {
       done({ shards: told, notLed, leaders: notLed.map(() => '') });
       return true;
     };
-    if (answer(waitMs === 0)) return;
+    if (respond(waitMs === 0)) return;
     let isDone = false;
     this.waiting.push(() => {
-      isDone ||= answer(false);
+      isDone ||= respond(false);
       return isDone;
     });
     this.clock.after(waitMs, () => {
-      isDone ||= answer(true);
+      isDone ||= respond(true);
     });
   }
 
@@ -140,9 +140,9 @@ export class Shards {
   async watch(since: string | undefined, more: Partial<Pick<WatchQuery, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {}) {
     const startMs = this.clock.nowMs();
     const selection = { prefix: Buffer.alloc(0), isExact: false };
-    const question = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pages, ...more };
-    const answer = await this.clock.until(this.watches.answer(question));
-    const told = answer.events.map(({ key, value, revision }) => `${key} ${value} ${revision}`);
-    return { ...answer, told, tookMs: this.clock.nowMs() - startMs };
+    const request = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pageFormat, ...more };
+    const response = await this.clock.until(this.watches.watchOnce(request));
+    const told = response.events.map(({ key, value, revision }) => `${key} ${value} ${revision}`);
+    return { ...response, told, tookMs: this.clock.nowMs() - startMs };
   }
 }

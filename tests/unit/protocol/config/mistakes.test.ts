@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
-import { closest, isRingraftError } from '../../../../src/base/index.js';
-import { loadConfig, type Problem } from '../../../../src/protocol/config/index.js';
+import { closestName, isRingraftError } from '../../../../src/base/index.js';
+import { type ConfigProblem, loadConfig } from '../../../../src/protocol/config/index.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-config-'));
 test.after.always(() => rmSync(directory, { recursive: true, force: true }));
@@ -17,7 +17,7 @@ function problemsIn(text: string): readonly string[] {
     loadConfig(path);
   } catch (error) {
     if (!isRingraftError(error, 'CONFIG')) throw error;
-    const problems = error.fields.problems as readonly Problem[];
+    const problems = error.fields.problems as readonly ConfigProblem[];
     for (const { path: at, message } of problems) if (!error.message.includes(`  ${at}: ${message}`)) throw error;
     return problems.map(({ path: at, message }) => `${at}: ${message}`);
   }
@@ -119,8 +119,8 @@ test('a file that is missing, or is not an object, is reported', (t) => {
 });
 
 test('suggestions are close words only', (t) => {
-  t.is(closest('sherds', ['shards', 'nodes']), 'shards');
-  t.is(closest('ndoes', ['shards', 'nodes']), 'nodes');
-  t.is(closest('xyzzy', ['shards', 'nodes']), undefined);
-  t.is(closest('x', []), undefined);
+  t.is(closestName('sherds', ['shards', 'nodes']), 'shards');
+  t.is(closestName('ndoes', ['shards', 'nodes']), 'nodes');
+  t.is(closestName('xyzzy', ['shards', 'nodes']), undefined);
+  t.is(closestName('x', []), undefined);
 });

@@ -4,7 +4,7 @@ import { nodeId, replicaId, shardId } from '../../../../src/base/index.js';
 import { ClusterHealth, maxLagBytes, type SurveyedNode } from '../../../../src/protocol/health/index.js';
 import type { MapShard, NodeStatus, ShardStatus, VoterStatus } from '../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
-import { aNode, onNode } from '../../../support/statuses.js';
+import { aNode, followerOnNode } from '../../../support/statuses.js';
 
 /** `123` stands for n1, n2 and n3. */
 const idsOf = (digits: string) => [...digits].map((digit) => nodeId(`n${digit}`));
@@ -27,7 +27,7 @@ function judge(reports: readonly Report[], placed = '123', fields: Partial<MapSh
     return {
       id,
       state: 'up',
-      status: aNode(id, [onNode(at + 1, { role: at === 0 ? 'leader' : 'follower', ...report })]),
+      status: aNode(id, [followerOnNode(at + 1, { role: at === 0 ? 'leader' : 'follower', ...report })]),
     };
   });
   const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, idsOf(placed), fields);
@@ -39,7 +39,7 @@ function summary(health: ClusterHealth): string {
   const where = (holds: (id: string) => boolean): string =>
     health.nodes.flatMap(({ id }) => (holds(id) ? id[1] : [])).join('') || '-';
   const ready = where((id) => health.reasonNotReady(id) === undefined);
-  const stoppable = where((id) => health.isUp(id) && health.reasonToKeep(id) === undefined);
+  const stoppable = where((id) => health.isUp(id) && health.stopBlockerOf(id) === undefined);
   return `margin ${health.margin}, ready ${health.isReady ? 'all' : ready}, may stop ${stoppable}`;
 }
 

@@ -5,15 +5,15 @@ import {
   type Conditions,
   entriesOf,
   parseCondition,
-  parseSource,
+  parseIndexSource,
   parseWhere,
-  placesFor,
+  rangeForConditions,
 } from '../../../../src/protocol/indexes/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { warningWith } from '../../../support/warnings.js';
 
 type Scalar = null | boolean | number | string;
-const wholeValue = [parseSource('$')];
+const wholeValue = [parseIndexSource('$')];
 const entryOf = (value: Scalar) =>
   entriesOf(wholeValue, Buffer.from('k'), Buffer.from(JSON.stringify(value)))[0]?.[0] as Buffer;
 
@@ -59,7 +59,7 @@ test('an interval has the entries that meet its conditions, and no others', (t) 
   const isAlike = (one: Scalar, other: Scalar) => typeof one === typeof other && (one === null) === (other === null);
   fc.assert(
     fc.property(fc.constantFrom(...Object.keys(meets)), anyScalar, anyScalar, (name, operand, value) => {
-      const places = placesFor({ [name]: operand } as Conditions);
+      const places = rangeForConditions({ [name]: operand } as Conditions);
       const entry = entryOf(value);
       const isWithin =
         places !== undefined && Buffer.compare(entry, places.gte) >= 0 && Buffer.compare(entry, places.lt) < 0;
@@ -73,11 +73,11 @@ test('an interval has the entries that meet its conditions, and no others', (t) 
 test('long strings equal only themselves, and sort by their first 512 bytes', (t) => {
   const [one, other] = ['a', 'b'].map((end) => 'x'.repeat(600) + end) as [string, string];
   t.false(entryOf(one).equals(entryOf(other)));
-  t.deepEqual(placesFor({ eq: one })?.gte, entryOf(one));
+  t.deepEqual(rangeForConditions({ eq: one })?.gte, entryOf(one));
   t.is(Buffer.compare(entryOf('x'.repeat(512)), entryOf(one)), -1);
   t.is(Buffer.compare(entryOf(other), entryOf(`${'x'.repeat(511)}y`)), -1);
   for (const conditions of [{ gte: one }, { prefix: one }])
-    t.throws(() => placesFor(conditions), { message: /512 bytes/ });
+    t.throws(() => rangeForConditions(conditions), { message: /512 bytes/ });
 });
 
 test('conditions are parsed from text', (t) => {
@@ -155,13 +155,13 @@ test('an undefined or opaque value does not match everything', (t) => {
 test('paths lead to values, elements of lists and parts of keys', (t) => {
   const document = { a: { 'b c': [1, 'x', { d: true }] }, list: [{ sku: 'p' }, { sku: 'q' }, 3], none: {} };
   const found = (on: string) =>
-    entriesOf([parseSource(on)], Buffer.from('eu.anna/9'), Buffer.from(JSON.stringify(document)))[0];
+    entriesOf([parseIndexSource(on)], Buffer.from('eu.anna/9'), Buffer.from(JSON.stringify(document)))[0];
   t.deepEqual(found("$.a['b c']"), [1, 'x'].map(entryOf));
   t.deepEqual(found('$.a["b c"][1]'), [entryOf('x')]);
   t.deepEqual(found('$.list[*].sku'), ['p', 'q'].map(entryOf));
   t.deepEqual(found('key:2'), [entryOf('anna')]);
   for (const on of ['$.none', '$.nowhere', '$.a.b', '$.list.sku', 'key:4', '$']) t.deepEqual(found(on), [], on);
   for (const on of ['email', '$email', '$.', '$.a[', 'key:0', 'key:x', `$.${'a'.repeat(300)}`]) {
-    t.throws(() => parseSource(on), { message: /invalid index path/ }, on);
+    t.throws(() => parseIndexSource(on), { message: /invalid index path/ }, on);
   }
 });

@@ -1,12 +1,12 @@
 import test from '#ava';
-import { LatencyCounts, momentOf } from '../../../../src/base/index.js';
+import { compactTimestampOf, FixedLatencyHistogram } from '../../../../src/base/index.js';
 import { metricsText } from '../../../../src/protocol/metrics/index.js';
 import type { NodeStatus } from '../../../../src/protocol/wire/index.js';
 
 const figures = (took: readonly number[]) => {
-  const latencies = new LatencyCounts();
-  for (const ms of took) latencies.note(0, momentOf(ms));
-  return latencies.figures;
+  const latencies = new FixedLatencyHistogram();
+  for (const ms of took) latencies.record(0, compactTimestampOf(ms));
+  return latencies.stats;
 };
 
 const status = (nodeId: string, more: object = {}): NodeStatus =>

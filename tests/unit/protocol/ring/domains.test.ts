@@ -5,14 +5,14 @@
 import test from '#ava';
 import { type NodeId, nodeId } from '../../../../src/base/index.js';
 import {
+  DomainSpread,
   equalArcs,
   initHash,
   type PlacedShard,
   type PlacementNode,
   type PlacementPlan,
-  place,
+  placeShards,
   planPlacement,
-  Spread,
   spreadLeaders,
 } from '../../../../src/protocol/ring/index.js';
 import { fc } from '../../../support/fast-check.js';
@@ -86,10 +86,10 @@ const clusters = (maxHosts: number, maxShards: number): fc.Arbitrary<Cluster> =>
 test('a set of nodes is admitted if and only if none is spread more evenly', (t) => {
   fc.assert(
     fc.property(clusters(6, 1), ({ nodes, replication }) => {
-      const spread = new Spread(nodes, replication);
+      const spread = new DomainSpread(nodes, replication);
       const admitted = setsOf(nodes, replication).filter((set) => {
         spread.clear();
-        return spread.addSome(set.map((node) => nodes.indexOf(node))).length === replication;
+        return spread.addAdmissible(set.map((node) => nodes.indexOf(node))).length === replication;
       });
       t.deepEqual(
         admitted.map((set) => nameOf(set.map(({ id }) => id))),
@@ -104,8 +104,8 @@ test('a fresh cluster and a plan from any placement are evenly spread; the plan 
   fc.assert(
     fc.property(clusters(7, 40), ({ nodes, replication, shards }) => {
       const best = new Set(bestSets(nodes, replication).map(nameOf));
-      const fresh = place(shards, nodes, replication).replicas;
-      t.deepEqual(place(shards, nodes.toReversed(), replication).replicas, fresh);
+      const fresh = placeShards(shards, nodes, replication).replicas;
+      t.deepEqual(placeShards(shards, nodes.toReversed(), replication).replicas, fresh);
       const plan = planPlacement(shards, nodes, replication);
       const all = [...fresh, ...plan.target.map(({ replicas }) => replicas)];
       t.deepEqual(
@@ -113,7 +113,9 @@ test('a fresh cluster and a plan from any placement are evenly spread; the plan 
         [],
       );
       t.deepEqual(
-        plan.replicasPerNode.filter(({ after, least, most }) => after < least || after > most),
+        plan.replicasPerNode.filter(
+          ({ after, minReplicas, maxReplicas }) => after < minReplicas || after > maxReplicas,
+        ),
         [],
       );
       t.deepEqual(planPlacement(plan.target, nodes, replication).moves, []);
@@ -131,7 +133,7 @@ function fewestMoves({ nodes, replication, shards }: Cluster, { replicasPerNode 
     for (const before of reached.values()) {
       for (const set of sets) {
         const loads = replicasPerNode.map(({ id }, at) => (before.loads[at] as number) + Number(set.includes(id)));
-        if (replicasPerNode.some(({ most }, at) => (loads[at] as number) > most)) continue;
+        if (replicasPerNode.some(({ maxReplicas }, at) => (loads[at] as number) > maxReplicas)) continue;
         const moves = before.moves + set.filter((id) => !replicas.includes(id)).length;
         if (moves < (next.get(String(loads))?.moves ?? Number.POSITIVE_INFINITY))
           next.set(String(loads), { loads, moves });
@@ -140,7 +142,7 @@ function fewestMoves({ nodes, replication, shards }: Cluster, { replicasPerNode 
     reached = next;
   }
   const within = [...reached.values()].filter(({ loads }) =>
-    replicasPerNode.every(({ least }, at) => (loads[at] as number) >= least),
+    replicasPerNode.every(({ minReplicas }, at) => (loads[at] as number) >= minReplicas),
   );
   return Math.min(...within.map(({ moves }) => moves));
 }
@@ -159,7 +161,7 @@ const sixNodes = (more: (at: number) => Partial<PlacementNode>): Nodes =>
   Array.from({ length: 6 }, (_, at) => ({ id: nodeId(`n${at}`), zone: `z${at % 2}`, weight: 1, ...more(at) }));
 
 test('hosts and regions that distinguish no nodes change nothing, nor do regions while a node has none', (t) => {
-  const placed = (nodes: Nodes) => place(equalArcs(32), nodes, 5).replicas;
+  const placed = (nodes: Nodes) => placeShards(equalArcs(32), nodes, 5).replicas;
   const plain = placed(sixNodes(() => ({})));
   t.deepEqual(placed(sixNodes((at) => ({ host: `h${at}`, region: 'eu' }))), plain);
   t.deepEqual(placed(sixNodes(() => ({ host: 'one' }))), plain);
@@ -168,7 +170,7 @@ test('hosts and regions that distinguish no nodes change nothing, nor do regions
 
 test('a host whose nodes name different zones holds one replica of a shard all the same', (t) => {
   const nodes = sixNodes((at) => ({ host: `h${at >> 1}` }));
-  for (const ids of place(equalArcs(32), nodes, 3).replicas) {
+  for (const ids of placeShards(equalArcs(32), nodes, 3).replicas) {
     t.is(new Set(ids.map((id) => nodes.find((node) => node.id === id)?.host)).size, 3);
   }
 });

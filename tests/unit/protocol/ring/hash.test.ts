@@ -1,6 +1,13 @@
 /** Goal: the ring position of a key never changes, because it is part of every stored key. */
 import test from '#ava';
-import { arcAt, equalArcs, initHash, placementBytes, ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
+import {
+  arcIndexAt,
+  equalArcs,
+  initHash,
+  placementBytes,
+  ringHash,
+  ringSize,
+} from '../../../../src/protocol/ring/index.js';
 import { fc } from '../../../support/fast-check.js';
 
 test.before(() => initHash());
@@ -69,14 +76,14 @@ test('arcs cover the ring without gap or overlap, as equal as can be', (t) => {
       t.is(arcs.length, count);
       t.is(arcs[0]?.start, 0);
       t.is(arcs.at(-1)?.end, ringSize);
-      let [least, most] = [ringSize, 0];
+      let [min, max] = [ringSize, 0];
       for (const [at, { start, end, shardId }] of arcs.entries()) {
         if (at > 0 && arcs[at - 1]?.end !== start) t.fail(`a gap before arc ${at} of ${count}`);
         if (shardId !== at + 1) t.fail(`arc ${at} has shard ${shardId}`);
-        least = Math.min(least, end - start);
-        most = Math.max(most, end - start);
+        min = Math.min(min, end - start);
+        max = Math.max(max, end - start);
       }
-      t.true(most - least <= 1);
+      t.true(max - min <= 1);
     }),
     { numRuns: 50 },
   );
@@ -90,7 +97,7 @@ test('every position is found in the one arc that holds it', (t) => {
       const starts = arcs.map(({ start }) => start);
       const edge = starts[pick % count] as number;
       for (const at of [anywhere, edge, Math.max(0, edge - 1)]) {
-        const arc = arcs[arcAt(starts, at)];
+        const arc = arcs[arcIndexAt(starts, at)];
         t.true(arc !== undefined && arc.start <= at && at < arc.end);
       }
     }),

@@ -12,9 +12,9 @@ import {
   planPlacement,
   spreadLeaders,
 } from '../../../../src/protocol/ring/index.js';
-import { wholeDown, wholeUp } from '../../../../src/protocol/ring/shares.js';
+import { ceilShare, floorShare } from '../../../../src/protocol/ring/shares.js';
 import { assign, type NodeLimits } from '../../../support/exact-assignment.js';
-import { fewestMoves, placedAnew, tableOf } from '../../../support/exact-plan.js';
+import { fewestMoves, newPlacementCount, tableOf } from '../../../support/exact-plan.js';
 import { fc } from '../../../support/fast-check.js';
 import { sampled } from '../../../support/sampled.js';
 
@@ -33,16 +33,16 @@ const clusters: fc.Arbitrary<Cluster> = fc
     zoneCount: fc.integer({ min: 1, max: 5 }),
     replication: fc.integer({ min: 1, max: 4 }),
     count: fc.integer({ min: 1, max: 40 }),
-    most: fc.integer({ min: 0, max: 5 }),
+    max: fc.integer({ min: 0, max: 5 }),
     skew: fc.boolean(),
     picks: fc.infiniteStream(fc.nat({ max: 1000 })),
   })
-  .map(({ made, zoneCount, replication, count, most, skew, picks }) => {
+  .map(({ made, zoneCount, replication, count, max, skew, picks }) => {
     const nodes = made.map(([zone, weight], at) => ({ id: nodeId(`n${at}`), zone: `z${zone % zoneCount}`, weight }));
     const known = [...nodes.map(({ id }) => id), nodeId('gone')];
     const pick = (below: number): number => (picks.next().value as number) % below;
     const shards = equalArcs(count).map((arc) => {
-      const replicas = Array.from({ length: pick(most + 1) }, () => {
+      const replicas = Array.from({ length: pick(max + 1) }, () => {
         const [first, second] = [pick(known.length), pick(known.length)];
         return known[skew ? Math.min(first, second) : first] as PlacementNode['id'];
       });
@@ -57,8 +57,11 @@ test('a plan from any placement is within its bounds, and moves as few replicas 
     fc.property(clusters, (cluster) => {
       const { nodes, replication, shards } = cluster;
       const plan = planPlacement(shards, nodes, replication);
-      for (const { id, after, least, most } of plan.replicasPerNode) {
-        t.true(after >= least && after <= most, `${id}: ${after} is not within ${least} and ${most}`);
+      for (const { id, after, minReplicas, maxReplicas } of plan.replicasPerNode) {
+        t.true(
+          after >= minReplicas && after <= maxReplicas,
+          `${id}: ${after} is not within ${minReplicas} and ${maxReplicas}`,
+        );
       }
       const zones = [...new Set(nodes.map(({ zone }) => zone))];
       const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
@@ -77,8 +80,8 @@ test('a plan from any placement is within its bounds, and moves as few replicas 
 /** The squared deviation of the loads from their limits, which both planners minimize. */
 const breach = (loads: readonly number[], limits: readonly NodeLimits[]): number =>
   loads.reduce((sum, load, at) => {
-    const { least, most } = limits[at] as NodeLimits;
-    return sum + Math.max(0, load - most, least - load) ** 2;
+    const { minReplicas, maxReplicas } = limits[at] as NodeLimits;
+    return sum + Math.max(0, load - maxReplicas, minReplicas - load) ** 2;
   }, 0);
 
 test('leaders are as balanced as the exact ones, and change as rarely where they can be even', (t) => {
@@ -91,14 +94,14 @@ test('leaders are as balanced as the exact ones, and change as rarely where they
       const total = nodes.reduce((sum, { weight }) => sum + weight, 0);
       const limits = nodes.map(({ weight }) => {
         const fair = (shards.length * weight) / total;
-        return { fair, least: Math.max(0, wholeUp(fair - 1)), most: wholeDown(fair + 1) };
+        return { fair, minReplicas: Math.max(0, ceilShare(fair - 1)), maxReplicas: floorShare(fair + 1) };
       });
       const present = tableOf(shards, nodes, 1);
       const exact = assign({
         shardCount: shards.length,
         zoneOf: nodes.map((_, at) => at),
         limits,
-        copies: 1,
+        replication: 1,
         present,
         allowed: tableOf(shards, nodes),
         rank: new Int32Array(present.length),
@@ -113,7 +116,7 @@ test('leaders are as balanced as the exact ones, and change as rarely where they
       if (best > 0) return;
       even++;
       const changed = shards.filter(({ shardId, replicas }) => replicas[0] !== leaders.get(shardId)).length;
-      t.is(changed, placedAnew(exact, present));
+      t.is(changed, newPlacementCount(exact, present));
     }),
     { numRuns: 300 },
   );

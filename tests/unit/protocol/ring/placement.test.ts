@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib';
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { equalArcs, initHash, type PlacementNode, place } from '../../../../src/protocol/ring/index.js';
+import { equalArcs, initHash, type PlacementNode, placeShards } from '../../../../src/protocol/ring/index.js';
 import { fc } from '../../../support/fast-check.js';
 
 test.before(() => initHash());
@@ -24,7 +24,7 @@ test('replicas of a shard are on distinct nodes, and in as many zones as there c
     fc.property(clusters, ({ shards, replication, nodes }) => {
       const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
       const possible = Math.min(replication, new Set(zoneOf.values()).size);
-      for (const replicas of place(equalArcs(shards), nodes, replication).replicas) {
+      for (const replicas of placeShards(equalArcs(shards), nodes, replication).replicas) {
         t.is(new Set(replicas).size, replication);
         t.is(new Set(replicas.map((id) => zoneOf.get(id))).size, possible);
       }
@@ -36,7 +36,7 @@ test('the same nodes give the same placement', (t) => {
   fc.assert(
     fc.property(clusters, ({ shards, replication, nodes }) => {
       const arcs = equalArcs(shards);
-      t.deepEqual(place(arcs, nodes, replication), place(arcs, [...nodes], replication));
+      t.deepEqual(placeShards(arcs, nodes, replication), placeShards(arcs, [...nodes], replication));
     }),
     { numRuns: 30 },
   );
@@ -57,7 +57,7 @@ test('golden placements: data directories carry the layout, it never changes', (
       zone: `z${at % zones}`,
       weight: weights[at % weights.length] as number,
     }));
-    const { replicas } = place(equalArcs(shards), nodes, replication);
+    const { replicas } = placeShards(equalArcs(shards), nodes, replication);
     t.is(crc32(JSON.stringify(replicas)), checksum, `${shards} shards on ${count} nodes`);
   }
 });
@@ -68,7 +68,7 @@ test('no node holds more than 1.1 times its share where every node is a zone of 
     for (const shards of [16, 64, 256]) {
       const load = new Map<string, number>();
       const leaders = new Map<string, number>();
-      for (const replicas of place(equalArcs(shards), nodes, 3).replicas) {
+      for (const replicas of placeShards(equalArcs(shards), nodes, 3).replicas) {
         for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1);
         leaders.set(replicas[0] as string, (leaders.get(replicas[0] as string) ?? 0) + 1);
       }
@@ -83,7 +83,7 @@ test('no node holds more than 1.1 times its share where every node is a zone of 
 test('a node of twice the weight holds about twice as much', (t) => {
   const nodes = nodesOf([0, 1, 2, 3, 4, 5], [2, 1, 1, 1, 1, 1]);
   const load = new Map<string, number>();
-  for (const replicas of place(equalArcs(256), nodes, 3).replicas) {
+  for (const replicas of placeShards(equalArcs(256), nodes, 3).replicas) {
     for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1);
   }
   const share = (256 * 3) / 7;
@@ -95,21 +95,21 @@ test('adding a node moves few replicas', (t) => {
   const arcs = equalArcs(256);
   for (const count of [4, 6, 9]) {
     const zones = Array.from({ length: count + 1 }, (_, at) => at);
-    const before = place(arcs, nodesOf(zones.slice(0, count)), 3).replicas;
-    const after = place(arcs, nodesOf(zones), 3).replicas;
+    const before = placeShards(arcs, nodesOf(zones.slice(0, count)), 3).replicas;
+    const after = placeShards(arcs, nodesOf(zones), 3).replicas;
     let moved = 0;
     after.forEach((replicas, at) => {
       moved += replicas.filter((id) => !before[at]?.includes(id)).length;
     });
     // The new node's share has to move. Bounded loads make some other replicas move too, but not most of them.
-    const least = (256 * 3) / (count + 1);
-    t.true(moved >= 0.7 * least, `${moved} of at least ${least}`);
-    t.true(moved <= 2.5 * least, `${moved}, where ${least} are the least`);
+    const min = (256 * 3) / (count + 1);
+    t.true(moved >= 0.7 * min, `${moved} of at least ${min}`);
+    t.true(moved <= 2.5 * min, `${moved}, where ${min} are the least`);
   }
 });
 
 test('fewer nodes than replicas is refused', (t) => {
-  t.throws(() => place(equalArcs(4), nodesOf([1, 2]), 3), {
+  t.throws(() => placeShards(equalArcs(4), nodesOf([1, 2]), 3), {
     message: /replication factor 3 exceeds the number of nodes/,
   });
 });

@@ -10,10 +10,10 @@ import {
   type PlacedShard,
   type PlacementNode,
   type PlacementPlan,
-  place,
+  placeShards,
   planPlacement,
 } from '../../../../src/protocol/ring/index.js';
-import { fairShares, wholeUp } from '../../../../src/protocol/ring/shares.js';
+import { ceilShare, fairShares } from '../../../../src/protocol/ring/shares.js';
 import { fc } from '../../../support/fast-check.js';
 
 test.before(() => initHash());
@@ -50,7 +50,7 @@ const empty = (count: number): readonly PlacedShard[] => equalArcs(count).map((a
 /** The placement of a fresh cluster. */
 function placed({ shards, replication, nodes }: Cluster): readonly PlacedShard[] {
   const arcs = equalArcs(shards);
-  const { replicas } = place(arcs, nodes, replication);
+  const { replicas } = placeShards(arcs, nodes, replication);
   return arcs.map((arc, at) => ({ ...arc, replicas: replicas[at] as readonly NodeId[] }));
 }
 
@@ -77,7 +77,7 @@ function breaches(
   const fair = fairShares(nodes, current.length, replication);
   for (const [at, { id }] of nodes.entries()) {
     const holds = load.get(id) ?? 0;
-    if (holds > wholeUp(1.1 * (fair[at] as number))) found.push(`${id} holds ${holds}, its share is ${fair[at]}`);
+    if (holds > ceilShare(1.1 * (fair[at] as number))) found.push(`${id} holds ${holds}, its share is ${fair[at]}`);
     if (plan.replicasPerNode.find((one) => one.id === id)?.after !== holds) found.push(`${id} is said to hold other`);
   }
   // The moves lead from the current placement to the target, and nothing moves twice.
@@ -152,8 +152,8 @@ test('adding a node moves at most 1.1 times its share, whatever joined and left 
       const add = (joins: PlacementNode): void => {
         const plan = change([...members, joins]);
         worst = Math.max(worst, moved(plan) / Math.max(1, plan.idealMoves));
-        const most = wholeUp(1.1 * plan.idealMoves);
-        t.true(moved(plan) <= most, `${moved(plan)} moved, ${plan.idealMoves} ideal`);
+        const max = ceilShare(1.1 * plan.idealMoves);
+        t.true(moved(plan) <= max, `${moved(plan)} moved, ${plan.idealMoves} ideal`);
       };
       for (const joins of nodes.slice(members.length)) add(joins);
       for (const pick of gone) {
@@ -209,10 +209,10 @@ function canAllStay(
   const holds = (id: NodeId): number => kept.filter((replicas) => replicas.includes(id)).length;
   const room = new Map<NodeId, number>();
   const lacks = new Map<NodeId, number>();
-  for (const { id, least, most } of replicasPerNode) {
-    room.set(id, most - holds(id));
-    lacks.set(id, Math.max(0, least - holds(id)));
-    if (most < holds(id)) return false;
+  for (const { id, minReplicas, maxReplicas } of replicasPerNode) {
+    room.set(id, maxReplicas - holds(id));
+    lacks.set(id, Math.max(0, minReplicas - holds(id)));
+    if (maxReplicas < holds(id)) return false;
   }
   const wanted = [...lacks.values()].reduce((sum, count) => sum + count, 0);
   return (
@@ -262,7 +262,9 @@ function fewestMoves(
   );
   const load = new Map(nodes.map(({ id }) => [id, 0]));
   const isWithin = (): boolean =>
-    replicasPerNode.every(({ id, least, most }) => (load.get(id) ?? 0) >= least && (load.get(id) ?? 0) <= most);
+    replicasPerNode.every(
+      ({ id, minReplicas, maxReplicas }) => (load.get(id) ?? 0) >= minReplicas && (load.get(id) ?? 0) <= maxReplicas,
+    );
   const search = (at: number): number => {
     const shard = current[at];
     if (shard === undefined) return isWithin() ? 0 : Number.POSITIVE_INFINITY;
@@ -333,15 +335,16 @@ test('pinned shards stay as they are, even on a node that leaves, and count as l
       ({ shards, nodes, replication }, picks) => {
         const current = planPlacement(empty(shards), nodes, replication).target;
         const members = nodes.length > replication ? nodes.slice(1) : nodes;
-        const pinned = new Set(picks.map((pick) => current[pick % shards]?.shardId as ShardId));
-        const plan = planPlacement(current, members, replication, { pinned });
+        const pinnedShards = new Set(picks.map((pick) => current[pick % shards]?.shardId as ShardId));
+        const plan = planPlacement(current, members, replication, { pinnedShards });
         t.deepEqual(
-          plan.moves.filter(({ shardId }) => pinned.has(shardId)),
+          plan.moves.filter(({ shardId }) => pinnedShards.has(shardId)),
           [],
         );
         const counted = new Map<NodeId, number>();
         for (const { shardId, replicas } of plan.target) {
-          if (pinned.has(shardId)) t.deepEqual(replicas, current.find((shard) => shard.shardId === shardId)?.replicas);
+          if (pinnedShards.has(shardId))
+            t.deepEqual(replicas, current.find((shard) => shard.shardId === shardId)?.replicas);
           else t.true(replicas.every((id) => members.some((one) => one.id === id)));
           for (const id of replicas) counted.set(id, (counted.get(id) ?? 0) + 1);
         }
@@ -357,14 +360,15 @@ test('with pinned shards, loads keep their bounds if the other shards can compen
   const current = planPlacement(empty(100), nodes, 3).target;
   // The first half of the first node's replicas was placed manually.
   const byHand = current.map((shard, at) => (at < 30 ? { ...shard, replicas: ['n1', 'n2', 'n3'] as NodeId[] } : shard));
-  const pinned = new Set(byHand.slice(0, 30).map(({ shardId }) => shardId));
-  const plan = planPlacement(byHand, nodes, 3, { pinned });
+  const pinnedShards = new Set(byHand.slice(0, 30).map(({ shardId }) => shardId));
+  const plan = planPlacement(byHand, nodes, 3, { pinnedShards });
   t.deepEqual(breaches(plan, byHand, nodes, 3), []);
-  for (const { id, after, least, most } of plan.replicasPerNode) t.true(after >= least && after <= most, id);
-  t.deepEqual(planPlacement(plan.target, nodes, 3, { pinned }).moves, []);
+  for (const { id, after, minReplicas, maxReplicas } of plan.replicasPerNode)
+    t.true(after >= minReplicas && after <= maxReplicas, id);
+  t.deepEqual(planPlacement(plan.target, nodes, 3, { pinnedShards }).moves, []);
   const all = new Set(current.map(({ shardId }) => shardId));
-  t.deepEqual(planPlacement(current, nodes.slice(1), 3, { pinned: all }).moves, []);
-  t.is(planPlacement(current, nodes.slice(1), 3, { pinned: all }).idealMoves, 0);
+  t.deepEqual(planPlacement(current, nodes.slice(1), 3, { pinnedShards: all }).moves, []);
+  t.is(planPlacement(current, nodes.slice(1), 3, { pinnedShards: all }).idealMoves, 0);
 });
 
 test('shares follow the weights, and what the zone rule forbids goes to the other nodes', (t) => {

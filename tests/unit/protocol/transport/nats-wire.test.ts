@@ -7,7 +7,7 @@ import test from '#ava';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { formatHeaders, parseHeaders } from '../../../../src/protocol/transport/nats-headers.js';
 import { NatsReader } from '../../../../src/protocol/transport/nats-reader.js';
-import { NatsWriter, type Output } from '../../../../src/protocol/transport/nats-writer.js';
+import { NatsWriter, type SocketOutput } from '../../../../src/protocol/transport/nats-writer.js';
 import { fc } from '../../../support/fast-check.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
 
@@ -21,9 +21,9 @@ function eventsOf(stream: Buffer, reads: readonly number[], isPushed = false): r
   });
   for (let at = 0, turn = 0; at < stream.length; turn++) {
     const read = stream.subarray(at, at + (reads[turn % reads.length] as number));
-    const count = isPushed ? read.length : read.copy(reader.memory);
+    const count = isPushed ? read.length : read.copy(reader.readBuffer);
     if (isPushed) reader.push(read);
-    else reader.take(count);
+    else reader.consume(count);
     at += count;
   }
   return events;
@@ -147,7 +147,7 @@ test('what is published reaches the socket unchanged, even if the socket accepts
   );
   const property = fc.asyncProperty(fc.array(anyStep, { maxLength: 14 }), async (steps) => {
     const socket = new LateSocket();
-    const writer = new NatsWriter(socket as unknown as Output);
+    const writer = new NatsWriter(socket as unknown as SocketOutput);
     const expected: Buffer[] = [];
     for (const step of [...steps, 'turn']) {
       if (step === 'turn') await new Promise(setImmediate);
@@ -158,9 +158,9 @@ test('what is published reaches the socket unchanged, even if the socket accepts
         const blockBytes = Buffer.byteLength(block);
         const sizes = [...(headers ? [blockBytes] : []), blockBytes + payload.length];
         const line = [headers ? 'HPUB' : 'PUB', subject, replyTo ?? [], sizes].flat().join(' ');
-        const pieces = id % 2 === 0 ? payload : [payload.subarray(0, 100), payload.subarray(100)];
+        const chunks = id % 2 === 0 ? payload : [payload.subarray(0, 100), payload.subarray(100)];
         for (let at = 0; at < count; at++) {
-          writer.publish(subject, replyTo, block, blockBytes, pieces, payload.length);
+          writer.publish(subject, replyTo, block, blockBytes, chunks, payload.length);
           expected.push(Buffer.from(`${line}\r\n${block}`), payload, Buffer.from('\r\n'));
         }
       }
@@ -173,7 +173,7 @@ test('what is published reaches the socket unchanged, even if the socket accepts
 
 test('what one callback and its chained promises publish is one write', async (t) => {
   const socket = new LateSocket();
-  const writer = new NatsWriter(socket as unknown as Output);
+  const writer = new NatsWriter(socket as unknown as SocketOutput);
   await new Promise(setImmediate);
   for (let at = 0; at < 5; at++) {
     writer.send('PING\r\n');

@@ -3,7 +3,7 @@ import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import { type BusMessage, gather, Inbox, request } from '../../../../src/protocol/transport/index.js';
-import { inParts } from '../../../../src/protocol/wire/index.js';
+import { splitIntoParts } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -33,14 +33,14 @@ test('a lost request is resent, and leaves no timer or listener once it has a re
   const { signal } = new AbortController();
   bus.filter = () => bus.published.length > 2;
   t.is(String(await clock.until(request(bus, clock, { ...options, resendIntervalMs: 10, signal }))), '1');
-  t.deepEqual([clock.armed, getEventListeners(signal, 'abort').length], [0, 0]);
+  t.deepEqual([clock.pendingTimers, getEventListeners(signal, 'abort').length], [0, 0]);
 });
 
 test('a response in parts is joined, and "no responders" is no response', async (t) => {
   const { clock, bus } = serving();
   const whole = Buffer.from(JSON.stringify('x'.repeat(20_000)));
   bus.subscribe('client', 'large', ({ replyTo = '' }) => {
-    for (const part of inParts(whole, 8192)) bus.publish('client', replyTo, part);
+    for (const part of splitIntoParts(whole, 8192)) bus.publish('client', replyTo, part);
   });
   t.deepEqual(await clock.until(request(bus, clock, { subject: 'large', timeoutMs: 100, joinsParts: true })), whole);
   t.is(await clock.until(request(bus, clock, { subject: 'absent', timeoutMs: 100 })), undefined);
@@ -55,7 +55,7 @@ test('a denial ends only the requests on its subject, and an abort only its own'
     gather(bus, clock, { ...options, signal: aborter.signal }),
     gather(bus, clock, options),
   ]);
-  bus.refuseUser('secret');
+  bus.denySubject('secret');
   aborter.abort();
   await denied;
   t.deepEqual(await clock.until(others), [[], [], [10]]);
@@ -68,5 +68,5 @@ test('a closed inbox leaves no timer for the copies of a request', async (t) => 
   const response = inbox.request('service', emptyBytes, 1000, false, 80);
   inbox.close();
   await t.throwsAsync(response, { code: 'CLOSED' });
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });

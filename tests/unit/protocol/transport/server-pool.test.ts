@@ -31,12 +31,12 @@ test('servers are tried in turn, including discovered ones, and configured ones 
   t.deepEqual(rounds(pool, 3), ['one.example', 'two', 'one.example']);
   const teller = pool.next().host === 'two' ? pool.next() : undefined;
   if (teller === undefined) throw new Error('the order changed');
-  pool.learn(teller, ['10.0.0.1:4222', 'three:4222', 'one.example:4222']);
+  pool.updateDiscovered(teller, ['10.0.0.1:4222', 'three:4222', 'one.example:4222']);
   t.is(pool.size, 4);
   const told = Array.from({ length: 4 }, () => pool.next()).find(({ host }) => host === '10.0.0.1');
-  t.like(told, { user: 'u', password: 'p', certificateName: 'one.example', wantsTls: true });
-  pool.learn(teller, ['three:4222']);
+  t.like(told, { user: 'u', password: 'p', certificateName: 'one.example', requiresTls: true });
+  pool.updateDiscovered(teller, ['three:4222']);
   t.deepEqual(rounds(pool, 3).sort(), ['one.example', 'three', 'two']);
-  pool.learn(teller, []);
+  pool.updateDiscovered(teller, []);
   t.deepEqual(rounds(pool, 2).sort(), ['one.example', 'two']);
 });

@@ -2,11 +2,11 @@
 import test from '#ava';
 import { NatsReader } from '../../../../src/protocol/transport/nats-reader.js';
 import {
-  fitness,
   fitnessAmong,
   fitnessOf,
-  permits,
+  permitsSubject,
   serverKey,
+  standbyFitness,
 } from '../../../../src/protocol/transport/standby-rules.js';
 
 const server = (id: string, version: string, cluster = 'east') => ({ max_payload: 1, server_id: id, version, cluster });
@@ -23,20 +23,20 @@ test("a standby prefers another server of the receiver's cluster, if both are of
     [server('B', '2.11.0', ''), server('A', '2.11.0', ''), 'none'],
   ] as const;
   for (const [own, receiver, expected] of cases) {
-    t.is(fitnessOf(own, serverKey(receiver) as string), fitness[expected], JSON.stringify([own, receiver]));
+    t.is(fitnessOf(own, serverKey(receiver) as string), standbyFitness[expected], JSON.stringify([own, receiver]));
   }
 });
 
 test('beside an older server, no newer one can have a standby', (t) => {
-  for (const id of ['A', 'B']) t.is(fitnessAmong(true, server(id, '2.11.0'), 'A@east'), fitness.none);
-  t.is(fitnessAmong(true, server('A', '2.9.10'), 'A'), fitness.best);
+  for (const id of ['A', 'B']) t.is(fitnessAmong(true, server(id, '2.11.0'), 'A@east'), standbyFitness.none);
+  t.is(fitnessAmong(true, server('A', '2.9.10'), 'A'), standbyFitness.best);
 });
 
 test('a subject is permitted only as a whole', (t) => {
   const permission = { allow: ['a.>', 'b.*', 'c.> queue'], deny: ['a.secret.*'] };
   const subjects = ['a', 'a.>', 'a.open.>', 'a.*.x', 'a.secret', 'b.*', 'b.>', 'b.x.y', 'c.x'];
   t.deepEqual(
-    subjects.filter((subject) => permits(subject, permission)),
+    subjects.filter((subject) => permitsSubject(subject, permission)),
     ['a.open.>', 'a.secret', 'b.*'],
   );
 });

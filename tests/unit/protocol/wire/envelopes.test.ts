@@ -6,7 +6,7 @@ import { messages } from '../../../../src/protocol/proto/index.js';
 import { decodeEnvelope, type EnvelopeItem, envelopeItemBytes } from '../../../../src/protocol/wire/index.js';
 import { encodeEnvelope } from '../../../support/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
-import { sealed } from '../../../support/protobufjs-codecs.js';
+import { withChecksum } from '../../../support/protobufjs-codecs.js';
 import { envelopeItem } from '../../../support/wire-arbitraries.js';
 
 const node = nodeId('n1');
@@ -73,7 +73,7 @@ test('golden bytes: the encoding of an envelope never changes', (t) => {
   t.deepEqual(decodeEnvelope(Buffer.from(golden, 'hex')).items, items);
   // Through protobuf's own decoder and encoder, which put fields in order and leave defaults out.
   const canonical = messages.Envelope.encode(messages.Envelope.decode(bytes)).finish() as Buffer;
-  t.is(sealed(canonical).toString('hex'), golden);
+  t.is(withChecksum(canonical).toString('hex'), golden);
 });
 
 test('a message of a type of a later version is skipped, not its neighbours', (t) => {
@@ -81,7 +81,9 @@ test('a message of a type of a later version is skipped, not its neighbours', (t
     { type: 99, shard: 1, from: 1, to: 2, term: 1 },
     { type: 8, shard: 1, from: 1, to: 2, term: 1 },
   ];
-  const bytes = sealed(messages.Envelope.encode({ fromNode: 'n1', messages: items, checksum: 1 } as never).finish());
+  const bytes = withChecksum(
+    messages.Envelope.encode({ fromNode: 'n1', messages: items, checksum: 1 } as never).finish(),
+  );
   t.deepEqual(
     decodeEnvelope(bytes).items.map(({ message }) => message.type),
     ['TimeoutNow'],
@@ -125,11 +127,11 @@ test('arbitrary bytes with a valid checksum decode or are BAD_REQUEST, nothing e
       (items, pick, byte) => {
         const bytes = encodeEnvelope(node, 1, 2, items);
         bytes[pick % (bytes.length - 5)] = byte;
-        const code = refusal(sealed(bytes));
+        const code = refusal(withChecksum(bytes));
         if (code !== undefined) t.is(code, 'BAD_REQUEST');
       },
     ),
     { numRuns: 300 },
   );
-  t.is(refusal(sealed(Buffer.from([0x22, 0x7f, 0x08, 0x7d, 0, 0, 0, 0]))), 'BAD_REQUEST');
+  t.is(refusal(withChecksum(Buffer.from([0x22, 0x7f, 0x08, 0x7d, 0, 0, 0, 0]))), 'BAD_REQUEST');
 });

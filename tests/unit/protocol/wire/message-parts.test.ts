@@ -3,7 +3,7 @@
  * duplicated, or mixed from two envelopes.
  */
 import test from '#ava';
-import { PartCollector, partsOf } from '../../../../src/protocol/wire/message-parts.js';
+import { fragmentMessage, PartCollector } from '../../../../src/protocol/wire/message-parts.js';
 
 const whole = Buffer.from(Array.from({ length: 1000 }, (_, at) => at % 251));
 const collected = (parts: readonly Buffer[]): Buffer[] => {
@@ -13,14 +13,14 @@ const collected = (parts: readonly Buffer[]): Buffer[] => {
 
 test('every part fits, and together the parts equal the original', (t) => {
   for (const maxBytes of [13, 100, 512, 1011, 1012, 5000]) {
-    const parts = partsOf(whole, maxBytes, 7);
+    const parts = fragmentMessage(whole, maxBytes, 7);
     t.true(parts.every(({ length }) => length <= maxBytes));
     t.deepEqual(collected(parts), [whole]);
   }
 });
 
 test('an envelope that misses a part is lost, and the next one is not', (t) => {
-  const [first, second] = [partsOf(whole, 100, 1), partsOf(whole, 100, 2)];
+  const [first, second] = [fragmentMessage(whole, 100, 1), fragmentMessage(whole, 100, 2)];
   for (let lost = 0; lost < first.length; lost++) {
     t.deepEqual(collected([...first.filter((_, at) => at !== lost), ...second]), [whole]);
   }
@@ -29,7 +29,7 @@ test('an envelope that misses a part is lost, and the next one is not', (t) => {
 });
 
 test('duplicate parts, as after a server failover, do no harm', (t) => {
-  const parts = partsOf(whole, 100, 3);
+  const parts = fragmentMessage(whole, 100, 3);
   t.deepEqual(collected(parts.flatMap((part) => [part, part])), [whole]);
   t.deepEqual(collected([Buffer.alloc(3), ...parts]), [whole]);
 });

@@ -140,7 +140,7 @@ test('the numbers of error codes are stable and distinct, and 0 means no error',
     errorCodes.map(wire.codeNumber),
     errorCodes.map((_, at) => at + 1),
   );
-  for (const code of errorCodes) t.is(wire.codeOf(wire.codeNumber(code)), code);
-  t.is(wire.codeOf(0), undefined);
-  t.is(wire.codeOf(999), undefined);
+  for (const code of errorCodes) t.is(wire.errorCodeOf(wire.codeNumber(code)), code);
+  t.is(wire.errorCodeOf(0), undefined);
+  t.is(wire.errorCodeOf(999), undefined);
 });

@@ -15,9 +15,9 @@ import {
   envelopeReference,
   operationBatchReference,
   resultBatchReference,
-  sealed,
   stepReference,
-  transactionAnswerReference,
+  stepResponseReference,
+  withChecksum,
 } from '../../../support/protobufjs-codecs.js';
 import { sampled } from '../../../support/sampled.js';
 import {
@@ -25,8 +25,8 @@ import {
   envelope,
   operationBatch,
   resultBatch,
-  transactionAnswer,
   transactionStep,
+  transactionStepResponse,
 } from '../../../support/wire-arbitraries.js';
 
 type Codec = { encode(message: never): Buffer; decode(payload: Buffer): unknown };
@@ -62,14 +62,14 @@ const cases: Readonly<Record<string, Case>> = {
   },
   TransactionStep: {
     messages: transactionStep,
-    ours: { encode: wire.encodeStep, decode: wire.decodeStep },
+    ours: { encode: wire.encodeTransactionStep, decode: wire.decodeTransactionStep },
     reference: stepReference,
     framed: asTheyAre,
   },
   TransactionAnswer: {
-    messages: transactionAnswer,
-    ours: { encode: wire.encodeTransactionAnswer, decode: wire.decodeTransactionAnswer },
-    reference: transactionAnswerReference,
+    messages: transactionStepResponse,
+    ours: { encode: wire.encodeTransactionResponse, decode: wire.decodeTransactionResponse },
+    reference: stepResponseReference,
     framed: asTheyAre,
   },
   Envelope: {
@@ -81,7 +81,7 @@ const cases: Readonly<Record<string, Case>> = {
     },
     reference: envelopeReference,
     // Add a valid checksum, because a wrong one would leave the content of the envelope untested.
-    framed: (payload) => sealed(Buffer.concat([payload, checksumField])),
+    framed: (payload) => withChecksum(Buffer.concat([payload, checksumField])),
   },
 };
 
@@ -281,7 +281,7 @@ test('a snapshot that comes in two parts is merged as well', (t) => {
     tagOf(16, 2),
     part({ index: 5, configuration: { voters: [2, 300] } }),
   ]);
-  const payload = sealed(Buffer.concat([tagOf(4, 2), sized(message), checksumField]));
+  const payload = withChecksum(Buffer.concat([tagOf(4, 2), sized(message), checksumField]));
   const { message: read } = wire.decodeEnvelope(payload).items[0] as wire.EnvelopeItem;
   const configuration = { voters: [1, 2, 300], outgoing: [], learners: [9], learnersNext: [] };
   t.deepEqual<unknown, unknown>(read.type === 'SnapshotRequest' && read.snapshot, { index: 5, term: 2, configuration });
@@ -337,7 +337,7 @@ test('an encoded message is a buffer of its own length, and decoded bytes are vi
     timeStampMs: 1,
     featureLevel: 0,
     sessions: [],
-    commands: [wire.ownCommand(1, 1 as never, Buffer.from('k'), { value })],
+    commands: [wire.internalCommand(1, 1 as never, Buffer.from('k'), { value })],
   });
   const payload = encodeEnvelope(from, 1, 1, [
     {
@@ -363,7 +363,7 @@ test('an encoded message is a buffer of its own length, and decoded bytes are vi
 });
 
 test('a batch of commands, which stays in the log for long, shares its memory with nothing', (t) => {
-  const command = wire.ownCommand(1, 1 as never, Buffer.from('k'), { value: Buffer.from('v') });
+  const command = wire.internalCommand(1, 1 as never, Buffer.from('k'), { value: Buffer.from('v') });
   const bytes = wire.encodeCommandBatch({ timeStampMs: 1, featureLevel: 0, sessions: [], commands: [command] });
   t.is(bytes.buffer.byteLength, bytes.length);
 });

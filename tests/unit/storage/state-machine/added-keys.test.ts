@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import { AddedCursor, AddedKeys } from '../../../../src/storage/state-machine/values/added-keys.js';
+import { AddedKeys, AddedKeysCursor } from '../../../../src/storage/state-machine/values/added-keys.js';
 import { fc } from '../../../support/fast-check.js';
 
 const bucket = 7 as BucketId;
@@ -19,9 +19,9 @@ test('a cursor returns each key of the range once, in byte order or in reverse',
         const added = new AddedKeys();
         for (const one of some) added.add(bucket, one);
         added.add(8 as BucketId, 'of another bucket');
-        return added.sorted(bucket);
+        return added.sortedKeys(bucket);
       });
-      const cursor = new AddedCursor(sources, first, end, reverse);
+      const cursor = new AddedKeysCursor(sources, first, end, reverse);
       const found: string[] = [];
       for (let next = cursor.peek(); next !== undefined; next = cursor.peek()) {
         found.push(next);
@@ -40,9 +40,9 @@ test('a cursor returns each key of the range once, in byte order or in reverse',
 test('keys added after a sorted read are included in the next one', (t) => {
   const added = new AddedKeys();
   for (const one of ['b', 'c']) added.add(bucket, one);
-  t.deepEqual(added.sorted(bucket), ['b', 'c']);
-  const cursor = new AddedCursor([added.sorted(bucket)], '', undefined, false);
+  t.deepEqual(added.sortedKeys(bucket), ['b', 'c']);
+  const cursor = new AddedKeysCursor([added.sortedKeys(bucket)], '', undefined, false);
   added.add(bucket, 'a');
-  t.deepEqual(added.sorted(bucket), ['a', 'b', 'c']);
+  t.deepEqual(added.sortedKeys(bucket), ['a', 'b', 'c']);
   t.is(cursor.peek(), 'b', 'a cursor is of its moment');
 });

@@ -10,16 +10,16 @@ const expired = codeNumber('SESSION_EXPIRED');
 test('a put gets a new revision and is readable at once, and a delete removes it', async (t) => {
   const store = await StoreFixture.start();
   t.deepEqual(await store.apply({ commands: [{ key: 'a', value: '1' }] }), [{ code: 0, revision: 1, found: true }]);
-  t.is(await store.text('a'), '1');
+  t.is(await store.readText('a'), '1');
   t.deepEqual(await store.apply({ commands: [{ key: 'a', value: '' }, { key: 'b' }] }), [
     { code: 0, revision: 2, found: true },
     { code: 0, revision: 0, found: false },
   ]);
-  t.is(await store.text('a'), '');
+  t.is(await store.readText('a'), '');
   t.deepEqual(await store.apply({ commands: [{ key: 'a' }] }), [{ code: 0, revision: 3, found: true }]);
-  t.is(await store.text('a'), undefined);
+  t.is(await store.readText('a'), undefined);
   await store.sync();
-  t.is(await store.text('a'), undefined);
+  t.is(await store.readText('a'), undefined);
   t.deepEqual((await store.scan()).pairs, []);
 });
 
@@ -49,14 +49,14 @@ test('conditions see the current state, including earlier commands of the same e
     { code: conflict, revision: 0, found: false },
     { code: 0, revision: 5, found: true },
   ]);
-  t.is(await store.text('a'), '4');
+  t.is(await store.readText('a'), '4');
 });
 
 test('a value that has expired by log time is absent for reads, conditions and scans', async (t) => {
   const store = await StoreFixture.start();
   await store.apply({ timeMs: 100, commands: [{ key: 'a', value: '1', expiresAtMs: 200 }] });
-  t.is(await store.text('a', 199), '1');
-  t.is(await store.text('a', 200), undefined);
+  t.is(await store.readText('a', 199), '1');
+  t.is(await store.readText('a', 200), undefined);
   t.is((await store.scan({ nowMs: 199 })).pairs.length, 1);
   t.is((await store.scan({ nowMs: 200 })).pairs.length, 0);
   const [before] = await store.apply({ timeMs: 199, commands: [{ key: 'a', value: '2', absent: true }] });
@@ -79,12 +79,12 @@ test('a repeated command gets its first result and changes nothing, also after a
   t.deepEqual(await store.apply(put), first);
   await store.apply({ client: 'client-2', commands: [{ key: 'a', value: 'other', sequence: 1 }] });
   t.deepEqual(await store.apply(put), first);
-  t.is(await store.text('a'), 'other');
+  t.is(await store.readText('a'), 'other');
   await store.sync();
   store.engine.crash();
   t.is(await store.restart(), 4);
   t.deepEqual(await store.apply(put), first);
-  t.is(await store.text('a'), 'other');
+  t.is(await store.readText('a'), 'other');
 });
 
 test('a command below ackedBelow is a stale duplicate: refused, never applied', async (t) => {
@@ -94,7 +94,7 @@ test('a command below ackedBelow is a stale duplicate: refused, never applied', 
   await store.apply({ client, ackedBelow: 3, commands: [{ key: 'a', value: '3', sequence: 3 }] });
   const stale = await store.apply({ client, commands: [{ key: 'a', value: '1', sequence: 1 }] });
   t.is(stale[0]?.code, expired);
-  t.is(await store.text('a'), '3');
+  t.is(await store.readText('a'), '3');
 });
 
 test('the session table and the outcomes after it survive a restart far into the log', async (t) => {
@@ -117,7 +117,7 @@ test('the session table and the outcomes after it survive a restart far into the
   ]);
   const [stale] = await store.apply({ client, commands: [{ key: 'a', value: 'again', sequence: 5 }] });
   t.is(stale?.code, expired);
-  t.is(await store.text('a'), '1100');
+  t.is(await store.readText('a'), '1100');
 });
 
 const keyNames = ['a', 'b', 'c', 'd', 'e'];
@@ -181,14 +181,14 @@ test('a value evicted between lookup and apply still decides its condition', asy
     outcomes.map(({ code }) => code),
     [0, 0],
   );
-  t.is(await store.text('new'), '2');
+  t.is(await store.readText('new'), '2');
 });
 
 test('a cached value evicted by an earlier command of the same entry still decides its condition', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 1000 });
   await store.apply({ commands: [{ key: 'k', value: '1' }] });
   await store.sync();
-  t.is(await store.text('k'), '1');
+  t.is(await store.readText('k'), '1');
   const big = 'x'.repeat(600);
   const outcomes = await store.apply({
     commands: [{ key: 'p', value: big }, { key: 'q', value: big }, { key: 'k' }],
@@ -207,14 +207,14 @@ const increment = (key: string, by: string, rest: Partial<CommandSpec> = {}): Co
 
 test('an increment starts from 0, stays within the safe integers, and refuses non-numeric values', async (t) => {
   const store = await StoreFixture.start();
-  const most = String(Number.MAX_SAFE_INTEGER);
+  const max = String(Number.MAX_SAFE_INTEGER);
   const outcomes = await store.apply({
     commands: [
       increment('a', '5'),
       increment('a', '-7'),
       { key: 'b', value: 'pear' },
       increment('b', '1'),
-      { key: 'c', value: most },
+      { key: 'c', value: max },
       increment('c', '1'),
       increment('c', '-1'),
       increment('d', '1', { absent: true }),
@@ -240,8 +240,8 @@ test('an increment starts from 0, stays within the safe integers, and refuses no
     { code: 0, revision: 8, found: true },
     { code: badRequest, revision: 8, found: true },
   ]);
-  t.is(await store.text('a'), '-2');
-  t.is(await store.text('b'), 'pear');
+  t.is(await store.readText('a'), '-2');
+  t.is(await store.readText('b'), 'pear');
 });
 
 test('an append adds to the end, up to the size limit that its leader had', async (t) => {
@@ -252,7 +252,7 @@ test('an append adds to the end, up to the size limit that its leader had', asyn
     { code: 0, revision: 2, found: true, number: 5 },
     { code: tooLarge, revision: 2, found: true },
   ]);
-  t.is(await store.text('a'), 'abcde');
+  t.is(await store.readText('a'), 'abcde');
 });
 
 test('a touch changes the TTL and keeps the value; increments and appends keep the expiry', async (t) => {
@@ -260,14 +260,14 @@ test('a touch changes the TTL and keeps the value; increments and appends keep t
   const touch = (expiresAtMs: number): CommandSpec => ({ key: 'a', value: '', kind: CommandKind.Touch, expiresAtMs });
   t.deepEqual(await store.apply({ timeMs: 100, commands: [touch(500)] }), [{ code: 0, revision: 0, found: false }]);
   await store.apply({ timeMs: 100, commands: [{ key: 'a', value: '1', expiresAtMs: 200 }, increment('a', '1')] });
-  t.is(await store.text('a', 199), '2');
-  t.is(await store.text('a', 200), undefined);
+  t.is(await store.readText('a', 199), '2');
+  t.is(await store.readText('a', 200), undefined);
   t.deepEqual(await store.apply({ timeMs: 150, commands: [touch(400)] }), [{ code: 0, revision: 3, found: true }]);
-  t.is(await store.text('a', 399), '2');
+  t.is(await store.readText('a', 399), '2');
   await store.apply({ timeMs: 150, commands: [{ key: 'a', value: '0', kind: CommandKind.Append, maxValueBytes: 9 }] });
-  t.is(await store.text('a', 400), undefined);
+  t.is(await store.readText('a', 400), undefined);
   await store.apply({ timeMs: 160, commands: [touch(0)] });
-  t.is(await store.text('a', 10_000), '20');
+  t.is(await store.readText('a', 10_000), '20');
   t.deepEqual(await store.apply({ timeMs: 450, commands: [increment('x', '1', { expiresAtMs: 460 })] }), [
     { code: 0, revision: 6, found: true, number: 1 },
   ]);
@@ -285,7 +285,7 @@ test('an expired key is reclaimed with its index entry; a rewritten one is not',
   t.deepEqual(await store.apply({ timeMs: 199, commands: [reclaim] }), [{ code: 0, revision: 0, found: false }]);
   await store.apply({ timeMs: 199, commands: [{ key: 'a', value: '2', expiresAtMs: 300 }] });
   t.deepEqual(await store.apply({ timeMs: 250, commands: [reclaim] }), [{ code: 0, revision: 0, found: false }]);
-  t.is(await store.text('a', 250), '2');
+  t.is(await store.readText('a', 250), '2');
   t.deepEqual(await store.apply({ timeMs: 300, commands: [reclaim] }), [{ code: 0, revision: 0, found: true }]);
   await store.sync();
   t.deepEqual((await store.scan({ nowMs: 0 })).pairs, []);
@@ -299,5 +299,5 @@ test('a repeated increment gets its first result, also after a restart', async (
   t.deepEqual(await store.apply(once), first);
   await store.restart();
   t.deepEqual(await store.apply(once), first);
-  t.is(await store.text('a'), '5');
+  t.is(await store.readText('a'), '5');
 });

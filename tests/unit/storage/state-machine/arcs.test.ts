@@ -1,7 +1,7 @@
 /** Goal: a shard's arc follows the current cluster map, even if it has changed since the shard was opened. */
 import test from '#ava';
 import { ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const keys = Array.from({ length: 40 }, (_, at) => `key ${at}`);
 const middle = ringSize / 2;
@@ -14,15 +14,15 @@ test('a snapshot and a removal both cover the current arc', async (t) => {
   await from.apply({ commands: keys.map((key) => ({ key, value: 'x' })) });
   await from.sync();
   for (const arc of [lower, upper]) {
-    from.store.useArcs(() => arc);
+    from.store.setArcResolver(() => arc);
     const to = await StoreFixture.start();
     const { path, metadata } = await from.stageSnapshot(to.files);
-    await to.store.installSnapshot(theShard, path, metadata);
+    await to.store.installSnapshot(testShard, path, metadata);
     const found = (await to.scan()).pairs.map(({ key }) => key.toString());
     t.deepEqual(found.sort(), keys.filter((key) => isUpper(key) === (arc === upper)).sort());
   }
-  from.store.useArcs(() => lower);
-  await from.store.removeShard(theShard);
+  from.store.setArcResolver(() => lower);
+  await from.store.removeShard(testShard);
   const left = (await from.scan()).pairs.map(({ key }) => key.toString());
   t.deepEqual(left.sort(), keys.filter(isUpper).sort());
 });

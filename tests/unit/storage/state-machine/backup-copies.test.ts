@@ -9,24 +9,24 @@ import {
   CommandKind,
   type DecidedAttempt,
   encodeBarrier,
-  encodeRestored,
+  encodeRestoredKey,
   KeyChange,
 } from '../../../../src/protocol/wire/index.js';
 import { maxPlainLineBytes } from '../../../../src/storage/state-machine/backups/line-buffer.js';
 import {
   decodeRemovalsFrom,
   encodeRemovalsFrom,
-  isKnownSince,
+  hasAllRemovalsSince,
 } from '../../../../src/storage/state-machine/changes/removals.js';
 import { listOf } from '../../../support/list-of.js';
-import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type EntrySpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const cut = 'one';
 const level = 10;
 
 async function started(t: ExecutionContext, ...entries: readonly EntrySpec[]): Promise<StoreFixture> {
   const fixture = await StoreFixture.start();
-  fixture.store.copies.replicaHere = () => replicaId(2);
+  fixture.store.checkpoints.localReplicaId = () => replicaId(2);
   t.teardown(() => fixture.store.close());
   for (const entry of entries) await fixture.apply({ featureLevel: level, ...entry });
   return fixture;
@@ -46,7 +46,7 @@ async function linesOf(
 ): Promise<readonly Record<string, unknown>[]> {
   const lines: string[] = [];
   for (let after: string | undefined; ; ) {
-    const piece = await store.copies.read(cut, theShard, { part, after, decided }, maxBytes);
+    const piece = await store.checkpoints.read(cut, testShard, { part, after, decided }, maxBytes);
     if (piece === undefined) throw new Error('there is no copy');
     lines.push(...piece.lines.toString().split('\n').slice(0, -1));
     if (piece.next === undefined) return lines.map((line) => JSON.parse(line) as Record<string, unknown>);
@@ -68,10 +68,13 @@ test('a copy holds the state at its barrier, in chunks of any size', async (t) =
     { bucket: 1, key: 'key-7', value: 'of key-7', revision: 8 },
   );
   t.deepEqual(await linesOf(fixture, 'keys', 1), whole);
-  const [copy] = await fixture.store.copies.of(cut);
-  t.like(copy, { shardId: theShard, index: 2, term: 1, revision: 200 });
-  fixture.store.copies.release(cut);
-  t.is(await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1), undefined);
+  const [copy] = await fixture.store.checkpoints.metadataOf(cut);
+  t.like(copy, { shardId: testShard, index: 2, term: 1, revision: 200 });
+  fixture.store.checkpoints.release(cut);
+  t.is(
+    await fixture.store.checkpoints.read(cut, testShard, { part: 'keys', after: undefined, decided: [] }, 1),
+    undefined,
+  );
 });
 
 test('the fast path writes the same lines as the general one', async (t) => {
@@ -94,7 +97,12 @@ test('the fast path writes the same lines as the general one', async (t) => {
     let text = '';
     let after: string | undefined;
     do {
-      const piece = await fixture.store.copies.read(cut, theShard, { part: 'keys', after, decided: [] }, maxBytes);
+      const piece = await fixture.store.checkpoints.read(
+        cut,
+        testShard,
+        { part: 'keys', after, decided: [] },
+        maxBytes,
+      );
       text += piece?.lines.toString('latin1');
       after = piece?.next;
     } while (after !== undefined);
@@ -109,7 +117,12 @@ test('a long record gets a chunk of its own', async (t) => {
   const values = ['short', 'x'.repeat(2000), 'short'];
   const fixture = await started(t, { commands: values.map((value, at) => ({ key: `{a}${at}`, value })) });
   await takeCopy(fixture);
-  const first = await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1000);
+  const first = await fixture.store.checkpoints.read(
+    cut,
+    testShard,
+    { part: 'keys', after: undefined, decided: [] },
+    1000,
+  );
   t.is(first?.records, 1);
   t.deepEqual(
     (await linesOf(fixture, 'keys', 1000)).map(({ value }) => value),
@@ -121,7 +134,7 @@ test('a barrier for another replica leaves no copy', async (t) => {
   const fixture = await started(t, { commands: [{ key: 'a', value: '1' }] });
   await takeCopy(fixture, 1);
   await fixture.sync();
-  t.deepEqual(await fixture.store.copies.of(cut), []);
+  t.deepEqual(await fixture.store.checkpoints.metadataOf(cut), []);
 });
 
 test('a copy includes TTLs, versions, binary data and leases', async (t) => {
@@ -158,7 +171,7 @@ test('a restored key keeps its revision and versions, and the next revision is a
     { revision: 40, writtenAtMs: 7, kind: KeyChange.Put, value: Buffer.from('new') },
     { revision: 30, writtenAtMs: 5, kind: KeyChange.Put, value: Buffer.from('old') },
   ];
-  const value = encodeRestored({ versions, expiresAtMs: 5000 }).toString('latin1');
+  const value = encodeRestoredKey({ versions, expiresAtMs: 5000 }).toString('latin1');
   const restored = { key: 'a', kind: CommandKind.Restore, value, revision: 1000 };
   const entry = { featureLevel: level, commands: [restored] };
   t.like(await fixture.apply(entry), [{ code: 0, revision: 40 }]);
@@ -185,8 +198,8 @@ test('a shard that was idle since it began to keep removal records supports an i
       commands: [{ key: '', kind: CommandKind.Barrier, value }],
     });
     await fixture.sync();
-    const [facts] = await fixture.store.copies.of(name, base);
-    return facts?.since;
+    const [metadata] = await fixture.store.checkpoints.metadataOf(name, base);
+    return metadata?.since;
   };
   t.is(await takeAt('first'), undefined, 'nobody asked');
   t.is(await takeAt('second', 'first'), 1);
@@ -194,10 +207,10 @@ test('a shard that was idle since it began to keep removal records supports an i
 });
 
 test('changes since a backup are unknown once a record of versions forgotten at its revision is dropped', (t) => {
-  t.true(isKnownSince(encodeRemovalsFrom(7), 7));
-  t.false(isKnownSince(encodeRemovalsFrom(7, true), 7));
-  t.true(isKnownSince(encodeRemovalsFrom(7, true), 8));
-  t.false(isKnownSince(encodeRemovalsFrom(7), 6));
+  t.true(hasAllRemovalsSince(encodeRemovalsFrom(7), 7));
+  t.false(hasAllRemovalsSince(encodeRemovalsFrom(7, true), 7));
+  t.true(hasAllRemovalsSince(encodeRemovalsFrom(7, true), 8));
+  t.false(hasAllRemovalsSince(encodeRemovalsFrom(7), 6));
   t.is(decodeRemovalsFrom(encodeRemovalsFrom(7, true)), 7);
 });
 
@@ -223,12 +236,12 @@ test('a failed read omits nothing when it is retried', async (t) => {
   await takeCopy(fixture);
   const [line] = await linesOf(fixture, 'keys');
   const readBytes = 256 * (JSON.stringify(line).length + 1);
-  const question = { part: 'keys', decided: [] } as const;
-  const first = await store.copies.read(cut, theShard, { ...question, after: undefined }, readBytes);
+  const request = { part: 'keys', decided: [] } as const;
+  const first = await store.checkpoints.read(cut, testShard, { ...request, after: undefined }, readBytes);
   t.is(first?.records, 256, 'it ends where the engine was read up to');
   isFailing = true;
-  await t.throwsAsync(store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000));
-  const rest = await store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000);
+  await t.throwsAsync(store.checkpoints.read(cut, testShard, { ...request, after: first?.next }, 1_000_000));
+  const rest = await store.checkpoints.read(cut, testShard, { ...request, after: first?.next }, 1_000_000);
   t.is(rest?.records, keys.length - 256);
 });
 
@@ -236,8 +249,14 @@ test('a copy omits a bucket that the shard holds but the backup does not include
   const fixture = await started(t, { commands: [{ key: 'of a removed bucket', value: 'x' }] });
   await takeCopy(fixture);
   const recordsOf = async (buckets: readonly number[]) =>
-    (await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [], buckets }, 1000))
-      ?.records;
+    (
+      await fixture.store.checkpoints.read(
+        cut,
+        testShard,
+        { part: 'keys', after: undefined, decided: [], buckets },
+        1000,
+      )
+    )?.records;
   t.is(await recordsOf([1, 2]), 1);
   t.is(await recordsOf([2]), 0);
 });
@@ -246,13 +265,13 @@ test('a slowly read chunk ends before the requester times out, and the next one 
   const commands = Array.from({ length: 400 }, (_, at) => ({ key: `key-${at}`, value: 'x'.repeat(1000) }));
   const fixture = await started(t, { commands });
   await takeCopy(fixture);
-  const { copies } = fixture.store;
+  const { checkpoints } = fixture.store;
   const read = (after: string | undefined) =>
-    copies.read(cut, theShard, { part: 'keys', after, decided: [] }, 10_000_000);
-  copies.setRate(65_536);
+    checkpoints.read(cut, testShard, { part: 'keys', after, decided: [] }, 10_000_000);
+  checkpoints.setRate(65_536);
   const first = await read(undefined);
   t.not(first?.next, undefined);
-  copies.setRate(2 ** 30);
+  checkpoints.setRate(2 ** 30);
   t.is((first?.records ?? 0) + ((await read(first?.next))?.records ?? 0), 400);
 });
 
@@ -268,8 +287,8 @@ test('key fences and logged reads leave no trace in changes, histories or copies
     const request = { featureLevel, client: 'request1', commands: between.slice(2, 3) };
     for (const entry of [session, request, write('second')]) await fixture.apply(entry);
     await takeCopy(fixture);
-    const changes = listOf(fixture.store.changesSince(theShard, 0));
-    return { changes, lines: await linesOf(fixture, 'keys'), fences: fixture.store.calls.keyFences };
+    const changes = listOf(fixture.store.changesSince(testShard, 0));
+    return { changes, lines: await linesOf(fixture, 'keys'), fences: fixture.store.callRecords.keyFences };
   };
   const plain = await observe([]);
   t.is(plain.changes?.length, 2);

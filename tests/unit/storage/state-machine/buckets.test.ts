@@ -8,7 +8,7 @@ import { codeNumber } from '../../../../src/protocol/wire/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { fc } from '../../../support/fast-check.js';
 import { type MemoryEngine, memoryEngine } from '../../../support/memory-engine.js';
-import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const [one, two] = [bucketId(1), bucketId(2)];
@@ -42,10 +42,10 @@ test('a dropped bucket is deleted from disk with its index, and other buckets st
     { code: 0, revision: 0, found: true },
   ]);
   t.true(store.store.isDropped(two));
-  t.deepEqual([...store.store.droppedBuckets(theShard)], [two]);
+  t.deepEqual([...store.store.droppedBuckets(testShard)], [two]);
   await untilGone(store.engine, two);
   t.is(held(store.engine, one), 1000);
-  t.is(await store.text('k7'), '1-7');
+  t.is(await store.readText('k7'), '1-7');
 });
 
 test('writes applied just before the drop, and not yet in the engine, are deleted too', async (t) => {
@@ -123,19 +123,19 @@ test("a snapshot omits a dropped bucket, records the drop, and deletes the recei
   await from.apply({ commands: [{ key: '', bucketId: two, drop: true }] });
   await from.sync();
   const { path, metadata } = await from.stageSnapshot(to.files);
-  await to.store.installSnapshot(theShard, path, metadata);
+  await to.store.installSnapshot(testShard, path, metadata);
   t.is(held(to.engine, two), 0);
   t.is(held(to.engine, one), 100);
   t.true(to.store.isDropped(two));
   await to.restart();
-  t.deepEqual([...to.store.droppedBuckets(theShard)], [two]);
+  t.deepEqual([...to.store.droppedBuckets(testShard)], [two]);
   t.deepEqual(await to.apply({ commands: [{ bucketId: two, key: 'k1', value: 'x' }] }), [notFound]);
 });
 
 test('20,000 removed buckets take no more space than one, in memory, on disk and in snapshots', async (t) => {
   const [from, to] = [await filled(50), await filled(60)];
   const recordOf = ({ engine }: StoreFixture): Buffer =>
-    engine.dump().find(([key]) => key.equals(systemKey(theShard, SystemKind.DroppedBuckets)))?.[1] ?? Buffer.alloc(0);
+    engine.dump().find(([key]) => key.equals(systemKey(testShard, SystemKind.DroppedBuckets)))?.[1] ?? Buffer.alloc(0);
   await from.apply({ featureLevel: 2, commands: [{ key: '', bucketId: two, drop: true }] });
   await from.apply({ featureLevel: 2, commands: [{ key: '', bucketId: 4, drop: true }] });
   await from.sync();
@@ -149,10 +149,10 @@ test('20,000 removed buckets take no more space than one, in memory, on disk and
   t.deepEqual(recordOf(from), Buffer.from([0, 0, 0, 2, 0, 2, 0, 4, 0x4e, 0x24]));
   const { path, metadata } = await from.stageSnapshot(to.files);
   t.true((to.files.staged.get(path) as Buffer).length < 5000);
-  await to.store.installSnapshot(theShard, path, metadata);
+  await to.store.installSnapshot(testShard, path, metadata);
   for (const store of [from, to]) {
     await store.restart();
-    t.deepEqual(store.store.droppedBuckets(theShard).ranges, [
+    t.deepEqual(store.store.droppedBuckets(testShard).ranges, [
       [2, 2],
       [4, 20_004],
     ]);
@@ -165,7 +165,7 @@ test('a node sends and replaces the data of a bucket that it does not know', asy
   await from.apply({ commands: some(10, 3) });
   await from.sync();
   const { path, metadata } = await from.stageSnapshot(to.files);
-  await to.store.installSnapshot(theShard, path, metadata);
+  await to.store.installSnapshot(testShard, path, metadata);
   t.deepEqual(
     [one, two, bucketId(3)].map((id) => held(to.engine, id)),
     [0, 0, 20],
@@ -194,29 +194,29 @@ const bytesOf = (store: StoreFixture): number => store.store.statistics.cachedBy
 
 test('a bucket with a cache share keeps its values however much others read, and stays within its share', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 20_000 });
-  store.store.useBuckets([share(one, 0), share(two, 0.25)]);
+  store.store.configureBuckets([share(one, 0), share(two, 0.25)]);
   await store.apply({ commands: some(10, two) });
   await store.apply({ commands: some(1000, one) });
   await store.sync();
-  for (let at = 0; at < 10; at++) t.truthy(store.store.getNow(two, Buffer.from(`k${at}`), 0));
+  for (let at = 0; at < 10; at++) t.truthy(store.store.getCached(two, Buffer.from(`k${at}`), 0));
   t.true(bytesOf(store) <= 20_000);
   await store.apply({ commands: some(1000, two) });
   await store.sync();
-  const inMemory = some(1000, two).filter(({ key }) => store.store.getNow(two, Buffer.from(key), 0) !== undefined);
-  const most = 5000 / minRecordBytes;
-  t.true(inMemory.length > most / 2 && inMemory.length <= most, `${inMemory.length} values in a share of 5000 bytes`);
+  const inMemory = some(1000, two).filter(({ key }) => store.store.getCached(two, Buffer.from(key), 0) !== undefined);
+  const max = 5000 / minRecordBytes;
+  t.true(inMemory.length > max / 2 && inMemory.length <= max, `${inMemory.length} values in a share of 5000 bytes`);
 });
 
 test('cache shares that exceed the whole leave other buckets a tenth', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 50_000 });
-  store.store.useBuckets([share(one, 0), share(two, 1), share(bucketId(3), 1)]);
+  store.store.configureBuckets([share(one, 0), share(two, 1), share(bucketId(3), 1)]);
   for (const id of [one, two, 3]) await store.apply({ commands: some(1500, id) });
   await store.sync();
   const inMemory = (id: number): number =>
-    some(1500, id).filter(({ key }) => store.store.getNow(bucketId(id), Buffer.from(key), 0) !== undefined).length;
+    some(1500, id).filter(({ key }) => store.store.getCached(bucketId(id), Buffer.from(key), 0) !== undefined).length;
   t.true(bytesOf(store) <= 50_000);
-  const most = 5000 / minRecordBytes;
-  t.true(inMemory(one) > most / 2 && inMemory(one) <= most, `${inMemory(one)}`);
+  const max = 5000 / minRecordBytes;
+  t.true(inMemory(one) > max / 2 && inMemory(one) <= max, `${inMemory(one)}`);
   t.true(inMemory(two) > 3 * inMemory(one) && inMemory(two) < 6 * inMemory(one), `${inMemory(two)}`);
   t.is(inMemory(two), inMemory(3));
 });
@@ -228,12 +228,12 @@ test('a bucket whose share is removed and restored finds no stale value in the c
     await store.sync();
   };
   // The common part of the cache keeps the same size throughout.
-  store.store.useBuckets([share(one, 0), share(two, 0.3)]);
+  store.store.configureBuckets([share(one, 0), share(two, 0.3)]);
   await write('old');
-  store.store.useBuckets([share(one, 0.3), share(two, 0)]);
+  store.store.configureBuckets([share(one, 0.3), share(two, 0)]);
   await write('new');
-  store.store.useBuckets([share(one, 0), share(two, 0.3)]);
-  t.is(await store.text('a'), 'new');
+  store.store.configureBuckets([share(one, 0), share(two, 0.3)]);
+  t.is(await store.readText('a'), 'new');
 });
 
 test('a read finds the newest value however the shares change', async (t) => {
@@ -252,7 +252,7 @@ test('a read finds the newest value however the shares change', async (t) => {
     const model = new Map<string, string | undefined>();
     for (const each of steps) {
       if (each.kind === 'sync') await store.sync();
-      else if (each.kind === 'share') store.store.useBuckets([share(one, each.a), share(two, each.b)]);
+      else if (each.kind === 'share') store.store.configureBuckets([share(one, each.a), share(two, each.b)]);
       else {
         model.set(`${each.id} ${each.key}`, each.value);
         await store.apply({ commands: [{ bucketId: each.id, key: each.key, value: each.value }] });

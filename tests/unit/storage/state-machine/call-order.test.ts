@@ -5,10 +5,10 @@ import { ringHash } from '../../../../src/protocol/ring/index.js';
 import {
   CommandKind,
   codeNumber,
-  encodeSplitOrder,
+  encodeSplitRecord,
   OrderRefusal,
   okCode,
-  writerOfClient,
+  writerIdOfClient,
 } from '../../../../src/protocol/wire/index.js';
 import { maxEntryReadBytes } from '../../../../src/storage/state-machine/commands/entry-order.js';
 import type { AppliedEntry, Outcome } from '../../../../src/storage/state-machine/index.js';
@@ -17,12 +17,12 @@ import {
   maxFencedWriters,
   maxKeyFences,
 } from '../../../../src/storage/state-machine/sessions/key-fences.js';
-import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const { Fenced, OutOfOrder, ReadTooLarge } = OrderRefusal;
 const featureLevel = newestFeatureLevel;
 const client = 'client-1';
-const writer = writerOfClient(client);
+const writer = writerIdOfClient(client);
 
 const entry = (...commands: CommandSpec[]): EntrySpec => ({ featureLevel, client, ackedBelow: 1, commands });
 const put = (callSequence: number, more: Partial<CommandSpec> = {}): CommandSpec => ({
@@ -48,7 +48,7 @@ const codes = async (outcomes: Promise<readonly Outcome[]>) => (await outcomes).
 test('a fence refuses only the lower calls of its writer on its key, and is never lowered', async (t) => {
   const fixture = await StoreFixture.start();
   await fixture.apply({ featureLevel, commands: [fence(9), fence(2)] });
-  t.is(fixture.store.revisionOf(theShard), 0);
+  t.is(fixture.store.revisionOf(testShard), 0);
   const others = [
     put(4, { key: 'other' }),
     put(5, { bucketId: 2 }),
@@ -57,7 +57,7 @@ test('a fence refuses only the lower calls of its writer on its key, and is neve
     put(9),
   ];
   t.deepEqual(await codes(fixture.apply(entry(...others, put(8)))), [...others.map(() => okCode), Fenced]);
-  t.is(await fixture.text('k'), 'v9');
+  t.is(await fixture.readText('k'), 'v9');
 });
 
 test('a fenced copy leaves its request id unused, and a remembered outcome goes before the fence', async (t) => {
@@ -80,14 +80,14 @@ test('fences survive a restart, a snapshot and a split, and replicas keep equal 
   await fixture.apply(entry(fence(3, lower), fence(5, upper), fence(5, lower)));
   await fixture.sync();
   const { path, metadata } = await fixture.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   await target.restart();
   for (const replica of [fixture, target]) {
     t.deepEqual(await codes(replica.apply(entry(put(4, { key: lower }), fence(6)))), [Fenced, okCode]);
     await replica.sync();
   }
   t.deepEqual(target.dump(), fixture.dump());
-  const value = encodeSplitOrder({ at: middle, into: shardId(2) }).toString('latin1');
+  const value = encodeSplitRecord({ at: middle, into: shardId(2) }).toString('latin1');
   await fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
   const late = entryAt(fixture.nextIndex, entry(put(4, { key: upper })));
   const [half] = await new Promise<readonly AppliedEntry[]>((resolve) =>
@@ -108,7 +108,7 @@ test('replicas agree on evicted fences and on those of a dropped bucket, after a
   t.deepEqual(await codes(fixture.apply(entry(put(4), drop, put(5)))), [okCode, okCode, Fenced]);
   await fixture.sync();
   const { path, metadata } = await fixture.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   await target.restart();
   const late = [put(5), put(2, { key: 'k0' })];
   for (const replica of [fixture, target]) {
@@ -116,7 +116,7 @@ test('replicas agree on evicted fences and on those of a dropped bucket, after a
     await replica.sync();
   }
   t.deepEqual(target.dump(), fixture.dump());
-  const value = encodeSplitOrder({ at: 2 ** 16, into: shardId(2) }).toString('latin1');
+  const value = encodeSplitRecord({ at: 2 ** 16, into: shardId(2) }).toString('latin1');
   await fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
   const [half] = await new Promise<readonly AppliedEntry[]>((resolve) =>
     fixture.store.apply(shardId(2), [entryAt(fixture.nextIndex, entry(...late))], resolve),
@@ -132,7 +132,7 @@ test('a fence expires by session time, which a clock that jumps ahead does not a
       await fixture.apply({ featureLevel, timeMs, commands: [] });
     await fixture.sync();
     await fixture.restart();
-    return fixture.store.calls.keyFences;
+    return fixture.store.callRecords.keyFences;
   }
   await fixture.apply(entry(fence(2)));
   t.is(await fencesAfter(keyFenceLifetimeMs), 1);
@@ -143,14 +143,14 @@ test('beyond the limit the oldest fence is evicted, and its call stays refused',
   const fixture = await StoreFixture.start();
   const fences = Array.from({ length: maxKeyFences }, (_, at) => fence(at === 2 ? 3 : 5, `k${at}`));
   await fixture.apply(entry({ ...fence(5), bucketId: 2 }, ...fences, fence(9, 'k0'), fence(9, 'a'), fence(9, 'b')));
-  t.is(fixture.store.calls.counters.keyFencesEvicted, 2);
+  t.is(fixture.store.callRecords.counters.keyFencesEvicted, 2);
   await fixture.sync();
   await fixture.restart();
   const late = [put(8, { key: 'k0' }), put(4, { key: 'k1' }), put(2, { key: 'k2' }), put(1, { bucketId: 2 })];
   t.deepEqual(await codes(fixture.apply(entry(...late))), Array(4).fill(Fenced));
   const others = [put(5), put(3, { bucketId: 2, key: 'k1' }), put(6, { order: { callSequence: 1, writer: 1 } })];
   t.deepEqual(await codes(fixture.apply(entry(...others))), Array(3).fill(okCode));
-  t.is(fixture.store.calls.keyFences, maxKeyFences + 2);
+  t.is(fixture.store.callRecords.keyFences, maxKeyFences + 2);
 });
 
 test('a bucket with too many writers refuses only the fences of its new writers', async (t) => {
@@ -168,7 +168,7 @@ test('a batch goes on after a conflict, and stops unrecorded at a missing predec
   t.deepEqual(await codes(fixture.apply(first)), [okCode, codeNumber('CONFLICT'), okCode, OutOfOrder, OutOfOrder]);
   t.deepEqual(await codes(fixture.apply(entry(next(put(4))))), [OutOfOrder]);
   await fixture.apply(entry(put(3), next(put(4)), next(put(5)), next(put(6))));
-  t.is(await fixture.text('k'), 'v6');
+  t.is(await fixture.readText('k'), 'v6');
 });
 
 test('neither a recalled outcome, a stale duplicate nor another writer continues a batch', async (t) => {

@@ -32,7 +32,7 @@ test('the ring returns all changes after a revision in order, or none if some ar
       const head = heads[shard] as ChangeHead;
       head.revision++;
       const kind = value === undefined ? KeyChange.Delete : KeyChange.Put;
-      ring.note(
+      ring.append(
         head,
         kind,
         head.revision % 2 === 0 ? even : odd,
@@ -43,7 +43,7 @@ test('the ring returns all changes after a revision in order, or none if some ar
       const kept = value === undefined || value > 1024 ? undefined : value;
       all[shard]?.push({ revision: head.revision, key, valueBytes: kept });
       const since = Math.max(10 * shard, head.revision - ask);
-      const found = listOf(ring.since(head, since))?.map((change) => ({
+      const found = listOf(ring.changesSince(head, since))?.map((change) => ({
         revision: change.revision,
         key: change.key.toString(),
         valueBytes: change.value?.length,
@@ -68,11 +68,11 @@ test('the ring returns all changes after a revision in order, or none if some ar
 test('changes before the first one that the ring received are unknown', (t) => {
   const ring = new ChangeRing(1000);
   const head = { lastChange: 0, revision: 6 };
-  ring.note(head, KeyChange.Put, bucketId(1), Buffer.from('a'), Buffer.from('1'), 0);
-  t.is(listOf(ring.since(head, 5))?.length, 1);
-  t.is(ring.since(head, 4), undefined);
-  t.deepEqual(listOf(ring.since(head, 6)), []);
-  t.deepEqual(listOf(ring.since(head, 9)), [], 'who is ahead has nothing to hear');
+  ring.append(head, KeyChange.Put, bucketId(1), Buffer.from('a'), Buffer.from('1'), 0);
+  t.is(listOf(ring.changesSince(head, 5))?.length, 1);
+  t.is(ring.changesSince(head, 4), undefined);
+  t.deepEqual(listOf(ring.changesSince(head, 6)), []);
+  t.deepEqual(listOf(ring.changesSince(head, 9)), [], 'who is ahead has nothing to hear');
 });
 
 test('thousands of changes come complete and in order, until they are overwritten or a snapshot skips some', (t) => {
@@ -82,12 +82,12 @@ test('thousands of changes come complete and in order, until they are overwritte
     while (head.revision < revision) {
       for (const each of [other, head]) {
         each.revision++;
-        ring.note(each, KeyChange.Delete, each === head ? even : odd, Buffer.from('k'), undefined, 0);
+        ring.append(each, KeyChange.Delete, each === head ? even : odd, Buffer.from('k'), undefined, 0);
       }
     }
   };
   const isWhole = (since: number): boolean | undefined => {
-    const found = listOf(ring.since(head, since, even));
+    const found = listOf(ring.changesSince(head, since, even));
     return found && found.length === head.revision - since && found.every((one, at) => one.revision === since + at + 1);
   };
   for (const revision of [1024, 1025, 3000, 4096]) {

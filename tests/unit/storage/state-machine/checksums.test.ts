@@ -7,9 +7,9 @@ import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import { isIntact } from '../../../../src/storage/state-machine/records/checksums.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn } from '../../../../src/storage/state-machine/records/stored-values.js';
-import { type ValueArena, wordOf } from '../../../../src/storage/state-machine/values/value-arena.js';
+import { type ValueArena, wordOffsetOf } from '../../../../src/storage/state-machine/values/value-arena.js';
 import { ValueTable } from '../../../../src/storage/state-machine/values/value-table.js';
-import { bucket, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const keyOf = (key: string): Buffer => dataKey(bucket, ringHash(Buffer.from(key)), Buffer.from(key));
 const storedIn = ({ engine }: StoreFixture, key: string): Buffer =>
@@ -36,9 +36,9 @@ test('from the second feature level on a value ends with the CRC-32 of its key a
   t.is(storedIn(fixture, 'new').toString('hex'), Buffer.concat([head, crc]).toString('hex'));
   t.is(storedIn(fixture, 'ending')[0], 3);
   t.is(storedIn(fixture, 'ending').length, 18);
-  for (const key of ['old', 'new', 'ending']) t.is(await fixture.text(key), 'x');
+  for (const key of ['old', 'new', 'ending']) t.is(await fixture.readText(key), 'x');
   await fixture.restart();
-  for (const key of ['old', 'new', 'ending']) t.is(await fixture.text(key), 'x');
+  for (const key of ['old', 'new', 'ending']) t.is(await fixture.readText(key), 'x');
 });
 
 test('an entry of an older level, applied after a newer one, does not turn checksums off', async (t) => {
@@ -83,7 +83,7 @@ test('a corrupt value does not affect other values, and the error names its shar
     found,
     keys.map((key) => (key === 'k3' ? undefined : `of ${key}`)),
   );
-  t.is(fixture.store.damage.reasonOf(theShard), 'Corruption: block checksum mismatch');
+  t.is(fixture.store.damagedShards.reasonOf(testShard), 'Corruption: block checksum mismatch');
 });
 
 test('a changed value that the engine does not detect is not served', async (t) => {
@@ -102,14 +102,14 @@ test('an entry that needs a corrupt value is not applied, nor are later ones, an
   let applied = 0;
   const note = (): void => void applied++;
   const increment = { key: 'count', value: '1', kind: CommandKind.Increment };
-  fixture.store.apply(theShard, [entryAt(2, { featureLevel: 2, commands: [increment] })], note);
-  fixture.store.apply(theShard, [entryAt(3, { featureLevel: 2, commands: [{ key: 'other', value: 'x' }] })], note);
+  fixture.store.apply(testShard, [entryAt(2, { featureLevel: 2, commands: [increment] })], note);
+  fixture.store.apply(testShard, [entryAt(3, { featureLevel: 2, commands: [{ key: 'other', value: 'x' }] })], note);
   await fixture.sync();
   await fixture.sync();
   t.is(applied, 0);
-  t.true(fixture.store.isStuck(theShard));
+  t.true(fixture.store.isStuck(testShard));
   t.deepEqual(fixture.failures, []);
-  t.is(await fixture.text('other'), undefined);
+  t.is(await fixture.readText('other'), undefined);
   // The state before that entry is still readable.
   await t.throwsAsync(() => fixture.read('count'), { code: 'CORRUPT' });
 });
@@ -119,11 +119,11 @@ test('a value corrupted in memory is evicted if the engine has it, and otherwise
   const table = new ValueTable(100_000, ringHash);
   const key = Buffer.from('k');
   const put = (value: string): void => {
-    const gathered = table.gathering();
+    const gathered = table.newDirtySet();
     table.put(gathered, table.find(bucket, key), bucket, key, 1, 0, Buffer.from(value), true, true);
     const arena = Reflect.get(table, 'arena') as ValueArena;
     const reference = table.find(bucket, key);
-    const stored = arena.segmentOf(reference).encoded(wordOf(reference));
+    const stored = arena.segmentOf(reference).encoded(wordOffsetOf(reference));
     t.true(table.isIntact(reference));
     stored[8] = 0x77;
     t.throws(() => table.isIntact(reference), { message: /unflushed record in memory must be intact/ });

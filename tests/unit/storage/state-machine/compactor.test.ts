@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { shardId } from '../../../../src/base/index.js';
-import { Deletions, type Engine } from '../../../../src/storage/engine/index.js';
+import { DeletionSampler, type Engine } from '../../../../src/storage/engine/index.js';
 import { Compactor } from '../../../../src/storage/state-machine/maintenance/compactor.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeChanges } from '../../../support/engine-calls.js';
@@ -20,7 +20,7 @@ function fixture() {
   const compacted: string[] = [];
   const iterators = { count: 0 };
   const room = { freeBytes: Number.POSITIVE_INFINITY, tookMs: 0, rangeBytes: 0, isDeleting: false };
-  let deletions = new Deletions();
+  let deletions = new DeletionSampler();
   let compactor: Compactor | undefined;
   const engine: Engine = {
     ...memory,
@@ -57,7 +57,7 @@ function fixture() {
     /** Starts as a new process would. */
     async start(): Promise<void> {
       await compactor?.stop();
-      deletions = new Deletions();
+      deletions = new DeletionSampler();
       const isDeleting = (): boolean => room.isDeleting;
       compactor = new Compactor({ engine, deletions, clock, isDeleting, freeBytes: async () => room.freeBytes });
       await compactor.start();

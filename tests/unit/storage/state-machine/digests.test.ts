@@ -9,7 +9,7 @@ import type { ShardDigest } from '../../../../src/storage/state-machine/index.js
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeChanges } from '../../../support/engine-calls.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
-import { bucket, type CommandSpec, type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, type EntrySpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const puts = (...keys: readonly string[]): readonly CommandSpec[] =>
@@ -21,9 +21,9 @@ async function digestOf(store: StoreFixture): Promise<ShardDigest> {
   const index = store.nextIndex;
   await store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] });
   for (;;) {
-    const { newest, underWay } = store.store.digests.of(theShard);
+    const { newest, inProgressIndex } = store.store.digests.digestsOf(testShard);
     if (newest?.index === index) return newest;
-    if (underWay === 0) throw new Error('there is no digest');
+    if (inProgressIndex === 0) throw new Error('there is no digest');
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
@@ -39,7 +39,7 @@ test('the digest is the same with and without checksums, and before and after a 
   const { tree, buckets } = await digestOf(store);
   await store.sync();
   await store.restart();
-  t.deepEqual(store.store.digests.of(theShard), { newest: undefined, underWay: 0 });
+  t.deepEqual(store.store.digests.digestsOf(testShard), { newest: undefined, inProgressIndex: 0 });
   t.is((await digestOf(store)).tree.root, tree.root);
   const newer = await digestOf(await storeWith({ featureLevel: 5, commands: puts(...many) }));
   t.deepEqual(newer.tree.differences(tree), []);
@@ -79,7 +79,7 @@ test('corrupt data are reported as damage, without a digest', async (t) => {
   await store.sync();
   t.true(store.engine.flipBit(storedKey('key-9'), 80));
   await t.throwsAsync(digestOf(store), { message: 'there is no digest' });
-  t.regex(store.store.damage.reasonOf(theShard) ?? '', /checksum/);
+  t.regex(store.store.damagedShards.reasonOf(testShard) ?? '', /checksum/);
   await t.throwsAsync(digestOf(store), { message: 'there is no digest' });
   t.deepEqual(store.failures, []);
 });
@@ -88,7 +88,7 @@ test('a store can close while digests are being computed', async (t) => {
   const store = await storeWith({ commands: puts(...many) });
   await store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] });
   await store.store.close();
-  t.deepEqual(store.store.digests.of(theShard).newest, undefined);
+  t.deepEqual(store.store.digests.digestsOf(testShard).newest, undefined);
   t.deepEqual(store.failures, []);
 });
 
@@ -106,10 +106,10 @@ test('a digest gives way to scans, however long its slices take', async (t) => {
       if (isScanned) void store.scan({ gte: Buffer.from('z') });
       getMany(keys, callback);
     };
-    const beganMs = clock.nowMs();
+    const startedMs = clock.nowMs();
     await clock.until(store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] }));
-    while (store.store.digests.of(theShard).underWay > 0) await clock.advance(10);
-    return clock.nowMs() - beganMs;
+    while (store.store.digests.digestsOf(testShard).inProgressIndex > 0) await clock.advance(10);
+    return clock.nowMs() - startedMs;
   };
   const [idleMs, busyMs] = [await digestMs(false), await digestMs(true)];
   t.true(idleMs < 300, `${idleMs} ms`);

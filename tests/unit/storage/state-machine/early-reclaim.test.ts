@@ -14,7 +14,7 @@ test('a key that was found expired too early is found again', async (t) => {
   const reclaim = { key: 'k', kind: CommandKind.Reclaim, expiresAtMs: 2000 };
   const hints = async (): Promise<readonly string[]> => {
     await fixture.sync();
-    return (await fixture.store.hints.due(3000, undefined, 10)).map(({ key }) => key.toString());
+    return (await fixture.store.expiryHints.dueHints(3000, undefined, 10)).map(({ key }) => key.toString());
   };
   await fixture.apply({ timeMs: 1000, commands: [{ key: 'k', value: 'v', expiresAtMs: 2000 }] });
   const [early] = await fixture.apply({ timeMs: 1500, commands: [reclaim] });
@@ -32,7 +32,7 @@ test('the expiry hint of a replaced value is deleted', async (t) => {
   await fixture.apply({ timeMs: 1500, commands: [{ key: 'k', kind: CommandKind.Reclaim, expiresAtMs: 2000 }] });
   await fixture.sync();
   t.deepEqual(
-    (await fixture.store.hints.due(10_000, undefined, 10)).map(({ expiresAtMs }) => expiresAtMs),
+    (await fixture.store.expiryHints.dueHints(10_000, undefined, 10)).map(({ expiresAtMs }) => expiresAtMs),
     [9000],
   );
 });
@@ -40,21 +40,21 @@ test('the expiry hint of a replaced value is deleted', async (t) => {
 test('a pending hint of an ordered bucket is written when it is about to be due, and no other is', async (t) => {
   // No timer fires, so pending changes are never written because of their age.
   const fixture = await StoreFixture.start({ clock: { ...systemClock, after: () => ({ cancel() {} }) } });
-  const { hints } = fixture.store;
-  const found = async (): Promise<number> => (await hints.due(3000, undefined, 10)).length;
+  const { expiryHints } = fixture.store;
+  const found = async (): Promise<number> => (await expiryHints.dueHints(3000, undefined, 10)).length;
   const ordered = { bucketId: 2, key: `${orderedPrefix(1).toString('latin1')}k`, value: 'v', expiresAtMs: 2000 };
   await fixture.apply({ featureLevel: 15, commands: [{ key: 'k', value: 'v', expiresAtMs: 1500 }, ordered] });
-  hints.flushDueBy(1999);
+  expiryHints.flushDueBy(1999);
   for (let turn = 0; turn < 20; turn++) await nextTurn();
   t.is(await found(), 0);
-  hints.flushDueBy(2000);
+  expiryHints.flushDueBy(2000);
   await until('the hints are written', async () => (await found()) > 0);
   t.is(await found(), 2);
 });
 
 test('the hint of a marker that stays for ever is stale, and that of a transient marker is not', async (t) => {
   const fixture = await StoreFixture.start();
-  const { hints } = fixture.store;
+  const { expiryHints } = fixture.store;
   const removals = [CommandKind.Delete, CommandKind.Purge].flatMap((kind) => {
     const of = { bucketId: 2, key: `${orderedPrefix(1).toString('latin1')}${kind}` };
     return [
@@ -64,11 +64,11 @@ test('the hint of a marker that stays for ever is stale, and that of a transient
   });
   await fixture.apply({ featureLevel: 15, timeMs: 1000, commands: removals });
   await fixture.sync();
-  const due = await hints.due(3000, undefined, 10);
-  t.deepEqual([due.length, await hints.dropStale(due)], [2, 0], 'while the TTL of the bucket is unknown');
-  hints.useBuckets([{ id: 2 as BucketId, ttlMs: 0 }]);
-  t.is(await hints.dropStale(due), 1);
+  const due = await expiryHints.dueHints(3000, undefined, 10);
+  t.deepEqual([due.length, await expiryHints.dropStale(due)], [2, 0], 'while the TTL of the bucket is unknown');
+  expiryHints.setBuckets([{ id: 2 as BucketId, ttlMs: 0 }]);
+  t.is(await expiryHints.dropStale(due), 1);
   await fixture.sync();
-  const kept = (await hints.due(3000, undefined, 10)).map(({ key }) => userKeyOf(key).toString());
+  const kept = (await expiryHints.dueHints(3000, undefined, 10)).map(({ key }) => userKeyOf(key).toString());
   t.deepEqual(kept, [`${CommandKind.Purge}`]);
 });

@@ -1,7 +1,7 @@
 /** Goal: expired keys are found in time order and their space is reclaimed, without losing a live key. */
 import test from '#ava';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 test('expired keys are found in time order, page by page, without any live key', async (t) => {
   const store = await StoreFixture.start();
@@ -15,8 +15,8 @@ test('expired keys are found in time order, page by page, without any live key',
     ],
   });
   await store.sync();
-  t.deepEqual(await store.store.hints.due(149, undefined, 10), []);
-  const all = await store.store.hints.due(300, undefined, 10);
+  t.deepEqual(await store.store.expiryHints.dueHints(149, undefined, 10), []);
+  const all = await store.store.expiryHints.dueHints(300, undefined, 10);
   t.deepEqual(
     all.map(({ key, expiresAtMs }) => [key.toString(), expiresAtMs]),
     [
@@ -25,9 +25,9 @@ test('expired keys are found in time order, page by page, without any live key',
       ['c', 300],
     ],
   );
-  const first = await store.store.hints.due(300, undefined, 2);
+  const first = await store.store.expiryHints.dueHints(300, undefined, 2);
   t.is(first.length, 2);
-  const rest = await store.store.hints.due(300, first[1]?.hint, 2);
+  const rest = await store.store.expiryHints.dueHints(300, first[1]?.hintKey, 2);
   t.deepEqual(
     rest.map(({ key }) => key.toString()),
     ['c'],
@@ -54,8 +54,8 @@ test('a reclaim leaves nothing of the key, and deletes a stale hint', async (t) 
   await store.apply({ timeMs: 200, commands: [reclaim('a', 150), reclaim('b', 150)] });
   await store.sync();
   t.is(store.expiryHints, 0);
-  t.is(await store.text('a', 100), undefined);
-  t.is(await store.text('b', 1000), '3');
+  t.is(await store.readText('a', 100), undefined);
+  t.is(await store.readText('b', 1000), '3');
   t.deepEqual(
     store.dump().filter((pair) => pair.startsWith('64') || pair.startsWith('69')).length,
     2,
@@ -75,9 +75,9 @@ test('an installed snapshot brings the expiry hints', async (t) => {
   await source.sync();
   const target = await StoreFixture.start();
   const { path, metadata } = await source.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   t.deepEqual(
-    (await target.store.hints.due(1000, undefined, 10)).map(({ key }) => key.toString()),
+    (await target.store.expiryHints.dueHints(1000, undefined, 10)).map(({ key }) => key.toString()),
     ['a'],
   );
 });

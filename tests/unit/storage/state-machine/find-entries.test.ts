@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { emptyBytes, keyAfter, mapKey, randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { IndexQueries, type IndexQueriesParts } from '../../../../src/node/multiraft/operations/index-queries.js';
+import { IndexQueries, type IndexQueriesDeps } from '../../../../src/node/multiraft/operations/index-queries.js';
 import { entryOf } from '../../../../src/protocol/indexes/entries.js';
 import type { ScanRequest } from '../../../../src/protocol/wire/index.js';
 import { type Engine, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
@@ -87,9 +87,11 @@ for (const type of engineTypes) {
 
 test('a query names at most 1,024 entries', (t) => {
   const bucket = { id: index.bucketId, isRemoved: false, indexes: [index] };
-  const queries = new IndexQueries({ maps: { bucket: () => bucket } } as unknown as IndexQueriesParts);
-  const ask = (count: number) =>
-    queries.asked({ query: { indexId: index.id, entries: new Array(count).fill(popular) } } as unknown as ScanRequest);
-  t.is(ask(1024)?.index.id, index.id);
-  t.throws(() => ask(1025), { code: 'BAD_REQUEST', message: /at most 1024 entries/ });
+  const queries = new IndexQueries({ localMap: { bucket: () => bucket } } as unknown as IndexQueriesDeps);
+  const sendRequest = (count: number) =>
+    queries.resolveQuery({
+      query: { indexId: index.id, entries: new Array(count).fill(popular) },
+    } as unknown as ScanRequest);
+  t.is(sendRequest(1024)?.index.id, index.id);
+  t.throws(() => sendRequest(1025), { code: 'BAD_REQUEST', message: /at most 1024 entries/ });
 });

@@ -1,7 +1,7 @@
 /** Goal: prefetching saves an entry its lookup, and never makes it act on stale state. */
 import test from '#ava';
 import { fc } from '../../../support/fast-check.js';
-import { command, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { command, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const named = (key: string, value: string | undefined) => ({ key, value, maxOldValueBytes: 1000 });
 const batchOf = (keys: readonly string[]) => ({
@@ -35,14 +35,14 @@ for (const cacheBytes of [0, 100_000]) {
       const fixture = await StoreFixture.start({ cacheBytes });
       const model = new Map<string, string>();
       for (const one of steps) {
-        if (one.kind === 'foresee') fixture.store.foresee(theShard, batchOf(one.keys));
+        if (one.kind === 'foresee') fixture.store.prefetch(testShard, batchOf(one.keys));
         else if (one.kind === 'turn') await turn();
         else if (one.kind === 'sync') await fixture.sync();
         else if (one.kind === 'snapshot') {
           if (model.size === 0) continue;
           const { path, metadata } = await fixture.stageSnapshot();
-          const installed = fixture.store.installSnapshot(theShard, path, metadata);
-          fixture.store.foresee(theShard, batchOf(['a', 'b', 'c']));
+          const installed = fixture.store.installSnapshot(testShard, path, metadata);
+          fixture.store.prefetch(testShard, batchOf(['a', 'b', 'c']));
           await installed;
         } else {
           const { key, value, tells } = one;
@@ -54,7 +54,7 @@ for (const cacheBytes of [0, 100_000]) {
           else model.set(key, value);
         }
       }
-      for (const key of ['a', 'b', 'c']) t.is(await fixture.text(key), model.get(key));
+      for (const key of ['a', 'b', 'c']) t.is(await fixture.readText(key), model.get(key));
     });
     await fc.assert(run, { numRuns: 150 });
   });
@@ -65,11 +65,11 @@ test('a prefetched entry is applied without a lookup, also for a new key', async
   await fixture.apply({ commands: [{ key: 'old', value: '1' }] });
   await fixture.sync();
   await fixture.restart();
-  fixture.store.foresee(theShard, batchOf(['old', 'new']));
+  fixture.store.prefetch(testShard, batchOf(['old', 'new']));
   await turn();
   const told: (string | undefined)[] = [];
   const entry = entryAt(fixture.nextIndex, { commands: [named('old', '2'), named('new', '2')] });
-  fixture.store.apply(theShard, [entry], ([applied]) => {
+  fixture.store.apply(testShard, [entry], ([applied]) => {
     for (const { oldValue } of applied?.outcomes ?? []) told.push(oldValue?.toString());
   });
   t.deepEqual(told, ['1', undefined], 'known before the call ends');

@@ -2,13 +2,13 @@
 import test from '#ava';
 import { bucketId, levelFor, newestFeatureLevel, type ShardId, shardId } from '../../../../src/base/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { CommandKind, encodeSplitOrder } from '../../../../src/protocol/wire/index.js';
+import { CommandKind, encodeSplitRecord } from '../../../../src/protocol/wire/index.js';
 import { type AppliedEntry, reusedIdOutcome } from '../../../../src/storage/state-machine/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodePosition } from '../../../../src/storage/state-machine/shards/shard-records.js';
 import { pendingLimits } from '../../../../src/storage/state-machine/shards/write-pipeline.js';
 import { indexOn } from '../../../support/index-fixture.js';
-import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const half = shardId(2);
@@ -23,15 +23,15 @@ async function filled(): Promise<StoreFixture> {
 }
 
 const split = (fixture: StoreFixture) => {
-  const value = encodeSplitOrder({ at: middle, into: half }).toString('latin1');
+  const value = encodeSplitRecord({ at: middle, into: half }).toString('latin1');
   return fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
 };
 
 test('clearing a shard deletes only its own arc, whatever arc an empty shard would claim', async (t) => {
   const fixture = await filled();
   await split(fixture);
-  await fixture.store.clearShard(theShard);
-  const values = await Promise.all(keys.map((key) => fixture.text(key)));
+  await fixture.store.clearShard(testShard);
+  const values = await Promise.all(keys.map((key) => fixture.readText(key)));
   t.deepEqual(
     keys.filter((_, at) => values[at] !== undefined),
     keys.filter((key) => ringHash(Buffer.from(key)) >= middle),
@@ -44,17 +44,17 @@ test('an index created while a half opens does not count as built there', async 
   const index = indexOn(1, '$');
   const openShard = store.openShard.bind(store);
   const builtParts: (number | undefined)[] = [];
-  store.indexes.use([index], 10);
-  while (store.indexes.builtPartOf(theShard, index) !== 1) await new Promise((resolve) => setImmediate(resolve));
+  store.indexes.setDesired([index], 10);
+  while (store.indexes.builtFractionOf(testShard, index) !== 1) await new Promise((resolve) => setImmediate(resolve));
   store.openShard = (id, leases) => {
     const opened = openShard(id, leases);
-    store.indexes.use([index], 11);
-    builtParts.push(store.indexes.builtPartOf(half, index));
+    store.indexes.setDesired([index], 11);
+    builtParts.push(store.indexes.builtFractionOf(half, index));
     return opened;
   };
   await split(fixture);
   t.deepEqual(builtParts, [undefined], 'nothing is said of it before its state is loaded');
-  t.is(store.indexes.builtPartOf(half, index), 1);
+  t.is(store.indexes.builtFractionOf(half, index), 1);
 });
 
 test('a store closes while a split waits for a stalled engine', async (t) => {
@@ -65,7 +65,7 @@ test('a store closes while a split waits for a stalled engine', async (t) => {
     void split(fixture).catch(() => {});
   });
   await fixture.store.splitter.stop();
-  t.false(fixture.store.places.isOpen(half));
+  t.false(fixture.store.openShards.isOpen(half));
 });
 
 const isInHalf = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;
@@ -87,12 +87,12 @@ test('the outcome of a request id keeps the kind of its write in a snapshot and 
   await fixture.sync();
   const target = await StoreFixture.start();
   const { path, metadata } = await fixture.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
-  t.deepEqual(await repeated(target, theShard, 2, given), [first[1], reusedIdOutcome]);
+  await target.store.installSnapshot(testShard, path, metadata);
+  t.deepEqual(await repeated(target, testShard, 2, given), [first[1], reusedIdOutcome]);
   await split(fixture);
-  t.deepEqual(await repeated(fixture, theShard, 3, kept), [first[0], reusedIdOutcome]);
+  t.deepEqual(await repeated(fixture, testShard, 3, kept), [first[0], reusedIdOutcome]);
   t.deepEqual(await repeated(fixture, half, 3, given), [first[1], reusedIdOutcome]);
-  t.deepEqual([await fixture.text(kept), await fixture.text(given)], ['1', '1']);
+  t.deepEqual([await fixture.readText(kept), await fixture.readText(given)], ['1', '1']);
 });
 
 test('a split hands over leased keys, legacy records and orphans unchanged', async (t) => {
@@ -109,8 +109,8 @@ test('a split hands over leased keys, legacy records and orphans unchanged', asy
     const held = [...leases].map((lease) => [...lease.keys].map(({ key, isLegacy }) => `${key} ${isLegacy}`));
     t.deepEqual(held, [[`${tag}/old true`, `${tag}/new false`], []], source);
     t.deepEqual([leases.legacy.leases.size, leases.legacy.keys.size], [1, 1], source);
-    t.is([...leases.orphansBeside(bucketId(2), Buffer.from(tag))].length, 1, source);
-    t.like(fixture.store.leasesOf(theShard), { size: 0, keyCount: 0, bytes: 0 }, source);
+    t.is([...leases.orphansWithSameTag(bucketId(2), Buffer.from(tag))].length, 1, source);
+    t.like(fixture.store.leasesOf(testShard), { size: 0, keyCount: 0, bytes: 0 }, source);
     await fixture.restart();
     await fixture.store.openShard(half);
   }
@@ -119,7 +119,7 @@ test('a split hands over leased keys, legacy records and orphans unchanged', asy
 test('a split reads no value, version, index entry, request id or lease while it holds its shard', async (t) => {
   const fixture = await StoreFixture.start();
   const { store, engine } = fixture;
-  store.indexes.use([indexOn(1, '$')], 10);
+  store.indexes.setDesired([indexOn(1, '$')], 10);
   const commands = keys.flatMap((key): CommandSpec[] => [
     { kind: CommandKind.GrantLease, key: `{${key}}`, expiresAtMs: 6000 },
     { key: `{${key}}/leased`, value: '1', lease: [`{${key}}`, 0] },
@@ -127,7 +127,7 @@ test('a split reads no value, version, index entry, request id or lease while it
     { key, value: '3', maxVersions: 3, sequence: 1 },
   ]);
   await fixture.apply({ featureLevel, client: 'request1', commands });
-  await until('the index is built', () => store.indexes.builtPartOf(theShard, indexOn(1, '$')) === 1);
+  await until('the index is built', () => store.indexes.builtFractionOf(testShard, indexOn(1, '$')) === 1);
   const { iterate } = engine;
   let records = 0;
   engine.iterate = (range) => {
@@ -153,9 +153,9 @@ test('a split neither hashes nor decodes the names of leases and their keys agai
     { key: `{${key}}/leased`, value: '1', lease: [`{${key}}`, 0] },
   ]);
   await fixture.apply({ featureLevel, commands });
-  const { bytes } = store.leasesOf(theShard);
+  const { bytes } = store.leasesOf(testShard);
   let uses = 0;
-  const names = [...store.leasesOf(theShard)].flatMap(({ name, keys }) => [name, ...[...keys].map(({ key }) => key)]);
+  const names = [...store.leasesOf(testShard)].flatMap(({ name, keys }) => [name, ...[...keys].map(({ key }) => key)]);
   for (const name of names) {
     for (const method of ['indexOf', 'toString']) {
       Reflect.set(name, method, (...args: unknown[]) => {
@@ -166,13 +166,13 @@ test('a split neither hashes nor decodes the names of leases and their keys agai
   }
   await split(fixture);
   t.is(uses, 0);
-  t.is(store.leasesOf(theShard).bytes + store.leasesOf(half).bytes, bytes);
+  t.is(store.leasesOf(testShard).bytes + store.leasesOf(half).bytes, bytes);
   for (const source of ['memory', 'the engine']) {
-    for (const id of [theShard, half]) {
+    for (const id of [testShard, half]) {
       const leases = fixture.store.leasesOf(id);
       const own = keys.filter((key) => isInHalf(key) === (id === half));
       const named = keys.filter((key) => leases.find(bucketId(1), Buffer.from(`{${key}}`)));
-      const holding = keys.filter((key) => leases.holding(bucketId(1), Buffer.from(`{${key}}/leased`)));
+      const holding = keys.filter((key) => leases.attachmentOf(bucketId(1), Buffer.from(`{${key}}/leased`)));
       t.deepEqual([named, holding, leases.size], [own, own, own.length], source);
     }
     await fixture.restart();
@@ -214,7 +214,7 @@ test('a split gathers parked sessions into few batches, however short the pages 
 });
 
 test('no batch has the position after a split without the new half, whatever the entry itself writes', async (t) => {
-  const fixture = await StoreFixture.start({ pending: { ...pendingLimits(0), bytesOfShard: 1 } });
+  const fixture = await StoreFixture.start({ pending: { ...pendingLimits(0), maxShardBytes: 1 } });
   const { engine } = fixture;
   // The 512th entry writes the session table, which makes a batch due.
   const entries = Array.from({ length: 511 }, () => entryAt(fixture.nextIndex++, { featureLevel, commands: [] }));
@@ -231,7 +231,7 @@ test('no batch has the position after a split without the new half, whatever the
     const { write } = made;
     made.write = (sync, callback) => {
       write(sync, callback);
-      seen.add(`${positionOf(theShard)} ${positionOf(half)}`);
+      seen.add(`${positionOf(testShard)} ${positionOf(half)}`);
     };
     return made;
   };

@@ -13,16 +13,16 @@ import {
 } from '../../../../src/base/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import type { SnapshotPreload } from '../../../../src/storage/state-machine/index.js';
-import { findAll, indexOn, plainKeys } from '../../../support/index-fixture.js';
+import { expectedKeys, findAll, indexOn } from '../../../support/index-fixture.js';
 import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';
-import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const indexes = [indexOn(1, '$.n'), indexOn(2, '$.tags'), indexOn(3, 'key:2'), indexOn(4, '$')];
 const fieldTag = 0x66;
 /** Limits so small that shards are flushed often, and never with everything that is applied. */
-const pending = { bytesOfShard: 600, bytes: 2000, added: 20, ageMs: 5, recordsATurn: 3 };
+const pending = { maxShardBytes: 600, bytes: 2000, maxAddedKeys: 20, ageMs: 5, recordsPerTurn: 3 };
 
 /** Each incarnation has its own clock, so that a crashed one does nothing more. */
 function livesOf() {
@@ -71,10 +71,10 @@ async function checkAgreement(t: import('ava').ExecutionContext, fixture: StoreF
   const data = pairs.map(({ key, value }) => [key.toString('latin1'), value.toString('latin1')] as const);
   const asText = data.map(([key, value]) => [key, Buffer.from(value, 'latin1').toString()] as const);
   for (const index of indexes) {
-    if (fixture.store.indexes.builtPartOf(theShard, index) !== 1) continue;
+    if (fixture.store.indexes.builtFractionOf(testShard, index) !== 1) continue;
     for (const reverse of [false, true]) {
       const found = await findAll(fixture, index, { reverse, nowMs });
-      const expected = plainKeys(index.on, asText, reverse);
+      const expected = expectedKeys(index.on, asText, reverse);
       t.deepEqual(found.keys, expected, `${index.on} ${at}`);
       t.is(found.count, expected.length);
       t.deepEqual(
@@ -87,7 +87,7 @@ async function checkAgreement(t: import('ava').ExecutionContext, fixture: StoreF
 
 const built = (fixture: StoreFixture) =>
   until('the indexes are built', () =>
-    indexes.every((index) => fixture.store.indexes.builtPartOf(theShard, index) === 1),
+    indexes.every((index) => fixture.store.indexes.builtFractionOf(testShard, index) === 1),
   );
 
 test('index results match the data after every entry', async (t) => {
@@ -95,7 +95,7 @@ test('index results match the data after every entry', async (t) => {
   const next = commandsFrom(seededRandom(seed));
   const random = seededRandom(seed + 1);
   const fixture = await StoreFixture.start({ pending, cacheBytes: 3000 });
-  fixture.store.indexes.use(indexes, 10);
+  fixture.store.indexes.setDesired(indexes, 10);
   await built(fixture);
   for (let at = 0; at < sampled(150, 40); at++) {
     const commands = Array.from({ length: randomBetween(random, 1, 4) }, next);
@@ -125,13 +125,13 @@ test('an index is built alongside writes, and the build resumes after a crash', 
   }
   const isHalfBuilt = () =>
     indexes.some((index) => {
-      const part = fixture.store.indexes.builtPartOf(theShard, index) ?? 0;
+      const part = fixture.store.indexes.builtFractionOf(testShard, index) ?? 0;
       return part > 0 && part < 1;
     });
-  fixture.store.indexes.use(indexes, 10);
+  fixture.store.indexes.setDesired(indexes, 10);
   while (!isHalfBuilt()) await new Promise((resolve) => setImmediate(resolve));
   for (let life = 0; life < 12; life++) {
-    fixture.store.indexes.use(indexes, 10);
+    fixture.store.indexes.setDesired(indexes, 10);
     for (let at = 0; at < life; at++) {
       await fixture.apply({
         featureLevel: newestFeatureLevel,
@@ -148,7 +148,7 @@ test('an index is built alongside writes, and the build resumes after a crash', 
     if (life === 0) t.true(isHalfBuilt());
     await checkAgreement(t, fixture, `after crash ${life}`);
   }
-  fixture.store.indexes.use(indexes, 10);
+  fixture.store.indexes.setDesired(indexes, 10);
   await built(fixture);
   await checkAgreement(t, fixture, 'at the end');
 });
@@ -157,20 +157,20 @@ test('installing a snapshot derives the index entries, and leaves no old ones', 
   const next = commandsFrom(seededRandom(seed));
   const [one, other] = [await StoreFixture.start({ pending }), await StoreFixture.start({ pending })];
   for (const fixture of [one, other]) {
-    fixture.store.indexes.use(indexes, 10);
+    fixture.store.indexes.setDesired(indexes, 10);
     await built(fixture);
     for (let at = 0; at < 40; at++)
       await fixture.apply({ featureLevel: newestFeatureLevel, commands: [next(), next()] });
   }
   await one.apply({ featureLevel: newestFeatureLevel, commands: [next()] });
   const { path, metadata } = await one.stageSnapshot(other.files);
-  await other.store.installSnapshot(theShard, path, metadata);
-  t.is(other.store.indexes.builtPartOf(theShard, indexes[0] as (typeof indexes)[0]), 1);
+  await other.store.installSnapshot(testShard, path, metadata);
+  t.is(other.store.indexes.builtFractionOf(testShard, indexes[0] as (typeof indexes)[0]), 1);
   await checkAgreement(t, other, 'after the snapshot');
   await Promise.all([one.sync(), other.sync()]);
   const entriesOf = ({ engine }: StoreFixture) => engine.dump().filter(([key]) => key[0] === fieldTag);
   t.deepEqual(entriesOf(other), entriesOf(one));
-  await other.store.removeShard(theShard);
+  await other.store.removeShard(testShard);
   t.is(entriesOf(other).length, indexes.length, 'what the indexes are over stays');
 });
 
@@ -180,11 +180,11 @@ test('an index created while a snapshot is loaded has the keys of that snapshot'
   const { path, metadata } = await one.stageSnapshot(other.files);
   const load = Reflect.get(other.store, 'load').bind(other.store);
   Reflect.set(other.store, 'load', async (shard: unknown) => {
-    other.store.indexes.use(indexes, 10);
+    other.store.indexes.setDesired(indexes, 10);
     await pause(50);
     return load(shard);
   });
-  await other.store.installSnapshot(theShard, path, metadata);
+  await other.store.installSnapshot(testShard, path, metadata);
   await built(other);
   await checkAgreement(t, other, 'after the snapshot');
 });
@@ -201,18 +201,18 @@ for (const isCommitted of [true, false]) {
     const bytes = one.files.staged.get(path) as Buffer;
     const recordsOf = ({ id }: typeof kept) =>
       other.engine.dump().filter(([key]) => key[0] === fieldTag && key.readUIntBE(3, 6) === id).length;
-    other.store.indexes.use([kept, dropped], 10);
-    await until('the indexes are built', () => other.store.indexes.builtPartOf(theShard, dropped) === 1);
-    const preload = other.store.replacer.preload(theShard) as SnapshotPreload;
-    const noPauses = { rest: async () => {} };
+    other.store.indexes.setDesired([kept, dropped], 10);
+    await until('the indexes are built', () => other.store.indexes.builtFractionOf(testShard, dropped) === 1);
+    const preload = other.store.replacer.preload(testShard) as SnapshotPreload;
+    const noPauses = { pace: async () => {} };
     const half = bytes.length >> 1;
     await preload.add(bytes.subarray(0, half), noPauses);
     await preload.untilIdle();
     t.true(recordsOf(dropped) > 10);
-    other.store.indexes.use([kept], 11);
+    other.store.indexes.setDesired([kept], 11);
     await until('the dropped index is cleared', () => recordsOf(dropped) === 0);
     await preload.add(bytes.subarray(half), noPauses);
-    if (isCommitted) await other.store.installSnapshot(theShard, preload, metadata);
+    if (isCommitted) await other.store.installSnapshot(testShard, preload, metadata);
     else preload.abort();
     await preload.untilIdle();
     t.is(recordsOf(dropped), 0);
@@ -223,14 +223,14 @@ for (const isCommitted of [true, false]) {
 test('a dropped index is gone at once, and its space is freed eventually', async (t) => {
   const next = commandsFrom(seededRandom(seed));
   const fixture = await StoreFixture.start({ pending });
-  fixture.store.indexes.use(indexes, 10);
+  fixture.store.indexes.setDesired(indexes, 10);
   await built(fixture);
   for (let at = 0; at < 40; at++) await fixture.apply({ featureLevel: newestFeatureLevel, commands: [next(), next()] });
-  fixture.store.indexes.use([], 11);
+  fixture.store.indexes.setDesired([], 11);
   const left = () => fixture.engine.dump().filter(([key]) => key[0] === fieldTag).length;
   await until('no entry of an index is left', () => left() === 0);
   t.is(left(), 0);
-  t.is(fixture.store.indexes.builtPartOf(theShard, indexes[0] as (typeof indexes)[0]), undefined);
+  t.is(fixture.store.indexes.builtFractionOf(testShard, indexes[0] as (typeof indexes)[0]), undefined);
   await fixture.apply({
     featureLevel: newestFeatureLevel,
     commands: [next(), { key: 'k', bucketId: bucket, value: '1' }],

@@ -6,15 +6,15 @@ import {
   CommandKind,
   codeNumber,
   encodeKeyPage,
-  encodeRestored,
-  encodeStep,
+  encodeRestoredKey,
+  encodeTransactionStep,
   encodeUniqueRule,
   KeyChange,
   OperationKind,
   StepKind,
 } from '../../../../src/protocol/wire/index.js';
 import { indexOn } from '../../../support/index-fixture.js';
-import { bucket, type CommandSpec, StoreFixture, theShard, wholeRing } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, StoreFixture, testShard, wholeRing } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const featureLevel = newestFeatureLevel;
@@ -41,7 +41,7 @@ async function after(t: ExecutionContext, commands: readonly CommandSpec[]): Pro
 test('a page leaves the same state as single commands', async (t) => {
   const puts = records.map(({ key, value }) => ({ key: `${key}`, value: `${value}`, expiresAtMs: 9000 }));
   const restores = records.map(({ key, value, revision, expiresAtMs }) => {
-    const restored = encodeRestored({
+    const restored = encodeRestoredKey({
       versions: [{ revision, value, writtenAtMs: 0, kind: KeyChange.Put }],
       expiresAtMs,
     });
@@ -63,13 +63,13 @@ test('a repeated page changes nothing', async (t) => {
   t.like(await fixture.apply(entry), [{ code: 0, revision: 3 }]);
   await fixture.apply({ featureLevel, commands: [{ key: 'b', value: 'later' }] });
   t.like(await fixture.apply(entry), [{ code: 0, revision: 3 }]);
-  t.is(await fixture.text('b'), 'later');
+  t.is(await fixture.readText('b'), 'later');
 });
 
 test('a page with a key of another shard writes no key', async (t) => {
   const fixture = await after(t, []);
   const end = Math.max(...records.map(({ key }) => ringHash(key)));
-  fixture.store.useArcs(() => ({ ...wholeRing, end }));
+  fixture.store.setArcResolver(() => ({ ...wholeRing, end }));
   const outcomes = await fixture.apply({ featureLevel, commands: [pageOf(CommandKind.PutPage)] });
   t.like(outcomes, [{ code: codeNumber('CONFLICT') }]);
   t.deepEqual((await fixture.scan()).pairs, []);
@@ -86,16 +86,21 @@ test('a page that meets a locked key or a unique index writes no key', async (t)
     maxValueBytes: 0,
     maxVersions: 0,
   };
-  const prepare = encodeStep({ kind: StepKind.Prepare, attempt: Buffer.from('attempt1'), home: name, thenDo: [put] });
+  const prepare = encodeTransactionStep({
+    kind: StepKind.Prepare,
+    attempt: Buffer.from('attempt1'),
+    home: name,
+    thenDo: [put],
+  });
   const rule = encodeUniqueRule({ epoch: 1, indexes: [{ id: 1, on: '$.email' }] });
-  for (const obstacle of [
+  for (const blocker of [
     { kind: CommandKind.Transaction, key: 'c', maxOldValueBytes: 1000, value: prepare.toString('latin1') },
     { kind: CommandKind.UniqueFields, key: '', value: rule.toString() },
   ]) {
-    const fixture = await after(t, [obstacle]);
+    const fixture = await after(t, [blocker]);
     const outcomes = await fixture.apply({ featureLevel, commands: [pageOf(CommandKind.PutPage)] });
     t.like(outcomes, [{ code: codeNumber('CONFLICT') }]);
-    t.is(await fixture.text('a'), undefined);
+    t.is(await fixture.readText('a'), undefined);
   }
 });
 
@@ -110,8 +115,8 @@ test('a page updates an index that was created after its proposal, from old valu
       records.map(({ key }) => ({ key: `${key}`, value: '{"n":1}' })),
     );
     await fixture.restart();
-    fixture.store.indexes.use([index], 1);
-    await until('the index is built', () => fixture.store.indexes.builtPartOf(theShard, index) === 1);
+    fixture.store.indexes.setDesired([index], 1);
+    await until('the index is built', () => fixture.store.indexes.builtFractionOf(testShard, index) === 1);
     await fixture.apply({ featureLevel, commands });
     await fixture.sync();
     dumps.push(fixture.dump());
@@ -122,7 +127,7 @@ test('a page updates an index that was created after its proposal, from old valu
 test('a bulk scan returns the same pairs as any other, and caches none', async (t) => {
   const fixture = await after(t, [pageOf(CommandKind.PutPage)]);
   await fixture.restart();
-  const cached = () => records.filter(({ key }) => fixture.store.reader.knows(bucket, key)).length;
+  const cached = () => records.filter(({ key }) => fixture.store.reader.isCached(bucket, key)).length;
   const page = await fixture.scan({ isBulk: true });
   t.is(cached(), 0);
   t.deepEqual(await fixture.scan(), page);

@@ -2,10 +2,10 @@ import test from '#ava';
 import { type BucketId, bucketId, mapKey } from '../../../../src/base/index.js';
 import {
   bucketOfDataKey,
-  bucketOfName,
+  bucketOfKeyString,
   dataKey,
   dataKeyBytes,
-  dataName,
+  dataKeyString,
   dataRange,
   indexKey,
   indexRange,
@@ -45,9 +45,9 @@ test('the name of a data key is its bytes, however long the key', (t) => {
   const long = fc.uint8Array({ minLength: 1000, maxLength: 1100 }).map((array) => Buffer.from(array));
   fc.assert(
     fc.property(bucket, ring, fc.oneof(bytes, long), (b, r, key) => {
-      const name = dataName(b, r, key);
+      const name = dataKeyString(b, r, key);
       t.is(name, mapKey(dataKey(b, r, key)));
-      t.is(bucketOfName(name), b);
+      t.is(bucketOfKeyString(name), b);
     }),
   );
 });

@@ -28,14 +28,14 @@ function fill(table: ValueTable, id: BucketId, from: number, count: number, valu
 /** Gives each of the buckets 1 to `count` an equal share. */
 function share(table: ValueTable, count: number): BucketId[] {
   const ids = Array.from({ length: count }, (_, at) => bucketId(at + 1));
-  table.useShares(new Map(ids.map((id) => [id, 1 / count])));
+  table.setShares(new Map(ids.map((id) => [id, 1 / count])));
   return ids;
 }
 
 test('more segments than 32 bits of a reference can name are found, moved and forgotten', (t) => {
   const table = newTable(0);
   const ids = share(table, 1000);
-  const into = table.gathering();
+  const into = table.newDirtySet();
   const valueOfKey = (id: number, at: number): Buffer => Buffer.from(`${id}/${at}`.padEnd(at < 68 ? 100 : 20));
   const forEachKey = (visit: (id: BucketId, at: number) => void): void => {
     for (let at = 0; at < 80; at++) for (const id of ids) visit(id, at);
@@ -69,10 +69,10 @@ test('with any cache size, shares, policies and values, written data stay readab
   const property = fc.property(cacheBytes, fc.nat(300), policy, writes, (size, shares, name, all) => {
     const table = newTable(size);
     const ids = share(table, shares);
-    table.usePolicies(new Map(name === undefined ? [] : ids.map((id) => [id, name])));
+    table.setPolicies(new Map(name === undefined ? [] : ids.map((id) => [id, name])));
     for (const [bucket, at, bytes] of all) {
       const [id, key, value] = [bucketId(bucket + 1), keyOf(at), Buffer.alloc(bytes, at)];
-      const into = table.gathering();
+      const into = table.newDirtySet();
       table.put(into, table.find(id, key), id, key, 1, 0, value);
       t.true(table.value(table.find(id, key)).equals(value));
       table.beginWriting(into, discarding, 1);
@@ -108,7 +108,7 @@ test('tiny values that are read often stay in a cache that their slots fill', (t
       fill(table, one, from, 300, valueBytes);
       table.onWritten([]);
       const reference = table.find(one, keyOf(0));
-      if (reference !== 0) table.use(reference);
+      if (reference !== 0) table.markUsed(reference);
     }
     t.not(table.find(one, keyOf(0)), 0, `values of ${valueBytes} bytes`);
   }
@@ -118,7 +118,7 @@ test('in tiny cache partitions the heap overhead of each value counts against th
   for (const hasPolicy of [false, true]) {
     const table = newTable(mebibyte);
     const ids = share(table, 50);
-    table.usePolicies(new Map(hasPolicy ? ids.map((id) => [id, 'lru']) : []));
+    table.setPolicies(new Map(hasPolicy ? ids.map((id) => [id, 'lru']) : []));
     for (const id of ids) fill(table, id, 0, 200, 200);
     t.true(table.size > 1000 && table.size * (200 + 512) <= 1.25 * mebibyte, `${table.size} values`);
   }
@@ -139,21 +139,21 @@ test('a full cache that gives most of its capacity to a bucket shrinks in steps,
   const table = newTable(cacheBytes);
   fill(table, one, 0, 200_000, 20);
   t.is(table.size, 200_000);
-  table.useShares(new Map([[two, 0.9]]));
+  table.setShares(new Map([[two, 0.9]]));
   t.true(table.size > 125_000, `${200_000 - table.size} records went in one step`);
-  let most = 0;
+  let max = 0;
   for (let at = 0; at < 2000; at++) {
     fill(table, two, at, 1, 10_000);
-    most = Math.max(most, table.bytes);
+    max = Math.max(max, table.bytes);
   }
-  t.true(most <= cacheBytes, `${most} bytes`);
+  t.true(max <= cacheBytes, `${max} bytes`);
 });
 
 test('the policies of all buckets together keep no more items than their share of the heap', (t) => {
   for (const name of evictionPolicies) {
     const table = newTable(2 ** 34, 1001 * 256);
     const ids = share(table, 2);
-    table.usePolicies(new Map(ids.map((id) => [id, name])));
+    table.setPolicies(new Map(ids.map((id) => [id, name])));
     for (const id of ids) fill(table, id, 0, 2000, 10);
     t.deepEqual([table.overhead.policyItems, table.size], [900, 4000], name);
     t.is(table.overheadBytes, heldBytes(table) - table.bytes + 900 * 256);
@@ -162,14 +162,14 @@ test('the policies of all buckets together keep no more items than their share o
 
 test('a large policy that ends, or loses most of its share, is dropped in one step, and its values are evicted normally', (t) => {
   const changes: ((table: ValueTable) => void)[] = [
-    (table) => table.usePolicies(new Map()),
-    (table) => table.usePolicies(new Map([[one, 'fifo']])),
-    (table) => table.useShares(new Map([[one, 0.1]])),
+    (table) => table.setPolicies(new Map()),
+    (table) => table.setPolicies(new Map([[one, 'fifo']])),
+    (table) => table.setShares(new Map([[one, 0.1]])),
   ];
   for (const change of changes) {
     const table = newTable(8 * mebibyte);
     share(table, 1);
-    table.usePolicies(new Map([[one, 'lru']]));
+    table.setPolicies(new Map([[one, 'lru']]));
     fill(table, one, 0, 25_000, 100);
     t.is(table.overhead.policyItems, 25_000);
     change(table);

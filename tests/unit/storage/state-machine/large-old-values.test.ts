@@ -7,11 +7,11 @@ import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
 import { emptyBytes, newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandBuilder } from '../../../../src/node/multiraft/groups/command-builder.js';
-import { CommandKind, encodeStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
+import { CommandKind, encodeTransactionStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
 import type { Outcome } from '../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../support/put-operation.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
-import { bucket, type CommandSpec, command, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, command, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const mebibyte = 1024 * 1024;
@@ -42,7 +42,7 @@ function countReads(fixture: StoreFixture) {
 for (const featureLevel of [14, newestFeatureLevel]) {
   test(`removals read large values in portions, and keep none of their bytes (level ${featureLevel})`, async (t) => {
     const { fixture, reads } = await filled(featureLevel, { expiresAtMs: 5000 });
-    const tally = fixture.store.tallies.of(theShard, bucket);
+    const tally = fixture.store.tallies.tallyOf(testShard, bucket);
     await until('the bucket is counted', () => tally?.state === 'counted');
     const { reader } = fixture.store;
     const peek = reader.peek.bind(reader);
@@ -86,7 +86,7 @@ test('one large entry leaves the same outcomes and bytes as its commands one by 
   for (const one of commands) expected.push(...(await single.apply({ commands: [one] })));
   assertSameBytes(t, await whole.apply({ commands }), expected);
   t.deepEqual(
-    [whole, single].map(({ store }) => store.oldValues.counters.entriesAppliedAlone),
+    [whole, single].map(({ store }) => store.oldValueBudget.counters.entriesAppliedAlone),
     [1, 0],
   );
   await Promise.all([whole.sync(), single.sync()]);
@@ -101,7 +101,7 @@ test('entries that are committed together are applied separately and in order, a
   const revisions: (number | undefined)[] = [];
   let maxPendingBytes = 0;
   for (const some of [entries, [entryAt(42, { commands: [{ key: 'last', value: 'x' }] })]]) {
-    fixture.store.apply(theShard, some, (applied) => {
+    fixture.store.apply(testShard, some, (applied) => {
       revisions.push(...applied.map(({ outcomes }) => outcomes[0]?.revision));
       maxPendingBytes = Math.max(maxPendingBytes, fixture.store.pendingWriteBytes);
     });
@@ -118,18 +118,18 @@ test('entries that are committed together are applied separately and in order, a
 test('a leader prefetches only the small ones among many values', async (t) => {
   const { fixture, reads } = await filled();
   const commands = [...keys, 'absent'].map((key) => command({ key }));
-  fixture.store.foresee(theShard, { timeStampMs: 0, featureLevel: 0, sessions: [], commands });
-  await until('the small key is known', () => fixture.store.reader.knows(bucket, Buffer.from('absent')));
+  fixture.store.prefetch(testShard, { timeStampMs: 0, featureLevel: 0, sessions: [], commands });
+  await until('the small key is known', () => fixture.store.reader.isCached(bucket, Buffer.from('absent')));
   t.true(reads.bytes < 10_000, `${reads.bytes} bytes were read`);
 });
 
 test('a leader divides commands among entries by the old values that they keep', async (t) => {
   const { fixture } = await filled();
-  const { oldValues } = fixture.store;
+  const { oldValueBudget } = fixture.store;
   const ownSizes = (fields: Partial<CommandSpec>) =>
-    oldValues
-      .divide(
-        theShard,
+    oldValueBudget
+      .splitIntoEntries(
+        testShard,
         keys.map((key) => command({ key, ...fields })),
       )
       .map(({ length }) => length);
@@ -137,17 +137,17 @@ test('a leader divides commands among entries by the old values that they keep',
   t.deepEqual(ownSizes({ kind: CommandKind.Reclaim, maxVersions: 2 }), [32, 8]);
   const sizes = (kind: OperationKind): number[] => {
     const builder = new CommandBuilder(mebibyte);
-    builder.oldBytesOf = (one) => oldValues.bytesFor(theShard, one);
+    builder.oldValueBytesOf = (one) => oldValueBudget.estimateBytes(testShard, one);
     for (const key of keys) {
       const operation = putOperation({ kind, bucketId: bucket, key: Buffer.from(key) });
       builder.add(
-        { operation, replyTo: 'me', takenAt: 0, steps: undefined },
+        { operation, replyTo: 'me', receivedAt: 0, steps: undefined },
         { clientId: '12345678', ackedBelow: 0 },
         0,
         0,
       );
     }
-    return builder.take().map(({ operations }) => operations.length);
+    return builder.takeEntries().map(({ operations }) => operations.length);
   };
   t.deepEqual([OperationKind.Put, OperationKind.Delete, OperationKind.Touch].map(sizes), [[40], [40], [32, 8]]);
   await fixture.apply({ commands: keys.map((key) => ({ key, value: '1' })) });
@@ -156,11 +156,11 @@ test('a leader divides commands among entries by the old values that they keep',
 
 test('a closing store reads no further portion, and applies nothing of the entry', async (t) => {
   const { fixture, reads } = await filled();
-  fixture.store.apply(theShard, [entryAt(2, { commands: keys.map((key) => ({ key })) })], () => t.fail('applied'));
+  fixture.store.apply(testShard, [entryAt(2, { commands: keys.map((key) => ({ key })) })], () => t.fail('applied'));
   while (reads.bytes < mebibyte) await setImmediate();
   await fixture.store.close();
-  await until('the shard has given up', () => fixture.store.isStuck(theShard));
-  t.is(fixture.store.damage.found, 0);
+  await until('the shard has given up', () => fixture.store.isStuck(testShard));
+  t.is(fixture.store.damagedShards.damageCount, 0);
   t.is(await fixture.restart(), 1);
 });
 
@@ -169,7 +169,7 @@ const named = { bucketId: bucket, value: emptyBytes, ttlMs: 0, maxValueBytes: 0,
 const getAndDelete = (key: string): CommandSpec => {
   const kinds = [OperationKind.Get, OperationKind.Delete];
   const thenDo = kinds.map((kind, place) => ({ ...named, kind, place, key: Buffer.from(key) }));
-  const step = encodeStep({ kind: StepKind.Transact, thenDo });
+  const step = encodeTransactionStep({ kind: StepKind.Transact, thenDo });
   return { ...getdel(key), kind: CommandKind.Transaction, value: step.toString('latin1') };
 };
 
@@ -184,11 +184,11 @@ for (const [name, take] of Object.entries({ getdel, getAndDelete })) {
     const reads = countReads(fixture);
     const again: Outcome[] = [];
     const entries = keys.map((key, at) => entryAt(42 + at, request(key)));
-    fixture.store.apply(theShard, entries, (applied) => again.push(...applied.flatMap(({ outcomes }) => outcomes)));
+    fixture.store.apply(testShard, entries, (applied) => again.push(...applied.flatMap(({ outcomes }) => outcomes)));
     await until('all repeats are applied', () => again.length === keys.length);
     t.true(isDeepStrictEqual(again, first));
     t.true(reads.maxBytes <= 8 * mebibyte, `${reads.maxBytes} bytes in one read`);
-    const divided = fixture.store.oldValues.divide(theShard, keys.map(take).map(command));
+    const divided = fixture.store.oldValueBudget.splitIntoEntries(testShard, keys.map(take).map(command));
     t.deepEqual(
       divided.map(({ length }) => length),
       [10, 10, 10, 10],

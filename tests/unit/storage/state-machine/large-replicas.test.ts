@@ -4,7 +4,7 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { valueRules } from '../../../../src/storage/state-machine/value-rules.js';
 import { type MemoryEngine, memoryEngine } from '../../../support/memory-engine.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { valueEngine } from '../../../support/value-engine.js';
 
@@ -22,9 +22,9 @@ test('a snapshot probes the blocks of the tree by the size of its pointers, not 
     const noise = (at: number): string =>
       createHash('shake128', { outputLength: 600 }).update(`${at}`).digest('binary');
     const fixture = await filled(engine as unknown as MemoryEngine, 1000, noise);
-    const { probe } = engine.apart;
+    const { probe } = engine.separatedValues;
     let probes = 0;
-    engine.apart.probe = (keys, callback) => {
+    engine.separatedValues.probe = (keys, callback) => {
       probes += keys.length;
       probe(keys, callback);
     };
@@ -54,7 +54,7 @@ test('a removal deletes every key, and keeps no iterator for long', async (t) =>
       close: (callback) => iterator.close(callback),
     };
   };
-  await fixture.store.removeShard(theShard, { rest: async () => {} });
+  await fixture.store.removeShard(testShard, { pace: async () => {} });
   t.deepEqual(fixture.dump(), []);
   t.true(maxPairs > 0 && maxPairs < 10_000, `${maxPairs} pairs`);
 });

@@ -4,7 +4,7 @@ import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandKind, codeNumber, KeyChange } from '../../../../src/protocol/wire/index.js';
 import { maxAttachedKeys, maxLeases } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { listOf } from '../../../support/list-of.js';
-import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const [conflict, leaseOver, tooLarge] = [codeNumber('CONFLICT'), codeNumber('LEASE_OVER'), codeNumber('TOO_LARGE')];
 const name = '{jobs}/w1';
@@ -28,8 +28,8 @@ async function started(options = {}) {
     return outcomes.map(({ code, revision, found }) => [code, revision, found]);
   };
   const leases = (of = fixture) =>
-    [...of.store.leasesOf(theShard)].map(({ name: called, revision, ttlMs, isOver, keys }) => [
-      `${called} ${revision} ${ttlMs}${isOver ? ' over' : ''}`,
+    [...of.store.leasesOf(testShard)].map(({ name: called, revision, ttlMs, isEnded, keys }) => [
+      `${called} ${revision} ${ttlMs}${isEnded ? ' over' : ''}`,
       ...[...keys].map(({ key, revision: by }) => `${key} ${by}`),
     ]);
   return { fixture, apply, leases };
@@ -52,10 +52,10 @@ test('the keys of a lease are deleted when it ends, as events with revisions', a
   t.deepEqual(leases(), [[`${name} 1 5000 over`, '{jobs}/b 3']]);
   t.deepEqual(await apply(expire('{jobs}/b', 3)), [[0, 6, true]]);
   t.deepEqual(leases(), []);
-  t.is(await fixture.text('{jobs}/a'), undefined);
-  t.is(await fixture.text('{jobs}/b'), undefined);
-  t.is(await fixture.text('{jobs}/c'), 'stays');
-  const changes = listOf(fixture.store.changesSince(theShard, 4, bucket));
+  t.is(await fixture.readText('{jobs}/a'), undefined);
+  t.is(await fixture.readText('{jobs}/b'), undefined);
+  t.is(await fixture.readText('{jobs}/c'), 'stays');
+  const changes = listOf(fixture.store.changesSince(testShard, 4, bucket));
   t.deepEqual(
     changes?.map(({ kind, key }) => [kind, key.toString()]),
     [
@@ -105,8 +105,8 @@ test('any other write detaches a key from its lease', async (t) => {
     [0, 0, false],
     [0, 0, false],
   ]);
-  t.is(await fixture.text('{jobs}/put'), 'new');
-  t.is(await fixture.text('{jobs}/number'), '2');
+  t.is(await fixture.readText('{jobs}/put'), 'new');
+  t.is(await fixture.readText('{jobs}/number'), '2');
 });
 
 test('a leased key keeps its versions if the bucket keeps versions', async (t) => {
@@ -121,7 +121,7 @@ test('a leased key keeps its versions if the bucket keeps versions', async (t) =
     [0, 4, true],
   ]);
   t.deepEqual(leases(), []);
-  t.is(await fixture.text('{jobs}/a'), undefined);
+  t.is(await fixture.readText('{jobs}/a'), undefined);
 });
 
 test('leases survive a restart and a snapshot', async (t) => {
@@ -133,7 +133,7 @@ test('leases survive a restart and a snapshot', async (t) => {
   await fixture.sync();
   const target = await StoreFixture.start();
   const { path, metadata } = await fixture.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   t.deepEqual(leases(target), expected);
   t.deepEqual(target.dump(), fixture.dump());
   await fixture.restart();

@@ -47,7 +47,7 @@ test('sessions of a shard that is written to every second are forgotten after an
     t.is(shard.sessions.size, second === 1 ? 1 : 2);
     shard.advanceTime(5 * hourMs + second * 1000);
     shard.sessions.touch('client-2', 0, shard.sessionTimeMs);
-    shard.sessions.makeSpace(shard.sessionTimeMs);
+    shard.sessions.evictSessions(shard.sessionTimeMs);
   }
   t.is(shard.sessions.size, 1);
 });
@@ -63,7 +63,7 @@ test("a repeated write gets its first result after a leader's clock jumped a day
   await store.apply({ timeMs: ahead + 5, client: 'client-2', commands: [{ key: 'b', value: '3', sequence: 2 }] });
   const [again] = await store.apply({ timeMs: ahead + 9, client: 'client-1', commands: [write] });
   t.deepEqual(again, first);
-  t.is(await store.text('a', ahead), '2');
+  t.is(await store.readText('a', ahead), '2');
 });
 
 test('a position that predates session time is readable, and its sessions aged by log time', (t) => {

@@ -58,7 +58,7 @@ test('one missing, extra or changed record changes exactly its leaf and the root
       const [found, ...more] = tree.differences(other);
       t.deepEqual(more, []);
       t.true(found !== undefined && changed.ring >= found.start && changed.ring < found.end);
-      t.is((found?.end ?? 0) - (found?.start ?? 0), (arc.end - arc.start) / tree.leaves);
+      t.is((found?.end ?? 0) - (found?.start ?? 0), (arc.end - arc.start) / tree.leafCount);
     }),
   );
 });
@@ -86,5 +86,5 @@ test('a tree is serialized as its leaves', (t) => {
   const copy = MerkleTree.decode(whole.arc, whole.encode());
   t.is(copy.root, whole.root);
   t.deepEqual(copy.differences(whole), []);
-  t.is(copy.leaves, 16);
+  t.is(copy.leafCount, 16);
 });

@@ -11,15 +11,15 @@ import {
   CommandKind,
   ComparedPart,
   ComparisonOperator,
-  encodeStep,
+  encodeTransactionStep,
   encodeUniqueRule,
   OperationKind,
   StepKind,
   type TransactionStep,
 } from '../../../../src/protocol/wire/index.js';
 import { maxReadBytes } from '../../../../src/storage/state-machine/commands/prefetch.js';
-import { heldEngine } from '../../../support/held-engine.js';
-import { bucket, type CommandSpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { pausedEngine } from '../../../support/held-engine.js';
+import { bucket, type CommandSpec, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const value = JSON.stringify({ email: 'a@x', rest: 'x'.repeat(70_000) });
@@ -30,7 +30,7 @@ const step = (fields: Partial<TransactionStep>): CommandSpec => ({
   kind: CommandKind.Transaction,
   key: 'k',
   maxOldValueBytes: 100_000,
-  value: encodeStep({ kind: StepKind.Transact, ...fields }).toString('latin1'),
+  value: encodeTransactionStep({ kind: StepKind.Transact, ...fields }).toString('latin1'),
 });
 const does = (kind: OperationKind, maxVersions = 0) => [
   { ...name, kind, value: emptyBytes, place: 0, ttlMs: 0, maxValueBytes: 0, maxVersions },
@@ -78,11 +78,11 @@ for (const [title, [earlier, commands]] of Object.entries(cases)) {
     const results = [];
     for (const isAlone of [false, true]) {
       const fixture = await cold(earlier);
-      const { oldValues } = fixture.store;
-      if (isAlone) oldValues.reserve(2 * maxReadBytes);
+      const { oldValueBudget } = fixture.store;
+      if (isAlone) oldValueBudget.reserve(2 * maxReadBytes);
       const outcomes = await fixture.apply({ featureLevel, commands });
-      t.is(oldValues.counters.entriesAppliedAlone, Number(isAlone));
-      if (!isAlone) t.is(oldValues.guess(maxReadBytes, 0), maxReadBytes, 'the budget is free again');
+      t.is(oldValueBudget.counters.entriesAppliedAlone, Number(isAlone));
+      if (!isAlone) t.is(oldValueBudget.estimateReservation(maxReadBytes, 0), maxReadBytes, 'the budget is free again');
       await fixture.sync();
       results.push(JSON.stringify([outcomes, fixture.dump()]));
     }
@@ -92,28 +92,28 @@ for (const [title, [earlier, commands]] of Object.entries(cases)) {
 
 test('a value that cannot be read stops its shard, and ends the turn', async (t) => {
   const { store, engine } = await cold();
-  store.oldValues.reserve(2 * maxReadBytes);
+  store.oldValueBudget.reserve(2 * maxReadBytes);
   engine.getMany = (_, callback) => void setImmediate(() => callback(new Error('Corruption: bad block'), []));
-  store.apply(theShard, [entryAt(2, { featureLevel, commands: [{ key: 'k' }] })], () => t.fail('applied'));
-  await until('the shard has given up', () => store.isStuck(theShard));
-  t.is(store.oldValues.counters.entriesAppliedAlone, 1);
+  store.apply(testShard, [entryAt(2, { featureLevel, commands: [{ key: 'k' }] })], () => t.fail('applied'));
+  await until('the shard has given up', () => store.isStuck(testShard));
+  t.is(store.oldValueBudget.counters.entriesAppliedAlone, 1);
   let hasTurn = false;
-  store.oldValues.inTurn(() => {
+  store.oldValueBudget.enqueueOversized(() => {
     hasTurn = true;
   });
   t.true(hasTurn);
 });
 
 test('the next turn waits for the engine, and the removal of a shard for its turn', async (t) => {
-  const { engine, writes } = heldEngine();
+  const { engine, writes } = pausedEngine();
   const fixture = await StoreFixture.start({}, engine);
   const { store } = fixture;
   await fixture.apply({ featureLevel, commands: ['a', 'b'].map((key) => ({ key, value: 'x'.repeat(600_000) })) });
-  store.oldValues.reserve(2 * maxReadBytes);
+  store.oldValueBudget.reserve(2 * maxReadBytes);
   await fixture.apply({ featureLevel, commands: [{ key: 'a', kind: CommandKind.Touch }] });
   const order: string[] = [];
   void fixture.apply({ featureLevel, commands: [{ key: 'b' }] }).then(() => order.push('applied'));
-  void store.removeShard(theShard).then(() => order.push('removed'));
+  void store.removeShard(testShard).then(() => order.push('removed'));
   // Each lookup in the in-memory engine takes one pass of the event loop.
   for (let pass = 0; pass < 20; pass++) await new Promise(setImmediate);
   t.deepEqual(order, []);

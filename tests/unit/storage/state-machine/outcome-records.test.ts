@@ -9,7 +9,7 @@ import type { Engine } from '../../../../src/storage/engine/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
 import { testSeed as seed } from '../../../support/seed.js';
-import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type EntrySpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 /** The number of entries between two writes of the session table. */
 const tableEvery = 512;
@@ -37,7 +37,7 @@ async function applyWrites(store: StoreFixture, first: number, last: number, syn
 
 /** Rewrites the position as an older version would have left it, whose records have one entry each. */
 async function makePositionOld(store: StoreFixture): Promise<void> {
-  const key = systemKey(theShard, SystemKind.Position);
+  const key = systemKey(testShard, SystemKind.Position);
   const [, value] = store.engine.dump().find(([found]) => found.equals(key)) as readonly [Buffer, Buffer];
   const old = Buffer.from(value);
   old[0] = 2;
@@ -138,7 +138,7 @@ test(`crashes anywhere around a session table keep every outcome, and every reco
     });
     const note = (): void => {
       for (const { index } of store.outcomeRecords) {
-        inEngine.add(systemKey(theShard, SystemKind.Outcomes, index).toString('hex'));
+        inEngine.add(systemKey(testShard, SystemKind.Outcomes, index).toString('hex'));
       }
     };
     const store = await StoreFixture.start({}, engine);

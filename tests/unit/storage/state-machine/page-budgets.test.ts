@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { emptyBytes, keyAfter, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
-import { keyOfPlace, type Places, placesFor } from '../../../../src/protocol/indexes/index.js';
+import { type IndexKeyRange, rangeForConditions, userKeyOfIndexKey } from '../../../../src/protocol/indexes/index.js';
 import {
   PageBudget,
   type ReadValue,
@@ -14,7 +14,7 @@ import {
 import { isDataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { indexOn } from '../../../support/index-fixture.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
-import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const largeBytes = 20_000;
@@ -51,8 +51,8 @@ async function coldStore(commands: readonly CommandSpec[], featureLevel = newest
   };
   const fixture = await StoreFixture.start({ cacheBytes: 4_000_000 }, engine);
   const useIndex = async (): Promise<void> => {
-    fixture.store.indexes.use([index], 1);
-    await until('the index is built', () => fixture.store.indexes.builtPartOf(theShard, index) === 1);
+    fixture.store.indexes.setDesired([index], 1);
+    await until('the index is built', () => fixture.store.indexes.builtFractionOf(testShard, index) === 1);
   };
   const write = (some: readonly CommandSpec[]) => fixture.apply({ featureLevel, commands: some });
   const cool = async (): Promise<void> => {
@@ -63,9 +63,15 @@ async function coldStore(commands: readonly CommandSpec[], featureLevel = newest
   };
   const find = (query: Partial<ShardQuery>): Promise<ScanPageResult> => {
     const page = { keysOnly: false, limit: 10_000, maxBytes: 50_000, nowMs: 1000, reverse: false, share: 1 };
-    const places = { index, wanted: placesFor({}) as Places, gte: emptyBytes, lt: emptyBytes, counts: false };
+    const places = {
+      index,
+      queryRange: rangeForConditions({}) as IndexKeyRange,
+      gte: emptyBytes,
+      lt: emptyBytes,
+      isCountOnly: false,
+    };
     return new Promise((resolve, reject) =>
-      fixture.store.find([theShard], { ...page, ...places, accept: () => true, ...query }, (error, found) =>
+      fixture.store.find([testShard], { ...page, ...places, accept: () => true, ...query }, (error, found) =>
         error === undefined ? resolve(found) : reject(error),
       ),
     );
@@ -100,7 +106,7 @@ test('keys, finds of keys and exists read no large value', async (t) => {
 
 test('the search for expired keys that a watcher has missed reads no large value', async (t) => {
   const { fixture, read } = await coldStore(commandsOf(40, largeBytes).map((each) => ({ ...each, expiresAtMs: 2000 })));
-  const over = await fixture.store.overSince(theShard, bucket, 38, 2000);
+  const over = await fixture.store.expiredSince(testShard, bucket, 38, 2000);
   t.deepEqual([over.map(({ key }) => key.toString()), read.valueBytes], [[keyOf(38), keyOf(39)], 0]);
 });
 
@@ -123,7 +129,7 @@ test('the head in the index follows every write, and comes with a snapshot', asy
   await cool();
   t.deepEqual(await heads(), expected);
   const { path, metadata } = await fixture.stageSnapshot(fixture.files, largeBytes);
-  await fixture.store.installSnapshot(theShard, path, metadata);
+  await fixture.store.installSnapshot(testShard, path, metadata);
   await cool();
   t.deepEqual(await heads(), expected);
   t.deepEqual(keysIn(await fixture.scan({ keysOnly: true })), [0, 1, 2].map(keyOf));
@@ -193,8 +199,11 @@ for (const reverse of [false, true]) {
     for (const query of [{ nowMs: 2000 }, { accept }]) {
       const scanned = await walk((page) => fixture.scan({ ...page, ...query }));
       const found = await walk((page) => find({ ...page, ...query }));
-      const counted = await walk((page) => find({ ...page, ...query, counts: true }));
-      t.deepEqual([scanned.map(({ key }) => key), found.map(({ key }) => keyOfPlace(key))], [expected, expected]);
+      const counted = await walk((page) => find({ ...page, ...query, isCountOnly: true }));
+      t.deepEqual(
+        [scanned.map(({ key }) => key), found.map(({ key }) => userKeyOfIndexKey(key))],
+        [expected, expected],
+      );
       t.deepEqual(
         counted.map(({ count }) => count),
         [1, 1, 1],
@@ -205,9 +214,9 @@ for (const reverse of [false, true]) {
 
 test('a page past its deadline ends after one slice, which is short while other pages wait', async (t) => {
   const { fixture } = await coldStore(commandsOf(1000));
-  for (const isShared of [false, true]) {
-    const page = await fixture.scan({ budget: new PageBudget(undefined, { isSpent: true, isShared }) });
-    const length = isShared ? 64 : 256;
+  for (const hasWaiters of [false, true]) {
+    const page = await fixture.scan({ budget: new PageBudget(undefined, { shouldYield: true, hasWaiters }) });
+    const length = hasWaiters ? 64 : 256;
     t.deepEqual([page.pairs.length, page.more, page.resumeAfter.toString()], [length, true, keyOf(length - 1)]);
   }
 });
@@ -215,10 +224,10 @@ test('a page past its deadline ends after one slice, which is short while other 
 test('unflushed index entries count against the budget of a find', async (t) => {
   const { write, read, find } = await coldStore(commandsOf(100));
   await write(commandsOf(600).slice(100));
-  for (const counts of [false, true]) {
+  for (const isCountOnly of [false, true]) {
     read.entries = 0;
     const budget = new PageBudget({ maxEntries: 600, maxReadBytes: 1e6 });
-    await find({ accept: () => false, counts, budget });
+    await find({ accept: () => false, isCountOnly, budget });
     t.deepEqual([read.entries, budget.isSpent()], [100, true]);
   }
 });

@@ -1,8 +1,8 @@
 /** Goal: one iterator over a list of ranges returns what one iterator per range would. */
 import test from '#ava';
 import type { EnginePair } from '../../../../src/storage/engine/index.js';
-import { iterateAll } from '../../../../src/storage/state-machine/records/range-list.js';
-import { pagesOf, writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
+import { iterateRanges } from '../../../../src/storage/state-machine/records/range-list.js';
+import { readIteratorPages, writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
 
 const engine = memoryEngine();
@@ -10,7 +10,7 @@ const range = (from: string, to: string) => ({ gte: Buffer.from(from), lt: Buffe
 
 async function keysIn(ranges: readonly ReturnType<typeof range>[], perPage: number): Promise<string> {
   const found: EnginePair[] = [];
-  for await (const pairs of pagesOf([iterateAll(engine, ranges)], perPage)) found.push(...pairs);
+  for await (const pairs of readIteratorPages([iterateRanges(engine, ranges)], perPage)) found.push(...pairs);
   return found.map(([key]) => key.toString()).join(' ');
 }
 

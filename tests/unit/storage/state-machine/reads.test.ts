@@ -1,7 +1,7 @@
 /** Goal: reads and scans show every applied mutation and nothing older, at every stage of its flush to the engine. */
 import test from '#ava';
 import { fc } from '../../../support/fast-check.js';
-import { heldEngine } from '../../../support/held-engine.js';
+import { pausedEngine } from '../../../support/held-engine.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
 import { bucket, StoreFixture } from '../../../support/store-fixture.js';
 
@@ -48,7 +48,7 @@ for (const { cacheBytes, isHeld } of runs) {
   const how = `cache of ${cacheBytes} bytes, ${isHeld ? 'long' : 'quick'} writes`;
   test(`reads and scans agree with a map while writes are in flight (${how})`, async (t) => {
     const run = fc.asyncProperty(fc.array(step, { minLength: 3, maxLength: 50 }), async (steps) => {
-      const held = isHeld ? heldEngine() : undefined;
+      const held = isHeld ? pausedEngine() : undefined;
       const store = await StoreFixture.start({ cacheBytes }, held?.engine);
       const model = new Map<string, string>();
       for (const one of steps) {
@@ -61,9 +61,9 @@ for (const { cacheBytes, isHeld } of runs) {
           await applied;
           if (one.wait) await new Promise((resolve) => setImmediate(resolve));
         } else if (one.kind === 'read') {
-          const now = store.store.getNow(bucket, Buffer.from(one.key, 'latin1'), 1000);
+          const now = store.store.getCached(bucket, Buffer.from(one.key, 'latin1'), 1000);
           if (typeof now === 'object') t.is(now.value?.value.toString('latin1'), model.get(one.key));
-          t.is(await store.text(one.key), model.get(one.key));
+          t.is(await store.readText(one.key), model.get(one.key));
         } else if (one.kind === 'sync') {
           const synced = store.sync();
           if (!isHeld) await synced;
@@ -96,12 +96,12 @@ test('a value read from the engine never replaces a newer one in the cache', asy
   await store.sync();
   await store.restart();
   for (const value of ['new', undefined, 'newest']) {
-    const slow = store.text('a');
+    const slow = store.readText('a');
     const applied = store.apply({ commands: [{ key: 'a', value }] });
     await Promise.all([slow, applied]);
-    t.is(await store.text('a'), value);
+    t.is(await store.readText('a'), value);
     await store.sync();
-    t.is(await store.text('a'), value, 'nor once the engine has it');
+    t.is(await store.readText('a'), value, 'nor once the engine has it');
   }
 });
 
@@ -118,7 +118,7 @@ test('a slow read from before a delete does not resurrect the value after the de
   await store.sync();
   await store.restart();
   isSlow = true;
-  const late = store.text('a');
+  const late = store.readText('a');
   await new Promise((resolve) => setImmediate(resolve));
   isSlow = false;
   await store.apply({ commands: [{ key: 'a' }] });
@@ -126,7 +126,7 @@ test('a slow read from before a delete does not resurrect the value after the de
   t.is(slow.length, 1);
   slow.shift()?.();
   t.is(await late, 'old', 'as it was when the read began');
-  t.is(await store.text('a'), undefined);
+  t.is(await store.readText('a'), undefined);
 });
 
 test('consecutive pages of a long scan hold every key once, in both directions', async (t) => {

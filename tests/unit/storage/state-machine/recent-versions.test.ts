@@ -5,7 +5,7 @@ import { RecentVersions } from '../../../../src/storage/state-machine/ordered/re
 import { BucketHeads } from '../../../../src/storage/state-machine/shards/bucket-heads.js';
 import type { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
 
-type BucketId = Parameters<RecentVersions['forget']>[0];
+type BucketId = Parameters<RecentVersions['dropTail']>[0];
 
 const mebibyte = 1024 * 1024;
 const shard = { heads: new BucketHeads() } as ShardState;
@@ -20,7 +20,7 @@ function fill(buckets: number) {
   let peak = 0;
   for (let revision = 1; revision <= 100; revision++) {
     const version = { revision, writtenAtMs: 1, kind: KeyChange.Put, value };
-    for (const bucketId of ids) recent.note(shard, { bucketId, key: Buffer.from('key') }, version, 0, false);
+    for (const bucketId of ids) recent.addVersion(shard, { bucketId, key: Buffer.from('key') }, version, 0, false);
     peak = Math.max(
       peak,
       tails.reduce((sum, { bytes }) => sum + bytes, 0),
@@ -37,10 +37,10 @@ test('recent versions stay within 4 MiB for a bucket and 16 MiB for all', (t) =>
 test('a reader gets all versions after its revision, or none if some were dropped', (t) => {
   for (const tail of fill(1).tails) {
     const revisionsAfter = (after: number) =>
-      tail.since(after, () => true, everything)?.versions.map(({ revision }) => revision);
+      tail.versionsAfter(after, () => true, everything)?.versions.map(({ revision }) => revision);
     t.deepEqual(revisionsAfter(97), [98, 99, 100]);
-    t.is(revisionsAfter(tail.after)?.length, 100 - tail.after);
-    t.is(revisionsAfter(tail.after - 1), undefined);
+    t.is(revisionsAfter(tail.afterRevision)?.length, 100 - tail.afterRevision);
+    t.is(revisionsAfter(tail.afterRevision - 1), undefined);
   }
 });
 
@@ -49,7 +49,7 @@ test('a small version keeps no more memory alive than its key and value', (t) =>
   const bucketId = 1 as BucketId;
   const tail = recent.tailOf(shard, bucketId, 0);
   const version = { revision: 1, writtenAtMs: 1, kind: KeyChange.Put, value: Buffer.from('value') };
-  recent.note(shard, { bucketId, key: Buffer.from('key') }, version, 0, false);
-  const [kept] = tail.since(0, () => true, everything)?.versions ?? [];
+  recent.addVersion(shard, { bucketId, key: Buffer.from('key') }, version, 0, false);
+  const [kept] = tail.versionsAfter(0, () => true, everything)?.versions ?? [];
   t.deepEqual([String(kept?.key), String(kept?.value), kept?.value.buffer.byteLength], ['key', 'value', 8]);
 });

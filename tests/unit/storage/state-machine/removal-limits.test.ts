@@ -5,14 +5,14 @@
 import test from '#ava';
 import { newestFeatureLevel, type ShardId, shardId } from '../../../../src/base/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { CommandKind, encodeBarrier, encodeSplitOrder } from '../../../../src/protocol/wire/index.js';
-import { isKnownSince, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
+import { CommandKind, encodeBarrier, encodeSplitRecord } from '../../../../src/protocol/wire/index.js';
+import { hasAllRemovalsSince, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
 import type { StateMachine, StateMachineOptions } from '../../../../src/storage/state-machine/index.js';
-import { readAllSoundly } from '../../../../src/storage/state-machine/records/isolated-reads.js';
+import { readAllOrThrow } from '../../../../src/storage/state-machine/records/isolated-reads.js';
 import { isDataKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
-import { PairCheck } from '../../../../src/storage/state-machine/records/pair-check.js';
+import { PairVerifier } from '../../../../src/storage/state-machine/records/pair-check.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
-import { bucket, type CommandSpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const featureLevel = newestFeatureLevel;
@@ -36,7 +36,7 @@ async function churn(fixture: StoreFixture, keys: readonly string[]): Promise<vo
   await fixture.sync();
 }
 
-function held({ engine }: StoreFixture, shard = theShard): { records: number; bytes: number } {
+function held({ engine }: StoreFixture, shard = testShard): { records: number; bytes: number } {
   const isRemoval = (key: Buffer): boolean =>
     key[0] === 0x73 && key.readUInt16BE(1) === shard && key[3] === SystemKind.Removals && key.readUIntBE(4, 6) > 0;
   const pairs = engine.dump().filter(([key]) => isRemoval(key));
@@ -47,7 +47,7 @@ const told = async (store: StateMachine, shard: ShardId, after: number): Promise
   (await store.removalsSince(shard, after, 10_000))?.map(({ key }) => key.toString());
 
 const splitAt = (at: number, into: ShardId): CommandSpec[] => [
-  { kind: CommandKind.Split, bucketId: 0, key: '', value: encodeSplitOrder({ at, into }).toString('latin1') },
+  { kind: CommandKind.Split, bucketId: 0, key: '', value: encodeSplitRecord({ at, into }).toString('latin1') },
 ];
 const above = (keys: readonly string[], ring: number): string[] =>
   keys.filter((key) => ringHash(Buffer.from(key)) >= ring);
@@ -59,8 +59,8 @@ test('removal records stay within their count, and a token from before the oldes
   t.is(held(fixture).records, 160);
   t.is(fixture.store.removals.droppedRecords, 840);
   for (const _ of ['running', 'restarted']) {
-    t.deepEqual(await told(fixture.store, theShard, 2 * 840), keys.slice(840));
-    t.is(await told(fixture.store, theShard, 2 * 840 - 1), undefined);
+    t.deepEqual(await told(fixture.store, testShard, 2 * 840), keys.slice(840));
+    t.is(await told(fixture.store, testShard, 2 * 840 - 1), undefined);
     await fixture.restart();
   }
   await churn(fixture, names(10, 'more'));
@@ -72,7 +72,7 @@ test('removal records stay within their bytes', async (t) => {
   const keys = names(200).map((key) => key.padEnd(481, '.'));
   await churn(fixture, keys);
   t.deepEqual(held(fixture), { records: 32, bytes: 16_000 });
-  t.deepEqual(await told(fixture.store, theShard, 2 * 168), keys.slice(168));
+  t.deepEqual(await told(fixture.store, testShard, 2 * 168), keys.slice(168));
 });
 
 test('a backup keeps ten times as many removal records, until they are of no use to it', async (t) => {
@@ -81,7 +81,7 @@ test('a backup keeps ten times as many removal records, until they are of no use
   const value = encodeBarrier({ cut: 'weekly', replicaId: 9 }).toString('latin1');
   await apply(fixture, [{ kind: CommandKind.Barrier, bucketId: 0, key: '', value }]);
   await churn(fixture, names(150));
-  t.is((await told(fixture.store, theShard, 2))?.length, 150);
+  t.is((await told(fixture.store, testShard, 2))?.length, 150);
   await churn(fixture, names(30, 'more'));
   t.is(held(fixture).records, 16);
 });
@@ -94,12 +94,12 @@ test('a running trim leaves an installed snapshot alone', async (t) => {
   const { path, metadata } = await source.stageSnapshot(fixture.files);
   await Promise.all([
     apply(fixture, [{ key: 'last', value: 'x' }, { key: 'last' }]),
-    fixture.store.installSnapshot(theShard, path, metadata),
+    fixture.store.installSnapshot(testShard, path, metadata),
   ]);
   await fixture.store.removals.untilIdle();
   await fixture.sync();
   t.is(await fixture.restart(), metadata.index);
-  t.deepEqual(await told(fixture.store, theShard, 0), names(40, 'theirs'));
+  t.deepEqual(await told(fixture.store, testShard, 0), names(40, 'theirs'));
 });
 
 /** Holds back every read of removal records, until the returned function is called. */
@@ -193,13 +193,13 @@ test('records trimmed under a reader cost its check one lookup', async (t) => {
   for (const [key] of pairs.slice(1, 90)) batch.delete(key);
   await writeBatch(batch, false);
   const { iterate } = engine;
-  let looks = 0;
+  let polls = 0;
   engine.iterate = (range) => {
-    looks++;
+    polls++;
     return iterate(range);
   };
-  await new PairCheck(engine).check(pairs);
-  t.is(looks, 1);
+  await new PairVerifier(engine).verify(pairs);
+  t.is(polls, 1);
 });
 
 test('deleting, purging or evicting a key also deletes its expiry hint', async (t) => {
@@ -215,7 +215,7 @@ test('deleting, purging or evicting a key also deletes its expiry hint', async (
   ]);
   await fixture.sync();
   t.deepEqual(
-    (await fixture.store.hints.due(dayMs, undefined, 10)).map(({ key }) => key.toString()),
+    (await fixture.store.expiryHints.dueHints(dayMs, undefined, 10)).map(({ key }) => key.toString()),
     ['kept'],
   );
 });
@@ -223,20 +223,20 @@ test('deleting, purging or evicting a key also deletes its expiry hint', async (
 test('the hints of blindly overwritten values do not pile up, and every key keeps its own', async (t) => {
   const fixture = await StoreFixture.start({ minHintsPerPass: 50, cacheBytes: 0 });
   const keys = names(100);
-  let most = 0;
+  let max = 0;
   for (let round = 1; round <= 12; round++) {
     await apply(
       fixture,
       keys.map((key) => ({ key, value: 'x', expiresAtMs: dayMs + round })),
     );
     await fixture.sync();
-    most = Math.max(most, fixture.expiryHints);
-    await fixture.store.hints.untilIdle();
+    max = Math.max(max, fixture.expiryHints);
+    await fixture.store.expiryHints.untilIdle();
     // The restart empties the cache.
     await fixture.restart();
   }
-  t.is(most, 200);
-  const left = await fixture.store.hints.due(2 * dayMs, undefined, 1000);
+  t.is(max, 200);
+  const left = await fixture.store.expiryHints.dueHints(2 * dayMs, undefined, 1000);
   t.deepEqual(
     left.map(({ key, expiresAtMs }) => `${key} ${expiresAtMs}`).sort(),
     keys.map((key) => `${key} ${dayMs + 12}`).sort(),
@@ -258,7 +258,7 @@ test('a check of many hints reads a few large values at a time', async (t) => {
     reads.push(keys.length);
     getMany(keys, callback);
   };
-  t.is(await store.hints.dropStale(await store.hints.due(dayMs, undefined, 512)), 0);
+  t.is(await store.expiryHints.dropStale(await store.expiryHints.dueHints(dayMs, undefined, 512)), 0);
   t.deepEqual(reads, [16, 15, 15, 15, 3]);
 });
 
@@ -268,38 +268,38 @@ test('the hints of a removed bucket are deleted before they are due', async (t) 
     fixture,
     names(100).map((key) => ({ key, value: 'x', expiresAtMs: dayMs })),
   );
-  await fixture.store.hints.untilIdle();
+  await fixture.store.expiryHints.untilIdle();
   t.is(fixture.expiryHints, 100);
   await apply(fixture, [{ key: '', drop: true }]);
   await until('the hints are gone', () => fixture.expiryHints === 0);
-  t.is(fixture.store.hints.prunedHints, 100);
+  t.is(fixture.store.expiryHints.prunedHints, 100);
 });
 
 test('a key that was deleted many times keeps one hint for its versions', async (t) => {
   const fixture = await StoreFixture.start({ minHintsPerPass: 30 });
-  const { hints } = fixture.store;
-  hints.useBuckets([{ id: bucket, ttlMs: dayMs }]);
+  const { expiryHints } = fixture.store;
+  expiryHints.setBuckets([{ id: bucket, ttlMs: dayMs }]);
   const of = { key: 'a', maxVersions: 3, versionsTtlMs: dayMs };
   for (let timeMs = 1001; timeMs <= 1030; timeMs++) {
     const reclaim = { ...of, kind: CommandKind.Reclaim, expiresAtMs: timeMs };
     await fixture.apply({ featureLevel, timeMs, commands: [{ ...of, value: 'x' }, of, reclaim] });
   }
-  await hints.untilIdle();
+  await expiryHints.untilIdle();
   t.deepEqual(
-    (await hints.due(2 * dayMs, undefined, 100)).map(({ expiresAtMs }) => expiresAtMs),
+    (await expiryHints.dueHints(2 * dayMs, undefined, 100)).map(({ expiresAtMs }) => expiresAtMs),
     [1030 + dayMs],
   );
 });
 
 test('a hint found stale stays if a later write needs it, also when a digest flushes that write early', async (t) => {
   const fixture = await StoreFixture.start();
-  const { hints } = fixture.store;
+  const { expiryHints } = fixture.store;
   const put = { key: 'a', value: 'x', expiresAtMs: dayMs };
   await apply(fixture, [put]);
   await fixture.sync();
-  const found = await hints.due(dayMs, undefined, 10);
+  const found = await expiryHints.dueHints(dayMs, undefined, 10);
   await apply(fixture, [{ ...put, expiresAtMs: 0 }]);
-  t.is(await hints.dropStale(found), 1);
+  t.is(await expiryHints.dropStale(found), 1);
   await apply(fixture, [put, { kind: CommandKind.Digest, bucketId: 0, key: '' }]);
   await fixture.sync();
   t.is(fixture.expiryHints, 1);
@@ -310,13 +310,13 @@ test('a hint that was found stale stays if a snapshot brings its key back', asyn
   const [source, fixture] = [await StoreFixture.start(), await StoreFixture.start()];
   for (const each of [source, fixture]) await apply(each, [put]);
   await fixture.sync();
-  const found = await fixture.store.hints.due(dayMs, undefined, 10);
+  const found = await fixture.store.expiryHints.dueHints(dayMs, undefined, 10);
   for (const each of [source, fixture]) await apply(each, [{ ...put, expiresAtMs: 0 }]);
   await apply(source, [put]);
   const { path, metadata } = await source.stageSnapshot(fixture.files);
   await fixture.sync();
-  t.is(await fixture.store.hints.dropStale(found), 1);
-  await fixture.store.installSnapshot(theShard, path, metadata);
+  t.is(await fixture.store.expiryHints.dropStale(found), 1);
+  await fixture.store.installSnapshot(testShard, path, metadata);
   await fixture.sync();
   t.is(fixture.expiryHints, 1);
 });
@@ -326,26 +326,26 @@ test('a key that is missing while a snapshot is installed keeps its hint', async
   const { store, files, engine } = fixture;
   await apply(fixture, [{ key: 'a', value: 'x', expiresAtMs: dayMs }]);
   const { path, metadata } = await fixture.stageSnapshot();
-  const found = await store.hints.due(dayMs, undefined, 10);
+  const found = await store.expiryHints.dueHints(dayMs, undefined, 10);
   const read = files.read.bind(files);
   const dropped: number[] = [];
   files.read = async (path) => {
-    if (!engine.dump().some(([key]) => isDataKey(key))) dropped.push(await store.hints.dropStale(found));
+    if (!engine.dump().some(([key]) => isDataKey(key))) dropped.push(await store.expiryHints.dropStale(found));
     return read(path);
   };
-  await store.installSnapshot(theShard, path, metadata);
+  await store.installSnapshot(testShard, path, metadata);
   t.deepEqual(dropped, [0]);
 });
 
 test("a removed key keeps its only hint, whatever that hint's time is", async (t) => {
   const fixture = await StoreFixture.start();
-  const { hints } = fixture.store;
-  hints.useBuckets([{ id: bucket, ttlMs: dayMs }]);
+  const { expiryHints } = fixture.store;
+  expiryHints.setBuckets([{ id: bucket, ttlMs: dayMs }]);
   const of = { key: 'a', maxVersions: 3, versionsTtlMs: dayMs };
   await apply(fixture, [{ ...of, value: 'x' }, of]);
   await fixture.sync();
-  const found = await hints.due(2 * dayMs, undefined, 10);
-  t.deepEqual([found.length, await hints.dropStale(found)], [1, 0]);
+  const found = await expiryHints.dueHints(2 * dayMs, undefined, 10);
+  t.deepEqual([found.length, await expiryHints.dropStale(found)], [1, 0]);
 });
 
 test('no backup builds on a cut after a record of versions that were forgotten at its revision is dropped', async (t) => {
@@ -364,8 +364,8 @@ test('no backup builds on a cut after a record of versions that were forgotten a
     );
     await fixture.trimRemovals();
     await fixture.sync();
-    const [first] = await readAllSoundly(fixture.engine, [removalKey(theShard, 0)]);
-    return isKnownSince(first as Buffer, 22);
+    const [first] = await readAllOrThrow(fixture.engine, [removalKey(testShard, 0)]);
+    return hasAllRemovalsSince(first as Buffer, 22);
   };
   t.true(await isKnownAfterForgetting(keys.slice(0, 10)));
   t.false(await isKnownAfterForgetting(keys.slice(10)));

@@ -3,7 +3,7 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandKind, KeyChange } from '../../../../src/protocol/wire/index.js';
 import { listOf } from '../../../support/list-of.js';
-import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type EntrySpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
 const hourMs = 3_600_000;
@@ -14,7 +14,7 @@ async function started(options = {}) {
   const apply = (timeMs: number, commands: EntrySpec['commands'], featureLevel = newestFeatureLevel) =>
     fixture.apply({ timeMs, featureLevel, commands });
   const removals = async (after: number) =>
-    (await fixture.store.removalsSince(theShard, after, 1000))?.map(
+    (await fixture.store.removalsSince(testShard, after, 1000))?.map(
       ({ revision, kind, key }) => `${revision} ${kind === KeyChange.Expire ? 'expire' : 'del'} ${key}`,
     );
   return { fixture, apply, removals };
@@ -40,7 +40,7 @@ test('each delete and each expiry gets one revision and leaves a record', async 
   );
   t.deepEqual(await removals(0), ['4 expire a', '5 expire b', '6 del c']);
   t.deepEqual(await removals(4), ['5 expire b', '6 del c']);
-  const changes = listOf(fixture.store.changesSince(theShard, 3));
+  const changes = listOf(fixture.store.changesSince(testShard, 3));
   t.deepEqual(
     changes?.map(({ kind }) => kind),
     [KeyChange.Expire, KeyChange.Expire, KeyChange.Delete],
@@ -58,7 +58,7 @@ test('at an earlier feature level an expiry has no revision, and removals of tha
     5,
   );
   await apply(200, [reclaim('a', 150), { key: 'b' }], 5);
-  t.is(fixture.store.revisionOf(theShard), 3);
+  t.is(fixture.store.revisionOf(testShard), 3);
   t.is(await removals(3), undefined);
   await apply(200, [{ key: 'c', value: '1' }, { key: 'c' }]);
   t.is(await removals(2), undefined, 'there may have been others');
@@ -71,19 +71,19 @@ test('a restart and a snapshot keep the records; a snapshot resets the in-memory
   await fixture.sync();
   await fixture.restart();
   t.deepEqual(await removals(0), ['2 del a']);
-  t.is(fixture.store.changesSince(theShard, 1), undefined);
+  t.is(fixture.store.changesSince(testShard, 1), undefined);
   await apply(100, [{ key: 'b', value: '1' }, { key: 'b' }]);
   const other = await started();
   await other.apply(100, [{ key: 'z', value: '1' }, { key: 'z' }, { key: 'z', value: '2' }]);
   const { path, metadata } = await fixture.stageSnapshot(other.fixture.files);
-  await other.fixture.store.installSnapshot(theShard, path, metadata);
+  await other.fixture.store.installSnapshot(testShard, path, metadata);
   t.deepEqual(await other.removals(0), ['2 del a', '4 del b']);
   t.is(
-    other.fixture.store.changesSince(theShard, 2),
+    other.fixture.store.changesSince(testShard, 2),
     undefined,
     'the changes of another state are not those of this one',
   );
-  t.deepEqual(listOf(other.fixture.store.changesSince(theShard, 4)), []);
+  t.deepEqual(listOf(other.fixture.store.changesSince(testShard, 4)), []);
 });
 
 test('records older than an hour are deleted, and the rest is not taken for complete', async (t) => {

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { CommandKind, codeNumber } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { type CommandSpec, type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, type EntrySpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const idleMs = 100_000;
 const sessions = { maxSessions: 2, maxOutcomes: 4, idleMs };
@@ -37,7 +37,7 @@ test('a request is applied once, however many others come between its retries', 
   await fixture.sync();
   await fixture.restart();
   t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first], 'after a restart');
-  t.is(await fixture.text('balance'), '100');
+  t.is(await fixture.readText('balance'), '100');
 });
 
 test('at level 1 a request is forgotten when others need the space', async (t) => {
@@ -46,7 +46,7 @@ test('at level 1 a request is forgotten when others need the space', async (t) =
   await fixture.apply(old('payment1', [add('balance', 7)]));
   for (let n = 0; n < 3; n++) await fixture.apply(old(nameOf(n), [{ key: 'order', value: 'x', sequence: 1 }]));
   await fixture.apply(old('payment1', [add('balance', 7)]));
-  t.is(await fixture.text('balance'), '200');
+  t.is(await fixture.readText('balance'), '200');
 });
 
 test('a request from before the level rose is remembered after it', async (t) => {
@@ -57,14 +57,14 @@ test('a request from before the level rose is remembered after it', async (t) =>
     await fixture.apply({ ...request(nameOf(n), [{ key: 'k', value: 'x', sequence: 9 }]), ackedBelow: 5 });
   }
   t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first]);
-  t.is(await fixture.text('balance'), '100');
+  t.is(await fixture.readText('balance'), '100');
 });
 
 test('an entry of a leader that does not know the new level does not restore the old rules', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const [first] = await fixture.apply(request('payment1', [add('balance', 7)]));
   t.deepEqual(await fixture.apply({ client: 'payment1', commands: [add('balance', 7)] }), [first]);
-  t.is(await fixture.text('balance'), '100');
+  t.is(await fixture.readText('balance'), '100');
 });
 
 test('one request id on several keys names one write per key', async (t) => {
@@ -72,7 +72,7 @@ test('one request id on several keys names one write per key', async (t) => {
   const both = request('order--1', [add('{a}stock', 7), add('{a}sold', 7)]);
   const first = await fixture.apply(both);
   t.deepEqual(await fixture.apply(both), first);
-  t.deepEqual([await fixture.text('{a}stock'), await fixture.text('{a}sold')], ['100', '100']);
+  t.deepEqual([await fixture.readText('{a}stock'), await fixture.readText('{a}sold')], ['100', '100']);
 });
 
 test('a client whose session was evicted from memory gets its first results, and its stale writes are refused', async (t) => {
@@ -91,7 +91,7 @@ test('a client whose session was evicted from memory gets its first results, and
   await fixture.sync();
   await fixture.restart();
   t.deepEqual(await fixture.apply(client('client-a', 6, 6)), [sixth], 'after a restart');
-  t.is(await fixture.text('counter'), '5');
+  t.is(await fixture.readText('counter'), '5');
 });
 
 /** Advances session time, which grows by at most 10 s per entry. */
@@ -110,14 +110,14 @@ test('an outcome that is not requested again for two time slots is deleted', asy
   await fixture.apply(request('payment1', [add('balance', 7)], 1000));
   let nowMs = await pass(fixture, 1000, idleMs);
   await fixture.apply(request('payment1', [add('balance', 7)], nowMs));
-  t.is(await fixture.text('balance', nowMs), '100', 'remembered for a slot at least');
+  t.is(await fixture.readText('balance', nowMs), '100', 'remembered for a slot at least');
   await fixture.sync();
   t.is(remembered(), 2, 'and counted from when it was last asked for');
   nowMs = await pass(fixture, nowMs, 3 * idleMs);
   // The deletion runs in the background.
   while (remembered() > 0) await new Promise((resolve) => setTimeout(resolve, 5));
   await fixture.apply(request('payment1', [add('balance', 7)], nowMs));
-  t.is(await fixture.text('balance', nowMs), '200');
+  t.is(await fixture.readText('balance', nowMs), '200');
 });
 
 const step = fc.oneof(
@@ -144,7 +144,7 @@ test('a retry within one slot gets the first result, across restarts and snapsho
       } else if (what === 'snapshot') {
         if (fixture.nextIndex === 1) continue;
         const { path, metadata } = await fixture.stageSnapshot();
-        await fixture.store.installSnapshot(theShard, path, metadata);
+        await fixture.store.installSnapshot(testShard, path, metadata);
       } else {
         const { ask, again, aheadMs } = what;
         nowMs += aheadMs;
@@ -171,7 +171,7 @@ test('a retry within one slot gets the first result, across restarts and snapsho
       }
       t.deepEqual(fixture.failures, []);
     }
-    if (booked > 0) t.is(await fixture.text('sum', nowMs), String(booked));
+    if (booked > 0) t.is(await fixture.readText('sum', nowMs), String(booked));
   });
   await fc.assert(property, { numRuns: 60 });
 });

@@ -5,12 +5,12 @@
  */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
-import type { Entry } from '../../../../src/raft/index.js';
+import type { RaftEntry } from '../../../../src/raft/index.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { type CommandSpec, entryAt, StoreFixture } from '../../../support/store-fixture.js';
 
 /** A log in which every entry matters: compare-and-set counters, deletes, expiry, repeated commands and clock jumps. */
-function randomLog(length: number, logSeed: number): Entry[] {
+function randomLog(length: number, logSeed: number): RaftEntry[] {
   const random = seededRandom(logSeed);
   const pick = (max: number): number => randomBetween(random, 0, max);
   return Array.from({ length }, (_, at) => {
@@ -98,5 +98,5 @@ test('a failed engine write stops the node and fails every waiting sync', async 
   engine.crash();
   engine.batch = original;
   t.is(await store.restart(), 1);
-  t.is(await store.text('a'), '1');
+  t.is(await store.readText('a'), '1');
 });

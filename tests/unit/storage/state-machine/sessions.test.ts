@@ -16,7 +16,7 @@ const outcome = (revision: number): Outcome => ({
 /** Updates a session as applying an entry does. */
 function touch(table: SessionTable, client: string, ackedBelow: number, nowMs: number): void {
   table.touch(client, ackedBelow, nowMs);
-  table.makeSpace(nowMs);
+  table.evictSessions(nowMs);
 }
 
 const recall = (table: SessionTable, client: string, sequence: number): Outcome | undefined =>
@@ -100,9 +100,9 @@ test('a table that is decoded, or replayed from records of any size, behaves exa
         record.begin(timeMs, [{ clientId: client, ackedBelow }], sequences.length);
         for (const sequence of sequences) {
           if (recall(first, client, sequence) !== undefined) continue;
-          const answer = outcome(at * 10 + sequence);
-          remember(first, client, sequence, answer);
-          record.add(0, sequence, answer);
+          const response = outcome(at * 10 + sequence);
+          remember(first, client, sequence, response);
+          record.add(0, sequence, response);
         }
         record.finish(at + 1);
         if (takenAt.includes(at)) replay();
@@ -130,9 +130,9 @@ class PlainSession {
   remember(sequence: number, what: Outcome): void {
     this.outcomes.set(sequence, what);
     while (this.outcomes.size > limits.maxOutcomes) {
-      const least = Math.min(...this.outcomes.keys());
-      this.outcomes.delete(least);
-      this.ackedBelow = Math.max(this.ackedBelow, least + 1);
+      const min = Math.min(...this.outcomes.keys());
+      this.outcomes.delete(min);
+      this.ackedBelow = Math.max(this.ackedBelow, min + 1);
     }
   }
 }
@@ -172,6 +172,6 @@ test('the size of the values follows outcomes that are replaced, acknowledged, p
   t.is(table.valueBytes, 0);
   table.touch('client-1', 4, 4, parked);
   t.is(table.valueBytes, 1000);
-  table.makeSpace(200);
+  table.evictSessions(200);
   t.is(table.valueBytes, 0);
 });

@@ -9,7 +9,7 @@ import test, { type ExecutionContext } from '#ava';
 import { type ShardId, shardId } from '../../../../src/base/index.js';
 import { initHash, ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
-import type { Entry } from '../../../../src/raft/index.js';
+import type { RaftEntry } from '../../../../src/raft/index.js';
 import {
   type ShardDigest,
   StateMachine,
@@ -17,7 +17,7 @@ import {
 } from '../../../../src/storage/state-machine/index.js';
 import type { WritePipeline } from '../../../../src/storage/state-machine/shards/write-pipeline.js';
 import { fc } from '../../../support/fast-check.js';
-import { type HeldEngine, heldEngine } from '../../../support/held-engine.js';
+import { type PausedEngine, pausedEngine } from '../../../support/held-engine.js';
 import {
   bucket,
   type CommandSpec,
@@ -29,9 +29,9 @@ import {
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** Any pending data of a shard fill a batch, so no other shard joins it unless a flush is requested. */
-const oneShard = { bytesOfShard: 1, bytes: 1e6, added: 1e6, ageMs: 3000, recordsATurn: 256 };
+const oneShard = { maxShardBytes: 1, bytes: 1e6, maxAddedKeys: 1e6, ageMs: 3000, recordsPerTurn: 256 };
 /** Limits so small that any of them may trigger a flush. */
-const limits = { bytesOfShard: 600, bytes: 1200, added: 8, ageMs: 3000, recordsATurn: 2 };
+const limits = { maxShardBytes: 600, bytes: 1200, maxAddedKeys: 8, ageMs: 3000, recordsPerTurn: 2 };
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const shards = [1, 2, 3].map(shardId);
 const arcOf = (id: ShardId) => ({ start: ((id - 1) * ringSize) / 4, end: (id * ringSize) / 4 });
@@ -43,20 +43,20 @@ class Shards {
   readonly applied = new Map<ShardId, number>();
 
   private constructor(
-    readonly held: HeldEngine,
+    readonly held: PausedEngine,
     readonly store: StateMachine,
   ) {}
 
-  static async open(held = heldEngine(), options: Partial<StateMachineOptions> = {}): Promise<Shards> {
+  static async open(held = pausedEngine(), options: Partial<StateMachineOptions> = {}): Promise<Shards> {
     await held.engine.open();
     const clock = new VirtualClock();
     const failed = (error: Error): never => {
       throw error;
     };
     const files = new MemoryFiles();
-    const parts = { clock, cacheBytes: 100_000, files, onFailure: failed, ...options };
-    const store = await StateMachine.open(held.engine, parts);
-    store.useArcs(arcOf);
+    const deps = { clock, cacheBytes: 100_000, files, onFailure: failed, ...options };
+    const store = await StateMachine.open(held.engine, deps);
+    store.setArcResolver(arcOf);
     const opened = new Shards(held, store);
     Object.assign(opened, { clock });
     for (const id of shards) {
@@ -67,7 +67,7 @@ class Shards {
     return opened;
   }
 
-  async apply(id: ShardId, entries: readonly Entry[]): Promise<void> {
+  async apply(id: ShardId, entries: readonly RaftEntry[]): Promise<void> {
     await new Promise<void>((resolve) => this.store.apply(id, entries, () => resolve()));
     this.applied.set(id, (this.applied.get(id) ?? 0) + entries.length);
   }
@@ -123,7 +123,7 @@ const logOf = (
   id: ShardId,
   specs: readonly (readonly CommandSpec[])[],
   nameOf = (key: string): string => `${id}-${key}`,
-): readonly Entry[] =>
+): readonly RaftEntry[] =>
   specs.map((commands, at) =>
     entryAt(at + 1, {
       timeMs: 1000 + at,
@@ -180,7 +180,7 @@ async function checkCrash(
       const from = some.applied.get(each.id) ?? 0;
       await some.apply(each.id, logs.get(each.id)?.slice(from, from + each.count) ?? []).catch(() => {});
     } else if (each.kind === 'finish') await some.finish();
-    else if (each.kind === 'turn') await some.clock.turn();
+    else if (each.kind === 'turn') await some.clock.runDeferred();
     else if (each.kind === 'time') await some.clock.advance(5000);
     else if (each.kind === 'snapshot') {
       const atLeast = some.applied.get(each.id) ?? 0;
@@ -224,12 +224,12 @@ for (const cacheBytes of [100_000, 0]) {
 
 /** Waits for the digest of this entry and returns its content. */
 async function digestOf(some: Shards, id: ShardId, index: number): Promise<unknown> {
-  for (let tries = 0; some.store.digests.of(id).newest?.index !== index; tries++) {
+  for (let tries = 0; some.store.digests.digestsOf(id).newest?.index !== index; tries++) {
     if (tries === 100) throw new Error(`there is no digest of shard ${id} after ${index}`);
     await some.settle();
     await some.clock.advance(20);
   }
-  const { tree, buckets } = some.store.digests.of(id).newest as ShardDigest;
+  const { tree, buckets } = some.store.digests.digestsOf(id).newest as ShardDigest;
   return { root: tree.root, leaves: tree.encode().toString('hex'), buckets: [...buckets] };
 }
 
@@ -251,10 +251,10 @@ test('a digest covers the state at exactly the entry that requests it, despite c
           const next = entries[shards.indexOf(each.id)]?.slice(from, from + each.count) ?? [];
           if (next.length > 0) await some.apply(each.id, next);
         } else if (each.kind === 'finish') await some.finish();
-        else if (each.kind === 'turn') await some.clock.turn();
+        else if (each.kind === 'turn') await some.clock.runDeferred();
       }
       for (const [at, id] of shards.entries()) {
-        const log = entries[at] as readonly Entry[];
+        const log = entries[at] as readonly RaftEntry[];
         const rest = log.slice(some.applied.get(id));
         if (rest.length > 0) await some.apply(id, rest);
         const index = (places[at] as number) + 1;
@@ -294,7 +294,7 @@ test('pending data are flushed after three seconds, together with the next oldes
   t.is(some.store.statistics.unwrittenEntries, 0);
   await some.clock.advance(10_000);
   t.is(some.batches, 1);
-  t.is(some.clock.armed, 0);
+  t.is(some.clock.pendingTimers, 0);
 });
 
 test('a shard that fills a batch is flushed at once, and alone', async (t) => {
@@ -312,7 +312,7 @@ test('a shard that fills a batch is flushed at once, and alone', async (t) => {
 });
 
 test('when the total of all shards is too large the oldest is flushed, and no more than necessary', async (t) => {
-  const some = await Shards.open(undefined, { pending: { ...oneShard, bytesOfShard: 1000, bytes: 1200 } });
+  const some = await Shards.open(undefined, { pending: { ...oneShard, maxShardBytes: 1000, bytes: 1200 } });
   const [one, two] = shards as [ShardId, ShardId];
   const { store } = some;
   await some.put(two, ['a'], 'x'.repeat(700));
@@ -334,7 +334,7 @@ test('when the total of all shards is too large the oldest is flushed, and no mo
 });
 
 test('all applied state becomes durable on demand, in as many batches as it takes', async (t) => {
-  const some = await Shards.open(undefined, { pending: { ...oneShard, bytesOfShard: 1000 } });
+  const some = await Shards.open(undefined, { pending: { ...oneShard, maxShardBytes: 1000 } });
   for (const id of shards) await some.put(id, ['a'], 'x'.repeat(900));
   let durable: readonly number[] = [];
   some.store.syncMarker((_, positions) => {
@@ -398,7 +398,7 @@ test('flushed state is synced without the unflushed state, and on demand all of 
 });
 
 test('a scan finds a new key that the index does not show yet, whichever shards are flushed first', async (t) => {
-  const some = await Shards.open(undefined, { pending: { ...oneShard, bytesOfShard: 1000 } });
+  const some = await Shards.open(undefined, { pending: { ...oneShard, maxShardBytes: 1000 } });
   const [one, two, three] = shards as [ShardId, ShardId, ShardId];
   // This shard fills a batch by itself.
   const filler = 'x'.repeat(1100);
@@ -445,7 +445,7 @@ test('a scan finds a new key that the index does not show yet, whichever shards 
 test('thousands of records fill a batch over many turns, and concurrent mutations do not change it', async (t) => {
   const some = await Shards.open(undefined, {
     cacheBytes: 30_000_000,
-    pending: { ...limits, bytes: 1e9, bytesOfShard: 1e9, added: 1e9 },
+    pending: { ...limits, bytes: 1e9, maxShardBytes: 1e9, maxAddedKeys: 1e9 },
   });
   const [one] = shards as [ShardId];
   const keys = Array.from({ length: 99 }, (_, at) => `k${at}`);
@@ -454,7 +454,7 @@ test('thousands of records fill a batch over many turns, and concurrent mutation
   let turns = 0;
   while (some.held.writes.length === 0) {
     await some.put(one, [`k${turns % 99}`, `k${98 - (turns % 99)}`], turns % 2 === 0 ? 'new' : 'longer than it was');
-    await some.clock.turn();
+    await some.clock.runDeferred();
     turns++;
   }
   t.is(turns, 49);
@@ -470,15 +470,15 @@ test('thousands of records fill a batch over many turns, and concurrent mutation
 });
 
 test('pending changes stay bounded while every turn applies more records than `recordsATurn`', async (t) => {
-  const pending = { bytesOfShard: 4000, bytes: 1e6, added: 100, ageMs: 3000, recordsATurn: 8 };
+  const pending = { maxShardBytes: 4000, bytes: 1e6, maxAddedKeys: 100, ageMs: 3000, recordsPerTurn: 8 };
   const some = await Shards.open(undefined, { cacheBytes: 1e6, pending });
-  let mostUnwritten = 0;
+  let maxUnwritten = 0;
   for (let round = 0; round < 100; round++) {
     const keys = Array.from({ length: 10 }, (_, at) => `${round}-${at}`);
     for (const id of shards) await some.put(id, keys, 'value');
-    await some.clock.turn();
+    await some.clock.runDeferred();
     await some.finish();
-    mostUnwritten = Math.max(mostUnwritten, some.store.statistics.unwrittenEntries);
+    maxUnwritten = Math.max(maxUnwritten, some.store.statistics.unwrittenEntries);
   }
-  t.true(mostUnwritten <= 5 * pending.added, `${mostUnwritten} of 3000 records`);
+  t.true(maxUnwritten <= 5 * pending.maxAddedKeys, `${maxUnwritten} of 3000 records`);
 });

@@ -4,14 +4,14 @@
  */
 import test from '#ava';
 import { memoryEngine } from '../../../support/memory-engine.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 
-function stingyEngine(most: number) {
+function stingyEngine(max: number) {
   const engine = memoryEngine();
   const iterate = engine.iterate.bind(engine);
   engine.iterate = (range) => {
     const iterator = iterate(range);
-    return { ...iterator, next: (count, callback) => iterator.next(Math.min(count, most), callback) };
+    return { ...iterator, next: (count, callback) => iterator.next(Math.min(count, max), callback) };
   };
   return engine;
 }
@@ -29,7 +29,7 @@ test('scans and snapshots are complete over an engine that returns short pages',
   t.false(more);
   const target = await StoreFixture.start({}, stingyEngine(3));
   const { path, metadata } = await store.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   t.deepEqual(target.dump(), store.dump());
 });
 

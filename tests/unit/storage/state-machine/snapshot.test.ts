@@ -7,8 +7,8 @@ import test from '#ava';
 import { RingraftError, shardId } from '../../../../src/base/index.js';
 import type { EngineBatch } from '../../../../src/storage/engine/index.js';
 import { nodeSnapshotFiles, type SnapshotPreload } from '../../../../src/storage/state-machine/index.js';
-import { drain, everything } from '../../../support/engine-calls.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { drainIterator, fullKeyRange } from '../../../support/engine-calls.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 /** A shard with values, deletions, sessions and expiry. */
@@ -39,16 +39,16 @@ test('an installed snapshot is the same state, byte for byte, and repeated comma
   for (const chunkBytes of [1, 100, 1_000_000]) {
     const { path, metadata } = await source.stageSnapshot(target.files, chunkBytes);
     t.is(metadata.index, 60);
-    await target.store.installSnapshot(theShard, path, metadata);
+    await target.store.installSnapshot(testShard, path, metadata);
     t.deepEqual(target.dump(), source.dump());
     t.is(target.files.staged.size, 0);
   }
-  t.is(await target.text('k59'), await source.text('k59'));
+  t.is(await target.readText('k59'), await source.readText('k59'));
   t.deepEqual((await target.scan()).pairs, (await source.scan()).pairs);
   target.nextIndex = 61;
   const repeated = { client: 'client-2', commands: [{ key: 'k59', value: 'again', sequence: 60 }] };
   t.deepEqual(await target.apply(repeated), await source.apply(repeated));
-  t.not(await target.text('k59'), 'again');
+  t.not(await target.readText('k59'), 'again');
 });
 
 test('no empty value goes to the engine, whose binding leaks a copy of each', async (t) => {
@@ -62,9 +62,9 @@ test('no empty value goes to the engine, whose binding leaks a copy of each', as
   await source.sync();
   const target = await StoreFixture.start();
   const { path, metadata } = await source.stageSnapshot(target.files, 100);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   for (const store of [source, target]) {
-    const pairs = await drain(store.engine.iterate(everything));
+    const pairs = await drainIterator(store.engine.iterate(fullKeyRange));
     const empty = pairs.filter(([, value]) => value === '').map(([key]) => key);
     t.deepEqual(empty, []);
     t.is(pairs.filter(([key]) => key.startsWith('i') || key.startsWith('x')).length, 3);
@@ -82,7 +82,7 @@ test('a snapshot shows one position, whatever is applied while it is read', asyn
   const { path, metadata } = await staged;
   const target = await StoreFixture.start();
   target.files.staged.set(path, source.files.staged.get(path) as Buffer);
-  await target.store.installSnapshot(theShard, path, metadata);
+  await target.store.installSnapshot(testShard, path, metadata);
   t.is(metadata.index, 40);
   t.deepEqual(target.dump(), still);
 });
@@ -90,12 +90,12 @@ test('a snapshot shows one position, whatever is applied while it is read', asyn
 test('the cache forgets what an installed snapshot replaced', async (t) => {
   const source = await filled(10, 'new');
   const target = await filled(20, 'old');
-  t.is(await target.text('k15'), 'old15'.repeat(16));
-  t.is(await target.text('k0'), 'old0');
+  t.is(await target.readText('k15'), 'old15'.repeat(16));
+  t.is(await target.readText('k0'), 'old0');
   const { path, metadata } = await source.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
-  t.is(await target.text('k15'), undefined);
-  t.is(await target.text('k0'), 'new0');
+  await target.store.installSnapshot(testShard, path, metadata);
+  t.is(await target.readText('k15'), undefined);
+  t.is(await target.readText('k0'), 'new0');
 });
 
 test('a late read that overlaps a snapshot installation does not stay in the cache', async (t) => {
@@ -115,22 +115,22 @@ test('a late read that overlaps a snapshot installation does not stay in the cac
       else callback(error, values);
     });
   };
-  const reads = [target.text('k0'), target.text('k399')];
+  const reads = [target.readText('k0'), target.readText('k399')];
   let isInstalling = true;
-  const installed = target.store.installSnapshot(theShard, path, metadata).finally(() => {
+  const installed = target.store.installSnapshot(testShard, path, metadata).finally(() => {
     isInstalling = false;
   });
   for (; isInstalling; await new Promise((resolve) => setImmediate(resolve))) {
-    reads.push(target.text('k0'), target.text('k5'), target.text('k399'));
+    reads.push(target.readText('k0'), target.readText('k5'), target.readText('k399'));
   }
   await installed;
   engine.getMany = getMany;
-  for (const answer of held) answer();
+  for (const respond of held) respond();
   const found = await Promise.all(reads);
   t.true(found.includes('old0'));
-  t.is(await target.text('k0'), 'new0');
-  t.is((await target.text('k5'))?.slice(0, 4), 'new5');
-  t.is(await target.text('k399'), undefined);
+  t.is(await target.readText('k0'), 'new0');
+  t.is((await target.readText('k5'))?.slice(0, 4), 'new5');
+  t.is(await target.readText('k399'), undefined);
 });
 
 test('pitfall 31: a snapshot that is incomplete or not the announced one leaves the state untouched', async (t) => {
@@ -142,7 +142,7 @@ test('pitfall 31: a snapshot that is incomplete or not the announced one leaves 
   const install = (bytes: Buffer | undefined, expected = metadata): Promise<void> => {
     if (bytes === undefined) target.files.staged.delete(path);
     else target.files.staged.set(path, bytes);
-    return target.store.installSnapshot(theShard, path, expected);
+    return target.store.installSnapshot(testShard, path, expected);
   };
   const refused = async (attempt: Promise<void>, what: string): Promise<void> => {
     t.true(isCorrupt(await t.throwsAsync(attempt, undefined, what)), what);
@@ -205,7 +205,7 @@ test('pitfall 30: a crash at any batch of an installation leaves the old state o
       const target = await filled(30, 'old');
       const { path, metadata } = await source.stageSnapshot(target.files, 100_000);
       const { stopped } = stopAtBatch(target, batches, keep);
-      const installed = target.store.installSnapshot(theShard, path, metadata).then(() => true);
+      const installed = target.store.installSnapshot(testShard, path, metadata).then(() => true);
       finished = await Promise.race([installed, stopped.then(() => false)]);
       const staged = target.files.staged.get(path);
       const isUntouched = stateOf(target).length === before.length && !finished;
@@ -220,7 +220,7 @@ test('pitfall 30: a crash at any batch of an installation leaves the old state o
         t.false(target.files.staged.has(path));
       }
       ends.add(`${appliedIndex} ${staged !== undefined}`);
-      t.is(await target.text('k3'), appliedIndex === 30 ? 'old3'.repeat(4) : 'new3'.repeat(4));
+      t.is(await target.readText('k3'), appliedIndex === 30 ? 'old3'.repeat(4) : 'new3'.repeat(4));
     }
     t.true(batches < 50, 'the installation ends');
   }
@@ -232,23 +232,23 @@ test('pitfall 30: an interrupted installation whose staged bytes are lost reques
   const target = await filled(30, 'old');
   const { path, metadata } = await source.stageSnapshot(target.files, 100_000);
   const { stopped } = stopAtBatch(target, 3, 5);
-  void target.store.installSnapshot(theShard, path, metadata);
+  void target.store.installSnapshot(testShard, path, metadata);
   await stopped;
   target.files.staged.delete(path);
   for (let restart = 0; restart < 2; restart++) {
     await target.restart();
-    const position = await target.store.openShard(theShard);
+    const position = await target.store.openShard(testShard);
     t.true(position.needsSnapshot);
   }
   const again = await source.stageSnapshot(target.files, 100_000);
-  await target.store.installSnapshot(theShard, again.path, again.metadata);
+  await target.store.installSnapshot(testShard, again.path, again.metadata);
   t.deepEqual(target.dump(), source.dump());
   target.engine.crash();
   t.is(await target.restart(), 700);
-  t.false((await target.store.openShard(theShard)).needsSnapshot);
+  t.false((await target.store.openShard(testShard)).needsSnapshot);
 });
 
-const noPauses = { rest: async () => {} };
+const noPauses = { pace: async () => {} };
 
 async function snapshotBytes(source: StoreFixture) {
   const { path, metadata } = await source.stageSnapshot(source.files, 100_000);
@@ -256,7 +256,7 @@ async function snapshotBytes(source: StoreFixture) {
 }
 
 async function preload(target: StoreFixture, bytes: Buffer): Promise<SnapshotPreload> {
-  const started = target.store.replacer.preload(theShard) as SnapshotPreload;
+  const started = target.store.replacer.preload(testShard) as SnapshotPreload;
   for (let at = 0; at < bytes.length; at += 10_000) await started.add(bytes.subarray(at, at + 10_000), noPauses);
   return started;
 }
@@ -272,20 +272,22 @@ async function large(): Promise<StoreFixture> {
 
 test('only an empty shard is preloaded, and a crash at any batch leaves it empty or complete', async (t) => {
   const source = await large();
-  t.is(source.store.replacer.preload(theShard), undefined);
+  t.is(source.store.replacer.preload(testShard), undefined);
   const { bytes, metadata } = await snapshotBytes(source);
   let partial = 0;
   for (let batches = 0, isFinished = false; !isFinished; batches++) {
     for (const keep of [0, 2]) {
       const target = await StoreFixture.start();
       const { stopped } = stopAtBatch(target, batches, keep);
-      const installed = preload(target, bytes).then((whole) => target.store.installSnapshot(theShard, whole, metadata));
+      const installed = preload(target, bytes).then((whole) =>
+        target.store.installSnapshot(testShard, whole, metadata),
+      );
       isFinished = await Promise.race([installed.then(() => true), stopped.then(() => false)]);
       if (!isFinished && target.dump().length > 1000) partial++;
       if (isFinished) t.deepEqual((await target.scan()).pairs, (await source.scan()).pairs);
       if (isFinished) target.engine.crash();
       t.is(await target.restart(), isFinished ? metadata.index : 0);
-      t.false(target.store.places.positionOf(theShard).needsSnapshot, 'the replica keeps its id and its vote');
+      t.false(target.store.openShards.positionOf(testShard).needsSnapshot, 'the replica keeps its id and its vote');
       t.deepEqual(target.dump(), isFinished ? source.dump() : []);
     }
   }
@@ -309,10 +311,10 @@ test('a staged snapshot or a removal that follows a preload leaves nothing of it
   const [other, replaced, removed] = [await filled(2, 'other'), await StoreFixture.start(), await StoreFixture.start()];
   await preload(replaced, bytes);
   const { path, metadata } = await other.stageSnapshot(replaced.files);
-  await replaced.store.installSnapshot(theShard, path, metadata);
+  await replaced.store.installSnapshot(testShard, path, metadata);
   t.deepEqual(replaced.dump(), other.dump());
   await preload(removed, bytes);
-  await removed.store.removeShard(theShard);
+  await removed.store.removeShard(testShard);
   t.deepEqual(removed.dump(), []);
 });
 
@@ -323,24 +325,27 @@ test('a preload refuses a key outside its shard before the checksum is known', a
   const ofOtherShard = otherShard.store.replacer.preload(shardId(2)) as SnapshotPreload;
   await t.throwsAsync(ofOtherShard.add(bytes, noPauses), { message: /key of another shard/ });
   const narrow = await StoreFixture.start();
-  narrow.store.useArcs(() => ({ start: 0, end: 1 }));
+  narrow.store.setArcResolver(() => ({ start: 0, end: 1 }));
   await t.throwsAsync(preload(narrow, bytes), { message: /key of another shard/ });
 });
 
 test('a snapshot tells how much of it has been read', async (t) => {
   const source = await large();
   const { bytes } = await snapshotBytes(source);
-  const snapshot = await source.store.createSnapshot(theShard);
+  const snapshot = await source.store.createSnapshot(testShard);
   for (let read = 0; read < bytes.length; ) {
     read += ((await snapshot.nextChunk(20_000)) as Buffer).length;
-    t.true(Math.abs((snapshot.part as number) - read / bytes.length) < 0.05, `${snapshot.part} at byte ${read}`);
+    t.true(
+      Math.abs((snapshot.progress as number) - read / bytes.length) < 0.05,
+      `${snapshot.progress} at byte ${read}`,
+    );
   }
   await snapshot.close();
 });
 
 test('a shard that applied nothing has no snapshot', async (t) => {
   const store = await StoreFixture.start();
-  const error = await t.throwsAsync(store.store.createSnapshot(theShard), { instanceOf: RingraftError });
+  const error = await t.throwsAsync(store.store.createSnapshot(testShard), { instanceOf: RingraftError });
   t.is(error.code, 'NOT_FOUND');
 });
 
@@ -350,34 +355,34 @@ test('a snapshot and a shard removal cover every bucket with data, whether or no
   await joined.sync();
   const target = await filled(5, 'old');
   const { path, metadata } = await joined.stageSnapshot(target.files);
-  await target.store.installSnapshot(theShard, path, metadata);
-  t.is(await target.text('k'), 'v');
+  await target.store.installSnapshot(testShard, path, metadata);
+  t.is(await target.readText('k'), 'v');
   t.deepEqual(target.dump(), joined.dump());
-  await joined.store.clearShard(theShard);
+  await joined.store.clearShard(testShard);
   t.deepEqual(joined.dump(), []);
 });
 
 test('pitfall 32: staged files hold what was appended, take no name in use, and are deleted if abandoned', (t) =>
   inDirectory('staging', async (directory) => {
     const files = nodeSnapshotFiles(join(directory, 'staging'));
-    const first = await files.create(theShard);
+    const first = await files.create(testShard);
     await first.append(Buffer.from('one '));
     await first.append(Buffer.from('two'));
     const { path } = await first.finish();
-    const other = await nodeSnapshotFiles(join(directory, 'staging')).create(theShard);
+    const other = await nodeSnapshotFiles(join(directory, 'staging')).create(testShard);
     await other.append(Buffer.from('other'));
     const staged = await other.finish();
     t.not(staged.path, path);
     const text = async (name: string): Promise<string | undefined> => {
       const stream = await files.read(name);
       if (stream === undefined) return undefined;
-      const pieces: Buffer[] = [];
-      for await (const piece of stream) pieces.push(piece);
-      return Buffer.concat(pieces).toString();
+      const chunks: Buffer[] = [];
+      for await (const piece of stream) chunks.push(piece);
+      return Buffer.concat(chunks).toString();
     };
     t.is(await text(path), 'one two');
     t.is(await text(staged.path), 'other');
-    const abandoned = await files.create(theShard);
+    const abandoned = await files.create(testShard);
     await abandoned.append(Buffer.from('x'));
     await abandoned.abandon();
     await files.remove(path);

@@ -29,7 +29,7 @@ test('a scan that meets a corrupt index key fails, and names the damage', async 
     };
   };
   await t.throwsAsync(() => fixture.scan(), { code: 'CORRUPT' });
-  t.regex(fixture.store.damage.index ?? '', /a lookup and a scan disagree/);
+  t.regex(fixture.store.damagedShards.indexDamage ?? '', /a lookup and a scan disagree/);
 });
 
 test('keys deleted during a scan are not taken for damage', async (t) => {
@@ -41,6 +41,6 @@ test('keys deleted during a scan are not taken for damage', async (t) => {
   await fixture.apply({ commands: keys.map((key) => ({ key })) });
   await fixture.sync();
   await scan;
-  t.is(fixture.store.damage.index, undefined);
+  t.is(fixture.store.damagedShards.indexDamage, undefined);
   t.is((await fixture.scan()).pairs.length, 0);
 });

@@ -7,7 +7,7 @@ import { isRingraftError } from '../../../../src/base/index.js';
 import type { EnginePair } from '../../../../src/storage/engine/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { SnapshotParser } from '../../../../src/storage/state-machine/snapshots/snapshot-parser.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const words = Array.from({ length: 300 }, (_, at) => ({ key: `key${at}`, value: `value ${at}` }));
 
@@ -27,14 +27,14 @@ for (const featureLevel of [1, 2]) {
   test(`whatever bit of a shard's state flips, no snapshot of it is sent (feature level ${featureLevel})`, async (t) => {
     const { engine } = await filled(featureLevel);
     const pairs = engine.dump().filter(isOfSnapshot);
-    t.true(pairs.some(([key]) => key.equals(systemKey(theShard, SystemKind.Position))));
+    t.true(pairs.some(([key]) => key.equals(systemKey(testShard, SystemKind.Position))));
     for (let at = 0; at < pairs.length; at += at < 3 ? 1 : 37) {
       const [key, value] = pairs[at] as EnginePair;
       const fixture = await filled(featureLevel);
       t.true(fixture.engine.flipBit(key, (at * 7) % (8 * value.length)));
       const error = await t.throwsAsync(() => fixture.stageSnapshot(), undefined, key.toString('latin1'));
       t.true(isRingraftError(error, 'CORRUPT'));
-      t.truthy(fixture.store.damage.reasonOf(theShard));
+      t.truthy(fixture.store.damagedShards.reasonOf(testShard));
     }
   });
 }
@@ -61,7 +61,7 @@ test('a key that iteration returns but a lookup misses is damage', async (t) => 
 test('data overwritten while a snapshot is read are not taken for damage', async (t) => {
   for (const featureLevel of [1, 2]) {
     const fixture = await filled(featureLevel);
-    const source = await fixture.store.createSnapshot(theShard);
+    const source = await fixture.store.createSnapshot(testShard);
     const commands = words.map(({ key }, at) => (at % 2 === 0 ? { key } : { key, value: 'another' }));
     await fixture.apply({ featureLevel, commands });
     await fixture.sync();
@@ -72,10 +72,10 @@ test('data overwritten while a snapshot is read are not taken for damage', async
     for (let chunk = await source.nextChunk(1000); chunk !== undefined; chunk = await source.nextChunk(1000)) {
       parser.add(chunk);
     }
-    parser.end(theShard);
+    parser.end(testShard);
     await source.close();
     t.is(values.filter((value) => value.includes('value ')).length, words.length);
-    t.is(fixture.store.damage.reasonOf(theShard), undefined);
+    t.is(fixture.store.damagedShards.reasonOf(testShard), undefined);
   }
 });
 
@@ -83,12 +83,12 @@ test('a snapshot that began before the simulated disk was repaired reads the rep
   const fixture = await filled(2);
   const [key, value] = fixture.engine.dump().find(([name]) => name[0] === 0x64) as EnginePair;
   t.true(fixture.engine.flipBit(key, 8 * value.length - 1));
-  const source = await fixture.store.createSnapshot(theShard);
-  fixture.engine.mend();
+  const source = await fixture.store.createSnapshot(testShard);
+  fixture.engine.repairBits();
   const chunk = await source.nextChunk(1_000_000);
   await source.close();
   t.true(chunk?.includes(Buffer.concat([key, value])));
-  t.is(fixture.store.damage.reasonOf(theShard), undefined);
+  t.is(fixture.store.damagedShards.reasonOf(testShard), undefined);
 });
 
 test('a snapshot with a valid checksum that holds a corrupt value is refused', async (t) => {
@@ -98,7 +98,7 @@ test('a snapshot with a valid checksum that holds a corrupt value is refused', a
   const read = (): void => {
     const parser = new SnapshotParser();
     parser.add(bytes);
-    parser.end(theShard);
+    parser.end(testShard);
   };
   t.notThrows(read);
   const at = bytes.indexOf('value 123');
@@ -115,6 +115,6 @@ test('a shard with unreadable records starts without state, and other shards are
     if (found === undefined) continue;
     t.true(fixture.engine.flipBit(found[0], 9));
     t.is(await fixture.restart(), 0, `kind ${kind}`);
-    t.truthy(fixture.store.damage.reasonOf(theShard));
+    t.truthy(fixture.store.damagedShards.reasonOf(testShard));
   }
 });

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { systemShardId } from '../../../../src/base/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
-import { entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 test('a system shard that is ahead in session time deletes no outcome of another shard', async (t) => {
   const featureLevel = 2;
@@ -12,10 +12,10 @@ test('a system shard that is ahead in session time deletes no outcome of another
   const increment = () => fixture.apply({ featureLevel, timeMs: 1000, client: 'request1', commands });
   const first = await increment();
   await store.openShard(systemShardId);
-  store.createShard(systemShardId, store.places.positionOf(theShard).configuration);
+  store.createShard(systemShardId, store.openShards.positionOf(testShard).configuration);
   const entries = [1, 2, 3, 4].map((index) => entryAt(index, { featureLevel, timeMs: 10_000 * index, commands: [] }));
   await new Promise((resolve) => store.apply(systemShardId, entries, resolve));
-  await Reflect.get(Reflect.get(store, 'cleaner'), 'running');
+  await Reflect.get(Reflect.get(store, 'cleaner'), 'runPromise');
   t.deepEqual(await increment(), first);
-  t.is(await fixture.text('counter'), '1');
+  t.is(await fixture.readText('counter'), '1');
 });

@@ -10,16 +10,16 @@ import {
   codeNumber,
   encodeCommandBatch,
   encodeFullBuckets,
-  encodeSplitOrder,
+  encodeSplitRecord,
 } from '../../../../src/protocol/wire/index.js';
 import type { BucketTally } from '../../../../src/storage/state-machine/index.js';
-import { bucket, type CommandSpec, command, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, command, entryAt, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const apply = (fixture: StoreFixture, ...commands: CommandSpec[]) =>
   fixture.apply({ featureLevel: levelFor('caches'), commands });
 
 async function counted({ store }: StoreFixture): Promise<BucketTally> {
-  const tally = store.tallies.of(theShard, bucket) as BucketTally;
+  const tally = store.tallies.tallyOf(testShard, bucket) as BucketTally;
   while (tally.state === 'waiting' || tally.state === 'counting') await setImmediate();
   return tally;
 }
@@ -37,7 +37,7 @@ test('writes during a recount count once, including those that were unflushed wh
   const fixture = await filled();
   await fixture.sync();
   const waiting = apply(fixture, { key: 'key-1000' }, { key: 'key-1001', value: 'abc' }, { key: 'other' });
-  t.is(fixture.store.tallies.of(theShard, bucket)?.state, 'waiting');
+  t.is(fixture.store.tallies.tallyOf(testShard, bucket)?.state, 'waiting');
   await waiting;
   await apply(fixture, { key: 'key-1002', value: '' }, { key: 'key-1003' }, { key: 'new', value: 'a' });
   await apply(fixture, { key: 'new', value: 'abcd' }, { key: 'elsewhere', value: 'a', bucketId: 2 });
@@ -55,10 +55,10 @@ test('a shard is recounted when its arc changes, and after a snapshot', async (t
   await apply(other, { key: 'old', value: 'a' });
   t.like(await counted(other), { bytes: 4 });
   const { path, metadata } = await fixture.stageSnapshot(other.files);
-  await other.store.installSnapshot(theShard, path, metadata);
+  await other.store.installSnapshot(testShard, path, metadata);
   t.like(await counted(other), { bytes: 5000 });
 
-  fixture.store.useArcs(() => ({ start: 0, end: ringSize / 2 }));
+  fixture.store.setArcResolver(() => ({ start: 0, end: ringSize / 2 }));
   const left = keys.filter((key) => ringHash(Buffer.from(key)) < ringSize / 2).length;
   t.like(await counted(fixture), { bytes: 10 * left, keys: left });
   t.is(whole.state, 'over');
@@ -71,13 +71,13 @@ test('the halves of a midpoint split know their usage at once, and other halves 
   const [deleted, left] = [keys.slice(0, 100), keys.slice(100)];
   await apply(fixture, ...deleted.map((key) => ({ key, maxVersions: 2 })));
   const expected = (start: number, end: number) => {
-    const isThere = (key: string): boolean => ringHash(Buffer.from(key)) >= start && ringHash(Buffer.from(key)) < end;
-    const [removedKeys, live] = [deleted.filter(isThere).length, left.filter(isThere).length];
+    const exists = (key: string): boolean => ringHash(Buffer.from(key)) >= start && ringHash(Buffer.from(key)) < end;
+    const [removedKeys, live] = [deleted.filter(exists).length, left.filter(exists).length];
     const removedBytes = 34 * removedKeys;
     return { state: 'counted', keys: live + removedKeys, bytes: 10 * live + removedBytes, removedKeys, removedBytes };
   };
   const split = (at: number, into: ShardId) => {
-    const value = encodeSplitOrder({ at, into }).toString('latin1');
+    const value = encodeSplitRecord({ at, into }).toString('latin1');
     return apply(fixture, { kind: CommandKind.Split, bucketId: 0, key: '', value });
   };
   for (const [at, into] of [
@@ -85,13 +85,13 @@ test('the halves of a midpoint split know their usage at once, and other halves 
     [ringSize / 4, shardId(3)],
   ] as const) {
     await split(at, into);
-    const lower = tallies.of(theShard, bucket);
+    const lower = tallies.tallyOf(testShard, bucket);
     t.like(lower, expected(0, at));
-    t.like(tallies.of(into, bucket), expected(at, 2 * at));
-    while (lower?.upper?.state !== 'counted') await setImmediate();
+    t.like(tallies.tallyOf(into, bucket), expected(at, 2 * at));
+    while (lower?.upperTally?.state !== 'counted') await setImmediate();
   }
   await split(ringSize / 16, shardId(4));
-  t.is(tallies.of(theShard, bucket)?.state, 'counting');
+  t.is(tallies.tallyOf(testShard, bucket)?.state, 'counting');
   t.like(await counted(fixture), expected(0, ringSize / 16));
 });
 
@@ -101,15 +101,15 @@ test('an eviction spares a key that was written since it was chosen, and a lease
     (await apply(fixture, { kind: CommandKind.Evict, key, revision }))[0]?.found;
   const [chosen, newer] = await apply(fixture, { key: 'a', value: '1' }, { key: 'a', value: '2' });
   t.false(await evict('a', chosen?.revision));
-  t.is(await fixture.text('a'), '2');
+  t.is(await fixture.readText('a'), '2');
   t.true(await evict('a', newer?.revision));
-  t.is(await fixture.text('a'), undefined);
+  t.is(await fixture.readText('a'), undefined);
   t.false(await evict('a', newer?.revision));
 
   await apply(fixture, { kind: CommandKind.GrantLease, key: 'l', expiresAtMs: 60_000 });
   const [leased] = await apply(fixture, { key: 'l', value: 'mine', lease: ['l', 0] });
   t.false(await evict('l', leased?.revision));
-  t.is(await fixture.text('l'), 'mine');
+  t.is(await fixture.readText('l'), 'mine');
 });
 
 test('a full bucket refuses every write with versions below the level of exact quotas, as release 0.2 does', async (t) => {

@@ -3,7 +3,7 @@ import test from '#ava';
 import { mapKey } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { Branch } from '../../../../src/protocol/wire/index.js';
-import { readTransactionKey } from '../../../../src/storage/state-machine/records/transaction-records.js';
+import { decodeTransactionKey } from '../../../../src/storage/state-machine/records/transaction-records.js';
 import { TransactionTable } from '../../../../src/storage/state-machine/shards/transaction-table.js';
 
 test.before(() => initHash());
@@ -44,7 +44,7 @@ class Shard {
   loaded(): TransactionTable {
     const table = new TransactionTable();
     for (const [key, record] of this.records) {
-      const about = readTransactionKey(Buffer.from(key, 'latin1'));
+      const about = decodeTransactionKey(Buffer.from(key, 'latin1'));
       if ('lock' in about) table.loadLock(about.lock, record);
       else table.loadDecision(about.attempt, record);
     }
@@ -57,7 +57,7 @@ test('a record that ends before the flush is not written', (t) => {
   shard.lock('a');
   shard.decide();
   shard.table.unlock(name('a'));
-  shard.table.forget(attempt);
+  shard.table.forgetDecision(attempt);
   t.is(shard.write(), 0);
 });
 
@@ -70,7 +70,7 @@ test('a live record is written once, and deleted when it ends', (t) => {
   t.is(loaded.lockOf(name('a'))?.thenPlan?.value.toString(), 'new');
   t.like(loaded.decisionFor(attempt), { branch: Branch.Then, atMs: 5 });
   shard.table.unlock(name('a'));
-  shard.table.forget(attempt);
+  shard.table.forgetDecision(attempt);
   t.deepEqual([shard.write(), shard.write()], [2, 0]);
   t.true(shard.loaded().isEmpty);
 });
@@ -89,11 +89,11 @@ const attemptNumber = (at: number): Buffer => Buffer.from(String(at).padStart(8,
 
 test('settling many attempts passes over the locks once', (t) => {
   const table = new TransactionTable();
-  let looks = 0;
+  let polls = 0;
   const lock = (key: string, at: number): void =>
     table.lock(name(key), {
       get attempt() {
-        looks++;
+        polls++;
         return attemptNumber(at);
       },
       home,
@@ -108,7 +108,7 @@ test('settling many attempts passes over the locks once', (t) => {
       .join();
   for (let at = 0; at < 100; at++) for (const key of [`a${at}`, `b${at}`]) lock(key, at);
   for (let at = 0; at < 100; at++) t.is(keysOf(at), `a${at},b${at}`);
-  t.is(looks, 200);
+  t.is(polls, 200);
   table.unlock(name('a7'));
   t.is(keysOf(7), 'b7');
   lock('a7', 8);
@@ -117,20 +117,20 @@ test('settling many attempts passes over the locks once', (t) => {
 
 test('forgetting an old attempt does not pass over the younger ones, in whatever order they were loaded', (t) => {
   const table = new TransactionTable();
-  let looks = 0;
+  let polls = 0;
   for (let at = 0; at < 100; at++) {
     const atMs = (at * 37) % 100;
-    table.giveUp(attemptNumber(atMs), {
+    table.markAborted(attemptNumber(atMs), {
       key: attemptNumber(atMs),
-      get atMs() {
-        looks++;
+      get abortedAtMs() {
+        polls++;
         return atMs;
       },
     });
   }
-  t.deepEqual(table.forgetGivenUp(2), [attemptNumber(0), attemptNumber(1)]);
-  looks = 0;
-  t.deepEqual(table.forgetGivenUp(3), [attemptNumber(2)]);
-  t.is(looks, 2);
-  t.deepEqual([table.isGivenUp(attemptNumber(2)), table.isGivenUp(attemptNumber(3))], [false, true]);
+  t.deepEqual(table.expireAborted(2), [attemptNumber(0), attemptNumber(1)]);
+  polls = 0;
+  t.deepEqual(table.expireAborted(3), [attemptNumber(2)]);
+  t.is(polls, 2);
+  t.deepEqual([table.isAborted(attemptNumber(2)), table.isAborted(attemptNumber(3))], [false, true]);
 });

@@ -10,15 +10,15 @@ import {
   ComparedPart,
   ComparisonOperator,
   codeNumber,
-  decodeTransactionAnswer,
-  encodeStep,
+  decodeTransactionResponse,
+  encodeTransactionStep,
   OperationKind,
   StepKind,
   TransactionStatus,
   type TransactionStep,
 } from '../../../../src/protocol/wire/index.js';
 import { lockedOutcome, type Outcome } from '../../../../src/storage/state-machine/index.js';
-import { bucket, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const level = 7;
 const name = (key: string) => ({ bucketId: bucket, key: Buffer.from(key) });
@@ -60,7 +60,7 @@ class Shard {
   }
 
   async step(client: string, key: string, step: Partial<TransactionStep>, timeMs = 1000): Promise<Outcome> {
-    const value = encodeStep(step).toString('latin1');
+    const value = encodeTransactionStep(step).toString('latin1');
     const spec = { kind: CommandKind.Transaction, key, value, sequence: 1, maxOldValueBytes: 1000 };
     const [outcome] = await this.fixture.apply({
       featureLevel: level,
@@ -72,9 +72,9 @@ class Shard {
     return outcome as Outcome;
   }
 
-  async answer(...asked: Parameters<Shard['step']>) {
+  async respond(...asked: Parameters<Shard['step']>) {
     const { code, oldValue = emptyBytes } = await this.step(...asked);
-    return code === 0 ? decodeTransactionAnswer(oldValue) : { code };
+    return code === 0 ? decodeTransactionResponse(oldValue) : { code };
   }
 
   async put(key: string, value: string): Promise<Outcome> {
@@ -83,7 +83,7 @@ class Shard {
   }
 
   prepare(id: string, key: string, value: string) {
-    return this.answer(id, key, {
+    return this.respond(id, key, {
       kind: StepKind.Prepare,
       attempt: attempt(id),
       home: name('home'),
@@ -105,31 +105,31 @@ test('one step compares, then executes all of one branch or all of the other', a
     thenDo: [operation(OperationKind.Increment, 'a', '2'), operation(OperationKind.Put, 'c', 'new', 1)],
     elseDo: [operation(OperationKind.Get, 'a'), operation(OperationKind.Delete, 'b', '', 1)],
   };
-  const first = await shard.answer('first', 'a', step);
+  const first = await shard.respond('first', 'a', step);
   t.like(first, { status: TransactionStatus.Done, branch: Branch.Then });
-  t.deepEqual([await fixture.text('a'), await fixture.text('c')], ['7', 'new']);
-  t.like(await shard.answer('first', 'a', step), { branch: Branch.Then }, 'asked for again it is the same');
-  t.is(await fixture.text('a'), '7');
-  const second = await shard.answer('second', 'a', step);
+  t.deepEqual([await fixture.readText('a'), await fixture.readText('c')], ['7', 'new']);
+  t.like(await shard.respond('first', 'a', step), { branch: Branch.Then }, 'asked for again it is the same');
+  t.is(await fixture.readText('a'), '7');
+  const second = await shard.respond('second', 'a', step);
   t.like(second, { branch: Branch.Else });
   t.is('outcomes' in second ? second.outcomes[0]?.value.toString() : undefined, '7');
-  t.deepEqual([await fixture.text('a'), await fixture.text('b')], ['7', undefined]);
+  t.deepEqual([await fixture.readText('a'), await fixture.readText('b')], ['7', undefined]);
 });
 
 test('if one operation is impossible none is executed, and the response names it', async (t) => {
   const shard = await Shard.start();
   const thenDo = [operation(OperationKind.Put, 'a', 'x'), operation(OperationKind.Increment, 'b', '1', 1)];
-  const answer = await shard.answer('request', 'a', { kind: StepKind.Transact, thenDo });
-  t.like(answer, { status: TransactionStatus.Impossible });
-  t.like('outcomes' in answer ? answer.outcomes[0] : undefined, { place: 1, code: codeNumber('BAD_REQUEST') });
-  t.is(await shard.fixture.text('a'), '5');
+  const response = await shard.respond('request', 'a', { kind: StepKind.Transact, thenDo });
+  t.like(response, { status: TransactionStatus.Impossible });
+  t.like('outcomes' in response ? response.outcomes[0] : undefined, { place: 1, code: codeNumber('BAD_REQUEST') });
+  t.is(await shard.fixture.readText('a'), '5');
 });
 
 test('only the decision changes a locked key, also after a restart, and a late duplicate locks nothing', async (t) => {
   const shard = await Shard.start();
   const { fixture } = shard;
   t.like(await shard.prepare('one', 'a', 'decided'), { status: TransactionStatus.Prepared, holds: true });
-  t.is(await fixture.text('a'), '5');
+  t.is(await fixture.readText('a'), '5');
   t.is(await shard.put('a', 'plain'), lockedOutcome);
   t.like(await shard.prepare('two', 'a', 'other'), { status: TransactionStatus.Blocked });
   const transact = { kind: StepKind.Transact, thenDo: [operation(OperationKind.Put, 'a', 'x')] };
@@ -138,24 +138,24 @@ test('only the decision changes a locked key, also after a restart, and a late d
   await fixture.restart();
   t.is(await shard.put('a', 'plain'), lockedOutcome);
   await shard.finish('two', 'a', Branch.Then);
-  t.is(await fixture.text('a'), '5', 'of an attempt that does not have the key nothing comes');
+  t.is(await fixture.readText('a'), '5', 'of an attempt that does not have the key nothing comes');
   await shard.finish('one', 'a', Branch.Then);
-  t.is(await fixture.text('a'), 'decided');
+  t.is(await fixture.readText('a'), 'decided');
   t.like(await shard.prepare('one', 'a', 'decided'), { status: TransactionStatus.Prepared }, 'remembered');
   t.is((await shard.put('a', 'plain')).code, 0);
   t.like(
-    await shard.answer('three', 'a', transact),
+    await shard.respond('three', 'a', transact),
     { status: TransactionStatus.Done },
     'it was not remembered as refused',
   );
-  t.true(fixture.store.transactionsIn(theShard).isEmpty);
+  t.true(fixture.store.transactionsIn(testShard).isEmpty);
 });
 
 test('the primary shard decides once per attempt, and once per request', async (t) => {
   const shard = await Shard.start();
   const { fixture } = shard;
   const decide = (id: string, request: string) =>
-    shard.answer(id, 'a', {
+    shard.respond(id, 'a', {
       kind: StepKind.Decide,
       attempt: attempt(id),
       requestClient: attempt(request),
@@ -165,18 +165,18 @@ test('the primary shard decides once per attempt, and once per request', async (
       keys: [name('far')],
       thenDo: [operation(OperationKind.Increment, 'a', '1')],
     });
-  const abort = (id: string) => shard.answer(id, 'a', { kind: StepKind.Abort, attempt: attempt(id) });
+  const abort = (id: string) => shard.respond(id, 'a', { kind: StepKind.Abort, attempt: attempt(id) });
   t.like(await abort('given up'), { status: TransactionStatus.Aborted });
   t.like(await decide('given up', 'r0'), { status: TransactionStatus.Aborted });
-  t.is(await fixture.text('a'), '5');
+  t.is(await fixture.readText('a'), '5');
   t.like(await decide('one', 'r1'), { status: TransactionStatus.Done, branch: Branch.Then });
   const again = await decide('two', 'r1');
   t.deepEqual('attempt' in again ? again.attempt : undefined, attempt('one'), 'the answer is that of the first');
   t.like(await abort('one'), { status: TransactionStatus.Done, branch: Branch.Then });
-  t.is(await fixture.text('a'), '6');
+  t.is(await fixture.readText('a'), '6');
   await fixture.sync();
   await fixture.restart();
-  const table = fixture.store.transactionsIn(theShard);
+  const table = fixture.store.transactionsIn(testShard);
   t.like(table.decisionFor(attempt('one')), { branch: Branch.Then, keys: [name('far')] });
   t.is(table.decisionFor(attempt('two')), undefined);
   await shard.step('forget', 'a', { kind: StepKind.Forget, attempts: [attempt('one')] });
@@ -187,20 +187,20 @@ test('the primary shard makes no decision once a key read on another shard may h
   const shard = await Shard.start();
   const step = { kind: StepKind.Decide, attempt: attempt('late'), requestClient: attempt('r'), requestSequence: 1 };
   const thenDo = [operation(OperationKind.Put, 'a', 'late')];
-  const answer = await shard.answer('late', 'a', { ...step, notAfterMs: 2000, othersHold: true, thenDo }, 2001);
-  t.like(answer, { status: TransactionStatus.Aborted });
-  t.is(await shard.fixture.text('a'), '5');
+  const response = await shard.respond('late', 'a', { ...step, notAfterMs: 2000, othersHold: true, thenDo }, 2001);
+  t.like(response, { status: TransactionStatus.Aborted });
+  t.is(await shard.fixture.readText('a'), '5');
 });
 
 test('an aborted attempt is never decided, though the clock jumped ahead by hours and back in between', async (t) => {
   const shard = await Shard.start();
   const abort = (id: string, timeMs: number) =>
-    shard.answer(`a${id}`, 'a', { kind: StepKind.Abort, attempt: attempt(id) }, timeMs);
+    shard.respond(`a${id}`, 'a', { kind: StepKind.Abort, attempt: attempt(id) }, timeMs);
   t.like(await abort('late', 1000), { status: TransactionStatus.Aborted });
   // Each abort also drops the records of old ones.
   t.like(await abort('other', 24 * 3_600_000), { status: TransactionStatus.Aborted });
   const decide = (id: string) =>
-    shard.answer(id, 'a', {
+    shard.respond(id, 'a', {
       kind: StepKind.Decide,
       attempt: attempt(id),
       requestClient: attempt(`r${id}`),
@@ -210,6 +210,6 @@ test('an aborted attempt is never decided, though the clock jumped ahead by hour
       thenDo: [operation(OperationKind.Put, 'a', id)],
     });
   t.like(await decide('late'), { status: TransactionStatus.Aborted });
-  t.is(await shard.fixture.text('a'), '5');
+  t.is(await shard.fixture.readText('a'), '5');
   t.like(await decide('fresh'), { status: TransactionStatus.Done }, 'the deadline has not passed');
 });

@@ -7,8 +7,8 @@ import { levelFor } from '../../../../src/base/index.js';
 import {
   CommandKind,
   codeNumber,
-  decodeTransactionAnswer,
-  encodeStep,
+  decodeTransactionResponse,
+  encodeTransactionStep,
   encodeUniqueRule,
   OperationKind,
   StepKind,
@@ -85,7 +85,7 @@ test('a transaction states for each write whether uniqueness was checked', async
     isUnique,
   });
   for (const isUnique of [false, true]) {
-    const value = encodeStep({ kind: StepKind.Transact, thenDo: [put(isUnique)] }).toString('latin1');
+    const value = encodeTransactionStep({ kind: StepKind.Transact, thenDo: [put(isUnique)] }).toString('latin1');
     const command = { kind: CommandKind.Transaction, key: 'anna', value, sequence: 1, maxOldValueBytes: 1000 };
     await fixture.apply({
       featureLevel: levelFor('uniqueIndexes'),
@@ -93,7 +93,7 @@ test('a transaction states for each write whether uniqueness was checked', async
       ackedBelow: 0,
       commands: [command],
     });
-    t.is(await fixture.text('anna'), isUnique ? email('a@x') : undefined);
+    t.is(await fixture.readText('anna'), isUnique ? email('a@x') : undefined);
   }
 });
 
@@ -121,9 +121,9 @@ test('from level 15 on a key gets no new element in a list that is longer than t
     maxVersions: 0,
     isUnique: true,
   };
-  const value = encodeStep({ kind: StepKind.Transact, thenDo: [put] }).toString('latin1');
+  const value = encodeTransactionStep({ kind: StepKind.Transact, thenDo: [put] }).toString('latin1');
   const command = { kind: CommandKind.Transaction, key: 'anna', value, sequence: 1, maxOldValueBytes: 1000 };
   const [outcome] = await fixture.apply({ featureLevel, client: 'asker--1', ackedBelow: 0, commands: [command] });
-  t.like(decodeTransactionAnswer(outcome?.oldValue as Buffer).outcomes, [{ code: notUnique }]);
-  t.is(await fixture.text('anna'), list(256));
+  t.like(decodeTransactionResponse(outcome?.oldValue as Buffer).outcomes, [{ code: notUnique }]);
+  t.is(await fixture.readText('anna'), list(256));
 });

@@ -8,9 +8,9 @@ import { gatesBucketId } from '../../../../src/protocol/wire/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
-import { HeldBuckets } from '../../../../src/storage/state-machine/shards/held-buckets.js';
+import { LocalBuckets } from '../../../../src/storage/state-machine/shards/held-buckets.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
-import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const dataTag = 0x64;
 
@@ -23,7 +23,7 @@ test('once an unreadable state is replaced, the node checks only the buckets it 
   const [key = Buffer.alloc(0)] = dataKeys();
   t.true(engine.flipBit(key, 3));
   await fixture.restart();
-  t.regex(fixture.store.damage.reasonOf(theShard) ?? '', /checksum/);
+  t.regex(fixture.store.damagedShards.reasonOf(testShard) ?? '', /checksum/);
 
   let iterators = 0;
   const { iterate } = engine;
@@ -38,14 +38,14 @@ test('once an unreadable state is replaced, the node checks only the buckets it 
   await sound.apply({ commands: [{ key: 'k', value: 'new' }] });
   await sound.sync();
   const { path, metadata } = await sound.stageSnapshot(fixture.files);
-  await fixture.store.installSnapshot(theShard, path, metadata);
-  t.is(await fixture.text('k'), 'new');
+  await fixture.store.installSnapshot(testShard, path, metadata);
+  t.is(await fixture.readText('k'), 'new');
   t.true(iterators > 0 && iterators < 100, `${iterators} iterators`);
 
   iterators = 0;
   await fixture.stageSnapshot();
   t.true(iterators > 0 && iterators < 100, `${iterators} iterators`);
-  await fixture.store.clearShard(theShard);
+  await fixture.store.clearShard(testShard);
   t.deepEqual(dataKeys(), []);
 });
 
@@ -57,9 +57,9 @@ test('while a key is unreadable, any bucket may have data, including that of uni
   await writeBatch(batch, true);
   t.true(engine.flipBit(key, 3));
   const damage = new DamagedShards();
-  const held = new HeldBuckets(engine, new Map(), damage);
-  await held.find(true);
-  const ids = held.of({ shardId: theShard });
+  const held = new LocalBuckets(engine, new Map(), damage);
+  await held.discover(true);
+  const ids = held.bucketsOf({ shardId: testShard });
   t.true(ids.includes(gatesBucketId));
   t.false(ids.includes(systemBucketId));
 });

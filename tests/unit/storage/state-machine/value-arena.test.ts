@@ -6,10 +6,10 @@
 import test from '#ava';
 import { bucketId } from '../../../../src/base/index.js';
 import {
+  type ArenaSegment,
   recordBytes,
-  type Segment,
   ValueArena,
-  wordOf,
+  wordOffsetOf,
 } from '../../../../src/storage/state-machine/values/value-arena.js';
 
 const MiB = 1024 * 1024;
@@ -23,7 +23,7 @@ function fixture(cacheBytes: number) {
     onMoved: (from, to) => {
       if (held.delete(from)) held.add(to);
     },
-    onForgotten: (reference) => {
+    onEvicted: (reference) => {
       if (held.has(reference)) throw new Error('a record that is held is forgotten');
       forgotten.count++;
     },
@@ -31,27 +31,29 @@ function fixture(cacheBytes: number) {
   const add = (bytes: number, isHeld: boolean): void => {
     const reference = arena.add(bucket, recordBytes(keyBytes, bytes));
     const segment = arena.segmentOf(reference);
-    segment.begin(wordOf(reference), keyBytes, bytes);
-    segment.bytes.fill(0, segment.keyAt(wordOf(reference)), segment.valueAt(wordOf(reference)));
+    segment.initRecord(wordOffsetOf(reference), keyBytes, bytes);
+    segment.bytes.fill(0, segment.keyOffset(wordOffsetOf(reference)), segment.valueOffset(wordOffsetOf(reference)));
     if (!isHeld) return;
-    segment.setGathering(wordOf(reference), 1, 0);
+    segment.setDirtySet(wordOffsetOf(reference), 1, 0);
     held.add(reference);
   };
   const letGo = (): void => {
-    for (const reference of held) arena.segmentOf(reference).setGathering(wordOf(reference), 0, 0);
+    for (const reference of held) arena.segmentOf(reference).setDirtySet(wordOffsetOf(reference), 0, 0);
     held.clear();
     arena.trim();
   };
-  const inUse = (): readonly Segment[] =>
-    (arena as unknown as { segments: readonly (Segment | undefined)[] }).segments.filter((one) => one !== undefined);
+  const inUse = (): readonly ArenaSegment[] =>
+    (arena as unknown as { segments: readonly (ArenaSegment | undefined)[] }).segments.filter(
+      (one) => one !== undefined,
+    );
   return { arena, add, letGo, inUse, forgotten };
 }
 
 /** The buffers in use: slabs and standalone allocations. */
-const memoriesOf = (segments: readonly Segment[]): ReadonlySet<ArrayBufferLike> =>
+const memoriesOf = (segments: readonly ArenaSegment[]): ReadonlySet<ArrayBufferLike> =>
   new Set(segments.map(({ bytes }) => bytes.buffer));
 
-function overlaps(segments: readonly Segment[]): boolean {
+function overlaps(segments: readonly ArenaSegment[]): boolean {
   const placed = new Set<number>();
   const numbers = new Map([...memoriesOf(segments)].map((memory, at) => [memory, at * 2 ** 32]));
   for (const { bytes } of segments) {

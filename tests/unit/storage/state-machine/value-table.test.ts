@@ -15,7 +15,7 @@ import {
   userKeyOfIndexKey,
 } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn } from '../../../../src/storage/state-machine/records/stored-values.js';
-import type { GatheredValues } from '../../../../src/storage/state-machine/values/gathered-values.js';
+import type { DirtyValueSet } from '../../../../src/storage/state-machine/values/gathered-values.js';
 import { ValueTable } from '../../../../src/storage/state-machine/values/value-table.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -59,12 +59,12 @@ class KeptBatch implements EngineBatch {
 class Model {
   /** The unflushed mutations of each shard, by key name, newest last. null means deleted. */
   readonly gathering = [new Map<string, string | null>(), new Map<string, string | null>()] as const;
-  private readonly gathered: (GatheredValues | undefined)[] = [undefined, undefined];
+  private readonly gathered: (DirtyValueSet | undefined)[] = [undefined, undefined];
   private underWay: ReadonlyMap<string, string | null> | undefined;
   private underWayBatch = new KeptBatch();
-  private underWayGathered: readonly GatheredValues[] = [];
+  private underWayGathered: readonly DirtyValueSet[] = [];
   /** The mutation sets of the flush in flight that are not yet completely in its batch. */
-  private unfilled: GatheredValues[] = [];
+  private unfilled: DirtyValueSet[] = [];
   readonly engine = new Map<string, string>();
   private readonly index = new Set<string>();
   readonly table: ValueTable;
@@ -84,8 +84,8 @@ class Model {
   mutate(id: BucketId, key: string, value: string | null): void {
     const bytes = Buffer.from(key);
     const shard = shardOf(key);
-    this.gathered[shard] ??= this.table.gathering();
-    const into = this.gathered[shard] as GatheredValues;
+    this.gathered[shard] ??= this.table.newDirtySet();
+    const into = this.gathered[shard] as DirtyValueSet;
     const reference = this.find(id, key);
     const isAdded = reference === 0 || this.table.isDeleted(reference);
     if (value === null) this.table.delete(into, reference, id, bytes);
@@ -109,18 +109,18 @@ class Model {
       this.t.false(must, `${id} ${key} is forgotten, and the engine does not show it`);
       return;
     }
-    this.table.use(reference);
+    this.table.markUsed(reference);
     const known = this.table.isDeleted(reference) ? null : this.table.value(reference).toString();
     this.t.is(known, value);
     if (known === null) this.t.true(must, 'that a key is absent is not cached');
-    else this.t.is(valueIn(this.table.stored(reference)).toString(), known);
+    else this.t.is(valueIn(this.table.storedValue(reference)).toString(), known);
   }
 
   begin(which: readonly number[]): void {
     if (this.underWay !== undefined) return;
     this.underWayBatch = new KeptBatch();
     const expected = new Map<string, string | null>();
-    const written: GatheredValues[] = [];
+    const written: DirtyValueSet[] = [];
     for (const shard of which) {
       const gathered = this.gathered[shard];
       if (gathered === undefined) continue;
@@ -160,8 +160,8 @@ class Model {
       if (value === null) this.engine.delete(name);
       else this.engine.set(name, value);
     }
-    for (const [name, isThere] of this.underWayBatch.index) {
-      if (isThere) this.index.add(name);
+    for (const [name, isPresent] of this.underWayBatch.index) {
+      if (isPresent) this.index.add(name);
       else this.index.delete(name);
     }
     this.t.deepEqual([...this.index].sort(), [...this.engine.keys()].sort(), 'the index has the keys there are');
@@ -170,7 +170,7 @@ class Model {
     const isAllWritten = this.gathering.every((mutations) => mutations.size === 0);
     if (isAllWritten) this.t.true(this.table.bytes <= this.cacheBytes, `${this.table.bytes} bytes`);
     const unwritten = this.gathering.reduce((sum, mutations) => sum + mutations.size, 0);
-    this.t.is(this.table.unwritten, unwritten);
+    this.t.is(this.table.unwrittenCount, unwritten);
   }
 
   /** Fills the cache from an engine read that no mutation overlapped. */
@@ -185,7 +185,7 @@ class Model {
   /** A state replacement removed the key from the engine. An unflushed mutation still stays. */
   forget(id: BucketId, key: string): void {
     const name = `${id} ${key}`;
-    this.table.forget(dataKey(id, ringOf(key), Buffer.from(key)));
+    this.table.invalidate(dataKey(id, ringOf(key), Buffer.from(key)));
     if (this.expected(name).must) {
       this.read(id, key);
       return;
@@ -226,7 +226,7 @@ for (const cacheBytes of [0, 700, 4000, 1_000_000]) {
         else if (each.kind === 'begin') model.begin(each.which);
         else if (each.kind === 'write') model.write(each.count);
         else if (each.kind === 'end') model.end();
-        else model.table.useShares(new Map(each.share === 0 ? [] : [[bucketId(2), each.share]]));
+        else model.table.setShares(new Map(each.share === 0 ? [] : [[bucketId(2), each.share]]));
       }
       for (const bucket of [one, bucketId(2)]) for (let at = 0; at < 30; at++) model.read(bucket, String(at));
       model.begin(shards);
@@ -239,7 +239,7 @@ for (const cacheBytes of [0, 700, 4000, 1_000_000]) {
   });
 }
 
-function writeAll(table: ValueTable, gathered: GatheredValues, batch: EngineBatch): void {
+function writeAll(table: ValueTable, gathered: DirtyValueSet, batch: EngineBatch): void {
   table.beginWriting(gathered, batch, 1);
   while (table.write(gathered, 1000) === 0);
 }
@@ -247,7 +247,7 @@ function writeAll(table: ValueTable, gathered: GatheredValues, batch: EngineBatc
 /** Puts keys one after another, and flushes each at once. */
 function write(table: ValueTable, keys: readonly number[], bytes = 100): void {
   for (const each of keys) {
-    const into = table.gathering();
+    const into = table.newDirtySet();
     const name = Buffer.from(`key-${each}`);
     table.put(into, table.find(one, name), one, name, 1, 0, Buffer.alloc(bytes, each));
     writeAll(table, into, new KeptBatch());
@@ -275,10 +275,10 @@ test('eviction keeps the newest keys that fit', (t) => {
 test('keys that are read or overwritten survive eviction, and keys used once are eventually evicted', (t) => {
   const table = new ValueTable(1_000_000, spreadOut);
   write(table, range(0, 200));
-  for (const each of range(100, 200)) table.use(reference(table, each));
+  for (const each of range(100, 200)) table.markUsed(reference(table, each));
   for (let from = 200; from < 30_000; from += 500) {
     t.is(known(table, range(0, 100)), 100);
-    for (const each of range(0, 50)) table.use(reference(table, each));
+    for (const each of range(0, 50)) table.markUsed(reference(table, each));
     write(table, range(50, 100));
     write(table, range(from, from + 500));
   }
@@ -290,7 +290,7 @@ test('new values fit although every cached value was read', (t) => {
   const encoded = Buffer.alloc(107);
   for (const each of range(0, 30_000)) {
     table.fill(dataKey(one, ringOfNumber(each), Buffer.from(`key-${each}`)), encoded);
-    table.use(reference(table, each));
+    table.markUsed(reference(table, each));
     t.true(table.bytes <= 1_000_000);
   }
   t.true(table.size > 3000, `${table.size}`);
@@ -298,31 +298,31 @@ test('new values fit although every cached value was read', (t) => {
 
 test('all unflushed values are kept, and the excess over the cache size is evicted after the flush', (t) => {
   const table = new ValueTable(10_000, spreadOut);
-  const into = table.gathering();
+  const into = table.newDirtySet();
   for (const each of range(0, 1000)) {
     const name = Buffer.from(`key-${each}`);
     table.put(into, 0, one, name, 1, 0, Buffer.alloc(100, each));
   }
   t.is(known(table, range(0, 1000)), 1000);
-  t.is(table.unwritten, 1000);
+  t.is(table.unwrittenCount, 1000);
   writeAll(table, into, new KeptBatch());
   t.is(known(table, range(0, 1000)), 1000);
   table.onWritten([into]);
   t.true(table.bytes <= 10_000);
   t.true(table.size > 40 && table.size < 75, `${table.size}`);
-  t.is(table.unwritten, 0);
+  t.is(table.unwrittenCount, 0);
 });
 
 test('all mutations that accumulate while the engine is slow form one batch', (t) => {
   const table = new ValueTable(200_000_000, (key) => ringOfNumber(key.readUInt32BE(0)));
-  const into = table.gathering();
-  const most = 2 ** 21 + 1000;
+  const into = table.newDirtySet();
+  const max = 2 ** 21 + 1000;
   const name = Buffer.alloc(4);
-  for (let each = 0; each < most; each++) {
+  for (let each = 0; each < max; each++) {
     name.writeUInt32BE(each);
     table.put(into, 0, one, name, 1, 0, emptyBytes, false, false, emptyBytes, 0);
   }
-  const written = new Uint8Array(most);
+  const written = new Uint8Array(max);
   let puts = 0;
   let begun = 0;
   let last = Number.POSITIVE_INFINITY;
@@ -334,16 +334,16 @@ test('all mutations that accumulate while the engine is slow form one batch', (t
     last = ring;
   };
   writeAll(table, into, { put, delete: () => {}, size: 0, write: () => {} });
-  t.deepEqual([puts, written.indexOf(0)], [most, -1]);
+  t.deepEqual([puts, written.indexOf(0)], [max, -1]);
   t.is(begun, 2, 'in order, as far as it is sorted together');
-  t.is(table.unwritten, most);
+  t.is(table.unwrittenCount, max);
   table.onWritten([into]);
-  t.deepEqual([table.unwritten, table.size], [0, most]);
+  t.deepEqual([table.unwrittenCount, table.size], [0, max]);
 });
 
 test('a tiny cache still holds the maximum of unflushed data', (t) => {
   const table = new ValueTable(0, spreadOut);
-  const into = table.gathering();
+  const into = table.newDirtySet();
   const value = Buffer.alloc(30_000);
   for (const each of range(0, 3000)) table.put(into, 0, one, Buffer.from(`key-${each}`), 1, 0, value);
   for (const each of range(3000, 40_000))
@@ -357,8 +357,8 @@ test('a tiny cache still holds the maximum of unflushed data', (t) => {
 test('keys at one ring position are found as quickly as others', (t) => {
   const spread = new ValueTable(10_000_000, spreadOut);
   const together = new ValueTable(10_000_000, () => 7);
-  const first = spread.gathering();
-  const second = together.gathering();
+  const first = spread.newDirtySet();
+  const second = together.newDirtySet();
   const value = Buffer.alloc(10);
   for (const each of range(0, 30_000)) {
     const name = Buffer.from(`key-${each}`);
@@ -378,5 +378,5 @@ test('large values have their own memory and are overwritten in place', (t) => {
   t.is(known(table, range(31, 40)), 9);
   write(table, [39], 90_000);
   t.is(table.value(reference(table, 39)).length, 90_000);
-  t.is(table.unwritten, 0);
+  t.is(table.unwrittenCount, 0);
 });

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { bucketId, levelFor, orderedPrefix } from '../../../../src/base/index.js';
 import { CommandKind, Mark, traitsOf } from '../../../../src/protocol/wire/index.js';
-import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const newest = levelFor('versionTraits');
 const prefix = orderedPrefix(1);
@@ -29,7 +29,7 @@ const everything = {
 };
 
 const versionsIn = async ({ store }: StoreFixture, read = {}) =>
-  (await store.versions.read(theShard, { ...everything, ...read })).versions;
+  (await store.versionReader.readVersions(testShard, { ...everything, ...read })).versions;
 
 const writes: readonly CommandSpec[] = [
   { ...on('a'), value: 'created', ifRevision: 0 },

@@ -7,7 +7,7 @@ import { bucketId, newestFeatureLevel as featureLevel } from '../../../../src/ba
 import { CommandKind, decodeVersions, KeyChange } from '../../../../src/protocol/wire/index.js';
 import type { VersionSelection } from '../../../../src/storage/state-machine/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 type Kept = { readonly revision: number; readonly kind: KeyChange; readonly value: string };
 
@@ -153,7 +153,7 @@ test('any commands leave the versions that a list would have', async (t) => {
         }
         for (const [name, kept] of oracle.keys) {
           t.deepEqual(await historyOf(fixture, name, oracle.timeMs), wordsOf(kept));
-          t.is(await fixture.text(name, oracle.timeMs), oracle.isOver(name) ? undefined : oracle.value(name));
+          t.is(await fixture.readText(name, oracle.timeMs), oracle.isOver(name) ? undefined : oracle.value(name));
         }
         for (const name of ['a', 'b']) if (!oracle.keys.has(name)) t.is(await historyOf(fixture, name), undefined);
       }
@@ -185,11 +185,11 @@ test('versions follow the value into the engine, a snapshot and a digest', async
   await fixture.sync();
   const before = fixture.dump();
   const { path, metadata } = await fixture.stageSnapshot();
-  await fixture.store.installSnapshot(theShard, path, metadata);
+  await fixture.store.installSnapshot(testShard, path, metadata);
   t.deepEqual([await historyOf(fixture, 'k'), await historyOf(fixture, 'gone')], expected);
   t.deepEqual(fixture.dump(), before);
   t.is(fixture.expiryHints, 1, 'whoever leads is to say when the versions of the removed key go');
-  t.is(await fixture.text('gone'), undefined);
+  t.is(await fixture.readText('gone'), undefined);
 });
 
 test('a kept value can be read by revision, and a deletion has no value', async (t) => {
@@ -240,7 +240,7 @@ test('versions of a removed key expire after another TTL of the bucket, also if 
   /** Sweeps expired keys as the leader does. */
   const sweep = async (nowMs: number): Promise<number> => {
     await fixture.sync();
-    const found = await fixture.store.hints.due(nowMs, undefined, 100);
+    const found = await fixture.store.expiryHints.dueHints(nowMs, undefined, 100);
     const commands = found.map(({ key, expiresAtMs }) => ({
       key: key.toString(),
       kind: CommandKind.Reclaim,
@@ -260,7 +260,7 @@ test('versions of a removed key expire after another TTL of the bucket, also if 
   t.is(await sweep(2600), 1, 'the value has expired');
   await fixture.sync();
   const { path, metadata } = await fixture.stageSnapshot();
-  await fixture.store.installSnapshot(theShard, path, metadata);
+  await fixture.store.installSnapshot(testShard, path, metadata);
   await sweep(2700);
   t.deepEqual(await historyOf(fixture, 'deleted', 2700), ['2 delete ', '1 put a']);
   t.deepEqual(await historyOf(fixture, 'expired', 2700), ['4 expire ', '3 put b']);
@@ -277,7 +277,7 @@ test('a watcher that catches up is not told that a deleted key has expired', asy
   for (const value of ['one', undefined]) await versioned(fixture, 'deleted', value);
   await fixture.sync();
   t.is(fixture.expiryHints, 1);
-  t.deepEqual(await fixture.store.overSince(theShard, bucketId(bucket), 0, 9000), []);
+  t.deepEqual(await fixture.store.expiredSince(testShard, bucketId(bucket), 0, 9000), []);
 });
 
 test('the expired keys that a watcher catches up with are read a page at a time', async (t) => {
@@ -296,6 +296,6 @@ test('the expired keys that a watcher catches up with are read a page at a time'
     };
     return { ...iterator, next };
   };
-  const over = await fixture.store.overSince(theShard, bucketId(bucket), 100, 9000);
+  const over = await fixture.store.expiredSince(testShard, bucketId(bucket), 100, 9000);
   t.deepEqual([over.length, over[0]?.revision, largestPage], [200, 101, 128]);
 });

@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { heldEngine } from '../../../support/held-engine.js';
+import { pausedEngine } from '../../../support/held-engine.js';
 import { bucket, type CommandSpec, StoreFixture } from '../../../support/store-fixture.js';
 
 /** No timer fires, so a batch is written only when the test requests it, however slow the machine is. */
@@ -13,9 +13,9 @@ const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 
 /** Reads a key twice: from memory only, and by the full read path. */
 async function reads(store: StoreFixture, key: string): Promise<readonly [now: string | undefined, text: unknown]> {
-  const now = store.store.getNow(bucket, Buffer.from(key), 1000);
+  const now = store.store.getCached(bucket, Buffer.from(key), 1000);
   const fromMemory = typeof now === 'object' ? now.value?.value.toString() : 'unknown';
-  return [fromMemory, await store.text(key)];
+  return [fromMemory, await store.readText(key)];
 }
 
 async function scanned(t: ExecutionContext, store: StoreFixture): Promise<readonly string[]> {
@@ -28,7 +28,7 @@ async function scanned(t: ExecutionContext, store: StoreFixture): Promise<readon
 }
 
 test("a mutation made during the previous batch's write is visible before and after that write ends", async (t) => {
-  const { engine, writes } = heldEngine();
+  const { engine, writes } = pausedEngine();
   const store = await StoreFixture.start({ cacheBytes: 0, clock }, engine);
   await store.apply({
     commands: [
@@ -61,7 +61,7 @@ test("a mutation made during the previous batch's write is visible before and af
 });
 
 test('a key deleted in one batch and put in the next exists, and in the reverse order it does not', async (t) => {
-  const { engine, writes } = heldEngine();
+  const { engine, writes } = pausedEngine();
   const store = await StoreFixture.start({ cacheBytes: 0, clock }, engine);
   const write = async (): Promise<void> => {
     const synced = store.sync();
@@ -86,11 +86,11 @@ test('a key deleted in one batch and put in the next exists, and in the reverse 
   t.deepEqual(await scanned(t, store), ['back=3']);
   await write();
   t.deepEqual(await scanned(t, store), ['back=3']);
-  t.is(await store.text('gone'), undefined);
+  t.is(await store.readText('gone'), undefined);
 });
 
 test('after a failed write both generations stay readable, and nothing more is written', async (t) => {
-  const { engine, writes } = heldEngine();
+  const { engine, writes } = pausedEngine();
   const store = await StoreFixture.start({ cacheBytes: 0, clock }, engine);
   await store.apply({ commands: [{ key: 'a', value: '1' }] });
   const synced = store.sync();

@@ -14,7 +14,14 @@ import {
   defaultValueLimits,
   type SeparatingEngine,
 } from '../../../../src/storage/value-files/index.js';
-import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../../../support/engine-calls.js';
+import {
+  drainIterator,
+  type EngineChange,
+  fullKeyRange,
+  getValues,
+  nextPairs,
+  writeChanges,
+} from '../../../support/engine-calls.js';
 import { testSeed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { valueEngine } from '../../../support/value-engine.js';
@@ -28,7 +35,7 @@ const json = (bytes: number): string =>
   JSON.stringify(Array.from({ length: bytes / 16 }, (_, at) => ({ id: at, name: `city ${at % 50}` }))).slice(0, bytes);
 const keys = (count: number): string[] => Array.from({ length: count }, (_, at) => `d${String(at).padStart(4, '0')}`);
 const ofKeys = { gte: Buffer.from('d'), lt: Buffer.from('e') };
-const small = { ...defaultValueLimits, minFileBytes: 200_000, slackBytes: 200_000, minSurveyRestMs: 10 };
+const small = { ...defaultValueLimits, minFileBytes: 200_000, slackBytes: 200_000, minSurveyPauseMs: 10 };
 
 async function opened<T>(engine: SeparatingEngine, work: (engine: SeparatingEngine) => Promise<T>): Promise<T> {
   await engine.open();
@@ -44,18 +51,18 @@ const filesIn = (directory: string): string[] =>
 const bytesIn = (directory: string): number =>
   filesIn(directory).reduce((sum, path) => sum + (statSync(path, { throwIfNoEntry: false })?.size ?? 0), 0);
 
-async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await sleep(10);
+async function until(condition: () => boolean): Promise<void> {
+  while (!condition()) await sleep(10);
 }
 
 /** The bytes that this one value takes in the value files. Also checks that it reads back. */
-const apartBytes = (value: string, parts = {}): Promise<number> =>
+const apartBytes = (value: string, deps = {}): Promise<number> =>
   inDirectory('values', (directory) =>
-    opened(valueEngine(directory, parts), async (engine) => {
+    opened(valueEngine(directory, deps), async (engine) => {
       await writeChanges(engine, [['d', value]]);
       const [read] = await getValues(engine, ['d']);
       if (read !== value) throw new Error('another value was read');
-      return engine.apart.figures().bytes;
+      return engine.separatedValues.metrics().bytes;
     }),
   );
 
@@ -90,37 +97,37 @@ test('values that an earlier version left in the tree are read, and move when th
       t.deepEqual(await getValues(engine, ['d']), [first]);
       await writeChanges(engine, [['d', second]]);
       t.deepEqual(await getValues(engine, ['d']), [second]);
-      t.is(engine.apart.figures().files, 1);
+      t.is(engine.separatedValues.metrics().files, 1);
     });
   }));
 
 test('a page of an iterator holds about 256 KiB of values, however many are requested', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory), async (engine) => {
-      const changes = keys(40).map((key): Change => [key, noise(100_000)]);
+      const changes = keys(40).map((key): EngineChange => [key, noise(100_000)]);
       await writeChanges(engine, changes);
       const iterator = engine.iterate(ofKeys);
       t.is((await nextPairs(iterator, 1000)).length, 3);
-      t.deepEqual(await drain(iterator, 1000), changes.slice(3));
+      t.deepEqual(await drainIterator(iterator, 1000), changes.slice(3));
     }),
   ));
 
 test('space is reclaimed down to 1.5 times the live data, and ranges report their approximate size', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory, { limits: small }), async (engine) => {
-      const all = keys(2000).map((key): Change => [key, noise(2000)]);
+      const all = keys(2000).map((key): EngineChange => [key, noise(2000)]);
       for (let at = 0; at < all.length; at += 50) await writeChanges(engine, all.slice(at, at + 50));
       const kept = all.filter((_, at) => at % 2 === 0);
       await writeChanges(
         engine,
-        all.flatMap(([key], at): Change[] => (at % 2 === 0 ? [] : [[key, undefined]])),
+        all.flatMap(([key], at): EngineChange[] => (at % 2 === 0 ? [] : [[key, undefined]])),
       );
       t.true(bytesIn(directory) > 4_000_000);
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       await until(() => bytesIn(directory) <= 1.5 * 2_000_000 + small.slackBytes);
-      t.deepEqual(await drain(engine.iterate(ofKeys)), kept);
-      t.is(engine.apart.liveBytesIn(Buffer.from('e'), everything.lt), 0);
-      const ofRange = () => engine.apart.liveBytesIn(ofKeys.gte, ofKeys.lt);
+      t.deepEqual(await drainIterator(engine.iterate(ofKeys)), kept);
+      t.is(engine.separatedValues.liveBytesIn(Buffer.from('e'), fullKeyRange.lt), 0);
+      const ofRange = () => engine.separatedValues.liveBytesIn(ofKeys.gte, ofKeys.lt);
       await until(() => Math.abs(ofRange() - 2_000_000) < 400_000);
     }),
   ));
@@ -128,7 +135,7 @@ test('space is reclaimed down to 1.5 times the live data, and ranges report thei
 test('the file that is open for appending is removed once it has no live values and writes have ended', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory, { limits: small }), async (engine) => {
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       await writeChanges(engine, [['d', noise(small.minFileBytes / 2)]]);
       t.is(filesIn(directory).length, 1);
       await writeChanges(engine, [['d', undefined]]);
@@ -144,10 +151,10 @@ test('on a nearly full disk a fifth of garbage is reclaimed, and a file without 
     let hasRoom = true;
     const tight = { limits: small, isLowOnSpace: () => true, hasSpaceFor: () => hasRoom };
     await opened(valueEngine(directory, tight), async (engine) => {
-      engine.apart.startReclaiming();
-      const all = keys(1000).map((key): Change => [key, noise(2000)]);
+      engine.separatedValues.startReclaiming();
+      const all = keys(1000).map((key): EngineChange => [key, noise(2000)]);
       for (let at = 0; at < all.length; at += 50) await writeChanges(engine, all.slice(at, at + 50));
-      const deletions = all.map(([key]): Change => [key, undefined]);
+      const deletions = all.map(([key]): EngineChange => [key, undefined]);
       await writeChanges(
         engine,
         deletions.filter((_, at) => at % 5 === 0),
@@ -156,7 +163,7 @@ test('on a nearly full disk a fifth of garbage is reclaimed, and a file without 
       hasRoom = false;
       await writeChanges(engine, deletions);
       await until(() => filesIn(directory).length === 0);
-      t.is(engine.apart.figures().bytes, 0);
+      t.is(engine.separatedValues.metrics().bytes, 0);
     });
   }));
 
@@ -170,17 +177,17 @@ test('on a full disk a twentieth of garbage is reclaimed, and every write of the
     };
     const full = { limits: small, isLowOnSpace: () => true, isFull: () => true, lender: { lend } };
     await opened(valueEngine(directory, full), async (engine) => {
-      const all = keys(1000).map((key): Change => [key, noise(2000)]);
+      const all = keys(1000).map((key): EngineChange => [key, noise(2000)]);
       for (let at = 0; at < all.length; at += 50) await writeChanges(engine, all.slice(at, at + 50));
       const before = bytesIn(directory);
       await writeChanges(
         engine,
-        all.slice(0, 50).map(([key]): Change => [key, undefined]),
+        all.slice(0, 50).map(([key]): EngineChange => [key, undefined]),
       );
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       await until(() => freedBytes > 0 && bytesIn(directory) < before - 90_000);
       t.true(lentBytes >= bytesIn(directory) - before + freedBytes, `${lentBytes} lent, ${freedBytes} freed`);
-      t.deepEqual(await drain(engine.iterate(ofKeys)), all.slice(50));
+      t.deepEqual(await drainIterator(engine.iterate(ofKeys)), all.slice(50));
     });
   }));
 
@@ -189,21 +196,21 @@ test('a writer that never pauses does not outrun the reclaimer', (t) =>
     opened(
       valueEngine(directory, { limits: { ...small, minFileBytes: 50_000, sliceBytes: 10_000 } }),
       async (engine) => {
-        engine.apart.startReclaiming();
+        engine.separatedValues.startReclaiming();
         const [all, value] = [keys(1000), noise(2000)];
         for (let at = 0; at < all.length; at += 25)
           await writeChanges(
             engine,
-            all.slice(at, at + 25).map((key): Change => [key, value]),
+            all.slice(at, at + 25).map((key): EngineChange => [key, value]),
           );
         let peakBytes = 0;
         for (let round = 0; round < 60; round++) {
           const changes = Array.from(
             { length: 50 },
-            (): Change => [all[randomBytes(2).readUInt16BE() % all.length] as string, value],
+            (): EngineChange => [all[randomBytes(2).readUInt16BE() % all.length] as string, value],
           );
           await writeChanges(engine, changes);
-          peakBytes = Math.max(peakBytes, engine.apart.figures().bytes);
+          peakBytes = Math.max(peakBytes, engine.separatedValues.metrics().bytes);
         }
         // The bound, and one batch of a twentieth.
         t.true(peakBytes <= 1.55 * 2_025_000, `${peakBytes}`);
@@ -213,14 +220,14 @@ test('a writer that never pauses does not outrun the reclaimer', (t) =>
 
 test('after a start, writers of large values do not wait for the first survey', (t) =>
   inDirectory('values', async (directory) => {
-    const all = keys(200).map((key): Change => [key, noise(2000)]);
+    const all = keys(200).map((key): EngineChange => [key, noise(2000)]);
     await opened(valueEngine(directory, { limits: small }), (engine) => writeChanges(engine, all));
     const tree = openEngine('classic-level', directory);
     const getMany = tree.getMany.bind(tree);
     const held: Parameters<Engine['getMany']>[] = [];
     await opened(valueEngine(directory, { limits: small, tree }), async (engine) => {
       tree.getMany = (...lookUp) => void held.push(lookUp);
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       const order: string[] = [];
       const large = writeChanges(engine, [['d', noise(2000)]]).then(() => order.push('large'));
       await writeChanges(engine, [['d0000', undefined]]).then(() => order.push('delete'));
@@ -238,35 +245,35 @@ test('a slow survey does not put off the next one once the disk is short of spac
     let [skippedMs, isShort] = [0, false];
     const nowMs = (): number => systemClock.nowMs() + skippedMs;
     const clock: Clock = Object.assign(Object.create(systemClock), { nowMs });
-    const parts = { limits: small, clock, isLowOnSpace: () => isShort };
-    await opened(valueEngine(directory, parts), async (engine) => {
-      const all = keys(200).map((key): Change => [key, noise(2000)]);
+    const deps = { limits: small, clock, isLowOnSpace: () => isShort };
+    await opened(valueEngine(directory, deps), async (engine) => {
+      const all = keys(200).map((key): EngineChange => [key, noise(2000)]);
       await writeChanges(engine, all);
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       // The first survey has begun, and takes an hour.
       skippedMs += hourMs;
-      await until(() => engine.apart.liveBytesIn(ofKeys.gte, ofKeys.lt) > 0);
+      await until(() => engine.separatedValues.liveBytesIn(ofKeys.gte, ofKeys.lt) > 0);
       await writeChanges(
         engine,
-        all.map(([key]): Change => [key, undefined]),
+        all.map(([key]): EngineChange => [key, undefined]),
       );
       skippedMs += 2 * hourMs;
       isShort = true;
       await until(() => filesIn(directory).length === 0);
-      t.is(engine.apart.figures().bytes, 0);
+      t.is(engine.separatedValues.metrics().bytes, 0);
     });
   }));
 
 test('an open iterator keeps the files that it may read, and no later ones', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory, { limits: small }), async (engine) => {
-      engine.apart.startReclaiming();
+      engine.separatedValues.startReclaiming();
       const first = noise(250_000);
       await writeChanges(engine, [['d', first]]);
       const iterator = engine.iterate(ofKeys);
       for (let left = 10; left > 0; left--) await writeChanges(engine, [['d', noise(250_000)]]);
       await until(() => filesIn(directory).length === 2);
-      t.deepEqual(await drain(iterator), [['d', first]]);
+      t.deepEqual(await drainIterator(iterator), [['d', first]]);
       await until(() => filesIn(directory).length === 1);
     }),
   ));
@@ -280,9 +287,9 @@ for (const [what, damage, problem] of [
       await opened(valueEngine(directory), (engine) => writeChanges(engine, [['d', noise(5000)]]));
       damage(filesIn(directory)[0] as string);
       await opened(valueEngine(directory), async (engine) => {
-        t.regex((await engine.apart.check()).join(), problem);
+        t.regex((await engine.separatedValues.findDamagedFiles()).join(), problem);
         await t.throwsAsync(getValues(engine, ['d']), { message: /^Corruption: 00000001\.values lacks/ });
-        const [[, shown] = []] = await drain(engine.iterate(ofKeys));
+        const [[, shown] = []] = await drainIterator(engine.iterate(ofKeys));
         t.is(shown?.charCodeAt(0), 0x80);
       });
     }));

@@ -9,10 +9,10 @@ import { type Engine, type EngineTable, openEngine } from '../../../../src/stora
 import {
   defaultValueLimits,
   type SeparatingEngine,
-  type ValueFileParts,
+  type ValueFileDeps,
 } from '../../../../src/storage/value-files/index.js';
 import { type Disk, type DiskFile, nodeDisk } from '../../../../src/storage/wal/index.js';
-import { type Change, drain, getValues, writeChanges } from '../../../support/engine-calls.js';
+import { drainIterator, type EngineChange, getValues, writeChanges } from '../../../support/engine-calls.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { valueEngine } from '../../../support/value-engine.js';
@@ -22,7 +22,7 @@ const noise = (name: string, outputLength = 256): string =>
     .update(name)
     .digest('latin1' as 'binary');
 const keyOf = (at: number): string => `d${String(at).padStart(8, '0')}`;
-const changesOf = (from: number, to: number): Change[] =>
+const changesOf = (from: number, to: number): EngineChange[] =>
   Array.from({ length: to - from }, (_, at) => [keyOf(from + at), noise(`${from + at}`)]);
 const ofKeys = { gte: Buffer.from('d'), lt: Buffer.from('e') };
 const { largeTreeBytes } = defaultValueLimits;
@@ -56,17 +56,17 @@ class Tree {
 
 const over = <T>(
   tree: Tree,
-  parts: Partial<ValueFileParts>,
+  deps: Partial<ValueFileDeps>,
   work: (engine: SeparatingEngine) => Promise<T>,
 ): Promise<T> =>
   inDirectory('values', async (directory) => {
-    const engine = valueEngine(directory, { tree: tree.engine, ...parts });
+    const engine = valueEngine(directory, { tree: tree.engine, ...deps });
     await engine.open();
     return work(engine).finally(() => engine.close());
   });
 
-async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await sleep(5);
+async function until(condition: () => boolean): Promise<void> {
+  while (!condition()) await sleep(5);
 }
 
 /** The real disk, with some methods of its files replaced. */
@@ -85,7 +85,7 @@ test('only a large tree gives up small values, and only incompressible ones that
     over(new Tree(tableBytes), {}, async (engine) => {
       await writeChanges(engine, [[key, value]]);
       t.deepEqual(await getValues(engine, [key]), [value]);
-      return engine.apart.hasFiles();
+      return engine.separatedValues.hasFiles();
     });
   t.false(await isApart(largeTreeBytes - 1, 'd', noise('', 511)));
   t.true(await isApart(largeTreeBytes, 'd', noise('', 128)));
@@ -96,7 +96,7 @@ test('only a large tree gives up small values, and only incompressible ones that
 
 test('the last change of a key in a batch counts, whether or not the keys before it ascend', (t) =>
   over(new Tree(largeTreeBytes), {}, async (engine) => {
-    const again: Change[] = [
+    const again: EngineChange[] = [
       [keyOf(3), 'short'],
       [keyOf(0), undefined],
       [keyOf(4), noise('')],
@@ -122,7 +122,7 @@ test('a tree that has grown receives an eighth of the bytes, and is not measured
     const whileLarge = await bytesToLoad(4000);
     t.true(whileLarge < whileSmall / 8, `${whileLarge} of ${whileSmall}`);
     t.is(tree.listings, 6);
-    t.deepEqual(await drain(engine.iterate(ofKeys)), changesOf(0, 6000));
+    t.deepEqual(await drainIterator(engine.iterate(ofKeys)), changesOf(0, 6000));
   });
 });
 
@@ -141,7 +141,7 @@ test('values that the disk returns at once take no asynchronous read, and the ot
     const all = changesOf(0, 50);
     await writeChanges(engine, all);
     await getValues(engine, [keyOf(3), keyOf(20)]);
-    t.deepEqual(await drain(engine.iterate(ofKeys)), all);
+    t.deepEqual(await drainIterator(engine.iterate(ofKeys)), all);
     t.is(laterReads, 50);
     t.deepEqual(await getValues(engine, [keyOf(7), 'd', keyOf(8)]), [noise('7'), undefined, noise('8')]);
     t.is(laterReads, 50);
@@ -151,41 +151,41 @@ test('values that the disk returns at once take no asynchronous read, and the ot
 test('while a file of many small values is collected, small values stay in the tree and no writer waits for its end', (t) => {
   const tree = new Tree(largeTreeBytes);
   const count = 8000;
-  return over(tree, { limits: { ...defaultValueLimits, slackBytes: 0, minSurveyRestMs: 10 } }, async (engine) => {
+  return over(tree, { limits: { ...defaultValueLimits, slackBytes: 0, minSurveyPauseMs: 10 } }, async (engine) => {
     const all = changesOf(0, count);
     await writeChanges(engine, all);
     await writeChanges(
       engine,
-      all.slice(100).map(([key]): Change => [key, undefined]),
+      all.slice(100).map(([key]): EngineChange => [key, undefined]),
     );
     // Stops the mover before each slice but the first, which has the live values. Surveys look up fewer keys.
     const slices: (() => void)[] = [];
     let seen = 0;
     tree.beforeLookUp = (keys) =>
       keys < 512 || seen++ === 0 ? Promise.resolve() : new Promise((resolve) => slices.push(resolve));
-    engine.apart.startReclaiming();
+    engine.separatedValues.startReclaiming();
     await until(() => slices.length > 0);
-    const { writtenBytes } = engine.apart.figures();
+    const { writtenBytes } = engine.separatedValues.metrics();
     await writeChanges(engine, changesOf(count, count + 10));
-    t.is(engine.apart.figures().writtenBytes, writtenBytes);
+    t.is(engine.separatedValues.metrics().writtenBytes, writtenBytes);
 
     let isWritten = false;
     void writeChanges(engine, [['dlarge', noise('', 2000)]]).then(() => {
       isWritten = true;
     });
-    await until(() => engine.apart.figures().writtenBytes > writtenBytes);
+    await until(() => engine.separatedValues.metrics().writtenBytes > writtenBytes);
     await getValues(engine, ['d']);
     t.false(isWritten, 'the writer of a large value is paced');
     while (!isWritten) {
       slices.shift()?.();
       await until(() => isWritten || slices.length > 0);
     }
-    t.true(engine.apart.figures().bytes > count * 256, 'the file is still there');
+    t.true(engine.separatedValues.metrics().bytes > count * 256, 'the file is still there');
 
     tree.beforeLookUp = () => Promise.resolve();
     slices.shift()?.();
-    await until(() => engine.apart.figures().bytes < 100_000);
-    t.deepEqual(await drain(engine.iterate(ofKeys)), [
+    await until(() => engine.separatedValues.metrics().bytes < 100_000);
+    t.deepEqual(await drainIterator(engine.iterate(ofKeys)), [
       ...all.slice(0, 100),
       ...changesOf(count, count + 10),
       ['dlarge', noise('', 2000)],
@@ -201,36 +201,37 @@ test('a file that is receiving its first values is not taken for garbage', (t) =
       finishWrite = () => file.writeDurably(...write);
     },
   }));
-  return over(tree, { disk, limits: { ...defaultValueLimits, minSurveyRestMs: 1 } }, async (engine) => {
+  return over(tree, { disk, limits: { ...defaultValueLimits, minSurveyPauseMs: 1 } }, async (engine) => {
     let lookUps = 0;
     tree.beforeLookUp = async () => void lookUps++;
     const waiting = finishWrite;
     const writing = writeChanges(engine, changesOf(0, 10));
     await until(() => finishWrite !== waiting);
-    engine.apart.startReclaiming();
+    engine.separatedValues.startReclaiming();
     // A survey of the one file takes two lookups. The reclaimer surveys again only if it has not begun to empty the file.
     await until(() => lookUps > 2);
     finishWrite();
     await writing;
-    t.deepEqual(await drain(engine.iterate(ofKeys)), changesOf(0, 10));
-    t.like(engine.apart.figures(), { files: 1, movedBytes: 0 });
+    t.deepEqual(await drainIterator(engine.iterate(ofKeys)), changesOf(0, 10));
+    t.like(engine.separatedValues.metrics(), { files: 1, movedBytes: 0 });
   });
 });
 
 test('the size of a range does not include the directory entries of other keys', (t) => {
-  const limits = { ...defaultValueLimits, minFileBytes: 400_000, minSurveyRestMs: 1 };
+  const limits = { ...defaultValueLimits, minFileBytes: 400_000, minSurveyPauseMs: 1 };
   return over(new Tree(largeTreeBytes), { limits }, async (engine) => {
     // Each batch begins with one key of the range "da". The directories are a third of the files.
     for (let batch = 0; batch < 16; batch++) {
       const others = changesOf(250 * batch, 250 * (batch + 1));
       await writeChanges(engine, [
         [`da${batch}`, noise('')],
-        ...others.map(([key, value]): Change => [`db${key}`.padEnd(120), value]),
+        ...others.map(([key, value]): EngineChange => [`db${key}`.padEnd(120), value]),
       ]);
     }
-    engine.apart.startReclaiming();
-    const bytesOf = (gte: string, lt: string): number => engine.apart.liveBytesIn(Buffer.from(gte), Buffer.from(lt));
-    const { bytes } = engine.apart.figures();
+    engine.separatedValues.startReclaiming();
+    const bytesOf = (gte: string, lt: string): number =>
+      engine.separatedValues.liveBytesIn(Buffer.from(gte), Buffer.from(lt));
+    const { bytes } = engine.separatedValues.metrics();
     await until(() => bytesOf('d', 'e') > 0.99 * bytes);
     t.true(bytesOf('da', 'db') < bytes / 10, `${bytesOf('da', 'db')} of ${bytes}`);
     t.true(bytesOf('db', 'dc') > 0.9 * bytes);

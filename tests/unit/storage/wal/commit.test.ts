@@ -3,7 +3,7 @@ import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
-import { committed, entriesOf, openLog, settled, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
 
 const one = shard(1);
 
@@ -11,7 +11,7 @@ async function startedLog(segmentBytes = 65536, clock = new VirtualClock()) {
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes, clock });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   return { disk, wal, clock };
 }
 
@@ -27,12 +27,12 @@ test('pitfall 9: commits that arrive while a write is in flight share one more s
       ran.push(index);
     });
   }
-  await settled();
+  await flushTurns();
   t.deepEqual(ran, [], 'nothing is acknowledged before it is durable');
   t.not(wal.writingSinceMs, undefined);
-  t.is(disk.waiting, 1, 'one write at a time');
+  t.is(disk.pendingCount, 1, 'one write at a time');
   disk.release();
-  await settled();
+  await flushTurns();
   t.is(wal.statistics.syncs - before, 2);
   t.deepEqual(
     ran,
@@ -49,10 +49,10 @@ test('a commit with nothing new waits for the write in flight, and costs no sync
   const order: string[] = [];
   wal.commit(() => order.push('first'));
   wal.commit(() => order.push('second'));
-  await settled();
+  await flushTurns();
   t.deepEqual(order, []);
   disk.release();
-  await settled();
+  await flushTurns();
   t.deepEqual(order, ['first', 'second']);
   t.is(wal.statistics.syncs - before, 1);
 });
@@ -60,7 +60,7 @@ test('a commit with nothing new waits for the write in flight, and costs no sync
 test('pitfall 9: what is not durable at a crash was never acknowledged', async (t) => {
   const { disk, wal } = await startedLog();
   wal.appendEntries(one, entriesOf(1, ['acknowledged']));
-  await committed(wal);
+  await commitLog(wal);
   disk.hold();
   wal.appendEntries(one, entriesOf(2, ['lost']));
   wal.commit(() => t.fail('acknowledged before it was durable'));
@@ -76,7 +76,7 @@ test('pitfall 34: a failed write poisons the log: every commit fails and nothing
     wal.appendEntries(one, entriesOf(index, ['x']));
     wal.commit((error) => results.push(error?.message));
   }
-  await settled();
+  await flushTurns();
   t.is(results.length, 3);
   for (const message of results) t.regex(message ?? '', /write-ahead log failed: EIO/);
   const { writes, creates } = { ...disk.counts };
@@ -105,23 +105,23 @@ test('pitfall 34: on a full disk the log waits at a segment boundary, and resume
       if (error !== undefined) errors.push(error);
       else acknowledged++;
     });
-    await settled(5);
+    await flushTurns(5);
   }
   t.true(wal.isFull);
   t.true(acknowledged >= 5 && acknowledged < 10, `${acknowledged}: the current segment is used up first`);
-  t.is(clock.armed, 1, 'one retry at a time');
+  t.is(clock.pendingTimers, 1, 'one retry at a time');
   const soFar = acknowledged;
   for (let second = 0; second < 5; second++) {
     await clock.advance(1000);
-    await settled();
+    await flushTurns();
     t.true(wal.isFull);
-    t.is(clock.armed, 1);
+    t.is(clock.pendingTimers, 1);
   }
   t.is(acknowledged, soFar);
   t.is(wal.writingSinceMs, undefined);
   disk.freeBytes = 1_000_000;
   await clock.advance(1000);
-  await settled(50);
+  await flushTurns(50);
   t.false(wal.isFull);
   t.deepEqual(errors, []);
   t.is(acknowledged, 20);

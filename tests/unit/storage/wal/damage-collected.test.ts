@@ -6,7 +6,7 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
-import { committed, entriesOf, openLog, settled, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
 
 const one = shard(1);
 const two = shard(2);
@@ -31,9 +31,9 @@ async function rebuiltLog(before: number, after: number) {
     // Releases write base records, so the old replicas are readable from any segment that has one.
     if (index % 3 === 0) for (const group of [one, two]) wal.release(group, snapshotAt(index - 1, 1));
     for (const group of [one, two]) wal.appendEntries(group, entriesOf(index, [`old ${index}`]));
-    await committed(wal);
+    await commitLog(wal);
   }
-  await settled();
+  await flushTurns();
   disk.crash();
   const segments = segmentsOf(disk);
   const damaged = segments[Math.floor(segments.length / 2)] as string;
@@ -42,12 +42,12 @@ async function rebuiltLog(before: number, after: number) {
   disk.failRemove = (path) => segments.includes(path);
   const again = await openLog(disk, { segmentBytes });
   for (const group of [one, two, keeper]) again.appendGroup(group, second, snapshotAt(0, 0));
-  await committed(again);
+  await commitLog(again);
   for (let index = 1; index <= after; index++) {
     for (const group of [one, two]) again.appendEntries(group, entriesOf(index, [`new ${index}`]));
-    await committed(again);
+    await commitLog(again);
   }
-  await settled();
+  await flushTurns();
   disk.crash();
   return { disk, damaged, old: segments };
 }
@@ -63,7 +63,7 @@ test('a crash while damaged segments are removed one by one never resurrects the
         image.delete(path);
       }
       // Start twice: what the first start does to the files must not affect the second.
-      const left = MemoryDisk.of(image);
+      const left = MemoryDisk.fromImage(image);
       for (const start of ['first', 'second']) {
         const { recovered } = await openLog(left, { segmentBytes });
         for (const group of [one, two]) {

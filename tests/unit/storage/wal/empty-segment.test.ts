@@ -6,7 +6,7 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
-import { committed, entriesOf, openLog, segmentNames, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, openLog, segmentNames, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
 
 const one = shard(1);
 const segmentBytes = 1000;
@@ -16,7 +16,7 @@ test('a fresh segment left empty by a first write too large for it is no gap, st
   const disk = new MemoryDisk();
   let wal = await openLog(disk, { segmentBytes });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   const texts: string[] = [];
   for (let start = 1; start <= 4; start++) {
     disk.crash();
@@ -26,7 +26,7 @@ test('a fresh segment left empty by a first write too large for it is no gap, st
     t.deepEqual(textsOf(wal.recovered.get(one)), texts);
     if (start === 3) continue;
     wal.appendEntries(one, entriesOf(texts.length + 1, [large]));
-    await committed(wal);
+    await commitLog(wal);
     texts.push(`${texts.length + 1}:${large}`);
   }
   const names = await segmentNames(disk);
@@ -41,16 +41,16 @@ test('a segment with data that goes missing between two others is still reported
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   for (let index = 1; index <= 3; index++) {
     wal.appendEntries(one, entriesOf(index, [large]));
-    await committed(wal);
+    await commitLog(wal);
   }
   const [first, ...rest] = [...disk.image()].sort(([a], [b]) => (a < b ? -1 : 1));
   const emptied = new Map([first as [string, Buffer], ...rest]);
   const [path, bytes] = rest[0] as [string, Buffer];
   // Only the header is left, as in an unused segment. The batch numbers reveal the gap.
   emptied.set(path, Buffer.from(bytes).fill(0, 24));
-  const { recovered } = await openLog(MemoryDisk.of(emptied), { segmentBytes });
+  const { recovered } = await openLog(MemoryDisk.fromImage(emptied), { segmentBytes });
   t.not(recovered.get(one)?.damage, undefined);
 });

@@ -6,7 +6,7 @@ import test from '#ava';
 import { isRingraftError, replicaId } from '../../../../src/base/index.js';
 import type { LogReader } from '../../../../src/storage/wal/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
-import { committed, entriesOf, openLog, settled, shard, snapshotAt } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt } from '../../../support/wal-calls.js';
 
 const [own, other] = [shard(1), shard(2)];
 const textOf = (index: number): string => `${index}`.padEnd(index % 20 === 0 ? 5000 : 30, 'x');
@@ -24,10 +24,10 @@ async function written(count: number, afterEach: (reader: LogReader, index: numb
     wal.appendEntries(own, entriesOf(index, [textOf(index)], 2));
     if (index % 7 === 0) wal.appendEntries(own, entriesOf(index, [textOf(index)], 2));
     for (const id of [own, other]) wal.release(id, snapshotAt(index, 2));
-    await committed(wal);
+    await commitLog(wal);
     afterEach(reader, index);
   }
-  await settled();
+  await flushTurns();
   return { disk, wal, reader };
 }
 
@@ -43,7 +43,7 @@ test('released entries are read back in pages of any size, and their segments ar
     const { wal, reader } = await written(70);
     t.true(wal.retainedBytes > 20_000);
     t.deepEqual(await read(reader, 1, 70, pageBytes), textsUpTo(70));
-    await settled();
+    await flushTurns();
     t.is(wal.retainedBytes, 0);
     await t.throwsAsync(read(reader, 71, 71, pageBytes), { code: 'CORRUPT', message: /entry 71 is missing/ });
   }
@@ -57,7 +57,7 @@ test('skipping entries frees their segments, and keeps all later entries', async
 });
 
 test('a restart deletes retained segments instead of loading them', async (t) => {
-  const disk = MemoryDisk.of((await written(70)).disk.image());
+  const disk = MemoryDisk.fromImage((await written(70)).disk.image());
   const wal = await openLog(disk);
   t.deepEqual([wal.damage, wal.recovered.get(own)?.snapshot.index], [undefined, 70]);
   t.true(disk.image().size <= 3, [...disk.image().keys()].join());

@@ -3,16 +3,16 @@ import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
 import { noReplica, replicaId, type ShardId, shardId, systemClock } from '../../../../src/base/index.js';
-import { type Entry, EntryType } from '../../../../src/raft/index.js';
+import { EntryType, type RaftEntry } from '../../../../src/raft/index.js';
 import { openWal, type Wal } from '../../../../src/storage/wal/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { SimpleDisk } from '../../../support/simple-disk.js';
 import { until } from '../../../support/until.js';
-import { committed, snapshotAt } from '../../../support/wal-calls.js';
+import { commitLog, snapshotAt } from '../../../support/wal-calls.js';
 
 const shard = shardId(7);
 const other = shardId(8);
-const entry = (index: number, term: number, text = `e${index}.${term}`): Entry => ({
+const entry = (index: number, term: number, text = `e${index}.${term}`): RaftEntry => ({
   index,
   term,
   type: EntryType.Normal,
@@ -22,7 +22,7 @@ const entry = (index: number, term: number, text = `e${index}.${term}`): Entry =
 const open = (disk: SimpleDisk, segmentBytes = 65_536): ReturnType<typeof openWal> =>
   openWal(disk, { directory: 'log', segmentBytes, clock: systemClock });
 
-const shape = (entries: readonly Entry[]): string =>
+const shape = (entries: readonly RaftEntry[]): string =>
   entries.map(({ index, term, data }) => `${index}/${term}/${data}`).join();
 
 const texts = (wal: Wal, id: ShardId = shard): string[] =>
@@ -34,7 +34,7 @@ test('committed groups, hard states and entries are recovered', async (t) => {
   wal.appendGroup(shard, replicaId(2), snapshotAt(0, 0));
   wal.appendHardState(shard, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 1 });
   wal.appendEntries(shard, [entry(1, 1), entry(2, 3)]);
-  await committed(wal);
+  await commitLog(wal);
   const group = (await open(disk.afterCrash())).recovered.get(shard);
   t.like(group, { replicaId: 2, damage: undefined, hardState: { currentTerm: 3, votedFor: 2, commitIndex: 1 } });
   t.deepEqual(group?.entries, [entry(1, 1), entry(2, 3)]);
@@ -47,13 +47,13 @@ test('while free space is low the log uses small segments, and borrows the space
     lent.push(bytes);
     return create();
   };
-  const space = { hasSpare: async () => false, lend };
+  const space = { hasFreeSpaceFor: async () => false, lend };
   const wal = await openWal(disk, { directory: 'log', segmentBytes: 16_777_216, clock: systemClock, space });
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   const written = ['a', 'b', 'c'].map((letter) => letter.repeat(200_000));
   for (const [at, text] of written.entries()) {
     wal.appendEntries(shard, [entry(at + 1, 1, text)]);
-    await committed(wal);
+    await commitLog(wal);
   }
   t.deepEqual(lent, [524_288, 524_288]);
   t.deepEqual(texts(await open(disk.afterCrash())), written);
@@ -64,9 +64,9 @@ test('an entry without data reads back (the checksum of nothing must not restart
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(shard, [{ index: 1, term: 1, type: EntryType.NoOp, data: Buffer.alloc(0) }]);
-  await committed(wal);
+  await commitLog(wal);
   wal.appendEntries(shard, [entry(2, 1)]);
-  await committed(wal);
+  await commitLog(wal);
   const again = await open(disk);
   t.is(again.recovered.get(shard)?.damage, undefined);
   t.deepEqual(texts(again), ['', 'e2.1']);
@@ -78,7 +78,7 @@ test('a later append replaces the suffix it overlaps', async (t) => {
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(shard, [entry(1, 1), entry(2, 1), entry(3, 1)]);
   wal.appendEntries(shard, [entry(2, 2)]);
-  await committed(wal);
+  await commitLog(wal);
   t.deepEqual(texts(await open(disk)), ['e1.1', 'e2.2']);
 });
 
@@ -86,15 +86,15 @@ test('commits that arrive during a write share the next one', async (t) => {
   const disk = new SimpleDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   const before = disk.writes;
   disk.hold();
   wal.appendEntries(shard, [entry(1, 1)]);
-  const first = committed(wal);
+  const first = commitLog(wal);
   const order: number[] = [];
   const rest = Array.from({ length: 100 }, (_, at) => {
     wal.appendEntries(shard, [entry(at + 2, 1)]);
-    return committed(wal).then(() => order.push(at));
+    return commitLog(wal).then(() => order.push(at));
   });
   disk.resume();
   await first;
@@ -124,14 +124,14 @@ test('pitfall 34: a failed write poisons the log, and nothing is retried', async
   const disk = new SimpleDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   disk.writeError = Object.assign(new Error('I/O error'), { code: 'EIO' });
   wal.appendEntries(shard, [entry(1, 1)]);
-  await t.throwsAsync(committed(wal), { message: /write-ahead log failed/ });
+  await t.throwsAsync(commitLog(wal), { message: /write-ahead log failed/ });
   disk.writeError = undefined;
   const before = disk.writes;
   wal.appendEntries(shard, [entry(1, 1)]);
-  await t.throwsAsync(committed(wal));
+  await t.throwsAsync(commitLog(wal));
   t.is(disk.writes, before);
 });
 
@@ -143,7 +143,7 @@ for (const [name, fields] of Object.entries({
     const disk = new SimpleDisk();
     const wal = await open(disk, 4096);
     wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
-    await committed(wal);
+    await commitLog(wal);
     disk.createError = Object.assign(new Error('no space'), fields);
     const large = 'x'.repeat(3000);
     let index = 0;
@@ -151,7 +151,7 @@ for (const [name, fields] of Object.entries({
     const commits = Array.from({ length: 4 }, () => {
       wal.appendEntries(shard, [entry(++index, 1, large)]);
       waiting++;
-      return committed(wal).finally(() => waiting--);
+      return commitLog(wal).finally(() => waiting--);
     });
     await sleep(50);
     await until('the log reports the full disk', () => wal.isFull);
@@ -171,7 +171,7 @@ test('releasing entries frees old segments; an idle group does not pin them once
   wal.appendEntries(other, [entry(1, 1)]);
   for (let index = 1; index <= 60; index++) {
     wal.appendEntries(shard, [entry(index, 1, 'x'.repeat(500))]);
-    await committed(wal);
+    await commitLog(wal);
     if (index % 10 === 0) wal.release(shard, snapshotAt(index - 1, 1));
   }
   const pinned = wal.statistics.segments;
@@ -179,10 +179,10 @@ test('releasing entries frees old segments; an idle group does not pin them once
   wal.release(other, snapshotAt(1, 1));
   for (let index = 61; index <= 80; index++) {
     wal.appendEntries(shard, [entry(index, 1, 'x'.repeat(500))]);
-    await committed(wal);
+    await commitLog(wal);
     if (index % 5 === 0) wal.release(shard, snapshotAt(index - 1, 1));
   }
-  await committed(wal);
+  await commitLog(wal);
   t.true(wal.statistics.segments < pinned);
   const again = await open(disk, 4096);
   t.is(again.recovered.get(shard)?.damage, undefined);
@@ -197,11 +197,11 @@ async function sample(): Promise<{ bytes: Buffer; ends: number[]; states: string
   const ends: number[] = [];
   const states: string[][] = [];
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   for (let index = 1; index <= 12; index++) {
     wal.appendEntries(shard, [entry(index, 1)]);
     wal.appendHardState(shard, { currentTerm: 1, votedFor: replicaId(1), commitIndex: 0 });
-    await committed(wal);
+    await commitLog(wal);
     ends.push(24 + wal.statistics.bytesWritten);
     states.push(Array.from({ length: index }, (_, at) => `e${at + 1}.1`));
   }
@@ -268,9 +268,9 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
       let wal: Wal = await open(disk, 2048);
       wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
       let snapshot = snapshotAt(0, 0);
-      let entries: Entry[] = [];
+      let entries: RaftEntry[] = [];
       let term = 1;
-      await committed(wal);
+      await commitLog(wal);
       for (const one of steps) {
         if (one.kind === 'append') {
           term++;
@@ -280,7 +280,7 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
           entries = [...entries.slice(0, keep), ...added];
           wal.appendEntries(shard, added);
         } else if (one.kind === 'release' && entries.length > 0) {
-          const last = entries[Math.floor((one.share / 101) * entries.length)] as Entry;
+          const last = entries[Math.floor((one.share / 101) * entries.length)] as RaftEntry;
           snapshot = snapshotAt(last.index, last.term);
           entries = entries.filter(({ index }) => index > last.index);
           wal.release(shard, snapshot);
@@ -289,7 +289,7 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
           entries = [];
           wal.appendSnapshot(shard, snapshot);
         }
-        await committed(wal);
+        await commitLog(wal);
         if (one.kind !== 'reopen') continue;
         disk = disk.afterCrash();
         wal = await open(disk, 2048);
@@ -310,7 +310,7 @@ test('a group that was removed is gone', async (t) => {
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendHardState(shard, { currentTerm: 1, votedFor: noReplica, commitIndex: 0 });
   wal.appendTombstone(shard);
-  await committed(wal);
+  await commitLog(wal);
   await wal.close();
   t.is((await open(disk)).recovered.size, 0);
 });

@@ -8,7 +8,15 @@ import type { HardState, SnapshotMetadata } from '../../../../src/raft/index.js'
 import type { Wal } from '../../../../src/storage/wal/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
-import { committed, entriesOf, noHardState, openLog, settled, shard, snapshotAt } from '../../../support/wal-calls.js';
+import {
+  commitLog,
+  entriesOf,
+  flushTurns,
+  noHardState,
+  openLog,
+  shard,
+  snapshotAt,
+} from '../../../support/wal-calls.js';
 
 type Model = { readonly base: SnapshotMetadata; readonly hardState: HardState; readonly entries: readonly string[] };
 type Models = ReadonlyMap<ShardId, Model>;
@@ -102,14 +110,14 @@ async function run(steps: readonly Step[], seed: number): Promise<void> {
   for (const one of steps) {
     append(wal, models, one);
     if (one.kind === 'commit') {
-      await committed(wal);
+      await commitLog(wal);
       acknowledged = new Map(models);
     } else if (one.kind === 'crash') {
       let wasAcknowledged = false;
       wal.commit(() => {
         wasAcknowledged = true;
       });
-      await settled(one.turns);
+      await flushTurns(one.turns);
       disk.crash(one.torn);
       wal = await openLog(disk, { segmentBytes });
       const found = readBack(wal);

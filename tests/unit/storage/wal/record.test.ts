@@ -1,6 +1,6 @@
 import test from '#ava';
 import { replicaId, shardId } from '../../../../src/base/index.js';
-import { type Entry, EntryType } from '../../../../src/raft/index.js';
+import { EntryType, type RaftEntry } from '../../../../src/raft/index.js';
 import { BatchWriter } from '../../../../src/storage/wal/batch-writer.js';
 import {
   batchHeaderBytes,
@@ -29,13 +29,13 @@ const shard = fc.integer({ min: 0, max: 0xffff }).map(shardId);
 function written(write: (batch: BatchWriter) => void): Buffer {
   const batch = new BatchWriter(number);
   write(batch);
-  return Buffer.concat(batch.take().pieces).subarray(batchHeaderBytes);
+  return Buffer.concat(batch.seal().chunks).subarray(batchHeaderBytes);
 }
 
 function readBack(write: (batch: BatchWriter) => void) {
   const encoded = written(write);
   const decoded = decodeRecord(encoded, 0, encoded.length, seed);
-  return decoded?.next === encoded.length ? decoded.record : undefined;
+  return decoded?.nextOffset === encoded.length ? decoded.record : undefined;
 }
 
 test('every kind of record reads back as it was written', (t) => {
@@ -65,7 +65,7 @@ test('hard states and entries of any size read back as they were written', (t) =
           readBack((batch) => writeHardState(batch, id, hardState)),
           { type: 'HardState', shardId: id, hardState },
         );
-        const entries: Entry[] = list.map(({ data, ...one }, at) => ({
+        const entries: RaftEntry[] = list.map(({ data, ...one }, at) => ({
           ...one,
           index: index + at,
           data: Buffer.from(data),
@@ -110,10 +110,10 @@ test('a record of another batch does not decode, even at the expected position',
 
 test('headers read back, and with any one bit flipped they do not', (t) => {
   const segment = encodeSegmentHeader(2 ** 40 + 3, 2 ** 35 + 9);
-  const header = { number: 2 ** 33 + 1, bytes: 77, records: 3 };
+  const header = { number: 2 ** 33 + 1, bytes: 77, recordCount: 3 };
   const batch = Buffer.alloc(batchHeaderBytes);
   writeBatchHeader(batch, header);
-  const read = { sequence: 2 ** 40 + 3, from: 2 ** 35 + 9, bytes: 32, isNumbered: true };
+  const read = { sequence: 2 ** 40 + 3, minBatchNumber: 2 ** 35 + 9, bytes: 32, hasSeededChecksums: true };
   t.deepEqual(decodeSegmentHeader(segment), read);
   t.deepEqual(decodeBatchHeader(batch, 0), header);
   for (let bit = 0; bit < batch.length * 8; bit++) {

@@ -2,11 +2,11 @@ import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import {
-  committed,
+  commitLog,
   entriesOf,
+  flushTurns,
   openLog,
   segmentNames,
-  settled,
   shard,
   snapshotAt,
   textsOf,
@@ -23,7 +23,7 @@ test('pitfall 3: groups recover their vote, base and entries after each of sever
   wal.appendHardState(one, { currentTerm: 4, votedFor: replicaId(3), commitIndex: 0 });
   wal.appendEntries(one, entriesOf(1, ['a', 'b', '']));
   wal.appendEntries(two, entriesOf(6, ['x'], 3));
-  await committed(wal);
+  await commitLog(wal);
   for (let restart = 0; restart < 4; restart++) {
     disk.crash();
     wal = await openLog(disk);
@@ -48,13 +48,13 @@ test('a commit index written only with entries is recovered, and a later hard st
   // No new commit index, and a stale hard state: the index never falls.
   wal.appendEntries(one, entriesOf(5, ['e']));
   wal.appendHardState(one, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 1 });
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   wal = await openLog(disk);
   t.deepEqual(wal.recovered.get(one)?.hardState, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 2 });
   wal.appendEntries(one, entriesOf(6, ['f']), 5);
   wal.release(one, snapshotAt(3));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   wal = await openLog(disk);
   t.deepEqual(wal.recovered.get(one)?.hardState, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 5 });
@@ -66,14 +66,14 @@ test('rewriting a suffix truncates what was after it, also across a restart', as
   const wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['a', 'b', 'c', 'd']));
-  await committed(wal);
+  await commitLog(wal);
   wal.appendEntries(one, entriesOf(2, ['B'], 2));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   const again = await openLog(disk);
   t.deepEqual(textsOf(again.recovered.get(one)), ['1:a', '2:B']);
   again.appendEntries(one, entriesOf(1, ['A'], 3));
-  await committed(again);
+  await commitLog(again);
   disk.crash();
   t.deepEqual(textsOf((await openLog(disk)).recovered.get(one)), ['1:A']);
 });
@@ -87,7 +87,7 @@ test('a snapshot discards the whole log, whether or not the log held its entry',
   }
   wal.appendSnapshot(one, snapshotAt(2, 1));
   wal.appendSnapshot(two, snapshotAt(2, 7));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   const { recovered } = await openLog(disk);
   t.deepEqual(textsOf(recovered.get(one)), []);
@@ -106,7 +106,7 @@ test('a tombstone removes a group, and its shard may be recreated', async (t) =>
   wal.appendGroup(two, replicaId(1), snapshotAt(0, 0));
   wal.appendTombstone(two);
   wal.appendGroup(two, replicaId(2), snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   const { recovered } = await openLog(disk);
   t.false(recovered.has(one));
@@ -122,7 +122,7 @@ test('a full segment rolls; a batch larger than a segment gets one of its own', 
   for (let index = 1; index <= 30; index++) {
     const text = String(index).repeat(index === 20 ? 4000 : 60);
     wal.appendEntries(one, entriesOf(index, [text]));
-    await committed(wal);
+    await commitLog(wal);
     texts.push(`${index}:${text}`);
   }
   t.true(wal.statistics.segments > 4);
@@ -146,7 +146,7 @@ test('a batch that grows while its segment is allocated is written, although app
     return file;
   };
   append(4000);
-  await committed(wal);
+  await commitLog(wal);
   t.true(index < 10, `${index} times something came meanwhile`);
 });
 
@@ -158,18 +158,18 @@ test('released segments are removed from the front, and needed ones stay', async
   wal.appendHardState(two, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 0 });
   const write = async (index: number): Promise<void> => {
     wal.appendEntries(one, entriesOf(index, ['x'.repeat(100)]));
-    await committed(wal);
+    await commitLog(wal);
   };
   for (let index = 1; index <= 40; index++) await write(index);
   wal.release(one, snapshotAt(38));
   t.true(wal.segmentsBehind(one) <= 1);
   for (let index = 41; index <= 60; index++) await write(index);
-  await settled();
+  await flushTurns();
   t.is((await segmentNames(disk))[0], 1, 'the quiet group pins the first segment');
   t.true(wal.segmentsBehind(two) > 3);
   wal.release(two, snapshotAt(0, 0));
   for (let index = 61; index <= 80; index++) await write(index);
-  await settled();
+  await flushTurns();
   const names = await segmentNames(disk);
   t.true((names[0] as number) > 3, `still there: ${names}`);
   t.deepEqual(
@@ -193,26 +193,26 @@ test('pitfall 3: a segment is deleted only after the records that replace it are
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendHardState(one, { currentTerm: 7, votedFor: replicaId(2), commitIndex: 0 });
   wal.appendEntries(one, entriesOf(1, ['x'.repeat(300)]));
-  await committed(wal);
-  await settled();
+  await commitLog(wal);
+  await flushTurns();
   // This replaces everything in the first segment, and does not fit into it.
   wal.appendEntries(one, entriesOf(2, ['y'.repeat(220)]));
   wal.release(one, snapshotAt(1));
-  await committed(wal);
+  await commitLog(wal);
   // Once a segment is more than half full, the next one is preallocated; the log then rolls into it at once.
   wal.appendHardState(one, { currentTerm: 7, votedFor: replicaId(2), commitIndex: 1 });
-  await committed(wal);
-  await settled();
+  await commitLog(wal);
+  await flushTurns();
   t.true((await segmentNames(disk)).length >= 2, 'the next segment is there');
   const large = entriesOf(3, ['z'.repeat(300)]);
   wal.release(one, snapshotAt(2));
   wal.appendHardState(one, { currentTerm: 8, votedFor: replicaId(1), commitIndex: 2 });
   wal.appendEntries(one, large);
-  await settled();
+  await flushTurns();
   // The removal of a segment may be durable long before a write that was issued at the same time.
   disk.hold('writes');
   wal.commit(() => t.fail('not durable before the crash'));
-  await settled(50);
+  await flushTurns(50);
   disk.crash();
   const group = (await openLog(disk, { segmentBytes: 600 })).recovered.get(one);
   t.is(group?.damage, undefined);
@@ -226,14 +226,14 @@ test('entries that stay after a release keep their segment', async (t) => {
   wal.appendGroup(two, replicaId(2), snapshotAt(0, 0));
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['a', 'b', 'c', 'd']));
-  await committed(wal);
+  await commitLog(wal);
   for (let index = 1; index <= 20; index++) {
     if (index === 5) wal.release(one, snapshotAt(2, 1));
     wal.appendEntries(two, entriesOf(index, ['x'.repeat(200)]));
-    await committed(wal);
+    await commitLog(wal);
     wal.release(two, snapshotAt(index - 1));
   }
-  await settled();
+  await flushTurns();
   disk.crash();
   const group = (await openLog(disk, { segmentBytes: 600 })).recovered.get(one);
   t.is(group?.damage, undefined);
@@ -247,11 +247,11 @@ test('a removal that fails leaves no gap between segments', async (t) => {
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   for (let index = 1; index <= 30; index++) {
     wal.appendEntries(one, entriesOf(index, ['x'.repeat(200)]));
-    await committed(wal);
+    await commitLog(wal);
     wal.release(one, snapshotAt(index - 1));
   }
-  await committed(wal);
-  await settled();
+  await commitLog(wal);
+  await flushTurns();
   const names = await segmentNames(disk);
   t.is(names[0], 2);
   disk.crash();
@@ -266,7 +266,7 @@ test('a torn first write of a segment leaves no gap, however often it happens', 
   let wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['a']));
-  await committed(wal);
+  await commitLog(wal);
   let last = 1;
   for (let crash = 0; crash < 4; crash++) {
     disk.crash();
@@ -279,7 +279,7 @@ test('a torn first write of a segment leaves no gap, however often it happens', 
     t.is(wal.recovered.get(one)?.damage, undefined);
     t.is(wal.recovered.get(one)?.entries.length, last);
     wal.appendEntries(one, entriesOf(++last, ['b']));
-    await committed(wal);
+    await commitLog(wal);
   }
   disk.crash();
   const group = (await openLog(disk)).recovered.get(one);
@@ -292,11 +292,11 @@ test('a release below an earlier one changes nothing: the log has no gap at the 
   const wal = await openLog(disk);
   wal.appendGroup(shard(1), replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(shard(1), entriesOf(1, ['a', 'b', 'c', 'd']));
-  await committed(wal);
+  await commitLog(wal);
   wal.release(shard(1), snapshotAt(3));
-  await committed(wal);
+  await commitLog(wal);
   wal.release(shard(1), snapshotAt(1));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   const recovered = (await openLog(disk)).recovered.get(shard(1));
   t.is(recovered?.damage, undefined);

@@ -4,33 +4,39 @@
  */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import { type Image, type Milestone, recordHistory, segmentHeaderBytes } from '../../../crash/log-history.js';
-import { cutAt, difference, judgeCut, lastBatch, recoverFrom } from '../../../crash/log-judge.js';
+import { type CommitState, type LogImage, recordHistory, segmentHeaderBytes } from '../../../crash/log-history.js';
+import {
+  checkTruncation,
+  describeDifference,
+  lastBatch,
+  recoverFrom,
+  truncatedImage,
+} from '../../../crash/log-judge.js';
 import { entriesOf, shard, snapshotAt } from '../../../support/wal-calls.js';
 
 const one = shard(1);
 const holdsBatches = (segment: Buffer): boolean => segment.includes('BTCH');
 
 /** The preallocated segment, if it is a reused file with the batches of its earlier use. */
-function reusedAhead(image: Image): string | undefined {
+function reusedAhead(image: LogImage): string | undefined {
   const current = lastBatch(image).name;
   return [...image].find(([name, bytes]) => name > current && holdsBatches(bytes))?.[0];
 }
 
-let before: Milestone;
-let after: Milestone;
+let before: CommitState;
+let after: CommitState;
 
 test.before(async () => {
-  await recordHistory(async ({ twin, commit, restart }) => {
-    twin.begin(one, replicaId(1), snapshotAt(0, 0));
+  await recordHistory(async ({ modeledLog, commit, restart }) => {
+    modeledLog.addGroup(one, replicaId(1), snapshotAt(0, 0));
     before = await commit();
     for (let index = 1; index <= 50 && reusedAhead(before.image) === undefined; index++) {
-      twin.append(one, entriesOf(index, ['x'.repeat(400)]));
-      twin.release(one, snapshotAt(index));
+      modeledLog.append(one, entriesOf(index, ['x'.repeat(400)]));
+      modeledLog.release(one, snapshotAt(index));
       before = await commit();
     }
     await restart('clean');
-    twin.hardState(one, { currentTerm: 2, votedFor: replicaId(1), commitIndex: 0 });
+    modeledLog.appendHardState(one, { currentTerm: 2, votedFor: replicaId(1), commitIndex: 0 });
     after = await commit();
   });
 });
@@ -44,12 +50,12 @@ test('a restart replaces a reused segment that holds no write by a file of zeros
 
 test('a power cut at any byte of the first write to that file is no damage', async (t) => {
   const { start, end } = lastBatch(after.image);
-  for (let cut = start; cut <= end; cut++) t.is(await judgeCut(before, after, cut), undefined);
+  for (let cut = start; cut <= end; cut++) t.is(await checkTruncation(before, after, cut), undefined);
 });
 
 test('old batches behind the header of a new file, which no power cut leaves, are reported as damage', async (t) => {
   const { name } = lastBatch(after.image);
-  const files = cutAt(after, segmentHeaderBytes);
+  const files = truncatedImage(after, segmentHeaderBytes);
   (before.image.get(name) as Buffer).copy(files.get(name) as Buffer, segmentHeaderBytes, segmentHeaderBytes);
-  t.regex(difference(await recoverFrom(files), before.state) ?? '', /segment \d+ is unreadable from byte 32/);
+  t.regex(describeDifference(await recoverFrom(files), before.state) ?? '', /segment \d+ is unreadable from byte 32/);
 });

@@ -15,10 +15,10 @@ import {
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { isFullRun } from '../../../support/sampled.js';
 import {
-  committed,
+  commitLog,
   entriesOf,
+  flushTurns,
   openLog,
-  settled,
   shard,
   snapshotAt,
   textsOf,
@@ -34,13 +34,13 @@ const textOf = (index: number): string => `entry ${String(index).padStart(6, '0'
 /** One batch with an entry of each group. */
 async function append(wal: Wal, index: number): Promise<void> {
   for (const group of groups) wal.appendEntries(group, entriesOf(index, [textOf(index)]));
-  await committed(wal);
+  await commitLog(wal);
 }
 
 async function begun(disk = new MemoryDisk()): Promise<{ readonly disk: MemoryDisk; readonly wal: Wal }> {
   const wal = await openLog(disk, { segmentBytes });
   for (const group of groups) wal.appendGroup(group, replica, snapshotAt(0, 0));
-  await committed(wal);
+  await commitLog(wal);
   return { disk, wal };
 }
 
@@ -49,7 +49,7 @@ async function appendMany(wal: Wal, from: number, to: number, releaseEvery = 10)
   for (let index = from; index <= to; index++) {
     if (index % releaseEvery === 0) for (const group of groups) wal.release(group, snapshotAt(index - 4));
     await append(wal, index);
-    await settled(3);
+    await flushTurns(3);
   }
 }
 
@@ -57,7 +57,7 @@ type Image = ReadonlyMap<string, Buffer>;
 const segmentsIn = (image: Image): string[] => [...image.keys()].filter((path) => path.includes('/wal-')).sort();
 const sparesIn = (image: Image): string[] => [...image.keys()].filter((path) => path.includes('/spare-'));
 const isReused = (bytes: Buffer | undefined): boolean =>
-  bytes !== undefined && (decodeSegmentHeader(bytes)?.from ?? 0) > 0;
+  bytes !== undefined && (decodeSegmentHeader(bytes)?.minBatchNumber ?? 0) > 0;
 
 /**
  * The last batch of a log whose last segment is a reused file, written over an old batch with records of the same
@@ -70,7 +70,7 @@ async function lastWrite() {
   for (;;) {
     const before = disk.image();
     await appendMany(wal, ++index, index, 1);
-    await settled();
+    await flushTurns();
     const after = disk.image();
     for (const path of segmentsIn(after)) {
       const [old, now] = [before.get(path), after.get(path) as Buffer];
@@ -93,7 +93,7 @@ function firstDifference(one: Buffer, other: Buffer): number {
 }
 
 async function check(t: ExecutionContext, image: Image, lasts: readonly number[], what: string): Promise<number> {
-  const disk = MemoryDisk.of(image);
+  const disk = MemoryDisk.fromImage(image);
   let last = 0;
   for (const start of ['first', 'second']) {
     const wal = await openLog(disk, { segmentBytes });
@@ -139,7 +139,7 @@ test('a torn write into a reused file is recovered entirely or not at all, howev
   }
   const bytes = Buffer.from(now);
   old.copy(bytes, end - 60, end - 60, end);
-  const disk = MemoryDisk.of(new Map(before).set(path, bytes));
+  const disk = MemoryDisk.fromImage(new Map(before).set(path, bytes));
   const { notes } = await openLog(disk, { segmentBytes });
   t.regex(notes.join(), /truncated a torn write/);
 });
@@ -150,7 +150,7 @@ test('after a flipped bit in a reused file all acknowledged data are recovered, 
   const seen = { exact: 0, reported: 0, lastCut: 0 };
   const stepBits = isFullRun ? 3 : 29;
   for (let bit = 0; bit < bytes.length * 8; bit += stepBits) {
-    const disk = MemoryDisk.of(after);
+    const disk = MemoryDisk.fromImage(after);
     disk.flipBit(path, bit);
     const wal = await openLog(disk, { segmentBytes });
     const found = groups.map((group) => wal.recovered.get(group));
@@ -188,7 +188,7 @@ test('spare files are removed by the next start', async (t) => {
   while (sparesIn(disk.image()).length === 0) await appendMany(wal, ++index, index);
   disk.crash();
   await openLog(disk, { segmentBytes });
-  await settled();
+  await flushTurns();
   t.deepEqual(sparesIn(disk.image()), []);
 });
 
@@ -207,7 +207,7 @@ test('a batch that is larger than a segment gets a file of its own', async (t) =
   while (sparesIn(disk.image()).length === 0) await appendMany(wal, ++index, index);
   const spares = sparesIn(disk.image());
   wal.appendEntries(groups[0] as (typeof groups)[number], entriesOf(index + 1, ['x'.repeat(3 * segmentBytes)]));
-  await committed(wal);
+  await commitLog(wal);
   t.deepEqual(sparesIn(disk.image()), spares);
 });
 
@@ -217,13 +217,13 @@ test('a preallocated segment holds nothing, even if all others are gone', async 
   await appendMany(wal, 1, index);
   const isAhead = (path: string): boolean => {
     const bytes = disk.image().get(path) as Buffer;
-    const from = decodeSegmentHeader(bytes)?.from ?? 0;
+    const from = decodeSegmentHeader(bytes)?.minBatchNumber ?? 0;
     return from > 0 && (decodeBatchHeader(bytes, 32)?.number ?? from) < from;
   };
   while (!segmentsIn(disk.image()).some(isAhead)) await appendMany(wal, ++index, index);
   const path = segmentsIn(disk.image()).find(isAhead) as string;
   const { damage, notes, recovered } = await openLog(
-    MemoryDisk.of(new Map([[path, disk.image().get(path) as Buffer]])),
+    MemoryDisk.fromImage(new Map([[path, disk.image().get(path) as Buffer]])),
     { segmentBytes },
   );
   t.deepEqual([damage, notes, recovered.size], [undefined, [], 0]);
@@ -267,7 +267,7 @@ test('wherever the machine crashes while files are recycled, the log reads back 
       const wasDone = isDone;
       await check(t, disk.image(), wasDone ? [index] : [index - 1, index], `turn ${turn} of ${index}`);
       images++;
-      await settled(1);
+      await flushTurns(1);
     }
     await appended;
   }
@@ -281,7 +281,7 @@ test('a log that predates file reuse still reads the same', async (t) => {
     'AAAAAQMAAAAAAAAAAwAAAAIAAAAAAAAAAQ==';
   const bytes = Buffer.alloc(512);
   bytes.write(written, 'base64');
-  const disk = MemoryDisk.of(new Map([[`${walDirectory}/wal-0000000000000001.log`, bytes]]));
+  const disk = MemoryDisk.fromImage(new Map([[`${walDirectory}/wal-0000000000000001.log`, bytes]]));
   const wal = await openLog(disk, { segmentBytes });
   const [one] = groups;
   const group = wal.recovered.get(one as (typeof groups)[number]);
@@ -289,7 +289,7 @@ test('a log that predates file reuse still reads the same', async (t) => {
   t.deepEqual(textsOf(group), ['1:a', '2:bc']);
   t.deepEqual(group?.hardState, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 1 });
   wal.appendEntries(one as (typeof groups)[number], entriesOf(3, ['d']));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   t.deepEqual(textsOf((await openLog(disk)).recovered.get(one as (typeof groups)[number])), ['1:a', '2:bc', '3:d']);
 });

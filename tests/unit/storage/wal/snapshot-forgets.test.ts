@@ -7,7 +7,7 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
-import { committed, entriesOf, openLog, settled, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
 
 const [one, two] = [shard(1), shard(2)];
 const segmentBytes = 700;
@@ -20,19 +20,19 @@ async function rewrittenLog(forget: 'release' | 'appendSnapshot') {
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['a', 'b', 'c']));
   wal.appendEntries(two, entriesOf(1, ['x'.repeat(500)]));
-  await committed(wal);
+  await commitLog(wal);
   wal.appendEntries(one, entriesOf(3, ['C', 'D', 'E'], 2));
   wal.appendEntries(two, entriesOf(2, ['x'.repeat(400)]));
-  await committed(wal);
+  await commitLog(wal);
   wal[forget](one, snapshotAt(2, 1));
   wal.release(two, snapshotAt(2));
-  await committed(wal);
-  const early = MemoryDisk.of(disk.image());
+  await commitLog(wal);
+  const early = MemoryDisk.fromImage(disk.image());
   for (let index = 3; index <= 8; index++) {
     wal.appendEntries(two, entriesOf(index, ['x'.repeat(400)]));
     wal.release(two, snapshotAt(index));
-    await committed(wal);
-    await settled();
+    await commitLog(wal);
+    await flushTurns();
   }
   return { early, disk };
 }
@@ -59,12 +59,12 @@ test('damage in entries that a snapshot discards loses nothing after it', async 
   const wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['a', 'held', 'after']));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   const next = await openLog(disk);
   next.appendSnapshot(one, snapshotAt(2, 1));
-  await committed(next);
-  const undamaged = (await openLog(MemoryDisk.of(disk.image()))).recovered.get(one);
+  await commitLog(next);
+  const undamaged = (await openLog(MemoryDisk.fromImage(disk.image()))).recovered.get(one);
   const [path, bytes] = [...disk.image()].find(([, each]) => each.includes('held')) as [string, Buffer];
   disk.flipBit(path, bytes.indexOf('held') * 8);
   disk.crash();
@@ -77,17 +77,17 @@ test('a snapshot discards the commit index of an earlier log of the same shard w
   let wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['a', 'b', 'c', 'd', 'e', 'f']), 6);
-  await committed(wal);
+  await commitLog(wal);
   wal.appendTombstone(one);
   wal.appendGroup(one, replicaId(2), snapshotAt(0, 0));
   wal.appendEntries(one, entriesOf(1, ['damaged']));
-  await committed(wal);
+  await commitLog(wal);
   disk.crash();
   // Reopening starts a new segment. Nothing after the damage is read within the same segment.
   wal = await openLog(disk);
   wal.appendSnapshot(one, snapshotAt(2, 1));
   wal.appendEntries(one, entriesOf(3, ['kept']), 2);
-  await committed(wal);
+  await commitLog(wal);
   const [path, bytes] = [...disk.image()].find(([, each]) => each.includes('damaged')) as [string, Buffer];
   disk.flipBit(path, bytes.indexOf('damaged') * 8);
   disk.crash();

@@ -6,12 +6,18 @@
 import test from '#ava';
 import { assert, RingraftError } from '../../../../src/base/index.js';
 import type { ManagerRequest, NodeView } from '../../../../src/protocol/wire/index.js';
-import { Autoscaler, type Policy, type Seen, type Step, stepIn } from '../../../../src/tools/autoscale/index.js';
+import {
+  type AutoscaleObservation,
+  type AutoscalePolicy,
+  Autoscaler,
+  type AutoscaleStep,
+  parseStep,
+} from '../../../../src/tools/autoscale/index.js';
 import { aMove, aNodeView, threeNodes } from '../../../support/views.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { seenWith } from './seen.js';
 
-const policy: Policy = {
+const policy: AutoscalePolicy = {
   minNodes: 3,
   maxNodes: 5,
   targets: { operationsPerSecond: 1000 },
@@ -32,7 +38,7 @@ class Fixture {
   readonly said: string[] = [];
   nodes: readonly NodeView[] = threeNodes();
   perSecond = 0;
-  kept: Step | undefined;
+  kept: AutoscaleStep | undefined;
   failing: 'add' | 'remove' | 'boot' | 'cluster' | undefined;
   shortfall: string | undefined;
   effects = 0;
@@ -76,22 +82,22 @@ class Fixture {
       {
         clock: this.clock,
         signal: new AbortController().signal,
-        look: async () => this.look(),
-        shortfall: async () => this.shortfall,
-        order: (request) => effect(this.order(request)),
-        keptStep: async () => stepIn(this.kept, policy),
-        keepStep: (step) => {
+        observe: async () => this.look(),
+        describeUnderReplication: async () => this.shortfall,
+        sendAdminCommand: (request) => effect(this.order(request)),
+        loadStep: async () => parseStep(this.kept, policy),
+        saveStep: (step) => {
           this.kept = step;
           return effect(undefined);
         },
         runCommand: (command, step) => effect(this.runCommand(command, step)),
-        say: (message) => void this.said.push(message),
+        log: (message) => void this.said.push(message),
       },
       policy,
     ).run();
   }
 
-  private look(): Seen {
+  private look(): AutoscaleObservation {
     if (this.failing === 'cluster') throw new RingraftError('NO_LEADER', 'no manager');
     const seen = seenWith(this.nodes, this.perSecond);
     const moves = this.clock.nowMs() < this.movesUntilMs ? [aMove()] : [];
@@ -113,7 +119,7 @@ class Fixture {
     }
   }
 
-  private runCommand(command: 'add' | 'remove', { node, zone }: Step): string | undefined {
+  private runCommand(command: 'add' | 'remove', { node, zone }: AutoscaleStep): string | undefined {
     this.done.push(`${command} ${node}`);
     assert(!this.names.includes(node), `${command} runs for ${node}, which is in the cluster`);
     if (command === 'add' && !this.machines.has(node)) {
@@ -243,8 +249,8 @@ test('unmanaged nodes stay, and so does the only node of a required zone', async
   ];
   await fixture.run(100, 0);
   t.deepEqual(fixture.done, []);
-  t.is(stepIn({ action: 'remove', node: 'n1', zone: 'z1' }, policy), undefined);
-  t.is(stepIn({ action: 'add', node: 'auto-1', zone: '$(id)' }, policy), undefined);
+  t.is(parseStep({ action: 'remove', node: 'n1', zone: 'z1' }, policy), undefined);
+  t.is(parseStep({ action: 'add', node: 'auto-1', zone: '$(id)' }, policy), undefined);
 });
 
 test('time during which the cluster does not respond does not count as low load', async (t) => {

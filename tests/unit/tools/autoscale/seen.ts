@@ -1,7 +1,7 @@
 /** A cluster under an even load, as `kvctl cluster advice` and the autoscaler see it. */
 
 import type { LoadView, NodeView } from '../../../../src/protocol/wire/index.js';
-import type { Seen } from '../../../../src/tools/autoscale/index.js';
+import type { AutoscaleObservation } from '../../../../src/tools/autoscale/index.js';
 import { aView } from '../../../support/views.js';
 
 /** One core serves 10,000 operations per second. */
@@ -10,7 +10,7 @@ export function seenWith(
   perSecond: number,
   load: Partial<LoadView> = {},
   shards = 64,
-): Seen {
+): AutoscaleObservation {
   const up = nodes.filter(({ condition }) => condition === 'up');
   const operationsPerSecond = Math.floor(perSecond / up.length);
   const loads = up.map(({ id }) => ({ node: id, operationsPerSecond, processorShare: operationsPerSecond / 10_000 }));

@@ -102,7 +102,7 @@ test('a persistent failure ends after 8 attempts, and the error says whether the
   replace(refuse(503, 'SlowDown'));
   const error = await t.throwsAsync(files.put('a', bytes), { code: 'UNREACHABLE', message: /not written: SlowDown/ });
   t.like(error, { happened: 'no' });
-  t.is(server.requests, 8);
+  t.is(server.requestCount, 8);
   replace((response) => response.destroy());
   t.like(await t.throwsAsync(files.put('a', bytes)), { code: 'UNREACHABLE', happened: 'unknown' });
   t.like(await t.throwsAsync(files.get('a')), { code: 'UNREACHABLE', happened: 'no' });
@@ -113,7 +113,7 @@ test('the timeout for a hanging server is extended twice, and then the request f
   replace(() => {});
   const failed = t.throwsAsync(files.get('a'), { code: 'UNREACHABLE', message: /did not respond for 300 s/ });
   for (const [at, limitMs] of [20_000, 60_000, 300_000].entries()) {
-    await until('the request has arrived', () => server.requests === at + 1);
+    await until('the request has arrived', () => server.requestCount === at + 1);
     t.deepEqual(clock.expire(), [limitMs]);
   }
   await failed;
@@ -218,7 +218,7 @@ test('an expired token in the environment is DENIED at once', async (t) => {
     replace(refuse(400, code));
     await t.throwsAsync(files.put('a', bytes), { code: 'DENIED', message: /credentials have expired/ });
   }
-  t.is(server.requests, 2);
+  t.is(server.requestCount, 2);
 });
 
 test('a folder may have any name', async (t) => {
@@ -266,7 +266,7 @@ test('a URL is not treated as a local path by backups, imports and exports', asy
   for (const place of ['s3a://b', 'gcs:/b', 's3:host/b', 'sftp:user@host:/b']) {
     t.throws(() => openStorage(place, { env: {} }), { code: 'CONFIG', message: /unsupported backup location/ });
   }
-  t.is(openStorage('./gs://b', { env: {} }).shown, './gs://b/');
+  t.is(openStorage('./gs://b', { env: {} }).displayPath, './gs://b/');
   for (const args of [
     ['export', 'gs://b/x.csv'],
     ['export', 's3://b/x.csv'],

@@ -6,10 +6,10 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
-import { openStorage, sealKeyIn } from '../../../../src/tools/backup-targets/index.js';
+import { openStorage, parseEncryptionKey } from '../../../../src/tools/backup-targets/index.js';
 import { S3Server, s3Env } from '../../../support/s3-server.js';
 
-const key = sealKeyIn(Buffer.from('0123456789abcdef0123456789abcdef\n'), 'key');
+const key = parseEncryptionKey(Buffer.from('0123456789abcdef0123456789abcdef\n'), 'key');
 const inDirectory = () => mkdtempSync(join(tmpdir(), 'ringraft-storage-'));
 
 async function withS3(folder = 'clusters/our own & more') {
@@ -19,12 +19,12 @@ async function withS3(folder = 'clusters/our own & more') {
 }
 
 for (const place of ['directory', 'S3']) {
-  for (const sealKey of [undefined, key]) {
-    test(`what was put is there, replaced, listed and deleted (${place}${sealKey ? ', encrypted' : ''})`, async (t) => {
+  for (const encryptionKey of [undefined, key]) {
+    test(`what was put is there, replaced, listed and deleted (${place}${encryptionKey ? ', encrypted' : ''})`, async (t) => {
       const { server, env } = await withS3();
       t.teardown(() => server.stop());
       const at = place === 'S3' ? 's3://backups/clusters/our own & more' : join(inDirectory(), 'not there yet');
-      const files = openStorage(at, { env, sealKey });
+      const files = openStorage(at, { env, encryptionKey });
       t.deepEqual(await files.list(''), []);
       t.is(await files.get('a/manifest.json'), undefined);
       const bytes = Buffer.from(Array.from({ length: 100_000 }, (_, n) => n % 251));
@@ -58,7 +58,7 @@ test('a file appears in a directory under its name only when it is complete', as
   t.true(both.some((bytes) => bytes.equals(readFileSync(join(root, 'both')))));
   await files.delete('both');
   await t.throwsAsync(() => files.put('whole/below', Buffer.from('x')), { message: /whole\/below was not written/ });
-  t.throws(() => sealKeyIn(Buffer.from('short'), 'k'), { message: /openssl/ });
+  t.throws(() => parseEncryptionKey(Buffer.from('short'), 'k'), { message: /openssl/ });
   await t.throwsAsync(() => files.get('../elsewhere'), { message: /invalid file name/ });
 });
 
@@ -91,30 +91,30 @@ test('deleting the last file removes its directory and the leftovers of interrup
 test('a busy or disconnecting server is retried, and a permanent refusal is reported with its message', async (t) => {
   const { server, env, files } = await withS3();
   t.teardown(() => server.stop());
-  server.refusals = 2;
+  server.pendingRefusals = 2;
   await files.put('a', Buffer.from('1'));
-  server.cuts = 1;
+  server.pendingDisconnects = 1;
   t.is((await files.get('a'))?.toString(), '1');
   const stranger = openStorage('s3://backups', { env: { ...env, AWS_SECRET_ACCESS_KEY: 'another' } });
   await t.throwsAsync(() => stranger.put('a', Buffer.from('2')), { code: 'DENIED', message: /SignatureDoesNotMatch/ });
-  const before = server.requests;
+  const before = server.requestCount;
   await t.throwsAsync(() => openStorage('s3://others', { env }).get('a'), {
     code: 'NOT_FOUND',
     message: /NoSuchBucket/,
   });
-  t.is(server.requests, before + 1, 'asked once');
+  t.is(server.requestCount, before + 1, 'asked once');
   t.throws(() => openStorage('s3://', { env }), { code: 'CONFIG', message: /BUCKET/ });
 });
 
 test('an encrypted file reveals nothing, and opens only with its own name and key', async (t) => {
   const root = inDirectory();
-  const files = openStorage(root, { env: {}, sealKey: key });
+  const files = openStorage(root, { env: {}, encryptionKey: key });
   await files.put('a', Buffer.from('secret secret secret'));
   const file = readFileSync(join(root, 'a'));
   t.false(file.includes('secret'));
   writeFileSync(join(root, 'b'), file);
   await t.throwsAsync(() => files.get('b'), { code: 'CORRUPT' });
-  const other = openStorage(root, { env: {}, sealKey: Buffer.alloc(32, 'x') });
+  const other = openStorage(root, { env: {}, encryptionKey: Buffer.alloc(32, 'x') });
   await t.throwsAsync(() => other.get('a'), { code: 'CORRUPT', message: /another key/ });
   file[40] = (file[40] ?? 0) ^ 1;
   writeFileSync(join(root, 'a'), file);

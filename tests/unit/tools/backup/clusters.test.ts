@@ -5,10 +5,10 @@
 import test, { type ExecutionContext } from '#ava';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { type ClusterQuery, chooseCluster } from '../../../../src/tools/backup/choose-cluster.js';
-import { findMoment, pointsIn, pruneBackups, removeCluster } from '../../../../src/tools/backup/index.js';
-import { encodeJson, manifestOf } from '../../../../src/tools/backup/manifest.js';
+import { findChainAt, pointsIn, pruneBackups, removeCluster } from '../../../../src/tools/backup/index.js';
+import { encodeJson, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
 import { movePoints } from '../../../../src/tools/backup/moved-points.js';
-import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { useSyncGzip } from '../../../support/gzip-at-once.js';
 import { listBackups } from '../../../support/list-backups.js';
 import { DamagedStore } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
@@ -17,7 +17,7 @@ const dayMs = 86_400_000;
 const restoredRevision = 2_000_000;
 
 function setUp(t: ExecutionContext, clusterId: string | undefined) {
-  useGzipAtOnce(t);
+  useSyncGzip(t);
   const cluster = new ScriptedCluster();
   cluster.clusterId = clusterId;
   const files = new DamagedStore();
@@ -36,13 +36,13 @@ function setUp(t: ExecutionContext, clusterId: string | undefined) {
     },
     /** Returns the keys that a restore would write or, if it would refuse, the key count of each cluster. */
     async restore(query: ClusterQuery = {}, from = store) {
-      const { isInDoubt, candidates, excluded } = await chooseCluster(from, { target: 'test', ...query });
-      if (isInDoubt) return candidates.map(({ summary }) => summary?.keys);
-      return (await restoredFrom(await findMoment(from, query.atMs, excluded))).join('').replaceAll('=', '');
+      const { isAmbiguous, candidates, excludedIds } = await chooseCluster(from, { target: 'test', ...query });
+      if (isAmbiguous) return candidates.map(({ summary }) => summary?.keys);
+      return (await restoredFrom(await findChainAt(from, query.atMs, excludedIds))).join('').replaceAll('=', '');
     },
     async prune() {
       cluster.skip(3 * dayMs);
-      const options = { isReal: true, clock: cluster.clock, pointsMs: dayMs };
+      const options = { shouldDelete: true, clock: cluster.clock, pointRetentionMs: dayMs };
       return (await pruneBackups(store, { newest: 1, daily: 0, weekly: 0, monthly: 0 }, options)).backups;
     },
   };
@@ -99,7 +99,7 @@ test('overwrites in a chain that is too large to count do not pass for restored 
   write('a');
   const last = await cluster.create(store);
   const files = last.files.map((file) => ({ ...file, bytes: 2 ** 30 }));
-  await store.put(manifestOf(last.id), encodeJson({ ...last, files }));
+  await store.put(manifestPathOf(last.id), encodeJson({ ...last, files }));
   t.deepEqual(await restore(), [2, 2]);
 });
 
@@ -182,7 +182,7 @@ test('a backup is not completed with the leaderless keys of another cluster', as
 test('restore points are not moved onto the backup of another cluster', async (t) => {
   const { cluster, store, backUp } = setUp(t, 'old');
   await cluster.archive(store, 1);
-  const { manifest } = (await findMoment(store)).newest;
+  const { manifest } = (await findChainAt(store)).newest;
   const taken = pointsIn(await store.list('')).map(({ name }) => ({ name, manifest, copies: [] }));
   cluster.replace('new');
   t.is(await movePoints(store, await backUp(''), undefined, taken), undefined);

@@ -5,10 +5,10 @@
 import { gunzipSync, gzipSync } from 'node:zlib';
 import test from '#ava';
 import { systemClock as clock } from '../../../../src/base/index.js';
-import { Copying } from '../../../../src/tools/backup/copying.js';
+import { StreamCopier } from '../../../../src/tools/backup/copying.js';
 import { leaderlessStream } from '../../../../src/tools/backup/leaderless-keys.js';
-import { fileOf } from '../../../../src/tools/backup/manifest.js';
-import { Unfinished } from '../../../../src/tools/backup/unfinished.js';
+import { filePathOf } from '../../../../src/tools/backup/manifest.js';
+import { ProgressFile } from '../../../../src/tools/backup/unfinished.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 
 const lineOf = (key: string) => `{"bucket":1,"key":"${key}"}\n`;
@@ -17,15 +17,15 @@ test('a resumed backup overwrites no file when an earlier file was never written
   const store = new MemoryStorage(100_000);
   const put = store.put.bind(store);
   store.put = (name, bytes) => (name.includes('00001') ? Promise.reject(new Error('no room')) : put(name, bytes));
-  const unfinished = await Unfinished.begin(store, { id: 'one' } as never, { name: 'cut', takenAtMs: 0, copies: [] });
-  const parts = { client: undefined as never, clock, store, signal: new AbortController().signal, onRecords() {} };
+  const unfinished = await ProgressFile.begin(store, { id: 'one' } as never, { name: 'cut', takenAtMs: 0, copies: [] });
+  const deps = { client: undefined as never, clock, store, signal: new AbortController().signal, onRecords() {} };
   const streams = ['a', 'b'].map((name) => ({
     name,
     read: async () => ({ lines: Buffer.from(lineOf(name)), records: 1, next: undefined }),
   }));
-  await t.throwsAsync(new Copying(parts, unfinished).copy('keys', streams), { message: 'no room' });
-  await new Copying(parts, unfinished).copy('keys', streams);
-  const files = await Promise.all(unfinished.manifest.files.map(({ name }) => store.get(fileOf('one', name))));
+  await t.throwsAsync(new StreamCopier(deps, unfinished).copy('keys', streams), { message: 'no room' });
+  await new StreamCopier(deps, unfinished).copy('keys', streams);
+  const files = await Promise.all(unfinished.manifest.files.map(({ name }) => store.get(filePathOf('one', name))));
   t.deepEqual(files.map((bytes) => gunzipSync(bytes as Buffer).toString()).sort(), ['a', 'b'].map(lineOf));
 });
 

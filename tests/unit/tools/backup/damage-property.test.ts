@@ -7,11 +7,11 @@
 import assert from 'node:assert/strict';
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { findChain, findMoment, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
-import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
+import { findChain, findChainAt, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { useSyncGzip } from '../../../support/gzip-at-once.js';
 import { listBackups } from '../../../support/list-backups.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
@@ -33,8 +33,8 @@ type Taken = { readonly manifest: Manifest; readonly key: number };
 
 const idOf = (name: string): string => name.slice(0, name.indexOf('/'));
 const filesOf = ({ id, files }: Manifest): readonly string[] => [
-  manifestOf(id),
-  ...files.map(({ name }) => fileOf(id, name)),
+  manifestPathOf(id),
+  ...files.map(({ name }) => filePathOf(id, name)),
 ];
 
 /** Only errors about the files may end a command. */
@@ -89,7 +89,7 @@ class Run {
     const last = this.taken.get(idOf(names.at(-1) ?? ''));
     const isLastDamaged =
       last?.key === this.key &&
-      names.includes(manifestOf(last.manifest.id)) &&
+      names.includes(manifestPathOf(last.manifest.id)) &&
       (await this.damagedFilesOf(last.manifest)).length > 0;
     const isResumable = names.some((name) => name.endsWith('unfinished.json'));
     let pruning: Promise<void> | undefined;
@@ -107,12 +107,12 @@ class Run {
   private async archive(): Promise<void> {
     const { backups } = await this.cluster.archive(this.store, 2, () => this.write(), { allowsPlaintext: true });
     for (const manifest of backups) await this.note(manifest);
-    assert.deepEqual(await restoredFrom(await findMoment(this.store)), this.cluster.pairs, 'the last point restores');
+    assert.deepEqual(await restoredFrom(await findChainAt(this.store)), this.cluster.pairs, 'the last point restores');
   }
 
   private async prune(newest: number): Promise<void> {
     const before = await this.restorable();
-    const options = { isReal: true, clock: this.cluster.clock };
+    const options = { shouldDelete: true, clock: this.cluster.clock };
     const pruned = await pruneBackups(this.store, { newest, daily: 0, weekly: 0, monthly: 0 }, options).catch(refusal);
     const ours = before.filter(({ key }) => key === this.key);
     assert(pruned !== undefined || ours.length === 0, 'damage does not stop prune');
@@ -127,7 +127,8 @@ class Run {
         'damaged backups do not count',
       );
     if (after.length < before.length) this.seen.add('pruned');
-    if (pruned?.faulty.some(({ fault }) => fault?.reason.endsWith('is changed'))) this.seen.add('prune read through');
+    if (pruned?.unrestorable.some(({ problem }) => problem?.reason.endsWith('is changed')))
+      this.seen.add('prune read through');
   }
 
   private async interrupt(): Promise<void> {
@@ -143,8 +144,8 @@ class Run {
   private async halfRemove(number: number): Promise<void> {
     const { manifest, key } = [...this.taken.values()][number % Math.max(1, this.taken.size)] ?? {};
     if (manifest === undefined || key === undefined) return;
-    await this.files.withKey(key).put(unfinishedOf(manifest.id), encodeJson({}));
-    await this.files.delete(manifestOf(manifest.id));
+    await this.files.withKey(key).put(progressPathOf(manifest.id), encodeJson({}));
+    await this.files.delete(manifestPathOf(manifest.id));
   }
 
   async take(step: Step): Promise<void> {
@@ -174,18 +175,18 @@ class Run {
       listed.map(({ id }) => id),
       [...new Set((await this.files.list('')).map(idOf))].sort(),
     );
-    for (const { id, fault } of listed) {
+    for (const { id, problem } of listed) {
       const { manifest, key } = this.taken.get(id) ?? {};
       const wrong = manifest === undefined ? [id] : await this.damagedFilesOf(manifest);
       const foreign = this.key === 0 ? 'encrypted' : key === 0 ? 'plaintext' : 'other-key';
-      if (wrong.length === 0) assert.equal(fault?.kind, key === this.key ? undefined : foreign, id);
-      if (wrong.some((name) => !this.sameLength.has(name))) assert(fault !== undefined, `${id} is listed as faulty`);
-      this.seen.add(fault?.kind ?? 'ok');
+      if (wrong.length === 0) assert.equal(problem?.kind, key === this.key ? undefined : foreign, id);
+      if (wrong.some((name) => !this.sameLength.has(name))) assert(problem !== undefined, `${id} is listed as faulty`);
+      this.seen.add(problem?.kind ?? 'ok');
     }
   }
 
   async checkLatest(): Promise<void> {
-    const chain = await findMoment(this.store).catch(refusal);
+    const chain = await findChainAt(this.store).catch(refusal);
     const pairs = chain && (await restoredFrom(chain).catch(refusal));
     const newest = (await this.restorable()).at(-1);
     const names = await this.files.list('');
@@ -199,14 +200,14 @@ class Run {
     assert.deepEqual(pairs, this.cluster.pairsAt(chain.newest.manifest));
     const timeOfMoment = new Date(chain.newest.manifest.takenAtMs).toISOString().replaceAll(':', '-');
     for (const id of new Set(names.map(idOf))) {
-      if (id > chain.backup && id > timeOfMoment) assert(chain.passedOver.includes(id), `the newer ${id} is named`);
+      if (id > chain.backup && id > timeOfMoment) assert(chain.skippedIds.includes(id), `the newer ${id} is named`);
     }
-    if (chain.passedOver.length > 0) this.seen.add('passed over');
+    if (chain.skippedIds.length > 0) this.seen.add('passed over');
   }
 }
 
 test('random damage never breaks the rules of create, prune, ls and restore', async (t) => {
-  useGzipAtOnce(t);
+  useSyncGzip(t);
   const seen = new Set<string>();
   const property = fc.asyncProperty(
     fc.nat(1),

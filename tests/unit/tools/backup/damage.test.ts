@@ -5,21 +5,27 @@
 import test, { type ExecutionContext } from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
-import { findChain, findMoment, type Manifest, planRestore, pruneBackups } from '../../../../src/tools/backup/index.js';
-import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
+import {
+  findChain,
+  findChainAt,
+  type Manifest,
+  planRestore,
+  pruneBackups,
+} from '../../../../src/tools/backup/index.js';
+import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
-import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { useSyncGzip } from '../../../support/gzip-at-once.js';
 import { listBackups } from '../../../support/list-backups.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster, shardOf } from './scripted-cluster.js';
 
 const keys = [...'abcdefgh'];
-const dataOf = ({ id, files }: Manifest): string => fileOf(id, files[0]?.name as string);
-const statesIn = async (store: Storage) => (await listBackups(store)).map(({ fault }) => fault?.kind ?? 'ok');
+const dataOf = ({ id, files }: Manifest): string => filePathOf(id, files[0]?.name as string);
+const statesIn = async (store: Storage) => (await listBackups(store)).map(({ problem }) => problem?.kind ?? 'ok');
 
 /** A backup for each letter: `F` is full, and `i` incremental. */
 async function backupsOf(t: ExecutionContext, kinds: string, key = 0) {
-  useGzipAtOnce(t);
+  useSyncGzip(t);
   const cluster = new ScriptedCluster();
   const files = new DamagedStore();
   const store = files.withKey(key);
@@ -29,14 +35,14 @@ async function backupsOf(t: ExecutionContext, kinds: string, key = 0) {
     taken.push(await cluster.create(store, { isFull: kind === 'F' }));
   }
   const prune = (on = store, newest = 1) =>
-    pruneBackups(on, { newest, daily: 0, weekly: 0, monthly: 0 }, { isReal: true, clock: cluster.clock });
+    pruneBackups(on, { newest, daily: 0, weekly: 0, monthly: 0 }, { shouldDelete: true, clock: cluster.clock });
   return { cluster, files, store, prune, at: (index: number) => taken.at(index) as Manifest };
 }
 
 test('any damage in any link makes the next backup a full one that names the backup', async (t) => {
   for (const [number, damage] of damages.entries()) {
     for (const link of [0, 1, 2]) {
-      for (const nameOf of [dataOf, ({ id }: Manifest) => manifestOf(id)]) {
+      for (const nameOf of [dataOf, ({ id }: Manifest) => manifestPathOf(id)]) {
         const { cluster, files, store, at } = await backupsOf(t, 'Fii', (number + link) % 2);
         await files.damage(nameOf(at(link)), damage);
         const { bases, fullBecause = '' } = await cluster.create(store);
@@ -61,9 +67,9 @@ test('valid JSON that is not a complete manifest counts as damage', async (t) =>
   const { files, at } = await backupsOf(t, 'Fi');
   const wrong = [{ bases: undefined }, { files: [null] }, { bases: ['../x'] }, { takenAtMs: 'x' }, { id: at(0).id }];
   for (const text of ['null', '[]', '{}', ...wrong.map((fields) => JSON.stringify({ ...at(1), ...fields }))]) {
-    await files.put(manifestOf(at(1).id), Buffer.from(text));
+    await files.put(manifestPathOf(at(1).id), Buffer.from(text));
     t.deepEqual(await statesIn(files), ['ok', 'damaged']);
-    await t.throwsAsync(findMoment(files), { code: 'CORRUPT' });
+    await t.throwsAsync(findChainAt(files), { code: 'CORRUPT' });
   }
 });
 
@@ -86,7 +92,7 @@ test('an interrupted backup with a damaged file is not finished with it', async 
     files.put = put;
     await files.damage((await files.list(''))[0] as string, damage);
     await cluster.create(store);
-    t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
+    t.deepEqual(await restoredFrom(await findChainAt(store)), cluster.pairs);
   }
 });
 
@@ -106,8 +112,8 @@ test('prune keeps the last backup that restores, with its bases, whatever is wro
   for (const [number, damage] of damages.entries()) {
     const { files, store, prune, at } = await backupsOf(t, 'FFiF', number % 2);
     await files.damage(dataOf(at(3)), damage);
-    const { backups, faulty } = await prune();
-    t.deepEqual([backups, faulty.map(({ id }) => id)], [[at(0).id], [at(3).id]], damage);
+    const { backups, unrestorable } = await prune();
+    t.deepEqual([backups, unrestorable.map(({ id }) => id)], [[at(0).id], [at(3).id]], damage);
     t.is((await restoredFrom(await findChain(store, at(2).id))).length, keys.length);
   }
 });
@@ -115,7 +121,8 @@ test('prune keeps the last backup that restores, with its bases, whatever is wro
 test('prune removes nothing where no backup restores, or one cannot be read', async (t) => {
   const { files, store, prune, at } = await backupsOf(t, 'FFF');
   const get = files.get.bind(files);
-  files.get = (name) => (name === manifestOf(at(1).id) ? Promise.reject(new RingraftError('DENIED', 'no')) : get(name));
+  files.get = (name) =>
+    name === manifestPathOf(at(1).id) ? Promise.reject(new RingraftError('DENIED', 'no')) : get(name);
   t.deepEqual(await statesIn(store), ['ok', 'unreadable', 'ok']);
   await t.throwsAsync(prune(), { code: 'DENIED' });
   files.get = get;
@@ -125,13 +132,13 @@ test('prune removes nothing where no backup restores, or one cannot be read', as
 
 test('prune removes old damage and interrupted removals, also on a full disk, and no directory of another program', async (t) => {
   const { files, store, prune, at } = await backupsOf(t, 'FFFF');
-  await files.damage(manifestOf(at(0).id), 'shorten');
-  await files.delete(manifestOf(at(1).id));
-  await files.put(unfinishedOf(at(3).id), encodeJson({}));
-  await files.delete(manifestOf(at(3).id));
+  await files.damage(manifestPathOf(at(0).id), 'shorten');
+  await files.delete(manifestPathOf(at(1).id));
+  await files.put(progressPathOf(at(3).id), encodeJson({}));
+  await files.delete(manifestPathOf(at(3).id));
   await files.put('0-site/manifest.json', Buffer.from('{"name":"a web site"}'));
   t.deepEqual(await statesIn(store), ['damaged', 'damaged', 'no-manifest', 'ok', 'half-removed']);
-  t.deepEqual((await findMoment(store)).passedOver, [at(3).id]);
+  t.deepEqual((await findChainAt(store)).skippedIds, [at(3).id]);
   files.put = () => Promise.reject(new RingraftError('DISK_FULL', 'no space'));
   t.deepEqual(
     (await prune()).backups,
@@ -143,7 +150,8 @@ test('prune removes old damage and interrupted removals, also on a full disk, an
 test('prune leaves a backup that was finished after the listing, and its base', async (t) => {
   const { files, prune, at } = await backupsOf(t, 'FiF');
   const sizes = files.sizes.bind(files);
-  files.sizes = async (prefix) => new Map([...(await sizes(prefix))].filter(([name]) => name !== manifestOf(at(1).id)));
+  files.sizes = async (prefix) =>
+    new Map([...(await sizes(prefix))].filter(([name]) => name !== manifestPathOf(at(1).id)));
   t.deepEqual((await prune()).backups, []);
 });
 
@@ -157,14 +165,14 @@ test('a new key begins a new chain, and the old backups stay with their key', as
   t.deepEqual((await prune(next)).backups, []);
   t.deepEqual(await statesIn(next), ['other-key', 'other-key', 'ok', 'ok']);
   t.deepEqual(await restoredFrom(await findChain(former, at(1).id)), cluster.pairs);
-  await t.throwsAsync(findMoment(former), { code: 'CORRUPT', message: /another key/ });
-  await files.damage(manifestOf(at(1).id), 'flip');
+  await t.throwsAsync(findChainAt(former), { code: 'CORRUPT', message: /another key/ });
+  await files.damage(manifestPathOf(at(1).id), 'flip');
   t.deepEqual(await statesIn(former), ['ok', 'damaged', 'other-key', 'other-key']);
 });
 
 test('plain text goes beside encrypted backups only on request', async (t) => {
   const { cluster, files, at } = await backupsOf(t, 'F', 1);
-  await files.damage(manifestOf(at(0).id), 'remove');
+  await files.damage(manifestPathOf(at(0).id), 'remove');
   const before = await files.list('');
   const refused = { code: 'CONFIG', message: /is encrypted: give --key-file, or --plaintext/ };
   await t.throwsAsync(cluster.create(files, { isFull: true }), refused);
@@ -201,9 +209,9 @@ test('plain text does not go beside backups that cannot be read', async (t) => {
 
 test('a restore refuses a name that no bucket can have before it asks the cluster', async (t) => {
   const { store, at } = await backupsOf(t, 'F');
-  const parts = { client: {} as RingraftClient, signal: new AbortController().signal };
-  const options = { bucket: at(0).buckets[0]?.name, as: 'Orders.old', prefix: undefined, replaces: false };
-  await t.throwsAsync(planRestore(parts, await findMoment(store), options), {
+  const deps = { client: {} as RingraftClient, signal: new AbortController().signal };
+  const options = { bucket: at(0).buckets[0]?.name, as: 'Orders.old', prefix: undefined, shouldReplace: false };
+  await t.throwsAsync(planRestore(deps, await findChainAt(store), options), {
     code: 'BAD_REQUEST',
     message: /^invalid bucket name/,
   });
@@ -225,7 +233,7 @@ test('a running archive abandons a chain with a missing or short file, and repor
         [1, [!target.endsWith('point')]],
         what,
       );
-      t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs, what);
+      t.deepEqual(await restoredFrom(await findChainAt(store)), cluster.pairs, what);
     }
   }
 });
@@ -237,7 +245,7 @@ test('a restarted archive does not continue from a damaged point', async (t) => 
     await files.damage((await files.list('')).filter((name) => name.includes('/point-'))[1] as string, damage);
     const { backups, troubles } = await cluster.archive(store, 1);
     t.deepEqual([backups.length, troubles.length], [1, 1], damage);
-    t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs, damage);
+    t.deepEqual(await restoredFrom(await findChainAt(store)), cluster.pairs, damage);
   }
 });
 
@@ -258,7 +266,7 @@ test('a shard that has forgotten the base is copied in full, and its lost keys d
       backups.map(({ whole }) => whole?.arcs),
       [[[0, 2 ** 31]]],
     );
-    t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
+    t.deepEqual(await restoredFrom(await findChainAt(store)), cluster.pairs);
   }
 });
 
@@ -279,14 +287,14 @@ test('no backup or point builds on one from before a forced recovery', async (t)
 
 test('an unreadable unfinished backup does not block a new one', async (t) => {
   const { cluster, files, store, at } = await backupsOf(t, 'FF');
-  await files.delete(manifestOf(at(1).id));
-  await files.put(unfinishedOf(at(1).id), encodeJson({ beat: 1 }));
+  await files.delete(manifestPathOf(at(1).id));
+  await files.put(progressPathOf(at(1).id), encodeJson({ beat: 1 }));
   const get = files.get.bind(files);
   files.get = (name) =>
-    name === unfinishedOf(at(1).id) ? Promise.reject(new RingraftError('DENIED', 'no')) : get(name);
+    name === progressPathOf(at(1).id) ? Promise.reject(new RingraftError('DENIED', 'no')) : get(name);
   cluster.write('a', 'later');
   await cluster.create(store);
-  t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
+  t.deepEqual(await restoredFrom(await findChainAt(store)), cluster.pairs);
 });
 
 test('prune frees a bucket whose quota refuses every write', async (t) => {

@@ -8,18 +8,18 @@ import { randomBetween, seededRandom, systemClock } from '../../../../src/base/i
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { FileWriter } from '../../../../src/tools/backup/file-writer.js';
 import { foldPoints } from '../../../../src/tools/backup/fold-points.js';
-import { type Chain, findMoment, openChain } from '../../../../src/tools/backup/index.js';
+import { type BackupChain, findChainAt, openChain } from '../../../../src/tools/backup/index.js';
 import {
   encodeJson,
   type FileContent,
   type Manifest,
-  manifestOf,
+  manifestPathOf,
   readManifest,
 } from '../../../../src/tools/backup/manifest.js';
 import { encodePoint, pointName } from '../../../../src/tools/backup/points.js';
 import { keyLines } from '../../../../src/tools/backup/reading.js';
 import { MemoryStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
-import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { useSyncGzip } from '../../../support/gzip-at-once.js';
 import { sampled } from '../../../support/sampled.js';
 
 const startMs = Date.parse('2026-12-18T10:00:00Z');
@@ -57,13 +57,13 @@ async function archived(seed: number): Promise<MemoryStorage> {
   });
   const keys = Array.from({ length: 9 }, (_, at) => ({ bucket: old, key: `key-${at}`, value: 'first' }));
   const files = await write(store, backup, 'keys', keys);
-  await store.put(manifestOf(backup), encodeJson({ ...about(backup, startMs, [old]), files }));
+  await store.put(manifestPathOf(backup), encodeJson({ ...about(backup, startMs, [old]), files }));
   let hasLate: boolean = false;
   for (let number = 1; number <= 6; number++) {
     const isNew: boolean = !hasLate && between(0, 2) === 0;
     hasLate ||= isNew;
     const pick = () => ({ bucket: hasLate ? between(old, late) : old, key: `key-${between(0, 9)}` });
-    const some = (most: number) => Array.from({ length: between(0, most) }, pick);
+    const some = (max: number) => Array.from({ length: between(0, max) }, pick);
     const values = new Map(some(5).map((line) => [`${line.bucket} ${line.key}`, { ...line, value: `v${number}` }]));
     const id = `point-${number}`;
     const memory = new MemoryStorage(1_000_000);
@@ -87,7 +87,7 @@ async function archived(seed: number): Promise<MemoryStorage> {
   return store;
 }
 
-async function held(chain: Chain): Promise<readonly string[]> {
+async function held(chain: BackupChain): Promise<readonly string[]> {
   const found: string[] = [];
   for (const { id } of chain.newest.manifest.buckets) {
     for await (const lines of keyLines(chain, id, () => {})) found.push(...lines.map((line) => JSON.stringify(line)));
@@ -96,12 +96,12 @@ async function held(chain: Chain): Promise<readonly string[]> {
 }
 
 test('a backup folded from points has the same content as the points', async (t) => {
-  useGzipAtOnce(t);
+  useSyncGzip(t);
   await initHash();
   const { signal } = new AbortController();
   for (let seed = 1; seed <= sampled(60); seed++) {
     const store = await archived(seed);
-    const chain = await findMoment(store);
+    const chain = await findChainAt(store);
     const base = (await readManifest(store, 'first')) as Manifest;
     const folded = await foldPoints({ client: undefined as never, clock: systemClock, signal, store }, chain, base);
     t.deepEqual(folded.bases, ['first']);

@@ -12,7 +12,7 @@ import {
   CommandKind,
   type DecidedAttempt,
   encodeBarrier,
-  encodeStep,
+  encodeTransactionStep,
   OperationKind,
   StepKind,
   type TransactionStep,
@@ -20,10 +20,10 @@ import {
 import { defaultRemovalLimits } from '../../../../src/storage/state-machine/changes/removal-tally.js';
 import { encodeRemovalsFrom, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
-import type { Line } from '../../../../src/tools/backup/records.js';
-import { type Copied, fullCopy, restoredLines, textOfLines } from '../../../support/restored-lines.js';
+import type { BackupLine } from '../../../../src/tools/backup/records.js';
+import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../../support/restored-lines.js';
 import { sampled } from '../../../support/sampled.js';
-import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
 
 const slotMs = 60_000;
 const hourMs = 3_600_000;
@@ -34,7 +34,7 @@ const versioned = 2;
 const keeping = { maxVersions: 3, versionsTtlMs: hourMs / 2 };
 const keys = Array.from({ length: 8 }, (_, at) => `{a}${at}`);
 
-type Taken = { readonly cut: string; readonly buckets: ReadonlySet<number>; readonly chain: readonly Copied[] };
+type Taken = { readonly cut: string; readonly buckets: ReadonlySet<number>; readonly chain: readonly BackupContents[] };
 
 class Run {
   private readonly random: Random;
@@ -73,7 +73,7 @@ class Run {
 
   private async start(): Promise<StoreFixture> {
     const fixture = await StoreFixture.start({ ...options, removals: this.removals });
-    fixture.store.copies.replicaHere = () => replicaId(1);
+    fixture.store.checkpoints.localReplicaId = () => replicaId(1);
     return fixture;
   }
 
@@ -86,7 +86,7 @@ class Run {
     else if (what <= 85) {
       await this.fixture.sync();
       await this.fixture.restart();
-      this.fixture.store.copies.replicaHere = () => replicaId(1);
+      this.fixture.store.checkpoints.localReplicaId = () => replicaId(1);
     } else if (what <= 87) await this.renew();
     else if (what <= 88) await this.overflow();
     else await this.copy();
@@ -102,7 +102,7 @@ class Run {
     if (this.mistake === undefined) return;
     // The shard still claims to have all removal records.
     const batch = engine.batch();
-    batch.put(removalKey(theShard, 0), encodeRemovalsFrom(0));
+    batch.put(removalKey(testShard, 0), encodeRemovalsFrom(0));
     await writeBatch(batch, true);
   }
 
@@ -136,11 +136,11 @@ class Run {
   private async expire(): Promise<void> {
     const { store } = this.fixture;
     await this.fixture.sync();
-    for (const { bucketId, key, expiresAtMs } of await store.hints.due(this.timeMs, undefined, 100)) {
+    for (const { bucketId, key, expiresAtMs } of await store.expiryHints.dueHints(this.timeMs, undefined, 100)) {
       const of = { bucketId, key: key.toString('latin1'), ...(bucketId === versioned ? keeping : {}) };
       await this.apply({ ...of, kind: CommandKind.Reclaim, expiresAtMs });
     }
-    const over = [...store.leasesOf(theShard)].filter(({ isOver }) => isOver);
+    const over = [...store.leasesOf(testShard)].filter(({ isEnded }) => isEnded);
     for (const { bucketId, key, revision } of over.flatMap((lease) => [...lease.keys])) {
       await this.apply({ bucketId, key: key.toString('latin1'), kind: CommandKind.ExpireLeased, revision });
     }
@@ -148,7 +148,7 @@ class Run {
 
   private async step(key: string, step: Partial<TransactionStep>): Promise<void> {
     const client = `${++this.number}`.padStart(8, '-');
-    const spec = { kind: CommandKind.Transaction, key, value: encodeStep(step).toString('latin1') };
+    const spec = { kind: CommandKind.Transaction, key, value: encodeTransactionStep(step).toString('latin1') };
     const commands = [{ ...spec, sequence: 1, maxOldValueBytes: 1000 }];
     await this.fixture.apply({
       timeMs: this.timeMs,
@@ -200,7 +200,7 @@ class Run {
     const other = await this.start();
     await this.fixture.sync();
     const { path, metadata } = await this.fixture.stageSnapshot(other.files, 4000);
-    await other.store.installSnapshot(theShard, path, metadata);
+    await other.store.installSnapshot(testShard, path, metadata);
     other.nextIndex = this.fixture.nextIndex;
     await this.fixture.store.close();
     this.fixture = other;
@@ -213,24 +213,24 @@ class Run {
     const value = encodeBarrier({ cut, replicaId: 1, over: over.map((one) => one.cut) }).toString('latin1');
     await this.apply({ key: '', kind: CommandKind.Barrier, value });
     await this.fixture.sync();
-    const { copies } = this.fixture.store;
-    const [facts] = await copies.of(cut, base?.cut);
+    const { checkpoints } = this.fixture.store;
+    const [metadata] = await checkpoints.metadataOf(cut, base?.cut);
     const full = [...(await this.lines(cut, 'keys')), ...(await this.lines(cut, 'settled'))];
     const leased = await this.lines(cut, 'leases');
     const names = [...full, ...leased].filter(({ ttlMs }) => ttlMs === undefined).map(nameOf);
     if (new Set(names).size < names.length) throw new Error(`a key is told of twice: ${names}`);
-    let chain: readonly Copied[] = [fullCopy(full)];
-    if (base !== undefined && facts?.since !== undefined) {
+    let chain: readonly BackupContents[] = [fullBackupOf(full)];
+    if (base !== undefined && metadata?.since !== undefined) {
       this.increments++;
-      const { since } = facts;
+      const { since } = metadata;
       const whole = this.buckets.filter((id) => !base.buckets.has(id));
       const lines = [...(await this.lines(cut, 'keys', since, whole)), ...(await this.lines(cut, 'settled', since))];
       chain = [{ lines, gone: await this.lines(cut, 'gone', since), whole }, ...base.chain];
       const found = this.folded(chain);
-      const expected = this.folded([fullCopy(full)]);
+      const expected = this.folded([fullBackupOf(full)]);
       if (found !== expected) throw new Error(`changes lead to\n${found}\nand it is\n${expected}`);
     }
-    copies.release(cut);
+    checkpoints.release(cut);
     this.taken = [...this.taken.filter((one) => !over.includes(one)), { cut, buckets: new Set(this.buckets), chain }];
   }
 
@@ -239,27 +239,28 @@ class Run {
     part: CheckpointPart,
     since?: number,
     whole: readonly number[] = [],
-  ): Promise<Line[]> {
+  ): Promise<BackupLine[]> {
     const decided = [...this.attempts].filter(([, { isDecided }]) => isDecided);
     const branches = decided.map(([id]): DecidedAttempt => [Buffer.from(id).toString('base64'), Branch.Then]);
-    const found: Line[] = [];
+    const found: BackupLine[] = [];
     for (let after: string | undefined; ; ) {
-      const question = { part, after, decided: branches, since, whole };
-      const piece = await this.fixture.store.copies.read(cut, theShard, question, this.pick([1, 100, 100_000]));
+      const request = { part, after, decided: branches, since, whole };
+      const piece = await this.fixture.store.checkpoints.read(cut, testShard, request, this.pick([1, 100, 100_000]));
       if (piece === undefined) throw new Error('there is no copy');
-      for (const line of piece.lines.toString().split('\n')) if (line !== '') found.push(JSON.parse(line) as Line);
+      for (const line of piece.lines.toString().split('\n'))
+        if (line !== '') found.push(JSON.parse(line) as BackupLine);
       if (piece.next === undefined) return found;
       after = piece.next;
     }
   }
 
   /** What a restore would write. The chain is ordered newest first. */
-  private folded(chain: readonly Copied[]): string {
+  private folded(chain: readonly BackupContents[]): string {
     return textOfLines(restoredLines(chain, this.timeMs).filter(({ bucket }) => this.buckets.includes(bucket)));
   }
 }
 
-const nameOf = ({ bucket, key }: Line): string => `${bucket}/${key}`;
+const nameOf = ({ bucket, key }: BackupLine): string => `${bucket}/${key}`;
 
 test('an incremental copy on top of its base equals a full copy', async (t) => {
   const seeds = sampled(12, 2);

@@ -10,17 +10,19 @@ test('newer backups hide the keys that they list, and the ring ranges and bucket
   await initHash();
   const latest = new LatestLines(2);
   const start = ringHash(Buffer.from('moved'));
-  t.true(latest.take(line('a')));
-  t.true(latest.forget(line('b')));
-  t.false(latest.forget(line('a')), 'its value holds');
-  latest.next({ whole: { arcs: [[start, start + 1]], buckets: [2] } });
+  t.true(latest.acceptIfLatest(line('a')));
+  t.true(latest.supersede(line('b')));
+  t.false(latest.supersede(line('a')), 'its value holds');
+  latest.nextLayer({ whole: { arcs: [[start, start + 1]], buckets: [2] } });
   t.deepEqual(
-    [line('a'), line('b'), line('moved'), line('c', 2), line('c'), line('a', 3)].map((one) => latest.take(one)),
+    [line('a'), line('b'), line('moved'), line('c', 2), line('c'), line('a', 3)].map((one) =>
+      latest.acceptIfLatest(one),
+    ),
     [false, false, false, false, true, true],
   );
-  latest.next({});
+  latest.nextLayer({});
   t.deepEqual(
-    [line('c'), line('moved'), line('d')].map((one) => latest.take(one)),
+    [line('c'), line('moved'), line('d')].map((one) => latest.acceptIfLatest(one)),
     [false, false, true],
   );
 });

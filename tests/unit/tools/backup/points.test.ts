@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { findMoment, gapsIn, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
-import { encodeJson, fileOf, type Manifest, manifestOf } from '../../../../src/tools/backup/manifest.js';
+import { findChainAt, gapsIn, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { encodeJson, filePathOf, type Manifest, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
 import { movePoints } from '../../../../src/tools/backup/moved-points.js';
 import { encodePoint, pointName } from '../../../../src/tools/backup/points.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
@@ -37,7 +37,7 @@ async function archiveOf(backups: Readonly<Record<number, readonly number[]>>) {
     let afterMs = startMs + Number(second) * secondMs;
     const backup = idAt(afterMs);
     const built = bases.length === 0 ? undefined : [...bases];
-    await store.put(manifestOf(backup), encodeJson(manifestAt(backup, afterMs, built)));
+    await store.put(manifestPathOf(backup), encodeJson(manifestAt(backup, afterMs, built)));
     bases.unshift(backup);
     for (const point of points) {
       const takenAtMs = startMs + point * secondMs;
@@ -47,7 +47,7 @@ async function archiveOf(backups: Readonly<Record<number, readonly number[]>>) {
     }
   }
   const at = async (second: number): Promise<string> => {
-    const { newest, length } = await findMoment(store, startMs + second * secondMs);
+    const { newest, length } = await findChainAt(store, startMs + second * secondMs);
     return `${(newest.manifest.takenAtMs - startMs) / secondMs} of ${length}`;
   };
   return { store, at };
@@ -75,9 +75,9 @@ test('the last point before a time is found, with everything that it builds on',
 test('of two backups of the same second the later one is found', async (t) => {
   const store = new MemoryStorage(100_000);
   for (const id of ['2026-12-18T10-00-00Z', '2026-12-18T10-00-00Z-2']) {
-    await store.put(manifestOf(id), encodeJson(manifestAt(id, startMs)));
+    await store.put(manifestPathOf(id), encodeJson(manifestAt(id, startMs)));
   }
-  t.is((await findMoment(store)).newest.manifest.id, '2026-12-18T10-00-00Z-2');
+  t.is((await findChainAt(store)).newest.manifest.id, '2026-12-18T10-00-00Z-2');
 });
 
 test('a gap between points is reported, but the intervals between periodic backups are not', async (t) => {
@@ -94,10 +94,14 @@ test('a gap between points is reported, but the intervals between periodic backu
 test('points are pruned with the backups that no retention rule keeps, except those of the last hour', async (t) => {
   const hour = 3600;
   const archive = { 0: [10], [2 * hour]: [2 * hour + 10], [4 * hour]: [4 * hour + 10] };
-  const left = async (hours: number, pointsMs?: number) => {
+  const left = async (hours: number, pointRetentionMs?: number) => {
     const { store } = await archiveOf(archive);
     const clock = { ...systemClock, wallMs: () => startMs + hours * hour * secondMs };
-    const { backups, points } = await pruneBackups(store, { ...none, newest: 1 }, { isReal: true, clock, pointsMs });
+    const { backups, points } = await pruneBackups(
+      store,
+      { ...none, newest: 1 },
+      { shouldDelete: true, clock, pointRetentionMs },
+    );
     t.deepEqual(backups, [], 'all build on each other');
     const seconds = pointsIn(await store.list('')).map(({ takenAtMs }) => (takenAtMs - startMs) / secondMs);
     t.is(seconds.length + points, 3);
@@ -155,12 +159,12 @@ test('a point embeds its files', async (t) => {
     { name: 'a', holds: 'keys' as const, records: 1, bytes: 3, sha256: '', buckets: [1] },
     { name: 'b', holds: 'gone' as const, records: 1, bytes: 2, sha256: '', buckets: [1] },
   ];
-  await memory.put(fileOf('x', 'a'), Buffer.from('one'));
-  await memory.put(fileOf('x', 'b'), Buffer.from('22'));
+  await memory.put(filePathOf('x', 'a'), Buffer.from('one'));
+  await memory.put(filePathOf('x', 'b'), Buffer.from('22'));
   const { store } = await archiveOf({ 0: [] });
   const about = { backup: idAt(startMs), takenAtMs: startMs + 1, afterMs: startMs };
   await store.put(pointName(about), await encodePoint(memory, { ...manifestAt('x', startMs + 1), files }));
-  const { newest } = await findMoment(store);
+  const { newest } = await findChainAt(store);
   t.deepEqual([await newest.read('a'), await newest.read('b')].map(String), ['one', '22']);
   await t.throwsAsync(memory.put('c', Buffer.alloc(1000)), { code: 'TOO_LARGE' });
 });

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { findMoment, pruneBackups } from '../../../../src/tools/backup/index.js';
-import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
-import { chooseOld } from '../../../../src/tools/backup/prune.js';
+import { findChainAt, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
+import { chooseExpired } from '../../../../src/tools/backup/prune.js';
 import { openStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
 import { listBackups } from '../../../support/list-backups.js';
 
@@ -26,15 +26,15 @@ const backupAt = (time: string) => {
   };
   return { id, manifest: manifest as never };
 };
-const prune = async (files: Storage, isReal: boolean) =>
-  (await pruneBackups(files, { ...none, newest: 1 }, { isReal, clock: systemClock })).backups;
+const prune = async (files: Storage, shouldDelete: boolean) =>
+  (await pruneBackups(files, { ...none, newest: 1 }, { shouldDelete, clock: systemClock })).backups;
 const none = { newest: 0, daily: 0, weekly: 0, monthly: 0 };
 
 test('the newest backups are kept, and the newest of each day, week and month', (t) => {
   const times = ['2026-10-31T09:00:00', '2026-11-30T09:00:00', '2026-12-13T23:00:00', '2026-12-14T01:00:00'];
   const late = ['2026-12-22T09:00:00', '2026-12-22T10:00:00', '2026-12-23T09:00:00'];
   const known = [...times, ...late].map(backupAt);
-  const old = (keeping: Partial<typeof none>) => chooseOld(known, { ...none, ...keeping }).old;
+  const old = (keeping: Partial<typeof none>) => chooseExpired(known, { ...none, ...keeping }).old;
   const without = (...kept: string[]) => known.map(({ id }) => id).filter((id) => !kept.map(idOf).includes(id));
   t.deepEqual(old({ newest: 2 }), without('2026-12-22T10:00:00', '2026-12-23T09:00:00'));
   t.deepEqual(old({ daily: 2 }), without('2026-12-22T10:00:00', '2026-12-23T09:00:00'));
@@ -49,15 +49,15 @@ test('backups of one cluster do not count for another one', (t) => {
     const { id, manifest } = backupAt(`2026-12-${day}T09:00:00`);
     return { id, manifest: Object.assign(manifest, { cluster: day < 22 ? 'oslo' : 'paris' }) };
   });
-  t.deepEqual(chooseOld(known, { ...none, newest: 1 }).old, ['2026-12-20T09-00-00Z', '2026-12-22T09-00-00Z']);
+  t.deepEqual(chooseExpired(known, { ...none, newest: 1 }).old, ['2026-12-20T09-00-00Z', '2026-12-22T09-00-00Z']);
 });
 
 test('unfinished backups are removed, except the last, which may be in progress', (t) => {
-  const fault = { kind: 'unfinished', reason: '' } as const;
-  const broken = { id: idOf('2026-12-20T09:00:00'), manifest: undefined, fault };
-  const now = { id: idOf('2026-12-23T10:00:00'), manifest: undefined, fault };
+  const problem = { kind: 'unfinished', reason: '' } as const;
+  const broken = { id: idOf('2026-12-20T09:00:00'), manifest: undefined, problem };
+  const now = { id: idOf('2026-12-23T10:00:00'), manifest: undefined, problem };
   const known = [broken, backupAt('2026-12-23T09:00:00'), now];
-  t.deepEqual(chooseOld(known, { ...none, newest: 5 }).old, [broken.id]);
+  t.deepEqual(chooseExpired(known, { ...none, newest: 5 }).old, [broken.id]);
 });
 
 test('an interrupted removal leaves nothing that counts as a backup, and the next prune completes it', async (t) => {
@@ -67,12 +67,12 @@ test('an interrupted removal leaves nothing that counts as a backup, and the nex
     never,
   ];
   for (const one of [old, last as typeof old]) {
-    await files.put(fileOf(one.id, 'keys-00001.ndjson.gz'), Buffer.from('x'));
-    await files.put(manifestOf(one.id), encodeJson(one.manifest));
+    await files.put(filePathOf(one.id, 'keys-00001.ndjson.gz'), Buffer.from('x'));
+    await files.put(manifestPathOf(one.id), encodeJson(one.manifest));
   }
   let left = 2;
   const broken = {
-    shown: files.shown,
+    displayPath: files.displayPath,
     get: files.get.bind(files),
     list: files.list.bind(files),
     put: files.put.bind(files),
@@ -83,15 +83,15 @@ test('an interrupted removal leaves nothing that counts as a backup, and the nex
     },
   };
   await t.throwsAsync(prune(broken, true), { message: 'broken off' });
-  t.deepEqual(await files.list(old.id), [unfinishedOf(old.id)]);
+  t.deepEqual(await files.list(old.id), [progressPathOf(old.id)]);
   t.is((await listBackups(files)).find(({ id }) => id === old.id)?.manifest, undefined);
   t.deepEqual(await prune(files, false), [old.id]);
   t.deepEqual(await prune(files, true), [old.id]);
   t.deepEqual(await files.list(old.id), []);
-  t.is((await findMoment(files)).newest.manifest.id, (last as typeof old).id);
+  t.is((await findChainAt(files)).newest.manifest.id, (last as typeof old).id);
   const takenAtMs = Date.parse('2026-12-23T09:00:00Z');
-  t.is((await findMoment(files, takenAtMs)).newest.manifest.id, (last as typeof old).id);
-  await t.throwsAsync(findMoment(files, takenAtMs - 1), {
+  t.is((await findChainAt(files, takenAtMs)).newest.manifest.id, (last as typeof old).id);
+  await t.throwsAsync(findChainAt(files, takenAtMs - 1), {
     code: 'NOT_FOUND',
     message: /no backup found at or before \d{4}-/,
   });
@@ -103,11 +103,11 @@ test('a backup in progress is kept, with its bases', async (t) => {
     ReturnType<typeof backupAt>,
     ReturnType<typeof backupAt>,
   ];
-  for (const one of [old, last]) await files.put(manifestOf(one.id), encodeJson(one.manifest));
+  for (const one of [old, last]) await files.put(manifestPathOf(one.id), encodeJson(one.manifest));
   const id = idOf('2026-12-22T09:00:00');
   const state = { manifest: { id, bases: [old.id] }, cut: { copies: [] } };
   let beat = 0;
-  const save = () => files.put(unfinishedOf(id), encodeJson({ ...state, beat: ++beat }));
+  const save = () => files.put(progressPathOf(id), encodeJson({ ...state, beat: ++beat }));
   // One write at a time, so that no heartbeat lands after the last state.
   let saved = save();
   await saved;
@@ -118,6 +118,6 @@ test('a backup in progress is kept, with its bases', async (t) => {
   t.deepEqual(await prune(files, true), []);
   clearInterval(beating);
   await saved;
-  await files.put(unfinishedOf(id), encodeJson(state));
+  await files.put(progressPathOf(id), encodeJson(state));
   t.deepEqual(await prune(files, true), [old.id, id]);
 });

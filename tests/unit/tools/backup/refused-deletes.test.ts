@@ -27,7 +27,7 @@ test('backups are taken without the right to delete, also after an interrupted o
   await t.throwsAsync(cluster.create(store), { message: /interrupted/ });
   cluster.onRead = onRead;
   const next = await cluster.create(store, { isFull: true });
-  const sound = (await listBackups(store)).filter(({ fault }) => fault === undefined);
+  const sound = (await listBackups(store)).filter(({ problem }) => problem === undefined);
   t.deepEqual(
     sound.map(({ id }) => id),
     [full.id, next.id],
@@ -41,7 +41,11 @@ test('a point that cannot be deleted keeps those before it', async (t) => {
   store.isLocked = (name) => name === names[1];
   cluster.skip(2 * 3_600_000);
   const keeping = { newest: 1, daily: 0, weekly: 0, monthly: 0 };
-  const { points, refusals } = await pruneBackups(store, keeping, { isReal: true, clock: cluster.clock, pointsMs: 1 });
+  const { points, refusals } = await pruneBackups(store, keeping, {
+    shouldDelete: true,
+    clock: cluster.clock,
+    pointRetentionMs: 1,
+  });
   t.deepEqual([points, refusals.length], [1, 1]);
   t.deepEqual(
     pointsIn(await store.list('')).map(({ name }) => name),
@@ -68,7 +72,7 @@ test('prune keeps a locked backup with its base, removes the other old ones, and
   t.deepEqual([code, stdout.toString()], [7, `${ids[0]} is gone\n`]);
   t.regex(stderr, new RegExp(`DENIED: .*${ids[2]}/manifest.json was not deleted: AccessDenied`, 's'));
   t.deepEqual(
-    (await listBackups(openStorage('s3://backups', { env }))).map(({ id, fault }) => [id, fault]),
+    (await listBackups(openStorage('s3://backups', { env }))).map(({ id, problem }) => [id, problem]),
     ids.slice(1).map((id) => [id, undefined]),
   );
 });

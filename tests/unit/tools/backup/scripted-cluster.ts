@@ -1,12 +1,12 @@
-/** Two shards in memory that respond to the requests of a backup, so that the real `createBackup` and `Archive` run without nodes. */
+/** Two shards in memory that respond to the requests of a backup, so that the real `createBackup` and `ContinuousArchive` run without nodes. */
 
 import { type Clock, newestFeatureLevel, nodeId, seededRandom, shardId } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { BackupRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
-import { Archive, type ArchiveParts } from '../../../../src/tools/backup/archive.js';
-import type { CreateParts } from '../../../../src/tools/backup/create.js';
-import { type Chain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
+import { type ArchiveDeps, ContinuousArchive } from '../../../../src/tools/backup/archive.js';
+import type { CreateDeps } from '../../../../src/tools/backup/create.js';
+import { type BackupChain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
 import { checkFiles, keyLines } from '../../../../src/tools/backup/reading.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
@@ -29,7 +29,7 @@ const liveIn = (writes: Writes): readonly string[] =>
   [...writes].flatMap(([key, { value }]) => (value === undefined ? [] : [`${key}=${value}`])).sort();
 
 /** What a restore of the chain would write. Rejects if the restore's file check does. */
-export async function restoredFrom(chain: Chain): Promise<readonly string[]> {
+export async function restoredFrom(chain: BackupChain): Promise<readonly string[]> {
   await checkFiles(chain, new Set([1]), () => {});
   const pairs: string[] = [];
   for await (const lines of keyLines(chain, 1, () => {}))
@@ -127,7 +127,7 @@ export class ScriptedCluster {
     return { client: this.client, clock: this.clock, random: this.random, cluster: 'test', signal, store };
   }
 
-  create(store: Storage, options: Partial<CreateParts> = {}): Promise<Manifest> {
+  create(store: Storage, options: Partial<CreateDeps> = {}): Promise<Manifest> {
     return createBackup({ ...this.partsFor(store), onProgress() {}, ...options });
   }
 
@@ -139,20 +139,20 @@ export class ScriptedCluster {
     store: Storage,
     points: number,
     afterPoint: (count: number) => unknown = () => {},
-    options: Partial<ArchiveParts> = {},
+    options: Partial<ArchiveDeps> = {},
   ): Promise<{ backups: readonly Manifest[]; troubles: readonly string[] }> {
     const ending = new AbortController();
     const backups: Manifest[] = [];
     const troubles: string[] = [];
     let count = 0;
-    await new Archive({
+    await new ContinuousArchive({
       ...this.partsFor(store, ending.signal),
-      everyMs: 1000,
+      intervalMs: 1000,
       renewMs: Number.POSITIVE_INFINITY,
       // Memory storages settle within one turn of the event loop, and the archive pauses for one.
       onPoint: () => void (++count === points ? ending.abort() : afterPoint(count)),
       onBackup: (manifest) => void backups.push(manifest),
-      onTrouble({ message }) {
+      onRetryableError({ message }) {
         if (troubles.push(message) > 10) throw new Error(`the archive does not go on: ${message}`);
       },
       ...options,
@@ -173,10 +173,10 @@ export class ScriptedCluster {
     if (request.op !== 'copies') return {};
     const cut = this.cuts.get(request.cut);
     const base = this.cuts.get(request.base ?? '');
-    const facts = { index: [...this.cuts.keys()].indexOf(request.cut), revision: cut?.revision, timeMs: 0 };
+    const metadata = { index: [...this.cuts.keys()].indexOf(request.cut), revision: cut?.revision, timeMs: 0 };
     const copies = held.map((shard) => ({
       ...shard,
-      ...facts,
+      ...metadata,
       ...(base?.knownTo.has(shard.shardId) && { since: base.revision }),
     }));
     return { copies: cut === undefined ? [] : copies };

@@ -7,13 +7,13 @@ import { systemClock } from '../../../../src/base/index.js';
 import { runMachineCommand } from '../../../../src/tools/cli/parts/machine-command.js';
 import type { Io } from '../../../../src/tools/terminal/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { managing, threeNodes } from '../../../support/views.js';
+import { fakeManager, threeNodes } from '../../../support/views.js';
 import { aMap, n1, n2, n3 } from '../../node/cluster/fake-system.js';
 import { seenWith } from '../autoscale/seen.js';
 
 function busyClient(): FakeClient {
   const client = new FakeClient();
-  client.onManage = managing([seenWith(threeNodes(), 27_000).view], (request) => {
+  client.onManage = fakeManager([seenWith(threeNodes(), 27_000).view], (request) => {
     if (request.op === 'map') return { map: aMap(16, [n1, n2, n3]) };
     throw new RangeError(`${request.op} was ordered`);
   });

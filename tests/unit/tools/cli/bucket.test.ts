@@ -3,8 +3,8 @@ import { Readable } from 'node:stream';
 import test from '#ava';
 import { bucketId, nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { ManagerAnswer, ManagerRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
-import { confirmed } from '../../../../src/tools/cli/frame/confirm.js';
-import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
+import { askConfirmation } from '../../../../src/tools/cli/frame/confirm.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../support/fake-client.js';
 import { aBucket, aClusterMap } from '../../../support/maps.js';
 
 const sessions = aBucket({
@@ -17,12 +17,12 @@ const sessions = aBucket({
 const removed = aBucket({ id: bucketId(3), name: 'gone', isRemoved: true });
 const map = aClusterMap([nodeId('n1')], [], { epoch: 9, buckets: [aBucket(), sessions, removed] });
 
-function client(answer: ManagerAnswer | RingraftError = { done: true, epoch: 10, bucket: sessions }): FakeClient {
+function client(response: ManagerAnswer | RingraftError = { done: true, epoch: 10, bucket: sessions }): FakeClient {
   const fake = new FakeClient();
   fake.onManage = ({ op }) => {
     if (op === 'map') return { map };
-    if (answer instanceof RingraftError) throw answer;
-    return answer;
+    if (response instanceof RingraftError) throw response;
+    return response;
   };
   return fake;
 }
@@ -32,7 +32,7 @@ const bucket = (argv: readonly string[], fake: FakeClient) =>
 
 const orders = (fake: FakeClient): readonly ManagerRequest[] =>
   fake.calls
-    .filter(({ what }) => what !== 'scan')
+    .filter(({ method }) => method !== 'scan')
     .map(({ options }) => options as ManagerRequest)
     .filter(({ op }) => op !== 'map');
 
@@ -82,9 +82,9 @@ test('at a terminal, create says plainly what it did', async (t) => {
 test('changes are announced on request, and the output shows where', async (t) => {
   const loud = aBucket({ id: bucketId(4), name: 'loud', announce: true });
   const fake = client({ done: true, epoch: 10, bucket: loud });
-  const answer = fake.onManage;
+  const respond = fake.onManage;
   fake.onManage = (request) =>
-    request.op === 'map' ? { map: { ...map, buckets: [aBucket(), loud] } } : answer(request);
+    request.op === 'map' ? { map: { ...map, buckets: [aBucket(), loud] } } : respond(request);
   t.is((await bucket(['create', 'loud', '--announce'], fake)).code, 0);
   t.is((await bucket(['create', 'loud', '--no-announce'], fake)).code, 0);
   t.is((await bucket(['config', 'loud', '--announce', 'on'], fake)).code, 0);
@@ -116,15 +116,15 @@ test('the same commands create, change and show a leaderless bucket', async (t) 
   const merging = { kind: 'set', writeQuorum: 3, readQuorum: 1, isStrict: true } as const;
   const carts = aBucket({ id: bucketId(4), name: 'carts', mode: 'leaderless', merging });
   const fake = client({ done: true, epoch: 10, bucket: carts });
-  const answer = fake.onManage;
+  const respond = fake.onManage;
   fake.onManage = (request) =>
-    request.op === 'map' ? { map: { ...map, buckets: [aBucket(), carts] } } : answer(request);
-  const wish = { mode: 'leaderless', merge: 'set', writeQuorum: 3, readQuorum: 1, strict: true } as const;
+    request.op === 'map' ? { map: { ...map, buckets: [aBucket(), carts] } } : respond(request);
+  const requested = { mode: 'leaderless', merge: 'set', writeQuorum: 3, readQuorum: 1, strict: true } as const;
   const asked = ['--mode', 'leaderless', '--merge', 'set', '-W', '3', '-R', '1', '--strict'];
   t.is((await bucket(['create', 'carts', ...asked], fake)).code, 0);
   t.is((await bucket(['set', 'carts', '--write-quorum', '2', '--no-strict'], fake)).code, 0);
   t.deepEqual(orders(fake), [
-    { op: 'createBucket', name: 'carts', ...wish },
+    { op: 'createBucket', name: 'carts', ...requested },
     { op: 'configureBucket', name: 'carts', writeQuorum: 2, strict: false },
   ]);
   t.is(
@@ -142,7 +142,7 @@ test('the same commands create, change and show a leaderless bucket', async (t) 
     /\nmode +leaderless\n.*\nmerge +set\nwrite-quorum +3\nread-quorum +1\nstrict +yes\nkeys +0\nsize +0 B\nreplicas +not compared yet\n$/s,
   );
   const { bucket: shown } = JSON.parse((await bucket(['info', 'carts', '-o', 'json'], fake)).out.toString());
-  t.like(shown, wish);
+  t.like(shown, requested);
   t.false('merging' in shown);
 });
 
@@ -160,7 +160,7 @@ test('creating a leaderless bucket warns when a single nats-server limits it', a
 
 test('read quorums from an environment variable do not make a bucket leaderless', async (t) => {
   const fake = client();
-  const env = { ...namedServer, KVCTL_READ_QUORUM: '2', KVCTL_STRICT: 'true' };
+  const env = { ...fakeServerEnv, KVCTL_READ_QUORUM: '2', KVCTL_STRICT: 'true' };
   t.is((await kvctl(['bucket', 'create', 'sessions', '--cluster', 'test'], { client: fake, env })).code, 0);
   t.deepEqual(orders(fake), [{ op: 'createBucket', name: 'sessions' }]);
 });
@@ -234,9 +234,9 @@ test('at a terminal only a yes confirms', async (t) => {
     const told: string[] = [];
     const err = { write: (text: string) => told.push(text) > 0 } as unknown as NodeJS.WritableStream;
     const io = { out: err, err, in: input, env: {}, signal: new AbortController().signal };
-    const answer = await confirmed(io, 'Really?');
+    const response = await askConfirmation(io, 'Really?');
     t.deepEqual(told, ['Really? [y/N] ']);
-    return answer;
+    return response;
   };
   for (const yes of [['y\n'], ['yes\n'], ['Y\n'], ['ye', 's\nno\n']]) t.true(await asked(...yes), yes.join('|'));
   for (const no of [['n\n'], ['\n'], [], ['yesterday\n'], [' no yes\n']]) t.false(await asked(...no), no.join('|'));

@@ -6,14 +6,15 @@ import { readdirSync } from 'node:fs';
 import { join, relative, sep } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
-import { described, loadCommands, otherNames } from '../../../../src/tools/cli/catalogue.js';
-import { type Command, type Group, nameOf } from '../../../../src/tools/cli/frame/command.js';
+import { commandAliases, generatedCommandNames, loadCommands } from '../../../../src/tools/cli/catalogue.js';
+import { type CliCommand, type CommandGroup, commandNameOf } from '../../../../src/tools/cli/frame/command.js';
 import { kvctl } from '../../../support/fake-client.js';
 
-const wordOf = (loaded: Command | Group): string => ('commands' in loaded ? loaded.name : nameOf(loaded));
+const wordOf = (loaded: CliCommand | CommandGroup): string =>
+  'commands' in loaded ? loaded.name : commandNameOf(loaded);
 
-const belowOf = (loaded: Command | Group): readonly Command[] =>
-  'commands' in loaded ? loaded.commands : (loaded.below ?? []);
+const belowOf = (loaded: CliCommand | CommandGroup): readonly CliCommand[] =>
+  'commands' in loaded ? loaded.commands : (loaded.subcommands ?? []);
 
 test('arguments that name a command load only that command', async (t) => {
   const all = await loadCommands(undefined);
@@ -27,8 +28,8 @@ test('arguments that name a command load only that command', async (t) => {
 test('an alias is known before its command is loaded, and is a word of its own', async (t) => {
   const all = await loadCommands(undefined);
   const own = all.flatMap((loaded) => ('commands' in loaded ? [] : [loaded.command].flat().slice(1)));
-  t.deepEqual([...own].sort(), [...otherNames.keys()].sort());
-  for (const [other, word] of otherNames) t.deepEqual((await loadCommands(other)).map(wordOf), [word]);
+  t.deepEqual([...own].sort(), [...commandAliases.keys()].sort());
+  for (const [other, word] of commandAliases) t.deepEqual((await loadCommands(other)).map(wordOf), [word]);
 });
 
 test('arguments that name no command load all of them, for help, completion and suggestions', async (t) => {
@@ -49,7 +50,7 @@ function wordsOfFiles(): readonly string[] {
 }
 
 /** The subcommands that the help of a command lists. */
-async function wordsOfHelp(words: readonly string[]): Promise<readonly string[]> {
+async function helpWords(words: readonly string[]): Promise<readonly string[]> {
   const help = (await kvctl([...words, '--help'])).out.toString();
   const offered = help.split(/\n(?:Examples|Global Options):/)[0]?.matchAll(/^ {2}kvctl ([a-z -]+)/gm) ?? [];
   return [...offered].map(([, found = '']) => found.trim().split(/ {2}| (?=-)/, 1)[0] as string);
@@ -59,10 +60,10 @@ test('every command has a file of its own, at the path that is typed, or a descr
   const all = await loadCommands(undefined);
   const listed = all.flatMap((loaded) => [
     wordOf(loaded),
-    ...belowOf(loaded).map((command) => `${wordOf(loaded)} ${nameOf(command)}`),
+    ...belowOf(loaded).map((command) => `${wordOf(loaded)} ${commandNameOf(command)}`),
   ]);
-  t.deepEqual([...listed].sort(), [...wordsOfFiles(), ...described].sort());
-  const offered = await wordsOfHelp([]);
+  t.deepEqual([...listed].sort(), [...wordsOfFiles(), ...generatedCommandNames].sort());
+  const offered = await helpWords([]);
   // yargs provides that command.
   t.deepEqual(
     offered.filter((word) => word !== 'completion'),
@@ -70,9 +71,9 @@ test('every command has a file of its own, at the path that is typed, or a descr
   );
   for (const loaded of all.filter((each) => belowOf(each).length > 0)) {
     const word = wordOf(loaded);
-    const below = belowOf(loaded).map((command) => `${word} ${nameOf(command)}`);
+    const below = belowOf(loaded).map((command) => `${word} ${commandNameOf(command)}`);
     t.deepEqual(
-      (await wordsOfHelp([word])).filter((each) => each !== word),
+      (await helpWords([word])).filter((each) => each !== word),
       below,
       word,
     );

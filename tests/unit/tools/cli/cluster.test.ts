@@ -9,10 +9,10 @@ import type {
   ManagerRequest,
   MapChange,
 } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl, type RunOptions } from '../../../support/fake-client.js';
-import { aClusterMap, aMapShard, usualSettings } from '../../../support/maps.js';
+import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../support/fake-client.js';
+import { aClusterMap, aMapShard, defaultClusterSettings } from '../../../support/maps.js';
 import { aNode, aShard } from '../../../support/statuses.js';
-import { aMove, aNodeView, aView, managing, threeNodes } from '../../../support/views.js';
+import { aMove, aNodeView, aView, fakeManager, threeNodes } from '../../../support/views.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
 
@@ -32,15 +32,15 @@ function clusterWith(view: ClusterView, leaders: readonly (string | null)[] = ['
       id,
       [...leaderOf].map(([shard, leader]) => aShard({ shardId: shard, role: leader === id ? 'leader' : 'follower' })),
     );
-  client.onManage = managing([view]);
+  client.onManage = fakeManager([view]);
   return client;
 }
 
-const cluster = (argv: readonly string[], client: FakeClient, options: RunOptions = {}) =>
+const cluster = (argv: readonly string[], client: FakeClient, options: FakeRunOptions = {}) =>
   kvctl(['cluster', ...argv], { client, ...options });
 
 const requestsOf = (client: FakeClient): readonly object[] =>
-  client.calls.filter(({ what, bucket }) => what === 'manage' && bucket !== 'view').map(({ options }) => options);
+  client.calls.filter(({ method, bucket }) => method === 'manage' && bucket !== 'view').map(({ options }) => options);
 
 test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
   const { code, out, err } = await cluster(['status'], clusterWith(aView(threeNodes())));
@@ -128,26 +128,26 @@ test('a shard without a leader is a problem, even if the manager reports none', 
     problems: ['1 shard has no leader: 8'],
     liveness: { alive: 3 },
     conditions: { up: 3 },
-    settings: usualSettings,
+    settings: defaultClusterSettings,
   });
 });
 
 test('without a manager status is exit code 5, and --watch waits for it to come back', async (t) => {
   const client = clusterWith(aView(threeNodes()));
   const gone = new RingraftError('NO_LEADER', 'no manager');
-  client.onManage = managing([gone]);
+  client.onManage = fakeManager([gone]);
   const { code, err } = await cluster(['status'], client);
   t.is(code, 5);
   t.is(err, 'kvctl: NO_LEADER: no manager\n');
   for (const output of ['table', 'json']) {
     const interrupt = new AbortController();
-    let looks = 0;
-    const answer = managing([gone, aView(threeNodes())]);
+    let polls = 0;
+    const respond = fakeManager([gone, aView(threeNodes())]);
     client.onManage = (request) => {
-      if (++looks === 2) interrupt.abort();
-      return answer(request);
+      if (++polls === 2) interrupt.abort();
+      return respond(request);
     };
-    const options = { clock: hastyClock(), signal: interrupt.signal };
+    const options = { clock: fastForwardClock(), signal: interrupt.signal };
     const watched = await cluster(['status', '--watch', '-o', output], client, options);
     t.is(watched.code, 0);
     const text = watched.out.toString();
@@ -189,7 +189,7 @@ test('history lists the newest entry last, says how to see older ones, and is co
 });
 
 test('settings are shown as `set` takes them', async (t) => {
-  const settings = { ...usualSettings, downAfterMs: 90_000, leaderZones: ['z1', 'z2'], rebalance: false };
+  const settings = { ...defaultClusterSettings, downAfterMs: 90_000, leaderZones: ['z1', 'z2'], rebalance: false };
   const client = clusterWith(aView(threeNodes(), { settings }));
   const { code, out } = await cluster(['settings'], client);
   t.is(code, 0);
@@ -248,19 +248,19 @@ test('set level pins the feature level or lets it rise; `settings` shows what `s
   ]);
   const shown = async (settings: ClusterSettings): Promise<string> =>
     (await cluster(['settings'], clusterWith(atLevel({}, { settings })))).out.toString();
-  t.regex(await shown(usualSettings), /^level +newest /m);
-  t.regex(await shown({ ...usualSettings, level: 1 }), /^level +1 /m);
+  t.regex(await shown(defaultClusterSettings), /^level +newest /m);
+  t.regex(await shown({ ...defaultClusterSettings, level: 1 }), /^level +1 /m);
 });
 
 test('with a manager of the first release, which has no feature levels, the error says what to do', async (t) => {
   const client = clusterWith(aView(threeNodes()));
-  client.onManage = managing([aView(threeNodes())], () => {
+  client.onManage = fakeManager([aView(threeNodes())], () => {
     throw new RingraftError('BAD_REQUEST', 'no setting is called level; there are downAfterMs, maxMoves');
   });
   const { code, err } = await cluster(['set', 'level=1'], client);
   t.is(code, 2);
   t.regex(err, /the manager n1 runs a release without feature levels\. Upgrade n1 first/);
-  client.onManage = managing([atLevel({ current: 2 })], () => {
+  client.onManage = fakeManager([atLevel({ current: 2 })], () => {
     throw new RingraftError('BAD_REQUEST', 'it never falls');
   });
   t.is((await cluster(['set', 'level=1'], client)).err, 'kvctl: BAD_REQUEST: it never falls\n');
@@ -293,11 +293,11 @@ test('set takes either spelling of a name, durations, sizes, lists and switches'
 });
 
 test('set prints the epoch and the current settings', async (t) => {
-  const client = clusterWith(aView(threeNodes(), { settings: { ...usualSettings, maxMoves: 8 } }));
+  const client = clusterWith(aView(threeNodes(), { settings: { ...defaultClusterSettings, maxMoves: 8 } }));
   t.regex((await cluster(['set', 'maxMoves=8'], client)).out.toString(), /^epoch 43: downAfter=1m maxMoves=8 /);
   const json = JSON.parse((await cluster(['set', 'maxMoves=8', '-o', 'json'], client)).out.toString());
   t.like(json, { epoch: 43, set: { maxMoves: 8 }, settings: { maxMoves: 8 } });
-  client.onManage = managing([new RingraftError('NO_LEADER', 'gone')]);
+  client.onManage = fakeManager([new RingraftError('NO_LEADER', 'gone')]);
   const after = await cluster(['set', 'maxMoves=8'], client);
   t.is(after.code, 0, 'the order stands, though nobody tells what holds now');
   t.is(after.out.toString(), 'epoch 43\n');

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { bucketId, nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
-import { FakeClient, kvctl, type RunOptions } from '../../../support/fake-client.js';
+import { FakeClient, type FakeRunOptions, kvctl } from '../../../support/fake-client.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
 
 const n1 = nodeId('n1');
@@ -23,7 +23,7 @@ function client(): FakeClient {
 }
 
 /** `line` is the command line so far. Its last word is incomplete. */
-async function offered(line: string, options: RunOptions = {}): Promise<readonly string[]> {
+async function offered(line: string, options: FakeRunOptions = {}): Promise<readonly string[]> {
   const { code, out, err } = await kvctl(['--get-yargs-completions', ...line.split(' ')], {
     client: client(),
     ...options,

@@ -54,7 +54,7 @@ test('two processes that add and start nodes at once record all of them', async 
   for (const child of children) child.stdin?.end();
   t.deepEqual(await Promise.all(exits), [0, 0]);
   t.is(readMembership(local.directory).added.length, 2 * count);
-  t.is(local.recorded.nodes.length, 3 + 2 * count);
+  t.is(local.recordedState.nodes.length, 3 + 2 * count);
 });
 
 test('a command that is killed while it holds the lock blocks no later one', async (t) => {
@@ -87,11 +87,11 @@ test('up leaves alone a cluster that another up is starting', async (t) => {
       process.stdin.once('data', done);
     }));`;
   await untilOutput(runScript(t, script, local.directory));
-  const before = local.recorded;
+  const before = local.recordedState;
   const { code, err } = await local.run(['up'], { clock: systemClock, signal: AbortSignal.timeout(300) });
   t.not(code, 0);
   t.regex(err, /^waiting for another `kvctl up`/);
-  t.deepEqual([local.signals, local.recorded], [[], before]);
+  t.deepEqual([local.signals, local.recordedState], [[], before]);
 });
 
 test('down ends a node that was started while it waited for the others', async (t) => {
@@ -100,15 +100,15 @@ test('down ends a node that was started while it waited for the others', async (
   const { isRunning } = local.processes;
   let hasStarted = false;
   // n1 does not end until n3 has been started.
-  const n1 = local.recorded.nodes[0];
+  const n1 = local.recordedState.nodes[0];
   local.processes.isRunning = (target) => (target.pid === n1?.pid && !hasStarted) || isRunning(target);
   const down = local.run(['down'], { clock: systemClock });
   while (local.signals.length === 0) await sleep(1);
   startLocalNode(
-    { stateDirectory: local.directory, processes: local.processes, current: () => local.recorded } as never,
+    { stateDirectory: local.directory, processes: local.processes, currentState: () => local.recordedState } as never,
     'n3',
   );
   hasStarted = true;
   t.is((await down).code, 0);
-  t.false(local.runs('n3'));
+  t.false(local.isNodeRunning('n3'));
 });

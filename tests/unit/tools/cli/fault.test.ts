@@ -1,13 +1,13 @@
 /** Goal: `kvctl fault` accepts the syntax of the documentation, and refuses anything else with the valid form. */
 import test from '#ava';
 import {
-  leaderOf,
   parseDelay,
   parseDirection,
   parseGroups,
+  parseLeaderOf,
+  parseLossRate,
   parseOffset,
   parseRate,
-  parseShare,
   undoText,
 } from '../../../../src/tools/cli/parts/fault-arguments.js';
 import { FakeLocal } from '../../../support/fake-local.js';
@@ -37,10 +37,10 @@ test('a one-way fault has a source and a destination', (t) => {
 });
 
 test('percentages, delays, rates and offsets are parsed in their usual notations', (t) => {
-  t.is(parseShare('20%'), 0.2);
-  t.is(parseShare('0.2'), 0.2);
-  t.throws(() => parseShare('100%'), { message: /0% to 99%/ });
-  t.throws(() => parseShare('much'), { message: /0% to 99%/ });
+  t.is(parseLossRate('20%'), 0.2);
+  t.is(parseLossRate('0.2'), 0.2);
+  t.throws(() => parseLossRate('100%'), { message: /0% to 99%/ });
+  t.throws(() => parseLossRate('much'), { message: /0% to 99%/ });
   t.deepEqual(parseDelay('50ms±20ms'), { delayMs: 50, jitterMs: 20 });
   t.deepEqual(parseDelay('50ms+-20ms'), { delayMs: 50, jitterMs: 20 });
   t.deepEqual(parseDelay('1s'), { delayMs: 1000, jitterMs: 0 });
@@ -50,8 +50,8 @@ test('percentages, delays, rates and offsets are parsed in their usual notations
   t.is(parseOffset('+1h'), 3_600_000);
   t.is(parseOffset('-90s'), -90_000);
   t.is(parseOffset('2m'), 120_000);
-  t.is(leaderOf('leader-of:7'), 7);
-  t.is(leaderOf('n7'), undefined);
+  t.is(parseLeaderOf('leader-of:7'), 7);
+  t.is(parseLeaderOf('n7'), undefined);
   t.is(undoText({ kind: 'kill', node: 'n1' }, 'kill-1'), 'kvctl fault heal kill-1');
 });
 
@@ -70,7 +70,7 @@ test('kill stops a node and restarts it; ls, heal and probe report the current f
   t.regex((await local.run(['fault', 'ls'])).out.toString(), /kill-1\s+kill n2/);
   t.is((await local.run(['fault', 'heal', 'kill-9'])).code, 3);
   t.is((await local.run(['fault', 'heal'])).out.toString(), 'healed kill-1\n');
-  t.true(local.runs('n2'));
+  t.true(local.isNodeRunning('n2'));
   t.regex((await local.run(['fault', 'ls'])).err, /no active faults/);
   const lasting = await local.run(['fault', 'kill', 'leader-of:7', '--for', '1s']);
   t.is(lasting.code, 0, lasting.err);

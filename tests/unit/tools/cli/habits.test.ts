@@ -31,7 +31,7 @@ test('lines whose meaning is certain work', async (t) => {
   }
   const client = await shop();
   await printed('SET session abc EX 60', client);
-  t.like(client.calls.at(-1), { what: 'put', options: { ttlMs: 60_000 } });
+  t.like(client.calls.at(-1), { method: 'put', options: { ttlMs: 60_000 } });
   t.false(client.entries.has('EX'));
 });
 

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { loadConfig } from '../../../../src/protocol/config/index.js';
-import { hideOperands } from '../../../../src/tools/cli/frame/operands.js';
-import { hastyClock, kvctl, type Ran } from '../../../support/fake-client.js';
+import { maskOperands } from '../../../../src/tools/cli/frame/operands.js';
+import { type FakeRunResult, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 
 type Told = {
   readonly files: readonly string[];
@@ -25,8 +25,8 @@ function place(t: ExecutionContext) {
   writeFileSync(config, JSON.stringify({ cluster: 'main', nodes: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }] }));
   const path = (name: string): string => join(directory, name);
   const read = (name: string): string => readFileSync(path(name), 'utf8');
-  const run = (...argv: string[]): Promise<Ran> =>
-    kvctl(['init', '-c', config, '--secure', directory, ...argv, '-o', 'json'], { clock: hastyClock() });
+  const run = (...argv: string[]): Promise<FakeRunResult> =>
+    kvctl(['init', '-c', config, '--secure', directory, ...argv, '-o', 'json'], { clock: fastForwardClock() });
   const init = async (...argv: string[]): Promise<Told> => {
     const { code, err, out } = await run(...argv);
     t.is(code, 0, err);
@@ -39,7 +39,7 @@ const usersIn = (told: Told): Readonly<Record<string, string>> =>
   Object.fromEntries(told.users.map(({ name, publicKey }) => [name, publicKey]));
 
 test('a repeatable option keeps all its values in camel case too', (t) => {
-  t.deepEqual(hideOperands(['init', '--removeApp', 'a', '--removeApp=b']).visible, ['init', '--remove-app=a,b']);
+  t.deepEqual(maskOperands(['init', '--removeApp', 'a', '--removeApp=b']).visible, ['init', '--remove-app=a,b']);
 });
 
 test('init writes ping settings and max_payload for nats-server, and keeps an existing server configuration', async (t) => {
@@ -174,7 +174,7 @@ test('init says when an application cannot use all its buckets in one transactio
 test('the text report names the grants of an application, not each of its subjects', async (t) => {
   const { config, directory } = place(t);
   const argv = ['init', '-c', config, '--secure', directory, '--app', 'shop:orders,carts.web.>'];
-  const { out } = await kvctl(argv, { clock: hastyClock() });
+  const { out } = await kvctl(argv, { clock: fastForwardClock() });
   t.regex(
     out.toString(),
     /^ {2}app-shop: the operations on orders carts\.web\.> \(nats-server\.conf lists the subjects\)$/m,
@@ -275,7 +275,7 @@ test('a change that needs a restart of nats-server says so, and later changes re
   const { directory, config, init } = place(t);
   const change = async (...argv: string[]): Promise<string> => {
     const { code, out, err } = await kvctl(['init', '-c', config, '--secure', directory, ...argv], {
-      clock: hastyClock(),
+      clock: fastForwardClock(),
     });
     t.is(code, 0, err);
     return out.toString();
@@ -327,7 +327,7 @@ test('securing an existing configuration keeps its names, settings and data', as
 test('without --secure init writes one plain file, and does not overwrite it', async (t) => {
   const { root } = place(t);
   const path = join(root, 'plain.config.json');
-  const init = (...argv: string[]): Promise<Ran> => kvctl(['init', '-c', path, ...argv]);
+  const init = (...argv: string[]): Promise<FakeRunResult> => kvctl(['init', '-c', path, ...argv]);
   t.is((await init('--nodes', '5', '--cluster', 'demo')).code, 0);
   t.like(loadConfig(path), { cluster: 'demo', replication: 3, nats: { servers: ['nats://127.0.0.1:4222'] } });
   t.is(loadConfig(path).nodes.length, 5);

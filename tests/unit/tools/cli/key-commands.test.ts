@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 
 const printed = async (client: FakeClient, ...argv: string[]): Promise<string> => {
   const { code, out, err } = await kvctl(argv, { client });
@@ -82,13 +82,13 @@ test('touch takes a duration or --forever, one of them; exit code 3 when there i
 
 test('ttl prints the remaining time, and says when a key never expires', async (t) => {
   const client = new FakeClient();
-  const clock = hastyClock();
+  const clock = fastForwardClock();
   t.is((await kvctl(['ttl', 'k'], { client })).code, 3);
   await client.put('default', 'k', 'v');
   t.is(await printed(client, 'ttl', 'k'), 'for ever\n');
   t.is(await printed(client, 'ttl', 'k', '-o', 'raw'), '-1\n');
-  const facts = { revision: 1, consistency: 'linearizable', maybeStale: false } as const;
-  client.exists = async () => ({ ...facts, expiresAtMs: clock.wallMs() + 90_000 });
+  const metadata = { revision: 1, consistency: 'linearizable', maybeStale: false } as const;
+  client.exists = async () => ({ ...metadata, expiresAtMs: clock.wallMs() + 90_000 });
   const run = async (...more: string[]): Promise<string> =>
     (await kvctl(['ttl', 'k', ...more], { client, clock })).out.toString();
   t.is(await run(), '1 m 30 s\n');
@@ -100,10 +100,10 @@ test('ttl prints the remaining time, and says when a key never expires', async (
     [86_399_000, '1 d'],
     [180_000_000, '2 d 2 h'],
   ] as const) {
-    client.exists = async () => ({ ...facts, expiresAtMs: clock.wallMs() + ms });
+    client.exists = async () => ({ ...metadata, expiresAtMs: clock.wallMs() + ms });
     t.is(await run(), `${shown}\n`);
   }
-  client.exists = async () => ({ ...facts, expiresAtMs: clock.wallMs() - 5 });
+  client.exists = async () => ({ ...metadata, expiresAtMs: clock.wallMs() - 5 });
   t.is(await run('-o', 'raw'), '0\n');
 });
 

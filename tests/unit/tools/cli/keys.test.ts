@@ -143,7 +143,7 @@ test('del removes; a second time it says so with exit code 3', async (t) => {
 test('durations and conditions reach the client as milliseconds and numbers', async (t) => {
   const client = new FakeClient();
   await kvctl(['put', 'k', 'v', '--ttl', '5m', '-t', '250ms', '-b', 'cities'], { client });
-  t.deepEqual(client.calls.at(-1), { what: 'put', bucket: 'cities', options: { timeoutMs: 250, ttlMs: 300_000 } });
+  t.deepEqual(client.calls.at(-1), { method: 'put', bucket: 'cities', options: { timeoutMs: 250, ttlMs: 300_000 } });
   await kvctl(['get', 'k', '--timeout', '2', '--consistency', 'lease'], { client });
   t.deepEqual(client.calls.at(-1)?.options, { consistency: 'lease', timeoutMs: 2000 });
 });

@@ -12,13 +12,16 @@ test('a new cluster tries 4222, unless its state directory is named or the envir
 });
 
 test('--port precedes a newly configured port, the last ports and the default', (t) => {
-  const saved = { servers: ['nats://127.0.0.1:5000'], leafServers: ['nats://127.0.0.1:5001'] };
+  const savedAddress = { servers: ['nats://127.0.0.1:5000'], leafServers: ['nats://127.0.0.1:5001'] };
   const portsFor = (choice: Partial<PortChoice>) =>
-    preferredPorts({ port: undefined, firstPort: 4222, saved: undefined, configuredPort: undefined, ...choice });
+    preferredPorts({ port: undefined, firstPort: 4222, savedAddress: undefined, configuredPort: undefined, ...choice });
   t.deepEqual(portsFor({}), { client: [4222], leaf: [] });
-  t.deepEqual(portsFor({ saved }), { client: [5000], leaf: [5001] });
-  t.deepEqual(portsFor({ saved, port: 6000 }), { client: [6000], leaf: [5001] });
-  t.deepEqual(portsFor({ saved, port: 0 }), { client: [], leaf: [] });
-  t.deepEqual(portsFor({ saved, configuredPort: 7000 }), { client: [7000], leaf: [] });
-  t.deepEqual(portsFor({ saved: { ...saved, configuredPort: 7000 }, configuredPort: 7000 }).client, [5000]);
+  t.deepEqual(portsFor({ savedAddress }), { client: [5000], leaf: [5001] });
+  t.deepEqual(portsFor({ savedAddress, port: 6000 }), { client: [6000], leaf: [5001] });
+  t.deepEqual(portsFor({ savedAddress, port: 0 }), { client: [], leaf: [] });
+  t.deepEqual(portsFor({ savedAddress, configuredPort: 7000 }), { client: [7000], leaf: [] });
+  t.deepEqual(
+    portsFor({ savedAddress: { ...savedAddress, configuredPort: 7000 }, configuredPort: 7000 }).client,
+    [5000],
+  );
 });

@@ -9,7 +9,7 @@ import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { readMembership } from '../../../../src/tools/local-cluster/membership.js';
 import { writeState } from '../../../../src/tools/local-cluster/state.js';
-import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 import { FakeLocal } from '../../../support/fake-local.js';
 import { aMove, aNodeView, aView } from '../../../support/views.js';
 
@@ -39,20 +39,20 @@ const joinFlags = (id: string, zone: string, weight: string): string[] =>
 
 test('node stop waits for the exit, and node start restarts the node with the same flags', async (t) => {
   const local = aLocal(t);
-  local.looksToStop = 3;
+  local.pollsToStop = 3;
   const stopped = await local.run(['node', 'stop', 'n2']);
   t.is(stopped.code, 0, stopped.err);
   t.is(stopped.out.toString(), 'n2 has stopped\n');
   t.deepEqual(local.signals, ['SIGTERM n2']);
-  t.false(local.runs('n2'));
+  t.false(local.isNodeRunning('n2'));
   t.is((await local.run(['node', 'stop', 'n2'])).out.toString(), 'n2 was not running\n');
   const started = await local.run(['node', 'start', 'n2', '-o', 'json']);
   t.is(started.code, 0, started.err);
-  const { pid } = local.recorded.nodes.find(({ id }) => id === 'n2') ?? {};
+  const { pid } = local.recordedState.nodes.find(({ id }) => id === 'n2') ?? {};
   t.deepEqual(JSON.parse(started.out.toString()), { node: 'n2', pid, wasRunning: false });
-  t.deepEqual(local.started, [flagsOf('n2')]);
+  t.deepEqual(local.startedCommands, [flagsOf('n2')]);
   t.regex((await local.run(['node', 'start', 'n2'])).out.toString(), /n2 is already running/);
-  t.is(local.started.length, 1);
+  t.is(local.startedCommands.length, 1);
 });
 
 test('node stop --kill sends SIGKILL', async (t) => {
@@ -65,7 +65,7 @@ test('node stop --kill sends SIGKILL', async (t) => {
 
 test('a node that does not exit in time gives a timeout that suggests --kill', async (t) => {
   const local = aLocal(t);
-  local.looksToStop = Number.POSITIVE_INFINITY;
+  local.pollsToStop = Number.POSITIVE_INFINITY;
   const { code, err } = await local.run(['node', 'stop', 'n2', '--wait-timeout', '2s']);
   t.is(code, 6);
   t.regex(err, /n2 \(process \d+\) has not stopped yet\. To kill it, run `kvctl node stop n2 --kill`/);
@@ -90,7 +90,7 @@ test('an unknown node is reported with the existing ones, and nothing is touched
   const rolling = await local.run(['cluster', 'rolling-restart', '--node', 'n1', '--node', 'n9']);
   t.is(rolling.code, 2);
   t.deepEqual(local.signals, []);
-  t.deepEqual(local.started, []);
+  t.deepEqual(local.startedCommands, []);
 });
 
 test('a cluster that is not local is refused, with what to do instead', async (t) => {
@@ -126,10 +126,10 @@ test('node add starts a node that joins, and records it', async (t) => {
     out.toString(),
     /^n4 is in the cluster \(zone z4, weight 1, epoch 42\); replicas move to it automatically\n$/,
   );
-  t.deepEqual(local.started, [joinFlags('n4', 'z4', '2')]);
+  t.deepEqual(local.startedCommands, [joinFlags('n4', 'z4', '2')]);
   t.deepEqual(readMembership(local.directory), { added: [{ id: 'n4', zone: 'z4', weight: 2 }], removed: [] });
   t.deepEqual(
-    local.recorded.nodes.map(({ id }) => id),
+    local.recordedState.nodes.map(({ id }) => id),
     ['n1', 'n2', 'n3', 'n4'],
   );
   const again = await local.run(['node', 'add', 'n4']);
@@ -137,20 +137,20 @@ test('node add starts a node that joins, and records it', async (t) => {
   t.regex(again.err, /n4 is already in the cluster\. If it is stopped, run `kvctl node start n4`/);
   await local.run(['node', 'stop', 'n4']);
   t.is((await local.run(['node', 'start', 'n4'])).code, 0);
-  t.deepEqual(local.started[1], local.started[0], 'with the flags it had');
+  t.deepEqual(local.startedCommands[1], local.startedCommands[0], 'with the flags it had');
 });
 
 test('node add --wait waits until all moves are done, even if the manager is slow to start them', async (t) => {
   const local = aLocal(t);
   const still = (): ReturnType<typeof aView> => aView(['n1', 'n2', 'n3', 'n4'].map((id) => aNodeView(id)));
-  const answer = local.client.onManage;
+  const respond = local.client.onManage;
   const views = [
     ...[0, 0, 0].map(() => still()),
     { ...still(), moves: [aMove()], waitingMoves: 3 },
     { ...still(), waitingMoves: 1 },
   ];
   local.client.onManage = (request: ManagerRequest) => {
-    if (request.op !== 'view' || !local.runs('n4')) return answer(request);
+    if (request.op !== 'view' || !local.isNodeRunning('n4')) return respond(request);
     return { view: views.shift() ?? still() };
   };
   const { code, out, err } = await local.run(['node', 'add', 'n4', '--wait', '-o', 'json']);
@@ -167,19 +167,19 @@ test('node add --wait waits until all moves are done, even if the manager is slo
 
 test('node add starts nothing while there is no manager, and forgets a node that dies', async (t) => {
   const local = aLocal(t);
-  const answer = local.client.onManage;
+  const respond = local.client.onManage;
   local.client.onManage = () => {
     throw new RingraftError('NO_LEADER', 'no manager');
   };
   t.is((await local.run(['node', 'add', 'n4'])).code, 5);
-  t.deepEqual(local.started, []);
-  local.client.onManage = answer;
+  t.deepEqual(local.startedCommands, []);
+  local.client.onManage = respond;
   local.staysUp = (id) => id !== 'n4';
   const { code, err } = await local.run(['node', 'add', 'n4']);
   t.is(code, 1);
   t.regex(err, /node n4 stopped/);
   t.deepEqual(readMembership(local.directory).added, []);
-  t.false(local.recorded.nodes.some(({ id }) => id === 'n4'));
+  t.false(local.recordedState.nodes.some(({ id }) => id === 'n4'));
 });
 
 test('node add exits with code 2 for an invalid name, zone or weight', async (t) => {
@@ -187,7 +187,7 @@ test('node add exits with code 2 for an invalid name, zone or weight', async (t)
   for (const argv of [['N4'], ['n4', '--zone', 'Zone 4'], ['n4', '--weight', '-1'], ['n4', '--weight', '0'], []]) {
     t.is((await local.run(['node', 'add', ...argv])).code, 2, argv.join(' '));
   }
-  t.deepEqual(local.started, []);
+  t.deepEqual(local.startedCommands, []);
 });
 
 test('a decommissioned node is not started again, and forgotten when it is stopped', async (t) => {
@@ -196,12 +196,12 @@ test('a decommissioned node is not started again, and forgotten when it is stopp
   const gone = await local.run(['node', 'decommission', 'n4']);
   t.regex(gone.out.toString(), /n4 was removed from the cluster\. Stop its process with `kvctl node stop n4`/);
   await local.run(['node', 'stop', 'n4']);
-  t.false(local.recorded.nodes.some(({ id }) => id === 'n4'));
+  t.false(local.recordedState.nodes.some(({ id }) => id === 'n4'));
   await local.run(['node', 'decommission', 'n3']);
   local.kill('n3');
-  local.started.length = 0;
+  local.startedCommands.length = 0;
   t.is((await local.run(['up'])).code, 0);
-  t.deepEqual(local.started, [], 'neither the one that was added nor the one of the configuration');
+  t.deepEqual(local.startedCommands, [], 'neither the one that was added nor the one of the configuration');
 });
 
 test('up restarts the dead nodes of a running cluster, including added nodes whose data exists', async (t) => {
@@ -211,19 +211,19 @@ test('up restarts the dead nodes of a running cluster, including added nodes who
   rmSync(join(local.directory, 'data', 'n5'), { recursive: true });
   for (const id of ['n2', 'n4', 'n5']) local.kill(id);
   local.members = local.members.filter((id) => id !== 'n5');
-  local.started.length = 0;
+  local.startedCommands.length = 0;
   const { code, out, err } = await local.run(['up']);
   t.is(code, 0, err);
   t.is(out.toString(), 'nats://127.0.0.1:4999\n');
   t.regex(err, /"test" is already running at nats:\/\/127\.0\.0\.1:4999\nstarting n2, n4 again/);
-  t.deepEqual(local.started, [flagsOf('n2'), joinFlags('n4', 'z4', '1')]);
+  t.deepEqual(local.startedCommands, [flagsOf('n2'), joinFlags('n4', 'z4', '1')]);
   t.deepEqual(
-    local.recorded.nodes.map(({ id }) => id),
+    local.recordedState.nodes.map(({ id }) => id),
     ['n1', 'n2', 'n3', 'n4'],
   );
   const again = await local.run(['up']);
   t.is(again.code, 0);
-  t.is(local.started.length, 2, 'all run: nothing to start');
+  t.is(local.startedCommands.length, 2, 'all run: nothing to start');
 });
 
 test('up reports a node that dies again, and leaves the other nodes alone', async (t) => {
@@ -234,7 +234,7 @@ test('up reports a node that dies again, and leaves the other nodes alone', asyn
   t.is(code, 1);
   t.regex(err, /node n2 stopped/);
   t.deepEqual(local.signals, []);
-  t.true(local.runs('n1') && local.runs('nats-server'));
+  t.true(local.isNodeRunning('n1') && local.isNodeRunning('nats-server'));
 });
 
 test('down stops added nodes as well, and keeps the record of them', async (t) => {
@@ -252,14 +252,14 @@ test('down stops added nodes as well, and keeps the record of them', async (t) =
 
 test('node restart stops, starts and waits until the new process follows', async (t) => {
   const local = aLocal(t);
-  local.looksToStop = 2;
-  const before = local.recorded.nodes.find(({ id }) => id === 'n2')?.pid;
+  local.pollsToStop = 2;
+  const before = local.recordedState.nodes.find(({ id }) => id === 'n2')?.pid;
   const { code, out, err } = await local.run(['node', 'restart', 'n2']);
   t.is(code, 0, err);
   t.regex(out.toString(), /^n2 is back after \d+\.\d s\n$/);
   t.deepEqual(err.trimEnd().split('\n'), ['restarting n2  stopping', 'restarting n2  starting']);
   t.deepEqual(local.signals, ['SIGTERM n2']);
-  t.not(local.recorded.nodes.find(({ id }) => id === 'n2')?.pid, before);
+  t.not(local.recordedState.nodes.find(({ id }) => id === 'n2')?.pid, before);
 });
 
 test('a response from the previous process does not count', async (t) => {
@@ -269,8 +269,8 @@ test('a response from the previous process does not count', async (t) => {
   ]) {
     const local = aLocal(t);
     if (argv[1] === 'start') local.kill('n2');
-    const before = local.recorded.nodes.find(({ id }) => id === 'n2')?.pid as number;
-    local.pidTold = (id, pid) => (id === 'n2' ? before : pid);
+    const before = local.recordedState.nodes.find(({ id }) => id === 'n2')?.pid as number;
+    local.reportedPidOf = (id, pid) => (id === 'n2' ? before : pid);
     const { code, err } = await local.run([...argv, '--wait-timeout', '2s']);
     t.is(code, 6);
     t.regex(err, /does not respond/);
@@ -282,7 +282,7 @@ test('node restart starts a node that is not running', async (t) => {
   local.kill('n2');
   t.is((await local.run(['node', 'restart', 'n2', '-o', 'json'])).code, 0);
   t.deepEqual(local.signals, []);
-  t.deepEqual(local.started, [flagsOf('n2')]);
+  t.deepEqual(local.startedCommands, [flagsOf('n2')]);
 });
 
 test('rolling-restart restarts one node at a time, each after the previous one is back', async (t) => {
@@ -292,7 +292,7 @@ test('rolling-restart restarts one node at a time, each after the previous one i
   const processes = {
     ...local.processes,
     start: (...args: Parameters<typeof start>) => {
-      running.push(['n1', 'n2', 'n3'].filter((id) => local.runs(id)).join(' '));
+      running.push(['n1', 'n2', 'n3'].filter((id) => local.isNodeRunning(id)).join(' '));
       return start(...args);
     },
   };
@@ -311,8 +311,8 @@ test('rolling-restart ends once the leaders have returned, and also if they neve
   const local = aLocal(t);
   let looksLeft = 0;
   // n1 is the preferred leader of the only shard.
-  local.shardOf = (id) => {
-    if (id === 'n1' && local.started.length > 0) looksLeft--;
+  local.shardOverridesOf = (id) => {
+    if (id === 'n1' && local.startedCommands.length > 0) looksLeft--;
     if (looksLeft < 0) return {};
     return { role: id === 'n2' ? 'leader' : 'follower', leaderNode: nodeId('n2') };
   };
@@ -327,12 +327,12 @@ test('status does not report a shard whose leader is just being transferred', as
   for (const argv of [['status'], ['cluster', 'status']]) {
     const local = aLocal(t);
     const map = local.client.map.bind(local.client);
-    let looks = 0;
+    let polls = 0;
     local.client.map = async (...args) => {
-      const answer = await map(...args);
-      return ++looks === 1 ? { ...answer, leaders: [null] } : answer;
+      const response = await map(...args);
+      return ++polls === 1 ? { ...response, leaders: [null] } : response;
     };
-    local.shardOf = () => (looks <= 1 ? { role: 'follower', leaderNode: null } : {});
+    local.shardOverridesOf = () => (polls <= 1 ? { role: 'follower', leaderNode: null } : {});
     const { code, out } = await local.run(argv);
     t.is(code, 0, out.toString());
   }
@@ -340,7 +340,7 @@ test('status does not report a shard whose leader is just being transferred', as
 
 test('rolling-restart takes a subset of nodes and a pause, and prints JSON', async (t) => {
   const local = aLocal(t);
-  const clock = hastyClock();
+  const clock = fastForwardClock();
   const argv = ['cluster', 'rolling-restart', '--node', 'n3', '--node', 'n1', '--pause', '10s', '-o', 'json'];
   const { code, out } = await local.run(argv, { clock });
   t.is(code, 0);
@@ -356,10 +356,10 @@ test('rolling-restart takes a subset of nodes and a pause, and prints JSON', asy
 test('rolling-restart waits while a replica lags, and stops no node if it does not catch up', async (t) => {
   const local = aLocal(t);
   const behind = { commitIndex: 5000, appliedIndex: 5000 };
-  let looks = 0;
-  local.shardOf = (id) => {
+  let polls = 0;
+  local.shardOverridesOf = (id) => {
     if (id !== 'n3') return behind;
-    return ++looks < 5 ? { commitIndex: 10, appliedIndex: 10 } : behind;
+    return ++polls < 5 ? { commitIndex: 10, appliedIndex: 10 } : behind;
   };
   const waited = await local.run(['cluster', 'rolling-restart', '--node', 'n2']);
   t.is(waited.code, 0, waited.err);
@@ -368,7 +368,7 @@ test('rolling-restart waits while a replica lags, and stops no node if it does n
     /n2: without it shard 7 would have no majority \(n3: it is 4,990 entries behind the log of shard 7\)\n.*n2: stopping/s,
   );
   local.signals.length = 0;
-  local.shardOf = (id) => (id === 'n3' ? {} : behind);
+  local.shardOverridesOf = (id) => (id === 'n3' ? {} : behind);
   const stuck = await local.run(['cluster', 'rolling-restart', '--wait-timeout', '5s']);
   t.is(stuck.code, 6);
   t.regex(
@@ -387,7 +387,7 @@ test('rolling-restart aborts when a node does not come back, and names it', asyn
   t.regex(err, /stopped at n2: node n2 stopped\. The end of its log:\n.*before it: n1; not restarted: n3/s);
   t.deepEqual(local.signals, ['SIGTERM n1', 'SIGTERM n2']);
   const other = aLocal(t);
-  other.shardOf = (id) => (id === 'n2' && other.signals.length > 0 ? { role: 'learner' } : {});
+  other.shardOverridesOf = (id) => (id === 'n2' && other.signals.length > 0 ? { role: 'learner' } : {});
   const late = await other.run(['cluster', 'rolling-restart', '--node', 'n2', '--wait-timeout', '3s']);
   t.is(late.code, 6);
   t.regex(
@@ -400,7 +400,7 @@ test('Ctrl-C in a rolling restart starts what was stopped, and stops no further 
   const local = aLocal(t);
   const interrupt = new AbortController();
   const signal = local.processes.signal;
-  local.looksToStop = 5;
+  local.pollsToStop = 5;
   const processes = {
     ...local.processes,
     signal: (...args: Parameters<typeof signal>) => {
@@ -411,7 +411,7 @@ test('Ctrl-C in a rolling restart starts what was stopped, and stops no further 
   const { code, err } = await local.run(['cluster', 'rolling-restart'], { processes, signal: interrupt.signal });
   t.is(code, 130);
   t.deepEqual(local.signals, ['SIGTERM n1']);
-  t.true(local.runs('n1'), 'it was started again');
+  t.true(local.isNodeRunning('n1'), 'it was started again');
   t.regex(err, /interrupted: no further node is restarted\. Restarted so far: none\./);
 });
 
@@ -423,7 +423,7 @@ test('a rolling restart skips nodes that were stopped on purpose', async (t) => 
   const { code, out } = await local.run(['cluster', 'rolling-restart', '-o', 'json']);
   t.is(code, 0);
   t.deepEqual(JSON.parse(out.toString()).planned, ['n1', 'n2', 'n3']);
-  t.false(local.runs('n4'));
+  t.false(local.isNodeRunning('n4'));
 });
 
 test('an invalid --pause or --wait-timeout stops no node', async (t) => {
@@ -444,15 +444,15 @@ test('up --secure is refused while an unsecured cluster runs, and so is a second
   const refused = await kvctl(['up', '--secure', secure, '--state-dir', directory], { client, processes });
   t.is(refused.code, 4);
   t.regex(refused.err, /is already running without security/);
-  t.deepEqual(local.started, []);
+  t.deepEqual(local.startedCommands, []);
   t.is((await local.run(['up', '--secure', secure])).code, 2);
 });
 
 test('a node that is added to a secured cluster is given its configuration, for the key in it', async (t) => {
   const local = aLocal(t);
-  writeState(local.directory, { ...local.recorded, secureDirectory: join(local.directory, 'keys') });
+  writeState(local.directory, { ...local.recordedState, secureDirectory: join(local.directory, 'keys') });
   const { code, err } = await local.run(['node', 'add', 'n4', '--zone', 'z4']);
   t.is(code, 0, err);
-  const [flags = []] = local.started;
+  const [flags = []] = local.startedCommands;
   t.is(flags[flags.indexOf('--config') + 1], 'DIR/cluster.config.json');
 });

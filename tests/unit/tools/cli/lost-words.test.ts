@@ -4,16 +4,16 @@
  */
 import test from '#ava';
 import type { ClusterMapAnswer } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl, namedServer } from '../../../support/fake-client.js';
+import { FakeClient, fakeServerEnv, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 
-const nowMs = hastyClock().wallMs();
+const nowMs = fastForwardClock().wallMs();
 
 async function ran(line: string, keys: readonly string[] = [], env: Record<string, string> = {}) {
   const client = new FakeClient();
   for (const key of keys) await client.put('default', key, 'old');
   client.clusterMap = { map: { buckets: [{ name: 'users' }] } } as unknown as ClusterMapAnswer;
   client.calls.length = 0;
-  const result = await kvctl(line.split(' '), { client, clock: hastyClock(), env: { ...namedServer, ...env } });
+  const result = await kvctl(line.split(' '), { client, clock: fastForwardClock(), env: { ...fakeServerEnv, ...env } });
   const stored = [...client.entries].map(([key, { value }]) => `${key}=${value}`).join(' ');
   return { ...result, out: result.out.toString(), stored, calls: client.calls };
 }
@@ -129,7 +129,7 @@ test('the last value of a repeated setting wins, and a line that loses no word i
 
 test('del --prefix writes with the quorum that it is given', async (t) => {
   const { calls } = await ran('del --prefix a --yes -W 3 --strict', ['a']);
-  t.like(calls.at(-1), { what: 'delete', options: { writeQuorum: 3, strict: true } });
+  t.like(calls.at(-1), { method: 'delete', options: { writeQuorum: 3, strict: true } });
 });
 
 test('a wildcard is an ordinary character, and an empty result says so', async (t) => {

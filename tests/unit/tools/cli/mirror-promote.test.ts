@@ -5,12 +5,12 @@
 import test from '#ava';
 import { bucketId, nodeId } from '../../../../src/base/index.js';
 import { encodeStatus } from '../../../../src/client/mirror/status.js';
-import { wholeBucket } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 import { aClusterMap } from '../../../support/maps.js';
 
 const bucket = {
-  ...wholeBucket({ id: bucketId(2), name: 'carts', mode: 'leaderless' }),
+  ...normalizeBucket({ id: bucketId(2), name: 'carts', mode: 'leaderless' }),
   merging: { kind: 'siblings', writeQuorum: 2, readQuorum: 2, isStrict: false },
   mirror: { from: 'paris', bucket: 'carts' },
 } as const;
@@ -29,7 +29,7 @@ async function promote(...statuses: Said[]) {
     const status = { node, confirmed, saidMs: 1, wholeMs: 1, isCopying: copied !== undefined, changes: copied ?? 0 };
     return { value: Buffer.from(encodeStatus(status)), revision: 1, consistency: 'linearizable', maybeStale: false };
   };
-  return kvctl(['mirror', 'promote', 'carts', '--cluster', 'test'], { client, clock: hastyClock() });
+  return kvctl(['mirror', 'promote', 'carts', '--cluster', 'test'], { client, clock: fastForwardClock() });
 }
 
 test('a mirror is promoted though another node takes it over meanwhile', async (t) => {

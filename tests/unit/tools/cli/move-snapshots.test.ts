@@ -5,9 +5,9 @@
 import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type { MoveView, SentSnapshot } from '../../../../src/protocol/wire/index.js';
-import { type FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
-import { aLeader, aNode, clusterTelling, onNode } from '../../../support/statuses.js';
-import { aMove, aNodeView, aView, managing, threeNodes } from '../../../support/views.js';
+import { type FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
+import { aLeader, aNode, clusterReporting, followerOnNode } from '../../../support/statuses.js';
+import { aMove, aNodeView, aView, fakeManager, threeNodes } from '../../../support/views.js';
 
 const atStart = aMove({ progress: { matchIndex: 0, lastIndex: 200 } });
 
@@ -20,12 +20,12 @@ const sent = (fields: Partial<SentSnapshot> = {}): SentSnapshot => ({
 
 /** n1 sends nothing, n2 sends the snapshots, and n4 does not respond. */
 function sending(sendingSnapshots: readonly SentSnapshot[], moves: readonly MoveView[] = [atStart]): FakeClient {
-  const client = clusterTelling(
+  const client = clusterReporting(
     aNode('n1', [aLeader()]),
-    aNode('n2', [onNode(2)], { sendingSnapshots }),
-    aNode('n3', [onNode(3)]),
+    aNode('n2', [followerOnNode(2)], { sendingSnapshots }),
+    aNode('n3', [followerOnNode(3)]),
   );
-  client.onManage = managing([aView([...threeNodes(), aNodeView('n4')], { moves })]);
+  client.onManage = fakeManager([aView([...threeNodes(), aNodeView('n4')], { moves })]);
   return client;
 }
 
@@ -98,7 +98,7 @@ test('no node is queried unless a replica is copied, and a denied query only cos
 
 test('shard move --wait shows the bytes, in a line for every 10 %', async (t) => {
   const client = sending([]);
-  const clock = hastyClock();
+  const clock = fastForwardClock();
   client.statusOf = (id) => {
     const seconds = 1 + Math.floor(clock.nowMs() / 1000);
     return aNode(id, [], id === 'n2' ? { sendingSnapshots: [sent({ bytes: seconds * 1e6, part: seconds / 20 })] } : {});

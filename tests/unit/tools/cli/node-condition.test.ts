@@ -5,20 +5,20 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { ClusterView, ManagerRequest, NodeStatus, NodeView } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl, type RunOptions } from '../../../support/fake-client.js';
-import { aNodeView, aView, managing, threeNodes } from '../../../support/views.js';
+import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../support/fake-client.js';
+import { aNodeView, aView, fakeManager, threeNodes } from '../../../support/views.js';
 
 const nowhere = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
 
-const node = (argv: readonly string[], client: FakeClient, options: RunOptions = {}) =>
-  kvctl(['node', ...argv, ...nowhere], { client, clock: hastyClock(), ...options });
+const node = (argv: readonly string[], client: FakeClient, options: FakeRunOptions = {}) =>
+  kvctl(['node', ...argv, ...nowhere], { client, clock: fastForwardClock(), ...options });
 
 const ordersOf = (client: FakeClient): readonly object[] =>
-  client.calls.filter(({ what, bucket }) => what === 'manage' && bucket !== 'view').map(({ options }) => options);
+  client.calls.filter(({ method, bucket }) => method === 'manage' && bucket !== 'view').map(({ options }) => options);
 
-function clientWith(...turns: Parameters<typeof managing>): FakeClient {
+function clientWith(...turns: Parameters<typeof fakeManager>): FakeClient {
   const client = new FakeClient();
-  client.onManage = managing(...turns);
+  client.onManage = fakeManager(...turns);
   return client;
 }
 
@@ -88,7 +88,7 @@ test('drain --wait -o json reserves standard output for the result', async (t) =
 
 /** A drain of 4 replicas of 100 MB, of which n3 receives 10 MB a second, on top of what it had received before. */
 async function measuredDrain(isOld: boolean, ...argv: readonly string[]) {
-  const clock = hastyClock();
+  const clock = fastForwardClock();
   const startMs = clock.nowMs();
   const copies = (): number => Math.min(4, (clock.nowMs() - startMs) / 10_000);
   const client = new FakeClient();
@@ -119,8 +119,8 @@ test('drain --wait shows the bytes copied, their rate and the time left', async 
 test('the line for a replica that has moved has current figures', async (t) => {
   const { lines } = await measuredDrain(false);
   for (const moved of [1, 2, 3]) {
-    const figures = `${moved} of 4 replicas  ${moved}00.0 MB copied, 10.0 MB/s, about ${4 - moved}0.0 s left`;
-    t.is(lines.find((line) => line.includes(`${moved} of 4`))?.slice(-figures.length), figures);
+    const stats = `${moved} of 4 replicas  ${moved}00.0 MB copied, 10.0 MB/s, about ${4 - moved}0.0 s left`;
+    t.is(lines.find((line) => line.includes(`${moved} of 4`))?.slice(-stats.length), stats);
   }
 });
 
@@ -168,21 +168,21 @@ test('Ctrl-C while waiting gives exit code 130, and the command stays in effect'
     ],
   ] as const) {
     const interrupt = new AbortController();
-    let looks = 0;
+    let polls = 0;
     const client = new FakeClient();
-    const answer = managing([turn], ({ op }) => {
+    const respond = fakeManager([turn], ({ op }) => {
       if (op === 'decommission') throw new RingraftError('BUSY', 'it holds replicas');
       return { done: true, epoch: 43 };
     });
     client.onManage = (request) => {
-      if (request.op === 'view' && ++looks === 3) interrupt.abort();
-      return answer(request);
+      if (request.op === 'view' && ++polls === 3) interrupt.abort();
+      return respond(request);
     };
     const { code, out, err } = await node(argv, client, { signal: interrupt.signal });
     t.is(code, 130);
     t.regex(err, said);
     t.is(out.length, 0);
-    t.is(client.closed, 1);
+    t.is(client.closeCount, 1);
   }
 });
 

@@ -2,20 +2,20 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { type FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
-import { aLeader, aNode, clusterTelling, onNode, type Told } from '../../../support/statuses.js';
-import { aView, managing, threeNodes } from '../../../support/views.js';
+import { type FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
+import { aLeader, aNode, clusterReporting, followerOnNode, type ReportedStatus } from '../../../support/statuses.js';
+import { aView, fakeManager, threeNodes } from '../../../support/views.js';
 
-const second = (fields: Partial<ShardStatus> = {}): Told => aNode('n2', [onNode(2, fields)]);
+const second = (fields: Partial<ShardStatus> = {}): ReportedStatus => aNode('n2', [followerOnNode(2, fields)]);
 
-function clusterOf(...told: readonly Told[]): FakeClient {
-  const client = clusterTelling(aNode('n1', [aLeader()]), ...told);
-  client.onManage = managing([aView(threeNodes())]);
+function clusterOf(...told: readonly ReportedStatus[]): FakeClient {
+  const client = clusterReporting(aNode('n1', [aLeader()]), ...told);
+  client.onManage = fakeManager([aView(threeNodes())]);
   return client;
 }
 
 const ready = (client: FakeClient, ...argv: readonly string[]) =>
-  kvctl(['node', 'ready', ...argv], { client, clock: hastyClock() });
+  kvctl(['node', 'ready', ...argv], { client, clock: fastForwardClock() });
 
 test('every node is checked unless some are named', async (t) => {
   const client = clusterOf(second(), 'down');
@@ -48,17 +48,17 @@ test('a responding node is not ready while a replica does not vote, is damaged o
 
 test('--wait waits until the node is ready, across a manager failover', async (t) => {
   const client = clusterOf(second(), 'down');
-  client.onManage = managing([new RingraftError('NO_LEADER', 'an election'), aView(threeNodes())]);
-  let looks = 0;
+  client.onManage = fakeManager([new RingraftError('NO_LEADER', 'an election'), aView(threeNodes())]);
+  let polls = 0;
   const { statusOf } = client;
   client.statusOf = (id, shard) => {
-    if (id === 'n2' && ++looks < 3) throw new RingraftError('UNREACHABLE', 'it starts');
+    if (id === 'n2' && ++polls < 3) throw new RingraftError('UNREACHABLE', 'it starts');
     return statusOf?.(id, shard) as ReturnType<NonNullable<typeof statusOf>>;
   };
   const { code, out, err } = await ready(client, 'n2', '--wait');
   t.is(code, 0, err);
   t.is(out.toString(), 'n2 is ready\n');
-  t.is(looks, 3);
+  t.is(polls, 3);
 });
 
 test('--wait-timeout says what is missing', async (t) => {

@@ -49,7 +49,7 @@ function clientWith(...states: readonly (ShardStatus | 'away')[]): FakeClient {
   return client;
 }
 
-const asked = [{ what: 'rebuildReplica', bucket: '7', options: { nodeId: 'n2' } }];
+const asked = [{ method: 'rebuildReplica', bucket: '7', options: { nodeId: 'n2' } }];
 
 test('shard rebuild sends one request to the node, and does not wait by default', async (t) => {
   const client = clientWith(shard());

@@ -10,11 +10,11 @@ import { nodeId, shardId } from '../../../../src/base/index.js';
 import { foundingMap } from '../../../../src/node/cluster/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { drawRing } from '../../../../src/tools/ring-view/draw.js';
-import type { Layout } from '../../../../src/tools/ring-view/layout.js';
-import { FakeClient, kvctl, type Ran } from '../../../support/fake-client.js';
-import { usualSettings, usualTimings } from '../../../support/maps.js';
+import type { RingLayout } from '../../../../src/tools/ring-view/layout.js';
+import { FakeClient, type FakeRunResult, kvctl } from '../../../support/fake-client.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
-import { aView, managing, threeNodes } from '../../../support/views.js';
+import { aView, fakeManager, threeNodes } from '../../../support/views.js';
 
 test.before(() => initHash());
 
@@ -28,17 +28,17 @@ function clusterOf(shards = 8): FakeClient {
     replication: 3,
     nodes,
     buckets: [],
-    management: usualSettings,
-    raft: usualTimings,
+    management: defaultClusterSettings,
+    raft: defaultRaftTimings,
   });
   client.clusterMap = { map, leaders: map.shards.map(() => null) };
   return client;
 }
 
 const where = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
-const ring = (argv: readonly string[], client = clusterOf()): Promise<Ran> =>
+const ring = (argv: readonly string[], client = clusterOf()): Promise<FakeRunResult> =>
   kvctl(['ring', ...argv, ...where], { client });
-const jsonOf = ({ out }: Ran) => JSON.parse(out.toString());
+const jsonOf = ({ out }: FakeRunResult) => JSON.parse(out.toString());
 
 /** A configuration on disk while the test runs. */
 const withConfig = (fields: object, body: (path: string) => Promise<void>): Promise<void> =>
@@ -67,15 +67,15 @@ test('with --shards there is a line for each, with its arc', async (t) => {
 });
 
 test('ring -o json has nodes and shards, whatever the other options', async (t) => {
-  const answer = jsonOf(await ring(['-o', 'json', '--draw']));
-  t.like(answer, { cluster: 'test', source: 'cluster', replication: 3 });
-  t.is(answer.shards.length, 8);
+  const response = jsonOf(await ring(['-o', 'json', '--draw']));
+  t.like(response, { cluster: 'test', source: 'cluster', replication: 3 });
+  t.is(response.shards.length, 8);
   t.deepEqual(
-    answer.nodes.map(({ replicas }: { replicas: number }) => replicas),
+    response.nodes.map(({ replicas }: { replicas: number }) => replicas),
     [8, 8, 8],
   );
   t.is(
-    answer.nodes.reduce((sum: number, node: { preferredLeaders: number }) => sum + node.preferredLeaders, 0),
+    response.nodes.reduce((sum: number, node: { preferredLeaders: number }) => sum + node.preferredLeaders, 0),
     8,
   );
 });
@@ -83,7 +83,7 @@ test('ring -o json has nodes and shards, whatever the other options', async (t) 
 const colors = picocolors.createColors(false);
 
 /** Shard i on nodes i, i + 1, ...; the first leads. */
-const layout = (shards: number, nodeCount: number, replication: number): Layout => {
+const layout = (shards: number, nodeCount: number, replication: number): RingLayout => {
   const members = Array.from({ length: nodeCount }, (_, at) => ({ id: nodeId(`n${at + 1}`), zone: 'z', weight: 1 }));
   const edge = (at: number): number => Math.floor((at * 2 ** 32) / shards);
   return {
@@ -139,7 +139,7 @@ test('ring plan says what would move, and where', async (t) => {
 test('ring plan gives a node no more than it has space for, and says so', async (t) => {
   const client = clusterOf();
   const placement = { problems: [], warnings: [], spareBytes: { n4: 350 }, meanShardBytes: 100 };
-  client.onManage = managing([aView(threeNodes(), { placement })]);
+  client.onManage = fakeManager([aView(threeNodes(), { placement })]);
   const ran = await ring(['plan', '--add', 'n4:d', '--remove', 'n2', '-o', 'json'], client);
   t.is(jsonOf(ran).moved, 3);
   t.regex(ran.err, /no node can take a new replica of 5 shards/);
@@ -147,10 +147,10 @@ test('ring plan gives a node no more than it has space for, and says so', async 
 
 test('ring plan --moves lists as many as the summary counts, and json the same', async (t) => {
   const argv = ['plan', '--add', 'n4:d', '--remove', 'n2'];
-  const answer = jsonOf(await ring([...argv, '-o', 'json']));
-  t.like(answer, { replicas: 24, moved: 8, ideal: 8, ratio: 1, bytes: null, replication: 3 });
-  t.is(answer.moves.length, 8);
-  t.deepEqual(answer.moves[0], { shardId: 1, from: 'n2', to: 'n4' });
+  const response = jsonOf(await ring([...argv, '-o', 'json']));
+  t.like(response, { replicas: 24, moved: 8, ideal: 8, ratio: 1, bytes: null, replication: 3 });
+  t.is(response.moves.length, 8);
+  t.deepEqual(response.moves[0], { shardId: 1, from: 'n2', to: 'n4' });
   const text = (await ring([...argv, '--moves'])).out.toString();
   t.is(text.match(/^ +\d +n2 +n4$/gm)?.length, 8);
 });
@@ -211,8 +211,8 @@ test('an offline placement is the one nodes compute', async (t) => {
       replication: 3,
       nodes,
       buckets: [],
-      management: usualSettings,
-      raft: usualTimings,
+      management: defaultClusterSettings,
+      raft: defaultRaftTimings,
     });
     t.deepEqual(
       shown.shards.map(({ replicas }: { replicas: string[] }) => replicas),

@@ -6,7 +6,7 @@ import { Readable } from 'node:stream';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { run } from '../../../../src/tools/cli/index.js';
-import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../support/fake-client.js';
 
 async function filled(...keys: string[]): Promise<FakeClient> {
   const client = new FakeClient();
@@ -33,7 +33,7 @@ test('put stores several pairs in one request, with the same TTL', async (t) => 
   const client = new FakeClient();
   const { code, out, err } = await kvctl(['put', 'a', '1', 'b', '', '--ttl', '5m', '--', '-c', '-3'], { client });
   t.deepEqual([code, out.toString(), err], [0, '', '']);
-  t.deepEqual(client.calls, [{ what: 'putMany', bucket: 'default', options: { timeoutMs: 5000, ttlMs: 300_000 } }]);
+  t.deepEqual(client.calls, [{ method: 'putMany', bucket: 'default', options: { timeoutMs: 5000, ttlMs: 300_000 } }]);
   t.deepEqual(
     ['a', 'b', '-c'].map((key) => client.valueOf(key)?.toString()),
     ['1', '', '-3'],
@@ -116,15 +116,15 @@ test('del --prefix removes the matching keys after confirmation', async (t) => {
 });
 
 test('del --prefix prompts on a terminal, and takes anything but yes for no', async (t) => {
-  for (const [answer, left] of [
+  for (const [response, left] of [
     ['y\n', 0],
     ['\n', 1],
     ['no\n', 1],
   ] as const) {
     const client = await filled('a/1');
-    const input = Object.assign(Readable.from([Buffer.from(answer)]), { isTTY: true });
+    const input = Object.assign(Readable.from([Buffer.from(response)]), { isTTY: true });
     const sink = { write: () => true, once: () => {}, on: () => {} } as unknown as NodeJS.WritableStream;
-    const io = { out: sink, err: sink, in: input, env: namedServer, signal: new AbortController().signal };
+    const io = { out: sink, err: sink, in: input, env: fakeServerEnv, signal: new AbortController().signal };
     const code = await run(['del', '--prefix', 'a/'], io, {
       version: '0',
       connect: async () => client,
@@ -133,7 +133,7 @@ test('del --prefix prompts on a terminal, and takes anything but yes for no', as
       readChanges: async function* () {},
     });
     t.is(code, left);
-    t.is(client.entries.size, left, JSON.stringify(answer));
+    t.is(client.entries.size, left, JSON.stringify(response));
   }
 });
 
@@ -151,7 +151,7 @@ test('del removes nothing that was not named', async (t) => {
   ]) {
     t.is((await kvctl(['del', ...argv], { client })).code, 2, argv.join(' '));
   }
-  const env = { ...namedServer, KVCTL_PREFIX: 'b', KVCTL_YES: 'true', KVCTL_DRY_RUN: 'true' };
+  const env = { ...fakeServerEnv, KVCTL_PREFIX: 'b', KVCTL_YES: 'true', KVCTL_DRY_RUN: 'true' };
   t.is((await kvctl(['del'], { client, env })).code, 2);
   t.deepEqual(keysOf(client), ['a', 'b']);
   t.is((await kvctl(['del', 'a'], { client, env })).code, 0, 'variables for other commands change nothing');
@@ -210,7 +210,7 @@ test('a prefix is an argument or --prefix; two different ones are refused', asyn
   const exported = await kvctl(['export', '-', 'b'], { client });
   t.is(exported.out.toString().trim().split('\n').length, 1);
   t.is((await kvctl(['export', '-', 'b', '-p', 'a/'], { client })).code, 2);
-  const env = { ...namedServer, KVCTL_PREFIX: 'a/' };
+  const env = { ...fakeServerEnv, KVCTL_PREFIX: 'a/' };
   t.is((await kvctl(['keys'], { client, env })).out.toString(), 'a/1\na/2\n');
   t.is((await kvctl(['keys', 'b'], { client, env })).out.toString(), 'b\n', 'what is typed goes before');
   t.is((await kvctl(['count'], { client, env })).out.toString(), '3\n');

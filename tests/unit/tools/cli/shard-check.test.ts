@@ -5,9 +5,9 @@
 import test from '#ava';
 import { bucketId, nodeId, RingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
 import type { NodeComparisons, ReplicaDifference, ShardComparison } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aLeader, aNode, clusterTelling, onNode } from '../../../support/statuses.js';
+import { aLeader, aNode, clusterReporting, followerOnNode } from '../../../support/statuses.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
 const map = aClusterMap(
@@ -45,7 +45,7 @@ function client(results: Readonly<Record<number, Partial<ShardComparison>>> = {}
   return fake;
 }
 
-const run = (argv: readonly string[], fake: FakeClient) => kvctl(argv, { client: fake, clock: hastyClock() });
+const run = (argv: readonly string[], fake: FakeClient) => kvctl(argv, { client: fake, clock: fastForwardClock() });
 
 test("each shard's comparison is requested once from every node; all equal gives exit code 0", async (t) => {
   const fake = client();
@@ -53,7 +53,7 @@ test("each shard's comparison is requested once from every node; all equal gives
   t.is(code, 0, err);
   t.is(out.toString(), 'the replicas of every shard match\n');
   t.deepEqual(
-    fake.calls.filter(({ what }) => what === 'compare').map(({ bucket }) => bucket),
+    fake.calls.filter(({ method }) => method === 'compare').map(({ bucket }) => bucket),
     ['0,1,2', '0,1,2', '0,1,2'],
   );
   const two = await run(['shard', 'check', '1', '2'], client());
@@ -159,7 +159,7 @@ test('leaderless replicas are compared too, and the reported differences were fo
   const { code, out, err } = await run(['shard', 'check'], equal);
   t.is(code, 0, err);
   t.is(out.toString(), 'the replicas of every shard match\n');
-  const orders = equal.calls.filter(({ what }) => what === 'compareLeaderless').map(({ bucket }) => bucket);
+  const orders = equal.calls.filter(({ method }) => method === 'compareLeaderless').map(({ bucket }) => bucket);
   t.deepEqual(orders.slice(0, 3), ['1,2', '1,2', '1,2'], 'the system shard has none');
 
   const differing = { 1: { difference: { ...decided, buckets: [bucketId(3)] } }, 2: { missing: [ids[1] as never] } };
@@ -213,18 +213,20 @@ test('bucket info of a leaderless bucket reports on its replicas', async (t) => 
 });
 
 test('status says that leaderless replicas differ, and fails', async (t) => {
-  const nodes = [aNode('n1', [aLeader()], { counters: { leaderlessDiffering: 1 } }), aNode('n2', [onNode(2)])];
-  const { code, out } = await kvctl(['status'], { client: clusterTelling(...nodes, aNode('n3', [onNode(3)])) });
+  const nodes = [aNode('n1', [aLeader()], { counters: { leaderlessDiffering: 1 } }), aNode('n2', [followerOnNode(2)])];
+  const { code, out } = await kvctl(['status'], {
+    client: clusterReporting(...nodes, aNode('n3', [followerOnNode(3)])),
+  });
   t.is(code, 1);
   t.regex(out.toString(), /n1 found that the leaderless replicas of 1 shard differ/);
 });
 
 test('status and shard info say that replicas differ, and fail', async (t) => {
   const { sides, isDecided } = undecided;
-  const told = clusterTelling(
+  const told = clusterReporting(
     aNode('n1', [aLeader({ difference: { sides, isDecided } })]),
-    aNode('n2', [onNode(2)]),
-    aNode('n3', [onNode(3)]),
+    aNode('n2', [followerOnNode(2)]),
+    aNode('n3', [followerOnNode(3)]),
   );
   const status = await kvctl(['status'], { client: told });
   t.is(status.code, 1);

@@ -5,9 +5,9 @@
 import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl, type RunOptions } from '../../../support/fake-client.js';
+import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aMove, aView, managing, threeNodes } from '../../../support/views.js';
+import { aMove, aView, fakeManager, threeNodes } from '../../../support/views.js';
 
 const mapWith = (replicas: readonly string[], leaving: readonly string[] = []): ClusterMap =>
   aClusterMap(['n1', 'n2', 'n3', 'n4'].map(nodeId), [
@@ -20,21 +20,21 @@ const underWay = (matchIndex: number, fields: Parameters<typeof aMove>[0] = {}):
   aView(threeNodes(), { moves: [aMove({ progress: { matchIndex, lastIndex: 200 }, ...fields })] });
 const still = aView(threeNodes());
 
-function clientWith(views: Parameters<typeof managing>[0], maps: readonly ClusterMap[] = []): FakeClient {
+function clientWith(views: Parameters<typeof fakeManager>[0], maps: readonly ClusterMap[] = []): FakeClient {
   const client = new FakeClient();
   let at = 0;
-  client.onManage = managing(views, ({ op }) =>
+  client.onManage = fakeManager(views, ({ op }) =>
     op === 'map' ? { map: maps[Math.min(at++, maps.length - 1)] as ClusterMap } : { done: true, epoch: 43 },
   );
   return client;
 }
 
-const shard = (argv: readonly string[], client: FakeClient, options: RunOptions = {}) =>
-  kvctl(['shard', ...argv], { client, clock: hastyClock(), ...options });
+const shard = (argv: readonly string[], client: FakeClient, options: FakeRunOptions = {}) =>
+  kvctl(['shard', ...argv], { client, clock: fastForwardClock(), ...options });
 
 const ordersOf = (client: FakeClient): readonly object[] =>
   client.calls
-    .filter(({ what, bucket }) => what === 'manage' && bucket !== 'view' && bucket !== 'map')
+    .filter(({ method, bucket }) => method === 'manage' && bucket !== 'view' && bucket !== 'map')
     .map(({ options }) => options);
 
 const move = ['move', '7', '--from', 'n1', '--to', 'n4'];
@@ -98,10 +98,10 @@ test('--wait-timeout and Ctrl-C end the waiting, not the move', async (t) => {
   t.regex(late.err, /the move continues in the background/);
   const interrupt = new AbortController();
   const client = clientWith([underWay(1)]);
-  const answer = client.onManage;
+  const respond = client.onManage;
   client.onManage = (request) => {
     if (request.op === 'view') interrupt.abort();
-    return answer(request);
+    return respond(request);
   };
   const { code, err, out } = await shard([...move, '--wait'], client, { signal: interrupt.signal });
   t.is(code, 130);
@@ -138,11 +138,11 @@ test('shard moves lists the moves in progress, as text and as JSON', async (t) =
 test('shard moves --watch continues until Ctrl-C', async (t) => {
   const interrupt = new AbortController();
   const client = clientWith([underWay(1), still]);
-  const answer = client.onManage;
-  let looks = 0;
+  const respond = client.onManage;
+  let polls = 0;
   client.onManage = (request) => {
-    if (++looks === 2) interrupt.abort();
-    return answer(request);
+    if (++polls === 2) interrupt.abort();
+    return respond(request);
   };
   const { code, out } = await shard(['moves', '--watch'], client, { signal: interrupt.signal });
   t.is(code, 0);
@@ -176,7 +176,7 @@ test('both have help with examples', async (t) => {
 test('a move passes on the warning of the manager, and the list says why it is stuck', async (t) => {
   const client = new FakeClient();
   const reason = 'the disk of n4 is full';
-  client.onManage = managing([underWay(0, { stuck: reason })], () => ({ done: true, epoch: 43, warning: reason }));
+  client.onManage = fakeManager([underWay(0, { stuck: reason })], () => ({ done: true, epoch: 43, warning: reason }));
   t.regex((await shard(move, client)).err, /^kvctl: the disk of n4 is full/);
   t.regex((await shard(['moves'], client)).out.toString(), / stuck: the disk of n4 is full /);
 });

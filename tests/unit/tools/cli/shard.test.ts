@@ -12,24 +12,24 @@ import {
   aLeader,
   aNode,
   aShard,
-  clusterTelling,
-  onNode,
-  type Told,
+  clusterReporting,
+  followerOnNode,
+  type ReportedStatus,
 } from '../../../support/statuses.js';
 
 const well = (): FakeClient =>
-  clusterTelling(aNode('n1', [aLeader()]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)]));
+  clusterReporting(aNode('n1', [aLeader()]), aNode('n2', [followerOnNode(2)]), aNode('n3', [followerOnNode(3)]));
 
 const jsonOf = async (argv: readonly string[], client: FakeClient) =>
   JSON.parse((await kvctl([...argv, '-o', 'json'], { client })).out.toString());
 
-const warningsOf = async (...told: readonly Told[]): Promise<string[]> =>
-  (await jsonOf(['shard', 'info', '7'], clusterTelling(...told))).warnings;
+const warningsOf = async (...told: readonly ReportedStatus[]): Promise<string[]> =>
+  (await jsonOf(['shard', 'info', '7'], clusterReporting(...told))).warnings;
 
 test('shard ls marks leader, learner, damaged and unresponsive replicas', async (t) => {
-  const client = clusterTelling(
+  const client = clusterReporting(
     aNode('n1', [aLeader({ lagEntries: 12, isQuiet: true })]),
-    aNode('n2', [onNode(70_000, { role: 'learner' })]),
+    aNode('n2', [followerOnNode(70_000, { role: 'learner' })]),
     'down',
   );
   const { code, out } = await kvctl(['shard', 'ls'], { client });
@@ -43,16 +43,24 @@ test('shard ls marks leader, learner, damaged and unresponsive replicas', async 
       '',
     ].join('\n'),
   );
-  const damaged = onNode(3, { role: 'damaged', damage: 'torn', term: 0 });
-  const other = clusterTelling(aNode('n1', [aLeader()]), aNode('n2', [onNode(2)]), aNode('n3', [damaged]));
+  const damaged = followerOnNode(3, { role: 'damaged', damage: 'torn', term: 0 });
+  const other = clusterReporting(aNode('n1', [aLeader()]), aNode('n2', [followerOnNode(2)]), aNode('n3', [damaged]));
   t.regex((await kvctl(['shard', 'ls'], { client: other })).out.toString(), /active {2}n1\* n2 n3!\n.*! damaged/);
 });
 
 test('shard ls as JSON; the leader is the one of the latest term, without one the furthest replica counts', async (t) => {
   const stale = aLeader({ term: 3, commitIndex: 99 });
-  const told = clusterTelling(aNode('n1', [stale]), aNode('n2', [aLeader({ term: 4 })]), aNode('n3', [onNode(3)]));
+  const told = clusterReporting(
+    aNode('n1', [stale]),
+    aNode('n2', [aLeader({ term: 4 })]),
+    aNode('n3', [followerOnNode(3)]),
+  );
   t.like((await jsonOf(['shard', 'ls'], told)).shards[0], { shard: 7, leader: 'n2', term: 4, commitIndex: 10 });
-  const lost = clusterTelling(aNode('n1', [onNode(1)]), aNode('n2', [onNode(2, { commitIndex: 8 })]), 'silent');
+  const lost = clusterReporting(
+    aNode('n1', [followerOnNode(1)]),
+    aNode('n2', [followerOnNode(2, { commitIndex: 8 })]),
+    'silent',
+  );
   t.like((await jsonOf(['shard', 'ls'], lost)).shards[0], { leader: null, commitIndex: 10, lagEntries: null });
   t.regex((await kvctl(['shard', 'ls'], { client: lost })).out.toString(), /no leader {2}n1 n2 n3\?/);
 });
@@ -93,7 +101,10 @@ n2              2  replicate     10    11      0  yes
 n3              3  replicate     10    11      0  yes
 `,
   );
-  t.deepEqual(await warningsOf(aNode('n1', [aLeader()]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)])), []);
+  t.deepEqual(
+    await warningsOf(aNode('n1', [aLeader()]), aNode('n2', [followerOnNode(2)]), aNode('n3', [followerOnNode(3)])),
+    [],
+  );
 });
 
 test('shard info requests one shard, and copes with nodes that do not understand that request', async (t) => {
@@ -103,10 +114,10 @@ test('shard info requests one shard, and copes with nodes that do not understand
   };
   const others = [aShard({ shardId: 8 as never }), aShard({ shardId: 6 as never })];
   const asked: unknown[] = [];
-  const client = clusterTelling(
+  const client = clusterReporting(
     aNode('n1', [older(aLeader()), ...others]),
-    aNode('n2', [older(onNode(2))]),
-    aNode('n3', [older(onNode(3))]),
+    aNode('n2', [older(followerOnNode(2))]),
+    aNode('n3', [older(followerOnNode(3))]),
   );
   const statusOf = client.statusOf as (id: string) => NodeStatus;
   client.statusOf = (id, shard) => {
@@ -122,8 +133,8 @@ test('shard info requests one shard, and copes with nodes that do not understand
 });
 
 test('without a leader: exit code 5, and whether the remaining voters could elect one', async (t) => {
-  const alone = onNode(1, { role: 'preCandidate', leaderNode: null });
-  const client = clusterTelling(aNode('n1', [alone]), 'silent', 'down');
+  const alone = followerOnNode(1, { role: 'preCandidate', leaderNode: null });
+  const client = clusterReporting(aNode('n1', [alone]), 'silent', 'down');
   t.is((await kvctl(['shard', 'info', '7'], { client })).code, 5);
   t.deepEqual(await warningsOf(aNode('n1', [alone]), 'silent', 'down'), [
     'the shard has no leader',
@@ -131,14 +142,14 @@ test('without a leader: exit code 5, and whether the remaining voters could elec
     'n2 does not respond',
     'n3 is down',
   ]);
-  t.deepEqual(await warningsOf(aNode('n1', [alone]), aNode('n2', [onNode(2)]), 'down'), [
+  t.deepEqual(await warningsOf(aNode('n1', [alone]), aNode('n2', [followerOnNode(2)]), 'down'), [
     'the shard has no leader',
     'n3 is down',
   ]);
 });
 
 test('two leaders in different terms mean that one is stale, and two in one term are a violation', async (t) => {
-  const follower = aNode('n3', [onNode(3)]);
+  const follower = aNode('n3', [followerOnNode(3)]);
   const [first, second] = [aLeader({ term: 3 }), aLeader({ term: 4 })];
   t.deepEqual(await warningsOf(aNode('n1', [first]), aNode('n2', [second]), follower), [
     '2 leaders: n1 in term 3 and n2 in term 4; only the leader of the latest term can commit, and the other steps down once it learns of that term',
@@ -153,7 +164,7 @@ test('a joint configuration, a learner and a transfer in progress are reported',
   const nodes = { ...aDetail().nodes, 70000: nodeId('n2') };
   const fresh = replicaId(70_000);
   const joint = { voters: [1, 70_000, 3].map(replicaId), outgoing: [1, 2, 3].map(replicaId), nodes };
-  const rest = [aNode('n2', [onNode(70_000, { role: 'learner' })]), aNode('n3', [onNode(3)])] as const;
+  const rest = [aNode('n2', [followerOnNode(70_000, { role: 'learner' })]), aNode('n3', [followerOnNode(3)])] as const;
   t.deepEqual(await warningsOf(aNode('n1', [aLeader({}, joint)]), ...rest), [
     'the voters are changing (adding 70000 on n2, removing 2 on n2); meanwhile, writes need a majority of both the old and the new voters',
   ]);
@@ -170,21 +181,24 @@ test('a replica that lags, hears nothing, is damaged or is missing is reported o
     aFollower(3, { matchIndex: 0, state: 'snapshot' }),
   ];
   const leader = aLeader({ lastIndex: 5000, commitIndex: 5000, appliedIndex: 3000 }, { followers });
-  t.deepEqual(await warningsOf(aNode('n1', [leader]), aNode('n2', [onNode(2, { term: 6 })]), aNode('n3', [])), [
+  t.deepEqual(await warningsOf(aNode('n1', [leader]), aNode('n2', [followerOnNode(2, { term: 6 })]), aNode('n3', [])), [
     'n1 has 2,000 committed entries still to apply',
     'n2 is in term 6, its leader in term 4: an election is in progress',
     'n3 has no replica of this shard yet',
     'n2 does not respond to the leader, and is 4,900 log entries behind',
     'n3 is far behind, and is catching up from a Raft snapshot',
   ]);
-  const damaged = onNode(3, { role: 'damaged', damage: 'segment 3 does not read' });
+  const damaged = followerOnNode(3, { role: 'damaged', damage: 'segment 3 does not read' });
   const deaf = aLeader({}, { followers: [aFollower(2, { isActive: false })] });
   t.deepEqual(await warningsOf(aNode('n1', [deaf]), 'down', aNode('n3', [damaged])), [
     'n2 is down',
     'the replica on n3 is damaged and waiting to be replaced: segment 3 does not read',
   ]);
   const quiet = aLeader({ isQuiet: true }, { followers: [aFollower(2, { isActive: false })] });
-  t.deepEqual(await warningsOf(aNode('n1', [quiet]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)])), []);
+  t.deepEqual(
+    await warningsOf(aNode('n1', [quiet]), aNode('n2', [followerOnNode(2)]), aNode('n3', [followerOnNode(3)])),
+    [],
+  );
 });
 
 test('an unknown shard gives exit code 1 for info and transfer-leader, before any request to it', async (t) => {
@@ -208,7 +222,7 @@ test('shard transfer-leader reports the new leader, the time taken, and that the
     const client = well();
     const { code, out, err } = await kvctl(argv, { client });
     t.is(code, 0, err);
-    t.deepEqual(client.calls, [{ what: 'transferLeader', bucket: '7', options: { toNode: 'n2' } }]);
+    t.deepEqual(client.calls, [{ method: 'transferLeader', bucket: '7', options: { toNode: 'n2' } }]);
     t.regex(out.toString(), /^shard 7: n2 became the leader in \d+ ms \(was n1\)\n$/);
     t.is(err, 'this is temporary: n1 is the preferred leader of shard 7, and takes over again when it is healthy\n');
   }
@@ -238,14 +252,14 @@ test('a failed transfer gives its exit code', async (t) => {
 
 test('shard transfer-leader 0 moves the system shard, whose leader manages the cluster', async (t) => {
   const system = { shardId: systemShardId };
-  const client = clusterTelling(
+  const client = clusterReporting(
     aNode('n1', [aLeader(), aLeader(system)]),
-    aNode('n2', [onNode(2), onNode(2, system)]),
-    aNode('n3', [onNode(3), onNode(3, system)]),
+    aNode('n2', [followerOnNode(2), followerOnNode(2, system)]),
+    aNode('n3', [followerOnNode(3), followerOnNode(3, system)]),
   );
   const { code, out, err } = await kvctl(['shard', 'transfer-leader', '0', '--to', 'n2'], { client });
   t.is(code, 0, err);
-  t.deepEqual(client.calls, [{ what: 'transferLeader', bucket: '0', options: { toNode: 'n2' } }]);
+  t.deepEqual(client.calls, [{ method: 'transferLeader', bucket: '0', options: { toNode: 'n2' } }]);
   t.regex(out.toString(), /^shard 0: n2 became the leader in \d+ ms \(was n1\)\n$/);
 });
 
@@ -257,9 +271,9 @@ test('help has examples', async (t) => {
   }
 });
 
-/** Like `clusterTelling`, with n3 leaving shard 7. */
-function leavingCluster(...told: readonly Told[]): FakeClient {
-  const client = clusterTelling(...told);
+/** Like `clusterReporting`, with n3 leaving shard 7. */
+function leavingCluster(...told: readonly ReportedStatus[]): FakeClient {
+  const client = clusterReporting(...told);
   const { map, leaders } = client.clusterMap as NonNullable<typeof client.clusterMap>;
   const shards = map.shards.map((shard) => ({
     ...shard,
@@ -271,22 +285,24 @@ function leavingCluster(...told: readonly Told[]): FakeClient {
 }
 
 test('shard ls marks a leaving replica as long as its node may hold it', async (t) => {
-  const [n1, n2] = [aNode('n1', [aLeader()]), aNode('n2', [onNode(2)])];
-  const textOf = async (...told: readonly Told[]): Promise<string> =>
+  const [n1, n2] = [aNode('n1', [aLeader()]), aNode('n2', [followerOnNode(2)])];
+  const textOf = async (...told: readonly ReportedStatus[]): Promise<string> =>
     (await kvctl(['shard', 'ls'], { client: leavingCluster(...told) })).out.toString();
-  t.regex(await textOf(n1, n2, aNode('n3', [onNode(3)])), / n1\* n2 n3-\n\* leader {3}- being moved away\n$/);
+  t.regex(await textOf(n1, n2, aNode('n3', [followerOnNode(3)])), / n1\* n2 n3-\n\* leader {3}- being moved away\n$/);
   t.regex(await textOf(n1, n2, 'down'), / n1\* n2 n3\?-\n/);
   t.regex(await textOf(n1, n2, aNode('n3', [])), / n1\* n2\n\* leader\n$/);
-  const { out } = await kvctl(['shard', 'info', '7'], { client: leavingCluster(n1, n2, aNode('n3', [onNode(3)])) });
+  const { out } = await kvctl(['shard', 'info', '7'], {
+    client: leavingCluster(n1, n2, aNode('n3', [followerOnNode(3)])),
+  });
   t.regex(out.toString(), /^a replica is being moved off n3$/m);
 });
 
 test('shard ls and info include the system shard if nodes report it', async (t) => {
   const system = { shardId: systemShardId };
-  const client = clusterTelling(
+  const client = clusterReporting(
     aNode('n1', [aLeader(), aLeader(system)]),
-    aNode('n2', [onNode(2), onNode(2, system)]),
-    aNode('n3', [onNode(3), onNode(3, system)]),
+    aNode('n2', [followerOnNode(2), followerOnNode(2, system)]),
+    aNode('n3', [followerOnNode(3), followerOnNode(3, system)]),
   );
   const text = (await kvctl(['shard', 'ls'], { client })).out.toString();
   t.regex(text, /^SHARD .*\n {4}0 {2}system +n1 .*\n {4}7 {2}00000000-ffffffff +n1 /);
@@ -296,6 +312,10 @@ test('shard ls and info include the system shard if nodes report it', async (t) 
   const info = await kvctl(['shard', 'info', '0'], { client });
   t.is(info.code, 0, info.err);
   t.regex(info.out.toString(), /^shard 0 \(system\), preferred leader n1\n/);
-  const older = clusterTelling(aNode('n1', [aLeader()]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)]));
+  const older = clusterReporting(
+    aNode('n1', [aLeader()]),
+    aNode('n2', [followerOnNode(2)]),
+    aNode('n3', [followerOnNode(3)]),
+  );
   t.is(JSON.parse((await kvctl(['shard', 'ls', '-o', 'json'], { client: older })).out.toString()).system, null);
 });

@@ -5,11 +5,11 @@
 import test from '#ava';
 import { nodeId, RingraftError, replicaId, shardId } from '../../../../src/base/index.js';
 import { allShards, type NodeStatus, type ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 import { fc } from '../../../support/fast-check.js';
 import { aClusterMap, aMapNode, aMapShard } from '../../../support/maps.js';
 import { aNode, aPeer, aShard } from '../../../support/statuses.js';
-import { aNodeView, aView, managing } from '../../../support/views.js';
+import { aNodeView, aView, fakeManager } from '../../../support/views.js';
 
 const replicaFaults: Record<string, Partial<ShardStatus>> = {
   damaged: { role: 'damaged', damage: 'a bad checksum' },
@@ -41,7 +41,7 @@ function clusterOf(states: readonly string[], spare: 'idle' | 'drained' | 'recei
   }));
   const client = new FakeClient();
   client.clusterMap = { map, leaders: [nodeId('n1')] };
-  client.onManage = managing([aView(nodes.map(({ id }) => aNodeView(id)))]);
+  client.onManage = fakeManager([aView(nodes.map(({ id }) => aNodeView(id)))]);
   client.statusOf = (id) => {
     const state = stateOf(id);
     if (state === 'down' || state === 'silent')
@@ -56,7 +56,7 @@ function clusterOf(states: readonly string[], spare: 'idle' | 'drained' | 'recei
 }
 
 async function run(client: FakeClient, line: string) {
-  const { code, out, err } = await kvctl(line.split(' '), { client, clock: hastyClock() });
+  const { code, out, err } = await kvctl(line.split(' '), { client, clock: fastForwardClock() });
   return { code, text: out.toString(), err };
 }
 
@@ -97,7 +97,7 @@ test('the status names no leading node while no shard has a leader', async (t) =
 
 test('the cluster status does not count a stopped node as up', async (t) => {
   const client = clusterOf(['down', 'ok', 'ok']);
-  client.onManage = managing([aView([aNodeView('n1', { liveness: 'left' }), aNodeView('n2'), aNodeView('n3')])]);
+  client.onManage = fakeManager([aView([aNodeView('n1', { liveness: 'left' }), aNodeView('n2'), aNodeView('n3')])]);
   t.regex((await run(client, 'cluster status')).text, /^nodes +3: 1 stopped, 2 alive$/m);
 });
 
@@ -120,7 +120,7 @@ test('every command names the node that waits for a snapshot', async (t) => {
 
 test('a named node is ready without a manager, and while another node lags', async (t) => {
   const client = clusterOf(['ok', 'down', 'snapshot']);
-  client.onManage = managing([new RingraftError('NO_LEADER', 'there is no manager')]);
+  client.onManage = fakeManager([new RingraftError('NO_LEADER', 'there is no manager')]);
   t.like(await run(client, 'node ready n1'), { code: 0, text: 'n1 is ready\n' });
 });
 

@@ -6,7 +6,7 @@ import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import type { NodeCondition, NodeStatus } from '../../../../src/protocol/wire/index.js';
 import { kvctl } from '../../../support/fake-client.js';
-import { aLeader, aNode, aShard, clusterTelling } from '../../../support/statuses.js';
+import { aLeader, aNode, aShard, clusterReporting } from '../../../support/statuses.js';
 
 const dayMs = 86_400_000;
 
@@ -15,7 +15,7 @@ async function status(fields: readonly Partial<NodeStatus>[], ...more: string[])
     aNode(`n${at + 1}`, [shard], fields[at] ?? {}),
   );
   const target = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
-  const { code, out } = await kvctl(['status', ...target, ...more], { client: clusterTelling(...nodes) });
+  const { code, out } = await kvctl(['status', ...target, ...more], { client: clusterReporting(...nodes) });
   return { code, text: out.toString() };
 }
 
@@ -58,7 +58,7 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
 });
 
 test('the memory of the largest node is explained, and with --memory that of every node', async (t) => {
-  const parts = {
+  const deps = {
     programBytes: 50e6,
     heapBytes: 40e6,
     valueCacheBytes: 30e6,
@@ -66,9 +66,9 @@ test('the memory of the largest node is explained, and with --memory that of eve
     bufferBytes: 9e6,
     otherBytes: 7e6,
   };
-  const rocks = { ...parts, writeBufferBytes: 16e6, blockCacheBytes: 8e6, tableIndexBytes: 60e6 };
+  const rocks = { ...deps, writeBufferBytes: 16e6, blockCacheBytes: 8e6, tableIndexBytes: 60e6 };
   const nodes = [
-    { memory: { residentBytes: 138e6, heapBytes: 1, parts } },
+    { memory: { residentBytes: 138e6, heapBytes: 1, parts: deps } },
     { memory: { residentBytes: 222e6, heapBytes: 1, parts: rocks } },
   ];
   t.regex(
@@ -85,7 +85,7 @@ test('the memory of the largest node is explained, and with --memory that of eve
 test('a draining or drained node is marked in the table; the JSON fields and the exit code stay', async (t) => {
   const run = async (condition: NodeCondition, isRunning: boolean, ...more: string[]) => {
     const follower = (id: number) => aNode(`n${id}`, [aShard({ replicaId: replicaId(id) })]);
-    const client = clusterTelling(aNode('n1', [aLeader()]), follower(2), isRunning ? follower(3) : 'down');
+    const client = clusterReporting(aNode('n1', [aLeader()]), follower(2), isRunning ? follower(3) : 'down');
     const { map, leaders } = await client.map();
     const nodes = map.nodes.map((node) => (node.id === 'n3' ? { ...node, condition } : node));
     client.clusterMap = { map: { ...map, nodes }, leaders };

@@ -1,8 +1,8 @@
 /** Goal: a boolean flag follows its explicit value, or the command is refused; no value has the opposite effect. */
 import test from '#ava';
-import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../support/fake-client.js';
 
-const switchOf = async (words: readonly string[], env: Record<string, string> = namedServer) => {
+const switchOf = async (words: readonly string[], env: Record<string, string> = fakeServerEnv) => {
   const client = new FakeClient();
   const { code, err } = await kvctl(['get', 'k', ...words], { client, env });
   const { available } = (client.calls.at(-1)?.options ?? {}) as { readonly available?: boolean };
@@ -32,7 +32,7 @@ test('any other value is refused with the valid ones, and nothing is sent', asyn
 });
 
 test('variables are read in the same way', async (t) => {
-  const withVariable = (word: string) => switchOf([], { ...namedServer, KVCTL_AVAILABLE: word });
+  const withVariable = (word: string) => switchOf([], { ...fakeServerEnv, KVCTL_AVAILABLE: word });
   t.is((await withVariable('yes')).available, true);
   t.is((await withVariable('off')).available, false);
   const { code, err, calls } = await withVariable('maybe');

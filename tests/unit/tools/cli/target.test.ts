@@ -105,7 +105,7 @@ test('the ports of a local cluster whose processes died are no longer contacted'
 test('only the running nats-servers of the local cluster are contacted', async (t) => {
   const local = new FakeLocal();
   t.teardown(() => local.remove());
-  const { brokers, ...state } = local.recorded;
+  const { brokers, ...state } = local.recordedState;
   const gone = { name: 'nats-2', url: 'nats://127.0.0.1:4998', command: [], pid: 1, startTime: undefined };
   writeState(local.directory, { ...state, brokers: [gone, ...brokers] });
   const { code, err, requests } = await local.run(['put', 'k', 'v']);
@@ -144,7 +144,7 @@ test("a named configuration with the local cluster's name selects it only if it 
       return path;
     };
     const source = write('mine.json', 'nats://usual:1');
-    writeState(local.directory, { ...local.recorded, source });
+    writeState(local.directory, { ...local.recordedState, source });
     for (const [path, server] of [
       [source, 'nats://127.0.0.1:4999'],
       [write('other.json', 'nats://b:2'), 'nats://b:2'],

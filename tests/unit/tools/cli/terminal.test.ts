@@ -6,7 +6,7 @@ import { PassThrough } from 'node:stream';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { colorsFor, type Io, table, withGuardedTerminals } from '../../../../src/tools/terminal/index.js';
-import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../support/fake-client.js';
 
 const hostile = 'a\x1b[8m\x1b[1m\x1b]0;t\x07\u009b2J\r\b\x7f\u202e\u2066z';
 const obeyed = /[^\P{Cc}\n\t]|[\u202a-\u202e\u2066-\u2069]/u;
@@ -35,7 +35,7 @@ const lines = [
 test('no command lets a key or a value control the terminal', async (t) => {
   const input = [Buffer.from(JSON.stringify({ key: hostile, value: hostile }))];
   for (const line of lines) {
-    for (const env of [namedServer, { ...namedServer, NO_COLOR: '1' }]) {
+    for (const env of [fakeServerEnv, { ...fakeServerEnv, NO_COLOR: '1' }]) {
       const { out, err } = await kvctl(line, {
         client: await hostileClient(),
         isTTY: true,

@@ -1,12 +1,12 @@
 /** Goal: the text form of a transaction is parsed as written, and a syntax error is reported with its line. */
 import test from '#ava';
-import { transactionInJson } from '../../../../src/tools/cli/parts/transaction-json.js';
-import { decodedText, transactionIn } from '../../../../src/tools/cli/parts/transaction-text.js';
+import { parseJsonTransaction } from '../../../../src/tools/cli/parts/transaction-json.js';
+import { decodeInput, parseTextTransaction } from '../../../../src/tools/cli/parts/transaction-text.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
 const warn = (): void => {};
 const read = { warn, key: (text: string) => Buffer.from(text), value: (text: string) => Buffer.from(text) };
-const parse = (text: string) => transactionIn(text, read);
+const parse = (text: string) => parseTextTransaction(text, read);
 const key = (text: string): Buffer => Buffer.from(text);
 
 test('three parts are parsed, with comments, quotes, either line ending and TTLs', (t) => {
@@ -87,7 +87,7 @@ test('texts for release 0.2 keep their meaning, with a warning where another is 
     ['"put" "a" "1" "--ttl" "1s"', 'put a 1 --ttl 1s', /^$/],
   ] as const) {
     const warnings: string[] = [];
-    t.deepEqual(transactionIn(text, { ...read, warn: (message) => warnings.push(message) }), parse(plain), text);
+    t.deepEqual(parseTextTransaction(text, { ...read, warn: (message) => warnings.push(message) }), parse(plain), text);
     t.regex(warnings.join(), warning, text);
   }
   t.like(parse('\nput a 1\n\nget a\n'), { if: { length: 0 }, do: [{ op: 'put' }], else: [{ op: 'get' }] });
@@ -95,7 +95,7 @@ test('texts for release 0.2 keep their meaning, with a warning where another is 
 
 test('JSON fields that cannot change their part are ignored with a warning', (t) => {
   const warnings: string[] = [];
-  const { request } = transactionInJson(
+  const { request } = parseJsonTransaction(
     '{"if":[{"key":"a","op":"=","value":"1","valueB64":"MQ=="}],"then":[{"op":"del","key":"a","keyB64":null,"value":null,"ttlMs":5}]}',
     (message) => warnings.push(message),
   );
@@ -165,7 +165,7 @@ test('a meaningless or ambiguous text is refused with its line number', (t) => {
 });
 
 test('the JSON form is that of kv.txn', (t) => {
-  const { request, requestId } = transactionInJson(
+  const { request, requestId } = parseJsonTransaction(
     '{"if":[{"key":"a","revision":0}],"then":[{"op":"del","keyB64":"/w==","expectedValue":"\\"a\\":"}],"requestId":"r"}',
     warn,
   );
@@ -194,15 +194,15 @@ test('JSON with a field that is unknown, repeated, mistyped or misplaced is refu
     [operation('"op":"incr","key":"a","value":"5"'), /unknown field value/],
     [operation('"op":"del","key":"a","ttl":5'), /unknown field ttl/],
   ] as const) {
-    t.throws(() => transactionInJson(text, warn), { code: 'BAD_REQUEST', message: said }, text);
+    t.throws(() => parseJsonTransaction(text, warn), { code: 'BAD_REQUEST', message: said }, text);
   }
 });
 
 test('a byte-order mark names the encoding, and bytes that are no text are refused with their line', (t) => {
-  t.is(decodedText(Buffer.from('\ufeffput a \u00e4')), 'put a \u00e4');
-  t.is(decodedText(Buffer.from('\ufeffput a \u00e4', 'utf16le')), 'put a \u00e4');
-  t.deepEqual(parse(decodedText(Buffer.from('# \u00e4\nput a 1', 'latin1'))), parse('put a 1'));
-  t.throws(() => decodedText(Buffer.from('put a 1\nput b \u00e4', 'latin1')), {
+  t.is(decodeInput(Buffer.from('\ufeffput a \u00e4')), 'put a \u00e4');
+  t.is(decodeInput(Buffer.from('\ufeffput a \u00e4', 'utf16le')), 'put a \u00e4');
+  t.deepEqual(parse(decodeInput(Buffer.from('# \u00e4\nput a 1', 'latin1'))), parse('put a 1'));
+  t.throws(() => decodeInput(Buffer.from('put a 1\nput b \u00e4', 'latin1')), {
     message: /^line 2 is not valid UTF-8/,
   });
 });
@@ -216,8 +216,8 @@ test('--request-id overrides the request id of the JSON', async (t) => {
 
 test('exit code 4 when a comparison fails and there is no else branch', async (t) => {
   const client = new FakeClient();
-  client.transacted = { succeeded: false, results: [] };
-  const ask = (input: string) => kvctl(['txn'], { client, input: [Buffer.from(input)] });
-  t.is((await ask('revision(a) = 1\n\ndel a')).code, 4);
-  t.is((await ask('revision(a) = 1\n\ndel a\n\nget a')).code, 0);
+  client.transactionResult = { succeeded: false, results: [] };
+  const sendRequest = (input: string) => kvctl(['txn'], { client, input: [Buffer.from(input)] });
+  t.is((await sendRequest('revision(a) = 1\n\ndel a')).code, 4);
+  t.is((await sendRequest('revision(a) = 1\n\ndel a\n\nget a')).code, 0);
 });

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { loadCommands } from '../../../../src/tools/cli/catalogue.js';
-import { otherTools, refuseUnknown } from '../../../../src/tools/cli/frame/unknown-command.js';
+import { foreignCommandEquivalents, refuseUnknownCommand } from '../../../../src/tools/cli/frame/unknown-command.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
 test('an unknown command is reported as such, and a close one is suggested', async (t) => {
@@ -30,10 +30,10 @@ test('an unknown command is reported as such, and a close one is suggested', asy
 
 test('commands of other tools are unknown here, and the suggested alternatives exist', async (t) => {
   const commands = await loadCommands(undefined);
-  for (const [words, instead] of Object.entries(otherTools)) {
-    t.throws(() => refuseUnknown(words.split(' '), commands), { message: /did you mean/ }, words);
+  for (const [words, instead] of Object.entries(foreignCommandEquivalents)) {
+    t.throws(() => refuseUnknownCommand(words.split(' '), commands), { message: /did you mean/ }, words);
     const named = instead.split(' ').filter((word) => /^[a-z]/.test(word));
-    t.notThrows(() => refuseUnknown(named, commands), instead);
+    t.notThrows(() => refuseUnknownCommand(named, commands), instead);
   }
 });
 

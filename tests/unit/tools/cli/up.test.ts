@@ -9,9 +9,9 @@ import { isRingraftError, RingraftError } from '../../../../src/base/index.js';
 import { loadConfig } from '../../../../src/protocol/config/index.js';
 import { localJetStreamSettings } from '../../../../src/tools/cli/parts/jetstream-access.js';
 import {
+  bootstrapSettings,
+  checkConfigFile,
   checkCounts,
-  checkFile,
-  foundedSettings,
   readBootstrappedCluster,
   recordOrigin,
 } from '../../../../src/tools/local-cluster/bootstrap-settings.js';
@@ -26,17 +26,17 @@ function aLocal(t: ExecutionContext): FakeLocal {
 }
 
 /**
- * n2 was restarted and responds after `looks` polls. `installs` gives the number of snapshots it has installed at each
+ * n2 was restarted and responds after `polls` polls. `installs` gives the number of snapshots it has installed at each
  * poll.
  */
-function busy(local: FakeLocal, looks: number, installs: (look: number) => number): void {
+function busy(local: FakeLocal, polls: number, installs: (look: number) => number): void {
   const { statusOf } = local.client;
   let look = 0;
   local.client.statusOf = (id, shardId) => {
     const status = statusOf?.(id, shardId);
     if (status === undefined) throw new Error('no status');
     if (id === 'n3') return { ...status, counters: { snapshotsInstalled: installs(look), snapshotBytesReceived: 1 } };
-    if (id === 'n2' && ++look < looks) throw new RingraftError('TIMEOUT', 'it is busy');
+    if (id === 'n2' && ++look < polls) throw new RingraftError('TIMEOUT', 'it is busy');
     return status;
   };
   local.kill('n2');
@@ -126,10 +126,10 @@ test('while a cluster runs, options for a different one are refused by name, and
     t.is(code, 4, options.join(' '));
     t.regex(err, said);
   }
-  t.deepEqual(local.started, []);
+  t.deepEqual(local.startedCommands, []);
   const same = await local.run(['up', '--shards', '1', '--nodes', '3', '--port', '4999', '--topology', 'single']);
   t.is(same.code, 0, same.err);
-  t.is(local.started.length, 1);
+  t.is(local.startedCommands.length, 1);
 });
 
 const nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, zone: `z${id}` }));
@@ -167,11 +167,11 @@ test('the bootstrap options of a cluster are recovered from its own configuratio
     t.like(found, { source, secureDirectory: undefined, members: ['n1', 'n2', 'n3', 'n4'] });
     t.like(found.config, { shards: 4, replication: 3 });
     t.is(
-      refusal(() => checkFile(found, source, true)),
+      refusal(() => checkConfigFile(found, source, true)),
       '',
       'an option went before it',
     );
-    const settings = foundedSettings(directory, { engine: { cacheBytes: 1000 } });
+    const settings = bootstrapSettings(directory, { engine: { cacheBytes: 1000 } });
     t.like(settings, {
       cluster: 'test',
       shards: 4,
@@ -202,12 +202,12 @@ test('a changed or different configuration file is refused, with the differences
     const other = join(directory, 'other.json');
     writeFileSync(other, JSON.stringify(file));
     t.regex(
-      refusal(() => checkFile(found, other, false)),
+      refusal(() => checkConfigFile(found, other, false)),
       /other\.json conflicts .*: shards is 4 in the cluster, but 16 in the file/,
     );
     writeFileSync(other, JSON.stringify({ ...file, shards: 4, limits: { maxValueBytes: 1000 } }));
     t.is(
-      refusal(() => checkFile(found, other, false)),
+      refusal(() => checkConfigFile(found, other, false)),
       '',
       'what may differ does',
     );
@@ -219,7 +219,7 @@ test('a changed or different configuration file is refused, with the differences
     ] as const) {
       writeFileSync(source, JSON.stringify({ ...file, ...change }));
       t.regex(
-        refusal(() => checkFile(found, source, true)),
+        refusal(() => checkConfigFile(found, source, true)),
         said,
       );
     }
@@ -228,7 +228,7 @@ test('a changed or different configuration file is refused, with the differences
     writeFileSync(source, JSON.stringify({ ...file, nodes: [...nodes, { id: 'n4' }] }));
     const now = readBootstrappedCluster(directory, 'usual.json');
     t.is(
-      refusal(() => checkFile(now ?? found, source, true)),
+      refusal(() => checkConfigFile(now ?? found, source, true)),
       '',
       'it names the nodes there are by now',
     );

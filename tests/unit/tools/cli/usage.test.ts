@@ -1,7 +1,7 @@
 /** Goal: a usage error gives one line on standard error and the right exit code, before anything is sent. */
 import test from '#ava';
 import { type ErrorCode, RingraftError } from '../../../../src/base/index.js';
-import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../support/fake-client.js';
 
 test('a command line that is wrong ends with exit code 2, and no command runs', async (t) => {
   for (const argv of [
@@ -81,7 +81,7 @@ test('every error code maps to its exit code', async (t) => {
       ? '; run `kvctl status` and start the nodes that are down .*'
       : '';
     t.regex(ran.err, new RegExp(`^kvctl: ${code}: the reason${advice}\n$`));
-    t.is(client.closed, 1, 'the client is closed');
+    t.is(client.closeCount, 1, 'the client is closed');
   }
 });
 
@@ -162,15 +162,15 @@ test('an unexpected error is printed as it is, with exit code 1', async (t) => {
 
 test('options come from KVCTL_ variables, and flags take precedence', async (t) => {
   const client = new FakeClient();
-  const env = { ...namedServer, KVCTL_BUCKET: 'cities', KVCTL_TIMEOUT: '7s', KVCTL_KEY_ENCODING: 'hex' };
+  const env = { ...fakeServerEnv, KVCTL_BUCKET: 'cities', KVCTL_TIMEOUT: '7s', KVCTL_KEY_ENCODING: 'hex' };
   await kvctl(['get', '00ff'], { client, env });
-  t.deepEqual(client.calls.at(-1), { what: 'get', bucket: 'cities', options: { timeoutMs: 7000 } });
+  t.deepEqual(client.calls.at(-1), { method: 'get', bucket: 'cities', options: { timeoutMs: 7000 } });
   await kvctl(['get', '00ff', '-b', 'other'], { client, env });
   t.is(client.calls.at(-1)?.bucket, 'other');
-  const flagged = await kvctl(['get', 'k'], { client, env: { ...namedServer, KVCTL_AVAILABLE: 'true' } });
+  const flagged = await kvctl(['get', 'k'], { client, env: { ...fakeServerEnv, KVCTL_AVAILABLE: 'true' } });
   t.is(flagged.code, 3, flagged.err);
   t.like(client.calls.at(-1)?.options, { available: true });
-  t.is((await kvctl(['get', 'k'], { client, env: { ...namedServer, KVCTL_OUTPUT: 'xml' } })).code, 2);
+  t.is((await kvctl(['get', 'k'], { client, env: { ...fakeServerEnv, KVCTL_OUTPUT: 'xml' } })).code, 2);
 });
 
 // Serial, because environment variables are shared by the whole process.
@@ -195,10 +195,10 @@ test.serial('variables that only look like options break no command', async (t) 
     await client.put('default', 'k', 'v');
     for (const argv of [['get', 'k'], ['shard', 'info', 'seven'], ['--version']]) {
       const plain = await kvctl(argv, { client });
-      const { code, out, err } = await kvctl(argv, { client, env: { ...namedServer, ...others } });
+      const { code, out, err } = await kvctl(argv, { client, env: { ...fakeServerEnv, ...others } });
       t.deepEqual([code, out.toString(), err], [plain.code, plain.out.toString(), plain.err]);
     }
-    t.is((await kvctl(['get', 'k'], { client, env: { ...namedServer, ...others } })).out.toString(), 'v');
+    t.is((await kvctl(['get', 'k'], { client, env: { ...fakeServerEnv, ...others } })).out.toString(), 'v');
   } finally {
     for (const name of Object.keys(others)) delete process.env[name];
   }

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import type { ChangePage, WatchedChange } from '../../../../src/client/connection/index.js';
-import { FakeClient, kvctl, namedServer, type RunOptions } from '../../../support/fake-client.js';
+import { FakeClient, type FakeRunOptions, fakeServerEnv, kvctl } from '../../../support/fake-client.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft watch '));
 test.after.always(() => rmSync(directory, { recursive: true, force: true }));
@@ -41,7 +41,7 @@ const pages = [
 ];
 
 /** Sends Ctrl-C once all pages were consumed, or after a while at the latest. */
-async function watched(argv: readonly string[], changes: readonly ChangePage[], options: RunOptions = {}) {
+async function watched(argv: readonly string[], changes: readonly ChangePage[], options: FakeRunOptions = {}) {
   const control = new AbortController();
   const client = new FakeClient();
   const told = (async function* () {
@@ -120,7 +120,7 @@ test('--since-file resumes where the last watch ended', async (t) => {
 
 test('--exec runs for each change, in order, and no user text is on its command line', async (t) => {
   const env = {
-    ...namedServer,
+    ...fakeServerEnv,
     PATH: process.env.PATH as string,
     KV_KEY: 'of another watch',
     KV_RESET_REASON: 'its reason',
@@ -149,7 +149,7 @@ test('--exec runs for each change, in order, and no user text is on its command 
 
 test('a command that fails stops the watch with its exit code, and its change is delivered again', async (t) => {
   const file = join(directory, 'job');
-  const env = { ...namedServer, PATH: process.env.PATH as string };
+  const env = { ...fakeServerEnv, PATH: process.env.PATH as string };
   const argv = ['--since-file', file, '--exec', 'echo "$KV_KEY"; test "$KV_KEY" != b || exit 7'];
   const { code, err, out } = await watched(argv, pages, { env });
   t.is(code, 7);

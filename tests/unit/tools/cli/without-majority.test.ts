@@ -6,9 +6,9 @@ import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { MapShard, ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { chooseOld } from '../../../../src/tools/backup/prune.js';
-import { placeBeside } from '../../../../src/tools/cli/parts/level-one-backup.js';
-import { FakeClient, hastyClock, kvctl, namedServer } from '../../../support/fake-client.js';
+import { chooseExpired } from '../../../../src/tools/backup/prune.js';
+import { suggestSiblingDirectory } from '../../../../src/tools/cli/parts/level-one-backup.js';
+import { FakeClient, fakeServerEnv, fastForwardClock, kvctl } from '../../../support/fake-client.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { aNode, aShard } from '../../../support/statuses.js';
 
@@ -59,7 +59,10 @@ function survivors(
 }
 
 async function exported(client: FakeClient, ...more: string[]) {
-  const { code, out, err } = await kvctl(['export', '--consistency', 'one', ...more], { client, clock: hastyClock() });
+  const { code, out, err } = await kvctl(['export', '--consistency', 'one', ...more], {
+    client,
+    clock: fastForwardClock(),
+  });
   const lines = out.toString().split('\n').filter(Boolean);
   return { code, err, records: lines.map((line) => `${JSON.parse(line).key} ${JSON.parse(line).value}`) };
 }
@@ -148,7 +151,9 @@ test('the half of a split that no survivor has applied is read from the shard th
 
 test('--partial needs level one, and an environment variable sets neither', async (t) => {
   for (const command of [['export'], ['backup', 'create', 'nowhere']]) {
-    const { code, err } = await kvctl([...command, '--partial'], { env: { ...namedServer, KVCTL_CONSISTENCY: 'one' } });
+    const { code, err } = await kvctl([...command, '--partial'], {
+      env: { ...fakeServerEnv, KVCTL_CONSISTENCY: 'one' },
+    });
     t.is(code, 2);
     t.regex(err, /--partial requires --consistency one/);
   }
@@ -177,7 +182,7 @@ test('an export says when its consistency level was lowered', async (t) => {
 });
 
 test('the directory that is proposed for a backup at level one is outside the usual one', (t) => {
-  t.deepEqual(['/backups/', 's3://b/kv/', 's3://b', "/anna's backups"].map(placeBeside), [
+  t.deepEqual(['/backups/', 's3://b/kv/', 's3://b', "/anna's backups"].map(suggestSiblingDirectory), [
     '/backups-salvage',
     's3://b/kv-salvage',
     'NEW-DIRECTORY',
@@ -190,5 +195,5 @@ test('a backup at level one replaces no other in a prune, and stays', (t) => {
     const common = { format: 'ringraft-backup' as const, version: 1, cluster: 'c', shards: 1, revision: 1 };
     return { id: fields.id, manifest: { ...common, ...fields, takenAtMs, buckets: [], files: [] } };
   });
-  t.deepEqual(chooseOld(known, { newest: 1, daily: 0, weekly: 0, monthly: 0 }).old, ['a']);
+  t.deepEqual(chooseExpired(known, { newest: 1, daily: 0, weekly: 0, monthly: 0 }).old, ['a']);
 });

@@ -11,8 +11,8 @@ const asked = (fields: Partial<RequestHead> = {}): RequestHead => ({
 });
 
 const refusal = (fields: Partial<RequestHead>): string => {
-  const answer = admit(asked(fields), token);
-  return 'text' in answer ? answer.text : 'admitted';
+  const response = admit(asked(fields), token);
+  return 'text' in response ? response.text : 'admitted';
 };
 
 test('a path and a query follow the token', (t) => {

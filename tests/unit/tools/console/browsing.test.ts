@@ -1,7 +1,7 @@
 /** Goal: the tree and the searches find every key exactly once, with a bounded amount of work per request. */
 import test from '#ava';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
-import type { FoundPage, TreeEntry, TreePage } from '../../../../src/tools/console/messages/keys.js';
+import type { SearchResultPage, TreeEntry, TreePage } from '../../../../src/tools/console/messages/keys.js';
 import type { FakeClient } from '../../../support/fake-client.js';
 import { aBucket } from '../../../support/maps.js';
 import { idOf, served } from './served.js';
@@ -19,7 +19,7 @@ const described = (entry: TreeEntry): string =>
   entry.type === 'key' ? entry.label : `${entry.label} ${entry.keys}${entry.hasMore ? '+' : ''}`;
 
 const scansOf = ({ calls }: FakeClient) =>
-  calls.filter(({ what }) => what === 'scan').map(({ options }) => options as ScanOptions);
+  calls.filter(({ method }) => method === 'scan').map(({ options }) => options as ScanOptions);
 
 test('keys are grouped at the separators, and a folder of one key is that key', async (t) => {
   const { client, get } = await served(t);
@@ -73,10 +73,10 @@ test('the pages of a level have each entry once, wherever a scan ends', async (t
 test('a substring search examines 20,000 keys in a request, and says where to continue', async (t) => {
   const { client, get } = await served(t);
   fill(client, [...numbered('k', 20_001), 'z/NÄDEL']);
-  const first = await get<FoundPage>('search', { bucket, text: 'näd' });
+  const first = await get<SearchResultPage>('search', { bucket, text: 'näd' });
   t.deepEqual(first, { rows: [], next: idOf('k19999'), searched: { keys: 20_000, until: 'k19999' } });
   t.true(scansOf(client).every(({ keysOnly }) => keysOnly));
-  const second = await get<FoundPage>('search', { bucket, text: 'näd', after: first.next });
+  const second = await get<SearchResultPage>('search', { bucket, text: 'näd', after: first.next });
   t.like(second, { rows: [{ name: 'z/NÄDEL', preview: 'v' }], next: null, searched: { keys: 2 } });
   t.like(await get('search', { bucket, text: '.*', after: first.next }), { next: null, rows: { length: 0 } });
 });
@@ -91,7 +91,7 @@ for (const [what, count, value, lengths] of [
     fill(client, keys, value);
     fill(client, ['other']);
     for (const where of ['keys', 'values']) {
-      const pages: FoundPage[] = [];
+      const pages: SearchResultPage[] = [];
       do pages.push(await get('search', { bucket, text: 'X1', in: where, after: pages.at(-1)?.next ?? null }));
       while (pages.at(-1)?.next !== null);
       t.deepEqual(
@@ -122,9 +122,9 @@ test('an index is queried with the conditions of kvctl find, a page at a time', 
     ['18..30', { gte: 18, lte: 30 }],
     ['an*', { prefix: 'an' }],
   ] as const) {
-    const { rows, next } = await get<FoundPage>('find', { bucket, index: 'age', where, after: 'AA' });
+    const { rows, next } = await get<SearchResultPage>('find', { bucket, index: 'age', where, after: 'AA' });
     t.deepEqual([rows.length, next], [100, 'next']);
-    t.deepEqual(client.calls.findLast(({ what }) => what === 'find')?.options, {
+    t.deepEqual(client.calls.findLast(({ method }) => method === 'find')?.options, {
       where: { age },
       after: 'AA',
       timeoutMs: 1000,
@@ -138,7 +138,7 @@ test('the results of an index search have the indexed values, also from beyond t
   const indexes = Object.entries(paths).map(([name, on], id) => ({ id, name, on }));
   const { client, get } = await served(t, [{ ...aBucket(), indexes }]);
   fill(client, ['user/eu/anna'], Buffer.from(JSON.stringify({ bio: 'x'.repeat(1000), age: 31, tags: ['a', '7', 7] })));
-  const shown = async (index: string) => (await get<FoundPage>('find', { bucket, index })).rows[0]?.indexed;
+  const shown = async (index: string) => (await get<SearchResultPage>('find', { bucket, index })).rows[0]?.indexed;
   t.is(await shown('age'), 'age: 31');
   t.is(await shown('tags'), 'tags: "a", "7", 7');
   t.is(await shown('region'), 'region: "eu"');

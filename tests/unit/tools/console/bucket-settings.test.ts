@@ -4,18 +4,18 @@ import { requestedSettings } from '../../../../src/node/cluster/bucket-settings.
 import {
   bucketSettingList,
   type MapBucket,
+  normalizeBucket,
   type RequestedBucketSettings,
-  wholeBucket,
 } from '../../../../src/protocol/wire/index.js';
 import type { BucketDetail } from '../../../../src/tools/console/messages/buckets.js';
-import { lossOf, parseSettings, shownSettings } from '../../../../src/tools/console/shown-settings.js';
+import { describeDataLoss, parseSettings, settingViewsOf } from '../../../../src/tools/console/shown-settings.js';
 import type { FakeClient } from '../../../support/fake-client.js';
 import { aBucket } from '../../../support/maps.js';
 import { served } from './served.js';
 
 const bucket = 'default';
 const created = (settings: RequestedBucketSettings, known?: MapBucket): MapBucket =>
-  wholeBucket({ ...requestedSettings(settings, 3, known), id: aBucket().id, name: bucket });
+  normalizeBucket({ ...requestedSettings(settings, 3, known), id: aBucket().id, name: bucket });
 
 const kinds = {
   plain: created({}),
@@ -32,12 +32,14 @@ const kinds = {
 };
 
 const commandsOf = ({ calls }: FakeClient) =>
-  calls.filter(({ what, bucket: op }) => what === 'manage' && /Bucket|Index/.test(op)).map(({ options }) => options);
+  calls
+    .filter(({ method, bucket: op }) => method === 'manage' && /Bucket|Index/.test(op))
+    .map(({ options }) => options);
 
 test('every setting is shown for some bucket, in a form that the manager accepts as no change', (t) => {
   const names = new Set<string>();
   for (const [kind, known] of Object.entries(kinds)) {
-    for (const { name, text, choices } of shownSettings(known)) {
+    for (const { name, text, choices } of settingViewsOf(known)) {
       names.add(name);
       t.deepEqual(created(parseSettings({ [name]: text }), known), known, `${name} of ${kind}`);
       t.true(choices?.includes(text) ?? true, `${name} of ${kind}`);
@@ -67,7 +69,7 @@ test('the table marks as fixed or as needing leaders what the manager refuses', 
     if (needsLeaders || isFixed) t.throws(change, { code: 'BAD_REQUEST' }, name);
     else t.notThrows(change, name);
   }
-  const choices = (known: MapBucket, name: string) => shownSettings(known).find((one) => one.name === name)?.choices;
+  const choices = (known: MapBucket, name: string) => settingViewsOf(known).find((one) => one.name === name)?.choices;
   t.deepEqual([choices(known, 'mode'), choices(known, 'merge')], [['leaderless'], ['set']]);
   t.deepEqual([choices(kinds.plain, 'mode'), choices(kinds.plain, 'ordered')], [['consistent', 'available'], ['off']]);
 });
@@ -116,7 +118,7 @@ test('a change that deletes versions, keys or an index needs the typed name', as
     [kinds.cache, { maxBytes: 0 }, false],
     [kinds.cache, { maxBytes: 2_000_000, history: 3 }, false],
   ] as const) {
-    t.is(lossOf(known, change) !== undefined, isLoss, JSON.stringify(change));
+    t.is(describeDataLoss(known, change) !== undefined, isLoss, JSON.stringify(change));
   }
 });
 

@@ -1,8 +1,8 @@
 /** Goal: the console's summary sentence describes the cluster's health, and rates come from the last two polls. */
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
-import { clusterNews, type Seen } from '../../../../src/tools/console/cluster-summary.js';
-import { addCounts, msWithin, ratesBetween } from '../../../../src/tools/console/rates.js';
+import { type ClusterObservation, summarizeCluster } from '../../../../src/tools/console/cluster-summary.js';
+import { addHistograms, quantileMs, ratesBetween } from '../../../../src/tools/console/rates.js';
 import type { SurveyedNode } from '../../../../src/tools/health/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { aLeader, aNode, aShard } from '../../../support/statuses.js';
@@ -22,19 +22,19 @@ const up = (id: string, counters: Record<string, number> = {}, incarnation = 1):
 });
 const down = (id: string): SurveyedNode => ({ id: nodeId(id), state: 'down', status: undefined });
 
-const seen = (fields: Partial<Seen> = {}): Seen => ({
+const seen = (fields: Partial<ClusterObservation> = {}): ClusterObservation => ({
   map: aClusterMap(ids, [shard]),
   leaders: [null],
   nodes: ['n1', 'n2', 'n3'].map((id) => up(id)),
   view: aView(threeNodes()),
   rates: new Map(),
   changes: [],
-  busy: { keys: [], advice: [] },
+  hotKeys: { keys: [], advice: [] },
   wallMs: 1000,
   ...fields,
 });
 
-const news = (fields: Partial<Seen> = {}) => clusterNews(seen(fields), ({ type }) => type);
+const news = (fields: Partial<ClusterObservation> = {}) => summarizeCluster(seen(fields), ({ type }) => type);
 
 test('a healthy cluster is reported as such; the leader is the node that claims to lead', (t) => {
   const { health, sentence, shards, manager } = news();
@@ -96,7 +96,7 @@ test('there is a summary even without a manager', (t) => {
 
 test('busy keys are named as in the list of keys', (t) => {
   const key = { key: Buffer.of(255), bucket: 'default', readsPerSecond: 10.4, writesPerSecond: 0 };
-  const { busy } = news({ busy: { keys: [key, { ...key, readsPerSecond: 0.5 }], advice: ['spread it'] } });
+  const { busy } = news({ hotKeys: { keys: [key, { ...key, readsPerSecond: 0.5 }], advice: ['spread it'] } });
   t.deepEqual(busy.keys, [{ id: '_w', name: '0xff', bucket: 'default', reads: 10, writes: 0 }]);
   t.deepEqual(busy.advice, ['spread it']);
 });
@@ -152,10 +152,10 @@ test('nodes that report latencies count the operations of every bucket', (t) => 
   const rate = ratesBetween(before, after).get('n1');
   t.like(rate, { reads: 20, writes: 4, readTimes: counts(0, 20), writeTimes: counts(0, 0, 0, 4) });
   // Between a quarter and half a millisecond, between one and two.
-  t.is(msWithin(rate?.readTimes ?? [], 0.5), 0.375);
-  t.is(msWithin(rate?.writeTimes ?? [], 1), 2);
-  t.is(msWithin(counts(), 0.99), null);
-  t.deepEqual(addCounts([[], [1, 2], [3, 4]]), [4, 6]);
+  t.is(quantileMs(rate?.readTimes ?? [], 0.5), 0.375);
+  t.is(quantileMs(rate?.writeTimes ?? [], 1), 2);
+  t.is(quantileMs(counts(), 0.99), null);
+  t.deepEqual(addHistograms([[], [1, 2], [3, 4]]), [4, 6]);
 });
 
 test('what a forced recovery has left to do is shown', (t) => {

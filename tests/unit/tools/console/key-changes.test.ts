@@ -3,8 +3,8 @@ import test from '#ava';
 import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { ChangePage, WatchedChange } from '../../../../src/client/connection/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
-import type { KeyChanges } from '../../../../src/tools/console/messages/keys.js';
-import { FakeClient, hastyClock } from '../../../support/fake-client.js';
+import type { KeyRowChanges } from '../../../../src/tools/console/messages/keys.js';
+import { FakeClient, fastForwardClock } from '../../../support/fake-client.js';
 import { aBucket, aClusterMap } from '../../../support/maps.js';
 
 const put = (key: string, value: string | undefined): WatchedChange => ({
@@ -35,15 +35,15 @@ async function told(
   const changes = async function* () {
     yield* pages;
   };
-  const parts = {
+  const deps = {
     client,
-    clock: hastyClock(),
+    clock: fastForwardClock(),
     timeoutMs: 1000,
-    words: () => '',
+    formatFinding: () => '',
     changes,
-    busyKeys: async () => ({ keys: [], advice: [] }),
+    fetchHotKeys: async () => ({ keys: [], advice: [] }),
   };
-  const console = await startConsole(parts, 0);
+  const console = await startConsole(deps, 0);
   try {
     const text = await (await fetch(`${console.url}changes?bucket=default&${query}`)).text();
     return [...text.matchAll(/^event: (\w+)\ndata: (.+)$/gm)].map(([, event = '', data = '']) => ({
@@ -60,7 +60,7 @@ test('keys after the last one on the page are left out; long values are read', a
   const until = Buffer.from('b').toString('base64url');
   const [first, ...others] = await told([page([gone, put('b', undefined), put('c', 'x')])], `until=${until}`);
   t.is(first?.event, 'changes');
-  const { changes, isCaughtUp } = (first as Told).data as KeyChanges;
+  const { changes, isCaughtUp } = (first as Told).data as KeyRowChanges;
   t.true(isCaughtUp);
   t.deepEqual(
     changes.map(({ row }) => row?.preview ?? null),
@@ -89,7 +89,10 @@ test('the stream ends with a failure when the keys cannot be read, although the 
   };
   const events = await told(outage(), '', client);
   t.like(events, [{ event: 'changes' }, { event: 'failure', data: { message: 'no node leads shard 1' } }]);
-  t.like(client.calls.find(({ what }) => what === 'scan')?.options, { consistency: 'linearizable', available: false });
+  t.like(client.calls.find(({ method }) => method === 'scan')?.options, {
+    consistency: 'linearizable',
+    available: false,
+  });
 });
 
 test('no watch reports that it has caught up while the keys cannot be read', async (t) => {

@@ -14,10 +14,10 @@ const silence = new RingraftError('TIMEOUT', 'no response');
 
 /** Node n1 has the leases, and n2 does not respond. */
 function grant(client: RingraftClient, names: readonly string[]): void {
-  const facts = { revision: 7, leftMs: 4000, grantedMs: 10_000, keyCount: 2 };
+  const metadata = { revision: 7, leftMs: 4000, grantedMs: 10_000, keyCount: 2 };
   client.leases = async (node) => {
     if (node === 'n2') throw silence;
-    return { leases: names.map((name) => ({ name: Buffer.from(name).toString('base64'), ...facts })), more: false };
+    return { leases: names.map((name) => ({ name: Buffer.from(name).toString('base64'), ...metadata })), more: false };
   };
 }
 

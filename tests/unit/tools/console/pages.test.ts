@@ -3,9 +3,19 @@ import test from '#ava';
 import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
 import { chartWindow } from '../../../../src/tools/console/pages/chart-window.js';
 import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
-import { brokenJson, indentedJson, jsonPieces, markedLines } from '../../../../src/tools/console/pages/json-text.js';
+import {
+  indentedJson,
+  jsonSyntaxError,
+  markUniqueLines,
+  tokenizeJson,
+} from '../../../../src/tools/console/pages/json-text.js';
 import { copiedText } from '../../../../src/tools/console/pages/quantities.js';
-import { bytesIn, type Form, idOf, written } from '../../../../src/tools/console/pages/value-forms.js';
+import {
+  formatBytesAs,
+  idOf,
+  parseBytes,
+  type ValueInputFormat,
+} from '../../../../src/tools/console/pages/value-forms.js';
 
 test('a chart shows one minute at first, and grows with its samples to ten', (t) => {
   t.deepEqual(
@@ -23,7 +33,7 @@ test('JSON is indented as it is written: numbers keep their digits, fields their
   );
   t.is(indentedJson(indented), indented);
   t.deepEqual(
-    jsonPieces('{"a":"b"}').map(({ type }) => type),
+    tokenizeJson('{"a":"b"}').map(({ type }) => type),
     ['plain', 'name', 'plain', 'string', 'plain'],
   );
   // A truncated prefix of a long value.
@@ -47,22 +57,23 @@ test('a whole ring is drawn in parts', (t) => {
 
 test('bytes come back from the form in which they were typed', (t) => {
   const all = Uint8Array.from({ length: 256 }, (_, at) => at);
-  for (const form of ['hex', 'base64'] as const) t.deepEqual(bytesIn(form, written(form, all) ?? ''), all, form);
-  t.is(written('hex', all.subarray(0, 17)), '00 01 02 03 04 05 06 07 08 09 0a 0b 0c 0d 0e 0f\n10');
+  for (const form of ['hex', 'base64'] as const)
+    t.deepEqual(parseBytes(form, formatBytesAs(form, all) ?? ''), all, form);
+  t.is(formatBytesAs('hex', all.subarray(0, 17)), '00 01 02 03 04 05 06 07 08 09 0a 0b 0c 0d 0e 0f\n10');
   const lines = Buffer.from('\ufeffä\r\nb\r\n');
   // A text field returns the lines with different line endings.
-  const typed = written('text', lines)?.replaceAll('\r', '') ?? '';
-  t.deepEqual(Buffer.from(bytesIn('text', typed, '\r\n')), lines);
+  const typed = formatBytesAs('text', lines)?.replaceAll('\r', '') ?? '';
+  t.deepEqual(Buffer.from(parseBytes('text', typed, '\r\n')), lines);
 });
 
 test('bytes that would not round-trip are not text, and invalid hex or base64 is refused', (t) => {
-  for (const bytes of [Buffer.of(0xff), Buffer.from('a\r\nb\n')]) t.is(written('text', bytes), undefined);
+  for (const bytes of [Buffer.of(0xff), Buffer.from('a\r\nb\n')]) t.is(formatBytesAs('text', bytes), undefined);
   for (const [form, typed] of [
     ['hex', '0'],
     ['hex', '0g'],
     ['base64', '!'],
-  ] as const satisfies readonly (readonly [Form, string])[]) {
-    t.throws(() => bytesIn(form, typed), { message: /hex|base64/i }, typed);
+  ] as const satisfies readonly (readonly [ValueInputFormat, string])[]) {
+    t.throws(() => parseBytes(form, typed), { message: /hex|base64/i }, typed);
   }
 });
 
@@ -78,13 +89,13 @@ test('text counts as broken JSON if it replaces JSON or newly begins like it', (
     ['plain', '17', false],
     ['[INFO] stopped', '[INFO] started', false],
   ] as const) {
-    t.is(brokenJson(text, before === undefined ? undefined : { data: before }) !== undefined, isBroken, text);
+    t.is(jsonSyntaxError(text, before === undefined ? undefined : { data: before }) !== undefined, isBroken, text);
   }
-  t.truthy(brokenJson('x', { type: 'json', data: '{"cut' }));
+  t.truthy(jsonSyntaxError('x', { type: 'json', data: '{"cut' }));
 });
 
 test('a conflict marks the lines that the other value lacks', (t) => {
-  t.deepEqual(markedLines('a,\nb', 'a\nc'), [
+  t.deepEqual(markUniqueLines('a,\nb', 'a\nc'), [
     ['a,', false],
     ['b', true],
   ]);

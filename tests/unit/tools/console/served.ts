@@ -20,11 +20,15 @@ export async function served(t: ExecutionContext, buckets: readonly MapBucket[] 
   client.clusterMap = { map, leaders: [] };
   client.onManage = (request) =>
     request.op === 'map' ? { map } : { done: true, epoch: 2, bucket: buckets[0] as MapBucket };
-  const others = { words: () => '', changes: async function* () {}, busyKeys: async () => ({ keys: [], advice: [] }) };
+  const others = {
+    formatFinding: () => '',
+    changes: async function* () {},
+    fetchHotKeys: async () => ({ keys: [], advice: [] }),
+  };
   const { url, close } = await startConsole({ client, clock, timeoutMs: 1000, ...others }, 0);
   t.teardown(close);
   /** Rejects with an error that has the fields of the console's error response. */
-  const answerOf = async <Answer>(response: Response): Promise<Answer> => {
+  const responseOf = async <Answer>(response: Response): Promise<Answer> => {
     const answer = (await response.json()) as Answer & { error: { message: string; code: string; fields: object } };
     if (response.ok) return answer;
     throw Object.assign(new Error(answer.error.message), answer.error);
@@ -34,11 +38,11 @@ export async function served(t: ExecutionContext, buckets: readonly MapBucket[] 
     url,
     async get<Answer>(path: keyof Queries, query: Readonly<Record<string, string | null>> = {}): Promise<Answer> {
       const given = Object.entries(query).filter((field): field is [string, string] => field[1] !== null);
-      return answerOf(await fetch(`${url}${path}?${new URLSearchParams(given)}`));
+      return responseOf(await fetch(`${url}${path}?${new URLSearchParams(given)}`));
     },
     async post(path: keyof AdminCommands, fields: object): Promise<unknown> {
       const headers = { 'content-type': 'application/json' };
-      return answerOf(await fetch(url + path, { method: 'POST', headers, body: JSON.stringify(fields) }));
+      return responseOf(await fetch(url + path, { method: 'POST', headers, body: JSON.stringify(fields) }));
     },
   };
 }

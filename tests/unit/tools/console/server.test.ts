@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { bucketId, nodeId } from '../../../../src/base/index.js';
-import { wholeBucket } from '../../../../src/protocol/wire/index.js';
+import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
 import type { KeyPage, KeyValue } from '../../../../src/tools/console/messages/keys.js';
 import { FakeClient } from '../../../support/fake-client.js';
@@ -12,7 +12,7 @@ import { aClusterMap } from '../../../support/maps.js';
 
 const client = new FakeClient();
 client.clusterMap = {
-  map: aClusterMap([nodeId('n1')], [], { buckets: [wholeBucket({ id: bucketId(1), name: 'default' })] }),
+  map: aClusterMap([nodeId('n1')], [], { buckets: [normalizeBucket({ id: bucketId(1), name: 'default' })] }),
   leaders: [],
 };
 
@@ -27,9 +27,9 @@ const console = await startConsole(
     client,
     clock,
     timeoutMs: 1000,
-    words: ({ type }) => type,
+    formatFinding: ({ type }) => type,
     changes: async function* () {},
-    busyKeys: async () => ({ keys: [], advice: [] }),
+    fetchHotKeys: async () => ({ keys: [], advice: [] }),
   },
   0,
 );
@@ -39,8 +39,8 @@ const id = (key: string): string => Buffer.from(key).toString('base64url');
 const get = (path: string): Promise<Response> => fetch(`${console.url}${path}`);
 /** The JSON response to a GET request. */
 const told = async <T>(path: string): Promise<T> => (await (await get(path)).json()) as T;
-const errorOf = async (answer: Response): Promise<{ readonly message: string }> =>
-  ((await answer.json()) as { readonly error: { readonly message: string } }).error;
+const errorOf = async (response: Response): Promise<{ readonly message: string }> =>
+  ((await response.json()) as { readonly error: { readonly message: string } }).error;
 const post = (path: string, fields: object, type = 'application/json'): Promise<Response> =>
   fetch(`${console.url}${path}`, {
     method: 'POST',
@@ -115,9 +115,9 @@ test.serial('nothing is removed unless its name was typed', async (t) => {
     ['merge', { key: id('gone'), op: 'drop' }],
     ['merge', { key: id('gone'), op: 'drop', field: '' }],
   ] as const) {
-    const answer = await post(path, fields);
-    t.is(answer.status, 400, path);
-    t.regex((await errorOf(answer)).message, /type "|typed is required|field is required|field must be/);
+    const response = await post(path, fields);
+    t.is(response.status, 400, path);
+    t.regex((await errorOf(response)).message, /type "|typed is required|field is required|field must be/);
   }
   t.is(client.calls.length, calls);
   t.is((await post('delete', { key: id('gone'), revision, typed: 'gone' })).status, 200);
@@ -125,8 +125,8 @@ test.serial('nothing is removed unless its name was typed', async (t) => {
 });
 
 test.serial('a request that a cross-site form could send is refused', async (t) => {
-  const answer = await post('put', { name: 'form', text: 'x', revision: 0 }, 'text/plain');
-  t.is(answer.status, 400);
+  const response = await post('put', { name: 'form', text: 'x', revision: 0 }, 'text/plain');
+  t.is(response.status, 400);
   t.is(client.valueOf('form'), undefined);
 });
 
@@ -156,8 +156,8 @@ test.serial('an unknown, repeated, mistyped or conflicting field of a body is re
     ['create-bucket', '"bucket":"b","mode":"consistent","history":5', 'history', /unknown field history/],
   ] as const) {
     const headers = { 'content-type': 'application/json' };
-    const answer = await fetch(`${console.url}${path}`, { method: 'POST', headers, body: `{${members}}` });
-    const error = await errorOf(answer);
+    const response = await fetch(`${console.url}${path}`, { method: 'POST', headers, body: `{${members}}` });
+    const error = await errorOf(response);
     t.like(error, { code: 'BAD_REQUEST', happened: 'no', fields: { field } }, members);
     t.regex(error.message, message);
   }
@@ -180,9 +180,9 @@ test.serial('an invalid query parameter is refused by name, also for an event st
     ['changes?prefix=a', 'bucket'],
     ['looks?node=n1', 'node'],
   ] as const) {
-    const answer = await get(path);
-    t.is(answer.status, 400, path);
-    t.like(await errorOf(answer), { fields: { field } }, path);
+    const response = await get(path);
+    t.is(response.status, 400, path);
+    t.like(await errorOf(response), { fields: { field } }, path);
   }
   t.is(await (await get(`file?${key}&value=0`)).text(), 'v');
   t.is((await get(`file?${key}&value=1`)).status, 404, 'no other sibling is sent in its place');

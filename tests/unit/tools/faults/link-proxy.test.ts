@@ -6,7 +6,7 @@ import { createServer, connect as dial, type Server, type Socket } from 'node:ne
 import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, type Random, seededRandom } from '../../../../src/base/index.js';
 import { LinkProxy } from '../../../../src/tools/faults/link-proxy.js';
-import { maxHeldBytes } from '../../../../src/tools/faults/pump.js';
+import { maxBufferedBytes } from '../../../../src/tools/faults/pump.js';
 import { ShapedLink } from '../../../../src/tools/faults/shaped-link.js';
 import { type LinkShape, unshaped } from '../../../../src/tools/faults/shaping.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -119,7 +119,7 @@ test('without faults bytes pass both ways, and each direction closes independent
   await until(() => client.hasEnded && client.isClosed && line.proxy.connectionCount === 0);
   t.is(client.text, 'answer');
   t.is(client.error, undefined);
-  t.is(line.clock.armed, 0);
+  t.is(line.clock.pendingTimers, 0);
 });
 
 test('a large transfer passes intact and in order, in both directions at once', async (t) => {
@@ -143,7 +143,7 @@ test('bytes sent into a partition arrive when it heals; the other direction stay
   t.is(server.text, '');
   shape(line, {});
   await until(() => server.text === 'held');
-  t.is(line.clock.armed, 0);
+  t.is(line.clock.pendingTimers, 0);
 });
 
 test('a sender into a partition gets backpressure: the proxy stops reading', async (t) => {
@@ -242,7 +242,7 @@ test('with a delay nothing arrives early, and the end of the connection follows 
   const [client, server] = await line.pair(line.proxy);
   shape(line, { delayMs: 100 });
   client.socket.end('late');
-  await until(() => line.clock.armed > 0);
+  await until(() => line.clock.pendingTimers > 0);
   await quietly();
   await line.clock.advance(99);
   await quietly();
@@ -268,9 +268,9 @@ test('jitter changes when bytes arrive, never their order', async (t) => {
   t.is(server.text, sent);
 });
 
-/** A random source for which `answers` says, chunk by chunk, whether it is lost. */
-const losing = (answers: readonly boolean[]): Random => {
-  const left = [...answers];
+/** A random source for which `responses` says, chunk by chunk, whether it is lost. */
+const losing = (responses: readonly boolean[]): Random => {
+  const left = [...responses];
   return { nextU32: () => (left.shift() ? 0 : 0xffff_ffff) };
 };
 
@@ -279,7 +279,7 @@ test('a lost chunk waits one retransmission timeout, three if lost twice, and bl
   const [client, server] = await line.pair(line.proxy);
   shape(line, { lossShare: 0.5 });
   client.socket.write('a');
-  await until(() => line.clock.armed > 0);
+  await until(() => line.clock.pendingTimers > 0);
   client.socket.write('b');
   await quietly();
   await line.clock.advance(599);
@@ -307,7 +307,7 @@ test('a throttled link trickles at its rate, for all its connections together', 
   // A fraction may be left of the last portion's time.
   await line.clock.advance(101);
   await until(() => first.bytes === 5000 && second.bytes === 5000);
-  t.is(line.clock.armed, 0);
+  t.is(line.clock.pendingTimers, 0);
 });
 
 test('bytes queued on a throttled link pass at once when it heals', async (t) => {
@@ -315,12 +315,12 @@ test('bytes queued on a throttled link pass at once when it heals', async (t) =>
   const [client, server] = await line.pair(line.proxy);
   shape(line, { bytesPerSecond: 1 });
   client.socket.write(Buffer.alloc(100_000));
-  await until(() => line.clock.armed > 0);
+  await until(() => line.clock.pendingTimers > 0);
   await quietly();
   t.is(server.bytes, 0);
   shape(line, {});
   await until(() => server.bytes === 100_000);
-  t.is(line.clock.armed, 0);
+  t.is(line.clock.pendingTimers, 0);
 });
 
 test('the buffer stays within its bound, however long the delay', async (t) => {
@@ -336,11 +336,11 @@ test('the buffer stays within its bound, however long the delay', async (t) => {
     await line.clock.advance(1000);
     // Bytes that are still in the kernel's buffers would be counted in the next round.
     for (let before = -1; before !== server.bytes; await quietly()) before = server.bytes;
-    t.true(server.bytes - delivered <= maxHeldBytes + 128 * 1024, `${server.bytes - delivered} bytes at once`);
+    t.true(server.bytes - delivered <= maxBufferedBytes + 128 * 1024, `${server.bytes - delivered} bytes at once`);
     delivered = server.bytes;
     rounds++;
   }
-  t.true(rounds >= block.length / maxHeldBytes / 2);
+  t.true(rounds >= block.length / maxBufferedBytes / 2);
 });
 
 test('a reset ends both ends at once, counts connections, and forgets what was held', async (t) => {
@@ -349,7 +349,7 @@ test('a reset ends both ends at once, counts connections, and forgets what was h
   const [late, otherServer] = await line.pair(line.proxy);
   shape(line, { delayMs: 1000 });
   late.socket.write('never');
-  await until(() => line.clock.armed > 0);
+  await until(() => line.clock.pendingTimers > 0);
   t.is(line.proxy.reset(), 2);
   await until(() => [client, server, late, otherServer].every(({ isClosed }) => isClosed));
   t.deepEqual(
@@ -357,7 +357,7 @@ test('a reset ends both ends at once, counts connections, and forgets what was h
     ['ECONNRESET', 'ECONNRESET'],
   );
   await until(() => line.proxy.connectionCount === 0);
-  t.is(line.clock.armed, 0);
+  t.is(line.clock.pendingTimers, 0);
   t.is(otherServer.text, '');
   t.is(line.proxy.reset(), 0);
 });

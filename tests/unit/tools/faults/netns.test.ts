@@ -45,13 +45,13 @@ class Recorder {
   readonly commands: string[] = [];
   readonly inputs: string[] = [];
   /** Undefined means that the command succeeds and prints nothing. */
-  answer: (command: string) => Partial<CommandResult> | undefined = () => undefined;
+  respond: (command: string) => Partial<CommandResult> | undefined = () => undefined;
 
   readonly run: CommandRunner = async (command, input = '') => {
     const text = command.join(' ');
     this.commands.push(text);
     if (input !== '') this.inputs.push(`${text}\n${input}`);
-    return { ...done, ...this.answer(text) };
+    return { ...done, ...this.respond(text) };
   };
 
   forget(): void {
@@ -144,7 +144,7 @@ test('a delay alone does not limit the rate; a rate alone needs no netem', async
 
 test('a kernel without netem is reported, for delays only', async (t) => {
   const { backEnd, recorder } = await opened();
-  recorder.answer = (command) =>
+  recorder.respond = (command) =>
     command.includes('netem') ? { code: 2, stderr: 'Error: Specified qdisc kind is unknown.' } : undefined;
   const error = await t.throwsAsync(backEnd.check(flaky('n1', 'n2', { jitterMs: 5 }).effects), {
     message: 'this kernel cannot delay packets: it lacks netem. Load the module sch_netem',
@@ -157,9 +157,9 @@ test('a kernel without netem is reported, for delays only', async (t) => {
 
 test('the next change repairs one that failed', async (t) => {
   const { backEnd, recorder } = await opened();
-  recorder.answer = (command) => (command.includes('-batch') ? { code: 1, stderr: 'no memory' } : undefined);
+  recorder.respond = (command) => (command.includes('-batch') ? { code: 1, stderr: 'no memory' } : undefined);
   await t.throwsAsync(inject(backEnd, throttle('n1', 'n2', 1000)), { message: /-batch -` failed: no memory/ });
-  recorder.answer = () => undefined;
+  recorder.respond = () => undefined;
   recorder.forget();
   await inject(backEnd);
   t.true(recorder.commands.includes('tc -n rr-abc-router qdisc delete dev host1 root'));
@@ -181,7 +181,7 @@ test('between a node and its broker only partitions and loss are possible, as ru
 test('a reset ends the sockets at both hosts and counts each connection once', async (t) => {
   const { backEnd, recorder } = await opened();
   const seen = ['tcp 0 0 10.1.2.6:40000 10.1.2.10:6222', 'tcp 0 0 10.1.2.10:6222 10.1.2.6:40000'];
-  recorder.answer = (command) => ({ stdout: `${seen[command.includes('rr-abc-n1') ? 0 : 1]}\n` });
+  recorder.respond = (command) => ({ stdout: `${seen[command.includes('rr-abc-n1') ? 0 : 1]}\n` });
   const links = [
     { from: 'nats-n1', to: 'nats-n2' },
     { from: 'nats-n2', to: 'nats-n1' },
@@ -192,18 +192,18 @@ test('a reset ends the sockets at both hosts and counts each connection once', a
     'ip netns exec rr-abc-n2 ss -HntK state established dst 10.1.2.6',
   ]);
   t.is(await backEnd.reset(links), 1);
-  recorder.answer = () => ({ stderr: 'SOCK_DESTROY answers: Operation not supported' });
+  recorder.respond = () => ({ stderr: 'SOCK_DESTROY answers: Operation not supported' });
   t.true(isRingraftError(await t.throwsAsync(backEnd.reset(links)), 'BAD_REQUEST'));
 });
 
 test('the newer iptables is used if the older is missing, and it is an error if both are', async (t) => {
   const recorder = new Recorder();
-  recorder.answer = (command) => (command.startsWith('iptables-legacy-restore') ? { code: 127 } : undefined);
+  recorder.respond = (command) => (command.startsWith('iptables-legacy-restore') ? { code: 127 } : undefined);
   const backEnd = await openNetnsBackEnd(plan, ports, recorder.run);
   recorder.forget();
   await inject(backEnd, oneWay('n1', 'n2'));
   t.deepEqual(recorder.commands, ['ip netns exec rr-abc-router iptables-restore']);
-  recorder.answer = (command) => (command.startsWith('iptables') ? { code: 127 } : undefined);
+  recorder.respond = (command) => (command.startsWith('iptables') ? { code: 127 } : undefined);
   await t.throwsAsync(openNetnsBackEnd(plan, ports, recorder.run), {
     message: 'iptables is not installed (Debian: apt-get install iptables)',
   });
@@ -224,7 +224,7 @@ test('a plan avoids every network that this machine has a route to', async (t) =
   // All of 10.0.0.0/8 but 10.128.0.0/16.
   const taken = Array.from({ length: 256 }, (_, at) => `10.${at}.0.0/16`).filter((each) => each !== '10.128.0.0/16');
   const routes = [{ dst: 'default' }, {}, { dst: '10.128.7.9' }, ...taken.map((dst) => ({ dst }))];
-  recorder.answer = () => ({ stdout: JSON.stringify(routes) });
+  recorder.respond = () => ({ stdout: JSON.stringify(routes) });
   const random = { nextU32: () => 0 };
   const made = await prepareNetns(hostNames, seededRandom(5), recorder.run).catch(() => undefined);
   t.true(made === undefined || /^10\.128\./.test(made.subnet));
@@ -278,7 +278,7 @@ test('all traffic goes through the router, and teardown uses the recorded names'
   t.true(recorder.commands.includes('ip route add 10.1.2.0/24 via 10.1.2.1'));
   t.true(recorder.commands.includes('ip -n rr-abc-n2 route add default via 10.1.2.9'));
   recorder.forget();
-  recorder.answer = () => ({ code: 1, stderr: 'Cannot remove namespace file "x": No such file or directory' });
+  recorder.respond = () => ({ code: 1, stderr: 'Cannot remove namespace file "x": No such file or directory' });
   await tearDownNetns(plan, recorder.run);
   t.deepEqual(recorder.commands, [
     'ip link delete dev rrabc',
@@ -286,7 +286,7 @@ test('all traffic goes through the router, and teardown uses the recorded names'
     'ip netns delete rr-abc-n2',
     'ip netns delete rr-abc-router',
   ]);
-  recorder.answer = () => ({ code: 1, stderr: 'Operation not permitted' });
+  recorder.respond = () => ({ code: 1, stderr: 'Operation not permitted' });
   await t.throwsAsync(tearDownNetns(plan, recorder.run), {
     message: /cannot remove all network namespaces and links.*rrabc.*rr-abc-router/,
   });
@@ -294,7 +294,7 @@ test('all traffic goes through the router, and teardown uses the recorded names'
 
 test('a set-up that fails leaves nothing behind and says why', async (t) => {
   const recorder = new Recorder();
-  recorder.answer = (command) =>
+  recorder.respond = (command) =>
     command.includes('veth') ? { code: 2, stderr: 'Operation not permitted' } : undefined;
   const error = await t.throwsAsync(setUpNetns(plan, recorder.run), {
     message: /require Linux, iproute2 and root privileges.*not permitted/,

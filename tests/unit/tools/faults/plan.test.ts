@@ -18,8 +18,8 @@ import {
 import { brokerOf } from '../../../../src/tools/faults/types.js';
 import { fc } from '../../../support/fast-check.js';
 
-const hostLists = (least: number, most = 12): fc.Arbitrary<string[]> =>
-  fc.integer({ min: least, max: most }).map((count) => Array.from({ length: count }, (_, at) => `n${at + 1}`));
+const hostLists = (min: number, max = 12): fc.Arbitrary<string[]> =>
+  fc.integer({ min, max }).map((count) => Array.from({ length: count }, (_, at) => `n${at + 1}`));
 
 const isCut = ({ effects }: FaultPlan, from: string, to: string): boolean =>
   effects.some((each) => each.from === brokerOf(from) && each.to === brokerOf(to) && each.effect.cut === true);

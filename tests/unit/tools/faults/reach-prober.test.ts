@@ -6,8 +6,8 @@ import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
 import { ReachProber } from '../../../../src/tools/faults/reach-prober.js';
-import type { Reach } from '../../../../src/tools/faults/types.js';
-import { LocalBus, type Published } from '../../../support/local-bus.js';
+import type { ProbeResult } from '../../../../src/tools/faults/types.js';
+import { LocalBus, type PublishedMessage } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const endpoints = ['nats-n1', 'nats-n2', 'nats-n3'];
@@ -35,7 +35,7 @@ class Brokers {
 
   private readonly routed = new Set<Buffer>();
 
-  private spread(from: string, { subject, payload }: Published): boolean {
+  private spread(from: string, { subject, payload }: PublishedMessage): boolean {
     if (this.routed.has(payload)) return true;
     for (const [to, bus] of this.buses) {
       if (to === from) continue;
@@ -48,12 +48,12 @@ class Brokers {
     return true;
   }
 
-  probe(timeoutMs = 100): Promise<readonly Reach[]> {
+  probe(timeoutMs = 100): Promise<readonly ProbeResult[]> {
     return this.clock.until(this.prober.probe(timeoutMs));
   }
 }
 
-const unheard = (reach: readonly Reach[]): string[] =>
+const unheard = (reach: readonly ProbeResult[]): string[] =>
   reach.filter(({ reached }) => !reached).map(({ from, to }) => `${from}>${to}`);
 
 async function joined(): Promise<Brokers> {
@@ -71,7 +71,7 @@ test('all pairs are reachable, and the probe ends before its timeout', async (t)
   t.true(brokers.clock.nowMs() < 60_000);
   // Messages may still be in flight.
   await brokers.clock.advance(10);
-  t.is(brokers.clock.armed, 0);
+  t.is(brokers.clock.pendingTimers, 0);
 });
 
 test('exactly the cut directions are missing', async (t) => {
@@ -102,10 +102,10 @@ test('brokers that start later are found, and are unreachable until then', async
   brokers.refusals = 3;
   brokers.prober.start();
   await brokers.clock.advance(0);
-  t.is(brokers.prober.joined, 0);
+  t.is(brokers.prober.connectedCount, 0);
   t.is(unheard(await brokers.probe(10)).length, 6);
   await brokers.clock.advance(100);
-  t.is(brokers.prober.joined, 3);
+  t.is(brokers.prober.connectedCount, 3);
   t.deepEqual(unheard(await brokers.probe()), []);
 });
 
@@ -117,5 +117,5 @@ test('closing ends probes that wait, and every connection', async (t) => {
   await brokers.prober.close();
   t.deepEqual(unheard(await waiting), ['nats-n1>nats-n2']);
   t.true([...brokers.buses.values()].every(({ closed }) => closed));
-  t.is(brokers.clock.armed, 0);
+  t.is(brokers.clock.pendingTimers, 0);
 });

@@ -2,11 +2,16 @@
 
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
-import { readFacts } from '../../../../src/node/cluster/swim/message.js';
+import { readMetadata } from '../../../../src/node/cluster/swim/message.js';
 import { ClusterHealth } from '../../../../src/protocol/health/index.js';
-import { judgeCluster, judgeMajorities, judgeNodes, judgeShard } from '../../../../src/tools/health/index.js';
+import {
+  checkCluster,
+  checkMajorities,
+  checkNodeHealth,
+  checkShardHealth,
+} from '../../../../src/tools/health/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aDetail, aFollower, aLeader, aNode, aShard, onNode } from '../../../support/statuses.js';
+import { aDetail, aFollower, aLeader, aNode, aShard, followerOnNode } from '../../../support/statuses.js';
 import { aNodeView, aView } from '../../../support/views.js';
 
 /** The facts that a node reports about itself, in every version. */
@@ -25,9 +30,9 @@ const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 
 test('a healthy cluster has no findings, and an unhealthy one names node and shard', (t) => {
   const nodes = ['n1', 'n2'].map((id) => aNodeView(id));
-  t.deepEqual(judgeCluster(aView(nodes), []), []);
+  t.deepEqual(checkCluster(aView(nodes), []), []);
   const gone = aNodeView('n3', { liveness: 'dead', condition: 'down', lastHeardAgoMs: 60_000 });
-  t.deepEqual(judgeCluster(aView([...nodes, gone], { problems: ['told'] }), [shardId(8)]), [
+  t.deepEqual(checkCluster(aView([...nodes, gone], { problems: ['told'] }), [shardId(8)]), [
     { type: 'nodeUnwell', severity: 'problem', node: n3, condition: 'down', liveness: 'dead', lastHeardAgoMs: 60_000 },
     { type: 'noLeader', severity: 'problem', shards: [shardId(8)] },
     { type: 'reported', severity: 'problem', text: 'told' },
@@ -37,7 +42,7 @@ test('a healthy cluster has no findings, and an unhealthy one names node and sha
 test('a full disk is a problem, and a nearly full one a warning', (t) => {
   const found = (['roomy', 'nearlyFull', 'full'] as const).map((state) => {
     const status = aNode('n1', [], { disk: { state, freeBytes: 5, reserveBytes: 10 } });
-    return judgeNodes([{ id: n1, state: 'up', status }], undefined);
+    return checkNodeHealth([{ id: n1, state: 'up', status }], undefined);
   });
   t.deepEqual(found, [
     [],
@@ -48,7 +53,7 @@ test('a full disk is a problem, and a nearly full one a warning', (t) => {
 
 test('pending leaderless replicas are a warning after ten minutes without progress', (t) => {
   const told = (counters: Record<string, number>) =>
-    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters }) }], undefined);
+    checkNodeHealth([{ id: n1, state: 'up', status: aNode('n1', [], { counters }) }], undefined);
   const [soon, late] = [600_000, 600_001];
   t.deepEqual(told({}), []);
   t.deepEqual(told({ leaderlessIncomplete: 2, leaderlessIncompleteWaitMs: soon }), []);
@@ -63,7 +68,10 @@ test('pending leaderless replicas are a warning after ten minutes without progre
 
 test('leaderless replicas that differ are a problem, as long as they do', (t) => {
   const told = (leaderlessDiffering: number) =>
-    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { leaderlessDiffering } }) }], undefined);
+    checkNodeHealth(
+      [{ id: n1, state: 'up', status: aNode('n1', [], { counters: { leaderlessDiffering } }) }],
+      undefined,
+    );
   t.deepEqual(told(0), []);
   t.deepEqual(told(2), [{ type: 'copiesDiffer', severity: 'problem', node: n1, shards: 2 }]);
 });
@@ -71,13 +79,13 @@ test('leaderless replicas that differ are a problem, as long as they do', (t) =>
 test('replicas that differ are a problem of their shard, and of the cluster if their leaders report it', (t) => {
   const sides = [[n1], [n2, n3]];
   const replica = aLeader({ difference: { sides, isDecided: true } });
-  t.deepEqual(judgeShard([{ nodeId: n1, state: 'up', replica }]), [
+  t.deepEqual(checkShardHealth([{ nodeId: n1, state: 'up', replica }]), [
     { type: 'replicasDiffer', severity: 'problem', sides, isDecided: true },
   ]);
-  const facts = readFacts({ ...aFacts, differingShards: 2 });
-  t.is(facts?.differingShards, 2);
-  const told = aNodeView('n1', facts === undefined ? {} : { facts });
-  t.deepEqual(judgeCluster(aView([told, aNodeView('n2')]), []), [
+  const metadata = readMetadata({ ...aFacts, differingShards: 2 });
+  t.is(metadata?.differingShards, 2);
+  const told = aNodeView('n1', metadata === undefined ? {} : { facts: metadata });
+  t.deepEqual(checkCluster(aView([told, aNodeView('n2')]), []), [
     { type: 'shardsDiffer', severity: 'problem', node: n1, count: 2 },
   ]);
 });
@@ -86,9 +94,9 @@ test('a condition that resolves itself is a notice', (t) => {
   const detail = aDetail({ followers: [aFollower(2, { state: 'snapshot' })] });
   const seen = [
     { nodeId: n1, state: 'up' as const, replica: aLeader({ detail }) },
-    { nodeId: n2, state: 'up' as const, replica: onNode(2, { term: 5 }) },
+    { nodeId: n2, state: 'up' as const, replica: followerOnNode(2, { term: 5 }) },
   ];
-  t.deepEqual(judgeShard(seen), [
+  t.deepEqual(checkShardHealth(seen), [
     { type: 'election', severity: 'notice', node: n2, term: 5, leaderTerm: 4 },
     { type: 'sentSnapshot', severity: 'notice', member: { replicaId: detail.followers[0]?.replicaId, node: n2 } },
   ]);
@@ -96,7 +104,7 @@ test('a condition that resolves itself is a notice', (t) => {
 
 test('a node that found its own clock wrong is named', (t) => {
   const told = (clockErrorMs: number) =>
-    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { clockErrorMs } }) }], undefined);
+    checkNodeHealth([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { clockErrorMs } }) }], undefined);
   t.deepEqual(told(0), []);
   t.deepEqual(told(-5000), [{ type: 'clockWrong', severity: 'warning', node: n1, errorMs: -5000 }]);
 });
@@ -117,7 +125,7 @@ test('a majority is lost where half of the voters are silent, even if a quiescen
       const replicas = held.map((shard) => aShard({ shardId: shard.id, role: id === n4 ? 'leader' : 'follower' }));
       return { id, state: 'up', status: aNode(id, replicas) } as const;
     });
-    return judgeMajorities(new ClusterHealth(map, nodes), silent);
+    return checkMajorities(new ClusterHealth(map, nodes), silent);
   };
   t.deepEqual(without([n2]), []);
   t.deepEqual(without([n2, n3]), [

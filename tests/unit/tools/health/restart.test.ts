@@ -5,10 +5,10 @@
 
 import test from '#ava';
 import { nodeId, replicaId, shardId, systemShardId } from '../../../../src/base/index.js';
-import { ClusterHealth, neededText, type SurveyedNode } from '../../../../src/protocol/health/index.js';
+import { ClusterHealth, type SurveyedNode, stopBlockerText } from '../../../../src/protocol/health/index.js';
 import type { ClusterMap, ClusterView, ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { notBackText } from '../../../../src/tools/cli/parts/restart-steps.js';
-import { reasonNotBack } from '../../../../src/tools/health/index.js';
+import { notRecoveredText } from '../../../../src/tools/cli/parts/restart-steps.js';
+import { notRejoinedReason } from '../../../../src/tools/health/index.js';
 import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
 import { aNode, aShard } from '../../../support/statuses.js';
 import { aNodeView, aView } from '../../../support/views.js';
@@ -17,13 +17,13 @@ type Situation = { readonly map: ClusterMap; readonly view: ClusterView; readonl
 
 /** What the node still lacks, as the text that users see. */
 function missingOf(id: string, found: Situation): string | undefined {
-  const reason = reasonNotBack(id, new ClusterHealth(found.map, found.nodes), found.view);
-  return reason && notBackText(reason);
+  const reason = notRejoinedReason(id, new ClusterHealth(found.map, found.nodes), found.view);
+  return reason && notRecoveredText(reason);
 }
 
 function reasonToKeep(id: string, found: Situation): string | undefined {
-  const reason = new ClusterHealth(found.map, found.nodes).reasonToKeep(id);
-  return reason && neededText(reason);
+  const reason = new ClusterHealth(found.map, found.nodes).stopBlockerOf(id);
+  return reason && stopBlockerText(reason);
 }
 
 /** What n1, n2, ... report about shard 7; undefined means that the node is down. n1 leads by default. */

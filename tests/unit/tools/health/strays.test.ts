@@ -4,7 +4,7 @@ import { nodeId, systemShardId } from '../../../../src/base/index.js';
 import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import type { StrayNode } from '../../../../src/protocol/wire/index.js';
 import { findingText } from '../../../../src/tools/cli/parts/findings.js';
-import { judgeStrays, verdictOf } from '../../../../src/tools/health/index.js';
+import { checkStrays, verdictOf } from '../../../../src/tools/health/index.js';
 import { aClusterMap } from '../../../support/maps.js';
 import { aNode, aShard } from '../../../support/statuses.js';
 
@@ -12,7 +12,7 @@ const n1: StrayNode = { node: nodeId('n1'), clusterId: 'ab', host: 'db1', state:
 const n2: StrayNode = { node: nodeId('n2'), clusterId: 'ab', state: 'withdrawn', hasMajority: false };
 
 const linesOf = (...reports: (readonly StrayNode[])[]): readonly string[] =>
-  judgeStrays([{ status: undefined }, ...reports.map((strays) => ({ status: { cluster: 'main', strays } }))]).map(
+  checkStrays([{ status: undefined }, ...reports.map((strays) => ({ status: { cluster: 'main', strays } }))]).map(
     (finding) => `${finding.severity}: ${findingText(finding).split('. ')[0]}`,
   );
 

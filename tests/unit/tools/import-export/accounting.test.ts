@@ -8,10 +8,10 @@ import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { PutResult, Settled } from '../../../../src/client/core/index.js';
-import { Account, DistinctKeys } from '../../../../src/tools/import-export/index.js';
+import { DistinctKeys, RowLedger } from '../../../../src/tools/import-export/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 import { fc } from '../../../support/fast-check.js';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 import { aBucket, aClusterMap } from '../../../support/maps.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-accounting-'));
@@ -26,7 +26,7 @@ test('the summary counts each outcome, for keys that repeat within a batch and a
   const others = ['k1,again,', 'k1,last,', ',keyless,', ',keyless,', 'k2,1,2,3', 'kept,old,1', 'other,1,'];
   const text = `key,value,expiresAtMs\n${[...rows, ...others].join('\n')}\n`;
   const args = ['--prefix', 'k', '--add-prefix', 'p/', '--from-line', '4', ...skipping];
-  const { code, err, summary, stored } = await imported(text, args);
+  const { code, err, summary, stored } = await runImport(text, args);
   t.is(code, 0, err);
   const leftOut = { 'before --from-line': 2, 'outside --prefix': 1 };
   const counts = { read: 3007, stored: 1000, replaced: 2000, putAside: 3, expired: 1, leftOut };
@@ -37,8 +37,8 @@ test('the summary counts each outcome, for keys that repeat within a batch and a
     err,
     /^read 3,007 rows: 1,000 stored, 2,000 replaced by a later row, 3 rejected, 1 expired, 2 skipped \(bef/m,
   );
-  t.like((await imported(text, [...args, '--dry-run'])).summary, counts);
-  const kept = await imported(text, [...args, '--if-absent']);
+  t.like((await runImport(text, [...args, '--dry-run'])).summary, counts);
+  const kept = await runImport(text, [...args, '--if-absent']);
   t.like(kept.summary, { ...counts, replaced: 0, present: 2000 });
 });
 
@@ -61,7 +61,7 @@ test('the error of an import says `happened: no` only if no key was stored', asy
 test('a pipe that is given by its name has no percentage', async (t) => {
   const path = join(directory, 'pipe');
   execFileSync('mkfifo', [path]);
-  const [{ err, stored }] = await Promise.all([imported('', [path]), writeFile(path, 'key,value\na,1\n')]);
+  const [{ err, stored }] = await Promise.all([runImport('', [path]), writeFile(path, 'key,value\na,1\n')]);
   rmSync(path);
   t.deepEqual(stored, { a: '1' });
   t.notRegex(err, /%/);
@@ -70,7 +70,7 @@ test('a pipe that is given by its name has no percentage', async (t) => {
 test('a row without a key stops the import, also with an added prefix and in a dry run', async (t) => {
   for (const args of [['--add-prefix', 'p/'], ['--dry-run']]) {
     for (const text of ['key,value\n,1\na,2\n', '\n{"key":"","value":1}', '{\n"":1}']) {
-      const { code, err, stored } = await imported(text, args);
+      const { code, err, stored } = await runImport(text, args);
       t.is(code, 2);
       t.regex(err, /line 2: the key is empty/);
       t.deepEqual(stored, {});
@@ -91,10 +91,10 @@ test('a row that is refused replaces no other row of its key', async (t) => {
     }
   }
   const text = 'key,value\na,huge\na,1\na,2\na,huge\n';
-  const last = await imported(text, skipping, { client: new Picky() });
+  const last = await runImport(text, skipping, { client: new Picky() });
   t.deepEqual(last.stored, { a: '2' });
   t.like(last.summary, { read: 4, stored: 1, replaced: 2, putAside: 1 });
-  const first = await imported(text, [...skipping, '--if-absent'], { client: new Picky() });
+  const first = await runImport(text, [...skipping, '--if-absent'], { client: new Picky() });
   t.deepEqual(first.stored, { a: '1' });
   t.like(first.summary, { read: 4, stored: 1, present: 2, putAside: 1 });
 });
@@ -107,20 +107,20 @@ test('a row that violates a unique index is put aside', async (t) => {
       return args[1].map((_, at) => stored[at] ?? refused);
     }
   }
-  const { summary } = await imported('key,value\na,1\nb,1\n', skipping, { client: new Unique() });
+  const { summary } = await runImport('key,value\na,1\nb,1\n', skipping, { client: new Unique() });
   t.like(summary, { read: 2, stored: 1, putAside: 1 });
   t.is(asideText(), 'key,value\nb,1\n');
 });
 
 test('an import that stops says what is unfinished, and never resumes after an unfinished line', async (t) => {
-  const { err } = await imported('\n[{"key":"a","value":1},{"key":"b"},{"key":"c","value":1}]');
+  const { err } = await runImport('\n[{"key":"a","value":1},{"key":"b"},{"key":"c","value":1}]');
   t.regex(err, /read 3 rows: 1 stored, 0 replaced by a later row, 0 rejected, 2 not confirmed/);
   t.regex(err, /continue with --from-line 2\n/);
 });
 
 test('a lost row fails the accounting check', (t) => {
-  const account = new Account();
-  account.countRead(2);
+  const account = new RowLedger();
+  account.recordRead(2);
   const outcomes = { stored: 1, replaced: 0, putAside: 0, present: 0, expired: 0 };
   t.throws(() => account.balance(outcomes, true), { message: /2 rows were read/ });
 });
@@ -133,7 +133,7 @@ test('a misquoted row is put aside whole, takes no other row with it, and leaves
     'x,"one\ntwo, three\nsaid "four" loudly"',
     'x,"one\r\ntwo",three',
   ]) {
-    const { err, stored, summary } = await imported(`key,value\na,1\n${row}\nb,"2"\nc,3\n`, skipping);
+    const { err, stored, summary } = await runImport(`key,value\na,1\n${row}\nb,"2"\nc,3\n`, skipping);
     t.deepEqual(stored, { a: '1', b: '2', c: '3' }, err);
     t.like(summary, { read: 4, putAside: 1 });
     t.is(asideText(), `key,value\n${row}\n`);
@@ -142,7 +142,7 @@ test('a misquoted row is put aside whole, takes no other row with it, and leaves
 
 test('wrong rows of several kinds in a row are put aside one by one', async (t) => {
   const wrong = ['w,"open', 'x,1,2', 'y,"open', 'z,"open', 'short'];
-  const { stored, summary } = await imported(`key,value\n${wrong.join('\na,1\n')}\nb,"2\n2"\n`, skipping);
+  const { stored, summary } = await runImport(`key,value\n${wrong.join('\na,1\n')}\nb,"2\n2"\n`, skipping);
   t.deepEqual(stored, { a: '1', b: '2\n2' });
   t.like(summary, { read: 10, replaced: 3, putAside: 5 });
   t.is(asideText(), `key,value\n${wrong.join('\n')}\n`);
@@ -152,7 +152,7 @@ test('whatever a table holds, each of its lines is stored or put aside', async (
   const tail = fc.string({ unit: fc.constantFrom('v', '"', ',', ' '), maxLength: 5 });
   const check = async (tails: readonly string[]): Promise<void> => {
     const lines = tails.map((text, at) => `<${at}>,${text}`);
-    const { code, err, stored } = await imported(`key,value\n${lines.join('\n')}`, skipping);
+    const { code, err, stored } = await runImport(`key,value\n${lines.join('\n')}`, skipping);
     t.is(code, 0, err);
     const putAside = asideText().split('\n');
     const all = JSON.stringify(stored);
@@ -177,8 +177,8 @@ test('the file of rows put aside is imported with the same options once it is re
   for (const [text, words, wrong, right] of files) {
     const args = words.split(' ').filter((word) => word !== '');
     const client = new FakeClient();
-    t.like((await imported(text, [...args, ...skipping], { client })).summary, { read: 2, stored: 1, putAside: 1 });
-    const again = await imported(asideText().replace(wrong, right), args, { client });
+    t.like((await runImport(text, [...args, ...skipping], { client })).summary, { read: 2, stored: 1, putAside: 1 });
+    const again = await runImport(asideText().replace(wrong, right), args, { client });
     t.is(again.code, 0, again.err);
     t.deepEqual(again.stored, { a: 'é', b: '2' });
   }
@@ -189,7 +189,7 @@ test('rows can be put aside into the file that is being imported', async (t) => 
   const path = join(place, 'bad.csv');
   const rows = Array.from({ length: 3000 }, (_, at) => `k${at},${'v'.repeat(100)}\n`);
   writeFileSync(path, `key,value\n${rows.join('')},1\n`);
-  t.like((await imported('', [path, '--skip-errors', path])).summary, { stored: 3000, putAside: 1 });
+  t.like((await runImport('', [path, '--skip-errors', path])).summary, { stored: 3000, putAside: 1 });
   t.is(readFileSync(path, 'utf8'), 'key,value\n,1\n');
   t.deepEqual(readdirSync(place), ['bad.csv', 'bad.csv.~1~']);
   t.is(readFileSync(`${path}.~1~`, 'utf8'), `key,value\n${rows.join('')},1\n`);
@@ -200,7 +200,7 @@ test('the file of --skip-errors holds the wrong rows of the last run, and nothin
   const path = join(place, 'jan.csv');
   const [data, wrong] = ['key,value\njan,1\n', 'key,value\n,2\n'];
   const contents = () => readdirSync(place).map((name) => readFileSync(join(place, name), 'utf8'));
-  const run = (text: string, ...args: string[]) => imported(text, ['--skip-errors', path, ...args]);
+  const run = (text: string, ...args: string[]) => runImport(text, ['--skip-errors', path, ...args]);
   writeFileSync(path, data);
   t.regex((await run('')).err, /jan\.csv was not changed \(--skip-errors names the output file/);
   t.is((await run(wrong, '--max-rate', 'fast')).code, 2);
@@ -215,13 +215,13 @@ test('the file of --skip-errors holds the wrong rows of the last run, and nothin
 
 test('the two lists of an import cannot share a file', async (t) => {
   const path = join(directory, 'shared');
-  t.regex((await imported('', ['--skip-errors', path, '--redis-left-out', path])).err, /cannot use the same file/);
+  t.regex((await runImport('', ['--skip-errors', path, '--redis-left-out', path])).err, /cannot use the same file/);
   t.false(existsSync(path));
 });
 
 test('an import that the cluster stops names the first refused line, and says that later rows are stored', async (t) => {
   const rows = ['a', 'b', 'x'.repeat(101), 'c', 'y'.repeat(101)].map((key) => `${key},1\n`);
-  const { err, stored } = await imported(`key,value\n${rows.join('')}`);
+  const { err, stored } = await runImport(`key,value\n${rows.join('')}`);
   t.deepEqual(Object.keys(stored), ['a', 'b', 'c']);
   t.regex(err, /3 records stored\. Every record before line 4 is done, and some later ones are stored too/);
   t.regex(err, /continue with --from-line 4\n.*line 4: key too long/);
@@ -245,14 +245,14 @@ test('of rows that share a unique value the first is stored, whichever write wou
   client.clusterMap = { map: aClusterMap([nodeId('n1')], [], { buckets }), leaders: [] };
   const mails = ['a', 'b', 'a', 'b', 'c', 'c'];
   const text = mails.map((mail, at) => JSON.stringify({ key: `y${at}`, value: { mail } })).join('\n');
-  const { stored, summary } = await imported(text, skipping, { client });
+  const { stored, summary } = await runImport(text, skipping, { client });
   t.deepEqual(Object.keys(stored).sort(), ['y0', 'y1', 'y4']);
   t.like(summary, { stored: 3, putAside: 3 });
 });
 
 test('a wrong column or a page of HTML is not put aside row by row', async (t) => {
-  t.is((await imported('id,name\n1,a\n', ['--key', 'isbn', ...skipping])).code, 2);
-  const { code, err, stored } = await imported('key,value\na,1\n<html>\n<p>Sorry, no</p>\n', skipping);
+  t.is((await runImport('id,name\n1,a\n', ['--key', 'isbn', ...skipping])).code, 2);
+  const { code, err, stored } = await runImport('key,value\na,1\n<html>\n<p>Sorry, no</p>\n', skipping);
   t.is(code, 2);
   t.regex(err, /line 3: an HTML page begins here/);
   t.deepEqual(stored, { a: '1' });
@@ -260,11 +260,11 @@ test('a wrong column or a page of HTML is not put aside row by row', async (t) =
 
 test('an export that was cut off is noticed although a whole one stands beside it', async (t) => {
   const [first, last] = ['{"key":"a","value":1,"export":"begin"}\n', '{"key":"b","value":1,"export":"end 2"}\n'];
-  const both = await imported(first + last + first + last);
+  const both = await runImport(first + last + first + last);
   t.is(both.code, 0);
   t.notRegex(both.err, /the export wrote/);
   for (const text of [first + last + first, first + first + last])
-    t.regex((await imported(text)).err, /the export is truncated/);
+    t.regex((await runImport(text)).err, /the export is truncated/);
 });
 
 test('different keys are counted exactly when only a few of them fit in memory', async (t) => {

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 
 const directory = mkdtempSync(join(tmpdir(), "ringraft it's $HOME "));
 test.after.always(() => rmSync(directory, { recursive: true }));
@@ -65,22 +65,22 @@ for (const [name, text, ...args] of [
 }
 
 test('no key is suggested that would lose rows, and no password is repeated', async (t) => {
-  const { err } = await imported('a,b\nx,y\nx,y\n', ['-s', 'nats://anna:secret@fake:1', '--cluster', 'c']);
+  const { err } = await runImport('a,b\nx,y\nx,y\n', ['-s', 'nats://anna:secret@fake:1', '--cluster', 'c']);
   t.regex(err, /No column is filled and different in every row.*\n.* --key COLUMN/);
   t.notRegex(err, /secret/);
 });
 
 test('a short row is never suggested to be skipped as a title', async (t) => {
-  t.notRegex((await imported('a,x\nb,y,z\nc,y,z\nd,y,z\n')).err, /--skip-lines/);
+  t.notRegex((await runImport('a,x\nb,y,z\nc,y,z\nd,y,z\n')).err, /--skip-lines/);
 });
 
 test('GeoJSON is stored field by field only on request', async (t) => {
-  t.like(await imported(geoJson), { code: 2, stored: { type: undefined } });
-  t.like(await imported(geoJson, ['--format', 'map']), { code: 0, stored: { type: 'FeatureCollection' } });
+  t.like(await runImport(geoJson), { code: 2, stored: { type: undefined } });
+  t.like(await runImport(geoJson, ['--format', 'map']), { code: 0, stored: { type: 'FeatureCollection' } });
 });
 
 const keysOf = async (text: string, args: string) => {
-  const { code, err, stored } = await imported(text, args.split(' '));
+  const { code, err, stored } = await runImport(text, args.split(' '));
   return { code, err, keys: Object.keys(stored) };
 };
 
@@ -125,7 +125,7 @@ test('a suggested command has no part of a login', async (t) => {
     'nats://u:se,cret@h',
     'u:secret@a,u:secret@h',
   ]) {
-    const { err } = await imported('sku,name\n1,pen\n', ['--server', server, '--cluster', 'c']);
+    const { err } = await runImport('sku,name\n1,pen\n', ['--server', server, '--cluster', 'c']);
     t.regex(err, /kvctl import .*--server '(nats:\/\/)?\*\*\*@h/, server);
     t.notRegex(err, /cret|u:se/, server);
   }

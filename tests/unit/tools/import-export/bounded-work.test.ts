@@ -20,7 +20,7 @@ for (const [what, settings, ifAbsent] of [
     for (let at = 0; at < 1000; at++) {
       await client.putMany('b', [[String(at).padEnd(60_000, 'k'), `{"e":${at}}`]], { ifAbsent });
     }
-    t.regex([...client.unchecked].join('\n'), new RegExp(`^${what} beyond the first \\d+ rows$`, 'm'));
+    t.regex([...client.skippedChecks].join('\n'), new RegExp(`^${what} beyond the first \\d+ rows$`, 'm'));
   });
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import test from '#ava';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-types-'));
 test.after.always(() => rmSync(directory, { recursive: true }));
@@ -14,7 +14,7 @@ async function column(cells: readonly string[], args: string, { name = 'n', deli
   const text = [['id', name], ...cells.map((cell, at) => [`k${at}`, cell])]
     .map((row) => row.join(delimiter))
     .join('\n');
-  const ran = await imported(text, ['--key', 'id', ...args.split(' ').filter(Boolean)]);
+  const ran = await runImport(text, ['--key', 'id', ...args.split(' ').filter(Boolean)]);
   return { ...ran, json: Object.values(ran.stored).map((row) => row.replace(/^\{"id":"k\d+","\w+":|\}$/g, '')) };
 }
 
@@ -65,7 +65,7 @@ test('the last row decides too, in a pipe, a file and a compressed file', async 
   writeFileSync(join(directory, 'long.csv'), text);
   writeFileSync(join(directory, 'long.csv.gz'), gzipSync(text));
   for (const file of ['-', join(directory, 'long.csv'), join(directory, 'long.csv.gz')]) {
-    const { stored, summary } = await imported(text, [file, '--key', 'id', '--types', 'auto']);
+    const { stored, summary } = await runImport(text, [file, '--key', 'id', '--types', 'auto']);
     t.like(summary, { read: 12_001, stored: 12_001 });
     t.like(stored, { k7: '{"id":"k7","zip":"7","n":7}', last: '{"id":"last","zip":"01234","n":5}' });
   }
@@ -99,14 +99,14 @@ test('a type that is named applies to every cell, or makes the row invalid', asy
     t.regex(err, said);
   }
   t.regex(
-    (await imported('{"id":1}', ['--key', 'id', '--types', 'auto'])).err,
+    (await runImport('{"id":1}', ['--key', 'id', '--types', 'auto'])).err,
     /--types applies only to tables, not to JSON/,
   );
 });
 
 test('rejected rows are imported again with the types of the whole file', async (t) => {
   const path = join(directory, 'rejected.csv');
-  const { err } = await imported('id,zip,n\na,01234,1\n,90210,2\n', [
+  const { err } = await runImport('id,zip,n\na,01234,1\n,90210,2\n', [
     '--key',
     'id',
     '--types',
@@ -119,7 +119,7 @@ test('rejected rows are imported again with the types of the whole file', async 
 });
 
 test('a row without a key does not affect the types, and is rejected for its key', async (t) => {
-  const { err, stored } = await imported('id,n\na,1\n,kg\n', ['--key', 'id', '--types', 'auto']);
+  const { err, stored } = await runImport('id,n\na,1\n,kg\n', ['--key', 'id', '--types', 'auto']);
   t.deepEqual(stored, { a: '{"id":"a","n":1}' });
   t.regex(err, /line 3: the key is empty/);
 });

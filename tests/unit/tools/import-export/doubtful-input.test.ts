@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { kvctl } from '../../../support/fake-client.js';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-doubtful-'));
 test.after.always(() => rmSync(directory, { recursive: true }));
@@ -12,7 +12,7 @@ let files = 0;
 const skipping = (): string => `--skip-errors ${join(directory, `rejects${files++}`)}`;
 
 async function run(text: string, args: string) {
-  const { code, err, stored } = await imported(text, args.split(' ').filter(Boolean));
+  const { code, err, stored } = await runImport(text, args.split(' ').filter(Boolean));
   return { code, err, stored, keys: Object.keys(stored) };
 }
 

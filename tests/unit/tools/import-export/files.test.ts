@@ -9,9 +9,9 @@ async function imported({ bytes, args = [] }: File) {
   const client = new FakeClient();
   const input = Buffer.from(bytes as string);
   // Two bytes at a time find every place where a character or a line end may be cut in half.
-  const pieces =
+  const chunks =
     input.length > 300 ? [input] : Array.from({ length: input.length }, (_, at) => input.subarray(at, at + 1));
-  const ran = await kvctl(['import', ...args], { client, input: pieces });
+  const ran = await kvctl(['import', ...args], { client, input: chunks });
   const entries = [...client.entries].map(([key, { value }]) => [
     Buffer.from(key, 'latin1').toString(),
     value.toString(),

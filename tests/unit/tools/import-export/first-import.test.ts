@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import test from '#ava';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 
 const products = `Product catalogue, December 2026
 # exported from the ERP
@@ -15,7 +15,7 @@ Total,,,39.99,
 `;
 
 async function run(text: string, args = '') {
-  const result = await imported(text, args.split(' ').filter(Boolean));
+  const result = await runImport(text, args.split(' ').filter(Boolean));
   return { ...result, keys: Object.keys(result.stored) };
 }
 

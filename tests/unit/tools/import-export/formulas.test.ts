@@ -4,7 +4,7 @@ import { parse } from 'csv-parse/sync';
 import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const formulas = [
@@ -80,7 +80,7 @@ for (const format of ['csv', 'tsv', 'ndjson']) {
     await source.put('default', 'session', '+49 30 1234');
     const { out } = await kvctl(['export', '--format', format], { client: source });
     const named = new FakeClient();
-    t.is((await imported(out, ['--key', 'key', '--value', 'value'], { client: named })).code, 0);
+    t.is((await runImport(out, ['--key', 'key', '--value', 'value'], { client: named })).code, 0);
     t.is(named.entries.size, source.entries.size);
     for (const [key, { value }] of source.entries) t.deepEqual(named.entries.get(key)?.value, value);
   });
@@ -91,7 +91,7 @@ test('an export keeps its TTLs with --key key --value value', async (t) => {
     'key,value,encoding,expiresAtMs,export\na,1,utf8,1000,"begin, end 1"\n',
     '{"key":"a","value":"1","expiresAtMs":1000,"export":"begin, end 1"}\n',
   ]) {
-    t.like((await imported(text, ['--key', 'key', '--value', 'value'])).summary, { stored: 0, expired: 1 });
+    t.like((await runImport(text, ['--key', 'key', '--value', 'value'])).summary, { stored: 0, expired: 1 });
   }
 });
 
@@ -100,8 +100,8 @@ test('other columns of an export are read as --bare writes them', async (t) => {
   await client.put('default', '@anna', '+49 30 1234');
   const exported = async (...args: string[]) => (await kvctl(['export', '--format', 'csv', ...args], { client })).out;
   const [encoded, bare] = [await exported(), await exported('--bare')];
-  t.deepEqual((await imported(encoded, ['--key', 'value', '--value', 'key'])).stored, { '+49 30 1234': '@anna' });
-  t.deepEqual((await imported(encoded, ['--key', 'key'])).stored, (await imported(bare, ['--key', 'key'])).stored);
+  t.deepEqual((await runImport(encoded, ['--key', 'value', '--value', 'key'])).stored, { '+49 30 1234': '@anna' });
+  t.deepEqual((await runImport(encoded, ['--key', 'key'])).stored, (await runImport(bare, ['--key', 'key'])).stored);
 });
 
 test('an export says so when the name of its file promises another format', (t) =>

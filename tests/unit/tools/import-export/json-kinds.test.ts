@@ -1,6 +1,6 @@
 /** Goal: the kind of a JSON file is detected correctly, and no part of a file is skipped silently. */
 import test from '#ava';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 
 const argsOf = (text: string): readonly string[] => text.split(' ').filter((word) => word !== '');
 const two = { a: '1', b: '2' };
@@ -101,7 +101,7 @@ const readable: readonly Case[] = [
 
 for (const [name, text, args, stored, said] of readable) {
   test(`${name}: read as meant`, async (t) => {
-    const ran = await imported(text, argsOf(args));
+    const ran = await runImport(text, argsOf(args));
     t.is(ran.code, 0, ran.err);
     t.deepEqual(ran.stored, stored);
     if (said !== undefined) t.regex(ran.err, said);
@@ -134,7 +134,7 @@ test('what only looks like a known kind, or would be stored changed, is refused'
     ['{"_id":{"a":"1"}}', '--key _id', /the key field _id must be a string or a number, not an object/],
   ];
   for (const [text, args, said] of wrong) {
-    const { code, err, stored } = await imported(text, argsOf(args));
+    const { code, err, stored } = await runImport(text, argsOf(args));
     t.is(code, 2, `${text}: ${err}`);
     t.regex(err, said);
     t.deepEqual(stored, {}, text);
@@ -145,7 +145,7 @@ test('a second document, or a page after the first, fails the import', async (t)
   const consul = '[{"key":"a","flags":0,"value":"MQ=="}]\n';
   for (const first of [etcd, consul, '[{"key":"a","value":"1"}]\n', '{\n"a":"1"}\n']) {
     for (const second of [first, '<html>Bad gateway</html>']) {
-      const { code, err, stored } = await imported(first + second);
+      const { code, err, stored } = await runImport(first + second);
       t.is(code, 2, first);
       t.regex(err, /line \d: invalid JSON: more text follows the end/);
       t.deepEqual(stored, { a: '1' });
@@ -171,7 +171,7 @@ test('files that release 0.2 read rightly are imported, with a note of what is n
     [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /is stored inside one value/],
     ['{"key":"","value":"0"}\n{"key":"a","value":"1"}', '--prefix a', { a: '1' }, /skipped 1 key/],
   ] as const) {
-    const result = await imported(text, args.split(' ').filter(Boolean));
+    const result = await runImport(text, args.split(' ').filter(Boolean));
     t.deepEqual([result.code, result.stored], [0, stored], text);
     if (note !== undefined) t.regex(result.err, note, text);
   }

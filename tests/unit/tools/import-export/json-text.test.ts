@@ -46,10 +46,10 @@ test('objects with other values, and invalid JSON, are left alone', (t) => {
 test('random texts are read as JSON.parse reads them, or not at all', (t) => {
   const random = seededRandom(29);
   const pick = (list: readonly string[]) => list[randomBetween(random, 0, list.length - 1)];
-  const pieces = ['{', '}', '"', '"a"', '"b"', ':', ',', ' ', '\\', '\\n', '\n', '1', 'é', '\u007f'];
+  const chunks = ['{', '}', '"', '"a"', '"b"', ':', ',', ' ', '\\', '\\n', '\n', '1', 'é', '\u007f'];
   let read = 0;
   for (let round = 0; round < 50_000; round++) {
-    const inner = Array.from({ length: randomBetween(random, 0, 5) }, () => pick(pieces)).join('');
+    const inner = Array.from({ length: randomBetween(random, 0, 5) }, () => pick(chunks)).join('');
     const text = `{"a":"b"${inner}${pick(['}', '"}', ',"c":"d"}'])}`;
     const fields = textFields(text);
     if (fields === undefined) continue;

@@ -4,9 +4,9 @@ import { type MemberExpiries, RingraftError } from '../../../../src/base/index.j
 import type { BatchOperation, BatchResult, Settled } from '../../../../src/client/core/index.js';
 import { isFormula } from '../../../../src/tools/import-export/formulas.js';
 import { expiriesIn, expiriesText } from '../../../../src/tools/import-export/member-expiries.js';
-import { type MergedKind, MergedStoring } from '../../../../src/tools/import-export/merged-values.js';
+import { type CrdtKind, CrdtWriter } from '../../../../src/tools/import-export/merged-values.js';
 
-function storing(kind: MergedKind, takesEdits: boolean) {
+function storing(kind: CrdtKind, takesEdits: boolean) {
   const sent: BatchOperation[] = [];
   const outcomeOf = ({ op }: BatchOperation): Settled<BatchResult> =>
     op === 'edit' && !takesEdits
@@ -16,7 +16,7 @@ function storing(kind: MergedKind, takesEdits: boolean) {
     sent.push(...operations);
     return operations.map(outcomeOf);
   };
-  const merged = new MergedStoring({ get: async () => undefined, batch }, 'bucket', kind, 1000);
+  const merged = new CrdtWriter({ get: async () => undefined, batch }, 'bucket', kind, 1000);
   const store = (value: unknown) =>
     merged.store({ key: Buffer.from('k'), value: Buffer.from(JSON.stringify(value)), options: { ttlMs: 5 } });
   return { sent, store, merged };
@@ -64,7 +64,7 @@ test('an edit whose outcome is unknown is sent once more, unless it increments',
       const error = errors[attempts++];
       return [error === undefined ? { ok: true, result: { op: 'edit' } as BatchResult } : { ok: false, error }];
     };
-    const merged = new MergedStoring({ get: async () => undefined, batch }, 'bucket', 'map', 1000);
+    const merged = new CrdtWriter({ get: async () => undefined, batch }, 'bucket', 'map', 1000);
     const outcome = await merged.store({
       key: Buffer.from('k'),
       value: Buffer.from(JSON.stringify(value)),

@@ -5,9 +5,9 @@ import { type ImportOptions, openRecords } from '../../../../src/tools/import-ex
 import { storeRecords } from '../../../../src/tools/import-export/importer.js';
 import {
   type ImportedRecord,
-  isBad,
+  isBadRecord,
   maxSourceLength,
-  type Parsed,
+  type ParsedRecord,
 } from '../../../../src/tools/import-export/record.js';
 import { maxCells, rowAt } from '../../../../src/tools/import-export/table-rows.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
@@ -22,15 +22,15 @@ const usual: ImportOptions = {
   keyEncoding: 'utf8',
   valueEncoding: 'utf8',
   nowMs: 1000,
-  note: () => {},
+  notify: () => {},
 };
 
 async function* inChunks(bytes: Buffer): AsyncGenerator<Buffer> {
   for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes);
 }
 
-async function recordsOf(input: AsyncIterable<Buffer>, options: Partial<ImportOptions> = {}): Promise<Parsed[]> {
-  const all: Parsed[] = [];
+async function recordsOf(input: AsyncIterable<Buffer>, options: Partial<ImportOptions> = {}): Promise<ParsedRecord[]> {
+  const all: ParsedRecord[] = [];
   for await (const group of (await openRecords(input, { ...usual, ...options })).records) all.push(...group);
   return all;
 }
@@ -65,7 +65,7 @@ test('a row within the limit may end in millions of empty cells, but a cell behi
   const padding = ','.repeat(maxCells + 5);
   const [padded, long] = await recordsOf(inChunks(Buffer.from(`key,value\na,b${padding}\nc,d${padding}x,,\n`)));
   t.like(padded, { key: Buffer.from('a'), value: Buffer.from('b') });
-  t.regex(long !== undefined && isBad(long) ? long.error.message : '', /^line 3: the row has at least \d+ cells/);
+  t.regex(long !== undefined && isBadRecord(long) ? long.error.message : '', /^line 3: the row has at least \d+ cells/);
   for (const [start, quoting] of [
     ['a', 'none'],
     ['"a"', 'csv'],
@@ -78,7 +78,7 @@ test('a row within the limit may end in millions of empty cells, but a cell behi
 test('the message about a row does not repeat a whole wide heading', async (t) => {
   const heading = Array.from({ length: 20_000 }, (_, at) => `column-${at}`).join();
   const [row] = await recordsOf(inChunks(Buffer.from(`${heading}\nalone\n`)), { key: 'column-0' });
-  t.true(row !== undefined && isBad(row) && row.error.message.length < 2100);
+  t.true(row !== undefined && isBadRecord(row) && row.error.message.length < 2100);
 });
 
 test('gzip inside gzip has a limit', async (t) => {
@@ -123,7 +123,7 @@ test('a Redis string beyond the limit is neither read nor decompressed, and --pr
   const dump = dumpOf(['big', stringOf('x'.repeat(maxSourceLength + 1))], ['bomb', packed], ['small', stringOf('v')]);
   const [big, bomb, small] = await recordsOf(inChunks(dump));
   t.like(big, { source: `{"key":"big","valueBytes":${maxSourceLength + 1}}`, error: { code: 'BAD_REQUEST' } });
-  t.regex(bomb !== undefined && isBad(bomb) ? bomb.error.message : '', /500000000 bytes .*8 MiB/);
+  t.regex(bomb !== undefined && isBadRecord(bomb) ? bomb.error.message : '', /500000000 bytes .*8 MiB/);
   t.like(small, { value: Buffer.from('v') });
   const { code, err } = await kvctl(['import', '--prefix', 's'], { client: new FakeClient(), input: [dump] });
   t.is(code, 0, err);
@@ -156,7 +156,7 @@ test('a Redis key beyond the limit is a bad record, and does not end an import t
     ]);
     const [long, ...others] = await recordsOf(inChunks(dump));
     t.like(long, { source: JSON.stringify({ key: 'k'.repeat(65_536), keyBytes: 10_560_001, valueBytes: 1 }) });
-    t.regex(long !== undefined && isBad(long) ? long.error.message : '', /a key of 10560001 bytes .*8 MiB/);
+    t.regex(long !== undefined && isBadRecord(long) ? long.error.message : '', /a key of 10560001 bytes .*8 MiB/);
     t.like(others, { length: 1, 0: { key: Buffer.from('small') } });
     const { code, err } = await kvctl(['import', '--prefix', 's'], { client: new FakeClient(), input: [dump] });
     t.is(code, 0, err);

@@ -36,8 +36,8 @@ const database = (number: number): Buffer =>
 const saved = (...parts: Buffer[]): Buffer => savedAs('REDIS0012', ...parts);
 
 function savedAs(header: string, ...parts: Buffer[]): Buffer {
-  const facts = Buffer.concat([Buffer.of(250), text('redis-ver'), text('7.4.0')]);
-  const all = Buffer.concat([Buffer.from(header), facts, ...parts, Buffer.of(255)]);
+  const metadata = Buffer.concat([Buffer.of(250), text('redis-ver'), text('7.4.0')]);
+  const all = Buffer.concat([Buffer.from(header), metadata, ...parts, Buffer.of(255)]);
   const checksum = new Crc64();
   checksum.add(all);
   const end = Buffer.alloc(8);

@@ -6,7 +6,7 @@ import { Readable } from 'node:stream';
 import test from '#ava';
 import { type ExportFormat, headingOf, recordText } from '../../../../src/tools/import-export/export-text.js';
 import { openRecords } from '../../../../src/tools/import-export/formats.js';
-import { isBad } from '../../../../src/tools/import-export/record.js';
+import { isBadRecord } from '../../../../src/tools/import-export/record.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -37,12 +37,12 @@ function exported(records: readonly (readonly [Buffer, Buffer])[], format: Expor
 async function readBack(text: string, format: ExportFormat): Promise<[Buffer, Buffer][]> {
   const input = Readable.from([Buffer.from(text)]);
   const nothing = { path: undefined, encoding: undefined, redisDatabase: undefined };
-  const ignored = { note: () => {}, onHeading: () => {} };
+  const ignored = { notify: () => {}, onHeading: () => {} };
   const { records } = await openRecords(input, { format, ...nothing, ...encodings, ...ignored, nowMs: 0 });
   const back: [Buffer, Buffer][] = [];
   for await (const group of records) {
     for (const record of group) {
-      if (isBad(record)) throw record.error;
+      if (isBadRecord(record)) throw record.error;
       back.push([record.key, record.value]);
     }
   }

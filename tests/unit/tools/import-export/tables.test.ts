@@ -7,7 +7,7 @@ import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
 import { rowAt } from '../../../../src/tools/import-export/table-rows.js';
 import { fc } from '../../../support/fast-check.js';
-import { imported } from '../../../support/imported.js';
+import { runImport } from '../../../support/imported.js';
 
 type Case = readonly [
   name: string,
@@ -143,7 +143,7 @@ const readable: readonly Case[] = [
 
 for (const [name, text, args, stored, said] of readable) {
   test(`${name}: read as meant`, async (t) => {
-    const ran = await imported(text, argsOf(args));
+    const ran = await runImport(text, argsOf(args));
     t.is(ran.code, 0, ran.err);
     t.deepEqual(ran.stored, stored);
     if (said !== undefined) t.regex(ran.err, said);
@@ -207,7 +207,7 @@ test('ambiguous or non-tabular input is refused with its line and a remedy, and 
     ['key,value\na,1\n', '--rows data', /--rows applies only to JSON/],
   ];
   for (const [text, args, said] of wrong) {
-    const { code, err, stored } = await imported(text, argsOf(args));
+    const { code, err, stored } = await runImport(text, argsOf(args));
     t.is(code, 2, `${text}: ${err}`);
     t.regex(err, said);
     t.deepEqual(stored, {}, text);
@@ -217,13 +217,13 @@ test('ambiguous or non-tabular input is refused with its line and a remedy, and 
 const filler = Array.from({ length: 3000 }, (_, at) => `k${at}\t${'v'.repeat(100)}`);
 
 test('tabs: quoting that first shows far down the file is read', async (t) => {
-  const { code, err, stored } = await imported(tabs(...filler, 'a\t"x\ny"'));
+  const { code, err, stored } = await runImport(tabs(...filler, 'a\t"x\ny"'));
   t.is(code, 0, err);
   t.is(stored.a, 'x\ny');
 });
 
 test('tabs: quoting that shows after quotation marks were stored as text stops the import', async (t) => {
-  const { code, err } = await imported(tabs('a\t"x"', ...filler, 'b\t"x""y"'));
+  const { code, err } = await runImport(tabs('a\t"x"', ...filler, 'b\t"x""y"'));
   t.is(code, 2);
   t.regex(err, /line 3003: quotation marks enclose cells here.*line 2.*--quoting csv/);
 });
@@ -237,7 +237,7 @@ test('tabs: in a file, quoting that shows late applies from the first row', asyn
     ['7"', { a: '"x"', b: '7"' }],
   ] as const) {
     writeFileSync(path, tabs('a\t"x"', ...filler, `b\t${last}`));
-    t.like(await imported('', [path]), { code: 0, stored, summary: { read: filler.length + 2 } });
+    t.like(await runImport('', [path]), { code: 0, stored, summary: { read: filler.length + 2 } });
   }
 });
 

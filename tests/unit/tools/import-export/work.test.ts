@@ -195,7 +195,7 @@ test('an import keeps to its rate', async (t) => {
   const done = await storeRecords(new FakeClient(), 'default', inGroups(records()), {
     timeoutMs: 1000,
     signal: new AbortController().signal,
-    pace: { maxRate: 1, pause },
+    rateLimit: { maxRate: 1, pause },
   });
   t.is(done.stored, 1600);
   // After 512, 1024 and 1536 records, at one a second.

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
-import { Load } from '../../../../src/tools/load-generator/generator.js';
+import { LoadGenerator } from '../../../../src/tools/load-generator/generator.js';
 import { Measurements } from '../../../../src/tools/load-generator/measurements.js';
-import { ClosedPace, OpenPace } from '../../../../src/tools/load-generator/pace.js';
+import { ClosedLoopPacer, OpenLoopPacer } from '../../../../src/tools/load-generator/pace.js';
 import { Schedule } from '../../../../src/tools/load-generator/schedule.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -18,17 +18,23 @@ type Options = {
   readonly answerLimitMs?: number;
 };
 
-function setUp({ endMs, operate, rate, inFlight, answerLimitMs = 5000 }: Options, clock = new VirtualClock()) {
+function setUp(
+  { endMs, operate, rate, inFlight, answerLimitMs: responseTimeoutMs = 5000 }: Options,
+  clock = new VirtualClock(),
+) {
   const interrupt = new AbortController();
   const measurements = new Measurements(0, endMs);
   const sentMs: number[] = [];
-  const load = new Load({
+  const load = new LoadGenerator({
     clock,
     measurements,
     endMs,
-    answerLimitMs,
+    responseTimeoutMs,
     signal: interrupt.signal,
-    pace: rate === undefined ? new ClosedPace(inFlight, endMs) : new OpenPace(new Schedule(0, endMs, rate), inFlight),
+    pacer:
+      rate === undefined
+        ? new ClosedLoopPacer(inFlight, endMs)
+        : new OpenLoopPacer(new Schedule(0, endMs, rate), inFlight),
     operate: async () => {
       sentMs.push(clock.nowMs());
       await operate(clock);
@@ -88,7 +94,7 @@ test('the response timeout ends a run, and unsent and unanswered operations are 
   t.is(clock.nowMs(), 1400);
   t.deepEqual([measurements.ok, measurements.unknown, load.neverSent], [0, 30, 70]);
   t.deepEqual(measurements.errors, { UNANSWERED: 30 });
-  t.is(clock.armed, 0, 'no timer keeps the process alive');
+  t.is(clock.pendingTimers, 0, 'no timer keeps the process alive');
 });
 
 test('one timer serves all that falls due, and late ones are sent together', async (t) => {
@@ -98,7 +104,7 @@ test('one timer serves all that falls due, and late ones are sent together', asy
     rate: 10_000,
     inFlight: 1000,
     operate: async (clock) => {
-      maxArmed = Math.max(maxArmed, clock.armed);
+      maxArmed = Math.max(maxArmed, clock.pendingTimers);
     },
   });
   await clock.until(load.run());
@@ -150,7 +156,7 @@ test('an interrupt before the beginning sends nothing', async (t) => {
   interrupt.abort();
   await clock.until(load.run());
   t.deepEqual(sentMs, []);
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('a closed loop keeps a fixed number in flight, and backs off after immediate errors', async (t) => {
@@ -186,7 +192,7 @@ test('an unexpected error ends the run at once', async (t) => {
     const { clock, load } = setUp({ endMs: 60_000, operate, inFlight: 3, ...(rate === undefined ? {} : { rate }) });
     await t.throwsAsync(clock.until(load.run()), { instanceOf: TypeError });
     t.is(clock.nowMs(), 0);
-    t.is(clock.armed, 0);
+    t.is(clock.pendingTimers, 0);
   }
 });
 
@@ -199,5 +205,5 @@ test('an endless load runs until it is stopped, and then waits for the operation
   await set.clock.until(ran);
   t.is(set.clock.nowMs(), 3_600_300);
   t.is(set.measurements.ok, 36_001);
-  t.deepEqual([set.load.neverSent, set.clock.armed], [0, 0]);
+  t.deepEqual([set.load.neverSent, set.clock.pendingTimers], [0, 0]);
 });

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { KeyChooser, scattered, Zipfian } from '../../../../src/tools/load-generator/index.js';
+import { KeyChooser, scatterPermutation, Zipfian } from '../../../../src/tools/load-generator/index.js';
 
 const draws = 200_000;
 
@@ -58,7 +58,7 @@ test('a handful of keys is enough', (t) => {
 
 test('scattering gives every rank a number of its own', (t) => {
   for (const count of [1, 2, 9, 1000, 65_536, 100_000]) {
-    const scatter = scattered(count);
+    const scatter = scatterPermutation(count);
     const numbers = new Set(Array.from({ length: count }, (_, rank) => scatter(rank)));
     t.is(numbers.size, count);
     t.true(Math.max(...numbers) < count && Math.min(...numbers) >= 0);
@@ -87,7 +87,7 @@ test('the latest are those that were inserted last, then the last of those that 
   const before = countsOf(() => chooser.next());
   const maxRead = (counts: Map<number, number>): number => [...counts].sort(([, a], [, b]) => b - a)[0]?.[0] ?? -1;
   t.is(maxRead(before), records - 1);
-  for (const number of [1000, 1002, 1004]) chooser.wasInserted(number);
+  for (const number of [1000, 1002, 1004]) chooser.recordInsert(number);
   const after = countsOf(() => chooser.next());
   t.is(maxRead(after), 1004);
   const inserted = [1004, 1002, 1000, 999].map((number) => after.get(number) ?? 0);
@@ -102,9 +102,9 @@ test('the latest are those that were inserted last, then the last of those that 
 test('keys of a batch are distinct', (t) => {
   const chooser = new KeyChooser(5000, 'uniform', seededRandom(9));
   for (let times = 0; times < 100; times++) {
-    const keys = chooser.many(100);
+    const keys = chooser.nextMany(100);
     t.is(new Set(keys).size, 100);
     t.true(keys.every((key) => key >= 0 && key < 5000));
   }
-  t.is(new KeyChooser(7, 'uniform', seededRandom(9)).many(100).length, 7);
+  t.is(new KeyChooser(7, 'uniform', seededRandom(9)).nextMany(100).length, 7);
 });

@@ -4,13 +4,13 @@
  */
 import { createHistogram } from 'node:perf_hooks';
 import test from '#ava';
-import { bucketOf, LatencyHistogram, longestIn } from '../../../../src/tools/load-generator/index.js';
+import { bucketOf, LatencyHistogram, upperBoundOf } from '../../../../src/tools/load-generator/index.js';
 import { fc } from '../../../support/fast-check.js';
 
 test('a bucket holds values that differ by at most 1.6 %, and its longest is among them', (t) => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 36 }), (micros) => {
-      const longest = longestIn(bucketOf(micros));
+      const longest = upperBoundOf(bucketOf(micros));
       return bucketOf(longest) === bucketOf(micros) && Math.abs(longest - micros) <= Math.max(0.5, micros * 0.008);
     }),
   );
@@ -20,7 +20,7 @@ test('a bucket holds values that differ by at most 1.6 %, and its longest is amo
 test('the error is a thousandth at most, up to the longest latency that is a whole number', (t) => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (micros) => {
-      const longest = longestIn(bucketOf(micros));
+      const longest = upperBoundOf(bucketOf(micros));
       return longest >= micros && longest - micros <= micros / 1000 && bucketOf(longest) === bucketOf(micros);
     }),
   );

@@ -14,10 +14,10 @@ test('responses in the warm-up do not count, and the start and the end are each 
   const edges: [string, number][] = [];
   const run = new LoadRun({
     clock,
-    pressure: closed(2),
+    intensity: closed(2),
     warmupSeconds: 1,
     seconds: 2,
-    answerLimitMs: 5000,
+    responseTimeoutMs: 5000,
     onEdge: (edge) => edges.push([edge, clock.nowMs()]),
     operate: async () => {
       await pause(clock, 10);
@@ -38,7 +38,7 @@ test('responses in the warm-up do not count, and the start and the end are each 
     intervals.map(({ perSecond }) => perSecond),
     [20_000, 20_000],
   );
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
 
 test('the last response may arrive before the timer that ends the measurement', async (t) => {
@@ -46,10 +46,10 @@ test('the last response may arrive before the timer that ends the measurement', 
   const edges: string[] = [];
   const run = new LoadRun({
     clock,
-    pressure: { type: 'open', rate: 10, maxInFlight: 10 },
+    intensity: { type: 'open', rate: 10, maxInFlight: 10 },
     warmupSeconds: 0,
     seconds: 1,
-    answerLimitMs: 5000,
+    responseTimeoutMs: 5000,
     onEdge: (edge) => edges.push(edge),
     operate: async () => 1,
   });
@@ -67,10 +67,10 @@ test('the caller decides which errors are counted; any other ends the run', asyn
   const runWith = (error: Error) =>
     new LoadRun({
       clock,
-      pressure: closed(1),
+      intensity: closed(1),
       warmupSeconds: 0,
       seconds: 1,
-      answerLimitMs: 100,
+      responseTimeoutMs: 100,
       failureOf: (found) => (found instanceof RangeError ? { code: 'FAR', happened: 'no' } : undefined),
       operate: async () => {
         throw error;

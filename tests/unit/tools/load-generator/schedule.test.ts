@@ -10,7 +10,7 @@ test('operation k is due at start + k / rate', (t) => {
     [1000, 1250, 1500, 1750],
   );
   t.deepEqual(
-    [999, 1000, 1249.9, 1250, 1999, 2000, 9000].map((nowMs) => schedule.dueBy(nowMs)),
+    [999, 1000, 1249.9, 1250, 1999, 2000, 9000].map((nowMs) => schedule.countDueBy(nowMs)),
     [0, 1, 1, 2, 4, 4, 4],
   );
   t.is(schedule.total, 4, 'what would be due at the end is not');
@@ -24,11 +24,11 @@ test('what is due is exactly what has a due time that is past, at any rate and t
     fc.property(startMs, perSecond, elapsedMs, (start, rate, elapsed) => {
       const nowMs = start + elapsed;
       const schedule = new Schedule(start, start + 2 * 3_600_000, rate);
-      const due = schedule.dueBy(nowMs);
+      const due = schedule.countDueBy(nowMs);
       t.true(due === 0 || schedule.dueMs(due - 1) <= nowMs);
       t.true(schedule.dueMs(due) > nowMs);
       const ended = new Schedule(start, nowMs, rate);
-      t.is(ended.dueBy(nowMs + 1e6), ended.total);
+      t.is(ended.countDueBy(nowMs + 1e6), ended.total);
       t.true(ended.total === 0 || ended.dueMs(ended.total - 1) < nowMs);
       t.true(ended.dueMs(ended.total) >= nowMs);
     }),

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
-import { systemPorts, untilStopped } from '../../../../src/tools/local-cluster/index.js';
+import { realSystem, waitUntilStopped } from '../../../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const names = [
@@ -19,8 +19,8 @@ test.serial('started processes get memory and thread settings, and those of the 
   inDirectory('processes', async (directory) => {
     const log = join(directory, 'log');
     const run = async (): Promise<void> => {
-      const started = systemPorts.processes.start(process.execPath, ['-e', script], log);
-      t.true(await untilStopped(systemPorts, [started], 20_000));
+      const started = realSystem.processes.start(process.execPath, ['-e', script], log);
+      t.true(await waitUntilStopped(realSystem, [started], 20_000));
     };
     await run();
     const before = process.env.GOMAXPROCS;

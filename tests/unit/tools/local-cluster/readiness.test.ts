@@ -3,8 +3,8 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { LevelView } from '../../../../src/protocol/wire/index.js';
-import { type LocalState, systemPorts, untilReady } from '../../../../src/tools/local-cluster/index.js';
-import { hastyClock } from '../../../support/fake-client.js';
+import { type LocalState, realSystem, waitUntilReady } from '../../../../src/tools/local-cluster/index.js';
+import { fastForwardClock } from '../../../support/fake-client.js';
 
 test('nodes that do not listen yet are starting, and the subject appears only in the final error', async (t) => {
   const state: LocalState = { cluster: 'main', configPath: '', brokers: [], nodes: [], settings: [], startedAtMs: 0 };
@@ -12,8 +12,8 @@ test('nodes that do not listen yet are starting, and the subject appears only in
     fields: { subject: '_kv.main.map' },
   });
   const said = new Set<string>();
-  const ports = { ...systemPorts, clock: hastyClock() };
-  const ready = untilReady(
+  const ports = { ...realSystem, clock: fastForwardClock() };
+  const ready = waitUntilReady(
     '',
     state,
     () => Promise.reject(silence),
@@ -24,9 +24,9 @@ test('nodes that do not listen yet are starting, and the subject appears only in
   t.deepEqual([...said], ['the nodes are starting']);
 });
 
-/** The time that `untilReady` takes for a serving cluster of node n1, whose manager reports these feature levels. */
+/** The time that `waitUntilReady` takes for a serving cluster of node n1, whose manager reports these feature levels. */
 async function readyAfterMs(levelAt: (nowMs: number) => Partial<LevelView> | undefined): Promise<number> {
-  const clock = hastyClock();
+  const clock = fastForwardClock();
   const startedMs = clock.nowMs();
   const client = {
     nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [] }),
@@ -40,8 +40,8 @@ async function readyAfterMs(levelAt: (nowMs: number) => Partial<LevelView> | und
     close: async () => {},
   } as unknown as RingraftClient;
   const state = { cluster: 'main', brokers: [], nodes: [{ id: 'n1', pid: 0 }] } as unknown as LocalState;
-  const processes = { ...systemPorts.processes, isRunning: () => true };
-  await untilReady('', state, async () => client, { processes, clock });
+  const processes = { ...realSystem.processes, isRunning: () => true };
+  await waitUntilReady('', state, async () => client, { processes, clock });
   return clock.nowMs() - startedMs;
 }
 

@@ -1,13 +1,13 @@
 /** Goal: a forced recovery plans correctly from a survey, in situations that a simulation seldom reaches. */
 import test from '#ava';
-import { mayEnter } from '../../../../src/node/cluster/generations.js';
+import { canEnterGeneration } from '../../../../src/node/cluster/generations.js';
 import { foundingMap } from '../../../../src/node/cluster/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { isSuperseded, removedBucketsOf } from '../../../../src/protocol/wire/index.js';
 import { planAsText } from '../../../../src/tools/cli/parts/recovery-plan.js';
-import { NextMap } from '../../../../src/tools/recovery/next-map.js';
-import { Planner } from '../../../../src/tools/recovery/plan.js';
-import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { RecoveryMapBuilder } from '../../../../src/tools/recovery/next-map.js';
+import { RecoveryPlanner } from '../../../../src/tools/recovery/plan.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
 
 await initHash();
 const names = ['n1', 'n2', 'n3', 'n4'];
@@ -16,8 +16,8 @@ const map = {
     cluster: 'test',
     shards: 1,
     replication: 3,
-    management: usualSettings,
-    raft: usualTimings,
+    management: defaultClusterSettings,
+    raft: defaultRaftTimings,
     nodes: names.map((id) => ({ id, zone: 'z', weight: 1 })),
     buckets: [{ name: 'default', id: 1 }],
   } as never),
@@ -27,8 +27,8 @@ const map = {
 
 /** Node `nX` has replica X of shard 1. */
 function planOf(replicas: Readonly<Record<string, object>>, surveyedMap: object = map) {
-  const survivors = Object.entries(replicas).map(([nodeId, facts]) => {
-    const { voters = [1, 2, 3], outgoing = [], ...rest } = facts as { voters?: number[]; outgoing?: number[] };
+  const survivors = Object.entries(replicas).map(([nodeId, metadata]) => {
+    const { voters = [1, 2, 3], outgoing = [], ...rest } = metadata as { voters?: number[]; outgoing?: number[] };
     const nodes = Object.fromEntries(names.map((name, at) => [at + 1, name]));
     const replica = {
       shardId: 1,
@@ -49,13 +49,13 @@ function planOf(replicas: Readonly<Record<string, object>>, surveyedMap: object 
     };
     return { nodeId, incarnation: 1, replicas: [{ ...replica, ...rest }] };
   });
-  return new Planner({ map: surveyedMap, survivors } as never, false).plan(
+  return new RecoveryPlanner({ map: surveyedMap, survivors } as never, false).plan(
     names.filter((name) => !(name in replicas)) as never,
   );
 }
 
 const nextMap = (plan: ReturnType<typeof planOf>, wallMs = 1000) =>
-  new NextMap(plan, { nextU32: () => 1 } as never).build(wallMs);
+  new RecoveryMapBuilder(plan, { nextU32: () => 1 } as never).build(wallMs);
 
 test('a joint configuration needs a majority in both halves', (t) => {
   const joint = { voters: [1, 2, 4], outgoing: [1, 2, 3] };
@@ -111,13 +111,13 @@ test('of two recoveries from one map, the one that removed more nodes wins, what
   const second = nextMap(planOf({ n4: {} }), 1000);
   t.true(isSuperseded(first, second));
   t.false(isSuperseded(second, first));
-  t.false(mayEnter('n1' as never, first, second));
+  t.false(canEnterGeneration('n1' as never, first, second));
 });
 
 test('a survivor whose map advanced after it thawed still enters the generation', (t) => {
   const next = nextMap(planOf({ n1: {}, n4: {} }));
-  t.true(mayEnter('n4' as never, { ...map, epoch: 9 }, next));
-  t.false(mayEnter('n2' as never, map, next));
+  t.true(canEnterGeneration('n4' as never, { ...map, epoch: 9 }, next));
+  t.false(canEnterGeneration('n2' as never, map, next));
 });
 
 test("locks are held for a day after the last write, although the operator's clock is behind", (t) => {

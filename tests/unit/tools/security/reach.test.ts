@@ -121,9 +121,9 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
     nodeId: nodeId('n1'),
     watches: {
       shardCount: 1,
-      ask: ({ bucket, selection }, asker) => {
+      watch: ({ bucket, selection }, requester) => {
         accesses.push({ method: 'watch', bucket: bucket.name, key: String(selection.prefix) });
-        asker.fail(stopped);
+        requester.fail(stopped);
       },
       stop: () => {},
     },
@@ -261,19 +261,19 @@ test('an application with a whole bucket may use every endpoint on it', (t) => {
 
 test('an application receives the announcements of its grants, and no others', (t) => {
   const anyKey = fc.array(oneOf([...keyTokens, '', ' ', '*', '>']), { minLength: 1, maxLength: 4 });
-  let heard = 0;
+  let received = 0;
   const property = fc.property(anyRoots, anyGrants, anyKey, (roots, grants, tokens) => {
     const { subscribe } = applicationPermissions({ name: 'x', grants }, roots);
     const key = tokens.join('.');
     for (const bucket of bucketNames) {
       const { subject } = announcementOf(announcementRoot(roots.subjectPrefix), bucket, 'put', Buffer.from(key), 1);
       if (!isAllowed(subscribe, subject)) continue;
-      heard++;
+      received++;
       t.true(isGranted(grants, { bucket, key }), subject);
     }
   });
   fc.assert(property, { sampleRuns: 100 });
-  t.true(heard > 0);
+  t.true(received > 0);
 });
 
 test('only nodes receive requests, and only nodes send responses, announcements and messages between nodes', (t) => {

@@ -23,7 +23,7 @@ import test, { type ExecutionContext } from '#ava';
 import { isCovered } from '../../../../src/tools/security/covering.js';
 import { createSecureDirectory } from '../../../../src/tools/security/directory.js';
 import { parseApplications } from '../../../../src/tools/security/grants.js';
-import { type Refreshed, refreshSecureDirectory } from '../../../../src/tools/security/refresh.js';
+import { type RefreshResult, refreshSecureDirectory } from '../../../../src/tools/security/refresh.js';
 import { readServerConfig } from '../../../../src/tools/security/server-config-reader.js';
 
 const nowMs = Date.parse('2030-01-01');
@@ -54,7 +54,7 @@ async function place(t: ExecutionContext, grants = ['shop:orders', 'web:carts.we
   return { root, directory, path, text, change, others };
 }
 
-const addedTo = ({ users }: Refreshed): Readonly<Record<string, readonly string[]>> =>
+const addedTo = ({ users }: RefreshResult): Readonly<Record<string, readonly string[]>> =>
   Object.fromEntries(
     users.flatMap(({ name, added }) => {
       const all = [...added.publish, ...added.subscribe];
@@ -144,7 +144,7 @@ test('a user whose permissions cannot be found is named, and the other users get
     told['app-web'] as string,
     /publish permissions in nats-server\.conf are not a plain list\. Add these subjects yourself: kv\.get\.carts\.web\.> /,
   );
-  t.deepEqual(addedTo({ users } as Refreshed), { admin: ['_kv.main.map'] });
+  t.deepEqual(addedTo({ users } as RefreshResult), { admin: ['_kv.main.map'] });
 });
 
 test('seeds that were handed out need not be there', async (t) => {

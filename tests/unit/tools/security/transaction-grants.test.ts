@@ -4,14 +4,14 @@
  */
 import { readFileSync } from 'node:fs';
 import test from '#ava';
-import { parseScope, scopeContains, scopeOfKeys, scopeText } from '../../../../src/protocol/wire/index.js';
+import { formatScope, parseScope, scopeContains, scopeOfKeys } from '../../../../src/protocol/wire/index.js';
 import { parseGrant } from '../../../../src/tools/security/grants.js';
 import { maxBucketsPerTransaction, transactionScopes } from '../../../../src/tools/security/transaction-grants.js';
 import { fc } from '../../../support/fast-check.js';
 import { matches } from '../../../support/subjects.js';
 
 const wholeBuckets = (length: number) => Array.from({ length }, (_, at) => parseGrant(`b${at}`));
-const permissionsOf = (...grants: string[]): string[] => transactionScopes(grants.map(parseGrant)).map(scopeText);
+const permissionsOf = (...grants: string[]): string[] => transactionScopes(grants.map(parseGrant)).map(formatScope);
 
 test('each combination of buckets is one permission, and a whole bucket includes its prefixes', (t) => {
   t.deepEqual(permissionsOf('a'), []);
@@ -42,10 +42,10 @@ test('the subject for any keys parses back, fits into a control line, and matche
   const property = fc.property(fc.array(tail, { minLength: 20, maxLength: 20 }), (tails) => {
     const keys = tails.map((text, at) => ({ bucket: names[at % 10] as string, key: Buffer.from(`web.${text}`) }));
     const scope = scopeOfKeys(keys.slice(0, 12));
-    t.deepEqual(parseScope(scopeText(scope)), scope);
+    t.deepEqual(parseScope(formatScope(scope)), scope);
     t.true(scopeContains(scope, scopeOfKeys(keys.slice(0, 10))));
-    t.true(Buffer.byteLength(scopeText(scope)) < 3000);
-    const subject = scopeText(scope.slice(0, 9)).split('.');
+    t.true(Buffer.byteLength(formatScope(scope)) < 3000);
+    const subject = formatScope(scope.slice(0, 9)).split('.');
     t.true(granted.some((permission) => matches(permission.split('.'), subject)));
   });
   fc.assert(property, { numRuns: 50 });

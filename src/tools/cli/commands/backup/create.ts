@@ -4,38 +4,43 @@
  */
 
 import { RingraftError, systemRandom } from '../../../../base/index.js';
-import { counted, formatBytes, formatSize, parseByteRate } from '../../../../base/text/index.js';
-import { bytesIn, createBackup, keysIn } from '../../../backup/index.js';
+import { formatBytes, formatSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
+import { createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { type Command, flag, optionalText, text } from '../../frame/command.js';
+import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import {
   allowsPlaintext,
   backupFields,
+  openBackupStorage,
   plaintextOption,
-  storageIn,
   withDirectory,
 } from '../../parts/backup-options.js';
 import { backupReporter } from '../../parts/backup-reporter.js';
-import { createAtLevelOne, levelOneConflict, placeBeside, silentNodesWarning } from '../../parts/level-one-backup.js';
-import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
-import { backupAdvice, isUnanswered, withAdvice } from '../../parts/without-majority.js';
+import {
+  createAtLevelOne,
+  levelOneConflict,
+  silentNodesWarning,
+  suggestSiblingDirectory,
+} from '../../parts/level-one-backup.js';
+import { isSalvage, partialOption, salvageOptionNames } from '../../parts/salvage.js';
+import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../parts/without-majority.js';
 
 /** Progress is shown only after this delay. */
 const progressDelayMs = 2000;
 /** The minimum for `--rate`. Nodes release the data that they hold for a backup if it is not fetched for too long. */
 const minBytesPerSecond = 64 * 1024;
 
-function rateIn(given: string | undefined): number | undefined {
-  if (given === undefined) return undefined;
-  const rate = parseByteRate(given);
+function parseRateOption(rateText: string | undefined): number | undefined {
+  if (rateText === undefined) return undefined;
+  const rate = parseByteRate(rateText);
   if (rate >= minBytesPerSecond) return rate;
   throw new RingraftError(
     'BAD_REQUEST',
-    `--rate must be at least ${formatSize(minBytesPerSecond)} per second, not ${given}`,
+    `--rate must be at least ${formatSize(minBytesPerSecond)} per second, not ${rateText}`,
   );
 }
 
-export const create: Command = {
+export const create: CliCommand = {
   command: 'create <directory>',
   describe: 'Back up all buckets; the backup is incremental if the directory already has one',
   builder: (parser) =>
@@ -46,16 +51,16 @@ export const create: Command = {
       .option('partial', partialOption)
       .example('$0 backup create /backups', 'a full backup the first time, then incremental ones')
       .example('$0 backup create /backups -o json', 'print the backup id and size as JSON'),
-  typedOnly: [...typedSalvage, 'plaintext'],
+  commandLineOnly: [...salvageOptionNames, 'plaintext'],
   async run(context, args) {
     const { io, clock, signal } = context;
-    const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
+    const maxBytesPerSecond = parseRateOption(optionalStringArg(args, 'rate'));
     context.warnOfBucketOption();
-    let conflict: RingraftError | undefined;
+    let levelOneError: RingraftError | undefined;
     if (isSalvage(context, args)) {
-      conflict = await levelOneConflict(context, args);
-      if (conflict === undefined) return createAtLevelOne(context, args, maxBytesPerSecond);
-      if (flag(args, 'partial')) throw conflict;
+      levelOneError = await levelOneConflict(context, args);
+      if (levelOneError === undefined) return createAtLevelOne(context, args, maxBytesPerSecond);
+      if (flagArg(args, 'partial')) throw levelOneError;
       context.warn(
         '--consistency one is ignored, because the directory holds regular backups. Taking a regular backup',
       );
@@ -63,9 +68,9 @@ export const create: Command = {
     const client = await context.connect();
     const { cluster } = context;
     const gauge = startGauge(io, 'backup', 'shards');
-    const shownFromMs = clock.nowMs() + progressDelayMs;
+    const progressStartMs = clock.nowMs() + progressDelayMs;
     try {
-      const store = storageIn({ io }, args);
+      const store = openBackupStorage({ io }, args);
       const manifest = await createBackup({
         client,
         clock,
@@ -73,23 +78,23 @@ export const create: Command = {
         cluster,
         random: systemRandom,
         store,
-        isFull: flag(args, 'full'),
+        isFull: flagArg(args, 'full'),
         allowsPlaintext: allowsPlaintext(args),
         warnOfPlaintext: (message) => context.warn(message),
         maxBytesPerSecond,
-        onProgress: ({ shards, shardsDone, records, isGoneOnWith }) => {
-          if (clock.nowMs() < shownFromMs) return;
-          const notes = [...(isGoneOnWith ? ['resumed'] : []), counted(records, 'key')];
+        onProgress: ({ shards, shardsDone, records, isResumed }) => {
+          if (clock.nowMs() < progressStartMs) return;
+          const notes = [...(isResumed ? ['resumed'] : []), pluralize(records, 'key')];
           gauge.show(shardsDone, shards, shards === shardsDone ? notes.join(', ') : (notes[0] as string));
         },
       });
       gauge.stop();
-      const reporter = backupReporter(context, client, store.shown);
+      const reporter = backupReporter(context, client, store.displayPath);
       reporter.onBackup(manifest.takenAtMs);
       await reporter.finish();
-      const { id, bases: [base] = [], fullBecause } = manifest;
-      const what = `${counted(keysIn(manifest), 'key')}${base === undefined ? '' : ` changed since ${base}`}`;
-      const line = `${id}: ${what}, ${formatBytes(bytesIn(manifest))} in ${text(args, 'directory')}\n`;
+      const { id, bases: [baseBackupId] = [], fullBecause } = manifest;
+      const keysText = `${pluralize(keyCountOf(manifest), 'key')}${baseBackupId === undefined ? '' : ` changed since ${baseBackupId}`}`;
+      const line = `${id}: ${keysText}, ${formatBytes(totalBytesOf(manifest))} in ${stringArg(args, 'directory')}\n`;
       await write(io.out, context.args.output === 'json' ? json(backupFields(manifest)) : line);
       if (fullBecause !== undefined) io.err.write(`kvctl: this is a full backup: ${fullBecause}\n`);
       const { silentNodes = [] } = manifest;
@@ -99,8 +104,9 @@ export const create: Command = {
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();
-      if (conflict !== undefined && isUnanswered(error)) throw conflict;
-      if (!signal.aborted) throw withAdvice(error, backupAdvice(placeBeside(text(args, 'directory'))));
+      if (levelOneError !== undefined && isNoMajorityError(error)) throw levelOneError;
+      if (!signal.aborted)
+        throw withMajorityAdvice(error, backupAdvice(suggestSiblingDirectory(stringArg(args, 'directory'))));
       io.err.write('the backup is not finished. Repeat the command within 5 minutes to resume it\n');
       return exitCodes.interrupted;
     }

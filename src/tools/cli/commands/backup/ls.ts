@@ -1,23 +1,23 @@
 /** kvctl backup ls: lists the backups in a directory, including those that cannot be restored. */
 
-import { counted, formatBytes, formatCount, formatTime } from '../../../../base/text/index.js';
+import { formatBytes, formatCount, formatTime, pluralize } from '../../../../base/text/index.js';
 import {
-  bytesIn,
   Catalog,
+  type CatalogEntry,
   clustersIn,
   gapsIn,
-  type KnownBackup,
-  keysIn,
-  type Point,
+  keyCountOf,
   pointsIn,
+  type RestorePoint,
   reachablePoints,
   selectorOf,
+  totalBytesOf,
 } from '../../../backup/index.js';
-import type { Sizes } from '../../../backup-targets/index.js';
-import { colorsFor, exitCodes, json, type Row, table, write } from '../../../terminal/index.js';
-import type { Command } from '../../frame/command.js';
-import { faultLabels } from '../../parts/backup-faults.js';
-import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
+import type { FileSizes } from '../../../backup-targets/index.js';
+import { colorsFor, exitCodes, json, type TerminalRow, table, write } from '../../../terminal/index.js';
+import type { CliCommand } from '../../frame/command.js';
+import { backupProblemLabels } from '../../parts/backup-faults.js';
+import { backupFields, openBackupStorage, withDirectory } from '../../parts/backup-options.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
 const columns = [
@@ -33,55 +33,61 @@ const columns = [
 ];
 
 /** The number of most recent gaps in the archive that the text output reports. */
-const shownGaps = 10;
+const maxReportedGaps = 10;
 
-type Shown = KnownBackup & {
+type BackupListing = CatalogEntry & {
   /** The restore points that have an unbroken chain back to the backup. */
-  readonly points: readonly Point[];
+  readonly points: readonly RestorePoint[];
   /** The number of points that are empty, or follow a point that is empty or missing. */
   readonly brokenPoints: number;
 };
 
-function withPoints(known: readonly KnownBackup[], all: readonly Point[], sizes: Sizes): readonly Shown[] {
-  return known.map((one) => {
-    const on = all.filter(({ backup }) => backup === one.id);
-    if (one.manifest === undefined) return { ...one, points: [], brokenPoints: 0 };
-    const points = reachablePoints(on, one.manifest, sizes);
-    return { ...one, points, brokenPoints: on.length - points.length };
+function attachRestorePoints(
+  backups: readonly CatalogEntry[],
+  allPoints: readonly RestorePoint[],
+  sizes: FileSizes,
+): readonly BackupListing[] {
+  return backups.map((knownBackup) => {
+    const backupPoints = allPoints.filter(({ backup }) => backup === knownBackup.id);
+    if (knownBackup.manifest === undefined) return { ...knownBackup, points: [], brokenPoints: 0 };
+    const points = reachablePoints(backupPoints, knownBackup.manifest, sizes);
+    return { ...knownBackup, points, brokenPoints: backupPoints.length - points.length };
   });
 }
 
-const fieldsOf = ({ id, manifest, fault, points, brokenPoints }: Shown): object => ({
+const jsonFieldsOf = ({ id, manifest, problem, points, brokenPoints }: BackupListing): object => ({
   ...(manifest === undefined ? { id } : backupFields(manifest)),
   isFinished: manifest !== undefined,
-  state: fault?.kind ?? 'ok',
-  ...(fault && { problem: fault.reason }),
+  state: problem?.kind ?? 'ok',
+  ...(problem && { problem: problem.reason }),
   ...(points.length > 0 && { points: points.length, lastPointMs: points.at(-1)?.takenAtMs }),
   ...(brokenPoints > 0 && { brokenPoints }),
 });
 
-function problemOf({ manifest, fault, brokenPoints }: Shown): string {
-  if (fault !== undefined) return manifest === undefined ? fault.reason : `${faultLabels[fault.kind]}: ${fault.reason}`;
-  return brokenPoints === 0 ? '' : `damaged: ${counted(brokenPoints, 'later restore point')} cannot be restored`;
+function problemOf({ manifest, problem, brokenPoints }: BackupListing): string {
+  if (problem !== undefined)
+    return manifest === undefined ? problem.reason : `${backupProblemLabels[problem.kind]}: ${problem.reason}`;
+  return brokenPoints === 0 ? '' : `damaged: ${pluralize(brokenPoints, 'later restore point')} cannot be restored`;
 }
 
-function rowOf({ id, manifest, fault, points }: Shown): Row {
-  if (manifest === undefined) return [id, faultLabels[fault?.kind ?? 'unfinished'], '', '', '', '', '', '', ''];
+function rowOf({ id, manifest, problem, points }: BackupListing): TerminalRow {
+  if (manifest === undefined)
+    return [id, backupProblemLabels[problem?.kind ?? 'unfinished'], '', '', '', '', '', '', ''];
   const { takenAtMs, cluster, buckets, bases = [] } = manifest;
-  const last = points.at(-1);
+  const lastPoint = points.at(-1);
   return [
     id,
     formatTime(takenAtMs),
     cluster,
     buckets.length,
     bases[0] ?? '',
-    formatCount(keysIn(manifest)),
-    formatBytes(bytesIn(manifest)),
-    ...(last === undefined ? ['', ''] : [formatCount(points.length), formatTime(last.takenAtMs)]),
+    formatCount(keyCountOf(manifest)),
+    formatBytes(totalBytesOf(manifest)),
+    ...(lastPoint === undefined ? ['', ''] : [formatCount(points.length), formatTime(lastPoint.takenAtMs)]),
   ];
 }
 
-export const ls: Command = {
+export const ls: CliCommand = {
   command: ['ls <directory>', 'list <directory>'],
   describe: 'List the backups in a directory; oldest first',
   builder: (parser) =>
@@ -89,32 +95,34 @@ export const ls: Command = {
       .example('$0 backup ls /backups', 'a backup that builds on another is incremental')
       .example('$0 backup ls /backups -o json', 'include the bucket names'),
   async run({ io, args: { output } }, args) {
-    const store = storageIn({ io }, args);
+    const store = openBackupStorage({ io }, args);
     const catalog = await Catalog.open(store);
     const { names, sizes } = catalog;
-    const known = withPoints(await catalog.all(), pointsIn(names), sizes);
-    for (const { manifest } of known) warnOfLevelOne(io, manifest);
+    const backups = attachRestorePoints(await catalog.allEntries(), pointsIn(names), sizes);
+    for (const { manifest } of backups) warnOfLevelOne(io, manifest);
     const gaps = gapsIn(names);
     if (output === 'json') {
-      await write(io.out, json({ backups: known.map(fieldsOf), gaps }));
+      await write(io.out, json({ backups: backups.map(jsonFieldsOf), gaps }));
       return exitCodes.ok;
     }
-    const hasProblems = known.some((one) => problemOf(one) !== '');
+    const hasProblems = backups.some((item) => problemOf(item) !== '');
     const clusters = await clustersIn(store, catalog);
-    const selectors = new Map(clusters.flatMap((one) => one.backups.map(({ id }) => [id, selectorOf(one)] as const)));
-    const hasIds = clusters.length > 1 || clusters[0]?.id !== undefined;
-    const rows = known.map((one) => [
-      ...rowOf(one),
-      ...(hasIds ? [selectors.get(one.id) ?? ''] : []),
-      ...(hasProblems ? [problemOf(one)] : []),
+    const selectors = new Map(
+      clusters.flatMap((item) => item.backups.map(({ id }) => [id, selectorOf(item)] as const)),
+    );
+    const hasClusterIds = clusters.length > 1 || clusters[0]?.id !== undefined;
+    const rows = backups.map((item) => [
+      ...rowOf(item),
+      ...(hasClusterIds ? [selectors.get(item.id) ?? ''] : []),
+      ...(hasProblems ? [problemOf(item)] : []),
     ]);
-    const shown = [
+    const visibleColumns = [
       ...columns,
-      ...(hasIds ? [{ name: 'CLUSTER ID' }] : []),
+      ...(hasClusterIds ? [{ name: 'CLUSTER ID' }] : []),
       ...(hasProblems ? [{ name: 'PROBLEM' }] : []),
     ];
-    await write(io.out, table(shown, rows, colorsFor(io.out, io.env)));
-    for (const { fromMs, toMs } of gaps.slice(-shownGaps)) {
+    await write(io.out, table(visibleColumns, rows, colorsFor(io.out, io.env)));
+    for (const { fromMs, toMs } of gaps.slice(-maxReportedGaps)) {
       io.err.write(
         `kvctl: the archive has no restore points between ${formatTime(fromMs)} and ${formatTime(toMs)}, so --at in that period restores the earlier time\n`,
       );

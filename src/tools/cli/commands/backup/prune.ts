@@ -1,32 +1,32 @@
 /** kvctl backup prune: deletes old backups according to a retention policy. */
 
-import { afterEffect, RingraftError } from '../../../../base/index.js';
-import { counted, formatTime, parseCount, parseDuration } from '../../../../base/text/index.js';
+import { RingraftError, withUnknownOutcome } from '../../../../base/index.js';
+import { formatTime, parseCount, parseDuration, pluralize } from '../../../../base/text/index.js';
 import {
   type BackupCluster,
-  type Pruned,
+  type PruneResult,
   pruneBackups,
   type RetentionPolicy,
   removeCluster,
   selectorOf,
 } from '../../../backup/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type Command, flag, optionalText } from '../../frame/command.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { faultLabels } from '../../parts/backup-faults.js';
-import { storageIn, withDirectory } from '../../parts/backup-options.js';
+import { backupProblemLabels } from '../../parts/backup-faults.js';
+import { openBackupStorage, withDirectory } from '../../parts/backup-options.js';
 
-const options = {
+const retentionOptions = {
   newest: ['keep', 'Number of most recent backups to keep'],
   daily: ['daily', 'Number of daily backups to keep: the newest of each day that has a backup'],
   weekly: ['weekly', 'Number of weekly backups to keep: the newest of each week that has a backup'],
   monthly: ['monthly', 'Number of monthly backups to keep: the newest of each month that has a backup'],
 } as const;
 
-function keepingIn(args: Arguments, pointsMs: number | undefined): RetentionPolicy {
-  const counts = Object.entries(options).map(([name, [option]]) => {
-    const given = optionalText(args, option);
-    return [name, given === undefined ? 0 : parseCount(given, `--${option}`)] as const;
+function parseRetentionPolicy(args: Arguments, pointsMs: number | undefined): RetentionPolicy {
+  const counts = Object.entries(retentionOptions).map(([name, [option]]) => {
+    const optionText = optionalStringArg(args, option);
+    return [name, optionText === undefined ? 0 : parseCount(optionText, `--${option}`)] as const;
   });
   if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as RetentionPolicy;
   // `--points` alone prunes only the archive's restore points and keeps every backup.
@@ -37,40 +37,54 @@ function keepingIn(args: Arguments, pointsMs: number | undefined): RetentionPoli
   );
 }
 
-function runPrune({ io, clock }: Pick<Context, 'io' | 'clock'>, args: Arguments, isReal: boolean): Promise<Pruned> {
-  const store = storageIn({ io }, args);
-  const selector = optionalText(args, 'removeCluster');
+function runPrune(
+  { io, clock }: Pick<Context, 'io' | 'clock'>,
+  args: Arguments,
+  shouldDelete: boolean,
+): Promise<PruneResult> {
+  const store = openBackupStorage({ io }, args);
+  const selector = optionalStringArg(args, 'removeCluster');
   if (selector === undefined) {
-    const given = optionalText(args, 'points');
-    const pointsMs = given === undefined ? undefined : parseDuration(given);
-    return pruneBackups(store, keepingIn(args, pointsMs), { isReal, clock, pointsMs });
+    const optionText = optionalStringArg(args, 'points');
+    const pointRetentionMs = optionText === undefined ? undefined : parseDuration(optionText);
+    return pruneBackups(store, parseRetentionPolicy(args, pointRetentionMs), { shouldDelete, clock, pointRetentionMs });
   }
-  const other = ['points', ...Object.values(options).map(([name]) => name)].find((name) => args[name] !== undefined);
-  if (other === undefined) return removeCluster(store, selector, isReal);
-  throw new RingraftError('BAD_REQUEST', `--remove-cluster cannot be combined with --${other}. Run them separately`);
+  const conflictingOption = ['points', ...Object.values(retentionOptions).map(([name]) => name)].find(
+    (name) => args[name] !== undefined,
+  );
+  if (conflictingOption === undefined) return removeCluster(store, selector, shouldDelete);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `--remove-cluster cannot be combined with --${conflictingOption}. Run them separately`,
+  );
 }
 
 /** Empty unless clusters share a name. All but one of those are probably gone, and their backups never age out. */
 function keptClustersNote(clusters: readonly BackupCluster[]): string {
   const lines = clusters
-    .filter((one) => clusters.some((other) => other !== one && other.name === one.name))
-    .map((one) => {
-      const newest = formatTime(one.backups.at(-1)?.takenAtMs ?? 0);
-      return `  ${selectorOf(one)}  ${one.name}, ${counted(one.backups.length, 'backup')}, the newest from ${newest}\n`;
+    .filter((cluster) =>
+      clusters.some((otherCluster) => otherCluster !== cluster && otherCluster.name === cluster.name),
+    )
+    .map((cluster) => {
+      const newestTime = formatTime(cluster.backups.at(-1)?.takenAtMs ?? 0);
+      return `  ${selectorOf(cluster)}  ${cluster.name}, ${pluralize(cluster.backups.length, 'backup')}, the newest from ${newestTime}\n`;
     });
   const advice = 'To delete those of a cluster that you no longer need, use --remove-cluster ID';
   return lines.length === 0 ? '' : `kvctl: keeping backups of ${lines.length} clusters. ${advice}:\n${lines.join('')}`;
 }
 
-export const prune: Command = {
+export const prune: CliCommand = {
   command: 'prune <directory>',
   describe: 'Delete old and unfinished backups',
   builder: (parser) => {
-    let all = withDirectory(parser).option('dry-run', { type: 'boolean', describe: 'Only show what would be deleted' });
-    for (const [option, describe] of Object.values(options)) {
-      all = all.option(option, { type: 'string', requiresArg: true, describe });
+    let withOptions = withDirectory(parser).option('dry-run', {
+      type: 'boolean',
+      describe: 'Only show what would be deleted',
+    });
+    for (const [option, describe] of Object.values(retentionOptions)) {
+      withOptions = withOptions.option(option, { type: 'string', requiresArg: true, describe });
     }
-    return all
+    return withOptions
       .option('points', {
         type: 'string',
         requiresArg: true,
@@ -85,24 +99,31 @@ export const prune: Command = {
       .example('$0 backup prune /backups --keep 7', 'keep the last seven')
       .example('$0 backup prune /backups --daily 7 --weekly 5 --monthly 12', 'keep daily, weekly and monthly backups');
   },
-  typedOnly: ['remove-cluster'],
+  commandLineOnly: ['remove-cluster'],
   async run({ io, clock, args: { output } }, args) {
-    const isReal = !flag(args, 'dryRun');
-    const { backups: removed, old, points, refusals, faulty, clusters } = await runPrune({ io, clock }, args, isReal);
-    const what = [...removed, ...(points === 0 ? [] : [counted(points, 'point')])];
-    const verb = isReal ? ['is gone', 'are gone'] : ['would go', 'would go'];
+    const shouldDelete = !flagArg(args, 'dryRun');
+    const {
+      backups: removed,
+      old,
+      points,
+      refusals,
+      unrestorable,
+      clusters,
+    } = await runPrune({ io, clock }, args, shouldDelete);
+    const deletedItems = [...removed, ...(points === 0 ? [] : [pluralize(points, 'point')])];
+    const verbForms = shouldDelete ? ['is gone', 'are gone'] : ['would go', 'would go'];
     const lines =
-      what.length + refusals.length === 0
+      deletedItems.length + refusals.length === 0
         ? 'nothing to delete\n'
-        : what.map((one, at) => `${one} ${verb[at < removed.length || points === 1 ? 0 : 1]}\n`);
+        : deletedItems.map((item, index) => `${item} ${verbForms[index < removed.length || points === 1 ? 0 : 1]}\n`);
     await write(
       io.out,
-      output === 'json' ? json({ removed: isReal ? removed : [], old, points }) : [lines].flat().join(''),
+      output === 'json' ? json({ removed: shouldDelete ? removed : [], old, points }) : [lines].flat().join(''),
     );
-    for (const { id, fault } of faulty) {
-      if (fault !== undefined)
+    for (const { id, problem } of unrestorable) {
+      if (problem !== undefined)
         io.err.write(
-          `kvctl: backup ${id} is kept, but does not count toward the number to keep (${faultLabels[fault.kind]}): ${fault.reason}\n`,
+          `kvctl: backup ${id} is kept, but does not count toward the number to keep (${backupProblemLabels[problem.kind]}): ${problem.reason}\n`,
         );
     }
     io.err.write(keptClustersNote(clusters));
@@ -110,6 +131,6 @@ export const prune: Command = {
     const summary =
       'the storage refused to delete these files, so their backups and the ones they build on are kept. Check the permissions and any Object Lock:';
     const error = new RingraftError('DENIED', [summary, ...refusals.map(({ message }) => message)].join('\n'));
-    throw what.length === 0 ? error : afterEffect(error);
+    throw deletedItems.length === 0 ? error : withUnknownOutcome(error);
   },
 };

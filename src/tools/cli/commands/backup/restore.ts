@@ -4,42 +4,47 @@
  */
 
 import { isRingraftError, RingraftError, systemRandom } from '../../../../base/index.js';
-import { counted, parseLatestTime } from '../../../../base/text/index.js';
-import { type ClusterSettings, isFenced } from '../../../../protocol/wire/index.js';
+import { parseLatestTime, pluralize } from '../../../../base/text/index.js';
+import { type ClusterSettings, usesScopedSubjects } from '../../../../protocol/wire/index.js';
 import {
-  type Chain,
+  type BackupChain,
   chooseCluster,
   type FoundChain,
   findChain,
   type Manifest,
-  type PlannedBucket,
+  type PlannedRestore,
   planRestore,
-  type Restored,
+  type RestoredBucket,
   type RestoreOptions,
   restoreBackup,
   restoreSettings,
 } from '../../../backup/index.js';
 import type { Storage } from '../../../backup-targets/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, flag, optionalText } from '../../frame/command.js';
+import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { severalClustersMessage } from '../../parts/backup-clusters.js';
-import { nothingRestored, warnOfPassedOver, withDamageAdvice, withOlderBackup } from '../../parts/backup-faults.js';
-import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
+import {
+  nothingRestoredAdvice,
+  warnOfSkippedBackups,
+  withDamageAdvice,
+  withOlderBackupAdvice,
+} from '../../parts/backup-faults.js';
+import { fileProgress, openBackupStorage, withBackupId } from '../../parts/backup-options.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
-import { rivalsText } from '../../parts/stray-findings.js';
+import { duplicateClustersText } from '../../parts/stray-findings.js';
 
 /** Long enough for the manager of a busy cluster in another region to respond. */
-const rivalWaitMs = 2000;
+const clusterDiscoveryMs = 2000;
 
-const leftOutWords = (count: number | undefined): string =>
-  count === undefined ? '' : `; skipped ${counted(count, 'leased key')}`;
+const skippedLeasesText = (count: number | undefined): string =>
+  count === undefined ? '' : `; skipped ${pluralize(count, 'leased key')}`;
 
-const mirrorWords = (followed: string | undefined): string =>
-  followed === undefined ? '' : `; it was a mirror of ${followed}, and is now an independent bucket`;
+const formerMirrorText = (mirrorSource: string | undefined): string =>
+  mirrorSource === undefined ? '' : `; it was a mirror of ${mirrorSource}, and is now an independent bucket`;
 
-const indexWords = ({ indexesWithDuplicates = [], indexesWithLongLists = [] }: Restored): string =>
+const indexWarningsText = ({ indexesWithDuplicates = [], indexesWithLongLists = [] }: RestoredBucket): string =>
   [
     ...indexesWithDuplicates.map((index) => `; unique index ${index} has duplicate values, but refuses new duplicates`),
     ...indexesWithLongLists.map(
@@ -47,70 +52,75 @@ const indexWords = ({ indexesWithDuplicates = [], indexesWithLongLists = [] }: R
     ),
   ].join('');
 
-function lineOf(restored: Restored): string {
+function restoredBucketLine(restored: RestoredBucket): string {
   const { bucket, keys, leasedLeftOut, followed } = restored;
-  return `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}${indexWords(restored)}\n`;
+  return `${bucket}: ${pluralize(keys, 'key')}${skippedLeasesText(leasedLeftOut)}${formerMirrorText(followed)}${indexWarningsText(restored)}\n`;
 }
 
 /** Restores the cluster settings. The buckets are already restored at this point, even if this step fails. */
-async function restoreClusterSettings(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {
+async function restoreClusterSettings(
+  context: Context,
+  backupSettings: Manifest['settings'],
+): Promise<Partial<ClusterSettings>> {
   try {
-    return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
+    return backupSettings === undefined ? {} : await restoreSettings(await context.connect(), backupSettings);
   } catch (cause) {
     if (!isRingraftError(cause)) throw cause;
-    const next = `Do not restore again. Compare \`kvctl cluster settings\` with those of the backup, and correct them with \`kvctl cluster set\`. The backup has ${settingsLine(kept ?? {})}`;
-    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}. ${next}`;
+    const advice = `Do not restore again. Compare \`kvctl cluster settings\` with those of the backup, and correct them with \`kvctl cluster set\`. The backup has ${settingsLine(backupSettings ?? {})}`;
+    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}. ${advice}`;
     throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
   }
 }
 
 /** An alias may give `--bucket` to every command. But if it is meant to limit the restore, other buckets must not be replaced. */
-function checkBucketOption(context: Context, { chain, options }: Job): void {
-  if (options.bucket !== undefined || !context.isTyped('bucket')) return;
+function checkBucketOption(context: Context, { chain, options }: RestoreJob): void {
+  if (options.bucket !== undefined || !context.isExplicit('bucket')) return;
   const message =
     '--bucket does not select what is restored. To restore one bucket, use: kvctl backup restore DIRECTORY BUCKET';
-  const hasOthers = chain.newest.manifest.buckets.some(({ name }) => name !== context.args.bucket);
-  if (options.replaces && hasOthers) throw new RingraftError('BAD_REQUEST', message);
+  const hasOtherBuckets = chain.newest.manifest.buckets.some(({ name }) => name !== context.args.bucket);
+  if (options.shouldReplace && hasOtherBuckets) throw new RingraftError('BAD_REQUEST', message);
   context.warn(message);
 }
 
 /** A connection reaches either of two clusters with one name, and a restore into the wrong one would roll its data back. */
 async function checkSoleCluster(context: Context): Promise<void> {
   const { map, hasStrays = false } = await (await context.connect()).map();
-  if (isFenced(map) && !hasStrays) return;
-  const ids = await context.servingClusters(rivalWaitMs);
-  if (ids.length > 1) throw new RingraftError('CONFLICT', `nothing was restored: ${rivalsText(map.cluster, ids)}`);
+  if (usesScopedSubjects(map) && !hasStrays) return;
+  const clusterIds = await context.findServingClusters(clusterDiscoveryMs);
+  if (clusterIds.length > 1)
+    throw new RingraftError('CONFLICT', `nothing was restored: ${duplicateClustersText(map.cluster, clusterIds)}`);
 }
 
-const plannedWords: Readonly<Record<PlannedBucket['action'], string>> = {
+const plannedActionTexts: Readonly<Record<PlannedRestore['action'], string>> = {
   create: 'would be created',
   replace: 'would be replaced',
   write: 'keys with the prefix would be written',
 };
 
 /** Prints which backup and which point in time will be restored, before anything changes. */
-function announce({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean): void {
+function announceRestore({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean): void {
   const { manifest } = chain.newest;
-  warnOfPassedOver(io, chain);
-  const what = manifest.id === chain.backup ? `backup ${manifest.id}` : `a restore point after backup ${chain.backup}`;
-  const moment = new Date(manifest.takenAtMs).toISOString();
-  io.err.write(`${isDryRun ? 'would restore' : 'restoring'} ${what}, as it was at ${moment}\n`);
+  warnOfSkippedBackups(io, chain);
+  const sourceText =
+    manifest.id === chain.backup ? `backup ${manifest.id}` : `a restore point after backup ${chain.backup}`;
+  const timestamp = new Date(manifest.takenAtMs).toISOString();
+  io.err.write(`${isDryRun ? 'would restore' : 'restoring'} ${sourceText}, as it was at ${timestamp}\n`);
   warnOfLevelOne(io, manifest);
   if (manifest.cluster !== cluster) io.err.write(`backup ${manifest.id} was taken from cluster ${manifest.cluster}\n`);
 }
 
-type Job = {
+type RestoreJob = {
   readonly store: Storage;
-  readonly chain: Chain;
+  readonly chain: BackupChain;
   readonly options: RestoreOptions;
   /** The backups of other clusters. */
-  readonly excluded: ReadonlySet<string>;
+  readonly excludedBackups: ReadonlySet<string>;
 };
 
-const failureOfCheck = (error: unknown, { store, chain, excluded }: Job): Promise<unknown> =>
-  withOlderBackup(error, store, chain.newest.manifest.takenAtMs - 1, excluded);
+const explainCheckFailure = (error: unknown, { store, chain, excludedBackups }: RestoreJob): Promise<unknown> =>
+  withOlderBackupAdvice(error, store, chain.newest.manifest.takenAtMs - 1, excludedBackups);
 
-async function runDry(context: Context, job: Job): Promise<number> {
+async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
   const { io, signal } = context;
   const { chain, options } = job;
   const client = await context.connect();
@@ -123,21 +133,21 @@ async function runDry(context: Context, job: Job): Promise<number> {
     );
     progress.stop();
     const { id, takenAtMs } = chain.newest.manifest;
-    const lines = buckets.map(({ bucket, action }) => `${bucket}: ${plannedWords[action]}\n`);
-    const words = `${lines.join('')}the files are as they were written; nothing was changed\n`;
-    await write(io.out, context.args.output === 'json' ? json({ id, takenAtMs, isDryRun: true, buckets }) : words);
+    const lines = buckets.map(({ bucket, action }) => `${bucket}: ${plannedActionTexts[action]}\n`);
+    const outputText = `${lines.join('')}the files are as they were written; nothing was changed\n`;
+    await write(io.out, context.args.output === 'json' ? json({ id, takenAtMs, isDryRun: true, buckets }) : outputText);
     return exitCodes.ok;
   } catch (error) {
     progress.stop();
     if (signal.aborted) return exitCodes.interrupted;
-    throw await failureOfCheck(error, job);
+    throw await explainCheckFailure(error, job);
   }
 }
 
-async function runReal(context: Context, job: Job, withSettings: boolean): Promise<number> {
+async function runRestore(context: Context, job: RestoreJob, withSettings: boolean): Promise<number> {
   const { io, clock, signal } = context;
   const { chain, options } = job;
-  const { id, takenAtMs, settings: kept } = chain.newest.manifest;
+  const { id, takenAtMs, settings: backupSettings } = chain.newest.manifest;
   const client = await context.connect();
   let progress = fileProgress({ io }, 'checking', chain);
   let hasBegun = false;
@@ -148,11 +158,11 @@ async function runReal(context: Context, job: Job, withSettings: boolean): Promi
     progress = fileProgress({ io }, 'restoring', chain);
   };
   try {
-    const parts = { client, clock, signal, onFile, onChecked: onFile, onBegin, random: systemRandom };
-    const restored = await restoreBackup(parts, chain, options);
+    const deps = { client, clock, signal, onFile, onChecked: onFile, onBegin, random: systemRandom };
+    const restored = await restoreBackup(deps, chain, options);
     progress.stop();
-    const settings = withSettings ? await restoreClusterSettings(context, kept) : {};
-    const lines = restored.map(lineOf);
+    const settings = withSettings ? await restoreClusterSettings(context, backupSettings) : {};
+    const lines = restored.map(restoredBucketLine);
     if (Object.keys(settings).length > 0) lines.push(`settings: ${settingsLine(settings)}\n`);
     await write(
       io.out,
@@ -161,7 +171,7 @@ async function runReal(context: Context, job: Job, withSettings: boolean): Promi
     return exitCodes.ok;
   } catch (error) {
     progress.stop();
-    if (!signal.aborted) throw hasBegun ? error : await failureOfCheck(error, job);
+    if (!signal.aborted) throw hasBegun ? error : await explainCheckFailure(error, job);
     io.err.write(
       hasBegun && options.prefix !== undefined
         ? 'not all keys were restored. Repeat the command to restore the rest\n'
@@ -171,11 +181,11 @@ async function runReal(context: Context, job: Job, withSettings: boolean): Promi
   }
 }
 
-export const restore: Command = {
+export const restore: CliCommand = {
   command: 'restore <directory> [name]',
   describe: 'Restore all buckets or one bucket from a backup; a bucket becomes visible only when it is complete',
   builder: (parser) =>
-    withId(parser)
+    withBackupId(parser)
       .positional('name', { type: 'string', describe: 'Restore only this bucket [default: all]' })
       .option('at', {
         type: 'string',
@@ -204,10 +214,10 @@ export const restore: Command = {
       .example('$0 backup restore /backups orders --as orders-then', 'restore next to the existing bucket')
       .example('$0 backup restore /backups orders --prefix eu.', 'restore the values and TTLs of some keys'),
   // `KVCTL_DRY_RUN`, set for other commands, must not turn a restore into one that succeeds and restores nothing.
-  typedOnly: ['dry-run'],
+  commandLineOnly: ['dry-run'],
   async run(context, args) {
     const { io } = context;
-    const [bucket, as, prefix] = ['name', 'as', 'prefix'].map((name) => optionalText(args, name));
+    const [bucket, as, prefix] = ['name', 'as', 'prefix'].map((name) => optionalStringArg(args, name));
     if (bucket === undefined && (as !== undefined || prefix !== undefined)) {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -216,36 +226,42 @@ export const restore: Command = {
     }
     if (bucket !== undefined && args.settings === true)
       context.warn('--settings is ignored when only one bucket is restored');
-    const store = storageIn({ io }, args);
-    const at = optionalText(args, 'at');
-    const id = optionalText(args, 'id');
-    if (id !== undefined && at !== undefined)
+    const store = openBackupStorage({ io }, args);
+    const timeText = optionalStringArg(args, 'at');
+    const id = optionalStringArg(args, 'id');
+    if (id !== undefined && timeText !== undefined)
       throw new RingraftError('BAD_REQUEST', '--id cannot be combined with --at. Use one of them');
-    const atMs = at === undefined ? Number.POSITIVE_INFINITY : parseLatestTime(at, '--at');
+    const atMs = timeText === undefined ? Number.POSITIVE_INFINITY : parseLatestTime(timeText, '--at');
     const options = {
       bucket,
       as,
-      replaces: flag(args, 'replace'),
-      prefix: prefix === undefined ? undefined : context.key(prefix),
+      shouldReplace: flagArg(args, 'replace'),
+      prefix: prefix === undefined ? undefined : context.parseKey(prefix),
     };
-    const selector = optionalText(args, 'fromCluster');
-    const target = await context.findClusterName();
-    const choice = await chooseCluster(store, { target, selector, backupId: id, bucket, atMs });
-    if (choice.isInDoubt) {
-      throw new RingraftError('CONFLICT', severalClustersMessage(choice, 'Nothing was restored. Choose a cluster'));
+    const selector = optionalStringArg(args, 'fromCluster');
+    const targetCluster = await context.findClusterName();
+    const clusterChoice = await chooseCluster(store, { target: targetCluster, selector, backupId: id, bucket, atMs });
+    if (clusterChoice.isAmbiguous) {
+      throw new RingraftError(
+        'CONFLICT',
+        severalClustersMessage(clusterChoice, 'Nothing was restored. Choose a cluster'),
+      );
     }
-    if (choice.candidates.length > 1) context.warn(severalClustersMessage(choice, 'Using the last of these'));
-    const { excluded } = choice;
-    const chain = await findChain(store, id, atMs, excluded).catch(async (error: unknown) => {
+    if (clusterChoice.candidates.length > 1)
+      context.warn(severalClustersMessage(clusterChoice, 'Using the last of these'));
+    const { excludedIds } = clusterChoice;
+    const chain = await findChain(store, id, atMs, excludedIds).catch(async (error: unknown) => {
       throw id === undefined
-        ? await withOlderBackup(error, store, atMs, excluded)
-        : withDamageAdvice(error, nothingRestored);
+        ? await withOlderBackupAdvice(error, store, atMs, excludedIds)
+        : withDamageAdvice(error, nothingRestoredAdvice);
     });
-    const isDryRun = flag(args, 'dryRun');
-    const job = { store, chain, options, excluded };
+    const isDryRun = flagArg(args, 'dryRun');
+    const job = { store, chain, options, excludedBackups: excludedIds };
     checkBucketOption(context, job);
     await checkSoleCluster(context);
-    announce(context, chain, isDryRun);
-    return isDryRun ? runDry(context, job) : runReal(context, job, bucket === undefined && args.settings !== false);
+    announceRestore(context, chain, isDryRun);
+    return isDryRun
+      ? runDryRun(context, job)
+      : runRestore(context, job, bucket === undefined && args.settings !== false);
   },
 };

@@ -1,18 +1,23 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
-import { createBucketIfMissing, runBucketCommand, shownBucket } from '../../../../client/admin/index.js';
+import { createBucketIfMissing, runBucketCommand, toBucketDescription } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, flag, text } from '../../frame/command.js';
-import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
+import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
+import {
+  commandLineOnlySettings,
+  parseBucketSettings,
+  withBucketName,
+  withSettingOptions,
+} from '../../parts/bucket-settings.js';
 
-const singleServerWords =
+const singleServerWarning =
   'kvctl: this cluster has only one nats-server, so a client that cannot reach it can neither read nor write. ' +
   'To keep leaderless buckets available during a partition, run a nats-server beside each node\n';
 
-export const create: Command = {
+export const create: CliCommand = {
   command: 'create <name>',
   describe: 'Create a bucket; it is usable immediately',
   builder: (parser) =>
-    settingOptions(nameArgument(parser))
+    withSettingOptions(withBucketName(parser))
       .option('if-missing', {
         type: 'boolean',
         describe: 'Succeed if the bucket exists and has the given settings; other settings are not compared',
@@ -27,27 +32,27 @@ export const create: Command = {
         '$0 bucket create likes --mode leaderless --merge counter',
         'counters that stay writable during a partition',
       ),
-  typedOnly: typedSettings,
+  commandLineOnly: commandLineOnlySettings,
   async run(context, args) {
-    const name = text(args, 'name');
-    const settings = settingsGiven(args);
+    const name = stringArg(args, 'name');
+    const settings = parseBucketSettings(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const ensured = flag(args, 'ifMissing')
+    const ensureResult = flagArg(args, 'ifMissing')
       ? await createBucketIfMissing(client, name, settings, timeoutMs)
       : undefined;
     const { bucket, epoch } =
-      ensured ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
-    const created = ensured && { created: ensured.isCreated };
-    const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket), ...created };
-    const existed = ensured?.isCreated === false;
-    const forPeople = existed ? `bucket ${name} already exists\n` : `created bucket ${name}\n`;
+      ensureResult ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
+    const created = ensureResult && { created: ensureResult.isCreated };
+    const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket), ...created };
+    const didExist = ensureResult?.isCreated === false;
+    const terminalLine = didExist ? `bucket ${name} already exists\n` : `created bucket ${name}\n`;
     // Scripts may read the id and the epoch from this line, so its form is fixed.
-    const forScripts = `bucket ${name} ${existed ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})\n`;
-    const line = io.out.isTTY === true ? forPeople : forScripts;
+    const scriptLine = `bucket ${name} ${didExist ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})\n`;
+    const line = io.out.isTTY === true ? terminalLine : scriptLine;
     const isText = context.args.output !== 'json';
     await write(io.out, isText ? line : json(data));
-    if (bucket.mode === 'leaderless' && client.hasSingleServer && isText) io.err.write(singleServerWords);
+    if (bucket.mode === 'leaderless' && client.hasSingleServer && isText) io.err.write(singleServerWarning);
     return exitCodes.ok;
   },
 };

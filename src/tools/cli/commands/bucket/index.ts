@@ -3,20 +3,20 @@ import { RingraftError } from '../../../../base/index.js';
 import {
   createUniqueIndex,
   runBucketCommand,
-  shownBucket,
+  toBucketDescription,
   type UniqueIndexCommand,
 } from '../../../../client/admin/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { type Command, flag, optionalText, text } from '../../frame/command.js';
+import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { nameArgument } from '../../parts/bucket-settings.js';
+import { withBucketName } from '../../parts/bucket-settings.js';
 import { warnOfTextInBucket } from '../../parts/text-numbers.js';
 
-export const index: Command = {
+export const index: CliCommand = {
   command: 'index <name> <as> [on]',
   describe: 'Create or drop a secondary index; it is built in the background, and kvctl find queries it',
   builder: (parser) =>
-    nameArgument(parser)
+    withBucketName(parser)
       .positional('as', { type: 'string', describe: 'Index name' })
       .positional('on', {
         type: 'string',
@@ -32,30 +32,30 @@ export const index: Command = {
       .example("$0 bucket index orders sku '$.lines[*].sku'", 'index every element of an array')
       .example('$0 bucket index cities country key:1', 'index the first key segment: FR in FR/Paris or FR.Paris')
       .example('$0 bucket index users email --drop', 'drop the index; its space is freed in the background'),
-  typedOnly: ['drop', 'unique'],
+  commandLineOnly: ['drop', 'unique'],
   async run(context, args) {
-    const [name, indexName, path] = [text(args, 'name'), text(args, 'as'), optionalText(args, 'on')];
+    const [name, indexName, path] = [stringArg(args, 'name'), stringArg(args, 'as'), optionalStringArg(args, 'on')];
     const { io, timeoutMs } = context;
-    const isDropped = flag(args, 'drop');
-    if (isDropped === (path !== undefined)) {
-      const message = isDropped
+    const isDrop = flagArg(args, 'drop');
+    if (isDrop === (path !== undefined)) {
+      const message = isDrop
         ? '--drop cannot be combined with a path. Give only the bucket and the name of the index'
         : "a path is required, such as '$.email' or key:2. To remove the index, use --drop";
       throw new RingraftError('BAD_REQUEST', message);
     }
-    const isUnique = flag(args, 'unique');
-    if (isUnique && path !== undefined) return makeUnique(context, { name, index: indexName, on: path });
+    const isUnique = flagArg(args, 'unique');
+    if (isUnique && path !== undefined) return runUniqueIndex(context, { name, index: indexName, on: path });
     if (isUnique)
       throw new RingraftError(
         'BAD_REQUEST',
         '--drop cannot be combined with --unique. --drop alone also removes a unique index',
       );
     const client = await context.connect();
-    const order = path === undefined ? { op: 'dropIndex' as const } : { op: 'createIndex' as const, on: path };
-    const request = { ...order, name, index: indexName };
+    const command = path === undefined ? { op: 'dropIndex' as const } : { op: 'createIndex' as const, on: path };
+    const request = { ...command, name, index: indexName };
     const { bucket, epoch } = await runBucketCommand(client, request, timeoutMs);
-    const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
-    const line = isDropped
+    const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket) };
+    const line = isDrop
       ? `dropped index ${indexName} of bucket ${name} (epoch ${epoch})\n`
       : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress (epoch ${epoch})\n`;
     await write(io.out, context.args.output === 'json' ? json(data) : line);
@@ -64,17 +64,18 @@ export const index: Command = {
   },
 };
 
-async function makeUnique(context: Context, order: UniqueIndexCommand): Promise<number> {
+async function runUniqueIndex(context: Context, command: UniqueIndexCommand): Promise<number> {
   const { io, timeoutMs, clock, signal } = context;
   const client = await context.connect();
-  const gauge = startGauge(io, `index ${order.index}`, '%');
-  const onProgress = (part: number, doing: string): void => gauge.show(Math.floor(100 * part), 100, doing);
-  const made = await createUniqueIndex(client, order, { clock, signal, timeoutMs, onProgress }).finally(gauge.stop);
-  if (made === undefined) return exitCodes.interrupted;
-  const { bucket, epoch } = made;
-  const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
-  const line = `index ${order.index} of bucket ${order.name} is unique (epoch ${epoch})\n`;
+  const gauge = startGauge(io, `index ${command.index}`, '%');
+  const onProgress = (fraction: number, activity: string): void =>
+    gauge.show(Math.floor(100 * fraction), 100, activity);
+  const result = await createUniqueIndex(client, command, { clock, signal, timeoutMs, onProgress }).finally(gauge.stop);
+  if (result === undefined) return exitCodes.interrupted;
+  const { bucket, epoch } = result;
+  const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket) };
+  const line = `index ${command.index} of bucket ${command.name} is unique (epoch ${epoch})\n`;
   await write(io.out, context.args.output === 'json' ? json(data) : line);
-  await warnOfTextInBucket(context, order.name, order.on);
+  await warnOfTextInBucket(context, command.name, command.on);
   return exitCodes.ok;
 }

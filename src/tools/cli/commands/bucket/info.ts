@@ -1,24 +1,24 @@
 /** kvctl bucket info: shows a bucket's settings and size, the build progress of its indexes, and whether its replicas match. */
-import { isRingraftError, notInCluster, RingraftError } from '../../../../base/index.js';
+import { isRingraftError, notInClusterError, RingraftError } from '../../../../base/index.js';
 import { measureBucket, measureCurrentValues } from '../../../../client/admin/index.js';
-import { type ClusterMap, liveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
+import { type ClusterMap, findLiveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, survey } from '../../../health/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { type Command, text } from '../../frame/command.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';
-import { undescribed } from '../../parts/bucket-facts.js';
-import { nameArgument } from '../../parts/bucket-settings.js';
-import { type BucketDetails, show } from '../../parts/buckets.js';
-import { readableMap } from '../../parts/without-majority.js';
+import { cannotDescribeError } from '../../parts/bucket-facts.js';
+import { withBucketName } from '../../parts/bucket-settings.js';
+import { type BucketDetails, printBucket } from '../../parts/buckets.js';
+import { fetchMapWithFallback } from '../../parts/without-majority.js';
 
-async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
+async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
   const { timeoutMs, clock } = context;
   const client = await context.connect();
-  const isBounded = bucket.maxBytes !== undefined;
+  const hasQuota = bucket.maxBytes !== undefined;
   const [size, { led, leaderless }, nodes] = await Promise.all([
     measureBucket(client, bucket.name, { clock, timeoutMs }),
     fetchComparisons(client, map, timeoutMs),
-    isBounded || bucket.indexes !== undefined
+    hasQuota || bucket.indexes !== undefined
       ? survey(
           client,
           map.nodes.map(({ id }) => id),
@@ -30,11 +30,12 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
     size,
     replicas: replicasOfBucket(bucket, map, bucket.merging === undefined ? led : leaderless),
     indexes: indexProgress(bucket, map, nodes),
-    used: isBounded ? bucketUsageOf(bucket.id, nodes) : undefined,
+    used: hasQuota ? bucketUsageOf(bucket.id, nodes) : undefined,
   };
 }
 
-const noBucket = ({ cluster }: Context, name: string): RingraftError => notInCluster(cluster, 'bucket', name);
+const bucketNotFound = ({ cluster }: Context, name: string): RingraftError =>
+  notInClusterError(cluster, 'bucket', name);
 
 /** An application learns the settings and the size. Quota usage, index progress and replicas are in the nodes' statuses. */
 async function showToApplication(context: Context, application: ApplicationConnection, name: string): Promise<void> {
@@ -43,33 +44,33 @@ async function showToApplication(context: Context, application: ApplicationConne
     const advice = `a login that is limited to a key prefix can count its keys with \`kvctl count -b ${name} PREFIX\``;
     throw new RingraftError('DENIED', `${cause.message}; ${advice}`, { fields: cause.fields, cause });
   });
-  if (description === undefined) throw undescribed();
+  if (description === undefined) throw cannotDescribeError();
   const { bucket, follows } = description;
-  if (bucket === undefined) throw noBucket(context, name);
-  const size = await measureCurrentValues(application.keys, name, {
+  if (bucket === undefined) throw bucketNotFound(context, name);
+  const size = await measureCurrentValues(application.keyClient, name, {
     clock: context.clock,
     timeoutMs: context.timeoutMs,
   });
-  await show(context, bucket, undefined, { size, mirrorOf: follows?.from });
+  await printBucket(context, bucket, undefined, { size, mirrorOf: follows?.from });
 }
 
-export const info: Command = {
+export const info: CliCommand = {
   command: 'info <name>',
   describe: 'Show the details of a bucket: settings, number of keys, size, indexes, and whether its replicas match',
   builder: (parser) =>
-    nameArgument(parser).example('$0 bucket info sessions', 'show its settings, number of keys and size'),
+    withBucketName(parser).example('$0 bucket info sessions', 'show its settings, number of keys and size'),
   async run(context, args) {
-    const name = text(args, 'name');
+    const name = stringArg(args, 'name');
     const application = await context.connectApplication();
     if (application !== undefined) {
       await showToApplication(context, application, name);
       return exitCodes.ok;
     }
     const client = await context.connect();
-    const map = await readableMap(context, client);
-    const bucket = liveBucket(map.buckets, name);
-    if (bucket === undefined) throw noBucket(context, name);
-    await show(context, bucket, map.epoch, await lookAt(context, map, bucket));
+    const map = await fetchMapWithFallback(context, client);
+    const bucket = findLiveBucket(map.buckets, name);
+    if (bucket === undefined) throw bucketNotFound(context, name);
+    await printBucket(context, bucket, map.epoch, await fetchBucketDetails(context, map, bucket));
     return exitCodes.ok;
   },
 };

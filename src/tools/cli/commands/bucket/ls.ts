@@ -1,21 +1,21 @@
 /** kvctl bucket ls: lists the buckets. */
-import { shownBucket } from '../../../../client/admin/index.js';
+import { toBucketDescription } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import type { Command } from '../../frame/command.js';
+import type { CliCommand } from '../../frame/command.js';
 import { bucketTable } from '../../parts/bucket-settings.js';
-import { readableMap } from '../../parts/without-majority.js';
+import { fetchMapWithFallback } from '../../parts/without-majority.js';
 
-export const ls: Command = {
+export const ls: CliCommand = {
   command: ['ls', 'list'],
   describe: 'List buckets and their settings',
   builder: (parser) => parser.example('$0 bucket ls -o json', 'print JSON'),
   async run(context) {
     const { io } = context;
     const client = await context.connect();
-    const { epoch, buckets: all } = await readableMap(context, client);
-    const buckets = all.filter(({ isRemoved }) => !isRemoved);
+    const { epoch, buckets: allBuckets } = await fetchMapWithFallback(context, client);
+    const buckets = allBuckets.filter(({ isRemoved }) => !isRemoved);
     if (context.args.output === 'json') {
-      await write(io.out, json({ cluster: context.cluster, epoch, buckets: buckets.map(shownBucket) }));
+      await write(io.out, json({ cluster: context.cluster, epoch, buckets: buckets.map(toBucketDescription) }));
     } else {
       const { columns, rows } = bucketTable(buckets);
       await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));

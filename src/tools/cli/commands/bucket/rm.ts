@@ -1,25 +1,25 @@
 /** kvctl bucket rm: deletes a bucket and all its data. */
 import { fetchBucket, runBucketCommand } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, flag, text } from '../../frame/command.js';
-import { confirmed } from '../../frame/confirm.js';
-import { nameArgument } from '../../parts/bucket-settings.js';
+import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
+import { askConfirmation } from '../../frame/confirm.js';
+import { withBucketName } from '../../parts/bucket-settings.js';
 
-export const rm: Command = {
+export const rm: CliCommand = {
   command: ['rm <name>', 'remove <name>'],
   describe: 'Permanently delete a bucket and its data',
   builder: (parser) =>
-    nameArgument(parser)
+    withBucketName(parser)
       .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask for confirmation' })
       .example('$0 bucket rm sessions --yes', 'the name can be reused, but the data is gone'),
   async run(context, args) {
-    const name = text(args, 'name');
+    const name = stringArg(args, 'name');
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    if (!flag(args, 'yes')) {
+    if (!flagArg(args, 'yes')) {
       const { bucket } = await fetchBucket(client, context.cluster, name, timeoutMs);
       const question = `Permanently delete bucket ${name} (id ${bucket.id}) and all its data?`;
-      if (!(await confirmed(io, question))) {
+      if (!(await askConfirmation(io, question))) {
         io.err.write('nothing was removed\n');
         return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
       }

@@ -1,19 +1,19 @@
 /** kvctl cluster advice: recommends a number of nodes for the current load, with reasons. */
 
-import { counted, formatCount } from '../../../../base/text/index.js';
+import { formatCount, pluralize } from '../../../../base/text/index.js';
 import type { LoadView } from '../../../../protocol/wire/index.js';
-import { type Advice, adviceFor } from '../../../autoscale/index.js';
+import { type ScalingAdvice, scalingAdviceFor } from '../../../autoscale/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import type { Command } from '../../frame/command.js';
-import { loadPoller, targetOptions, targetsOf } from '../../parts/load-targets.js';
+import type { CliCommand } from '../../frame/command.js';
+import { loadPoller, parseLoadTargets, withTargetOptions } from '../../parts/load-targets.js';
 
-function verdictOf({ nodes, wantedNodes }: Advice): string {
-  if (wantedNodes === nodes) return `keep ${counted(nodes, 'node')}`;
-  const change = `${wantedNodes > nodes ? 'add' : 'remove'} ${counted(Math.abs(wantedNodes - nodes), 'node')}`;
-  return `${change}: the cluster has ${nodes}, and needs ${wantedNodes}`;
+function verdictOf({ nodes, wantedNodes }: ScalingAdvice): string {
+  if (wantedNodes === nodes) return `keep ${pluralize(nodes, 'node')}`;
+  const changeText = `${wantedNodes > nodes ? 'add' : 'remove'} ${pluralize(Math.abs(wantedNodes - nodes), 'node')}`;
+  return `${changeText}: the cluster has ${nodes}, and needs ${wantedNodes}`;
 }
 
-function drawLoads({ nodes }: LoadView, colors: Colors): string {
+function formatLoadTable({ nodes }: LoadView, colors: Colors): string {
   const columns = [{ name: 'NODE' }, { name: 'OPERATIONS/S', right: true }, { name: 'PROCESSOR', right: true }];
   const rows = nodes.map(({ node, operationsPerSecond, processorShare }) => [
     node,
@@ -23,26 +23,33 @@ function drawLoads({ nodes }: LoadView, colors: Colors): string {
   return table(columns, rows, colors);
 }
 
-export const advice: Command = {
+export const advice: CliCommand = {
   command: 'advice',
   describe: 'Recommend a number of nodes for the current load',
   builder: (parser) =>
-    targetOptions(parser)
+    withTargetOptions(parser)
       .example('$0 cluster advice', 'based on CPU usage')
       .example('$0 cluster advice --target-ops 20000', 'based on operations per second'),
   async run(context, args) {
-    const targets = targetsOf(args);
+    const targets = parseLoadTargets(args);
     const { io, timeoutMs } = context;
-    const seen = await loadPoller(await context.connect(), timeoutMs)();
-    const found = adviceFor(seen, targets);
-    const { load } = seen.view;
+    const observation = await loadPoller(await context.connect(), timeoutMs)();
+    const scalingAdvice = scalingAdviceFor(observation, targets);
+    const { load } = observation.view;
     if (context.args.output === 'json') {
-      await write(io.out, json({ cluster: context.cluster, ...found, shards: seen.shards, targets, load }));
+      await write(
+        io.out,
+        json({ cluster: context.cluster, ...scalingAdvice, shards: observation.shards, targets, load }),
+      );
       return exitCodes.ok;
     }
-    const lines = [verdictOf(found), ...found.reasons.map((reason) => `  ${reason}`), ...found.hints];
-    const loads = load?.isComplete === true ? `\n${drawLoads(load, colorsFor(io.out, io.env))}` : '';
-    await write(io.out, `${lines.join('\n')}\n${loads}`);
+    const lines = [
+      verdictOf(scalingAdvice),
+      ...scalingAdvice.reasons.map((reason) => `  ${reason}`),
+      ...scalingAdvice.hints,
+    ];
+    const loadTable = load?.isComplete === true ? `\n${formatLoadTable(load, colorsFor(io.out, io.env))}` : '';
+    await write(io.out, `${lines.join('\n')}\n${loadTable}`);
     return exitCodes.ok;
   },
 };

@@ -1,29 +1,29 @@
 /** kvctl cluster grow-shards: splits the widest shards until the cluster has the requested number. */
 import { RingraftError } from '../../../../base/index.js';
-import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
-import { fetchMap, order, waitUntil } from '../../../../client/admin/index.js';
+import { parseCount, parseDuration, pluralize } from '../../../../base/text/index.js';
+import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import {
   type ClusterMap,
   checkSplitLevel,
   maxShardCount,
-  mirrorAgainstSplits,
+  mirrorBlockingSplits,
 } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { type Command, optionalText, text } from '../../frame/command.js';
+import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 
-const ledShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
+const countReadyShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
 
-function checkCount(map: ClusterMap, count: number): void {
+function checkShardCount(map: ClusterMap, targetCount: number): void {
   const { length } = map.shards;
-  if (count < length)
+  if (targetCount < length)
     throw new RingraftError(
       'BAD_REQUEST',
-      `cannot reduce the number of shards from ${length} to ${count}: shards cannot be merged`,
+      `cannot reduce the number of shards from ${length} to ${targetCount}: shards cannot be merged`,
     );
-  if (count > length) checkSplitLevel(map);
+  if (targetCount > length) checkSplitLevel(map);
 }
 
-export const growShards: Command = {
+export const growShards: CliCommand = {
   command: 'grow-shards <count>',
   describe: 'Split shards until the cluster has the given number',
   builder: (parser) =>
@@ -36,28 +36,32 @@ export const growShards: Command = {
       })
       .example('$0 cluster grow-shards 64', 'with 16 shards, split each into four'),
   async run(context, args) {
-    const count = parseCount(text(args, 'count'), 'the number of shards', 1);
-    if (count > maxShardCount)
-      throw new RingraftError('BAD_REQUEST', `the number of shards must be at most ${maxShardCount}, not ${count}`);
-    const limit = optionalText(args, 'waitTimeout');
-    const limitMs = limit === undefined ? undefined : parseDuration(limit);
+    const targetCount = parseCount(stringArg(args, 'count'), 'the number of shards', 1);
+    if (targetCount > maxShardCount)
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `the number of shards must be at most ${maxShardCount}, not ${targetCount}`,
+      );
+    const timeoutText = optionalStringArg(args, 'waitTimeout');
+    const waitTimeoutMs = timeoutText === undefined ? undefined : parseDuration(timeoutText);
     const { io, timeoutMs } = context;
     const client = await context.connect();
     let map = await fetchMap(client, timeoutMs);
     const before = map.shards.length;
-    checkCount(map, count);
-    if (count > before) await order(client, { op: 'settings', set: { minShards: count } }, timeoutMs);
+    checkShardCount(map, targetCount);
+    if (targetCount > before)
+      await runAdminCommand(client, { op: 'settings', set: { minShards: targetCount } }, timeoutMs);
     const gauge = startGauge(io, 'splitting', 'shards');
-    const look = async (): Promise<boolean> => {
+    const poll = async (): Promise<boolean> => {
       map = await fetchMap(client, timeoutMs);
-      gauge.show(Math.min(count, ledShards(map)), count, '');
-      if (map.shards.length >= count) return ledShards(map) === map.shards.length;
-      const mirror = mirrorAgainstSplits(map);
+      gauge.show(Math.min(targetCount, countReadyShards(map)), targetCount, '');
+      if (map.shards.length >= targetCount) return countReadyShards(map) === map.shards.length;
+      const mirror = mirrorBlockingSplits(map);
       if (mirror !== undefined) {
         const message = `splitting is paused because bucket ${mirror.name} is now a mirror. It continues once you promote or remove that bucket`;
         throw new RingraftError('CONFLICT', message, { happened: 'unknown' });
       }
-      if ((map.settings.minShards ?? 0) >= count) return false;
+      if ((map.settings.minShards ?? 0) >= targetCount) return false;
       throw new RingraftError(
         'CONFLICT',
         `another command set minShards to ${map.settings.minShards}, so splitting stops early. Run this command again to continue`,
@@ -66,15 +70,21 @@ export const growShards: Command = {
         },
       );
     };
-    const unmet = () => `${ledShards(map)} of ${count} shards exist; splitting continues in the background`;
-    const onSilence = (reason: string): void => gauge.show(ledShards(map), count, reason);
-    const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence }).finally(() => gauge.stop());
+    const timeoutMessage = () =>
+      `${countReadyShards(map)} of ${targetCount} shards exist; splitting continues in the background`;
+    const onNoResponse = (reason: string): void => gauge.show(countReadyShards(map), targetCount, reason);
+    const isDone = await waitUntil(context, {
+      describeUnmet: timeoutMessage,
+      timeoutMs: waitTimeoutMs,
+      poll,
+      onTransientError: onNoResponse,
+    }).finally(() => gauge.stop());
     if (!isDone) {
       io.err.write('stopped waiting, but splitting continues. To stop it, run `kvctl cluster set minShards=0`\n');
       return exitCodes.interrupted;
     }
     const shards = map.shards.length;
-    const line = `the cluster has ${counted(shards, 'shard')}${shards === before ? ' already' : `; it had ${before}`}\n`;
+    const line = `the cluster has ${pluralize(shards, 'shard')}${shards === before ? ' already' : `; it had ${before}`}\n`;
     await write(
       io.out,
       context.args.output === 'json' ? json({ cluster: map.cluster, shards, before, epoch: map.epoch }) : line,

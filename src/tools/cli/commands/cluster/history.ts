@@ -3,9 +3,9 @@
 import { formatTime, parseCount } from '../../../../base/text/index.js';
 import { fetchMapHistory } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type Command, optionalText, text } from '../../frame/command.js';
+import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 
-export const history: Command = {
+export const history: CliCommand = {
   command: 'history',
   describe: 'List the changes of the cluster map; oldest first',
   builder: (parser) =>
@@ -20,9 +20,9 @@ export const history: Command = {
       .example('$0 cluster history --before 40 --limit 100', 'show older changes')
       .example('$0 cluster history -o json', 'include the details of each change'),
   async run(context, args) {
-    const limit = parseCount(text(args, 'limit'), '--limit', 1);
-    const before = optionalText(args, 'before');
-    const beforeEpoch = before === undefined ? undefined : parseCount(before, '--before', 1);
+    const limit = parseCount(stringArg(args, 'limit'), '--limit', 1);
+    const beforeText = optionalStringArg(args, 'before');
+    const beforeEpoch = beforeText === undefined ? undefined : parseCount(beforeText, '--before', 1);
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const newestFirst = await fetchMapHistory(client, limit, beforeEpoch, timeoutMs);
@@ -34,8 +34,9 @@ export const history: Command = {
     const rows = changes.map(({ epoch, atMs, kind, summary }) => [epoch, formatTime(atMs), kind, summary]);
     const columns = [{ name: 'EPOCH', right: true }, { name: 'TIME' }, { name: 'KIND' }, { name: 'SUMMARY' }];
     await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
-    const oldest = changes[0]?.epoch ?? 0;
-    if (changes.length >= limit && oldest > 1) io.err.write(`to list older changes, use --before ${oldest}\n`);
+    const oldestEpoch = changes[0]?.epoch ?? 0;
+    if (changes.length >= limit && oldestEpoch > 1)
+      io.err.write(`to list older changes, use --before ${oldestEpoch}\n`);
     return exitCodes.ok;
   },
 };

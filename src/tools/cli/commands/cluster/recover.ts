@@ -1,93 +1,98 @@
 /** kvctl cluster recover: forced recovery from the surviving replicas after a majority is permanently lost. */
 import { isNodeId, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
-import { equalValuesWords, order } from '../../../../client/admin/index.js';
+import { describeDuplicates, runAdminCommand } from '../../../../client/admin/index.js';
 import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
-import { judgeRecovery } from '../../../health/index.js';
+import { checkRecovery } from '../../../health/index.js';
 import { recordRemoved } from '../../../local-cluster/index.js';
-import { type Duplicates, findDuplicates, Recovery, type RecoveryPlan } from '../../../recovery/index.js';
-import { exitCodes, inOneLine } from '../../../terminal/index.js';
-import { type Arguments, type Command, flag, texts } from '../../frame/command.js';
+import {
+  ForcedRecovery,
+  findDuplicates,
+  type RecoveryPlan,
+  type UniqueIndexViolation,
+} from '../../../recovery/index.js';
+import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { findingText } from '../../parts/findings.js';
-import { report } from '../../parts/node-options.js';
+import { printResult } from '../../parts/node-options.js';
 import { planAsJson, planAsText } from '../../parts/recovery-plan.js';
 
 /** The timeout for the cluster to serve again. The survivors must restart and apply their logs first. */
 const servingTimeoutMs = 120_000;
-const minRequestMs = 10_000;
+const minRequestTimeoutMs = 10_000;
 
-function lostOf(args: Arguments): readonly NodeId[] {
-  const names = texts(args, 'lost').flatMap((list) => list.split(',').map((name) => name.trim()));
-  const wrong = names.find((name) => !isNodeId(name));
-  if (wrong !== undefined)
+function parseLostNodes(args: Arguments): readonly NodeId[] {
+  const names = stringListArg(args, 'lost').flatMap((list) => list.split(',').map((name) => name.trim()));
+  const invalidName = names.find((name) => !isNodeId(name));
+  if (invalidName !== undefined)
     throw new RingraftError(
       'BAD_REQUEST',
-      `--lost must be a comma-separated list of node names, not ${JSON.stringify(wrong)}`,
+      `--lost must be a comma-separated list of node names, not ${JSON.stringify(invalidName)}`,
     );
   return [...new Set(names as NodeId[])];
 }
 
 async function releaseLocks(context: Context, args: Arguments): Promise<number> {
-  if (args.lost !== undefined || flag(args, 'empty'))
+  if (args.lost !== undefined || flagArg(args, 'empty'))
     throw new RingraftError(
       'BAD_REQUEST',
       '--release-locks cannot be combined with --lost or --empty. Run it separately, after the recovery',
     );
-  const epoch = await order(await context.connect(), { op: 'releaseLocks' }, context.timeoutMs);
-  await report(context, { epoch, locksHeld: false }, 'locks can be acquired again');
+  const epoch = await runAdminCommand(await context.connect(), { op: 'releaseLocks' }, context.timeoutMs);
+  await printResult(context, { epoch, locksHeld: false }, 'locks can be acquired again');
   return exitCodes.ok;
 }
 
-function checkNeeded({ isNeeded, lost, survey }: RecoveryPlan, named: readonly NodeId[]): void {
+function checkRecoveryNeeded({ isNeeded, lost, survey }: RecoveryPlan, namedNodes: readonly NodeId[]): void {
   if (isNeeded) return;
   const [node] = lost;
   if (node !== undefined) {
     const message = `every shard has a majority, so no recovery is needed. To replace ${node}, add a node and run \`kvctl node decommission ${node} --force --wait\``;
     throw new RingraftError('CONFLICT', message);
   }
-  if (named.length === 0 && survey.map.recovery === undefined)
+  if (namedNodes.length === 0 && survey.map.recovery === undefined)
     throw new RingraftError('CONFLICT', 'every shard has a majority: there is nothing to recover');
 }
 
-function nextSteps(map: ClusterMap, duplicates: readonly Duplicates[], wallMs: number): readonly string[] {
+function nextSteps(map: ClusterMap, duplicates: readonly UniqueIndexViolation[], wallMs: number): readonly string[] {
   const lines = [`the cluster is available again (forced recovery number ${generationOf(map)})`];
-  for (const found of duplicates) {
-    const what = 'problem' in found ? `not checked: ${found.problem}` : equalValuesWords(found);
-    lines.push(`unique index ${found.index} of bucket ${found.bucket}: ${inOneLine(what)}`);
+  for (const duplicate of duplicates) {
+    const detail = 'problem' in duplicate ? `not checked: ${duplicate.problem}` : describeDuplicates(duplicate);
+    lines.push(`unique index ${duplicate.index} of bucket ${duplicate.bucket}: ${escapeToOneLine(detail)}`);
   }
-  return [...lines, ...judgeRecovery(map, wallMs).map(findingText)];
+  return [...lines, ...checkRecovery(map, wallMs).map(findingText)];
 }
 
 async function run(context: Context, args: Arguments): Promise<number> {
-  if (flag(args, 'release-locks')) return releaseLocks(context, args);
-  const lost = lostOf(args);
+  if (flagArg(args, 'release-locks')) return releaseLocks(context, args);
+  const lostNodes = parseLostNodes(args);
   const { io, clock, signal } = context;
   const client = await context.connect();
-  const timeoutMs = Math.max(minRequestMs, context.timeoutMs);
-  const recovery = new Recovery({
+  const timeoutMs = Math.max(minRequestTimeoutMs, context.timeoutMs);
+  const recovery = new ForcedRecovery({
     client,
     clock,
     signal,
     timeoutMs,
     random: systemRandom,
-    lost,
-    mayEmpty: flag(args, 'empty'),
+    lost: lostNodes,
+    mayEmpty: flagArg(args, 'empty'),
   });
   const keyText = (key: Buffer): string => context.keyText(key);
   let plan = await recovery.plan();
-  checkNeeded(plan, lost);
-  if (plan.isNeeded && !flag(args, 'yes')) {
+  checkRecoveryNeeded(plan, lostNodes);
+  if (plan.isNeeded && !flagArg(args, 'yes')) {
     const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed. To execute this plan, add --yes`;
-    await report(context, { ...planAsJson(plan, keyText), recovered: false }, text);
+    await printResult(context, { ...planAsJson(plan, keyText), recovered: false }, text);
     return exitCodes.ok;
   }
   const generation = generationOf(plan.survey.map) + Number(plan.isNeeded);
   // The final plan goes to stderr at once, so that the operator has it even if the command is interrupted.
   if (plan.isNeeded)
-    plan = await recovery.carryOut(plan, (final) => io.err.write(planAsText(final, clock.wallMs(), keyText)));
+    plan = await recovery.execute(plan, (finalPlan) => io.err.write(planAsText(finalPlan, clock.wallMs(), keyText)));
   // Record the lost nodes as removed, so that `kvctl up` does not start them.
   if (context.local !== undefined) for (const node of plan.lost) recordRemoved(context.stateDirectory, node);
-  const map = await recovery.untilServing(generation, servingTimeoutMs);
+  const map = await recovery.waitUntilServing(generation, servingTimeoutMs);
   if (map === undefined) {
     io.err.write(
       'stopped waiting, but the recovery is committed and continues. Run the same command again to see its result\n',
@@ -99,14 +104,14 @@ async function run(context: Context, args: Arguments): Promise<number> {
   const duplicates = await findDuplicates(client, map);
   const locksHeldUntilMs = map.recovery?.locksHeldUntilMs ?? 0;
   const json = { ...planAsJson(plan, keyText), recovered: true, generation, duplicates, locksHeldUntilMs };
-  await report(context, json, nextSteps(map, duplicates, clock.wallMs()).join('\n'));
+  await printResult(context, json, nextSteps(map, duplicates, clock.wallMs()).join('\n'));
   return exitCodes.ok;
 }
 
-export const recover: Command = {
+export const recover: CliCommand = {
   command: 'recover',
   describe: 'Force recovery after the permanent loss of a majority',
-  typedOnly: ['lost', 'yes', 'empty', 'release-locks'],
+  commandLineOnly: ['lost', 'yes', 'empty', 'release-locks'],
   builder: (parser) =>
     parser
       .option('lost', {

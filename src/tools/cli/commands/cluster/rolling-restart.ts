@@ -3,7 +3,7 @@
  * up.
  */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { counted, parseDuration } from '../../../../base/text/index.js';
+import { parseDuration, pluralize } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { LocalState } from '../../../local-cluster/index.js';
 import {
@@ -11,27 +11,27 @@ import {
   type RestartStep,
   requireLocalNode,
   restartLocalNode,
-  untilLeadersBalanced,
+  waitUntilLeadersBalanced,
 } from '../../../local-cluster/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { type Arguments, type Command, text, texts } from '../../frame/command.js';
+import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { controlOf, requireLocal } from '../../parts/local-cluster.js';
+import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
 import { stepText } from '../../parts/restart-steps.js';
 
-const instead =
+const manualRestartAdvice =
   'restart each node yourself: stop it with SIGTERM, start it again, and run `kvctl node ready NODE --wait` before the next';
 
-type Plan = { readonly ids: readonly string[]; readonly pauseMs: number; readonly timeoutMs: number };
+type RollingRestartPlan = { readonly ids: readonly string[]; readonly pauseMs: number; readonly timeoutMs: number };
 
-function planOf(context: Context, args: Arguments): Plan {
-  const state = requireLocal(context, instead);
-  const asked = [...new Set(texts(args, 'node'))];
-  for (const id of asked) requireLocalNode(context.stateDirectory, state, id);
+function planOf(context: Context, args: Arguments): RollingRestartPlan {
+  const state = requireLocal(context, manualRestartAdvice);
+  const requestedIds = [...new Set(stringListArg(args, 'node'))];
+  for (const id of requestedIds) requireLocalNode(context.stateDirectory, state, id);
   return {
-    ids: asked.length > 0 ? asked : runningIds(context, state),
-    pauseMs: parseDuration(text(args, 'pause'), 0),
-    timeoutMs: parseDuration(text(args, 'waitTimeout')),
+    ids: requestedIds.length > 0 ? requestedIds : runningIds(context, state),
+    pauseMs: parseDuration(stringArg(args, 'pause'), 0),
+    timeoutMs: parseDuration(stringArg(args, 'waitTimeout')),
   };
 }
 
@@ -41,46 +41,49 @@ function runningIds({ stateDirectory, processes }: Context, state: LocalState): 
   return state.nodes.filter((node) => members.includes(node.id) && processes.isRunning(node)).map(({ id }) => id);
 }
 
-type Restarted = { readonly node: string; readonly tookMs: number };
+type RestartedNode = { readonly node: string; readonly tookMs: number };
 
-const listed = (ids: readonly string[]): string => (ids.length === 0 ? 'none' : ids.join(', '));
+const listOrNone = (ids: readonly string[]): string => (ids.length === 0 ? 'none' : ids.join(', '));
 
 /** Adds to the error the node at which the restart stopped, and which nodes were and were not restarted. */
-function stoppedAt(error: unknown, ids: readonly string[], at: number): unknown {
+function withRestartProgress(error: unknown, ids: readonly string[], index: number): unknown {
   if (!isRingraftError(error)) return error;
   const { code, happened, fields } = error;
-  const rest = `restarted before it: ${listed(ids.slice(0, at))}; not restarted: ${listed(ids.slice(at + 1))}`;
-  const message = `stopped at ${ids[at]}: ${error.message}\n${rest}`;
+  const progressText = `restarted before it: ${listOrNone(ids.slice(0, index))}; not restarted: ${listOrNone(ids.slice(index + 1))}`;
+  const message = `stopped at ${ids[index]}: ${error.message}\n${progressText}`;
   return new RingraftError(code, message, { happened, fields, cause: error });
 }
 
 /** Returns the nodes that were restarted and have caught up. After Ctrl-C they may be fewer than planned. */
-async function restartAll(context: Context, client: RingraftClient, { ids, pauseMs, timeoutMs }: Plan) {
+async function restartAll(context: Context, client: RingraftClient, { ids, pauseMs, timeoutMs }: RollingRestartPlan) {
   const { io, clock } = context;
   const gauge = startGauge(io, 'restarting', 'nodes');
-  const restarted: Restarted[] = [];
+  const restarted: RestartedNode[] = [];
   try {
-    for (const [at, id] of ids.entries()) {
-      if (at > 0) await context.pause(pauseMs);
+    for (const [index, id] of ids.entries()) {
+      if (index > 0) await context.pause(pauseMs);
       if (io.signal.aborted) break;
-      const note = (step: RestartStep): void => gauge.show(at, ids.length, `${id}: ${stepText(step)}`);
+      const onStep = (step: RestartStep): void => gauge.show(index, ids.length, `${id}: ${stepText(step)}`);
       const startedMs = clock.nowMs();
       try {
-        if (!(await restartLocalNode(controlOf(context), client, { id, timeoutMs, note, inWords: stepText }))) break;
+        if (
+          !(await restartLocalNode(localControlOf(context), client, { id, timeoutMs, onStep, formatBlocker: stepText }))
+        )
+          break;
       } catch (error) {
-        throw stoppedAt(error, ids, at);
+        throw withRestartProgress(error, ids, index);
       }
       restarted.push({ node: id, tookMs: Math.round(clock.nowMs() - startedMs) });
-      gauge.show(at + 1, ids.length, `${id}: is back`);
+      gauge.show(index + 1, ids.length, `${id}: is back`);
     }
-    await untilLeadersBalanced(controlOf(context), client);
+    await waitUntilLeadersBalanced(localControlOf(context), client);
   } finally {
     gauge.stop();
   }
   return restarted;
 }
 
-export const rollingRestart: Command = {
+export const rollingRestart: CliCommand = {
   command: 'rolling-restart',
   describe: 'Restart the local nodes one at a time; the cluster stays available',
   builder: (parser) =>
@@ -105,17 +108,20 @@ export const rollingRestart: Command = {
     const startedMs = clock.nowMs();
     const restarted = await restartAll(context, client, plan);
     const tookMs = Math.round(clock.nowMs() - startedMs);
-    const isWhole = restarted.length === plan.ids.length;
+    const isComplete = restarted.length === plan.ids.length;
     if (context.args.output === 'json') {
       await write(io.out, json({ cluster: context.cluster, planned: plan.ids, restarted, tookMs }));
-    } else if (isWhole) {
+    } else if (isComplete) {
       const seconds = (tookMs / 1000).toFixed(1);
-      await write(io.out, `restarted ${counted(restarted.length, 'node')}: ${plan.ids.join(', ')}, in ${seconds} s\n`);
+      await write(
+        io.out,
+        `restarted ${pluralize(restarted.length, 'node')}: ${plan.ids.join(', ')}, in ${seconds} s\n`,
+      );
     }
-    if (isWhole) return exitCodes.ok;
-    const done = listed(restarted.map(({ node }) => node));
+    if (isComplete) return exitCodes.ok;
+    const restartedText = listOrNone(restarted.map(({ node }) => node));
     io.err.write(
-      `interrupted: no further node is restarted. Restarted so far: ${done}. Check the nodes with \`kvctl node ls\`\n`,
+      `interrupted: no further node is restarted. Restarted so far: ${restartedText}. Check the nodes with \`kvctl node ls\`\n`,
     );
     return exitCodes.interrupted;
   },

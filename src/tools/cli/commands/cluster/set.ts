@@ -1,29 +1,29 @@
 /** kvctl cluster set: changes cluster settings at runtime. */
 import { isRingraftError } from '../../../../base/index.js';
-import { order, viewIfManaged } from '../../../../client/admin/index.js';
+import { runAdminCommand, tryFetchView } from '../../../../client/admin/index.js';
 import type { ClusterSettings } from '../../../../protocol/wire/index.js';
 import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, texts } from '../../frame/command.js';
+import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
 import { parseSettings, settingsLine } from '../../parts/cluster-settings.js';
-import { noLevelsYet } from '../../parts/feature-level.js';
+import { levelsUnsupportedError } from '../../parts/feature-level.js';
 import { warningLines } from '../../parts/findings.js';
-import { lostOverlaps } from '../../parts/lost-overlaps.js';
+import { quorumOverlapWarnings } from '../../parts/lost-overlaps.js';
 
-async function setAll(context: Context, set: Partial<ClusterSettings>): Promise<number> {
+async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {
   const { timeoutMs } = context;
   const client = await context.connect();
   try {
-    return await order(client, { op: 'settings', set }, timeoutMs);
+    return await runAdminCommand(client, { op: 'settings', set }, timeoutMs);
   } catch (error) {
     if (set.level === undefined || !isRingraftError(error, 'BAD_REQUEST')) throw error;
-    const view = await viewIfManaged(client, timeoutMs);
-    throw view === undefined || view.level !== undefined ? error : noLevelsYet(view);
+    const view = await tryFetchView(client, timeoutMs);
+    throw view === undefined || view.level !== undefined ? error : levelsUnsupportedError(view);
   }
 }
 
-export const set: Command = {
+export const set: CliCommand = {
   command: 'set <settings..>',
   describe: 'Change cluster settings at runtime',
   builder: (parser) =>
@@ -45,15 +45,16 @@ export const set: Command = {
         'before an upgrade from 0.2: keep rollback possible; level=newest finalizes the upgrade',
       ),
   async run(context, args) {
-    const set = parseSettings(texts(args, 'settings'));
+    const set = parseSettings(stringListArg(args, 'settings'));
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { replication } = set;
-    const warnings = replication === undefined ? [] : lostOverlaps((await client.map(timeoutMs)).map, replication);
-    const epoch = await setAll(context, set);
+    const warnings =
+      replication === undefined ? [] : quorumOverlapWarnings((await client.map(timeoutMs)).map, replication);
+    const epoch = await applySettings(context, set);
     if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
     // The change is committed, so the command succeeds even if no manager responds now.
-    const settings = (await viewIfManaged(client, timeoutMs))?.settings ?? null;
+    const settings = (await tryFetchView(client, timeoutMs))?.settings ?? null;
     if (context.args.output === 'json') await write(io.out, json({ cluster: context.cluster, epoch, set, settings }));
     else await write(io.out, `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}\n`);
     return exitCodes.ok;

@@ -2,11 +2,11 @@
 import { supports } from '../../../../base/index.js';
 import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import type { Command } from '../../frame/command.js';
+import type { CliCommand } from '../../frame/command.js';
 import { settingRows } from '../../parts/cluster-settings.js';
 import { levelText } from '../../parts/feature-level.js';
 
-export const settings: Command = {
+export const settings: CliCommand = {
   command: 'settings',
   describe: 'Show the cluster settings',
   builder: (parser) =>
@@ -19,11 +19,16 @@ export const settings: Command = {
       await write(io.out, json({ cluster: context.cluster, epoch, settings, replication, level }));
       return exitCodes.ok;
     }
-    const usual = { ...(level && { level: 0 }), ...(load && { leadersByLoad: true, autoSplit: false }) };
-    const modes =
+    const defaults = { ...(level && { level: 0 }), ...(load && { leadersByLoad: true, autoSplit: false }) };
+    const defaultModes =
       level && supports(level.highest, 'packedLeaders') && ({ leaders: 'spread', receivers: 'auto' } as const);
-    const shown = { ...usual, ...modes, ...(replication !== undefined && { replication }), ...settings };
-    const rows = settingRows(shown).map(({ name, value, meaning }) => [name, value, meaning]);
+    const effectiveSettings = {
+      ...defaults,
+      ...defaultModes,
+      ...(replication !== undefined && { replication }),
+      ...settings,
+    };
+    const rows = settingRows(effectiveSettings).map(({ name, value, meaning }) => [name, value, meaning]);
     const columns = [{ name: 'SETTING' }, { name: 'VALUE' }, { name: '' }];
     await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
     if (level !== undefined) await write(io.out, `\nfeature level ${levelText(level)}\n`);

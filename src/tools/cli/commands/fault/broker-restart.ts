@@ -1,8 +1,9 @@
 /** kvctl fault broker-restart: stops the nats-server of a node, and restarts it when the fault is healed. */
-import type { Command } from '../../frame/command.js';
-import { ofNode } from '../../parts/fault-injection.js';
+import type { CliCommand } from '../../frame/command.js';
+import { nodeFaultCommand } from '../../parts/fault-injection.js';
 
-export const brokerRestart: Command = ofNode('broker-restart', 'Stop the nats-server of a node; healing restarts it', [
-  'n1 --for 2s',
-  'down for two seconds',
-]);
+export const brokerRestart: CliCommand = nodeFaultCommand(
+  'broker-restart',
+  'Stop the nats-server of a node; healing restarts it',
+  ['n1 --for 2s', 'down for two seconds'],
+);

@@ -1,17 +1,21 @@
 /** kvctl fault disk-slow: delays every disk write of a node. */
 import { parseDuration } from '../../../../base/text/index.js';
-import { type Command, text } from '../../frame/command.js';
-import { inject, lastOptions, nodeMeant, nodeWords } from '../../parts/fault-injection.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from '../../parts/fault-injection.js';
 
-export const diskSlow: Command = {
+export const diskSlow: CliCommand = {
   command: 'disk-slow <node>',
   describe: 'Delay every disk write of a node',
   builder: (parser) =>
-    lastOptions(parser.positional('node', { type: 'string', describe: nodeWords }))
+    withDurationOptions(parser.positional('node', { type: 'string', describe: nodeArgumentHelp }))
       .option('delay', { type: 'string', default: '200ms', requiresArg: true, describe: 'Added delay per write' })
       .example('$0 fault disk-slow n1 --delay 500ms', 'simulate a failing disk'),
   async run(context, args) {
-    const delayMs = parseDuration(text(args, 'delay'));
-    return inject(context, args, { kind: 'disk-slow', node: await nodeMeant(context, text(args, 'node')), delayMs });
+    const delayMs = parseDuration(stringArg(args, 'delay'));
+    return runFault(context, args, {
+      kind: 'disk-slow',
+      node: await resolveNode(context, stringArg(args, 'node')),
+      delayMs,
+    });
   },
 };

@@ -1,14 +1,14 @@
 /** kvctl fault flaky: adds packet loss and latency to the link between two nodes. */
 import { RingraftError } from '../../../../base/index.js';
-import { type Command, text } from '../../frame/command.js';
-import { parseDelay, parseShare } from '../../parts/fault-arguments.js';
-import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+import { parseDelay, parseLossRate } from '../../parts/fault-arguments.js';
+import { resolveNodePair, runFault, withNodePair } from '../../parts/fault-injection.js';
 
-export const flaky: Command = {
+export const flaky: CliCommand = {
   command: 'flaky <a> <b>',
   describe: 'Add packet loss and latency between two nodes',
   builder: (parser) =>
-    pairArguments(parser)
+    withNodePair(parser)
       .option('loss', { type: 'string', default: '0%', requiresArg: true, describe: 'Packet loss rate' })
       .option('delay', {
         type: 'string',
@@ -18,10 +18,16 @@ export const flaky: Command = {
       })
       .example('$0 fault flaky n1 n2 --loss 20% --delay 50ms±20ms', 'TCP retransmits, so loss appears as delay'),
   async run(context, args) {
-    const { delayMs, jitterMs } = parseDelay(text(args, 'delay'));
-    const lossShare = parseShare(text(args, 'loss'));
+    const { delayMs, jitterMs } = parseDelay(stringArg(args, 'delay'));
+    const lossShare = parseLossRate(stringArg(args, 'loss'));
     if (delayMs === 0 && lossShare === 0)
       throw new RingraftError('BAD_REQUEST', 'flaky requires --loss or --delay, such as --loss 20% or --delay 50ms');
-    return inject(context, args, { kind: 'flaky', nodes: await pairOf(context, args), lossShare, delayMs, jitterMs });
+    return runFault(context, args, {
+      kind: 'flaky',
+      nodes: await resolveNodePair(context, args),
+      lossShare,
+      delayMs,
+      jitterMs,
+    });
   },
 };

@@ -1,8 +1,8 @@
 /** kvctl fault kill: kills a node with SIGKILL, and restarts it when the fault is healed. */
-import type { Command } from '../../frame/command.js';
-import { ofNode } from '../../parts/fault-injection.js';
+import type { CliCommand } from '../../frame/command.js';
+import { nodeFaultCommand } from '../../parts/fault-injection.js';
 
-export const kill: Command = ofNode('kill', 'Kill a node with SIGKILL; healing restarts it', [
+export const kill: CliCommand = nodeFaultCommand('kill', 'Kill a node with SIGKILL; healing restarts it', [
   'n2 --for 5s',
   'down for five seconds',
 ]);

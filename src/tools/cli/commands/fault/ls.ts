@@ -2,16 +2,16 @@
 import { formatDuration } from '../../../../base/index.js';
 import { describeFault } from '../../../faults/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import type { Command } from '../../frame/command.js';
+import type { CliCommand } from '../../frame/command.js';
 import { undoText } from '../../parts/fault-arguments.js';
-import { faultGroundOf } from '../../parts/fault-injection.js';
+import { faultTargetOf } from '../../parts/fault-injection.js';
 
-export const ls: Command = {
+export const ls: CliCommand = {
   command: 'ls',
   describe: 'List the active faults',
   async run(context) {
     const { io, args } = context;
-    const entries = faultGroundOf(context).ledger.list();
+    const entries = faultTargetOf(context).ledger.list();
     if (args.output === 'json') {
       const rows = entries.map(({ id, spec, sinceMs }) => ({
         id,

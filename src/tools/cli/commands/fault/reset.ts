@@ -1,12 +1,12 @@
 /** kvctl fault reset: resets the connections between two nodes once. */
-import type { Command } from '../../frame/command.js';
-import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
+import type { CliCommand } from '../../frame/command.js';
+import { resolveNodePair, runFault, withNodePair } from '../../parts/fault-injection.js';
 
-export const reset: Command = {
+export const reset: CliCommand = {
   command: 'reset <a> <b>',
   describe: 'Reset the connections between two nodes once; they reconnect automatically',
-  builder: (parser) => pairArguments(parser),
+  builder: (parser) => withNodePair(parser),
   async run(context, args) {
-    return inject(context, args, { kind: 'reset', nodes: await pairOf(context, args) });
+    return runFault(context, args, { kind: 'reset', nodes: await resolveNodePair(context, args) });
   },
 };

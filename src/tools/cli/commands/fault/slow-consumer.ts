@@ -1,8 +1,8 @@
 /** kvctl fault slow-consumer: stalls delivery to a node until NATS disconnects it as a slow consumer. */
-import type { Command } from '../../frame/command.js';
-import { ofNode } from '../../parts/fault-injection.js';
+import type { CliCommand } from '../../frame/command.js';
+import { nodeFaultCommand } from '../../parts/fault-injection.js';
 
-export const slowConsumer: Command = ofNode(
+export const slowConsumer: CliCommand = nodeFaultCommand(
   'slow-consumer',
   'Make a node a NATS slow consumer: stall delivery until its nats-server disconnects it',
   ['n1', 'takes effect only under write load'],

@@ -1,17 +1,19 @@
 /** kvctl fault split: partitions the nodes into groups that cannot reach each other. */
-import { type Command, texts } from '../../frame/command.js';
+import { type CliCommand, stringListArg } from '../../frame/command.js';
 import { parseGroups } from '../../parts/fault-arguments.js';
-import { faultGroundOf, inject, lastOptions } from '../../parts/fault-injection.js';
+import { faultTargetOf, runFault, withDurationOptions } from '../../parts/fault-injection.js';
 
-export const split: Command = {
+export const split: CliCommand = {
   command: 'split <groups..>',
   describe: 'Partition the nodes into isolated groups',
   builder: (parser) =>
-    lastOptions(parser.positional('groups', { type: 'string', describe: 'The groups, such as "n1,n2 | n3,n4,n5"' }))
+    withDurationOptions(
+      parser.positional('groups', { type: 'string', describe: 'The groups, such as "n1,n2 | n3,n4,n5"' }),
+    )
       .example('$0 fault split "n1,n2 | n3,n4,n5" --for 10s', 'isolate a minority of two for ten seconds')
       .example('$0 fault split n1,n2', 'the remaining nodes form the other group'),
   async run(context, args) {
-    const groups = parseGroups(texts(args, 'groups'), faultGroundOf(context).nodes);
-    return inject(context, args, { kind: 'split', groups });
+    const groups = parseGroups(stringListArg(args, 'groups'), faultTargetOf(context).nodes);
+    return runFault(context, args, { kind: 'split', groups });
   },
 };

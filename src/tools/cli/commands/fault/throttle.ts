@@ -1,13 +1,13 @@
 /** kvctl fault throttle: limits the bandwidth between two nodes. */
-import { type Command, text } from '../../frame/command.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 import { parseRate } from '../../parts/fault-arguments.js';
-import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
+import { resolveNodePair, runFault, withNodePair } from '../../parts/fault-injection.js';
 
-export const throttle: Command = {
+export const throttle: CliCommand = {
   command: 'throttle <a> <b>',
   describe: 'Limit the bandwidth between two nodes',
   builder: (parser) =>
-    pairArguments(parser)
+    withNodePair(parser)
       .option('rate', {
         type: 'string',
         demandOption: true,
@@ -16,7 +16,7 @@ export const throttle: Command = {
       })
       .example('$0 fault throttle n1 n2 --rate 64KiB', 'simulate a slow link'),
   async run(context, args) {
-    const bytesPerSecond = parseRate(text(args, 'rate'));
-    return inject(context, args, { kind: 'throttle', nodes: await pairOf(context, args), bytesPerSecond });
+    const bytesPerSecond = parseRate(stringArg(args, 'rate'));
+    return runFault(context, args, { kind: 'throttle', nodes: await resolveNodePair(context, args), bytesPerSecond });
   },
 };

@@ -1,29 +1,29 @@
 /** kvctl lease grant: creates a lease. */
 
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { parseDuration, shellWord } from '../../../../base/text/index.js';
+import { parseDuration, shellQuote } from '../../../../base/text/index.js';
 import { placementBytes } from '../../../../protocol/ring/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, text } from '../../frame/command.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { bucketFacts } from '../../parts/bucket-facts.js';
+import { lookUpBucket } from '../../parts/bucket-facts.js';
 import { keyFields } from '../../parts/key-options.js';
 
 /** If a sharded bucket has refused a name without a hash tag, returns an error that shows the command with one. */
 async function withTagAdvice(context: Context, name: Buffer, ttl: string, error: unknown): Promise<unknown> {
   if (!isRingraftError(error, 'BAD_REQUEST') || placementBytes(name).length < name.length) return error;
   // A failure here must not hide the original error.
-  const bucket = (await bucketFacts(context, context.args.bucket, name).catch(() => undefined))?.bucket;
+  const bucket = (await lookUpBucket(context, context.args.bucket, name).catch(() => undefined))?.bucket;
   if (bucket === undefined || bucket.ordered === true || bucket.merging !== undefined) return error;
-  const tagged = context.keyText(Buffer.concat([Buffer.from('{'), name, Buffer.from('}')]));
-  const option = context.isTyped('bucket') ? ` -b ${bucket.name}` : '';
+  const taggedName = context.keyText(Buffer.concat([Buffer.from('{'), name, Buffer.from('}')]));
+  const bucketOption = context.isExplicit('bucket') ? ` -b ${bucket.name}` : '';
   const problem =
     'a lease name must contain a hash tag in braces, and the keys attached to the lease must have the same tag';
-  const command = `kvctl lease grant ${shellWord(tagged)} ${shellWord(ttl)}${option}`;
+  const command = `kvctl lease grant ${shellQuote(taggedName)} ${shellQuote(ttl)}${bucketOption}`;
   return new RingraftError('BAD_REQUEST', `${problem}. For example: ${command}`, { cause: error });
 }
 
-export const grant: Command = {
+export const grant: CliCommand = {
   command: 'grant <name> <ttl>',
   describe: 'Create a lease; it expires unless it is renewed within its TTL',
   builder: (parser) =>
@@ -38,10 +38,10 @@ export const grant: Command = {
         "then: kvctl put '{mail}/address' 10.0.0.7 --lease '{mail}/worker'",
       ),
   async run(context, args) {
-    const name = context.key(text(args, 'name'));
+    const name = context.parseKey(stringArg(args, 'name'));
     const client = await context.connectKeys();
     const { bucket } = context.args;
-    const ttl = text(args, 'ttl');
+    const ttl = stringArg(args, 'ttl');
     const { revision } = await client
       .grant(bucket, name, parseDuration(ttl), { timeoutMs: context.timeoutMs })
       .catch(async (error: unknown) => {

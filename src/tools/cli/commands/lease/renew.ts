@@ -1,14 +1,14 @@
 /** kvctl lease renew: resets a lease to its full TTL. */
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, text } from '../../frame/command.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 import { keyFields } from '../../parts/key-options.js';
 
-export const renew: Command = {
+export const renew: CliCommand = {
   command: ['renew <name>', 'keep-alive'],
   describe: 'Reset a lease to its full TTL; exit code 4 if it has expired or was revoked',
   builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
-    const name = context.key(text(args, 'name'));
+    const name = context.parseKey(stringArg(args, 'name'));
     const client = await context.connectKeys();
     const { revision } = await client.renew(context.args.bucket, name, { timeoutMs: context.timeoutMs });
     const isJson = context.args.output === 'json';

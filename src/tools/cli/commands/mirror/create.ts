@@ -1,17 +1,17 @@
 /** kvctl mirror create: creates a mirror, a bucket that replicates a bucket of another cluster. */
-import { shownBucket } from '../../../../client/admin/index.js';
+import { toBucketDescription } from '../../../../client/admin/index.js';
 import { createMirror } from '../../../../client/mirror/index.js';
 import { type MergeKind, mergeKinds } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, flag, optionalText, text } from '../../frame/command.js';
-import { nameArgument } from '../../parts/bucket-settings.js';
-import { orderPartsOf } from '../../parts/mirrors.js';
+import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { withBucketName } from '../../parts/bucket-settings.js';
+import { mirrorCommandDeps } from '../../parts/mirrors.js';
 
-export const create: Command = {
+export const create: CliCommand = {
   command: 'create <name>',
   describe: 'Mirror a bucket of another cluster; a leaderless bucket can be written on both sites',
   builder: (parser) =>
-    nameArgument(parser)
+    withBucketName(parser)
       .option('from', {
         type: 'string',
         demandOption: true,
@@ -29,19 +29,24 @@ export const create: Command = {
       })
       .example('$0 mirror create orders --from paris', 'replicate orders from the cluster paris asynchronously'),
   async run(context, args) {
-    const name = text(args, 'name');
-    const from = text(args, 'from');
-    const bucket = optionalText(args, 'source') ?? name;
+    const name = stringArg(args, 'name');
+    const from = stringArg(args, 'from');
+    const bucket = optionalStringArg(args, 'source') ?? name;
     const { io } = context;
-    const merge = optionalText(args, 'merge') as MergeKind | undefined;
-    const ordered = flag(args, 'ordered') || undefined;
-    const made = await createMirror(await orderPartsOf(context), { name, mirror: { from, bucket }, merge, ordered });
-    const isShared = made.bucket.merging !== undefined;
-    const next = isShared
+    const merge = optionalStringArg(args, 'merge') as MergeKind | undefined;
+    const ordered = flagArg(args, 'ordered') || undefined;
+    const created = await createMirror(await mirrorCommandDeps(context), {
+      name,
+      mirror: { from, bucket },
+      merge,
+      ordered,
+    });
+    const isShared = created.bucket.merging !== undefined;
+    const nextStepText = isShared
       ? `replication begins once each site mirrors the other. If you have not yet, run this at the other site:\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
       : 'kvctl mirror status shows the progress';
-    const line = `bucket ${name} follows bucket ${bucket} of ${from}; ${next}\n`;
-    const data = { cluster: context.cluster, epoch: made.epoch, bucket: shownBucket(made.bucket) };
+    const line = `bucket ${name} follows bucket ${bucket} of ${from}; ${nextStepText}\n`;
+    const data = { cluster: context.cluster, epoch: created.epoch, bucket: toBucketDescription(created.bucket) };
     await write(io.out, context.args.output === 'json' ? json(data) : line);
     return exitCodes.ok;
   },

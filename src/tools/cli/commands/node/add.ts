@@ -1,25 +1,25 @@
 /** kvctl node add: starts a new local node, which joins the cluster. */
 import { RingraftError } from '../../../../base/index.js';
-import { counted, parseWeight, parseZone } from '../../../../base/text/index.js';
-import { fetchView, movesLeft, nodeIn, waitUntil } from '../../../../client/admin/index.js';
+import { parseWeight, parseZone, pluralize } from '../../../../base/text/index.js';
+import { fetchView, findNode, remainingMoveCount, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
 import type { LocalNode } from '../../../local-cluster/index.js';
 import {
-  forgetNode,
+  nodeCrashedError,
   recordAdded,
   recordRemoved,
+  removeNodeFromState,
   startLocalNode,
-  stoppedByItself,
 } from '../../../local-cluster/index.js';
 import { exitCodes, startGauge } from '../../../terminal/index.js';
-import { type Command, text } from '../../frame/command.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { CopyMeter } from '../../parts/copy-meter.js';
-import { controlOf, requireLocal } from '../../parts/local-cluster.js';
-import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
-import { startElsewhere } from '../../parts/node-process.js';
-import { waitAsked, waitOptions } from '../../parts/waiting.js';
+import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
+import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
+import { manualStartAdvice } from '../../parts/node-process.js';
+import { parseWaitOptions, withWaitOptions } from '../../parts/waiting.js';
 
 /** A join normally takes seconds, so reaching this timeout means that something is wrong. */
 const joinTimeoutMs = 60_000;
@@ -28,49 +28,54 @@ const joinTimeoutMs = 60_000;
  * The number of consecutive polls that must find no pending moves. The manager needs a moment to plan moves after a
  * join.
  */
-const settledPolls = 8;
+const requiredIdlePolls = 8;
 
 /** Returns the node's process, starting it unless an earlier attempt left it running. */
 function startJoining(context: Context, id: string, zone: string, weight: number): LocalNode {
   const { local, processes, stateDirectory } = context;
-  const running = local?.nodes.find((node) => node.id === id);
-  if (running !== undefined && processes.isRunning(running)) return running;
+  const existingProcess = local?.nodes.find((node) => node.id === id);
+  if (existingProcess !== undefined && processes.isRunning(existingProcess)) return existingProcess;
   recordAdded(stateDirectory, { id, zone, weight });
-  return startLocalNode(controlOf(context), id);
+  return startLocalNode(localControlOf(context), id);
 }
 
 /**
  * Waits until the node is a live member. Returns undefined after Ctrl-C. If the process dies, removes the node from the
  * local state and throws.
  */
-async function untilMember(
+async function waitUntilMember(
   context: Context,
   client: RingraftClient,
-  started: LocalNode,
+  nodeProcess: LocalNode,
 ): Promise<NodeView | undefined> {
-  const { id } = started;
+  const { id } = nodeProcess;
   const gauge = startGauge(context.io, `node ${id}`, '');
   let hasDied = false;
   let member: NodeView | undefined;
-  const look = async (): Promise<boolean> => {
-    hasDied = !context.processes.isRunning(started);
+  const poll = async (): Promise<boolean> => {
+    hasDied = !context.processes.isRunning(nodeProcess);
     if (hasDied) return true;
-    member = nodeIn(await fetchView(client, context.timeoutMs), id);
+    member = findNode(await fetchView(client, context.timeoutMs), id);
     gauge.show(0, undefined, member === undefined ? 'is joining' : `is ${member.liveness}`);
     return member?.liveness === 'alive';
   };
-  const unmet = () =>
+  const timeoutMessage = () =>
     `node ${id} is running, but has not joined the cluster yet, and keeps trying. See its log in ${context.stateDirectory}/logs`;
-  const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
-  const isDone = await waitUntil(context, { unmet, timeoutMs: joinTimeoutMs, look, onSilence }).finally(gauge.stop);
+  const onNoResponse = (reason: string): void => gauge.show(0, undefined, reason);
+  const isDone = await waitUntil(context, {
+    describeUnmet: timeoutMessage,
+    timeoutMs: joinTimeoutMs,
+    poll,
+    onTransientError: onNoResponse,
+  }).finally(gauge.stop);
   if (!hasDied) return isDone ? member : undefined;
   recordRemoved(context.stateDirectory, id);
-  forgetNode(context.stateDirectory, id);
-  throw stoppedByItself(context.stateDirectory, id);
+  removeNodeFromState(context.stateDirectory, id);
+  throw nodeCrashedError(context.stateDirectory, id);
 }
 
 /** Waits until rebalancing has finished. Returns false after Ctrl-C. */
-async function untilSettled(
+async function waitUntilRebalanced(
   context: Context,
   client: RingraftClient,
   id: string,
@@ -78,29 +83,31 @@ async function untilSettled(
   meter: CopyMeter,
 ) {
   const gauge = startGauge(context.io, `moving replicas to ${id}`, 'replicas');
-  let total = 0;
-  let settled = 0;
-  const look = async (): Promise<boolean> => {
+  let totalMoves = 0;
+  let idlePolls = 0;
+  const poll = async (): Promise<boolean> => {
     const view = await fetchView(client, context.timeoutMs);
-    const left = movesLeft(view);
-    total = Math.max(total, left);
-    settled = left === 0 ? settled + 1 : 0;
+    const remainingMoves = remainingMoveCount(view);
+    totalMoves = Math.max(totalMoves, remainingMoves);
+    idlePolls = remainingMoves === 0 ? idlePolls + 1 : 0;
     // The polls that only confirm the end are not part of the time that the copies took.
-    if (settled <= 1) await meter.look(view, settled === 1);
-    if (total > 0) gauge.show(total - left, total, meter.note);
-    return settled >= settledPolls;
+    if (idlePolls <= 1) await meter.sample(view, idlePolls === 1);
+    if (totalMoves > 0) gauge.show(totalMoves - remainingMoves, totalMoves, meter.progressText);
+    return idlePolls >= requiredIdlePolls;
   };
-  const unmet = () =>
+  const timeoutMessage = () =>
     'replicas are still moving, and continue in the background. `kvctl shard moves` shows their progress';
-  const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
-  return waitUntil(context, { unmet, timeoutMs, look, onSilence }).finally(gauge.stop);
+  const onNoResponse = (reason: string): void => gauge.show(0, undefined, reason);
+  return waitUntil(context, { describeUnmet: timeoutMessage, timeoutMs, poll, onTransientError: onNoResponse }).finally(
+    gauge.stop,
+  );
 }
 
-export const add: Command = {
+export const add: CliCommand = {
   command: 'add <node>',
   describe: 'Start a new local node and join it to the cluster',
   builder: (parser) =>
-    waitOptions(nodeArgument(parser), 'Wait until rebalancing has finished')
+    withWaitOptions(withNodeArgument(parser), 'Wait until rebalancing has finished')
       .option('zone', { type: 'string', default: 'default', requiresArg: true, describe: 'Zone of the node' })
       .option('weight', {
         type: 'string',
@@ -111,27 +118,30 @@ export const add: Command = {
       .example('$0 node add n4 --zone z4', 'add a fourth node; replicas rebalance automatically')
       .example('$0 node add n4 --zone z4 --weight 2 --wait', 'also wait for the rebalancing'),
   async run(context, args) {
-    const node = nodeOf(args);
-    const zone = parseZone(text(args, 'zone'), '--zone');
-    const weight = parseWeight(text(args, 'weight'), '--weight');
-    const wait = waitAsked(args);
+    const node = parseNodeArgument(args);
+    const zone = parseZone(stringArg(args, 'zone'), '--zone');
+    const weight = parseWeight(stringArg(args, 'weight'), '--weight');
+    const waitOptions = parseWaitOptions(args);
     const { io, timeoutMs } = context;
-    requireLocal(context, `${startElsewhere} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
+    requireLocal(context, `${manualStartAdvice} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
     const client = await context.connect();
     // Ask the manager before starting the process, because a join needs a reachable manager.
-    if (nodeIn(await fetchView(client, timeoutMs), node) !== undefined) {
+    if (findNode(await fetchView(client, timeoutMs), node) !== undefined) {
       throw new RingraftError(
         'CONFLICT',
         `${node} is already in the cluster. If it is stopped, run \`kvctl node start ${node}\``,
       );
     }
-    const member = await untilMember(context, client, startJoining(context, node, zone, weight));
+    const member = await waitUntilMember(context, client, startJoining(context, node, zone, weight));
     if (member === undefined) {
       io.err.write(`interrupted: ${node} is running, and keeps trying to join the cluster\n`);
       return exitCodes.interrupted;
     }
     const meter = new CopyMeter(context, client, node);
-    if (wait !== undefined && !(await untilSettled(context, client, node, wait.timeoutMs, meter))) {
+    if (
+      waitOptions !== undefined &&
+      !(await waitUntilRebalanced(context, client, node, waitOptions.timeoutMs, meter))
+    ) {
       io.err.write(`interrupted: ${node} is in the cluster, and replicas continue to move in the background\n`);
       return exitCodes.interrupted;
     }
@@ -139,13 +149,21 @@ export const add: Command = {
     const { epoch, nodes } = await fetchView(client, timeoutMs);
     const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
     const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}, epoch ${epoch})`;
-    const holds =
-      wait === undefined ? '; replicas move to it automatically' : `, ${counted(replicas, 'replica')} on it`;
-    const { zone: itsZone, weight: itsWeight } = member;
-    await report(
+    const replicasText =
+      waitOptions === undefined ? '; replicas move to it automatically' : `, ${pluralize(replicas, 'replica')} on it`;
+    const { zone: memberZone, weight: memberWeight } = member;
+    await printResult(
       context,
-      { node, zone: itsZone, weight: itsWeight, epoch, replicas, settled: wait !== undefined, ...meter.result },
-      `${line}${holds}`,
+      {
+        node,
+        zone: memberZone,
+        weight: memberWeight,
+        epoch,
+        replicas,
+        settled: waitOptions !== undefined,
+        ...meter.result,
+      },
+      `${line}${replicasText}`,
     );
     return exitCodes.ok;
   },

@@ -1,7 +1,7 @@
 /** kvctl node ls: one line per node, combining the node's own status with the manager's view, if there is a manager. */
 import { isRingraftError, lowest } from '../../../../base/index.js';
 import { formatAge, formatBytes } from '../../../../base/text/index.js';
-import { nodeIn, viewIfManaged } from '../../../../client/admin/index.js';
+import { findNode, tryFetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type {
   ClusterMap,
@@ -12,22 +12,22 @@ import type {
   NodeCondition,
 } from '../../../../protocol/wire/index.js';
 import {
-  heardOf,
-  judgeNodes,
+  checkNodeHealth,
   type LastContact,
+  lastContactsOf,
   type NodeState,
   type SurveyedNode,
   survey,
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
-import { type Command, flag } from '../../frame/command.js';
+import { type CliCommand, flagArg } from '../../frame/command.js';
 import { findingText, warningLines } from '../../parts/findings.js';
-import { show, watch, watchOption } from '../../parts/watch.js';
+import { printOnce, printRepeatedly, withWatchOption } from '../../parts/watch.js';
 
 /** The timeout for the manager's view. It is short so that the listing stays fast when there is no manager. */
-const maxManagerMs = 1000;
+const managerTimeoutMs = 1000;
 
-type Row = {
+type NodeListRow = {
   readonly id: string;
   readonly state: NodeState;
   readonly zone: string;
@@ -62,15 +62,15 @@ type Row = {
   readonly heardBy: readonly LastContact[];
 };
 
-type Listing = {
+type NodeListing = {
   readonly cluster: string;
   /** Null if no manager responds. */
   readonly manager: string | null;
-  readonly nodes: readonly Row[];
+  readonly nodes: readonly NodeListRow[];
   readonly warnings: readonly string[];
 };
 
-const unknown = {
+const unknownNodeFields = {
   replicas: null,
   leaders: null,
   quiet: null,
@@ -83,15 +83,15 @@ const unknown = {
   uptimeMs: null,
 };
 
-type OwnFacts = Pick<Row, keyof typeof unknown>;
+type NodeReportedFields = Pick<NodeListRow, keyof typeof unknownNodeFields>;
 
-type ManagerFacts = Pick<
-  Row,
+type ManagerReportedFields = Pick<
+  NodeListRow,
   'condition' | 'liveness' | 'lastHeardAgoMs' | 'placed' | 'leaving' | 'diskUsedBytes' | 'diskFreeBytes'
 >;
 
-function managerFacts({ id, condition }: MapNode, view: ClusterView | undefined): ManagerFacts {
-  const node = view && nodeIn(view, id);
+function managerFieldsOf({ id, condition }: MapNode, view: ClusterView | undefined): ManagerReportedFields {
+  const node = view && findNode(view, id);
   return {
     condition: node?.condition ?? condition,
     liveness: node?.liveness ?? null,
@@ -103,8 +103,8 @@ function managerFacts({ id, condition }: MapNode, view: ClusterView | undefined)
   };
 }
 
-function factsOf({ status }: SurveyedNode): OwnFacts {
-  if (status === undefined) return unknown;
+function nodeFieldsOf({ status }: SurveyedNode): NodeReportedFields {
+  if (status === undefined) return unknownNodeFields;
   const { shards } = status;
   return {
     replicas: shards.length,
@@ -120,119 +120,151 @@ function factsOf({ status }: SurveyedNode): OwnFacts {
   };
 }
 
-function listing(
-  { cluster, nodes: placed }: ClusterMap,
+function buildListing(
+  { cluster, nodes: mapNodes }: ClusterMap,
   nodes: readonly SurveyedNode[],
   view: ClusterView | undefined,
-): Listing {
-  const rows = nodes.map((node, at): Row => {
-    const entry = placed[at] as MapNode;
-    const { zone, weight } = view === undefined ? entry : (nodeIn(view, node.id) ?? entry);
-    const heardBy = heardOf(node.id, nodes);
-    const { host, region } = entry;
-    const place = { zone, ...(host && { host }), ...(region && { region }) };
+): NodeListing {
+  const rows = nodes.map((node, index): NodeListRow => {
+    const mapNode = mapNodes[index] as MapNode;
+    const { zone, weight } = view === undefined ? mapNode : (findNode(view, node.id) ?? mapNode);
+    const heardBy = lastContactsOf(node.id, nodes);
+    const { host, region } = mapNode;
+    const location = { zone, ...(host && { host }), ...(region && { region }) };
     return {
       id: node.id,
       state: node.state,
-      ...place,
+      ...location,
       weight,
-      ...managerFacts(entry, view),
-      ...factsOf(node),
+      ...managerFieldsOf(mapNode, view),
+      ...nodeFieldsOf(node),
       heardBy,
     };
   });
-  const warnings = judgeNodes(nodes, view).map(findingText);
+  const warnings = checkNodeHealth(nodes, view).map(findingText);
   return { cluster, manager: view?.manager ?? null, nodes: rows, warnings };
 }
 
 /** Formats the time since any other node last heard from this one. */
-function heardText(heard: readonly LastContact[]): string {
-  if (heard.length === 0) return '-';
-  const ages = heard.flatMap(({ heardAgoMs }) => (heardAgoMs === null ? [] : [heardAgoMs]));
-  return ages.length === 0 ? 'never' : formatAge(lowest(ages));
+function lastContactText(contacts: readonly LastContact[]): string {
+  if (contacts.length === 0) return '-';
+  const agesMs = contacts.flatMap(({ heardAgoMs }) => (heardAgoMs === null ? [] : [heardAgoMs]));
+  return agesMs.length === 0 ? 'never' : formatAge(lowest(agesMs));
 }
 
-type Column = {
+type NodeColumn = {
   readonly name: string;
-  readonly isLeft?: boolean;
-  readonly text: (row: Row, colors: Colors) => string | number;
+  readonly isLeftAligned?: boolean;
+  readonly text: (row: NodeListRow, colors: Colors) => string | number;
 };
 
-const dash = (value: number | null, format: (value: number) => string = String): string =>
+const formatOrDash = (value: number | null, format: (value: number) => string = String): string =>
   value === null ? '-' : format(value);
 
 const columns = {
-  node: { name: 'NODE', isLeft: true, text: ({ id }) => id },
+  node: { name: 'NODE', isLeftAligned: true, text: ({ id }) => id },
   state: {
     name: 'STATE',
-    isLeft: true,
+    isLeftAligned: true,
     text({ state, liveness }, colors) {
-      const isWell = (liveness ?? state) === 'alive' || (liveness ?? state) === 'up';
-      return isWell ? colors.green(liveness ?? state) : colors.red(liveness ?? state);
+      const isHealthy = (liveness ?? state) === 'alive' || (liveness ?? state) === 'up';
+      return isHealthy ? colors.green(liveness ?? state) : colors.red(liveness ?? state);
     },
   },
   condition: {
     name: 'CONDITION',
-    isLeft: true,
+    isLeftAligned: true,
     text({ condition, leaving, placed }, colors) {
       if (condition === 'up') return condition;
-      const left = (placed ?? 0) + (leaving ?? 0);
-      return colors.yellow(condition === 'draining' && left > 0 ? `${condition} ${left}` : condition);
+      const remainingReplicas = (placed ?? 0) + (leaving ?? 0);
+      return colors.yellow(
+        condition === 'draining' && remainingReplicas > 0 ? `${condition} ${remainingReplicas}` : condition,
+      );
     },
   },
-  zone: { name: 'ZONE', isLeft: true, text: ({ zone }) => zone },
-  host: { name: 'HOST', isLeft: true, text: ({ host }) => host ?? '-' },
-  region: { name: 'REGION', isLeft: true, text: ({ region }) => region ?? '-' },
+  zone: { name: 'ZONE', isLeftAligned: true, text: ({ zone }) => zone },
+  host: { name: 'HOST', isLeftAligned: true, text: ({ host }) => host ?? '-' },
+  region: { name: 'REGION', isLeftAligned: true, text: ({ region }) => region ?? '-' },
   weight: { name: 'WEIGHT', text: ({ weight }) => weight },
-  replicas: { name: 'REPLICAS', text: ({ replicas }) => dash(replicas) },
-  groups: { name: 'GROUPS', text: ({ replicas, placed }) => dash(replicas ?? placed) },
-  leaders: { name: 'LEADERS', text: ({ leaders }) => dash(leaders) },
-  quiet: { name: 'QUIET', text: ({ quiet }) => dash(quiet) },
+  replicas: { name: 'REPLICAS', text: ({ replicas }) => formatOrDash(replicas) },
+  groups: { name: 'GROUPS', text: ({ replicas, placed }) => formatOrDash(replicas ?? placed) },
+  leaders: { name: 'LEADERS', text: ({ leaders }) => formatOrDash(leaders) },
+  quiet: { name: 'QUIET', text: ({ quiet }) => formatOrDash(quiet) },
   damaged: {
     name: 'DAMAGED',
-    text: ({ damaged }, colors) => ((damaged ?? 0) > 0 ? colors.red(String(damaged)) : dash(damaged)),
+    text: ({ damaged }, colors) => ((damaged ?? 0) > 0 ? colors.red(String(damaged)) : formatOrDash(damaged)),
   },
-  memory: { name: 'MEMORY', text: ({ memoryBytes }) => dash(memoryBytes, formatBytes) },
-  log: { name: 'LOG', text: ({ logBytes }) => dash(logBytes, formatBytes) },
-  used: { name: 'USED', text: ({ diskUsedBytes }) => dash(diskUsedBytes, formatBytes) },
-  free: { name: 'FREE', text: ({ diskFreeBytes }) => dash(diskFreeBytes, formatBytes) },
-  version: { name: 'VERSION', isLeft: true, text: ({ version }) => version ?? '-' },
-  uptime: { name: 'UPTIME', text: ({ uptimeMs }) => dash(uptimeMs, formatAge) },
+  memory: { name: 'MEMORY', text: ({ memoryBytes }) => formatOrDash(memoryBytes, formatBytes) },
+  log: { name: 'LOG', text: ({ logBytes }) => formatOrDash(logBytes, formatBytes) },
+  used: { name: 'USED', text: ({ diskUsedBytes }) => formatOrDash(diskUsedBytes, formatBytes) },
+  free: { name: 'FREE', text: ({ diskFreeBytes }) => formatOrDash(diskFreeBytes, formatBytes) },
+  version: { name: 'VERSION', isLeftAligned: true, text: ({ version }) => version ?? '-' },
+  uptime: { name: 'UPTIME', text: ({ uptimeMs }) => formatOrDash(uptimeMs, formatAge) },
   heard: {
     name: 'HEARD',
     text: ({ liveness, lastHeardAgoMs, heardBy }) =>
-      liveness === null || lastHeardAgoMs === null ? heardText(heardBy) : formatAge(lastHeardAgoMs),
+      liveness === null || lastHeardAgoMs === null ? lastContactText(heardBy) : formatAge(lastHeardAgoMs),
   },
-} satisfies Record<string, Column>;
+} satisfies Record<string, NodeColumn>;
 
 /** Selects the columns. The default set fits in 100 characters if names are short; `--wide` shows all columns. */
-function columnsFor({ manager, nodes }: Listing, isWide: boolean): readonly Column[] {
+function columnsFor({ manager, nodes }: NodeListing, isWide: boolean): readonly NodeColumn[] {
   const c = columns;
-  const hasDamage = nodes.some(({ damaged }) => (damaged ?? 0) > 0);
+  const hasDamage = nodes.some(({ damaged: damagedColumns }) => (damagedColumns ?? 0) > 0);
   const hasConditions = nodes.some(({ condition }) => condition !== 'up');
-  const named = (kind: 'host' | 'region'): Column[] => (nodes.some((node) => kind in node) ? [c[kind]] : []);
-  const place = [...named('region'), c.zone, ...named('host')];
-  const first = [c.node, c.state, ...(manager !== null || hasConditions ? [c.condition] : []), ...place, c.weight];
-  const damaged = hasDamage ? [c.damaged] : [];
-  const disk = [c.used, c.free];
+  const columnIfUsed = (kind: 'host' | 'region'): NodeColumn[] => (nodes.some((node) => kind in node) ? [c[kind]] : []);
+  const locationColumns = [...columnIfUsed('region'), c.zone, ...columnIfUsed('host')];
+  const leadingColumns = [
+    c.node,
+    c.state,
+    ...(manager !== null || hasConditions ? [c.condition] : []),
+    ...locationColumns,
+    c.weight,
+  ];
+  const damagedColumns = hasDamage ? [c.damaged] : [];
+  const diskColumns = [c.used, c.free];
   if (isWide) {
-    return [...first, c.groups, c.leaders, c.quiet, ...damaged, c.memory, c.log, ...disk, c.version, c.uptime, c.heard];
+    return [
+      ...leadingColumns,
+      c.groups,
+      c.leaders,
+      c.quiet,
+      ...damagedColumns,
+      c.memory,
+      c.log,
+      ...diskColumns,
+      c.version,
+      c.uptime,
+      c.heard,
+    ];
   }
-  if (manager !== null) return [...first, c.groups, c.leaders, ...damaged, ...disk, c.version, c.heard];
-  return [...first, c.replicas, c.leaders, c.quiet, ...damaged, c.memory, c.log, c.version, c.uptime, c.heard];
+  if (manager !== null)
+    return [...leadingColumns, c.groups, c.leaders, ...damagedColumns, ...diskColumns, c.version, c.heard];
+  return [
+    ...leadingColumns,
+    c.replicas,
+    c.leaders,
+    c.quiet,
+    ...damagedColumns,
+    c.memory,
+    c.log,
+    c.version,
+    c.uptime,
+    c.heard,
+  ];
 }
 
-function drawn(found: Listing, isWide: boolean, colors: Colors): string {
-  const { cluster, manager, nodes, warnings } = found;
-  const shown = columnsFor(found, isWide);
+function render(listing: NodeListing, isWide: boolean, colors: Colors): string {
+  const { cluster, manager, nodes, warnings } = listing;
+  const visibleColumns = columnsFor(listing, isWide);
   const body = table(
-    shown.map(({ name, isLeft }) => ({ name, right: isLeft !== true })),
-    nodes.map((row) => shown.map(({ text }) => text(row, colors))),
+    visibleColumns.map(({ name, isLeftAligned }) => ({ name, right: isLeftAligned !== true })),
+    nodes.map((row) => visibleColumns.map(({ text }) => text(row, colors))),
     colors,
   );
-  const up = nodes.filter(({ state }) => state === 'up').length;
-  const managed = manager === null ? '' : `, managed by ${manager}`;
-  return `cluster ${cluster}, ${up} of ${nodes.length} nodes up${managed}\n${body}${warningLines(warnings, colors)}`;
+  const upCount = nodes.filter(({ state }) => state === 'up').length;
+  const managerText = manager === null ? '' : `, managed by ${manager}`;
+  return `cluster ${cluster}, ${upCount} of ${nodes.length} nodes up${managerText}\n${body}${warningLines(warnings, colors)}`;
 }
 
 /**
@@ -240,22 +272,22 @@ function drawn(found: Listing, isWide: boolean, colors: Colors): string {
  * returns the last map.
  */
 function mapReader(client: RingraftClient): (timeoutMs: number) => Promise<ClusterMap> {
-  let last: ClusterMap | undefined;
+  let lastMap: ClusterMap | undefined;
   return async (timeoutMs) => {
     try {
-      last = (await client.map(timeoutMs)).map;
+      lastMap = (await client.map(timeoutMs)).map;
     } catch (error) {
-      if (last === undefined || !isRingraftError(error)) throw error;
+      if (lastMap === undefined || !isRingraftError(error)) throw error;
     }
-    return last;
+    return lastMap;
   };
 }
 
-export const ls: Command = {
+export const ls: CliCommand = {
   command: ['ls', 'list'],
   describe: 'List nodes: their health, replicas and last contact',
   builder: (parser) =>
-    watchOption(parser)
+    withWatchOption(parser)
       .option('wide', { type: 'boolean', describe: 'Show all columns' })
       .example('$0 node ls', 'list all nodes')
       .example('$0 node ls --watch', 'refresh every second, such as during a rolling restart')
@@ -276,21 +308,21 @@ export const ls: Command = {
     const client = await context.connect();
     const colors = colorsFor(io.out, io.env);
     const readMap = mapReader(client);
-    const watched = {
-      async look(timeoutMs: number): Promise<Listing> {
+    const listingView = {
+      async load(timeoutMs: number): Promise<NodeListing> {
         const map = await readMap(timeoutMs);
         const ids = map.nodes.map(({ id }) => id);
         const [view, nodes] = await Promise.all([
-          viewIfManaged(client, Math.min(maxManagerMs, timeoutMs)),
+          tryFetchView(client, Math.min(managerTimeoutMs, timeoutMs)),
           survey(client, ids, timeoutMs),
         ]);
-        return listing(map, nodes, view);
+        return buildListing(map, nodes, view);
       },
-      draw: (found: Listing): string => drawn(found, flag(args, 'wide'), colors),
-      data: (found: Listing): Listing => found,
+      render: (listing: NodeListing): string => render(listing, flagArg(args, 'wide'), colors),
+      toJson: (listing: NodeListing): NodeListing => listing,
     };
-    if (flag(args, 'watch')) await watch(context, watched);
-    else await show(context, watched);
+    if (flagArg(args, 'watch')) await printRepeatedly(context, listingView);
+    else await printOnce(context, listingView);
     return exitCodes.ok;
   },
 };

@@ -4,20 +4,20 @@
  */
 
 import { parseNodeId } from '../../../../base/text/index.js';
-import { fetchView, viewIfManaged, waitUntil } from '../../../../client/admin/index.js';
+import { fetchView, tryFetchView, waitUntil } from '../../../../client/admin/index.js';
 import { marginText, shortfallText } from '../../../../protocol/health/index.js';
-import { fetchConfirmedHealth, reasonNotBack } from '../../../health/index.js';
+import { fetchConfirmedHealth, notRejoinedReason } from '../../../health/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { type Command, texts } from '../../frame/command.js';
+import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
-import { notBackText } from '../../parts/restart-steps.js';
-import { waitAsked, waitOptions } from '../../parts/waiting.js';
+import { notRecoveredText } from '../../parts/restart-steps.js';
+import { parseWaitOptions, withWaitOptions } from '../../parts/waiting.js';
 
 /** `reason` is null if the node is ready. */
 type Readiness = { readonly node: string; readonly reason: string | null };
 
-type Found = {
+type ReadinessReport = {
   readonly ready: boolean;
   readonly nodes: readonly Readiness[];
   /** Only if no node is named. `reason` says which shards lack their full margin, and is null if none does. */
@@ -28,19 +28,19 @@ type Found = {
 const maxManagerWaitMs = 2000;
 
 /** Checks the named nodes alone, or the whole cluster if none is named. */
-async function look(context: Context, asked: readonly string[]): Promise<Found> {
+async function checkReadiness(context: Context, requestedNodes: readonly string[]): Promise<ReadinessReport> {
   const { clock, timeoutMs } = context;
   const client = await context.connect();
-  const isWhole = asked.length === 0;
-  const view = await (isWhole
+  const isWholeCluster = requestedNodes.length === 0;
+  const view = await (isWholeCluster
     ? fetchView(client, timeoutMs)
-    : viewIfManaged(client, Math.min(timeoutMs, maxManagerWaitMs)));
+    : tryFetchView(client, Math.min(timeoutMs, maxManagerWaitMs)));
   const health = await fetchConfirmedHealth(client, clock, timeoutMs);
-  const nodes = (isWhole ? health.expectedNodes : asked).map((node): Readiness => {
-    const reason = reasonNotBack(node, health, view);
-    return { node, reason: reason === undefined ? null : notBackText(reason) };
+  const nodes = (isWholeCluster ? health.expectedNodes : requestedNodes).map((node): Readiness => {
+    const reason = notRejoinedReason(node, health, view);
+    return { node, reason: reason === undefined ? null : notRecoveredText(reason) };
   });
-  if (!isWhole) return { ready: nodes.every(isReady), nodes };
+  if (!isWholeCluster) return { ready: nodes.every(isReady), nodes };
   const cluster = { margin: health.margin, reason: shortfallText(health) ?? null };
   return { ready: health.isReady && nodes.every(isReady), nodes, cluster };
 }
@@ -51,50 +51,51 @@ const lineOf = ({ node, reason }: Readiness): string =>
 const isReady = ({ reason }: Readiness): boolean => reason === null;
 
 /** What the lines of the nodes do not show. */
-function clusterLines({ nodes, cluster }: Found): readonly string[] {
+function clusterLines({ nodes, cluster }: ReadinessReport): readonly string[] {
   if (cluster === undefined || !nodes.every(isReady)) return [];
   if (cluster.reason !== null) return [`the cluster is not ready: ${cluster.reason}`];
   return cluster.margin <= 0 ? [marginText(0)] : [];
 }
 
-async function report({ io, args }: Context, found: Found): Promise<void> {
-  const lines = [...found.nodes.map(lineOf), ...clusterLines(found)];
-  await write(io.out, args.output === 'json' ? json(found) : lines.map((line) => `${line}\n`).join(''));
+async function printReadiness({ io, args }: Context, readiness: ReadinessReport): Promise<void> {
+  const lines = [...readiness.nodes.map(lineOf), ...clusterLines(readiness)];
+  await write(io.out, args.output === 'json' ? json(readiness) : lines.map((line) => `${line}\n`).join(''));
 }
 
 /** Waits until the nodes are ready, even if the cluster is not up yet. Returns undefined after Ctrl-C. */
-async function untilReady(
+async function waitUntilReady(
   context: Context,
-  asked: readonly string[],
+  requestedNodes: readonly string[],
   timeoutMs: number | undefined,
-): Promise<Found | undefined> {
+): Promise<ReadinessReport | undefined> {
   const gauge = startGauge(context.io, 'waiting', '');
-  let found: Found | undefined;
-  let obstacle = 'no node has responded yet';
-  const meet = (met: string): void => {
-    obstacle = met;
-    gauge.show(0, undefined, met);
+  let readiness: ReadinessReport | undefined;
+  let blocker = 'no node has responded yet';
+  const onBlocked = (reason: string): void => {
+    blocker = reason;
+    gauge.show(0, undefined, reason);
   };
   const isDone = await waitUntil(context, {
     timeoutMs,
     happened: 'no',
-    unmet: () => obstacle,
-    look: async () => {
-      found = await look(context, asked);
-      const missing = found.nodes.find((node) => !isReady(node));
-      if (!found.ready) meet(missing === undefined ? clusterLines(found).join('; ') : lineOf(missing));
-      return found.ready;
+    describeUnmet: () => blocker,
+    poll: async () => {
+      readiness = await checkReadiness(context, requestedNodes);
+      const unreadyNode = readiness.nodes.find((node) => !isReady(node));
+      if (!readiness.ready)
+        onBlocked(unreadyNode === undefined ? clusterLines(readiness).join('; ') : lineOf(unreadyNode));
+      return readiness.ready;
     },
-    onSilence: meet,
+    onTransientError: onBlocked,
   }).finally(gauge.stop);
-  return isDone ? found : undefined;
+  return isDone ? readiness : undefined;
 }
 
-export const ready: Command = {
+export const ready: CliCommand = {
   command: 'ready [nodes..]',
   describe: 'Check that nodes have caught up and vote in all their shards (exit code 1 if one is not ready)',
   builder: (parser) =>
-    waitOptions(
+    withWaitOptions(
       parser
         // Without this, yargs keeps only the last positional argument.
         .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
@@ -108,12 +109,15 @@ export const ready: Command = {
       .example('$0 node ready', 'check all nodes before stopping one')
       .example('$0 node ready n2 --wait', 'wait for n2 after its restart, before stopping the next node'),
   async run(context, args) {
-    const ids = texts(args, 'nodes').flatMap((list) => list.split(','));
-    const asked = ids.map((id) => parseNodeId(id, 'the node'));
-    const wait = waitAsked(args);
-    const found = wait === undefined ? await look(context, asked) : await untilReady(context, asked, wait.timeoutMs);
-    if (found === undefined) return exitCodes.interrupted;
-    await report(context, found);
-    return found.ready ? exitCodes.ok : exitCodes.error;
+    const ids = stringListArg(args, 'nodes').flatMap((list) => list.split(','));
+    const requestedNodes = ids.map((id) => parseNodeId(id, 'the node'));
+    const wait = parseWaitOptions(args);
+    const readiness =
+      wait === undefined
+        ? await checkReadiness(context, requestedNodes)
+        : await waitUntilReady(context, requestedNodes, wait.timeoutMs);
+    if (readiness === undefined) return exitCodes.interrupted;
+    await printReadiness(context, readiness);
+    return readiness.ready ? exitCodes.ok : exitCodes.error;
   },
 };

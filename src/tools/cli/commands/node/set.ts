@@ -1,16 +1,16 @@
 /** kvctl node set: changes the weight, zone, host or region of a node. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseWeight, parseZone } from '../../../../base/text/index.js';
-import { order } from '../../../../client/admin/index.js';
+import { runAdminCommand } from '../../../../client/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { type Command, optionalText } from '../../frame/command.js';
-import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+import { type CliCommand, optionalStringArg } from '../../frame/command.js';
+import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
 
-export const set: Command = {
+export const set: CliCommand = {
   command: 'set <node>',
   describe: 'Change the weight, zone, host or region of a node',
   builder: (parser) =>
-    nodeArgument(parser)
+    withNodeArgument(parser)
       .option('weight', {
         type: 'string',
         requiresArg: true,
@@ -35,9 +35,9 @@ export const set: Command = {
       .example('$0 node set n2 --weight 2 --zone b', 'change weight and zone together')
       .example('$0 node set n2 --host m1 --region eu', 'declare that n2 runs on machine m1 in region eu'),
   async run(context, args) {
-    const node = nodeOf(args);
-    const [weight, zone] = [optionalText(args, 'weight'), optionalText(args, 'zone')];
-    const [host, region] = [optionalText(args, 'host'), optionalText(args, 'region')];
+    const node = parseNodeArgument(args);
+    const [weight, zone] = [optionalStringArg(args, 'weight'), optionalStringArg(args, 'zone')];
+    const [host, region] = [optionalStringArg(args, 'host'), optionalStringArg(args, 'region')];
     if ((weight ?? zone ?? host ?? region) === undefined) {
       throw new RingraftError('BAD_REQUEST', 'node set requires at least one of --weight, --zone, --host and --region');
     }
@@ -48,9 +48,11 @@ export const set: Command = {
       ...(region === undefined ? {} : { region: region && parseZone(region, '--region', 'region') }),
     };
     const client = await context.connect();
-    const epoch = await order(client, { op: 'setNode', node, ...changes }, context.timeoutMs);
-    const told = Object.entries(changes).map(([name, value]) => (value === '' ? `no ${name}` : `${name} ${value}`));
-    await report(context, { node, epoch, ...changes }, `${node}: ${told.join(', ')}`);
+    const epoch = await runAdminCommand(client, { op: 'setNode', node, ...changes }, context.timeoutMs);
+    const changeTexts = Object.entries(changes).map(([name, value]) =>
+      value === '' ? `no ${name}` : `${name} ${value}`,
+    );
+    await printResult(context, { node, epoch, ...changes }, `${node}: ${changeTexts.join(', ')}`);
     return exitCodes.ok;
   },
 };

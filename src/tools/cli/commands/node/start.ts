@@ -1,43 +1,48 @@
 /** kvctl node start: starts a stopped node of the local cluster. */
 
 import { waitUntil } from '../../../../client/admin/index.js';
-import { requireLocalNode, startLocalNode, stoppedByItself } from '../../../local-cluster/index.js';
+import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import type { Command } from '../../frame/command.js';
-import { controlOf, requireLocal } from '../../parts/local-cluster.js';
-import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
-import { startElsewhere, timeoutOf, timeoutOption } from '../../parts/node-process.js';
+import type { CliCommand } from '../../frame/command.js';
+import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
+import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
+import { manualStartAdvice, parseWaitTimeout, withWaitTimeout } from '../../parts/node-process.js';
 
-export const start: Command = {
+export const start: CliCommand = {
   command: 'start <node>',
   describe: 'Start a stopped local node',
   builder: (parser) =>
-    timeoutOption(nodeArgument(parser), '60s').example('$0 node start n2', 'start n2 with its previous settings'),
+    withWaitTimeout(withNodeArgument(parser), '60s').example('$0 node start n2', 'start n2 with its previous settings'),
   async run(context, args) {
-    const id = nodeOf(args);
-    const limitMs = timeoutOf(args);
+    const id = parseNodeArgument(args);
+    const waitTimeoutMs = parseWaitTimeout(args);
     const { io, processes, stateDirectory } = context;
-    const before = requireLocalNode(stateDirectory, requireLocal(context, startElsewhere), id);
-    const wasRunning = before !== undefined && processes.isRunning(before);
-    const node = wasRunning ? before : startLocalNode(controlOf(context), id);
+    const previousProcess = requireLocalNode(stateDirectory, requireLocal(context, manualStartAdvice), id);
+    const wasRunning = previousProcess !== undefined && processes.isRunning(previousProcess);
+    const node = wasRunning ? previousProcess : startLocalNode(localControlOf(context), id);
     let hasDied = false;
-    const look = async (): Promise<boolean> => {
+    const poll = async (): Promise<boolean> => {
       hasDied = !processes.isRunning(node);
       if (hasDied) return true;
       // Connect only after starting the node. If all nodes were stopped, none could respond before.
       const client = await context.connect();
       return (await client.nodeStatus(id, context.timeoutMs)).pid === node.pid;
     };
-    const unmet = () =>
+    const timeoutMessage = () =>
       `${id} is running (process ${node.pid}), but does not respond. See its log in ${stateDirectory}/logs`;
-    const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence: () => {} });
-    if (hasDied) throw stoppedByItself(stateDirectory, id);
+    const isDone = await waitUntil(context, {
+      describeUnmet: timeoutMessage,
+      timeoutMs: waitTimeoutMs,
+      poll,
+      onTransientError: () => {},
+    });
+    if (hasDied) throw nodeCrashedError(stateDirectory, id);
     if (!isDone) {
       io.err.write(`interrupted: ${id} continues to start in the background\n`);
       return exitCodes.interrupted;
     }
     const line = `${id} ${wasRunning ? 'is already running' : 'is running'} (process ${node.pid})`;
-    await report(context, { node: id, pid: node.pid, wasRunning }, line);
+    await printResult(context, { node: id, pid: node.pid, wasRunning }, line);
     return exitCodes.ok;
   },
 };

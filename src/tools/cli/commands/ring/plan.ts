@@ -1,7 +1,7 @@
 /** kvctl ring plan: shows which replicas would move if nodes were added or removed. It changes nothing. */
 import { RingraftError } from '../../../../base/index.js';
-import { counted, parseCount, percent } from '../../../../base/text/index.js';
-import { viewIfManaged } from '../../../../client/admin/index.js';
+import { formatPercent, parseCount, pluralize } from '../../../../base/text/index.js';
+import { tryFetchView } from '../../../../client/admin/index.js';
 import {
   type FreeSpace,
   type PlacementNode,
@@ -9,18 +9,18 @@ import {
   planPlacement,
   unlimitedSpace,
 } from '../../../../protocol/ring/index.js';
-import type { Layout } from '../../../ring-view/index.js';
+import type { RingLayout } from '../../../ring-view/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type Command, flag, optionalText } from '../../frame/command.js';
+import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { changedNodes, parseChanges } from '../../parts/ring-changes.js';
-import { describe, readLayout } from '../../parts/ring-layout.js';
+import { applyNodeChanges, parseChanges } from '../../parts/ring-changes.js';
+import { describeLayout, readLayout } from '../../parts/ring-layout.js';
 
-const share = (count: number): string => count.toFixed(1).replace(/\.0$/, '');
+const formatFraction = (count: number): string => count.toFixed(1).replace(/\.0$/, '');
 
 function nodeRows({ moves, replicasPerNode }: PlacementPlan, nodes: readonly PlacementNode[]) {
   return replicasPerNode.map(({ id, before, after, fair }) => {
-    const node = nodes.find((known) => known.id === id);
+    const node = nodes.find((candidate) => candidate.id === id);
     return {
       id,
       zone: node?.zone ?? null,
@@ -38,22 +38,22 @@ function nodeRows({ moves, replicasPerNode }: PlacementPlan, nodes: readonly Pla
 
 const countMoved = ({ moves }: PlacementPlan): number => moves.filter(({ to }) => to !== null).length;
 
-function summary(plan: PlacementPlan, replicas: number): string {
+function planSummary(plan: PlacementPlan, replicas: number): string {
   const moved = countMoved(plan);
   const dropped = plan.moves.length - moved;
-  const alsoDropped = dropped === 0 ? '' : `, ${dropped} dropped`;
-  if (moved === 0) return `nothing would move${alsoDropped}`;
-  const ideal =
+  const droppedText = dropped === 0 ? '' : `, ${dropped} dropped`;
+  if (moved === 0) return `nothing would move${droppedText}`;
+  const idealText =
     plan.idealMoves === 0
       ? 'only to satisfy placement rules'
-      : `ideal is ${share(plan.idealMoves)}, ratio ${(moved / plan.idealMoves).toFixed(2)}`;
-  const part = `${moved} of ${replicas} replicas would move (${percent(plan.movedShare)}; ${ideal})`;
-  return `${part}${alsoDropped}; data size not estimated`;
+      : `ideal is ${formatFraction(plan.idealMoves)}, ratio ${(moved / plan.idealMoves).toFixed(2)}`;
+  const movedText = `${moved} of ${replicas} replicas would move (${formatPercent(plan.movedShare)}; ${idealText})`;
+  return `${movedText}${droppedText}; data size not estimated`;
 }
 
-async function print(
+async function printPlan(
   { io, args }: Context,
-  layout: Layout,
+  layout: RingLayout,
   nodes: readonly PlacementNode[],
   plan: PlacementPlan,
   replication: number,
@@ -66,28 +66,28 @@ async function print(
     const { idealMoves, movedShare, idealShare, moves } = plan;
     const moved = countMoved(plan);
     const ratio = idealMoves === 0 ? null : moved / idealMoves;
-    const figures = { replicas, moved, ideal: idealMoves, ratio, movedShare, idealShare, bytes: null };
-    await write(io.out, json({ cluster, source, replication, ...figures, nodes: rows, moves }));
+    const stats = { replicas, moved, ideal: idealMoves, ratio, movedShare, idealShare, bytes: null };
+    await write(io.out, json({ cluster, source, replication, ...stats, nodes: rows, moves }));
     return;
   }
   const colors = colorsFor(io.out, io.env);
-  await write(io.out, `${describe(layout)}\n${summary(plan, replicas)}\n`);
-  const signed = (sign: string, count: number, paint: (text: string) => string): string =>
-    count === 0 ? '-' : paint(`${sign}${count}`);
-  const places = (['region', 'zone', 'host'] as const).filter((kind) => rows.some((row) => kind in row));
-  const drawn = rows.map((row) => [
+  await write(io.out, `${describeLayout(layout)}\n${planSummary(plan, replicas)}\n`);
+  const signedCell = (sign: string, count: number, colorize: (text: string) => string): string =>
+    count === 0 ? '-' : colorize(`${sign}${count}`);
+  const locationKinds = (['region', 'zone', 'host'] as const).filter((kind) => rows.some((row) => kind in row));
+  const tableRows = rows.map((row) => [
     row.id,
-    ...places.map((kind) => row[kind] ?? '-'),
+    ...locationKinds.map((kind) => row[kind] ?? '-'),
     row.weight ?? '-',
     row.before,
-    signed('+', row.gains, colors.green),
-    signed('-', row.loses, colors.yellow),
+    signedCell('+', row.gains, colors.green),
+    signedCell('-', row.loses, colors.yellow),
     row.after,
-    share(row.fair),
+    formatFraction(row.fair),
   ]);
-  const names = [
+  const columnNames = [
     'NODE',
-    ...places.map((kind) => kind.toUpperCase()),
+    ...locationKinds.map((kind) => kind.toUpperCase()),
     'WEIGHT',
     'NOW',
     'GAINS',
@@ -98,26 +98,29 @@ async function print(
   await write(
     io.out,
     table(
-      names.map((name, at) => ({ name, right: at > places.length })),
-      drawn,
+      columnNames.map((name, index) => ({ name, right: index > locationKinds.length })),
+      tableRows,
       colors,
     ),
   );
   if (!listMoves || plan.moves.length === 0) return;
-  const list = plan.moves.map(({ shardId, from, to }) => [shardId, from ?? '(new)', to ?? '(dropped)']);
-  await write(io.out, `\n${table([{ name: 'SHARD', right: true }, { name: 'FROM' }, { name: 'TO' }], list, colors)}`);
+  const moveRows = plan.moves.map(({ shardId, from, to }) => [shardId, from ?? '(new)', to ?? '(dropped)']);
+  await write(
+    io.out,
+    `\n${table([{ name: 'SHARD', right: true }, { name: 'FROM' }, { name: 'TO' }], moveRows, colors)}`,
+  );
 }
 
 /** The manager lists the sizes of only some shards. The others count as average ones, and a node to be added as having space. */
 async function readFreeSpace(context: Context): Promise<FreeSpace> {
-  const view = await viewIfManaged(await context.connect(), context.timeoutMs);
+  const view = await tryFetchView(await context.connect(), context.timeoutMs);
   if (view === undefined)
     context.warn('the manager does not respond, so this plan ignores free space. Check `kvctl status`, and plan again');
   if (view?.placement === undefined) return unlimitedSpace;
   const { spareBytes, meanShardBytes } = view.placement;
-  const spare = new Map(Object.entries(spareBytes));
+  const spareBytesByNode = new Map(Object.entries(spareBytes));
   return {
-    spareBytes: (node) => spare.get(node) ?? Number.POSITIVE_INFINITY,
+    spareBytes: (node) => spareBytesByNode.get(node) ?? Number.POSITIVE_INFINITY,
     shardBytes: (id) => view.load?.shards.find(({ shardId }) => shardId === id)?.bytes ?? meanShardBytes,
   };
 }
@@ -129,11 +132,11 @@ function warnOfSpace(context: Context, { withheld, unplaced }: PlacementPlan): v
     );
   if (unplaced.length > 0)
     context.warn(
-      `no node can take a new replica of ${counted(unplaced.length, 'shard')}. Free disk space or add a node`,
+      `no node can take a new replica of ${pluralize(unplaced.length, 'shard')}. Free disk space or add a node`,
     );
 }
 
-export const plan: Command = {
+export const plan: CliCommand = {
   command: 'plan',
   describe: 'Preview the replica moves for a change of nodes; changes nothing',
   builder: (parser) =>
@@ -160,20 +163,21 @@ export const plan: Command = {
       .example('$0 ring plan --add n4:a:host=m2:region=eu', 'add a node with its host and region')
       .example('$0 ring plan --offline -c five.json --remove n5', 'plan for a cluster that is not running'),
   async run(context, args) {
-    const changes = parseChanges(optionalText(args, 'add'), optionalText(args, 'remove'));
-    const asked = optionalText(args, 'replication');
-    const replicationAsked = asked === undefined ? undefined : parseCount(asked, '--replication', 1);
-    const layout = await readLayout(context, flag(args, 'offline'));
-    const nodes = changedNodes(layout.nodes, changes);
-    const replication = replicationAsked ?? layout.replication;
+    const changes = parseChanges(optionalStringArg(args, 'add'), optionalStringArg(args, 'remove'));
+    const replicationText = optionalStringArg(args, 'replication');
+    const requestedReplication =
+      replicationText === undefined ? undefined : parseCount(replicationText, '--replication', 1);
+    const layout = await readLayout(context, flagArg(args, 'offline'));
+    const nodes = applyNodeChanges(layout.nodes, changes);
+    const replication = requestedReplication ?? layout.replication;
     if (nodes.length < replication) {
-      const message = `replication factor ${replication} requires at least ${counted(replication, 'node')}, but the plan leaves ${nodes.length}`;
+      const message = `replication factor ${replication} requires at least ${pluralize(replication, 'node')}, but the plan leaves ${nodes.length}`;
       throw new RingraftError('BAD_REQUEST', `${message}. Keep more nodes, or lower --replication`);
     }
-    const space = layout.source === 'cluster' ? await readFreeSpace(context) : unlimitedSpace;
-    const plan = planPlacement(layout.shards, nodes, replication, { space });
+    const freeSpace = layout.source === 'cluster' ? await readFreeSpace(context) : unlimitedSpace;
+    const plan = planPlacement(layout.shards, nodes, replication, { freeSpace });
     warnOfSpace(context, plan);
-    await print(context, layout, nodes, plan, replication, flag(args, 'moves'));
+    await printPlan(context, layout, nodes, plan, replication, flagArg(args, 'moves'));
     return exitCodes.ok;
   },
 };

@@ -1,57 +1,57 @@
 /** kvctl shard check: starts a consistency check of the replicas of shards, and waits for the result. */
-import { notInCluster, type ShardId } from '../../../../base/index.js';
-import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
+import { notInClusterError, type ShardId } from '../../../../base/index.js';
+import { formatList, parseDuration, parseId } from '../../../../base/text/index.js';
 import {
   allShards,
   type ClusterMap,
   type MapShard,
   type ShardComparison,
-  splitsLeaderless,
+  supportsLeaderlessSplits,
 } from '../../../../protocol/wire/index.js';
 import { type ComparisonKind, fetchComparisons } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, optionalText, texts } from '../../frame/command.js';
+import { type CliCommand, optionalStringArg, stringListArg } from '../../frame/command.js';
 import { parserRules } from '../../frame/yargs.js';
 import { compareShards } from '../../parts/compared-shards.js';
 import { differenceText } from '../../parts/replica-differences.js';
 
 /** Returns the named shards, or all shards if none is named. */
-function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapShard[] {
+function selectShards(map: ClusterMap, requestedIds: readonly number[]): readonly MapShard[] {
   const shards = allShards(map);
-  const unknown = asked.find((id) => !shards.some((shard) => shard.id === id));
-  if (unknown !== undefined) throw notInCluster(map.cluster, 'shard', unknown);
-  return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));
+  const unknownId = requestedIds.find((id) => !shards.some((shard) => shard.id === id));
+  if (unknownId !== undefined) throw notInClusterError(map.cluster, 'shard', unknownId);
+  return requestedIds.length === 0 ? shards : shards.filter(({ id }) => requestedIds.includes(id));
 }
 
 /** Returns the shards that hold leaderless data. The system shard holds none. */
-const leaderlessAmong = (map: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
+const shardsWithLeaderlessData = (map: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
   map.buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved)
-    ? shards.filter(({ id, split }) => id !== map.system.id && (split === undefined || splitsLeaderless(map)))
+    ? shards.filter(({ id, split }) => id !== map.system.id && (split === undefined || supportsLeaderlessSplits(map)))
     : [];
 
 const isEqual = ({ difference, missing }: ShardComparison): boolean =>
   difference === undefined && missing === undefined;
 
-function summary(shards: readonly MapShard[], equal: number, isEach: boolean): string {
-  if (equal < shards.length) return `the replicas of ${equal} of ${shards.length} shards match`;
+function summaryLine(shards: readonly MapShard[], equalCount: number, isAllShards: boolean): string {
+  if (equalCount < shards.length) return `the replicas of ${equalCount} of ${shards.length} shards match`;
   if (shards.every(({ replicas }) => replicas.length === 1))
     return 'each shard has only one replica, which was read without errors';
-  if (isEach) return 'the replicas of every shard match';
+  if (isAllShards) return 'the replicas of every shard match';
   const names = shards.map(({ id }) => String(id));
-  return `the replicas of ${names.length === 1 ? 'shard' : 'shards'} ${listed(names)} match`;
+  return `the replicas of ${names.length === 1 ? 'shard' : 'shards'} ${formatList(names)} match`;
 }
 
 const problemsOf =
   (kind: ComparisonKind) =>
   ({ shardId, difference, missing }: ShardComparison): readonly string[] => {
-    const what = kind === 'led' ? `shard ${shardId}` : `leaderless replicas of shard ${shardId}`;
+    const subject = kind === 'led' ? `shard ${shardId}` : `leaderless replicas of shard ${shardId}`;
     return [
-      ...(difference === undefined ? [] : [`${what}: ${differenceText(difference, kind)}`]),
-      ...(missing === undefined ? [] : [`${what}: ${listed(missing)} could not be compared`]),
+      ...(difference === undefined ? [] : [`${subject}: ${differenceText(difference, kind)}`]),
+      ...(missing === undefined ? [] : [`${subject}: ${formatList(missing)} could not be compared`]),
     ];
   };
 
-const copiesOf = ({ shardId: shard, agoMs, missing = [], difference }: ShardComparison) => ({
+const comparisonFields = ({ shardId: shard, agoMs, missing = [], difference }: ShardComparison) => ({
   shard,
   equal: difference === undefined,
   agoMs,
@@ -59,12 +59,12 @@ const copiesOf = ({ shardId: shard, agoMs, missing = [], difference }: ShardComp
   difference: difference ?? null,
 });
 
-const dataOf = (comparison: ShardComparison): object => {
-  const { shard, equal, ...others } = copiesOf(comparison);
-  return { shard, equal, index: comparison.index, ...others };
+const raftComparisonFields = (comparison: ShardComparison): object => {
+  const { shard, equal, ...otherFields } = comparisonFields(comparison);
+  return { shard, equal, index: comparison.index, ...otherFields };
 };
 
-export const check: Command = {
+export const check: CliCommand = {
   command: 'check [ids..]',
   describe: 'Check that the replicas of shards match (waits for the result; exit code 1 if any differ)',
   builder: (parser) =>
@@ -80,42 +80,44 @@ export const check: Command = {
       .example('$0 shard check', 'check all shards; every node reads its data incrementally')
       .example('$0 shard check 3 7 -o json', 'check two shards and print JSON'),
   async run(context, args) {
-    const asked = texts(args, 'ids').map((id) => parseId(id, 'the shard'));
-    const limit = optionalText(args, 'waitTimeout');
+    const requestedIds = stringListArg(args, 'ids').map((id) => parseId(id, 'the shard'));
+    const timeoutText = optionalStringArg(args, 'waitTimeout');
     const client = await context.connect();
     const { map } = await client.map(context.timeoutMs);
-    const shards = shardsAsked(map, asked);
-    const before = await fetchComparisons(client, map, context.timeoutMs);
-    const copied = leaderlessAmong(map, shards);
-    const isEachAware = before.unaware.length === 0;
-    if (copied.length > 0 && !isEachAware) {
-      const nodes = listed(before.unaware);
+    const shards = selectShards(map, requestedIds);
+    const previousComparisons = await fetchComparisons(client, map, context.timeoutMs);
+    const leaderlessShards = shardsWithLeaderlessData(map, shards);
+    const canCompareLeaderless = previousComparisons.unsupportedNodes.length === 0;
+    if (leaderlessShards.length > 0 && !canCompareLeaderless) {
+      const nodes = formatList(previousComparisons.unsupportedNodes);
       context.io.err.write(`leaderless replicas are not compared. To include them, upgrade ${nodes}\n`);
     }
-    const idsOf = (some: readonly MapShard[]): readonly ShardId[] => some.map(({ id }) => id);
-    const wanted = { led: idsOf(shards), leaderless: isEachAware ? idsOf(copied) : [] };
-    const limitMs = limit === undefined ? undefined : parseDuration(limit);
-    const found = await compareShards(context, client, map, wanted, before, limitMs);
-    if (found === undefined) {
+    const idsOf = (selectedShards: readonly MapShard[]): readonly ShardId[] => selectedShards.map(({ id }) => id);
+    const shardsToCompare = { led: idsOf(shards), leaderless: canCompareLeaderless ? idsOf(leaderlessShards) : [] };
+    const waitTimeoutMs = timeoutText === undefined ? undefined : parseDuration(timeoutText);
+    const comparisons = await compareShards(context, client, map, shardsToCompare, previousComparisons, waitTimeoutMs);
+    if (comparisons === undefined) {
       context.io.err.write(
         'stopped waiting, but the check continues. See `kvctl status` or `kvctl bucket info` for the results\n',
       );
       return exitCodes.interrupted;
     }
-    const unequal = new Set(
-      [...found.led, ...found.leaderless].filter((one) => !isEqual(one)).map((one) => one.shardId),
+    const unequalShardIds = new Set(
+      [...comparisons.led, ...comparisons.leaderless]
+        .filter((comparison) => !isEqual(comparison))
+        .map((comparison) => comparison.shardId),
     );
-    const equal = shards.length - unequal.size;
+    const equal = shards.length - unequalShardIds.size;
     const lines = [
-      summary(shards, equal, asked.length === 0),
-      ...found.led.flatMap(problemsOf('led')),
-      ...found.leaderless.flatMap(problemsOf('leaderless')),
+      summaryLine(shards, equal, requestedIds.length === 0),
+      ...comparisons.led.flatMap(problemsOf('led')),
+      ...comparisons.leaderless.flatMap(problemsOf('leaderless')),
     ];
     const isJson = context.args.output === 'json';
     const data = {
       equal: equal === shards.length,
-      shards: found.led.map(dataOf),
-      leaderless: found.leaderless.map(copiesOf),
+      shards: comparisons.led.map(raftComparisonFields),
+      leaderless: comparisons.leaderless.map(comparisonFields),
     };
     await write(context.io.out, isJson ? json(data) : lines.map((line) => `${line}\n`).join(''));
     return equal === shards.length ? exitCodes.ok : exitCodes.error;

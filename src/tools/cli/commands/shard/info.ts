@@ -1,10 +1,17 @@
 /** kvctl shard info: shows the Raft state of every replica of one shard, side by side. */
-import { notInCluster, type ReplicaId } from '../../../../base/index.js';
+import { notInClusterError, type ReplicaId } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import { allShards, type ShardDetail, type ShardStatus } from '../../../../protocol/wire/index.js';
-import { judgeShard, leaderAmong, memberOf, replicaOf, type SeenReplica, survey } from '../../../health/index.js';
+import {
+  checkShardHealth,
+  leaderAmong,
+  memberOf,
+  replicaOf,
+  type ShardReplicaReport,
+  survey,
+} from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type Command, text } from '../../frame/command.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 import { arcText } from '../../parts/arcs.js';
 import { warningLines } from '../../parts/findings.js';
 import { memberText, shardFindingText } from '../../parts/shard-findings.js';
@@ -12,13 +19,13 @@ import { memberText, shardFindingText } from '../../parts/shard-findings.js';
 /** Names the node that hosts a replica. */
 const nodeNameOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));
 
-type Line = readonly [name: string, value: (replica: ShardStatus) => string | number | undefined];
+type ReplicaField = readonly [name: string, value: (replica: ShardStatus) => string | number | undefined];
 
 /** `votedFor` is 0 if the replica has not voted. */
 const voteText = (detail: ShardDetail): string =>
   detail.votedFor === 0 ? 'none' : nodeNameOf(detail.votedFor, detail);
 
-const lines: readonly Line[] = [
+const replicaFields: readonly ReplicaField[] = [
   ['replica', ({ replicaId }) => replicaId],
   ['leader known', ({ leaderNode }) => leaderNode ?? 'none'],
   ['term', ({ term }) => term],
@@ -31,57 +38,58 @@ const lines: readonly Line[] = [
   ['quiet', ({ isQuiet }) => (isQuiet === undefined ? undefined : isQuiet ? 'yes' : 'no')],
 ];
 
-function sideBySide(seen: readonly SeenReplica[], colors: Colors): string {
-  const roleText = ({ replica }: SeenReplica): string => {
+function replicaTable(observedReplicas: readonly ShardReplicaReport[], colors: Colors): string {
+  const roleText = ({ replica }: ShardReplicaReport): string => {
     if (replica === undefined) return '-';
     if (replica.role === 'leader') return colors.bold(replica.role);
     return replica.role === 'damaged' ? colors.red(replica.role) : replica.role;
   };
-  const stateText = ({ state }: SeenReplica): string => (state === 'up' ? colors.green(state) : colors.red(state));
+  const stateText = ({ state }: ShardReplicaReport): string =>
+    state === 'up' ? colors.green(state) : colors.red(state);
   // A damaged replica reports zeros, which must not be shown as real values.
-  const sound = ({ replica }: SeenReplica): ShardStatus | undefined =>
+  const intactStatus = ({ replica }: ShardReplicaReport): ShardStatus | undefined =>
     replica?.role === 'damaged' ? undefined : replica;
-  const rows = lines.map(([name, value]) => [
+  const rows = replicaFields.map(([name, value]) => [
     name,
-    ...seen.map((each) => {
-      const replica = sound(each);
+    ...observedReplicas.map((observed) => {
+      const replica = intactStatus(observed);
       return (replica && value(replica)) ?? '-';
     }),
   ]);
   return table(
-    [{ name: '' }, ...seen.map(({ nodeId }) => ({ name: nodeId, right: true }))],
-    [['node', ...seen.map(stateText)], ['role', ...seen.map(roleText)], ...rows],
+    [{ name: '' }, ...observedReplicas.map(({ nodeId }) => ({ name: nodeId, right: true }))],
+    [['node', ...observedReplicas.map(stateText)], ['role', ...observedReplicas.map(roleText)], ...rows],
     colors,
   );
 }
 
 function configurationText(detail: ShardDetail): string {
-  const named = (ids: readonly ReplicaId[]): string =>
+  const formatReplicas = (ids: readonly ReplicaId[]): string =>
     [...ids]
       .sort((a, b) => a - b)
       .map((id) => `${nodeNameOf(id, detail)} (${id})`)
       .join(', ');
-  const parts = [`voters ${named(detail.voters) || 'none'}`];
-  if (detail.outgoing.length > 0) parts.push(`outgoing ${named(detail.outgoing)}`);
-  if (detail.learners.length > 0) parts.push(`learners ${named(detail.learners)}`);
-  return parts.join('; ');
+  const sections = [`voters ${formatReplicas(detail.voters) || 'none'}`];
+  if (detail.outgoing.length > 0) sections.push(`outgoing ${formatReplicas(detail.outgoing)}`);
+  if (detail.learners.length > 0) sections.push(`learners ${formatReplicas(detail.learners)}`);
+  return sections.join('; ');
 }
 
 /** Formats the Raft configuration: one line if all replicas agree, otherwise one line per distinct configuration. */
-function configurations(seen: readonly SeenReplica[]): string {
-  const opinions = new Map<string, string[]>();
-  for (const { nodeId, replica } of seen) {
+function configurationLines(observedReplicas: readonly ShardReplicaReport[]): string {
+  const nodesByConfiguration = new Map<string, string[]>();
+  for (const { nodeId, replica } of observedReplicas) {
     if (replica?.detail === undefined) continue;
-    const opinion = configurationText(replica.detail);
-    opinions.set(opinion, [...(opinions.get(opinion) ?? []), nodeId]);
+    const configuration = configurationText(replica.detail);
+    nodesByConfiguration.set(configuration, [...(nodesByConfiguration.get(configuration) ?? []), nodeId]);
   }
-  const isOne = opinions.size === 1;
-  return [...opinions]
-    .map(([opinion, nodes]) => `configuration${isOne ? '' : ` on ${nodes.join(', ')}`}: ${opinion}\n`)
+  const isUnanimous = nodesByConfiguration.size === 1;
+  return [...nodesByConfiguration]
+    .map(([configuration, nodes]) => `configuration${isUnanimous ? '' : ` on ${nodes.join(', ')}`}: ${configuration}\n`)
     .join('');
 }
 
-function followersOf({ nodeId, replica }: SeenReplica, colors: Colors): string {
+function followerTable({ nodeId, replica }: ShardReplicaReport, colors: Colors): string {
   const { detail, lastIndex, isQuiet } = replica as ShardStatus;
   if (detail === undefined || detail.followers.length === 0) return '';
   const followers = [...detail.followers].sort((a, b) => a.replicaId - b.replicaId);
@@ -94,13 +102,13 @@ function followersOf({ nodeId, replica }: SeenReplica, colors: Colors): string {
     Math.max(0, lastIndex - matchIndex),
     isActive ? 'yes' : isQuiet === true ? '-' : colors.red('no'),
   ]);
-  const names = ['FOLLOWER', 'REPLICA', 'STATE', 'MATCH', 'NEXT', 'LACKS', 'ACTIVE'];
-  const right = ['REPLICA', 'MATCH', 'NEXT', 'LACKS'];
-  const columns = names.map((name) => ({ name, right: right.includes(name) }));
+  const columnNames = ['FOLLOWER', 'REPLICA', 'STATE', 'MATCH', 'NEXT', 'LACKS', 'ACTIVE'];
+  const rightAligned = ['REPLICA', 'MATCH', 'NEXT', 'LACKS'];
+  const columns = columnNames.map((name) => ({ name, right: rightAligned.includes(name) }));
   return `\nfollowers of leader ${nodeId}:\n${table(columns, rows, colors)}`;
 }
 
-export const info: Command = {
+export const info: CliCommand = {
   command: 'info <shard>',
   describe: 'Show the Raft state of all replicas of a shard (exit code 5 if it has no leader)',
   builder: (parser) =>
@@ -112,41 +120,42 @@ export const info: Command = {
       .example('$0 shard info 7', 'compare the replicas of shard 7, and show any warnings')
       .example('$0 shard info 7 -o json', 'print JSON'),
   async run(context, args) {
-    const id = parseId(text(args, 'shard'), 'the shard');
+    const id = parseId(stringArg(args, 'shard'), 'the shard');
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { map } = await client.map(timeoutMs);
-    const shard = allShards(map).find((each) => each.id === id);
-    if (shard === undefined) throw notInCluster(map.cluster, 'shard', id);
+    const shard = allShards(map).find((candidate) => candidate.id === id);
+    if (shard === undefined) throw notInClusterError(map.cluster, 'shard', id);
     const ids = map.nodes.map((node) => node.id);
-    const placed = new Set(shard.replicas.map(({ nodeId }) => nodeId));
+    const assignedNodes = new Set(shard.replicas.map(({ nodeId }) => nodeId));
     const { leaving } = shard;
-    const seen = (await survey(client, ids, timeoutMs, id))
+    const observedReplicas = (await survey(client, ids, timeoutMs, id))
       .map((node) => ({ nodeId: node.id, state: node.state, replica: replicaOf(node, id) }))
-      .filter(({ nodeId, replica }) => replica !== undefined || placed.has(nodeId));
-    const leader = leaderAmong(seen.flatMap(({ replica }) => (replica === undefined ? [] : [replica])));
-    const warnings = judgeShard(seen).map(shardFindingText);
+      .filter(({ nodeId, replica }) => replica !== undefined || assignedNodes.has(nodeId));
+    const leader = leaderAmong(observedReplicas.flatMap(({ replica }) => (replica === undefined ? [] : [replica])));
+    const warnings = checkShardHealth(observedReplicas).map(shardFindingText);
     const preferred = shard.replicas[0]?.nodeId ?? null;
     if (context.args.output === 'json') {
-      const leaderNode = seen.find(({ replica }) => replica !== undefined && replica === leader)?.nodeId ?? null;
-      const nodes = seen.map(({ nodeId, state, replica }) => ({ nodeId, state, replica: replica ?? null }));
+      const leaderNode =
+        observedReplicas.find(({ replica }) => replica !== undefined && replica === leader)?.nodeId ?? null;
+      const nodes = observedReplicas.map(({ nodeId, state, replica }) => ({ nodeId, state, replica: replica ?? null }));
       await write(
         io.out,
         json({ shard: id, arc: arcText(shard), preferred, leader: leaderNode, leaving, nodes, warnings }),
       );
     } else {
       const colors = colorsFor(io.out, io.env);
-      const leading = seen.filter(({ replica }) => replica?.role === 'leader');
-      const parts = [
+      const leaders = observedReplicas.filter(({ replica }) => replica?.role === 'leader');
+      const sections = [
         `shard ${id} (${arcText(shard)})${preferred === null ? '' : `, preferred leader ${preferred}`}\n`,
         leaving.length === 0 ? '\n' : `a replica is being moved off ${leaving.join(', ')}\n\n`,
-        sideBySide(seen, colors),
-        `\n${configurations(seen)}`,
-        ...leading.map((each) => followersOf(each, colors)),
+        replicaTable(observedReplicas, colors),
+        `\n${configurationLines(observedReplicas)}`,
+        ...leaders.map((candidate) => followerTable(candidate, colors)),
         ...(warnings.length > 0 ? ['\n'] : []),
         warningLines(warnings, colors),
       ];
-      await write(io.out, parts.join(''));
+      await write(io.out, sections.join(''));
     }
     return leader === undefined ? exitCodes.noLeaderOrQuorum : exitCodes.ok;
   },

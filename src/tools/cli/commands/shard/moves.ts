@@ -1,25 +1,26 @@
 /** kvctl shard moves: shows the replica moves in progress. */
 import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';
-import { type Command, flag } from '../../frame/command.js';
-import { type ShownView, withSnapshots } from '../../parts/move-snapshots.js';
-import { drawMoves, movesSummary } from '../../parts/moves.js';
-import { show, watch, watchOption } from '../../parts/watch.js';
+import { type CliCommand, flagArg } from '../../frame/command.js';
+import { type ViewWithSnapshots, withSnapshots } from '../../parts/move-snapshots.js';
+import { formatMovesTable, movesSummary } from '../../parts/moves.js';
+import { printOnce, printRepeatedly, withWatchOption } from '../../parts/watch.js';
 
-export const moves: Command = {
+export const moves: CliCommand = {
   command: 'moves',
   describe: 'Show the progress of replica moves',
   builder: (parser) =>
-    watchOption(parser)
+    withWatchOption(parser)
       .example('$0 shard moves', 'list the active moves and count the queued ones')
       .example('$0 shard moves --watch', 'refresh every second'),
   async run(context, args) {
     const client = await context.connect();
     const colors = colorsFor(context.io.out, context.io.env);
-    const watched = {
-      look: async (timeoutMs: number): Promise<ShownView> => withSnapshots(client, await fetchView(client, timeoutMs)),
-      draw: (view: ShownView): string => {
-        const table = view.moves.length === 0 ? '' : drawMoves(view.moves, colors);
+    const movesView = {
+      load: async (timeoutMs: number): Promise<ViewWithSnapshots> =>
+        withSnapshots(client, await fetchView(client, timeoutMs)),
+      render: (view: ViewWithSnapshots): string => {
+        const table = view.moves.length === 0 ? '' : formatMovesTable(view.moves, colors);
         const { problems = [], warnings = [] } = view.placement ?? {};
         const notes = [
           ...problems.map((text) => `${colors.red('problem:')} ${text}\n`),
@@ -27,15 +28,15 @@ export const moves: Command = {
         ];
         return `${movesSummary(view)}\n${table}${notes.join('')}`;
       },
-      data: ({ epoch, moves, waitingMoves, problems }: ShownView): object => ({
+      toJson: ({ epoch, moves, waitingMoves, problems }: ViewWithSnapshots): object => ({
         epoch,
         moves,
         waitingMoves,
         problems,
       }),
     };
-    if (flag(args, 'watch')) await watch(context, watched);
-    else await show(context, watched);
+    if (flagArg(args, 'watch')) await printRepeatedly(context, movesView);
+    else await printOnce(context, movesView);
     return exitCodes.ok;
   },
 };

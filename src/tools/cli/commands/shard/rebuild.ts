@@ -3,13 +3,13 @@ import { hasCode, noResponseCodes, RingraftError } from '../../../../base/index.
 import { formatCount, parseId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ShardStatus } from '../../../../protocol/wire/index.js';
-import { exitCodes, type Io, inOneLine, unguarded } from '../../../terminal/index.js';
-import { type Command, flag, text } from '../../frame/command.js';
+import { escapeToOneLine, exitCodes, type Io, unguardedStream } from '../../../terminal/index.js';
+import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 
 const pollMs = 100;
 
-export const rebuild: Command = {
+export const rebuild: CliCommand = {
   command: 'rebuild <shard>',
   describe: 'Rebuild a replica from the leader of its shard',
   builder: (parser) =>
@@ -25,20 +25,21 @@ export const rebuild: Command = {
       .example('$0 shard rebuild 7 --node n2', 'replace a replica that may be corrupt')
       .example('$0 shard rebuild 7 --node n2 --wait -t 2m', 'also wait until it votes again'),
   async run(context, args) {
-    const shard = parseId(text(args, 'shard'), 'the shard', 1);
-    const node = text(args, 'node');
+    const shard = parseId(stringArg(args, 'shard'), 'the shard', 1);
+    const node = stringArg(args, 'node');
     const { timeoutMs, io } = context;
     const client = await context.connect();
     const deadlineMs = performance.now() + timeoutMs;
-    const old = await replicaOn(client, node, shard, timeoutMs);
+    const oldReplica = await fetchReplicaStatus(client, node, shard, timeoutMs);
     await client.rebuildReplica(shard, node, timeoutMs);
     io.err.write(`shard ${shard}: ${node} is discarding its replica and rebuilding it from the leader\n`);
-    if (flag(args, 'wait')) await untilVoting(context, client, { shard, node, oldId: old?.replicaId, deadlineMs });
+    if (flagArg(args, 'wait'))
+      await waitUntilVoting(context, client, { shard, node, oldReplicaId: oldReplica?.replicaId, deadlineMs });
     return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
   },
 };
 
-async function replicaOn(
+async function fetchReplicaStatus(
   client: RingraftClient,
   node: string,
   shard: number,
@@ -48,40 +49,40 @@ async function replicaOn(
   return shards.find(({ shardId }) => shardId === shard);
 }
 
-type Awaited = {
+type RebuildTarget = {
   readonly shard: number;
   readonly node: string;
-  readonly oldId: number | undefined;
+  readonly oldReplicaId: number | undefined;
   readonly deadlineMs: number;
 };
 
-async function untilVoting(
+async function waitUntilVoting(
   { io, timeoutMs }: Context,
   client: RingraftClient,
-  { shard, node, oldId, deadlineMs }: Awaited,
+  { shard, node, oldReplicaId, deadlineMs }: RebuildTarget,
 ): Promise<void> {
-  const show = stateLine(io, `shard ${shard} on ${node}`);
+  const statusLine = stateLine(io, `shard ${shard} on ${node}`);
   for (;;) {
-    const leftMs = deadlineMs - performance.now();
-    if (leftMs <= 0) {
-      show.end();
+    const remainingMs = deadlineMs - performance.now();
+    if (remainingMs <= 0) {
+      statusLine.end();
       const message = `timed out after ${timeoutMs} ms waiting for the new replica of shard ${shard} on ${node}. The rebuild continues; follow it with \`kvctl shard info ${shard}\``;
       throw new RingraftError('TIMEOUT', message, { happened: 'unknown' });
     }
     let replica: ShardStatus | undefined;
     try {
-      replica = await replicaOn(client, node, shard, leftMs);
+      replica = await fetchReplicaStatus(client, node, shard, remainingMs);
     } catch (error) {
       // The node may be restarting. It resumes the rebuild afterwards.
       if (!hasCode(error, noResponseCodes)) throw error;
     }
-    const isDone = replica !== undefined && replica.replicaId !== oldId && isVoting(replica);
-    show.line(isDone ? 'rebuilt and voting again' : phaseOf(replica), isDone ? '' : progressOf(replica));
+    const isDone = replica !== undefined && replica.replicaId !== oldReplicaId && isVoting(replica);
+    statusLine.line(isDone ? 'rebuilt and voting again' : phaseOf(replica), isDone ? '' : progressOf(replica));
     if (isDone || io.signal.aborted) {
-      show.end();
+      statusLine.end();
       return;
     }
-    await new Promise((resolve) => setTimeout(resolve, Math.min(pollMs, leftMs)));
+    await new Promise((resolve) => setTimeout(resolve, Math.min(pollMs, remainingMs)));
   }
 }
 
@@ -95,15 +96,17 @@ const progressOf = (replica: ShardStatus | undefined): string =>
   replica?.role === 'learner' ? `, at entry ${formatCount(replica.appliedIndex)}` : '';
 
 /** Shows progress as one line that is rewritten on a terminal, and as one line per phase elsewhere. */
-function stateLine(io: Pick<Io, 'err'>, what: string): { line(phase: string, progress: string): void; end(): void } {
+function stateLine(io: Pick<Io, 'err'>, label: string): { line(phase: string, progress: string): void; end(): void } {
   const isTerminal = io.err.isTTY === true;
-  let shown = '';
+  let lastShownState = '';
   return {
     line(phase, progress) {
       const state = isTerminal ? phase + progress : phase;
-      if (state === shown) return;
-      shown = state;
-      unguarded(io.err).write(isTerminal ? `\r\x1b[K${inOneLine(`${what}: ${state}`)}` : `${what}: ${state}\n`);
+      if (state === lastShownState) return;
+      lastShownState = state;
+      unguardedStream(io.err).write(
+        isTerminal ? `\r\x1b[K${escapeToOneLine(`${label}: ${state}`)}` : `${label}: ${state}\n`,
+      );
     },
     end() {
       if (isTerminal) io.err.write('\n');

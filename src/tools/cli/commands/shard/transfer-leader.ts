@@ -1,14 +1,14 @@
 /** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
-import { notInCluster, RingraftError, systemShardId } from '../../../../base/index.js';
+import { notInClusterError, RingraftError, systemShardId } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { MapShard } from '../../../../protocol/wire/index.js';
 import { replicaOf, survey } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type Command, optionalText, text } from '../../frame/command.js';
+import { type Arguments, type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 
-function targetOf(args: Arguments): string {
-  const [to, node] = [optionalText(args, 'to'), optionalText(args, 'node')];
+function parseTargetNode(args: Arguments): string {
+  const [to, node] = [optionalStringArg(args, 'to'), optionalStringArg(args, 'node')];
   if ((to === undefined) === (node === undefined)) {
     throw new RingraftError('BAD_REQUEST', 'transfer-leader requires exactly one target node, such as --to n2');
   }
@@ -16,17 +16,17 @@ function targetOf(args: Arguments): string {
 }
 
 /** Finds the leader of the system shard, which the map response does not include. */
-async function managerOf(
+async function findManagerNode(
   client: RingraftClient,
   { id, replicas }: MapShard,
   timeoutMs: number,
 ): Promise<string | null> {
   const nodes = replicas.map(({ nodeId }) => nodeId);
-  const found = await survey(client, nodes, timeoutMs, id);
-  return found.find((node) => replicaOf(node, id)?.role === 'leader')?.id ?? null;
+  const surveyedNodes = await survey(client, nodes, timeoutMs, id);
+  return surveyedNodes.find((node) => replicaOf(node, id)?.role === 'leader')?.id ?? null;
 }
 
-export const transferLeader: Command = {
+export const transferLeader: CliCommand = {
   command: 'transfer-leader <shard> [node]',
   describe: 'Transfer the leadership of a shard; waits until the new leader has taken over',
   builder: (parser) =>
@@ -43,19 +43,20 @@ export const transferLeader: Command = {
       )
       .example('$0 shard transfer-leader 0 --to n2', 'make n2 the manager of the cluster'),
   async run(context, args) {
-    const shard = parseId(text(args, 'shard'), 'the shard');
-    const to = targetOf(args);
+    const shard = parseId(stringArg(args, 'shard'), 'the shard');
+    const to = parseTargetNode(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { map, leaders } = await client.map(timeoutMs);
-    const at = map.shards.findIndex(({ id }) => id === shard);
-    const found = shard === systemShardId ? map.system : map.shards[at];
-    if (found === undefined) throw notInCluster(map.cluster, 'shard', shard);
+    const shardIndex = map.shards.findIndex(({ id }) => id === shard);
+    const mapShard = shard === systemShardId ? map.system : map.shards[shardIndex];
+    if (mapShard === undefined) throw notInClusterError(map.cluster, 'shard', shard);
     if (!map.nodes.some(({ id }) => id === to)) {
       const ids = map.nodes.map(({ id }) => id).join(', ');
       throw new RingraftError('BAD_REQUEST', `cluster ${map.cluster} has no node ${to}; it has ${ids}`);
     }
-    const from = leaders[at] ?? (shard === systemShardId ? await managerOf(client, found, timeoutMs) : null);
+    const from =
+      leaders[shardIndex] ?? (shard === systemShardId ? await findManagerNode(client, mapShard, timeoutMs) : null);
     const startedMs = performance.now();
     await client.transferLeader(shard, to, timeoutMs);
     const tookMs = Math.round(performance.now() - startedMs);
@@ -69,10 +70,10 @@ export const transferLeader: Command = {
         `shard ${shard}: ${to} became the leader in ${tookMs} ms${from === null ? '' : ` (was ${from})`}\n`,
       );
     }
-    const preferred = found.replicas[0]?.nodeId;
-    if (preferred !== undefined && preferred !== to) {
+    const preferredLeader = mapShard.replicas[0]?.nodeId;
+    if (preferredLeader !== undefined && preferredLeader !== to) {
       io.err.write(
-        `this is temporary: ${preferred} is the preferred leader of shard ${shard}, and takes over again when it is healthy\n`,
+        `this is temporary: ${preferredLeader} is the preferred leader of shard ${shard}, and takes over again when it is healthy\n`,
       );
     }
     return exitCodes.ok;

@@ -78,8 +78,8 @@ export class Run {
       left -= percent;
       return left <= 0 && left > -percent;
     };
-    if (isNow(requests)) this.ask(this.newRequest());
-    else if (isNow(2) && this.requests.length > 0) this.ask(this.pick(this.requests));
+    if (isNow(requests)) this.sendRequest(this.newRequest());
+    else if (isNow(2) && this.requests.length > 0) this.sendRequest(this.pick(this.requests));
     else if (isNow(reads)) this.activities.push(this.read(this.pick(this.keys)));
     else if (isNow(2)) this.activities.push(this.readTogether(this.keys.slice(0, 2)));
     else if (isNow(writes)) this.activities.push(this.write(this.pick(this.keys)));
@@ -102,7 +102,7 @@ export class Run {
     return request;
   }
 
-  private ask(request: Request): void {
+  private sendRequest(request: Request): void {
     this.activities.push(this.coordinate(request));
   }
 
@@ -138,15 +138,15 @@ export class Run {
     while (this.now - request.since < patience) {
       yield;
       if (others.length === 0) {
-        const answer = this.send(() => home.transact(request.id, own));
+        const response = this.send(() => home.transact(request.id, own));
         yield;
-        if (answer === undefined) continue;
-        this.ledger.tell(request.id, answer);
+        if (response === undefined) continue;
+        this.ledger.tell(request.id, response);
         return;
       }
       const attempt = { id: ++this.lastId, request: request.id, home };
-      const answer = yield* this.attempt(attempt, own, new Map(others));
-      if (answer === 'aborted') continue;
+      const response = yield* this.attempt(attempt, own, new Map(others));
+      if (response === 'aborted') continue;
       return;
     }
   }
@@ -158,18 +158,18 @@ export class Run {
   ): Generator<undefined, Decided | 'aborted', undefined> {
     const { home } = attempt;
     const prepared = new Map<Shard, Prepared>();
-    let answer: Decided | 'aborted' = 'aborted';
+    let response: Decided | 'aborted' = 'aborted';
     for (const [shard, part] of others) {
       const told = this.send(() => shard.prepare(attempt, part));
       yield;
       if (told !== 'blocked') prepared.set(shard, told);
     }
     if (prepared.size === others.size) {
-      answer = this.send(() => home.decide(attempt, own, prepared));
+      response = this.send(() => home.decide(attempt, own, prepared));
       yield;
-      if (answer !== 'aborted') this.ledger.tell(attempt.request, answer);
+      if (response !== 'aborted') this.ledger.tell(attempt.request, response);
     }
-    const branch = answer === 'aborted' ? undefined : home.branchFor(attempt, answer);
+    const branch = response === 'aborted' ? undefined : home.branchFor(attempt, response);
     if (!this.rules.forgetsLast) home.forget(attempt);
     for (const shard of others.keys()) {
       yield;
@@ -177,7 +177,7 @@ export class Run {
     }
     yield;
     home.forget(attempt);
-    return answer;
+    return response;
   }
 
   private *read(key: string): Activity {
@@ -229,10 +229,10 @@ export class Run {
     for (;;) {
       yield;
       const part = { comparisons: [], thenDo: [{ place: 0, operation }], elseDo: [] };
-      const answer = this.homeOf(key).transact(id, part);
-      if (answer === undefined) continue;
+      const response = this.homeOf(key).transact(id, part);
+      if (response === undefined) continue;
       yield;
-      this.ledger.tell(id, answer);
+      this.ledger.tell(id, response);
       return;
     }
   }
@@ -294,7 +294,7 @@ export class Run {
   private settleAll(): void {
     this.now += patience;
     for (const request of this.requests) {
-      if (!this.ledger.isAnswered(request.id)) this.ask({ ...request, since: Number.POSITIVE_INFINITY });
+      if (!this.ledger.isAnswered(request.id)) this.sendRequest({ ...request, since: Number.POSITIVE_INFINITY });
     }
     const isLeft = (): boolean => this.shards.some(({ locks, decisions }) => locks.size + decisions.size > 0);
     for (let round = 0; round < 5000 && (this.activities.length > 0 || isLeft()); round++) {

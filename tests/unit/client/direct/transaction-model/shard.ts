@@ -113,9 +113,9 @@ export class Shard {
     this.tick();
     const known = this.prepared.get(attempt.id);
     if (known !== undefined && this.rules.remembersPrepare) return known;
-    const answer = this.isLocked(part) ? 'blocked' : this.lock(attempt, part);
-    this.prepared.set(attempt.id, answer);
-    return answer;
+    const response = this.isLocked(part) ? 'blocked' : this.lock(attempt, part);
+    this.prepared.set(attempt.id, response);
+    return response;
   }
 
   private lock(attempt: Attempt, part: Part): Prepared {
@@ -135,10 +135,10 @@ export class Shard {
     this.tick();
     const known = this.attempts.get(attempt.id) ?? this.requests.get(attempt.request);
     if (known !== undefined) return known;
-    const answers = [...others.values()];
-    const isLate = answers.some(({ notAfter }) => this.time >= notAfter);
+    const responses = [...others.values()];
+    const isLate = responses.some(({ notAfter }) => this.time >= notAfter);
     const decided =
-      isLate || this.isLocked(part) ? 'aborted' : this.carryOut(attempt.request, attempt.id, part, answers);
+      isLate || this.isLocked(part) ? 'aborted' : this.carryOut(attempt.request, attempt.id, part, responses);
     this.attempts.set(attempt.id, decided);
     if (decided !== 'aborted' && decided.kind === 'done') {
       this.decisions.set(attempt, { branch: decided.branch, others: [...others.keys()] });

@@ -4,10 +4,14 @@
  */
 import { type Random, randomBetween } from '../../../../../src/base/index.js';
 import { type CausalContext, contextAfter, contextOf } from '../../../../../src/node/leaderless/crdt/causal-context.js';
-import { merged, noObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
-import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
-import { isShown } from '../../../../../src/node/leaderless/crdt/expiry.js';
-import { joined, noContext, type VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { emptyObject, mergeObjects } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { type CrdtEntry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
+import { isVisible } from '../../../../../src/node/leaderless/crdt/expiry.js';
+import {
+  emptyVector,
+  joinVectors,
+  type VersionVector,
+} from '../../../../../src/node/leaderless/crdt/version-vector.js';
 import { isRefusal } from '../../../../../src/node/leaderless/replicas/replica-state.js';
 import { OperationKind } from '../../../../../src/protocol/wire/index.js';
 import type { Write } from './ledger.js';
@@ -19,7 +23,7 @@ type Knowledge = {
   readonly key: ModelKey;
   readonly context: CausalContext;
   /** The entries that the client was shown. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly CrdtEntry[];
   /** The writes behind those entries, and the writes that the replicas knew to be replaced. */
   readonly writes: ReadonlySet<Write>;
   readonly isRead: boolean;
@@ -43,26 +47,26 @@ export class Clients {
   /** Reads and merges the replicas. Read repair may give the result to each of them, if it is durable. */
   read(key: ModelKey, copies: readonly ModelNode[]): void {
     const { ledger } = this.world;
-    let object = noObject;
-    let seen: VersionVector = noContext;
+    let object = emptyObject;
+    let seenDots: VersionVector = emptyVector;
     for (const node of copies) {
       if (node.copy === undefined) continue;
       const theirs = node.copy.seenOf(key.key);
-      object = merged(object, seen, node.objectOf(key.key), theirs);
-      seen = joined(seen, theirs);
+      object = mergeObjects(object, seenDots, node.objectOf(key.key), theirs);
+      seenDots = joinVectors(seenDots, theirs);
     }
-    const entries = object.entries.filter((entry) => copies.some((node) => isShown(entry, node.wallMs)));
+    const entries = object.entries.filter((entry) => copies.some((node) => isVisible(entry, node.wallMs)));
     const received = ledger.all.filter((write) => write.key === key && copies.some((node) => node.has(write)));
     const writes = withReplaced([...received, ...entries.flatMap((entry) => ledger.shownBy(entry, key))]);
-    this.known.push({ key, context: contextOf(object, seen), entries, writes, isRead: true });
+    this.known.push({ key, context: contextOf(object, seenDots), entries, writes, isRead: true });
 
     const isLasting = (node: ModelNode): boolean =>
-      node.isDurable && node.copy?.hasEventsOf(key.key, node.objectOf(key.key)) === true;
+      node.isDurable && node.copy?.hasDotsOf(key.key, node.objectOf(key.key)) === true;
     const isShared = this.world.shared?.has(key.key.bucketId) === true;
     if (this.chance(50) || isShared || !copies.every(isLasting)) return;
-    const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
+    const dots = object.entries.flatMap(({ actor, number }) => [actor, number]);
     for (const node of copies) {
-      node.receive({ oldestUs: 0, parcel: { seen, items: [{ key: key.key, events, object }] } });
+      node.receive({ oldestUs: 0, parcel: { seenDots, items: [{ key: key.key, dots, object }] } });
     }
   }
 
@@ -78,7 +82,7 @@ export class Clients {
     const value = amount > 0 ? Buffer.from(String(amount)) : operation.value;
     const copy = node.open();
     const nowMs = node.wallMs;
-    const own = node.objectOf(key.key).entries.filter((entry) => isShown(entry, nowMs));
+    const own = node.objectOf(key.key).entries.filter((entry) => isVisible(entry, nowMs));
     const expiresAtMs = hasTimeToLive ? nowMs + randomBetween(this.random, 1, 20_000) : 0;
     const context = known === undefined ? undefined : rules.readContext(known.context);
     const change = { kind, field, value, expiresAtMs, context, maxBytes: maxValueBytes };
@@ -91,10 +95,10 @@ export class Clients {
     if (isRefusal(written)) return undefined;
 
     const { here, replaces, mayReplace } = this.replacedBy(operation, key, own, known);
-    if (written.events.length === 0) return here.length > 0 ? 'nothing was done, and there was something' : undefined;
-    const [actor, number] = written.events as [number, number];
+    if (written.dots.length === 0) return here.length > 0 ? 'nothing was done, and there was something' : undefined;
+    const [actor, number] = written.dots as [number, number];
     const mine = written.object.entries.filter((entry) => entry.actor === actor && entry.number === number);
-    const isRegister = (entry: Entry): boolean => entry.kind === EntryKind.Register;
+    const isRegister = (entry: CrdtEntry): boolean => entry.kind === EntryKind.Register;
     const write: Write = {
       actor,
       number,
@@ -114,7 +118,7 @@ export class Clients {
       return 'a write is older than what it had seen';
     ledger.add(write);
     node.note(write);
-    node.noteLeaving(key.key, written.events, timeUs);
+    node.noteLeaving(key.key, written.dots, timeUs);
     if (this.chance(50)) {
       const entries = [...(known?.entries ?? []), ...mine.filter(({ isDeleted }) => !isDeleted)];
       const writes = new Set([...(known?.writes ?? []), write]);
@@ -127,16 +131,21 @@ export class Clients {
    * The writes that an operation must replace: among those on its node (`here`), and among those that its writer had
    * seen elsewhere.
    */
-  private replacedBy(operation: ModelOperation, key: ModelKey, own: readonly Entry[], known: Knowledge | undefined) {
+  private replacedBy(
+    operation: ModelOperation,
+    key: ModelKey,
+    own: readonly CrdtEntry[],
+    known: Knowledge | undefined,
+  ) {
     const { ledger } = this.world;
-    const writesOf = (entries: readonly Entry[]): readonly Write[] =>
+    const writesOf = (entries: readonly CrdtEntry[]): readonly Write[] =>
       entries.filter((entry) => isMeant(operation, key.merge, entry)).flatMap((entry) => ledger.shownBy(entry, key));
     if (known === undefined) {
       const here = writesOf(own);
       return { here, replaces: new Set(here), mayReplace: noWrites };
     }
-    const { events, counts } = known.context;
-    const isTold = ({ kind, actor, number }: Entry): boolean => kind !== EntryKind.Count && events.has(actor, number);
+    const { dots, counts } = known.context;
+    const isTold = ({ kind, actor, number }: CrdtEntry): boolean => kind !== EntryKind.Count && dots.has(actor, number);
     const here = writesOf(own.filter(isTold)).filter((write) => known.writes.has(write));
     const elsewhere = writesOf(known.entries);
     // For a write that covers the whole key, the node remembers to replace writes that have not arrived yet, provided

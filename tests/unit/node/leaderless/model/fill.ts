@@ -2,7 +2,7 @@
 
 import type { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
 import type { VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
-import { nameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import { keyNameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import type { UpdateBatchItem } from '../../../../../src/node/leaderless/replicas/update-batch.js';
 import type { Ledger } from './ledger.js';
 import { brief, type ModelNode } from './node.js';
@@ -26,36 +26,39 @@ export class Fill {
     this.clock = from.open().clock.copy();
     into.trace(() => `n${into.id}: a fill from n${from.id} begins`);
     const copy = into.open();
-    const seen = (keepsFloor ? copy.floor?.seen : undefined) ?? this.clock.base;
-    copy.floor = { seen, isDone: (key) => keys.findIndex((each) => nameOf(each.key) === nameOf(key)) < this.done };
+    const seenDots = (keepsFloor ? copy.fullSync?.seenDots : undefined) ?? this.clock.base;
+    copy.fullSync = {
+      seenDots,
+      isDone: (key) => keys.findIndex((each) => keyNameOf(each.key) === keyNameOf(key)) < this.done,
+    };
   }
 
   /** Requests a range, or applies the one that was requested. Returns whether the fill is complete. */
   goOn(stretchKeys: number, adopted = this.clock): boolean {
     if (this.done === this.keys.length) return this.finish(adopted);
-    if (this.asked === undefined) this.ask(stretchKeys);
+    if (this.asked === undefined) this.sendRequest(stretchKeys);
     else this.apply(this.asked);
     return false;
   }
 
-  private ask(stretchKeys: number): void {
+  private sendRequest(stretchKeys: number): void {
     const { from, keys, done } = this;
     from.sync();
     const upTo = Math.min(keys.length, done + stretchKeys);
-    const some = keys.slice(done, upTo).filter(({ key }) => from.objects.has(nameOf(key)));
-    const items = some.map(({ key }) => ({ key, events: [], object: from.objectOf(key) }));
+    const some = keys.slice(done, upTo).filter(({ key }) => from.objects.has(keyNameOf(key)));
+    const items = some.map(({ key }) => ({ key, dots: [], object: from.objectOf(key) }));
     this.asked = { seen: from.open().clock.base, items, upTo };
   }
 
   private apply({ seen, items, upTo }: Stretch): void {
     const { from, into, keys } = this;
-    const given = new Set(items.map(({ key }) => nameOf(key)));
+    const given = new Set(items.map(({ key }) => keyNameOf(key)));
     const some = keys.slice(this.done, upTo).map(({ key }) => key);
-    const own = some.filter((key) => into.objects.has(nameOf(key)) && !given.has(nameOf(key)));
-    const differing = into.open().receiveStretch(seen, items, own);
+    const own = some.filter((key) => into.objects.has(keyNameOf(key)) && !given.has(keyNameOf(key)));
+    const differing = into.open().receiveRange(seen, items, own);
     for (const key of some)
       into.trace(() => `n${into.id} is filled from n${from.id}: ${key.key} -> ${brief(into.objectOf(key))}`);
-    for (const { key, events } of into.open().announce(differing)) into.noteLeaving(key, events, into.nextUs());
+    for (const { key, dots } of into.open().announce(differing)) into.noteLeaving(key, dots, into.nextUs());
     this.done = upTo;
     this.asked = undefined;
   }
@@ -77,6 +80,6 @@ export class Fill {
 
   breakOff(keepsFloor: boolean): void {
     this.into.trace(() => `n${this.into.id}: the fill from n${this.from.id} is broken off`);
-    if (this.into.copy !== undefined && !keepsFloor) this.into.copy.floor = undefined;
+    if (this.into.copy !== undefined && !keepsFloor) this.into.copy.fullSync = undefined;
   }
 }

@@ -6,7 +6,7 @@
  */
 
 import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
-import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
+import { type CrdtEntry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import type { ModelKey } from './writes.js';
 
 export type Register = { readonly timeUs: number; readonly isDeleted: boolean };
@@ -65,7 +65,7 @@ export class Ledger {
   }
 
   /** The writes that an entry shows. */
-  shownBy({ actor, number, kind, field, edge }: Entry, key: ModelKey): readonly Write[] {
+  shownBy({ actor, number, kind, field, edge }: CrdtEntry, key: ModelKey): readonly Write[] {
     const all = this.byActor.get(actor) ?? [];
     return kind === EntryKind.Count
       ? all.filter(
@@ -82,9 +82,9 @@ export class Ledger {
     );
     const writes = this.all.filter((write) => write.key === key);
     for (const write of writes) {
-      const isThere = write.amount > 0 ? (total(write.field) / write.amount) % 2 >= 1 : there.has(write);
-      if (isThere && !this.mayBeThere(write, writes)) return `back: ${describe(write)}`;
-      if (!isThere && this.mustBeThere(write, writes)) return `lost: ${describe(write)}`;
+      const isPresent = write.amount > 0 ? (total(write.field) / write.amount) % 2 >= 1 : there.has(write);
+      if (isPresent && !this.mayBeThere(write, writes)) return `back: ${describe(write)}`;
+      if (!isPresent && this.mustBeThere(write, writes)) return `lost: ${describe(write)}`;
     }
     return undefined;
   }

@@ -1,11 +1,11 @@
 /** A node of the model: the real rules over a map, and a disk that may lag behind it. */
 import type { BucketId } from '../../../../../src/base/index.js';
-import { type CrdtObject, noObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { type CrdtObject, emptyObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
 import { DotReferences } from '../../../../../src/node/leaderless/replicas/dot-references.js';
-import { nameOf, type ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
-import type { Objects, ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
-import { nothingShared, type SharedBuckets } from '../../../../../src/node/leaderless/replicas/shared.js';
+import { keyNameOf, type ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import type { ObjectStore, ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
+import { noSharedBuckets, type SharedBuckets } from '../../../../../src/node/leaderless/replicas/shared.js';
 import type { StabilityReport } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import type { UpdateBatch, UpdateBatchItem } from '../../../../../src/node/leaderless/replicas/update-batch.js';
 import type { Ledger, Write } from './ledger.js';
@@ -91,25 +91,25 @@ export class ModelNode {
   open(): ReplicaState {
     if (this.copy !== undefined) return this.copy;
     this.copy = this.begin(this.former?.actor ?? ++this.world.lastActor);
-    this.copy.given = this.former?.given ?? 0;
+    this.copy.lastCounter = this.former?.lastCounter ?? 0;
     return this.copy;
   }
 
   private begin(actor: number): ReplicaState {
     this.sinceUs = this.wallUs + maxSkewUs;
-    const objects: Objects = {
-      find: (key) => this.objects.get(nameOf(key)) ?? noObject,
-      keep: (key, object) => {
+    const objects: ObjectStore = {
+      find: (key) => this.objects.get(keyNameOf(key)) ?? emptyObject,
+      put: (key, object) => {
         this.isDurable = false;
-        if (this.removedBuckets.has(key.bucketId)) return noObject;
-        if (object.entries.length === 0 && object.context.size === 0) this.objects.delete(nameOf(key));
-        else this.objects.set(nameOf(key), object);
+        if (this.removedBuckets.has(key.bucketId)) return emptyObject;
+        if (object.entries.length === 0 && object.context.size === 0) this.objects.delete(keyNameOf(key));
+        else this.objects.set(keyNameOf(key), object);
         return object;
       },
-      shared: this.world.shared ?? nothingShared,
+      shared: this.world.shared ?? noSharedBuckets,
     };
     const events = {
-      note: (actor: number, number: number, key: ObjectKey) => {
+      record: (actor: number, number: number, key: ObjectKey) => {
         this.isDurable = false;
         this.log.push({ actor, number, key });
       },
@@ -135,7 +135,7 @@ export class ModelNode {
     if (copy === undefined) return;
     this.isDurable = true;
     const { objects, log, needsFill } = this;
-    const [clock, mentions] = [copy.clock.copy(), copy.mentions.copy()];
+    const [clock, mentions] = [copy.clock.copy(), copy.dotReferences.copy()];
     this.saved = { objects: new Map(objects), clock, mentions, log: [...log], needsFill };
     for (const write of this.fresh) {
       write.isCertain = true;
@@ -163,8 +163,8 @@ export class ModelNode {
     this.isDurable = true;
     this.copy = this.begin(rules.keepsActorOverCrash ? copy.actor : ++this.world.lastActor);
     this.copy.clock = clock;
-    this.copy.mentions = this.saved.mentions.copy();
-    if (rules.keepsActorOverCrash) this.copy.given = clock.base.get(copy.actor) ?? 0;
+    this.copy.dotReferences = this.saved.mentions.copy();
+    if (rules.keepsActorOverCrash) this.copy.lastCounter = clock.base.get(copy.actor) ?? 0;
   }
 
   /** Makes some objects unreadable. */
@@ -175,15 +175,15 @@ export class ModelNode {
     const lost = new Set([...this.objects.keys()].filter(isLost));
     for (const name of lost) this.objects.delete(name);
     const isKept = this.world.rules.keepsActorOfDamaged;
-    this.copy.doubt(isKept ? former.actor : ++this.world.lastActor);
-    if (isKept) this.copy.given = former.given;
+    this.copy.markDamaged(isKept ? former.actor : ++this.world.lastActor);
+    if (isKept) this.copy.lastCounter = former.lastCounter;
     this.sinceUs = this.wallUs + maxSkewUs;
     this.needsFill = true;
     for (const write of this.world.ledger.all) {
       write.holders.delete(this.id);
       if (write.holders.size > 0) continue;
       write.isEffective = false;
-      if (lost.has(nameOf(write.key.key))) write.isCertain = false;
+      if (lost.has(keyNameOf(write.key.key))) write.isCertain = false;
     }
     this.sync();
   }
@@ -202,7 +202,7 @@ export class ModelNode {
   }
 
   noteLeaving(key: ObjectKey, events: readonly number[], atUs: number): void {
-    const name = nameOf(key);
+    const name = keyNameOf(key);
     const known = this.leaving.get(name);
     if (this.leaving.size === 0) this.oldestLeavingUs = atUs;
     if (known === undefined) this.leaving.set(name, { key, events: [...events] });
@@ -211,13 +211,17 @@ export class ModelNode {
 
   /** Takes all unsent changes, with the current state of their objects. */
   takeLeaving(): Sent {
-    const items = [...this.leaving.values()].map(({ key, events }) => ({ key, events, object: this.objectOf(key) }));
+    const items = [...this.leaving.values()].map(({ key, events: dots }) => ({
+      key,
+      dots,
+      object: this.objectOf(key),
+    }));
     this.leaving.clear();
-    return { oldestUs: this.oldestLeavingUs, parcel: { seen: this.open().clock.base, items } };
+    return { oldestUs: this.oldestLeavingUs, parcel: { seenDots: this.open().clock.base, items } };
   }
 
   objectOf(key: ObjectKey): CrdtObject {
-    return this.objects.get(nameOf(key)) ?? noObject;
+    return this.objects.get(keyNameOf(key)) ?? emptyObject;
   }
 
   receive({ oldestUs, parcel }: Sent): void {
@@ -227,11 +231,11 @@ export class ModelNode {
       for (const { timeUs } of object?.entries ?? []) this.lastUs = Math.max(this.lastUs, timeUs);
     }
     this.open().receive(parcel);
-    for (const { events, key, object } of parcel.items) {
-      this.noteAll(events);
+    for (const { dots, key, object } of parcel.items) {
+      this.noteAll(dots);
       this.trace(
         () =>
-          `n${this.id} gets (${events}) ${key.key}: ${brief(object)} [${[...parcel.seen]}] -> ${brief(this.objectOf(key))}`,
+          `n${this.id} gets (${dots}) ${key.key}: ${brief(object)} [${[...parcel.seenDots]}] -> ${brief(this.objectOf(key))}`,
       );
     }
   }
@@ -251,20 +255,20 @@ export class ModelNode {
     const wanted = new Map<string, { readonly key: ObjectKey; readonly events: number[] }>();
     for (const { actor, number, key } of this.log) {
       if (theirs.has(actor, number)) continue;
-      const known = wanted.get(nameOf(key));
-      if (known === undefined) wanted.set(nameOf(key), { key, events: [actor, number] });
+      const known = wanted.get(keyNameOf(key));
+      if (known === undefined) wanted.set(keyNameOf(key), { key, events: [actor, number] });
       else known.events.push(actor, number);
     }
-    const seen = this.open().clock.base;
+    const seenDots = this.open().clock.base;
     const [first, second]: [UpdateBatchItem[], UpdateBatchItem[]] = [[], []];
     for (const { key, events } of wanted.values()) {
-      const most = isSplit ? 2 : events.length;
-      first.push({ key, events: events.slice(0, most), object: this.objectOf(key) });
-      if (events.length > most) second.push({ key, events: events.slice(most), object: undefined });
+      const max = isSplit ? 2 : events.length;
+      first.push({ key, dots: events.slice(0, max), object: this.objectOf(key) });
+      if (events.length > max) second.push({ key, dots: events.slice(max), object: undefined });
     }
     return [
-      { oldestUs: 0, parcel: { seen, items: first } },
-      { oldestUs: 0, parcel: { seen, items: second } },
+      { oldestUs: 0, parcel: { seenDots, items: first } },
+      { oldestUs: 0, parcel: { seenDots, items: second } },
     ];
   }
 
@@ -275,7 +279,7 @@ export class ModelNode {
   }
 }
 
-export const brief = ({ entries, context }: CrdtObject = noObject): string =>
+export const brief = ({ entries, context }: CrdtObject = emptyObject): string =>
   [
     ...entries.map(
       ({ actor, number, field, member, isDeleted, value, count }) =>
@@ -285,4 +289,4 @@ export const brief = ({ entries, context }: CrdtObject = noObject): string =>
   ].join('; ');
 
 /** `oldestUs` is the time of the oldest write in the batch, or 0 if all are on the sender's disk. */
-export type Sent = { readonly oldestUs: number; readonly parcel: Pick<UpdateBatch, 'seen' | 'items'> };
+export type Sent = { readonly oldestUs: number; readonly parcel: Pick<UpdateBatch, 'seenDots' | 'items'> };

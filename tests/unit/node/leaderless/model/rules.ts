@@ -5,15 +5,15 @@ import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-ob
 import { EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import { withoutExpired } from '../../../../../src/node/leaderless/crdt/expiry.js';
 import type { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
-import { beyond, type VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { uncoveredBy, type VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
 import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import { ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
-import { forgettable } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
+import { collectableRule } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import type { Focus } from './run.js';
 
 export type Rules = {
   readonly ReplicaState: typeof ReplicaState;
-  readonly forgettable: typeof forgettable;
+  readonly forgettable: typeof collectableRule;
   /** The part of a given causal context that a write uses. */
   readonly readContext: (context: CausalContext) => CausalContext;
   readonly keepsActorOverCrash: boolean;
@@ -27,7 +27,7 @@ export type Rules = {
 
 export const rulesAsTheyAre: Rules = {
   ReplicaState,
-  forgettable,
+  forgettable: collectableRule,
   readContext: (context) => context,
   keepsActorOverCrash: false,
   keepsActorOfGuests: false,
@@ -39,23 +39,22 @@ export const rulesAsTheyAre: Rules = {
 };
 
 /** The newest dot of each actor, ignoring gaps before it. */
-const topOf = (clock: NodeClock): VersionVector =>
-  new Map([...clock.stretches()].map(([actor, , last]) => [actor, last]));
+const topOf = (clock: NodeClock): VersionVector => new Map([...clock.ranges()].map(([actor, , last]) => [actor, last]));
 
 class StrippedTooEarly extends ReplicaState {
-  protected override stripped(context: VersionVector): VersionVector {
-    return beyond(context, topOf(this.clock));
+  protected override stripContext(context: VersionVector): VersionVector {
+    return uncoveredBy(context, topOf(this.clock));
   }
 }
 
 class SeenFromTheTop extends ReplicaState {
-  protected override seenNow(): VersionVector {
+  protected override currentSeenOf(): VersionVector {
     return topOf(this.clock);
   }
 }
 
 class TieKeptLocally extends ReplicaState {
-  protected override merged(
+  protected override mergeObject(
     own: CrdtObject,
     ownSeen: VersionVector,
     object: CrdtObject,
@@ -64,12 +63,12 @@ class TieKeptLocally extends ReplicaState {
     const isTied = ({ kind, field, timeUs }: CrdtObject['entries'][number]): boolean =>
       kind === EntryKind.Register && own.entries.some((entry) => entry.field === field && entry.timeUs === timeUs);
     const entries = object.entries.filter((entry) => !isTied(entry));
-    return super.merged(own, ownSeen, { ...object, entries }, seen);
+    return super.mergeObject(own, ownSeen, { ...object, entries }, seen);
   }
 }
 
 class ExpiredWithoutMark extends ReplicaState {
-  protected override current(object: CrdtObject, nowMs: number): CrdtObject {
+  protected override withoutExpiredEntries(object: CrdtObject, nowMs: number): CrdtObject {
     const left = withoutExpired(object, nowMs);
     if (left === object) return object;
     const isExpired = (entry: CrdtObject['entries'][number]): boolean =>
@@ -85,20 +84,22 @@ class NothingAnnounced extends ReplicaState {
 }
 
 class ContextsNotStripped extends ReplicaState {
-  protected override stripped(context: VersionVector): VersionVector {
+  protected override stripContext(context: VersionVector): VersionVector {
     return context;
   }
 }
 
 class FloorFromTheStart extends ReplicaState {
-  protected override seenNow(key: ObjectKey, base?: VersionVector): VersionVector {
-    const { floor } = this;
-    return floor === undefined ? super.seenNow(key, base) : new Map([...this.clock.base, ...floor.seen]);
+  protected override currentSeenOf(key: ObjectKey, base?: VersionVector): VersionVector {
+    const { fullSync } = this;
+    return fullSync === undefined
+      ? super.currentSeenOf(key, base)
+      : new Map([...this.clock.base, ...fullSync.seenDots]);
   }
 }
 
 class NeverLooked extends ReplicaState {
-  protected override get isPlain(): boolean {
+  protected override get isCoveredByBase(): boolean {
     return true;
   }
 }

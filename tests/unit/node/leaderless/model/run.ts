@@ -7,8 +7,8 @@
 import { randomBetween } from '../../../../../src/base/index.js';
 import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
 import { encodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
-import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
-import { nameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { keyNameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import { mergeKinds } from '../../../../../src/protocol/wire/index.js';
 import { Chances } from './chances.js';
 import { Clients } from './clients.js';
@@ -25,7 +25,7 @@ const maxRounds = 12;
 const tickUs = 1_000_000;
 
 /** The relative frequency of each event. */
-const usualWeights = {
+const defaultWeights = {
   write: 440,
   read: 60,
   late: 100,
@@ -40,7 +40,7 @@ const usualWeights = {
   tell: 30,
   remove: 10,
 };
-export type Happening = keyof typeof usualWeights;
+export type Happening = keyof typeof defaultWeights;
 /** Multipliers for the usual frequencies. */
 export type Focus = Readonly<Partial<Record<Happening, number>>>;
 
@@ -94,7 +94,7 @@ export class Run {
     );
     this.clients = new Clients(this.world, this.chances.random);
     // Some events are frequent in one run, and absent in another.
-    this.weights = Object.entries(usualWeights).map(([name, weight]) => {
+    this.weights = Object.entries(defaultWeights).map(([name, weight]) => {
       const happening = name as Happening;
       const factor = happening === 'write' ? 1 : this.chances.pick([0, 1, 1, 1, 5]);
       return [happening, weight * (focus[happening] ?? factor)];
@@ -152,7 +152,7 @@ export class Run {
     this.isBucketRemoved = true;
     for (const { key } of this.keys.filter((each) => this.isRemoved(each))) {
       node.removedBuckets.add(key.bucketId);
-      node.objects.delete(nameOf(key));
+      node.objects.delete(keyNameOf(key));
     }
   }
 
@@ -291,7 +291,7 @@ export class Run {
     if (copy === undefined) return;
     this.trace(() => `n${node.id} tidies ${key.key}`);
     const isWhole = node.told.size === this.nodes.length;
-    copy.tidy(key, node.wallMs, isWhole ? this.rules.forgettable(copy.clock, [...node.told.values()]) : undefined);
+    copy.compact(key, node.wallMs, isWhole ? this.rules.forgettable(copy.clock, [...node.told.values()]) : undefined);
   }
 
   /** Brings all nodes back and exchanges everything. */
@@ -331,7 +331,7 @@ export class Run {
     if (this.fills.length > 0) isNew = true;
     for (const fill of this.fills) {
       for (let times = 0; times < 2 * maxKeys + 2; times++) if (fill.goOn(2)) break;
-      if (fill.into.open().floor !== undefined) fill.breakOff(this.rules.keepsFloor);
+      if (fill.into.open().fullSync !== undefined) fill.breakOff(this.rules.keepsFloor);
     }
     this.fills = [];
     for (const into of this.replicas) for (const from of this.nodes) isNew = this.repair(into, from, true) || isNew;
@@ -343,13 +343,13 @@ export class Run {
     const [first, ...others] = this.replicas as [ModelNode, ModelNode, ModelNode];
     for (const key of this.keys) {
       const object = first.objectOf(key.key);
-      const bytes = encodeObject({ entries: object.entries, context: noContext });
+      const bytes = encodeObject({ entries: object.entries, context: emptyVector });
       for (const other of others) {
-        const theirs = encodeObject({ entries: other.objectOf(key.key).entries, context: noContext });
+        const theirs = encodeObject({ entries: other.objectOf(key.key).entries, context: emptyVector });
         if (!theirs.equals(bytes)) return `${key.name} differs on n${first.id} and n${other.id}`;
       }
       if (this.isRemoved(key)) {
-        if (first.objects.has(nameOf(key.key))) return `${key.name} is there, and its bucket was removed`;
+        if (first.objects.has(keyNameOf(key.key))) return `${key.name} is there, and its bucket was removed`;
         continue;
       }
       const total = (field: string): number => totalOf(object.entries.filter((entry) => entry.field === field));
@@ -370,7 +370,7 @@ export class Run {
       const isKnown = (actor: number, number: number): boolean => node.open().clock.hasAll(actor, 1, number);
       if (entries.some(({ actor, number }) => isKnown(actor, number))) return `${name} left a mark on n${node.id}`;
       if ([...context].some((pair) => isKnown(...pair))) return `${name} left a context on n${node.id}`;
-      if (entries.length + context.size === 0 && node.objects.has(nameOf(key)))
+      if (entries.length + context.size === 0 && node.objects.has(keyNameOf(key)))
         return `${name} left an object on n${node.id}`;
     }
     return undefined;

@@ -1,9 +1,9 @@
 /** The real rules between sites, and the mistakes that the model must detect. */
 
 import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
-import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
 import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
-import { ReplicaState, type Written } from '../../../../../src/node/leaderless/replicas/replica-state.js';
+import { type LocalWriteResult, ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
 import { type Rules, rulesAsTheyAre } from './rules.js';
 import type { SiteHappening } from './sites-run.js';
 
@@ -49,15 +49,15 @@ const forgetting = {
 
 /** Omits the part of a context that the node clock covers, as in single-site buckets. */
 class ContextsLeftToClocks extends ReplicaState {
-  protected override keep(key: ObjectKey, { entries, context }: CrdtObject): CrdtObject {
-    return super.keep(key, { entries, context: this.stripped(context) });
+  protected override put(key: ObjectKey, { entries, context }: CrdtObject): CrdtObject {
+    return super.put(key, { entries, context: this.stripContext(context) });
   }
 }
 
 class NothingToldInTheSite extends ReplicaState {
-  override takeOver(key: ObjectKey, sent: CrdtObject): Written {
-    const object = this.merged(this.objects.find(key), this.seenNow(key), sent, noContext);
-    return { object: this.keep(key, object), wasThere: true, total: 0, events: [] };
+  override mergeRemote(key: ObjectKey, sent: CrdtObject): LocalWriteResult {
+    const object = this.mergeObject(this.objects.find(key), this.currentSeenOf(key), sent, emptyVector);
+    return { object: this.put(key, object), existed: true, total: 0, dots: [] };
   }
 }
 

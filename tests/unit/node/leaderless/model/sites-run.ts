@@ -8,8 +8,8 @@ import { type BucketId, randomBetween } from '../../../../../src/base/index.js';
 import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
 import { type CrdtObject, encodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
-import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
-import { nameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { keyNameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import type { Sharing } from '../../../../../src/node/leaderless/replicas/shared.js';
 import { mergeKinds } from '../../../../../src/protocol/wire/index.js';
 import { Chances } from './chances.js';
@@ -64,7 +64,7 @@ type Site = {
   sinceUs: number;
 };
 
-const usualWeights = {
+const defaultWeights = {
   write: 440,
   read: 60,
   late: 80,
@@ -81,7 +81,7 @@ const usualWeights = {
   forget: 120,
   letGo: 60,
 };
-export type SiteHappening = keyof typeof usualWeights;
+export type SiteHappening = keyof typeof defaultWeights;
 
 export class SitesRun {
   private readonly chances: Chances;
@@ -141,7 +141,7 @@ export class SitesRun {
     );
     this.clients = new Clients(this.world, this.chances.random);
     if (this.chances.of(50)) this.share('always');
-    this.weights = Object.entries(usualWeights).map(([name, weight]) => [
+    this.weights = Object.entries(defaultWeights).map(([name, weight]) => [
       name as SiteHappening,
       weight * (rules.focus[name as SiteHappening] ?? (name === 'write' ? 1 : this.chances.pick([0, 1, 1, 1, 5]))),
     ]);
@@ -290,7 +290,7 @@ export class SitesRun {
   }
 
   private tidy(node: ModelNode, { key }: ModelKey): void {
-    if (node.copy?.tidy(key, node.wallMs))
+    if (node.copy?.compact(key, node.wallMs))
       this.trace(() => `n${node.id} tidies ${key.key} -> ${brief(node.objectOf(key))}`);
   }
 
@@ -300,15 +300,17 @@ export class SitesRun {
     const seen = node.open().clock.copy();
     const names = new Set<string>();
     let isForgotten = false;
-    for (const [actor, first, last] of seen.stretches()) {
+    for (const [actor, first, last] of seen.ranges()) {
       for (let number = first; number <= last; number++) {
         if (known.has(actor, number)) continue;
         const noted = node.log.find((one) => one.actor === actor && one.number === number);
         if (noted === undefined) isForgotten = true;
-        else names.add(nameOf(noted.key));
+        else names.add(keyNameOf(noted.key));
       }
     }
-    const told = this.keys.filter(({ key }) => (isForgotten ? node.objects.has(nameOf(key)) : names.has(nameOf(key))));
+    const told = this.keys.filter(({ key }) =>
+      isForgotten ? node.objects.has(keyNameOf(key)) : names.has(keyNameOf(key)),
+    );
     const { ledger } = this.world;
     const items = told
       .map((key) => ({
@@ -393,15 +395,15 @@ export class SitesRun {
     const { settled } = site;
     if (settled === undefined) return;
     const { acknowledged } = this.otherThan(site);
-    const isThere = acknowledged.includes(settled.events);
-    if (!isThere && !this.rules.waitsForNoSite) return;
+    const isPresent = acknowledged.includes(settled.events);
+    if (!isPresent && !this.rules.waitsForNoSite) return;
     if (site.sinceUs === Number.POSITIVE_INFINITY) site.sinceUs = this.world.nowUs;
     if (this.world.nowUs < site.sinceUs + pagePatienceUs) return;
     for (const [node, held] of settled.held) {
       if (node.copy === undefined || (!isCertain && this.chances.of(20))) continue;
       for (const { key, name } of this.keys) {
-        const isSame = held.get(nameOf(key)) === node.objects.get(nameOf(key));
-        if ((isSame || this.rules.forgetsWhatChanged) && node.copy.forget(key))
+        const isSame = held.get(keyNameOf(key)) === node.objects.get(keyNameOf(key));
+        if ((isSame || this.rules.forgetsWhatChanged) && node.copy.dropTombstones(key))
           this.trace(() => `n${node.id} forgets of ${name} -> ${brief(node.objectOf(key))}`);
       }
     }
@@ -410,12 +412,12 @@ export class SitesRun {
 
   /** Returns whether anything was new. */
   private takeOne(node: ModelNode, { key: { key, name }, object, writes }: Page['items'][number]): boolean {
-    const { events } = node.open().takeOver(key, object, node.wallMs);
-    this.trace(() => `n${node.id} takes over ${name} (${events}): ${brief(object)} -> ${brief(node.objectOf(key))}`);
+    const { dots } = node.open().mergeRemote(key, object, node.wallMs);
+    this.trace(() => `n${node.id} takes over ${name} (${dots}): ${brief(object)} -> ${brief(node.objectOf(key))}`);
     for (const write of writes) node.note(write);
-    if (events.length === 0) return false;
-    this.world.ledger.noteCarried(events[0] as number, events[1] as number, writes);
-    node.noteLeaving(key, events, node.nextUs());
+    if (dots.length === 0) return false;
+    this.world.ledger.noteCarried(dots[0] as number, dots[1] as number, writes);
+    node.noteLeaving(key, dots, node.nextUs());
     return true;
   }
 
@@ -465,9 +467,9 @@ export class SitesRun {
     const [first, ...others] = this.sites.flatMap((site) => this.replicasOf(site)) as [ModelNode, ...ModelNode[]];
     for (const key of this.keys) {
       const object = first.objectOf(key.key);
-      const bytes = encodeObject({ entries: object.entries, context: noContext });
+      const bytes = encodeObject({ entries: object.entries, context: emptyVector });
       for (const other of others) {
-        const theirs = encodeObject({ entries: other.objectOf(key.key).entries, context: noContext });
+        const theirs = encodeObject({ entries: other.objectOf(key.key).entries, context: emptyVector });
         if (!theirs.equals(bytes)) return `${key.name} differs on n${first.id} and n${other.id}`;
       }
       const total = (field: string): number => totalOf(object.entries.filter((entry) => entry.field === field));

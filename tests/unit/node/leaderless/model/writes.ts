@@ -1,6 +1,6 @@
 /** The operations of the model's clients, and which of the writer's visible entries each one must replace. */
 import { type BucketId, emptyBytes, type Random, randomBetween } from '../../../../../src/base/index.js';
-import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
+import { type CrdtEntry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import { type MergeKind, mergeKinds, OperationKind } from '../../../../../src/protocol/wire/index.js';
 
@@ -51,7 +51,7 @@ export function drawOperation(random: Random, merge: MergeKind, value: () => str
 }
 
 /** Whether the operation replaces an entry that its writer sees. */
-export function isMeant({ kind, field, value }: ModelOperation, merge: MergeKind, entry: Entry): boolean {
+export function isMeant({ kind, field, value }: ModelOperation, merge: MergeKind, entry: CrdtEntry): boolean {
   const isInField = entry.field === field;
   switch (kind) {
     case Put:

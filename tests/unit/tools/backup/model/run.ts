@@ -36,7 +36,7 @@ export class Run {
     this.random = seededRandom(seed);
     this.shards = this.newShards();
     this.place = new Place(rules);
-    const often = (most: number): number => this.between(1, most);
+    const often = (max: number): number => this.between(1, max);
     this.often = { transfers: often(10), elections: often(4), backups: often(6) };
   }
 
@@ -79,7 +79,7 @@ export class Run {
   /** Changes a key without waiting for the result. */
   private change(shard: Shard, key: string): void {
     const isPut = this.between(0, 1) === 0;
-    shard.ask(shard.leader, isPut ? { kind: 'set', key, value: ++this.lastId } : { kind: 'remove', key });
+    shard.sendRequest(shard.leader, isPut ? { kind: 'set', key, value: ++this.lastId } : { kind: 'remove', key });
   }
 
   private goOn(at: number): void {
@@ -98,16 +98,16 @@ export class Run {
   }
 
   /** Returns undefined if there was no response. */
-  private *ask(shard: Shard, command: Command): Activity<boolean | undefined> {
+  private *sendRequest(shard: Shard, command: Command): Activity<boolean | undefined> {
     yield;
-    const asked: Asked = shard.ask(this.leaderOf(shard), command);
+    const asked: Asked = shard.sendRequest(this.leaderOf(shard), command);
     for (let left = patience; left > 0 && asked.outcome === undefined; left--) yield;
     return asked.outcome;
   }
 
   private *untilAnswered(shard: Shard, command: Command): Activity<boolean> {
     for (;;) {
-      const outcome = yield* this.ask(shard, command);
+      const outcome = yield* this.sendRequest(shard, command);
       if (outcome !== undefined) return outcome;
     }
   }
@@ -123,9 +123,11 @@ export class Run {
     const attempt = ++this.lastId;
     const home = this.pick(this.shards);
     const other = this.pick(this.shards.filter((shard) => shard !== home));
-    const prepared = yield* this.ask(other, { kind: 'prepare', attempt, key: 'account', by: 1 });
+    const prepared = yield* this.sendRequest(other, { kind: 'prepare', attempt, key: 'account', by: 1 });
     const decided =
-      prepared === true ? yield* this.ask(home, { kind: 'decide', attempt, key: 'account', by: -1 }) : undefined;
+      prepared === true
+        ? yield* this.sendRequest(home, { kind: 'decide', attempt, key: 'account', by: -1 })
+        : undefined;
     // Only the primary shard knows the outcome of a request that got no response.
     const isDecided = decided ?? (yield* this.untilAnswered(home, { kind: 'abort', attempt }));
     yield* this.untilAnswered(other, { kind: 'finish', attempt, isDecided });

@@ -53,7 +53,7 @@ export class Shard {
     return hold !== undefined && hold.term === term && this.now() < hold.endsAt;
   }
 
-  ask(node: Node, command: Command): Asked {
+  sendRequest(node: Node, command: Command): Asked {
     const entry = { command, asked: { outcome: undefined } };
     const mayPass = command.kind === 'finish' && !this.rules.holdsFinish;
     if (node.term > 0 && this.isHeld(node) && !mayPass) node.waiting.push(entry);

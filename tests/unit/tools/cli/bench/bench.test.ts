@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { bucketId, type Clock, pause, RingraftError } from '../../../../../src/base/index.js';
 import type { Key, WriteOptions } from '../../../../../src/client/core/index.js';
-import { FakeClient, kvctl, type RunOptions } from '../../../../support/fake-client.js';
+import { FakeClient, type FakeRunOptions, kvctl } from '../../../../support/fake-client.js';
 import { aBucket, aClusterMap } from '../../../../support/maps.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -32,7 +32,10 @@ class SlowClient extends FakeClient {
   }
 }
 
-async function bench(argv: readonly string[], { latencyMs = 4, ...options }: RunOptions & { latencyMs?: number } = {}) {
+async function bench(
+  argv: readonly string[],
+  { latencyMs = 4, ...options }: FakeRunOptions & { latencyMs?: number } = {},
+) {
   const clock = new VirtualClock();
   const client = new SlowClient(clock, latencyMs);
   const ran = await clock.until(kvctl(['bench', ...argv], { client, clock, ...options }), 3_600_000);

@@ -1,6 +1,6 @@
 /** Goal: an earlier run is loaded or refused with a reason, and the reported changes are correct. */
 import test from '#ava';
-import { changeOf, comparisonOf } from '../../../../../src/tools/cli/bench/comparison.js';
+import { compareRuns, metricChange } from '../../../../../src/tools/cli/bench/comparison.js';
 import { parseEarlierRun } from '../../../../../src/tools/cli/bench/earlier-run.js';
 import { comparisonTable, comparisonWarnings, signedPercent } from '../../../../../src/tools/cli/bench/report.js';
 import { type BenchResult, benchFormat } from '../../../../../src/tools/cli/bench/result.js';
@@ -48,8 +48,8 @@ test('anything else is refused, with the file and a reason', (t) => {
 });
 
 test('a change is a percentage of the earlier value, and absent if that was zero', (t) => {
-  t.deepEqual(changeOf(200, 150), { earlier: 200, now: 150, percent: -25 });
-  t.is(changeOf(0, 3).percent, null);
+  t.deepEqual(metricChange(200, 150), { earlier: 200, now: 150, percent: -25 });
+  t.is(metricChange(0, 3).percent, null);
   t.deepEqual([12.34, -12.34, 0, -0.04, 0.04, null].map(signedPercent), [
     '+12.3 %',
     '-12.3 %',
@@ -68,7 +68,7 @@ test('earlier and current metrics appear side by side, and differing settings ar
     latencyMs: { ...run.latencyMs, p999: 6 },
     failed: 2,
   };
-  const comparison = comparisonOf({ ...run, setting: { ...run.setting }, isInterrupted: true }, now);
+  const comparison = compareRuns({ ...run, setting: { ...run.setting }, isInterrupted: true }, now);
   t.deepEqual(comparison.figures.perSecond, { earlier: 5000, now: 6000, percent: 20 });
   t.deepEqual(comparison.figures.p999, { earlier: 8, now: 6, percent: -25 });
   t.deepEqual(comparisonWarnings(comparison, false), [
@@ -84,6 +84,6 @@ test('earlier and current metrics appear side by side, and differing settings ar
   t.regex(lines[1] ?? '', /^per second +5,000 +6,000 +\+20\.0 %$/);
   t.regex(lines[6] ?? '', /^p99\.9 ms +8\.00 +6\.00 +-25\.0 %$/);
   t.regex(lines[8] ?? '', /^failed +0 +2 +-$/);
-  const same = comparisonOf({ ...run, setting: { ...run.setting } }, run);
+  const same = compareRuns({ ...run, setting: { ...run.setting } }, run);
   t.deepEqual(comparisonWarnings(same, false), []);
 });

@@ -1,7 +1,7 @@
 /** Goal: the live view shows the progress of a run, and is erased afterwards. */
 import { PassThrough } from 'node:stream';
 import test from '#ava';
-import { LiveView, liveLines, type Viewed } from '../../../../../src/tools/cli/bench/live-view.js';
+import { LiveView, type LiveViewState, liveLines } from '../../../../../src/tools/cli/bench/live-view.js';
 import { sparkline } from '../../../../../src/tools/cli/bench/sparkline.js';
 import { Measurements } from '../../../../../src/tools/load-generator/measurements.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
@@ -15,12 +15,12 @@ test('a sparkline shows the maximum as a full bar, a small value as a low bar, a
 });
 
 /** Two seconds of warm-up, then `perSecond` responses in each second, with a latency of `latencyMs`. */
-function viewed(perSecond: readonly number[], nowMs: number, waiting = 0): Viewed {
+function viewed(perSecond: readonly number[], nowMs: number, waiting = 0): LiveViewState {
   const measurements = new Measurements(2000, 62_000);
-  perSecond.forEach((answers, second) => {
+  perSecond.forEach((responses, second) => {
     const finishedMs = 2000 + second * 1000 + 500;
-    for (let at = 0; at < answers; at++) {
-      measurements.succeeded({ dueMs: finishedMs - 2 - second, sentMs: finishedMs - 1, finishedMs });
+    for (let at = 0; at < responses; at++) {
+      measurements.recordSuccess({ dueMs: finishedMs - 2 - second, sentMs: finishedMs - 1, finishedMs });
     }
   });
   measurements.advance(nowMs);
@@ -72,5 +72,5 @@ test('the view is redrawn in place twice a second, clipped to the terminal, and 
   view.stop();
   await new Promise((resolve) => setImmediate(resolve));
   t.is(written[2], '\x1b[6A\r\x1b[J');
-  t.is(clock.armed, 0);
+  t.is(clock.pendingTimers, 0);
 });
